@@ -1,6 +1,7 @@
 /* oxbow-sim: pools under a seed, crashed after every write, and clusters of them. See src/sim/pool_run.h and cluster_run.h for what a run is. */
 #include "oxbow-sim.h"
 
+#include "base/narrow.h"
 #include "sim/pool_mutants.h"
 #include "sim/pool_run.h"
 #include "sim/sim.h"
@@ -25,6 +26,8 @@ static void usage(FILE *out)
 		"  --cluster       whole nodes with engines and copies, instead of one pool\n"
 		"  --wire          with --cluster: copies are reached by the real protocol, over a network\n"
 		"                  that delays, breaks and is cut\n"
+		"  --narrow        four entries a page and a cache of a few: a small pool has the trees\n"
+		"                  and the evictions of a large one (oxbow-sim-mutants only)\n"
 		"  --tell          with --cluster: print what is logged\n"
 		"  --state S       only this crash state of the seed, and those inside it\n"
 		"  -j N            processes (1)\n"
@@ -141,6 +144,7 @@ static const struct option_row {
 	{"state", .number64 = &options.only_state},
 	{"cluster", .flag = &options.cluster},
 	{"wire", .flag = &options.wire},
+	{"narrow", .flag = &narrow_active},
 	{"tell", .flag = &options.tell},
 	{"keep-going", .flag = &options.keep_going},
 	{"events", .number = &run_event_lines},
@@ -192,7 +196,7 @@ static void options_parse(int argc, char **argv)
 		mistake("\"%s\" is too much", argv[optind]);
 	if (options.workers == 0 || options.workers > WORKERS_MAX)
 		mistake("-j takes 1 to %u", WORKERS_MAX);
-	if ((options.mutants || options.mutant) && !mutants_are_built)
+	if ((options.mutants || options.mutant || narrow_active) && !mutants_are_built)
 		mistake("built without mutants: use oxbow-sim-mutants");
 }
 

@@ -1,6 +1,7 @@
 /* sim_mutants.c: bugs planted in the store and in the mirror, one at a time, each to be caught by a seed. See base/mutant.h. */
 #include "oxbow-sim.h"
 
+#include "base/narrow.h"
 #include "sim/cluster_mutants.h"
 #include "sim/pool_mutants.h"
 #include "sim/pool_run.h"
@@ -109,6 +110,7 @@ static bool mutant_try(const struct pool_mutant *m, bool may_search)
 	if (test_notices(m->number))
 		return true;
 	mutant_active = m->number;
+	narrow_active = m->narrow;
 	bool caught = hint_holds(m->number) || (may_search && search_finds());
 	if (caught)
 		(void)sim_hint_set(&(struct sim_hint){

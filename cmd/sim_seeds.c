@@ -6,6 +6,7 @@
  */
 #include "oxbow-sim.h"
 
+#include "base/narrow.h"
 #include "sim/cluster_run.h"
 #include "sim/pool_run.h"
 #include "sim/sim.h"
@@ -47,15 +48,12 @@ static void note_progress(uint64_t seed, uint64_t state_id)
 
 static void print_replay(FILE *out, uint64_t seed, uint64_t state_id)
 {
-	if (options.cluster) {
-		fprintf(out, "replay: oxbow-sim --cluster%s --seed %llu --tell",
-			options.wire ? " --wire" : "", (unsigned long long)seed);
-		if (options.mutant)
-			fprintf(out, " --mutant %u", options.mutant);
-		fprintf(out, "\n");
-		return;
-	}
-	fprintf(out, "replay: oxbow-sim --seed %llu --states %u", (unsigned long long)seed, options.states);
+	fprintf(out, "replay: oxbow-sim%s%s --seed %llu", mutants_are_built ? "-mutants" : "",
+		narrow_active ? " --narrow" : "", (unsigned long long)seed);
+	if (options.cluster)
+		fprintf(out, " --cluster%s --tell", options.wire ? " --wire" : "");
+	else
+		fprintf(out, " --states %u", options.states);
 	if (state_id)
 		fprintf(out, " --state %llu", (unsigned long long)state_id);
 	if (options.mutant)

@@ -168,6 +168,7 @@ static bool pick_place(struct survey *s, enum damage_target target, struct damag
 		d->page = p->page;
 		d->owner = p->owner;
 		d->index = p->index;
+		d->is_read_late = target == DAMAGE_BITMAP && p->level == 0 && s->newest.bitmap.height > 1;
 		d->level = p->level;
 	}
 	return seen > 0;
@@ -411,6 +412,8 @@ bool damage_excuses_io(struct damage *d, const struct pool *pool, const struct u
 bool damage_excuses_problem(struct damage *d, const struct pool_problem *p)
 {
 	d->reported += p->kind == POOL_PROBLEM_PAGE;
+	if (d->is_read_late)
+		return p->kind == POOL_PROBLEM_PAGE && !d->reopened;
 	return d->target == DAMAGE_MAP || d->target == DAMAGE_CATALOG;
 }
 
@@ -422,7 +425,7 @@ bool damage_excuses_object(const struct damage *d, const struct pool *pool, int 
 bool damage_is_undone(const struct damage *d)
 {
 	bool noted = d->opened && !d->at_rest; /* records about what is lost */
-	return d->target != DAMAGE_DATA &&
+	return d->target != DAMAGE_DATA && !d->is_read_late &&
 	       !(noted && (d->target == DAMAGE_MAP || d->target == DAMAGE_CATALOG));
 }
 

@@ -10,7 +10,7 @@
  *     map           of one layer             reads through that layer, in the page's range, may fail. Everything else is right
  *     catalog                                the objects it lists, and reads that lead through them. Often nothing: the
  *                                            checkpoint before may have all of it
- *     bitmap                                 nothing: it is made anew
+ *     bitmap                                 nothing: it is made anew, at the latest by the start after a check has named it
  *     usage                                  nothing, if the superblock before is there; else the pool does not open
  *     data          only unreadable: it      reads of that one block may fail, whoever sees it
  *                   has no checksum yet
@@ -55,6 +55,8 @@ struct damage {
 	bool at_rest;		      /* the pool had been closed: no journal to replay */
 	bool has_older;		      /* the superblock before the newest is whole */
 	bool opened;		      /* the pool has been open with it */
+	bool reopened;		      /* and closed, and this is the start after that */
+	bool is_read_late;	      /* a leaf of a bitmap that has several: a start does not look at it */
 	uint64_t page;		      /* its number, in 4 KiB */
 	uint64_t owner, index, level; /* of a metadata page */
 	uint64_t bad_block; /* of data: the block of its volume, once a reader has met it; else UINT64_MAX */

@@ -103,5 +103,10 @@ const struct pool_mutant pool_mutants[] = {
 	 .rare = true},
 	{94, "a merge does not try the other way when one side cannot be read (pool_hurt_test)",
 	 .rare = true},
+	{95, "a page is evicted before its checkpoint has written it", .narrow = true},
+	{96, "a pool that grows does not note what its last bitmap leaf has gained", .narrow = true},
+	{97, "a start does not make a bitmap leaf anew that was found damaged before", .narrow = true},
+	{98, "the leaves under a damaged bitmap page stay in use", .narrow = true},
+	{99, "a trim that needs no new page is refused in a full pool (pool_large_test)", .rare = true},
 	{0},
 };

@@ -12,7 +12,8 @@
 struct pool_mutant {
 	unsigned number;
 	const char *text;
-	bool rare; /* caught only after a long search: left to --rare */
+	bool rare;   /* caught only after a long search: left to --rare */
+	bool narrow; /* it shows in high trees, or when pages are evicted: base/narrow.h */
 };
 extern const struct pool_mutant pool_mutants[]; /* ends with number 0 */
 

@@ -21,7 +21,7 @@
 #define DEPTH_MAX	 3u
 #define UNFLUSHED_MAX	 512u
 #define ALL_SUBSETS_MAX	 6u
-#define VIRTUAL_LIMIT_NS (7200 * NS_PER_S)
+#define VIRTUAL_LIMIT_NS (NARROW(2, 100) * 3600 * NS_PER_S) /* any page that is read may stall */
 
 void (*run_progress)(uint64_t seed, uint64_t state_id);
 bool run_is_quiet;
@@ -395,6 +395,7 @@ static void damaged_life(struct damaged *x)
 static void damaged_again(struct damaged *x)
 {
 	struct life *l = x->life;
+	x->damage.reopened = true;
 	bool heals = damage_is_undone(&x->damage);
 	if (heals)
 		damage_heal(&x->damage, l->disk);

@@ -1,6 +1,7 @@
 /* pool_work.c: see pool_work.h. */
 #include "sim/pool_work.h"
 
+#include "data/store/store.h"
 #include "data/store/super.h"
 #include "sim/pool_value.h"
 
@@ -243,6 +244,13 @@ static struct span whole_blocks(struct span at)
 	return (struct span){first, end > first ? end - first : 0};
 }
 
+/* A pool that never had a larder cannot do without. And to hide what lies below the head takes pages, in a narrow pool more than the reserve has. */
+static bool trim_may_lack_space(const struct work *w, const struct model_volume *v)
+{
+	const struct layer *head = catalog_volume_by_id(w->pool->catalog, &v->id)->head;
+	return w->profile.room_bytes || (narrow_active && (head->parent || v->is_fresh));
+}
+
 static void step_trim(struct client *c)
 {
 	struct work *w = c->work;
@@ -253,9 +261,10 @@ static void step_trim(struct client *c)
 	uint64_t submitted = model_tick(w->model);
 	content_write_begin(v->content, whole.first, whole.count, 0, submitted);
 	sim_trace(w->sim, "op.trim", v->serial, at.first << 32 | at.count, 0);
+	bool may_lack_space = trim_may_lack_space(w, v);
 	int err = vol_trim(v->handle, at.first * VALUE_BYTES, at.count * VALUE_BYTES);
 	data_answered(w, v, "op.trim.end", whole, submitted, err, false);
-	if (err == OXE_NOSPC && !w->profile.room_bytes) /* a pool that never had a larder cannot do without */
+	if (err == OXE_NOSPC && !may_lack_space && !trim_may_lack_space(w, v))
 		work_fail(w, "S8: a trim found no space");
 	volume_release(v);
 }

@@ -282,7 +282,8 @@ void damage_condition(const struct node_pool *p, const struct pool_stats *s, str
 			s->damaged_volume_count);
 	else
 		snprintf(out->message, sizeof(out->message),
-			 "%u metadata pages cannot be believed; what is free below them is not used",
+			 "%u metadata pages cannot be believed; what is free below them is not used until a "
+			 "restart has made them anew, which it does if all maps are whole",
 			 s->metadata_pages_lost);
 	snprintf(out->hint, sizeof(out->hint),
 		 "see what is lost with 'oxbow pool check %s' and 'oxbow volume list'; copy what still reads "

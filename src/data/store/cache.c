@@ -52,7 +52,7 @@ struct cache *cache_new(struct pool *pool, uint64_t limit_bytes)
 {
 	struct cache *c = mem_zalloc(sizeof(*c));
 	c->pool = pool;
-	c->limit_pages = u64_max(limit_bytes / PAGE_BYTES, CACHE_PAGES_MIN);
+	c->limit_pages = NARROW(u64_max(limit_bytes / PAGE_BYTES, CACHE_PAGES_MIN), limit_bytes / MiB);
 	for (c->bucket_count = 1024; c->bucket_count < c->limit_pages; c->bucket_count *= 2)
 		;
 	c->buckets = mem_zalloc(c->bucket_count * sizeof(*c->buckets));
@@ -141,9 +141,11 @@ static struct page *page_new(struct cache *c, struct tree *t, unsigned level, ui
 	return p;
 }
 
+/* A frozen page has its new address already, and nothing lies there yet: it could not be read again. */
 static void settle_into_lru(struct cache *c, struct page *p)
 {
-	if (p->pins == 0 && !p->dirty && !list_linked(&p->lru_link))
+	bool is_on_disk = !p->dirty && (!p->frozen || MUTANT(95));
+	if (p->pins == 0 && is_on_disk && !list_linked(&p->lru_link))
 		list_add_tail(&c->lru, &p->lru_link);
 }
 
@@ -283,7 +285,7 @@ static int page_load(struct page *p)
 			  F_U64("owner", p->tree->owner), F_U64("index", p->index));
 		return OXE_CORRUPT;
 	}
-	int err = metapage_read(pool, p->address, p->data);
+	int err = metapage_read(pool, p->tree->kind, p->address, p->data);
 	if (!err)
 		err = page_believe(pool, p->data, p->tree->kind, p->tree->owner, p->level, p->index,
 				   p->address, p->generation);
@@ -623,6 +625,16 @@ uint32_t tree_height_for(uint64_t leaf_count)
 	return height;
 }
 
+/* What the page above remembers of one. All zero if it is nowhere, so that a parent left with nothing vanishes, too. */
+static struct inner_entry entry_for(const struct tree *t, unsigned level, uint64_t index, uint64_t address,
+				    uint32_t generation)
+{
+	struct inner_entry e = {.page = address, .generation = address ? generation : 0};
+	if (address && t->kind == PAGE_BITMAP && level == 0)
+		e.aux = space_leaf_free(t->pool->space, index);
+	return e;
+}
+
 static int raise_once(struct tree *t)
 {
 	struct root old = t->root;
@@ -638,10 +650,11 @@ static int raise_once(struct tree *t)
 			page_unpin(old_top);
 		return 0;
 	}
+	old = t->root; /* or has written it to another place */
 	t->root = (struct root){.height = old.height + 1};
 	top = page_new(t->pool->cache, t, old.height, 0, NULL);
 	memset(top->data, 0, PAGE_BYTES);
-	*inner_of(top, 0) = (struct inner_entry){.page = old.page, .generation = old.generation};
+	*inner_of(top, 0) = entry_for(t, old.height - 1, 0, old.page, old.generation);
 	if (old_top) {
 		old_top->parent = top;
 		page_pin(top);
@@ -693,16 +706,7 @@ static void point_parent(struct page *p, uint32_t generation)
 		p->tree->root.generation = generation;
 		return;
 	}
-	struct inner_entry *e = inner_of(p->parent, p->index);
-	*e = (struct inner_entry){
-		0}; /* all of it, so that a parent left with nothing is zero and vanishes, too */
-	if (!p->address)
-		return;
-	e->page = p->address;
-	e->generation = generation;
-	e->aux = p->tree->kind == PAGE_BITMAP && p->level == 0
-			 ? space_leaf_free(p->tree->pool->space, p->index)
-			 : 0;
+	*inner_of(p->parent, p->index) = entry_for(p->tree, p->level, p->index, p->address, generation);
 }
 
 static void clean(struct cache *c, struct page *p)
@@ -769,7 +773,9 @@ void frozen_release(struct frozen *f)
 {
 	if (!f->page || f->page->data != f->data)
 		free(f->data);
-	if (f->page)
+	if (f->page) {
 		f->page->frozen = NULL;
+		settle_into_lru(f->page->tree->pool->cache, f->page);
+	}
 	free(f);
 }

@@ -9,7 +9,7 @@
  *                                                  (new address; image kept until written)
  *
  *   - A page keeps its parent resident, so marking a path dirty never needs I/O.
- *   - A dirty page is never evicted and never written in place: cache_freeze gives it a new address (S4).
+ *   - A dirty page is never evicted and never written in place: cache_freeze gives it a new address (S4). It stays until it lies there.
  *   - An empty MAP or NOTE page is not written at all: freeze drops it from its parent.
  *
  * Belongs to one pool. Only page_get and page_next suspend.

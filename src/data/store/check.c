@@ -220,14 +220,16 @@ static void check_usage(void *ctx, const struct usage_entry *e)
 	u32map_remove(&c->pages, e->cluster);
 }
 
-/* One bitmap leaf against what was found. Absent: all of it should be free. */
-static void check_bits(struct check *c, uint64_t leaf, const uint8_t *bits)
+/* One bitmap leaf against what was found. Absent: all of it should be free. Returns how many are. */
+static uint32_t check_bits(struct check *c, uint64_t leaf, const uint8_t *bits)
 {
 	uint64_t first = leaf * BITMAP_BITS_PER_PAGE;
 	uint64_t end = u64_min(first + BITMAP_BITS_PER_PAGE, c->pool->cluster_count);
+	uint32_t free_count = 0;
 	for (uint64_t i = u64_max(first, c->pool->first_cluster); i < end; i++) {
 		bool marked = bits && (bits[(i - first) / 8] >> (i - first) % 8 & 1);
 		bool owned = c->owned[i / 8] >> i % 8 & 1;
+		free_count += !marked;
 		if (marked && !owned)
 			garbage_found(c, (uint32_t)i, 0);
 		if (marked && !owned && may_be_marked(c))
@@ -240,6 +242,16 @@ static void check_bits(struct check *c, uint64_t leaf, const uint8_t *bits)
 			problem(c, POOL_PROBLEM_UNMARKED, "cluster %llu is in use and marked free",
 				(unsigned long long)i);
 	}
+	return free_count;
+}
+
+/* All that a leaf says follows from the maps, so the open pool can put it right. If it cannot, the next check finds the same. */
+static void leaf_mend(struct check *c, uint64_t leaf)
+{
+	struct pool *open = c->open;
+	if (!open->options.read_only && !open->recovering && !is_void(c) &&
+	    space_leaf_renew(open->space, leaf) == 0)
+		checkpoint_ask(open);
 }
 
 static void check_bitmap(struct check *c)
@@ -249,11 +261,14 @@ static void check_bitmap(struct check *c)
 		struct page *p = NULL;
 		fiber_yield();
 		int err = page_get(t, 0, leaf, false, &p);
-		if (err && err != OXE_NOENT)
-			continue; /* the walk over its pages has said so */
-		check_bits(c, leaf, p ? page_view(p) : NULL);
+		bool is_right = !err || err == OXE_NOENT; /* else the walk over its pages has said so */
+		if (is_right)
+			is_right = check_bits(c, leaf, p ? page_view(p) : NULL) ==
+				   space_leaf_free(c->pool->space, leaf);
 		if (p)
 			page_unpin(p);
+		if (!is_right)
+			leaf_mend(c, leaf);
 	}
 }
 
@@ -402,6 +417,21 @@ int garbage_walk(struct pool *pool, garbage_fn *fn, void *ctx)
 	struct check c = {.open = pool, .out = &result, .garbage = fn, .garbage_ctx = ctx};
 	int err = check_newest(&c);
 	return err ? err : result.problem_count ? OXE_CORRUPT : 0;
+}
+
+/* Usage is looked at when all trees have been walked. */
+static void stray_free(void *ctx, uint32_t cluster, uint16_t pages)
+{
+	const struct check *c = ctx;
+	if (!c->unreadable)
+		metapages_free_some(c->pool->metapages, cluster, pages);
+}
+
+int stray_pages_free(struct pool *pool)
+{
+	struct pool_check_result result;
+	struct check c = {.open = pool, .out = &result, .garbage = stray_free, .garbage_ctx = &c};
+	return check_run(&c, pool);
 }
 
 static int check_still(struct check *c)

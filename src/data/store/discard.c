@@ -27,7 +27,7 @@ struct discard {
 	struct waitq work, ended;
 };
 
-static_assert(BITMAP_BITS_PER_PAGE % GRAIN == 0, "a grain is under one page");
+static_assert(PAGE_PAYLOAD_BYTES * 8 % GRAIN == 0, "a grain is under one page");
 
 struct discard *discard_new(struct pool *pool)
 {

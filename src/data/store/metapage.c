@@ -113,12 +113,12 @@ static int disk_error(struct pool *pool, uint8_t *image)
 					 pool->ident.generation % 2 * SUPER_SLOT_BYTES);
 }
 
-int metapage_read(struct pool *pool, uint64_t page, uint8_t *image)
+int metapage_read(struct pool *pool, enum page_kind kind, uint64_t page, uint8_t *image)
 {
 	if (is_given_up(pool->looks_at ? pool->looks_at : pool, page))
 		return OXE_CORRUPT;
 	int err = rt_disk_read(pool->disk, image, PAGE_BYTES, page * PAGE_BYTES);
-	if (err != OXE_IO || !(pool->recovering || pool->looks_at))
+	if (err != OXE_IO || !(pool->recovering || pool->looks_at || kind == PAGE_BITMAP))
 		return err;
 	err = read_patiently(pool, page, image);
 	if (err != OXE_IO || pool->looks_at || disk_error(pool, image))
@@ -184,7 +184,7 @@ static int usage_page_load(struct metapages *m, uint32_t index, uint64_t *page, 
 	struct pool *pool = m->pool;
 	if (*page == 0 || *page >= pool->cluster_count * PAGES_PER_CLUSTER)
 		return OXE_CORRUPT;
-	int err = metapage_read(pool, *page, image);
+	int err = metapage_read(pool, PAGE_USAGE, *page, image);
 	if (!err)
 		err = page_believe(pool, image, PAGE_USAGE, 0, 0, index, *page,
 				   (uint32_t)pool->ident.generation);
@@ -294,6 +294,14 @@ void metapage_free(struct metapages *m, uint64_t page)
 	e->used &= (uint16_t)~bit;
 	e->held |= bit;
 	hold_page(held_by(m, m->next_generation), page);
+}
+
+void metapages_free_some(struct metapages *m, uint32_t cluster, uint16_t pages)
+{
+	for (unsigned i = 0; i < PAGES_PER_CLUSTER; i++) {
+		if (pages >> i & 1)
+			metapage_free(m, (uint64_t)cluster * PAGES_PER_CLUSTER + i);
+	}
 }
 
 void metapages_frozen(struct metapages *m)

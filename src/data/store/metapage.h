@@ -19,9 +19,9 @@ struct metapages;
 struct metapages *metapages_new(struct pool *pool);
 void metapages_free(struct metapages *m);
 /* Read one page, into PAGE_BYTES. While a pool is opened (pool->recovering) a page that cannot be read, though the superblock can, is
- * OXE_CORRUPT: as lost as one that cannot be believed (S9), in this life of the pool; the next start asks again. OXE_IO: the disk
- * cannot be read, or the pool is open. Suspends. */
-OX_CHECKED int metapage_read(struct pool *pool, uint64_t page, uint8_t *image);
+ * OXE_CORRUPT: as lost as one that cannot be believed (S9), in this life of the pool; the next start asks again. So is a page of the bitmap at
+ * any time: it can be done without. OXE_IO: the disk cannot be read, or the pool is open. Suspends. */
+OX_CHECKED int metapage_read(struct pool *pool, enum page_kind kind, uint64_t page, uint8_t *image);
 /* Read the table of the superblock's generation. Suspends. */
 OX_CHECKED int metapages_load(struct metapages *m, uint64_t page, uint32_t page_count);
 
@@ -33,6 +33,7 @@ uint64_t metapages_larder(const struct metapages *m);
 uint64_t metapages_clusters(const struct metapages *m);
 uint64_t metapage_alloc(struct metapages *m);
 void metapage_free(struct metapages *m, uint64_t page);
+void metapages_free_some(struct metapages *m, uint32_t cluster, uint16_t pages); /* a bit a page */
 /* Does the newest table know this page as part of a tree? */
 bool metapage_is_used(const struct metapages *m, uint64_t page);
 

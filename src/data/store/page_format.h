@@ -16,19 +16,26 @@
 #ifndef OXBOW_DATA_STORE_PAGE_FORMAT_H
 #define OXBOW_DATA_STORE_PAGE_FORMAT_H
 
+#include "base/narrow.h"
 #include "data/store/super_format.h"
 
 #define PAGE_BYTES	   4096u
 #define PAGE_HEADER_BYTES  64u
 #define PAGE_PAYLOAD_BYTES (PAGE_BYTES - PAGE_HEADER_BYTES)
-#define PAGE_FANOUT	   252u
 #define PAGES_PER_CLUSTER  16u
 #define PAGE_LEVELS_MAX	   6u
 
-#define BITMAP_BITS_PER_PAGE (PAGE_PAYLOAD_BYTES * 8)
-#define CATALOG_ENTRY_BYTES  256u
-#define CATALOG_PER_PAGE     15u
-#define USAGE_PER_PAGE	     504u
+/* What a page has room for, */
+#define PAGE_ENTRIES	    252u
+#define CATALOG_ENTRIES	    15u
+#define CATALOG_ENTRY_BYTES 256u
+#define USAGE_ENTRIES	    504u
+
+/* and how much of that is used: all, but in the simulator. */
+#define PAGE_FANOUT	     NARROW(PAGE_ENTRIES, 4u)
+#define BITMAP_BITS_PER_PAGE NARROW(PAGE_PAYLOAD_BYTES * 8, 64u)
+#define CATALOG_PER_PAGE     NARROW(CATALOG_ENTRIES, 3u)
+#define USAGE_PER_PAGE	     NARROW(USAGE_ENTRIES, 16u)
 
 enum page_kind { PAGE_MAP = 1, PAGE_BITMAP = 2, PAGE_CATALOG = 3, PAGE_USAGE = 4, PAGE_NOTE = 5 };
 
@@ -52,7 +59,7 @@ struct inner_entry {
 	uint32_t aux;
 };
 static_assert(sizeof(struct inner_entry) == 16, "layout");
-static_assert(PAGE_FANOUT * sizeof(struct inner_entry) == PAGE_PAYLOAD_BYTES, "layout");
+static_assert(PAGE_ENTRIES * sizeof(struct inner_entry) == PAGE_PAYLOAD_BYTES, "layout");
 
 /* S1. What one layer says about one cluster. Bit i of a mask is the 4 KiB block i of the cluster. */
 struct map_entry {
@@ -70,7 +77,7 @@ struct usage_entry {
 	uint32_t cluster;
 	uint16_t used, held;
 };
-static_assert(sizeof(struct usage_entry) * USAGE_PER_PAGE == PAGE_PAYLOAD_BYTES, "layout");
+static_assert(sizeof(struct usage_entry) * USAGE_ENTRIES == PAGE_PAYLOAD_BYTES, "layout");
 
 enum catalog_kind { CATALOG_FREE = 0, CATALOG_VOLUME = 1, CATALOG_LAYER = 2 };
 
@@ -94,7 +101,7 @@ struct catalog_entry_disk {
 	uint8_t pad1[CATALOG_ENTRY_BYTES - 152];
 };
 static_assert(sizeof(struct catalog_entry_disk) == CATALOG_ENTRY_BYTES, "layout");
-static_assert(CATALOG_PER_PAGE * CATALOG_ENTRY_BYTES <= PAGE_PAYLOAD_BYTES, "layout");
+static_assert(CATALOG_ENTRIES * CATALOG_ENTRY_BYTES <= PAGE_PAYLOAD_BYTES, "layout");
 
 #define NOTE_BYTES_MAX 3072u
 #define NOTE_KINDS     4u

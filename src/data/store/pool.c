@@ -212,7 +212,7 @@ void pool_state_reset(struct pool *pool)
 {
 	state_free(pool);
 	state_new(pool);
-	pool->pages_lost = 0;
+	pool->pages_lost = pool->pages_disowned = 0;
 	pool->given_up_count = 0; /* each is asked for again */
 	pool->records_lost = pool->recovery_records = 0;
 }

@@ -316,7 +316,8 @@ OX_CHECKED int vol_write(struct vol *vol, const void *data, uint64_t offset_byte
 			 unsigned flags);
 /* Reads as zeroes afterwards. Whole 4 KiB blocks are marked and their space released; edges are written. */
 OX_CHECKED int vol_zero(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, unsigned flags);
-/* As vol_zero for the whole blocks inside the range; the edges are left alone. */
+/* As vol_zero for the whole blocks inside the range; the edges are left alone. To hide what a snapshot has may take a new
+ * page of the map. A pool with no room for that says OXE_NOSPC, and has given back all the same what the head had in the range (S8). */
 OX_CHECKED int vol_trim(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes);
 OX_CHECKED int vol_flush(struct vol *vol);
 /* Nobody knows any more what was there: reads are OXE_IO until it is written, zeroed or trimmed (as after NVMe's Write Uncorrectable). In snapshots

@@ -632,12 +632,13 @@ static int apply_note_set(struct pool *pool, uint64_t seq, const void *record)
 
 static int prepare_pool_grow(struct pool *pool, const void *record, struct pins *pins)
 {
-	(void)pins;
 	const struct record_pool_grow *r = record;
 	uint64_t disk_clusters = rt_disk_info(pool->disk)->size_bytes / POOL_CLUSTER_BYTES;
 	if (r->cluster_count < pool->cluster_count || r->cluster_count > disk_clusters)
 		return OXE_CORRUPT;
-	return space_grow_prepare(pool->space, r->cluster_count);
+	int err = space_grow_prepare(pool->space, r->cluster_count, &pins->pages[0]);
+	pins->count += pins->pages[0] != NULL;
+	return err;
 }
 
 static int apply_pool_grow(struct pool *pool, uint64_t seq, const void *record)

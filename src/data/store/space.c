@@ -38,6 +38,7 @@ struct space {
 	struct tree bitmap;
 	uint32_t *free_in_leaf; /* 0 bits that belong to clusters anyone may own */
 	bool *lost;		/* by leaf: the page cannot be believed */
+	bool *counted; /* by leaf: free_in_leaf is of its own bits, not what the page above remembers */
 	uint64_t leaf_count, free_bits, cursor;
 	uint64_t reserve_clusters;
 	uint64_t ahead_from, ahead_to; /* told to the disk as about to be written */
@@ -84,9 +85,10 @@ static void size_to_pool(struct space *s)
 	s->leaf_count = space_bitmap_leaves(s->pool->cluster_count);
 	s->free_in_leaf = mem_realloc(s->free_in_leaf, s->leaf_count * sizeof(*s->free_in_leaf));
 	s->lost = mem_realloc(s->lost, s->leaf_count * sizeof(*s->lost));
+	s->counted = mem_realloc(s->counted, s->leaf_count * sizeof(*s->counted));
 	for (uint64_t i = old_count; i < s->leaf_count; i++) {
 		s->free_in_leaf[i] = leaf_span(s, i, &first);
-		s->lost[i] = false;
+		s->lost[i] = s->counted[i] = false;
 	}
 	/* Two thirds of it are taken already where there is a larder (checkpoint.c). */
 	uint64_t parts = pool_is_thin(s->pool) ? 1 : 3;
@@ -111,6 +113,7 @@ void space_free(struct space *s)
 	free(s->quarantine.items);
 	free(s->free_in_leaf);
 	free(s->lost);
+	free(s->counted);
 	u32map_free(&s->blocked);
 	free(s);
 }
@@ -137,7 +140,8 @@ static void leaf_lose(struct space *s, uint64_t leaf)
 	s->free_in_leaf[leaf] = 0;
 	s->pool->pages_lost++;
 	LOG_ERROR("pool.bitmap_page_lost",
-		  "which clusters are free is not known in a part of the pool: none of them is used",
+		  "which clusters are free is not known in a part of the pool: none of them is used until "
+		  "the next start",
 		  F_UUID("pool", &s->pool->ident.id), F_U64("first_cluster", leaf * BITMAP_BITS_PER_PAGE));
 }
 
@@ -145,6 +149,44 @@ static int leaf_disown(struct space *s, uint64_t leaf)
 {
 	leaf_lose(s, leaf);
 	return page_disown(&s->bitmap, leaf);
+}
+
+/* The bits are the truth. Written again, the leaf tells the page above. */
+static void leaf_count_again(struct space *s, uint64_t leaf, struct page *p)
+{
+	uint32_t free_bits = count_free_bits(s, leaf, p);
+	s->counted[leaf] = true;
+	if (free_bits == s->free_in_leaf[leaf])
+		return;
+	s->free_bits = s->free_bits - s->free_in_leaf[leaf] + free_bits;
+	s->free_in_leaf[leaf] = free_bits;
+	page_edit(p);
+}
+
+/* Pinned; NULL if it is lost, which may turn out only now: a start reads no leaves. */
+static int leaf_pin(struct space *s, uint64_t leaf, struct page **out)
+{
+	*out = NULL;
+	if (s->lost[leaf])
+		return 0;
+	int err = page_get(&s->bitmap, 0, leaf, true, out);
+	if (!err && !s->counted[leaf])
+		leaf_count_again(s, leaf, *out);
+	if (err != OXE_CORRUPT)
+		return err;
+	*out = NULL;
+	return leaf_disown(s, leaf);
+}
+
+int space_leaf_renew(struct space *s, uint64_t leaf)
+{
+	struct page *p;
+	int err = leaf_pin(s, leaf, &p);
+	if (!err && p) {
+		page_edit(p);
+		page_unpin(p);
+	}
+	return err;
 }
 
 static int load_single_leaf(struct space *s)
@@ -156,6 +198,16 @@ static int load_single_leaf(struct space *s)
 	s->free_in_leaf[0] = count_free_bits(s, 0, p);
 	page_unpin(p);
 	return 0;
+}
+
+static void leaf_count_take(struct space *s, uint64_t leaf, const struct inner_entry *e)
+{
+	if (e->page && e->generation == 0 && !MUTANT(97)) {
+		leaf_lose(s, leaf);
+		s->pool->pages_disowned++;
+	} else if (e->page && e->aux <= s->free_in_leaf[leaf]) {
+		s->free_in_leaf[leaf] = e->aux;
+	}
 }
 
 /* The level above the leaves remembers how much is free below each: one page for 496 GiB of pool. */
@@ -175,10 +227,8 @@ static int load_leaf_counts(struct space *s)
 		if (err)
 			return err;
 		const struct inner_entry *e = page_view(p);
-		for (uint64_t i = 0; i < PAGE_FANOUT && leaf + i < s->leaf_count; i++) {
-			if (e[i].page && e[i].aux <= s->free_in_leaf[leaf + i])
-				s->free_in_leaf[leaf + i] = e[i].aux;
-		}
+		for (uint64_t i = 0; i < PAGE_FANOUT && leaf + i < s->leaf_count; i++)
+			leaf_count_take(s, leaf + i, &e[i]);
 		page_unpin(p);
 	}
 	return 0;
@@ -201,12 +251,14 @@ struct root space_bitmap_root(const struct space *s)
 	return s->bitmap.root;
 }
 
-int space_grow_prepare(struct space *s, uint64_t cluster_count)
+int space_grow_prepare(struct space *s, uint64_t cluster_count, struct page **last)
 {
-	return tree_raise(&s->bitmap, space_bitmap_leaves(cluster_count));
+	*last = NULL;
+	int err = leaf_pin(s, s->leaf_count - 1, last);
+	return err ? err : tree_raise(&s->bitmap, space_bitmap_leaves(cluster_count));
 }
 
-/* The pool's cluster_count is already the new one. */
+/* The pool's cluster_count is already the new one. No bit of the last leaf changes, but the page above has to learn how many count now. */
 void space_grow(struct space *s, uint64_t old_cluster_count)
 {
 	uint64_t last = s->leaf_count - 1;
@@ -214,6 +266,8 @@ void space_grow(struct space *s, uint64_t old_cluster_count)
 		u64_min(s->pool->cluster_count, s->leaf_count * BITMAP_BITS_PER_PAGE) - old_cluster_count;
 	if (!s->lost[last])
 		s->free_in_leaf[last] += (uint32_t)in_last;
+	if (!s->lost[last] && !MUTANT(96))
+		page_edit(page_peek(&s->bitmap, 0, last, NULL));
 	s->free_bits += s->pool->cluster_count - old_cluster_count - (s->lost[last] ? in_last : 0);
 	size_to_pool(s);
 }
@@ -300,6 +354,8 @@ int space_rebuild_lost(struct space *s)
 	int err = owners_collect(s, bits);
 	for (uint64_t leaf = 0; !err && leaf < s->leaf_count; leaf++)
 		err = s->lost[leaf] ? leaf_rebuild(s, leaf, bits) : 0;
+	if (!err && s->leaf_count > 1 && !MUTANT(98)) /* the old leaves, if it was a page above them */
+		err = stray_pages_free(s->pool);
 	LOG_WARN("pool.bitmap_rebuilt", "which clusters are free was found out again from the maps",
 		 F_UUID("pool", &s->pool->ident.id), F_ERR(err));
 	free(bits);
@@ -398,17 +454,10 @@ static uint64_t usable(const struct space *s, uint64_t keep)
 
 int space_bitmap_pin(struct space *s, uint32_t cluster, struct page **out)
 {
-	uint64_t leaf = cluster / BITMAP_BITS_PER_PAGE;
 	*out = NULL;
 	if (cluster < s->pool->first_cluster || cluster >= s->pool->cluster_count)
 		return OXE_CORRUPT;
-	if (s->lost[leaf])
-		return 0;
-	int err = page_get(&s->bitmap, 0, leaf, true, out);
-	if (err != OXE_CORRUPT)
-		return err;
-	*out = NULL;
-	return leaf_disown(s, leaf);
+	return leaf_pin(s, cluster / BITMAP_BITS_PER_PAGE, out);
 }
 
 static int mark(struct space *s, uint32_t cluster, bool used)
@@ -498,10 +547,8 @@ static int search_leaf(struct space *s, uint64_t leaf, uint64_t from, uint32_t w
 	*length = 0;
 	if (s->free_in_leaf[leaf] == 0)
 		return 0;
-	int err = page_get(&s->bitmap, 0, leaf, true, page);
-	if (err == OXE_CORRUPT && leaf_disown(s, leaf))
-		return OXE_CORRUPT;
-	if (err)
+	int err = leaf_pin(s, leaf, page);
+	if (err || !*page)
 		return err;
 	*length = find_run(s, *page, u64_max(first, from), to, want, start);
 	if (*length == 0)
@@ -653,12 +700,14 @@ static int cluster_back(struct pool *pool, uint32_t cluster)
 	return err;
 }
 
-/* The next best place; nobody's window, no reserve. Quarantine is hurried along before giving up. */
+/* The next best place, no reserve. Windows are taken back and quarantine is hurried along before giving up. */
 int space_cluster_take(struct space *s, uint32_t *cluster)
 {
 	struct page *page;
 	uint64_t start;
 	uint32_t length;
+	if (usable(s, 0) == 0)
+		windows_take_back(s);
 	int err = find_clusters(s, 1, &page, &start, &length);
 	if (err == OXE_NOSPC && space_has_quarantine(s)) {
 		err = flush_wait(s->pool->flush);

@@ -64,8 +64,8 @@ OX_CHECKED int space_claim(struct space *s, uint32_t cluster);
 OX_CHECKED int space_admit_metadata(const struct space *s);
 /* Every record up to `seq` is durable: quarantined clusters up to there become usable once their readers are gone. */
 void space_durable(struct space *s, uint64_t seq);
-/* New clusters at the end are free. Suspends. */
-OX_CHECKED int space_grow_prepare(struct space *s, uint64_t cluster_count);
+/* New clusters at the end are free. Prepare suspends, and pins the last leaf into *last, also if it fails after that; NULL: it did not. */
+OX_CHECKED int space_grow_prepare(struct space *s, uint64_t cluster_count, struct page **last);
 void space_grow(struct space *s, uint64_t old_cluster_count);
 
 /* Readers: what a read finds may be freed while it waits for the device; it is not reused until the read has left. */
@@ -73,6 +73,10 @@ uint32_t space_read_enter(struct space *s);
 void space_read_leave(struct space *s, uint32_t ticket);
 /* Until every read has left that is under way now. Those that begin meanwhile do not count. Suspends. */
 void space_readers_wait(struct space *s);
+
+/* A check has found a leaf damaged on disk, or miscounted above. The next checkpoint writes it anew; or, if it is not in memory either, notes
+ * it as lost, so that the next start makes it anew. Suspends. */
+OX_CHECKED int space_leaf_renew(struct space *s, uint64_t leaf);
 
 /* Recovery, at its end: replace bitmap pages that are lost by what the maps and the usage table say, if these are whole.
  * Suspends. */

@@ -74,7 +74,8 @@ struct pool {
 	uint64_t recovery_ns, recovery_records, recovery_blocks_verified, recovery_blocks_rejected;
 	uint32_t
 		pages_lost; /* metadata pages that were needed and could not be believed, beside those of maps */
-	uint64_t *given_up; /* pages that could not be read */
+	uint32_t pages_disowned; /* of these, known to be lost when the checkpoint was written */
+	uint64_t *given_up;	 /* pages that could not be read */
 	size_t given_up_count;
 	bool has_waited;       /* for a page to become readable */
 	bool overruling;       /* the superblock before leads to records that recovery rejected */
@@ -126,7 +127,7 @@ void pool_size_limits(struct pool *pool);
 
 /* Pages pinned so that applying a record cannot need I/O. */
 struct pins {
-	struct page *pages[2 + PAGE_FANOUT];
+	struct page *pages[2 + PAGE_ENTRIES];
 	uint32_t count;
 };
 void pins_release(struct pins *pins);
@@ -215,6 +216,8 @@ typedef void garbage_fn(void *ctx, uint32_t cluster, uint16_t pages);
 /* Everything that a checkpoint made now has marked, and that is reachable from nowhere. OXE_CORRUPT: it may be, for there are problems:
  * nothing is to be done about it. Suspends. */
 OX_CHECKED int garbage_walk(struct pool *pool, garbage_fn *fn, void *ctx);
+/* Give back metadata pages that no tree names, unless a page that cannot be read may. For recovery: nothing else may run. Suspends. */
+OX_CHECKED int stray_pages_free(struct pool *pool);
 
 /* ---- recover.c ---- */
 OX_CHECKED int pool_recover(struct pool *pool);

@@ -36,10 +36,7 @@ static int give_back(struct pool *pool, const struct usage_entry *e)
 {
 	if (!e->used)
 		return metapages_give_back(pool->metapages, e->cluster);
-	for (unsigned i = 0; i < PAGES_PER_CLUSTER; i++) {
-		if (e->used >> i & 1)
-			metapage_free(pool->metapages, (uint64_t)e->cluster * PAGES_PER_CLUSTER + i);
-	}
+	metapages_free_some(pool->metapages, e->cluster, e->used);
 	return 0;
 }
 

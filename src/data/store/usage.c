@@ -12,7 +12,7 @@
 
 /* A mask for each cluster of a leaf. */
 struct masks {
-	uint16_t of[PAGE_FANOUT];
+	uint16_t of[PAGE_ENTRIES];
 };
 
 struct count {

@@ -64,13 +64,25 @@ static int run_record(struct zero_run *z, struct journal_room room)
 	return err ? err : journal_wait(pool->journal, seq);
 }
 
+/* S8: under a leaf that is there it takes no more pages than there were, and it is how a full pool gets room again. */
+static int run_admit(const struct zero_run *z)
+{
+	struct page *leaf;
+	int err = page_get(&z->layer->map, 0, z->index / PAGE_FANOUT, false, &leaf);
+	if (!err)
+		page_unpin(leaf);
+	if (err == OXE_NOENT || MUTANT(99))
+		return space_admit_metadata(z->pool->space);
+	return err || checkpoint_is_affordable(z->pool) ? err : OXE_NOSPC;
+}
+
 static int run_zero(struct zero_run *z)
 {
 	struct pool *pool = z->pool;
 	struct journal_room room = journal_room_for(1);
 	int err = checkpoint_throttle(pool);
 	if (!err)
-		err = space_admit_metadata(pool->space);
+		err = run_admit(z);
 	if (!err)
 		err = journal_reserve(pool->journal, room);
 	if (err)
@@ -141,14 +153,16 @@ static int zero_step(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes,
 	return err;
 }
 
+/* Where there is no room to hide what lies below, it goes on: further on there may be clusters to give back. */
 static int zero_blocks(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	gate_enter(vol->volume);
 	readahead_changing(vol, offset_bytes, len_bytes);
 	int err = 0;
-	while (!err && len_bytes > 0) {
+	while ((!err || err == OXE_NOSPC) && len_bytes > 0) {
 		uint64_t done_bytes;
-		err = zero_step(vol, offset_bytes, len_bytes, &done_bytes);
+		int step_err = zero_step(vol, offset_bytes, len_bytes, &done_bytes);
+		err = step_err ? step_err : err;
 		offset_bytes += done_bytes;
 		len_bytes -= done_bytes;
 	}
