@@ -35,6 +35,12 @@ test('pool_nth',
 test('pool_rot',
   executable('pool_rot_test', 'pool_rot_test.c', dependencies: [sim_pool_dep, store_dep, test_dep]),
   suite: ['unit', 'solo', 'heavy'], timeout: 120)
+test('pool_forge',
+  executable('pool_forge_test', 'pool_forge_test.c', 'pool_forge.c', dependencies: [sim_dep, store_dep, test_dep]),
+  suite: ['unit', 'solo', 'heavy'], timeout: 120)
+if fuzzing
+  executable('pool_fuzz', 'pool_fuzz.c', 'pool_forge.c', dependencies: [sim_dep, store_dep], link_args: '-fsanitize=fuzzer')
+endif
 # With the planted bugs, to show that the loss would be seen.
 if products
   foreach name : ['pool_crash', 'pool_hurt', 'pool_large', 'pool_ring', 'pool_slow_read', 'pool_sweep', 'pool_unsettled', 'pool_readahead']

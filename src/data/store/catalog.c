@@ -325,12 +325,12 @@ static int slot_move(struct catalog *c, uint32_t slot)
 	return err;
 }
 
-/* Live, a slot is the caller's by catalog_slot_take. Replayed beside damage, it may be on a lost page, or have another object that
+/* Live, a slot is the caller's by catalog_slot_take. Replayed beside damage, it may be on a lost page or far beyond the last, or have another object that
  * had to move there, or to stay: nothing refers to an object by its slot, so it moves. Not to the record's other slot. */
 int catalog_slot_prepare(struct catalog *c, uint32_t slot)
 {
-	bool may_move = c->pool->replaying && (c->damaged || c->pool->records_lost);
-	if (may_move && !slot_is_usable(c, slot))
+	bool may_move = c->pool->replaying;
+	if (may_move && (!slot_is_usable(c, slot) || slot / CATALOG_PER_PAGE > c->page_count))
 		return slot_move(c, slot);
 	int err = slot_page_get(c, slot);
 	if (!err && may_move && !MUTANT(70))
@@ -769,9 +769,10 @@ static bool entry_is_sane(const struct catalog *c, const struct catalog_entry_di
 	if (named && pool_any_name_check((const char *)e->name))
 		return false;
 	uint64_t size_bytes = le64_get(e->size_bytes);
-	if (size_bytes > VOLUME_SIZE_MAX || size_bytes % POOL_BLOCK_BYTES)
+	if (size_bytes > VOLUME_SIZE_MAX || size_bytes % POOL_BLOCK_BYTES ||
+	    le64_get(e->cluster_count) > c->pool->cluster_count)
 		return false;
-	if (le32_get(e->map.height) > PAGE_LEVELS_MAX ||
+	if (le32_get(e->map.height) > MAP_LEVELS_MAX ||
 	    le64_get(e->map.page) >= c->pool->cluster_count * PAGES_PER_CLUSTER)
 		return false;
 	if (e->kind == CATALOG_VOLUME)

@@ -220,16 +220,18 @@ static void check_usage(void *ctx, const struct usage_entry *e)
 	u32map_remove(&c->pages, e->cluster);
 }
 
-/* One bitmap leaf against what was found. Absent: all of it should be free. Returns how many are. */
-static uint32_t check_bits(struct check *c, uint64_t leaf, const uint8_t *bits)
+/* One bitmap leaf against what was found. Absent: all of it should be free. */
+static void check_bits(struct check *c, uint64_t leaf, const uint8_t *bits)
 {
 	uint64_t first = leaf * BITMAP_BITS_PER_PAGE;
 	uint64_t end = u64_min(first + BITMAP_BITS_PER_PAGE, c->pool->cluster_count);
-	uint32_t free_count = 0;
+	size_t len_bytes = u64_div_up(end - first, 8);
+	if (bits ? memcmp(bits, c->owned + first / 8, len_bytes) == 0
+		 : bytes_are_zero(c->owned + first / 8, len_bytes))
+		return;
 	for (uint64_t i = u64_max(first, c->pool->first_cluster); i < end; i++) {
 		bool marked = bits && (bits[(i - first) / 8] >> (i - first) % 8 & 1);
 		bool owned = c->owned[i / 8] >> i % 8 & 1;
-		free_count += !marked;
 		if (marked && !owned)
 			garbage_found(c, (uint32_t)i, 0);
 		if (marked && !owned && may_be_marked(c))
@@ -242,7 +244,6 @@ static uint32_t check_bits(struct check *c, uint64_t leaf, const uint8_t *bits)
 			problem(c, POOL_PROBLEM_UNMARKED, "cluster %llu is in use and marked free",
 				(unsigned long long)i);
 	}
-	return free_count;
 }
 
 /* All that a leaf says follows from the maps, so the open pool can put it right. If it cannot, the next check finds the same. */
@@ -263,10 +264,12 @@ static void check_bitmap(struct check *c)
 		int err = page_get(t, 0, leaf, false, &p);
 		bool is_right = !err || err == OXE_NOENT; /* else the walk over its pages has said so */
 		if (is_right)
-			is_right = check_bits(c, leaf, p ? page_view(p) : NULL) ==
+			check_bits(c, leaf, p ? page_view(p) : NULL);
+		if (p) {
+			is_right = space_leaf_count(c->pool->space, leaf, p) ==
 				   space_leaf_free(c->pool->space, leaf);
-		if (p)
 			page_unpin(p);
+		}
 		if (!is_right)
 			leaf_mend(c, leaf);
 	}
@@ -293,6 +296,10 @@ static void usage_page_found(void *ctx, uint64_t page)
 /* Damage that the walk over the pages does not show: entries that make no sense, a page that could not be read at the start. */
 static void check_damage(struct check *c)
 {
+	if (c->open->contradictions)
+		problem(c, POOL_PROBLEM_UNMARKED,
+			"%llu clusters or pages were given back that were marked free",
+			(unsigned long long)c->open->contradictions);
 	if (c->unreadable || !catalog_is_damaged(c->pool->catalog))
 		return;
 	c->unreadable++;

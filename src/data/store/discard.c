@@ -206,7 +206,8 @@ static void run_discard(struct discard *d, const struct run *run, uint8_t *bits)
 /* Who looks at a damaged pool shall find what is free as it is (S9). */
 static bool is_damaged(const struct pool *pool)
 {
-	return pool->pages_lost || pool->records_lost || catalog_is_damaged(pool->catalog);
+	return pool->pages_lost || pool->records_lost || pool->contradictions ||
+	       catalog_is_damaged(pool->catalog);
 }
 
 static bool goes_on(const struct discard *d)

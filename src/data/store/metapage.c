@@ -227,7 +227,9 @@ static int table_grow(struct metapages *m)
 {
 	uint32_t cluster;
 	int err = space_cluster_take(m->pool->space, &cluster);
-	if (!err)
+	if (!err && u32map_get(&m->index, cluster, NULL))
+		pool_contradicted(m->pool, "cluster", cluster);
+	else if (!err)
 		table_add(m, (struct usage_entry){.cluster = cluster});
 	return err;
 }
@@ -289,8 +291,11 @@ bool metapage_is_used(const struct metapages *m, uint64_t page)
 void metapage_free(struct metapages *m, uint64_t page)
 {
 	uint16_t bit;
+	if (!metapage_is_used(m, page)) {
+		pool_contradicted(m->pool, "page", page);
+		return;
+	}
 	struct usage_entry *e = usage_of(m, page, &bit);
-	assert(e->used & bit);
 	e->used &= (uint16_t)~bit;
 	e->held |= bit;
 	hold_page(held_by(m, m->next_generation), page);
@@ -376,7 +381,8 @@ static void table_remove(struct metapages *m, size_t index)
 /* Its bitmap page is resident. */
 static void cool(struct metapages *m, uint32_t cluster)
 {
-	space_cluster_cool(m->pool->space, cluster);
+	if (!space_cluster_cool(m->pool->space, cluster))
+		return;
 	if (MUTANT(92))
 		space_cluster_usable(m->pool->space, cluster);
 	else

@@ -214,7 +214,7 @@ void pool_state_reset(struct pool *pool)
 	state_new(pool);
 	pool->pages_lost = pool->pages_disowned = 0;
 	pool->given_up_count = 0; /* each is asked for again */
-	pool->records_lost = pool->recovery_records = 0;
+	pool->records_lost = pool->contradictions = pool->recovery_records = 0;
 }
 
 /* Background fibers end, each after what it is doing; then everything is freed. */
@@ -299,6 +299,15 @@ void pool_fail(struct pool *pool, int err, const char *why)
 	flush_fail(pool->flush);
 	discard_fail(pool->discard);
 	jobs_kick(pool->jobs);
+}
+
+void pool_contradicted(struct pool *pool, const char *what, uint64_t number)
+{
+	if (pool->contradictions++ == 0)
+		LOG_ERROR("pool.contradiction",
+			  "metadata disagrees about what is in use, though its checksums hold: copy the "
+			  "volumes to another pool",
+			  F_UUID("pool", &pool->ident.id), F_U64(what, number));
 }
 
 /* ---- another look -------------------------------------------------------------------------------------------------------------- */

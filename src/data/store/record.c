@@ -1,7 +1,7 @@
 /*
  * record.c: the fold: what each record makes true. The live pool and recovery run exactly this.
  *
- * For every type there is a row: its least length, what to bring in before (prepare), and what it does (apply). Apply finds
+ * For every type there is a row: what to bring in before (prepare), and what it does (apply). Apply finds
  * every page resident and changes only memory. In recovery what a record is about may be lost (store.h): then a leaf is NULL.
  */
 #include "base/log.h"
@@ -102,15 +102,15 @@ static int apply_define(struct pool *pool, uint64_t seq, const void *record)
 }
 
 /* Give the cluster back if no block of it holds data any more. */
-static int entry_shed(struct pool *pool, struct layer *l, struct map_entry *e, uint64_t seq)
+static void entry_shed(struct pool *pool, struct layer *l, struct map_entry *e, uint64_t seq)
 {
 	if (e->cluster == 0 || (e->defined & (uint16_t)~e->zero))
-		return 0;
+		return;
 	uint32_t cluster = e->cluster;
 	e->cluster = 0;
 	layer_count_clusters(l, -1);
 	catalog_layer_touch(l);
-	return space_mark_free(pool->space, cluster, seq);
+	space_mark_free(pool->space, cluster, seq);
 }
 
 static int prepare_reject(struct pool *pool, const void *record, struct pins *pins)
@@ -132,7 +132,8 @@ static int apply_reject(struct pool *pool, uint64_t seq, const void *record)
 	e->zero = (uint16_t)((e->zero & ~r->undefined) | r->zero);
 	e->lost = (uint16_t)((e->lost & ~r->undefined) | (r->undefined & r->zero));
 	resolve_forget(pool, l, r->index);
-	return entry_shed(pool, l, e, seq);
+	entry_shed(pool, l, e, seq);
+	return 0;
 }
 
 static int pin_clusters(struct pool *pool, uint64_t layer, uint32_t index, uint32_t count, struct pins *pins)
@@ -168,18 +169,17 @@ static int apply_zero(struct pool *pool, uint64_t seq, const void *record)
 {
 	const struct record_zero *r = record;
 	struct layer *l = catalog_layer(pool->catalog, number_get(r->layer));
-	int err = 0;
 	if (r->flags & ZERO_LOST) /* replayed after the older superblock, which may not say it */
 		pool->features |= SUPER_HAS_LOST;
-	for (uint32_t i = 0; !err && i < r->count; i++) {
+	for (uint32_t i = 0; i < r->count; i++) {
 		struct map_entry *e = entry_edit(pool, l, r->index + i);
 		if (!e)
 			return 0;
 		entry_zero(e, r, l->parent && !MUTANT(2));
 		resolve_forget(pool, l, r->index + i);
-		err = entry_shed(pool, l, e, seq);
+		entry_shed(pool, l, e, seq);
 	}
-	return err;
+	return 0;
 }
 
 static int prepare_drop(struct pool *pool, const void *record, struct pins *pins)
@@ -192,16 +192,15 @@ static int apply_drop(struct pool *pool, uint64_t seq, const void *record)
 {
 	const struct record_drop *r = record;
 	struct layer *l = catalog_layer(pool->catalog, number_get(r->layer));
-	int err = 0;
-	for (uint32_t i = 0; !err && i < r->count; i++) {
+	for (uint32_t i = 0; i < r->count; i++) {
 		struct map_entry *e = entry_edit(pool, l, r->index + i);
 		if (!e)
 			return 0;
 		e->defined = e->zero = e->lost = 0;
 		resolve_forget(pool, l, r->index + i);
-		err = entry_shed(pool, l, e, seq);
+		entry_shed(pool, l, e, seq);
 	}
-	return err;
+	return 0;
 }
 
 static int prepare_merge(struct pool *pool, const void *record, struct pins *pins)
@@ -240,7 +239,9 @@ static int merge_half(struct pool *pool, uint64_t seq, const struct record_merge
 	layer_count_clusters(own, (now != 0) - (old != 0));
 	*e = is_child ? merged_entry(r) : (struct map_entry){0};
 	catalog_layer_touch(own);
-	return old && old != r->cluster ? space_mark_free(pool->space, old, seq) : 0;
+	if (old && old != r->cluster)
+		space_mark_free(pool->space, old, seq);
+	return 0;
 }
 
 /* Of the two old clusters the one that is not the new one is given back. */
@@ -254,21 +255,20 @@ static int apply_merge(struct pool *pool, uint64_t seq, const void *record)
 		return to ? merge_half(pool, seq, r, child, to, true)
 			  : merge_half(pool, seq, r, l, from, false);
 	uint32_t old[2] = {from->cluster, to->cluster};
-	int err = 0;
 	if (r->cluster && r->cluster != old[0] && r->cluster != old[1])
 		return OXE_CORRUPT;
 	layer_count_clusters(l, -(old[0] != 0));
 	layer_count_clusters(child, (r->cluster != 0) - (old[1] != 0));
 	*from = (struct map_entry){0};
 	*to = merged_entry(r);
-	for (unsigned i = 0; !err && i < 2; i++) {
+	for (unsigned i = 0; i < 2; i++) {
 		if (old[i] && old[i] != r->cluster)
-			err = space_mark_free(pool->space, old[i], seq);
+			space_mark_free(pool->space, old[i], seq);
 	}
 	catalog_layer_touch(l);
 	catalog_layer_touch(child);
 	resolve_forget(pool, l, r->index);
-	return err;
+	return 0;
 }
 
 /* ---- volumes and layers --------------------------------------------------------------------------------------------------- */
@@ -277,6 +277,13 @@ static void name_copy(char out[POOL_NAME_MAX + 1], const uint8_t name[64])
 {
 	memcpy(out, name, POOL_NAME_MAX);
 	out[POOL_NAME_MAX] = '\0';
+}
+
+static bool number_is_new(const struct pool *pool, struct number_disk n)
+{
+	uint64_t number = number_get(n);
+	return number > 0 && number < NUMBER_END && !catalog_layer(pool->catalog, number) &&
+	       !catalog_volume(pool->catalog, number);
 }
 
 static int prepare_volume_create(struct pool *pool, const void *record, struct pins *pins)
@@ -298,6 +305,8 @@ static int apply_volume_create(struct pool *pool, uint64_t seq, const void *reco
 	memcpy(head_id.b, r->head_id, sizeof(head_id.b));
 	name_copy(name, r->name);
 	if ((number_get(r->parent) && !parent) || catalog_volume_by_id(pool->catalog, &id))
+		return OXE_CORRUPT;
+	if (!number_is_new(pool, r->number) || !number_is_new(pool, r->head_number))
 		return OXE_CORRUPT;
 	struct volume *v = catalog_volume_add(pool->catalog, number_get(r->number), r->slot, &id, name);
 	v->size_bytes = number_get(r->size_bytes);
@@ -442,7 +451,7 @@ static int apply_snapshot(struct pool *pool, uint64_t seq, const void *record)
 	const struct record_snapshot *r = record;
 	struct volume *v = catalog_volume_refer(pool->catalog, number_get(r->volume));
 	struct uuid head_id;
-	if (!v)
+	if (!v || !number_is_new(pool, r->new_head))
 		return OXE_CORRUPT;
 	struct layer *sealed = volume_head(v);
 	pool->records_lost += !sealed || v->lost;
@@ -486,7 +495,8 @@ static int apply_revert(struct pool *pool, uint64_t seq, const void *record)
 	struct volume *v = catalog_volume_refer(pool->catalog, number_get(r->volume));
 	struct layer *to = catalog_layer_refer(pool->catalog, number_get(r->layer));
 	struct uuid head_id;
-	if (!v || !to || (!to->map.lost && (to->volume != v || !to->sealed)))
+	if (!v || !to || !number_is_new(pool, r->new_head) ||
+	    (!to->map.lost && (to->volume != v || !to->sealed)))
 		return OXE_CORRUPT;
 	struct layer *old = volume_head(v);
 	pool->records_lost += v->lost;
@@ -664,87 +674,27 @@ static int prepare_nothing(struct pool *pool, const void *record, struct pins *p
 /* ---- the table ------------------------------------------------------------------------------------------------------------ */
 
 static const struct {
-	uint32_t len_bytes;
 	int (*prepare)(struct pool *pool, const void *record, struct pins *pins);
 	int (*apply)(struct pool *pool, uint64_t seq, const void *record);
 } types[RECORD_TYPES] = {
-	[RECORD_DEFINE] = {sizeof(struct record_define), prepare_define, apply_define},
-	[RECORD_REJECT] = {sizeof(struct record_reject), prepare_reject, apply_reject},
-	[RECORD_ZERO] = {sizeof(struct record_zero), prepare_zero, apply_zero},
-	[RECORD_MERGE] = {sizeof(struct record_merge), prepare_merge, apply_merge},
-	[RECORD_DROP] = {sizeof(struct record_drop), prepare_drop, apply_drop},
-	[RECORD_VOLUME_CREATE] = {sizeof(struct record_volume_create), prepare_volume_create,
-				  apply_volume_create},
-	[RECORD_VOLUME_SET] = {sizeof(struct record_volume_set), prepare_nothing, apply_volume_set},
-	[RECORD_VOLUME_DELETE] = {sizeof(struct record_volume_delete), prepare_volume_delete,
-				  apply_volume_delete},
-	[RECORD_SNAPSHOT] = {offsetof(struct record_snapshot, size_bytes), prepare_snapshot, apply_snapshot},
-	[RECORD_LAYER_SET] = {sizeof(struct record_layer_set), prepare_nothing, apply_layer_set},
-	[RECORD_REVERT] = {sizeof(struct record_revert), prepare_revert, apply_revert},
-	[RECORD_LAYER_REMOVE] = {sizeof(struct record_layer_one), prepare_nothing, apply_layer_remove},
-	[RECORD_LAYER_DETACH] = {sizeof(struct record_layer_one), prepare_nothing, apply_layer_detach},
-	[RECORD_POOL_GROW] = {sizeof(struct record_pool_grow), prepare_pool_grow, apply_pool_grow},
-	[RECORD_DEFINE_OVER] = {sizeof(struct record_define_over), prepare_define, apply_define},
-	[RECORD_NOTE_SET] = {sizeof(struct record_note_set), prepare_note_set, apply_note_set},
-	[RECORD_GRAFT] = {sizeof(struct record_graft), prepare_graft, apply_graft},
+	[RECORD_DEFINE] = {prepare_define, apply_define},
+	[RECORD_REJECT] = {prepare_reject, apply_reject},
+	[RECORD_ZERO] = {prepare_zero, apply_zero},
+	[RECORD_MERGE] = {prepare_merge, apply_merge},
+	[RECORD_DROP] = {prepare_drop, apply_drop},
+	[RECORD_VOLUME_CREATE] = {prepare_volume_create, apply_volume_create},
+	[RECORD_VOLUME_SET] = {prepare_nothing, apply_volume_set},
+	[RECORD_VOLUME_DELETE] = {prepare_volume_delete, apply_volume_delete},
+	[RECORD_SNAPSHOT] = {prepare_snapshot, apply_snapshot},
+	[RECORD_LAYER_SET] = {prepare_nothing, apply_layer_set},
+	[RECORD_REVERT] = {prepare_revert, apply_revert},
+	[RECORD_LAYER_REMOVE] = {prepare_nothing, apply_layer_remove},
+	[RECORD_LAYER_DETACH] = {prepare_nothing, apply_layer_detach},
+	[RECORD_POOL_GROW] = {prepare_pool_grow, apply_pool_grow},
+	[RECORD_DEFINE_OVER] = {prepare_define, apply_define},
+	[RECORD_NOTE_SET] = {prepare_note_set, apply_note_set},
+	[RECORD_GRAFT] = {prepare_graft, apply_graft},
 };
-
-static bool range_is_sane(uint32_t index, uint32_t count)
-{
-	return count > 0 && count <= PAGE_FANOUT && index % PAGE_FANOUT + count <= PAGE_FANOUT;
-}
-
-static bool size_is_sane(struct number_disk size)
-{
-	uint64_t size_bytes = number_get(size);
-	return size_bytes >= VOLUME_SIZE_MIN && size_bytes <= VOLUME_SIZE_MAX &&
-	       size_bytes % POOL_BLOCK_BYTES == 0;
-}
-
-int record_check(const struct record_head *head)
-{
-	const struct record_define *define = (const void *)head;
-	const struct record_zero *zero = (const void *)head;
-	const struct record_drop *drop = (const void *)head;
-	const struct record_note_set *note = (const void *)head;
-	const struct record_snapshot *snapshot = (const void *)head;
-	const struct record_graft *graft = (const void *)head;
-	if (head->type == 0 || head->type >= RECORD_TYPES || head->len_bytes < types[head->type].len_bytes)
-		return OXE_CORRUPT;
-	uint32_t extra = head->len_bytes - types[head->type].len_bytes;
-	switch (head->type) {
-	case RECORD_DEFINE:
-		return define->mask && extra == 4 * (unsigned)__builtin_popcount(define->mask) ? 0
-											       : OXE_CORRUPT;
-	case RECORD_DEFINE_OVER:
-		return define->mask && __builtin_popcount(define->mask) <= (int)OVER_BLOCKS_MAX &&
-				       extra == sizeof(struct over_block) *
-							(unsigned)__builtin_popcount(define->mask)
-			       ? 0
-			       : OXE_CORRUPT;
-	case RECORD_ZERO:
-		return extra == 0 && range_is_sane(zero->index, zero->count) &&
-				       zero->flags <= (ZERO_SAID | ZERO_LOST)
-			       ? 0
-			       : OXE_CORRUPT;
-	case RECORD_DROP:
-		return extra == 0 && range_is_sane(drop->index, drop->count) ? 0 : OXE_CORRUPT;
-	case RECORD_NOTE_SET:
-		return note->kind < NOTE_KINDS && note->len_bytes <= NOTE_BYTES_MAX &&
-				       extra == u64_align_up(note->len_bytes, 4)
-			       ? 0
-			       : OXE_CORRUPT;
-	case RECORD_SNAPSHOT:
-		return extra == 0 || (extra == sizeof(struct number_disk) &&
-				      size_is_sane(snapshot->size_bytes))
-			       ? 0
-			       : OXE_CORRUPT;
-	case RECORD_GRAFT:
-		return extra == 0 && size_is_sane(graft->size_bytes) ? 0 : OXE_CORRUPT;
-	default:
-		return extra == 0 && head->len_bytes <= RECORD_BYTES_USUAL ? 0 : OXE_CORRUPT;
-	}
-}
 
 int record_prepare(struct pool *pool, const struct record_head *record, struct pins *pins)
 {

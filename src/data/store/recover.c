@@ -445,7 +445,7 @@ static int fold(struct recovery *r, const struct super *s, struct journal_positi
 static bool is_damaged(const struct pool *pool, int err)
 {
 	return err == OXE_CORRUPT || err == OXE_IO || pool->pages_lost > pool->pages_disowned ||
-	       pool->records_lost || (!err && catalog_is_damaged(pool->catalog));
+	       pool->records_lost || pool->contradictions || (!err && catalog_is_damaged(pool->catalog));
 }
 
 /* S9: the checkpoint has damaged metadata. What it replaced is still there, and the journal since then too: if that is whole,

@@ -118,16 +118,17 @@ void space_free(struct space *s)
 	free(s);
 }
 
-static uint32_t count_free_bits(struct space *s, uint64_t leaf, const struct page *p)
+uint32_t space_leaf_count(const struct space *s, uint64_t leaf, const struct page *p)
 {
-	const uint8_t *bits = page_view(p);
-	uint64_t first, free_bits = 0;
-	uint32_t span = leaf_span(s, leaf, &first);
-	for (uint64_t i = 0; i < span; i++) {
-		uint64_t bit = (first + i) % BITMAP_BITS_PER_PAGE;
-		free_bits += !(bits[bit / 8] >> bit % 8 & 1);
+	const le64 *words = page_view(p);
+	uint64_t first;
+	uint32_t span = leaf_span(s, leaf, &first), used = 0;
+	for (uint64_t bit = first % BITMAP_BITS_PER_PAGE, end = bit + span, step; bit < end; bit += step) {
+		uint64_t word = le64_get(words[bit / 64]) >> bit % 64;
+		step = u64_min(64 - bit % 64, end - bit);
+		used += (unsigned)__builtin_popcountll(word << (64 - step));
 	}
-	return (uint32_t)free_bits;
+	return span - used;
 }
 
 /* What is given back below it is not noted, so it must not be believed again. */
@@ -154,7 +155,7 @@ static int leaf_disown(struct space *s, uint64_t leaf)
 /* The bits are the truth. Written again, the leaf tells the page above. */
 static void leaf_count_again(struct space *s, uint64_t leaf, struct page *p)
 {
-	uint32_t free_bits = count_free_bits(s, leaf, p);
+	uint32_t free_bits = space_leaf_count(s, leaf, p);
 	s->counted[leaf] = true;
 	if (free_bits == s->free_in_leaf[leaf])
 		return;
@@ -195,7 +196,7 @@ static int load_single_leaf(struct space *s)
 	int err = page_get(&s->bitmap, 0, 0, true, &p);
 	if (err)
 		return err == OXE_CORRUPT ? leaf_disown(s, 0) : err;
-	s->free_in_leaf[0] = count_free_bits(s, 0, p);
+	s->free_in_leaf[0] = space_leaf_count(s, 0, p);
 	page_unpin(p);
 	return 0;
 }
@@ -328,7 +329,7 @@ static int leaf_rebuild(struct space *s, uint64_t leaf, const uint8_t *bits)
 	uint64_t count = u64_min(s->pool->cluster_count - first, BITMAP_BITS_PER_PAGE);
 	memcpy(page_edit(p), bits + first / 8, u64_div_up(count, 8));
 	s->lost[leaf] = false;
-	s->free_in_leaf[leaf] = count_free_bits(s, leaf, p);
+	s->free_in_leaf[leaf] = space_leaf_count(s, leaf, p);
 	s->free_bits += s->free_in_leaf[leaf];
 	s->pool->pages_lost--;
 	page_unpin(p);
@@ -487,12 +488,19 @@ int space_mark_used(struct space *s, uint32_t cluster)
 	return err;
 }
 
-int space_mark_free(struct space *s, uint32_t cluster, uint64_t seq)
+/* False: no bit was cleared. */
+static bool unmark(struct space *s, uint32_t cluster)
 {
 	int err = mark(s, cluster, false);
-	if (!err && !MUTANT(32) && !s->lost[cluster / BITMAP_BITS_PER_PAGE])
+	if (err)
+		pool_contradicted(s->pool, "cluster", cluster);
+	return !err && !s->lost[cluster / BITMAP_BITS_PER_PAGE];
+}
+
+void space_mark_free(struct space *s, uint32_t cluster, uint64_t seq)
+{
+	if (unmark(s, cluster) && !MUTANT(32))
 		quarantine_add(s, cluster, seq);
-	return err;
 }
 
 static bool is_marked(struct space *s, uint32_t cluster)
@@ -730,11 +738,12 @@ int space_cluster_take(struct space *s, uint32_t *cluster)
 	return err;
 }
 
-void space_cluster_cool(struct space *s, uint32_t cluster)
+bool space_cluster_cool(struct space *s, uint32_t cluster)
 {
-	int err = mark(s, cluster, false);
-	assert(!err);
-	u32map_put(&s->blocked, cluster, 0);
+	bool is_free = unmark(s, cluster);
+	if (is_free)
+		u32map_put(&s->blocked, cluster, 0);
+	return is_free;
 }
 
 void space_cluster_usable(struct space *s, uint32_t cluster)

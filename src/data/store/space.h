@@ -54,9 +54,10 @@ void space_untake(struct space *s, uint32_t cluster);
  * Suspends. */
 OX_CHECKED int space_bitmap_pin(struct space *s, uint32_t cluster, struct page **out);
 /* The fold: set or clear the bit of a resident page; a cleared one goes into quarantine until block `seq` of the journal is
- * durable. OXE_CORRUPT if the bit is so already or the cluster can be nobody's: two records disagree about an owner. */
+ * durable. OXE_CORRUPT if the bit is set already or the cluster can be nobody's: two records disagree about an owner. Of one
+ * that is clear already see pool_contradicted. */
 OX_CHECKED int space_mark_used(struct space *s, uint32_t cluster);
-OX_CHECKED int space_mark_free(struct space *s, uint32_t cluster, uint64_t seq);
+void space_mark_free(struct space *s, uint32_t cluster, uint64_t seq);
 /* As space_mark_used, but a cluster that is somebody's already is no error. For recovery beside lost metadata: the owner may
  * be among what was lost. */
 OX_CHECKED int space_claim(struct space *s, uint32_t cluster);
@@ -96,8 +97,8 @@ bool space_has_quarantine(const struct space *s);
 
 /* Take one, marked used without a record: a checkpoint makes it so. It has space under it, also in a sparse file. Suspends. */
 OX_CHECKED int space_cluster_take(struct space *s, uint32_t *cluster);
-/* Marked free, its bitmap page resident, but not usable until space_cluster_usable. Do not suspend. */
-void space_cluster_cool(struct space *s, uint32_t cluster);
+/* Marked free, its bitmap page resident, but not usable until space_cluster_usable; false if no bit changed. Do not suspend. */
+bool space_cluster_cool(struct space *s, uint32_t cluster);
 void space_cluster_usable(struct space *s, uint32_t cluster);
 
 /* ---- numbers ---- */
@@ -111,5 +112,7 @@ void space_numbers(const struct space *s, struct space_numbers *out);
 /* For the checker, and for freezing: the bitmap, and how many clusters under one of its leaves are free. */
 struct tree *space_bitmap(struct space *s);
 uint32_t space_leaf_free(const struct space *s, uint64_t leaf);
+/* The same, counted now from the leaf itself. */
+uint32_t space_leaf_count(const struct space *s, uint64_t leaf, const struct page *p);
 
 #endif

@@ -77,9 +77,10 @@ struct pool {
 	uint32_t pages_disowned; /* of these, known to be lost when the checkpoint was written */
 	uint64_t *given_up;	 /* pages that could not be read */
 	size_t given_up_count;
-	bool has_waited;       /* for a page to become readable */
-	bool overruling;       /* the superblock before leads to records that recovery rejected */
-	uint64_t records_lost; /* replayed about something lost */
+	bool has_waited;	 /* for a page to become readable */
+	bool overruling;	 /* the superblock before leads to records that recovery rejected */
+	uint64_t records_lost;	 /* replayed about something lost */
+	uint64_t contradictions; /* pool_contradicted */
 	uint64_t check_pages_read, check_pages_total; /* of the check under way; 0: there is none */
 	/* The log has that it cannot be believed: whoever needs the page asks for it again and again. */
 	uint64_t told_page;
@@ -98,6 +99,10 @@ static inline void *io_alloc(size_t len_bytes)
 
 /* A device error that leaves memory ahead of the disk: stop acknowledging, wake everybody. Logged here, once. */
 void pool_fail(struct pool *pool, int err, const char *why);
+
+/* S9: something is given back that is free already: pages that are each believed disagree. It stays free, and the pool goes on; the first time is
+ * logged, checks tell of it, and nothing is discarded any more. `what` is "cluster" or "page". */
+void pool_contradicted(struct pool *pool, const char *what, uint64_t number);
 
 /* Metadata in memory as before anything was read: for recovery, which may have to begin again. */
 void pool_state_reset(struct pool *pool);
@@ -139,7 +144,7 @@ OX_CHECKED int record_prepare(struct pool *pool, const struct record_head *recor
  * They change what can be changed. A cluster they give to someone is in use from then on, and one they give back stays so: what is
  * lost may own it. What could not be noted is disowned, lest it be believed later without this record. */
 OX_CHECKED int record_apply(struct pool *pool, uint64_t seq, const struct record_head *record);
-/* Is the record long enough for its type, and its numbers sane? For bytes from disk. */
+/* Is the record long enough for its type, and its numbers sane? For bytes from disk (record_check.c). */
 OX_CHECKED int record_check(const struct record_head *record);
 /* Append and apply: the commit of a live operation. Needs a journal reservation; returns the journal block. */
 uint64_t record_commit(struct pool *pool, const struct record_head *record);

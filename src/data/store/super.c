@@ -49,6 +49,7 @@ static bool is_sane(const struct super *s, uint64_t disk_bytes)
 {
 	uint64_t journal_clusters = s->journal_blocks * JOURNAL_BLOCK_BYTES / POOL_CLUSTER_BYTES;
 	return s->generation > 0 && s->replay_seq > 0 && s->next_number > 0 &&
+	       (s->generation | s->replay_seq | s->next_number) < NUMBER_END &&
 	       s->cluster_count <= disk_bytes / POOL_CLUSTER_BYTES && s->cluster_count < UINT32_MAX &&
 	       s->journal_blocks >= JOURNAL_BYTES_MIN / JOURNAL_BLOCK_BYTES &&
 	       s->journal_blocks <= JOURNAL_BYTES_MAX / JOURNAL_BLOCK_BYTES &&
@@ -122,6 +123,14 @@ static int both_bad(int a, int b)
 	return a == OXE_CORRUPT || b == OXE_CORRUPT ? OXE_CORRUPT : OXE_IO;
 }
 
+/* Is it the checkpoint just before, with the journal between the two still in the ring? */
+static bool leads_to(const struct super *older, const struct super *newest)
+{
+	return older->generation + 1 == newest->generation && uuid_equal(&older->pool_id, &newest->pool_id) &&
+	       older->journal_blocks == newest->journal_blocks && older->replay_seq <= newest->replay_seq &&
+	       newest->replay_seq - older->replay_seq < newest->journal_blocks;
+}
+
 int super_read(struct rt_disk *disk, struct super *newest, struct super *older, bool *unreadable)
 {
 	struct super slots[2];
@@ -151,8 +160,7 @@ int super_read(struct rt_disk *disk, struct super *newest, struct super *older, 
 	}
 	unsigned new_slot = slots[1].generation > slots[0].generation;
 	*newest = slots[new_slot];
-	if (slots[new_slot ^ 1].generation + 1 == newest->generation &&
-	    uuid_equal(&slots[0].pool_id, &slots[1].pool_id))
+	if (leads_to(&slots[new_slot ^ 1], newest))
 		*older = slots[new_slot ^ 1];
 	return 0;
 }

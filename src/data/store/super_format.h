@@ -23,6 +23,9 @@
 #define SUPER_SLOT_BYTES     65536u /* slot i starts at i * SUPER_SLOT_BYTES */
 #define SUPER_NAME_BYTES     64u
 
+/* Generations, journal blocks, and numbers of volumes and layers only ever grow, and never so far: whoever says so lies. */
+#define NUMBER_END (1ull << 62)
+
 #define JOURNAL_FIRST_CLUSTER 2u
 
 /* Where a tree's root page is. page 0: the tree is empty. */

@@ -455,6 +455,8 @@ static int extents_walk(struct vol *vol, const struct layer *since, uint64_t off
 			return 0;
 		offset_bytes += c.len_bytes;
 		len_bytes -= c.len_bytes;
+		if ((c.index + 1) % PAGE_FANOUT == 0)
+			fiber_yield(); /* others run, though terabytes of map be in memory */
 	}
 	return 0;
 }

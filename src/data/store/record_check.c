@@ -1,0 +1,135 @@
+/*
+ * record_check.c: whether a record from disk can be one at all, by itself. Whether it fits the state is for the fold to say (record.c).
+ *
+ * For every type there is a row: its least length, how much may follow, and what must hold of its fields.
+ */
+#include "data/store/store.h"
+
+#define INDEX_END (VOLUME_SIZE_MAX / POOL_CLUSTER_BYTES)
+
+/* Clusters of a volume, under one leaf. */
+static bool range_is_sane(uint32_t index, uint32_t count)
+{
+	return index < INDEX_END && count > 0 && count <= PAGE_FANOUT - index % PAGE_FANOUT;
+}
+
+static bool size_is_sane(struct number_disk size)
+{
+	uint64_t size_bytes = number_get(size);
+	return size_bytes >= VOLUME_SIZE_MIN && size_bytes <= VOLUME_SIZE_MAX &&
+	       size_bytes % POOL_BLOCK_BYTES == 0;
+}
+
+static bool name_is_sane(const uint8_t name[POOL_NAME_MAX + 1])
+{
+	return name[POOL_NAME_MAX] == '\0' && pool_any_name_check((const char *)name) == 0;
+}
+
+static bool define_is_sane(const void *record)
+{
+	const struct record_define *r = record;
+	size_t each_bytes = r->head.type == RECORD_DEFINE ? sizeof(r->crc[0]) : sizeof(struct over_block);
+	return range_is_sane(r->index, 1) && r->mask &&
+	       r->head.len_bytes == sizeof(*r) + each_bytes * (unsigned)__builtin_popcount(r->mask);
+}
+
+static bool reject_is_sane(const void *record)
+{
+	const struct record_reject *r = record;
+	return range_is_sane(r->index, 1);
+}
+
+static bool zero_is_sane(const void *record)
+{
+	const struct record_zero *r = record;
+	return range_is_sane(r->index, r->count) && r->flags <= (ZERO_SAID | ZERO_LOST);
+}
+
+static bool merge_is_sane(const void *record)
+{
+	const struct record_merge *r = record;
+	bool has_data = r->defined & ~r->zero;
+	return range_is_sane(r->index, 1) && number_get(r->layer) != number_get(r->child) &&
+	       has_data == (r->cluster != 0);
+}
+
+static bool drop_is_sane(const void *record)
+{
+	const struct record_drop *r = record;
+	return range_is_sane(r->index, r->count);
+}
+
+static bool volume_create_is_sane(const void *record)
+{
+	const struct record_volume_create *r = record;
+	return name_is_sane(r->name) && size_is_sane(r->size_bytes) &&
+	       (r->lba_bytes == 512 || r->lba_bytes == 4096) && r->slot != r->head_slot;
+}
+
+static bool volume_set_is_sane(const void *record)
+{
+	const struct record_volume_set *r = record;
+	return name_is_sane(r->name) && size_is_sane(r->size_bytes);
+}
+
+static bool snapshot_is_sane(const void *record)
+{
+	const struct record_snapshot *r = record;
+	bool has_no_size = r->head.len_bytes == offsetof(struct record_snapshot, size_bytes);
+	return name_is_sane(r->name) &&
+	       (has_no_size || (r->head.len_bytes == sizeof(*r) && size_is_sane(r->size_bytes)));
+}
+
+static bool layer_set_is_sane(const void *record)
+{
+	const struct record_layer_set *r = record;
+	return !(r->flags & LAYER_NAMED) || name_is_sane(r->name);
+}
+
+static bool note_set_is_sane(const void *record)
+{
+	const struct record_note_set *r = record;
+	return r->kind < NOTE_KINDS && r->head.len_bytes == sizeof(*r) + u64_align_up(r->len_bytes, 4);
+}
+
+static bool graft_is_sane(const void *record)
+{
+	const struct record_graft *r = record;
+	return size_is_sane(r->size_bytes);
+}
+
+static const struct shape {
+	uint32_t len_bytes, more_bytes;
+	bool (*is_sane)(const void *record); /* NULL: any fields will do */
+} shapes[RECORD_TYPES] = {
+	[RECORD_DEFINE] = {sizeof(struct record_define),
+			   POOL_CLUSTER_BYTES / POOL_BLOCK_BYTES * sizeof(uint32_t), define_is_sane},
+	[RECORD_DEFINE_OVER] = {sizeof(struct record_define_over),
+				OVER_BLOCKS_MAX * sizeof(struct over_block), define_is_sane},
+	[RECORD_REJECT] = {sizeof(struct record_reject), 0, reject_is_sane},
+	[RECORD_ZERO] = {sizeof(struct record_zero), 0, zero_is_sane},
+	[RECORD_MERGE] = {sizeof(struct record_merge), 0, merge_is_sane},
+	[RECORD_DROP] = {sizeof(struct record_drop), 0, drop_is_sane},
+	[RECORD_VOLUME_CREATE] = {sizeof(struct record_volume_create), 0, volume_create_is_sane},
+	[RECORD_VOLUME_SET] = {sizeof(struct record_volume_set), 0, volume_set_is_sane},
+	[RECORD_VOLUME_DELETE] = {sizeof(struct record_volume_delete)},
+	[RECORD_SNAPSHOT] = {offsetof(struct record_snapshot, size_bytes), sizeof(struct number_disk),
+			     snapshot_is_sane},
+	[RECORD_LAYER_SET] = {sizeof(struct record_layer_set), 0, layer_set_is_sane},
+	[RECORD_REVERT] = {sizeof(struct record_revert)},
+	[RECORD_LAYER_REMOVE] = {sizeof(struct record_layer_one)},
+	[RECORD_LAYER_DETACH] = {sizeof(struct record_layer_one)},
+	[RECORD_POOL_GROW] = {sizeof(struct record_pool_grow)},
+	[RECORD_NOTE_SET] = {sizeof(struct record_note_set), NOTE_BYTES_MAX, note_set_is_sane},
+	[RECORD_GRAFT] = {sizeof(struct record_graft), 0, graft_is_sane},
+};
+
+int record_check(const struct record_head *head)
+{
+	if (head->type == 0 || head->type >= RECORD_TYPES)
+		return OXE_CORRUPT;
+	const struct shape *s = &shapes[head->type];
+	if (head->len_bytes < s->len_bytes || head->len_bytes > s->len_bytes + s->more_bytes)
+		return OXE_CORRUPT;
+	return !s->is_sane || s->is_sane(head) ? 0 : OXE_CORRUPT;
+}
