@@ -42,7 +42,8 @@ struct cluster_engine {
 	struct uuid id;
 	uint64_t number;
 	struct cluster_node *node;
-	bool is_over; /* fenced, or its process is gone */
+	bool is_over;	/* fenced, or its process is gone */
+	bool is_moving; /* a copy is being added or given up */
 };
 
 struct cluster_node {

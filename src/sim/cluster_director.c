@@ -40,6 +40,11 @@ bool versions_change(uint64_t seed)
 	return seed / 64 % 8 == 5;
 }
 
+bool moves_copies(uint64_t seed)
+{
+	return seed / 1024 % 2 == 1 && climate_of(seed) != LOST_SECTORS && climate_of(seed) != DAMAGED_PAGES;
+}
+
 /* Each up to a tenth off, either way: as much as a lease has to bear (V5, mirror.h). */
 uint32_t clock_permille(struct run *r)
 {
@@ -85,7 +90,9 @@ int filler_make(struct cluster_node *n, struct pool *pool)
 	memset(data, 1, MiB);
 	pool_stats(pool, &stats);
 	uint64_t left_bytes = (4 + chance(the_run, 16)) * MiB;
-	for (uint64_t at = 0; !err && at + left_bytes < stats.free_bytes; at += MiB)
+	uint64_t room_bytes =
+		stats.free_bytes - (narrow_active ? stats.reserve_bytes + 2 * MiB : 0); /* for its maps */
+	for (uint64_t at = 0; !err && at + left_bytes < room_bytes; at += MiB)
 		err = vol_write(vol, data, at, MiB, 0);
 	if (vol)
 		vol_close(vol);

@@ -95,5 +95,9 @@ const struct pool_mutant cluster_mutants[] = {
 	{288, "members that fail one after the other are waited for, for ever", .rare = true},
 	{289, "what a copy keeps of the view is not told to the program that serves it now", .rare = true},
 	{290, "a snapshot that is filled in later is as old as that"},
+	{291, "what nobody has written is looked at, window by window", .rare = true},
+	{292, "what one copy has not touched is passed over, whatever the others have"},
+	{293, "a write that ends inside a block is copied whole, however long it is", .rare = true},
+	{294, "a member is given up without a word from those that stay", .rare = true},
 	{0},
 };

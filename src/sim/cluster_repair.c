@@ -7,6 +7,7 @@
  *     a pool is worn out   its own pages are damaged, and it has no room or no list of volumes any more: another takes its place in the same way
  *     somebody looks       every few seconds: the volume is given a copy in the new pool, and gives up the one in the old. Does it wait, and one of
  *                          those it waits for is lost, a member that answers is salvaged: it lacks at most what was not flushed
+ *     somebody moves       copies that are well, or half filled, or being filled from, amid all faults
  */
 #include "base/log.h"
 #include "data/engine/keepsake.h"
@@ -163,8 +164,45 @@ static bool has_work(const struct run *r)
 	return false;
 }
 
+/* One node's copy is given up, or it is given one. What was given up stays in its pool, and is stale when it is added again. */
+static void mover(void *arg)
+{
+	struct cluster_engine *e = arg;
+	struct cluster *cl = &the_run->cluster;
+	struct uuid id = cl->nodes[chance(the_run, CLUSTER_NODES)].pool_id;
+	int err = view_find(&cl->view, &id) ? mirror_copy_forget(e->mirror, &id)
+					    : mirror_copy_add(e->mirror, &id);
+	if (err && !is_over_error(err) && err != OXE_BUSY)
+		cluster_fail(cl, "moving a copy got %s", err_name(err));
+	e->is_moving = false;
+}
+
+/* The engine that the view names, if it can be asked for something. */
+static struct cluster_engine *owner_find(const struct run *r)
+{
+	for (uint32_t i = 0; i < r->engine_count; i++) {
+		struct cluster_engine *e = r->engines[i];
+		if (!e->is_over && e->mirror && uuid_equal(&e->id, &r->cluster.view.engine_id) &&
+		    !sim_node_is_paused(e->node->machine))
+			return e;
+	}
+	return NULL;
+}
+
+static void move_look(struct run *r)
+{
+	struct cluster_engine *e = owner_find(r);
+	if (!e || e->is_moving || now_ns(r) < r->move_ns)
+		return;
+	r->move_ns = now_ns(r) + chance(r, LOOK_NS);
+	e->is_moving = true;
+	fiber_spawn(sim_node_rt(e->node->machine), "mover", mover, e);
+}
+
 void repair_look(struct run *r)
 {
+	if (r->moves_copies && !r->faults_are_over)
+		move_look(r);
 	if (r->damage_count && !r->clients_stop && now_ns(r) >= r->replace_ns) {
 		r->replace_ns = now_ns(r) + LOOK_NS;
 		pools_replace(r);
@@ -172,14 +210,9 @@ void repair_look(struct run *r)
 	if (!has_work(r) || now_ns(r) < r->repair_ns)
 		return;
 	r->repair_ns = now_ns(r) + LOOK_NS;
-	for (uint32_t i = 0; i < r->engine_count; i++) {
-		struct cluster_engine *e = r->engines[i];
-		if (e->is_over || !e->mirror || !uuid_equal(&e->id, &r->cluster.view.engine_id) ||
-		    sim_node_is_paused(e->node->machine))
-			continue;
+	struct cluster_engine *e = owner_find(r);
+	if (e)
 		fiber_spawn(sim_node_rt(e->node->machine), "repairer", repairer, e);
-		return;
-	}
 }
 
 /* ---- what it is a clone of ------------------------------------------------------------------------------------------------- */

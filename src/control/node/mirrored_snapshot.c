@@ -134,6 +134,12 @@ int mirrored_snapshot_create(struct node *n, const struct uuid *volume_id, const
 	*created = !layer_find(v, uuid_format(id, text), &layer);
 	err = mirror_snapshot(v->mirror, id, name, pause_ns);
 	err = mirrored_engine_said(why, err, v->name, "take a snapshot of");
+	if (err == OXE_TOOBIG) {
+		err = why_set(why, OXE_NOSPC,
+			      "\"%s\" has %u snapshots, the most that a mirrored volume can have", v->name,
+			      MIRROR_SNAPSHOTS_MAX);
+		why_hint(why, "delete some: 'oxbow snapshot list %s'", v->name);
+	}
 	if (!err && *created)
 		LOG_INFO("snapshot.created", "a snapshot was taken", F_UUID("snapshot", id),
 			 F_STR("snapshot_name", name), F_UUID("volume", &v->id),

@@ -13,7 +13,7 @@
 #define RETRIES_MOST	 20  /* times the first pause */
 #define REFUSALS_MOST	 900 /* 3 minutes */
 #define INTENT_IDLE_NS	 (5 * NS_PER_S)
-#define INTENTS_MAX	 1024u
+#define INTENTS_MAX	 NARROW(1024u, 4u)
 #define ABSENT_MAX_NS	 (86400 * NS_PER_S)
 #define FILLS_MAX	 2u
 #define BACKGROUND_SHARE 25u

@@ -35,7 +35,8 @@
 #include "data/engine/mirror_plan.h"
 #include "data/engine/view.h"
 
-#define MIRROR_REQUESTS_MAX 1024u
+#define MIRROR_SNAPSHOTS_MAX 4000u /* the rest of REPLICA_LAYERS_MAX is for copies that leave and join */
+#define MIRROR_REQUESTS_MAX  1024u
 
 struct mirror;
 
@@ -91,7 +92,8 @@ OX_CHECKED int mirror_trim(struct mirror *m, uint64_t offset_bytes, uint64_t len
 OX_CHECKED int mirror_flush(struct mirror *m);
 
 /* Done on every copy in the view when they return 0, and on others before they join. Idempotent as in pool.h. An error other than
- * OXE_FENCED and OXE_SHUTDOWN is every member's answer. pause_ns: how long requests were held (may be NULL). */
+ * OXE_FENCED and OXE_SHUTDOWN is every member's answer. pause_ns: how long requests were held (may be NULL).
+ * OXE_TOOBIG: it has MIRROR_SNAPSHOTS_MAX snapshots. */
 OX_CHECKED int mirror_snapshot(struct mirror *m, const struct uuid *layer_id, const char *name,
 			       uint64_t *pause_ns);
 OX_CHECKED int mirror_layer_delete(struct mirror *m, const struct uuid *layer_id);

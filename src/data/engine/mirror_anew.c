@@ -12,7 +12,7 @@
 #include "base/log.h"
 #include "data/engine/mirror_impl.h"
 
-#define PIECE_BYTES (16 * MiB) /* looked at in one call, which holds up writes there */
+#define PIECE_BYTES (256 * MiB) /* looked at in one call, which holds up writes there */
 #define EXTENTS	    128u
 
 bool mirror_anew_is_due(const struct copy *c)

@@ -555,6 +555,8 @@ static int order_snapshot(struct mirror *m, struct order *o)
 			    .name = o->name,
 			    .created_wall_ns = o->created_wall_ns,
 			    .epoch = m->view.epoch};
+	if (m->snapshot_count >= MIRROR_SNAPSHOTS_MAX && !o->has_begun && !mirror_snapshot_find(m, o->id))
+		return OXE_TOOBIG;
 	m->layers_agreed = m->agreed = false;
 	order_ask(m, &q);
 	if (q.refused && q.done)
@@ -614,6 +616,7 @@ static int order_add(struct mirror *m, struct order *o)
 	return mirror_change_end(m, next, "view.copy_added", "a copy is to be made") == 0 ? 0 : ORDER_AGAIN;
 }
 
+/* A member goes only when those that stay have just been flushed: one may have died unnoticed, and the one that goes be all there is. */
 static int order_forget(struct mirror *m, struct order *o)
 {
 	struct view_replica *e = view_find(&m->view, o->id);
@@ -621,8 +624,15 @@ static int order_forget(struct mirror *m, struct order *o)
 		return 0;
 	if (e->role == VIEW_MEMBER && view_count(&m->view, VIEW_MEMBER) == 1)
 		return OXE_BUSY;
-	struct view *next = mirror_change_begin(m, true);
 	size_t index = (size_t)(e - m->view.replicas);
+	uint32_t left = mirror_copies_members(m) & ~(1u << index);
+	struct request flush = {.kind = REQUEST_FLUSH};
+	if (e->role == VIEW_MEMBER && !MUTANT(294) &&
+	    (!hold_ask(m, &flush, left) || !regions_empty(&m->unsettled))) {
+		mirror_retry_later(m);
+		return ORDER_AGAIN;
+	}
+	struct view *next = mirror_change_begin(m, true);
 	memmove(&next->replicas[index], &next->replicas[index + 1],
 		(--next->replica_count - index) * sizeof(next->replicas[0]));
 	memset(&next->replicas[next->replica_count], 0, sizeof(next->replicas[0]));

@@ -83,15 +83,15 @@ static int block_believe(void *ctx, struct fill_window *w)
 static int layer_compare(struct comparison *c)
 {
 	struct fill_window w;
+	struct skip skip = {c->below ? &c->below->id : NULL, c->layer->size_bytes};
 	int said = FILL_OK;
 	for (w.offset_bytes = 0; said == FILL_OK && !c->differs && w.offset_bytes < c->layer->size_bytes;
-	     w.offset_bytes += WINDOW_BYTES) {
-		const struct view_replica *e = mirror_copy_entry(c->f->to); /* the view may have changed */
-		if (!e)
-			return FILL_OVER;
+	     w.offset_bytes += w.len_bytes) {
+		w.len_bytes = fill_skip(c->f, &skip, c->layer, &c->layer->id, c->is_known, w.offset_bytes);
+		if (w.len_bytes > 0)
+			continue;
 		w.len_bytes = u64_min(WINDOW_BYTES, c->layer->size_bytes - w.offset_bytes);
-		if (!c->is_known || fill_is_missed(&w, e))
-			said = window_look(c, &w);
+		said = window_look(c, &w);
 		if (said == FILL_AGAIN && fill_nobody_can(c->f))
 			said = fill_by_block(c->f, &w, window_look, block_believe, c);
 	}

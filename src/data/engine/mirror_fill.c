@@ -29,8 +29,20 @@
 bool fill_goes_on(const struct filling *f)
 {
 	struct view_replica *e = mirror_copy_entry(f->to);
+	if (f->from && f->from->is_forgotten) /* the next filling has another */
+		return false;
 	return !mirror_over(f->m) && !f->to->is_forgotten && e && e->role == VIEW_JOINING &&
 	       f->to->session == MIRROR_OPEN && f->to->session_number == f->to_session && !f->to->failed;
+}
+
+/* Filling goes on outside the gate, where a member may be given up at any time: it is held. NULL: from nobody. */
+static void from_set(struct filling *f, struct copy *c)
+{
+	struct copy *before = f->from;
+	f->from = c ? mirror_copy_hold(c) : NULL;
+	f->from_session = c ? c->session_number : 0;
+	if (before)
+		mirror_copy_release(before);
 }
 
 int fill_to_said(struct filling *f, int err)
@@ -156,7 +168,7 @@ static int window_even(struct filling *f, struct fill_window *w)
 
 static void extent_note(const struct fill_window *w, bool *set, const struct vol_extent *e, bool since)
 {
-	if (since ? !(e->flags & VOL_EXTENT_CHANGED) : (e->flags & VOL_EXTENT_HOLE) != 0)
+	if (!extent_is_touched(e, since))
 		return;
 	uint64_t first = (e->offset_bytes - w->offset_bytes) / REPLICA_CHECKSUM_BYTES;
 	uint64_t last = (e->offset_bytes + e->len_bytes - w->offset_bytes - 1) / REPLICA_CHECKSUM_BYTES;
@@ -202,18 +214,36 @@ static int window_touched(struct filling *f, struct fill_window *w, bool *any)
 	return said;
 }
 
-bool fill_is_missed(const struct fill_window *w, const struct view_replica *e)
+/* The first byte from there on in a region that the copy missed, as the view has it; UINT64_MAX: none. No window lies in two regions. */
+static uint64_t missed_next(const struct view_replica *e, uint64_t offset_bytes)
 {
-	uint64_t shift = e->missed_shift, end = w->offset_bytes + w->len_bytes;
-	bool any = false;
-	for (uint64_t r = w->offset_bytes >> shift; r <= (end - 1) >> shift && r < REPLICA_REGIONS; r++)
-		any |= regions_has(&e->missed, (uint32_t)r);
-	return any;
+	uint64_t region =
+		regions_next(&e->missed, (uint32_t)u64_min(offset_bytes >> e->missed_shift, REPLICA_REGIONS));
+	return region == REPLICA_REGIONS ? UINT64_MAX : u64_max(offset_bytes, region << e->missed_shift);
+}
+
+uint64_t fill_skip(struct filling *f, struct skip *s, const struct replica_layer *layer,
+		   const struct uuid *own_id, bool by_regions, uint64_t offset_bytes)
+{
+	const struct skip_side sides[] = {{f->from, &layer->id}, {f->to, own_id}};
+	if (!fill_goes_on(f))
+		return 0;
+	uint64_t next_bytes = by_regions ? missed_next(mirror_copy_entry(f->to), offset_bytes) : offset_bytes;
+	if (next_bytes > offset_bytes)
+		return u64_min(next_bytes, s->end_bytes) - offset_bytes;
+	return mirror_skip(s, sides, ARRAY_COUNT(sides), offset_bytes);
+}
+
+/* It left the view at the very layer that it is given now. */
+static bool goes_by_regions(const struct filling *f)
+{
+	const struct view_replica *e = mirror_copy_entry(f->to);
+	return e && uuid_equal(&e->seal_id, &f->next->id);
 }
 
 static int window_missed(struct fill_window *w, const struct view_replica *e, bool *any)
 {
-	*any = w->has_any = fill_is_missed(w, e);
+	*any = w->has_any = missed_next(e, w->offset_bytes) == w->offset_bytes;
 	memset(w->touched, *any, sizeof(w->touched));
 	memset(w->has, *any, sizeof(w->has));
 	return FILL_OK;
@@ -228,8 +258,7 @@ static int window_fill(struct filling *f, struct fill_window *w)
 		return FILL_OVER;
 	mirror_work_begin(f->m, &f->work);
 	w->copied_bytes = 0;
-	bool by_regions = uuid_equal(&e->seal_id, &f->next->id);
-	int said = by_regions ? window_missed(w, e, &any) : window_touched(f, w, &any);
+	int said = goes_by_regions(f) ? window_missed(w, e, &any) : window_touched(f, w, &any);
 	if (said == FILL_OK && any)
 		said = window_even(f, w);
 	f->to->fill_done_bytes += said == FILL_OK ? w->len_bytes : 0;
@@ -247,8 +276,7 @@ bool fill_from_another(struct filling *f)
 	struct copy *c = could_not && !MUTANT(229) ? mirror_copy_to_read(f->m, f->could_not) : NULL;
 	if (!c)
 		return false;
-	f->from = c;
-	f->from_session = c->session_number;
+	from_set(f, c);
 	return true;
 }
 
@@ -330,9 +358,14 @@ static int layer_fill(struct filling *f)
 {
 	struct replica *to = f->to->replica;
 	struct fill_window w;
+	struct skip skip = {f->base && !goes_by_regions(f) ? &f->base->id : NULL, f->next->size_bytes};
 	int said = fill_to_said(f, to->ops->fill_grow(to, f->next->size_bytes));
 	for (w.offset_bytes = 0; said == FILL_OK && w.offset_bytes < f->next->size_bytes;
-	     w.offset_bytes += WINDOW_BYTES) {
+	     w.offset_bytes += w.len_bytes) {
+		w.len_bytes = fill_skip(f, &skip, f->next, NULL, goes_by_regions(f), w.offset_bytes);
+		f->to->fill_done_bytes += w.len_bytes;
+		if (w.len_bytes > 0)
+			continue;
 		w.len_bytes = u64_min(WINDOW_BYTES, f->next->size_bytes - w.offset_bytes);
 		said = window_from_any(f, &w);
 		if (said == FILL_AGAIN && fill_nobody_can(f) && !MUTANT(274))
@@ -442,10 +475,9 @@ static bool regions_mislead(const struct filling *f)
 static int one_layer(struct filling *f)
 {
 	struct uuid join_id = mirror_copy_entry(f->to)->join_id;
-	f->from = mirror_copy_to_read(f->m, 0);
+	from_set(f, mirror_copy_to_read(f->m, 0));
 	if (!f->from)
 		return FILL_AGAIN;
-	f->from_session = f->from->session_number;
 	int said = layers_look(f);
 	if (said != FILL_OK)
 		return said;
@@ -494,6 +526,7 @@ static void fill_fiber(void *arg)
 		 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &f->to->pool_id),
 		 F_U64("copied_bytes", f->to->filled_bytes), F_U64("compared_bytes", f->to->compared_bytes));
 	f->to->is_filling = false;
+	from_set(f, NULL);
 	mirror_copy_release(f->to);
 	rt_buf_put(m->buffers, f->data, WINDOW_BYTES);
 	free(f->there);

@@ -7,7 +7,7 @@
 #ifndef OXBOW_DATA_ENGINE_MIRROR_FILL_H
 #define OXBOW_DATA_ENGINE_MIRROR_FILL_H
 
-#include "data/engine/mirror_impl.h"
+#include "data/engine/mirror_skip.h"
 
 enum { FILL_OK, FILL_AGAIN, FILL_OVER };
 
@@ -55,8 +55,10 @@ int fill_by_block(struct filling *f, const struct fill_window *w,
 /* Which blocks of the window the layer (NULL: the head) of `c` says something of, beyond `base` (NULL: at all): added to `set`. */
 int fill_touched_by(struct copy *c, const struct uuid *layer_id, const struct replica_layer *base,
 		    const struct fill_window *w, bool *set);
-/* Is any of it in a region that the copy missed, as the view has it? Does not suspend. */
-bool fill_is_missed(const struct fill_window *w, const struct view_replica *e);
+/* How many bytes from there on need no look: neither `layer` of the member has touched them, nor `own_id` of the copy (NULL: its old head); or,
+ * `by_regions`, the view says that the copy has missed nothing there. */
+uint64_t fill_skip(struct filling *f, struct skip *s, const struct replica_layer *layer,
+		   const struct uuid *own_id, bool by_regions, uint64_t offset_bytes);
 
 /* Had the copy this layer when it was looked at? Does not suspend. */
 bool fill_copy_has(const struct filling *f, const struct uuid *id);

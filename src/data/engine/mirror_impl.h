@@ -10,7 +10,7 @@
  *     mirror_janitor.c layers nobody needs merged away            mirror_salvage.c  gone on with one copy, as a person said
  *     mirror_range.c   overlap                                    mirror_snapshot.c snapshots: the list, names, reading, going back
  *     mirror_compare.c layers that a joining copy has already     mirror_tell.c     what copies are told besides
- *     mirror_anew.c    a damaged copy made anew
+ *     mirror_anew.c    a damaged copy made anew                   mirror_skip.c     what nobody has written, passed over
  *
  * The gate. Whatever touches copies on behalf of somebody passes it, and is inside for as long as calls of copies are under way, never while
  * it waits for a copy to come back. Closing it and waiting for those inside makes all copies stand still: that is a hold.

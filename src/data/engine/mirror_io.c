@@ -11,6 +11,10 @@
 
 #include <stdalign.h>
 
+#define WIDEN_BYTES_MAX	   NARROW(MiB, 16 * KiB)
+#define HOLE_PIECE_BYTES   NARROW(GiB, 16 * KiB) /* 512 records, if all of it is stored */
+#define ZEROES_PIECE_BYTES NARROW(32 * MiB, 16 * KiB)
+
 /* ---- in and out ------------------------------------------------------------------------------------------------------------ */
 
 /* Whoever waits is waited for in turn, when the mirror is closed. */
@@ -365,6 +369,39 @@ static int change_checked(struct mirror *m, enum request_kind kind, const void *
 	return len_bytes > 0 ? change_run(m, &ch) : 0;
 }
 
+/* To be made whole blocks a write is copied, into a buffer of which there are few. Of a long one only the ends are. */
+static int write_checked(struct mirror *m, const uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes,
+			 unsigned vol_flags)
+{
+	if (likely(len_bytes <= WIDEN_BYTES_MAX) || MUTANT(293))
+		return change_checked(m, REQUEST_WRITE, data, offset_bytes, len_bytes, vol_flags);
+	uint64_t end_bytes = offset_bytes + len_bytes;
+	const uint64_t cuts[] = {offset_bytes, u64_align_up(offset_bytes, POOL_BLOCK_BYTES),
+				 u64_align_down(end_bytes, POOL_BLOCK_BYTES), end_bytes};
+	int err = 0;
+	for (size_t i = 0; !err && i + 1 < ARRAY_COUNT(cuts); i++)
+		err = change_checked(m, REQUEST_WRITE, data + (cuts[i] - offset_bytes), cuts[i],
+				     cuts[i + 1] - cuts[i], vol_flags);
+	return err;
+}
+
+/* A trim or zero of any length. Whoever needs the gate closed waits for what is inside, and all clients wait with it: so it goes in piece by piece,
+ * under intents that are noted once. */
+static int clear_checked(struct mirror *m, enum request_kind kind, uint64_t begin_bytes, uint64_t end_bytes,
+			 unsigned vol_flags)
+{
+	uint64_t piece_bytes = vol_flags & VOL_NO_HOLE ? ZEROES_PIECE_BYTES : HOLE_PIECE_BYTES;
+	struct intent_pin pin;
+	if (end_bytes - begin_bytes <= piece_bytes)
+		return change_checked(m, kind, NULL, begin_bytes, end_bytes - begin_bytes, vol_flags);
+	mirror_intents_pin(m, &pin, begin_bytes, end_bytes - begin_bytes);
+	int err = mirror_intents_get(m, begin_bytes, end_bytes - begin_bytes);
+	for (uint64_t at = begin_bytes; !err && at < end_bytes; at += piece_bytes)
+		err = change_checked(m, kind, NULL, at, u64_min(piece_bytes, end_bytes - at), vol_flags);
+	mirror_intents_unpin(m, &pin);
+	return err;
+}
+
 int mirror_write(struct mirror *m, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
 		 unsigned vol_flags)
 {
@@ -373,7 +410,7 @@ int mirror_write(struct mirror *m, const void *data, uint64_t offset_bytes, uint
 		return err;
 	err = range_check(m, offset_bytes, len_bytes);
 	if (!err)
-		err = change_checked(m, REQUEST_WRITE, data, offset_bytes, len_bytes, vol_flags);
+		err = write_checked(m, data, offset_bytes, len_bytes, vol_flags);
 	return mirror_call_end(m, err);
 }
 
@@ -398,7 +435,7 @@ static int zero_checked(struct mirror *m, uint64_t begin_bytes, uint64_t end_byt
 	}
 	int err = first > begin_bytes ? zero_part(m, begin_bytes, first, vol_flags) : 0;
 	if (!err)
-		err = change_checked(m, REQUEST_ZERO, NULL, first, last - first, vol_flags);
+		err = clear_checked(m, REQUEST_ZERO, first, last, vol_flags);
 	return err || last == end_bytes ? err : zero_part(m, last, end_bytes, vol_flags);
 }
 
@@ -423,7 +460,7 @@ int mirror_trim(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
 		return err;
 	err = range_check(m, offset_bytes, len_bytes);
 	if (!err && first < last)
-		err = change_checked(m, REQUEST_TRIM, NULL, first, last - first, 0);
+		err = clear_checked(m, REQUEST_TRIM, first, last, 0);
 	return mirror_call_end(m, err);
 }
 

@@ -9,7 +9,7 @@
 #include "base/log.h"
 #include "data/engine/mirror_impl.h"
 
-#define LAYERS_MOST_HAVE 16
+#define LAYERS_MOST_HAVE NARROW(16, 2)
 
 struct lists {
 	struct replica_layer *layers[VIEW_REPLICAS_MAX];

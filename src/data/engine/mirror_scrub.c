@@ -22,11 +22,12 @@
  */
 #include "base/crc32c.h"
 #include "base/log.h"
-#include "data/engine/mirror_impl.h"
+#include "data/engine/mirror_skip.h"
 
 struct scrub {
 	struct mirror *m;
 	const struct replica_layer *layer; /* NULL: the volume as it is */
+	const struct replica_layer *below; /* the snapshot that was compared before it; NULL: none */
 	uint64_t offset_bytes, len_bytes;
 	struct scrub_sums {
 		struct scrub *s;
@@ -365,15 +366,38 @@ static void window_look(struct scrub *s)
 
 /* ---- a run ----------------------------------------------------------------------------------------------------------------- */
 
+/* What it shares with the snapshot below has been compared there. Once anything has differed, all is looked at: it is wrong in each layer that shows it. */
+static uint64_t windows_skip(struct scrub *s, struct skip *skip)
+{
+	struct mirror *m = s->m;
+	if (mirror_gate_enter(m))
+		return 0;
+	bool is_below_right =
+		s->below && !m->scrub.status.differed_bytes && mirror_snapshot_find(m, &s->below->id);
+	bool is_gone = s->layer ? !mirror_snapshot_find(m, &s->layer->id) : s->offset_bytes >= m->size_bytes;
+	skip->since_id = is_below_right ? &s->below->id : NULL;
+	uint64_t len_bytes =
+		is_gone ? skip->end_bytes - s->offset_bytes
+			: mirror_skip_members(skip, m, s->layer ? &s->layer->id : NULL, s->offset_bytes);
+	mirror_gate_leave(m);
+	m->scrub.status.done_bytes += len_bytes;
+	return len_bytes;
+}
+
 static void layer_scrub(struct scrub *s, uint64_t size_bytes)
 {
 	struct mirror *m = s->m;
+	struct skip skip = {.end_bytes = size_bytes};
 	for (s->offset_bytes = 0; s->offset_bytes < size_bytes && m->scrub.wanted && !mirror_over(m);
-	     s->offset_bytes += WINDOW_BYTES) {
+	     s->offset_bytes += s->len_bytes) {
+		s->len_bytes = windows_skip(s, &skip);
+		if (s->len_bytes > 0)
+			continue;
 		s->len_bytes = u64_min(WINDOW_BYTES, size_bytes - s->offset_bytes);
 		window_look(s);
 	}
 	told_log(s);
+	s->below = s->layer;
 }
 
 static void copies_unmark(struct mirror *m)

@@ -16,7 +16,7 @@
 #include "base/bytes.h"
 #include "base/crc32c.h"
 #include "base/log.h"
-#include "data/engine/mirror_impl.h"
+#include "data/engine/mirror_skip.h"
 
 /* ---- marks ---------------------------------------------------------------------------------------------------------------- */
 
@@ -329,6 +329,18 @@ static int window_settle(struct window *w, uint32_t region)
 	}
 }
 
+/* Where no member stores anything they are equal. But a copy that joins has to be told so. */
+static uint64_t windows_skip(struct mirror *m, struct skip *skip, uint64_t offset_bytes)
+{
+	uint64_t len_bytes = 0;
+	if (mirror_gate_enter(m))
+		return 0;
+	if (mirror_copies_in_view(m) == mirror_copies_members(m))
+		len_bytes = mirror_skip_members(skip, m, NULL, offset_bytes);
+	mirror_gate_leave(m);
+	return len_bytes;
+}
+
 static int region_settle(struct mirror *m, uint32_t region)
 {
 	unsigned shift = replica_region_shift(m->size_bytes);
@@ -336,10 +348,14 @@ static int region_settle(struct mirror *m, uint32_t region)
 		 end = u64_min(begin + ((uint64_t)1 << shift), m->size_bytes);
 	struct range range;
 	struct window w = {.m = m, .data = rt_buf_get(m->buffers, WINDOW_BYTES)};
+	struct skip skip = {.end_bytes = end, .stride_bytes = (uint64_t)1 << shift};
 	uint64_t lacks_seen = m->lacks_seen;
 	int err = 0;
 	mirror_range_lock(&m->ranges, &range, begin, end, true);
-	for (w.offset_bytes = begin; !err && w.offset_bytes < end; w.offset_bytes += WINDOW_BYTES) {
+	for (w.offset_bytes = begin; !err && w.offset_bytes < end; w.offset_bytes += w.len_bytes) {
+		w.len_bytes = windows_skip(m, &skip, w.offset_bytes);
+		if (w.len_bytes > 0)
+			continue;
 		w.len_bytes = u64_min(WINDOW_BYTES, end - w.offset_bytes);
 		memset(w.unread, 0, sizeof(w.unread));
 		err = window_settle(&w, region);

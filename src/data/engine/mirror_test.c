@@ -2120,6 +2120,7 @@ MIRROR_TEST(2, what_is_written_while_members_are_compared_is_not_taken_for_diffe
 
 MIRROR_TEST(2, comparing_keeps_to_its_limit_and_ends_when_it_is_told_to)
 {
+	writes(w, 0, VOLUME_BYTES, 1);
 	uint64_t begin_ns = rt_now_ns(rt_current());
 	mirror_scrub_start(w->m, MiB);
 	waits_for(w, scrub_is_over);
@@ -2945,4 +2946,116 @@ MIRROR_TEST(2, what_a_copy_loses_while_its_region_is_given_back_is_given_back_ag
 	w->places[1].away = false;
 	waits_for(w, nobody_may_lack);
 	CHECK(copy_reads_as(w, 1, 0, 2));
+}
+
+/* ---- large and thin ----------------------------------------------------------------------------------------------------------- */
+
+#define THIN_BYTES     (64 * GiB)
+#define FAR_BYTES      (41 * GiB + 5 * BLOCK)
+#define THIN_CALLS_MAX 1000u /* a layer has 262,144 windows */
+
+static uint64_t looks(const struct world *w)
+{
+	uint64_t count = 0;
+	for (const struct place *p = w->places; p < w->places + PLACES; p++)
+		count += p->calls[READ] + p->calls[LAYER_READ] + p->calls[SUMS] + p->calls[EXTENTS];
+	return count;
+}
+
+static void thin_make(struct world *w)
+{
+	CHECK_OK(mirror_grow(w->m, THIN_BYTES));
+	writes(w, 0, BLOCK, 1);
+	snapshot(w, LAYER, "s");
+	writes(w, FAR_BYTES, BLOCK, 2);
+}
+
+MIRROR_TEST(2, a_thin_volume_is_filled_by_what_it_holds_and_not_by_its_size)
+{
+	thin_make(w);
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	waits_for(w, all_are_members);
+	CHECK(copy_reads_as(w, 2, 0, 1) && copy_reads_as(w, 2, FAR_BYTES, 2));
+	CHECK(looks(w) < THIN_CALLS_MAX);
+}
+
+MIRROR_TEST(2,
+	    a_copy_that_left_while_all_of_a_thin_volume_was_trimmed_is_compared_where_either_holds_something)
+{
+	thin_make(w);
+	w->places[1].answer[WRITE] = OXE_CLOSED;
+	CHECK_OK(mirror_trim(w->m, 0, THIN_BYTES));
+	copy_changes(w, 1, FAR_BYTES, 3);
+	writes(w, GiB, BLOCK, 4);
+	w->places[1].answer[WRITE] = 0;
+	w->places[1].away = false;
+	waits_for(w, all_are_members);
+	CHECK(copy_reads_as(w, 1, GiB, 4) && copy_reads_as(w, 1, FAR_BYTES, 0));
+	CHECK(looks(w) < THIN_CALLS_MAX);
+}
+
+MIRROR_TEST(3, a_scrub_of_a_thin_volume_finds_what_one_member_alone_holds_and_passes_over_the_rest)
+{
+	thin_make(w);
+	copy_changes(w, 2, 7 * GiB, 3);
+	scrubs(w);
+	CHECK_EQ(scrubbed.repaired_bytes, BLOCK);
+	CHECK_EQ(scrubbed.done_bytes, scrubbed.todo_bytes);
+	CHECK(looks(w) < THIN_CALLS_MAX);
+}
+
+MIRROR_TEST(2, a_scrub_reads_once_what_snapshots_share)
+{
+	writes(w, 0, VOLUME_BYTES, 1);
+	scrubs(w);
+	uint64_t once = w->places[0].calls[SUMS];
+	snapshot(w, LAYER, "a");
+	snapshot(w, LAYER + 1, "b");
+	scrubs(w);
+	CHECK_EQ(w->places[0].calls[SUMS], 2 * once);
+}
+
+MIRROR_TEST(2, an_engine_that_dies_after_a_long_trim_is_followed_by_one_that_reads_no_holes)
+{
+	thin_make(w);
+	CHECK_OK(mirror_trim(w->m, 40 * GiB, 2 * GiB));
+	copy_changes(w, 1, FAR_BYTES, 2); /* it had not got so far */
+	mirror_again(w);
+	snapshot(w, LAYER + 1, "settled");
+	CHECK(copy_reads_as(w, 0, FAR_BYTES, 0) == copy_reads_as(w, 1, FAR_BYTES, 0));
+	CHECK(w->places[0].calls[READ] + w->places[1].calls[READ] < 20);
+}
+
+MIRROR_TEST(1, a_write_of_20_mib_that_ends_inside_a_block_reaches_a_copy_that_joins)
+{
+	CHECK_OK(mirror_grow(w->m, 32 * MiB));
+	writes(w, 0, BLOCK, 1);
+	second_joins(w);
+	writes(w, 512, 20 * MiB, 1);
+	w->places[0].answer[LAYER_READ] = 0;
+	waits_for(w, all_are_members);
+	CHECK(copy_reads_as(w, 1, 0, 1) && copy_reads_as(w, 1, 20 * MiB + 512 - BLOCK, 1));
+	CHECK(copy_reads_as(w, 1, 20 * MiB + 512, 0));
+}
+
+/* ---- copies given up ---------------------------------------------------------------------------------------------------------- */
+
+MIRROR_TEST(2, a_member_is_not_given_up_when_the_other_has_just_died_unnoticed)
+{
+	writes(w, 0, BLOCK, 1);
+	w->places[1].away = true;
+	CHECK_ERR(mirror_copy_forget(w->m, &w->places[0].pool_id), OXE_BUSY);
+	CHECK(reads_as(w, 0, BLOCK, 1));
+}
+
+MIRROR_TEST(2, the_member_that_a_copy_is_filled_from_may_be_given_up_meanwhile)
+{
+	writes(w, 0, VOLUME_BYTES, 1);
+	mirror_fill_limit(w->m, MiB);
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	fiber_sleep(NS_PER_S);
+	struct place *source = &w->places[w->places[0].calls[LAYER_READ] ? 0 : 1];
+	CHECK_OK(mirror_copy_forget(w->m, &source->pool_id));
+	waits_for(w, all_are_members);
+	CHECK(copy_reads_as(w, 2, VOLUME_BYTES - BLOCK, 1));
 }

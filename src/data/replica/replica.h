@@ -49,6 +49,7 @@
 #ifndef OXBOW_DATA_REPLICA_REPLICA_H
 #define OXBOW_DATA_REPLICA_REPLICA_H
 
+#include "base/narrow.h"
 #include "data/store/pool.h"
 
 #define REPLICA_LAYERS_MAX	 4096u /* of one chain */
@@ -64,7 +65,7 @@ struct replica_regions {
 static inline unsigned replica_region_shift(uint64_t size_bytes)
 {
 	unsigned shift = REPLICA_REGION_SHIFT_MIN;
-	while ((uint64_t)REPLICA_REGIONS << shift < size_bytes)
+	while ((uint64_t)NARROW(REPLICA_REGIONS, 9u) << shift < size_bytes)
 		shift++;
 	return shift;
 }
