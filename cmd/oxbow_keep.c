@@ -39,7 +39,7 @@ struct disk {
 	struct hnode by_id;
 	struct uuid id;
 	char name[128]; /* of the volume, for people */
-	bool is_wanted;
+	bool is_wanted, was_wanted;
 	bool is_known; /* the daemon knows what it was told */
 	char *told;    /* that, as JSON; NULL: nothing yet */
 	struct have have;
@@ -183,6 +183,13 @@ static void look(struct keep *k)
 	(void)!command_start(k, &k->look, "attachment", "list", false);
 }
 
+static void troubles_forget(struct disk *d)
+{
+	d->failures = 0;
+	d->retry_ns = 0;
+	d->message[0] = d->hint[0] = '\0';
+}
+
 /* ---- what is wanted ------------------------------------------------------------------------------------------------------------- */
 
 static void wanted_take(struct keep *k, const struct js *body)
@@ -190,8 +197,10 @@ static void wanted_take(struct keep *k, const struct js *body)
 	const struct js *list = js_get(body, "attachments");
 	struct disk *d;
 	struct uuid id;
-	list_for_each (d, &k->disks, link)
+	list_for_each (d, &k->disks, link) {
+		d->was_wanted = d->is_wanted;
 		d->is_wanted = d->is_known = false;
+	}
 	for (size_t i = 0; i < js_length(list); i++) {
 		const struct js *one = js_at(list, i);
 		if (uuid_parse(text_in(one, "volume_id"), &id))
@@ -201,8 +210,11 @@ static void wanted_take(struct keep *k, const struct js *body)
 		d->is_known = js_true(js_get(one, "is_told"));
 		snprintf(d->name, sizeof(d->name), "%s", text_in(one, "volume"));
 	}
-	list_for_each (d, &k->disks, link)
-		d->is_doubtful |= !d->is_known; /* what a daemon was told it forgets when it ends */
+	list_for_each (d, &k->disks, link) {
+		d->is_doubtful |= !d->is_known;	   /* what a daemon was told it forgets when it ends */
+		if (d->is_wanted != d->was_wanted) /* something else is to be done, and at once */
+			troubles_forget(d);
+	}
 	k->revision = js_path_u64(body, "revision");
 }
 
@@ -249,8 +261,7 @@ static void disk_end(struct keep *k, struct disk *d)
 	if (r.is_done) {
 		have_read(r.body, &d->have);
 		d->is_doubtful = false;
-		d->failures = 0;
-		d->message[0] = d->hint[0] = '\0';
+		troubles_forget(d);
 	} else {
 		failed(d, r.message, r.hint);
 		k->look_ns = 0; /* it may be half done */
@@ -270,8 +281,7 @@ static void disk_step(struct keep *k, struct disk *d)
 	bool must_attach = d->is_wanted && !(d->have.is_ours && serves(d));
 	bool must_detach = !d->is_wanted && d->have.is_ours;
 	if (!must_attach && !must_detach) {
-		d->failures = 0;
-		d->message[0] = d->hint[0] = '\0';
+		troubles_forget(d);
 	} else if (k->runs < RUNS_MAX && run_clock_ns() >= d->retry_ns) {
 		uuid_format(&d->id, id);
 		if (command_start(k, &d->run, must_attach ? "attach" : "detach", id, true))
