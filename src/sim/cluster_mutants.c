@@ -99,5 +99,6 @@ const struct pool_mutant cluster_mutants[] = {
 	{292, "what one copy has not touched is passed over, whatever the others have"},
 	{293, "a write that ends inside a block is copied whole, however long it is", .rare = true},
 	{294, "a member is given up without a word from those that stay", .rare = true},
+	{295, "settling does not tell a joining copy where the members store nothing", .rare = true},
 	{0},
 };

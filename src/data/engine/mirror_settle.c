@@ -329,14 +329,29 @@ static int window_settle(struct window *w, uint32_t region)
 	}
 }
 
+/* False: not all of them have taken it. */
+static bool joining_zero(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		struct copy *c = m->copies[i];
+		uint64_t session = c->session_number;
+		if (m->view.replicas[i].role != VIEW_JOINING || MUTANT(295))
+			continue;
+		if (c->session != MIRROR_OPEN ||
+		    !even_said(c, session, c->replica->ops->zero(c->replica, offset_bytes, len_bytes, 0)))
+			return false;
+	}
+	return true;
+}
+
 /* Where no member stores anything they are equal. But a copy that joins has to be told so. */
 static uint64_t windows_skip(struct mirror *m, struct skip *skip, uint64_t offset_bytes)
 {
-	uint64_t len_bytes = 0;
 	if (mirror_gate_enter(m))
 		return 0;
-	if (mirror_copies_in_view(m) == mirror_copies_members(m))
-		len_bytes = mirror_skip_members(skip, m, NULL, offset_bytes);
+	uint64_t len_bytes = mirror_skip_members(skip, m, NULL, offset_bytes);
+	if (len_bytes > 0 && !joining_zero(m, offset_bytes, len_bytes))
+		len_bytes = 0;
 	mirror_gate_leave(m);
 	return len_bytes;
 }

@@ -3026,6 +3026,20 @@ MIRROR_TEST(2, an_engine_that_dies_after_a_long_trim_is_followed_by_one_that_rea
 	CHECK(w->places[0].calls[READ] + w->places[1].calls[READ] < 20);
 }
 
+MIRROR_TEST(1, a_copy_that_joins_when_the_engine_dies_is_told_of_holes_and_none_is_read)
+{
+	thin_make(w);
+	second_joins(w);
+	CHECK_OK(mirror_trim(w->m, 41 * GiB, 256 * MiB));
+	copy_changes(w, 1, FAR_BYTES, 3); /* a write that nobody else got */
+	mirror_again(w);
+	snapshot(w, LAYER + 1, "settled");
+	CHECK(w->places[0].calls[READ] < 20);
+	w->places[0].answer[LAYER_READ] = 0;
+	waits_for(w, all_are_members);
+	CHECK(copy_reads_as(w, 1, FAR_BYTES, 0));
+}
+
 MIRROR_TEST(1, a_write_of_20_mib_that_ends_inside_a_block_reaches_a_copy_that_joins)
 {
 	CHECK_OK(mirror_grow(w->m, 32 * MiB));
