@@ -25,9 +25,9 @@ SLACK_S = 20  # a busy machine is late, and late is not wrong
 class Node(cluster_test.Node):
     """With small times, in a zone of its own."""
 
-    def __init__(self, directory, index):
+    def __init__(self, directory, index, options=()):
         super().__init__(directory, index, options=("--fail-over", str(FAIL_OVER_S), "--replace-after", str(REPLACE_S), "--copy-grace", "0.5",
-                                                    "--copy-timeout", "1", "--zone", f"z{index}"))
+                                                    "--copy-timeout", "1", "--zone", f"z{index}", *options))
 
 
 def all_are_alive(nodes):
@@ -275,6 +275,16 @@ def what_cannot_be_is_refused_and_says_why():
         expect(members_of(nodes[0]) == ["p1"], "the copy is not where the tag is")
 
 
+def a_copy_of_a_plain_volume_is_asked_to_move_before_the_records_are_known():
+    with harness.scratch_dir() as directory, harness.running(harness.Daemon(directory, "--init-pool", f"{directory}/pool,64M")) as daemon:
+        pool = daemon.api.volume_create("plain", VOLUME_BYTES)["pool"]
+        daemon.kill()
+        daemon.process = daemon.spawn("--metastore", f"sqlite:{directory}/no/such/file")
+        harness.wait_until(lambda: daemon.oxbow("volume", "show", "plain", check=False).returncode == 0, "sight of the volume")
+        said = refusal_of(daemon, "copy", "move", "plain", pool, pool)
+        expect("has no copies" in said, said)
+
+
 TESTS = [
     a_copy_is_moved_to_the_pool_that_a_person_names_and_to_none_where_it_could_not_stay,
     a_home_killed_for_good_under_load_is_replaced_and_so_is_its_copy,
@@ -285,6 +295,7 @@ TESTS = [
     a_node_and_a_pool_with_a_volume_that_does_not_move_are_not_called_empty,
     who_waits_for_a_pool_to_be_empty_is_told_of_a_volume_that_finds_no_other,
     what_cannot_be_is_refused_and_says_why,
+    a_copy_of_a_plain_volume_is_asked_to_move_before_the_records_are_known,
 ]
 
 if __name__ == "__main__":

@@ -58,6 +58,7 @@ static int status_of(int err)
 	case OXE_VERSION:
 	case OXE_CHILDREN:
 	case OXE_UNSUPPORTED:
+	case OXE_DIFFERS:
 		return 409;
 	case OXE_TOOBIG:
 		return 413;
@@ -66,6 +67,10 @@ static int status_of(int err)
 	case OXE_SHUTDOWN:
 	case OXE_TIMEOUT:
 	case OXE_CANCELLED:
+	case OXE_CLOSED:
+	case OXE_FENCED:
+	case OXE_INDOUBT:
+	case OXE_NOMEM:
 		return 503;
 	case OXE_NOSPC:
 		return 507;

@@ -69,6 +69,8 @@ bool csi_fail(struct csi_call *c, enum csi_code code, const char *format, ...)
 
 static enum csi_code code_of(int status, const char *error)
 {
+	if (strcmp(error, "DIFFERS") == 0) /* somebody else was faster */
+		return CSI_UNAVAILABLE;
 	if (status == 409)
 		return strcmp(error, "EXISTS") == 0 ? CSI_EXISTS : CSI_PRECONDITION;
 	return status == 0 || status == 503 ? CSI_UNAVAILABLE

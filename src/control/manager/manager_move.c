@@ -81,7 +81,8 @@ int manager_copy_move(struct manager *m, const char *ref, const char *from, cons
 		err = node_pool_resolve(m->node, to, &deed.id, why);
 	if (err)
 		return err;
-	const struct fact_volume *f = facts_volume(node_facts(m->node), &out->info.id);
+	const struct facts *facts = node_facts(m->node); /* a plain volume is found before they are known */
+	const struct fact_volume *f = facts ? facts_volume(facts, &out->info.id) : NULL;
 	if (!f)
 		return why_set(why, OXE_INVAL, "\"%s\" lies in one pool, and has no copies", out->info.name);
 	struct fact_volume next = *f;

@@ -133,7 +133,7 @@ int mirrored_delete(struct node *n, const struct uuid *id, struct node_why *why)
 	struct uuid volume_id = *id;
 	if (!uuid_equal(&f->home_id, &n->id))
 		return mirrored_elsewhere(n, f, why);
-	int err = attached_check(n, &volume_id, f->name, why);
+	int err = f->state == FACT_DELETING ? 0 : attached_check(n, &volume_id, f->name, why);
 	if (!err)
 		err = engine_give_up(n, &volume_id, why);
 	uint64_t deadline_ns = rt_now_ns(n->options.rt) + GONE_WAIT_NS;

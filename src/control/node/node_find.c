@@ -240,8 +240,7 @@ void volume_out(const struct node_pool *p, const struct volume_info *info, struc
 void snapshot_out(const struct node_pool *p, const struct snapshot_info *info, const char *volume_name,
 		  struct node_snapshot *out)
 {
-	out->info = *info;
-	out->pool_id = p->id;
+	*out = (struct node_snapshot){.info = *info, .pool_id = p->id};
 	memcpy(out->pool_name, p->name, sizeof(out->pool_name));
 	snprintf(out->volume_name, sizeof(out->volume_name), "%s", volume_name);
 }

@@ -152,11 +152,17 @@ static bool serves_on_record(const struct node *n, const struct uuid *id)
 	return serves(n, id) && f && f->state != FACT_CREATING;
 }
 
+static bool is_ours(const struct node *n, const struct uuid *id)
+{
+	const struct fact_volume *f = facts_volume(&n->meta.facts, id);
+	return f && uuid_equal(&f->home_id, &n->id);
+}
+
 int mirrored_serve_wait(struct node *n, const struct uuid *id, struct node_why *why)
 {
 	uint64_t deadline_ns = rt_now_ns(n->options.rt) + SERVE_WAIT_NS;
 	const struct fact_volume *f;
-	while (!serves_on_record(n, id) && rt_now_ns(n->options.rt) < deadline_ns) {
+	while (is_ours(n, id) && !serves_on_record(n, id) && rt_now_ns(n->options.rt) < deadline_ns) {
 		struct mirrored *v = mirrored_find(n, id);
 		if (v && v->has_condition && v->failures > 3)
 			break;
