@@ -294,9 +294,8 @@ static void volume_prepare(struct volume *v)
 	}
 	for (uint32_t i = 0; i < o->depth; i++) {
 		v->slots[i].volume = v;
-		v->slots[i].io.data = aligned_alloc(RT_IO_ALIGN, u64_align_up(o->block_bytes, RT_IO_ALIGN));
-		if (!v->slots[i].io.data)
-			abort();
+		v->slots[i].io.data =
+			mem_alloc_aligned(RT_IO_ALIGN, u64_align_up(o->block_bytes, RT_IO_ALIGN));
 		prng_fill(&l->rng, v->slots[i].io.data, o->block_bytes);
 	}
 }

@@ -43,7 +43,7 @@ struct client *client_new(const char *where)
 		c->where[len - 1] = '\0';
 	c->curl = curl_easy_init();
 	if (!c->curl)
-		abort();
+		mem_exhausted("a client of the API");
 	return c;
 }
 

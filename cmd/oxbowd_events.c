@@ -202,8 +202,7 @@ void events_start(const struct daemon_options *options, struct rt *rt, struct ev
 {
 	file.ring = ring;
 	file.written_id = events_last_id(ring);
-	if (asprintf(&file.path, "%s/events", options->data_dir) < 0 ||
-	    asprintf(&file.older_path, "%s.1", file.path) < 0)
-		abort();
+	file.path = mem_printf("%s/events", options->data_dir);
+	file.older_path = mem_printf("%s.1", file.path);
 	fiber_spawn(rt, "events", events_main, NULL);
 }

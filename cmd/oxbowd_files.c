@@ -47,10 +47,7 @@ static void directory_make(const char *path)
 
 static char *path_of(const char *name)
 {
-	char *path;
-	if (asprintf(&path, "%s/%s", options->data_dir, name) < 0)
-		abort();
-	return path;
+	return mem_printf("%s/%s", options->data_dir, name);
 }
 
 static _Noreturn void lock_is_held(int fd, const char *dir)

@@ -71,11 +71,7 @@ static void file_hide(const char *path)
 int metastore_file_open(struct rt *rt, struct meta **out, char *words)
 {
 	const char *place = place_of("sqlite:");
-	char *path = NULL;
-	if (place)
-		path = mem_strdup(place);
-	else if (asprintf(&path, "%s/metastore.db", metastore.options->data_dir) < 0)
-		abort();
+	char *path = place ? mem_strdup(place) : mem_printf("%s/metastore.db", metastore.options->data_dir);
 	int err = file_ensure(rt, path, words);
 	if (!err) {
 		file_hide(path);

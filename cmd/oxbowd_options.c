@@ -341,10 +341,7 @@ static void option_take(const struct option_row *row, const char *value)
 
 static const char *path_in(const char *dir, const char *prefix, const char *name)
 {
-	char *path;
-	if (asprintf(&path, "%s%s/%s", prefix, dir, name) < 0)
-		abort();
-	return path;
+	return mem_printf("%s%s/%s", prefix, dir, name);
 }
 
 static bool is_loopback(const char *host)

@@ -91,5 +91,10 @@ void *mem_realloc(void *old, size_t size_bytes);
 /* For what grows with the number of things people make. NULL: there is none, and `old` is as it was; the caller says OXE_NOMEM. */
 void *mem_try_realloc(void *old, size_t size_bytes);
 char *mem_strdup(const char *text);
+char *mem_printf(const char *format, ...) OX_PRINTF(1, 2);
+/* size_bytes is a multiple of align_bytes, which is a power of two. */
+void *mem_alloc_aligned(size_t align_bytes, size_t size_bytes);
+/* Stops in the same way, where a library had none. `what` it was for is a noun: "a digest". */
+_Noreturn void mem_exhausted(const char *what);
 
 #endif

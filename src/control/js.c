@@ -17,11 +17,15 @@ static json_t *unwrap(const struct js *value)
 	return (json_t *)(uintptr_t)value;
 }
 
-/* As in base.h: a daemon without a few bytes of memory stops, and restarts clean. */
+/* Left to itself, a parser without memory says that the text is wrong: a sound request would be blamed, a sound record passed over. */
+__attribute__((constructor)) static void allocator_set(void)
+{
+	json_set_alloc_funcs(mem_alloc, free);
+}
+
 static json_t *made(json_t *value)
 {
-	if (!value)
-		abort();
+	assert(value);
 	return value;
 }
 
@@ -193,8 +197,7 @@ struct js *js_load(const char *text, size_t len_bytes)
 char *js_print(const struct js *value, bool indent)
 {
 	char *text = json_dumps(unwrap(value), JSON_ENCODE_ANY | (indent ? JSON_INDENT(2) : JSON_COMPACT));
-	if (!text)
-		abort();
+	assert(text);
 	if (!indent)
 		return text;
 	size_t len_bytes = strlen(text);

@@ -583,9 +583,7 @@ static struct rt *host_refused(struct host *h, const char *what, int os_errno)
 
 static struct rt *reactor_new(const struct host_options *options)
 {
-	struct host *h = aligned_alloc(CACHE_LINE, sizeof(*h));
-	if (!h)
-		host_die("no memory for a reactor", ENOMEM);
+	struct host *h = mem_alloc_aligned(CACHE_LINE, sizeof(*h));
 	memset(h, 0, sizeof(*h));
 	h->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	if (h->wake_fd < 0)

@@ -139,9 +139,7 @@ static void kept_release(struct rt_bufpool *p, uint64_t bytes)
 static void *buf_alloc(struct rt_bufpool *p, uint64_t bytes)
 {
 	kept_release(p, bytes);
-	void *buf = aligned_alloc(RT_IO_ALIGN, bytes);
-	if (!buf)
-		rt_panic("out of memory for payload buffers");
+	void *buf = mem_alloc_aligned(RT_IO_ALIGN, bytes);
 	p->held_bytes += bytes;
 	return buf;
 }

@@ -7,5 +7,5 @@ void digest(const void *data, size_t len_bytes, uint8_t out[DIGEST_BYTES])
 {
 	int error = gnutls_hash_fast(GNUTLS_DIG_SHA256, data, len_bytes, out);
 	if (error)
-		abort(); /* as where other memory is not to be had */
+		mem_exhausted("a digest");
 }

@@ -460,8 +460,7 @@ static void stream_start(struct watch *w)
 	w->next_revision = from;
 	w->body = etcd_watch_text(c->space, w->prefix, u64_max(from - 1, 1));
 	w->member = c->at;
-	if (asprintf(&w->url, "%s/v3/watch", c->members[w->member].endpoint) < 0)
-		abort();
+	w->url = mem_printf("%s/v3/watch", c->members[w->member].endpoint);
 	w->call = (struct etcd_call){
 		.url = w->url, .body = w->body, .line = line_read, .over = stream_over, .ctx = w};
 	w->is_running = true;
@@ -666,7 +665,7 @@ static int endpoints_take(struct client *c, const char *text, char *why)
 			snprintf(why, META_ETCD_WHY_BYTES, "more than %d endpoints", META_ETCD_MEMBERS_MAX);
 			return OXE_INVAL;
 		}
-		c->members[c->member_count++].endpoint = strndup(text, length);
+		c->members[c->member_count++].endpoint = mem_printf("%.*s", (int)length, text);
 		text = next ? next + 1 : NULL;
 	}
 	return 0;

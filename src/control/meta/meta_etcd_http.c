@@ -92,7 +92,7 @@ static CURL *easy_new(const struct etcd_http *http, struct etcd_call *call)
 {
 	CURL *easy = curl_easy_init();
 	if (!easy)
-		abort();
+		mem_exhausted("a request to etcd");
 	tls_set(http, easy);
 	curl_easy_setopt(easy, CURLOPT_URL, call->url);
 	curl_easy_setopt(easy, CURLOPT_POSTFIELDS, call->body);
@@ -120,7 +120,7 @@ static void call_begin(struct etcd_http *http, struct etcd_call *call)
 	call->easy = easy_new(http, call);
 	list_add_tail(&http->running, &call->link);
 	if (curl_multi_add_handle(http->multi, call->easy))
-		abort();
+		mem_exhausted("a request to etcd");
 }
 
 static void call_over(void *arg)
@@ -240,7 +240,7 @@ static void thread_start(struct etcd_http *http)
 	sigfillset(&all);
 	pthread_sigmask(SIG_SETMASK, &all, &before);
 	if (pthread_create(&http->thread, NULL, http_main, http))
-		abort();
+		mem_exhausted("the thread that talks to etcd");
 	pthread_sigmask(SIG_SETMASK, &before, NULL);
 }
 
@@ -248,7 +248,7 @@ struct etcd_http *etcd_http_new(const struct etcd_tls *tls)
 {
 	struct etcd_http *http = mem_zalloc(sizeof(*http));
 	if (curl_global_init(CURL_GLOBAL_DEFAULT) || !(http->multi = curl_multi_init()))
-		abort();
+		mem_exhausted("a client of etcd");
 	http->tls[0] = (struct tls_part){CURLOPT_CAINFO, CURLOPT_CAINFO_BLOB, copy_of(tls->ca_file),
 					 copy_of(tls->ca)};
 	http->tls[1] = (struct tls_part){CURLOPT_SSLCERT, CURLOPT_SSLCERT_BLOB, copy_of(tls->cert_file),

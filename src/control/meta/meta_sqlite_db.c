@@ -189,6 +189,8 @@ static int sql_run(struct meta_db *db, enum statement which)
 /* What was not bound would be NULL, and a comparison with it would answer another question. Only memory can be missing. */
 static void bound(int rc)
 {
+	if (rc == SQLITE_NOMEM)
+		mem_exhausted("a question to the metastore");
 	assert(rc == SQLITE_OK);
 }
 
@@ -225,11 +227,20 @@ static uint32_t entry_crc(const struct meta_entry *entry)
 	return crc32c(crc, entry->value, entry->value_len_bytes);
 }
 
+/* NULL is damage, and must not also stand for a lack of memory. */
+static const char *row_key_text(sqlite3_stmt *s)
+{
+	const unsigned char *text = sqlite3_column_text(s, 0);
+	if (!text && sqlite3_errcode(sqlite3_db_handle(s)) == SQLITE_NOMEM)
+		mem_exhausted("an answer of the metastore");
+	return (const char *)text;
+}
+
 /* Of `version`: key, revision, value, lease, crc. Text and value are SQLite's until the next step. */
 static int row_entry(sqlite3_stmt *s, struct meta_entry *entry)
 {
 	*entry = (struct meta_entry){
-		.key = (char *)(uintptr_t)sqlite3_column_text(s, 0),
+		.key = (char *)(uintptr_t)row_key_text(s),
 		.mod_revision = (uint64_t)sqlite3_column_int64(s, 1),
 		.value = (void *)(uintptr_t)sqlite3_column_blob(s, 2),
 		.value_len_bytes = (size_t)sqlite3_column_bytes(s, 2),
@@ -256,14 +267,12 @@ static int row_key(struct meta_db *db, sqlite3_stmt *s, int rc, char key[META_KE
 	int err = db_note(db, rc);
 	if (err || rc != SQLITE_ROW)
 		return err ? err : OXE_NOENT;
-	const char *text = (const char *)sqlite3_column_text(s, 0);
+	const char *text = row_key_text(s);
 	if (!text || strlen(text) > META_KEY_MAX_BYTES)
 		return row_note(db, OXE_CORRUPT);
 	snprintf(key, META_KEY_MAX_BYTES + 2, "%s", text);
 	return 0;
 }
-
-static int row_note(struct meta_db *db, int err);
 
 /* How far others have come; in a transaction, so that it stays so. */
 static int store_look(struct meta_db *db)

@@ -81,10 +81,7 @@ uint64_t cache_miss_count(const struct cache *c)
 
 uint8_t *page_image_alloc(void)
 {
-	void *data = aligned_alloc(RT_IO_ALIGN, PAGE_BYTES);
-	if (!data)
-		abort();
-	return data;
+	return mem_alloc_aligned(RT_IO_ALIGN, PAGE_BYTES);
 }
 
 static void page_destroy(struct cache *c, struct page *p)

@@ -163,8 +163,7 @@ void nvmf_payload_get_capsule(struct nvmf_request *r, uint64_t bytes)
 		payload_take(r, bytes);
 		return;
 	}
-	r->payload = aligned_alloc(RT_IO_ALIGN, bytes);
-	assert(r->payload); /* as mem_alloc: without a page there is no going on */
+	r->payload = mem_alloc_aligned(RT_IO_ALIGN, bytes);
 	r->payload_bytes = bytes;
 	r->payload_is_extra = true;
 	extra_take(r->conn, bytes);
