@@ -1,6 +1,6 @@
 # The thin way in: everything here is one call to meson, ninja or a script that says what it does.
 .DEFAULT_GOAL := build
-.PHONY: help build deps run test asan tsan fuzz bench field kubernetes cover soak sim guest kill50 stability lint format deb debtest install uninstall clean
+.PHONY: help build deps run test asan tsan fuzz bench field kubernetes cover soak sim guest kill50 stability crowd lint format deb debtest install uninstall clean
 
 help:               ## this list
 	@sed -n 's/^\([a-z0-9]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -39,12 +39,13 @@ bench:              ## measure against peers, write docs/performance.md; QUICK=1
 	@scripts/build release
 	@tests/bench/run $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY))
 
-field: deps         ## daemons, networks, disks and metastores that fail, and attaches killed at every step: all of it, twenty minutes
+field: deps         ## daemons, networks, disks, metastores and allocations that fail, and attaches killed at every step: half an hour
 	@scripts/build release
 	@tests/etcd_test.py
 	@tests/field_test.py
 	@tests/field_kernel_test.py
 	@tests/attach_kernel_test.py killed
+	@tests/memory_test.py
 
 kubernetes: deps    ## volumes for the pods of a real Kubernetes: ten minutes, and ten once to build it
 	@scripts/deps kubernetes
@@ -71,6 +72,10 @@ FOR ?= 10m
 stability: deps     ## faults of every kind upon a mirrored volume over three daemons, for FOR (10m)
 	@scripts/build release
 	@tests/stability --for $(FOR)
+
+crowd: deps         ## operators who ask three daemons under ASan for everything at once, while they are killed, for FOR
+	@scripts/build asan-gcc cmd/oxbowd cmd/oxbow
+	@OXBOW_BUILD=$(CURDIR)/build/asan-gcc tests/crowd_test.py --for $(FOR)
 
 SIM_FOR ?= 1h
 sim: deps           ## the simulator on seeds of its own for SIM_FOR (1h)

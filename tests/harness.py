@@ -2,6 +2,7 @@
 
 Waiting is always for a condition, with a deadline that names it. Nothing here retries what failed.
 """
+import argparse
 import contextlib
 import glob
 import http.client
@@ -80,6 +81,14 @@ def wait_until(condition, what, limit_s=30.0, every_s=0.005):
         if time.monotonic() > deadline:
             raise Broken(f"no {what} within {limit_s:g} s")
         time.sleep(every_s)
+
+
+def seconds_of(text):
+    """For argparse."""
+    found = re.fullmatch(r"(\d+)([smh]?)", text)
+    if not found or not int(found[1]):
+        raise argparse.ArgumentTypeError("say how long, like 90s, 10m or 8h")
+    return int(found[1]) * {"": 1, "s": 1, "m": 60, "h": 3600}[found[2]]
 
 
 def new_id(rng=random):
