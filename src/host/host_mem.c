@@ -56,6 +56,7 @@ static int registry_add(const char *name, uint64_t size_bytes, struct mem_disk *
 	void *bytes = mmap(NULL, size_bytes, PROT_READ | PROT_WRITE, flags, -1, 0);
 	if (bytes == MAP_FAILED)
 		return err_from_errno(errno);
+	madvise(bytes, size_bytes, MADV_HUGEPAGE); /* advice: else each random block misses the TLB */
 	struct mem_disk *m = mem_alloc(sizeof(*m));
 	*m = (struct mem_disk){registry.first, mem_strdup(name), bytes, size_bytes, false};
 	registry.first = m;

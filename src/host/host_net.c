@@ -26,7 +26,7 @@
 #include <unistd.h>
 
 #define BACKLOG	       1024
-#define SEND_PARTS     64  /* of one ring entry */
+#define SEND_PARTS     128 /* of one ring entry */
 #define PART_MAX_BYTES GiB /* of one ring entry, whose length has 32 bits */
 
 /* What a unix socket holds that its peer has not read. The 208 KiB it has by default are one reply of 128 KiB: sender and reader

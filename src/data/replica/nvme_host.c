@@ -177,17 +177,16 @@ static bool has_room_for(const struct nvme_queue *q, const struct nvme_host_io *
 	return nvme_queue_has_room(q) && !(leaves_one && q->in_flight + 1 == q->depth);
 }
 
-/* In turn; but the commands of a copy go by the first that has room. What is submitted at once is then one send, and one wake-up of the
- * target, whose queues are all served by one thread. */
+/* What is submitted at once goes by one queue while that has room: a send and a wake-up of the target cost more than several commands. The
+ * next such batch goes by the next; but for a copy always by the first, for one thread serves all its queues. */
 static struct nvme_queue *queue_with_room(struct nvme_host *h, const struct nvme_host_io *io)
 {
-	if (h->options.is_copy)
-		h->next_queue = 0;
+	bool is_new_batch = list_empty(&h->queues[h->last_queue].to_send);
+	uint32_t first = h->options.is_copy ? 0 : h->last_queue + is_new_batch;
 	for (uint32_t i = 0; i < h->queue_count; i++) {
-		struct nvme_queue *q = &h->queues[h->next_queue];
-		h->next_queue = h->next_queue + 1 < h->queue_count ? h->next_queue + 1 : 0;
-		if (has_room_for(q, io))
-			return q;
+		h->last_queue = (first + i) % h->queue_count;
+		if (has_room_for(&h->queues[h->last_queue], io))
+			return &h->queues[h->last_queue];
 	}
 	return NULL;
 }

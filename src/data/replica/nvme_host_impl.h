@@ -113,7 +113,8 @@ struct nvme_host {
 	uint32_t backoff_step;
 
 	struct nvme_queue admin, *queues; /* queues: options.queues of them */
-	uint32_t queue_count, next_queue; /* as agreed */
+	uint32_t queue_count;		  /* as agreed */
+	uint32_t last_queue;		  /* the index of the one last given a command */
 	struct list waiting;		  /* nvme_host_io by order */
 	uint32_t waiting_count;
 	struct list replays; /* nvme_host_io in flight that were in flight before */

@@ -2,14 +2,15 @@
  * nvme_host_queue.c: one queue: a connection, the commands on it, and the sender.
  *
  * A command that has something to say is on `to_send`; the first to get there starts the sender, a fiber that runs after all
- * that are ready now. By then whatever was submitted in this turn is there too, and goes out in one send.
+ * that are ready now. By then whatever was submitted in this turn is there too, and goes out together.
  */
 #include "base/crc32c.h"
 #include "data/replica/nvme_host_impl.h"
 
-#define BATCH_COMMANDS 64u
-#define BATCH_PARTS    (3 * BATCH_COMMANDS) /* a piece is a header, data, and its digest */
-#define BATCH_BYTES    MiB
+#define BATCH_COMMANDS	   64u
+#define BATCH_COMMANDS_MIN 8u			/* fewer are not worth a send of their own */
+#define BATCH_PARTS	   (3 * BATCH_COMMANDS) /* a piece is a header, data, and its digest */
+#define BATCH_BYTES	   MiB
 
 /* ---- slots ------------------------------------------------------------------------------------------------------------ */
 
@@ -165,9 +166,18 @@ static void batch_granted(struct batch *b, struct nvme_queue *q, struct nvme_com
 	batch_data(b, q, c, n);
 }
 
+/* All in one send come back in one, and then host and target work by turns. In thirds they work at the same time. But an engine has clients
+ * and other copies to see to meanwhile. */
+static size_t batch_commands_max(const struct nvme_queue *q)
+{
+	if (q->host->options.is_copy)
+		return BATCH_COMMANDS;
+	return u64_min(BATCH_COMMANDS, u64_max(BATCH_COMMANDS_MIN, q->in_flight / 3));
+}
+
 static bool batch_take(struct batch *b, struct nvme_queue *q)
 {
-	if (list_empty(&q->to_send) || b->command_count == BATCH_COMMANDS || b->bytes >= BATCH_BYTES)
+	if (list_empty(&q->to_send) || b->command_count >= batch_commands_max(q) || b->bytes >= BATCH_BYTES)
 		return false;
 	struct nvme_command *c = list_pop(&q->to_send, struct nvme_command, link);
 	c->is_sending = true;
