@@ -115,8 +115,9 @@ class Pingpong:
 
     def run(self, row, seconds):
         ask, answer = row.pingpong()
-        out = subprocess.run([PINGPONG, "--ask", str(ask), "--answer", str(answer), "--depth", str(row.depth), "--connections",
-                              str(row.queues), "--time", str(seconds)], capture_output=True, text=True, check=True).stdout
+        connections = min(row.queues, row.depth)  # its depth is that of each
+        out = subprocess.run([PINGPONG, "--ask", str(ask), "--answer", str(answer), "--depth", str(row.depth // connections), "--connections",
+                              str(connections), "--time", str(seconds)], capture_output=True, text=True, check=True).stdout
         rate, p50, p99, host, server = map(float, re.search(
             r": ([\d.]+)/s, p50 ([\d.]+) p99 ([\d.]+) us, CPU s per million: client ([\d.]+) server ([\d.]+)", out).groups())
         return {"iops": rate, "mib_s": rate * row.block_bytes / MIB, "p50_us": p50, "p99_us": p99, "server_us": server,
@@ -164,9 +165,21 @@ def calls_text(served, table):
 
 {table(["", "system calls an I/O", "most of them"], cells)}
 
-Of the daemon, for I/O on a memory pool, counted by `strace -f -c`. A write's data is copied once on its way, by the kernel out of the socket into the buffer that
-goes to the device by O_DIRECT; a read's once, out of that buffer into the socket. A memory pool copies once more, being the device. `perf` finds seven tenths of the CPU
-of a small read in the kernel's copies and its way through TCP. What was tried against that is another thread that makes them, below."""
+Of the daemon, for I/O on a memory pool, counted by `strace -f -c`. A large write is copied once on its way, by the kernel out of the socket into the buffer that
+goes to the device by O_DIRECT; a small one twice, since many come by one receive and O_DIRECT wants each aligned; a read once, out of that buffer into the socket. A memory pool copies once more, being the
+device, and from cold memory: that is a quarter to a third of the daemon's time (`perf`), and pingpong has nothing like it.
+
+What was tried, each beside the unchanged program in 7 to 15 alternating rounds of `oxbow-bench`, 4 KiB on a memory pool:
+
+| | depth 32 | depth 128 | |
+|---|---:|---:|---|
+| the host sends what is submitted together by one of 4 queues, not by each in turn | 1.9 to 2.3x | 1.2 to 1.3x | kept |
+| the host sends a third of its commands at a time | 1.1 to 1.3x | 1.0 to 1.1x | kept |
+| more parts to a send, and transparent huge pages under a memory pool | 1.1x | 1.1x | kept |
+| the target answers after every 16 commands | 1.0x | 0.8 to 1.0x | |
+| receives of 64 KiB at most | 1.0 to 1.1x | 0.8 to 1.0x | |
+| looking for work for 200 µs before sleeping | 1.0 to 1.1x | 1.1x | not worth the CPU time |
+| prefetching a block of a memory pool | 0.9x | 1.1x | |"""
 
 
 @contextlib.contextmanager
