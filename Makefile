@@ -74,7 +74,7 @@ stability: deps     ## faults of every kind upon a mirrored volume over three da
 	@tests/stability --for $(FOR)
 
 crowd: deps         ## operators who ask three daemons under ASan for everything at once, while they are killed, for FOR
-	@scripts/build asan-gcc cmd/oxbowd cmd/oxbow
+	@scripts/build asan-gcc cmd/oxbowd cmd/oxbow cmd/oxbow-bench
 	@OXBOW_BUILD=$(CURDIR)/build/asan-gcc tests/crowd_test.py --for $(FOR)
 
 SIM_FOR ?= 1h

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""A crowd of operators who know nothing of each other ask three daemons for everything at once, while clients work and daemons are killed.
+"""A crowd of operators who know nothing of each other ask three daemons for everything at once, while clients work and daemons are killed, stopped and frozen.
 
     tests/crowd_test.py [--for 20s] [--seed N] [--no-kills]
 
@@ -15,6 +15,8 @@ import concurrent.futures
 import contextlib
 import functools
 import random
+import signal
+import subprocess
 import sys
 import threading
 import time
@@ -27,13 +29,15 @@ import field_test  # noqa: E402
 import harness  # noqa: E402
 import manager_test  # noqa: E402
 from harness import GIB, KIB, MIB, Gone, Refused, expect  # noqa: E402
+from nvme_load_test import BENCH  # noqa: E402
 
 OPERATORS = 4
 KEPT = {"kept": 64 * MIB, "thin": 15 * GIB}
 SPARE = ("a", "b", "c")
-SIZES = (4 * KIB, 64 * MIB, 17 * GIB, 64 * GIB)
+SIZES = (4 * KIB, 64 * MIB, 64 * MIB, GIB, 17 * GIB, 64 * GIB)
 NODES = ("n0", "n1", "n2")
-POOLS = ("p0", "p1", "p2", "q0", "q1", "q2")
+POOLS = ("p0", "p1", "p2", "q0", "q1", "q2")  # those with a q are soon full
+HOST = "nqn.2026-12.test:host"
 SLOTS, SLOT_BYTES = 64, 5 * KIB
 PEACE_S = 120
 SLOW_S = 8
@@ -62,13 +66,46 @@ def requests(rng):
         ("PATCH", f"{volume}/wish", {"replicas": rng.randint(1, 3)}),
         ("POST", f"{volume}/move", {"node": node}),
         ("PUT", f"{volume}/limits", {"iops": rng.choice((0, 1000))}),
-        (rng.choice(("PUT", "DELETE")), f"{volume}/hosts/nqn.2026-12.test:host", None),
+        (rng.choice(("PUT", "DELETE")), f"{volume}/hosts/{HOST}", None),
         ("PATCH", f"nodes/{node}", {"duty": rng.choice(("serves",) * 4 + ("cordoned", "draining"))}),
         ("PATCH", f"pool-records/{pool}", {"is_evacuating": rng.random() < 0.2}),
         ("POST", f"pools/{pool}/check", None),
+        ("POST", f"pools/p{pool[1]}/grow", {"size_bytes": rng.randrange(4 * GIB, 5 * GIB, MIB)}),
+        ("PUT", "jobs/rate", {"bytes_per_s": rng.choice((0, 0, 4 * MIB))}),
+        (rng.choice(("GET", "DELETE")), f"{volume}/reservation", None),
+        ("DELETE", f"{volume}/hosts?to_anyone=true", None),
         ("GET", rng.choice((volume, f"{volume}/why", f"{volume}/extents", f"{snapshot}/usage")), None),
-        ("GET", rng.choice(("volumes", "snapshots", "jobs", "clients", "stats", "nodes", "attachments")), None),
+        ("GET", rng.choice(("volumes", "snapshots", "jobs", "clients", "stats", "nodes", "attachments", "nvme", "pools", "events")), None),
     )
+
+
+@contextlib.contextmanager
+def killed(node):
+    node.kill()
+    yield
+    node.start()
+
+
+@contextlib.contextmanager
+def stopped(node):
+    expect(node.stop() == 0, f"{node.name} {node.fate()}")
+    yield
+    node.start()
+
+
+@contextlib.contextmanager
+def frozen(node):
+    node.process.send_signal(signal.SIGSTOP)
+    yield
+    node.process.send_signal(signal.SIGCONT)
+
+
+@contextlib.contextmanager
+def without_a_pool(node):
+    with contextlib.suppress(Refused):  # a client has a volume in it
+        node.api.call("POST", f"/v1/pools/{node.pool}/export")
+    yield
+    node.api.call("POST", "/v1/pools/import", {"path": node.pool_path()})
 
 
 class Crowd:
@@ -98,15 +135,22 @@ class Crowd:
             print(f"slow, {waited_s:.0f} s: {method} {path}: {answer}", flush=True)
         self.over.wait(rng.random() * 0.05)
 
-    def kill(self, rng):
-        if self.over.wait(rng.random() * 6):
+    def harm(self, rng):
+        if self.over.wait(rng.random() * 4):
             return
         self.all_live()
         victim = rng.choice(self.nodes)
-        victim.kill()
-        self.over.wait(rng.choice((0, 0, 1, 4)))
-        victim.start()
-        self.counts["kills"] += 1
+        with rng.choice((killed, killed, stopped, frozen, without_a_pool))(victim):
+            self.over.wait(rng.choice((0, 0, 1, 4)))
+        self.counts["faults"] += 1
+
+    def load(self, rng):
+        """An NVMe host, which is gone without a word if it has not finished in time."""
+        command = [BENCH, "--socket", rng.choice(self.nodes).socket, "--volume", rng.choice(SPARE), "--rw", "mixed", "--size", "16M",
+                   "--block", rng.choice(("512", "4K", "128K")), "--queues", "2", "--depth", "8", "--time", "0.7", "--host-nqn", HOST]
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            self.counts["loads"] += subprocess.run(command, capture_output=True, timeout=2 * rng.random()).returncode == 0
+        self.over.wait(rng.random() * 0.3)
 
     def trample(self, rng):
         with contextlib.suppress(nbd.Error):
@@ -160,7 +204,7 @@ def riot(crowd, seconds, seed, kills):
         finally:
             crowd.over.set()
 
-    deeds = [*[crowd.operate] * OPERATORS, crowd.trample, crowd.keep, *[crowd.kill] * kills]
+    deeds = [*[crowd.operate] * OPERATORS, crowd.trample, crowd.load, crowd.keep, *[crowd.harm] * kills]
     threads = concurrent.futures.ThreadPoolExecutor(len(deeds))
     running = [threads.submit(repeat, *each) for each in enumerate(deeds)]
     crowd.over.wait(seconds)
@@ -192,6 +236,9 @@ def not_whole(nodes):
 
 def all_become_whole(crowd):
     api = crowd.nodes[0].api
+    for node in crowd.nodes:
+        node.api.call("PUT", "/v1/jobs/rate", {"bytes_per_s": 0})
+        node.api.call("POST", f"/v1/pools/q{node.index}/grow", {"size_bytes": 4 * GIB})
     for node in NODES:
         api.call("PATCH", f"/v1/nodes/{node}", {"duty": "serves"})
     for pool in POOLS:
@@ -229,7 +276,7 @@ def nothing_is_left(nodes):
 def run(seconds, seed, kills):
     with cluster_test.cluster(functools.partial(manager_test.Node, options=("--overcommit", "10000")), (4 * GIB,) * 3) as (_, nodes):
         for node in nodes:
-            node.api.call("POST", "/v1/pools", {"name": f"q{node.index}", "path": node.pool_path() + "2", "size_bytes": 4 * GIB})
+            node.api.call("POST", "/v1/pools", {"name": f"q{node.index}", "path": node.pool_path() + "2", "size_bytes": 32 * MIB})
         nodes[0].api.call("POST", "/v1/volumes", {"name": "kept", "size_bytes": KEPT["kept"], "copies": "p0,p1"})
         nodes[1].api.call("POST", "/v1/volumes", {"name": "thin", "size_bytes": KEPT["thin"], "copies": "p1,p2"})
         crowd = Crowd(nodes)
@@ -244,7 +291,7 @@ def main():
     parser = argparse.ArgumentParser(description="Operators who ask three daemons for everything at once.")
     parser.add_argument("--for", dest="seconds", type=harness.seconds_of, default="20s", metavar="TIME", help="90s, 10m, 8h [20s]")
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1 << 32), metavar="N", help="of the choices [drawn]")
-    parser.add_argument("--no-kills", action="store_true", help="no daemon is killed")
+    parser.add_argument("--no-kills", action="store_true", help="daemons and their pools are left alone")
     chosen = parser.parse_args()
     print(f"again: tests/crowd_test.py --for {chosen.seconds}s --seed {chosen.seed}{' --no-kills' * chosen.no_kills}", flush=True)
     run(chosen.seconds, chosen.seed, not chosen.no_kills)
