@@ -391,6 +391,13 @@ static struct copy *take_known(struct copy **old, const struct uuid *pool_id)
 	return NULL;
 }
 
+/* Whoever holds it last closes it: its fiber, unless the mirror ended while the view was swapped. */
+static void copy_forget(struct copy *c)
+{
+	mirror_copy_hold(c)->is_forgotten = true;
+	mirror_copy_release(c);
+}
+
 void mirror_copies_follow_view(struct mirror *m)
 {
 	struct copy *old[VIEW_REPLICAS_MAX];
@@ -404,7 +411,7 @@ void mirror_copies_follow_view(struct mirror *m)
 	}
 	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++)
 		if (old[i])
-			old[i]->is_forgotten = true;
+			copy_forget(old[i]);
 }
 
 static bool is_nearer(const struct copy *c, const struct copy *than, bool by_load)

@@ -314,7 +314,7 @@ uint32_t mirror_copies_open(const struct mirror *m);
 
 /* ---- mirror_copy.c ---- */
 
-/* Make m->copies be those of m->view. */
+/* Make m->copies be those of m->view. Suspends only if the mirror is over. */
 void mirror_copies_follow_view(struct mirror *m);
 /* What a call that began in that session returned: a lost session, somebody newer, or the copy's own word. True: the last. */
 bool mirror_copy_answered(struct copy *c, uint64_t session_number, int err);

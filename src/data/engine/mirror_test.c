@@ -3062,6 +3062,22 @@ MIRROR_TEST(2, a_member_is_not_given_up_when_the_other_has_just_died_unnoticed)
 	CHECK(reads_as(w, 0, BLOCK, 1));
 }
 
+static void stops_soon(void *arg)
+{
+	struct world *w = arg;
+	fiber_sleep(w->swap_ns / 2);
+	mirror_stop(w->m);
+}
+
+/* Or its door, which is freed in the end, still has it. */
+MIRROR_TEST(2, a_copy_that_is_given_up_just_as_the_engine_ends_is_closed)
+{
+	w->swap_ns = NS_PER_S;
+	fiber_spawn(rt_current(), "stop", stops_soon, w);
+	CHECK_ERR(mirror_copy_forget(w->m, &w->places[1].pool_id), OXE_SHUTDOWN);
+	CHECK_EQ(w->view.replica_count, 1);
+}
+
 MIRROR_TEST(2, the_member_that_a_copy_is_filled_from_may_be_given_up_meanwhile)
 {
 	writes(w, 0, VOLUME_BYTES, 1);
