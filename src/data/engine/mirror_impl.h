@@ -3,7 +3,8 @@
  *
  *     mirror_plan.c    what is next (pure)                        mirror_copy.c     a copy: opened, asked, lost, failed
  *     mirror.c         the life: facts gathered, steps taken      mirror_request.c  a request on every copy in the view
- *     mirror_change.c  steps that change the view, and seal       mirror_io.c       read, write, zero, trim, flush
+ *     mirror_change.c  steps that change the view                 mirror_io.c       read, write, zero, trim, flush
+ *     mirror_seal.c    what copies do before the next write       mirror_order.c    snapshots, growth, a copy more or less
  *     mirror_intent.c  intents                                    mirror_settle.c   regions made equal after a crash
  *     mirror_fill.c    layers copied to a joining copy            mirror_layers.c   which layers there are
  *     mirror_scrub.c   members compared                           mirror_work.c    what yields to clients
@@ -350,7 +351,7 @@ bool mirror_anew_is_due(const struct copy *c);
 /* By its own fiber. Then it is not open, and to be opened; or it was not to be deleted, and is tried again later. */
 void mirror_make_anew(struct copy *c);
 
-/* ---- mirror_change.c: steps. Each returns when it is done or has failed; what is next is for the plan ---- */
+/* ---- mirror_change.c, mirror_seal.c, mirror_order.c: steps. Each returns when it is done or has failed; what is next is for the plan ---- */
 
 void mirror_step_ask(struct mirror *m);
 void mirror_step_claim(struct mirror *m);
@@ -367,6 +368,8 @@ int mirror_change_end(struct mirror *m, struct view *next, const char *event, co
 void mirror_retry_later(struct mirror *m);
 /* Inside a hold: all of `set` did it. Those that refused have failed. */
 bool mirror_all_answered(struct mirror *m, const struct request *q, uint32_t set);
+/* Asks them, and says the same. */
+bool mirror_hold_ask(struct mirror *m, struct request *q, uint32_t set);
 /* What a layer is called that nobody named: '~' and the first 12 digits of its id. */
 void mirror_seal_name(const struct uuid *id, char name[POOL_NAME_MAX + 1]);
 /* Until the life has done it, or is over. */
