@@ -84,6 +84,13 @@ static size_t index_there(const struct filling *f, const struct uuid *id)
 	return mirror_layer_index(f->there, f->there_count, id);
 }
 
+/* Of one of the copy's layers. Mostly it is at the same place, and that matters: it is asked of all of them before each that is filled. */
+static size_t twin_index(const struct filling *f, size_t here)
+{
+	const struct uuid *id = &f->here[here].id;
+	return here < f->there_count && uuid_equal(&f->there[here].id, id) ? here : index_there(f, id);
+}
+
 static int layers_look(struct filling *f)
 {
 	struct replica *from = f->from->replica, *to = f->to->replica;
@@ -102,7 +109,7 @@ static int layer_choose(struct filling *f, const struct uuid *join_id)
 	size_t first = 0;
 	f->base = NULL;
 	for (size_t i = 0; i < f->here_count; i++) {
-		size_t at = index_there(f, &f->here[i].id);
+		size_t at = twin_index(f, i);
 		if (at < f->there_count) {
 			f->base = &f->there[at];
 			first = at + 1;
@@ -396,7 +403,7 @@ static int strays_delete(struct filling *f)
 	bool suspect = false, busy = false;
 	for (size_t i = 0; said == FILL_OK && i < f->here_count; i++) {
 		suspect |= uuid_equal(&f->here[i].id, &f->to->suspect_id);
-		if (suspect || index_there(f, &f->here[i].id) == f->there_count)
+		if (suspect || twin_index(f, i) == f->there_count)
 			said = fill_to_said(f, stray_delete(to, &f->here[i].id, &busy));
 	}
 	if (said == FILL_OK && suspect) {
@@ -426,7 +433,7 @@ static int hole_look(struct filling *f)
 {
 	size_t have = 0; /* layers of the member's chain, from the root on, that the copy has */
 	for (size_t i = 0; i < f->here_count; i++) {
-		size_t at = index_there(f, &f->here[i].id);
+		size_t at = twin_index(f, i);
 		if (at == f->there_count || MUTANT(226))
 			continue;
 		if (at == have) {
@@ -441,7 +448,7 @@ static int hole_look(struct filling *f)
 
 static bool name_differs(const struct filling *f, size_t here)
 {
-	size_t at = index_there(f, &f->here[here].id);
+	size_t at = twin_index(f, here);
 	return at < f->there_count && strcmp(f->there[at].name, f->here[here].name) != 0;
 }
 
@@ -455,7 +462,7 @@ static int names_even(struct filling *f, bool out_of_the_way)
 		if (!name_differs(f, i))
 			continue;
 		mirror_seal_name(&f->here[i].id, name);
-		const char *wanted = f->there[index_there(f, &f->here[i].id)].name;
+		const char *wanted = f->there[twin_index(f, i)].name;
 		said = fill_to_said(
 			f, to->ops->layer_rename(to, &f->here[i].id, out_of_the_way ? name : wanted));
 	}

@@ -363,7 +363,7 @@ static int region_settle(struct mirror *m, uint32_t region)
 		 end = u64_min(begin + ((uint64_t)1 << shift), m->size_bytes);
 	struct range range;
 	struct window w = {.m = m, .data = rt_buf_get(m->buffers, WINDOW_BYTES)};
-	struct skip skip = {.end_bytes = end, .stride_bytes = (uint64_t)1 << shift};
+	struct skip skip = {.end_bytes = end};
 	uint64_t lacks_seen = m->lacks_seen;
 	int err = 0;
 	mirror_range_lock(&m->ranges, &range, begin, end, true);

@@ -1,11 +1,11 @@
 /* mirror_skip.c: see mirror_skip.h. */
 #include "data/engine/mirror_skip.h"
 
-#define STRIDE_MIN_BYTES (8 * WINDOW_BYTES)
-#define STRIDE_MAX_BYTES                                                                                     \
-	(4 * GiB)      /* what a copy may have to look through for one answer: 260 pages of each map */
-#define MISSES_MAX  4u /* then at every sixteenth window */
-#define EXTENTS_MAX 128u
+#define STRIDE_MIN_BYTES   (2 * WINDOW_BYTES)
+#define STRIDE_FIRST_BYTES GiB	     /* most layers of a long chain hold little */
+#define STRIDE_MAX_BYTES   (4 * GiB) /* for one answer a copy looks at 260 pages of each map */
+#define MISSES_MAX	   4u	     /* then at every sixteenth window */
+#define EXTENTS_MAX	   128u
 
 /* Where, up to `end_bytes`, the first thing is that it has touched, or of which that is not known. */
 static uint64_t untouched_end(const struct skip *s, const struct skip_side *side, uint64_t offset_bytes,
@@ -30,7 +30,8 @@ uint64_t mirror_skip(struct skip *s, const struct skip_side *sides, uint32_t cou
 {
 	if (offset_bytes < s->next_bytes || MUTANT(291))
 		return 0;
-	s->stride_bytes = u64_min(u64_max(4 * s->stride_bytes, STRIDE_MIN_BYTES), STRIDE_MAX_BYTES);
+	s->stride_bytes =
+		s->stride_bytes ? u64_min(4 * s->stride_bytes, STRIDE_MAX_BYTES) : STRIDE_FIRST_BYTES;
 	uint64_t asked_bytes = u64_min(offset_bytes + s->stride_bytes, s->end_bytes), end_bytes = asked_bytes;
 	fiber_yield(); /* copies in this process may answer without a wait, all the way */
 	for (uint32_t i = 0; i < (MUTANT(292) ? 1 : count) && end_bytes > offset_bytes; i++) {
@@ -40,7 +41,7 @@ uint64_t mirror_skip(struct skip *s, const struct skip_side *sides, uint32_t cou
 	}
 	s->misses = end_bytes > offset_bytes ? 0 : (uint32_t)u64_min(s->misses + 1, MISSES_MAX);
 	if (end_bytes < asked_bytes) {
-		s->stride_bytes = 0;
+		s->stride_bytes = STRIDE_MIN_BYTES;
 		s->next_bytes = end_bytes + (WINDOW_BYTES << s->misses);
 	}
 	return end_bytes - offset_bytes;

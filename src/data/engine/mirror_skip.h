@@ -17,8 +17,8 @@
 
 /* One walk through a layer. The first two are given, the rest may be zero. */
 struct skip {
-	const struct uuid *
-		since_id; /* what is as in that layer is passed over; NULL: what reads as zeroes without being stored */
+	/* What is as in that layer is passed over; NULL: what reads as zeroes without being stored. */
+	const struct uuid *since_id;
 	uint64_t end_bytes;
 	uint64_t stride_bytes; /* of the last question */
 	uint64_t next_bytes;   /* nobody is asked before */

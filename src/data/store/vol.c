@@ -430,12 +430,16 @@ static bool extents_of_cluster(struct extent_list *list, const struct cut *c, ui
 static int extents_walk(struct vol *vol, const struct layer *since, uint64_t offset_bytes, uint64_t len_bytes,
 			struct extent_list *list)
 {
+	uint32_t leaf_index = UINT32_MAX; /* that some layer has; to ask is to walk the whole chain */
 	while (len_bytes > 0) {
 		struct cut c = cut_at(offset_bytes, len_bytes);
 		struct resolved r;
 		uint16_t changed = 0;
-		uint32_t next;
-		int err = resolve_next(vol->pool, vol_top, vol, NULL, c.index, &next);
+		uint32_t next = c.index;
+		int err = 0;
+		if (c.index / PAGE_FANOUT != leaf_index)
+			err = resolve_next(vol->pool, vol_top, vol, NULL, c.index, &next);
+		leaf_index = next / PAGE_FANOUT;
 		if (err == OXE_NOENT || (!err && next > c.index)) { /* no layer says anything for a while */
 			uint64_t end = err ? UINT64_MAX : (uint64_t)next * POOL_CLUSTER_BYTES;
 			uint64_t run = u64_min(len_bytes, end - offset_bytes);
