@@ -1763,6 +1763,20 @@ MIRROR_TEST(2, when_a_write_is_answered_each_copy_that_has_it_keeps_a_view_witho
 	CHECK_EQ(members_by_keepsake(w, 1), 2);
 }
 
+MIRROR_TEST(2, a_copy_whose_older_program_kept_no_view_is_told_it_when_a_newer_one_serves)
+{
+	struct uuid id = an_id(VOLUME_ID);
+	mirror_keep(w->m, KEEPSAKE_NOTE, "record", 6);
+	fiber_sleep(NS_PER_S);
+	CHECK_OK(pool_note_set(w->places[1].pool, &id, KEEPSAKE_NOTE, "", 0));
+	w->places[1].away = true;
+	replica_tell_lost(w->places[1].replica);
+	fiber_sleep(NS_PER_MS);
+	w->places[1].away = false;
+	fiber_sleep(NS_PER_S);
+	CHECK_EQ(members_by_keepsake(w, 1), 2);
+}
+
 /* ---- members compared ------------------------------------------------------------------------------------------------------- */
 
 static struct mirror_scrub_status scrubbed;
@@ -3031,7 +3045,8 @@ MIRROR_TEST(1, a_copy_that_joins_when_the_engine_dies_is_told_of_holes_and_none_
 	thin_make(w);
 	second_joins(w);
 	CHECK_OK(mirror_trim(w->m, 41 * GiB, 256 * MiB));
-	copy_changes(w, 1, FAR_BYTES, 3); /* a write that nobody else got */
+	_Alignas(BLOCK) static const uint8_t nobody_else_got[BLOCK] = {3};
+	CHECK_OK(real_ops->write(w->places[1].replica, nobody_else_got, FAR_BYTES, BLOCK, 0));
 	mirror_again(w);
 	snapshot(w, LAYER + 1, "settled");
 	CHECK(w->places[0].calls[READ] < 20);
