@@ -58,7 +58,8 @@ static void place_choose(struct run *r, uint64_t *first, uint64_t *count)
 {
 	uint64_t sectors = r->size_bytes / HISTORY_SECTOR_BYTES;
 	*count = 1 + chance(r, chance(r, 3) ? 8 : REQUEST_SECTORS);
-	*first = chance(r, 4) ? r->hot[chance(r, HOT_PLACES)] + chance(r, 24) : chance(r, sectors);
+	*first = chance(r, 4) ? r->hot[chance(r, r->flickers ? 1 : HOT_PLACES)] + chance(r, 24)
+			      : chance(r, sectors);
 	if (chance(r, 2))
 		*first &= ~(uint64_t)7, *count = (*count + 7) & ~(uint64_t)7;
 	*first = u64_min(*first, sectors - 1);
@@ -73,7 +74,7 @@ static void client_write(struct run *r, struct cluster_engine *e, uint8_t *data)
 	for (uint64_t i = 0; i < count; i++)
 		history_fill(data + i * HISTORY_SECTOR_BYTES, value, first + i);
 	doing_begin(r, &d, e, first, count, value);
-	unsigned flags = chance(r, 8) ? 0 : VOL_FUA;
+	unsigned flags = chance(r, r->flickers ? 64 : 8) ? 0 : VOL_FUA;
 	int err = mirror_write(e->mirror, data, first * HISTORY_SECTOR_BYTES, count * HISTORY_SECTOR_BYTES,
 			       flags);
 	doing_end(r, &d, err == 0);
@@ -303,7 +304,8 @@ static void client_act(struct run *r, struct cluster_engine *e, uint8_t *data)
 		client_act_rarely(r, e, data);
 		break;
 	case 3 ... 6:
-		client_flush(r, e);
+		if (!r->flickers || chance(r, 8) == 0)
+			client_flush(r, e);
 		break;
 	case 7 ... 10:
 		client_zero(r, e);

@@ -45,6 +45,11 @@ bool moves_copies(uint64_t seed)
 	return seed / 1024 % 2 == 1 && climate_of(seed) != LOST_SECTORS && climate_of(seed) != DAMAGED_PAGES;
 }
 
+bool flickers(uint64_t seed)
+{
+	return seed / 256 % 7 == 6;
+}
+
 /* Each up to a tenth off, either way: as much as a lease has to bear (V5, mirror.h). */
 uint32_t clock_permille(struct run *r)
 {
@@ -243,6 +248,18 @@ static void power_cut_one(struct run *r, struct cluster_node *n)
 		engines_forget(r);
 	if (chance(r, 4) == 0)
 		isolate(r, &r->cluster.nodes[chance(r, CLUSTER_NODES)]);
+}
+
+/* The engine goes on, with all that it was in the middle of. */
+static void power_flicker(struct run *r)
+{
+	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
+		struct cluster_node *n = &r->cluster.nodes[i];
+		if (!n->is_up || (n->engine && !n->engine->is_over) || chance(r, 4) == 0)
+			continue;
+		node_down(r, n, another_has_all(r, n) && chance(r, 4) > 0);
+		n->restart_ns = now_ns(r) + chance(r, 500 * NS_PER_MS);
+	}
 }
 
 static void cut_some(struct run *r)
@@ -474,7 +491,10 @@ void director(void *arg)
 		machine_lose(r, &r->cluster.nodes[chance(r, CLUSTER_NODES)]);
 	if (r->is_clone && chance(r, 8) == 0)
 		origin_delete(&r->cluster.nodes[chance(r, CLUSTER_NODES)]);
-	act(r);
+	if (r->flickers && chance(r, 4) > 0)
+		power_flicker(r);
+	else
+		act(r);
 	cuts_tell(&r->cluster);
 	net_follow(r);
 	sim_at(r->cluster.sim,

@@ -100,5 +100,8 @@ const struct pool_mutant cluster_mutants[] = {
 	{293, "a write that ends inside a block is copied whole, however long it is", .rare = true},
 	{294, "a member is given up without a word from those that stay", .rare = true},
 	{295, "settling does not tell a joining copy where the members store nothing", .rare = true},
+	{296, "V3: a read that waited while a member's machine was off is answered by that member",
+	 .rare = true},
+	{297, "V3: a write that waited so is made whole blocks with what that member has", .rare = true},
 	{0},
 };

@@ -59,7 +59,7 @@ struct run {
 	struct cluster_engine *snapshot_under_way; /* who makes one, or the like; NULL: nobody */
 	bool faults_are_over, clients_stop, is_done;
 	enum climate climate;
-	bool clocks_differ, pauses, hands_over, moves_copies, loses_machines, is_clone, has_old,
+	bool clocks_differ, pauses, hands_over, moves_copies, flickers, loses_machines, is_clone, has_old,
 		versions_change;
 	struct uuid lost_pools[LOST_POOLS_MAX]; /* of machines that never return */
 	uint32_t lost_pool_count;
@@ -142,8 +142,10 @@ bool clocks_differ(uint64_t seed);
 bool hands_over(uint64_t seed);
 /* Is a process that starts again another version's at times? In half of the seeds with an older program, from 320 on. */
 bool versions_change(uint64_t seed);
-/* Are copies added and given up, whatever they are doing? In half of the seeds from 1,024 on, but not where one may be all that is left of something. */
+/* Are copies added and given up, whatever they are doing? In every other run of 1,024 seeds, but not where one may be all that is left of something. */
 bool moves_copies(uint64_t seed);
+/* Do machines go off, and on again before they are put out, under clients that hardly flush and keep to one place? In a seventh of the seeds, from 1,536 on. */
+bool flickers(uint64_t seed);
 /* Drawn anew for each node; nothing is drawn where they do not differ. */
 uint32_t clock_permille(struct run *r);
 /* A volume that takes nearly all the room there is. */

@@ -419,10 +419,12 @@ struct reading {
 OX_CHECKED int mirror_reading_run(struct mirror *m, struct reading *r);
 /* The same of data, which members may have to put together, block by block. */
 OX_CHECKED int mirror_reading_data(struct mirror *m, struct reading *r);
+/* Either, of the head: nothing that is not settled, or just being written. */
+OX_CHECKED int mirror_reading_head(struct mirror *m, struct reading *r);
 /* Of a request of a client: room is waited for, and given back. */
 OX_CHECKED int mirror_call_begin(struct mirror *m);
 int mirror_call_end(struct mirror *m, int err);
-/* The blocks touched, nobody else in them that changes something (or at all, with `changes`), and all of it settled. */
+/* The blocks touched, nobody else in them that changes something (or at all, with `changes`), and all of it settled: until `lacks_seen` changes. */
 void mirror_blocks_lock(struct mirror *m, struct range *r, uint64_t offset_bytes, uint64_t len_bytes,
 			bool changes);
 
@@ -464,6 +466,8 @@ void mirror_settle_fiber(void *arg);
 void mirror_settle_mark(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes, const struct copy *from);
 /* It may lack something: wherever that is, it is made equal to one that does not, if there is any. Does not suspend. */
 void mirror_settle_lacking(struct mirror *m, const struct copy *c);
+/* The members, as bits, that have what was acknowledged there, or as much as any. 0: the one that has does not answer. Does not suspend. */
+uint32_t mirror_settle_sources(struct mirror *m, uint64_t offset_bytes);
 /* Suspends while any of it is not settled. */
 void mirror_settle_wait(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
 

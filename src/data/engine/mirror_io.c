@@ -209,20 +209,32 @@ int mirror_reading_data(struct mirror *m, struct reading *r)
 	return err;
 }
 
-int mirror_read(struct mirror *m, void *data, uint64_t offset_bytes, uint64_t len_bytes)
+/* V3. It was settled when its blocks were locked. But it may have waited for as long as a member's machine was off, and have asked that one. */
+int mirror_reading_head(struct mirror *m, struct reading *r)
 {
 	struct range range;
+	uint64_t lacks_seen;
+	int err;
+	do {
+		r->could_not = 0;
+		mirror_blocks_lock(m, &range, r->offset_bytes, r->len_bytes, false);
+		lacks_seen = m->lacks_seen;
+		err = r->data ? mirror_reading_data(m, r) : mirror_reading_run(m, r);
+		mirror_range_unlock(&m->ranges, &range);
+	} while (unlikely(lacks_seen != m->lacks_seen) && !MUTANT(296));
+	return err;
+}
+
+int mirror_read(struct mirror *m, void *data, uint64_t offset_bytes, uint64_t len_bytes)
+{
 	struct reading r = {
 		.ask = read_ask, .data = data, .offset_bytes = offset_bytes, .len_bytes = len_bytes};
 	int err = mirror_call_begin(m);
 	if (err)
 		return err;
 	err = range_check(m, offset_bytes, len_bytes);
-	if (!err && len_bytes > 0) {
-		mirror_blocks_lock(m, &range, offset_bytes, len_bytes, false);
-		err = mirror_reading_data(m, &r);
-		mirror_range_unlock(&m->ranges, &range);
-	}
+	if (!err && len_bytes > 0)
+		err = mirror_reading_head(m, &r);
 	return mirror_call_end(m, err);
 }
 
@@ -239,14 +251,20 @@ static bool somebody_joins(const struct mirror *m)
 	return mirror_copies_in_view(m) & ~mirror_copies_members(m);
 }
 
+/* V3 again. A write that some may have done cannot let go of its blocks until they are settled: it takes the word of who they will be settled from. */
 static int block_fetch(struct mirror *m, uint8_t *block, uint64_t offset_bytes)
 {
 	struct reading r = {.ask = read_ask,
 			    .data = block,
 			    .offset_bytes = offset_bytes,
 			    .len_bytes = u64_min(POOL_BLOCK_BYTES, m->size_bytes - offset_bytes)};
+	uint32_t sources = MUTANT(297) ? UINT32_MAX : mirror_settle_sources(m, offset_bytes);
+	uint64_t lacks_seen = m->lacks_seen;
+	if (!sources)
+		return OXE_BUSY;
+	r.could_not = mirror_copies_members(m) & ~sources;
 	read_once(m, &r);
-	return r.is_done ? r.err : OXE_BUSY;
+	return r.is_done && lacks_seen == m->lacks_seen ? r.err : OXE_BUSY;
 }
 
 /* Inside the gate, once: from then on the request is whole blocks for everybody. */

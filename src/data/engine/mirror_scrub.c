@@ -288,9 +288,12 @@ static int head_look(struct scrub *s, bool repair)
 	struct range range;
 	int said = SAME;
 	mirror_blocks_lock(m, &range, s->offset_bytes, MUTANT(283) ? 1 : s->len_bytes, repair);
+	uint64_t lacks_seen = m->lacks_seen;
 	if (mirror_gate_enter(m) == 0) {
 		if (s->offset_bytes + s->len_bytes <= m->size_bytes)
 			said = window_compare(s);
+		if (lacks_seen != m->lacks_seen) /* V3: two whose machines were off would outvote the third */
+			said = AGAIN;
 		if (said == DIFFERS && repair)
 			window_repair(s);
 		mirror_gate_leave(m);

@@ -127,14 +127,10 @@ static int extents_ask(struct replica *r, struct reading *reading)
 /* Of the head no more than is settled, and nothing that is just being written. */
 static int extents_of_head(struct mirror *m, struct reading *r)
 {
-	struct range range;
 	uint64_t end_bytes;
 	if (!u64_add_checked(r->offset_bytes, r->len_bytes, &end_bytes) || end_bytes > m->size_bytes)
 		return OXE_RANGE;
-	mirror_blocks_lock(m, &range, r->offset_bytes, r->len_bytes, false);
-	int err = mirror_reading_run(m, r);
-	mirror_range_unlock(&m->ranges, &range);
-	return err;
+	return mirror_reading_head(m, r);
 }
 
 int mirror_extents(struct mirror *m, const struct uuid *layer_id, const struct uuid *since_id,

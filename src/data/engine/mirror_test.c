@@ -3067,6 +3067,44 @@ MIRROR_TEST(1, a_write_of_20_mib_that_ends_inside_a_block_reaches_a_copy_that_jo
 	CHECK(copy_reads_as(w, 1, 20 * MiB + 512, 0));
 }
 
+/* ---- requests that wait while a machine is off --------------------------------------------------------------------------------- */
+
+static void first_two_return_in_turn(void *arg)
+{
+	struct world *w = arg;
+	for (uint32_t i = 0; i < 2; i++) {
+		fiber_sleep(700 * NS_PER_MS);
+		w->places[i].away = false;
+	}
+}
+
+/* The first block holds 2, but for the first member; and nobody has noticed. */
+static void first_loses_a_write_and_both_go(struct world *w)
+{
+	writes(w, 0, BLOCK, 2);
+	loses_power(w, 0, 0, 1);
+	w->places[1].away = true;
+	fiber_spawn(rt_current(), "return", first_two_return_in_turn, w);
+}
+
+MIRROR_TEST(2, a_read_that_waited_while_a_machine_was_off_does_not_find_what_is_left_there)
+{
+	first_loses_a_write_and_both_go(w);
+	CHECK(reads_as(w, 0, BLOCK, 2));
+}
+
+MIRROR_TEST(2, a_write_that_waited_while_a_machine_was_off_is_not_filled_up_with_what_is_left_there)
+{
+	writes(w, 0, BLOCK, 1);
+	w->places[0].answer[LAYER_READ] = w->places[1].answer[LAYER_READ] = OXE_BUSY;
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	fiber_sleep(NS_PER_S);
+	first_loses_a_write_and_both_go(w);
+	writes(w, 0, 512, 3);
+	CHECK_EQ(view_count(&w->view, VIEW_JOINING), 1);
+	CHECK(reads_as(w, 512, BLOCK - 512, 2));
+}
+
 /* ---- copies given up ---------------------------------------------------------------------------------------------------------- */
 
 MIRROR_TEST(2, a_member_is_not_given_up_when_the_other_has_just_died_unnoticed)
