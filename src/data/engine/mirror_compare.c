@@ -45,9 +45,9 @@ static int window_compare(struct comparison *c, struct fill_window *w)
 	struct filling *f = c->f;
 	bool any = false;
 	memset(w->touched, 0, sizeof(w->touched));
-	int said = fill_from_said(f, fill_touched_by(f->from, &c->layer->id, c->below, w, w->touched));
+	int said = fill_from_said(f, fill_touched_by(f->from, &c->layer->id, c->below, w, w->touched, NULL));
 	if (said == FILL_OK)
-		said = fill_to_said(f, fill_touched_by(f->to, &c->layer->id, c->below, w, w->touched));
+		said = fill_to_said(f, fill_touched_by(f->to, &c->layer->id, c->below, w, w->touched, NULL));
 	for (uint64_t b = 0; b < WINDOW_BLOCKS; b++)
 		any |= w->touched[b];
 	return said == FILL_OK && any ? sums_compare(c, w) : said;

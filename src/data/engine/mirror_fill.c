@@ -173,10 +173,8 @@ static int window_even(struct filling *f, struct fill_window *w)
 
 /* ---- which windows ------------------------------------------------------------------------------------------------------------- */
 
-static void extent_note(const struct fill_window *w, bool *set, const struct vol_extent *e, bool since)
+static void extent_note(const struct fill_window *w, bool *set, const struct vol_extent *e)
 {
-	if (!extent_is_touched(e, since))
-		return;
 	uint64_t first = (e->offset_bytes - w->offset_bytes) / REPLICA_CHECKSUM_BYTES;
 	uint64_t last = (e->offset_bytes + e->len_bytes - w->offset_bytes - 1) / REPLICA_CHECKSUM_BYTES;
 	for (uint64_t b = first; b <= last; b++)
@@ -184,7 +182,7 @@ static void extent_note(const struct fill_window *w, bool *set, const struct vol
 }
 
 int fill_touched_by(struct copy *c, const struct uuid *layer_id, const struct replica_layer *base,
-		    const struct fill_window *w, bool *set)
+		    const struct fill_window *w, bool *set, bool *holes)
 {
 	struct vol_extent extents[EXTENTS_MAX];
 	uint64_t at = w->offset_bytes, end = w->offset_bytes + w->len_bytes;
@@ -195,7 +193,10 @@ int fill_touched_by(struct copy *c, const struct uuid *layer_id, const struct re
 		if (err)
 			return err;
 		for (size_t i = 0; i < count; i++) {
-			extent_note(w, set, &extents[i], base != NULL);
+			if (extent_is_touched(&extents[i], base))
+				extent_note(w, set, &extents[i]);
+			if (holes && extents[i].flags & VOL_EXTENT_HOLE)
+				extent_note(w, holes, &extents[i]);
 			at = extents[i].offset_bytes + extents[i].len_bytes;
 		}
 		if (count == 0)
@@ -204,16 +205,26 @@ int fill_touched_by(struct copy *c, const struct uuid *layer_id, const struct re
 	return 0;
 }
 
+/* Members may have sealed the layer below while they differed, and the copy have another's. What is right there is in a later layer of each
+ * (mirror_settle.c), unless it is zeroes: a pool that has nothing to hide notes none. So what the copy stores in a hole of the member is looked at. */
+static bool may_have_surplus(const struct filling *f)
+{
+	return f->base && pool_name_is_system(f->base->name) && !MUTANT(302);
+}
+
 /* Either side says something that the layer below does not. */
 static int window_touched(struct filling *f, struct fill_window *w, bool *any)
 {
+	bool their_holes[WINDOW_BLOCKS] = {false}, our_holes[WINDOW_BLOCKS] = {false};
 	memset(w->touched, 0, sizeof(w->touched));
 	memset(w->has, 0, sizeof(w->has));
-	int said = fill_from_said(f, fill_touched_by(f->from, &f->next->id, f->base, w, w->touched));
+	int said = fill_from_said(
+		f, fill_touched_by(f->from, &f->next->id, f->base, w, w->touched, their_holes));
 	if (said == FILL_OK && !MUTANT(217))
-		said = fill_to_said(f, fill_touched_by(f->to, NULL, f->base, w, w->has));
+		said = fill_to_said(f, fill_touched_by(f->to, NULL, f->base, w, w->has, our_holes));
 	*any = w->has_any = false;
 	for (uint64_t b = 0; b < WINDOW_BLOCKS; b++) {
+		w->has[b] |= their_holes[b] && !our_holes[b] && may_have_surplus(f);
 		w->has_any |= w->has[b];
 		w->touched[b] |= w->has[b];
 		*any |= w->touched[b];
@@ -365,7 +376,8 @@ static int layer_fill(struct filling *f)
 {
 	struct replica *to = f->to->replica;
 	struct fill_window w;
-	struct skip skip = {f->base && !goes_by_regions(f) ? &f->base->id : NULL, f->next->size_bytes};
+	struct skip skip = {f->base && !goes_by_regions(f) ? &f->base->id : NULL, f->next->size_bytes,
+			    may_have_surplus(f)};
 	int said = fill_to_said(f, to->ops->fill_grow(to, f->next->size_bytes));
 	for (w.offset_bytes = 0; said == FILL_OK && w.offset_bytes < f->next->size_bytes;
 	     w.offset_bytes += w.len_bytes) {

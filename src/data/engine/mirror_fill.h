@@ -52,9 +52,10 @@ bool fill_nobody_can(const struct filling *f);
 int fill_by_block(struct filling *f, const struct fill_window *w,
 		  int (*look)(void *ctx, struct fill_window *block),
 		  int (*lose)(void *ctx, struct fill_window *run), void *ctx);
-/* Which blocks of the window the layer (NULL: the head) of `c` says something of, beyond `base` (NULL: at all): added to `set`. */
+/* Which blocks of the window the layer (NULL: the head) of `c` says something of, beyond `base` (NULL: at all): added to `set`.
+ * And to `holes` (may be NULL) those where it stores nothing, in any layer. */
 int fill_touched_by(struct copy *c, const struct uuid *layer_id, const struct replica_layer *base,
-		    const struct fill_window *w, bool *set);
+		    const struct fill_window *w, bool *set, bool *holes);
 /* How many bytes from there on need no look: neither `layer` of the member has touched them, nor `own_id` of the copy (NULL: its old head); or,
  * `by_regions`, the view says that the copy has missed nothing there. */
 uint64_t fill_skip(struct filling *f, struct skip *s, const struct replica_layer *layer,

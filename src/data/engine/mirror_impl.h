@@ -95,7 +95,7 @@ enum order_kind {
 struct order {
 	struct list link;
 	enum order_kind kind;
-	bool has_begun; /* SNAPSHOT: some copies have it */
+	bool has_begun; /* SNAPSHOT: some copies have it, and not all in the view */
 	const struct uuid *id, *head_id;
 	const char *name;
 	uint64_t size_bytes, created_wall_ns;

@@ -324,8 +324,11 @@ static int change_inside(struct mirror *m, struct request *q)
 		if (err)
 			return err;
 	}
-	if (q->kind != REQUEST_TRIM && must_be_durable(m))
-		q->flags |= VOL_FUA;
+	if (!must_be_durable(m))
+		return 0;
+	q->flags |= VOL_FUA;
+	if (q->kind == REQUEST_TRIM && !MUTANT(299))
+		q->kind = REQUEST_ZERO; /* the same, and it knows FUA */
 	return 0;
 }
 

@@ -91,13 +91,13 @@ static bool layer_drop_everywhere(struct mirror *m, const struct replica_layer *
 	return !q.pending && !q.refused;
 }
 
-/* Somebody waits for it: it will be made everywhere. */
+/* It is made everywhere before the next write (mirror_seal.c). One that no copy was heard to make is not, though some may have. */
 static bool is_ordered(const struct mirror *m, const struct uuid *id)
 {
 	const struct order *o;
 	list_for_each (o, &m->orders, link)
 		if (o->kind == ORDER_SNAPSHOT && uuid_equal(o->id, id))
-			return true;
+			return o->has_begun || MUTANT(300);
 	return false;
 }
 

@@ -7,14 +7,26 @@
 #include "data/engine/mirror_impl.h"
 
 /* All in the view, members first: what none of them does nobody begins. A joining copy that had done it would have to be followed by a
- * member that cannot, and there would be no way on. */
+ * member that cannot, and there would be no way on. Nor is it asked if a machine was off meanwhile: it may lack what it would seal. */
 static void order_ask(struct mirror *m, struct request *q)
 {
 	uint32_t members = MUTANT(267) ? mirror_copies_in_view(m) : mirror_copies_members(m);
+	uint64_t lacks_seen = m->lacks_seen;
 	q->pending = mirror_copies_in_view(m);
 	mirror_request_ask(m, q, members);
-	if (q->done)
+	if (q->done && (lacks_seen == m->lacks_seen || MUTANT(301)))
 		mirror_request_ask(m, q, q->pending & ~members);
+}
+
+/* A refusal comes from memory, and so does that there is nothing to do. An engine whose machine stood still may have been replaced meanwhile, and know nothing of a snapshot that
+ * is there: the members tell it so. */
+static int answer_confirm(struct mirror *m, int err)
+{
+	struct request q = {.kind = REQUEST_FLUSH, .pending = mirror_copies_members(m)};
+	if (MUTANT(269))
+		return err;
+	mirror_request_ask(m, &q, q.pending);
+	return q.pending ? ORDER_AGAIN : err;
 }
 
 static int order_snapshot(struct mirror *m, struct order *o)
@@ -24,7 +36,10 @@ static int order_snapshot(struct mirror *m, struct order *o)
 			    .name = o->name,
 			    .created_wall_ns = o->created_wall_ns,
 			    .epoch = m->view.epoch};
-	if (m->snapshot_count >= MIRROR_SNAPSHOTS_MAX && !o->has_begun && !mirror_snapshot_find(m, o->id))
+	/* A joining copy may not have been filled with it yet, and would seal its new head under that id. */
+	if (mirror_snapshot_find(m, o->id) && !MUTANT(303))
+		return answer_confirm(m, 0);
+	if (m->snapshot_count >= MIRROR_SNAPSHOTS_MAX)
 		return OXE_TOOBIG;
 	m->layers_agreed = m->agreed = false;
 	order_ask(m, &q);
@@ -134,17 +149,6 @@ static int order_run(struct mirror *m, struct order *o)
 	return OXE_INVAL;
 }
 
-/* A refusal comes from memory. An engine whose machine stood still may have been replaced meanwhile, and know nothing of a snapshot that
- * is there: the members tell it so. */
-static int refusal_confirm(struct mirror *m, int err)
-{
-	struct request q = {.kind = REQUEST_FLUSH, .pending = mirror_copies_members(m)};
-	if (MUTANT(269))
-		return err;
-	mirror_request_ask(m, &q, q.pending);
-	return q.pending ? ORDER_AGAIN : err;
-}
-
 /* One at a time. */
 void mirror_step_order(struct mirror *m)
 {
@@ -158,7 +162,7 @@ void mirror_step_order(struct mirror *m)
 	m->at_order = o;
 	int err = order_run(m, o);
 	if (err && err != ORDER_AGAIN)
-		err = refusal_confirm(m, err);
+		err = answer_confirm(m, err);
 	m->at_order = NULL;
 	mirror_kick(m);
 	if (list_empty(&m->orders) || list_first(&m->orders, struct order, link) != o)

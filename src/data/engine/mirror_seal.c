@@ -112,6 +112,7 @@ static bool copy_has_layer(struct copy *c, const struct uuid *id, bool *has)
 static bool snapshot_would_lack(struct mirror *m, const struct order *o, uint32_t *set)
 {
 	uint32_t in_view = mirror_copies_in_view(m);
+	uint64_t lacks_seen = m->lacks_seen;
 	bool has, answered = true;
 	*set = 0;
 	for (uint32_t i = 0; answered && i < m->view.replica_count; i++) {
@@ -120,18 +121,15 @@ static bool snapshot_would_lack(struct mirror *m, const struct order *o, uint32_
 		answered = copy_has_layer(m->copies[i], o->id, &has);
 		*set |= (uint32_t)!has << i;
 	}
-	return answered;
+	return answered && lacks_seen == m->lacks_seen;
 }
 
 /* A snapshot that some copies have made when another was lost: what is written next is in it nowhere, so it is made in all that are left
  * before the gate opens, and before anything is sealed upon it. Who would make another one of it is filled with it instead. Should there be nobody
  * else, it is begun anew when all is settled. */
-static bool begun_snapshot_end(struct mirror *m)
+static bool snapshot_end(struct mirror *m, struct order *o)
 {
-	struct order *o = list_empty(&m->orders) ? NULL : list_first(&m->orders, struct order, link);
 	uint32_t lacking;
-	if (!o || !o->has_begun)
-		return true;
 	if (!snapshot_would_lack(m, o, &lacking))
 		return false;
 	o->has_begun = lacking != mirror_copies_in_view(m);
@@ -146,7 +144,21 @@ static bool begun_snapshot_end(struct mirror *m)
 			    .name = o->name,
 			    .created_wall_ns = o->created_wall_ns,
 			    .epoch = m->view.epoch};
-	return mirror_hold_ask(m, &q, mirror_copies_in_view(m));
+	o->has_begun =
+		!mirror_hold_ask(m, &q, mirror_copies_in_view(m)); /* who joins later is filled with it */
+	return !o->has_begun;
+}
+
+static bool begun_snapshot_end(struct mirror *m)
+{
+	struct order *o = list_empty(&m->orders) ? NULL : list_first(&m->orders, struct order, link);
+	if (!o || !o->has_begun)
+		return true;
+	m->at_order = o; /* its caller does not return meanwhile, whatever becomes of the mirror */
+	bool done = snapshot_end(m, o);
+	m->at_order = NULL;
+	mirror_kick(m);
+	return done;
 }
 
 void mirror_step_seal(struct mirror *m)

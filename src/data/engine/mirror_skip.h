@@ -20,6 +20,7 @@ struct skip {
 	/* What is as in that layer is passed over; NULL: what reads as zeroes without being stored. */
 	const struct uuid *since_id;
 	uint64_t end_bytes;
+	bool minds_surplus;    /* not passed over, either: what another stores where the first has a hole */
 	uint64_t stride_bytes; /* of the last question */
 	uint64_t next_bytes;   /* nobody is asked before */
 	uint32_t misses;       /* in a row */

@@ -48,13 +48,13 @@ struct place {
 	uint64_t lost_epoch;
 	unsigned losses;
 	bool is_stuck;	   /* it answers, but no write, until it is away */
-	bool is_unheard;   /* when it is told to grow next it does, and the answer is lost */
+	bool is_unheard;   /* when it is told to grow or to seal next it does, and the answer is lost */
 	bool is_damaged;   /* nothing can be filled into what it has, until that is erased */
 	int answer[VERBS]; /* instead of its own; 0: its own */
 	uint64_t calls[VERBS];
 	uint64_t asked_ns;	      /* when it was asked last whether it is there */
 	struct replica_regions noted; /* the intents it was told last */
-	uint64_t open_ns;	      /* how long it takes to be opened */
+	uint64_t open_ns, seal_ns;    /* how long it takes to be opened, and to seal */
 	uint64_t heard_ns;	      /* when it answered about others; 0: that is not known */
 };
 
@@ -201,6 +201,14 @@ static int told_intents_set(struct replica *r, const struct replica_regions *reg
 static int told_seal(struct replica *r, uint64_t epoch, const struct uuid *layer_id, const char *name,
 		     uint64_t created_wall_ns)
 {
+	struct place *p = place_of(&r->pool_id);
+	if (p->seal_ns)
+		fiber_sleep(p->seal_ns);
+	if (p->is_unheard) {
+		p->is_unheard = false;
+		CHECK_OK(real_ops->seal(r, epoch, layer_id, name, created_wall_ns));
+		return OXE_INDOUBT;
+	}
 	TOLD(SEAL, seal(r, epoch, layer_id, name, created_wall_ns));
 }
 
@@ -492,7 +500,7 @@ static void snapshot(struct world *w, unsigned layer, const char *name)
 /* For as long as the first place cannot read its layers. */
 static void second_joins(struct world *w)
 {
-	w->places[0].answer[LAYER_READ] = OXE_IO;
+	w->places[0].answer[LAYER_READ] = OXE_BUSY; /* OXE_IO would be given up after about a second */
 	CHECK_OK(mirror_copy_add(w->m, &w->places[1].pool_id));
 	fiber_sleep(NS_PER_S);
 	CHECK_EQ(view_count(&w->view, VIEW_JOINING), 1);
@@ -3103,6 +3111,112 @@ MIRROR_TEST(2, a_write_that_waited_while_a_machine_was_off_is_not_filled_up_with
 	writes(w, 0, 512, 3);
 	CHECK_EQ(view_count(&w->view, VIEW_JOINING), 1);
 	CHECK(reads_as(w, 512, BLOCK - 512, 2));
+}
+
+/* ---- what a power cut leaves -------------------------------------------------------------------------------------------------- */
+
+static void snapshot_is_tried(void *arg)
+{
+	struct world *w = arg;
+	struct uuid id = an_id(LAYER);
+	(void)!mirror_snapshot(w->m, &id, "s", NULL);
+}
+
+MIRROR_TEST(1, a_snapshot_whose_record_alone_has_survived_a_power_cut_has_all_that_was_written_before)
+{
+	struct sim_disk *disk = sim_disk_find(w->node, "/dev/sda");
+	struct uuid id = an_id(LAYER);
+	struct snapshot_info info;
+	sim_disk_faults(disk)->flush_ns = 100 * NS_PER_MS;
+	writes(w, 0, BLOCK, 1);
+	CHECK_OK(mirror_flush(w->m));
+	fiber_sleep(500 * NS_PER_MS);
+	writes(w, 0, BLOCK, 2);
+	fiber_spawn(rt_current(), "snapshot", snapshot_is_tried, w);
+	while (layer_get_any(w->places[0].pool, &id, &info) != 0)
+		fiber_sleep(10 * NS_PER_MS);
+	fiber_sleep(10 * NS_PER_MS);
+	power_goes(w, 1, 0);
+	CHECK_OK(layer_get_any(w->places[0].pool, &id, &info));
+	CHECK(reads_as(w, 0, BLOCK, 2));
+}
+
+MIRROR_TEST(1, what_was_trimmed_does_not_return_when_the_only_member_is_elsewhere_and_loses_its_power)
+{
+	all_are_far = true;
+	mirror_again(w);
+	all_are_far = false;
+	writes(w, 0, BLOCK, 1);
+	CHECK_OK(mirror_trim(w->m, 0, BLOCK));
+	power_goes(w, 0, 0);
+	CHECK(reads_as(w, 0, BLOCK, 0));
+}
+
+/* ---- a snapshot is the same in every copy ---------------------------------------------------------------------------------------- */
+
+static void nothing_differs(struct world *w)
+{
+	waits_for(w, all_are_members);
+	scrubs(w);
+	CHECK_EQ(scrubbed.differed_bytes, 0);
+}
+
+MIRROR_TEST(2, a_snapshot_that_one_member_made_unheard_is_not_made_by_the_other_after_more_was_written)
+{
+	writes(w, 0, VOLUME_BYTES, 1);
+	w->places[0].is_unheard = true;
+	loses_power(w, 1, 0, 1);
+	fiber_spawn(rt_current(), "snapshot", snapshot_is_tried, w);
+	fiber_sleep(100 * NS_PER_MS);
+	w->places[1].away = false;
+	writes(w, 0, BLOCK, 2);
+	fiber_sleep(NS_PER_S);
+	nothing_differs(w);
+}
+
+MIRROR_TEST(1, a_joining_copy_whose_machine_was_off_while_the_member_sealed_does_not_seal_what_is_left)
+{
+	struct place *p = &w->places[1];
+	writes(w, 0, BLOCK, 1);
+	second_joins(w);
+	writes(w, BLOCK, BLOCK, 2);
+	w->places[0].seal_ns = NS_PER_S;
+	fiber_spawn(rt_current(), "snapshot", snapshot_is_tried, w);
+	fiber_sleep(NS_PER_MS);
+	CHECK_OK(real_ops->zero(p->replica, BLOCK, BLOCK, 0));
+	loses_power(w, 1, 0, 0);
+	replica_tell_lost(p->replica);
+	fiber_sleep(NS_PER_MS);
+	p->away = false;
+	w->places[0].answer[LAYER_READ] = 0;
+	nothing_differs(w);
+}
+
+MIRROR_TEST(1, a_snapshot_that_is_asked_for_again_while_a_copy_joins_does_not_keep_it_from_becoming_whole)
+{
+	writes(w, 0, BLOCK, 1);
+	snapshot(w, LAYER, "s");
+	second_joins(w);
+	snapshot(w, LAYER, "s");
+	w->places[0].answer[LAYER_READ] = 0;
+	nothing_differs(w);
+}
+
+MIRROR_TEST(3, a_copy_that_is_filled_from_two_members_in_turn_keeps_nothing_that_only_the_first_ever_had)
+{
+	copy_changes(w, 0, 0, 3);
+	w->places[2].away = true;
+	writes(w, 512 * KiB, BLOCK, 1); /* they seal while they differ */
+	CHECK_OK(mirror_zero(w->m, 0, BLOCK, 0));
+	snapshot(w, LAYER, "s");
+	w->places[2].away = false;
+	while (w->places[2].calls[FILL] == 0)
+		fiber_sleep(100 * NS_PER_US);
+	w->places[0].answer[LAYERS] = OXE_CLOSED; /* before the next layer */
+	fiber_sleep(NS_PER_S);
+	w->places[0].answer[LAYERS] = 0;
+	w->places[0].away = false;
+	nothing_differs(w);
 }
 
 /* ---- copies given up ---------------------------------------------------------------------------------------------------------- */

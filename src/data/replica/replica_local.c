@@ -3,6 +3,7 @@
  * replica_copy.h, what a joining copy does in replica_join.c.
  */
 #include "base/crc32c.h"
+#include "base/mutant.h"
 #include "data/replica/replica_copy.h"
 
 #define PIECE_BYTES  (128 * KiB) /* read and summed at a time: some 10 us of the reactor */
@@ -131,9 +132,11 @@ static int seal(struct copy *c, uint64_t epoch, const struct uuid *layer_id, con
 		c->note.epoch = epoch;
 		err = copy_note_store(c);
 	}
-	if (!err && !copy_has_layer(c, layer_id, true))
-		err = layer_seal(c->pool, copy_top_id(c), layer_id, name, created_wall_ns, NULL);
-	return err;
+	if (err || copy_has_layer(c, layer_id, true))
+		return err;
+	/* Data first. Or a power cut could leave the layer without all of it, and nobody settles what is sealed (V8). */
+	err = MUTANT(298) ? 0 : vol_flush(copy_top(c));
+	return err ? err : layer_seal(c->pool, copy_top_id(c), layer_id, name, created_wall_ns, NULL);
 }
 
 static int local_seal(struct replica *r, uint64_t epoch, const struct uuid *layer_id, const char *name,
