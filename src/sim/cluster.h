@@ -74,6 +74,9 @@ struct cluster {
 	struct cluster_node nodes[CLUSTER_NODES];
 	bool cut[CLUSTER_NODES][CLUSTER_NODES]; /* from, to */
 	struct list calls;			/* between nodes */
+	/* Told when a node takes up the nth call of its kind in this cluster, from 0. May be NULL. */
+	void (*call_begins)(struct cluster_node *n, uint32_t nth);
+	uint32_t call_counts[32]; /* by kind */
 	struct uuid volume_id;
 	struct uuid origin_id,
 		origin_layer_id; /* the volume is a clone of that one's snapshot; nil: it is none */

@@ -153,6 +153,18 @@ static void client_snapshot(struct run *r, struct cluster_engine *e)
 	judge(r, e, "a snapshot", err);
 }
 
+/* As one does who did not hear the answer, whatever that was. */
+static void client_snapshot_again(struct run *r, struct cluster_engine *e)
+{
+	struct snapshot *s = r->snapshot_count ? &r->snapshots[r->snapshot_count - 1] : NULL;
+	if (!s || s->is_deleted || r->snapshot_under_way)
+		return;
+	r->snapshot_under_way = e;
+	int err = mirror_snapshot(e->mirror, &s->id, s->name, NULL);
+	r->snapshot_under_way = NULL;
+	judge(r, e, "a snapshot that was asked for again", err);
+}
+
 static void client_snapshot_delete(struct run *r, struct cluster_engine *e)
 {
 	if (r->snapshot_count == 0 || r->snapshot_under_way)
@@ -293,9 +305,13 @@ static void client_act_rarely(struct run *r, struct cluster_engine *e, uint8_t *
 
 static void client_act(struct run *r, struct cluster_engine *e, uint8_t *data)
 {
-	switch (chance(r, 64)) {
+	bool is_order = r->orders_often && !r->faults_are_over && chance(r, 4) == 0;
+	switch (chance(r, is_order ? 3 : 64)) {
 	case 0:
-		client_snapshot(r, e);
+		if (is_order && chance(r, 2))
+			client_snapshot_again(r, e);
+		else
+			client_snapshot(r, e);
 		break;
 	case 1:
 		client_snapshot_delete(r, e);

@@ -50,6 +50,16 @@ bool flickers(uint64_t seed)
 	return seed / 256 % 7 == 6;
 }
 
+bool ambushes(uint64_t seed)
+{
+	return seed >= 1024 && seed % 3 == 0;
+}
+
+bool orders_often(uint64_t seed)
+{
+	return seed >= 1024 && seed % 5 < 2;
+}
+
 /* Each up to a tenth off, either way: as much as a lease has to bear (V5, mirror.h). */
 uint32_t clock_permille(struct run *r)
 {
@@ -260,6 +270,38 @@ static void power_flicker(struct run *r)
 		node_down(r, n, another_has_all(r, n) && chance(r, 4) > 0);
 		n->restart_ns = now_ns(r) + chance(r, 500 * NS_PER_MS);
 	}
+}
+
+static void ambush_strike(void *arg)
+{
+	struct cluster_node *n = arg;
+	struct run *r = the_run;
+	if (r->is_done || r->faults_are_over)
+		return;
+	switch (chance(r, 8)) {
+	case 0:
+		all_down(r, chance(r, 2));
+		break;
+	case 1:
+		engines_forget(r);
+		break;
+	case 2 ... 3:
+		power_cut_one(r, n);
+		break;
+	default:
+		node_down(r, n, another_has_all(r, n) && chance(r, 4) > 0);
+	}
+	for (n = r->cluster.nodes; n < r->cluster.nodes + CLUSTER_NODES; n++)
+		if (n->restart_ns && chance(r, 4) > 0)
+			n->restart_ns = u64_min(n->restart_ns, now_ns(r) + chance(r, 300 * NS_PER_MS));
+}
+
+/* A seal takes three milliseconds of a minute: a fault that comes at any time hardly meets one. The rarer its kind, the likelier a call is struck. */
+void ambush_lay(struct cluster_node *n, uint32_t nth)
+{
+	struct run *r = the_run;
+	if (!r->faults_are_over && chance(r, 12 + 3 * nth) == 0)
+		sim_at(r->cluster.sim, now_ns(r) + chance(r, 5 * NS_PER_MS), ambush_strike, n);
 }
 
 static void cut_some(struct run *r)

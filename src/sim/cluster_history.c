@@ -222,11 +222,11 @@ void history_power_loss(struct history *h)
 		struct sector *s = &h->sectors[i];
 		bool was_fresh = s->is_fresh;
 		if (was_fresh)
-			sector_prune(s, NOT_ENDED);
+			sector_prune(s, oldest_reader(h)); /* its engine may live on */
 		for (uint32_t j = 0; was_fresh && j < s->count; j++) {
 			struct entry *e = &s->entries[j];
 			e->seen_over = 0;
-			if (e->durable || e->ended == NOT_ENDED)
+			if (e->durable || e->ended == NOT_ENDED || is_covered(s, e, NOT_ENDED, true))
 				continue;
 			e->acknowledged = false;
 			e->ended = now;

@@ -108,6 +108,22 @@ TEST(a_loss_of_power_takes_what_was_not_flushed_and_nothing_more)
 	end();
 }
 
+TEST(who_was_asked_before_a_loss_of_power_may_still_find_what_was_there_then_and_nobody_else)
+{
+	struct history_reader early;
+	begin();
+	writes(3, 1, true);
+	history_reader_begin(h, &early);
+	writes(3, 2, true);
+	history_flush_end(h, history_now(h));
+	writes(3, 3, true);
+	history_power_loss(h);
+	CHECK(!reads(history_now(h), 3, 1));
+	CHECK(reads(early.asked, 3, 1));
+	history_reader_end(&early);
+	end();
+}
+
 TEST(a_sector_of_another_place_is_garbage)
 {
 	uint8_t data[HISTORY_SECTOR_BYTES];

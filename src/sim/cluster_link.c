@@ -41,6 +41,7 @@ enum call_kind {
 	CALL_FILL_GROW,
 	CALL_FILL_SEAL,
 	CALL_JOIN_END,
+	CALL_KINDS
 };
 
 /* What is asked, with all it points to; and what is answered. */
@@ -258,6 +259,9 @@ static void call_arrives(void *arg)
 		call_end(c, OXE_CLOSED);
 		return;
 	}
+	static_assert(CALL_KINDS <= ARRAY_COUNT(cl->call_counts), "a count each");
+	if (cl->call_begins)
+		cl->call_begins(c->to, cl->call_counts[c->kind]++);
 	c->to_incarnation = c->to->incarnation;
 	fiber_spawn(sim_node_rt(c->to->machine), "link-call", call_there, c);
 }

@@ -59,8 +59,8 @@ struct run {
 	struct cluster_engine *snapshot_under_way; /* who makes one, or the like; NULL: nobody */
 	bool faults_are_over, clients_stop, is_done;
 	enum climate climate;
-	bool clocks_differ, pauses, hands_over, moves_copies, flickers, loses_machines, is_clone, has_old,
-		versions_change;
+	bool clocks_differ, pauses, hands_over, moves_copies, flickers, orders_often, loses_machines,
+		is_clone, has_old, versions_change;
 	struct uuid lost_pools[LOST_POOLS_MAX]; /* of machines that never return */
 	uint32_t lost_pool_count;
 	uint64_t repair_ns, replace_ns, move_ns; /* when somebody looks again */
@@ -146,6 +146,11 @@ bool versions_change(uint64_t seed);
 bool moves_copies(uint64_t seed);
 /* Do machines go off, and on again before they are put out, under clients that hardly flush and keep to one place? In a seventh of the seeds, from 1,536 on. */
 bool flickers(uint64_t seed);
+/* Is every fourth thing that a client asks for a snapshot, or the like? In two fifths of the seeds from 1,024 on. */
+bool orders_often(uint64_t seed);
+/* Are faults aimed at the middle of calls? In a third of the seeds from 1,024 on; not over a wire. */
+bool ambushes(uint64_t seed);
+void ambush_lay(struct cluster_node *n, uint32_t nth);
 /* Drawn anew for each node; nothing is drawn where they do not differ. */
 uint32_t clock_permille(struct run *r);
 /* A volume that takes nearly all the room there is. */

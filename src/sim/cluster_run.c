@@ -165,6 +165,8 @@ bool cluster_run(const struct cluster_spec *spec, struct cluster_report *report)
 	r->hands_over = hands_over(spec->seed);
 	r->loses_machines = spec->seed / 4 % 8 == 3;
 	r->flickers = flickers(spec->seed);
+	r->cluster.call_begins = ambushes(spec->seed) ? ambush_lay : NULL;
+	r->orders_often = orders_often(spec->seed);
 	r->moves_copies = moves_copies(spec->seed) && !r->loses_machines;
 	r->is_clone = spec->seed / 8 % 4 == 2;
 	r->has_old = spec->seed / 64 % 4 == 1 && r->climate != DAMAGED_PAGES;
