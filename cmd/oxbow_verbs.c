@@ -143,8 +143,8 @@ const struct verb verbs[] = {
 	 OPT(YES), 0, 1, 1, volume_unreserve},
 	{"volume", "extents", "VOLUME", "list what is allocated, also of VOLUME@SNAPSHOT", NULL, OPT(SINCE), 0, 1, 1, volume_extents},
 
-	{"volume", "set", "VOLUME", "say what is wanted of a mirrored volume's copies; it is made so, and stays so",
-	 "What is not named stays as it was. A copy is only given up when as many as are wanted are up to date without it.",
+	{"volume", "set", "VOLUME", "say what is wanted of a volume's copies; it is made so, and stays so",
+	 "What is not named stays as it was. A copy is only given up when as many as are wanted are up to date without it. A volume of one pool becomes a mirrored one by --replicas, under its clients.",
 	 OPT(REPLICAS) | OPT(SPREAD) | OPT(LOCALITY) | OPT(TAGS), 0, 1, 1, volume_set},
 	{"volume", "clients", "[VOLUME]", "list who has volumes and snapshots open, on any node", NULL, 0, 0, 0, 1, volume_clients},
 	{"volume", "why", "VOLUME", "tell what a volume waits for, what to do, and what happened to it", NULL, 0, 0, 1, 1, volume_why},
@@ -160,7 +160,8 @@ const struct verb verbs[] = {
 	{"volume", "scrub", "VOLUME", "compare the copies of a mirrored volume, and repair what more than half agree on",
 	 "In the background; where nobody knows who is right it is said and left. --cancel stops it.", OPT(CANCEL), 0, 1, 1, volume_scrub},
 
-	{"copy", "add", "VOLUME POOL", "give a mirrored volume one copy more, filled in the background", NULL, 0, 0, 2, 2, copy_add},
+	{"copy", "add", "VOLUME POOL", "give a volume one copy more, filled in the background",
+	 "A volume of one pool becomes a mirrored one by that, under its clients.", 0, 0, 2, 2, copy_add},
 	{"copy", "forget", "VOLUME POOL", "give up one copy of a mirrored volume",
 	 "Its space is freed when its pool is there. The last copy that is up to date is not given up.", OPT(YES), 0, 2, 2, copy_forget},
 	{"copy", "move", "VOLUME POOL OTHER", "have a copy that was placed by --replicas in another pool", NULL, 0, 0, 3, 3, copy_move},

@@ -253,11 +253,9 @@ static struct rest rest_wait(struct cli *cli, const struct place *place)
 /* Whoever takes away what is not empty loses data: with --wait that is an error, and else said at once. */
 static void rest_tell(struct cli *cli, const struct place *place, const char *what)
 {
-	static const char hint[] =
-		"what finds no pool goes when there is one. A copy placed by hand: 'oxbow volume set VOLUME "
-		"--replicas N', or 'oxbow copy add' and 'oxbow copy forget'. A volume of one pool: make a "
-		"mirrored one of its size ('oxbow volume create NEW --size SIZE --replicas N'), copy the "
-		"data there (nbdcopy), and delete the old one";
+	static const char hint[] = "what finds no pool goes when there is one. A volume of one pool, and a "
+				   "copy placed by hand, go "
+				   "once you say 'oxbow volume set VOLUME --replicas N'";
 	struct rest r = cli->values[OPT_WAIT] ? rest_wait(cli, place) : rest_look(cli, place);
 	if (r.stays.len_bytes && cli->values[OPT_WAIT])
 		fail(EXIT_FAILED, hint, "%s %s is not empty, do not take it away: %s", what, cli->args[0],

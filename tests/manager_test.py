@@ -196,6 +196,24 @@ def a_node_is_drained_and_a_pool_evacuated_under_load():
         expect(copies_are_the_same(nodes, volume_id) == sorted(["p0", spare.pool]), "copies are elsewhere than they should be")
 
 
+def a_volume_of_one_pool_is_given_a_copy_and_leaves_its_pool_under_a_client_that_stays_connected():
+    with cluster() as (directory, nodes):
+        volume_id = nodes[0].api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": VOLUME_BYTES, "pool": "p0"})["id"]
+        expect("no pool" in refusal_of(nodes[0], "copy", "add", "db", "nowhere") and not nodes[0].api.volume("db")["mirror"], "mirrored for nothing")
+        verifier = harness.Verifier(nodes[0], directory, 4096, VOLUME_BYTES)
+        verifier.load_start("db", seed=1, depth=8)
+        harness.wait_until(lambda: nodes[0].api.volume("db")["own_bytes"], "a write")
+        nodes[0].oxbow("snapshot", "create", "db", "before")
+        nodes[0].oxbow("copy", "add", "p0/db", "p1")
+        nodes[0].oxbow("volume", "set", "p0/db", "--replicas", "2")
+        nodes[0].oxbow("pool", "evacuate", "p0", "--wait")
+        verifier.load_stop()
+        verifier.check("db")
+        nodes[0].oxbow("snapshot", "show", "p0/db@before")
+        wait_members(nodes[0], ["p1", "p2"])
+        expect(copies_are_the_same(nodes[1:], volume_id) == ["p1", "p2"], "a copy is missing")
+
+
 def list_of_volumes_rots(node):
     """Of its pool, on the disk, as every checkpoint has it."""
     for _ in range(3):
@@ -291,6 +309,7 @@ TESTS = [
     a_home_that_is_away_for_less_than_the_time_keeps_its_volumes,
     replicas_go_up_and_down_as_they_are_asked_for,
     a_node_is_drained_and_a_pool_evacuated_under_load,
+    a_volume_of_one_pool_is_given_a_copy_and_leaves_its_pool_under_a_client_that_stays_connected,
     a_pool_whose_list_of_volumes_is_damaged_takes_no_copies_and_those_in_it_go_elsewhere,
     a_node_and_a_pool_with_a_volume_that_does_not_move_are_not_called_empty,
     who_waits_for_a_pool_to_be_empty_is_told_of_a_volume_that_finds_no_other,

@@ -255,7 +255,27 @@ def a_way_to_a_node_that_comes_later_is_had_with_the_next_reaping():
         host.expect_nothing("detached")
 
 
+def a_volume_of_one_pool_is_given_replicas_and_leaves_its_node_under_a_file_system():
+    with cluster(pool_bytes=field_kernel.SIZES) as (directory, nodes):
+        nqn = nodes[0].api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": 24 * MIB, "pool": nodes[0].pool})["nqn"]
+        host = attach_kernel.GuestHost(directory, nodes[0].socket)
+        disk = host.attach("db")["link"]
+        call("mkfs.ext4", "-q", disk)
+        with mounted(disk, "/tmp") as mountpoint, explained(nodes, nqn):
+            load, pulse = attach_kernel.fio_start(mountpoint, "--size=4m", GENTLE), Pulse(mountpoint)
+            summary("mirrored", [pulse.pause_over(lambda: nodes[0].oxbow("volume", "set", "db", "--replicas", "2"))])
+            expect(host.oxbow("attachment", "reap")["left"] == 0, "something could not be reaped")
+            wait_paths(nqn, nodes[0])
+            summary("drained", [pulse.pause_over(lambda: nodes[0].oxbow("node", "drain", nodes[0].name, "--wait"))])
+            pulse.end()
+            attach_kernel.fio_end(load)
+        call("fsck.ext4", "-f", "-n", disk)
+        host.detach("db")
+        host.expect_nothing("detached")
+
+
 TESTS = [
+    a_volume_of_one_pool_is_given_replicas_and_leaves_its_node_under_a_file_system,
     a_way_to_a_node_that_comes_later_is_had_with_the_next_reaping,
     a_home_that_is_killed_and_given_up_for_another_is_a_pause,
     a_home_that_stands_still_as_a_dead_machine_does_and_is_given_up_for_another_is_a_pause,

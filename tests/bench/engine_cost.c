@@ -135,8 +135,9 @@ static void mirror_up(unsigned index, const char *name, unsigned copies)
 	}
 	w.views[index].replica_count = copies;
 	must(mirror_new(w.rt, &o, &w.mirrors[index]), "mirror");
-	must(engines_add_mirror(w.engines,
-				&(struct engine_mirror_options){name, w.mirrors[index], &no_notes}),
+	must(engines_add_mirror(w.engines, &(struct engine_mirror_options){.name = name,
+									   .mirror = w.mirrors[index],
+									   .notes = &no_notes}),
 	     "add");
 }
 

@@ -169,6 +169,12 @@ const struct fact_reap *facts_reap(const struct facts *f, const struct uuid *poo
 	return NULL;
 }
 
+bool facts_is_adopting(const struct facts *f, const struct uuid *volume_id)
+{
+	const struct fact_volume *v = facts_volume(f, volume_id);
+	return v && v->state == FACT_ADOPTING;
+}
+
 bool facts_is_silent(const struct facts *f, const struct uuid *node_id, uint64_t *since_ns)
 {
 	const struct fact_sign *sign = facts_sign(f, node_id);

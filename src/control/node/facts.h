@@ -12,7 +12,8 @@
  *     volume/VOLUME          {"format", "name", "size_bytes", "block_size_bytes",          create, rename, grow, move, delete;
  *                             "home", "state", "created_wall_ns", "limits",                home, placed, deeds: also the manager
  *                             "replicas", "spread", "locality", "tags", "placed", "deeds",
- *                             "homes_lost", "leaving"; of clones "origin", "origin_snapshot", "is_flat"}
+ *                             "homes_lost", "leaving"; of clones "origin", "origin_snapshot", "is_flat";
+ *                             of adopted ones "first_pool"}
  *     name/NAME              {"format", "volume"}                                          with the volume, in one transaction
  *     view/VOLUME            as view.h says, in bytes                                      the volume's engine
  *     note/VOLUME/KIND       bytes (pool_note_kind by number)                              its frontends
@@ -82,7 +83,7 @@ struct fact_pool {
 	char name[POOL_NAME_MAX + 1], tags[TAGS_SIZE];
 };
 
-enum fact_state { FACT_CREATING, FACT_LIVE, FACT_DELETING };
+enum fact_state { FACT_CREATING, FACT_LIVE, FACT_DELETING, FACT_ADOPTING };
 const char *fact_state_name(enum fact_state state); /* "creating" ... */
 
 /* What was done with a volume lately, and why. */
@@ -118,6 +119,7 @@ struct fact_volume {
 	uint32_t homes_lost; /* in a row, none of them for long */
 	enum fact_state state;
 	char name[POOL_NAME_MAX + 1];
+	char first_pool[POOL_NAME_MAX + 1]; /* it was a volume of that pool alone; "": it never was */
 	struct uuid origin_volume_id, origin_layer_id; /* of a clone: the snapshot it began as; else nil */
 	bool is_flat;				       /* it is to need nothing of its origin */
 	struct engine_limits limits;
@@ -203,6 +205,8 @@ const struct fact_attachment *facts_attachment(const struct facts *f, const stru
 					       const struct uuid *node_id);
 /* The first of facts.volumes after whose change there are only others that changed after `change`; NULL: none did. */
 const struct fact_volume *facts_volume_changed(const struct facts *f, uint64_t change);
+/* It was a volume of one pool, and is not quite a mirrored one yet (mirrored_adopt.c). */
+bool facts_is_adopting(const struct facts *f, const struct uuid *volume_id);
 /* False: it lives. True, and since when there has been no sign of it. */
 bool facts_is_silent(const struct facts *f, const struct uuid *node_id, uint64_t *since_ns);
 

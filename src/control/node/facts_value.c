@@ -60,7 +60,7 @@ char *fact_pool_value(const struct fact_pool *pool)
 	return record_end(o);
 }
 
-static const char *const state_names[] = {"creating", "live", "deleting"};
+static const char *const state_names[] = {"creating", "live", "deleting", "adopting"};
 
 const char *fact_state_name(enum fact_state state)
 {
@@ -109,6 +109,8 @@ char *fact_volume_value(const struct fact_volume *v)
 		js_set(o, "limits", limits_show(&v->limits));
 	if (v->wish.replicas)
 		wish_add(o, v);
+	if (*v->first_pool)
+		js_set_text(o, "first_pool", v->first_pool);
 	if (!uuid_is_nil(&v->origin_layer_id)) {
 		js_set_uuid(o, "origin", &v->origin_volume_id);
 		js_set_uuid(o, "origin_snapshot", &v->origin_layer_id);
@@ -325,6 +327,8 @@ static void deeds_decode(const struct js *o, struct fact_volume *v)
 /* Only a clone has one. */
 static int origin_decode(const struct js *o, struct fact_volume *v)
 {
+	if (js_get(o, "first_pool"))
+		return text_member(o, "first_pool", v->first_pool, sizeof(v->first_pool));
 	if (!js_get(o, "origin"))
 		return 0;
 	int err = uuid_member(o, "origin", &v->origin_volume_id);

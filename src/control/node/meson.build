@@ -1,7 +1,7 @@
 # node/ enters data/ and no other room of control/ does.
 node_lib = static_library('node',
   'events.c', 'facts.c', 'facts_key.c', 'facts_value.c', 'keeper.c', 'limits.c',
-  'mirrored_change.c', 'mirrored_clone.c', 'mirrored_copies.c', 'mirrored_create.c', 'mirrored_erase.c', 'mirrored_notes.c', 'mirrored_place.c', 'mirrored_show.c', 'mirrored_snapshot.c', 'mirrored_start.c', 'mirrored_wish.c',
+  'mirrored_adopt.c', 'mirrored_change.c', 'mirrored_clone.c', 'mirrored_copies.c', 'mirrored_create.c', 'mirrored_erase.c', 'mirrored_notes.c', 'mirrored_place.c', 'mirrored_show.c', 'mirrored_snapshot.c', 'mirrored_start.c', 'mirrored_wish.c',
   'node.c', 'node_access.c', 'node_alive.c', 'node_clients.c', 'node_find.c', 'node_job.c', 'node_keeper.c', 'node_limits.c', 'node_meta.c', 'node_mirror.c', 'node_mirrored.c', 'node_nodes.c', 'node_nvme.c',
   'node_attached.c', 'node_attachments.c', 'node_elsewhere.c', 'node_orphan.c', 'node_paths.c', 'node_pool.c', 'node_reap.c', 'node_rebuild.c', 'node_salvage.c', 'node_snapshot.c', 'node_state.c', 'node_ublk.c', 'node_volume.c', 'node_watch.c', 'node_why.c',
   'node_cluster.c',

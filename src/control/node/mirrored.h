@@ -4,6 +4,7 @@
  *     node_mirrored.c       finding, entering, leaving, the record
  *     mirrored_show.c       what is shown
  *     mirrored_create.c     create                      mirrored_clone.c   clones of their snapshots
+ *     mirrored_adopt.c      a volume of one pool becomes one
  *     mirrored_change.c     rename, grow, delete, move
  *     mirrored_copies.c     copies added and given up, compared
  *     mirrored_place.c      the same, as the manager has placed them
@@ -61,6 +62,23 @@ void mirrored_clone_describe(const struct node *n, const struct fact_volume *f, 
 /* One copy of a volume that is being created; of a clone on its origin's layer. */
 OX_CHECKED int mirrored_copy_make(struct mirrored *v, const struct fact_volume *f,
 				  const struct uuid *pool_id);
+/* An engine starts in two halves, between which it is given to the engines' room as *out says. The second takes what came of all that, and returns
+ * it: a mirror that is not served is closed. With v->lock. */
+OX_CHECKED int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f,
+				   struct engine_mirror_options *out);
+OX_CHECKED int mirrored_engine_keep(struct mirrored *v, const struct fact_volume *f, struct mirror *m,
+				    int err);
+
+/* ---- mirrored_adopt.c -------------------------------------------------------------------------------------------------- */
+
+/* A volume of a pool here is a mirrored one with that wish, and serves, when this returns 0. OXE_BUSY: its snapshots are in the way; OXE_EXISTS: its
+ * name is. OXE_NOTREADY: it may be on record, and then goes on by itself. */
+OX_CHECKED int mirrored_adopt(struct node *n, const char *ref, const struct volume_wish *wish,
+			      struct uuid *id, struct node_why *why);
+/* Of one that is on record as adopting: all that is left to do, with v->lock; and the pool that it lies in, to be left again. */
+OX_CHECKED int mirrored_adopt_step(struct mirrored *v, const struct fact_volume *known, struct node_why *why);
+OX_CHECKED int mirrored_adopted_pool_enter(struct node *n, const struct uuid *volume_id,
+					   struct node_pool **out, struct node_why *why);
 
 /* ---- mirrored_show.c ------------------------------------------------------------------------------------------------- */
 
@@ -73,8 +91,11 @@ const struct pool *mirrored_member_here(const struct node *n, const struct uuid 
 
 /* ---- mirrored_create.c ----------------------------------------------------------------------------------------------- */
 
-/* No mirrored volume is called so, and none in a pool that is open here. OXE_EXISTS. */
-OX_CHECKED int mirrored_name_is_free(struct node *n, const char *name, struct node_why *why);
+/* No mirrored volume is called so, and none in a pool that is open here, unless it has that id (NULL: none). OXE_EXISTS. */
+OX_CHECKED int mirrored_name_is_free(struct node *n, const char *name, const struct uuid *except_id,
+				     struct node_why *why);
+/* Of deletions that are not over nothing is made anew under the same id. OXE_BUSY. */
+OX_CHECKED int mirrored_reaps_are_over(struct node *n, const struct uuid *id, struct node_why *why);
 /* Volume, name and first view: all of it or nothing; of a clone only while its origin's record is this one (NULL: none). OXE_DIFFERS: one of them is
  * there, or the origin was changed. */
 OX_CHECKED int mirrored_record_create(struct node *n, const struct fact_volume *f, const struct view *view,
@@ -97,10 +118,14 @@ void mirrored_place(struct mirrored *v, const struct fact_volume *f, const struc
 /* Its copies are to keep its notes, as they are now; later changes they are told by whoever makes them. With v->lock, and an engine. False: they cannot be
  * read now. Suspends. */
 bool mirrored_notes_keep(struct mirrored *v);
+/* As node_note_set, into the metastore and nowhere else. */
+OX_CHECKED int mirrored_note_put(struct node *n, const struct uuid *volume_id, enum pool_note_kind kind,
+				 const void *data, uint32_t len_bytes);
 
 /* ---- mirrored_erase.c ------------------------------------------------------------------------------------------------ */
 
-/* Take the record of a deleted volume away; its copies are then on record to be reaped. OXE_DIFFERS, OXE_NOTREADY: again later. */
+/* Take the record of a deleted volume away; its copies are then on record to be reaped. Of one that was not adopted after all
+ * the pool's volume stays. OXE_DIFFERS, OXE_NOTREADY: again later. */
 OX_CHECKED int mirrored_erase(struct node *n, const struct fact_volume *known);
 
 /* ---- mirrored_start.c: of v's keeper; none suspends ---------------------------------------------------------------------- */

@@ -63,7 +63,7 @@ int mirrored_rename(struct node *n, const struct uuid *id, const char *name, str
 		return 0;
 	if (!uuid_equal(&f->home_id, &n->id))
 		return mirrored_elsewhere(n, f, why);
-	int err = mirrored_name_is_free(n, name, why);
+	int err = mirrored_name_is_free(n, name, NULL, why);
 	if (!err)
 		err = rename_record(n, f, name, why);
 	if (!err)
@@ -117,7 +117,8 @@ static int engine_give_up(struct node *n, const struct uuid *id, struct node_why
 		return 0;
 	v->users++;
 	fmutex_lock(&v->lock);
-	int err = mirrored_engine_stop(v, false);
+	/* One that is being adopted may have clients, and no engine yet. */
+	int err = engines_is_open(n->options.engines, id) ? OXE_BUSY : mirrored_engine_stop(v, false);
 	if (err)
 		why_failed(why, err, "cannot delete the volume \"%s\"", v->name);
 	else

@@ -66,7 +66,7 @@ static int clone_record(struct node *n, const struct mirrored *origin, struct fa
 		f->placed[f->placed_count++] = view->replicas[i].pool_id;
 	for (uint32_t i = 0; err == OXE_DIFFERS && i < RECORD_TRIES; i++) {
 		const struct fact_volume *from = facts_volume(&n->meta.facts, &origin->id);
-		err = mirrored_name_is_free(n, f->name, why);
+		err = mirrored_name_is_free(n, f->name, NULL, why);
 		if (!err && (!from || from->state != FACT_LIVE || !uuid_equal(&from->home_id, &n->id)))
 			err = why_set(why, OXE_NOTREADY, "the volume \"%s\" has just been changed",
 				      origin->name);

@@ -139,9 +139,23 @@ static int copy_verb(struct node *n, const char *ref, const char *pool_ref,
 	return err ? err : copy_verb_leave(n, v, verb(v, &pool_id, why), out, why);
 }
 
+/* A volume of one pool becomes a mirrored one, but not for a pool that there is not. */
+static int copy_add_second(struct node *n, const char *ref, const char *pool_ref, struct node_volume *out,
+			   struct node_why *why)
+{
+	struct uuid pool_id, id;
+	char text[UUID_TEXT_LEN + 1];
+	int err = node_pool_resolve(n, pool_ref, &pool_id, why);
+	if (!err)
+		err = mirrored_adopt(n, ref, &(struct volume_wish){0}, &id, why);
+	return err ? err : copy_verb(n, uuid_format(&id, text), pool_ref, mirrored_copy_add, out, why);
+}
+
 int node_copy_add(struct node *n, const char *ref, const char *pool_ref, struct node_volume *out,
 		  struct node_why *why)
 {
+	if (!mirrored_by_ref(n, ref))
+		return copy_add_second(n, ref, pool_ref, out, why);
 	return copy_verb(n, ref, pool_ref, mirrored_copy_add, out, why);
 }
 

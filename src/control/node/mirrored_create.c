@@ -34,12 +34,14 @@ static int pools_resolve(struct node *n, const char *pools, struct view *view, s
 	return 0;
 }
 
-int mirrored_name_is_free(struct node *n, const char *name, struct node_why *why)
+int mirrored_name_is_free(struct node *n, const char *name, const struct uuid *except_id,
+			  struct node_why *why)
 {
 	struct node_pool *p;
 	struct volume_info info;
 	list_for_each (p, &n->pools, link) {
-		if (!p->pool || p->closing || volume_find(p->pool, name, &info) != 0)
+		if (!p->pool || p->closing || volume_find(p->pool, name, &info) != 0 ||
+		    (except_id && uuid_equal(&info.id, except_id)))
 			continue;
 		why_set(why, OXE_EXISTS, "the pool \"%s\" has a volume \"%s\"", p->name, name);
 		why_hint(why, "choose another name: a mirrored volume is known by it alone");
@@ -52,8 +54,7 @@ int mirrored_name_is_free(struct node *n, const char *name, struct node_why *why
 	return OXE_EXISTS;
 }
 
-/* Of deletions that are not over nothing is made anew under the same id. */
-static int reaps_are_over(struct node *n, const struct uuid *id, struct node_why *why)
+int mirrored_reaps_are_over(struct node *n, const struct uuid *id, struct node_why *why)
 {
 	const struct fact_reap *r;
 	list_for_each (r, &n->meta.facts.reaps, link) {
@@ -115,9 +116,9 @@ static int create_anew(struct node *n, const char *pools, const struct volume_wi
 	if (!err && wish)
 		place(&f, wish, view);
 	if (!err)
-		err = mirrored_name_is_free(n, f.name, why);
+		err = mirrored_name_is_free(n, f.name, NULL, why);
 	if (!err)
-		err = reaps_are_over(n, &f.id, why);
+		err = mirrored_reaps_are_over(n, &f.id, why);
 	if (!err)
 		err = mirrored_record_create(n, &f, view, NULL, why);
 	if (err == OXE_DIFFERS)

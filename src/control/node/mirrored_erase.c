@@ -51,7 +51,7 @@ static int erasure_fill(struct node *n, struct erasure *e, const struct fact_vol
 			const struct view *view, uint64_t view_revision)
 {
 	int err = 0;
-	for (uint32_t i = 0; view && i < view->replica_count; i++) {
+	for (uint32_t i = 0; view && f->state == FACT_DELETING && i < view->replica_count; i++) {
 		const struct uuid *pool_id = &view->replicas[i].pool_id;
 		const struct fact_reap *reap = facts_reap(&n->meta.facts, pool_id, &f->id);
 		fact_reap_key(erasure_key(e), pool_id, &f->id);

@@ -1,6 +1,8 @@
 /*
  * mirrored_notes.c: the notes of mirrored volumes, as a pool keeps those of its own: who may connect, reservations. They are in the metastore, so that
  * whoever serves the volume next knows them. Who is away from the metastore can neither read nor change one: OXE_NOTREADY.
+ *
+ * Those of a volume that is being adopted (mirrored_adopt.c) are read from its pool, and not changed.
  */
 #include "control/node/mirrored.h"
 
@@ -20,10 +22,21 @@ static int note_read(struct node *n, const struct uuid *volume_id, enum pool_not
 	return err == OXE_FAILED || err == OXE_BUSY ? OXE_NOTREADY : err;
 }
 
+static int note_from_pool(struct node *n, const struct uuid *volume_id, enum pool_note_kind kind, void *data,
+			  uint32_t *len_bytes)
+{
+	struct node_pool *p;
+	struct node_why why;
+	int err = mirrored_adopted_pool_enter(n, volume_id, &p, &why);
+	return err ? OXE_NOTREADY : pool_leave(p, pool_note_get(p->pool, volume_id, kind, data, len_bytes));
+}
+
 int node_note_get(struct node *n, const struct uuid *volume_id, enum pool_note_kind kind, void *data,
 		  uint32_t *len_bytes)
 {
 	struct note note;
+	if (facts_is_adopting(&n->meta.facts, volume_id))
+		return note_from_pool(n, volume_id, kind, data, len_bytes);
 	int err = note_read(n, volume_id, kind, &note);
 	if (err)
 		return err;
@@ -39,8 +52,8 @@ int node_note_get(struct node *n, const struct uuid *volume_id, enum pool_note_k
 }
 
 /* Compared with what was there when it was asked: of two who write at once one does, and the other says so. */
-int node_note_set(struct node *n, const struct uuid *volume_id, enum pool_note_kind kind, const void *data,
-		  uint32_t len_bytes)
+int mirrored_note_put(struct node *n, const struct uuid *volume_id, enum pool_note_kind kind,
+		      const void *data, uint32_t len_bytes)
 {
 	struct note note;
 	struct node_why why;
@@ -58,6 +71,15 @@ int node_note_set(struct node *n, const struct uuid *volume_id, enum pool_note_k
 	if (len_bytes || note.found.count)
 		err = node_meta_commit(n, &txn, "a note", &why);
 	meta_list_free(&note.found);
+	return err;
+}
+
+int node_note_set(struct node *n, const struct uuid *volume_id, enum pool_note_kind kind, const void *data,
+		  uint32_t len_bytes)
+{
+	int err = facts_is_adopting(&n->meta.facts, volume_id)
+			  ? OXE_NOTREADY
+			  : mirrored_note_put(n, volume_id, kind, data, len_bytes);
 	struct mirrored *v = mirrored_find(n, volume_id);
 	if (!err && v && v->mirror && kind < KEEPSAKE_NOTE)
 		mirror_keep(v->mirror, kind, data, len_bytes);

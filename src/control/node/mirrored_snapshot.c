@@ -47,7 +47,7 @@ static bool layer_find(const struct mirrored *v, const char *name, struct replic
 static const struct fact_volume *volume_by_snapshot(const struct node *n, const char *ref,
 						    const char **snapshot)
 {
-	char volume[POOL_NAME_MAX + UUID_TEXT_LEN + 1];
+	char volume[2 * POOL_NAME_MAX + 2];
 	const char *at = strchr(ref, '@');
 	struct replica_layer layer;
 	struct mirrored *v;

@@ -1,10 +1,11 @@
 /*
  * mirrored_wish.c: what people want of a volume's copies (wish.h) is put on record. The manager of whoever leads makes it so (control/manager);
- * nothing is done here.
+ * nothing is done here, but that a volume of one pool becomes a mirrored one first.
  */
 #include "control/node/mirrored.h"
 
 #include "base/log.h"
+#include "control/node/node_find.h"
 
 int node_wish_check(const struct volume_wish *w, struct node_why *why)
 {
@@ -36,11 +37,10 @@ static int edit_wish(struct fact_volume *f, const void *arg, struct node_why *wh
 
 int node_volume_wish(struct node *n, const char *ref, struct volume_wish *out, struct node_why *why)
 {
+	struct found in_pool;
 	const struct fact_volume *f = mirrored_by_ref(n, ref);
-	if (!f)
-		return mirrored_missing(n, ref, why);
-	*out = f->wish;
-	return 0;
+	*out = f ? f->wish : (struct volume_wish){0};
+	return f ? 0 : find_volume(n, ref, &in_pool, why);
 }
 
 int node_volume_wish_set(struct node *n, const char *ref, const struct volume_wish *wish,
@@ -48,12 +48,13 @@ int node_volume_wish_set(struct node *n, const char *ref, const struct volume_wi
 {
 	const struct fact_volume *f = mirrored_by_ref(n, ref);
 	const struct wish_edit edit = {n, wish};
-	if (!f)
+	if (!f && !wish->replicas)
 		return mirrored_missing(n, ref, why);
-	struct uuid id = f->id;
+	struct uuid id = f ? f->id : (struct uuid){0};
 	int err = node_wish_check(wish, why);
 	if (!err) /* also if it seems to be so already: what is known here may be a moment old */
-		err = mirrored_record_edit(n, &id, edit_wish, &edit, why);
+		err = f ? mirrored_record_edit(n, &id, edit_wish, &edit, why)
+			: mirrored_adopt(n, ref, wish, &id, why);
 	if (!err)
 		LOG_INFO("volume.wish", "what is wanted of a volume's copies was said", F_UUID("volume", &id),
 			 F_U64("replicas", wish->replicas), F_STR("spread", wish_spread_name(wish->spread)),

@@ -145,7 +145,7 @@ static const struct mirrored *first_unserved(const struct node *n)
 	const struct mirrored *v;
 	list_for_each (v, &n->mirrored, link) {
 		const struct fact_volume *f = facts_volume(&n->meta.facts, &v->id);
-		if (!v->was_served && f && f->state == FACT_LIVE)
+		if (!v->was_served && f && (f->state == FACT_LIVE || f->state == FACT_ADOPTING))
 			return v;
 	}
 	return NULL;

@@ -231,7 +231,7 @@ struct node_mirror_info {
 	struct uuid home_id;
 	char home_name[NODE_NAME_SIZE];
 	const char *state,
-		*doing; /* "creating", "live", "deleting"; what its engine does next, "" elsewhere. Static */
+		*doing; /* "creating", "live" ...; what its engine does next, "" elsewhere. Static */
 	bool is_here, serves, knows_snapshots, knows_usage;
 	struct volume_wish wish;
 	uint64_t epoch;
@@ -280,7 +280,8 @@ OX_CHECKED int node_volume_create_mirrored(struct node *n, const char *pools, co
 #define VOLUME_REPLICAS_MAX (VIEW_REPLICAS_MAX - 1)
 /* OXE_INVAL: it cannot be wanted. Does not suspend. */
 OX_CHECKED int node_wish_check(const struct volume_wish *wish, struct node_why *why);
-/* What is wanted of a mirrored volume's copies (wish.h). The manager follows, and looks at where they are now first. */
+/* What is wanted of a mirrored volume's copies (wish.h). The manager follows, and looks at where they are now first. A volume of one
+ * pool that is to have replicas, or is given a copy, becomes a mirrored one under its clients (mirrored_adopt.c). */
 OX_CHECKED int node_volume_wish(struct node *n, const char *ref, struct volume_wish *out,
 				struct node_why *why);
 OX_CHECKED int node_volume_wish_set(struct node *n, const char *ref, const struct volume_wish *wish,

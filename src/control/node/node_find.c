@@ -136,6 +136,9 @@ int find_any(struct node *n, const char *text, struct found *out, struct node_wh
 		why_hint(why, "say which: POOL/%s", text);
 		return OXE_INVAL;
 	}
+	if (count && facts_is_adopting(&n->meta.facts, &out->volume.id))
+		return why_set(why, OXE_NOTREADY, "\"%s\" is just becoming a mirrored volume",
+			       out->volume.name);
 	return count ? 0 : not_found(n, &ref, text, why);
 }
 
@@ -150,7 +153,8 @@ int mirrored_find_ref(struct node *n, const char *ref, struct uuid *id, struct n
 		return OXE_NOENT;
 	*id = f->id;
 	list_for_each (p, &n->pools, link) {
-		if (!pool_is_open(p) || strcmp(ref, f->name) != 0 || volume_find(p->pool, ref, &info) != 0)
+		if (!pool_is_open(p) || strcmp(ref, f->name) != 0 || volume_find(p->pool, ref, &info) != 0 ||
+		    uuid_equal(&info.id, id))
 			continue;
 		why_set(why, OXE_INVAL, "\"%s\" is a mirrored volume, and one of the pool \"%s\"", ref,
 			p->name);

@@ -3,6 +3,7 @@
  *
  *     on record                          here                        to do
  *     creating, home here                                            make the copies, and record that it is live
+ *     adopting, home here                                            take it over from its pool (mirrored_adopt.c), and the same
  *     live, home here                    no engine                   start one, and serve it
  *                                        fenced                      stop it; after a pause start another
  *                                        under another name          rename it
@@ -258,7 +259,7 @@ static void engine_changed(void *ctx, const struct uuid *volume_id)
 		mirrored_poke(v);
 }
 
-static void step_start(struct mirrored *v, const struct fact_volume *f)
+int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f, struct engine_mirror_options *out)
 {
 	struct node *n = v->node;
 	const struct mirror_options options = {.volume_id = v->id,
@@ -270,20 +271,19 @@ static void step_start(struct mirrored *v, const struct fact_volume *f)
 					       .flatten = f->is_flat,
 					       .grace_ns = n->options.copy_grace_ns,
 					       .fill_bytes_per_s = n->background_bytes_per_s};
-	struct mirror *m;
 	memcpy(v->name, f->name, sizeof(v->name));
-	int err = mirror_new(n->options.rt, &options, &m);
-	const struct engine_mirror_options served = {.name = v->name, .mirror = m, .notes = &v->notes};
-	if (!err) {
-		err = engines_add_mirror(n->options.engines, &served);
-		if (err)
-			mirror_close(m);
-	}
-	if (err) {
-		condition(v, "NotServed", "", "the volume cannot be served: %s", err_text(err));
-		retry_later(v);
-		return;
-	}
+	*out = (struct engine_mirror_options){
+		.name = v->name, .first_pool = f->first_pool, .notes = &v->notes};
+	return mirror_new(n->options.rt, &options, &out->mirror);
+}
+
+int mirrored_engine_keep(struct mirrored *v, const struct fact_volume *f, struct mirror *m, int err)
+{
+	struct node *n = v->node;
+	if (err && m)
+		mirror_close(m);
+	if (err)
+		return err;
 	v->mirror = m;
 	v->hand_over_until_ns = 0;
 	v->kept_revision = 0;
@@ -294,6 +294,28 @@ static void step_start(struct mirrored *v, const struct fact_volume *f)
 	LOG_INFO("volume.engine_started", "an engine for a mirrored volume starts here",
 		 F_UUID("volume", &v->id), F_STR("volume_name", v->name));
 	node_volumes_changed(n);
+	return 0;
+}
+
+static void step_start(struct mirrored *v, const struct fact_volume *f)
+{
+	struct engine_mirror_options served;
+	int err = mirrored_engine_new(v, f, &served);
+	if (!err)
+		err = engines_add_mirror(v->node->options.engines, &served);
+	if (mirrored_engine_keep(v, f, served.mirror, err) == 0)
+		return;
+	condition(v, "NotServed", "", "the volume cannot be served: %s", err_text(err));
+	retry_later(v);
+}
+
+static void step_adopt(struct mirrored *v, const struct fact_volume *f)
+{
+	struct node_why why;
+	if (mirrored_adopt_step(v, f, &why) == 0)
+		return;
+	condition(v, "NotAdopted", "it is tried again by itself", "it is not mirrored yet: %s", why.message);
+	retry_later(v);
 }
 
 static void clients_evict(struct mirrored *v)
@@ -467,8 +489,9 @@ static bool step(struct mirrored *v)
 	if (!is_ours)
 		return false;
 	struct mirror_status s = {0};
-	if (v->mirror) {
+	if (v->mirror)
 		mirror_status(v->mirror, &s);
+	if (v->mirror && f->state != FACT_ADOPTING) {
 		serving_note(v, &s);
 		record_keep(v, f);
 	}
@@ -483,6 +506,8 @@ static bool step(struct mirrored *v)
 		step_erase(v, f);
 	else if (f->state == FACT_CREATING)
 		step_create(v, f);
+	else if (f->state == FACT_ADOPTING)
+		step_adopt(v, f);
 	else if (!v->mirror && (must_wait(v, f) || !mirrored_start_take(v)))
 		return true;
 	else if (!v->mirror)

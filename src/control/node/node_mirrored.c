@@ -17,9 +17,22 @@
 
 /* ---- finding --------------------------------------------------------------------------------------------------------------- */
 
+/* "POOL/VOLUME", as it was called before it was adopted. */
+static const struct fact_volume *by_first_pool(const struct node *n, const char *ref, const char *slash)
+{
+	size_t len_bytes = (size_t)(slash - ref);
+	const struct fact_volume *f = facts_volume_named(&n->meta.facts, slash + 1);
+	bool is_it = f && len_bytes > 0 && strlen(f->first_pool) == len_bytes &&
+		     memcmp(f->first_pool, ref, len_bytes) == 0;
+	return is_it ? f : NULL;
+}
+
 const struct fact_volume *mirrored_by_ref(const struct node *n, const char *ref)
 {
 	struct uuid id;
+	const char *slash = strchr(ref, '/');
+	if (slash)
+		return by_first_pool(n, ref, slash);
 	const struct fact_volume *f = uuid_parse(ref, &id) == 0 ? facts_volume(&n->meta.facts, &id) : NULL;
 	return f ? f : facts_volume_named(&n->meta.facts, ref);
 }
@@ -32,9 +45,7 @@ int mirrored_missing(struct node *n, const char *ref, struct node_why *why)
 	if (err)
 		return err;
 	why_set(why, OXE_INVAL, "\"%.100s\" is a volume of one pool", ref);
-	why_hint(
-		why,
-		"only a mirrored volume has copies: oxbow volume create NAME --size SIZE --copies POOL,POOL");
+	why_hint(why, "make it a mirrored one first: 'oxbow volume set %.100s --replicas N'", ref);
 	return OXE_INVAL;
 }
 
@@ -113,7 +124,7 @@ static bool serves(const struct node *n, const struct uuid *id)
 {
 	struct mirror_status s;
 	struct mirrored *v = mirrored_find(n, id);
-	if (!v || !v->mirror)
+	if (!v || !v->mirror || facts_is_adopting(&n->meta.facts, id))
 		return false;
 	mirror_status(v->mirror, &s);
 	return s.serves;

@@ -12,9 +12,17 @@ void id_push(struct id_list *l, const struct uuid *id)
 	l->ids[l->count++] = *id;
 }
 
+struct volume_ids {
+	const struct facts *facts;
+	struct id_list *list;
+};
+
+/* One that is being adopted is among the mirrored ones. */
 static bool id_of_volume(void *ctx, const struct volume_info *v)
 {
-	id_push(ctx, &v->id);
+	struct volume_ids *ids = ctx;
+	if (!facts_is_adopting(ids->facts, &v->id))
+		id_push(ids->list, &v->id);
 	return true;
 }
 
@@ -29,7 +37,7 @@ int node_volume_ids(const struct node *n, const char *pool_ref, struct uuid **ou
 		return err;
 	list_for_each (p, &n->pools, link) {
 		if (pool_is_open(p) && (!only || p == only))
-			volume_walk(p->pool, id_of_volume, &l);
+			volume_walk(p->pool, id_of_volume, &(struct volume_ids){&n->meta.facts, &l});
 	}
 	list_for_each (f, &n->meta.facts.volumes, link) {
 		if (!only || mirrored_has_copy(n, &f->id, &only->id))

@@ -29,6 +29,13 @@ struct way {
 
 #define COPY_NAME "~copy-"
 
+const char *way_copy_name(const struct uuid *volume_id, char name[POOL_NAME_MAX + 1])
+{
+	char text[UUID_TEXT_LEN + 1];
+	snprintf(name, POOL_NAME_MAX + 1, COPY_NAME "%s", uuid_format(volume_id, text));
+	return name;
+}
+
 bool way_name_is_copy(const char *name)
 {
 	return strncmp(name, COPY_NAME, sizeof(COPY_NAME) - 1) == 0;
@@ -83,8 +90,7 @@ static int way_ping(struct replica *r)
 static struct volume_spec named_there(const struct volume_spec *spec)
 {
 	struct volume_spec named = *spec;
-	char text[UUID_TEXT_LEN + 1];
-	snprintf(named.name, sizeof(named.name), COPY_NAME "%s", uuid_format(&spec->id, text));
+	way_copy_name(&spec->id, named.name);
 	return named;
 }
 

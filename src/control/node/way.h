@@ -49,7 +49,8 @@ struct ways {
 void ways_init(struct ways *w, struct rt *rt);
 void ways_fini(struct ways *w); /* once all are closed */
 
-/* Is it what a copy that was made through a way is called in its pool? */
+/* What a copy that was made through a way is called in its pool; returns `name`. And whether a name is such. */
+const char *way_copy_name(const struct uuid *volume_id, char name[POOL_NAME_MAX + 1]);
 bool way_name_is_copy(const char *name);
 /* Does not suspend. */
 struct replica *way_new(struct ways *w, const struct uuid *pool_id, const struct uuid *volume_id);

@@ -85,7 +85,7 @@ static struct engine *find_open(struct engines *set, const struct engine_target 
 	return NULL;
 }
 
-static const struct engine_ops *ops_of(const struct engine_target *target)
+const struct engine_ops *engine_ops_of(const struct engine_target *target)
 {
 	if (!target->mirror)
 		return &engine_store_ops;
@@ -109,7 +109,7 @@ static int open_new(struct engines *set, const struct engine_target *target, str
 	struct engine *e = mem_zalloc(sizeof(*e)), *other = find_open(set, target);
 	e->set = set;
 	e->rt = set->rt;
-	e->ops = ops_of(target);
+	e->ops = engine_ops_of(target);
 	e->target = *target;
 	if (other) {
 		e->vol = other->vol;

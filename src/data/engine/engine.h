@@ -43,6 +43,8 @@ struct engine_notes {
 
 struct engine_mirror_options {
 	const char *name; /* what people call the volume */
+	const char *
+		first_pool; /* it was a volume of that pool, and is "POOL/VOLUME" still; NULL or "": it never was */
 	/* The caller's, until the volume is removed here. */
 	struct mirror *mirror;
 	struct engine_notes *notes;
@@ -50,6 +52,11 @@ struct engine_mirror_options {
 /* Served from now on, once the mirror serves. OXE_INVAL: no volume can have such a name. OXE_EXISTS: another mirrored volume is
  * called so, or anything here has that id. Does not suspend. */
 OX_CHECKED int engines_add_mirror(struct engines *set, const struct engine_mirror_options *o);
+/* The same for a mirror that serves, and whose only copy is a volume of `pool`. That is called `copy_name` from now on, a system's name, durably; who
+ * has it or a snapshot of it open goes on through the mirror, and when this returns 0 no call is left that went past it. Errors of
+ * volume_rename, too. */
+OX_CHECKED int engines_adopt(struct engines *set, const struct engine_mirror_options *o, struct pool *pool,
+			     const char *copy_name);
 /* Who has it open goes on. OXE_NOENT, OXE_INVAL, OXE_EXISTS. Does not suspend. */
 OX_CHECKED int engines_rename_mirror(struct engines *set, const struct uuid *volume_id, const char *name);
 /* OXE_BUSY while an engine of it, or of a snapshot, is open. To take it away from clients: mirror_stop, whereupon nobody opens it any
@@ -115,7 +122,7 @@ static inline bool engine_is_lost(int err)
 	return err == OXE_FAILED || err == OXE_SHUTDOWN || err == OXE_FENCED;
 }
 
-/* Do not suspend; valid until engine_close. */
+/* Do not suspend; valid until the caller does. */
 const struct vol_info *engine_info(const struct engine *e);
 const char *engine_name(
 	const struct engine *e); /* "POOL/VOLUME[@SNAPSHOT]"; of a mirrored volume without "POOL/" */

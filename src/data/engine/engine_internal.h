@@ -5,6 +5,7 @@
  *     engine_limit.c   how much may pass
  *     engine_store.c   what is served of a pool
  *     engine_mirror.c  what is served of a mirror; which mirrors there are
+ *     engine_adopt.c   from the one to the other
  *     engine_names.c   export names: resolved, listed
  *     engine_stats.c   records of what passed, which outlive the engine
  */
@@ -22,7 +23,7 @@ struct engine_mirror {
 	struct list link;
 	struct mirror *mirror;
 	struct engine_notes *notes;
-	char name[POOL_NAME_MAX + 1];
+	char name[POOL_NAME_MAX + 1], first_pool[POOL_NAME_MAX + 1];
 	uint32_t users; /* calls that hold on to it beside the open engines */
 };
 
@@ -63,6 +64,7 @@ struct engine_ops {
 	void (*snapshot_walk)(const struct engine *e, bool (*fn)(void *ctx, const char *snapshot), void *ctx);
 };
 extern const struct engine_ops engine_store_ops, engine_mirror_ops, engine_layer_ops;
+const struct engine_ops *engine_ops_of(const struct engine_target *target);
 
 /* One a client. */
 struct engine {
@@ -98,9 +100,13 @@ OX_CHECKED int engine_resolve_volume(struct engines *set, const struct uuid *vol
 OX_CHECKED int engine_resolve_id(struct engines *set, const struct uuid *id, struct engine_target *out);
 /* A mirror is called otherwise now: the name in full of what is served of it. */
 void engine_target_rename(struct engine_target *t);
+/* If it is of the mirror's volume in that pool, it is of the mirror from now on. */
+void engine_target_adopt(struct engine_target *t, const struct pool *pool, struct engine_mirror *m);
 
 /* ---- engine_mirror.c ---- */
 
+/* NULL: there is none. */
+struct engine_mirror *engine_mirror_find(const struct engines *set, const struct uuid *volume_id);
 /* OXE_FENCED or OXE_SHUTDOWN, once it is over. Suspends. */
 OX_CHECKED int engine_mirror_over(const struct engine_mirror *m);
 /* Else its snapshots may not be known yet. Does not suspend. */
@@ -121,5 +127,8 @@ void engine_records_forget(struct engines *set, const struct pool *pool, const s
 void engine_records_free(struct engines *set);
 /* The mirror is called otherwise now. */
 void engine_records_rename(struct engines *set, const struct engine_mirror *mirror);
+/* engine_target_adopt, of each record and (engine_limit.c) of each limit. */
+void engine_records_adopt(struct engines *set, const struct pool *pool, struct engine_mirror *m);
+void engine_limits_adopt(struct engines *set, const struct pool *pool, struct engine_mirror *m);
 
 #endif

@@ -190,7 +190,8 @@ static void forget_the_gone(struct engines *set)
 {
 	struct engine_limit *l, *tmp;
 	list_for_each_safe (l, tmp, &set->limits, link)
-		if (!engine_target_exists(&l->target) && !engines_is_open(set, &l->target.id))
+		if (!engine_target_exists(&l->target) && !engines_is_open(set, &l->target.id) &&
+		    list_empty(&l->flows))
 			limit_free(l);
 }
 
@@ -243,6 +244,13 @@ void engine_limits_forget(struct engines *set, const struct pool *pool, const st
 	list_for_each_safe (l, tmp, &set->limits, link)
 		if (l->target.pool == pool && l->target.mirror == mirror)
 			limit_free(l);
+}
+
+void engine_limits_adopt(struct engines *set, const struct pool *pool, struct engine_mirror *m)
+{
+	struct engine_limit *l;
+	list_for_each (l, &set->limits, link)
+		engine_target_adopt(&l->target, pool, m);
 }
 
 void engine_limits_free(struct engines *set)

@@ -11,7 +11,7 @@
 
 /* ---- which there are ----------------------------------------------------------------------------------------------------- */
 
-static struct engine_mirror *mirror_by_id(const struct engines *set, const struct uuid *volume_id)
+struct engine_mirror *engine_mirror_find(const struct engines *set, const struct uuid *volume_id)
 {
 	struct engine_mirror *m;
 	list_for_each (m, &set->mirrors, link)
@@ -46,13 +46,14 @@ int engines_add_mirror(struct engines *set, const struct engine_mirror_options *
 	m->mirror = o->mirror;
 	m->notes = o->notes;
 	name_set(m, o->name);
+	snprintf(m->first_pool, sizeof(m->first_pool), "%s", o->first_pool ? o->first_pool : "");
 	list_add_tail(&set->mirrors, &m->link);
 	return 0;
 }
 
 int engines_rename_mirror(struct engines *set, const struct uuid *volume_id, const char *name)
 {
-	struct engine_mirror *m = mirror_by_id(set, volume_id), *other = mirror_by_name(set, name);
+	struct engine_mirror *m = engine_mirror_find(set, volume_id), *other = mirror_by_name(set, name);
 	struct engine *e;
 	if (!m)
 		return OXE_NOENT;
@@ -81,7 +82,7 @@ static bool is_in_use(const struct engines *set, const struct engine_mirror *m)
 
 int engines_remove_mirror(struct engines *set, const struct uuid *volume_id)
 {
-	struct engine_mirror *m = mirror_by_id(set, volume_id);
+	struct engine_mirror *m = engine_mirror_find(set, volume_id);
 	if (!m)
 		return 0;
 	/* The mutex's holder may be about to open it. */

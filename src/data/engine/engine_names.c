@@ -2,7 +2,7 @@
  * engine_names.c: export names.
  *
  *     [POOL/]VOLUME[@SNAPSHOT]    in a pool
- *     VOLUME[@SNAPSHOT]           mirrored: it is in no one pool
+ *     VOLUME[@SNAPSHOT]           mirrored: it is in no one pool. If it once was, that may still stand in front
  *
  * Names hold neither '/' nor '@' (pool_name_check), so the parts are where those are.
  */
@@ -37,9 +37,9 @@ static bool parse(const char *name, struct name_parts *out)
 	return copy_part(out->volume, volume, at ? (size_t)(at - volume) : strlen(volume));
 }
 
-static bool is_pool_meant(const struct pool *pool, const struct name_parts *parts)
+static bool is_pool_meant(const char *pool, const struct name_parts *parts)
 {
-	return !parts->pool[0] || strcmp(pool_ident(pool)->name, parts->pool) == 0;
+	return !parts->pool[0] || strcmp(pool, parts->pool) == 0;
 }
 
 /* The volume, in whichever pool it is, or mirrored; OXE_INVAL if several could be meant. */
@@ -52,14 +52,15 @@ static int find_volume(struct engines *set, const struct name_parts *parts, stru
 	size_t count = 0;
 	*out = (struct engine_target){0};
 	list_for_each (p, &set->pools, link) {
-		if (!is_pool_meant(p->pool, parts) || volume_find(p->pool, parts->volume, &found))
+		if (!is_pool_meant(pool_ident(p->pool)->name, parts) ||
+		    volume_find(p->pool, parts->volume, &found))
 			continue;
 		out->pool = p->pool;
 		*info = found;
 		count++;
 	}
 	list_for_each (m, &set->mirrors, link) {
-		if (parts->pool[0] || strcmp(m->name, parts->volume) != 0)
+		if (!is_pool_meant(m->first_pool, parts) || strcmp(m->name, parts->volume) != 0)
 			continue;
 		out->mirror = m;
 		count++;
@@ -186,6 +187,15 @@ void engine_target_rename(struct engine_target *t)
 	if (at)
 		snprintf(snapshot, sizeof(snapshot), "%s", at + 1);
 	format_full(t->name, NULL, t->mirror->name, snapshot);
+}
+
+void engine_target_adopt(struct engine_target *t, const struct pool *pool, struct engine_mirror *m)
+{
+	if (t->pool != pool || !uuid_equal(&t->volume_id, mirror_volume_id(m->mirror)))
+		return;
+	t->pool = NULL;
+	t->mirror = m;
+	engine_target_rename(t);
 }
 
 /* ---- listing ---------------------------------------------------------------------------------------------------------- */

@@ -86,6 +86,13 @@ void engine_records_rename(struct engines *set, const struct engine_mirror *mirr
 			engine_target_rename(&r->target);
 }
 
+void engine_records_adopt(struct engines *set, const struct pool *pool, struct engine_mirror *m)
+{
+	struct record *r;
+	list_for_each (r, &set->records, link)
+		engine_target_adopt(&r->target, pool, m);
+}
+
 void engines_stats_walk(struct engines *set,
 			bool (*fn)(void *ctx, const char *name, const struct engine_stats *s), void *ctx)
 {

@@ -500,6 +500,8 @@ void catalog_layer_set_volume(struct layer *l, struct volume *v)
 void catalog_volume_set_name(struct catalog *c, struct volume *v, const char *name)
 {
 	htab_remove(&c->volumes_by_name, &v->name_node);
+	c->volume_count -= !pool_name_is_system(v->name);
+	c->volume_count += !pool_name_is_system(name);
 	memcpy(v->name, name, strlen(name) + 1);
 	htab_insert(&c->volumes_by_name, &v->name_node, hash_bytes(name, strlen(name)));
 	catalog_volume_touch(c, v);

@@ -233,7 +233,8 @@ OX_CHECKED int layer_seal(struct pool *pool, const struct uuid *volume_id, const
 			  const char *name, uint64_t created_wall_ns, uint64_t *pause_ns);
 OX_CHECKED int layer_rename(struct pool *pool, const struct uuid *layer_id, const char *name);
 
-/* As volume_create and volume_clone; names may be a system's. */
+/* As volume_rename, volume_create and volume_clone; names may be a system's. */
+OX_CHECKED int volume_rename_any(struct pool *pool, const struct uuid *volume_id, const char *name);
 OX_CHECKED int volume_create_any(struct pool *pool, const struct volume_spec *spec);
 OX_CHECKED int volume_clone_any(struct pool *pool, const struct volume_spec *spec,
 				const struct uuid *layer_id, bool full_copy);

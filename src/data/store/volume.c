@@ -284,6 +284,12 @@ int volume_shrink(struct pool *pool, const struct uuid *volume_id, uint64_t size
 int volume_rename(struct pool *pool, const struct uuid *volume_id, const char *name)
 {
 	int err = pool_name_check(name);
+	return err ? err : volume_rename_any(pool, volume_id, name);
+}
+
+int volume_rename_any(struct pool *pool, const struct uuid *volume_id, const char *name)
+{
+	int err = pool_any_name_check(name);
 	if (!err)
 		err = control_enter_whole(pool);
 	if (err)
