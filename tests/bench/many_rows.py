@@ -157,11 +157,11 @@ def lines(counts):
 
 
 def idle_over_etcd():
-    """Records written in a minute while nobody asks for anything."""
+    """As `idle`."""
     with etcd.etcd_running() as store, etcd_test.cluster_over(store) as (_, nodes):
         make(nodes, 0, ETCD_VOLUMES)
         until_well(nodes, ETCD_VOLUMES)
-        return idle(nodes)[1]
+        return idle(nodes)
 
 
 def change_us(count):
@@ -179,6 +179,7 @@ def change_lines():
 
 
 def text(short, table):
+    etcd_percent, etcd_written, _ = idle_over_etcd()
     return f"""## Many volumes
 
 Three daemons on {os.cpu_count()} cores of one machine, which share a metastore; each volume has a copy in each of them. Volumes are made by {CALLERS} callers at
@@ -187,7 +188,8 @@ once, and attached by as many: by NBD, until the first block is read. Then nobod
 {table(["volumes of 3 copies", "made", "attached", "idle CPU of a daemon", "and in a minute: records written, looks of its manager (goals: 0)", "memory of a daemon, a volume", "after the kill: first volume healthy (goal: 1 s)", "all healthy (goal at 1,000: 5 s)"],
        lines(COUNTS[:2] if short else COUNTS))}
 
-With three members of etcd as the metastore, {idle_over_etcd():.0f} records were written in a minute in which nobody asked for anything: leases are kept, and no more.
+With three members of etcd as the metastore, {etcd_written:.0f} records were written in a minute in which nobody asked for anything: leases are kept, and no more. A daemon took {etcd_percent:.2f} % of a core
+then, with {ETCD_VOLUMES} volumes; those that share a file look into it ten times a second.
 
 **What did not change costs nothing.** When a record changes, every node hears of it, and its manager looks at the volumes that it concerns. CPU for that, metastore and all, in the
 simulator, of a node among so many volumes (`build/release/tests/manager_sim_test a_change_of_one_volume`, OXBOW_VOLUMES=N):

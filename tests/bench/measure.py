@@ -31,6 +31,12 @@ def thread_cpu_seconds(pid):
     return found
 
 
+def device_read_bytes(pid):
+    """What it has had fetched from block devices so far (proc_pid_io(5))."""
+    with open(f"/proc/{pid}/io", encoding="ascii") as counts:
+        return next(int(line.split()[1]) for line in counts if line.startswith("read_bytes"))
+
+
 def resident_mib(pid):
     with open(f"/proc/{pid}/status", encoding="ascii") as status:
         return next(int(line.split()[1]) / 1024 for line in status if line.startswith("VmRSS"))
@@ -92,6 +98,7 @@ def summarise(kinds):
         "iops": sum(k["iops"] for k in kinds),
         "mib_s": sum(k["bw_bytes"] for k in kinds) / (1 << 20),
         "ios": sum(k["total_ios"] for k in kinds),
+        "bytes": sum(k["io_bytes"] for k in kinds),
         "p50_us": max(percentile(k, "50.000000") for k in kinds),
         "p99_us": max(percentile(k, "99.000000") for k in kinds),
         "p999_us": max(percentile(k, "99.900000") for k in kinds),
@@ -100,10 +107,11 @@ def summarise(kinds):
 
 
 def fio_served(pid, *arguments, **named):
-    """fio(), and what it cost the server: CPU seconds per million I/Os."""
-    before = cpu_seconds(pid)
+    """fio(), and what it cost the server: CPU seconds per million I/Os, and how much it read from a device for 100 bytes."""
+    before, read_before = cpu_seconds(pid), device_read_bytes(pid)
     figures = fio(*arguments, **named)
     figures["cpu_s_per_mio"] = (cpu_seconds(pid) - before) * 1e6 / max(figures["ios"], 1)
+    figures["from_device"] = 100 * (device_read_bytes(pid) - read_before) / max(figures["bytes"], 1)
     return figures
 
 

@@ -208,7 +208,7 @@ def volume_make(home, name, size_bytes, **where):
 
 
 class QemuQuorum:
-    """qemu-storage-daemon's quorum driver over three others, by NBD over TCP, served by a fourth. With `near` the first of the three is
+    """qemu-storage-daemon's quorum driver over three others, by NBD, served by a fourth. With `near` the first of the three is
     a file of the fourth's own, as the home's copy is with us. Each write is done by all three; a read asks one (read-pattern=fifo)."""
 
     def __init__(self, directory, size_bytes, near):
@@ -232,12 +232,11 @@ class QemuQuorum:
     def child(self, index):
         if index == 0 and self.near:
             return self.file(index)
-        host = f"127.0.0.{index + 2}"
-        port = harness.free_port(host)
-        process = self.spawn(*self.file(index), "--nbd-server", f"addr.type=inet,addr.host={host},addr.port={port}",
+        path = f"{self.socket}.{index}"
+        process = self.spawn(*self.file(index), "--nbd-server", f"addr.type=unix,addr.path={path}",
                              "--export", f"type=nbd,id=export,node-name=c{index},name=vol,writable=on")
-        peers.await_tcp((host, port), process)
-        return ["--blockdev", f"driver=nbd,node-name=c{index},server.type=inet,server.host={host},server.port={port},export=vol"]
+        peers.await_socket(path, process)
+        return ["--blockdev", f"driver=nbd,node-name=c{index},server.type=unix,server.path={path},export=vol"]
 
     def start(self):
         children = [word for index in range(3) for word in self.child(index)]
@@ -475,7 +474,8 @@ same run. NBD is fio over a unix socket, NVMe/TCP is oxbow-bench on 127.0.0.1, b
 
 Copies over NVMe/TCP on 127.0.0.2 to 127.0.0.4, and three daemons and a client on {os.cpu_count()} cores. CPU: home + all replicas. Beside it
 qemu-storage-daemon's quorum driver over files in the same place: three children, each write on all, each read from one; in the first column of
-it, as with us, one child is its own and two are behind TCP.
+it, as with us, one child is its own. It reaches the others by unix sockets, which cost less than our TCP: over TCP its requests stall for some 40 ms at a time at any depth above 1,
+and it does a few hundred a second.
 
 {spread}
 

@@ -26,19 +26,6 @@ def await_socket(path, process):
     raise RuntimeError(f"nobody answers on {path}")
 
 
-def await_tcp(address, process):
-    """The same of (host, port)."""
-    deadline = time.monotonic() + START_LIMIT_S
-    while time.monotonic() < deadline and process.poll() is None:
-        with socket.socket() as probe:
-            try:
-                probe.connect(address)
-                return
-            except OSError:
-                time.sleep(0.01)
-    raise RuntimeError(f"nobody answers on {address}")
-
-
 class Peer:
     """A server of somebody else's: one process, one file, one export named vol."""
     name, tools, places = "", (), ("disk", "tmpfs")
@@ -122,9 +109,9 @@ class NbdkitFile(Peer):
 
 
 class NbdkitUncached(NbdkitFile):
-    """What it has nearest to direct I/O: the cache reads ahead and writes behind, and lets go of each page after its use."""
+    """What it has nearest to direct I/O: the cache reads ahead and writes behind, and is advised to let go of each page after its use."""
     name, places = "nbdkit file cache=none", ("disk",)
-    note = "through the page cache, which keeps nothing that was used"
+    note = "through the page cache, which is advised to keep nothing"
 
     def command(self):
         return [*super().command(), "cache=none"]

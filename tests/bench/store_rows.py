@@ -251,4 +251,5 @@ def text(quick, rounds, table, only=None):
 {table(["", "measured", "beside", "goal"], lines)}
 
 Volumes of {size.volume_bytes // MIB} MiB on the disk, medians of {size.rounds}. FLUSH of a 4 KiB write took {min(moods):.0f} to {max(moods):.0f} µs meanwhile.
+The store flushes the device after every 32 MiB of first writes, which bounds what a recovery has to verify; overwrites are flushed after the time was taken.
 """
