@@ -268,8 +268,8 @@ static void check_intents(struct life *l, const struct replica_state *s)
 	const struct model *m = l->m;
 	struct replica_regions wanted = m->intents, new_wanted = m->new_intents;
 	if (m->join) {
-		regions_unite(&wanted, &m->left);
-		regions_unite(&new_wanted, &m->left);
+		regions_or(&wanted, &m->left);
+		regions_or(&new_wanted, &m->left);
 	}
 	bool old = has(&s->intents, &wanted), new = m->verb == VERB_INTENTS &&has(&s->intents, &new_wanted);
 	if (!old && !new)
@@ -278,7 +278,7 @@ static void check_intents(struct life *l, const struct replica_state *s)
 	    !(new &&has(&new_wanted, &s->intents)))
 		differ(l, "intents were never set");
 	bool lacks = memcmp(&s->may_lack, &s->intents, sizeof(s->intents)) == 0;
-	if (l->power_cut ? !lacks : !regions_none(&s->may_lack))
+	if (l->power_cut ? !lacks : !regions_empty(&s->may_lack))
 		differ(l, "it lacks too much or too little (V3)");
 }
 
@@ -471,7 +471,7 @@ static void join_ended(struct model *m)
 	for (unsigned b = 0; b < BLOCKS; b++)
 		cell_set(&m->face.cells[b], over(last(&m->top.cells[b]), last(&m->face.cells[b])));
 	memset(tops, 0, sizeof(m->top_layers));
-	regions_unite(&m->intents, &m->left);
+	regions_or(&m->intents, &m->left);
 	m->left = (struct replica_regions){{0}};
 	m->join = 0;
 	m->fill_begun = m->intents_exact = false;
@@ -506,7 +506,7 @@ static void verb_done(struct model *m)
 		break;
 	case VERB_JOIN_BEGIN:
 		m->join = m->id;
-		regions_unite(&m->left, &m->intents);
+		regions_or(&m->left, &m->intents);
 		m->intents = (struct replica_regions){{0}};
 		face_set(&m->top, NULL, UNSAID);
 		memset(m->top_layers, 0, sizeof(m->top_layers));
@@ -834,7 +834,7 @@ static void step_reopen(struct life *l)
 	l->r = replica_local_new(l->door, &volume_id);
 	free(open_copy(l, m->new_epoch));
 	if (m->join) { /* they can no longer be told apart */
-		regions_unite(&m->left, &m->intents);
+		regions_or(&m->left, &m->intents);
 		m->intents = (struct replica_regions){{0}};
 	}
 	verb_done(m);

@@ -30,7 +30,6 @@ test('engine_limit', executable('engine_limit_test', 'engine_limit_test.c',
   dependencies: [engine_dep, engine_test_dep, test_dep]), suite: 'unit', timeout: 60)
 
 test('mirror_plan', executable('mirror_plan_test', 'mirror_plan_test.c', dependencies: [mirror_dep, test_dep]), suite: 'unit')
-test('regions', executable('regions_test', 'regions_test.c', dependencies: [mirror_dep, test_dep]), suite: 'unit')
 test('view', executable('view_test', 'view_test.c', dependencies: [mirror_dep, test_dep]), suite: 'unit')
 
 if fuzzing

@@ -158,7 +158,7 @@ static bool idle_regions(struct mirror *m, struct replica_regions *idle)
 	regions_subtract(idle, &m->used);
 	if (!many)
 		regions_subtract(idle, &m->used_before);
-	for (uint32_t r = regions_next(idle, 0); r < REPLICA_REGIONS; r = regions_next(idle, r + 1))
+	regions_for_each (r, idle)
 		if (m->pins && m->pins[r] && !MUTANT(216))
 			regions_remove(idle, r);
 	return !regions_empty(idle);

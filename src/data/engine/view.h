@@ -34,7 +34,7 @@
 #ifndef OXBOW_DATA_ENGINE_VIEW_H
 #define OXBOW_DATA_ENGINE_VIEW_H
 
-#include "data/engine/regions.h"
+#include "data/replica/regions.h"
 
 #define VIEW_REPLICAS_MAX 8u
 #define VIEW_SEALS_MAX	  8u

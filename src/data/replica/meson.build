@@ -31,6 +31,7 @@ nvme_target_double_dep = declare_dependency(
     include_directories: inc, dependencies: [nvme_dep, test_dep]),
   dependencies: [nvme_dep, test_dep])
 
+test('regions', executable('regions_test', 'regions_test.c', dependencies: [rt_dep, test_dep]), suite: 'unit')
 test('nvme_host', executable('nvme_host_test', 'nvme_host_test.c',
   dependencies: [nvme_host_dep, nvme_target_double_dep, engine_test_dep]), suite: 'unit', timeout: 120)
 

@@ -96,8 +96,8 @@ static int local_intents_set(struct replica *r, const struct replica_regions *re
 		return err;
 	c->note.intents = *regions;
 	if (c->fresh)
-		regions_unite(&c->note.intents, &c->left);
-	regions_unite(&c->note.intents, &c->note.may_lack);
+		regions_or(&c->note.intents, &c->left);
+	regions_or(&c->note.intents, &c->note.may_lack);
 	return call_leave(l, copy_note_store(c), true);
 }
 

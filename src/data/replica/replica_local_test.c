@@ -607,7 +607,7 @@ REPLICA_TEST(of_intents_set_at_once_the_last_one_decides_and_few_records_are_wri
 static bool covers(const struct replica_regions *r, unsigned first, unsigned count)
 {
 	for (unsigned i = 0; i < count; i++) {
-		if (!regions_have(r, first + i))
+		if (!regions_has(r, first + i))
 			return false;
 	}
 	return true;
@@ -629,7 +629,7 @@ REPLICA_TEST(a_volume_that_grows_keeps_its_intents_in_regions_of_its_new_size)
 	}
 	struct replica_regions some = regions_of(5, 1, 1);
 	regions_rescale(&some, 22, 20);
-	CHECK(covers(&some, 20, 4) && !regions_have(&some, 19) && !regions_have(&some, 24));
+	CHECK(covers(&some, 20, 4) && !regions_has(&some, 19) && !regions_has(&some, 24));
 	close_it(r);
 }
 
@@ -637,7 +637,7 @@ REPLICA_TEST(a_volume_that_grows_keeps_its_intents_in_regions_of_its_new_size)
 
 static bool lacks_nothing(const struct replica_state *state)
 {
-	return regions_none(&state->may_lack);
+	return regions_empty(&state->may_lack);
 }
 
 REPLICA_TEST(a_copy_whose_machine_was_off_may_lack_what_it_had_intents_for_until_it_is_made_good)
@@ -657,7 +657,7 @@ REPLICA_TEST(a_copy_whose_machine_was_off_may_lack_what_it_had_intents_for_until
 	CHECK_OK(r->ops->made_good(r));
 	CHECK_OK(r->ops->intents_set(r, &none));
 	r = copy_again(w, r, 9, &state);
-	CHECK(lacks_nothing(&state) && regions_none(&state.intents));
+	CHECK(lacks_nothing(&state) && regions_empty(&state.intents));
 	w->boot++;
 	r = copy_again(w, r, 10, &state);
 	CHECK(lacks_nothing(&state)); /* all was flushed */
@@ -677,7 +677,7 @@ REPLICA_TEST(what_a_copy_may_lack_gathers_from_one_loss_of_power_to_the_next)
 	CHECK(regions_equal(&state.may_lack, &first));
 	w->boot++;
 	r = copy_again(w, r, 8, &state);
-	CHECK(regions_have(&state.may_lack, 3) && regions_have(&state.may_lack, 9));
+	CHECK(regions_has(&state.may_lack, 3) && regions_has(&state.may_lack, 9));
 	close_it(r);
 }
 
@@ -692,7 +692,7 @@ REPLICA_TEST(a_copy_that_begins_to_join_lacks_nothing_more_than_its_intents_say)
 	CHECK(!lacks_nothing(&state));
 	CHECK_OK(join_as(r, LAYER, VOLUME_BYTES));
 	r = copy_again(w, r, 7, &state);
-	CHECK(lacks_nothing(&state) && regions_have(&state.intents, 3));
+	CHECK(lacks_nothing(&state) && regions_has(&state.intents, 3));
 	close_it(r);
 }
 
@@ -740,9 +740,9 @@ TEST(a_note_of_version_1_is_read_and_its_copy_may_lack_whatever_it_had_intents_f
 	w.crc = le32_of(crc32c(0, data, sizeof(data)));
 	memcpy(data, &w, REPLICA_NOTE_HEADER_1_BYTES);
 	CHECK_OK(replica_note_decode(data, sizeof(data), &note));
-	CHECK(note.epoch == 9 && regions_have(&note.intents, 5) && regions_none(&note.may_lack));
+	CHECK(note.epoch == 9 && regions_has(&note.intents, 5) && regions_empty(&note.may_lack));
 	CHECK(replica_note_boot(&note, &boot_id));
-	CHECK(regions_have(&note.may_lack, 5));
+	CHECK(regions_has(&note.may_lack, 5));
 	CHECK(!replica_note_boot(&note, &boot_id));
 }
 

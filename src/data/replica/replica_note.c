@@ -4,32 +4,17 @@
 #include "base/crc32c.h"
 #include "base/mutant.h"
 
-static unsigned regions_count(const struct replica_regions *r)
-{
-	unsigned count = 0;
-	for (size_t i = 0; i < sizeof(r->bits); i++)
-		count += (unsigned)__builtin_popcount(r->bits[i]);
-	return count;
-}
-
-static void region_set(struct replica_regions *r, uint64_t region)
-{
-	if (region < REPLICA_REGIONS)
-		r->bits[region / 8] |= (uint8_t)(1u << region % 8);
-}
-
 void regions_rescale(struct replica_regions *r, unsigned shift, unsigned new_shift)
 {
 	struct replica_regions old = *r;
 	if (shift == new_shift)
 		return;
 	*r = (struct replica_regions){{0}};
-	for (uint64_t region = 0; region < REPLICA_REGIONS; region++) {
-		if (!regions_have(&old, (unsigned)region))
-			continue;
-		uint64_t first = region << shift >> new_shift, last = ((region + 1) << shift) - 1;
+	regions_for_each (region, &old) {
+		uint64_t first = (uint64_t)region << shift >> new_shift,
+			 last = ((region + 1ull) << shift) - 1;
 		for (uint64_t i = first; i <= u64_min(last >> new_shift, REPLICA_REGIONS - 1); i++)
-			region_set(r, i);
+			regions_add(r, (uint32_t)i);
 	}
 }
 
@@ -44,10 +29,8 @@ static unsigned bitmap_bytes(const struct replica_regions *r)
 
 static void list_encode(const struct replica_regions *r, uint8_t *data)
 {
-	for (unsigned region = 0; region < REPLICA_REGIONS; region++) {
+	regions_for_each (region, r) {
 		le16 wire = le16_of((uint16_t)region);
-		if (!regions_have(r, region))
-			continue;
 		memcpy(data, &wire, sizeof(wire));
 		data += sizeof(wire);
 	}
@@ -56,13 +39,11 @@ static void list_encode(const struct replica_regions *r, uint8_t *data)
 /* A bit for each region of the intents. */
 static void lacks_encode(const struct replica_note *note, struct replica_regions *bits)
 {
-	uint64_t at = 0;
+	uint32_t at = 0;
 	*bits = (struct replica_regions){{0}};
-	for (unsigned region = 0; region < REPLICA_REGIONS; region++) {
-		if (!regions_have(&note->intents, region))
-			continue;
-		if (regions_have(&note->may_lack, region))
-			region_set(bits, at);
+	regions_for_each (region, &note->intents) {
+		if (regions_has(&note->may_lack, region))
+			regions_add(bits, at);
 		at++;
 	}
 }
@@ -120,7 +101,7 @@ static int list_decode(const uint8_t *data, uint32_t count, struct replica_regio
 		unsigned region = le16_get(wire);
 		if (region < next || region >= REPLICA_REGIONS)
 			return OXE_CORRUPT;
-		region_set(out, region);
+		regions_add(out, region);
 		next = region + 1;
 	}
 	return 0;
@@ -152,19 +133,17 @@ static int lacks_decode(const struct replica_note_wire *w, const uint8_t *data, 
 {
 	struct replica_regions bits = {{0}};
 	bool all = w->flags & REPLICA_NOTE_LACKS_ALL;
-	uint64_t at = 0;
+	uint32_t at = 0;
 	if (len_bytes != le16_get(w->lacks_bytes) || (all && len_bytes) ||
 	    bitmap_decode(data, len_bytes, &bits))
 		return OXE_CORRUPT;
-	for (unsigned region = 0; region < REPLICA_REGIONS; region++) {
-		if (!regions_have(&out->intents, region))
-			continue;
-		if (all || regions_have(&bits, (unsigned)at))
-			region_set(&out->may_lack, region);
+	regions_for_each (region, &out->intents) {
+		if (all || regions_has(&bits, at))
+			regions_add(&out->may_lack, region);
 		at++;
 	}
 	for (; at < REPLICA_REGIONS; at++) {
-		if (regions_have(&bits, (unsigned)at))
+		if (regions_has(&bits, at))
 			return OXE_CORRUPT;
 	}
 	return 0;
@@ -229,7 +208,7 @@ bool replica_note_boot(struct replica_note *note, const struct uuid *boot_id)
 	if (uuid_equal(&note->boot_id, boot_id))
 		return false;
 	if (!MUTANT(242))
-		regions_unite(&note->may_lack, &note->intents);
+		regions_or(&note->may_lack, &note->intents);
 	note->boot_id = *boot_id;
 	return true;
 }

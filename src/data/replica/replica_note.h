@@ -2,6 +2,7 @@
 #ifndef OXBOW_DATA_REPLICA_REPLICA_NOTE_H
 #define OXBOW_DATA_REPLICA_REPLICA_NOTE_H
 
+#include "data/replica/regions.h"
 #include "data/replica/replica_format.h"
 
 struct replica_note {
@@ -13,25 +14,6 @@ struct replica_note {
 	struct replica_regions intents;
 	struct replica_regions may_lack; /* some of the intents */
 };
-
-static inline bool regions_have(const struct replica_regions *r, unsigned region)
-{
-	return r->bits[region / 8] >> region % 8 & 1;
-}
-
-static inline void regions_unite(struct replica_regions *r, const struct replica_regions *others)
-{
-	for (size_t i = 0; i < sizeof(r->bits); i++)
-		r->bits[i] |= others->bits[i];
-}
-
-static inline bool regions_none(const struct replica_regions *r)
-{
-	uint8_t any = 0;
-	for (size_t i = 0; i < sizeof(r->bits); i++)
-		any |= r->bits[i];
-	return any == 0;
-}
 
 /* The same bytes, at least, in regions of another size: a volume that changed its own has others. */
 void regions_rescale(struct replica_regions *r, unsigned shift, unsigned new_shift);

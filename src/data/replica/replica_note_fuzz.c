@@ -21,7 +21,7 @@ static void boot(struct replica_note *note)
 {
 	struct uuid now = {{1}};
 	for (unsigned r = 0; r < REPLICA_REGIONS; r++) {
-		if (regions_have(&note->may_lack, r) && !regions_have(&note->intents, r))
+		if (regions_has(&note->may_lack, r) && !regions_has(&note->intents, r))
 			abort();
 	}
 	if (replica_note_boot(note, &now) &&
@@ -38,7 +38,7 @@ static void rescale(const struct replica_note *note, unsigned new_shift)
 	regions_rescale(&there, note->shift, new_shift);
 	regions_rescale(&there, new_shift, note->shift);
 	for (unsigned r = 0; new_shift >= note->shift && r < REPLICA_REGIONS; r++) {
-		if (regions_have(&note->intents, r) && !regions_have(&there, r))
+		if (regions_has(&note->intents, r) && !regions_has(&there, r))
 			abort();
 	}
 }

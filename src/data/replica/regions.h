@@ -1,6 +1,6 @@
-/* regions.h: sets of a volume's regions (data/replica/replica.h), word by word. */
-#ifndef OXBOW_DATA_ENGINE_REGIONS_H
-#define OXBOW_DATA_ENGINE_REGIONS_H
+/* regions.h: sets of a volume's regions (replica.h), word by word. */
+#ifndef OXBOW_DATA_REPLICA_REGIONS_H
+#define OXBOW_DATA_REPLICA_REGIONS_H
 
 #include "base/bytes.h"
 #include "data/replica/replica.h"
@@ -55,6 +55,10 @@ static inline uint32_t regions_next(const struct replica_regions *r, uint32_t re
 		bits = regions_word(r, word);
 	return bits == 0 ? REPLICA_REGIONS : word * REGIONS_WORD + (uint32_t)__builtin_ctzll(bits);
 }
+
+#define regions_for_each(region, r)                                                                          \
+	for (uint32_t region = regions_next(r, 0); region < REPLICA_REGIONS;                                 \
+	     region = regions_next(r, region + 1))
 
 /* Is there one from `first` to `last`? Looks no further: for what is asked with every request. */
 static inline bool regions_any(const struct replica_regions *r, uint32_t first, uint32_t last)

@@ -1,7 +1,7 @@
 /* regions_test.c: sets of regions, against a look at each one. */
 #include "base/prng.h"
 #include "base/test.h"
-#include "data/engine/regions.h"
+#include "data/replica/regions.h"
 
 static struct replica_regions set;
 
