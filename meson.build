@@ -15,6 +15,7 @@ add_project_arguments(
     # The house style uses these three of GNU C: statement expressions, ##__VA_ARGS__, empty initialisers.
     '-Wno-gnu-statement-expression', '-Wno-gnu-zero-variadic-macro-arguments', '-Wno-pedantic',
     '-Wno-missing-field-initializers', '-fno-omit-frame-pointer', '-fno-strict-aliasing',
+    '-mstringop-strategy=libcall', # gcc's own `rep movs` and `rep stos` are slower than libc's
   ]) + ['-D_GNU_SOURCE', '-DOXBOW_VERSION="' + meson.project_version() + '"'],
   language: 'c')
 if get_option('buildtype') == 'release'

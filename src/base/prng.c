@@ -20,7 +20,7 @@ static uint64_t rotl(uint64_t x, int k)
 	return (x << k) | (x >> (64 - k));
 }
 
-uint64_t prng_u64(struct prng *rng)
+static inline uint64_t prng_next(struct prng *rng)
 {
 	uint64_t *s = rng->s;
 	uint64_t result = rotl(s[1] * 5, 7) * 9;
@@ -32,6 +32,11 @@ uint64_t prng_u64(struct prng *rng)
 	s[2] ^= t;
 	s[3] = rotl(s[3], 45);
 	return result;
+}
+
+uint64_t prng_u64(struct prng *rng)
+{
+	return prng_next(rng);
 }
 
 uint64_t prng_below(struct prng *rng, uint64_t bound)
@@ -48,13 +53,12 @@ bool prng_one_in(struct prng *rng, uint64_t n)
 void prng_fill(struct prng *rng, void *data, size_t len_bytes)
 {
 	uint8_t *p = data;
-	while (len_bytes > 0) {
-		uint64_t word = prng_u64(rng);
-		size_t step = len_bytes < sizeof(word) ? len_bytes : sizeof(word);
-		memcpy(p, &word, step);
-		p += step;
-		len_bytes -= step;
-	}
+	struct prng own = *rng; /* stays in registers: `data` cannot be it */
+	for (; len_bytes >= sizeof(uint64_t); len_bytes -= sizeof(uint64_t), p += sizeof(uint64_t))
+		memcpy(p, &(uint64_t){prng_next(&own)}, sizeof(uint64_t));
+	if (len_bytes > 0)
+		memcpy(p, &(uint64_t){prng_next(&own)}, len_bytes);
+	*rng = own;
 }
 
 uint64_t hash_bytes(const void *data, size_t len_bytes)

@@ -83,8 +83,9 @@ void history_fill(uint8_t sector[HISTORY_SECTOR_BYTES], uint64_t value, uint64_t
 		words[0] = value;
 		words[1] = MARK;
 		words[2] = number;
+		uint64_t step = hash_u64(value * 131 + number * 7), word = 0;
 		for (size_t i = 3; i < ARRAY_COUNT(words); i++)
-			words[i] = hash_u64(value * 131 + number * 7 + i);
+			words[i] = word += step;
 	}
 	memcpy(sector, words, sizeof(words));
 }

@@ -45,9 +45,11 @@ static inline uint64_t word_of(const void *sector, size_t w)
 
 static bool body_is(const void *sector, uint64_t number, uint64_t tag)
 {
-	uint64_t body = body_start(number, tag), wrong = 0;
-	for (size_t w = WORD_BODY; w < VALUE_WORDS; w++)
-		wrong |= word_of(sector, w) ^ (body + w * VALUE_STEP);
+	uint64_t right = body_start(number, tag) + WORD_BODY * VALUE_STEP;
+	uint64_t wrong = word_of(sector, WORD_BODY) ^ right;
+#pragma GCC unroll 6 /* an even number of words is left: compilers take two at a time */
+	for (size_t w = WORD_BODY + 1; w < VALUE_WORDS; w++)
+		wrong |= word_of(sector, w) ^ (right += VALUE_STEP);
 	return wrong == 0;
 }
 
