@@ -36,7 +36,7 @@ static void usage(FILE *out)
 		"  --hash          print each seed's hash of everything that happened\n"
 		"  --mutants       plant each bug in turn and see it caught (oxbow-sim-mutants only)\n"
 		"  --rare          with --mutants: those that take minutes to find\n"
-		"  --hints FILE    with --mutants: try the seed first that FILE names for a bug\n"
+		"  --hints FILE    with --mutants: try the seed or test first that FILE names for a bug\n"
 		"  --learn         and write down those that caught one\n"
 		"  --by TEST,...   and before that: these programs, which plant the bug that $OXBOW_MUTANT "
 		"names\n"

@@ -10,13 +10,16 @@ static size_t hint_count;
 
 static bool line_take(char *line)
 {
-	struct sim_hint hint;
-	unsigned long long seed;
+	struct sim_hint hint = {0};
+	unsigned long long seed = 0;
 	int end = 0;
 	line[strcspn(line, "#\n")] = '\0';
 	if (line[strspn(line, " \t")] == '\0')
 		return true;
-	if (sscanf(line, "%u %llu %u %n", &hint.mutant, &seed, &hint.states, &end) != 3 || line[end])
+	bool is_seed = sscanf(line, "%u %llu %u %n", &hint.mutant, &seed, &hint.states, &end) == 3;
+	bool is_test =
+		!seed && sscanf(line, "%u " SIM_TEST_NAME_SCAN " %n", &hint.mutant, hint.test, &end) == 2;
+	if (is_seed == is_test || line[end])
 		return false;
 	hint.seed = seed;
 	return sim_hint_set(&hint);
@@ -65,18 +68,25 @@ static int by_mutant(const void *a, const void *b)
 	return x->mutant < y->mutant ? -1 : x->mutant > y->mutant;
 }
 
+static void line_put(FILE *file, const struct sim_hint *hint)
+{
+	if (*hint->test)
+		fprintf(file, "%u %s\n", hint->mutant, hint->test);
+	else
+		fprintf(file, "%u %llu %u\n", hint->mutant, (unsigned long long)hint->seed, hint->states);
+}
+
 int sim_hints_save(const char *path)
 {
 	FILE *file = fopen(path, "w");
 	if (!file)
 		return -errno;
-	fprintf(file, "# Which seed caught a planted bug the last time: oxbow-sim-mutants [--cluster] "
+	fprintf(file, "# What caught a planted bug the last time: oxbow-sim-mutants [--cluster] "
 		      "--mutants --hints FILE --learn\n"
-		      "# mutant seed states\n");
+		      "# mutant seed states, or mutant test\n");
 	qsort(hints, hint_count, sizeof(hints[0]), by_mutant);
 	for (size_t i = 0; i < hint_count; i++)
-		fprintf(file, "%u %llu %u\n", hints[i].mutant, (unsigned long long)hints[i].seed,
-			hints[i].states);
+		line_put(file, &hints[i]);
 	int err = ferror(file) ? -EIO : 0;
 	if (fclose(file) != 0 && !err)
 		err = -errno;

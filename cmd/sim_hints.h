@@ -1,20 +1,23 @@
 /*
- * sim_hints.h: which seed caught a planted bug the last time (tests/mutant-seeds), to be tried before all others.
+ * sim_hints.h: which seed, or test, caught a planted bug the last time (tests/mutant-seeds), to be tried before all others.
  *
- * A hint makes the suite quick and proves nothing: a bug is caught by the seed it names today, or by the search, or it is missed.
+ * A hint makes the suite quick and proves nothing: a bug is caught by what it names today, or by the search, or it is missed.
  *
- * A line is "MUTANT SEED STATES", and '#' begins a comment. One process, one table; it is read once and written whole.
+ * A line is "MUTANT SEED STATES" or "MUTANT TEST", and '#' begins a comment. One process, one table; it is read once and written whole.
  */
 #ifndef OXBOW_CMD_SIM_HINTS_H
 #define OXBOW_CMD_SIM_HINTS_H
 
 #include "base/base.h"
 
-#define SIM_HINTS_MAX 1000u
+#define SIM_HINTS_MAX	   1000u
+#define SIM_TEST_NAME_SIZE 160
+#define SIM_TEST_NAME_SCAN "%159[a-z0-9_]" /* it goes into a shell's command */
 
 struct sim_hint {
-	uint32_t mutant, states; /* states: as in --states */
-	uint64_t seed;		 /* 0: none */
+	uint32_t mutant, states;       /* states: as in --states */
+	uint64_t seed;		       /* 0: none */
+	char test[SIM_TEST_NAME_SIZE]; /* "": none */
 };
 
 /* 0, or -errno. A line that is none is -EINVAL, and *line says which. A file that does not exist is an empty one. */

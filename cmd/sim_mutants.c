@@ -33,42 +33,42 @@ static const struct pool_mutant *mutant_list(void)
 
 #define TEST_LIMIT_S 20 /* a bug may make it wait for ever, which is noticed, too */
 
-/* The name of the test that fails while the bug is there; "" if all pass. */
-static void program_ask(const char *program, int len, uint32_t mutant, char name[160])
+/* Does a test fail, of those whose names have `only` in them? `name` is "" if the program ended without saying which. */
+static bool program_fails(const char *program, int len, uint32_t mutant, const char *only,
+			  char name[SIM_TEST_NAME_SIZE])
 {
-	char command[400], line[400];
-	int status;
-	*name = '\0';
-	snprintf(command, sizeof(command), "OXBOW_MUTANT=%u timeout %u '%.*s' 2>&1", mutant, TEST_LIMIT_S,
-		 len, program);
+	char command[600], line[400];
+	bool is_named = false;
+	snprintf(command, sizeof(command), "OXBOW_MUTANT=%u timeout %u '%.*s' %s 2>&1", mutant, TEST_LIMIT_S,
+		 len, program, only);
 	FILE *out = popen(command, "r");
-	while (out && fgets(line, sizeof(line), out)) {
-		if (!*name && sscanf(line, "FAILED %159s", name) != 1)
-			*name = '\0';
-	}
-	status = out ? pclose(out) : 0;
-	if (status != 0 && !*name)
-		snprintf(name, 160, "its end: status %d", status);
+	while (out && fgets(line, sizeof(line), out))
+		is_named = is_named || sscanf(line, "FAILED " SIM_TEST_NAME_SCAN, name) == 1;
+	return out && pclose(out) != 0;
 }
 
-static bool test_fails(uint32_t mutant, char name[160])
+static bool test_fails(uint32_t mutant, const char *only, char name[SIM_TEST_NAME_SIZE])
 {
-	const char *at = options.by;
 	*name = '\0';
-	while (at && !*name) {
+	for (const char *at = options.by; at;) {
 		size_t len = strcspn(at, ",");
-		program_ask(at, (int)len, mutant, name);
+		if (program_fails(at, (int)len, mutant, only, name))
+			return true;
 		at = at[len] ? at + len + 1 : NULL;
 	}
-	return *name != '\0';
+	return false;
 }
 
 static bool test_notices(uint32_t mutant)
 {
-	char name[160];
-	if (!test_fails(mutant, name))
+	const struct sim_hint *hint = sim_hint_find(mutant);
+	struct sim_hint found = {.mutant = mutant};
+	bool as_before = hint && *hint->test && test_fails(mutant, hint->test, found.test);
+	if (!as_before && !test_fails(mutant, "", found.test))
 		return false;
-	printf("caught %3u  by %s\n", mutant, name);
+	printf("caught %3u  by %s\n", mutant, *found.test ? found.test : "a test that does not end well");
+	if (*found.test)
+		(void)sim_hint_set(&found);
 	return true;
 }
 
@@ -78,7 +78,7 @@ static bool test_notices(uint32_t mutant)
 static bool hint_holds(uint32_t mutant)
 {
 	const struct sim_hint *hint = sim_hint_find(mutant);
-	if (!hint)
+	if (!hint || !hint->seed)
 		return false;
 	uint64_t first_seed = options.first_seed;
 	options.first_seed = options.last_seed = hint->seed;
@@ -107,11 +107,12 @@ static bool search_finds(void)
 static bool mutant_try(const struct pool_mutant *m, bool may_search)
 {
 	uint64_t start_s = clock_s();
-	if (test_notices(m->number))
-		return true;
 	mutant_active = m->number;
 	narrow_active = m->narrow;
-	bool caught = hint_holds(m->number) || (may_search && search_finds());
+	bool caught = hint_holds(m->number);
+	if (!caught && test_notices(m->number))
+		return true;
+	caught = caught || (may_search && search_finds());
 	if (caught)
 		(void)sim_hint_set(&(struct sim_hint){
 			.mutant = m->number, .seed = shared->failed_seed, .states = options.states});
@@ -156,15 +157,15 @@ static int run_mutants(bool rare)
 static int hints_bad(int err, uint32_t line)
 {
 	fprintf(stderr, "oxbow-sim: %s: %s (line %u)\n", options.hints,
-		err == -EINVAL ? "not MUTANT SEED STATES" : strerror(-err), line);
+		err == -EINVAL ? "neither MUTANT SEED STATES nor MUTANT TEST" : strerror(-err), line);
 	return EXIT_USAGE;
 }
 
 int mutants_run(void)
 {
 	uint32_t line = 0;
-	char name[160];
-	if (test_fails(0, name)) {
+	char name[SIM_TEST_NAME_SIZE];
+	if (test_fails(0, "", name)) {
 		fprintf(stderr, "oxbow-sim: %s: fails with no bug planted: %s\n", options.by, name);
 		return EXIT_USAGE;
 	}

@@ -3197,7 +3197,9 @@ MIRROR_TEST(1, a_snapshot_that_is_asked_for_again_while_a_copy_joins_does_not_ke
 	writes(w, 0, BLOCK, 1);
 	snapshot(w, LAYER, "s");
 	second_joins(w);
+	uint64_t seals = w->places[1].calls[SEAL];
 	snapshot(w, LAYER, "s");
+	CHECK_EQ(w->places[1].calls[SEAL], seals);
 	w->places[0].answer[LAYER_READ] = 0;
 	nothing_differs(w);
 }
