@@ -50,7 +50,7 @@ field: deps         ## daemons, networks, disks, metastores and allocations that
 kubernetes: deps    ## volumes for the pods of a real Kubernetes: ten minutes, and ten once to build it
 	@scripts/deps kubernetes
 	@scripts/build release
-	@tests/kubernetes/build
+	@[ -n "$$OXBOW_KUBERNETES" ] || tests/kubernetes/build
 	@tests/guest.py || tests/uml/build
 	@tests/kubernetes_test.py
 

@@ -1,9 +1,8 @@
 """A whole Kubernetes on this machine that leaves nothing on it: one node, with its own processes, mounts, network and cgroups.
 
-What it is made of: build/kubernetes (tests/kubernetes/build), and Debian's etcd, containerd and runc. `alone` runs a test's file again inside namespaces, and
+What it is made of: build/kubernetes (tests/kubernetes/build) or the programs in $OXBOW_KUBERNETES, and Debian's etcd, containerd and runc. `alone` runs a test's file again inside namespaces, and
 clears away what is outside of them when that has ended, however it did. Inside, `Node` has the processes, each of which can be killed and started again.
 """
-import base64
 import contextlib
 import glob
 import hashlib
@@ -21,7 +20,7 @@ import guest
 import harness
 from harness import Broken, expect, wait_until
 
-PROGRAMS = os.path.join(harness.ROOT, "build/kubernetes")
+PROGRAMS = os.path.abspath(os.environ.get("OXBOW_KUBERNETES") or os.path.join(harness.ROOT, "build/kubernetes"))
 KUBELET_DIR = "/var/lib/kubelet"
 PLACES = (KUBELET_DIR, "/var/lib/cni", "/var/log")  # what Kubernetes keeps where it likes, and has of its own here
 CONTROL = guest.HOST  # the address of the API server, in a network that has nobody else
@@ -282,8 +281,9 @@ conf_dir = "{d}/cni"
         self.wait(lambda: call("ctr", "version"), "answer of containerd")
 
     def kubelet_start(self):
+        not_docker = ["--container-runtime=remote"] if "--container-runtime " in call(f"{PROGRAMS}/kubelet", "--help") else []
         self.run("kubelet", f"--kubeconfig={self.kubeconfig}", f"--config={self.directory}/kubelet.json", f"--cert-dir={self.directory}/kubelet-certificates",
-                 "--container-runtime=remote", "--container-runtime-endpoint=unix:///run/containerd/containerd.sock", f"--node-ip={self.address}", f"--hostname-override={NAME}",
+                 *not_docker, "--container-runtime-endpoint=unix:///run/containerd/containerd.sock", f"--node-ip={self.address}", f"--hostname-override={NAME}",
                  f"--volume-plugin-dir={self.directory}/flex", "--v=3")
         self.wait(lambda: call("curl", "-sk", f"https://{self.address}:10250/healthz"), "answer of kubelet")
 
@@ -308,10 +308,9 @@ conf_dir = "{d}/cni"
 
     def token_of(self, namespace, account):
         """With which somebody has the rights of a service account."""
-        for secret in self.get("secrets", "-n", namespace)["items"]:
-            if secret["metadata"].get("annotations", {}).get("kubernetes.io/service-account.name") == account:
-                return base64.b64decode(secret["data"]["token"]).decode()
-        return None
+        request = json.dumps({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {"expirationSeconds": 86400}})
+        answer = self.kubectl("create", "--raw", f"/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token", "-f", "-", text=request)
+        return json.loads(answer)["status"]["token"]
 
 
 def node(directory):
@@ -335,7 +334,7 @@ def guest_run(directory, arguments):
     it = Node(directory, shared)
     it.configure()
     it.control_start()
-    words = ["/usr/bin/env", f"OXBOW_BUILD={harness.BUILD}", "OXBOW_SCRATCH=/tmp", sys.executable, os.path.abspath(sys.argv[0]), guest.IN_GUEST, *arguments]
+    words = ["/usr/bin/env", f"OXBOW_BUILD={harness.BUILD}", f"OXBOW_KUBERNETES={PROGRAMS}", "OXBOW_SCRATCH=/tmp", sys.executable, os.path.abspath(sys.argv[0]), guest.IN_GUEST, *arguments]
     subprocess.run(guest.boot_of(shared, GUEST_LIMIT_S, words), stdin=subprocess.DEVNULL, check=False)
     with contextlib.suppress(OSError), open(f"{shared}/status", encoding="ascii") as status:
         return int(status.read())

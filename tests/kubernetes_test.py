@@ -56,10 +56,14 @@ class Cluster:
         self.storage_class("single")
         self.storage_class("single-xfs", **{"csi.storage.k8s.io/fstype": "xfs"})
         self.registrar = kubernetes_sidecars.Registrar(csi_test.messages(f"{harness.ROOT}/tests/kubernetes/registration.proto"), kubernetes_node.KUBELET_DIR, self.driver.socket)
+        self.sidecars_start()
+        self.wait(lambda: self.node.get("csinode", kubernetes_node.NAME)["spec"]["drivers"], "driver on the node")
+
+    def sidecars_start(self):
+        """Once the API server is ready: until then it refuses everybody."""
         token = self.wait(lambda: self.node.token_of("oxbow", "oxbow-csi"), "account of the driver")
         api = kubernetes_sidecars.Api(f"{self.node.shared}/apiserver.crt", token)
         self.volumes = kubernetes_sidecars.Volumes(api, self.driver, f"{self.node.directory}/sidecars.log")
-        self.wait(lambda: self.node.get("csinode", kubernetes_node.NAME)["spec"]["drivers"], "driver on the node")
 
     def wait(self, condition, what, limit_s=60):
         return self.node.wait(condition, what, limit_s)
@@ -96,13 +100,16 @@ class Cluster:
         """Once kubelet has put away what it had for pods that are gone."""
         self.host.expect_nothing("when all is deleted")
         self.wait(self.nothing_left, "end of kubelet's mounts and directories")
+        self.expect_rights()
+
+    def expect_rights(self):
         expect(not self.volumes.forbidden, f"{MANIFEST} does not give the rights for {self.volumes.forbidden}")
 
     def nothing_left(self):
         with open("/proc/mounts", encoding="utf-8") as mounts:
             found = [line for line in mounts if re.search(f"{kubernetes_node.KUBELET_DIR}.*kubernetes.io[~/]csi", line)]
         csi = f"{kubernetes_node.KUBELET_DIR}/plugins/kubernetes.io/csi"
-        found += glob.glob(f"{csi}/pv/*") + glob.glob(f"{csi}/volumeDevices/*/*")
+        found += glob.glob(f"{csi}/pv/*") + glob.glob(f"{csi}/{kubernetes_sidecars.DRIVER}/*") + glob.glob(f"{csi}/volumeDevices/*/*")
         expect(not found, f"{found}")
         return True
 
@@ -257,6 +264,7 @@ def killed_drivers_and_kubelets_are_nothing_to_a_pod_that_writes(it):
             goes_on(it, "writer")
             it.driver.start()
             it.node.kubelet_start()
+            it.wait(lambda: it.node.kubectl("exec", "writer", "--", "echo", "here"), "pod, as the new kubelet knows it")
             goes_on(it, "writer")
         expect(phase(it, "writer") == "Running", "it never saw an error")
         expect_all(it, "writer", written("writer"))
@@ -310,12 +318,15 @@ def all_of_a_stateful_set_comes_back_when_the_power_does(it):
     for pod in pods:
         running(it, pod)
         goes_on(it, pod)
+    it.volumes.stop()
+    it.expect_rights()
     kubernetes_node.power_off(it.node)
     lines = {pod: written(pod) for pod in pods}
     it.node.control_start()
     it.node.worker_start()
     it.daemon.start()
     it.driver.start()
+    it.sidecars_start()
     for pod in pods:
         goes_on(it, pod)
         expect_all(it, pod, lines[pod])
