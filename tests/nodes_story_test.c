@@ -43,7 +43,7 @@ static bool is_created(void)
 static void is_written(void)
 {
 	struct engine *e;
-	uint8_t *data = mem_alloc(VOLUME_BYTES);
+	uint8_t *data = mem_alloc_aligned(RT_IO_ALIGN, VOLUME_BYTES);
 	memset(data, 1, VOLUME_BYTES);
 	CHECK_OK(engine_open_volume(w.machines[0].engines, &spec.id, &e));
 	CHECK_OK(engine_write(e, data, 0, VOLUME_BYTES, 0));
@@ -106,6 +106,29 @@ static void fill_main(void *arg)
 TEST(the_filling_of_a_copy_is_a_job_that_is_done_when_it_is_a_member_and_cancelled_when_it_is_given_up)
 {
 	story_run(3, fill_main);
+}
+
+/* ---- a growth that is not on record ---------------------------------------------------------------------------------------------- */
+
+static bool others_know_it_has_grown(void)
+{
+	const struct fact_volume *f = facts_volume(&w.machines[1].node->meta.facts, &spec.id);
+	return f && f->size_bytes == 2 * VOLUME_BYTES;
+}
+
+static void grown_main(void *arg)
+{
+	(void)arg;
+	waits_for(is_created);
+	/* And there it ended: by a kill, or a metastore that was away. */
+	CHECK_OK(mirror_grow(mirrored_find(n, &spec.id)->mirror, 2 * VOLUME_BYTES));
+	waits_for(others_know_it_has_grown);
+	w.is_done = true;
+}
+
+TEST(the_size_on_record_follows_that_of_the_copies_when_a_growth_was_cut_short)
+{
+	story_run(2, grown_main);
 }
 
 /* ---- a volume whose home is gone ------------------------------------------------------------------------------------------------- */

@@ -43,6 +43,11 @@ OX_CHECKED int mirrored_record_edit(struct node *n, const struct uuid *id,
 				    int (*edit)(struct fact_volume *f, const void *arg, struct node_why *why),
 				    const void *arg, struct node_why *why);
 
+/* ---- mirrored_change.c ------------------------------------------------------------------------------------------------- */
+
+/* The size that its engine knows is put on record, and clients are told. */
+OX_CHECKED int mirrored_size_record(struct mirrored *v, struct node_why *why);
+
 /* ---- mirrored_snapshot.c ----------------------------------------------------------------------------------------------- */
 
 /* The snapshot, and the engine of its volume entered. */

@@ -201,9 +201,9 @@ static int notes_take(struct mirrored *v, struct pool *pool, struct node_why *wh
 
 static int edit_live(struct fact_volume *f, const void *arg, struct node_why *why)
 {
+	(void)arg;
 	(void)why;
 	f->state = f->state == FACT_ADOPTING ? FACT_LIVE : f->state;
-	f->size_bytes = mirror_size_bytes(arg);
 	return 0;
 }
 
@@ -234,7 +234,7 @@ static int go_on(struct mirrored *v, const struct fact_volume *f, struct pool *p
 	if (!err)
 		err = notes_take(v, pool, why);
 	if (!err)
-		err = mirrored_record_edit(v->node, &v->id, edit_live, v->mirror, why);
+		err = mirrored_record_edit(v->node, &v->id, edit_live, NULL, why);
 	if (!err)
 		LOG_INFO("volume.adopted", "a volume of one pool is a mirrored one now",
 			 F_UUID("volume", &v->id), F_STR("volume_name", f->name));

@@ -72,11 +72,22 @@ int mirrored_rename(struct node *n, const struct uuid *id, const char *name, str
 	return err;
 }
 
+/* Another home, or another engine, says it itself. */
 static int edit_size(struct fact_volume *f, const void *arg, struct node_why *why)
 {
+	const struct mirrored *v = arg;
 	(void)why;
-	f->size_bytes = u64_max(f->size_bytes, *(const uint64_t *)arg);
+	if (v->mirror && mirror_size_bytes(v->mirror) && uuid_equal(&f->home_id, &v->node->id))
+		f->size_bytes = mirror_size_bytes(v->mirror);
 	return 0;
+}
+
+int mirrored_size_record(struct mirrored *v, struct node_why *why)
+{
+	int err = mirrored_record_edit(v->node, &v->id, edit_size, v, why);
+	node_volumes_changed(v->node);
+	ublk_grown(v->node, &v->id);
+	return err;
 }
 
 int mirrored_grow(struct node *n, const struct uuid *id, uint64_t size_bytes, struct node_why *why)
@@ -91,13 +102,10 @@ int mirrored_grow(struct node *n, const struct uuid *id, uint64_t size_bytes, st
 		return err;
 	err = mirrored_engine_said(why, mirror_grow(v->mirror, size_bytes), v->name, "grow");
 	if (!err)
-		err = mirrored_record_edit(n, id, edit_size, &size_bytes, why);
-	if (!err) {
+		err = mirrored_size_record(v, why);
+	if (!err)
 		LOG_INFO("volume.changed", "a mirrored volume was grown", F_UUID("volume", id),
 			 F_STR("volume_name", v->name), F_U64("size_bytes", size_bytes));
-		node_volumes_changed(n);
-		ublk_grown(n, id);
-	}
 	return mirrored_engine_leave(v, err);
 }
 

@@ -247,13 +247,6 @@ int mirrored_snapshot_walk(struct node *n, const struct uuid *volume_id,
 	return is_known ? 0 : mirrored_engine_leave(v, 0);
 }
 
-static int edit_size_is(struct fact_volume *f, const void *arg, struct node_why *why)
-{
-	(void)why;
-	f->size_bytes = *(const uint64_t *)arg;
-	return 0;
-}
-
 struct younger {
 	const struct uuid *than;
 	bool is_past; /* the walk has come to that one */
@@ -315,8 +308,7 @@ int mirrored_revert(struct node *n, const struct uuid *volume_id, const char *sn
 			 F_UUID("volume", &v->id), F_STR("volume_name", v->name),
 			 F_UUID("snapshot", &layer.id), F_UUID("head", head_id));
 	if (!err)
-		err = mirrored_record_edit(n, volume_id, edit_size_is, &layer.size_bytes, why);
-	node_volumes_changed(n);
+		err = mirrored_size_record(v, why);
 	return mirrored_engine_leave(v, err);
 }
 

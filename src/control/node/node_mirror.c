@@ -7,6 +7,7 @@
  *     live, home here                    no engine                   start one, and serve it
  *                                        fenced                      stop it; after a pause start another
  *                                        under another name          rename it
+ *                                        of another size             record that: the copies know, and a growth or revert was cut short
  *                                        with other limits           set them
  *                                        copies elsewhere than placed  add or give up one (mirrored_place.c)
  *     the same, and the home before          no engine                   wait for that one to let go, for HAND_OVER_NS if it is alive
@@ -430,6 +431,20 @@ static bool has_limits(const struct mirrored *v, const struct fact_volume *f)
 	return memcmp(&v->limits, &f->limits, sizeof(v->limits)) == 0;
 }
 
+static bool has_size(const struct mirrored *v, const struct fact_volume *f)
+{
+	struct mirror_status s;
+	mirror_status(v->mirror, &s);
+	return !s.serves || s.size_bytes == f->size_bytes;
+}
+
+static void step_size(struct mirrored *v)
+{
+	struct node_why why;
+	if (mirrored_size_record(v, &why))
+		retry_later(v);
+}
+
 /* From then on the volume is gone, and each copy is on record as nobody's. */
 static void step_erase(struct mirrored *v, const struct fact_volume *f)
 {
@@ -516,6 +531,8 @@ static bool step(struct mirrored *v)
 		(void)!let_go(v, &f->leaving_id); /* it did not, and is fenced */
 	else if (strcmp(v->name, f->name) != 0)
 		step_rename(v, f);
+	else if (!has_size(v, f) && v->users == 0) /* else who changed it is about to say so */
+		step_size(v);
 	else if (!v->are_notes_kept)
 		notes_keep(v);
 	else
@@ -535,7 +552,7 @@ static uint64_t look_next_ns(const struct mirrored *v, uint64_t now_ns)
 	const struct fact_volume *f = facts_volume(&v->node->meta.facts, &v->id);
 	if (!is_at_rest(v))
 		return v->retry_ns > now_ns ? v->retry_ns : now_ns + LOOK_NS;
-	bool is_done = uuid_is_nil(&f->leaving_id) && has_limits(v, f) && v->are_notes_kept;
+	bool is_done = uuid_is_nil(&f->leaving_id) && has_limits(v, f) && has_size(v, f) && v->are_notes_kept;
 	if (!is_done)
 		return now_ns + LOOK_NS;
 	return v->errand_retry_ns > now_ns ? v->errand_retry_ns : now_ns + LOOK_REST_NS;
