@@ -131,6 +131,42 @@ TEST(the_size_on_record_follows_that_of_the_copies_when_a_growth_was_cut_short)
 	story_run(2, grown_main);
 }
 
+/* ---- a home that is one no longer -------------------------------------------------------------------------------------------------- */
+
+static const struct fact_view *view_at_the_second(void)
+{
+	return facts_view(&w.machines[1].node->meta.facts, &spec.id);
+}
+
+static bool the_second_serves(void)
+{
+	const struct mirrored *v = mirrored_find(w.machines[1].node, &spec.id);
+	return v && v->was_served;
+}
+
+/* It finds its engine fenced, and starts another; that may reach the metastore before the news reach the node. */
+static void former_main(void *arg)
+{
+	(void)arg;
+	struct engine *e;
+	waits_for(is_created);
+	meta_memory_faults(w.machines[0].meta)->cut = true;
+	waits_for(the_second_serves);
+	struct uuid engine_id = view_at_the_second()->engine_id;
+	CHECK_OK(engine_open_volume(w.machines[0].engines, &spec.id, &e));
+	CHECK_EQ(engine_flush(e), OXE_FENCED);
+	engine_close(e);
+	meta_memory_faults(w.machines[0].meta)->cut = false;
+	fiber_sleep(60 * NS_PER_S);
+	CHECK(uuid_equal(&view_at_the_second()->engine_id, &engine_id));
+	w.is_done = true;
+}
+
+TEST(a_home_that_has_not_heard_of_the_next_one_does_not_take_the_volume_back)
+{
+	story_run(2, former_main);
+}
+
 /* ---- a volume whose home is gone ------------------------------------------------------------------------------------------------- */
 
 struct scrape {

@@ -260,6 +260,15 @@ static void engine_changed(void *ctx, const struct uuid *volume_id)
 		mirrored_poke(v);
 }
 
+/* A home that has not heard of the next one would take the volume back, again and again. That one wrote the view after it was named: who has heard of
+ * all that came before the view knows. */
+static bool may_claim(void *ctx, const struct uuid *volume_id, uint64_t view_revision)
+{
+	const struct node *n = ctx;
+	const struct fact_volume *f = facts_volume(&n->meta.facts, volume_id);
+	return n->meta.revision >= view_revision && f && uuid_equal(&f->home_id, &n->id);
+}
+
 int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f, struct engine_mirror_options *out)
 {
 	struct node *n = v->node;
@@ -268,6 +277,7 @@ int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f, struct 
 					       .replica_new = copy_find,
 					       .ctx = n,
 					       .changed = engine_changed,
+					       .may_claim = may_claim,
 					       .origin_layer_id = f->origin_layer_id,
 					       .flatten = f->is_flat,
 					       .grace_ns = n->options.copy_grace_ns,

@@ -50,6 +50,9 @@ struct mirror_options { /* 0 means the default in brackets */
 	/* Whoever shows or keeps the volume may want to look at mirror_status again: it serves, or no longer does, or a copy came, went, or has
 	 * another role. Does not suspend. [nobody] */
 	void (*changed)(void *ctx, const struct uuid *volume_id);
+	/* May it take the volume from whoever has it in the view of that revision? If not it asks again later. Safety does not hang on this: it spares an
+	 * engine that serves well. Does not suspend. [it may] */
+	bool (*may_claim)(void *ctx, const struct uuid *volume_id, uint64_t revision);
 	/* Of a clone: the other volume's snapshot that it began as. A copy that is made begins on it, too, if it is in that pool, and shares what it
 	 * holds; else it is filled with all there is. [nil] */
 	struct uuid origin_layer_id;

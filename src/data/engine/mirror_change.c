@@ -198,6 +198,12 @@ int mirror_change_end(struct mirror *m, struct view *next, const char *event, co
 
 void mirror_step_claim(struct mirror *m)
 {
+	const struct mirror_options *o = &m->options;
+	if (o->may_claim && !o->may_claim(o->ctx, &o->volume_id, m->revision)) {
+		m->view_is_known = false;
+		mirror_retry_later(m);
+		return;
+	}
 	struct view *next = mirror_change_begin(m, true);
 	next->engine_id = m->options.engine_id;
 	if (MUTANT(253))
