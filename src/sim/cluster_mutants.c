@@ -112,5 +112,6 @@ const struct pool_mutant cluster_mutants[] = {
 	{302, "V8: a copy keeps what one member had sealed, where the next one has nothing at all",
 	 .rare = true},
 	{303, "a snapshot that is asked for again is sealed anew by a copy that joins", .rare = true},
+	{304, "a copy that was given up and removed is made again, by a view that is past", .rare = true},
 	{0},
 };

@@ -114,6 +114,8 @@ OX_CHECKED int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_
 
 /* ---- mirrored_place.c ------------------------------------------------------------------------------------------------ */
 
+/* NULL: it has none there. */
+const struct mirror_copy_status *mirrored_copy_in(const struct mirror_status *s, const struct uuid *pool_id);
 /* Begins the next step, if one is due, by which the copies of a volume with a wish come to be where its record places them. With v->lock, and an
  * engine. Does not suspend. */
 void mirrored_place(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s);

@@ -97,22 +97,33 @@ int mirrored_copy_add(struct mirrored *v, const struct uuid *pool_id, struct nod
 	return err;
 }
 
-/* On record first, so that its space is freed whatever happens; while a view has it the record does nothing. */
+/* On record first, so that its space is freed whatever happens; while a view has it the record does nothing. Written also if it seems to be there: it
+ * may just have been cancelled, or be about to. */
 static int reap_promise(struct node *n, const struct uuid *pool_id, const struct uuid *volume_id,
 			struct node_why *why)
 {
 	char key[FACT_KEY_SIZE];
-	if (facts_reap(&n->meta.facts, pool_id, volume_id))
+	const struct fact_reap *r = facts_reap(&n->meta.facts, pool_id, volume_id);
+	if (r && r->begun)
 		return 0;
 	fact_reap_key(key, pool_id, volume_id);
-	return node_meta_put(n, key, fact_reap_value(false), 0, "a copy", why);
+	return node_meta_put(n, key, fact_reap_value(false), r ? r->revision : 0, "a copy", why);
+}
+
+/* The engine knows before the table does. */
+static bool is_a_copy(const struct mirrored *v, const struct uuid *pool_id)
+{
+	struct mirror_status s = {0};
+	if (v->mirror)
+		mirror_status(v->mirror, &s);
+	return mirrored_copy_in(&s, pool_id) != NULL;
 }
 
 int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, struct node_why *why)
 {
 	struct node *n = v->node;
 	struct node_why ignored;
-	int err = mirrored_has_copy(n, &v->id, pool_id) ? reap_promise(n, pool_id, &v->id, why) : 0;
+	int err = is_a_copy(v, pool_id) ? reap_promise(n, pool_id, &v->id, why) : 0;
 	if (!err) {
 		err = v->mirror ? mirror_copy_forget(v->mirror, pool_id) : OXE_SHUTDOWN;
 		err = mirrored_engine_said(why, err, v->name, "forget a copy of");

@@ -15,7 +15,7 @@
 #define RETRY_MIN_NS NS_PER_S
 #define RETRY_MAX_NS (30 * NS_PER_S)
 
-static const struct mirror_copy_status *copy_in(const struct mirror_status *s, const struct uuid *pool_id)
+const struct mirror_copy_status *mirrored_copy_in(const struct mirror_status *s, const struct uuid *pool_id)
 {
 	for (uint32_t i = 0; i < s->copy_count; i++) {
 		if (uuid_equal(&s->copies[i].pool_id, pool_id))
@@ -30,7 +30,7 @@ static bool errand_find(const struct fact_volume *f, const struct mirror_status 
 {
 	bool all_are_members = true;
 	for (uint32_t i = 0; i < f->placed_count; i++) {
-		const struct mirror_copy_status *c = copy_in(s, &f->placed[i]);
+		const struct mirror_copy_status *c = mirrored_copy_in(s, &f->placed[i]);
 		if (!c) {
 			*out = (struct mirrored_errand){.is_add = true, .pool_id = f->placed[i]};
 			return true;

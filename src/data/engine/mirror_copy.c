@@ -153,6 +153,18 @@ void mirror_copy_join_later(struct copy *c, int err)
 
 /* ---- opening ------------------------------------------------------------------------------------------------------------ */
 
+/* The view that is known here may be past: the copy given up by a swap in doubt, or by a newer engine, and removed since. Nobody would remove it again. */
+static bool is_still_wanted(const struct copy *c)
+{
+	const struct mirror_options *o = &c->m->options;
+	struct view *v = mem_zalloc(sizeof(*v));
+	uint64_t revision;
+	bool is_wanted =
+		o->views->get(o->views, &o->volume_id, v, &revision) == 0 && view_find(v, &c->pool_id);
+	free(v);
+	return is_wanted || MUTANT(304);
+}
+
 static int volume_create_there(struct copy *c)
 {
 	struct mirror *m = c->m;
@@ -178,7 +190,7 @@ static int copy_find_or_make(struct copy *c, struct replica_state *state)
 	int err = c->replica->ops->open(c->replica, epoch, &m->options.engine_id, state);
 	if (err || c->is_forgotten || state->exists || view_role_is_in(mirror_copy_entry(c)->role))
 		return err;
-	err = volume_create_there(c);
+	err = is_still_wanted(c) ? volume_create_there(c) : OXE_NOTREADY;
 	c->is_damaged &= err != 0;
 	return err ? err : c->replica->ops->open(c->replica, epoch, &m->options.engine_id, state);
 }

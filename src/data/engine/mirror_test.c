@@ -3258,3 +3258,15 @@ MIRROR_TEST(2, the_member_that_a_copy_is_filled_from_may_be_given_up_meanwhile)
 	waits_for(w, all_are_members);
 	CHECK(copy_reads_as(w, 2, VOLUME_BYTES - BLOCK, 1));
 }
+
+MIRROR_TEST(2, a_copy_that_was_given_up_unknown_to_this_engine_is_not_made_again)
+{
+	struct volume_info info;
+	w->places[2].away = true;
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	w->view.replicas[--w->view.replica_count] = (struct view_replica){0};
+	w->revision++;
+	w->places[2].away = false;
+	fiber_sleep(10 * NS_PER_S);
+	CHECK_ERR(volume_get_any(w->places[2].pool, mirror_volume_id(w->m), &info), OXE_NOENT);
+}
