@@ -50,13 +50,13 @@ static struct engine *opened(const char *name)
 
 static void block_write(struct engine *e, uint64_t block, uint64_t value)
 {
-	const uint64_t data[WORDS] = {value};
+	_Alignas(RT_IO_ALIGN) const uint64_t data[WORDS] = {value};
 	CHECK_OK(engine_write(e, data, block * sizeof(data), sizeof(data), 0));
 }
 
 static uint64_t block_read(struct engine *e, uint64_t block)
 {
-	uint64_t data[WORDS];
+	_Alignas(RT_IO_ALIGN) uint64_t data[WORDS];
 	CHECK_OK(engine_read(e, data, block * sizeof(data), sizeof(data)));
 	return data[0];
 }
@@ -233,7 +233,7 @@ static void kills_main(void *arg)
 		w.seed % 2 * 10;
 	for (uint64_t i = 0; i < w.seed % 3; i++) {
 		all_begin();
-		fiber_sleep(prng_below(sim_prng(w.sim), ADOPTION_NS));
+		fiber_sleep(world_chance(ADOPTION_NS));
 		kill_count();
 		machine_kill(home, 0);
 		machine_start(home);

@@ -42,7 +42,7 @@ test('replica_wire', executable('replica_wire_test', 'replica_wire_test.c', '../
 nodes_double_dep = declare_dependency(dependencies: [manager_dep, facts_double_dep, replica_server_dep, sim_dep, test_dep],
   link_with: static_library('nodes_double', 'nodes_double.c', '../cmd/copy_service.c', include_directories: include_directories('../cmd'),
     dependencies: [manager_dep, replica_server_dep, sim_dep, test_dep]))
-test('nodes_sim', executable('nodes_sim_test', 'nodes_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 240, env: killed_processes)
+test('nodes_sim', executable('nodes_sim_test', 'nodes_sim_test.c', 'nodes_clients.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 240, env: killed_processes)
 test('attached_sim', executable('attached_sim_test', 'attached_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', env: killed_processes)
 test('adopt_sim', executable('adopt_sim_test', 'adopt_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 120, env: killed_processes)
 test('nodes_story', executable('nodes_story_test', 'nodes_story_test.c', dependencies: [nodes_double_dep, api_dep]), suite: 'unit', env: killed_processes)

@@ -138,19 +138,30 @@ void machine_start(struct machine *m)
 	fiber_spawn_big(m->rt, "process", process_main, m);
 }
 
-void machine_kill(struct machine *m, uint64_t for_ns)
+static void machine_end(struct machine *m, void (*how)(struct sim_node *node), uint64_t for_ns)
 {
 	struct manager_stats stats;
 	if (!m->rt)
 		return;
 	manager_stats(m->manager, &stats);
 	m->changes += stats.changes;
-	sim_node_kill(m->sim_node);
+	how(m->sim_node);
 	if (m->meta)
 		meta_memory_drop(m->meta);
 	m->meta = NULL;
 	m->rt = NULL;
 	m->restart_ns = sim_now_ns(w.sim) + for_ns;
+}
+
+void machine_kill(struct machine *m, uint64_t for_ns)
+{
+	machine_end(m, sim_node_kill, for_ns);
+}
+
+void machine_power_cut(struct machine *m, uint64_t for_ns)
+{
+	m->boot_id.b[15] += m->rt != NULL;
+	machine_end(m, sim_node_power_cut, for_ns);
 }
 
 /* ---- all of them ------------------------------------------------------------------------------------------------------------------ */
@@ -172,9 +183,15 @@ struct sim_node *world_begin(uint64_t seed, uint32_t machines)
 	return director;
 }
 
+uint64_t world_chance(uint64_t below)
+{
+	return prng_below(sim_prng(w.sim), below);
+}
+
 void world_end(struct sim_node *director)
 {
 	enum sim_end end = sim_run(w.sim, &w.is_done, 3600 * NS_PER_S);
+	w.hash = sim_trace_hash(w.sim);
 	if (end != SIM_DONE)
 		test_fail(__FILE__, __LINE__, "seed %llu: it did not end", (unsigned long long)w.seed);
 	for (uint32_t i = 0; i < w.machine_count; i++) {

@@ -6,6 +6,8 @@
  *     fiber_spawn_big(sim_node_rt(director), "director", fn, NULL);     fn sets w.is_done
  *     world_end(director);
  *
+ * Give clients aligned buffers: the store takes another way with others, and a seed's story would depend on addresses.
+ *
  * One world at a time. What a killed process had in memory is left behind.
  */
 #ifndef OXBOW_TESTS_NODES_DOUBLE_H
@@ -45,7 +47,7 @@ extern struct world {
 	struct meta_memory *store;
 	struct machine machines[MACHINES];
 	uint32_t machine_count;
-	uint64_t seed;
+	uint64_t seed, hash; /* hash: of all that happened, once it has ended */
 	bool is_done, has_faults;
 } w;
 
@@ -53,9 +55,11 @@ extern struct world {
 struct sim_node *world_begin(uint64_t seed, uint32_t machines);
 /* Once w.is_done. */
 void world_end(struct sim_node *director);
+uint64_t world_chance(uint64_t below);
 
 void machine_start(struct machine *m);
 void machine_kill(struct machine *m, uint64_t for_ns);
+void machine_power_cut(struct machine *m, uint64_t for_ns);
 /* Those of the way to the metastore, as w.has_faults says. */
 void machine_faults_set(struct machine *m);
 

@@ -1,25 +1,29 @@
 /*
  * nodes_sim_test.c: whole nodes under a seed: pools on simulated disks, copies over the simulated network, the metastore in memory with
- * answers that are lost or late, and on each node a manager. Machines are killed for a moment or for long, cut off from the metastore, drained and used
- * again, pools are evacuated, numbers of replicas change. Then all of that stops, and
+ * answers that are lost or late, and on each node a manager. Machines are killed, stand still or lose their power, for a moment or for long, and are cut off from the metastore
+ * and from each other; nodes are drained and used again, pools evacuated, volumes moved and given other numbers of replicas; and clients check all the while what
+ * they were promised (nodes_clients.h). Then all of that stops, and
  *
  *     every volume is served, with as many members as are wanted, apart from each other, and nowhere where they should not be
  *     what was written to it at the start is there
  *     the record does not change any more: nothing is done again and again
  *     and it has not changed more often than there were reasons to: the crash-loop detector
+ *     with every volume deleted, nothing is left in any pool or on record
  *
- * OXBOW_SEED=N runs one seed, OXBOW_TELL=1 prints what the nodes log.
+ * OXBOW_SEED=N runs one seed (of the test `whatever`), OXBOW_TELL=1 prints what the nodes log.
  */
 #include "base/log.h"
 #include "base/test.h"
-#include "nodes_double.h"
+#include "control/node/node_impl.h"
+#include "nodes_clients.h"
 
 #include <stdio.h>
 
 #define SEEDS	     12u
-#define VOLUMES	     6u
+#define VOLUMES	     NODES_VOLUMES
+#define PLAIN	     2u /* of them begin as volumes of one pool */
 #define VOLUME_BYTES (1 * MiB)
-#define STEPS	     40u
+#define STEPS	     60u
 #define PEACE_NS     (300 * NS_PER_S) /* within which all must be as it was asked */
 #define QUIET_NS     (60 * NS_PER_S)  /* for which nothing may change then */
 #define CHANGES_MAX  4u		      /* by managers, for each disturbance */
@@ -27,16 +31,11 @@
 static struct uuid volumes[VOLUMES];
 static uint32_t wanted[VOLUMES];
 
-static uint64_t chance(uint64_t below)
-{
-	return prng_below(sim_prng(w.sim), below);
-}
-
 /* ---- what people ask of any node that runs -------------------------------------------------------------------------------------- */
 
 static struct machine *any_machine(void)
 {
-	for (uint32_t i = (uint32_t)chance(MACHINES), k = 0; k < MACHINES; k++) {
+	for (uint32_t i = (uint32_t)world_chance(MACHINES), k = 0; k < MACHINES; k++) {
 		struct machine *m = &w.machines[(i + k) % MACHINES];
 		if (m->rt && m->is_ready)
 			return m;
@@ -58,9 +57,12 @@ static void ask_create(void *arg)
 	struct node_why why = {""};
 	bool created;
 	const struct volume_wish wish = {.replicas = wanted[a->volume]};
-	struct volume_spec spec = {.id = volumes[a->volume], .size_bytes = VOLUME_BYTES, .lba_bytes = 4096};
+	struct volume_spec spec = {.id = volumes[a->volume],
+				   .size_bytes = NODES_CLIENTS_BYTES + VOLUME_BYTES,
+				   .lba_bytes = 4096};
 	snprintf(spec.name, sizeof(spec.name), "v%u", a->volume);
-	a->err = manager_volume_create(a->m->manager, &wish, &spec, &created, out, &why);
+	a->err = a->volume < PLAIN ? node_volume_create(a->m->node, "", &spec, &created, out, &why)
+				   : manager_volume_create(a->m->manager, &wish, &spec, &created, out, &why);
 	free(out);
 }
 
@@ -72,6 +74,16 @@ static void ask_replicas(void *arg)
 	char id[UUID_TEXT_LEN + 1];
 	const struct volume_wish wish = {.replicas = a->number};
 	a->err = node_volume_wish_set(a->m->node, uuid_format(&volumes[a->volume], id), &wish, out, &why);
+	free(out);
+}
+
+static void ask_move(void *arg)
+{
+	struct ask *a = arg;
+	struct node_volume *out = mem_alloc(sizeof(*out));
+	struct node_why why;
+	char id[UUID_TEXT_LEN + 1];
+	a->err = node_volume_move(a->m->node, uuid_format(&volumes[a->volume], id), a->text, out, &why);
 	free(out);
 }
 
@@ -121,12 +133,13 @@ static void data_ask(void *arg)
 {
 	struct ask *a = arg;
 	struct engine *e;
-	uint8_t *data = mem_alloc(VOLUME_BYTES), *right = mem_alloc(VOLUME_BYTES);
+	uint8_t *data = mem_alloc_aligned(RT_IO_ALIGN, VOLUME_BYTES),
+		*right = mem_alloc_aligned(RT_IO_ALIGN, VOLUME_BYTES);
 	pattern(a->volume, right);
 	a->err = engine_open_volume(a->m->engines, &volumes[a->volume], &e);
 	if (!a->err) {
-		a->err = a->number ? engine_write(e, right, 0, VOLUME_BYTES, 0)
-				   : engine_read(e, data, 0, VOLUME_BYTES);
+		a->err = a->number ? engine_write(e, right, NODES_CLIENTS_BYTES, VOLUME_BYTES, VOL_FUA)
+				   : engine_read(e, data, NODES_CLIENTS_BYTES, VOLUME_BYTES);
 		engine_close(e);
 	}
 	if (!a->err && !a->number && memcmp(data, right, VOLUME_BYTES) != 0)
@@ -158,8 +171,10 @@ static void machines_back(bool all)
 {
 	for (uint32_t i = 0; i < MACHINES; i++) {
 		struct machine *m = &w.machines[i];
-		if (!m->rt && (all || sim_now_ns(w.sim) >= m->restart_ns))
-			machine_start(m);
+		if (m->rt || (!all && sim_now_ns(w.sim) < m->restart_ns))
+			continue;
+		machine_start(m);
+		nodes_clients_start(m);
 	}
 }
 
@@ -169,42 +184,76 @@ static struct machine *victim(void)
 	uint32_t up = 0;
 	for (uint32_t i = 0; i < MACHINES; i++)
 		up += w.machines[i].rt != NULL;
-	return up > 3 ? &w.machines[chance(MACHINES)] : NULL;
+	return up > 3 ? &w.machines[world_chance(MACHINES)] : NULL;
 }
 
-static void disturb(void)
+/* Most of the time nothing is going on: half of all harm waits for a change of the record, and comes in the middle of what that began. */
+static struct machine *victim_aimed(void)
 {
-	struct machine *m = victim();
-	uint32_t machine = (uint32_t)chance(MACHINES);
-	switch (chance(8)) {
+	uint64_t revision = meta_memory_revision(w.store), until_ns = sim_now_ns(w.sim) + 4 * NS_PER_S;
+	while (meta_memory_revision(w.store) == revision && sim_now_ns(w.sim) < until_ns)
+		fiber_sleep(NS_PER_MS);
+	fiber_sleep(world_chance(40 * NS_PER_MS));
+	return victim();
+}
+
+static void freeze(void *node)
+{
+	if (sim_node_rt(node))
+		sim_node_pause(node);
+}
+
+static void thaw(void *node)
+{
+	sim_node_resume(node);
+}
+
+static void harm(void)
+{
+	struct machine *m = world_chance(2) ? victim() : victim_aimed(),
+		       *other = &w.machines[world_chance(MACHINES)];
+	uint64_t for_ns = world_chance(world_chance(3) ? 2 * NS_PER_S : 2 * REPLACE_NS);
+	switch (m ? world_chance(11) : 0) {
 	case 0:
-	case 1:
-		if (m)
-			machine_kill(m, chance(2 * NS_PER_S));
+		sim_net_heal_all(w.sim);
 		break;
-	case 2:
-		if (m)
-			machine_kill(m, chance(2 * REPLACE_NS));
+	case 1 ... 2:
+		machine_kill(m, for_ns);
 		break;
-	case 3:
-		if (m && m->meta)
+	case 3 ... 4:
+		machine_power_cut(m, for_ns);
+		break;
+	case 5 ... 6:
+		sim_net_cut(w.sim, m->sim_node, other->sim_node);
+		break;
+	case 7:
+		if (m->meta)
 			meta_memory_faults(m->meta)->cut = true;
 		break;
-	case 4:
-		meta_memory_outage(w.store, chance(10 * NS_PER_S));
-		break;
-	case 5:
-		(void)!ask(ask_duty,
-			   (struct ask){.text = machine_names[machine], .number = (uint32_t)chance(3)});
-		break;
-	case 6:
-		(void)!ask(ask_evacuate,
-			   (struct ask){.text = machine_names[machine], .number = (uint32_t)chance(2)});
+	case 8 ... 9:
+		sim_at(w.sim, sim_now_ns(w.sim), freeze, m->sim_node);
+		sim_at(w.sim, sim_now_ns(w.sim) + for_ns, thaw, m->sim_node);
 		break;
 	default:
-		(void)!ask(ask_replicas, (struct ask){.volume = (uint32_t)chance(VOLUMES),
-						      .number = 1 + (uint32_t)chance(3)});
+		meta_memory_outage(w.store, world_chance(10 * NS_PER_S));
 	}
+}
+
+static void order(void)
+{
+	static const struct {
+		void (*fn)(void *arg);
+		uint32_t least, choices; /* of its number */
+	} orders[] = {{ask_duty, 0, 3},
+		      {ask_evacuate, 0, 2},
+		      {ask_replicas, 1, 3},
+		      {ask_replicas, 1, 3},
+		      {ask_move, 0, 1}};
+	size_t i = world_chance(ARRAY_COUNT(orders));
+	struct ask a = {.text = machine_names[world_chance(MACHINES)]};
+	a.volume = (uint32_t)world_chance(VOLUMES);
+	a.number = orders[i].least + (uint32_t)world_chance(orders[i].choices);
+	(void)!ask(orders[i].fn, a);
 }
 
 /* Two of five are to be left alone: there is room for three copies. */
@@ -212,16 +261,18 @@ static void peace(void)
 {
 	w.has_faults = false;
 	machines_back(true);
+	sim_net_heal_all(w.sim);
 	for (uint32_t i = 0; i < MACHINES; i++)
 		machine_faults_set(&w.machines[i]);
-	fiber_sleep(20 * NS_PER_S); /* what was in doubt arrives, or never will */
+	fiber_sleep(2 *
+		    REPLACE_NS); /* nobody stands still any more; what was in doubt arrives, or never will */
 	for (uint32_t i = 0; i < MACHINES; i++) {
 		ask_until(ask_duty, (struct ask){.text = machine_names[i],
 						 .number = i == 0 ? DUTY_DRAINING : DUTY_SERVES});
 		ask_until(ask_evacuate, (struct ask){.text = machine_names[i], .number = i == 1});
 	}
 	for (uint32_t i = 0; i < VOLUMES; i++) {
-		wanted[i] = 1 + (uint32_t)chance(3);
+		wanted[i] = 1 + (uint32_t)world_chance(3);
 		ask_until(ask_replicas, (struct ask){.volume = i, .number = wanted[i]});
 	}
 }
@@ -287,7 +338,8 @@ static void nothing_is_repeated(void)
 		const struct fact_volume *v = facts_volume(node_facts(w.machines[2].node), &volumes[i]);
 		for (uint32_t k = 1; k < v->deed_count; k++) {
 			const struct fact_deed *a = &v->deeds[k - 1], *b = &v->deeds[k];
-			CHECK(a->kind != b->kind || !uuid_equal(&a->id, &b->id));
+			CHECK(a->kind == DEED_HOME_ASKED || a->kind != b->kind ||
+			      !uuid_equal(&a->id, &b->id));
 		}
 	}
 }
@@ -326,9 +378,16 @@ static void all_is_well(void)
 	nothing_is_repeated();
 }
 
-/* Copies that are none any more are taken off the record, and then nothing is left to be written. */
+/* Copies that are none any more are taken off the record, and then nothing is left to be written. One that a machine had open when its power went
+ * goes when that connection has timed out, and a clone's next copy there waits for that. */
 static void all_is_quiet(void)
 {
+	const struct facts *f = node_facts(w.machines[2].node);
+	for (uint64_t waited_ns = 0; !list_empty(&f->reaps) || !list_empty(&f->arriving);
+	     waited_ns += NS_PER_S) {
+		CHECK(waited_ns < PEACE_NS);
+		fiber_sleep(NS_PER_S);
+	}
 	fiber_sleep(20 * NS_PER_S);
 	uint64_t revision = meta_memory_revision(w.store);
 	fiber_sleep(QUIET_NS);
@@ -337,6 +396,44 @@ static void all_is_quiet(void)
 			  "seed %llu: the record changed %llu times while nothing was asked",
 			  (unsigned long long)w.seed,
 			  (unsigned long long)(meta_memory_revision(w.store) - revision));
+}
+
+/* Those of other homes are refused, and so are those whose clients may still come back. */
+static void ask_delete_all(void *arg)
+{
+	struct ask *a = arg;
+	struct node_why why;
+	struct uuid *ids;
+	size_t count;
+	char text[UUID_TEXT_LEN + 1];
+	CHECK_OK(node_volume_ids(a->m->node, "", &ids, &count, &why));
+	for (size_t i = 0; i < count; i++)
+		(void)!node_volume_delete(a->m->node, uuid_format(&ids[i], text), &why);
+	free(ids);
+}
+
+static bool is_empty(const struct machine *m)
+{
+	struct pool_stats stats;
+	const struct facts *f = node_facts(m->node);
+	pool_stats(list_first(&m->node->pools, struct node_pool, link)->pool, &stats);
+	return !stats.layer_count && !stats.data_bytes && list_empty(&f->volumes) && list_empty(&f->views) &&
+	       list_empty(&f->reaps);
+}
+
+static void nothing_is_left(void)
+{
+	uint64_t until_ns = sim_now_ns(w.sim) + PEACE_NS;
+	for (uint32_t i = 0; i < MACHINES; i++) {
+		while (!is_empty(&w.machines[i])) {
+			if (sim_now_ns(w.sim) > until_ns)
+				test_fail(__FILE__, __LINE__,
+					  "seed %llu: all is deleted, and node %s has something left",
+					  (unsigned long long)w.seed, machine_names[i]);
+			(void)!ask(ask_delete_all, (struct ask){0});
+			fiber_sleep(NS_PER_S);
+		}
+	}
 }
 
 /* ---- one seed ----------------------------------------------------------------------------------------------------------------------------- */
@@ -349,17 +446,25 @@ static void director_main(void *arg)
 		ask_until(ask_create, (struct ask){.volume = i});
 	data_everywhere(true);
 	w.has_faults = true;
-	for (uint32_t i = 0; i < MACHINES; i++)
+	nodes_clients_reset();
+	for (uint32_t i = 0; i < MACHINES; i++) {
 		machine_faults_set(&w.machines[i]);
+		nodes_clients_start(&w.machines[i]);
+	}
 	for (uint32_t i = 0; i < STEPS; i++) {
-		disturb();
-		fiber_sleep(chance(8 * NS_PER_S));
+		if (world_chance(3))
+			harm();
+		else
+			order();
+		fiber_sleep(world_chance(world_chance(3) ? 8 * NS_PER_S : 100 * NS_PER_MS));
 		machines_back(false);
 	}
 	peace();
 	all_is_well();
+	nodes_clients_finish();
 	data_everywhere(false);
 	all_is_quiet();
+	nothing_is_left();
 	w.is_done = true;
 }
 
@@ -391,4 +496,12 @@ TEST(whatever_happens_to_nodes_and_metastore_all_is_in_the_end_as_it_was_asked_a
 		seed_run(i);
 	if (seed)
 		seed_run(strtoull(seed, NULL, 10));
+}
+
+TEST(a_seed_tells_the_same_story_twice)
+{
+	seed_run(SEEDS + 1);
+	uint64_t hash = w.hash;
+	seed_run(SEEDS + 1);
+	CHECK_EQ(w.hash, hash);
 }
