@@ -37,7 +37,7 @@ static bool is_over;
 
 static bool went_well(const struct client *c, int err)
 {
-	if (err && !engine_is_lost(err))
+	if (err && !engine_is_lost(err) && !(err == OXE_IO && w.disks_fail))
 		WRONG(c, "a client is told %s", err_text(err));
 	return !err;
 }

@@ -5,7 +5,7 @@
  *     a snapshot lacks what was acknowledged before it was asked for, is gone though nobody deleted it, or ever reads otherwise than it did
  *     a clone does not hold what its snapshot does
  *     a volume is smaller than it was said to have grown
- *     a call ends with an error that does not say "come again" (engine_is_lost)
+ *     a call ends with an error that does not say "come again" (engine_is_lost), and no disk fails
  *
  * They keep to NODES_CLIENTS_BYTES at the beginning of each volume, whose names are v0, v1 ...; their clones are c0, c1 ...
  */

@@ -91,9 +91,16 @@ static void meta_end(void *ctx, struct meta *meta)
 
 /* ---- a process ------------------------------------------------------------------------------------------------------------------ */
 
+static void copies_evict(void *ctx, const struct uuid *pool_id)
+{
+	const struct machine *m = ctx;
+	replica_server_evict(m->copies, pool_id);
+}
+
 static void copies_serve(struct machine *m)
 {
-	struct nvmf_foreign foreign = copy_service(replica_server_new(node_door_find, m->node));
+	m->copies = replica_server_new(node_door_find, m->node);
+	struct nvmf_foreign foreign = copy_service(m->copies);
 	foreign.insecure = true;
 	struct nvmf_server *server = nvmf_server_new(m->engines, &(struct nvmf_options){.foreign = &foreign});
 	CHECK_OK(nvmf_server_listen(server, "tcp:0.0.0.0:4420", NULL));
@@ -131,6 +138,7 @@ void machine_start(struct machine *m)
 							  .attached_save = attached_save,
 							  .paths_scan = paths_scan,
 							  .process_stats = process_stats,
+							  .copies_evict = copies_evict,
 							  .meta_open = meta_start,
 							  .meta_close = meta_end}};
 	m->node = node_new(&options);

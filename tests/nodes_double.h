@@ -31,6 +31,7 @@ struct machine {
 	struct node *node;
 	struct manager *manager;
 	struct engines *engines;
+	struct replica_server *copies;
 	struct meta *meta; /* the process's client, or NULL */
 	char *state;	   /* the list of pools, as saved */
 	char *attached;	   /* which volumes clients have, as saved */
@@ -48,7 +49,7 @@ extern struct world {
 	struct machine machines[MACHINES];
 	uint32_t machine_count;
 	uint64_t seed, hash; /* hash: of all that happened, once it has ended */
-	bool is_done, has_faults;
+	bool is_done, has_faults, disks_fail;
 } w;
 
 /* With this many machines, which run. Returns one more, which no daemon runs on. */

@@ -1,7 +1,7 @@
 /*
  * nodes_sim_test.c: whole nodes under a seed: pools on simulated disks, copies over the simulated network, the metastore in memory with
  * answers that are lost or late, and on each node a manager. Machines are killed, stand still or lose their power, for a moment or for long, and are cut off from the metastore
- * and from each other; nodes are drained and used again, pools evacuated, volumes moved and given other numbers of replicas; and clients check all the while what
+ * and from each other; disks are slow or fail; nodes are drained and used again, pools evacuated, volumes moved and given other numbers of replicas; and clients check all the while what
  * they were promised (nodes_clients.h). Then all of that stops, and
  *
  *     every volume is served, with as many members as are wanted, apart from each other, and nowhere where they should not be
@@ -208,12 +208,30 @@ static void thaw(void *node)
 	sim_node_resume(node);
 }
 
+static void disk_mend(void *node)
+{
+	struct sim_disk_faults *f = sim_disk_faults(sim_disk_find(node, "/dev/sda"));
+	f->read_error_one_in = f->write_error_one_in = f->flush_error_one_in = f->stall_one_in = 0;
+}
+
+/* It is slow; or its cable is loose, and all that it holds is there again afterwards. */
+static void disk_harm(struct sim_node *node, uint64_t for_ns)
+{
+	struct sim_disk_faults *f = sim_disk_faults(sim_disk_find(node, "/dev/sda"));
+	f->stall_ns = world_chance(10 * NS_PER_S);
+	if (w.disks_fail)
+		f->read_error_one_in = f->write_error_one_in = f->flush_error_one_in = 1;
+	else
+		f->stall_one_in = 20;
+	sim_at(w.sim, sim_now_ns(w.sim) + for_ns, disk_mend, node);
+}
+
 static void harm(void)
 {
 	struct machine *m = world_chance(2) ? victim() : victim_aimed(),
 		       *other = &w.machines[world_chance(MACHINES)];
 	uint64_t for_ns = world_chance(world_chance(3) ? 2 * NS_PER_S : 2 * REPLACE_NS);
-	switch (m ? world_chance(11) : 0) {
+	switch (m ? world_chance(13) : 0) {
 	case 0:
 		sim_net_heal_all(w.sim);
 		break;
@@ -233,6 +251,9 @@ static void harm(void)
 	case 8 ... 9:
 		sim_at(w.sim, sim_now_ns(w.sim), freeze, m->sim_node);
 		sim_at(w.sim, sim_now_ns(w.sim) + for_ns, thaw, m->sim_node);
+		break;
+	case 10 ... 11:
+		disk_harm(m->sim_node, for_ns);
 		break;
 	default:
 		meta_memory_outage(w.store, world_chance(10 * NS_PER_S));
@@ -446,6 +467,7 @@ static void director_main(void *arg)
 		ask_until(ask_create, (struct ask){.volume = i});
 	data_everywhere(true);
 	w.has_faults = true;
+	w.disks_fail = w.seed % 2;
 	nodes_clients_reset();
 	for (uint32_t i = 0; i < MACHINES; i++) {
 		machine_faults_set(&w.machines[i]);
@@ -461,6 +483,7 @@ static void director_main(void *arg)
 	}
 	peace();
 	all_is_well();
+	w.disks_fail = false;
 	nodes_clients_finish();
 	data_everywhere(false);
 	all_is_quiet();
