@@ -6,7 +6,8 @@
 #include <stdio.h>
 
 #define WORDS	(POOL_BLOCK_BYTES / sizeof(uint64_t))
-#define REST_NS NS_PER_S /* between visits, at most */
+#define REST_NS NS_PER_S	/* between visits, at most; */
+#define IDLE_NS (60 * NS_PER_S) /* now and then for as long as it takes a volume to be idle */
 
 struct counts {
 	uint64_t of[MACHINES];
@@ -176,7 +177,7 @@ static void client_main(void *arg)
 {
 	const struct client *c = arg;
 	struct engine *e;
-	for (; !is_over; fiber_sleep(world_chance(REST_NS))) {
+	for (; !is_over; fiber_sleep(world_chance(world_chance(64) ? REST_NS : IDLE_NS))) {
 		if (engine_open(c->m->engines, c->l->name, &e))
 			continue;
 		visit(c, e);

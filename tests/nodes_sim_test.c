@@ -87,6 +87,14 @@ static void ask_move(void *arg)
 	free(out);
 }
 
+/* So that copies are being filled for long enough to be met by a fault. */
+static void ask_rate(void *arg)
+{
+	struct ask *a = arg;
+	struct node_why why;
+	a->err = node_job_rate_set(a->m->node, a->number * 64 * KiB, &why);
+}
+
 static void ask_duty(void *arg)
 {
 	struct ask *a = arg;
@@ -265,11 +273,8 @@ static void order(void)
 	static const struct {
 		void (*fn)(void *arg);
 		uint32_t least, choices; /* of its number */
-	} orders[] = {{ask_duty, 0, 3},
-		      {ask_evacuate, 0, 2},
-		      {ask_replicas, 1, 3},
-		      {ask_replicas, 1, 3},
-		      {ask_move, 0, 1}};
+	} orders[] = {{ask_duty, 0, 3},	    {ask_evacuate, 0, 2}, {ask_replicas, 1, 3},
+		      {ask_replicas, 1, 3}, {ask_move, 0, 1},	  {ask_rate, 0, 3}};
 	size_t i = world_chance(ARRAY_COUNT(orders));
 	struct ask a = {.text = machine_names[world_chance(MACHINES)]};
 	a.volume = (uint32_t)world_chance(VOLUMES);

@@ -108,6 +108,42 @@ TEST(the_filling_of_a_copy_is_a_job_that_is_done_when_it_is_a_member_and_cancell
 	story_run(3, fill_main);
 }
 
+/* ---- a disk that is away for a while --------------------------------------------------------------------------------------------- */
+
+static bool first_is_given_up(void)
+{
+	return node_copy_forget(n, "v", "a", &volume, &why) == 0;
+}
+
+static void loose_main(void *arg)
+{
+	(void)arg;
+	struct engine *e;
+	struct sim_disk_faults *disk = sim_disk_faults(sim_disk_find(w.machines[0].sim_node, "/dev/sda"));
+	waits_for(is_created);
+	is_written();
+	CHECK_OK(node_copy_forget(n, "v", "b", &volume, &why));
+	CHECK_OK(node_job_rate_set(n, 128 * KiB, &why));
+	waits_for(third_is_added);
+	fiber_sleep(15 * NS_PER_S); /* nothing is written to it any more, which would fail the pool */
+	disk->read_error_one_in = disk->write_error_one_in = disk->flush_error_one_in = 1;
+	fiber_sleep(8 * NS_PER_S);
+	disk->read_error_one_in = disk->write_error_one_in = disk->flush_error_one_in = 0;
+	waits_for(first_is_given_up);
+	uint8_t *data = mem_alloc_aligned(RT_IO_ALIGN, VOLUME_BYTES);
+	CHECK_OK(engine_open_volume(w.machines[0].engines, &spec.id, &e));
+	CHECK_OK(engine_read(e, data, 0, VOLUME_BYTES));
+	CHECK(!memchr(data, 0, VOLUME_BYTES));
+	engine_close(e);
+	free(data);
+	w.is_done = true;
+}
+
+TEST(a_volume_loses_nothing_when_the_disk_that_it_leaves_is_away_for_a_while)
+{
+	story_run(3, loose_main);
+}
+
 /* ---- a growth that is not on record ---------------------------------------------------------------------------------------------- */
 
 static bool others_know_it_has_grown(void)

@@ -291,8 +291,12 @@ static int answer(struct local *l, int err, bool changes)
 	return changes ? OXE_INDOUBT : OXE_CLOSED;
 }
 
+/* OXE_IO says of a place that it is bad, and engines give up in the end what it held (V10). A disk that is away says that of every place, and is
+ * to be waited for (V12). */
 int call_leave(struct local *l, int err, bool changes)
 {
+	if (unlikely(err == OXE_IO) && pool_disk_check(l->copy->pool))
+		err = OXE_FAILED;
 	group_done(&l->copy->calls);
 	return answer(l, err, changes);
 }

@@ -7,6 +7,7 @@
 #include "data/store/readahead.h"
 #include "data/store/resolve.h"
 #include "data/store/super.h"
+#include "data/store/super_format.h"
 #include "data/store/metapage.h"
 #include "data/store/store.h"
 
@@ -284,6 +285,25 @@ int pool_close(struct pool *pool)
 	fmutex_unlock(&pool->control);
 	pool_end(pool);
 	return 0; /* an error cost the checkpoint, not the data: the next start replays */
+}
+
+/* Superblocks and the journal's first block, twice each: they are no holes, which a file reads without its disk. */
+static bool disk_answers(struct rt_disk *disk, uint8_t *image)
+{
+	static const uint64_t places[] = {0, SUPER_SLOT_BYTES, JOURNAL_FIRST_CLUSTER * POOL_CLUSTER_BYTES};
+	for (size_t i = 0; i < 2 * ARRAY_COUNT(places); i++)
+		if (rt_disk_read(disk, image, SUPER_BYTES, places[i % ARRAY_COUNT(places)]) != OXE_IO)
+			return true;
+	return false;
+}
+
+int pool_disk_check(struct pool *pool)
+{
+	uint8_t *image = mem_alloc_aligned(RT_IO_ALIGN, SUPER_BYTES);
+	if (!pool->failed && !disk_answers(pool->disk, image))
+		pool_fail(pool, OXE_IO, "nothing can be read from the disk");
+	free(image);
+	return pool->failed ? OXE_FAILED : 0;
 }
 
 void pool_fail(struct pool *pool, int err, const char *why)

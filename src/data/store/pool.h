@@ -222,6 +222,8 @@ OX_CHECKED int vol_note_get(struct vol *vol, enum pool_note_kind kind, void *dat
 
 /* ---- for copies of a volume (data/replica) ---------------------------------------------------------------------------- */
 
+/* After OXE_IO: was it that place (0), or is the whole disk away? Then the pool fails, OXE_FAILED, and is to be opened anew. */
+OX_CHECKED int pool_disk_check(struct pool *pool);
 /* As volume_get, also of a system's volume. Does not suspend. */
 OX_CHECKED int volume_get_any(const struct pool *pool, const struct uuid *id, struct volume_info *out);
 /* As volume_walk, system's volumes included. Does not suspend. */
