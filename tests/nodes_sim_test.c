@@ -295,6 +295,7 @@ static void peace(void)
 	for (uint32_t i = 0; i < MACHINES; i++) {
 		ask_until(ask_duty, (struct ask){.text = machine_names[i],
 						 .number = i == 0 ? DUTY_DRAINING : DUTY_SERVES});
+		rt_call(w.machines[i].rt, ask_rate, &(struct ask){.m = &w.machines[i]});
 		ask_until(ask_evacuate, (struct ask){.text = machine_names[i], .number = i == 1});
 	}
 	for (uint32_t i = 0; i < VOLUMES; i++) {
