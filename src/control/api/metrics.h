@@ -78,7 +78,7 @@
 	X(VOLUME_HELD, "oxbow_volume_held_total", COUNTER, "Requests that waited for the volume's limits.") \
 	X(VOLUME_HELD_SECONDS, "oxbow_volume_held_seconds_total", COUNTER, "How long they waited, together.") \
 	X(VOLUME_LATENCY, "oxbow_volume_latency_seconds", HISTOGRAM, "Time from request to answer, without what limits held it.") \
-	X(MIRROR_STATE, "oxbow_mirror_state", GAUGE, "Always 1; the label has what is on record of a mirrored volume: creating, live or deleting.") \
+	X(MIRROR_STATE, "oxbow_mirror_state", GAUGE, "Always 1; the label has what is on record of a mirrored volume: creating, adopting, live or deleting.") \
 	X(MIRROR_SERVES, "oxbow_mirror_serves", GAUGE, "1 if the mirrored volume serves; 0: it waits.") \
 	X(MIRROR_EPOCH, "oxbow_mirror_epoch", GAUGE, "Epoch of its view; it grows when a copy comes or goes, or another engine takes over.") \
 	X(MIRROR_INTENTS, "oxbow_mirror_intents", GAUGE, "Regions that are being written.") \
