@@ -183,8 +183,10 @@ class Kept:
             harness.wait_until(self.has_ended, f"end of {words[0]}", self.limit_s, 0.02)
             ended, said = self.read("ended").split(), self.read("said")
         except (OSError, harness.Broken) as why:
+            with open(os.path.join(self.directory, "console"), encoding="utf-8", errors="replace") as console:
+                last_words = console.read()[-4000:]
             self.end()
-            raise harness.Broken(f"the guest died, or stands still: {why}") from why
+            raise harness.Broken(f"the guest died, or stands still: {why}\n{last_words}") from why
         self.count += 1
         if ended != ["0", "clean"]:
             self.end()

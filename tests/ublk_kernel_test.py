@@ -236,7 +236,9 @@ def kill_and_start(daemon, rng, twice):
     daemon.kill()
     if twice:
         daemon.process = daemon.spawn()
-        time.sleep(rng.uniform(0.0, 0.12))
+        # User-mode Linux 6.12 panics when a process is killed inside fork() (exit_mmap, tlb_flush). The daemon has forked when it has threads.
+        harness.wait_until(lambda: len(os.listdir(f"/proc/{daemon.process.pid}/task")) > 1, "thread of the daemon", every_s=0.002)
+        time.sleep(rng.uniform(0.0, 0.06))
         daemon.kill()
     return daemon.start()
 
