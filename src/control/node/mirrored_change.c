@@ -131,6 +131,8 @@ static int engine_give_up(struct node *n, const struct uuid *id, struct node_why
 		why_failed(why, err, "cannot delete the volume \"%s\"", v->name);
 	else
 		err = mirrored_record_edit(n, id, edit_deleting, NULL, why);
+	if (err == OXE_NOENT) /* it was asked for before, and the keeper has just finished that */
+		err = 0;
 	fmutex_unlock(&v->lock);
 	mirrored_poke(v);
 	return mirrored_engine_leave(v, err);
