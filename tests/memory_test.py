@@ -32,7 +32,7 @@ class Starved(harness.Daemon):
         with open(f"{directory}/countdown", "w+b") as file:
             file.truncate(8)
             self.countdown = memoryview(mmap.mmap(file.fileno(), 8)).cast("q")
-        self.nth, self.outcomes, self.had_failed = 0, collections.Counter(), False
+        self.nth, self.outcomes = 0, collections.Counter()
 
     def wrapper(self):
         return ["env", f"LD_PRELOAD={harness.BUILD}/tests/libno_memory.so", f"NO_MEMORY={self.directory}/countdown"]
@@ -42,9 +42,8 @@ class Starved(harness.Daemon):
         self.countdown[0] = self.nth
         outcome = self.outcome_of(method, "/v1/" + path, body)
         has_failed, self.countdown[0] = self.countdown[0] <= 0, 0
-        is_late = self.had_failed and outcome == "refused"  # the last one failed in the background, and the metastore is being opened anew
-        expect(has_failed or is_late or outcome == "done", f"{self.what}: {outcome}, though it has fewer")
-        self.had_failed = has_failed
+        # An earlier one may have failed in the background, for which the metastore is being opened anew.
+        expect(has_failed or outcome in ("done", "put off"), f"{self.what}: {outcome}, though it has fewer")
         if has_failed:
             self.outcomes["stopped" if self.restarts() else outcome] += 1
         if outcome != "done":
@@ -64,7 +63,7 @@ class Starved(harness.Daemon):
             self.api.call(*request)
         except Refused as refused:
             expect(refused.status >= 500, f"{self.what}: {refused}")
-            return "refused"
+            return "put off" if refused.status == 503 and "metastore" in str(refused) else "refused"
         except Gone:
             return "cut off"
         return "done"
