@@ -256,6 +256,31 @@ TEST(a_volume_of_one_pool_becomes_mirrored_under_its_clients_wherever_its_daemon
 		CHECK(kills[i] > 0);
 }
 
+/* ---- its old name ----------------------------------------------------------------------------------------------------------------- */
+
+/* As on another node, whose pool and volume are called the same. */
+static void namesake(void *arg)
+{
+	const struct volume_spec other = {.id = {{1, 3}}, .name = "v", .size_bytes = MiB};
+	prepare(arg);
+	struct pool *pool = pool_by_id(home->node, &volume.pool_id)->pool;
+	CHECK_OK(two_are_wanted());
+	CHECK_OK(volume_create(pool, &other));
+	CHECK_OK(node_volume_get(home->node, "a/v", &volume, &why));
+	CHECK(uuid_equal(&volume.info.id, &other.id));
+	w.is_done = true;
+}
+
+static void namesake_main(void *arg)
+{
+	fiber_spawn_big(home->rt, "namesake", namesake, arg);
+}
+
+TEST(the_old_name_of_an_adopted_volume_does_not_hide_a_volume_that_is_called_so)
+{
+	direct(1, namesake_main);
+}
+
 /* ---- what cannot be mirrored ------------------------------------------------------------------------------------------------------ */
 
 static void branch(void *arg)

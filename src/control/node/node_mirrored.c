@@ -17,6 +17,21 @@
 
 /* ---- finding --------------------------------------------------------------------------------------------------------------- */
 
+/* Names of pools and of their volumes are each node's own. A pool that is not open may have one. */
+static bool may_have_namesake(const struct node *n, const struct fact_volume *f)
+{
+	const struct node_pool *p;
+	struct volume_info info;
+	list_for_each (p, &n->pools, link) {
+		if (strcmp(p->name, f->first_pool) != 0)
+			continue;
+		if (!pool_is_open(p) ||
+		    (volume_find(p->pool, f->name, &info) == 0 && !uuid_equal(&info.id, &f->id)))
+			return true;
+	}
+	return false;
+}
+
 /* "POOL/VOLUME", as it was called before it was adopted. */
 static const struct fact_volume *by_first_pool(const struct node *n, const char *ref, const char *slash)
 {
@@ -24,7 +39,7 @@ static const struct fact_volume *by_first_pool(const struct node *n, const char 
 	const struct fact_volume *f = facts_volume_named(&n->meta.facts, slash + 1);
 	bool is_it = f && len_bytes > 0 && strlen(f->first_pool) == len_bytes &&
 		     memcmp(f->first_pool, ref, len_bytes) == 0;
-	return is_it ? f : NULL;
+	return is_it && !may_have_namesake(n, f) ? f : NULL;
 }
 
 const struct fact_volume *mirrored_by_ref(const struct node *n, const char *ref)
