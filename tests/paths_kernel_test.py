@@ -262,7 +262,9 @@ def a_volume_of_one_pool_is_given_replicas_and_leaves_its_node_under_a_file_syst
         disk = host.attach("db")["link"]
         call("mkfs.ext4", "-q", disk)
         with mounted(disk, "/tmp") as mountpoint, explained(nodes, nqn):
-            load, pulse = attach_kernel.fio_start(mountpoint, "--size=4m", GENTLE), Pulse(mountpoint)
+            load = attach_kernel.fio_start(mountpoint, "--size=4m", GENTLE)
+            wait_until(lambda: set(os.listdir(mountpoint)) - {"lost+found"}, "file of the load")
+            pulse = Pulse(mountpoint)
             summary("mirrored", [pulse.pause_over(lambda: nodes[0].oxbow("volume", "set", "db", "--replicas", "2"))])
             expect(host.oxbow("attachment", "reap")["left"] == 0, "something could not be reaped")
             wait_paths(nqn, nodes[0])
