@@ -543,10 +543,13 @@ static void disk_open_work(void *arg)
 	}
 }
 
-/* A registered descriptor saves the kernel a lookup per request. There are 64 places; later disks do without. */
+/* A registered descriptor saves the kernel a lookup per request. There are 64 places; later disks do without. Only a reactor that has
+ * disks asks for them: to get them liburing may raise the limit of descriptors, for the whole process. */
 static void slot_take(struct host *h, struct host_disk *d)
 {
 	d->slot = -1;
+	if (!h->has_file_slots)
+		h->has_file_slots = io_uring_register_files_sparse(&h->ring, HOST_FILE_SLOTS) == 0;
 	if (!h->has_file_slots || h->file_slots_used == UINT64_MAX)
 		return;
 	int slot = __builtin_ctzll(~h->file_slots_used);

@@ -244,7 +244,6 @@ static void ring_enable(struct host *h)
 		int ret = io_uring_register((unsigned)h->ring.ring_fd, IORING_REGISTER_ENABLE_RINGS, NULL, 0);
 		if (ret < 0)
 			host_die("cannot enable the io_uring", -ret);
-		h->has_file_slots = io_uring_register_files_sparse(&h->ring, HOST_FILE_SLOTS) == 0;
 		h->ring_enabled = true;
 	}
 	if (!h->plain_ring_fd)
