@@ -99,6 +99,7 @@ static void view_follow(struct mirror *m, struct view *before)
 	if (m->claimed)
 		roles_compare(m, before);
 	m->claimed = true;
+	m->retries = 0;
 	last_one_forgiven(m);
 }
 
@@ -116,7 +117,6 @@ static void view_install(struct mirror *m, const struct view *v, uint64_t revisi
 	m->revision = revision;
 	m->view_is_known = true;
 	m->swap_in_doubt = false;
-	m->retries = 0;
 	if (is_ours)
 		view_follow(m, before);
 	free(before);

@@ -76,6 +76,8 @@ struct world {
 	unsigned told;		       /* that something about it has changed */
 	unsigned alone;		       /* fibers of a test's own that have ended */
 	unsigned power_cuts;	       /* each place has another disk, and another boot, after each */
+	unsigned claims_refused;
+	bool refuses_claims;
 	void (*body)(struct world *w);
 	bool done;
 };
@@ -374,6 +376,14 @@ static void look_again(void *ctx, const struct uuid *volume_id)
 	w->told++;
 }
 
+static bool may_claim(void *ctx, const struct uuid *volume_id, uint64_t revision)
+{
+	struct world *w = ctx;
+	(void)volume_id, (void)revision;
+	w->claims_refused += w->refuses_claims;
+	return !w->refuses_claims;
+}
+
 static void mirror_up(struct world *w)
 {
 	struct mirror_options options = {.volume_id = an_id(w->volume ? w->volume : VOLUME_ID),
@@ -383,6 +393,7 @@ static void mirror_up(struct world *w)
 					 .replica_new = copy_find,
 					 .ctx = w,
 					 .changed = look_again,
+					 .may_claim = may_claim,
 					 .intent_idle_ns = NS_PER_S,
 					 .grace_ns = w->grace_ns,
 					 .background_share = w->background_share,
@@ -3269,4 +3280,15 @@ MIRROR_TEST(2, a_copy_that_was_given_up_unknown_to_this_engine_is_not_made_again
 	w->places[2].away = false;
 	fiber_sleep(10 * NS_PER_S);
 	CHECK_ERR(volume_get_any(w->places[2].pool, mirror_volume_id(w->m), &info), OXE_NOENT);
+}
+
+MIRROR_TEST(2, an_engine_that_may_not_claim_its_volume_yet_asks_ever_more_seldom)
+{
+	mirror_close(w->m);
+	w->refuses_claims = true;
+	mirror_up(w);
+	fiber_sleep(30 * NS_PER_S);
+	CHECK(w->claims_refused > 10 && w->claims_refused < 70);
+	w->refuses_claims = false;
+	serves(w);
 }
