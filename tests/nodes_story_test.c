@@ -306,10 +306,10 @@ static void record_put(void *ctx, const char *key, const void *value, size_t len
 
 static const struct facts_double records = {.put = record_put};
 
-static void reap_put(const struct uuid *pool_id, const struct uuid *volume_id)
+static void reap_put(const struct uuid *pool_id, const struct uuid *volume_id, bool begun)
 {
 	char key[FACT_KEY_SIZE];
-	char *value = fact_reap_value(true);
+	char *value = fact_reap_value(begun);
 	fact_reap_key(key, pool_id, volume_id);
 	record_put(NULL, key, value, strlen(value));
 	free(value);
@@ -335,7 +335,7 @@ static void reap_main(void *arg)
 	waits_for(is_created_in_one);
 	CHECK_OK(engine_open_volume(w.machines[0].engines, &spec.id, &holds_it));
 	fiber_sleep(60 * NS_PER_S);
-	reap_put(&volume.pool_id, &spec.id);
+	reap_put(&volume.pool_id, &spec.id, true);
 	fiber_sleep(100 * NS_PER_S);
 	CHECK(node_meta_look(n, &info) && info.reap_failures >= 6 && info.reap_failures <= 12);
 	engine_close(holds_it);
@@ -351,6 +351,40 @@ static void reap_main(void *arg)
 TEST(a_copy_that_cannot_be_removed_is_tried_ever_more_seldom_and_at_once_when_something_changes)
 {
 	story_run(1, reap_main);
+}
+
+static bool first_has_no_copy(void)
+{
+	struct uuid pool_id;
+	struct volume_info info;
+	CHECK_OK(node_pool_resolve(n, "a", &pool_id, &why));
+	return volume_get_any(pool_by_id(n, &pool_id)->pool, &spec.id, &info) == OXE_NOENT;
+}
+
+static void cancelled_main(void *arg)
+{
+	char key[FACT_KEY_SIZE];
+	struct uuid pool_id;
+	(void)arg;
+	meta = meta_memory_client(w.store, w.machines[0].rt);
+	waits_for(is_created);
+	CHECK_OK(node_pool_resolve(n, "a", &pool_id, &why));
+	reap_put(&pool_id, &spec.id, false);
+	fiber_sleep(NS_PER_S);
+	struct meta_memory_faults *way = meta_memory_faults(w.machines[0].meta);
+	way->delay_min_ns = way->delay_max_ns = 100 * NS_PER_MS;
+	fact_reap_key(key, &pool_id, &spec.id);
+	record_put(NULL, key, NULL, 0);
+	CHECK(facts_reap(node_facts(n), &pool_id, &spec.id)); /* it has not heard of that */
+	waits_for(first_is_given_up);
+	waits_for(first_has_no_copy);
+	meta_close(meta);
+	w.is_done = true;
+}
+
+TEST(a_copy_that_is_given_up_just_after_its_removal_was_cancelled_is_removed)
+{
+	story_run(2, cancelled_main);
 }
 
 #define NODE  2u
@@ -380,7 +414,7 @@ static void place_main(void *arg)
 	facts_double_node(&records, NODE, DUTY_SERVES);
 	facts_double_pool(&records, POOLS, NODE, "", false, false);
 	facts_double_pool(&records, POOLS + 1, NODE, "", false, false);
-	reap_put(&pool_id, &spec.id); /* by a node that never gets that done */
+	reap_put(&pool_id, &spec.id, true); /* by a node that never gets that done */
 	fiber_sleep(NS_PER_S);
 	place_in(POOLS);
 	fiber_sleep(15 * NS_PER_S);
