@@ -327,8 +327,6 @@ static void deeds_decode(const struct js *o, struct fact_volume *v)
 /* Only a clone has one. */
 static int origin_decode(const struct js *o, struct fact_volume *v)
 {
-	if (js_get(o, "first_pool"))
-		return text_member(o, "first_pool", v->first_pool, sizeof(v->first_pool));
 	if (!js_get(o, "origin"))
 		return 0;
 	int err = uuid_member(o, "origin", &v->origin_volume_id);
@@ -352,6 +350,8 @@ int fact_volume_decode(const struct js *o, struct fact_volume *v)
 		err = wish_decode(o, v);
 	if (!err)
 		err = origin_decode(o, v);
+	if (!err && js_get(o, "first_pool"))
+		err = text_member(o, "first_pool", v->first_pool, sizeof(v->first_pool));
 	if (err)
 		return err;
 	if (!js_u64(js_get(o, "size_bytes"), &v->size_bytes) ||

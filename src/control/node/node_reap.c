@@ -17,16 +17,6 @@
 #define RETRY_MIN_NS NS_PER_S
 #define RETRY_MAX_NS (30 * NS_PER_S)
 
-static int is_copy(struct node *n, const struct fact_reap *r, bool *yes)
-{
-	struct view *view = mem_zalloc(sizeof(*view));
-	uint64_t revision;
-	int err = n->views.store.get(&n->views.store, &r->volume_id, view, &revision);
-	*yes = !err && view_find(view, &r->pool_id);
-	free(view);
-	return err == OXE_NOENT ? 0 : err;
-}
-
 static int record(struct node *n, const struct fact_reap *r, char *value)
 {
 	char key[FACT_KEY_SIZE];
@@ -50,7 +40,7 @@ static int copy_delete(struct node *n, const struct fact_reap *r)
 static int reap_one(struct node *n, const struct fact_reap *r)
 {
 	bool yes;
-	int err = is_copy(n, r, &yes);
+	int err = view_store_has_copy(&n->views.store, &r->volume_id, &r->pool_id, &yes);
 	if (err)
 		return err;
 	if (yes)

@@ -157,12 +157,9 @@ void mirror_copy_join_later(struct copy *c, int err)
 static bool is_still_wanted(const struct copy *c)
 {
 	const struct mirror_options *o = &c->m->options;
-	struct view *v = mem_zalloc(sizeof(*v));
-	uint64_t revision;
-	bool is_wanted =
-		o->views->get(o->views, &o->volume_id, v, &revision) == 0 && view_find(v, &c->pool_id);
-	free(v);
-	return is_wanted || MUTANT(304);
+	bool yes;
+	int err = view_store_has_copy(o->views, &o->volume_id, &c->pool_id, &yes);
+	return (!err && yes) || MUTANT(304);
 }
 
 static int volume_create_there(struct copy *c)

@@ -1,4 +1,4 @@
-/* view.c: see view.h. Pure: records checked, counted, and turned to bytes and back. */
+/* view.c: see view.h. Records checked, counted, and turned to bytes and back. */
 #include "data/engine/view.h"
 
 #include "base/crc32c.h"
@@ -36,6 +36,17 @@ struct view_replica *view_find(struct view *v, const struct uuid *pool_id)
 		if (uuid_equal(&v->replicas[i].pool_id, pool_id))
 			return &v->replicas[i];
 	return NULL;
+}
+
+int view_store_has_copy(struct view_store *s, const struct uuid *volume_id, const struct uuid *pool_id,
+			bool *yes)
+{
+	struct view *v = mem_zalloc(sizeof(*v));
+	uint64_t revision;
+	int err = s->get(s, volume_id, v, &revision);
+	*yes = !err && view_find(v, pool_id);
+	free(v);
+	return err == OXE_NOENT ? 0 : err;
 }
 
 /* ---- is it one? ------------------------------------------------------------------------------------------------------- */

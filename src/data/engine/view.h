@@ -98,4 +98,8 @@ struct view_store {
 	int (*swap)(struct view_store *s, const struct view *v, uint64_t revision, uint64_t *new_revision);
 };
 
+/* Has the view that is kept there now a copy in that pool? No, if there is no view. OXE_NOTREADY. */
+OX_CHECKED int view_store_has_copy(struct view_store *s, const struct uuid *volume_id,
+				   const struct uuid *pool_id, bool *yes);
+
 #endif

@@ -19,7 +19,8 @@
  *                     OXE_NOENT, whatever would make or name something is OXE_CORRUPT, and no space is given back. Volumes that
  *                     are whole are read and written as ever. Nothing lost is ever overwritten, and no call makes it worse
  *   when it fails     a device error on the journal stops the pool: every call returns OXE_FAILED from then on, nothing is
- *                     acknowledged any more, and opening it again recovers. An error on a data read is that request's alone
+ *                     acknowledged any more, and opening it again recovers. An error on a data read is that request's alone,
+ *                     unless pool_disk_check finds that nothing can be read
  */
 #ifndef OXBOW_DATA_STORE_POOL_H
 #define OXBOW_DATA_STORE_POOL_H
