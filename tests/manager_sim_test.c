@@ -146,6 +146,32 @@ TEST(the_next_in_the_queue_is_given_its_copy_when_one_has_come_or_has_not_for_to
 	run(turn_main);
 }
 
+static void in_vain_main(void *rt)
+{
+	struct facts_double_volume v = {.number = FIRST_VOLUME,
+					.home = NODE,
+					.wish = {.replicas = 2, .tags = "ssd"},
+					.placed = {POOL, POOL + 1},
+					.placed_count = 2,
+					.roles = {VIEW_MEMBER, VIEW_JOINING}};
+	cluster_begin(rt);
+	facts_double_volume(&records, &v);
+	fiber_sleep(2 * REPLACE_NS); /* a long filling is no absence */
+	for (uint32_t i = 0; i < 5; i++) {
+		CHECK_EQ(placed(0), 2);
+		v.roles[1] = i % 2 ? VIEW_JOINING : VIEW_ABSENT;
+		facts_double_view(&records, &v);
+		fiber_sleep(REPLACE_NS * 2 / 5);
+	}
+	CHECK_EQ(placed(0), 3);
+	w.is_done = true;
+}
+
+TEST(a_copy_that_begins_to_join_again_and_again_is_replaced_like_one_that_stays_away)
+{
+	run(in_vain_main);
+}
+
 /* ---- what a change costs ---------------------------------------------------------------------------------------------------------------- */
 
 #define CHANGES 200u

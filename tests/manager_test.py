@@ -5,6 +5,7 @@
 """
 import contextlib
 import subprocess
+import os
 import sys
 import time
 import uuid
@@ -109,6 +110,31 @@ def a_copy_is_moved_to_the_pool_that_a_person_names_and_to_none_where_it_could_n
                 expect(no.status == status, f"{to}: {no}")
         expect(any("a person asked for that" in str(deed) for deed in home.api.call("GET", "/v1/volumes/db/why").values()), "why")
 
+
+def a_copy_follows_a_volume_that_is_moved_once_and_is_not_moved_away_from_it():
+    with cluster() as (_, nodes):
+        volume_make(nodes[0], 1, locality="strict")
+        nodes[0].oxbow("volume", "move", "db", "--to", nodes[1].name)
+        wait_members(nodes[0], [nodes[1].pool])
+        story = str(nodes[0].oxbow("volume", "why", "db"))
+        expect(story.count("on the node that serves it") == 1, story)
+        said = refusal_of(nodes[0], "copy", "move", "db", nodes[1].pool, nodes[2].pool)
+        expect("would be given one there again" in said, said)
+
+
+def a_dead_disk_is_replaced_by_a_new_one_in_the_same_machine():
+    with cluster() as (directory, nodes):
+        home, hurt = nodes[0], nodes[1]
+        volume_make(home, len(nodes))
+        path = hurt.api.call("GET", f"/v1/pools/{hurt.pool}")["path"]
+        hurt.kill()
+        os.unlink(path)
+        hurt.process = hurt.spawn()
+        harness.wait_until(lambda: hurt.oxbow("pool", "list", check=False).returncode == 0, "its answer")
+        hurt.oxbow("pool", "create", f"{directory}/new", "--name", "new", "--size", "1G")
+        wait_members(home, [n.pool for n in nodes if n is not hurt] + ["new"])
+        hurt.oxbow("pool", "export", hurt.pool)
+        hurt.oxbow("ready")
 
 
 def a_home_killed_for_good_under_load_is_replaced_and_so_is_its_copy():
@@ -305,6 +331,8 @@ def a_copy_of_a_plain_volume_is_asked_to_move_before_the_records_are_known():
 
 TESTS = [
     a_copy_is_moved_to_the_pool_that_a_person_names_and_to_none_where_it_could_not_stay,
+    a_copy_follows_a_volume_that_is_moved_once_and_is_not_moved_away_from_it,
+    a_dead_disk_is_replaced_by_a_new_one_in_the_same_machine,
     a_home_killed_for_good_under_load_is_replaced_and_so_is_its_copy,
     a_home_that_is_away_for_less_than_the_time_keeps_its_volumes,
     replicas_go_up_and_down_as_they_are_asked_for,

@@ -46,6 +46,7 @@ test('nodes_sim', executable('nodes_sim_test', 'nodes_sim_test.c', 'nodes_client
 test('attached_sim', executable('attached_sim_test', 'attached_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', env: killed_processes)
 test('adopt_sim', executable('adopt_sim_test', 'adopt_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 120, env: killed_processes)
 test('nodes_story', executable('nodes_story_test', 'nodes_story_test.c', dependencies: [nodes_double_dep, api_dep]), suite: 'unit', env: killed_processes)
+test('wishes_sim', executable('wishes_sim_test', 'wishes_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 120, env: killed_processes)
 test('manager_sim', executable('manager_sim_test', 'manager_sim_test.c', dependencies: nodes_double_dep),
   suite: 'unit', timeout: 240, env: killed_processes)
 

@@ -1,7 +1,7 @@
 /*
  * nodes_sim_test.c: whole nodes under a seed: pools on simulated disks, copies over the simulated network, the metastore in memory with
  * answers that are lost or late, and on each node a manager. Machines are killed, stand still or lose their power, for a moment or for long, and are cut off from the metastore
- * and from each other; disks are slow or fail; nodes are drained and used again, pools evacuated, volumes moved and given other numbers of replicas; and clients check all the while what
+ * and from each other; disks are slow or fail; nodes are drained and used again, pools evacuated, volumes moved and given other wishes; and clients check all the while what
  * they were promised (nodes_clients.h). Then all of that stops, and
  *
  *     every volume is served, with as many members as are wanted, apart from each other, and nowhere where they should not be
@@ -72,7 +72,8 @@ static void ask_replicas(void *arg)
 	struct node_volume *out = mem_alloc(sizeof(*out));
 	struct node_why why;
 	char id[UUID_TEXT_LEN + 1];
-	const struct volume_wish wish = {.replicas = a->number};
+	const struct volume_wish wish = {.replicas = a->number,
+					 .locality = (enum wish_locality)world_chance(3)};
 	a->err = node_volume_wish_set(a->m->node, uuid_format(&volumes[a->volume], id), &wish, out, &why);
 	free(out);
 }

@@ -43,8 +43,7 @@ static int pools_choose(const struct picture *p, const struct volume_wish *wish,
 			pool = picture_place(p, &v, &f, NULL, &tally);
 		if (!pool)
 			return refuse(wish, &tally, i, why);
-		v.placed_ns[v.placed_count] = p->now_ns;
-		v.placed[v.placed_count++] = pool->id;
+		fact_place(&v, &pool->id, p->now_ns);
 	}
 	memcpy(placed, v.placed, sizeof(v.placed));
 	return 0;

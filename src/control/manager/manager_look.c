@@ -198,7 +198,8 @@ static void decide_add(struct manager *m, struct picture *p, const struct fact_v
 				    is_local			 ? DEED_COPY_LOCAL
 				    : step->cause == CAUSE_MOVED ? DEED_COPY_MOVED
 								 : DEED_COPY_MISSING);
-	o->deed.id = o->next.placed[o->next.placed_count++] = pool->id;
+	o->deed.id = pool->id;
+	fact_place(&o->next, &pool->id, p->now_ns);
 	if (step->cause == CAUSE_MOVED)
 		o->deed.from_id = facts->copies[step->copy].pool_id;
 }
@@ -207,13 +208,8 @@ static void decide_drop(struct manager *m, const struct fact_volume *f, const st
 			const struct manager_step *step)
 {
 	struct order *o = order_add(m, f, MANAGER_DROP, DEED_COPY_SURPLUS);
-	uint32_t kept = 0;
 	o->deed.id = facts->copies[step->copy].pool_id;
-	for (uint32_t i = 0; i < f->placed_count; i++) {
-		if (!uuid_equal(&f->placed[i], &o->deed.id))
-			o->next.placed[kept++] = f->placed[i];
-	}
-	o->next.placed_count = kept;
+	fact_unplace(&o->next, &o->deed.id);
 }
 
 static void act(struct manager *m, struct picture *p, const struct fact_volume *f,

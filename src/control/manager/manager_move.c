@@ -5,8 +5,8 @@
 #include "control/manager/manager_impl.h"
 
 /* The record as it is to be. OXE_EXISTS: it is so already. */
-static int placed_change(struct fact_volume *v, const struct fact_deed *d, const char *from, const char *to,
-			 struct node_why *why)
+static int placed_change(struct fact_volume *v, const struct fact_deed *d, uint64_t now_ns, const char *from,
+			 const char *to, struct node_why *why)
 {
 	bool is_there = fact_is_placed(v, &d->id);
 	if (!v->wish.replicas) {
@@ -26,10 +26,8 @@ static int placed_change(struct fact_volume *v, const struct fact_deed *d, const
 		why_hint(why, "choose a pool that has none");
 		return OXE_INVAL;
 	}
-	for (uint32_t i = 0; i < v->placed_count; i++) {
-		if (uuid_equal(&v->placed[i], &d->from_id))
-			v->placed[i] = d->id;
-	}
+	fact_unplace(v, &d->from_id);
+	fact_place(v, &d->id, now_ns); /* as the last: it is the one that is too near another, if any is */
 	fact_deed_add(v, d);
 	return 0;
 }
@@ -62,6 +60,15 @@ static int suits(const struct manager *m, const struct fact_volume *next, const 
 		why_hint(why, "see 'oxbow node pools', and what is wanted: 'oxbow volume show'");
 		return OXE_INVAL;
 	}
+	if (f.home_may_take) {
+		why_set(why, OXE_INVAL,
+			"\"%s\" is to have a copy on the node that serves it, and would be given one there "
+			"again",
+			next->name);
+		why_hint(why,
+			 "'oxbow volume move', and the copy follows; or 'oxbow volume set --locality none'");
+		return OXE_INVAL;
+	}
 	if (c.room_bytes < next->size_bytes) {
 		why_set(why, OXE_NOSPC, "pool %s has no room for \"%s\"", to, next->name);
 		why_hint(why, "choose a larger one");
@@ -86,7 +93,7 @@ int manager_copy_move(struct manager *m, const char *ref, const char *from, cons
 	if (!f)
 		return why_set(why, OXE_INVAL, "\"%s\" lies in one pool, and has no copies", out->info.name);
 	struct fact_volume next = *f;
-	err = placed_change(&next, &deed, from, to, why);
+	err = placed_change(&next, &deed, rt_now_exact_ns(node_rt(m->node)), from, to, why);
 	if (err == OXE_EXISTS)
 		return 0;
 	if (!err)

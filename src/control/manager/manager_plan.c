@@ -106,21 +106,25 @@ static struct manager_step step_more(const struct manager_facts *f)
 	return step_add(f, CAUSE_MISSING, NONE);
 }
 
-static bool has_local(const struct manager_facts *f)
+bool manager_copy_is_local(const struct manager_facts *f, const struct managed_copy *c)
 {
-	for (uint32_t i = 0; i < f->copy_count; i++) {
-		if (manager_copy_stays(f, &f->copies[i]) && is_home(f, &f->copies[i]))
-			return true;
-	}
-	return false;
+	return f->locality != LOCALITY_NONE && is_home(f, c) && manager_copy_stays(f, c);
 }
 
-/* The larger the less is lost with it. */
+bool manager_lacks_local(const struct manager_facts *f)
+{
+	for (uint32_t i = 0; i < f->copy_count; i++) {
+		if (manager_copy_is_local(f, &f->copies[i]))
+			return false;
+	}
+	return f->locality != LOCALITY_NONE;
+}
+
+/* The larger the less is lost with it. One that is wanted on the home counts before it is a member: it would be made again at once. */
 static unsigned uselessness(const struct manager_facts *f, const struct managed_copy *c)
 {
-	bool is_wanted_there = f->locality != LOCALITY_NONE && is_home(f, c);
-	return !manager_copy_stays(f, c) * 8u + (c->role != COPY_MEMBER) * 4u + !c->lives * 2u +
-	       !is_wanted_there;
+	return !manager_copy_stays(f, c) * 8u + !manager_copy_is_local(f, c) * 4u +
+	       (c->role != COPY_MEMBER) * 2u + !c->lives;
 }
 
 static bool is_less_useful(const struct manager_facts *f, const struct managed_copy *a,
@@ -149,6 +153,8 @@ static uint32_t surplus_find(const struct manager_facts *f)
 	}
 	if (placed <= f->wanted)
 		return NONE;
+	if (placed == VIEW_REPLICAS_MAX && is_given_up(f, &f->copies[worst]))
+		return worst; /* or there is no place for the one that replaces it */
 	members -= f->copies[worst].role == COPY_MEMBER && f->copies[worst].lives;
 	return members >= f->wanted ? worst : NONE;
 }
@@ -170,16 +176,16 @@ static struct manager_step step_copies(const struct manager_facts *f)
 	uint32_t copy = coming_find(f), staying = 0;
 	if (copy != NONE)
 		return wait(CAUSE_FILLING, copy, next_ns(f));
-	for (uint32_t i = 0; i < f->copy_count; i++)
-		staying += manager_copy_stays(f, &f->copies[i]);
-	if (staying < f->wanted)
-		return step_more(f);
-	bool lacks_local = f->locality != LOCALITY_NONE && !has_local(f);
+	bool lacks_local = manager_lacks_local(f);
 	if (lacks_local && f->home_may_take)
 		return step_add(f, CAUSE_LOCAL, NONE);
 	copy = surplus_find(f);
 	if (copy != NONE)
 		return step(MANAGER_DROP, CAUSE_SURPLUS, copy);
+	for (uint32_t i = 0; i < f->copy_count; i++)
+		staying += manager_copy_stays(f, &f->copies[i]);
+	if (staying < f->wanted)
+		return step_more(f);
 	struct manager_step rest =
 		step(MANAGER_REST,
 		     lacks_local && f->locality == LOCALITY_STRICT ? CAUSE_NOT_LOCAL : CAUSE_NONE, NONE);

@@ -12,18 +12,18 @@
  *     its home is to be left alone, and another node has a member         -> HOME   HOME_DRAINED
  *     its copies are placed by hand                                     -> REST   BY_HAND, if one of them is to leave its pool
  *     a copy is on its way                                              -> WAIT   FILLING
- *     fewer copies than wanted will stay where they are                 -> ADD    MISSING, or MOVED: in place of one that will not
  *     a copy is wanted on the home, none is, and a pool there may take it -> ADD    LOCAL
  *     there are more than wanted, and without the one that is least       -> DROP   SURPLUS
  *     useful as many members as wanted answer
+ *     fewer copies than wanted will stay where they are                 -> ADD    MISSING, or MOVED: in place of one that will not
  *     else                                                              -> REST   NOT_LOCAL, if that is wanted strictly
  *
  * How long a silent home is waited for doubles with each home that was lost lately: nodes that are only so busy that they give no sign of life
  * must not be made busier by volumes that are handed to and fro.
  *
- * A copy will stay unless its pool is evacuated or damaged, its node drained, it lacks a tag, it is too near another one, or it has not been a
- * member for replace_ns. Until then an absent one is waited for, which costs least. The one that is given up is never needed: as many as wanted are
- * members without it. When filling is all that is left to be done, and enough is being filled in the cluster, it waits: QUEUED.
+ * A copy will stay unless its pool is evacuated or damaged, its node drained, it lacks a tag, it is too near one that stays, or it has been
+ * absent for replace_ns. Until then an absent one is waited for, which costs least. The one that is given up is never needed: as many as wanted are
+ * members without it, or it is long gone and the view is full. When filling is all that is left to be done, and enough is being filled in the cluster, it waits: QUEUED.
  */
 #ifndef OXBOW_CONTROL_MANAGER_MANAGER_PLAN_H
 #define OXBOW_CONTROL_MANAGER_MANAGER_PLAN_H
@@ -38,7 +38,7 @@ enum managed_role { COPY_NOT_YET, COPY_JOINING, COPY_MEMBER, COPY_ABSENT }; /* n
 struct managed_copy {
 	struct uuid pool_id, node_id;
 	enum managed_role role;
-	uint64_t since_ns; /* it has this role */
+	uint64_t since_ns; /* as in struct fact_view */
 	bool is_placed;
 	bool lives;	     /* its pool is open on a node that lives */
 	bool must_go;	     /* from where it is */
@@ -91,5 +91,8 @@ struct manager_step {
 struct manager_step manager_plan(const struct manager_facts *f);
 /* Will it stay where it is? */
 bool manager_copy_stays(const struct manager_facts *f, const struct managed_copy *c);
+/* Is one wanted on the home, and this is there to stay? And: is one wanted, and none is? */
+bool manager_copy_is_local(const struct manager_facts *f, const struct managed_copy *c);
+bool manager_lacks_local(const struct manager_facts *f);
 
 #endif

@@ -197,20 +197,28 @@ static struct managed_copy *copy_add(const struct picture *p, struct manager_fac
 	return c;
 }
 
-/* Of copies that are too near each other the first may stay. */
-static bool is_misplaced(const struct picture *p, const struct fact_volume *v, const struct manager_facts *f,
-			 const struct managed_copy *c)
+/* Of copies that are too near each other the one that is wanted on the home may stay, or else the first. One that will not stay is near nobody: a
+ * disk is replaced by the one beside it. */
+static bool is_too_near(const struct picture *p, const struct fact_volume *v, const struct manager_facts *f,
+			const struct managed_copy *c)
 {
 	const struct placement_pool *pool = pool_find(p, &c->pool_id);
-	if (pool && !tags_cover(pool->tags, v->wish.tags))
-		return true;
-	for (const struct managed_copy *other = f->copies; pool && other < c; other++) {
+	bool is_local = manager_copy_is_local(f, c);
+	for (const struct managed_copy *other = f->copies; pool && other < f->copies + f->copy_count;
+	     other++) {
 		const struct placement_pool *near = pool_find(p, &other->pool_id);
-		if (near && other->is_placed && !other->must_go &&
+		bool comes_first = manager_copy_is_local(f, other) == is_local ? other < c : !is_local;
+		if (near && comes_first && manager_copy_stays(f, other) &&
 		    placement_is_near(v->wish.spread, near, pool))
 			return true;
 	}
 	return false;
+}
+
+static bool lacks_a_tag(const struct picture *p, const struct fact_volume *v, const struct managed_copy *c)
+{
+	const struct placement_pool *pool = pool_find(p, &c->pool_id);
+	return pool && !tags_cover(pool->tags, v->wish.tags);
 }
 
 static void copies_ask(const struct picture *p, const struct fact_volume *v, struct manager_facts *out)
@@ -223,8 +231,10 @@ static void copies_ask(const struct picture *p, const struct fact_volume *v, str
 		c->is_placed = true;
 		c->role = is_in ? role_of(view->roles[k]) : COPY_NOT_YET;
 		c->since_ns = is_in ? view->since_ns[k] : v->placed_ns[i];
-		c->must_go |= is_misplaced(p, v, out, c);
+		c->must_go |= lacks_a_tag(p, v, c);
 	}
+	for (uint32_t i = 0; i < v->placed_count; i++)
+		out->copies[i].must_go |= is_too_near(p, v, out, &out->copies[i]);
 	for (uint32_t i = 0; view && i < view->count; i++) {
 		if (fact_is_placed(v, &view->pools[i]))
 			continue;
@@ -232,15 +242,6 @@ static void copies_ask(const struct picture *p, const struct fact_volume *v, str
 		c->role = role_of(view->roles[i]);
 		c->since_ns = view->since_ns[i];
 	}
-}
-
-static bool has_copy_on(const struct manager_facts *f, const struct uuid *node_id)
-{
-	for (uint32_t i = 0; i < f->copy_count; i++) {
-		if (f->copies[i].is_placed && uuid_equal(&f->copies[i].node_id, node_id))
-			return true;
-	}
-	return false;
 }
 
 void picture_ask(const struct picture *p, const struct fact_volume *v, struct manager_facts *out)
@@ -259,7 +260,7 @@ void picture_ask(const struct picture *p, const struct fact_volume *v, struct ma
 	if (p->now_ns - v->home_ns < STEADY_TIMES * p->options->fail_over_ns)
 		out->homes_lost = v->homes_lost;
 	copies_ask(p, v, out);
-	if (out->locality != LOCALITY_NONE && !has_copy_on(out, &v->home_id))
+	if (manager_lacks_local(out) && v->placed_count < VIEW_REPLICAS_MAX)
 		out->home_may_take = picture_place(p, v, out, &v->home_id, NULL) != NULL;
 }
 
@@ -279,19 +280,19 @@ const struct placement_pool *picture_place(const struct picture *p, const struct
 					   struct placement_tally *tally)
 {
 	const struct placement_pool *copies[MANAGER_COPIES_MAX];
-	struct uuid held[MANAGER_COPIES_MAX], shunned[FACT_DEEDS_MAX];
+	struct uuid shunned[FACT_DEEDS_MAX];
 	struct placement_need need = {.wish = &v->wish,
 				      .size_bytes = v->size_bytes,
 				      .only_node_id = only_node_id,
 				      .copies = copies,
-				      .held = held,
+				      .held = v->placed,
+				      .held_count = v->placed_count,
 				      .shunned = shunned,
 				      .shunned_count = shunned_find(v, shunned),
 				      .overcommit_percent = p->options->overcommit_percent};
 	for (uint32_t i = 0; i < f->copy_count; i++) {
 		const struct placement_pool *pool = pool_find(p, &f->copies[i].pool_id);
-		held[need.held_count++] = f->copies[i].pool_id;
-		if (pool && manager_copy_stays(f, &f->copies[i]))
+		if (pool && !only_node_id && manager_copy_stays(f, &f->copies[i]))
 			copies[need.copy_count++] = pool;
 	}
 	return placement_pick(p->pools, p->pool_count, &need, tally);

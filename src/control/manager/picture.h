@@ -36,7 +36,8 @@ void picture_make(struct picture *p, const struct picture_options *options, cons
 void picture_free(struct picture *p);
 
 void picture_ask(const struct picture *p, const struct fact_volume *v, struct manager_facts *out);
-/* For one copy more than those of `f`, which picture_ask filled. NULL: nowhere, and why. `only_node_id` NULL: on any node. */
+/* For one copy more than those of `f`, which picture_ask filled. NULL: nowhere, and why. `only_node_id` NULL: on any node; else on
+ * the home, whose copy those that are too near make way for. */
 const struct placement_pool *picture_place(const struct picture *p, const struct fact_volume *v,
 					   const struct manager_facts *f, const struct uuid *only_node_id,
 					   struct placement_tally *tally);

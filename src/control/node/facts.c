@@ -216,6 +216,24 @@ bool fact_is_placed(const struct fact_volume *v, const struct uuid *pool_id)
 	return placed_find(v, pool_id, &i);
 }
 
+void fact_place(struct fact_volume *v, const struct uuid *pool_id, uint64_t now_ns)
+{
+	assert(v->placed_count < VIEW_REPLICAS_MAX);
+	v->placed_ns[v->placed_count] = now_ns;
+	v->placed[v->placed_count++] = *pool_id;
+}
+
+void fact_unplace(struct fact_volume *v, const struct uuid *pool_id)
+{
+	uint32_t i;
+	if (!placed_find(v, pool_id, &i))
+		return;
+	for (v->placed_count--; i < v->placed_count; i++) {
+		v->placed[i] = v->placed[i + 1];
+		v->placed_ns[i] = v->placed_ns[i + 1];
+	}
+}
+
 /* ---- what volumes take of others ----------------------------------------------------------------------------------------------- */
 
 /* Of what there is of it: record, view, both or neither. */
@@ -310,14 +328,28 @@ static void share_give(struct facts *f, const struct uuid *volume_id, const stru
 
 /* ---- since when ---------------------------------------------------------------------------------------------------------------- */
 
+/* A copy that begins to join again and again, and never gets there, has been absent for all those pauses together. */
+static void role_date(struct fact_view *is, uint32_t i, const struct fact_view *was, uint32_t k,
+		      uint64_t now_ns)
+{
+	if (is->roles[i] == was->roles[k]) {
+		is->since_ns[i] = was->since_ns[k];
+		is->absent_ns[i] = was->absent_ns[k];
+	} else if (is->roles[i] == VIEW_JOINING && was->roles[k] == VIEW_ABSENT) {
+		is->absent_ns[i] = now_ns - was->since_ns[k];
+	} else if (is->roles[i] == VIEW_ABSENT) {
+		is->since_ns[i] -= was->absent_ns[k];
+	}
+}
+
 /* A fact takes the place of another: what is as it was has been so all the while. `was` may be NULL. */
 static void view_date(struct fact_view *is, const struct fact_view *was, uint64_t now_ns)
 {
 	for (uint32_t i = 0; i < is->count; i++) {
 		is->since_ns[i] = now_ns;
 		for (uint32_t k = 0; was && k < was->count; k++) {
-			if (uuid_equal(&was->pools[k], &is->pools[i]) && was->roles[k] == is->roles[i])
-				is->since_ns[i] = was->since_ns[k];
+			if (uuid_equal(&was->pools[k], &is->pools[i]))
+				role_date(is, i, was, k, now_ns);
 		}
 	}
 }

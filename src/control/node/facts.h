@@ -139,7 +139,8 @@ struct fact_view {
 	uint32_t count;
 	struct uuid pools[VIEW_REPLICAS_MAX];
 	enum view_role roles[VIEW_REPLICAS_MAX];
-	uint64_t since_ns[VIEW_REPLICAS_MAX]; /* it has this role */
+	uint64_t since_ns[VIEW_REPLICAS_MAX];  /* it has this role; if absent, had it not tried to join */
+	uint64_t absent_ns[VIEW_REPLICAS_MAX]; /* of one that joins: for how long it was, before */
 };
 
 /* What all volumes take of a pool, or of a node. */
@@ -216,6 +217,9 @@ void fact_home_set(struct fact_volume *volume, const struct uuid *node_id);
 void fact_deed_add(struct fact_volume *volume, const struct fact_deed *deed);
 /* Is it to have a copy there? */
 bool fact_is_placed(const struct fact_volume *volume, const struct uuid *pool_id);
+/* As the last, of fewer than VIEW_REPLICAS_MAX; and the opposite, which keeps the order. */
+void fact_place(struct fact_volume *v, const struct uuid *pool_id, uint64_t now_ns);
+void fact_unplace(struct fact_volume *v, const struct uuid *pool_id);
 
 #define FACT_KEY_SIZE 160 /* with the NUL */
 

@@ -19,13 +19,24 @@ static void put(const struct facts_double *d, const char *kind, uint32_t number,
 	free(value);
 }
 
-void facts_double_node(const struct facts_double *d, uint32_t number, enum node_duty duty)
+void facts_double_node_as(const struct facts_double *d, uint32_t number, struct fact_node *node)
 {
 	const struct uuid id = facts_double_id(number);
-	struct fact_node node = {.duty = duty};
-	snprintf(node.name, sizeof(node.name), "n%u", number);
-	put(d, "node", number, fact_node_value(&node));
+	snprintf(node->name, sizeof(node->name), "n%u", number);
+	put(d, "node", number, fact_node_value(node));
 	put(d, "alive", number, fact_sign_value(&id, 1));
+}
+
+void facts_double_node(const struct facts_double *d, uint32_t number, enum node_duty duty)
+{
+	facts_double_node_as(d, number, &(struct fact_node){.duty = duty});
+}
+
+void facts_double_pool_as(const struct facts_double *d, uint32_t number, struct fact_pool *pool)
+{
+	pool->size_bytes = pool->free_bytes = GiB;
+	snprintf(pool->name, sizeof(pool->name), "p%u", number);
+	put(d, "pool", number, fact_pool_value(pool));
 }
 
 void facts_double_pool(const struct facts_double *d, uint32_t number, uint32_t node, const char *tags,
@@ -34,15 +45,12 @@ void facts_double_pool(const struct facts_double *d, uint32_t number, uint32_t n
 	struct fact_pool pool = {.node_id = facts_double_id(node),
 				 .is_open = true,
 				 .is_evacuating = is_evacuating,
-				 .is_damaged = is_damaged,
-				 .size_bytes = GiB,
-				 .free_bytes = GiB};
-	snprintf(pool.name, sizeof(pool.name), "p%u", number);
+				 .is_damaged = is_damaged};
 	snprintf(pool.tags, sizeof(pool.tags), "%s", tags);
-	put(d, "pool", number, fact_pool_value(&pool));
+	facts_double_pool_as(d, number, &pool);
 }
 
-static void put_view(const struct facts_double *d, const struct facts_double_volume *v)
+void facts_double_view(const struct facts_double *d, const struct facts_double_volume *v)
 {
 	char key[FACT_KEY_SIZE];
 	struct view *view = mem_zalloc(sizeof(*view));
@@ -73,7 +81,7 @@ void facts_double_volume(const struct facts_double *d, const struct facts_double
 	for (uint32_t i = 0; i < v->placed_count; i++)
 		record.placed[i] = facts_double_id(v->placed[i]);
 	put(d, "volume", v->number, fact_volume_value(&record));
-	put_view(d, v);
+	facts_double_view(d, v);
 }
 
 void facts_double_volume_gone(const struct facts_double *d, uint32_t number)

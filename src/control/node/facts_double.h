@@ -19,6 +19,9 @@ void facts_double_node(const struct facts_double *d, uint32_t number, enum node_
 /* 1 GiB, all of it free. */
 void facts_double_pool(const struct facts_double *d, uint32_t number, uint32_t node, const char *tags,
 		       bool is_evacuating, bool is_damaged);
+/* The same with whatever else there is to say; names and sizes are filled in. */
+void facts_double_node_as(const struct facts_double *d, uint32_t number, struct fact_node *node);
+void facts_double_pool_as(const struct facts_double *d, uint32_t number, struct fact_pool *pool);
 
 /* Called "v" and its number. */
 struct facts_double_volume {
@@ -29,6 +32,8 @@ struct facts_double_volume {
 	enum view_role roles[VIEW_REPLICAS_MAX]; /* in its view, with a member at least; 0: it is not in it */
 };
 void facts_double_volume(const struct facts_double *d, const struct facts_double_volume *volume);
+/* Its view alone. */
+void facts_double_view(const struct facts_double *d, const struct facts_double_volume *volume);
 void facts_double_volume_gone(const struct facts_double *d, uint32_t number);
 
 #endif

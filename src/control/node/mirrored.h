@@ -116,6 +116,9 @@ OX_CHECKED int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_
 
 /* NULL: it has none there. */
 const struct mirror_copy_status *mirrored_copy_in(const struct mirror_status *s, const struct uuid *pool_id);
+/* The table of that file; pure. False: every copy is where it should be, or has to stay a while. */
+bool mirrored_errand_find(const struct fact_volume *f, const struct mirror_status *s,
+			  struct mirrored_errand *out);
 /* Begins the next step, if one is due, by which the copies of a volume with a wish come to be where its record places them. With v->lock, and an
  * engine. Does not suspend. */
 void mirrored_place(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s);

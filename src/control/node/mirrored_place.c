@@ -3,8 +3,9 @@
  * carries it out, one copy at a time.
  *
  *     placed     a copy     to do
+ *     no         yes        give it up, once as many placed ones as are wanted, or all, are members that answer; an absent one also if the view is full
  *     yes        no         add it: it is filled, and becomes a member
- *     no         yes        give it up, once every placed one is a member that answers: never is there less than was wanted, for its sake
+ *     yes        yes        if it was about to be given up, add it again: that takes back the order to remove it
  *
  * The engine carries out such an order when it can, which may be never. So it is waited for in a fiber of its own, which ends when the engine does.
  */
@@ -24,22 +25,40 @@ const struct mirror_copy_status *mirrored_copy_in(const struct mirror_status *s,
 	return NULL;
 }
 
-/* False: every copy is where it should be, or has to stay a while. */
-static bool errand_find(const struct fact_volume *f, const struct mirror_status *s,
-			struct mirrored_errand *out)
+static bool has_enough(const struct fact_volume *f, const struct mirror_status *s)
 {
-	bool all_are_members = true;
+	uint32_t members = 0;
 	for (uint32_t i = 0; i < f->placed_count; i++) {
 		const struct mirror_copy_status *c = mirrored_copy_in(s, &f->placed[i]);
-		if (!c) {
+		members += c && c->role == VIEW_MEMBER && c->session == MIRROR_OPEN;
+	}
+	return members >= u64_min(f->wish.replicas, f->placed_count);
+}
+
+bool mirrored_errand_find(const struct fact_volume *f, const struct mirror_status *s,
+			  struct mirrored_errand *out)
+{
+	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++) {
+		bool is_in_the_way = s->copy_count == VIEW_REPLICAS_MAX && c->role == VIEW_ABSENT;
+		if (!fact_is_placed(f, &c->pool_id) && (is_in_the_way || has_enough(f, s))) {
+			*out = (struct mirrored_errand){.pool_id = c->pool_id};
+			return true;
+		}
+	}
+	for (uint32_t i = 0; i < f->placed_count; i++) {
+		if (!mirrored_copy_in(s, &f->placed[i])) {
 			*out = (struct mirrored_errand){.is_add = true, .pool_id = f->placed[i]};
 			return true;
 		}
-		all_are_members &= c->role == VIEW_MEMBER && c->session == MIRROR_OPEN;
 	}
-	for (uint32_t i = 0; i < s->copy_count && all_are_members; i++) {
-		if (!fact_is_placed(f, &s->copies[i].pool_id)) {
-			*out = (struct mirrored_errand){.pool_id = s->copies[i].pool_id};
+	return false;
+}
+
+static bool recall_find(const struct facts *facts, const struct fact_volume *f, struct mirrored_errand *out)
+{
+	for (uint32_t i = 0; i < f->placed_count; i++) {
+		if (facts_reap(facts, &f->placed[i], &f->id)) {
+			*out = (struct mirrored_errand){.is_add = true, .pool_id = f->placed[i]};
 			return true;
 		}
 	}
@@ -89,8 +108,9 @@ static void errand_main(void *arg)
 void mirrored_place(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s)
 {
 	struct node *n = v->node;
-	if (!f->wish.replicas || !s->serves || v->is_on_errand || !errand_is_due(v, f) ||
-	    !errand_find(f, s, &v->errand))
+	if (!f->wish.replicas || !s->serves || v->is_on_errand || !errand_is_due(v, f))
+		return;
+	if (!mirrored_errand_find(f, s, &v->errand) && !recall_find(&n->meta.facts, f, &v->errand))
 		return;
 	v->is_on_errand = true;
 	v->users++;
