@@ -173,6 +173,9 @@ const struct verb verbs[] = {
 	 "Volumes that are in one of its pools alone, and copies that were placed by hand, stay. They are named; with --wait whatever stays is an error.",
 	 OPT(WAIT), 0, 1, 1, node_drain},
 	{"node", "uncordon", "NODE", "use a node as any other again", NULL, 0, 0, 1, 1, node_uncordon},
+	{"node", "forget", "NODE", "take a node that is gone for good off the record, with its pools",
+	 "Refused while it is alive, or a volume has its home or a copy there: 'oxbow node drain' first. If it comes back, it is on record again.", 0, 0, 1, 1,
+	 node_forget},
 
 	{"cluster", "init", "URL,URL,...", "make a cluster of this node and an empty etcd, and print its ticket",
 	 "What is on record of mirrored volumes goes to the etcd, while they are used. The URLs are those of its members: https://HOST:2379. The ticket\n"

@@ -104,6 +104,7 @@ int volume_set(struct cli *cli);
 int volume_why(struct cli *cli);
 int node_cordon(struct cli *cli);
 int node_uncordon(struct cli *cli);
+int node_forget(struct cli *cli);
 int node_drain(struct cli *cli);
 int node_pools(struct cli *cli);
 int pool_tag(struct cli *cli);

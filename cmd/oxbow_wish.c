@@ -32,7 +32,7 @@ int volume_set(struct cli *cli)
 	struct answer a = daemon_ask(cli, "PATCH", target_of("/v1/volumes/", cli->args[0], "/wish"), body);
 	if (js_path_u64(a.body, "mirror.wish.replicas"))
 		show_done(cli, &a,
-			  "volume %s: %llu copies are wanted; 'oxbow volume why %s' tells how far it is",
+			  "volume %s: copies wanted: %llu; 'oxbow volume why %s' tells how far it is",
 			  cli->args[0], (unsigned long long)js_path_u64(a.body, "mirror.wish.replicas"),
 			  cli->args[0]);
 	else
@@ -99,7 +99,7 @@ static void volume_tell(const struct js *volume)
 	       js_path_text(mirror, "home"),
 	       js_true(js_get(mirror, "serves")) ? "serves it" : "is to serve it, and does not now");
 	if (wanted)
-		printf("  %llu copies are wanted\n", (unsigned long long)wanted);
+		printf("  copies wanted: %llu\n", (unsigned long long)wanted);
 	copies_tell(js_get(mirror, "copies"));
 	conditions_tell(js_get(mirror, "conditions"));
 }
@@ -285,6 +285,13 @@ int node_cordon(struct cli *cli)
 int node_uncordon(struct cli *cli)
 {
 	return node_duty(cli, "serves", "takes volumes and copies again");
+}
+
+int node_forget(struct cli *cli)
+{
+	struct answer a = daemon_ask(cli, "DELETE", target_of("/v1/nodes/", cli->args[0], ""), NULL);
+	show_done(cli, &a, "node %s is forgotten", cli->args[0]);
+	return answer_done(&a);
 }
 
 int node_drain(struct cli *cli)

@@ -5,7 +5,7 @@ _oxbow_verbs() {
 	pool) echo "create import export list show grow tag evacuate check" ;;
 	volume) echo "create list show delete grow limit rename clone flatten revert allow disallow unreserve extents set clients why move salvage scrub" ;;
 	copy) echo "add forget move" ;;
-	node) echo "list pools cordon drain uncordon" ;;
+	node) echo "list pools cordon drain uncordon forget" ;;
 	cluster) echo "init join leave status ticket rebuild-meta" ;;
 	snapshot) echo "create list show delete rename usage" ;;
 	nvme) echo "list" ;;
@@ -55,6 +55,7 @@ _oxbow_options() {
 	"node cordon") echo "--help" ;;
 	"node drain") echo "--help --wait" ;;
 	"node uncordon") echo "--help" ;;
+	"node forget") echo "--help" ;;
 	"cluster init") echo "--help --name --ca --cert --key" ;;
 	"cluster join") echo "--help" ;;
 	"cluster leave") echo "--help --yes" ;;

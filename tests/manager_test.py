@@ -137,6 +137,25 @@ def a_dead_disk_is_replaced_by_a_new_one_in_the_same_machine():
         hurt.oxbow("ready")
 
 
+def a_node_that_is_gone_is_forgotten_once_nothing_needs_it_and_known_again_if_it_returns():
+    with cluster() as (_, nodes):
+        home, gone = nodes[0], nodes[2]
+        volume_id = volume_make(home, len(nodes))
+        expect("is alive" in refusal_of(home, "node", "forget", gone.name), "a node that lives")
+        gone.kill()
+        harness.wait_until(lambda: not all_are_alive([home]), "its silence")
+        expect("pool evacuate" in refusal_of(home, "node", "forget", gone.name), "a node that has a copy")
+        home.oxbow("volume", "set", "db", "--replicas", "2")
+        home.oxbow("node", "drain", gone.name, "--wait")
+        home.oxbow("node", "forget", gone.name)
+        expect(all_are_alive([home]) and f"'{gone.pool}'" not in str(home.oxbow("node", "pools")), "it is still on record")
+        gone.start()
+        harness.wait_until(lambda: events_of(gone, "copy.reaped"), "removal of its old copy")
+        home.oxbow("volume", "set", "db", "--replicas", "3")
+        wait_members(home, [n.pool for n in nodes])
+        copies_are_the_same(nodes, volume_id)
+
+
 def a_home_killed_for_good_under_load_is_replaced_and_so_is_its_copy():
     with cluster() as (directory, nodes):
         home = nodes[0]
@@ -333,6 +352,7 @@ TESTS = [
     a_copy_is_moved_to_the_pool_that_a_person_names_and_to_none_where_it_could_not_stay,
     a_copy_follows_a_volume_that_is_moved_once_and_is_not_moved_away_from_it,
     a_dead_disk_is_replaced_by_a_new_one_in_the_same_machine,
+    a_node_that_is_gone_is_forgotten_once_nothing_needs_it_and_known_again_if_it_returns,
     a_home_killed_for_good_under_load_is_replaced_and_so_is_its_copy,
     a_home_that_is_away_for_less_than_the_time_keeps_its_volumes,
     replicas_go_up_and_down_as_they_are_asked_for,

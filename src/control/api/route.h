@@ -224,6 +224,7 @@ int volume_snapshots_list(struct call *c);
 OX_CHECKED int wish_take(struct call *c, struct volume_wish *wish);
 int volume_wish_patch(struct call *c);
 int node_patch(struct call *c);
+int node_delete(struct call *c);
 int pool_records_list(struct call *c);
 int pool_wish_patch(struct call *c);
 /* routes_why.c */

@@ -5,6 +5,7 @@ node_lib = static_library('node',
   'node.c', 'node_access.c', 'node_alive.c', 'node_clients.c', 'node_find.c', 'node_job.c', 'node_keeper.c', 'node_limits.c', 'node_meta.c', 'node_mirror.c', 'node_mirrored.c', 'node_nodes.c', 'node_nvme.c',
   'node_attached.c', 'node_attachments.c', 'node_elsewhere.c', 'node_orphan.c', 'node_paths.c', 'node_pool.c', 'node_reap.c', 'node_rebuild.c', 'node_salvage.c', 'node_snapshot.c', 'node_state.c', 'node_ublk.c', 'node_volume.c', 'node_watch.c', 'node_why.c',
   'node_cluster.c',
+  'node_forget.c',
   'rebuild.c', 'views.c', 'way.c', 'wish.c',
   include_directories: inc, dependencies: [js_dep, meta_dep, engine_dep, mirror_dep, replica_dep, replica_remote_dep, nbd_dep, nvmf_dep, ublk_dep])
 node_dep = declare_dependency(link_with: node_lib,

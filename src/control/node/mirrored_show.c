@@ -161,18 +161,20 @@ static const struct node_copy_info *refused_copy(const struct node_mirror_info *
 	return NULL;
 }
 
-static const char *degraded_hint(const struct node_copy_info *refused)
+static void degraded_hint(const struct node_copy_info *refused, struct node_mirror_info *out)
 {
-	if (!refused)
-		return "when it is back it is brought up to date by itself; 'oxbow copy forget' gives it up";
-	if (refused->is_needed)
-		return "it is damaged, and kept, for the others cannot read all there is, either: copy what "
-		       "still reads to another volume, and restore the rest from a backup";
-	if (refused->last_err == OXE_CORRUPT)
-		return "it is damaged, and made anew by itself, later each time that fails. If it keeps "
-		       "failing: 'oxbow copy forget', and a copy in another pool";
-	return "it is tried again by itself, later each time. Make good what it says, or 'oxbow copy forget' "
-	       "and a copy in another pool";
+	const char *first = !refused ? "when it is back it is brought up to date by itself"
+			    : refused->last_err == OXE_CORRUPT
+				    ? "it is damaged, and made anew by itself, later each time that fails"
+				    : "it is tried again by itself, later each time: make good what it says";
+	const char *then = out->wish.replicas
+				   ? "If it stays so it is replaced; 'oxbow copy move' does that now"
+				   : "If it stays so: 'oxbow copy forget', and a copy in another pool";
+	if (refused && refused->is_needed) {
+		first = "it is damaged, and kept, for the others cannot read all there is, either";
+		then = "Copy what still reads to another volume, and restore the rest from a backup";
+	}
+	snprintf(out->condition.hint, sizeof(out->condition.hint), "%s. %s", first, then);
 }
 
 /* It serves, and a copy is not what it was asked to be. */
@@ -187,7 +189,7 @@ static void degraded_describe(struct node_mirror_info *out)
 		(struct node_condition){.reason = refused ? "CopyFails" : "CopyAway",
 					.since_wall_ns = refused ? refused->refused_since_wall_ns : 0};
 	snprintf(out->condition.message, sizeof(out->condition.message), "serves without %s", names);
-	snprintf(out->condition.hint, sizeof(out->condition.hint), "%s", degraded_hint(refused));
+	degraded_hint(refused, out);
 }
 
 /* ---- the whole ---------------------------------------------------------------------------------------------------------------- */

@@ -352,6 +352,8 @@ void node_walk(const struct node *n, bool (*fn)(void *ctx, const struct node_inf
 /* By name or uuid; the manager follows. */
 OX_CHECKED int node_duty_set(struct node *n, const char *ref, enum node_duty duty, struct node_info *out,
 			     struct node_why *why);
+/* Off the record, with its pools. By uuid it is 0 if there is none. OXE_BUSY: it is alive, or a volume needs it. */
+OX_CHECKED int node_gone_forget(struct node *n, const char *ref, struct node_why *why);
 
 /* A pool as all nodes know it. */
 struct node_pool_record {

@@ -144,19 +144,6 @@ int attachment_wanted_check(const struct node *n, const struct uuid *volume_id, 
 	return OXE_BUSY;
 }
 
-int attachment_leave_check(const struct node *n, const struct facts *facts, struct node_why *why)
-{
-	const struct fact_attachment *a;
-	list_for_each (a, &facts->attachments, link) {
-		if (!uuid_equal(&a->node_id, &n->id))
-			continue;
-		why_set(why, OXE_BUSY, "this host is to have the volume \"%s\" as a disk", a->volume);
-		why_hint(why, "'oxbow detach %s --on %s' first", a->volume, n->name);
-		return OXE_BUSY;
-	}
-	return 0;
-}
-
 /* ---- what there is --------------------------------------------------------------------------------------------------------------- */
 
 static void condition_say(struct node_attachment *a, const char *reason, uint64_t since_wall_ns)

@@ -96,58 +96,6 @@ int node_cluster_join(struct node *n, const char *ticket, bool is_new, struct no
 
 /* ---- going ----------------------------------------------------------------------------------------------------------------- */
 
-static int homes_check(const struct node *n, const struct facts *facts, struct node_why *why)
-{
-	const struct fact_volume *v;
-	list_for_each (v, &facts->volumes, link) {
-		if (!uuid_equal(&v->home_id, &n->id))
-			continue;
-		why_set(why, OXE_BUSY, "the volume \"%s\" has its home on this node", v->name);
-		why_hint(why, "'oxbow volume move %s --to NODE' first", v->name);
-		return OXE_BUSY;
-	}
-	return 0;
-}
-
-static int leave_check(struct node *n, struct node_why *why)
-{
-	const struct node_pool *p;
-	struct facts room;
-	const struct facts *facts = node_facts_now(n, &room);
-	int err = homes_check(n, facts, why);
-	if (!err)
-		err = attachment_leave_check(n, facts, why);
-	list_for_each (p, &n->pools, link)
-		err = err ? err : pool_copies_check(facts, p, why);
-	facts_clear(&room);
-	return err;
-}
-
-static int forget(struct node *n, const char *kind, const struct uuid *id, uint64_t revision,
-		  struct node_why *why)
-{
-	char key[FACT_KEY_SIZE];
-	fact_key(key, kind, id);
-	return node_meta_put(n, key, NULL, revision, "this node", why);
-}
-
-/* That it, and its pools, are no part of the cluster any more. */
-static int records_forget(struct node *n, struct node_why *why)
-{
-	const struct fact_pool *pool = NULL, *p;
-	const struct fact_node *self = facts_node(&n->meta.facts, &n->id);
-	int err = 0;
-	do {
-		pool = NULL;
-		list_for_each (p, &n->meta.facts.pools, link)
-			pool = uuid_equal(&p->node_id, &n->id) ? p : pool;
-		if (pool)
-			err = forget(n, "pool", &pool->id, pool->revision, why);
-	} while (pool && !err);
-	return err || !self ? err
-			    : forget(n, "node", &n->id, facts_node(&n->meta.facts, &n->id)->revision, why);
-}
-
 int node_cluster_leave(struct node *n, struct node_why *why)
 {
 	char words[NODE_WORDS_SIZE];
@@ -156,9 +104,7 @@ int node_cluster_leave(struct node *n, struct node_why *why)
 		return no_clusters(why);
 	if (uuid_is_nil(&now.id))
 		return failed(why, OXE_NOENT, "not left", "this node is in no cluster");
-	int err = leave_check(n, why);
-	if (!err)
-		err = records_forget(n, why);
+	int err = node_records_forget(n, &n->id, why);
 	if (err)
 		return err;
 	err = platform_of(n)->leave(words);

@@ -237,8 +237,6 @@ void attachments_hear(struct node *n, uint64_t revision);
 /* OXE_BUSY: some host is to have it. Does not suspend. */
 OX_CHECKED int attachment_wanted_check(const struct node *n, const struct uuid *volume_id, const char *name,
 				       struct node_why *why);
-/* OXE_BUSY: the host of this node is to have some. Does not suspend. */
-OX_CHECKED int attachment_leave_check(const struct node *n, const struct facts *facts, struct node_why *why);
 
 /* ---- node_keeper.c --------------------------------------------------------------------------------------------------- */
 
@@ -277,7 +275,10 @@ bool node_cluster_tls(const struct node *n);
 /* What is on record now, and not what was heard last; the latter if the metastore cannot be asked. `room` is to be cleared after use. Suspends. */
 const struct facts *node_facts_now(struct node *n, struct facts *room);
 /* OXE_BUSY: a mirrored volume has a copy in it (node_pool.c). */
-OX_CHECKED int pool_copies_check(const struct facts *f, const struct node_pool *p, struct node_why *why);
+OX_CHECKED int pool_copies_check(const struct facts *f, const struct uuid *pool_id, const char *name,
+				 struct node_why *why);
+/* That node and its pools are on record no more. OXE_BUSY: a volume has its home or a copy there, or is to be attached there (node_forget.c). */
+OX_CHECKED int node_records_forget(struct node *n, const struct uuid *id, struct node_why *why);
 
 /* ---- node_alive.c ----------------------------------------------------------------------------------------------------- */
 

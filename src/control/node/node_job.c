@@ -153,7 +153,10 @@ int node_job_cancel(struct node *n, const struct uuid *id, struct node_why *why)
 		why_set(why, OXE_UNSUPPORTED,
 			"a fill cannot be cancelled: \"%s\" is to have a copy in pool %s", job.subject,
 			job.pool_name);
-		why_hint(why, "give that copy up: oxbow copy forget %s %s", job.subject, job.pool_name);
+		why_hint(why,
+			 "give that copy up: oxbow copy forget %s %s; or ask for fewer: oxbow volume set "
+			 "--replicas",
+			 job.subject, job.pool_name);
 		return OXE_UNSUPPORTED;
 	}
 	if (!job.is_cancellable) {

@@ -90,6 +90,9 @@ int node_meta_commit(struct node *n, const struct meta_txn *txn, const char *wha
 		words_ask(n, words);
 		why_failed(why, err, *words ? "%s: the metastore (%s) says" : "%s: the metastore says", what,
 			   words);
+		if (err == OXE_INDOUBT)
+			why_hint(why,
+				 "when it answers again ('oxbow cluster status'), look whether it was done");
 		if (err == OXE_DIFFERS)
 			why_hint(why, "somebody else changed it at the same moment: look, and try again");
 		if (err == OXE_DIFFERS) /* who tries again does so from what is there now */
@@ -408,6 +411,8 @@ static int node_register(struct node *n)
 	node_describe(n, &is);
 	if (!node_differs(was, &is))
 		return 0;
+	if (!was)
+		n->number_opens = 0; /* if it was forgotten, another may have its number */
 	is.duty = was ? was->duty : DUTY_SERVES;
 	is.ask_key = was && !uuid_is_nil(&was->ask_key) ? was->ask_key : rt_random_uuid(n->options.rt);
 	fact_key(key, "node", &n->id);

@@ -36,7 +36,8 @@ int node_resolve(const struct node *n, const char *ref, struct uuid *id, struct 
 		return 0;
 	int err = why_set(why, count ? OXE_INVAL : OXE_NOENT,
 			  count ? "several nodes are called \"%.80s\"" : "no node \"%.80s\" is known", ref);
-	why_hint(why, "'oxbow node list' shows them");
+	why_hint(why, "'oxbow node list' shows them%s",
+		 count ? "; name it by its uuid. One that is gone for good: 'oxbow node forget'" : "");
 	return err;
 }
 

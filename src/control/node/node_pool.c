@@ -457,17 +457,23 @@ int node_pool_ensure(struct node *n, const char *path, uint64_t size_bytes, cons
 /* ---- export, grow, check --------------------------------------------------------------------------------------------- */
 
 /* A volume would lose a copy, and perhaps its last one. */
-int pool_copies_check(const struct facts *f, const struct node_pool *p, struct node_why *why)
+int pool_copies_check(const struct facts *f, const struct uuid *pool_id, const char *name,
+		      struct node_why *why)
 {
 	const struct fact_view *view;
 	list_for_each (view, &f->views, link) {
 		const struct fact_volume *v = facts_volume(f, &view->volume_id);
 		for (uint32_t i = 0; v && i < view->count; i++) {
-			if (!uuid_equal(&view->pools[i], &p->id))
+			if (!uuid_equal(&view->pools[i], pool_id))
 				continue;
 			why_set(why, OXE_BUSY, "the pool \"%s\" has a copy of the mirrored volume \"%s\"",
-				p->name, v->name);
-			why_hint(why, "give the copy up first: oxbow copy forget %s %s", v->name, p->name);
+				name, v->name);
+			if (v->wish.replicas)
+				why_hint(why, "have it made elsewhere first: oxbow pool evacuate %s --wait",
+					 name);
+			else
+				why_hint(why, "give the copy up first: oxbow copy forget %s %s", v->name,
+					 name);
 			return OXE_BUSY;
 		}
 	}
@@ -480,7 +486,7 @@ static int pool_export(struct node *n, const char *ref, const struct facts *fact
 	struct node_pool *p = pool_by_ref(n, ref, &err, why);
 	if (!p)
 		return err;
-	err = pool_copies_check(facts, p, why);
+	err = pool_copies_check(facts, &p->id, p->name, why);
 	if (err)
 		return err;
 	err = pool_retire(p);

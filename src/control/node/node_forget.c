@@ -1,0 +1,99 @@
+/*
+ * node_forget.c: a node and its pools are taken off the record: by itself, when it leaves its cluster; or by another, when it is gone for good. Never
+ * while a volume needs it. One that comes back all the same puts itself on record again, and what was to be removed from its pools still is (node_reap.c).
+ */
+#include "control/node/node_impl.h"
+
+#include "base/log.h"
+
+static int homes_check(const struct facts *facts, const struct fact_node *node, struct node_why *why)
+{
+	const struct fact_volume *v;
+	list_for_each (v, &facts->volumes, link) {
+		if (!uuid_equal(&v->home_id, &node->id))
+			continue;
+		why_set(why, OXE_BUSY, "the volume \"%s\" has its home on node %s", v->name, node->name);
+		why_hint(why, "'oxbow volume move %s --to NODE' first", v->name);
+		return OXE_BUSY;
+	}
+	return 0;
+}
+
+static int attachments_check(const struct facts *facts, const struct fact_node *node, struct node_why *why)
+{
+	const struct fact_attachment *a;
+	list_for_each (a, &facts->attachments, link) {
+		if (!uuid_equal(&a->node_id, &node->id))
+			continue;
+		why_set(why, OXE_BUSY, "the host of node %s is to have the volume \"%s\" as a disk",
+			node->name, a->volume);
+		why_hint(why, "'oxbow detach %s --on %s' first", a->volume, node->name);
+		return OXE_BUSY;
+	}
+	return 0;
+}
+
+static int needs_check(const struct facts *facts, const struct uuid *id, struct node_why *why)
+{
+	const struct fact_pool *p;
+	const struct fact_node *node = facts_node(facts, id);
+	if (!node)
+		return 0;
+	int err = homes_check(facts, node, why);
+	if (!err)
+		err = attachments_check(facts, node, why);
+	list_for_each (p, &facts->pools, link) {
+		if (!err && uuid_equal(&p->node_id, id))
+			err = pool_copies_check(facts, &p->id, p->name, why);
+	}
+	return err;
+}
+
+static int forget(struct node *n, const char *kind, const struct uuid *id, uint64_t revision,
+		  struct node_why *why)
+{
+	char key[FACT_KEY_SIZE];
+	fact_key(key, kind, id);
+	return node_meta_put(n, key, NULL, revision, "a node", why);
+}
+
+static const struct fact_pool *a_pool_of(const struct facts *facts, const struct uuid *node_id)
+{
+	const struct fact_pool *p;
+	list_for_each (p, &facts->pools, link) {
+		if (uuid_equal(&p->node_id, node_id))
+			return p;
+	}
+	return NULL;
+}
+
+/* The node last: if this is cut short, it can be asked for again. */
+int node_records_forget(struct node *n, const struct uuid *id, struct node_why *why)
+{
+	struct facts room;
+	const struct fact_pool *pool;
+	int err = needs_check(node_facts_now(n, &room), id, why);
+	facts_clear(&room);
+	while (!err && (pool = a_pool_of(&n->meta.facts, id)))
+		err = forget(n, "pool", &pool->id, pool->revision, why);
+	const struct fact_node *node = facts_node(&n->meta.facts, id);
+	return err || !node ? err : forget(n, "node", id, node->revision, why);
+}
+
+int node_gone_forget(struct node *n, const char *ref, struct node_why *why)
+{
+	struct uuid id;
+	int err = n->meta.is_known ? node_resolve(n, ref, &id, why) : node_meta_away(n, why);
+	if (err)
+		return err == OXE_NOENT && uuid_parse(ref, &id) == 0 ? 0 : err;
+	if (node_is_alive(n, &id)) {
+		why_set(why, OXE_BUSY, "node %s is alive", ref);
+		why_hint(why, "'oxbow node drain %s --wait', and there 'oxbow cluster leave'", ref);
+		return OXE_BUSY;
+	}
+	err = node_records_forget(n, &id, why);
+	if (!err)
+		LOG_INFO("node.forgotten", "a node that is gone was taken off the record",
+			 F_UUID("node", &id));
+	return err;
+}
