@@ -151,13 +151,19 @@ static void stays_add(struct rest *r, const char *what, const char *name, const 
 		    why);
 }
 
+static bool needs_a_person(const char *reason)
+{
+	return strcmp(reason, "NoPool") == 0 || strcmp(reason, "NoSource") == 0 ||
+	       strcmp(reason, "HomeLost") == 0;
+}
+
 static void moving_add(struct rest *r, const struct js *volume)
 {
 	const struct js *conditions = js_path(volume, "mirror.conditions");
 	bool is_stuck = false;
 	for (size_t i = 0; i < js_length(conditions); i++) {
 		const struct js *c = js_at(conditions, i);
-		if (is_stuck || strcmp(js_path_text(c, "reason"), "NoPool") != 0)
+		if (is_stuck || !needs_a_person(js_path_text(c, "reason")))
 			continue;
 		is_stuck = true;
 		text_printf(&r->why, "%svolume %s: %s", r->why.len_bytes ? "; " : "",

@@ -3,7 +3,7 @@
 #include "control/api/api.h"
 #include "control/api/metrics.h"
 #include "control/node/facts_double.h"
-#include "control/node/node_impl.h"
+#include "control/node/mirrored.h"
 #include "nodes_double.h"
 
 #define VOLUME_BYTES (4 * MiB)
@@ -385,6 +385,19 @@ static void cancelled_main(void *arg)
 TEST(a_copy_that_is_given_up_just_after_its_removal_was_cancelled_is_removed)
 {
 	story_run(2, cancelled_main);
+}
+
+TEST(a_damaged_copy_that_may_have_what_no_member_can_read_is_not_given_up_when_it_is_replaced)
+{
+	struct mirrored_errand errand;
+	const struct fact_volume f = {.wish.replicas = 1, .placed = {facts_double_id(1)}, .placed_count = 1};
+	struct mirror_status s = {
+		.copy_count = 2,
+		.copies = {{.pool_id = f.placed[0], .role = VIEW_MEMBER, .session = MIRROR_OPEN},
+			   {.pool_id = facts_double_id(2), .role = VIEW_ABSENT}}};
+	CHECK(mirrored_errand_find(&f, &s, &errand) && !errand.is_add);
+	s.copies[1].is_needed = true;
+	CHECK(!mirrored_errand_find(&f, &s, &errand));
 }
 
 #define NODE  2u

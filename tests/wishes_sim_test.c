@@ -18,10 +18,11 @@
 #define NODES	     5u
 #define POOLS	     10u /* pool i is of node i % NODES; sets of pools are bits */
 #define VOLUMES	     24u
+#define FILLS	     8u /* at a time, in the whole cluster */
 #define FIRST_NODE   10u
 #define FIRST_POOL   20u
 #define FIRST_VOLUME 100u
-#define TURN_NS	     (200 * NS_PER_MS)
+#define TURN_NS	     (100 * NS_PER_MS)
 #define QUIET_NS     (3 * REPLACE_NS)
 #define REST_NS	     (20 * REPLACE_NS) /* by then it has been quiet */
 
@@ -139,7 +140,8 @@ static bool join_goes_on(struct mirror_status *s)
 {
 	for (uint32_t i = 0; i < s->copy_count; i++) {
 		struct mirror_copy_status *c = &s->copies[i];
-		if (c->role != VIEW_MEMBER && pools[pool_index(&c->pool_id)].is_open) {
+		bool is_due = c->role == VIEW_ABSENT || (c->role == VIEW_JOINING && !world_chance(4));
+		if (is_due && pools[pool_index(&c->pool_id)].is_open) {
 			c->role = c->role == VIEW_ABSENT ? VIEW_JOINING : VIEW_MEMBER;
 			return true;
 		}
@@ -230,6 +232,19 @@ static void fail(const struct fact_volume *v, const char *what)
 		  text);
 }
 
+static uint32_t being_filled(void)
+{
+	uint32_t count = 0;
+	const struct fact_view *view;
+	list_for_each (view, &facts()->views, link) {
+		bool is_joined = false;
+		for (uint32_t i = 0; i < view->count; i++)
+			is_joined |= view->roles[i] == VIEW_JOINING;
+		count += is_joined;
+	}
+	return count;
+}
+
 static void comes_to_rest(void)
 {
 	uint64_t began_ns = sim_now_ns(w.sim), changed_ns = began_ns;
@@ -238,6 +253,9 @@ static void comes_to_rest(void)
 		for (uint32_t i = 0; i < VOLUMES; i++)
 			engine_turn(i);
 		fiber_sleep(TURN_NS);
+		if (being_filled() > FILLS)
+			test_fail(__FILE__, __LINE__, "OXBOW_SEED=%llu: too many are filled at once",
+				  (unsigned long long)w.seed);
 		const struct fact_volume *changed = facts_volume_changed(facts(), changes);
 		if (changed)
 			changed_ns = sim_now_ns(w.sim);

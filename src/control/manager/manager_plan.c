@@ -92,8 +92,19 @@ static uint32_t coming_find(const struct manager_facts *f)
 	return NONE;
 }
 
+static bool has_source(const struct manager_facts *f)
+{
+	for (uint32_t i = 0; i < f->copy_count; i++) {
+		if (f->copies[i].role == COPY_MEMBER && f->copies[i].lives)
+			return true;
+	}
+	return false;
+}
+
 static struct manager_step step_add(const struct manager_facts *f, enum manager_cause cause, uint32_t copy)
 {
+	if (!has_source(f))
+		return wait(CAUSE_NO_SOURCE, copy, UINT64_MAX);
 	return f->may_fill ? step(MANAGER_ADD, cause, copy) : wait(CAUSE_QUEUED, copy, UINT64_MAX);
 }
 

@@ -23,7 +23,8 @@
  *
  * A copy will stay unless its pool is evacuated or damaged, its node drained, it lacks a tag, it is too near one that stays, or it has been
  * absent for replace_ns. Until then an absent one is waited for, which costs least. The one that is given up is never needed: as many as wanted are
- * members without it, or it is long gone and the view is full. When filling is all that is left to be done, and enough is being filled in the cluster, it waits: QUEUED.
+ * members without it, or it is long gone and the view is full. When filling is all that is left to be done, and enough is being filled in the cluster, it waits: QUEUED;
+ * and when no member is there to fill it from: NO_SOURCE.
  */
 #ifndef OXBOW_CONTROL_MANAGER_MANAGER_PLAN_H
 #define OXBOW_CONTROL_MANAGER_MANAGER_PLAN_H
@@ -72,6 +73,7 @@ enum manager_cause {
 	CAUSE_BY_HAND,
 	CAUSE_FILLING,
 	CAUSE_QUEUED,
+	CAUSE_NO_SOURCE,
 	CAUSE_MISSING,
 	CAUSE_MOVED,
 	CAUSE_LOCAL,

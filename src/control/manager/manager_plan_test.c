@@ -182,6 +182,14 @@ TEST(more_copies_and_fewer_as_their_number_is_changed)
 	check_step(&f, MANAGER_REST, CAUSE_NONE);
 }
 
+TEST(no_copy_is_placed_while_there_is_none_to_fill_it_from)
+{
+	struct manager_facts f = healthy();
+	f.copy_count = 1;
+	f.copies[0].lives = false;
+	check_step(&f, MANAGER_WAIT, CAUSE_NO_SOURCE);
+}
+
 TEST(a_copy_follows_the_home_where_that_is_wanted)
 {
 	struct manager_facts f = healthy();

@@ -68,6 +68,9 @@ bool manager_say(const struct node *n, const struct picture *p, const struct fac
 	case CAUSE_QUEUED:
 		return say(out, "FillQueued", "",
 			   "it is to be given a copy, and waits for %u other volumes that are", p->filling);
+	case CAUSE_NO_SOURCE:
+		return say(out, "NoSource", "bring one of them back: 'oxbow volume show' names them",
+			   "it is to be given a copy, and all that are up to date are away");
 	case CAUSE_NOT_LOCAL:
 		return say(out, "NotLocal", "add a pool there, or move the volume: 'oxbow volume move'",
 			   "no pool of node %s, which serves it, can take the copy that is wanted there",

@@ -117,34 +117,36 @@ static bool view_has(const struct fact_view *view, const struct uuid *pool_id, u
 	return false;
 }
 
-/* Since when it has a copy on its way that may still come. UINT64_MAX: it has none. One that does not come in all the time there is, or has no engine
- * to fill it, does not keep others waiting. */
-static uint64_t filling_since_ns(const struct picture *p, const struct fact_volume *v)
+/* Until when a placed copy counts as on its way; 0: it is not. One that does not answer, or does not come in all the time there is, does not keep others
+ * waiting. */
+static uint64_t coming_until_ns(const struct picture *p, const struct fact_volume *v, uint32_t i)
 {
-	uint64_t silent_ns, since_ns = UINT64_MAX;
+	uint32_t k;
 	const struct fact_view *view = facts_view(p->facts, &v->id);
-	bool is_served = v->state == FACT_LIVE && node_lives(p, &v->home_id, &silent_ns);
-	for (uint32_t i = 0, k; i < v->placed_count && is_served; i++) {
-		const struct placement_pool *pool = pool_find(p, &v->placed[i]);
-		bool is_in = view_has(view, &v->placed[i], &k);
-		uint64_t begun_ns = is_in ? view->since_ns[k] : v->placed_ns[i];
-		if (pool && !pool->is_away && (!is_in || view->roles[k] == VIEW_JOINING) &&
-		    p->now_ns - begun_ns < p->options->replace_ns)
-			since_ns = u64_min(since_ns, begun_ns);
-	}
-	return since_ns;
+	const struct placement_pool *pool = pool_find(p, &v->placed[i]);
+	if (!pool || pool->is_away)
+		return 0;
+	if (!view_has(view, &v->placed[i], &k))
+		return v->placed_ns[i] + p->options->replace_ns;
+	if (view->is_new[k])
+		return view->since_ns[k] + p->options->fail_over_ns;
+	return view->roles[k] == VIEW_JOINING ? view->since_ns[k] + p->options->replace_ns : 0;
 }
 
+/* Nor does one that has no engine to fill it. */
 static void filling_count(struct picture *p)
 {
 	const struct fact_volume *v;
 	p->filling_until_ns = UINT64_MAX;
 	list_for_each (v, &p->facts->arriving, arriving) {
-		uint64_t since_ns = filling_since_ns(p, v);
-		if (since_ns == UINT64_MAX)
+		uint64_t silent_ns, until_ns = 0;
+		bool is_served = v->state == FACT_LIVE && node_lives(p, &v->home_id, &silent_ns);
+		for (uint32_t i = 0; i < v->placed_count && is_served; i++)
+			until_ns = u64_max(until_ns, coming_until_ns(p, v, i));
+		if (until_ns <= p->now_ns)
 			continue;
 		p->filling++;
-		p->filling_until_ns = u64_min(p->filling_until_ns, since_ns + p->options->replace_ns);
+		p->filling_until_ns = u64_min(p->filling_until_ns, until_ns);
 	}
 }
 

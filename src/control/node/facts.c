@@ -261,7 +261,8 @@ static void share_of(const struct fact_volume *v, const struct fact_view *view, 
 	out->is_arriving = false;
 	for (uint32_t i = 0; view && i < view->count; i++) {
 		out->pools[out->count++] = view->pools[i];
-		out->is_arriving |= view->roles[i] == VIEW_JOINING && fact_is_placed(v, &view->pools[i]);
+		out->is_arriving |= (view->roles[i] == VIEW_JOINING || view->is_new[i]) &&
+				    fact_is_placed(v, &view->pools[i]);
 	}
 	for (uint32_t i = 0; i < v->placed_count; i++) {
 		if (share_has(out, &v->placed[i]))
@@ -332,6 +333,7 @@ static void share_give(struct facts *f, const struct uuid *volume_id, const stru
 static void role_date(struct fact_view *is, uint32_t i, const struct fact_view *was, uint32_t k,
 		      uint64_t now_ns)
 {
+	is->is_new[i] &= was->is_new[k];
 	if (is->roles[i] == was->roles[k]) {
 		is->since_ns[i] = was->since_ns[k];
 		is->absent_ns[i] = was->absent_ns[k];
@@ -347,6 +349,7 @@ static void view_date(struct fact_view *is, const struct fact_view *was, uint64_
 {
 	for (uint32_t i = 0; i < is->count; i++) {
 		is->since_ns[i] = now_ns;
+		is->is_new[i] = was && is->roles[i] == VIEW_ABSENT;
 		for (uint32_t k = 0; was && k < was->count; k++) {
 			if (uuid_equal(&was->pools[k], &is->pools[i]))
 				role_date(is, i, was, k, now_ns);

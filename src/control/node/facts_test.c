@@ -338,6 +338,14 @@ static void put(void *ctx, const char *key, const void *value, size_t len_bytes)
 	CHECK_OK(facts_apply(ctx, &e, now_ns));
 }
 
+static bool is_new[TAKERS][TAKEN_COUNT]; /* absent ever since it was added to a view that was known */
+
+static void news_note(const struct facts_double_volume *was, const struct facts_double_volume *v, bool *news)
+{
+	for (uint32_t i = 0; i < TAKEN_COUNT; i++)
+		news[i] = was->placed_count && v->roles[i] == VIEW_ABSENT && (!was->roles[i] || news[i]);
+}
+
 static void any_volume(struct prng *prng, struct facts_double_volume *v)
 {
 	uint32_t number = v->number;
@@ -360,7 +368,8 @@ static void loads_check(const struct facts *f, const struct facts_double_volume 
 		bool is_arriving = false;
 		for (uint32_t k = 0; k < volumes[i].placed_count; k++) {
 			copies[k]++;
-			is_arriving |= !volumes[i].roles[k] || volumes[i].roles[k] == VIEW_JOINING;
+			is_arriving |=
+				!volumes[i].roles[k] || volumes[i].roles[k] == VIEW_JOINING || is_new[i][k];
 		}
 		arriving += is_arriving;
 		if (volumes[i].placed_count)
@@ -389,7 +398,9 @@ TEST(what_volumes_take_of_nodes_and_pools_is_right_whatever_changes_in_whatever_
 		struct facts_double_volume *v = &volumes[prng_below(&prng, TAKERS)];
 		v->number = 100 + (uint32_t)(v - volumes);
 		if (prng_below(&prng, 4)) {
+			const struct facts_double_volume was = *v;
 			any_volume(&prng, v);
+			news_note(&was, v, is_new[v - volumes]);
 			facts_double_volume(&d, v);
 		} else {
 			v->placed_count = 0;
@@ -403,6 +414,7 @@ TEST(what_volumes_take_of_nodes_and_pools_is_right_whatever_changes_in_whatever_
 			facts_double_volume(&fresh, &volumes[i]);
 	}
 	facts_take(&f, &anew, now_ns);
+	memset(is_new, 0, sizeof(is_new)); /* that table has seen none added */
 	loads_check(&f, volumes);
 	facts_clear(&f);
 }

@@ -3,7 +3,8 @@
  * carries it out, one copy at a time.
  *
  *     placed     a copy     to do
- *     no         yes        give it up, once as many placed ones as are wanted, or all, are members that answer; an absent one also if the view is full
+ *     no         yes        give it up, once as many placed ones as are wanted, or all, are members that answer; an absent one also if the view is full.
+ *                           Never a damaged one that may have what the members cannot read
  *     yes        no         add it: it is filled, and becomes a member
  *     yes        yes        if it was about to be given up, add it again: that takes back the order to remove it
  *
@@ -40,7 +41,7 @@ bool mirrored_errand_find(const struct fact_volume *f, const struct mirror_statu
 {
 	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++) {
 		bool is_in_the_way = s->copy_count == VIEW_REPLICAS_MAX && c->role == VIEW_ABSENT;
-		if (!fact_is_placed(f, &c->pool_id) && (is_in_the_way || has_enough(f, s))) {
+		if (!fact_is_placed(f, &c->pool_id) && !c->is_needed && (is_in_the_way || has_enough(f, s))) {
 			*out = (struct mirrored_errand){.pool_id = c->pool_id};
 			return true;
 		}
