@@ -180,6 +180,7 @@ What was tried, each beside the unchanged program in 7 to 15 alternating rounds 
 | receives of 64 KiB at most | 1.0 to 1.1x | 0.8 to 1.0x | |
 | looking for work for 200 µs before sleeping | 1.0 to 1.1x | 1.1x | not worth the CPU time |
 | prefetching a block of a memory pool | 0.9x | 1.1x | |"""
+| copying to and from a memory pool past the caches, or by `rep movsb` | 0.95 to 1.1x | 1.0x | |
 
 
 @contextlib.contextmanager
