@@ -348,6 +348,8 @@ def walk_wishes(check):
     check.call("POST", "/v1/volumes", spec, status=201)
     check.call("POST", "/v1/volumes", spec)
     check.call("PUT", "/v1/volumes/wished/copies/default", status=400)
+    check.call("PATCH", "/v1/volumes/wished", {"size_bytes": 1 << 40}, status=507)
+    check.call("PATCH", "/v1/volumes/wished", {"size_bytes": 5 * MIB})
     expect(check.call("PATCH", "/v1/volumes/wished/wish", {"replicas": 1, "tags": ""})["mirror"]["wish"]["replicas"] == 1, "one is wanted")
     harness.wait_until(lambda: len(check.call("GET", "/v1/volumes/wished/why")["volume"]["mirror"]["copies"]) == 1, "one copy")
     copies = lambda: [c["pool"] for c in check.call("GET", "/v1/volumes/wished")["mirror"]["copies"]]  # noqa: E731

@@ -392,7 +392,7 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/volumes/{volume}", volume_show, API_READ, .query = {{"home", FIELD_BOOL, false}}, .statuses = "200 404"},
 	{"PUT",    "/v1/volumes/{volume}/limits", volume_limits_put, API_OPERATE, .body = {LIMITS}, .statuses = "200 404 507"},
 	{"PATCH",  "/v1/volumes/{volume}", volume_patch, API_OPERATE, .body = {{"name", FIELD_NAME, false}, SIZE},
-	 .statuses = "200 404 409"},
+	 .statuses = "200 404 409 507"},
 	{"PATCH",  "/v1/volumes/{volume}/wish", volume_wish_patch, API_OPERATE, .body = {WISH}, .statuses = "200 404"},
 	{"GET",    "/v1/volumes/{volume}/why", volume_why_get, API_READ, .statuses = "200 404"},
 	{"DELETE", "/v1/volumes/{volume}", volume_delete_call, API_OPERATE, .statuses = "204 404 409"},

@@ -102,8 +102,11 @@ int volume_show(struct call *c)
 int volume_patch(struct call *c)
 {
 	struct node_volume v;
-	int err = node_volume_change(c->api->node, param(c, 0), arg_text_or_null(c, "name"),
-				     arg_number(c, "size_bytes", 0), &v, &c->why);
+	uint64_t size_bytes = arg_number(c, "size_bytes", 0);
+	int err = size_bytes ? manager_growth_check(c->api->manager, param(c, 0), size_bytes, &c->why) : 0;
+	if (!err)
+		err = node_volume_change(c->api->node, param(c, 0), arg_text_or_null(c, "name"), size_bytes,
+					 &v, &c->why);
 	return volume_result(c, err, &v);
 }
 

@@ -38,6 +38,10 @@ OX_CHECKED int manager_volume_create(struct manager *m, const struct volume_wish
 				     const struct volume_spec *spec, bool *created, struct node_volume *out,
 				     struct node_why *why);
 
+/* OXE_NOSPC: at that size more would be promised of a pool than may be. 0 for whatever is no volume with replicas. Suspends. */
+OX_CHECKED int manager_growth_check(const struct manager *m, const char *volume_ref, uint64_t size_bytes,
+				    struct node_why *why);
+
 /* One of the copies that the manager has placed is to be in another pool; it is filled there first. 0 also if it is so already. OXE_INVAL: copies are
  * placed by hand, or it could not stay there. Suspends. */
 OX_CHECKED int manager_copy_move(struct manager *m, const char *volume_ref, const char *from_pool_ref,

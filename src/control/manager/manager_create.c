@@ -1,6 +1,6 @@
 /*
  * manager_create.c: a volume comes to be with as many copies as are wanted. All of its pools are chosen before anything is made: a person who asks for
- * what cannot be is told so, and has nothing half made.
+ * what cannot be is told so, and has nothing half made. It grows within the same limit.
  */
 #include "control/manager/manager_impl.h"
 
@@ -78,4 +78,37 @@ int manager_volume_create(struct manager *m, const struct volume_wish *wish, con
 		pools_print(placed, wish->replicas, pools);
 	}
 	return node_volume_create_mirrored(m->node, pools, wish, spec, created, out, why);
+}
+
+static int room_check(const struct manager *m, const struct fact_volume *v, uint64_t more_bytes,
+		      struct node_why *why)
+{
+	struct picture p;
+	struct manager_facts f;
+	picture_make(&p, &m->options, node_facts(m->node), node_id(m->node),
+		     rt_now_exact_ns(node_rt(m->node)));
+	picture_ask(&p, v, &f);
+	picture_free(&p);
+	for (const struct managed_copy *c = f.copies; c < f.copies + f.copy_count; c++) {
+		if (!manager_copy_stays(&f, c) || c->room_bytes >= more_bytes)
+			continue;
+		why_set(why, OXE_NOSPC,
+			"\"%s\" can grow by %llu MiB in pool %s, of which %u %% may be promised", v->name,
+			(unsigned long long)(c->room_bytes / MiB), node_pool_name(m->node, &c->pool_id),
+			m->options.overcommit_percent);
+		why_hint(why,
+			 "'oxbow pool grow', 'oxbow copy move' to a larger one, or 'oxbowd --overcommit'");
+		return OXE_NOSPC;
+	}
+	return 0;
+}
+
+int manager_growth_check(const struct manager *m, const char *ref, uint64_t size_bytes, struct node_why *why)
+{
+	struct node_volume found;
+	int err = node_volume_get(m->node, ref, &found, why);
+	const struct facts *facts = err ? NULL : node_facts(m->node);
+	const struct fact_volume *v = facts ? facts_volume(facts, &found.info.id) : NULL;
+	bool grows = v && v->wish.replicas && size_bytes > v->size_bytes;
+	return grows ? room_check(m, v, size_bytes - v->size_bytes, why) : err;
 }
