@@ -84,6 +84,10 @@ def copies_are_the_same(nodes, volume_id):
     return sorted(have)
 
 
+def node_of_pool(node, pool):
+    return next((p["node"] for p in node.api.call("GET", "/v1/pool-records")["pools"] if p["name"] == pool), None)
+
+
 def events_of(node, name):
     return [e for e in node.api.call("GET", "/v1/events?limit=10000")["events"] if e["event"] == name]
 
@@ -148,12 +152,43 @@ def a_node_that_is_gone_is_forgotten_once_nothing_needs_it_and_known_again_if_it
         home.oxbow("volume", "set", "db", "--replicas", "2")
         home.oxbow("node", "drain", gone.name, "--wait")
         home.oxbow("node", "forget", gone.name)
-        expect(all_are_alive([home]) and f"'{gone.pool}'" not in str(home.oxbow("node", "pools")), "it is still on record")
+        expect(all_are_alive([home]) and not node_of_pool(home, gone.pool), "it is still on record")
         gone.start()
         harness.wait_until(lambda: events_of(gone, "copy.reaped"), "removal of its old copy")
         home.oxbow("volume", "set", "db", "--replicas", "3")
         wait_members(home, [n.pool for n in nodes])
         copies_are_the_same(nodes, volume_id)
+
+
+def a_disk_is_of_the_machine_that_it_was_moved_to_and_an_image_of_one_in_use_is_refused():
+    with cluster() as (directory, nodes):
+        home, old, new = nodes
+        home.api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": VOLUME_BYTES, "copies": "p0,p1"})
+        subprocess.run(["cp", "--sparse=always", old.pool_path(), f"{directory}/moved"], check=True)
+        expect("is open on node n1" in refusal_of(new, "pool", "import", f"{directory}/moved"), "an image")
+        old.kill()
+        os.rename(old.pool_path(), f"{directory}/moved")
+        harness.wait_until(lambda: not all_are_alive([new]), "its silence")
+        new.oxbow("pool", "import", f"{directory}/moved")
+        harness.wait_until(lambda: node_of_pool(home, "p1") == new.name, "the pool's new place")
+        new.kill()  # so it cannot put the record right again
+        old.process = old.spawn()
+        harness.wait_until(lambda: "PoolAbsent" in old.oxbow("ready", check=False).stdout, "word of the disk that it misses")
+        old.oxbow("pool", "create", f"{directory}/later", "--name", "later", "--size", "64M")
+        harness.wait_until(lambda: node_of_pool(home, "later"), "all that it has to put on record")
+        old.oxbow("pool", "export", "p1")
+        expect(node_of_pool(old, "p1") == new.name, "the machine that had the disk took its record back")
+
+
+def a_volume_is_not_moved_to_a_node_that_could_not_keep_it():
+    with cluster() as (_, nodes):
+        home = nodes[0]
+        volume_make(home, 1, locality="strict")
+        home.oxbow("node", "drain", "n1")
+        expect("is being drained" in refusal_of(home, "volume", "move", "db", "--to", "n1"), "to one that is drained")
+        nodes[2].kill()
+        harness.wait_until(lambda: not all_are_alive([home]), "its silence")
+        expect("no sign of life" in refusal_of(home, "volume", "move", "db", "--to", "n2"), "to one that is dead")
 
 
 def a_home_killed_for_good_under_load_is_replaced_and_so_is_its_copy():
@@ -353,6 +388,8 @@ TESTS = [
     a_copy_follows_a_volume_that_is_moved_once_and_is_not_moved_away_from_it,
     a_dead_disk_is_replaced_by_a_new_one_in_the_same_machine,
     a_node_that_is_gone_is_forgotten_once_nothing_needs_it_and_known_again_if_it_returns,
+    a_disk_is_of_the_machine_that_it_was_moved_to_and_an_image_of_one_in_use_is_refused,
+    a_volume_is_not_moved_to_a_node_that_could_not_keep_it,
     a_home_killed_for_good_under_load_is_replaced_and_so_is_its_copy,
     a_home_that_is_away_for_less_than_the_time_keeps_its_volumes,
     replicas_go_up_and_down_as_they_are_asked_for,

@@ -80,7 +80,10 @@ static void home_take(struct csi_call *c, const char *volume_id)
 			*mirror = js_get(volume, "mirror");
 	if (!js_is_object(mirror) || js_true(js_get(mirror, "is_here")))
 		return;
-	const char *id = js_text(js_get(node_here(c), "id"));
+	const struct js *node = node_here(c);
+	const char *id = js_text(js_get(node, "id")), *duty = js_text(js_get(node, "duty"));
+	if (duty && strcmp(duty, "draining") == 0)
+		return;
 	struct js *body = js_object();
 	js_set_text(body, "node", id ? id : "");
 	csi_ask(c, "POST", csi_text(c, "/v1/volumes/%s/move", volume_id), body);

@@ -9,6 +9,7 @@
 
 #include <stdio.h>
 
+#define SIGN_WAIT_NS (3 * NS_PER_S)
 #define GONE_WAIT_NS (15 * NS_PER_S) /* for which a call waits for a deleted volume to be off the record */
 
 /* At which revision this key is on record; 0: it is not. */
@@ -169,6 +170,25 @@ static int edit_home(struct fact_volume *f, const void *arg, struct node_why *wh
 	return 0;
 }
 
+/* The manager would move it on, after a pause for nothing. A node that has just started has a moment to say so. */
+static int home_check(struct node *n, const struct uuid *id, const char *name, struct node_why *why)
+{
+	uint64_t deadline_ns = rt_now_ns(n->options.rt) + SIGN_WAIT_NS;
+	while (!node_is_alive(n, id)) {
+		if (!waitq_wait_until(&n->meta.facts_changed, deadline_ns)) {
+			why_set(why, OXE_BUSY, "node %s gives no sign of life", name);
+			why_hint(why, "'oxbow node list' shows who does");
+			return OXE_BUSY;
+		}
+	}
+	const struct fact_node *node = facts_node(&n->meta.facts, id);
+	if (!node || node->duty != DUTY_DRAINING)
+		return 0;
+	why_set(why, OXE_BUSY, "node %s is being drained", name);
+	why_hint(why, "choose another, or 'oxbow node uncordon %s'", name);
+	return OXE_BUSY;
+}
+
 int node_volume_move(struct node *n, const char *ref, const char *node_ref, struct node_volume *out,
 		     struct node_why *why)
 {
@@ -182,7 +202,10 @@ int node_volume_move(struct node *n, const char *ref, const char *node_ref, stru
 				       .kind = DEED_HOME_ASKED,
 				       .id = home,
 				       .from_id = f->home_id};
-	if (!err && !uuid_equal(&home, &f->home_id))
+	bool is_another = !err && !uuid_equal(&home, &f->home_id);
+	if (is_another)
+		err = home_check(n, &home, node_ref, why);
+	if (is_another && !err)
 		err = mirrored_record_edit(n, &id, edit_home, &deed, why);
 	if (!err)
 		LOG_INFO("volume.moved", "a mirrored volume has another home", F_UUID("volume", &id),

@@ -277,6 +277,10 @@ const struct facts *node_facts_now(struct node *n, struct facts *room);
 /* OXE_BUSY: a mirrored volume has a copy in it (node_pool.c). */
 OX_CHECKED int pool_copies_check(const struct facts *f, const struct uuid *pool_id, const char *name,
 				 struct node_why *why);
+/* Its record, if that names another node; and whether the node that a record names lives and has it open (node_nodes.c). */
+const struct fact_pool *pool_of_another(const struct node *n, const struct facts *facts,
+					const struct uuid *pool_id);
+bool pool_is_served(const struct node *n, const struct fact_pool *f);
 /* That node and its pools are on record no more. OXE_BUSY: a volume has its home or a copy there, or is to be attached there (node_forget.c). */
 OX_CHECKED int node_records_forget(struct node *n, const struct uuid *id, struct node_why *why);
 

@@ -449,14 +449,17 @@ static bool is_near(uint64_t a, uint64_t b, uint64_t by)
 }
 
 /* Free space is only told when it has changed by so much that it may matter for where the next copy goes. One that is not open yet is not
- * told of, and one that was is only when it is known why it is not. */
+ * told of, and one that was is only when it is known why it is not. Another node's is taken over only by who has it open, from who has not: else
+ * the two would take turns for ever. */
 static bool pool_differs(const struct node_pool *p, const struct fact_pool *was, const struct fact_pool *is)
 {
 	if (!is->is_open && (!was || !p->has_condition))
 		return false;
-	return !was || !uuid_equal(&was->node_id, &is->node_id) || strcmp(was->name, is->name) != 0 ||
-	       was->is_open != is->is_open || was->has_volumes != is->has_volumes ||
-	       was->is_damaged != is->is_damaged || was->size_bytes != is->size_bytes ||
+	if (was && !uuid_equal(&was->node_id, &is->node_id))
+		return is->is_open && !pool_is_served(p->node, was);
+	return !was || strcmp(was->name, is->name) != 0 || was->is_open != is->is_open ||
+	       was->has_volumes != is->has_volumes || was->is_damaged != is->is_damaged ||
+	       was->size_bytes != is->size_bytes ||
 	       !is_near(was->free_bytes, is->free_bytes, is->size_bytes / POOL_TOLD_PARTS);
 }
 

@@ -47,6 +47,18 @@ bool node_is_alive(const struct node *n, const struct uuid *id)
 	return uuid_equal(id, &n->id) || !facts_is_silent(&n->meta.facts, id, &since_ns);
 }
 
+const struct fact_pool *pool_of_another(const struct node *n, const struct facts *facts,
+					const struct uuid *pool_id)
+{
+	const struct fact_pool *f = facts_pool(facts, pool_id);
+	return f && !uuid_equal(&f->node_id, &n->id) ? f : NULL;
+}
+
+bool pool_is_served(const struct node *n, const struct fact_pool *f)
+{
+	return f->is_open && node_is_alive(n, &f->node_id);
+}
+
 static void node_describe(const struct node *n, const struct fact_node *f, struct node_info *out)
 {
 	const struct fact_pool *p;

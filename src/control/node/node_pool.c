@@ -398,6 +398,23 @@ static int import_identified(struct node *n, struct rt_disk *disk, const struct 
 	return p->pool ? duplicate(p, path, why) : pool_retry_at(p, path, out, why);
 }
 
+/* An image of a disk has its uuid, and its copies would be taken for those that are up to date. */
+static int twin_check(struct node *n, const struct pool_ident *ident, struct node_why *why)
+{
+	struct facts room;
+	char name[NODE_NAME_SIZE];
+	int err = 0;
+	const struct fact_pool *f = pool_of_another(n, node_facts_now(n, &room), &ident->id);
+	if (f && pool_is_served(n, f)) {
+		err = why_set(why, OXE_BUSY, "the pool \"%s\" is open on node %s", f->name,
+			      node_call(n, &f->node_id, name));
+		why_hint(why, "an image of a pool cannot be used beside it. If it is the disk itself, "
+			      "restart or stop that node first");
+	}
+	facts_clear(&room);
+	return err;
+}
+
 static int pool_import(struct node *n, const char *path, bool *created, struct node_pool_info *out,
 		       struct node_why *why)
 {
@@ -413,9 +430,10 @@ static int pool_import(struct node *n, const char *path, bool *created, struct n
 	if (err)
 		return why_failed(why, err, "cannot open %s", path);
 	err = pool_identify(disk, &ident);
+	err = err ? why_failed(why, err, "cannot import %s", path) : twin_check(n, &ident, why);
 	if (err) {
 		rt_disk_close(disk);
-		return why_failed(why, err, "cannot import %s", path);
+		return err;
 	}
 	*created = !pool_by_id(n, &ident.id);
 	return import_identified(n, disk, &ident, path, out, why);
@@ -486,7 +504,8 @@ static int pool_export(struct node *n, const char *ref, const struct facts *fact
 	struct node_pool *p = pool_by_ref(n, ref, &err, why);
 	if (!p)
 		return err;
-	err = pool_copies_check(facts, &p->id, p->name, why);
+	bool has_moved = !p->pool && pool_of_another(n, facts, &p->id);
+	err = has_moved ? 0 : pool_copies_check(facts, &p->id, p->name, why);
 	if (err)
 		return err;
 	err = pool_retire(p);
