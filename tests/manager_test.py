@@ -191,6 +191,14 @@ def a_volume_is_not_moved_to_a_node_that_could_not_keep_it():
         expect("no sign of life" in refusal_of(home, "volume", "move", "db", "--to", "n2"), "to one that is dead")
 
 
+def an_administrator_is_told_which_node_to_ask():
+    with cluster() as (_, nodes):
+        volume_make(nodes[0], 1)
+        harness.wait_until(lambda: nodes[1].oxbow("volume", "show", "db", check=False).returncode == 0, "sight of the volume")
+        said = refusal_of(nodes[1], "volume", "salvage", "db", "--pool", "p0")
+        expect("served by node n0" in said and "ask that node" in said, said)
+
+
 def a_home_killed_for_good_under_load_is_replaced_and_so_is_its_copy():
     with cluster() as (directory, nodes):
         home = nodes[0]
@@ -390,6 +398,7 @@ TESTS = [
     a_node_that_is_gone_is_forgotten_once_nothing_needs_it_and_known_again_if_it_returns,
     a_disk_is_of_the_machine_that_it_was_moved_to_and_an_image_of_one_in_use_is_refused,
     a_volume_is_not_moved_to_a_node_that_could_not_keep_it,
+    an_administrator_is_told_which_node_to_ask,
     a_home_killed_for_good_under_load_is_replaced_and_so_is_its_copy,
     a_home_that_is_away_for_less_than_the_time_keeps_its_volumes,
     replicas_go_up_and_down_as_they_are_asked_for,

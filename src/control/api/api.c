@@ -474,7 +474,11 @@ static void call_answer(struct call *c, struct api_reply *reply)
 	}
 	js_free(c->result);
 	c->result = NULL;
-	if (c->request->is_passed_on || uuid_is_nil(&c->why.elsewhere_id) || elsewhere_ask(c, reply) != 0)
+	bool is_elsewhere = !c->request->is_passed_on && !uuid_is_nil(&c->why.elsewhere_id);
+	if (is_elsewhere && c->route->role == API_ADMIN)
+		api_reply_error(reply, 403, OXE_PERM, c->why.message,
+				"ask that node: what only an administrator may do is not passed on");
+	else if (!is_elsewhere || elsewhere_ask(c, reply) != 0)
 		reply_why(reply, err, &c->why);
 }
 
