@@ -291,6 +291,34 @@ TEST(a_volume_whose_home_is_gone_is_told_to_wait_by_the_node_that_leads_until_th
 	story_run(3, home_gone_main);
 }
 
+static bool is_created_elsewhere(void)
+{
+	bool created;
+	return node_volume_create_mirrored(n, "b", NULL, &spec, &created, &volume, &why) == 0;
+}
+
+static void member_gone_main(void *arg)
+{
+	(void)arg;
+	waits_for(is_created_elsewhere);
+	is_written();
+	machine_kill(&w.machines[1], 0);
+	fiber_sleep(10 * NS_PER_S);
+	CHECK_EQ(told_by(WAITS), 1);
+	CHECK_OK(node_volume_get(n, "v", &volume, &why));
+	CHECK(strstr(volume.mirror.condition.message, "waits for pool b") &&
+	      volume.mirror.condition.since_wall_ns);
+	machine_start(&w.machines[1]);
+	is_written();
+	CHECK_EQ(told_by(SERVES), 1);
+	w.is_done = true;
+}
+
+TEST(a_volume_that_served_and_has_lost_its_last_member_says_that_it_waits_and_for_whom)
+{
+	story_run(2, member_gone_main);
+}
+
 /* ---- what is tried in vain --------------------------------------------------------------------------------------------------------- */
 
 /* The way of the test to the record. */

@@ -71,7 +71,7 @@ static void info_from_engine(struct node *n, const struct mirrored *v, struct no
 {
 	struct mirror_status s;
 	mirror_status(v->mirror, &s);
-	out->serves = s.serves;
+	out->serves = !s.waits;
 	out->doing = mirror_todo_name(s.doing);
 	out->epoch = s.epoch;
 	out->intent_count = s.intent_count;

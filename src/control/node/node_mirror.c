@@ -472,11 +472,12 @@ static void step_erase(struct mirrored *v, const struct fact_volume *f)
 
 static void serving_note(struct mirrored *v, const struct mirror_status *s)
 {
-	if (!s->serves && !v->waits_since_wall_ns)
+	if (s->waits && !v->waits_since_wall_ns)
 		v->waits_since_wall_ns = rt_wall_ns(v->node->options.rt);
+	if (!s->waits)
+		v->waits_since_wall_ns = 0;
 	if (!s->serves)
 		return;
-	v->waits_since_wall_ns = 0;
 	if (!v->was_served) {
 		v->was_served = true;
 		node_volumes_changed(v->node);

@@ -364,10 +364,21 @@ static void copy_status(const struct mirror *m, uint32_t index, struct mirror_co
 					   .is_needed = c->is_needed};
 }
 
+static bool lacks_members(const struct mirror *m)
+{
+	uint32_t members = mirror_copies_members(m), answer = members & mirror_copies_open(m);
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		if (answer >> i & 1 && !mirror_copy_may_lack(m->copies[i]))
+			return false;
+	return answer != members;
+}
+
 void mirror_status(const struct mirror *m, struct mirror_status *out)
 {
 	struct replica_regions noted = mirror_regions_at_risk(m);
+	bool waits = !m->serves || lacks_members(m);
 	*out = (struct mirror_status){.serves = m->serves,
+				      .waits = waits,
 				      .was_fenced = m->was_fenced,
 				      .doing = m->doing,
 				      .awaited = m->awaited,
@@ -376,7 +387,7 @@ void mirror_status(const struct mirror *m, struct mirror_status *out)
 				      .lba_bytes = m->lba_bytes,
 				      .intent_count = regions_count(&noted),
 				      .unsettled_count = regions_count(&m->unsettled),
-				      .held_requests = m->serves ? 0 : m->requests,
+				      .held_requests = waits ? m->requests : 0,
 				      .holds = m->holds,
 				      .hold_ns_max = m->hold_ns_max};
 	if (!m->claimed)

@@ -180,7 +180,8 @@ struct mirror_copy_status {
 };
 
 struct mirror_status {
-	bool serves, was_fenced;
+	bool serves, was_fenced; /* serves: requests are let in */
+	bool waits; /* they are not; or they are, and members are away that it cannot go on without (V9) */
 	enum mirror_todo doing;
 	uint32_t awaited; /* copies it waits for, by bit */
 	uint64_t epoch, size_bytes;
