@@ -31,6 +31,9 @@ static void daemon_print(const struct answer *ready, const struct answer *all)
 	       ready->status == 200 ? "ready" : "not ready", (unsigned long long)up_s / 3600,
 	       (unsigned long long)up_s / 60 % 60, (unsigned long long)up_s % 60,
 	       answer_size(stats, "process.resident_bytes"), jobs, jobs == 1 ? "" : "s");
+	if (js_true(js_get(stats->body, "metastore_is_away")))
+		printf("the metastore does not answer: what follows of other nodes may be past\n  hint: "
+		       "'oxbow cluster status'\n");
 	reasons_print(js_get(ready->body, "reasons"));
 }
 

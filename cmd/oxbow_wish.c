@@ -64,7 +64,7 @@ static void conditions_tell(const struct js *conditions)
 	for (size_t i = 0; i < js_length(conditions); i++) {
 		const struct js *c = js_at(conditions, i);
 		const char *since = js_path_text(c, "since"), *hint = js_path_text(c, "hint");
-		printf("\n%s%s%s\n", js_path_text(c, "message"), *since ? ", since " : "", since);
+		printf("\n%s%s%s\n", js_path_text(c, "message"), *since ? "\n  since: " : "", since);
 		if (*hint)
 			printf("  what to do: %s\n", hint);
 	}

@@ -170,6 +170,8 @@ def clients_do_not_notice_what_happens_to_the_metastore(etcd):
             said = why_refused(home, "late")
             print(f"   without a majority: {said}")
             expect(etcd.members[1].client in said and etcd.members[2].client in said, f"it does not say who is silent: {said}")
+            wait_until(lambda: "\noxbow_metastore_up 0\n" in oxbow(home, "metrics"), "word of it for the alert", 60, 0.2)
+            expect("the metastore does not answer" in oxbow(home, "status"), "the status does not say so")
             began = time.monotonic()
             nodes[2].kill()
             nodes[2].process = nodes[2].spawn()
@@ -180,6 +182,7 @@ def clients_do_not_notice_what_happens_to_the_metastore(etcd):
             nodes[2].wait_ready()
             # "late" may be made yet: whether it was done was in doubt
             wait_until(lambda: not why_refused(home, f"after-{time.monotonic_ns()}"), "volume made after the majority returned", 30, 0.5)
+            wait_until(lambda: "\noxbow_metastore_up 1\n" in oxbow(home, "metrics"), "end of the alert", 60, 0.2)
         verifier.load_stop()
         verifier.check("db")
         cluster_test.wait_healthy(home)

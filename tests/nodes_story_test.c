@@ -308,6 +308,8 @@ static void member_gone_main(void *arg)
 	CHECK_OK(node_volume_get(n, "v", &volume, &why));
 	CHECK(strstr(volume.mirror.condition.message, "waits for pool b") &&
 	      volume.mirror.condition.since_wall_ns);
+	CHECK_OK(node_volume_get(w.machines[2].node, "v", &volume, &why));
+	CHECK(volume.mirror.has_condition);
 	machine_start(&w.machines[1]);
 	is_written();
 	CHECK_EQ(told_by(SERVES), 1);
@@ -316,7 +318,7 @@ static void member_gone_main(void *arg)
 
 TEST(a_volume_that_served_and_has_lost_its_last_member_says_that_it_waits_and_for_whom)
 {
-	story_run(2, member_gone_main);
+	story_run(3, member_gone_main);
 }
 
 /* ---- what is tried in vain --------------------------------------------------------------------------------------------------------- */

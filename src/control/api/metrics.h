@@ -27,7 +27,7 @@
 	X(NODE_POOLS, "oxbow_node_pools", GAUGE, "Pools on record with the node.") \
 	X(NODE_VOLUMES, "oxbow_node_volumes", GAUGE, "Mirrored volumes the node is the home of.") \
 	X(NODE_DUTY, "oxbow_node_duty", GAUGE, "Always 1; the label has what the node is there for: serves, cordoned or draining.") \
-	X(METASTORE_UP, "oxbow_metastore_up", GAUGE, "1 if the metastore is open.") \
+	X(METASTORE_UP, "oxbow_metastore_up", GAUGE, "1 if the metastore is open, and answers.") \
 	X(METASTORE_OPENS, "oxbow_metastore_opens_total", COUNTER, "How often the metastore was opened.") \
 	X(METASTORE_REVISION, "oxbow_metastore_revision", GAUGE, "Revision of the newest record that is known; it grows with every change.") \
 	X(MANAGER_LEADS, "oxbow_manager_leads", GAUGE, "1 if this node's manager is the one that acts.") \

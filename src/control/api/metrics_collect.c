@@ -48,7 +48,7 @@ static void metastore_add(struct node *n, struct metrics *m)
 	struct node_meta_info i;
 	if (!node_meta_look(n, &i))
 		return;
-	metric_add(m, METRIC_METASTORE_UP, NO_LABELS, i.is_open);
+	metric_add(m, METRIC_METASTORE_UP, NO_LABELS, i.answers);
 	metric_add(m, METRIC_METASTORE_OPENS, NO_LABELS, (double)i.opens);
 	metric_add(m, METRIC_METASTORE_REVISION, NO_LABELS, (double)i.revision);
 	attempts_add(m, "metastore", "", i.failures);

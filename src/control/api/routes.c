@@ -71,6 +71,8 @@ static int stats_get(struct call *c)
 	c->result = js_object();
 	js_set_time(c->result, "started", c->api->started_wall_ns);
 	js_set_u64(c->result, "uptime_ms", up_ns / NS_PER_MS);
+	struct node_meta_info meta;
+	js_set_bool(c->result, "metastore_is_away", node_meta_look(c->api->node, &meta) && !meta.answers);
 	js_set(c->result, "process", process);
 	js_set(c->result, "exports", show_engine_stats(c->api, &c->shown));
 	return 0;

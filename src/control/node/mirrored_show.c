@@ -139,9 +139,11 @@ static void waiting_describe(const struct node *n, const struct mirrored *v, str
 	struct node_condition *c = &out->condition;
 	*c = (struct node_condition){.reason = "VolumeWaits", .since_wall_ns = v->waits_since_wall_ns};
 	out->has_condition = true;
-	if (!n->meta.client) {
+	if (!node_meta_answers(n)) {
 		snprintf(c->message, sizeof(c->message), "waits for the metastore: %.200s",
-			 *n->meta.why ? n->meta.why : "it is away");
+			 *n->meta.why ? n->meta.why : "it does not answer");
+		snprintf(c->hint, sizeof(c->hint),
+			 "bring it back ('oxbow cluster status'): the volume goes on by itself");
 	} else if (missing_copies(out, false, names, sizeof(names))) {
 		snprintf(c->message, sizeof(c->message), "waits for %s", names);
 		snprintf(c->hint, sizeof(c->hint),
@@ -150,6 +152,20 @@ static void waiting_describe(const struct node *n, const struct mirrored *v, str
 	} else {
 		snprintf(c->message, sizeof(c->message), "its engine is starting (%s)", out->doing);
 	}
+}
+
+/* As much of it as the record tells a node that is not its home. */
+static void members_away_describe(const struct node *n, const struct fact_view *view,
+				  struct node_mirror_info *out)
+{
+	for (uint32_t i = 0; i < view->count; i++) {
+		const struct fact_pool *pool = facts_pool(&n->meta.facts, &view->pools[i]);
+		if (view->roles[i] == VIEW_MEMBER && pool && pool_is_served(n, pool))
+			return;
+	}
+	out->has_condition = true;
+	out->condition = (struct node_condition){.reason = "VolumeWaits",
+						 .message = "waits: every copy that is up to date is away"};
 }
 
 /* The first that answers and cannot be used; NULL: none. */
@@ -251,6 +267,8 @@ void mirrored_info_fill(struct node *n, const struct fact_volume *f, struct node
 		info_here(n, v, i);
 	if (!i->copy_count && view)
 		info_from_view(n, view, i);
+	if (!i->is_here && view && node_is_alive(n, &f->home_id))
+		members_away_describe(n, view, i);
 	usage_fill(n, out);
 	i->knows_snapshots = v && v->mirror && mirror_snapshots_are_known(v->mirror);
 	if (i->knows_snapshots)

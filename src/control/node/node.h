@@ -525,7 +525,7 @@ bool node_exports_go_on(struct node *n, uint64_t *place,
 uint64_t node_snapshot_newest_wall_ns(struct node *n, const struct uuid *volume_id);
 
 struct node_meta_info {
-	bool is_open;
+	bool answers;
 	uint64_t opens, revision; /* how often it was opened; of the newest record that is known */
 	uint32_t failures;	  /* to open it, or to follow it, in a row */
 	uint32_t

@@ -73,6 +73,7 @@ static void alive_step(struct node *n)
 		return;
 	int err = lease_keep(n, m);
 	node_meta_leave(n, err);
+	n->meta.is_silent = err && !has_lease(n);
 	if (!err)
 		(void)!signs_put(n);
 }

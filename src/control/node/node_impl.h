@@ -112,6 +112,7 @@ struct node_meta {
 	uint64_t register_kicks;
 	char why[NODE_META_WHY];	/* what was wrong last; "" nothing */
 	uint64_t lease, lease_until_ns; /* node_alive.c; 0: none */
+	bool is_silent;			/* the lease ran out, and the last try for one failed */
 };
 
 /* Of node_watch.c: what is found in a walk, to be looked at after it. The ids are the caller's to free. */
@@ -281,6 +282,8 @@ OX_CHECKED int pool_copies_check(const struct facts *f, const struct uuid *pool_
 const struct fact_pool *pool_of_another(const struct node *n, const struct facts *facts,
 					const struct uuid *pool_id);
 bool pool_is_served(const struct node *n, const struct fact_pool *f);
+/* A client of etcd stays open while no member answers: only the lease tells. */
+bool node_meta_answers(const struct node *n);
 /* That node and its pools are on record no more. OXE_BUSY: a volume has its home or a copy there, or is to be attached there (node_forget.c). */
 OX_CHECKED int node_records_forget(struct node *n, const struct uuid *id, struct node_why *why);
 

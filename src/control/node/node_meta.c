@@ -38,6 +38,11 @@ struct meta *node_meta_enter(void *ctx)
 	return n->meta.client;
 }
 
+bool node_meta_answers(const struct node *n)
+{
+	return n->meta.client && !n->meta.must_close && !n->meta.is_silent;
+}
+
 void node_meta_reopen(struct node *n)
 {
 	n->meta.must_close = true;

@@ -72,7 +72,7 @@ uint64_t node_snapshot_newest_wall_ns(struct node *n, const struct uuid *volume_
 
 bool node_meta_look(const struct node *n, struct node_meta_info *out)
 {
-	*out = (struct node_meta_info){.is_open = n->meta.client && !n->meta.must_close,
+	*out = (struct node_meta_info){.answers = node_meta_answers(n),
 				       .opens = n->meta.opens,
 				       .revision = n->meta.revision,
 				       .failures = n->meta.failures,
