@@ -172,6 +172,29 @@ TEST(a_copy_that_begins_to_join_again_and_again_is_replaced_like_one_that_stays_
 	run(in_vain_main);
 }
 
+static void lingers_main(void *rt)
+{
+	struct manager_stats stats;
+	cluster_begin(rt);
+	facts_double_volume(&records,
+			    &(struct facts_double_volume){
+				    .number = FIRST_VOLUME,
+				    .home = NODE,
+				    .wish = {.replicas = 1, .locality = LOCALITY_STRICT, .tags = "ssd"},
+				    .placed = {POOL + 1, POOL},
+				    .placed_count = 2,
+				    .roles = {VIEW_MEMBER, VIEW_ABSENT}});
+	fiber_sleep(REPLACE_NS + SOON_NS);
+	manager_stats(w.machines[0].manager, &stats);
+	CHECK_EQ(stats.changes, 1);
+	w.is_done = true;
+}
+
+TEST(a_copy_that_was_given_up_is_not_placed_again_while_it_lingers_in_the_view)
+{
+	run(lingers_main);
+}
+
 /* ---- what a change costs ---------------------------------------------------------------------------------------------------------------- */
 
 #define CHANGES 200u

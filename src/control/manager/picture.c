@@ -282,18 +282,20 @@ const struct placement_pool *picture_place(const struct picture *p, const struct
 					   struct placement_tally *tally)
 {
 	const struct placement_pool *copies[MANAGER_COPIES_MAX];
-	struct uuid shunned[FACT_DEEDS_MAX];
+	struct uuid held[MANAGER_COPIES_MAX], shunned[FACT_DEEDS_MAX];
 	struct placement_need need = {.wish = &v->wish,
 				      .size_bytes = v->size_bytes,
 				      .only_node_id = only_node_id,
 				      .copies = copies,
-				      .held = v->placed,
-				      .held_count = v->placed_count,
+				      .held = held,
 				      .shunned = shunned,
 				      .shunned_count = shunned_find(v, shunned),
 				      .overcommit_percent = p->options->overcommit_percent};
 	for (uint32_t i = 0; i < f->copy_count; i++) {
 		const struct placement_pool *pool = pool_find(p, &f->copies[i].pool_id);
+		/* A member that was to go may be asked to stay. */
+		if (f->copies[i].is_placed || f->copies[i].role != COPY_MEMBER)
+			held[need.held_count++] = f->copies[i].pool_id;
 		if (pool && !only_node_id && manager_copy_stays(f, &f->copies[i]))
 			copies[need.copy_count++] = pool;
 	}
