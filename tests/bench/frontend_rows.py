@@ -179,8 +179,8 @@ What was tried, each beside the unchanged program in 7 to 15 alternating rounds 
 | the target answers after every 16 commands | 1.0x | 0.8 to 1.0x | |
 | receives of 64 KiB at most | 1.0 to 1.1x | 0.8 to 1.0x | |
 | looking for work for 200 µs before sleeping | 1.0 to 1.1x | 1.1x | not worth the CPU time |
-| prefetching a block of a memory pool | 0.9x | 1.1x | |"""
 | copying to and from a memory pool past the caches, or by `rep movsb` | 0.95 to 1.1x | 1.0x | |
+| prefetching a block of a memory pool | 0.9x | 1.1x | |"""
 
 
 @contextlib.contextmanager
