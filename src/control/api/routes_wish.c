@@ -57,8 +57,7 @@ int node_patch(struct call *c)
 
 int node_delete(struct call *c)
 {
-	c->status = 204;
-	return node_gone_forget(c->api->node, param(c, 0), &c->why);
+	return result_none(c, node_gone_forget(c->api->node, param(c, 0), &c->why));
 }
 
 static bool push_pool_record(void *ctx, const struct node_pool_record *p)

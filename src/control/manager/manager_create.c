@@ -83,12 +83,8 @@ int manager_volume_create(struct manager *m, const struct volume_wish *wish, con
 static int room_check(const struct manager *m, const struct fact_volume *v, uint64_t more_bytes,
 		      struct node_why *why)
 {
-	struct picture p;
 	struct manager_facts f;
-	picture_make(&p, &m->options, node_facts(m->node), node_id(m->node),
-		     rt_now_exact_ns(node_rt(m->node)));
-	picture_ask(&p, v, &f);
-	picture_free(&p);
+	manager_facts_now(m, v, &f);
 	for (const struct managed_copy *c = f.copies; c < f.copies + f.copy_count; c++) {
 		if (!manager_copy_stays(&f, c) || c->room_bytes >= more_bytes)
 			continue;

@@ -48,6 +48,8 @@ struct manager {
 
 /* Looks at what has changed, and leaves in `orders` what is to be done. Returns when there is something to look at, whatever happens. */
 uint64_t manager_look(struct manager *m);
+/* What a look would see of this volume. The record must be known. Does not suspend. */
+void manager_facts_now(const struct manager *m, const struct fact_volume *v, struct manager_facts *out);
 /* The volume is tried again later each time, until a change is taken: then `failures` is 0. */
 void manager_refused(struct manager *m, const struct uuid *volume_id);
 void manager_taken(struct manager *m, const struct uuid *volume_id);

@@ -319,3 +319,12 @@ uint64_t manager_look(struct manager *m)
 	picture_free(&p);
 	return until_ns;
 }
+
+void manager_facts_now(const struct manager *m, const struct fact_volume *v, struct manager_facts *out)
+{
+	struct picture p;
+	picture_make(&p, &m->options, node_facts(m->node), node_id(m->node),
+		     rt_now_exact_ns(node_rt(m->node)));
+	picture_ask(&p, v, out);
+	picture_free(&p);
+}

@@ -36,17 +36,13 @@ static int placed_change(struct fact_volume *v, const struct fact_deed *d, uint6
 static int suits(const struct manager *m, const struct fact_volume *next, const struct uuid *pool_id,
 		 const char *to, struct node_why *why)
 {
-	struct picture p;
 	struct manager_facts f;
 	struct managed_copy c = {0};
-	picture_make(&p, &m->options, node_facts(m->node), node_id(m->node),
-		     rt_now_exact_ns(node_rt(m->node)));
-	picture_ask(&p, next, &f);
+	manager_facts_now(m, next, &f);
 	for (uint32_t i = 0; i < f.copy_count; i++) {
 		if (uuid_equal(&f.copies[i].pool_id, pool_id))
 			c = f.copies[i];
 	}
-	picture_free(&p);
 	if (!c.lives) {
 		why_set(why, OXE_NOTREADY, "pool %s is away", to);
 		why_hint(why, "'oxbow node pools' shows them");
