@@ -4,7 +4,7 @@ project('oxbow', 'c',
   meson_version: '>=1.0.0',
   default_options: [
     'c_std=gnu17', 'warning_level=3', 'werror=true',
-    'buildtype=debugoptimized', 'b_ndebug=false', 'b_pie=true',
+    'buildtype=debugoptimized', 'b_ndebug=false', 'b_pie=true', 'b_staticpic=false',
   ])
 
 cc = meson.get_compiler('c')
