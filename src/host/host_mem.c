@@ -2,12 +2,15 @@
  * host_mem.c: "mem:SIZE_BYTES:NAME": a disk that is plain memory of this process, for tests and for measuring our own cost.
  *
  * It lives from its first open to the end of the process, whichever reactor opens it, one at a time. Memory is taken as it
- * is touched and given back by discard. A request is carried out when it is submitted; only its `done` waits for the loop.
+ * is touched and given back by discard. A request is carried out when it is submitted; only its `done`, if it has one, waits for the loop.
  */
 #include "host/host_internal.h"
 
 #include <stdio.h>
 #include <sys/mman.h>
+#if defined(__x86_64__)
+#include <emmintrin.h>
+#endif
 
 struct mem_disk {
 	struct mem_disk *next;
@@ -128,6 +131,18 @@ static void mem_discard(struct mem_disk *m, uint64_t offset_bytes, uint64_t len_
 		madvise(m->bytes + first, end - first, MADV_DONTNEED);
 }
 
+/* Past the caches, as a device takes it: an ordinary store would first read what it is about to replace. This thread sees it at once; another
+ * opens the disk only after the registry's lock, which waits for such stores. Both addresses and the length are multiples of 512. */
+static void bytes_store(uint8_t *to, const uint8_t *from, uint64_t len_bytes)
+{
+#if defined(__x86_64__)
+	for (uint64_t at = 0; at < len_bytes; at += sizeof(__m128i))
+		_mm_stream_si128((__m128i *)(to + at), _mm_load_si128((const __m128i *)(from + at)));
+#else
+	memcpy(to, from, len_bytes);
+#endif
+}
+
 int mem_disk_io(struct host_disk *d, struct rt_io *io)
 {
 	struct mem_disk *m = d->mem;
@@ -137,7 +152,7 @@ int mem_disk_io(struct host_disk *d, struct rt_io *io)
 	if (io->op == RT_IO_READ)
 		memcpy(io->data, m->bytes + io->offset_bytes, io->len_bytes);
 	else if (io->op == RT_IO_WRITE)
-		memcpy(m->bytes + io->offset_bytes, io->data, io->len_bytes);
+		bytes_store(m->bytes + io->offset_bytes, io->data, io->len_bytes);
 	else if (io->op == RT_IO_DISCARD)
 		mem_discard(m, io->offset_bytes, io->len_bytes);
 	return 0;
