@@ -302,6 +302,18 @@ void host_io_submit(struct rt_io *io)
 	}
 }
 
+/* Not what is to be refused, nor what a helper might do. */
+bool host_io_try(struct rt_io *io)
+{
+	struct host_disk *d = disk_of(io->disk);
+	if (!d->disk.info.never_waits || (d->read_only && io->op == RT_IO_WRITE))
+		return false;
+	if (!d->mem && can_be_given(d, io) && host_of(d->disk.rt)->helper_count > 0)
+		return false;
+	io->result = d->mem ? mem_disk_io(d, io) : memory_file_io(d, io);
+	return true;
+}
+
 /* ---- opening --------------------------------------------------------------------------------------------------------- */
 
 /* One call to the kernel's disk side, made on a worker. */

@@ -556,6 +556,7 @@ static const struct rt_ops host_ops = {
 	.disk_expect = host_disk_expect,
 	.disk_probe = host_disk_probe,
 	.io_submit = host_io_submit,
+	.io_try = host_io_try,
 	.listen = host_listen,
 	.listener_address = host_listener_address,
 	.accept = host_accept,

@@ -416,6 +416,36 @@ TEST(a_memory_disk_does_too)
 	run(memory_disk);
 }
 
+static void tried_at_once(void)
+{
+	struct rt_disk *disk;
+	uint8_t *out = pages(4096, 0x5a), *in = pages(4096, 0);
+	CHECK_OK(rt_disk_open(rt_current(), "mem:1048576:at-once", 0, 0, &disk));
+	struct rt_io write = {
+		.disk = disk, .op = RT_IO_WRITE, .data = out, .offset_bytes = 512, .len_bytes = 4096};
+	struct rt_io read = {
+		.disk = disk, .op = RT_IO_READ, .data = in, .offset_bytes = 512, .len_bytes = 4096};
+	CHECK(rt_io_try(&write) && write.result == 0);
+	CHECK(!rt_io_try(&read) && in[0] == 0);
+	fiber_yield();
+	CHECK(rt_io_try(&read) && read.result == 0 && memcmp(in, out, 4096) == 0);
+	fiber_yield();
+	read.offset_bytes = MiB;
+	CHECK(rt_io_try(&read) && read.result == OXE_IO);
+	rt_disk_close(disk);
+	fiber_yield();
+	CHECK_OK(rt_disk_open(rt_current(), "mem:1048576:at-once", RT_DISK_READONLY, 0, &write.disk));
+	CHECK(!rt_io_try(&write));
+	rt_disk_close(write.disk);
+	free(out);
+	free(in);
+}
+
+TEST(memory_is_read_or_written_at_once_but_only_once_before_others_have_run)
+{
+	run(tried_at_once);
+}
+
 static void open_errors(void)
 {
 	struct rt *rt = rt_current();

@@ -138,7 +138,8 @@ static void fiber_recycle(struct rt *rt, struct fiber *f)
 
 /* ---- the door's verbs --------------------------------------------------------------------------------------------- */
 
-static void fiber_start(struct rt *rt, unsigned kind, const char *name, void (*fn)(void *arg), void *arg)
+static struct fiber *fiber_new(struct rt *rt, unsigned kind, const char *name, void (*fn)(void *arg),
+			       void *arg)
 {
 	struct fiber *f = fiber_take(rt, kind);
 	f->name = name;
@@ -147,17 +148,29 @@ static void fiber_start(struct rt *rt, unsigned kind, const char *name, void (*f
 	f->state = FIBER_READY;
 	rt->fibers_live++;
 	list_add_tail(&rt->fibers, &f->alive);
-	list_add_tail(&rt->run_queue, &f->link);
+	return f;
 }
 
 void fiber_spawn(struct rt *rt, const char *name, void (*fn)(void *arg), void *arg)
 {
-	fiber_start(rt, 0, name, fn, arg);
+	list_add_tail(&rt->run_queue, &fiber_new(rt, 0, name, fn, arg)->link);
 }
 
 void fiber_spawn_big(struct rt *rt, const char *name, void (*fn)(void *arg), void *arg)
 {
-	fiber_start(rt, 1, name, fn, arg);
+	list_add_tail(&rt->run_queue, &fiber_new(rt, 1, name, fn, arg)->link);
+}
+
+void fiber_begin(const char *name, void (*fn)(void *arg), void *arg)
+{
+	struct fiber *self = fiber_current();
+	if (!self)
+		rt_panic("fiber_begin() on the loop's stack");
+	struct rt *rt = self->rt;
+	self->state = FIBER_READY;
+	list_add_head(&rt->run_queue, &self->link);
+	list_add_head(&rt->run_queue, &fiber_new(rt, 0, name, fn, arg)->link);
+	fiber_to_loop(self);
 }
 
 void fiber_park(void)

@@ -129,14 +129,30 @@ int rt_disk_probe(struct rt *rt, const char *path, char *what, size_t what_size_
 }
 
 /* What direct I/O demands is demanded of everybody, so that the simulator finds what a real disk would refuse. */
-void rt_io_submit(struct rt_io *io)
+static void io_check(const struct rt_io *io)
 {
 	uint32_t lba_bytes = io->disk->info.lba_bytes;
 	assert(u64_is_aligned(io->offset_bytes, lba_bytes) && u64_is_aligned(io->len_bytes, lba_bytes));
 	if (io->op == RT_IO_READ || io->op == RT_IO_WRITE)
 		assert(io->len_bytes && u64_is_aligned((uintptr_t)io->data, RT_MEMORY_ALIGN));
+}
+
+void rt_io_submit(struct rt_io *io)
+{
+	io_check(io);
 	assert(io->done);
 	io->disk->rt->ops->io_submit(io);
+}
+
+bool rt_io_try(struct rt_io *io)
+{
+	struct rt *rt = io->disk->rt;
+	assert(fiber_current() && (io->op == RT_IO_READ || io->op == RT_IO_WRITE));
+	if (!rt->ops->io_try || rt->tried_switches == rt->switches)
+		return false;
+	io_check(io);
+	rt->tried_switches = rt->switches;
+	return rt->ops->io_try(io);
 }
 
 struct io_wait {

@@ -54,6 +54,10 @@ struct fiber *fiber_current(void);
 void fiber_spawn(struct rt *rt, const char *name, void (*fn)(void *arg), void *arg);
 /* The same with a 256 KiB stack instead of 64 KiB, for foreign libraries (TLS) that like to use it. */
 void fiber_spawn_big(struct rt *rt, const char *name, void (*fn)(void *arg), void *arg);
+/* The same as fiber_spawn(), from a fiber, but the new one runs first. Suspends, as a rule until that one has ended or
+ * waits. For who takes requests apart: each is begun while its bytes are in the processor's cache, and those that need not wait
+ * use one stack and one buffer after each other. */
+void fiber_begin(const char *name, void (*fn)(void *arg), void *arg);
 /* Suspends until the other ready fibers have run once. */
 void fiber_yield(void);
 /* Suspends for at least `ns`. */
@@ -183,6 +187,10 @@ OX_CHECKED int rt_disk_probe(struct rt *rt, const char *path, char *what, size_t
 
 /* Never suspends, never calls done before it returns. */
 void rt_io_submit(struct rt_io *io);
+/* Instead of that, from a fiber: a read or write that takes a copy and no longer (never_waits) is carried out here and now. True: it has its result,
+ * and `done` is not called. False: nothing has happened, submit it. A fiber has one try between two suspensions, so that a loop over a disk
+ * still lets others run. Does not suspend. */
+OX_CHECKED bool rt_io_try(struct rt_io *io);
 
 /* Suspends until the one request is done; returns its result. */
 OX_CHECKED int rt_disk_read(struct rt_disk *disk, void *data, uint64_t len_bytes, uint64_t offset_bytes);

@@ -53,6 +53,7 @@ struct rt_ops {
 	void (*disk_expect)(struct rt_disk *disk, uint64_t len_bytes, uint64_t offset_bytes); /* or NULL */
 	int (*disk_probe)(struct rt *rt, const char *path, char *what, size_t what_size_bytes);
 	void (*io_submit)(struct rt_io *io);
+	bool (*io_try)(struct rt_io *io); /* or NULL */
 
 	int (*listen)(struct rt *rt, const char *address, struct rt_listener **out);
 	const char *(*listener_address)(const struct rt_listener *l);
@@ -85,6 +86,7 @@ struct rt {
 	size_t timer_count, timer_capacity;
 	uint64_t timer_order;		/* of the last one armed */
 	uint64_t fibers_live, switches; /* for metrics and leak checks */
+	uint64_t tried_switches;	/* at the last rt_io_try() */
 	void *loop_context[8];		/* where the loop's own registers rest, and sanitizer handles */
 };
 

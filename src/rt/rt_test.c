@@ -191,6 +191,27 @@ TEST(fibers_run_in_the_order_of_the_queue)
 	fake_fini(&fake);
 }
 
+static void begin_two(void *arg)
+{
+	(void)arg;
+	fiber_begin("b", say_twice, letter('b'));
+	trace_add('1');
+	fiber_begin("c", say_twice, letter('c'));
+	trace_add('2');
+}
+
+TEST(a_fiber_that_is_begun_runs_until_it_waits_and_then_who_began_it)
+{
+	struct fake fake;
+	fake_init(&fake);
+	trace_reset();
+	fiber_spawn(&fake.rt, "first", begin_two, NULL);
+	fiber_spawn(&fake.rt, "a", say_twice, letter('a'));
+	fake_run(&fake);
+	CHECK_STR(trace.text, "b1c2abca");
+	fake_fini(&fake);
+}
+
 TEST(a_turn_ends_after_the_switches_it_was_given)
 {
 	struct fake fake;

@@ -59,6 +59,7 @@ struct run {
 	struct cluster_engine *snapshot_under_way; /* who makes one, or the like; NULL: nobody */
 	bool faults_are_over, clients_stop, is_done;
 	enum climate climate;
+	uint32_t at_once_one_in; /* of its disks */
 	bool clocks_differ, pauses, hands_over, moves_copies, flickers, orders_often, loses_machines,
 		is_clone, has_old, versions_change;
 	struct uuid lost_pools[LOST_POOLS_MAX]; /* of machines that never return */

@@ -88,7 +88,8 @@ static void world_make(struct run *r)
 		sim_node_set_clock(n->machine, clock_permille(r));
 		prng_fill(cl->rng, &n->pool_id, sizeof(n->pool_id));
 		n->is_old = r->has_old && chance(r, 2);
-		sim_disk_new(n->machine, "/dev/sda", DISK_BYTES, 512);
+		struct sim_disk *disk = sim_disk_new(n->machine, "/dev/sda", DISK_BYTES, 512);
+		sim_disk_faults(disk)->at_once_one_in = r->at_once_one_in;
 		if (i < copies)
 			cl->view.replicas[cl->view.replica_count++] = (struct view_replica){
 				.pool_id = n->pool_id,
@@ -171,6 +172,7 @@ bool cluster_run(const struct cluster_spec *spec, struct cluster_report *report)
 	r->is_clone = spec->seed / 8 % 4 == 2;
 	r->has_old = spec->seed / 64 % 4 == 1 && r->climate != DAMAGED_PAGES;
 	r->versions_change = r->has_old && versions_change(spec->seed);
+	r->at_once_one_in = sim_at_once_of(spec->seed);
 	r->tell = spec->tell;
 	story_begin(r);
 	run_live(r);

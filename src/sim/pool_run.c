@@ -877,6 +877,7 @@ static void run_draw(struct run *run)
 	prng_seed(&rng, run_seed_for(run, 1));
 	prng_seed(&run->rng, run_seed_for(run, 2));
 	draw_disk(run, &rng);
+	run->faults.at_once_one_in = sim_at_once_of(run->spec->seed);
 	draw_work(run, &rng);
 	prng_fill(&rng, id, sizeof(id));
 	run->format.id = uuid_from_random(id);

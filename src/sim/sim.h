@@ -101,6 +101,8 @@ struct sim_disk_faults {
 	uint64_t flush_ns;
 	uint32_t stall_one_in; /* a request that takes stall_ns */
 	uint64_t stall_ns;
+	uint32_t
+		at_once_one_in; /* of those who ask for that (rt_io_try): done before it returns, as in memory */
 	uint32_t read_error_one_in, write_error_one_in, flush_error_one_in; /* OXE_IO; a write in part */
 	uint64_t fail_read_nth, fail_write_nth;				    /* the nth from now on, once */
 	uint64_t fail_nth;	   /* the same, of reads, writes and flushes counted together */
@@ -112,6 +114,12 @@ struct sim_disk_faults {
 	bool write_through;   /* a disk without a volatile cache: every completed write is durable */
 	uint64_t space_bytes; /* under a pool file: more written pages than this are OXE_NOSPC. 0: no limit */
 };
+
+/* at_once_one_in for the run of a seed: in every eighth 16 of them, always or half of the time. */
+static inline uint32_t sim_at_once_of(uint64_t seed)
+{
+	return seed / 16 % 8 == 7 ? 1 + seed / 128 % 2 : 0;
+}
 
 /* One row a fault, for --list-faults. Ends with a NULL name. */
 struct sim_fault_text {

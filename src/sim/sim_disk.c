@@ -60,6 +60,7 @@ const struct sim_fault_text sim_fault_texts[] = {
 	{"latent-errors", "a page cannot be read until it is written again"},
 	{"lying-discard", "a discard leaves the old data, zeroes, garbage or a mix"},
 	{"slow-io", "latencies vary and a request may stall"},
+	{"instant-io", "a read or an overwrite is done before anybody else has run"},
 	{"full-underneath", "the file system under a pool file is full"},
 	{"used-disk", "unwritten space holds garbage"},
 	{"shuffled-fibers", "ready fibers run in any order"},
@@ -450,7 +451,7 @@ static void request_check(const struct sim_disk *disk, const struct rt_io *io)
 
 static void request_done(void *arg);
 
-void disk_op_submit(struct rt_io *io)
+static struct request *request_begin(struct rt_io *io)
 {
 	struct sim_disk *disk = disk_of(io->disk);
 	struct request *r = mem_zalloc(sizeof(*r));
@@ -460,8 +461,14 @@ void disk_op_submit(struct rt_io *io)
 	prepares[io->op](disk, r);
 	sim_trace(disk->node->sim, submit_names[io->op], io->offset_bytes,
 		  io->len_bytes | ((uint64_t)io->flags << 56), r->crc);
-	list_add_tail(&disk->requests, &r->link);
-	sim_after(disk->node->sim, request_delay_ns(disk, io->op), request_done, r);
+	return r;
+}
+
+void disk_op_submit(struct rt_io *io)
+{
+	struct request *r = request_begin(io);
+	list_add_tail(&r->disk->requests, &r->link);
+	sim_after(r->disk->node->sim, request_delay_ns(r->disk, io->op), request_done, r);
 }
 
 /* ---- completion ---------------------------------------------------------------------------------------------------------------- */
@@ -541,18 +548,9 @@ static void request_tell(struct request *r)
 	node_leave();
 }
 
-static void request_done(void *arg)
+static void request_complete(struct request *r)
 {
-	struct request *r = arg;
 	struct sim_disk *disk = r->disk;
-	struct rt_io *io = r->io;
-	if (!io) {
-		request_free(r);
-		return;
-	}
-	if (disk->watch && r->op != RT_IO_READ)
-		disk->watch(disk->watch_ctx, disk);
-	list_del(&r->link);
 	if (r->op == RT_IO_READ)
 		complete_read(disk, r);
 	else if (r->op == RT_IO_FLUSH)
@@ -561,11 +559,48 @@ static void request_done(void *arg)
 		complete_write(disk, r);
 	disk->counts.errors += r->result == OXE_IO;
 	disk->counts.refusals += r->result == OXE_NOSPC;
-	sim_trace(disk->node->sim, done_names[r->op], io->offset_bytes, (uint64_t)(int64_t)r->result, r->crc);
+	sim_trace(disk->node->sim, done_names[r->op], r->io->offset_bytes, (uint64_t)(int64_t)r->result,
+		  r->crc);
+}
+
+static void request_done(void *arg)
+{
+	struct request *r = arg;
+	struct sim_disk *disk = r->disk;
+	if (!r->io) {
+		request_free(r);
+		return;
+	}
+	if (disk->watch && r->op != RT_IO_READ)
+		disk->watch(disk->watch_ctx, disk);
+	list_del(&r->link);
+	request_complete(r);
 	if (disk->node->paused)
 		list_add_tail(&disk->untold, &r->link);
 	else
 		request_tell(r);
+}
+
+static void watch_after(void *arg)
+{
+	struct sim_disk *disk = arg;
+	if (disk->watch)
+		disk->watch(disk->watch_ctx, disk);
+}
+
+/* Who watches the disk does that from the loop's stack: so right after such a write, and not during it. */
+bool disk_op_try(struct rt_io *io)
+{
+	struct sim_disk *disk = disk_of(io->disk);
+	if (!sim_chance(disk->node->sim, disk->faults.at_once_one_in))
+		return false;
+	struct request *r = request_begin(io);
+	request_complete(r);
+	io->result = r->result;
+	request_free(r);
+	if (io->op == RT_IO_WRITE)
+		sim_after(disk->node->sim, 0, watch_after, disk);
+	return true;
 }
 
 void node_disks_tell(struct sim_node *node)

@@ -158,6 +158,7 @@ static const struct rt_ops sim_ops = {
 	.disk_grow = disk_op_grow,
 	.disk_probe = disk_op_probe,
 	.io_submit = disk_op_submit,
+	.io_try = disk_op_try,
 	.listen = net_op_listen,
 	.listener_address = net_op_listener_address,
 	.accept = net_op_accept,

@@ -76,6 +76,7 @@ void disk_op_close(struct rt_disk *base);
 int disk_op_grow(struct rt_disk *base, uint64_t size_bytes);
 int disk_op_probe(struct rt *rt, const char *path, char *what, size_t what_size_bytes);
 void disk_op_submit(struct rt_io *io);
+bool disk_op_try(struct rt_io *io);
 void node_disks_crash(struct sim_node *node, bool power_cut);
 void node_disks_free(struct sim_node *node);
 /* Say what was done while the node was paused. */

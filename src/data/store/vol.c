@@ -174,6 +174,17 @@ int io_batch_wait(struct io_batch *b)
 	return b->err;
 }
 
+int io_batch_run(struct io_batch *b)
+{
+	uint32_t first = 0;
+	group_add(&b->group, b->count);
+	if (b->count > 0 && rt_io_try(&b->ios[0].io))
+		batch_io_done(&b->ios[first++].io);
+	for (uint32_t i = first; i < b->count; i++)
+		rt_io_submit(&b->ios[i].io);
+	return io_batch_wait(b);
+}
+
 /* ---- reading -------------------------------------------------------------------------------------------------------------- */
 
 /* Bytes [from, to) of the cluster, clipped to one block. */
@@ -232,10 +243,8 @@ int cluster_read(struct pool *pool, resolve_top_fn *top, void *ctx, uint32_t ind
 			read_add(pool, &b, &r, block * POOL_BLOCK_BYTES, (block + 1) * POOL_BLOCK_BYTES,
 				 data + block * POOL_BLOCK_BYTES);
 	}
-	if (!err) {
-		io_batch_submit(&b);
-		err = io_batch_wait(&b);
-	}
+	if (!err)
+		err = io_batch_run(&b);
 	space_read_leave(pool->space, ticket);
 	return err;
 }
@@ -257,34 +266,24 @@ static int read_some(struct vol *vol, uint8_t *data, uint64_t offset_bytes, uint
 		offset_bytes += c.len_bytes;
 		len_bytes -= c.len_bytes;
 	}
-	if (!err) {
-		io_batch_submit(&b);
-		err = io_batch_wait(&b);
-	}
+	if (!err)
+		err = io_batch_run(&b);
 	free(ios);
 	return err;
 }
 
-/* The common case: all in one cluster and from one place, or nothing stored. */
+/* The common case: all in one cluster. */
 static int read_small(struct vol *vol, uint8_t *data, const struct cut *c)
 {
 	struct resolved r;
 	int err = resolve_to_read(vol->pool, vol_top, vol, c->index, c->mask, &r);
 	if (err)
 		return err;
-	if (r.part_count == 1 && r.masks[0] == c->mask)
-		return rt_disk_read(vol->pool->disk, data, c->len_bytes,
-				    (uint64_t)r.clusters[0] * POOL_CLUSTER_BYTES + c->offset_bytes);
-	if (r.part_count == 0) {
-		memset(data, 0, c->len_bytes);
-		return 0;
-	}
 	struct batch_io ios[BLOCKS_PER_CLUSTER];
 	struct io_batch b;
 	io_batch_init(&b, ios, BLOCKS_PER_CLUSTER);
 	read_add(vol->pool, &b, &r, c->offset_bytes, c->offset_bytes + c->len_bytes, data);
-	io_batch_submit(&b);
-	return io_batch_wait(&b);
+	return io_batch_run(&b);
 }
 
 int vol_read_stored(struct vol *vol, uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes)

@@ -60,6 +60,8 @@ void io_batch_add(struct io_batch *b, struct rt_disk *disk, enum rt_io_op op, vo
 		  uint64_t offset_bytes, uint64_t len_bytes, unsigned flags);
 void io_batch_submit(struct io_batch *b);
 int io_batch_wait(struct io_batch *b); /* Suspends. Each io's own result is in ios[].io. */
+/* Both, for who has nothing to do in between. Suspends, unless the disk can do it at once (rt_io_try). */
+OX_CHECKED int io_batch_run(struct io_batch *b);
 
 /* Read blocks of one cluster as readers of the chain see them, into cluster-relative places of `data` (a whole cluster).
  * Suspends. */

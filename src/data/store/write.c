@@ -130,8 +130,7 @@ static int try_in_place(struct pool *pool, struct layer *head, const uint8_t *da
 			io_batch_add(&b, pool->disk, RT_IO_WRITE, (void *)(uintptr_t)data,
 				     place_bytes(clusters[i], &cuts[i]), cuts[i].len_bytes,
 				     by_device && !MUTANT(17) ? RT_IO_FUA : 0);
-		io_batch_submit(&b);
-		err = io_batch_wait(&b);
+		err = io_batch_run(&b);
 	}
 	while (count > 0)
 		inplace_leave(pool->ops, head, cuts[--count].index);

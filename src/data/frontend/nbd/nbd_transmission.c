@@ -348,7 +348,7 @@ static int take_request(struct nbd_conn *c, struct nbd_command *command)
 	r->context_mask = context_mask;
 	int err = payload_bytes > 0 ? receive_payload(c, r) : 0;
 	if (err == 0)
-		fiber_spawn(c->server->rt, "nbd-request", request_run, r);
+		fiber_begin("nbd-request", request_run, r);
 	return err;
 }
 

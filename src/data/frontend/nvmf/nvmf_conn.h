@@ -267,7 +267,7 @@ void nvmf_request_free(struct nvmf_request *r);
 OX_CHECKED int nvmf_payload_get(struct nvmf_request *r, uint64_t bytes);
 /* The same for data that came in a capsule (at most NVMF_CAPSULE_MAX), without waiting: from beyond the budget if need be. */
 void nvmf_payload_get_capsule(struct nvmf_request *r, uint64_t bytes);
-/* Start its fiber: data, then nvmf_io_run() or nvmf_admin_run(), then the answer. */
+/* Start its fiber: data, then nvmf_io_run() or nvmf_admin_run(), then the answer. Suspends: an I/O command is begun at once, and may be gone. */
 void nvmf_request_start(struct nvmf_request *r);
 /* Data came for a request in state NVMF_AWAITING_DATA: all of it. */
 void nvmf_request_data_done(struct nvmf_request *r);

@@ -269,6 +269,8 @@ void nvmf_request_start(struct nvmf_request *r)
 		       (fctype == NVME_FABRICS_AUTH_SEND || fctype == NVME_FABRICS_AUTH_RECEIVE);
 	if (is_auth) /* foreign libraries, where offloading is a plain call */
 		fiber_spawn_big(rt, "nvmf-auth", request_run, r);
+	else if (r->conn->qid == NVME_ADMIN_QUEUE)
+		fiber_spawn(rt, "nvmf-admin", request_run, r);
 	else
-		fiber_spawn(rt, "nvmf-request", request_run, r);
+		fiber_begin("nvmf-request", request_run, r);
 }
