@@ -1,5 +1,6 @@
 /* base_test.c: the small things everything stands on. */
 #include "base/base64.h"
+#include "base/bet.h"
 #include "base/bytes.h"
 #include "base/crc32c.h"
 #include "base/hist.h"
@@ -166,4 +167,48 @@ TEST(bytes_survive_base64_and_nothing_else_is_read_as_them)
 	static const char *const wrong[] = {"b3h", "b3h=b3hi", "b===", "b3h*", "b3i=", "IR==", "b3hi\n"};
 	for (size_t i = 0; i < ARRAY_COUNT(wrong); i++)
 		CHECK_ERR(base64_decode(wrong[i], strlen(wrong[i]), back, &len_bytes), OXE_INVAL);
+}
+
+/* Of so many chances, how many were taken; `is_won(i)` says how each ended. */
+static unsigned tries_of(struct bet *b, unsigned chances, bool (*is_won)(unsigned i))
+{
+	unsigned tries = 0;
+	for (unsigned i = 0; i < chances; i++) {
+		if (!bet_wanted(b))
+			continue;
+		tries++;
+		bet_learn(b, is_won(i));
+	}
+	return tries;
+}
+
+static bool never(unsigned i)
+{
+	(void)i;
+	return false;
+}
+
+static bool always(unsigned i)
+{
+	(void)i;
+	return true;
+}
+
+static bool every_other(unsigned i)
+{
+	return i % 2;
+}
+
+static bool nearly_always(unsigned i)
+{
+	return i % 20;
+}
+
+TEST(a_bet_is_made_only_where_it_nearly_always_pays)
+{
+	struct bet b = {0};
+	CHECK(tries_of(&b, 100000, never) < 500);
+	CHECK(tries_of(&b, 100000, every_other) < 5000);
+	CHECK(tries_of(&b, 100000, nearly_always) > 90000);
+	CHECK(tries_of(&b, 1000, always) > 700); /* it finds out within BET_SKIP_MAX chances */
 }

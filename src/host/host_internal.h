@@ -2,9 +2,9 @@
 #ifndef OXBOW_HOST_HOST_INTERNAL_H
 #define OXBOW_HOST_HOST_INTERNAL_H
 
+#include "base/bet.h"
 #include "host/host.h"
 #include "host/host_share.h"
-#include "host/host_spin.h"
 #include "rt/rt_platform.h"
 
 #include <liburing.h>
@@ -69,9 +69,9 @@ struct host {
 	uint32_t open_objects;	/* disks and connections */
 	struct host_ublk *ublk; /* the way to the ublk driver; NULL until asked for */
 
-	struct host_spin spin[2]; /* [1]: while the disk is at work */
-	uint32_t disk_in_flight;  /* requests the kernel has */
-	uint32_t last_reaped;	  /* completions of the last turn */
+	struct bet spin[2];	 /* [1]: while the disk is at work */
+	uint32_t disk_in_flight; /* requests the kernel has */
+	uint32_t last_reaped;	 /* completions of the last turn */
 
 	struct host *to_wake; /* at the end of the turn */
 	struct host_helper *helpers;

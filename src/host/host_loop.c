@@ -25,8 +25,15 @@
 /* For so many turns at most a helper keeps back what is done. */
 #define RETURN_TURNS 16
 
-/* More completions than this in one turn: see spin_pays(). */
-#define SPIN_REAPED_MAX 2
+/*
+ * To sleep and be woken costs 10 to 25 µs on a virtual machine (the processor halts and is kicked awake); a client that sends its next request at
+ * once is often back sooner. Looking again before sleeping costs SPIN_NS in vain, and saves half of that in time: it is a bet (base/bet.h). The
+ * disk and everything else are remembered apart, because a wait with disk I/O under way ends on the disk's time. A disk is looked for no longer
+ * than it takes to be woken: one that answers within 40 µs made a 4 KiB read at depth 1 no faster, and a quarter dearer.
+ */
+#define SPIN_NS		40000ull /* twice what a client on the same machine takes to come back */
+#define SPIN_DISK_NS	12000ull /* with disk I/O under way */
+#define SPIN_REAPED_MAX 2	 /* more completions than this in one turn: see spin_pays() */
 
 _Noreturn static void host_die(const char *what, int os_errno)
 {
@@ -448,8 +455,8 @@ static bool spin(struct host *h, uint64_t limit_ns)
 static bool spin_pays(struct host *h)
 {
 	bool for_disk = h->disk_in_flight > 0;
-	struct host_spin *s = &h->spin[for_disk];
-	if (h->last_reaped > SPIN_REAPED_MAX || !ring_is_quiet(h) || !spin_wanted(s))
+	struct bet *s = &h->spin[for_disk];
+	if (h->last_reaped > SPIN_REAPED_MAX || !ring_is_quiet(h) || !bet_wanted(s))
 		return false;
 	if (io_uring_sq_ready(&h->ring)) {
 		int ret = io_uring_submit(&h->ring);
@@ -459,7 +466,7 @@ static bool spin_pays(struct host *h)
 			return true;
 	}
 	bool came = spin(h, for_disk ? SPIN_DISK_NS : SPIN_NS);
-	spin_learn(s, came);
+	bet_learn(s, came);
 	return came;
 }
 
