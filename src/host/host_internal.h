@@ -194,6 +194,7 @@ void host_listeners_free(struct host *h);
 int host_connect(struct rt *rt, const char *address, uint64_t deadline_ns, struct rt_conn **out);
 int host_recv(struct rt_conn *c, void *data, size_t len_bytes, size_t *got_bytes);
 int host_send(struct rt_conn *c, const struct rt_iovec *parts, size_t part_count);
+bool host_conn_is_behind(const struct rt_conn *c);
 void host_conn_shutdown(struct rt_conn *c);
 void host_conn_close(struct rt_conn *c);
 const char *host_conn_peer(const struct rt_conn *c);

@@ -571,6 +571,7 @@ static const struct rt_ops host_ops = {
 	.connect = host_connect,
 	.recv = host_recv,
 	.send = host_send,
+	.conn_is_behind = host_conn_is_behind,
 	.conn_shutdown = host_conn_shutdown,
 	.conn_close = host_conn_close,
 	.conn_peer = host_conn_peer,

@@ -18,10 +18,12 @@
 #include "host/host_addr.h"
 #include "host/host_survivor.h"
 
+#include <linux/sockios.h>
 #include <netinet/tcp.h>
 #include <poll.h>
 #include <stdio.h>
 #include <sys/epoll.h>
+#include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -43,7 +45,7 @@ static_assert(sizeof(struct rt_iovec) == sizeof(struct iovec) &&
 struct host_conn {
 	struct rt_conn conn;
 	int fd;
-	bool shut, receiving, sending;
+	bool is_unix, shut, receiving, sending;
 	bool is_shared; /* with the survivor: host_survivor.h */
 	char peer[ADDR_TEXT_SIZE], local[ADDR_TEXT_SIZE];
 };
@@ -79,13 +81,17 @@ static void local_describe(int fd, char text[ADDR_TEXT_SIZE])
 		addr_format(&addr, text);
 }
 
+static bool socket_is_unix(int fd)
+{
+	int domain = 0;
+	socklen_t len_bytes = sizeof(domain);
+	return getsockopt(fd, SOL_SOCKET, SO_DOMAIN, &domain, &len_bytes) == 0 && domain == AF_UNIX;
+}
+
 /* Beyond the system's limit if we may, else up to it. TCP finds a good size by itself, and fixing one would end that. */
 static void send_buffer_widen(int fd)
 {
-	int domain = 0, bytes = UNIX_SEND_BYTES;
-	socklen_t len_bytes = sizeof(domain);
-	if (getsockopt(fd, SOL_SOCKET, SO_DOMAIN, &domain, &len_bytes) || domain != AF_UNIX)
-		return;
+	int bytes = UNIX_SEND_BYTES;
 	if (setsockopt(fd, SOL_SOCKET, SO_SNDBUFFORCE, &bytes, sizeof(bytes)))
 		setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &bytes, sizeof(bytes));
 }
@@ -93,11 +99,12 @@ static void send_buffer_widen(int fd)
 static struct rt_conn *conn_new(struct rt *rt, int fd)
 {
 	struct host_conn *c = mem_alloc(sizeof(*c));
-	*c = (struct host_conn){.conn = {.rt = rt}, .fd = fd};
+	*c = (struct host_conn){.conn = {.rt = rt}, .fd = fd, .is_unix = socket_is_unix(fd)};
 	int on = 1;
-	setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on,
-		   sizeof(on)); /* refused by unix sockets, which need none */
-	send_buffer_widen(fd);
+	if (c->is_unix)
+		send_buffer_widen(fd);
+	else
+		setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
 	peer_describe(fd, c->peer);
 	local_describe(fd, c->local);
 	host_of(rt)->open_objects++;
@@ -205,6 +212,14 @@ int host_send(struct rt_conn *conn, const struct rt_iovec *parts, size_t part_co
 	}
 	c->sending = false;
 	return result;
+}
+
+/* A unix socket is charged for what it has sent until that is read. Of TCP the same question tells only what has not arrived. */
+bool host_conn_is_behind(const struct rt_conn *conn)
+{
+	const struct host_conn *c = container_of(conn, const struct host_conn, conn);
+	int bytes = 0;
+	return c->is_unix && ioctl(c->fd, SIOCOUTQ, &bytes) == 0 && bytes > 0;
 }
 
 /* Wakes whoever waits on the socket, with end of stream or EPIPE. */

@@ -918,6 +918,40 @@ TEST(the_peers_orderly_end_is_zero_bytes)
 	run(peer_end);
 }
 
+static bool is_behind_until_read(const char *address)
+{
+	struct rt_listener *l;
+	struct rt_conn *near, *far;
+	char bytes[2] = "ab";
+	size_t got;
+	CHECK_OK(rt_listen(rt_current(), address, &l));
+	CHECK_OK(rt_connect(rt_current(), rt_listener_address(l), soon(), &near));
+	CHECK_OK(rt_accept(l, &far));
+	CHECK(!rt_conn_is_behind(far));
+	CHECK_OK(rt_send(far, &(struct rt_iovec){bytes, 2}, 1));
+	CHECK_OK(rt_recv(near, bytes, 1, &got));
+	bool is_behind = rt_conn_is_behind(far);
+	CHECK_OK(rt_recv(near, bytes, 1, &got));
+	CHECK(!rt_conn_is_behind(far));
+	rt_conn_close(near);
+	rt_conn_close(far);
+	rt_listener_close(l);
+	return is_behind;
+}
+
+static void peers_behind(void)
+{
+	char address[200];
+	snprintf(address, sizeof(address), "unix:%s", scratch_path("behind"));
+	CHECK(is_behind_until_read(address));
+	CHECK(!is_behind_until_read("tcp:127.0.0.1:0"));
+}
+
+TEST(a_unix_socket_knows_whether_its_peer_has_read_everything)
+{
+	run(peers_behind);
+}
+
 static void connect_errors(void)
 {
 	struct rt *rt = rt_current();

@@ -254,6 +254,11 @@ int rt_send(struct rt_conn *c, const struct rt_iovec *parts, size_t part_count)
 	return c->rt->ops->send(c, parts, part_count);
 }
 
+bool rt_conn_is_behind(const struct rt_conn *c)
+{
+	return c->rt->ops->conn_is_behind(c);
+}
+
 void rt_conn_shutdown(struct rt_conn *c)
 {
 	c->rt->ops->conn_shutdown(c);

@@ -62,6 +62,7 @@ struct rt_ops {
 	int (*connect)(struct rt *rt, const char *address, uint64_t deadline_ns, struct rt_conn **out);
 	int (*recv)(struct rt_conn *c, void *data, size_t len_bytes, size_t *got_bytes);
 	int (*send)(struct rt_conn *c, const struct rt_iovec *parts, size_t part_count);
+	bool (*conn_is_behind)(const struct rt_conn *c);
 	void (*conn_shutdown)(struct rt_conn *c);
 	void (*conn_close)(struct rt_conn *c);
 	const char *(*conn_peer)(const struct rt_conn *c);

@@ -166,6 +166,7 @@ static const struct rt_ops sim_ops = {
 	.connect = net_op_connect,
 	.recv = net_op_recv,
 	.send = net_op_send,
+	.conn_is_behind = net_op_is_behind,
 	.conn_shutdown = net_op_shutdown,
 	.conn_close = net_op_close,
 	.conn_peer = net_op_peer,

@@ -382,6 +382,12 @@ const char *net_op_peer(const struct rt_conn *c)
 	return end_of(c)->peer_text;
 }
 
+/* Only TCP has a local address. */
+bool net_op_is_behind(const struct rt_conn *c)
+{
+	return !end_of(c)->local_text[0] && end_of(c)->outstanding_bytes > 0;
+}
+
 const char *net_op_local(const struct rt_conn *c)
 {
 	return end_of(c)->local_text;

@@ -147,6 +147,12 @@ static int test_send(struct rt_conn *conn, const struct rt_iovec *parts, size_t 
 	return err;
 }
 
+static bool test_conn_is_behind(const struct rt_conn *conn)
+{
+	const struct rt_conn_mem *c = container_of(conn, const struct rt_conn_mem, conn);
+	return strncmp(c->local, "tcp:", 4) != 0 && c->wire->to[1 - c->side].len > 0;
+}
+
 /* Who comes to a loopback address is on it; others come from one host elsewhere. */
 static const char *test_conn_peer(const struct rt_conn *conn)
 {
@@ -354,6 +360,7 @@ static const struct rt_ops test_ops = {
 	.connect = test_connect,
 	.recv = test_recv,
 	.send = test_send,
+	.conn_is_behind = test_conn_is_behind,
 	.conn_shutdown = test_conn_shutdown,
 	.conn_close = test_conn_close,
 	.conn_peer = test_conn_peer,

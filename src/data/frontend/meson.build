@@ -15,7 +15,7 @@ test('tls', executable('tls_test', '../tls/tls_test.c',
   dependencies: [tls_dep, engine_test_dep, test_dep]), suite: 'unit', timeout: 60)
 
 nbd_lib = static_library('nbd',
-  'nbd/nbd_command.c', 'nbd/nbd_handshake.c', 'nbd/nbd_meta.c', 'nbd/nbd_reply.c',
+  'nbd/nbd_command.c', 'nbd/nbd_handshake.c', 'nbd/nbd_linger.c', 'nbd/nbd_meta.c', 'nbd/nbd_reply.c',
   'nbd/nbd_server.c', 'nbd/nbd_tls.c', 'nbd/nbd_transmission.c',
   include_directories: inc, dependencies: frontend_dep)
 nbd_dep = declare_dependency(link_with: nbd_lib, dependencies: frontend_dep)

@@ -77,6 +77,7 @@ struct nbd_stats {
 	uint64_t connections_accepted, connections_refused; /* refused: beyond connections_max */
 	uint64_t connections_dropped;			    /* for breaking the protocol, or its pace */
 	uint64_t requests;
+	uint64_t lingers; /* times that requests were left to gather (nbd_linger.c) */
 	uint32_t connections;
 };
 /* A connection that has its export. Pointers are good for the call. */

@@ -5,11 +5,13 @@
  *     nbd_handshake.c     options, until an export is agreed upon
  *     nbd_meta.c          metadata contexts: which there are, which were chosen, and BLOCK_STATUS
  *     nbd_transmission.c  receives requests and carries them out
+ *     nbd_linger.c        lets the requests of a client that is behind gather
  *     nbd_reply.c         replies: built, queued, gathered, sent
  */
 #ifndef OXBOW_DATA_FRONTEND_NBD_NBD_CONN_H
 #define OXBOW_DATA_FRONTEND_NBD_NBD_CONN_H
 
+#include "base/bet.h"
 #include "data/frontend/nbd/nbd.h"
 #include "data/frontend/nbd/nbd_command.h"
 #include "data/frontend/link.h"
@@ -54,6 +56,14 @@ struct nbd_context {
 	char snapshot[POOL_NAME_MAX + 1]; /* empty: base:allocation */
 };
 
+/* See nbd_linger.c. */
+struct nbd_linger {
+	struct bet bet;
+	bool is_open; /* the bet: it lingered, and what gathered is being counted */
+	uint64_t requests,
+		bytes; /* since the receiver last had nothing at hand; bytes: to be read or written */
+};
+
 struct nbd_conn {
 	struct nbd_server *server;
 	struct list link_in_server;
@@ -79,7 +89,8 @@ struct nbd_conn {
 	struct waitq room; /* the receiver, while requests_max are in flight */
 	struct list replies, free_requests;
 	bool is_sending, is_broken; /* broken: nothing can be sent any more */
-	struct rt_group requests;   /* request and sender fibers */
+	struct nbd_linger linger;
+	struct rt_group requests; /* request and sender fibers */
 };
 
 /* A request from its header to the end of its reply. Pooled by its connection. */
@@ -141,6 +152,13 @@ void nbd_status_answer(struct nbd_request *r);
 
 /* Suspends until the client disconnects or is dropped, and all it asked for has been carried out. */
 void nbd_transmission(struct nbd_conn *c);
+
+/* ---- nbd_linger.c ------------------------------------------------------------------------------------------------------ */
+
+/* The receiver has nothing at hand, and is about to ask the socket for a request. Suspends for a moment where that pays. */
+void nbd_linger(struct nbd_conn *c);
+/* It has taken one. */
+void nbd_linger_count(struct nbd_conn *c, const struct nbd_command *command);
 
 /* ---- nbd_reply.c ------------------------------------------------------------------------------------------------------- */
 

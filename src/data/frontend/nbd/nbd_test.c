@@ -864,6 +864,66 @@ WITH_SERVER(what_is_served_and_is_lost_ends_the_connection_and_is_no_error)
 	}
 }
 
+/* ---- lingering ------------------------------------------------------------------------------------------------------------- */
+
+#define PACED_REQUESTS 4000
+
+struct pace {
+	uint64_t waited_ns; /* for replies */
+	uint64_t lingers;
+};
+
+/* A client that keeps `depth` reads in flight and takes each_ns for each reply. The server takes no time here: all waiting is for its lingering. */
+static struct pace paced(unsigned depth, uint64_t each_ns, size_t len_bytes)
+{
+	struct client c = attached(FORM_SIMPLE);
+	struct nbd_stats before, after;
+	uint64_t began_ns = rt_now_ns(rt_current());
+	nbd_server_stats(t.server, &before);
+	for (unsigned i = 0; i < PACED_REQUESTS + depth; i++) {
+		struct reply r = {0};
+		if (i >= depth) {
+			client_reply(&c, &r, len_bytes);
+			CHECK_EQ(r.error, 0);
+			free(r.data);
+			fiber_sleep(each_ns);
+		}
+		if (i < PACED_REQUESTS)
+			client_request(&c, 0, NBD_CMD_READ, i, 0, len_bytes, NULL, 0);
+	}
+	uint64_t took_ns = rt_now_ns(rt_current()) - began_ns;
+	nbd_server_stats(t.server, &after);
+	client_disconnect(&c);
+	return (struct pace){took_ns - PACED_REQUESTS * each_ns, after.lingers - before.lingers};
+}
+
+WITH_SERVER(a_client_that_is_behind_with_its_replies_is_served_by_the_handful_and_does_not_wait_for_that)
+{
+	struct pace p = paced(32, 10 * NS_PER_US, 512);
+	CHECK(p.lingers > PACED_REQUESTS / 10 && p.lingers < PACED_REQUESTS / 4);
+	CHECK(p.waited_ns <= 80 * NS_PER_US); /* once, when it begins and has no replies to read yet */
+}
+
+WITH_SERVER(a_client_with_one_request_at_a_time_is_never_kept_waiting)
+{
+	struct pace p = paced(1, 10 * NS_PER_US, 512);
+	CHECK_EQ(p.lingers, 0);
+	CHECK_EQ(p.waited_ns, 0);
+}
+
+WITH_SERVER(a_client_that_runs_dry_while_its_requests_gather_is_soon_served_at_once)
+{
+	for (unsigned depth = 2; depth <= 32; depth++)
+		for (uint64_t each_us = 1; each_us <= 16; each_us *= 2)
+			CHECK(paced(depth, each_us * NS_PER_US, 512).waited_ns <
+			      PACED_REQUESTS * (each_us * NS_PER_US / 50 + NS_PER_US / 2));
+}
+
+WITH_SERVER(requests_that_come_by_the_hundred_are_not_left_to_gather)
+{
+	CHECK(paced(120, NS_PER_US, 512).lingers < PACED_REQUESTS / 150);
+}
+
 /* ---- the server -------------------------------------------------------------------------------------------------------------- */
 
 WITH_OPTIONS(ten_thousand_connections_take_each_others_place_and_clients_are_served_beside_them,

@@ -359,6 +359,8 @@ static int receive_request(struct nbd_conn *c, bool *after_large, bool *is_disco
 	bool extended = c->form == NBD_FORM_EXTENDED;
 	size_t header_bytes = nbd_header_bytes(extended);
 	struct nbd_command command;
+	if (link_buffered(&c->link) == 0)
+		nbd_linger(c);
 	int err = link_fill(&c->link, header_bytes, *after_large);
 	if (err)
 		return err;
@@ -367,6 +369,7 @@ static int receive_request(struct nbd_conn *c, bool *after_large, bool *is_disco
 	if (!has_magic)
 		return nbd_drop(c, "a request without its magic number");
 	c->server->stats.requests++;
+	nbd_linger_count(c, &command);
 	*is_disconnect = command.type == NBD_CMD_DISC;
 	if (*is_disconnect)
 		return 0;
