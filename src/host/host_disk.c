@@ -279,6 +279,7 @@ void host_io_submit(struct rt_io *io)
 	struct host *h = host_of(d->disk.rt), *helper;
 	bool changes = io->op == RT_IO_WRITE || io->op == RT_IO_DISCARD;
 	bool transfers = io->op == RT_IO_READ || io->op == RT_IO_WRITE;
+	h->trial.bytes += transfers ? io->len_bytes : 0;
 	if (d->read_only && changes) {
 		host_io_finish_later(h, io, OXE_ROFS);
 	} else if (d->mem) {
@@ -306,10 +307,12 @@ void host_io_submit(struct rt_io *io)
 bool host_io_try(struct rt_io *io)
 {
 	struct host_disk *d = disk_of(io->disk);
+	struct host *h = host_of(d->disk.rt);
 	if (!d->disk.info.never_waits || (d->read_only && io->op == RT_IO_WRITE))
 		return false;
-	if (!d->mem && can_be_given(d, io) && host_of(d->disk.rt)->helper_count > 0)
+	if (!d->mem && can_be_given(d, io) && host_may_give(h))
 		return false;
+	h->trial.bytes += io->len_bytes;
 	io->result = d->mem ? mem_disk_io(d, io) : memory_file_io(d, io);
 	return true;
 }

@@ -79,6 +79,7 @@ struct host {
 	bool gives_always;
 	uint32_t copies; /* that helpers are to make: errands that wait for nobody but them */
 	struct host_load load;
+	struct host_trial trial;
 	/* Of a helper: errands that are done and not told yet; and the bytes of all that it has begun. */
 	struct {
 		struct host *home;
@@ -124,6 +125,8 @@ struct rt *host_helper_new(void);
 
 OX_CHECKED int host_helpers_start(struct host *h, unsigned count);
 void host_helpers_stop(struct host *h);
+/* Would a helper be given something now, if it had room? */
+bool host_may_give(struct host *h);
 /* Somebody to copy so many bytes for us, who must then be given that errand; NULL: do it yourself. */
 struct host *host_helper_find(struct host *h, uint64_t len_bytes);
 /* By a helper: it is at it. */

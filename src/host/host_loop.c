@@ -525,8 +525,10 @@ void host_rt_run(struct rt *rt)
 	rt_core_enter(rt);
 	while (!atomic_load_explicit(&h->stopping, memory_order_relaxed)) {
 		rt->now_ns = clock_ns(CLOCK_MONOTONIC);
-		if (h->helper_count > 0)
+		if (h->helper_count > 0) {
 			load_work(&h->load, rt->now_ns);
+			trial_tick(&h->trial, rt->now_ns);
+		}
 		cqes_reap(h);
 		inbox_open(h);
 		done_ios_run(h);

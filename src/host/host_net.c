@@ -187,6 +187,7 @@ static int send_once(struct host_conn *c, const struct send_cursor *at)
 	struct host_wait wait;
 	struct host *h = host_of(c->conn.rt), *helper = host_helper_find(h, len_bytes);
 	struct io_uring_sqe errand = {0}, *sqe = helper ? &errand : host_sqe(h);
+	h->trial.bytes += len_bytes;
 	if (msg.msg_iovlen == 1)
 		io_uring_prep_send(sqe, c->fd, window[0].iov_base, window[0].iov_len,
 				   MSG_NOSIGNAL | MSG_WAITALL);

@@ -81,15 +81,18 @@ static bool has_room(struct host_helper *helper)
 }
 
 /* Who has nothing else to do would only wait for the helper. */
-static bool may_give(struct host *h)
+bool host_may_give(struct host *h)
 {
-	return h->gives_always || (load_is_high(&h->load) && host_has_more_to_do(h));
+	if (h->helper_count == 0)
+		return false;
+	return h->gives_always ||
+	       (trial_wants_help(&h->trial) && load_is_high(&h->load) && host_has_more_to_do(h));
 }
 
 /* The first that has room: the others may sleep. */
 struct host *host_helper_find(struct host *h, uint64_t len_bytes)
 {
-	if (h->helper_count == 0 || !may_give(h))
+	if (!host_may_give(h))
 		return NULL;
 	for (unsigned i = 0; i < h->helper_count; i++) {
 		if (!has_room(&h->helpers[i]))

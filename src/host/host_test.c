@@ -1107,12 +1107,33 @@ TEST(a_reactor_shares_when_it_has_been_busy_for_a_while_and_not_with_one_request
 		{20000, 10000, 0, 100000, false}, /* two thirds of the time */
 		{20000, 5000, 0, 100000, true},	  /* four fifths */
 		{8000, 0, 20000, 100000, true},	  /* it stood still because a helper was not done */
-		{8000, 0, 300000, 100000, false}, /* it got no processor */
 		{NS_PER_S, 100000, 0, 1, false},  /* what was long ago is soon forgotten */
 	};
 	for (size_t i = 0; i < ARRAY_COUNT(rows); i++)
 		CHECK_EQ(shares_after(rows[i].work_ns, rows[i].rest_ns, rows[i].wait_ns, rows[i].times),
 			 rows[i].shares);
+}
+
+/* Of 1,000 windows, in how many is there help, if so much gets done with it for 100 without? */
+static unsigned windows_helped(struct host_trial *t, uint64_t helped_bytes)
+{
+	unsigned helped = 0;
+	for (unsigned i = 0; i < 1000; i++) {
+		helped += trial_wants_help(t);
+		t->bytes = trial_wants_help(t) ? helped_bytes : 100;
+		trial_tick(t, t->began_ns + SHARE_WINDOW_NS);
+	}
+	return helped;
+}
+
+TEST(a_reactor_takes_help_for_as_long_as_more_gets_done_with_it)
+{
+	struct host_trial t = {0};
+	CHECK(windows_helped(&t, 150) > 950);
+	CHECK(windows_helped(&t, 0) < 70); /* the helper gets no processor */
+	CHECK(windows_helped(&t, 70) < 40);
+	CHECK(windows_helped(&t, 100) < 40); /* the clients ask for no more */
+	CHECK(windows_helped(&t, 110) > 930);
 }
 
 #define SHARED_FIBERS 32u
