@@ -17,6 +17,8 @@ from harness import GIB, MIB  # noqa: E402
 
 BENCH = os.path.join(harness.BUILD, "cmd", "oxbow-bench")
 PINGPONG = os.path.join(harness.BUILD, "tests", "pingpong")
+ENGINE_COST = os.path.join(harness.BUILD, "tests", "engine_cost")
+PEER = {("read", 32): 600000, ("read", 128): 600000, ("write", 32): 600000, ("write", 128): 800000}  # SPDK, a memory disk, two cores of this class
 CONGESTION = "/proc/sys/net/ipv4/tcp_congestion_control"
 CAPSULE, RESPONSE = 72, 24  # bytes of a command and of a response on the wire, beside the data
 
@@ -108,7 +110,9 @@ class Reactors(Served):
 
 
 class Pingpong:
-    name = "pingpong (TCP alone)"
+    def __init__(self, memory_bytes=0):
+        self.name = "pingpong and one copy" if memory_bytes else "pingpong (TCP alone)"
+        self.memory_bytes = memory_bytes
 
     def start(self):
         pass
@@ -117,7 +121,8 @@ class Pingpong:
         ask, answer = row.pingpong()
         connections = min(row.queues, row.depth)  # its depth is that of each
         out = subprocess.run([PINGPONG, "--ask", str(ask), "--answer", str(answer), "--depth", str(row.depth // connections), "--connections",
-                              str(connections), "--time", str(seconds)], capture_output=True, text=True, check=True).stdout
+                              str(connections), "--time", str(seconds), "--memory", str(self.memory_bytes // MIB)],
+                             capture_output=True, text=True, check=True).stdout
         rate, p50, p99, host, server = map(float, re.search(
             r": ([\d.]+)/s, p50 ([\d.]+) p99 ([\d.]+) us, CPU s per million: client ([\d.]+) server ([\d.]+)", out).groups())
         return {"iops": rate, "mib_s": rate * row.block_bytes / MIB, "p50_us": p50, "p99_us": p99, "server_us": server,
@@ -176,10 +181,12 @@ What was tried, each beside the unchanged program in 7 to 15 alternating rounds 
 | the host sends what is submitted together by one of 4 queues, not by each in turn | 1.9 to 2.3x | 1.2 to 1.3x | kept |
 | the host sends a third of its commands at a time | 1.1 to 1.3x | 1.0 to 1.1x | kept |
 | more parts to a send, and transparent huge pages under a memory pool | 1.1x | 1.1x | kept |
+| a command is begun as it is taken apart, and memory is read or written without suspending | 1.1 to 1.2x | 1.1 to 1.2x | kept |
+| writing to a memory pool past the caches, without a fence after each block | 1.1x | 1.1x | kept |
 | the target answers after every 16 commands | 1.0x | 0.8 to 1.0x | |
 | receives of 64 KiB at most | 1.0 to 1.1x | 0.8 to 1.0x | |
 | looking for work for 200 µs before sleeping | 1.0 to 1.1x | 1.1x | not worth the CPU time |
-| copying to and from a memory pool past the caches, or by `rep movsb` | 0.95 to 1.1x | 1.0x | |
+| copying to and from a memory pool by `rep movsb` | 0.95 to 1.1x | 1.0x | |
 | prefetching a block of a memory pool | 0.9x | 1.1x | |"""
 
 
@@ -218,6 +225,37 @@ def speed_cell(row, found, ceiling):
     return f"{figure}{share}, p50 {found['p50_us']:.0f}, p99 {found['p99_us']:.0f} µs"
 
 
+def goal_line(title, value, wanted, text, more_is_better=True):
+    is_met = value >= wanted if more_is_better else value <= wanted
+    return [title, text.format(value), text.format(wanted), "met" if is_met else "**missed**"]
+
+
+def goal_lines(found, names):
+    bare, copying, memory, _, disk, raw = names
+    lines = []
+    for kind in ("read", "write"):
+        rate = {(depth, name): found[f"4 KiB random {kind}, depth {depth}, 1 queue", name]["iops"] for depth in (1, 32, 128) for name in names}
+        lines += [goal_line(f"4 KiB {kind}, depth {depth}, memory pool: the peer's figure", rate[depth, memory], PEER[kind, depth], "{:,.0f}/s") for depth in (32, 128)]
+        lines.append(goal_line(f"4 KiB {kind}, depth 128, memory pool: share of pingpong (with one copy it has {rate[128, copying] / rate[128, bare]:.2f})",
+                               rate[128, memory] / rate[128, bare], 0.8, "{:.2f}"))
+        lines.append(goal_line(f"4 KiB {kind}, depth 1, on the disk: mean time, over pingpong's plus the raw file's",
+                               (1 / rate[1, disk]) / (1 / rate[1, bare] + 1 / rate[1, raw]), 1.25, "{:.2f}x", more_is_better=False))
+    return lines
+
+
+def hostless_reads(reactors):
+    """(reads a second, µs of CPU for each) of an engine at depth 32 in one process: there a second reactor has a core to itself."""
+    with harness.bench_dir("/dev/shm") as directory:
+        out = subprocess.run([ENGINE_COST, directory, "1", "300", str(reactors)], capture_output=True, text=True, check=True).stdout
+    return [float(text) for text in re.search(r"read  depth 32  store +([\d.]+) a second +([\d.]+) us", out).groups()]
+
+
+def hostless_line(size):
+    rounds = [(*hostless_reads(1), *hostless_reads(2)) for _ in range(size.rounds)]
+    one, one_us, two, two_us = (statistics.median(column) for column in zip(*rounds))
+    return ["4 KiB random read, depth 32, no host (`tests/bench/engine_cost.c`)", f"{one:,.0f}/s", f"{two:,.0f}/s ({two / one:.2f}x)", f"{one_us:.2f}", f"{two_us:.2f}"]
+
+
 def reactors_text(size, table):
     """One reactor beside two, on a file in memory, so that no disk is waited for."""
     with harness.bench_dir("/dev/shm") as directory, cubic():
@@ -230,7 +268,7 @@ def reactors_text(size, table):
             for server in servers:
                 if server.daemon.process:
                     server.daemon.kill()
-    cells = []
+    cells = [hostless_line(size)]
     for row in REACTOR_ROWS:
         one, two = (found[row.title, server.name] for server in servers)
         cells.append([row.title, f"{one['iops']:,.0f}/s", f"{two['iops']:,.0f}/s ({two['iops'] / one['iops']:.2f}x)",
@@ -257,7 +295,7 @@ def text(quick, rounds, table):
                 server.start()
             raw = RawFile(directory, size)
             raw.start()
-            servers = [Pingpong(), *served, raw]
+            servers = [Pingpong(), Pingpong(size.volume_bytes), *served, raw]
             found = measured(servers, size)
             calls = calls_text(served[0], table)
             idle = measure.idle_cpu_percent(served[0].daemon.process.pid, 2 if quick else 10)
@@ -274,8 +312,12 @@ def text(quick, rounds, table):
 
 {table(["", *names], speed)}
 
-In parentheses: the share of what loopback TCP moves by itself, the same bytes in the same pattern (`tests/bench/pingpong.c`). The
-host is oxbow-bench, the connections are TCP on 127.0.0.1 with cubic. Medians of {size.rounds} rounds of {size.seconds} s, {size.volume_bytes // MIB} MiB volumes.
+In parentheses: the share of what loopback TCP moves by itself, the same bytes in the same pattern (`tests/bench/pingpong.c`). It never looks at
+them; with *one copy* its server moves each block to or from a place in {size.volume_bytes // MIB} MiB of memory, and does nothing else. The host is oxbow-bench, the connections are TCP on 127.0.0.1 with cubic. Medians of {size.rounds} rounds of {size.seconds} s, {size.volume_bytes // MIB} MiB volumes.
+
+{table(["goal", "measured", "wanted", ""], goal_lines(found, names))}
+
+The peer is SPDK on a memory disk, measured on another day and not beside us: it cannot be installed here. This machine's speed moves by half between hours.
 
 {table(["µs of CPU an I/O: server / host", *names[:-1]], cost)}
 

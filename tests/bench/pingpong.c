@@ -1,14 +1,18 @@
 /*
  * pingpong.c: what loopback TCP and io_uring allow by themselves: fixed-size asks, fixed-size answers, nothing in between.
  *
- *     build/release/tests/pingpong [--ask BYTES] [--answer BYTES] [--depth N] [--connections N] [--time SECONDS]
+ *     build/release/tests/pingpong [--ask BYTES] [--answer BYTES] [--depth N] [--connections N] [--time SECONDS] [--memory MIB]
  *
  * The figure to hold beside oxbow-bench: a 4 KiB write is 4168 bytes out and 24 back, a read 72 out and 4120 back. The server
  * is a child process, one thread and one ring on each side, with the ring set up as src/host does it. Every answer that has
  * arrived lets one ask follow, all those of one receive in one send, so the batches are those a real host would see.
+ *
+ * Nobody looks at the bytes, and the same ones are sent again and again, out of the processor's cache. With --memory the server has a disk of that
+ * much, and for each ask copies the whole blocks of it, or of its answer, to or from a place drawn at random: the least that a target has to do.
  */
 #include "base/hist.h"
 #include "base/base.h"
+#include "base/prng.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
@@ -17,6 +21,7 @@
 #include <netinet/tcp.h>
 #include <signal.h>
 #include <stdio.h>
+#include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
@@ -25,11 +30,12 @@
 
 #define CONNECTIONS_MAX 64
 #define DEPTH_MAX	1024
+#define BLOCK_BYTES	4096
 #define RECEIVE_BYTES	(256 * KiB)
 
 static struct {
 	size_t ask_bytes, answer_bytes;
-	unsigned depth, connections, time_s;
+	unsigned depth, connections, time_s, memory_mib;
 } options = {.ask_bytes = 4168, .answer_bytes = 24, .depth = 1, .connections = 1, .time_s = 3};
 
 /* One side of a connection: what comes in pieces of in_bytes is answered by pieces of out_bytes. */
@@ -46,6 +52,7 @@ struct side {
 
 static struct io_uring ring;
 static uint8_t *payload; /* what every send sends: its content does not matter */
+static uint8_t *memory;	 /* the server's disk; NULL: none */
 static struct hist latency;
 static uint64_t now_ns;
 
@@ -103,6 +110,25 @@ static void client_answered(struct side *s, uint64_t pieces)
 	}
 }
 
+static size_t block_bytes(void)
+{
+	return u64_align_down(u64_max(options.ask_bytes, options.answer_bytes), BLOCK_BYTES);
+}
+
+static void server_copy(struct side *s, uint64_t pieces)
+{
+	static uint64_t drawn;
+	size_t len_bytes = block_bytes();
+	for (uint64_t i = 0; i < pieces; i++) {
+		uint8_t *place =
+			memory + hash_u64(drawn++) % (options.memory_mib * MiB / len_bytes) * len_bytes;
+		if (s->in_bytes > s->out_bytes)
+			memcpy(place, s->in + i % (RECEIVE_BYTES / len_bytes) * len_bytes, len_bytes);
+		else
+			memcpy(payload + s->owed_bytes + i * s->out_bytes, place, len_bytes);
+	}
+}
+
 /* False when the other side has gone. */
 static bool side_event(struct side *s, bool is_send, int res, bool is_client)
 {
@@ -114,6 +140,8 @@ static bool side_event(struct side *s, bool is_send, int res, bool is_client)
 	} else {
 		uint64_t pieces = side_received(s, (uint64_t)res);
 		s->receiving = false;
+		if (!is_client && memory)
+			server_copy(s, pieces);
 		s->owed_bytes += pieces * s->out_bytes;
 		if (is_client)
 			client_answered(s, pieces);
@@ -164,6 +192,15 @@ static void side_init(struct side *s, int fd, size_t in_bytes, size_t out_bytes)
 
 /* ---- both ends ------------------------------------------------------------------------------------------------------ */
 
+/* As a memory pool has it (src/host/host_mem.c), and all of it there. */
+static void memory_make(void)
+{
+	size_t size_bytes = options.memory_mib * MiB;
+	memory = mem_alloc_aligned(2 * MiB, size_bytes);
+	madvise(memory, size_bytes, MADV_HUGEPAGE);
+	memset(memory, 1, size_bytes);
+}
+
 static _Noreturn void server_main(int listener)
 {
 	static struct side sides[CONNECTIONS_MAX];
@@ -176,6 +213,35 @@ static _Noreturn void server_main(int listener)
 	ring_open();
 	run(sides, false, UINT64_MAX);
 	exit(0);
+}
+
+static double cpu_s(int who)
+{
+	struct rusage u;
+	getrusage(who, &u);
+	return (double)(u.ru_utime.tv_sec + u.ru_stime.tv_sec) +
+	       (double)(u.ru_utime.tv_usec + u.ru_stime.tv_usec) / 1e6;
+}
+
+/* Returns when it is ready; *spent_s is what that took of its processor time. */
+static pid_t server_start(int listener, double *spent_s)
+{
+	int ready[2];
+	pid_t server = pipe(ready) ? -1 : fork();
+	if (server < 0)
+		die("fork", errno);
+	if (server == 0) {
+		if (options.memory_mib)
+			memory_make();
+		*spent_s = cpu_s(RUSAGE_SELF);
+		if (write(ready[1], spent_s, sizeof(*spent_s)) < 0)
+			die("write", errno);
+		server_main(listener);
+	}
+	close(ready[1]);
+	if (read(ready[0], spent_s, sizeof(*spent_s)) != sizeof(*spent_s))
+		die("the server", ECHILD);
+	return server;
 }
 
 static void client_main(const struct sockaddr_in *address)
@@ -197,15 +263,7 @@ static void client_main(const struct sockaddr_in *address)
 	run(sides, true, now_ns + options.time_s * NS_PER_S);
 }
 
-static double cpu_s(int who)
-{
-	struct rusage u;
-	getrusage(who, &u);
-	return (double)(u.ru_utime.tv_sec + u.ru_stime.tv_sec) +
-	       (double)(u.ru_utime.tv_usec + u.ru_stime.tv_usec) / 1e6;
-}
-
-static void report(void)
+static void report(double start_s)
 {
 	double n = (double)latency.count;
 	printf("ask %zu answer %zu depth %u connections %u: %.0f/s, p50 %.1f p99 %.1f us, "
@@ -213,14 +271,14 @@ static void report(void)
 	       options.ask_bytes, options.answer_bytes, options.depth, options.connections,
 	       n / options.time_s, (double)hist_quantile(&latency, 500) / 1e3,
 	       (double)hist_quantile(&latency, 990) / 1e3, cpu_s(RUSAGE_SELF) / n * 1e6,
-	       cpu_s(RUSAGE_CHILDREN) / n * 1e6);
+	       (cpu_s(RUSAGE_CHILDREN) - start_s) / n * 1e6);
 }
 
 static void usage(void)
 {
 	fprintf(stderr,
 		"usage: pingpong [--ask BYTES] [--answer BYTES] [--depth 1..%d] [--connections 1..%d] "
-		"[--time S]\n",
+		"[--time S] [--memory MIB]\n",
 		DEPTH_MAX, CONNECTIONS_MAX);
 	exit(2);
 }
@@ -229,7 +287,8 @@ static void options_read(int argc, char **argv)
 {
 	static const struct option names[] = {{"ask", 1, NULL, 'a'},   {"answer", 1, NULL, 'w'},
 					      {"depth", 1, NULL, 'd'}, {"connections", 1, NULL, 'c'},
-					      {"time", 1, NULL, 't'},  {NULL, 0, NULL, 0}};
+					      {"time", 1, NULL, 't'},  {"memory", 1, NULL, 'm'},
+					      {NULL, 0, NULL, 0}};
 	int opt;
 	while ((opt = getopt_long(argc, argv, "", names, NULL)) != -1) {
 		unsigned n = optarg ? (unsigned)strtoul(optarg, NULL, 10) : 0;
@@ -243,9 +302,13 @@ static void options_read(int argc, char **argv)
 			options.connections = n;
 		else if (opt == 't')
 			options.time_s = n;
+		else if (opt == 'm')
+			options.memory_mib = n;
 		else
 			usage();
 	}
+	if (options.memory_mib && (block_bytes() == 0 || block_bytes() > RECEIVE_BYTES))
+		usage();
 	if (!options.ask_bytes || !options.answer_bytes || !options.depth || options.depth > DEPTH_MAX ||
 	    !options.connections || options.connections > CONNECTIONS_MAX || !options.time_s || optind < argc)
 		usage();
@@ -261,12 +324,11 @@ int main(int argc, char **argv)
 	if (bind(listener, (struct sockaddr *)&address, sizeof(address)) ||
 	    listen(listener, CONNECTIONS_MAX) || getsockname(listener, (struct sockaddr *)&address, &length))
 		die("listen", errno);
-	pid_t server = fork();
-	if (server == 0)
-		server_main(listener);
+	double start_s;
+	pid_t server = server_start(listener, &start_s);
 	client_main(&address);
 	kill(server, SIGKILL);
 	waitpid(server, NULL, 0);
-	report();
+	report(start_s);
 	return 0;
 }
