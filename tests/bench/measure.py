@@ -42,6 +42,12 @@ def resident_mib(pid):
         return next(int(line.split()[1]) / 1024 for line in status if line.startswith("VmRSS"))
 
 
+def stolen_seconds():
+    """For how long the hypervisor has kept this machine's processors from running, all together (proc_stat(5))."""
+    with open("/proc/stat", encoding="ascii") as counts:
+        return int(counts.readline().split()[8]) / os.sysconf("SC_CLK_TCK")
+
+
 def idle_cpu_percent(pid, seconds):
     before = cpu_seconds(pid)
     time.sleep(seconds)

@@ -102,19 +102,25 @@ class QsdQcow2(QsdRaw):
 
 class NbdkitFile(Peer):
     name, tools = "nbdkit file", ("nbdkit",)
-    note = "from the page cache, which holds the whole volume"
+    note = "from the page cache, which has room for the whole volume"
 
     def command(self):
         return ["nbdkit", "-f", "-U", self.socket, "-e", "vol", "file", self.file]
 
 
 class NbdkitUncached(NbdkitFile):
-    """What it has nearest to direct I/O: the cache reads ahead and writes behind, and is advised to let go of each page after its use."""
+    """What it has nearest to direct I/O: the cache reads ahead and writes behind, and is advised to let go of each page after its use. The
+    kernel hardly takes that advice, so the file is put out of the cache before each point."""
     name, places = "nbdkit file cache=none", ("disk",)
-    note = "through the page cache, which is advised to keep nothing"
+    note = "through the page cache, which is emptied of the volume before each point and advised to keep nothing"
 
     def command(self):
         return [*super().command(), "cache=none"]
+
+    def before_point(self):
+        with open(self.file, "rb") as volume:
+            os.fdatasync(volume.fileno())
+            os.posix_fadvise(volume.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 class NbdkitMemory(Peer):
