@@ -59,7 +59,8 @@ struct host_trial {
 	uint64_t began_ns, bytes; /* of this window: what disks and sends were asked to move */
 	double bytes_per_ns;	  /* of the one before */
 	uint32_t stay, stayed;	  /* windows until the next trial, and how many of them are over */
-	bool prefers_help, is_on;
+	bool prefers_help;
+	bool is_on; /* this window is a trial: of what is not preferred */
 };
 
 static inline bool trial_wants_help(const struct host_trial *t)

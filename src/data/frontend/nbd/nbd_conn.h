@@ -59,9 +59,9 @@ struct nbd_context {
 /* See nbd_linger.c. */
 struct nbd_linger {
 	struct bet bet;
-	bool is_open; /* the bet: it lingered, and what gathered is being counted */
-	uint64_t requests,
-		bytes; /* since the receiver last had nothing at hand; bytes: to be read or written */
+	bool is_open;	   /* the bet: it lingered, and what gathered is being counted */
+	uint64_t requests; /* since the receiver last had nothing at hand, */
+	uint64_t bytes;	   /* and what they read or write */
 };
 
 struct nbd_conn {
