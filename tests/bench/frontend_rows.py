@@ -181,7 +181,7 @@ What was tried, each beside the unchanged program in 7 to 15 alternating rounds 
 | the host sends what is submitted together by one of 4 queues, not by each in turn | 1.9 to 2.3x | 1.2 to 1.3x | kept |
 | the host sends a third of its commands at a time | 1.1 to 1.3x | 1.0 to 1.1x | kept |
 | more parts to a send, and transparent huge pages under a memory pool | 1.1x | 1.1x | kept |
-| a command is begun as it is taken apart, and memory is read or written without suspending | 1.1 to 1.2x | 1.1 to 1.2x | kept |
+| a command is begun as it is taken apart, and memory is read or written without suspending | 1.05 to 1.2x | 1.1 to 1.2x | kept |
 | writing to a memory pool past the caches, without a fence after each block | 1.1x | 1.1x | kept |
 | the target answers after every 16 commands | 1.0x | 0.8 to 1.0x | |
 | receives of 64 KiB at most | 1.0 to 1.1x | 0.8 to 1.0x | |
@@ -277,6 +277,7 @@ def reactors_text(size, table):
 
 {table(["", "one", "two", "one: µs of CPU an I/O", "two: µs of the first + of the second"], cells)}
 
+Where the second takes next to no time it was found not to help: what differs there is the machine's mood.
 The same daemon with `--reactors 1` and `2` in turn, its pool a file on tmpfs. The host throws away what it reads (`tests/bench/deaf_host.py`) and
 costs little, but it is one more thread: on {os.cpu_count()} cores two reactors have {"one each" if os.cpu_count() > 2 else "none to spare for it"}.
 """
