@@ -91,6 +91,10 @@ def wait_healthy(home, limit_s=60, name="db"):
     return time.monotonic() - began
 
 
+def wait_known(node, name="db"):
+    harness.wait_until(lambda: any(v["name"] == name for v in node.api.volumes()), f"the volume in the eyes of {node.name}")
+
+
 def sleep_some(rng, least_s, most_s):
     time.sleep(rng.uniform(least_s, most_s))  # the moment is the test
 
@@ -284,6 +288,7 @@ def any_node_tells_what_happened_to_a_volume_on_all_of_them():
         nodes[1].kill()
         nodes[1].start()
         wait_healthy(nodes[0])
+        wait_known(nodes[2])
         harness.wait_until(lambda: story(nodes[2])[1] == story(nodes[0])[1], "the same story, whoever tells it")
         mirror, events = story(nodes[2])
         expect(mirror["serves"] and ("n0", "copy.lost") in events and ("n0", "copy.open") in events, f"{mirror} {events}")
@@ -295,7 +300,7 @@ def snapshots_are_listed_by_the_home_and_elsewhere_not_known_rather_than_none():
     with cluster() as (_, nodes):
         volume_make(nodes[0], copies="p0,p1")
         nodes[0].api.snapshot_create("db", "s1")
-        harness.wait_until(lambda: any(v["name"] == "db" for v in nodes[1].api.volumes()), "the volume in the eyes of another node")
+        wait_known(nodes[1])
         expect([s["name"] for s in nodes[0].api.snapshots("db")] == ["s1"], "the home does not list them")
         expect(nodes[0].api.volume("db")["snapshot_count"] == 1, "nor count them")
         expect(nodes[0].api.call("GET", "/v1/snapshots")["left_out"] == [], "the home leaves something out")
