@@ -236,7 +236,7 @@ def what_only_the_home_can_do_is_done_whichever_node_is_asked():
     with cluster() as (_, nodes):
         volume_make(nodes[0], copies="p0,p1")
         other = nodes[2].api
-        harness.wait_until(lambda: any(v["name"] == "db" for v in other.volumes()), "the volume in the eyes of another node")
+        wait_known(nodes[2])
         with concurrent.futures.ThreadPoolExecutor() as pool:  # at once
             made = list(pool.map(lambda n: other.snapshot_create("db", f"s{n}")["name"], range(8)))
         expect(sorted(s["name"] for s in other.snapshots("db")) == sorted(made), f"{other.snapshots('db')}")
@@ -325,7 +325,7 @@ def what_a_mirrored_volume_and_its_snapshots_use_is_said_where_a_copy_is_and_els
         first, second = nodes[0].api.snapshots("db") + [nodes[0].api.snapshot_create("db", "s2")]
         expect((first["own_bytes"], first["parent_id"], first["created"]) == (3 * MIB, None, taken["created"]), f"{first}")
         expect((second["own_bytes"], second["parent_id"]) == (MIB, first["id"]) and second["created"] > first["created"], f"{second}")
-        harness.wait_until(lambda: any(v["name"] == "db" for v in nodes[2].api.volumes()), "the volume in the eyes of another node")
+        wait_known(nodes[2])
         seen = [(v["own_bytes"], v["head_bytes"]) for v in nodes[2].api.volumes()]
         expect(seen == [(None, None)], f"a node without a copy says {seen}")
 
