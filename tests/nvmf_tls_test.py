@@ -17,6 +17,7 @@ import socket
 import struct
 import subprocess
 import sys
+import tempfile
 import time
 
 sys.dont_write_bytecode = True
@@ -81,14 +82,15 @@ def logged(daemon, pattern):
     wait_until(lambda: re.search(pattern, log_of(daemon)), f"{pattern} in the log", limit_s=10)
 
 
-def s_client(port, identity, key, *more):
+def s_client(port, identity, key, version="-tls1_3"):
     """ICReq through openssl; what comes back, and what openssl says of it."""
-    command = ["openssl", "s_client", "-connect", f"127.0.0.1:{port}", "-tls1_3", "-psk", key.hex(), "-psk_identity", identity,
-               "-quiet", "-ign_eof", *more]
-    process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+    command = ["openssl", "s_client", "-connect", f"127.0.0.1:{port}", version, "-psk", key.hex(), "-psk_identity", identity,
+               "-quiet", "-ign_eof"]
+    with tempfile.TemporaryFile() as request:  # not a pipe: a refused openssl may exit before anything is written to it
+        request.write(ICREQ)
+        request.seek(0)
+        process = subprocess.Popen(command, stdin=request, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     try:
-        process.stdin.write(ICREQ)
-        process.stdin.flush()
         answer = process.stdout.read(128)
     finally:
         process.kill()
@@ -140,8 +142,9 @@ def openssl_with_a_wrong_key_an_unknown_name_or_another_version_of_tls_is_refuse
         answer, said = s_client(port, identity.replace("R01", "R02"), session)
         expect(not answer and "unknown psk identity" in said, said)
         logged(daemon, r'nvmf\.dropped: .*because="it offered no key that is known here"')
-        answer, said = s_client(port, identity, session, "-no_tls1_3", "-tls1_2")
-        expect(not answer, f"{answer!r}")
+        answer, said = s_client(port, identity, session, "-tls1_2")
+        expect(not answer and "alert" in said, f"{answer!r} {said}")
+        logged(daemon, r'nvmf\.dropped: .*because="it offered no key"')
 
 
 def the_projects_own_host_verifies_its_load_through_tls_and_a_kill_is_a_pause():
