@@ -3,6 +3,7 @@
 
     tests/mirror_test.py [NAME ...]
 """
+import contextlib
 import os
 import random
 import re
@@ -139,6 +140,23 @@ def deleted_it_leaves_no_copy_behind_and_a_pool_that_was_away_is_cleaned_when_it
         harness.wait_until(lambda: reaped(daemon) == 3, "removal of the three copies", 30, every_s=0.05)
         daemon.kill()
         no_copy_is_left(daemon, volume_id)
+
+
+def a_pool_that_the_daemon_is_opening_can_be_imported():
+    def imported():
+        with contextlib.suppress(harness.Gone):  # it does not listen yet
+            return daemon.api.pools() and daemon.api.call("POST", "/v1/pools/import", {"path": pool_path(daemon, "c")})
+
+    with harness.scratch_dir() as directory, harness.running_daemon(directory) as daemon:
+        pools_make(daemon)
+        volume_make(daemon)
+        for _ in range(10):
+            qemu_io(daemon, "write 0 16M")  # a journal to recover
+            daemon.kill()
+            daemon.process = daemon.spawn()
+            pool = harness.wait_until(imported, "an answer to the import", every_s=0)
+            expect(pool["state"] == "open", f"imported, and not open: {pool}")
+            daemon.wait_ready()
 
 
 def reaped(daemon):
@@ -492,6 +510,7 @@ TESTS = [
     a_mirrored_volume_is_served_by_its_name_and_shown_with_its_copies,
     a_mirrored_volume_in_use_and_its_snapshot_say_how_many_have_them_open,
     deleted_it_leaves_no_copy_behind_and_a_pool_that_was_away_is_cleaned_when_it_returns,
+    a_pool_that_the_daemon_is_opening_can_be_imported,
     killed_under_verified_load_it_loses_nothing_and_every_copy_is_the_same,
     a_pool_that_goes_and_returns_is_filled_with_what_it_missed_alone,
     with_every_pool_away_it_waits_and_says_for_whom,

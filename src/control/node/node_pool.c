@@ -5,6 +5,8 @@
 
 #include <stdio.h>
 
+#define KEEPER_WAIT_NS (20 * NS_PER_S) /* for a keeper that may hold the disk that a person names */
+
 /* ---- finding and entering -------------------------------------------------------------------------------------------- */
 
 struct node_pool *pool_by_id(const struct node *n, const struct uuid *id)
@@ -165,6 +167,30 @@ static int path_check(const char *path, struct node_why *why)
 	why_set(why, OXE_INVAL, "the path \"%.80s\" is not absolute", path);
 	why_hint(why, "give the whole path, beginning with /");
 	return OXE_INVAL;
+}
+
+/* Grows whenever a keeper begins or ends an attempt to open its pool; *is_running: one is in progress. */
+static uint64_t attempts_seen(const struct node *n, bool *is_running)
+{
+	const struct node_pool *p;
+	uint64_t count = 0;
+	*is_running = false;
+	list_for_each (p, &n->pools, link) {
+		bool is_opening = p->keeper.state == KEEPER_OPENING;
+		count += 2 * p->attempts + is_opening;
+		*is_running |= is_opening;
+	}
+	return count;
+}
+
+/* A keeper locks each disk that it examines or recovers, so a busy disk may be held by this daemon itself. True: an attempt
+ * overlapped the caller's, which began at `seen`, and the caller should try again. Needs n->membership. */
+static bool keeper_may_have_held(struct node *n, uint64_t seen, uint64_t deadline_ns)
+{
+	bool is_running;
+	if (attempts_seen(n, &is_running) != seen)
+		return rt_now_ns(n->options.rt) < deadline_ns;
+	return is_running && waitq_wait_until(&n->ready_changed, deadline_ns);
 }
 
 /* Takes the disk. The list is written before the pool is shown: what was answered is remembered. */
@@ -348,7 +374,13 @@ int node_pool_create(struct node *n, const struct node_pool_spec *spec, bool *cr
 	fmutex_lock(&n->membership);
 	struct node_pool *known = pool_by_id(n, &with_id.id);
 	*created = !known;
-	int err = known ? pool_made_before(known, &with_id, out, why) : pool_make(n, &with_id, out, why);
+	uint64_t seen, deadline_ns = rt_now_ns(n->options.rt) + KEEPER_WAIT_NS;
+	bool is_running;
+	int err;
+	do {
+		seen = attempts_seen(n, &is_running);
+		err = known ? pool_made_before(known, &with_id, out, why) : pool_make(n, &with_id, out, why);
+	} while (err == OXE_BUSY && keeper_may_have_held(n, seen, deadline_ns));
 	fmutex_unlock(&n->membership);
 	return err;
 }
@@ -395,7 +427,8 @@ static int import_identified(struct node *n, struct rt_disk *disk, const struct 
 	if (!p)
 		return pool_adopt(n, disk, path, out, why);
 	rt_disk_close(disk);
-	return p->pool ? duplicate(p, path, why) : pool_retry_at(p, path, out, why);
+	return p->pool && strcmp(p->path, path) != 0 ? duplicate(p, path, why)
+						     : pool_retry_at(p, path, out, why);
 }
 
 /* An image of a disk has its uuid, and its copies would be taken for those that are up to date. */
@@ -448,7 +481,12 @@ int node_pool_import(struct node *n, const char *path, bool *created, struct nod
 	if (err)
 		return err;
 	fmutex_lock(&n->membership);
-	err = pool_import(n, path, created, out, why);
+	uint64_t seen, deadline_ns = rt_now_ns(n->options.rt) + KEEPER_WAIT_NS;
+	bool is_running;
+	do {
+		seen = attempts_seen(n, &is_running);
+		err = pool_import(n, path, created, out, why);
+	} while (err == OXE_BUSY && keeper_may_have_held(n, seen, deadline_ns));
 	fmutex_unlock(&n->membership);
 	if (!err && *created)
 		LOG_INFO("pool.imported", "a pool was imported", F_UUID("pool", &out->id),
