@@ -1,0 +1,171 @@
+"""The daemons that the checks of released versions run: laid out as in the stored fixtures, with a shared SQLite metastore.
+
+OXBOW_BIN names the folder of the programs under test. OXBOW_KEEP=1 keeps the scratch folder.
+"""
+import atexit
+import http.client
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+
+import nbd
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path.insert(1, os.path.dirname(HERE))
+import harness  # noqa: E402
+
+BIN = os.path.abspath(os.environ.get("OXBOW_BIN", os.path.join(harness.BUILD, "cmd")))
+MIB = harness.MIB
+
+
+class Wrong(Exception):
+    """The product did not do what it should."""
+
+
+class Refused(Wrong):
+    """The API answered with an error, or not at all."""
+
+
+def need(condition, sentence):
+    if not condition:
+        raise Wrong(sentence)
+
+
+def until(condition, what, limit=60):
+    end, last = time.monotonic() + limit, ""
+    while True:
+        try:
+            if value := condition():
+                return value
+        except (Refused, nbd.Error) as why:
+            last = f" ({why})"
+        need(time.monotonic() < end, f"no {what} within {limit} s{last}")
+        time.sleep(0.01)
+
+
+class Node:
+    """One daemon: its data in ROOT/nI, its pool in ROOT/pI.img, the metastore shared in ROOT."""
+    every = []
+
+    def __init__(self, root, index, *options):
+        self.root, self.name, self.pool = root, f"n{index}", f"p{index}"
+        self.dir, self.image = f"{root}/{self.name}", f"{root}/{self.pool}.img"
+        self.socket, self.port, self.options, self.process = f"{self.dir}/oxbow.sock", harness.free_port(), list(options), None
+        self.host = "127.0.0.1"
+        os.makedirs(self.dir, exist_ok=True)
+        Node.every.append(self)
+
+    def spawn(self):
+        with open(f"{self.root}/{self.name}.log", "ab") as log:
+            self.process = subprocess.Popen(
+                [f"{BIN}/oxbowd", "--data-dir", self.dir, "--metastore", f"sqlite:{self.root}/metastore.db", "--node", self.name,
+                 "--nvme", f"tcp:{self.host}:{self.port}", *self.options], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def runs(self):
+        return self.process is not None and self.process.poll() is None
+
+    def is_ready(self):
+        need(self.runs(), f"{self.name} ended by itself with status {self.process.returncode}")
+        return self.api("GET", "/v1/ready")["ready"]
+
+    def api(self, method, path, body=None):
+        link = http.client.HTTPConnection("localhost")
+        try:
+            link.sock = socket.socket(socket.AF_UNIX)
+            link.sock.settimeout(60)
+            link.sock.connect(self.socket)
+            headers = {} if body is None else {"Content-Type": "application/json"}
+            link.request(method, path, None if body is None else json.dumps(body), headers)
+            answer = link.getresponse()
+            text = answer.read().decode()
+        except (OSError, http.client.HTTPException) as why:
+            raise Refused(f"{method} {path}: {why}") from None
+        finally:
+            link.close()
+        if answer.status >= 400:
+            raise Refused(f"{method} {path}: {answer.status} {text[:300]}")
+        return json.loads(text) if text[:1] in ("{", "[") else text
+
+    def open(self, export):
+        handle = nbd.NBD()
+        handle.set_export_name(export)
+        handle.connect_unix(f"{self.dir}/nbd.sock")
+        return handle
+
+    def read(self, export):
+        handle = self.open(export)
+        size = handle.get_size()
+        data = b"".join(handle.pread(min(2 * MIB, size - at), at) for at in range(0, size, 2 * MIB))
+        handle.shutdown()
+        return data
+
+    def mirror(self, volume):
+        return self.api("GET", f"/v1/volumes/{volume}")["mirror"]
+
+    def is_whole(self, volume, count):
+        mirror = self.mirror(volume)
+        return mirror["serves"] and [(c["role"], c["session"]) for c in mirror["copies"]] == [("member", "open")] * count
+
+    def scrub(self, volume):
+        before = self.mirror(volume)["scrub"]["runs_done"]
+        self.api("POST", f"/v1/volumes/{volume}/scrub", {})
+        return until(lambda: (s := self.mirror(volume)["scrub"])["runs_done"] > before and not s["is_running"] and s,
+                     f"end of the scrub of {volume}")
+
+
+def start(*nodes):
+    for node in nodes:
+        node.spawn()
+    for node in nodes:
+        until(node.is_ready, f"readiness of {node.name}")
+
+
+def kill(*nodes):
+    nodes = [node for node in nodes if node.runs()]
+    for node in nodes:
+        node.process.kill()
+    for node in nodes:
+        node.process.wait()
+
+
+def cluster(root, count, pool_bytes, *options):
+    nodes = [Node(root, i, *options) for i in range(count)]
+    start(*nodes)
+    for node in nodes:
+        node.api("POST", "/v1/pools", {"name": node.pool, "path": node.image, "size_bytes": pool_bytes})
+    for node in nodes:
+        until(lambda: sum(n["pool_count"] for n in node.api("GET", "/v1/nodes")["nodes"] if n["is_alive"]) == count,
+              "record of all pools")
+    return nodes
+
+
+def home_of(nodes, volume):
+    def find():
+        for node in nodes:
+            if node.runs() and (mirror := node.mirror(volume))["is_here"] and mirror["serves"]:
+                return node
+    return until(find, f"node that serves {volume}")
+
+
+def scratch(limit=600):
+    """A folder that goes with the daemons when this process ends, which it does after so many seconds at the latest."""
+    root = tempfile.mkdtemp(prefix="oxbow-released.", dir=harness.SCRATCH)
+
+    def clean():
+        kill(*Node.every)
+        if not os.environ.get("OXBOW_KEEP"):
+            harness.remove_tree(root)
+
+    def late(*_):
+        raise Wrong(f"stopped, or not done within {limit} s")
+
+    atexit.register(clean)
+    signal.signal(signal.SIGALRM, late)
+    signal.signal(signal.SIGTERM, late)
+    signal.alarm(limit)
+    return root
