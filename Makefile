@@ -1,6 +1,6 @@
 # The thin way in: everything here is one call to meson, ninja or a script that says what it does.
 .DEFAULT_GOAL := build
-.PHONY: help build deps run test asan tsan fuzz bench field kubernetes cover soak sim guest kill50 stability crowd lint format deb debtest install uninstall clean
+.PHONY: help build deps run test asan tsan fuzz bench field kubernetes cover soak sim guest kill50 stability crowd compat lint format deb debtest install uninstall clean
 
 help:               ## this list
 	@sed -n 's/^\([a-z0-9]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -77,6 +77,10 @@ crowd: deps         ## operators who ask three daemons under ASan for everything
 	@scripts/build asan-gcc cmd/oxbowd cmd/oxbow cmd/oxbow-bench
 	@OXBOW_BUILD=$(CURDIR)/build/asan-gcc tests/crowd_test.py --for $(FOR)
 
+compat: deps        ## daemons of 0.1.0, built from git history, and of this tree replicate to each other; OXBOW_OLD_BIN: prebuilt ones
+	@scripts/build release
+	@tests/mixed_versions_test.py
+
 SIM_FOR ?= 1h
 sim: deps           ## the simulator on seeds of its own for SIM_FOR (1h)
 	@scripts/build release
@@ -91,8 +95,8 @@ kill50: deps        ## a file system on an attached volume, its daemon killed KI
 	@tests/guest.py || tests/uml/build
 	@tests/kill50 --kills $(KILLS)
 
-lint: deps          ## format, include table, pure archives, links in the documents
-	@tests/run format includes 'symbols*' docs
+lint: deps          ## format, clang-tidy, flake8, mypy, shellcheck, include table, pure archives, links in the documents
+	@tests/run format 'lint*' includes 'symbols*' docs
 
 format:             ## let clang-format-14 lay out every C file
 	@tests/check_format --fix
