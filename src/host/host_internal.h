@@ -4,6 +4,7 @@
 
 #include "base/bet.h"
 #include "host/host.h"
+#include "host/host_pages.h"
 #include "host/host_share.h"
 #include "rt/rt_platform.h"
 

@@ -77,7 +77,7 @@ static void host_random(struct rt *rt, void *data, size_t len_bytes)
 static void *host_stack_map(struct rt *rt, size_t size_bytes)
 {
 	(void)rt;
-	size_t guard_bytes = (size_t)sysconf(_SC_PAGESIZE);
+	size_t guard_bytes = host_page_bytes();
 	int flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_STACK;
 	char *low = mmap(NULL, size_bytes + guard_bytes, PROT_READ | PROT_WRITE, flags, -1, 0);
 	if (low == MAP_FAILED)
@@ -92,14 +92,14 @@ static void *host_stack_map(struct rt *rt, size_t size_bytes)
 static void host_stack_unmap(struct rt *rt, void *low, size_t size_bytes)
 {
 	(void)rt;
-	size_t guard_bytes = (size_t)sysconf(_SC_PAGESIZE);
+	size_t guard_bytes = host_page_bytes();
 	munmap((char *)low - guard_bytes, size_bytes + guard_bytes);
 }
 
 static void host_memory_unneeded(struct rt *rt, void *low, size_t size_bytes)
 {
 	(void)rt;
-	madvise(low, size_bytes, MADV_DONTNEED); /* if it cannot, the memory just stays */
+	host_pages_release(low, size_bytes);
 }
 
 /* ---- the inbox ----------------------------------------------------------------------------------------------------- */

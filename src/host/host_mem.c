@@ -122,15 +122,6 @@ int mem_disk_grow(struct host_disk *d, uint64_t size_bytes)
 	return 0;
 }
 
-/* Whole pages go back to the system; the rest stays as it was, which is as undefined as anything. */
-static void mem_discard(struct mem_disk *m, uint64_t offset_bytes, uint64_t len_bytes)
-{
-	uint64_t first = u64_align_up(offset_bytes, RT_IO_ALIGN);
-	uint64_t end = u64_align_down(offset_bytes + len_bytes, RT_IO_ALIGN);
-	if (first < end)
-		madvise(m->bytes + first, end - first, MADV_DONTNEED);
-}
-
 /* Past the caches, as a device takes it: an ordinary store would first read what it is about to replace. This thread sees it at once; another
  * opens the disk only after the registry's lock, which waits for such stores. Both addresses and the length are multiples of 512. */
 static void bytes_store(uint8_t *to, const uint8_t *from, uint64_t len_bytes)
@@ -154,7 +145,7 @@ int mem_disk_io(struct host_disk *d, struct rt_io *io)
 	else if (io->op == RT_IO_WRITE)
 		bytes_store(m->bytes + io->offset_bytes, io->data, io->len_bytes);
 	else if (io->op == RT_IO_DISCARD)
-		mem_discard(m, io->offset_bytes, io->len_bytes);
+		host_pages_release(m->bytes + io->offset_bytes, io->len_bytes);
 	return 0;
 }
 

@@ -490,7 +490,7 @@ static int fetch_all(struct host_blk *b)
 /* After the fetching: a recovery that is killed before it may not leave the driver thinking it is ours alone to map. */
 static int requests_map(struct host_blk *b)
 {
-	size_t page_bytes = (size_t)sysconf(_SC_PAGESIZE);
+	size_t page_bytes = host_page_bytes();
 	b->requests_bytes = u64_align_up(RT_BLK_DEPTH * sizeof(*b->requests), page_bytes);
 	void *mapped = mmap(NULL, b->requests_bytes, PROT_READ, MAP_SHARED | MAP_POPULATE, b->fd, 0);
 	if (mapped == MAP_FAILED)

@@ -40,7 +40,7 @@ struct rt_ops {
 	/* A stack with an unmapped guard page below it; returns its lowest usable address, or NULL. */
 	void *(*stack_map)(struct rt *rt, size_t size_bytes);
 	void (*stack_unmap)(struct rt *rt, void *low, size_t size_bytes);
-	/* Whole pages that stay mapped and whose content nobody needs: give the memory behind them back. Or NULL. */
+	/* A range of any alignment whose content nobody needs: free the whole pages inside it, which stay mapped. Or NULL. */
 	void (*memory_unneeded)(struct rt *rt, void *low, size_t size_bytes);
 
 	void (*post)(struct rt *target, void (*fn)(void *arg), void *arg);
