@@ -21,6 +21,15 @@ TEST(crc32c_matches_the_vectors_of_rfc_3720)
 	CHECK_EQ(crc32c(0, "123456789", 9), 0xe3069283);
 }
 
+#if defined(__aarch64__)
+TEST(crc32c_uses_the_instruction_of_an_arm64_cpu_that_has_it)
+{
+	uint64_t features; /* Linux lets a process read this register; bits 16 to 19 are the CRC32 field */
+	__asm__("mrs %0, ID_AA64ISAR0_EL1" : "=r"(features));
+	CHECK_EQ(crc32c_has_instruction(), (features >> 16 & 15) != 0);
+}
+#endif
+
 TEST(crc32c_by_instruction_and_by_table_agree_at_every_length_and_in_parts)
 {
 	static uint8_t data[9000];

@@ -6,6 +6,10 @@
  */
 #include "base/crc32c.h"
 
+#if defined(__aarch64__)
+#include <sys/auxv.h>
+#endif
+
 #define POLY	     0x82F63B78u
 #define STREAM_BYTES 1360u /* three streams and a 16-byte tail make a 4 KiB page; a multiple of 8 */
 
@@ -47,7 +51,50 @@ uint32_t crc32c_portable(uint32_t crc, const void *data, size_t len_bytes)
 	return ~crc;
 }
 
+/* The instructions of each CPU. A state is 32 bits held in 64, as x86 wants it: narrowing it would cost a move per step. */
 #if defined(__x86_64__)
+
+#define USES_INSTRUCTION   __attribute__((target("sse4.2")))
+#define step_u64(crc, v)   __builtin_ia32_crc32di(crc, v)
+#define step_u8(crc, byte) __builtin_ia32_crc32qi(crc, byte)
+
+bool crc32c_has_instruction(void)
+{
+	return __builtin_cpu_supports("sse4.2");
+}
+
+#elif defined(__aarch64__) && __BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__
+
+/* In assembly, because gcc 12 and clang 14 disagree on how one function may use an optional extension. */
+#define USES_INSTRUCTION
+
+static uint64_t step_u64(uint64_t crc, uint64_t v)
+{
+	__asm__ volatile(".arch_extension crc\n\tcrc32cx %w0, %w0, %x1" : "+r"(crc) : "r"(v));
+	return crc;
+}
+
+static uint32_t step_u8(uint32_t crc, uint8_t byte)
+{
+	__asm__ volatile(".arch_extension crc\n\tcrc32cb %w0, %w0, %w1" : "+r"(crc) : "r"(byte));
+	return crc;
+}
+
+static bool cpu_has_crc32; /* optional in Armv8.0 */
+
+__attribute__((constructor)) static void cpu_ask(void)
+{
+	cpu_has_crc32 = getauxval(AT_HWCAP) & HWCAP_CRC32;
+}
+
+bool crc32c_has_instruction(void)
+{
+	return cpu_has_crc32;
+}
+
+#endif
+
+#ifdef USES_INSTRUCTION
 
 static uint64_t load_u64(const uint8_t *p)
 {
@@ -62,19 +109,18 @@ static uint32_t shift_stream(uint32_t crc)
 	       shift_table[2][(crc >> 16) & 0xff] ^ shift_table[3][crc >> 24];
 }
 
-__attribute__((target("sse4.2"))) static uint32_t crc32c_three_streams(uint32_t crc, const uint8_t *p)
+USES_INSTRUCTION static uint32_t crc32c_three_streams(uint32_t crc, const uint8_t *p)
 {
 	uint64_t a = crc, b = 0, c = 0;
 	for (size_t i = 0; i < STREAM_BYTES; i += 8) {
-		a = __builtin_ia32_crc32di(a, load_u64(p + i));
-		b = __builtin_ia32_crc32di(b, load_u64(p + STREAM_BYTES + i));
-		c = __builtin_ia32_crc32di(c, load_u64(p + 2 * STREAM_BYTES + i));
+		a = step_u64(a, load_u64(p + i));
+		b = step_u64(b, load_u64(p + STREAM_BYTES + i));
+		c = step_u64(c, load_u64(p + 2 * STREAM_BYTES + i));
 	}
 	return shift_stream(shift_stream((uint32_t)a) ^ (uint32_t)b) ^ (uint32_t)c;
 }
 
-__attribute__((target("sse4.2"))) static uint32_t crc32c_sse42(uint32_t crc, const uint8_t *p,
-							       size_t len_bytes)
+USES_INSTRUCTION static uint32_t crc32c_by_instruction(uint32_t crc, const uint8_t *p, size_t len_bytes)
 {
 	crc = ~crc;
 	for (; len_bytes >= 3 * STREAM_BYTES; len_bytes -= 3 * STREAM_BYTES) {
@@ -82,22 +128,21 @@ __attribute__((target("sse4.2"))) static uint32_t crc32c_sse42(uint32_t crc, con
 		p += 3 * STREAM_BYTES;
 	}
 	for (; len_bytes >= 8; len_bytes -= 8, p += 8)
-		crc = (uint32_t)__builtin_ia32_crc32di(crc, load_u64(p));
+		crc = (uint32_t)step_u64(crc, load_u64(p));
 	for (; len_bytes > 0; len_bytes--)
-		crc = __builtin_ia32_crc32qi(crc, *p++);
+		crc = step_u8(crc, *p++);
 	return ~crc;
 }
 
 /* piece_bytes: a multiple of 8. */
-__attribute__((target("sse4.2"))) static void crc32c_four(const uint8_t *p, size_t piece_bytes,
-							  uint32_t crcs[4])
+USES_INSTRUCTION static void crc32c_four(const uint8_t *p, size_t piece_bytes, uint32_t crcs[4])
 {
 	uint64_t a = UINT32_MAX, b = UINT32_MAX, c = UINT32_MAX, d = UINT32_MAX;
 	for (size_t i = 0; i < piece_bytes; i += 8) {
-		a = __builtin_ia32_crc32di(a, load_u64(p + i));
-		b = __builtin_ia32_crc32di(b, load_u64(p + piece_bytes + i));
-		c = __builtin_ia32_crc32di(c, load_u64(p + 2 * piece_bytes + i));
-		d = __builtin_ia32_crc32di(d, load_u64(p + 3 * piece_bytes + i));
+		a = step_u64(a, load_u64(p + i));
+		b = step_u64(b, load_u64(p + piece_bytes + i));
+		c = step_u64(c, load_u64(p + 2 * piece_bytes + i));
+		d = step_u64(d, load_u64(p + 3 * piece_bytes + i));
 	}
 	crcs[0] = ~(uint32_t)a;
 	crcs[1] = ~(uint32_t)b;
@@ -108,7 +153,7 @@ __attribute__((target("sse4.2"))) static void crc32c_four(const uint8_t *p, size
 static size_t crc32c_fours(const uint8_t *p, size_t piece_bytes, size_t count, uint32_t *crcs)
 {
 	size_t done = 0;
-	if (!__builtin_cpu_supports("sse4.2") || piece_bytes % 8)
+	if (!crc32c_has_instruction() || piece_bytes % 8)
 		return 0;
 	for (; done + 4 <= count; done += 4)
 		crc32c_four(p + done * piece_bytes, piece_bytes, crcs + done);
@@ -117,12 +162,17 @@ static size_t crc32c_fours(const uint8_t *p, size_t piece_bytes, size_t count, u
 
 uint32_t crc32c(uint32_t crc, const void *data, size_t len_bytes)
 {
-	if (!__builtin_cpu_supports("sse4.2"))
+	if (!crc32c_has_instruction())
 		return crc32c_portable(crc, data, len_bytes);
-	return crc32c_sse42(crc, data, len_bytes);
+	return crc32c_by_instruction(crc, data, len_bytes);
 }
 
 #else
+
+bool crc32c_has_instruction(void)
+{
+	return false;
+}
 
 static size_t crc32c_fours(const uint8_t *p, size_t piece_bytes, size_t count, uint32_t *crcs)
 {

@@ -12,5 +12,7 @@ void crc32c_each(const void *data, size_t piece_bytes, size_t count, uint32_t *c
 uint32_t crc32c_around(const void *data, size_t len_bytes, size_t field_offset);
 /* crc32c by table, for the test that compares the two. */
 uint32_t crc32c_portable(uint32_t crc, const void *data, size_t len_bytes);
+/* Does crc32c use an instruction on this CPU? */
+bool crc32c_has_instruction(void);
 
 #endif
