@@ -105,7 +105,11 @@ __asm__(".text\n"
 	"	ldp d12, d13, [sp, #128]\n"
 	"	ldp d14, d15, [sp, #144]\n"
 	"	add sp, sp, #176\n"
+#if defined(__ARM_FEATURE_BTI_DEFAULT)
+	"	ret\n" /* with branch protection, br may only go to a landing pad, and a return address is none */
+#else
 	"	br x30\n" /* not ret: see above */
+#endif
 	".size fiber_switch, . - fiber_switch\n"
 	".globl fiber_entry\n"
 	".hidden fiber_entry\n"
