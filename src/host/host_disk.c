@@ -328,6 +328,7 @@ struct disk_task {
 	int fd, hold_fd;
 	long fs_type; /* *_SUPER_MAGIC; 0: a block device */
 	bool buffered;
+	uint64_t unsupported_align_bytes; /* what the disk needs, if that is why it was refused */
 	int result;
 };
 
@@ -490,35 +491,35 @@ static int fd_hold(struct disk_task *t)
 	return t->info.is_block_device ? 0 : file_hold(t);
 }
 
-static int device_measure(int fd, struct rt_disk_info *info)
-{
-	int lba_bytes;
-	if (ioctl(fd, BLKGETSIZE64, &info->size_bytes) || ioctl(fd, BLKSSZGET, &lba_bytes))
-		return err_from_errno(errno);
-	info->lba_bytes = (uint32_t)lba_bytes;
-	return 0;
-}
-
-static int file_measure(int fd, struct rt_disk_info *info)
+/*
+ * The size, and one alignment for the offset, length and memory address of direct I/O: the strictest that the kernel names.
+ *
+ * Memory is never aligned to less than a sector, even where the kernel would allow it: dm-crypt needs that, and Linux before
+ * 6.0 needs it everywhere. statx() reports the alignment since Linux 6.1, and not on every file system. Without it a block
+ * device still has its sector size; a file may be on any device, and gets the largest alignment that a pool supports.
+ */
+static int fd_measure(struct disk_task *t)
 {
 	struct statx stx = {0};
-	if (statx(fd, "", AT_EMPTY_PATH, STATX_SIZE | STATX_DIOALIGN, &stx))
+	int sector_bytes = 512;
+	if (statx(t->fd, "", AT_EMPTY_PATH, STATX_SIZE | STATX_DIOALIGN, &stx))
 		return err_from_errno(errno);
-	info->size_bytes = stx.stx_size;
-	info->lba_bytes = 512;
-	if (stx.stx_mask & STATX_DIOALIGN && stx.stx_dio_offset_align > 512)
-		info->lba_bytes = stx.stx_dio_offset_align;
-	return 0;
-}
+	uint64_t size_bytes = stx.stx_size;
+	if (t->info.is_block_device &&
+	    (ioctl(t->fd, BLKGETSIZE64, &size_bytes) || ioctl(t->fd, BLKSSZGET, &sector_bytes)))
+		return err_from_errno(errno);
 
-static int fd_measure(int fd, struct rt_disk_info *info)
-{
-	int result = info->is_block_device ? device_measure(fd, info) : file_measure(fd, info);
-	if (result)
-		return result;
-	if (info->lba_bytes != 512 && info->lba_bytes != 4096)
+	uint64_t align_bytes = (uint64_t)sector_bytes;
+	if (stx.stx_mask & STATX_DIOALIGN)
+		align_bytes = u64_max(align_bytes, u64_max(stx.stx_dio_offset_align, stx.stx_dio_mem_align));
+	else if (!t->info.is_block_device && !t->buffered && t->fs_type != TMPFS_MAGIC)
+		align_bytes = RT_IO_ALIGN;
+	if (align_bytes > RT_IO_ALIGN) {
+		t->unsupported_align_bytes = align_bytes;
 		return OXE_UNSUPPORTED;
-	info->size_bytes = u64_align_down(info->size_bytes, info->lba_bytes);
+	}
+	t->info.lba_bytes = align_bytes > 512 ? RT_IO_ALIGN : 512;
+	t->info.size_bytes = u64_align_down(size_bytes, t->info.lba_bytes);
 	return 0;
 }
 
@@ -536,7 +537,7 @@ static int disk_take(struct disk_task *t)
 	if (!result)
 		result = fd_hold(t);
 	if (!result)
-		result = fd_measure(t->fd, &t->info);
+		result = fd_measure(t);
 	if (result) {
 		fds_close(t->fd, t->hold_fd);
 		t->fd = t->hold_fd = -1;
@@ -588,6 +589,10 @@ static int kernel_disk_open(struct host_disk *d, const char *path, unsigned flag
 	struct disk_task t = {
 		.path = path, .flags = flags, .size_bytes = size_bytes, .fd = -1, .hold_fd = -1};
 	host_offload(d->disk.rt, disk_open_work, &t);
+	if (t.unsupported_align_bytes)
+		LOG_WARN("disk.unsupported",
+			 "a pool needs sectors and a direct I/O alignment of at most 4096 bytes",
+			 F_STR("path", path), F_U64("alignment_bytes", t.unsupported_align_bytes));
 	if (t.result)
 		return t.result;
 	if (t.buffered)
@@ -645,7 +650,7 @@ static void disk_grow_work(void *arg)
 	if (!t->info.is_block_device && t->size_bytes > t->info.size_bytes)
 		t->result = file_size_set(t->fd, t->size_bytes);
 	if (!t->result)
-		t->result = fd_measure(t->fd, &t->info);
+		t->result = fd_measure(t);
 }
 
 int host_disk_grow(struct rt_disk *disk, uint64_t size_bytes)

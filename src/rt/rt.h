@@ -139,7 +139,7 @@ struct rt_io {
 	struct rt_disk *disk;
 	enum rt_io_op op;
 	uint32_t flags;
-	void *data;	       /* READ and WRITE: aligned to RT_MEMORY_ALIGN */
+	void *data;	       /* READ and WRITE: aligned to the disk's lba_bytes */
 	uint64_t offset_bytes; /* multiple of the disk's lba_bytes */
 	uint64_t len_bytes;    /* multiple of the disk's lba_bytes; 0 for FLUSH */
 	void (*done)(struct rt_io *io);
@@ -149,13 +149,13 @@ struct rt_io {
 	uint64_t private[4];
 };
 
-#define RT_IO_ALIGN 4096
-/* What direct I/O needs of a payload in memory. Less than a page, so that the middle of a client's buffer can go to disk. */
+#define RT_IO_ALIGN 4096 /* enough for every disk that can be opened; not the size of a page */
+/* The least that a disk asks of a payload in memory; its lba_bytes may ask for more. */
 #define RT_MEMORY_ALIGN 512
 
 struct rt_disk_info {
 	uint64_t size_bytes;
-	uint32_t lba_bytes; /* 512 or 4096: the smallest write; larger ones may be torn at multiples of it */
+	uint32_t lba_bytes; /* 512 or 4096: the unit of a request's offset, length and memory address */
 	bool is_block_device, is_memory;
 	bool never_waits; /* reads and writes of it take a copy and no longer: memory, a file in memory */
 	bool refuses_discards; /* it has said so to one: from then on they do nothing, and are no error */

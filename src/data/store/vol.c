@@ -334,7 +334,7 @@ int vol_read(struct vol *vol, void *data, uint64_t offset_bytes, uint64_t len_by
 	uint32_t lba_bytes = rt_disk_info(vol->pool->disk)->lba_bytes;
 	group_add(&vol->calls, 1);
 	vol->reading++;
-	if (u64_is_aligned((uintptr_t)data, 512) && u64_is_aligned(offset_bytes | len_bytes, lba_bytes))
+	if (u64_is_aligned((uintptr_t)data | offset_bytes | len_bytes, lba_bytes))
 		err = readahead_read(vol, data, offset_bytes, len_bytes)
 			      ? 0
 			      : vol_read_stored(vol, data, offset_bytes, len_bytes);

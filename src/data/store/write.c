@@ -81,8 +81,8 @@ static uint64_t place_bytes(uint32_t cluster, const struct cut *c)
 /* Can the device take exactly these bytes from exactly this memory? */
 static bool directly(const struct pool *pool, const struct cut *c, const void *data)
 {
-	return u64_is_aligned((uintptr_t)data, 512) &&
-	       u64_is_aligned(c->offset_bytes | c->len_bytes, rt_disk_info(pool->disk)->lba_bytes);
+	return u64_is_aligned((uintptr_t)data | c->offset_bytes | c->len_bytes,
+			      rt_disk_info(pool->disk)->lba_bytes);
 }
 
 /* ---- in place --------------------------------------------------------------------------------------------------------------- */
@@ -145,7 +145,7 @@ static int try_in_place(struct pool *pool, struct layer *head, const uint8_t *da
 static int piece_fill(struct write *w, struct piece *p)
 {
 	struct cut *c = &p->cut;
-	if (c->whole_blocks && u64_is_aligned((uintptr_t)p->data, 512))
+	if (c->whole_blocks && directly(w->pool, c, p->data))
 		return 0;
 	unsigned first = (unsigned)__builtin_ctz(c->mask), last = 31u - (unsigned)__builtin_clz(c->mask);
 	p->bounce = io_alloc(POOL_CLUSTER_BYTES);
