@@ -18,6 +18,10 @@ add_project_arguments(
     '-mstringop-strategy=libcall', # gcc's own `rep movs` and `rep stos` are slower than libc's
   ]) + ['-D_GNU_SOURCE', '-DOXBOW_VERSION="' + meson.project_version() + '"'],
   language: 'c')
+# Plain char is unsigned on arm64. Text must be parsed and compared the same way on every node of a cluster.
+if host_machine.cpu_family() != 'x86_64'
+  add_project_arguments('-fsigned-char', language: 'c')
+endif
 if get_option('buildtype') == 'release'
   add_project_arguments('-U_FORTIFY_SOURCE', '-D_FORTIFY_SOURCE=2', '-fstack-protector-strong', language: 'c')
 endif
