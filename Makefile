@@ -1,6 +1,6 @@
 # The thin way in: everything here is one call to meson, ninja or a script that says what it does.
 .DEFAULT_GOAL := build
-.PHONY: help build deps run test asan tsan fuzz bench field kubernetes cover soak sim guest kill50 stability crowd compat lint format deb debtest install uninstall clean
+.PHONY: help build deps run test asan tsan fuzz bench field kubernetes cover soak sim guest kill50 stability crowd compat arm64 lint format deb debtest install uninstall clean
 
 help:               ## this list
 	@sed -n 's/^\([a-z0-9]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -80,6 +80,10 @@ crowd: deps         ## operators who ask three daemons under ASan for everything
 compat: deps        ## daemons of 0.1.0, built from git history, and of this tree replicate to each other; OXBOW_OLD_BIN: prebuilt ones
 	@scripts/build release
 	@tests/mixed_versions_test.py
+
+arm64:              ## cross-compile for arm64 and run the unit tests under qemu-user
+	@scripts/deps build arm64
+	@scripts/arm64
 
 SIM_FOR ?= 1h
 sim: deps           ## the simulator on seeds of its own for SIM_FOR (1h)
