@@ -8,6 +8,8 @@
  * It also spares the host what it is told for nothing: between two steps of a process its registers are read and written back as they
  * are. That, and asking the processor anew each time, was a third of what a guest costs.
  */
+#if defined(__x86_64__)
+
 #include <cpuid.h>
 #include <dlfcn.h>
 #include <elf.h>
@@ -96,3 +98,5 @@ long ptrace(enum __ptrace_request request, ...)
 		forget(pid); /* it may run now */
 	return real(request, pid, address, data);
 }
+
+#endif
