@@ -100,7 +100,9 @@ static int clone_anew(struct node *n, struct mirrored *origin, const struct repl
 			       (unsigned long long)layer->size_bytes);
 	if (spec->lba_bytes && spec->lba_bytes != s.lba_bytes)
 		return why_set(why, OXE_INVAL, "a clone has its origin's block size, %u bytes", s.lba_bytes);
-	int err = clone_record(n, origin, &f, why);
+	int err = mirrored_reaps_are_over(n, &f.id, why);
+	if (!err)
+		err = clone_record(n, origin, &f, why);
 	if (!err)
 		LOG_INFO("volume.cloned", "a clone of a mirrored volume is on record",
 			 F_UUID("volume", &f.id), F_STR("volume_name", f.name), F_UUID("origin", &origin->id),
