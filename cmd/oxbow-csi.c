@@ -15,11 +15,13 @@
 #include <grpc/grpc.h>
 #include <grpc/grpc_security.h>
 #include <grpc/support/alloc.h>
+#include <limits.h>
 #include <pthread.h>
 #include <signal.h>
 #include <spawn.h>
 #include <stdio.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -27,9 +29,11 @@
 #define THREADS		 16
 #define DEFAULT_ENDPOINT "unix:///csi/csi.sock"
 #define DEFAULT_SOCKET	 "/var/lib/oxbow/oxbow.sock"
-#define OUTPUT_MAX_BYTES (1 * MiB)
+#define OUTPUT_MAX_BYTES (64 * MiB) /* the mount table of a large node has several MiB */
+#define NOTE_MAX_BYTES	 256
 
 static const char *daemon_socket;
+static char notes_dir[PATH_MAX];
 static grpc_server *server;
 
 /* ---- the outside --------------------------------------------------------------------------------------------------------------- */
@@ -48,8 +52,10 @@ static int outside_ask(void *ctx, const char *method, const char *target, const 
 
 static char *file_read(int fd)
 {
-	char *text = mem_zalloc(OUTPUT_MAX_BYTES + 1);
-	ssize_t len = pread(fd, text, OUTPUT_MAX_BYTES, 0);
+	off_t end = lseek(fd, 0, SEEK_END);
+	size_t size_bytes = end > 0 ? u64_min((uint64_t)end, OUTPUT_MAX_BYTES) : 0;
+	char *text = mem_zalloc(size_bytes + 1);
+	ssize_t len = pread(fd, text, size_bytes, 0);
 	text[len > 0 ? len : 0] = '\0';
 	return text;
 }
@@ -77,6 +83,27 @@ static int outside_run(void *ctx, const char *const *words, char **output)
 	return status;
 }
 
+/* A note is a symbolic link in a directory beside the socket: it appears whole or not at all. */
+static char *outside_note_get(void *ctx, const char *key)
+{
+	char path[2 * PATH_MAX], text[NOTE_MAX_BYTES] = "";
+	(void)ctx;
+	snprintf(path, sizeof(path), "%s/%s", notes_dir, key);
+	return readlink(path, text, sizeof(text) - 1) > 0 ? mem_strdup(text) : NULL;
+}
+
+static const char *outside_note_set(void *ctx, const char *key, const char *text)
+{
+	char path[2 * PATH_MAX];
+	(void)ctx;
+	snprintf(path, sizeof(path), "%s/%s", notes_dir, key);
+	if (unlink(path) != 0 && errno != ENOENT)
+		return strerror(errno);
+	if (text && ((mkdir(notes_dir, 0700) != 0 && errno != EEXIST) || symlink(text, path) != 0))
+		return strerror(errno);
+	return NULL;
+}
+
 /* ---- one call a volume ------------------------------------------------------------------------------------------------------------- */
 
 static struct busy {
@@ -102,7 +129,7 @@ static bool busy_begin(unsigned thread, const char *subject)
 	bool is_free = true;
 	pthread_mutex_lock(&busy.lock);
 	for (unsigned i = 0; *subject && i < THREADS; i++)
-		is_free &= !busy.of[i] || strcmp(busy.of[i], subject) != 0;
+		is_free &= !busy.of[i] || strcasecmp(busy.of[i], subject) != 0;
 	busy.of[thread] = is_free && *subject ? subject : NULL;
 	pthread_mutex_unlock(&busy.lock);
 	return is_free;
@@ -218,7 +245,8 @@ static void *worker_main(void *arg)
 	grpc_call_details details;
 	grpc_metadata_array metadata;
 	grpc_call *call;
-	w->outside = (struct csi_outside){outside_ask, outside_run, client_new(daemon_socket)};
+	w->outside = (struct csi_outside){outside_ask, outside_run, outside_note_get, outside_note_set,
+					  client_new(daemon_socket)};
 	for (;;) {
 		grpc_call_details_init(&details);
 		grpc_metadata_array_init(&metadata);
@@ -320,6 +348,7 @@ int main(int argc, char **argv)
 			(struct worker){.index = i, .queue = grpc_completion_queue_create_for_next(NULL)};
 		grpc_server_register_completion_queue(server, workers[i].queue, NULL);
 	}
+	snprintf(notes_dir, sizeof(notes_dir), "%s.mounts", path_of(endpoint));
 	unlink(path_of(endpoint));
 	if (!grpc_server_add_http2_port(server, endpoint, grpc_insecure_server_credentials_create())) {
 		fprintf(stderr,

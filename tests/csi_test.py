@@ -47,10 +47,10 @@ class Driver:
             file.write(f'#!/bin/sh\nexec {harness.OXBOW} "$@" --state-dir {host.state} --links {host.links}\n')
         os.chmod(script, 0o755)
 
-    def start(self):
+    def start(self, program=CSI):
         environment = {**os.environ, "PATH": f"{self.directory}/bin:{os.environ['PATH']}", "OXBOW_SOCKET": self.daemon.socket}
         with open(os.path.join(self.directory, "csi.log"), "ab") as log:
-            self.process = subprocess.Popen([CSI, "--endpoint", f"unix://{self.socket}"], env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = subprocess.Popen([program, "--endpoint", f"unix://{self.socket}"], env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         harness.wait_until(lambda: self.ask("Identity/Probe", "Nothing", "ProbeResponse").ready.value, "the driver")
 
     def kill(self):

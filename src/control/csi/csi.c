@@ -65,7 +65,25 @@ bool csi_fail(struct csi_call *c, enum csi_code code, const char *format, ...)
 	return false;
 }
 
+struct csi_failure csi_cleanup_begin(struct csi_call *c)
+{
+	const struct csi_failure failure = {c->code, csi_text(c, "%s", c->code ? c->message : "")};
+	c->code = CSI_OK;
+	return failure;
+}
+
+void csi_cleanup_end(struct csi_call *c, struct csi_failure failure)
+{
+	if (!failure.code)
+		return;
+	const char *also = c->code ? csi_text(c, " (cleaning up failed too: %s)", c->message) : "";
+	c->code = CSI_OK;
+	csi_fail(c, failure.code, "%s%s", failure.message, also);
+}
+
 /* ---- the daemon -------------------------------------------------------------------------------------------------------------- */
+
+#define SWAP_TRIES 16u
 
 static enum csi_code code_of(int status, const char *error)
 {
@@ -94,7 +112,13 @@ static const struct js *ask(struct csi_call *c, const char *method, const char *
 		js_free(body);
 		return NULL;
 	}
-	*status = c->outside->ask(c->outside->ctx, method, target, body, &answer);
+	/* A compare-and-swap that lost, mostly to the manager, has changed nothing. */
+	for (unsigned i = 0; i == 0 || (i < SWAP_TRIES && strcmp(csi_field(answer, "error"), "DIFFERS") == 0);
+	     i++) {
+		js_free(answer);
+		answer = NULL;
+		*status = c->outside->ask(c->outside->ctx, method, target, body, &answer);
+	}
 	js_free(body);
 	return js_keep(c, answer ? answer : js_object());
 }
@@ -117,11 +141,33 @@ const struct js *csi_ask(struct csi_call *c, const char *method, const char *tar
 	return asked(c, status, answer);
 }
 
-const struct js *csi_find(struct csi_call *c, const char *target)
+const struct js *csi_ask_or(struct csi_call *c, const char *method, const char *target, struct js *body,
+			    int tolerated)
 {
 	int status = 0;
-	const struct js *answer = ask(c, "GET", target, NULL, &status);
-	return status == 404 ? NULL : asked(c, status, answer);
+	const struct js *answer = ask(c, method, target, body, &status);
+	return status == tolerated ? NULL : asked(c, status, answer);
+}
+
+const struct js *csi_find(struct csi_call *c, const char *target)
+{
+	return csi_ask_or(c, "GET", target, NULL, 404);
+}
+
+const struct js *csi_parse(struct csi_call *c, const char *text)
+{
+	return text ? js_keep(c, js_load(text, strlen(text))) : NULL;
+}
+
+const char *csi_field(const struct js *object, const char *key)
+{
+	return text_or(object, key, "");
+}
+
+uint64_t csi_number(const struct js *object, const char *key)
+{
+	uint64_t number = 0;
+	return js_u64(js_get(object, key), &number) ? number : 0;
 }
 
 const struct js *csi_volume(struct csi_call *c, const char *volume_id)
@@ -130,9 +176,12 @@ const struct js *csi_volume(struct csi_call *c, const char *volume_id)
 	const struct js *volume = uuid_parse(volume_id, &id) == 0
 					  ? csi_find(c, csi_text(c, "/v1/volumes/%s", volume_id))
 					  : NULL;
-	if (!volume)
-		csi_fail(c, CSI_NOT_FOUND, "there is no volume %s", volume_id);
-	return volume;
+	const char *name = csi_field(volume, "name");
+	if (volume && !csi_has_prefix(name, CSI_DELETED) && !csi_has_prefix(name, CSI_UNFINISHED) &&
+	    strcmp(csi_field(js_get(volume, "mirror"), "state"), "deleting") != 0)
+		return volume;
+	csi_fail(c, CSI_NOT_FOUND, "there is no volume %s", volume_id);
+	return NULL;
 }
 
 /* ---- programs ---------------------------------------------------------------------------------------------------------------- */
@@ -162,6 +211,42 @@ const char *csi_run(struct csi_call *c, const char *const *words)
 
 /* ---- names ------------------------------------------------------------------------------------------------------------------- */
 
+#define NAME_MAX_BYTES 480u /* the specification asks for 128; csi_id_of reads no more than this */
+
+bool csi_has_prefix(const char *text, const char *prefix)
+{
+	return strncmp(text, prefix, strlen(prefix)) == 0;
+}
+
+bool csi_name_check(struct csi_call *c, const char *name)
+{
+	if (!*name || strlen(name) > NAME_MAX_BYTES)
+		return csi_fail(c, CSI_INVALID, "a name of 1 to %u bytes is required", NAME_MAX_BYTES);
+	for (const uint8_t *at = (const uint8_t *)name; *at; at++) {
+		bool is_c1 = at[0] == 0xc2 && at[1] >= 0x80 && at[1] <= 0x9f;
+		if (is_c1 || *at == 0x7f || (*at < ' ' && !strchr("\t\n\r", *at)))
+			return csi_fail(c, CSI_INVALID, "the name contains a control character");
+	}
+	return true;
+}
+
+char *csi_uuid_text(struct csi_call *c, const struct uuid *id)
+{
+	return uuid_format(id, csi_memory(c, UUID_TEXT_LEN + 1));
+}
+
+const char *csi_uuid_canonical(struct csi_call *c, const char *text)
+{
+	struct uuid id;
+	return uuid_parse(text, &id) == 0 ? csi_uuid_text(c, &id) : NULL;
+}
+
+struct uuid csi_id_variant(struct uuid id, unsigned variant)
+{
+	id.b[sizeof(id.b) - 1] ^= (uint8_t)variant;
+	return id;
+}
+
 struct uuid csi_id_of(const char *kind, const char *name)
 {
 	char text[2][512];
@@ -181,6 +266,10 @@ const char *csi_name_of(struct csi_call *c, const char *name, const struct uuid 
 	bool is_fine = len && len <= 63 && strspn(name, letters) > 0;
 	for (size_t i = 0; i < len; i++)
 		is_fine &= strchr(letters, name[i]) || name[i] == '.' || name[i] == '-';
+	static const char *const reserved[] = {CSI_UNFINISHED, CSI_DELETED, CSI_CLONING, CSI_FORMATTING};
+	for (size_t i = 0; i < ARRAY_COUNT(reserved); i++)
+		is_fine &= !csi_has_prefix(name, reserved[i]);
+	is_fine &= !csi_uuid_canonical(c, name); /* it would be looked up as an id */
 	return is_fine ? csi_text(c, "%s", name) : csi_text(c, "csi-%s", uuid_format(id, text));
 }
 

@@ -2,11 +2,16 @@
  * csi.h: what Kubernetes asks of a storage system, as functions: the verbs of the Container Storage Interface over the daemon's API and the commands of
  * the host.
  *
- *     controller   volumes and snapshots made, enlarged, deleted         csi_controller.c    any node's daemon will do
- *     node         a volume becomes a directory, or a device, of a pod   csi_node.c          on the node where the pod is
+ *     csi_create.c       CreateVolume                                        controller: any node's daemon will do
+ *     csi_controller.c   volumes validated, expanded and deleted
+ *     csi_snapshot.c     snapshots, and the deleted volumes that hold them
+ *     csi_request.c      capabilities, sizes and parameters, checked
+ *     csi_node.c         stage, publish, expand, statistics                  node: on the node where the pod is
+ *     csi_host.c         a volume's device and mounts on this host
+ *     csi_format.c       when a volume may be formatted; mounting
  *
- * Every verb may come again, after a time-out as well as after a success, and then does what is left to do. What a volume or snapshot is called decides its id, so
- * that asked twice it is the same. A mirrored volume is served by the node where it is used: there its home moves when it is staged.
+ * Every verb may come again, after a time-out as well as after a success, and then does what is left to do. A verb that fails undoes what it did. A mirrored volume is
+ * served by the node where it is used: there its home moves when it is staged.
  *
  *   who owns memory   what a verb puts into its answer comes from csi_memory, and is freed with the call
  *   errors            gRPC's codes, with a sentence
@@ -44,6 +49,10 @@ struct csi_outside {
 		   struct js **answer);
 	/* A program, with a NULL after its last word. Returns its exit status, and in *output what it wrote, on stdout if that is 0 and else on stderr: to be free()d. */
 	int (*run)(void *ctx, const char *const *words, char **output);
+	/* Short texts that outlive the driver but need not outlive a reboot: the arguments that a mount was made with. note_get returns NULL or a
+	 * text to be free()d. note_set with NULL removes the note, and returns NULL or a static text that says why it failed. */
+	char *(*note_get)(void *ctx, const char *key);
+	const char *(*note_set)(void *ctx, const char *key, const char *text);
 	void *ctx;
 };
 
@@ -80,17 +89,70 @@ OX_PRINTF(3, 4) bool csi_fail(struct csi_call *c, enum csi_code code, const char
 const struct js *csi_ask(struct csi_call *c, const char *method, const char *target, struct js *body);
 /* The same where 404 is an answer, too: then NULL, and the call has not failed. */
 const struct js *csi_find(struct csi_call *c, const char *target);
-/* The volume with this id. NULL: there is none (CSI_NOT_FOUND), or another error, and the call has failed. */
+/* As csi_ask, but the status `tolerated` is no failure: then NULL, and the call has not failed. */
+const struct js *csi_ask_or(struct csi_call *c, const char *method, const char *target, struct js *body,
+			    int tolerated);
+/* JSON that lives as long as the call; NULL if `text` is NULL or no JSON. */
+const struct js *csi_parse(struct csi_call *c, const char *text);
+/* Members of an object; "" and 0 if they are missing. */
+const char *csi_field(const struct js *object, const char *key);
+uint64_t csi_number(const struct js *object, const char *key);
+/* The volume with this id. NULL: there is none, or it is deleted or unfinished (CSI_NOT_FOUND), or another error, and the call has failed. */
 const struct js *csi_volume(struct csi_call *c, const char *volume_id);
 /* What it wrote, without the newline at the end. NULL: it failed, and the call with it. */
 const char *csi_run(struct csi_call *c, const char *const *words);
 /* The same, but any exit status is an answer. */
 int csi_try(struct csi_call *c, const char *const *words, const char **output);
 
-/* What is called so has this id, always. */
+#define CSI_WORDS(...) ((const char *const[]){__VA_ARGS__, NULL})
+
+/* Nothing is asked or run for a call that has failed. Between these two it is, to clean up; the call keeps its first error. */
+struct csi_failure {
+	enum csi_code code;
+	const char *message;
+};
+struct csi_failure csi_cleanup_begin(struct csi_call *c);
+void csi_cleanup_end(struct csi_call *c, struct csi_failure failure);
+
+/* The driver keeps its durable state in the names of volumes and snapshots, each followed by a uuid. Every node sees a name, it changes
+ * atomically, and a clone does not inherit it. */
+#define CSI_UNFINISHED "csi-creating-" /* a volume that CreateVolume has not finished */
+#define CSI_DELETED    "csi-deleted-"  /* a deleted volume that still holds snapshots */
+#define CSI_CLONING    "csi-cloning-"  /* the snapshot that a volume is being cloned from */
+#define CSI_FORMATTING                                                                                       \
+	"csi-formatting-" /* a snapshot that says: mkfs was started, and is not known to have finished */
+bool csi_has_prefix(const char *text, const char *prefix);
+/* Fails the call unless the specification allows this name. */
+bool csi_name_check(struct csi_call *c, const char *name);
+char *csi_uuid_text(struct csi_call *c, const struct uuid *id);
+/* In lower case; NULL if it is no uuid. */
+const char *csi_uuid_canonical(struct csi_call *c, const char *text);
+
+/* An id may still be taken when its name is free again: by a deleted volume's snapshots, by replicas that await removal, by a layer that
+ * clones read. So a name has several ids, which agree in their first CSI_ID_NAME_BYTES. */
+#define CSI_ID_NAME_BYTES 10u
+#define CSI_ID_VARIANTS	  256u
+struct uuid csi_id_variant(struct uuid id, unsigned variant);
+/* The first id of what is called so. */
 struct uuid csi_id_of(const char *kind, const char *name);
 /* A name that the daemon takes: this one, or one made of the id. */
 const char *csi_name_of(struct csi_call *c, const char *name, const struct uuid *id);
+
+/* ---- csi_snapshot.c ---- */
+
+/* The array of a volume's snapshots, oldest first. NULL: there is no such volume, or the call has failed. */
+const struct js *csi_snapshots(struct csi_call *c, const char *volume_id);
+/* The element of `list` whose member `key` is `value`, or NULL. */
+const struct js *csi_element(const struct js *list, const char *key, const char *value);
+/* By the id that CreateSnapshot gave. NULL: there is none, and the call has not failed; or it has. */
+const struct js *csi_snapshot_find(struct csi_call *c, const char *snapshot_id);
+/* The driver's own snapshots. Deleting one that is not there succeeds. */
+const struct js *csi_snapshot_take(struct csi_call *c, const char *volume_id, const char *name);
+void csi_snapshot_drop(struct csi_call *c, const char *volume_id, const char *name);
+/* How many of them are not the driver's own. */
+size_t csi_snapshots_of_users(const struct js *snapshots);
+/* Removes the volume if it is deleted and has no user's snapshot left. */
+void csi_deleted_collect(struct csi_call *c, const char *volume_id);
 
 #define CSI_VERB(name) void csi_##name(struct csi_call *c, const void *in, void *out)
 CSI_VERB(plugin_info);

@@ -24,6 +24,9 @@ static int ask(void *ctx, const char *method, const char *target, const struct j
 		"{\"error\":\"EXISTS\",\"message\":\"no\",\"hint\":\"yes\"}",
 		"{\"nodes\":[{\"is_this\":true}],\"associations\":[{}],\"size_bytes\":\"x\",\"mirror\":[]}",
 		"[]",
+		"{\"snapshots\":[{\"id\":\"" ID "\",\"name\":\"csi-formatting-" ID "\"},{\"name\":\"s\"}]}",
+		"{\"id\":\"" ID "\",\"name\":\"csi-deleted-" ID "\",\"snapshots\":[]}",
+		"{\"extents\":[{\"offset_bytes\":0,\"length_bytes\":1048576,\"hole\":true}]}",
 	};
 	uint8_t n = (uint8_t)take(&in, 1);
 	(void)ctx, (void)body;
@@ -44,6 +47,10 @@ static int run(void *ctx, const char *const *words, char **output)
 		"DEVNAME=/dev/x\nTYPE=xfs",
 		"1048576\n",
 		"size used avail\n 1 2 3\n",
+		"/a",
+		"1 2 7:0 / /a rw shared:1 - ext4 /dev/x rw\n3 2 0:5 /x /b\\040c ro - devtmpfs udev rw\n4 \\7",
+		" 58 46 53 42 00\n zz",
+		"/dev/loop1 1 /dev/x\n/dev/loop2",
 	};
 	uint8_t n = (uint8_t)take(&in, 1);
 	(void)ctx;
@@ -54,9 +61,27 @@ static int run(void *ctx, const char *const *words, char **output)
 	return n % 4 ? 0 : n % 16 / 4;
 }
 
+static char *note_get(void *ctx, const char *key)
+{
+	static const char *const notes[] = {"block,1 0", "mount,6,ext4,0 0", ID " block,6 ro", " ", "x"};
+	uint8_t n = (uint8_t)take(&in, 1);
+	(void)ctx;
+	if (strchr(key, '/'))
+		abort();
+	return n && n <= ARRAY_COUNT(notes) ? mem_strdup(notes[n - 1]) : NULL;
+}
+
+static const char *note_set(void *ctx, const char *key, const char *text)
+{
+	(void)ctx;
+	if (strchr(key, '/') || (text && strlen(text) > 200))
+		abort();
+	return take(&in, 1) == 255 ? "no space" : NULL;
+}
+
 static void verb_try(const struct csi_verb *verb, const ProtobufCMessage *question)
 {
-	static const struct csi_outside outside = {ask, run, NULL};
+	static const struct csi_outside outside = {ask, run, note_get, note_set, NULL};
 	struct csi_call c = {.outside = &outside};
 	ProtobufCMessage *out = mem_zalloc(verb->out->sizeof_message);
 	verb->out->message_init(out);

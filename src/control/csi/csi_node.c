@@ -6,56 +6,102 @@
  *     unpublish   the reverse, and so does
  *     unstage
  *
- * A disk has a file system for one node: what anybody else has open is not staged. So a node that was cut off from its cluster, but
- * not from its volumes, keeps them, and a pod that comes in place of the old one waits until it is gone.
+ * The kernel does not keep all arguments of a call, so they are noted to tell a repeat from a conflicting call:
+ *
+ *     key             text
+ *     VOLUME          CAPABILITY PATH-HASH        where and how the volume is staged; counts only while it is attached
+ *     PATH-HASH       VOLUME CAPABILITY ro|rw     what is published there; counts only while something is mounted there
+ *
+ * A mount without a note (version 0.1.0 kept none) is compared as far as the mount table allows.
  */
-#include "control/csi/csi.h"
-#include "control/csi/csi.pb-c.h"
+#include "control/csi/csi_host.h"
 
-#define OWNER "csi"
-
-static bool is_absolute(const char *path)
-{
-	return path && *path == '/';
-}
+#include "base/prng.h"
 
 static bool is_named(struct csi_call *c, const char *volume_id, const char *path)
 {
-	return (*volume_id && is_absolute(path)) ||
+	return (*volume_id && *path == '/') ||
 	       csi_fail(c, CSI_INVALID, "a volume id and an absolute path are needed");
 }
 
-/* ---- the disk -------------------------------------------------------------------------------------------------------------------- */
+/* ---- notes ---- */
 
-/* NULL: it is not attached here, or the call has failed. */
-static const char *disk_find(struct csi_call *c, const char *volume_id)
+static const char *note_get(struct csi_call *c, const char *key)
 {
-	const char *text =
-		csi_run(c, (const char *const[]){"oxbow", "-o", "json", "attachment", "list", NULL});
-	struct js *all = text ? js_load(text, strlen(text)) : NULL;
-	const struct js *list = js_get(all, "attachments");
-	const char *found = NULL;
-	for (size_t i = 0; !found && i < js_length(list); i++) {
-		const char *id = js_text(js_get(js_at(list, i), "id")),
-			   *device = js_text(js_get(js_at(list, i), "device")),
-			   *state = js_text(js_get(js_at(list, i), "state"));
-		if (id && device && state && strcmp(id, volume_id) == 0 && strcmp(state, "attached") == 0)
-			found = csi_text(c, "%s", device);
-	}
-	js_free(all);
-	return found;
+	char *text = c->outside->note_get(c->outside->ctx, key);
+	const char *note = csi_text(c, "%s", text ? text : "");
+	free(text);
+	return note;
 }
 
-/* ---- where it is served ---------------------------------------------------------------------------------------------------------- */
+static void note_set(struct csi_call *c, const char *key, const char *text)
+{
+	const char *why = c->code ? NULL : c->outside->note_set(c->outside->ctx, key, text);
+	if (why)
+		csi_fail(c, CSI_INTERNAL, "cannot write in the directory of the driver's socket: %s", why);
+}
+
+static const char *hash_text(struct csi_call *c, const char *text)
+{
+	return csi_text(c, "%016llx", (unsigned long long)hash_bytes(text, strlen(text)));
+}
+
+/* Mount flags may hold secrets, so only their hash is kept. A kubelet that is upgraded repeats SINGLE_NODE_WRITER as SINGLE_NODE_MULTI_WRITER. */
+static const char *capability_text(struct csi_call *c, const Csi__VolumeCapability *how)
+{
+	Csi__AccessMode__Mode mode = how->access_mode->mode;
+	const char *users = mode == CSI__ACCESS_MODE__MODE__SINGLE_NODE_SINGLE_WRITER ? "single-writer"
+			    : mode == CSI__ACCESS_MODE__MODE__SINGLE_NODE_READER_ONLY ? "single-reader"
+										      : "shared";
+	if (csi_is_block(how))
+		return csi_text(c, "block,%s", users);
+	const char *flags = "";
+	for (size_t i = 0; i < how->mount->n_mount_flags; i++)
+		flags = csi_text(c, "%s,%s", flags, how->mount->mount_flags[i]);
+	return csi_text(c, "mount,%s,%s", users, hash_text(c, flags));
+}
+
+/* The note of how the volume is staged; "" if it is not, or if there is none. */
+static const char *stage_note(struct csi_call *c, const struct csi_host *host)
+{
+	const char *note = host->is_ours ? note_get(c, host->volume_id) : "";
+	bool is_mounted = false;
+	for (size_t i = 0; i < host->mount_count; i++)
+		is_mounted |= csi_mount_is_of(host, &host->mounts[i]);
+	return is_mounted || (host->is_attached && csi_has_prefix(note, "block")) ? note : "";
+}
+
+static bool note_has_path(struct csi_call *c, const char *note, const char *path)
+{
+	return strstr(note, csi_text(c, " %s", hash_text(c, path))) != NULL;
+}
+
+/* The last two components of a path. */
+static const char *tail_of(const char *path)
+{
+	const char *at = path + strlen(path);
+	for (unsigned slashes = 0; at > path && slashes < 2;)
+		slashes += *--at == '/';
+	return at;
+}
+
+/* Where kubelet's directory is itself a shared bind mount, the staging mount shows under a second path, with the same tail. */
+static bool is_publication(struct csi_call *c, const struct csi_host *host, const struct csi_mount *mount,
+			   const char *staging_path)
+{
+	return csi_mount_is_of(host, mount) &&
+	       (mount->is_block || strcmp(tail_of(mount->target), tail_of(staging_path)) != 0 ||
+		*note_get(c, hash_text(c, mount->target)));
+}
+
+/* ---- the disk ---- */
 
 /* Its home tells who has it open. A host over NVMe is connected to each node that answers for it, also to this one. */
 static bool nobody_has(struct csi_call *c, const char *volume_id)
 {
-	uint64_t open_count = 0;
 	const struct js *volume = csi_ask(c, "GET", csi_text(c, "/v1/volumes/%s?home=true", volume_id), NULL),
 			*hosts = csi_ask(c, "GET", csi_text(c, "/v1/nvme?volume=%s", volume_id), NULL);
-	js_u64(js_get(volume, "open_count"), &open_count);
-	if (open_count || js_length(js_get(hosts, "associations")))
+	if (csi_number(volume, "open_count") || js_length(js_get(hosts, "associations")))
 		csi_fail(c, CSI_PRECONDITION,
 			 "the volume %s is in use elsewhere: it can be used here when that is over",
 			 volume_id);
@@ -81,244 +127,329 @@ static void home_take(struct csi_call *c, const char *volume_id)
 	if (!js_is_object(mirror) || js_true(js_get(mirror, "is_here")))
 		return;
 	const struct js *node = node_here(c);
-	const char *id = js_text(js_get(node, "id")), *duty = js_text(js_get(node, "duty"));
-	if (duty && strcmp(duty, "draining") == 0)
+	if (strcmp(csi_field(node, "duty"), "draining") == 0)
 		return;
 	struct js *body = js_object();
-	js_set_text(body, "node", id ? id : "");
+	js_set_text(body, "node", csi_field(node, "id"));
 	csi_ask(c, "POST", csi_text(c, "/v1/volumes/%s/move", volume_id), body);
 }
 
 /* Where several nodes answer for the volume it has to be NVMe: by that a disk stays when the volume is served by another. After a
  * reboot the pod may be somewhere else, and must not find the volume in use here. */
-static void disk_make(struct csi_call *c, const char *volume_id)
+static void disk_attach(struct csi_call *c, struct csi_host *host)
 {
-	const struct js *volume = csi_ask(c, "GET", csi_text(c, "/v1/volumes/%s", volume_id), NULL);
-	bool has_many = js_length(js_get(js_get(volume, "mirror"), "paths")) > 1;
-	csi_run(c, (const char *const[]){"oxbow", "attach", volume_id, "--owner", OWNER, "--until-reboot",
-					 has_many ? "--by" : NULL, "nvme", NULL});
-}
-
-static const char *disk_attach(struct csi_call *c, const char *volume_id)
-{
-	const char *disk = disk_find(c, volume_id);
-	if (disk || c->code)
-		return disk;
-	if (nobody_has(c, volume_id))
-		home_take(c, volume_id);
-	disk_make(c, volume_id);
-	disk = disk_find(c, volume_id);
-	if (!disk)
-		csi_fail(c, CSI_INTERNAL, "the volume %s was attached, and is no disk here", volume_id);
-	return disk;
-}
-
-/* ---- file systems ------------------------------------------------------------------------------------------------------------------ */
-
-/* What is mounted there; "": nothing. */
-static const char *mounted_at(struct csi_call *c, const char *path)
-{
-	const char *source = "";
-	int status =
-		csi_try(c, (const char *const[]){"findmnt", "-n", "-o", "SOURCE", "--mountpoint", path, NULL},
-			&source);
-	return status ? "" : source;
-}
-
-/* "TYPE=ext4" among the lines of `blkid -o export`. */
-static bool type_is(const char *found, const char *type)
-{
-	const char *line = strstr(found, "\nTYPE=");
-	size_t len = strlen(type);
-	return line && strncmp(line + 6, type, len) == 0 && (line[6 + len] == '\n' || !line[6 + len]);
-}
-
-/* mkfs.xfs was killed, or the power went: its superblock says so (sb_inprogress, at byte 126) from the first write to the last.
- * mkfs.ext4 writes it last. */
-static bool is_half_made(struct csi_call *c, const char *disk, const char *type)
-{
-	const char *in_progress =
-		strcmp(type, "xfs") == 0
-			? csi_run(c, (const char *const[]){"od", "-An", "-tu1", "-j126", "-N1", disk, NULL})
-			: NULL;
-	return in_progress && strtol(in_progress, NULL, 10) != 0;
-}
-
-/* Nothing is ever formatted that holds anything: a file system, a partition table, a part of a RAID. */
-static bool file_system_make(struct csi_call *c, const char *disk, const char *type)
-{
-	const char *found = "";
-	int status = csi_try(c, (const char *const[]){"blkid", "-p", "-o", "export", disk, NULL}, &found);
-	bool is_there = status == 0 && type_is(found, type);
-	if (c->code || (is_there && !is_half_made(c, disk, type)))
-		return !c->code;
-	if (!is_there && status != 2) /* that is: nothing was found */
-		return csi_fail(c, CSI_PRECONDITION,
-				"the volume holds something that is not %s, and is left as it is: %s", type,
-				found);
-	return strcmp(type, "xfs") == 0
-		       ? csi_run(c, (const char *const[]){"mkfs.xfs", "-f", "-K", disk, NULL}) != NULL
-		       : csi_run(c, (const char *const[]){"mkfs.ext4", "-Enodiscard", disk, NULL}) != NULL;
-}
-
-/* Before it is mounted. A clone may be larger than its origin, a volume may have grown. Whoever had it mounted last may have died, and
- * then it is looked at first. */
-static void ext4_grow(struct csi_call *c, const char *disk)
-{
-	const char *said = "";
-	if (csi_try(c, (const char *const[]){"resize2fs", disk, NULL}, &said) == 0 || c->code)
+	const char *id = host->volume_id;
+	if (host->is_attached && host->is_ours)
 		return;
-	int status = csi_try(c, (const char *const[]){"e2fsck", "-f", "-p", disk, NULL}, &said);
-	if (status > 1) /* 1: what was wrong is right now */
-		csi_fail(c, CSI_INTERNAL, "the file system on %s is damaged: %s", disk, said);
-	csi_run(c, (const char *const[]){"resize2fs", disk, NULL});
+	if (!host->is_attached && nobody_has(c, id))
+		home_take(c, id);
+	const struct js *volume = csi_ask(c, "GET", csi_text(c, "/v1/volumes/%s", id), NULL);
+	bool has_many = !host->is_attached && js_length(js_get(js_get(volume, "mirror"), "paths")) > 1;
+	csi_run(c, CSI_WORDS("oxbow", "attach", id, "--owner", CSI_OWNER, "--until-reboot",
+			     has_many ? "--by" : NULL, "nvme"));
+	if (csi_host_read(c, id, host) && !host->is_attached)
+		csi_fail(c, CSI_INTERNAL, "the volume %s was attached, and is no disk here", id);
 }
 
-/* What is mounted at `path`. */
-static void mounted_grow(struct csi_call *c, const char *disk, const char *path)
+/* ---- stage ---- */
+
+/* Unmounts the staging path and detaches. */
+static void unstage(struct csi_call *c, struct csi_host *host, const char *path)
 {
-	const char *type = csi_run(
-		c, (const char *const[]){"findmnt", "-n", "-o", "FSTYPE", "--mountpoint", path, NULL});
-	if (type && strcmp(type, "xfs") == 0)
-		csi_run(c, (const char *const[]){"xfs_growfs", path, NULL});
-	else if (type && strcmp(type, "ext4") == 0)
-		csi_run(c, (const char *const[]){"resize2fs", disk, NULL});
+	const struct csi_mount *staged = csi_mount_at(host, path);
+	/* A bound device node would outlive its device, and lead to the next volume that gets the same number. */
+	for (const struct csi_mount *m = host->mounts; m < host->mounts + host->mount_count; m++)
+		if (is_publication(c, host, m, path) &&
+		    (m->is_block || *note_get(c, hash_text(c, m->target))))
+			csi_fail(c, CSI_PRECONDITION, "the volume %s is still published at %s",
+				 host->volume_id, m->target);
+	if (staged && !csi_mount_is_foreign(host, staged))
+		csi_run(c, CSI_WORDS("umount", path));
+	csi_loop_release(c, host);
+	csi_run(c, CSI_WORDS("oxbow", "detach", host->volume_id, "--owner", CSI_OWNER));
+	note_set(c, host->volume_id, NULL);
 }
 
-/* A clone has its origin's UUID, and xfs takes no two of one unless it is told to. */
-static const char *flags_join(struct csi_call *c, const Csi__MountVolume *mount, const char *type)
+static void stage_undo(struct csi_call *c, const char *volume_id, const char *path)
 {
-	const char *all = strcmp(type, "xfs") == 0 ? "nouuid" : "defaults";
-	for (size_t i = 0; i < mount->n_mount_flags; i++)
-		all = csi_text(c, "%s,%s", all, mount->mount_flags[i]);
-	return all;
+	struct csi_host host;
+	const struct csi_failure failure = csi_cleanup_begin(c);
+	if (csi_host_read(c, volume_id, &host))
+		unstage(c, &host, path);
+	csi_cleanup_end(c, failure);
 }
 
-static const char *type_of(struct csi_call *c, const Csi__MountVolume *mount)
+static bool has_fs_type(const struct csi_mount *mount, const Csi__VolumeCapability *how)
 {
-	const char *type = mount->fs_type && *mount->fs_type ? mount->fs_type : "ext4";
-	if (strcmp(type, "ext4") != 0 && strcmp(type, "xfs") != 0)
-		csi_fail(c, CSI_INVALID, "a volume is given ext4 or xfs, not \"%s\"", type);
-	return type;
+	return !csi_is_block(how) &&
+	       (!*how->mount->fs_type || strcmp(how->mount->fs_type, mount->fs_type) == 0);
 }
 
-/* ---- stage ------------------------------------------------------------------------------------------------------------------------- */
-
-static void mount_disk(struct csi_call *c, const char *disk, const Csi__MountVolume *mount, const char *path)
+/* Stages the volume unless it is staged. Returns true if this call did; a call that fails leaves the volume as it found it. For a publish
+ * only the access type has to agree with how it is staged. */
+static bool stage(struct csi_call *c, struct csi_host *host, const Csi__VolumeCapability *how,
+		  const char *path, bool is_for_publish)
 {
-	const char *type = type_of(c, mount);
-	if (c->code || !file_system_make(c, disk, type))
-		return;
-	if (strcmp(type, "ext4") == 0)
-		ext4_grow(c, disk);
-	csi_run(c, (const char *const[]){"mkdir", "-p", path, NULL});
-	csi_run(c, (const char *const[]){"mount", "-t", type, "-o", flags_join(c, mount, type), disk, path,
-					 NULL});
-	if (strcmp(type, "xfs") == 0)
-		mounted_grow(c, disk, path);
-}
+	const char *id = host->volume_id;
+	const struct csi_mount *mount = csi_mount_at(host, path);
+	if (mount && csi_mount_is_of(host, mount) && !host->is_attached) {
+		unstage(c, host, path); /* the device under it has failed */
+		csi_host_read(c, id, host);
+		mount = csi_mount_at(host, path);
+	}
+	const char *note = stage_note(c, host);
+	const char *wanted = csi_text(c, "%s %s", capability_text(c, how), hash_text(c, path));
+	enum csi_code conflict = is_for_publish ? CSI_PRECONDITION : CSI_EXISTS;
+	bool is_block = csi_has_prefix(note, "block");
+	if (mount && !csi_mount_is_of(host, mount))
+		return csi_fail(c, conflict, "something else is mounted at %s: %s", path, mount->device);
+	if (*note && !note_has_path(c, note, path))
+		return csi_fail(c, CSI_PRECONDITION, "the volume %s is staged at another path", id);
+	if (mount || is_block) {
+		if (!(mount ? has_fs_type(mount, how) : csi_is_block(how)) ||
+		    (*note && !is_for_publish && strcmp(note, wanted) != 0))
+			csi_fail(c, conflict, "the volume %s is staged at %s with another capability (%s)",
+				 id, path, mount ? mount->fs_type : "block");
+		/* The driver may have been killed between mounting and growing. */
+		if (mount && !mount->is_read_only && !is_for_publish && strcmp(mount->fs_type, "xfs") == 0)
+			csi_file_system_grow(c, host->device, mount->fs_type, path);
+		return false;
+	}
+	if (c->code)
+		return false;
 
-/* Its disk. */
-static const char *stage(struct csi_call *c, const char *volume_id, const Csi__VolumeCapability *how,
-			 const char *path)
-{
-	const char *disk = disk_attach(c, volume_id);
-	if (disk && how->access_type_case == CSI__VOLUME_CAPABILITY__ACCESS_TYPE_MOUNT &&
-	    !*mounted_at(c, path))
-		mount_disk(c, disk, how->mount, path);
-	return disk;
+	bool is_in_use =
+		false; /* by publications whose staging mount is gone, or as a block device of version 0.1.0 */
+	for (size_t i = 0; host->is_attached && i < host->mount_count; i++) {
+		const struct csi_mount *m = &host->mounts[i];
+		is_in_use |= csi_mount_is_of(host, m);
+		if (csi_mount_is_of(host, m) && m->is_block != csi_is_block(how))
+			return csi_fail(c, conflict, "the volume %s is in use with another access type at %s",
+					id, m->target);
+	}
+	note_set(c, id, NULL);
+	disk_attach(c, host);
+	if (csi_is_block(how))
+		csi_format_abandon(c, host);
+	note_set(c, id, wanted);
+	if (!csi_is_block(how) && !c->code)
+		csi_file_system_mount(c, host, how->mount, path);
+	if (c->code && !is_in_use)
+		stage_undo(c, id, path);
+	return !c->code && !is_in_use;
 }
 
 CSI_VERB(node_stage)
 {
 	const Csi__NodeStageVolumeRequest *q = in;
+	struct csi_host host;
 	(void)out;
-	if (!*q->volume_id || !is_absolute(q->staging_target_path) || !q->volume_capability ||
-	    !q->volume_capability->access_type_case) {
-		csi_fail(c, CSI_INVALID, "a volume id, an absolute path and a capability are needed");
+	if (!is_named(c, q->volume_id, q->staging_target_path) ||
+	    !csi_capability_check(c, q->volume_capability, CSI_PRECONDITION))
 		return;
-	}
-	if (csi_volume(c, q->volume_id))
-		stage(c, q->volume_id, q->volume_capability, q->staging_target_path);
+	if (csi_volume(c, q->volume_id) && csi_host_read(c, csi_uuid_canonical(c, q->volume_id), &host))
+		stage(c, &host, q->volume_capability, csi_path_resolve(c, q->staging_target_path), false);
 }
 
+/* Unstaging and unpublishing do not ask whether the volume exists: a node has to be able to clean up after one that is gone. */
 CSI_VERB(node_unstage)
 {
 	const Csi__NodeUnstageVolumeRequest *q = in;
+	struct csi_host host;
 	(void)out;
-	if (!is_named(c, q->volume_id, q->staging_target_path))
+	const char *id = csi_uuid_canonical(c, q->volume_id);
+	if (!is_named(c, q->volume_id, q->staging_target_path) || !id || !csi_host_read(c, id, &host))
 		return;
-	if (*mounted_at(c, q->staging_target_path))
-		csi_run(c, (const char *const[]){"umount", q->staging_target_path, NULL});
-	csi_run(c, (const char *const[]){"oxbow", "detach", q->volume_id, "--owner", OWNER, NULL});
+	const char *path = csi_path_resolve(c, q->staging_target_path), *note = stage_note(c, &host);
+	if (!*note || note_has_path(c, note, path))
+		unstage(c, &host, path);
 }
 
-/* ---- publish ----------------------------------------------------------------------------------------------------------------------- */
+/* ---- publish ---- */
 
-/* What a disk is bound to is a file, what a file system is bound to a directory. */
-static void bind_to(struct csi_call *c, const char *from, const char *to, bool is_disk, bool read_only)
+static bool is_read_only(struct csi_call *c, const Csi__NodePublishVolumeRequest *q)
 {
-	if (is_disk)
-		csi_run(c, (const char *const[]){"install", "-D", "-m", "0600", "/dev/null", to, NULL});
-	else
-		csi_run(c, (const char *const[]){"mkdir", "-p", to, NULL});
-	csi_run(c, (const char *const[]){"mount", "--bind", from, to, NULL});
-	if (read_only)
-		csi_run(c, (const char *const[]){"mount", "-o", "remount,bind,ro", to, NULL});
+	const Csi__VolumeCapability *how = q->volume_capability;
+	return q->readonly || how->access_mode->mode == CSI__ACCESS_MODE__MODE__SINGLE_NODE_READER_ONLY ||
+	       (!csi_is_block(how) && csi_mount_has_flag(c, how->mount, "ro"));
 }
 
-/* A kubelet that heard of an error while it unstaged takes the volume for staged still, and for the next pod asks for this at once. */
+/* The flags that belong to a mount point. The others belong to the file system, and were applied when it was staged. */
+static void flags_apply(struct csi_call *c, const Csi__NodePublishVolumeRequest *q, const char *target)
+{
+	static const char *const of_mount_point[] = {"nosuid",	 "nodev",      "noexec",     "noatime",
+						     "relatime", "nodiratime", "strictatime"};
+	const char *flags = is_read_only(c, q) ? ",ro" : "";
+	for (size_t i = 0; !csi_is_block(q->volume_capability) && i < ARRAY_COUNT(of_mount_point); i++)
+		if (csi_mount_has_flag(c, q->volume_capability->mount, of_mount_point[i]))
+			flags = csi_text(c, "%s,%s", flags, of_mount_point[i]);
+	if (*flags)
+		csi_run(c, CSI_WORDS("mount", "-o", csi_text(c, "remount,bind%s", flags), target));
+}
+
+static void unpublish(struct csi_call *c, const char *volume_id, const char *target)
+{
+	struct csi_host host;
+	if (!csi_host_read(c, volume_id, &host))
+		return;
+	const struct csi_mount *mount = csi_mount_at(&host, target);
+	const char *key = hash_text(c, target), *note = note_get(c, key);
+	if (mount && (*note ? !csi_has_prefix(note, volume_id) : csi_mount_is_foreign(&host, mount)))
+		return; /* another volume is published there */
+	if (mount && csi_run(c, CSI_WORDS("umount", target)) && *host.loop)
+		csi_host_read(c, volume_id, &host);
+	csi_loop_release(c, &host);
+	csi_run(c, CSI_WORDS("rm", "-df", target)); /* a file, or an empty directory */
+	note_set(c, key, NULL);
+}
+
+/* Something is mounted at the target. Returns true if that settles the call. */
+static bool publish_repeat(struct csi_call *c, const Csi__NodePublishVolumeRequest *q,
+			   const struct csi_host *host, const struct csi_mount *mount, const char *wanted)
+{
+	const Csi__VolumeCapability *how = q->volume_capability;
+	const char *note = note_get(c, hash_text(c, mount->target));
+	bool is_same = csi_mount_is_of(host, mount) &&
+		       (mount->is_block ? csi_is_block(how) : has_fs_type(mount, how)) &&
+		       (*note ? strcmp(note, wanted) == 0 : mount->is_read_only == is_read_only(c, q));
+	if (!is_same) {
+		csi_fail(c, CSI_EXISTS,
+			 "%s is already published, with another volume, capability or read-only flag",
+			 mount->target);
+	} else if (!host->is_attached) {
+		csi_fail(c, CSI_PRECONDITION, "the device of the volume %s has failed: unpublish it first",
+			 host->volume_id);
+	} else if (mount->is_block && is_read_only(c, q) && strcmp(mount->device, host->loop) != 0) {
+		/* Version 0.1.0 bound the writable device. */
+		return !csi_run(c, CSI_WORDS("umount", "--lazy", mount->target));
+	}
+	flags_apply(c, q, mount->target); /* the driver may have been killed before it */
+	return true;
+}
+
+/* SINGLE_NODE_WRITER counts as shared: it is what an older kubelet sends for ReadWriteOnce, which several pods of a node may use. */
+static void single_user_check(struct csi_call *c, const struct csi_host *host, const char *wanted,
+			      const char *staging_path, const char *target)
+{
+	for (const struct csi_mount *m = host->mounts; m < host->mounts + host->mount_count; m++)
+		if (strcmp(m->target, target) != 0 && is_publication(c, host, m, staging_path) &&
+		    (strstr(wanted, ",single-") || strstr(note_get(c, hash_text(c, m->target)), ",single-")))
+			csi_fail(c, CSI_PRECONDITION,
+				 "the volume %s is already published at %s, and its access mode allows one "
+				 "user",
+				 host->volume_id, m->target);
+}
+
 CSI_VERB(node_publish)
 {
 	const Csi__NodePublishVolumeRequest *q = in;
+	const Csi__VolumeCapability *how = q->volume_capability;
+	struct csi_host host;
 	(void)out;
-	if (!*q->volume_id || !is_absolute(q->target_path) || !is_absolute(q->staging_target_path) ||
-	    !q->volume_capability || !q->volume_capability->access_type_case) {
-		csi_fail(c, CSI_INVALID, "a volume id, two absolute paths and a capability are needed");
+	if (!is_named(c, q->volume_id, q->target_path) || !csi_capability_check(c, how, CSI_PRECONDITION))
 		return;
-	}
-	bool is_disk = q->volume_capability->access_type_case == CSI__VOLUME_CAPABILITY__ACCESS_TYPE_BLOCK;
-	if (!csi_volume(c, q->volume_id) || *mounted_at(c, q->target_path))
+	if (*q->staging_target_path != '/')
+		csi_fail(c, *q->staging_target_path ? CSI_INVALID : CSI_PRECONDITION,
+			 "an absolute staging path is required");
+	const char *id = csi_uuid_canonical(c, q->volume_id);
+	if (!csi_volume(c, q->volume_id) || !csi_host_read(c, id, &host))
 		return;
-	const char *disk = stage(c, q->volume_id, q->volume_capability, q->staging_target_path);
-	bind_to(c, is_disk ? disk : q->staging_target_path, q->target_path, is_disk, q->readonly);
+	const char *staging_path = csi_path_resolve(c, q->staging_target_path);
+	const char *target = csi_path_resolve(c, q->target_path);
+	const char *wanted =
+		csi_text(c, "%s %s %s", id, capability_text(c, how), is_read_only(c, q) ? "ro" : "rw");
+	const struct csi_mount *mount = csi_mount_at(&host, target);
+	if (mount && publish_repeat(c, q, &host, mount, wanted))
+		return;
+	single_user_check(c, &host, wanted, staging_path, target);
+	/* A kubelet that heard of an error while it unstaged takes the volume for staged still, and for the next pod asks for this at once. */
+	bool has_staged = !c->code && stage(c, &host, how, staging_path, true);
+	if (c->code)
+		return;
+
+	const char *source = !csi_is_block(how)	  ? staging_path
+			     : is_read_only(c, q) ? csi_loop_make(c, &host)
+						  : host.device;
+	note_set(c, hash_text(c, target), wanted);
+	if (csi_is_block(how))
+		csi_run(c, CSI_WORDS("install", "-D", "-m", "0600", "/dev/null", target));
+	else
+		csi_run(c, CSI_WORDS("mkdir", "-p", target));
+	csi_run(c, CSI_WORDS("mount", "--bind", source, target));
+	flags_apply(c, q, target);
+	if (!c->code)
+		return;
+	const struct csi_failure failure = csi_cleanup_begin(c);
+	unpublish(c, id, target);
+	csi_cleanup_end(c, failure);
+	if (has_staged)
+		stage_undo(c, id, staging_path);
 }
 
 CSI_VERB(node_unpublish)
 {
 	const Csi__NodeUnpublishVolumeRequest *q = in;
 	(void)out;
-	if (!is_named(c, q->volume_id, q->target_path))
-		return;
-	if (*mounted_at(c, q->target_path))
-		csi_run(c, (const char *const[]){"umount", q->target_path, NULL});
-	csi_run(c,
-		(const char *const[]){"rm", "-df", q->target_path, NULL}); /* a file, or an empty directory */
+	const char *id = csi_uuid_canonical(c, q->volume_id);
+	if (is_named(c, q->volume_id, q->target_path) && id)
+		unpublish(c, id, csi_path_resolve(c, q->target_path));
 }
 
-/* ---- size --------------------------------------------------------------------------------------------------------------------------- */
+/* ---- size ---- */
+
+/* The volume, if it is staged or published at `path`. *mount is NULL for the staging path of a block volume. */
+static const struct js *volume_at(struct csi_call *c, const char *volume_id, const char *path,
+				  struct csi_host *host, const struct csi_mount **mount)
+{
+	if (!*volume_id || !*path) {
+		csi_fail(c, CSI_INVALID, "a volume id and a path are needed");
+		return NULL;
+	}
+	const struct js *volume = csi_volume(c, volume_id);
+	if (!volume || !csi_host_read(c, csi_uuid_canonical(c, volume_id), host))
+		return NULL;
+	path = csi_path_resolve(c, path);
+	*mount = csi_mount_at(host, path);
+	const char *note = stage_note(c, host);
+	if (*mount ? !csi_mount_is_of(host, *mount)
+		   : !csi_has_prefix(note, "block") || !note_has_path(c, note, path))
+		csi_fail(c, CSI_NOT_FOUND, "the volume %s is not at %s", volume_id, path);
+	return c->code ? NULL : volume;
+}
 
 CSI_VERB(node_expand)
 {
 	const Csi__NodeExpandVolumeRequest *q = in;
 	Csi__NodeExpandVolumeResponse *r = out;
-	if (!is_named(c, q->volume_id, q->volume_path))
+	const struct csi_mount *mount;
+	struct csi_host host;
+	const struct js *volume = volume_at(c, q->volume_id, q->volume_path, &host, &mount);
+	if (!volume || !csi_range_check(c, q->capacity_range) ||
+	    (q->volume_capability && !csi_capability_check(c, q->volume_capability, CSI_INVALID)))
 		return;
-	const char *disk = csi_volume(c, q->volume_id) ? disk_find(c, q->volume_id) : NULL;
-	if (!disk || !*mounted_at(c, q->volume_path)) {
-		csi_fail(c, CSI_NOT_FOUND, "the volume %s is not at %s", q->volume_id, q->volume_path);
-		return;
-	}
-	const char *size = csi_run(c, (const char *const[]){"blockdev", "--getsize64", disk, NULL});
-	r->capacity_bytes = size ? strtoll(size, NULL, 10) : 0;
-	if (q->capacity_range && r->capacity_bytes < q->capacity_range->required_bytes)
+	uint64_t required_bytes = q->capacity_range ? (uint64_t)q->capacity_range->required_bytes : 0;
+	uint64_t device_bytes = csi_device_bytes(c, host.device);
+	if (required_bytes > u64_max(device_bytes, csi_number(volume, "size_bytes")))
+		csi_fail(c, CSI_OUT_OF_RANGE,
+			 "the volume %s has %llu bytes: ControllerExpandVolume comes first", q->volume_id,
+			 (unsigned long long)csi_number(volume, "size_bytes"));
+	if (required_bytes > device_bytes)
 		csi_fail(c, CSI_PRECONDITION,
 			 "the disk %s does not grow while it is attached: it will have grown when it is "
 			 "staged again",
-			 disk);
-	mounted_grow(c, disk, q->volume_path); /* a disk that is bound there needs no more */
+			 host.device);
+	r->capacity_bytes = (int64_t)device_bytes;
+	if (*host.loop)
+		csi_run(c, CSI_WORDS("losetup", "--set-capacity", host.loop));
+	/* The path that was given may be read-only where the staging mount is not. */
+	for (const struct csi_mount *m = host.mounts; mount && m < host.mounts + host.mount_count; m++)
+		if (mount->is_read_only && !m->is_read_only && csi_mount_is_of(&host, m))
+			mount = m;
+	if (mount && !mount->is_block)
+		csi_file_system_grow(c, host.device, mount->fs_type, mount->target);
 }
 
+/* From up to three numbers: total, used, available. */
 static void usage_add(struct csi_call *c, Csi__NodeGetVolumeStatsResponse *r, const char *line,
 		      Csi__VolumeUsage__Unit unit)
 {
@@ -343,19 +474,18 @@ CSI_VERB(node_stats)
 {
 	const Csi__NodeGetVolumeStatsRequest *q = in;
 	Csi__NodeGetVolumeStatsResponse *r = out;
-	if (!*q->volume_id || !*q->volume_path) {
-		csi_fail(c, CSI_INVALID, "a volume id and a path are needed");
+	const struct csi_mount *mount;
+	struct csi_host host;
+	if (!volume_at(c, q->volume_id, q->volume_path, &host, &mount))
 		return;
-	}
-	if (!csi_volume(c, q->volume_id) || !*mounted_at(c, q->volume_path)) {
-		csi_fail(c, CSI_NOT_FOUND, "the volume %s is not at %s", q->volume_id, q->volume_path);
-		return;
-	}
-	const char *bytes = csi_run(
-		c, (const char *const[]){"df", "-B1", "--output=size,used,avail", q->volume_path, NULL});
-	const char *inodes =
-		csi_run(c, (const char *const[]){"df", "--output=itotal,iused,iavail", q->volume_path, NULL});
 	r->usage = csi_memory(c, 2 * sizeof(*r->usage));
+	if (!mount || mount->is_block) {
+		const char *total = csi_text(c, "%llu", (unsigned long long)csi_device_bytes(c, host.device));
+		usage_add(c, r, total, CSI__VOLUME_USAGE__UNIT__BYTES);
+		return;
+	}
+	const char *bytes = csi_run(c, CSI_WORDS("df", "-B1", "--output=size,used,avail", mount->target));
+	const char *inodes = csi_run(c, CSI_WORDS("df", "--output=itotal,iused,iavail", mount->target));
 	usage_add(c, r, second_line(bytes), CSI__VOLUME_USAGE__UNIT__BYTES);
 	usage_add(c, r, second_line(inodes), CSI__VOLUME_USAGE__UNIT__INODES);
 }
@@ -364,6 +494,5 @@ CSI_VERB(node_info)
 {
 	Csi__NodeGetInfoResponse *r = out;
 	(void)in;
-	const char *name = js_text(js_get(node_here(c), "name"));
-	r->node_id = csi_text(c, "%s", name ? name : "");
+	r->node_id = csi_text(c, "%s", csi_field(node_here(c), "name"));
 }

@@ -1,0 +1,233 @@
+/*
+ * csi_create.c: CreateVolume, empty or from a snapshot or another volume.
+ *
+ * It takes several requests to the daemon: create or clone, set the placement policy, set the limits. The volume has a temporary name until all
+ * of them are done, and renaming it commits. So a volume under its real name is always complete. One under its temporary name was never handed
+ * out: it is deleted when the call fails or, if the driver was killed, when the call is repeated.
+ */
+#include "control/csi/csi_request.h"
+
+#define XFS_MIN_BYTES (300 * MiB) /* mkfs.xfs refuses less */
+#define SOURCE_BYTES  5u	  /* of an id, after those of the name */
+
+struct creation {
+	const Csi__CreateVolumeRequest *request;
+	struct csi_class class;
+	struct uuid name_id;	 /* depends on the name alone */
+	struct uuid id;		 /* and on the source, so that a repeat with another source is noticed */
+	const char *name;	 /* the daemon's for it */
+	const char *temporary;	 /* until it is complete */
+	const char *snapshot_id; /* the source, or */
+	const char *volume_id;	 /* the source; both NULL: none */
+};
+
+static bool request_read(struct csi_call *c, const Csi__CreateVolumeRequest *q, struct creation *out)
+{
+	*out = (struct creation){.request = q};
+	if (!csi_name_check(c, q->name))
+		return false;
+	if (!q->n_volume_capabilities)
+		return csi_fail(c, CSI_INVALID, "a volume capability is required");
+	for (size_t i = 0; i < q->n_volume_capabilities; i++)
+		if (!csi_capability_check(c, q->volume_capabilities[i], CSI_INVALID))
+			return false;
+	if (q->accessibility_requirements || q->n_mutable_parameters)
+		return csi_fail(c, CSI_INVALID, "topology and mutable parameters are not supported");
+	if (!csi_range_check(c, q->capacity_range) ||
+	    !csi_class_parse(c, q->parameters, q->n_parameters, &out->class))
+		return false;
+
+	out->id = out->name_id = csi_id_of("volume", q->name);
+	out->name = csi_name_of(c, q->name, &out->name_id);
+	out->temporary = csi_text(c, CSI_UNFINISHED "%s", csi_uuid_text(c, &out->name_id));
+	const Csi__VolumeContentSource *source = q->volume_content_source;
+	if (!source)
+		return true;
+	bool is_snapshot = source->type_case == CSI__VOLUME_CONTENT_SOURCE__TYPE_SNAPSHOT;
+	const char *from = source->type_case ? (is_snapshot ? source->snapshot : source->volume)->id : "";
+	if (!*from)
+		return csi_fail(c, CSI_INVALID, "the content source names no snapshot and no volume");
+	*(is_snapshot ? &out->snapshot_id : &out->volume_id) = from;
+	const struct uuid hash = csi_id_of("source", from);
+	for (unsigned i = CSI_ID_NAME_BYTES; i < CSI_ID_NAME_BYTES + SOURCE_BYTES; i++)
+		out->id.b[i] ^= hash.b[i];
+	return true;
+}
+
+/* Fails the call unless the volume of that name is the one that is asked for. */
+static void existing_check(struct csi_call *c, const struct creation *w, const struct js *volume)
+{
+	const Csi__CapacityRange *range = w->request->capacity_range;
+	int64_t size_bytes = (int64_t)csi_number(volume, "size_bytes");
+	struct uuid id = {0};
+	if (uuid_parse(csi_field(volume, "id"), &id) != 0 || memcmp(&id, &w->id, CSI_ID_NAME_BYTES) != 0) {
+		csi_fail(c, CSI_EXISTS, "a volume \"%s\" exists that this driver did not create", w->name);
+		return;
+	}
+	/* Version 0.1.0 left the source out of the id. */
+	bool is_same_source = uuid_equal(&id, &w->name_id) && js_true(js_get(volume, "is_clone"))
+				      ? w->snapshot_id || w->volume_id
+				      : memcmp(&id, &w->id, CSI_ID_NAME_BYTES + SOURCE_BYTES) == 0;
+	const char *difference = is_same_source ? csi_class_difference(&w->class, volume) : "content source";
+	if (difference)
+		csi_fail(c, CSI_EXISTS, "the volume \"%s\" exists, and differs in: %s", w->name, difference);
+	if (range &&
+	    (size_bytes < range->required_bytes || (range->limit_bytes && size_bytes > range->limit_bytes)))
+		csi_fail(c, CSI_EXISTS, "the volume \"%s\" exists, and has %lld bytes", w->name,
+			 (long long)size_bytes);
+	if (strcmp(csi_field(js_get(volume, "mirror"), "state"), "deleting") == 0)
+		csi_fail(c, CSI_ABORTED, "a volume \"%s\" is still being deleted", w->name);
+}
+
+static const char *escaped(struct csi_call *c, const char *text)
+{
+	char *out = csi_memory(c, 3 * strlen(text) + 1), *at = out;
+	for (const uint8_t *byte = (const uint8_t *)text; *byte; byte++) {
+		*at++ = '%';
+		*at++ = "0123456789ABCDEF"[*byte / 16];
+		*at++ = "0123456789ABCDEF"[*byte % 16];
+	}
+	return out;
+}
+
+/* A clone starts in its origin's pools, so nothing else would refuse a class that cannot be met. A 0.1.0 daemon cannot be asked (404). */
+static void placement_check(struct csi_call *c, const struct csi_class *class, uint64_t size_bytes)
+{
+	if (class->replicas)
+		csi_find(c,
+			 csi_text(c, "/v1/placement?size_bytes=%llu&replicas=%llu&spread=%s&locality=%s%s%s",
+				  (unsigned long long)size_bytes, (unsigned long long)class->replicas,
+				  escaped(c, class->spread), escaped(c, class->locality),
+				  *class->tags ? "&tags=" : "", escaped(c, class->tags)));
+}
+
+/* Posts to `target` under the temporary name and the first id that is free. */
+static const struct js *unfinished_make(struct csi_call *c, const struct creation *w, const char *target,
+					uint64_t size_bytes, bool is_clone)
+{
+	for (unsigned i = 0; !c->code && i < CSI_ID_VARIANTS; i++) {
+		const struct uuid id = csi_id_variant(w->id, i);
+		if (csi_find(c, csi_text(c, "/v1/volumes/%s", csi_uuid_text(c, &id))))
+			continue;
+		struct js *body = js_object();
+		js_set_text(body, "name", w->temporary);
+		js_set_uuid(body, "id", &id);
+		js_set_u64(body, "size_bytes", size_bytes);
+		if (!is_clone)
+			csi_class_policy(&w->class, body);
+		const struct js *volume =
+			csi_ask_or(c, "POST", target, body, i + 1 < CSI_ID_VARIANTS ? 409 : -1);
+		if (volume)
+			return volume;
+	}
+	csi_fail(c, CSI_NO_ROOM, "%u deleted volumes named \"%s\" still have snapshots", CSI_ID_VARIANTS,
+		 w->name);
+	return NULL;
+}
+
+static const struct js *empty_make(struct csi_call *c, const struct creation *w)
+{
+	const Csi__CreateVolumeRequest *q = w->request;
+	uint64_t size_bytes = csi_size_choose(c, q->capacity_range, 0);
+	for (size_t i = 0; i < q->n_volume_capabilities; i++) {
+		const Csi__VolumeCapability *how = q->volume_capabilities[i];
+		if (!csi_is_block(how) && strcmp(how->mount->fs_type, "xfs") == 0 &&
+		    size_bytes < XFS_MIN_BYTES)
+			size_bytes = csi_size_choose(c, q->capacity_range, XFS_MIN_BYTES);
+	}
+	return unfinished_make(c, w, "/v1/volumes", size_bytes, false);
+}
+
+static const char *cloning_name(struct csi_call *c, const struct creation *w)
+{
+	return csi_text(c, CSI_CLONING "%s", csi_uuid_text(c, &w->name_id));
+}
+
+/* A clone shares the snapshot's data, and does not need the snapshot: that may be deleted. */
+static const struct js *clone_make(struct csi_call *c, const struct creation *w)
+{
+	const struct js *source =
+		w->volume_id ? csi_volume(c, w->volume_id) : csi_snapshot_find(c, w->snapshot_id);
+	if (!source) {
+		csi_fail(c, CSI_NOT_FOUND, "there is no snapshot %s", w->snapshot_id ? w->snapshot_id : "");
+		return NULL;
+	}
+	uint64_t size_bytes =
+		csi_size_choose(c, w->request->capacity_range, csi_number(source, "size_bytes"));
+	placement_check(c, &w->class, size_bytes);
+	if (w->volume_id)
+		source = csi_snapshot_take(c, w->volume_id, cloning_name(c, w));
+	const char *target = csi_text(c, "/v1/snapshots/%s@%s/clone", csi_field(source, "volume_id"),
+				      csi_field(source, "name"));
+	const struct js *volume = unfinished_make(c, w, target, size_bytes, true);
+
+	/* It has inherited the placement policy of its source, and no limits. */
+	if (w->class.replicas || js_is_object(js_get(volume, "mirror"))) {
+		struct js *body = js_object();
+		csi_class_policy(&w->class, body);
+		csi_ask(c, "PATCH", csi_text(c, "/v1/volumes/%s/wish", csi_field(volume, "id")), body);
+	}
+	return volume;
+}
+
+static void cloning_snapshot_remove(struct csi_call *c, const struct creation *w)
+{
+	if (!w->volume_id || !csi_uuid_canonical(c, w->volume_id))
+		return;
+	csi_snapshot_drop(c, w->volume_id, cloning_name(c, w));
+}
+
+/* By name, not by id: a volume that another driver has committed meanwhile must not be hit. */
+static void leftovers_remove(struct csi_call *c, const struct creation *w)
+{
+	csi_ask_or(c, "DELETE", csi_text(c, "/v1/volumes/%s", w->temporary), NULL, 404);
+	cloning_snapshot_remove(c, w);
+}
+
+static const struct js *create(struct csi_call *c, const struct creation *w)
+{
+	leftovers_remove(c, w);
+	if (c->code)
+		return NULL;
+	const struct js *volume = w->snapshot_id || w->volume_id ? clone_make(c, w) : empty_make(c, w);
+	const char *target = csi_text(c, "/v1/volumes/%s", csi_field(volume, "id"));
+	struct js *limits = csi_class_limits(&w->class), *rename = js_object();
+	if (limits)
+		csi_ask(c, "PUT", csi_text(c, "%s/limits", target), limits);
+	cloning_snapshot_remove(c, w);
+	js_set_text(rename, "name", w->name);
+	volume = csi_ask(c, "PATCH", target, rename);
+	if (volume)
+		return volume;
+
+	/* To the provisioner these two codes are final, but here they mean that another call was in the way. */
+	if (c->code == CSI_EXISTS || c->code == CSI_PRECONDITION)
+		c->code = CSI_ABORTED;
+	const struct csi_failure failure = csi_cleanup_begin(c);
+	leftovers_remove(c, w);
+	/* A final code would tell the provisioner that nothing is left, and it might not ask again. */
+	bool is_clean = !c->code;
+	csi_cleanup_end(c, failure);
+	if (!is_clean)
+		c->code = CSI_UNAVAILABLE;
+	return NULL;
+}
+
+CSI_VERB(create_volume)
+{
+	const Csi__CreateVolumeRequest *q = in;
+	Csi__CreateVolumeResponse *r = out;
+	struct creation w;
+	if (!request_read(c, q, &w))
+		return;
+	const struct js *volume = csi_find(c, csi_text(c, "/v1/volumes/%s", w.name));
+	if (volume)
+		existing_check(c, &w, volume);
+	else
+		volume = create(c, &w);
+	r->volume = csi_memory(c, sizeof(*r->volume));
+	csi__volume__init(r->volume);
+	r->volume->volume_id = csi_text(c, "%s", csi_field(volume, "id"));
+	r->volume->capacity_bytes = (int64_t)csi_number(volume, "size_bytes");
+	r->volume->content_source = q->volume_content_source;
+}

@@ -1,0 +1,168 @@
+/* csi_host.c: see csi_host.h. */
+#include "control/csi/csi_host.h"
+
+/* Cuts the text up to `separator` off *rest; "" at the end. */
+static char *word_take(char **rest, char separator)
+{
+	char *word = *rest, *end = strchr(word, separator);
+	*rest = end ? end + 1 : word + strlen(word);
+	if (end)
+		*end = '\0';
+	return word;
+}
+
+/* The kernel writes blanks and backslashes as \ooo. */
+static char *unescape(char *text)
+{
+	char *to = text;
+	for (const char *from = text; *from; to++) {
+		bool is_escape = *from == '\\' && strspn(from + 1, "01234567") >= 3;
+		*to = (char)(is_escape ? (from[1] - '0') * 64 + (from[2] - '0') * 8 + from[3] - '0' : *from);
+		from += is_escape ? 4 : 1;
+	}
+	*to = '\0';
+	return text;
+}
+
+/* proc(5): ID PARENT MAJOR:MINOR ROOT TARGET OPTIONS [OPTIONAL ...] - TYPE SOURCE SUPER-OPTIONS */
+static struct csi_mount mount_parse(struct csi_call *c, char *line)
+{
+	struct csi_mount mount;
+	for (unsigned i = 0; i < 3; i++)
+		word_take(&line, ' ');
+	char *root = unescape(word_take(&line, ' '));
+	mount.target = unescape(word_take(&line, ' '));
+	mount.is_read_only = csi_has_prefix(word_take(&line, ' '), "ro");
+	while (*line && strcmp(word_take(&line, ' '), "-") != 0)
+		continue;
+	mount.fs_type = word_take(&line, ' ');
+	mount.device = unescape(word_take(&line, ' '));
+	mount.is_block = strcmp(mount.fs_type, "devtmpfs") == 0 || strcmp(mount.fs_type, "tmpfs") == 0;
+	char *deleted = strstr(root, "//deleted");
+	if (deleted)
+		*deleted = '\0';
+	if (mount.is_block)
+		mount.device = csi_text(c, "/dev%s", root);
+	return mount;
+}
+
+static void mounts_read(struct csi_call *c, struct csi_host *host)
+{
+	const char *table = csi_run(c, CSI_WORDS("cat", "/proc/self/mountinfo"));
+	char *rest = csi_text(c, "%s", table ? table : "");
+	size_t lines = 1;
+	for (const char *at = rest; *at; at++)
+		lines += *at == '\n';
+	host->mounts = csi_memory(c, lines * sizeof(*host->mounts));
+	while (*rest)
+		host->mounts[host->mount_count++] = mount_parse(c, word_take(&rest, '\n'));
+}
+
+static void loop_find(struct csi_call *c, struct csi_host *host)
+{
+	const char *list = "";
+	if (csi_try(c, CSI_WORDS("losetup", "--list", "--raw", "--noheadings", "-O", "NAME,RO,BACK-FILE"),
+		    &list))
+		return; /* a host without losetup has none of ours */
+	for (char *rest = csi_text(c, "%s", list); *rest;) {
+		char *line = word_take(&rest, '\n');
+		const char *name = word_take(&line, ' '), *read_only = word_take(&line, ' ');
+		char *deleted = strstr(line, "\\x20(deleted)");
+		if (deleted)
+			*deleted = '\0';
+		if (strcmp(read_only, "1") == 0 && strcmp(line, host->device) == 0)
+			host->loop = name;
+	}
+}
+
+static bool is_attached(const struct js *attachment)
+{
+	return strcmp(csi_field(attachment, "state"), "attached") == 0;
+}
+
+static bool is_of_another(const struct csi_host *host, const char *device)
+{
+	for (size_t i = 0; i < js_length(host->attachments); i++) {
+		const struct js *other = js_at(host->attachments, i);
+		if (other != host->attachment && is_attached(other) &&
+		    strcmp(csi_field(other, "device"), device) == 0)
+			return true;
+	}
+	return false;
+}
+
+bool csi_host_read(struct csi_call *c, const char *volume_id, struct csi_host *out)
+{
+	*out = (struct csi_host){.volume_id = volume_id, .device = "", .loop = ""};
+	const char *list = csi_run(c, CSI_WORDS("oxbow", "-o", "json", "attachment", "list"));
+	out->attachments = js_get(csi_parse(c, list), "attachments");
+	if (!js_is_array(out->attachments))
+		return csi_fail(c, CSI_INTERNAL, "'oxbow attachment list' printed no list");
+	out->attachment = csi_element(out->attachments, "id", volume_id);
+	out->is_attached = is_attached(out->attachment);
+	/* The name of a device that is gone may have been given to another volume since. */
+	if (out->is_attached || !is_of_another(out, csi_field(out->attachment, "device")))
+		out->device = csi_field(out->attachment, "device");
+	const struct js *owners = js_get(out->attachment, "owners");
+	for (size_t i = 0; i < js_length(owners); i++) {
+		const char *owner = js_text(js_at(owners, i));
+		out->is_ours |= owner && strcmp(owner, CSI_OWNER) == 0;
+	}
+	if (*out->device)
+		loop_find(c, out);
+	mounts_read(c, out);
+	return !c->code;
+}
+
+const char *csi_path_resolve(struct csi_call *c, const char *path)
+{
+	const char *resolved = *path == '/' ? csi_run(c, CSI_WORDS("realpath", "-m", path)) : NULL;
+	return resolved ? resolved : path;
+}
+
+const struct csi_mount *csi_mount_at(const struct csi_host *host, const char *path)
+{
+	for (size_t i = host->mount_count; i-- > 0;)
+		if (strcmp(host->mounts[i].target, path) == 0)
+			return &host->mounts[i];
+	return NULL;
+}
+
+bool csi_mount_is_of(const struct csi_host *host, const struct csi_mount *mount)
+{
+	return mount && *mount->device &&
+	       (strcmp(mount->device, host->device) == 0 || strcmp(mount->device, host->loop) == 0);
+}
+
+bool csi_mount_is_foreign(const struct csi_host *host, const struct csi_mount *mount)
+{
+	return !csi_mount_is_of(host, mount) && is_of_another(host, mount->device);
+}
+
+const char *csi_loop_make(struct csi_call *c, struct csi_host *host)
+{
+	if (*host->loop)
+		return host->loop;
+	const char *sector = csi_run(c, CSI_WORDS("blockdev", "--getss", host->device));
+	const char *loop = csi_run(c, CSI_WORDS("losetup", "--find", "--show", "--read-only",
+						"--direct-io=on", "--sector-size", sector, host->device));
+	host->loop = loop ? loop : "";
+	return host->loop;
+}
+
+void csi_loop_release(struct csi_call *c, struct csi_host *host)
+{
+	if (!*host->loop)
+		return;
+	for (size_t i = 0; i < host->mount_count; i++)
+		if (strcmp(host->mounts[i].device, host->loop) == 0)
+			return;
+	csi_run(c, CSI_WORDS("losetup", "--detach", host->loop));
+	host->loop = "";
+}
+
+uint64_t csi_device_bytes(struct csi_call *c, const char *device)
+{
+	const char *size = csi_run(c, CSI_WORDS("blockdev", "--getsize64", device));
+	return size ? strtoull(size, NULL, 10) : 0;
+}

@@ -1,0 +1,60 @@
+/*
+ * csi_host.h: one volume on this host: its block device, the mounts of that device, and the file system on it.
+ *
+ * The kernel and `oxbow attachment list` say what there is, so mounts that an earlier driver made are understood too. Everything lives as long
+ * as the call.
+ */
+#ifndef OXBOW_CONTROL_CSI_HOST_H
+#define OXBOW_CONTROL_CSI_HOST_H
+
+#include "control/csi/csi_request.h"
+
+#define CSI_OWNER "csi" /* of the driver's attachments */
+
+struct csi_mount {
+	const char *target, *fs_type;
+	const char *device; /* that holds the file system, or whose node is bound to the target */
+	bool is_block, is_read_only;
+};
+
+struct csi_host {
+	const char *volume_id;
+	const struct js *attachments, *attachment; /* all of this host; the volume's, or NULL */
+	const char *device;			   /* "": it has none */
+	bool is_attached;			   /* and the device works */
+	bool is_ours;				   /* CSI_OWNER is among its owners */
+	const char *loop;			   /* the read-only loop device on it, or "" */
+	struct csi_mount *mounts;		   /* all of this host */
+	size_t mount_count;
+};
+
+/* ---- csi_host.c ---- */
+
+/* False: the call has failed, and *out has no device and no mounts. */
+bool csi_host_read(struct csi_call *c, const char *volume_id, struct csi_host *out);
+/* The path as the mount table has it. */
+const char *csi_path_resolve(struct csi_call *c, const char *path);
+/* The topmost mount at a resolved path, or NULL. */
+const struct csi_mount *csi_mount_at(const struct csi_host *host, const char *path);
+/* Is it a mount of this volume? False for NULL. */
+bool csi_mount_is_of(const struct csi_host *host, const struct csi_mount *mount);
+/* Is it one of another volume? */
+bool csi_mount_is_foreign(const struct csi_host *host, const struct csi_mount *mount);
+/* The read-only loop device, made if there is none. A read-only bind mount does not stop writes to a device node. */
+const char *csi_loop_make(struct csi_call *c, struct csi_host *host);
+/* Removes it unless a mount uses it. */
+void csi_loop_release(struct csi_call *c, struct csi_host *host);
+uint64_t csi_device_bytes(struct csi_call *c, const char *device);
+
+/* ---- csi_format.c ---- */
+
+/* Mounts the volume's file system, which is made first if that destroys nothing, and grows it to the size of the device. */
+void csi_file_system_mount(struct csi_call *c, const struct csi_host *host, const Csi__MountVolume *how,
+			   const char *path);
+/* Before a volume is handed out as a block device: an interrupted format is undone and forgotten. */
+void csi_format_abandon(struct csi_call *c, const struct csi_host *host);
+/* A file system that is mounted read-write at `path`. */
+void csi_file_system_grow(struct csi_call *c, const char *device, const char *fs_type, const char *path);
+bool csi_mount_has_flag(struct csi_call *c, const Csi__MountVolume *how, const char *flag);
+
+#endif

@@ -1,0 +1,178 @@
+/* csi_request.c: see csi_request.h. */
+#include "control/csi/csi_request.h"
+
+#define SIZE_DEFAULT_BYTES (1 * GiB)
+#define SIZE_UNIT_BYTES	   4096u
+#define SIZE_MAX_BYTES	   (128ull << 40)
+#define BURST_DEFAULT_MS   1000u
+
+/* ---- capabilities ---- */
+
+bool csi_is_block(const Csi__VolumeCapability *how)
+{
+	return how->access_type_case == CSI__VOLUME_CAPABILITY__ACCESS_TYPE_BLOCK;
+}
+
+bool csi_capability_is_whole(struct csi_call *c, const Csi__VolumeCapability *how)
+{
+	if (!how)
+		return csi_fail(c, CSI_INVALID, "a volume capability is required");
+	if (how->access_type_case == CSI__VOLUME_CAPABILITY__ACCESS_TYPE__NOT_SET)
+		return csi_fail(c, CSI_INVALID, "the volume capability has no access type: mount or block");
+	if (!how->access_mode || how->access_mode->mode == CSI__ACCESS_MODE__MODE__UNKNOWN)
+		return csi_fail(c, CSI_INVALID, "the volume capability has no access mode");
+	return true;
+}
+
+static const char *fs_type_objection(struct csi_call *c, const Csi__VolumeCapability *how)
+{
+	const char *type = csi_is_block(how) ? "" : how->mount->fs_type;
+	if (*type && strcmp(type, "ext4") != 0 && strcmp(type, "xfs") != 0)
+		return csi_text(c, "the file system type must be ext4 or xfs, not \"%s\"", type);
+	return NULL;
+}
+
+const char *csi_capability_objection(struct csi_call *c, const Csi__VolumeCapability *how)
+{
+	switch (how->access_mode->mode) {
+	case CSI__ACCESS_MODE__MODE__SINGLE_NODE_WRITER:
+	case CSI__ACCESS_MODE__MODE__SINGLE_NODE_READER_ONLY:
+	case CSI__ACCESS_MODE__MODE__SINGLE_NODE_SINGLE_WRITER:
+	case CSI__ACCESS_MODE__MODE__SINGLE_NODE_MULTI_WRITER:
+		return fs_type_objection(c, how);
+	default:
+		return "a volume is used on one node at a time";
+	}
+}
+
+bool csi_capability_check(struct csi_call *c, const Csi__VolumeCapability *how, enum csi_code unsupported)
+{
+	if (!csi_capability_is_whole(c, how))
+		return false;
+	const char *objection = csi_capability_objection(c, how);
+	return !objection ||
+	       csi_fail(c, fs_type_objection(c, how) ? CSI_INVALID : unsupported, "%s", objection);
+}
+
+/* ---- sizes ---- */
+
+bool csi_range_check(struct csi_call *c, const Csi__CapacityRange *range)
+{
+	if (!range)
+		return true;
+	if (range->required_bytes < 0 || range->limit_bytes < 0)
+		return csi_fail(c, CSI_INVALID, "a capacity must not be negative");
+	if (range->limit_bytes && range->required_bytes > range->limit_bytes)
+		return csi_fail(c, CSI_OUT_OF_RANGE, "%lld bytes are required, but the limit is %lld",
+				(long long)range->required_bytes, (long long)range->limit_bytes);
+	return true;
+}
+
+uint64_t csi_size_choose(struct csi_call *c, const Csi__CapacityRange *range, uint64_t least_bytes)
+{
+	if (!csi_range_check(c, range))
+		return 0;
+	uint64_t required = range ? (uint64_t)range->required_bytes : 0;
+	uint64_t limit = range && range->limit_bytes ? (uint64_t)range->limit_bytes : SIZE_MAX_BYTES;
+	limit = u64_min(limit, SIZE_MAX_BYTES);
+	if (!required && !least_bytes)
+		required = u64_max(u64_min(limit, SIZE_DEFAULT_BYTES) / SIZE_UNIT_BYTES, 1) * SIZE_UNIT_BYTES;
+	uint64_t size_bytes = u64_align_up(u64_max(required, least_bytes), SIZE_UNIT_BYTES);
+	if (size_bytes <= limit)
+		return size_bytes;
+	csi_fail(c, CSI_OUT_OF_RANGE, "the volume needs %llu bytes, but the limit is %llu",
+		 (unsigned long long)size_bytes, (unsigned long long)limit);
+	return 0;
+}
+
+/* ---- StorageClass parameters ---- */
+
+/* As `oxbow volume create` has them. The last one alone limits nothing. */
+static const char *const limit_names[CSI_LIMITS] = {"iops",	   "read_iops",	       "write_iops",
+						    "bytes_per_s", "read_bytes_per_s", "write_bytes_per_s",
+						    "burst_ms"};
+enum { BURST = CSI_LIMITS - 1 };
+
+static bool number_parse(struct csi_call *c, const Csi__Pair *p, uint64_t *out)
+{
+	size_t len = strlen(p->value);
+	*out = strtoull(p->value, NULL, 10);
+	return (len && strspn(p->value, "0123456789") == len && *out <= INT64_MAX) ||
+	       csi_fail(c, CSI_INVALID, "the parameter %s is a number, not \"%s\"", p->key, p->value);
+}
+
+static bool parameter_parse(struct csi_call *c, const Csi__Pair *p, struct csi_class *class)
+{
+	if (strcmp(p->key, "replicas") == 0)
+		return number_parse(c, p, &class->replicas);
+	for (size_t i = 0; i < CSI_LIMITS; i++)
+		if (strcmp(p->key, limit_names[i]) == 0)
+			return number_parse(c, p, &class->limits[i]);
+	const char **text = strcmp(p->key, "spread") == 0     ? &class->spread
+			    : strcmp(p->key, "locality") == 0 ? &class->locality
+			    : strcmp(p->key, "tags") == 0     ? &class->tags
+							      : NULL;
+	if (text) {
+		*text = p->value;
+		class->has_policy = true;
+		return true;
+	}
+	/* The provisioner leaves some of its own among them. */
+	return csi_has_prefix(p->key, "csi.storage.k8s.io/") ||
+	       csi_fail(c, CSI_INVALID, "there is no parameter \"%s\": docs/kubernetes.md lists them",
+			p->key);
+}
+
+bool csi_class_parse(struct csi_call *c, Csi__Pair *const *parameters, size_t count, struct csi_class *out)
+{
+	*out = (struct csi_class){.replicas = 1, .spread = "node", .locality = "none", .tags = ""};
+	out->limits[BURST] = BURST_DEFAULT_MS;
+	for (size_t i = 0; i < count; i++)
+		if (!parameter_parse(c, parameters[i], out))
+			return false;
+	return out->replicas || !out->has_policy ||
+	       csi_fail(c, CSI_INVALID, "spread, locality and tags need replicas of 1 or more");
+}
+
+void csi_class_policy(const struct csi_class *class, struct js *body)
+{
+	js_set_u64(body, "replicas", class->replicas);
+	if (!class->replicas)
+		return;
+	js_set_text(body, "spread", class->spread);
+	js_set_text(body, "locality", class->locality);
+	js_set_text(body, "tags", class->tags);
+}
+
+static bool has_limits(const struct csi_class *class)
+{
+	for (size_t i = 0; i < BURST; i++)
+		if (class->limits[i])
+			return true;
+	return false;
+}
+
+struct js *csi_class_limits(const struct csi_class *class)
+{
+	struct js *body = has_limits(class) ? js_object() : NULL;
+	for (size_t i = 0; body && i < CSI_LIMITS; i++)
+		js_set_u64(body, limit_names[i], class->limits[i]);
+	return body;
+}
+
+const char *csi_class_difference(const struct csi_class *class, const struct js *volume)
+{
+	const struct js *policy = js_get(js_get(volume, "mirror"), "wish");
+	if (csi_number(policy, "replicas") != class->replicas)
+		return "replicas";
+	if (class->replicas && strcmp(csi_field(policy, "spread"), class->spread) != 0)
+		return "spread";
+	if (class->replicas && strcmp(csi_field(policy, "locality"), class->locality) != 0)
+		return "locality";
+	if (strcmp(csi_field(policy, "tags"), class->tags) != 0)
+		return "tags";
+	for (size_t i = 0; i < (has_limits(class) ? CSI_LIMITS : BURST); i++)
+		if (csi_number(js_get(volume, "limits"), limit_names[i]) != class->limits[i])
+			return limit_names[i];
+	return NULL;
+}

@@ -1,0 +1,38 @@
+/* csi_request.h: the parts that several requests have in common, checked: capabilities, capacity ranges and StorageClass parameters. */
+#ifndef OXBOW_CONTROL_CSI_REQUEST_H
+#define OXBOW_CONTROL_CSI_REQUEST_H
+
+#include "control/csi/csi.h"
+#include "control/csi/csi.pb-c.h"
+
+/* Fails the call with CSI_INVALID unless it has an access type and an access mode. */
+bool csi_capability_is_whole(struct csi_call *c, const Csi__VolumeCapability *how);
+/* Why a whole capability is not supported; NULL: it is. */
+const char *csi_capability_objection(struct csi_call *c, const Csi__VolumeCapability *how);
+/* Both checks. `unsupported` is the code that this call has for a capability that is whole and not supported. */
+bool csi_capability_check(struct csi_call *c, const Csi__VolumeCapability *how, enum csi_code unsupported);
+bool csi_is_block(const Csi__VolumeCapability *how);
+
+/* Fails the call if the range (which may be NULL) is negative or empty. */
+bool csi_range_check(struct csi_call *c, const Csi__CapacityRange *range);
+/* The smallest volume size in the range that is at least least_bytes; 0: the call has failed. */
+uint64_t csi_size_choose(struct csi_call *c, const Csi__CapacityRange *range, uint64_t least_bytes);
+
+#define CSI_LIMITS 7
+struct csi_class {
+	uint64_t replicas; /* 0: a local volume */
+	const char *spread, *locality, *tags;
+	bool has_policy; /* one of the three is given */
+	uint64_t limits[CSI_LIMITS];
+};
+
+/* What is not given has its default. */
+bool csi_class_parse(struct csi_call *c, Csi__Pair *const *parameters, size_t count, struct csi_class *out);
+/* Adds the placement policy to the body of a request. */
+void csi_class_policy(const struct csi_class *class, struct js *body);
+/* The body that sets its limits; NULL: it has none. */
+struct js *csi_class_limits(const struct csi_class *class);
+/* The name of a parameter in which the volume differs from the class; NULL: none. */
+const char *csi_class_difference(const struct csi_class *class, const struct js *volume);
+
+#endif

@@ -1,0 +1,163 @@
+/*
+ * csi_snapshot.c: snapshots. A snapshot's id is VOLUME@SNAPSHOT, two uuids, by which every node finds it.
+ *
+ * In the store a snapshot belongs to its volume, and in Kubernetes it outlives it. So a deleted volume that has snapshots is only renamed
+ * (csi_controller.c), and is removed here with the last of them.
+ */
+#include "control/csi/csi.h"
+#include "control/csi/csi.pb-c.h"
+
+const struct js *csi_element(const struct js *list, const char *key, const char *value)
+{
+	for (size_t i = 0; i < js_length(list); i++)
+		if (strcmp(csi_field(js_at(list, i), key), value) == 0)
+			return js_at(list, i);
+	return NULL;
+}
+
+const struct js *csi_snapshots(struct csi_call *c, const char *volume_id)
+{
+	const struct js *answer = csi_find(c, csi_text(c, "/v1/volumes/%s/snapshots", volume_id));
+	if (answer && !js_is_array(js_get(answer, "snapshots")))
+		csi_fail(c, CSI_INTERNAL, "oxbowd sent no list of the snapshots of %s", volume_id);
+	return js_get(answer, "snapshots");
+}
+
+size_t csi_snapshots_of_users(const struct js *snapshots)
+{
+	size_t count = 0;
+	for (size_t i = 0; i < js_length(snapshots); i++) {
+		const char *name = csi_field(js_at(snapshots, i), "name");
+		count += !csi_has_prefix(name, CSI_CLONING) && !csi_has_prefix(name, CSI_FORMATTING);
+	}
+	return count;
+}
+
+/* The two halves of a snapshot id; false if it is none of ours. */
+static bool id_split(struct csi_call *c, const char *snapshot_id, const char **volume, const char **snapshot)
+{
+	if (strlen(snapshot_id) != 2 * UUID_TEXT_LEN + 1 || snapshot_id[UUID_TEXT_LEN] != '@')
+		return false;
+	*volume = csi_uuid_canonical(c, csi_text(c, "%.*s", UUID_TEXT_LEN, snapshot_id));
+	*snapshot = csi_uuid_canonical(c, snapshot_id + UUID_TEXT_LEN + 1);
+	return *volume && *snapshot;
+}
+
+const struct js *csi_snapshot_find(struct csi_call *c, const char *snapshot_id)
+{
+	const char *volume, *snapshot;
+	return id_split(c, snapshot_id, &volume, &snapshot)
+		       ? csi_element(csi_snapshots(c, volume), "id", snapshot)
+		       : NULL;
+}
+
+const struct js *csi_snapshot_take(struct csi_call *c, const char *volume_id, const char *name)
+{
+	struct js *body = js_object();
+	js_set_text(body, "name", name);
+	return csi_ask(c, "POST", csi_text(c, "/v1/volumes/%s/snapshots", volume_id), body);
+}
+
+void csi_snapshot_drop(struct csi_call *c, const char *volume_id, const char *name)
+{
+	csi_ask_or(c, "DELETE", csi_text(c, "/v1/snapshots/%s@%s", volume_id, name), NULL, 404);
+}
+
+static bool volume_is_deleted(struct csi_call *c, const char *volume_id)
+{
+	const struct js *volume = csi_find(c, csi_text(c, "/v1/volumes/%s?home=true", volume_id));
+	return csi_has_prefix(csi_field(volume, "name"), CSI_DELETED);
+}
+
+void csi_deleted_collect(struct csi_call *c, const char *volume_id)
+{
+	if (volume_is_deleted(c, volume_id) && csi_snapshots_of_users(csi_snapshots(c, volume_id)) == 0)
+		csi_ask(c, "DELETE", csi_text(c, "/v1/volumes/%s", volume_id), NULL);
+}
+
+/* The snapshot in `list` that was created under the name that `id` stands for. */
+static const struct js *named_find(const struct js *list, const struct uuid *id)
+{
+	struct uuid other;
+	for (size_t i = 0; i < js_length(list); i++)
+		if (uuid_parse(csi_field(js_at(list, i), "id"), &other) == 0 &&
+		    memcmp(&other, id, CSI_ID_NAME_BYTES) == 0)
+			return js_at(list, i);
+	return NULL;
+}
+
+static const struct js *snapshot_create(struct csi_call *c, const char *volume_id, const char *name)
+{
+	const struct uuid first_id = csi_id_of("snapshot", name);
+	const struct js *own = csi_snapshots(c, volume_id), *snapshot = named_find(own, &first_id);
+	if (snapshot)
+		return snapshot;
+	snapshot = named_find(js_get(csi_ask(c, "GET", "/v1/snapshots", NULL), "snapshots"), &first_id);
+	if (snapshot && strcmp(csi_field(snapshot, "volume_id"), volume_id) == 0)
+		return snapshot; /* another call has just taken it */
+	if (snapshot)
+		csi_fail(c, CSI_EXISTS, "the snapshot \"%s\" exists, and is of the volume %s", name,
+			 csi_field(snapshot, "volume_id"));
+	name = csi_name_of(c, name, &first_id);
+	if (csi_element(own, "name", name))
+		csi_fail(c, CSI_EXISTS, "a snapshot \"%s\" exists that this driver did not create", name);
+	for (unsigned i = 0; !c->code && i < CSI_ID_VARIANTS; i++) {
+		const struct uuid id = csi_id_variant(first_id, i);
+		struct js *body = js_object();
+		js_set_text(body, "name", name);
+		js_set_uuid(body, "id", &id);
+		snapshot = csi_ask_or(c, "POST", csi_text(c, "/v1/volumes/%s/snapshots", volume_id), body,
+				      i + 1 < CSI_ID_VARIANTS ? 409 : -1);
+		if (snapshot)
+			return snapshot;
+	}
+	return NULL;
+}
+
+CSI_VERB(create_snapshot)
+{
+	const Csi__CreateSnapshotRequest *q = in;
+	Csi__CreateSnapshotResponse *r = out;
+	if (!csi_name_check(c, q->name))
+		return;
+	if (!*q->source_volume_id)
+		csi_fail(c, CSI_INVALID, "a source volume id is required");
+	for (size_t i = 0; i < q->n_parameters; i++)
+		if (!csi_has_prefix(q->parameters[i]->key, "csi.storage.k8s.io/"))
+			csi_fail(c, CSI_INVALID, "there is no parameter \"%s\": snapshots have none",
+				 q->parameters[i]->key);
+	const char *volume_id = csi_field(csi_volume(c, q->source_volume_id), "id");
+	const struct js *snapshot = snapshot_create(c, volume_id, q->name);
+
+	uint64_t wall_ns = 0; /* 1970 if it is not known: the field is required */
+	js_time(js_get(snapshot, "created"), &wall_ns);
+	r->snapshot = csi_memory(c, sizeof(*r->snapshot));
+	csi__snapshot__init(r->snapshot);
+	r->snapshot->snapshot_id = csi_text(c, "%s@%s", volume_id, csi_field(snapshot, "id"));
+	r->snapshot->source_volume_id = q->source_volume_id;
+	r->snapshot->size_bytes = (int64_t)csi_number(snapshot, "size_bytes");
+	r->snapshot->ready_to_use = true;
+	r->snapshot->creation_time = csi_memory(c, sizeof(*r->snapshot->creation_time));
+	csi__moment__init(r->snapshot->creation_time);
+	r->snapshot->creation_time->seconds = (int64_t)(wall_ns / NS_PER_S);
+	r->snapshot->creation_time->nanos = (int32_t)(wall_ns % NS_PER_S);
+}
+
+CSI_VERB(delete_snapshot)
+{
+	const Csi__DeleteSnapshotRequest *q = in;
+	const char *volume_id, *snapshot_id;
+	(void)out;
+	if (!*q->snapshot_id) {
+		csi_fail(c, CSI_INVALID, "a snapshot id is required");
+		return;
+	}
+	if (!id_split(c, q->snapshot_id, &volume_id, &snapshot_id))
+		return;
+	const struct js *snapshots = csi_snapshots(c, volume_id);
+	const struct js *snapshot = csi_element(snapshots, "id", snapshot_id);
+	if (snapshot)
+		csi_snapshot_drop(c, volume_id, csi_field(snapshot, "name"));
+	/* Also when the snapshot was gone already: an earlier call may have been killed between the two. */
+	csi_deleted_collect(c, volume_id);
+}
