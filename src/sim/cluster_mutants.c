@@ -1,6 +1,8 @@
 /* cluster_mutants.c: see cluster_mutants.h. */
 #include "sim/cluster_mutants.h"
 
+#include "data/engine/mirror_mutants.h"
+
 const struct pool_mutant cluster_mutants[] = {
 	{201, "V1: a write is acknowledged when one copy has it"},
 	{202, "V2: the others do not seal when a copy leaves"},
@@ -113,5 +115,19 @@ const struct pool_mutant cluster_mutants[] = {
 	 .rare = true},
 	{303, "a snapshot that is asked for again is sealed anew by a copy that joins", .rare = true},
 	{304, "a copy that was given up and removed is made again, by a view that is past", .rare = true},
+	{MUTANT_CACHE_WITHOUT_LOCAL_REPLICA,
+	 "V11: writes stay in volatile caches though no in-sync replica is on the engine's machine",
+	 .rare = true},
+	{MUTANT_RESYNC_NOT_FLUSHED, "V11: a region is read before what its resync wrote is durable",
+	 .rare = true},
+	{MUTANT_POWER_ORDER_NOT_KEPT,
+	 "V11: of replicas that all lost power, one that was flushed later is not preferred", .rare = true},
+	{MUTANT_STALE_REPLICA_TRUSTED, "V14: a replica that went back in time is taken for in sync",
+	 .rare = true},
+	{MUTANT_OFFLINE_ROLLBACK_UNSEEN,
+	 "V14: a replica that went back in time while offline is resynced only where it missed writes",
+	 .rare = true},
+	{MUTANT_RESTORED_VIEW_TRUSTED,
+	 "V14: after the store of views went back in time, not every member is waited for", .rare = true},
 	{0},
 };

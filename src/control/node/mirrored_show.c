@@ -30,8 +30,10 @@ static void copy_describe(const struct node *n, const struct uuid *volume_id, co
 
 static const char *session_name(enum mirror_session session)
 {
-	static const char *const names[] = {
-		[MIRROR_NEVER] = "never", [MIRROR_OPEN] = "open", [MIRROR_LOST] = "lost"};
+	static const char *const names[] = {[MIRROR_NEVER] = "never",
+					    [MIRROR_OPEN] = "open",
+					    [MIRROR_LOST] = "lost",
+					    [MIRROR_STALE] = "lost"};
 	return names[session];
 }
 
@@ -50,6 +52,8 @@ static void copy_from_engine(const struct mirror_copy_status *s, struct node_cop
 		out->refused_since_wall_ns = s->refused_since_wall_ns;
 		out->is_needed = s->is_needed;
 	}
+	if (s->session == MIRROR_STALE)
+		snprintf(out->why, sizeof(out->why), "it went back in time (restored from an older image?)");
 	if (out->last_err && !*out->why)
 		snprintf(out->why, sizeof(out->why), "%s", err_text(out->last_err));
 }
@@ -132,6 +136,50 @@ static size_t missing_copies(const struct node_mirror_info *i, bool refused, cha
 	return used;
 }
 
+/* V14: it waits because something went back in time. False: that is not why. */
+static bool rollback_describe(const struct mirrored *v, struct node_mirror_info *out)
+{
+	struct node_condition *c = &out->condition;
+	struct mirror_status s;
+	char names[300] = "";
+	const char *ahead = NULL, *stale = NULL;
+	if (!v->mirror)
+		return false;
+	mirror_status(v->mirror, &s);
+	for (uint32_t i = 0; i < s.copy_count; i++) {
+		ahead = s.copies[i].is_ahead ? out->copies[i].pool_name : ahead;
+		stale = s.copies[i].session == MIRROR_STALE ? out->copies[i].pool_name : stale;
+	}
+	bool any_missing = missing_copies(out, false, names, sizeof(names)) > 0;
+	if (ahead && stale) {
+		snprintf(c->message, sizeof(c->message),
+			 "is unavailable: the replica in pool %s went back in time and was served while the "
+			 "one in pool %s was offline. Each may have writes that the other lacks",
+			 stale, ahead);
+		snprintf(c->hint, sizeof(c->hint),
+			 "choose the replica to keep with 'oxbow volume salvage'; %s has the writes from "
+			 "before the restore",
+			 ahead);
+	} else if (stale) {
+		snprintf(c->message, sizeof(c->message),
+			 "is unavailable: no reachable replica has its latest writes. It waits for %s",
+			 names);
+		snprintf(c->hint, sizeof(c->hint),
+			 "bring back a replica that is up to date, or accept the older data with 'oxbow "
+			 "volume salvage'");
+	} else if (s.view_was_restored && s.doing == MIRROR_WAIT && s.awaited) {
+		snprintf(c->message, sizeof(c->message),
+			 "is unavailable: the metastore went back in time, so every in-sync replica has to "
+			 "confirm the replica set. It waits for %s",
+			 any_missing ? names : "a node that runs release 0.1.0 and cannot do that");
+		snprintf(c->hint, sizeof(c->hint), "%s. If that is not possible: 'oxbow volume salvage'",
+			 any_missing ? "bring the pool or its node back" : "upgrade the node");
+	} else {
+		return false;
+	}
+	return true;
+}
+
 /* V9: for whom. */
 static void waiting_describe(const struct node *n, const struct mirrored *v, struct node_mirror_info *out)
 {
@@ -144,6 +192,8 @@ static void waiting_describe(const struct node *n, const struct mirrored *v, str
 			 *n->meta.why ? n->meta.why : "it does not answer");
 		snprintf(c->hint, sizeof(c->hint),
 			 "bring it back ('oxbow cluster status'): the volume goes on by itself");
+	} else if (rollback_describe(v, out)) {
+		return;
 	} else if (missing_copies(out, false, names, sizeof(names))) {
 		snprintf(c->message, sizeof(c->message), "waits for %s", names);
 		snprintf(c->hint, sizeof(c->hint),

@@ -228,6 +228,8 @@ static void step_create(struct mirrored *v, const struct fact_volume *known)
 	int err = views->get(views, &v->id, view, &revision);
 	if (!err && view->epoch <= CREATE_EPOCH)
 		err = copies_make_or_tell(v, &f, view, revision);
+	if (err == OXE_FENCED) /* V14: an engine has had them, and the metastore went back to before that */
+		err = 0;
 	if (!err)
 		err = record_live(v, &f);
 	if (!err) {

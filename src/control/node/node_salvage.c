@@ -94,7 +94,12 @@ static int refusal_tell(const struct mirrored *v, const char *pool_ref, int err,
 static int loss_tell(const struct mirrored *v, const char *pool_ref, const struct mirror_loss *loss,
 		     struct node_why *why)
 {
-	if (loss->role == VIEW_MEMBER)
+	if (loss->is_stale)
+		why_set(why, OXE_BUSY,
+			"a replica of \"%s\", or the metastore, went back in time: every write that the "
+			"replica in \"%.80s\" lacks would be lost, flushed or not. Nothing was done",
+			v->name, pool_ref);
+	else if (loss->role == VIEW_MEMBER)
 		why_set(why, OXE_BUSY,
 			"the copy in \"%.80s\" was up to date when its machine lost power: what was written "
 			"and not "

@@ -3,6 +3,7 @@
  *
  *     view     as it was when the copy's members were told last: who has all there is, and whether the volume was going back to a snapshot. Of
  *              copies that are no members nothing is believed
+ *              With it go the replica's progress marks (view.h), by which one that went back in time is told (V14)
  *     record   what the control path has on record besides, as it gave it
  *
  * Every member of a view keeps it before anything is acknowledged under it. So if the newest keepsake that is found names members that
@@ -15,7 +16,7 @@
 
 #include "data/engine/view.h"
 
-#define KEEPSAKE_NOTE	    POOL_NOTE_LIMITS /* a copy has none of its own: they are its volume's, and on record */
+#define KEEPSAKE_NOTE	    REPLICA_KEEPSAKE_NOTE
 #define KEEPSAKE_BYTES_MAX  POOL_NOTE_BYTES_MAX
 #define KEEPSAKE_RECORD_MAX 2304u
 

@@ -13,6 +13,7 @@
 #define RETRIES_MOST	 20  /* times the first pause */
 #define REFUSALS_MOST	 900 /* 3 minutes */
 #define INTENT_IDLE_NS	 (5 * NS_PER_S)
+#define MARK_INTERVAL_NS (500 * NS_PER_MS)
 #define INTENTS_MAX	 NARROW(1024u, 4u)
 #define ABSENT_MAX_NS	 (86400 * NS_PER_S)
 #define FILLS_MAX	 2u
@@ -87,8 +88,9 @@ static void copy_facts(const struct mirror *m, uint32_t index, struct mirror_cop
 		.is_partial = role == VIEW_JOINING ? c->state.fill_begun && !c->state.is_joining
 						   : c->state.is_joining || c->state.fill_begun,
 		.has_chain = c->has_chain && regions_empty(&m->unsettled) && !mirror_copy_may_lack(c),
-		.may_join =
-			role == VIEW_ABSENT && c->session == MIRROR_OPEN && c->state.exists && !c->is_damaged,
+		.hides_view = c->session == MIRROR_OPEN && c->state.exists && !c->state.keepsake_is_known,
+		.may_join = role == VIEW_ABSENT && c->session == MIRROR_OPEN && c->state.exists &&
+			    !c->is_damaged && !c->is_ahead,
 		.join_not_before_ns = c->join_not_before_ns};
 }
 
@@ -231,6 +233,7 @@ static int options_fill(struct rt *rt, const struct mirror_options *from, struct
 	o->lease_ns = o->lease_ns ? o->lease_ns : LEASE_NS;
 	o->retry_ns = o->retry_ns ? o->retry_ns : RETRY_NS;
 	o->intent_idle_ns = o->intent_idle_ns ? o->intent_idle_ns : INTENT_IDLE_NS;
+	o->mark_interval_ns = o->mark_interval_ns ? o->mark_interval_ns : MARK_INTERVAL_NS;
 	o->absent_max_ns = o->absent_max_ns ? o->absent_max_ns : ABSENT_MAX_NS;
 	o->fills_max = o->fills_max ? o->fills_max : FILLS_MAX;
 	o->background_share = o->background_share ? o->background_share : BACKGROUND_SHARE;
@@ -352,6 +355,7 @@ static void copy_status(const struct mirror *m, uint32_t index, struct mirror_co
 					   .role = m->view.replicas[index].role,
 					   .session = c->session,
 					   .may_lack = mirror_copy_may_lack(c),
+					   .is_ahead = c->is_ahead,
 					   .boot_id = c->state.boot_id,
 					   .last_err = c->last_err,
 					   .filled_bytes = c->filled_bytes,
@@ -383,6 +387,9 @@ void mirror_status(const struct mirror *m, struct mirror_status *out)
 				      .doing = m->doing,
 				      .awaited = m->awaited,
 				      .epoch = m->view.epoch,
+				      .progress = m->progress.floor,
+				      .is_marked = m->progress.changes_marked == m->progress.changes,
+				      .view_was_restored = m->view.progress.restored_epoch != 0,
 				      .size_bytes = m->size_bytes,
 				      .lba_bytes = m->lba_bytes,
 				      .intent_count = regions_count(&noted),

@@ -13,6 +13,7 @@
  *     intents fiber     notes regions before they are written, forgets them when they are idle and flushed (V6)
  *     settling fiber    after a crash: makes members equal in the regions that were being written, before those are read (V6)
  *     a filling fiber   one a joining copy: layers, the lowest first (V8)
+ *     progress fibers   while there are changes: give the replicas a new progress mark, and note it in the view (V14)
  *     scrub fiber       while asked to: compares members
  *
  * What a caller sees. A request waits while the engine cannot answer it: while a copy's grace lasts, while the view changes, while nobody
@@ -20,7 +21,7 @@
  * OXE_CORRUPT when the last copy has it. OXE_FENCED: another engine has the volume, and what was asked may or may not have happened: the
  * caller's clients must be dropped, and may come back to whoever serves now. OXE_SHUTDOWN: mirror_close was called.
  *
- * What is durable: as in pool.h, on every member. While the members are all on one machine that is not the engine's, every write is
+ * What is durable: as in pool.h, on every member. Unless an in-sync replica on the engine's own machine holds it, every write is
  * durable when it is acknowledged (V11).
  *
  *   who owns memory   options are copied; `views` and what `ctx` points to stay until mirror_close has returned
@@ -60,8 +61,10 @@ struct mirror_options { /* 0 means the default in brackets */
 	uint64_t grace_ns; /* [2 s] how long a silent copy is waited for */
 	uint64_t lease_ns; /* [2 s] the same in every engine of the volume; each clock may run a tenth off */
 	uint64_t retry_ns; /* [50 ms] first pause before something is tried again; doubles to 20 times that */
-	uint64_t intent_idle_ns;   /* [5 s] an untouched region keeps its intent at least so long */
-	uint32_t intents_max;	   /* [1024] */
+	uint64_t intent_idle_ns; /* [5 s] an untouched region keeps its intent at least so long */
+	uint64_t
+		mark_interval_ns; /* [500 ms] a progress mark follows every change at most so much later (V14) */
+	uint32_t intents_max;	  /* [1024] */
 	uint64_t fill_bytes_per_s; /* [no limit] of each joining copy, until mirror_fill_limit */
 	/* For a copy that is away layers are kept, so that little moves when it is back: for so long [1 day], or until clients have written so
 	 * much [as the volume is large] since it left, as far as this engine knows. Then it is compared whole. */
@@ -152,6 +155,7 @@ struct mirror_loss {
 	uint64_t epoch_before; /* under which it was opened before this engine's */
 	uint32_t region_count; /* MEMBER: where something may be missing */
 	uint64_t region_bytes;
+	bool is_stale; /* it went back in time, or may have: what it lacks is not known (V14) */
 	bool is_alone; /* it is the only one already, and answers */
 };
 /* What would be lost, as far as this is known now; or why not, as above. Does not suspend. */
@@ -165,6 +169,7 @@ struct mirror_copy_status {
 	enum view_role role;
 	enum mirror_session session;
 	bool may_lack;	     /* its machine was off, and it has not been made good (V3) */
+	bool is_ahead;	     /* it is out of the view, and has writes that the members do not know of (V14) */
 	struct uuid boot_id; /* of its machine, when it was opened last */
 	int last_err;	     /* what it, or the way to it, said last; 0: nothing bad */
 	uint64_t filled_bytes,
@@ -185,6 +190,9 @@ struct mirror_status {
 	enum mirror_todo doing;
 	uint32_t awaited; /* copies it waits for, by bit */
 	uint64_t epoch, size_bytes;
+	uint64_t progress; /* V14: a replica in the view whose mark is lower has gone back in time */
+	bool is_marked;	   /* no change was made since the last mark */
+	bool view_was_restored; /* the store of views went back in time, and not every member has been heard since */
 	uint32_t lba_bytes;
 	uint32_t intent_count; /* regions that the copies have noted: after a crash those are compared */
 	uint32_t unsettled_count, copy_count, held_requests;

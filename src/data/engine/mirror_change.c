@@ -23,6 +23,8 @@ static void copy_left(struct mirror *m, struct copy *c, enum view_role role_befo
 		mirror_copy_join_later(c, c->failed);
 	c->failed = 0;
 	c->has_chain = c->was_grafted = false;
+	if (c->session == MIRROR_STALE)
+		mirror_copy_open_again(c);
 	mirror_absence_begin(c);
 }
 
@@ -49,6 +51,7 @@ static void role_changed(struct mirror *m, struct copy *c, enum view_role before
 	if (now == VIEW_JOINING) {
 		c->has_chain = c->was_grafted = c->state.is_joining = c->is_compared = false;
 		c->state.may_lack = (struct replica_regions){{0}}; /* of what it had */
+		c->lost_cache = false;
 		c->is_adopted = true;
 	}
 	if (now == VIEW_MEMBER) {
@@ -90,12 +93,34 @@ static bool seals_are_done(const struct mirror *m, const struct view *before)
 	return now->seal_count == 0 || (m->seals_done && same);
 }
 
+/* V14. A salvage accepts its replica as it is: what is known of later states counts no more. */
+static void progress_follow(struct mirror *m)
+{
+	struct mirror_progress *p = &m->progress;
+	if (!m->claimed)
+		p->claim_epoch = m->view.epoch;
+	if (p->salvage_epoch == m->view.epoch) {
+		p->floor = p->salvage_epoch = 0;
+		p->claim_epoch = m->view.epoch;
+		for (uint32_t i = 0; i < m->view.replica_count; i++) {
+			struct copy *c = m->copies[i];
+			c->is_ahead = false;
+			if (c->session == MIRROR_STALE) {
+				mirror_copy_open_again(c);
+				c->mark = c->opened_epoch = 0;
+			}
+		}
+	}
+	p->floor = u64_max(p->floor, m->view.progress.floor);
+}
+
 /* It is, or has just become, ours. */
 static void view_follow(struct mirror *m, struct view *before)
 {
 	m->seals_done = seals_are_done(m, before);
 	m->agreed &= m->view.epoch == before->epoch;
 	mirror_copies_follow_view(m);
+	progress_follow(m);
 	if (m->claimed)
 		roles_compare(m, before);
 	m->claimed = true;
@@ -107,6 +132,18 @@ static void view_follow(struct mirror *m, struct view *before)
 static void view_install(struct mirror *m, const struct view *v, uint64_t revision)
 {
 	bool is_ours = uuid_equal(&v->engine_id, &m->options.engine_id);
+	if (m->claimed && v->epoch < m->view.epoch) {
+		/* V14: epochs only grow, so the store went back in time. The next step puts this engine's view back. */
+		LOG_WARN("view.restored",
+			 "the metastore has an older replica set than the primary: it is written again",
+			 F_UUID("volume", &m->options.volume_id), F_U64("epoch", m->view.epoch),
+			 F_U64("stored_epoch", v->epoch));
+		m->swap_view = m->view;
+		m->swap_revision = revision;
+		m->swap_in_doubt = true;
+		m->view_is_known = false;
+		return;
+	}
 	if (m->claimed && !is_ours) {
 		mirror_fenced(m, "the view");
 		return;
@@ -182,6 +219,10 @@ struct view *mirror_change_begin(struct mirror *m, bool new_epoch)
 	struct view *next = mem_zalloc(sizeof(*next));
 	*next = m->view;
 	next->epoch += new_epoch;
+	/* Once claimed, the view changes only after every member was heard (mirror_plan.h), or by a salvage. */
+	if (m->claimed)
+		next->progress = (struct view_progress){.floor = m->progress.floor};
+	m->progress.salvage_epoch = 0;
 	return next;
 }
 
@@ -211,9 +252,8 @@ void mirror_step_claim(struct mirror *m)
 	(void)mirror_change_end(m, next, "engine.claimed", "this engine takes the volume");
 }
 
-static struct uuid seal_add(struct mirror *m, struct view *next)
+static struct uuid seal_add(struct view *next, struct uuid id)
 {
-	struct uuid id = rt_random_uuid(m->rt);
 	assert(next->seal_count < VIEW_SEALS_MAX); /* mirror_plan.h */
 	next->seals[next->seal_count++] = id;
 	return id;
@@ -229,7 +269,8 @@ static void entry_put_out(struct mirror *m, struct view *next, uint32_t index, c
 	next->must_wait |= was_member && !c->was_opened && !MUTANT(208);
 	e->role = VIEW_ABSENT;
 	memset(&e->join_id, 0, sizeof(e->join_id));
-	bool is_anew = !uuid_is_nil(&c->suspect_id) || c->failed == OXE_CORRUPT || c->failed == OXE_DIFFERS;
+	bool is_anew = !uuid_is_nil(&c->suspect_id) || c->failed == OXE_CORRUPT || c->failed == OXE_DIFFERS ||
+		       c->session == MIRROR_STALE;
 	if ((view_is_reverting(next) || is_anew) && !MUTANT(252)) {
 		/* It may have gone back, or not; or it is to be filled from further below, or whole: nothing is known of its head. */
 		view_replica_unknown(e);
@@ -250,7 +291,7 @@ static bool flush_those_left(struct mirror *m, uint32_t copies)
 {
 	struct request flush = {.kind = REQUEST_FLUSH};
 	uint32_t left = mirror_copies_members(m) & mirror_copies_open(m) & ~copies;
-	return MUTANT(224) || mirror_hold_ask(m, &flush, left);
+	return MUTANT(224) || (mirror_hold_ask(m, &flush, left) && mirror_progress_note_whole(m, left));
 }
 
 /* The requests inside took their time to end, and the one that was to stay may have been lost meanwhile. */
@@ -271,8 +312,10 @@ void mirror_step_put_out(struct mirror *m, uint32_t copies)
 		mirror_retry_later(m);
 		return;
 	}
+	if (!are_still_to_go(m, copies))
+		return; /* V14: one that answered meanwhile may have shown that those left are stale */
 	struct view *next = mirror_change_begin(m, true);
-	struct uuid seal_id = seal_add(m, next);
+	struct uuid seal_id = seal_add(next, mirror_departure_id(m));
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		if (copies >> i & 1)
 			entry_put_out(m, next, i, &seal_id);
@@ -292,11 +335,12 @@ void mirror_step_tidy(struct mirror *m)
 /* V8. What it missed, and what it wrote when it was last written to, are where its old head may differ from the seal. */
 static void entry_join(struct view_replica *e, const struct copy *c, const struct uuid *join_id)
 {
+	bool went_back = mirror_copy_went_back(c);
 	e->role = VIEW_JOINING;
 	e->join_id = *join_id;
 	if (uuid_is_nil(&e->seal_id))
 		return;
-	if (replica_region_shift(c->state.size_bytes) == e->missed_shift) {
+	if (replica_region_shift(c->state.size_bytes) == e->missed_shift && !went_back) {
 		if (!MUTANT(221))
 			regions_or(&e->missed, &c->state.intents);
 		return;
@@ -315,10 +359,10 @@ void mirror_step_join(struct mirror *m, uint32_t copies)
 {
 	uint32_t i = index_of(copies);
 	mirror_gate_hold(m);
-	if (m->unfinished || m->copies[i]->session != MIRROR_OPEN)
+	if (m->unfinished || m->copies[i]->session != MIRROR_OPEN || m->copies[i]->is_ahead)
 		return;
 	struct view *next = mirror_change_begin(m, true);
-	struct uuid join_id = seal_add(m, next);
+	struct uuid join_id = seal_add(next, rt_random_uuid(m->rt));
 	entry_join(&next->replicas[i], m->copies[i], &join_id);
 	(void)mirror_change_end(m, next, "view.joining", "a copy gets every write from now on");
 }
@@ -330,6 +374,10 @@ void mirror_step_admit(struct mirror *m, uint32_t copies)
 	mirror_gate_hold(m);
 	if (m->unfinished || c->session != MIRROR_OPEN || !regions_empty(&m->unsettled))
 		return;
+	if (c->mark < m->progress.floor) { /* as a member it would be taken for stale (V14) */
+		mirror_copy_fail(c, OXE_NOSPC, "it could not store its progress mark");
+		return;
+	}
 	uint64_t session = c->session_number;
 	c->was_grafted = true;
 	int err = c->replica->ops->join_end(c->replica);

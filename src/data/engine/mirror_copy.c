@@ -6,6 +6,8 @@
  *       ^  cannot be asked  ^                                  open                                     |  cannot be asked
  *       +----+              +---------------------------------------------------------------------------+----+
  *
+ * A replica in the view that answers an open with an older state than it had is STALE, not OPEN (mirror_rollback.c). It is opened again like a lost one.
+ *
  * Every session has a number: what a call of an earlier one says of the way to the copy is old news.
  */
 #include "base/log.h"
@@ -79,6 +81,14 @@ static void copy_lost(struct copy *c, int err)
 	mirror_kick(m);
 }
 
+void mirror_copy_open_again(struct copy *c)
+{
+	c->session = MIRROR_LOST;
+	c->silent_since_ns = rt_now_ns(c->m->rt);
+	c->open_now = true;
+	mirror_kick(c->m);
+}
+
 static bool way_is_broken(int err)
 {
 	return err == OXE_INDOUBT || err == OXE_CLOSED || err == OXE_NOTREADY || err == OXE_TIMEOUT ||
@@ -89,7 +99,7 @@ bool mirror_copy_answered(struct copy *c, uint64_t session_number, int err)
 {
 	if (err == OXE_FENCED && session_number == c->session_number)
 		mirror_fenced(c->m, "a copy");
-	if (err == OXE_FENCED)
+	if (err == OXE_FENCED || c->session == MIRROR_STALE)
 		return false;
 	bool is_present = session_number == c->session_number, has_answered = !way_is_broken(err);
 	if (is_present && has_answered)
@@ -202,10 +212,34 @@ static void look_for_lacks(struct copy *c)
 		 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id),
 		 F_U64("epoch", m->view.epoch), F_U64("regions", regions_count(&c->state.may_lack)));
 	m->lacks_seen++;
+	mirror_progress_changed(
+		m); /* V11: the others are flushed, and say that they had everything after this one */
 	mirror_settle_lacking(m, c);
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		if (mirror_copy_is_the_last(m->copies[i]))
 			m->copies[i]->failed = 0;
+}
+
+/* V11: this member has lost its cache. The local one can, too, when its disk fails and comes back. If no member is left that has not, unflushed writes may
+ * be gone while their client lives on, and its next flush has to say so. */
+static void cache_loss_note(struct copy *c)
+{
+	struct mirror *m = c->m;
+	bool has_local = false;
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		const struct copy *other = m->copies[i];
+		if (m->view.replicas[i].role != VIEW_MEMBER)
+			continue;
+		if (other != c && !other->lost_cache)
+			return;
+		has_local |= other->replica && other->replica->is_local;
+	}
+	if (!has_local || m->cached_writes_flushed == m->cached_writes)
+		return;
+	m->cache_losses++;
+	LOG_ERROR("volume.cache_lost",
+		  "every replica lost its cache with unflushed writes in it: the next flush fails",
+		  F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id));
 }
 
 /* It grew, and the answer was lost. The others in the view grow as well before anybody is served. */
@@ -225,15 +259,20 @@ static void copy_opened(struct copy *c, const struct replica_state *state)
 {
 	struct mirror *m = c->m;
 	bool was_off = !c->was_opened || !uuid_equal(&c->state.boot_id, &state->boot_id);
+	if (was_off && c->was_opened && mirror_copy_entry(c)->role == VIEW_MEMBER)
+		cache_loss_note(c);
 	c->state = *state;
 	if (was_off)
 		c->lost_nth = state->lacks_the_last ? ++m->losses : 0;
 	if (MUTANT(214))
 		c->state.may_lack = (struct replica_regions){{0}};
 	c->was_opened = true;
+	c->lost_cache = mirror_copy_may_lack(c);
 	c->flatten_told = MIRROR_FLATTEN_NOT_ASKED;
 	if (!MUTANT(289))
 		memset(c->kept, 0, sizeof(c->kept)); /* it may be another program, or made anew */
+	if (!c->kept[KEEPSAKE_NOTE] && m->has_served && view_role_is_in(mirror_copy_entry(c)->role))
+		mirror_progress_changed(m);
 	if (mirror_copy_entry(c)->role == VIEW_MEMBER && !(mirror_copies_members(m) & mirror_copies_open(m)))
 		m->answered_since_ns = rt_now_ns(m->rt);
 	c->session = MIRROR_OPEN;
@@ -286,14 +325,17 @@ static void copy_open(struct copy *c)
 	c->session_number++;
 	c->has_answered = false;
 	c->is_awaited = true;
-	uint64_t asked_ns = rt_now_ns(c->m->rt);
+	uint64_t asked_ns = rt_now_ns(c->m->rt), epoch = c->m->view.epoch;
 	int err = copy_reach(c);
 	if (!err)
 		err = copy_find_or_make(c, state);
-	if (err == OXE_FENCED)
+	if (err == OXE_FENCED) {
 		mirror_fenced(c->m, "a copy");
-	if (!err && !c->is_forgotten) {
+		mirror_rollback_fenced(c);
+	}
+	if (!err && !c->is_forgotten && mirror_rollback_check(c, state)) {
 		c->heard_ns = MUTANT(220) ? asked_ns + 20 * NS_PER_S : asked_ns;
+		c->opened_epoch = epoch;
 		copy_opened(c, state);
 	}
 	c->last_err = err ? err : c->last_err;
@@ -312,8 +354,9 @@ static bool is_over(const struct copy *c)
 static void wait_to_open(struct copy *c, uint64_t pause_ns)
 {
 	uint64_t until_ns = rt_now_ns(c->m->rt) + pause_ns;
-	while (!is_over(c) && rt_now_ns(c->m->rt) < until_ns)
+	while (!is_over(c) && !c->open_now && rt_now_ns(c->m->rt) < until_ns)
 		mirror_pause(c->m, until_ns);
+	c->open_now = false;
 }
 
 /* Until it is time again, the copy is lost, or somebody says that it may be. A volume that is used again is kicked (mirror_call_begin). */

@@ -29,7 +29,8 @@
 bool fill_goes_on(const struct filling *f)
 {
 	struct view_replica *e = mirror_copy_entry(f->to);
-	if (f->from && f->from->is_forgotten) /* the next filling has another */
+	if (f->from &&
+	    (f->from->is_forgotten || f->from->session == MIRROR_STALE)) /* the next filling has another */
 		return false;
 	return !mirror_over(f->m) && !f->to->is_forgotten && e && e->role == VIEW_JOINING &&
 	       f->to->session == MIRROR_OPEN && f->to->session_number == f->to_session && !f->to->failed;
@@ -56,6 +57,8 @@ int fill_to_said(struct filling *f, int err)
 
 static int from_said(struct filling *f, int err)
 {
+	if (f->from->session_number != f->from_session)
+		return FILL_AGAIN; /* V14: it was opened again meanwhile, and may have gone back in time */
 	if (mirror_copy_answered(f->from, f->from_session, err) && err)
 		f->from->last_err = err;
 	if (mirror_is_unreadable(err))

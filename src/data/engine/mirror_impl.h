@@ -11,6 +11,7 @@
  *     mirror_janitor.c layers nobody needs merged away            mirror_salvage.c  gone on with one copy, as a person said
  *     mirror_range.c   overlap                                    mirror_snapshot.c snapshots: the list, names, reading, going back
  *     mirror_compare.c layers that a joining copy has already     mirror_tell.c     what copies are told besides
+ *     mirror_progress.c progress marks written                    mirror_rollback.c what went back in time, told by them
  *     mirror_anew.c    a damaged copy made anew                   mirror_skip.c     what nobody has written, passed over
  *
  * The gate. Whatever touches copies on behalf of somebody passes it, and is inside for as long as calls of copies are under way, never while
@@ -21,6 +22,7 @@
 
 #include "base/mutant.h"
 #include "data/engine/mirror.h"
+#include "data/engine/mirror_mutants.h"
 #include "data/engine/mirror_range.h"
 
 #define WINDOW_BYTES  (256 * KiB) /* of copying and comparing */
@@ -41,14 +43,22 @@ struct copy {
 	uint64_t session_number, silent_since_ns;
 	uint64_t heard_ns; /* when the last question that it answered was asked (V5) */
 	bool ask_now;	   /* its way says that it may be lost */
+	bool open_now;	   /* without the pause between tries */
 	bool is_awaited;   /* it is being opened, and has not said no */
 	bool has_answered; /* something in this session, after it was opened */
 	struct replica_state state;
 	uint64_t lost_nth; /* its machine was off: 0 before this engine's time, else in this order */
 	bool was_opened;
+	bool lost_cache; /* mirror_copy_may_lack(), kept for the write path */
 	bool is_adopted; /* its intents of before are among the unsettled ones */
 	int failed;	 /* it answers this, and cannot be used */
 	int last_err;
+
+	/* V14: its progress marks (view.h), as it reported or accepted them last. */
+	bool mark_is_known;
+	uint64_t mark, whole_mark;
+	uint64_t opened_epoch; /* under which this engine opened it last */
+	bool is_ahead;	       /* it is no member, and has writes that the members do not know of */
 
 	/* Joining. */
 	bool is_filling, has_chain, was_grafted;
@@ -70,8 +80,8 @@ struct copy {
 	enum mirror_flatten flatten_told; /* in this session, as a member */
 	uint64_t kept
 		[POOL_NOTE_REPLICA]; /* in this session: which version of what the mirror wants kept it was told, */
-	uint64_t kept_revision; /* and of which view */
-	bool is_compared;	/* since it joined: what it has below its new head is what a member has */
+	uint64_t kept_epoch;	     /* and of which view */
+	bool is_compared; /* since it joined: what it has below its new head is what a member has */
 
 	bool is_forgotten; /* no longer in the view: its fiber ends and frees it */
 	uint32_t reads;	   /* of clients, under way */
@@ -145,6 +155,7 @@ struct mirror {
 
 	/* The gate. */
 	bool serves; /* it is open */
+	bool has_served;
 	uint32_t inside, unfinished, requests;
 	uint64_t called_ns; /* when a client last asked for anything */
 	uint32_t waiting;   /* to become one of these requests */
@@ -169,6 +180,7 @@ struct mirror {
 	struct replica_regions noting;	   /* some copies may have noted them already, and all are to */
 	uint32_t *pins; /* by region: writes under way, or about to be; NULL until there is one */
 	struct list pinned;
+	uint64_t changes_before;   /* progress.changes when `used` was emptied last */
 	uint64_t intents_failures; /* how often they could not be noted, */
 	int intents_err;	   /* and why, the last time */
 	struct waitq intents_changed;
@@ -190,8 +202,23 @@ struct mirror {
 		uint32_t len_bytes;
 		uint64_t version; /* 0: nothing is to be kept */
 	} kept[POOL_NOTE_REPLICA];
+	/* V11: writes acknowledged from a volatile cache, counted, and how many of them were flushed since; how often every cache that held some was lost,
+	 * and how many of those losses a flush has reported. */
+	uint64_t cached_writes, cached_writes_flushed, cache_losses, cache_losses_told;
 	uint64_t calls, written_bytes; /* of clients, so far */
 	uint64_t rest_until_ns;
+
+	/* V14. */
+	struct mirror_progress {
+		uint64_t floor;			  /* as in view.h; the view's own may be behind */
+		uint64_t last;			  /* the highest mark that was given out or seen */
+		uint64_t changes, changes_marked; /* counted; and how many of them the last mark follows */
+		uint64_t next_ns;		  /* no mark before, unless somebody waits for it */
+		uint64_t wait_budget_ns, record_budget_ns;
+		uint64_t claim_epoch;	/* this engine's first */
+		uint64_t salvage_epoch; /* of the swap that is under way, if that is a salvage */
+		bool is_awaited, is_marking, is_recording;
+	} progress;
 
 	struct rt_bufpool *buffers;
 };
@@ -237,6 +264,7 @@ enum request_kind {
 	REQUEST_GROW,
 	REQUEST_RENAME,
 	REQUEST_REVERT,
+	REQUEST_MARK, /* writes the keepsake */
 };
 
 /* One call that every copy in the view is to carry out. */
@@ -249,6 +277,7 @@ struct request {
 	const struct uuid *layer_id, *head_id;
 	const char *name;
 	uint64_t epoch, created_wall_ns;
+	uint64_t mark, whole_mark; /* MARK; 0: each replica's stays what it is */
 	/* Called inside the gate before the copies are, each time; may suspend, and change what is asked. Returns 0; OXE_BUSY: outside the gate something
 	 * has to happen first, see `outside`; or another error, which ends it. */
 	int (*inside)(struct mirror *m, struct request *q);
@@ -319,6 +348,8 @@ uint32_t mirror_copies_open(const struct mirror *m);
 void mirror_copies_follow_view(struct mirror *m);
 /* What a call that began in that session returned: a lost session, somebody newer, or the copy's own word. True: the last. */
 bool mirror_copy_answered(struct copy *c, uint64_t session_number, int err);
+/* It was stale, and is to be judged anew at once. Does not suspend. */
+void mirror_copy_open_again(struct copy *c);
 /* No other member that answers has everything (V3). */
 bool mirror_copy_is_the_last(const struct copy *c);
 /* It cannot be used. False: it has to be, for it is the last. Does not suspend. */
@@ -493,8 +524,38 @@ void mirror_fill_start(struct mirror *m);
 /* ---- mirror_tell.c ---- */
 
 void mirror_tell_fiber(void *arg);
+
+/* ---- mirror_progress.c ---- */
+
+/* The content of the replicas, or of their keepsakes, has changed: a mark follows soon. Does not suspend. */
+void mirror_progress_changed(struct mirror *m);
+enum mirror_promise { MIRROR_PROMISE_WRITE, MIRROR_PROMISE_FLUSH, MIRROR_PROMISE_ALWAYS };
+/* Before durability is promised: waits until a mark follows every change so far. Writes and flushes do so only within their budget. Outside the gate. */
+void mirror_progress_wait(struct mirror *m, enum mirror_promise promise);
+/* A replica's own part of REQUEST_MARK. */
+int mirror_progress_write(struct copy *c, const struct request *q);
 /* Inside a hold: all in the view keep it (keepsake.h). False: not all of them answered. */
 bool mirror_keep_view(struct mirror *m);
+/* Inside a hold, before others leave the view: those of `set` that have every write say so durably. False: not all of them answered. */
+bool mirror_progress_note_whole(struct mirror *m, uint32_t set);
+/* The floor has risen: the store of views hears of it in the background. Does not suspend. */
+void mirror_progress_record(struct mirror *m);
+/* Every mark of that epoch is above this, and every mark of an earlier one below. */
+static inline uint64_t mirror_epoch_mark(uint64_t epoch)
+{
+	return epoch << 32;
+}
+
+/* ---- mirror_rollback.c ---- */
+
+/* It has just answered an open. False: it is not to be used, for it is stale, or this engine is over. Suspends only in the second case. */
+bool mirror_rollback_check(struct copy *c, const struct replica_state *state);
+/* It refused the open with OXE_FENCED, and this engine is over. If the store of views knows of no newer one, the store is brought up to date. */
+void mirror_rollback_fenced(struct copy *c);
+/* The id of the layer that is sealed when members leave. It carries the mark at which they do. */
+struct uuid mirror_departure_id(struct mirror *m);
+/* It is absent, and older than it was when it left: what the view says that it missed is not all. */
+bool mirror_copy_went_back(const struct copy *c);
 
 /* ---- mirror_janitor.c ---- */
 

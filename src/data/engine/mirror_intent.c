@@ -169,12 +169,17 @@ static int forget_idle(struct mirror *m)
 {
 	struct replica_regions idle, smaller;
 	bool any = idle_regions(m, &idle);
+	uint64_t idle_changes = m->draining ? m->progress.changes : m->changes_before;
+	m->changes_before = m->progress.changes;
 	m->used_before = m->used;
 	memset(&m->used, 0, sizeof(m->used));
 	if (!any)
 		return 0;
 	regions_subtract(&m->active, &idle);
 	m->forgetting = idle;
+	if (m->progress.changes_marked <
+	    idle_changes) /* V14: without intents, only the marks tell who has those writes */
+		mirror_progress_wait(m, MIRROR_PROMISE_ALWAYS);
 	struct request flush = {.kind = REQUEST_FLUSH};
 	int err = MUTANT(215) ? 0 : mirror_request_run(m, &flush);
 	if (err)

@@ -296,15 +296,16 @@ static bool is_whole(const struct mirror *m, const struct request *q)
 
 /* ---- changes ----------------------------------------------------------------------------------------------------------------- */
 
-/* V11: one machine that the engine is not on has all there is, and its power may be cut. Whose boot is the same is one machine. */
+/* V11: a write may stay in a volatile cache only while an in-sync replica on this machine holds it. Whatever takes that cache then takes the
+ * clients that were told of it, too. */
 static bool must_be_durable(const struct mirror *m)
 {
-	uint32_t members = mirror_copies_members(m);
-	const struct copy *first = m->copies[__builtin_ctz(members)];
+	if (MUTANT(MUTANT_CACHE_WITHOUT_LOCAL_REPLICA))
+		return false;
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		const struct copy *c = m->copies[i];
-		if (members >> i & 1 &&
-		    (c->replica->is_local || !uuid_equal(&c->state.boot_id, &first->state.boot_id)))
+		if (m->view.replicas[i].role == VIEW_MEMBER && c->session == MIRROR_OPEN &&
+		    c->replica->is_local && !c->failed && !c->lost_cache)
 			return false;
 	}
 	return true;
@@ -376,6 +377,10 @@ static int change_run(struct mirror *m, struct change *ch)
 	mirror_intents_unpin(m, &pin);
 	if (ch->whole)
 		rt_buf_put(m->buffers, ch->whole, ch->whole_bytes);
+	m->cached_writes += !err && !(ch->q.flags & VOL_FUA);
+	mirror_progress_changed(m);
+	if (!err && (ch->q.flags & VOL_FUA))
+		mirror_progress_wait(m, MIRROR_PROMISE_WRITE);
 	return err;
 }
 
@@ -509,6 +514,15 @@ int mirror_flush(struct mirror *m)
 	int err = mirror_call_begin(m);
 	if (err)
 		return err;
+	uint64_t cached_writes = m->cached_writes, losses_told = m->cache_losses_told;
 	err = mirror_request_run(m, &q);
+	if (!err && losses_told < m->cache_losses) {
+		m->cache_losses_told = m->cache_losses;
+		err = OXE_IO; /* V11 */
+	}
+	if (!err) {
+		m->cached_writes_flushed = u64_max(m->cached_writes_flushed, cached_writes);
+		mirror_progress_wait(m, MIRROR_PROMISE_FLUSH);
+	}
 	return mirror_call_end(m, err);
 }

@@ -113,7 +113,8 @@ static int order_forget(struct mirror *m, struct order *o)
 	uint32_t left = mirror_copies_members(m) & ~(1u << index);
 	struct request flush = {.kind = REQUEST_FLUSH};
 	if (e->role == VIEW_MEMBER && !MUTANT(294) &&
-	    (!mirror_hold_ask(m, &flush, left) || !regions_empty(&m->unsettled))) {
+	    (!mirror_hold_ask(m, &flush, left) || !mirror_progress_note_whole(m, left) ||
+	     !regions_empty(&m->unsettled))) {
 		mirror_retry_later(m);
 		return ORDER_AGAIN;
 	}
@@ -188,6 +189,12 @@ int mirror_order_give(struct mirror *m, struct order *o)
 	if (!o->is_done) {
 		list_del(&o->link);
 		o->result = OXE_FENCED;
+	}
+	bool changes_content = o->kind == ORDER_SNAPSHOT || o->kind == ORDER_GROW ||
+			       o->kind == ORDER_RENAME || o->kind == ORDER_REVERT;
+	if (changes_content && !o->result) {
+		mirror_progress_changed(m);
+		mirror_progress_wait(m, MIRROR_PROMISE_ALWAYS);
 	}
 	m->requests--;
 	waitq_wake_all(&m->room);

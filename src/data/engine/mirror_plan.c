@@ -2,6 +2,7 @@
 #include "data/engine/mirror_plan.h"
 
 #include "base/mutant.h"
+#include "data/engine/mirror_mutants.h"
 
 const char *mirror_todo_name(enum mirror_todo todo)
 {
@@ -33,6 +34,29 @@ static uint32_t plan_open(const struct mirror_facts *f)
 	for (uint32_t i = 0; i < copies_count(f); i++)
 		set |= (uint32_t)(f->copies[i].session == MIRROR_OPEN) << i;
 	return set;
+}
+
+static uint32_t copies_stale(const struct mirror_facts *f)
+{
+	uint32_t set = 0;
+	for (uint32_t i = 0; i < copies_count(f); i++)
+		set |= (uint32_t)(f->copies[i].session == MIRROR_STALE) << i;
+	return set;
+}
+
+/* V14: after the store of views went back in time, the members that have not said yet whether they know a later view. */
+static uint32_t members_unheard(const struct mirror_facts *f)
+{
+	uint32_t set = 0;
+	if (MUTANT(MUTANT_RESTORED_VIEW_TRUSTED))
+		return 0;
+	for (uint32_t i = 0; f->view->progress.restored_epoch && i < copies_count(f); i++) {
+		const struct mirror_copy_facts *c = &f->copies[i];
+		bool has_answered =
+			c->session == MIRROR_STALE || (c->session == MIRROR_OPEN && !c->hides_view);
+		set |= (uint32_t)!has_answered << i;
+	}
+	return set & copies_of(f, VIEW_MEMBER);
 }
 
 /* V12: who has been silent for long enough. */
@@ -120,7 +144,7 @@ static struct mirror_step plan_whole(const struct mirror_facts *f)
 		return wait_for(0, f->wait_until_ns);
 	if (!f->serves)
 		return step_of(MIRROR_SERVE, 0);
-	if (f->view->seal_count > 0 || f->view->must_wait)
+	if (f->view->seal_count > 0 || f->view->must_wait || f->view->progress.restored_epoch)
 		return step_of(MIRROR_TIDY, 0);
 	if (f->has_unfinished)
 		return wait_for(0, UINT64_MAX);
@@ -146,7 +170,9 @@ static bool is_whole_without(const struct mirror_facts *f)
 {
 	uint32_t members = copies_of(f, VIEW_MEMBER), open = plan_open(f);
 	uint32_t here = members & open & ~copies_empty(f);
-	return (here & ~copies_that_may_lack(f)) || (here && !(members & ~open));
+	if (members_unheard(f))
+		return false;
+	return (here & ~copies_that_may_lack(f)) || (here && !(members & ~open & ~copies_stale(f)));
 }
 
 int mirror_salvage_check(const struct mirror_facts *f)
@@ -156,7 +182,7 @@ int mirror_salvage_check(const struct mirror_facts *f)
 	if (is_whole_without(f))
 		return OXE_EXISTS;
 	const struct mirror_copy_facts *c = &f->copies[__builtin_ctz(f->salvage) % VIEW_REPLICAS_MAX];
-	if (c->session != MIRROR_OPEN)
+	if (c->session != MIRROR_OPEN && c->session != MIRROR_STALE)
 		return OXE_NOTREADY;
 	return c->is_empty ? OXE_NOENT : c->is_partial ? OXE_BUSY : 0;
 }
@@ -189,15 +215,18 @@ struct mirror_step mirror_plan(const struct mirror_facts *f)
 	if (!(members & open))
 		return wait_for(members, UINT64_MAX);
 	uint32_t have_all = members & open & ~copies_that_may_lack(f);
-	if (!have_all && (members & ~open))
-		return wait_for(members & ~open, UINT64_MAX);
+	uint32_t stale = copies_stale(f) & in_view;
+	if (!have_all && (members & ~open & ~stale))
+		return wait_for(members & ~open & ~stale, UINT64_MAX);
+	if (members_unheard(f))
+		return wait_for(members_unheard(f), UINT64_MAX);
 	if (!have_all) /* all are here, and nobody has more: each is as good as any */
-		have_all = members;
+		have_all = members & open;
 	/* V12: a member goes only while another is left that has everything. One that has failed is better than none. */
 	if (!(have_all & ~failed))
 		failed &= ~members;
-	if (silent | failed)
-		return step_of(MIRROR_PUT_OUT, silent | failed);
+	if (silent | failed | stale)
+		return step_of(MIRROR_PUT_OUT, silent | failed | stale);
 	if (in_view & ~open)
 		return wait_for(in_view & ~open, grace_ends_ns(f, in_view & ~open));
 	return plan_whole(f);

@@ -11,7 +11,8 @@
  *     a person said salvage, and nobody who may have more is just silent    -> SALVAGE    V9: that copy alone; or why not
  *     no member answers                                                     -> WAIT       V9, V12: for whom, the status says
  *     those that answer may lack something, and there are others            -> WAIT       V3, V9: one of them may have it
- *     a copy in the view has failed, or did not answer for grace_ns,
+ *     the store of views went back in time, and a member does not answer    -> WAIT       V14: it may know a later view
+ *     a copy in the view has failed, is stale, or is silent for grace_ns,
  *     and a member is left without it that has everything                   -> PUT_OUT    V2: before anything it missed is acknowledged
  *     a copy in the view does not answer                                    -> WAIT       what needs it stands still, until its grace ends
  *     the view names a revert                                               -> REVERT     all of them, before anything is sealed
@@ -36,7 +37,8 @@
 enum mirror_session {
 	MIRROR_NEVER, /* not opened yet by this engine */
 	MIRROR_OPEN,
-	MIRROR_LOST, /* it was open */
+	MIRROR_LOST,  /* it was open */
+	MIRROR_STALE, /* in the view, and it answered with an older state than it is known to have had (V14) */
 };
 
 /* A copy, in the order of the view. */
@@ -48,6 +50,7 @@ struct mirror_copy_facts {
 	bool has_chain;	 /* joining: all layers below its new head are there */
 	bool is_empty;	 /* it is open, and the volume is not there */
 	bool is_partial; /* its chain was being filled: it is of no moment */
+	bool hides_view; /* it is open, and does not say which view it keeps */
 	bool may_join;	 /* absent: it is open and nothing speaks against it */
 	uint64_t join_not_before_ns;
 };

@@ -79,15 +79,16 @@ void mirror_gate_open(struct mirror *m)
 		return;
 	if (m->hold_since_ns)
 		m->hold_ns_max = u64_max(m->hold_ns_max, rt_now_exact_ns(m->rt) - m->hold_since_ns);
-	m->serves = true;
+	m->serves = m->has_served = true;
 	waitq_wake_all(&m->gate);
 	mirror_kick(m);
 }
 
 /* ---- every copy at once ------------------------------------------------------------------------------------------------- */
 
-static int copy_call(struct replica *r, struct request *q)
+static int copy_call(struct copy *c, struct request *q)
 {
+	struct replica *r = c->replica;
 	switch (q->kind) {
 	case REQUEST_WRITE:
 		return r->ops->write(r, q->data, q->offset_bytes, q->len_bytes, MUTANT(261) ? 0 : q->flags);
@@ -109,6 +110,8 @@ static int copy_call(struct replica *r, struct request *q)
 		return r->ops->layer_rename(r, q->layer_id, q->name);
 	case REQUEST_REVERT:
 		return mirror_copy_revert(r, q);
+	case REQUEST_MARK:
+		return mirror_progress_write(c, q);
 	}
 	return OXE_INVAL;
 }
@@ -138,7 +141,7 @@ static void part_run(void *arg)
 {
 	struct part *p = arg;
 	uint64_t session = p->copy->session_number;
-	int err = copy_call(p->copy->replica, p->q);
+	int err = copy_call(p->copy, p->q);
 	if (MUTANT(244) && err == OXE_INDOUBT)
 		err = 0;
 	if (mirror_copy_answered(p->copy, session, err))

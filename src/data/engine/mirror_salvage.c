@@ -86,7 +86,7 @@ static int copy_prepare(struct mirror *m, struct copy *c)
 		err = OXE_NOENT;
 	if (!err && role == VIEW_JOINING)
 		err = join_finish(c);
-	return !err && c->session != MIRROR_OPEN ? OXE_NOTREADY : err;
+	return !err && c->session != MIRROR_OPEN && c->session != MIRROR_STALE ? OXE_NOTREADY : err;
 }
 
 /* ---- the view -------------------------------------------------------------------------------------------------------------- */
@@ -113,6 +113,8 @@ static int view_salvage(struct mirror *m, uint32_t index)
 	struct copy *c = m->copies[index];
 	enum view_role role = m->view.replicas[index].role;
 	struct view *next = mirror_change_begin(m, true);
+	m->progress.salvage_epoch = next->epoch;
+	next->progress.floor = 0;
 	next->seal_count = 0;
 	memset(next->seals, 0, sizeof(next->seals));
 	if (role != VIEW_MEMBER && view_is_reverting(next))
@@ -130,7 +132,7 @@ static int view_salvage(struct mirror *m, uint32_t index)
 static bool is_alone(const struct mirror *m, uint32_t index)
 {
 	return m->view.replicas[index].role == VIEW_MEMBER && mirror_copies_in_view(m) == 1u << index &&
-	       m->copies[index]->session == MIRROR_OPEN;
+	       m->copies[index]->session == MIRROR_OPEN && !m->view.progress.restored_epoch;
 }
 
 /* A swap that failed is tried again by the plan, for as long as the order stands. */
@@ -174,6 +176,7 @@ int mirror_salvage_look(const struct mirror *m, const struct uuid *pool_id, stru
 		out->epoch_before = c->state.epoch_before;
 		out->region_count = regions_count(&c->state.intents);
 		out->region_bytes = (uint64_t)1 << replica_region_shift(c->state.size_bytes);
+		out->is_stale = c->session == MIRROR_STALE || c->is_ahead || m->view.progress.restored_epoch;
 		out->is_alone = is_alone(m, i);
 	}
 	return out->is_alone ? 0 : m->claimed ? mirror_salvage_check(&f) : OXE_NOTREADY;

@@ -72,6 +72,7 @@ struct window {
 	bool differs[WINDOW_BLOCKS];   /* in somebody */
 	uint8_t unread[WINDOW_BLOCKS]; /* how often in a row nobody could read it who has it */
 	uint32_t differing;	       /* who that is */
+	bool needs_flush;	       /* a window of this region differed */
 };
 
 static int blocks_write(const struct window *w, struct copy *c, uint64_t first, uint64_t count)
@@ -201,14 +202,24 @@ static bool copy_even(const struct window *w, uint32_t region, uint32_t index)
 	return even_said(c, session, err);
 }
 
-/* Nobody has everything. What was acknowledged after a machine had been off is there in its copy, until it is off again; so the one that was off
- * first has what is newest. */
+/* Of two replicas that both lost power, the one that was flushed last while it still had everything has every write that must survive (V11).
+ * Where that is equal or not known, the one that was off first has what is newest. */
+static bool is_better_source(const struct copy *c, const struct copy *than)
+{
+	if (MUTANT(MUTANT_POWER_ORDER_NOT_KEPT))
+		return c->lost_nth < than->lost_nth;
+	if (c->mark_is_known && than->mark_is_known && c->whole_mark != than->whole_mark)
+		return c->whole_mark > than->whole_mark;
+	return c->lost_nth < than->lost_nth;
+}
+
+/* Nobody has everything. */
 static struct copy *first_lost(struct mirror *m, uint32_t except)
 {
 	struct copy *first = NULL;
 	uint32_t set = mirror_copies_members(m) & ~except;
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
-		if ((set >> i & 1) && (!first || m->copies[i]->lost_nth < first->lost_nth))
+		if ((set >> i & 1) && (!first || is_better_source(m->copies[i], first)))
 			first = m->copies[i];
 	if (MUTANT(262))
 		return mirror_copy_to_read(m, except);
@@ -317,6 +328,7 @@ static bool window_even(struct window *w, uint32_t region)
 	for (uint32_t i = 0; even && i < m->view.replica_count; i++)
 		if ((members >> i & 1) && m->copies[i] != w->source)
 			even = member_compare(w, m->copies[i]);
+	w->needs_flush |= w->differing != 0;
 	return even && (MUTANT(227) || copies_even(w, region, members & ~w->differing)) &&
 	       copies_even(w, region, w->differing) && copies_even(w, region, in_view & ~members);
 }
@@ -385,6 +397,14 @@ static int region_settle(struct mirror *m, uint32_t region)
 		memset(w.unread, 0, sizeof(w.unread));
 		err = window_settle(&w, region);
 	}
+	/* V11: what clients read here from now on must not be taken back by a power cut. */
+	if (MUTANT(MUTANT_RESYNC_NOT_FLUSHED))
+		w.needs_flush = false;
+	if (!err && w.needs_flush) {
+		struct request flush = {.kind = REQUEST_FLUSH};
+		(void)!mirror_request_run(m, &flush); /* a failed flush fails the pool, and is waited for */
+		err = mirror_over(m);
+	}
 	/* Else a copy has lost windows that were equal already: all of it again. */
 	if (!err && (m->lacks_seen == lacks_seen || MUTANT(263))) {
 		regions_remove(&m->unsettled, region);
@@ -415,8 +435,10 @@ static bool copy_make_good(struct copy *c)
 	if (!mirror_copy_answered(c, session, err) || session != c->session_number)
 		return false;
 	c->last_err = err ? err : c->last_err;
-	if (!err)
+	if (!err) {
 		c->state.may_lack = (struct replica_regions){{0}};
+		c->lost_cache = false;
+	}
 	return !err;
 }
 

@@ -76,8 +76,11 @@ int mirror_layer_delete(struct mirror *m, const struct uuid *layer_id)
 	for (uint32_t tries = 0;; tries++) {
 		struct request q = {.kind = REQUEST_LAYER_DELETE, .layer_id = layer_id};
 		err = mirror_request_run(m, &q);
-		if (!err)
+		if (!err) {
 			mirror_snapshot_forget(m, layer_id);
+			mirror_progress_changed(m);
+			mirror_progress_wait(m, MIRROR_PROMISE_ALWAYS);
+		}
 		if (err != OXE_BUSY)
 			return mirror_call_end(m, err);
 		mirror_pause(m, rt_now_ns(m->rt) + mirror_backoff_ns(m, tries));

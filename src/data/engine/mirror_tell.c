@@ -4,8 +4,8 @@
  *     flatten     members of a clone copy, each in its pool, what they share with the volume it was cloned from
  *     keepsakes   what the control path has on record of the volume, for the day on which that is lost (keepsake.h)
  *
- * Level-triggered: a copy that has not been told yet is told when it answers. What is kept of the view, all in the view keep before the gate
- * opens (mirror_keep_view), or a copy that was put out could be taken for one that has everything.
+ * Level-triggered: a copy that has not been told yet is told when it answers. The keepsake with the view in it is written with the progress
+ * marks alone (mirror_progress.c), so that an older one never overtakes a newer one.
  */
 #include "base/log.h"
 #include "data/engine/keepsake.h"
@@ -51,24 +51,20 @@ static bool keep(struct copy *c, enum pool_note_kind kind)
 	struct mirror *m = c->m;
 	struct mirror_kept *kept = &m->kept[kind];
 	uint8_t bytes[KEEPSAKE_BYTES_MAX];
-	uint64_t session = c->session_number, version = kept->version, revision = m->revision;
+	uint64_t session = c->session_number, version = kept->version;
 	uint32_t len_bytes = kept->len_bytes;
-	if (kind == KEEPSAKE_NOTE)
-		len_bytes = keepsake_encode(&m->view, kept->bytes, kept->len_bytes, bytes);
-	else if (len_bytes)
+	if (len_bytes)
 		memcpy(bytes, kept->bytes, len_bytes);
 	int err = c->replica->ops->keep(c->replica, kind, bytes, len_bytes);
 	if (!mirror_copy_answered(c, session, err))
 		return false;
 	c->kept[kind] = version;
-	if (kind == KEEPSAKE_NOTE)
-		c->kept_revision = revision;
 	return true;
 }
 
 static bool is_wanted(const struct copy *c, enum pool_note_kind kind)
 {
-	return c->m->kept[kind].version != c->kept[kind];
+	return kind != KEEPSAKE_NOTE && c->m->kept[kind].version != c->kept[kind];
 }
 
 /* Inside the gate: what a hold has told copies comes after it. */
@@ -85,23 +81,6 @@ static bool tell_keepsakes(struct copy *c)
 	return done;
 }
 
-static bool keeps_view(const struct copy *c)
-{
-	return !is_wanted(c, KEEPSAKE_NOTE) && c->kept_revision == c->m->revision;
-}
-
-bool mirror_keep_view(struct mirror *m)
-{
-	uint32_t in_view = mirror_copies_in_view(m);
-	bool done = true;
-	if (!m->kept[KEEPSAKE_NOTE].version)
-		return true;
-	for (uint32_t i = 0; done && i < m->view.replica_count; i++)
-		if ((in_view >> i & 1) && !keeps_view(m->copies[i]) && !MUTANT(248))
-			done = keep(m->copies[i], KEEPSAKE_NOTE);
-	return done;
-}
-
 void mirror_keep(struct mirror *m, enum pool_note_kind kind, const void *data, uint32_t len_bytes)
 {
 	struct mirror_kept *kept = &m->kept[kind];
@@ -115,6 +94,8 @@ void mirror_keep(struct mirror *m, enum pool_note_kind kind, const void *data, u
 		memcpy(kept->bytes, data, len_bytes);
 	kept->len_bytes = len_bytes;
 	kept->version++;
+	if (kind == KEEPSAKE_NOTE)
+		mirror_progress_changed(m);
 	mirror_kick(m);
 }
 

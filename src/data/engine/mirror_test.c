@@ -32,6 +32,7 @@ enum verb {
 	EXTENTS,
 	FILL,
 	ERASE,
+	KEEP,
 	VERBS
 };
 
@@ -52,6 +53,8 @@ struct place {
 	bool is_damaged;   /* nothing can be filled into what it has, until that is erased */
 	int answer[VERBS]; /* instead of its own; 0: its own */
 	uint64_t calls[VERBS];
+	uint64_t cached_changes;      /* writes, zeroes and trims without VOL_FUA */
+	bool is_old;		      /* its node runs release 0.1.0 */
 	uint64_t asked_ns;	      /* when it was asked last whether it is there */
 	struct replica_regions noted; /* the intents it was told last */
 	uint64_t open_ns, seal_ns;    /* how long it takes to be opened, and to seal */
@@ -78,6 +81,7 @@ struct world {
 	unsigned power_cuts;	       /* each place has another disk, and another boot, after each */
 	unsigned claims_refused;
 	bool refuses_claims;
+	bool has_keepsakes; /* the next mirror keeps them, and so gives progress marks */
 	void (*body)(struct world *w);
 	bool done;
 };
@@ -133,7 +137,11 @@ static int told_open(struct replica *r, uint64_t epoch, const struct uuid *engin
 	fiber_sleep(p->open_ns);
 	int err = told(r, OPEN);
 	if (!err)
-		err = real_ops->open(r, epoch, engine_id, out);
+		err = p->is_old && epoch == 0 ? OXE_FENCED : real_ops->open(r, epoch, engine_id, out);
+	if (!err && p->is_old) {
+		out->keepsake_is_known = false;
+		out->keepsake_bytes = 0;
+	}
 	if (err || !p->losses)
 		return err;
 	if (p->lost_power)
@@ -183,10 +191,28 @@ static int told_read(struct replica *r, void *data, uint64_t offset_bytes, uint6
 static int told_write(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
 		      unsigned vol_flags)
 {
-	const struct place *p = place_of(&r->pool_id);
+	struct place *p = place_of(&r->pool_id);
+	p->cached_changes += !(vol_flags & VOL_FUA);
 	while (p->is_stuck && !p->away)
 		fiber_sleep(NS_PER_MS);
 	TOLD(WRITE, write(r, data, offset_bytes, len_bytes, vol_flags));
+}
+
+static int told_zero(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, unsigned vol_flags)
+{
+	place_of(&r->pool_id)->cached_changes += !(vol_flags & VOL_FUA);
+	return real_ops->zero(r, offset_bytes, len_bytes, vol_flags);
+}
+
+static int told_trim(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	place_of(&r->pool_id)->cached_changes++;
+	return real_ops->trim(r, offset_bytes, len_bytes);
+}
+
+static int told_keep(struct replica *r, enum pool_note_kind kind, const void *data, uint32_t len_bytes)
+{
+	TOLD(KEEP, keep(r, kind, data, len_bytes));
 }
 
 static int told_flush(struct replica *r)
@@ -295,6 +321,9 @@ static struct replica *copy_find(void *ctx, const struct uuid *pool_id, const st
 	ops.ping = told_ping;
 	ops.read = told_read;
 	ops.write = told_write;
+	ops.zero = told_zero;
+	ops.trim = told_trim;
+	ops.keep = told_keep;
 	ops.flush = told_flush;
 	ops.intents_set = told_intents_set;
 	ops.made_good = told_made_good;
@@ -400,6 +429,8 @@ static void mirror_up(struct world *w)
 					 .absent_max_ns = w->absent_max_ns,
 					 .absent_max_bytes = w->absent_max_bytes};
 	CHECK_OK(mirror_new(rt_current(), &options, &w->m));
+	if (w->has_keepsakes)
+		mirror_keep(w->m, KEEPSAKE_NOTE, "record", 6);
 }
 
 static void serves(struct world *w)
@@ -1784,10 +1815,10 @@ MIRROR_TEST(2, when_a_write_is_answered_each_copy_that_has_it_keeps_a_view_witho
 
 MIRROR_TEST(2, a_copy_whose_older_program_kept_no_view_is_told_it_when_a_newer_one_serves)
 {
-	struct uuid id = an_id(VOLUME_ID);
+	w->places[1].answer[KEEP] = OXE_UNSUPPORTED;
 	mirror_keep(w->m, KEEPSAKE_NOTE, "record", 6);
 	fiber_sleep(NS_PER_S);
-	CHECK_OK(pool_note_set(w->places[1].pool, &id, KEEPSAKE_NOTE, "", 0));
+	w->places[1].answer[KEEP] = 0;
 	w->places[1].away = true;
 	replica_tell_lost(w->places[1].replica);
 	fiber_sleep(NS_PER_MS);
@@ -3291,4 +3322,468 @@ MIRROR_TEST(2, an_engine_that_may_not_claim_its_volume_yet_asks_ever_more_seldom
 	CHECK(w->claims_refused > 10 && w->claims_refused < 70);
 	w->refuses_claims = false;
 	serves(w);
+}
+
+/* ---- volatile caches (V11) ---------------------------------------------------------------------------------------------------- */
+
+static void marks_begin(struct world *w)
+{
+	w->has_keepsakes = true;
+	mirror_again(w);
+}
+
+/* Only the second place is on the engine's machine from now on. */
+static void second_is_local(struct world *w)
+{
+	all_are_far = true;
+	mirror_again(w);
+	all_are_far = false;
+}
+
+/* Of a write, a zero and a trim: how many the first place may hold in its cache. */
+static uint64_t changes_cached(struct world *w)
+{
+	uint64_t before = w->places[0].cached_changes;
+	writes(w, 0, BLOCK, 1);
+	CHECK_OK(mirror_zero(w->m, BLOCK, BLOCK, 0));
+	CHECK_OK(mirror_trim(w->m, 2 * BLOCK, BLOCK));
+	return w->places[0].cached_changes - before;
+}
+
+static bool one_joins(struct world *w)
+{
+	return view_count(&w->view, VIEW_JOINING) == 1 && w->view.seal_count == 0;
+}
+
+MIRROR_TEST(3, changes_are_cached_only_while_the_local_replica_is_in_sync)
+{
+	w->places[2].losses = 1; /* another machine than the first */
+	second_is_local(w);
+	CHECK_EQ(changes_cached(w), 3);
+
+	goes_away(w, 1);
+	CHECK_EQ(changes_cached(w), 0);
+
+	w->places[0].answer[SUMS] = w->places[2].answer[SUMS] = OXE_BUSY; /* the rebuild gets nowhere */
+	w->places[1].away = false;
+	waits_for(w, one_joins);
+	CHECK_EQ(changes_cached(w), 0);
+	CHECK(one_joins(w));
+
+	w->places[0].answer[SUMS] = w->places[2].answer[SUMS] = 0;
+	waits_for(w, all_are_members);
+	CHECK_EQ(changes_cached(w), 3);
+
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[1].pool_id));
+	CHECK_EQ(changes_cached(w), 0);
+}
+
+MIRROR_TEST(2, a_local_replica_that_lost_power_allows_no_cache_until_it_is_resynced)
+{
+	writes(w, 3 * MiB, BLOCK, 2);
+	mirror_close(w->m);
+	loses_power(w, 1, 3 * MiB, 1);
+	w->places[1].away = false;
+	w->places[0].bad_end = 3 * MiB + 1; /* the resync has to try again */
+	all_are_far = true;
+	mirror_up(w);
+	serves(w);
+	all_are_far = false;
+	CHECK_EQ(changes_cached(w), 0);
+	w->places[0].bad_end = 0;
+	waits_for(w, nobody_may_lack);
+	CHECK_EQ(changes_cached(w), 3);
+}
+
+/* The second has the write, and is flushed while the first still lacks it. Then its machine goes off, too. */
+static void second_outlives_the_first(struct world *w)
+{
+	marks_begin(w);
+	writes(w, 3 * MiB, BLOCK, 2);
+	mirror_close(w->m);
+	loses_power(w, 0, 3 * MiB, 1);
+	w->places[0].away = false;
+	w->places[1].bad_end = 3 * MiB + 1; /* the resync gets nowhere */
+	w->places[2].away = true;
+	mirror_up(w);
+	serves(w);
+	mirror_close(w->m);
+	w->places[1].bad_end = 0;
+	loses_power(w, 1, 3 * MiB, 2);
+	w->places[1].away = false;
+	mirror_up(w);
+	serves(w);
+	CHECK(reads_as(w, 3 * MiB, BLOCK, 2));
+	CHECK(copy_reads_as(w, 0, 3 * MiB, 2));
+}
+
+MIRROR_TEST(2, what_a_new_engine_could_read_survives_the_power_cut_of_the_last_replica_that_had_it)
+{
+	second_outlives_the_first(w);
+}
+
+MIRROR_TEST(3, what_a_replica_held_when_it_was_put_out_survives_the_power_cut_of_those_that_stayed)
+{
+	second_outlives_the_first(w);
+}
+
+MIRROR_TEST(2, a_region_that_differed_is_flushed_before_it_is_read)
+{
+	writes(w, 0, BLOCK, 1);
+	mirror_close(w->m);
+	copy_changes(w, 0, 0, 2);
+	uint64_t flushes = w->places[1].calls[FLUSH];
+	mirror_up(w);
+	serves(w);
+	CHECK(reads_as(w, 0, BLOCK, 2));
+	CHECK(w->places[1].calls[FLUSH] > flushes);
+}
+
+/* Its disk failed and came back, say: the machine, and the client on it, stayed up. */
+MIRROR_TEST(1, a_flush_fails_once_when_the_only_cache_that_held_a_write_was_lost)
+{
+	writes(w, 0, BLOCK, 2);
+	loses_power(w, 0, 0, 1);
+	fiber_sleep(NS_PER_S);
+	w->places[0].away = false;
+	CHECK_ERR(mirror_flush(w->m), OXE_IO);
+	CHECK_OK(mirror_flush(w->m));
+
+	loses_power(w, 0, 0, 1); /* with nothing unflushed */
+	fiber_sleep(NS_PER_S);
+	w->places[0].away = false;
+	CHECK_OK(mirror_flush(w->m));
+}
+
+/* ---- going back in time (V14) -------------------------------------------------------------------------------------------------- */
+
+/* What a replica's disk holds, as far as these tests change it: its first block, its keepsake, and its own note. */
+struct image {
+	int value;
+	uint8_t notes[2][POOL_NOTE_BYTES_MAX];
+	uint32_t note_bytes[2];
+};
+static const enum pool_note_kind image_kinds[2] = {KEEPSAKE_NOTE, POOL_NOTE_REPLICA};
+
+static void is_written(struct world *w, int value)
+{
+	writes(w, 0, BLOCK, value);
+	CHECK_OK(mirror_flush(w->m));
+}
+
+/* Of a volume that reads 1, and then reads 2. */
+static void image_take(struct world *w, uint32_t index, struct image *out)
+{
+	struct uuid id = an_id(VOLUME_ID);
+	marks_begin(w);
+	is_written(w, out->value = 1);
+	for (unsigned i = 0; i < 2; i++)
+		CHECK_OK(pool_note_get(w->places[index].pool, &id, image_kinds[i], out->notes[i],
+				       &out->note_bytes[i]));
+	is_written(w, 2);
+}
+
+/* The replica is away afterwards. */
+static void image_restore(struct world *w, uint32_t index, const struct image *image)
+{
+	struct uuid id = an_id(VOLUME_ID);
+	w->places[index].away = true;
+	copy_changes(w, index, 0, image->value);
+	for (unsigned i = 0; i < 2; i++)
+		CHECK_OK(pool_note_set(w->places[index].pool, &id, image_kinds[i], image->notes[i],
+				       image->note_bytes[i]));
+}
+
+static void is_resynced(struct world *w, uint32_t index, int value)
+{
+	CHECK(reads_as(w, 0, BLOCK, value));
+	fiber_sleep(5 * NS_PER_S);
+	waits_for(w, all_are_members);
+	CHECK(copy_reads_as(w, index, 0, value));
+	CHECK(reads_as(w, 0, BLOCK, value));
+}
+
+static void stays_unavailable(struct world *w, struct mirror_status *status)
+{
+	fiber_sleep(30 * NS_PER_S);
+	mirror_status(w->m, status);
+	CHECK(status->waits && !status->was_fenced);
+}
+
+/* As a node does it: an engine that ends is followed by another. */
+static void engines_run(struct world *w)
+{
+	unsigned count = 0;
+	mirror_up(w);
+	while (mirror_wait(w->m, rt_now_ns(rt_current()) + 30 * NS_PER_S) == OXE_FENCED) {
+		CHECK(++count <= 3); /* the epoch is not counted up one by one */
+		mirror_close(w->m);
+		mirror_up(w);
+	}
+}
+
+MIRROR_TEST(2, a_replica_that_goes_back_under_a_running_engine_is_not_read)
+{
+	static struct image image;
+	image_take(w, 0, &image);
+	image_restore(w, 0, &image);
+	replica_tell_lost(w->places[0].replica);
+	fiber_sleep(NS_PER_MS);
+	w->places[0].away = false;
+	fiber_sleep(100 * NS_PER_MS);
+	is_resynced(w, 0, 2);
+}
+
+MIRROR_TEST(2, a_replica_that_went_back_one_flush_is_told_by_the_other_when_the_engine_starts)
+{
+	static struct image image;
+	image_take(w, 0, &image);
+	mirror_close(w->m);
+	CHECK(w->view.progress.floor == 0); /* the view is no witness */
+	image_restore(w, 0, &image);
+	w->places[0].away = false;
+	w->places[1].open_ns = NS_PER_S; /* the stale one is taken for good at first */
+	mirror_up(w);
+	is_resynced(w, 0, 2);
+}
+
+MIRROR_TEST(2, a_cached_write_is_followed_by_a_mark_and_waits_for_none)
+{
+	struct mirror_status before, after;
+	marks_begin(w);
+	is_written(w, 1);
+	mirror_status(w->m, &before);
+	uint64_t keeps = w->places[0].calls[KEEP];
+	for (int i = 0; i < 100; i++)
+		writes(w, 0, BLOCK, 2);
+	CHECK_EQ(w->places[0].calls[KEEP], keeps);
+	fiber_sleep(NS_PER_S);
+	mirror_status(w->m, &after);
+	CHECK(after.is_marked && after.progress > before.progress);
+	CHECK_EQ(w->places[0].calls[KEEP], keeps + 2);
+}
+
+MIRROR_TEST(2, marks_and_their_records_are_bounded_and_end_when_the_volume_is_idle)
+{
+	marks_begin(w);
+	uint64_t keeps = w->places[0].calls[KEEP], revision = w->revision;
+	for (int i = 0; i < 12000; i++) { /* two minutes */
+		is_written(w, i);
+		fiber_sleep(10 * NS_PER_MS);
+	}
+	CHECK(w->places[0].calls[KEEP] - keeps < 1000);
+	CHECK(w->revision > revision && w->revision - revision <= 4);
+	fiber_sleep(10 * NS_PER_S);
+	keeps = w->places[0].calls[KEEP], revision = w->revision;
+	CHECK_OK(mirror_flush(w->m));
+	fiber_sleep(600 * NS_PER_S);
+	CHECK(w->places[0].calls[KEEP] == keeps && w->revision == revision);
+}
+
+MIRROR_TEST(2, a_mark_that_reached_only_one_replica_makes_no_other_stale)
+{
+	marks_begin(w);
+	fiber_sleep(NS_PER_S);
+	for (int i = 0; i < 3; i++) {
+		w->places[1].answer[KEEP] = OXE_CLOSED;
+		writes(w, 0, BLOCK, 1);
+		fiber_sleep(NS_PER_S);
+		mirror_close(w->m);
+		w->places[1].answer[KEEP] = w->places[1].away = false;
+		uint64_t epoch = w->view.epoch;
+		mirror_up(w);
+		serves(w);
+		fiber_sleep(5 * NS_PER_S);
+		CHECK_EQ(w->view.epoch, epoch + 1);
+	}
+}
+
+MIRROR_TEST(2, a_replica_that_went_back_while_it_was_absent_is_compared_whole)
+{
+	static struct image image;
+	image_take(w, 0, &image);
+	fiber_sleep(10 * NS_PER_S); /* no intent is left */
+	goes_away(w, 0);
+	image_restore(w, 0, &image);
+	mirror_again(w);
+	w->places[0].away = false;
+	is_resynced(w, 0, 2);
+}
+
+MIRROR_TEST(2, a_replica_that_returns_as_it_left_is_resynced_only_where_it_missed_writes)
+{
+	struct mirror_status status;
+	marks_begin(w);
+	writes(w, 0, VOLUME_BYTES, 1);
+	fiber_sleep(10 * NS_PER_S);
+	goes_away(w, 0);
+	is_written(w, 2);
+	mirror_again(w);
+	comes_back(w, 0);
+	mirror_status(w->m, &status);
+	CHECK(status.copies[0].compared_bytes < MiB);
+	CHECK(copy_reads_as(w, 0, 0, 2));
+}
+
+MIRROR_TEST(2, a_replica_that_went_back_to_before_a_snapshot_does_not_take_it_away)
+{
+	static struct image image;
+	struct uuid id = an_id(LAYER);
+	image_take(w, 0, &image);
+	image.value = 2;
+	CHECK_OK(pool_note_get(w->places[0].pool, mirror_volume_id(w->m), KEEPSAKE_NOTE, image.notes[0],
+			       &image.note_bytes[0]));
+	snapshot(w, LAYER, "one");
+	mirror_close(w->m);
+	CHECK_OK(snapshot_delete(w->places[0].pool, &id));
+	image_restore(w, 0, &image);
+	w->places[0].away = false;
+	mirror_up(w);
+	is_resynced(w, 0, 2);
+	CHECK(strcmp(snapshots(w), "one") == 0);
+}
+
+MIRROR_TEST(1, the_only_replica_that_went_back_is_told_by_the_view_and_waits_for_a_salvage)
+{
+	static struct image image;
+	struct mirror_status status;
+	struct mirror_loss loss;
+	image_take(w, 0, &image);
+	fiber_sleep(2 * NS_PER_S);
+	mirror_close(w->m);
+	image_restore(w, 0, &image);
+	w->places[0].away = false;
+	mirror_up(w);
+	stays_unavailable(w, &status);
+	CHECK_EQ(status.copies[0].session, MIRROR_STALE);
+	CHECK_OK(mirror_salvage_look(w->m, &w->places[0].pool_id, &loss));
+	CHECK(loss.is_stale && !loss.is_alone);
+	CHECK_OK(mirror_salvage(w->m, &w->places[0].pool_id));
+	CHECK(reads_as(w, 0, BLOCK, 1));
+	mirror_again(w);
+	CHECK(reads_as(w, 0, BLOCK, 1));
+}
+
+MIRROR_TEST(2, a_stale_replica_is_not_served_in_place_of_one_that_is_offline)
+{
+	static struct image image;
+	struct mirror_status status;
+	image_take(w, 0, &image);
+	fiber_sleep(2 * NS_PER_S);
+	mirror_close(w->m);
+	image_restore(w, 0, &image);
+	w->places[0].away = false;
+	w->places[1].away = true;
+	mirror_up(w);
+	stays_unavailable(w, &status);
+	w->places[1].away = false;
+	is_resynced(w, 0, 2);
+}
+
+static void stale_replica_is_served_and_the_other_returns(struct world *w)
+{
+	static struct image image;
+	struct mirror_status status;
+	image_take(w, 0, &image);
+	mirror_close(w->m);
+	image_restore(w, 0, &image);
+	w->places[0].away = false;
+	w->places[1].away = true;
+	mirror_up(w);
+	is_written(w, 3); /* there is no witness */
+	mirror_again(w);
+	w->places[1].away = false;
+	stays_unavailable(w, &status);
+	CHECK(status.copies[1].is_ahead && copy_reads_as(w, 1, 0, 2));
+	mirror_close(w->m);
+	w->places[1].away = true;
+	mirror_up(w);
+	stays_unavailable(w, &status); /* the view knows it now */
+	w->places[1].away = false;
+	fiber_sleep(5 * NS_PER_S);
+}
+
+MIRROR_TEST(2, a_replica_that_returns_with_later_writes_is_not_overwritten_and_can_be_salvaged)
+{
+	stale_replica_is_served_and_the_other_returns(w);
+	CHECK_OK(mirror_salvage(w->m, &w->places[1].pool_id));
+	is_resynced(w, 0, 2);
+}
+
+MIRROR_TEST(2, a_replica_that_returns_with_later_writes_is_overwritten_when_the_other_is_salvaged)
+{
+	stale_replica_is_served_and_the_other_returns(w);
+	CHECK_OK(mirror_salvage(w->m, &w->places[0].pool_id));
+	is_resynced(w, 1, 3);
+}
+
+/* The view lists both, though the first has missed a write since. */
+static void store_goes_back(struct world *w)
+{
+	static struct view old;
+	marks_begin(w);
+	is_written(w, 1);
+	old = w->view;
+	for (int i = 0; i < 10; i++)
+		mirror_again(w);
+	goes_away(w, 0);
+	is_written(w, 2);
+	w->view = old;
+	w->revision += 100;
+}
+
+MIRROR_TEST(2, a_view_that_went_back_is_replaced_by_the_one_that_the_replicas_keep)
+{
+	store_goes_back(w);
+	mirror_close(w->m);
+	w->places[0].away = false;
+	engines_run(w);
+	is_resynced(w, 0, 2);
+	CHECK_EQ(w->view.progress.restored_epoch, 0);
+}
+
+MIRROR_TEST(2, after_the_view_went_back_a_member_that_is_offline_is_waited_for_by_every_engine)
+{
+	struct mirror_status status;
+	store_goes_back(w);
+	mirror_close(w->m);
+	w->places[0].away = false;
+	w->places[1].away = true;
+	for (int i = 0; i < 5; i++) {
+		engines_run(w);
+		stays_unavailable(w, &status);
+		CHECK(status.view_was_restored && status.awaited == 2);
+		mirror_close(w->m);
+	}
+	w->places[1].away = false;
+	engines_run(w);
+	is_resynced(w, 0, 2);
+}
+
+MIRROR_TEST(2, after_the_view_went_back_a_replica_that_cannot_report_its_own_is_waited_for)
+{
+	struct mirror_status status;
+	static struct view old;
+	marks_begin(w);
+	old = w->view;
+	goes_away(w, 0);
+	is_written(w, 2);
+	mirror_close(w->m);
+	w->view = old;
+	w->places[0].away = false;
+	w->places[1].is_old = true;
+	engines_run(w);
+	stays_unavailable(w, &status);
+	CHECK(status.view_was_restored && status.awaited == 2);
+	CHECK_OK(mirror_salvage(w->m, &w->places[1].pool_id));
+	is_resynced(w, 0, 2);
+}
+
+MIRROR_TEST(2, a_running_engine_puts_its_view_back_when_the_store_went_back)
+{
+	store_goes_back(w);
+	fiber_sleep(5 * NS_PER_S);
+	CHECK(one_is_out(w));
+	w->places[0].away = false;
+	is_resynced(w, 0, 2);
 }

@@ -106,6 +106,14 @@ static void head_put(const struct view *v, struct view_head_disk *head)
 	memcpy(head->engine_id, v->engine_id.b, 16);
 	for (uint32_t i = 0; i < v->seal_count; i++)
 		memcpy(head->seals[i], v->seals[i].b, 16);
+	const struct view_progress_disk progress = {.floor = le64_of(v->progress.floor),
+						    .restored_epoch = le64_of(v->progress.restored_epoch),
+						    .mark = le64_of(v->progress.mark),
+						    .whole_mark = le64_of(v->progress.whole_mark)};
+	if (v->seal_count > VIEW_PROGRESS_SLOT || bytes_are_zero(&progress, sizeof(progress)))
+		return;
+	head->flags = le32_of(le32_get(head->flags) | VIEW_FLAG_PROGRESS);
+	memcpy((uint8_t *)head + VIEW_PROGRESS_OFFSET, &progress, sizeof(progress));
 }
 
 /* Returns how many bytes. */
@@ -185,6 +193,16 @@ static int head_take(const struct view_head_disk *head, struct view *v)
 		return OXE_CORRUPT;
 	for (uint32_t i = 0; i < v->seal_count; i++)
 		memcpy(v->seals[i].b, head->seals[i], 16);
+	if (!(le32_get(head->flags) & VIEW_FLAG_PROGRESS))
+		return 0;
+	if (v->seal_count > VIEW_PROGRESS_SLOT)
+		return OXE_CORRUPT;
+	struct view_progress_disk progress;
+	memcpy(&progress, (const uint8_t *)head + VIEW_PROGRESS_OFFSET, sizeof(progress));
+	v->progress = (struct view_progress){.floor = le64_get(progress.floor),
+					     .restored_epoch = le64_get(progress.restored_epoch),
+					     .mark = le64_get(progress.mark),
+					     .whole_mark = le64_get(progress.whole_mark)};
 	return 0;
 }
 

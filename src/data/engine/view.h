@@ -54,6 +54,16 @@ struct view_replica {
 	struct replica_regions missed; /* JOINING, ABSENT, with a seal_id */
 };
 
+/* Progress marks (V14, mirror_progress.c). All zero in a view that release 0.1.0 wrote. */
+struct view_progress {
+	uint64_t floor; /* every member and joining replica has durably held this mark, or a later one */
+	/* Not 0: the store of views was found to have gone back in time, and the replica list is as of this epoch. It is not trusted until every member
+	 * has answered and none knows a later one. */
+	uint64_t restored_epoch;
+	/* Only in a keepsake: the last mark that this replica was given, and the last at which it had every acknowledged write. */
+	uint64_t mark, whole_mark;
+};
+
 struct view {
 	struct uuid volume_id, engine_id;
 	uint64_t epoch;
@@ -63,6 +73,7 @@ struct view {
 	struct uuid revert_layer_id; /* nil: no revert is under way */
 	struct uuid
 		revert_head_id; /* what the new head is called, of this one or of the last; nil: there never was one */
+	struct view_progress progress;
 	struct view_replica replicas[VIEW_REPLICAS_MAX];
 };
 

@@ -4,6 +4,9 @@
  *     head | revert | replica 0 | replica 1 ... | regions of the first with `has_missed` | of the second ...
  *
  * `revert` is there if its flag is set. Version 1 knew no revert; a view that has none is still written as one of that version.
+ *
+ * With VIEW_FLAG_PROGRESS the last two seal slots hold a view_progress_disk. Release 0.1.0 looks neither at that flag nor at unused slots, so it reads
+ * such a view, and drops the marks when it writes one. A view that needs those slots for seals is written without marks.
  */
 #ifndef OXBOW_DATA_ENGINE_VIEW_FORMAT_H
 #define OXBOW_DATA_ENGINE_VIEW_FORMAT_H
@@ -15,7 +18,7 @@
 #define VIEW_VERSION	   2u
 #define VIEW_VERSION_FIRST 1u
 
-enum { VIEW_FLAG_MUST_WAIT = 1, VIEW_FLAG_REVERT = 2 /* version 2 */ };
+enum { VIEW_FLAG_MUST_WAIT = 1, VIEW_FLAG_REVERT = 2 /* version 2 */, VIEW_FLAG_PROGRESS = 4 };
 
 struct view_head_disk {
 	le32 crc; /* CRC-32C of all bytes, with this field zero */
@@ -30,6 +33,14 @@ struct view_head_disk {
 	uint8_t seals[VIEW_SEALS_MAX][16]; /* unused ones zero */
 };
 static_assert(sizeof(struct view_head_disk) == 64 + 16 * VIEW_SEALS_MAX, "layout");
+
+#define VIEW_PROGRESS_SLOT (VIEW_SEALS_MAX - 2)
+
+struct view_progress_disk {
+	le64 floor, restored_epoch, mark, whole_mark;
+};
+static_assert(sizeof(struct view_progress_disk) == 16 * (VIEW_SEALS_MAX - VIEW_PROGRESS_SLOT), "layout");
+#define VIEW_PROGRESS_OFFSET (offsetof(struct view_head_disk, seals) + (size_t)16 * VIEW_PROGRESS_SLOT)
 
 struct view_revert_disk {
 	uint8_t layer_id[16]; /* zero: none is under way */

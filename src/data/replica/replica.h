@@ -57,6 +57,9 @@
 #define REPLICA_REGION_SHIFT_MIN 20u   /* 1 MiB */
 #define REPLICA_CHECKSUM_BYTES	 4096u /* what one checksum is of */
 
+/* The note in which an engine keeps its keepsake. A replica has no limits of its own: they are its volume's. */
+#define REPLICA_KEEPSAKE_NOTE POOL_NOTE_LIMITS
+
 /* Which regions. Bit n is [n << shift, (n + 1) << shift). */
 struct replica_regions {
 	uint8_t bits[REPLICA_REGIONS / 8];
@@ -92,13 +95,18 @@ struct replica_state {
 	struct replica_regions may_lack; /* some of the intents: what was acknowledged there may be gone */
 	/* And its machine was off since the epoch before this one: what that acknowledged in the end may be gone, too. */
 	bool lacks_the_last;
+	/* Its REPLICA_KEEPSAKE_NOTE, 0 bytes if it has none. Not known if the note cannot be read, or the replica's node runs release 0.1.0. */
+	bool keepsake_is_known;
+	uint32_t keepsake_bytes;
+	uint8_t keepsake[POOL_NOTE_BYTES_MAX];
 };
 
 struct replica; /* a copy, and how to reach it */
 
 struct replica_ops {
 	/* Open, and thereby fence. The same engine may open again under the same epoch. With `exists` false everything but create and
-	 * close is OXE_NOENT. */
+	 * close is OXE_NOENT. With epoch 0 and a nil engine it only reports its state: no session begins or ends, and nothing is stored. Release 0.1.0
+	 * answers that with OXE_FENCED. */
 	int (*open)(struct replica *r, uint64_t epoch, const struct uuid *engine_id,
 		    struct replica_state *out);
 	/* Is the session alive? Answered by the copy itself, so that an answer proves that at the time of asking nobody newer had it. */

@@ -351,6 +351,18 @@ static void state_tell(const struct copy *c, struct replica_state *out)
 	out->lacks_the_last = c->off_epoch == c->note.epoch;
 }
 
+/* A note that is damaged is no reason to refuse the open: it is only not known. */
+static int keepsake_tell(const struct copy *c, struct replica_state *out)
+{
+	if (!c->vol)
+		return 0;
+	int err = vol_note_get(c->vol, REPLICA_KEEPSAKE_NOTE, out->keepsake, &out->keepsake_bytes);
+	out->keepsake_is_known = !err || err == OXE_NOENT;
+	if (err)
+		out->keepsake_bytes = 0;
+	return err == OXE_FAILED || err == OXE_SHUTDOWN ? err : 0;
+}
+
 /* V4. */
 static bool is_fenced(const struct replica_note *n, uint64_t epoch, const struct uuid *engine_id)
 {
@@ -392,13 +404,21 @@ static int open_locked(struct local *l, uint64_t epoch, const struct uuid *engin
 	int err = copy_has_failed(c) ? OXE_FAILED : c->vol ? 0 : copy_load(c);
 	if (err && err != OXE_NOENT)
 		return err;
-	if (is_fenced(&c->note, epoch, engine_id))
+	bool only_looks = epoch == 0 && uuid_is_nil(engine_id);
+	if (!only_looks && is_fenced(&c->note, epoch, engine_id))
 		return OXE_FENCED;
 	out->epoch_before = c->note.epoch;
+	if (only_looks) {
+		state_tell(c, out);
+		return keepsake_tell(c, out);
+	}
 	err = epoch_raise(c, epoch, engine_id);
 	if (err)
 		return err;
 	sessions_end(c);
+	err = keepsake_tell(c, out);
+	if (err)
+		return err;
 	c->off_epoch = c->was_off ? epoch : c->off_epoch;
 	c->was_off = false;
 	l->session = SESSION_OPEN;
@@ -416,7 +436,7 @@ int local_open(struct replica *r, uint64_t epoch, const struct uuid *engine_id, 
 	*out = (struct replica_state){0};
 	fmutex_lock(&c->control);
 	int err = open_locked(l, epoch, engine_id, out);
-	if (err && !c->current)
+	if (!c->current)
 		copy_unload(c);
 	if (err == OXE_FAILED || err == OXE_SHUTDOWN)
 		err = OXE_INDOUBT;

@@ -649,16 +649,29 @@ static bool state_take(const struct replica_wire_state *w, struct replica_state 
 				out->size_bytes <= VOLUME_SIZE_MAX && out->size_bytes % out->lba_bytes == 0);
 }
 
+static bool answer_take(const struct replica_wire_open *w, uint64_t got_bytes, struct replica_state *out)
+{
+	if (got_bytes == sizeof(w->state))
+		return state_take(&w->state, out);
+	uint32_t len_bytes = le32_get(w->keepsake.len_bytes);
+	if (got_bytes != sizeof(*w) || len_bytes > sizeof(out->keepsake) || !state_take(&w->state, out))
+		return false;
+	out->keepsake_is_known = true;
+	out->keepsake_bytes = len_bytes;
+	memcpy(out->keepsake, w->keepsake.bytes, len_bytes);
+	return true;
+}
+
 static int ask_open(struct remote *m, uint64_t epoch, const struct uuid *engine_id, struct replica_state *out)
 {
 	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_OPEN, engine_id, epoch);
-	struct replica_wire_state *state = mem_zalloc(sizeof(*state));
+	struct replica_wire_open *state = mem_zalloc(sizeof(*state));
 	w.version = (struct replica_wire_version){.major = le16_of(REPLICA_WIRE_MAJOR),
 						  .minor = le16_of(REPLICA_WIRE_MINOR)};
 	struct nvme_host_io io = io_of(&w, state, sizeof(*state));
 	io.timeout_ns = m->options.control_timeout_ns;
 	int err = nvme_host_do(m->host, &io);
-	bool is_whole = io.got_bytes == sizeof(*state) && state_take(state, out);
+	bool is_whole = answer_take(state, io.got_bytes, out);
 	free(state);
 	err = said(m, m->session, err ? err : is_whole ? 0 : OXE_PROTO, true);
 	if (err == OXE_VERSION)

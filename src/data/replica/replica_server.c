@@ -211,6 +211,12 @@ static int verb_open(struct asked *a)
 	s->intents_number = 0;
 	state_put(&state, a->data);
 	a->answer_bytes = sizeof(struct replica_wire_state);
+	if (!state.keepsake_is_known || a->data_bytes < sizeof(struct replica_wire_open))
+		return 0;
+	struct replica_wire_keepsake *keepsake = &((struct replica_wire_open *)a->data)->keepsake;
+	*keepsake = (struct replica_wire_keepsake){.len_bytes = le32_of(state.keepsake_bytes)};
+	memcpy(keepsake->bytes, state.keepsake, state.keepsake_bytes);
+	a->answer_bytes = sizeof(struct replica_wire_open);
 	return 0;
 }
 

@@ -16,7 +16,7 @@
 
 /* Another major is refused by open. A higher minor has more verbs, or fields in what was reserved. */
 #define REPLICA_WIRE_MAJOR 1u
-#define REPLICA_WIRE_MINOR 4u
+#define REPLICA_WIRE_MINOR 5u
 
 #define REPLICA_WIRE_LBA 512u
 
@@ -115,6 +115,19 @@ static_assert(sizeof(struct replica_wire_state) == 4160 &&
 		      offsetof(struct replica_wire_state, intents) == 64 &&
 		      offsetof(struct replica_wire_state, may_lack) == 2112,
 	      "what a copy says of itself");
+
+/* Follows the state in the answer to an open, if the client left room for it and the note could be read (minor 5). */
+struct replica_wire_keepsake {
+	le32 len_bytes;
+	uint8_t reserved[12];
+	uint8_t bytes[POOL_NOTE_BYTES_MAX];
+};
+
+struct replica_wire_open {
+	struct replica_wire_state state;
+	struct replica_wire_keepsake keepsake;
+};
+static_assert(sizeof(struct replica_wire_open) == 4160 + 3088, "layout");
 
 struct replica_wire_name { /* padded with zeroes; the last byte is one */
 	char name[POOL_NAME_MAX + 1];

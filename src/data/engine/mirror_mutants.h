@@ -1,0 +1,14 @@
+/* mirror_mutants.h: names of the mirror's planted bugs (base/mutant.h). sim/cluster_mutants.c describes each. */
+#ifndef OXBOW_DATA_ENGINE_MIRROR_MUTANTS_H
+#define OXBOW_DATA_ENGINE_MIRROR_MUTANTS_H
+
+enum {
+	MUTANT_CACHE_WITHOUT_LOCAL_REPLICA = 310,
+	MUTANT_RESYNC_NOT_FLUSHED,
+	MUTANT_POWER_ORDER_NOT_KEPT,
+	MUTANT_STALE_REPLICA_TRUSTED,
+	MUTANT_OFFLINE_ROLLBACK_UNSEEN,
+	MUTANT_RESTORED_VIEW_TRUSTED,
+};
+
+#endif
