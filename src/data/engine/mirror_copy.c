@@ -253,6 +253,9 @@ static void size_follow(struct mirror *m, uint64_t size_bytes)
 	m->agreed &= MUTANT(272);
 	if (!is_first && regions_differ)
 		mirror_intents_regions_anew(m);
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		if (view_role_is_in(m->view.replicas[i].role))
+			mirror_settle_lacking(m, m->copies[i]);
 }
 
 static void copy_opened(struct copy *c, const struct replica_state *state)

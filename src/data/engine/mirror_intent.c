@@ -117,8 +117,14 @@ static int intents_inside(struct mirror *m, struct request *q)
 	struct intents_request *i = container_of(q, struct intents_request, q);
 	if (i->shift != replica_region_shift(m->size_bytes))
 		return OXE_BUSY;
+	struct replica_regions before = *i->set;
 	regions_or(i->set, &m->active);
 	regions_or(i->set, &m->unsettled);
+	/* A replica that accepted the smaller set in an earlier round has to get this one, too. */
+	if (memcmp(&before, i->set, sizeof(before)) != 0) {
+		q->pending |= q->done;
+		q->done = 0;
+	}
 	m->noting = *i->set;
 	return 0;
 }
@@ -184,11 +190,12 @@ static int forget_idle(struct mirror *m)
 	int err = MUTANT(215) ? 0 : mirror_request_run(m, &flush);
 	if (err)
 		return err; /* still at risk; the next time tries again */
-	regions_or(&m->active, &m->unsettled);
 	smaller = m->active;
 	err = intents_note(m, &smaller);
-	if (!err)
+	if (!err) {
+		regions_or(&m->active, &smaller); /* with what is unsettled, which is noted only now */
 		memset(&m->forgetting, 0, sizeof(m->forgetting));
+	}
 	return err;
 }
 

@@ -42,13 +42,16 @@ void mirror_settle_mark(struct mirror *m, uint64_t offset_bytes, uint64_t len_by
 	mirror_kick(m);
 }
 
-/* In regions of another size there is nothing to compare them with: then it is anywhere. */
+/* The replica counts in regions of its own size. Until a member has said the volume's, nothing can be marked: see size_follow. */
 void mirror_settle_lacking(struct mirror *m, const struct copy *c)
 {
-	if (replica_region_shift(c->state.size_bytes) == replica_region_shift(m->size_bytes))
-		regions_or(&m->unsettled, &c->state.may_lack);
-	else
-		memset(&m->unsettled, 0xff, sizeof(m->unsettled));
+	unsigned shift = replica_region_shift(c->state.size_bytes);
+	regions_for_each (theirs, &c->state.may_lack) {
+		uint64_t begin = (uint64_t)theirs << shift;
+		uint64_t end = u64_min(begin + ((uint64_t)1 << shift), m->size_bytes);
+		for (uint32_t r = region_of(m, begin); begin < end && r <= region_of(m, end - 1); r++)
+			regions_add(&m->unsettled, r);
+	}
 	mirror_kick(m);
 }
 
