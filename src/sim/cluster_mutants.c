@@ -129,5 +129,8 @@ const struct pool_mutant cluster_mutants[] = {
 	 .rare = true},
 	{MUTANT_RESTORED_VIEW_TRUSTED,
 	 "V14: after the store of views went back in time, not every member is waited for", .rare = true},
+	{MUTANT_INTENT_OF_FIRST_REGION_ONLY,
+	 "V6: the write intent is checked for a request's first region only"},
+	{MUTANT_REBUILD_OFFSET_32_BITS, "V8: a rebuild's offset is cut to 32 bits"},
 	{0},
 };

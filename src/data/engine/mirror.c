@@ -152,6 +152,7 @@ static void others_tell(struct mirror *m, const struct mirror_facts *f)
 
 static void serve(struct mirror *m)
 {
+	assert(!m->view.must_wait || rt_now_ns(m->rt) - m->first_open_ns >= m->options.lease_ns); /* V5 */
 	if (!m->agreed && !mirror_copies_agree(m))
 		return;
 	mirror_gate_open(m);

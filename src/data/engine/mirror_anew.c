@@ -18,7 +18,8 @@
 bool mirror_anew_is_due(const struct copy *c)
 {
 	const struct mirror *m = c->m;
-	if (!c->is_damaged || c->is_forgotten || c->session != MIRROR_OPEN || !m->serves || !m->view_is_known)
+	if (!c->is_damaged || c->is_ahead || c->is_forgotten || c->session != MIRROR_OPEN || !m->serves ||
+	    !m->view_is_known)
 		return false;
 	const struct view_replica *e = mirror_copy_entry(c);
 	return e->role == VIEW_ABSENT && uuid_is_nil(&e->seal_id) && mirror_members_with_all(m) &&
@@ -59,6 +60,7 @@ static int members_look(struct mirror *m)
 /* Its session is over first, so that nobody goes on with it meanwhile, not even a person who says salvage. */
 static int copy_erase(struct copy *c)
 {
+	assert(mirror_copy_entry(c)->role == VIEW_ABSENT && mirror_members_with_all(c->m)); /* V9, V10 */
 	uint64_t session = c->session_number;
 	c->session = MIRROR_LOST;
 	c->silent_since_ns = rt_now_ns(c->m->rt);

@@ -31,8 +31,11 @@ static void copy_left(struct mirror *m, struct copy *c, enum view_role role_befo
 /* Salvaged (V9) it may be the first member that answers, and was never in the view: nothing was asked of it, or known from it. */
 static void member_became(struct mirror *m, struct copy *c, enum view_role before)
 {
+	unsigned shift = replica_region_shift(m->size_bytes);
 	if (before == VIEW_ABSENT || !m->size_bytes) /* one that joined was given the volume's */
 		m->size_bytes = u64_max(m->size_bytes, c->state.size_bytes);
+	if (shift != replica_region_shift(m->size_bytes))
+		mirror_intents_regions_anew(m);
 	m->lba_bytes = c->state.lba_bytes;
 	if (!m->first_open_ns)
 		m->first_open_ns = rt_now_exact_ns(m->rt);
@@ -171,11 +174,37 @@ static int view_read(struct mirror *m)
 	return err;
 }
 
+/* The changes of a view that are legal. */
+static void change_assert(struct mirror *m, const struct view *next)
+{
+	assert(view_check(next) == 0);
+	assert(uuid_equal(&next->engine_id, &m->options.engine_id));				  /* V3 */
+	assert(next->epoch == m->view.epoch + 1 || (next->epoch == m->view.epoch && m->claimed)); /* V3 */
+	bool is_salvage = m->progress.salvage_epoch == next->epoch;
+	bool is_same = next->replica_count == m->view.replica_count;
+	for (uint32_t i = 0; i < next->replica_count; i++) {
+		const struct view_replica *now = &next->replicas[i],
+					  *old = view_find(&m->view, &now->pool_id);
+		enum view_role before = old ? old->role : VIEW_ABSENT;
+		is_same &= old && before == now->role;
+		if (is_salvage)
+			continue;
+		assert(now->role != VIEW_MEMBER ||
+		       before != VIEW_ABSENT); /* V8, V9: only by joining, or a salvage */
+		assert(now->role != VIEW_JOINING || before != VIEW_MEMBER); /* V8 */
+		if (view_role_is_in(now->role) != view_role_is_in(before) && !view_is_reverting(next))
+			assert(next->seal_count ==
+			       m->view.seal_count + 1); /* V2, V8: the heads are sealed first */
+	}
+	assert(is_same || (next->epoch > m->view.epoch && m->claimed)); /* V2, V3 */
+	assert(is_same || (!m->serves && m->inside == 0)); /* V2: nothing is acknowledged meanwhile */
+}
+
 /* 0: it is the view now. Else it is not, or (view_is_known false) nobody knows. */
 static int view_swap(struct mirror *m, const struct view *next)
 {
 	uint64_t revision = 0;
-	assert(view_check(next) == 0);
+	change_assert(m, next);
 	if (next != &m->swap_view)
 		m->swap_view = *next;
 	m->swap_revision = m->revision;
@@ -266,6 +295,10 @@ static void entry_put_out(struct mirror *m, struct view *next, uint32_t index, c
 	struct view_replica *e = &next->replicas[index];
 	struct copy *c = m->copies[index];
 	bool was_member = e->role == VIEW_MEMBER;
+	assert(view_role_is_in(e->role));
+	assert(c->failed || c->session == MIRROR_STALE ||
+	       (c->session != MIRROR_OPEN &&
+		rt_now_ns(m->rt) - c->silent_since_ns >= m->options.grace_ns)); /* V12 */
 	next->must_wait |= was_member && !c->was_opened && !MUTANT(208);
 	e->role = VIEW_ABSENT;
 	memset(&e->join_id, 0, sizeof(e->join_id));
@@ -314,6 +347,9 @@ void mirror_step_put_out(struct mirror *m, uint32_t copies)
 	}
 	if (!are_still_to_go(m, copies))
 		return; /* V14: one that answered meanwhile may have shown that those left are stale */
+	uint32_t members = mirror_copies_members(m), with_all = mirror_members_with_all(m);
+	assert(members & mirror_copies_open(m) & ~copies); /* V9, V12: a member that answers is left, */
+	assert(!with_all || (with_all & ~copies));	   /* V3: and one with every write, if there is any */
 	struct view *next = mirror_change_begin(m, true);
 	struct uuid seal_id = seal_add(next, mirror_departure_id(m));
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
@@ -372,8 +408,10 @@ void mirror_step_admit(struct mirror *m, uint32_t copies)
 	uint32_t i = index_of(copies);
 	struct copy *c = m->copies[i];
 	mirror_gate_hold(m);
-	if (m->unfinished || c->session != MIRROR_OPEN || !regions_empty(&m->unsettled))
+	if (m->unfinished || c->session != MIRROR_OPEN || !regions_empty(&m->unsettled) ||
+	    mirror_copy_may_lack(c))
 		return;
+	assert(m->view.replicas[i].role == VIEW_JOINING && c->has_chain); /* V8 */
 	if (c->mark < m->progress.floor) { /* as a member it would be taken for stale (V14) */
 		mirror_copy_fail(c, OXE_NOSPC, "it could not store its progress mark");
 		return;

@@ -40,6 +40,7 @@ bool fill_goes_on(const struct filling *f)
 static void from_set(struct filling *f, struct copy *c)
 {
 	struct copy *before = f->from;
+	assert(!c || (c->session == MIRROR_OPEN && mirror_copy_entry(c)->role == VIEW_MEMBER)); /* V8 */
 	f->from = c ? mirror_copy_hold(c) : NULL;
 	f->from_session = c ? c->session_number : 0;
 	if (before)
@@ -139,9 +140,11 @@ static int run_copy(struct filling *f, struct fill_window *w, uint64_t first, ui
 	if (said != FILL_OK)
 		return said;
 	bool zero = bytes_are_zero(f->data, len_bytes);
+	uint64_t offset_bytes = w->offset_bytes + at;
+	if (MUTANT(MUTANT_REBUILD_OFFSET_32_BITS))
+		offset_bytes = (uint32_t)offset_bytes;
 	if (!zero || !MUTANT(213))
-		said = fill_to_said(
-			f, to->ops->fill(to, zero ? NULL : f->data, w->offset_bytes + at, len_bytes));
+		said = fill_to_said(f, to->ops->fill(to, zero ? NULL : f->data, offset_bytes, len_bytes));
 	f->to->filled_bytes += len_bytes;
 	w->copied_bytes += len_bytes;
 	return said;

@@ -464,6 +464,8 @@ void mirror_blocks_lock(struct mirror *m, struct range *r, uint64_t offset_bytes
 void mirror_intents_fiber(void *arg);
 /* May writes to the range begin? Inside the gate. */
 bool mirror_intents_cover(const struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
+/* V6: each of its regions is pinned, and noted on every replica if there are several. */
+void mirror_intents_assert(const struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
 /* Ask for them, and wait. OXE_FENCED, OXE_SHUTDOWN. */
 OX_CHECKED int mirror_intents_get(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
 struct intent_pin {

@@ -16,10 +16,22 @@ bool mirror_intents_cover(const struct mirror *m, uint64_t offset_bytes, uint64_
 {
 	if (copies_at_most_one(mirror_copies_in_view(m)) || MUTANT(203))
 		return true;
+	if (MUTANT(MUTANT_INTENT_OF_FIRST_REGION_ONLY))
+		len_bytes = 1;
 	for (uint32_t r = region_of(m, offset_bytes); r <= region_last(m, offset_bytes, len_bytes); r++)
 		if (!regions_has(&m->active, r))
 			return false;
 	return true;
+}
+
+void mirror_intents_assert(const struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	unsigned shift = replica_region_shift(m->size_bytes);
+	if (copies_at_most_one(mirror_copies_in_view(m)) || MUTANT(203))
+		return;
+	for (uint64_t r = offset_bytes >> shift; r << shift < offset_bytes + len_bytes; r++)
+		assert(r < REPLICA_REGIONS && m->pins[r] > 0 &&
+		       regions_has(&m->active, (uint32_t)r)); /* V6 */
 }
 
 static void pin_count(struct mirror *m, struct intent_pin *pin)
@@ -181,6 +193,8 @@ static int forget_idle(struct mirror *m)
 	memset(&m->used, 0, sizeof(m->used));
 	if (!any)
 		return 0;
+	regions_for_each (r, &idle)
+		assert(!regions_has(&m->unsettled, r) && !(m->pins && m->pins[r])); /* V6 */
 	regions_subtract(&m->active, &idle);
 	m->forgetting = idle;
 	if (m->progress.changes_marked <

@@ -135,12 +135,25 @@ static int read_ask(struct replica *r, struct reading *reading)
 	return r->ops->read(r, reading->data, reading->offset_bytes, reading->len_bytes);
 }
 
+/* What must hold of a replica that answers a client. */
+static void source_assert(const struct mirror *m, const struct copy *c)
+{
+	uint32_t members = mirror_copies_members(m);
+	assert(m->inside > 0 && c->session == MIRROR_OPEN && c->state.exists);
+	assert(members & mirror_copy_bit(c));			   /* V8 */
+	assert(!c->mark_is_known || c->mark >= m->progress.floor); /* V14 */
+	for (uint32_t i = 0; !copies_at_most_one(members) && i < m->view.replica_count; i++)
+		if (members >> i & 1)
+			assert(rt_now_ns(m->rt) < m->copies[i]->heard_ns + m->options.lease_ns); /* V5 */
+}
+
 /* Inside the gate. Not done: nobody could be asked, or the lease is over. */
 static void read_once(struct mirror *m, struct reading *r)
 {
 	struct copy *c;
 	while (!m->was_fenced && lease_lasts(m) && (c = mirror_copy_to_ask(m, r->could_not))) {
 		uint64_t session = c->session_number;
+		source_assert(m, c);
 		c->reads++;
 		int err = r->ask(c->replica, r);
 		c->reads--;
@@ -174,6 +187,8 @@ int mirror_reading_run(struct mirror *m, struct reading *r)
 		if (err)
 			return err;
 		read_once(m, r);
+		assert(!r->is_done || !mirror_is_unreadable(r->err) ||
+		       !(mirror_copies_members(m) & ~r->could_not)); /* V10 */
 		if (r->is_done)
 			read_repair(m, r);
 		mirror_gate_leave(m);
@@ -218,6 +233,11 @@ int mirror_reading_head(struct mirror *m, struct reading *r)
 	do {
 		r->could_not = 0;
 		mirror_blocks_lock(m, &range, r->offset_bytes, r->len_bytes, false);
+		assert(range.begin <= r->offset_bytes &&
+		       r->offset_bytes + r->len_bytes <= range.end); /* V7 */
+		assert(mirror_over(m) ||
+		       (!regions_has(&m->unsettled, region_of(m, r->offset_bytes)) &&
+			!regions_has(&m->unsettled, region_last(m, r->offset_bytes, r->len_bytes)))); /* V6 */
 		lacks_seen = m->lacks_seen;
 		err = r->data ? mirror_reading_data(m, r) : mirror_reading_run(m, r);
 		mirror_range_unlock(&m->ranges, &range);
@@ -242,7 +262,8 @@ int mirror_read(struct mirror *m, void *data, uint64_t offset_bytes, uint64_t le
 
 struct change {
 	struct request q;
-	uint8_t *whole; /* of m->buffers: the request's blocks in full */
+	const struct range *range; /* which it holds */
+	uint8_t *whole;		   /* of m->buffers: the request's blocks in full */
 	uint64_t whole_bytes;
 };
 
@@ -311,6 +332,24 @@ static bool must_be_durable(const struct mirror *m)
 	return true;
 }
 
+/* What must hold of a write, zero or trim when it goes to the replicas. */
+static void change_assert(const struct mirror *m, const struct change *ch)
+{
+	const struct request *q = &ch->q;
+	uint64_t end_bytes = q->offset_bytes + q->len_bytes;
+	bool is_held_here = false, has_joining = false;
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		const struct copy *c = m->copies[i];
+		has_joining |= m->view.replicas[i].role == VIEW_JOINING;
+		is_held_here |= m->view.replicas[i].role == VIEW_MEMBER && c->session == MIRROR_OPEN &&
+				c->replica->is_local && !c->lost_cache;
+	}
+	assert(ch->range->changes && ch->range->begin <= q->offset_bytes &&
+	       end_bytes <= ch->range->end);					   /* V7 */
+	assert(!has_joining || q->kind != REQUEST_WRITE || is_whole(m, q));	   /* V8 */
+	assert(is_held_here || ((q->flags & VOL_FUA) && q->kind != REQUEST_TRIM)); /* V11 */
+}
+
 static int change_inside(struct mirror *m, struct request *q)
 {
 	struct change *ch = container_of(q, struct change, q);
@@ -318,6 +357,7 @@ static int change_inside(struct mirror *m, struct request *q)
 		return OXE_RANGE; /* it has shrunk meanwhile */
 	if (!mirror_intents_cover(m, q->offset_bytes, q->len_bytes))
 		return OXE_BUSY;
+	mirror_intents_assert(m, q->offset_bytes, q->len_bytes);
 	if (q->kind == REQUEST_WRITE && somebody_joins(m) && !is_whole(m, q) && !MUTANT(212)) {
 		if (!ch->whole)
 			return OXE_BUSY;
@@ -325,11 +365,12 @@ static int change_inside(struct mirror *m, struct request *q)
 		if (err)
 			return err;
 	}
-	if (!must_be_durable(m))
-		return 0;
-	q->flags |= VOL_FUA;
-	if (q->kind == REQUEST_TRIM && !MUTANT(299))
-		q->kind = REQUEST_ZERO; /* the same, and it knows FUA */
+	if (must_be_durable(m)) {
+		q->flags |= VOL_FUA;
+		if (q->kind == REQUEST_TRIM && !MUTANT(299))
+			q->kind = REQUEST_ZERO; /* the same, and it knows FUA */
+	}
+	change_assert(m, ch);
 	return 0;
 }
 
@@ -366,6 +407,7 @@ static int change_run(struct mirror *m, struct change *ch)
 	uint64_t offset_bytes = ch->q.offset_bytes, len_bytes = ch->q.len_bytes;
 	struct range range;
 	struct intent_pin pin;
+	ch->range = &range;
 	ch->q.inside = change_inside;
 	ch->q.outside = change_outside;
 	mirror_intents_pin(m, &pin, offset_bytes, len_bytes);
@@ -374,6 +416,7 @@ static int change_run(struct mirror *m, struct change *ch)
 	change_failed(m, &ch->q);
 	m->written_bytes += err ? 0 : len_bytes;
 	mirror_range_unlock(&m->ranges, &range);
+	ch->range = NULL;
 	mirror_intents_unpin(m, &pin);
 	if (ch->whole)
 		rt_buf_put(m->buffers, ch->whole, ch->whole_bytes);

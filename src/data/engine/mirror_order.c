@@ -160,6 +160,8 @@ void mirror_step_order(struct mirror *m)
 		return;
 	if (!regions_empty(&m->unsettled) && !MUTANT(231))
 		return; /* some refused what was under way: equal again first, or they would seal what differs */
+	assert(m->inside == 0 && !m->serves &&
+	       m->unfinished == 0); /* V1: every replica has the same writes */
 	m->at_order = o;
 	int err = order_run(m, o);
 	if (err && err != ORDER_AGAIN)

@@ -71,7 +71,7 @@ int mirror_progress_write(struct copy *c, const struct request *q)
 	c->kept[KEEPSAKE_NOTE] = version;
 	c->kept_epoch = epoch;
 	if (!err) {
-		c->mark_is_known = true;
+		c->mark_is_known |= progress.mark >= m->progress.floor;
 		c->mark = progress.mark;
 		c->whole_mark = progress.whole_mark;
 	}

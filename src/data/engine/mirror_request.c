@@ -77,6 +77,8 @@ void mirror_gate_open(struct mirror *m)
 {
 	if (m->serves)
 		return;
+	assert(m->claimed && uuid_equal(&m->view.engine_id, &m->options.engine_id)); /* V3 */
+	assert(!m->swap_in_doubt && m->seals_done && !view_is_reverting(&m->view));  /* V2 */
 	if (m->hold_since_ns)
 		m->hold_ns_max = u64_max(m->hold_ns_max, rt_now_exact_ns(m->rt) - m->hold_since_ns);
 	m->serves = m->has_served = true;
@@ -162,6 +164,8 @@ void mirror_request_ask(struct mirror *m, struct request *q, uint32_t set)
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		if (set >> i & 1)
 			parts[count++] = (struct part){.q = q, .copy = m->copies[i], .group = &group};
+	assert(m->inside > 0 || !m->serves);	    /* V2: the view stays as it is meanwhile */
+	assert(!(set & ~mirror_copies_in_view(m))); /* V1: an absent replica gets nothing */
 	group_add(&group, count);
 	for (uint32_t i = 1; i < count; i++)
 		fiber_spawn(m->rt, "mirror-part", part_run, &parts[i]);
@@ -263,7 +267,9 @@ int mirror_request_run(struct mirror *m, struct request *q)
 		if (err == OXE_BUSY && q->outside)
 			err = q->outside(m, q);
 	} while (!err && (first || (q->pending && !(MUTANT(201) && q->done))));
+	assert(err || q->err || !(mirror_copies_in_view(m) & ~q->done)); /* V1 */
 	if (q->has_begun) {
+		assert(m->unfinished > 0);
 		m->unfinished--;
 		mirror_kick(m);
 	}

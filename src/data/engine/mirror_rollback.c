@@ -181,6 +181,9 @@ static void floor_learn(struct mirror *m, uint64_t floor)
 	if (any && !m->has_served && !m->requests) {
 		m->size_bytes = size_bytes;
 		m->first_open_ns = rt_now_exact_ns(m->rt);
+		for (uint32_t i = 0; i < m->view.replica_count; i++) /* in regions of that size */
+			if (view_role_is_in(m->view.replicas[i].role))
+				mirror_settle_lacking(m, m->copies[i]);
 	}
 }
 

@@ -295,6 +295,8 @@ static bool window_read(struct window *w, uint32_t region)
 	struct copy *c = source_choose(w->m, region, 0);
 	if (!c)
 		return false;
+	assert(mirror_copy_entry(c)->role == VIEW_MEMBER && c->session == MIRROR_OPEN);	      /* V8, V14 */
+	assert(!regions_has(&c->state.may_lack, region) || !members_that_have(w->m, region)); /* V3, V10 */
 	uint64_t session = c->session_number;
 	int err = c->replica->ops->read(c->replica, w->data, w->offset_bytes, w->len_bytes);
 	w->source = c;
@@ -433,6 +435,7 @@ static struct copy *one_to_make_good(const struct mirror *m)
 /* Inside the gate. It has what any has, and says so from now on, also to the engine that comes after this one. */
 static bool copy_make_good(struct copy *c)
 {
+	assert(regions_empty(&c->m->unsettled)); /* V6 */
 	uint64_t session = c->session_number;
 	int err = c->replica->ops->made_good(c->replica);
 	if (!mirror_copy_answered(c, session, err) || session != c->session_number)

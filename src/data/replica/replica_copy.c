@@ -276,6 +276,7 @@ int call_enter(struct local *l)
 		waitq_wait(&c->released);
 		err = l->serial == serial ? session_check(l) : OXE_FENCED;
 	}
+	assert(err || c->current == l); /* V4: only the last session is served */
 	if (!err)
 		group_add(&c->calls, 1);
 	return err;
@@ -416,6 +417,8 @@ static int open_locked(struct local *l, uint64_t epoch, const struct uuid *engin
 	if (err)
 		return err;
 	sessions_end(c);
+	assert(c->note.epoch == epoch && epoch >= out->epoch_before); /* V4 */
+	assert(c->calls.pending == 0); /* V4: nothing of an earlier session is under way */
 	err = keepsake_tell(c, out);
 	if (err)
 		return err;
