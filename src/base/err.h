@@ -45,7 +45,8 @@
 	X(INDOUBT, EIO, "whether the request was carried out is not known")                                  \
 	X(DIFFERS, EILSEQ, "what is there is not what it was compared with")                                 \
 	X(COMPACTED, ESTALE, "the history asked for is no longer kept")                                      \
-	X(FENCED, ESTALE, "a newer engine has the volume")
+	X(FENCED, ESTALE, "a newer engine has the volume")                                                   \
+	X(REVOKED, EIO, "the lease on the volume was revoked")
 
 enum ox_err {
 	OX_OK = 0,

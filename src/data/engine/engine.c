@@ -24,6 +24,7 @@ struct engines *engines_new(struct rt *rt)
 	list_init(&set->records);
 	list_init(&set->limits);
 	fmutex_init(&set->opening);
+	waitq_init(&set->drained);
 	return set;
 }
 
@@ -121,6 +122,7 @@ static int open_new(struct engines *set, const struct engine_target *target, str
 		return err;
 	}
 	e->read_only = e->ops->info(e)->read_only;
+	e->gate = engine_target_is_snapshot(target) ? ENGINE_GATE_OPEN : ENGINE_GATE_UNCHECKED;
 	e->stats = engine_record_get(set, target, &e->room);
 	e->stats->open_count++;
 	e->limit = engine_limit_find(set, target);
@@ -174,6 +176,7 @@ int engine_open_id(struct engines *set, const struct uuid *id, struct engine **o
 void engine_close(struct engine *e)
 {
 	struct engines *set = e->set;
+	engine_gate_close(e);
 	fmutex_lock(&set->opening);
 	assert(e->stats->open_count > 0 && list_empty(&e->reads.waiters) && list_empty(&e->writes.waiters));
 	if (--e->stats->open_count == 0) {
@@ -271,11 +274,33 @@ static int op_end(struct engine *e, enum engine_op op, uint64_t begin_ns, uint64
 	return err;
 }
 
+static int gate_pass(struct engine *e, bool is_write)
+{
+	return likely(e->gate == ENGINE_GATE_OPEN) ? 0 : engine_gate_wait(e, is_write);
+}
+
+/* V13: write_end follows whatever this returns. */
+static int write_begin(struct engine *e)
+{
+	int err = gate_pass(e, true);
+	e->writes_in_flight++;
+	return err;
+}
+
+static int write_end(struct engine *e, enum engine_op op, uint64_t begin_ns, uint64_t len_bytes, int err)
+{
+	if (--e->writes_in_flight == 0 && unlikely(e->gate == ENGINE_GATE_REFUSED))
+		waitq_wake_all(&e->set->drained);
+	return op_end(e, op, begin_ns, len_bytes, err);
+}
+
 int engine_read(struct engine *e, void *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	held_back(e, &e->reads, len_bytes);
 	uint64_t begin_ns = op_begin(e);
-	int err = e->ops->read(e, data, offset_bytes, len_bytes);
+	int err = gate_pass(e, false);
+	if (!err)
+		err = e->ops->read(e, data, offset_bytes, len_bytes);
 	return op_end(e, ENGINE_READ, begin_ns, len_bytes, err);
 }
 
@@ -286,8 +311,10 @@ int engine_write(struct engine *e, const void *data, uint64_t offset_bytes, uint
 		return OXE_ROFS;
 	held_back(e, &e->writes, len_bytes);
 	uint64_t begin_ns = op_begin(e);
-	int err = e->ops->write(e, data, offset_bytes, len_bytes, vol_flags);
-	return op_end(e, ENGINE_WRITE, begin_ns, len_bytes, err);
+	int err = write_begin(e);
+	if (!err)
+		err = e->ops->write(e, data, offset_bytes, len_bytes, vol_flags);
+	return write_end(e, ENGINE_WRITE, begin_ns, len_bytes, err);
 }
 
 int engine_zero(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes, unsigned vol_flags)
@@ -296,8 +323,10 @@ int engine_zero(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes, uns
 		return OXE_ROFS;
 	held_back(e, &e->writes, 0);
 	uint64_t begin_ns = op_begin(e);
-	int err = e->ops->zero(e, offset_bytes, len_bytes, vol_flags);
-	return op_end(e, ENGINE_ZERO, begin_ns, len_bytes, err);
+	int err = write_begin(e);
+	if (!err)
+		err = e->ops->zero(e, offset_bytes, len_bytes, vol_flags);
+	return write_end(e, ENGINE_ZERO, begin_ns, len_bytes, err);
 }
 
 int engine_trim(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes)
@@ -306,14 +335,18 @@ int engine_trim(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes)
 		return OXE_ROFS;
 	held_back(e, &e->writes, 0);
 	uint64_t begin_ns = op_begin(e);
-	int err = e->ops->trim(e, offset_bytes, len_bytes);
-	return op_end(e, ENGINE_TRIM, begin_ns, len_bytes, err);
+	int err = write_begin(e);
+	if (!err)
+		err = e->ops->trim(e, offset_bytes, len_bytes);
+	return write_end(e, ENGINE_TRIM, begin_ns, len_bytes, err);
 }
 
 int engine_flush(struct engine *e)
 {
 	uint64_t begin_ns = op_begin(e);
-	int err = e->ops->flush(e);
+	int err = gate_pass(e, false);
+	if (!err)
+		err = e->ops->flush(e);
 	return op_end(e, ENGINE_FLUSH, begin_ns, 0, err);
 }
 

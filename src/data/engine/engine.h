@@ -79,6 +79,45 @@ OX_CHECKED int engines_limit_set(struct engines *set, const struct uuid *volume_
 void engines_limit_get(const struct engines *set, const struct uuid *volume_id, struct engine_limits *out);
 bool engine_limits_any(const struct engine_limits *limits);
 
+/* ---- leases: which clients may write (V13, engine_lease.c). Only refresh and drain suspend ------------------------------- */
+
+/* A token (base/lease_token.h) is nil for a client that has no lease. */
+struct engine_lease_policy {
+	void *ctx;
+	/* 0: it may write. OXE_BUSY: another host holds the volume. OXE_REVOKED: the token was revoked. OXE_NOTREADY: not known yet. */
+	int (*check)(void *ctx, const struct uuid *volume_id, const struct uuid *token);
+	/* Optional. Brings what `check` knows up to date. Suspends. */
+	void (*refresh)(void *ctx, const struct uuid *volume_id);
+	/* Optional. A lease holder closed a handle. */
+	void (*disconnected)(void *ctx, const struct uuid *volume_id);
+};
+/* NULL: every client may write. */
+void engines_lease_policy_set(struct engines *set, const struct engine_lease_policy *policy);
+OX_CHECKED int engines_lease_check(const struct engines *set, const struct uuid *volume_id,
+				   const struct uuid *token);
+/* Call before admitting a client, so that it is not refused on old information. */
+void engines_lease_refresh(struct engines *set, const struct uuid *volume_id, const struct uuid *token);
+/* Revokes the handles of this volume (NULL: of all) that the policy now refuses. */
+void engines_lease_changed(struct engines *set, const struct uuid *volume_id);
+/* Waits until no revoked handle of the volume has a write in flight. OXE_TIMEOUT. */
+OX_CHECKED int engines_lease_drain(struct engines *set, const struct uuid *volume_id, uint64_t deadline_ns);
+/* The token of each handle that may write to the volume. */
+void engines_writers_walk(const struct engines *set, const struct uuid *volume_id,
+			  void (*fn)(void *ctx, const struct uuid *token), void *ctx);
+
+struct engine_client {
+	struct uuid token;
+	bool accepts_read_only;	    /* instead of OXE_BUSY */
+	void (*revoked)(void *ctx); /* optional; must not suspend or close the handle */
+	void *ctx;
+};
+/* Says whose handle this is, once. After a refusal, here or by a later revocation, every request fails with the policy's error. Requests
+ * of an admitted client wait until the writes of revoked ones have ended. A handle that writes without this call has no token. */
+OX_CHECKED int engine_admit(struct engine *e, const struct engine_client *client);
+/* Instead of engine_admit: every request fails with OXE_REVOKED. */
+void engine_refuse(struct engine *e);
+bool engine_is_read_only(const struct engine *e);
+
 /* ---- what can be served ------------------------------------------------------------------------------------------------- */
 
 struct engine_export {

@@ -2,6 +2,7 @@
  * engine_internal.h: what the files of this room share.
  *
  *     engine.c         engines, opened and closed; what passes through them
+ *     engine_lease.c   which clients may write
  *     engine_limit.c   how much may pass
  *     engine_store.c   what is served of a pool
  *     engine_mirror.c  what is served of a mirror; which mirrors there are
@@ -35,6 +36,8 @@ struct engines {
 	void (*heard)(void *ctx,
 		      const struct uuid *volume_id); /* of each opening and closing; NULL: nobody */
 	void *heard_ctx;
+	struct engine_lease_policy lease;
+	struct waitq drained; /* a revoked handle's write ended, or a handle was revoked */
 };
 
 /* What an export name stands for: of a pool, or of a mirror. */
@@ -66,6 +69,8 @@ struct engine_ops {
 extern const struct engine_ops engine_store_ops, engine_mirror_ops, engine_layer_ops;
 const struct engine_ops *engine_ops_of(const struct engine_target *target);
 
+enum engine_gate { ENGINE_GATE_OPEN, ENGINE_GATE_UNCHECKED, ENGINE_GATE_DRAINING, ENGINE_GATE_REFUSED };
+
 /* One a client. */
 struct engine {
 	struct list link;
@@ -80,6 +85,11 @@ struct engine {
 	struct waitq *room;	    /* shared */
 	struct engine_limit *limit; /* the volume's; NULL: none */
 	struct limit_flow reads, writes;
+	enum engine_gate gate;
+	uint32_t writes_in_flight;
+	int refusal;	/* of ENGINE_GATE_REFUSED */
+	bool is_writer; /* admitted, and not revoked */
+	struct engine_client client;
 };
 
 static inline bool engine_target_is_snapshot(const struct engine_target *t)
@@ -91,6 +101,12 @@ static inline bool engine_target_equal(const struct engine_target *a, const stru
 {
 	return a->pool == b->pool && a->mirror == b->mirror && uuid_equal(&a->id, &b->id);
 }
+
+/* ---- engine_lease.c ---- */
+
+/* For a request that finds the gate not open: 0 once it may go on, or the refusal. Suspends. */
+OX_CHECKED int engine_gate_wait(struct engine *e, bool is_write);
+void engine_gate_close(struct engine *e);
 
 /* ---- engine_names.c ---- */
 

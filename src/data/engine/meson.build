@@ -12,7 +12,7 @@ mirror_mutants_dep = declare_dependency(
     include_directories: inc, dependencies: rt_dep),
   dependencies: rt_dep)
 
-engine_sources = files('engine.c', 'engine_adopt.c', 'engine_limit.c', 'engine_mirror.c', 'engine_names.c', 'engine_stats.c', 'engine_store.c')
+engine_sources = files('engine.c', 'engine_adopt.c', 'engine_lease.c', 'engine_limit.c', 'engine_mirror.c', 'engine_names.c', 'engine_stats.c', 'engine_store.c')
 engine_lib = static_library('engine', engine_sources,
   include_directories: inc, dependencies: mirror_dep)
 engine_dep = declare_dependency(link_with: engine_lib, dependencies: mirror_dep)

@@ -43,7 +43,7 @@ endif
 
 nvmf_lib = static_library('nvmf',
   'nvmf/nvmf_access.c', 'nvmf/nvmf_admin.c', 'nvmf/nvmf_auth.c', 'nvmf/nvmf_auth_run.c', 'nvmf/nvmf_command.c', 'nvmf/nvmf_controller.c', 'nvmf/nvmf_fabrics.c',
-  'nvmf/nvmf_fence.c', 'nvmf/nvmf_foreign.c', 'nvmf/nvmf_gate.c',
+  'nvmf/nvmf_fence.c', 'nvmf/nvmf_foreign.c', 'nvmf/nvmf_gate.c', 'nvmf/nvmf_lease.c',
   'nvmf/nvmf_identify.c', 'nvmf/nvmf_io.c', 'nvmf/nvmf_log.c', 'nvmf/nvmf_path.c', 'nvmf/nvmf_receive.c', 'nvmf/nvmf_reply.c', 'nvmf/nvmf_request.c',
   'nvmf/nvmf_reservation.c', 'nvmf/nvmf_server.c', 'nvmf/nvmf_status.c', 'nvmf/nvmf_tls.c',
   include_directories: inc, dependencies: [frontend_dep, nvme_dep])

@@ -8,6 +8,7 @@
  */
 #include "data/frontend/nbd/nbd_conn.h"
 
+#include "base/lease_token.h"
 #include "data/frontend/nbd/nbd_tls.h"
 
 #include <stdio.h>
@@ -161,23 +162,38 @@ static int open_once(struct nbd_conn *c, const char *name, struct engine **out)
 	return err;
 }
 
-/* Most clients take a refusal for final, and none minds a server that takes its time. */
-int nbd_export_open(struct nbd_conn *c, const char *name, struct engine **out)
+static void lease_revoked(void *ctx)
 {
-	int err;
+	nbd_drop(ctx, "its right to write to the volume was revoked");
+	nbd_conn_break(ctx);
+}
+
+/* Most clients take a refusal for final, and none minds a server that takes its time. */
+int nbd_export_open(struct nbd_conn *c, const char *name_and_token, struct engine **out)
+{
+	char name[ENGINE_EXPORT_NAME_MAX + 1];
+	struct engine_client client = {.accepts_read_only = true, .revoked = lease_revoked, .ctx = c};
+	int err, name_len = (int)lease_token_split(name_and_token, &client.token);
+	snprintf(name, sizeof(name), "%.*s", name_len, name_and_token);
 	do
 		err = open_once(c, name, out);
 	while (err == OXE_NOTREADY && may_wait(c));
 	if (err == OXE_TIMEOUT || err == OXE_NOTREADY)
 		nbd_drop(c, "no copy of its volume answered in time");
-	return err;
+	if (err)
+		return err;
+	engines_lease_refresh(c->server->engines, engine_volume_id(*out), &client.token);
+	if (engine_admit(*out, &client) == 0)
+		return 0;
+	engine_close(*out);
+	return OXE_REVOKED;
 }
 
 static uint16_t transmission_flags(const struct nbd_conn *c, const struct engine *e)
 {
 	uint16_t flags = NBD_FLAG_HAS_FLAGS | NBD_FLAG_SEND_FLUSH | NBD_FLAG_SEND_FUA |
 			 NBD_FLAG_CAN_MULTI_CONN | NBD_FLAG_SEND_CACHE;
-	if (engine_info(e)->read_only)
+	if (engine_is_read_only(e))
 		flags |= NBD_FLAG_READ_ONLY;
 	else
 		flags |= NBD_FLAG_SEND_TRIM | NBD_FLAG_SEND_WRITE_ZEROES | NBD_FLAG_SEND_FAST_ZERO;
@@ -372,6 +388,8 @@ static enum next option_info_or_go(struct nbd_conn *c, uint32_t option, struct n
 	if (!nbd_cursor_name(&in, name) || !decode_wants(&in, &wants))
 		return refuse(c, option, NBD_REP_ERR_INVALID, "malformed");
 	int err = nbd_export_open(c, name, &e);
+	if (err == OXE_REVOKED)
+		return refuse(c, option, NBD_REP_ERR_POLICY, "this lease on the volume was revoked");
 	if (err)
 		return refuse(c, option, NBD_REP_ERR_UNKNOWN,
 			      name[0] ? err_text(err) : "there is not exactly one volume: say which");

@@ -310,7 +310,7 @@ static struct nbd_bounds bounds_of(const struct nbd_conn *c)
 	return (struct nbd_bounds){
 		.size_bytes = info->size_bytes,
 		.lba_bytes = info->lba_bytes,
-		.read_only = info->read_only,
+		.read_only = engine_is_read_only(c->engine),
 		.extended = c->form == NBD_FORM_EXTENDED,
 		.has_contexts = c->context_count > 0,
 	};

@@ -3,8 +3,11 @@
 
 #include "base/crc32c.h"
 #include "base/err.h"
+#include "base/lease_token.h"
 #include "data/frontend/nvmf/nvmf_access_format.h"
 #include "data/nvme/nvme_nqn.h"
+
+#include <stdio.h>
 
 /* ---- hosts ------------------------------------------------------------------------------------------------------------------ */
 
@@ -55,7 +58,12 @@ static uint32_t index_of(const struct nvmf_access *a, const char *nqn)
 
 const struct nvmf_access_host *nvmf_access_find(const struct nvmf_access *a, const char *nqn)
 {
+	char host[NVME_NQN_FIELD];
+	struct uuid token;
 	uint32_t i = index_of(a, nqn);
+	snprintf(host, sizeof(host), "%.*s", (int)lease_token_split(nqn, &token), nqn);
+	if (i == a->count)
+		i = index_of(a, host);
 	return i < a->count ? &a->hosts[i] : NULL;
 }
 

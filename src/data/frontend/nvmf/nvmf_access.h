@@ -34,6 +34,7 @@ struct nvmf_access_texts {
 OX_CHECKED int nvmf_access_host_make(const char *nqn, const struct nvmf_access_texts *texts,
 				     struct nvmf_access_host *out, const char **because);
 
+/* A lease token at the end of the name (base/lease_token.h) does not make it another host. */
 const struct nvmf_access_host *nvmf_access_find(const struct nvmf_access *a, const char *nqn);
 /* Add, or replace the one with this NQN. OXE_RANGE: 32 are there, or the note would have no room. */
 OX_CHECKED int nvmf_access_put(struct nvmf_access *a, const struct nvmf_access_host *host, bool *is_new);

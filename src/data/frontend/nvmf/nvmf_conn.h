@@ -17,6 +17,7 @@
  *     nvmf_auth_run.c     authentication, on a queue
  *     nvmf_auth.c         the messages and states of that, and what proves a secret (pure; proofs: data/nvme/nvme_auth_proof.h)
  *     nvmf_gate.c         who may connect, by the volume's list
+ *     nvmf_lease.c        who may connect, by the volume's lease
  *     nvmf_fence.c        reservations: who may pass, made durable, told
  *     nvmf_command.c      what an entry says (pure)
  *     nvmf_access.c       what such a list is, and its note (pure)
@@ -135,6 +136,7 @@ struct nvmf_controller {
 	void *foreign;			  /* the session; NULL: it is not foreign */
 	struct uuid foreign_id;
 	uint16_t cntlid;
+	bool has_lease_checked;
 	bool is_tls;	  /* its connections came through TLS, by the host's key */
 	bool must_prove;  /* itself, on every queue: the list has a secret for it */
 	bool is_near;	  /* the host is this node: what takes our memory away takes the host, too (V11), */
@@ -387,6 +389,13 @@ OX_CHECKED uint16_t nvmf_gate_check(struct nvmf_controller *ctrl, const char *pe
 /* Is the volume there for this host; and only through TLS? Suspends. */
 bool nvmf_gate_shows(struct nvmf_server *server, const struct uuid *volume_id, const char *hostnqn,
 		     bool *by_tls);
+
+/* ---- nvmf_lease.c ----------------------------------------------------------------------------------------------------------- */
+
+/* For Connect: 0, or a status; a refusal is logged. Suspends. */
+OX_CHECKED uint16_t nvmf_lease_check(struct nvmf_controller *ctrl, const char *peer);
+/* Admits a controller that had no engine to the one it has now, or checks one that still has none. Ends it if it is refused. Does not suspend. */
+void nvmf_lease_review(struct nvmf_controller *ctrl);
 
 /* ---- nvmf_tls.c ------------------------------------------------------------------------------------------------------------- */
 

@@ -319,6 +319,8 @@ static uint16_t settle(struct nvmf_controller *ctrl, const char *peer)
 		status = NVME_STATUS_INTERNAL;
 	else if (nvmf_is_volume(ctrl))
 		status = nvmf_gate_check(ctrl, peer);
+	if (status == 0 && nvmf_is_volume(ctrl))
+		status = nvmf_lease_check(ctrl, peer);
 	if (status == 0 && ctrl->is_ending) /* meanwhile */
 		status = NVME_STATUS_CONNECT_BUSY;
 	if (status)

@@ -105,6 +105,7 @@ static int engine_take(struct nvmf_subsystem *s, struct engine **out)
 static void arrive(struct nvmf_controller *ctrl, struct engine *e)
 {
 	ctrl->engine = e;
+	nvmf_lease_review(ctrl);
 	ctrl->ana_changes++;
 	nvmf_event_raise(ctrl, NVMF_EVENT_ANA);
 	nvmf_tell_size(ctrl);
@@ -157,6 +158,7 @@ void nvmf_path_look(struct nvmf_controller *ctrl)
 		nvmf_controller_end(ctrl, "its volume is gone");
 		return;
 	}
+	nvmf_lease_review(ctrl);
 	nvmf_tell_size(ctrl);
 	if (!ctrl->away.is_home || s->is_awaited)
 		return;

@@ -51,6 +51,7 @@ enum ublk_state { UBLK_STARTING, UBLK_SERVING, UBLK_WAITING, UBLK_LEAVING };
 
 struct ublk_info {
 	struct uuid id;			       /* the volume's or snapshot's */
+	struct uuid token;		       /* of the lease it was attached under; nil: none */
 	struct uuid volume_id;		       /* nil: it has not been seen yet */
 	char name[ENGINE_EXPORT_NAME_MAX + 1]; /* as of when it was last seen; "" if never */
 	uint32_t number;		       /* N of /dev/ublkbN, or UBLK_NO_NUMBER */
@@ -74,6 +75,9 @@ void ublk_server_free(struct ublk_server *s);
 /* Returns when the device serves, or with the reason why not; then the attachment is gone again. `out` is filled in both cases. */
 OX_CHECKED int ublk_server_attach(struct ublk_server *s, const struct uuid *id, bool *created,
 				  struct ublk_info *out);
+/* The same under a lease. OXE_EXISTS: it is attached under another token, or without one. */
+OX_CHECKED int ublk_server_attach_leased(struct ublk_server *s, const struct uuid *id,
+					 const struct uuid *token, bool *created, struct ublk_info *out);
 /* OXE_BUSY: the device is mounted or otherwise held. `force` takes it away nevertheless. Returns when it is gone. */
 OX_CHECKED int ublk_server_detach(struct ublk_server *s, const struct uuid *id, bool force);
 

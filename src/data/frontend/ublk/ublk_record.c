@@ -2,6 +2,7 @@
 #include "data/frontend/ublk/ublk_record.h"
 
 #include "base/err.h"
+#include "base/lease_token.h"
 #include "data/frontend/ublk/ublk.h"
 
 #define HEAD	    "oxbow-ublk "
@@ -24,7 +25,10 @@ void ublk_record_add(struct text *out, const struct ublk_line *line)
 		text_add(out, "-");
 	else
 		text_printf(out, "%u", line->number);
-	text_printf(out, " %s %s\n", line->leaving ? "leaving" : "attached", *line->name ? line->name : "-");
+	text_add(out, line->leaving ? " leaving" : " attached");
+	if (!uuid_is_nil(&line->token))
+		text_printf(out, LEASE_SUFFIX "%s", uuid_format(&line->token, id));
+	text_printf(out, " %s\n", *line->name ? line->name : "-");
 }
 
 /* ---- reading --------------------------------------------------------------------------------------------------------- */
@@ -77,21 +81,22 @@ static bool name_is_sane(const char *name)
 	return name[strspn(name, allowed)] == '\0' && !strstr(name, "..") && *name != '/';
 }
 
-static bool want_parse(const char *text, bool *leaving)
+static bool want_parse(char *text, struct ublk_line *out)
 {
-	*leaving = strcmp(text, "leaving") == 0;
-	return *leaving || strcmp(text, "attached") == 0;
+	text[lease_token_split(text, &out->token)] = '\0';
+	out->leaving = strcmp(text, "leaving") == 0;
+	return out->leaving || strcmp(text, "attached") == 0;
 }
 
 int ublk_record_next(const char **at, struct ublk_line *out)
 {
-	char id[UUID_TEXT_LEN + 1], number[11], want[16];
+	char id[UUID_TEXT_LEN + 1], number[11], want[16 + LEASE_SUFFIX_LEN];
 	if (!**at)
 		return OXE_NOENT;
 	*out = (struct ublk_line){0};
 	if (!word_take(at, ' ', id, sizeof(id)) || uuid_parse(id, &out->id) ||
 	    !word_take(at, ' ', number, sizeof(number)) || !number_parse(number, &out->number) ||
-	    !word_take(at, ' ', want, sizeof(want)) || !want_parse(want, &out->leaving) ||
+	    !word_take(at, ' ', want, sizeof(want)) || !want_parse(want, out) ||
 	    !word_take(at, '\n', out->name, sizeof(out->name)) || !name_is_sane(out->name))
 		return OXE_CORRUPT;
 	if (strcmp(out->name, "-") == 0)

@@ -4,8 +4,10 @@
  *     oxbow-ublk 1
  *     8c2f...-.... 3 attached fast/db
  *     0b77...-.... - leaving fast/old@monday
+ *     51d0...-.... 4 attached:lease:0000...-.... fast/logs
  *
- * A line an attachment: the id of the volume or snapshot, the device's number ('-': none yet), what is wanted, and the name
+ * A line an attachment: the id of the volume or snapshot, the device's number ('-': none yet), what is wanted, with the
+ * lease token if the device was made under one, and the name
  * when it was last seen (for people; '-': none).
  */
 #ifndef OXBOW_DATA_FRONTEND_UBLK_UBLK_RECORD_H
@@ -16,7 +18,8 @@
 
 struct ublk_line {
 	struct uuid id;
-	uint32_t number; /* or UBLK_NO_NUMBER */
+	struct uuid token; /* nil: none */
+	uint32_t number;   /* or UBLK_NO_NUMBER */
 	bool leaving;
 	char name[ENGINE_EXPORT_NAME_MAX + 1];
 };

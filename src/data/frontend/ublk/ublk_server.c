@@ -47,6 +47,7 @@ struct attachment {
 	struct waitq changed;
 	struct ublk_device device;
 	const char *said;			/* what of its state was last put into the log */
+	bool is_refused;			/* by the volume's lease: every request fails */
 	bool leaving, is_trial, ended, renamed; /* renamed: the record has another name */
 	int trial_err;
 	uint32_t users; /* calls that wait for it: who comes last frees */
@@ -99,7 +100,8 @@ static struct attachment *attachment_new(struct ublk_server *s, const struct ubl
 {
 	struct attachment *a = mem_zalloc(sizeof(*a));
 	a->server = s;
-	a->info = (struct ublk_info){.id = line->id, .number = line->number, .state = UBLK_STARTING};
+	a->info = (struct ublk_info){
+		.id = line->id, .token = line->token, .number = line->number, .state = UBLK_STARTING};
 	memcpy(a->info.name, line->name, sizeof(a->info.name));
 	a->leaving = line->leaving;
 	a->said = "";
@@ -122,7 +124,10 @@ static int record_save(struct ublk_server *s)
 	fmutex_lock(&s->saving);
 	ublk_record_begin(&text);
 	list_for_each (a, &s->attachments, link) {
-		struct ublk_line line = {.id = a->info.id, .number = a->info.number, .leaving = a->leaving};
+		struct ublk_line line = {.id = a->info.id,
+					 .token = a->info.token,
+					 .number = a->info.number,
+					 .leaving = a->leaving};
 		memcpy(line.name, a->info.name, sizeof(line.name));
 		ublk_record_add(&text, &line);
 	}
@@ -171,6 +176,31 @@ static int engine_wait_until_served(struct attachment *a, struct engine *e)
 	return err;
 }
 
+#define REFUSED_MESSAGE "the volume's lease refuses this device: see 'oxbow lease show'"
+
+static void lease_revoked(void *ctx)
+{
+	struct attachment *a = ctx;
+	a->is_refused = true;
+	state_say(a, a->info.state, REFUSED_MESSAGE);
+}
+
+/* A device that exists keeps a refused engine, so that its users get errors and can unmount it. */
+static int lease_admit(struct attachment *a, struct engine *e)
+{
+	const struct engine_client client = {.token = a->info.token, .revoked = lease_revoked, .ctx = a};
+	if (a->is_refused) { /* its users were given errors, so it must not write again */
+		engine_refuse(e);
+		return 0;
+	}
+	engines_lease_refresh(a->server->engines, engine_volume_id(e), &client.token);
+	int err = engine_admit(e, &client);
+	if (!err || err == OXE_NOTREADY)
+		return err;
+	a->is_refused = true;
+	return a->is_trial ? OXE_REVOKED : 0;
+}
+
 static int engine_get(struct attachment *a)
 {
 	struct engine *e;
@@ -180,6 +210,8 @@ static int engine_get(struct attachment *a)
 	if (err)
 		return err;
 	err = engine_wait_until_served(a, e);
+	if (!err)
+		err = lease_admit(a, e);
 	if (err) {
 		engine_close(e);
 		return err;
@@ -296,6 +328,8 @@ static int device_stop(struct attachment *a)
 static const char *size_follow(struct attachment *a)
 {
 	uint64_t size_bytes = engine_info(a->device.engine)->size_bytes;
+	if (a->is_refused)
+		return REFUSED_MESSAGE;
 	if (size_bytes > a->info.size_bytes && rt_blk_grow(a->device.blk, size_bytes) == 0)
 		a->info.size_bytes = size_bytes;
 	return size_bytes <= a->info.size_bytes ? ""
@@ -354,6 +388,8 @@ static const char *why_waiting(int err)
 		return "no copy of this volume can be asked; 'oxbow volume show' says for whom it waits";
 	case OXE_FENCED:
 		return "a newer engine has this volume";
+	case OXE_REVOKED:
+		return REFUSED_MESSAGE;
 	case OXE_UNSUPPORTED:
 		return "this kernel has no ublk driver, or one older than Linux 6.5 ('modprobe ublk_drv' "
 		       "loads it)";
@@ -507,9 +543,10 @@ static void keeper_start(struct attachment *a)
 
 /* ---- attach and detach ------------------------------------------------------------------------------------------------------ */
 
-static int attach_new(struct ublk_server *s, const struct uuid *id, struct attachment **out)
+static int attach_new(struct ublk_server *s, const struct uuid *id, const struct uuid *token,
+		      struct attachment **out)
 {
-	struct ublk_line line = {.id = *id, .number = UBLK_NO_NUMBER};
+	struct ublk_line line = {.id = *id, .token = *token, .number = UBLK_NO_NUMBER};
 	struct attachment *a = attachment_new(s, &line);
 	a->is_trial = true;
 	int err = record_save(s);
@@ -552,14 +589,22 @@ static int attach_wait(struct attachment *a, struct ublk_info *out)
 
 int ublk_server_attach(struct ublk_server *s, const struct uuid *id, bool *created, struct ublk_info *out)
 {
+	return ublk_server_attach_leased(s, id, &(struct uuid){0}, created, out);
+}
+
+int ublk_server_attach_leased(struct ublk_server *s, const struct uuid *id, const struct uuid *token,
+			      bool *created, struct ublk_info *out)
+{
 	*out = (struct ublk_info){.id = *id, .number = UBLK_NO_NUMBER};
 	int err = attach_possible(s, out);
 	struct attachment *a = attachment_find(s, id);
 	if (a && a->leaving)
 		return OXE_BUSY;
+	if (a && !uuid_is_nil(token) && !uuid_equal(token, &a->info.token))
+		return OXE_EXISTS;
 	*created = !err && !a;
 	if (*created)
-		err = attach_new(s, id, &a);
+		err = attach_new(s, id, token, &a);
 	return err ? err : attach_wait(a, out);
 }
 

@@ -1,0 +1,49 @@
+/*
+ * lease_token.h: the token that a host shows to use its lease on a volume (docs/fencing.md).
+ *
+ * A token is a UUID: the generation of the grant, a flag for the mode, and random bits. A host appends it to a name
+ * that its protocol carries anyway, the NVMe host NQN or the NBD export name. The kernel repeats that name on every
+ * reconnect, so a token stays with the block device that was made under it. It is an identity, not a secret.
+ */
+#ifndef OXBOW_BASE_LEASE_TOKEN_H
+#define OXBOW_BASE_LEASE_TOKEN_H
+
+#include "base/uuid.h"
+
+#define LEASE_SUFFIX	 ":lease:"
+#define LEASE_SUFFIX_LEN (sizeof(LEASE_SUFFIX) - 1 + UUID_TEXT_LEN)
+
+static inline struct uuid lease_token_make(uint32_t generation, bool is_shared, struct uuid random)
+{
+	for (unsigned i = 0; i < 4; i++)
+		random.b[i] = (uint8_t)(generation >> (24 - 8 * i));
+	random.b[4] = (uint8_t)((random.b[4] & 0xfeu) | is_shared);
+	return random;
+}
+
+static inline uint32_t lease_token_generation(const struct uuid *token)
+{
+	uint32_t generation = 0;
+	for (unsigned i = 0; i < 4; i++)
+		generation = generation << 8 | token->b[i];
+	return generation;
+}
+
+static inline bool lease_token_is_shared(const struct uuid *token)
+{
+	return token->b[4] & 1u;
+}
+
+/* Returns the length of `name` without its suffix. The token is nil if it has none. */
+static inline size_t lease_token_split(const char *name, struct uuid *token)
+{
+	size_t len = strlen(name);
+	if (len > LEASE_SUFFIX_LEN &&
+	    memcmp(name + len - LEASE_SUFFIX_LEN, LEASE_SUFFIX, sizeof(LEASE_SUFFIX) - 1) == 0 &&
+	    uuid_parse(name + len - UUID_TEXT_LEN, token) == 0)
+		return len - LEASE_SUFFIX_LEN;
+	*token = (struct uuid){0};
+	return len;
+}
+
+#endif

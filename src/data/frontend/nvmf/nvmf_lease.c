@@ -1,0 +1,58 @@
+/*
+ * nvmf_lease.c: applies a volume's lease to NVMe hosts (V13). The token is the suffix of the host NQN.
+ *
+ * Every node refuses a revoked host, not only the primary, and with Do Not Retry: Linux then removes the controller
+ * and fails the queued I/O, where one path that is merely inaccessible would make it wait for ever.
+ */
+#include "data/frontend/nvmf/nvmf_conn.h"
+
+#include "base/lease_token.h"
+#include "base/log.h"
+
+static const char *reason_of(int err)
+{
+	if (err == OXE_BUSY)
+		return "another host holds the volume exclusively";
+	if (err == OXE_REVOKED)
+		return "its lease on the volume was revoked";
+	return "its lease is newer than the metastore's record of it";
+}
+
+static void revoked(void *ctx)
+{
+	nvmf_controller_end(ctx, "its right to write to the volume was revoked");
+}
+
+static int admit(struct nvmf_controller *ctrl)
+{
+	struct engine_client client = {.revoked = revoked, .ctx = ctrl};
+	lease_token_split(ctrl->hostnqn, &client.token);
+	if (ctrl->engine)
+		return engine_admit(ctrl->engine, &client);
+	return engines_lease_check(ctrl->server->engines, &ctrl->subsystem->volume_id, &client.token);
+}
+
+uint16_t nvmf_lease_check(struct nvmf_controller *ctrl, const char *peer)
+{
+	struct uuid token;
+	lease_token_split(ctrl->hostnqn, &token);
+	engines_lease_refresh(ctrl->server->engines, &ctrl->subsystem->volume_id, &token);
+	int err = admit(ctrl);
+	ctrl->has_lease_checked = true;
+	if (!err)
+		return 0;
+	ctrl->server->stats.hosts_refused++;
+	LOG_WARN("nvmf.refused", "a host may not connect to the volume", F_STR("peer", peer),
+		 F_STR("host", ctrl->hostnqn), F_STR("volume", nvmf_name(ctrl)),
+		 F_STR("because", reason_of(err)));
+	return err == OXE_NOTREADY ? NVME_STATUS_CONNECT_BUSY : NVME_STATUS_CONNECT_HOST | NVME_STATUS_DNR;
+}
+
+void nvmf_lease_review(struct nvmf_controller *ctrl)
+{
+	if (!ctrl->has_lease_checked) /* its Connect is still under way, and will check */
+		return;
+	int err = admit(ctrl);
+	if (err)
+		nvmf_controller_end(ctrl, reason_of(err));
+}
