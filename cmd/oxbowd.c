@@ -9,6 +9,7 @@
 
 #include "base/log.h"
 #include "control/api/http_server.h"
+#include "control/node/node_lease.h"
 #include "host/host.h"
 #include "host/host_text.h"
 
@@ -24,6 +25,7 @@
 
 #define INIT_POOL_NAME	    "default"
 #define INIT_RETRY_MAX_NS   (60 * NS_PER_S)
+#define ANNOUNCE_NS	    NS_PER_S
 #define DAEMON_WORKERS	    4
 #define DAEMON_FILES_WANTED 65536
 
@@ -113,6 +115,13 @@ static void on_signal(int number)
 {
 	signalled = number;
 	host_rt_stop(signalled_rt);
+}
+
+static void stop_main(void *arg)
+{
+	struct daemon *d = arg;
+	node_announce_restart(d->node, rt_now_exact_ns(d->rt) + ANNOUNCE_NS);
+	host_rt_stop(d->rt);
 }
 
 static void signals_set(struct rt *rt)
@@ -206,6 +215,8 @@ static int daemon_run(struct daemon *d)
 	if (err)
 		return failed(d->options.socket_path, err, "choose another path with --socket");
 	fiber_spawn_big(d->rt, "start", start_main, d);
+	host_rt_run(d->rt);
+	fiber_spawn(d->rt, "stop", stop_main, d);
 	host_rt_run(d->rt);
 	LOG_INFO("daemon.stopped", "stopped on request", F_U64("signal", (uint64_t)signalled));
 	events_end();

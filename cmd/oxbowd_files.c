@@ -169,6 +169,18 @@ static int attached_save(void *ctx, const char *text)
 	return files_save(ATTACHED, text);
 }
 
+static int leases_load(void *ctx, char **text)
+{
+	(void)ctx;
+	return files_load("leases.json", text);
+}
+
+static int leases_save(void *ctx, const char *text)
+{
+	(void)ctx;
+	return files_save("leases.json", text);
+}
+
 int files_ublk_load(void *ctx, char **text)
 {
 	(void)ctx;
@@ -295,6 +307,8 @@ struct node_platform files_platform(const struct daemon_options *o)
 				      .state_save = state_save,
 				      .attached_load = attached_load,
 				      .attached_save = attached_save,
+				      .leases_load = leases_load,
+				      .leases_save = leases_save,
 				      .paths_scan = paths_scan,
 				      .process_stats = process_stats};
 }

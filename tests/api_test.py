@@ -551,6 +551,24 @@ def walk_attachments(check):
     check.call("DELETE", "/v1/volumes/a", status=204)
 
 
+def walk_leases(check):
+    """The forms of the answers; tests/lease_test.py has what they do."""
+    node, claim = check.call("GET", "/v1/nodes")["nodes"][0]["name"], new_id()
+    check.call("POST", "/v1/volumes", {"name": "l", "size_bytes": 4 * MIB}, status=201)
+    for method, rest, body in (("GET", "", None), ("POST", "", {"node": node}), ("POST", "/release", {"node": node}), ("DELETE", "", None)):
+        check.call(method, f"/v1/volumes/nobody/lease{rest}", body, status=404)
+    for rest, body in (("", {}), ("", {"node": node, "token": claim}), ("", {"claim": claim, "host": "h" * 72}), ("/release", {})):
+        check.call("POST", f"/v1/volumes/l/lease{rest}", body, status=400)
+    token = check.call("POST", "/v1/volumes/l/lease", {"claim": claim, "host": "h"})["token"]
+    expect(check.call("GET", "/v1/volumes/l/lease")["holders"][0]["token"] == token, "another holds it")
+    check.call("POST", "/v1/volumes/l/lease", {"node": node}, status=409)
+    check.call("PUT", f"/v1/attachments/l/{node}", {"exclusive": True}, status=409)
+    check.call("POST", "/v1/volumes/l/lease/release", {"claim": claim}, status=204)
+    check.call("POST", "/v1/volumes/l/lease", {"node": node, "assign": True})
+    check.call("DELETE", f"/v1/volumes/l/lease?node={node}", status=204)
+    check.call("DELETE", "/v1/volumes/l", status=204)
+
+
 def write(daemon, export, size_bytes, byte=b"x"):
     """Connects, writes from the beginning, and returns the client: still connected."""
     import nbd  # python3-libnbd
@@ -770,6 +788,7 @@ def every_answer_has_the_form_the_file_gives_it_and_every_status_of_every_route_
             walk_connected(check, daemon)
             walk_ublk(check)
             walk_attachments(check)
+            walk_leases(check)
             walk_not_ready(check, daemon, directory)
             walk_daemon(check)
         walk_full_pool(check)

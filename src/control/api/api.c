@@ -59,6 +59,7 @@ static int status_of(int err)
 	case OXE_CHILDREN:
 	case OXE_UNSUPPORTED:
 	case OXE_DIFFERS:
+	case OXE_REVOKED:
 		return 409;
 	case OXE_TOOBIG:
 		return 413;

@@ -216,6 +216,12 @@ int attachment_delete(struct call *c);
 int host_attachments_get(struct call *c);
 int host_attachment_put(struct call *c);
 int host_attachment_delete(struct call *c);
+/* routes_lease.c */
+struct js *show_lease(struct node *n, const struct uuid *volume_id);
+int volume_lease_get(struct call *c);
+int volume_lease_post(struct call *c);
+int volume_lease_release_post(struct call *c);
+int volume_lease_delete(struct call *c);
 /* routes_lists.c */
 int volumes_list(struct call *c);
 int snapshots_list(struct call *c);

@@ -308,7 +308,8 @@ static int ublk_attach(struct call *c)
 {
 	struct ublk_info a;
 	bool created;
-	int err = node_ublk_attach(c->api->node, arg_text(c, "volume"), &created, &a, &c->why);
+	int err = node_ublk_attach(c->api->node, arg_text(c, "volume"), &arg(c, "token")->uuid, &created, &a,
+				   &c->why);
 	if (!err)
 		result_created(c, created, show_ublk(&a));
 	return err;
@@ -426,6 +427,14 @@ const struct route api_routes[] = {
 	 .statuses = "200 201 404 507"},
 	{"DELETE", "/v1/volumes/{volume}/hosts/{host}", volume_host_delete, API_ADMIN,
 	 .query = {{"to_anyone", FIELD_BOOL, false}}, .statuses = "204 404 409"},
+	{"GET",    "/v1/volumes/{volume}/lease", volume_lease_get, API_READ, .statuses = "200 404"},
+	{"POST",   "/v1/volumes/{volume}/lease", volume_lease_post, API_OPERATE,
+	 .body = {{"node", FIELD_REF, false}, {"claim", FIELD_UUID, false}, {"token", FIELD_UUID, false}, {"host", FIELD_TEXT, false},
+		  {"shared", FIELD_BOOL, false}, {"assign", FIELD_BOOL, false}, {"until_reboot", FIELD_BOOL, false}},
+	 .statuses = "200 404 409"},
+	{"POST",   "/v1/volumes/{volume}/lease/release", volume_lease_release_post, API_OPERATE,
+	 .body = {{"claim", FIELD_UUID, false}, {"node", FIELD_REF, false}}, .statuses = "204 404"},
+	{"DELETE", "/v1/volumes/{volume}/lease", volume_lease_delete, API_OPERATE, .query = {{"node", FIELD_REF, false}}, .statuses = "204 404"},
 	{"GET",    "/v1/volumes/{volume}/reservation", volume_reservation_get, API_READ, .statuses = "200 404"},
 	{"DELETE", "/v1/volumes/{volume}/reservation", volume_reservation_delete, API_ADMIN, .statuses = "204 404"},
 	{"GET",    "/v1/volumes/{volume}/snapshots", volume_snapshots_list, API_READ, .statuses = "200 404"},
@@ -443,7 +452,8 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/clients", clients_list, API_READ, .query = {{"volume", FIELD_REF, false}}, .statuses = "200 404"},
 
 	{"GET",    "/v1/attachments", attachments_list, API_READ, .query = {{"volume", FIELD_REF, false}}, .statuses = "200"},
-	{"PUT",    "/v1/attachments/{volume}/{node}", attachment_put, API_OPERATE, .statuses = "200 201 404"},
+	{"PUT",    "/v1/attachments/{volume}/{node}", attachment_put, API_OPERATE, .body = {{"exclusive", FIELD_BOOL, false}},
+	 .statuses = "200 201 404 409"},
 	{"DELETE", "/v1/attachments/{volume}/{node}", attachment_delete, API_OPERATE, .statuses = "204 404"},
 	{"GET",    "/v1/host/attachments", host_attachments_get, API_READ, .query = {{"after", FIELD_BYTES, false}, WAIT}, .statuses = "200"},
 	{"PUT",    "/v1/host/attachments/{volume}", host_attachment_put, API_OPERATE, .is_report = true,
@@ -455,7 +465,7 @@ const struct route api_routes[] = {
 	 .query = {{"is_new", FIELD_BOOL, false}}, .statuses = "204"},
 
 	{"GET",    "/v1/ublk", ublk_list, API_READ, .statuses = "200"},
-	{"POST",   "/v1/ublk", ublk_attach, API_OPERATE, .body = {{"volume", FIELD_REF, true}},
+	{"POST",   "/v1/ublk", ublk_attach, API_OPERATE, .body = {{"volume", FIELD_REF, true}, {"token", FIELD_UUID, false}},
 	 .statuses = "200 201 403 404 409 507"},
 	{"GET",    "/v1/ublk/{volume}", ublk_show, API_READ, .statuses = "200 404"},
 	{"POST",   "/v1/ublk/{volume}/detach", ublk_detach, API_OPERATE, .body = {{"force", FIELD_BOOL, false}},

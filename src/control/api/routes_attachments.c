@@ -17,6 +17,7 @@ static struct js *show_attachment(const struct node_attachment *a)
 	js_set_text(o, "node", a->node_name);
 	js_set_uuid(o, "node_id", &a->node_id);
 	js_set_bool(o, "is_wanted", a->is_wanted);
+	js_set_bool(o, "is_exclusive", a->is_exclusive);
 	js_set_bool(o, "is_told", a->is_told);
 	js_set_bool(o, "is_attached", a->told.is_attached);
 	js_set_text(o, "by", a->told.by);
@@ -90,7 +91,8 @@ int attachment_put(struct call *c)
 {
 	struct node_attachment a;
 	bool created;
-	int err = node_attachment_want(c->api->node, param(c, 0), param(c, 1), &created, &a, &c->why);
+	int err = node_attachment_want(c->api->node, param(c, 0), param(c, 1), arg_bool(c, "exclusive"),
+				       &created, &a, &c->why);
 	if (!err)
 		result_created(c, created, show_attachment(&a));
 	return err;

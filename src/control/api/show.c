@@ -274,6 +274,7 @@ struct js *show_volume(struct api *api, const struct node_volume *v)
 	js_set_bool(o, "is_flattening", v->info.is_flattening);
 	js_set_bool(o, "is_damaged", v->info.is_damaged);
 	js_set(o, "limits", limits_show(&v->limits));
+	js_set(o, "lease", show_lease(n, &v->info.id));
 	js_set_text(o, "nqn", nqn);
 	bool is_elsewhere = v->is_mirrored && !v->mirror.is_here;
 	js_set(o, "uris", is_elsewhere ? js_array() : show_uris(n, export_name, nqn));

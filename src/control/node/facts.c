@@ -21,9 +21,10 @@ IS_FACT(fact_pool, id);
 IS_FACT(fact_volume, id);
 IS_FACT(fact_view, volume_id);
 IS_FACT(fact_load, id);
+IS_FACT(fact_lease, volume_id);
 IS_FACT(fact_attachment, volume_id); /* of which there may be several of one id */
 
-enum fact_kind { NODE, SIGN, POOL, VOLUME, VIEW, LOAD, ATTACHMENT, FACT_KINDS };
+enum fact_kind { NODE, SIGN, POOL, VOLUME, VIEW, LOAD, ATTACHMENT, LEASE, FACT_KINDS };
 
 void facts_init(struct facts *f)
 {
@@ -35,14 +36,15 @@ void facts_init(struct facts *f)
 	list_init(&f->views);
 	list_init(&f->loads);
 	list_init(&f->attachments);
+	list_init(&f->leases);
 	list_init(&f->arriving);
 	list_init(&f->reaps);
 }
 
 static struct list *list_of(struct facts *f, enum fact_kind kind)
 {
-	struct list *const lists[FACT_KINDS] = {&f->nodes, &f->signs, &f->pools,      &f->volumes,
-						&f->views, &f->loads, &f->attachments};
+	struct list *const lists[FACT_KINDS] = {&f->nodes, &f->signs, &f->pools,       &f->volumes,
+						&f->views, &f->loads, &f->attachments, &f->leases};
 	return lists[kind];
 }
 
@@ -122,6 +124,11 @@ const struct fact_view *facts_view(const struct facts *f, const struct uuid *vol
 const struct fact_load *facts_load(const struct facts *f, const struct uuid *id)
 {
 	return fact_find(f, LOAD, id);
+}
+
+const struct fact_lease *facts_lease(const struct facts *f, const struct uuid *volume_id)
+{
+	return fact_find(f, LEASE, volume_id);
 }
 
 const struct fact_attachment *facts_attachment(const struct facts *f, const struct uuid *volume_id,
@@ -596,6 +603,28 @@ static int attachment_apply(struct facts *f, const struct meta_entry *e, const c
 	return err;
 }
 
+/* Unlike other records, one that cannot be read leaves the last that could: forgetting it would admit every host. */
+static int lease_apply(struct facts *f, const struct meta_entry *e, const struct uuid *id, const struct js *o)
+{
+	struct fact_lease *is = fact_find(f, LEASE, id);
+	struct lease decoded;
+	if (e->deleted) {
+		free(fact_take(f, (struct fact *)is));
+		return 0;
+	}
+	int err = o ? lease_decode(o, &decoded) : OXE_CORRUPT;
+	if (err)
+		return err;
+	if (!is) {
+		is = mem_zalloc(sizeof(*is));
+		is->volume_id = *id;
+		fact_insert(f, LEASE, is);
+	}
+	is->revision = e->mod_revision;
+	is->lease = decoded;
+	return 0;
+}
+
 /* `o`: the record; NULL: there is none any more. */
 static int record_apply(struct facts *f, const struct meta_entry *e, const struct js *o, uint64_t now_ns)
 {
@@ -617,6 +646,8 @@ static int record_apply(struct facts *f, const struct meta_entry *e, const struc
 		return pool_apply(f, e, &id, o);
 	else if (fact_key_after(e->key, "volume/"))
 		return volume_apply(f, e, &id, o, now_ns);
+	else if (fact_key_after(e->key, "lease/"))
+		return lease_apply(f, e, &id, o);
 	else if (fact_key_after(e->key, "alive/"))
 		sign_apply(f, e, &id, now_ns);
 	return 0;
@@ -624,7 +655,8 @@ static int record_apply(struct facts *f, const struct meta_entry *e, const struc
 
 static bool is_record(const char *key)
 {
-	static const char *const kinds[] = {"reap/", "attachment/", "node/", "pool/", "volume/", "alive/"};
+	static const char *const kinds[] = {"reap/",   "attachment/", "node/", "pool/",
+					    "volume/", "alive/",      "lease/"};
 	bool is = strcmp(key, "format") == 0 || strcmp(key, "leader") == 0;
 	for (size_t i = 0; i < ARRAY_COUNT(kinds); i++)
 		is |= fact_key_after(key, kinds[i]) != NULL;

@@ -20,7 +20,8 @@
  *     number/N               {"format", "node"}                                            the node that has this number (node_paths.c)
  *     reap/POOL/VOLUME       {"format", "begun"}                                           a copy that is none any more, and whose
  *                                                                                          space is to be freed by who has the pool open
- *     attachment/VOLUME/NODE {"format", "volume"}                                          people: that host is to have it as a disk
+ *     attachment/VOLUME/NODE {"format", "volume", "is_exclusive"}                          people: that host is to have it as a disk
+ *     lease/VOLUME           {"format", "serial", "generation", "holders"}                 node_lease.c: which hosts may write
  *
  * NODE, POOL and VOLUME are uuids. A record of another format is refused: what it is of is not served, and not changed, by this program.
  *
@@ -41,6 +42,7 @@
 #include "base/list.h"
 #include "control/meta/meta.h"
 #include "data/engine/engine.h"
+#include "control/node/lease.h"
 #include "control/node/wish.h"
 #include "data/engine/view.h"
 
@@ -59,6 +61,9 @@ struct fact_node {
 	enum node_duty duty;
 	/* Shown to it by whoever asks it (node_elsewhere.c); nil: it cannot be asked yet. */
 	struct uuid ask_key;
+	struct uuid boot_id;
+	bool enforces_leases; /* 0.1.0 does not */
+	bool is_restarting;   /* it stopped on request, and has not started again */
 };
 
 /* Of a node: that it lives, or lived. */
@@ -168,10 +173,19 @@ struct fact_attachment {
 	struct uuid volume_id, node_id;
 	uint64_t revision;
 	char volume[FACT_TEXT_MAX]; /* VOLUME or POOL/VOLUME, as it was called then */
+	bool is_exclusive;
+};
+
+struct fact_lease {
+	struct list link;
+	struct hnode by_id;
+	struct uuid volume_id;
+	uint64_t revision;
+	struct lease lease;
 };
 
 struct facts {
-	struct list nodes, signs, pools, volumes, views, loads, reaps,
+	struct list nodes, signs, pools, volumes, views, loads, reaps, leases,
 		attachments; /* volumes: what changed last is last */
 	struct list
 		arriving; /* volumes that are to have a copy somewhere, and have none there that is up to date */
@@ -202,6 +216,7 @@ const struct fact_view *facts_view(const struct facts *f, const struct uuid *vol
 const struct fact_load *facts_load(const struct facts *f, const struct uuid *pool_or_node_id);
 const struct fact_reap *facts_reap(const struct facts *f, const struct uuid *pool_id,
 				   const struct uuid *volume_id);
+const struct fact_lease *facts_lease(const struct facts *f, const struct uuid *volume_id);
 /* node_id NULL: to be attached anywhere. */
 const struct fact_attachment *facts_attachment(const struct facts *f, const struct uuid *volume_id,
 					       const struct uuid *node_id);
@@ -246,6 +261,7 @@ char *fact_sign_value(const struct uuid *node_id, uint64_t lease); /* of alive/ 
 char *fact_pool_value(const struct fact_pool *pool);
 char *fact_volume_value(const struct fact_volume *volume);
 char *fact_name_value(const struct uuid *volume_id);
+char *fact_lease_value(const struct lease *lease);
 char *fact_reap_value(bool begun);
 char *fact_attachment_value(const struct fact_attachment *attachment);
 

@@ -66,7 +66,7 @@ enum fact_scope fact_scope(const char *key, struct uuid *volume_id)
 	static const char *const of_volumes[] = {"volume/", "view/", "note/"};
 	char text[UUID_TEXT_LEN + 1];
 	if (fact_key_after(key, "name/") || fact_key_after(key, "alive/") || fact_is_attachment(key) ||
-	    strcmp(key, "leader") == 0)
+	    fact_key_after(key, "lease/") || strcmp(key, "leader") == 0)
 		return FACT_OF_NOBODY;
 	for (size_t i = 0; i < ARRAY_COUNT(of_volumes); i++) {
 		const char *id = fact_key_after(key, of_volumes[i]);

@@ -34,6 +34,9 @@ char *fact_node_value(const struct fact_node *node)
 	js_set_text(o, "zone", node->zone);
 	js_set_text(o, "duty", node_duty_name(node->duty));
 	js_set_uuid(o, "ask_key", &node->ask_key);
+	js_set_uuid(o, "boot", &node->boot_id);
+	js_set_bool(o, "enforces_leases", node->enforces_leases);
+	js_set_bool(o, "is_restarting", node->is_restarting);
 	return record_end(o);
 }
 
@@ -141,6 +144,14 @@ char *fact_attachment_value(const struct fact_attachment *a)
 {
 	struct js *o = record_begin();
 	js_set_text(o, "volume", a->volume);
+	js_set_bool(o, "is_exclusive", a->is_exclusive);
+	return record_end(o);
+}
+
+char *fact_lease_value(const struct lease *lease)
+{
+	struct js *o = record_begin();
+	lease_encode(lease, o);
 	return record_end(o);
 }
 
@@ -228,6 +239,10 @@ int fact_node_decode(const struct js *o, struct fact_node *n)
 		return OXE_CORRUPT;
 	if (!js_is_null(js_get(o, "ask_key")) && uuid_member(o, "ask_key", &n->ask_key))
 		return OXE_CORRUPT;
+	if (!js_is_null(js_get(o, "boot")) && uuid_member(o, "boot", &n->boot_id))
+		return OXE_CORRUPT;
+	n->enforces_leases = js_true(js_get(o, "enforces_leases"));
+	n->is_restarting = js_true(js_get(o, "is_restarting"));
 	for (size_t i = 0; i < js_length(addresses) && n->address_count < FACT_ADDRESSES_MAX; i++) {
 		const char *text = js_text(js_at(addresses, i));
 		if (!text || strlen(text) >= FACT_TEXT_MAX)
@@ -239,6 +254,7 @@ int fact_node_decode(const struct js *o, struct fact_node *n)
 
 int fact_attachment_decode(const struct js *o, struct fact_attachment *a)
 {
+	a->is_exclusive = js_true(js_get(o, "is_exclusive"));
 	return text_member(o, "volume", a->volume, sizeof(a->volume));
 }
 

@@ -6,12 +6,14 @@ node_lib = static_library('node',
   'node_attached.c', 'node_attachments.c', 'node_elsewhere.c', 'node_orphan.c', 'node_paths.c', 'node_pool.c', 'node_reap.c', 'node_rebuild.c', 'node_salvage.c', 'node_snapshot.c', 'node_state.c', 'node_ublk.c', 'node_volume.c', 'node_watch.c', 'node_why.c',
   'node_cluster.c',
   'node_forget.c',
+  'lease.c', 'node_lease.c', 'node_lease_table.c',
   'rebuild.c', 'views.c', 'way.c', 'wish.c',
   include_directories: inc, dependencies: [js_dep, meta_dep, engine_dep, mirror_dep, replica_dep, replica_remote_dep, nbd_dep, nvmf_dep, ublk_dep])
 node_dep = declare_dependency(link_with: node_lib,
   dependencies: [js_dep, meta_dep, engine_dep, mirror_dep, replica_dep, replica_remote_dep, nbd_dep, nvmf_dep, ublk_dep, store_dep])
 facts_double_dep = declare_dependency(link_with: static_library('facts_double', 'facts_double.c', include_directories: inc, dependencies: node_dep))
 test('facts', executable('facts_test', 'facts_test.c', dependencies: [test_dep, facts_double_dep, node_dep]), suite: 'unit')
+test('lease', executable('lease_test', 'lease_test.c', dependencies: [test_dep, node_dep]), suite: 'unit')
 test('limits', executable('limits_test', 'limits_test.c', dependencies: [test_dep, node_dep]), suite: 'unit')
 test('rebuild', executable('rebuild_test', 'rebuild_test.c', dependencies: [test_dep, node_dep]), suite: 'unit')
 test('views', executable('views_test', 'views_test.c', dependencies: [test_dep, node_dep, sim_dep]), suite: 'unit')

@@ -65,6 +65,9 @@ static int erasure_fill(struct node *n, struct erasure *e, const struct fact_vol
 	}
 	fact_name_key(erasure_key(e), f->name);
 	err = erasure_add_as_is(n, e);
+	fact_key(erasure_key(e), "lease", &f->id);
+	if (!err)
+		err = erasure_add_as_is(n, e);
 	for (unsigned kind = 0; !err && kind < POOL_NOTE_KINDS; kind++) {
 		fact_note_key(erasure_key(e), &f->id, kind);
 		err = erasure_add_as_is(n, e);

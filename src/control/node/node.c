@@ -27,6 +27,7 @@ struct node *node_new(const struct node_options *options)
 	node_meta_init(n);
 	mirrored_init(n);
 	attachments_init(n);
+	leases_init(n);
 	return n;
 }
 
@@ -88,6 +89,7 @@ void node_start(struct node *n)
 	struct node_why why;
 	struct node_pool *p;
 	node_attached_start(n);
+	leases_start(n);
 	int err = node_state_load(n, &why);
 	if (err) {
 		node_hold(n, "list", "KnownPoolsUnreadable", why.message, why.hint);
@@ -106,6 +108,7 @@ void node_stop(struct node *n)
 	struct node_pool *p, *next;
 	node_meta_stop(n);
 	node_attached_stop(n);
+	engines_lease_policy_set(n->options.engines, NULL);
 	while (!list_empty(&n->mirrored)) /* they let go of the pools first */
 		fiber_sleep(NS_PER_MS);
 	list_for_each_safe (p, next, &n->pools, link) {
@@ -127,6 +130,7 @@ void node_free(struct node *n)
 	free(n->attached.before.ids);
 	facts_clear(&n->meta.facts);
 	attachments_free(n);
+	leases_free(n);
 	htab_free(&n->mirrored_by_id);
 	ways_fini(&n->ways);
 	free(n);

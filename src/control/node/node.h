@@ -79,6 +79,9 @@ struct node_platform {
 	/* As state_load and state_save, for which volumes clients have (node_attached.c); it need not survive a power cut. NULL: it is not kept. */
 	int (*attached_load)(void *ctx, char **text);
 	int (*attached_save)(void *ctx, const char *text);
+	/* As state_load and state_save, for the leases of the volumes served here. NULL: only the metastore has them. */
+	int (*leases_load)(void *ctx, char **text);
+	int (*leases_save)(void *ctx, const char *text);
 	const struct node_cluster_platform *cluster; /* node_cluster.h; NULL: there is none to be in */
 };
 #define NODE_WORDS_SIZE 256
@@ -544,8 +547,8 @@ bool node_nbd_stats(const struct node *n, struct nbd_stats *out);
 /* Who makes them; not the node's to free. Does not suspend. */
 void node_ublk_set(struct node *n, struct ublk_server *server);
 /* As ublk_server_attach and ublk_server_detach. `ref` may also be a device: /dev/ublkbN. */
-OX_CHECKED int node_ublk_attach(struct node *n, const char *ref, bool *created, struct ublk_info *out,
-				struct node_why *why);
+OX_CHECKED int node_ublk_attach(struct node *n, const char *ref, const struct uuid *token, bool *created,
+				struct ublk_info *out, struct node_why *why);
 OX_CHECKED int node_ublk_detach(struct node *n, const char *ref, bool force, struct node_why *why);
 /* Do not suspend, nor may fn. */
 OX_CHECKED int node_ublk_get(struct node *n, const char *ref, struct ublk_info *out, struct node_why *why);

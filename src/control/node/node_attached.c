@@ -148,11 +148,13 @@ void node_attached_stop(struct node *n)
 	waitq_wake_all(&n->attached.changed);
 }
 
-int attached_check(const struct node *n, const struct uuid *volume_id, const char *name, struct node_why *why)
+int attached_check(struct node *n, const struct uuid *volume_id, const char *name, struct node_why *why)
 {
 	const struct node_attached *a = &n->attached;
 	uint64_t now_ns = rt_now_ns(n->options.rt);
 	int err = attachment_wanted_check(n, volume_id, name, why);
+	if (!err)
+		err = lease_held_check(n, volume_id, name, why);
 	if (err)
 		return err;
 	if (now_ns >= a->until_ns || before_find(a, volume_id) == a->before.count)

@@ -3,6 +3,7 @@
 
 #include "base/log.h"
 #include "control/node/node_find.h"
+#include "control/node/node_lease.h"
 
 #include <stdio.h>
 
@@ -72,15 +73,47 @@ static int want_record(struct node *n, const struct fact_attachment *a, bool *cr
 	return 0;
 }
 
-int node_attachment_want(struct node *n, const char *volume_ref, const char *node_ref, bool *created,
-			 struct node_attachment *out, struct node_why *why)
+/* The lease comes first, so that of two who ask at once only one leaves a record. */
+static int want_with_lease(struct node *n, const struct fact_attachment *a, bool *created,
+			   struct node_why *why)
 {
-	struct fact_attachment a = {0};
+	char node[UUID_TEXT_LEN + 1];
+	struct lease_holder granted;
+	struct node_why ignored;
+	const struct fact_attachment *was = facts_attachment(&n->meta.facts, &a->volume_id, &a->node_id);
+	const struct lease *l = node_lease(n, &a->volume_id);
+	if (was && was->is_exclusive != a->is_exclusive) {
+		why_set(why, OXE_EXISTS, "%s is already attached to that node %s --exclusive", a->volume,
+			was->is_exclusive ? "with" : "without");
+		why_hint(why, "detach it first");
+		return OXE_EXISTS;
+	}
+	if (!a->is_exclusive) {
+		bool is_anothers = lease_is_exclusive(l) && !uuid_equal(&l->holders[0].node_id, &a->node_id);
+		int err = is_anothers && !was ? lease_held_check(n, &a->volume_id, a->volume, why) : 0;
+		return err ? err : want_record(n, a, created, why);
+	}
+	bool is_new = !was;
+	uuid_format(&a->node_id, node);
+	int err = node_lease_acquire(n, &a->volume_id, node, false,
+				     &(struct lease_request){.holder.is_assigned = true}, &granted, why);
+	if (err)
+		return err;
+	err = want_record(n, a, created, why);
+	if (err && is_new)
+		(void)!node_lease_release(n, &a->volume_id, LEASE_UNASSIGNED, node, &ignored);
+	return err;
+}
+
+int node_attachment_want(struct node *n, const char *volume_ref, const char *node_ref, bool is_exclusive,
+			 bool *created, struct node_attachment *out, struct node_why *why)
+{
+	struct fact_attachment a = {.is_exclusive = is_exclusive};
 	int err = n->meta.is_known ? node_resolve(n, node_ref, &a.node_id, why) : node_meta_away(n, why);
 	if (!err)
 		err = volume_seek(n, volume_ref, &a, why);
 	if (!err)
-		err = want_record(n, &a, created, why);
+		err = want_with_lease(n, &a, created, why);
 	if (err)
 		return err;
 	if (*created)
@@ -122,6 +155,13 @@ int node_attachment_unwant(struct node *n, const char *volume_ref, const char *n
 	if (!a)
 		return err;
 	sought = *a;
+	if (sought.is_exclusive) {
+		char node[UUID_TEXT_LEN + 1];
+		err = node_lease_release(n, &sought.volume_id, LEASE_UNASSIGNED, uuid_format(&node_id, node),
+					 why);
+		if (err && err != OXE_NOENT)
+			return err;
+	}
 	fact_attachment_key(key, &sought.volume_id, &sought.node_id);
 	err = node_meta_put(n, key, NULL, sought.revision, "an attachment", why);
 	if (!err)
@@ -202,6 +242,7 @@ bool node_attachment_get(const struct node *n, const struct node_attachment_id *
 	*out = (struct node_attachment){.volume_id = id->volume_id,
 					.node_id = id->node_id,
 					.is_wanted = f != NULL,
+					.is_exclusive = f && f->is_exclusive,
 					.is_here = is_here};
 	snprintf(out->volume, sizeof(out->volume), "%s", name_now(n, f, t));
 	node_call(n, &id->node_id, out->node_name);

@@ -27,16 +27,18 @@ struct node_attachment {
 	struct uuid volume_id, node_id;
 	char volume[NODE_NAME_SIZE], node_name[NODE_NAME_SIZE];
 	bool is_here; /* this node's; of others' it is only known that they are wanted */
-	bool is_wanted, is_told;
+	bool is_wanted, is_exclusive, is_told;
 	struct node_attachment_told told;
 	bool has_condition;
 	struct node_condition condition;
 };
 
 /* That host is to have it from now on, until it is unwanted. A volume that lies in one pool alone can only be wanted where it is. OXE_NOENT,
- * OXE_INVAL, OXE_NOTREADY. */
+ * OXE_INVAL, OXE_NOTREADY. An exclusive one assigns the volume's lease to the node. OXE_BUSY: another holds that. OXE_EXISTS: it is
+ * wanted in the other mode. */
 OX_CHECKED int node_attachment_want(struct node *n, const char *volume_ref, const char *node_ref,
-				    bool *created, struct node_attachment *out, struct node_why *why);
+				    bool is_exclusive, bool *created, struct node_attachment *out,
+				    struct node_why *why);
 /* 0 if it was not wanted. It is taken away soon after, once nobody has it open. */
 OX_CHECKED int node_attachment_unwant(struct node *n, const char *volume_ref, const char *node_ref,
 				      struct node_why *why);

@@ -139,6 +139,14 @@ struct node_attachments {
 	uint64_t heard_ns; /* when one asked last */
 };
 
+/* node_lease_table.c */
+struct node_leases {
+	struct list served;
+	struct htab by_id;
+	struct fmutex changing, saving;
+	bool is_restarting;
+};
+
 struct node_hold {
 	struct list link;
 	char name[32];
@@ -156,6 +164,7 @@ struct node {
 	struct node_meta meta;
 	struct node_attached attached;
 	struct node_attachments attachments;
+	struct node_leases leases;
 	struct views views;
 	struct ways ways;
 	struct list mirrored; /* of struct mirrored */
@@ -226,7 +235,7 @@ void node_attached_start(struct node *n);
 void node_attached_stop(struct node *n); /* its fiber ends by itself (n->keepers) */
 /* OXE_BUSY: some host is to have it as a disk; or a client had it when the daemon was killed, and may be about to come back. Does not
  * suspend. */
-OX_CHECKED int attached_check(const struct node *n, const struct uuid *volume_id, const char *name,
+OX_CHECKED int attached_check(struct node *n, const struct uuid *volume_id, const char *name,
 			      struct node_why *why);
 
 /* ---- node_attachments.c ---------------------------------------------------------------------------------------------- */
@@ -238,6 +247,20 @@ void attachments_hear(struct node *n, uint64_t revision);
 /* OXE_BUSY: some host is to have it. Does not suspend. */
 OX_CHECKED int attachment_wanted_check(const struct node *n, const struct uuid *volume_id, const char *name,
 				       struct node_why *why);
+
+/* ---- node_lease.c, node_lease_table.c -------------------------------------------------------------------------------- */
+
+void leases_init(struct node *n);
+void leases_start(struct node *n); /* before any pool is opened */
+void leases_free(struct node *n);
+/* The watch has brought this entry; everything was listed again. Do not suspend. */
+void leases_hear(struct node *n, const struct meta_entry *e);
+void leases_hear_anew(struct node *n);
+/* OXE_BUSY: a host holds it and cannot be displaced. Does not suspend. */
+OX_CHECKED int lease_held_check(struct node *n, const struct uuid *volume_id, const char *name,
+				struct node_why *why);
+/* A local volume was deleted. */
+void lease_forget_local(struct node *n, const struct uuid *volume_id);
 
 /* ---- node_keeper.c --------------------------------------------------------------------------------------------------- */
 

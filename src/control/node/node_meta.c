@@ -252,6 +252,7 @@ static int watch_all(struct node *n, struct meta *m, uint64_t revision)
 		for (size_t i = 0; i < list.count; i++) {
 			entry_apply(n, &n->meta.facts, &list.entries[i]);
 			paths_hear(n, &list.entries[i]);
+			leases_hear(n, &list.entries[i]);
 			if (fact_is_attachment(list.entries[i].key))
 				attachments_hear(n, list.revision);
 			is_all |= !mirrored_hear(n, list.entries[i].key);
@@ -279,6 +280,7 @@ static int follow(struct node *n, struct meta *m)
 	}
 	facts_take(&n->meta.facts, &fresh, rt_now_ns(n->options.rt));
 	paths_hear_anew(n);
+	leases_hear_anew(n);
 	attachments_hear(n, revision);
 	facts_tell(n, revision, true);
 	n->meta.why[0] = '\0';
@@ -390,12 +392,17 @@ static bool node_differs(const struct fact_node *was, const struct fact_node *is
 {
 	return !was || uuid_is_nil(&was->ask_key) || strcmp(was->name, is->name) != 0 ||
 	       strcmp(was->zone, is->zone) != 0 || was->address_count != is->address_count ||
+	       !uuid_equal(&was->boot_id, &is->boot_id) || !was->enforces_leases ||
+	       was->is_restarting != is->is_restarting ||
 	       memcmp(was->addresses, is->addresses, sizeof(is->addresses)) != 0;
 }
 
 static void node_describe(const struct node *n, struct fact_node *out)
 {
-	*out = (struct fact_node){.id = n->id};
+	*out = (struct fact_node){.id = n->id,
+				  .boot_id = n->options.boot_id,
+				  .enforces_leases = true,
+				  .is_restarting = n->leases.is_restarting};
 	snprintf(out->name, sizeof(out->name), "%s", n->name);
 	snprintf(out->zone, sizeof(out->zone), "%s", n->options.zone ? n->options.zone : "");
 	for (size_t i = 0; i < n->address_count && out->address_count < FACT_ADDRESSES_MAX; i++) {

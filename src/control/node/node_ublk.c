@@ -89,8 +89,8 @@ const char *node_ublk_state_name(const struct ublk_info *a)
 
 /* ---- changing --------------------------------------------------------------------------------------------------------- */
 
-int node_ublk_attach(struct node *n, const char *ref, bool *created, struct ublk_info *out,
-		     struct node_why *why)
+int node_ublk_attach(struct node *n, const char *ref, const struct uuid *token, bool *created,
+		     struct ublk_info *out, struct node_why *why)
 {
 	struct uuid id;
 	if (!n->ublk)
@@ -98,7 +98,7 @@ int node_ublk_attach(struct node *n, const char *ref, bool *created, struct ublk
 	int err = export_id_find(n, ref, &id, why);
 	if (err)
 		return err;
-	err = ublk_server_attach(n->ublk, &id, created, out);
+	err = ublk_server_attach_leased(n->ublk, &id, token, created, out);
 	if (!err)
 		return 0;
 	why_failed(why, err, "\"%s\" cannot be attached", ref);
@@ -106,6 +106,8 @@ int node_ublk_attach(struct node *n, const char *ref, bool *created, struct ublk
 		why_set(why, err, "\"%s\" cannot be attached: %s", ref, out->message);
 	if (err == OXE_BUSY)
 		why_hint(why, "it is just being detached: wait until 'oxbow ublk list' no longer shows it");
+	else if (err == OXE_EXISTS)
+		why_hint(why, "it has a device under another lease, or none: 'oxbow ublk detach' first");
 	else if (err == OXE_UNSUPPORTED)
 		why_hint(why, "NBD works on every kernel: 'oxbow volume show' has the address");
 	else if (err == OXE_PERM)

@@ -207,7 +207,10 @@ int node_volume_delete(struct node *n, const char *ref, struct node_why *why)
 		LOG_INFO("volume.deleted", "a volume was deleted", F_UUID("volume", &f.volume.id),
 			 F_STR("volume_name", f.volume.name), F_UUID("pool", &f.p->id));
 	node_volumes_changed(n);
-	return pool_leave(f.p, why_failed(why, err, "cannot delete the volume \"%s\"", f.volume.name));
+	err = pool_leave(f.p, why_failed(why, err, "cannot delete the volume \"%s\"", f.volume.name));
+	if (!err)
+		lease_forget_local(n, &f.volume.id);
+	return err;
 }
 
 int node_volume_flatten(struct node *n, const char *ref, bool start, struct node_volume *out,

@@ -1,0 +1,108 @@
+/* routes_lease.c: /v1/volumes/{volume}/lease: which hosts may write to a volume (node_lease.h). */
+#include "control/api/route.h"
+#include "control/node/node_lease.h"
+#include "control/node/record.h"
+
+#include <stdio.h>
+
+static struct js *show_holder(const struct node *n, const struct lease_holder *h)
+{
+	char node[NODE_NAME_SIZE];
+	struct js *o = js_object();
+	js_set_text(o, "node", uuid_is_nil(&h->node_id) ? NULL : node_call(n, &h->node_id, node));
+	js_set_uuid(o, "node_id", &h->node_id);
+	js_set_text(o, "host", *h->host ? h->host : NULL);
+	js_set_u64(o, "generation", lease_token_generation(&h->token));
+	js_set_uuid(o, "claim", &h->claim);
+	js_set_uuid(o, "token", &h->token);
+	js_set_bool(o, "is_assigned", h->is_assigned);
+	js_set_time(o, "since", h->since_wall_ns);
+	return o;
+}
+
+struct js *show_lease(struct node *n, const struct uuid *volume_id)
+{
+	char warning[480];
+	const struct lease *l = node_lease(n, volume_id);
+	struct js *o = js_object(), *holders = js_array(), *warnings = js_array();
+	for (uint32_t i = 0; i < l->count; i++)
+		js_push(holders, show_holder(n, &l->holders[i]));
+	if (node_lease_warning(n, volume_id, warning, sizeof(warning)))
+		js_push_text(warnings, warning);
+	js_set_text(o, "mode", !l->count ? "none" : lease_is_exclusive(l) ? "exclusive" : "shared");
+	js_set_u64(o, "generation", l->generation);
+	js_set(o, "holders", holders);
+	js_set(o, "warnings", warnings);
+	return o;
+}
+
+static int volume_id_of(struct call *c, struct uuid *id)
+{
+	struct node_volume v;
+	int err = node_volume_get(c->api->node, param(c, 0), &v, &c->why);
+	if (!err)
+		*id = v.info.id;
+	return err;
+}
+
+int volume_lease_get(struct call *c)
+{
+	struct uuid id;
+	struct node_why why;
+	int err = volume_id_of(c, &id);
+	if (err)
+		return err;
+	(void)!node_lease_refresh(c->api->node, &id, &why); /* without a metastore, what is known is shown */
+	c->result = show_lease(c->api->node, &id);
+	return 0;
+}
+
+int volume_lease_post(struct call *c)
+{
+	struct uuid id;
+	struct lease_holder granted;
+	struct lease_request request = {.holder = {.token = arg(c, "token")->uuid,
+						   .claim = arg(c, "claim")->uuid,
+						   .is_assigned = arg_bool(c, "assign")},
+					.is_shared = arg_bool(c, "shared")};
+	bool has_claim = !uuid_is_nil(&request.holder.claim);
+	if (!arg_is_set(c, "node") && (!has_claim || request.holder.is_assigned))
+		return why_set(&c->why, OXE_INVAL,
+			       "\"node\" is needed, unless a host asks with its \"claim\"");
+	if (arg_is_set(c, "token") && !has_claim)
+		return why_set(&c->why, OXE_INVAL, "\"token\" is only confirmed together with its \"claim\"");
+	if (strlen(arg_text(c, "host")) >= LEASE_HOST_SIZE)
+		return why_set(&c->why, OXE_INVAL, "\"host\" is longer than %u bytes", LEASE_HOST_SIZE - 1);
+	snprintf(request.holder.host, LEASE_HOST_SIZE, "%s", arg_text(c, "host"));
+	int err = volume_id_of(c, &id);
+	if (!err)
+		err = node_lease_acquire(c->api->node, &id, arg_text_or_null(c, "node"),
+					 arg_bool(c, "until_reboot"), &request, &granted, &c->why);
+	if (err)
+		return err;
+	c->result = show_lease(c->api->node, &id);
+	js_set_uuid(c->result, "token", &granted.token);
+	return 0;
+}
+
+static int release(struct call *c, enum lease_end how, const char *ref)
+{
+	struct uuid id;
+	int err = volume_id_of(c, &id);
+	return result_none(c, err ? err : node_lease_release(c->api->node, &id, how, ref, &c->why));
+}
+
+int volume_lease_release_post(struct call *c)
+{
+	char claim[UUID_TEXT_LEN + 1];
+	if (arg_is_set(c, "claim") == arg_is_set(c, "node"))
+		return why_set(&c->why, OXE_INVAL, "exactly one of \"claim\" and \"node\" is needed");
+	if (arg_is_set(c, "node"))
+		return release(c, LEASE_UNRESERVED, arg_text(c, "node"));
+	return release(c, LEASE_DETACHED, uuid_format(&arg(c, "claim")->uuid, claim));
+}
+
+int volume_lease_delete(struct call *c)
+{
+	return release(c, LEASE_REVOKED, arg_text_or_null(c, "node"));
+}

@@ -1,0 +1,73 @@
+/*
+ * lease.h: a volume's lease, which says which hosts may write to it (V13, docs/fencing.md). Pure functions; node_lease.c
+ * stores the result by compare-and-swap.
+ *
+ * Every grant has a generation, one higher than the last. The record outlives its holders, so a token that is not a
+ * holder's, and not newer than the record, is known to be revoked.
+ *
+ *                  acquire without a claim                  acquire with a claim, on that node
+ *     (nothing) ------------------------------> RESERVED -------------------------------------> ATTACHED
+ *         ^                                        |  ^                                          |   |
+ *         +-- release, unless it is assigned ------+  +---- release of an assigned one: a new ---+   |
+ *         |                                                 generation                               |
+ *         +------------------------- release, revoke, or displaced when stale -----------------------+
+ */
+#ifndef OXBOW_CONTROL_NODE_LEASE_H
+#define OXBOW_CONTROL_NODE_LEASE_H
+
+#include "base/lease_token.h"
+#include "control/js.h"
+
+#define LEASE_HOLDERS_MAX 8u
+#define LEASE_HOST_SIZE	  72u
+
+struct lease_holder {
+	struct uuid token;
+	struct uuid
+		claim; /* the host's own id for its attachment; nil: reserved for the node, not attached */
+	struct uuid node_id; /* whose heartbeats vouch for the host; nil: it is on no node */
+	struct uuid boot_id; /* the attachment ends with this boot of the node; nil: it outlives reboots */
+	uint64_t since_wall_ns;
+	bool is_assigned;	    /* the node keeps it between attachments */
+	char host[LEASE_HOST_SIZE]; /* for people */
+};
+
+/* All zero: never held. */
+struct lease {
+	uint64_t serial;     /* counts changes, so that a record that went back in time is recognised */
+	uint32_t generation; /* of the latest grant */
+	uint32_t count;
+	struct lease_holder holders[LEASE_HOLDERS_MAX]; /* one exclusive, or any number of shared */
+};
+
+struct lease_request {
+	struct lease_holder holder; /* a token in it asks to confirm an earlier grant, never for a new one */
+	bool is_shared;
+};
+
+bool lease_is_exclusive(const struct lease *l);
+/* NULL: no holder has it. */
+const struct lease_holder *lease_holder_of(const struct lease *l, const struct uuid *token);
+/* As struct engine_lease_policy's check. */
+OX_CHECKED int lease_check(const struct lease *l, const struct uuid *token);
+
+/* `stale` has a bit for each holder that may be displaced. On success *index is the requester's holder, and the serial tells whether
+ * anything changed. On an error nothing changes. OXE_BUSY: holder *index is in the way. OXE_REVOKED: the token to confirm was revoked.
+ * OXE_TOOBIG: there are LEASE_HOLDERS_MAX shared holders, or no generation is left. */
+OX_CHECKED int lease_acquire(struct lease *l, const struct lease_request *request, uint32_t stale,
+			     struct uuid random, uint32_t *index);
+
+enum lease_end {
+	LEASE_DETACHED,	  /* the host with this claim has removed its device */
+	LEASE_UNRESERVED, /* this node will not use its reservation */
+	LEASE_UNASSIGNED, /* this node keeps the lease only while it is attached */
+	LEASE_REVOKED,	  /* this node (nil: everybody) loses it now */
+};
+/* Changes nothing if there is no such holder. */
+void lease_release(struct lease *l, enum lease_end how, const struct uuid *id, struct uuid random);
+
+/* Adds its members to an object, and reads them back. OXE_CORRUPT. */
+void lease_encode(const struct lease *l, struct js *object);
+OX_CHECKED int lease_decode(const struct js *object, struct lease *out);
+
+#endif
