@@ -15,7 +15,7 @@ oxbowd = executable('oxbowd',
   dependencies: [http_dep, ticket_dep, nbd_dep, nvmf_dep, replica_server_dep, host_dep, host_text_dep], build_by_default: products, install: true)
 
 oxbow = executable('oxbow',
-  'oxbow.c', 'oxbow_archive.c', 'oxbow_ask.c', 'oxbow_attach.c', 'oxbow_attach_on.c', 'oxbow_client.c', 'oxbow_daemon.c', 'oxbow_generate.c',
+  'oxbow.c', 'oxbow_archive.c', 'oxbow_ask.c', 'oxbow_attach.c', 'oxbow_attach_lease.c', 'oxbow_attach_on.c', 'oxbow_lease.c', 'oxbow_client.c', 'oxbow_daemon.c', 'oxbow_generate.c',
   'oxbow_job.c', 'oxbow_keep.c', 'oxbow_metrics.c', 'oxbow_mirror.c', 'oxbow_nvme.c', 'oxbow_pool.c', 'oxbow_run.c', 'oxbow_show.c', 'oxbow_snapshot.c', 'oxbow_status.c', 'oxbow_support.c',
   'oxbow_cluster.c', 'oxbow_token.c', 'oxbow_top.c', 'oxbow_top_draw.c', 'oxbow_top_read.c', 'oxbow_wish.c',
   'oxbow_ublk.c', 'oxbow_verbs.c', 'oxbow_volume.c', 'oxbow_volume_show.c',

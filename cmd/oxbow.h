@@ -11,6 +11,7 @@
  *     oxbow_wish.c          what is wanted of copies, nodes and pools; and why it is not so
  *     oxbow_cluster.c       nodes that share an etcd
  *     oxbow_nvme.c          who may connect over NVMe, and who is
+ *     oxbow_lease.c         which hosts may write to a volume
  *     oxbow_ublk.c          block devices of the daemon's host
  *     oxbow_job.c           background work
  *     oxbow_token.c         who may use the API from elsewhere
@@ -97,6 +98,9 @@ enum verb_option {
 	OPT_CA,
 	OPT_CERT,
 	OPT_KEY,
+	OPT_EXCLUSIVE,
+	OPT_SHARED,
+	OPT_HOLDER,
 	OPT_COUNT
 };
 #define OPT(name) (UINT64_C(1) << OPT_##name)

@@ -5,7 +5,7 @@
  * The daemon is asked what a volume is and where it is served, and for a device by ublk. It is not needed to list, to take away
  * what is not by ublk, or to connect to a volume that another node serves (--at).
  */
-#include "oxbow.h"
+#include "oxbow_attach_lease.h"
 
 #include "base/err.h"
 #include "data/nvme/nvme_nqn.h"
@@ -35,6 +35,11 @@ static struct work *work_of(struct attach *a)
 	return container_of(a, struct work, attach);
 }
 
+struct client *attach_client(struct attach *a)
+{
+	return work_of(a)->cli->client;
+}
+
 /* ---- asking the daemon ----------------------------------------------------------------------------------------------- */
 
 static void ask(const struct work *w, const char *method, const char *before, const char *ref,
@@ -49,7 +54,7 @@ static void ask(const struct work *w, const char *method, const char *before, co
 }
 
 /* What it said, in the words of src/host/attach. */
-static int answer_failed(struct attach *a, const struct answer *answer)
+int attach_answer_failed(struct attach *a, const struct answer *answer)
 {
 	static const struct {
 		const char *name;
@@ -57,6 +62,7 @@ static int answer_failed(struct attach *a, const struct answer *answer)
 	} errors[] = {{"UNSUPPORTED", OXE_UNSUPPORTED},
 		      {"PERM", OXE_PERM},
 		      {"BUSY", OXE_BUSY},
+		      {"REVOKED", OXE_REVOKED},
 		      {"NOENT", OXE_NOENT}};
 	const char *name = js_path_text(answer->body, "error");
 	int err = answer->status ? OXE_SYS : OXE_CLOSED;
@@ -81,7 +87,9 @@ static int ublk_look(struct attach *a, const struct attach_record *r, struct att
 	struct answer answer;
 	ask(work_of(a), "GET", "/v1/ublk/", uuid_format(&r->id, id), "", NULL, &answer);
 	const char *device = js_path_text(answer.body, "device");
-	int err = answer.status == 200 ? 0 : answer.status == 404 ? OXE_NOENT : answer_failed(a, &answer);
+	int err = answer.status == 200	 ? 0
+		  : answer.status == 404 ? OXE_NOENT
+					 : attach_answer_failed(a, &answer);
 	if (!err && (!*device || is_gone(js_path_text(answer.body, "state")) || access(device, F_OK) != 0))
 		err = OXE_NOENT;
 	if (!err) {
@@ -98,9 +106,11 @@ static int ublk_make(struct attach *a, struct attach_record *r)
 	struct answer answer;
 	struct js *body = js_object();
 	js_set_text(body, "volume", uuid_format(&r->id, id));
+	if (*r->lease_token)
+		js_set_text(body, "token", r->lease_token);
 	client_call(work_of(a)->cli->client, "POST", "/v1/ublk", body, CLIENT_RESEND, &answer);
 	js_free(body);
-	int err = answer.status / 100 == 2 ? 0 : answer_failed(a, &answer);
+	int err = answer.status / 100 == 2 ? 0 : attach_answer_failed(a, &answer);
 	answer_free(&answer);
 	return err;
 }
@@ -116,7 +126,7 @@ static int ublk_unmake(struct attach *a, const struct attach_record *r, int clai
 	js_set_bool(body, "force", force);
 	ask(work_of(a), "POST", "/v1/ublk/", uuid_format(&r->id, id), "/detach", body, &answer);
 	js_free(body);
-	int err = answer.status / 100 == 2 || answer.status == 404 ? 0 : answer_failed(a, &answer);
+	int err = answer.status / 100 == 2 || answer.status == 404 ? 0 : attach_answer_failed(a, &answer);
 	answer_free(&answer);
 	return err;
 }
@@ -213,6 +223,7 @@ static void work_begin(struct work *w, struct cli *cli)
 				    .dev = "/dev",
 				    .etc = "/etc",
 				    .ublk = &way_ublk,
+				    .leases = &attach_leases_by_api,
 				    .paths = on_paths,
 				    .note = on_note};
 }
@@ -251,6 +262,15 @@ static const char *owner_of(const struct cli *cli)
 	return owner;
 }
 
+static enum attach_lease lease_of(const struct cli *cli)
+{
+	if (cli->values[OPT_EXCLUSIVE] && cli->values[OPT_SHARED])
+		fail(EXIT_USAGE, "", "--exclusive and --shared exclude each other");
+	if (cli->values[OPT_EXCLUSIVE])
+		return ATTACH_LEASE_EXCLUSIVE;
+	return cli->values[OPT_SHARED] ? ATTACH_LEASE_SHARED : ATTACH_LEASE_NONE;
+}
+
 /* ---- showing --------------------------------------------------------------------------------------------------------- */
 
 static struct js *record_js(const struct work *w, const struct attach_record *r, const char *state)
@@ -264,6 +284,7 @@ static struct js *record_js(const struct work *w, const struct attach_record *r,
 	js_set_text(o, "device", *r->device ? r->device : NULL);
 	js_set_text(o, "by", attach_by_name(r->by));
 	js_set_bool(o, "read_only", r->read_only);
+	js_set_text(o, "lease", attach_lease_name(r->lease));
 	js_set_text(o, "state", state);
 	for (unsigned i = 0; i < r->owner_count; i++)
 		js_push_text(owners, r->owners[i]);
@@ -366,6 +387,11 @@ static void record_fill(const struct work *w, const struct found *f, struct atta
 	if (uuid_parse(js_path_text(o, "id"), &r->id))
 		fail(EXIT_FAILED, "", "the daemon gave an answer that makes no sense");
 	r->read_only = is_snapshot(f);
+	r->lease = lease_of(w->cli);
+	if (r->lease && r->read_only)
+		fail(EXIT_USAGE, "leave the option out",
+		     "a snapshot is read-only, and has no lease for --%s to take",
+		     attach_lease_name(r->lease));
 	r->block_size_bytes = (uint32_t)js_path_u64(f->volume.body, "block_size_bytes");
 	names_set(w, f, r);
 }
@@ -578,6 +604,7 @@ static bool is_foreign(const struct cli *cli, struct attach_record *r)
 	if (by && strcmp(by, "nvme") != 0)
 		fail(EXIT_USAGE, "", "--at is for NVMe over TCP, not for --by %s", by);
 	r->by = ATTACH_BY_NVME;
+	r->lease = lease_of(cli);
 	uuid_format(&r->id, r->volume);
 	snprintf(r->link, sizeof(r->link), "%s", as ? as : r->volume);
 	given_where(cli->values[OPT_AT], r->at);
@@ -596,6 +623,7 @@ static int known_make(struct work *w, const struct found *f, const char *owner, 
 {
 	if (f->volume.status || records_find(w, w->cli->args[0], r) != 1)
 		fail_answer(w->cli, &f->volume);
+	r->lease = lease_of(w->cli);
 	return attach_make(&w->attach, r, owner, true);
 }
 
@@ -627,13 +655,17 @@ static int volume_make(struct work *w, struct attach_record *r, const char *owne
 		struct attach_record have;
 		record_fill(w, &f, r);
 		secret_paths_set(w, r);
-		if (w->cli->values[OPT_BY])
+		bool has_record = attach_load(&w->attach, &r->id, &have) == 0;
+		if (!r->lease && !r->read_only && !(has_record && have.lease) &&
+		    attach_unleased_check(&w->attach, r))
+			err = OXE_BUSY;
+		else if (w->cli->values[OPT_BY])
 			err = one_way_make(w, &f, r, owner);
-		else if (attach_load(&w->attach, &r->id, &have) == 0 && have.phase == ATTACH_MADE)
+		else if (has_record && have.phase == ATTACH_MADE)
 			err = attach_make(&w->attach, r, owner, true);
 		else
 			err = any_way_make(w, &f, r, owner);
-		if (err && r->by == ATTACH_BY_NVME && *r->host_nqn && !*r->tls_key_file)
+		if (err && err != OXE_BUSY && r->by == ATTACH_BY_NVME && *r->host_nqn && !*r->tls_key_file)
 			tls_explain(w, r);
 	} else {
 		err = known_make(w, &f, owner, r);
@@ -658,7 +690,7 @@ static void hints_give(struct work *w, const struct attach_record *r)
 static void on_alone(const struct cli *cli)
 {
 	for (int i = 0; i < OPT_COUNT; i++) {
-		if (i != OPT_ON && cli->values[i])
+		if (i != OPT_ON && i != OPT_EXCLUSIVE && cli->values[i])
 			fail(EXIT_USAGE, "run it on that host, without --on",
 			     "--%s cannot be said together with --on", option_texts[i].name);
 	}
@@ -715,10 +747,10 @@ static void owners_join(const struct js *list)
 int attachment_list(struct cli *cli)
 {
 	static const struct column columns[] = {
-		{"VOLUME", "volume", COLUMN_TEXT},  {"LINK", "link", COLUMN_TEXT},
-		{"DEVICE", "device", COLUMN_TEXT},  {"BY", "by", COLUMN_TEXT},
-		{"STATE", "state", COLUMN_TEXT},    {"READ-ONLY", "read_only", COLUMN_YES},
-		{"OWNERS", "owned_by", COLUMN_TEXT}};
+		{"VOLUME", "volume", COLUMN_TEXT},   {"LINK", "link", COLUMN_TEXT},
+		{"DEVICE", "device", COLUMN_TEXT},   {"BY", "by", COLUMN_TEXT},
+		{"STATE", "state", COLUMN_TEXT},     {"READ-ONLY", "read_only", COLUMN_YES},
+		{"OWNERS", "owned_by", COLUMN_TEXT}, {"LEASE", "lease", COLUMN_TEXT}};
 	struct work w;
 	struct answer a = {.body = js_object()};
 	if (cli->values[OPT_ALL_NODES])

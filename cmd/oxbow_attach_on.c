@@ -96,7 +96,10 @@ static char *target(const struct cli *cli)
 int attach_on(struct cli *cli)
 {
 	struct place place;
-	struct answer a = daemon_ask(cli, "PUT", target(cli), NULL);
+	struct js *body = cli->values[OPT_EXCLUSIVE] ? js_object() : NULL; /* 0.1.0 takes no body */
+	if (body)
+		js_set_bool(body, "exclusive", true);
+	struct answer a = daemon_ask(cli, "PUT", target(cli), body);
 	place_take(a.body, &place);
 	host_wait(cli, &place, true);
 	return answer_done(&a);

@@ -39,7 +39,7 @@ struct disk {
 	struct hnode by_id;
 	struct uuid id;
 	char name[128]; /* of the volume, for people */
-	bool is_wanted, was_wanted;
+	bool is_wanted, was_wanted, is_exclusive;
 	bool is_known; /* the daemon knows what it was told */
 	char *told;    /* that, as JSON; NULL: nothing yet */
 	struct have have;
@@ -96,7 +96,7 @@ static void disk_forget(struct keep *k, struct disk *d)
 /* ---- commands of this program ---------------------------------------------------------------------------------------------------- */
 
 static bool command_start(const struct keep *k, struct run *r, const char *noun, const char *what,
-			  bool is_owned)
+			  bool is_owned, const char *flag)
 {
 	const char *args[16] = {"oxbow", "--socket", client_socket(k->cli->client), "-o", "json", noun, what};
 	unsigned count = 7;
@@ -111,6 +111,7 @@ static bool command_start(const struct keep *k, struct run *r, const char *noun,
 		args[count++] = given[i].option;
 		args[count++] = given[i].value;
 	}
+	args[count] = flag; /* NULL: none */
 	return run_start(r, args);
 }
 
@@ -180,7 +181,7 @@ static void look(struct keep *k)
 	if (k->look.pid || now_ns < k->look_ns)
 		return;
 	k->look_ns = now_ns + LOOK_NS;
-	(void)!command_start(k, &k->look, "attachment", "list", false);
+	(void)!command_start(k, &k->look, "attachment", "list", false, NULL);
 }
 
 static void troubles_forget(struct disk *d)
@@ -207,6 +208,7 @@ static void wanted_take(struct keep *k, const struct js *body)
 			continue;
 		d = disk_of(k, &id);
 		d->is_wanted = js_true(js_get(one, "is_wanted"));
+		d->is_exclusive = js_true(js_get(one, "is_exclusive"));
 		d->is_known = js_true(js_get(one, "is_told"));
 		snprintf(d->name, sizeof(d->name), "%s", text_in(one, "volume"));
 	}
@@ -284,7 +286,8 @@ static void disk_step(struct keep *k, struct disk *d)
 		troubles_forget(d);
 	} else if (k->runs < RUNS_MAX && run_clock_ns() >= d->retry_ns) {
 		uuid_format(&d->id, id);
-		if (command_start(k, &d->run, must_attach ? "attach" : "detach", id, true))
+		if (command_start(k, &d->run, must_attach ? "attach" : "detach", id, true,
+				  must_attach && d->is_exclusive ? "--exclusive" : NULL))
 			k->runs++;
 		else
 			failed(d, "this host has no room for one more process", "");
@@ -372,7 +375,7 @@ static void nodes_follow(struct keep *k)
 	}
 	char *nodes = k->reap.pid ? NULL : nodes_ask(k);
 	bool is_other = nodes && (!k->nodes || strcmp(nodes, k->nodes) != 0);
-	if (!is_other || !command_start(k, &k->reap, "attachment", "reap", false)) {
+	if (!is_other || !command_start(k, &k->reap, "attachment", "reap", false, NULL)) {
 		free(nodes);
 		return;
 	}

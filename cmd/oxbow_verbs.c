@@ -88,6 +88,12 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_ON] =
 		{"on", "NODE",
 		 "to the host of that node, which does it itself, and does it again whenever it is not so"},
+	[OPT_EXCLUSIVE] =
+		{"exclusive", NULL,
+		 "take the volume's lease: no other host can write until this one detaches or is gone"},
+	[OPT_SHARED] = {"shared", NULL,
+			"take a shared lease: others may write too, but none can take it exclusively"},
+	[OPT_HOLDER] = {"node", "NODE", "only the lease of this node's host"},
 	[OPT_ALL_NODES] = {"all", NULL, "what any node's host has, or is to have"},
 	[OPT_LINKS] = {"links", "DIR", "where links to devices are made [/dev/oxbow]"},
 };
@@ -211,7 +217,7 @@ const struct verb verbs[] = {
 	{"attach", NULL, "VOLUME", "make a volume a block device of this host, and print its path",
 	 "This host is the one the command runs on, as root. Also of VOLUME@SNAPSHOT. Done again it is the same device; it stays\n"
 	 "until 'oxbow detach'. With --at the volume may be served by another host, and is then named by its uuid.",
-	 OPT(BY) | OPT(AS) | OPT(OWNER) | OPT(UNTIL_REBOOT) | OPT(AT) | OPT(HOST_SECRET_FILE) | OPT(VOLUME_SECRET_FILE) | OPT(HOST_TLS_KEY_FILE) | OPT(STATE_DIR) | OPT(LINKS) | OPT(ON),
+	 OPT(EXCLUSIVE) | OPT(SHARED) | OPT(BY) | OPT(AS) | OPT(OWNER) | OPT(UNTIL_REBOOT) | OPT(AT) | OPT(HOST_SECRET_FILE) | OPT(VOLUME_SECRET_FILE) | OPT(HOST_TLS_KEY_FILE) | OPT(STATE_DIR) | OPT(LINKS) | OPT(ON),
 	 0, 1, 1, attach_run},
 	{"detach", NULL, "VOLUME", "take the block device of a volume away; also by its link, device or uuid",
 	 "Refused while somebody has it open, and then it says who. What is not attached is detached already.",
@@ -226,6 +232,11 @@ const struct verb verbs[] = {
 	 attachment_reap},
 	{"attachment", "link", "UUID", "print the name of an attached volume's link, for udev's rule", NULL, OPT(STATE_DIR), 0, 1, 1,
 	 attachment_link},
+
+	{"lease", "show", "VOLUME", "show which hosts hold a volume's lease", NULL, 0, 0, 1, 1, lease_show},
+	{"lease", "revoke", "VOLUME", "cut the holders of a volume's lease off, even if they are connected",
+	 "Their I/O fails from then on. A dead holder needs no revoking: the next 'oxbow attach --exclusive' displaces it.",
+	 OPT(HOLDER) | OPT(YES), 0, 1, 1, lease_revoke},
 
 	{"token", "create", "NAME --role ROLE", "let somebody use the API from elsewhere (oxbowd --api)",
 	 "Prints the token, this once. Again, it makes another one, and the one before is good for nothing.", OPT(ROLE) | OPT(EXPIRES), OPT(ROLE), 1, 1,

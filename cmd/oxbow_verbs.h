@@ -125,6 +125,14 @@ int volume_disallow(struct cli *cli);
 int volume_unreserve(struct cli *cli);
 int nvme_list(struct cli *cli);
 
+/* ---- oxbow_lease.c ------------------------------------------------------------------------------------------------ */
+
+/* A line for each holder, then the warnings; none if nobody holds it. */
+struct js *lease_lines(const struct js *lease);
+void lease_print(const struct js *lease, const char *prefix);
+int lease_show(struct cli *cli);
+int lease_revoke(struct cli *cli);
+
 /* ---- oxbow_ublk.c ------------------------------------------------------------------------------------------------- */
 
 int ublk_attach(struct cli *cli);

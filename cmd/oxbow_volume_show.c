@@ -142,6 +142,7 @@ static const struct column volume_details[] = {
 	{"Compared", "scrub", COLUMN_TEXT},
 	{"Condition", "mirror.conditions.0.message", COLUMN_TEXT},
 	{"What to do", "mirror.conditions.0.hint", COLUMN_TEXT},
+	{"Lease", "lease", COLUMN_LIST},
 	{"NVMe subsystem", "nqn", COLUMN_TEXT},
 	{"Connect", "uris", COLUMN_LIST},
 	{"NVMe hosts allowed", "hosts", COLUMN_LIST},
@@ -289,6 +290,8 @@ int volume_show(struct cli *cli)
 		volume_add_limits(a.body);
 	if (!cli->json)
 		volume_add_nvme(cli, a.body);
+	if (!cli->json)
+		js_set(a.body, "lease", lease_lines(js_get(a.body, "lease")));
 	show_details(cli, &a, volume_details, ARRAY_COUNT(volume_details));
 	return answer_done(&a);
 }

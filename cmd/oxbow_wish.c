@@ -112,6 +112,7 @@ int volume_why(struct cli *cli)
 		return answer_done(&a);
 	}
 	volume_tell(js_get(a.body, "volume"));
+	lease_print(js_path(a.body, "volume.lease"), "lease: ");
 	lately_tell(js_get(a.body, "decisions"), "text", "what was decided for it:");
 	lately_tell(js_get(a.body, "events"), "message", "what happened to it:");
 	return answer_done(&a);

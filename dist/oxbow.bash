@@ -11,6 +11,7 @@ _oxbow_verbs() {
 	nvme) echo "list" ;;
 	ublk) echo "attach detach list" ;;
 	attachment) echo "list keep reap link" ;;
+	lease) echo "show revoke" ;;
 	token) echo "create list revoke" ;;
 	job) echo "list watch cancel throttle" ;;
 	esac
@@ -72,12 +73,14 @@ _oxbow_options() {
 	"ublk attach") echo "--help" ;;
 	"ublk detach") echo "--help --force" ;;
 	"ublk list") echo "--help" ;;
-	"attach") echo "--help --by --as --owner --until-reboot --at --secret-file --controller-secret-file --tls-key-file --state-dir --links --on" ;;
+	"attach") echo "--help --by --as --owner --until-reboot --at --secret-file --controller-secret-file --tls-key-file --state-dir --links --on --exclusive --shared" ;;
 	"detach") echo "--help --force --owner --state-dir --links --on" ;;
 	"attachment list") echo "--help --state-dir --links --all" ;;
 	"attachment keep") echo "--help --state-dir --links" ;;
 	"attachment reap") echo "--help --state-dir --links" ;;
 	"attachment link") echo "--help --state-dir" ;;
+	"lease show") echo "--help" ;;
+	"lease revoke") echo "--help --yes --node" ;;
 	"token create") echo "--help --role --expires" ;;
 	"token list") echo "--help" ;;
 	"token revoke") echo "--help" ;;
@@ -96,7 +99,7 @@ _oxbow_options() {
 	esac
 }
 
-_oxbow_nouns="help pool volume copy node cluster snapshot nvme ublk attach detach attachment token job events top support metrics status ready version generate"
+_oxbow_nouns="help pool volume copy node cluster snapshot nvme ublk attach detach attachment lease token job events top support metrics status ready version generate"
 
 _oxbow_objects() {
 	case "$1" in

@@ -222,10 +222,53 @@ static int device_ensure(struct attach *a, struct attach_record *r)
 	return err;
 }
 
+/* I/O that a device queued under one token must never be sent under another, so the old device goes first. */
+static int old_device_remove(struct attach *a, const struct attach_record *r)
+{
+	char held[sizeof(a->why)];
+	struct attach_device d;
+	int claim = -1, err = look(a, r, &d);
+	if (err && err != OXE_NOENT && err != OXE_FAILED)
+		return err;
+	if (*d.path && hold_claim(a, d.path, &claim)) {
+		memcpy(held, a->why, sizeof(held));
+		return attach_why(
+			a, OXE_REVOKED, "unmount it, or 'oxbow detach --force'; then attach it again",
+			"this host's lease on %s was revoked, and its old device is still in use: %s",
+			r->volume, held);
+	}
+	link_remove(a, r);
+	return way_of(a, r)->unmake(a, r, claim, false);
+}
+
+static int lease_ensure(struct attach *a, struct attach_record *r)
+{
+	bool is_in_doubt = false;
+	/* Only a revocation matters here. If the daemon cannot be asked, whoever serves the volume checks the token. */
+	if (*r->lease_token && a->leases->acquire(a, r, &is_in_doubt) != OXE_REVOKED)
+		return 0;
+	int err = *r->lease_token ? old_device_remove(a, r) : 0;
+	if (err)
+		return err;
+	bool was_asked = *r->lease_claim && !*r->lease_token;
+	r->lease_token[0] = '\0';
+	if (!was_asked)
+		err = attach_uuid_new(a, r->lease_claim);
+	if (!err)
+		err = state_save(a, r);
+	if (!err)
+		err = a->leases->acquire(a, r, &is_in_doubt);
+	if (err && !is_in_doubt && !was_asked)
+		r->lease_claim[0] = '\0';
+	return err ? err : state_save(a, r);
+}
+
 /* From a record on disk to a device that answers and a link to it. */
 static int bring_up(struct attach *a, struct attach_record *r)
 {
-	int err = device_ensure(a, r);
+	int err = r->lease ? lease_ensure(a, r) : 0;
+	if (!err)
+		err = device_ensure(a, r);
 	if (!err)
 		err = link_make(a, r);
 	if (err)
@@ -254,6 +297,13 @@ static int take_down(struct attach *a, struct attach_record *r, bool force)
 	}
 	link_remove(a, r);
 	err = way_of(a, r)->unmake(a, r, claim, force);
+	if (!err && *r->lease_claim && (err = a->leases->release(a, r)) != 0) {
+		char because[sizeof(a->why)];
+		memcpy(because, a->why, sizeof(because));
+		return attach_why(a, err, "run 'oxbow detach' again, or 'oxbow attachment reap'",
+				  "%s has no device here any more, but its lease is not released: %s",
+				  r->volume, because);
+	}
 	return err ? err : state_remove(a, &r->id);
 }
 
@@ -289,8 +339,21 @@ static int intend(struct attach *a, struct attach_record *r, const char *owner)
 	return err;
 }
 
+/* Is there anything of this kind that belongs to the volume? What the daemon has by ublk is on a record of its own. */
+static bool is_stray(struct attach *a, const struct attach_record *r)
+{
+	struct nvme_found f;
+	nvme_find(a, &r->id, &f);
+	return r->by == ATTACH_BY_NVME ? f.controller_count > 0 : nbd_is_there(a, &r->id);
+}
+
 static int make_new(struct attach *a, struct attach_record *r, const char *owner)
 {
+	struct attach_device d;
+	/* Checked before there is a record, whose undoing would remove a device that somebody else made. */
+	if (r->lease && (r->by == ATTACH_BY_UBLK ? look(a, r, &d) == 0 : is_stray(a, r)))
+		return attach_why(a, OXE_EXISTS, "'oxbow detach' or 'oxbow ublk detach' first",
+				  "%s already has a device on this host, without this lease", r->volume);
 	int err = intend(a, r, owner);
 	if (err)
 		return err;
@@ -309,6 +372,10 @@ static int make_again(struct attach *a, struct attach_record *r, const struct at
 	if (!any_way && have->by != r->by)
 		return attach_why(a, OXE_EXISTS, "'oxbow detach' first", "%s is attached by %s already",
 				  have->volume, attach_by_name(have->by));
+	if (r->lease && have->lease != r->lease)
+		return attach_why(a, OXE_EXISTS, "'oxbow detach' first",
+				  "%s is already attached without --%s", have->volume,
+				  attach_lease_name(r->lease));
 	memcpy(boot_id, r->boot_id, sizeof(boot_id));
 	*r = *have;
 	if (*have->boot_id) /* else somebody wants it to stay */
@@ -328,8 +395,8 @@ static int make_again(struct attach *a, struct attach_record *r, const struct at
 static bool is_obsolete(const struct attach_record *have, const struct attach_record *wanted)
 {
 	return have->phase == ATTACH_LEAVING ||
-	       (have->phase == ATTACH_INTENDED &&
-		(have->by != wanted->by || strcmp(have->at, wanted->at) != 0));
+	       (have->phase == ATTACH_INTENDED && (have->by != wanted->by || have->lease != wanted->lease ||
+						   strcmp(have->at, wanted->at) != 0));
 }
 
 static int make_locked(struct attach *a, struct attach_record *r, const char *owner, bool any_way)
@@ -358,14 +425,6 @@ int attach_make(struct attach *a, struct attach_record *r, const char *owner, bo
 }
 
 /* ---- taking away ----------------------------------------------------------------------------------------------------- */
-
-/* Is there anything of this kind that belongs to the volume? What the daemon has by ublk is on a record of its own. */
-static bool is_stray(struct attach *a, const struct attach_record *r)
-{
-	struct nvme_found f;
-	nvme_find(a, &r->id, &f);
-	return r->by == ATTACH_BY_NVME ? f.controller_count > 0 : nbd_is_there(a, &r->id);
-}
 
 /* On no record, and yet there: connected by hand, or the record was lost; or a record that was never finished. `r` is the last
  * that was looked at. */
@@ -496,6 +555,12 @@ static unsigned record_reap(struct attach *a, struct attach_record *r, told_fn t
 			told(a, r, what, err);
 		return is_failure(err);
 	}
+	if (*r->lease_token &&
+	    a->leases->is_revoked(a, r)) { /* taking the volume back is a person's decision */
+		told(a, r, "is left as it is",
+		     attach_why(a, OXE_BUSY, "", "its lease was revoked: detach it, or attach it again"));
+		return 0;
+	}
 	int seen = look(a, r, &d);
 	if (seen == 0 && strcmp(d.path, r->device) == 0)
 		err = made_keep(a, r);
@@ -544,5 +609,7 @@ const char *attach_state(struct attach *a, const struct attach_record *r)
 	struct attach_device d;
 	if (r->phase != ATTACH_MADE)
 		return r->phase == ATTACH_INTENDED ? "half made" : "leaving";
+	if (*r->lease_token && a->leases->is_revoked(a, r))
+		return "revoked";
 	return way_of(a, r) && look(a, r, &d) == 0 ? "attached" : "gone";
 }

@@ -11,6 +11,7 @@
  * unless told by force.
  *
  *     phases        intended -> made -> leaving -> no record
+ *     leases        taken before the device is made, released after it is gone; a device never gets a second token
  *     owners        names on the record; the device goes with the last one
  *     links         LINKS/NAME leads to the device. udev makes it where it runs (dist/60-oxbow.rules), else this does
  *     at once       one process a volume: a lock in the state directory, which is free when its holder is dead
@@ -45,6 +46,16 @@ struct attach_way {
 	int (*unmake)(struct attach *a, const struct attach_record *r, int claim, bool force);
 };
 
+/* The daemon's side of a lease (docs/fencing.md). */
+struct attach_leases {
+	/* Without r->lease_token: takes the lease for r->lease_claim, and fills that in. With one: confirms it. OXE_BUSY: another host holds
+	 * the volume. OXE_REVOKED. *is_in_doubt: it may have been granted although an error is returned. */
+	int (*acquire)(struct attach *a, struct attach_record *r, bool *is_in_doubt);
+	int (*release)(struct attach *a, const struct attach_record *r);
+	/* False also if nobody can tell. */
+	bool (*is_revoked)(struct attach *a, const struct attach_record *r);
+};
+
 /* Where nodes answer for a volume over NVMe: HOST:PORT, with a blank between them. */
 struct attach_paths {
 	char now[ATTACH_ADDRESS_SIZE];
@@ -58,8 +69,9 @@ struct attach {
 	const char *state_dir, *links_dir;
 	const char *boot_id; /* of this machine since it was switched on; "": not known */
 	bool until_reboot; /* attach_make: attachments end with it, unless somebody else wants them to stay */
-	const char *sys, *dev, *etc;   /* "/sys", "/dev", "/etc", but for tests */
-	const struct attach_way *ublk; /* NULL: cannot be done here */
+	const char *sys, *dev, *etc;	    /* "/sys", "/dev", "/etc", but for tests */
+	const struct attach_way *ublk;	    /* NULL: cannot be done here */
+	const struct attach_leases *leases; /* needed for records that have a lease */
 	/* False: nobody can say more than the record does. NULL: the same. */
 	bool (*paths)(struct attach *a, const struct attach_record *r, struct attach_paths *out);
 	/* A sentence that a person should read though nothing failed. Whoever needs more has this struct in one of its own. */
@@ -89,7 +101,7 @@ OX_CHECKED int attach_walk(struct attach *a, void (*fn)(void *ctx, const struct 
 			   void *ctx);
 /* OXE_NOENT: none. */
 OX_CHECKED int attach_load(struct attach *a, const struct uuid *id, struct attach_record *out);
-/* "attached", "gone" (made, and not there), "half made", "leaving". */
+/* "attached", "gone" (made, and not there), "half made", "leaving", "revoked". */
 const char *attach_state(struct attach *a, const struct attach_record *r);
 
 #endif

@@ -57,6 +57,10 @@ void nvme_find(const struct attach *a, const struct uuid *id, struct nvme_found 
 void nvme_walk(struct attach *a, void (*fn)(void *ctx, const struct uuid *id), void *ctx);
 /* Who this host is to NVMe targets: /etc/nvme, or made once and kept in the state directory. */
 OX_CHECKED int nvme_identity(struct attach *a, struct attach_record *r);
+/* The names under which the attachment connects. Linux lets a host NQN have only one host id, so with a lease both change. OXE_TOOBIG. */
+OX_CHECKED int nvme_host_names(const struct attach_record *r, char nqn[ATTACH_HOST_NQN_SIZE],
+			       const char **id);
+OX_CHECKED int attach_uuid_new(struct attach *a, char text[UUID_TEXT_LEN + 1]);
 /* What the kernel is told to connect; OXE_INVAL: a value would say more than it should. Secrets "": none. */
 OX_CHECKED int nvme_connect_text(const struct attach_record *r, const char *host, const char *port,
 				 const char *secret, const char *controller_secret, struct text *out);

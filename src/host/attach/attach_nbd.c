@@ -8,6 +8,8 @@
  */
 #include "host/attach/attach_impl.h"
 
+#include "base/lease_token.h"
+
 #include <ctype.h>
 #include <dirent.h>
 #include <fcntl.h>
@@ -272,14 +274,18 @@ static unsigned servers_signal(const char *mountpoint, int signal_number)
 static _Noreturn void child_serve(const struct attach_record *r, const char *mountpoint, const char *log)
 {
 	int null = open("/dev/null", O_RDWR), out = open(log, O_WRONLY | O_CREAT | O_TRUNC, 0640);
+	char uri[ATTACH_ADDRESS_SIZE + LEASE_SUFFIX_LEN];
+	int export_end = (int)strcspn(r->at, "?");
+	snprintf(uri, sizeof(uri), "%.*s%s%s%s", export_end, r->at, *r->lease_token ? LEASE_SUFFIX : "",
+		 r->lease_token, r->at + export_end);
 	setsid();
 	dup2(null, STDIN_FILENO);
 	dup2(out, STDOUT_FILENO);
 	dup2(out, STDERR_FILENO);
 	if (chdir("/") == 0 && r->read_only)
-		execlp("nbdfuse", "nbdfuse", "-r", mountpoint, r->at, (char *)NULL);
+		execlp("nbdfuse", "nbdfuse", "-r", mountpoint, uri, (char *)NULL);
 	else
-		execlp("nbdfuse", "nbdfuse", mountpoint, r->at, (char *)NULL);
+		execlp("nbdfuse", "nbdfuse", mountpoint, uri, (char *)NULL);
 	dprintf(STDERR_FILENO, "cannot run nbdfuse: %m\n");
 	_exit(127);
 }

@@ -6,6 +6,7 @@
  */
 #include "host/attach/attach_impl.h"
 
+#include "base/lease_token.h"
 #include "data/nvme/nvme_nqn.h"
 
 #include <dirent.h>
@@ -147,7 +148,7 @@ void nvme_walk(struct attach *a, void (*fn)(void *ctx, const struct uuid *id), v
 
 /* ---- who we are ------------------------------------------------------------------------------------------------------ */
 
-static int uuid_new(struct attach *a, char text[UUID_TEXT_LEN + 1])
+int attach_uuid_new(struct attach *a, char text[UUID_TEXT_LEN + 1])
 {
 	uint8_t random[16];
 	if (getrandom(random, sizeof(random), 0) != sizeof(random))
@@ -192,7 +193,7 @@ int nvme_identity(struct attach *a, struct attach_record *r)
 		snprintf(id, sizeof(id), "%s", r->host_nqn + strlen(prefix));
 	if (uuid_parse(id, &parsed) != 0) {
 		made = true;
-		err = uuid_new(a, id);
+		err = attach_uuid_new(a, id);
 	}
 	snprintf(r->host_id, sizeof(r->host_id), "%.36s", id);
 	if (!err && made)
@@ -204,7 +205,20 @@ int nvme_identity(struct attach *a, struct attach_record *r)
 	if (!err && !nqn_is_sane(r->host_nqn))
 		err = attach_why(a, OXE_INVAL, "see /etc/nvme/hostnqn", "\"%s\" is no name of a host",
 				 r->host_nqn);
+	if (!err && r->lease && strlen(r->host_nqn) + LEASE_SUFFIX_LEN > NVME_NQN_MAX)
+		err = attach_why(a, OXE_TOOBIG, "shorten /etc/nvme/hostnqn",
+				 "the host NQN has %zu bytes; with a lease it may have %zu",
+				 strlen(r->host_nqn), NVME_NQN_MAX - LEASE_SUFFIX_LEN);
 	return err;
+}
+
+int nvme_host_names(const struct attach_record *r, char nqn[ATTACH_HOST_NQN_SIZE], const char **id)
+{
+	bool has_token = *r->lease_token;
+	*id = has_token ? r->lease_token : r->host_id;
+	int len = snprintf(nqn, ATTACH_HOST_NQN_SIZE, "%s%s%s", r->host_nqn, has_token ? LEASE_SUFFIX : "",
+			   r->lease_token);
+	return len < ATTACH_HOST_NQN_SIZE ? 0 : OXE_TOOBIG;
 }
 
 /* ---- connecting ------------------------------------------------------------------------------------------------------ */
@@ -258,15 +272,16 @@ static void nqn_of(const struct attach_record *r, char nqn[NVME_NQN_FIELD])
 int nvme_connect_text(const struct attach_record *r, const char *host, const char *port, const char *secret,
 		      const char *controller_secret, struct text *out)
 {
-	char nqn[NVME_NQN_FIELD];
-	if (!is_plain(host) || !is_plain(port) || !is_plain(r->host_nqn) || !is_plain(secret) ||
-	    !is_plain(controller_secret))
+	char nqn[NVME_NQN_FIELD], host_nqn[ATTACH_HOST_NQN_SIZE];
+	const char *host_id;
+	if (nvme_host_names(r, host_nqn, &host_id) || !is_plain(host) || !is_plain(port) ||
+	    !is_plain(r->host_nqn) || !is_plain(secret) || !is_plain(controller_secret))
 		return OXE_INVAL;
 	nqn_of(r, nqn);
 	text_printf(out,
 		    "transport=tcp,traddr=%s,trsvcid=%s,nqn=%s,hostnqn=%s,hostid=%s,"
 		    "reconnect_delay=" RECONNECT_DELAY_S ",ctrl_loss_tmo=-1",
-		    host, port, nqn, r->host_nqn, r->host_id);
+		    host, port, nqn, host_nqn, host_id);
 	if (*secret)
 		text_printf(out, ",dhchap_secret=%s", secret);
 	if (*controller_secret)

@@ -11,6 +11,12 @@
 
 static const char *const phase_names[ATTACH_PHASE_COUNT] = {"intended", "made", "leaving"};
 static const char *const by_names[ATTACH_BY_COUNT] = {"nvme", "ublk", "nbd"};
+static const char *const lease_names[ATTACH_LEASE_COUNT] = {"", "exclusive", "shared"};
+
+const char *attach_lease_name(enum attach_lease lease)
+{
+	return lease ? lease_names[lease] : NULL;
+}
 
 const char *attach_phase_name(enum attach_phase phase)
 {
@@ -111,6 +117,8 @@ static const struct field {
 	FIELD("host-nqn", host_nqn, is_printable),
 	FIELD("host-id", host_id, is_uuid),
 	FIELD("boot", boot_id, is_uuid),
+	FIELD("lease-claim", lease_claim, is_uuid),
+	FIELD("lease-token", lease_token, is_uuid),
 	FIELD("secret-file", secret_file, is_path),
 	FIELD("controller-secret-file", controller_secret_file, is_path),
 	FIELD("tls-key-file", tls_key_file, is_path),
@@ -124,6 +132,8 @@ void attach_record_print(const struct attach_record *r, struct text *out)
 		    phase_names[r->phase], by_names[r->by]);
 	if (r->read_only)
 		text_add(out, "read-only yes\n");
+	if (r->lease)
+		text_printf(out, "lease %s\n", lease_names[r->lease]);
 	if (r->block_size_bytes)
 		text_printf(out, "block-size %u\n", r->block_size_bytes);
 	for (size_t i = 0; i < ARRAY_COUNT(fields); i++) {
@@ -195,6 +205,12 @@ static bool value_take(struct attach_record *r, struct seen *seen, const char *w
 	}
 	if (strcmp(word, "by") == 0)
 		return once(&seen->by) && attach_by_parse(value, &r->by) == 0;
+	if (strcmp(word, "lease") == 0) {
+		if (r->lease || !name_find(lease_names, ATTACH_LEASE_COUNT, value, &i))
+			return false;
+		r->lease = (enum attach_lease)i;
+		return r->lease != ATTACH_LEASE_NONE;
+	}
 	if (strcmp(word, "read-only") == 0)
 		return r->read_only = once(&seen->read_only) && strcmp(value, "yes") == 0;
 	if (strcmp(word, "block-size") == 0)
@@ -219,7 +235,8 @@ static bool line_take(const char **at, char line[LINE_MAX_BYTES])
 static bool is_whole(const struct attach_record *r, const struct seen *seen)
 {
 	return seen->id && seen->phase && seen->by && !uuid_is_nil(&r->id) && *r->volume && *r->link &&
-	       r->owner_count > 0 && (r->by == ATTACH_BY_UBLK || *r->at) &&
+	       r->owner_count > 0 && (r->lease || !*r->lease_claim) &&
+	       (*r->lease_claim || !*r->lease_token) && (r->by == ATTACH_BY_UBLK || *r->at) &&
 	       (r->by != ATTACH_BY_NVME || (*r->host_nqn && *r->host_id));
 }
 

@@ -34,6 +34,8 @@
 enum attach_phase { ATTACH_INTENDED, ATTACH_MADE, ATTACH_LEAVING, ATTACH_PHASE_COUNT };
 enum attach_by { ATTACH_BY_NVME, ATTACH_BY_UBLK, ATTACH_BY_NBD, ATTACH_BY_COUNT };
 
+enum attach_lease { ATTACH_LEASE_NONE, ATTACH_LEASE_EXCLUSIVE, ATTACH_LEASE_SHARED, ATTACH_LEASE_COUNT };
+
 struct attach_record {
 	struct uuid id; /* of the volume or snapshot */
 	enum attach_phase phase;
@@ -49,6 +51,10 @@ struct attach_record {
 	char host_id[UUID_TEXT_LEN + 1];
 	/* It ends when this boot does; empty: it is made again after a reboot. */
 	char boot_id[UUID_TEXT_LEN + 1];
+	enum attach_lease lease;
+	/* Chosen and saved before the lease is asked for, so that it can be released whatever came of that. Empty: nothing was asked. */
+	char lease_claim[UUID_TEXT_LEN + 1];
+	char lease_token[UUID_TEXT_LEN + 1]; /* empty: none was granted yet */
 	char secret_file[ATTACH_ADDRESS_SIZE], controller_secret_file[ATTACH_ADDRESS_SIZE],
 		tls_key_file[ATTACH_ADDRESS_SIZE];
 	char owners[ATTACH_OWNERS_MAX][ATTACH_OWNER_SIZE];
@@ -60,6 +66,7 @@ OX_CHECKED int attach_record_parse(const char *text, struct attach_record *out);
 
 const char *attach_phase_name(enum attach_phase phase);
 const char *attach_by_name(enum attach_by by);
+const char *attach_lease_name(enum attach_lease lease); /* NULL for none */
 /* OXE_INVAL: there is no such way. */
 OX_CHECKED int attach_by_parse(const char *name, enum attach_by *out);
 /* A path below a directory, of the bytes that names have, that does not lead out of it. */

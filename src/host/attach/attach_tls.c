@@ -64,7 +64,11 @@ int nvme_tls_key_give(struct attach *a, const struct attach_record *r, const cha
 	int err = key_read(a, r->tls_key_file, &key);
 	if (err)
 		return err;
-	err = nvme_psk_make(&key, 1, r->host_nqn, nqn, &psk);
+	char host_nqn[ATTACH_HOST_NQN_SIZE];
+	const char *host_id;
+	err = nvme_host_names(r, host_nqn, &host_id);
+	if (!err)
+		err = nvme_psk_make(&key, 1, host_nqn, nqn, &psk);
 	*serial = err ? 0 : key_put(keyring, &psk);
 	explicit_bzero(&key, sizeof(key));
 	explicit_bzero(&psk, sizeof(psk));

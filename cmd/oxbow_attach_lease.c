@@ -1,0 +1,121 @@
+/* oxbow_attach_lease.c: see oxbow_attach_lease.h. */
+#include "oxbow_attach_lease.h"
+
+#include "base/lease_token.h"
+
+#include <limits.h>
+#include <stdio.h>
+#include <unistd.h>
+
+/* Takes the body, which may be NULL. */
+static void volume_call(struct attach *a, const struct attach_record *r, const char *method, const char *rest,
+			struct js *body, struct answer *out)
+{
+	char id[UUID_TEXT_LEN + 1], target[128];
+	snprintf(target, sizeof(target), "/v1/volumes/%s%s", uuid_format(&r->id, id), rest);
+	client_call(attach_client(a), method, target, body, CLIENT_RESEND, out);
+	js_free(body);
+}
+
+/* A daemon behind a unix socket runs on this host, so its heartbeats vouch for the host. One behind TCP may be anywhere. */
+static int node_add(struct attach *a, struct js *body)
+{
+	struct answer answer;
+	if (strstr(client_socket(attach_client(a)), "://"))
+		return 0;
+	client_call(attach_client(a), "GET", "/v1/nodes", NULL, CLIENT_RESEND, &answer);
+	const struct js *nodes = js_get(answer.body, "nodes");
+	for (size_t i = 0; i < js_length(nodes); i++)
+		if (js_true(js_get(js_at(nodes, i), "is_this")))
+			js_set_text(body, "node", js_path_text(js_at(nodes, i), "id"));
+	int err = answer.status == 200 ? 0 : attach_answer_failed(a, &answer);
+	answer_free(&answer);
+	if (err || js_get(body, "node"))
+		return err;
+	snprintf(a->why, sizeof(a->why), "oxbowd has not registered this node in the metastore yet");
+	snprintf(a->hint, sizeof(a->hint), "see 'oxbow ready', then try again");
+	return OXE_NOTREADY;
+}
+
+static int acquire(struct attach *a, struct attach_record *r, bool *is_in_doubt)
+{
+	char host[HOST_NAME_MAX + 1] = "";
+	struct answer answer;
+	struct js *body = js_object();
+	bool is_new = !*r->lease_token;
+	*is_in_doubt = false;
+	int err = node_add(a, body);
+	if (err) {
+		js_free(body);
+		return err;
+	}
+	if (gethostname(host, sizeof(host) - 1) == 0)
+		js_set_text(body, "host", host);
+	js_set_text(body, "claim", r->lease_claim);
+	js_set_bool(body, "shared", r->lease == ATTACH_LEASE_SHARED);
+	js_set_bool(body, "until_reboot", *r->boot_id);
+	if (!is_new)
+		js_set_text(body, "token", r->lease_token);
+	volume_call(a, r, "POST", "/lease", body, &answer);
+
+	struct uuid token;
+	const struct js *warnings = js_get(answer.body, "warnings");
+	*is_in_doubt = answer.status / 100 != 4;
+	if (answer.status != 200 || uuid_parse(js_path_text(answer.body, "token"), &token))
+		err = attach_answer_failed(a, &answer);
+	else
+		uuid_format(&token, r->lease_token);
+	for (size_t i = 0; !err && i < js_length(warnings); i++)
+		a->note(a, js_text(js_at(warnings, i)));
+	if (answer.status == 404)
+		snprintf(a->hint, sizeof(a->hint),
+			 "a lease needs a daemon that knows the volume, and is newer than 0.1.0");
+	answer_free(&answer);
+	return err;
+}
+
+static int release(struct attach *a, const struct attach_record *r)
+{
+	struct answer answer;
+	struct js *body = js_object();
+	js_set_text(body, "claim", r->lease_claim);
+	volume_call(a, r, "POST", "/lease/release", body, &answer);
+	int err = answer.status == 204 || answer.status == 404 ? 0 : attach_answer_failed(a, &answer);
+	answer_free(&answer);
+	return err;
+}
+
+static bool is_revoked(struct attach *a, const struct attach_record *r)
+{
+	struct answer answer;
+	struct uuid token;
+	if (uuid_parse(r->lease_token, &token))
+		return false;
+	volume_call(a, r, "GET", "", NULL, &answer);
+	const struct js *holders = js_path(answer.body, "lease.holders");
+	bool is_gone = lease_token_generation(&token) <= js_path_u64(answer.body, "lease.generation");
+	for (size_t i = 0; i < js_length(holders); i++)
+		is_gone &= strcmp(js_path_text(js_at(holders, i), "token"), r->lease_token) != 0;
+	answer_free(&answer);
+	return is_gone;
+}
+
+const struct attach_leases attach_leases_by_api = {
+	.acquire = acquire, .release = release, .is_revoked = is_revoked};
+
+int attach_unleased_check(struct attach *a, const struct attach_record *r)
+{
+	struct answer answer;
+	volume_call(a, r, "GET", "/lease", NULL, &answer);
+	const char *node = js_path_text(answer.body, "holders.0.node");
+	bool is_held = strcmp(js_path_text(answer.body, "mode"), "exclusive") == 0;
+	if (is_held) {
+		snprintf(a->why, sizeof(a->why), "%s is in use: it is held exclusively by %s %s",
+			 r->volume + (*r->volume == '/'), *node ? "node" : "host",
+			 *node ? node : js_path_text(answer.body, "holders.0.host"));
+		snprintf(a->hint, sizeof(a->hint),
+			 "detach it there; if that host is gone, attach with --exclusive");
+	}
+	answer_free(&answer);
+	return is_held ? OXE_BUSY : 0;
+}
