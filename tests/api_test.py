@@ -374,6 +374,8 @@ def walk_wishes(check):
     check.call("PATCH", "/v1/pool-records/mirror-a", {"tags": "ssd,new", "is_evacuating": True})
     check.call("PATCH", "/v1/pool-records/mirror-a", {"tags": "ssd new"}, status=400)
     check.call("PATCH", "/v1/pool-records/nothing", {"tags": ""}, status=404)
+    check.call("GET", "/v1/placement?replicas=1&size_bytes=4096", status=204)
+    check.call("GET", "/v1/placement?replicas=1&tags=absent", status=507)
     record = next(p for p in check.call("GET", "/v1/pool-records")["pools"] if p["name"] == "mirror-a")
     expect(record["tags"] == "ssd,new" and record["is_evacuating"], f"{record}")
     check.call("PATCH", "/v1/pool-records/mirror-a", {"tags": "", "is_evacuating": False})

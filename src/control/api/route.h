@@ -229,6 +229,7 @@ int volume_snapshots_list(struct call *c);
 /* routes_wish.c */
 OX_CHECKED int wish_take(struct call *c, struct volume_wish *wish);
 int volume_wish_patch(struct call *c);
+int placement_get(struct call *c);
 int node_patch(struct call *c);
 int node_delete(struct call *c);
 int pool_records_list(struct call *c);

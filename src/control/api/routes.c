@@ -476,6 +476,7 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/nodes", nodes_list, API_READ, .statuses = "200"},
 	{"PATCH",  "/v1/nodes/{node}", node_patch, API_ADMIN, .body = {{"duty", FIELD_REF, true}}, .statuses = "200 404"},
 	{"DELETE", "/v1/nodes/{node}", node_delete, API_ADMIN, .statuses = "204 404 409"},
+	{"GET",    "/v1/placement", placement_get, API_READ, .query = {SIZE, WISH}, .statuses = "204 507"},
 	{"GET",    "/v1/pool-records", pool_records_list, API_READ, .statuses = "200"},
 	{"PATCH",  "/v1/pool-records/{pool}", pool_wish_patch, API_ADMIN,
 	 .body = {{"tags", FIELD_TEXT, false}, {"is_evacuating", FIELD_BOOL, false}}, .statuses = "200 404"},

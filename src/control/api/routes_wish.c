@@ -43,6 +43,16 @@ int volume_wish_patch(struct call *c)
 	return err;
 }
 
+int placement_get(struct call *c)
+{
+	struct volume_wish wish = {.replicas = 1};
+	int err = wish_take(c, &wish);
+	if (!err)
+		err = manager_placement_check(c->api->manager, &wish, arg_number(c, "size_bytes", 0),
+					      &c->why);
+	return result_none(c, err);
+}
+
 int node_patch(struct call *c)
 {
 	struct node_info info;

@@ -38,6 +38,10 @@ OX_CHECKED int manager_volume_create(struct manager *m, const struct volume_wish
 				     const struct volume_spec *spec, bool *created, struct node_volume *out,
 				     struct node_why *why);
 
+/* Could a new volume of this size be placed under this policy now? Changes nothing. Errors as manager_volume_create. Does not suspend. */
+OX_CHECKED int manager_placement_check(const struct manager *m, const struct volume_wish *wish,
+				       uint64_t size_bytes, struct node_why *why);
+
 /* OXE_NOSPC: at that size more would be promised of a pool than may be. 0 for whatever is no volume with replicas. Suspends. */
 OX_CHECKED int manager_growth_check(const struct manager *m, const char *volume_ref, uint64_t size_bytes,
 				    struct node_why *why);

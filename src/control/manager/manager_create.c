@@ -80,6 +80,24 @@ int manager_volume_create(struct manager *m, const struct volume_wish *wish, con
 	return node_volume_create_mirrored(m->node, pools, wish, spec, created, out, why);
 }
 
+int manager_placement_check(const struct manager *m, const struct volume_wish *wish, uint64_t size_bytes,
+			    struct node_why *why)
+{
+	struct picture p;
+	struct uuid placed[VIEW_REPLICAS_MAX];
+	const struct volume_spec spec = {.size_bytes = size_bytes};
+	const struct facts *facts = node_facts(m->node);
+	int err = node_wish_check(wish, why);
+	if (err)
+		return err;
+	if (!facts)
+		return why_set(why, OXE_NOTREADY, "the metastore has not been read yet");
+	picture_make(&p, &m->options, facts, node_id(m->node), rt_now_exact_ns(node_rt(m->node)));
+	err = pools_choose(&p, wish, &spec, placed, why);
+	picture_free(&p);
+	return err;
+}
+
 static int room_check(const struct manager *m, const struct fact_volume *v, uint64_t more_bytes,
 		      struct node_why *why)
 {
