@@ -10,6 +10,8 @@
 #include <stdio.h>
 #include <sys/mman.h>
 
+#define GUARD_BYTES (64 * KiB) /* below a stack: whole pages on every kernel */
+
 /* ---- events ---------------------------------------------------------------------------------------------------------- */
 
 static bool event_before(const struct sim_event *a, const struct sim_event *b)
@@ -100,11 +102,11 @@ static void *op_stack_map(struct rt *rt, size_t size_bytes)
 		*spares = spare->next;
 		return spare;
 	}
-	uint8_t *low = mmap(NULL, size_bytes + RT_IO_ALIGN, PROT_READ | PROT_WRITE,
+	uint8_t *low = mmap(NULL, size_bytes + GUARD_BYTES, PROT_READ | PROT_WRITE,
 			    MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
-	if (low == MAP_FAILED || mprotect(low, RT_IO_ALIGN, PROT_NONE) != 0)
+	if (low == MAP_FAILED || mprotect(low, GUARD_BYTES, PROT_NONE) != 0)
 		return NULL;
-	return low + RT_IO_ALIGN;
+	return low + GUARD_BYTES;
 }
 
 static void op_stack_unmap(struct rt *rt, void *low, size_t size_bytes)
