@@ -628,8 +628,6 @@ static int link_lose(struct replica *r, uint64_t offset_bytes, uint64_t len_byte
 
 static int link_keep(struct replica *r, enum pool_note_kind kind, const void *data, uint32_t len_bytes)
 {
-	if (is_old(r))
-		return OXE_UNSUPPORTED;
 	struct call *c = call_new(r, CALL_KEEP);
 	range_put(c, 0, len_bytes, kind);
 	room(c, data, len_bytes);
