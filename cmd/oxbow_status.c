@@ -90,6 +90,18 @@ static void attachments_print(const struct js *attachments)
 
 /* ---- pools and nodes ------------------------------------------------------------------------------------------------------------ */
 
+/* A pool that is not open is among the reasons why the daemon is not ready. */
+static void pool_conditions_print(const struct js *pools)
+{
+	for (size_t i = 0; i < js_length(pools); i++) {
+		const struct js *p = js_at(pools, i);
+		const char *message = js_path_text(p, "conditions.0.message");
+		if (*message && strcmp(js_path_text(p, "state"), "open") == 0)
+			printf("pool %s: %s\n  hint: %s\n", js_path_text(p, "name"), message,
+			       js_path_text(p, "conditions.0.hint"));
+	}
+}
+
 static void pools_print(const struct cli *cli, const struct answer *pools)
 {
 	static const struct column columns[] = {{"POOL", "name", COLUMN_TEXT},
@@ -141,6 +153,7 @@ int status_run(struct cli *cli)
 		json_print(&ready, all);
 	} else {
 		daemon_print(&ready, all);
+		pool_conditions_print(js_get(all[POOLS].body, "pools"));
 		volumes_print(js_get(all[VOLUMES].body, "volumes"));
 		attachments_print(js_get(all[ATTACHMENTS].body, "attachments"));
 		if (js_length(js_get(all[NODES].body, "nodes")) > 1)

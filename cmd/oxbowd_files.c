@@ -11,6 +11,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <glob.h>
+#include <libgen.h>
 #include <stdio.h>
 #include <sys/file.h>
 #include <sys/stat.h>
@@ -19,11 +20,14 @@
 
 #define STATE_MAX_BYTES	 (1 * MiB)
 #define ATTACHED	 "attached" /* which volumes clients have */
+#define NEIGHBOURS_MAX	 1024
 #define LOCK_TRIES	 100
 #define LOCK_INTERVAL_NS 10000000 /* 10 ms: a second in all */
 
 static const struct daemon_options *options;
 static uint64_t process_start_wall_ns;
+static char lock_name[48]; /* device and inode */
+static bool was_copied;
 
 /* ---- the directory and its lock ------------------------------------------------------------------------------------ */
 
@@ -85,6 +89,18 @@ void data_dir_take(const char *dir)
 	}
 	if (!lock_take(fd))
 		lock_is_held(fd, dir);
+	/* Only this function writes the file, which sets both times at once. A copy that keeps the time of modification cannot
+	 * keep the other. */
+	struct stat st;
+	if (fstat(fd, &st) == 0) {
+		snprintf(lock_name, sizeof(lock_name), "%llx/%llx", (unsigned long long)st.st_dev,
+			 (unsigned long long)st.st_ino);
+		was_copied =
+			st.st_mtim.tv_sec != st.st_ctim.tv_sec || st.st_mtim.tv_nsec != st.st_ctim.tv_nsec;
+		char list_path[4096];
+		snprintf(list_path, sizeof(list_path), "%s/pools.json", dir);
+		was_copied |= st.st_size == 0 && access(list_path, F_OK) == 0;
+	}
 	if (ftruncate(fd, 0) != 0 || dprintf(fd, "%d\n", (int)getpid()) < 0)
 		fprintf(stderr, "oxbowd: cannot write %s: %s\n", path, strerror(errno));
 }
@@ -199,6 +215,8 @@ struct scan_work {
 	char **paths;
 	struct stat *stats; /* of each, to know one disk under two names */
 	size_t count;
+	char *const *known; /* paths whose neighbours are wanted too */
+	size_t known_count;
 };
 
 static bool may_hold_pool(const struct stat *st)
@@ -258,6 +276,31 @@ static size_t paths_scan(void *ctx, char ***paths)
 	return w.count;
 }
 
+static void neighbours_work(void *arg)
+{
+	struct scan_work *w = arg;
+	scan_work(w);
+	scan_pattern(w, options->data_dir);
+	for (size_t i = 0; i < w->known_count && w->count < NEIGHBOURS_MAX; i++) {
+		char *path = mem_strdup(w->known[i]);
+		if (*path == '/')
+			scan_pattern(w, dirname(path));
+		free(path);
+	}
+}
+
+static size_t neighbours_scan(void *ctx, char *const *known, size_t known_count, char ***paths)
+{
+	(void)ctx;
+	struct scan_work w = {.known = known, .known_count = known_count};
+	rt_offload(neighbours_work, &w);
+	while (w.count > NEIGHBOURS_MAX)
+		free(w.paths[--w.count]);
+	free(w.stats);
+	*paths = w.paths;
+	return w.count;
+}
+
 /* ---- ourselves ------------------------------------------------------------------------------------------------------- */
 
 static uint32_t entries_count(const char *path)
@@ -310,5 +353,8 @@ struct node_platform files_platform(const struct daemon_options *o)
 				      .leases_load = leases_load,
 				      .leases_save = leases_save,
 				      .paths_scan = paths_scan,
+				      .data_dir_lock = *lock_name ? lock_name : NULL,
+				      .data_dir_was_copied = was_copied,
+				      .neighbours_scan = neighbours_scan,
 				      .process_stats = process_stats};
 }

@@ -7,6 +7,7 @@ node_lib = static_library('node',
   'node_cluster.c',
   'node_forget.c',
   'lease.c', 'node_lease.c', 'node_lease_table.c',
+  'identity_record.c', 'node_identity.c', 'node_identity_list.c', 'node_identity_pools.c',
   'rebuild.c', 'views.c', 'way.c', 'wish.c',
   include_directories: inc, dependencies: [js_dep, meta_dep, engine_dep, mirror_dep, replica_dep, replica_remote_dep, nbd_dep, nvmf_dep, ublk_dep])
 node_dep = declare_dependency(link_with: node_lib,

@@ -111,6 +111,11 @@ static int record_write(struct node *n, const struct found *from, const struct v
 {
 	if (!from->p->has_limits)
 		return why_set(why, OXE_NOTREADY, "the pool \"%s\" is still being opened", from->p->name);
+	if (from->p->identity.hold != POOL_HOLD_NONE) {
+		why_set(why, OXE_BUSY, "%s", from->p->condition.message);
+		why_hint(why, "%s", from->p->condition.hint);
+		return OXE_BUSY;
+	}
 	const struct fact_volume f = record_of(n, from, wish);
 	struct view *view = mem_zalloc(sizeof(*view));
 	*view = (struct view){.volume_id = f.id, .epoch = 1, .replica_count = 1};

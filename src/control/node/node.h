@@ -83,6 +83,12 @@ struct node_platform {
 	int (*leases_load)(void *ctx, char **text);
 	int (*leases_save)(void *ctx, const char *text);
 	const struct node_cluster_platform *cluster; /* node_cluster.h; NULL: there is none to be in */
+	/* Names the lock that this process holds on its data directory, uniquely within one boot. NULL: unknown. */
+	const char *data_dir_lock;
+	/* The data directory was copied or restored since the last start. Then `neighbours_scan` is called: as paths_scan, with
+	 * the files in the data directory and beside the `known` paths added. */
+	bool data_dir_was_copied;
+	size_t (*neighbours_scan)(void *ctx, char *const *known, size_t known_count, char ***paths);
 };
 #define NODE_WORDS_SIZE 256
 

@@ -16,7 +16,7 @@ static uint32_t ttl_s(const struct node *n)
 	return (uint32_t)u64_max(n->options.fail_over_ns / 2 / NS_PER_S, 1);
 }
 
-static bool has_lease(const struct node *n)
+bool node_has_lease(const struct node *n)
 {
 	return n->meta.lease && rt_now_ns(n->options.rt) < n->meta.lease_until_ns;
 }
@@ -25,7 +25,7 @@ static bool has_lease(const struct node *n)
 static int lease_keep(struct node *n, struct meta *m)
 {
 	uint64_t until_ns = 0;
-	int err = has_lease(n) ? meta_lease_keep(m, n->meta.lease, &until_ns) : OXE_NOENT;
+	int err = node_has_lease(n) ? meta_lease_keep(m, n->meta.lease, &until_ns) : OXE_NOENT;
 	if (err == OXE_NOENT) {
 		n->meta.lease = rt_random_u64(n->options.rt) % META_LEASE_MAX_ID + 1;
 		n->meta.lease_until_ns = 0;
@@ -60,6 +60,10 @@ static int signs_put(struct node *n)
 	fact_key(key, "alive", &n->id);
 	if (!sign || !sign->is_there || sign->lease != n->meta.lease)
 		err = sign_put(n, key, sign ? sign->revision : 0);
+	if (!err && !identity_is_held(n))
+		err = OXE_NOTREADY;
+	if (!err)
+		n->identity.heartbeat_lease = n->meta.lease;
 	bool is_free = uuid_is_nil(&f->leader_id) || uuid_equal(&f->leader_id, &n->id);
 	if (!err && is_free && f->leader_lease != n->meta.lease)
 		err = sign_put(n, "leader", f->leader_revision);
@@ -73,8 +77,8 @@ static void alive_step(struct node *n)
 		return;
 	int err = lease_keep(n, m);
 	node_meta_leave(n, err);
-	n->meta.is_silent = err && !has_lease(n);
-	if (!err)
+	n->meta.is_silent = err && !node_has_lease(n);
+	if (!err && identity_is_held(n))
 		(void)!signs_put(n);
 }
 
@@ -91,10 +95,12 @@ static void alive_main(void *arg)
 	struct node *n = arg;
 	uint64_t keep_ns = ttl_s(n) * NS_PER_S / KEEPS;
 	while (!n->meta.leaving) {
+		bool was_held = identity_is_held(n);
 		alive_step(n);
 		uint64_t now_ns = rt_now_ns(n->options.rt),
 			 until_ns = now_ns + (is_missing(n) ? RETRY_NS : keep_ns);
-		while (!n->meta.leaving && rt_now_ns(n->options.rt) < until_ns) {
+		while (!n->meta.leaving && rt_now_ns(n->options.rt) < until_ns &&
+		       (was_held || !identity_is_held(n))) {
 			waitq_wait_until(&n->meta.facts_changed, until_ns);
 			if (is_missing(n))
 				until_ns = u64_min(until_ns, now_ns + RETRY_NS);
@@ -119,5 +125,5 @@ bool node_leads(const struct node *n)
 	const struct facts *f = &n->meta.facts;
 	if (!n->options.meta_is_shared)
 		return n->meta.is_known;
-	return has_lease(n) && uuid_equal(&f->leader_id, &n->id) && f->leader_lease == n->meta.lease;
+	return node_has_lease(n) && uuid_equal(&f->leader_id, &n->id) && f->leader_lease == n->meta.lease;
 }

@@ -77,7 +77,10 @@ int node_records_forget(struct node *n, const struct uuid *id, struct node_why *
 	while (!err && (pool = a_pool_of(&n->meta.facts, id)))
 		err = forget(n, "pool", &pool->id, pool->revision, why);
 	const struct fact_node *node = facts_node(&n->meta.facts, id);
-	return err || !node ? err : forget(n, "node", id, node->revision, why);
+	uint64_t revision = node ? node->revision : 0;
+	if (!err)
+		err = identity_forget(n, id, why);
+	return err || !revision ? err : forget(n, "node", id, revision, why);
 }
 
 int node_gone_forget(struct node *n, const char *ref, struct node_why *why)

@@ -22,6 +22,7 @@
 #include "control/node/facts.h"
 #include "control/node/keeper.h"
 #include "control/node/node.h"
+#include "control/node/node_identity.h"
 #include "control/node/record.h"
 #include "control/node/views.h"
 #include "control/node/way.h"
@@ -32,6 +33,7 @@ struct node_pool {
 	struct uuid id;
 	char name[POOL_NAME_MAX + 1], path[NODE_PATH_MAX];
 
+	struct pool_identity identity;
 	struct keeper keeper;
 	bool leaving; /* being exported, or the node stops: the keeper ends, and frees nothing */
 	bool poked;
@@ -161,6 +163,7 @@ struct node {
 	struct node_options options;
 	struct uuid id;
 	char name[FACT_TEXT_MAX];
+	struct node_identity identity;
 	struct node_meta meta;
 	struct node_attached attached;
 	struct node_attachments attachments;

@@ -208,11 +208,10 @@ void pool_opened(struct node_pool *p, struct rt_disk *disk, struct pool *pool, u
 	pool_stats(pool, &stats);
 	damage_look(p, &stats);
 	engines_add_pool(n->options.engines, pool);
-	p->door = replica_door_new(pool, &n->options.boot_id);
+	pool_door_open(p);
 	node_register_kick(n);
 	reaper_kick(n);
 	node_volumes_changed(n);
-	condition_clear(p);
 	node_ready_check(n);
 }
 
@@ -240,6 +239,7 @@ static int pool_attempt(struct node_pool *p, struct node_why *why)
 	err = pool_open(disk, &options, &pool);
 	if (err)
 		return recovery_failed(p, err, why);
+	pool_metastore_check(p, pool);
 	if (p->leaving) {
 		err = pool_close(pool);
 		return why_failed(why, err ? err : OXE_SHUTDOWN, "the pool is being exported");
@@ -266,14 +266,17 @@ static void pool_try_open(struct node_pool *p)
 /* ---- closing --------------------------------------------------------------------------------------------------------- */
 
 /* Copies in the pool end as if they had died: their engines look for them again, here and elsewhere. */
-static void door_shut(struct node_pool *p)
+void pool_door_shut(struct node_pool *p)
 {
 	struct node *n = p->node;
+	struct replica_door *door = p->door;
+	if (!door)
+		return;
+	p->door = NULL; /* nobody finds it from here on */
 	if (n->options.platform.copies_evict)
 		n->options.platform.copies_evict(n->options.platform.ctx, &p->id);
-	ways_let_go(&n->ways, p->door);
-	replica_door_free(p->door);
-	p->door = NULL;
+	ways_let_go(&n->ways, door);
+	replica_door_free(door);
 }
 
 /* OXE_BUSY: clients hold it; `closing` stays, for the caller to decide. */
@@ -286,11 +289,12 @@ static int pool_shut(struct node_pool *p)
 	int err = engines_remove_pool(n->options.engines, p->pool);
 	if (err)
 		return err;
-	door_shut(p);
+	pool_door_shut(p);
 	err = pool_close(p->pool);
 	if (err == OXE_BUSY) {
 		engines_add_pool(n->options.engines, p->pool);
-		p->door = replica_door_new(p->pool, &n->options.boot_id);
+		if (p->identity.hold == POOL_HOLD_NONE)
+			p->door = replica_door_new(p->pool, &n->options.boot_id);
 		return err;
 	}
 	p->pool = NULL;

@@ -32,7 +32,7 @@
 struct meta *node_meta_enter(void *ctx)
 {
 	struct node *n = ctx;
-	if (!n->meta.client || n->meta.must_close)
+	if (!n->meta.client || n->meta.must_close || !n->identity.is_admitted)
 		return NULL;
 	n->meta.users++;
 	return n->meta.client;
@@ -250,6 +250,8 @@ static int watch_all(struct node *n, struct meta *m, uint64_t revision)
 			break;
 		bool is_all = false;
 		for (size_t i = 0; i < list.count; i++) {
+			if (identity_hear(n, &list.entries[i]))
+				continue;
 			entry_apply(n, &n->meta.facts, &list.entries[i]);
 			paths_hear(n, &list.entries[i]);
 			leases_hear(n, &list.entries[i]);
@@ -258,6 +260,8 @@ static int watch_all(struct node *n, struct meta *m, uint64_t revision)
 			is_all |= !mirrored_hear(n, list.entries[i].key);
 		}
 		facts_tell(n, list.revision, is_all);
+		if (pools_need_review(n))
+			node_register_kick(n);
 		meta_list_free(&list);
 	}
 	if (n->meta.watch)
@@ -274,11 +278,18 @@ static int follow(struct node *n, struct meta *m)
 	int err = facts_read(n, m, &fresh, &revision);
 	if (!err && !fresh.has_format)
 		err = format_ensure(m);
+	if (!err)
+		err = identity_admit(n, m, &fresh);
 	if (err) {
 		facts_clear(&fresh);
 		return err;
 	}
 	facts_take(&n->meta.facts, &fresh, rt_now_ns(n->options.rt));
+	struct node_pool *p;
+	list_for_each (p, &n->pools, link)
+		p->identity.is_checked &= !p->identity.is_ahead && n->meta.is_known;
+	pools_review(n);
+	data_dir_review_start(n);
 	paths_hear_anew(n);
 	leases_hear_anew(n);
 	attachments_hear(n, revision);
@@ -298,6 +309,7 @@ static int follow(struct node *n, struct meta *m)
 static void client_close(struct node *n)
 {
 	n->meta.must_close = true; /* nobody enters */
+	n->identity.is_admitted = false;
 	while (n->meta.users > 0)
 		waitq_wait(&n->meta.changed);
 	struct meta *m = n->meta.client;
@@ -500,12 +512,15 @@ static int pool_register(struct node *n, const struct fact_pool *is)
 static int register_all(struct node *n)
 {
 	struct fact_pool is;
-	if (!n->meta.is_known)
+	if (!n->meta.is_known || !n->identity.is_admitted)
 		return OXE_NOTREADY;
-	int err = node_register(n);
+	pools_review(n);
+	int err = identity_register(n);
 	if (!err)
+		err = node_register(n);
+	if (!err && identity_is_held(n))
 		err = node_number_claim(n);
-	while (!err && pool_untold(n, &is))
+	while (!err && identity_is_held(n) && pool_untold(n, &is))
 		err = pool_register(n, &is);
 	return err;
 }
@@ -546,6 +561,7 @@ void pool_unregister(struct node *n, const struct uuid *pool_id)
 void node_meta_init(struct node *n)
 {
 	facts_init(&n->meta.facts);
+	fmutex_init(&n->identity.review_lock);
 	waitq_init(&n->meta.changed);
 	waitq_init(&n->meta.facts_changed);
 	waitq_init(&n->meta.register_kick);

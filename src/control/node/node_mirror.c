@@ -78,6 +78,8 @@ static void place_look(void *ctx, const struct uuid *pool_id, struct way_place *
 {
 	struct node *n = ctx;
 	struct node_pool *p = pool_by_id(n, pool_id);
+	if (p && p->identity.hold == POOL_HOLD_DUPLICATE)
+		p = NULL; /* the real one is elsewhere */
 	if (p && p->door && !p->closing)
 		out->door = p->door;
 	else if (p && p->has_condition)
@@ -249,7 +251,7 @@ static void record_keep(struct mirrored *v, const struct fact_volume *f)
 {
 	if (v->kept_revision == f->revision)
 		return;
-	char *value = fact_volume_value(f);
+	char *value = kept_record_encode(v->node, f);
 	mirror_keep(v->mirror, KEEPSAKE_NOTE, value, (uint32_t)strlen(value));
 	v->kept_revision = f->revision;
 	free(value);

@@ -64,7 +64,7 @@ static bool id_collect(void *ctx, const struct volume_info *v)
 struct uuid *orphans_collect(const struct node_pool *p, size_t *count)
 {
 	struct orphan_ids found = {.pool = p};
-	if (p->node->meta.is_known)
+	if (p->node->meta.is_known && p->identity.hold != POOL_HOLD_DUPLICATE)
 		volume_walk_any(p->pool, id_collect, &found);
 	*count = found.list.count;
 	return found.list.ids;
@@ -86,8 +86,8 @@ bool orphans_condition(const struct node_pool *p, struct node_condition *out)
 		 o.count == 1 ? "is not" : "are not", uuid_format(&o.first_id, id),
 		 o.count == 1 ? "" : " and others");
 	snprintf(out->hint, sizeof(out->hint),
-		 "was the metastore lost, or is it not the one of these volumes (oxbowd --metastore)? "
-		 "Nothing in the "
-		 "pool is removed. 'oxbow cluster rebuild-meta' says what can be made anew");
+		 "was the metastore lost, restored, or is it not these volumes' (oxbowd --metastore, oxbow "
+		 "cluster join)? "
+		 "Nothing in the pool is removed. 'oxbow cluster rebuild-meta' says what can be made anew");
 	return true;
 }

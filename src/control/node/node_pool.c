@@ -216,6 +216,7 @@ static int pool_adopt(struct node *n, struct rt_disk *disk, const char *path, st
 		return err;
 	}
 	p->attempts = 1;
+	p->identity.is_checked = true; /* a person has named it */
 	pool_opened(p, disk, pool, open_ns);
 	keeper_start(p);
 	pool_info(p, out);
@@ -402,6 +403,7 @@ static int pool_retry_at(struct node_pool *p, const char *path, struct node_pool
 			 struct node_why *why)
 {
 	pool_path_set(p, path);
+	p->identity.is_duplicate = false;
 	int err = node_state_save(p->node, why);
 	if (err)
 		return err;
@@ -456,8 +458,14 @@ static int pool_import(struct node *n, const char *path, bool *created, struct n
 	struct node_pool *p = pool_by_path(n, path);
 	*created = false;
 	if (p && p->pool) {
+		int err = 0;
+		if (p->identity.hold != POOL_HOLD_NONE) {
+			ident = *pool_ident(p->pool);
+			err = twin_check(n, &ident, why);
+			err = err ? err : pool_hold_override(p, why);
+		}
 		pool_info(p, out);
-		return 0;
+		return err;
 	}
 	int err = rt_disk_open(n->options.rt, path, 0, 0, &disk);
 	if (err)
@@ -542,7 +550,8 @@ static int pool_export(struct node *n, const char *ref, const struct facts *fact
 	struct node_pool *p = pool_by_ref(n, ref, &err, why);
 	if (!p)
 		return err;
-	bool has_moved = !p->pool && pool_of_another(n, facts, &p->id);
+	bool has_moved =
+		(!p->pool || p->identity.hold == POOL_HOLD_DUPLICATE) && pool_of_another(n, facts, &p->id);
 	err = has_moved ? 0 : pool_copies_check(facts, &p->id, p->name, why);
 	if (err)
 		return err;

@@ -71,6 +71,11 @@ int orphans_publish(struct node *n)
 		if (pool_enter(p, &why) != 0)
 			continue;
 		struct uuid *ids = orphans_collect(p, &count);
+		struct node_condition c;
+		if (count > p->identity.orphans_logged && orphans_condition(p, &c))
+			LOG_WARN("pool.condition", c.message, F_STR("pool_name", p->name),
+				 F_UUID("pool", &p->id), F_STR("reason", c.reason), F_STR("hint", c.hint));
+		p->identity.orphans_logged = count;
 		for (size_t i = 0; !err && i < count; i++)
 			err = copy_publish(p, &ids[i]);
 		free(ids);

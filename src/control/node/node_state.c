@@ -1,7 +1,7 @@
 /*
  * node_state.c: the list of known pools as text, in and out.
  *
- *     {"format": 1, "node_id": "...", "background_bytes_per_s": 0,
+ *     {"format": 1, "node_id": "...", "former_node_id": null, "registrations": 7, "generation": 12, "background_bytes_per_s": 0,
  *      "pools": [{"id": "...", "name": "fast", "path": "/dev/sdb"}], "places": ["/dev/sdc"]}
  *
  * It holds hints only; losing it loses no data ('oxbow pool import' brings each pool back). All the same a list that cannot
@@ -55,7 +55,9 @@ static int pool_entry_load(struct node *n, const struct js *entry)
 	if (!id_text || !name || !path || uuid_parse(id_text, &id) != 0 || pool_name_check(name) != 0 ||
 	    strlen(path) >= NODE_PATH_MAX || pool_by_id(n, &id))
 		return OXE_CORRUPT;
-	list_add_tail(&n->pools, &node_pool_new(n, &id, name, path)->link);
+	struct node_pool *p = node_pool_new(n, &id, name, path);
+	p->identity.is_duplicate = js_true(js_get(entry, "is_duplicate"));
+	list_add_tail(&n->pools, &p->link);
 	return 0;
 }
 
@@ -71,6 +73,12 @@ static int state_decode(struct node *n, const struct js *root)
 	if (node_id && (uuid_parse(node_id, &n->id) != 0 || uuid_is_nil(&n->id)))
 		return OXE_CORRUPT;
 	js_u64(js_get(root, "background_bytes_per_s"), &n->background_bytes_per_s);
+	const char *former_id = js_text(js_get(root, "former_node_id"));
+	if (former_id && uuid_parse(former_id, &n->identity.former_id) != 0)
+		return OXE_CORRUPT;
+	js_u64(js_get(root, "registrations"), &n->identity.registrations);
+	js_u64(js_get(root, "generation"), &n->identity.list_generation);
+	n->identity.loaded_list_generation = n->identity.list_generation;
 	places_load(n, js_get(root, "places"));
 	for (size_t i = 0; i < js_length(pools); i++) {
 		int err = pool_entry_load(n, js_at(pools, i));
@@ -119,11 +127,13 @@ static struct js *pool_entry(const struct node_pool *p)
 	js_set_uuid(entry, "id", &p->id);
 	js_set_text(entry, "name", p->name);
 	js_set_text(entry, "path", p->path);
+	if (p->identity.is_duplicate)
+		js_set_bool(entry, "is_duplicate", true);
 	return entry;
 }
 
 /* Plain memory does not outlive the process, so it is not remembered. */
-static bool is_remembered(const struct node_pool *p)
+bool pool_is_remembered(const struct node_pool *p)
 {
 	return strncmp(p->path, "mem:", 4) != 0 && !p->leaving;
 }
@@ -143,9 +153,13 @@ int node_state_save(struct node *n, struct node_why *why)
 	places = js_array();
 	js_set_u64(root, "format", STATE_FORMAT);
 	js_set_uuid(root, "node_id", &n->id);
+	js_set_uuid(root, "former_node_id", &n->identity.former_id);
+	js_set_u64(root, "registrations", n->identity.registrations);
+	uint64_t generation = n->identity.list_generation + 1;
+	js_set_u64(root, "generation", generation);
 	js_set_u64(root, "background_bytes_per_s", n->background_bytes_per_s);
 	list_for_each (p, &n->pools, link) {
-		if (is_remembered(p))
+		if (pool_is_remembered(p))
 			js_push(pools, pool_entry(p));
 	}
 	for (size_t i = 0; i < n->place_count; i++)
@@ -156,5 +170,9 @@ int node_state_save(struct node *n, struct node_why *why)
 	js_free(root);
 	int err = n->options.platform.state_save(n->options.platform.ctx, text);
 	free(text);
+	if (!err) {
+		n->identity.list_generation = u64_max(n->identity.list_generation, generation);
+		node_register_kick(n);
+	}
 	return why_file_failed(why, err, "cannot write the list of known pools");
 }
