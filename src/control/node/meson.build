@@ -7,7 +7,7 @@ node_lib = static_library('node',
   'node_cluster.c',
   'node_forget.c',
   'lease.c', 'node_lease.c', 'node_lease_table.c',
-  'identity_record.c', 'node_identity.c', 'node_identity_list.c', 'node_identity_pools.c',
+  'identity_record.c', 'node_identity.c', 'node_identity_list.c', 'node_identity_pools.c', 'reap_order.c',
   'rebuild.c', 'views.c', 'way.c', 'wish.c',
   include_directories: inc, dependencies: [js_dep, meta_dep, engine_dep, mirror_dep, replica_dep, replica_remote_dep, nbd_dep, nvmf_dep, ublk_dep])
 node_dep = declare_dependency(link_with: node_lib,
@@ -21,6 +21,7 @@ test('views', executable('views_test', 'views_test.c', dependencies: [test_dep, 
 test('way', executable('way_test', 'way_test.c', dependencies: [test_dep, node_dep, sim_dep]), suite: 'unit')
 if fuzzing
   executable('facts_fuzz', 'facts_fuzz.c', dependencies: node_dep, link_args: '-fsanitize=fuzzer')
+  executable('identity_fuzz', 'identity_fuzz.c', dependencies: node_dep, link_args: '-fsanitize=fuzzer')
   executable('limits_fuzz', 'limits_fuzz.c', dependencies: node_dep, link_args: '-fsanitize=fuzzer')
 endif
 test('keeper', executable('keeper_test', 'keeper_test.c', dependencies: [test_dep, node_dep]), suite: 'unit')

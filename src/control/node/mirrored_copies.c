@@ -4,6 +4,7 @@
  * lets go of it, and is taken off the record again before a new copy is made there.
  */
 #include "control/node/mirrored.h"
+#include "control/node/reap_order.h"
 
 #include "base/log.h"
 
@@ -100,14 +101,16 @@ int mirrored_copy_add(struct mirrored *v, const struct uuid *pool_id, struct nod
 /* On record first, so that its space is freed whatever happens; while a view has it the record does nothing. Written also if it seems to be there: it
  * may just have been cancelled, or be about to. */
 static int reap_promise(struct node *n, const struct uuid *pool_id, const struct uuid *volume_id,
-			struct node_why *why)
+			uint64_t epoch, struct node_why *why)
 {
 	char key[FACT_KEY_SIZE];
 	const struct fact_reap *r = facts_reap(&n->meta.facts, pool_id, volume_id);
 	if (r && r->begun)
 		return 0;
 	fact_reap_key(key, pool_id, volume_id);
-	return node_meta_put(n, key, fact_reap_value(false), r ? r->revision : 0, "a copy", why);
+	const struct fact_volume *f = facts_volume(&n->meta.facts, volume_id);
+	const struct reap_order order = {.epoch = epoch, .created_wall_ns = f ? f->created_wall_ns : 0};
+	return node_meta_put(n, key, reap_order_encode(&order), r ? r->revision : 0, "a copy", why);
 }
 
 /* The engine knows before the table does. */
@@ -119,11 +122,22 @@ static bool is_a_copy(const struct mirrored *v, const struct uuid *pool_id)
 	return mirrored_copy_in(&s, pool_id) != NULL;
 }
 
+/* Gives the order the epoch by which the replica has left (reap_order.h). If that fails, the view's epoch stands in for it. */
+static void reap_date(struct mirrored *v, const struct uuid *pool_id)
+{
+	struct node_why ignored;
+	struct mirror_status s = {0};
+	if (v->mirror)
+		mirror_status(v->mirror, &s);
+	if (s.epoch && !mirrored_copy_in(&s, pool_id) && facts_reap(&v->node->meta.facts, pool_id, &v->id))
+		(void)reap_promise(v->node, pool_id, &v->id, s.epoch, &ignored);
+}
+
 int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, struct node_why *why)
 {
 	struct node *n = v->node;
 	struct node_why ignored;
-	int err = is_a_copy(v, pool_id) ? reap_promise(n, pool_id, &v->id, why) : 0;
+	int err = is_a_copy(v, pool_id) ? reap_promise(n, pool_id, &v->id, 0, why) : 0;
 	if (!err) {
 		err = v->mirror ? mirror_copy_forget(v->mirror, pool_id) : OXE_SHUTDOWN;
 		err = mirrored_engine_said(why, err, v->name, "forget a copy of");
@@ -136,6 +150,8 @@ int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, struct 
 	if (!err)
 		LOG_INFO("copy.forgotten", "a copy is no longer one, and is being removed",
 			 F_UUID("volume", &v->id), F_UUID("pool", pool_id));
+	if (!err)
+		reap_date(v, pool_id);
 	reaper_kick(n);
 	return err;
 }

@@ -3,6 +3,7 @@
  * of its copies on record to be reaped (node_reap.c). Whatever was changed meanwhile makes it differ, and it is done again from what is there then.
  */
 #include "control/node/mirrored.h"
+#include "control/node/reap_order.h"
 
 /* What one transaction takes away. Keys and values live in here. */
 struct erasure {
@@ -54,8 +55,9 @@ static int erasure_fill(struct node *n, struct erasure *e, const struct fact_vol
 	for (uint32_t i = 0; view && f->state == FACT_DELETING && i < view->replica_count; i++) {
 		const struct uuid *pool_id = &view->replicas[i].pool_id;
 		const struct fact_reap *reap = facts_reap(&n->meta.facts, pool_id, &f->id);
+		const struct reap_order order = {.epoch = view->epoch, .created_wall_ns = f->created_wall_ns};
 		fact_reap_key(erasure_key(e), pool_id, &f->id);
-		erasure_add(e, reap ? reap->revision : 0, fact_reap_value(false));
+		erasure_add(e, reap ? reap->revision : 0, reap_order_encode(&order));
 	}
 	fact_key(erasure_key(e), "volume", &f->id);
 	erasure_add(e, f->revision, NULL);

@@ -8,9 +8,12 @@
  *     begun        yes                      record that it has not: a copy is only added again while it has not begun (mirrored_copies.c)
  *                  no                       delete what is there, and then the record
  *
+ * An order that is older than the replica comes from a restored metastore, and is dropped (reap_order.h).
+ *
  * Each node does this for the pools it has open; a pool that is away is seen to when it is back.
  */
 #include "control/node/node_impl.h"
+#include "control/node/reap_order.h"
 
 #include "base/log.h"
 
@@ -36,17 +39,86 @@ static int copy_delete(struct node *n, const struct fact_reap *r)
 	return pool_leave(p, err);
 }
 
+/* The table has only `begun`. OXE_DIFFERS: the record has changed since `r`. */
+static int order_read(struct node *n, const struct fact_reap *r, struct reap_order *out)
+{
+	char key[FACT_KEY_SIZE];
+	struct meta_list found;
+	struct meta *m = node_meta_enter(n);
+	if (!m)
+		return OXE_NOTREADY;
+	fact_reap_key(key, &r->pool_id, &r->volume_id);
+	int err = meta_get(m, key, &found);
+	node_meta_leave(n, err);
+	if (err)
+		return err;
+	const struct meta_entry *e = found.entries;
+	err = found.count && e->mod_revision == r->revision
+		      ? reap_order_decode(e->value, e->value_len_bytes, out)
+		      : OXE_DIFFERS;
+	meta_list_free(&found);
+	return err;
+}
+
+/* A replica that keeps nothing readable has no evidence against the order. */
+static int order_check(struct node *n, const struct fact_reap *r, const struct reap_order *order,
+		       bool *is_outdated)
+{
+	struct node_why why;
+	struct node_pool *p = pool_by_id(n, &r->pool_id);
+	int err = p ? pool_enter(p, &why) : OXE_NOTREADY;
+	if (err)
+		return err;
+	struct keepsake *kept = mem_alloc(sizeof(*kept));
+	struct view *view = mem_zalloc(sizeof(*view));
+	uint64_t revision;
+	*is_outdated = false;
+	err = pool_leave(p, keepsake_read(p->pool, &r->volume_id, kept));
+	if (!err) { /* the view second, so that it is not older than what the replica keeps */
+		err = n->views.store.get(&n->views.store, &r->volume_id, view, &revision);
+		if (!err || err == OXE_NOENT)
+			*is_outdated = reap_order_is_outdated(order, err ? 0 : view->epoch, kept);
+	} else if (err == OXE_CORRUPT) {
+		err = 0;
+	}
+	free(view);
+	free(kept);
+	return err == OXE_NOENT ? 0 : err;
+}
+
+static int order_drop(struct node *n, const struct fact_reap *r)
+{
+	int err = record(n, r, NULL);
+	if (err)
+		return err;
+	LOG_WARN("copy.reap_refused",
+		 "The metastore ordered the deletion of a replica that is newer than the order. Was the "
+		 "metastore restored from a "
+		 "backup? The replica was kept and the order dropped; see 'oxbow status'.",
+		 F_UUID("volume", &r->volume_id), F_UUID("pool", &r->pool_id));
+	node_register_kick(n); /* it is an orphan now, to be published */
+	return 0;
+}
+
 /* OXE_BUSY: it is to be looked at again. */
 static int reap_one(struct node *n, const struct fact_reap *r)
 {
-	bool yes;
+	struct reap_order order;
+	bool yes, is_outdated = false;
 	int err = view_store_has_copy(&n->views.store, &r->volume_id, &r->pool_id, &yes);
+	if (err || (yes && !r->begun))
+		return err;
+	err = order_read(n, r, &order);
+	if (!err && !yes)
+		err = order_check(n, r, &order, &is_outdated);
 	if (err)
 		return err;
-	if (yes)
-		return r->begun ? record(n, r, fact_reap_value(false)) : 0;
-	if (!r->begun)
-		return record(n, r, fact_reap_value(true));
+	if (is_outdated)
+		return order_drop(n, r);
+	if (yes || !r->begun) {
+		order.has_begun = !yes;
+		return record(n, r, reap_order_encode(&order));
+	}
 	err = copy_delete(n, r);
 	if (!err)
 		err = record(n, r, NULL);
