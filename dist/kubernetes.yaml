@@ -6,7 +6,7 @@ kind: CSIDriver
 metadata:
   name: csi.oxbow.storage
 spec:
-  attachRequired: false # a volume is attached when it is staged, by its node
+  attachRequired: false # staging takes the volume's lease, which keeps other nodes out; no attacher is needed
   podInfoOnMount: false
   fsGroupPolicy: File
   volumeLifecycleModes: [Persistent]

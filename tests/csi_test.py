@@ -65,7 +65,8 @@ class Driver:
             return call(self.types[question](**fields), timeout=120, wait_for_ready=True)
 
     def controller(self, name, /, **fields):
-        return self.ask(f"Controller/{name}", f"{name}Request", "Nothing" if name.startswith("Delete") else f"{name}Response", **fields)
+        answer = f"{name}Response" if f"{name}Response" in self.types else "Nothing"
+        return self.ask(f"Controller/{name}", f"{name}Request", answer, **fields)
 
     def node(self, name, /, **fields):
         answer = f"{name}Response" if f"{name}Response" in self.types else "Nothing"
@@ -147,7 +148,7 @@ def the_driver_says_who_it_is_and_what_it_can_do():
         expect(info.name == "csi.oxbow.storage" and info.vendor_version, f"{info}")
         expect(len(it.ask("Identity/GetPluginCapabilities", "Nothing", "GetPluginCapabilitiesResponse").capabilities) == 2, "capabilities")
         can = [c.rpc.type for c in it.ask("Controller/ControllerGetCapabilities", "Nothing", "GetCapabilitiesResponse").capabilities]
-        expect(can == [1, 5, 7, 9, 13], f"the controller can {can}")
+        expect(can == [1, 2, 5, 7, 9, 13], f"the controller can {can}")
         can = [c.rpc.type for c in it.ask("Node/NodeGetCapabilities", "Nothing", "GetCapabilitiesResponse").capabilities]
         expect(can == [1, 2, 3, 5], f"the node can {can}")
         expect(it.ask("Node/NodeGetInfo", "Nothing", "NodeGetInfoResponse").node_id, "a node has a name")

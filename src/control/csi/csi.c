@@ -176,6 +176,9 @@ const struct js *csi_volume(struct csi_call *c, const char *volume_id)
 	const struct js *volume = uuid_parse(volume_id, &id) == 0
 					  ? csi_find(c, csi_text(c, "/v1/volumes/%s", volume_id))
 					  : NULL;
+	/* This node may not have heard yet that another one has finished it. */
+	if (csi_has_prefix(csi_field(volume, "name"), CSI_UNFINISHED))
+		volume = csi_find(c, csi_text(c, "/v1/volumes/%s?home=true", volume_id));
 	const char *name = csi_field(volume, "name");
 	if (volume && !csi_has_prefix(name, CSI_DELETED) && !csi_has_prefix(name, CSI_UNFINISHED) &&
 	    strcmp(csi_field(js_get(volume, "mirror"), "state"), "deleting") != 0)
@@ -228,6 +231,17 @@ bool csi_name_check(struct csi_call *c, const char *name)
 			return csi_fail(c, CSI_INVALID, "the name contains a control character");
 	}
 	return true;
+}
+
+const char *csi_escape(struct csi_call *c, const char *text)
+{
+	char *out = csi_memory(c, 3 * strlen(text) + 1), *at = out;
+	for (const uint8_t *byte = (const uint8_t *)text; *byte; byte++) {
+		*at++ = '%';
+		*at++ = "0123456789ABCDEF"[*byte / 16];
+		*at++ = "0123456789ABCDEF"[*byte % 16];
+	}
+	return out;
 }
 
 char *csi_uuid_text(struct csi_call *c, const struct uuid *id)
@@ -320,6 +334,7 @@ CSI_VERB(probe)
 /* The enumerations of ControllerServiceCapability and NodeServiceCapability. */
 enum {
 	CREATE_DELETE_VOLUME = 1,
+	PUBLISH_UNPUBLISH_VOLUME = 2,
 	CREATE_DELETE_SNAPSHOT = 5,
 	CLONE_VOLUME = 7,
 	EXPAND_VOLUME = 9,
@@ -351,8 +366,9 @@ static void abilities_tell(struct csi_call *c, Csi__GetCapabilitiesResponse *r, 
 
 CSI_VERB(controller_capabilities)
 {
-	static const int types[] = {CREATE_DELETE_VOLUME, CREATE_DELETE_SNAPSHOT, CLONE_VOLUME, EXPAND_VOLUME,
-				    SINGLE_NODE_MULTI_WRITER};
+	static const int types[] = {CREATE_DELETE_VOLUME,   PUBLISH_UNPUBLISH_VOLUME,
+				    CREATE_DELETE_SNAPSHOT, CLONE_VOLUME,
+				    EXPAND_VOLUME,	    SINGLE_NODE_MULTI_WRITER};
 	(void)in;
 	abilities_tell(c, out, types, ARRAY_COUNT(types));
 }
@@ -399,6 +415,10 @@ static const struct csi_verb verbs[] = {
 	     node_stats, false),
 	VERB("Node", "NodeExpandVolume", node_expand_volume_request, node_expand_volume_response, node_expand,
 	     true),
+	VERB("Controller", "ControllerPublishVolume", controller_publish_volume_request, nothing,
+	     controller_publish, true),
+	VERB("Controller", "ControllerUnpublishVolume", controller_unpublish_volume_request, nothing,
+	     controller_unpublish, true),
 };
 
 const struct csi_verb *csi_verb_at(size_t index)

@@ -5,6 +5,7 @@
  *     csi_create.c       CreateVolume                                        controller: any node's daemon will do
  *     csi_controller.c   volumes validated, expanded and deleted
  *     csi_snapshot.c     snapshots, and the deleted volumes that hold them
+ *     csi_lease.c        which node may use a volume
  *     csi_request.c      capabilities, sizes and parameters, checked
  *     csi_node.c         stage, publish, expand, statistics                  node: on the node where the pod is
  *     csi_host.c         a volume's device and mounts on this host
@@ -124,6 +125,8 @@ void csi_cleanup_end(struct csi_call *c, struct csi_failure failure);
 bool csi_has_prefix(const char *text, const char *prefix);
 /* Fails the call unless the specification allows this name. */
 bool csi_name_check(struct csi_call *c, const char *name);
+/* For the target of a request. */
+const char *csi_escape(struct csi_call *c, const char *text);
 char *csi_uuid_text(struct csi_call *c, const struct uuid *id);
 /* In lower case; NULL if it is no uuid. */
 const char *csi_uuid_canonical(struct csi_call *c, const char *text);
@@ -137,6 +140,18 @@ struct uuid csi_id_variant(struct uuid id, unsigned variant);
 struct uuid csi_id_of(const char *kind, const char *name);
 /* A name that the daemon takes: this one, or one made of the id. */
 const char *csi_name_of(struct csi_call *c, const char *name, const struct uuid *id);
+
+/* ---- csi_lease.c ---- */
+
+/* This node; NULL: the call has failed. */
+const struct js *csi_node_here(struct csi_call *c);
+/* False: the daemon that showed this volume is 0.1.0. */
+bool csi_leases_exist(const struct js *volume);
+/* Reserves the lease for this node, displacing a dead holder, and returns it. NULL: the call has failed (CSI_PRECONDITION: the volume is in use).
+ * A reservation that is not used lapses after the fail-over time. */
+const struct js *csi_lease_reserve(struct csi_call *c, const char *volume_id);
+/* Leaves an assignment, and the lease of an attached host, as they are. */
+void csi_lease_unreserve(struct csi_call *c, const char *volume_id);
 
 /* ---- csi_snapshot.c ---- */
 
@@ -161,6 +176,8 @@ CSI_VERB(probe);
 CSI_VERB(controller_capabilities);
 CSI_VERB(create_volume);
 CSI_VERB(delete_volume);
+CSI_VERB(controller_publish);
+CSI_VERB(controller_unpublish);
 CSI_VERB(validate_capabilities);
 CSI_VERB(create_snapshot);
 CSI_VERB(delete_snapshot);

@@ -38,8 +38,15 @@ static void unused_check(struct csi_call *c, const char *volume_id, const struct
 {
 	const struct js *answer =
 		csi_ask(c, "GET", csi_text(c, "/v1/attachments?volume=%s", volume_id), NULL);
-	if (csi_number(volume, "open_count") || js_length(js_get(answer, "attachments")))
-		csi_fail(c, CSI_PRECONDITION, "the volume %s is in use: see 'oxbow volume clients %s'",
+	bool is_used = csi_number(volume, "open_count") || js_length(js_get(answer, "attachments"));
+	/* Asking for the lease displaces a dead holder, and is refused by a live one unless that is this node. */
+	if (!is_used && js_length(js_get(js_get(volume, "lease"), "holders"))) {
+		const struct js *holder = js_at(js_get(csi_lease_reserve(c, volume_id), "holders"), 0);
+		is_used = *csi_field(holder, "claim") || js_true(js_get(holder, "is_assigned"));
+		csi_lease_unreserve(c, volume_id);
+	}
+	if (is_used)
+		csi_fail(c, CSI_PRECONDITION, "the volume %s is in use: see 'oxbow volume show %s'",
 			 volume_id, csi_field(volume, "name"));
 }
 

@@ -79,17 +79,6 @@ static void existing_check(struct csi_call *c, const struct creation *w, const s
 		csi_fail(c, CSI_ABORTED, "a volume \"%s\" is still being deleted", w->name);
 }
 
-static const char *escaped(struct csi_call *c, const char *text)
-{
-	char *out = csi_memory(c, 3 * strlen(text) + 1), *at = out;
-	for (const uint8_t *byte = (const uint8_t *)text; *byte; byte++) {
-		*at++ = '%';
-		*at++ = "0123456789ABCDEF"[*byte / 16];
-		*at++ = "0123456789ABCDEF"[*byte % 16];
-	}
-	return out;
-}
-
 /* A clone starts in its origin's pools, so nothing else would refuse a class that cannot be met. A 0.1.0 daemon cannot be asked (404). */
 static void placement_check(struct csi_call *c, const struct csi_class *class, uint64_t size_bytes)
 {
@@ -97,8 +86,8 @@ static void placement_check(struct csi_call *c, const struct csi_class *class, u
 		csi_find(c,
 			 csi_text(c, "/v1/placement?size_bytes=%llu&replicas=%llu&spread=%s&locality=%s%s%s",
 				  (unsigned long long)size_bytes, (unsigned long long)class->replicas,
-				  escaped(c, class->spread), escaped(c, class->locality),
-				  *class->tags ? "&tags=" : "", escaped(c, class->tags)));
+				  csi_escape(c, class->spread), csi_escape(c, class->locality),
+				  *class->tags ? "&tags=" : "", csi_escape(c, class->tags)));
 }
 
 /* Posts to `target` under the temporary name and the first id that is free. */

@@ -24,6 +24,7 @@ static int ask(void *ctx, const char *method, const char *target, const struct j
 		"{\"error\":\"EXISTS\",\"message\":\"no\",\"hint\":\"yes\"}",
 		"{\"nodes\":[{\"is_this\":true}],\"associations\":[{}],\"size_bytes\":\"x\",\"mirror\":[]}",
 		"[]",
+		"{\"lease\":{\"holders\":[{}]},\"holders\":[{\"claim\":7}],\"warnings\":[\"old\",1]}",
 		"{\"snapshots\":[{\"id\":\"" ID "\",\"name\":\"csi-formatting-" ID "\"},{\"name\":\"s\"}]}",
 		"{\"id\":\"" ID "\",\"name\":\"csi-deleted-" ID "\",\"snapshots\":[]}",
 		"{\"extents\":[{\"offset_bytes\":0,\"length_bytes\":1048576,\"hole\":true}]}",
@@ -48,6 +49,9 @@ static int run(void *ctx, const char *const *words, char **output)
 		"1048576\n",
 		"size used avail\n 1 2 3\n",
 		"/a",
+		"{\"attachments\":[{\"id\":\"" ID
+		"\",\"device\":\"/dev/x\",\"state\":\"revoked\",\"owners\":[\"csi\",1]}]}",
+		"{\"error\":\"BUSY\"}",
 		"1 2 7:0 / /a rw shared:1 - ext4 /dev/x rw\n3 2 0:5 /x /b\\040c ro - devtmpfs udev rw\n4 \\7",
 		" 58 46 53 42 00\n zz",
 		"/dev/loop1 1 /dev/x\n/dev/loop2",

@@ -100,6 +100,7 @@ bool csi_host_read(struct csi_call *c, const char *volume_id, struct csi_host *o
 		return csi_fail(c, CSI_INTERNAL, "'oxbow attachment list' printed no list");
 	out->attachment = csi_element(out->attachments, "id", volume_id);
 	out->is_attached = is_attached(out->attachment);
+	out->is_revoked = strcmp(csi_field(out->attachment, "state"), "revoked") == 0;
 	/* The name of a device that is gone may have been given to another volume since. */
 	if (out->is_attached || !is_of_another(out, csi_field(out->attachment, "device")))
 		out->device = csi_field(out->attachment, "device");

@@ -22,6 +22,7 @@ struct csi_host {
 	const struct js *attachments, *attachment; /* all of this host; the volume's, or NULL */
 	const char *device;			   /* "": it has none */
 	bool is_attached;			   /* and the device works */
+	bool is_revoked;			   /* it is not, because its lease was taken away */
 	bool is_ours;				   /* CSI_OWNER is among its owners */
 	const char *loop;			   /* the read-only loop device on it, or "" */
 	struct csi_mount *mounts;		   /* all of this host */

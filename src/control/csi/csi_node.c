@@ -1,7 +1,7 @@
 /*
  * csi_node.c: a volume on the node where a pod uses it.
  *
- *     stage       the volume is served here (its home moves), attached as a disk, given a file system if it has nothing on it, and mounted
+ *     stage       the lease is taken, the volume is served here (its home moves), attached as a disk, given a file system if it has nothing on it, and mounted
  *     publish     what is staged is bound to where the pod looks
  *     unpublish   the reverse, and so does
  *     unstage
@@ -16,6 +16,7 @@
  */
 #include "control/csi/csi_host.h"
 
+#include "base/log.h"
 #include "base/prng.h"
 
 static bool is_named(struct csi_call *c, const char *volume_id, const char *path)
@@ -96,42 +97,30 @@ static bool is_publication(struct csi_call *c, const struct csi_host *host, cons
 
 /* ---- the disk ---- */
 
-/* Its home tells who has it open. A host over NVMe is connected to each node that answers for it, also to this one. */
-static bool nobody_has(struct csi_call *c, const char *volume_id)
+/* A 0.1.0 daemon grants no lease, or does not count its clients against one, but it can say how many it has. */
+static void unopened_check(struct csi_call *c, const char *volume_id)
 {
-	const struct js *volume = csi_ask(c, "GET", csi_text(c, "/v1/volumes/%s?home=true", volume_id), NULL),
-			*hosts = csi_ask(c, "GET", csi_text(c, "/v1/nvme?volume=%s", volume_id), NULL);
-	if (csi_number(volume, "open_count") || js_length(js_get(hosts, "associations")))
+	const struct js *volume = csi_ask(c, "GET", csi_text(c, "/v1/volumes/%s?home=true", volume_id), NULL);
+	if (csi_number(volume, "open_count"))
 		csi_fail(c, CSI_PRECONDITION,
 			 "the volume %s is in use elsewhere: it can be used here when that is over",
 			 volume_id);
-	return !c->code;
-}
-
-/* This node; NULL: the call has failed. */
-static const struct js *node_here(struct csi_call *c)
-{
-	const struct js *nodes = js_get(csi_ask(c, "GET", "/v1/nodes", NULL), "nodes");
-	for (size_t i = 0; i < js_length(nodes); i++)
-		if (js_true(js_get(js_at(nodes, i), "is_this")))
-			return js_at(nodes, i);
-	csi_fail(c, CSI_UNAVAILABLE, "oxbowd does not know yet which node it is");
-	return NULL;
 }
 
 /* What a pod writes takes one way less. */
 static void home_take(struct csi_call *c, const char *volume_id)
 {
-	const struct js *volume = csi_ask(c, "GET", csi_text(c, "/v1/volumes/%s", volume_id), NULL),
-			*mirror = js_get(volume, "mirror");
+	const struct js *mirror = js_get(csi_volume(c, volume_id), "mirror");
 	if (!js_is_object(mirror) || js_true(js_get(mirror, "is_here")))
 		return;
-	const struct js *node = node_here(c);
+	const struct js *node = csi_node_here(c);
 	if (strcmp(csi_field(node, "duty"), "draining") == 0)
 		return;
 	struct js *body = js_object();
 	js_set_text(body, "node", csi_field(node, "id"));
 	csi_ask(c, "POST", csi_text(c, "/v1/volumes/%s/move", volume_id), body);
+	/* NBD and ublk need the engine to run. This request waits a few seconds for it; NVMe would wait longer by itself. */
+	csi_ask_or(c, "GET", csi_text(c, "/v1/volumes/%s/extents?length_bytes=0", volume_id), NULL, 503);
 }
 
 /* Where several nodes answer for the volume it has to be NVMe: by that a disk stays when the volume is served by another. After a
@@ -141,12 +130,36 @@ static void disk_attach(struct csi_call *c, struct csi_host *host)
 	const char *id = host->volume_id;
 	if (host->is_attached && host->is_ours)
 		return;
-	if (!host->is_attached && nobody_has(c, id))
+	const char *words[12] = {"oxbow", "-o", "json", "attach", id, "--owner", CSI_OWNER, "--until-reboot"};
+	size_t count = 8;
+	if (!host->is_attached) { /* else the driver only joins the owners of an administrator's device */
+		const struct js *volume = csi_volume(c, id);
+		/* The lease comes first: a node that is refused must not have moved the primary away from the holder. */
+		const struct js *lease = csi_leases_exist(volume) ? csi_lease_reserve(c, id) : NULL;
+		if (lease)
+			words[count++] = "--exclusive";
+		else if (!c->code)
+			LOG_WARN("csi.unfenced",
+				 "This node's oxbowd is 0.1.0, so the volume is staged without a lease.",
+				 F_STR("of", id));
+		if (!lease || js_length(js_get(lease, "warnings")))
+			unopened_check(c, id);
 		home_take(c, id);
-	const struct js *volume = csi_ask(c, "GET", csi_text(c, "/v1/volumes/%s", id), NULL);
-	bool has_many = !host->is_attached && js_length(js_get(js_get(volume, "mirror"), "paths")) > 1;
-	csi_run(c, CSI_WORDS("oxbow", "attach", id, "--owner", CSI_OWNER, "--until-reboot",
-			     has_many ? "--by" : NULL, "nvme"));
+		if (js_length(js_get(js_get(csi_volume(c, id), "mirror"), "paths")) > 1) {
+			words[count++] = "--by";
+			words[count++] = "nvme";
+		}
+	}
+	const char *said = "";
+	if (csi_try(c, words, &said) != 0) {
+		const struct js *error = csi_parse(c, said);
+		const char *name = csi_field(error, "error"), *hint = csi_field(error, "hint");
+		enum csi_code code = strcmp(name, "BUSY") == 0	   ? CSI_PRECONDITION
+				     : strcmp(name, "CLOSED") == 0 ? CSI_UNAVAILABLE
+								   : CSI_INTERNAL;
+		csi_fail(c, code, "cannot attach the volume %s: %s%s%s", id,
+			 *name ? csi_field(error, "message") : said, *hint ? "; " : "", hint);
+	}
 	if (csi_host_read(c, id, host) && !host->is_attached)
 		csi_fail(c, CSI_INTERNAL, "the volume %s was attached, and is no disk here", id);
 }
@@ -163,10 +176,14 @@ static void unstage(struct csi_call *c, struct csi_host *host, const char *path)
 		    (m->is_block || *note_get(c, hash_text(c, m->target))))
 			csi_fail(c, CSI_PRECONDITION, "the volume %s is still published at %s",
 				 host->volume_id, m->target);
+	/* A revoked device may queue I/O for ever, and umount would wait for it. Nothing that it still holds may be written anyway. */
+	if (host->is_revoked)
+		csi_run(c, CSI_WORDS("oxbow", "detach", host->volume_id, "--owner", CSI_OWNER, "--force"));
 	if (staged && !csi_mount_is_foreign(host, staged))
-		csi_run(c, CSI_WORDS("umount", path));
+		csi_run(c, CSI_WORDS("umount", path, host->is_revoked ? "--lazy" : NULL));
 	csi_loop_release(c, host);
-	csi_run(c, CSI_WORDS("oxbow", "detach", host->volume_id, "--owner", CSI_OWNER));
+	if (!host->is_revoked)
+		csi_run(c, CSI_WORDS("oxbow", "detach", host->volume_id, "--owner", CSI_OWNER));
 	note_set(c, host->volume_id, NULL);
 }
 
@@ -176,6 +193,7 @@ static void stage_undo(struct csi_call *c, const char *volume_id, const char *pa
 	const struct csi_failure failure = csi_cleanup_begin(c);
 	if (csi_host_read(c, volume_id, &host))
 		unstage(c, &host, path);
+	csi_lease_unreserve(c, volume_id);
 	csi_cleanup_end(c, failure);
 }
 
@@ -192,8 +210,12 @@ static bool stage(struct csi_call *c, struct csi_host *host, const Csi__VolumeCa
 {
 	const char *id = host->volume_id;
 	const struct csi_mount *mount = csi_mount_at(host, path);
-	if (mount && csi_mount_is_of(host, mount) && !host->is_attached) {
-		unstage(c, host, path); /* the device under it has failed */
+	/* The device has failed or was revoked; or it was removed since, and only the note says whose mount that is. */
+	bool is_stale = mount && !host->is_attached &&
+			(csi_mount_is_of(host, mount) ||
+			 (note_has_path(c, note_get(c, id), path) && !csi_mount_is_foreign(host, mount)));
+	if (is_stale || host->is_revoked) {
+		unstage(c, host, path);
 		csi_host_read(c, id, host);
 		mount = csi_mount_at(host, path);
 	}
@@ -372,7 +394,7 @@ CSI_VERB(node_publish)
 						  : host.device;
 	note_set(c, hash_text(c, target), wanted);
 	if (csi_is_block(how))
-		csi_run(c, CSI_WORDS("install", "-D", "-m", "0600", "/dev/null", target));
+		csi_run(c, CSI_WORDS("install", "-DT", "-m", "0600", "/dev/null", target));
 	else
 		csi_run(c, CSI_WORDS("mkdir", "-p", target));
 	csi_run(c, CSI_WORDS("mount", "--bind", source, target));
@@ -494,5 +516,5 @@ CSI_VERB(node_info)
 {
 	Csi__NodeGetInfoResponse *r = out;
 	(void)in;
-	r->node_id = csi_text(c, "%s", csi_field(node_here(c), "name"));
+	r->node_id = csi_text(c, "%s", csi_field(csi_node_here(c), "name"));
 }
