@@ -894,6 +894,33 @@ TEST(an_engine_of_a_newer_epoch_ends_the_session_of_an_older_one)
 	world_end();
 }
 
+static void keepsake_is_reported(void)
+{
+	static struct replica_state state;
+	struct replica *r = opened(3, ENGINE), *other = opened(3, ENGINE);
+	CHECK_OK(open_as(r, 4, ENGINE, &state));
+	CHECK(state.keepsake_is_known && state.keepsake_bytes == 0);
+	CHECK_OK(r->ops->keep(r, REPLICA_KEEPSAKE_NOTE, "marks", 5));
+
+	CHECK_OK(other->ops->open(other, 0, &(struct uuid){0}, &state));
+	CHECK(state.exists && state.epoch_before == 4 && state.keepsake_is_known);
+	CHECK(state.keepsake_bytes == 5 && memcmp(state.keepsake, "marks", 5) == 0);
+	CHECK(write_pattern(other, 0, 4096, 1, 0) != 0); /* it has no session, */
+	CHECK_OK(write_pattern(r, 0, 4096, 2, 0));	 /* and has ended none */
+	other->ops->close(other);
+
+	CHECK_OK(open_as(r, 4, ENGINE, &state));
+	CHECK(state.epoch_before == 4 && state.keepsake_bytes == 5);
+	r->ops->close(r);
+}
+
+TEST(an_open_reports_the_keepsake_and_one_of_epoch_zero_does_nothing_else)
+{
+	world_start(1, NULL, false);
+	run_body(w.here, keepsake_is_reported);
+	world_end();
+}
+
 /* The bytes of the first write wait in the network until long after its session is over. */
 static void ghosts(void)
 {

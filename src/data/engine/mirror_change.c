@@ -205,6 +205,8 @@ static int view_swap(struct mirror *m, const struct view *next)
 {
 	uint64_t revision = 0;
 	change_assert(m, next);
+	while (m->progress.is_swapping)
+		mirror_pause(m, UINT64_MAX); /* it would make this swap fail */
 	if (next != &m->swap_view)
 		m->swap_view = *next;
 	m->swap_revision = m->revision;

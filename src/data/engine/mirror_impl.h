@@ -218,6 +218,7 @@ struct mirror {
 		uint64_t claim_epoch;	/* this engine's first */
 		uint64_t salvage_epoch; /* of the swap that is under way, if that is a salvage */
 		bool is_awaited, is_marking, is_recording;
+		bool is_swapping; /* the floor is on its way to the store of views */
 	} progress;
 
 	struct rt_bufpool *buffers;

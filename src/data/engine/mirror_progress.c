@@ -102,7 +102,9 @@ bool mirror_keep_view(struct mirror *m)
 		return true;
 	struct request q = {.kind = REQUEST_MARK};
 	q.mark = q.whole_mark = mark_next(m);
-	mirror_progress_changed(m); /* the floor follows in the background */
+	/* The floor follows in the background, unless this is only a new engine on a volume at rest: thousands of those may start at once. */
+	if (m->view.epoch != m->progress.claim_epoch || !regions_empty(&m->unsettled))
+		mirror_progress_changed(m);
 	return mirror_hold_ask(m, &q, in_view);
 }
 
@@ -189,48 +191,53 @@ void mirror_progress_wait(struct mirror *m, enum mirror_promise promise)
 
 /* ---- the floor in the view --------------------------------------------------------------------------------------------------- */
 
-/* This swap changes nothing that anybody waits for, so it is made beside the life fiber, and an unknown outcome holds nobody up. At worst the
- * life's next swap finds another revision, reads the view, and tries again. */
+/* This swap changes nothing that anybody waits for, so it is made beside the life fiber, and an unknown outcome holds nobody up. Should it be
+ * done later, the life's next swap finds another revision, reads the view, and tries again. */
 static void floor_swap(struct mirror *m)
 {
 	uint64_t revision = m->revision, new_revision = 0;
 	struct view *next = mem_alloc(sizeof(*next));
 	*next = m->view;
 	next->progress.floor = m->progress.floor;
+	m->progress.is_swapping = true;
 	int err = m->options.views->swap(m->options.views, next, revision, &new_revision);
+	m->progress.is_swapping = false;
 	bool is_current = m->view_is_known && m->revision == revision;
 	if (is_current && !err) {
 		m->revision = new_revision;
 		m->view.progress.floor = next->progress.floor;
 	} else if (is_current && err == OXE_DIFFERS) {
 		m->view_is_known = false;
-		mirror_kick(m);
 	}
+	mirror_kick(m);
 	free(next);
 }
 
-/* As soon as the volume is quiet, within the budget; else when it has been quiet for RECORD_QUIET_NS; and once a refill if it never is. */
+/* At once if the volume is quiet, within the budget; else when it has been quiet for RECORD_QUIET_NS; and once a refill if it never is. An engine that
+ * is being drained leaves it to the next one, whose claim it would delay. */
 static void recording_fiber(void *arg)
 {
 	struct mirror *m = arg;
 	struct mirror_progress *p = &m->progress;
-	uint64_t tried_ns = rt_now_ns(m->rt), changed_ns = tried_ns;
-	while (!mirror_over(m) && m->view.progress.floor < p->floor) {
-		uint64_t changes = p->changes;
-		mirror_rest(m, rt_now_ns(m->rt) + u64_min(m->options.mark_interval_ns, RECORD_QUIET_NS));
+	uint64_t tried_ns = rt_now_ns(m->rt), changed_ns = tried_ns, changes = p->changes_marked;
+	while (!mirror_over(m) && !m->draining && m->view.progress.floor < p->floor) {
 		uint64_t now_ns = rt_now_ns(m->rt);
 		bool is_quiet = changes == p->changes;
 		bool has_budget =
 			now_ns >= budget_ready_ns(p->record_budget_ns, RECORD_REFILL_NS, RECORD_BURST);
+		changes = p->changes;
 		changed_ns = is_quiet ? changed_ns : now_ns;
 		bool is_due = (is_quiet && has_budget) || now_ns - changed_ns >= RECORD_QUIET_NS ||
 			      now_ns - tried_ns >= RECORD_REFILL_NS;
-		if (!is_due || mirror_over(m) || !m->view_is_known || m->view.progress.floor >= p->floor)
-			continue;
-		if (has_budget)
-			budget_spend(&p->record_budget_ns, RECORD_REFILL_NS, now_ns);
-		tried_ns = changed_ns = now_ns;
-		floor_swap(m);
+		if (is_due && m->view_is_known) {
+			if (has_budget)
+				budget_spend(&p->record_budget_ns, RECORD_REFILL_NS, now_ns);
+			tried_ns = changed_ns = now_ns;
+			floor_swap(m);
+		}
+		if (m->view.progress.floor < p->floor)
+			mirror_rest(m,
+				    rt_now_ns(m->rt) + u64_min(m->options.mark_interval_ns, RECORD_QUIET_NS));
 	}
 	p->is_recording = false;
 	group_done(&m->fibers);

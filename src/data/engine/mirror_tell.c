@@ -94,7 +94,7 @@ void mirror_keep(struct mirror *m, enum pool_note_kind kind, const void *data, u
 		memcpy(kept->bytes, data, len_bytes);
 	kept->len_bytes = len_bytes;
 	kept->version++;
-	if (kind == KEEPSAKE_NOTE)
+	if (kind == KEEPSAKE_NOTE && m->claimed) /* else it is written before the gate opens */
 		mirror_progress_changed(m);
 	mirror_kick(m);
 }

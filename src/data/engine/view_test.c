@@ -43,6 +43,27 @@ TEST(a_view_comes_back_from_its_bytes_as_it_was)
 	CHECK(memcmp(bytes, bytes + len_bytes, len_bytes) == 0);
 }
 
+/* Release 0.1.0 refuses a longer view, or another version. */
+TEST(progress_marks_take_no_more_bytes_and_give_way_to_seals)
+{
+	view_make();
+	size_t len_bytes = view_encode(&view, bytes);
+	view.progress =
+		(struct view_progress){.floor = 5ull << 32, .restored_epoch = 6, .mark = 7, .whole_mark = 8};
+	CHECK_EQ(view_encode(&view, bytes + len_bytes), len_bytes);
+	CHECK(memcmp(bytes + 4, bytes + len_bytes + 4, 8) == 0); /* magic and version */
+	CHECK_OK(view_decode(bytes + len_bytes, len_bytes, &again));
+	CHECK(memcmp(&again.progress, &view.progress, sizeof(view.progress)) == 0);
+
+	for (uint8_t count = 1; count <= VIEW_SEALS_MAX; count++) {
+		view.seals[count - 1] = (struct uuid){{count}};
+		view.seal_count = count;
+		CHECK_OK(view_decode(bytes, view_encode(&view, bytes), &again));
+		CHECK(memcmp(again.seals, view.seals, count * sizeof(view.seals[0])) == 0);
+		CHECK_EQ(again.progress.floor, count <= 6 ? view.progress.floor : 0);
+	}
+}
+
 TEST(a_view_keeps_a_revert_under_way_and_the_name_of_the_last_one)
 {
 	view_make();
