@@ -167,6 +167,46 @@ def a_volume_that_is_newer_than_the_metastore_is_named_on_each_node_and_can_be_b
         expect([m.node_id() for m in machines] == ids, "the restore changed a node id")
 
 
+def a_pool_that_moved_since_the_backup_stays_with_its_new_node():
+    with site() as s:
+        before, after = machines = s.cluster(2)
+        s.back_up()
+        start_all(machines)
+        before.oxbow("pool", "export", "p0")
+        after.oxbow("pool", "import", before.disk)
+        s.restore()
+        start_all(machines)
+        wait_until(lambda: before.pool_records()["p0"]["node_id"] == after.node_id(), "the pool on its new node")
+        expect(not after.conditions() and [p["name"] for p in before.api.pools()] == [], f"{after.conditions()} {before.api.pools()}")
+
+
+def running_nodes_keep_their_ids_when_etcd_gets_its_old_records_back():
+    with etcd_running(1) as etcd, site() as s:
+        first, second = machines = [s.machine(options=[]) for _ in range(2)]
+        start_all(machines)
+        second.oxbow("cluster", "join", cluster_init(first, etcd))
+        ids, member = [m.node_id() for m in machines], etcd.members[0]
+        data, backup = os.path.join(etcd.folder, member.name), os.path.join(etcd.folder, "backup")
+        s.wait_known(machines, pools=0)
+        member.kill()
+        copy(data, backup)
+        etcd.start()
+        for machine in machines:
+            machine.kill()
+            machine.start()
+            machine.pool_make()
+        s.wait_known(machines, pools=2)
+        first.volume_make("db", "p0,p1", 2)
+        member.kill()
+        copy(backup, data)
+        etcd.start()
+        for machine in machines:
+            expect("CopiesUnknown" in machine.wait_logged("pool.condition"), machine.log_tail())
+        rebuild_meta(first, "db")
+        first.io("db", "read -P 2 0 1M")
+        expect([m.node_id() for m in machines] == ids, "the restore changed a node id")
+
+
 TESTS = [
     pools_that_a_restored_list_lacks_are_added_again_and_exported_ones_are_not,
     with_its_default_metastore_restored_too_newer_pools_and_volumes_are_named_and_can_be_brought_back,
@@ -174,6 +214,8 @@ TESTS = [
     an_old_order_to_delete_a_replica_spares_the_replica_that_was_added_since,
     an_old_deletion_spares_a_new_volume_with_the_same_id,
     a_volume_that_is_newer_than_the_metastore_is_named_on_each_node_and_can_be_brought_back,
+    a_pool_that_moved_since_the_backup_stays_with_its_new_node,
+    running_nodes_keep_their_ids_when_etcd_gets_its_old_records_back,
 ]
 
 if __name__ == "__main__":

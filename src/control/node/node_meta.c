@@ -497,6 +497,15 @@ static bool pool_untold(const struct node *n, struct fact_pool *is)
 		if (pool_differs(p, was, is))
 			return true;
 	}
+	/* Exported while the metastore was away, or since its backup. Left as open, it would make the real one look like a clone. */
+	const struct fact_pool *f;
+	list_for_each (f, &n->meta.facts.pools, link) {
+		if (f->is_open && uuid_equal(&f->node_id, &n->id) && !pool_by_id(n, &f->id)) {
+			*is = *f;
+			is->is_open = false;
+			return true;
+		}
+	}
 	return false;
 }
 
@@ -552,7 +561,11 @@ void pool_unregister(struct node *n, const struct uuid *pool_id)
 	if (!was || !uuid_equal(&was->node_id, &n->id))
 		return;
 	fact_key(key, "pool", pool_id);
-	if (node_meta_put(n, key, NULL, was->revision, "a pool", &why) != 0)
+	int err = node_meta_put(n, key, NULL, was->revision, "a pool", &why);
+	was = facts_pool(&n->meta.facts, pool_id);
+	if (err == OXE_DIFFERS && was && uuid_equal(&was->node_id, &n->id)) /* the registrar was quicker */
+		err = node_meta_put(n, key, NULL, was->revision, "a pool", &why);
+	if (err)
 		LOG_WARN("pool.still_registered", why.message, F_UUID("pool", pool_id));
 }
 
