@@ -37,6 +37,22 @@ static void daemon_print(const struct answer *ready, const struct answer *all)
 	reasons_print(js_get(ready->body, "reasons"));
 }
 
+/* What the daemon found out about its own data directory since it started. Times of one format compare as text. */
+static void notices_print(struct cli *cli, const struct answer *stats)
+{
+	struct answer answer = daemon_get(cli, "/v1/events?about=status-notice", "", "");
+	const struct js *events = js_get(answer.body, "events");
+	for (size_t i = 0; i < js_length(events); i++) {
+		const struct js *e = js_at(events, i);
+		if (strcmp(js_path_text(e, "time"), js_path_text(stats->body, "started")) < 0)
+			continue;
+		printf("%s\n", js_path_text(e, "message"));
+		if (*js_path_text(e, "hint"))
+			printf("  hint: %s\n", js_path_text(e, "hint"));
+	}
+	answer_free(&answer);
+}
+
 /* ---- volumes ------------------------------------------------------------------------------------------------------------- */
 
 /* What is wrong with it; false: nothing that is known here. Of one that another node serves only its copies are. */
@@ -153,6 +169,7 @@ int status_run(struct cli *cli)
 		json_print(&ready, all);
 	} else {
 		daemon_print(&ready, all);
+		notices_print(cli, &all[STATS]);
 		pool_conditions_print(js_get(all[POOLS].body, "pools"));
 		volumes_print(js_get(all[VOLUMES].body, "volumes"));
 		attachments_print(js_get(all[ATTACHMENTS].body, "attachments"));

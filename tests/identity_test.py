@@ -129,6 +129,7 @@ def a_clone_of_a_running_node_leaves_it_alone_and_says_what_to_do():
         still_owns(original, node_id, primary)
         expect(primary.api.volume("db")["mirror"]["epoch"] == epoch, "the clone disturbed the volume")
         expect("is a clone of node n1" in clone.wait_logged("node.id_renewed"), "the log does not name the original")
+        expect("This machine is a clone of node n1" in clone.status(), clone.status())
         original.wait_logged("node.clone_seen")
         expect("is a clone of the pool on node n1" in clone.status() and "oxbow pool export p1" in clone.status(), clone.status())
         expect(clone.oxbow("pool", "import", clone.disk, check=False).returncode != 0, "the clone's pool was imported beside the original")

@@ -121,9 +121,9 @@ static int id_renew(struct node *n, const struct facts *facts, const char *evide
 		 "This machine is a clone of node %.100s (%s), so it took a new node id and is now node "
 		 "%.110s.",
 		 original_name, evidence, n->name);
-	LOG_WARN("node.id_renewed", message, F_UUID("node", &n->id), F_UUID("former_node", &old_id),
-		 F_STR("hint",
-		       "Run 'oxbow status' here: pools that were cloned with the machine hold no replicas."));
+	LOG_WARN("node.id_renewed", message, F_UUID("node", &n->id), F_UUID("former_node", &old_id), F_NOTICE,
+		 F_STR("hint", "Give it a name of its own (oxbowd --node) and pools of its own. Pools that "
+			       "were cloned with it hold no replicas."));
 	return 0;
 }
 
@@ -341,7 +341,7 @@ static void same_node_admit(struct admission *a)
 			 "The data directory is older than this node's record in the metastore: it was "
 			 "restored from a backup. "
 			 "Check 'oxbow token list' for tokens that were revoked since.",
-			 F_UUID("node", &n->id), F_U64("registrations", identity->registrations),
+			 F_UUID("node", &n->id), F_NOTICE, F_U64("registrations", identity->registrations),
 			 F_U64("registrations_in_metastore", a->record.registrations));
 		identity->registrations = a->record.registrations;
 		identity->is_counted = false;

@@ -16,6 +16,9 @@
 
 struct node_pool;
 
+/* The field of an event that 'oxbow status' repeats until the daemon restarts. */
+#define F_NOTICE F_STR("kind", "status-notice")
+
 struct node_identity {
 	/* In pools.json. */
 	uint64_t registrations;	  /* daemon starts that have registered in a shared metastore */

@@ -71,7 +71,7 @@ static void unlisted_report(struct node *n, const char *path)
 		 "pool import %.255s",
 		 ident.name, path);
 	LOG_WARN("pool.unlisted", message, F_UUID("pool", &ident.id), F_STR("pool_name", ident.name),
-		 F_STR("path", path));
+		 F_STR("path", path), F_NOTICE);
 }
 
 static void paths_report(struct node *n, char **paths, size_t count)
@@ -117,7 +117,7 @@ void data_dir_review_start(struct node *n)
 		 "The data directory was copied or restored since the daemon last ran. If it is from a "
 		 "backup, check 'oxbow status', "
 		 "'oxbow pool list' and 'oxbow token list' for changes that were made since.",
-		 F_UUID("node", &n->id));
+		 F_UUID("node", &n->id), F_NOTICE);
 	group_add(&n->keepers, 1);
 	fiber_spawn(n->options.rt, "unlisted-pools", search_main, n);
 }
