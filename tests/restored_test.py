@@ -5,6 +5,7 @@
 """
 import glob
 import os
+import pathlib
 import sys
 
 sys.dont_write_bytecode = True
@@ -80,9 +81,32 @@ def with_its_default_metastore_restored_too_newer_pools_and_volumes_are_named_an
         machine.wait_logged("node.data_dir_copied")
         expect(f"oxbow pool import {later}" in machine.wait_logged("pool.unlisted"), "the log does not name the pool")
         expect("CopiesUnknown" in machine.wait_logged("pool.condition") and "rebuild-meta" in machine.status(), machine.status())
+        expect(f"oxbow pool import {later}" in machine.status(), machine.status())
         machine.oxbow("pool", "import", later)
         rebuild_meta(machine, "db")
         machine.io("db", "read -P 2 0 1M")
+        machine.kill()
+        machine.start()
+        expect("restored" not in machine.status(), machine.status())
+
+
+def a_disk_from_a_backup_is_served_and_named():
+    with site() as s:
+        (machine,) = s.cluster(1, options=[])
+        machine.api.volume_create("local", MIB)
+        machine.io("local", "write -P 1 0 1M")
+        machine.kill()
+        copy(machine.disk, machine.disk + ".backup")
+        machine.start()
+        expect(not machine.logged("pool.rolled_back"), "a restart was taken for a restore")
+        machine.io("local", "write -P 2 0 1M")
+        machine.oxbow("pool", "export", "p0")  # ends with a checkpoint
+        machine.oxbow("pool", "import", machine.disk)
+        machine.kill()
+        copy(machine.disk + ".backup", machine.disk)
+        machine.start()
+        expect(machine.logged("pool.rolled_back") and "Pool p0 is older than" in machine.status(), machine.status())
+        machine.io("local", "read -P 1 0 1M")
 
 
 def a_metastore_file_from_before_the_cluster_is_not_served_from():
@@ -91,9 +115,8 @@ def a_metastore_file_from_before_the_cluster_is_not_served_from():
         machine.volume_make("db", "p0", 1)
         node_id, restore = machine.node_id(), back_up(machine)
         ticket = cluster_init(machine, etcd)
-        machine.kill()  # the next engine tells its replica of the cluster before it serves
-        machine.start()
         machine.io("db", "write -P 2 0 1M")
+        wait_until(lambda: b'"cluster":' in pathlib.Path(machine.disk).read_bytes(), "the cluster's id in the replica", every_s=0.1)
         restore()
         expect("MetastoreOutdated" in machine.wait_logged("pool.condition"), machine.log_tail())
         expect("oxbow cluster join" in machine.status() and not mirror_test.serves(machine), machine.status())
@@ -210,6 +233,7 @@ def running_nodes_keep_their_ids_when_etcd_gets_its_old_records_back():
 TESTS = [
     pools_that_a_restored_list_lacks_are_added_again_and_exported_ones_are_not,
     with_its_default_metastore_restored_too_newer_pools_and_volumes_are_named_and_can_be_brought_back,
+    a_disk_from_a_backup_is_served_and_named,
     a_metastore_file_from_before_the_cluster_is_not_served_from,
     an_old_order_to_delete_a_replica_spares_the_replica_that_was_added_since,
     an_old_deletion_spares_a_new_volume_with_the_same_id,

@@ -35,7 +35,7 @@ struct node_identity {
 	bool owns_record;   /* the identity record names this instance */
 	bool is_counted;    /* `registrations` includes this start */
 	bool is_challenged; /* there may be challenges to answer */
-	bool must_save;	    /* pools.json lacks a pool's `is_duplicate` */
+	bool must_save;	    /* pools.json lacks a change of a struct pool_identity */
 	bool must_yield;    /* another daemon is the node now */
 	struct fmutex review_lock;
 };
@@ -48,10 +48,14 @@ enum pool_hold {
 };
 
 struct pool_identity {
-	enum pool_hold hold;   /* in force: the pool has no door */
-	bool is_duplicate;     /* known to be a copy. In pools.json, until a person imports the pool */
-	bool is_checked;       /* `is_ahead` is up to date */
-	bool is_ahead;	       /* of the metastore: POOL_HOLD_OLD_METASTORE */
+	enum pool_hold hold;	    /* in force: the pool has no door */
+	bool is_duplicate;	    /* known to be a copy. In pools.json, until a person imports the pool */
+	bool is_checked;	    /* `is_ahead` is up to date */
+	bool is_ahead;		    /* of the metastore: POOL_HOLD_OLD_METASTORE */
+	bool has_failed;	    /* since the daemon started */
+	struct uuid boot_id;	    /* that its door was opened with */
+	uint64_t generation;	    /* of its superblock, at least. In pools.json */
+	uint64_t generation_due_ns; /* when a later one may be saved */
 	size_t orphans_logged; /* replicas that the metastore does not know, when they were last counted */
 	uint64_t contested_since_ns; /* another living node has had it open since then; 0: none has */
 };
@@ -80,6 +84,8 @@ bool pools_need_review(const struct node *n);
 void pool_metastore_check(struct node_pool *p, struct pool *pool);
 /* Gives a pool that was just opened its door, or puts it on hold. Does not suspend. */
 void pool_door_open(struct node_pool *p);
+/* Of a pool that was just opened: is the disk older than it was when it was last open here? Does not suspend. */
+void pool_rollback_check(struct node_pool *p);
 /* A person says that this is the real pool, which no other node has open. With n->membership. */
 OX_CHECKED int pool_hold_override(struct node_pool *p, struct node_why *why);
 /* A volume's record as its replicas keep it: with the cluster that it belongs to. To be free()d. Does not suspend. */

@@ -1,5 +1,5 @@
 /*
- * node_identity_pools.c: open pools whose replicas must not be used.
+ * node_identity_pools.c: open pools that are clones, or older or newer than what is known of them.
  *
  * A pool on hold has no door: no engine opens a replica in it, nothing in it is reaped, and the metastore does not hear of
  * it as open. Its local volumes are served, since no other node has anything to do with them.
@@ -13,11 +13,13 @@
 #include "control/node/node_cluster.h"
 #include "control/node/node_impl.h"
 
+#include "base/log.h"
 #include "control/js.h"
 
 #include <stdio.h>
 
-#define SAMPLE_MAX 16u /* every replica is told of a move to etcd, so a few are evidence enough */
+#define GENERATION_NS (60 * NS_PER_S) /* a busy pool rewrites pools.json this often at most */
+#define SAMPLE_MAX    16u /* every replica is told of a move to etcd, so a few are evidence enough */
 
 /* ---- a metastore file from before the cluster ------------------------------------------------------------------------ */
 
@@ -89,6 +91,40 @@ void pool_metastore_check(struct node_pool *p, struct pool *pool)
 		metastore_check(p, pool);
 }
 
+/* ---- a disk from a backup -------------------------------------------------------------------------------------------- */
+
+/* It is served all the same: a local volume has nothing newer to be resynced from, and replicas are checked by their engines. */
+void pool_rollback_check(struct node_pool *p)
+{
+	char message[480];
+	uint64_t generation = pool_ident(p->pool)->generation;
+	if (generation >= p->identity.generation)
+		return;
+	snprintf(message, sizeof(message),
+		 "Pool %s is older than when it was last open here (checkpoint %llu, was %llu). If the disk "
+		 "was restored from a backup, "
+		 "volumes that have no replica elsewhere hold the backup's data.",
+		 p->name, (unsigned long long)generation, (unsigned long long)p->identity.generation);
+	LOG_WARN("pool.rolled_back", message, F_STR("pool_name", p->name), F_UUID("pool", &p->id),
+		 F_STR("path", p->path), F_NOTICE);
+	p->identity.generation = generation;
+	p->node->identity.must_save = true;
+}
+
+static void generations_note(struct node *n)
+{
+	struct node_pool *p;
+	uint64_t now_ns = rt_now_ns(n->options.rt);
+	list_for_each (p, &n->pools, link) {
+		uint64_t generation = pool_is_open(p) ? pool_ident(p->pool)->generation : 0;
+		if (generation <= p->identity.generation || now_ns < p->identity.generation_due_ns)
+			continue;
+		p->identity.generation = generation;
+		p->identity.generation_due_ns = now_ns + GENERATION_NS;
+		n->identity.must_save = true;
+	}
+}
+
 /* ---- holds ----------------------------------------------------------------------------------------------------------- */
 
 static bool is_contested(const struct node_pool *p)
@@ -144,7 +180,7 @@ void pool_door_open(struct node_pool *p)
 		hold_explain(p);
 		return;
 	}
-	p->door = replica_door_new(p->pool, &p->node->options.boot_id);
+	p->door = replica_door_new(p->pool, &p->identity.boot_id);
 	condition_clear(p);
 }
 
@@ -209,6 +245,7 @@ void pools_review(struct node *n)
 		pool_review(p);
 		pool_leave(p, 0);
 	}
+	generations_note(n);
 	fmutex_unlock(&n->identity.review_lock);
 }
 

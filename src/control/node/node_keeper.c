@@ -208,6 +208,9 @@ void pool_opened(struct node_pool *p, struct rt_disk *disk, struct pool *pool, u
 	pool_stats(pool, &stats);
 	damage_look(p, &stats);
 	engines_add_pool(n->options.engines, pool);
+	/* V11: a disk that failed may have lost its cache, as if its machine had been off. */
+	p->identity.boot_id = p->identity.has_failed ? rt_random_uuid(n->options.rt) : n->options.boot_id;
+	pool_rollback_check(p);
 	pool_door_open(p);
 	node_register_kick(n);
 	reaper_kick(n);
@@ -294,7 +297,7 @@ static int pool_shut(struct node_pool *p)
 	if (err == OXE_BUSY) {
 		engines_add_pool(n->options.engines, p->pool);
 		if (p->identity.hold == POOL_HOLD_NONE)
-			p->door = replica_door_new(p->pool, &n->options.boot_id);
+			p->door = replica_door_new(p->pool, &p->identity.boot_id);
 		return err;
 	}
 	p->pool = NULL;
@@ -311,6 +314,7 @@ static void pool_try_close(struct node_pool *p)
 	struct node_platform *platform = &p->node->options.platform;
 	condition_set(p, "DeviceFailed", "a device error stopped the pool; it is closed and opened again",
 		      DEVICE_HINT);
+	p->identity.has_failed = true;
 	if (platform->pool_evict)
 		platform->pool_evict(platform->ctx, p->name);
 	int err = pool_shut(p);

@@ -207,6 +207,7 @@ static int pool_adopt(struct node *n, struct rt_disk *disk, const char *path, st
 	uint64_t open_ns = rt_now_exact_ns(n->options.rt) - start_ns;
 	struct node_pool *p = node_pool_new(n, &pool_ident(pool)->id, pool_ident(pool)->name, path);
 	p->keeper.state = KEEPER_OPENING;
+	p->identity.generation = pool_ident(pool)->generation;
 	list_add_tail(&n->pools, &p->link);
 	err = node_state_save(n, why);
 	if (err) {

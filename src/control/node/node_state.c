@@ -57,6 +57,7 @@ static int pool_entry_load(struct node *n, const struct js *entry)
 		return OXE_CORRUPT;
 	struct node_pool *p = node_pool_new(n, &id, name, path);
 	p->identity.is_duplicate = js_true(js_get(entry, "is_duplicate"));
+	js_u64(js_get(entry, "checkpoint"), &p->identity.generation);
 	list_add_tail(&n->pools, &p->link);
 	return 0;
 }
@@ -127,6 +128,7 @@ static struct js *pool_entry(const struct node_pool *p)
 	js_set_uuid(entry, "id", &p->id);
 	js_set_text(entry, "name", p->name);
 	js_set_text(entry, "path", p->path);
+	js_set_u64(entry, "checkpoint", p->identity.generation);
 	if (p->identity.is_duplicate)
 		js_set_bool(entry, "is_duplicate", true);
 	return entry;
