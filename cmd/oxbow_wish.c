@@ -42,8 +42,10 @@ int volume_set(struct cli *cli)
 
 /* ---- why ------------------------------------------------------------------------------------------------------------------ */
 
-static const char *role_tell(const char *role)
+static const char *role_tell(const char *role, const char *why)
 {
+	if (strcmp(role, "member") == 0 && *why) /* it cannot be reached, or went back in time */
+		return "listed as up to date";
 	return strcmp(role, "member") == 0    ? "up to date"
 	       : strcmp(role, "joining") == 0 ? "being filled"
 					      : role;
@@ -55,7 +57,8 @@ static void copies_tell(const struct js *copies)
 		const struct js *c = js_at(copies, i);
 		const char *why = js_path_text(c, "why");
 		printf("  its copy in pool %s on node %s is %s%s%s\n", js_path_text(c, "pool"),
-		       js_path_text(c, "node"), role_tell(js_path_text(c, "role")), *why ? ": " : "", why);
+		       js_path_text(c, "node"), role_tell(js_path_text(c, "role"), why), *why ? ": " : "",
+		       why);
 	}
 }
 
