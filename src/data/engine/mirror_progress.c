@@ -22,6 +22,8 @@
 #define RECORD_QUIET_NS	      (15 * NS_PER_S)
 #define RECORD_REFILL_NS      (60 * NS_PER_S)
 
+#define FIRST_CLAIM_EPOCH 2u /* a volume is created with epoch 1 */
+
 /* A budget is the time at which it is full again. */
 static uint64_t budget_ready_ns(uint64_t budget_ns, uint64_t refill_ns, uint32_t burst)
 {
@@ -103,7 +105,9 @@ bool mirror_keep_view(struct mirror *m)
 	struct request q = {.kind = REQUEST_MARK};
 	q.mark = q.whole_mark = mark_next(m);
 	/* The floor follows in the background, unless this is only a new engine on a volume at rest: thousands of those may start at once. */
-	if (m->view.epoch != m->progress.claim_epoch || !regions_empty(&m->unsettled))
+	bool has_unmarked_past = !m->progress.floor &&
+				 m->progress.claim_epoch > FIRST_CLAIM_EPOCH; /* under release 0.1.0, say */
+	if (m->view.epoch != m->progress.claim_epoch || !regions_empty(&m->unsettled) || has_unmarked_past)
 		mirror_progress_changed(m);
 	return mirror_hold_ask(m, &q, in_view);
 }

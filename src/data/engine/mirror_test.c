@@ -3794,6 +3794,48 @@ MIRROR_TEST(2, after_the_view_went_back_a_replica_that_cannot_report_its_own_is_
 	is_resynced(w, 0, 2);
 }
 
+MIRROR_TEST(2, a_view_that_went_back_unnoticed_stops_the_volume_when_the_witness_returns)
+{
+	static struct view old;
+	struct mirror_status status;
+	marks_begin(w);
+	is_written(w, 1);
+	old = w->view;
+	goes_away(w, 0);
+	for (int i = 0; i < 10; i++)
+		mirror_again(w);
+	is_written(w, 2);
+	mirror_close(w->m);
+	w->view = old;
+	w->places[0].away = false;
+	w->places[1].away = true;
+	engines_run(w);
+	is_written(w, 3);
+	w->places[1].away = false;
+	fiber_sleep(5 * NS_PER_S);
+	CHECK_ERR(mirror_wait(w->m, 0), OXE_FENCED);
+	mirror_close(w->m);
+	engines_run(w);
+	stays_unavailable(w, &status);
+	CHECK(status.copies[1].is_ahead && copy_reads_as(w, 0, 0, 3) && copy_reads_as(w, 1, 0, 2));
+	CHECK_OK(mirror_salvage(w->m, &w->places[1].pool_id));
+	is_resynced(w, 0, 2);
+}
+
+MIRROR_TEST(2, an_image_from_before_there_were_marks_is_stale_without_another_write)
+{
+	struct uuid id = an_id(VOLUME_ID);
+	is_written(w, 2);
+	fiber_sleep(10 * NS_PER_S);
+	marks_begin(w);
+	fiber_sleep(NS_PER_S);
+	mirror_close(w->m);
+	copy_changes(w, 0, 0, 1);
+	CHECK_OK(pool_note_set(w->places[0].pool, &id, KEEPSAKE_NOTE, "", 0));
+	mirror_up(w);
+	is_resynced(w, 0, 2);
+}
+
 MIRROR_TEST(2, a_running_engine_puts_its_view_back_when_the_store_went_back)
 {
 	store_goes_back(w);
