@@ -3,9 +3,13 @@
 
     tests/restored_test.py [NAME ...]
 """
+import base64
+import contextlib
 import glob
+import json
 import os
 import pathlib
+import subprocess
 import sys
 
 sys.dont_write_bytecode = True
@@ -29,6 +33,24 @@ def back_up(machine, name=""):
         copy(backup, path)
         machine.process = machine.spawn()
     return restore
+
+
+def etcd_back_up(etcd):
+    """Of an etcd with one member. Returns what restores it."""
+    (member,) = etcd.members
+    data, backup = os.path.join(etcd.folder, member.name), os.path.join(etcd.folder, "backup")
+
+    def copy_while_stopped(source, target):
+        member.kill()
+        copy(source, target)
+        etcd.start()
+    copy_while_stopped(data, backup)
+    return lambda: copy_while_stopped(backup, data)
+
+
+def etcd_call(etcd, verb, request):
+    command = ["curl", "-s", "--fail", "--cacert", etcd.pem, "--cert", etcd.pem, f"{etcd.endpoints}/v3/kv/{verb}"]
+    return json.loads(subprocess.run([*command, "-d", json.dumps(request)], capture_output=True, check=True, timeout=60).stdout)
 
 
 def rebuild_meta(machine, volume):
@@ -174,6 +196,45 @@ def an_old_deletion_spares_a_new_volume_with_the_same_id():
         other.io("db", "read -P 2 0 1M")
 
 
+def a_volume_that_was_being_deleted_spares_a_new_volume_with_the_same_id():
+    with etcd_running(1) as etcd, site() as s:
+        (machine,) = s.cluster(1, options=[])
+        cluster_init(machine, etcd)
+        volume_id = machine.volume_make("db", "p0", 1)
+        machine.kill()
+        key = base64.b64encode(f"oxbow/volume/{volume_id}".encode()).decode()
+        record = json.loads(base64.b64decode(etcd_call(etcd, "range", {"key": key})["kvs"][0]["value"]))
+        record["state"] = "deleting"  # as a crash in the middle of a deletion leaves it
+        etcd_call(etcd, "put", {"key": key, "value": base64.b64encode(json.dumps(record).encode()).decode()})
+        restore = etcd_back_up(etcd)
+        machine.start()
+        machine.wait_logged("copy.reaped")
+        machine.volume_make("db", "p0", 2, id=volume_id)
+        machine.kill()
+        restore()
+        machine.start()
+        machine.wait_logged("copy.reap_refused")
+        rebuild_meta(machine, "db")
+        machine.io("db", "read -P 2 0 1M")
+
+
+def a_volume_that_was_being_created_keeps_what_was_written_since():
+    with site() as s:
+        primary, other = machines = s.cluster(2)
+        other.kill()
+        with contextlib.suppress(harness.Refused):  # it cannot be finished without the other node
+            primary.api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": MIB, "copies": "p0,p1"})
+        expect(primary.api.volume("db")["mirror"]["state"] == "creating", f"{primary.api.volume('db')}")
+        s.back_up()
+        start_all(machines)
+        wait_until(lambda: mirror_test.serves(primary), "service")
+        primary.io("db", "write -P 2 0 1M")
+        s.restore()
+        start_all(machines)
+        wait_until(lambda: mirror_test.serves(primary), "service")
+        primary.io("db", "read -P 2 0 1M")
+
+
 def a_volume_that_is_newer_than_the_metastore_is_named_on_each_node_and_can_be_brought_back():
     with site() as s:
         primary, _ = machines = s.cluster(2)
@@ -208,21 +269,15 @@ def running_nodes_keep_their_ids_when_etcd_gets_its_old_records_back():
         first, second = machines = [s.machine(options=[]) for _ in range(2)]
         start_all(machines)
         second.oxbow("cluster", "join", cluster_init(first, etcd))
-        ids, member = [m.node_id() for m in machines], etcd.members[0]
-        data, backup = os.path.join(etcd.folder, member.name), os.path.join(etcd.folder, "backup")
         s.wait_known(machines, pools=0)
-        member.kill()
-        copy(data, backup)
-        etcd.start()
+        ids, restore = [m.node_id() for m in machines], etcd_back_up(etcd)
         for machine in machines:
             machine.kill()
             machine.start()
             machine.pool_make()
         s.wait_known(machines, pools=2)
         first.volume_make("db", "p0,p1", 2)
-        member.kill()
-        copy(backup, data)
-        etcd.start()
+        restore()
         for machine in machines:
             expect("CopiesUnknown" in machine.wait_logged("pool.condition"), machine.log_tail())
         rebuild_meta(first, "db")
@@ -237,6 +292,8 @@ TESTS = [
     a_metastore_file_from_before_the_cluster_is_not_served_from,
     an_old_order_to_delete_a_replica_spares_the_replica_that_was_added_since,
     an_old_deletion_spares_a_new_volume_with_the_same_id,
+    a_volume_that_was_being_deleted_spares_a_new_volume_with_the_same_id,
+    a_volume_that_was_being_created_keeps_what_was_written_since,
     a_volume_that_is_newer_than_the_metastore_is_named_on_each_node_and_can_be_brought_back,
     a_pool_that_moved_since_the_backup_stays_with_its_new_node,
     running_nodes_keep_their_ids_when_etcd_gets_its_old_records_back,
