@@ -80,6 +80,7 @@ crowd: deps         ## operators who ask three daemons under ASan for everything
 compat: deps        ## daemons of 0.1.0, built from git history, and of this tree replicate to each other; OXBOW_OLD_BIN: prebuilt ones
 	@scripts/build release
 	@tests/mixed_versions_test.py
+	@OXBOW_OLD_BIN=$${OXBOW_OLD_BIN:-$$(tests/released/build 0.1.0)} tests/csi_safety_test.py released_driver
 
 arm64:              ## cross-compile for arm64 and run the unit tests under qemu-user
 	@scripts/deps build arm64
