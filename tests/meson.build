@@ -44,6 +44,7 @@ nodes_double_dep = declare_dependency(dependencies: [manager_dep, facts_double_d
     dependencies: [manager_dep, replica_server_dep, sim_dep, test_dep]))
 test('nodes_sim', executable('nodes_sim_test', 'nodes_sim_test.c', 'nodes_clients.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 240, env: killed_processes)
 test('attached_sim', executable('attached_sim_test', 'attached_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', env: killed_processes)
+test('lease_sim', executable('lease_sim_test', 'lease_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 240, env: killed_processes)
 test('adopt_sim', executable('adopt_sim_test', 'adopt_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 120, env: killed_processes)
 test('nodes_story', executable('nodes_story_test', 'nodes_story_test.c', dependencies: [nodes_double_dep, api_dep]), suite: 'unit', env: killed_processes)
 test('wishes_sim', executable('wishes_sim_test', 'wishes_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 120, env: killed_processes)

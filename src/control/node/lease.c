@@ -84,6 +84,9 @@ int lease_acquire(struct lease *l, const struct lease_request *request, uint32_t
 	struct lease_holder granted = request->holder;
 	if (!uuid_is_nil(&granted.token)) {
 		const struct lease_holder *h = lease_holder_of(l, &granted.token);
+		if (h && !uuid_is_nil(&h->node_id) && !uuid_is_nil(&granted.node_id) &&
+		    !uuid_equal(&h->node_id, &granted.node_id))
+			return OXE_REVOKED; /* a clone of the holder's machine has inherited its token */
 		if (h) {
 			*index = (uint32_t)(h - l->holders);
 			return 0;

@@ -78,6 +78,14 @@ TEST(a_displaced_generation_stays_refused_after_its_successor_has_left)
 	CHECK_ERR(lease_check(&l, &old), OXE_REVOKED);
 }
 
+TEST(a_token_is_not_confirmed_for_another_node)
+{
+	struct lease l = {0};
+	const struct lease_request confirm = {.holder.token = take(&l, 1, 11, NONE_STALE)};
+	CHECK_OK(refusal(&l, confirm, 1, 11));
+	CHECK_ERR(refusal(&l, confirm, 2, 11), OXE_REVOKED);
+}
+
 TEST(shared_holders_admit_each_other_up_to_the_limit_and_block_an_exclusive_one)
 {
 	const struct lease_request shared = {.is_shared = true};

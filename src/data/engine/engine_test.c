@@ -372,3 +372,86 @@ WITH_POOLS(calls_in_flight_are_bounded_and_the_rest_wait_their_turn)
 	CHECK_EQ(stats_of("tank/disk")->ops[ENGINE_READ], 3000);
 	engine_close(busy);
 }
+
+/* ---- leases (V13) -------------------------------------------------------------------------------------------------------- */
+
+static const struct uuid first_token = {{1}}, second_token = {{2}};
+static struct uuid holder_token;
+
+static int holder_check(void *ctx, const struct uuid *volume_id, const struct uuid *token)
+{
+	(void)ctx;
+	(void)volume_id;
+	if (uuid_equal(token, &holder_token))
+		return 0;
+	return uuid_is_nil(token) ? OXE_BUSY : OXE_REVOKED;
+}
+
+static void revocation_count(void *ctx)
+{
+	++*(unsigned *)ctx;
+}
+
+static struct engine *holder_open(const struct uuid *token, unsigned *revocations)
+{
+	struct engine *e;
+	holder_token = *token;
+	engines_lease_policy_set(t.set, &(struct engine_lease_policy){.check = holder_check});
+	CHECK_OK(engine_open(t.set, "disk", &e));
+	CHECK_OK(engine_admit(e, &(struct engine_client){
+					 .token = *token, .revoked = revocation_count, .ctx = revocations}));
+	return e;
+}
+
+static void old_block_write(void *e)
+{
+	static const uint8_t block[512] = {'o'};
+	CHECK_OK(engine_write(e, block, 0, sizeof(block), 0));
+}
+
+WITH_POOLS(a_successor_waits_for_the_writes_that_a_revoked_client_has_in_flight)
+{
+	uint8_t block[512] = {'n'};
+	unsigned revocations = 0;
+	struct engine *old = holder_open(&first_token, &revocations);
+	pool_double_delay(t.tank, NS_PER_S);
+	fiber_spawn(t.rt, "old", old_block_write, old);
+	fiber_sleep(NS_PER_MS);
+	pool_double_delay(t.tank, 0);
+
+	struct engine *next = holder_open(&second_token, &revocations);
+	CHECK_EQ(revocations, 1);
+	CHECK_ERR(engines_lease_drain(t.set, &t.disk, rt_now_ns(t.rt) + NS_PER_MS), OXE_TIMEOUT);
+	CHECK_OK(engine_write(next, block, 0, sizeof(block), 0));
+	fiber_sleep(2 * NS_PER_S);
+	CHECK_OK(engine_read(next, block, 0, sizeof(block)));
+	CHECK_EQ(block[0], 'n');
+	engine_close(old);
+	engine_close(next);
+}
+
+WITH_POOLS(a_revoked_client_is_refused_for_good_and_one_without_a_token_only_reads)
+{
+	uint8_t block[512] = {0};
+	unsigned revocations = 0;
+	struct engine *old = holder_open(&first_token, &revocations), *unannounced, *reader;
+	holder_token = second_token;
+	engines_lease_changed(t.set, &t.disk);
+	holder_token = first_token;
+	engines_lease_changed(t.set, NULL);
+	CHECK_ERR(engine_write(old, block, 0, sizeof(block), 0), OXE_REVOKED);
+	CHECK_ERR(engine_zero(old, 0, 4096, 0), OXE_REVOKED);
+	CHECK_ERR(engine_trim(old, 0, 4096), OXE_REVOKED);
+	CHECK_ERR(engine_flush(old), OXE_REVOKED);
+	CHECK_ERR(engine_read(old, block, 0, sizeof(block)), OXE_REVOKED);
+
+	CHECK_OK(engine_open(t.set, "disk", &unannounced));
+	CHECK_ERR(engine_write(unannounced, block, 0, sizeof(block), 0), OXE_BUSY);
+	CHECK_OK(engine_open(t.set, "disk", &reader));
+	CHECK_OK(engine_admit(reader, &(struct engine_client){.accepts_read_only = true}));
+	CHECK_OK(engine_read(reader, block, 0, sizeof(block)));
+	CHECK_ERR(engine_write(reader, block, 0, sizeof(block), 0), OXE_ROFS);
+	engine_close(old);
+	engine_close(unannounced);
+	engine_close(reader);
+}
