@@ -7,6 +7,8 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#define LOOK_TIMEOUT_MS 3000
+
 /* Takes the body, which may be NULL. */
 static void volume_call(struct attach *a, const struct attach_record *r, const char *method, const char *rest,
 			struct js *body, struct answer *out)
@@ -85,13 +87,18 @@ static int release(struct attach *a, const struct attach_record *r)
 	return err;
 }
 
+/* Listing attachments must work while the daemon is frozen, so it is waited for briefly, and only once. */
 static bool is_revoked(struct attach *a, const struct attach_record *r)
 {
+	static bool is_unreachable;
 	struct answer answer;
 	struct uuid token;
-	if (uuid_parse(r->lease_token, &token))
+	if (is_unreachable || uuid_parse(r->lease_token, &token))
 		return false;
+	client_time_limit_set(attach_client(a), LOOK_TIMEOUT_MS);
 	volume_call(a, r, "GET", "", NULL, &answer);
+	client_time_limit_set(attach_client(a), 0);
+	is_unreachable = answer.status == 0;
 	const struct js *holders = js_path(answer.body, "lease.holders");
 	bool is_gone = lease_token_generation(&token) <= js_path_u64(answer.body, "lease.generation");
 	for (size_t i = 0; i < js_length(holders); i++)

@@ -16,6 +16,7 @@ struct client {
 	bool is_far; /* a URL, and not a socket's path */
 	void (*on_wait)(void *ctx);
 	void *on_wait_ctx;
+	long limit_ms;
 };
 
 bool client_prove_with(const struct client_proof *with)
@@ -125,6 +126,7 @@ static void request_prepare(struct client *c, const char *method, const char *ur
 			    struct curl_slist *headers, struct answer *out)
 {
 	curl_easy_reset(c->curl);
+	curl_easy_setopt(c->curl, CURLOPT_TIMEOUT_MS, c->limit_ms);
 	place_prepare(c);
 	curl_easy_setopt(c->curl, CURLOPT_URL, url);
 	curl_easy_setopt(c->curl, CURLOPT_PATH_AS_IS, 1L);
@@ -198,6 +200,11 @@ static void call_with_retries(struct client *c, const char *method, const char *
 	curl_slist_free_all(headers);
 	if (code != CURLE_OK)
 		snprintf(out->why, sizeof(out->why), "%s", curl_easy_strerror(code));
+}
+
+void client_time_limit_set(struct client *c, long limit_ms)
+{
+	c->limit_ms = limit_ms;
 }
 
 void client_call(struct client *c, const char *method, const char *target, const struct js *body,

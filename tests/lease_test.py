@@ -8,6 +8,7 @@ tests/lease_kernel_test.py has NVMe/TCP and ublk. Needs root, FUSE and loop devi
 import concurrent.futures
 import contextlib
 import os
+import signal
 import sqlite3
 import sys
 import time
@@ -264,6 +265,8 @@ def a_revoked_host_attaches_anew_only_after_it_has_dropped_its_device():
         host.oxbow("attachment", "reap")
         expect(daemon.api.call("GET", LEASE)["mode"] == "none", "the volume was taken back without anybody asking")
         expect(device_writes(host.attach("db", "--exclusive")["device"]), "it cannot attach anew")
+        daemon.process.send_signal(signal.SIGSTOP)
+        expect(host.listed()[0]["state"] == "attached", "a frozen daemon keeps attachments from being listed")
         daemon.kill()
         expect("not released" in host.refused("detach", "db")["message"], "a lease that stays was not mentioned")
         daemon.start()
