@@ -19,8 +19,8 @@ import cluster_test  # noqa: E402
 import csi_test  # noqa: E402
 import guest  # noqa: E402
 import harness  # noqa: E402
-from csi_safety_test import SIZE, expect_code, expect_no_stage, pairs, replaced, snapshot_of  # noqa: E402
-from csi_test import FILES, Driver, Pod, create  # noqa: E402
+from csi_safety_test import SIZE, expect_code, expect_no_stage, is_writable, pairs, replaced, snapshot_of  # noqa: E402
+from csi_test import DISK, FILES, Driver, Pod, create  # noqa: E402
 from harness import expect, wait_until  # noqa: E402
 
 
@@ -167,6 +167,10 @@ def by_nvme_an_unpublished_node_is_cut_off_and_its_dead_mount_is_replaced():
         pod.write("again")
         it.node("NodeUnstageVolume", **pod.stage)
         expect(not host.listed() and not os.path.ismount(pod.path), "something is left")
+        disk = Pod(it, create(it, "disk", SIZE), DISK, name="disk")
+        disk.begin(readonly=True)
+        expect(not is_writable(disk.path), "a read-only NVMe device takes writes")
+        disk.end()
         it.kill()
 
 
