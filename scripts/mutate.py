@@ -288,7 +288,7 @@ def options_parse() -> argparse.Namespace:
     parser.add_argument("ids", nargs="*", metavar="ID", help="only these mutants")
     parser.add_argument("--count", type=int, default=200, help="size of the sample (%(default)s)")
     parser.add_argument("--skip", type=int, default=0, help="begin the sample after this many mutants, to get a new one")
-    parser.add_argument("--seeds", type=int, default=100, help="seeds whose coverage is measured (%(default)s); a fifth as many with --wire")
+    parser.add_argument("--seeds", type=int, default=100, help="seeds whose coverage is measured (%(default)s); a fifth with --wire")
     parser.add_argument("--tries", type=int, default=24, help="of those that reach a mutant, how many are run (%(default)s)")
     parser.add_argument("--survivors", action="store_true", help="run only those that survived before and have no label")
     parser.add_argument("--report", action="store_true", help="run nothing; print the results so far")
