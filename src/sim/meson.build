@@ -7,7 +7,7 @@ test('sim', executable('sim_test', 'sim_test.c', dependencies: [sim_dep, test_de
 
 # The pool checker: clients, model, crash states. Linked with the store, or with the store that has bugs planted.
 sim_pool_lib = static_library('sim_pool',
-  'pool_content.c', 'pool_damage.c', 'pool_model.c', 'pool_mutants.c', 'pool_run.c', 'pool_value.c', 'pool_work.c',
+  'pool_content.c', 'pool_damage.c', 'pool_model.c', 'pool_mutants.c', 'pool_run.c', 'pool_spread.c', 'pool_value.c', 'pool_work.c',
   c_args: '-DOXBOW_MUTANTS', # it reads pools that are narrow, too
   include_directories: inc, dependencies: sim_dep, override_options: busy)
 sim_pool_dep = declare_dependency(link_with: sim_pool_lib, dependencies: sim_dep, include_directories: inc)

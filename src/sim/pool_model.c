@@ -92,6 +92,16 @@ void model_snapshot_gone(struct model_volume *v, struct model_snapshot *s)
 	model_snapshot_drop(s);
 }
 
+/* As volume_get_any, with the size in the model's terms. */
+static int volume_look(const struct model *m, const struct pool *pool, const struct uuid *id,
+		       struct volume_info *info)
+{
+	int err = volume_get_any(pool, id, info);
+	if (!err)
+		info->size_bytes = spread_model_size(&m->spread, info->size_bytes);
+	return err;
+}
+
 /* A head that is lost has no id. Then the size tells, or nothing does, and nothing of the volume can be read. */
 static bool has_grafted(const struct model_volume *v, const struct volume_info *info)
 {
@@ -131,7 +141,7 @@ void model_graft_end(struct model *m, struct model_volume *v, bool happened)
 void model_graft_decide(struct model *m, struct model_volume *v, const struct pool *pool)
 {
 	struct volume_info info;
-	if (v->grafted && volume_get_any(pool, &v->id, &info) == 0)
+	if (v->grafted && volume_look(m, pool, &v->id, &info) == 0)
 		model_graft_end(m, v, has_grafted(v, &info));
 }
 
@@ -208,28 +218,30 @@ void model_usage_most(const struct model *m, const struct model_volume *v, const
 /* ---- reading ------------------------------------------------------------------------------------------------------------- */
 
 /* 0 with TAG_LOST, OXE_BUSY if it has been written meanwhile, or what the device said. */
-static int lost_look(struct vol *vol, uint8_t *data, uint64_t first, int err)
+static int lost_look(struct vol *vol, uint8_t *data, uint64_t first, uint64_t offset_bytes, int err)
 {
 	struct vol_extent e;
 	size_t count = 0;
-	int extents_err = vol_extents(vol, NULL, first * VALUE_BYTES, POOL_BLOCK_BYTES, &e, 1, &count);
+	int extents_err = vol_extents(vol, NULL, offset_bytes, POOL_BLOCK_BYTES, &e, 1, &count);
 	if (extents_err || !(e.flags & VOL_EXTENT_LOST))
 		return extents_err || err != OXE_IO ? err : OXE_BUSY;
 	value_fill(data, first, CONTENT_BLOCK_SECTORS, TAG_LOST);
 	return 0;
 }
 
-int model_read(struct vol *vol, uint8_t *data, uint64_t first, uint64_t count)
+int model_read(const struct model *m, struct vol *vol, uint8_t *data, uint64_t first, uint64_t count)
 {
-	int err = vol_read(vol, data, first * VALUE_BYTES, count * VALUE_BYTES);
+	uint64_t offset_bytes = spread_offset(&m->spread, first);
+	int err = vol_read(vol, data, offset_bytes, count * VALUE_BYTES);
 	if (err != OXE_IO)
 		return err;
 	err = 0;
 	for (uint64_t at = 0; !err && at < count; at += CONTENT_BLOCK_SECTORS) {
 		uint8_t *block = data + at * VALUE_BYTES;
 		for (unsigned tries = 0; tries < 3; tries++) {
-			err = vol_read(vol, block, (first + at) * VALUE_BYTES, POOL_BLOCK_BYTES);
-			err = err ? lost_look(vol, block, first + at, err) : 0;
+			err = vol_read(vol, block, offset_bytes + at * VALUE_BYTES, POOL_BLOCK_BYTES);
+			err = err ? lost_look(vol, block, first + at, offset_bytes + at * VALUE_BYTES, err)
+				  : 0;
 			if (err != OXE_BUSY)
 				break;
 		}
@@ -287,8 +299,8 @@ static bool check_sector(struct checking *c, const struct expected *e, const uin
 	value_describe(data, found, sizeof(found));
 	content_describe(e->content, sector, allowed, sizeof(allowed));
 	return differs(c, "%s %s sector %llu (byte %llu): found %s, allowed version %s", e->what, e->name,
-		       (unsigned long long)sector, (unsigned long long)(sector * VALUE_BYTES), found,
-		       allowed);
+		       (unsigned long long)sector,
+		       (unsigned long long)spread_offset(&c->model->spread, sector), found, allowed);
 }
 
 static bool is_excused(const struct checking *c, int err)
@@ -299,7 +311,7 @@ static bool is_excused(const struct checking *c, int err)
 static bool unreadable(struct checking *c, const struct expected *e, uint64_t sector, int err)
 {
 	return differs(c, "%s %s cannot be read at %llu: %s", e->what, e->name,
-		       (unsigned long long)(sector * VALUE_BYTES), err_name(err));
+		       (unsigned long long)spread_offset(&c->model->spread, sector), err_name(err));
 }
 
 static bool check_sectors(struct checking *c, const struct expected *e, uint64_t first, uint64_t count,
@@ -318,9 +330,10 @@ static bool check_damaged(struct checking *c, const struct expected *e, struct v
 {
 	for (uint64_t at = first; at < end; at += CONTENT_BLOCK_SECTORS) {
 		uint64_t count = u64_min(CONTENT_BLOCK_SECTORS, end - at);
-		int err = vol_read(vol, c->buf, at * VALUE_BYTES, count * VALUE_BYTES);
+		uint64_t offset_bytes = spread_offset(&c->model->spread, at);
+		int err = vol_read(vol, c->buf, offset_bytes, count * VALUE_BYTES);
 		bool excused = err && damage_excuses_io(c->check->damage, c->pool, &vol_info(vol)->id,
-							at / CONTENT_BLOCK_SECTORS, err);
+							offset_bytes / POOL_BLOCK_BYTES, err);
 		if (err && !excused)
 			return unreadable(c, e, at, err);
 		if (!err && !check_sectors(c, e, at, count, NULL))
@@ -334,8 +347,9 @@ static bool check_cluster(struct checking *c, const struct expected *e, struct v
 {
 	uint64_t first = cluster * CONTENT_CLUSTER_SECTORS;
 	uint64_t count = u64_min(CONTENT_CLUSTER_SECTORS, e->content->sector_count - first);
-	int err = c->check->damage ? vol_read(vol, c->buf, first * VALUE_BYTES, count * VALUE_BYTES)
-				   : model_read(vol, c->buf, first, count);
+	int err = c->check->damage ? vol_read(vol, c->buf, spread_offset(&c->model->spread, first),
+					      count * VALUE_BYTES)
+				   : model_read(c->model, vol, c->buf, first, count);
 	if (err && c->check->damage)
 		return check_damaged(c, e, vol, first, first + count);
 	return err ? unreadable(c, e, first, err) : check_sectors(c, e, first, count, learned);
@@ -356,6 +370,23 @@ static void learn_stamps(const struct checking *c, const struct expected *e, str
 	content_restamp(learned, e->content, e->stamps_since, c->model->clock + 1);
 }
 
+/* Nothing is stored between the bands of the spread. */
+static bool check_gaps(struct checking *c, const struct expected *e, struct vol *vol)
+{
+	const struct spread *s = &c->model->spread;
+	for (uint32_t i = 0; i < s->count && s->bands[i].first < e->content->sector_count; i++) {
+		uint64_t begin = spread_size(s, s->bands[i].first * VALUE_BYTES);
+		uint64_t len_bytes = s->bands[i].offset_bytes - begin;
+		struct vol_extent extent;
+		size_t count = 0;
+		int err = vol_extents(vol, NULL, begin, len_bytes, &extent, 1, &count);
+		if (err || count != 1 || extent.len_bytes != len_bytes || !(extent.flags & VOL_EXTENT_HOLE))
+			return differs(c, "%s %s is no hole after byte %llu, where nobody has written: %s",
+				       e->what, e->name, (unsigned long long)begin, err_name(err));
+	}
+	return true;
+}
+
 static bool check_content(struct checking *c, const struct expected *e, const struct uuid *id,
 			  struct content *learned)
 {
@@ -365,10 +396,12 @@ static bool check_content(struct checking *c, const struct expected *e, const st
 	if (err)
 		return is_excused(c, err) ||
 		       differs(c, "%s %s cannot be opened: %s", e->what, e->name, err_name(err));
-	if (vol_info(vol)->size_bytes != e->content->sector_count * VALUE_BYTES)
+	uint64_t size_bytes = spread_size(&c->model->spread, e->content->sector_count * VALUE_BYTES);
+	if (vol_info(vol)->size_bytes != size_bytes)
 		ok = differs(c, "%s %s opens with size %llu, wanted %llu", e->what, e->name,
-			     (unsigned long long)vol_info(vol)->size_bytes,
-			     (unsigned long long)(e->content->sector_count * VALUE_BYTES));
+			     (unsigned long long)vol_info(vol)->size_bytes, (unsigned long long)size_bytes);
+	if (ok && c->check->full && !c->check->damage)
+		ok = check_gaps(c, e, vol);
 	/* Upwards the store would read ahead, and most of that for nothing. One in four does, to see it. */
 	bool upwards = prng_one_in(c->check->rng, 4);
 	uint64_t count = content_cluster_count(e->content);
@@ -416,6 +449,7 @@ static bool check_snapshot(struct checking *c, const struct model_volume *v, con
 	if (err)
 		return is_excused(c, err) ||
 		       differs(c, "snapshot %s of %s: %s", s->name, v->name, err_name(err));
+	info.size_bytes = spread_model_size(&c->model->spread, info.size_bytes);
 	c->snapshots_found += !pool_name_is_system(info.name);
 	if (!name_fits(info.name, s->name, s->new_name))
 		return differs(c, "snapshot %s of %s is called %s", s->name, v->name, info.name);
@@ -567,7 +601,7 @@ static void forget_absent(struct model_volume *learned)
 static bool check_volume(struct checking *c, const struct model_volume *v)
 {
 	struct volume_info info;
-	int err = volume_get_any(c->pool, &v->id, &info);
+	int err = volume_look(c->model, c->pool, &v->id, &info);
 	if (err == OXE_NOENT && (v->presence == APPEARING || v->presence == VANISHING))
 		return true;
 	if (err)
@@ -641,6 +675,7 @@ bool model_check_pool(const struct model *m, struct pool *pool, const struct mod
 	ok = ok && check_counts(&c);
 	if (ok && check->learned) {
 		check->learned->clock = m->clock + 1;
+		check->learned->spread = m->spread;
 		check->learned->flattened = m->flattened;
 		check->learned->version = m->version;
 		check->learned->serial = m->serial;

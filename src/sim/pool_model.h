@@ -12,6 +12,7 @@
 #include "data/store/pool.h"
 #include "sim/pool_content.h"
 #include "sim/pool_damage.h"
+#include "sim/pool_spread.h"
 
 #define MODEL_VOLUMES	8u
 #define MODEL_SNAPSHOTS 10u
@@ -56,6 +57,8 @@ struct model_volume {
 
 struct model {
 	struct model_volume volumes[MODEL_VOLUMES];
+	struct spread
+		spread; /* sizes and sectors here are the model's; this says where they are in the pool's volumes */
 	uint64_t clock, version, serial;
 	uint64_t pool_bytes, new_pool_bytes; /* new: the pool is growing; else 0 */
 	bool flattened; /* a clone was copied, or was to be: equal data of two volumes may be two copies */
@@ -96,8 +99,8 @@ void model_usage_least(const struct model *m, const struct model_snapshot *s, st
 void model_usage_most(const struct model *m, const struct model_volume *v, const struct model_snapshot *s,
 		      struct model_usage *out);
 
-/* As vol_read, of whole blocks; but what is lost comes as sectors with TAG_LOST. */
-int model_read(struct vol *vol, uint8_t *data, uint64_t first, uint64_t count);
+/* As vol_read, of whole blocks; but what is lost comes as sectors with TAG_LOST. The sectors lie side by side (spread_run). */
+int model_read(const struct model *m, struct vol *vol, uint8_t *data, uint64_t first, uint64_t count);
 
 struct model_check {
 	bool power_cut; /* else only kills happened */

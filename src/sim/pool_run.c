@@ -34,6 +34,7 @@ struct run {
 	struct pool_format_spec format;
 	struct pool_options options;
 	struct work_profile profile;
+	struct spread spread;
 	const char *disk_path; /* a device, or a file */
 	uint64_t disk_bytes, fill_seed, next_state;
 	uint32_t lba_bytes, expected_points, states_aim;
@@ -328,17 +329,20 @@ static bool damaged_write(struct damaged *x, struct pool *pool, struct model_vol
 	uint64_t unit = v->lba_bytes / VALUE_BYTES, units = v->content->sector_count / unit;
 	uint64_t count = unit * (1 + prng_below(rng, u64_min(units, 128 / unit)));
 	uint64_t first = unit * prng_below(rng, units - count / unit + 1);
+	uint64_t offset_bytes = spread_offset(&x->model->spread, first);
+	count = spread_run(&x->model->spread, first, count);
 	uint64_t tag = value_tag(v->serial, ++x->model->version), submitted = model_tick(x->model);
 	value_fill(buf, first, count, tag);
 	content_write_begin(v->content, first, count, tag, submitted);
-	int err = vol_write(vol, buf, first * VALUE_BYTES, count * VALUE_BYTES, VOL_FUA);
+	int err = vol_write(vol, buf, offset_bytes, count * VALUE_BYTES, VOL_FUA);
 	content_write_end(v->content, first, count, submitted, model_tick(x->model),
 			  err == 0	     ? ANSWER_DURABLE
 			  : err == OXE_NOSPC ? ANSWER_UNCHANGED
 					     : ANSWER_UNKNOWN);
 	bool excused = err == 0 || err == OXE_NOSPC;
-	for (uint64_t s = first; !excused && s < first + count; s++)
-		excused = damage_excuses_io(&x->damage, pool, &v->id, s / CONTENT_BLOCK_SECTORS, err);
+	for (uint64_t i = 0; !excused && i < count; i++)
+		excused = damage_excuses_io(&x->damage, pool, &v->id,
+					    (offset_bytes + i * VALUE_BYTES) / POOL_BLOCK_BYTES, err);
 	if (!excused)
 		damaged_says(x, "vol_write", err);
 	return excused;
@@ -870,6 +874,16 @@ static void draw_fault(struct run *run, struct prng *rng)
 		run->damages = true;
 }
 
+/* A third of the runs have volumes of gigabytes or terabytes, and some of those requests of megabytes. */
+static void draw_large(struct run *run, struct prng *rng)
+{
+	struct work_profile *p = &run->profile;
+	p->long_requests =
+		p->volume_bytes_max >= 2 * MiB && p->write_bytes_max >= 64 * KiB && prng_one_in(rng, 2);
+	if (!p->long_requests || prng_one_in(rng, 2))
+		spread_draw(&run->spread, rng, p->volume_bytes_max);
+}
+
 static void run_draw(struct run *run)
 {
 	struct prng rng;
@@ -890,6 +904,8 @@ static void run_draw(struct run *run)
 	run->profile.loses = prng_one_in(&rng, 4) && !run->profile.errors_expected &&
 			     !run->profile.room_bytes && !run->damages;
 	run->profile.checks = prng_one_in(&rng, 2) && !run->profile.errors_expected && !run->damages;
+	if (run->spec->seed % 3 == 1 && !narrow_active)
+		draw_large(run, &rng);
 	run->expected_points = run->profile.operations * 2 + 20;
 	run->states_aim = u64_max(1, run->spec->states / LIVES);
 }
@@ -904,6 +920,7 @@ bool pool_run(const struct run_spec *spec, struct run_report *report)
 	log_sink_set(log_to_trace, NULL, LOG_LEVEL_DEBUG);
 	run_draw(&run);
 	model->pool_bytes = run.disk_bytes;
+	model->spread = run.spread;
 	for (uint32_t i = 0; i < LIVES && !report->failed; i++) {
 		life_run(&run, model, frozen, run.next_formatted, run.next_power_cut);
 		if (frozen)

@@ -9,6 +9,7 @@
 #include <stdio.h>
 
 #define BLOCK_SECTORS  (POOL_BLOCK_BYTES / VALUE_BYTES)
+#define LONG_BYTES_MAX (3 * MiB) /* the store takes a request 1 MiB at a time */
 #define POOL_BYTES_MAX (48 * MiB)
 
 struct client {
@@ -164,7 +165,7 @@ static struct span span_of(const struct work *w, const struct model_volume *v, u
 }
 
 /* Few places are written often, so that overwrites, overlaps and neighbours meet. */
-static struct span pick_span(struct work *w, const struct model_volume *v, uint64_t max_bytes)
+static struct span pick_any_span(struct work *w, const struct model_volume *v, uint64_t max_bytes)
 {
 	if (w->profile.tight && one_in(w, 2))
 		return hot_span(w, v);
@@ -173,12 +174,39 @@ static struct span pick_span(struct work *w, const struct model_volume *v, uint6
 	static const uint32_t sizes[] = {1, 8, 8, 8, 16, 32, 128, 512};
 	uint64_t size = (w->profile.tight && one_in(w, 2) ? 512 : sizes[below(w, ARRAY_COUNT(sizes))]) / unit;
 	uint64_t count = u64_max(1, u64_min(max_units, one_in(w, 3) ? 1 + below(w, 2 * size + 1) : size));
+	if (w->profile.long_requests && one_in(w, 24))
+		count = 1 + below(w, u64_min(units, LONG_BYTES_MAX / v->lba_bytes));
 	uint64_t range = w->profile.tight || one_in(w, 3) ? units : u64_max(1, units / 8);
 	uint64_t first = below(w, range);
 	if (one_in(w, 2))
 		first = first * unit / BLOCK_SECTORS * BLOCK_SECTORS / unit;
 	first = u64_min(first, units - count);
 	return span_of(w, v, first * unit, count * unit);
+}
+
+/* Sectors that lie side by side in the volume, too. */
+static struct span pick_span(struct work *w, const struct model_volume *v, uint64_t max_bytes)
+{
+	struct span at = pick_any_span(w, v, max_bytes);
+	return (struct span){at.first, spread_run(&w->model->spread, at.first, at.count)};
+}
+
+/* To be zeroed or trimmed: the gaps of the spread between them go with them, unless zeroes take room. */
+static struct span pick_clear_span(struct work *w, const struct model_volume *v)
+{
+	return v->is_fresh ? pick_span(w, v, 1 * MiB) : pick_any_span(w, v, 1 * MiB);
+}
+
+static uint64_t span_offset(const struct work *w, struct span at)
+{
+	return spread_offset(&w->model->spread, at.first);
+}
+
+static uint64_t span_len(const struct work *w, struct span at)
+{
+	return at.count ? spread_size(&w->model->spread, (at.first + at.count) * VALUE_BYTES) -
+				  span_offset(w, at)
+			: 0;
 }
 
 /* ---- data calls ------------------------------------------------------------------------------------------------------------------ */
@@ -193,9 +221,10 @@ static enum content_answer answer_for(int err, bool durable, bool all_or_nothing
 static void data_answered(struct work *w, struct model_volume *v, const char *call, struct span at,
 			  uint64_t submitted, int err, bool durable)
 {
-	content_write_end(
-		v->content, at.first, at.count, submitted, model_tick(w->model),
-		answer_for(err, durable, strcmp(call, "op.write.end") == 0 && !w->profile.room_bytes));
+	content_write_end(v->content, at.first, at.count, submitted, model_tick(w->model),
+			  answer_for(err, durable,
+				     strcmp(call, "op.write.end") == 0 && !w->profile.room_bytes &&
+					     at.count * VALUE_BYTES <= 256 * KiB));
 	sim_trace(w->sim, call, v->serial, at.first << 32 | at.count, (uint64_t)(int64_t)err);
 	if (err && err != OXE_NOSPC)
 		error_is_expected(w, call, err);
@@ -213,8 +242,7 @@ static void step_write(struct client *c)
 	value_fill(c->buf, at.first, at.count, tag);
 	content_write_begin(v->content, at.first, at.count, tag, submitted);
 	sim_trace(w->sim, durable ? "op.write.fua" : "op.write", v->serial, at.first << 32 | at.count, tag);
-	int err = vol_write(v->handle, c->buf, at.first * VALUE_BYTES, at.count * VALUE_BYTES,
-			    durable ? VOL_FUA : 0);
+	int err = vol_write(v->handle, c->buf, span_offset(w, at), span_len(w, at), durable ? VOL_FUA : 0);
 	data_answered(w, v, "op.write.end", at, submitted, err, durable);
 	volume_release(v);
 }
@@ -225,13 +253,15 @@ static void step_zero(struct client *c)
 	struct model_volume *v = volume_acquire(w);
 	if (!v)
 		return;
-	struct span at = pick_span(w, v, 1 * MiB);
+	struct span at = pick_clear_span(w, v);
 	bool durable = one_in(w, 6);
 	unsigned flags = (durable ? VOL_FUA : 0) | (one_in(w, 4) ? VOL_NO_HOLE : 0);
+	if (flags & VOL_NO_HOLE)
+		at.count = spread_run(&w->model->spread, at.first, at.count);
 	uint64_t submitted = model_tick(w->model);
 	content_write_begin(v->content, at.first, at.count, 0, submitted);
 	sim_trace(w->sim, "op.zero", v->serial, at.first << 32 | at.count, flags);
-	int err = vol_zero(v->handle, at.first * VALUE_BYTES, at.count * VALUE_BYTES, flags);
+	int err = vol_zero(v->handle, span_offset(w, at), span_len(w, at), flags);
 	data_answered(w, v, "op.zero.end", at, submitted, err, durable);
 	volume_release(v);
 }
@@ -244,11 +274,12 @@ static struct span whole_blocks(struct span at)
 	return (struct span){first, end > first ? end - first : 0};
 }
 
-/* A pool that never had a larder cannot do without. And to hide what lies below the head takes pages, in a narrow pool more than the reserve has. */
+/* A pool that never had a larder cannot do without. And to hide what lies below the head takes pages, in a narrow pool, or under a high map, more than the reserve has. */
 static bool trim_may_lack_space(const struct work *w, const struct model_volume *v)
 {
 	const struct layer *head = catalog_volume_by_id(w->pool->catalog, &v->id)->head;
-	return w->profile.room_bytes || (narrow_active && (head->parent || v->is_fresh));
+	return w->profile.room_bytes ||
+	       ((narrow_active || w->model->spread.count) && (head->parent || v->is_fresh));
 }
 
 static void step_trim(struct client *c)
@@ -257,12 +288,12 @@ static void step_trim(struct client *c)
 	struct model_volume *v = volume_acquire(w);
 	if (!v)
 		return;
-	struct span at = pick_span(w, v, 1 * MiB), whole = whole_blocks(at);
+	struct span at = pick_clear_span(w, v), whole = whole_blocks(at);
 	uint64_t submitted = model_tick(w->model);
 	content_write_begin(v->content, whole.first, whole.count, 0, submitted);
 	sim_trace(w->sim, "op.trim", v->serial, at.first << 32 | at.count, 0);
 	bool may_lack_space = trim_may_lack_space(w, v);
-	int err = vol_trim(v->handle, at.first * VALUE_BYTES, at.count * VALUE_BYTES);
+	int err = vol_trim(v->handle, span_offset(w, at), span_len(w, at));
 	data_answered(w, v, "op.trim.end", whole, submitted, err, false);
 	if (err == OXE_NOSPC && !may_lack_space && !trim_may_lack_space(w, v))
 		work_fail(w, "S8: a trim found no space");
@@ -279,7 +310,7 @@ static void step_lose(struct client *c)
 	uint64_t submitted = model_tick(w->model);
 	content_write_begin(v->content, at.first, at.count, TAG_LOST, submitted);
 	sim_trace(w->sim, "op.lose", v->serial, at.first << 32 | at.count, 0);
-	int err = vol_lose(v->handle, at.first * VALUE_BYTES, at.count * VALUE_BYTES);
+	int err = vol_lose(v->handle, span_offset(w, at), span_len(w, at));
 	data_answered(w, v, "op.lose.end", at, submitted, err, false);
 	volume_release(v);
 }
@@ -363,9 +394,8 @@ static void step_read(struct client *c)
 	struct span at = pick_span(w, v, 256 * KiB);
 	uint64_t submitted = w->reading_since[c->index] = model_tick(w->model);
 	sim_trace(w->sim, "op.read", v->serial, at.first << 32 | at.count, 0);
-	int err = w->profile.loses
-			  ? model_read(v->handle, c->buf, at.first, at.count)
-			  : vol_read(v->handle, c->buf, at.first * VALUE_BYTES, at.count * VALUE_BYTES);
+	int err = w->profile.loses ? model_read(w->model, v->handle, c->buf, at.first, at.count)
+				   : vol_read(v->handle, c->buf, span_offset(w, at), span_len(w, at));
 	sim_trace(w->sim, "op.read.end", v->serial, at.first << 32 | at.count, (uint64_t)(int64_t)err);
 	model_tick(w->model);
 	if (err)
@@ -401,7 +431,7 @@ static void extent_check_sector(struct work *w, const struct model_volume *v,
 static void extents_check(struct work *w, const struct model_volume *v, const struct model_snapshot *since,
 			  const struct vol_extent *extents, size_t count, struct span at, uint64_t submitted)
 {
-	uint64_t expected = at.first * VALUE_BYTES, end = (at.first + at.count) * VALUE_BYTES;
+	uint64_t expected = span_offset(w, at), end = expected + span_len(w, at), sector = at.first;
 	for (size_t i = 0; i < count; i++) {
 		const struct vol_extent *e = &extents[i];
 		if (e->offset_bytes != expected || e->len_bytes == 0 ||
@@ -410,8 +440,8 @@ static void extents_check(struct work *w, const struct model_volume *v, const st
 			return;
 		}
 		expected += e->len_bytes;
-		for (uint64_t s = e->offset_bytes / VALUE_BYTES; s < expected / VALUE_BYTES; s++)
-			extent_check_sector(w, v, since, e->flags, s, submitted);
+		for (uint64_t k = 0; k < e->len_bytes / VALUE_BYTES; k++)
+			extent_check_sector(w, v, since, e->flags, sector++, submitted);
 	}
 }
 
@@ -429,8 +459,8 @@ static void step_extents(struct client *c)
 	uint64_t submitted = w->reading_since[c->index] = model_tick(w->model);
 	if (since)
 		since->users++;
-	int err = vol_extents(v->handle, since ? &since->id : NULL, at.first * VALUE_BYTES,
-			      at.count * VALUE_BYTES, extents, ARRAY_COUNT(extents), &count);
+	int err = vol_extents(v->handle, since ? &since->id : NULL, span_offset(w, at), span_len(w, at),
+			      extents, ARRAY_COUNT(extents), &count);
 	if (since)
 		since->users--;
 	sim_trace(w->sim, "op.extents", v->serial, count, (uint64_t)(int64_t)err);
@@ -484,7 +514,9 @@ static void control_create(struct work *w)
 	v->size_bytes = blocks * POOL_BLOCK_BYTES;
 	v->lba_bytes = one_in(w, 3) ? 4096 : 512;
 	v->content = content_new(v->size_bytes / VALUE_BYTES);
-	struct volume_spec spec = {.id = v->id, .size_bytes = v->size_bytes, .lba_bytes = v->lba_bytes};
+	struct volume_spec spec = {.id = v->id,
+				   .size_bytes = spread_size(&w->model->spread, v->size_bytes),
+				   .lba_bytes = v->lba_bytes};
 	snprintf(spec.name, sizeof(spec.name), "%s", v->name);
 	int err = volume_create(w->pool, &spec);
 	if (control_answered(w, "op.create", err, true, &undone))
@@ -510,7 +542,7 @@ static void control_clone(struct work *w)
 	v->lba_bytes = from->lba_bytes;
 	v->content = content_copy(s->content);
 	content_grow(v->content, v->size_bytes / VALUE_BYTES);
-	struct volume_spec spec = {.id = v->id, .size_bytes = v->size_bytes};
+	struct volume_spec spec = {.id = v->id, .size_bytes = spread_size(&w->model->spread, v->size_bytes)};
 	snprintf(spec.name, sizeof(spec.name), "%s", v->name);
 	bool full_copy = one_in(w, 3);
 	w->model->flattened |= full_copy;
@@ -556,7 +588,7 @@ static void control_grow(struct work *w)
 	if (!v)
 		return;
 	v->new_size_bytes = v->size_bytes + POOL_BLOCK_BYTES * below(w, 100);
-	int err = volume_grow(w->pool, &v->id, v->new_size_bytes);
+	int err = volume_grow(w->pool, &v->id, spread_size(&w->model->spread, v->new_size_bytes));
 	bool done = control_answered(w, "op.grow", err, true, &undone);
 	if (done) {
 		v->size_bytes = v->new_size_bytes;
@@ -704,7 +736,9 @@ static void control_fresh(struct work *w)
 	v->size_bytes = other->size_bytes + (one_in(w, 3) ? POOL_BLOCK_BYTES * below(w, 40) : 0);
 	v->lba_bytes = other->lba_bytes;
 	v->content = content_new_fresh(v->size_bytes / VALUE_BYTES);
-	struct volume_spec spec = {.id = v->id, .size_bytes = v->size_bytes, .lba_bytes = v->lba_bytes};
+	struct volume_spec spec = {.id = v->id,
+				   .size_bytes = spread_size(&w->model->spread, v->size_bytes),
+				   .lba_bytes = v->lba_bytes};
 	snprintf(spec.name, sizeof(spec.name), "%s", v->name);
 	int err = volume_create_fresh(w->pool, &spec);
 	if (control_answered(w, "op.fresh", err, true, &undone))
@@ -872,7 +906,7 @@ static void control_snapshot_read(struct work *w)
 		return;
 	uint64_t count = u64_min(s->content->sector_count, 256);
 	uint64_t first = below(w, s->content->sector_count / BLOCK_SECTORS) * BLOCK_SECTORS;
-	count = u64_min(count, s->content->sector_count - first);
+	count = spread_run(&w->model->spread, first, u64_min(count, s->content->sector_count - first));
 	int err = vol_open(w->pool, &s->id, &vol);
 	if (err) {
 		error_is_expected(w, "vol_open of a snapshot", err);
@@ -880,7 +914,7 @@ static void control_snapshot_read(struct work *w)
 	}
 	uint8_t *buf = aligned_alloc(RT_IO_ALIGN, count * VALUE_BYTES);
 	uint64_t submitted = model_tick(w->model);
-	err = model_read(vol, buf, first, count);
+	err = model_read(w->model, vol, buf, first, count);
 	model_tick(w->model);
 	if (err)
 		error_is_expected(w, "vol_read of a snapshot", err);
@@ -1083,7 +1117,10 @@ void work_run(struct work *w)
 	group_add(&w->clients, w->profile.clients);
 	for (uint32_t i = 0; i < w->profile.clients; i++) {
 		struct client *c = mem_alloc(sizeof(*c));
-		*c = (struct client){w, i, aligned_alloc(RT_IO_ALIGN, MiB)};
+		*c = (struct client){w, i,
+				     aligned_alloc(RT_IO_ALIGN, w->profile.long_requests
+									? LONG_BYTES_MAX + POOL_CLUSTER_BYTES
+									: MiB)};
 		fiber_spawn(rt_current(), "client", client_main, c);
 	}
 	group_wait(&w->clients);

@@ -21,6 +21,7 @@ struct work_profile {
 	uint32_t flush_one_in;	 /* of data steps */
 	uint32_t durable_one_in; /* of writes */
 	bool tight;		 /* every volume as large as may be, most writes large */
+	bool long_requests;	 /* a few are of megabytes, whatever write_bytes_max says */
 	bool grafts;		 /* fresh volumes, and their chains grafted upon others */
 	bool loses;		 /* blocks that cannot be read any more; then all calls are of whole blocks */
 	bool checks;		 /* nothing is damaged, and pool_check says so, whatever goes on */
