@@ -17,12 +17,13 @@
 #include <signal.h>
 #include <stdio.h>
 #include <sys/mman.h>
+#include <sys/time.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
 #define STATE_LIMIT_S                                                                                        \
-	60u /* a crash state that takes longer than this of real time hangs without waiting for anything */
+	60u /* a crash state that takes longer than this of CPU time hangs without waiting for anything */
 
 #define CLUSTER_LIMIT_S 30u /* the same of a cluster's whole life */
 #define WIRED_A_PROCESS 8u  /* clusters: what processes that are killed there leave is some 45 MiB a seed */
@@ -39,11 +40,17 @@ uint64_t clock_s(void)
 
 /* ---- workers ------------------------------------------------------------------------------------------------------------ */
 
+/* In CPU time, so that a busy machine fails no seed. 0: none. */
+static void limit_set(unsigned seconds)
+{
+	setitimer(ITIMER_PROF, &(struct itimerval){.it_value.tv_sec = seconds}, NULL);
+}
+
 static void note_progress(uint64_t seed, uint64_t state_id)
 {
 	self->seed = seed;
 	self->state_id = state_id;
-	alarm(STATE_LIMIT_S);
+	limit_set(STATE_LIMIT_S);
 }
 
 static void print_replay(FILE *out, uint64_t seed, uint64_t state_id)
@@ -83,7 +90,7 @@ static void dying(int signo)
 	if (!run_is_quiet)
 		cluster_story_tell(complain, run_event_lines);
 	snprintf(shared->failure, sizeof(shared->failure), "%s (%s)",
-		 signo == SIGALRM ? "it spins for ever" : strsignal(signo), where);
+		 signo == SIGPROF ? "it spins for ever" : strsignal(signo), where);
 	if (!run_is_quiet) {
 		fprintf(stderr, "FAILED seed %llu: %s\n", (unsigned long long)self->seed, shared->failure);
 		print_replay(stderr, self->seed, self->state_id);
@@ -96,7 +103,7 @@ static void catch_signals(void)
 	static uint8_t stack[256 * 1024];
 	stack_t alternative = {.ss_sp = stack, .ss_size = sizeof(stack)};
 	struct sigaction action = {.sa_handler = dying, .sa_flags = SA_ONSTACK};
-	static const int signals[] = {SIGABRT, SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGALRM};
+	static const int signals[] = {SIGABRT, SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGPROF};
 	sigaltstack(&alternative, NULL);
 	for (size_t i = 0; i < ARRAY_COUNT(signals); i++)
 		sigaction(signals[i], &action, NULL);
@@ -140,9 +147,9 @@ static bool cluster_seed_run(uint64_t seed)
 				    .tell_end = run_is_quiet ? NULL : complain,
 				    .end_lines = run_event_lines};
 	note_progress(seed, 0);
-	alarm(CLUSTER_LIMIT_S);
+	limit_set(CLUSTER_LIMIT_S);
 	bool ok = cluster_run(&spec, &report);
-	alarm(0);
+	limit_set(0);
 	shared->seeds++;
 	shared->requests += report.requests;
 	shared->kills += report.kills + report.power_cuts;
@@ -159,7 +166,7 @@ static bool pool_seed_run(uint64_t seed)
 	struct run_report report;
 	struct run_spec spec = {.seed = seed, .states = options.states, .only_state = options.only_state};
 	bool ok = pool_run(&spec, &report);
-	alarm(0);
+	limit_set(0);
 	count_report(&report);
 	print_hash(seed, report.hash);
 	if (!ok)
