@@ -5,6 +5,7 @@
  *     link       a copy on another node: calls take time, wait, get lost and arrive late, as they would over a network (cluster_link.c);
  *                or a wire, which is given from outside: the real protocol over the simulated network
  *     views      the store of views, with delays, absence and unknown outcomes (cluster_views.c)
+ *     volumes    one to three, which share the nodes and their pools; each has a shape (cluster_shape.h), a view and engines of its own
  *     history    what clients were promised (cluster_history.h)
  *     run        a seed: clients, faults, and in the end everything must be well (cluster_run.c)
  */
@@ -13,10 +14,10 @@
 
 #include "data/engine/mirror.h"
 #include "data/replica/replica.h"
-#include "sim/cluster_history.h"
 #include "sim/sim.h"
 
-#define CLUSTER_NODES 4u
+#define CLUSTER_NODES	4u
+#define CLUSTER_VOLUMES 3u /* at most */
 
 struct cluster;
 struct cluster_node;
@@ -37,15 +38,6 @@ struct cluster_faults {
 	uint32_t views_absent_one_in, views_unknown_one_in;
 };
 
-struct cluster_engine {
-	struct mirror *mirror;
-	struct uuid id;
-	uint64_t number;
-	struct cluster_node *node;
-	bool is_over;	/* fenced, or its process is gone */
-	bool is_moving; /* a copy is being added or given up */
-};
-
 struct cluster_node {
 	struct cluster *cluster;
 	uint32_t index;
@@ -54,7 +46,6 @@ struct cluster_node {
 	struct uuid pool_id, boot_id;
 	uint64_t incarnation; /* of the process; 0: none has started */
 	bool is_up;	      /* the process runs */
-	bool has_all;	      /* of what a member must have; its machine was not off since */
 	bool is_dead;	      /* it could not open its pool, and is to be started again */
 	bool has_lost_sectors;
 	bool has_filler;   /* a volume that takes the room of its pool */
@@ -62,8 +53,7 @@ struct cluster_node {
 	bool is_old;	   /* its program knows no verb of the last minor version (docs/protocol.md) */
 	struct pool *pool; /* NULL: not opened (yet) */
 	struct replica_door *door;
-	struct cluster_engine *engine; /* the one it runs; NULL: none */
-	uint64_t restart_ns;	       /* when to start again; 0: nothing planned */
+	uint64_t restart_ns; /* when to start again; 0: nothing planned */
 };
 
 struct cluster {
@@ -76,18 +66,8 @@ struct cluster {
 	struct list calls;			/* between nodes */
 	/* Told when a node takes up the nth call of its kind in this cluster, from 0. May be NULL. */
 	void (*call_begins)(struct cluster_node *n, uint32_t nth);
-	uint32_t call_counts[32]; /* by kind */
-	struct uuid volume_id;
-	struct uuid origin_id,
-		origin_layer_id; /* the volume is a clone of that one's snapshot; nil: it is none */
-
-	/* The store of views. */
-	struct view view;
-	uint64_t revision;
-	bool views_cut[CLUSTER_NODES]; /* for this node they are away */
-	uint64_t swaps;
-
-	struct history *history;
+	uint32_t call_counts[32];      /* by kind */
+	bool views_cut[CLUSTER_NODES]; /* for this node the store of views is away */
 	bool failed;
 	char what[1000];
 };

@@ -4,7 +4,7 @@
  * Every few hundred milliseconds the director does one thing to the world, or undoes one: kills, power cuts, cuts between nodes, engines that replace
  * others, a store of views that is away, calls that get lost, slow disks. After a number of them comes peace, and all is healed.
  *
- * Besides, a seed has a climate, by its number, which says what its disks do: nothing, fail requests, lose sectors under data, damage pages of a
+ * Besides, a seed has a climate (cluster_plan.c), which says what its disks do: nothing, fail requests, lose sectors under data, damage pages of a
  * pool's own, be small and nearly full, or lie upon a file system that is. And the clocks of its machines run at the same rate, or do not; and
  * processes are paused, or are not.
  */
@@ -12,59 +12,6 @@
 #include "sim/cluster_private.h"
 
 /* ---- climates ------------------------------------------------------------------------------------------------------------------------------ */
-
-enum climate climate_of(uint64_t seed)
-{
-	static const enum climate climates[] = {FAIR,	     FAIR, DISK_ERRORS,	 FAIR,
-						SMALL_POOLS, FAIR, LOST_SECTORS, NO_SPACE_BELOW};
-	return seed / 2 % 16 == 13 ? DAMAGED_PAGES : climates[seed / 2 % ARRAY_COUNT(climates)];
-}
-
-bool pauses(uint64_t seed)
-{
-	return seed / 16 % 8 == 1 || seed / 16 % 8 == 3;
-}
-
-bool clocks_differ(uint64_t seed)
-{
-	return seed / 16 % 4 == 1;
-}
-
-bool hands_over(uint64_t seed)
-{
-	return seed / 128 % 4 == 3;
-}
-
-bool versions_change(uint64_t seed)
-{
-	return seed / 64 % 8 == 5;
-}
-
-bool moves_copies(uint64_t seed)
-{
-	return seed / 1024 % 2 == 1 && climate_of(seed) != LOST_SECTORS && climate_of(seed) != DAMAGED_PAGES;
-}
-
-bool flickers(uint64_t seed)
-{
-	return seed / 256 % 7 == 6;
-}
-
-bool ambushes(uint64_t seed)
-{
-	return seed >= 1024 && seed % 3 == 0;
-}
-
-bool orders_often(uint64_t seed)
-{
-	return seed >= 1024 && seed % 5 < 2;
-}
-
-/* Each up to a tenth off, either way: as much as a lease has to bear (V5, mirror.h). */
-uint32_t clock_permille(struct run *r)
-{
-	return r->clocks_differ ? 900 + (uint32_t)chance(r, 201) : 1000;
-}
 
 static struct uuid filler_id(void)
 {
@@ -96,7 +43,7 @@ void fillers_delete(struct run *r)
 int filler_make(struct cluster_node *n, struct pool *pool)
 {
 	struct pool_stats stats;
-	struct volume_spec spec = {.id = filler_id(), .name = "filler", .size_bytes = DISK_BYTES};
+	struct volume_spec spec = {.id = filler_id(), .name = "filler", .size_bytes = the_run->disk_bytes};
 	struct vol *vol = NULL;
 	uint8_t *data = cluster_buffer(MiB);
 	int err = volume_create(pool, &spec);
@@ -132,7 +79,7 @@ static void sectors_lose(struct run *r, struct cluster_node *n)
 	uint8_t page[POOL_BLOCK_BYTES];
 	n->has_lost_sectors = true;
 	for (uint32_t tries = 0, lost = 0; tries < 4000 && lost < 6 && r->lost_count < LOST_MAX; tries++) {
-		uint64_t at = chance(r, DISK_BYTES / sizeof(page)) * sizeof(page);
+		uint64_t at = chance(r, r->disk_bytes / sizeof(page)) * sizeof(page);
 		sim_disk_peek(disk, page, sizeof(page), at);
 		if (!history_is_data(page))
 			continue;
@@ -222,8 +169,6 @@ static void all_down(struct run *r, bool power_too)
 {
 	for (uint32_t i = 0; i < CLUSTER_NODES; i++)
 		node_down(r, &r->cluster.nodes[i], power_too);
-	if (power_too)
-		history_power_loss(r->cluster.history);
 }
 
 static void isolate(struct run *r, const struct cluster_node *n)
@@ -237,7 +182,7 @@ static void engines_forget(struct run *r)
 {
 	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
 		struct cluster_node *n = &r->cluster.nodes[i];
-		if (n->engine && !n->engine->is_over)
+		if (runs_an_engine(r, n))
 			node_down(r, n, false);
 	}
 }
@@ -246,13 +191,11 @@ static void engines_forget(struct run *r)
 static void power_cut_one(struct run *r, struct cluster_node *n)
 {
 	bool is_last = !another_has_all(r, n);
-	if (!n->is_up || (is_last && chance(r, 3) > 0)) {
+	if (is_last && chance(r, 3) > 0) {
 		node_down(r, n, false);
 		return;
 	}
 	node_down(r, n, true);
-	if (is_last)
-		history_power_loss(r->cluster.history);
 	n->restart_ns = now_ns(r) + 50 * NS_PER_MS + chance(r, chance(r, 2) ? NS_PER_S : 6 * NS_PER_S);
 	if (chance(r, 2) == 0)
 		engines_forget(r);
@@ -265,10 +208,23 @@ static void power_flicker(struct run *r)
 {
 	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
 		struct cluster_node *n = &r->cluster.nodes[i];
-		if (!n->is_up || (n->engine && !n->engine->is_over) || chance(r, 4) == 0)
+		if (!n->is_up || runs_an_engine(r, n) || chance(r, 4) == 0)
 			continue;
 		node_down(r, n, another_has_all(r, n) && chance(r, 4) > 0);
 		n->restart_ns = now_ns(r) + chance(r, 500 * NS_PER_MS);
+	}
+}
+
+/* V11: every machine but those of the volume's clients. */
+static void power_cut_around(struct run *r, const struct cluster_volume *v)
+{
+	uint64_t within_ns = chance(r, 2) ? NS_PER_S : 6 * NS_PER_S;
+	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
+		struct cluster_node *n = &r->cluster.nodes[i];
+		if (engine_on(v, n))
+			continue;
+		node_down(r, n, true);
+		n->restart_ns = now_ns(r) + 1 + chance(r, within_ns);
 	}
 }
 
@@ -278,7 +234,10 @@ static void ambush_strike(void *arg)
 	struct run *r = the_run;
 	if (r->is_done || r->faults_are_over)
 		return;
-	switch (chance(r, 8)) {
+	switch (chance(r, 9)) {
+	case 8:
+		power_cut_around(r, &r->volumes[chance(r, r->volume_count)]);
+		break;
 	case 0:
 		all_down(r, chance(r, 2));
 		break;
@@ -296,12 +255,17 @@ static void ambush_strike(void *arg)
 			n->restart_ns = u64_min(n->restart_ns, now_ns(r) + chance(r, 300 * NS_PER_MS));
 }
 
+void ambush_set(struct run *r, struct cluster_node *n, uint64_t within_ns)
+{
+	sim_at(r->cluster.sim, now_ns(r) + chance(r, within_ns), ambush_strike, n);
+}
+
 /* A seal takes three milliseconds of a minute: a fault that comes at any time hardly meets one. The rarer its kind, the likelier a call is struck. */
 void ambush_lay(struct cluster_node *n, uint32_t nth)
 {
 	struct run *r = the_run;
 	if (!r->faults_are_over && chance(r, 12 + 3 * nth) == 0)
-		sim_at(r->cluster.sim, now_ns(r) + chance(r, 5 * NS_PER_MS), ambush_strike, n);
+		ambush_set(r, n, 3 * NS_PER_MS + r->call_max_ns);
 }
 
 static void cut_some(struct run *r)
@@ -318,17 +282,17 @@ static void cut_some(struct run *r)
 
 /* Cut off the node of an engine, from the store of views as well perhaps, and start another engine at once: it must not serve before the old
  * one's lease is over (V5). */
-static void engine_replace(struct run *r)
+static void engine_replace(struct run *r, struct cluster_volume *v)
 {
 	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
 		struct cluster_node *n = &r->cluster.nodes[i];
-		if (!n->engine || n->engine->is_over)
+		if (!engine_on(v, n))
 			continue;
 		isolate(r, n);
 		r->cluster.views_cut[i] = chance(r, 2);
 		break;
 	}
-	engine_start(r);
+	engine_start(r, v);
 }
 
 /* As a home does for the next one, which may begin before that is done. */
@@ -342,25 +306,26 @@ static void hand_over_main(void *arg)
 	engine_over(e);
 }
 
-static void engine_hand_over(struct run *r)
+static void engine_hand_over(struct run *r, struct cluster_volume *v)
 {
 	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
 		struct cluster_node *n = &r->cluster.nodes[i];
-		if (!n->is_up || !n->engine || n->engine->is_over || !n->engine->mirror)
+		struct cluster_engine *e = engine_on(v, n);
+		if (!e || !e->mirror)
 			continue;
-		fiber_spawn(sim_node_rt(n->machine), "hand-over", hand_over_main, n->engine);
+		fiber_spawn(sim_node_rt(n->machine), "hand-over", hand_over_main, e);
 		break;
 	}
 	if (chance(r, 4) == 0)
-		engine_start(r);
+		engine_start(r, v);
 }
 
 void heal_all(struct run *r)
 {
 	memset(r->cluster.views_cut, 0, sizeof(r->cluster.views_cut));
 	memset(r->cluster.cut, 0, sizeof(r->cluster.cut));
-	r->cluster.faults = (struct cluster_faults){.call_min_ns = 100 * NS_PER_US,
-						    .call_max_ns = 2 * NS_PER_MS,
+	r->cluster.faults = (struct cluster_faults){.call_min_ns = r->call_max_ns / 20,
+						    .call_max_ns = r->call_max_ns,
 						    .call_timeout_ns = NS_PER_S,
 						    .views_min_ns = NS_PER_MS,
 						    .views_max_ns = 10 * NS_PER_MS};
@@ -400,12 +365,12 @@ static void pause_over(void *arg)
 }
 
 /* For longer than a lease, mostly; often it is an engine's process, and another engine has the volume when it goes on. */
-static void pause_one(struct run *r)
+static void pause_one(struct run *r, struct cluster_volume *v)
 {
 	struct cluster_node *n = &r->cluster.nodes[chance(r, CLUSTER_NODES)];
 	bool an_engine = chance(r, 2);
 	for (uint32_t i = 0; an_engine && i < CLUSTER_NODES; i++)
-		if (r->cluster.nodes[i].engine && !r->cluster.nodes[i].engine->is_over)
+		if (engine_on(v, &r->cluster.nodes[i]))
 			n = &r->cluster.nodes[i];
 	if (!n->is_up || sim_node_is_paused(n->machine))
 		return;
@@ -413,10 +378,10 @@ static void pause_one(struct run *r)
 	LOG_INFO("world.pause", "a process is stopped", F_STR("node", n->name));
 	sim_at(r->cluster.sim, now_ns(r) + 100 * NS_PER_MS + chance(r, 8 * NS_PER_S), pause_over, n);
 	if (chance(r, 2))
-		engine_start(r);
+		engine_start(r, v);
 }
 
-static void act(struct run *r)
+static void act(struct run *r, struct cluster_volume *v)
 {
 	struct cluster_node *n = &r->cluster.nodes[chance(r, CLUSTER_NODES)];
 	switch (chance(r, 16)) {
@@ -438,9 +403,9 @@ static void act(struct run *r)
 		break;
 	case 11:
 		if (chance(r, 3) == 0)
-			engine_start(r);
+			engine_start(r, v);
 		else
-			engine_replace(r);
+			engine_replace(r, v);
 		break;
 	case 12:
 		r->cluster.faults.views_absent_one_in = 1 + (uint32_t)chance(r, 4);
@@ -516,27 +481,32 @@ void director(void *arg)
 		pages_heal(r);
 		upgrade_end(r);
 		r->faults_are_over = true;
-		r->swaps_at_peace = r->cluster.swaps;
-		r->reverts_at_peace = r->reverts;
+		volumes_for_each (v, r) {
+			v->swaps_at_peace = v->swaps;
+			v->reverts_at_peace = v->reverts;
+		}
 		LOG_INFO("world.peace", "nothing goes wrong any more");
 		sim_trace(r->cluster.sim, "peace", 0, 0, 0);
 		return;
 	}
+	struct cluster_volume *v = &r->volumes[chance(r, r->volume_count)]; /* whose engines are aimed at */
 	r->actions_left--;
 	if (chance(r, 3) == 0)
 		disk_act(r);
 	if (r->pauses && chance(r, 4) == 0)
-		pause_one(r);
+		pause_one(r, v);
 	if (r->hands_over && chance(r, 3) == 0)
-		engine_hand_over(r);
+		engine_hand_over(r, v);
 	if (r->loses_machines && chance(r, 8) == 0)
 		machine_lose(r, &r->cluster.nodes[chance(r, CLUSTER_NODES)]);
-	if (r->is_clone && chance(r, 8) == 0)
+	if (!uuid_is_nil(&v->origin_id) && chance(r, 8) == 0)
 		origin_delete(&r->cluster.nodes[chance(r, CLUSTER_NODES)]);
+	if (chance(r, r->serves_remotely ? 6 : 40) == 0)
+		power_cut_around(r, v);
 	if (r->flickers && chance(r, 4) > 0)
 		power_flicker(r);
 	else
-		act(r);
+		act(r, v);
 	cuts_tell(&r->cluster);
 	net_follow(r);
 	sim_at(r->cluster.sim,

@@ -1,6 +1,7 @@
 /* cluster_history.c: see cluster_history.h. */
 #include "sim/cluster_history.h"
 
+#include "base/bytes.h"
 #include "base/prng.h"
 
 #include <stdio.h>
@@ -10,7 +11,9 @@
 
 struct entry {
 	uint64_t value, asked, ended;
+	uint32_t machine; /* of its client */
 	bool acknowledged, durable;
+	bool is_orphan; /* that machine has lost its power since */
 	uint64_t
 		seen_over; /* a read that ended then showed that it is over; a loss of power may show otherwise. 0: none */
 	bool is_past; /* while pruning */
@@ -19,20 +22,32 @@ struct entry {
 struct sector {
 	struct entry *entries;
 	uint32_t count, room;
-	bool is_fresh; /* something in it is not durable */
+	bool is_fresh;	/* something in it is not durable */
+	bool is_listed; /* in the history's `fresh` */
 };
 
 struct history {
-	struct sector *sectors;
+	const struct history_zone *zones;
+	uint32_t zone_count;
+	struct sector *sectors; /* those of all zones, one zone after the other */
 	uint64_t sector_count, now;
+	uint64_t loss;	 /* the moment of the last loss of power */
+	uint32_t *fresh; /* indices of the sectors that are fresh, or were at the last flush */
+	uint32_t fresh_count;
 	struct list readers; /* the one that was asked first is the first */
 };
 
-struct history *history_new(uint64_t sectors)
+struct history *history_new(const struct history_zone *zones, uint32_t zone_count)
 {
 	struct history *h = mem_zalloc(sizeof(*h));
-	h->sectors = mem_zalloc(sectors * sizeof(*h->sectors));
-	h->sector_count = sectors;
+	h->zones = zones;
+	h->zone_count = zone_count;
+	for (uint32_t i = 0; i < zone_count; i++) {
+		assert(i == 0 || zones[i].first >= zones[i - 1].first + zones[i - 1].count);
+		h->sector_count += zones[i].count;
+	}
+	h->sectors = mem_zalloc(h->sector_count * sizeof(*h->sectors));
+	h->fresh = mem_alloc(h->sector_count * sizeof(*h->fresh));
 	list_init(&h->readers);
 	return h;
 }
@@ -42,19 +57,34 @@ void history_free(struct history *h)
 	for (uint64_t i = 0; i < h->sector_count; i++)
 		free(h->sectors[i].entries);
 	free(h->sectors);
+	free(h->fresh);
 	free(h);
 }
 
-void history_grow(struct history *h, uint64_t sectors)
+/* How many sectors of the zones lie below this sector of the volume: its index in `sectors`, if it is in a zone. */
+static uint64_t index_of(const struct history *h, uint64_t number)
 {
-	struct sector *more;
-	if (sectors <= h->sector_count)
-		return;
-	more = mem_zalloc(sectors * sizeof(*more));
-	memcpy(more, h->sectors, h->sector_count * sizeof(*more));
-	free(h->sectors);
-	h->sectors = more;
-	h->sector_count = sectors;
+	uint64_t index = 0;
+	for (uint32_t i = 0; i < h->zone_count && h->zones[i].first < number; i++)
+		index += u64_min(h->zones[i].count, number - h->zones[i].first);
+	return index;
+}
+
+/* The reverse. */
+static uint64_t number_of(const struct history *h, uint64_t index)
+{
+	const struct history_zone *zone = h->zones;
+	for (; index >= zone->count; zone++)
+		index -= zone->count;
+	return zone->first + index;
+}
+
+static void sector_freshen(struct history *h, uint64_t index)
+{
+	struct sector *s = &h->sectors[index];
+	if (!s->is_listed)
+		h->fresh[h->fresh_count++] = (uint32_t)index;
+	s->is_fresh = s->is_listed = true;
 }
 
 uint64_t history_now(struct history *h)
@@ -104,10 +134,19 @@ uint64_t history_number(const uint8_t *sector)
 	return number;
 }
 
+uint64_t history_value(const uint8_t *sector)
+{
+	uint64_t value;
+	memcpy(&value, sector, sizeof(value));
+	return value;
+}
+
 static bool value_of(const uint8_t *sector, uint64_t number, uint64_t *value)
 {
 	uint8_t wanted[HISTORY_SECTOR_BYTES];
-	memcpy(value, sector, 8);
+	*value = history_value(sector);
+	if (*value == 0)
+		return bytes_are_zero(sector, HISTORY_SECTOR_BYTES);
 	history_fill(wanted, *value, number);
 	return memcmp(wanted, sector, sizeof(wanted)) == 0;
 }
@@ -169,21 +208,23 @@ static void sector_prune(struct sector *s, uint64_t moment)
 /* ---- writes --------------------------------------------------------------------------------------------------------------------- */
 
 void history_write_begin(struct history *h, struct history_write *w, uint64_t first, uint64_t count,
-			 uint64_t value)
+			 uint64_t value, uint32_t machine)
 {
 	*w = (struct history_write){.first = first, .count = count, .value = value, .asked = history_now(h)};
-	struct entry e = {.value = value, .asked = w->asked, .ended = NOT_ENDED};
-	for (uint64_t i = first; i < first + count; i++) {
+	struct entry e = {.value = value, .asked = w->asked, .ended = NOT_ENDED, .machine = machine};
+	uint64_t begin = index_of(h, first), end = index_of(h, first + count);
+	assert(value == 0 || end - begin == count);
+	for (uint64_t i = begin; i < end; i++) {
 		sector_begin(&h->sectors[i]);
 		entry_add(&h->sectors[i], &e);
-		h->sectors[i].is_fresh = true;
+		sector_freshen(h, i);
 	}
 }
 
 void history_write_end(struct history *h, const struct history_write *w, bool acknowledged)
 {
-	uint64_t ended = history_now(h);
-	for (uint64_t i = w->first; i < w->first + w->count; i++) {
+	uint64_t ended = history_now(h), end = index_of(h, w->first + w->count);
+	for (uint64_t i = index_of(h, w->first); i < end; i++) {
 		struct sector *s = &h->sectors[i];
 		for (uint32_t j = 0; j < s->count; j++) {
 			if (s->entries[j].asked != w->asked)
@@ -196,7 +237,8 @@ void history_write_end(struct history *h, const struct history_write *w, bool ac
 
 void history_write_durable(struct history *h, const struct history_write *w)
 {
-	for (uint64_t i = w->first; i < w->first + w->count; i++) {
+	uint64_t end = index_of(h, w->first + w->count);
+	for (uint64_t i = index_of(h, w->first); i < end; i++) {
 		struct sector *s = &h->sectors[i];
 		for (uint32_t j = 0; j < s->count; j++)
 			s->entries[j].durable |= s->entries[j].asked == w->asked;
@@ -206,32 +248,58 @@ void history_write_durable(struct history *h, const struct history_write *w)
 
 void history_flush_end(struct history *h, uint64_t asked)
 {
-	for (uint64_t i = 0; i < h->sector_count; i++) {
-		struct sector *s = &h->sectors[i];
-		if (!s->is_fresh)
-			continue;
+	uint32_t kept = 0;
+	for (uint32_t i = 0; i < h->fresh_count; i++) {
+		struct sector *s = &h->sectors[h->fresh[i]];
 		for (uint32_t j = 0; j < s->count; j++)
 			s->entries[j].durable |= s->entries[j].acknowledged && s->entries[j].ended < asked;
 		sector_prune(s, oldest_reader(h));
+		s->is_listed = s->is_fresh;
+		if (s->is_fresh)
+			h->fresh[kept++] = h->fresh[i];
 	}
+	h->fresh_count = kept;
+}
+
+void history_machine_off(struct history *h, uint32_t machine)
+{
+	for (uint32_t i = 0; i < h->fresh_count; i++) {
+		struct sector *s = &h->sectors[h->fresh[i]];
+		for (uint32_t j = 0; j < s->count; j++)
+			s->entries[j].is_orphan |= s->entries[j].machine == machine;
+	}
+}
+
+/* Is it over whatever loses power: was it written over by something that is durable, or whose client lives? */
+static bool is_covered_safely(const struct sector *s, const struct entry *e)
+{
+	for (uint32_t i = 0; i < s->count; i++) {
+		const struct entry *u = &s->entries[i];
+		if (u->acknowledged && u->asked > e->ended && (u->durable || !u->is_orphan))
+			return true;
+	}
+	return false;
 }
 
 void history_power_loss(struct history *h)
 {
-	uint64_t now = history_now(h);
-	for (uint64_t i = 0; i < h->sector_count; i++) {
-		struct sector *s = &h->sectors[i];
-		bool was_fresh = s->is_fresh;
-		if (was_fresh)
-			sector_prune(s, oldest_reader(h)); /* its engine may live on */
-		for (uint32_t j = 0; was_fresh && j < s->count; j++) {
+	uint64_t now = h->loss = history_now(h);
+	for (uint32_t i = 0; i < h->fresh_count; i++) {
+		struct sector *s = &h->sectors[h->fresh[i]];
+		bool is_in_doubt = false;
+		if (!s->is_fresh)
+			continue;
+		sector_prune(s, oldest_reader(h)); /* its engine may live on */
+		for (uint32_t j = 0; j < s->count; j++) {
 			struct entry *e = &s->entries[j];
-			e->seen_over = 0;
-			if (e->durable || e->ended == NOT_ENDED || is_covered(s, e, NOT_ENDED, true))
+			if (e->durable || (e->acknowledged && !e->is_orphan) || is_covered_safely(s, e))
 				continue;
+			is_in_doubt = true;
 			e->acknowledged = false;
-			e->ended = now;
+			e->ended = e->ended == NOT_ENDED ? NOT_ENDED : now;
 		}
+		for (uint32_t j = 0; is_in_doubt && j < s->count; j++)
+			s->entries[j].seen_over = 0;
 	}
 }
 
@@ -284,14 +352,18 @@ static void sector_explain(const struct sector *s, uint64_t asked, uint64_t numb
 bool history_read_end(struct history *h, uint64_t asked, uint64_t first, uint64_t count, const uint8_t *data,
 		      char *why, size_t why_bytes)
 {
-	uint64_t now = history_now(h);
+	uint64_t now = history_now(h), index = index_of(h, first), end = index_of(h, first + count);
+	bool is_in_zones = end - index == count;
+	struct sector outside = {0};
 	for (uint64_t i = 0; i < count; i++) {
-		struct sector *s = &h->sectors[first + i];
+		bool is_in_zone = is_in_zones || (index < end && number_of(h, index) == first + i);
+		struct sector *s = is_in_zone ? &h->sectors[index++] : &outside;
 		uint64_t value;
 		char found[40];
 		bool is_ours = value_of(data + i * HISTORY_SECTOR_BYTES, first + i, &value);
 		if (is_ours && sector_allows(s, asked, value)) {
-			sector_seen(s, asked, now, value);
+			if (asked > h->loss) /* else the replica may have answered before it lost its power */
+				sector_seen(s, asked, now, value);
 			continue;
 		}
 		snprintf(found, sizeof(found), is_ours ? "%llu" : "garbage that begins with %llx",
@@ -311,7 +383,6 @@ struct choice {
 struct history_image {
 	struct choice *choices; /* by number */
 	size_t count, room;
-	uint64_t sectors;
 };
 
 static void choice_add(struct history_image *image, uint64_t number, uint64_t value)
@@ -327,12 +398,11 @@ static void choice_add(struct history_image *image, uint64_t number, uint64_t va
 struct history_image *history_image_new(struct history *h, uint64_t asked)
 {
 	struct history_image *image = mem_zalloc(sizeof(*image));
-	image->sectors = h->sector_count;
 	for (uint64_t i = 0; i < h->sector_count; i++) {
 		const struct sector *s = &h->sectors[i];
 		for (uint32_t j = 0; j < s->count; j++)
 			if (may_be(s, &s->entries[j], asked))
-				choice_add(image, i, s->entries[j].value);
+				choice_add(image, number_of(h, i), s->entries[j].value);
 	}
 	return image;
 }
@@ -341,11 +411,6 @@ void history_image_free(struct history_image *image)
 {
 	free(image->choices);
 	free(image);
-}
-
-uint64_t history_image_sectors(const struct history_image *image)
-{
-	return image->sectors;
 }
 
 static size_t choice_first(const struct history_image *image, uint64_t number)
@@ -397,20 +462,21 @@ bool history_image_check(struct history_image *image, uint64_t first, uint64_t c
 void history_revert_begin(struct history *h, struct history_write *w, const struct history_image *image)
 {
 	size_t at = 0;
-	*w = (struct history_write){.count = h->sector_count, .asked = history_now(h)};
+	*w = (struct history_write){.count = UINT64_MAX, .asked = history_now(h)};
 	for (uint64_t i = 0; i < h->sector_count; i++) {
 		struct sector *s = &h->sectors[i];
 		struct entry e = {.asked = w->asked, .ended = NOT_ENDED};
 		size_t first = at;
+		uint64_t number = number_of(h, i);
 		sector_begin(s);
-		for (; at < image->count && image->choices[at].number == i; at++) {
+		for (; at < image->count && image->choices[at].number == number; at++) {
 			e.value = image->choices[at].value;
 			if (at == first || e.value != image->choices[at - 1].value)
 				entry_add(s, &e);
 		}
 		if (at == first)
 			entry_add(s, &e);
-		s->is_fresh = true;
+		sector_freshen(h, i);
 	}
 }
 

@@ -7,7 +7,9 @@
  * outcome stays possible until a read settles it, and then never flips.
  *
  * A flush makes what was acknowledged before it was asked durable. When all machines that have a write lose their power at once, what was not
- * durable may be gone: history_power_loss.
+ * durable may be gone (history_power_loss), but only if the client's own machine has lost its power since the write, too (V11).
+ *
+ * A volume may be terabytes large. Clients put data only into its zones, which are fixed from the start. Every other sector must read as zeroes.
  */
 #ifndef OXBOW_SIM_CLUSTER_HISTORY_H
 #define OXBOW_SIM_CLUSTER_HISTORY_H
@@ -22,10 +24,13 @@ struct history_write {
 	uint64_t first, count, value, asked;
 };
 
-struct history *history_new(uint64_t sectors);
+struct history_zone {
+	uint64_t first, count; /* sectors */
+};
+
+/* The zones are in ascending order and do not overlap. They are not copied. */
+struct history *history_new(const struct history_zone *zones, uint32_t zone_count);
 void history_free(struct history *h);
-/* More sectors, all zero. */
-void history_grow(struct history *h, uint64_t sectors);
 
 /* Moments are counted, not timed. */
 uint64_t history_now(struct history *h);
@@ -38,14 +43,17 @@ struct history_reader {
 void history_reader_begin(struct history *h, struct history_reader *reader);
 void history_reader_end(struct history_reader *reader);
 
-/* value 0: zeroes. */
+/* value 0: zeroes, which may reach beyond the zones. `machine` is the one that the client runs on. */
 void history_write_begin(struct history *h, struct history_write *w, uint64_t first, uint64_t count,
-			 uint64_t value);
+			 uint64_t value, uint32_t machine);
 void history_write_end(struct history *h, const struct history_write *w, bool acknowledged);
 /* It was acknowledged, and is durable. */
 void history_write_durable(struct history *h, const struct history_write *w);
 /* `asked` is of history_now(), before the flush; call when it was acknowledged. */
 void history_flush_end(struct history *h, uint64_t asked);
+/* The clients on this machine are gone, with all that they knew. */
+void history_machine_off(struct history *h, uint32_t machine);
+/* No replica is left whose machine stayed on. */
 void history_power_loss(struct history *h);
 
 /* May a read that was asked at that moment, and ends now, have found this? It counts as such a read. False: `why` says. */
@@ -56,6 +64,8 @@ bool history_read_end(struct history *h, uint64_t asked, uint64_t first, uint64_
 bool history_is_data(const uint8_t *sector);
 /* And to which sector of the volume. */
 uint64_t history_number(const uint8_t *sector);
+/* And with which value. */
+uint64_t history_value(const uint8_t *sector);
 /* The content of a sector that has a value. */
 void history_fill(uint8_t sector[HISTORY_SECTOR_BYTES], uint64_t value, uint64_t number);
 
@@ -63,7 +73,6 @@ void history_fill(uint8_t sector[HISTORY_SECTOR_BYTES], uint64_t value, uint64_t
 struct history_image;
 struct history_image *history_image_new(struct history *h, uint64_t asked);
 void history_image_free(struct history_image *image);
-uint64_t history_image_sectors(const struct history_image *image);
 /* What it was found to hold is what it holds from now on. */
 bool history_image_check(struct history_image *image, uint64_t first, uint64_t count, const uint8_t *data,
 			 char *why, size_t why_bytes);

@@ -2,6 +2,8 @@
 #include "base/test.h"
 #include "sim/cluster_history.h"
 
+#define FAR (1ull << 35) /* a sector beyond 16 TiB */
+
 static struct history *h;
 static char why[400];
 
@@ -15,13 +17,14 @@ static bool reads(uint64_t asked, uint64_t sector, uint64_t value)
 static void writes(uint64_t sector, uint64_t value, bool acknowledged)
 {
 	struct history_write w;
-	history_write_begin(h, &w, sector, 1, value);
+	history_write_begin(h, &w, sector, 1, value, 0);
 	history_write_end(h, &w, acknowledged);
 }
 
 static void begin(void)
 {
-	h = history_new(16);
+	static const struct history_zone zones[] = {{0, 16}, {FAR, 4}};
+	h = history_new(zones, ARRAY_COUNT(zones));
 }
 
 static void end(void)
@@ -84,8 +87,8 @@ TEST(two_writes_at_once_may_end_in_either_order)
 {
 	struct history_write a, b;
 	begin();
-	history_write_begin(h, &a, 3, 1, 1);
-	history_write_begin(h, &b, 3, 1, 2);
+	history_write_begin(h, &a, 3, 1, 1, 0);
+	history_write_begin(h, &b, 3, 1, 2, 0);
 	history_write_end(h, &b, true);
 	history_write_end(h, &a, true);
 	CHECK(reads(history_now(h), 3, 2));
@@ -101,6 +104,7 @@ TEST(a_loss_of_power_takes_what_was_not_flushed_and_nothing_more)
 	history_flush_end(h, asked);
 	writes(3, 2, true);
 	CHECK(reads(history_now(h), 3, 2));
+	history_machine_off(h, 0);
 	history_power_loss(h);
 	CHECK(!reads(history_now(h), 3, 0));
 	CHECK(reads(history_now(h), 3, 1));
@@ -117,6 +121,7 @@ TEST(who_was_asked_before_a_loss_of_power_may_still_find_what_was_there_then_and
 	writes(3, 2, true);
 	history_flush_end(h, history_now(h));
 	writes(3, 3, true);
+	history_machine_off(h, 0);
 	history_power_loss(h);
 	CHECK(!reads(history_now(h), 3, 1));
 	CHECK(reads(early.asked, 3, 1));
@@ -183,6 +188,7 @@ TEST(after_going_back_there_is_what_the_snapshot_holds_and_zeroes_where_nothing_
 	CHECK(!reads(history_now(h), 5, 7));
 	CHECK(reads(history_now(h), 5, 0));
 	CHECK(reads(history_now(h), 6, 8));
+	history_machine_off(h, 0);
 	history_power_loss(h);
 	CHECK(!reads(history_now(h), 5, 7));
 	history_image_free(image);
@@ -214,5 +220,40 @@ TEST(who_was_asked_before_something_was_written_over_for_good_may_still_find_it_
 	CHECK(!reads(history_now(h), 3, 1));
 	CHECK(reads(reader.asked, 3, 1));
 	history_reader_end(&reader);
+	end();
+}
+
+TEST(sectors_between_the_zones_are_zeroes_and_a_trim_reaches_every_zone_that_it_covers)
+{
+	struct history_write w;
+	begin();
+	writes(15, 1, true);
+	writes(FAR, 2, true);
+	writes(FAR + 1, 3, true);
+	CHECK(reads(history_now(h), 16, 0));
+	CHECK(!reads(history_now(h), 16, 2));
+	CHECK(!reads(history_now(h), FAR, 0));
+	history_write_begin(h, &w, 15, FAR + 1 - 15, 0, 0);
+	history_write_end(h, &w, true);
+	CHECK(!reads(history_now(h), 15, 1));
+	CHECK(!reads(history_now(h), FAR, 2));
+	CHECK(reads(history_now(h), FAR + 1, 3));
+	end();
+}
+
+TEST(a_client_whose_machine_stayed_on_loses_nothing_that_was_acknowledged)
+{
+	struct history_write w;
+	begin();
+	writes(3, 1, true);
+	writes(4, 1, true);
+	history_write_begin(h, &w, 3, 1, 2, 1);
+	history_write_end(h, &w, true);
+	history_machine_off(h, 0);
+	history_power_loss(h);
+	CHECK(!reads(history_now(h), 3, 0));
+	CHECK(!reads(history_now(h), 3, 1));
+	CHECK(reads(history_now(h), 3, 2));
+	CHECK(reads(history_now(h), 4, 0));
 	end();
 }

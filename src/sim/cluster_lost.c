@@ -9,9 +9,18 @@
 
 void lost_note(struct run *r, const uint8_t *sector)
 {
-	uint64_t block = history_number(sector) * HISTORY_SECTOR_BYTES / POOL_BLOCK_BYTES;
-	assert(block < ARRAY_COUNT(r->may_be_lost));
-	r->may_be_lost[block] = true;
+	struct cluster_volume *v = &r->volumes[history_value(sector) % CLUSTER_VOLUMES];
+	assert(v->lost_block_count < ARRAY_COUNT(v->lost_blocks));
+	v->lost_blocks[v->lost_block_count++] =
+		history_number(sector) * HISTORY_SECTOR_BYTES / POOL_BLOCK_BYTES;
+}
+
+static bool may_be_lost(const struct cluster_volume *v, uint64_t block)
+{
+	for (uint32_t i = 0; i < v->lost_block_count; i++)
+		if (v->lost_blocks[i] == block)
+			return true;
+	return v->any_may_be_lost;
 }
 
 /* A page under the data that cannot be read, or one of metadata that cannot be believed. */
@@ -20,7 +29,7 @@ static bool is_lost_error(int err)
 	return err == OXE_IO || err == OXE_CORRUPT;
 }
 
-int lost_read(struct run *r, lost_read_fn *read, void *ctx, struct lost_range *range)
+int lost_read(const struct cluster_volume *v, lost_read_fn *read, void *ctx, struct lost_range *range)
 {
 	int err = read(ctx, range->data, range->offset_bytes, range->len_bytes);
 	memset(range->is_lost, 0, sizeof(range->is_lost));
@@ -30,7 +39,7 @@ int lost_read(struct run *r, lost_read_fn *read, void *ctx, struct lost_range *r
 	for (uint64_t at = 0; !err && at < range->len_bytes; at += POOL_BLOCK_BYTES) {
 		uint64_t offset_bytes = range->offset_bytes + at;
 		err = read(ctx, range->data + at, offset_bytes, POOL_BLOCK_BYTES);
-		if (is_lost_error(err) && r->may_be_lost[offset_bytes / POOL_BLOCK_BYTES]) {
+		if (is_lost_error(err) && may_be_lost(v, offset_bytes / POOL_BLOCK_BYTES)) {
 			range->is_lost[at / POOL_BLOCK_BYTES] = true;
 			err = 0;
 		}

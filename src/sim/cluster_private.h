@@ -10,23 +10,17 @@
 
 #include "sim/cluster.h"
 #include "sim/cluster_run.h"
+#include "sim/cluster_shape.h"
 #include "sim/pool_damage.h"
 
-#define VOLUME_BYTES	 (6 * MiB)
-#define VOLUME_BYTES_MAX (12 * MiB)
-#define DISK_BYTES	 (96 * MiB)
-#define CLIENTS		 3u
-#define REQUEST_SECTORS	 64u
-#define SNAPSHOTS_MAX	 12u
-#define ENGINES_MAX	 400u
-#define WELL_WITHIN_NS	 (120 * NS_PER_S)
-#define HOT_PLACES	 12u
-#define LOST_MAX	 64u
-#define DAMAGES_MAX	 4u
-#define LOST_POOLS_MAX	 4u
-#define MACHINES_LOST	 2u    /* at most */
-#define ORIGIN_SECTORS	 1024u /* with data, of what the volume is a clone of */
-#define ORIGIN_VALUE	 1u
+#define SNAPSHOTS_MAX  12u
+#define ENGINES_MAX    1000u
+#define WELL_WITHIN_NS (120 * NS_PER_S)
+#define RECENT_MAX     16u
+#define LOST_MAX       64u
+#define DAMAGES_MAX    4u
+#define LOST_POOLS_MAX 4u
+#define MACHINES_LOST  2u /* at most */
 
 enum climate { FAIR, DISK_ERRORS, LOST_SECTORS, SMALL_POOLS, NO_SPACE_BELOW, DAMAGED_PAGES };
 
@@ -38,10 +32,57 @@ struct snapshot {
 	bool is_renamed;	     /* nobody knows what it is called */
 };
 
+struct cluster_volume {
+	uint32_t index;
+	struct uuid id;
+	struct uuid origin_id, origin_layer_id; /* it is a clone of that one's snapshot; nil: it is none */
+	struct shape shape;
+	struct history *history;
+	uint64_t size_bytes;	       /* that it has for certain */
+	struct mirror_options options; /* what its engines have in common */
+	uint32_t clients;	       /* of each engine */
+
+	/* Its record in the store of views. */
+	struct view view;
+	uint64_t revision, swaps, swaps_at_peace;
+
+	struct cluster_engine
+		*engines[CLUSTER_NODES]; /* the last that each node's process started; NULL: none */
+	uint64_t engine_wanted_ns;	 /* none is left: when to start one */
+	bool has_all[CLUSTER_NODES];	 /* of what a member must have; its machine was not off since */
+
+	struct snapshot snapshots[SNAPSHOTS_MAX];
+	uint32_t snapshot_count, snapshots_max;
+	struct cluster_engine *snapshot_under_way; /* who makes one, or the like; NULL: nobody */
+	uint64_t reverts, reverts_at_peace;	   /* asked for */
+	struct place recent[RECENT_MAX];	   /* a ring of the last changes that were asked for */
+	uint64_t recent_count;
+	uint32_t scrubs_left;
+
+	uint64_t lost_blocks[LOST_MAX]; /* they lay on sectors that could not be read (cluster_lost.c) */
+	uint32_t lost_block_count;
+	bool any_may_be_lost;
+	uint64_t repair_ns, move_ns; /* when somebody looks again */
+	bool is_inspected;	     /* it has been judged, and its engine fenced by that */
+};
+
+struct cluster_engine {
+	struct cluster_volume *volume;
+	struct mirror *mirror;
+	struct uuid id;
+	uint64_t number;
+	struct cluster_node *node;
+	bool is_over;	/* fenced, or its process is gone */
+	bool is_moving; /* a copy is being added or given up */
+	struct replica_probe *probes
+		[CLUSTER_NODES]; /* of the replica on each node (cluster_probe.c); NULL: it never had one */
+};
+
 /* A request of a client, until it has ended. */
 struct doing {
 	struct list link;
 	struct cluster_engine *engine;
+	struct fiber *fiber; /* of the client */
 	struct history_write write;
 	struct history_reader reader; /* if it is no write */
 	bool is_write;
@@ -49,35 +90,43 @@ struct doing {
 
 struct run {
 	struct cluster cluster;
+	struct cluster_volume volumes[CLUSTER_VOLUMES];
+	uint32_t volume_count;
 	struct list doing;
 	struct cluster_engine *engines[ENGINES_MAX];
 	uint32_t engine_count;
-	uint64_t next_value, size_bytes;
-	struct snapshot snapshots[SNAPSHOTS_MAX];
-	uint32_t snapshot_count;
+	uint64_t value_count, disk_bytes, call_max_ns;
 	uint32_t actions_left;
-	struct cluster_engine *snapshot_under_way; /* who makes one, or the like; NULL: nobody */
 	bool faults_are_over, clients_stop, is_done;
+
+	/* What kind of run it is (cluster_plan.c). */
 	enum climate climate;
-	uint32_t at_once_one_in; /* of its disks */
-	bool clocks_differ, pauses, hands_over, moves_copies, flickers, orders_often, loses_machines,
-		is_clone, has_old, versions_change;
+	bool clocks_differ; /* each by up to a tenth */
+	bool pauses;	    /* processes are stopped, and go on */
+	bool hands_over;    /* engines drain, and give their volume away */
+	bool moves_copies;  /* replicas are added and removed, whatever they are doing */
+	bool flickers; /* machines are back before they are marked failed; clients hardly flush, and keep to one place */
+	bool orders_often; /* every fourth request is a snapshot, or the like */
+	bool ambushes; /* faults are aimed at the middle of calls and requests, and at the moment after an answer */
+	bool loses_machines;  /* for good */
+	bool has_old;	      /* some nodes know no verb of the protocol's last minor version */
+	bool versions_change; /* and a process that starts again may be of the other version */
+	bool serves_remotely; /* engines start where the volume has no replica, if they can */
+
 	struct uuid lost_pools[LOST_POOLS_MAX]; /* of machines that never return */
 	uint32_t lost_pool_count;
-	uint64_t repair_ns, replace_ns, move_ns; /* when somebody looks again */
-	uint64_t lost[LOST_MAX];		 /* sectors of node 0 */
+	uint64_t replace_ns;	 /* when somebody looks for worn-out pools again */
+	uint64_t lost[LOST_MAX]; /* sectors of node 0 */
 	uint32_t lost_count;
 	struct damage damages[DAMAGES_MAX]; /* to pages of node 0 */
 	uint32_t damage_count;
-	bool may_be_lost[VOLUME_BYTES_MAX /
-			 POOL_BLOCK_BYTES]; /* blocks of the volume that lay on such (cluster_lost.c) */
-	uint64_t engine_wanted_ns;	    /* none is left: when to start one */
-	uint64_t hot[HOT_PLACES];
-	uint64_t swaps_at_peace, peace_ns;
-	uint64_t reverts, reverts_at_peace; /* asked for */
+	uint64_t peace_ns;
 	struct cluster_report *report;
 	cluster_tell_fn *tell; /* NULL: nobody wants to hear the story while it happens */
 };
+
+#define volumes_for_each(v, r)                                                                               \
+	for (struct cluster_volume *v = (r)->volumes; v < (r)->volumes + (r)->volume_count; v++)
 
 extern struct run *the_run; /* cluster_run.c */
 
@@ -91,11 +140,44 @@ static inline uint64_t now_ns(const struct run *r)
 	return sim_now_ns(r->cluster.sim);
 }
 
+static inline struct sim_disk *disk_of_node(const struct cluster_node *n)
+{
+	return sim_disk_find(n->machine, "/dev/sda");
+}
+
+/* The engine of the volume that runs on this node, and is not over. NULL: none. */
+static inline struct cluster_engine *engine_on(const struct cluster_volume *v, const struct cluster_node *n)
+{
+	struct cluster_engine *e = v->engines[n->index];
+	return e && !e->is_over ? e : NULL;
+}
+
+/* What a write puts into its sectors. No two writes of a run have the same value, and a value says whose volume it is. */
+static inline uint64_t value_of_origin(const struct cluster_volume *v)
+{
+	return CLUSTER_VOLUMES + v->index;
+}
+
+static inline uint64_t value_new(struct run *r, const struct cluster_volume *v)
+{
+	return value_of_origin(v) + ++r->value_count * CLUSTER_VOLUMES;
+}
+
 /* Said by an engine that another has replaced, or that is being stopped. */
 static inline bool is_over_error(int err)
 {
 	return err == OXE_FENCED || err == OXE_SHUTDOWN;
 }
+
+/* ---- cluster_plan.c ---- */
+
+/* Draws what kind of run it is, its machines and its volumes. */
+void plan_draw(struct run *r);
+
+/* ---- cluster_probe.c ---- */
+
+/* Checks from now on what the engine asks of this replica on that node. Returns `replica`, which may be NULL. */
+struct replica *probe_attach(struct cluster_engine *e, const struct cluster_node *n, struct replica *replica);
 
 /* ---- cluster_process.c ---- */
 
@@ -105,10 +187,12 @@ void version_change(struct cluster_node *n);
 /* By a kill, or with its machine. Not from one of its fibers. */
 void node_down(struct run *r, struct cluster_node *n, bool power_too);
 /* On a node that runs none; an older one elsewhere may live on without knowing. */
-void engine_start(struct run *r);
+void engine_start(struct run *r, struct cluster_volume *v);
+/* Of any volume. */
+bool runs_an_engine(struct run *r, const struct cluster_node *n);
 /* Its clients are answered, one by one, unless its process is gone. */
 void engine_over(struct cluster_engine *e);
-/* V3, V11: is there a machine that stays on, and has everything that was acknowledged? */
+/* V3, V11: is there a machine that stays on, and has everything that was acknowledged, for each volume? */
 bool another_has_all(struct run *r, const struct cluster_node *cut);
 /* With a struct run, on the loop's stack; comes again by itself until the run is done. So do the director and the judge. */
 void minder(void *arg);
@@ -119,12 +203,14 @@ void minder(void *arg);
 void machine_lose(struct run *r, struct cluster_node *n);
 /* Whoever looks after the cluster: now and then, from the minder. */
 void repair_look(struct run *r);
-/* A volume that the volume of the run is a clone of, in a new pool. `must`: its copy there needs it. */
-OX_CHECKED int origin_make(struct cluster_node *n, struct pool *pool, bool must);
-/* The origin goes from one pool, or its snapshot does. */
+/* The volume that this one is a clone of, in a new pool. `must`: its copy there needs it. */
+OX_CHECKED int origin_make(struct cluster_volume *v, struct pool *pool, bool must);
+/* Where the origin holds data: one place for each edge of the shape, which may be empty. */
+struct place origin_place(const struct cluster_volume *v, uint32_t edge);
+/* An origin goes from one pool, or its snapshot does. */
 void origin_delete(struct cluster_node *n);
 /* Do the copies keep what would make the view anew? */
-void keepsakes_check(struct run *r);
+void keepsakes_check(struct run *r, struct cluster_volume *v);
 
 /* ---- cluster_clients.c ---- */
 
@@ -135,25 +221,10 @@ void clients_cut_off(struct run *r, struct cluster_node *n);
 
 /* ---- cluster_director.c ---- */
 
-enum climate climate_of(uint64_t seed);
-/* Each in a quarter of the seeds, and both in an eighth. */
-bool pauses(uint64_t seed);
-bool clocks_differ(uint64_t seed);
-/* Do engines hand the volume over, now and then? In a quarter of the seeds from 384 on. */
-bool hands_over(uint64_t seed);
-/* Is a process that starts again another version's at times? In half of the seeds with an older program, from 320 on. */
-bool versions_change(uint64_t seed);
-/* Are copies added and given up, whatever they are doing? In every other run of 1,024 seeds, but not where one may be all that is left of something. */
-bool moves_copies(uint64_t seed);
-/* Do machines go off, and on again before they are put out, under clients that hardly flush and keep to one place? In a seventh of the seeds, from 1,536 on. */
-bool flickers(uint64_t seed);
-/* Is every fourth thing that a client asks for a snapshot, or the like? In two fifths of the seeds from 1,024 on. */
-bool orders_often(uint64_t seed);
-/* Are faults aimed at the middle of calls? In a third of the seeds from 1,024 on; not over a wire. */
-bool ambushes(uint64_t seed);
+/* A fault strikes this node, or all, within so long. */
+void ambush_set(struct run *r, struct cluster_node *n, uint64_t within_ns);
+/* As cluster.call_begins. */
 void ambush_lay(struct cluster_node *n, uint32_t nth);
-/* Drawn anew for each node; nothing is drawn where they do not differ. */
-uint32_t clock_permille(struct run *r);
 /* A volume that takes nearly all the room there is. */
 OX_CHECKED int filler_make(struct cluster_node *n, struct pool *pool);
 void fillers_delete(struct run *r);
@@ -164,10 +235,10 @@ void director(void *arg);
 
 /* From the end of the faults until all is even. Where much is lost it is read again, block by block, for each layer and each copy. */
 uint64_t well_within_ns(const struct run *r);
-struct cluster_engine *engine_that_serves(const struct run *r, struct mirror_status *status);
-bool all_is_even(const struct run *r);
+struct cluster_engine *engine_that_serves(const struct cluster_volume *v, struct mirror_status *status);
+bool all_is_even(const struct run *r, const struct cluster_volume *v);
 /* Fails the seed, and says how things stand. */
-void explain_stuck(struct run *r);
+void explain_stuck(struct run *r, const struct cluster_volume *v);
 void judge_peace(void *arg);
 
 /* ---- cluster_lost.c ---- */
@@ -183,7 +254,8 @@ struct lost_range {
 };
 /* Reads a range of the volume, or of a snapshot, by `read`. What cannot be read though it never lay on a bad page is an error. */
 typedef int lost_read_fn(void *ctx, void *data, uint64_t offset_bytes, uint64_t len_bytes);
-OX_CHECKED int lost_read(struct run *r, lost_read_fn *read, void *ctx, struct lost_range *range);
+OX_CHECKED int lost_read(const struct cluster_volume *v, lost_read_fn *read, void *ctx,
+			 struct lost_range *range);
 /* From *at on, in bytes of the range, the next part that could be read. False: there is none. */
 bool lost_next_run(const struct lost_range *range, uint64_t *at, uint64_t *len_bytes);
 
@@ -195,6 +267,7 @@ void story_end(void);
 
 /* ---- cluster_rot.c ---- */
 
+bool was_fenced(const struct cluster_engine *e);
 /* From a fiber of the engine's process; waits until all is even again. `members` are all the copies there are. OXE_FENCED: another engine
  * began meanwhile; nothing was judged, and what had rotted is as it was. */
 OX_CHECKED int rot_one(struct run *r, struct cluster_engine *e, uint32_t members);

@@ -13,14 +13,23 @@
 #include "data/engine/keepsake.h"
 #include "sim/cluster_private.h"
 
-#define LOOK_NS	    (3 * NS_PER_S)
-#define PATIENCE_NS (30 * NS_PER_S)
+#define LOOK_NS		   (3 * NS_PER_S)
+#define ORIGIN_REACH_BYTES (20 * KiB) /* on either side of an edge */
+#define PATIENCE_NS	   (30 * NS_PER_S)
 
 /* ---- machines lost --------------------------------------------------------------------------------------------------------- */
 
+static bool holds_a_replica(struct run *r, const struct cluster_node *n)
+{
+	volumes_for_each (v, r)
+		if (view_find(&v->view, &n->pool_id))
+			return true;
+	return false;
+}
+
 static void machine_replace(struct run *r, struct cluster_node *n)
 {
-	if (!n->is_up || r->lost_pool_count == LOST_POOLS_MAX || !view_find(&r->cluster.view, &n->pool_id))
+	if (!n->is_up || r->lost_pool_count == LOST_POOLS_MAX || !holds_a_replica(r, n))
 		return;
 	sim_trace(r->cluster.sim, "lost", n->index, 0, 0);
 	LOG_INFO("world.lost", "a machine is gone for good", F_STR("node", n->name));
@@ -44,40 +53,44 @@ static bool is_worn_out(const struct cluster_node *n)
 	if (!n->is_up || !n->pool)
 		return false;
 	pool_stats(n->pool, &stats);
-	return stats.catalog_damaged ||
-	       (stats.metadata_pages_lost && stats.free_bytes < 2 * VOLUME_BYTES_MAX);
+	return stats.catalog_damaged || (stats.metadata_pages_lost && stats.free_bytes < 24 * MiB);
 }
 
 /* Is there a member elsewhere that has everything, as its engine knows? */
-static bool can_be_spared(const struct run *r, const struct cluster_node *n)
+static bool can_be_spared(const struct cluster_volume *v, const struct cluster_node *n)
 {
 	struct mirror_status s;
 	bool any = false;
-	for (uint32_t i = 0; engine_that_serves(r, &s) && i < s.copy_count; i++)
+	for (uint32_t i = 0; engine_that_serves(v, &s) && i < s.copy_count; i++)
 		any |= s.copies[i].role == VIEW_MEMBER && s.copies[i].session == MIRROR_OPEN &&
 		       !s.copies[i].may_lack && !uuid_equal(&s.copies[i].pool_id, &n->pool_id);
 	return any;
 }
 
 /* Is it waited for in vain, with members left that lack at most what was not flushed (V9)? */
-static bool is_in_the_way(struct run *r, const struct cluster_node *n)
+static bool is_in_the_way(struct run *r, struct cluster_volume *v, const struct cluster_node *n)
 {
-	const struct view_replica *e = view_find(&r->cluster.view, &n->pool_id);
+	const struct view_replica *e = view_find(&v->view, &n->pool_id);
 	return r->faults_are_over && now_ns(r) >= r->peace_ns + PATIENCE_NS && e && e->role == VIEW_MEMBER &&
-	       view_count(&r->cluster.view, VIEW_MEMBER) > 1;
+	       view_count(&v->view, VIEW_MEMBER) > 1;
 }
 
 static void pools_replace(struct run *r)
 {
+	struct cluster_volume *v = &r->volumes[0];
+	assert(r->volume_count == 1); /* where pages are damaged */
 	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
 		struct cluster_node *n = &r->cluster.nodes[i];
 		if (!is_worn_out(n))
 			continue;
-		bool is_spared = can_be_spared(r, n);
-		if (!is_spared && !is_in_the_way(r, n))
+		bool is_spared = can_be_spared(v, n);
+		if (!is_spared && !is_in_the_way(r, v, n))
 			continue;
-		if (!is_spared)
-			history_power_loss(r->cluster.history);
+		if (!is_spared) { /* a person accepts the loss of what was not flushed, whoever wrote it */
+			for (uint32_t j = 0; j < CLUSTER_NODES; j++)
+				history_machine_off(v->history, j);
+			history_power_loss(v->history);
+		}
 		machine_replace(r, n);
 	}
 }
@@ -156,10 +169,10 @@ static void repairer(void *arg)
 		cluster_fail(&r->cluster, "a repair got %s", err_name(err));
 }
 
-static bool has_work(const struct run *r)
+static bool has_work(const struct run *r, const struct cluster_volume *v)
 {
-	for (uint32_t i = 0; i < r->cluster.view.replica_count; i++)
-		if (is_lost(r, &r->cluster.view.replicas[i].pool_id))
+	for (uint32_t i = 0; i < v->view.replica_count; i++)
+		if (is_lost(r, &v->view.replicas[i].pool_id))
 			return true;
 	return false;
 }
@@ -170,91 +183,103 @@ static void mover(void *arg)
 	struct cluster_engine *e = arg;
 	struct cluster *cl = &the_run->cluster;
 	struct uuid id = cl->nodes[chance(the_run, CLUSTER_NODES)].pool_id;
-	int err = view_find(&cl->view, &id) ? mirror_copy_forget(e->mirror, &id)
-					    : mirror_copy_add(e->mirror, &id);
+	int err = view_find(&e->volume->view, &id) ? mirror_copy_forget(e->mirror, &id)
+						   : mirror_copy_add(e->mirror, &id);
 	if (err && !is_over_error(err) && err != OXE_BUSY)
 		cluster_fail(cl, "moving a copy got %s", err_name(err));
 	e->is_moving = false;
 }
 
 /* The engine that the view names, if it can be asked for something. */
-static struct cluster_engine *owner_find(const struct run *r)
+static struct cluster_engine *owner_find(const struct cluster_volume *v)
 {
-	for (uint32_t i = 0; i < r->engine_count; i++) {
-		struct cluster_engine *e = r->engines[i];
-		if (!e->is_over && e->mirror && uuid_equal(&e->id, &r->cluster.view.engine_id) &&
+	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
+		struct cluster_engine *e = v->engines[i];
+		if (e && !e->is_over && e->mirror && uuid_equal(&e->id, &v->view.engine_id) &&
 		    !sim_node_is_paused(e->node->machine))
 			return e;
 	}
 	return NULL;
 }
 
-static void move_look(struct run *r)
+static void move_look(struct run *r, struct cluster_volume *v)
 {
-	struct cluster_engine *e = owner_find(r);
-	if (!e || e->is_moving || now_ns(r) < r->move_ns)
+	struct cluster_engine *e = owner_find(v);
+	if (!e || e->is_moving || now_ns(r) < v->move_ns)
 		return;
-	r->move_ns = now_ns(r) + chance(r, LOOK_NS);
+	v->move_ns = now_ns(r) + chance(r, LOOK_NS);
 	e->is_moving = true;
 	fiber_spawn(sim_node_rt(e->node->machine), "mover", mover, e);
 }
 
 void repair_look(struct run *r)
 {
-	if (r->moves_copies && !r->faults_are_over)
-		move_look(r);
 	if (r->damage_count && !r->clients_stop && now_ns(r) >= r->replace_ns) {
 		r->replace_ns = now_ns(r) + LOOK_NS;
 		pools_replace(r);
 	}
-	if (!has_work(r) || now_ns(r) < r->repair_ns)
-		return;
-	r->repair_ns = now_ns(r) + LOOK_NS;
-	struct cluster_engine *e = owner_find(r);
-	if (e)
-		fiber_spawn(sim_node_rt(e->node->machine), "repairer", repairer, e);
+	volumes_for_each (v, r) {
+		if (r->moves_copies && !r->faults_are_over)
+			move_look(r, v);
+		if (!has_work(r, v) || now_ns(r) < v->repair_ns)
+			continue;
+		v->repair_ns = now_ns(r) + LOOK_NS;
+		struct cluster_engine *e = owner_find(v);
+		if (e)
+			fiber_spawn(sim_node_rt(e->node->machine), "repairer", repairer, e);
+	}
 }
 
 /* ---- what it is a clone of ------------------------------------------------------------------------------------------------- */
 
-static int origin_fill(struct cluster_node *n, struct pool *pool, const struct volume_spec *spec)
+struct place origin_place(const struct cluster_volume *v, uint32_t edge)
 {
-	struct vol *vol;
-	uint8_t *data = cluster_buffer(ORIGIN_SECTORS * HISTORY_SECTOR_BYTES);
-	for (uint64_t i = 0; i < ORIGIN_SECTORS; i++)
-		history_fill(data + i * HISTORY_SECTOR_BYTES, ORIGIN_VALUE, i);
-	int err = vol_open(pool, &spec->id, &vol);
-	if (!err) {
-		err = vol_write(vol, data, 0, ORIGIN_SECTORS * HISTORY_SECTOR_BYTES, 0);
-		vol_close(vol);
-	}
-	free(data);
-	return err ? err : snapshot_create(pool, &spec->id, &n->cluster->origin_layer_id, "base", NULL);
+	uint64_t at = v->shape.edges[edge], size_bytes = v->shape.sizes[0];
+	uint64_t end = u64_min(at + ORIGIN_REACH_BYTES, size_bytes);
+	uint64_t begin = u64_min(at - u64_min(at, ORIGIN_REACH_BYTES), end);
+	return (struct place){begin / HISTORY_SECTOR_BYTES, (end - begin) / HISTORY_SECTOR_BYTES};
 }
 
-int origin_make(struct cluster_node *n, struct pool *pool, bool must)
+int origin_make(struct cluster_volume *v, struct pool *pool, bool must)
 {
-	struct cluster *cl = n->cluster;
 	struct volume_spec spec = {
-		.id = cl->origin_id, .name = "origin", .size_bytes = VOLUME_BYTES, .lba_bytes = 512};
-	if (uuid_is_nil(&cl->origin_id) || (!must && chance(the_run, 2)))
+		.id = v->origin_id, .size_bytes = v->shape.sizes[0], .lba_bytes = v->shape.lba_bytes};
+	struct vol *vol;
+	if (uuid_is_nil(&v->origin_id) || (!must && chance(the_run, 2)))
 		return 0;
+	snprintf(spec.name, sizeof(spec.name), "origin%u", v->index);
 	int err = volume_create(pool, &spec);
-	return err ? err : origin_fill(n, pool, &spec);
+	if (!err)
+		err = vol_open(pool, &spec.id, &vol);
+	if (err)
+		return err;
+	uint8_t *data = cluster_buffer(2 * ORIGIN_REACH_BYTES);
+	for (uint32_t edge = 0; !err && edge < v->shape.edge_count; edge++) {
+		struct place at = origin_place(v, edge);
+		for (uint64_t i = 0; i < at.count; i++)
+			history_fill(data + i * HISTORY_SECTOR_BYTES, value_of_origin(v), at.first + i);
+		err = vol_write(vol, data, at.first * HISTORY_SECTOR_BYTES, at.count * HISTORY_SECTOR_BYTES,
+				0);
+	}
+	free(data);
+	vol_close(vol);
+	return err ? err : snapshot_create(pool, &spec.id, &v->origin_layer_id, "base", NULL);
 }
 
 static void origin_delete_main(void *arg)
 {
 	struct cluster_node *n = arg;
-	struct pool *pool = n->pool;
-	int err = chance(the_run, 2) ? volume_delete(pool, &n->cluster->origin_id)
-				     : snapshot_delete(pool, &n->cluster->origin_layer_id);
+	struct cluster_volume *v = &the_run->volumes[chance(the_run, the_run->volume_count)];
+	if (uuid_is_nil(&v->origin_id))
+		return;
+	int err = chance(the_run, 2) ? volume_delete(n->pool, &v->origin_id)
+				     : snapshot_delete(n->pool, &v->origin_layer_id);
 	(void)err; /* it may be read just now, or its disk fail */
 }
 
 void origin_delete(struct cluster_node *n)
 {
-	if (!uuid_is_nil(&n->cluster->origin_id) && n->is_up && n->pool && !sim_node_is_paused(n->machine))
+	if (n->is_up && n->pool && !sim_node_is_paused(n->machine))
 		fiber_spawn(sim_node_rt(n->machine), "origin-delete", origin_delete_main, n);
 }
 
@@ -270,27 +295,27 @@ static bool view_is_same(const struct view *a, const struct view *b)
 }
 
 /* All are members by now. */
-void keepsakes_check(struct run *r)
+void keepsakes_check(struct run *r, struct cluster_volume *v)
 {
 	struct keepsake *k = mem_zalloc(sizeof(*k));
 	uint8_t bytes[POOL_NOTE_BYTES_MAX];
 	uint32_t len_bytes;
 	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
 		struct cluster_node *n = &r->cluster.nodes[i];
-		if (!view_find(&r->cluster.view, &n->pool_id) || n->is_old)
+		if (!view_find(&v->view, &n->pool_id) || n->is_old)
 			continue;
-		int err = pool_note_get(n->pool, &r->cluster.volume_id, KEEPSAKE_NOTE, bytes, &len_bytes);
+		int err = pool_note_get(n->pool, &v->id, KEEPSAKE_NOTE, bytes, &len_bytes);
 		if (err == OXE_NOENT ||
 		    err == OXE_CORRUPT) /* there was no room, or its page is lost: it says nothing */
 			continue;
 		if (!err)
 			err = keepsake_decode(bytes, len_bytes, k);
-		if (err || !view_is_same(&k->view, &r->cluster.view))
+		if (err || !view_is_same(&k->view, &v->view))
 			cluster_fail(&r->cluster,
 				     "the copy of node %u keeps another view than there is: %s, epoch %llu, "
 				     "not %llu",
 				     n->index, err_name(err), (unsigned long long)k->view.epoch,
-				     (unsigned long long)r->cluster.view.epoch);
+				     (unsigned long long)v->view.epoch);
 	}
 	free(k);
 }

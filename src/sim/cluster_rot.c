@@ -12,14 +12,15 @@
 /* One bit of every place on a disk where this sector lies. */
 static void sector_flip(struct sim_disk *disk, const uint8_t *sector)
 {
-	uint8_t *found = cluster_buffer(MiB);
-	for (uint64_t at = 0; at < DISK_BYTES; at += MiB) {
-		sim_disk_peek(disk, found, MiB, at);
-		for (uint64_t i = 0; i < MiB; i += HISTORY_SECTOR_BYTES)
-			if (memcmp(found + i, sector, HISTORY_SECTOR_BYTES) == 0)
+	uint8_t page[POOL_BLOCK_BYTES];
+	for (uint64_t at = 0; at < the_run->disk_bytes; at += sizeof(page)) {
+		if (!sim_disk_was_written(disk, at))
+			continue;
+		sim_disk_peek(disk, page, sizeof(page), at);
+		for (uint64_t i = 0; i < sizeof(page); i += HISTORY_SECTOR_BYTES)
+			if (memcmp(page + i, sector, HISTORY_SECTOR_BYTES) == 0)
 				sim_disk_flip_bit(disk, at + i + 64, 1);
 	}
-	free(found);
 }
 
 /* What is flipped, and flipped again, is as it was. */
@@ -29,13 +30,14 @@ static void sector_flip_back(struct sim_disk *disk, uint8_t *sector)
 	sector_flip(disk, sector);
 }
 
-static bool is_rotten(struct run *r, const struct cluster_node *n, uint64_t number, const uint8_t *wanted)
+static bool is_rotten(const struct cluster_volume *v, const struct cluster_node *n, uint64_t number,
+		      const uint8_t *wanted)
 {
-	uint8_t *found = cluster_buffer(HISTORY_SECTOR_BYTES);
+	uint8_t *found = cluster_buffer(v->shape.lba_bytes);
 	struct vol *vol;
-	int err = vol_open(n->pool, &r->cluster.volume_id, &vol);
+	int err = vol_open(n->pool, &v->id, &vol);
 	if (!err) {
-		err = vol_read(vol, found, number * HISTORY_SECTOR_BYTES, HISTORY_SECTOR_BYTES);
+		err = vol_read(vol, found, number * HISTORY_SECTOR_BYTES, v->shape.lba_bytes);
 		vol_close(vol);
 	}
 	bool rotten = !err && memcmp(found, wanted, HISTORY_SECTOR_BYTES) != 0;
@@ -61,13 +63,13 @@ static void scrub_judge(struct run *r, const struct mirror_scrub_status *s, uint
 }
 
 /* Until then a copy that was wrong in a snapshot is filled anew. */
-static void even_wait(struct run *r)
+static void even_wait(struct run *r, const struct cluster_volume *v)
 {
 	uint64_t until_ns = now_ns(r) + well_within_ns(r);
-	while (!all_is_even(r) && now_ns(r) < until_ns)
+	while (!all_is_even(r, v) && now_ns(r) < until_ns)
 		fiber_sleep(100 * NS_PER_MS);
-	if (!all_is_even(r))
-		explain_stuck(r);
+	if (!all_is_even(r, v))
+		explain_stuck(r, v);
 }
 
 static void scrub_wait(struct cluster_engine *e, struct mirror_scrub_status *status)
@@ -77,7 +79,7 @@ static void scrub_wait(struct cluster_engine *e, struct mirror_scrub_status *sta
 		fiber_sleep(20 * NS_PER_MS);
 }
 
-static bool was_fenced(const struct cluster_engine *e)
+bool was_fenced(const struct cluster_engine *e)
 {
 	struct mirror_status status;
 	mirror_status(e->mirror, &status);
@@ -93,7 +95,7 @@ int damage_seek(struct run *r, struct cluster_engine *e)
 	scrub_wait(e, &status);
 	if (was_fenced(e))
 		return OXE_FENCED;
-	even_wait(r);
+	even_wait(r, e->volume);
 	return 0;
 }
 
@@ -101,25 +103,26 @@ int damage_seek(struct run *r, struct cluster_engine *e)
 int rot_one(struct run *r, struct cluster_engine *e, uint32_t members)
 {
 	struct cluster_node *n = &r->cluster.nodes[chance(r, CLUSTER_NODES)];
-	uint64_t number = chance(r, r->size_bytes / HISTORY_SECTOR_BYTES);
-	uint8_t *sector = cluster_buffer(HISTORY_SECTOR_BYTES);
-	struct sim_disk *disk = sim_disk_find(n->machine, "/dev/sda");
+	struct cluster_volume *v = e->volume;
+	uint64_t number = shape_place(&v->shape, r->cluster.rng, SHAPE_WRITE, v->size_bytes).first;
+	uint8_t *sector = cluster_buffer(v->shape.lba_bytes);
+	struct sim_disk *disk = disk_of_node(n);
 	struct mirror_scrub_status status;
 	bool fenced = false;
 	mirror_scrub_stop(e->mirror);
 	scrub_wait(e, &status);
 	fiber_sleep(READ_AHEAD_GONE_NS);
-	if (members > 1 && view_find(&r->cluster.view, &n->pool_id) &&
-	    mirror_read(e->mirror, sector, number * HISTORY_SECTOR_BYTES, HISTORY_SECTOR_BYTES) == 0 &&
+	if (members > 1 && view_find(&v->view, &n->pool_id) &&
+	    mirror_read(e->mirror, sector, number * HISTORY_SECTOR_BYTES, v->shape.lba_bytes) == 0 &&
 	    memcmp(sector, &(uint64_t){0}, 8) != 0) {
 		sector_flip(disk, sector);
-		bool rotten = is_rotten(r, n, number, sector);
+		bool rotten = is_rotten(v, n, number, sector);
 		mirror_scrub_start(e->mirror, 0);
 		scrub_wait(e, &status);
 		fenced = was_fenced(e);
 		if (rotten && !fenced)
 			scrub_judge(r, &status, number, members);
-		even_wait(r);
+		even_wait(r, e->volume);
 		if (members == 2 || fenced)
 			sector_flip_back(disk, sector);
 	}

@@ -27,6 +27,18 @@ void cluster_fail(struct cluster *cl, const char *format, ...)
 	the_run->is_done = true;
 }
 
+static int replica_make(struct cluster_volume *v, const struct cluster_node *n, struct pool *pool)
+{
+	bool has_replica = view_find(&v->view, &n->pool_id) != NULL;
+	struct volume_spec spec = {.id = v->id, .size_bytes = v->size_bytes, .lba_bytes = v->shape.lba_bytes};
+	snprintf(spec.name, sizeof(spec.name), "volume%u", v->index);
+	int err = origin_make(v, pool, has_replica);
+	if (err || !has_replica)
+		return err;
+	return uuid_is_nil(&v->origin_id) ? volume_create(pool, &spec)
+					  : volume_clone(pool, &spec, &v->origin_layer_id, false);
+}
+
 static void pool_make(void *arg)
 {
 	struct cluster_node *n = arg;
@@ -39,17 +51,8 @@ static void pool_make(void *arg)
 		err = pool_format(disk, &spec, false);
 	if (!err)
 		err = pool_open(disk, NULL, &pool);
-	struct view_replica *e = view_find(&n->cluster->view, &n->pool_id);
-	if (!err)
-		err = origin_make(n, pool, e != NULL);
-	if (!err && e) {
-		struct volume_spec volume = {
-			.id = n->cluster->volume_id, .size_bytes = VOLUME_BYTES, .lba_bytes = 512};
-		memcpy(volume.name, "volume", sizeof("volume"));
-		err = uuid_is_nil(&n->cluster->origin_id)
-			      ? volume_create(pool, &volume)
-			      : volume_clone(pool, &volume, &n->cluster->origin_layer_id, false);
-	}
+	volumes_for_each (v, the_run)
+		err = err ? err : replica_make(v, n, pool);
 	if (!err && the_run->climate == SMALL_POOLS && chance(the_run, 2))
 		err = filler_make(n, pool);
 	if (!err)
@@ -59,47 +62,17 @@ static void pool_make(void *arg)
 	n->restart_ns = 1;
 }
 
-/* Its copies are made on another volume's snapshot, and hold what that has. */
-static void clone_begin(struct run *r)
+/* A clone holds what its origin's snapshot holds. */
+static void history_begin(struct cluster_volume *v)
 {
-	struct history_write w;
-	prng_fill(r->cluster.rng, &r->cluster.origin_id, sizeof(r->cluster.origin_id));
-	prng_fill(r->cluster.rng, &r->cluster.origin_layer_id, sizeof(r->cluster.origin_layer_id));
-	r->next_value = ORIGIN_VALUE;
-	history_write_begin(r->cluster.history, &w, 0, ORIGIN_SECTORS, ORIGIN_VALUE);
-	history_write_end(r->cluster.history, &w, true);
-	history_write_durable(r->cluster.history, &w);
-}
-
-static void world_make(struct run *r)
-{
-	struct cluster *cl = &r->cluster;
-	static const char *const names[CLUSTER_NODES] = {"a", "b", "c", "d"};
-	prng_fill(cl->rng, &cl->volume_id, sizeof(cl->volume_id));
-	cl->view = (struct view){.volume_id = cl->volume_id, .epoch = 1};
-	cl->revision = 1;
-	uint32_t copies = 2 + (uint32_t)chance(r, 3);
-	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
-		struct cluster_node *n = &cl->nodes[i];
-		*n = (struct cluster_node){.cluster = cl,
-					   .index = i,
-					   .name = names[i],
-					   .machine = sim_node_new(cl->sim, names[i])};
-		sim_node_set_clock(n->machine, clock_permille(r));
-		prng_fill(cl->rng, &n->pool_id, sizeof(n->pool_id));
-		n->is_old = r->has_old && chance(r, 2);
-		struct sim_disk *disk = sim_disk_new(n->machine, "/dev/sda", DISK_BYTES, 512);
-		sim_disk_faults(disk)->at_once_one_in = r->at_once_one_in;
-		if (i < copies)
-			cl->view.replicas[cl->view.replica_count++] = (struct view_replica){
-				.pool_id = n->pool_id,
-				.role = i < 2 || chance(r, 2) ? VIEW_MEMBER : VIEW_ABSENT};
+	v->history = history_new(v->shape.zones, v->shape.zone_count);
+	for (uint32_t i = 0; !uuid_is_nil(&v->origin_id) && i < v->shape.edge_count; i++) {
+		struct history_write w;
+		struct place at = origin_place(v, i);
+		history_write_begin(v->history, &w, at.first, at.count, value_of_origin(v), 0);
+		history_write_end(v->history, &w, true);
+		history_write_durable(v->history, &w);
 	}
-	if (r->is_clone)
-		clone_begin(r);
-	for (uint32_t i = 0; i < HOT_PLACES; i++)
-		r->hot[i] = chance(r, VOLUME_BYTES / HISTORY_SECTOR_BYTES - 64);
-	heal_all(r);
 }
 
 static void pools_make(struct run *r)
@@ -117,14 +90,17 @@ static void pools_make(struct run *r)
 
 static void run_live(struct run *r)
 {
-	world_make(r);
+	plan_draw(r);
+	volumes_for_each (v, r)
+		history_begin(v);
+	heal_all(r);
 	pools_make(r);
-	r->actions_left = 10 + (uint32_t)chance(r, 30);
 	sim_at(r->cluster.sim, now_ns(r), minder, r);
 	sim_at(r->cluster.sim, now_ns(r) + 3 * NS_PER_S, director, r);
 	sim_at(r->cluster.sim, now_ns(r) + 200 * NS_PER_MS, judge_peace, r);
-	if (!r->cluster.failed && sim_run(r->cluster.sim, &r->is_done, 3600 * NS_PER_S) != SIM_DONE)
-		cluster_fail(&r->cluster, "an hour passed, or nothing will ever happen again");
+	if (!r->cluster.failed &&
+	    sim_run(r->cluster.sim, &r->is_done, 3600 * NS_PER_S + 4 * well_within_ns(r)) != SIM_DONE)
+		cluster_fail(&r->cluster, "hours passed, or nothing will ever happen again");
 }
 
 /* What was to happen later happens now, to nobody: no process is up, and nobody waits. */
@@ -139,12 +115,17 @@ static void world_end(struct run *r)
 
 static void run_end(struct run *r)
 {
-	for (uint32_t i = 0; i < r->snapshot_count; i++)
-		if (r->snapshots[i].image)
-			history_image_free(r->snapshots[i].image);
-	for (uint32_t i = 0; i < r->engine_count; i++)
+	volumes_for_each (v, r) {
+		for (uint32_t i = 0; i < v->snapshot_count; i++)
+			if (v->snapshots[i].image)
+				history_image_free(v->snapshots[i].image);
+		history_free(v->history);
+	}
+	for (uint32_t i = 0; i < r->engine_count; i++) {
+		for (uint32_t j = 0; j < CLUSTER_NODES; j++)
+			free(r->engines[i]->probes[j]);
 		free(r->engines[i]);
-	history_free(r->cluster.history);
+	}
 }
 
 bool cluster_run(const struct cluster_spec *spec, struct cluster_report *report)
@@ -152,31 +133,16 @@ bool cluster_run(const struct cluster_spec *spec, struct cluster_report *report)
 	struct run *r = the_run = mem_zalloc(sizeof(*r));
 	*report = (struct cluster_report){0};
 	r->report = report;
-	r->size_bytes = VOLUME_BYTES;
 	list_init(&r->doing);
 	list_init(&r->cluster.calls);
 	r->cluster.wire = spec->wire;
 	r->cluster.sim = sim_new(spec->seed);
 	r->cluster.rng = sim_prng(r->cluster.sim);
-	r->cluster.history = history_new(VOLUME_BYTES_MAX / HISTORY_SECTOR_BYTES);
-	sim_shuffle(r->cluster.sim, spec->seed % 2);
-	r->climate = climate_of(spec->seed);
-	r->pauses = pauses(spec->seed);
-	r->clocks_differ = clocks_differ(spec->seed);
-	r->hands_over = hands_over(spec->seed);
-	r->loses_machines = spec->seed / 4 % 8 == 3;
-	r->flickers = flickers(spec->seed);
-	r->cluster.call_begins = ambushes(spec->seed) ? ambush_lay : NULL;
-	r->orders_often = orders_often(spec->seed);
-	r->moves_copies = moves_copies(spec->seed) && !r->loses_machines;
-	r->is_clone = spec->seed / 8 % 4 == 2;
-	r->has_old = spec->seed / 64 % 4 == 1 && r->climate != DAMAGED_PAGES;
-	r->versions_change = r->has_old && versions_change(spec->seed);
-	r->at_once_one_in = sim_at_once_of(spec->seed);
 	r->tell = spec->tell;
 	story_begin(r);
 	run_live(r);
-	report->swaps = r->cluster.swaps;
+	volumes_for_each (v, r)
+		report->swaps += v->swaps;
 	report->virtual_ns = now_ns(r);
 	report->hash = sim_trace_hash(r->cluster.sim);
 	report->failed = r->cluster.failed;

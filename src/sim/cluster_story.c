@@ -10,8 +10,8 @@
  *
  *     E  runs an engine      |  its process runs      z  it is paused      x  there is none      .  its machine is off
  *
- * Long names are short here: a pool is the node it is on, an engine is its number, any other id its first eight digits; the volume, which is
- * always the same, is left out.
+ * Long names are short here: a pool is the node it is on, an engine is its number, a volume is its index, any other id its first eight digits. Where
+ * there is one volume, it is left out.
  */
 #include "base/log.h"
 #include "sim/cluster_private.h"
@@ -38,6 +38,9 @@ static void id_shorten(const struct run *r, const struct uuid *id, char value[st
 	for (uint32_t i = 0; i < CLUSTER_NODES; i++)
 		if (uuid_equal(id, &r->cluster.nodes[i].pool_id))
 			snprintf(value, VALUE_MAX, "%s", r->cluster.nodes[i].name);
+	for (uint32_t i = 0; i < r->volume_count; i++)
+		if (uuid_equal(id, &r->volumes[i].id))
+			snprintf(value, VALUE_MAX, "%u", i);
 	for (uint32_t i = 0; i < r->engine_count; i++)
 		if (uuid_equal(id, &r->engines[i]->id))
 			snprintf(value, VALUE_MAX, "%llu", (unsigned long long)r->engines[i]->number);
@@ -53,7 +56,7 @@ static void event_format(const struct run *r, const struct log_event *event, cha
 	for (size_t i = 0; i < event->field_count && e.field_count < FIELDS_MAX; i++) {
 		const struct log_field *f = &event->fields[i];
 		bool is_id = f->type == LOG_FIELD_UUID;
-		if (is_id && uuid_equal(f->uuid, &r->cluster.volume_id))
+		if (is_id && r->volume_count == 1 && uuid_equal(f->uuid, &r->volumes[0].id))
 			continue;
 		if (is_id)
 			id_shorten(r, f->uuid, values[e.field_count]);
@@ -73,7 +76,7 @@ static char lane_of(const struct cluster_node *n)
 		return 'x';
 	if (sim_node_is_paused(n->machine))
 		return 'z';
-	return n->engine && !n->engine->is_over ? 'E' : '|';
+	return runs_an_engine(the_run, n) ? 'E' : '|';
 }
 
 /* '-': nobody's code runs; the world itself. */

@@ -3,7 +3,7 @@
  *
  * A swap whose outcome the caller is not told may be done at once, never, or later, when the caller has long asked again.
  */
-#include "sim/cluster.h"
+#include "sim/cluster_private.h"
 
 struct views {
 	struct view_store store;
@@ -28,16 +28,25 @@ static void way(struct cluster *cl)
 		    prng_below(cl->rng, cl->faults.views_max_ns - cl->faults.views_min_ns + 1));
 }
 
+static struct cluster_volume *volume_find_by_id(const struct uuid *id)
+{
+	volumes_for_each (v, the_run)
+		if (uuid_equal(&v->id, id))
+			return v;
+	return NULL;
+}
+
 static int views_get(struct view_store *s, const struct uuid *volume_id, struct view *out, uint64_t *revision)
 {
 	struct cluster *cl = views_of(s)->node->cluster;
 	way(cl);
 	if (is_absent(views_of(s)))
 		return OXE_NOTREADY;
-	if (!uuid_equal(volume_id, &cl->volume_id))
+	const struct cluster_volume *volume = volume_find_by_id(volume_id);
+	if (!volume)
 		return OXE_NOENT;
-	*out = cl->view;
-	*revision = cl->revision;
+	*out = volume->view;
+	*revision = volume->revision;
 	way(cl);
 	return 0;
 }
@@ -58,16 +67,17 @@ static bool bytes_tell(const struct view *v)
 
 static int swap_now(struct cluster *cl, const struct view *v, uint64_t revision)
 {
-	if (cl->revision != revision)
+	struct cluster_volume *volume = volume_find_by_id(&v->volume_id);
+	if (volume->revision != revision)
 		return OXE_DIFFERS;
-	if (v->epoch < cl->view.epoch)
+	if (v->epoch < volume->view.epoch)
 		cluster_fail(cl, "a swap would take the epoch from %llu back to %llu",
-			     (unsigned long long)cl->view.epoch, (unsigned long long)v->epoch);
+			     (unsigned long long)volume->view.epoch, (unsigned long long)v->epoch);
 	if (!bytes_tell(v))
 		cluster_fail(cl, "a view is not what its bytes say");
-	cl->view = *v;
-	cl->revision++;
-	cl->swaps++;
+	volume->view = *v;
+	volume->revision++;
+	volume->swaps++;
 	sim_trace(cl->sim, "view", v->epoch, view_count(v, VIEW_MEMBER), view_count(v, VIEW_JOINING));
 	return 0;
 }
@@ -81,7 +91,8 @@ struct late_swap {
 static void swap_late(void *arg)
 {
 	struct late_swap *l = arg;
-	(void)swap_now(l->cluster, &l->view, l->revision);
+	if (!the_run->is_done)
+		(void)swap_now(l->cluster, &l->view, l->revision);
 	free(l);
 }
 
@@ -114,7 +125,7 @@ static int views_swap(struct view_store *s, const struct view *v, uint64_t revis
 	if (unknown_one_in && prng_one_in(cl->rng, unknown_one_in))
 		return swap_unknown(cl, v, revision);
 	int err = swap_now(cl, v, revision);
-	*new_revision = cl->revision;
+	*new_revision = volume_find_by_id(&v->volume_id)->revision;
 	way(cl);
 	return err;
 }

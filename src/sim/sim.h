@@ -151,6 +151,7 @@ void sim_disk_flip_bit(struct sim_disk *disk, uint64_t offset_bytes, unsigned bi
 void sim_disk_make_unreadable(struct sim_disk *disk, uint64_t offset_bytes, uint64_t len_bytes);
 /* Look at, or change, what a read would find, without being an I/O. */
 void sim_disk_peek(const struct sim_disk *disk, void *data, uint64_t len_bytes, uint64_t offset_bytes);
+bool sim_disk_was_written(const struct sim_disk *disk, uint64_t offset_bytes); /* that 4 KiB page, ever */
 void sim_disk_poke(struct sim_disk *disk, const void *data, uint64_t len_bytes, uint64_t offset_bytes);
 
 /* ---- crash states ------------------------------------------------------------------------------------------------------ */

@@ -146,6 +146,11 @@ void sim_disk_peek(const struct sim_disk *disk, void *data, uint64_t len_bytes, 
 	image_read(&disk->medium.current, data, len_bytes, offset_bytes);
 }
 
+bool sim_disk_was_written(const struct sim_disk *disk, uint64_t offset_bytes)
+{
+	return image_has_page(&disk->medium.current, offset_bytes / SIM_PAGE_BYTES);
+}
+
 /* As a write that is durable at once: so it comes after everything in the cache, and no crash undoes it. */
 void sim_disk_poke(struct sim_disk *disk, const void *data, uint64_t len_bytes, uint64_t offset_bytes)
 {
@@ -443,7 +448,7 @@ static void request_check(const struct sim_disk *disk, const struct rt_io *io)
 {
 	bool moves_data = io->op == RT_IO_READ || io->op == RT_IO_WRITE;
 	assert(io->op != RT_IO_FLUSH || io->len_bytes == 0);
-	assert(!moves_data || (io->len_bytes > 0 && (uintptr_t)io->data % RT_MEMORY_ALIGN == 0));
+	assert(!moves_data || (io->len_bytes > 0 && (uintptr_t)io->data % disk->lba_bytes == 0));
 	assert(io->offset_bytes % disk->lba_bytes == 0 && io->len_bytes % disk->lba_bytes == 0);
 	assert(io->offset_bytes <= disk->medium.current.size_bytes);
 	assert(io->len_bytes <= disk->medium.current.size_bytes - io->offset_bytes);
