@@ -362,6 +362,10 @@ static int link_open(struct replica *r, uint64_t epoch, const struct uuid *engin
 	int err = call_do(c);
 	if (!err) {
 		*out = c->state;
+		if (c->to->is_old) { /* it stores a keepsake, and does not send it back */
+			out->keepsake_is_known = false;
+			out->keepsake_bytes = 0;
+		}
 		c->owner->there = c->there;
 		c->owner->there_incarnation = c->there_incarnation;
 	}
