@@ -232,7 +232,7 @@ static void ambush_strike(void *arg)
 {
 	struct cluster_node *n = arg;
 	struct run *r = the_run;
-	if (r->is_done || r->faults_are_over)
+	if (r->is_done || r->faults_are_over || r->rollback.is_under_way)
 		return;
 	switch (chance(r, 9)) {
 	case 8:
@@ -474,6 +474,13 @@ void director(void *arg)
 	struct run *r = arg;
 	if (r->is_done)
 		return;
+	if (r->rolls_back && r->actions_left && !r->rollback.is_under_way)
+		rollback_act(r);
+	if (r->rollback.is_under_way) {
+		net_follow(r);
+		sim_at(r->cluster.sim, now_ns(r) + 100 * NS_PER_MS, director, r);
+		return;
+	}
 	if (r->actions_left == 0) {
 		heal_all(r);
 		net_follow(r);

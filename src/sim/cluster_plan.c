@@ -29,6 +29,8 @@ static void faults_draw(struct run *r)
 	r->serves_remotely = chance(r, 4) == 0;
 	r->has_old = chance(r, 4) == 0 && r->climate != DAMAGED_PAGES;
 	r->versions_change = r->has_old && chance(r, 2);
+	r->rolls_back = chance(r, 2) && (r->climate == FAIR || r->climate == DISK_ERRORS) &&
+			!r->loses_machines && !r->has_old;
 	r->call_max_ns = chance(r, 4) ? 2 * NS_PER_MS : 200 * NS_PER_US;
 	r->cluster.call_begins = r->ambushes ? ambush_lay : NULL;
 	sim_shuffle(r->cluster.sim, chance(r, 2));
@@ -63,7 +65,8 @@ static void volume_draw(struct run *r, struct cluster_volume *v)
 	v->options = (struct mirror_options){.volume_id = v->id, .origin_layer_id = v->origin_layer_id};
 	v->options.intent_idle_ns = (const uint64_t[]){20, 200, 1000, 1000, 5000}[chance(r, 5)] * NS_PER_MS;
 	/* A progress mark flushes the replicas: with few of them, much is unflushed when the power goes. */
-	v->options.mark_interval_ns = (const uint64_t[]){50, 500, 5000, 30000}[chance(r, 4)] * NS_PER_MS;
+	v->options.mark_interval_ns =
+		(const uint64_t[]){50, 500, 5000, 30000}[chance(r, r->rolls_back ? 2 : 4)] * NS_PER_MS;
 	v->options.intents_max = chance(r, 4) ? 0 : 2;
 	v->options.fills_max = chance(r, 4) ? 0 : 1;
 	v->options.absent_max_ns = (chance(r, 4) ? 8 : 60) * NS_PER_S;

@@ -59,6 +59,12 @@ struct cluster_volume {
 	uint64_t recent_count;
 	uint32_t scrubs_left;
 
+	/* For rollbacks (cluster_rollback.c). */
+	struct view old_view;
+	uint64_t epoch_before_rollback;
+	uint64_t mark_seen; /* the last progress mark seen since the image of a disk was taken */
+	uint32_t marks_seen;
+
 	uint64_t lost_blocks[LOST_MAX]; /* they lay on sectors that could not be read (cluster_lost.c) */
 	uint32_t lost_block_count;
 	bool any_may_be_lost;
@@ -88,6 +94,20 @@ struct doing {
 	bool is_write;
 };
 
+struct rollback {
+	struct cluster_node *node;   /* whose disk it is about */
+	struct sim_frozen *image;    /* NULL: none was taken */
+	struct sim_frozen *original; /* the disk that a clone stands in for, until original_ns; NULL: none */
+	struct uuid boot_id, original_boot_id;
+	uint64_t original_ns;
+	bool has_old_views;
+
+	bool is_under_way; /* something went back, and has not been noticed yet: no other fault strikes */
+	uint64_t since_ns;
+	uint64_t incarnation; /* of the first process on the restored disk; 0: no disk went back */
+	uint64_t restart_ns;  /* when to start engines that read the restored store of views; 0: never */
+};
+
 struct run {
 	struct cluster cluster;
 	struct cluster_volume volumes[CLUSTER_VOLUMES];
@@ -111,6 +131,7 @@ struct run {
 	bool loses_machines;  /* for good */
 	bool has_old;	      /* some nodes know no verb of the protocol's last minor version */
 	bool versions_change; /* and a process that starts again may be of the other version */
+	bool rolls_back;      /* disks and the store of views go back in time */
 	bool serves_remotely; /* engines start where the volume has no replica, if they can */
 
 	struct uuid lost_pools[LOST_POOLS_MAX]; /* of machines that never return */
@@ -120,6 +141,7 @@ struct run {
 	uint32_t lost_count;
 	struct damage damages[DAMAGES_MAX]; /* to pages of node 0 */
 	uint32_t damage_count;
+	struct rollback rollback;
 	uint64_t peace_ns;
 	struct cluster_report *report;
 	cluster_tell_fn *tell; /* NULL: nobody wants to hear the story while it happens */
@@ -179,8 +201,20 @@ void plan_draw(struct run *r);
 /* Checks from now on what the engine asks of this replica on that node. Returns `replica`, which may be NULL. */
 struct replica *probe_attach(struct cluster_engine *e, const struct cluster_node *n, struct replica *replica);
 
+/* The node's process in which the engine opened its replica last; 0: it never has. */
+uint64_t probe_incarnation(const struct cluster_engine *e, const struct cluster_node *n);
+
+/* ---- cluster_rollback.c ---- */
+
+/* From the director: takes an image, or restores one. */
+void rollback_act(struct run *r);
+/* From the minder. */
+void rollback_look(struct run *r);
+void rollback_end(struct run *r);
+
 /* ---- cluster_process.c ---- */
 
+bool is_member(struct cluster_volume *v, const struct cluster_node *n);
 void process_start(struct cluster_node *n);
 /* What starts there next is an upgrade, or the way back from one. */
 void version_change(struct cluster_node *n);

@@ -12,6 +12,8 @@ struct replica_probe {
 	struct replica_ops ops; /* the replica's own, but for those that are watched */
 	const struct replica_ops *real;
 	struct cluster_engine *engine;
+	const struct cluster_node *node;
+	uint64_t incarnation; /* of that node's process, at the last open */
 	struct replica_regions intents;
 	unsigned shift; /* a region of `intents` is 1 << shift bytes */
 };
@@ -26,7 +28,8 @@ static int probe_open(struct replica *r, uint64_t epoch, const struct uuid *engi
 {
 	struct replica_probe *p = probe_of(r);
 	int err = p->real->open(r, epoch, engine_id, out);
-	if (!err) {
+	if (!err && epoch) { /* without an epoch it only looks */
+		p->incarnation = p->node->incarnation;
 		p->intents = out->intents;
 		p->shift = replica_region_shift(out->size_bytes);
 	}
@@ -107,6 +110,11 @@ static int probe_trim(struct replica *r, uint64_t offset_bytes, uint64_t len_byt
 	return probe_of(r)->real->trim(r, offset_bytes, len_bytes);
 }
 
+uint64_t probe_incarnation(const struct cluster_engine *e, const struct cluster_node *n)
+{
+	return e->probes[n->index] ? e->probes[n->index]->incarnation : 0;
+}
+
 struct replica *probe_attach(struct cluster_engine *e, const struct cluster_node *n, struct replica *replica)
 {
 	if (!replica)
@@ -115,6 +123,7 @@ struct replica *probe_attach(struct cluster_engine *e, const struct cluster_node
 		e->probes[n->index] = mem_zalloc(sizeof(struct replica_probe));
 	struct replica_probe *p = e->probes[n->index];
 	p->engine = e;
+	p->node = n;
 	p->real = replica->ops;
 	p->ops = *replica->ops;
 	p->ops.open = probe_open;

@@ -51,7 +51,7 @@ void process_start(struct cluster_node *n)
 	if (the_run->versions_change && n->incarnation && !the_run->faults_are_over &&
 	    chance(the_run, 3) == 0)
 		version_change(n);
-	if (!sim_node_has_power(n->machine) || uuid_is_nil(&n->boot_id))
+	if (uuid_is_nil(&n->boot_id))
 		prng_fill(n->cluster->rng, &n->boot_id, sizeof(n->boot_id));
 	struct rt *rt = sim_node_start(n->machine);
 	n->incarnation++;
@@ -132,7 +132,7 @@ static void engine_main(void *arg)
 		fiber_spawn(rt_current(), "client", client_main, e);
 }
 
-static bool is_member(struct cluster_volume *v, const struct cluster_node *n)
+bool is_member(struct cluster_volume *v, const struct cluster_node *n)
 {
 	struct view_replica *e = view_find(&v->view, &n->pool_id);
 	return e && e->role == VIEW_MEMBER;
@@ -289,6 +289,7 @@ void minder(void *arg)
 		v->any_may_be_lost |= r->damage_count && !another_has_all_of(r, v, &r->cluster.nodes[0]);
 	}
 	repair_look(r);
+	rollback_look(r);
 	if (r->faults_are_over)
 		fillers_delete(r);
 	sim_at(r->cluster.sim, now_ns(r) + 20 * NS_PER_MS, minder, r);

@@ -219,7 +219,7 @@ void repair_look(struct run *r)
 		pools_replace(r);
 	}
 	volumes_for_each (v, r) {
-		if (r->moves_copies && !r->faults_are_over)
+		if (r->moves_copies && !r->faults_are_over && !r->rollback.is_under_way)
 			move_look(r, v);
 		if (!has_work(r, v) || now_ns(r) < v->repair_ns)
 			continue;

@@ -150,6 +150,7 @@ bool cluster_run(const struct cluster_spec *spec, struct cluster_report *report)
 	if (report->failed)
 		cluster_story_tell(spec->tell_end, spec->end_lines);
 	story_end();
+	rollback_end(r);
 	world_end(r);
 	link_calls_free(&r->cluster);
 	run_end(r);

@@ -52,8 +52,8 @@ endif
 # Whole nodes: engines, copies, pools, and the ways between them.
 sim_cluster_lib = static_library('sim_cluster',
   'cluster_clients.c', 'cluster_director.c', 'cluster_history.c', 'cluster_link.c', 'cluster_lost.c', 'cluster_mutants.c',
-  'cluster_peace.c', 'cluster_plan.c', 'cluster_probe.c', 'cluster_process.c', 'cluster_repair.c', 'cluster_rot.c', 'cluster_run.c',
-  'cluster_shape.c', 'cluster_story.c', 'cluster_views.c',
+  'cluster_peace.c', 'cluster_plan.c', 'cluster_probe.c', 'cluster_process.c', 'cluster_repair.c', 'cluster_rollback.c',
+  'cluster_rot.c', 'cluster_run.c', 'cluster_shape.c', 'cluster_story.c', 'cluster_views.c',
   c_args: '-DOXBOW_MUTANTS', # it aims at the regions and map pages of narrow pools, too
   include_directories: inc, dependencies: sim_dep, override_options: busy)
 sim_cluster_dep = declare_dependency(link_with: sim_cluster_lib, dependencies: [sim_dep, mirror_dep, replica_dep, store_dep],

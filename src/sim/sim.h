@@ -181,6 +181,9 @@ struct sim_disk *sim_disk_fork_power_cut(struct sim_node *node, const char *path
 /* The same after a kill: what was done stays, still unflushed; of what was in flight, each piece is drawn. */
 struct sim_disk *sim_disk_fork_kill(struct sim_node *node, const char *path, const struct sim_frozen *frozen);
 
+/* The disk holds the frozen one from now on: after a power cut, or with its cache, as after a kill. While no process has it open. */
+void sim_disk_restore(struct sim_disk *disk, const struct sim_frozen *frozen, bool power_cut);
+
 /* ---- the network --------------------------------------------------------------------------------------------------------- */
 
 struct sim_net_faults {

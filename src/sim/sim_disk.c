@@ -59,6 +59,7 @@ const struct sim_fault_text sim_fault_texts[] = {
 	 "a page is whole and in its place, and one field of its header is not its parent's"},
 	{"latent-errors", "a page cannot be read until it is written again"},
 	{"lying-discard", "a discard leaves the old data, zeroes, garbage or a mix"},
+	{"rollbacks", "a disk, or the store of views, goes back to an earlier state"},
 	{"slow-io", "latencies vary and a request may stall"},
 	{"instant-io", "a read or an overwrite is done before anybody else has run"},
 	{"full-underneath", "the file system under a pool file is full"},
@@ -692,6 +693,14 @@ void sim_frozen_write(const struct sim_frozen *frozen, size_t index, uint64_t *o
 	const struct sim_write *w = medium_unflushed_at(&frozen->medium, index);
 	*offset_bytes = w->offset_bytes;
 	*len_bytes = w->len_bytes;
+}
+
+void sim_disk_restore(struct sim_disk *disk, const struct sim_frozen *frozen, bool power_cut)
+{
+	assert(!disk->handle);
+	medium_fini(&disk->medium);
+	medium_copy(&disk->medium, &frozen->medium);
+	disk_crash(disk, power_cut);
 }
 
 static struct sim_disk *disk_fork(struct sim_node *node, const char *path, const struct sim_frozen *frozen)
