@@ -356,6 +356,8 @@ static void client_revert(struct run *r, struct cluster_engine *e)
 	prng_fill(r->cluster.rng, &head_id, sizeof(head_id));
 	int err = mirror_revert(e->mirror, &last.id, &head_id, NULL);
 	v->size_bytes = err ? v->size_bytes : last.size_bytes;
+	if (!err && mirror_size_bytes(e->mirror) != last.size_bytes)
+		cluster_fail(&r->cluster, "after a revert the volume does not have the size of the snapshot");
 	list_del(&d.link);
 	history_revert_end(v->history, &d.write, err == 0);
 	if (!err && chance(r, 2)) { /* as one does who did not hear the answer; others have written since */

@@ -16,6 +16,7 @@
 #define SNAPSHOTS_MAX  12u
 #define ENGINES_MAX    1000u
 #define WELL_WITHIN_NS (120 * NS_PER_S)
+#define KEPT_RECORD    "volume" /* what engines are told to keep with each replica */
 #define RECENT_MAX     16u
 #define LOST_MAX       64u
 #define DAMAGES_MAX    4u
@@ -50,6 +51,9 @@ struct cluster_volume {
 		*engines[CLUSTER_NODES]; /* the last that each node's process started; NULL: none */
 	uint64_t engine_wanted_ns;	 /* none is left: when to start one */
 	bool has_all[CLUSTER_NODES];	 /* of what a member must have; its machine was not off since */
+
+	uint64_t open_asked
+		[CLUSTER_NODES]; /* when the last open that succeeded there was asked for (cluster_probe.c) */
 
 	struct snapshot snapshots[SNAPSHOTS_MAX];
 	uint32_t snapshot_count, snapshots_max;

@@ -4,6 +4,8 @@
  * A write that goes out without its write intent (V6) harms nobody unless the engine dies within that millisecond, and the place is then read
  * before it is written again. The probe fails the seed at the write itself. It sits between the mirror and a replica of any transport, and
  * notes which intents the replica has confirmed: in its answer to an open, or by accepting a new set.
+ *
+ * It also checks the fence (V4): once another engine's open has returned, no change that this engine sends in its old session may succeed.
  */
 #include "data/replica/regions.h"
 #include "sim/cluster_private.h"
@@ -14,6 +16,7 @@ struct replica_probe {
 	struct cluster_engine *engine;
 	const struct cluster_node *node;
 	uint64_t incarnation; /* of that node's process, at the last open */
+	uint64_t opened;      /* the moment of the volume's history at which its last open returned */
 	struct replica_regions intents;
 	unsigned shift; /* a region of `intents` is 1 << shift bytes */
 };
@@ -27,9 +30,13 @@ static int probe_open(struct replica *r, uint64_t epoch, const struct uuid *engi
 		      struct replica_state *out)
 {
 	struct replica_probe *p = probe_of(r);
+	struct cluster_volume *v = p->engine->volume;
+	uint64_t asked = history_now(v->history);
 	int err = p->real->open(r, epoch, engine_id, out);
 	if (!err && epoch) { /* without an epoch it only looks */
 		p->incarnation = p->node->incarnation;
+		p->opened = history_now(v->history);
+		v->open_asked[p->node->index] = u64_max(v->open_asked[p->node->index], asked);
 		p->intents = out->intents;
 		p->shift = replica_region_shift(out->size_bytes);
 	}
@@ -91,23 +98,51 @@ static void change_check(const struct replica *r, uint64_t offset_bytes, uint64_
 	}
 }
 
+static bool session_is_over(const struct replica *r)
+{
+	const struct replica_probe *p = probe_of(r);
+	return p->engine->volume->open_asked[p->node->index] > p->opened;
+}
+
+static int fence_check(const struct replica *r, bool was_over, int err)
+{
+	const struct replica_probe *p = probe_of(r);
+	if (was_over && !err)
+		cluster_fail(
+			&the_run->cluster,
+			"V4: engine %llu changed the replica on node %u after another engine had opened it",
+			(unsigned long long)p->engine->number, p->node->index);
+	return err;
+}
+
+static int probe_seal(struct replica *r, uint64_t epoch, const struct uuid *layer_id, const char *name,
+		      uint64_t created_wall_ns)
+{
+	bool was_over = session_is_over(r);
+	return fence_check(r, was_over, probe_of(r)->real->seal(r, epoch, layer_id, name, created_wall_ns));
+}
+
 static int probe_write(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
 		       unsigned vol_flags)
 {
 	change_check(r, offset_bytes, len_bytes);
-	return probe_of(r)->real->write(r, data, offset_bytes, len_bytes, vol_flags);
+	bool was_over = session_is_over(r);
+	return fence_check(r, was_over,
+			   probe_of(r)->real->write(r, data, offset_bytes, len_bytes, vol_flags));
 }
 
 static int probe_zero(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, unsigned vol_flags)
 {
 	change_check(r, offset_bytes, len_bytes);
-	return probe_of(r)->real->zero(r, offset_bytes, len_bytes, vol_flags);
+	bool was_over = session_is_over(r);
+	return fence_check(r, was_over, probe_of(r)->real->zero(r, offset_bytes, len_bytes, vol_flags));
 }
 
 static int probe_trim(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	change_check(r, offset_bytes, len_bytes);
-	return probe_of(r)->real->trim(r, offset_bytes, len_bytes);
+	bool was_over = session_is_over(r);
+	return fence_check(r, was_over, probe_of(r)->real->trim(r, offset_bytes, len_bytes));
 }
 
 uint64_t probe_incarnation(const struct cluster_engine *e, const struct cluster_node *n)
@@ -128,6 +163,7 @@ struct replica *probe_attach(struct cluster_engine *e, const struct cluster_node
 	p->ops = *replica->ops;
 	p->ops.open = probe_open;
 	p->ops.intents_set = probe_intents_set;
+	p->ops.seal = probe_seal;
 	p->ops.write = probe_write;
 	p->ops.zero = probe_zero;
 	p->ops.trim = probe_trim;

@@ -127,7 +127,7 @@ static void engine_main(void *arg)
 	int err = mirror_new(rt_current(), &options, &e->mirror);
 	if (err)
 		cluster_fail(e->node->cluster, "mirror_new: %s", err_name(err));
-	mirror_keep(e->mirror, KEEPSAKE_NOTE, "volume", 6);
+	mirror_keep(e->mirror, KEEPSAKE_NOTE, KEPT_RECORD, sizeof(KEPT_RECORD) - 1);
 	for (uint32_t i = 0; !err && i < e->volume->clients; i++)
 		fiber_spawn(rt_current(), "client", client_main, e);
 }

@@ -310,6 +310,10 @@ void keepsakes_check(struct run *r, struct cluster_volume *v)
 			continue;
 		if (!err)
 			err = keepsake_decode(bytes, len_bytes, k);
+		if (!err && strcmp((const char *)k->record, KEPT_RECORD) != 0)
+			cluster_fail(&r->cluster,
+				     "the replica on node %u does not keep the record that it was given",
+				     n->index);
 		if (err || !view_is_same(&k->view, &v->view))
 			cluster_fail(&r->cluster,
 				     "the copy of node %u keeps another view than there is: %s, epoch %llu, "
