@@ -371,12 +371,13 @@ static void inspector(void *arg)
 	r->is_done = true;
 }
 
-/* A rebuild asks each layer what it holds, 4 GiB at a time. */
+/* A resync zeroes whole regions in a replica that is being rebuilt, and a later rebuild from that one goes through those zeroes window by window.
+ * Clients touch some 30 regions, each a 16,384th of the volume or more, and a rebuild beside clients is promised 8 MiB a second. */
 uint64_t well_within_ns(const struct run *r)
 {
 	uint64_t ns = WELL_WITHIN_NS;
 	for (uint32_t i = 0; i < r->volume_count; i++)
-		ns += shape_size_max(&r->volumes[i].shape) / TiB * 10 * NS_PER_S;
+		ns += shape_size_max(&r->volumes[i].shape) / GiB * 300 * NS_PER_MS;
 	return r->damage_count ? 5 * ns : ns;
 }
 
