@@ -149,9 +149,9 @@ struct rt_io {
 	uint64_t private[4];
 };
 
-#define RT_IO_ALIGN 4096 /* enough for every disk that can be opened; not the size of a page */
-/* The least that a disk asks of a payload in memory; its lba_bytes may ask for more. */
-#define RT_MEMORY_ALIGN 512
+/* An alignment that suits every disk that can be opened. It is not the size of a page, which may be
+ * larger: only the platform knows that. */
+#define RT_IO_ALIGN 4096
 
 struct rt_disk_info {
 	uint64_t size_bytes;
