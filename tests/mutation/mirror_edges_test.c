@@ -106,6 +106,20 @@ WITH_COPIES(a_scrub_repairs_a_block_beyond_4_gib, 3)
 	CHECK(replica_reads_as(2, FAR, BLOCK, 1) && replica_reads_as(2, FAR + MiB - BLOCK, BLOCK, 0));
 }
 
+WITH_COPIES(a_revert_leaves_no_internal_snapshot_above_the_one_it_goes_back_to, 2)
+{
+	const struct uuid snapshot_id = {{0x51}}, head_id = {{0x52}};
+	struct volume_info info;
+	write_bytes(0, BLOCK, 1);
+	CHECK_OK(mirror_snapshot(mirrored.mirror, &snapshot_id, "s", NULL));
+	mirrored.is_cut[1] = true;
+	write_bytes(0, BLOCK, 2); /* seals an internal snapshot, for the replica that is offline */
+	CHECK_OK(mirror_revert(mirrored.mirror, &snapshot_id, &head_id, NULL));
+	CHECK_OK(volume_get_any(mirrored.pools[0], &mirrored.volume, &info));
+	CHECK_EQ(info.snapshot_count, 1);
+	CHECK(reads_as(0, BLOCK, 1));
+}
+
 static void keep_and_check(enum pool_note_kind kind, const char *text)
 {
 	char note[POOL_NOTE_BYTES_MAX];
@@ -146,4 +160,26 @@ WITH_COPIES(a_volume_is_reported_as_waiting_while_no_replica_answers, 1)
 	mirrored.is_cut[0] = false;
 	CHECK(reads_as(0, BLOCK, 0));
 	CHECK(!status().waits);
+}
+
+TEST(a_stale_replica_is_marked_failed_at_once_and_never_waited_for)
+{
+	struct view view = {.volume_id = {{1}}, .engine_id = {{2}}, .epoch = 7, .replica_count = 2};
+	struct mirror_facts facts = {.now_ns = 100 * NS_PER_S,
+				     .grace_ns = 2 * NS_PER_S,
+				     .engine_id = {{2}},
+				     .view_is_known = true,
+				     .view = &view,
+				     .seals_done = true};
+	for (uint8_t i = 0; i < 2; i++)
+		view.replicas[i] =
+			(struct view_replica){.pool_id = {{(uint8_t)(10 + i)}}, .role = VIEW_MEMBER};
+	facts.copies[0].session = MIRROR_OPEN;
+	facts.copies[1].session = MIRROR_STALE;
+	facts.copies[1].silent_since_ns = facts.now_ns;
+	for (unsigned lost_power = 0; lost_power < 2; lost_power++) {
+		facts.copies[0].may_lack = lost_power;
+		struct mirror_step step = mirror_plan(&facts);
+		CHECK(step.todo == MIRROR_PUT_OUT && step.copies == 2);
+	}
 }
