@@ -3836,6 +3836,22 @@ MIRROR_TEST(2, an_image_from_before_there_were_marks_is_stale_without_another_wr
 	is_resynced(w, 0, 2);
 }
 
+/* No replica was opened under the forgotten epoch, so none refuses the new engine. */
+MIRROR_TEST(2, a_view_that_went_back_by_one_epoch_is_told_by_the_keepsakes_alone)
+{
+	static struct view old;
+	marks_begin(w);
+	old = w->view;
+	w->places[2].away = true;
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	is_written(w, 1);
+	CHECK_EQ(w->view.epoch, old.epoch + 1);
+	mirror_close(w->m);
+	w->view = old;
+	engines_run(w);
+	CHECK_EQ(w->view.replica_count, 3);
+}
+
 MIRROR_TEST(2, a_running_engine_puts_its_view_back_when_the_store_went_back)
 {
 	store_goes_back(w);
