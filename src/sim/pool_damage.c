@@ -409,6 +409,13 @@ bool damage_excuses_io(struct damage *d, const struct pool *pool, const struct u
 	return d->bad_block == block;
 }
 
+bool damage_excuses_raise(const struct damage *d, const struct pool *pool, const struct uuid *id, int err)
+{
+	const struct layer *head = top_of(pool, id);
+	return d->target == DAMAGE_MAP && d->kind == DAMAGE_UNREADABLE && err == OXE_IO && head &&
+	       head->number == d->owner && head->map.root.height == d->level + 1;
+}
+
 bool damage_excuses_problem(struct damage *d, const struct pool_problem *p)
 {
 	d->reported += p->kind == POOL_PROBLEM_PAGE;

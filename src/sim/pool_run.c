@@ -339,7 +339,7 @@ static bool damaged_write(struct damaged *x, struct pool *pool, struct model_vol
 			  err == 0	     ? ANSWER_DURABLE
 			  : err == OXE_NOSPC ? ANSWER_UNCHANGED
 					     : ANSWER_UNKNOWN);
-	bool excused = err == 0 || err == OXE_NOSPC;
+	bool excused = err == 0 || err == OXE_NOSPC || damage_excuses_raise(&x->damage, pool, &v->id, err);
 	for (uint64_t i = 0; !excused && i < count; i++)
 		excused = damage_excuses_io(&x->damage, pool, &v->id,
 					    (offset_bytes + i * VALUE_BYTES) / POOL_BLOCK_BYTES, err);
