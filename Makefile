@@ -1,6 +1,6 @@
 # The thin way in: everything here is one call to meson, ninja or a script that says what it does.
 .DEFAULT_GOAL := build
-.PHONY: help build deps run test asan tsan fuzz bench field kubernetes cover soak sim guest kill50 stability crowd compat arm64 lint format deb debtest install uninstall clean
+.PHONY: help build deps run test asan tsan fuzz bench field kubernetes cover soak mutate sim guest kill50 stability crowd compat arm64 lint format deb debtest install uninstall clean
 
 help:               ## this list
 	@sed -n 's/^\([a-z0-9]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -85,6 +85,9 @@ compat: deps        ## daemons of 0.1.0, built from git history, and of this tre
 arm64:              ## cross-compile for arm64 and run the unit tests under qemu-user
 	@scripts/deps build arm64
 	@scripts/arm64
+
+mutate: deps        ## count the mechanical mutations of the mirror and replica code that tests catch; MUTATE: its options
+	@scripts/mutate.py $(MUTATE)
 
 SIM_FOR ?= 1h
 sim: deps           ## the simulator on seeds of its own for SIM_FOR (1h)
