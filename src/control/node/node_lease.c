@@ -202,12 +202,14 @@ static int grantor_check(struct node *n, const struct uuid *volume_id, struct no
 {
 	char primary[NODE_NAME_SIZE];
 	const struct fact_volume *f = facts_volume(&n->meta.facts, volume_id);
+	bool is_here = lease_is_served_here(n, volume_id);
+	/* Before the state is looked at: the primary's knowledge of it is newer than ours. */
+	if (!is_here && node_is_alive(n, &f->home_id) && primary_enforces(n, f))
+		return mirrored_elsewhere(n, f, why);
 	if (f && (f->state == FACT_CREATING || f->state == FACT_DELETING))
 		return why_set(why, OXE_NOTREADY, "%s is still %s", f->name, fact_state_name(f->state));
-	if (lease_is_served_here(n, volume_id))
+	if (is_here || node_is_alive(n, &f->home_id))
 		return 0;
-	if (node_is_alive(n, &f->home_id))
-		return primary_enforces(n, f) ? mirrored_elsewhere(n, f, why) : 0;
 	why_set(why, OXE_NOTREADY, "%s is unavailable: its primary, %s, is unreachable", f->name,
 		node_call(n, &f->home_id, primary));
 	why_hint(why, "try again after the fail-over; see 'oxbow volume why %s'", f->name);
