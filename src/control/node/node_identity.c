@@ -513,10 +513,13 @@ int identity_register(struct node *n)
 		paths_tell(n);
 	}
 	name_disambiguate(n, &n->meta.facts);
-	if (identity->must_save) {
+	if (identity->must_save || identity->must_save_checkpoints) {
 		struct node_why why;
 		fmutex_lock(&n->membership);
-		identity->must_save = node_state_save(n, &why) != 0;
+		if (identity->must_save)
+			identity->must_save = node_state_save(n, &why) != 0;
+		else
+			identity->must_save_checkpoints = node_state_save_checkpoints(n, &why) != 0;
 		fmutex_unlock(&n->membership);
 	}
 	bool is_current = identity->owns_record &&

@@ -35,8 +35,9 @@ struct node_identity {
 	bool owns_record;   /* the identity record names this instance */
 	bool is_counted;    /* `registrations` includes this start */
 	bool is_challenged; /* there may be challenges to answer */
-	bool must_save;	    /* pools.json lacks a change of a struct pool_identity */
-	bool must_yield;    /* another daemon is the node now */
+	bool must_save_checkpoints;
+	bool must_save;	 /* pools.json lacks a change of a struct pool_identity */
+	bool must_yield; /* another daemon is the node now */
 	struct fmutex review_lock;
 };
 

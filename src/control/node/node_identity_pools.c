@@ -121,7 +121,7 @@ static void generations_note(struct node *n)
 			continue;
 		p->identity.generation = generation;
 		p->identity.generation_due_ns = now_ns + GENERATION_NS;
-		n->identity.must_save = true;
+		n->identity.must_save_checkpoints = true;
 	}
 }
 

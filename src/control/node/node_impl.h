@@ -228,6 +228,8 @@ void damage_condition(const struct node_pool *p, const struct pool_stats *stats,
 /* Fills n->pools (not started) and the settings. */
 int node_state_load(struct node *n, struct node_why *why);
 int node_state_save(struct node *n, struct node_why *why);
+/* For when only checkpoint numbers have changed. The list keeps its generation, so the metastore is not written. */
+int node_state_save_checkpoints(struct node *n, struct node_why *why);
 void place_remember(struct node *n, const char *path);
 /* The pool is somewhere else than its hint says. Not saved yet. */
 void pool_path_set(struct node_pool *p, const char *path);

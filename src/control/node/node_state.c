@@ -140,7 +140,7 @@ bool pool_is_remembered(const struct node_pool *p)
 	return strncmp(p->path, "mem:", 4) != 0 && !p->leaving;
 }
 
-int node_state_save(struct node *n, struct node_why *why)
+static int state_save(struct node *n, uint64_t generation, struct node_why *why)
 {
 	struct js *root, *pools, *places;
 	struct node_pool *p;
@@ -157,7 +157,6 @@ int node_state_save(struct node *n, struct node_why *why)
 	js_set_uuid(root, "node_id", &n->id);
 	js_set_uuid(root, "former_node_id", &n->identity.former_id);
 	js_set_u64(root, "registrations", n->identity.registrations);
-	uint64_t generation = n->identity.list_generation + 1;
 	js_set_u64(root, "generation", generation);
 	js_set_u64(root, "background_bytes_per_s", n->background_bytes_per_s);
 	list_for_each (p, &n->pools, link) {
@@ -177,4 +176,14 @@ int node_state_save(struct node *n, struct node_why *why)
 		node_register_kick(n);
 	}
 	return why_file_failed(why, err, "cannot write the list of known pools");
+}
+
+int node_state_save(struct node *n, struct node_why *why)
+{
+	return state_save(n, n->identity.list_generation + 1, why);
+}
+
+int node_state_save_checkpoints(struct node *n, struct node_why *why)
+{
+	return state_save(n, n->identity.list_generation, why);
 }
