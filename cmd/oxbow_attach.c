@@ -450,6 +450,17 @@ static int nbd_why_not(struct attach *a, const struct found *f)
 	if (js_is_null(js_get(f->volume.body, "mirror")) ||
 	    js_true(js_path(f->volume.body, "mirror.is_here")))
 		return why_not(a, "", "the daemon serves no NBD on a unix socket without TLS");
+	if (js_length(js_path(f->volume.body,
+			      "lease.holders"))) { /* a move would break its holder's NBD or ublk device */
+		const char *node = js_path_text(f->volume.body, "lease.holders.0.node");
+		snprintf(why, sizeof(why), "%s is served by node %s and held by %s", name,
+			 js_path_text(f->volume.body, "mirror.home"),
+			 *node ? node : js_path_text(f->volume.body, "lease.holders.0.host"));
+		return why_not(a,
+			       "detach it there before you move it; only if that host is gone, 'oxbow volume "
+			       "move' it to this node now",
+			       why);
+	}
 	snprintf(why, sizeof(why), "%s is served by node %s", name,
 		 js_path_text(f->volume.body, "mirror.home"));
 	snprintf(hint, sizeof(hint), "'oxbow volume move %s --to' this node, or a kernel with NVMe/TCP",

@@ -1,6 +1,8 @@
 /* oxbow_mirror.c: mirrored volumes: copies added and given up, compared, another home, one salvaged; and the nodes there are. */
 #include "oxbow_verbs.h"
 
+#include <stdio.h>
+
 static int copy_verb(struct cli *cli, const char *method, const char *what)
 {
 	char id[UUID_TEXT_LEN + 1];
@@ -53,6 +55,11 @@ int volume_move(struct cli *cli)
 	struct answer found;
 	struct js *body = js_object();
 	daemon_resolve(cli, "/v1/volumes/", cli->args[0], id, &found);
+	if (js_length(js_path(found.body, "lease.holders")) && !cli->json && !cli->quiet)
+		fprintf(stderr,
+			"oxbow: a host holds %s: its device follows the move over NVMe/TCP, but not over NBD "
+			"or ublk\n",
+			cli->args[0]);
 	answer_free(&found);
 	js_set_text(body, "node", cli->values[OPT_TO]);
 	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", id, "/move"), body);

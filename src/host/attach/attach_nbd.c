@@ -301,8 +301,10 @@ static int serve_failed(struct attach *a, const struct attach_record *r, const c
 	if (text_read(log, text, sizeof(text)))
 		text[0] = '\0';
 	text[strcspn(text, "\n")] = '\0';
-	return attach_why(a, OXE_FAILED, "", "nbdfuse could not serve %s from %s: %s", r->volume, r->at,
-			  text);
+	return attach_why(a, OXE_FAILED,
+			  "'oxbow volume why' shows whether it is available, and served by this node",
+			  "nbdfuse could not serve %s from %s: %s", r->volume, r->at,
+			  *text ? text : "the daemon did not answer in time");
 }
 
 /* It stays when we end, and ends when its directory is unmounted. */
