@@ -210,7 +210,26 @@ def a_rolling_upgrade_and_its_rollback_keep_the_data():
         c.finish()
 
 
+def a_lease_names_the_nodes_that_cannot_enforce_it():
+    with mixed((OLD, NEW, NEW)) as c:
+        old, new = c.nodes[0], c.nodes[1]
+        path = "/v1/volumes/db/lease"
+        cluster_test.wait_known(new)
+        wait_until(lambda: mirror_test.mirror_of(new)["state"] == "live", "the volume, as a new node sees it")
+        warnings = new.api.call("POST", path, {"node": new.name, "assign": True})["warnings"]
+        expect(len(warnings) == 1 and "not enforced now" in warnings[0] and "Upgrade: n0." in warnings[0], f"{warnings}")
+        expect("BUSY" in c.nodes[2].oxbow("attach", "db", "--exclusive", "--on", "n2", check=False).stderr, "two nodes hold it")
+        c.move(new)
+        expect("if its primary moves" in new.api.call("GET", path)["warnings"][0], "a node that could become the primary is not named")
+        old.stop()
+        old.program = program_of(NEW)
+        old.start()
+        wait_until(lambda: not new.api.call("GET", path)["warnings"], "end of the warning")
+        c.finish()
+
+
 TESTS = [
+    a_lease_names_the_nodes_that_cannot_enforce_it,
     *both_ways(a_killed_replica_is_resynced),
     *both_ways(kills_of_the_primary_and_of_all_nodes_lose_nothing),
     *both_ways(a_new_replica_is_rebuilt_with_its_snapshots_under_load),
