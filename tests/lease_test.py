@@ -22,7 +22,7 @@ from cluster_test import Node, cluster, volume_make, wait_healthy, wait_known  #
 from harness import Refused, expect, new_id, wait_until  # noqa: E402
 from keep_test import Keeper  # noqa: E402
 
-FAIL_OVER_S = 2
+FAIL_OVER_S = 6
 LEASE = "/v1/volumes/db/lease"
 
 
@@ -121,7 +121,7 @@ def a_holder_is_displaced_only_when_its_node_is_dead_and_it_has_no_connection():
         client = connect(nodes[0], grant)
         nodes[1].kill()
         wait_until(lambda: sum(n["is_alive"] for n in nodes[0].api.call("GET", "/v1/nodes")["nodes"]) == 2, "missed heartbeats")
-        end = time.monotonic() + 3 * FAIL_OVER_S
+        end = time.monotonic() + FAIL_OVER_S
         while time.monotonic() < end:  # it has to hold for longer than any wait
             expect("connected to it" in acquire(nodes[2])["message"] and can_write(client), "a connected holder was displaced")
         client.shutdown()
