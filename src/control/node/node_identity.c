@@ -139,16 +139,6 @@ static bool listeners_are_starting(const struct node *n)
 	return false;
 }
 
-static bool pools_are_recovering(const struct node *n)
-{
-	const struct node_pool *p;
-	list_for_each (p, &n->pools, link) {
-		if (!p->attempts)
-			return true;
-	}
-	return false;
-}
-
 /* Where other nodes reach this one; "": nowhere. */
 static const char *own_address(const struct node *n)
 {
@@ -312,7 +302,7 @@ static int judge(struct admission *a, enum verdict *verdict)
 	bool looks_the_same =
 		registered && strcmp(registered->name, n->name) == 0 && strcmp(address, own_address(n)) == 0;
 	if (is_older && !looks_the_same) {
-		if (pools_are_recovering(n) && waited_ns < RECOVERY_NS)
+		if (!pools_are_tried(n) && waited_ns < RECOVERY_NS)
 			return 0;
 		if (!holds_its_replicas(n, a->facts)) {
 			a->evidence = "that node has registered from another machine since the data "

@@ -278,6 +278,8 @@ int pool_retire(struct node_pool *p);
 /* ---- node_meta.c ----------------------------------------------------------------------------------------------------- */
 
 void node_meta_init(struct node *n);
+/* Every known pool has had its first attempt at opening. */
+bool pools_are_tried(const struct node *n);
 void node_meta_start(struct node *n);
 void node_meta_stop(struct node *n); /* the fibers end by themselves (n->keepers) */
 /* The client, held until left; NULL: there is none now. `ctx` is the node. */

@@ -359,7 +359,7 @@ static int metastore_use(struct node *n, char words[NODE_META_WHY])
 	return err;
 }
 
-static bool pools_are_tried(const struct node *n)
+bool pools_are_tried(const struct node *n)
 {
 	const struct node_pool *p;
 	list_for_each (p, &n->pools, link) {
