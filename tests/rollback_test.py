@@ -19,6 +19,7 @@ import cluster_test  # noqa: E402
 import harness  # noqa: E402
 import mirror_test  # noqa: E402
 from cluster_test import role_of, wait_healthy  # noqa: E402
+from field_test import kill_all  # noqa: E402
 from harness import MIB, Gone, Refused, expect, wait_until  # noqa: E402
 
 VOLUME_BYTES = 4 * MIB
@@ -79,13 +80,6 @@ def expect_content(node, byte):
     expect(not wrong, f"{wrong} of 16 pieces do not read as {byte}")
 
 
-def kill(nodes):
-    for node in nodes:
-        node.process.kill()
-    for node in nodes:
-        node.process.wait()
-
-
 def start(nodes):
     """All at once, and without waiting for readiness, which a primary has only when its volumes are served."""
     for node in nodes:
@@ -118,7 +112,7 @@ def expect_recovery(nodes, volume_id, copies):
     holders = [node for node in nodes if node.pool in copies]
     wait_healthy(nodes[0])
     expect_content(nodes[0], NEW)
-    kill(nodes)
+    kill_all(nodes)
     cluster_test.copies_are_the_same(holders, volume_id)
 
 
@@ -153,7 +147,7 @@ def restored(copies, victims, stopped, reboots):
         for i in victims:
             nodes[i].image_take()
         write(nodes[0], NEW)
-        kill([nodes[i] for i in stopped])
+        kill_all([nodes[i] for i in stopped])
         for i in victims:
             nodes[i].image_restore()
         for i in reboots:
@@ -216,7 +210,7 @@ def restored_metastore():
         wait_until(lambda: mirror_test.serves(nodes[1]), "service by n1")
         nodes[0].kill()
         write(nodes[1], NEW)
-        kill(nodes)
+        kill_all(nodes)
         for suffix in ("-wal", "-shm"):
             with contextlib.suppress(FileNotFoundError):
                 os.unlink(f"{directory}/metastore.db{suffix}")
@@ -234,7 +228,7 @@ def a_restored_metastore_takes_the_replica_set_from_the_replicas():
 def with_a_restored_metastore_the_volume_waits_for_the_replica_that_may_be_ahead():
     with restored_metastore() as (nodes, volume_id):
         for _ in range(3):  # each start claims a higher epoch
-            kill(nodes)
+            kill_all(nodes)
             start(nodes[:1])
             expect_reason(nodes[0], "the metastore went back in time")
         start(nodes[1:])
