@@ -26,7 +26,7 @@ if get_option('buildtype') == 'release'
   add_project_arguments('-U_FORTIFY_SOURCE', '-D_FORTIFY_SOURCE=2', '-fstack-protector-strong', language: 'c')
 endif
 
-inc = include_directories('src')
+inc = include_directories('src', 'tests') # tests/ for the doubles; tests/check_includes.py keeps the product out of them
 fuzzing = get_option('fuzz')
 if fuzzing # every room is watched for new paths, not only the target's own file
   add_project_arguments('-fsanitize=fuzzer-no-link', language: 'c')
@@ -40,7 +40,9 @@ subdir('src/rt')
 subdir('src/data/tls')
 subdir('src/data/nvme')
 subdir('src/data/store')
-subdir('src/data/engine')
+subdir('src/data/mirror')
+subdir('src/data/export')
+subdir('src/data/nvme/host')
 subdir('src/data/replica')
 subdir('src/data/frontend')
 subdir('src/host')

@@ -5,12 +5,12 @@
  */
 #include "base/log.h"
 #include "base/size.h"
-#include "bench_load.h"
+#include "bench/bench_load.h"
 #include "control/js.h"
 #include "data/nvme/nvme_auth_proof.h"
 #include "data/nvme/nvme_nqn.h"
 #include "host/host.h"
-#include "oxbow_client.h"
+#include "client/oxbow_client.h"
 
 #include <getopt.h>
 #include <stdarg.h>

@@ -6,7 +6,7 @@
  */
 #include "base/log.h"
 #include "control/csi/csi.h"
-#include "oxbow_client.h"
+#include "client/oxbow_client.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -1,9 +1,9 @@
-/* oxbow-sim: pools under a seed, crashed after every write, and clusters of them. See src/sim/pool_run.h and cluster_run.h for what a run is. */
-#include "oxbow-sim.h"
+/* oxbow-sim: pools under a seed, crashed after every write, and clusters of them. See src/sim/pool/pool_run.h and cluster_run.h for what a run is. */
+#include "sim/run/oxbow-sim.h"
 
 #include "base/narrow.h"
-#include "sim/pool_mutants.h"
-#include "sim/pool_run.h"
+#include "sim/pool/pool_mutants.h"
+#include "sim/pool/pool_run.h"
 #include "sim/sim.h"
 
 #include <errno.h>

@@ -1,5 +1,5 @@
 /* oxbow.c: reads the command line by the table of verbs, and runs one; see oxbow.h. */
-#include "oxbow.h"
+#include "cli/oxbow.h"
 
 #include <getopt.h>
 #include <stdio.h>

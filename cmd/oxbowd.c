@@ -5,11 +5,11 @@
  * /v1/ready tells when all is there. The end is an exit without a last word to the disks: killing it is as good (design
  * idea 2), and so there is one way to start, which is recovery, and it is the one that is tested.
  */
-#include "oxbowd.h"
+#include "daemon/oxbowd.h"
 
 #include "base/log.h"
-#include "control/api/http_server.h"
-#include "control/node/node_lease.h"
+#include "control/api/http/http_server.h"
+#include "control/access/node_lease.h"
 #include "host/host.h"
 #include "host/host_text.h"
 

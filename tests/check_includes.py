@@ -19,22 +19,26 @@ ROOMS = {
     "data/store": BELOW,
     "data/nvme": BELOW + ("data/tls",),  # the words of NVMe over TCP, for whoever speaks them
     "data/tls": BELOW,  # TLS, for whoever speaks over a network
-    "data/replica": BELOW + ("data/store", "data/nvme", "data/tls"),
-    "data/engine": BELOW + ("data/store", "data/replica"),
-    "data/frontend": BELOW + ("data/engine", "data/nvme", "data/tls"),
+    "data/nvme/host": BELOW + ("data/nvme", "data/tls"),
+    "data/replica": BELOW + ("data/store", "data/nvme", "data/nvme/host", "data/tls"),
+    "data/replica/service": BELOW + ("data/replica", "data/nvme", "data/frontend"),  # replicas behind the NVMe/TCP target
+    "data/mirror": BELOW + ("data/store", "data/replica"),
+    "data/export": BELOW + ("data/store", "data/replica", "data/mirror"),
+    "data/frontend": BELOW + ("data/export", "data/nvme", "data/tls"),
     "control": BELOW,  # the files that lie there themselves: what all of control/ shares
     "control/meta": BELOW + ("control",),
-    "control/node": BELOW + ("control", "control/meta", "data/store", "data/replica", "data/engine", "data/frontend"),
+    "control/node": BELOW + ("control", "control/meta", "data/store", "data/nvme", "data/nvme/host", "data/replica", "data/mirror", "data/export",
+                             "data/frontend"),
     "control/manager": BELOW + ("control", "control/meta", "control/node"),
     "control/csi": BELOW + ("control", "control/manager", "control/node"),
     "control/api": BELOW + ("control", "control/manager", "control/node"),
     "host": BELOW,
     "host/attach": BELOW + ("data/nvme", "host"),  # volumes as block devices of a client: for commands, not for reactors
-    "sim": BELOW + ("data/store", "data/replica", "data/engine"),  # its model of a pool and its workload speak the store's interface
+    "sim": BELOW + ("data/store", "data/replica", "data/mirror", "data/export"),  # its model of a pool and its workload speak the store's interface
 }
 
 # Mains and tests stand outside the house: they choose the world (host, sim or a double of their own) the rest runs in.
-OUTSIDE = re.compile(r"^(cmd|tests)/|_(test|fuzz|bench|testrt|testclient|double|contract)\.[ch]$|(^|/)test_main\.c$")
+OUTSIDE = re.compile(r"^(cmd|tests|src/(cli|client|daemon|bench|sim/run))/|_(test|fuzz|bench|testrt|testclient|double|contract)\.[ch]$|(^|/)test_main\.c$")
 
 # header -> the only rooms that may include it, whatever ROOMS says.
 PRIVATE_HEADERS = {
@@ -70,20 +74,20 @@ FOREIGN_FILES = {
     "src/data/nvme/nvme_auth_crypto.c": Foreign(
         r"gnutls/\w+\.h|gmp\.h", r"gnutls_\w+|__gmpz_\w+", "hashes and modular exponentiation: numbers in, numbers out"),
     "src/control/js.c": Foreign(r"jansson\.h|time\.h", r"json_\w+|strftime", "JSON text and times given to it as text: it reads no clock"),
-    "src/control/meta/meta_sqlite_db.c": Foreign(
+    "src/control/meta/sqlite/meta_sqlite_db.c": Foreign(
         r"sqlite3\.h", r"sqlite3_\w+|strerror", "the metastore of one machine; it runs on worker threads and never in the simulator"),
-    "src/control/meta/meta_etcd_http.c": Foreign(
+    "src/control/meta/etcd/meta_etcd_http.c": Foreign(
         r"curl/curl\.h|pthread\.h|signal\.h", r"curl_\w+|pthread_\w+|sig(fill|empty)set",
         "HTTP to etcd, on a thread of its own; it never runs in the simulator"),
-    "src/control/api/http_server.c": Foreign(
+    "src/control/api/http/http_server.c": Foreign(
         r"microhttpd\.h|time\.h|pthread\.h|poll\.h|signal\.h|unistd\.h|sys/(socket|resource)\.h",
         r"MHD_\w+|pthread_\w+|poll|accept4|socketpair|close|shutdown|sigfillset|getsockopt|setpriority|clock_gettime",
         "HTTP in threads of its own; the routes behind it are functions and run anywhere"),
-    "src/control/api/http_socket.c": Foreign(
+    "src/control/api/http/http_socket.c": Foreign(
         r"arpa/inet\.h|netdb\.h|netinet/in\.h|unistd\.h|sys/(socket|stat|un)\.h",
         r"l?stat(64)?|unlink|umask|socket|bind|listen|connect|close|setsockopt|getsockname|(get|free)addrinfo|inet_ntop",
         "the sockets it accepts on"),
-    "src/control/api/http_tls.c": Foreign(
+    "src/control/api/http/http_tls.c": Foreign(
         r"gnutls/\w+\.h", r"gnutls_\w+|fopen(64)?|fread|fclose", "certificates: ours from files, and those of clients"),
     "src/control/api/digest.c": Foreign(r"gnutls/crypto\.h", r"gnutls_hash_fast", "SHA-256: bytes in, bytes out"),
     "src/control/csi/csi.h": Foreign(r"protobuf-c/protobuf-c\.h", r"", "the descriptions of messages; a test may be the world outside"),
@@ -114,14 +118,14 @@ def includes_of(root, path):
 
 
 def room_of(path):
-    inside = path.removeprefix("src/")
+    inside = re.sub(r"^control/(volume|access|pool|cluster|peer|record|events)/", "control/node/", path.removeprefix("src/"))
     fitting = [room for room in ROOMS if inside.startswith(room + "/")]
     return max(fitting, key=len, default=None)
 
 
 def resolve(root, path, header):
     """The project's file that `header` names in `path`, or None."""
-    for candidate in (os.path.join(os.path.dirname(path), header), os.path.join("src", header)):
+    for candidate in (os.path.join(os.path.dirname(path), header), os.path.join("src", header), os.path.join("tests", header)):
         candidate = os.path.normpath(candidate)
         candidate = MADE.get(candidate, candidate)
         if os.path.isfile(os.path.join(root, candidate)):
@@ -205,11 +209,11 @@ def check(root):
 # (files of a scratch tree, what the one complaint must contain; None: there must be none)
 SAMPLES = (
     ({"src/base/a.h": "#include <string.h>\n", "src/rt/r.h": '#include "base/a.h"\n'}, None),
-    ({"src/data/store/s.c": '#include "data/engine/e.h"\n', "src/data/engine/e.h": ""},
-     "src/data/store/s.c:1: data/store/ may not include data/engine/"),
+    ({"src/data/store/s.c": '#include "data/export/e.h"\n', "src/data/export/e.h": ""},
+     "src/data/store/s.c:1: data/store/ may not include data/export/"),
     ({"src/data/frontend/n.c": "\n#include \"data/store/p.h\"\n", "src/data/store/p.h": ""},
      "src/data/frontend/n.c:2: data/frontend/ may not include data/store/"),
-    ({"src/data/engine/e.c": '#include "control/api/a.h"\n', "src/control/api/a.h": ""}, "may not include control/api/"),
+    ({"src/data/export/e.c": '#include "control/api/a.h"\n', "src/control/api/a.h": ""}, "may not include control/api/"),
     ({"src/data/store/s.c": '#include "host/h.h"\n', "src/host/h.h": ""}, "may not include host/"),
     ({"src/sim/m.c": '#include "data/store/p.h"\n', "src/data/store/p.h": ""}, None),
     ({"src/data/store/s.c": '#  include "sim/h.h"\n', "src/sim/h.h": ""}, "may not include sim/"),
@@ -219,7 +223,7 @@ SAMPLES = (
     ({"src/host/h.c": "#include <liburing.h>\n"}, None),
     ({"src/control/js.c": "#include <jansson.h>\n"}, None),
     ({"src/control/node/n.c": "#include <jansson.h>\n"}, "may not include <jansson.h>"),
-    ({"src/data/engine/pool_double.c": "#include <time.h>\n"}, None),
+    ({"tests/doubles/pool_double.c": "#include <time.h>\n"}, None),
     ({"src/control/node/n.c": '#include "control/js.h"\n', "src/control/js.h": ""}, None),
     ({"src/control/js.h": '#include "control/node/n.h"\n', "src/control/node/n.h": ""}, "may not include control/node/"),
     ({"src/data/store/s.c": '#include "rt/rt_platform.h"\n', "src/rt/rt_platform.h": ""}, "is for rt, host, sim only"),

@@ -13,42 +13,39 @@ executable('engine_cost', 'bench/engine_cost.c', dependencies: [engine_dep, repl
 executable('intents_cost', 'bench/engine_cost.c', engine_sources, c_args: '-DOXBOW_MUTANTS', build_by_default: false,
   include_directories: inc, dependencies: [mirror_mutants_dep, replica_dep, store_dep, host_dep])
 # And the way to a copy in another process.
-executable('copy_cost', 'bench/copy_cost.c', '../cmd/copy_service.c', include_directories: include_directories('../cmd'),
+executable('copy_cost', 'bench/copy_cost.c', '../src/data/replica/service/copy_service.c',
   dependencies: [nvmf_dep, replica_remote_dep, replica_server_dep, store_dep, host_dep], build_by_default: products)
 
 # What loopback TCP allows by itself, to hold the figures of oxbow-bench against.
 executable('pingpong', 'bench/pingpong.c', dependencies: [base_dep, dependency('liburing')], build_by_default: products)
 
 # The NVMe/TCP host and target against each other, on a simulated network.
-test('nvme_sim', executable('nvme_sim_test', 'nvme_sim_test.c', '../cmd/bench_load.c',
-  include_directories: include_directories('../cmd'),
+test('nvme_sim', executable('nvme_sim_test', 'simulated/nvme_sim_test.c', '../src/bench/bench_load.c',
   dependencies: [nvmf_dep, nvme_host_dep, engine_dep, engine_test_dep, sim_dep, test_dep]), suite: 'unit', timeout: 240)
 
 # The same over a mirror.
-test('nvme_mirror', executable('nvme_mirror_test', 'nvme_mirror_test.c', '../cmd/bench_load.c',
-  include_directories: include_directories('../cmd'),
+test('nvme_mirror', executable('nvme_mirror_test', 'simulated/nvme_mirror_test.c', '../src/bench/bench_load.c',
   dependencies: [nvmf_dep, nvme_host_dep, mirror_double_dep]), suite: ['unit', 'heavy'], timeout: 240)
 
 # A process that is killed in the simulator leaves its memory behind.
 killed_processes = environment({'ASAN_OPTIONS': 'detect_leaks=0'}, method: 'append', separator: ':')
 
 # A copy on another node: client, network, target, server, pool.
-test('replica_wire', executable('replica_wire_test', 'replica_wire_test.c', '../cmd/copy_service.c',
-  include_directories: include_directories('../cmd'),
+test('replica_wire', executable('replica_wire_test', 'simulated/replica_wire_test.c', '../src/data/replica/service/copy_service.c',
   dependencies: [nvmf_dep, replica_remote_dep, replica_server_dep, store_dep, sim_dep, test_dep]), suite: 'unit', timeout: 240,
   env: killed_processes)
 
 # Whole nodes with their managers, on simulated machines; and one among many that are only on record.
 nodes_double_dep = declare_dependency(dependencies: [manager_dep, facts_double_dep, replica_server_dep, sim_dep, test_dep],
-  link_with: static_library('nodes_double', 'nodes_double.c', '../cmd/copy_service.c', include_directories: include_directories('../cmd'),
+  link_with: static_library('nodes_double', 'doubles/nodes_double.c', '../src/data/replica/service/copy_service.c',
     dependencies: [manager_dep, replica_server_dep, sim_dep, test_dep]))
-test('nodes_sim', executable('nodes_sim_test', 'nodes_sim_test.c', 'nodes_clients.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 240, env: killed_processes)
-test('attached_sim', executable('attached_sim_test', 'attached_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', env: killed_processes)
-test('lease_sim', executable('lease_sim_test', 'lease_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 240, env: killed_processes)
-test('adopt_sim', executable('adopt_sim_test', 'adopt_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 120, env: killed_processes)
-test('nodes_story', executable('nodes_story_test', 'nodes_story_test.c', dependencies: [nodes_double_dep, api_dep]), suite: 'unit', env: killed_processes)
-test('wishes_sim', executable('wishes_sim_test', 'wishes_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 120, env: killed_processes)
-test('manager_sim', executable('manager_sim_test', 'manager_sim_test.c', dependencies: nodes_double_dep),
+test('nodes_sim', executable('nodes_sim_test', 'simulated/nodes_sim_test.c', 'simulated/nodes_clients.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 240, env: killed_processes)
+test('attached_sim', executable('attached_sim_test', 'simulated/attached_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', env: killed_processes)
+test('lease_sim', executable('lease_sim_test', 'simulated/lease_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 240, env: killed_processes)
+test('adopt_sim', executable('adopt_sim_test', 'simulated/adopt_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 120, env: killed_processes)
+test('nodes_story', executable('nodes_story_test', 'simulated/nodes_story_test.c', dependencies: [nodes_double_dep, api_dep]), suite: 'unit', env: killed_processes)
+test('wishes_sim', executable('wishes_sim_test', 'simulated/wishes_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 120, env: killed_processes)
+test('manager_sim', executable('manager_sim_test', 'simulated/manager_sim_test.c', dependencies: nodes_double_dep),
   suite: 'unit', timeout: 240, env: killed_processes)
 
 if fuzzing
@@ -57,7 +54,7 @@ if fuzzing
 endif
 
 # Holds a disk through the same door as the daemon, to be killed at it.
-test('nvme_auth', executable('nvme_auth_test', 'nvme_auth_test.c',
+test('nvme_auth', executable('nvme_auth_test', 'simulated/nvme_auth_test.c',
   dependencies: [nvmf_dep, nvme_host_dep, engine_test_dep, test_dep]), suite: 'unit', timeout: 120)
 
 disk_holder = executable('disk_holder', 'verify/disk_holder.c', dependencies: host_dep)

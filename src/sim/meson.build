@@ -7,53 +7,57 @@ test('sim', executable('sim_test', 'sim_test.c', dependencies: [sim_dep, test_de
 
 # The pool checker: clients, model, crash states. Linked with the store, or with the store that has bugs planted.
 sim_pool_lib = static_library('sim_pool',
-  'pool_content.c', 'pool_damage.c', 'pool_model.c', 'pool_mutants.c', 'pool_run.c', 'pool_spread.c', 'pool_value.c', 'pool_work.c',
+  'pool/pool_content.c', 'pool/pool_damage.c', 'pool/pool_model.c', 'pool/pool_mutants.c', 'pool/pool_run.c',
+  'pool/pool_spread.c', 'pool/pool_value.c', 'pool/pool_work.c',
   c_args: '-DOXBOW_MUTANTS', # it reads pools that are narrow, too
   include_directories: inc, dependencies: sim_dep, override_options: busy)
 sim_pool_dep = declare_dependency(link_with: sim_pool_lib, dependencies: sim_dep, include_directories: inc)
 
-test('pool_content', executable('pool_content_test', 'pool_content_test.c', dependencies: [sim_pool_dep, test_dep]),
+test('pool_content', executable('pool_content_test', 'pool/pool_content_test.c', dependencies: [sim_pool_dep, test_dep]),
   suite: 'unit')
 test('pool_discard',
-  executable('pool_discard_test', 'pool_discard_test.c', dependencies: [sim_dep, store_dep, test_dep]),
+  executable('pool_discard_test', 'pool/pool_discard_test.c', dependencies: [sim_dep, store_dep, test_dep]),
   suite: 'unit')
 test('pool_meanwhile',
-  executable('pool_meanwhile_test', 'pool_meanwhile_test.c', dependencies: [sim_pool_dep, store_dep, test_dep]),
+  executable('pool_meanwhile_test', 'pool/pool_meanwhile_test.c', dependencies: [sim_pool_dep, store_dep, test_dep]),
   suite: ['unit', 'solo'])
 test('pool_format',
-  executable('pool_format_test', 'pool_format_test.c', dependencies: [sim_dep, store_dep, test_dep]),
+  executable('pool_format_test', 'pool/pool_format_test.c', dependencies: [sim_dep, store_dep, test_dep]),
   suite: 'unit')
 test('pool_model',
-  executable('pool_model_test', 'pool_model_test.c', dependencies: [sim_pool_dep, store_dep, test_dep]),
+  executable('pool_model_test', 'pool/pool_model_test.c', dependencies: [sim_pool_dep, store_dep, test_dep]),
   suite: 'unit')
 # solo: one thread under a seed, where TSan sees nothing and takes a hundred times as long.
 test('pool_nth',
-  executable('pool_nth_test', 'pool_nth_test.c', dependencies: [sim_pool_dep, store_dep, test_dep],
+  executable('pool_nth_test', 'pool/pool_nth_test.c', dependencies: [sim_pool_dep, store_dep, test_dep],
     link_args: ['-Wl,--wrap=aligned_alloc', '-Wl,--wrap=mem_try_realloc']),
   suite: ['unit', 'solo'])
 # heavy: minutes under ASan, where it is left to `make asan`.
 test('pool_rot',
-  executable('pool_rot_test', 'pool_rot_test.c', dependencies: [sim_pool_dep, store_dep, test_dep]),
+  executable('pool_rot_test', 'pool/pool_rot_test.c', dependencies: [sim_pool_dep, store_dep, test_dep]),
   suite: ['unit', 'solo', 'heavy'], timeout: 120)
 test('pool_forge',
-  executable('pool_forge_test', 'pool_forge_test.c', 'pool_forge.c', dependencies: [sim_dep, store_dep, test_dep]),
+  executable('pool_forge_test', 'pool/pool_forge_test.c', 'pool/pool_forge.c', dependencies: [sim_dep, store_dep, test_dep]),
   suite: ['unit', 'solo', 'heavy'], timeout: 120)
 if fuzzing
-  executable('pool_fuzz', 'pool_fuzz.c', 'pool_forge.c', dependencies: [sim_dep, store_dep], link_args: '-fsanitize=fuzzer')
+  executable('pool_fuzz', 'pool/pool_fuzz.c', 'pool/pool_forge.c', dependencies: [sim_dep, store_dep], link_args: '-fsanitize=fuzzer')
 endif
 # With the planted bugs, to show that the loss would be seen.
 if products
-  foreach name : ['pool_crash', 'pool_hurt', 'pool_large', 'pool_ring', 'pool_slow_read', 'pool_sweep', 'pool_unsettled', 'pool_readahead']
-    test(name, executable(name + '_test', name + '_test.c', dependencies: [sim_pool_dep, store_mutants_dep, test_dep]),
+  foreach name : ['pool_crash', 'pool_hurt', 'pool_large', 'pool_ring', 'pool_slow_read', 'pool_sweep', 'pool_unsettled',
+  'pool_readahead']
+    test(name, executable(name + '_test', 'pool' / name + '_test.c', dependencies: [sim_pool_dep, store_mutants_dep, test_dep]),
       suite: ['unit', 'solo', 'planted'])
   endforeach
 endif
 
 # Whole nodes: engines, copies, pools, and the ways between them.
 sim_cluster_lib = static_library('sim_cluster',
-  'cluster_clients.c', 'cluster_director.c', 'cluster_history.c', 'cluster_link.c', 'cluster_lost.c', 'cluster_mutants.c',
-  'cluster_peace.c', 'cluster_plan.c', 'cluster_probe.c', 'cluster_process.c', 'cluster_repair.c', 'cluster_rollback.c',
-  'cluster_rot.c', 'cluster_run.c', 'cluster_shape.c', 'cluster_story.c', 'cluster_views.c',
+  'cluster/cluster_clients.c', 'cluster/cluster_director.c', 'cluster/cluster_history.c', 'cluster/cluster_link.c',
+  'cluster/cluster_lost.c', 'cluster/cluster_mutants.c',
+  'cluster/cluster_peace.c', 'cluster/cluster_plan.c', 'cluster/cluster_probe.c', 'cluster/cluster_process.c',
+  'cluster/cluster_repair.c', 'cluster/cluster_rollback.c',
+  'cluster/cluster_rot.c', 'cluster/cluster_run.c', 'cluster/cluster_shape.c', 'cluster/cluster_story.c', 'cluster/cluster_views.c',
   c_args: '-DOXBOW_MUTANTS', # it aims at the regions and map pages of narrow pools, too
   include_directories: inc, dependencies: sim_dep, override_options: busy)
 sim_cluster_dep = declare_dependency(link_with: sim_cluster_lib, dependencies: [sim_dep, mirror_dep, replica_dep, store_dep],
@@ -66,43 +70,46 @@ test('replica_local',
     dependencies: [replica_dep, store_dep, sim_dep, test_dep]),
   suite: 'unit')
 test('mirror_range',
-  executable('mirror_range_test', '../data/engine/mirror_range_test.c', dependencies: [mirror_dep, sim_dep, test_dep]),
+  executable('mirror_range_test', '../data/mirror/mirror_range_test.c', dependencies: [mirror_dep, sim_dep, test_dep]),
   suite: 'unit')
 # A volume on several copies, each of which does as a test says.
 test('mirror',
-  executable('mirror_test', '../data/engine/mirror_test.c',
+  executable('mirror_test', '../data/mirror/mirror_test.c',
     dependencies: [mirror_dep, replica_dep, store_dep, sim_dep, test_dep]),
   suite: 'unit')
 # Two tests with bugs to plant, which they must notice (oxbow-sim-mutants --by).
-executable('mirror_mutants_test', '../data/engine/mirror_test.c', 'mutant_choice.c', c_args: '-DOXBOW_MUTANTS', build_by_default: false,
+executable('mirror_mutants_test', '../data/mirror/mirror_test.c', 'mutant_choice.c', c_args: '-DOXBOW_MUTANTS', build_by_default:
+  false,
   dependencies: [mirror_mutants_dep, replica_mutants_dep, store_mutants_dep, sim_dep, test_dep])
-executable('replica_mutants_test', '../data/replica/replica_local_test.c', 'mutant_choice.c', c_args: '-DOXBOW_MUTANTS', build_by_default: false,
+executable('replica_mutants_test', '../data/replica/replica_local_test.c', 'mutant_choice.c', c_args: '-DOXBOW_MUTANTS',
+  build_by_default: false,
   dependencies: [replica_mutants_dep, store_mutants_dep, sim_dep, test_dep])
 test('replica_run',
   executable('replica_run_test', 'replica_run_test.c', dependencies: [replica_dep, store_dep, sim_dep, test_dep]),
   suite: ['unit', 'solo'], timeout: 120)
 
-test('cluster_history', executable('cluster_history_test', 'cluster_history_test.c', dependencies: [sim_cluster_dep, test_dep]),
+test('cluster_history', executable('cluster_history_test', 'cluster/cluster_history_test.c', dependencies: [sim_cluster_dep,
+  test_dep]),
   suite: 'unit')
 
 # A mirrored volume, and who serves it.
 mirror_double_dep = declare_dependency(
-  link_with: static_library('mirror_double', '../data/engine/mirror_double.c',
+  link_with: static_library('mirror_double', '../../tests/doubles/mirror_double.c',
     include_directories: inc, dependencies: [engine_dep, replica_dep, sim_dep, test_dep]),
   dependencies: [engine_dep, replica_dep, store_dep, sim_dep, test_dep])
 
-test('engine_mirror', executable('engine_mirror_test', '../data/engine/engine_mirror_test.c',
+test('engine_mirror', executable('engine_mirror_test', '../data/export/engine_mirror_test.c',
   dependencies: mirror_double_dep), suite: 'unit', timeout: 60)
-test('mirror_catalogue', executable('mirror_catalogue_test', '../data/engine/mirror_catalogue_test.c',
+test('mirror_catalogue', executable('mirror_catalogue_test', '../data/mirror/mirror_catalogue_test.c',
   dependencies: mirror_double_dep), suite: 'unit', timeout: 60)
 test('nbd_mirror', executable('nbd_mirror_test', '../data/frontend/nbd/nbd_mirror_test.c',
   dependencies: [mirror_double_dep, nbd_dep, nbd_test_dep]), suite: ['unit', 'heavy'], timeout: 120)
 test('nvmf_mirror', executable('nvmf_mirror_test',
-  '../data/frontend/nvmf/nvmf_mirror_test.c', '../data/frontend/nvmf/nvmf_host_double.c',
+  '../data/frontend/nvmf/nvmf_mirror_test.c', '../../tests/doubles/nvmf_host_double.c',
   dependencies: [mirror_double_dep, nvmf_dep]), suite: 'unit', timeout: 120)
 test('nvmf_path', executable('nvmf_path_test',
-  '../data/frontend/nvmf/nvmf_path_test.c', '../data/frontend/nvmf/nvmf_host_double.c',
+  '../data/frontend/nvmf/nvmf_path_test.c', '../../tests/doubles/nvmf_host_double.c',
   dependencies: [mirror_double_dep, nvmf_dep]), suite: 'unit', timeout: 120)
 test('ublk_mirror', executable('ublk_mirror_test',
-  '../data/frontend/ublk/ublk_mirror_test.c', '../data/frontend/ublk/ublk_blk_double.c',
+  '../data/frontend/ublk/ublk_mirror_test.c', '../../tests/doubles/ublk_blk_double.c',
   dependencies: [mirror_double_dep, ublk_dep]), suite: ['unit', 'heavy'], timeout: 60)

@@ -8,8 +8,8 @@
  * are interleaved. DIRECTORY on tmpfs shows our own cost; on a disk, what is left of it there.
  */
 #include "base/prng.h"
-#include "copy_service.h"
-#include "data/engine/engine.h"
+#include "data/replica/service/copy_service.h"
+#include "data/export/engine.h"
 #include "data/replica/replica_remote.h"
 #include "host/host.h"
 

@@ -12,7 +12,7 @@
  */
 #include "base/mutant.h"
 #include "base/prng.h"
-#include "data/engine/engine.h"
+#include "data/export/engine.h"
 #include "data/replica/replica.h"
 #include "host/host.h"
 

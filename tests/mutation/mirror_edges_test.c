@@ -1,5 +1,5 @@
 /* mirror_edges_test.c: a replicated volume beyond 4 GiB, and what a mirror reports and stores besides data. */
-#include "data/engine/mirror_double.h"
+#include "doubles/mirror_double.h"
 
 #define BLOCK (4 * KiB)
 #define FAR   (8 * GiB) /* 0 if it is cut to 32 bits */

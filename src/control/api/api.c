@@ -3,7 +3,7 @@
  * Everything that comes from outside passes here first (api_fuzz.c).
  */
 #include "control/api/route.h"
-#include "control/ticket.h"
+#include "control/cluster/ticket.h"
 
 #include <stdarg.h>
 #include <stdio.h>

@@ -18,7 +18,7 @@
 
 #include "base/text.h"
 #include "control/manager/manager.h"
-#include "control/node/events.h"
+#include "control/events/events.h"
 #include "control/node/node.h"
 
 #define API_BODY_MAX_BYTES   (1 * MiB)

@@ -9,7 +9,7 @@
  * An answer is a line with the revision of the metastore that the other node knows, and the reply's body. Once this node knows as much, whoever asked may go on here.
  */
 #include "control/api/route.h"
-#include "control/node/record.h"
+#include "control/record/record.h"
 
 #include <stdio.h>
 

@@ -4,7 +4,7 @@
  * The input is "METHOD target\nbody". What would touch the machine's own files or wait is left out: paths from the root, and
  * the query's "wait" in every spelling. The same call comes once more as another node would pass it on, and the input itself as what such a node says.
  */
-#include "control/api/api_double.h"
+#include "doubles/api_double.h"
 #include "control/api/route.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes);

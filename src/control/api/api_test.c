@@ -1,8 +1,8 @@
 /* api_test.c: the routes as functions: what they take, what they refuse and how they say so. */
-#include "control/api/api_double.h"
+#include "doubles/api_double.h"
 
 #include "base/test.h"
-#include "control/api/metrics.h"
+#include "control/api/metrics/metrics.h"
 #include "control/api/route.h"
 
 #include <stdio.h>

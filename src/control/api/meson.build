@@ -2,18 +2,21 @@
 openapi = custom_target('openapi', input: '../../../docs/openapi.json', output: 'openapi.c',
   command: [find_program('../../../scripts/embed'), '@INPUT@', 'api_openapi', '@OUTPUT@'])
 api_lib = static_library('api', openapi,
-  'api.c', 'api_audit.c', 'api_elsewhere.c', 'api_events.c', 'api_pace.c', 'api_repeat.c', 'api_tokens.c', 'api_turns.c', 'digest.c', 'guard.c', 'metrics.c', 'metrics_collect.c', 'routes.c', 'routes_attachments.c', 'routes_cluster.c', 'routes_hosts.c', 'routes_lease.c', 'routes_lists.c', 'routes_volumes.c', 'routes_why.c', 'routes_wish.c', 'show.c', 'tokens.c',
+  'api.c', 'api_audit.c', 'api_elsewhere.c', 'api_events.c', 'api_pace.c', 'api_repeat.c', 'api_tokens.c', 'api_turns.c',
+  'digest.c', 'guard.c', 'metrics/metrics.c', 'metrics/metrics_collect.c', 'routes.c', 'routes_attachments.c', 'routes_cluster.c',
+  'routes_hosts.c', 'routes_lease.c', 'routes_lists.c', 'routes_volumes.c', 'routes_why.c', 'routes_wish.c', 'show.c', 'tokens.c',
   include_directories: inc, dependencies: [manager_dep, ticket_dep, gnutls_dep])
 api_dep = declare_dependency(link_with: api_lib, dependencies: [manager_dep, ticket_dep])
 microhttpd_dep = dependency('libmicrohttpd')
 http_dep = declare_dependency(
-  link_with: static_library('http', 'http_server.c', 'http_socket.c', 'http_tls.c', include_directories: inc,
+  link_with: static_library('http', 'http/http_server.c', 'http/http_socket.c', 'http/http_tls.c', include_directories: inc,
     dependencies: [api_dep, microhttpd_dep, gnutls_dep, dependency('threads')]),
   dependencies: [api_dep, microhttpd_dep, gnutls_dep, dependency('threads')])
 
 # A node on memory disks, for the test and the fuzzer.
 api_double_dep = declare_dependency(
-  link_with: static_library('api_double', 'api_double.c', include_directories: inc, dependencies: [api_dep, host_dep]),
+  link_with: static_library('api_double', '../../../tests/doubles/api_double.c', include_directories: inc, dependencies: [api_dep,
+  host_dep]),
   dependencies: [api_dep, host_dep])
 test('api', executable('api_test', 'api_test.c', dependencies: [test_dep, api_double_dep]), suite: 'unit')
 test('guard', executable('guard_test', 'guard_test.c', dependencies: [test_dep, api_dep]), suite: 'unit')

@@ -5,7 +5,7 @@
  *     /v1/host/attachments    for the host of this node, which does it: `oxbow attachment keep`
  */
 #include "control/api/route.h"
-#include "control/node/node_attachments.h"
+#include "control/access/node_attachments.h"
 
 #include <stdio.h>
 

@@ -1,6 +1,6 @@
 /* routes_volumes.c: volumes and snapshots one by one, made, changed and deleted; and of mirrored volumes their copies and homes. */
 #include "control/api/route.h"
-#include "control/node/limits.h"
+#include "control/record/limits.h"
 
 /* ---- volumes --------------------------------------------------------------------------------------------------------- */
 

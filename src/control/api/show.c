@@ -1,6 +1,6 @@
 /* show.c: things as JSON. One function a kind, so that lists, replies to changes and single lookups all say the same. */
 #include "control/api/route.h"
-#include "control/node/limits.h"
+#include "control/record/limits.h"
 
 #include <stdio.h>
 

@@ -16,7 +16,7 @@
 #define OXBOW_CONTROL_MANAGER_MANAGER_H
 
 #include "control/node/node.h"
-#include "control/node/wish.h"
+#include "control/record/wish.h"
 
 struct manager;
 

@@ -4,7 +4,7 @@
 
 #include "control/manager/manager.h"
 #include "control/manager/picture.h"
-#include "control/node/record.h"
+#include "control/record/record.h"
 
 /* What a volume waits for, of which there is something to remember. */
 enum managed_wait {

@@ -29,7 +29,7 @@
 #ifndef OXBOW_CONTROL_MANAGER_MANAGER_PLAN_H
 #define OXBOW_CONTROL_MANAGER_MANAGER_PLAN_H
 
-#include "control/node/facts.h"
+#include "control/record/facts.h"
 
 #define MANAGER_COPIES_MAX (2 * VIEW_REPLICAS_MAX)
 

@@ -2,7 +2,7 @@
 #include "control/manager/picture.h"
 
 #include "base/test.h"
-#include "control/node/facts_double.h"
+#include "doubles/facts_double.h"
 
 #define NOW_NS (1000 * NS_PER_S)
 

@@ -19,7 +19,7 @@
 #define OXBOW_CONTROL_MANAGER_PLACEMENT_H
 
 #include "base/uuid.h"
-#include "control/node/wish.h"
+#include "control/record/wish.h"
 
 #define PLACEMENT_FULL_PARTS 16 /* a pool with less than this part of it free takes no copy more */
 

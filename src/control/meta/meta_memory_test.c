@@ -1,7 +1,7 @@
 /* meta_memory_test.c: the memory form keeps the contract, and no fault of the network breaks what it promises. */
 #include "base/test.h"
-#include "control/meta/meta_linear_contract.h"
-#include "control/meta/meta_memory_contract.h"
+#include "meta/meta_linear_contract.h"
+#include "meta/meta_memory_contract.h"
 
 #include <stdio.h>
 

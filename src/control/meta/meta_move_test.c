@@ -6,7 +6,7 @@
 
 #include "base/prng.h"
 #include "base/test.h"
-#include "control/meta/meta_contract.h"
+#include "meta/meta_contract.h"
 #include "control/meta/meta_form.h"
 #include "control/meta/meta_guard.h"
 #include "control/meta/meta_memory.h"

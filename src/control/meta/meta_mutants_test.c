@@ -3,11 +3,11 @@
  * which must die of a broken promise.
  */
 #include "base/test.h"
-#include "control/meta/meta_etcd_contract.h"
+#include "meta/meta_etcd_contract.h"
 #include "control/meta/meta_form.h"
-#include "control/meta/meta_memory_contract.h"
-#include "control/meta/meta_sqlite_contract.h"
-#include "control/meta/sqlite_disk_double.h"
+#include "meta/meta_memory_contract.h"
+#include "meta/meta_sqlite_contract.h"
+#include "doubles/sqlite_disk_double.h"
 
 #include <ftw.h>
 #include <signal.h>

@@ -21,9 +21,9 @@
 #ifndef OXBOW_CONTROL_NODE_NODE_H
 #define OXBOW_CONTROL_NODE_NODE_H
 
-#include "control/node/wish.h"
-#include "data/engine/engine.h"
-#include "data/engine/view.h"
+#include "control/record/wish.h"
+#include "data/export/engine.h"
+#include "data/mirror/view.h"
 #include "data/frontend/nbd/nbd.h"
 #include "data/frontend/nvmf/nvmf.h"
 #include "data/frontend/ublk/ublk.h"

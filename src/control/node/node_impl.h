@@ -19,13 +19,13 @@
 #define OXBOW_CONTROL_NODE_NODE_IMPL_H
 
 #include "base/htab.h"
-#include "control/node/facts.h"
-#include "control/node/keeper.h"
+#include "control/record/facts.h"
+#include "control/pool/keeper.h"
 #include "control/node/node.h"
-#include "control/node/node_identity.h"
-#include "control/node/record.h"
-#include "control/node/views.h"
-#include "control/node/way.h"
+#include "control/cluster/node_identity.h"
+#include "control/record/record.h"
+#include "control/record/views.h"
+#include "data/replica/way.h"
 
 struct node_pool {
 	struct list link;

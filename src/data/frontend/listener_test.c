@@ -3,7 +3,7 @@
 
 #include "base/log.h"
 #include "base/test.h"
-#include "data/engine/engine_testrt.h"
+#include "doubles/engine_testrt.h"
 
 #define ADDRESS "unix:test"
 #define LIMIT	3

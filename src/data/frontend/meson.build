@@ -1,9 +1,10 @@
 # What the network frontends share.
-frontend_lib = static_library('frontend', 'link.c', 'listener.c', 'where.c', include_directories: inc, dependencies: [engine_dep, tls_dep])
+frontend_lib = static_library('frontend', 'link.c', 'listener.c', 'where.c', include_directories: inc, dependencies: [engine_dep,
+  tls_dep])
 frontend_dep = declare_dependency(link_with: frontend_lib, dependencies: [engine_dep, tls_dep])
 
 frame_test_dep = declare_dependency(
-  link_with: static_library('frame_double', 'frame_double.c',
+  link_with: static_library('frame_double', '../../../tests/doubles/frame_double.c',
     include_directories: inc, dependencies: [engine_dep, engine_test_dep, test_dep]),
   dependencies: [engine_dep, engine_test_dep, test_dep])
 
@@ -21,7 +22,7 @@ nbd_lib = static_library('nbd',
 nbd_dep = declare_dependency(link_with: nbd_lib, dependencies: frontend_dep)
 
 nbd_test_dep = declare_dependency(
-  link_with: static_library('nbd_client_double', 'nbd/nbd_client_double.c',
+  link_with: static_library('nbd_client_double', '../../../tests/doubles/nbd_client_double.c',
     include_directories: inc, dependencies: [rt_dep, test_dep]),
   dependencies: [rt_dep, test_dep])
 
@@ -32,7 +33,7 @@ test('nbd_tls', executable('nbd_tls_test', 'nbd/nbd_tls_test.c',
   dependencies: [nbd_dep, nbd_test_dep, frame_test_dep, gnutls_dep]), suite: 'unit', timeout: 120)
 
 # The same over the real store.
-test('nbd_store', executable('nbd_store_test', 'nbd/nbd_store_test.c', '../engine/engine_testrt.c',
+test('nbd_store', executable('nbd_store_test', 'nbd/nbd_store_test.c', '../../../tests/doubles/engine_testrt.c',
   dependencies: [nbd_dep, nbd_test_dep, store_dep]), suite: 'unit', timeout: 120)
 
 if fuzzing
@@ -42,15 +43,17 @@ if fuzzing
 endif
 
 nvmf_lib = static_library('nvmf',
-  'nvmf/nvmf_access.c', 'nvmf/nvmf_admin.c', 'nvmf/nvmf_auth.c', 'nvmf/nvmf_auth_run.c', 'nvmf/nvmf_command.c', 'nvmf/nvmf_controller.c', 'nvmf/nvmf_fabrics.c',
+  'nvmf/nvmf_access.c', 'nvmf/nvmf_admin.c', 'nvmf/nvmf_auth.c', 'nvmf/nvmf_auth_run.c', 'nvmf/nvmf_command.c',
+  'nvmf/nvmf_controller.c', 'nvmf/nvmf_fabrics.c',
   'nvmf/nvmf_fence.c', 'nvmf/nvmf_foreign.c', 'nvmf/nvmf_gate.c', 'nvmf/nvmf_lease.c',
-  'nvmf/nvmf_identify.c', 'nvmf/nvmf_io.c', 'nvmf/nvmf_log.c', 'nvmf/nvmf_path.c', 'nvmf/nvmf_receive.c', 'nvmf/nvmf_reply.c', 'nvmf/nvmf_request.c',
+  'nvmf/nvmf_identify.c', 'nvmf/nvmf_io.c', 'nvmf/nvmf_log.c', 'nvmf/nvmf_path.c', 'nvmf/nvmf_receive.c', 'nvmf/nvmf_reply.c',
+  'nvmf/nvmf_request.c',
   'nvmf/nvmf_reservation.c', 'nvmf/nvmf_server.c', 'nvmf/nvmf_status.c', 'nvmf/nvmf_tls.c',
   include_directories: inc, dependencies: [frontend_dep, nvme_dep])
 nvmf_dep = declare_dependency(link_with: nvmf_lib, dependencies: [frontend_dep, nvme_dep])
 
 nvmf_test_dep = declare_dependency(
-  link_with: static_library('nvmf_double', 'nvmf/nvmf_frame_double.c', 'nvmf/nvmf_host_double.c',
+  link_with: static_library('nvmf_double', '../../../tests/doubles/nvmf_frame_double.c', '../../../tests/doubles/nvmf_host_double.c',
     include_directories: inc, dependencies: [nvmf_dep, frame_test_dep]),
   dependencies: [nvmf_dep, frame_test_dep])
 
@@ -97,7 +100,7 @@ ublk_lib = static_library('ublk',
   include_directories: inc, dependencies: engine_dep)
 ublk_dep = declare_dependency(link_with: ublk_lib, dependencies: engine_dep)
 
-test('ublk', executable('ublk_test', 'ublk/ublk_test.c', 'ublk/ublk_blk_double.c',
+test('ublk', executable('ublk_test', 'ublk/ublk_test.c', '../../../tests/doubles/ublk_blk_double.c',
   dependencies: [ublk_dep, engine_test_dep, test_dep]), suite: 'unit', timeout: 60)
 
 if fuzzing

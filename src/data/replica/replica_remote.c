@@ -14,7 +14,7 @@
 #include "base/log.h"
 #include "data/nvme/nvme_nqn.h"
 #include "data/nvme/nvme_secret.h"
-#include "data/replica/nvme_host.h"
+#include "data/nvme/host/nvme_host.h"
 #include "data/replica/replica_wire.h"
 
 #include <stdarg.h>

@@ -8,8 +8,8 @@
  * The other side is the whole target on virtual time; only who carries out the commands is the fuzzer's.
  */
 #include "base/fuzz.h"
-#include "data/engine/engine.h"
-#include "data/engine/engine_testrt.h"
+#include "data/export/engine.h"
+#include "doubles/engine_testrt.h"
 #include "data/frontend/nvmf/nvmf.h"
 #include "data/replica/replica_remote.h"
 #include "data/replica/replica_wire.h"

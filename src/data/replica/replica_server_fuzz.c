@@ -8,9 +8,9 @@
  * The copy looks at all it is given and fills all it has to give, so that whatever is too short is seen.
  */
 #include "base/fuzz.h"
-#include "data/engine/engine_testrt.h"
+#include "doubles/engine_testrt.h"
 #include "data/nvme/nvme_nqn.h"
-#include "data/replica/replica_double.h"
+#include "doubles/replica_double.h"
 #include "data/replica/replica_server_impl.h"
 #include "data/replica/replica_wire.h"
 

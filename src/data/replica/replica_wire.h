@@ -11,14 +11,12 @@
 #ifndef OXBOW_DATA_REPLICA_REPLICA_WIRE_H
 #define OXBOW_DATA_REPLICA_REPLICA_WIRE_H
 
-#include "data/nvme/nvme_format.h"
+#include "data/nvme/nvme_vendor.h"
 #include "data/replica/replica.h"
 
 /* Another major is refused by open. A higher minor has more verbs, or fields in what was reserved. */
 #define REPLICA_WIRE_MAJOR 1u
 #define REPLICA_WIRE_MINOR 5u
-
-#define REPLICA_WIRE_LBA 512u
 
 /* What each takes and answers is a table of docs/protocol.md. */
 enum replica_wire_opcode {
@@ -163,31 +161,5 @@ static_assert(sizeof(struct replica_wire_name) == 64 && sizeof(struct replica_wi
 	      "what goes with a verb");
 static_assert(VOL_EXTENT_HOLE == 1 && VOL_EXTENT_ZERO == 2 && VOL_EXTENT_CHANGED == 4,
 	      "they cross as they are");
-
-/* ---- errors ---------------------------------------------------------------------------------------------------------- */
-
-#define REPLICA_WIRE_STATUS                                                                                  \
-	0x700u /* status code type 7h; the low byte is the number in err.h's list, from 1 */
-#define REPLICA_WIRE_STATUS_TYPE 0x700u
-
-static_assert(OX_ERR_END - OX_ERR_BASE <= 0xff, "every error has a status");
-
-static inline uint16_t replica_wire_status_of(int err)
-{
-	assert(err > OX_ERR_BASE && err < OX_ERR_END);
-	return (uint16_t)(NVME_STATUS_DNR | REPLICA_WIRE_STATUS | (unsigned)(err - OX_ERR_BASE));
-}
-
-static inline bool replica_wire_status_is_ours(uint16_t status)
-{
-	return (status & REPLICA_WIRE_STATUS_TYPE) == REPLICA_WIRE_STATUS;
-}
-
-/* OXE_PROTO: a number that this program does not know. */
-static inline int replica_wire_error_of(uint16_t status)
-{
-	int err = OX_ERR_BASE + (status & 0xff);
-	return err > OX_ERR_BASE && err < OX_ERR_END ? err : OXE_PROTO;
-}
 
 #endif

@@ -6,7 +6,7 @@
 
 #include "base/prng.h"
 #include "base/test.h"
-#include "data/engine/engine_testrt.h"
+#include "doubles/engine_testrt.h"
 #include "data/tls/tls_offer.h"
 
 #include <stdio.h>

@@ -31,7 +31,7 @@
 #ifndef OXBOW_DATA_FRONTEND_NBD_NBD_H
 #define OXBOW_DATA_FRONTEND_NBD_NBD_H
 
-#include "data/engine/engine.h"
+#include "data/export/engine.h"
 
 struct nbd_server;
 

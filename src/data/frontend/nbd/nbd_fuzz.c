@@ -12,10 +12,10 @@
  * run goes on until no timer is left.
  */
 #include "base/fuzz.h"
-#include "data/engine/pool_double.h"
+#include "doubles/pool_double.h"
 #include "data/frontend/nbd/nbd.h"
 #include "data/frontend/nbd/nbd_format.h"
-#include "data/engine/engine_testrt.h"
+#include "doubles/engine_testrt.h"
 
 #define ADDRESS	    "unix:fuzz"
 #define VERBS_MAX   200

@@ -1,7 +1,7 @@
 /* nbd_mirror_test.c: the NBD server over a mirror whose copies come and go, and which another engine takes over. */
-#include "data/engine/mirror_double.h"
+#include "doubles/mirror_double.h"
 #include "data/frontend/nbd/nbd.h"
-#include "data/frontend/nbd/nbd_client_double.h"
+#include "doubles/nbd_client_double.h"
 
 #define ADDRESS	    "tcp:10.0.0.1:10809"
 #define CLIENTS	    6u

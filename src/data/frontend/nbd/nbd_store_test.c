@@ -6,9 +6,9 @@
  */
 #include "base/prng.h"
 #include "base/test.h"
-#include "data/engine/engine_testrt.h"
+#include "doubles/engine_testrt.h"
 #include "data/frontend/nbd/nbd.h"
-#include "data/frontend/nbd/nbd_client_double.h"
+#include "doubles/nbd_client_double.h"
 
 #include <stdio.h>
 

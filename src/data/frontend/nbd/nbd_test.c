@@ -5,10 +5,10 @@
  */
 #include "base/prng.h"
 #include "base/test.h"
-#include "data/frontend/frame_double.h"
+#include "doubles/frame_double.h"
 #include "data/frontend/nbd/nbd.h"
 #include "data/frontend/nbd/nbd_command.h"
-#include "data/frontend/nbd/nbd_client_double.h"
+#include "doubles/nbd_client_double.h"
 
 #include <stdio.h>
 

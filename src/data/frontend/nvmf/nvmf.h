@@ -42,7 +42,7 @@
 #ifndef OXBOW_DATA_FRONTEND_NVMF_NVMF_H
 #define OXBOW_DATA_FRONTEND_NVMF_NVMF_H
 
-#include "data/engine/engine.h"
+#include "data/export/engine.h"
 #include "data/frontend/nvmf/nvmf_foreign.h"
 #include "data/frontend/nvmf/nvmf_paths.h"
 #include "data/frontend/nvmf/nvmf_reservation.h"

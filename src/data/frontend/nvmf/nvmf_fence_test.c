@@ -2,7 +2,7 @@
  * nvmf_fence_test.c: reservations as hosts meet them: two or three hosts of our own and one volume, in virtual time.
  */
 #include "data/frontend/nvmf/nvmf_command.h"
-#include "data/frontend/nvmf/nvmf_frame_double.h"
+#include "doubles/nvmf_frame_double.h"
 
 #define BLOCKS	   8 /* of 512 bytes: a page */
 #define PAGE_BYTES 4096

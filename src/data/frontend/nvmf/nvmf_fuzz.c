@@ -17,8 +17,8 @@
  */
 #include "base/crc32c.h"
 #include "base/fuzz.h"
-#include "data/engine/engine_testrt.h"
-#include "data/engine/pool_double.h"
+#include "doubles/engine_testrt.h"
+#include "doubles/pool_double.h"
 #include "data/frontend/nvmf/nvmf.h"
 #include "data/frontend/nvmf/nvmf_access.h"
 #include "data/frontend/nvmf/nvmf_command.h"

@@ -2,7 +2,7 @@
  * nvmf_gate_test.c: who may connect, as hosts meet it: hosts of our own, a volume and its list, in virtual time.
  */
 #include "data/frontend/nvmf/nvmf_access.h"
-#include "data/frontend/nvmf/nvmf_frame_double.h"
+#include "doubles/nvmf_frame_double.h"
 #include "data/nvme/nvme_nqn.h"
 
 #define REFUSED (NVME_STATUS_CONNECT_HOST | DNR)

@@ -3,7 +3,7 @@
  * behaves and must not notice. In virtual time. What breaks the protocol itself is in nvmf_test.c.
  */
 #include "data/frontend/nvmf/nvmf_command.h"
-#include "data/frontend/nvmf/nvmf_frame_double.h"
+#include "doubles/nvmf_frame_double.h"
 
 #define BLOCKS	   8 /* of 512 bytes: a page */
 #define PAGE_BYTES 4096

@@ -1,9 +1,9 @@
 /* nvmf_mirror_test.c: the target over a mirror whose copies come and go, and which another engine takes over; hosts of our own. */
-#include "data/engine/mirror_double.h"
+#include "doubles/mirror_double.h"
 #include "data/frontend/nvmf/nvmf.h"
 #include "data/frontend/nvmf/nvmf_access.h"
 #include "data/frontend/nvmf/nvmf_command.h"
-#include "data/frontend/nvmf/nvmf_host_double.h"
+#include "doubles/nvmf_host_double.h"
 
 #define ADDRESS	   "tcp:10.0.0.1:4420"
 #define BLOCKS	   8 /* of 512 bytes: a page */

@@ -1,9 +1,9 @@
 /* nvmf_path_test.c: a volume that other nodes answer for, too: it is elsewhere, it comes, it leaves; hosts that follow it, and one that does not. */
-#include "data/engine/mirror_double.h"
+#include "doubles/mirror_double.h"
 #include "data/frontend/nvmf/nvmf.h"
 #include "data/frontend/nvmf/nvmf_access.h"
 #include "data/frontend/nvmf/nvmf_command.h"
-#include "data/frontend/nvmf/nvmf_host_double.h"
+#include "doubles/nvmf_host_double.h"
 
 #define ADDRESS	   "tcp:10.0.0.1:4420"
 #define BLOCKS	   8 /* of 512 bytes: a page */

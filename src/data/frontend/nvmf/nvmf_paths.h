@@ -8,7 +8,7 @@
 #ifndef OXBOW_DATA_FRONTEND_NVMF_NVMF_PATHS_H
 #define OXBOW_DATA_FRONTEND_NVMF_NVMF_PATHS_H
 
-#include "data/engine/engine.h"
+#include "data/export/engine.h"
 
 #define NVMF_NODES_MAX 254 /* their numbers begin with 1 */
 

@@ -1,7 +1,7 @@
 /*
  * nvmf_snapshot_test.c: snapshots over NVMe: hosts of our own, a volume and its snapshots, in virtual time.
  */
-#include "data/frontend/nvmf/nvmf_frame_double.h"
+#include "doubles/nvmf_frame_double.h"
 #include "data/nvme/nvme_nqn.h"
 #include "data/nvme/nvme_psk.h"
 

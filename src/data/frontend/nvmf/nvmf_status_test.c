@@ -2,7 +2,7 @@
  * nvmf_status_test.c: what people are told of hosts and reservations, and what an operator may take away: hosts of our own and one
  * volume, in virtual time.
  */
-#include "data/frontend/nvmf/nvmf_frame_double.h"
+#include "doubles/nvmf_frame_double.h"
 #include "data/nvme/nvme_nqn.h"
 
 #define SEEN 4

@@ -6,7 +6,7 @@
 #include "base/prng.h"
 #include "data/frontend/nvmf/nvmf_command.h"
 #include "data/frontend/nvmf/nvmf_conn.h"
-#include "data/frontend/nvmf/nvmf_frame_double.h"
+#include "doubles/nvmf_frame_double.h"
 #include "data/nvme/nvme_nqn.h"
 
 #include <stdio.h>

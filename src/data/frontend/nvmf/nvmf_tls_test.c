@@ -3,10 +3,10 @@
  * with keys on its list, in virtual time.
  */
 #include "data/frontend/nvmf/nvmf_access.h"
-#include "data/frontend/nvmf/nvmf_frame_double.h"
+#include "doubles/nvmf_frame_double.h"
 #include "data/nvme/nvme_nqn.h"
 #include "data/nvme/nvme_psk.h"
-#include "data/replica/nvme_host.h"
+#include "data/nvme/host/nvme_host.h"
 
 #define FAR    "tcp:10.0.0.1:4420" /* not on loopback */
 #define KEY32  "NVMeTLSkey-1:01:tc254mmiOSdpohCoyDb3KHAV2c49F/F1Z/dVI9KvFED7tTag:"

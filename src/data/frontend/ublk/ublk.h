@@ -27,7 +27,7 @@
 #ifndef OXBOW_DATA_FRONTEND_UBLK_UBLK_H
 #define OXBOW_DATA_FRONTEND_UBLK_UBLK_H
 
-#include "data/engine/engine.h"
+#include "data/export/engine.h"
 
 #define UBLK_NO_NUMBER	 UINT32_MAX
 #define UBLK_MESSAGE_MAX 200

@@ -4,7 +4,7 @@
 #ifndef OXBOW_DATA_FRONTEND_UBLK_UBLK_DEVICE_H
 #define OXBOW_DATA_FRONTEND_UBLK_UBLK_DEVICE_H
 
-#include "data/engine/engine.h"
+#include "data/export/engine.h"
 
 /* Payload memory, of all devices. */
 struct ublk_memory {

@@ -1,7 +1,7 @@
 /* ublk_mirror_test.c: a block device over a mirror whose copies come and go, and which another engine takes over. */
-#include "data/engine/mirror_double.h"
+#include "doubles/mirror_double.h"
 #include "data/frontend/ublk/ublk.h"
-#include "data/frontend/ublk/ublk_blk_double.h"
+#include "doubles/ublk_blk_double.h"
 
 #define USERS	   4u
 #define PAGE_BYTES 4096

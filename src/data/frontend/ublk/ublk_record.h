@@ -14,7 +14,7 @@
 #define OXBOW_DATA_FRONTEND_UBLK_UBLK_RECORD_H
 
 #include "base/text.h"
-#include "data/engine/engine.h"
+#include "data/export/engine.h"
 
 struct ublk_line {
 	struct uuid id;

@@ -1,10 +1,10 @@
 /* ublk_test.c: attachments and devices over a kernel double and a store of arrays, on virtual time. */
 #include "base/log.h"
 #include "base/test.h"
-#include "data/engine/engine_testrt.h"
-#include "data/engine/pool_double.h"
+#include "doubles/engine_testrt.h"
+#include "doubles/pool_double.h"
 #include "data/frontend/ublk/ublk.h"
-#include "data/frontend/ublk/ublk_blk_double.h"
+#include "doubles/ublk_blk_double.h"
 #include "data/frontend/ublk/ublk_device.h"
 #include "data/frontend/ublk/ublk_record.h"
 

@@ -1,0 +1,116 @@
+/*
+ * oxbow_cluster.c: nodes that share an etcd: the first one makes the cluster, and its ticket brings the others. A ticket is a secret: it is read from a file or
+ * standard input, never from the command line, and printed to who asks for it.
+ */
+#include "oxbow_verbs.h"
+
+#include "control/cluster/ticket.h"
+#include "data/nvme/nvme_secret.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+/* The whole of a file, "-" being standard input; to be wiped and free()d. */
+static char *file_text(const char *path, const char *what)
+{
+	bool is_stdin = strcmp(path, "-") == 0;
+	FILE *file = is_stdin ? stdin : fopen(path, "re");
+	char *text = mem_zalloc(TICKET_TEXT_MAX_BYTES + 1);
+	size_t length = file ? fread(text, 1, TICKET_TEXT_MAX_BYTES + 1, file) : 0;
+	if (length == 0 || length > TICKET_TEXT_MAX_BYTES)
+		fail(EXIT_USAGE, "", "cannot read %s from %s", what, is_stdin ? "standard input" : path);
+	if (!is_stdin)
+		fclose(file);
+	return text;
+}
+
+static char *option_text(const struct cli *cli, enum verb_option option, const char *what)
+{
+	return cli->values[option] ? file_text(cli->values[option], what) : NULL;
+}
+
+static struct answer ticket_use(struct cli *cli, const char *ticket, bool is_new)
+{
+	struct js *body = js_object();
+	js_set_text(body, "ticket", ticket);
+	js_set_bool(body, "create", is_new);
+	return daemon_ask(cli, "PUT", mem_strdup("/v1/cluster"), body);
+}
+
+static void ticket_print(const struct cli *cli, const char *ticket)
+{
+	if (cli->json)
+		printf("{\"ticket\": \"%s\"}\n", ticket);
+	else
+		printf("%s\n", ticket);
+	if (!cli->quiet && !cli->json && isatty(STDOUT_FILENO))
+		fprintf(stderr, "That is the cluster's ticket, a secret. On each other node: oxbow cluster "
+				"join FILE\n");
+}
+
+int cluster_init(struct cli *cli)
+{
+	char name[] = "oxbow", id[UUID_TEXT_LEN + 1];
+	struct ticket ticket = {.name = cli->values[OPT_CLUSTER_NAME]
+						? (char *)(uintptr_t)cli->values[OPT_CLUSTER_NAME]
+						: name,
+				.endpoints = cli->args[0],
+				.ca = option_text(cli, OPT_CA, "the authority"),
+				.cert = option_text(cli, OPT_CERT, "the certificate"),
+				.key = option_text(cli, OPT_KEY, "the key"),
+				.secret = secret_new(nvme_secret_format)};
+	if (!ticket.cert != !ticket.key)
+		fail(EXIT_USAGE, "", "--cert and --key go together");
+	if (uuid_parse(new_id(id), &ticket.id) != 0)
+		abort();
+	char *text = ticket_text(&ticket);
+	if (strlen(text) > TICKET_TEXT_MAX_BYTES)
+		fail(EXIT_USAGE, "", "the certificates are too long");
+	struct answer a = ticket_use(cli, text, true);
+	ticket_print(cli, text);
+	ticket_text_free(text);
+	return answer_done(&a);
+}
+
+int cluster_join(struct cli *cli)
+{
+	char *ticket = file_text(cli->arg_count ? cli->args[0] : "-", "a ticket");
+	struct answer a = ticket_use(cli, ticket, false);
+	ticket_text_free(ticket);
+	show_done(cli, &a, "this node is in the cluster %s", js_path_text(a.body, "name"));
+	return answer_done(&a);
+}
+
+int cluster_leave(struct cli *cli)
+{
+	if (!confirm(cli, "Have this node leave its cluster?"))
+		return EXIT_FAILED;
+	struct answer a = daemon_ask(cli, "DELETE", mem_strdup("/v1/cluster"), NULL);
+	show_done(cli, &a, "this node is in no cluster any more");
+	return answer_done(&a);
+}
+
+int cluster_ticket(struct cli *cli)
+{
+	struct answer a = daemon_get(cli, "/v1/cluster/ticket", "", "");
+	ticket_print(cli, js_path_text(a.body, "ticket"));
+	return answer_done(&a);
+}
+
+int cluster_status(struct cli *cli)
+{
+	static const struct column columns[] = {{"ETCD", "endpoint", COLUMN_TEXT},
+						{"ANSWERS", "answers", COLUMN_YES},
+						{"LEADS", "is_leader", COLUMN_YES},
+						{"WHY NOT", "message", COLUMN_TEXT}};
+	struct answer a = daemon_get(cli, "/v1/cluster", "", "");
+	const char *name = js_path_text(a.body, "name");
+	if (!cli->json && !cli->quiet && strcmp(js_path_text(a.body, "metastore"), "file") == 0)
+		printf("in no cluster: the metastore is a file\n");
+	else if (!cli->json && !cli->quiet)
+		printf("cluster %s%s%s\n", *name ? name : "by --metastore", *name ? ", " : "",
+		       js_path_text(a.body, "id"));
+	if (cli->json || js_length(js_get(a.body, "members")))
+		show_list(cli, &a, "members", columns, ARRAY_COUNT(columns));
+	return answer_done(&a);
+}

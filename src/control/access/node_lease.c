@@ -1,0 +1,389 @@
+/* node_lease.c: grants and releases leases, and decides when a holder may be displaced. See node_lease.h. */
+#include "control/volume/mirrored/mirrored.h"
+#include "control/access/node_lease_impl.h"
+
+#include "base/log.h"
+#include "base/text.h"
+
+#include <stdio.h>
+
+#define RECONNECT_NS	    (3 * NS_PER_S) /* a live host reconnects within a second */
+#define RESTART_GRACE_TIMES 6u		   /* times the fail-over time */
+#define DRAIN_NS	    (10 * NS_PER_S)
+#define SWAP_TRIES	    8u
+#define HOLDER_NAME_SIZE    (NODE_NAME_SIZE + 8)
+
+static const char *holder_name(const struct node *n, const struct lease_holder *h, char out[HOLDER_NAME_SIZE])
+{
+	char node[NODE_NAME_SIZE];
+	if (uuid_is_nil(&h->node_id))
+		snprintf(out, HOLDER_NAME_SIZE, "host %s", *h->host ? h->host : "(unnamed)");
+	else
+		snprintf(out, HOLDER_NAME_SIZE, "node %s", node_call(n, &h->node_id, node));
+	return out;
+}
+
+bool node_lease_warning(const struct node *n, const struct uuid *volume_id, char *text, size_t size_bytes)
+{
+	const struct fact_volume *f = facts_volume(&n->meta.facts, volume_id);
+	const struct fact_node *node;
+	struct text names = {0};
+	bool is_unenforced = false;
+	list_for_each (node, &n->meta.facts.nodes, link) {
+		if (!f || node->enforces_leases || uuid_equal(&node->id, &n->id))
+			continue;
+		text_printf(&names, "%s%s", names.len_bytes ? ", " : "", node->name);
+		is_unenforced |= uuid_equal(&node->id, &f->home_id);
+	}
+	bool has_any = names.len_bytes > 0;
+	if (has_any)
+		snprintf(text, size_bytes,
+			 "The lease on %s is not enforced %s runs 0.1.0, which cannot fence hosts. Upgrade: "
+			 "%s.",
+			 f->name, is_unenforced ? "now: its primary" : "if its primary moves to a node that",
+			 text_get(&names));
+	text_free(&names);
+	return has_any;
+}
+
+/* ---- who is connected, and who may be displaced ------------------------------------------------------------------------- */
+
+struct connections {
+	const struct lease *lease;
+	const struct uuid *asking; /* the requester's own token */
+	uint32_t holders;	   /* a bit for each that is connected */
+	uint32_t others;	   /* writers that hold no lease */
+};
+
+static void writer_count(void *ctx, const struct uuid *token)
+{
+	struct connections *c = ctx;
+	const struct lease_holder *h = lease_holder_of(c->lease, token);
+	if (h)
+		c->holders |= 1u << (h - c->lease->holders);
+	else if (uuid_is_nil(token) || !uuid_equal(token, c->asking))
+		c->others++;
+}
+
+/* A host that waits here for the volume to be served has no engine yet, and is alive. */
+static bool waiting_host_count(void *ctx, const struct nvmf_association *a)
+{
+	struct uuid token;
+	lease_token_split(a->hostnqn, &token);
+	if (a->is_elsewhere && lease_holder_of(((struct connections *)ctx)->lease, &token))
+		writer_count(ctx, &token);
+	return true;
+}
+
+static struct connections connections_of(struct node *n, const struct uuid *volume_id, const struct lease *l,
+					 const struct uuid *asking)
+{
+	struct connections c = {.lease = l, .asking = asking};
+	engines_writers_walk(n->options.engines, volume_id, writer_count, &c);
+	if (n->nvmf && l->count)
+		nvmf_server_walk(n->nvmf, waiting_host_count, &c);
+	return c;
+}
+
+/* How much longer a holder without a connection keeps its lease; UINT64_MAX: as long as its node stays up. */
+static uint64_t protected_for_ns(const struct node *n, const struct uuid *volume_id,
+				 const struct lease_holder *h)
+{
+	const struct fact_node *node = facts_node(&n->meta.facts, &h->node_id);
+	uint64_t now_ns = rt_now_ns(n->options.rt), idle_ns = lease_idle_ns(n, volume_id), since_ns;
+	uint64_t reconnect_ns = RECONNECT_NS - u64_min(idle_ns, RECONNECT_NS);
+	bool is_reservation = uuid_is_nil(&h->claim) && !h->is_assigned;
+	if (!node || is_reservation)
+		return u64_max(reconnect_ns,
+			       n->options.fail_over_ns - u64_min(idle_ns, n->options.fail_over_ns));
+	if (!uuid_is_nil(&h->boot_id) && !uuid_is_nil(&node->boot_id) &&
+	    !uuid_equal(&h->boot_id, &node->boot_id))
+		return reconnect_ns;
+	if (uuid_equal(&node->id, &n->id) || !facts_is_silent(&n->meta.facts, &node->id, &since_ns))
+		return UINT64_MAX;
+	uint64_t until_ns = since_ns + node_silence_ns(n);
+	if (node->is_restarting)
+		until_ns += (RESTART_GRACE_TIMES - 1) * n->options.fail_over_ns;
+	return u64_max(reconnect_ns, until_ns - u64_min(now_ns, until_ns));
+}
+
+static uint32_t stale_holders(const struct node *n, const struct uuid *volume_id, const struct connections *c)
+{
+	uint32_t stale = 0;
+	for (uint32_t i = 0; i < c->lease->count; i++)
+		if (!(c->holders >> i & 1u) && protected_for_ns(n, volume_id, &c->lease->holders[i]) == 0)
+			stale |= 1u << i;
+	return stale;
+}
+
+static int held_by(const struct node *n, const struct uuid *volume_id, const char *name,
+		   const struct connections *c, uint32_t index, struct node_why *why)
+{
+	const struct lease_holder *h = &c->lease->holders[index];
+	const struct fact_node *node = facts_node(&n->meta.facts, &h->node_id);
+	char holder[HOLDER_NAME_SIZE], state[160];
+	uint64_t left_ns = protected_for_ns(n, volume_id, h);
+	if (c->holders >> index & 1u)
+		snprintf(state, sizeof(state), "which is connected to it");
+	else if (left_ns == UINT64_MAX)
+		snprintf(state, sizeof(state), "which is up");
+	else
+		snprintf(state, sizeof(state), "which is %s and can be displaced in %llu s",
+			 node && node->is_restarting ? "restarting" : "not connected",
+			 (unsigned long long)u64_div_up(left_ns, NS_PER_S));
+	why_set(why, OXE_BUSY, "%s is in use: it is held %s by %s, %s", name,
+		lease_is_exclusive(c->lease) ? "exclusively" : "shared", holder_name(n, h, holder), state);
+	why_hint(why, "detach it there, or cut that host off: oxbow lease revoke %s", name);
+	return OXE_BUSY;
+}
+
+int lease_held_check(struct node *n, const struct uuid *volume_id, const char *name, struct node_why *why)
+{
+	const struct connections c =
+		connections_of(n, volume_id, node_lease(n, volume_id), &(struct uuid){0});
+	uint32_t stale = stale_holders(n, volume_id, &c);
+	for (uint32_t i = 0; i < c.lease->count; i++)
+		if (!(stale >> i & 1u))
+			return held_by(n, volume_id, name, &c, i, why);
+	return 0;
+}
+
+/* ---- granting ----------------------------------------------------------------------------------------------------------- */
+
+static void changes_log(const struct node *n, const struct uuid *volume_id, const char *name,
+			const struct lease *was, const struct lease *is, const char *event, const char *verb)
+{
+	char holder[HOLDER_NAME_SIZE], message[400];
+	for (uint32_t i = 0; i < was->count; i++) {
+		const struct lease_holder *h = &was->holders[i];
+		if (lease_holder_of(is, &h->token))
+			continue;
+		snprintf(message, sizeof(message), "The lease of %s on %s %s.", holder_name(n, h, holder),
+			 name, verb);
+		LOG_INFO(event, message, F_UUID("volume", volume_id), F_STR("volume_name", name),
+			 F_UUID("node", &h->node_id), F_U64("generation", lease_token_generation(&h->token)));
+	}
+	for (uint32_t i = 0; i < is->count; i++) {
+		const struct lease_holder *h = &is->holders[i];
+		if (lease_holder_of(was, &h->token))
+			continue;
+		snprintf(message, sizeof(message), "Granted %s lease on %s to %s.",
+			 lease_is_exclusive(is) ? "an exclusive" : "a shared", name,
+			 holder_name(n, h, holder));
+		LOG_INFO("lease.granted", message, F_UUID("volume", volume_id), F_STR("volume_name", name),
+			 F_UUID("node", &h->node_id), F_U64("generation", lease_token_generation(&h->token)));
+	}
+}
+
+/* Fills `name`. With the lease refreshed first, nothing that follows has to suspend before the swap. */
+static int volume_look(struct node *n, const struct uuid *volume_id, char name[POOL_NAME_MAX + 1],
+		       struct node_why *why)
+{
+	char id[UUID_TEXT_LEN + 1];
+	int err = node_lease_refresh(n, volume_id, why);
+	if (err)
+		return err;
+	struct node_volume *v = mem_alloc(sizeof(*v));
+	err = node_volume_get(n, uuid_format(volume_id, id), v, why);
+	if (!err)
+		memcpy(name, v->info.name, POOL_NAME_MAX + 1);
+	free(v);
+	return err;
+}
+
+static bool primary_enforces(const struct node *n, const struct fact_volume *f)
+{
+	const struct fact_node *primary = facts_node(&n->meta.facts, &f->home_id);
+	return primary && primary->enforces_leases;
+}
+
+/* 0 if this node may grant the lease: it serves the volume, or the node that does knows nothing of leases. */
+static int grantor_check(struct node *n, const struct uuid *volume_id, struct node_why *why)
+{
+	char primary[NODE_NAME_SIZE];
+	const struct fact_volume *f = facts_volume(&n->meta.facts, volume_id);
+	bool is_here = lease_is_served_here(n, volume_id);
+	/* Before the state is looked at: the primary's knowledge of it is newer than ours. */
+	if (!is_here && node_is_alive(n, &f->home_id) && primary_enforces(n, f))
+		return mirrored_elsewhere(n, f, why);
+	if (f && (f->state == FACT_CREATING || f->state == FACT_DELETING))
+		return why_set(why, OXE_NOTREADY, "%s is still %s", f->name, fact_state_name(f->state));
+	if (is_here || node_is_alive(n, &f->home_id))
+		return 0;
+	why_set(why, OXE_NOTREADY, "%s is unavailable: its primary, %s, is unreachable", f->name,
+		node_call(n, &f->home_id, primary));
+	why_hint(why, "try again after the fail-over; see 'oxbow volume why %s'", f->name);
+	return OXE_NOTREADY;
+}
+
+/* Clients without a lease would be cut off by an exclusive one, so they come first. */
+static int unleased_users_check(const struct node *n, const struct uuid *volume_id, const char *name,
+				const struct connections *c, const struct uuid *node_id, struct node_why *why)
+{
+	char node[NODE_NAME_SIZE];
+	const struct fact_attachment *a;
+	if (c->others) {
+		why_set(why, OXE_BUSY, "%s is in use by %u connection%s without a lease", name, c->others,
+			c->others == 1 ? "" : "s");
+		why_hint(why, "'oxbow volume clients %s' lists them; disconnect them first", name);
+		return OXE_BUSY;
+	}
+	list_for_each (a, &n->meta.facts.attachments, link) {
+		if (!uuid_equal(&a->volume_id, volume_id) || a->is_exclusive ||
+		    uuid_equal(&a->node_id, node_id) || !node_is_alive(n, &a->node_id))
+			continue;
+		why_set(why, OXE_BUSY, "%s is in use: it is to be attached to node %s", name,
+			node_call(n, &a->node_id, node));
+		why_hint(why, "oxbow detach %s --on %.100s", name, node);
+		return OXE_BUSY;
+	}
+	return 0;
+}
+
+static int acquire_once(struct node *n, const struct uuid *volume_id, const struct lease_request *request,
+			struct lease_holder *out, struct node_why *why)
+{
+	char name[POOL_NAME_MAX + 1];
+	uint32_t index = 0;
+	int err = volume_look(n, volume_id, name, why);
+	if (err)
+		return err;
+	const struct lease was = *node_lease(n, volume_id);
+	/* Any node can confirm a grant, or say that it was revoked: neither depends on who is connected. */
+	const struct uuid *token = &request->holder.token;
+	if (uuid_is_nil(token) || lease_token_generation(token) > was.generation)
+		err = grantor_check(n, volume_id, why);
+	if (err)
+		return err;
+
+	const struct connections c = connections_of(n, volume_id, &was, token);
+	uint32_t stale = lease_is_served_here(n, volume_id) ? stale_holders(n, volume_id, &c) : 0;
+	struct lease next = was;
+	err = lease_acquire(&next, request, stale, rt_random_uuid(n->options.rt), &index);
+	if (err == OXE_BUSY)
+		return held_by(n, volume_id, name, &c, index, why);
+	if (err == OXE_REVOKED) {
+		why_set(why, err, "this host's lease on %s (generation %u) was revoked", name,
+			lease_token_generation(token));
+		why_hint(why, "unmount its device and detach it, then attach again");
+		return err;
+	}
+	if (err)
+		return why_set(why, OXE_BUSY, "%s already has %u holders, which is the limit", name,
+			       was.count);
+	if (next.generation != was.generation && lease_is_exclusive(&next))
+		err = unleased_users_check(n, volume_id, name, &c, &request->holder.node_id, why);
+	if (!err && next.serial != was.serial)
+		err = lease_store(n, volume_id, &next, why);
+	if (err)
+		return err;
+	lease_touch(n, volume_id);
+	changes_log(n, volume_id, name, &was, &next, "lease.displaced",
+		    "was revoked: the holder is gone, and another asked for the volume");
+	*out = next.holders[index];
+	return 0;
+}
+
+int node_lease_acquire(struct node *n, const struct uuid *volume_id, const char *node_ref, bool until_reboot,
+		       const struct lease_request *request, struct lease_holder *out, struct node_why *why)
+{
+	char warning[480];
+	struct lease_request filled = *request;
+	int err = n->meta.is_known ? 0 : node_meta_away(n, why);
+	if (!err && node_ref)
+		err = node_resolve(n, node_ref, &filled.holder.node_id, why);
+	if (err)
+		return err;
+	const struct fact_node *node = facts_node(&n->meta.facts, &filled.holder.node_id);
+	if (node && until_reboot)
+		filled.holder.boot_id = node->boot_id;
+	filled.holder.since_wall_ns = rt_wall_ns(n->options.rt);
+
+	fmutex_lock(&n->leases.changing);
+	err = OXE_DIFFERS;
+	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++)
+		err = acquire_once(n, volume_id, &filled, out, why);
+	fmutex_unlock(&n->leases.changing);
+	if (!err && uuid_is_nil(&request->holder.token) &&
+	    node_lease_warning(n, volume_id, warning, sizeof(warning)))
+		LOG_WARN("lease.unenforced", warning, F_UUID("volume", volume_id));
+	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
+}
+
+/* ---- releasing ---------------------------------------------------------------------------------------------------------- */
+
+static int release_once(struct node *n, const struct uuid *volume_id, enum lease_end how,
+			const struct uuid *id, struct node_why *why)
+{
+	char name[POOL_NAME_MAX + 1];
+	int err = volume_look(n, volume_id, name, why);
+	if (err)
+		return err;
+	const struct lease was = *node_lease(n, volume_id);
+	struct lease next = was;
+	lease_release(&next, how, id, rt_random_uuid(n->options.rt));
+	if (next.serial != was.serial)
+		err = lease_store(n, volume_id, &next, why);
+	if (!err && how == LEASE_REVOKED)
+		changes_log(n, volume_id, name, &was, &next, "lease.revoked", "was revoked on request");
+	else if (!err)
+		changes_log(n, volume_id, name, &was, &next, "lease.released", "was released");
+	return err;
+}
+
+int node_lease_release(struct node *n, const struct uuid *volume_id, enum lease_end how, const char *ref,
+		       struct node_why *why)
+{
+	struct uuid id = {0};
+	int err = n->meta.is_known ? 0 : node_meta_away(n, why);
+	if (!err && ref && uuid_parse(ref, &id)) /* by its id also a node that was forgotten */
+		err = node_resolve(n, ref, &id, why);
+	if (!err && ref && uuid_is_nil(&id))
+		err = why_set(why, OXE_INVAL, "%s names no holder", ref);
+	if (err)
+		return err;
+
+	fmutex_lock(&n->leases.changing);
+	err = OXE_DIFFERS;
+	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++)
+		err = release_once(n, volume_id, how, &id, why);
+	fmutex_unlock(&n->leases.changing);
+	if (err || how != LEASE_REVOKED)
+		return err == OXE_DIFFERS ? OXE_NOTREADY : err;
+
+	/* A primary that is down or cut off is fenced before its successor admits anybody (V3). */
+	const struct fact_volume *f = facts_volume(&n->meta.facts, volume_id);
+	if (!lease_is_served_here(n, volume_id))
+		return node_is_alive(n, &f->home_id) && primary_enforces(n, f) ? mirrored_elsewhere(n, f, why)
+									       : 0;
+	if (engines_lease_drain(n->options.engines, volume_id, rt_now_ns(n->options.rt) + DRAIN_NS) == 0)
+		return 0;
+	why_set(why, OXE_NOTREADY,
+		"the lease is revoked, but writes of its holder are still waiting for a replica");
+	why_hint(why, "the next holder's requests wait for them; see 'oxbow volume why'");
+	return OXE_NOTREADY;
+}
+
+/* ---- restarting on purpose ---------------------------------------------------------------------------------------------- */
+
+static bool holds_any(const struct node *n)
+{
+	const struct fact_lease *f;
+	list_for_each (f, &n->meta.facts.leases, link)
+		for (uint32_t i = 0; i < f->lease.count; i++)
+			if (uuid_equal(&f->lease.holders[i].node_id, &n->id))
+				return true;
+	return false;
+}
+
+void node_announce_restart(struct node *n, uint64_t deadline_ns)
+{
+	const struct fact_node *self;
+	if (!n->options.meta_is_shared || !node_meta_answers(n) || !holds_any(n))
+		return;
+	n->leases.is_restarting = true;
+	node_register_kick(n);
+	while ((self = facts_node(&n->meta.facts, &n->id)) && !self->is_restarting)
+		if (!waitq_wait_until(&n->meta.facts_changed, deadline_ns))
+			return;
+}

@@ -1,0 +1,33 @@
+/*
+ * node_lease.h: leases on volumes, as the API sees them (lease.h, docs/fencing.md).
+ *
+ * A lease is granted by the node that serves the volume, because only that node knows who is connected. It can be
+ * released on any node. Memory, reactor and errors are as in node.h.
+ */
+#ifndef OXBOW_CONTROL_NODE_NODE_LEASE_H
+#define OXBOW_CONTROL_NODE_NODE_LEASE_H
+
+#include "control/record/lease.h"
+#include "control/node/node.h"
+
+/* As far as this node knows. Valid until the caller suspends. */
+const struct lease *node_lease(struct node *n, const struct uuid *volume_id);
+/* Waits until that is what the metastore has now. OXE_NOTREADY. */
+OX_CHECKED int node_lease_refresh(struct node *n, const struct uuid *volume_id, struct node_why *why);
+/* False if every node that could serve the volume enforces leases; else a sentence that names those that do not. Does not suspend. */
+bool node_lease_warning(const struct node *n, const struct uuid *volume_id, char *text, size_t size_bytes);
+
+/* `node_ref` (NULL: none) fills the request's node, and `until_reboot` its boot. Errors of lease_acquire; OXE_BUSY also if a client without
+ * a lease has the volume open. OXE_NOTREADY, with why->elsewhere_id if another node serves the volume. */
+OX_CHECKED int node_lease_acquire(struct node *n, const struct uuid *volume_id, const char *node_ref,
+				  bool until_reboot, const struct lease_request *request,
+				  struct lease_holder *out, struct node_why *why);
+/* `ref` is a claim for LEASE_DETACHED, else a node (NULL: all). LEASE_REVOKED also waits until the holder's writes have drained; if
+ * another live node serves the volume, it returns OXE_NOTREADY with why->elsewhere_id, to be repeated there. */
+OX_CHECKED int node_lease_release(struct node *n, const struct uuid *volume_id, enum lease_end how,
+				  const char *ref, struct node_why *why);
+
+/* The daemon is about to stop on request. If its host holds a lease, the other nodes are told to wait longer for it. */
+void node_announce_restart(struct node *n, uint64_t deadline_ns);
+
+#endif

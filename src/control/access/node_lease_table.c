@@ -1,0 +1,322 @@
+/*
+ * node_lease_table.c: the leases that this node enforces.
+ *
+ * The metastore has the lease of every volume. The node that serves a volume also keeps a copy, in memory and in its
+ * data directory, and enforces whichever of the two has the higher serial. So a local volume is protected before the
+ * metastore has been reached, and a metastore that is restored from a backup does not readmit a revoked host.
+ */
+#include "control/access/node_lease_impl.h"
+
+#include "base/log.h"
+#include "control/record/facts_value.h"
+
+#include <stdio.h>
+
+#define FILE_FORMAT 1
+#define REFRESH_NS  (2 * NS_PER_S)
+
+struct served_lease {
+	struct list link;
+	struct hnode by_id;
+	struct uuid volume_id;
+	struct lease lease;
+	bool is_local;	    /* the volume is in a pool here, and the metastore does not list it */
+	uint64_t active_ns; /* when a holder was last connected, or asked for it */
+};
+
+static struct served_lease *served_find(const struct node *n, const struct uuid *volume_id)
+{
+	for (struct hnode *h = htab_first(&n->leases.by_id, uuid_hash(volume_id)); h; h = htab_next(h)) {
+		struct served_lease *s = container_of(h, struct served_lease, by_id);
+		if (uuid_equal(&s->volume_id, volume_id))
+			return s;
+	}
+	return NULL;
+}
+
+static struct served_lease *served_put(struct node *n, const struct uuid *volume_id, const struct lease *l)
+{
+	struct served_lease *s = served_find(n, volume_id);
+	if (!s) {
+		s = mem_zalloc(sizeof(*s));
+		s->volume_id = *volume_id;
+		list_add_tail(&n->leases.served, &s->link);
+		htab_insert(&n->leases.by_id, &s->by_id, uuid_hash(volume_id));
+	}
+	if (l->serial >= s->lease.serial)
+		s->lease = *l;
+	s->is_local = !facts_volume(&n->meta.facts, volume_id);
+	return s;
+}
+
+static void served_drop(struct node *n, struct served_lease *s)
+{
+	list_del(&s->link);
+	htab_remove(&n->leases.by_id, &s->by_id);
+	free(s);
+}
+
+bool lease_is_served_here(const struct node *n, const struct uuid *volume_id)
+{
+	const struct fact_volume *f = facts_volume(&n->meta.facts, volume_id);
+	return !f || uuid_equal(&f->home_id, &n->id);
+}
+
+const struct lease *node_lease(struct node *n, const struct uuid *volume_id)
+{
+	static const struct lease never_held;
+	const struct fact_lease *stored = facts_lease(&n->meta.facts, volume_id);
+	if (!lease_is_served_here(n, volume_id))
+		return stored ? &stored->lease : &never_held;
+	const struct served_lease *s =
+		stored ? served_put(n, volume_id, &stored->lease) : served_find(n, volume_id);
+	return s ? &s->lease : &never_held;
+}
+
+uint64_t lease_idle_ns(const struct node *n, const struct uuid *volume_id)
+{
+	const struct fact_volume *f = facts_volume(&n->meta.facts, volume_id);
+	const struct served_lease *s = served_find(n, volume_id);
+	uint64_t since_ns =
+		u64_max(n->meta.facts.known_ns, u64_max(f ? f->home_ns : 0, s ? s->active_ns : 0));
+	return rt_now_ns(n->options.rt) - u64_min(since_ns, rt_now_ns(n->options.rt));
+}
+
+void lease_touch(struct node *n, const struct uuid *volume_id)
+{
+	struct served_lease *s = served_find(n, volume_id);
+	if (s)
+		s->active_ns = rt_now_ns(n->options.rt);
+}
+
+/* ---- the copy in the data directory ------------------------------------------------------------------------------------ */
+
+static int table_save(struct node *n)
+{
+	const struct node_platform *platform = &n->options.platform;
+	const struct served_lease *s;
+	if (!platform->leases_save)
+		return 0;
+	fmutex_lock(&n->leases.saving);
+	struct js *file = js_object(), *list = js_array();
+	list_for_each (s, &n->leases.served, link) {
+		struct js *o = js_object();
+		js_set_uuid(o, "volume", &s->volume_id);
+		js_set_bool(o, "is_local", s->is_local);
+		lease_encode(&s->lease, o);
+		js_push(list, o);
+	}
+	js_set_u64(file, "format", FILE_FORMAT);
+	js_set(file, "leases", list);
+	char *text = js_print(file, false);
+	js_free(file);
+	int err = platform->leases_save(platform->ctx, text);
+	fmutex_unlock(&n->leases.saving);
+	free(text);
+	if (err)
+		LOG_ERROR("lease.unsaved", "The leases cannot be saved in the data directory.", F_ERR(err));
+	return err;
+}
+
+static int table_load(struct node *n)
+{
+	const struct node_platform *platform = &n->options.platform;
+	char *text = NULL;
+	uint64_t format = 0;
+	int err = platform->leases_load ? platform->leases_load(platform->ctx, &text) : OXE_NOENT;
+	if (err)
+		return err == OXE_NOENT ? 0 : err;
+	struct js *file = js_load(text, strlen(text));
+	const struct js *list = js_get(file, "leases");
+	if (!js_u64(js_get(file, "format"), &format) || format != FILE_FORMAT)
+		err = format ? OXE_VERSION : OXE_CORRUPT;
+	for (size_t i = 0; !err && i < js_length(list); i++) {
+		const char *volume = js_text(js_get(js_at(list, i), "volume"));
+		struct uuid id;
+		struct lease l;
+		if (!volume || uuid_parse(volume, &id) || lease_decode(js_at(list, i), &l))
+			err = OXE_CORRUPT;
+		else
+			served_put(n, &id, &l)->is_local = js_true(js_get(js_at(list, i), "is_local"));
+	}
+	js_free(file);
+	free(text);
+	return err;
+}
+
+/* ---- the metastore ------------------------------------------------------------------------------------------------------ */
+
+int node_lease_refresh(struct node *n, const struct uuid *volume_id, struct node_why *why)
+{
+	char key[FACT_KEY_SIZE];
+	struct meta_list found;
+	struct meta *m = n->meta.is_known && node_meta_answers(n) ? node_meta_enter(n) : NULL;
+	if (!m)
+		return node_meta_away(n, why);
+	fact_key(key, "lease", volume_id);
+	int err = meta_get(m, key, &found);
+	node_meta_leave(n, err);
+	if (err)
+		return node_meta_away(n, why);
+	uint64_t revision = found.count ? found.entries[0].mod_revision : 0;
+	meta_list_free(&found);
+	if (revision)
+		node_facts_wait(n, revision - 1, rt_now_ns(n->options.rt) + REFRESH_NS);
+	return n->meta.revision >= revision ? 0 : node_meta_away(n, why);
+}
+
+int lease_store(struct node *n, const struct uuid *volume_id, const struct lease *next, struct node_why *why)
+{
+	char lease_key[FACT_KEY_SIZE], volume_key[FACT_KEY_SIZE];
+	const struct fact_lease *stored = facts_lease(&n->meta.facts, volume_id);
+	const struct fact_volume *f = facts_volume(&n->meta.facts, volume_id);
+	char *value = fact_lease_value(next);
+	fact_key(lease_key, "lease", volume_id);
+	fact_key(volume_key, "volume", volume_id);
+	/* V13: with the volume's record compared, a node that is no longer the primary grants nothing, and a new primary has
+	 * seen every grant that its predecessor made. */
+	const struct meta_compare compares[] = {
+		{.key = lease_key, .mod_revision = stored ? stored->revision : 0},
+		{.key = volume_key, .mod_revision = f ? f->revision : 0}};
+	const struct meta_write write = {.key = lease_key, .value = value, .value_len_bytes = strlen(value)};
+	const struct meta_txn txn = {.compares = compares,
+				     .compare_count = ARRAY_COUNT(compares),
+				     .writes = &write,
+				     .write_count = 1};
+	int err = node_meta_commit(n, &txn, "the volume's lease", why);
+	free(value);
+	if (err || !lease_is_served_here(n, volume_id))
+		return err;
+	served_put(n, volume_id, next);
+	engines_lease_changed(n->options.engines, volume_id);
+	(void)table_save(n); /* it is logged, and the metastore has the lease */
+	return 0;
+}
+
+void lease_forget_local(struct node *n, const struct uuid *volume_id)
+{
+	char key[FACT_KEY_SIZE];
+	struct node_why why;
+	struct served_lease *s = served_find(n, volume_id);
+	if (s) {
+		served_drop(n, s);
+		(void)table_save(n);
+	}
+	const struct fact_lease *stored = facts_lease(&n->meta.facts, volume_id);
+	fact_key(key, "lease", volume_id);
+	if (stored && node_meta_put(n, key, NULL, stored->revision, "the volume's lease", &why))
+		LOG_WARN("lease.left_behind", why.message, F_UUID("volume", volume_id));
+}
+
+static bool is_behind(const struct node *n, const struct served_lease *s)
+{
+	const struct fact_lease *stored = facts_lease(&n->meta.facts, &s->volume_id);
+	return !stored || stored->lease.serial < s->lease.serial;
+}
+
+static void repair_main(void *arg)
+{
+	struct node *n = arg;
+	struct id_list behind = {0};
+	struct node_why why;
+	const struct served_lease *s;
+	fmutex_lock(&n->leases.changing);
+	list_for_each (s, &n->leases.served, link)
+		if (is_behind(n, s))
+			id_push(&behind, &s->volume_id);
+	for (size_t i = 0; i < behind.count && !n->meta.leaving; i++) {
+		s = served_find(n, &behind.ids[i]);
+		if (!s || !is_behind(n, s) || !lease_is_served_here(n, &behind.ids[i]))
+			continue;
+		struct lease known = s->lease;
+		int err = lease_store(n, &behind.ids[i], &known, &why);
+		LOG_WARN("lease.restored",
+			 "The metastore had an older lease than this node. The newer one is enforced and "
+			 "written back.",
+			 F_UUID("volume", &behind.ids[i]), F_U64("generation", known.generation), F_ERR(err));
+	}
+	fmutex_unlock(&n->leases.changing);
+	free(behind.ids);
+	group_done(&n->keepers);
+}
+
+void leases_hear(struct node *n, const struct meta_entry *e)
+{
+	struct uuid id;
+	const char *rest = fact_key_after(e->key, "lease/");
+	if (!rest || uuid_parse(rest, &id))
+		return;
+	struct served_lease *s = served_find(n, &id);
+	if (s && (e->deleted || !lease_is_served_here(n, &id)))
+		served_drop(n, s);
+	else if (s)
+		(void)node_lease(n, &id);
+	engines_lease_changed(n->options.engines, &id);
+	n->paths_changed =
+		true; /* hosts that are connected to a node other than the primary are checked, too */
+}
+
+void leases_hear_anew(struct node *n)
+{
+	struct served_lease *s, *next;
+	bool needs_repair = false;
+	list_for_each_safe (s, next, &n->leases.served, link) {
+		const struct fact_volume *f = facts_volume(&n->meta.facts, &s->volume_id);
+		if (f ? !uuid_equal(&f->home_id, &n->id) : !s->is_local)
+			served_drop(n, s);
+		else
+			needs_repair |= is_behind(n, s);
+	}
+	engines_lease_changed(n->options.engines, NULL);
+	if (needs_repair) {
+		group_add(&n->keepers, 1);
+		fiber_spawn_big(n->options.rt, "lease-repair", repair_main, n);
+	}
+}
+
+/* ---- the engines' policy ------------------------------------------------------------------------------------------------ */
+
+static int policy_check(void *ctx, const struct uuid *volume_id, const struct uuid *token)
+{
+	return lease_check(node_lease(ctx, volume_id), token);
+}
+
+static void policy_refresh(void *ctx, const struct uuid *volume_id)
+{
+	struct node_why why;
+	(void)!node_lease_refresh(ctx, volume_id, &why); /* without a metastore, what is known decides */
+}
+
+static void policy_disconnected(void *ctx, const struct uuid *volume_id)
+{
+	lease_touch(ctx, volume_id);
+}
+
+void leases_init(struct node *n)
+{
+	list_init(&n->leases.served);
+	fmutex_init(&n->leases.changing);
+	fmutex_init(&n->leases.saving);
+}
+
+void leases_start(struct node *n)
+{
+	const struct engine_lease_policy policy = {.ctx = n,
+						   .check = policy_check,
+						   .refresh = policy_refresh,
+						   .disconnected = policy_disconnected};
+	int err = table_load(n);
+	if (err)
+		LOG_ERROR("lease.unreadable",
+			  "The leases in the data directory cannot be read. Those in the metastore apply "
+			  "once it is reached.",
+			  F_ERR(err));
+	engines_lease_policy_set(n->options.engines, &policy);
+}
+
+void leases_free(struct node *n)
+{
+	while (!list_empty(&n->leases.served))
+		served_drop(n, list_first(&n->leases.served, struct served_lease, link));
+	htab_free(&n->leases.by_id);
+}

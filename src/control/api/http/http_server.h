@@ -1,0 +1,36 @@
+/*
+ * http_server.h: HTTP/1.1 in threads of its own, for the functions of api.h: on a unix socket, and over TCP where that is asked for.
+ *
+ *     accept threads    one an address. That of the unix socket takes it over from a dead process, makes it anew within a second if
+ *                       somebody removes it, and ends connections that take too long
+ *     server threads    libmicrohttpd, one for the unix socket and one for TCP: read requests, find out who asks, suspend each, post it to the reactor, send
+ *                       the reply when resumed
+ *     reactor           a fiber a request runs api_handle; of a reply that goes on, a fiber gets the next piece when the client has
+ *                       taken the last
+ *
+ *   who asks          on the unix socket whoever may open it, as an administrator. Over TCP who shows a token (tokens.h) or a certificate (http_tls.h);
+ *                     all others are refused by the server thread, whatever they ask for, and the reactor never hears of them
+ *   limits            256 connections a server thread (the next is closed at once), 64 of one address; 30 s of silence on one; 20 s for a whole
+ *                     request; bodies as in api.h, and 64 MiB of them at once; on the reactor as api_pace.h has it
+ *   who yields        these threads run with a lower priority than the reactor
+ *   errors            OXE_BUSY: another process listens there
+ */
+#ifndef OXBOW_CONTROL_API_HTTP_SERVER_H
+#define OXBOW_CONTROL_API_HTTP_SERVER_H
+
+#include "control/api/http/http_tls.h"
+#include "control/api/tokens.h"
+
+struct http_server;
+
+/* Answers on the unix socket as soon as it returns (once the reactor runs). Blocks for a moment; called before the reactor runs. */
+OX_CHECKED int http_server_start(struct rt *rt, struct api *api, const char *path, struct http_server **out);
+
+/* Before the first http_server_listen. OXE_INVAL and others: *file names what cannot be used; NULL: the server thread does not start. Blocks for a moment. */
+OX_CHECKED int http_server_remote(struct http_server *s, const struct http_tls_files *tls, const char **file);
+/* "HOST:PORT", also one more. *bound is where, as "tcp:...", and stays. Blocks for a moment: for a worker thread. */
+OX_CHECKED int http_server_listen(struct http_server *s, const char *address, const char **bound);
+/* Who may come in by a token from now on. From any thread. */
+void http_server_tokens(struct http_server *s, const struct tokens *tokens);
+
+#endif

@@ -1,0 +1,130 @@
+/* node_cluster.c: see node_cluster.h. */
+#include "control/cluster/node_cluster.h"
+
+#include "base/log.h"
+#include "control/node/node_impl.h"
+
+#define JOIN_NS (60 * NS_PER_S)
+#define LOOK_NS (200 * NS_PER_MS)
+
+static const struct node_cluster_platform *platform_of(const struct node *n)
+{
+	return n->options.platform.cluster;
+}
+
+const char *node_cluster_secret(const struct node *n)
+{
+	return platform_of(n) ? platform_of(n)->secret() : n->options.cluster_secret;
+}
+
+bool node_cluster_tls(const struct node *n)
+{
+	return n->options.cluster_tls && node_cluster_secret(n);
+}
+
+bool node_cluster_look(const struct node *n, struct node_cluster *out)
+{
+	*out = (struct node_cluster){.name = "", .refusal = ""};
+	if (!platform_of(n))
+		return false;
+	platform_of(n)->look(out);
+	return true;
+}
+
+static int no_clusters(struct node_why *why)
+{
+	return why_set(why, OXE_UNSUPPORTED, "this daemon has no metastore that could be a cluster's");
+}
+
+static int failed(struct node_why *why, int err, const char *what, const char *words)
+{
+	why_set(why, err, "%s: %s", what, *words ? words : err_text(err));
+	why_hint(why, "'oxbow cluster status' shows where this node is");
+	return err;
+}
+
+/* Is the store that is open now known here, and this node on record in it? */
+static bool is_settled(const struct node *n)
+{
+	return n->meta.client && !n->meta.must_close && n->meta.watch && identity_is_held(n) &&
+	       facts_node(&n->meta.facts, &n->id);
+}
+
+static void look_wait(struct node *n)
+{
+	waitq_wait_until(&n->meta.facts_changed, rt_now_ns(n->options.rt) + LOOK_NS);
+}
+
+/* ---- coming ------------------------------------------------------------------------------------------------------------- */
+
+/* The store says that it went, whoever follows it opens it anew, and finds where. */
+static int join_wait(struct node *n, const struct uuid *id, struct node_why *why)
+{
+	struct node_cluster now;
+	uint64_t end_ns = rt_now_ns(n->options.rt) + JOIN_NS;
+	for (;;) {
+		node_cluster_look(n, &now);
+		if (*now.refusal)
+			return failed(why, OXE_EXISTS, "not joined", now.refusal);
+		if (now.has_etcd && uuid_equal(&now.id, id) && is_settled(n))
+			return 0;
+		if (rt_now_ns(n->options.rt) > end_ns)
+			return failed(why, OXE_NOTREADY,
+				      "the records are still on their way, which goes on by itself",
+				      n->meta.why);
+		look_wait(n);
+	}
+}
+
+int node_cluster_join(struct node *n, const char *ticket, bool is_new, struct node_why *why)
+{
+	char words[NODE_WORDS_SIZE];
+	struct uuid id;
+	if (!platform_of(n))
+		return no_clusters(why);
+	struct meta *m = node_meta_enter(n);
+	if (!m)
+		return node_meta_away(n, why);
+	int err = platform_of(n)->join(m, ticket, is_new, &id, words);
+	node_meta_leave(n, err);
+	if (err)
+		return failed(why, err, "not joined", words);
+	err = join_wait(n, &id, why);
+	if (!err)
+		LOG_INFO("cluster.joined", "this node is one of a cluster", F_UUID("cluster", &id));
+	return err;
+}
+
+/* ---- going ----------------------------------------------------------------------------------------------------------------- */
+
+int node_cluster_leave(struct node *n, struct node_why *why)
+{
+	char words[NODE_WORDS_SIZE];
+	struct node_cluster now;
+	if (!node_cluster_look(n, &now))
+		return no_clusters(why);
+	if (uuid_is_nil(&now.id))
+		return failed(why, OXE_NOENT, "not left", "this node is in no cluster");
+	int err = node_records_forget(n, &n->id, why);
+	if (err)
+		return err;
+	err = platform_of(n)->leave(words);
+	if (err)
+		return failed(why, err, "not left", words);
+	LOG_INFO("cluster.left", "this node is in no cluster any more", F_UUID("cluster", &now.id));
+	node_meta_reopen(n);
+	uint64_t end_ns = rt_now_ns(n->options.rt) + JOIN_NS;
+	while (!is_settled(n) && rt_now_ns(n->options.rt) < end_ns)
+		look_wait(n);
+	return 0;
+}
+
+int node_cluster_ticket(const struct node *n, char **ticket, struct node_why *why)
+{
+	*ticket = platform_of(n) ? platform_of(n)->ticket() : NULL;
+	if (*ticket)
+		return 0;
+	why_set(why, OXE_NOENT, "this node is in no cluster that has a ticket");
+	why_hint(why, "'oxbow cluster init' makes one");
+	return OXE_NOENT;
+}

@@ -1,0 +1,324 @@
+/*
+ * node_rebuild.c: the records of mirrored volumes made anew from what their copies keep, when the metastore is lost.
+ *
+ *     each node          puts on record what copies in its pools keep that nothing names: found/POOL/VOLUME/KIND, bytes, by pool_note_kind
+ *     who is asked       reads all of it, from the pools of all nodes, and says of each volume whether it can be made anew (rebuild.h); told to, it
+ *                        is: the volume, its name, its view and its notes, in one transaction. What was found of it is then taken off the record
+ *
+ * Nothing in a pool is changed by any of this. What cannot be made anew without guessing is refused, and said why.
+ */
+#include "control/volume/mirrored/mirrored.h"
+#include "control/cluster/rebuild.h"
+
+#include "base/log.h"
+
+#include <stdio.h>
+
+#define FOUND "found/"
+
+/* ---- what is found, put on record ------------------------------------------------------------------------------------------ */
+
+static void found_key(char key[FACT_KEY_SIZE], const struct uuid *pool_id, const struct uuid *volume_id,
+		      unsigned kind)
+{
+	char pool[UUID_TEXT_LEN + 1], volume[UUID_TEXT_LEN + 1];
+	snprintf(key, FACT_KEY_SIZE, FOUND "%s/%s/%u", uuid_format(pool_id, pool),
+		 uuid_format(volume_id, volume), kind);
+}
+
+static int found_put(struct node *n, const char *key, const uint8_t *data, uint32_t len_bytes)
+{
+	uint64_t revision;
+	struct meta *m = node_meta_enter(n);
+	int err = m ? meta_put(m, key, data, len_bytes, META_ANY, 0, &revision) : OXE_NOTREADY;
+	if (m)
+		node_meta_leave(n, err);
+	return err;
+}
+
+static int copy_publish(struct node_pool *p, const struct uuid *volume_id)
+{
+	uint8_t data[POOL_NOTE_BYTES_MAX];
+	uint32_t len_bytes;
+	char key[FACT_KEY_SIZE];
+	struct node_why why;
+	int err = 0;
+	for (unsigned kind = 0; !err && kind < POOL_NOTE_REPLICA; kind++) {
+		if (pool_enter(p, &why) != 0)
+			return OXE_NOTREADY;
+		err = pool_note_get(p->pool, volume_id, kind, data, &len_bytes);
+		pool_leave(p, err);
+		if (err == OXE_NOENT || err == OXE_CORRUPT) {
+			err = 0;
+			if (kind != KEEPSAKE_NOTE)
+				continue;
+			len_bytes = 0; /* that there is a copy is said in any case */
+		}
+		found_key(key, &p->id, volume_id, kind);
+		if (!err)
+			err = found_put(p->node, key, data, len_bytes);
+	}
+	return err;
+}
+
+int orphans_publish(struct node *n)
+{
+	struct node_pool *p;
+	struct node_why why;
+	int err = 0;
+	list_for_each (p, &n->pools, link) {
+		size_t count;
+		if (pool_enter(p, &why) != 0)
+			continue;
+		struct uuid *ids = orphans_collect(p, &count);
+		struct node_condition c;
+		if (count > p->identity.orphans_logged && orphans_condition(p, &c))
+			LOG_WARN("pool.condition", c.message, F_STR("pool_name", p->name),
+				 F_UUID("pool", &p->id), F_STR("reason", c.reason), F_STR("hint", c.hint));
+		p->identity.orphans_logged = count;
+		for (size_t i = 0; !err && i < count; i++)
+			err = copy_publish(p, &ids[i]);
+		free(ids);
+		pool_leave(p, 0); /* and only now it may be exported, and freed */
+		if (err)
+			break;
+	}
+	return err;
+}
+
+/* ---- what all nodes have found, read ------------------------------------------------------------------------------------------ */
+
+struct findings {
+	struct rebuild_claim *claims;
+	size_t count;
+	struct meta_list *pages;
+	size_t page_count;
+};
+
+static void findings_free(struct findings *f)
+{
+	for (size_t i = 0; i < f->count; i++)
+		free((void *)(uintptr_t)f->claims[i].keepsake);
+	for (size_t i = 0; i < f->page_count; i++)
+		meta_list_free(&f->pages[i]);
+	free(f->pages);
+	free(f->claims);
+	free(f);
+}
+
+static bool key_parse(const char *key, struct uuid *pool_id, struct uuid *volume_id, unsigned *kind)
+{
+	char text[UUID_TEXT_LEN + 1] = "";
+	const char *at = key + strlen(FOUND);
+	if (strlen(at) != 2 * (UUID_TEXT_LEN + 1) + 1)
+		return false;
+	memcpy(text, at, UUID_TEXT_LEN);
+	int err = uuid_parse(text, pool_id);
+	memcpy(text, at + UUID_TEXT_LEN + 1, UUID_TEXT_LEN);
+	*kind = (unsigned)(at[2 * (UUID_TEXT_LEN + 1)] - '0');
+	return !err && uuid_parse(text, volume_id) == 0 && *kind < POOL_NOTE_REPLICA;
+}
+
+static void claim_add(struct findings *f, const struct meta_entry *e)
+{
+	struct rebuild_claim claim;
+	unsigned kind;
+	if (!key_parse(e->key, &claim.pool_id, &claim.volume_id, &kind) || kind != KEEPSAKE_NOTE)
+		return;
+	struct keepsake *k = mem_alloc(sizeof(*k));
+	bool is_good = keepsake_decode(e->value, e->value_len_bytes, k) == 0;
+	if (!is_good)
+		free(k);
+	claim.keepsake = is_good ? k : NULL;
+	f->claims = mem_realloc(f->claims, (f->count + 1) * sizeof(*f->claims));
+	f->claims[f->count++] = claim;
+}
+
+static int findings_read(struct node *n, struct findings *f, struct node_why *why)
+{
+	uint64_t revision = 0;
+	const char *after = NULL;
+	bool more = true;
+	int err = 0;
+	while (!err && more) {
+		const struct meta_range range = {.prefix = FOUND, .after = after, .revision = revision};
+		f->pages = mem_realloc(f->pages, (f->page_count + 1) * sizeof(*f->pages));
+		struct meta_list *page = &f->pages[f->page_count];
+		*page = (struct meta_list){0};
+		struct meta *m = node_meta_enter(n);
+		if (!m)
+			return node_meta_away(n, why);
+		err = meta_range(m, &range, page);
+		node_meta_leave(n, err);
+		if (err)
+			return why_failed(why, err, "the metastore says");
+		f->page_count++;
+		for (size_t i = 0; i < page->count; i++)
+			claim_add(f, &page->entries[i]);
+		more = page->more && page->count;
+		after = more ? page->entries[page->count - 1].key : NULL;
+		revision = page->revision;
+	}
+	return err;
+}
+
+static const struct meta_entry *entry_of(const struct findings *f, const char *key)
+{
+	for (size_t i = 0; i < f->page_count; i++)
+		for (size_t j = 0; j < f->pages[i].count; j++)
+			if (strcmp(f->pages[i].entries[j].key, key) == 0)
+				return &f->pages[i].entries[j];
+	return NULL;
+}
+
+/* ---- one volume ------------------------------------------------------------------------------------------------------------------ */
+
+/* Its record as it was, served by a node that there is. */
+static int record_of(struct node *n, const struct keepsake *k, struct fact_volume *out)
+{
+	char key[FACT_KEY_SIZE];
+	struct facts facts;
+	facts_init(&facts);
+	fact_key(key, "volume", &k->view.volume_id);
+	const struct meta_entry entry = {.key = key,
+					 .value = (void *)(uintptr_t)k->record,
+					 .value_len_bytes = k->record_bytes,
+					 .mod_revision = 1};
+	int err = facts_apply(&facts, &entry, 0);
+	const struct fact_volume *f = facts_volume(&facts, &k->view.volume_id);
+	if (!err && f) {
+		*out = *f;
+		out->state = FACT_LIVE;
+		out->leaving_id = (struct uuid){{0}};
+		if (!facts_node(&n->meta.facts, &out->home_id))
+			out->home_id = n->id;
+	}
+	err = err ? err : f ? 0 : OXE_CORRUPT;
+	facts_clear(&facts);
+	return err;
+}
+
+static void missing_tell(struct node *n, const struct rebuild_plan *plan, struct node_rebuilt *out)
+{
+	char id[UUID_TEXT_LEN + 1];
+	size_t used = (size_t)snprintf(out->message, sizeof(out->message),
+				       "not found, and possibly ahead of those that are: pool");
+	for (uint32_t i = 0; i < plan->view.replica_count && used < sizeof(out->message); i++) {
+		const struct uuid *pool_id = &plan->view.replicas[i].pool_id;
+		const struct fact_pool *p = facts_pool(&n->meta.facts, pool_id);
+		if (plan->missing >> i & 1)
+			used += (size_t)snprintf(out->message + used, sizeof(out->message) - used, " %s",
+						 p ? p->name : uuid_format(pool_id, id));
+	}
+}
+
+static void describe(struct node *n, const struct rebuild_claim *claim, const struct rebuild_plan *plan,
+		     struct fact_volume *record, struct node_rebuilt *out)
+{
+	*out = (struct node_rebuilt){.id = claim->volume_id, .copy_count = plan->copies_found};
+	int err = plan->newest ? record_of(n, plan->newest->keepsake, record) : OXE_NOENT;
+	if (!err) {
+		memcpy(out->name, record->name, sizeof(out->name));
+		out->size_bytes = record->size_bytes;
+	}
+	out->epoch = plan->view.epoch;
+	out->member_count = view_count(&plan->view, VIEW_MEMBER);
+	out->can = plan->verdict == REBUILD_CAN && !err;
+	if (plan->verdict == REBUILD_MISSING)
+		missing_tell(n, plan, out);
+	else if (!out->can)
+		snprintf(out->message, sizeof(out->message),
+			 "its copies do not say which of them is up to date");
+	else if (facts_volume_named(&n->meta.facts, record->name))
+		snprintf(out->message, sizeof(out->message), "there is another volume of this name");
+	out->can &= !*out->message;
+}
+
+/* Who may connect, and reservations, as the newest has them. Not there: then there was no such note. */
+static int notes_restore(struct node *n, const struct findings *f, const struct rebuild_claim *newest)
+{
+	char key[FACT_KEY_SIZE];
+	int err = 0;
+	for (unsigned kind = 0; !err && kind < KEEPSAKE_NOTE; kind++) {
+		found_key(key, &newest->pool_id, &newest->volume_id, kind);
+		const struct meta_entry *e = entry_of(f, key);
+		if (e && e->value_len_bytes)
+			err = node_note_set(n, &newest->volume_id, kind, e->value,
+					    (uint32_t)e->value_len_bytes);
+	}
+	return err;
+}
+
+static void found_forget(struct node *n, const struct findings *f, const struct uuid *volume_id)
+{
+	struct uuid pool_id, id;
+	uint64_t revision;
+	unsigned kind;
+	for (size_t i = 0; i < f->page_count; i++)
+		for (size_t j = 0; j < f->pages[i].count; j++) {
+			const char *key = f->pages[i].entries[j].key;
+			struct meta *m = node_meta_enter(n);
+			if (!m)
+				return;
+			int err = key_parse(key, &pool_id, &id, &kind) && uuid_equal(&id, volume_id)
+					  ? meta_delete(m, key, META_ANY, &revision)
+					  : 0;
+			node_meta_leave(n, err);
+		}
+}
+
+/* The notes come first: a volume that only some hosts may connect to is never there for all. */
+static int volume_restore(struct node *n, const struct findings *f, const struct rebuild_plan *plan,
+			  const struct fact_volume *record, struct node_rebuilt *out)
+{
+	struct node_why why;
+	int err = notes_restore(n, f, plan->newest);
+	if (!err)
+		err = mirrored_record_create(n, record, &plan->view, NULL, &why);
+	out->is_done = !err;
+	if (err) {
+		snprintf(out->message, sizeof(out->message), "it could not be put on record: %s",
+			 err_text(err));
+		return err;
+	}
+	LOG_WARN("volume.rebuilt", "a volume's records were made anew from what its copies keep",
+		 F_UUID("volume", &record->id), F_STR("volume_name", record->name),
+		 F_U64("epoch", plan->view.epoch), F_U64("members", view_count(&plan->view, VIEW_MEMBER)));
+	found_forget(n, f, &record->id);
+	return 0;
+}
+
+/* ---- all of them ------------------------------------------------------------------------------------------------------------------- */
+
+static bool is_first(const struct findings *f, size_t i)
+{
+	for (size_t j = 0; j < i; j++)
+		if (uuid_equal(&f->claims[j].volume_id, &f->claims[i].volume_id))
+			return false;
+	return true;
+}
+
+int node_rebuild(struct node *n, bool accept, void (*fn)(void *ctx, const struct node_rebuilt *v), void *ctx,
+		 struct node_why *why)
+{
+	if (!n->meta.is_known)
+		return node_meta_away(n, why);
+	struct findings *f = mem_zalloc(sizeof(*f));
+	struct rebuild_plan *plan = mem_alloc(sizeof(*plan));
+	int err = findings_read(n, f, why);
+	for (size_t i = 0; !err && i < f->count; i++) {
+		const struct rebuild_claim *claim = &f->claims[i];
+		struct fact_volume record = {.name = ""};
+		struct node_rebuilt out;
+		if (!is_first(f, i) || facts_volume(&n->meta.facts, &claim->volume_id))
+			continue;
+		rebuild_plan(f->claims, f->count, &claim->volume_id, plan);
+		describe(n, claim, plan, &record, &out);
+		if (accept && out.can)
+			(void)volume_restore(n, f, plan, &record, &out);
+		fn(ctx, &out);
+	}
+	free(plan);
+	findings_free(f);
+	return err;
+}

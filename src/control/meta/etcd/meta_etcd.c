@@ -1,0 +1,698 @@
+/*
+ * meta_etcd.c: which member is asked, how long, and what an ending means; and watches that move from one to the next.
+ *
+ *                                  a read                      a change
+ *     it did not reach the member  the next one                the next one
+ *     no answer                    the next one                OXE_INDOUBT
+ *     etcd refused it              the refusal                 the refusal
+ *     etcd does not know           the next one                OXE_INDOUBT
+ *     no member is left            once more, or OXE_NOTREADY  OXE_NOTREADY
+ *
+ * A watch is a stream from one member. It is read as it comes, whether or not a fiber waits for it; when it breaks, or its member falls silent, or
+ * nobody takes what it has brought, it ends, and whoever asks the watch next starts another one from where it was.
+ */
+#include "control/meta/etcd/meta_etcd.h"
+
+#include "base/log.h"
+#include "control/meta/etcd/meta_etcd_codec.h"
+#include "control/meta/meta_form.h"
+
+#include <stdio.h>
+
+#define CALL_NS		 (4500 * NS_PER_MS) /* all of a call, so that it ends within META_CALL_LIMIT_NS */
+#define CHANGE_NS	 (2500 * NS_PER_MS) /* for an answer to a change; an election takes a second or two */
+#define READ_MIN_NS	 NS_PER_S
+#define LOOK_LIMIT_NS	 (2 * NS_PER_S)
+#define PAUSE_NS	 (100 * NS_PER_MS)
+#define PAGE_FIRST	 32 /* entries, however large; gateways pass on 4 MiB at once */
+#define PAGE_SMALL_BYTES (64 * KiB)
+#define WATCH_FULL_BYTES (4 * MiB)
+#define LEASE_SHORT_S	 15 /* etcd's own shortest time is less: one and a half elections */
+#define COMPACT_STEPS	 10 /* history is cut when a tenth of it is new */
+
+struct member {
+	char *endpoint;
+	bool is_away, is_leader;
+	char words[ETCD_HTTP_WORDS_SIZE];
+};
+
+struct client {
+	struct meta meta;
+	struct etcd_http *http;
+	char *space;
+	uint64_t keep_revisions;
+	struct member members[META_ETCD_MEMBERS_MAX];
+	unsigned member_count, at; /* the one that answered last */
+	struct list watches;
+	struct rt_group lookers;
+	struct waitq leave;
+	bool is_leaving;
+};
+
+static struct client *client_of(struct meta *m)
+{
+	return container_of(m, struct client, meta);
+}
+
+static uint64_t now_ns(const struct client *c)
+{
+	return rt_now_exact_ns(c->meta.rt);
+}
+
+/* ---- members ------------------------------------------------------------------------------------------------------------------ */
+
+static void watches_leave(struct client *c, unsigned member);
+
+static void member_away(struct client *c, unsigned index, const char *words)
+{
+	struct member *member = &c->members[index];
+	if (!member->is_away)
+		LOG_WARN("metastore.member_away", "a member of the metastore does not answer",
+			 F_STR("endpoint", member->endpoint), F_STR("why", words));
+	member->is_away = true;
+	member->is_leader = false;
+	snprintf(member->words, sizeof(member->words), "%s", words);
+	watches_leave(c, index);
+}
+
+static void member_here(struct client *c, unsigned index)
+{
+	struct member *member = &c->members[index];
+	if (member->is_away)
+		LOG_INFO("metastore.member_back", "a member of the metastore answers again",
+			 F_STR("endpoint", member->endpoint));
+	member->is_away = false;
+	member->words[0] = '\0';
+}
+
+/* The one that answered last, else one that is not known to be away, else any that was not tried. Negative: none is left. */
+static int member_pick(const struct client *c, unsigned tried)
+{
+	int any = -1;
+	for (unsigned i = 0; i < c->member_count; i++) {
+		unsigned index = (c->at + i) % c->member_count;
+		if (tried >> index & 1)
+			continue;
+		if (!c->members[index].is_away)
+			return (int)index;
+		any = any < 0 ? (int)index : any;
+	}
+	return any;
+}
+
+/* ---- asking ---------------------------------------------------------------------------------------------------------------------- */
+
+struct request {
+	const char *path;
+	char *body; /* freed by ask() */
+	bool is_change;
+	/* On the client's thread, of an answer that is no refusal. */
+	int (*read)(struct request *r, const char *text, size_t len_bytes);
+	const char *space;
+	struct meta_list *list;
+	uint64_t revision;
+	uint32_t ttl_s;
+	bool is_leader;
+
+	int err; /* OXE_INDOUBT: etcd does not know either */
+	char words[ETCD_WORDS_SIZE];
+};
+
+static void request_read(void *ctx, long status, const char *text, size_t len_bytes)
+{
+	struct request *r = ctx;
+	r->words[0] = '\0';
+	r->err = status == 200 ? r->read(r, text, len_bytes) : etcd_refusal_read(text, len_bytes, r->words);
+}
+
+static int request_meaning(const struct request *r, enum etcd_outcome outcome)
+{
+	if (outcome == ETCD_UNSENT)
+		return OXE_NOTREADY;
+	if (outcome == ETCD_LOST || r->err == OXE_INDOUBT)
+		return r->is_change && !META_MUTANT(ETCD_LOST_IS_NO) ? OXE_INDOUBT : OXE_NOTREADY;
+	return r->err;
+}
+
+static int member_ask(struct client *c, struct request *r, unsigned index, uint64_t limit_ns)
+{
+	char url[META_ETCD_WHY_BYTES];
+	struct etcd_call call = {.url = url,
+				 .body = r->body,
+				 .limit_ms = (uint32_t)(limit_ns / NS_PER_MS),
+				 .may_be_resent = !r->is_change,
+				 .read = request_read,
+				 .ctx = r};
+	snprintf(url, sizeof(url), "%s/v3/%s", c->members[index].endpoint, r->path);
+	etcd_http_call(c->http, &call);
+	int err = request_meaning(r, call.outcome);
+	if (call.outcome != ETCD_ANSWERED)
+		member_away(c, index, call.words);
+	else if (err == OXE_NOTREADY || err == OXE_INDOUBT)
+		member_away(c, index, r->words);
+	else
+		member_here(c, index);
+	return err;
+}
+
+static uint64_t limit_of(const struct client *c, const struct request *r, unsigned tried, uint64_t left_ns)
+{
+	unsigned untried = c->member_count - (unsigned)__builtin_popcount(tried);
+	return r->is_change ? u64_min(left_ns, CHANGE_NS)
+			    : u64_min(left_ns, u64_max(left_ns / untried, READ_MIN_NS));
+}
+
+/* One member after the other, and again from the start while there is time and any of them says something. */
+static int ask(struct client *c, struct request *r)
+{
+	uint64_t end_ns = now_ns(c) + CALL_NS, at_ns = now_ns(c);
+	unsigned tried = 0;
+	int err = OXE_NOTREADY;
+	while (err == OXE_NOTREADY && at_ns + NS_PER_MS < end_ns) {
+		int index = member_pick(c, tried);
+		if (index < 0 && !*r->words) /* nobody is there */
+			break;
+		if (index < 0) {
+			fiber_sleep(u64_min(PAUSE_NS, end_ns - at_ns));
+			tried = 0;
+		} else {
+			err = member_ask(c, r, (unsigned)index, limit_of(c, r, tried, end_ns - at_ns));
+			tried |= 1u << index;
+			if (!c->members[index].is_away)
+				c->at = (unsigned)index;
+		}
+		at_ns = now_ns(c);
+	}
+	free(r->body);
+	return err;
+}
+
+/* ---- reading --------------------------------------------------------------------------------------------------------------------- */
+
+static int list_read(struct request *r, const char *text, size_t len_bytes)
+{
+	return etcd_range_read(r->space, text, len_bytes, r->list);
+}
+
+static int range_ask(struct client *c, const struct meta_query *query, const char *after, uint64_t revision,
+		     uint32_t limit, struct meta_list *out)
+{
+	struct request r = {.path = "kv/range", .read = list_read, .space = c->space, .list = out};
+	r.body = etcd_range_text(c->space, query, after, revision, limit);
+	return ask(c, &r);
+}
+
+/* Moves what `from` has behind what `to` has. Returns how many bytes that is. */
+static size_t list_move(struct meta_list *to, struct meta_list *from)
+{
+	size_t size_bytes = 0;
+	for (size_t i = 0; i < from->count; i++) {
+		size_bytes += meta_entry_size_bytes(&from->entries[i]);
+		meta_list_add(to, &from->entries[i]);
+	}
+	meta_list_free(from);
+	return size_bytes;
+}
+
+/* How large the values are is not known before: a few entries first, and the rest of the page when they were small. */
+static int etcd_read(struct meta *m, const struct meta_query *query, struct meta_list *out)
+{
+	struct client *c = client_of(m);
+	size_t size_bytes = 0;
+	int err;
+	do {
+		struct meta_list part = {0};
+		const char *after = out->count ? out->entries[out->count - 1].key : query->after;
+		uint32_t left = query->limit - (uint32_t)out->count;
+		bool is_small = out->count && size_bytes < PAGE_SMALL_BYTES;
+		uint64_t revision = out->count ? out->revision : query->revision;
+		err = range_ask(c, query, after, revision,
+				is_small ? left : (uint32_t)u64_min(left, PAGE_FIRST), &part);
+		if (err == OXE_TOOBIG && is_small) {
+			size_bytes = PAGE_SMALL_BYTES;
+			continue;
+		}
+		if (err)
+			break;
+		out->revision = revision ? revision : part.revision;
+		out->more = part.more;
+		size_bytes += list_move(out, &part);
+	} while (err || (out->more && out->count < query->limit && size_bytes < META_PAGE_FULL_BYTES));
+	if (err)
+		meta_list_free(out);
+	return err;
+}
+
+/* ---- writing ------------------------------------------------------------------------------------------------------------------------ */
+
+static int done_read(struct request *r, const char *text, size_t len_bytes)
+{
+	(void)r;
+	return etcd_done_read(text, len_bytes);
+}
+
+/* If it fails, the next one does it. */
+static void history_cut(struct client *c, uint64_t revision)
+{
+	uint64_t step = u64_max(c->keep_revisions / COMPACT_STEPS, 1);
+	if (revision % step || revision <= c->keep_revisions)
+		return;
+	struct request r = {.path = "kv/compaction", .read = done_read};
+	r.body = etcd_compact_text(revision - c->keep_revisions);
+	(void)!ask(c, &r);
+}
+
+static int txn_read(struct request *r, const char *text, size_t len_bytes)
+{
+	return etcd_txn_read(text, len_bytes, &r->revision);
+}
+
+static int etcd_commit(struct meta *m, const struct meta_txn *txn, uint64_t *revision)
+{
+	struct client *c = client_of(m);
+	struct request r = {.path = "kv/txn", .is_change = txn->write_count > 0, .read = txn_read};
+	r.body = etcd_txn_text(c->space, txn);
+	int err = ask(c, &r);
+	if (err)
+		return err;
+	*revision = r.revision;
+	if (r.is_change)
+		history_cut(c, r.revision);
+	return 0;
+}
+
+/* ---- leases --------------------------------------------------------------------------------------------------------------------------- */
+
+static int lease_read(struct request *r, const char *text, size_t len_bytes)
+{
+	return etcd_lease_read(text, len_bytes, &r->ttl_s);
+}
+
+/* Of what a lease hears, only a grant and an end change who may act. */
+static int lease_ask(struct client *c, const char *path, uint64_t lease, uint32_t ttl_s, bool is_change,
+		     uint32_t *answer_s)
+{
+	struct request r = {.path = path, .is_change = is_change, .read = lease_read};
+	r.body = etcd_lease_text(lease, ttl_s);
+	int err = ask(c, &r);
+	*answer_s = r.ttl_s;
+	return err;
+}
+
+static int etcd_lease_keep(struct meta *m, uint64_t lease, uint32_t *ttl_s)
+{
+	int err = lease_ask(client_of(m), "lease/keepalive", lease, 0, false, ttl_s);
+	return !err && *ttl_s == 0 ? OXE_NOENT : err;
+}
+
+/* There is one with this id. One that etcd made longer than was asked is the same. OXE_NOENT: it has just ended. */
+static int lease_again(struct meta *m, uint64_t lease, uint32_t ttl_s)
+{
+	uint32_t granted_s, ignored_s;
+	int err = lease_ask(client_of(m), "lease/timetolive", lease, 0, false, &granted_s);
+	bool is_same = granted_s == ttl_s || (granted_s > ttl_s && granted_s <= LEASE_SHORT_S);
+	if (!err && granted_s && !is_same)
+		return OXE_EXISTS;
+	return err ? err : etcd_lease_keep(m, lease, &ignored_s);
+}
+
+static int etcd_lease_grant(struct meta *m, uint64_t lease, uint32_t ttl_s)
+{
+	struct client *c = client_of(m);
+	uint32_t ignored_s;
+	int err = lease_ask(c, "lease/grant", lease, ttl_s, true, &ignored_s);
+	if (err != OXE_EXISTS)
+		return err;
+	err = lease_again(m, lease, ttl_s);
+	return err == OXE_NOENT ? lease_ask(c, "lease/grant", lease, ttl_s, true, &ignored_s) : err;
+}
+
+static int etcd_lease_revoke(struct meta *m, uint64_t lease)
+{
+	uint32_t ignored_s;
+	int err = lease_ask(client_of(m), "lease/revoke", lease, 0, true, &ignored_s);
+	return err == OXE_NOENT ? 0 : err;
+}
+
+/* ---- watches ---------------------------------------------------------------------------------------------------------------------------- */
+
+struct watch {
+	struct meta_watch watch;
+	struct client *c;
+	struct list link;
+	char *prefix, *body, *url;
+	struct meta_list
+		changes; /* not yet asked for, and after the first `whole` perhaps not all of their revision */
+	size_t whole, size_bytes;
+	uint64_t next_revision; /* after the last whole one */
+	int err;		/* for good */
+	bool is_cancelled;
+	struct waitq changed;
+
+	/* The stream: */
+	struct etcd_call call;
+	unsigned member;
+	bool is_running, is_heard, is_ending;
+};
+
+static struct watch *watch_of(struct meta_watch *w)
+{
+	return container_of(w, struct watch, watch);
+}
+
+static void stream_stop(struct watch *w)
+{
+	if (w->is_running && !w->is_ending)
+		etcd_http_stop(w->c->http, &w->call);
+	w->is_ending = true;
+}
+
+static void watches_leave(struct client *c, unsigned member)
+{
+	struct watch *w;
+	list_for_each (w, &c->watches, link) {
+		if (w->member == member)
+			stream_stop(w);
+	}
+}
+
+/* From the thread to the watch. */
+struct parcel {
+	struct watch *w;
+	struct etcd_news news;
+	int err;
+};
+
+static void changes_take(struct watch *w, struct meta_list *changes, bool is_part)
+{
+	for (size_t i = 0; i < changes->count; i++) {
+		const struct meta_entry *e = &changes->entries[i];
+		if (e->mod_revision < w->next_revision) /* it was asked for one too many */
+			continue;
+		meta_list_add(&w->changes, e);
+		w->size_bytes += meta_entry_size_bytes(e);
+	}
+	size_t whole = w->changes.count;
+	while (is_part && whole && w->changes.entries[whole - 1].mod_revision == changes->revision)
+		whole--;
+	if (whole > w->whole)
+		w->next_revision = w->changes.entries[whole - 1].mod_revision + 1;
+	w->whole = whole;
+}
+
+static void parcel_open(void *arg)
+{
+	struct parcel *p = arg;
+	struct watch *w = p->w;
+	w->is_heard = true;
+	if (!w->is_ending && !p->err)
+		changes_take(w, &p->news.changes, p->news.is_part);
+	if (p->news.is_compacted && !META_MUTANT(WATCH_GAP))
+		w->err = OXE_COMPACTED;
+	if (p->err || p->news.is_over || w->size_bytes > WATCH_FULL_BYTES)
+		stream_stop(w);
+	meta_list_free(&p->news.changes);
+	free(p);
+	waitq_wake_all(&w->changed);
+}
+
+static void line_read(void *ctx, const char *text, size_t len_bytes)
+{
+	struct watch *w = ctx;
+	struct parcel *p = mem_zalloc(sizeof(*p));
+	p->w = w;
+	p->err = etcd_news_read(w->c->space, text, len_bytes, &p->news);
+	rt_post(w->c->meta.rt, parcel_open, p);
+}
+
+/* What it brought of a revision in part, the next one brings again. */
+static void stream_over(void *ctx)
+{
+	struct watch *w = ctx;
+	while (w->changes.count > w->whole) {
+		struct meta_entry *last = &w->changes.entries[--w->changes.count];
+		free(last->key);
+		free(last->value);
+	}
+	w->is_running = false;
+	waitq_wake_all(&w->changed);
+}
+
+/* What the store has come to, as all members together know it. */
+static int revision_ask(struct client *c, uint64_t *revision)
+{
+	struct meta_list list = {0};
+	const struct meta_query query = {.prefix = "", .limit = 1};
+	int err = range_ask(c, &query, NULL, 0, 1, &list);
+	*revision = list.revision;
+	meta_list_free(&list);
+	return err;
+}
+
+/* From one revision before: etcd may have forgotten a deletion in the very revision that it was compacted to, and then says so. */
+static void stream_start(struct watch *w)
+{
+	struct client *c = w->c;
+	uint64_t from =
+		META_MUTANT(WATCH_REPEATS) && w->next_revision > 1 ? w->next_revision - 1 : w->next_revision;
+	free(w->body);
+	free(w->url);
+	w->next_revision = from;
+	w->body = etcd_watch_text(c->space, w->prefix, u64_max(from - 1, 1));
+	w->member = c->at;
+	w->url = mem_printf("%s/v3/watch", c->members[w->member].endpoint);
+	w->call = (struct etcd_call){
+		.url = w->url, .body = w->body, .line = line_read, .over = stream_over, .ctx = w};
+	w->is_running = true;
+	w->is_heard = w->is_ending = false;
+	etcd_http_start(c->http, &w->call);
+}
+
+static int watch_connect(struct watch *w)
+{
+	uint64_t revision;
+	int err = revision_ask(w->c, &revision);
+	if (err)
+		return err;
+	if (w->next_revision > revision + 1)
+		return OXE_RANGE;
+	if (META_MUTANT(WATCH_SKIPS))
+		w->next_revision = revision + 1;
+	stream_start(w);
+	return 0;
+}
+
+/* One step towards the next changes. */
+static void watch_step(struct watch *w, uint64_t deadline_ns)
+{
+	struct client *c = w->c;
+	uint64_t limit_ns = now_ns(c) + LOOK_LIMIT_NS;
+	if (w->is_running && (w->is_heard || w->is_ending)) {
+		waitq_wait_until(&w->changed, deadline_ns);
+	} else if (w->is_running) {
+		if (!waitq_wait_until(&w->changed, u64_min(deadline_ns, limit_ns)) && now_ns(c) >= limit_ns)
+			member_away(c, w->member, "it does not answer a watch");
+	} else {
+		int err = watch_connect(w);
+		if (err == OXE_NOTREADY)
+			waitq_wait_until(&w->changed, u64_min(deadline_ns, now_ns(c) + PAUSE_NS));
+		else
+			w->err = err;
+	}
+}
+
+static void changes_give(struct watch *w, struct meta_list *out)
+{
+	struct meta_list rest = {0};
+	for (size_t i = w->whole; i < w->changes.count; i++)
+		meta_list_add(&rest, &w->changes.entries[i]);
+	for (size_t i = 0; i < w->whole; i++)
+		meta_list_add(out, &w->changes.entries[i]);
+	out->revision = out->entries[out->count - 1].mod_revision;
+	meta_list_free(&w->changes);
+	w->changes = rest;
+	w->whole = w->size_bytes = 0;
+}
+
+static int etcd_watch_next(struct meta_watch *base, uint64_t deadline_ns, struct meta_list *out)
+{
+	struct watch *w = watch_of(base);
+	bool in_time = true;
+	while (!w->is_cancelled && !w->err && !w->whole && in_time) {
+		watch_step(w, deadline_ns);
+		in_time = now_ns(w->c) < deadline_ns;
+	}
+	if (w->is_cancelled)
+		return OXE_CANCELLED;
+	if (!w->whole)
+		return w->err ? w->err : OXE_TIMEOUT;
+	changes_give(w, out);
+	return 0;
+}
+
+static int etcd_watch_open(struct meta *m, const char *prefix, uint64_t from_revision,
+			   struct meta_watch **out)
+{
+	struct watch *w = mem_zalloc(sizeof(*w));
+	w->watch.meta = m;
+	w->c = client_of(m);
+	w->prefix = mem_strdup(prefix);
+	w->next_revision = from_revision;
+	waitq_init(&w->changed);
+	list_add_tail(&w->c->watches, &w->link);
+	*out = &w->watch;
+	return 0;
+}
+
+static void etcd_watch_cancel(struct meta_watch *base)
+{
+	struct watch *w = watch_of(base);
+	w->is_cancelled = true;
+	waitq_wake_all(&w->changed);
+}
+
+static void etcd_watch_close(struct meta_watch *base)
+{
+	struct watch *w = watch_of(base);
+	stream_stop(w);
+	while (w->is_running)
+		waitq_wait(&w->changed);
+	list_del(&w->link);
+	meta_list_free(&w->changes);
+	free(w->prefix);
+	free(w->body);
+	free(w->url);
+	free(w);
+}
+
+/* ---- looking after the members --------------------------------------------------------------------------------------------------------------- */
+
+static int status_read(struct request *r, const char *text, size_t len_bytes)
+{
+	int err = etcd_status_read(text, len_bytes, &r->is_leader);
+	if (err == OXE_NOTREADY)
+		snprintf(r->words, sizeof(r->words),
+			 "it knows no leader: it is cut off, or too few members are there");
+	return err;
+}
+
+/* A member that holds a watch may be frozen or cut off, and the watch would never know. */
+static void look_main(void *arg)
+{
+	struct client *c = arg;
+	while (!c->is_leaving) {
+		for (unsigned i = 0; i < c->member_count && !c->is_leaving; i++) {
+			char body[] = "{}";
+			struct request r = {.path = "maintenance/status", .body = body, .read = status_read};
+			c->members[i].is_leader = !member_ask(c, &r, i, LOOK_LIMIT_NS) && r.is_leader;
+		}
+		if (!c->is_leaving)
+			waitq_wait_until(&c->leave, now_ns(c) + META_ETCD_LOOK_NS);
+	}
+	group_done(&c->lookers);
+}
+
+size_t meta_etcd_members(const struct meta *m, struct meta_etcd_member out[META_ETCD_MEMBERS_MAX])
+{
+	const struct client *c = client_of((struct meta *)(uintptr_t)m);
+	for (unsigned i = 0; i < c->member_count; i++) {
+		const struct member *member = &c->members[i];
+		out[i] = (struct meta_etcd_member){.endpoint = member->endpoint,
+						   .answers = !member->is_away,
+						   .is_leader = member->is_leader,
+						   .words = member->words};
+	}
+	return c->member_count;
+}
+
+/* ---- begin and end ------------------------------------------------------------------------------------------------------------------------------ */
+
+static void etcd_close(struct meta *m)
+{
+	struct client *c = client_of(m);
+	assert(list_empty(&c->watches));
+	c->is_leaving = true;
+	waitq_wake_all(&c->leave);
+	group_wait(&c->lookers);
+	etcd_http_free(c->http);
+	for (unsigned i = 0; i < c->member_count; i++)
+		free(c->members[i].endpoint);
+	free(c->space);
+	free(c);
+}
+
+static const struct meta_ops etcd_ops = {
+	.read = etcd_read,
+	.commit = etcd_commit,
+	.watch_open = etcd_watch_open,
+	.watch_next = etcd_watch_next,
+	.watch_cancel = etcd_watch_cancel,
+	.watch_close = etcd_watch_close,
+	.lease_grant = etcd_lease_grant,
+	.lease_keep = etcd_lease_keep,
+	.lease_revoke = etcd_lease_revoke,
+	.close = etcd_close,
+};
+
+/* http or https, something behind it, and no path. */
+static bool endpoint_is_good(const char *text, size_t length)
+{
+	const char *end = text + length;
+	const char *host = strncmp(text, "https://", 8) == 0  ? text + 8
+			   : strncmp(text, "http://", 7) == 0 ? text + 7
+							      : end;
+	if (host >= end || length >= META_ETCD_WHY_BYTES / 2)
+		return false;
+	for (const char *at = host; at < end; at++) {
+		if (*at <= ' ' || *at > '~' || strchr("/?#@\"\\", *at))
+			return false;
+	}
+	return true;
+}
+
+/* With commas between them. */
+static int endpoints_take(struct client *c, const char *text, char *why)
+{
+	while (text) {
+		const char *next = strchr(text, ',');
+		size_t length = next ? (size_t)(next - text) : strlen(text);
+		if (!endpoint_is_good(text, length)) {
+			snprintf(why, META_ETCD_WHY_BYTES, "an endpoint is https://HOST:PORT, not \"%.*s\"",
+				 (int)u64_min(length, 100), text);
+			return OXE_INVAL;
+		}
+		if (c->member_count == META_ETCD_MEMBERS_MAX) {
+			snprintf(why, META_ETCD_WHY_BYTES, "more than %d endpoints", META_ETCD_MEMBERS_MAX);
+			return OXE_INVAL;
+		}
+		c->members[c->member_count++].endpoint = mem_printf("%.*s", (int)length, text);
+		text = next ? next + 1 : NULL;
+	}
+	return 0;
+}
+
+int meta_etcd_open(struct rt *rt, const struct meta_etcd_options *options, struct meta **out,
+		   char why[META_ETCD_WHY_BYTES])
+{
+	struct client *c = mem_zalloc(sizeof(*c));
+	why[0] = '\0';
+	c->meta = (struct meta){.ops = &etcd_ops, .rt = rt};
+	int err = endpoints_take(c, options->endpoints, why);
+	if (err) {
+		for (unsigned i = 0; i < c->member_count; i++)
+			free(c->members[i].endpoint);
+		free(c);
+		return err;
+	}
+	c->at = (unsigned)(rt_random_u64(rt) % c->member_count); /* clients spread over the members */
+	c->space = mem_strdup(options->space ? options->space : META_ETCD_SPACE);
+	c->keep_revisions = options->keep_revisions ? options->keep_revisions : META_KEEP_REVISIONS;
+	c->http = etcd_http_new(&options->tls);
+	list_init(&c->watches);
+	waitq_init(&c->leave);
+	group_init(&c->lookers);
+	group_add(&c->lookers, 1);
+	fiber_spawn(rt, "metastore.look", look_main, c);
+	*out = &c->meta;
+	return 0;
+}

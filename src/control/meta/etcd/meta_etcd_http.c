@@ -1,0 +1,292 @@
+/*
+ * meta_etcd_http.c: the one file that knows libcurl.
+ *
+ * All transfers are one multi handle's, which one thread turns. Fibers put their calls into a list under a lock and wake the thread; it posts
+ * them back when they are over. So no reactor ever waits for a socket, a name or a handshake here.
+ *
+ * libcurl sends a request again by itself when a connection that it kept breaks before the first byte of the answer. The server may have
+ * carried it out all the same. So each beginning is counted, right before a request goes out, and a second one is refused unless asking
+ * twice is harmless.
+ */
+#include "control/meta/etcd/meta_etcd_http.h"
+
+#include "control/meta/meta_form.h"
+
+#include <curl/curl.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdio.h>
+
+#define CONNECT_LIMIT_MS 1000L
+#define IDLE_WAIT_MS	 60000
+#define ANSWER_MAX_BYTES (8 * MiB)
+
+struct etcd_http {
+	CURLM *multi;
+	pthread_t thread;
+	pthread_mutex_t lock;
+	struct list calls; /* given, and not yet seen by the thread; under the lock */
+	atomic_bool is_leaving;
+	struct list running; /* the thread's */
+	struct tls_part {
+		CURLoption as_file, as_text;
+		char *file, *text;
+	} tls[3];
+	struct curl_slist *headers;
+};
+
+/* ---- one transfer, on the thread ------------------------------------------------------------------------------------------ */
+
+static int request_begins(void *ctx, char *server_ip, char *own_ip, int server_port, int own_port)
+{
+	struct etcd_call *call = ctx;
+	(void)server_ip;
+	(void)own_ip;
+	(void)server_port;
+	(void)own_port;
+	bool is_refused = call->begun++ > 0 && !call->may_be_resent && !META_MUTANT(ETCD_RESENDS);
+	return is_refused ? CURL_PREREQFUNC_ABORT : CURL_PREREQFUNC_OK;
+}
+
+static void lines_take(struct etcd_call *call)
+{
+	struct text *t = &call->answer;
+	const char *end;
+	size_t at = 0;
+	while ((end = memchr(t->data + at, '\n', t->len_bytes - at))) {
+		size_t len_bytes = (size_t)(end - t->data) - at;
+		if (len_bytes)
+			call->line(call->ctx, t->data + at, len_bytes);
+		at += len_bytes + 1;
+	}
+	memmove(t->data, t->data + at, t->len_bytes - at + 1);
+	t->len_bytes -= at;
+}
+
+static size_t answer_comes(char *bytes, size_t size, size_t count, void *ctx)
+{
+	struct etcd_call *call = ctx;
+	if (call->answer.len_bytes + size * count > ANSWER_MAX_BYTES)
+		return 0;
+	text_add_bytes(&call->answer, bytes, size * count);
+	if (call->line)
+		lines_take(call);
+	return size * count;
+}
+
+static void tls_set(const struct etcd_http *http, CURL *easy)
+{
+	for (size_t i = 0; i < ARRAY_COUNT(http->tls); i++) {
+		const struct tls_part *part = &http->tls[i];
+		struct curl_blob blob = {.data = part->text,
+					 .len = part->text ? strlen(part->text) : 0,
+					 .flags = CURL_BLOB_NOCOPY};
+		if (part->text)
+			curl_easy_setopt(easy, part->as_text, &blob);
+		else if (part->file)
+			curl_easy_setopt(easy, part->as_file, part->file);
+	}
+}
+
+static CURL *easy_new(const struct etcd_http *http, struct etcd_call *call)
+{
+	CURL *easy = curl_easy_init();
+	if (!easy)
+		mem_exhausted("a request to etcd");
+	tls_set(http, easy);
+	curl_easy_setopt(easy, CURLOPT_URL, call->url);
+	curl_easy_setopt(easy, CURLOPT_POSTFIELDS, call->body);
+	curl_easy_setopt(easy, CURLOPT_HTTPHEADER, http->headers);
+	curl_easy_setopt(easy, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
+	curl_easy_setopt(easy, CURLOPT_NOSIGNAL, 1L);
+	curl_easy_setopt(easy, CURLOPT_NOPROXY, "*");
+	curl_easy_setopt(easy, CURLOPT_PROTOCOLS_STR, "http,https");
+	curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, CONNECT_LIMIT_MS);
+	curl_easy_setopt(easy, CURLOPT_TIMEOUT_MS, (long)call->limit_ms);
+	curl_easy_setopt(easy, CURLOPT_TCP_KEEPALIVE,
+			 1L); /* a stream may be silent for days, and a firewall forget it */
+	curl_easy_setopt(easy, CURLOPT_TCP_KEEPIDLE, 10L);
+	curl_easy_setopt(easy, CURLOPT_TCP_KEEPINTVL, 2L);
+	curl_easy_setopt(easy, CURLOPT_PREREQFUNCTION, request_begins);
+	curl_easy_setopt(easy, CURLOPT_PREREQDATA, call);
+	curl_easy_setopt(easy, CURLOPT_WRITEFUNCTION, answer_comes);
+	curl_easy_setopt(easy, CURLOPT_WRITEDATA, call);
+	curl_easy_setopt(easy, CURLOPT_PRIVATE, call);
+	return easy;
+}
+
+static void call_begin(struct etcd_http *http, struct etcd_call *call)
+{
+	call->easy = easy_new(http, call);
+	list_add_tail(&http->running, &call->link);
+	if (curl_multi_add_handle(http->multi, call->easy))
+		mem_exhausted("a request to etcd");
+}
+
+static void call_over(void *arg)
+{
+	struct etcd_call *call = arg;
+	if (call->over)
+		call->over(call->ctx);
+	else
+		fiber_ready(call->fiber);
+}
+
+static void call_end(struct etcd_http *http, struct etcd_call *call, CURLcode code)
+{
+	long status = 0;
+	curl_easy_getinfo(call->easy, CURLINFO_RESPONSE_CODE, &status);
+	call->outcome = code == CURLE_OK ? ETCD_ANSWERED : call->begun ? ETCD_LOST : ETCD_UNSENT;
+	snprintf(call->words, sizeof(call->words), "%s", code ? curl_easy_strerror(code) : "");
+	if (code == CURLE_OK && call->read)
+		call->read(call->ctx, status, text_get(&call->answer), call->answer.len_bytes);
+	list_del(&call->link);
+	curl_multi_remove_handle(http->multi, call->easy);
+	curl_easy_cleanup(call->easy);
+	text_free(&call->answer);
+	rt_post(call->rt, call_over, call);
+}
+
+/* ---- the thread ------------------------------------------------------------------------------------------------------------- */
+
+static void calls_take(struct etcd_http *http)
+{
+	struct list taken;
+	struct etcd_call *call;
+	list_init(&taken);
+	pthread_mutex_lock(&http->lock);
+	list_splice_tail(&taken, &http->calls);
+	pthread_mutex_unlock(&http->lock);
+	while ((call = list_pop(&taken, struct etcd_call, link)))
+		call_begin(http, call);
+}
+
+static void stopped_end(struct etcd_http *http)
+{
+	struct etcd_call *call, *next;
+	list_for_each_safe (call, next, &http->running, link) {
+		if (atomic_load(&call->is_stopped))
+			call_end(http, call, CURLE_ABORTED_BY_CALLBACK);
+	}
+}
+
+static void ended_take(struct etcd_http *http)
+{
+	struct etcd_call *call;
+	CURLMsg *message;
+	int left;
+	while ((message = curl_multi_info_read(http->multi, &left))) {
+		CURLcode code = message->data.result;
+		curl_easy_getinfo(message->easy_handle, CURLINFO_PRIVATE, &call);
+		call_end(http, call, code);
+	}
+}
+
+static void *http_main(void *arg)
+{
+	struct etcd_http *http = arg;
+	int running;
+	while (!atomic_load(&http->is_leaving)) {
+		calls_take(http);
+		stopped_end(http);
+		curl_multi_perform(http->multi, &running);
+		ended_take(http);
+		curl_multi_poll(http->multi, NULL, 0, IDLE_WAIT_MS, NULL);
+	}
+	return NULL;
+}
+
+/* ---- for fibers ----------------------------------------------------------------------------------------------------------------- */
+
+static void call_give(struct etcd_http *http, struct etcd_call *call)
+{
+	call->rt = rt_current();
+	call->begun = 0;
+	call->answer = (struct text){0};
+	atomic_init(&call->is_stopped, false);
+	pthread_mutex_lock(&http->lock);
+	list_add_tail(&http->calls, &call->link);
+	pthread_mutex_unlock(&http->lock);
+	curl_multi_wakeup(http->multi);
+}
+
+void etcd_http_call(struct etcd_http *http, struct etcd_call *call)
+{
+	call->fiber = fiber_current();
+	call_give(http, call);
+	fiber_park();
+}
+
+void etcd_http_start(struct etcd_http *http, struct etcd_call *call)
+{
+	call_give(http, call);
+}
+
+void etcd_http_stop(struct etcd_http *http, struct etcd_call *call)
+{
+	atomic_store(&call->is_stopped, true);
+	curl_multi_wakeup(http->multi);
+}
+
+static char *copy_of(const char *text)
+{
+	return text ? mem_strdup(text) : NULL;
+}
+
+/* Signals are for the thread that runs the daemon. */
+static void thread_start(struct etcd_http *http)
+{
+	sigset_t all, before;
+	sigfillset(&all);
+	pthread_sigmask(SIG_SETMASK, &all, &before);
+	if (pthread_create(&http->thread, NULL, http_main, http))
+		mem_exhausted("the thread that talks to etcd");
+	pthread_sigmask(SIG_SETMASK, &before, NULL);
+}
+
+struct etcd_http *etcd_http_new(const struct etcd_tls *tls)
+{
+	struct etcd_http *http = mem_zalloc(sizeof(*http));
+	if (curl_global_init(CURL_GLOBAL_DEFAULT) || !(http->multi = curl_multi_init()))
+		mem_exhausted("a client of etcd");
+	http->tls[0] = (struct tls_part){CURLOPT_CAINFO, CURLOPT_CAINFO_BLOB, copy_of(tls->ca_file),
+					 copy_of(tls->ca)};
+	http->tls[1] = (struct tls_part){CURLOPT_SSLCERT, CURLOPT_SSLCERT_BLOB, copy_of(tls->cert_file),
+					 copy_of(tls->cert)};
+	http->tls[2] = (struct tls_part){CURLOPT_SSLKEY, CURLOPT_SSLKEY_BLOB, copy_of(tls->key_file),
+					 copy_of(tls->key)};
+	/* A member that is cut off from the others ends a watch instead of keeping silent. */
+	http->headers = curl_slist_append(NULL, "Grpc-Metadata-hasleader: true");
+	http->headers = curl_slist_append(http->headers, "Expect:");
+	http->headers = curl_slist_append(http->headers,
+					  "Accept:"); /* etcd logs a warning for each one that has it */
+	list_init(&http->calls);
+	list_init(&http->running);
+	pthread_mutex_init(&http->lock, NULL);
+	thread_start(http);
+	return http;
+}
+
+static void thread_join(void *arg)
+{
+	struct etcd_http *http = arg;
+	pthread_join(http->thread, NULL);
+	curl_multi_cleanup(http->multi);
+}
+
+void etcd_http_free(struct etcd_http *http)
+{
+	atomic_store(&http->is_leaving, true);
+	curl_multi_wakeup(http->multi);
+	rt_offload(thread_join, http);
+	assert(list_empty(&http->calls) && list_empty(&http->running));
+	pthread_mutex_destroy(&http->lock);
+	curl_slist_free_all(http->headers);
+	for (size_t i = 0; i < ARRAY_COUNT(http->tls); i++) {
+		if (http->tls[i].text)
+			explicit_bzero(http->tls[i].text, strlen(http->tls[i].text));
+		free(http->tls[i].text);
+		free(http->tls[i].file);
+	}
+	free(http);
+}

@@ -1,0 +1,102 @@
+/*
+ * node_elsewhere.c: what only another node can do is asked of that node (peer.h).
+ *
+ * Whoever asks shows a key that only those can know who read the metastore: other nodes. Without it anybody on this host could have
+ * the API's answers by TCP, who may not open its socket. The key is the first line of a question.
+ */
+#include "control/node/node_impl.h"
+#include "control/peer/peer.h"
+
+/* Each is a connection or two there, where clients have theirs. The others wait; one node that hangs holds up nobody who asks another. */
+#define QUESTIONS_MAX 16u
+
+struct question {
+	struct list link;
+	struct uuid node_id;
+};
+
+static unsigned questions_to(const struct node *n, const struct uuid *node_id)
+{
+	const struct question *q;
+	unsigned count = 0;
+	list_for_each (q, &n->questions, link)
+		count += uuid_equal(&q->node_id, node_id);
+	return count;
+}
+
+static void question_begin(struct node *n, struct question *q)
+{
+	while (questions_to(n, &q->node_id) >= QUESTIONS_MAX)
+		waitq_wait(&n->question_ended);
+	list_add_tail(&n->questions, &q->link);
+}
+
+static void question_end(struct node *n, struct question *q)
+{
+	list_del(&q->link);
+	waitq_wake_all(&n->question_ended);
+}
+
+static bool is_key_of(const struct fact_node *f, const char text[static UUID_TEXT_LEN])
+{
+	char key[UUID_TEXT_LEN + 1];
+	unsigned differs = 0;
+	if (!f || uuid_is_nil(&f->ask_key))
+		return false;
+	uuid_format(&f->ask_key, key);
+	for (size_t i = 0; i < UUID_TEXT_LEN; i++) /* takes as long wherever it is wrong */
+		differs |= (unsigned char)(key[i] ^ text[i]);
+	return differs == 0;
+}
+
+const char *node_question(const struct node *n, const char *text, size_t len_bytes)
+{
+	return len_bytes > UUID_TEXT_LEN && text[UUID_TEXT_LEN] == '\n' &&
+			       is_key_of(facts_node(&n->meta.facts, &n->id), text)
+		       ? text + UUID_TEXT_LEN + 1
+		       : NULL;
+}
+
+static int question_ask(struct node *n, const struct fact_node *f, const struct peer_options *o,
+			const char *text, struct text *answer, uint32_t *status, char words[static 160])
+{
+	struct text question = {0};
+	char key[UUID_TEXT_LEN + 1];
+	text_printf(&question, "%s\n%s", uuid_format(&f->ask_key, key), text);
+	int err = peer_ask(n->options.rt, o, question.data, question.len_bytes, answer, status, words);
+	text_free(&question);
+	return err;
+}
+
+static void failed(struct node *n, const struct uuid *node_id, int err, const char *words,
+		   struct node_why *why)
+{
+	char name[NODE_NAME_SIZE];
+	bool in_doubt = err == OXE_INDOUBT;
+	why_set(why, OXE_NOTREADY, "node %s, which serves it, %s: %s", node_call(n, node_id, name),
+		in_doubt ? "was asked, and did not say what came of it" : "cannot be asked", words);
+	why_hint(why, "%s",
+		 in_doubt ? "look at what is there, or ask again" : "'oxbow node list' shows who answers");
+}
+
+int node_ask(struct node *n, const struct uuid *node_id, const char *question, uint64_t timeout_ns,
+	     struct text *answer, uint32_t *status, struct node_why *why)
+{
+	char words[160], address[FACT_TEXT_MAX];
+	struct question q = {.node_id = *node_id};
+	struct peer_options options = {.address = address, .node_id = *node_id, .timeout_ns = timeout_ns};
+	question_begin(n, &q);
+	const struct fact_node *f = facts_node(&n->meta.facts, node_id);
+	bool can_be = f && f->address_count && !uuid_is_nil(&f->ask_key) && !uuid_equal(node_id, &n->id);
+	int err = can_be ? 0 : OXE_NOTREADY;
+	if (!err) {
+		memcpy(address, f->addresses[0], sizeof(address));
+		options.secret = node_cluster_secret(n);
+		options.tls = node_cluster_tls(n);
+		err = question_ask(n, f, &options, question, answer, status, words);
+		if (err)
+			failed(n, &q.node_id, err, words, why);
+	}
+	question_end(n, &q);
+	return err ? OXE_NOTREADY : 0;
+}

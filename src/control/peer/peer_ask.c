@@ -1,0 +1,87 @@
+/*
+ * peer_ask.c: who asks (peer.h). An association is made for the question and ends with it: people ask, and programs for them, not the data path. Its host
+ * identifier is its own, or a second question would end the first.
+ */
+#include "data/nvme/nvme_nqn.h"
+#include "data/nvme/host/nvme_host.h"
+#include "control/peer/peer.h"
+#include "data/replica/replica_wire.h"
+
+#include <stdio.h>
+
+#define CONNECT_NS	 (3 * NS_PER_S)
+#define ANSWER_MAX_BYTES (64 * MiB)
+#define PIECE_BYTES	 (256 * KiB)
+
+static int command_run(struct nvme_host *h, uint8_t opcode, uint64_t value, void *data, size_t len_bytes,
+		       uint64_t timeout_ns, struct nvme_host_io *io)
+{
+	const struct replica_wire_sqe entry = {.opcode = opcode, .value = le64_of(value)};
+	*io = (struct nvme_host_io){.op = NVME_HOST_OTHER,
+				    .entry = (const struct nvme_sqe *)&entry,
+				    .data = data,
+				    .len_bytes = len_bytes,
+				    .timeout_ns = timeout_ns};
+	return nvme_host_do(h, io);
+}
+
+/* In pieces; each says how much there is of it. */
+static int answer_take(struct nvme_host *h, size_t len_bytes, struct text *answer)
+{
+	char *piece = mem_alloc(PIECE_BYTES);
+	struct nvme_host_io io;
+	int err = len_bytes > ANSWER_MAX_BYTES ? OXE_TOOBIG : 0;
+	for (size_t at = 0; !err && at < len_bytes; at += io.got_bytes) {
+		err = command_run(h, PEER_WIRE_ANSWER, at, piece, PIECE_BYTES, 0, &io);
+		if (!err && (!io.got_bytes || io.got_bytes > len_bytes - at))
+			err = OXE_PROTO;
+		if (!err)
+			text_add_bytes(answer, piece, io.got_bytes);
+	}
+	free(piece);
+	return err;
+}
+
+static int question_put(struct nvme_host *h, const struct peer_options *o, const char *question,
+			size_t len_bytes, struct text *answer, uint32_t *status)
+{
+	size_t padded = u64_align_up(len_bytes, 4);
+	char *data = mem_alloc(padded);
+	struct nvme_host_io io;
+	memset(data, ' ', padded);
+	memcpy(data, question, len_bytes);
+	int err = command_run(h, PEER_WIRE_ASK, 0, data, padded, o->timeout_ns, &io);
+	free(data);
+	if (err)
+		return err == OXE_CLOSED ? err : OXE_INDOUBT;
+	*status = (uint32_t)(io.value >> 32);
+	return answer_take(h, (uint32_t)io.value, answer) ? OXE_INDOUBT : 0;
+}
+
+int peer_ask(struct rt *rt, const struct peer_options *o, const char *question, size_t len_bytes,
+	     struct text *answer, uint32_t *status, char why[static 160])
+{
+	char name[NVME_NQN_FIELD];
+	struct nvme_host_status said;
+	struct nvme_host *h;
+	const struct nvme_host_options options = {.address = o->address,
+						  .subsystem_nqn = nvme_nqn_of_node(&o->node_id, name),
+						  .secret = o->secret,
+						  .controller_secret = o->secret,
+						  .tls_by_secret = o->tls,
+						  .lost = NVME_HOST_REPORT,
+						  .is_copy = true,
+						  .connect_timeout_ns = CONNECT_NS};
+	int err = len_bytes > PEER_QUESTION_MAX_BYTES ? OXE_TOOBIG : nvme_host_new(rt, &options, &h);
+	if (err) {
+		snprintf(why, 160, "it cannot be asked: %s", err_text(err));
+		return OXE_CLOSED;
+	}
+	err = nvme_host_wait(h, rt_now_ns(rt) + CONNECT_NS + NS_PER_S) ? OXE_CLOSED : 0;
+	if (!err)
+		err = question_put(h, o, question, len_bytes, answer, status);
+	nvme_host_status(h, &said);
+	snprintf(why, 160, "%s", *said.why ? said.why : err_text(err));
+	nvme_host_close(h);
+	return err;
+}

@@ -1,0 +1,213 @@
+/*
+ * node_reap.c: frees the space of copies that are none any more. Which those are is on record (facts.h): written by the transaction that
+ * deletes the volume, or before a copy is forgotten; nothing is ever deleted because nobody seems to know it.
+ *
+ *     on record    a view has the pool      to do
+ *     waiting      yes                      nothing: it is a copy still, or again
+ *                  no                       record that it has begun
+ *     begun        yes                      record that it has not: a copy is only added again while it has not begun (mirrored_copies.c)
+ *                  no                       delete what is there, and then the record
+ *
+ * An order that is older than the replica comes from a restored metastore, and is dropped (reap_order.h).
+ *
+ * Each node does this for the pools it has open; a pool that is away is seen to when it is back.
+ */
+#include "control/node/node_impl.h"
+#include "control/pool/reap_order.h"
+
+#include "base/log.h"
+
+#define RETRY_MIN_NS NS_PER_S
+#define RETRY_MAX_NS (30 * NS_PER_S)
+
+static int record(struct node *n, const struct fact_reap *r, char *value)
+{
+	char key[FACT_KEY_SIZE];
+	struct node_why why;
+	fact_reap_key(key, &r->pool_id, &r->volume_id);
+	return node_meta_put(n, key, value, r->revision, "a copy to be removed", &why);
+}
+
+static int copy_delete(struct node *n, const struct fact_reap *r)
+{
+	struct node_why why;
+	struct node_pool *p = pool_by_id(n, &r->pool_id);
+	int err = p ? pool_enter(p, &why) : OXE_NOTREADY;
+	if (err)
+		return err;
+	err = p->door ? replica_local_delete(p->door, &r->volume_id) : OXE_NOTREADY;
+	return pool_leave(p, err);
+}
+
+/* The table has only `begun`. OXE_DIFFERS: the record has changed since `r`. */
+static int order_read(struct node *n, const struct fact_reap *r, struct reap_order *out)
+{
+	char key[FACT_KEY_SIZE];
+	struct meta_list found;
+	struct meta *m = node_meta_enter(n);
+	if (!m)
+		return OXE_NOTREADY;
+	fact_reap_key(key, &r->pool_id, &r->volume_id);
+	int err = meta_get(m, key, &found);
+	node_meta_leave(n, err);
+	if (err)
+		return err;
+	const struct meta_entry *e = found.entries;
+	err = found.count && e->mod_revision == r->revision
+		      ? reap_order_decode(e->value, e->value_len_bytes, out)
+		      : OXE_DIFFERS;
+	meta_list_free(&found);
+	return err;
+}
+
+/* A replica that keeps nothing readable has no evidence against the order. */
+static int order_check(struct node *n, const struct fact_reap *r, const struct reap_order *order,
+		       bool *is_outdated)
+{
+	struct node_why why;
+	struct node_pool *p = pool_by_id(n, &r->pool_id);
+	int err = p ? pool_enter(p, &why) : OXE_NOTREADY;
+	if (err)
+		return err;
+	struct keepsake *kept = mem_alloc(sizeof(*kept));
+	struct view *view = mem_zalloc(sizeof(*view));
+	uint64_t revision;
+	*is_outdated = false;
+	err = pool_leave(p, keepsake_read(p->pool, &r->volume_id, kept));
+	if (!err) { /* the view second, so that it is not older than what the replica keeps */
+		err = n->views.store.get(&n->views.store, &r->volume_id, view, &revision);
+		if (!err || err == OXE_NOENT)
+			*is_outdated = reap_order_is_outdated(order, err ? 0 : view->epoch, kept);
+	} else if (err == OXE_CORRUPT) {
+		err = 0;
+	}
+	free(view);
+	free(kept);
+	return err == OXE_NOENT ? 0 : err;
+}
+
+static int order_drop(struct node *n, const struct fact_reap *r)
+{
+	int err = record(n, r, NULL);
+	if (err)
+		return err;
+	LOG_WARN("copy.reap_refused",
+		 "The metastore ordered the deletion of a replica that is newer than the order. Was the "
+		 "metastore restored from a "
+		 "backup? The replica was kept and the order dropped; see 'oxbow status'.",
+		 F_UUID("volume", &r->volume_id), F_UUID("pool", &r->pool_id));
+	node_register_kick(n); /* it is an orphan now, to be published */
+	return 0;
+}
+
+/* OXE_BUSY: it is to be looked at again. */
+static int reap_one(struct node *n, const struct fact_reap *r)
+{
+	struct reap_order order;
+	bool yes, is_outdated = false;
+	int err = view_store_has_copy(&n->views.store, &r->volume_id, &r->pool_id, &yes);
+	if (err || (yes && !r->begun))
+		return err;
+	err = order_read(n, r, &order);
+	if (!err && !yes)
+		err = order_check(n, r, &order, &is_outdated);
+	if (err)
+		return err;
+	if (is_outdated)
+		return order_drop(n, r);
+	if (yes || !r->begun) {
+		order.has_begun = !yes;
+		return record(n, r, reap_order_encode(&order));
+	}
+	err = copy_delete(n, r);
+	if (!err)
+		err = record(n, r, NULL);
+	if (!err)
+		LOG_INFO("copy.reaped", "a copy of a volume that is none any more was removed",
+			 F_UUID("volume", &r->volume_id), F_UUID("pool", &r->pool_id));
+	return err;
+}
+
+static bool is_here(const struct node *n, const struct uuid *pool_id)
+{
+	const struct node_pool *p = pool_by_id(n, pool_id);
+	return p && p->door && !p->closing;
+}
+
+/* Copied: the table may change while one is seen to. To be free()d. */
+static struct fact_reap *collect(const struct node *n, size_t *count)
+{
+	const struct fact_reap *r;
+	struct fact_reap *batch = NULL;
+	*count = 0;
+	list_for_each (r, &n->meta.facts.reaps, link) {
+		if (!is_here(n, &r->pool_id))
+			continue;
+		batch = mem_realloc(batch, (*count + 1) * sizeof(*batch));
+		batch[(*count)++] = *r;
+	}
+	return batch;
+}
+
+static bool reap_all(struct node *n)
+{
+	size_t count;
+	struct fact_reap *batch = collect(n, &count);
+	bool all_well = true;
+	for (size_t i = 0; i < count && !n->meta.leaving; i++)
+		all_well &= reap_one(n, &batch[i]) == 0;
+	free(batch);
+	return all_well;
+}
+
+/* After a pool was opened, or the metastore was: only then may there be copies that nothing names. */
+static bool publish(struct node *n)
+{
+	uint64_t kicks = n->meta.register_kicks;
+	if (!n->meta.is_known || n->published_kicks == kicks)
+		return true;
+	int err = orphans_publish(n);
+	n->published_kicks = err ? 0 : kicks;
+	return !err;
+}
+
+/* Until something changes, or what failed so often since then is to be tried again. */
+static void rest(struct node *n, uint32_t failures)
+{
+	struct rt *rt = n->options.rt;
+	if (failures)
+		waitq_wait_until(&n->reap_changed,
+				 rt_now_ns(rt) + rt_backoff_ns(rt, RETRY_MIN_NS, RETRY_MAX_NS, failures - 1));
+	else
+		waitq_wait(&n->reap_changed);
+}
+
+static void reaper_main(void *arg)
+{
+	struct node *n = arg;
+	uint32_t failures = 0; /* since something changed */
+	while (!n->meta.leaving) {
+		uint64_t kicks = n->reap_kicks;
+		bool all_well = reap_all(n);
+		all_well &= publish(n);
+		n->reap_failures = all_well ? 0 : n->reap_failures + 1;
+		failures = all_well ? 0 : failures + 1;
+		if (!n->meta.leaving && kicks == n->reap_kicks)
+			rest(n, failures);
+		if (kicks != n->reap_kicks)
+			failures = 0;
+	}
+	group_done(&n->keepers);
+}
+
+void reaper_kick(struct node *n)
+{
+	n->reap_kicks++;
+	waitq_wake_all(&n->reap_changed);
+}
+
+void reaper_start(struct node *n)
+{
+	group_add(&n->keepers, 1);
+	fiber_spawn(n->options.rt, "reaper", reaper_main, n);
+}

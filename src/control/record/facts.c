@@ -1,0 +1,678 @@
+/* facts.c: the table of what the metastore says. See facts.h. */
+#include "control/record/facts.h"
+
+#include "control/record/facts_value.h"
+
+/* ---- the table ----------------------------------------------------------------------------------------------------------- */
+
+/* What every fact begins with, but for reaps, which only have the link. */
+struct fact {
+	struct list link;
+	struct hnode by_id;
+	struct uuid id;
+};
+#define IS_FACT(type, member)                                                                                \
+	static_assert(offsetof(struct type, by_id) == offsetof(struct fact, by_id) &&                        \
+			      offsetof(struct type, member) == offsetof(struct fact, id),                    \
+		      "a fact")
+IS_FACT(fact_node, id);
+IS_FACT(fact_sign, id);
+IS_FACT(fact_pool, id);
+IS_FACT(fact_volume, id);
+IS_FACT(fact_view, volume_id);
+IS_FACT(fact_load, id);
+IS_FACT(fact_lease, volume_id);
+IS_FACT(fact_attachment, volume_id); /* of which there may be several of one id */
+
+enum fact_kind { NODE, SIGN, POOL, VOLUME, VIEW, LOAD, ATTACHMENT, LEASE, FACT_KINDS };
+
+void facts_init(struct facts *f)
+{
+	*f = (struct facts){0};
+	list_init(&f->nodes);
+	list_init(&f->signs);
+	list_init(&f->pools);
+	list_init(&f->volumes);
+	list_init(&f->views);
+	list_init(&f->loads);
+	list_init(&f->attachments);
+	list_init(&f->leases);
+	list_init(&f->arriving);
+	list_init(&f->reaps);
+}
+
+static struct list *list_of(struct facts *f, enum fact_kind kind)
+{
+	struct list *const lists[FACT_KINDS] = {&f->nodes, &f->signs, &f->pools,       &f->volumes,
+						&f->views, &f->loads, &f->attachments, &f->leases};
+	return lists[kind];
+}
+
+/* A volume and its view have one id, and hashes of their own. */
+static uint64_t hash_of(enum fact_kind kind, const struct uuid *id)
+{
+	return uuid_hash(id) ^ kind;
+}
+
+static void *fact_find(const struct facts *f, enum fact_kind kind, const struct uuid *id)
+{
+	uint64_t hash = hash_of(kind, id);
+	for (struct hnode *n = htab_first(&f->by_id, hash); n; n = htab_next(n)) {
+		struct fact *fact = container_of(n, struct fact, by_id);
+		if (uuid_equal(&fact->id, id))
+			return fact;
+	}
+	return NULL;
+}
+
+static void fact_insert(struct facts *f, enum fact_kind kind, void *new)
+{
+	struct fact *fact = new;
+	list_add_tail(list_of(f, kind), &fact->link);
+	htab_insert(&f->by_id, &fact->by_id, hash_of(kind, &fact->id));
+}
+
+/* The caller's, then. */
+static void *fact_take(struct facts *f, struct fact *fact)
+{
+	if (!fact)
+		return NULL;
+	list_del(&fact->link);
+	htab_remove(&f->by_id, &fact->by_id);
+	return fact;
+}
+
+void facts_clear(struct facts *f)
+{
+	struct fact_reap *reap;
+	for (enum fact_kind kind = NODE; kind < FACT_KINDS; kind++) {
+		struct list *list = list_of(f, kind);
+		while (!list_empty(list))
+			free(fact_take(f, list_first(list, struct fact, link)));
+	}
+	while ((reap = list_pop(&f->reaps, struct fact_reap, link)))
+		free(reap);
+	htab_free(&f->by_id);
+	facts_init(f);
+}
+
+const struct fact_node *facts_node(const struct facts *f, const struct uuid *id)
+{
+	return fact_find(f, NODE, id);
+}
+
+const struct fact_sign *facts_sign(const struct facts *f, const struct uuid *node_id)
+{
+	return fact_find(f, SIGN, node_id);
+}
+
+const struct fact_pool *facts_pool(const struct facts *f, const struct uuid *id)
+{
+	return fact_find(f, POOL, id);
+}
+
+const struct fact_volume *facts_volume(const struct facts *f, const struct uuid *id)
+{
+	return fact_find(f, VOLUME, id);
+}
+
+const struct fact_view *facts_view(const struct facts *f, const struct uuid *volume_id)
+{
+	return fact_find(f, VIEW, volume_id);
+}
+
+const struct fact_load *facts_load(const struct facts *f, const struct uuid *id)
+{
+	return fact_find(f, LOAD, id);
+}
+
+const struct fact_lease *facts_lease(const struct facts *f, const struct uuid *volume_id)
+{
+	return fact_find(f, LEASE, volume_id);
+}
+
+const struct fact_attachment *facts_attachment(const struct facts *f, const struct uuid *volume_id,
+					       const struct uuid *node_id)
+{
+	uint64_t hash = hash_of(ATTACHMENT, volume_id);
+	for (struct hnode *n = htab_first(&f->by_id, hash); n; n = htab_next(n)) {
+		const struct fact_attachment *a = container_of(n, struct fact_attachment, by_id);
+		if (uuid_equal(&a->volume_id, volume_id) && (!node_id || uuid_equal(&a->node_id, node_id)))
+			return a;
+	}
+	return NULL;
+}
+
+const struct fact_volume *facts_volume_changed(const struct facts *f, uint64_t change)
+{
+	const struct fact_volume *first = NULL;
+	for (const struct list *l = f->volumes.prev; l != &f->volumes; l = l->prev) {
+		const struct fact_volume *v = list_entry(l, struct fact_volume, link);
+		if (v->change <= change)
+			break;
+		first = v;
+	}
+	return first;
+}
+
+const struct fact_volume *facts_volume_named(const struct facts *f, const char *name)
+{
+	const struct fact_volume *v;
+	list_for_each (v, &f->volumes, link) {
+		if (strcmp(v->name, name) == 0)
+			return v;
+	}
+	return NULL;
+}
+
+const struct fact_reap *facts_reap(const struct facts *f, const struct uuid *pool_id,
+				   const struct uuid *volume_id)
+{
+	const struct fact_reap *r;
+	list_for_each (r, &f->reaps, link) {
+		if (uuid_equal(&r->pool_id, pool_id) && uuid_equal(&r->volume_id, volume_id))
+			return r;
+	}
+	return NULL;
+}
+
+bool facts_is_adopting(const struct facts *f, const struct uuid *volume_id)
+{
+	const struct fact_volume *v = facts_volume(f, volume_id);
+	return v && v->state == FACT_ADOPTING;
+}
+
+bool facts_is_silent(const struct facts *f, const struct uuid *node_id, uint64_t *since_ns)
+{
+	const struct fact_sign *sign = facts_sign(f, node_id);
+	*since_ns = sign ? sign->since_ns : f->known_ns;
+	return !sign || !sign->is_there;
+}
+
+/* ---- a volume's own ----------------------------------------------------------------------------------------------------------- */
+
+void fact_home_set(struct fact_volume *v, const struct uuid *node_id)
+{
+	if (uuid_equal(&v->home_id, node_id))
+		return;
+	v->leaving_id = v->home_id;
+	v->home_id = *node_id;
+}
+
+void fact_deed_add(struct fact_volume *v, const struct fact_deed *deed)
+{
+	if (v->deed_count == FACT_DEEDS_MAX) {
+		v->deed_count--;
+		memmove(v->deeds, v->deeds + 1, v->deed_count * sizeof(*deed));
+	}
+	v->deeds[v->deed_count++] = *deed;
+}
+
+static bool placed_find(const struct fact_volume *v, const struct uuid *pool_id, uint32_t *i)
+{
+	for (*i = 0; *i < v->placed_count; ++*i) {
+		if (uuid_equal(&v->placed[*i], pool_id))
+			return true;
+	}
+	return false;
+}
+
+bool fact_is_placed(const struct fact_volume *v, const struct uuid *pool_id)
+{
+	uint32_t i;
+	return placed_find(v, pool_id, &i);
+}
+
+void fact_place(struct fact_volume *v, const struct uuid *pool_id, uint64_t now_ns)
+{
+	assert(v->placed_count < VIEW_REPLICAS_MAX);
+	v->placed_ns[v->placed_count] = now_ns;
+	v->placed[v->placed_count++] = *pool_id;
+}
+
+void fact_unplace(struct fact_volume *v, const struct uuid *pool_id)
+{
+	uint32_t i;
+	if (!placed_find(v, pool_id, &i))
+		return;
+	for (v->placed_count--; i < v->placed_count; i++) {
+		v->placed[i] = v->placed[i + 1];
+		v->placed_ns[i] = v->placed_ns[i + 1];
+	}
+}
+
+/* ---- what volumes take of others ----------------------------------------------------------------------------------------------- */
+
+/* Of what there is of it: record, view, both or neither. */
+struct share {
+	struct uuid home_id, pools[2 * VIEW_REPLICAS_MAX];
+	uint64_t size_bytes;
+	uint32_t count;
+	bool is_arriving;
+};
+
+static bool share_has(const struct share *s, const struct uuid *pool_id)
+{
+	for (uint32_t i = 0; i < s->count; i++) {
+		if (uuid_equal(&s->pools[i], pool_id))
+			return true;
+	}
+	return false;
+}
+
+static void share_of(const struct fact_volume *v, const struct fact_view *view, struct share *out)
+{
+	out->home_id = v->home_id;
+	out->size_bytes = v->size_bytes;
+	out->count = 0;
+	out->is_arriving = false;
+	for (uint32_t i = 0; view && i < view->count; i++) {
+		out->pools[out->count++] = view->pools[i];
+		out->is_arriving |= (view->roles[i] == VIEW_JOINING || view->is_new[i]) &&
+				    fact_is_placed(v, &view->pools[i]);
+	}
+	for (uint32_t i = 0; i < v->placed_count; i++) {
+		if (share_has(out, &v->placed[i]))
+			continue;
+		out->pools[out->count++] = v->placed[i];
+		out->is_arriving = true;
+	}
+}
+
+/* One without a load is made when it gets one, and goes with it. */
+static void load_change(struct facts *f, const struct uuid *id, uint64_t promised_bytes, uint32_t homes,
+			bool more)
+{
+	struct fact_load *load = fact_find(f, LOAD, id);
+	if (!load) {
+		load = mem_zalloc(sizeof(*load));
+		load->id = *id;
+		fact_insert(f, LOAD, load);
+	}
+	load->promised_bytes += more ? promised_bytes : -promised_bytes;
+	load->homes += more ? homes : -homes;
+	if (!load->promised_bytes && !load->homes)
+		free(fact_take(f, (struct fact *)load));
+}
+
+static void share_count(struct facts *f, const struct share *s, bool more)
+{
+	load_change(f, &s->home_id, 0, 1, more);
+	for (uint32_t i = 0; i < s->count; i++)
+		load_change(f, &s->pools[i], s->size_bytes, 0, more);
+}
+
+static void share_take(struct facts *f, const struct uuid *volume_id, struct share *was)
+{
+	struct fact_volume *v = fact_find(f, VOLUME, volume_id);
+	was->count = 0;
+	if (!v)
+		return;
+	share_of(v, facts_view(f, volume_id), was);
+	share_count(f, was, false);
+	list_del(&v->arriving);
+}
+
+/* Once its record or view has changed, which makes it the last of all. */
+static void share_give(struct facts *f, const struct uuid *volume_id, const struct share *was)
+{
+	struct fact_volume *v = fact_find(f, VOLUME, volume_id);
+	struct share is = {.count = 0};
+	f->changes++;
+	if (v) {
+		share_of(v, facts_view(f, volume_id), &is);
+		share_count(f, &is, true);
+		if (is.is_arriving)
+			list_add_tail(&f->arriving, &v->arriving);
+		v->change = f->changes;
+		list_del(&v->link);
+		list_add_tail(&f->volumes, &v->link);
+	}
+	for (uint32_t i = 0; i < was->count; i++) {
+		if (!share_has(&is, &was->pools[i]))
+			f->change_of_room = f->changes;
+	}
+}
+
+/* ---- since when ---------------------------------------------------------------------------------------------------------------- */
+
+/* A copy that begins to join again and again, and never gets there, has been absent for all those pauses together. */
+static void role_date(struct fact_view *is, uint32_t i, const struct fact_view *was, uint32_t k,
+		      uint64_t now_ns)
+{
+	is->is_new[i] &= was->is_new[k];
+	if (is->roles[i] == was->roles[k]) {
+		is->since_ns[i] = was->since_ns[k];
+		is->absent_ns[i] = was->absent_ns[k];
+	} else if (is->roles[i] == VIEW_JOINING && was->roles[k] == VIEW_ABSENT) {
+		is->absent_ns[i] = now_ns - was->since_ns[k];
+	} else if (is->roles[i] == VIEW_ABSENT) {
+		is->since_ns[i] -= was->absent_ns[k];
+	}
+}
+
+/* A fact takes the place of another: what is as it was has been so all the while. `was` may be NULL. */
+static void view_date(struct fact_view *is, const struct fact_view *was, uint64_t now_ns)
+{
+	for (uint32_t i = 0; i < is->count; i++) {
+		is->since_ns[i] = now_ns;
+		is->is_new[i] = was && is->roles[i] == VIEW_ABSENT;
+		for (uint32_t k = 0; was && k < was->count; k++) {
+			if (uuid_equal(&was->pools[k], &is->pools[i]))
+				role_date(is, i, was, k, now_ns);
+		}
+	}
+}
+
+static void volume_date(struct fact_volume *is, const struct fact_volume *was, uint64_t now_ns)
+{
+	uint32_t k;
+	is->home_ns = was && uuid_equal(&was->home_id, &is->home_id) ? was->home_ns : now_ns;
+	for (uint32_t i = 0; i < is->placed_count; i++)
+		is->placed_ns[i] = was && placed_find(was, &is->placed[i], &k) ? was->placed_ns[k] : now_ns;
+}
+
+/* A node that is silent in both tables has been all the while; a sign that was there when the table was read last ended since. */
+static void signs_carry(struct facts *f, struct facts *from, uint64_t now_ns)
+{
+	struct fact_sign *was, *next;
+	list_for_each_safe (was, next, &f->signs, link) {
+		if (facts_sign(from, &was->id))
+			continue;
+		fact_take(f, (struct fact *)was);
+		if (was->is_there)
+			was->since_ns = now_ns;
+		was->is_there = false;
+		was->revision = 0;
+		fact_insert(from, SIGN, was);
+	}
+}
+
+void facts_take(struct facts *f, struct facts *from, uint64_t now_ns)
+{
+	struct fact_view *view;
+	struct fact_volume *volume;
+	list_for_each (view, &from->views, link)
+		view_date(view, facts_view(f, &view->volume_id), now_ns);
+	list_for_each (volume, &from->volumes, link)
+		volume_date(volume, facts_volume(f, &volume->id), now_ns);
+	signs_carry(f, from, now_ns);
+	from->known_ns = f->known_ns ? f->known_ns : now_ns;
+	uint64_t changes = f->changes + from->changes + 1;
+	facts_clear(f);
+	f->changes = f->change_of_all = f->change_of_room = changes;
+	for (enum fact_kind kind = NODE; kind < FACT_KINDS; kind++)
+		list_splice_tail(list_of(f, kind), list_of(from, kind));
+	list_splice_tail(&f->arriving, &from->arriving);
+	list_splice_tail(&f->reaps, &from->reaps);
+	f->by_id = from->by_id;
+	f->leader_id = from->leader_id;
+	f->leader_revision = from->leader_revision;
+	f->leader_lease = from->leader_lease;
+	f->known_ns = from->known_ns;
+	f->has_format = from->has_format;
+	facts_init(from);
+}
+
+/* ---- one entry -------------------------------------------------------------------------------------------------------------- */
+
+static int view_read(const struct meta_entry *e, struct fact_view *out)
+{
+	struct view *v = mem_zalloc(sizeof(*v));
+	int err = view_decode(e->value, e->value_len_bytes, v);
+	if (!err && !uuid_equal(&v->volume_id, &out->volume_id))
+		err = OXE_CORRUPT;
+	if (!err) {
+		out->engine_id = v->engine_id;
+		out->epoch = v->epoch;
+		out->count = v->replica_count;
+	}
+	for (uint32_t i = 0; !err && i < v->replica_count; i++) {
+		out->pools[i] = v->replicas[i].pool_id;
+		out->roles[i] = v->replicas[i].role;
+	}
+	free(v);
+	return err;
+}
+
+static int view_apply(struct facts *f, const struct meta_entry *e, const struct uuid *id, uint64_t now_ns)
+{
+	struct share share;
+	share_take(f, id, &share);
+	struct fact_view *was = fact_take(f, fact_find(f, VIEW, id)), *is = NULL;
+	int err = 0;
+	if (!e->deleted) {
+		is = mem_zalloc(sizeof(*is));
+		is->volume_id = *id;
+		is->revision = e->mod_revision;
+		err = view_read(e, is);
+		view_date(is, was, now_ns);
+	}
+	free(was);
+	if (err)
+		free(is);
+	else if (is)
+		fact_insert(f, VIEW, is);
+	share_give(f, id, &share);
+	return err;
+}
+
+static int volume_apply(struct facts *f, const struct meta_entry *e, const struct uuid *id,
+			const struct js *o, uint64_t now_ns)
+{
+	struct share share;
+	share_take(f, id, &share);
+	struct fact_volume *was = fact_take(f, fact_find(f, VOLUME, id)), *is = NULL;
+	int err = 0;
+	if (o) {
+		is = mem_zalloc(sizeof(*is));
+		list_init(&is->arriving);
+		is->id = *id;
+		is->revision = e->mod_revision;
+		err = fact_volume_decode(o, is);
+		volume_date(is, was, now_ns);
+	}
+	free(was);
+	if (err)
+		free(is);
+	else if (is)
+		fact_insert(f, VOLUME, is);
+	share_give(f, id, &share);
+	return err;
+}
+
+static void all_changed(struct facts *f)
+{
+	f->change_of_all = ++f->changes;
+}
+
+static int node_apply(struct facts *f, const struct meta_entry *e, const struct uuid *id, const struct js *o)
+{
+	all_changed(f);
+	free(fact_take(f, fact_find(f, NODE, id)));
+	if (!o)
+		return 0;
+	struct fact_node *is = mem_zalloc(sizeof(*is));
+	is->id = *id;
+	is->revision = e->mod_revision;
+	int err = fact_node_decode(o, is);
+	if (err)
+		free(is);
+	else
+		fact_insert(f, NODE, is);
+	return err;
+}
+
+/* How full it is matters to whoever looks for room, and to nobody else. */
+static bool is_same_but_fuller(const struct fact_pool *was, const struct fact_pool *is)
+{
+	return uuid_equal(&was->node_id, &is->node_id) && was->is_open == is->is_open &&
+	       was->is_evacuating == is->is_evacuating && was->is_damaged == is->is_damaged &&
+	       was->size_bytes == is->size_bytes && strcmp(was->tags, is->tags) == 0;
+}
+
+static int pool_apply(struct facts *f, const struct meta_entry *e, const struct uuid *id, const struct js *o)
+{
+	struct fact_pool *was = fact_take(f, fact_find(f, POOL, id)), *is = NULL;
+	int err = 0;
+	if (o) {
+		is = mem_zalloc(sizeof(*is));
+		is->id = *id;
+		is->revision = e->mod_revision;
+		err = fact_pool_decode(o, is);
+	}
+	if (!err && was && is && is_same_but_fuller(was, is))
+		f->change_of_room = ++f->changes;
+	else
+		all_changed(f);
+	free(was);
+	if (err)
+		free(is);
+	else if (is)
+		fact_insert(f, POOL, is);
+	return err;
+}
+
+/* It stays in the table when it has ended: since when is what matters then. */
+static void sign_apply(struct facts *f, const struct meta_entry *e, const struct uuid *id, uint64_t now_ns)
+{
+	struct fact_sign *sign = fact_find(f, SIGN, id);
+	if (!sign && e->deleted)
+		return;
+	if (!sign) {
+		sign = mem_zalloc(sizeof(*sign));
+		sign->id = *id;
+		fact_insert(f, SIGN, sign);
+	}
+	if (sign->is_there == e->deleted) {
+		sign->since_ns = now_ns;
+		all_changed(f);
+	}
+	sign->is_there = !e->deleted;
+	sign->revision = e->deleted ? 0 : e->mod_revision;
+	sign->lease = e->lease;
+}
+
+static int leader_apply(struct facts *f, const struct meta_entry *e, const struct js *o)
+{
+	all_changed(f);
+	f->leader_id = (struct uuid){0};
+	f->leader_revision = o ? e->mod_revision : 0;
+	f->leader_lease = o ? e->lease : 0;
+	return o ? fact_leader_decode(o, &f->leader_id) : 0;
+}
+
+static int reap_apply(struct facts *f, const struct meta_entry *e, const char *rest, const struct js *o)
+{
+	struct uuid pool_id, volume_id;
+	if (fact_pair_parse(rest, &pool_id, &volume_id))
+		return OXE_CORRUPT;
+	struct fact_reap *r = (struct fact_reap *)(uintptr_t)facts_reap(f, &pool_id, &volume_id);
+	if (r)
+		list_del(&r->link);
+	free(r);
+	if (!o)
+		return 0;
+	r = mem_zalloc(sizeof(*r));
+	list_init(&r->link);
+	r->pool_id = pool_id;
+	r->volume_id = volume_id;
+	r->revision = e->mod_revision;
+	r->begun = js_true(js_get(o, "begun"));
+	list_add_tail(&f->reaps, &r->link);
+	return 0;
+}
+
+static int attachment_apply(struct facts *f, const struct meta_entry *e, const char *rest, const struct js *o)
+{
+	struct uuid volume_id, node_id;
+	if (fact_pair_parse(rest, &volume_id, &node_id))
+		return OXE_CORRUPT;
+	free(fact_take(f, (struct fact *)(uintptr_t)facts_attachment(f, &volume_id, &node_id)));
+	if (!o)
+		return 0;
+	struct fact_attachment *is = mem_zalloc(sizeof(*is));
+	is->volume_id = volume_id;
+	is->node_id = node_id;
+	is->revision = e->mod_revision;
+	int err = fact_attachment_decode(o, is);
+	if (err)
+		free(is);
+	else
+		fact_insert(f, ATTACHMENT, is);
+	return err;
+}
+
+/* Unlike other records, one that cannot be read leaves the last that could: forgetting it would admit every host. */
+static int lease_apply(struct facts *f, const struct meta_entry *e, const struct uuid *id, const struct js *o)
+{
+	struct fact_lease *is = fact_find(f, LEASE, id);
+	struct lease decoded;
+	if (e->deleted) {
+		free(fact_take(f, (struct fact *)is));
+		return 0;
+	}
+	int err = o ? lease_decode(o, &decoded) : OXE_CORRUPT;
+	if (err)
+		return err;
+	if (!is) {
+		is = mem_zalloc(sizeof(*is));
+		is->volume_id = *id;
+		fact_insert(f, LEASE, is);
+	}
+	is->revision = e->mod_revision;
+	is->lease = decoded;
+	return 0;
+}
+
+/* `o`: the record; NULL: there is none any more. */
+static int record_apply(struct facts *f, const struct meta_entry *e, const struct js *o, uint64_t now_ns)
+{
+	struct uuid id;
+	const char *rest, *slash = strchr(e->key, '/');
+	if (strcmp(e->key, "format") == 0)
+		f->has_format = o != NULL;
+	else if (strcmp(e->key, "leader") == 0)
+		return leader_apply(f, e, o);
+	else if ((rest = fact_key_after(e->key, "reap/")))
+		return reap_apply(f, e, rest, o);
+	else if ((rest = fact_key_after(e->key, "attachment/")))
+		return attachment_apply(f, e, rest, o);
+	else if (!slash || uuid_parse(slash + 1, &id) != 0)
+		return 0;
+	else if (fact_key_after(e->key, "node/"))
+		return node_apply(f, e, &id, o);
+	else if (fact_key_after(e->key, "pool/"))
+		return pool_apply(f, e, &id, o);
+	else if (fact_key_after(e->key, "volume/"))
+		return volume_apply(f, e, &id, o, now_ns);
+	else if (fact_key_after(e->key, "lease/"))
+		return lease_apply(f, e, &id, o);
+	else if (fact_key_after(e->key, "alive/"))
+		sign_apply(f, e, &id, now_ns);
+	return 0;
+}
+
+static bool is_record(const char *key)
+{
+	static const char *const kinds[] = {"reap/",   "attachment/", "node/", "pool/",
+					    "volume/", "alive/",      "lease/"};
+	bool is = strcmp(key, "format") == 0 || strcmp(key, "leader") == 0;
+	for (size_t i = 0; i < ARRAY_COUNT(kinds); i++)
+		is |= fact_key_after(key, kinds[i]) != NULL;
+	return is;
+}
+
+int facts_apply(struct facts *f, const struct meta_entry *e, uint64_t now_ns)
+{
+	struct uuid id;
+	struct js *o = NULL;
+	const char *volume = fact_key_after(e->key, "view/");
+	if (volume)
+		return uuid_parse(volume, &id) == 0 ? view_apply(f, e, &id, now_ns) : 0;
+	if (!is_record(e->key))
+		return 0;
+	int err = e->deleted ? 0 : fact_record_parse(e, &o), err_applied = record_apply(f, e, o, now_ns);
+	js_free(o);
+	return err ? err : err_applied;
+}

@@ -1,0 +1,273 @@
+/*
+ * facts.h: what the metastore says of nodes, pools and mirrored volumes, as a table in memory that follows it.
+ *
+ *     key                    value                                                         written by
+ *     format                 {"format": 1}                                                 whoever comes first
+ *     node/NODE              {"format", "name", "addresses": [...], "zone", "duty", "ask_key"}  that node, when they change; duty: people
+ *     alive/NODE             {"format", "node", "lease"}, under that lease                 that node: it lives
+ *     leader                 the same                                                      whose manager acts (control/manager)
+ *     pool/POOL              {"format", "name", "node", "is_open", "size_bytes",           the node that has it; tags, evacuating: people
+ *                             "free_bytes", "has_volumes", "is_damaged", "tags",
+ *                             "is_evacuating"}
+ *     volume/VOLUME          {"format", "name", "size_bytes", "block_size_bytes",          create, rename, grow, move, delete;
+ *                             "home", "state", "created_wall_ns", "limits",                home, placed, deeds: also the manager
+ *                             "replicas", "spread", "locality", "tags", "placed", "deeds",
+ *                             "homes_lost", "leaving"; of clones "origin", "origin_snapshot", "is_flat";
+ *                             of adopted ones "first_pool"}
+ *     name/NAME              {"format", "volume"}                                          with the volume, in one transaction
+ *     view/VOLUME            as view.h says, in bytes                                      the volume's engine
+ *     note/VOLUME/KIND       bytes (pool_note_kind by number)                              its frontends
+ *     number/N               {"format", "node"}                                            the node that has this number (node_paths.c)
+ *     reap/POOL/VOLUME       {"format", "begun"}                                           a copy that is none any more, and whose
+ *                                                                                          space is to be freed by who has the pool open
+ *     attachment/VOLUME/NODE {"format", "volume", "is_exclusive"}                          people: that host is to have it as a disk
+ *     lease/VOLUME           {"format", "serial", "generation", "holders"}                 node_lease.c: which hosts may write
+ *
+ * NODE, POOL and VOLUME are uuids. A record of another format is refused: what it is of is not served, and not changed, by this program.
+ *
+ * `placed` is where a volume with a wish is to have its copies; its home makes the view follow (mirrored_place.c). Without one it is empty,
+ * and the view alone says where they are.
+ *
+ * Values come from outside and are checked. The table is a picture that may be a moment old: whoever changes something compares with
+ * the revision it saw, and the metastore decides. Since when something is so is counted on the clock of the table's owner, from when
+ * it heard of it.
+ *
+ *   who owns memory   the table owns its facts; pointers to them are good until the next facts_apply, facts_take, or suspension
+ *   which reactor     one; nothing here suspends
+ */
+#ifndef OXBOW_CONTROL_NODE_FACTS_H
+#define OXBOW_CONTROL_NODE_FACTS_H
+
+#include "base/htab.h"
+#include "base/list.h"
+#include "control/meta/meta.h"
+#include "data/export/engine.h"
+#include "control/record/lease.h"
+#include "control/record/wish.h"
+#include "data/mirror/view.h"
+
+#define FACT_FORMAT	   1
+#define FACT_TEXT_MAX	   128 /* with the NUL: a node's name, an address, a zone */
+#define FACT_ADDRESSES_MAX 4
+
+struct fact_node {
+	struct list link;
+	struct hnode by_id;
+	struct uuid id;
+	uint64_t revision;
+	char name[FACT_TEXT_MAX], zone[FACT_TEXT_MAX];	   /* zone "": it is one of its own */
+	char addresses[FACT_ADDRESSES_MAX][FACT_TEXT_MAX]; /* of its copies' service */
+	uint32_t address_count;
+	enum node_duty duty;
+	/* Shown to it by whoever asks it (node_elsewhere.c); nil: it cannot be asked yet. */
+	struct uuid ask_key;
+	struct uuid boot_id;
+	bool enforces_leases; /* 0.1.0 does not */
+	bool is_restarting;   /* it stopped on request, and has not started again */
+};
+
+/* Of a node: that it lives, or lived. */
+struct fact_sign {
+	struct list link;
+	struct hnode by_id;
+	struct uuid id;
+	uint64_t revision;
+	bool is_there;
+	uint64_t lease, since_ns;
+};
+
+struct fact_pool {
+	struct list link;
+	struct hnode by_id;
+	struct uuid id, node_id;
+	uint64_t revision;
+	bool is_open, is_evacuating;
+	bool is_damaged;  /* part of its list of volumes is lost: nothing new can be made in it */
+	bool has_volumes; /* that are in it alone; true as long as nobody knows */
+	uint64_t size_bytes, free_bytes; /* as they were when it mattered last */
+	char name[POOL_NAME_MAX + 1], tags[TAGS_SIZE];
+};
+
+enum fact_state { FACT_CREATING, FACT_LIVE, FACT_DELETING, FACT_ADOPTING };
+const char *fact_state_name(enum fact_state state); /* "creating" ... */
+
+/* What was done with a volume lately, and why. */
+enum fact_deed_kind {
+	DEED_HOME_ASKED,   /* another home: a person said so */
+	DEED_HOME_SILENT,  /* the one before did not live */
+	DEED_HOME_DRAINED, /* and this one was to be left alone */
+	DEED_COPY_MISSING, /* a copy more: there were fewer than wanted */
+	DEED_COPY_MOVED,   /* in place of one that is to leave its pool */
+	DEED_COPY_LOCAL,   /* on the home */
+	DEED_COPY_SURPLUS, /* a copy less */
+	DEED_COPY_ASKED,   /* in another pool: a person said so */
+	DEED_KINDS
+};
+
+struct fact_deed {
+	uint64_t wall_ns;
+	enum fact_deed_kind kind;
+	struct uuid id, from_id; /* of nodes, or pools; from: nil if there was none */
+};
+#define FACT_DEEDS_MAX 6u /* the newest last; the oldest goes */
+
+struct fact_volume {
+	struct list link;
+	struct hnode by_id;
+	struct uuid id, home_id;
+	struct list arriving;	/* on facts.arriving */
+	uint64_t change;	/* of its record or its view (facts.changes) */
+	struct uuid leaving_id; /* the home before, until it has let go; nil: there is none */
+	uint64_t revision, size_bytes, created_wall_ns;
+	uint32_t lba_bytes;
+	uint64_t home_ns;    /* since when that is its home */
+	uint32_t homes_lost; /* in a row, none of them for long */
+	enum fact_state state;
+	char name[POOL_NAME_MAX + 1];
+	char first_pool[POOL_NAME_MAX + 1]; /* it was a volume of that pool alone; "": it never was */
+	struct uuid origin_volume_id, origin_layer_id; /* of a clone: the snapshot it began as; else nil */
+	bool is_flat;				       /* it is to need nothing of its origin */
+	struct engine_limits limits;
+	struct volume_wish wish;
+	uint32_t placed_count, deed_count;
+	struct uuid placed[VIEW_REPLICAS_MAX];
+	uint64_t placed_ns[VIEW_REPLICAS_MAX]; /* since when */
+	struct fact_deed deeds[FACT_DEEDS_MAX];
+};
+
+/* What is worth knowing of a view without being its engine. */
+struct fact_view {
+	struct list link;
+	struct hnode by_id;
+	struct uuid volume_id, engine_id;
+	uint64_t revision, epoch;
+	uint32_t count;
+	struct uuid pools[VIEW_REPLICAS_MAX];
+	enum view_role roles[VIEW_REPLICAS_MAX];
+	uint64_t since_ns[VIEW_REPLICAS_MAX];  /* it has this role; if absent, had it not tried to join */
+	uint64_t absent_ns[VIEW_REPLICAS_MAX]; /* of one that joins: for how long it was, before */
+	bool is_new[VIEW_REPLICAS_MAX];	       /* it was seen to be added, and has not begun to join */
+};
+
+/* What all volumes take of a pool, or of a node. */
+struct fact_load {
+	struct list link;
+	struct hnode by_id;
+	struct uuid id;
+	uint64_t
+		promised_bytes; /* of a pool: the sizes of those that have a copy there, or are to have one */
+	uint32_t homes;		/* of a node */
+};
+
+struct fact_reap {
+	struct list link;
+	struct uuid pool_id, volume_id;
+	uint64_t revision;
+	bool begun; /* the copy may be gone already */
+};
+
+/* A volume that a node's host is to have as a disk (node_attachments.c). */
+struct fact_attachment {
+	struct list link;
+	struct hnode by_id;
+	struct uuid volume_id, node_id;
+	uint64_t revision;
+	char volume[FACT_TEXT_MAX]; /* VOLUME or POOL/VOLUME, as it was called then */
+	bool is_exclusive;
+};
+
+struct fact_lease {
+	struct list link;
+	struct hnode by_id;
+	struct uuid volume_id;
+	uint64_t revision;
+	struct lease lease;
+};
+
+struct facts {
+	struct list nodes, signs, pools, volumes, views, loads, reaps, leases,
+		attachments; /* volumes: what changed last is last */
+	struct list
+		arriving; /* volumes that are to have a copy somewhere, and have none there that is up to date */
+	struct htab by_id; /* of all but reaps */
+	/* Changes are counted, so that who has seen the table need not look at all of it again: a volume has its last one in `change`, and those
+	 * below concern every volume, and whoever found no room in a pool. */
+	uint64_t changes, change_of_all, change_of_room;
+	struct uuid leader_id;				  /* nil: there is none */
+	uint64_t leader_revision, leader_lease, known_ns; /* known: since when there is a table at all */
+	bool has_format;
+};
+
+void facts_init(struct facts *f);
+void facts_clear(struct facts *f);
+/* All of `from`, which is empty afterwards, in place of what there was. What is still so has been so since it was heard of first. */
+void facts_take(struct facts *f, struct facts *from, uint64_t now_ns);
+/* One entry of a list or a watch. OXE_CORRUPT, OXE_VERSION: its value is not understood, and what was known of it is forgotten. Keys that
+ * mean nothing here are passed over. */
+OX_CHECKED int facts_apply(struct facts *f, const struct meta_entry *entry, uint64_t now_ns);
+
+/* NULL: there is none. */
+const struct fact_node *facts_node(const struct facts *f, const struct uuid *id);
+const struct fact_sign *facts_sign(const struct facts *f, const struct uuid *node_id);
+const struct fact_pool *facts_pool(const struct facts *f, const struct uuid *id);
+const struct fact_volume *facts_volume(const struct facts *f, const struct uuid *id);
+const struct fact_volume *facts_volume_named(const struct facts *f, const char *name);
+const struct fact_view *facts_view(const struct facts *f, const struct uuid *volume_id);
+const struct fact_load *facts_load(const struct facts *f, const struct uuid *pool_or_node_id);
+const struct fact_reap *facts_reap(const struct facts *f, const struct uuid *pool_id,
+				   const struct uuid *volume_id);
+const struct fact_lease *facts_lease(const struct facts *f, const struct uuid *volume_id);
+/* node_id NULL: to be attached anywhere. */
+const struct fact_attachment *facts_attachment(const struct facts *f, const struct uuid *volume_id,
+					       const struct uuid *node_id);
+/* The first of facts.volumes after whose change there are only others that changed after `change`; NULL: none did. */
+const struct fact_volume *facts_volume_changed(const struct facts *f, uint64_t change);
+/* It was a volume of one pool, and is not quite a mirrored one yet (mirrored_adopt.c). */
+bool facts_is_adopting(const struct facts *f, const struct uuid *volume_id);
+/* False: it lives. True, and since when there has been no sign of it. */
+bool facts_is_silent(const struct facts *f, const struct uuid *node_id, uint64_t *since_ns);
+
+/* Another node is to serve it. */
+void fact_home_set(struct fact_volume *volume, const struct uuid *node_id);
+/* Remember that it was done; `wall_ns` is for people. */
+void fact_deed_add(struct fact_volume *volume, const struct fact_deed *deed);
+/* Is it to have a copy there? */
+bool fact_is_placed(const struct fact_volume *volume, const struct uuid *pool_id);
+/* As the last, of fewer than VIEW_REPLICAS_MAX; and the opposite, which keeps the order. */
+void fact_place(struct fact_volume *v, const struct uuid *pool_id, uint64_t now_ns);
+void fact_unplace(struct fact_volume *v, const struct uuid *pool_id);
+
+#define FACT_KEY_SIZE 160 /* with the NUL */
+
+/* Whose affair a record is, by its key. */
+enum fact_scope {
+	FACT_OF_ALL,	/* pools, nodes ... */
+	FACT_OF_VOLUME, /* *volume_id's own */
+	FACT_OF_NOBODY	/* signs of life, and what is only looked up */
+};
+enum fact_scope fact_scope(const char *key, struct uuid *volume_id);
+bool fact_is_attachment(const char *key);
+
+void fact_key(char key[FACT_KEY_SIZE], const char *kind, const struct uuid *id);
+void fact_name_key(char key[FACT_KEY_SIZE], const char *name);
+void fact_reap_key(char key[FACT_KEY_SIZE], const struct uuid *pool_id, const struct uuid *volume_id);
+void fact_attachment_key(char key[FACT_KEY_SIZE], const struct uuid *volume_id, const struct uuid *node_id);
+void fact_note_key(char key[FACT_KEY_SIZE], const struct uuid *volume_id, unsigned kind);
+
+/* Values, to be free()d; their length is that of the text. */
+char *fact_format_value(void);
+char *fact_node_value(const struct fact_node *node);
+char *fact_sign_value(const struct uuid *node_id, uint64_t lease); /* of alive/ and leader */
+char *fact_pool_value(const struct fact_pool *pool);
+char *fact_volume_value(const struct fact_volume *volume);
+char *fact_name_value(const struct uuid *volume_id);
+char *fact_lease_value(const struct lease *lease);
+char *fact_reap_value(bool begun);
+char *fact_attachment_value(const struct fact_attachment *attachment);
+
+/* Which of the small numbers is whose; not in the table. */
+void fact_number_key(char key[FACT_KEY_SIZE], uint32_t number);
+char *fact_number_value(const struct uuid *node_id);
+OX_CHECKED int fact_number_decode(const struct meta_entry *entry, uint32_t *number, struct uuid *node_id);
+
+#endif

@@ -1,0 +1,383 @@
+/* facts_value.c: records of the metastore, to and from JSON. See facts.h. */
+#include "control/record/facts_value.h"
+
+#include "control/record/limits.h"
+
+/* ---- out ------------------------------------------------------------------------------------------------------------ */
+
+static struct js *record_begin(void)
+{
+	struct js *o = js_object();
+	js_set_u64(o, "format", FACT_FORMAT);
+	return o;
+}
+
+static char *record_end(struct js *o)
+{
+	char *text = js_print(o, false);
+	js_free(o);
+	return text;
+}
+
+char *fact_format_value(void)
+{
+	return record_end(record_begin());
+}
+
+char *fact_node_value(const struct fact_node *node)
+{
+	struct js *o = record_begin(), *addresses = js_array();
+	js_set_text(o, "name", node->name);
+	for (uint32_t i = 0; i < node->address_count; i++)
+		js_push_text(addresses, node->addresses[i]);
+	js_set(o, "addresses", addresses);
+	js_set_text(o, "zone", node->zone);
+	js_set_text(o, "duty", node_duty_name(node->duty));
+	js_set_uuid(o, "ask_key", &node->ask_key);
+	js_set_uuid(o, "boot", &node->boot_id);
+	js_set_bool(o, "enforces_leases", node->enforces_leases);
+	js_set_bool(o, "is_restarting", node->is_restarting);
+	return record_end(o);
+}
+
+char *fact_sign_value(const struct uuid *node_id, uint64_t lease)
+{
+	struct js *o = record_begin();
+	js_set_uuid(o, "node", node_id);
+	js_set_u64(o, "lease", lease);
+	return record_end(o);
+}
+
+char *fact_pool_value(const struct fact_pool *pool)
+{
+	struct js *o = record_begin();
+	js_set_text(o, "name", pool->name);
+	js_set_uuid(o, "node", &pool->node_id);
+	js_set_bool(o, "is_open", pool->is_open);
+	js_set_u64(o, "size_bytes", pool->size_bytes);
+	js_set_u64(o, "free_bytes", pool->free_bytes);
+	js_set_bool(o, "has_volumes", pool->has_volumes);
+	js_set_bool(o, "is_damaged", pool->is_damaged);
+	js_set_text(o, "tags", pool->tags);
+	js_set_bool(o, "is_evacuating", pool->is_evacuating);
+	return record_end(o);
+}
+
+static const char *const state_names[] = {"creating", "live", "deleting", "adopting"};
+
+const char *fact_state_name(enum fact_state state)
+{
+	return state_names[state];
+}
+
+static const char *const deed_names[DEED_KINDS] = {"home-asked",   "home-silent", "home-drained",
+						   "copy-missing", "copy-moved",  "copy-local",
+						   "copy-surplus", "copy-asked"};
+
+static struct js *deed_value(const struct fact_deed *d)
+{
+	struct js *o = js_object();
+	js_set_u64(o, "wall_ns", d->wall_ns);
+	js_set_text(o, "did", deed_names[d->kind]);
+	js_set_uuid(o, "id", &d->id);
+	js_set_uuid(o, "from", &d->from_id);
+	return o;
+}
+
+static void wish_add(struct js *o, const struct fact_volume *v)
+{
+	struct js *placed = js_array();
+	char text[UUID_TEXT_LEN + 1];
+	js_set_u64(o, "replicas", v->wish.replicas);
+	js_set_text(o, "spread", wish_spread_name(v->wish.spread));
+	js_set_text(o, "locality", wish_locality_name(v->wish.locality));
+	js_set_text(o, "tags", v->wish.tags);
+	for (uint32_t i = 0; i < v->placed_count; i++)
+		js_push_text(placed, uuid_format(&v->placed[i], text));
+	js_set(o, "placed", placed);
+}
+
+char *fact_volume_value(const struct fact_volume *v)
+{
+	struct js *o = record_begin(), *deeds = js_array();
+	js_set_text(o, "name", v->name);
+	js_set_u64(o, "size_bytes", v->size_bytes);
+	js_set_u64(o, "block_size_bytes", v->lba_bytes);
+	js_set_uuid(o, "home", &v->home_id);
+	if (!uuid_is_nil(&v->leaving_id))
+		js_set_uuid(o, "leaving", &v->leaving_id);
+	js_set_text(o, "state", fact_state_name(v->state));
+	js_set_u64(o, "created_wall_ns", v->created_wall_ns);
+	if (engine_limits_any(&v->limits))
+		js_set(o, "limits", limits_show(&v->limits));
+	if (v->wish.replicas)
+		wish_add(o, v);
+	if (*v->first_pool)
+		js_set_text(o, "first_pool", v->first_pool);
+	if (!uuid_is_nil(&v->origin_layer_id)) {
+		js_set_uuid(o, "origin", &v->origin_volume_id);
+		js_set_uuid(o, "origin_snapshot", &v->origin_layer_id);
+		js_set_bool(o, "is_flat", v->is_flat);
+	}
+	for (uint32_t i = 0; i < v->deed_count; i++)
+		js_push(deeds, deed_value(&v->deeds[i]));
+	js_set(o, "deeds", deeds);
+	js_set_u64(o, "homes_lost", v->homes_lost);
+	return record_end(o);
+}
+
+char *fact_name_value(const struct uuid *volume_id)
+{
+	struct js *o = record_begin();
+	js_set_uuid(o, "volume", volume_id);
+	return record_end(o);
+}
+
+char *fact_reap_value(bool begun)
+{
+	struct js *o = record_begin();
+	js_set_bool(o, "begun", begun);
+	return record_end(o);
+}
+
+char *fact_attachment_value(const struct fact_attachment *a)
+{
+	struct js *o = record_begin();
+	js_set_text(o, "volume", a->volume);
+	js_set_bool(o, "is_exclusive", a->is_exclusive);
+	return record_end(o);
+}
+
+char *fact_lease_value(const struct lease *lease)
+{
+	struct js *o = record_begin();
+	lease_encode(lease, o);
+	return record_end(o);
+}
+
+char *fact_number_value(const struct uuid *node_id)
+{
+	struct js *o = record_begin();
+	js_set_uuid(o, "node", node_id);
+	return record_end(o);
+}
+
+/* ---- in --------------------------------------------------------------------------------------------------------------- */
+
+static int uuid_text(const struct js *value, struct uuid *out)
+{
+	const char *text = js_text(value);
+	return text && uuid_parse(text, out) == 0 && !uuid_is_nil(out) ? 0 : OXE_CORRUPT;
+}
+
+static int uuid_member(const struct js *o, const char *key, struct uuid *out)
+{
+	return uuid_text(js_get(o, key), out);
+}
+
+static int text_member(const struct js *o, const char *key, char *out, size_t size_bytes)
+{
+	const char *text = js_text(js_get(o, key));
+	if (!text || strlen(text) >= size_bytes)
+		return OXE_CORRUPT;
+	memcpy(out, text, strlen(text) + 1);
+	return 0;
+}
+
+static int name_member(const struct js *o, char out[POOL_NAME_MAX + 1])
+{
+	int err = text_member(o, "name", out, POOL_NAME_MAX + 1);
+	return err || pool_name_check(out) ? OXE_CORRUPT : 0;
+}
+
+static int tags_member(const struct js *o, char out[TAGS_SIZE])
+{
+	int err = text_member(o, "tags", out, TAGS_SIZE);
+	return err || tags_check(out) ? OXE_CORRUPT : 0;
+}
+
+int fact_record_parse(const struct meta_entry *e, struct js **out)
+{
+	char why[120];
+	uint64_t format;
+	*out = NULL;
+	if (js_parse(e->value, e->value_len_bytes, out, why, sizeof(why)) != 0)
+		return OXE_CORRUPT;
+	int err = js_u64(js_get(*out, "format"), &format) ? 0 : OXE_CORRUPT;
+	if (!err && format != FACT_FORMAT)
+		err = OXE_VERSION;
+	if (err) {
+		js_free(*out);
+		*out = NULL;
+	}
+	return err;
+}
+
+int fact_number_decode(const struct meta_entry *e, uint32_t *number, struct uuid *node_id)
+{
+	struct js *o;
+	char key[FACT_KEY_SIZE];
+	*number = 0;
+	for (const char *p = e->key + strcspn(e->key, "/") + 1; *p >= '0' && *p <= '9' && *number < 1000; p++)
+		*number = *number * 10 + (uint32_t)(*p - '0');
+	fact_number_key(key, *number);
+	if (strcmp(key, e->key) != 0)
+		return OXE_CORRUPT;
+	int err = fact_record_parse(e, &o);
+	if (!err)
+		err = uuid_member(o, "node", node_id);
+	js_free(o);
+	return err;
+}
+
+int fact_node_decode(const struct js *o, struct fact_node *n)
+{
+	const struct js *addresses = js_get(o, "addresses");
+	const char *duty = js_text(js_get(o, "duty"));
+	if (text_member(o, "name", n->name, sizeof(n->name)) || !*n->name || !js_is_array(addresses) ||
+	    text_member(o, "zone", n->zone, sizeof(n->zone)) || !duty || node_duty_parse(duty, &n->duty))
+		return OXE_CORRUPT;
+	if (!js_is_null(js_get(o, "ask_key")) && uuid_member(o, "ask_key", &n->ask_key))
+		return OXE_CORRUPT;
+	if (!js_is_null(js_get(o, "boot")) && uuid_member(o, "boot", &n->boot_id))
+		return OXE_CORRUPT;
+	n->enforces_leases = js_true(js_get(o, "enforces_leases"));
+	n->is_restarting = js_true(js_get(o, "is_restarting"));
+	for (size_t i = 0; i < js_length(addresses) && n->address_count < FACT_ADDRESSES_MAX; i++) {
+		const char *text = js_text(js_at(addresses, i));
+		if (!text || strlen(text) >= FACT_TEXT_MAX)
+			return OXE_CORRUPT;
+		memcpy(n->addresses[n->address_count++], text, strlen(text) + 1);
+	}
+	return 0;
+}
+
+int fact_attachment_decode(const struct js *o, struct fact_attachment *a)
+{
+	a->is_exclusive = js_true(js_get(o, "is_exclusive"));
+	return text_member(o, "volume", a->volume, sizeof(a->volume));
+}
+
+int fact_leader_decode(const struct js *o, struct uuid *node_id)
+{
+	return uuid_member(o, "node", node_id);
+}
+
+int fact_pool_decode(const struct js *o, struct fact_pool *p)
+{
+	int err = name_member(o, p->name);
+	if (!err)
+		err = uuid_member(o, "node", &p->node_id);
+	if (!err)
+		err = tags_member(o, p->tags);
+	if (err || !js_u64(js_get(o, "size_bytes"), &p->size_bytes) ||
+	    !js_u64(js_get(o, "free_bytes"), &p->free_bytes))
+		return OXE_CORRUPT;
+	p->is_open = js_true(js_get(o, "is_open"));
+	p->has_volumes =
+		!js_get(o, "has_volumes") || js_true(js_get(o, "has_volumes")); /* old ones do not say */
+	p->is_damaged = js_true(js_get(o, "is_damaged"));
+	p->is_evacuating = js_true(js_get(o, "is_evacuating"));
+	return 0;
+}
+
+static int state_member(const struct js *o, enum fact_state *out)
+{
+	const char *text = js_text(js_get(o, "state"));
+	for (unsigned i = 0; text && i < ARRAY_COUNT(state_names); i++) {
+		if (strcmp(text, state_names[i]) == 0) {
+			*out = (enum fact_state)i;
+			return 0;
+		}
+	}
+	return OXE_CORRUPT;
+}
+
+static int placed_member(const struct js *o, struct fact_volume *v)
+{
+	const struct js *placed = js_get(o, "placed");
+	if (!js_is_array(placed) || js_length(placed) == 0 || js_length(placed) > VIEW_REPLICAS_MAX)
+		return OXE_CORRUPT;
+	for (size_t i = 0; i < js_length(placed); i++) {
+		struct uuid id;
+		if (uuid_text(js_at(placed, i), &id) || fact_is_placed(v, &id))
+			return OXE_CORRUPT;
+		v->placed[v->placed_count++] = id;
+	}
+	return 0;
+}
+
+/* Copies that are placed by hand have no wish. */
+static int wish_decode(const struct js *o, struct fact_volume *v)
+{
+	struct volume_wish *w = &v->wish;
+	uint64_t replicas;
+	const char *spread = js_text(js_get(o, "spread")), *locality = js_text(js_get(o, "locality"));
+	if (!js_get(o, "replicas"))
+		return 0;
+	if (!js_u64(js_get(o, "replicas"), &replicas) || replicas < 1 || replicas > VIEW_REPLICAS_MAX ||
+	    !spread || wish_spread_parse(spread, &w->spread) || !locality ||
+	    wish_locality_parse(locality, &w->locality) || tags_member(o, w->tags))
+		return OXE_CORRUPT;
+	w->replicas = (uint32_t)replicas;
+	return placed_member(o, v);
+}
+
+/* They are for people: one that a later version added is passed over. */
+static void deeds_decode(const struct js *o, struct fact_volume *v)
+{
+	const struct js *deeds = js_get(o, "deeds");
+	for (size_t i = 0; i < js_length(deeds) && v->deed_count < FACT_DEEDS_MAX; i++) {
+		const struct js *one = js_at(deeds, i);
+		const char *did = js_text(js_get(one, "did"));
+		struct fact_deed d = {0};
+		while (did && d.kind < DEED_KINDS && strcmp(did, deed_names[d.kind]) != 0)
+			d.kind++;
+		(void)!uuid_member(one, "from", &d.from_id);
+		if (did && d.kind < DEED_KINDS && js_u64(js_get(one, "wall_ns"), &d.wall_ns) &&
+		    uuid_member(one, "id", &d.id) == 0)
+			v->deeds[v->deed_count++] = d;
+	}
+}
+
+/* Only a clone has one. */
+static int origin_decode(const struct js *o, struct fact_volume *v)
+{
+	if (!js_get(o, "origin"))
+		return 0;
+	int err = uuid_member(o, "origin", &v->origin_volume_id);
+	if (!err)
+		err = uuid_member(o, "origin_snapshot", &v->origin_layer_id);
+	v->is_flat = js_true(js_get(o, "is_flat"));
+	return err;
+}
+
+int fact_volume_decode(const struct js *o, struct fact_volume *v)
+{
+	uint64_t lba_bytes, homes_lost = 0;
+	int err = name_member(o, v->name);
+	if (!err)
+		err = uuid_member(o, "home", &v->home_id);
+	if (!err && js_get(o, "leaving"))
+		err = uuid_member(o, "leaving", &v->leaving_id);
+	if (!err)
+		err = state_member(o, &v->state);
+	if (!err)
+		err = wish_decode(o, v);
+	if (!err)
+		err = origin_decode(o, v);
+	if (!err && js_get(o, "first_pool"))
+		err = text_member(o, "first_pool", v->first_pool, sizeof(v->first_pool));
+	if (err)
+		return err;
+	if (!js_u64(js_get(o, "size_bytes"), &v->size_bytes) ||
+	    !js_u64(js_get(o, "block_size_bytes"), &lba_bytes) || (lba_bytes != 512 && lba_bytes != 4096) ||
+	    !js_u64(js_get(o, "created_wall_ns"), &v->created_wall_ns) || v->size_bytes < VOLUME_SIZE_MIN ||
+	    v->size_bytes > VOLUME_SIZE_MAX || !u64_is_aligned(v->size_bytes, POOL_BLOCK_BYTES))
+		return OXE_CORRUPT;
+	v->lba_bytes = (uint32_t)lba_bytes;
+	(void)!js_u64(js_get(o, "homes_lost"), &homes_lost);
+	v->homes_lost = (uint32_t)u64_min(homes_lost, 1000);
+	deeds_decode(o, v);
+	return limits_read(js_get(o, "limits"), &v->limits);
+}

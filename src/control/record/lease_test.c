@@ -1,0 +1,182 @@
+/* lease_test.c: the rules of a lease, without a node. */
+#include "control/record/lease.h"
+
+#include "base/test.h"
+
+#define NONE_STALE 0u
+#define ALL_STALE  UINT32_MAX
+
+static const struct uuid nil;
+
+static struct uuid id_of(unsigned number)
+{
+	return number ? (struct uuid){{0x11, 0x22, 0x33, 0x44, 0x55, [15] = (uint8_t)number}} : nil;
+}
+
+/* The token, or nil with *err set. Node and claim by number; 0: none. */
+static struct uuid ask(struct lease *l, struct lease_request request, unsigned node, unsigned claim,
+		       uint32_t stale, int *err)
+{
+	static unsigned draws;
+	uint32_t index;
+	request.holder.node_id = id_of(node);
+	request.holder.claim = id_of(claim);
+	*err = lease_acquire(l, &request, stale, id_of(++draws % 200 + 1), &index);
+	return *err ? nil : l->holders[index].token;
+}
+
+static struct uuid take(struct lease *l, unsigned node, unsigned claim, uint32_t stale)
+{
+	int err;
+	struct uuid token = ask(l, (struct lease_request){0}, node, claim, stale, &err);
+	CHECK_OK(err);
+	return token;
+}
+
+static int refusal(struct lease *l, struct lease_request request, unsigned node, unsigned claim)
+{
+	int err;
+	uint64_t serial = l->serial;
+	ask(l, request, node, claim, NONE_STALE, &err);
+	CHECK_EQ(l->serial, serial);
+	return err;
+}
+
+static void release(struct lease *l, enum lease_end how, unsigned number)
+{
+	struct uuid id = id_of(number);
+	lease_release(l, how, &id, id_of(250));
+}
+
+TEST(an_exclusive_holder_keeps_everybody_else_out_and_asking_again_changes_nothing)
+{
+	struct lease l = {0};
+	CHECK_OK(lease_check(&l, &nil));
+	struct uuid token = take(&l, 1, 11, NONE_STALE), again = take(&l, 1, 11, NONE_STALE);
+	CHECK(uuid_equal(&token, &again));
+	CHECK_EQ(l.serial, 1);
+	CHECK_OK(lease_check(&l, &token));
+	CHECK_ERR(lease_check(&l, &nil), OXE_BUSY);
+	CHECK_ERR(refusal(&l, (struct lease_request){0}, 2, 12), OXE_BUSY);
+	CHECK_ERR(refusal(&l, (struct lease_request){0}, 1, 13), OXE_BUSY);
+	CHECK_ERR(refusal(&l, (struct lease_request){.is_shared = true}, 2, 12), OXE_BUSY);
+}
+
+TEST(a_displaced_generation_stays_refused_after_its_successor_has_left)
+{
+	struct lease l = {0};
+	struct uuid old = take(&l, 1, 11, NONE_STALE), next = take(&l, 2, 12, ALL_STALE);
+	CHECK_ERR(lease_check(&l, &old), OXE_REVOKED);
+	release(&l, LEASE_DETACHED, 11);
+	CHECK_OK(lease_check(&l, &next));
+	release(&l, LEASE_DETACHED, 12);
+	CHECK_OK(lease_check(&l, &nil));
+	CHECK_ERR(lease_check(&l, &old), OXE_REVOKED);
+	CHECK_ERR(refusal(&l, (struct lease_request){.holder.token = old}, 1, 11), OXE_REVOKED);
+	struct uuid anew = take(&l, 1, 13, NONE_STALE);
+	CHECK_EQ(lease_token_generation(&anew), 3);
+	CHECK_ERR(lease_check(&l, &old), OXE_REVOKED);
+}
+
+TEST(a_token_is_not_confirmed_for_another_node)
+{
+	struct lease l = {0};
+	const struct lease_request confirm = {.holder.token = take(&l, 1, 11, NONE_STALE)};
+	CHECK_OK(refusal(&l, confirm, 1, 11));
+	CHECK_ERR(refusal(&l, confirm, 2, 11), OXE_REVOKED);
+}
+
+TEST(shared_holders_admit_each_other_up_to_the_limit_and_block_an_exclusive_one)
+{
+	const struct lease_request shared = {.is_shared = true};
+	struct lease l = {0};
+	int err;
+	for (unsigned i = 1; i <= LEASE_HOLDERS_MAX; i++)
+		ask(&l, shared, i, 10 + i, ALL_STALE, &err);
+	CHECK_EQ(l.count, LEASE_HOLDERS_MAX);
+	CHECK_OK(lease_check(&l, &nil));
+	CHECK_ERR(refusal(&l, shared, 9, 19), OXE_TOOBIG);
+	ask(&l, shared, 9, 19, 1u, &err);
+	CHECK_OK(err);
+	ask(&l, (struct lease_request){0}, 10, 20, ALL_STALE << 1, &err);
+	CHECK_ERR(err, OXE_BUSY);
+	take(&l, 10, 20, ALL_STALE);
+	CHECK(l.count == 1 && lease_is_exclusive(&l));
+}
+
+TEST(a_reservation_goes_to_a_host_of_its_node_and_is_not_released_from_under_it)
+{
+	struct lease l = {0};
+	take(&l, 1, 0, NONE_STALE);
+	CHECK_ERR(refusal(&l, (struct lease_request){0}, 2, 12), OXE_BUSY);
+	release(&l, LEASE_UNRESERVED, 1);
+	CHECK_EQ(l.count, 0);
+	take(&l, 1, 0, NONE_STALE);
+	struct uuid token = take(&l, 1, 11, NONE_STALE);
+	release(&l, LEASE_UNRESERVED, 1);
+	CHECK_OK(lease_check(&l, &token));
+}
+
+TEST(an_assigned_node_keeps_the_lease_between_attachments_under_a_new_generation)
+{
+	struct lease l = {0};
+	int err;
+	ask(&l, (struct lease_request){.holder.is_assigned = true}, 1, 0, NONE_STALE, &err);
+	struct uuid first = take(&l, 1, 11, NONE_STALE);
+	release(&l, LEASE_DETACHED, 11);
+	release(&l, LEASE_UNRESERVED, 1);
+	CHECK_ERR(lease_check(&l, &first), OXE_REVOKED);
+	CHECK_ERR(refusal(&l, (struct lease_request){0}, 2, 12), OXE_BUSY);
+	struct uuid second = take(&l, 1, 13, NONE_STALE);
+	release(&l, LEASE_UNASSIGNED, 1);
+	release(&l, LEASE_REVOKED, 2);
+	CHECK_OK(lease_check(&l, &second));
+	release(&l, LEASE_DETACHED, 13);
+	CHECK_EQ(l.count, 0);
+}
+
+TEST(a_token_that_is_newer_than_the_record_waits_until_its_host_confirms_it)
+{
+	struct lease l = {0};
+	int err;
+	struct uuid old = take(&l, 1, 11, NONE_STALE);
+	struct lease restored = l, lost = {0};
+	struct uuid next = take(&l, 2, 12, ALL_STALE);
+	CHECK_OK(lease_check(&lost, &next));
+	CHECK_ERR(lease_check(&restored, &next), OXE_NOTREADY);
+	ask(&restored, (struct lease_request){.holder.token = next}, 2, 12, NONE_STALE, &err);
+	CHECK_OK(err);
+	CHECK_OK(lease_check(&restored, &next));
+	CHECK_ERR(lease_check(&restored, &old), OXE_REVOKED);
+}
+
+TEST(a_record_reads_back_and_one_that_breaks_the_rules_is_refused)
+{
+	struct lease l = {0}, read;
+	struct uuid token = take(&l, 1, 11, NONE_STALE);
+	for (unsigned damage = 0; damage < 3; damage++) {
+		struct lease written = l;
+		struct js *o = js_object();
+		if (damage == 1)
+			written.generation = 0;
+		if (damage == 2)
+			written.holders[written.count++] = written.holders[0];
+		lease_encode(&written, o);
+		CHECK_ERR(lease_decode(o, &read), damage ? OXE_CORRUPT : 0);
+		CHECK(damage || (read.serial == l.serial && lease_holder_of(&read, &token)));
+		js_free(o);
+	}
+}
+
+TEST(only_a_whole_suffix_is_a_token)
+{
+	struct uuid token;
+	CHECK_EQ(lease_token_split("db:lease:00000102-0000-4000-8000-000000000000", &token), 2);
+	CHECK_EQ(lease_token_generation(&token), 258);
+	const char *const others[] = {"", "db", "db:lease:", ":lease:00000102-0000-4000-8000-000000000000",
+				      "db:lease:00000102-0000-4000-8000-00000000000x"};
+	for (size_t i = 0; i < ARRAY_COUNT(others); i++) {
+		CHECK_EQ(lease_token_split(others[i], &token), strlen(others[i]));
+		CHECK(uuid_is_nil(&token));
+	}
+}

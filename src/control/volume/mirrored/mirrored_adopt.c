@@ -1,0 +1,255 @@
+/*
+ * mirrored_adopt.c: a volume of one pool becomes a mirrored one, where it lies and under its clients. Nothing is copied: it is its own first copy,
+ * with its id, its snapshots, its limits, its list of hosts and its reservation, and it is still found as POOL/VOLUME.
+ *
+ *        on record    in the pool    served by
+ *     0  nothing      "db"           the pool
+ *     1  adopting     "db"           the pool      whoever asked has written the record, with a view of that one member
+ *     2  adopting     "~copy-ID"     a mirror      its keeper (node_mirror.c) has started one, and led the clients over
+ *     3  live         "~copy-ID"     a mirror      and has taken its notes to the metastore
+ *
+ * After a crash the keeper goes on from what it finds. Before 3 it gets no other copy and no other home, and nothing is asked of its engine: at 1 a
+ * daemon that starts without its metastore serves the pool's volume as ever. Should that have been deleted then, or made unfit, the record goes again.
+ */
+#include "control/volume/mirrored/mirrored.h"
+
+#include "base/log.h"
+#include "control/volume/node_find.h"
+#include "data/frontend/nvmf/nvmf_reservation.h"
+
+#define START_NS (3 * NS_PER_S) /* for a mirror to serve. Clients go on meanwhile */
+
+/* ---- what can be mirrored ---------------------------------------------------------------------------------------------------- */
+
+struct chain {
+	struct id_list layers; /* of its own, that the head stands on; by age */
+	size_t matched;
+	char stray[POOL_NAME_MAX + 1]; /* the oldest snapshot that is none of them */
+};
+
+static bool chain_add(void *ctx, const struct layer_info *l)
+{
+	struct chain *c = ctx;
+	if (!l->is_origins)
+		id_push(&c->layers, &l->id);
+	return true;
+}
+
+static bool chain_match(void *ctx, const struct snapshot_info *s)
+{
+	struct chain *c = ctx;
+	if (c->matched < c->layers.count && uuid_equal(&s->id, &c->layers.ids[c->matched++]))
+		return true;
+	memcpy(c->stray, s->name, sizeof(c->stray));
+	return false;
+}
+
+/* Copies are filled with a chain: what a revert has left beside it would be in none of them. */
+static int chain_check(const struct pool *pool, const struct volume_info *v, struct node_why *why)
+{
+	struct chain c = {0};
+	int err = volume_chain(pool, &v->id, chain_add, &c);
+	snapshot_walk(pool, &v->id, chain_match, &c);
+	free(c.layers.ids);
+	if (err || c.layers.count == v->snapshot_count)
+		return why_failed(why, err, "cannot mirror \"%s\"", v->name);
+	why_set(why, OXE_BUSY, "\"%s\" was reverted to before its snapshot \"%s\", which no copy could have",
+		v->name, c.stray);
+	why_hint(why, "delete that snapshot first; 'oxbow volume clone' keeps what it holds");
+	return OXE_BUSY;
+}
+
+static int notes_check(struct pool *pool, const struct uuid *id)
+{
+	uint8_t note[POOL_NOTE_BYTES_MAX];
+	uint32_t len_bytes;
+	int err = 0;
+	for (unsigned kind = 0; (!err || err == OXE_NOENT) && kind < KEEPSAKE_NOTE; kind++)
+		err = pool_note_get(pool, id, kind, note, &len_bytes);
+	explicit_bzero(note, sizeof(note));
+	return err == OXE_NOENT ? 0 : err;
+}
+
+/* Notes first: reading them waits for what was asked of the pool before. OXE_NOENT, OXE_BUSY, OXE_CORRUPT: it is unfit. */
+static int fitness_check(struct pool *pool, const struct uuid *id, struct node_why *why)
+{
+	struct volume_info v;
+	struct pool_stats stats;
+	int err = notes_check(pool, id);
+	pool_stats(pool, &stats);
+	if (!err)
+		err = stats.catalog_damaged ? OXE_CORRUPT : volume_get(pool, id, &v);
+	if (err)
+		return why_failed(why, err, "the volume cannot be mirrored");
+	if (v.snapshot_count > MIRROR_SNAPSHOTS_MAX)
+		return why_set(why, OXE_BUSY, "\"%s\" has %u snapshots, and a mirrored volume %u at most",
+			       v.name, v.snapshot_count, MIRROR_SNAPSHOTS_MAX);
+	return chain_check(pool, &v, why);
+}
+
+/* ---- from 0 to 1 ------------------------------------------------------------------------------------------------------------- */
+
+static struct fact_volume record_of(struct node *n, const struct found *from, const struct volume_wish *wish)
+{
+	struct fact_volume f = {.id = from->volume.id,
+				.home_id = n->id,
+				.size_bytes = from->volume.size_bytes,
+				.lba_bytes = from->volume.lba_bytes,
+				.state = FACT_ADOPTING,
+				.created_wall_ns = from->volume.created_wall_ns,
+				.wish = *wish,
+				.placed = {from->p->id},
+				.placed_count = wish->replicas > 0};
+	memcpy(f.name, from->volume.name, sizeof(f.name));
+	memcpy(f.first_pool, from->p->name, sizeof(f.first_pool));
+	engines_limit_get(n->options.engines, &f.id, &f.limits);
+	return f;
+}
+
+static int record_write(struct node *n, const struct found *from, const struct volume_wish *wish,
+			struct node_why *why)
+{
+	if (!from->p->has_limits)
+		return why_set(why, OXE_NOTREADY, "the pool \"%s\" is still being opened", from->p->name);
+	if (from->p->identity.hold != POOL_HOLD_NONE) {
+		why_set(why, OXE_BUSY, "%s", from->p->condition.message);
+		why_hint(why, "%s", from->p->condition.hint);
+		return OXE_BUSY;
+	}
+	const struct fact_volume f = record_of(n, from, wish);
+	struct view *view = mem_zalloc(sizeof(*view));
+	*view = (struct view){.volume_id = f.id, .epoch = 1, .replica_count = 1};
+	view->replicas[0] = (struct view_replica){.pool_id = from->p->id, .role = VIEW_MEMBER};
+	int err = mirrored_record_create(n, &f, view, NULL, why);
+	free(view);
+	if (!err)
+		LOG_INFO("volume.adopting", "a volume of one pool is to be a mirrored one",
+			 F_UUID("volume", &f.id), F_STR("volume_name", f.name), F_UUID("pool", &from->p->id));
+	return err;
+}
+
+int mirrored_adopt(struct node *n, const char *ref, const struct volume_wish *wish, struct uuid *id,
+		   struct node_why *why)
+{
+	struct found from;
+	int err = n->meta.is_known ? volume_enter(n, ref, &from, why) : node_meta_away(n, why);
+	if (err)
+		return err;
+	*id = from.volume.id;
+	err = fitness_check(from.p->pool, id, why);
+	if (!err)
+		err = mirrored_name_is_free(n, from.volume.name, id, why);
+	if (!err)
+		err = mirrored_reaps_are_over(n, id, why);
+	if (!err)
+		err = record_write(n, &from, wish, why);
+	pool_leave(from.p, err);
+	return err ? err : mirrored_serve_wait(n, id, why);
+}
+
+/* ---- from 1 to 2 ------------------------------------------------------------------------------------------------------------- */
+
+int mirrored_adopted_pool_enter(struct node *n, const struct uuid *volume_id, struct node_pool **out,
+				struct node_why *why)
+{
+	const struct fact_view *view = facts_view(&n->meta.facts, volume_id);
+	*out = view ? pool_by_id(n, &view->pools[0]) : NULL;
+	return *out ? pool_enter(*out, why) : why_set(why, OXE_NOTREADY, "its pool is not here");
+}
+
+static int clients_lead_over(struct mirrored *v, const struct fact_volume *f, struct pool *pool,
+			     struct node_why *why)
+{
+	struct node *n = v->node;
+	struct engine_mirror_options served;
+	char copy_name[POOL_NAME_MAX + 1];
+	int err = mirrored_engine_new(v, f, &served);
+	if (!err)
+		err = mirror_wait(served.mirror, rt_now_ns(n->options.rt) + START_NS);
+	if (!err)
+		err = engines_adopt(n->options.engines, &served, pool, way_copy_name(&v->id, copy_name));
+	return why_failed(why, mirrored_engine_keep(v, f, served.mirror, err), "its engine does not start");
+}
+
+/* ---- from 2 to 3 ------------------------------------------------------------------------------------------------------------- */
+
+/* A pool's volume may lose its reservation with its machine's power, and a mirrored one does not. What cannot be read stays so. */
+static void reservation_unbind(const struct node *n, uint8_t *note, uint32_t *len_bytes)
+{
+	struct nvmf_reservation r;
+	if (nvmf_reservation_note_decode(note, *len_bytes, &n->options.boot_id, &r) == 0)
+		*len_bytes = nvmf_reservation_encode(&r, &(struct uuid){0}, note);
+}
+
+static int note_take(struct mirrored *v, struct pool *pool, enum pool_note_kind kind)
+{
+	uint8_t note[POOL_NOTE_BYTES_MAX];
+	uint32_t len_bytes = 0;
+	int err = pool_note_get(pool, &v->id, kind, note, &len_bytes);
+	if (!err && kind == POOL_NOTE_RESERVATION)
+		reservation_unbind(v->node, note, &len_bytes);
+	if (!err || err == OXE_NOENT)
+		err = mirrored_note_put(v->node, &v->id, kind, note, len_bytes);
+	explicit_bzero(note, sizeof(note));
+	return err;
+}
+
+static int notes_take(struct mirrored *v, struct pool *pool, struct node_why *why)
+{
+	int err = 0;
+	fmutex_lock(&v->node->access); /* a change of the list may have begun in the pool */
+	for (unsigned kind = 0; !err && kind < KEEPSAKE_NOTE; kind++)
+		err = note_take(v, pool, kind);
+	fmutex_unlock(&v->node->access);
+	return why_failed(why, err, "its list of hosts and its reservation cannot be put on record");
+}
+
+static int edit_live(struct fact_volume *f, const void *arg, struct node_why *why)
+{
+	(void)arg;
+	(void)why;
+	f->state = f->state == FACT_ADOPTING ? FACT_LIVE : f->state;
+	return 0;
+}
+
+/* ---- the keeper's step -------------------------------------------------------------------------------------------------------- */
+
+static int give_up(struct mirrored *v, const struct fact_volume *f, struct node_why *why)
+{
+	int err = mirrored_erase(v->node, f);
+	if (!err)
+		LOG_WARN("volume.not_adopted", why->message, F_UUID("volume", &v->id),
+			 F_STR("volume_name", f->name));
+	return err;
+}
+
+static bool is_a_copy(const struct pool *pool, const struct uuid *id)
+{
+	struct volume_info info;
+	return volume_get_any(pool, id, &info) == 0 && way_name_is_copy(info.name);
+}
+
+static int go_on(struct mirrored *v, const struct fact_volume *f, struct pool *pool, struct node_why *why)
+{
+	int err = is_a_copy(pool, &v->id) ? 0 : fitness_check(pool, &v->id, why);
+	if (err == OXE_NOENT || err == OXE_BUSY || err == OXE_CORRUPT)
+		return give_up(v, f, why);
+	if (!err && !v->mirror)
+		err = clients_lead_over(v, f, pool, why);
+	if (!err)
+		err = notes_take(v, pool, why);
+	if (!err)
+		err = mirrored_record_edit(v->node, &v->id, edit_live, NULL, why);
+	if (!err)
+		LOG_INFO("volume.adopted", "a volume of one pool is a mirrored one now",
+			 F_UUID("volume", &v->id), F_STR("volume_name", f->name));
+	return err;
+}
+
+int mirrored_adopt_step(struct mirrored *v, const struct fact_volume *known, struct node_why *why)
+{
+	const struct fact_volume f = *known; /* the table may change while we wait */
+	struct node_pool *p;
+	int err = mirrored_adopted_pool_enter(v->node, &v->id, &p, why);
+	return err ? err : pool_leave(p, go_on(v, &f, p->pool, why));
+}

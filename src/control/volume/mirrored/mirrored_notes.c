@@ -1,0 +1,105 @@
+/*
+ * mirrored_notes.c: the notes of mirrored volumes, as a pool keeps those of its own: who may connect, reservations. They are in the metastore, so that
+ * whoever serves the volume next knows them. Who is away from the metastore can neither read nor change one: OXE_NOTREADY.
+ *
+ * Those of a volume that is being adopted (mirrored_adopt.c) are read from its pool, and not changed.
+ */
+#include "control/volume/mirrored/mirrored.h"
+
+struct note {
+	char key[FACT_KEY_SIZE];
+	struct meta_list found;
+};
+
+static int note_read(struct node *n, const struct uuid *volume_id, enum pool_note_kind kind, struct note *out)
+{
+	struct meta *m = node_meta_enter(n);
+	if (!m)
+		return OXE_NOTREADY;
+	fact_note_key(out->key, volume_id, kind);
+	int err = meta_get(m, out->key, &out->found);
+	node_meta_leave(n, err);
+	return err == OXE_FAILED || err == OXE_BUSY ? OXE_NOTREADY : err;
+}
+
+static int note_from_pool(struct node *n, const struct uuid *volume_id, enum pool_note_kind kind, void *data,
+			  uint32_t *len_bytes)
+{
+	struct node_pool *p;
+	struct node_why why;
+	int err = mirrored_adopted_pool_enter(n, volume_id, &p, &why);
+	return err ? OXE_NOTREADY : pool_leave(p, pool_note_get(p->pool, volume_id, kind, data, len_bytes));
+}
+
+int node_note_get(struct node *n, const struct uuid *volume_id, enum pool_note_kind kind, void *data,
+		  uint32_t *len_bytes)
+{
+	struct note note;
+	if (facts_is_adopting(&n->meta.facts, volume_id))
+		return note_from_pool(n, volume_id, kind, data, len_bytes);
+	int err = note_read(n, volume_id, kind, &note);
+	if (err)
+		return err;
+	err = !note.found.count						    ? OXE_NOENT
+	      : note.found.entries[0].value_len_bytes > POOL_NOTE_BYTES_MAX ? OXE_CORRUPT
+									    : 0;
+	if (!err) {
+		*len_bytes = (uint32_t)note.found.entries[0].value_len_bytes;
+		memcpy(data, note.found.entries[0].value, *len_bytes);
+	}
+	meta_list_free(&note.found);
+	return err;
+}
+
+/* Compared with what was there when it was asked: of two who write at once one does, and the other says so. */
+int mirrored_note_put(struct node *n, const struct uuid *volume_id, enum pool_note_kind kind,
+		      const void *data, uint32_t len_bytes)
+{
+	struct note note;
+	struct node_why why;
+	if (len_bytes > POOL_NOTE_BYTES_MAX || kind >= POOL_NOTE_KINDS)
+		return OXE_INVAL;
+	int err = note_read(n, volume_id, kind, &note);
+	if (err)
+		return err;
+	const struct meta_compare compare = {
+		.key = note.key, .mod_revision = note.found.count ? note.found.entries[0].mod_revision : 0};
+	const struct meta_write write = {
+		.key = note.key, .value = data, .value_len_bytes = len_bytes, .is_delete = len_bytes == 0};
+	const struct meta_txn txn = {
+		.compares = &compare, .compare_count = 1, .writes = &write, .write_count = 1};
+	if (len_bytes || note.found.count)
+		err = node_meta_commit(n, &txn, "a note", &why);
+	meta_list_free(&note.found);
+	return err;
+}
+
+int node_note_set(struct node *n, const struct uuid *volume_id, enum pool_note_kind kind, const void *data,
+		  uint32_t len_bytes)
+{
+	int err = facts_is_adopting(&n->meta.facts, volume_id)
+			  ? OXE_NOTREADY
+			  : mirrored_note_put(n, volume_id, kind, data, len_bytes);
+	struct mirrored *v = mirrored_find(n, volume_id);
+	if (!err && v && v->mirror && kind < KEEPSAKE_NOTE)
+		mirror_keep(v->mirror, kind, data, len_bytes);
+	return err;
+}
+
+static int note_keep(struct mirrored *v, enum pool_note_kind kind)
+{
+	uint8_t data[POOL_NOTE_BYTES_MAX];
+	uint32_t len_bytes = 0;
+	int err = node_note_get(v->node, &v->id, kind, data, &len_bytes);
+	if (!err || err == OXE_NOENT)
+		mirror_keep(v->mirror, kind, data, err ? 0 : len_bytes);
+	return err == OXE_NOENT ? 0 : err;
+}
+
+bool mirrored_notes_keep(struct mirrored *v)
+{
+	int err = 0;
+	for (unsigned kind = 0; !err && kind < KEEPSAKE_NOTE; kind++)
+		err = note_keep(v, kind);
+	return !err;
+}

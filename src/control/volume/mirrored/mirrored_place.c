@@ -1,0 +1,120 @@
+/*
+ * mirrored_place.c: the copies of a volume with a wish come to be where its record places them (facts.h): the manager has decided, and its home
+ * carries it out, one copy at a time.
+ *
+ *     placed     a copy     to do
+ *     no         yes        give it up, once as many placed ones as are wanted, or all, are members that answer; an absent one also if the view is full.
+ *                           Never a damaged one that may have what the members cannot read
+ *     yes        no         add it: it is filled, and becomes a member
+ *     yes        yes        if it was about to be given up, add it again: that takes back the order to remove it
+ *
+ * The engine carries out such an order when it can, which may be never. So it is waited for in a fiber of its own, which ends when the engine does.
+ */
+#include "control/volume/mirrored/mirrored.h"
+
+#include "base/log.h"
+
+#define RETRY_MIN_NS NS_PER_S
+#define RETRY_MAX_NS (30 * NS_PER_S)
+
+const struct mirror_copy_status *mirrored_copy_in(const struct mirror_status *s, const struct uuid *pool_id)
+{
+	for (uint32_t i = 0; i < s->copy_count; i++) {
+		if (uuid_equal(&s->copies[i].pool_id, pool_id))
+			return &s->copies[i];
+	}
+	return NULL;
+}
+
+static bool has_enough(const struct fact_volume *f, const struct mirror_status *s)
+{
+	uint32_t members = 0;
+	for (uint32_t i = 0; i < f->placed_count; i++) {
+		const struct mirror_copy_status *c = mirrored_copy_in(s, &f->placed[i]);
+		members += c && c->role == VIEW_MEMBER && c->session == MIRROR_OPEN;
+	}
+	return members >= u64_min(f->wish.replicas, f->placed_count);
+}
+
+bool mirrored_errand_find(const struct fact_volume *f, const struct mirror_status *s,
+			  struct mirrored_errand *out)
+{
+	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++) {
+		bool is_in_the_way = s->copy_count == VIEW_REPLICAS_MAX && c->role == VIEW_ABSENT;
+		if (!fact_is_placed(f, &c->pool_id) && !c->is_needed && (is_in_the_way || has_enough(f, s))) {
+			*out = (struct mirrored_errand){.pool_id = c->pool_id};
+			return true;
+		}
+	}
+	for (uint32_t i = 0; i < f->placed_count; i++) {
+		if (!mirrored_copy_in(s, &f->placed[i])) {
+			*out = (struct mirrored_errand){.is_add = true, .pool_id = f->placed[i]};
+			return true;
+		}
+	}
+	return false;
+}
+
+static bool recall_find(const struct facts *facts, const struct fact_volume *f, struct mirrored_errand *out)
+{
+	for (uint32_t i = 0; i < f->placed_count; i++) {
+		if (facts_reap(facts, &f->placed[i], &f->id)) {
+			*out = (struct mirrored_errand){.is_add = true, .pool_id = f->placed[i]};
+			return true;
+		}
+	}
+	return false;
+}
+
+/* What failed waits ever longer; but what stood in its way may be gone when this volume's record has changed, or a node's or pool's. */
+static bool errand_is_due(struct mirrored *v, const struct fact_volume *f)
+{
+	const struct facts *facts = &v->node->meta.facts;
+	if (u64_max(facts->change_of_all, f->change) > v->errand_seen) {
+		v->errand_failures = 0;
+		v->errand_retry_ns = 0;
+	}
+	v->errand_seen = facts->changes;
+	return rt_now_ns(v->node->options.rt) >= v->errand_retry_ns;
+}
+
+static void errand_retry_later(struct mirrored *v)
+{
+	struct rt *rt = v->node->options.rt;
+	v->errand_retry_ns =
+		rt_now_ns(rt) + rt_backoff_ns(rt, RETRY_MIN_NS, RETRY_MAX_NS, v->errand_failures++);
+}
+
+static void errand_main(void *arg)
+{
+	struct mirrored *v = arg;
+	struct node *n = v->node;
+	struct node_why why;
+	int err = v->errand.is_add ? mirrored_copy_add(v, &v->errand.pool_id, &why)
+				   : mirrored_copy_forget(v, &v->errand.pool_id, &why);
+	if (err && err != OXE_SHUTDOWN && err != v->errand_err)
+		LOG_WARN("copy.not_placed", why.message, F_UUID("volume", &v->id),
+			 F_UUID("pool", &v->errand.pool_id));
+	v->errand_err = err;
+	if (err)
+		errand_retry_later(v);
+	else
+		v->errand_failures = 0;
+	v->is_on_errand = false;
+	mirrored_poke(v);
+	(void)mirrored_engine_leave(v, err);
+	group_done(&n->keepers);
+}
+
+void mirrored_place(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s)
+{
+	struct node *n = v->node;
+	if (!f->wish.replicas || s->waits || v->is_on_errand || !errand_is_due(v, f))
+		return;
+	if (!mirrored_errand_find(f, s, &v->errand) && !recall_find(&n->meta.facts, f, &v->errand))
+		return;
+	v->is_on_errand = true;
+	v->users++;
+	group_add(&n->keepers, 1);
+	fiber_spawn(n->options.rt, "errand", errand_main, v);
+}

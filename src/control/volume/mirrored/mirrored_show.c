@@ -1,0 +1,371 @@
+/*
+ * mirrored_show.c: what there is to be seen of a mirrored volume: what is on record (facts.h), what its engine says if that runs here, and for each
+ * copy where it is. Whatever keeps it from serving, or from having all its copies, is said in one sentence, for whom it waits and since when (V9).
+ */
+#include "control/volume/mirrored/mirrored.h"
+
+#include "control/js.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+/* ---- the copies, the engine --------------------------------------------------------------------------------------------------- */
+
+static void copy_describe(const struct node *n, const struct uuid *volume_id, const struct uuid *pool_id,
+			  struct node_copy_info *out)
+{
+	const struct node_pool *here = pool_by_id(n, pool_id);
+	const struct fact_pool *p = facts_pool(&n->meta.facts, pool_id);
+	struct way_status way;
+	*out = (struct node_copy_info){.pool_id = *pool_id, .session = ""};
+	snprintf(out->pool_name, sizeof(out->pool_name), "%s", here ? here->name : p ? p->name : "");
+	if (here)
+		node_call(n, &n->id, out->node_name);
+	else if (p)
+		node_call(n, &p->node_id, out->node_name);
+	way_status(&n->ways, pool_id, volume_id, &way);
+	snprintf(out->why, sizeof(out->why), "%s", way.why);
+	out->lost_since_wall_ns = way.lost_since_wall_ns;
+}
+
+static const char *session_name(enum mirror_session session)
+{
+	static const char *const names[] = {[MIRROR_NEVER] = "never",
+					    [MIRROR_OPEN] = "open",
+					    [MIRROR_LOST] = "lost",
+					    [MIRROR_STALE] = "lost"};
+	return names[session];
+}
+
+static void copy_from_engine(const struct mirror_copy_status *s, struct node_copy_info *out)
+{
+	out->role = view_role_name(s->role);
+	out->session = session_name(s->session);
+	out->last_err = s->last_err;
+	out->filled_bytes = s->filled_bytes;
+	out->compared_bytes = s->compared_bytes;
+	out->fill_done_bytes = s->fill_done_bytes;
+	out->fill_todo_bytes = s->fill_todo_bytes;
+	out->joins_failed = s->joins_failed;
+	if (s->role == VIEW_ABSENT && s->refused_err) {
+		out->last_err = s->refused_err;
+		out->refused_since_wall_ns = s->refused_since_wall_ns;
+		out->is_needed = s->is_needed;
+	}
+	if (s->session == MIRROR_STALE)
+		snprintf(out->why, sizeof(out->why), "it went back in time (restored from an older image?)");
+	if (out->last_err && !*out->why)
+		snprintf(out->why, sizeof(out->why), "%s", err_text(out->last_err));
+}
+
+static void scrub_from_engine(const struct mirror *m, struct node_scrub_info *out)
+{
+	struct mirror_scrub_status *s = mem_alloc(sizeof(*s));
+	mirror_scrub_status(m, s);
+	*out = (struct node_scrub_info){.is_running = s->is_running,
+					.runs_done = s->runs_done,
+					.done_bytes = s->done_bytes,
+					.todo_bytes = s->todo_bytes,
+					.differed_bytes = s->differed_bytes,
+					.repaired_bytes = s->repaired_bytes};
+	free(s);
+}
+
+static void info_from_engine(struct node *n, const struct mirrored *v, struct node_mirror_info *out)
+{
+	struct mirror_status s;
+	mirror_status(v->mirror, &s);
+	out->serves = !s.waits;
+	out->doing = mirror_todo_name(s.doing);
+	out->epoch = s.epoch;
+	out->intent_count = s.intent_count;
+	out->unsettled_count = s.unsettled_count;
+	out->held_requests = s.held_requests;
+	out->holds = s.holds;
+	for (uint32_t i = 0; i < s.copy_count; i++) {
+		copy_describe(n, &v->id, &s.copies[i].pool_id, &out->copies[i]);
+		copy_from_engine(&s.copies[i], &out->copies[i]);
+	}
+	out->copy_count = s.copy_count;
+	scrub_from_engine(v->mirror, &out->scrub);
+}
+
+static void info_from_view(const struct node *n, const struct fact_view *view, struct node_mirror_info *out)
+{
+	out->epoch = view->epoch;
+	out->copy_count = view->count;
+	for (uint32_t i = 0; i < view->count; i++) {
+		copy_describe(n, &view->volume_id, &view->pools[i], &out->copies[i]);
+		out->copies[i].role = view_role_name(view->roles[i]);
+	}
+}
+
+/* ---- what is wrong ------------------------------------------------------------------------------------------------------------ */
+
+static size_t add(char *text, size_t size_bytes, size_t used, const char *format, ...) OX_PRINTF(4, 5);
+
+static size_t add(char *text, size_t size_bytes, size_t used, const char *format, ...)
+{
+	va_list args;
+	if (used >= size_bytes)
+		return used;
+	va_start(args, format);
+	int n = vsnprintf(text + used, size_bytes - used, format, args);
+	va_end(args);
+	return used + (size_t)(n > 0 ? n : 0);
+}
+
+/* Each copy that does not answer, why, and since when; with `refused` also those that do, and cannot be used. */
+static size_t missing_copies(const struct node_mirror_info *i, bool refused, char *text, size_t size_bytes)
+{
+	size_t used = 0;
+	char time[JS_TIME_MAX];
+	for (uint32_t k = 0; k < i->copy_count; k++) {
+		const struct node_copy_info *c = &i->copies[k];
+		if (strcmp(c->session, "open") == 0 && !(refused && c->refused_since_wall_ns))
+			continue;
+		used = add(text, size_bytes, used, "%spool %s on node %s", used ? "; " : "",
+			   *c->pool_name ? c->pool_name : "(unknown)",
+			   *c->node_name ? c->node_name : "(unknown)");
+		if (*c->why)
+			used = add(text, size_bytes, used, ": %.120s", c->why);
+		if (c->lost_since_wall_ns)
+			used = add(text, size_bytes, used, ", since %s",
+				   js_time_format(c->lost_since_wall_ns, time));
+	}
+	return used;
+}
+
+/* V14: it waits because something went back in time. False: that is not why. */
+static bool rollback_describe(const struct mirrored *v, struct node_mirror_info *out)
+{
+	struct node_condition *c = &out->condition;
+	struct mirror_status s;
+	char names[300] = "";
+	const char *ahead = NULL, *stale = NULL;
+	if (!v->mirror)
+		return false;
+	mirror_status(v->mirror, &s);
+	for (uint32_t i = 0; i < s.copy_count; i++) {
+		ahead = s.copies[i].is_ahead ? out->copies[i].pool_name : ahead;
+		stale = s.copies[i].session == MIRROR_STALE ? out->copies[i].pool_name : stale;
+	}
+	bool any_missing = missing_copies(out, false, names, sizeof(names)) > 0;
+	if (ahead && stale) {
+		snprintf(c->message, sizeof(c->message),
+			 "is unavailable: the replica in pool %s went back in time and was served while the "
+			 "one in pool %s was offline. Each may have writes that the other lacks",
+			 stale, ahead);
+		snprintf(c->hint, sizeof(c->hint),
+			 "choose the replica to keep with 'oxbow volume salvage'; %s has the writes from "
+			 "before the restore",
+			 ahead);
+	} else if (stale) {
+		snprintf(c->message, sizeof(c->message),
+			 "is unavailable: no reachable replica has its latest writes. It waits for %s",
+			 names);
+		snprintf(c->hint, sizeof(c->hint),
+			 "bring back a replica that is up to date, or accept the older data with 'oxbow "
+			 "volume salvage'");
+	} else if (s.view_was_restored && s.doing == MIRROR_WAIT && s.awaited) {
+		snprintf(c->message, sizeof(c->message),
+			 "is unavailable: the metastore went back in time, so every in-sync replica has to "
+			 "confirm the replica set. It waits for %s",
+			 any_missing ? names : "a node that runs release 0.1.0 and cannot do that");
+		snprintf(c->hint, sizeof(c->hint), "%s. If that is not possible: 'oxbow volume salvage'",
+			 any_missing ? "bring the pool or its node back" : "upgrade the node");
+	} else {
+		return false;
+	}
+	return true;
+}
+
+/* V9: for whom. */
+static void waiting_describe(const struct node *n, const struct mirrored *v, struct node_mirror_info *out)
+{
+	char names[400];
+	struct node_condition *c = &out->condition;
+	*c = (struct node_condition){.reason = "VolumeWaits", .since_wall_ns = v->waits_since_wall_ns};
+	out->has_condition = true;
+	if (!node_meta_answers(n)) {
+		snprintf(c->message, sizeof(c->message), "waits for the metastore: %.200s",
+			 *n->meta.why ? n->meta.why : "it does not answer");
+		snprintf(c->hint, sizeof(c->hint),
+			 "bring it back ('oxbow cluster status'): the volume goes on by itself");
+	} else if (rollback_describe(v, out)) {
+		return;
+	} else if (missing_copies(out, false, names, sizeof(names))) {
+		snprintf(c->message, sizeof(c->message), "waits for %s", names);
+		snprintf(c->hint, sizeof(c->hint),
+			 "bring the pool or its node back: the volume goes on by itself, nothing is lost "
+			 "meanwhile. If it never returns: 'oxbow volume salvage'");
+	} else {
+		snprintf(c->message, sizeof(c->message), "its engine is starting (%s)", out->doing);
+	}
+}
+
+/* As much of it as the record tells a node that is not its home. */
+static void members_away_describe(const struct node *n, const struct fact_view *view,
+				  struct node_mirror_info *out)
+{
+	for (uint32_t i = 0; i < view->count; i++) {
+		const struct fact_pool *pool = facts_pool(&n->meta.facts, &view->pools[i]);
+		if (view->roles[i] == VIEW_MEMBER && pool && pool_is_served(n, pool))
+			return;
+	}
+	out->has_condition = true;
+	out->condition = (struct node_condition){.reason = "VolumeWaits",
+						 .message = "waits: every copy that is up to date is away"};
+}
+
+/* The first that answers and cannot be used; NULL: none. */
+static const struct node_copy_info *refused_copy(const struct node_mirror_info *i)
+{
+	for (uint32_t k = 0; k < i->copy_count; k++)
+		if (i->copies[k].refused_since_wall_ns)
+			return &i->copies[k];
+	return NULL;
+}
+
+static void degraded_hint(const struct node_copy_info *refused, struct node_mirror_info *out)
+{
+	const char *first = !refused ? "when it is back it is brought up to date by itself"
+			    : refused->last_err == OXE_CORRUPT
+				    ? "it is damaged, and made anew by itself, later each time that fails"
+				    : "it is tried again by itself, later each time: make good what it says";
+	const char *then = out->wish.replicas
+				   ? "If it stays so it is replaced; 'oxbow copy move' does that now"
+				   : "If it stays so: 'oxbow copy forget', and a copy in another pool";
+	if (refused && refused->is_needed) {
+		first = "it is damaged, and kept, for the others cannot read all there is, either";
+		then = "Copy what still reads to another volume, and restore the rest from a backup";
+	}
+	snprintf(out->condition.hint, sizeof(out->condition.hint), "%s. %s", first, then);
+}
+
+/* It serves, and a copy is not what it was asked to be. */
+static void degraded_describe(struct node_mirror_info *out)
+{
+	char names[400];
+	const struct node_copy_info *refused = refused_copy(out);
+	if (!missing_copies(out, true, names, sizeof(names)))
+		return;
+	out->has_condition = true;
+	out->condition =
+		(struct node_condition){.reason = refused ? "CopyFails" : "CopyAway",
+					.since_wall_ns = refused ? refused->refused_since_wall_ns : 0};
+	snprintf(out->condition.message, sizeof(out->condition.message), "serves without %s", names);
+	degraded_hint(refused, out);
+}
+
+/* ---- the whole ---------------------------------------------------------------------------------------------------------------- */
+
+static void info_here(struct node *n, const struct mirrored *v, struct node_mirror_info *out)
+{
+	out->failures = v->failures;
+	if (v->mirror)
+		info_from_engine(n, v, out);
+	if (v->has_condition) {
+		out->has_condition = true;
+		out->condition = v->condition;
+	} else if (!v->mirror || !out->serves) {
+		waiting_describe(n, v, out);
+	} else {
+		degraded_describe(out);
+	}
+}
+
+static void usage_fill(const struct node *n, struct node_volume *out)
+{
+	struct volume_info info;
+	const struct pool *pool = mirrored_member_here(n, &out->info.id);
+	out->mirror.knows_usage = pool && volume_get_any(pool, &out->info.id, &info) == 0;
+	if (!out->mirror.knows_usage)
+		return;
+	out->info.own_bytes = info.own_bytes;
+	out->info.head_bytes = info.head_bytes;
+}
+
+static bool count_layer(void *ctx, const struct replica_layer *layer)
+{
+	(void)layer;
+	++*(uint32_t *)ctx;
+	return true;
+}
+
+void mirrored_info_fill(struct node *n, const struct fact_volume *f, struct node_volume *out)
+{
+	struct node_mirror_info *i = &out->mirror;
+	const struct fact_view *view = facts_view(&n->meta.facts, &f->id);
+	const struct mirrored *v = mirrored_find(n, &f->id);
+	*out = (struct node_volume){.is_mirrored = true};
+	out->info = (struct volume_info){.id = f->id,
+					 .size_bytes = f->size_bytes,
+					 .lba_bytes = f->lba_bytes,
+					 .created_wall_ns = f->created_wall_ns,
+					 .open_count = engines_open_count(n->options.engines, &f->id)};
+	memcpy(out->info.name, f->name, sizeof(out->info.name));
+	out->limits = f->limits;
+	mirrored_clone_describe(n, f, &out->info);
+	i->home_id = f->home_id;
+	i->wish = f->wish;
+	node_call(n, &f->home_id, i->home_name);
+	i->state = fact_state_name(f->state);
+	i->doing = "";
+	i->is_here = uuid_equal(&f->home_id, &n->id);
+	if (i->is_here && v)
+		info_here(n, v, i);
+	if (!i->copy_count && view)
+		info_from_view(n, view, i);
+	if (!i->is_here && view && node_is_alive(n, &f->home_id))
+		members_away_describe(n, view, i);
+	usage_fill(n, out);
+	i->knows_snapshots = v && v->mirror && mirror_snapshots_are_known(v->mirror);
+	if (i->knows_snapshots)
+		mirror_snapshot_walk(v->mirror, count_layer, &out->info.snapshot_count);
+}
+
+int mirrored_get(struct node *n, const struct uuid *id, struct node_volume *out, struct node_why *why)
+{
+	const struct fact_volume *f = facts_volume(&n->meta.facts, id);
+	if (!f)
+		return why_set(why, OXE_NOENT, "the volume was deleted meanwhile");
+	mirrored_info_fill(n, f, out);
+	return 0;
+}
+
+void mirrored_condition(const struct mirrored *v, struct node_condition *out)
+{
+	struct node_volume *info = mem_alloc(sizeof(*info));
+	const struct fact_volume *f = facts_volume(&v->node->meta.facts, &v->id);
+	*out = (struct node_condition){.reason = "VolumeWaits"};
+	if (f) {
+		mirrored_info_fill(v->node, f, info);
+		snprintf(out->message, sizeof(out->message), "the mirrored volume %s %.380s", f->name,
+			 info->mirror.has_condition ? info->mirror.condition.message : "is starting");
+		snprintf(out->hint, sizeof(out->hint), "%s", info->mirror.condition.hint);
+		out->since_wall_ns = v->waits_since_wall_ns;
+	}
+	free(info);
+}
+
+bool mirrored_has_copy(const struct node *n, const struct uuid *volume_id, const struct uuid *pool_id)
+{
+	const struct fact_view *view = facts_view(&n->meta.facts, volume_id);
+	for (uint32_t i = 0; view && i < view->count; i++) {
+		if (uuid_equal(&view->pools[i], pool_id))
+			return true;
+	}
+	return false;
+}
+
+const struct pool *mirrored_member_here(const struct node *n, const struct uuid *volume_id)
+{
+	const struct fact_view *view = facts_view(&n->meta.facts, volume_id);
+	for (uint32_t i = 0; view && i < view->count; i++) {
+		const struct node_pool *p = pool_by_id(n, &view->pools[i]);
+		if (p && pool_is_open(p) && view->roles[i] == VIEW_MEMBER)
+			return p->pool;
+	}
+	return NULL;
+}

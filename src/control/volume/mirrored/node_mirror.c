@@ -1,0 +1,701 @@
+/*
+ * node_mirror.c: one fiber a mirrored volume whose home is this node, which makes what is match what is on record (facts.h):
+ *
+ *     on record                          here                        to do
+ *     creating, home here                                            make the copies, and record that it is live
+ *     adopting, home here                                            take it over from its pool (mirrored_adopt.c), and the same
+ *     live, home here                    no engine                   start one, and serve it
+ *                                        fenced                      stop it; after a pause start another
+ *                                        under another name          rename it
+ *                                        of another size             record that: the copies know, and a growth or revert was cut short
+ *                                        with other limits           set them
+ *                                        copies elsewhere than placed  add or give up one (mirrored_place.c)
+ *     the same, and the home before          no engine                   wait for that one to let go, for HAND_OVER_NS if it is alive
+ *     has not let go
+ *     another's home, and we have not let go an engine                   let requests end, so that nothing is left to be compared; let go; stop it
+ *     deleting, home here                an engine                   stop it
+ *                                        none                        take every record of it away, but for the copies to be reaped
+ *     nothing, or another's home         an engine                   stop it
+ *                                        none                        the fiber ends
+ *
+ * Asked again after whatever happened, and after a crash: nothing is remembered between steps but the engine itself.
+ */
+#include "control/volume/mirrored/mirrored.h"
+
+#include "base/log.h"
+#include "base/prng.h"
+#include "data/replica/replica_remote.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+#define LOOK_NS	     NS_PER_S	     /* while something is still to be done */
+#define LOOK_REST_NS (60 * NS_PER_S) /* nothing is: whatever changes wakes the keeper */
+#define RETRY_MIN_NS (50 * NS_PER_MS)
+#define RETRY_MAX_NS (5 * NS_PER_S)
+#define EVICT_NS     (20 * NS_PER_MS)
+#define HAND_OVER_NS NS_PER_S
+#define CREATE_EPOCH 1u /* of the first view: an engine's is higher */
+
+/* ---- names for people -------------------------------------------------------------------------------------------------- */
+
+/* "fast", or "slow on node b". */
+static const char *pool_call(const struct node *n, const struct uuid *pool_id, char *text, size_t size_bytes)
+{
+	char id[UUID_TEXT_LEN + 1];
+	const struct node_pool *here = pool_by_id(n, pool_id);
+	const struct fact_pool *p = facts_pool(&n->meta.facts, pool_id);
+	const struct fact_node *node = p ? facts_node(&n->meta.facts, &p->node_id) : NULL;
+	if (here)
+		snprintf(text, size_bytes, "%s", here->name);
+	else if (p && !uuid_equal(&p->node_id, &n->id))
+		snprintf(text, size_bytes, "%s on node %s", p->name, node ? node->name : "unknown");
+	else
+		snprintf(text, size_bytes, "%s", p ? p->name : uuid_format(pool_id, id));
+	return text;
+}
+
+/* ---- where copies are ---------------------------------------------------------------------------------------------------- */
+
+static void place_far(const struct node *n, const struct uuid *pool_id, struct way_place *out)
+{
+	const struct fact_pool *p = facts_pool(&n->meta.facts, pool_id);
+	const struct fact_node *node = p ? facts_node(&n->meta.facts, &p->node_id) : NULL;
+	const char *secret = node_cluster_secret(n);
+	out->secret_hash = secret ? hash_bytes(secret, strlen(secret)) : 0;
+	if (!p)
+		snprintf(out->why, sizeof(out->why), "no node has said that it has this pool");
+	else if (uuid_equal(&p->node_id, &n->id))
+		snprintf(out->why, sizeof(out->why), "the pool is not open here");
+	else if (!node || !node->address_count)
+		snprintf(out->why, sizeof(out->why), "node %.100s does not serve copies (oxbowd --nvme)",
+			 node ? node->name : "unknown");
+	else
+		snprintf(out->address, sizeof(out->address), "%s", node->addresses[0]);
+}
+
+static void place_look(void *ctx, const struct uuid *pool_id, struct way_place *out)
+{
+	struct node *n = ctx;
+	struct node_pool *p = pool_by_id(n, pool_id);
+	if (p && p->identity.hold == POOL_HOLD_DUPLICATE)
+		p = NULL; /* the real one is elsewhere */
+	if (p && p->door && !p->closing)
+		out->door = p->door;
+	else if (p && p->has_condition)
+		snprintf(out->why, sizeof(out->why), "%.190s", p->condition.message);
+	else if (p)
+		snprintf(out->why, sizeof(out->why), "the pool is not open yet");
+	else
+		place_far(n, pool_id, out);
+}
+
+static struct replica *copy_find(void *ctx, const struct uuid *pool_id, const struct uuid *volume_id)
+{
+	struct node *n = ctx;
+	return way_new(&n->ways, pool_id, volume_id);
+}
+
+static struct replica *remote_new(void *ctx, const char *address, const struct uuid *pool_id,
+				  const struct uuid *volume_id)
+{
+	struct node *n = ctx;
+	const struct replica_remote_options options = {.address = address,
+						       .pool_id = *pool_id,
+						       .volume_id = *volume_id,
+						       .host_id = n->id,
+						       .secret = node_cluster_secret(n),
+						       .tls = node_cluster_tls(n),
+						       .ping_timeout_ns = n->options.copy_timeout_ns};
+	return replica_remote_new(n->options.rt, &options);
+}
+
+/* ---- the engine's notes ------------------------------------------------------------------------------------------------- */
+
+static struct node *node_of(struct engine_notes *notes)
+{
+	return container_of(notes, struct mirrored, notes)->node;
+}
+
+static int notes_set(struct engine_notes *notes, const struct uuid *volume_id, enum pool_note_kind kind,
+		     const void *data, uint32_t len_bytes)
+{
+	return node_note_set(node_of(notes), volume_id, kind, data, len_bytes);
+}
+
+static int notes_get(struct engine_notes *notes, const struct uuid *volume_id, enum pool_note_kind kind,
+		     void *data, uint32_t *len_bytes)
+{
+	return node_note_get(node_of(notes), volume_id, kind, data, len_bytes);
+}
+
+/* ---- conditions --------------------------------------------------------------------------------------------------------------- */
+
+OX_PRINTF(4, 5)
+static void condition(struct mirrored *v, const char *reason, const char *hint, const char *format, ...)
+{
+	va_list args;
+	struct node_condition *c = &v->condition;
+	bool is_new = !v->has_condition || strcmp(c->reason, reason) != 0;
+	va_start(args, format);
+	vsnprintf(c->message, sizeof(c->message), format, args);
+	va_end(args);
+	snprintf(c->hint, sizeof(c->hint), "%s", hint);
+	c->reason = reason;
+	v->has_condition = true;
+	if (!is_new)
+		return;
+	c->since_wall_ns = rt_wall_ns(v->node->options.rt);
+	LOG_WARN("volume.condition", c->message, F_UUID("volume", &v->id), F_STR("volume_name", v->name),
+		 F_STR("reason", reason));
+}
+
+static void retry_later(struct mirrored *v)
+{
+	struct rt *rt = v->node->options.rt;
+	v->retry_ns = rt_now_ns(rt) + rt_backoff_ns(rt, RETRY_MIN_NS, RETRY_MAX_NS, v->failures++);
+}
+
+static void went_well(struct mirrored *v)
+{
+	if (v->has_condition)
+		LOG_INFO("volume.condition_cleared", "what was wrong with a volume is over",
+			 F_UUID("volume", &v->id), F_STR("volume_name", v->name),
+			 F_STR("reason", v->condition.reason));
+	v->has_condition = false;
+	v->failures = 0;
+	v->retry_ns = 0;
+}
+
+/* ---- creating ------------------------------------------------------------------------------------------------------------------- */
+
+/* Under the volume's own id as engine and the first view's epoch: doing it again is the same engine opening again, and whatever
+ * engine the volume gets is newer. */
+int mirrored_copy_make(struct mirrored *v, const struct fact_volume *f, const struct uuid *pool_id)
+{
+	struct replica *r = way_new(&v->node->ways, pool_id, &v->id);
+	struct replica_state *state = mem_zalloc(sizeof(*state));
+	struct volume_spec spec = {.id = v->id, .size_bytes = f->size_bytes, .lba_bytes = f->lba_bytes};
+	memcpy(spec.name, f->name, sizeof(spec.name));
+	int err = r->ops->open(r, CREATE_EPOCH, &v->id, state);
+	if (!err)
+		err = uuid_is_nil(&f->origin_layer_id) ? r->ops->create(r, &spec)
+						       : r->ops->clone(r, &spec, &f->origin_layer_id);
+	r->ops->close(r);
+	free(state);
+	return err;
+}
+
+static int copies_make(struct mirrored *v, const struct fact_volume *f, const struct view *view,
+		       uint32_t *failed)
+{
+	int err = 0;
+	for (uint32_t i = 0; !err && i < view->replica_count; i++) {
+		*failed = i;
+		err = mirrored_copy_make(v, f, &view->replicas[i].pool_id);
+	}
+	return err;
+}
+
+static int copies_make_or_tell(struct mirrored *v, const struct fact_volume *f, struct view *view,
+			       uint64_t revision)
+{
+	char pool[POOL_NAME_MAX + NODE_NAME_SIZE + 16];
+	uint32_t failed = 0;
+	int err = uuid_is_nil(&f->origin_layer_id) ? copies_make(v, f, view, &failed)
+						   : mirrored_clone_make(v, f, view, revision, &failed);
+	if (err)
+		condition(v, "CopyNotMade", "it is tried again; 'oxbow volume delete' gives it up",
+			  "a copy cannot be made in the pool %s: %s",
+			  pool_call(v->node, &view->replicas[failed].pool_id, pool, sizeof(pool)),
+			  err_text(err));
+	return err;
+}
+
+static int record_live(struct mirrored *v, const struct fact_volume *f)
+{
+	struct node_why why;
+	struct fact_volume now = *f;
+	now.state = FACT_LIVE;
+	return node_volume_record_swap(v->node, &now, &why);
+}
+
+/* A view above the first is an engine's: the copies were all made then. */
+static void step_create(struct mirrored *v, const struct fact_volume *known)
+{
+	struct fact_volume f = *known; /* the table may change while we wait */
+	struct view *view = mem_zalloc(sizeof(*view));
+	struct view_store *views = &v->node->views.store;
+	uint64_t revision;
+	int err = views->get(views, &v->id, view, &revision);
+	if (!err && view->epoch <= CREATE_EPOCH)
+		err = copies_make_or_tell(v, &f, view, revision);
+	if (err == OXE_FENCED) /* V14: an engine has had them, and the metastore went back to before that */
+		err = 0;
+	if (!err)
+		err = record_live(v, &f);
+	if (!err) {
+		went_well(v);
+		LOG_INFO("volume.copies_made", "every copy of a volume is there", F_UUID("volume", &v->id),
+			 F_STR("volume_name", f.name), F_U64("copies", view->replica_count));
+	} else if (err != OXE_DIFFERS) {
+		retry_later(v);
+	}
+	free(view);
+}
+
+/* ---- the engine -------------------------------------------------------------------------------------------------------------------- */
+
+/* Copies keep what is on record, for the day on which that is lost (node_rebuild.c). */
+static void record_keep(struct mirrored *v, const struct fact_volume *f)
+{
+	if (v->kept_revision == f->revision)
+		return;
+	char *value = kept_record_encode(v->node, f);
+	mirror_keep(v->mirror, KEEPSAKE_NOTE, value, (uint32_t)strlen(value));
+	v->kept_revision = f->revision;
+	free(value);
+}
+
+static void engine_changed(void *ctx, const struct uuid *volume_id)
+{
+	struct mirrored *v = mirrored_find(ctx, volume_id);
+	if (v)
+		mirrored_poke(v);
+}
+
+/* A home that has not heard of the next one would take the volume back, again and again. That one wrote the view after it was named: who has heard of
+ * all that came before the view knows. */
+static bool may_claim(void *ctx, const struct uuid *volume_id, uint64_t view_revision)
+{
+	const struct node *n = ctx;
+	const struct fact_volume *f = facts_volume(&n->meta.facts, volume_id);
+	return n->meta.revision >= view_revision && f && uuid_equal(&f->home_id, &n->id);
+}
+
+int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f, struct engine_mirror_options *out)
+{
+	struct node *n = v->node;
+	const struct mirror_options options = {.volume_id = v->id,
+					       .views = &n->views.store,
+					       .replica_new = copy_find,
+					       .ctx = n,
+					       .changed = engine_changed,
+					       .may_claim = may_claim,
+					       .origin_layer_id = f->origin_layer_id,
+					       .flatten = f->is_flat,
+					       .grace_ns = n->options.copy_grace_ns,
+					       .fill_bytes_per_s = n->background_bytes_per_s};
+	memcpy(v->name, f->name, sizeof(v->name));
+	*out = (struct engine_mirror_options){
+		.name = v->name, .first_pool = f->first_pool, .notes = &v->notes};
+	return mirror_new(n->options.rt, &options, &out->mirror);
+}
+
+int mirrored_engine_keep(struct mirrored *v, const struct fact_volume *f, struct mirror *m, int err)
+{
+	struct node *n = v->node;
+	if (err && m)
+		mirror_close(m);
+	if (err)
+		return err;
+	v->mirror = m;
+	v->hand_over_until_ns = 0;
+	v->kept_revision = 0;
+	v->are_notes_kept = false;
+	record_keep(v, f);
+	v->limits = (struct engine_limits){0}; /* the next step sets them */
+	v->waits_since_wall_ns = rt_wall_ns(n->options.rt);
+	LOG_INFO("volume.engine_started", "an engine for a mirrored volume starts here",
+		 F_UUID("volume", &v->id), F_STR("volume_name", v->name));
+	node_volumes_changed(n);
+	return 0;
+}
+
+static void step_start(struct mirrored *v, const struct fact_volume *f)
+{
+	struct engine_mirror_options served;
+	int err = mirrored_engine_new(v, f, &served);
+	if (!err)
+		err = engines_add_mirror(v->node->options.engines, &served);
+	if (mirrored_engine_keep(v, f, served.mirror, err) == 0)
+		return;
+	condition(v, "NotServed", "", "the volume cannot be served: %s", err_text(err));
+	retry_later(v);
+}
+
+static void step_adopt(struct mirrored *v, const struct fact_volume *f)
+{
+	struct node_why why;
+	if (mirrored_adopt_step(v, f, &why) == 0)
+		return;
+	condition(v, "NotAdopted", "it is tried again by itself", "it is not mirrored yet: %s", why.message);
+	retry_later(v);
+}
+
+static void clients_evict(struct mirrored *v)
+{
+	const struct node_platform *platform = &v->node->options.platform;
+	if (platform->volume_evict)
+		platform->volume_evict(platform->ctx, &v->id);
+}
+
+int mirrored_engine_stop(struct mirrored *v, bool by_force)
+{
+	struct node *n = v->node;
+	int err = 0;
+	if (!v->mirror)
+		return 0;
+	if (by_force)
+		mirror_stop(v->mirror);
+	while ((err = engines_remove_mirror(n->options.engines, &v->id)) == OXE_BUSY && by_force) {
+		clients_evict(v);
+		fiber_sleep(EVICT_NS);
+	}
+	if (err)
+		return err;
+	struct mirror *m = v->mirror;
+	v->mirror = NULL;
+	mirror_close(m);
+	LOG_INFO("volume.engine_stopped", "the engine of a mirrored volume ended here",
+		 F_UUID("volume", &v->id), F_STR("volume_name", v->name));
+	node_volumes_changed(n);
+	return 0;
+}
+
+static void step_fenced(struct mirrored *v)
+{
+	(void)mirrored_engine_stop(v, true);
+	v->waits_since_wall_ns = rt_wall_ns(v->node->options.rt);
+	retry_later(v); /* and look who has it now */
+}
+
+/* ---- from home to home ------------------------------------------------------------------------------------------------------------- */
+
+static int edit_left(struct fact_volume *f, const void *arg, struct node_why *why)
+{
+	(void)why;
+	if (uuid_equal(&f->leaving_id, arg))
+		f->leaving_id = (struct uuid){0};
+	return 0;
+}
+
+static int let_go(struct mirrored *v, const struct uuid *node_id)
+{
+	struct node_why why;
+	struct uuid id = *node_id; /* the table may change while we wait */
+	return mirrored_record_edit(v->node, &v->id, edit_left, &id, &why);
+}
+
+/* The next home waits for that, but not for long. What has not ended then is compared there. */
+static void step_hand_over(struct mirrored *v)
+{
+	struct node *n = v->node;
+	uint64_t begin_ns = rt_now_exact_ns(n->options.rt);
+	int err = v->mirror ? mirror_drain(v->mirror, begin_ns + HAND_OVER_NS / 2) : 0;
+	uint64_t drained_ns = rt_now_exact_ns(n->options.rt);
+	if (v->mirror)
+		mirror_stop(v->mirror);
+	if (let_go(v, &n->id))
+		retry_later(v);
+	if (v->mirror)
+		LOG_INFO("volume.handed_over", "a volume is left to its next home", F_UUID("volume", &v->id),
+			 F_STR("volume_name", v->name), F_U64("drained_us", (drained_ns - begin_ns) / 1000),
+			 F_ERR(err));
+	(void)mirrored_engine_stop(v, true);
+}
+
+/* An engine that is not waited for is fenced: that is as safe, and leaves more to be compared. */
+static bool must_wait(struct mirrored *v, const struct fact_volume *f)
+{
+	uint64_t now_ns = rt_now_ns(v->node->options.rt);
+	if (uuid_is_nil(&f->leaving_id) || uuid_equal(&f->leaving_id, &v->node->id) ||
+	    !node_is_alive(v->node, &f->leaving_id))
+		return false;
+	if (!v->hand_over_until_ns)
+		v->hand_over_until_ns = now_ns + HAND_OVER_NS;
+	return now_ns < v->hand_over_until_ns;
+}
+
+static void step_rename(struct mirrored *v, const struct fact_volume *f)
+{
+	char name[POOL_NAME_MAX + 1];
+	memcpy(name, f->name, sizeof(name));
+	int err = engines_rename_mirror(v->node->options.engines, &v->id, name);
+	if (err) {
+		condition(v, "NotServed", "choose another name: oxbow volume rename",
+			  "the volume cannot be served under its new name \"%s\": %s", name, err_text(err));
+		retry_later(v);
+		return;
+	}
+	memcpy(v->name, name, sizeof(v->name));
+	went_well(v);
+	node_volumes_changed(v->node);
+}
+
+static void step_limit(struct mirrored *v, const struct fact_volume *f)
+{
+	if (engines_limit_set(v->node->options.engines, &v->id, &f->limits) == 0)
+		v->limits = f->limits;
+}
+
+static bool has_limits(const struct mirrored *v, const struct fact_volume *f)
+{
+	static_assert(sizeof(v->limits) == 7 * sizeof(uint64_t), "nothing between its members");
+	return memcmp(&v->limits, &f->limits, sizeof(v->limits)) == 0;
+}
+
+static bool has_size(const struct mirrored *v, const struct fact_volume *f)
+{
+	struct mirror_status s;
+	mirror_status(v->mirror, &s);
+	return !s.serves || s.size_bytes == f->size_bytes;
+}
+
+static void step_size(struct mirrored *v)
+{
+	struct node_why why;
+	if (mirrored_size_record(v, &why))
+		retry_later(v);
+}
+
+/* From then on the volume is gone, and each copy is on record as nobody's. */
+static void step_erase(struct mirrored *v, const struct fact_volume *f)
+{
+	char name[POOL_NAME_MAX + 1];
+	memcpy(name, f->name, sizeof(name));
+	if (mirrored_erase(v->node, f) == 0)
+		LOG_INFO("volume.deleted", "a mirrored volume was deleted; its copies are being removed",
+			 F_UUID("volume", &v->id), F_STR("volume_name", name));
+	else
+		retry_later(v);
+	reaper_kick(v->node);
+}
+
+/* ---- the fiber -------------------------------------------------------------------------------------------------------------------------- */
+
+static void serving_note(struct mirrored *v, const struct mirror_status *s)
+{
+	if (s->waits && !v->waits_since_wall_ns)
+		v->waits_since_wall_ns = rt_wall_ns(v->node->options.rt);
+	if (!s->waits)
+		v->waits_since_wall_ns = 0;
+	if (!s->serves)
+		return;
+	if (!v->was_served) {
+		v->was_served = true;
+		node_volumes_changed(v->node);
+		node_ready_check(v->node);
+	}
+	if (v->failures || v->has_condition)
+		went_well(v);
+}
+
+/* What changes while they are read is read again. Then the next step is due, which nobody else would wake us for. */
+static void notes_keep(struct mirrored *v)
+{
+	v->are_notes_kept = true;
+	if (mirrored_notes_keep(v))
+		mirrored_poke(v);
+	else
+		v->are_notes_kept = false;
+}
+
+/* False: nothing is left to be kept. With v->lock. */
+static bool step(struct mirrored *v)
+{
+	struct node *n = v->node;
+	const struct fact_volume *f = facts_volume(&n->meta.facts, &v->id);
+	bool is_ours = f && uuid_equal(&f->home_id, &n->id) && !n->meta.leaving;
+	bool is_wanted = is_ours && f->state != FACT_DELETING;
+	if (f && !is_ours && uuid_equal(&f->leaving_id, &n->id) && !n->meta.leaving) {
+		step_hand_over(v);
+		return true;
+	}
+	if (v->mirror && !is_wanted) {
+		(void)mirrored_engine_stop(v, true);
+		return true;
+	}
+	if (!is_ours)
+		return false;
+	struct mirror_status s = {0};
+	if (v->mirror)
+		mirror_status(v->mirror, &s);
+	if (v->mirror && f->state != FACT_ADOPTING) {
+		serving_note(v, &s);
+		record_keep(v, f);
+	}
+	mirrored_start_review(v, !v->mirror || s.serves || s.was_fenced);
+	if (v->mirror && !has_limits(v, f))
+		step_limit(v, f);
+	if (s.was_fenced)
+		step_fenced(v);
+	else if (rt_now_ns(n->options.rt) < v->retry_ns)
+		return true;
+	else if (f->state == FACT_DELETING)
+		step_erase(v, f);
+	else if (f->state == FACT_CREATING)
+		step_create(v, f);
+	else if (f->state == FACT_ADOPTING)
+		step_adopt(v, f);
+	else if (!v->mirror && (must_wait(v, f) || !mirrored_start_take(v)))
+		return true;
+	else if (!v->mirror)
+		step_start(v, f);
+	else if (!uuid_is_nil(&f->leaving_id))
+		(void)!let_go(v, &f->leaving_id); /* it did not, and is fenced */
+	else if (strcmp(v->name, f->name) != 0)
+		step_rename(v, f);
+	else if (!has_size(v, f) && v->users == 0) /* else who changed it is about to say so */
+		step_size(v);
+	else if (!v->are_notes_kept)
+		notes_keep(v);
+	else
+		mirrored_place(v, f, &s);
+	return true;
+}
+
+static bool is_at_rest(const struct mirrored *v)
+{
+	const struct fact_volume *f = facts_volume(&v->node->meta.facts, &v->id);
+	return v->mirror && f && f->state == FACT_LIVE && strcmp(v->name, f->name) == 0;
+}
+
+/* Its engine tells of whatever it is waited for (engine_changed). */
+static uint64_t look_next_ns(const struct mirrored *v, uint64_t now_ns)
+{
+	const struct fact_volume *f = facts_volume(&v->node->meta.facts, &v->id);
+	if (!is_at_rest(v))
+		return v->retry_ns > now_ns ? v->retry_ns : now_ns + LOOK_NS;
+	bool is_done = uuid_is_nil(&f->leaving_id) && has_limits(v, f) && has_size(v, f) && v->are_notes_kept;
+	if (!is_done)
+		return now_ns + LOOK_NS;
+	return v->errand_retry_ns > now_ns ? v->errand_retry_ns : now_ns + LOOK_REST_NS;
+}
+
+static void rest(struct mirrored *v)
+{
+	uint64_t now_ns = rt_now_ns(v->node->options.rt), until_ns = look_next_ns(v, now_ns);
+	if (v->hand_over_until_ns > now_ns)
+		until_ns = u64_min(until_ns, v->hand_over_until_ns);
+	if (v->start_until_ns)
+		until_ns = u64_min(until_ns, v->start_until_ns);
+	if (!v->is_poked)
+		waitq_wait_until(&v->changed, until_ns);
+	v->is_poked = false;
+}
+
+static void mirrored_free(struct mirrored *v)
+{
+	while (v->users > 0)
+		waitq_wait(&v->changed);
+	mirrored_start_forget(v);
+	list_del(&v->link);
+	htab_remove(&v->node->mirrored_by_id, &v->by_id);
+	free(v);
+}
+
+static void keeper_main(void *arg)
+{
+	struct mirrored *v = arg;
+	struct node *n = v->node;
+	for (;;) {
+		fmutex_lock(&v->lock);
+		bool goes_on = step(v);
+		fmutex_unlock(&v->lock);
+		if (!goes_on)
+			break;
+		rest(v);
+	}
+	mirrored_free(v);
+	node_ready_check(n);
+	mirrored_look(n); /* it may have come back while this one went */
+	group_done(&n->keepers);
+}
+
+/* ---- all of them --------------------------------------------------------------------------------------------------------------------------- */
+
+struct mirrored *mirrored_find(const struct node *n, const struct uuid *id)
+{
+	for (struct hnode *h = htab_first(&n->mirrored_by_id, uuid_hash(id)); h; h = htab_next(h)) {
+		struct mirrored *v = container_of(h, struct mirrored, by_id);
+		if (uuid_equal(&v->id, id))
+			return v;
+	}
+	return NULL;
+}
+
+void mirrored_poke(struct mirrored *v)
+{
+	v->is_poked = true;
+	waitq_wake_all(&v->changed);
+}
+
+void mirrored_notes_changed(struct mirrored *v)
+{
+	v->are_notes_kept = false;
+	mirrored_poke(v);
+}
+
+static void mirrored_begin(struct node *n, const struct fact_volume *f)
+{
+	struct mirrored *v = mem_zalloc(sizeof(*v));
+	v->node = n;
+	v->id = f->id;
+	v->notes = (struct engine_notes){.set = notes_set, .get = notes_get};
+	memcpy(v->name, f->name, sizeof(v->name));
+	fmutex_init(&v->lock);
+	waitq_init(&v->changed);
+	list_init(&v->start_link);
+	list_add_tail(&n->mirrored, &v->link);
+	htab_insert(&n->mirrored_by_id, &v->by_id, uuid_hash(&v->id));
+	group_add(&n->keepers, 1);
+	fiber_spawn(n->options.rt, "mirrored", keeper_main, v);
+}
+
+static void mirrored_meet(struct node *n, const struct fact_volume *f)
+{
+	bool is_ours = uuid_equal(&f->home_id, &n->id) || uuid_equal(&f->leaving_id, &n->id);
+	if (is_ours && !n->meta.leaving && !mirrored_find(n, &f->id))
+		mirrored_begin(n, f);
+}
+
+void mirrored_look(struct node *n)
+{
+	const struct fact_volume *f;
+	struct mirrored *v;
+	list_for_each (v, &n->mirrored, link)
+		mirrored_poke(v);
+	list_for_each (f, &n->meta.facts.volumes, link)
+		mirrored_meet(n, f);
+	reaper_kick(n);
+}
+
+bool mirrored_hear(struct node *n, const char *key)
+{
+	struct uuid id;
+	enum fact_scope scope = fact_scope(key, &id);
+	if (scope != FACT_OF_VOLUME)
+		return scope == FACT_OF_NOBODY;
+	const struct fact_volume *f = facts_volume(&n->meta.facts, &id);
+	struct mirrored *v = mirrored_find(n, &id);
+	if (v)
+		mirrored_poke(v);
+	else if (f)
+		mirrored_meet(n, f);
+	reaper_kick(n);
+	return true;
+}
+
+void mirrored_init(struct node *n)
+{
+	list_init(&n->mirrored);
+	list_init(&n->start_line);
+	waitq_init(&n->reap_changed);
+	ways_init(&n->ways, n->options.rt);
+	n->ways.look = place_look;
+	n->ways.remote_new = remote_new;
+	n->ways.remote_why = replica_remote_why;
+	n->ways.ctx = n;
+	views_init(&n->views, node_meta_enter, node_meta_leave, n);
+}

@@ -1,0 +1,293 @@
+/* node_find.c: references taken apart, looked up, and explained when they are nothing. See node_find.h. */
+#include "control/volume/node_find.h"
+
+#include <stdio.h>
+
+#define REF_MAX (3 * POOL_NAME_MAX + 3 + UUID_TEXT_LEN)
+
+/* A reference taken apart: any part may be "". */
+struct ref {
+	char pool[REF_MAX], volume[REF_MAX], snapshot[REF_MAX];
+	bool has_snapshot, is_id;
+	struct uuid id;
+};
+
+static int ref_parse(const char *text, struct ref *ref, struct node_why *why)
+{
+	*ref = (struct ref){0};
+	if (strlen(text) >= REF_MAX || !*text)
+		return why_set(why, OXE_INVAL, "\"%.80s\" is no reference to a volume or snapshot", text);
+	const char *slash = strchr(text, '/'), *rest = slash ? slash + 1 : text;
+	const char *at = strchr(rest, '@');
+	if (slash)
+		memcpy(ref->pool, text, (size_t)(slash - text));
+	memcpy(ref->volume, rest, at ? (size_t)(at - rest) : strlen(rest));
+	ref->has_snapshot = at != NULL;
+	if (at)
+		memcpy(ref->snapshot, at + 1, strlen(at + 1));
+	ref->is_id = !at && uuid_parse(rest, &ref->id) == 0;
+	if ((slash && !*ref->pool) || !*ref->volume || (at && !*ref->snapshot)) {
+		why_set(why, OXE_INVAL, "\"%s\" is no reference", text);
+		why_hint(why, "say VOLUME, POOL/VOLUME, or VOLUME@SNAPSHOT");
+		return OXE_INVAL;
+	}
+	return 0;
+}
+
+/* ---- finding --------------------------------------------------------------------------------------------------------- */
+
+bool pool_matches(const struct node_pool *p, const char *pool_ref)
+{
+	struct uuid id;
+	return !*pool_ref || strcmp(p->name, pool_ref) == 0 ||
+	       (uuid_parse(pool_ref, &id) == 0 && uuid_equal(&id, &p->id));
+}
+
+/* Is it a volume or snapshot of this pool, as the reference says it? */
+static bool found_in_pool(struct node_pool *p, const struct ref *ref, struct found *out)
+{
+	out->p = p;
+	out->is_snapshot = false;
+	if (ref->is_id && volume_get(p->pool, &ref->id, &out->volume) == 0)
+		return true;
+	if (ref->is_id && snapshot_get(p->pool, &ref->id, &out->snapshot) == 0) {
+		out->is_snapshot = true;
+		return volume_get(p->pool, &out->snapshot.volume_id, &out->volume) == 0;
+	}
+	struct uuid volume_id;
+	int err = uuid_parse(ref->volume, &volume_id) == 0 ? volume_get(p->pool, &volume_id, &out->volume)
+							   : OXE_NOENT;
+	if (err && volume_find(p->pool, ref->volume, &out->volume) != 0)
+		return false;
+	if (!ref->has_snapshot)
+		return true;
+	out->is_snapshot = true;
+	return snapshot_find(p->pool, &out->volume.id, ref->snapshot, &out->snapshot) == 0;
+}
+
+/* With part of the list of volumes lost nobody knows that something is not there: it is not "deleted already", and a controller
+ * shall not make it again (S9). */
+static int maybe_lost(const struct node_pool *p, const char *text, struct node_why *why)
+{
+	struct pool_stats stats;
+	pool_stats(p->pool, &stats);
+	if (!stats.catalog_damaged)
+		return 0;
+	why_set(why, OXE_CORRUPT,
+		"\"%s\" is not found, but the pool \"%s\" has lost part of its list: it may be there", text,
+		p->name);
+	why_hint(why, "see 'oxbow pool show %s'", p->name);
+	return OXE_CORRUPT;
+}
+
+static int not_found(struct node *n, const struct ref *ref, const char *text, struct node_why *why)
+{
+	struct node_pool *p;
+	bool pool_known = false;
+	list_for_each (p, &n->pools, link) {
+		if (!pool_matches(p, ref->pool))
+			continue;
+		pool_known = true;
+		if (!pool_is_open(p)) {
+			why_set(why, OXE_NOTREADY,
+				"\"%s\" is in no open pool, and the pool \"%s\" is not open", text, p->name);
+			why_hint(why, "see 'oxbow pool show %s'", p->name);
+			return OXE_NOTREADY;
+		}
+	}
+	if (!n->list_is_known)
+		return why_set(why, OXE_NOTREADY, "the known pools are not read yet");
+	if (!*ref->pool && n->options.platform.meta_open && !n->meta.is_known)
+		return why_set(why, OXE_NOTREADY,
+			       "\"%s\" is in no open pool, and the metastore is not read yet", text);
+	if (!pool_known && *ref->pool) {
+		why_set(why, OXE_NOENT, "no pool \"%s\" is known", ref->pool);
+		why_hint(why, "'oxbow pool list' shows what is known");
+		return OXE_NOENT;
+	}
+	list_for_each (p, &n->pools, link) {
+		int err = pool_matches(p, ref->pool) ? maybe_lost(p, text, why) : 0;
+		if (err)
+			return err;
+	}
+	why_set(why, OXE_NOENT, "there is no %s \"%s\"", ref->has_snapshot ? "snapshot" : "volume", text);
+	why_hint(why, ref->has_snapshot ? "'oxbow snapshot list' shows what there is"
+					: "'oxbow volume list' shows what there is");
+	return OXE_NOENT;
+}
+
+int find_any(struct node *n, const char *text, struct found *out, struct node_why *why)
+{
+	struct ref ref;
+	struct node_pool *p;
+	struct found one;
+	unsigned count = 0;
+	int err = ref_parse(text, &ref, why);
+	if (err)
+		return err;
+	list_for_each (p, &n->pools, link) {
+		if (pool_matches(p, ref.pool) && pool_is_open(p) && found_in_pool(p, &ref, &one)) {
+			*out = one;
+			count++;
+		}
+	}
+	if (count > 1) {
+		why_set(why, OXE_INVAL, "%u pools have a \"%s\"", count, text);
+		why_hint(why, "say which: POOL/%s", text);
+		return OXE_INVAL;
+	}
+	if (count && facts_is_adopting(&n->meta.facts, &out->volume.id))
+		return why_set(why, OXE_NOTREADY, "\"%s\" is just becoming a mirrored volume",
+			       out->volume.name);
+	return count ? 0 : not_found(n, &ref, text, why);
+}
+
+/* A name without a pool means one thing: a mirrored volume's is made, and others beside it, so that it does; a pool that comes from
+ * elsewhere may bring another. OXE_NOENT: it is not mirrored. */
+int mirrored_find_ref(struct node *n, const char *ref, struct uuid *id, struct node_why *why)
+{
+	struct node_pool *p;
+	struct volume_info info;
+	const struct fact_volume *f = mirrored_by_ref(n, ref);
+	if (!f)
+		return OXE_NOENT;
+	*id = f->id;
+	list_for_each (p, &n->pools, link) {
+		if (!pool_is_open(p) || strcmp(ref, f->name) != 0 || volume_find(p->pool, ref, &info) != 0 ||
+		    uuid_equal(&info.id, id))
+			continue;
+		why_set(why, OXE_INVAL, "\"%s\" is a mirrored volume, and one of the pool \"%s\"", ref,
+			p->name);
+		why_hint(why, "say %s/%s, or the uuid of the mirrored one", p->name, ref);
+		return OXE_INVAL;
+	}
+	return 0;
+}
+
+int export_id_find(struct node *n, const char *ref, struct uuid *id, struct node_why *why)
+{
+	struct found f;
+	if (mirrored_by_ref(n, ref) || mirrored_has_snapshot(n, ref))
+		return mirrored_export_id(n, ref, id, why);
+	int err = find_any(n, ref, &f, why);
+	if (!err)
+		*id = f.is_snapshot ? f.snapshot.id : f.volume.id;
+	return err;
+}
+
+int find_volume(struct node *n, const char *text, struct found *out, struct node_why *why)
+{
+	int err = find_any(n, text, out, why);
+	if (err || !out->is_snapshot)
+		return err;
+	why_set(why, OXE_NOENT, "\"%s\" is a snapshot, not a volume", text);
+	why_hint(why, "its volume is \"%s/%s\"", out->p->name, out->volume.name);
+	return OXE_NOENT;
+}
+
+int find_snapshot(struct node *n, const char *text, struct found *out, struct node_why *why)
+{
+	int err = find_any(n, text, out, why);
+	if (err || out->is_snapshot)
+		return err;
+	why_set(why, OXE_NOENT, "\"%s\" is a volume, not a snapshot", text);
+	why_hint(why, "say VOLUME@SNAPSHOT; 'oxbow snapshot list %s' shows them", out->volume.name);
+	return OXE_NOENT;
+}
+
+int volume_enter(struct node *n, const char *text, struct found *out, struct node_why *why)
+{
+	int err = find_volume(n, text, out, why);
+	return err ? err : pool_enter(out->p, why);
+}
+
+int snapshot_enter(struct node *n, const char *text, struct found *out, struct node_why *why)
+{
+	int err = find_snapshot(n, text, out, why);
+	return err ? err : pool_enter(out->p, why);
+}
+
+int find_snapshot_of(struct node *n, const struct found *volume, const char *text, struct uuid *id,
+		     struct node_why *why)
+{
+	struct snapshot_info info;
+	struct found f;
+	if (snapshot_find(volume->p->pool, &volume->volume.id, text, &info) == 0) {
+		*id = info.id;
+		return 0;
+	}
+	bool is_reference = strchr(text, '@') || uuid_parse(text, id) == 0;
+	if (!is_reference) {
+		int err = maybe_lost(volume->p, text, why);
+		if (err)
+			return err;
+		why_set(why, OXE_NOENT, "the volume \"%s\" has no snapshot \"%.80s\"", volume->volume.name,
+			text);
+		why_hint(why, "'oxbow snapshot list %s' shows them", volume->volume.name);
+		return OXE_NOENT;
+	}
+	int err = find_snapshot(n, text, &f, why);
+	if (!err)
+		*id = f.snapshot.id;
+	return err;
+}
+
+void volume_out(const struct node_pool *p, const struct volume_info *info, struct node_volume *out)
+{
+	out->is_mirrored = false;
+	out->info = *info;
+	engines_limit_get(p->node->options.engines, &info->id, &out->limits);
+	out->pool_id = p->id;
+	memcpy(out->pool_name, p->name, sizeof(out->pool_name));
+}
+
+void snapshot_out(const struct node_pool *p, const struct snapshot_info *info, const char *volume_name,
+		  struct node_snapshot *out)
+{
+	*out = (struct node_snapshot){.info = *info, .pool_id = p->id};
+	memcpy(out->pool_name, p->name, sizeof(out->pool_name));
+	snprintf(out->volume_name, sizeof(out->volume_name), "%s", volume_name);
+}
+
+int volume_reread(struct node_pool *p, int err, const struct uuid *id, struct node_volume *out,
+		  struct node_why *why)
+{
+	struct volume_info info;
+	if (err)
+		return pool_leave(p, err);
+	err = volume_get(p->pool, id, &info);
+	if (err)
+		why_failed(why, err, "the volume was deleted meanwhile");
+	else
+		volume_out(p, &info, out);
+	node_volumes_changed(p->node);
+	return pool_leave(p, err);
+}
+
+int snapshot_reread(struct node_pool *p, int err, const struct uuid *id, struct node_snapshot *out,
+		    struct node_why *why)
+{
+	struct snapshot_info info;
+	struct volume_info volume = {.name = ""};
+	if (err)
+		return pool_leave(p, err);
+	err = snapshot_get(p->pool, id, &info);
+	if (!err)
+		err = volume_get(p->pool, &info.volume_id, &volume);
+	if (err)
+		why_failed(why, err, "the snapshot was deleted meanwhile");
+	else
+		snapshot_out(p, &info, volume.name, out);
+	return pool_leave(p, err);
+}
+
+int delete_enter(struct node *n, const char *ref, enter_fn *enter, struct found *out, bool *gone,
+		 struct node_why *why)
+{
+	struct uuid id;
+	int err = find_any(n, ref, out, why);
+	*gone = err == OXE_NOENT && uuid_parse(ref, &id) == 0;
+	if (*gone)
+		return 0;
+	return err ? err : enter(n, ref, out, why);
+}

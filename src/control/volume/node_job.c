@@ -1,0 +1,237 @@
+/* node_job.c: what pools do in the background, and copies that are filled: shown, cancelled, slowed down. */
+#include "control/volume/node_find.h"
+
+#include "base/log.h"
+
+#include <stdio.h>
+
+struct job_walk {
+	const struct node_pool *p;
+	bool (*fn)(void *ctx, const struct node_job *j);
+	void *ctx;
+	bool stopped;
+};
+
+static bool job_walked(void *ctx, const struct pool_job *info)
+{
+	struct job_walk *w = ctx;
+	struct node_job job = {.id = info->id,
+			       .kind = pool_job_kind_name(info->kind),
+			       .done_bytes = info->done_clusters * POOL_CLUSTER_BYTES,
+			       .total_bytes = info->total_clusters * POOL_CLUSTER_BYTES,
+			       .is_cancellable = info->is_cancellable,
+			       .pool_id = w->p->id};
+	memcpy(job.subject, info->subject, sizeof(job.subject));
+	memcpy(job.pool_name, w->p->name, sizeof(job.pool_name));
+	w->stopped = !w->fn(w->ctx, &job);
+	return !w->stopped;
+}
+
+/* ---- copies that are filled ---------------------------------------------------------------------------------------------- */
+
+/* The same after a restart, and on whichever node. */
+static struct uuid fill_id(const struct uuid *volume_id, const struct uuid *pool_id)
+{
+	uint8_t both[16];
+	for (size_t i = 0; i < sizeof(both); i++)
+		both[i] = volume_id->b[i] ^ pool_id->b[i];
+	return uuid_from_random(both);
+}
+
+/* One that waits for its turn has all before it. */
+static void fill_describe(const struct node_volume *v, const struct node_copy_info *c, struct node_job *out)
+{
+	*out = (struct node_job){.id = fill_id(&v->info.id, &c->pool_id),
+				 .kind = "fill",
+				 .done_bytes = c->fill_done_bytes,
+				 .total_bytes = c->fill_todo_bytes ? c->fill_todo_bytes : v->info.size_bytes,
+				 .volume_id = v->info.id,
+				 .pool_id = c->pool_id};
+	snprintf(out->subject, sizeof(out->subject), "%s", v->info.name);
+	memcpy(out->pool_name, c->pool_name, sizeof(out->pool_name));
+}
+
+static bool is_joining(const struct node_copy_info *c)
+{
+	return strcmp(c->role, view_role_name(VIEW_JOINING)) == 0;
+}
+
+static void fills_of(struct node *n, const struct uuid *volume_id, struct job_walk *w)
+{
+	struct node_volume *v = mem_alloc(sizeof(*v));
+	struct node_why gone;
+	struct node_job job;
+	bool is_here = mirrored_get(n, volume_id, v, &gone) == 0 && v->mirror.is_here;
+	for (uint32_t i = 0; is_here && i < v->mirror.copy_count && !w->stopped; i++) {
+		if (!is_joining(&v->mirror.copies[i]))
+			continue;
+		fill_describe(v, &v->mirror.copies[i], &job);
+		w->stopped = !w->fn(w->ctx, &job);
+	}
+	free(v);
+}
+
+/* On record, so that of thousands of volumes only those few are looked at that may have one. */
+static bool has_joining(const struct node *n, const struct uuid *volume_id)
+{
+	const struct fact_view *view = facts_view(&n->meta.facts, volume_id);
+	for (uint32_t i = 0; view && i < view->count; i++) {
+		if (view->roles[i] == VIEW_JOINING)
+			return true;
+	}
+	return false;
+}
+
+void node_job_walk(struct node *n, bool (*fn)(void *ctx, const struct node_job *j), void *ctx)
+{
+	struct job_walk w = {.fn = fn, .ctx = ctx};
+	struct node_pool *p;
+	const struct mirrored *v;
+	list_for_each (p, &n->pools, link) {
+		w.p = p;
+		if (!w.stopped && pool_is_open(p))
+			pool_job_walk(p->pool, job_walked, &w);
+	}
+	list_for_each (v, &n->mirrored, link) {
+		if (!w.stopped && has_joining(n, &v->id))
+			fills_of(n, &v->id, &w);
+	}
+}
+
+/* ---- one of them --------------------------------------------------------------------------------------------------------- */
+
+struct job_search {
+	const struct uuid *id;
+	struct node_job *out;
+	bool found;
+};
+
+static bool job_matched(void *ctx, const struct node_job *j)
+{
+	struct job_search *s = ctx;
+	s->found = uuid_equal(&j->id, s->id);
+	if (s->found)
+		*s->out = *j;
+	return !s->found;
+}
+
+static bool all_is_known(const struct node *n)
+{
+	struct node_pool *p;
+	list_for_each (p, &n->pools, link) {
+		if (!pool_is_open(p))
+			return false;
+	}
+	return n->list_is_known && (!n->options.platform.meta_open || n->meta.is_known);
+}
+
+int node_job_get(struct node *n, const struct uuid *id, struct node_job *out, struct node_why *why)
+{
+	struct job_search s = {.id = id, .out = out};
+	char text[UUID_TEXT_LEN + 1];
+	node_job_walk(n, job_matched, &s);
+	if (s.found)
+		return 0;
+	if (!all_is_known(n))
+		return why_set(
+			why, OXE_NOTREADY,
+			"the job %s may be in a pool that is not open, or the metastore is not read yet",
+			uuid_format(id, text));
+	why_set(why, OXE_NOENT, "there is no job %s: it has ended, or never was", uuid_format(id, text));
+	why_hint(why, "'oxbow job list' shows what is running");
+	return OXE_NOENT;
+}
+
+int node_job_cancel(struct node *n, const struct uuid *id, struct node_why *why)
+{
+	struct node_job job;
+	char text[UUID_TEXT_LEN + 1];
+	int err = node_job_get(n, id, &job, why);
+	if (err)
+		return err;
+	if (!uuid_is_nil(&job.volume_id)) {
+		why_set(why, OXE_UNSUPPORTED,
+			"a fill cannot be cancelled: \"%s\" is to have a copy in pool %s", job.subject,
+			job.pool_name);
+		why_hint(why,
+			 "give that copy up: oxbow copy forget %s %s; or ask for fewer: oxbow volume set "
+			 "--replicas",
+			 job.subject, job.pool_name);
+		return OXE_UNSUPPORTED;
+	}
+	if (!job.is_cancellable) {
+		why_set(why, OXE_UNSUPPORTED, "a %s cannot be cancelled: some data may have moved already",
+			job.kind);
+		why_hint(why, "slow it down instead: oxbow job throttle 10M");
+		return OXE_UNSUPPORTED;
+	}
+	struct node_volume volume;
+	return node_volume_flatten(n, uuid_format(id, text), false, &volume, why);
+}
+
+/* Only flattening can be cancelled, and what was flattened to the end has no origin any more. */
+static const char *flatten_end(const struct node_volume *v)
+{
+	return v->info.is_clone ? "cancelled" : "done";
+}
+
+static const char *fill_end(const struct node_volume *v, const struct uuid *pool_id)
+{
+	for (uint32_t i = 0; i < v->mirror.copy_count; i++) {
+		const struct node_copy_info *c = &v->mirror.copies[i];
+		if (uuid_equal(&c->pool_id, pool_id) && strcmp(c->role, view_role_name(VIEW_ABSENT)) != 0)
+			return is_joining(c) ? "running" : "done";
+	}
+	return "cancelled";
+}
+
+const char *node_job_end(struct node *n, const struct node_job *job)
+{
+	struct node_volume *v = mem_alloc(sizeof(*v));
+	struct node_why gone;
+	char text[UUID_TEXT_LEN + 1];
+	bool is_fill = !uuid_is_nil(&job->volume_id);
+	const char *end = is_fill ? "cancelled" : "done";
+	if ((is_fill || job->is_cancellable) &&
+	    node_volume_get(n, uuid_format(is_fill ? &job->volume_id : &job->id, text), v, &gone) == 0)
+		end = is_fill ? fill_end(v, &job->pool_id) : flatten_end(v);
+	free(v);
+	return end;
+}
+
+/* ---- how fast they may be ------------------------------------------------------------------------------------------------ */
+
+uint64_t node_job_rate(const struct node *n)
+{
+	return n->background_bytes_per_s;
+}
+
+static void rate_tell(const struct node *n)
+{
+	struct node_pool *p;
+	struct mirrored *v;
+	list_for_each (p, &n->pools, link) {
+		if (pool_is_open(p))
+			pool_set_background_rate(p->pool, n->background_bytes_per_s);
+	}
+	list_for_each (v, &n->mirrored, link) {
+		if (v->mirror)
+			mirror_fill_limit(v->mirror, n->background_bytes_per_s);
+	}
+}
+
+int node_job_rate_set(struct node *n, uint64_t bytes_per_s, struct node_why *why)
+{
+	fmutex_lock(&n->membership);
+	uint64_t before = n->background_bytes_per_s;
+	n->background_bytes_per_s = bytes_per_s;
+	int err = node_state_save(n, why);
+	if (err)
+		n->background_bytes_per_s = before;
+	rate_tell(n); /* whoever started meanwhile was told the other one */
+	fmutex_unlock(&n->membership);
+	if (!err)
+		LOG_INFO("jobs.throttled", "the limit on background copying was set",
+			 F_U64("bytes_per_s", bytes_per_s));
+	return err;
+}

@@ -1,0 +1,100 @@
+/*
+ * oxbowd_api.c: the API beyond the unix socket: its list of tokens in the data directory, and the addresses it is asked for on. The unix socket answers before
+ * any of this (oxbowd.c).
+ */
+#include "oxbowd.h"
+
+#include "base/log.h"
+#include "control/api/http/http_server.h"
+
+#include <stdio.h>
+
+static struct http_server *server;
+
+static int store_load(void *ctx, char **text)
+{
+	(void)ctx;
+	return files_load("tokens", text);
+}
+
+static int store_save(void *ctx, const char *text)
+{
+	(void)ctx;
+	return files_save("tokens", text);
+}
+
+static void store_changed(void *ctx, const struct tokens *tokens)
+{
+	(void)ctx;
+	http_server_tokens(server, tokens);
+}
+
+static const struct api_token_store store = {
+	.load = store_load, .save = store_save, .changed = store_changed};
+
+/* ---- addresses ------------------------------------------------------------------------------------------------------- */
+
+struct work {
+	const char *address, *bound;
+	int err;
+};
+
+static void listen_work(void *arg)
+{
+	struct work *w = arg;
+	w->err = http_server_listen(server, w->address + strlen("tcp:"), &w->bound);
+}
+
+/* Looking up a name may take its time. */
+static int api_listen(const char *address, const char **bound)
+{
+	struct work w = {.address = address};
+	rt_offload(listen_work, &w);
+	*bound = w.bound;
+	if (!w.err)
+		LOG_INFO("api.listening", "the API is served", F_STR("address", w.bound));
+	return w.err;
+}
+
+static const struct address_kind kind = {
+	.name = "the API",
+	.hold = "api",
+	.reason = "ApiNotListening",
+	.failed_event = "api.listen_failed",
+	.protocol = NODE_API,
+	.listen = api_listen,
+};
+
+static void listener_main(void *arg)
+{
+	address_bring_up(arg, false);
+}
+
+static void listeners_start(const struct daemon_options *o, struct node *node)
+{
+	static struct address addresses[OPTION_LIST_MAX];
+	for (size_t i = 0; i < o->api_count; i++) {
+		address_init(&addresses[i], &kind, node, o->api[i], i);
+		fiber_spawn(node_rt(node), "api-listener", listener_main, &addresses[i]);
+	}
+}
+
+void api_start(const struct daemon_options *o, struct node *node, struct api *api, struct http_server *http)
+{
+	const struct http_tls_files tls = {o->api_certificate, o->api_key, o->api_client_ca};
+	const char *file;
+	server = http;
+	(void)api_tokens_open(api, &store); /* it has said why */
+	if (!o->api_count)
+		return;
+	int err = http_server_remote(server, &tls, &file);
+	if (!err) {
+		listeners_start(o, node);
+		return;
+	}
+	LOG_ERROR("api.tls_unusable", "the API is not served over TCP: a file for TLS cannot be used",
+		  F_STR("file", file), F_ERR(err));
+	node_hold(node, "api", "ApiNotServing",
+		  "the API is not served over TCP: a file for TLS cannot be used",
+		  "see the log ('oxbow events'), correct --api-cert, --api-key and --api-ca, and restart");
+}

@@ -1,0 +1,215 @@
+/*
+ * engine.h: what frontends serve. One engine a served volume or snapshot, of a pool of this process or of a mirror (mirror.h).
+ *
+ * The engine is the frontends' only way in: it finds things by export name, counts and times what passes, and bounds what is
+ * in flight. What is behind it, one copy or several, they need not know.
+ *
+ *   names             of a pool's: "VOLUME", "VOLUME@SNAPSHOT", either with "POOL/" in front; without it the name must be unique.
+ *                     Of a mirrored one: "VOLUME", "VOLUME@SNAPSHOT", and that must be unique, too. A copy in a pool, whose name
+ *                     is a system's (pool.h), is not to be had by name, by id, or by listing
+ *   which reactor     all calls from fibers of the pool's, or the mirror's, reactor; calls Suspend unless they say otherwise
+ *   errors            those of data/store/pool.h, and of a mirrored volume OXE_FENCED; see engine_is_lost
+ *   waiting           a call on a mirrored volume waits for as long as no copy answers (V9): it never fails for that
+ */
+#ifndef OXBOW_DATA_ENGINE_ENGINE_H
+#define OXBOW_DATA_ENGINE_ENGINE_H
+
+#include "base/hist.h"
+#include "data/mirror/mirror.h"
+#include "data/store/pool.h"
+
+#define ENGINE_EXPORT_NAME_MAX (3 * POOL_NAME_MAX + 2)
+
+struct engines; /* everything this process serves */
+struct engine;
+
+struct engines *engines_new(struct rt *rt);
+void engines_free(struct engines *set); /* no engine may be open */
+/* Do not suspend. A pool is removed before it is closed: OXE_BUSY while an engine of it is open. */
+void engines_add_pool(struct engines *set, struct pool *pool);
+OX_CHECKED int engines_remove_pool(struct engines *set, struct pool *pool);
+
+/* ---- mirrored volumes -------------------------------------------------------------------------------------------------- */
+
+/* A mirrored volume's notes, which lie in no pool. Calls suspend, for as long as it takes to know what came of them: as pool_note_set and
+ * pool_note_get, so an error of set means that the note is what it was, for good, whatever a frontend does next. An engine whose
+ * volume another has taken sets none. Of what cannot be asked now get is OXE_NOTREADY, and soon: hosts are kept out meanwhile. */
+struct engine_notes {
+	int (*set)(struct engine_notes *n, const struct uuid *volume_id, enum pool_note_kind kind,
+		   const void *data, uint32_t len_bytes);
+	int (*get)(struct engine_notes *n, const struct uuid *volume_id, enum pool_note_kind kind, void *data,
+		   uint32_t *len_bytes);
+};
+
+struct engine_mirror_options {
+	const char *name; /* what people call the volume */
+	const char *
+		first_pool; /* it was a volume of that pool, and is "POOL/VOLUME" still; NULL or "": it never was */
+	/* The caller's, until the volume is removed here. */
+	struct mirror *mirror;
+	struct engine_notes *notes;
+};
+/* Served from now on, once the mirror serves. OXE_INVAL: no volume can have such a name. OXE_EXISTS: another mirrored volume is
+ * called so, or anything here has that id. Does not suspend. */
+OX_CHECKED int engines_add_mirror(struct engines *set, const struct engine_mirror_options *o);
+/* The same for a mirror that serves, and whose only copy is a volume of `pool`. That is called `copy_name` from now on, a system's name, durably; who
+ * has it or a snapshot of it open goes on through the mirror, and when this returns 0 no call is left that went past it. Errors of
+ * volume_rename, too. */
+OX_CHECKED int engines_adopt(struct engines *set, const struct engine_mirror_options *o, struct pool *pool,
+			     const char *copy_name);
+/* Who has it open goes on. OXE_NOENT, OXE_INVAL, OXE_EXISTS. Does not suspend. */
+OX_CHECKED int engines_rename_mirror(struct engines *set, const struct uuid *volume_id, const char *name);
+/* OXE_BUSY while an engine of it, or of a snapshot, is open. To take it away from clients: mirror_stop, whereupon nobody opens it any
+ * more; then let the frontends evict the volume and try this, until it is 0; then mirror_close. 0 if it is not here. Does not suspend. */
+OX_CHECKED int engines_remove_mirror(struct engines *set, const struct uuid *volume_id);
+
+/* ---- limits -------------------------------------------------------------------------------------------------------------- */
+
+/* What a volume may be asked for a second: by all its clients together, of whatever frontend, and those of its snapshots. A request that is too
+ * much waits (engine_limit.h), at most 10 s, and never fails for that. Trims and zeroes count as writes of no bytes; flushes pass. */
+enum engine_way { ENGINE_BOTH, ENGINE_READS, ENGINE_WRITES, ENGINE_WAYS };
+struct engine_limits {
+	uint64_t iops[ENGINE_WAYS], bytes_per_s[ENGINE_WAYS]; /* 0: no limit */
+	uint64_t burst_ms; /* for how long what is not used is saved up, to pass at once later */
+};
+/* From now on, and for those who wait already. They are not kept: whoever opens the pool, or adds the mirror, sets them anew. No limit in it:
+ * there is none. OXE_NOENT: no such volume; OXE_INVAL: it is here twice. Do not suspend. */
+OX_CHECKED int engines_limit_set(struct engines *set, const struct uuid *volume_id,
+				 const struct engine_limits *limits);
+void engines_limit_get(const struct engines *set, const struct uuid *volume_id, struct engine_limits *out);
+bool engine_limits_any(const struct engine_limits *limits);
+
+/* ---- leases: which clients may write (V13, engine_lease.c). Only refresh and drain suspend ------------------------------- */
+
+/* A token (base/lease_token.h) is nil for a client that has no lease. */
+struct engine_lease_policy {
+	void *ctx;
+	/* 0: it may write. OXE_BUSY: another host holds the volume. OXE_REVOKED: the token was revoked. OXE_NOTREADY: not known yet. */
+	int (*check)(void *ctx, const struct uuid *volume_id, const struct uuid *token);
+	/* Optional. Brings what `check` knows up to date. Suspends. */
+	void (*refresh)(void *ctx, const struct uuid *volume_id);
+	/* Optional. A lease holder closed a handle. */
+	void (*disconnected)(void *ctx, const struct uuid *volume_id);
+};
+/* NULL: every client may write. */
+void engines_lease_policy_set(struct engines *set, const struct engine_lease_policy *policy);
+OX_CHECKED int engines_lease_check(const struct engines *set, const struct uuid *volume_id,
+				   const struct uuid *token);
+/* Call before admitting a client, so that it is not refused on old information. */
+void engines_lease_refresh(struct engines *set, const struct uuid *volume_id, const struct uuid *token);
+/* Revokes the handles of this volume (NULL: of all) that the policy now refuses. */
+void engines_lease_changed(struct engines *set, const struct uuid *volume_id);
+/* Waits until no revoked handle of the volume has a write in flight. OXE_TIMEOUT. */
+OX_CHECKED int engines_lease_drain(struct engines *set, const struct uuid *volume_id, uint64_t deadline_ns);
+/* The token of each handle that may write to the volume. */
+void engines_writers_walk(const struct engines *set, const struct uuid *volume_id,
+			  void (*fn)(void *ctx, const struct uuid *token), void *ctx);
+
+struct engine_client {
+	struct uuid token;
+	bool accepts_read_only;	    /* instead of OXE_BUSY */
+	void (*revoked)(void *ctx); /* optional; must not suspend or close the handle */
+	void *ctx;
+};
+/* Says whose handle this is, once. After a refusal, here or by a later revocation, every request fails with the policy's error. Requests
+ * of an admitted client wait until the writes of revoked ones have ended. A handle that writes without this call has no token. */
+OX_CHECKED int engine_admit(struct engine *e, const struct engine_client *client);
+/* Instead of engine_admit: every request fails with OXE_REVOKED. */
+void engine_refuse(struct engine *e);
+bool engine_is_read_only(const struct engine *e);
+
+/* ---- what can be served ------------------------------------------------------------------------------------------------- */
+
+struct engine_export {
+	char name[ENGINE_EXPORT_NAME_MAX + 1]; /* the shortest name that is unique */
+	struct uuid id, volume_id;	       /* equal unless it is a snapshot */
+	uint64_t size_bytes;
+	uint32_t lba_bytes;
+	bool read_only, is_snapshot, is_mirrored;
+};
+/* Every volume, followed by its snapshots; mirrored ones last, without a size until a copy has said it. Does not suspend, nor may `fn`;
+ * it returns false to stop. */
+void engines_walk(struct engines *set, bool (*fn)(void *ctx, const struct engine_export *e), void *ctx);
+
+/* One a client: by it the volume's limits know who asks. What it stands on is shared by all who open the same. OXE_NOENT; OXE_INVAL if the bare name could mean two. OXE_FENCED, OXE_SHUTDOWN: the
+ * mirror is over, and another may come in its place. OXE_NOTREADY: a mirror does not serve, and says only then which snapshots it has. */
+OX_CHECKED int engine_open(struct engines *set, const char *export_name, struct engine **out);
+/* A volume by its id, which no rename changes. OXE_NOENT; OXE_INVAL if it is here twice. */
+OX_CHECKED int engine_open_volume(struct engines *set, const struct uuid *volume_id, struct engine **out);
+/* The same for a volume or a snapshot. */
+OX_CHECKED int engine_open_id(struct engines *set, const struct uuid *id, struct engine **out);
+void engine_close(struct engine *e);
+/* Does anybody have it open, a volume or a snapshot? A mirrored one that is open is not to be deleted. Does not suspend. */
+bool engines_is_open(const struct engines *set, const struct uuid *id);
+/* By how many; 0 also while the last one is closing it. Does not suspend. */
+uint32_t engines_open_count(const struct engines *set, const struct uuid *id);
+
+/* `fn` hears of each opening and closing, of a snapshot by its volume, and does not suspend. One listener; NULL: none. */
+void engines_watch(struct engines *set, void (*fn)(void *ctx, const struct uuid *volume_id), void *ctx);
+/* The volume of each engine that is open, once for each. Does not suspend, nor may fn. */
+void engines_open_walk(const struct engines *set, void (*fn)(void *ctx, const struct uuid *volume_id),
+		       void *ctx);
+
+/* Until it is served: until then a mirrored volume may not know its size, and calls of it wait. 0 at once for a pool's. OXE_TIMEOUT,
+ * OXE_FENCED, OXE_SHUTDOWN. */
+OX_CHECKED int engine_wait(struct engine *e, uint64_t deadline_ns);
+/* What is served so has gone, and clients may find it again, here or elsewhere: its pool failed or is being closed, its mirror was fenced or
+ * stopped. What was asked may or may not have happened. A frontend does not answer, which a client would take for the end of its data:
+ * it ends the client's connection, closes the engine, and lets the client come again. */
+static inline bool engine_is_lost(int err)
+{
+	return err == OXE_FAILED || err == OXE_SHUTDOWN || err == OXE_FENCED;
+}
+
+/* Do not suspend; valid until the caller does. */
+const struct vol_info *engine_info(const struct engine *e);
+const char *engine_name(
+	const struct engine *e); /* "POOL/VOLUME[@SNAPSHOT]"; of a mirrored volume without "POOL/" */
+const struct uuid *engine_volume_id(const struct engine *e);	       /* of a snapshot: its volume's */
+bool engine_is_of_pool(const struct engine *e, const char *pool_name); /* no mirrored volume is */
+bool engine_is_of_volume(const struct engine *e, const struct uuid *volume_id);
+/* The names of the volume's snapshots in order of age, of a snapshot those of its volume. Not all need be ancestors:
+ * engine_extents says. Does not suspend, nor may `fn`; it returns false to stop. */
+void engine_snapshot_walk(const struct engine *e, bool (*fn)(void *ctx, const char *snapshot), void *ctx);
+
+OX_CHECKED int engine_read(struct engine *e, void *data, uint64_t offset_bytes, uint64_t len_bytes);
+OX_CHECKED int engine_write(struct engine *e, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
+			    unsigned vol_flags);
+OX_CHECKED int engine_zero(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes, unsigned vol_flags);
+OX_CHECKED int engine_trim(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes);
+OX_CHECKED int engine_flush(struct engine *e);
+/* As vol_extents, with `since` by snapshot name (NULL: none). */
+OX_CHECKED int engine_extents(struct engine *e, const char *since_snapshot, uint64_t offset_bytes,
+			      uint64_t len_bytes, struct vol_extent *extents, size_t max_extents,
+			      size_t *extent_count);
+
+/* A note of the volume (pool_note_set, pool_note_get): what a frontend must know of it after a restart. Durable when set returns 0;
+ * up to POOL_NOTE_BYTES_MAX bytes. Of a mirrored volume it is where engine_mirror_options say. A snapshot has none: OXE_ROFS, OXE_NOENT. */
+OX_CHECKED int engine_note_set(struct engine *e, enum pool_note_kind kind, const void *data,
+			       uint32_t len_bytes);
+OX_CHECKED int engine_note_get(struct engine *e, enum pool_note_kind kind, void *data, uint32_t *len_bytes);
+/* The same of a volume that nobody has to have open. OXE_NOENT: it has none, or there is no such volume. */
+OX_CHECKED int engines_note_get(struct engines *set, const struct uuid *volume_id, enum pool_note_kind kind,
+				void *data, uint32_t *len_bytes);
+
+/* The volume that a snapshot is of; a volume is its own. OXE_NOENT. */
+OX_CHECKED int engines_volume_of(struct engines *set, const struct uuid *id, struct uuid *volume_id);
+
+enum engine_op { ENGINE_READ, ENGINE_WRITE, ENGINE_ZERO, ENGINE_TRIM, ENGINE_FLUSH, ENGINE_OPS };
+const char *engine_op_name(enum engine_op op); /* "read" ... */
+
+struct engine_stats {
+	uint64_t ops[ENGINE_OPS], bytes[ENGINE_OPS], errors[ENGINE_OPS];
+	struct hist latency_ns[ENGINE_OPS]; /* without what the volume's limits held them */
+	struct hist held_ns;		    /* of those that were */
+	uint32_t in_flight, held, open_count;
+};
+/* Statistics outlive engine_close, per export name, until the volume, or its mirror, is gone. Does not suspend. */
+void engines_stats_walk(struct engines *set,
+			bool (*fn)(void *ctx, const char *name, const struct engine_stats *s), void *ctx);
+/* The same in pieces, so that others have their turn between: *place is 0 at first, and each call goes on after the one at which fn returned
+ * false. False: there are no more. Does not suspend. */
+bool engines_stats_go_on(struct engines *set, uint64_t *place,
+			 bool (*fn)(void *ctx, const char *name, const struct engine_stats *s), void *ctx);
+
+#endif

@@ -1,0 +1,150 @@
+/*
+ * engine_internal.h: what the files of this room share.
+ *
+ *     engine.c         engines, opened and closed; what passes through them
+ *     engine_lease.c   which clients may write
+ *     engine_limit.c   how much may pass
+ *     engine_store.c   what is served of a pool
+ *     engine_mirror.c  what is served of a mirror; which mirrors there are
+ *     engine_adopt.c   from the one to the other
+ *     engine_names.c   export names: resolved, listed
+ *     engine_stats.c   records of what passed, which outlive the engine
+ */
+#ifndef OXBOW_DATA_ENGINE_ENGINE_INTERNAL_H
+#define OXBOW_DATA_ENGINE_ENGINE_INTERNAL_H
+
+#include "data/export/engine_limit.h"
+
+struct engine_pool {
+	struct list link;
+	struct pool *pool;
+};
+
+struct engine_mirror {
+	struct list link;
+	struct mirror *mirror;
+	struct engine_notes *notes;
+	char name[POOL_NAME_MAX + 1], first_pool[POOL_NAME_MAX + 1];
+	uint32_t users; /* calls that hold on to it beside the open engines */
+};
+
+struct engines {
+	struct rt *rt;
+	struct list pools, mirrors, open, records, limits;
+	uint64_t records_made;
+	struct fmutex opening;
+	void (*heard)(void *ctx,
+		      const struct uuid *volume_id); /* of each opening and closing; NULL: nobody */
+	void *heard_ctx;
+	struct engine_lease_policy lease;
+	struct waitq drained; /* a revoked handle's write ended, or a handle was revoked */
+};
+
+/* What an export name stands for: of a pool, or of a mirror. */
+struct engine_target {
+	struct pool *pool;
+	struct engine_mirror *mirror;
+	struct uuid id, volume_id;	       /* equal unless it is a snapshot */
+	char name[ENGINE_EXPORT_NAME_MAX + 1]; /* in full */
+};
+
+/* What is behind an engine, as engine.h has it. */
+struct engine_ops {
+	int (*open)(struct engine *e);
+	void (*close)(struct engine *e);
+	int (*wait)(struct engine *e, uint64_t deadline_ns);
+	const struct vol_info *(*info)(struct engine *e);
+	int (*read)(struct engine *e, void *data, uint64_t offset_bytes, uint64_t len_bytes);
+	/* Of what is not read-only. */
+	int (*write)(struct engine *e, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
+		     unsigned vol_flags);
+	int (*zero)(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes, unsigned vol_flags);
+	int (*trim)(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes);
+	int (*flush)(struct engine *e);
+	int (*extents)(struct engine *e, const char *since_snapshot, uint64_t offset_bytes,
+		       uint64_t len_bytes, struct vol_extent *extents, size_t max_extents,
+		       size_t *extent_count);
+	void (*snapshot_walk)(const struct engine *e, bool (*fn)(void *ctx, const char *snapshot), void *ctx);
+};
+extern const struct engine_ops engine_store_ops, engine_mirror_ops, engine_layer_ops;
+const struct engine_ops *engine_ops_of(const struct engine_target *target);
+
+enum engine_gate { ENGINE_GATE_OPEN, ENGINE_GATE_UNCHECKED, ENGINE_GATE_DRAINING, ENGINE_GATE_REFUSED };
+
+/* One a client. */
+struct engine {
+	struct list link;
+	struct engines *set;
+	struct rt *rt;
+	const struct engine_ops *ops;
+	struct engine_target target;
+	struct vol *vol;      /* of a pool's; shared by those who have the same open */
+	struct vol_info info; /* of a mirror's */
+	bool read_only;
+	struct engine_stats *stats; /* shared; counts opens and calls in flight, too */
+	struct waitq *room;	    /* shared */
+	struct engine_limit *limit; /* the volume's; NULL: none */
+	struct limit_flow reads, writes;
+	enum engine_gate gate;
+	uint32_t writes_in_flight;
+	int refusal;	/* of ENGINE_GATE_REFUSED */
+	bool is_writer; /* admitted, and not revoked */
+	struct engine_client client;
+};
+
+static inline bool engine_target_is_snapshot(const struct engine_target *t)
+{
+	return !uuid_equal(&t->id, &t->volume_id);
+}
+
+static inline bool engine_target_equal(const struct engine_target *a, const struct engine_target *b)
+{
+	return a->pool == b->pool && a->mirror == b->mirror && uuid_equal(&a->id, &b->id);
+}
+
+/* ---- engine_lease.c ---- */
+
+/* For a request that finds the gate not open: 0 once it may go on, or the refusal. Suspends. */
+OX_CHECKED int engine_gate_wait(struct engine *e, bool is_write);
+void engine_gate_close(struct engine *e);
+
+/* ---- engine_names.c ---- */
+
+OX_CHECKED int engine_resolve(struct engines *set, const char *export_name, struct engine_target *out);
+OX_CHECKED int engine_resolve_volume(struct engines *set, const struct uuid *volume_id,
+				     struct engine_target *out);
+OX_CHECKED int engine_resolve_id(struct engines *set, const struct uuid *id, struct engine_target *out);
+/* A mirror is called otherwise now: the name in full of what is served of it. */
+void engine_target_rename(struct engine_target *t);
+/* If it is of the mirror's volume in that pool, it is of the mirror from now on. */
+void engine_target_adopt(struct engine_target *t, const struct pool *pool, struct engine_mirror *m);
+
+/* ---- engine_mirror.c ---- */
+
+/* NULL: there is none. */
+struct engine_mirror *engine_mirror_find(const struct engines *set, const struct uuid *volume_id);
+/* OXE_FENCED or OXE_SHUTDOWN, once it is over. Suspends. */
+OX_CHECKED int engine_mirror_over(const struct engine_mirror *m);
+/* Else its snapshots may not be known yet. Does not suspend. */
+bool engine_mirror_serves(const struct engine_mirror *m);
+/* A named layer, by name or by id (the other NULL). OXE_NOENT. Does not suspend. */
+OX_CHECKED int engine_mirror_snapshot(const struct engine_mirror *m, const char *name, const struct uuid *id,
+				      struct replica_layer *out);
+
+/* ---- engine_stats.c ---- */
+
+/* The record of a target, new or from an earlier open; and where those wait for whom there is no room. */
+struct engine_stats *engine_record_get(struct engines *set, const struct engine_target *target,
+				       struct waitq **room);
+/* Does the pool, or the mirror, still have it? Does not suspend. */
+bool engine_target_exists(const struct engine_target *t);
+/* Forget what is of this pool, or of this mirror (the other NULL). None may be in use. */
+void engine_records_forget(struct engines *set, const struct pool *pool, const struct engine_mirror *mirror);
+void engine_records_free(struct engines *set);
+/* The mirror is called otherwise now. */
+void engine_records_rename(struct engines *set, const struct engine_mirror *mirror);
+/* engine_target_adopt, of each record and (engine_limit.c) of each limit. */
+void engine_records_adopt(struct engines *set, const struct pool *pool, struct engine_mirror *m);
+void engine_limits_adopt(struct engines *set, const struct pool *pool, struct engine_mirror *m);
+
+#endif

@@ -1,0 +1,134 @@
+/*
+ * engine_lease.c: enforces a volume's lease for every frontend (V13).
+ *
+ * Each client's handle has a gate that every request passes:
+ *
+ *     UNCHECKED --admit--> DRAINING --no refused handle has a write in flight--> OPEN
+ *         |                    |                                                   |
+ *         +--------------------+-------- the policy refuses its token -------------+--> REFUSED, for good
+ *
+ * Nothing suspends between passing the gate and counting a write as in flight, so a drain misses none.
+ */
+#include "data/export/engine_internal.h"
+
+void engines_lease_policy_set(struct engines *set, const struct engine_lease_policy *policy)
+{
+	set->lease = policy ? *policy : (struct engine_lease_policy){0};
+}
+
+int engines_lease_check(const struct engines *set, const struct uuid *volume_id, const struct uuid *token)
+{
+	return set->lease.check ? set->lease.check(set->lease.ctx, volume_id, token) : 0;
+}
+
+void engines_lease_refresh(struct engines *set, const struct uuid *volume_id, const struct uuid *token)
+{
+	if (engines_lease_check(set, volume_id, token) && set->lease.refresh)
+		set->lease.refresh(set->lease.ctx, volume_id);
+}
+
+static bool is_admitted_to(const struct engine *e, const struct uuid *volume_id)
+{
+	return e->is_writer && uuid_equal(&e->target.volume_id, volume_id);
+}
+
+void engines_lease_changed(struct engines *set, const struct uuid *volume_id)
+{
+	struct engine *e;
+	list_for_each (e, &set->open, link) {
+		if (!e->is_writer || (volume_id && !is_admitted_to(e, volume_id)))
+			continue;
+		e->refusal = engines_lease_check(set, &e->target.volume_id, &e->client.token);
+		if (!e->refusal)
+			continue;
+		e->is_writer = false;
+		e->gate = ENGINE_GATE_REFUSED;
+		waitq_wake_all(&set->drained); /* its requests may be waiting at the gate */
+		if (e->client.revoked)
+			e->client.revoked(e->client.ctx);
+	}
+}
+
+int engine_admit(struct engine *e, const struct engine_client *client)
+{
+	assert(!e->is_writer && e->gate != ENGINE_GATE_REFUSED);
+	e->client = *client;
+	if (engine_target_is_snapshot(&e->target))
+		return 0;
+	/* V13: predecessors are refused first, even if the change that admits this client was not announced yet. */
+	engines_lease_changed(e->set, &e->target.volume_id);
+	int err = engines_lease_check(e->set, &e->target.volume_id, &client->token);
+	if (err == OXE_BUSY && client->accepts_read_only) {
+		e->read_only = true;
+		e->gate = ENGINE_GATE_OPEN;
+		return 0;
+	}
+	e->refusal = err;
+	e->is_writer = !err;
+	e->gate = err ? ENGINE_GATE_REFUSED : ENGINE_GATE_DRAINING;
+	return err;
+}
+
+void engine_refuse(struct engine *e)
+{
+	assert(!e->is_writer);
+	e->refusal = OXE_REVOKED;
+	e->gate = ENGINE_GATE_REFUSED;
+}
+
+bool engine_is_read_only(const struct engine *e)
+{
+	return e->read_only;
+}
+
+static bool has_refused_writes(const struct engines *set, const struct uuid *volume_id)
+{
+	const struct engine *e;
+	list_for_each (e, &set->open, link)
+		if (e->gate == ENGINE_GATE_REFUSED && e->writes_in_flight &&
+		    uuid_equal(&e->target.volume_id, volume_id))
+			return true;
+	return false;
+}
+
+int engines_lease_drain(struct engines *set, const struct uuid *volume_id, uint64_t deadline_ns)
+{
+	while (has_refused_writes(set, volume_id))
+		if (!waitq_wait_until(&set->drained, deadline_ns))
+			return OXE_TIMEOUT;
+	return 0;
+}
+
+int engine_gate_wait(struct engine *e, bool is_write)
+{
+	if (e->gate == ENGINE_GATE_UNCHECKED && !is_write)
+		return 0;
+	if (e->gate == ENGINE_GATE_UNCHECKED && engine_admit(e, &(struct engine_client){0}))
+		return e->refusal;
+	while (e->gate == ENGINE_GATE_DRAINING) {
+		if (has_refused_writes(e->set, &e->target.volume_id))
+			waitq_wait(&e->set->drained);
+		else
+			e->gate = ENGINE_GATE_OPEN;
+	}
+	assert((e->gate == ENGINE_GATE_REFUSED) == (e->refusal != 0));
+	return e->refusal;
+}
+
+void engine_gate_close(struct engine *e)
+{
+	const struct engine_lease_policy *policy = &e->set->lease;
+	assert(e->writes_in_flight == 0); /* V13: a drain would miss them */
+	if (e->is_writer && !uuid_is_nil(&e->client.token) && policy->disconnected)
+		policy->disconnected(policy->ctx, &e->target.volume_id);
+	e->is_writer = false;
+}
+
+void engines_writers_walk(const struct engines *set, const struct uuid *volume_id,
+			  void (*fn)(void *ctx, const struct uuid *token), void *ctx)
+{
+	const struct engine *e;
+	list_for_each (e, &set->open, link)
+		if (is_admitted_to(e, volume_id))
+			fn(ctx, &e->client.token);
+}

@@ -1,0 +1,18 @@
+# What frontends open: names, limits, leases and statistics.
+engine_sources = files('engine.c', 'engine_adopt.c', 'engine_lease.c', 'engine_limit.c', 'engine_mirror.c', 'engine_names.c',
+  'engine_stats.c', 'engine_store.c')
+engine_lib = static_library('engine', engine_sources,
+  include_directories: inc, dependencies: mirror_dep)
+engine_dep = declare_dependency(link_with: engine_lib, dependencies: mirror_dep)
+
+# For tests here and above: arrays behind the store's interface, and a reactor of virtual time.
+engine_test_dep = declare_dependency(
+  link_with: static_library('engine_double', '../../../tests/doubles/pool_double.c', '../../../tests/doubles/engine_testrt.c',
+    include_directories: inc, dependencies: rt_dep),
+  dependencies: rt_dep)
+
+test('engine', executable('engine_test', 'engine_test.c',
+  dependencies: [engine_dep, engine_test_dep, test_dep]), suite: 'unit', timeout: 60)
+
+test('engine_limit', executable('engine_limit_test', 'engine_limit_test.c',
+  dependencies: [engine_dep, engine_test_dep, test_dep]), suite: 'unit', timeout: 60)

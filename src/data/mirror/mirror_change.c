@@ -1,0 +1,435 @@
+/*
+ * mirror_change.c: the steps that change the view (V2, V3).
+ *
+ * A change is a copy of the view, edited, and swapped for the one that was read. When nobody knows whether that happened, the view is not
+ * known: nothing is acknowledged, sealed or changed until it is (V2).
+ */
+#include "base/log.h"
+#include "data/mirror/mirror_impl.h"
+
+/* ---- reading and swapping ------------------------------------------------------------------------------------------------- */
+
+void mirror_retry_later(struct mirror *m)
+{
+	mirror_pause(m, rt_now_ns(m->rt) + mirror_backoff_ns(m, m->retries++));
+}
+
+/* A copy is out of the view. A joining one that goes has failed to join, and waits longer each time (no loop without progress). */
+static void copy_left(struct mirror *m, struct copy *c, enum view_role role_before)
+{
+	LOG_WARN("copy.out", "a copy is out of the view", F_UUID("volume", &m->options.volume_id),
+		 F_UUID("pool", &c->pool_id), F_U64("epoch", m->view.epoch), F_ERR(c->last_err));
+	if (role_before == VIEW_JOINING || c->failed)
+		mirror_copy_join_later(c, c->failed);
+	c->failed = 0;
+	c->has_chain = c->was_grafted = false;
+	if (c->session == MIRROR_STALE)
+		mirror_copy_open_again(c);
+	mirror_absence_begin(c);
+}
+
+/* Salvaged (V9) it may be the first member that answers, and was never in the view: nothing was asked of it, or known from it. */
+static void member_became(struct mirror *m, struct copy *c, enum view_role before)
+{
+	unsigned shift = replica_region_shift(m->size_bytes);
+	if (before == VIEW_ABSENT || !m->size_bytes) /* one that joined was given the volume's */
+		m->size_bytes = u64_max(m->size_bytes, c->state.size_bytes);
+	if (shift != replica_region_shift(m->size_bytes))
+		mirror_intents_regions_anew(m);
+	m->lba_bytes = c->state.lba_bytes;
+	if (!m->first_open_ns)
+		m->first_open_ns = rt_now_exact_ns(m->rt);
+	if (before != VIEW_ABSENT)
+		return;
+	m->salvages++;
+	m->layers_agreed = false;
+	c->is_adopted = false;
+	mirror_settle_lacking(m, c);
+}
+
+static void role_changed(struct mirror *m, struct copy *c, enum view_role before, enum view_role now)
+{
+	if (now == VIEW_ABSENT)
+		copy_left(m, c, before);
+	if (now == VIEW_JOINING) {
+		c->has_chain = c->was_grafted = c->state.is_joining = c->is_compared = false;
+		c->state.may_lack = (struct replica_regions){{0}}; /* of what it had */
+		c->lost_cache = false;
+		c->is_adopted = true;
+	}
+	if (now == VIEW_MEMBER) {
+		c->flatten_told = MIRROR_FLATTEN_NOT_ASKED;
+		member_became(m, c, before);
+		c->joins_failed = 0;
+		c->refused_err = 0;
+		c->refused_since_wall_ns = 0;
+		c->is_damaged = c->is_needed = false;
+		c->suspect_id = (struct uuid){0};
+	}
+}
+
+static void roles_compare(struct mirror *m, struct view *before)
+{
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		const struct view_replica *now = &m->view.replicas[i],
+					  *old = view_find(before, &now->pool_id);
+		if (old && old->role != now->role)
+			role_changed(m, m->copies[i], old->role, now->role);
+	}
+}
+
+/* Who is left is all there is: what it refuses is for the client to hear. */
+static void last_one_forgiven(struct mirror *m)
+{
+	uint32_t members = mirror_copies_members(m);
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		if (members == 1u << i)
+			m->copies[i]->failed = 0;
+}
+
+/* What was done for the seals of the view before counts for this one if it names the same. */
+static bool seals_are_done(const struct mirror *m, const struct view *before)
+{
+	const struct view *now = &m->view;
+	bool same = now->seal_count == before->seal_count &&
+		    memcmp(now->seals, before->seals, sizeof(now->seals)) == 0;
+	return now->seal_count == 0 || (m->seals_done && same);
+}
+
+/* V14. A salvage accepts its replica as it is: what is known of later states counts no more. */
+static void progress_follow(struct mirror *m)
+{
+	struct mirror_progress *p = &m->progress;
+	if (!m->claimed)
+		p->claim_epoch = m->view.epoch;
+	if (p->salvage_epoch == m->view.epoch) {
+		p->floor = p->salvage_epoch = 0;
+		p->claim_epoch = m->view.epoch;
+		for (uint32_t i = 0; i < m->view.replica_count; i++) {
+			struct copy *c = m->copies[i];
+			c->is_ahead = false;
+			if (c->session == MIRROR_STALE) {
+				mirror_copy_open_again(c);
+				c->mark = c->opened_epoch = 0;
+			}
+		}
+	}
+	p->floor = u64_max(p->floor, m->view.progress.floor);
+}
+
+/* It is, or has just become, ours. */
+static void view_follow(struct mirror *m, struct view *before)
+{
+	m->seals_done = seals_are_done(m, before);
+	m->agreed &= m->view.epoch == before->epoch;
+	mirror_copies_follow_view(m);
+	progress_follow(m);
+	if (m->claimed)
+		roles_compare(m, before);
+	m->claimed = true;
+	m->retries = 0;
+	last_one_forgiven(m);
+}
+
+/* What is there now, for certain. Of another engine's nothing is kept once this one had its own: its copies are not those in there. */
+static void view_install(struct mirror *m, const struct view *v, uint64_t revision)
+{
+	bool is_ours = uuid_equal(&v->engine_id, &m->options.engine_id);
+	if (m->claimed && v->epoch < m->view.epoch) {
+		/* V14: epochs only grow, so the store went back in time. The next step puts this engine's view back. */
+		LOG_WARN("view.restored",
+			 "the metastore has an older replica set than the primary: it is written again",
+			 F_UUID("volume", &m->options.volume_id), F_U64("epoch", m->view.epoch),
+			 F_U64("stored_epoch", v->epoch));
+		m->swap_view = m->view;
+		m->swap_revision = revision;
+		m->swap_in_doubt = true;
+		m->view_is_known = false;
+		return;
+	}
+	if (m->claimed && !is_ours) {
+		mirror_fenced(m, "the view");
+		return;
+	}
+	struct view *before = mem_zalloc(sizeof(*before));
+	*before = m->view;
+	m->view = *v;
+	m->revision = revision;
+	m->view_is_known = true;
+	m->swap_in_doubt = false;
+	if (is_ours)
+		view_follow(m, before);
+	free(before);
+	mirror_kick(m);
+}
+
+static int view_read(struct mirror *m)
+{
+	uint64_t revision;
+	struct view *v = mem_zalloc(sizeof(*v));
+	int err = m->options.views->get(m->options.views, &m->options.volume_id, v, &revision);
+	if (!err)
+		view_install(m, v, revision);
+	free(v);
+	return err;
+}
+
+/* The changes of a view that are legal. */
+static void change_assert(struct mirror *m, const struct view *next)
+{
+	assert(view_check(next) == 0);
+	assert(uuid_equal(&next->engine_id, &m->options.engine_id));				  /* V3 */
+	assert(next->epoch == m->view.epoch + 1 || (next->epoch == m->view.epoch && m->claimed)); /* V3 */
+	bool is_salvage = m->progress.salvage_epoch == next->epoch;
+	bool is_same = next->replica_count == m->view.replica_count;
+	for (uint32_t i = 0; i < next->replica_count; i++) {
+		const struct view_replica *now = &next->replicas[i],
+					  *old = view_find(&m->view, &now->pool_id);
+		enum view_role before = old ? old->role : VIEW_ABSENT;
+		is_same &= old && before == now->role;
+		if (is_salvage)
+			continue;
+		assert(now->role != VIEW_MEMBER ||
+		       before != VIEW_ABSENT); /* V8, V9: only by joining, or a salvage */
+		assert(now->role != VIEW_JOINING || before != VIEW_MEMBER); /* V8 */
+		if (view_role_is_in(now->role) != view_role_is_in(before) && !view_is_reverting(next))
+			assert(next->seal_count ==
+			       m->view.seal_count + 1); /* V2, V8: the heads are sealed first */
+	}
+	assert(is_same || (next->epoch > m->view.epoch && m->claimed)); /* V2, V3 */
+	assert(is_same || (!m->serves && m->inside == 0)); /* V2: nothing is acknowledged meanwhile */
+}
+
+/* 0: it is the view now. Else it is not, or (view_is_known false) nobody knows. */
+static int view_swap(struct mirror *m, const struct view *next)
+{
+	uint64_t revision = 0;
+	change_assert(m, next);
+	while (m->progress.is_swapping)
+		mirror_pause(m, UINT64_MAX); /* it would make this swap fail */
+	if (next != &m->swap_view)
+		m->swap_view = *next;
+	m->swap_revision = m->revision;
+	m->view_is_known = false;
+	m->swap_in_doubt = true;
+	int err = m->options.views->swap(m->options.views, &m->swap_view, m->swap_revision, &revision);
+	if (!err || (MUTANT(211) && err == OXE_INDOUBT)) {
+		view_install(m, &m->swap_view, revision);
+	} else if (err == OXE_NOTREADY || err == OXE_DIFFERS) {
+		m->view_is_known = err == OXE_NOTREADY;
+		m->swap_in_doubt = false;
+	}
+	if (err == OXE_NOTREADY)
+		mirror_retry_later(m);
+	return err;
+}
+
+/* The same swap again: either it was done, or it is now, or something else is there. */
+static int swap_again(struct mirror *m)
+{
+	uint64_t revision = 0;
+	int err = m->options.views->swap(m->options.views, &m->swap_view, m->swap_revision, &revision);
+	if (!err)
+		view_install(m, &m->swap_view, revision);
+	else if (err == OXE_DIFFERS)
+		err = view_read(m);
+	return err;
+}
+
+void mirror_step_ask(struct mirror *m)
+{
+	int err = m->swap_in_doubt ? swap_again(m) : view_read(m);
+	if (err)
+		mirror_retry_later(m);
+}
+
+/* ---- changes ------------------------------------------------------------------------------------------------------------------ */
+
+struct view *mirror_change_begin(struct mirror *m, bool new_epoch)
+{
+	struct view *next = mem_zalloc(sizeof(*next));
+	*next = m->view;
+	next->epoch += new_epoch;
+	/* Once claimed, the view changes only after every member was heard (mirror_plan.h), or by a salvage. */
+	if (m->claimed)
+		next->progress = (struct view_progress){.floor = m->progress.floor};
+	m->progress.salvage_epoch = 0;
+	return next;
+}
+
+int mirror_change_end(struct mirror *m, struct view *next, const char *event, const char *what)
+{
+	int err = view_swap(m, next);
+	LOG_INFO(event, what, F_UUID("volume", &m->options.volume_id),
+		 F_UUID("engine", &m->options.engine_id), F_U64("epoch", next->epoch),
+		 F_U64("members", view_count(next, VIEW_MEMBER)),
+		 F_U64("joining", view_count(next, VIEW_JOINING)), F_ERR(err));
+	free(next);
+	return err;
+}
+
+void mirror_step_claim(struct mirror *m)
+{
+	const struct mirror_options *o = &m->options;
+	if (o->may_claim && !o->may_claim(o->ctx, &o->volume_id, m->revision)) {
+		m->view_is_known = false;
+		mirror_retry_later(m);
+		return;
+	}
+	struct view *next = mirror_change_begin(m, true);
+	next->engine_id = m->options.engine_id;
+	if (MUTANT(253))
+		next->revert_layer_id = (struct uuid){0};
+	(void)mirror_change_end(m, next, "engine.claimed", "this engine takes the volume");
+}
+
+static struct uuid seal_add(struct view *next, struct uuid id)
+{
+	assert(next->seal_count < VIEW_SEALS_MAX); /* mirror_plan.h */
+	next->seals[next->seal_count++] = id;
+	return id;
+}
+
+/* It is as the seal says, but for what was being written. Of one that was joining nothing new is known: its old chain is as before,
+ * unless the new head may have been put upon it. */
+static void entry_put_out(struct mirror *m, struct view *next, uint32_t index, const struct uuid *seal_id)
+{
+	struct view_replica *e = &next->replicas[index];
+	struct copy *c = m->copies[index];
+	bool was_member = e->role == VIEW_MEMBER;
+	assert(view_role_is_in(e->role));
+	assert(c->failed || c->session == MIRROR_STALE ||
+	       (c->session != MIRROR_OPEN &&
+		rt_now_ns(m->rt) - c->silent_since_ns >= m->options.grace_ns)); /* V12 */
+	next->must_wait |= was_member && !c->was_opened && !MUTANT(208);
+	e->role = VIEW_ABSENT;
+	memset(&e->join_id, 0, sizeof(e->join_id));
+	bool is_anew = !uuid_is_nil(&c->suspect_id) || c->failed == OXE_CORRUPT || c->failed == OXE_DIFFERS ||
+		       c->session == MIRROR_STALE;
+	if ((view_is_reverting(next) || is_anew) && !MUTANT(252)) {
+		/* It may have gone back, or not; or it is to be filled from further below, or whole: nothing is known of its head. */
+		view_replica_unknown(e);
+	} else if (was_member) {
+		e->seal_id = *seal_id;
+		e->missed_shift = replica_region_shift(m->size_bytes);
+		if (!MUTANT(206))
+			e->missed = mirror_regions_at_risk(m);
+	} else if (c->was_grafted) {
+		memset(&e->seal_id, 0, sizeof(e->seal_id));
+		memset(&e->missed, 0, sizeof(e->missed));
+		e->missed_shift = 0;
+	}
+}
+
+/* V11: until now those that go had what was not flushed, too. Afterwards nobody asks them any more. */
+static bool flush_those_left(struct mirror *m, uint32_t copies)
+{
+	struct request flush = {.kind = REQUEST_FLUSH};
+	uint32_t left = mirror_copies_members(m) & mirror_copies_open(m) & ~copies;
+	return MUTANT(224) || (mirror_hold_ask(m, &flush, left) && mirror_progress_note_whole(m, left));
+}
+
+/* The requests inside took their time to end, and the one that was to stay may have been lost meanwhile. */
+static bool are_still_to_go(const struct mirror *m, uint32_t copies)
+{
+	struct mirror_facts facts;
+	mirror_facts_gather(m, &facts);
+	struct mirror_step step = mirror_plan(&facts);
+	return step.todo == MIRROR_PUT_OUT && step.copies == copies;
+}
+
+void mirror_step_put_out(struct mirror *m, uint32_t copies)
+{
+	mirror_gate_hold(m);
+	if (!are_still_to_go(m, copies))
+		return;
+	if (!flush_those_left(m, copies)) {
+		mirror_retry_later(m);
+		return;
+	}
+	if (!are_still_to_go(m, copies))
+		return; /* V14: one that answered meanwhile may have shown that those left are stale */
+	uint32_t members = mirror_copies_members(m), with_all = mirror_members_with_all(m);
+	assert(members & mirror_copies_open(m) & ~copies); /* V9, V12: a member that answers is left, */
+	assert(!with_all || (with_all & ~copies));	   /* V3: and one with every write, if there is any */
+	struct view *next = mirror_change_begin(m, true);
+	struct uuid seal_id = seal_add(next, mirror_departure_id(m));
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		if (copies >> i & 1)
+			entry_put_out(m, next, i, &seal_id);
+	(void)mirror_change_end(m, next, "view.removed",
+				"copies that do not answer are taken out of the view");
+}
+
+void mirror_step_tidy(struct mirror *m)
+{
+	struct view *next = mirror_change_begin(m, false);
+	next->seal_count = 0;
+	memset(next->seals, 0, sizeof(next->seals));
+	next->must_wait = false;
+	(void)mirror_change_end(m, next, "view.settled", "all copies in the view have sealed");
+}
+
+/* V8. What it missed, and what it wrote when it was last written to, are where its old head may differ from the seal. */
+static void entry_join(struct view_replica *e, const struct copy *c, const struct uuid *join_id)
+{
+	bool went_back = mirror_copy_went_back(c);
+	e->role = VIEW_JOINING;
+	e->join_id = *join_id;
+	if (uuid_is_nil(&e->seal_id))
+		return;
+	if (replica_region_shift(c->state.size_bytes) == e->missed_shift && !went_back) {
+		if (!MUTANT(221))
+			regions_or(&e->missed, &c->state.intents);
+		return;
+	}
+	memset(&e->seal_id, 0, sizeof(e->seal_id));
+	memset(&e->missed, 0, sizeof(e->missed));
+	e->missed_shift = 0;
+}
+
+static uint32_t index_of(uint32_t copies)
+{
+	return (uint32_t)__builtin_ctz(copies);
+}
+
+void mirror_step_join(struct mirror *m, uint32_t copies)
+{
+	uint32_t i = index_of(copies);
+	mirror_gate_hold(m);
+	if (m->unfinished || m->copies[i]->session != MIRROR_OPEN || m->copies[i]->is_ahead)
+		return;
+	struct view *next = mirror_change_begin(m, true);
+	struct uuid join_id = seal_add(next, rt_random_uuid(m->rt));
+	entry_join(&next->replicas[i], m->copies[i], &join_id);
+	(void)mirror_change_end(m, next, "view.joining", "a copy gets every write from now on");
+}
+
+void mirror_step_admit(struct mirror *m, uint32_t copies)
+{
+	uint32_t i = index_of(copies);
+	struct copy *c = m->copies[i];
+	mirror_gate_hold(m);
+	if (m->unfinished || c->session != MIRROR_OPEN || !regions_empty(&m->unsettled) ||
+	    mirror_copy_may_lack(c))
+		return;
+	assert(m->view.replicas[i].role == VIEW_JOINING && c->has_chain); /* V8 */
+	if (c->mark < m->progress.floor) { /* as a member it would be taken for stale (V14) */
+		mirror_copy_fail(c, OXE_NOSPC, "it could not store its progress mark");
+		return;
+	}
+	uint64_t session = c->session_number;
+	c->was_grafted = true;
+	int err = c->replica->ops->join_end(c->replica);
+	if (!mirror_copy_answered(c, session, err))
+		return;
+	if (err) {
+		mirror_copy_fail(c, err, "its new head could not be put upon its chain");
+		return;
+	}
+	c->state.is_joining = false;
+	struct view *next = mirror_change_begin(m, true);
+	struct view_replica *e = &next->replicas[i];
+	*e = (struct view_replica){.pool_id = e->pool_id, .role = VIEW_MEMBER};
+	(void)mirror_change_end(m, next, "view.admitted", "a copy has everything, and is read from now on");
+}

@@ -1,0 +1,133 @@
+/*
+ * mirror_compare.c: a joining copy's own layers, compared with a member's of the same ids before anything is built upon them (V8).
+ *
+ *     what the view says of it          what is compared, by checksum
+ *     where it was when it left         layers that no user named, in the regions it missed
+ *     nothing                           each layer, where it or the member's says something that the one below does not: all there is, once
+ *
+ * That both have a layer proves little. Members may seal while they differ, for their regions are settled after that; who leaves before has a
+ * layer with its own version, and nothing above it that says what is right. A layer may have been made again under the same id by an engine that
+ * knew nothing of the first try, or by one that went on with what a person had salvaged.
+ *
+ * The lowest that differs, and what is above it, is filled anew: the suspect of mirror_impl.h.
+ */
+#include "base/log.h"
+#include "data/mirror/mirror_fill.h"
+
+struct comparison {
+	struct filling *f;
+	const struct replica_layer *layer, *below; /* the member's; below NULL: it is the lowest */
+	bool is_known; /* the view says where the copy missed something, and only there; else everywhere */
+	bool differs;
+};
+
+/* Checksums of both, where either says something. What the copy cannot read is not the same. */
+static int sums_compare(struct comparison *c, struct fill_window *w)
+{
+	uint32_t theirs[WINDOW_BLOCKS], ours[WINDOW_BLOCKS];
+	struct filling *f = c->f;
+	struct replica *from = f->from->replica, *to = f->to->replica;
+	int err = from->ops->layer_checksums(from, &c->layer->id, w->offset_bytes, w->len_bytes, theirs),
+	    said = fill_read_said(f, c->layer, w->offset_bytes, w->len_bytes, err);
+	if (said != FILL_OK)
+		return said;
+	err = to->ops->layer_checksums(to, &c->layer->id, w->offset_bytes, w->len_bytes, ours);
+	bool unreadable = mirror_is_unreadable(err);
+	said = fill_to_said(f, unreadable ? 0 : err);
+	f->to->compared_bytes += w->len_bytes;
+	for (uint64_t b = 0; said == FILL_OK && b < w->len_bytes / REPLICA_CHECKSUM_BYTES; b++)
+		c->differs |= w->touched[b] && (unreadable || theirs[b] != ours[b]);
+	return said;
+}
+
+static int window_compare(struct comparison *c, struct fill_window *w)
+{
+	struct filling *f = c->f;
+	bool any = false;
+	memset(w->touched, 0, sizeof(w->touched));
+	int said = fill_from_said(f, fill_touched_by(f->from, &c->layer->id, c->below, w, w->touched, NULL));
+	if (said == FILL_OK)
+		said = fill_to_said(f, fill_touched_by(f->to, &c->layer->id, c->below, w, w->touched, NULL));
+	for (uint64_t b = 0; b < WINDOW_BLOCKS; b++)
+		any |= w->touched[b];
+	return said == FILL_OK && any ? sums_compare(c, w) : said;
+}
+
+static int window_look(void *ctx, struct fill_window *w)
+{
+	struct comparison *c = ctx;
+	struct filling *f = c->f;
+	int said;
+	f->could_not = 0;
+	f->may_read_yet = false;
+	do {
+		if (!fill_goes_on(f))
+			return FILL_OVER;
+		mirror_work_begin(f->m, &f->work);
+		said = window_compare(c, w);
+		mirror_work_end(f->m, &f->work);
+	} while (said == FILL_AGAIN && fill_from_another(f));
+	return said;
+}
+
+/* No member can say what is right there. A snapshot that a user made was the same everywhere when it was made, so the copy's own is: that may be all
+ * that is left of it. Others may have been sealed while copies differed. */
+static int block_believe(void *ctx, struct fill_window *w)
+{
+	struct comparison *c = ctx;
+	(void)w;
+	c->differs |= pool_name_is_system(c->layer->name) || MUTANT(275);
+	return FILL_OK;
+}
+
+static int layer_compare(struct comparison *c)
+{
+	struct fill_window w;
+	struct skip skip = {c->below ? &c->below->id : NULL, c->layer->size_bytes};
+	int said = FILL_OK;
+	for (w.offset_bytes = 0; said == FILL_OK && !c->differs && w.offset_bytes < c->layer->size_bytes;
+	     w.offset_bytes += w.len_bytes) {
+		w.len_bytes = fill_skip(c->f, &skip, c->layer, &c->layer->id, c->is_known, w.offset_bytes);
+		if (w.len_bytes > 0)
+			continue;
+		w.len_bytes = u64_min(WINDOW_BYTES, c->layer->size_bytes - w.offset_bytes);
+		said = window_look(c, &w);
+		if (said == FILL_AGAIN && fill_nobody_can(c->f))
+			said = fill_by_block(c->f, &w, window_look, block_believe, c);
+	}
+	return said;
+}
+
+static int layer_suspect(struct filling *f, const struct replica_layer *layer)
+{
+	LOG_WARN("layer.differs",
+		 "a layer of a copy that returns is not what a member has: it is filled anew from there",
+		 F_UUID("volume", &f->m->options.volume_id), F_UUID("pool", &f->to->pool_id),
+		 F_UUID("layer", &layer->id), F_STR("name", layer->name));
+	return fill_suspect(f, &layer->id, OXE_DIFFERS, "it has a layer that is not what others have");
+}
+
+/* The copy's are the lowest of the member's by now, without a gap (mirror_fill.c). */
+int fill_compare_layers(struct filling *f)
+{
+	int said = FILL_OK;
+	if (f->to->is_compared)
+		return FILL_OK;
+	for (size_t i = 0; said == FILL_OK && i < f->there_count && fill_copy_has(f, &f->there[i].id); i++) {
+		const struct view_replica *e = mirror_copy_entry(f->to);
+		if (!e)
+			return FILL_OVER;
+		bool is_known = !uuid_is_nil(&e->seal_id);
+		struct comparison c = {.f = f,
+				       .layer = &f->there[i],
+				       .below = i ? &f->there[i - 1] : NULL,
+				       .is_known = is_known};
+		if (is_known && !pool_name_is_system(c.layer->name))
+			continue;
+		said = layer_compare(&c);
+		if (said == FILL_OK && c.differs && !MUTANT(246))
+			return layer_suspect(f, c.layer);
+	}
+	f->to->is_compared = said == FILL_OK;
+	return said;
+}

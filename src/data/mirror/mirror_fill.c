@@ -1,0 +1,603 @@
+/*
+ * mirror_fill.c: a joining copy gets what is below its new head (V8), layer by layer, the lowest first.
+ *
+ *     while the newest layer that both have is not the join layer:
+ *         next = the layer above it, in the chain of a member
+ *         the old head of the joining copy becomes equal to it: where they may differ is compared, what differs is copied
+ *         it is sealed as that layer, which flushes it
+ *
+ * Where they may differ: if the copy left the view at that very layer, the regions it missed (intents at its departure, and its own). Else
+ * wherever the layer or the copy's old head says something that the layer below does not. Both are derived each time from what the disks say, so
+ * that a filling which is interrupted goes on from the layer it had reached, and compares one layer again. That the layer below is the same in both
+ * is seen first (mirror_compare.c).
+ *
+ * What is compared: the blocks that the copy's old head says something of. Of others it has nothing of its own, and they are just copied.
+ *
+ * What no member can read is lost there, too, rather than a reason to wait for ever: a copy can be moved off a disk that fails.
+ *
+ * The member it is copied from may change at any time; its layers are the same in each. A layer that is deleted meanwhile is not there any
+ * more, and the one above it has what it had.
+ */
+#include "base/bytes.h"
+#include "base/log.h"
+#include "data/mirror/mirror_fill.h"
+
+#define EXTENTS_MAX 128
+
+/* ---- who says what --------------------------------------------------------------------------------------------------------- */
+
+bool fill_goes_on(const struct filling *f)
+{
+	struct view_replica *e = mirror_copy_entry(f->to);
+	if (f->from &&
+	    (f->from->is_forgotten || f->from->session == MIRROR_STALE)) /* the next filling has another */
+		return false;
+	return !mirror_over(f->m) && !f->to->is_forgotten && e && e->role == VIEW_JOINING &&
+	       f->to->session == MIRROR_OPEN && f->to->session_number == f->to_session && !f->to->failed;
+}
+
+/* Filling goes on outside the gate, where a member may be given up at any time: it is held. NULL: from nobody. */
+static void from_set(struct filling *f, struct copy *c)
+{
+	struct copy *before = f->from;
+	assert(!c || (c->session == MIRROR_OPEN && mirror_copy_entry(c)->role == VIEW_MEMBER)); /* V8 */
+	f->from = c ? mirror_copy_hold(c) : NULL;
+	f->from_session = c ? c->session_number : 0;
+	if (before)
+		mirror_copy_release(before);
+}
+
+int fill_to_said(struct filling *f, int err)
+{
+	if (!mirror_copy_answered(f->to, f->to_session, err))
+		return FILL_OVER;
+	if (err)
+		mirror_copy_fail(f->to, err, "it could not be filled");
+	return err ? FILL_OVER : FILL_OK;
+}
+
+static int from_said(struct filling *f, int err)
+{
+	if (f->from->session_number != f->from_session)
+		return FILL_AGAIN; /* V14: it was opened again meanwhile, and may have gone back in time */
+	if (mirror_copy_answered(f->from, f->from_session, err) && err)
+		f->from->last_err = err;
+	if (mirror_is_unreadable(err))
+		f->could_not |= mirror_copy_bit(f->from);
+	return err ? FILL_AGAIN : FILL_OK;
+}
+
+int fill_from_said(struct filling *f, int err)
+{
+	f->may_read_yet |= err == OXE_IO;
+	return from_said(f, err);
+}
+
+int fill_read_said(struct filling *f, const struct replica_layer *layer, uint64_t offset_bytes,
+		   uint64_t len_bytes, int err)
+{
+	int said = from_said(f, err);
+	f->may_read_yet |= mirror_may_read_yet(f->from, &layer->id, offset_bytes, len_bytes, err);
+	return said;
+}
+
+/* ---- which layer is next ----------------------------------------------------------------------------------------------------- */
+
+static size_t index_there(const struct filling *f, const struct uuid *id)
+{
+	return mirror_layer_index(f->there, f->there_count, id);
+}
+
+/* Of one of the copy's layers. Mostly it is at the same place, and that matters: it is asked of all of them before each that is filled. */
+static size_t twin_index(const struct filling *f, size_t here)
+{
+	const struct uuid *id = &f->here[here].id;
+	return here < f->there_count && uuid_equal(&f->there[here].id, id) ? here : index_there(f, id);
+}
+
+static int layers_look(struct filling *f)
+{
+	struct replica *from = f->from->replica, *to = f->to->replica;
+	size_t all = 0;
+	f->renames = f->m->renames;
+	int said = fill_from_said(
+		f, from->ops->layers(from, f->there, REPLICA_LAYERS_MAX, &f->there_count, NULL));
+	if (said != FILL_OK)
+		return said;
+	return fill_to_said(f, to->ops->layers(to, f->here, REPLICA_LAYERS_MAX, &all, &f->here_count));
+}
+
+/* 1: none, the chain is whole. */
+static int layer_choose(struct filling *f, const struct uuid *join_id)
+{
+	size_t first = 0;
+	f->base = NULL;
+	for (size_t i = 0; i < f->here_count; i++) {
+		size_t at = twin_index(f, i);
+		if (at < f->there_count) {
+			f->base = &f->there[at];
+			first = at + 1;
+		}
+	}
+	if (f->base && uuid_equal(&f->base->id, join_id))
+		return 1;
+	f->next = first < f->there_count ? &f->there[first] : NULL;
+	f->to->fill_todo_bytes = f->to->fill_done_bytes;
+	for (size_t i = first; i < f->there_count; i++)
+		f->to->fill_todo_bytes += f->there[i].size_bytes;
+	return f->next ? 0 : OXE_NOENT;
+}
+
+/* ---- a window ------------------------------------------------------------------------------------------------------------------ */
+
+static int run_copy(struct filling *f, struct fill_window *w, uint64_t first, uint64_t count)
+{
+	uint64_t at = first * REPLICA_CHECKSUM_BYTES,
+		 len_bytes = u64_min(count * REPLICA_CHECKSUM_BYTES, w->len_bytes - at);
+	struct replica *from = f->from->replica, *to = f->to->replica;
+	int err = from->ops->layer_read(from, &f->next->id, f->data, w->offset_bytes + at, len_bytes),
+	    said = fill_read_said(f, f->next, w->offset_bytes + at, len_bytes, err);
+	if (said != FILL_OK)
+		return said;
+	bool zero = bytes_are_zero(f->data, len_bytes);
+	uint64_t offset_bytes = w->offset_bytes + at;
+	if (MUTANT(MUTANT_REBUILD_OFFSET_32_BITS))
+		offset_bytes = (uint32_t)offset_bytes;
+	if (!zero || !MUTANT(213))
+		said = fill_to_said(f, to->ops->fill(to, zero ? NULL : f->data, offset_bytes, len_bytes));
+	f->to->filled_bytes += len_bytes;
+	w->copied_bytes += len_bytes;
+	return said;
+}
+
+/* Checksums of both: what the copy has, and has right, is not touched any more. */
+static int window_compare(struct filling *f, struct fill_window *w)
+{
+	uint32_t theirs[WINDOW_BLOCKS], ours[WINDOW_BLOCKS];
+	struct replica *from = f->from->replica, *to = f->to->replica;
+	uint64_t count = u64_div_up(w->len_bytes, REPLICA_CHECKSUM_BYTES);
+	int err = from->ops->layer_checksums(from, &f->next->id, w->offset_bytes, w->len_bytes, theirs),
+	    said = fill_read_said(f, f->next, w->offset_bytes, w->len_bytes, err);
+	err = said ? 0 : to->ops->layer_checksums(to, NULL, w->offset_bytes, w->len_bytes, ours);
+	bool unreadable = mirror_is_unreadable(err); /* then it gets all of it */
+	if (said == FILL_OK)
+		said = fill_to_said(f, unreadable && !MUTANT(228) ? 0 : err);
+	f->to->compared_bytes += w->len_bytes;
+	for (uint64_t b = 0; said == FILL_OK && b < count; b++)
+		w->touched[b] &= !w->has[b] || unreadable || theirs[b] != ours[b];
+	return said;
+}
+
+static int window_even(struct filling *f, struct fill_window *w)
+{
+	uint64_t count = u64_div_up(w->len_bytes, REPLICA_CHECKSUM_BYTES), run;
+	int said = w->has_any ? window_compare(f, w) : FILL_OK;
+	for (uint64_t b = 0; said == FILL_OK && (run = mirror_run_next(w->touched, count, &b)); b += run)
+		said = run_copy(f, w, b, run);
+	return said;
+}
+
+/* ---- which windows ------------------------------------------------------------------------------------------------------------- */
+
+static void extent_note(const struct fill_window *w, bool *set, const struct vol_extent *e)
+{
+	uint64_t first = (e->offset_bytes - w->offset_bytes) / REPLICA_CHECKSUM_BYTES;
+	uint64_t last = (e->offset_bytes + e->len_bytes - w->offset_bytes - 1) / REPLICA_CHECKSUM_BYTES;
+	for (uint64_t b = first; b <= last; b++)
+		set[b] = true;
+}
+
+int fill_touched_by(struct copy *c, const struct uuid *layer_id, const struct replica_layer *base,
+		    const struct fill_window *w, bool *set, bool *holes)
+{
+	struct vol_extent extents[EXTENTS_MAX];
+	uint64_t at = w->offset_bytes, end = w->offset_bytes + w->len_bytes;
+	while (at < end) {
+		size_t count = 0;
+		int err = c->replica->ops->layer_extents(c->replica, layer_id, base ? &base->id : NULL, at,
+							 end - at, extents, EXTENTS_MAX, &count);
+		if (err)
+			return err;
+		for (size_t i = 0; i < count; i++) {
+			if (extent_is_touched(&extents[i], base))
+				extent_note(w, set, &extents[i]);
+			if (holes && extents[i].flags & VOL_EXTENT_HOLE)
+				extent_note(w, holes, &extents[i]);
+			at = extents[i].offset_bytes + extents[i].len_bytes;
+		}
+		if (count == 0)
+			return OXE_PROTO;
+	}
+	return 0;
+}
+
+/* Members may have sealed the layer below while they differed, and the copy have another's. What is right there is in a later layer of each
+ * (mirror_settle.c), unless it is zeroes: a pool that has nothing to hide notes none. So what the copy stores in a hole of the member is looked at. */
+static bool may_have_surplus(const struct filling *f)
+{
+	return f->base && pool_name_is_system(f->base->name) && !MUTANT(302);
+}
+
+/* Either side says something that the layer below does not. */
+static int window_touched(struct filling *f, struct fill_window *w, bool *any)
+{
+	bool their_holes[WINDOW_BLOCKS] = {false}, our_holes[WINDOW_BLOCKS] = {false};
+	memset(w->touched, 0, sizeof(w->touched));
+	memset(w->has, 0, sizeof(w->has));
+	int said = fill_from_said(
+		f, fill_touched_by(f->from, &f->next->id, f->base, w, w->touched, their_holes));
+	if (said == FILL_OK && !MUTANT(217))
+		said = fill_to_said(f, fill_touched_by(f->to, NULL, f->base, w, w->has, our_holes));
+	*any = w->has_any = false;
+	for (uint64_t b = 0; b < WINDOW_BLOCKS; b++) {
+		w->has[b] |= their_holes[b] && !our_holes[b] && may_have_surplus(f);
+		w->has_any |= w->has[b];
+		w->touched[b] |= w->has[b];
+		*any |= w->touched[b];
+	}
+	return said;
+}
+
+/* The first byte from there on in a region that the copy missed, as the view has it; UINT64_MAX: none. No window lies in two regions. */
+static uint64_t missed_next(const struct view_replica *e, uint64_t offset_bytes)
+{
+	uint64_t region =
+		regions_next(&e->missed, (uint32_t)u64_min(offset_bytes >> e->missed_shift, REPLICA_REGIONS));
+	return region == REPLICA_REGIONS ? UINT64_MAX : u64_max(offset_bytes, region << e->missed_shift);
+}
+
+uint64_t fill_skip(struct filling *f, struct skip *s, const struct replica_layer *layer,
+		   const struct uuid *own_id, bool by_regions, uint64_t offset_bytes)
+{
+	const struct skip_side sides[] = {{f->from, &layer->id}, {f->to, own_id}};
+	if (!fill_goes_on(f))
+		return 0;
+	uint64_t next_bytes = by_regions ? missed_next(mirror_copy_entry(f->to), offset_bytes) : offset_bytes;
+	if (next_bytes > offset_bytes)
+		return u64_min(next_bytes, s->end_bytes) - offset_bytes;
+	return mirror_skip(s, sides, ARRAY_COUNT(sides), offset_bytes);
+}
+
+/* It left the view at the very layer that it is given now. */
+static bool goes_by_regions(const struct filling *f)
+{
+	const struct view_replica *e = mirror_copy_entry(f->to);
+	return e && uuid_equal(&e->seal_id, &f->next->id);
+}
+
+static int window_missed(struct fill_window *w, const struct view_replica *e, bool *any)
+{
+	*any = w->has_any = missed_next(e, w->offset_bytes) == w->offset_bytes;
+	memset(w->touched, *any, sizeof(w->touched));
+	memset(w->has, *any, sizeof(w->has));
+	return FILL_OK;
+}
+
+/* Nothing that is looked at costs nothing: only what is compared or copied is work. */
+static int window_fill(struct filling *f, struct fill_window *w)
+{
+	struct view_replica *e = mirror_copy_entry(f->to);
+	bool any = false;
+	if (!fill_goes_on(f))
+		return FILL_OVER;
+	mirror_work_begin(f->m, &f->work);
+	w->copied_bytes = 0;
+	int said = goes_by_regions(f) ? window_missed(w, e, &any) : window_touched(f, w, &any);
+	if (said == FILL_OK && any)
+		said = window_even(f, w);
+	f->to->fill_done_bytes += said == FILL_OK ? w->len_bytes : 0;
+	mirror_work_end(f->m, &f->work);
+	while (fill_goes_on(f) &&
+	       mirror_work_waits(f->m, &f->work, w->copied_bytes, f->m->options.fill_bytes_per_s))
+		continue;
+	return said;
+}
+
+/* V10: what one member cannot read another may. Its layers are the same. But one that has the layer no longer is not asked again and again. */
+bool fill_from_another(struct filling *f)
+{
+	bool could_not = f->could_not & mirror_copy_bit(f->from);
+	struct copy *c = could_not && !MUTANT(229) ? mirror_copy_to_read(f->m, f->could_not) : NULL;
+	if (!c)
+		return false;
+	from_set(f, c);
+	return true;
+}
+
+bool fill_nobody_can(const struct filling *f)
+{
+	return f->could_not && !(mirror_copies_members(f->m) & ~f->could_not);
+}
+
+static struct fill_window blocks_of(const struct fill_window *w, uint64_t first, uint64_t count)
+{
+	uint64_t at = first * REPLICA_CHECKSUM_BYTES;
+	return (struct fill_window){.offset_bytes = w->offset_bytes + at,
+				    .len_bytes = u64_min(count * REPLICA_CHECKSUM_BYTES, w->len_bytes - at)};
+}
+
+/* Once at each that is open. FILL_AGAIN: other members have to be asked first. */
+static int blocks_look(struct filling *f, const struct fill_window *w, bool *is_open, bool *is_lost,
+		       bool is_last, int (*look)(void *ctx, struct fill_window *block), void *ctx)
+{
+	for (uint64_t b = 0; b < u64_div_up(w->len_bytes, REPLICA_CHECKSUM_BYTES); b++) {
+		struct fill_window block = blocks_of(w, b, 1);
+		if (!is_open[b])
+			continue;
+		int said = look(ctx, &block);
+		if (said == FILL_OVER || (said == FILL_AGAIN && !fill_nobody_can(f)))
+			return said;
+		is_lost[b] = said != FILL_OK && (is_last || !f->may_read_yet);
+		is_open[b] = said != FILL_OK && !is_lost[b];
+	}
+	return FILL_OK;
+}
+
+int fill_by_block(struct filling *f, const struct fill_window *w,
+		  int (*look)(void *ctx, struct fill_window *block),
+		  int (*lose)(void *ctx, struct fill_window *run), void *ctx)
+{
+	bool is_open[WINDOW_BLOCKS], is_lost[WINDOW_BLOCKS] = {false};
+	uint64_t count = u64_div_up(w->len_bytes, REPLICA_CHECKSUM_BYTES), run;
+	memset(is_open, true, sizeof(is_open));
+	int said = blocks_look(f, w, is_open, is_lost, false, look, ctx);
+	for (uint32_t tries = 1; said == FILL_OK && mirror_run_next(is_open, count, &(uint64_t){0});
+	     tries++) {
+		mirror_rest(f->m, rt_now_ns(f->m->rt) + mirror_backoff_ns(f->m, tries));
+		said = blocks_look(f, w, is_open, is_lost, tries + 1 == MIRROR_READ_TRIES, look, ctx);
+	}
+	for (uint64_t b = 0; said == FILL_OK && (run = mirror_run_next(is_lost, count, &b)); b += run) {
+		struct fill_window lost = blocks_of(w, b, run);
+		said = lose(ctx, &lost);
+	}
+	return said;
+}
+
+/* From whichever member can read it. */
+static int window_from_any(void *ctx, struct fill_window *w)
+{
+	struct filling *f = ctx;
+	int said;
+	f->could_not = 0;
+	f->may_read_yet = false;
+	do
+		said = window_fill(f, w);
+	while (said == FILL_AGAIN && fill_from_another(f));
+	return said;
+}
+
+static int run_lose(void *ctx, struct fill_window *w)
+{
+	struct filling *f = ctx;
+	struct replica *to = f->to->replica;
+	LOG_WARN("block.lost",
+		 "no member can read it: it is an error in the copy that joins until it is written",
+		 F_UUID("volume", &f->m->options.volume_id), F_UUID("pool", &f->to->pool_id),
+		 F_UUID("layer", &f->next->id), F_U64("offset", w->offset_bytes),
+		 F_U64("blocks", u64_div_up(w->len_bytes, REPLICA_CHECKSUM_BYTES)));
+	return fill_to_said(f, to->ops->lose(to, w->offset_bytes, w->len_bytes, true));
+}
+
+static int layer_fill(struct filling *f)
+{
+	struct replica *to = f->to->replica;
+	struct fill_window w;
+	struct skip skip = {f->base && !goes_by_regions(f) ? &f->base->id : NULL, f->next->size_bytes,
+			    may_have_surplus(f)};
+	int said = fill_to_said(f, to->ops->fill_grow(to, f->next->size_bytes));
+	for (w.offset_bytes = 0; said == FILL_OK && w.offset_bytes < f->next->size_bytes;
+	     w.offset_bytes += w.len_bytes) {
+		w.len_bytes = fill_skip(f, &skip, f->next, NULL, goes_by_regions(f), w.offset_bytes);
+		f->to->fill_done_bytes += w.len_bytes;
+		if (w.len_bytes > 0)
+			continue;
+		w.len_bytes = u64_min(WINDOW_BYTES, f->next->size_bytes - w.offset_bytes);
+		said = window_from_any(f, &w);
+		if (said == FILL_AGAIN && fill_nobody_can(f) && !MUTANT(274))
+			said = fill_by_block(f, &w, window_from_any, run_lose, f);
+	}
+	if (said == FILL_OK && !fill_goes_on(f))
+		return FILL_OVER;
+	if (said != FILL_OK)
+		return said;
+	return fill_to_said(f, to->ops->fill_seal(to, &f->next->id, f->next->name,
+						  MUTANT(290) ? 0 : f->next->created_wall_ns));
+}
+
+/* ---- the whole ------------------------------------------------------------------------------------------------------------------ */
+
+/* Layers of the copy that no member has any more; a new one may have the name of such a one. */
+static int stray_delete(struct replica *to, const struct uuid *id, bool *busy)
+{
+	int err = to->ops->layer_delete(to, id);
+	*busy |= err == OXE_BUSY; /* somebody reads it: the next round sees */
+	return err == OXE_BUSY ? 0 : err;
+}
+
+static int strays_delete(struct filling *f)
+{
+	struct replica *to = f->to->replica;
+	int said = FILL_OK;
+	bool suspect = false, busy = false;
+	for (size_t i = 0; said == FILL_OK && i < f->here_count; i++) {
+		suspect |= uuid_equal(&f->here[i].id, &f->to->suspect_id);
+		if (suspect || twin_index(f, i) == f->there_count)
+			said = fill_to_said(f, stray_delete(to, &f->here[i].id, &busy));
+	}
+	if (said == FILL_OK && suspect) {
+		f->to->suspect_id = busy ? f->to->suspect_id : (struct uuid){0};
+		said = FILL_AGAIN; /* it has fewer layers now */
+	}
+	return said;
+}
+
+bool fill_copy_has(const struct filling *f, const struct uuid *id)
+{
+	return mirror_layer_index(f->here, f->here_count, id) < f->here_count;
+}
+
+int fill_suspect(struct filling *f, const struct uuid *layer_id, int err, const char *why)
+{
+	const struct view_replica *e = mirror_copy_entry(f->to);
+	f->to->suspect_id = *layer_id;
+	if (e && (!uuid_is_nil(&e->seal_id) || (fill_copy_has(f, &e->join_id) && !MUTANT(271))))
+		mirror_copy_fail(f->to, err, why);
+	return FILL_AGAIN;
+}
+
+/* A layer that the members have, and the copy not, although it has one above it: a member that was put out may have deleted a snapshot for
+ * the engine before, which nobody was told of. What is above is filled anew from there. */
+static int hole_look(struct filling *f)
+{
+	size_t have = 0; /* layers of the member's chain, from the root on, that the copy has */
+	for (size_t i = 0; i < f->here_count; i++) {
+		size_t at = twin_index(f, i);
+		if (at == f->there_count || MUTANT(226))
+			continue;
+		if (at == have) {
+			have++;
+			continue;
+		}
+		return fill_suspect(f, &f->here[i].id, OXE_NOENT,
+				    "it lacks a layer below others that it has");
+	}
+	return FILL_OK;
+}
+
+static bool name_differs(const struct filling *f, size_t here)
+{
+	size_t at = twin_index(f, here);
+	return at < f->there_count && strcmp(f->there[at].name, f->here[here].name) != 0;
+}
+
+/* What was renamed while the copy was away. All go out of each other's way first. */
+static int names_even(struct filling *f, bool out_of_the_way)
+{
+	struct replica *to = f->to->replica;
+	int said = FILL_OK;
+	for (size_t i = 0; said == FILL_OK && i < f->here_count && !MUTANT(256); i++) {
+		char name[POOL_NAME_MAX + 1];
+		if (!name_differs(f, i))
+			continue;
+		mirror_seal_name(&f->here[i].id, name);
+		const char *wanted = f->there[twin_index(f, i)].name;
+		said = fill_to_said(
+			f, to->ops->layer_rename(to, &f->here[i].id, out_of_the_way ? name : wanted));
+	}
+	return said;
+}
+
+/* The regions that the view has say where the copy's old head differs from the seal at which it left. To fill a layer below that one is to
+ * write over that head, and they would say nothing any more: so the view forgets them first. Such a layer was a snapshot: the copy had
+ * deleted it, and the member, from which it was just read, not yet. */
+static bool regions_mislead(const struct filling *f)
+{
+	const struct view_replica *e = mirror_copy_entry(f->to);
+	size_t seal = e ? index_there(f, &e->seal_id) : f->there_count;
+	return seal < f->there_count && f->next < &f->there[seal] && !MUTANT(270);
+}
+
+static int one_layer(struct filling *f)
+{
+	struct uuid join_id = mirror_copy_entry(f->to)->join_id;
+	from_set(f, mirror_copy_to_read(f->m, 0));
+	if (!f->from)
+		return FILL_AGAIN;
+	int said = layers_look(f);
+	if (said != FILL_OK)
+		return said;
+	said = strays_delete(f);
+	if (said == FILL_OK)
+		said = hole_look(f);
+	if (said == FILL_OK)
+		said = fill_compare_layers(f);
+	if (said == FILL_OK)
+		said = names_even(f, true);
+	if (said == FILL_OK)
+		said = names_even(f, false);
+	if (said != FILL_OK)
+		return said;
+	int none = layer_choose(f, &join_id);
+	if (none < 0)
+		return FILL_AGAIN;
+	if (!none && regions_mislead(f)) {
+		mirror_copy_fail(f->to, OXE_DIFFERS, "it lacks a layer below the one at which it left");
+		return FILL_OVER;
+	}
+	if (!none && !(MUTANT(240) && f->next == &f->there[f->there_count - 1]))
+		return layer_fill(f);
+	if (f->renames != f->m->renames)
+		return FILL_OK; /* the lists may be of before it: once more */
+	f->to->has_chain = true;
+	return FILL_OVER;
+}
+
+static void fill_fiber(void *arg)
+{
+	struct filling *f = arg;
+	struct mirror *m = f->m;
+	uint32_t tries = 0;
+	while (fill_goes_on(f)) {
+		int said = one_layer(f);
+		if (said == FILL_OVER)
+			break;
+		tries = said == FILL_AGAIN ? tries + 1 : 0;
+		if (tries)
+			mirror_pause(m, rt_now_ns(m->rt) + mirror_backoff_ns(m, tries));
+	}
+	LOG_INFO("copy.filled",
+		 f->to->has_chain ? "a joining copy has its layers"
+				  : "a joining copy could not be filled further",
+		 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &f->to->pool_id),
+		 F_U64("copied_bytes", f->to->filled_bytes), F_U64("compared_bytes", f->to->compared_bytes));
+	f->to->is_filling = false;
+	from_set(f, NULL);
+	mirror_copy_release(f->to);
+	rt_buf_put(m->buffers, f->data, WINDOW_BYTES);
+	free(f->there);
+	free(f->here);
+	free(f);
+	mirror_kick(m);
+	group_done(&m->fibers);
+}
+
+static void fill_begin(void *arg)
+{
+	struct filling *f = arg;
+	f->there = mem_zalloc(REPLICA_LAYERS_MAX * sizeof(*f->there));
+	f->here = mem_zalloc(REPLICA_LAYERS_MAX * sizeof(*f->here));
+	f->data = rt_buf_get(f->m->buffers, WINDOW_BYTES);
+	fill_fiber(f);
+}
+
+static uint32_t fillings(const struct mirror *m)
+{
+	uint32_t count = 0;
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		count += m->copies[i]->is_filling;
+	return count;
+}
+
+void mirror_fill_limit(struct mirror *m, uint64_t bytes_per_s)
+{
+	m->options.fill_bytes_per_s = bytes_per_s;
+	mirror_kick(m);
+}
+
+void mirror_fill_start(struct mirror *m)
+{
+	for (uint32_t i = 0; m->serves && i < m->view.replica_count; i++) {
+		struct copy *c = m->copies[i];
+		if (fillings(m) >= m->options.fills_max)
+			break;
+		if (m->view.replicas[i].role != VIEW_JOINING || c->is_filling || c->has_chain || c->failed ||
+		    c->session != MIRROR_OPEN)
+			continue;
+		struct filling *f = mem_zalloc(sizeof(*f));
+		*f = (struct filling){.m = m, .to = mirror_copy_hold(c), .to_session = c->session_number};
+		c->is_filling = true;
+		c->filled_bytes = c->compared_bytes = c->fill_done_bytes = c->fill_todo_bytes = 0;
+		group_add(&m->fibers, 1);
+		fiber_spawn(m->rt, "mirror-fill", fill_begin, f);
+	}
+}

@@ -1,0 +1,76 @@
+/*
+ * mirror_fill.h: what mirror_fill.c (layers given to a joining copy) and mirror_compare.c (those it has already) share. Private to them.
+ *
+ * A filling belongs to its fiber. Everything here suspends, and says how to go on: FILL_AGAIN after a pause, or with another member; FILL_OVER: the
+ * copy does not join any more, or not now.
+ */
+#ifndef OXBOW_DATA_ENGINE_MIRROR_FILL_H
+#define OXBOW_DATA_ENGINE_MIRROR_FILL_H
+
+#include "data/mirror/mirror_skip.h"
+
+enum { FILL_OK, FILL_AGAIN, FILL_OVER };
+
+struct filling {
+	struct mirror *m;
+	struct copy *to, *from;
+	uint64_t to_session, from_session;
+	struct replica_layer *there, *here; /* the member's; and the copy's, below its new head */
+	size_t there_count, here_count;
+	const struct replica_layer *base, *next; /* base NULL: they have none in common */
+	uint64_t renames;			 /* of the mirror, before these lists were made */
+	uint32_t could_not; /* members, by bit, that cannot read what is being filled (V10) */
+	bool may_read_yet;  /* one of them may do better next time */
+	uint8_t *data;
+	struct work work;
+};
+
+/* A part of a layer, by blocks of REPLICA_CHECKSUM_BYTES. */
+struct fill_window {
+	uint64_t offset_bytes, len_bytes;
+	bool touched[WINDOW_BLOCKS];
+	bool has_any;		 /* the copy says something of a block that is touched, */
+	bool has[WINDOW_BLOCKS]; /* of this one */
+	uint64_t copied_bytes;
+};
+
+/* Does it still join, in the same session? Does not suspend. */
+bool fill_goes_on(const struct filling *f);
+/* What the joining copy answered. */
+int fill_to_said(struct filling *f, int err);
+/* What the member answered: another may do better, or the layer is gone. */
+int fill_from_said(struct filling *f, int err);
+/* The same, when it was asked for what the layer holds there. */
+int fill_read_said(struct filling *f, const struct replica_layer *layer, uint64_t offset_bytes,
+		   uint64_t len_bytes, int err);
+/* Go on with a member that has not said yet that it cannot read this. False: there is none. Does not suspend. */
+bool fill_from_another(struct filling *f);
+/* All members have said that they cannot. Does not suspend. */
+bool fill_nobody_can(const struct filling *f);
+/* One bad sector says nothing of the blocks beside it: `look` at each by itself, as often as a disk deserves, and then `lose`, in runs, those that
+ * no member can read. */
+int fill_by_block(struct filling *f, const struct fill_window *w,
+		  int (*look)(void *ctx, struct fill_window *block),
+		  int (*lose)(void *ctx, struct fill_window *run), void *ctx);
+/* Which blocks of the window the layer (NULL: the head) of `c` says something of, beyond `base` (NULL: at all): added to `set`.
+ * And to `holes` (may be NULL) those where it stores nothing, in any layer. */
+int fill_touched_by(struct copy *c, const struct uuid *layer_id, const struct replica_layer *base,
+		    const struct fill_window *w, bool *set, bool *holes);
+/* How many bytes from there on need no look: neither `layer` of the member has touched them, nor `own_id` of the copy (NULL: its old head); or,
+ * `by_regions`, the view says that the copy has missed nothing there. */
+uint64_t fill_skip(struct filling *f, struct skip *s, const struct replica_layer *layer,
+		   const struct uuid *own_id, bool by_regions, uint64_t offset_bytes);
+
+/* Had the copy this layer when it was looked at? Does not suspend. */
+bool fill_copy_has(const struct filling *f, const struct uuid *id);
+
+/* The copy is filled anew from this layer on (suspect_id). What the view says of where it may differ is of its head as it was, and has to be
+ * forgotten first; and upon the layer at which it joins its new head will stand: then it fails, and joins anew. FILL_AGAIN. Does not suspend. */
+int fill_suspect(struct filling *f, const struct uuid *layer_id, int err, const char *why);
+
+/* ---- mirror_compare.c ---- */
+
+/* Are the layers that both have the same? Once for each time it joins. FILL_AGAIN, FILL_OVER also when they are not: it has been seen to. */
+int fill_compare_layers(struct filling *f);
+
+#endif

@@ -1,0 +1,570 @@
+/*
+ * mirror_impl.h: what the files of the mirror share. Private to this directory.
+ *
+ *     mirror_plan.c    what is next (pure)                        mirror_copy.c     a copy: opened, asked, lost, failed
+ *     mirror.c         the life: facts gathered, steps taken      mirror_request.c  a request on every copy in the view
+ *     mirror_change.c  steps that change the view                 mirror_io.c       read, write, zero, trim, flush
+ *     mirror_seal.c    what copies do before the next write       mirror_order.c    snapshots, growth, a copy more or less
+ *     mirror_intent.c  intents                                    mirror_settle.c   regions made equal after a crash
+ *     mirror_fill.c    layers copied to a joining copy            mirror_layers.c   which layers there are
+ *     mirror_scrub.c   members compared                           mirror_work.c    what yields to clients
+ *     mirror_janitor.c layers nobody needs merged away            mirror_salvage.c  gone on with one copy, as a person said
+ *     mirror_range.c   overlap                                    mirror_snapshot.c snapshots: the list, names, reading, going back
+ *     mirror_compare.c layers that a joining copy has already     mirror_tell.c     what copies are told besides
+ *     mirror_progress.c progress marks written                    mirror_rollback.c what went back in time, told by them
+ *     mirror_anew.c    a damaged copy made anew                   mirror_skip.c     what nobody has written, passed over
+ *
+ * The gate. Whatever touches copies on behalf of somebody passes it, and is inside for as long as calls of copies are under way, never while
+ * it waits for a copy to come back. Closing it and waiting for those inside makes all copies stand still: that is a hold.
+ */
+#ifndef OXBOW_DATA_ENGINE_MIRROR_IMPL_H
+#define OXBOW_DATA_ENGINE_MIRROR_IMPL_H
+
+#include "base/mutant.h"
+#include "data/mirror/mirror.h"
+#include "data/mirror/mirror_mutants.h"
+#include "data/mirror/mirror_range.h"
+
+#define WINDOW_BYTES  (256 * KiB) /* of copying and comparing */
+#define WINDOW_BLOCKS (WINDOW_BYTES / REPLICA_CHECKSUM_BYTES)
+
+/* What a disk cannot read so often, with pauses between, it will not: about a second, from the first failure on. */
+#define MIRROR_READ_TRIES 5u
+
+struct mirror;
+
+enum mirror_flatten { MIRROR_FLATTEN_NOT_ASKED, MIRROR_FLATTEN_START, MIRROR_FLATTEN_STOP };
+
+struct copy {
+	struct mirror *m;
+	struct uuid pool_id;
+	struct replica *replica; /* NULL: nobody knows where it is */
+	enum mirror_session session;
+	uint64_t session_number, silent_since_ns;
+	uint64_t heard_ns; /* when the last question that it answered was asked (V5) */
+	bool ask_now;	   /* its way says that it may be lost */
+	bool open_now;	   /* without the pause between tries */
+	bool is_awaited;   /* it is being opened, and has not said no */
+	bool has_answered; /* something in this session, after it was opened */
+	struct replica_state state;
+	uint64_t lost_nth; /* its machine was off: 0 before this engine's time, else in this order */
+	bool was_opened;
+	bool lost_cache; /* mirror_copy_may_lack(), kept for the write path */
+	bool is_adopted; /* its intents of before are among the unsettled ones */
+	int failed;	 /* it answers this, and cannot be used */
+	int last_err;
+
+	/* V14: its progress marks (view.h), as it reported or accepted them last. */
+	bool mark_is_known;
+	uint64_t mark, whole_mark;
+	uint64_t opened_epoch; /* under which this engine opened it last */
+	bool is_ahead;	       /* it is no member, and has writes that the members do not know of */
+
+	/* Joining. */
+	bool is_filling, has_chain, was_grafted;
+	uint32_t joins_failed;
+	uint64_t join_not_before_ns, filled_bytes, compared_bytes, fill_done_bytes, fill_todo_bytes;
+	/* What it said when it was put out although it answers, and since when it is like that; 0: it has been a member since. */
+	int refused_err;
+	uint64_t refused_since_wall_ns;
+	bool is_damaged; /* its own metadata is: it does not join before it has been made anew (mirror_anew.c) */
+	bool is_needed; /* damaged, and kept: the members cannot read all there is, and it may have that */
+
+	uint64_t absent_since_ns, absent_since_bytes; /* of written_bytes */
+	/* This snapshot, and what is above it, is not what the others have: it is filled anew from there. Nil: none is known. */
+	struct uuid suspect_id;
+	/* Of the present scrub: the lowest snapshot that it cannot read, or has wrong (nil: none); and whether it was right wherever members were
+	 * compared. */
+	struct uuid odd_id;
+	bool is_whole;
+	enum mirror_flatten flatten_told; /* in this session, as a member */
+	uint64_t kept
+		[POOL_NOTE_REPLICA]; /* in this session: which version of what the mirror wants kept it was told, */
+	uint64_t kept_epoch;	     /* and of which view */
+	bool is_compared; /* since it joined: what it has below its new head is what a member has */
+
+	bool is_forgotten; /* no longer in the view: its fiber ends and frees it */
+	uint32_t reads;	   /* of clients, under way */
+	uint32_t users;	   /* fibers that hold a pointer to it beyond a view change */
+};
+
+enum order_kind {
+	ORDER_SNAPSHOT,
+	ORDER_GROW,
+	ORDER_ADD,
+	ORDER_FORGET,
+	ORDER_RENAME,
+	ORDER_REVERT,
+	ORDER_LET_GO,
+	ORDER_SALVAGE, /* its own step */
+};
+
+#define ORDER_AGAIN 1 /* when everybody answers */
+
+/* Something asked of the life. On the asker's stack. */
+struct order {
+	struct list link;
+	enum order_kind kind;
+	bool has_begun; /* SNAPSHOT: some copies have it, and not all in the view */
+	const struct uuid *id, *head_id;
+	const char *name;
+	uint64_t size_bytes, created_wall_ns;
+	uint64_t pause_ns;
+	int result;
+	bool is_done;
+};
+
+/* What others were told to look at. */
+struct mirror_told {
+	bool serves, was_fenced;
+	uint8_t roles[VIEW_REPLICAS_MAX], sessions[VIEW_REPLICAS_MAX];
+};
+
+struct mirror {
+	struct rt *rt;
+	struct mirror_options options;
+	struct mirror_told told;
+	struct rt_group fibers;
+	struct waitq changed; /* of anything somebody may wait for: sessions, the view, the gate, orders */
+	bool closing;
+	bool draining, drained; /* no request begins; and none has an intent left */
+
+	/* The view, as far as it is known. */
+	struct view view;
+	uint64_t revision;
+	bool view_is_known, claimed, was_fenced;
+	struct view swap_view; /* whose outcome is not known, */
+	bool swap_in_doubt;
+	uint64_t swap_revision; /* in place of this one */
+	uint32_t retries;	/* in a row */
+	bool seals_done;
+	bool layers_agreed; /* all copies in the view have the same layers, as far as nobody is at it */
+	bool agreed;	    /* since the last change all copies in the view have the same size and intents */
+	uint64_t first_open_ns;	    /* 0: no member has been opened */
+	uint64_t answered_since_ns; /* when a member was opened while no other was */
+	enum mirror_todo doing;
+	uint32_t awaited;
+	uint64_t size_bytes;
+	uint32_t lba_bytes;
+
+	struct copy *copies[VIEW_REPLICAS_MAX]; /* as in the view */
+
+	uint64_t salvages;   /* how often a copy that was not in the view became the only one in it */
+	uint64_t lacks_seen; /* how often a copy was opened that may lack something */
+	uint64_t losses;     /* how often one whose machine had been off meanwhile */
+
+	/* The gate. */
+	bool serves; /* it is open */
+	bool has_served;
+	uint32_t inside, unfinished, requests;
+	uint64_t called_ns; /* when a client last asked for anything */
+	uint32_t waiting;   /* to become one of these requests */
+	uint64_t hold_since_ns, holds, hold_ns_max;
+	struct waitq gate, room, left;
+
+	struct list orders;
+	const struct order *at_order; /* which the life is carrying out; NULL: none */
+	struct ranges ranges;
+
+	/* What users named, oldest first, as all members have it. */
+	struct replica_layer *snapshots;
+	size_t snapshot_count, snapshot_room;
+	bool snapshots_are_known;
+	uint64_t renames;	       /* how often names may have changed */
+	struct uuid revert_refused_id; /* the new head of a revert that no copy would make, */
+	int revert_err;		       /* and why */
+
+	/* Intents: `active` is durable on every copy in the view. */
+	struct replica_regions active, wanted, used, used_before;
+	struct replica_regions forgetting; /* no longer active, and still noted on the copies */
+	struct replica_regions noting;	   /* some copies may have noted them already, and all are to */
+	uint32_t *pins; /* by region: writes under way, or about to be; NULL until there is one */
+	struct list pinned;
+	uint64_t changes_before;   /* progress.changes when `used` was emptied last */
+	uint64_t intents_failures; /* how often they could not be noted, */
+	int intents_err;	   /* and why, the last time */
+	struct waitq intents_changed;
+
+	/* Regions in which members may differ, and the copy they are made equal to: index + 1, or 0 for any. NULL: any. */
+	struct replica_regions unsettled;
+	uint8_t *settle_from;
+	uint32_t settle_first; /* somebody waits for it; REPLICA_REGIONS: nobody */
+
+	struct {
+		bool wanted;
+		uint64_t runs; /* that were begun */
+		uint64_t bytes_per_s;
+		struct mirror_scrub_status status;
+	} scrub;
+	enum mirror_flatten flatten; /* what a person wants */
+	struct mirror_kept {
+		uint8_t *bytes;
+		uint32_t len_bytes;
+		uint64_t version; /* 0: nothing is to be kept */
+	} kept[POOL_NOTE_REPLICA];
+	/* V11: writes acknowledged from a volatile cache, counted, and how many of them were flushed since; how often every cache that held some was lost,
+	 * and how many of those losses a flush has reported. */
+	uint64_t cached_writes, cached_writes_flushed, cache_losses, cache_losses_told;
+	uint64_t calls, written_bytes; /* of clients, so far */
+	uint64_t rest_until_ns;
+
+	/* V14. */
+	struct mirror_progress {
+		uint64_t floor;			  /* as in view.h; the view's own may be behind */
+		uint64_t last;			  /* the highest mark that was given out or seen */
+		uint64_t changes, changes_marked; /* counted; and how many of them the last mark follows */
+		uint64_t next_ns;		  /* no mark before, unless somebody waits for it */
+		uint64_t wait_budget_ns, record_budget_ns;
+		uint64_t claim_epoch;	/* this engine's first */
+		uint64_t salvage_epoch; /* of the swap that is under way, if that is a salvage */
+		bool is_awaited, is_marking, is_recording;
+		bool is_swapping; /* the floor is on its way to the store of views */
+	} progress;
+
+	struct rt_bufpool *buffers;
+};
+
+/* ---- mirror.c ---- */
+
+/* What whoever still waits is told, OXE_FENCED or OXE_SHUTDOWN; 0 while this engine goes on. */
+static inline int mirror_over(const struct mirror *m)
+{
+	return m->was_fenced ? OXE_FENCED : m->closing ? OXE_SHUTDOWN : 0;
+}
+
+/* Something happened: whoever waits looks again. Does not suspend; a timer may call it. */
+void mirror_kick(struct mirror *m);
+/* Wait until something happens, or the time comes. */
+void mirror_pause(struct mirror *m, uint64_t until_ns);
+/* Somebody newer has the volume: nothing more is served. Logged here, once. Does not suspend. */
+void mirror_fenced(struct mirror *m, const char *by);
+uint64_t mirror_backoff_ns(struct mirror *m, uint32_t tries);
+/* The same before a copy joins again, which holds everybody up each time. One that `refused`, though it answers, doubles on to minutes. */
+uint64_t mirror_join_backoff_ns(struct mirror *m, uint32_t tries, bool refused);
+void mirror_facts_gather(const struct mirror *m, struct mirror_facts *f);
+
+/* ---- the gate, mirror_request.c ---- */
+
+/* Suspends until it is open. OXE_FENCED, OXE_SHUTDOWN. */
+OX_CHECKED int mirror_gate_enter(struct mirror *m);
+void mirror_gate_leave(struct mirror *m);
+/* Close it, and wait for those inside. Idempotent. */
+void mirror_gate_hold(struct mirror *m);
+void mirror_gate_open(struct mirror *m);
+
+/* ---- requests, mirror_request.c ---- */
+
+enum request_kind {
+	REQUEST_WRITE,
+	REQUEST_ZERO,
+	REQUEST_TRIM,
+	REQUEST_FLUSH,
+	REQUEST_INTENTS,
+	REQUEST_LAYER_DELETE,
+	REQUEST_SEAL,
+	REQUEST_GROW,
+	REQUEST_RENAME,
+	REQUEST_REVERT,
+	REQUEST_MARK, /* writes the keepsake */
+};
+
+/* One call that every copy in the view is to carry out. */
+struct request {
+	enum request_kind kind;
+	unsigned flags;
+	const void *data;
+	uint64_t offset_bytes, len_bytes; /* GROW: len_bytes is the size; REVERT: becomes it */
+	const struct replica_regions *regions;
+	const struct uuid *layer_id, *head_id;
+	const char *name;
+	uint64_t epoch, created_wall_ns;
+	uint64_t mark, whole_mark; /* MARK; 0: each replica's stays what it is */
+	/* Called inside the gate before the copies are, each time; may suspend, and change what is asked. Returns 0; OXE_BUSY: outside the gate something
+	 * has to happen first, see `outside`; or another error, which ends it. */
+	int (*inside)(struct mirror *m, struct request *q);
+	int (*outside)(struct mirror *m, struct request *q);
+
+	uint32_t pending, done, refused; /* copies by bit: not asked or not answered, did it, said no */
+	bool has_begun;
+	uint64_t lacks_seen, salvages_seen; /* of the mirror, when it was asked */
+	int err;			    /* what the first that said no said */
+	uint32_t refused_by;		    /* which one that was */
+};
+
+/* Until every copy that is in the view has it. 0, or a copy's own error. */
+OX_CHECKED int mirror_request_run(struct mirror *m, struct request *q);
+/* The same once, inside a hold, on the copies of `set`; leaves in q->pending those that did not answer. */
+void mirror_request_ask(struct mirror *m, struct request *q, uint32_t set);
+
+/* It has that, and cannot say what it is: another may (V10). */
+static inline bool mirror_is_unreadable(int err)
+{
+	return err == OXE_IO || err == OXE_CORRUPT;
+}
+
+/* `err` is what the copy said of this one block, in a layer or (NULL) in the volume as it is. May another try do better? Not if a page of metadata
+ * is gone, or if the block is on record as lost. */
+bool mirror_may_read_yet(struct copy *c, const struct uuid *layer_id, uint64_t offset_bytes,
+			 uint64_t len_bytes, int err);
+
+/* Checksums of the blocks of a layer or (NULL) of the volume as it is. One bad sector says nothing of the blocks beside it: `unread` has those that
+ * the copy cannot read. Both have room for WINDOW_BLOCKS. 0, or what else the copy says. */
+int mirror_sums(struct copy *c, const struct uuid *layer_id, uint64_t offset_bytes, uint64_t len_bytes,
+		uint32_t *crcs, bool *unread);
+
+/* Blocks to be written or given up together: how many are set in a row from the next that is, from `*first` on. 0: none is. */
+static inline uint64_t mirror_run_next(const bool *set, uint64_t count, uint64_t *first)
+{
+	while (*first < count && !set[*first])
+		++*first;
+	uint64_t end = *first;
+	while (end < count && set[end])
+		end++;
+	return end - *first;
+}
+
+/* Where the layer is in the list; `count`: it is not there. */
+static inline size_t mirror_layer_index(const struct replica_layer *layers, size_t count,
+					const struct uuid *id)
+{
+	size_t i = 0;
+	while (i < count && !uuid_equal(&layers[i].id, id))
+		i++;
+	return i;
+}
+
+/* Nobody to differ from. */
+static inline bool copies_at_most_one(uint32_t set)
+{
+	return (set & (set - 1)) == 0;
+}
+
+uint32_t mirror_copies_in_view(const struct mirror *m);
+uint32_t mirror_copies_members(const struct mirror *m);
+uint32_t mirror_copies_open(const struct mirror *m);
+
+/* ---- mirror_copy.c ---- */
+
+/* Make m->copies be those of m->view. Suspends only if the mirror is over. */
+void mirror_copies_follow_view(struct mirror *m);
+/* What a call that began in that session returned: a lost session, somebody newer, or the copy's own word. True: the last. */
+bool mirror_copy_answered(struct copy *c, uint64_t session_number, int err);
+/* It was stale, and is to be judged anew at once. Does not suspend. */
+void mirror_copy_open_again(struct copy *c);
+/* No other member that answers has everything (V3). */
+bool mirror_copy_is_the_last(const struct copy *c);
+/* It cannot be used. False: it has to be, for it is the last. Does not suspend. */
+bool mirror_copy_fail(struct copy *c, int err, const char *why);
+/* It has not become a member, and waits before it tries again: longer each time. `err`: what it said of itself; 0: it was lost. */
+void mirror_copy_join_later(struct copy *c, int err);
+/* Members that answer and have everything, by bit. */
+uint32_t mirror_members_with_all(const struct mirror *m);
+/* It may lack something (V3), or has nothing. */
+bool mirror_copy_may_lack(const struct copy *c);
+void mirror_copy_release(struct copy *c);
+/* By clients, now or a moment ago: then the lease is kept up, and a copy that falls silent is noticed soon. */
+bool mirror_is_used(const struct mirror *m);
+static inline struct copy *mirror_copy_hold(struct copy *c)
+{
+	c->users++;
+	return c;
+}
+struct view_replica *mirror_copy_entry(const struct copy *c);
+/* A member that answers, the nearest; `except` by bit. NULL: none. */
+struct copy *mirror_copy_to_read(struct mirror *m, uint32_t except);
+/* The same for a client's question: of equally near ones that with the fewest under way. */
+struct copy *mirror_copy_to_ask(struct mirror *m, uint32_t except);
+uint32_t mirror_copy_bit(const struct copy *c);
+
+/* ---- mirror_anew.c ---- */
+
+/* It is damaged, nobody needs what it has, and its turn to try has come. Does not suspend. */
+bool mirror_anew_is_due(const struct copy *c);
+/* By its own fiber. Then it is not open, and to be opened; or it was not to be deleted, and is tried again later. */
+void mirror_make_anew(struct copy *c);
+
+/* ---- mirror_change.c, mirror_seal.c, mirror_order.c: steps. Each returns when it is done or has failed; what is next is for the plan ---- */
+
+void mirror_step_ask(struct mirror *m);
+void mirror_step_claim(struct mirror *m);
+void mirror_step_put_out(struct mirror *m, uint32_t copies);
+void mirror_step_seal(struct mirror *m);
+void mirror_step_revert(struct mirror *m);
+void mirror_step_tidy(struct mirror *m);
+void mirror_step_join(struct mirror *m, uint32_t copies);
+void mirror_step_admit(struct mirror *m, uint32_t copies);
+void mirror_step_order(struct mirror *m);
+/* A copy of the view to edit; end swaps and frees it. */
+struct view *mirror_change_begin(struct mirror *m, bool new_epoch);
+int mirror_change_end(struct mirror *m, struct view *next, const char *event, const char *what);
+void mirror_retry_later(struct mirror *m);
+/* Inside a hold: all of `set` did it. Those that refused have failed. */
+bool mirror_all_answered(struct mirror *m, const struct request *q, uint32_t set);
+/* Asks them, and says the same. */
+bool mirror_hold_ask(struct mirror *m, struct request *q, uint32_t set);
+/* What a layer is called that nobody named: '~' and the first 12 digits of its id. */
+void mirror_seal_name(const struct uuid *id, char name[POOL_NAME_MAX + 1]);
+/* Until the life has done it, or is over. */
+int mirror_order_give(struct mirror *m, struct order *o);
+/* Before the first request, and after each change: size and intents. False: not yet. */
+bool mirror_copies_agree(struct mirror *m);
+
+/* ---- mirror_salvage.c ---- */
+
+/* NULL: nobody asks for it. Does not suspend. */
+const struct order *mirror_salvage_ordered(const struct mirror *m);
+void mirror_step_salvage(struct mirror *m, uint32_t copies);
+
+/* ---- mirror_layers.c ---- */
+
+/* Inside a hold. False: not all of them answered. */
+bool mirror_layers_agree(struct mirror *m);
+
+/* ---- mirror_snapshot.c ---- */
+
+int mirror_order_rename(struct mirror *m, struct order *o);
+int mirror_order_revert(struct mirror *m, struct order *o);
+/* One more, if it is not known yet; one less. Do not suspend. */
+void mirror_snapshot_note(struct mirror *m, const struct uuid *id, const char *name, uint64_t size_bytes,
+			  uint64_t created_wall_ns);
+void mirror_snapshot_forget(struct mirror *m, const struct uuid *id);
+struct replica_layer *mirror_snapshot_find(const struct mirror *m, const struct uuid *id);
+/* A copy's own part of REQUEST_REVERT. */
+int mirror_copy_revert(struct replica *r, struct request *q);
+
+/* ---- mirror_io.c ---- */
+
+/* A question that one member answers: of the head, or of a layer. */
+struct reading {
+	int (*ask)(struct replica *r, struct reading *reading);
+	void *data;
+	uint64_t offset_bytes, len_bytes;
+	const struct uuid *layer_id, *since_id;
+	struct vol_extent *extents;
+	size_t max, *count;
+	struct snapshot_usage *usage;
+	uint32_t could_not; /* copies by bit, that have it and cannot read it */
+	int err;
+	bool is_done;
+};
+/* Outside the gate, until a member has answered. */
+OX_CHECKED int mirror_reading_run(struct mirror *m, struct reading *r);
+/* The same of data, which members may have to put together, block by block. */
+OX_CHECKED int mirror_reading_data(struct mirror *m, struct reading *r);
+/* Either, of the head: nothing that is not settled, or just being written. */
+OX_CHECKED int mirror_reading_head(struct mirror *m, struct reading *r);
+/* Of a request of a client: room is waited for, and given back. */
+OX_CHECKED int mirror_call_begin(struct mirror *m);
+int mirror_call_end(struct mirror *m, int err);
+/* The blocks touched, nobody else in them that changes something (or at all, with `changes`), and all of it settled: until `lacks_seen` changes. */
+void mirror_blocks_lock(struct mirror *m, struct range *r, uint64_t offset_bytes, uint64_t len_bytes,
+			bool changes);
+
+/* ---- mirror_intent.c ---- */
+
+void mirror_intents_fiber(void *arg);
+/* May writes to the range begin? Inside the gate. */
+bool mirror_intents_cover(const struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
+/* V6: each of its regions is pinned, and noted on every replica if there are several. */
+void mirror_intents_assert(const struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
+/* Ask for them, and wait. OXE_FENCED, OXE_SHUTDOWN. */
+OX_CHECKED int mirror_intents_get(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
+struct intent_pin {
+	struct list link;
+	uint64_t offset_bytes, len_bytes;
+	uint32_t first, last;
+};
+void mirror_intents_pin(struct mirror *m, struct intent_pin *pin, uint64_t offset_bytes, uint64_t len_bytes);
+void mirror_intents_unpin(struct mirror *m, struct intent_pin *pin);
+/* Inside a hold: none is active any more. */
+void mirror_intents_none(struct mirror *m);
+/* Inside a hold, with none active: the volume's size says of another size what a region is. */
+void mirror_intents_regions_anew(struct mirror *m);
+/* A volume that goes back to a smaller snapshot shrinks under the requests that wait: what lies beyond its end is in the last. */
+static inline uint32_t region_of(const struct mirror *m, uint64_t offset_bytes)
+{
+	return (uint32_t)u64_min(offset_bytes >> replica_region_shift(m->size_bytes), REPLICA_REGIONS - 1);
+}
+/* The one that the range ends in; its length is not 0. */
+static inline uint32_t region_last(const struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	return region_of(m, offset_bytes + len_bytes - 1);
+}
+/* All regions in which a copy may differ from the others, now. */
+struct replica_regions mirror_regions_at_risk(const struct mirror *m);
+
+/* ---- mirror_settle.c ---- */
+
+void mirror_settle_fiber(void *arg);
+/* Members may differ there: make them equal to `from` (NULL: to any). Does not suspend. */
+void mirror_settle_mark(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes, const struct copy *from);
+/* It may lack something: wherever that is, it is made equal to one that does not, if there is any. Does not suspend. */
+void mirror_settle_lacking(struct mirror *m, const struct copy *c);
+/* The members, as bits, that have what was acknowledged there, or as much as any. 0: the one that has does not answer. Does not suspend. */
+uint32_t mirror_settle_sources(struct mirror *m, uint64_t offset_bytes);
+/* Suspends while any of it is not settled. */
+void mirror_settle_wait(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
+
+/* ---- mirror_work.c ---- */
+
+/* Work in the background, window by window. */
+struct work {
+	uint64_t begin_ns, calls; /* of clients, before it */
+};
+void mirror_work_begin(struct mirror *m, struct work *w);
+/* Rests for clients. */
+void mirror_work_end(struct mirror *m, const struct work *w);
+/* After it: did the limit (0: none) on what was done since mirror_work_begin make us wait? Then ask again, with what the limit is by now. */
+bool mirror_work_waits(struct mirror *m, const struct work *w, uint64_t len_bytes, uint64_t bytes_per_s);
+/* Until then, whatever happens; but for the end of the mirror. */
+void mirror_rest(struct mirror *m, uint64_t until_ns);
+
+/* ---- mirror_fill.c ---- */
+
+/* Start filling the joining copies that answer and are not being filled. Does not suspend. */
+void mirror_fill_start(struct mirror *m);
+
+/* ---- mirror_tell.c ---- */
+
+void mirror_tell_fiber(void *arg);
+
+/* ---- mirror_progress.c ---- */
+
+/* The content of the replicas, or of their keepsakes, has changed: a mark follows soon. Does not suspend. */
+void mirror_progress_changed(struct mirror *m);
+enum mirror_promise { MIRROR_PROMISE_WRITE, MIRROR_PROMISE_FLUSH, MIRROR_PROMISE_ALWAYS };
+/* Before durability is promised: waits until a mark follows every change so far. Writes and flushes do so only within their budget. Outside the gate. */
+void mirror_progress_wait(struct mirror *m, enum mirror_promise promise);
+/* A replica's own part of REQUEST_MARK. */
+int mirror_progress_write(struct copy *c, const struct request *q);
+/* Inside a hold: all in the view keep it (keepsake.h). False: not all of them answered. */
+bool mirror_keep_view(struct mirror *m);
+/* Inside a hold, before others leave the view: those of `set` that have every write say so durably. False: not all of them answered. */
+bool mirror_progress_note_whole(struct mirror *m, uint32_t set);
+/* The floor has risen: the store of views hears of it in the background. Does not suspend. */
+void mirror_progress_record(struct mirror *m);
+/* Every mark of that epoch is above this, and every mark of an earlier one below. */
+static inline uint64_t mirror_epoch_mark(uint64_t epoch)
+{
+	return epoch << 32;
+}
+
+/* ---- mirror_rollback.c ---- */
+
+/* It has just answered an open. False: it is not to be used, for it is stale, or this engine is over. Suspends only in the second case. */
+bool mirror_rollback_check(struct copy *c, const struct replica_state *state);
+/* It refused the open with OXE_FENCED, and this engine is over. If the store of views knows of no newer one, the store is brought up to date. */
+void mirror_rollback_fenced(struct copy *c);
+/* The id of the layer that is sealed when members leave. It carries the mark at which they do. */
+struct uuid mirror_departure_id(struct mirror *m);
+/* It is absent, and older than it was when it left: what the view says that it missed is not all. */
+bool mirror_copy_went_back(const struct copy *c);
+
+/* ---- mirror_janitor.c ---- */
+
+void mirror_janitor_fiber(void *arg);
+int mirror_order_let_go(struct mirror *m, struct order *o);
+/* It is absent from now on, as far as this engine knows. */
+void mirror_absence_begin(struct copy *c);
+
+#endif

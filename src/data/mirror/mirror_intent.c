@@ -1,0 +1,256 @@
+/*
+ * mirror_intent.c: which regions are being written (V6).
+ *
+ *     a write          pins its regions; those that are not active it adds to `wanted`, and waits
+ *     intents fiber    wanted -> durable on every copy in the view -> active
+ *     now and then     active, not pinned, not used for a while, not unsettled -> no longer active; then the copies are flushed;
+ *                      then the smaller set is made durable. In that order: a write that comes meanwhile asks anew, and waits
+ *
+ *     drained          the same at once, with whatever is active
+ *
+ * With one copy in the view nothing can differ, and nothing is noted.
+ */
+#include "data/mirror/mirror_impl.h"
+
+bool mirror_intents_cover(const struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	if (copies_at_most_one(mirror_copies_in_view(m)) || MUTANT(203))
+		return true;
+	if (MUTANT(MUTANT_INTENT_OF_FIRST_REGION_ONLY))
+		len_bytes = 1;
+	for (uint32_t r = region_of(m, offset_bytes); r <= region_last(m, offset_bytes, len_bytes); r++)
+		if (!regions_has(&m->active, r))
+			return false;
+	return true;
+}
+
+void mirror_intents_assert(const struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	unsigned shift = replica_region_shift(m->size_bytes);
+	if (copies_at_most_one(mirror_copies_in_view(m)) || MUTANT(203))
+		return;
+	for (uint64_t r = offset_bytes >> shift; r << shift < offset_bytes + len_bytes; r++)
+		assert(r < REPLICA_REGIONS && m->pins[r] > 0 &&
+		       regions_has(&m->active, (uint32_t)r)); /* V6 */
+}
+
+static void pin_count(struct mirror *m, struct intent_pin *pin)
+{
+	pin->first = region_of(m, pin->offset_bytes);
+	pin->last = region_last(m, pin->offset_bytes, pin->len_bytes);
+	if (!m->pins)
+		m->pins = mem_zalloc(REPLICA_REGIONS * sizeof(*m->pins));
+	for (uint32_t r = pin->first; r <= pin->last; r++)
+		m->pins[r]++;
+}
+
+void mirror_intents_pin(struct mirror *m, struct intent_pin *pin, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	*pin = (struct intent_pin){.offset_bytes = offset_bytes, .len_bytes = len_bytes};
+	if (MUTANT(203)) { /* nothing is left of intents, so that what they cost can be measured */
+		list_init(&pin->link);
+		pin->first = 1;
+		return;
+	}
+	list_add_tail(&m->pinned, &pin->link);
+	pin_count(m, pin);
+	for (uint32_t r = pin->first; r <= pin->last; r++)
+		regions_add(&m->used, r);
+}
+
+void mirror_intents_unpin(struct mirror *m, struct intent_pin *pin)
+{
+	list_del(&pin->link);
+	for (uint32_t r = pin->first; r <= pin->last; r++) {
+		assert(m->pins[r] > 0);
+		m->pins[r]--;
+		regions_add(&m->used, r);
+	}
+}
+
+void mirror_intents_none(struct mirror *m)
+{
+	memset(&m->active, 0, sizeof(m->active));
+	memset(&m->forgetting, 0, sizeof(m->forgetting));
+}
+
+void mirror_intents_regions_anew(struct mirror *m)
+{
+	struct intent_pin *pin;
+	if (m->pins)
+		memset(m->pins, 0, REPLICA_REGIONS * sizeof(*m->pins));
+	list_for_each (pin, &m->pinned, link)
+		pin_count(m, pin);
+	memset(&m->used, 0xff, sizeof(m->used));
+	memset(&m->wanted, 0, sizeof(m->wanted)); /* whoever waits asks again */
+	waitq_wake_all(&m->intents_changed);
+}
+
+/* A copy that has no room even to note it ends the request. */
+int mirror_intents_get(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	uint64_t failures = m->intents_failures;
+	while (!mirror_intents_cover(m, offset_bytes, len_bytes)) {
+		if (mirror_over(m))
+			return mirror_over(m);
+		if (m->intents_failures != failures)
+			return m->intents_err;
+		for (uint32_t r = region_of(m, offset_bytes); r <= region_last(m, offset_bytes, len_bytes);
+		     r++)
+			regions_add(&m->wanted, r);
+		mirror_kick(m);
+		waitq_wait(&m->intents_changed);
+	}
+	return 0;
+}
+
+struct replica_regions mirror_regions_at_risk(const struct mirror *m)
+{
+	struct replica_regions r = m->active;
+	regions_or(&r, &m->unsettled);
+	regions_or(&r, &m->forgetting);
+	if (!MUTANT(266))
+		regions_or(&r, &m->noting);
+	return r;
+}
+
+/* ---- the fiber ----------------------------------------------------------------------------------------------------------- */
+
+struct intents_request {
+	struct request q;
+	unsigned shift;
+	struct replica_regions *set;
+};
+
+/* While the gate was closed the size may have changed, and with it what a region is; and more may have become active, or
+ * unsettled, and been noted: it must not be forgotten now. From here on some copies may have the set. */
+static int intents_inside(struct mirror *m, struct request *q)
+{
+	struct intents_request *i = container_of(q, struct intents_request, q);
+	if (i->shift != replica_region_shift(m->size_bytes))
+		return OXE_BUSY;
+	struct replica_regions before = *i->set;
+	regions_or(i->set, &m->active);
+	regions_or(i->set, &m->unsettled);
+	/* A replica that accepted the smaller set in an earlier round has to get this one, too. */
+	if (memcmp(&before, i->set, sizeof(before)) != 0) {
+		q->pending |= q->done;
+		q->done = 0;
+	}
+	m->noting = *i->set;
+	return 0;
+}
+
+static int intents_note(struct mirror *m, struct replica_regions *set)
+{
+	struct intents_request i = {.q = {.kind = REQUEST_INTENTS, .regions = set, .inside = intents_inside},
+				    .shift = replica_region_shift(m->size_bytes),
+				    .set = set};
+	int err = mirror_request_run(m, &i.q);
+	memset(&m->noting, 0, sizeof(m->noting));
+	return err;
+}
+
+static int add_wanted(struct mirror *m)
+{
+	struct replica_regions set = mirror_regions_at_risk(m);
+	regions_or(&set, &m->wanted);
+	memset(&m->wanted, 0, sizeof(m->wanted));
+	int err = intents_note(m, &set);
+	if (!err) {
+		m->active = set;
+	} else if (err != OXE_BUSY) { /* they ask again */
+		m->intents_failures++;
+		m->intents_err = err;
+	}
+	waitq_wake_all(&m->intents_changed);
+	return err;
+}
+
+static bool idle_regions(struct mirror *m, struct replica_regions *idle)
+{
+	bool many = regions_count(&m->active) > m->options.intents_max;
+	*idle = m->active;
+	regions_or(idle, &m->forgetting);
+	regions_subtract(idle, &m->unsettled);
+	regions_subtract(idle, &m->used);
+	if (!many)
+		regions_subtract(idle, &m->used_before);
+	regions_for_each (r, idle)
+		if (m->pins && m->pins[r] && !MUTANT(216))
+			regions_remove(idle, r);
+	return !regions_empty(idle);
+}
+
+/* What is not active any more is still noted on the copies, until the last step: they know more than they have to, never less. */
+static int forget_idle(struct mirror *m)
+{
+	struct replica_regions idle, smaller;
+	bool any = idle_regions(m, &idle);
+	uint64_t idle_changes = m->draining ? m->progress.changes : m->changes_before;
+	m->changes_before = m->progress.changes;
+	m->used_before = m->used;
+	memset(&m->used, 0, sizeof(m->used));
+	if (!any)
+		return 0;
+	regions_for_each (r, &idle)
+		assert(!regions_has(&m->unsettled, r) && !(m->pins && m->pins[r])); /* V6 */
+	regions_subtract(&m->active, &idle);
+	m->forgetting = idle;
+	if (m->progress.changes_marked <
+	    idle_changes) /* V14: without intents, only the marks tell who has those writes */
+		mirror_progress_wait(m, MIRROR_PROMISE_ALWAYS);
+	struct request flush = {.kind = REQUEST_FLUSH};
+	int err = MUTANT(215) ? 0 : mirror_request_run(m, &flush);
+	if (err)
+		return err; /* still at risk; the next time tries again */
+	smaller = m->active;
+	err = intents_note(m, &smaller);
+	if (!err) {
+		regions_or(&m->active, &smaller); /* with what is unsettled, which is noted only now */
+		memset(&m->forgetting, 0, sizeof(m->forgetting));
+	}
+	return err;
+}
+
+static bool must_drain(const struct mirror *m)
+{
+	return m->draining && !m->drained && m->requests == 0;
+}
+
+/* Nobody writes, so all of it is idle. Where members may differ for other reasons it stays noted. */
+static void drain(struct mirror *m)
+{
+	memset(&m->used, 0, sizeof(m->used));
+	memset(&m->used_before, 0, sizeof(m->used_before));
+	int err = forget_idle(m);
+	m->drained = !err;
+	mirror_kick(m);
+	if (err && !mirror_over(m))
+		mirror_pause(m, rt_now_ns(m->rt) + m->options.retry_ns);
+}
+
+static void wait_for_work(struct mirror *m, uint64_t until_ns)
+{
+	while (!mirror_over(m) && regions_empty(&m->wanted) && !must_drain(m) && rt_now_ns(m->rt) < until_ns)
+		mirror_pause(m, regions_empty(&m->active) ? UINT64_MAX : until_ns);
+}
+
+void mirror_intents_fiber(void *arg)
+{
+	struct mirror *m = arg;
+	uint64_t next_ns = rt_now_ns(m->rt) + m->options.intent_idle_ns;
+	while (!mirror_over(m)) {
+		wait_for_work(m, next_ns);
+		if (!regions_empty(&m->wanted))
+			(void)add_wanted(m);
+		if (must_drain(m))
+			drain(m);
+		if (rt_now_ns(m->rt) < next_ns)
+			continue;
+		(void)forget_idle(m);
+		next_ns = rt_now_ns(m->rt) + m->options.intent_idle_ns;
+	}
+	waitq_wake_all(&m->intents_changed);
+	group_done(&m->fibers);
+}

@@ -1,0 +1,571 @@
+/*
+ * mirror_io.c: what clients ask for.
+ *
+ *     write     range, settled, intents, gate, every copy                                   V1, V6, V7
+ *     read      range, settled, gate, lease, one member; another if that one cannot         V5, V10
+ *
+ * While a copy is joining, its new head has nothing below it yet, so it gets whole blocks: a write that begins or ends inside one
+ * is filled up from a member first.
+ */
+#include "data/mirror/mirror_impl.h"
+
+#include <stdalign.h>
+
+#define WIDEN_BYTES_MAX	   NARROW(MiB, 16 * KiB)
+#define HOLE_PIECE_BYTES   NARROW(GiB, 16 * KiB) /* 512 records, if all of it is stored */
+#define ZEROES_PIECE_BYTES NARROW(32 * MiB, 16 * KiB)
+
+/* ---- in and out ------------------------------------------------------------------------------------------------------------ */
+
+/* Whoever waits is waited for in turn, when the mirror is closed. */
+static void wait_for_room(struct mirror *m)
+{
+	m->waiting++;
+	while ((m->requests >= MIRROR_REQUESTS_MAX || m->draining) && !mirror_over(m))
+		waitq_wait(&m->room);
+	if (--m->waiting == 0 && m->closing)
+		waitq_wake_all(&m->room);
+}
+
+int mirror_call_begin(struct mirror *m)
+{
+	if (unlikely(m->requests >= MIRROR_REQUESTS_MAX || m->draining))
+		wait_for_room(m);
+	if (mirror_over(m))
+		return mirror_over(m);
+	if (!mirror_is_used(m))
+		mirror_kick(m); /* the copies are asked seldom */
+	m->requests++;
+	m->calls++;
+	m->called_ns = rt_now_ns(m->rt);
+	/* How large it is, a copy has to say first. */
+	while (m->size_bytes == 0 && !mirror_over(m))
+		waitq_wait(&m->changed);
+	return 0;
+}
+
+int mirror_call_end(struct mirror *m, int err)
+{
+	m->requests--;
+	waitq_wake_all(&m->room);
+	return m->was_fenced ? OXE_FENCED : err;
+}
+
+static int range_check(const struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	uint64_t end_bytes;
+	if (mirror_over(m))
+		return mirror_over(m);
+	if (!u64_add_checked(offset_bytes, len_bytes, &end_bytes) || end_bytes > m->size_bytes)
+		return OXE_RANGE;
+	return u64_is_aligned(offset_bytes | len_bytes, m->lba_bytes) ? 0 : OXE_ALIGN;
+}
+
+void mirror_blocks_lock(struct mirror *m, struct range *r, uint64_t offset_bytes, uint64_t len_bytes,
+			bool changes)
+{
+	uint64_t first = u64_align_down(offset_bytes, POOL_BLOCK_BYTES);
+	uint64_t last = u64_align_up(offset_bytes + len_bytes, POOL_BLOCK_BYTES);
+	for (;;) {
+		mirror_settle_wait(m, offset_bytes, len_bytes);
+		mirror_range_lock(&m->ranges, r, first, MUTANT(209) ? first : last, changes);
+		if (!regions_any(&m->unsettled, region_of(m, offset_bytes),
+				 region_last(m, offset_bytes, len_bytes)) ||
+		    mirror_over(m))
+			return;
+		mirror_range_unlock(&m->ranges, r);
+	}
+}
+
+/* ---- reads ----------------------------------------------------------------------------------------------------------------- */
+
+/* V5: until then no newer engine can have served: it would have fenced a member first. By the clock itself, and not by what the reactor
+ * remembers of it: the process may have been stopped since. Should it be stopped after this, what the copy has is what it had. */
+static uint64_t lease_ends_ns(const struct mirror *m)
+{
+	uint32_t members = mirror_copies_members(m);
+	uint64_t heard_ns = UINT64_MAX / 2;
+	if (copies_at_most_one(members) || MUTANT(207))
+		return UINT64_MAX;
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		if (members >> i & 1)
+			heard_ns = MUTANT(243) ? m->copies[i]->heard_ns
+					       : u64_min(heard_ns, m->copies[i]->heard_ns);
+	return heard_ns + m->options.lease_ns;
+}
+
+static bool lease_lasts(const struct mirror *m)
+{
+	uint64_t ends_ns = lease_ends_ns(m);
+	return ends_ns == UINT64_MAX || (MUTANT(245) ? rt_now_ns(m->rt) : rt_now_exact_ns(m->rt)) < ends_ns;
+}
+
+bool mirror_may_read_yet(struct copy *c, const struct uuid *layer_id, uint64_t offset_bytes,
+			 uint64_t len_bytes, int err)
+{
+	struct vol_extent extent = {0};
+	size_t count = 0;
+	if (err != OXE_IO)
+		return false;
+	err = c->replica->ops->layer_extents(c->replica, layer_id, NULL, offset_bytes, len_bytes, &extent, 1,
+					     &count);
+	return err || count == 0 || !(extent.flags & VOL_EXTENT_LOST);
+}
+
+int mirror_sums(struct copy *c, const struct uuid *layer_id, uint64_t offset_bytes, uint64_t len_bytes,
+		uint32_t *crcs, bool *unread)
+{
+	struct replica *r = c->replica;
+	int err = r->ops->layer_checksums(r, layer_id, offset_bytes, len_bytes, crcs);
+	memset(unread, 0, WINDOW_BLOCKS);
+	if (!mirror_is_unreadable(err))
+		return err;
+	err = 0;
+	for (uint64_t at = 0, b = 0; !err && at < len_bytes; at += REPLICA_CHECKSUM_BYTES, b++) {
+		err = r->ops->layer_checksums(r, layer_id, offset_bytes + at,
+					      u64_min(REPLICA_CHECKSUM_BYTES, len_bytes - at), &crcs[b]);
+		unread[b] = mirror_is_unreadable(err);
+		err = unread[b] ? 0 : err;
+	}
+	return err;
+}
+
+static int read_ask(struct replica *r, struct reading *reading)
+{
+	return r->ops->read(r, reading->data, reading->offset_bytes, reading->len_bytes);
+}
+
+/* What must hold of a replica that answers a client. */
+static void source_assert(const struct mirror *m, const struct copy *c)
+{
+	uint32_t members = mirror_copies_members(m);
+	assert(m->inside > 0 && c->session == MIRROR_OPEN && c->state.exists);
+	assert(members & mirror_copy_bit(c));			   /* V8 */
+	assert(!c->mark_is_known || c->mark >= m->progress.floor); /* V14 */
+	for (uint32_t i = 0; !copies_at_most_one(members) && i < m->view.replica_count; i++)
+		if (members >> i & 1)
+			assert(rt_now_ns(m->rt) < m->copies[i]->heard_ns + m->options.lease_ns); /* V5 */
+}
+
+/* Inside the gate. Not done: nobody could be asked, or the lease is over. */
+static void read_once(struct mirror *m, struct reading *r)
+{
+	struct copy *c;
+	while (!m->was_fenced && lease_lasts(m) && (c = mirror_copy_to_ask(m, r->could_not))) {
+		uint64_t session = c->session_number;
+		source_assert(m, c);
+		c->reads++;
+		int err = r->ask(c->replica, r);
+		c->reads--;
+		if (!mirror_copy_answered(c, session, err))
+			continue;
+		/* What was read before the lease ended was the newest then. */
+		r->is_done = !mirror_is_unreadable(err);
+		r->err = err;
+		if (r->is_done)
+			return;
+		r->could_not |= mirror_copy_bit(c);
+	}
+	r->is_done = r->could_not && !(mirror_copies_members(m) & ~r->could_not);
+}
+
+/* V10: another had it. Where it could not be read it is written again; not in a layer, which is never written: mirror_scrub.c has the copy
+ * filled anew. */
+static void read_repair(struct mirror *m, const struct reading *r)
+{
+	if (!r->could_not || r->err || r->ask != read_ask)
+		return;
+	struct copy *good = mirror_copy_to_read(m, r->could_not);
+	if (good)
+		mirror_settle_mark(m, r->offset_bytes, r->len_bytes, good);
+}
+
+int mirror_reading_run(struct mirror *m, struct reading *r)
+{
+	for (;;) {
+		int err = mirror_gate_enter(m);
+		if (err)
+			return err;
+		read_once(m, r);
+		assert(!r->is_done || !mirror_is_unreadable(r->err) ||
+		       !(mirror_copies_members(m) & ~r->could_not)); /* V10 */
+		if (r->is_done)
+			read_repair(m, r);
+		mirror_gate_leave(m);
+		if (r->is_done)
+			return r->err;
+		mirror_pause(m, rt_now_ns(m->rt) + m->options.lease_ns / 4);
+	}
+}
+
+/* V10: no member can read all of it, but each block some member may. */
+static int read_by_block(struct mirror *m, const struct reading *all)
+{
+	int err = 0;
+	for (uint64_t at = 0; !err && at < all->len_bytes;) {
+		uint64_t offset_bytes = all->offset_bytes + at,
+			 next = u64_align_down(offset_bytes, POOL_BLOCK_BYTES) + POOL_BLOCK_BYTES;
+		struct reading r = {.ask = all->ask,
+				    .layer_id = all->layer_id,
+				    .data = (uint8_t *)all->data + at,
+				    .offset_bytes = offset_bytes,
+				    .len_bytes = u64_min(next - offset_bytes, all->len_bytes - at)};
+		err = mirror_reading_run(m, &r);
+		at += r.len_bytes;
+	}
+	return err;
+}
+
+int mirror_reading_data(struct mirror *m, struct reading *r)
+{
+	int err = mirror_reading_run(m, r);
+	if (mirror_is_unreadable(err) && !copies_at_most_one(r->could_not) && !MUTANT(230))
+		err = read_by_block(m, r);
+	return err;
+}
+
+/* V3. It was settled when its blocks were locked. But it may have waited for as long as a member's machine was off, and have asked that one. */
+int mirror_reading_head(struct mirror *m, struct reading *r)
+{
+	struct range range;
+	uint64_t lacks_seen;
+	int err;
+	do {
+		r->could_not = 0;
+		mirror_blocks_lock(m, &range, r->offset_bytes, r->len_bytes, false);
+		assert(range.begin <= r->offset_bytes &&
+		       r->offset_bytes + r->len_bytes <= range.end); /* V7 */
+		assert(mirror_over(m) ||
+		       (!regions_has(&m->unsettled, region_of(m, r->offset_bytes)) &&
+			!regions_has(&m->unsettled, region_last(m, r->offset_bytes, r->len_bytes)))); /* V6 */
+		lacks_seen = m->lacks_seen;
+		err = r->data ? mirror_reading_data(m, r) : mirror_reading_run(m, r);
+		mirror_range_unlock(&m->ranges, &range);
+	} while (unlikely(lacks_seen != m->lacks_seen) && !MUTANT(296));
+	return err;
+}
+
+int mirror_read(struct mirror *m, void *data, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	struct reading r = {
+		.ask = read_ask, .data = data, .offset_bytes = offset_bytes, .len_bytes = len_bytes};
+	int err = mirror_call_begin(m);
+	if (err)
+		return err;
+	err = range_check(m, offset_bytes, len_bytes);
+	if (!err && len_bytes > 0)
+		err = mirror_reading_head(m, &r);
+	return mirror_call_end(m, err);
+}
+
+/* ---- whole blocks ----------------------------------------------------------------------------------------------------------- */
+
+struct change {
+	struct request q;
+	const struct range *range; /* which it holds */
+	uint8_t *whole;		   /* of m->buffers: the request's blocks in full */
+	uint64_t whole_bytes;
+};
+
+static bool somebody_joins(const struct mirror *m)
+{
+	return mirror_copies_in_view(m) & ~mirror_copies_members(m);
+}
+
+/* V3 again. A write that some may have done cannot let go of its blocks until they are settled: it takes the word of who they will be settled from. */
+static int block_fetch(struct mirror *m, uint8_t *block, uint64_t offset_bytes)
+{
+	struct reading r = {.ask = read_ask,
+			    .data = block,
+			    .offset_bytes = offset_bytes,
+			    .len_bytes = u64_min(POOL_BLOCK_BYTES, m->size_bytes - offset_bytes)};
+	uint32_t sources = MUTANT(297) ? UINT32_MAX : mirror_settle_sources(m, offset_bytes);
+	uint64_t lacks_seen = m->lacks_seen;
+	if (!sources)
+		return OXE_BUSY;
+	r.could_not = mirror_copies_members(m) & ~sources;
+	read_once(m, &r);
+	return r.is_done && lacks_seen == m->lacks_seen ? r.err : OXE_BUSY;
+}
+
+/* Inside the gate, once: from then on the request is whole blocks for everybody. */
+static int widen(struct mirror *m, struct change *ch)
+{
+	struct request *q = &ch->q;
+	uint64_t begin_bytes = u64_align_down(q->offset_bytes, POOL_BLOCK_BYTES);
+	uint64_t end_bytes =
+		u64_min(u64_align_up(q->offset_bytes + q->len_bytes, POOL_BLOCK_BYTES), m->size_bytes);
+	uint64_t last = u64_align_down(end_bytes - 1, POOL_BLOCK_BYTES);
+	int err = block_fetch(m, ch->whole, begin_bytes);
+	if (!err && last != begin_bytes)
+		err = block_fetch(m, ch->whole + (last - begin_bytes), last);
+	if (err)
+		return err;
+	memcpy(ch->whole + (q->offset_bytes - begin_bytes), q->data, q->len_bytes);
+	q->data = ch->whole;
+	q->offset_bytes = begin_bytes;
+	q->len_bytes = end_bytes - begin_bytes;
+	return 0;
+}
+
+static bool is_whole(const struct mirror *m, const struct request *q)
+{
+	uint64_t end_bytes = q->offset_bytes + q->len_bytes;
+	return u64_is_aligned(q->offset_bytes, POOL_BLOCK_BYTES) &&
+	       (u64_is_aligned(end_bytes, POOL_BLOCK_BYTES) || end_bytes == m->size_bytes);
+}
+
+/* ---- changes ----------------------------------------------------------------------------------------------------------------- */
+
+/* V11: a write may stay in a volatile cache only while an in-sync replica on this machine holds it. Whatever takes that cache then takes the
+ * clients that were told of it, too. */
+static bool must_be_durable(const struct mirror *m)
+{
+	if (MUTANT(MUTANT_CACHE_WITHOUT_LOCAL_REPLICA))
+		return false;
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		const struct copy *c = m->copies[i];
+		if (m->view.replicas[i].role == VIEW_MEMBER && c->session == MIRROR_OPEN &&
+		    c->replica->is_local && !c->failed && !c->lost_cache)
+			return false;
+	}
+	return true;
+}
+
+/* What must hold of a write, zero or trim when it goes to the replicas. */
+static void change_assert(const struct mirror *m, const struct change *ch)
+{
+	const struct request *q = &ch->q;
+	uint64_t end_bytes = q->offset_bytes + q->len_bytes;
+	bool is_held_here = false, has_joining = false;
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		const struct copy *c = m->copies[i];
+		has_joining |= m->view.replicas[i].role == VIEW_JOINING;
+		is_held_here |= m->view.replicas[i].role == VIEW_MEMBER && c->session == MIRROR_OPEN &&
+				c->replica->is_local && !c->lost_cache;
+	}
+	assert(ch->range->changes && ch->range->begin <= q->offset_bytes &&
+	       end_bytes <= ch->range->end);					   /* V7 */
+	assert(!has_joining || q->kind != REQUEST_WRITE || is_whole(m, q));	   /* V8 */
+	assert(is_held_here || ((q->flags & VOL_FUA) && q->kind != REQUEST_TRIM)); /* V11 */
+}
+
+static int change_inside(struct mirror *m, struct request *q)
+{
+	struct change *ch = container_of(q, struct change, q);
+	if (q->offset_bytes + q->len_bytes > m->size_bytes)
+		return OXE_RANGE; /* it has shrunk meanwhile */
+	if (!mirror_intents_cover(m, q->offset_bytes, q->len_bytes))
+		return OXE_BUSY;
+	mirror_intents_assert(m, q->offset_bytes, q->len_bytes);
+	if (q->kind == REQUEST_WRITE && somebody_joins(m) && !is_whole(m, q) && !MUTANT(212)) {
+		if (!ch->whole)
+			return OXE_BUSY;
+		int err = widen(m, ch);
+		if (err)
+			return err;
+	}
+	if (must_be_durable(m)) {
+		q->flags |= VOL_FUA;
+		if (q->kind == REQUEST_TRIM && !MUTANT(299))
+			q->kind = REQUEST_ZERO; /* the same, and it knows FUA */
+	}
+	change_assert(m, ch);
+	return 0;
+}
+
+static int change_outside(struct mirror *m, struct request *q)
+{
+	struct change *ch = container_of(q, struct change, q);
+	uint64_t whole_bytes = u64_align_up(q->len_bytes, POOL_BLOCK_BYTES) + POOL_BLOCK_BYTES;
+	int err = mirror_intents_get(m, q->offset_bytes, q->len_bytes);
+	if (err || q->kind != REQUEST_WRITE || is_whole(m, q))
+		return err;
+	if (ch->whole) { /* a block could not be fetched: when something has changed */
+		mirror_pause(m, rt_now_ns(m->rt) + m->options.lease_ns / 4);
+		return 0;
+	}
+	ch->whole = rt_buf_get(m->buffers, whole_bytes);
+	ch->whole_bytes = whole_bytes;
+	return 0;
+}
+
+/* Some copies said no, and others may have done it, or part of it: equal again before anybody reads there. The one that said no is what
+ * the others can be made equal to without needing room. */
+static void change_failed(struct mirror *m, const struct request *q)
+{
+	uint32_t in_view = mirror_copies_in_view(m);
+	if (q->refused && !copies_at_most_one(in_view) && !MUTANT(219))
+		mirror_settle_mark(m, q->offset_bytes, q->len_bytes,
+				   (q->refused_by & mirror_copies_members(m))
+					   ? m->copies[__builtin_ctz(q->refused_by)]
+					   : NULL);
+}
+
+static int change_run(struct mirror *m, struct change *ch)
+{
+	uint64_t offset_bytes = ch->q.offset_bytes, len_bytes = ch->q.len_bytes;
+	struct range range;
+	struct intent_pin pin;
+	ch->range = &range;
+	ch->q.inside = change_inside;
+	ch->q.outside = change_outside;
+	mirror_intents_pin(m, &pin, offset_bytes, len_bytes);
+	mirror_blocks_lock(m, &range, offset_bytes, len_bytes, true);
+	int err = mirror_request_run(m, &ch->q);
+	change_failed(m, &ch->q);
+	m->written_bytes += err ? 0 : len_bytes;
+	mirror_range_unlock(&m->ranges, &range);
+	ch->range = NULL;
+	mirror_intents_unpin(m, &pin);
+	if (ch->whole)
+		rt_buf_put(m->buffers, ch->whole, ch->whole_bytes);
+	m->cached_writes += !err && !(ch->q.flags & VOL_FUA);
+	mirror_progress_changed(m);
+	if (!err && (ch->q.flags & VOL_FUA))
+		mirror_progress_wait(m, MIRROR_PROMISE_WRITE);
+	return err;
+}
+
+static int change_checked(struct mirror *m, enum request_kind kind, const void *data, uint64_t offset_bytes,
+			  uint64_t len_bytes, unsigned flags)
+{
+	struct change ch = {.q = {.kind = kind,
+				  .flags = flags,
+				  .data = data,
+				  .offset_bytes = offset_bytes,
+				  .len_bytes = len_bytes}};
+	return len_bytes > 0 ? change_run(m, &ch) : 0;
+}
+
+/* To be made whole blocks a write is copied, into a buffer of which there are few. Of a long one only the ends are. */
+static int write_checked(struct mirror *m, const uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes,
+			 unsigned vol_flags)
+{
+	if (likely(len_bytes <= WIDEN_BYTES_MAX) || MUTANT(293))
+		return change_checked(m, REQUEST_WRITE, data, offset_bytes, len_bytes, vol_flags);
+	uint64_t end_bytes = offset_bytes + len_bytes;
+	const uint64_t cuts[] = {offset_bytes, u64_align_up(offset_bytes, POOL_BLOCK_BYTES),
+				 u64_align_down(end_bytes, POOL_BLOCK_BYTES), end_bytes};
+	int err = 0;
+	for (size_t i = 0; !err && i + 1 < ARRAY_COUNT(cuts); i++)
+		err = change_checked(m, REQUEST_WRITE, data + (cuts[i] - offset_bytes), cuts[i],
+				     cuts[i + 1] - cuts[i], vol_flags);
+	return err;
+}
+
+/* A trim or zero of any length. Whoever needs the gate closed waits for what is inside, and all clients wait with it: so it goes in piece by piece,
+ * under intents that are noted once. */
+static int clear_checked(struct mirror *m, enum request_kind kind, uint64_t begin_bytes, uint64_t end_bytes,
+			 unsigned vol_flags)
+{
+	uint64_t piece_bytes = vol_flags & VOL_NO_HOLE ? ZEROES_PIECE_BYTES : HOLE_PIECE_BYTES;
+	struct intent_pin pin;
+	if (end_bytes - begin_bytes <= piece_bytes)
+		return change_checked(m, kind, NULL, begin_bytes, end_bytes - begin_bytes, vol_flags);
+	mirror_intents_pin(m, &pin, begin_bytes, end_bytes - begin_bytes);
+	int err = mirror_intents_get(m, begin_bytes, end_bytes - begin_bytes);
+	for (uint64_t at = begin_bytes; !err && at < end_bytes; at += piece_bytes)
+		err = change_checked(m, kind, NULL, at, u64_min(piece_bytes, end_bytes - at), vol_flags);
+	mirror_intents_unpin(m, &pin);
+	return err;
+}
+
+int mirror_write(struct mirror *m, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
+		 unsigned vol_flags)
+{
+	int err = mirror_call_begin(m);
+	if (err)
+		return err;
+	err = range_check(m, offset_bytes, len_bytes);
+	if (!err)
+		err = write_checked(m, data, offset_bytes, len_bytes, vol_flags);
+	return mirror_call_end(m, err);
+}
+
+/* Part of a block is written, as zeroes: a new head has to get it whole. */
+static int zero_part(struct mirror *m, uint64_t begin_bytes, uint64_t end_bytes, unsigned vol_flags)
+{
+	static const alignas(RT_IO_ALIGN) uint8_t zeroes[POOL_BLOCK_BYTES];
+	return change_checked(m, REQUEST_WRITE, zeroes, begin_bytes, end_bytes - begin_bytes,
+			      vol_flags & VOL_FUA);
+}
+
+static int zero_checked(struct mirror *m, uint64_t begin_bytes, uint64_t end_bytes, unsigned vol_flags)
+{
+	uint64_t first = u64_align_up(begin_bytes, POOL_BLOCK_BYTES),
+		 last = u64_align_down(end_bytes, POOL_BLOCK_BYTES);
+	if (end_bytes == m->size_bytes)
+		last = end_bytes;
+	if (first >= last) {
+		uint64_t middle = u64_min(first, end_bytes);
+		int err = middle > begin_bytes ? zero_part(m, begin_bytes, middle, vol_flags) : 0;
+		return err || middle == end_bytes ? err : zero_part(m, middle, end_bytes, vol_flags);
+	}
+	int err = first > begin_bytes ? zero_part(m, begin_bytes, first, vol_flags) : 0;
+	if (!err)
+		err = clear_checked(m, REQUEST_ZERO, first, last, vol_flags);
+	return err || last == end_bytes ? err : zero_part(m, last, end_bytes, vol_flags);
+}
+
+int mirror_zero(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes, unsigned vol_flags)
+{
+	int err = mirror_call_begin(m);
+	if (err)
+		return err;
+	err = range_check(m, offset_bytes, len_bytes);
+	if (!err && len_bytes > 0)
+		err = zero_checked(m, offset_bytes, offset_bytes + len_bytes, vol_flags);
+	return mirror_call_end(m, err);
+}
+
+/* Whole blocks only, so that every copy does the same. */
+int mirror_trim(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	uint64_t first = u64_align_up(offset_bytes, POOL_BLOCK_BYTES);
+	uint64_t last = u64_align_down(offset_bytes + len_bytes, POOL_BLOCK_BYTES);
+	int err = mirror_call_begin(m);
+	if (err)
+		return err;
+	err = range_check(m, offset_bytes, len_bytes);
+	if (!err && first < last)
+		err = clear_checked(m, REQUEST_TRIM, first, last, 0);
+	return mirror_call_end(m, err);
+}
+
+/* What a copy may lack was acknowledged: it has it again before this is (S3). */
+static int flush_inside(struct mirror *m, struct request *q)
+{
+	(void)q;
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		if (view_role_is_in(m->view.replicas[i].role) && mirror_copy_may_lack(m->copies[i]) &&
+		    !MUTANT(223))
+			return OXE_BUSY;
+	return 0;
+}
+
+static int flush_outside(struct mirror *m, struct request *q)
+{
+	(void)q;
+	mirror_pause(m, rt_now_ns(m->rt) + m->options.lease_ns / 4);
+	return 0;
+}
+
+int mirror_flush(struct mirror *m)
+{
+	struct request q = {.kind = REQUEST_FLUSH, .inside = flush_inside, .outside = flush_outside};
+	int err = mirror_call_begin(m);
+	if (err)
+		return err;
+	uint64_t cached_writes = m->cached_writes, losses_told = m->cache_losses_told;
+	err = mirror_request_run(m, &q);
+	if (!err && losses_told < m->cache_losses) {
+		m->cache_losses_told = m->cache_losses;
+		err = OXE_IO; /* V11 */
+	}
+	if (!err) {
+		m->cached_writes_flushed = u64_max(m->cached_writes_flushed, cached_writes);
+		mirror_progress_wait(m, MIRROR_PROMISE_FLUSH);
+	}
+	return mirror_call_end(m, err);
+}

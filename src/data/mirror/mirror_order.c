@@ -1,0 +1,232 @@
+/*
+ * mirror_order.c: what is asked of a mirror from outside and needs it to stand still: a snapshot, growth, a copy more or less.
+ *
+ * An order lies on its caller's stack and in a queue. When the plan says so the first is carried out, with the gate held and the members equal.
+ * One that not all copies have answered stays first, and is done again when they have, or are out of the view.
+ */
+#include "data/mirror/mirror_impl.h"
+
+/* All in the view, members first: what none of them does nobody begins. A joining copy that had done it would have to be followed by a
+ * member that cannot, and there would be no way on. Nor is it asked if a machine was off meanwhile: it may lack what it would seal. */
+static void order_ask(struct mirror *m, struct request *q)
+{
+	uint32_t members = MUTANT(267) ? mirror_copies_in_view(m) : mirror_copies_members(m);
+	uint64_t lacks_seen = m->lacks_seen;
+	q->pending = mirror_copies_in_view(m);
+	mirror_request_ask(m, q, members);
+	if (q->done && (lacks_seen == m->lacks_seen || MUTANT(301)))
+		mirror_request_ask(m, q, q->pending & ~members);
+}
+
+/* A refusal comes from memory, and so does that there is nothing to do. An engine whose machine stood still may have been replaced meanwhile, and know nothing of a snapshot that
+ * is there: the members tell it so. */
+static int answer_confirm(struct mirror *m, int err)
+{
+	struct request q = {.kind = REQUEST_FLUSH, .pending = mirror_copies_members(m)};
+	if (MUTANT(269))
+		return err;
+	mirror_request_ask(m, &q, q.pending);
+	return q.pending ? ORDER_AGAIN : err;
+}
+
+static int order_snapshot(struct mirror *m, struct order *o)
+{
+	struct request q = {.kind = REQUEST_SEAL,
+			    .layer_id = o->id,
+			    .name = o->name,
+			    .created_wall_ns = o->created_wall_ns,
+			    .epoch = m->view.epoch};
+	/* A joining copy may not have been filled with it yet, and would seal its new head under that id. */
+	if (mirror_snapshot_find(m, o->id) && !MUTANT(303))
+		return answer_confirm(m, 0);
+	if (m->snapshot_count >= MIRROR_SNAPSHOTS_MAX)
+		return OXE_TOOBIG;
+	m->layers_agreed = m->agreed = false;
+	order_ask(m, &q);
+	if (q.refused && q.done)
+		(void)mirror_all_answered(m, &q, q.pending); /* those that refused are put out */
+	o->has_begun |= q.done != 0;
+	m->layers_agreed = (!q.pending || (MUTANT(257) && q.done)) && !q.refused;
+	if (m->layers_agreed)
+		mirror_snapshot_note(m, o->id, o->name, m->size_bytes, o->created_wall_ns);
+	return q.refused && !q.done ? q.err : m->layers_agreed ? 0 : ORDER_AGAIN;
+}
+
+/* Regions are counted by size: with none noted nothing has to be counted anew. */
+static int intents_clear(struct mirror *m)
+{
+	struct replica_regions none = {0};
+	struct request flush = {.kind = REQUEST_FLUSH}, clear = {.kind = REQUEST_INTENTS, .regions = &none};
+	if (!mirror_hold_ask(m, &flush, mirror_copies_in_view(m)) ||
+	    !mirror_hold_ask(m, &clear, mirror_copies_in_view(m)))
+		return ORDER_AGAIN;
+	mirror_intents_none(m);
+	return 0;
+}
+
+/* Copies never shrink: once one has grown the volume is larger, and all that are left become so before the gate opens. */
+static int order_grow(struct mirror *m, struct order *o)
+{
+	struct request q = {.kind = REQUEST_GROW, .len_bytes = o->size_bytes};
+	unsigned grown = replica_region_shift(o->size_bytes) - replica_region_shift(m->size_bytes);
+	if (o->size_bytes <= m->size_bytes)
+		return o->size_bytes == m->size_bytes ? 0 : OXE_INVAL;
+	if (grown) {
+		int err = intents_clear(m);
+		if (err)
+			return err;
+	}
+	order_ask(m, &q);
+	if (!q.done)
+		return q.refused ? q.err : ORDER_AGAIN;
+	(void)mirror_all_answered(m, &q, mirror_copies_in_view(m));
+	bool is_even = (!q.pending || MUTANT(258)) && !q.refused;
+	m->agreed &= is_even;
+	if (!is_even && MUTANT(264))
+		return ORDER_AGAIN;
+	m->size_bytes = o->size_bytes;
+	if (grown)
+		mirror_intents_regions_anew(m);
+	return is_even ? 0 : ORDER_AGAIN;
+}
+
+static int order_add(struct mirror *m, struct order *o)
+{
+	if (view_find(&m->view, o->id))
+		return 0;
+	if (m->view.replica_count == VIEW_REPLICAS_MAX)
+		return OXE_NOSPC;
+	struct view *next = mirror_change_begin(m, true);
+	next->replicas[next->replica_count++] = (struct view_replica){.pool_id = *o->id, .role = VIEW_ABSENT};
+	return mirror_change_end(m, next, "view.copy_added", "a copy is to be made") == 0 ? 0 : ORDER_AGAIN;
+}
+
+/* A member goes only when those that stay have just been flushed: one may have died unnoticed, and the one that goes be all there is. */
+static int order_forget(struct mirror *m, struct order *o)
+{
+	struct view_replica *e = view_find(&m->view, o->id);
+	if (!e)
+		return 0;
+	if (e->role == VIEW_MEMBER && view_count(&m->view, VIEW_MEMBER) == 1)
+		return OXE_BUSY;
+	size_t index = (size_t)(e - m->view.replicas);
+	uint32_t left = mirror_copies_members(m) & ~(1u << index);
+	struct request flush = {.kind = REQUEST_FLUSH};
+	if (e->role == VIEW_MEMBER && !MUTANT(294) &&
+	    (!mirror_hold_ask(m, &flush, left) || !mirror_progress_note_whole(m, left) ||
+	     !regions_empty(&m->unsettled))) {
+		mirror_retry_later(m);
+		return ORDER_AGAIN;
+	}
+	struct view *next = mirror_change_begin(m, true);
+	memmove(&next->replicas[index], &next->replicas[index + 1],
+		(--next->replica_count - index) * sizeof(next->replicas[0]));
+	memset(&next->replicas[next->replica_count], 0, sizeof(next->replicas[0]));
+	return mirror_change_end(m, next, "view.copy_forgotten", "a copy is no longer one") == 0
+		       ? 0
+		       : ORDER_AGAIN;
+}
+
+static int order_run(struct mirror *m, struct order *o)
+{
+	switch (o->kind) {
+	case ORDER_SNAPSHOT:
+		return order_snapshot(m, o);
+	case ORDER_GROW:
+		return order_grow(m, o);
+	case ORDER_ADD:
+		return order_add(m, o);
+	case ORDER_FORGET:
+		return order_forget(m, o);
+	case ORDER_RENAME:
+		return mirror_order_rename(m, o);
+	case ORDER_REVERT:
+		return mirror_order_revert(m, o);
+	case ORDER_LET_GO:
+		return mirror_order_let_go(m, o);
+	case ORDER_SALVAGE:
+		break;
+	}
+	return OXE_INVAL;
+}
+
+/* One at a time. */
+void mirror_step_order(struct mirror *m)
+{
+	struct order *o = list_first(&m->orders, struct order, link);
+	uint64_t begin_ns = rt_now_exact_ns(m->rt);
+	mirror_gate_hold(m);
+	if (m->unfinished || list_empty(&m->orders) || list_first(&m->orders, struct order, link) != o)
+		return;
+	if (!regions_empty(&m->unsettled) && !MUTANT(231))
+		return; /* some refused what was under way: equal again first, or they would seal what differs */
+	assert(m->inside == 0 && !m->serves &&
+	       m->unfinished == 0); /* V1: every replica has the same writes */
+	m->at_order = o;
+	int err = order_run(m, o);
+	if (err && err != ORDER_AGAIN)
+		err = answer_confirm(m, err);
+	m->at_order = NULL;
+	mirror_kick(m);
+	if (list_empty(&m->orders) || list_first(&m->orders, struct order, link) != o)
+		return; /* mirror_stop ended it */
+	o->pause_ns += rt_now_exact_ns(m->rt) - begin_ns;
+	if (err == ORDER_AGAIN)
+		return;
+	list_del(&o->link);
+	o->result = err;
+	o->is_done = true;
+	mirror_kick(m);
+}
+
+int mirror_order_give(struct mirror *m, struct order *o)
+{
+	if (mirror_over(m))
+		return mirror_over(m);
+	m->requests++;
+	list_add_tail(&m->orders, &o->link);
+	mirror_kick(m);
+	while ((!o->is_done && !m->was_fenced) || m->at_order == o) /* it lies on our caller's stack */
+		waitq_wait(&m->changed);
+	if (!o->is_done) {
+		list_del(&o->link);
+		o->result = OXE_FENCED;
+	}
+	bool changes_content = o->kind == ORDER_SNAPSHOT || o->kind == ORDER_GROW ||
+			       o->kind == ORDER_RENAME || o->kind == ORDER_REVERT;
+	if (changes_content && !o->result) {
+		mirror_progress_changed(m);
+		mirror_progress_wait(m, MIRROR_PROMISE_ALWAYS);
+	}
+	m->requests--;
+	waitq_wake_all(&m->room);
+	return o->result;
+}
+
+int mirror_snapshot(struct mirror *m, const struct uuid *layer_id, const char *name, uint64_t *pause_ns)
+{
+	struct order o = {
+		.kind = ORDER_SNAPSHOT, .id = layer_id, .name = name, .created_wall_ns = rt_wall_ns(m->rt)};
+	int err = mirror_order_give(m, &o);
+	if (pause_ns)
+		*pause_ns = o.pause_ns;
+	return err;
+}
+
+int mirror_grow(struct mirror *m, uint64_t size_bytes)
+{
+	struct order o = {.kind = ORDER_GROW, .size_bytes = size_bytes};
+	return mirror_order_give(m, &o);
+}
+
+int mirror_copy_add(struct mirror *m, const struct uuid *pool_id)
+{
+	struct order o = {.kind = ORDER_ADD, .id = pool_id};
+	return mirror_order_give(m, &o);
+}
+
+int mirror_copy_forget(struct mirror *m, const struct uuid *pool_id)
+{
+	struct order o = {.kind = ORDER_FORGET, .id = pool_id};
+	return mirror_order_give(m, &o);
+}

@@ -1,0 +1,257 @@
+/*
+ * mirror_progress.c: progress marks, the durable measure of how far each replica has got (V14). mirror_rollback.c judges replicas by them.
+ *
+ * A mark is a number that only grows: the epoch in its high half, a counter in its low half. It is stored in each replica's keepsake, and storing it
+ * flushes the device. Marking takes two rounds:
+ *
+ *     round 1    every replica in the view stores the new mark
+ *     round 2    every replica stores that all have it: the floor
+ *
+ * A crash or a power cut in between leaves replicas with different marks, but none below any floor. Only a replica that went back in time is below one.
+ *
+ * No cached write waits for a mark: one follows in the background, within mark_interval_ns. A flush or a durable write waits for the mark that follows
+ * it, so that the evidence is on disk before the promise is made; but only within a budget, beyond which it is left to the background as well.
+ * The floor also goes into the view, which is the only witness when every reachable replica went back. That has a much smaller budget.
+ */
+#include "data/mirror/mirror_impl.h"
+
+/* Budgets: so many at once, then one for each refill. Durable writes leave half of theirs to flushes. */
+#define WAIT_BURST	      16u
+#define WAIT_REFILL_INTERVALS 2u
+#define RECORD_BURST	      8u
+#define RECORD_QUIET_NS	      (15 * NS_PER_S)
+#define RECORD_REFILL_NS      (60 * NS_PER_S)
+
+#define FIRST_CLAIM_EPOCH 2u /* a volume is created with epoch 1 */
+
+/* A budget is the time at which it is full again. */
+static uint64_t budget_ready_ns(uint64_t budget_ns, uint64_t refill_ns, uint32_t burst)
+{
+	return budget_ns - u64_min(budget_ns, (burst - 1) * refill_ns);
+}
+
+static void budget_spend(uint64_t *budget_ns, uint64_t refill_ns, uint64_t now_ns)
+{
+	*budget_ns = u64_max(*budget_ns, now_ns) + refill_ns;
+}
+
+static bool keeps_keepsakes(const struct mirror *m)
+{
+	return m->kept[KEEPSAKE_NOTE].version != 0;
+}
+
+/* ---- one round ------------------------------------------------------------------------------------------------------------- */
+
+static uint64_t mark_next(struct mirror *m)
+{
+	struct mirror_progress *p = &m->progress;
+	p->last = u64_max(u64_max(p->last, p->floor), mirror_epoch_mark(m->view.epoch)) + 1;
+	return p->last;
+}
+
+/* A replica that refuses, for lack of space say, stays in the view with the mark it had. The floor waits for it. */
+int mirror_progress_write(struct copy *c, const struct request *q)
+{
+	struct mirror *m = c->m;
+	const struct mirror_kept *record = &m->kept[KEEPSAKE_NOTE];
+	uint64_t session = c->session_number, version = record->version, epoch = m->view.epoch;
+	const struct view_progress progress = {
+		.floor = m->progress.floor,
+		.mark = u64_max(q->mark, c->mark),
+		.whole_mark = c->lost_cache ? c->whole_mark : u64_max(q->whole_mark, c->whole_mark)};
+	uint8_t bytes[KEEPSAKE_BYTES_MAX];
+	struct view *view = mem_alloc(sizeof(*view));
+	*view = m->view;
+	view->progress = progress;
+	uint32_t len_bytes = keepsake_encode(view, record->bytes, record->len_bytes, bytes);
+	free(view);
+	int err = c->replica->ops->keep(c->replica, KEEPSAKE_NOTE, bytes, len_bytes);
+	if (!mirror_copy_answered(c, session, err))
+		return err;
+	if (session != c->session_number)
+		return OXE_INDOUBT; /* what the next open said of its marks counts: it is asked again */
+	c->kept[KEEPSAKE_NOTE] = version;
+	c->kept_epoch = epoch;
+	if (!err) {
+		c->mark_is_known |= progress.mark >= m->progress.floor;
+		c->mark = progress.mark;
+		c->whole_mark = progress.whole_mark;
+	}
+	return 0;
+}
+
+static int floor_raise(struct mirror *m, struct request *q)
+{
+	(void)q;
+	uint64_t lowest = UINT64_MAX;
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		if (view_role_is_in(m->view.replicas[i].role))
+			lowest = u64_min(lowest, m->copies[i]->mark);
+	m->progress.floor = u64_max(m->progress.floor, lowest);
+	return 0;
+}
+
+bool mirror_keep_view(struct mirror *m)
+{
+	uint32_t in_view = mirror_copies_in_view(m);
+	bool is_kept = true;
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		const struct copy *c = m->copies[i];
+		if (in_view >> i & 1)
+			is_kept &= c->kept[KEEPSAKE_NOTE] && c->kept_epoch == m->view.epoch;
+	}
+	if (is_kept || !keeps_keepsakes(m) || MUTANT(248))
+		return true;
+	struct request q = {.kind = REQUEST_MARK};
+	q.mark = q.whole_mark = mark_next(m);
+	/* The floor follows in the background, unless this is only a new engine on a volume at rest: thousands of those may start at once. */
+	bool has_unmarked_past = !m->progress.floor &&
+				 m->progress.claim_epoch > FIRST_CLAIM_EPOCH; /* under release 0.1.0, say */
+	if (m->view.epoch != m->progress.claim_epoch || !regions_empty(&m->unsettled) || has_unmarked_past)
+		mirror_progress_changed(m);
+	return mirror_hold_ask(m, &q, in_view);
+}
+
+/* Their marks stay: a member that has not answered yet may still show that they are stale. */
+bool mirror_progress_note_whole(struct mirror *m, uint32_t set)
+{
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		if (!m->copies[i]->mark_is_known)
+			set &= ~(1u << i);
+	if (!keeps_keepsakes(m) || copies_at_most_one(mirror_copies_members(m)))
+		return true;
+	struct request q = {.kind = REQUEST_MARK, .whole_mark = mark_next(m)};
+	return mirror_hold_ask(m, &q, set);
+}
+
+/* ---- after changes --------------------------------------------------------------------------------------------------------- */
+
+/* The mark is chosen inside the gate, so that it is of the epoch under which it is written. */
+static int mark_choose(struct mirror *m, struct request *q)
+{
+	if (!q->mark)
+		q->mark = q->whole_mark = mark_next(m);
+	return 0;
+}
+
+static void marking_fiber(void *arg)
+{
+	struct mirror *m = arg;
+	struct mirror_progress *p = &m->progress;
+	while (!mirror_over(m) && p->changes_marked < p->changes) {
+		if (!m->serves || (!p->is_awaited && rt_now_ns(m->rt) < p->next_ns)) {
+			mirror_pause(m, m->serves ? p->next_ns : UINT64_MAX);
+			continue;
+		}
+		uint64_t changes = p->changes, cached_writes = m->cached_writes;
+		p->is_awaited = false;
+		p->next_ns = rt_now_ns(m->rt) + m->options.mark_interval_ns;
+		struct request first = {.kind = REQUEST_MARK, .inside = mark_choose};
+		if (mirror_request_run(m, &first))
+			continue;
+		struct request second = {.kind = REQUEST_MARK, .mark = first.mark, .inside = floor_raise};
+		if (mirror_request_run(m, &second))
+			continue;
+		if (p->floor >= first.mark)
+			m->cached_writes_flushed = u64_max(m->cached_writes_flushed, cached_writes);
+		p->changes_marked = changes;
+		mirror_progress_record(m);
+		mirror_kick(m);
+	}
+	p->is_marking = p->is_awaited = false;
+	group_done(&m->fibers);
+}
+
+void mirror_progress_changed(struct mirror *m)
+{
+	if (!keeps_keepsakes(m) || mirror_over(m))
+		return;
+	m->progress.changes++;
+	if (likely(m->progress.is_marking))
+		return;
+	m->progress.is_marking = true;
+	group_add(&m->fibers, 1);
+	fiber_spawn(m->rt, "mirror-mark", marking_fiber, m);
+}
+
+void mirror_progress_wait(struct mirror *m, enum mirror_promise promise)
+{
+	struct mirror_progress *p = &m->progress;
+	uint64_t changes = p->changes, now_ns = rt_now_ns(m->rt);
+	if (p->changes_marked == changes)
+		return;
+	if (promise != MIRROR_PROMISE_ALWAYS) {
+		uint64_t refill_ns = WAIT_REFILL_INTERVALS * m->options.mark_interval_ns;
+		uint32_t burst = promise == MIRROR_PROMISE_FLUSH ? WAIT_BURST : WAIT_BURST / 2;
+		if (now_ns < budget_ready_ns(p->wait_budget_ns, refill_ns, burst))
+			return;
+		budget_spend(&p->wait_budget_ns, refill_ns, now_ns);
+	}
+	p->is_awaited = true;
+	mirror_kick(m);
+	while (p->changes_marked < changes && !mirror_over(m))
+		mirror_pause(m, UINT64_MAX);
+}
+
+/* ---- the floor in the view --------------------------------------------------------------------------------------------------- */
+
+/* This swap changes nothing that anybody waits for, so it is made beside the life fiber, and an unknown outcome holds nobody up. Should it be
+ * done later, the life's next swap finds another revision, reads the view, and tries again. */
+static void floor_swap(struct mirror *m)
+{
+	uint64_t revision = m->revision, new_revision = 0;
+	struct view *next = mem_alloc(sizeof(*next));
+	*next = m->view;
+	next->progress.floor = m->progress.floor;
+	m->progress.is_swapping = true;
+	int err = m->options.views->swap(m->options.views, next, revision, &new_revision);
+	m->progress.is_swapping = false;
+	bool is_current = m->view_is_known && m->revision == revision;
+	if (is_current && !err) {
+		m->revision = new_revision;
+		m->view.progress.floor = next->progress.floor;
+	} else if (is_current && err == OXE_DIFFERS) {
+		m->view_is_known = false;
+	}
+	mirror_kick(m);
+	free(next);
+}
+
+/* At once if the volume is quiet, within the budget; else when it has been quiet for RECORD_QUIET_NS; and once a refill if it never is. An engine that
+ * is being drained leaves it to the next one, whose claim it would delay. */
+static void recording_fiber(void *arg)
+{
+	struct mirror *m = arg;
+	struct mirror_progress *p = &m->progress;
+	uint64_t tried_ns = rt_now_ns(m->rt), changed_ns = tried_ns, changes = p->changes_marked;
+	while (!mirror_over(m) && !m->draining && m->view.progress.floor < p->floor) {
+		uint64_t now_ns = rt_now_ns(m->rt);
+		bool is_quiet = changes == p->changes;
+		bool has_budget =
+			now_ns >= budget_ready_ns(p->record_budget_ns, RECORD_REFILL_NS, RECORD_BURST);
+		changes = p->changes;
+		changed_ns = is_quiet ? changed_ns : now_ns;
+		bool is_due = (is_quiet && has_budget) || now_ns - changed_ns >= RECORD_QUIET_NS ||
+			      now_ns - tried_ns >= RECORD_REFILL_NS;
+		if (is_due && m->view_is_known) {
+			if (has_budget)
+				budget_spend(&p->record_budget_ns, RECORD_REFILL_NS, now_ns);
+			tried_ns = changed_ns = now_ns;
+			floor_swap(m);
+		}
+		if (m->view.progress.floor < p->floor)
+			mirror_rest(m,
+				    rt_now_ns(m->rt) + u64_min(m->options.mark_interval_ns, RECORD_QUIET_NS));
+	}
+	p->is_recording = false;
+	group_done(&m->fibers);
+}
+
+void mirror_progress_record(struct mirror *m)
+{
+	if (m->progress.is_recording || mirror_over(m))
+		return;
+	m->progress.is_recording = true;
+	group_add(&m->fibers, 1);
+	fiber_spawn(m->rt, "mirror-record", recording_fiber, m);
+}

@@ -1,0 +1,261 @@
+/*
+ * mirror_rollback.c: tells a replica, or the store of views, that went back in time (V14), by the marks of mirror_progress.c.
+ *
+ *     seen when a replica is opened                                       means                     then
+ *     in the view, and its mark is below a floor, or below what it took   it went back              STALE: put out and compared whole, or waited for
+ *     a member's floor is above the mark of another that is open          that one went back        the same
+ *     absent, and its mark is below the one at which it left              it went back              compared whole when it joins
+ *     absent, and its floor is above the mark at which it left            all members went back     all are STALE, until a salvage names a side
+ *     its mark is above all that this serving engine gave out             the engine went back      the engine ends
+ *     it keeps a later view, or refuses the epoch, and the store of       the store went back       the store gets the replica's view and epoch, and the
+ *     views knows of no newer engine                                                                engine ends; the next one waits for every member
+ */
+#include "base/bytes.h"
+#include "base/log.h"
+#include "data/mirror/mirror_impl.h"
+
+#define REPAIR_TRIES 4
+
+/* ---- the mark at which a member left ----------------------------------------------------------------------------------------- */
+
+/* It is kept in the id of the layer that is sealed then, which the view holds for as long as it believes anything of the absent replica, also through
+ * engines of release 0.1.0. Such an id is a UUID of version 8, the one for custom layouts; theirs are of version 4. */
+#define ID_VERSION_BYTE 6
+#define ID_VERSION	0x80u
+static const uint8_t id_mark_bytes[8] = {7, 9, 10, 11, 12, 13, 14, 15}; /* the highest first */
+
+/* The lowest mark in the view: every member has at least the floor below it, and nobody can know of a floor above it. */
+struct uuid mirror_departure_id(struct mirror *m)
+{
+	struct uuid id = rt_random_uuid(m->rt);
+	uint64_t mark = UINT64_MAX;
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		const struct copy *c = m->copies[i];
+		if (m->view.replicas[i].role == VIEW_MEMBER && c->mark_is_known && c->session != MIRROR_STALE)
+			mark = u64_min(mark, c->mark);
+	}
+	if (mark == UINT64_MAX)
+		return id;
+	id.b[ID_VERSION_BYTE] = (uint8_t)(ID_VERSION | (id.b[ID_VERSION_BYTE] & 0x0fu));
+	for (unsigned i = 0; i < sizeof(id_mark_bytes); i++)
+		id.b[id_mark_bytes[i]] = (uint8_t)(mark >> (56 - 8 * i));
+	return id;
+}
+
+static bool departure_mark(const struct view_replica *e, uint64_t *mark)
+{
+	*mark = 0;
+	for (unsigned i = 0; i < sizeof(id_mark_bytes); i++)
+		*mark = *mark << 8 | e->seal_id.b[id_mark_bytes[i]];
+	return (e->seal_id.b[ID_VERSION_BYTE] & 0xf0u) == ID_VERSION;
+}
+
+bool mirror_copy_went_back(const struct copy *c)
+{
+	uint64_t left_at;
+	if (MUTANT(MUTANT_OFFLINE_ROLLBACK_UNSEEN))
+		return false;
+	return c->mark_is_known && departure_mark(mirror_copy_entry(c), &left_at) && c->mark < left_at;
+}
+
+/* ---- the store of views ------------------------------------------------------------------------------------------------------ */
+
+/* The view that the replica keeps; all zero if it has none. False: that is not known. */
+static bool kept_view(const struct mirror *m, const struct replica_state *state, struct keepsake *out)
+{
+	bool has_one = state->keepsake_bytes > 0 &&
+		       keepsake_decode(state->keepsake, state->keepsake_bytes, out) == 0 &&
+		       uuid_equal(&out->view.volume_id, &m->options.volume_id);
+	if (!has_one)
+		memset(out, 0, sizeof(*out));
+	return has_one || (state->keepsake_is_known && state->keepsake_bytes == 0);
+}
+
+/* The epoch as of which this engine was given the replica list. */
+static uint64_t given_epoch(const struct mirror *m)
+{
+	uint64_t restored_epoch = m->view.progress.restored_epoch;
+	return restored_epoch ? restored_epoch : m->progress.claim_epoch - 1;
+}
+
+static bool is_later_view(const struct mirror *m, const struct view *kept)
+{
+	return kept->epoch > given_epoch(m) && !uuid_equal(&kept->engine_id, &m->options.engine_id);
+}
+
+/* This engine is over. If the store still names it, no newer engine came from there, so the store went back. It gets the replica's epoch, and the view
+ * that the replica keeps, if it is a member and that is later. Every member of a view keeps it before anything is acknowledged under it, so the next
+ * engine finds the latest by asking all members, and repeating this for as long as one knows better. */
+static void store_repair(struct copy *c, const struct view *kept, uint64_t replica_epoch)
+{
+	struct mirror *m = c->m;
+	struct view_store *store = m->options.views;
+	struct view *next = mem_zalloc(sizeof(*next));
+	int err = OXE_DIFFERS;
+	for (unsigned tries = 0; err && tries < REPAIR_TRIES; tries++) {
+		uint64_t revision;
+		err = store->get(store, &m->options.volume_id, next, &revision);
+		if (err)
+			continue;
+		if (!uuid_equal(&next->engine_id, &m->options.engine_id))
+			break;
+		const struct view_replica *e = view_find(next, &c->pool_id);
+		uint64_t stored_epoch = next->epoch;
+		/* Once this engine has served, its own replica list has acknowledged writes behind it, and stays. */
+		uint64_t restored_epoch = m->has_served ? stored_epoch : given_epoch(m);
+		if (e && e->role == VIEW_MEMBER && !m->has_served && is_later_view(m, kept)) {
+			*next = *kept;
+			restored_epoch = kept->epoch;
+		}
+		next->engine_id = (struct uuid){0};
+		next->epoch = u64_max(u64_max(stored_epoch, kept->epoch), replica_epoch);
+		next->must_wait = true; /* V5: an engine of the forgotten epochs may still read */
+		next->progress = (struct view_progress){.floor = next->progress.floor,
+							.restored_epoch = u64_max(restored_epoch, 1)};
+		err = store->swap(store, next, revision, &revision);
+		LOG_WARN("view.restored",
+			 "a replica knows a later epoch than the metastore: the replica set is taken from "
+			 "the replicas",
+			 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id),
+			 F_U64("epoch", next->epoch), F_U64("stored_epoch", stored_epoch), F_ERR(err));
+	}
+	free(next);
+}
+
+void mirror_rollback_fenced(struct copy *c)
+{
+	struct mirror *m = c->m;
+	struct view_store *store = m->options.views;
+	struct keepsake *k = mem_zalloc(sizeof(*k));
+	struct replica_state *state = mem_zalloc(sizeof(*state));
+	uint64_t revision;
+	/* Nearly always there is a newer engine, and the replica need not be asked. */
+	if (store->get(store, &m->options.volume_id, &k->view, &revision) == 0 &&
+	    uuid_equal(&k->view.engine_id, &m->options.engine_id)) {
+		if (c->replica->ops->open(c->replica, 0, &(struct uuid){0}, state))
+			memset(state, 0, sizeof(*state));
+		(void)kept_view(m, state, k);
+		store_repair(c, &k->view, state->epoch_before);
+	}
+	free(state);
+	free(k);
+}
+
+/* ---- replicas ---------------------------------------------------------------------------------------------------------------- */
+
+static void copy_stale(struct copy *c, uint64_t mark)
+{
+	struct mirror *m = c->m;
+	if (c->session == MIRROR_STALE)
+		return;
+	LOG_WARN("replica.stale", "a replica went back in time: it is not read until it has been resynced",
+		 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id),
+		 F_U64("epoch", m->view.epoch), F_U64("mark", mark),
+		 F_U64("expected_mark", u64_max(m->progress.floor, c->mark)));
+	c->session = MIRROR_STALE;
+	c->silent_since_ns = rt_now_ns(m->rt);
+	c->was_opened = false; /* V5: the original of a clone has not been fenced */
+	mirror_kick(m);
+}
+
+/* Replicas that were taken for good before the evidence came are judged again, and what was learnt from them is forgotten. */
+static void floor_learn(struct mirror *m, uint64_t floor)
+{
+	uint64_t size_bytes = 0;
+	bool any = false;
+	if (floor <= m->progress.floor)
+		return;
+	m->progress.floor = floor;
+	mirror_progress_record(m);
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		struct copy *c = m->copies[i];
+		if (m->view.replicas[i].role == VIEW_ABSENT || c->session != MIRROR_OPEN || !c->state.exists)
+			continue;
+		if (c->mark_is_known && c->mark < floor) {
+			copy_stale(c, c->mark);
+			any = true;
+		} else if (m->view.replicas[i].role == VIEW_MEMBER) {
+			size_bytes = u64_max(size_bytes, c->state.size_bytes);
+		}
+	}
+	if (any && !m->has_served && !m->requests) {
+		m->size_bytes = size_bytes;
+		m->first_open_ns = rt_now_exact_ns(m->rt);
+		for (uint32_t i = 0; i < m->view.replica_count; i++) /* in regions of that size */
+			if (view_role_is_in(m->view.replicas[i].role))
+				mirror_settle_lacking(m, m->copies[i]);
+	}
+}
+
+/* It was a member when it was written to last, and got further than the members were when they went on without it. */
+static bool is_ahead(struct copy *c, struct view *kept)
+{
+	const struct view_replica *own = view_find(kept, &c->pool_id);
+	uint64_t left_at;
+	if (!own || own->role != VIEW_MEMBER)
+		return false;
+	return is_later_view(c->m, kept) ||
+	       (departure_mark(mirror_copy_entry(c), &left_at) && kept->progress.floor > left_at);
+}
+
+static bool copy_judge(struct copy *c, const struct replica_state *state, struct view *kept, bool is_known)
+{
+	struct mirror *m = c->m;
+	enum view_role role = mirror_copy_entry(c)->role;
+	/* Engines of release 0.1.0 give no marks: their keepsakes count as the start of their epoch. */
+	bool has_marks = kept->progress.mark || kept->progress.whole_mark;
+	uint64_t mark = has_marks ? kept->progress.mark : mirror_epoch_mark(kept->epoch);
+
+	if (role == VIEW_MEMBER && is_later_view(m, kept)) {
+		mirror_fenced(m, "a replica's keepsake");
+		store_repair(c, kept, state->epoch_before);
+		return false;
+	}
+	if (role == VIEW_MEMBER && m->has_served && mark > m->progress.last) {
+		mirror_fenced(m, "a replica's progress mark");
+		return false;
+	}
+	m->progress.last = u64_max(m->progress.last, u64_max(mark, kept->progress.whole_mark));
+
+	bool was_ahead = c->is_ahead;
+	c->is_ahead = role != VIEW_MEMBER && is_ahead(c, kept);
+	if (c->is_ahead && !was_ahead)
+		LOG_ERROR("replica.ahead",
+			  "an offline replica has writes that the in-sync replicas lack: they went back in "
+			  "time, and the volume waits",
+			  F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id),
+			  F_U64("epoch", m->view.epoch), F_U64("mark", mark));
+	if (c->is_ahead)
+		floor_learn(m, mirror_epoch_mark(m->view.epoch + 1));
+	else if (role == VIEW_MEMBER)
+		floor_learn(m, kept->progress.floor);
+
+	/* A replica behind release 0.1.0 reports only its epoch. Its mark is the one that this engine gave it last, if any. */
+	if (!is_known)
+		mark = c->mark_is_known ? c->mark : m->progress.floor;
+	bool went_back = state->epoch_before < c->opened_epoch || mark < u64_max(m->progress.floor, c->mark);
+	if (role != VIEW_ABSENT && went_back) {
+		c->state = *state; /* for a salvage */
+		copy_stale(c, mark);
+		return false;
+	}
+	if (is_known) {
+		c->mark_is_known = true;
+		c->mark = mark;
+		c->whole_mark = kept->progress.whole_mark;
+	}
+	return true;
+}
+
+bool mirror_rollback_check(struct copy *c, const struct replica_state *state)
+{
+	if (MUTANT(MUTANT_STALE_REPLICA_TRUSTED))
+		return true;
+	if (!state->exists)
+		return true; /* it has failed, or is about to be made */
+	struct keepsake *k = mem_alloc(sizeof(*k));
+	bool is_known = kept_view(c->m, state, k);
+	bool is_usable = copy_judge(c, state, &k->view, is_known);
+	free(k);
+	return is_usable;
+}

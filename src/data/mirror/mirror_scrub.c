@@ -1,0 +1,553 @@
+/*
+ * mirror_scrub.c: members compared in the background by checksum: the volume as it is, and each snapshot.
+ *
+ *     a window of the volume     writes to it wait, all members are asked, writes go on
+ *     of a snapshot              all members are asked: it never changes
+ *
+ *     a block that differs       in the volume                              in a snapshot
+ *     more than half agree       the others get it from one of these        the others are put out, and filled anew from the lowest
+ *                                                                           snapshot in which they differ
+ *     one cannot read it, and    it is written again (V10); who cannot do   the same, but one copy a run
+ *     all who can agree          that, either, is made anew
+ *     else                       reported, and left                         reported, and left
+ *
+ * Never a guess: of two members nobody knows which is right. What differs is looked at again with the window to ourselves before anything is
+ * written, so that nothing is repaired that was merely on its way.
+ *
+ * A copy that is filled anew loses all that it had from there on. So this is decided when all has been compared, and only if a member was
+ * right everywhere: it may be all that is left.
+ *
+ * Layers that no user named are not compared by themselves: members may have sealed them while they differed, where that is settled above
+ * (mirror_settle.c). What they hold is seen through the layer above them.
+ */
+#include "base/crc32c.h"
+#include "base/log.h"
+#include "data/mirror/mirror_skip.h"
+
+struct scrub {
+	struct mirror *m;
+	const struct replica_layer *layer; /* NULL: the volume as it is */
+	const struct replica_layer *below; /* the snapshot that was compared before it; NULL: none */
+	uint64_t offset_bytes, len_bytes;
+	struct scrub_sums {
+		struct scrub *s;
+		struct copy *copy;
+		struct rt_group *group;
+		int err;
+		bool answered;
+		uint32_t crcs[WINDOW_BLOCKS];
+		bool unread[WINDOW_BLOCKS]; /* it cannot read the block */
+	} sums[VIEW_REPLICAS_MAX];
+	uint32_t members; /* that were asked */
+	uint8_t *data;
+	struct work work;
+	/* What was found last, as long as it goes on; no pools: nothing. And where the status has it, if there was room. */
+	struct mirror_finding told, *told_slot;
+	bool has_unreader;     /* a copy is to be filled anew that merely cannot read */
+	uint64_t refill_bytes; /* in snapshots, of copies that are to be filled anew */
+};
+
+/* ---- asking ---------------------------------------------------------------------------------------------------------------- */
+
+static uint64_t block_count(const struct scrub *s)
+{
+	return u64_div_up(s->len_bytes, REPLICA_CHECKSUM_BYTES);
+}
+
+static void sums_ask(void *arg)
+{
+	struct scrub_sums *a = arg;
+	const struct scrub *s = a->s;
+	uint64_t session = a->copy->session_number;
+	a->err = mirror_sums(a->copy, s->layer ? &s->layer->id : NULL, s->offset_bytes, s->len_bytes, a->crcs,
+			     a->unread);
+	a->answered = mirror_copy_answered(a->copy, session, a->err);
+	group_done(a->group);
+}
+
+static void not_whole(struct mirror *m, uint32_t copies)
+{
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		if (copies >> i & 1)
+			m->copies[i]->is_whole = false;
+}
+
+/* OXE_BUSY: somebody did not answer, or there is nobody to compare with. Another error is what a member says that neither has it nor lacks
+ * it by damage: it is just being deleted. If it is not, that member lacks it. */
+static int sums_said(const struct scrub *s)
+{
+	bool is_there = !s->layer || mirror_snapshot_find(s->m, &s->layer->id);
+	int err = 0;
+	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++) {
+		if (!(s->members >> i & 1))
+			continue;
+		if (!s->sums[i].answered)
+			return OXE_BUSY;
+		if (s->sums[i].err && is_there)
+			not_whole(s->m, 1u << i);
+		err = s->sums[i].err ? s->sums[i].err : err;
+	}
+	return err;
+}
+
+/* Inside the gate, all at once. */
+static int window_ask(struct scrub *s)
+{
+	struct mirror *m = s->m;
+	struct rt_group group;
+	s->members = mirror_copies_members(m);
+	not_whole(m, copies_at_most_one(s->members) ? UINT32_MAX : ~s->members); /* nobody looks at those */
+	if (copies_at_most_one(s->members) || (s->members & ~mirror_copies_open(m)))
+		return OXE_BUSY;
+	group_init(&group);
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		if (!(s->members >> i & 1))
+			continue;
+		s->sums[i] = (struct scrub_sums){.s = s, .copy = m->copies[i], .group = &group};
+		group_add(&group, 1);
+		fiber_spawn(m->rt, "mirror-sums", sums_ask, &s->sums[i]);
+	}
+	group_wait(&group);
+	return sums_said(s);
+}
+
+/* ---- judging --------------------------------------------------------------------------------------------------------------- */
+
+static bool cannot_read(const struct scrub *s, uint32_t i, uint64_t block)
+{
+	return s->sums[i].unread[block];
+}
+
+/* Members that can read the block and say the same as member i. */
+static uint32_t same_as(const struct scrub *s, uint32_t i, uint64_t block)
+{
+	uint32_t set = 0;
+	for (uint32_t j = 0; j < VIEW_REPLICAS_MAX; j++)
+		if ((s->members >> j & 1) && !cannot_read(s, j, block) &&
+		    s->sums[j].crcs[block] == s->sums[i].crcs[block])
+			set |= 1u << j;
+	return set;
+}
+
+/* Who is right: more than half of all members, or all that can read it if somebody cannot. 0: nobody knows. */
+static uint32_t right_ones(const struct scrub *s, uint64_t block)
+{
+	uint32_t best = 0, readers = 0;
+	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++) {
+		if (!(s->members >> i & 1) || cannot_read(s, i, block))
+			continue;
+		uint32_t same = same_as(s, i, block);
+		readers |= 1u << i;
+		if (__builtin_popcount(same) > __builtin_popcount(best))
+			best = same;
+	}
+	bool most = 2 * __builtin_popcount(best) > __builtin_popcount(s->members) || MUTANT(281);
+	return most || best == readers ? best : 0;
+}
+
+/* Who differs from those; all members, if nobody knows. */
+static uint32_t odd_ones(const struct scrub *s, uint32_t right)
+{
+	return right ? s->members & ~right : s->members;
+}
+
+static bool window_differs(const struct scrub *s)
+{
+	for (uint64_t b = 0; b < block_count(s); b++)
+		if (odd_ones(s, right_ones(s, b)))
+			return true;
+	return false;
+}
+
+/* ---- telling --------------------------------------------------------------------------------------------------------------- */
+
+static uint32_t unreaders(const struct scrub *s, uint64_t block)
+{
+	uint32_t set = 0;
+	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++)
+		if ((s->members >> i & 1) && cannot_read(s, i, block))
+			set |= 1u << i;
+	return set;
+}
+
+/* Once a range, when its end is known. */
+static void told_log(struct scrub *s)
+{
+	const struct mirror_finding *f = &s->told;
+	bool is_repaired = f->is_repaired && uuid_is_nil(&f->layer_id);
+	if (f->pool_count && f->is_lost)
+		LOG_WARN("scrub.lost", "no member can read it: it is an error until it is written",
+			 F_UUID("volume", &s->m->options.volume_id), F_UUID("layer", &f->layer_id),
+			 F_U64("offset", f->offset_bytes), F_U64("bytes", f->len_bytes));
+	for (uint32_t i = 0; !f->is_lost && i < f->pool_count; i++)
+		LOG_WARN("scrub.differs",
+			 is_repaired ? "a member differed from the others, and is repaired"
+				     : "members differ",
+			 F_UUID("volume", &s->m->options.volume_id), F_UUID("layer", &f->layer_id),
+			 F_U64("offset", f->offset_bytes), F_U64("bytes", f->len_bytes),
+			 F_UUID("pool", &f->pool_ids[i]));
+	s->told.pool_count = 0;
+}
+
+static bool goes_on(const struct mirror_finding *f, const struct mirror_finding *next)
+{
+	return f->offset_bytes + f->len_bytes == next->offset_bytes && f->pool_count == next->pool_count &&
+	       f->is_repaired == next->is_repaired && f->is_unreadable == next->is_unreadable &&
+	       f->is_lost == next->is_lost && uuid_equal(&f->layer_id, &next->layer_id) &&
+	       memcmp(f->pool_ids, next->pool_ids, sizeof(f->pool_ids)) == 0;
+}
+
+static struct mirror_finding finding_of(const struct scrub *s, uint64_t block, uint32_t odd, bool repaired)
+{
+	struct mirror_finding f = {.layer_id = s->layer ? s->layer->id : (struct uuid){{0}},
+				   .offset_bytes = s->offset_bytes + block * REPLICA_CHECKSUM_BYTES,
+				   .len_bytes = REPLICA_CHECKSUM_BYTES,
+				   .is_unreadable = unreaders(s, block) != 0,
+				   .is_lost = unreaders(s, block) == s->members,
+				   .is_repaired = repaired};
+	for (uint32_t i = 0; i < s->m->view.replica_count; i++)
+		if (odd >> i & 1)
+			f.pool_ids[f.pool_count++] = s->m->copies[i]->pool_id;
+	return f;
+}
+
+static void tell(struct scrub *s, const struct mirror_finding *f)
+{
+	struct mirror_scrub_status *st = &s->m->scrub.status;
+	st->differed_bytes += f->len_bytes;
+	*(s->layer ? &s->refill_bytes : &st->repaired_bytes) += f->is_repaired ? f->len_bytes : 0;
+	if (goes_on(&s->told, f)) {
+		s->told.len_bytes += f->len_bytes;
+	} else {
+		told_log(s);
+		s->told = *f;
+		s->told_slot =
+			st->finding_count < MIRROR_FINDINGS_MAX ? &st->findings[st->finding_count++] : NULL;
+	}
+	if (s->told_slot)
+		*s->told_slot = s->told;
+}
+
+/* ---- the volume as it is --------------------------------------------------------------------------------------------------- */
+
+static bool block_write(struct scrub *s, uint32_t i, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	struct copy *c = s->m->copies[i];
+	uint64_t session = c->session_number;
+	int err = c->replica->ops->write(c->replica, s->data, offset_bytes, len_bytes, 0);
+	if (mirror_copy_answered(c, session, err) && err)
+		c->last_err = err;
+	if (err == OXE_CORRUPT) /* it is no bad sector, which writing makes good */
+		(void)mirror_copy_fail(c, err, "what it cannot read cannot be written there again");
+	return !err;
+}
+
+/* Inside the gate, with the window to ourselves. What is read is what was summed, or it is left for another time. */
+static bool block_repair(struct scrub *s, uint64_t block, uint32_t right)
+{
+	struct mirror *m = s->m;
+	struct copy *good = m->copies[__builtin_ctz(right)];
+	uint64_t at = block * REPLICA_CHECKSUM_BYTES, offset_bytes = s->offset_bytes + at,
+		 len_bytes = u64_min(REPLICA_CHECKSUM_BYTES, s->len_bytes - at),
+		 session = good->session_number;
+	uint32_t odd = s->members & ~right;
+	int err = good->replica->ops->read(good->replica, s->data, offset_bytes, len_bytes);
+	bool done = mirror_copy_answered(good, session, err) && !err &&
+		    crc32c(0, s->data, len_bytes) == s->sums[__builtin_ctz(right)].crcs[block];
+	for (uint32_t i = 0; done && i < m->view.replica_count; i++)
+		if (odd >> i & 1)
+			done = MUTANT(282) || block_write(s, i, offset_bytes, len_bytes);
+	return done;
+}
+
+static void window_repair(struct scrub *s)
+{
+	for (uint64_t b = 0; b < block_count(s); b++) {
+		uint32_t right = right_ones(s, b), odd = odd_ones(s, right);
+		if (!odd)
+			continue;
+		bool done = right && block_repair(s, b, right);
+		not_whole(s->m, done ? 0 : odd);
+		struct mirror_finding f = finding_of(s, b, odd, done);
+		tell(s, &f);
+	}
+}
+
+enum { SAME, DIFFERS, AGAIN };
+
+/* Inside the gate. */
+static int window_compare(struct scrub *s)
+{
+	int err = window_ask(s);
+	return err == OXE_BUSY ? AGAIN : !err && window_differs(s) ? DIFFERS : SAME;
+}
+
+static int head_look(struct scrub *s, bool repair)
+{
+	struct mirror *m = s->m;
+	struct range range;
+	int said = SAME;
+	mirror_blocks_lock(m, &range, s->offset_bytes, MUTANT(283) ? 1 : s->len_bytes, repair);
+	uint64_t lacks_seen = m->lacks_seen;
+	if (mirror_gate_enter(m) == 0) {
+		if (s->offset_bytes + s->len_bytes <= m->size_bytes)
+			said = window_compare(s);
+		if (lacks_seen != m->lacks_seen) /* V3: two whose machines were off would outvote the third */
+			said = AGAIN;
+		if (said == DIFFERS && repair)
+			window_repair(s);
+		mirror_gate_leave(m);
+	}
+	mirror_range_unlock(&m->ranges, &range);
+	return said;
+}
+
+static int head_window(struct scrub *s)
+{
+	int said = head_look(s, false);
+	return said == DIFFERS ? head_look(s, true) : said;
+}
+
+/* ---- snapshots ------------------------------------------------------------------------------------------------------------- */
+
+/* Of those that merely cannot read one is filled anew a run: until then the others are of use. */
+static void suspect(struct scrub *s, uint32_t i, uint64_t block)
+{
+	struct copy *c = s->m->copies[i];
+	bool is_unreader = cannot_read(s, i, block);
+	if (!uuid_is_nil(&c->odd_id) || (is_unreader && s->has_unreader))
+		return;
+	c->odd_id = s->layer->id;
+	s->has_unreader |= is_unreader;
+}
+
+static void layer_block(struct scrub *s, uint64_t block)
+{
+	uint32_t right = right_ones(s, block), odd = odd_ones(s, right);
+	bool refilled = right != 0;
+	if (!odd)
+		return;
+	for (uint32_t i = 0; right && i < s->m->view.replica_count; i++) {
+		if (!(odd >> i & 1))
+			continue;
+		suspect(s, i, block);
+		refilled &= !uuid_is_nil(&s->m->copies[i]->odd_id);
+	}
+	not_whole(s->m, odd);
+	struct mirror_finding f = finding_of(s, block, odd, refilled);
+	tell(s, &f);
+}
+
+static int layer_window(struct scrub *s)
+{
+	struct mirror *m = s->m;
+	if (mirror_gate_enter(m))
+		return SAME;
+	int said = window_compare(s);
+	for (uint64_t b = 0; said == DIFFERS && b < block_count(s); b++)
+		layer_block(s, b);
+	mirror_gate_leave(m);
+	return said;
+}
+
+/* One may be away: it is waited for. One that is put out, or deleted, is not. */
+static void window_look(struct scrub *s)
+{
+	struct mirror *m = s->m;
+	mirror_work_begin(m, &s->work);
+	for (uint32_t tries = 0; !mirror_over(m) && m->scrub.wanted; tries++) {
+		int said = s->layer ? layer_window(s) : head_window(s);
+		if (said != AGAIN || copies_at_most_one(mirror_copies_members(m)))
+			break;
+		mirror_pause(m, rt_now_ns(m->rt) + mirror_backoff_ns(m, tries));
+	}
+	m->scrub.status.done_bytes += s->len_bytes;
+	mirror_work_end(m, &s->work);
+	while (m->scrub.wanted && mirror_work_waits(m, &s->work, s->len_bytes, m->scrub.bytes_per_s))
+		continue;
+}
+
+/* ---- a run ----------------------------------------------------------------------------------------------------------------- */
+
+/* What it shares with the snapshot below has been compared there. Once anything has differed, all is looked at: it is wrong in each layer that shows it. */
+static uint64_t windows_skip(struct scrub *s, struct skip *skip)
+{
+	struct mirror *m = s->m;
+	if (mirror_gate_enter(m))
+		return 0;
+	bool is_below_right =
+		s->below && !m->scrub.status.differed_bytes && mirror_snapshot_find(m, &s->below->id);
+	bool is_gone = s->layer ? !mirror_snapshot_find(m, &s->layer->id) : s->offset_bytes >= m->size_bytes;
+	skip->since_id = is_below_right ? &s->below->id : NULL;
+	uint64_t len_bytes =
+		is_gone ? skip->end_bytes - s->offset_bytes
+			: mirror_skip_members(skip, m, s->layer ? &s->layer->id : NULL, s->offset_bytes);
+	mirror_gate_leave(m);
+	m->scrub.status.done_bytes += len_bytes;
+	return len_bytes;
+}
+
+static void layer_scrub(struct scrub *s, uint64_t size_bytes)
+{
+	struct mirror *m = s->m;
+	struct skip skip = {.end_bytes = size_bytes};
+	for (s->offset_bytes = 0; s->offset_bytes < size_bytes && m->scrub.wanted && !mirror_over(m);
+	     s->offset_bytes += s->len_bytes) {
+		s->len_bytes = windows_skip(s, &skip);
+		if (s->len_bytes > 0)
+			continue;
+		s->len_bytes = u64_min(WINDOW_BYTES, size_bytes - s->offset_bytes);
+		window_look(s);
+	}
+	told_log(s);
+	s->below = s->layer;
+}
+
+static void copies_unmark(struct mirror *m)
+{
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		m->copies[i]->odd_id = (struct uuid){0};
+		m->copies[i]->is_whole = true;
+	}
+}
+
+static bool somebody_is_whole(const struct mirror *m)
+{
+	uint32_t set = mirror_copies_members(m) & mirror_copies_open(m);
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		if ((set >> i & 1) && (m->copies[i]->is_whole || MUTANT(285)) &&
+		    !mirror_copy_may_lack(m->copies[i]))
+			return true;
+	return false;
+}
+
+/* False: it has left meanwhile, or has to stay. */
+static bool copy_refill(struct mirror *m, uint32_t i)
+{
+	struct copy *c = m->copies[i];
+	if (!view_role_is_in(m->view.replicas[i].role))
+		return false;
+	c->suspect_id = c->odd_id;
+	if (mirror_copy_fail(c, OXE_DIFFERS, "a snapshot in it is not what the other members have"))
+		return true;
+	c->suspect_id = (struct uuid){0};
+	return false;
+}
+
+static bool odd_refill(struct mirror *m)
+{
+	bool done = true;
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		if (!uuid_is_nil(&m->copies[i]->odd_id))
+			done &= copy_refill(m, i);
+	return done;
+}
+
+static void snapshots_repair(struct scrub *s)
+{
+	struct mirror *m = s->m;
+	struct mirror_scrub_status *st = &m->scrub.status;
+	bool is_whole = somebody_is_whole(m), is_over = !m->scrub.wanted || mirror_over(m);
+	if (s->refill_bytes && !is_whole && !is_over)
+		LOG_WARN(
+			"scrub.left",
+			"a copy has not all of a snapshot, and is kept: no other is known to have everything",
+			F_UUID("volume", &m->options.volume_id));
+	bool done = is_whole && !is_over && odd_refill(m);
+	s->refill_bytes = done ? s->refill_bytes : 0;
+	for (uint32_t i = 0; i < st->finding_count; i++)
+		st->findings[i].is_repaired &= done || uuid_is_nil(&st->findings[i].layer_id);
+}
+
+static bool is_refilled(const struct mirror *m)
+{
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		const struct copy *c = m->copies[i];
+		if (!uuid_is_nil(&c->odd_id) &&
+		    (!uuid_is_nil(&c->suspect_id) || m->view.replicas[i].role != VIEW_MEMBER))
+			return false;
+	}
+	return true;
+}
+
+/* What was wrong in snapshots is repaired when the copies that were put out for it are members again. Another run has numbers of its own. */
+static void refill_count(struct scrub *s, uint64_t run_number)
+{
+	struct mirror *m = s->m;
+	while (s->refill_bytes && !mirror_over(m) && m->scrub.runs == run_number && !is_refilled(m))
+		mirror_pause(m, UINT64_MAX);
+	if (m->scrub.runs == run_number && is_refilled(m))
+		m->scrub.status.repaired_bytes += s->refill_bytes;
+}
+
+static void run(struct scrub *s)
+{
+	struct mirror *m = s->m;
+	struct mirror_scrub_status *st = &m->scrub.status;
+	size_t count = m->snapshot_count;
+	struct replica_layer *layers = mem_zalloc((count + 1) * sizeof(*layers));
+	uint64_t size_bytes = m->size_bytes;
+	copies_unmark(m);
+	for (size_t i = 0; i < count; i++)
+		layers[i] = m->snapshots[i];
+	st->todo_bytes = size_bytes;
+	for (size_t i = 0; i < count; i++)
+		st->todo_bytes += layers[i].size_bytes;
+	for (size_t i = 0; i < count; i++) {
+		s->layer = &layers[i];
+		layer_scrub(s, layers[i].size_bytes);
+	}
+	s->layer = NULL;
+	layer_scrub(s, size_bytes);
+	free(layers);
+	snapshots_repair(s);
+}
+
+static void scrub_fiber(void *arg)
+{
+	struct mirror *m = arg;
+	struct scrub *s = mem_zalloc(sizeof(*s));
+	uint64_t run_number = m->scrub.runs;
+	*s = (struct scrub){.m = m, .data = rt_buf_get(m->buffers, REPLICA_CHECKSUM_BYTES)};
+	while (!m->serves && !mirror_over(m) && m->scrub.wanted)
+		mirror_pause(m, UINT64_MAX);
+	if (m->scrub.wanted && !mirror_over(m))
+		run(s);
+	LOG_INFO("scrub.done", m->scrub.wanted ? "members were compared" : "comparing members was stopped",
+		 F_UUID("volume", &m->options.volume_id), F_U64("bytes", m->scrub.status.done_bytes),
+		 F_U64("differed", m->scrub.status.differed_bytes),
+		 F_U64("repaired", m->scrub.status.repaired_bytes));
+	m->scrub.status.runs_done += m->scrub.wanted && !mirror_over(m);
+	m->scrub.status.is_running = m->scrub.wanted = false;
+	rt_buf_put(m->buffers, s->data, REPLICA_CHECKSUM_BYTES);
+	mirror_kick(m);
+	refill_count(s, run_number);
+	free(s);
+	group_done(&m->fibers);
+}
+
+void mirror_scrub_start(struct mirror *m, uint64_t bytes_per_s)
+{
+	struct mirror_scrub_status *st = &m->scrub.status;
+	m->scrub.bytes_per_s = bytes_per_s;
+	m->scrub.wanted = true;
+	mirror_kick(m); /* it may rest for the limit before */
+	if (st->is_running || mirror_over(m))
+		return;
+	*st = (struct mirror_scrub_status){.is_running = true, .runs_done = st->runs_done};
+	m->scrub.runs++;
+	group_add(&m->fibers, 1);
+	fiber_spawn(m->rt, "mirror-scrub", scrub_fiber, m);
+}
+
+void mirror_scrub_stop(struct mirror *m)
+{
+	m->scrub.wanted = false;
+	not_whole(m, UINT32_MAX); /* should it be started again at once, it goes on, and has not seen all */
+	mirror_kick(m);
+}
+
+void mirror_scrub_status(const struct mirror *m, struct mirror_scrub_status *out)
+{
+	*out = m->scrub.status;
+}

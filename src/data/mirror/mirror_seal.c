@@ -1,0 +1,210 @@
+/*
+ * mirror_seal.c: what the copies have to do between a change of the view and the next write (V3, V8).
+ *
+ * The view names the layers that are to be sealed. Each copy in it seals them, or begins its join upon one; then all are of one size, and have
+ * the same intents. It happens while the gate is held, and any of it may be done twice.
+ */
+#include "data/mirror/mirror_impl.h"
+
+#include <stdio.h>
+
+void mirror_seal_name(const struct uuid *id, char name[POOL_NAME_MAX + 1])
+{
+	char text[UUID_TEXT_LEN + 1];
+	uuid_format(id, text);
+	snprintf(name, POOL_NAME_MAX + 1, "~%.8s%.4s", text, text + 9);
+}
+
+/* A joining copy has not to seal what it begins upon. */
+static uint32_t joining_upon(const struct mirror *m, const struct uuid *seal_id)
+{
+	uint32_t set = 0;
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		const struct view_replica *e = &m->view.replicas[i];
+		set |= (uint32_t)(e->role == VIEW_JOINING && uuid_equal(&e->join_id, seal_id)) << i;
+	}
+	return set;
+}
+
+bool mirror_all_answered(struct mirror *m, const struct request *q, uint32_t set)
+{
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		if (q->refused >> i & 1)
+			mirror_copy_fail(m->copies[i], q->err, "it could not do what the view asks for");
+	return !q->refused && (q->done & set) == set;
+}
+
+bool mirror_hold_ask(struct mirror *m, struct request *q, uint32_t set)
+{
+	q->pending = set;
+	mirror_request_ask(m, q, set);
+	return mirror_all_answered(m, q, set);
+}
+
+/* Its new head may be on its chain already: then the join was ended, and the view does not know yet. */
+static bool join_began(struct copy *c, const struct uuid *join_id)
+{
+	uint64_t session = c->session_number;
+	struct replica_state *s = &c->state;
+	if (s->is_joining && uuid_equal(&s->join_id, join_id) && !MUTANT(235))
+		return true;
+	int err = c->replica->ops->join_begin(c->replica, join_id, c->m->size_bytes);
+	if (!mirror_copy_answered(c, session, err))
+		return false;
+	if (err)
+		mirror_copy_fail(c, err, "it could not begin a new head");
+	s->is_joining = !err;
+	s->join_id = *join_id;
+	return !err;
+}
+
+static bool seal_one(struct mirror *m, const struct uuid *seal_id)
+{
+	char name[POOL_NAME_MAX + 1];
+	uint32_t joining = joining_upon(m, seal_id);
+	struct request q = {.kind = REQUEST_SEAL, .layer_id = seal_id, .name = name, .epoch = m->view.epoch};
+	mirror_seal_name(seal_id, name);
+	bool done = mirror_hold_ask(m, &q, mirror_copies_in_view(m) & ~joining);
+	for (uint32_t i = 0; done && i < m->view.replica_count; i++)
+		if (joining >> i & 1)
+			done = join_began(m->copies[i], seal_id);
+	return done;
+}
+
+/* After a crash in the middle of growing, some copies are larger: no client was told, and all become so. */
+static bool sizes_even(struct mirror *m)
+{
+	struct request q = {.kind = REQUEST_GROW, .len_bytes = m->size_bytes};
+	return mirror_hold_ask(m, &q, mirror_copies_in_view(m));
+}
+
+/* Of the engine before: where its writes may have reached some and not others (V6). */
+static void intents_adopt(struct mirror *m)
+{
+	uint32_t in_view = mirror_copies_in_view(m);
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		struct copy *c = m->copies[i];
+		if (!(in_view >> i & 1) || c->is_adopted)
+			continue;
+		c->is_adopted = true;
+		if (replica_region_shift(c->state.size_bytes) == replica_region_shift(m->size_bytes))
+			regions_or(&m->unsettled, MUTANT(204) ? &m->unsettled : &c->state.intents);
+	}
+	regions_or(&m->active, &m->unsettled);
+}
+
+/* Is it one of the copy's layers? False: it does not say. */
+static bool copy_has_layer(struct copy *c, const struct uuid *id, bool *has)
+{
+	struct replica_layer *layers = mem_zalloc(REPLICA_LAYERS_MAX * sizeof(*layers));
+	uint64_t session = c->session_number;
+	size_t count = 0;
+	int err = c->replica->ops->layers(c->replica, layers, REPLICA_LAYERS_MAX, &count, NULL);
+	bool answered = mirror_copy_answered(c, session, err);
+	*has = answered && !err && mirror_layer_index(layers, count, id) < count;
+	if (answered && err)
+		mirror_copy_fail(c, err, "it does not say which layers it has");
+	free(layers);
+	return answered && !err;
+}
+
+/* Copies whose machines were off after the snapshot was begun, and that have not made it: what they would seal may lack something. */
+static bool snapshot_would_lack(struct mirror *m, const struct order *o, uint32_t *set)
+{
+	uint32_t in_view = mirror_copies_in_view(m);
+	uint64_t lacks_seen = m->lacks_seen;
+	bool has, answered = true;
+	*set = 0;
+	for (uint32_t i = 0; answered && i < m->view.replica_count; i++) {
+		if (!(in_view >> i & 1) || !mirror_copy_may_lack(m->copies[i]) || MUTANT(247))
+			continue;
+		answered = copy_has_layer(m->copies[i], o->id, &has);
+		*set |= (uint32_t)!has << i;
+	}
+	return answered && lacks_seen == m->lacks_seen;
+}
+
+/* A snapshot that some copies have made when another was lost: what is written next is in it nowhere, so it is made in all that are left
+ * before the gate opens, and before anything is sealed upon it. Who would make another one of it is filled with it instead. Should there be nobody
+ * else, it is begun anew when all is settled. */
+static bool snapshot_end(struct mirror *m, struct order *o)
+{
+	uint32_t lacking;
+	if (!snapshot_would_lack(m, o, &lacking))
+		return false;
+	o->has_begun = lacking != mirror_copies_in_view(m);
+	for (uint32_t i = 0; o->has_begun && i < m->view.replica_count; i++)
+		if (lacking >> i & 1)
+			mirror_copy_fail(m->copies[i], OXE_DIFFERS,
+					 "its machine was off while a snapshot was taken");
+	if (lacking)
+		return !o->has_begun;
+	struct request q = {.kind = REQUEST_SEAL,
+			    .layer_id = o->id,
+			    .name = o->name,
+			    .created_wall_ns = o->created_wall_ns,
+			    .epoch = m->view.epoch};
+	o->has_begun =
+		!mirror_hold_ask(m, &q, mirror_copies_in_view(m)); /* who joins later is filled with it */
+	return !o->has_begun;
+}
+
+static bool begun_snapshot_end(struct mirror *m)
+{
+	struct order *o = list_empty(&m->orders) ? NULL : list_first(&m->orders, struct order, link);
+	if (!o || !o->has_begun)
+		return true;
+	m->at_order = o; /* its caller does not return meanwhile, whatever becomes of the mirror */
+	bool done = snapshot_end(m, o);
+	m->at_order = NULL;
+	mirror_kick(m);
+	return done;
+}
+
+void mirror_step_seal(struct mirror *m)
+{
+	mirror_gate_hold(m);
+	bool done = begun_snapshot_end(m);
+	for (uint32_t i = 0; done && i < m->view.seal_count; i++)
+		done = MUTANT(202) || seal_one(m, &m->view.seals[i]);
+	if (!done) {
+		mirror_retry_later(m);
+		return;
+	}
+	m->seals_done = true;
+}
+
+/* A joining copy without a new head has it on its chain already, unless its pool is not the one it was. */
+static bool joining_is_sound(struct copy *c)
+{
+	struct view_replica *e = mirror_copy_entry(c);
+	bool has;
+	if (e->role != VIEW_JOINING || (c->state.is_joining && uuid_equal(&c->state.join_id, &e->join_id)))
+		return true;
+	if (!copy_has_layer(c, &e->join_id, &has))
+		return false;
+	c->was_grafted |= has;
+	c->has_chain |= c->was_grafted;
+	if (!c->was_grafted)
+		mirror_copy_fail(c, OXE_NOENT, "the new head it had begun is gone");
+	return c->was_grafted;
+}
+
+bool mirror_copies_agree(struct mirror *m)
+{
+	struct replica_regions set;
+	struct request q = {.kind = REQUEST_INTENTS, .regions = &set};
+	bool sound = true;
+	mirror_gate_hold(m);
+	for (uint32_t i = 0; sound && i < m->view.replica_count; i++)
+		sound = joining_is_sound(m->copies[i]);
+	intents_adopt(m);
+	set = mirror_regions_at_risk(m);
+	sound = sound && begun_snapshot_end(m);
+	m->layers_agreed = sound && (m->layers_agreed || mirror_layers_agree(m));
+	m->agreed = m->layers_agreed && sizes_even(m) && mirror_hold_ask(m, &q, mirror_copies_in_view(m)) &&
+		    mirror_keep_view(m);
+	if (!m->agreed)
+		mirror_retry_later(m);
+	return m->agreed;
+}

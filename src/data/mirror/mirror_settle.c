@@ -1,0 +1,494 @@
+/*
+ * mirror_settle.c: members made equal where they may differ (V6): after an engine crashed, after a copy's machine was off, after a write that some
+ * copies refused, after a read that one could not answer.
+ *
+ * Region by region, window by window. A window is read from one member, whole; the others are asked for checksums, and what differs
+ * anywhere is written everywhere; a joining copy, which has no checksums worth asking for, gets all of it. Whoever wants to read or write in
+ * such a region waits, and its region comes first.
+ *
+ * A block that nobody can read who surely has what was acknowledged there is lost: an error to whoever reads it, until it is written. It stays as it is
+ * where it cannot be read, for that may pass; a copy that may lack something, or that joins, is told that it is lost, rather than believed. But not for
+ * one failure.
+ *
+ * Everywhere: also where it is right already, and there first. Members may have sealed while they differed. Then their layers differ, and a
+ * copy that is filled with one layer from one of them and the next from another must find in some later layer of each what is right.
+ */
+#include "base/bytes.h"
+#include "base/crc32c.h"
+#include "base/log.h"
+#include "data/mirror/mirror_skip.h"
+
+/* ---- marks ---------------------------------------------------------------------------------------------------------------- */
+
+static uint8_t source_of(const struct copy *from)
+{
+	return from ? (uint8_t)(__builtin_ctz(mirror_copy_bit(from)) + 1) : 0;
+}
+
+static void region_mark(struct mirror *m, uint32_t region, const struct copy *from)
+{
+	regions_add(&m->unsettled, region);
+	if (!m->settle_from && from)
+		m->settle_from = mem_zalloc(REPLICA_REGIONS);
+	if (m->settle_from)
+		m->settle_from[region] = source_of(from);
+}
+
+void mirror_settle_mark(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes, const struct copy *from)
+{
+	uint32_t last = region_last(m, offset_bytes, len_bytes);
+	for (uint32_t r = region_of(m, offset_bytes); r <= last; r++)
+		region_mark(m, r, from);
+	mirror_kick(m);
+}
+
+/* The replica counts in regions of its own size. Until a member has said the volume's, nothing can be marked: see size_follow. */
+void mirror_settle_lacking(struct mirror *m, const struct copy *c)
+{
+	unsigned shift = replica_region_shift(c->state.size_bytes);
+	regions_for_each (theirs, &c->state.may_lack) {
+		uint64_t begin = (uint64_t)theirs << shift;
+		uint64_t end = u64_min(begin + ((uint64_t)1 << shift), m->size_bytes);
+		for (uint32_t r = region_of(m, begin); begin < end && r <= region_of(m, end - 1); r++)
+			regions_add(&m->unsettled, r);
+	}
+	mirror_kick(m);
+}
+
+/* The settling fiber looks by itself for as long as there is anything unsettled: waking it from here would wake everybody else who waits. */
+void mirror_settle_wait(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	uint32_t first = region_of(m, offset_bytes), last = region_last(m, offset_bytes, len_bytes);
+	while (regions_any(&m->unsettled, first, last) && !mirror_over(m)) {
+		m->settle_first = regions_next(&m->unsettled, first);
+		waitq_wait(&m->changed);
+	}
+}
+
+/* ---- a window ------------------------------------------------------------------------------------------------------------- */
+
+struct window {
+	struct mirror *m;
+	uint64_t offset_bytes, len_bytes;
+	uint8_t *data;
+	struct copy *source;
+	bool differs[WINDOW_BLOCKS];   /* in somebody */
+	uint8_t unread[WINDOW_BLOCKS]; /* how often in a row nobody could read it who has it */
+	uint32_t differing;	       /* who that is */
+	bool needs_flush;	       /* a window of this region differed */
+};
+
+static int blocks_write(const struct window *w, struct copy *c, uint64_t first, uint64_t count)
+{
+	uint64_t at = first * REPLICA_CHECKSUM_BYTES,
+		 len_bytes = u64_min(count * REPLICA_CHECKSUM_BYTES, w->len_bytes - at);
+	struct replica *r = c->replica;
+	if (bytes_are_zero(w->data + at, len_bytes))
+		return r->ops->zero(r, w->offset_bytes + at, len_bytes, 0);
+	return r->ops->write(r, w->data + at, w->offset_bytes + at, len_bytes, 0);
+}
+
+static uint32_t block_crc(const struct window *w, uint64_t block)
+{
+	uint64_t at = block * REPLICA_CHECKSUM_BYTES;
+	return crc32c(0, w->data + at, u64_min(REPLICA_CHECKSUM_BYTES, w->len_bytes - at));
+}
+
+static uint64_t block_count(const struct window *w)
+{
+	return u64_div_up(w->len_bytes, REPLICA_CHECKSUM_BYTES);
+}
+
+/* What cannot even be read for comparing differs. */
+static int differences_look(struct window *w, struct copy *c)
+{
+	uint32_t crcs[WINDOW_BLOCKS];
+	bool unread[WINDOW_BLOCKS];
+	int err = mirror_sums(c, NULL, w->offset_bytes, w->len_bytes, crcs, unread);
+	for (uint64_t b = 0; !err && b < block_count(w); b++) {
+		if (w->unread[b] || (!unread[b] && crcs[b] == block_crc(w, b)))
+			continue;
+		w->differs[b] = true;
+		w->differing |= mirror_copy_bit(c);
+	}
+	return err;
+}
+
+static int blocks_lose(const struct window *w, struct copy *c, uint64_t first, uint64_t count)
+{
+	struct replica *r = c->replica;
+	uint64_t offset_bytes = w->offset_bytes + first * REPLICA_CHECKSUM_BYTES;
+	LOG_WARN("block.lost", "nobody can read it who has it: it is an error until it is written",
+		 F_UUID("volume", &w->m->options.volume_id), F_UUID("pool", &c->pool_id),
+		 F_U64("offset", offset_bytes), F_U64("blocks", count));
+	return r->ops->lose(r, offset_bytes, count * REPLICA_CHECKSUM_BYTES, false);
+}
+
+enum { ALL_READ, THE_DIFFERENT, THE_LOST };
+
+static bool is_wanted(const struct window *w, uint64_t block, int which)
+{
+	return which == THE_DIFFERENT ? w->differs[block] : (w->unread[block] > 0) == (which == THE_LOST);
+}
+
+static int runs_write(const struct window *w, struct copy *c, int which)
+{
+	bool wanted[WINDOW_BLOCKS];
+	int err = 0;
+	for (uint64_t b = 0; b < block_count(w); b++)
+		wanted[b] = is_wanted(w, b, which);
+	for (uint64_t b = 0, run; !err && (run = mirror_run_next(wanted, block_count(w), &b)); b += run)
+		err = which == THE_LOST ? blocks_lose(w, c, b, run) : blocks_write(w, c, b, run);
+	return err;
+}
+
+static bool even_said(struct copy *c, uint64_t session, int err)
+{
+	if (!mirror_copy_answered(c, session, err))
+		return false;
+	if (err)
+		(void)mirror_copy_fail(c, err, "it could not be made equal to another");
+	return !err;
+}
+
+static bool member_compare(struct window *w, struct copy *c)
+{
+	uint64_t session = c->session_number;
+	return even_said(c, session, differences_look(w, c));
+}
+
+/* One failure may be the last. */
+static bool may_be_read_yet(const struct window *w)
+{
+	bool any = false;
+	for (uint64_t b = 0; b < block_count(w); b++)
+		any |= w->unread[b] > 0 && w->unread[b] < MIRROR_READ_TRIES;
+	return any;
+}
+
+/* Members that have all that was acknowledged there, as far as is known. */
+static uint32_t members_that_have(const struct mirror *m, uint32_t region)
+{
+	uint32_t set = mirror_copies_members(m);
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		if (regions_has(&m->copies[i]->state.may_lack, region) && !MUTANT(222))
+			set &= ~(1u << i);
+	return set;
+}
+
+/* Pages of its map are lost there, and it is needed still. So the others are made equal to it, and what it cannot read it goes on not to read.
+ * False: it was not what they were compared with this time. */
+static bool is_as_even_as_it_gets(const struct window *w, uint32_t region, const struct copy *c)
+{
+	struct mirror *m = w->m;
+	if (!mirror_copy_is_the_last(c) || MUTANT(287))
+		return false;
+	if (m->settle_from && m->settle_from[region] == source_of(c))
+		return true;
+	region_mark(m, region, c);
+	return false;
+}
+
+/* One that is right already need not have room to say it again. One that joins must have all of it: what it has below is older. */
+static bool copy_even(const struct window *w, uint32_t region, uint32_t index)
+{
+	struct copy *c = w->m->copies[index];
+	uint64_t session = c->session_number;
+	bool joins = w->m->view.replicas[index].role == VIEW_JOINING;
+	int err = runs_write(w, c, joins ? ALL_READ : THE_DIFFERENT);
+	if (err == OXE_NOSPC && !joins && !(w->differing >> index & 1))
+		err = 0;
+	if (err == OXE_CORRUPT && !joins && is_as_even_as_it_gets(w, region, c))
+		err = 0;
+	if (!err && (joins || (regions_has(&c->state.may_lack, region) && members_that_have(w->m, region))))
+		err = runs_write(w, c, THE_LOST);
+	return even_said(c, session, err);
+}
+
+/* Of two replicas that both lost power, the one that was flushed last while it still had everything has every write that must survive (V11).
+ * Where that is equal or not known, the one that was off first has what is newest. */
+static bool is_better_source(const struct copy *c, const struct copy *than)
+{
+	if (MUTANT(MUTANT_POWER_ORDER_NOT_KEPT))
+		return c->lost_nth < than->lost_nth;
+	if (c->mark_is_known && than->mark_is_known && c->whole_mark != than->whole_mark)
+		return c->whole_mark > than->whole_mark;
+	return c->lost_nth < than->lost_nth;
+}
+
+/* Nobody has everything. */
+static struct copy *first_lost(struct mirror *m, uint32_t except)
+{
+	struct copy *first = NULL;
+	uint32_t set = mirror_copies_members(m) & ~except;
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		if ((set >> i & 1) && (!first || is_better_source(m->copies[i], first)))
+			first = m->copies[i];
+	if (MUTANT(262))
+		return mirror_copy_to_read(m, except);
+	return first && first->session == MIRROR_OPEN ? first : NULL;
+}
+
+uint32_t mirror_settle_sources(struct mirror *m, uint64_t offset_bytes)
+{
+	uint32_t region = region_of(m, offset_bytes);
+	if (!regions_has(&m->unsettled, region))
+		return mirror_copies_members(m);
+	uint32_t have = members_that_have(m, region);
+	const struct copy *first = have ? NULL : first_lost(m, 0);
+	return first ? mirror_copy_bit(first) : have;
+}
+
+/* The one named, as long as it is a member and lacks nothing: it alone may have what was acknowledged. Else one that has it. What those cannot
+ * read who have it is not taken from others: they may have what was there before. */
+static struct copy *source_choose(struct mirror *m, uint32_t region, uint32_t except)
+{
+	uint32_t named = m->settle_from ? m->settle_from[region] : 0, all = members_that_have(m, region),
+		 have = all & ~except;
+	uint32_t bit = named ? 1u << (named - 1) : 0;
+	if (bit & have)
+		return (bit & mirror_copies_open(m)) ? m->copies[named - 1] : NULL;
+	if (have)
+		return mirror_copy_to_read(m, ~have);
+	return all && !MUTANT(273) ? NULL : first_lost(m, except);
+}
+
+/* V10. What cannot be read in one copy another has. Returns 0, OXE_IO: nobody can; OXE_CORRUPT: nor will anybody the next time; OXE_NOTREADY: not
+ * all of them answer. */
+static int read_from_any(struct window *w, uint32_t region, uint64_t at, uint64_t len_bytes)
+{
+	uint32_t except = 0;
+	int could_not = OXE_CORRUPT;
+	struct copy *c;
+	while ((c = source_choose(w->m, region, except))) {
+		uint64_t session = c->session_number;
+		int err = c->replica->ops->read(c->replica, w->data + at, w->offset_bytes + at, len_bytes);
+		if (!err)
+			return 0;
+		if (!mirror_copy_answered(c, session, err))
+			return OXE_NOTREADY;
+		c->last_err = err;
+		if (mirror_may_read_yet(c, NULL, w->offset_bytes + at, len_bytes, err))
+			could_not = OXE_IO;
+		except |= mirror_copy_bit(c);
+	}
+	uint32_t have = members_that_have(w->m, region);
+	return (have ? have : mirror_copies_members(w->m)) & ~except ? OXE_NOTREADY : could_not;
+}
+
+static int blocks_read(struct window *w, uint32_t region)
+{
+	int err = 0;
+	for (uint64_t b = 0; (!err || mirror_is_unreadable(err)) && b < block_count(w); b++) {
+		uint64_t at = b * REPLICA_CHECKSUM_BYTES;
+		err = read_from_any(w, region, at, u64_min(REPLICA_CHECKSUM_BYTES, w->len_bytes - at));
+		unsigned tries = err == OXE_CORRUPT ? MIRROR_READ_TRIES : w->unread[b] + 1u;
+		w->unread[b] = mirror_is_unreadable(err) ? (uint8_t)u64_min(tries, MIRROR_READ_TRIES) : 0;
+	}
+	w->source = NULL; /* of all of it nobody is */
+	return mirror_is_unreadable(err) ? 0 : err;
+}
+
+/* The nearest that has what was acknowledged there reads all of it, or each block is read where it can be. */
+static bool window_read(struct window *w, uint32_t region)
+{
+	struct copy *c = source_choose(w->m, region, 0);
+	if (!c)
+		return false;
+	assert(mirror_copy_entry(c)->role == VIEW_MEMBER && c->session == MIRROR_OPEN);	      /* V8, V14 */
+	assert(!regions_has(&c->state.may_lack, region) || !members_that_have(w->m, region)); /* V3, V10 */
+	uint64_t session = c->session_number;
+	int err = c->replica->ops->read(c->replica, w->data, w->offset_bytes, w->len_bytes);
+	w->source = c;
+	if (!err)
+		memset(w->unread, 0, sizeof(w->unread));
+	else if (mirror_copy_answered(c, session, err))
+		err = blocks_read(w, region);
+	return !err && !may_be_read_yet(w);
+}
+
+static bool copies_even(const struct window *w, uint32_t region, uint32_t set)
+{
+	for (uint32_t i = 0; i < w->m->view.replica_count; i++)
+		if ((set >> i & 1) && !copy_even(w, region, i))
+			return false;
+	return true;
+}
+
+/* Inside the gate. False: not all of them answered, or nobody can read it. */
+static bool window_even(struct window *w, uint32_t region)
+{
+	struct mirror *m = w->m;
+	uint32_t in_view = mirror_copies_in_view(m);
+	if (in_view & ~mirror_copies_open(m))
+		return false;
+	if (copies_at_most_one(in_view))
+		return true;
+	if (!window_read(w, region))
+		return false;
+	memset(w->differs, 0, sizeof(w->differs));
+	w->differing = 0;
+	bool even = true;
+	uint32_t members = mirror_copies_members(m);
+	for (uint32_t i = 0; even && i < m->view.replica_count; i++)
+		if ((members >> i & 1) && m->copies[i] != w->source)
+			even = member_compare(w, m->copies[i]);
+	w->needs_flush |= w->differing != 0;
+	return even && (MUTANT(227) || copies_even(w, region, members & ~w->differing)) &&
+	       copies_even(w, region, w->differing) && copies_even(w, region, in_view & ~members);
+}
+
+/* ---- a region ------------------------------------------------------------------------------------------------------------- */
+
+/* One try. Then, if need be, another when something has changed, but not at once: no loop without progress. */
+static int window_settle(struct window *w, uint32_t region)
+{
+	struct mirror *m = w->m;
+	for (uint32_t tries = 0;; tries++) {
+		int err = mirror_gate_enter(m);
+		if (err)
+			return err;
+		bool even = window_even(w, region);
+		mirror_gate_leave(m);
+		if (even)
+			return 0;
+		mirror_pause(m, rt_now_ns(m->rt) + mirror_backoff_ns(m, tries));
+	}
+}
+
+/* False: not all of them have taken it. */
+static bool joining_zero(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		struct copy *c = m->copies[i];
+		uint64_t session = c->session_number;
+		if (m->view.replicas[i].role != VIEW_JOINING || MUTANT(295))
+			continue;
+		if (c->session != MIRROR_OPEN ||
+		    !even_said(c, session, c->replica->ops->zero(c->replica, offset_bytes, len_bytes, 0)))
+			return false;
+	}
+	return true;
+}
+
+/* Where no member stores anything they are equal. But a copy that joins has to be told so. */
+static uint64_t windows_skip(struct mirror *m, struct skip *skip, uint64_t offset_bytes)
+{
+	if (mirror_gate_enter(m))
+		return 0;
+	uint64_t len_bytes = mirror_skip_members(skip, m, NULL, offset_bytes);
+	if (len_bytes > 0 && !joining_zero(m, offset_bytes, len_bytes))
+		len_bytes = 0;
+	mirror_gate_leave(m);
+	return len_bytes;
+}
+
+static int region_settle(struct mirror *m, uint32_t region)
+{
+	unsigned shift = replica_region_shift(m->size_bytes);
+	uint64_t begin = (uint64_t)region << shift,
+		 end = u64_min(begin + ((uint64_t)1 << shift), m->size_bytes);
+	struct range range;
+	struct window w = {.m = m, .data = rt_buf_get(m->buffers, WINDOW_BYTES)};
+	struct skip skip = {.end_bytes = end};
+	uint64_t lacks_seen = m->lacks_seen;
+	int err = 0;
+	mirror_range_lock(&m->ranges, &range, begin, end, true);
+	for (w.offset_bytes = begin; !err && w.offset_bytes < end; w.offset_bytes += w.len_bytes) {
+		w.len_bytes = windows_skip(m, &skip, w.offset_bytes);
+		if (w.len_bytes > 0)
+			continue;
+		w.len_bytes = u64_min(WINDOW_BYTES, end - w.offset_bytes);
+		memset(w.unread, 0, sizeof(w.unread));
+		err = window_settle(&w, region);
+	}
+	/* V11: what clients read here from now on must not be taken back by a power cut. */
+	if (MUTANT(MUTANT_RESYNC_NOT_FLUSHED))
+		w.needs_flush = false;
+	if (!err && w.needs_flush) {
+		struct request flush = {.kind = REQUEST_FLUSH};
+		(void)!mirror_request_run(m, &flush); /* a failed flush fails the pool, and is waited for */
+		err = mirror_over(m);
+	}
+	/* Else a copy has lost windows that were equal already: all of it again. */
+	if (!err && (m->lacks_seen == lacks_seen || MUTANT(263))) {
+		regions_remove(&m->unsettled, region);
+		if (m->settle_from)
+			m->settle_from[region] = 0;
+	}
+	mirror_range_unlock(&m->ranges, &range);
+	rt_buf_put(m->buffers, w.data, WINDOW_BYTES);
+	return err;
+}
+
+/* ---- in the end ----------------------------------------------------------------------------------------------------------- */
+
+static struct copy *one_to_make_good(const struct mirror *m)
+{
+	uint32_t set = mirror_copies_in_view(m) & mirror_copies_open(m);
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		if ((set >> i & 1) && !regions_empty(&m->copies[i]->state.may_lack))
+			return m->copies[i];
+	return NULL;
+}
+
+/* Inside the gate. It has what any has, and says so from now on, also to the engine that comes after this one. */
+static bool copy_make_good(struct copy *c)
+{
+	assert(regions_empty(&c->m->unsettled)); /* V6 */
+	uint64_t session = c->session_number;
+	int err = c->replica->ops->made_good(c->replica);
+	if (!mirror_copy_answered(c, session, err) || session != c->session_number)
+		return false;
+	c->last_err = err ? err : c->last_err;
+	if (!err) {
+		c->state.may_lack = (struct replica_regions){{0}};
+		c->lost_cache = false;
+	}
+	return !err;
+}
+
+/* Everything is settled. */
+static void make_good(struct mirror *m, uint32_t *tries)
+{
+	struct copy *c;
+	bool done = true;
+	if (mirror_gate_enter(m))
+		return;
+	while (done && (regions_empty(&m->unsettled) || MUTANT(239)) && (c = one_to_make_good(m)))
+		done = copy_make_good(c);
+	mirror_gate_leave(m);
+	*tries = done ? 0 : *tries + 1;
+	if (!done)
+		mirror_pause(m, rt_now_ns(m->rt) + mirror_backoff_ns(m, *tries));
+	mirror_kick(m);
+}
+
+static void settle_next(struct mirror *m, uint32_t region)
+{
+	if (m->settle_first < REPLICA_REGIONS && regions_has(&m->unsettled, m->settle_first))
+		region = m->settle_first;
+	m->settle_first = REPLICA_REGIONS;
+	if (region_settle(m, region) == 0 && regions_empty(&m->unsettled))
+		LOG_INFO("engine.settled", "members are equal again", F_UUID("volume", &m->options.volume_id),
+			 F_U64("epoch", m->view.epoch));
+	mirror_kick(m);
+}
+
+void mirror_settle_fiber(void *arg)
+{
+	struct mirror *m = arg;
+	uint32_t tries = 0;
+	while (!mirror_over(m)) {
+		uint32_t region = MUTANT(239) && m->serves && one_to_make_good(m)
+					  ? REPLICA_REGIONS
+					  : regions_next(&m->unsettled, 0);
+		if (!m->serves || (region == REPLICA_REGIONS && !one_to_make_good(m)))
+			mirror_pause(m, UINT64_MAX);
+		else if (region < REPLICA_REGIONS)
+			settle_next(m, region);
+		else
+			make_good(m, &tries);
+	}
+	group_done(&m->fibers);
+}

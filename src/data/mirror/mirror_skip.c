@@ -1,0 +1,87 @@
+/* mirror_skip.c: see mirror_skip.h. */
+#include "data/mirror/mirror_skip.h"
+
+#define STRIDE_MIN_BYTES   (2 * WINDOW_BYTES)
+#define STRIDE_FIRST_BYTES GiB	     /* most layers of a long chain hold little */
+#define STRIDE_MAX_BYTES   (4 * GiB) /* for one answer a copy looks at 260 pages of each map */
+#define MISSES_MAX	   4u	     /* then at every sixteenth window */
+#define EXTENTS_MAX	   128u
+
+struct answer {
+	struct vol_extent extents[EXTENTS_MAX];
+	size_t count;
+};
+
+/* Where, up to `end_bytes`, the first thing is that it has touched, or of which that is not known. */
+static uint64_t untouched_end(const struct skip *s, const struct skip_side *side, uint64_t offset_bytes,
+			      uint64_t end_bytes, struct answer *a)
+{
+	struct copy *c = side->copy;
+	uint64_t session = c->session_number;
+	if (c->session != MIRROR_OPEN)
+		return offset_bytes;
+	int err =
+		c->replica->ops->layer_extents(c->replica, side->layer_id, s->since_id, offset_bytes,
+					       end_bytes - offset_bytes, a->extents, EXTENTS_MAX, &a->count);
+	if (!mirror_copy_answered(c, session, err) || err)
+		return offset_bytes;
+	for (size_t i = 0; i < a->count && !extent_is_touched(&a->extents[i], s->since_id); i++)
+		offset_bytes += a->extents[i].len_bytes;
+	return offset_bytes;
+}
+
+/* Where the other stores something in a hole of the first; `end_bytes`, up to which both have answered, if nowhere. */
+static uint64_t surplus_begin(const struct answer *first, const struct answer *other, uint64_t offset_bytes,
+			      uint64_t end_bytes)
+{
+	const struct vol_extent *a = first->extents, *b = other->extents;
+	while (offset_bytes < end_bytes && !(a->flags & ~b->flags & VOL_EXTENT_HOLE)) {
+		uint64_t a_end = a->offset_bytes + a->len_bytes, b_end = b->offset_bytes + b->len_bytes;
+		offset_bytes = u64_min(a_end, b_end);
+		a += a_end == offset_bytes;
+		b += b_end == offset_bytes;
+	}
+	return u64_min(offset_bytes, end_bytes);
+}
+
+static uint64_t common_end(const struct skip *s, const struct skip_side *sides, uint32_t count,
+			   uint64_t offset_bytes, uint64_t end_bytes)
+{
+	struct answer first, other;
+	for (uint32_t i = 0; i < (MUTANT(292) ? 1 : count) && end_bytes > offset_bytes; i++) {
+		end_bytes = untouched_end(s, &sides[i], offset_bytes, end_bytes, i ? &other : &first);
+		if (i && s->minds_surplus)
+			end_bytes = surplus_begin(&first, &other, offset_bytes, end_bytes);
+		if (end_bytes < s->end_bytes)
+			end_bytes = u64_align_down(end_bytes, WINDOW_BYTES);
+	}
+	return end_bytes;
+}
+
+uint64_t mirror_skip(struct skip *s, const struct skip_side *sides, uint32_t count, uint64_t offset_bytes)
+{
+	if (offset_bytes < s->next_bytes || MUTANT(291))
+		return 0;
+	s->stride_bytes =
+		s->stride_bytes ? u64_min(4 * s->stride_bytes, STRIDE_MAX_BYTES) : STRIDE_FIRST_BYTES;
+	uint64_t asked_bytes = u64_min(offset_bytes + s->stride_bytes, s->end_bytes);
+	fiber_yield(); /* copies in this process may answer without a wait, all the way */
+	uint64_t end_bytes = common_end(s, sides, count, offset_bytes, asked_bytes);
+	s->misses = end_bytes > offset_bytes ? 0 : (uint32_t)u64_min(s->misses + 1, MISSES_MAX);
+	if (end_bytes < asked_bytes) {
+		s->stride_bytes = STRIDE_MIN_BYTES;
+		s->next_bytes = end_bytes + (WINDOW_BYTES << s->misses);
+	}
+	return end_bytes - offset_bytes;
+}
+
+uint64_t mirror_skip_members(struct skip *s, struct mirror *m, const struct uuid *layer_id,
+			     uint64_t offset_bytes)
+{
+	struct skip_side sides[VIEW_REPLICAS_MAX];
+	uint32_t members = mirror_copies_members(m), count = 0;
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		if (members >> i & 1)
+			sides[count++] = (struct skip_side){m->copies[i], layer_id};
+	return mirror_skip(s, sides, count, offset_bytes);
+}

@@ -1,0 +1,3862 @@
+/*
+ * mirror_test.c: a mirror over three copies in pools of one simulated machine, each of which can be away, refuse, or be unable to read, when a
+ * test says so. Whole clusters under a seed are in src/sim/cluster/cluster_run.c; here each story is told once, by name.
+ */
+#include "base/test.h"
+#include "data/mirror/mirror.h"
+#include "sim/sim.h"
+
+#include <stdio.h>
+
+#define PLACES	     3u
+#define DISK_BYTES   (96 * MiB)
+#define VOLUME_BYTES (4 * MiB)
+#define BLOCK	     4096u
+#define CHUNK	     (64 * KiB)
+
+enum verb {
+	OPEN,
+	PING,
+	READ,
+	WRITE,
+	FLUSH,
+	INTENTS,
+	SEAL,
+	DELETE,
+	GROW,
+	RENAME,
+	REVERT,
+	LAYERS,
+	LAYER_READ,
+	SUMS,
+	EXTENTS,
+	FILL,
+	ERASE,
+	KEEP,
+	VERBS
+};
+
+struct place {
+	struct replica *replica;    /* made last */
+	const struct replica *only; /* the one way to it that works; NULL: each does */
+	struct pool *pool;
+	struct replica_door *door;
+	struct uuid pool_id;
+	bool away;	  /* since it was told so, or to answer OXE_CLOSED */
+	uint64_t bad_end; /* it cannot read the byte before; 0: it can read all */
+	bool lost_power;  /* its machine did: it may lack what it has intents for */
+	bool was_lost;	  /* the same, and nobody has opened it since */
+	uint64_t lost_epoch;
+	unsigned losses;
+	bool is_stuck;	   /* it answers, but no write, until it is away */
+	bool is_unheard;   /* when it is told to grow or to seal next it does, and the answer is lost */
+	bool is_damaged;   /* nothing can be filled into what it has, until that is erased */
+	int answer[VERBS]; /* instead of its own; 0: its own */
+	uint64_t calls[VERBS];
+	uint64_t cached_changes;      /* writes, zeroes and trims without VOL_FUA */
+	bool is_old;		      /* its node runs release 0.1.0 */
+	uint64_t asked_ns;	      /* when it was asked last whether it is there */
+	struct replica_regions noted; /* the intents it was told last */
+	uint64_t open_ns, seal_ns;    /* how long it takes to be opened, and to seal */
+	uint64_t heard_ns;	      /* when it answered about others; 0: that is not known */
+};
+
+struct world {
+	struct sim *sim;
+	struct sim_node *node;
+	struct place places[PLACES];
+	struct view_store store;
+	struct view view;
+	uint64_t revision, swap_ns;			    /* how long a swap takes */
+	bool swaps_are_in_doubt;			    /* and not done */
+	uint32_t copies;				    /* in the first view */
+	uint32_t background_share;			    /* of the next mirror; 0: as ever */
+	uint64_t grace_ns, absent_max_ns, absent_max_bytes; /* the same */
+	uint64_t flushes_at_swap; /* of the first place, when the view was changed last */
+	struct mirror *m;
+	unsigned volume, origin_layer; /* of the next mirror; 0: VOLUME_ID, none */
+	bool reads_have_a_lease;       /* it is checked when a copy is asked for one */
+	unsigned told;		       /* that something about it has changed */
+	unsigned alone;		       /* fibers of a test's own that have ended */
+	unsigned power_cuts;	       /* each place has another disk, and another boot, after each */
+	unsigned claims_refused;
+	bool refuses_claims;
+	bool has_keepsakes; /* the next mirror keeps them, and so gives progress marks */
+	void (*body)(struct world *w);
+	bool done;
+};
+
+static struct world *the_world;
+static bool all_are_far; /* but the second, of the copies that are made now */
+static const struct replica_ops *real_ops;
+
+static struct uuid an_id(unsigned n)
+{
+	struct uuid id = {{0x0d, (uint8_t)(n >> 8), (uint8_t)n}};
+	id.b[6] = 0x40;
+	id.b[8] = 0x80;
+	return id;
+}
+
+#define VOLUME_ID 2u
+#define POOL_ID	  10u  /* and on */
+#define BOOT	  100u /* and on */
+#define LAYER	  200u /* and on */
+#define HEAD	  300u /* and on */
+
+/* ---- copies that do as they are told ---------------------------------------------------------------------------------------- */
+
+static struct place *place_of(const struct uuid *pool_id)
+{
+	for (uint32_t i = 0; i < PLACES; i++)
+		if (uuid_equal(&the_world->places[i].pool_id, pool_id))
+			return &the_world->places[i];
+	CHECK(false);
+	return NULL;
+}
+
+/* 0: it shall answer by itself. */
+static int told(struct replica *r, enum verb verb)
+{
+	struct place *p = place_of(&r->pool_id);
+	p->calls[verb]++;
+	if (verb == OPEN || verb == PING)
+		p->asked_ns = rt_now_exact_ns(rt_current());
+	p->away |= p->answer[verb] == OXE_CLOSED;
+	return p->away || (p->only && p->only != r) ? OXE_CLOSED : p->answer[verb];
+}
+
+#define TOLD(verb, ...)                                                                                      \
+	int err = told(r, verb);                                                                             \
+	return err ? err : real_ops->__VA_ARGS__
+
+static int told_open(struct replica *r, uint64_t epoch, const struct uuid *engine_id,
+		     struct replica_state *out)
+{
+	struct place *p = place_of(&r->pool_id);
+	fiber_sleep(p->open_ns);
+	int err = told(r, OPEN);
+	if (!err)
+		err = p->is_old && epoch == 0 ? OXE_FENCED : real_ops->open(r, epoch, engine_id, out);
+	if (!err && p->is_old) {
+		out->keepsake_is_known = false;
+		out->keepsake_bytes = 0;
+	}
+	if (err || !p->losses)
+		return err;
+	if (p->lost_power)
+		out->may_lack = out->intents;
+	p->lost_epoch = p->was_lost ? epoch : p->lost_epoch;
+	p->was_lost = false;
+	out->lacks_the_last = p->lost_epoch == epoch;
+	out->boot_id.b[15] = (uint8_t)p->losses;
+	return 0;
+}
+
+static int told_made_good(struct replica *r)
+{
+	struct place *p = place_of(&r->pool_id);
+	if (p->away)
+		return OXE_CLOSED;
+	p->lost_power = false;
+	return real_ops->made_good(r);
+}
+
+static int told_ping(struct replica *r)
+{
+	TOLD(PING, ping(r));
+}
+
+/* V5. */
+static void lease_check(const struct world *w)
+{
+	for (uint32_t i = 0; w->reads_have_a_lease && i < w->copies; i++)
+		CHECK(rt_now_exact_ns(rt_current()) - w->places[i].asked_ns <= 2 * NS_PER_S);
+}
+
+static bool is_bad(const struct replica *r, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	uint64_t bad_end = place_of(&r->pool_id)->bad_end;
+	return bad_end > offset_bytes && bad_end <= offset_bytes + len_bytes;
+}
+
+static int told_read(struct replica *r, void *data, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	lease_check(the_world);
+	if (is_bad(r, offset_bytes, len_bytes))
+		return OXE_IO;
+	TOLD(READ, read(r, data, offset_bytes, len_bytes));
+}
+
+static int told_write(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
+		      unsigned vol_flags)
+{
+	struct place *p = place_of(&r->pool_id);
+	p->cached_changes += !(vol_flags & VOL_FUA);
+	while (p->is_stuck && !p->away)
+		fiber_sleep(NS_PER_MS);
+	TOLD(WRITE, write(r, data, offset_bytes, len_bytes, vol_flags));
+}
+
+static int told_zero(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, unsigned vol_flags)
+{
+	place_of(&r->pool_id)->cached_changes += !(vol_flags & VOL_FUA);
+	return real_ops->zero(r, offset_bytes, len_bytes, vol_flags);
+}
+
+static int told_trim(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	place_of(&r->pool_id)->cached_changes++;
+	return real_ops->trim(r, offset_bytes, len_bytes);
+}
+
+static int told_keep(struct replica *r, enum pool_note_kind kind, const void *data, uint32_t len_bytes)
+{
+	TOLD(KEEP, keep(r, kind, data, len_bytes));
+}
+
+static int told_flush(struct replica *r)
+{
+	TOLD(FLUSH, flush(r));
+}
+
+static int told_intents_set(struct replica *r, const struct replica_regions *regions)
+{
+	place_of(&r->pool_id)->noted = *regions;
+	TOLD(INTENTS, intents_set(r, regions));
+}
+
+static int told_seal(struct replica *r, uint64_t epoch, const struct uuid *layer_id, const char *name,
+		     uint64_t created_wall_ns)
+{
+	struct place *p = place_of(&r->pool_id);
+	if (p->seal_ns)
+		fiber_sleep(p->seal_ns);
+	if (p->is_unheard) {
+		p->is_unheard = false;
+		CHECK_OK(real_ops->seal(r, epoch, layer_id, name, created_wall_ns));
+		return OXE_INDOUBT;
+	}
+	TOLD(SEAL, seal(r, epoch, layer_id, name, created_wall_ns));
+}
+
+static int told_layer_delete(struct replica *r, const struct uuid *layer_id)
+{
+	TOLD(DELETE, layer_delete(r, layer_id));
+}
+
+static int told_grow(struct replica *r, uint64_t size_bytes)
+{
+	struct place *p = place_of(&r->pool_id);
+	if (p->is_unheard) {
+		p->is_unheard = false;
+		CHECK_OK(real_ops->grow(r, size_bytes));
+		return OXE_INDOUBT;
+	}
+	TOLD(GROW, grow(r, size_bytes));
+}
+
+static int told_layer_rename(struct replica *r, const struct uuid *layer_id, const char *name)
+{
+	TOLD(RENAME, layer_rename(r, layer_id, name));
+}
+
+static int told_revert(struct replica *r, const struct uuid *layer_id, const struct uuid *head_id)
+{
+	TOLD(REVERT, revert(r, layer_id, head_id));
+}
+
+static int told_layers(struct replica *r, struct replica_layer *layers, size_t max, size_t *count,
+		       size_t *filled_count)
+{
+	TOLD(LAYERS, layers(r, layers, max, count, filled_count));
+}
+
+static int told_layer_read(struct replica *r, const struct uuid *layer_id, void *data, uint64_t offset_bytes,
+			   uint64_t len_bytes)
+{
+	TOLD(LAYER_READ, layer_read(r, layer_id, data, offset_bytes, len_bytes));
+}
+
+static int told_layer_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
+				uint64_t len_bytes, uint32_t *crcs)
+{
+	if (is_bad(r, offset_bytes, len_bytes))
+		return OXE_IO;
+	TOLD(SUMS, layer_checksums(r, layer_id, offset_bytes, len_bytes, crcs));
+}
+
+static int told_layer_extents(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
+			      uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
+			      size_t max, size_t *count)
+{
+	TOLD(EXTENTS, layer_extents(r, layer_id, since_id, offset_bytes, len_bytes, extents, max, count));
+}
+
+static int told_erase(struct replica *r)
+{
+	struct place *p = place_of(&r->pool_id);
+	if (!p->answer[ERASE]) {
+		p->is_damaged = false;
+		p->answer[SUMS] = p->answer[WRITE] = 0;
+	}
+	TOLD(ERASE, erase(r));
+}
+
+static int told_fill(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	if (place_of(&r->pool_id)->is_damaged)
+		return OXE_CORRUPT;
+	TOLD(FILL, fill(r, data, offset_bytes, len_bytes));
+}
+
+static struct replica *copy_find(void *ctx, const struct uuid *pool_id, const struct uuid *volume_id)
+{
+	static struct replica_ops ops;
+	struct replica *r = replica_local_new(place_of(pool_id)->door, volume_id);
+	(void)ctx;
+	real_ops = r->ops == &ops ? real_ops : r->ops;
+	ops = *real_ops;
+	ops.open = told_open;
+	ops.ping = told_ping;
+	ops.read = told_read;
+	ops.write = told_write;
+	ops.zero = told_zero;
+	ops.trim = told_trim;
+	ops.keep = told_keep;
+	ops.flush = told_flush;
+	ops.intents_set = told_intents_set;
+	ops.made_good = told_made_good;
+	ops.seal = told_seal;
+	ops.layer_delete = told_layer_delete;
+	ops.grow = told_grow;
+	ops.layer_rename = told_layer_rename;
+	ops.revert = told_revert;
+	ops.layers = told_layers;
+	ops.layer_read = told_layer_read;
+	ops.layer_checksums = told_layer_checksums;
+	ops.layer_extents = told_layer_extents;
+	ops.erase = told_erase;
+	ops.fill = told_fill;
+	r->ops = &ops;
+	place_of(pool_id)->replica = r;
+	r->is_local = !all_are_far || place_of(pool_id) == &the_world->places[1];
+	if (place_of(pool_id)->heard_ns)
+		r->peer_heard_ns = &place_of(pool_id)->heard_ns;
+	return r;
+}
+
+/* ---- views ------------------------------------------------------------------------------------------------------------------ */
+
+static int view_get(struct view_store *s, const struct uuid *volume_id, struct view *out, uint64_t *revision)
+{
+	struct world *w = container_of(s, struct world, store);
+	(void)volume_id;
+	*out = w->view;
+	*revision = w->revision;
+	return 0;
+}
+
+static int view_swap(struct view_store *s, const struct view *v, uint64_t revision, uint64_t *new_revision)
+{
+	struct world *w = container_of(s, struct world, store);
+	if (w->swap_ns)
+		fiber_sleep(w->swap_ns);
+	if (w->swaps_are_in_doubt)
+		return OXE_INDOUBT;
+	if (w->revision != revision)
+		return OXE_DIFFERS;
+	w->view = *v;
+	w->flushes_at_swap = w->places[0].calls[FLUSH];
+	*new_revision = ++w->revision;
+	return 0;
+}
+
+/* ---- the world -------------------------------------------------------------------------------------------------------------- */
+
+static void disk_path(uint32_t index, char path[20])
+{
+	snprintf(path, 20, "/dev/sd%c", (int)('a' + index + PLACES * the_world->power_cuts));
+}
+
+static void place_up(struct world *w, uint32_t index)
+{
+	struct place *p = &w->places[index];
+	struct uuid boot_id = an_id(BOOT + w->power_cuts);
+	struct pool_format_spec spec = {.id = an_id(POOL_ID + index), .name = "p"};
+	struct volume_spec volume = {
+		.id = an_id(VOLUME_ID), .name = "v", .size_bytes = VOLUME_BYTES, .lba_bytes = 512};
+	struct rt_disk *disk;
+	char path[20];
+	disk_path(index, path);
+	p->pool_id = spec.id;
+	CHECK_OK(rt_disk_open(rt_current(), path, 0, 0, &disk));
+	CHECK_OK(pool_format(disk, &spec, false));
+	CHECK_OK(pool_open(disk, NULL, &p->pool));
+	p->door = replica_door_new(p->pool, &boot_id);
+	if (index < w->copies)
+		CHECK_OK(volume_create(p->pool, &volume));
+}
+
+static void look_again(void *ctx, const struct uuid *volume_id)
+{
+	struct world *w = ctx;
+	(void)volume_id;
+	w->told++;
+}
+
+static bool may_claim(void *ctx, const struct uuid *volume_id, uint64_t revision)
+{
+	struct world *w = ctx;
+	(void)volume_id, (void)revision;
+	w->claims_refused += w->refuses_claims;
+	return !w->refuses_claims;
+}
+
+static void mirror_up(struct world *w)
+{
+	struct mirror_options options = {.volume_id = an_id(w->volume ? w->volume : VOLUME_ID),
+					 .origin_layer_id = w->origin_layer ? an_id(w->origin_layer)
+									    : (struct uuid){{0}},
+					 .views = &w->store,
+					 .replica_new = copy_find,
+					 .ctx = w,
+					 .changed = look_again,
+					 .may_claim = may_claim,
+					 .intent_idle_ns = NS_PER_S,
+					 .grace_ns = w->grace_ns,
+					 .background_share = w->background_share,
+					 .absent_max_ns = w->absent_max_ns,
+					 .absent_max_bytes = w->absent_max_bytes};
+	CHECK_OK(mirror_new(rt_current(), &options, &w->m));
+	if (w->has_keepsakes)
+		mirror_keep(w->m, KEEPSAKE_NOTE, "record", 6);
+}
+
+static void serves(struct world *w)
+{
+	CHECK_OK(mirror_wait(w->m, rt_now_ns(rt_current()) + 60 * NS_PER_S));
+}
+
+static void mirror_again(struct world *w)
+{
+	mirror_close(w->m);
+	mirror_up(w);
+	serves(w);
+}
+
+static void place_down(struct world *w, uint32_t index)
+{
+	replica_door_free(w->places[index].door);
+	CHECK_OK(pool_close(w->places[index].pool));
+}
+
+static void world_main(void *arg)
+{
+	struct world *w = arg;
+	w->store = (struct view_store){.get = view_get, .swap = view_swap};
+	w->revision = 1;
+	w->view = (struct view){.volume_id = an_id(VOLUME_ID), .epoch = 1, .replica_count = w->copies};
+	for (uint32_t i = 0; i < PLACES; i++) {
+		place_up(w, i);
+		if (i < w->copies)
+			w->view.replicas[i] =
+				(struct view_replica){.pool_id = w->places[i].pool_id, .role = VIEW_MEMBER};
+	}
+	mirror_up(w);
+	serves(w);
+	w->body(w);
+	mirror_close(w->m);
+	for (uint32_t i = 0; i < PLACES; i++)
+		place_down(w, i);
+	w->done = true;
+}
+
+static void world_run(uint32_t copies, void (*body)(struct world *w))
+{
+	struct world *w = mem_zalloc(sizeof(*w));
+	*w = (struct world){.sim = sim_new(7), .body = body, .copies = copies};
+	struct sim_node *node = w->node = sim_node_new(w->sim, "a");
+	char path[20];
+	the_world = w;
+	for (uint32_t i = 0; i < PLACES; i++) {
+		disk_path(i, path);
+		sim_disk_new(node, path, DISK_BYTES, 512);
+	}
+	fiber_spawn_big(sim_node_start(node), "test", world_main, w);
+	CHECK(sim_run(w->sim, &w->done, 3600 * NS_PER_S) == SIM_DONE);
+	sim_node_stop(node);
+	sim_free(w->sim);
+	free(w);
+}
+
+#define MIRROR_TEST(copies, name)                                                                            \
+	static void name##_body(struct world *w);                                                            \
+	TEST(name)                                                                                           \
+	{                                                                                                    \
+		world_run(copies, name##_body);                                                              \
+	}                                                                                                    \
+	static void name##_body(struct world *w)
+
+/* ---- small words ------------------------------------------------------------------------------------------------------------ */
+
+static void writes(struct world *w, uint64_t offset_bytes, uint64_t len_bytes, int value)
+{
+	uint8_t *data = aligned_alloc(BLOCK, u64_align_up(len_bytes, BLOCK));
+	memset(data, value, len_bytes);
+	CHECK_OK(mirror_write(w->m, data, offset_bytes, len_bytes, 0));
+	free(data);
+}
+
+static bool all_are(const uint8_t *data, uint64_t len_bytes, int value)
+{
+	for (uint64_t i = 0; i < len_bytes; i++)
+		if (data[i] != (uint8_t)value)
+			return false;
+	return true;
+}
+
+static bool reads_as(struct world *w, uint64_t offset_bytes, uint64_t len_bytes, int value)
+{
+	uint8_t *data = aligned_alloc(BLOCK, u64_align_up(len_bytes, BLOCK));
+	CHECK_OK(mirror_read(w->m, data, offset_bytes, len_bytes));
+	bool same = all_are(data, len_bytes, value);
+	free(data);
+	return same;
+}
+
+static bool snapshot_reads_as(struct world *w, unsigned layer, uint64_t offset_bytes, int value)
+{
+	uint8_t data[BLOCK];
+	struct uuid id = an_id(layer);
+	CHECK_OK(mirror_layer_read(w->m, &id, data, offset_bytes, sizeof(data)));
+	return all_are(data, sizeof(data), value);
+}
+
+static void snapshot(struct world *w, unsigned layer, const char *name)
+{
+	struct uuid id = an_id(layer);
+	CHECK_OK(mirror_snapshot(w->m, &id, name, NULL));
+}
+
+/* For as long as the first place cannot read its layers. */
+static void second_joins(struct world *w)
+{
+	w->places[0].answer[LAYER_READ] = OXE_BUSY; /* OXE_IO would be given up after about a second */
+	CHECK_OK(mirror_copy_add(w->m, &w->places[1].pool_id));
+	fiber_sleep(NS_PER_S);
+	CHECK_EQ(view_count(&w->view, VIEW_JOINING), 1);
+}
+
+/* What the copy itself has; its session ends, and the mirror opens it anew. */
+static bool copy_reads_as(struct world *w, uint32_t index, uint64_t offset_bytes, int value)
+{
+	uint8_t data[BLOCK];
+	struct vol *vol;
+	struct uuid id = an_id(VOLUME_ID);
+	CHECK_OK(vol_open(w->places[index].pool, &id, &vol));
+	CHECK_OK(vol_read(vol, data, offset_bytes, sizeof(data)));
+	vol_close(vol);
+	return all_are(data, sizeof(data), value);
+}
+
+/* Behind the mirror's back. */
+static void copy_changes(struct world *w, uint32_t index, uint64_t offset_bytes, int value)
+{
+	uint8_t data[BLOCK];
+	struct vol *vol;
+	struct uuid id = an_id(VOLUME_ID);
+	memset(data, value, sizeof(data));
+	CHECK_OK(vol_open(w->places[index].pool, &id, &vol));
+	CHECK_OK(vol_write(vol, data, offset_bytes, sizeof(data), 0));
+	vol_close(vol);
+}
+
+static bool list_add(void *ctx, const struct replica_layer *layer)
+{
+	char *text = ctx;
+	size_t used = strlen(text);
+	snprintf(text + used, 200 - used, "%s%s", used ? " " : "", layer->name);
+	return true;
+}
+
+static const char *snapshots(struct world *w)
+{
+	static char text[200];
+	text[0] = 0;
+	mirror_snapshot_walk(w->m, list_add, text);
+	return text;
+}
+
+static void waits_for(struct world *w, bool (*is_so)(struct world *w))
+{
+	uint64_t until_ns = rt_now_ns(rt_current()) + 120 * NS_PER_S;
+	while (!is_so(w) && rt_now_ns(rt_current()) < until_ns)
+		fiber_sleep(10 * NS_PER_MS);
+	CHECK(is_so(w));
+}
+
+static bool all_are_members(struct world *w)
+{
+	return view_count(&w->view, VIEW_MEMBER) == w->view.replica_count && w->view.seal_count == 0;
+}
+
+static bool one_is_out(struct world *w)
+{
+	return view_count(&w->view, VIEW_ABSENT) == 1 && w->view.seal_count == 0;
+}
+
+static void goes_away(struct world *w, uint32_t index)
+{
+	w->places[index].away = true;
+	waits_for(w, one_is_out);
+}
+
+/* Of what it has not flushed only the last `kept` writes have reached it. */
+static void disk_loses_power(struct world *w, uint32_t index, struct sim_frozen *frozen, size_t kept)
+{
+	size_t count = sim_frozen_unflushed(frozen);
+	uint8_t *fates = mem_zalloc(count + 1);
+	char path[20];
+	for (size_t i = 0; i < count; i++)
+		fates[i] = count - i <= kept ? SIM_KEPT : SIM_LOST;
+	disk_path(index, path);
+	sim_disk_fork_power_cut(w->node, path, frozen, fates);
+	free(fates);
+}
+
+/* Everywhere, in the engine's machine, too. So many unflushed writes are kept by the first disk, and by the others. */
+static void power_goes(struct world *w, size_t first_kept, size_t others_kept)
+{
+	struct sim_frozen *frozen[PLACES];
+	char path[20];
+	for (uint32_t i = 0; i < PLACES; i++) {
+		disk_path(i, path);
+		frozen[i] = sim_disk_freeze(sim_disk_find(w->node, path));
+	}
+	mirror_close(w->m);
+	for (uint32_t i = 0; i < PLACES; i++)
+		place_down(w, i);
+	w->power_cuts++;
+	for (uint32_t i = 0; i < PLACES; i++) {
+		disk_loses_power(w, i, frozen[i], i ? others_kept : first_kept);
+		sim_frozen_free(frozen[i]);
+		place_up(w, i);
+	}
+	mirror_up(w);
+}
+
+/* Its machine goes off, and what was written there since is gone: it is what it was before. */
+static void loses_power(struct world *w, uint32_t index, uint64_t offset_bytes, int value)
+{
+	uint8_t data[BLOCK];
+	struct vol *vol;
+	struct uuid id = an_id(VOLUME_ID);
+	w->places[index].lost_power = w->places[index].was_lost = w->places[index].away = true;
+	w->places[index].losses++;
+	memset(data, value, sizeof(data));
+	CHECK_OK(vol_open(w->places[index].pool, &id, &vol));
+	CHECK_OK(vol_write(vol, data, offset_bytes, sizeof(data), 0));
+	vol_close(vol);
+}
+
+static bool nobody_may_lack(struct world *w)
+{
+	struct mirror_status status;
+	mirror_status(w->m, &status);
+	for (uint32_t i = 0; i < status.copy_count; i++)
+		if (status.copies[i].may_lack || status.copies[i].session != MIRROR_OPEN)
+			return false;
+	return status.unsettled_count == 0 && status.serves;
+}
+
+static void comes_back(struct world *w, uint32_t index)
+{
+	w->places[index].away = false;
+	waits_for(w, all_are_members);
+}
+
+/* Which may have more copies than this engine knows, or others. */
+MIRROR_TEST(1, an_engine_that_finds_anothers_view_is_over_and_still_tells_of_its_own_copies)
+{
+	struct mirror_status status;
+	w->view.engine_id = an_id(99);
+	w->view.epoch++;
+	w->view.replicas[w->view.replica_count++] =
+		(struct view_replica){.pool_id = w->places[1].pool_id, .role = VIEW_ABSENT};
+	w->revision++;
+	CHECK_ERR(mirror_copy_add(w->m, &w->places[2].pool_id), OXE_FENCED);
+	mirror_status(w->m, &status);
+	CHECK(status.was_fenced && status.copy_count == 1);
+	fiber_sleep(NS_PER_S);
+}
+
+/* ---- power ------------------------------------------------------------------------------------------------------------------ */
+
+MIRROR_TEST(2, a_new_engine_makes_a_copy_that_lost_power_equal_to_the_one_that_did_not)
+{
+	writes(w, 0, BLOCK, 1);
+	CHECK_OK(mirror_flush(w->m));
+	writes(w, 0, BLOCK, 2);
+	mirror_close(w->m);
+	loses_power(w, 0, 0, 1);
+	w->places[0].away = false;
+	mirror_up(w);
+	serves(w);
+	CHECK(reads_as(w, 0, BLOCK, 2));
+	waits_for(w, nobody_may_lack);
+	CHECK(!w->places[0].lost_power);
+	CHECK(copy_reads_as(w, 0, 0, 2) && copy_reads_as(w, 1, 0, 2));
+}
+
+MIRROR_TEST(2, a_copy_that_lost_power_is_not_gone_on_with_while_the_other_may_come_back)
+{
+	struct mirror_status status;
+	writes(w, 0, BLOCK, 2);
+	mirror_close(w->m);
+	loses_power(w, 0, 0, 1);
+	w->places[0].away = false;
+	w->places[1].away = true;
+	mirror_up(w);
+	CHECK_ERR(mirror_wait(w->m, rt_now_ns(rt_current()) + 60 * NS_PER_S), OXE_TIMEOUT);
+	mirror_status(w->m, &status);
+	CHECK_EQ(status.awaited, 2);
+	CHECK_EQ(view_count(&w->view, VIEW_MEMBER), 2);
+	w->places[1].away = false;
+	serves(w);
+	CHECK(reads_as(w, 0, BLOCK, 2));
+}
+
+MIRROR_TEST(2, copies_that_all_lost_power_are_made_equal_and_serve)
+{
+	writes(w, 0, BLOCK, 1);
+	CHECK_OK(mirror_flush(w->m));
+	writes(w, BLOCK, BLOCK, 2);
+	mirror_close(w->m);
+	loses_power(w, 0, BLOCK, 0);
+	loses_power(w, 1, BLOCK, 3);
+	w->places[0].away = w->places[1].away = false;
+	mirror_up(w);
+	serves(w);
+	CHECK(reads_as(w, 0, BLOCK, 1));
+	waits_for(w, nobody_may_lack);
+	CHECK(copy_reads_as(w, 0, BLOCK, 0) == copy_reads_as(w, 1, BLOCK, 0));
+}
+
+MIRROR_TEST(2, a_copy_that_lost_power_is_put_out_like_any_when_the_other_has_everything)
+{
+	writes(w, 0, BLOCK, 2);
+	loses_power(w, 0, 0, 1);
+	waits_for(w, one_is_out);
+	CHECK(reads_as(w, 0, BLOCK, 2));
+	comes_back(w, 0);
+	waits_for(w, nobody_may_lack);
+	CHECK(copy_reads_as(w, 0, 0, 2));
+}
+
+static void write_alone(void *arg)
+{
+	struct world *w = arg;
+	writes(w, 0, BLOCK, 2);
+	w->alone++;
+}
+
+static void flush_alone(void *arg)
+{
+	struct world *w = arg;
+	CHECK_OK(mirror_flush(w->m));
+	CHECK(copy_reads_as(w, 0, 0, 2));
+	w->alone++;
+}
+
+static bool one_alone_is_done(struct world *w)
+{
+	return w->alone == 1;
+}
+
+MIRROR_TEST(2, a_flush_is_not_answered_before_what_a_copy_lost_has_been_given_back_to_it)
+{
+	writes(w, 0, BLOCK, 2);
+	loses_power(w, 0, 0, 1);
+	fiber_spawn_big(rt_current(), "flush", flush_alone, w);
+	fiber_sleep(100 * NS_PER_MS);
+	w->places[0].away = false;
+	waits_for(w, one_alone_is_done);
+}
+
+MIRROR_TEST(2, those_that_stay_are_flushed_before_a_copy_is_put_out)
+{
+	writes(w, 0, BLOCK, 2);
+	uint64_t flushes = w->places[0].calls[FLUSH];
+	w->places[1].away = true;
+	waits_for(w, one_is_out);
+	CHECK(w->flushes_at_swap > flushes);
+}
+
+MIRROR_TEST(2, nobody_is_put_out_when_the_one_that_was_to_stay_is_lost_before_it_is_flushed)
+{
+	writes(w, 0, BLOCK, 1);
+	w->places[0].is_stuck = true;
+	fiber_spawn_big(rt_current(), "write", write_alone, w);
+	fiber_sleep(10 * NS_PER_MS);
+	w->places[1].away = true;
+	fiber_sleep(3 * NS_PER_S); /* longer than its grace: it is to go when the write has ended */
+	w->places[0].away = true;
+	fiber_sleep(5 * NS_PER_S);
+	CHECK_EQ(view_count(&w->view, VIEW_MEMBER), 2);
+	w->places[0].is_stuck = w->places[0].away = w->places[1].away = false;
+	waits_for(w, one_alone_is_done);
+	CHECK(reads_as(w, 0, BLOCK, 2));
+}
+
+MIRROR_TEST(2, what_differed_is_written_also_where_it_is_right_already)
+{
+	writes(w, 0, BLOCK, 2);
+	mirror_close(w->m);
+	loses_power(w, 0, 0, 1);
+	w->places[0].away = false;
+	uint64_t written = w->places[1].calls[WRITE];
+	mirror_up(w);
+	serves(w);
+	waits_for(w, nobody_may_lack);
+	CHECK_EQ(w->places[1].calls[WRITE], written + 1);
+	CHECK(copy_reads_as(w, 0, 0, 2) && copy_reads_as(w, 1, 0, 2));
+}
+
+static void read_alone(void *arg)
+{
+	struct world *w = arg;
+	CHECK(reads_as(w, 2 * MiB, BLOCK, 0));
+	w->alone++;
+}
+
+MIRROR_TEST(2, a_read_is_not_answered_when_one_member_has_not_been_heard_for_a_lease)
+{
+	writes(w, 0, BLOCK, 2);
+	loses_power(w, 1, 0, 1);
+	w->places[0].away = true;
+	fiber_sleep(NS_PER_S);
+	w->places[1].away = false; /* it answers, and may lack something: the other is waited for */
+	fiber_sleep(4 * NS_PER_S);
+	fiber_spawn_big(rt_current(), "read", read_alone, w);
+	fiber_sleep(4 * NS_PER_S);
+	CHECK_EQ(w->alone, 0);
+	w->places[0].away = false;
+	waits_for(w, one_alone_is_done);
+}
+
+MIRROR_TEST(2, what_was_written_through_is_there_after_power_was_lost_everywhere)
+{
+	uint8_t data[BLOCK];
+	writes(w, 0, BLOCK, 1);
+	memset(data, 2, sizeof(data));
+	CHECK_OK(mirror_write(w->m, data, 0, BLOCK, VOL_FUA));
+	power_goes(w, 0, 0);
+	CHECK(reads_as(w, 0, BLOCK, 2));
+}
+
+/* A disk may keep a younger write and lose an older one. */
+MIRROR_TEST(2, what_was_written_is_flushed_before_a_copy_forgets_that_it_may_lack_it)
+{
+	char path[20];
+	writes(w, 0, BLOCK, 1);
+	CHECK_OK(mirror_flush(w->m));
+	writes(w, 0, BLOCK, 2);
+	disk_path(0, path);
+	sim_disk_faults(sim_disk_find(w->node, path))->flush_ns = NS_PER_S;
+	uint64_t noted = w->places[0].calls[INTENTS];
+	while (w->places[0].calls[INTENTS] == noted)
+		fiber_sleep(10 * NS_PER_MS);
+	fiber_sleep(100 * NS_PER_MS); /* the note is written, and its flush under way */
+	power_goes(w, 1, SIZE_MAX);
+	waits_for(w, nobody_may_lack);
+	CHECK(copy_reads_as(w, 0, 0, 2) && copy_reads_as(w, 1, 0, 2));
+}
+
+static void write_alone_into_both(void *arg)
+{
+	struct world *w = arg;
+	writes(w, 0, BLOCK, 2);
+	CHECK(copy_reads_as(w, 0, 0, 2) && copy_reads_as(w, 1, 0, 2));
+	w->alone++;
+}
+
+/* It did it, and was off before the other one did: should that one be lost next, nobody would have it. */
+MIRROR_TEST(2, a_copy_whose_machine_was_off_before_a_write_was_answered_has_it_when_it_is)
+{
+	writes(w, 0, BLOCK, 1);
+	w->places[1].is_stuck = true;
+	fiber_spawn_big(rt_current(), "write", write_alone_into_both, w);
+	fiber_sleep(10 * NS_PER_MS);
+	CHECK(copy_reads_as(w, 0, 0, 2));
+	loses_power(w, 0, 0, 1);
+	fiber_sleep(NS_PER_S);
+	w->places[0].away = false;
+	fiber_sleep(NS_PER_S);
+	w->places[1].is_stuck = false;
+	waits_for(w, one_alone_is_done);
+}
+
+static void process_stops(void *arg)
+{
+	sim_node_pause(((struct world *)arg)->node);
+}
+
+static void process_goes_on(void *arg)
+{
+	sim_node_resume(((struct world *)arg)->node);
+}
+
+MIRROR_TEST(2, a_process_that_was_stopped_answers_no_read_by_the_lease_it_had_before)
+{
+	writes(w, 0, BLOCK, 2);
+	uint64_t now_ns = sim_now_ns(w->sim);
+	sim_at(w->sim, now_ns + 100 * NS_PER_MS, process_stops, w);
+	sim_at(w->sim, now_ns + 5 * NS_PER_S, process_goes_on, w);
+	w->reads_have_a_lease = true;
+	while (sim_now_ns(w->sim) < now_ns + 6 * NS_PER_S)
+		CHECK(reads_as(w, 0, BLOCK, 2));
+}
+
+/* ---- one engine after another ----------------------------------------------------------------------------------------------- */
+
+/* It has both copies to itself. Returned is the one before. */
+static struct mirror *next_engine_begins(struct world *w)
+{
+	struct mirror *before = w->m;
+	writes(w, 0, BLOCK, 1);
+	for (uint32_t i = 0; i < 2; i++)
+		w->places[i].only = w->places[i].replica;
+	mirror_up(w);
+	return before;
+}
+
+/* From now on each has one copy to itself, and the one before reads in the first for as long as its lease lasts. */
+static void next_engine_takes_writes(struct world *w, struct mirror *before)
+{
+	uint8_t data[BLOCK];
+	w->places[1].only = w->places[1].replica;
+	serves(w);
+	writes(w, 0, BLOCK, 2);
+	CHECK_ERR(mirror_read(before, data, 0, BLOCK), OXE_FENCED);
+	mirror_close(before);
+}
+
+MIRROR_TEST(2, an_engine_that_is_cut_off_reads_nothing_any_more_when_the_next_one_takes_writes)
+{
+	struct mirror *before = next_engine_begins(w);
+	fiber_sleep(3 * NS_PER_S); /* longer than its grace: the first is to go */
+	next_engine_takes_writes(w, before);
+}
+
+/* It waits for a lost copy for less long than a lease lasts, and for the lease all the same. */
+MIRROR_TEST(2, an_engine_without_patience_takes_no_writes_while_the_one_before_may_read)
+{
+	w->grace_ns = 100 * NS_PER_MS;
+	struct mirror *before = next_engine_begins(w);
+	while (w->places[1].replica == w->places[1].only)
+		fiber_sleep(NS_PER_MS);
+	next_engine_takes_writes(w, before);
+}
+
+/* Should the view still have it as a member, the next engine may go on with it alone. */
+MIRROR_TEST(2, a_write_that_a_copy_missed_is_not_answered_while_nobody_knows_whether_the_view_says_so)
+{
+	writes(w, 0, BLOCK, 1);
+	w->swaps_are_in_doubt = true;
+	w->places[1].away = true;
+	fiber_spawn_big(rt_current(), "write", write_alone, w);
+	fiber_sleep(10 * NS_PER_S);
+	CHECK_EQ(w->alone, 0);
+	w->swaps_are_in_doubt = false;
+	waits_for(w, one_alone_is_done);
+	CHECK_EQ(view_count(&w->view, VIEW_MEMBER), 1);
+}
+
+static void write_cut_short(void *arg)
+{
+	struct world *w = arg;
+	uint8_t data[BLOCK];
+	memset(data, 2, sizeof(data));
+	CHECK_ERR(mirror_write(w->m, data, 0, sizeof(data), 0), OXE_SHUTDOWN);
+}
+
+MIRROR_TEST(2, a_write_that_took_long_and_reached_one_copy_is_made_the_same_in_both_by_the_next_engine)
+{
+	writes(w, 0, BLOCK, 1);
+	w->places[1].is_stuck = true;
+	fiber_spawn_big(rt_current(), "write", write_cut_short, w);
+	fiber_sleep(10 * NS_PER_S); /* by then nobody would have noted it, were it not under way */
+	w->places[1].away = true;
+	mirror_close(w->m);
+	w->places[1].is_stuck = w->places[1].away = false;
+	mirror_up(w);
+	waits_for(w, nobody_may_lack);
+	CHECK(copy_reads_as(w, 0, 0, 2) == copy_reads_as(w, 1, 0, 2));
+}
+
+/* Only that copy knows where the engine before was writing. */
+MIRROR_TEST(2, what_an_engine_wrote_last_in_a_copy_that_was_away_ever_since_is_undone_when_it_returns)
+{
+	writes(w, 0, BLOCK, 1);
+	mirror_close(w->m);
+	copy_changes(w, 1, 0, 3);
+	w->places[1].away = true;
+	mirror_up(w);
+	waits_for(w, one_is_out);
+	comes_back(w, 1);
+	CHECK(copy_reads_as(w, 0, 0, 1) && copy_reads_as(w, 1, 0, 1));
+}
+
+MIRROR_TEST(2, a_copy_that_may_or_may_not_have_a_write_is_asked_until_it_has_it)
+{
+	w->places[1].answer[WRITE] = OXE_INDOUBT;
+	fiber_spawn_big(rt_current(), "write", write_alone, w);
+	fiber_sleep(NS_PER_S);
+	w->places[1].answer[WRITE] = 0;
+	waits_for(w, one_alone_is_done);
+	CHECK(copy_reads_as(w, 0, 0, 2) && copy_reads_as(w, 1, 0, 2));
+}
+
+/* ---- nobody there ----------------------------------------------------------------------------------------------------------- */
+
+static uint64_t asked_in(struct world *w, uint64_t pause_ns)
+{
+	uint64_t before = w->places[0].calls[PING];
+	fiber_sleep(pause_ns);
+	return w->places[0].calls[PING] - before;
+}
+
+MIRROR_TEST(2, a_volume_that_nobody_uses_asks_its_copies_seldom_and_is_read_at_once_all_the_same)
+{
+	writes(w, 0, BLOCK, 2);
+	CHECK(asked_in(w, 4 * NS_PER_S) >= 7);
+	fiber_sleep(10 * NS_PER_S);
+	CHECK(asked_in(w, 80 * NS_PER_S) <= 11);
+	w->reads_have_a_lease = true;
+	uint64_t now_ns = rt_now_ns(rt_current());
+	CHECK(reads_as(w, 0, BLOCK, 2));
+	CHECK(rt_now_ns(rt_current()) - now_ns < 10 * NS_PER_MS);
+	CHECK(asked_in(w, 4 * NS_PER_S) >= 7);
+}
+
+MIRROR_TEST(2, a_copy_whose_way_says_that_it_is_lost_is_opened_anew_though_nobody_uses_the_volume)
+{
+	fiber_sleep(20 * NS_PER_S);
+	struct place *p = &w->places[1];
+	uint64_t opened = p->calls[OPEN];
+	p->answer[PING] = OXE_CLOSED;
+	replica_tell_lost(p->replica);
+	fiber_sleep(100 * NS_PER_MS);
+	p->answer[PING] = 0;
+	p->away = false;
+	fiber_sleep(NS_PER_S);
+	CHECK(p->calls[OPEN] > opened);
+	CHECK(w->view.replicas[1].role == VIEW_MEMBER);
+}
+
+MIRROR_TEST(2, whoever_keeps_a_volume_is_told_when_a_copy_goes_and_comes_and_not_for_nothing)
+{
+	fiber_sleep(NS_PER_S);
+	unsigned told = w->told;
+	CHECK(told > 0);
+	writes(w, 0, BLOCK, 2);
+	fiber_sleep(600 * NS_PER_S);
+	CHECK_EQ(w->told, told);
+	w->places[1].away = true;
+	replica_tell_lost(w->places[1].replica);
+	fiber_sleep(10 * NS_PER_S);
+	CHECK(w->told > told);
+	told = w->told;
+	w->places[1].away = false;
+	fiber_sleep(10 * NS_PER_S);
+	CHECK(w->told > told);
+}
+
+/* ---- intents ------------------------------------------------------------------------------------------------------------------- */
+
+/* Else the next engine would not know that it may differ there. */
+MIRROR_TEST(3, an_intent_that_a_lost_copy_has_not_noted_is_still_noted_in_the_others_when_it_is_put_out)
+{
+	uint64_t offset_bytes = VOLUME_BYTES / 2;
+	uint32_t region = (uint32_t)(offset_bytes >> replica_region_shift(VOLUME_BYTES));
+	writes(w, 0, BLOCK, 1);
+	w->places[2].away = true;
+	writes(w, offset_bytes, BLOCK, 2);
+	CHECK(w->view.replicas[2].role == VIEW_ABSENT);
+	CHECK(regions_has(&w->places[0].noted, region) && regions_has(&w->places[1].noted, region));
+}
+
+/* ---- late copies --------------------------------------------------------------------------------------------------------------- */
+
+#define ALWAYS_NS (3600 * NS_PER_S)
+
+static uint64_t again_ns(struct world *w)
+{
+	uint64_t begin_ns = rt_now_ns(rt_current());
+	mirror_again(w);
+	return rt_now_ns(rt_current()) - begin_ns;
+}
+
+static void second_is_back_later(void *arg)
+{
+	struct world *w = arg;
+	fiber_sleep(500 * NS_PER_MS);
+	w->places[1].away = false;
+}
+
+MIRROR_TEST(2, copies_that_were_all_away_come_back_one_after_the_other_and_none_is_put_out)
+{
+	w->places[0].away = w->places[1].away = true;
+	fiber_sleep(60 * NS_PER_S);
+	uint64_t epoch = w->view.epoch;
+	w->places[0].away = false;
+	fiber_spawn(rt_current(), "later", second_is_back_later, w);
+	writes(w, 0, BLOCK, 7);
+	CHECK_EQ(w->view.epoch, epoch);
+	CHECK(copy_reads_as(w, 1, 0, 7));
+}
+
+MIRROR_TEST(2, a_copy_that_is_late_while_its_node_answers_about_others_is_waited_for)
+{
+	w->places[1].open_ns = 5 * NS_PER_S;
+	w->places[1].heard_ns = ALWAYS_NS;
+	uint64_t epoch = w->view.epoch;
+	CHECK(again_ns(w) < 6 * NS_PER_S);
+	CHECK_EQ(w->view.epoch, epoch + 1); /* it was never put out */
+	CHECK(w->view.replicas[1].role == VIEW_MEMBER);
+}
+
+MIRROR_TEST(2, a_copy_that_is_late_is_put_out_when_its_node_answers_about_nobody)
+{
+	w->places[1].open_ns = 5 * NS_PER_S;
+	w->places[1].heard_ns = 1;
+	CHECK(again_ns(w) < 3 * NS_PER_S);
+}
+
+MIRROR_TEST(2, a_copy_that_says_no_is_put_out_in_time_whomever_else_its_node_answers_about)
+{
+	w->places[1].heard_ns = ALWAYS_NS;
+	w->places[1].away = true;
+	CHECK(again_ns(w) < 3 * NS_PER_S);
+}
+
+MIRROR_TEST(2, a_copy_that_never_answers_is_not_waited_for_for_ever)
+{
+	w->places[1].open_ns = 100 * NS_PER_S;
+	w->places[1].heard_ns = ALWAYS_NS;
+	uint64_t waited_ns = again_ns(w);
+	CHECK(waited_ns > 20 * NS_PER_S && waited_ns < 25 * NS_PER_S);
+}
+
+MIRROR_TEST(2, a_copy_whose_node_answers_about_others_is_asked_once_a_minute_while_nobody_uses_its_volume)
+{
+	w->places[0].heard_ns = ALWAYS_NS;
+	all_are_far = true;
+	again_ns(w);
+	all_are_far = false;
+	fiber_sleep(10 * NS_PER_S);
+	uint64_t asked = asked_in(w, 640 * NS_PER_S);
+	CHECK(asked >= 9 && asked <= 11);
+}
+
+/* ---- salvage ---------------------------------------------------------------------------------------------------------------- */
+
+#define MIB_AT (2 * MiB)
+
+static void back_in_a_second(void *arg)
+{
+	struct world *w = arg;
+	fiber_sleep(NS_PER_S);
+	w->places[1].away = false;
+	w->alone++;
+}
+
+static void write_far_alone(void *arg)
+{
+	struct world *w = arg;
+	writes(w, MIB_AT, BLOCK, 5);
+	w->alone++;
+}
+
+/* The same layer in each copy, whatever is in it. */
+static void seals_there(struct world *w, uint32_t index)
+{
+	struct uuid volume_id = an_id(VOLUME_ID), layer_id = an_id(LAYER + 9);
+	uint64_t pause_ns;
+	CHECK_OK(snapshot_create(w->places[index].pool, &volume_id, &layer_id, "both", &pause_ns));
+}
+
+static int salvage(struct world *w, uint32_t index)
+{
+	return mirror_salvage(w->m, &w->places[index].pool_id);
+}
+
+/* The first lost power, and has 1 where 2 was acknowledged; the second, which has it, is gone. */
+static void the_sure_one_is_gone(struct world *w)
+{
+	writes(w, 0, BLOCK, 1);
+	CHECK_OK(mirror_flush(w->m));
+	writes(w, 0, BLOCK, 2);
+	mirror_close(w->m);
+	loses_power(w, 0, 0, 1);
+	w->places[0].away = false;
+	w->places[1].away = true;
+	mirror_up(w);
+}
+
+MIRROR_TEST(2, a_copy_that_lost_power_serves_alone_when_a_person_says_salvage)
+{
+	the_sure_one_is_gone(w);
+	CHECK_ERR(mirror_wait(w->m, rt_now_ns(rt_current()) + 30 * NS_PER_S), OXE_TIMEOUT);
+	CHECK_OK(salvage(w, 0));
+	serves(w);
+	CHECK(reads_as(w, 0, BLOCK, 1));
+	CHECK_EQ(view_count(&w->view, VIEW_MEMBER), 1);
+	CHECK_OK(mirror_flush(w->m));
+	CHECK(!w->places[0].lost_power);
+	uint64_t revision = w->revision;
+	CHECK_OK(salvage(w, 0));
+	CHECK_EQ(w->revision, revision);
+}
+
+/* What it sealed since, and under which ids, is believed of nothing: every difference is found, also where nobody wrote again. */
+MIRROR_TEST(2, who_returns_after_a_salvage_becomes_what_was_salvaged)
+{
+	the_sure_one_is_gone(w);
+	CHECK_OK(salvage(w, 0));
+	serves(w);
+	writes(w, MIB_AT, BLOCK, 7);
+	comes_back(w, 1);
+	CHECK(reads_as(w, 0, BLOCK, 1) && reads_as(w, MIB_AT, BLOCK, 7));
+	CHECK(copy_reads_as(w, 1, 0, 1) && copy_reads_as(w, 1, MIB_AT, 7));
+}
+
+/* Both sealed it when they differed already, and neither wrote there since: only the doubt says that they have to be compared. */
+MIRROR_TEST(2, after_a_salvage_a_layer_that_both_copies_have_proves_nothing)
+{
+	writes(w, 0, BLOCK, 2);
+	mirror_close(w->m);
+	loses_power(w, 0, 0, 1);
+	seals_there(w, 0);
+	seals_there(w, 1);
+	w->places[0].away = false;
+	w->places[1].away = true;
+	mirror_up(w);
+	CHECK_OK(salvage(w, 0));
+	serves(w);
+	comes_back(w, 1);
+	CHECK(copy_reads_as(w, 0, 0, 1) && copy_reads_as(w, 1, 0, 1));
+}
+
+MIRROR_TEST(2, salvage_is_refused_when_a_member_that_answers_has_everything)
+{
+	CHECK_ERR(salvage(w, 0), OXE_EXISTS);
+	goes_away(w, 1);
+	CHECK_OK(salvage(w, 0)); /* it is the only one already */
+	CHECK_ERR(salvage(w, 1), OXE_EXISTS);
+	CHECK_ERR(salvage(w, 2), OXE_NOENT);
+	w->places[0].away = true;
+	fiber_sleep(NS_PER_S);
+	CHECK_ERR(salvage(w, 0), OXE_NOTREADY);
+}
+
+MIRROR_TEST(2, salvage_is_refused_for_a_copy_that_does_not_answer)
+{
+	w->places[0].away = w->places[1].away = true;
+	fiber_sleep(NS_PER_S);
+	CHECK_ERR(salvage(w, 0), OXE_NOTREADY);
+	CHECK_EQ(view_count(&w->view, VIEW_MEMBER), 2);
+}
+
+MIRROR_TEST(2, salvage_does_not_go_on_with_what_is_left_when_the_other_is_back_within_its_grace)
+{
+	the_sure_one_is_gone(w);
+	fiber_spawn_big(rt_current(), "back", back_in_a_second, w);
+	CHECK_ERR(salvage(w, 0), OXE_EXISTS);
+	serves(w);
+	CHECK(reads_as(w, 0, BLOCK, 2));
+	waits_for(w, one_alone_is_done);
+}
+
+MIRROR_TEST(2, an_absent_copy_serves_alone_when_all_members_are_gone_and_a_person_says_salvage)
+{
+	writes(w, 0, BLOCK, 1);
+	snapshot(w, LAYER, "old");
+	goes_away(w, 1);
+	writes(w, 0, BLOCK, 2);
+	snapshot(w, LAYER + 1, "new");
+	w->places[0].away = true;
+	fiber_spawn_big(rt_current(), "write", write_far_alone, w);
+	fiber_sleep(4 * NS_PER_S);
+	w->places[1].away = false;
+	fiber_sleep(4 * NS_PER_S);
+	CHECK_EQ(w->alone, 0);
+	CHECK_OK(salvage(w, 1));
+	serves(w);
+	CHECK(reads_as(w, 0, BLOCK, 1));
+	CHECK_STR(snapshots(w), "old");
+	waits_for(w, one_alone_is_done); /* and what was asked before is asked of it */
+	CHECK(copy_reads_as(w, 1, MIB_AT, 5));
+	comes_back(w, 0);
+	CHECK(copy_reads_as(w, 0, 0, 1) && copy_reads_as(w, 0, MIB_AT, 5));
+	CHECK_STR(snapshots(w), "old");
+}
+
+MIRROR_TEST(2, an_empty_copy_is_not_salvaged)
+{
+	struct volume_spec volume = {
+		.id = an_id(VOLUME_ID), .name = "v", .size_bytes = VOLUME_BYTES, .lba_bytes = 512};
+	writes(w, 0, BLOCK, 1);
+	mirror_close(w->m);
+	CHECK_OK(volume_create(w->places[2].pool, &volume));
+	w->view.replicas[w->view.replica_count++] =
+		(struct view_replica){.pool_id = w->places[2].pool_id, .role = VIEW_ABSENT};
+	w->places[0].away = w->places[1].away = true;
+	mirror_up(w);
+	CHECK_ERR(salvage(w, 2), OXE_NOENT);
+	CHECK_EQ(view_count(&w->view, VIEW_MEMBER), 2);
+	w->places[0].away = w->places[1].away = false;
+	serves(w);
+}
+
+MIRROR_TEST(1, a_joining_copy_without_its_chain_is_not_salvaged)
+{
+	writes(w, 0, CHUNK, 1);
+	w->places[1].answer[FILL] = OXE_CLOSED;
+	CHECK_OK(mirror_copy_add(w->m, &w->places[1].pool_id));
+	fiber_sleep(200 * NS_PER_MS);
+	w->places[0].away = true;
+	w->places[1].answer[FILL] = 0;
+	w->places[1].away = false;
+	fiber_sleep(4 * NS_PER_S);
+	CHECK_ERR(salvage(w, 1), OXE_BUSY);
+	CHECK_EQ(view_count(&w->view, VIEW_MEMBER), 1);
+	comes_back(w, 0);
+	CHECK(reads_as(w, 0, CHUNK, 1));
+}
+
+/* What a copy's own snapshot has. */
+static bool snapshot_is(struct world *w, uint32_t index, unsigned layer, int value)
+{
+	uint8_t data[BLOCK];
+	struct vol *vol;
+	struct uuid id = an_id(layer);
+	CHECK_OK(vol_open(w->places[index].pool, &id, &vol));
+	CHECK_OK(vol_read(vol, data, 0, sizeof(data)));
+	vol_close(vol);
+	return all_are(data, sizeof(data), value);
+}
+
+static void lose_power_and_be_back(void *arg)
+{
+	struct world *w = arg;
+	w->places[1].answer[SEAL] = 0;
+	loses_power(w, 1, 0, 1);
+	w->places[1].away = false;
+}
+
+static void second_is_back_without_its_last_write(void *arg)
+{
+	struct world *w = arg;
+	fiber_spawn_big(sim_node_rt(w->node), "back", lose_power_and_be_back, w);
+}
+
+/* ---- layers ----------------------------------------------------------------------------------------------------------------- */
+
+/* It had everything when the snapshot was asked for, and has not when it is back. */
+MIRROR_TEST(2, a_snapshot_is_the_same_in_a_copy_whose_machine_was_off_while_it_was_taken)
+{
+	writes(w, 0, BLOCK, 1);
+	CHECK_OK(mirror_flush(w->m));
+	writes(w, 0, BLOCK, 2);
+	w->places[1].answer[SEAL] = OXE_CLOSED;
+	sim_at(w->sim, sim_now_ns(w->sim) + 500 * NS_PER_MS, second_is_back_without_its_last_write, w);
+	snapshot(w, LAYER, "s");
+	waits_for(w, all_are_members);
+	CHECK(snapshot_is(w, 0, LAYER, 2) && snapshot_is(w, 1, LAYER, 2));
+	CHECK(copy_reads_as(w, 0, 0, 2) && copy_reads_as(w, 1, 0, 2));
+}
+
+MIRROR_TEST(2, a_copy_that_does_not_say_which_layers_it_has_costs_no_snapshot)
+{
+	snapshot(w, LAYER, "s");
+	mirror_close(w->m);
+	w->places[1].answer[LAYERS] = OXE_CLOSED;
+	mirror_up(w);
+	fiber_sleep(NS_PER_S);
+	w->places[1].answer[LAYERS] = 0;
+	w->places[1].away = false;
+	serves(w);
+	CHECK_STR(snapshots(w), "s");
+}
+
+/* ---- media ------------------------------------------------------------------------------------------------------------------ */
+
+MIRROR_TEST(2, a_joining_copy_that_cannot_read_what_it_had_is_filled_all_the_same)
+{
+	writes(w, 0, CHUNK, 1);
+	goes_away(w, 1);
+	writes(w, 0, CHUNK, 2);
+	w->places[1].answer[SUMS] = OXE_IO;
+	comes_back(w, 1);
+	w->places[1].answer[SUMS] = 0;
+	CHECK(copy_reads_as(w, 1, 0, 2));
+}
+
+MIRROR_TEST(2, a_read_is_answered_when_each_block_of_it_can_be_read_in_some_member)
+{
+	writes(w, 0, CHUNK, 1);
+	w->places[0].bad_end = BLOCK;
+	w->places[1].bad_end = 3 * BLOCK;
+	CHECK(reads_as(w, 0, CHUNK, 1));
+}
+
+MIRROR_TEST(3, a_joining_copy_gets_from_another_member_what_one_cannot_read)
+{
+	writes(w, 0, CHUNK, 1);
+	goes_away(w, 2);
+	writes(w, 0, CHUNK, 2);
+	w->places[0].answer[SUMS] = w->places[0].answer[LAYER_READ] = OXE_IO;
+	comes_back(w, 2);
+	w->places[0].answer[SUMS] = w->places[0].answer[LAYER_READ] = 0;
+	CHECK(copy_reads_as(w, 2, 0, 2));
+}
+
+/* ---- snapshots -------------------------------------------------------------------------------------------------------------- */
+
+MIRROR_TEST(3, snapshots_are_listed_oldest_first_without_the_system_s_and_after_a_start_as_before)
+{
+	struct uuid id = an_id(LAYER);
+	snapshot(w, LAYER, "one");
+	goes_away(w, 2);
+	snapshot(w, LAYER + 1, "two");
+	comes_back(w, 2);
+	snapshot(w, LAYER + 2, "three");
+	CHECK_STR(snapshots(w), "one two three");
+	mirror_again(w);
+	CHECK_STR(snapshots(w), "one two three");
+	CHECK_OK(mirror_layer_delete(w->m, &id));
+	CHECK_STR(snapshots(w), "two three");
+	mirror_again(w);
+	CHECK_STR(snapshots(w), "two three");
+}
+
+MIRROR_TEST(3, a_snapshot_is_as_old_in_a_copy_that_was_away_when_it_was_taken)
+{
+	struct snapshot_info s[3];
+	struct uuid id = an_id(LAYER);
+	goes_away(w, 2);
+	snapshot(w, LAYER, "s");
+	fiber_sleep(5 * NS_PER_S);
+	comes_back(w, 2);
+	for (unsigned i = 0; i < 3; i++)
+		CHECK_OK(layer_get_any(w->places[i].pool, &id, &s[i]));
+	CHECK_EQ(s[0].created_wall_ns, s[1].created_wall_ns);
+	CHECK_EQ(s[0].created_wall_ns, s[2].created_wall_ns);
+}
+
+MIRROR_TEST(2, a_snapshot_that_one_member_cannot_read_is_read_from_another)
+{
+	uint8_t data[BLOCK];
+	struct uuid id = an_id(LAYER), nobody_s = an_id(LAYER + 9);
+	writes(w, 0, CHUNK, 1);
+	snapshot(w, LAYER, "s");
+	writes(w, 0, CHUNK, 2);
+	w->places[0].answer[LAYER_READ] = OXE_IO;
+	CHECK(snapshot_reads_as(w, LAYER, 0, 1));
+	CHECK_EQ(w->places[1].calls[LAYER_READ], 1);
+	w->places[1].answer[LAYER_READ] = OXE_IO;
+	CHECK_ERR(mirror_layer_read(w->m, &id, data, 0, BLOCK), OXE_IO);
+	memset(w->places[0].answer, 0, sizeof(w->places[0].answer));
+	CHECK_ERR(mirror_layer_read(w->m, &nobody_s, data, 0, BLOCK), OXE_NOENT);
+	CHECK_ERR(mirror_layer_read(w->m, &id, data, VOLUME_BYTES, BLOCK), OXE_RANGE);
+}
+
+static void snapshot_alone(void *arg)
+{
+	struct world *w = arg;
+	snapshot(w, LAYER, "s");
+	w->alone++;
+}
+
+static bool both_alone_are_done(struct world *w)
+{
+	return w->alone == 2;
+}
+
+static bool layer_reads_as(struct world *w, uint32_t index, unsigned layer, int value)
+{
+	uint8_t data[BLOCK];
+	struct vol *vol;
+	struct uuid id = an_id(layer);
+	CHECK_OK(vol_open(w->places[index].pool, &id, &vol));
+	CHECK_OK(vol_read(vol, data, 0, sizeof(data)));
+	vol_close(vol);
+	return all_are(data, sizeof(data), value);
+}
+
+MIRROR_TEST(3, a_snapshot_that_a_lost_copy_has_not_made_is_made_there_before_anything_more_is_written)
+{
+	w->swap_ns = 20 * NS_PER_MS;
+	writes(w, 0, BLOCK, 1);
+	w->places[1].answer[SEAL] = OXE_CLOSED;
+	fiber_spawn(rt_current(), "snapshot", snapshot_alone, w);
+	fiber_sleep(100 * NS_PER_MS);
+	fiber_spawn(rt_current(), "write", write_alone, w);
+	fiber_sleep(100 * NS_PER_MS);
+	w->places[2].away =
+		true; /* for good: it is put out, and the view changed before the snapshot is gone on with */
+	fiber_sleep(NS_PER_S);
+	w->places[1].answer[SEAL] = 0;
+	w->places[1].away = false;
+	waits_for(w, both_alone_are_done);
+	CHECK(layer_reads_as(w, 0, LAYER, 1));
+	CHECK(layer_reads_as(w, 1, LAYER, 1));
+	CHECK(reads_as(w, 0, BLOCK, 2));
+}
+
+/* Its engine died before the other had made it, and whoever wanted it asks again. */
+MIRROR_TEST(2, a_snapshot_that_one_copy_alone_has_at_a_start_is_made_anew_when_it_is_asked_for_again)
+{
+	writes(w, 0, BLOCK, 1);
+	mirror_close(w->m);
+	seals_there(w, 1);
+	mirror_up(w);
+	writes(w, 0, BLOCK, 2);
+	snapshot(w, LAYER + 9, "both");
+	CHECK(layer_reads_as(w, 0, LAYER + 9, 2) && layer_reads_as(w, 1, LAYER + 9, 2));
+}
+
+static void write_refused(void *arg)
+{
+	struct world *w = arg;
+	uint8_t data[BLOCK];
+	memset(data, 2, sizeof(data));
+	CHECK_ERR(mirror_write(w->m, data, 0, sizeof(data), 0), OXE_NOSPC);
+	w->alone++;
+}
+
+MIRROR_TEST(2, a_snapshot_waits_until_what_a_full_pool_refused_is_settled)
+{
+	writes(w, 0, BLOCK, 1);
+	w->places[1].answer[WRITE] = OXE_NOSPC;
+	fiber_spawn_big(rt_current(), "write", write_refused, w);
+	fiber_yield();
+	snapshot(w, LAYER, "s");
+	CHECK_EQ(w->alone, 1);
+	CHECK(layer_reads_as(w, 0, LAYER, 1) && layer_reads_as(w, 1, LAYER, 1));
+}
+
+MIRROR_TEST(2, what_changed_since_a_snapshot_is_told_of_the_volume_and_of_a_later_one)
+{
+	struct vol_extent extents[4];
+	struct uuid first = an_id(LAYER), second = an_id(LAYER + 1);
+	size_t count = 0;
+	snapshot(w, LAYER, "one");
+	writes(w, CHUNK, CHUNK, 1);
+	snapshot(w, LAYER + 1, "two");
+	CHECK_OK(mirror_extents(w->m, NULL, &second, 0, 4 * CHUNK, extents, 4, &count));
+	CHECK_EQ(count, 3);
+	for (size_t i = 0; i < count; i++)
+		CHECK(!(extents[i].flags & VOL_EXTENT_CHANGED));
+	CHECK_OK(mirror_extents(w->m, &second, &first, 0, 4 * CHUNK, extents, 4, &count));
+	CHECK_EQ(count, 3);
+	CHECK_EQ(extents[1].offset_bytes, CHUNK);
+	CHECK_EQ(extents[1].len_bytes, CHUNK);
+	CHECK(extents[1].flags & VOL_EXTENT_CHANGED);
+	CHECK_ERR(mirror_extents(w->m, NULL, NULL, VOLUME_BYTES, BLOCK, extents, 4, &count), OXE_RANGE);
+}
+
+MIRROR_TEST(3, a_snapshot_is_renamed_on_every_member_and_on_one_that_was_away_when_it_is_filled)
+{
+	struct uuid one = an_id(LAYER), two = an_id(LAYER + 1);
+	struct snapshot_info info;
+	snapshot(w, LAYER, "one");
+	snapshot(w, LAYER + 1, "two");
+	CHECK_ERR(mirror_layer_rename(w->m, &one, "two"), OXE_EXISTS);
+	CHECK_ERR(mirror_layer_rename(w->m, &one, "~two"), OXE_INVAL);
+	CHECK_ERR(mirror_layer_rename(w->m, &(struct uuid){{1}}, "x"), OXE_NOENT);
+	goes_away(w, 1);
+	CHECK_OK(mirror_layer_rename(w->m, &one, "three"));
+	CHECK_OK(mirror_layer_rename(w->m, &two, "one"));
+	CHECK_OK(mirror_layer_rename(w->m, &one, "two"));
+	CHECK_OK(mirror_layer_rename(w->m, &one, "two"));
+	CHECK_STR(snapshots(w), "two one");
+	comes_back(w, 1);
+	for (uint32_t i = 0; i < PLACES; i++) {
+		CHECK_OK(snapshot_get(w->places[i].pool, &one, &info));
+		CHECK_STR(info.name, "two");
+		CHECK_OK(snapshot_get(w->places[i].pool, &two, &info));
+		CHECK_STR(info.name, "one");
+	}
+}
+
+MIRROR_TEST(2, a_name_that_only_one_copy_has_when_an_engine_starts_is_made_the_name_in_all)
+{
+	struct uuid one = an_id(LAYER);
+	struct snapshot_info info[2];
+	snapshot(w, LAYER, "one");
+	mirror_close(w->m);
+	CHECK_OK(snapshot_rename(w->places[1].pool, &one, "uno"));
+	mirror_up(w);
+	serves(w);
+	for (uint32_t i = 0; i < 2; i++)
+		CHECK_OK(snapshot_get(w->places[i].pool, &one, &info[i]));
+	CHECK_STR(info[0].name, info[1].name);
+	CHECK_STR(snapshots(w), info[0].name);
+}
+
+/* ---- going back ------------------------------------------------------------------------------------------------------------- */
+
+static int goes_back(struct world *w, unsigned layer, unsigned head)
+{
+	struct uuid layer_id = an_id(layer), head_id = an_id(head);
+	return mirror_revert(w->m, &layer_id, &head_id, NULL);
+}
+
+MIRROR_TEST(3, a_volume_that_goes_back_has_the_content_and_size_of_its_youngest_snapshot)
+{
+	struct mirror_status status;
+	writes(w, 0, CHUNK, 1);
+	snapshot(w, LAYER, "s");
+	writes(w, 0, 2 * CHUNK, 2);
+	CHECK_OK(mirror_grow(w->m, 2 * VOLUME_BYTES));
+	writes(w, VOLUME_BYTES, CHUNK, 3);
+	CHECK_OK(goes_back(w, LAYER, HEAD));
+	CHECK(reads_as(w, 0, CHUNK, 1));
+	CHECK(reads_as(w, CHUNK, CHUNK, 0));
+	mirror_status(w->m, &status);
+	CHECK_EQ(status.size_bytes, VOLUME_BYTES);
+	CHECK_OK(mirror_grow(w->m, 2 * VOLUME_BYTES));
+	CHECK(reads_as(w, VOLUME_BYTES, CHUNK, 0));
+	for (uint32_t i = 0; i < PLACES; i++)
+		CHECK(copy_reads_as(w, i, 0, 1) && copy_reads_as(w, i, CHUNK, 0));
+}
+
+MIRROR_TEST(2, going_back_asked_for_again_changes_nothing_whatever_was_written_and_started_since)
+{
+	writes(w, 0, CHUNK, 1);
+	snapshot(w, LAYER, "s");
+	writes(w, 0, CHUNK, 2);
+	CHECK_OK(goes_back(w, LAYER, HEAD));
+	writes(w, 0, CHUNK, 3);
+	CHECK_OK(goes_back(w, LAYER, HEAD));
+	CHECK(reads_as(w, 0, CHUNK, 3));
+	goes_away(w, 1);
+	comes_back(w, 1);
+	mirror_again(w);
+	CHECK_OK(goes_back(w, LAYER, HEAD));
+	CHECK(reads_as(w, 0, CHUNK, 3));
+	CHECK_OK(goes_back(w, LAYER, HEAD + 1));
+	CHECK(reads_as(w, 0, CHUNK, 1));
+}
+
+MIRROR_TEST(2, a_snapshot_that_has_younger_ones_is_gone_back_to_when_they_are_deleted)
+{
+	struct uuid younger = an_id(LAYER + 1);
+	snapshot(w, LAYER, "one");
+	writes(w, 0, CHUNK, 2);
+	snapshot(w, LAYER + 1, "two");
+	CHECK_ERR(goes_back(w, LAYER, HEAD), OXE_BUSY);
+	CHECK_ERR(goes_back(w, LAYER + 5, HEAD), OXE_NOENT);
+	CHECK_OK(mirror_layer_delete(w->m, &younger));
+	CHECK_OK(goes_back(w, LAYER, HEAD));
+	CHECK(reads_as(w, 0, CHUNK, 0));
+}
+
+static bool view_goes_back(struct world *w)
+{
+	return view_is_reverting(&w->view);
+}
+
+static void revert_alone(void *arg)
+{
+	CHECK_ERR(goes_back(arg, LAYER, HEAD), OXE_SHUTDOWN);
+}
+
+MIRROR_TEST(2, a_revert_that_one_member_has_made_and_the_other_has_not_is_made_by_the_next_start)
+{
+	writes(w, 0, CHUNK, 1);
+	snapshot(w, LAYER, "s");
+	writes(w, 0, CHUNK, 2);
+	w->places[1].answer[REVERT] = OXE_BUSY;
+	fiber_spawn(rt_current(), "revert", revert_alone, w);
+	waits_for(w, view_goes_back);
+	fiber_sleep(100 * NS_PER_MS); /* virtual: the other has made it */
+	CHECK(copy_reads_as(w, 0, 0, 1) && copy_reads_as(w, 1, 0, 2));
+	mirror_close(w->m);
+	w->places[1].answer[REVERT] = 0;
+	mirror_up(w);
+	serves(w);
+	CHECK(!view_is_reverting(&w->view));
+	CHECK(copy_reads_as(w, 0, 0, 1) && copy_reads_as(w, 1, 0, 1));
+	CHECK_OK(goes_back(w, LAYER, HEAD));
+	CHECK(reads_as(w, 0, CHUNK, 1));
+}
+
+MIRROR_TEST(3, a_member_that_is_lost_while_the_volume_goes_back_is_compared_whole_when_it_returns)
+{
+	writes(w, 0, CHUNK, 1);
+	snapshot(w, LAYER, "s");
+	writes(w, 0, CHUNK, 2);
+	writes(w, 2 * MiB, CHUNK, 2);
+	fiber_sleep(20 * NS_PER_S); /* virtual: no intent says where to look */
+	w->places[2].answer[REVERT] = OXE_CLOSED;
+	CHECK_OK(goes_back(w, LAYER, HEAD));
+	w->places[2].answer[REVERT] = 0;
+	comes_back(w, 2);
+	CHECK(copy_reads_as(w, 2, 0, 1));
+	CHECK(copy_reads_as(w, 2, 2 * MiB, 0));
+}
+
+MIRROR_TEST(3, a_copy_that_was_away_before_the_volume_went_back_is_compared_whole_when_it_returns)
+{
+	writes(w, 0, CHUNK, 1);
+	snapshot(w, LAYER, "s");
+	writes(w, 2 * MiB, CHUNK, 2);
+	goes_away(w, 2);
+	CHECK_OK(goes_back(w, LAYER, HEAD));
+	writes(w, 3 * MiB, CHUNK, 4);
+	comes_back(w, 2);
+	CHECK(copy_reads_as(w, 2, 0, 1));
+	CHECK(copy_reads_as(w, 2, 2 * MiB, 0));
+	CHECK(copy_reads_as(w, 2, 3 * MiB, 4));
+}
+
+MIRROR_TEST(2, a_revert_that_no_copy_will_make_is_taken_back_and_the_asker_told)
+{
+	writes(w, 0, CHUNK, 1);
+	snapshot(w, LAYER, "s");
+	writes(w, 0, CHUNK, 2);
+	w->places[0].answer[REVERT] = w->places[1].answer[REVERT] = OXE_NOSPC;
+	CHECK_ERR(goes_back(w, LAYER, HEAD), OXE_NOSPC);
+	CHECK(reads_as(w, 0, CHUNK, 2));
+	CHECK_EQ(view_count(&w->view, VIEW_MEMBER), 2);
+	w->places[0].answer[REVERT] = w->places[1].answer[REVERT] = 0;
+	CHECK_OK(goes_back(w, LAYER, HEAD));
+	CHECK(reads_as(w, 0, CHUNK, 1));
+}
+
+/* ---- growing ---------------------------------------------------------------------------------------------------------------- */
+
+MIRROR_TEST(2, a_volume_is_larger_when_every_copy_is_also_if_one_was_lost_while_it_grew)
+{
+	w->places[1].away = true;
+	fiber_spawn_big(rt_current(), "back", back_in_a_second, w);
+	CHECK_OK(mirror_grow(w->m, 2 * VOLUME_BYTES));
+	writes(w, VOLUME_BYTES, BLOCK, 3);
+	CHECK(copy_reads_as(w, 0, VOLUME_BYTES, 3) && copy_reads_as(w, 1, VOLUME_BYTES, 3));
+}
+
+/* It has grown on some: there is no way back, whoever is put out. */
+MIRROR_TEST(3, a_volume_serves_and_is_larger_when_a_copy_is_lost_for_good_while_it_grows)
+{
+	w->places[1].away = true;
+	CHECK_OK(mirror_grow(w->m, 2 * VOLUME_BYTES));
+	writes(w, VOLUME_BYTES, BLOCK, 3);
+	CHECK(copy_reads_as(w, 0, VOLUME_BYTES, 3) && copy_reads_as(w, 2, VOLUME_BYTES, 3));
+}
+
+/* What the joining copy has done would else have to be done by the only member, too, which cannot: and the volume would serve no more. */
+MIRROR_TEST(1, what_the_only_member_has_no_room_for_is_refused_and_not_begun_while_another_copy_joins)
+{
+	struct mirror_status status;
+	struct uuid layer_id = an_id(LAYER);
+	writes(w, 0, CHUNK, 1);
+	second_joins(w);
+	w->places[0].answer[GROW] = OXE_NOSPC;
+	CHECK_ERR(mirror_grow(w->m, 2 * VOLUME_BYTES), OXE_NOSPC);
+	w->places[0].answer[GROW] = 0;
+	w->places[0].answer[SEAL] = OXE_NOSPC;
+	CHECK_ERR(mirror_snapshot(w->m, &layer_id, "s", NULL), OXE_NOSPC);
+	writes(w, 0, CHUNK, 2);
+	CHECK(reads_as(w, 0, CHUNK, 2));
+	mirror_status(w->m, &status);
+	CHECK_EQ(status.size_bytes, VOLUME_BYTES);
+}
+
+MIRROR_TEST(1, a_joining_copy_grows_with_the_member_whose_answer_was_lost)
+{
+	writes(w, 0, CHUNK, 1);
+	second_joins(w);
+	w->places[0].is_unheard = true;
+	CHECK_OK(mirror_grow(w->m, 2 * VOLUME_BYTES));
+	writes(w, VOLUME_BYTES, BLOCK, 3);
+	CHECK(reads_as(w, VOLUME_BYTES, BLOCK, 3));
+}
+
+/* ---- keepsakes -------------------------------------------------------------------------------------------------------------- */
+
+/* Of the last view that the copy was told. */
+static uint32_t members_by_keepsake(struct world *w, uint32_t index)
+{
+	static struct keepsake keepsake;
+	uint8_t bytes[KEEPSAKE_BYTES_MAX];
+	uint32_t len_bytes;
+	struct uuid id = an_id(VOLUME_ID);
+	CHECK_OK(pool_note_get(w->places[index].pool, &id, KEEPSAKE_NOTE, bytes, &len_bytes));
+	CHECK_OK(keepsake_decode(bytes, len_bytes, &keepsake));
+	return view_count(&keepsake.view, VIEW_MEMBER);
+}
+
+/* Or, with all records lost, the one that was put out would be taken for one that has everything. */
+MIRROR_TEST(2, when_a_write_is_answered_each_copy_that_has_it_keeps_a_view_without_those_that_have_not)
+{
+	mirror_keep(w->m, KEEPSAKE_NOTE, "record", 6);
+	writes(w, 0, BLOCK, 1);
+	fiber_sleep(NS_PER_S);
+	CHECK_EQ(members_by_keepsake(w, 0), 2);
+	w->places[1].away = true;
+	writes(w, 0, BLOCK, 2);
+	CHECK_EQ(members_by_keepsake(w, 0), 1);
+	CHECK_EQ(members_by_keepsake(w, 1), 2);
+}
+
+MIRROR_TEST(2, a_copy_whose_older_program_kept_no_view_is_told_it_when_a_newer_one_serves)
+{
+	w->places[1].answer[KEEP] = OXE_UNSUPPORTED;
+	mirror_keep(w->m, KEEPSAKE_NOTE, "record", 6);
+	fiber_sleep(NS_PER_S);
+	w->places[1].answer[KEEP] = 0;
+	w->places[1].away = true;
+	replica_tell_lost(w->places[1].replica);
+	fiber_sleep(NS_PER_MS);
+	w->places[1].away = false;
+	fiber_sleep(NS_PER_S);
+	CHECK_EQ(members_by_keepsake(w, 1), 2);
+}
+
+/* ---- members compared ------------------------------------------------------------------------------------------------------- */
+
+static struct mirror_scrub_status scrubbed;
+
+static bool scrub_is_over(struct world *w)
+{
+	mirror_scrub_status(w->m, &scrubbed);
+	return !scrubbed.is_running;
+}
+
+static void scrubs(struct world *w)
+{
+	mirror_scrub_start(w->m, 0);
+	waits_for(w, scrub_is_over);
+	waits_for(w, all_are_members);
+}
+
+static void bit_flips(struct sim_disk *disk, uint64_t at)
+{
+	sim_disk_flip_bit(disk, at + 100, 3);
+}
+
+static void block_is_lost(struct sim_disk *disk, uint64_t at)
+{
+	sim_disk_make_unreadable(disk, at, BLOCK);
+}
+
+/* Wherever on the disk a block of this value lies. */
+static void disk_is_hurt(struct world *w, uint32_t index, int value,
+			 void (*hurt)(struct sim_disk *disk, uint64_t at))
+{
+	uint8_t found[BLOCK];
+	char path[20];
+	uint32_t count = 0;
+	disk_path(index, path);
+	struct sim_disk *disk = sim_disk_find(w->node, path);
+	for (uint64_t at = 0; at < DISK_BYTES; at += BLOCK) {
+		sim_disk_peek(disk, found, BLOCK, at);
+		if (!all_are(found, BLOCK, value))
+			continue;
+		hurt(disk, at);
+		count++;
+	}
+	CHECK(count > 0);
+}
+
+static void disk_rots(struct world *w, uint32_t index, int value)
+{
+	disk_is_hurt(w, index, value, bit_flips);
+}
+
+/* No intent says so: nobody has written there for long. */
+MIRROR_TEST(2, what_a_copy_could_not_read_when_it_left_is_written_to_it_when_it_returns)
+{
+	writes(w, 0, BLOCK, 0xa7);
+	fiber_sleep(20 * NS_PER_S);
+	disk_is_hurt(w, 0, 0xa7, block_is_lost);
+	CHECK(reads_as(w, 0, BLOCK, 0xa7));
+	goes_away(w, 0); /* before it could be repaired */
+	comes_back(w, 0);
+	goes_away(w, 1);
+	CHECK(reads_as(w, 0, BLOCK, 0xa7));
+}
+
+static bool copy_snapshot_reads_as(struct world *w, uint32_t index, unsigned layer, uint64_t offset_bytes,
+				   int value)
+{
+	uint8_t data[BLOCK];
+	struct vol *vol;
+	struct uuid id = an_id(layer);
+	CHECK_OK(vol_open(w->places[index].pool, &id, &vol));
+	CHECK_OK(vol_read(vol, data, offset_bytes, sizeof(data)));
+	vol_close(vol);
+	return all_are(data, sizeof(data), value);
+}
+
+MIRROR_TEST(3, of_three_members_the_one_that_differs_is_repaired_from_the_others)
+{
+	writes(w, 0, 4 * CHUNK, 1);
+	copy_changes(w, 1, CHUNK, 9);
+	copy_changes(w, 1, CHUNK + BLOCK, 9);
+	copy_changes(w, 2, 3 * MiB, 9);
+	scrubs(w);
+	CHECK_EQ(scrubbed.finding_count, 2);
+	CHECK_EQ(scrubbed.findings[0].offset_bytes, CHUNK);
+	CHECK_EQ(scrubbed.findings[0].len_bytes, 2 * BLOCK);
+	CHECK_EQ(scrubbed.findings[0].pool_count, 1);
+	CHECK(uuid_equal(&scrubbed.findings[0].pool_ids[0], &w->places[1].pool_id));
+	CHECK(scrubbed.findings[0].is_repaired && scrubbed.findings[1].is_repaired);
+	CHECK(copy_reads_as(w, 1, CHUNK, 1) && copy_reads_as(w, 1, CHUNK + BLOCK, 1));
+	CHECK(copy_reads_as(w, 2, 3 * MiB, 0));
+	scrubs(w);
+	CHECK_EQ(scrubbed.differed_bytes, 0);
+	CHECK_EQ(scrubbed.runs_done, 2);
+}
+
+MIRROR_TEST(2, of_two_members_that_differ_nobody_knows_who_is_right_and_both_are_left_and_named)
+{
+	writes(w, 0, CHUNK, 1);
+	copy_changes(w, 1, 2 * BLOCK, 9);
+	scrubs(w);
+	CHECK_EQ(scrubbed.finding_count, 1);
+	CHECK_EQ(scrubbed.findings[0].offset_bytes, 2 * BLOCK);
+	CHECK_EQ(scrubbed.findings[0].pool_count, 2);
+	CHECK(!scrubbed.findings[0].is_repaired);
+	CHECK_EQ(scrubbed.repaired_bytes, 0);
+	CHECK(copy_reads_as(w, 0, 2 * BLOCK, 1) && copy_reads_as(w, 1, 2 * BLOCK, 9));
+}
+
+MIRROR_TEST(3, when_three_members_say_three_things_all_are_left)
+{
+	writes(w, 0, CHUNK, 1);
+	copy_changes(w, 1, 0, 8);
+	copy_changes(w, 2, 0, 9);
+	scrubs(w);
+	CHECK_EQ(scrubbed.findings[0].pool_count, 3);
+	CHECK(!scrubbed.findings[0].is_repaired);
+	CHECK(copy_reads_as(w, 0, 0, 1) && copy_reads_as(w, 1, 0, 8) && copy_reads_as(w, 2, 0, 9));
+}
+
+MIRROR_TEST(2, what_one_of_two_members_cannot_read_is_written_again_from_the_other)
+{
+	writes(w, 0, CHUNK, 1);
+	w->places[1].answer[SUMS] = OXE_IO;
+	uint64_t before = w->places[1].calls[WRITE];
+	scrubs(w);
+	CHECK(scrubbed.finding_count > 0 && scrubbed.findings[0].is_repaired);
+	CHECK(scrubbed.findings[0].is_unreadable);
+	CHECK(uuid_equal(&scrubbed.findings[0].pool_ids[0], &w->places[1].pool_id));
+	CHECK(w->places[1].calls[WRITE] > before);
+	w->places[1].answer[SUMS] = 0;
+	CHECK(copy_reads_as(w, 1, 0, 1));
+}
+
+MIRROR_TEST(3, a_bit_that_rots_in_a_snapshot_of_one_of_three_has_that_copy_filled_anew_from_there)
+{
+	struct uuid two = an_id(LAYER + 1);
+	writes(w, 0, CHUNK, 1);
+	snapshot(w, LAYER, "one");
+	writes(w, CHUNK, CHUNK, 0xa7);
+	snapshot(w, LAYER + 1, "two");
+	writes(w, CHUNK, CHUNK, 3);
+	snapshot(w, LAYER + 2, "three");
+	disk_rots(w, 2, 0xa7);
+	CHECK(!copy_snapshot_reads_as(w, 2, LAYER + 1, CHUNK, 0xa7));
+	scrubs(w);
+	CHECK_EQ(scrubbed.finding_count, 1);
+	CHECK(uuid_equal(&scrubbed.findings[0].layer_id, &two));
+	waits_for(w, all_are_members);
+	CHECK(copy_snapshot_reads_as(w, 2, LAYER, 0, 1));
+	CHECK(copy_snapshot_reads_as(w, 2, LAYER + 1, CHUNK, 0xa7));
+	CHECK(copy_snapshot_reads_as(w, 2, LAYER + 2, CHUNK, 3));
+	CHECK(copy_reads_as(w, 2, CHUNK, 3) && copy_reads_as(w, 2, 0, 1));
+	scrubs(w);
+	CHECK_EQ(scrubbed.differed_bytes, 0);
+}
+
+/* Blocks 0 and 5 have values of their own, to be found on a disk by. */
+static void writes_two_marked(struct world *w)
+{
+	writes(w, 0, CHUNK, 1);
+	writes(w, 0, BLOCK, 0xa7);
+	writes(w, 5 * BLOCK, BLOCK, 0xa8);
+}
+
+MIRROR_TEST(2, a_snapshot_is_read_when_each_block_of_it_can_be_read_in_some_member)
+{
+	uint8_t data[8 * BLOCK];
+	struct uuid id = an_id(LAYER);
+	writes_two_marked(w);
+	snapshot(w, LAYER, "one");
+	disk_is_hurt(w, 0, 0xa7, block_is_lost);
+	disk_is_hurt(w, 1, 0xa8, block_is_lost);
+	CHECK_OK(mirror_layer_read(w->m, &id, data, 0, sizeof(data)));
+	CHECK(all_are(data, BLOCK, 0xa7) && all_are(data + 5 * BLOCK, BLOCK, 0xa8));
+}
+
+MIRROR_TEST(2, two_members_that_each_cannot_read_another_block_nearby_get_it_from_each_other)
+{
+	writes_two_marked(w);
+	disk_is_hurt(w, 0, 0xa7, block_is_lost);
+	disk_is_hurt(w, 1, 0xa8, block_is_lost);
+	scrubs(w);
+	CHECK_EQ(scrubbed.differed_bytes, 2 * BLOCK);
+	CHECK_EQ(scrubbed.repaired_bytes, 2 * BLOCK);
+	CHECK(copy_reads_as(w, 0, 0, 0xa7) && copy_reads_as(w, 1, 5 * BLOCK, 0xa8));
+	scrubs(w);
+	CHECK_EQ(scrubbed.differed_bytes, 0);
+}
+
+MIRROR_TEST(2, beside_a_block_that_one_of_two_cannot_read_what_differs_is_left)
+{
+	writes_two_marked(w);
+	copy_changes(w, 1, 2 * BLOCK, 9);
+	disk_is_hurt(w, 1, 0xa7, block_is_lost);
+	scrubs(w);
+	CHECK_EQ(scrubbed.differed_bytes, 2 * BLOCK);
+	CHECK_EQ(scrubbed.repaired_bytes, BLOCK);
+	CHECK_EQ(scrubbed.findings[1].pool_count, 2);
+	CHECK(!scrubbed.findings[1].is_unreadable);
+	CHECK(copy_reads_as(w, 1, 0, 0xa7));
+	CHECK(copy_reads_as(w, 0, 2 * BLOCK, 1) && copy_reads_as(w, 1, 2 * BLOCK, 9));
+}
+
+MIRROR_TEST(2, what_is_unreadable_over_many_windows_is_one_finding)
+{
+	writes(w, 0, VOLUME_BYTES, 1);
+	w->places[1].answer[SUMS] = OXE_IO;
+	scrubs(w);
+	CHECK_EQ(scrubbed.finding_count, 1);
+	CHECK_EQ(scrubbed.findings[0].len_bytes, VOLUME_BYTES);
+}
+
+static bool all_is_repaired(struct world *w)
+{
+	return scrub_is_over(w) && scrubbed.repaired_bytes == scrubbed.differed_bytes;
+}
+
+/* They are in the snapshot alone. */
+static void snapshot_of_two_marked(struct world *w)
+{
+	writes_two_marked(w);
+	snapshot(w, LAYER, "one");
+	writes(w, 0, CHUNK, 3);
+}
+
+static void a_snapshot_that_one_cannot_read(struct world *w)
+{
+	snapshot_of_two_marked(w);
+	disk_is_hurt(w, 1, 0xa7, block_is_lost);
+	scrubs(w);
+	CHECK_EQ(scrubbed.finding_count, 1);
+	CHECK(scrubbed.findings[0].is_unreadable && scrubbed.findings[0].is_repaired);
+	CHECK_EQ(scrubbed.differed_bytes, BLOCK);
+	CHECK_EQ(scrubbed.repaired_bytes, 0); /* it was put out just then */
+	waits_for(w, all_is_repaired);
+	CHECK(copy_snapshot_reads_as(w, 1, LAYER, 0, 0xa7) && copy_reads_as(w, 1, 0, 3));
+	scrubs(w);
+	CHECK_EQ(scrubbed.differed_bytes, 0);
+}
+
+MIRROR_TEST(3, a_copy_that_cannot_read_a_snapshot_is_filled_anew_from_there)
+{
+	a_snapshot_that_one_cannot_read(w);
+}
+
+MIRROR_TEST(2, also_one_of_two_that_cannot_read_a_snapshot_is_filled_anew_from_there)
+{
+	a_snapshot_that_one_cannot_read(w);
+}
+
+MIRROR_TEST(3, of_two_copies_that_cannot_read_a_snapshot_one_at_a_time_is_filled_anew)
+{
+	snapshot_of_two_marked(w);
+	disk_is_hurt(w, 0, 0xa7, block_is_lost);
+	disk_is_hurt(w, 1, 0xa8, block_is_lost);
+	for (unsigned left = 2; left > 0; left--) {
+		scrubs(w);
+		CHECK_EQ(scrubbed.differed_bytes, left * BLOCK);
+		CHECK_EQ(view_count(&w->view, VIEW_MEMBER), 3);
+	}
+	scrubs(w);
+	CHECK_EQ(scrubbed.differed_bytes, 0);
+}
+
+/* Each has what the other lacks: filled anew, a copy would lose it. */
+MIRROR_TEST(2, two_copies_that_each_cannot_read_another_block_of_a_snapshot_are_left)
+{
+	snapshot_of_two_marked(w);
+	disk_is_hurt(w, 0, 0xa7, block_is_lost);
+	disk_is_hurt(w, 1, 0xa8, block_is_lost);
+	scrubs(w);
+	CHECK_EQ(scrubbed.differed_bytes, 2 * BLOCK);
+	CHECK_EQ(scrubbed.repaired_bytes, 0);
+	CHECK(!scrubbed.findings[0].is_repaired && !scrubbed.findings[1].is_repaired);
+	CHECK(snapshot_reads_as(w, LAYER, 0, 0xa7) && snapshot_reads_as(w, LAYER, 5 * BLOCK, 0xa8));
+}
+
+/* The other version of what differs would be gone. */
+MIRROR_TEST(2, a_copy_that_cannot_read_a_snapshot_is_left_while_nobody_knows_who_is_right_elsewhere)
+{
+	snapshot_of_two_marked(w);
+	copy_changes(w, 1, 2 * BLOCK, 9);
+	disk_is_hurt(w, 1, 0xa7, block_is_lost);
+	scrubs(w);
+	CHECK_EQ(scrubbed.differed_bytes, 2 * BLOCK);
+	CHECK_EQ(scrubbed.repaired_bytes, 0);
+	CHECK(copy_reads_as(w, 1, 2 * BLOCK, 9));
+}
+
+MIRROR_TEST(2, a_bit_that_rots_in_a_snapshot_of_one_of_two_is_reported_and_left)
+{
+	writes(w, CHUNK, CHUNK, 0xa7);
+	snapshot(w, LAYER, "one");
+	writes(w, CHUNK, CHUNK, 3);
+	disk_rots(w, 1, 0xa7);
+	scrubs(w);
+	CHECK_EQ(scrubbed.finding_count, 1);
+	CHECK_EQ(scrubbed.findings[0].pool_count, 2);
+	CHECK_EQ(view_count(&w->view, VIEW_MEMBER), 2);
+	CHECK(copy_snapshot_reads_as(w, 0, LAYER, CHUNK, 0xa7));
+	CHECK(!copy_snapshot_reads_as(w, 1, LAYER, CHUNK, 0xa7));
+}
+
+MIRROR_TEST(2, another_limit_on_comparing_holds_at_once)
+{
+	mirror_scrub_start(w->m, 1);
+	fiber_sleep(NS_PER_S);
+	mirror_scrub_start(w->m, 0);
+	fiber_sleep(NS_PER_S);
+	CHECK(scrub_is_over(w));
+}
+
+static bool writers_stop;
+static unsigned writers;
+static uint64_t writes_done;
+
+static void writer(void *arg)
+{
+	uint8_t *data = aligned_alloc(BLOCK, BLOCK);
+	struct world *w = arg;
+	for (unsigned i = 0; !writers_stop; i++, writes_done++) {
+		memset(data, (int)i, BLOCK);
+		CHECK_OK(mirror_write(w->m, data, i % 61 * BLOCK, BLOCK, 0));
+	}
+	free(data);
+	writers--;
+}
+
+static void writers_begin(struct world *w)
+{
+	writers_stop = false;
+	writes_done = 0;
+	for (writers = 0; writers < 4; writers++)
+		fiber_spawn(rt_current(), "writer", writer, w);
+}
+
+static void writers_end(void)
+{
+	writers_stop = true;
+	while (writers > 0)
+		fiber_sleep(NS_PER_MS);
+}
+
+MIRROR_TEST(2, what_is_written_while_members_are_compared_is_not_taken_for_different)
+{
+	writers_begin(w);
+	for (int i = 0; i < 20; i++) {
+		scrubs(w);
+		CHECK_EQ(scrubbed.differed_bytes, 0);
+	}
+	writers_end();
+	CHECK(writes_done > 100);
+}
+
+MIRROR_TEST(2, comparing_keeps_to_its_limit_and_ends_when_it_is_told_to)
+{
+	writes(w, 0, VOLUME_BYTES, 1);
+	uint64_t begin_ns = rt_now_ns(rt_current());
+	mirror_scrub_start(w->m, MiB);
+	waits_for(w, scrub_is_over);
+	CHECK(rt_now_ns(rt_current()) - begin_ns >= (VOLUME_BYTES / MiB) * NS_PER_S);
+	mirror_scrub_start(w->m, MiB);
+	mirror_scrub_stop(w->m);
+	waits_for(w, scrub_is_over);
+	CHECK_EQ(scrubbed.runs_done, 1);
+	mirror_scrub_start(w->m, KiB); /* it would go on when the mirror is closed */
+	fiber_sleep(NS_PER_S);
+}
+
+/* ---- filling ---------------------------------------------------------------------------------------------------------------- */
+
+static uint64_t added_within_ns(struct world *w)
+{
+	uint64_t begin_ns = rt_now_ns(rt_current());
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	waits_for(w, all_are_members);
+	return rt_now_ns(rt_current()) - begin_ns;
+}
+
+MIRROR_TEST(2, a_new_copy_is_filled_without_comparing_what_it_cannot_have)
+{
+	struct mirror_status status;
+	writes(w, 0, 2 * MiB, 1);
+	snapshot(w, LAYER, "s");
+	writes(w, MiB, CHUNK, 2);
+	(void)added_within_ns(w);
+	CHECK_EQ(w->places[0].calls[SUMS] + w->places[1].calls[SUMS] + w->places[2].calls[SUMS], 0);
+	mirror_status(w->m, &status);
+	CHECK_EQ(status.copies[2].compared_bytes, 0);
+	CHECK_EQ(status.copies[2].filled_bytes, 2 * MiB + CHUNK);
+	CHECK_EQ(status.copies[2].fill_done_bytes, 2 * VOLUME_BYTES);
+	CHECK_EQ(status.copies[2].fill_todo_bytes, 2 * VOLUME_BYTES);
+	CHECK(copy_snapshot_reads_as(w, 2, LAYER, MiB, 1) && copy_reads_as(w, 2, MiB, 2));
+}
+
+/* The new copy has the write, and the only member has not: that is for the client to hear, and nobody waits for it. */
+MIRROR_TEST(1, what_the_only_member_refuses_while_another_joins_is_the_client_s_answer)
+{
+	uint8_t data[BLOCK] = {5};
+	writes(w, 0, CHUNK, 1);
+	second_joins(w);
+	w->places[0].answer[WRITE] = OXE_IO;
+	CHECK_ERR(mirror_write(w->m, data, 0, BLOCK, 0), OXE_IO);
+	w->places[0].answer[WRITE] = w->places[0].answer[LAYER_READ] = 0;
+	waits_for(w, all_are_members);
+	CHECK(copy_reads_as(w, 0, 0, 1) && copy_reads_as(w, 1, 0, 1));
+}
+
+MIRROR_TEST(1, what_is_written_in_parts_of_blocks_while_a_copy_joins_is_in_it_with_all_around_it)
+{
+	writes(w, 0, CHUNK, 1);
+	second_joins(w);
+	writes(w, 512, 512, 2);
+	w->places[0].answer[LAYER_READ] = 0;
+	waits_for(w, all_are_members);
+	goes_away(w, 0);
+	CHECK(reads_as(w, 0, 512, 1) && reads_as(w, 512, 512, 2) && reads_as(w, 1024, CHUNK - 1024, 1));
+}
+
+MIRROR_TEST(2, what_one_member_cannot_read_a_new_copy_gets_from_another)
+{
+	writes(w, 0, CHUNK, 1);
+	w->places[0].answer[LAYER_READ] = OXE_IO;
+	(void)added_within_ns(w);
+	CHECK(copy_reads_as(w, 2, 0, 1));
+}
+
+/* The other was being read, and the engine died before it could be asked again. What is younger than the snapshot was missed by nobody. */
+MIRROR_TEST(2, a_copy_that_left_when_it_alone_had_deleted_a_snapshot_has_what_was_written_after_it)
+{
+	struct uuid id = an_id(LAYER);
+	writes(w, 0, BLOCK, 1);
+	snapshot(w, LAYER, "s");
+	writes(w, 0, BLOCK, 2);
+	fiber_sleep(10 * NS_PER_S);
+	CHECK_OK(snapshot_delete(w->places[1].pool, &id));
+	CHECK_OK(pool_jobs_wait(w->places[1].pool));
+	goes_away(w, 1);
+	comes_back(w, 1);
+	CHECK(copy_reads_as(w, 0, 0, 2) && copy_reads_as(w, 1, 0, 2));
+	CHECK(layer_reads_as(w, 1, LAYER, 1));
+}
+
+/* All that is left to do is to put its new head there; and then the layer is not what the member has. */
+MIRROR_TEST(1, a_joining_copy_whose_join_layer_differs_joins_anew_and_is_not_waited_for_for_ever)
+{
+	struct replica_state state;
+	struct uuid id = an_id(VOLUME_ID);
+	writes(w, 0, CHUNK, 1);
+	second_joins(w);
+	mirror_close(w->m);
+	struct replica *r = copy_find(w, &w->places[1].pool_id, &id);
+	CHECK_OK(r->ops->open(r, w->view.epoch, &w->view.engine_id, &state));
+	CHECK_OK(r->ops->fill_seal(r, &w->view.replicas[1].join_id, "~empty", 0));
+	r->ops->close(r);
+	w->places[0].answer[LAYER_READ] = 0;
+	mirror_up(w);
+	waits_for(w, all_are_members);
+	CHECK(copy_reads_as(w, 1, 0, 1));
+}
+
+/* Its machine stood still meanwhile: what it knows is what was. */
+MIRROR_TEST(2, an_engine_that_was_replaced_does_not_say_that_a_snapshot_is_not_there)
+{
+	struct mirror *old = w->m;
+	struct uuid id = an_id(LAYER);
+	mirror_up(w);
+	serves(w);
+	snapshot(w, LAYER, "s");
+	CHECK_ERR(mirror_layer_rename(old, &id, "t"), OXE_FENCED);
+	mirror_close(old);
+}
+
+MIRROR_TEST(3, a_copy_that_lost_a_snapshot_while_it_was_away_gets_it_back)
+{
+	struct uuid id = an_id(LAYER);
+	writes(w, 0, CHUNK, 1);
+	snapshot(w, LAYER, "one");
+	writes(w, 0, CHUNK, 2);
+	snapshot(w, LAYER + 1, "two");
+	goes_away(w, 2);
+	writes(w, 2 * MiB, CHUNK, 3);
+	CHECK_OK(snapshot_delete(w->places[2].pool, &id));
+	comes_back(w, 2);
+	CHECK(copy_snapshot_reads_as(w, 2, LAYER, 0, 1));
+	CHECK(copy_snapshot_reads_as(w, 2, LAYER + 1, 0, 2));
+	CHECK(copy_reads_as(w, 2, 2 * MiB, 3) && copy_reads_as(w, 2, 0, 2));
+}
+
+MIRROR_TEST(2, a_copy_that_is_being_filled_keeps_to_the_limit_as_it_is_now)
+{
+	writes(w, 0, VOLUME_BYTES, 1);
+	mirror_fill_limit(w->m, 1); /* after the first window the next would come in days */
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	fiber_sleep(10 * NS_PER_S);
+	CHECK_EQ(view_count(&w->view, VIEW_JOINING), 1);
+	mirror_fill_limit(w->m, MiB);
+	uint64_t changed_ns = rt_now_ns(rt_current());
+	waits_for(w, all_are_members);
+	uint64_t took_ns = rt_now_ns(rt_current()) - changed_ns;
+	CHECK(took_ns > (VOLUME_BYTES / MiB - 1) * NS_PER_S && took_ns < (VOLUME_BYTES / MiB + 1) * NS_PER_S);
+}
+
+/* How long it takes while others write all the time. */
+static uint64_t added_under_load_ns(struct world *w, uint32_t share)
+{
+	mirror_close(w->m);
+	w->background_share = share;
+	mirror_up(w);
+	serves(w);
+	writes(w, 0, 4 * MiB, 1);
+	writers_begin(w);
+	uint64_t ns = added_within_ns(w);
+	writers_end();
+	return ns;
+}
+
+static uint64_t under_load_ns[2];
+
+MIRROR_TEST(2, filling_at_once_while_clients_write)
+{
+	under_load_ns[0] = added_under_load_ns(w, 100);
+}
+
+MIRROR_TEST(2, filling_rests_while_clients_write_so_that_it_has_no_more_than_its_share)
+{
+	under_load_ns[1] = added_under_load_ns(w, 10);
+	CHECK(under_load_ns[1] > 3 * under_load_ns[0]);
+	mirror_close(w->m);
+	w->background_share = 0;
+	mirror_up(w);
+}
+
+static void disks_become_slow(struct world *w)
+{
+	char path[20];
+	for (uint32_t i = 0; i < PLACES; i++) {
+		disk_path(i, path);
+		struct sim_disk_faults *f = sim_disk_faults(sim_disk_find(w->node, path));
+		f->latency_min_ns = f->latency_max_ns = 20 * NS_PER_MS;
+	}
+}
+
+MIRROR_TEST(2, filling_at_once_where_everything_takes_long)
+{
+	disks_become_slow(w);
+	under_load_ns[0] = added_under_load_ns(w, 100);
+}
+
+/* A window takes longer than at its least rate: it does not rest on top of that. */
+MIRROR_TEST(2, filling_gets_on_beside_clients_also_where_everything_takes_long)
+{
+	disks_become_slow(w);
+	under_load_ns[1] = added_under_load_ns(w, 0);
+	CHECK(under_load_ns[1] < under_load_ns[0] * 3 / 2);
+}
+
+/* ---- layers that no user named ---------------------------------------------------------------------------------------------- */
+
+static bool system_layer_count(void *ctx, const struct layer_info *layer)
+{
+	*(uint32_t *)ctx += pool_name_is_system(layer->name);
+	return true;
+}
+
+static uint32_t system_layers(struct world *w, uint32_t index)
+{
+	uint32_t count = 0;
+	struct uuid id = an_id(VOLUME_ID);
+	CHECK_OK(volume_chain(w->places[index].pool, &id, system_layer_count, &count));
+	return count;
+}
+
+static bool none_is_left(struct world *w)
+{
+	return system_layers(w, 0) == 0 && system_layers(w, 1) == 0;
+}
+
+MIRROR_TEST(3, layers_are_kept_for_a_copy_that_is_away_and_merged_when_it_is_back)
+{
+	struct mirror_status status;
+	writes(w, 0, 2 * MiB, 1);
+	fiber_sleep(20 * NS_PER_S); /* virtual: until nothing is at risk any more */
+	goes_away(w, 2);
+	writes(w, 0, CHUNK, 2);
+	fiber_sleep(60 * NS_PER_S);
+	CHECK_EQ(system_layers(w, 0), 1);
+	comes_back(w, 2);
+	mirror_status(w->m, &status);
+	CHECK(status.copies[2].compared_bytes + status.copies[2].filled_bytes <= MiB);
+	waits_for(w, none_is_left);
+	CHECK_EQ(system_layers(w, 2), 0);
+	CHECK(copy_reads_as(w, 2, 0, 2) && copy_reads_as(w, 2, MiB, 1));
+}
+
+static void mirror_with_limits(struct world *w, uint64_t max_ns, uint64_t max_bytes)
+{
+	mirror_close(w->m);
+	w->absent_max_ns = max_ns;
+	w->absent_max_bytes = max_bytes;
+	mirror_up(w);
+	serves(w);
+}
+
+/* Somebody wrote to it meanwhile, whom the mirror knows nothing of: only who looks everywhere sees it. */
+static void returns_and_is_compared_whole(struct world *w)
+{
+	CHECK(uuid_is_nil(&w->view.replicas[2].seal_id));
+	copy_changes(w, 2, 3 * MiB, 9);
+	comes_back(w, 2);
+	CHECK(copy_reads_as(w, 2, 0, 2) && copy_reads_as(w, 2, MiB, 1) && copy_reads_as(w, 2, 3 * MiB, 0));
+}
+
+MIRROR_TEST(3, layers_are_let_go_of_when_a_copy_has_been_away_for_too_long_and_it_is_compared_whole)
+{
+	mirror_with_limits(w, 10 * NS_PER_S, 0);
+	writes(w, 0, 2 * MiB, 1);
+	goes_away(w, 2);
+	writes(w, 0, CHUNK, 2);
+	CHECK_EQ(system_layers(w, 0), 1);
+	waits_for(w, none_is_left);
+	returns_and_is_compared_whole(w);
+}
+
+MIRROR_TEST(3, layers_are_let_go_of_when_too_much_was_written_since_a_copy_left_and_it_is_compared_whole)
+{
+	mirror_with_limits(w, 0, MiB);
+	writes(w, 0, 2 * MiB, 1);
+	goes_away(w, 2);
+	writes(w, 0, CHUNK, 2);
+	fiber_sleep(20 * NS_PER_S);
+	CHECK_EQ(system_layers(w, 0), 1);
+	writes(w, 0, MiB, 2);
+	waits_for(w, none_is_left);
+	returns_and_is_compared_whole(w);
+}
+
+/* ---- lost blocks ------------------------------------------------------------------------------------------------------------ */
+
+static int read_err(struct world *w, uint64_t offset_bytes)
+{
+	uint8_t data[BLOCK];
+	return mirror_read(w->m, data, offset_bytes, sizeof(data));
+}
+
+MIRROR_TEST(1, a_volume_moves_off_a_disk_with_a_bad_sector_and_that_block_alone_is_lost)
+{
+	writes_two_marked(w);
+	snapshot(w, LAYER, "s");
+	writes(w, 5 * BLOCK, BLOCK, 2);
+	disk_is_hurt(w, 0, 0xa7, block_is_lost);
+	(void)added_within_ns(w);
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[0].pool_id));
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+	CHECK(reads_as(w, BLOCK, 4 * BLOCK, 1) && reads_as(w, 5 * BLOCK, BLOCK, 2));
+	CHECK(copy_snapshot_reads_as(w, 2, LAYER, 5 * BLOCK, 0xa8));
+	writes(w, 0, BLOCK, 3);
+	CHECK(reads_as(w, 0, BLOCK, 3));
+}
+
+MIRROR_TEST(2, what_those_cannot_read_who_have_it_is_an_error_and_not_what_another_had_before)
+{
+	writes_two_marked(w);
+	mirror_close(w->m);
+	loses_power(w, 1, 0, 1);
+	w->places[1].away = false;
+	disk_is_hurt(w, 0, 0xa7, block_is_lost);
+	mirror_up(w);
+	serves(w);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+	CHECK(reads_as(w, 5 * BLOCK, BLOCK, 0xa8));
+	waits_for(w, nobody_may_lack);
+	CHECK_OK(mirror_flush(w->m));
+	writes(w, 0, BLOCK, 3);
+	CHECK(copy_reads_as(w, 0, 0, 3) && copy_reads_as(w, 1, 0, 3));
+}
+
+MIRROR_TEST(2, a_copy_that_returns_brings_back_what_no_member_can_read_of_a_snapshot)
+{
+	mirror_with_limits(w, 10 * NS_PER_S, 0);
+	writes_two_marked(w);
+	snapshot(w, LAYER, "s");
+	goes_away(w, 1);
+	writes(w, BLOCK, BLOCK, 2);
+	waits_for(w, none_is_left);
+	disk_is_hurt(w, 0, 0xa7, block_is_lost);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+	comes_back(w, 1);
+	CHECK(reads_as(w, 0, BLOCK, 0xa7) && reads_as(w, BLOCK, BLOCK, 2));
+}
+
+static bool the_second_was_let_go(struct world *w)
+{
+	return w->view.replicas[1].role == VIEW_ABSENT && uuid_is_nil(&w->view.replicas[1].seal_id) &&
+	       w->view.seal_count == 0;
+}
+
+static bool the_second_is_a_member(struct world *w)
+{
+	return w->view.replicas[1].role == VIEW_MEMBER;
+}
+
+/* An engine dies while it writes, so that two members differ; they seal, because a third has gone; and one of them goes, too, before they have
+ * been made equal. Then it has a layer like the other's in which it differs, and no other says so. */
+MIRROR_TEST(3, who_left_with_a_layer_that_differs_is_made_equal_also_when_nobody_knows_what_it_missed)
+{
+	writes(w, 0, BLOCK, 2);
+	mirror_close(w->m);
+	copy_changes(w, 1, 0, 3);
+	w->places[2].away = true;
+	w->places[1].answer[SUMS] = OXE_CLOSED;
+	w->places[0].answer[DELETE] = OXE_BUSY; /* somebody reads the layer, and it stays */
+	w->absent_max_ns = 10 * NS_PER_S;
+	mirror_up(w);
+	waits_for(w, the_second_was_let_go);
+	w->places[1].answer[SUMS] = 0;
+	w->places[1].away = false;
+	waits_for(w, the_second_is_a_member);
+	CHECK(reads_as(w, 0, BLOCK, 2));
+	CHECK(copy_reads_as(w, 0, 0, 2) && copy_reads_as(w, 1, 0, 2));
+	w->places[0].answer[DELETE] = 0;
+}
+
+/* ---- clones ----------------------------------------------------------------------------------------------------------------- */
+
+#define CLONE_ID 90u
+
+/* The mirror is from now on that of a clone: members share with the volume's copy in their pool, and one more copy is to be made in each other pool. */
+static void becomes_a_clone(struct world *w, uint32_t members)
+{
+	struct volume_spec spec = {
+		.id = an_id(CLONE_ID), .name = "~clone", .size_bytes = VOLUME_BYTES, .lba_bytes = 512};
+	struct uuid layer_id = an_id(LAYER);
+	mirror_close(w->m);
+	w->volume = CLONE_ID;
+	w->origin_layer = LAYER;
+	w->view = (struct view){.volume_id = spec.id, .epoch = 1, .replica_count = PLACES};
+	w->revision++;
+	for (uint32_t i = 0; i < PLACES; i++) {
+		if (i < members)
+			CHECK_OK(volume_clone_any(w->places[i].pool, &spec, &layer_id, false));
+		w->view.replicas[i] = (struct view_replica){.pool_id = w->places[i].pool_id,
+							    .role = i < members ? VIEW_MEMBER : VIEW_ABSENT};
+	}
+	mirror_up(w);
+	serves(w);
+}
+
+static uint64_t filled_bytes(struct world *w, uint32_t index)
+{
+	struct mirror_status status;
+	mirror_status(w->m, &status);
+	return status.copies[index].filled_bytes;
+}
+
+static struct volume_info info_of(struct world *w, uint32_t index, unsigned id)
+{
+	struct uuid volume_id = an_id(id);
+	struct volume_info info;
+	CHECK_OK(volume_get_any(w->places[index].pool, &volume_id, &info));
+	return info;
+}
+
+static void origin_is_deleted(struct world *w, uint32_t copies)
+{
+	struct uuid id = an_id(VOLUME_ID);
+	for (uint32_t i = 0; i < copies; i++)
+		CHECK_OK(replica_local_delete(w->places[i].door, &id));
+}
+
+MIRROR_TEST(3, a_clone_s_new_copy_shares_what_is_in_its_pool_already_and_nothing_is_moved)
+{
+	writes(w, 0, MiB, 1);
+	snapshot(w, LAYER, "s");
+	writes(w, 0, CHUNK, 2);
+	becomes_a_clone(w, 2);
+	waits_for(w, all_are_members);
+	CHECK_EQ(filled_bytes(w, 2), 0);
+	CHECK(info_of(w, 2, CLONE_ID).is_clone);
+	CHECK(reads_as(w, 0, MiB, 1));
+	writes(w, 0, CHUNK, 3);
+	snapshot(w, LAYER + 1, "own");
+	goes_away(w, 1);
+	writes(w, CHUNK, CHUNK, 4);
+	origin_is_deleted(w, 3);
+	comes_back(w, 1);
+	CHECK_STR(snapshots(w), "own");
+	for (uint32_t i = 0; i < PLACES; i++) {
+		struct uuid id = an_id(CLONE_ID);
+		uint8_t data[BLOCK];
+		struct vol *vol;
+		CHECK_OK(vol_open(w->places[i].pool, &id, &vol));
+		for (uint32_t j = 0; j < 3; j++) {
+			CHECK_OK(vol_read(vol, data, j * CHUNK, sizeof(data)));
+			CHECK(all_are(data, sizeof(data), j == 0 ? 3 : j == 1 ? 4 : 1));
+		}
+		vol_close(vol);
+	}
+}
+
+MIRROR_TEST(2, a_clone_s_copy_where_its_origin_has_none_is_filled_with_all_that_is_read)
+{
+	writes(w, 0, MiB, 1);
+	snapshot(w, LAYER, "s");
+	becomes_a_clone(w, 2);
+	waits_for(w, all_are_members);
+	CHECK_EQ(filled_bytes(w, 2), MiB);
+	CHECK(!info_of(w, 2, CLONE_ID).is_clone);
+	goes_away(w, 0);
+	goes_away(w, 1);
+	CHECK(reads_as(w, 0, MiB, 1) && reads_as(w, MiB, MiB, 0));
+}
+
+static bool none_is_a_clone(struct world *w)
+{
+	for (uint32_t i = 0; i < PLACES; i++)
+		if (info_of(w, i, CLONE_ID).is_clone)
+			return false;
+	return true;
+}
+
+MIRROR_TEST(3, a_clone_is_flattened_in_every_pool_also_where_a_copy_was_away_when_it_was_asked_for)
+{
+	writes(w, 0, MiB, 1);
+	snapshot(w, LAYER, "s");
+	becomes_a_clone(w, 3);
+	goes_away(w, 2);
+	mirror_flatten(w->m, true);
+	fiber_sleep(NS_PER_S);
+	CHECK(!info_of(w, 0, CLONE_ID).is_clone && info_of(w, 2, CLONE_ID).is_clone);
+	comes_back(w, 2);
+	waits_for(w, none_is_a_clone);
+	origin_is_deleted(w, 3);
+	CHECK(reads_as(w, 0, MiB, 1));
+}
+
+MIRROR_TEST(2, what_a_snapshot_takes_is_what_a_member_says)
+{
+	struct snapshot_usage usage;
+	struct uuid id = an_id(LAYER), none = an_id(LAYER + 1);
+	writes(w, 0, MiB, 1);
+	snapshot(w, LAYER, "s");
+	writes(w, 0, CHUNK, 2);
+	CHECK_OK(mirror_layer_usage(w->m, &id, &usage));
+	CHECK_EQ(usage.referenced_bytes, MiB);
+	CHECK_EQ(usage.exclusive_bytes, CHUNK);
+	CHECK_ERR(mirror_layer_usage(w->m, &none, &usage), OXE_NOENT);
+}
+
+/* ---- a copy whose own metadata is damaged -------------------------------------------------------------------------------------- */
+
+static struct mirror_copy_status copy_status(struct world *w, uint32_t index)
+{
+	struct mirror_status status;
+	mirror_status(w->m, &status);
+	return status.copies[index];
+}
+
+/* It left with a snapshot, and missed something. */
+static void comes_back_damaged(struct world *w, uint32_t index)
+{
+	writes(w, 0, MiB, 1);
+	snapshot(w, LAYER, "s");
+	goes_away(w, index);
+	writes(w, CHUNK, MiB, 2);
+	w->places[index].is_damaged = true;
+	w->places[index].away = false;
+}
+
+MIRROR_TEST(3, a_copy_whose_metadata_is_damaged_is_made_anew_once_and_is_a_member_again)
+{
+	comes_back_damaged(w, 2);
+	uint64_t epoch = w->view.epoch;
+	waits_for(w, all_are_members);
+	CHECK_EQ(w->places[2].calls[ERASE], 1);
+	CHECK(w->view.epoch <= epoch + 6);
+	CHECK_EQ(copy_status(w, 2).refused_since_wall_ns, 0);
+	CHECK(copy_reads_as(w, 2, 0, 1) && copy_reads_as(w, 2, CHUNK, 2));
+	goes_away(w, 0);
+	goes_away(w, 1);
+	CHECK(reads_as(w, 0, CHUNK, 1) && reads_as(w, CHUNK, MiB, 2));
+	CHECK(snapshot_reads_as(w, LAYER, CHUNK, 1));
+}
+
+/* A member, when it is written to. */
+static void calls_itself_damaged(struct world *w, uint32_t index)
+{
+	writes(w, 0, MiB, 1);
+	w->places[index].answer[WRITE] = OXE_CORRUPT;
+	writes(w, 0, BLOCK, 2);
+	w->places[index].answer[WRITE] = 0;
+}
+
+MIRROR_TEST(2, a_member_that_calls_its_own_metadata_damaged_is_made_anew)
+{
+	calls_itself_damaged(w, 1);
+	waits_for(w, all_are_members);
+	CHECK_EQ(w->places[1].calls[ERASE], 1);
+	CHECK(copy_reads_as(w, 1, 0, 2) && copy_reads_as(w, 1, BLOCK, 1));
+}
+
+MIRROR_TEST(2, a_member_whose_metadata_is_damaged_is_made_anew_when_members_are_compared)
+{
+	writes(w, 0, MiB, 1);
+	w->places[1].answer[SUMS] = w->places[1].answer[WRITE] = OXE_CORRUPT;
+	mirror_scrub_start(w->m, 0);
+	fiber_sleep(10 * NS_PER_S);
+	CHECK(all_are_members(w));
+	CHECK_EQ(w->places[1].calls[ERASE], 1);
+	CHECK(copy_reads_as(w, 1, 0, 1));
+}
+
+MIRROR_TEST(3, a_damaged_copy_that_cannot_be_made_anew_is_left_in_peace_and_the_status_says_since_when)
+{
+	w->places[2].answer[ERASE] = OXE_CORRUPT;
+	comes_back_damaged(w, 2);
+	fiber_sleep(60 * NS_PER_S);
+	uint64_t epoch = w->view.epoch, since_wall_ns = copy_status(w, 2).refused_since_wall_ns;
+	fiber_sleep(1800 * NS_PER_S);
+	CHECK_EQ(w->view.epoch, epoch);
+	CHECK(w->places[2].calls[ERASE] < 30);
+	CHECK(since_wall_ns && copy_status(w, 2).refused_since_wall_ns == since_wall_ns);
+	CHECK_ERR(copy_status(w, 2).refused_err, OXE_CORRUPT);
+	w->places[2].answer[ERASE] = 0;
+	fiber_sleep(200 * NS_PER_S);
+	CHECK(all_are_members(w));
+}
+
+MIRROR_TEST(3, a_copy_that_cannot_be_filled_joins_again_later_each_time)
+{
+	comes_back_damaged(w, 2);
+	w->places[2].answer[FILL] = OXE_NOSPC;
+	w->places[2].is_damaged = false;
+	fiber_sleep(300 * NS_PER_S);
+	uint64_t epoch = w->view.epoch;
+	fiber_sleep(1200 * NS_PER_S);
+	CHECK(w->view.epoch <= epoch + 40);
+	CHECK_EQ(w->places[2].calls[ERASE], 0);
+	w->places[2].answer[FILL] = 0;
+	fiber_sleep(200 * NS_PER_S);
+	CHECK(all_are_members(w));
+}
+
+MIRROR_TEST(2, a_damaged_copy_is_kept_while_the_only_member_cannot_say_where_everything_is)
+{
+	w->places[0].answer[EXTENTS] = OXE_CORRUPT;
+	calls_itself_damaged(w, 1);
+	fiber_sleep(300 * NS_PER_S);
+	CHECK_EQ(w->places[1].calls[ERASE], 0);
+	CHECK(copy_status(w, 1).is_needed);
+	w->places[0].answer[EXTENTS] = 0;
+	fiber_sleep(200 * NS_PER_S);
+	CHECK(all_are_members(w) && !copy_status(w, 1).is_needed);
+}
+
+/* With its copy that has everything. */
+static void the_other_loses_power(struct world *w)
+{
+	mirror_close(w->m);
+	loses_power(w, 1, 0, 9);
+	w->places[1].away = false;
+	mirror_up(w);
+}
+
+MIRROR_TEST(2, a_copy_is_given_what_it_lost_though_the_one_that_has_it_cannot_be_written_any_more)
+{
+	writes(w, 0, MiB, 1);
+	w->places[0].answer[WRITE] = OXE_CORRUPT;
+	the_other_loses_power(w);
+	waits_for(w, nobody_may_lack);
+	CHECK(reads_as(w, 0, MiB, 1) && copy_reads_as(w, 1, 0, 1));
+	writes(w, 0, BLOCK, 2);
+	waits_for(w, all_are_members);
+	CHECK_EQ(w->places[0].calls[ERASE], 1);
+	CHECK(copy_reads_as(w, 0, 0, 2) && copy_reads_as(w, 0, BLOCK, 1));
+}
+
+/* The first is the last that has all of it; of one block it has nothing any more, which only the second can read. */
+MIRROR_TEST(2, copies_are_settled_though_the_last_that_has_everything_can_neither_read_nor_write_a_block)
+{
+	writes(w, 2 * MiB, MiB, 1);
+	fiber_sleep(30 * NS_PER_S);
+	writes(w, 0, MiB, 1);
+	w->places[0].bad_end = 2 * MiB + BLOCK;
+	w->places[0].answer[WRITE] = OXE_CORRUPT;
+	the_other_loses_power(w);
+	CHECK(reads_as(w, 2 * MiB, MiB, 1));
+	waits_for(w, nobody_may_lack);
+	CHECK(copy_reads_as(w, 1, 0, 1) && copy_reads_as(w, 1, 2 * MiB, 1));
+}
+
+static bool the_first_may_lack(struct world *w)
+{
+	return copy_status(w, 0).session == MIRROR_OPEN && copy_status(w, 0).may_lack;
+}
+
+/* For as long as it cannot be read it may lack something. */
+MIRROR_TEST(1, what_the_only_member_refuses_is_the_client_s_answer_also_when_it_may_lack_something)
+{
+	uint8_t data[BLOCK] = {5};
+	writes(w, 0, CHUNK, 1);
+	second_joins(w);
+	writes(w, 0, CHUNK, 1);
+	w->places[0].answer[READ] = OXE_IO;
+	loses_power(w, 0, 0, 1);
+	fiber_sleep(NS_PER_S);
+	w->places[0].away = false;
+	waits_for(w, the_first_may_lack);
+	w->places[0].answer[WRITE] = OXE_CORRUPT;
+	CHECK_ERR(mirror_write(w->m, data, 2 * MiB, BLOCK, 0), OXE_CORRUPT);
+	memset(w->places[0].answer, 0, sizeof(w->places[0].answer));
+	waits_for(w, all_are_members);
+}
+
+static void write_to_the_damaged_alone(void *arg)
+{
+	uint8_t data[BLOCK] = {5};
+	struct world *w = arg;
+	CHECK_ERR(mirror_write(w->m, data, 0, BLOCK, 0), OXE_CORRUPT);
+	w->alone++;
+}
+
+MIRROR_TEST(2, of_two_members_that_fail_one_after_the_other_one_is_put_out_and_nobody_waits_for_either)
+{
+	writes(w, 0, CHUNK, 2);
+	w->places[0].is_stuck = true;
+	w->places[0].answer[WRITE] = OXE_CORRUPT;
+	fiber_spawn(rt_current(), "write", write_to_the_damaged_alone, w);
+	fiber_sleep(100 * NS_PER_MS);
+	w->places[1].answer[FLUSH] = OXE_IO;
+	fiber_spawn(rt_current(), "flush", flush_alone, w);
+	fiber_sleep(100 * NS_PER_MS);
+	w->places[0].is_stuck = false;
+	waits_for(w, both_alone_are_done);
+	w->places[0].answer[WRITE] = w->places[1].answer[FLUSH] = 0;
+	waits_for(w, all_are_members);
+	CHECK(copy_reads_as(w, 1, BLOCK, 2));
+}
+
+/* A snapshot is being deleted. */
+MIRROR_TEST(3, a_layer_that_one_member_cannot_read_and_another_has_no_more_is_asked_for_now_and_then)
+{
+	writes(w, 0, CHUNK, 1);
+	goes_away(w, 2);
+	writes(w, 0, CHUNK, 2);
+	w->places[0].answer[EXTENTS] = w->places[0].answer[SUMS] = w->places[0].answer[LAYER_READ] =
+		OXE_CORRUPT;
+	w->places[1].answer[EXTENTS] = w->places[1].answer[SUMS] = w->places[1].answer[LAYER_READ] =
+		OXE_NOENT;
+	w->places[2].away = false;
+	fiber_sleep(60 * NS_PER_S);
+	CHECK(w->places[1].calls[SUMS] + w->places[1].calls[EXTENTS] < 200);
+	memset(w->places[0].answer, 0, sizeof(w->places[0].answer));
+	memset(w->places[1].answer, 0, sizeof(w->places[1].answer));
+	waits_for(w, all_are_members);
+	CHECK(copy_reads_as(w, 2, 0, 2));
+}
+
+/* ---- what a request costs --------------------------------------------------------------------------------------------------- */
+
+static void reader(void *arg)
+{
+	uint8_t data[BLOCK];
+	struct world *w = arg;
+	CHECK_OK(mirror_read(w->m, data, 0, BLOCK));
+	w->alone++;
+}
+
+static void reads_at_once(struct world *w, unsigned count)
+{
+	unsigned before = w->alone;
+	for (uint32_t i = 0; i < PLACES; i++)
+		w->places[i].calls[READ] = 0;
+	for (unsigned i = 0; i < count; i++)
+		fiber_spawn(rt_current(), "reader", reader, w);
+	while (w->alone < before + count)
+		fiber_sleep(NS_PER_MS);
+}
+
+MIRROR_TEST(3, reads_at_once_are_shared_by_members_that_are_equally_near)
+{
+	writes(w, 0, BLOCK, 1);
+	reads_at_once(w, 30);
+	for (uint32_t i = 0; i < PLACES; i++)
+		CHECK_EQ(w->places[i].calls[READ], 10);
+}
+
+MIRROR_TEST(3, a_member_on_this_node_is_read_before_all_others)
+{
+	writes(w, 0, BLOCK, 1);
+	all_are_far = true;
+	mirror_again(w);
+	all_are_far = false;
+	reads_at_once(w, 30);
+	CHECK(w->places[1].calls[READ] >= 30);
+	CHECK_EQ(w->places[0].calls[READ] + w->places[2].calls[READ], 0);
+}
+
+/* Regions noted once: an overwrite of what was written lately is one call and one device write a copy, as if nothing were noted. */
+MIRROR_TEST(2, an_overwrite_of_what_is_warm_costs_each_copy_one_device_write_and_nothing_else)
+{
+	char path[20];
+	uint64_t writes_before[2], calls_before[2][VERBS], count = 200;
+	writes(w, 0, MiB, 1);
+	CHECK_OK(mirror_flush(w->m));
+	for (uint32_t i = 0; i < 2; i++) {
+		disk_path(i, path);
+		CHECK_OK(pool_checkpoint(w->places[i].pool));
+		writes_before[i] = sim_disk_counts(sim_disk_find(w->node, path))->writes;
+		memcpy(calls_before[i], w->places[i].calls, sizeof(calls_before[i]));
+	}
+	for (uint64_t i = 0; i < count; i++)
+		writes(w, i * BLOCK % MiB, BLOCK, 2);
+	for (uint32_t i = 0; i < 2; i++) {
+		disk_path(i, path);
+		uint64_t made = sim_disk_counts(sim_disk_find(w->node, path))->writes - writes_before[i];
+		CHECK(made >= count && made <= count + 1); /* the pool's own, after its checkpoint */
+		CHECK_EQ(w->places[i].calls[WRITE] - calls_before[i][WRITE], count);
+		CHECK_EQ(w->places[i].calls[INTENTS], calls_before[i][INTENTS]);
+		CHECK_EQ(w->places[i].calls[FLUSH], calls_before[i][FLUSH]);
+	}
+}
+
+/* ---- power, twice ----------------------------------------------------------------------------------------------------------------- */
+
+static bool second_answers(struct world *w)
+{
+	struct mirror_status status;
+	mirror_status(w->m, &status);
+	return status.copies[1].session == MIRROR_OPEN;
+}
+
+/* The second copy was off, and has its first region again, and not the others, when a write to that is answered. */
+static void writes_while_the_second_is_given_back(struct world *w)
+{
+	disks_become_slow(w);
+	writes(w, 0, BLOCK, 1);
+	writes(w, 2 * MiB, 2 * MiB, 1);
+	CHECK_OK(mirror_flush(w->m));
+	loses_power(w, 1, 0, 1);
+	fiber_sleep(NS_PER_S);
+	w->places[1].away = false;
+	waits_for(w, second_answers);
+	writes(w, 0, BLOCK, 2);
+}
+
+MIRROR_TEST(2, a_write_that_both_copies_have_when_it_is_answered_outlives_the_power_of_one)
+{
+	writes_while_the_second_is_given_back(w);
+	loses_power(w, 0, 0, 1);
+	fiber_sleep(NS_PER_S);
+	w->places[0].away = false;
+	waits_for(w, nobody_may_lack);
+	CHECK(reads_as(w, 0, BLOCK, 2));
+}
+
+MIRROR_TEST(2, a_write_that_both_copies_have_when_it_is_answered_outlives_the_power_of_the_engine_and_of_one)
+{
+	writes_while_the_second_is_given_back(w);
+	mirror_close(w->m);
+	loses_power(w, 0, 0, 1);
+	w->places[0].away = false;
+	mirror_up(w);
+	waits_for(w, nobody_may_lack);
+	CHECK(reads_as(w, 0, BLOCK, 2));
+}
+
+MIRROR_TEST(2, what_a_copy_loses_while_its_region_is_given_back_is_given_back_again)
+{
+	disks_become_slow(w);
+	writes(w, 0, MiB, 2);
+	loses_power(w, 1, 0, 1);
+	fiber_sleep(NS_PER_S);
+	w->places[1].away = false;
+	while (!copy_reads_as(w, 1, 0, 2))
+		;
+	CHECK(w->places[1].lost_power);
+	loses_power(w, 1, 0, 1);
+	fiber_sleep(NS_PER_S);
+	w->places[1].away = false;
+	waits_for(w, nobody_may_lack);
+	CHECK(copy_reads_as(w, 1, 0, 2));
+}
+
+/* ---- large and thin ----------------------------------------------------------------------------------------------------------- */
+
+#define THIN_BYTES     (64 * GiB)
+#define FAR_BYTES      (41 * GiB + 5 * BLOCK)
+#define THIN_CALLS_MAX 1000u /* a layer has 262,144 windows */
+
+static uint64_t looks(const struct world *w)
+{
+	uint64_t count = 0;
+	for (const struct place *p = w->places; p < w->places + PLACES; p++)
+		count += p->calls[READ] + p->calls[LAYER_READ] + p->calls[SUMS] + p->calls[EXTENTS];
+	return count;
+}
+
+static void thin_make(struct world *w)
+{
+	CHECK_OK(mirror_grow(w->m, THIN_BYTES));
+	writes(w, 0, BLOCK, 1);
+	snapshot(w, LAYER, "s");
+	writes(w, FAR_BYTES, BLOCK, 2);
+}
+
+MIRROR_TEST(2, a_thin_volume_is_filled_by_what_it_holds_and_not_by_its_size)
+{
+	thin_make(w);
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	waits_for(w, all_are_members);
+	CHECK(copy_reads_as(w, 2, 0, 1) && copy_reads_as(w, 2, FAR_BYTES, 2));
+	CHECK(looks(w) < THIN_CALLS_MAX);
+}
+
+MIRROR_TEST(2,
+	    a_copy_that_left_while_all_of_a_thin_volume_was_trimmed_is_compared_where_either_holds_something)
+{
+	thin_make(w);
+	w->places[1].answer[WRITE] = OXE_CLOSED;
+	CHECK_OK(mirror_trim(w->m, 0, THIN_BYTES));
+	copy_changes(w, 1, FAR_BYTES, 3);
+	writes(w, GiB, BLOCK, 4);
+	w->places[1].answer[WRITE] = 0;
+	w->places[1].away = false;
+	waits_for(w, all_are_members);
+	CHECK(copy_reads_as(w, 1, GiB, 4) && copy_reads_as(w, 1, FAR_BYTES, 0));
+	CHECK(looks(w) < THIN_CALLS_MAX);
+}
+
+MIRROR_TEST(3, a_scrub_of_a_thin_volume_finds_what_one_member_alone_holds_and_passes_over_the_rest)
+{
+	thin_make(w);
+	copy_changes(w, 2, 7 * GiB, 3);
+	scrubs(w);
+	CHECK_EQ(scrubbed.repaired_bytes, BLOCK);
+	CHECK_EQ(scrubbed.done_bytes, scrubbed.todo_bytes);
+	CHECK(looks(w) < THIN_CALLS_MAX);
+}
+
+MIRROR_TEST(2, a_scrub_reads_once_what_snapshots_share)
+{
+	writes(w, 0, VOLUME_BYTES, 1);
+	scrubs(w);
+	uint64_t once = w->places[0].calls[SUMS];
+	snapshot(w, LAYER, "a");
+	snapshot(w, LAYER + 1, "b");
+	scrubs(w);
+	CHECK_EQ(w->places[0].calls[SUMS], 2 * once);
+}
+
+MIRROR_TEST(2, an_engine_that_dies_after_a_long_trim_is_followed_by_one_that_reads_no_holes)
+{
+	thin_make(w);
+	CHECK_OK(mirror_trim(w->m, 40 * GiB, 2 * GiB));
+	copy_changes(w, 1, FAR_BYTES, 2); /* it had not got so far */
+	mirror_again(w);
+	snapshot(w, LAYER + 1, "settled");
+	CHECK(copy_reads_as(w, 0, FAR_BYTES, 0) == copy_reads_as(w, 1, FAR_BYTES, 0));
+	CHECK(w->places[0].calls[READ] + w->places[1].calls[READ] < 20);
+}
+
+MIRROR_TEST(1, a_copy_that_joins_when_the_engine_dies_is_told_of_holes_and_none_is_read)
+{
+	thin_make(w);
+	second_joins(w);
+	CHECK_OK(mirror_trim(w->m, 41 * GiB, 256 * MiB));
+	_Alignas(BLOCK) static const uint8_t nobody_else_got[BLOCK] = {3};
+	CHECK_OK(real_ops->write(w->places[1].replica, nobody_else_got, FAR_BYTES, BLOCK, 0));
+	mirror_again(w);
+	snapshot(w, LAYER + 1, "settled");
+	CHECK(w->places[0].calls[READ] < 20);
+	w->places[0].answer[LAYER_READ] = 0;
+	waits_for(w, all_are_members);
+	CHECK(copy_reads_as(w, 1, FAR_BYTES, 0));
+}
+
+MIRROR_TEST(1, a_write_of_20_mib_that_ends_inside_a_block_reaches_a_copy_that_joins)
+{
+	CHECK_OK(mirror_grow(w->m, 32 * MiB));
+	writes(w, 0, BLOCK, 1);
+	second_joins(w);
+	writes(w, 512, 20 * MiB, 1);
+	w->places[0].answer[LAYER_READ] = 0;
+	waits_for(w, all_are_members);
+	CHECK(copy_reads_as(w, 1, 0, 1) && copy_reads_as(w, 1, 20 * MiB + 512 - BLOCK, 1));
+	CHECK(copy_reads_as(w, 1, 20 * MiB + 512, 0));
+}
+
+/* ---- requests that wait while a machine is off --------------------------------------------------------------------------------- */
+
+static void first_two_return_in_turn(void *arg)
+{
+	struct world *w = arg;
+	for (uint32_t i = 0; i < 2; i++) {
+		fiber_sleep(700 * NS_PER_MS);
+		w->places[i].away = false;
+	}
+}
+
+/* The first block holds 2, but for the first member; and nobody has noticed. */
+static void first_loses_a_write_and_both_go(struct world *w)
+{
+	writes(w, 0, BLOCK, 2);
+	loses_power(w, 0, 0, 1);
+	w->places[1].away = true;
+	fiber_spawn(rt_current(), "return", first_two_return_in_turn, w);
+}
+
+MIRROR_TEST(2, a_read_that_waited_while_a_machine_was_off_does_not_find_what_is_left_there)
+{
+	first_loses_a_write_and_both_go(w);
+	CHECK(reads_as(w, 0, BLOCK, 2));
+}
+
+MIRROR_TEST(2, a_write_that_waited_while_a_machine_was_off_is_not_filled_up_with_what_is_left_there)
+{
+	writes(w, 0, BLOCK, 1);
+	w->places[0].answer[LAYER_READ] = w->places[1].answer[LAYER_READ] = OXE_BUSY;
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	fiber_sleep(NS_PER_S);
+	first_loses_a_write_and_both_go(w);
+	writes(w, 0, 512, 3);
+	CHECK_EQ(view_count(&w->view, VIEW_JOINING), 1);
+	CHECK(reads_as(w, 512, BLOCK - 512, 2));
+}
+
+/* ---- what a power cut leaves -------------------------------------------------------------------------------------------------- */
+
+static void snapshot_is_tried(void *arg)
+{
+	struct world *w = arg;
+	struct uuid id = an_id(LAYER);
+	(void)!mirror_snapshot(w->m, &id, "s", NULL);
+}
+
+MIRROR_TEST(1, a_snapshot_whose_record_alone_has_survived_a_power_cut_has_all_that_was_written_before)
+{
+	struct sim_disk *disk = sim_disk_find(w->node, "/dev/sda");
+	struct uuid id = an_id(LAYER);
+	struct snapshot_info info;
+	sim_disk_faults(disk)->flush_ns = 100 * NS_PER_MS;
+	writes(w, 0, BLOCK, 1);
+	CHECK_OK(mirror_flush(w->m));
+	fiber_sleep(500 * NS_PER_MS);
+	writes(w, 0, BLOCK, 2);
+	fiber_spawn(rt_current(), "snapshot", snapshot_is_tried, w);
+	while (layer_get_any(w->places[0].pool, &id, &info) != 0)
+		fiber_sleep(10 * NS_PER_MS);
+	fiber_sleep(10 * NS_PER_MS);
+	power_goes(w, 1, 0);
+	CHECK_OK(layer_get_any(w->places[0].pool, &id, &info));
+	CHECK(reads_as(w, 0, BLOCK, 2));
+}
+
+MIRROR_TEST(1, what_was_trimmed_does_not_return_when_the_only_member_is_elsewhere_and_loses_its_power)
+{
+	all_are_far = true;
+	mirror_again(w);
+	all_are_far = false;
+	writes(w, 0, BLOCK, 1);
+	CHECK_OK(mirror_trim(w->m, 0, BLOCK));
+	power_goes(w, 0, 0);
+	CHECK(reads_as(w, 0, BLOCK, 0));
+}
+
+/* ---- a snapshot is the same in every copy ---------------------------------------------------------------------------------------- */
+
+static void nothing_differs(struct world *w)
+{
+	waits_for(w, all_are_members);
+	scrubs(w);
+	CHECK_EQ(scrubbed.differed_bytes, 0);
+}
+
+MIRROR_TEST(2, a_snapshot_that_one_member_made_unheard_is_not_made_by_the_other_after_more_was_written)
+{
+	writes(w, 0, VOLUME_BYTES, 1);
+	w->places[0].is_unheard = true;
+	loses_power(w, 1, 0, 1);
+	fiber_spawn(rt_current(), "snapshot", snapshot_is_tried, w);
+	fiber_sleep(100 * NS_PER_MS);
+	w->places[1].away = false;
+	writes(w, 0, BLOCK, 2);
+	fiber_sleep(NS_PER_S);
+	nothing_differs(w);
+}
+
+MIRROR_TEST(1, a_joining_copy_whose_machine_was_off_while_the_member_sealed_does_not_seal_what_is_left)
+{
+	struct place *p = &w->places[1];
+	writes(w, 0, BLOCK, 1);
+	second_joins(w);
+	writes(w, BLOCK, BLOCK, 2);
+	w->places[0].seal_ns = NS_PER_S;
+	fiber_spawn(rt_current(), "snapshot", snapshot_is_tried, w);
+	fiber_sleep(NS_PER_MS);
+	CHECK_OK(real_ops->zero(p->replica, BLOCK, BLOCK, 0));
+	loses_power(w, 1, 0, 0);
+	replica_tell_lost(p->replica);
+	fiber_sleep(NS_PER_MS);
+	p->away = false;
+	w->places[0].answer[LAYER_READ] = 0;
+	nothing_differs(w);
+}
+
+MIRROR_TEST(1, a_snapshot_that_is_asked_for_again_while_a_copy_joins_does_not_keep_it_from_becoming_whole)
+{
+	writes(w, 0, BLOCK, 1);
+	snapshot(w, LAYER, "s");
+	second_joins(w);
+	uint64_t seals = w->places[1].calls[SEAL];
+	snapshot(w, LAYER, "s");
+	CHECK_EQ(w->places[1].calls[SEAL], seals);
+	w->places[0].answer[LAYER_READ] = 0;
+	nothing_differs(w);
+}
+
+MIRROR_TEST(3, a_copy_that_is_filled_from_two_members_in_turn_keeps_nothing_that_only_the_first_ever_had)
+{
+	copy_changes(w, 0, 0, 3);
+	w->places[2].away = true;
+	writes(w, 512 * KiB, BLOCK, 1); /* they seal while they differ */
+	CHECK_OK(mirror_zero(w->m, 0, BLOCK, 0));
+	snapshot(w, LAYER, "s");
+	w->places[2].away = false;
+	while (w->places[2].calls[FILL] == 0)
+		fiber_sleep(100 * NS_PER_US);
+	w->places[0].answer[LAYERS] = OXE_CLOSED; /* before the next layer */
+	fiber_sleep(NS_PER_S);
+	w->places[0].answer[LAYERS] = 0;
+	w->places[0].away = false;
+	nothing_differs(w);
+}
+
+/* ---- copies given up ---------------------------------------------------------------------------------------------------------- */
+
+MIRROR_TEST(2, a_member_is_not_given_up_when_the_other_has_just_died_unnoticed)
+{
+	writes(w, 0, BLOCK, 1);
+	w->places[1].away = true;
+	CHECK_ERR(mirror_copy_forget(w->m, &w->places[0].pool_id), OXE_BUSY);
+	CHECK(reads_as(w, 0, BLOCK, 1));
+}
+
+static void stops_soon(void *arg)
+{
+	struct world *w = arg;
+	fiber_sleep(w->swap_ns / 2);
+	mirror_stop(w->m);
+}
+
+/* Or its door, which is freed in the end, still has it. */
+MIRROR_TEST(2, a_copy_that_is_given_up_just_as_the_engine_ends_is_closed)
+{
+	w->swap_ns = NS_PER_S;
+	fiber_spawn(rt_current(), "stop", stops_soon, w);
+	CHECK_ERR(mirror_copy_forget(w->m, &w->places[1].pool_id), OXE_SHUTDOWN);
+	CHECK_EQ(w->view.replica_count, 1);
+}
+
+MIRROR_TEST(2, the_member_that_a_copy_is_filled_from_may_be_given_up_meanwhile)
+{
+	writes(w, 0, VOLUME_BYTES, 1);
+	mirror_fill_limit(w->m, MiB);
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	fiber_sleep(NS_PER_S);
+	struct place *source = &w->places[w->places[0].calls[LAYER_READ] ? 0 : 1];
+	CHECK_OK(mirror_copy_forget(w->m, &source->pool_id));
+	waits_for(w, all_are_members);
+	CHECK(copy_reads_as(w, 2, VOLUME_BYTES - BLOCK, 1));
+}
+
+MIRROR_TEST(2, a_copy_that_was_given_up_unknown_to_this_engine_is_not_made_again)
+{
+	struct volume_info info;
+	w->places[2].away = true;
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	w->view.replicas[--w->view.replica_count] = (struct view_replica){0};
+	w->revision++;
+	w->places[2].away = false;
+	fiber_sleep(10 * NS_PER_S);
+	CHECK_ERR(volume_get_any(w->places[2].pool, mirror_volume_id(w->m), &info), OXE_NOENT);
+}
+
+MIRROR_TEST(2, an_engine_that_may_not_claim_its_volume_yet_asks_ever_more_seldom)
+{
+	mirror_close(w->m);
+	w->refuses_claims = true;
+	mirror_up(w);
+	fiber_sleep(30 * NS_PER_S);
+	CHECK(w->claims_refused > 10 && w->claims_refused < 70);
+	w->refuses_claims = false;
+	serves(w);
+}
+
+/* ---- volatile caches (V11) ---------------------------------------------------------------------------------------------------- */
+
+static void marks_begin(struct world *w)
+{
+	w->has_keepsakes = true;
+	mirror_again(w);
+}
+
+/* Only the second place is on the engine's machine from now on. */
+static void second_is_local(struct world *w)
+{
+	all_are_far = true;
+	mirror_again(w);
+	all_are_far = false;
+}
+
+/* Of a write, a zero and a trim: how many the first place may hold in its cache. */
+static uint64_t changes_cached(struct world *w)
+{
+	uint64_t before = w->places[0].cached_changes;
+	writes(w, 0, BLOCK, 1);
+	CHECK_OK(mirror_zero(w->m, BLOCK, BLOCK, 0));
+	CHECK_OK(mirror_trim(w->m, 2 * BLOCK, BLOCK));
+	return w->places[0].cached_changes - before;
+}
+
+static bool one_joins(struct world *w)
+{
+	return view_count(&w->view, VIEW_JOINING) == 1 && w->view.seal_count == 0;
+}
+
+MIRROR_TEST(3, changes_are_cached_only_while_the_local_replica_is_in_sync)
+{
+	w->places[2].losses = 1; /* another machine than the first */
+	second_is_local(w);
+	CHECK_EQ(changes_cached(w), 3);
+
+	goes_away(w, 1);
+	CHECK_EQ(changes_cached(w), 0);
+
+	w->places[0].answer[SUMS] = w->places[2].answer[SUMS] = OXE_BUSY; /* the rebuild gets nowhere */
+	w->places[1].away = false;
+	waits_for(w, one_joins);
+	CHECK_EQ(changes_cached(w), 0);
+	CHECK(one_joins(w));
+
+	w->places[0].answer[SUMS] = w->places[2].answer[SUMS] = 0;
+	waits_for(w, all_are_members);
+	CHECK_EQ(changes_cached(w), 3);
+
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[1].pool_id));
+	CHECK_EQ(changes_cached(w), 0);
+}
+
+MIRROR_TEST(2, a_local_replica_that_lost_power_allows_no_cache_until_it_is_resynced)
+{
+	writes(w, 3 * MiB, BLOCK, 2);
+	mirror_close(w->m);
+	loses_power(w, 1, 3 * MiB, 1);
+	w->places[1].away = false;
+	w->places[0].bad_end = 3 * MiB + 1; /* the resync has to try again */
+	all_are_far = true;
+	mirror_up(w);
+	serves(w);
+	all_are_far = false;
+	CHECK_EQ(changes_cached(w), 0);
+	w->places[0].bad_end = 0;
+	waits_for(w, nobody_may_lack);
+	CHECK_EQ(changes_cached(w), 3);
+}
+
+/* The second has the write, and is flushed while the first still lacks it. Then its machine goes off, too. */
+static void second_outlives_the_first(struct world *w)
+{
+	marks_begin(w);
+	writes(w, 3 * MiB, BLOCK, 2);
+	mirror_close(w->m);
+	loses_power(w, 0, 3 * MiB, 1);
+	w->places[0].away = false;
+	w->places[1].bad_end = 3 * MiB + 1; /* the resync gets nowhere */
+	w->places[2].away = true;
+	mirror_up(w);
+	serves(w);
+	mirror_close(w->m);
+	w->places[1].bad_end = 0;
+	loses_power(w, 1, 3 * MiB, 2);
+	w->places[1].away = false;
+	mirror_up(w);
+	serves(w);
+	CHECK(reads_as(w, 3 * MiB, BLOCK, 2));
+	CHECK(copy_reads_as(w, 0, 3 * MiB, 2));
+}
+
+MIRROR_TEST(2, what_a_new_engine_could_read_survives_the_power_cut_of_the_last_replica_that_had_it)
+{
+	second_outlives_the_first(w);
+}
+
+MIRROR_TEST(3, what_a_replica_held_when_it_was_put_out_survives_the_power_cut_of_those_that_stayed)
+{
+	second_outlives_the_first(w);
+}
+
+MIRROR_TEST(2, a_region_that_differed_is_flushed_before_it_is_read)
+{
+	writes(w, 0, BLOCK, 1);
+	mirror_close(w->m);
+	copy_changes(w, 0, 0, 2);
+	uint64_t flushes = w->places[1].calls[FLUSH];
+	mirror_up(w);
+	serves(w);
+	CHECK(reads_as(w, 0, BLOCK, 2));
+	CHECK(w->places[1].calls[FLUSH] > flushes);
+}
+
+/* Its disk failed and came back, say: the machine, and the client on it, stayed up. */
+MIRROR_TEST(1, a_flush_fails_once_when_the_only_cache_that_held_a_write_was_lost)
+{
+	writes(w, 0, BLOCK, 2);
+	loses_power(w, 0, 0, 1);
+	fiber_sleep(NS_PER_S);
+	w->places[0].away = false;
+	CHECK_ERR(mirror_flush(w->m), OXE_IO);
+	CHECK_OK(mirror_flush(w->m));
+
+	loses_power(w, 0, 0, 1); /* with nothing unflushed */
+	fiber_sleep(NS_PER_S);
+	w->places[0].away = false;
+	CHECK_OK(mirror_flush(w->m));
+}
+
+/* ---- going back in time (V14) -------------------------------------------------------------------------------------------------- */
+
+/* What a replica's disk holds, as far as these tests change it: its first block, its keepsake, and its own note. */
+struct image {
+	int value;
+	uint8_t notes[2][POOL_NOTE_BYTES_MAX];
+	uint32_t note_bytes[2];
+};
+static const enum pool_note_kind image_kinds[2] = {KEEPSAKE_NOTE, POOL_NOTE_REPLICA};
+
+static void is_written(struct world *w, int value)
+{
+	writes(w, 0, BLOCK, value);
+	CHECK_OK(mirror_flush(w->m));
+}
+
+/* Of a volume that reads 1, and then reads 2. */
+static void image_take(struct world *w, uint32_t index, struct image *out)
+{
+	struct uuid id = an_id(VOLUME_ID);
+	marks_begin(w);
+	is_written(w, out->value = 1);
+	fiber_sleep(10 * NS_PER_S); /* an intent would give away where it differs */
+	for (unsigned i = 0; i < 2; i++)
+		CHECK_OK(pool_note_get(w->places[index].pool, &id, image_kinds[i], out->notes[i],
+				       &out->note_bytes[i]));
+	is_written(w, 2);
+}
+
+/* The replica is away afterwards. */
+static void image_restore(struct world *w, uint32_t index, const struct image *image)
+{
+	struct uuid id = an_id(VOLUME_ID);
+	w->places[index].away = true;
+	copy_changes(w, index, 0, image->value);
+	for (unsigned i = 0; i < 2; i++)
+		CHECK_OK(pool_note_set(w->places[index].pool, &id, image_kinds[i], image->notes[i],
+				       image->note_bytes[i]));
+}
+
+static void is_resynced(struct world *w, uint32_t index, int value)
+{
+	CHECK(reads_as(w, 0, BLOCK, value));
+	fiber_sleep(5 * NS_PER_S);
+	waits_for(w, all_are_members);
+	CHECK(copy_reads_as(w, index, 0, value));
+	CHECK(reads_as(w, 0, BLOCK, value));
+}
+
+static void stays_unavailable(struct world *w, struct mirror_status *status)
+{
+	fiber_sleep(30 * NS_PER_S);
+	mirror_status(w->m, status);
+	CHECK(status->waits && !status->was_fenced);
+}
+
+/* As a node does it: an engine that ends is followed by another. */
+static void engines_run(struct world *w)
+{
+	unsigned count = 0;
+	mirror_up(w);
+	while (mirror_wait(w->m, rt_now_ns(rt_current()) + 30 * NS_PER_S) == OXE_FENCED) {
+		CHECK(++count <= 3); /* the epoch is not counted up one by one */
+		mirror_close(w->m);
+		mirror_up(w);
+	}
+}
+
+MIRROR_TEST(2, a_replica_that_goes_back_under_a_running_engine_is_not_read)
+{
+	static struct image image;
+	image_take(w, 0, &image);
+	image_restore(w, 0, &image);
+	replica_tell_lost(w->places[0].replica);
+	fiber_sleep(NS_PER_MS);
+	w->places[0].away = false;
+	fiber_sleep(100 * NS_PER_MS);
+	is_resynced(w, 0, 2);
+}
+
+MIRROR_TEST(2, a_replica_that_went_back_one_flush_is_told_by_the_other_when_the_engine_starts)
+{
+	static struct image image;
+	image_take(w, 0, &image);
+	mirror_close(w->m);
+	w->view.progress.floor = 0; /* the view is no witness */
+	image_restore(w, 0, &image);
+	w->places[0].away = false;
+	w->places[1].open_ns = NS_PER_S; /* the stale one is taken for good at first */
+	mirror_up(w);
+	is_resynced(w, 0, 2);
+}
+
+MIRROR_TEST(2, a_cached_write_is_followed_by_a_mark_and_waits_for_none)
+{
+	struct mirror_status before, after;
+	marks_begin(w);
+	is_written(w, 1);
+	mirror_status(w->m, &before);
+	uint64_t keeps = w->places[0].calls[KEEP];
+	for (int i = 0; i < 100; i++)
+		writes(w, 0, BLOCK, 2);
+	CHECK_EQ(w->places[0].calls[KEEP], keeps);
+	fiber_sleep(NS_PER_S);
+	mirror_status(w->m, &after);
+	CHECK(after.is_marked && after.progress > before.progress);
+	CHECK_EQ(w->places[0].calls[KEEP], keeps + 2);
+}
+
+MIRROR_TEST(2, marks_and_their_records_are_bounded_and_end_when_the_volume_is_idle)
+{
+	marks_begin(w);
+	uint64_t keeps = w->places[0].calls[KEEP], revision = w->revision;
+	for (int i = 0; i < 12000; i++) { /* two minutes */
+		is_written(w, i);
+		fiber_sleep(10 * NS_PER_MS);
+	}
+	CHECK(w->places[0].calls[KEEP] - keeps < 1000);
+	CHECK(w->revision > revision && w->revision - revision <= 11);
+	fiber_sleep(20 * NS_PER_S);
+	keeps = w->places[0].calls[KEEP], revision = w->revision;
+	CHECK_OK(mirror_flush(w->m));
+	fiber_sleep(600 * NS_PER_S);
+	CHECK(w->places[0].calls[KEEP] == keeps && w->revision == revision);
+}
+
+MIRROR_TEST(2, a_new_engine_on_a_volume_at_rest_costs_one_swap_and_one_keepsake)
+{
+	marks_begin(w);
+	is_written(w, 1);
+	fiber_sleep(10 * NS_PER_S);
+	uint64_t keeps = w->places[0].calls[KEEP], revision = w->revision;
+	mirror_again(w);
+	fiber_sleep(120 * NS_PER_S);
+	CHECK_EQ(w->places[0].calls[KEEP], keeps + 1);
+	CHECK_EQ(w->revision, revision + 1);
+}
+
+MIRROR_TEST(2, a_mark_that_reached_only_one_replica_makes_no_other_stale)
+{
+	marks_begin(w);
+	fiber_sleep(NS_PER_S);
+	for (int i = 0; i < 3; i++) {
+		w->places[1].answer[KEEP] = OXE_CLOSED;
+		writes(w, 0, BLOCK, 1);
+		fiber_sleep(NS_PER_S);
+		mirror_close(w->m);
+		w->places[1].answer[KEEP] = w->places[1].away = false;
+		uint64_t epoch = w->view.epoch;
+		mirror_up(w);
+		serves(w);
+		fiber_sleep(5 * NS_PER_S);
+		CHECK_EQ(w->view.epoch, epoch + 1);
+	}
+}
+
+MIRROR_TEST(2, a_replica_that_went_back_while_it_was_absent_is_compared_whole)
+{
+	static struct image image;
+	image_take(w, 0, &image);
+	fiber_sleep(10 * NS_PER_S); /* no intent is left */
+	goes_away(w, 0);
+	image_restore(w, 0, &image);
+	mirror_again(w);
+	w->places[0].away = false;
+	is_resynced(w, 0, 2);
+}
+
+MIRROR_TEST(2, a_replica_that_returns_as_it_left_is_resynced_only_where_it_missed_writes)
+{
+	struct mirror_status status;
+	marks_begin(w);
+	writes(w, 0, VOLUME_BYTES, 1);
+	fiber_sleep(10 * NS_PER_S);
+	goes_away(w, 0);
+	is_written(w, 2);
+	mirror_again(w);
+	comes_back(w, 0);
+	mirror_status(w->m, &status);
+	CHECK(status.copies[0].compared_bytes < MiB);
+	CHECK(copy_reads_as(w, 0, 0, 2));
+}
+
+MIRROR_TEST(2, a_replica_that_went_back_to_before_a_snapshot_does_not_take_it_away)
+{
+	static struct image image;
+	struct uuid id = an_id(LAYER);
+	image_take(w, 0, &image);
+	image.value = 2;
+	CHECK_OK(pool_note_get(w->places[0].pool, mirror_volume_id(w->m), KEEPSAKE_NOTE, image.notes[0],
+			       &image.note_bytes[0]));
+	snapshot(w, LAYER, "one");
+	mirror_close(w->m);
+	w->view.progress.floor = 0;
+	CHECK_OK(snapshot_delete(w->places[0].pool, &id));
+	image_restore(w, 0, &image);
+	w->places[0].away = false;
+	mirror_up(w);
+	is_resynced(w, 0, 2);
+	CHECK(strcmp(snapshots(w), "one") == 0);
+}
+
+MIRROR_TEST(1, the_only_replica_that_went_back_is_told_by_the_view_and_waits_for_a_salvage)
+{
+	static struct image image;
+	struct mirror_status status;
+	struct mirror_loss loss;
+	image_take(w, 0, &image);
+	fiber_sleep(2 * NS_PER_S);
+	mirror_close(w->m);
+	image_restore(w, 0, &image);
+	w->places[0].away = false;
+	mirror_up(w);
+	stays_unavailable(w, &status);
+	CHECK_EQ(status.copies[0].session, MIRROR_STALE);
+	CHECK_OK(mirror_salvage_look(w->m, &w->places[0].pool_id, &loss));
+	CHECK(loss.is_stale && !loss.is_alone);
+	CHECK_OK(mirror_salvage(w->m, &w->places[0].pool_id));
+	CHECK(reads_as(w, 0, BLOCK, 1));
+	mirror_again(w);
+	CHECK(reads_as(w, 0, BLOCK, 1));
+}
+
+MIRROR_TEST(2, a_stale_replica_is_not_served_in_place_of_one_that_is_offline)
+{
+	static struct image image;
+	struct mirror_status status;
+	image_take(w, 0, &image);
+	fiber_sleep(2 * NS_PER_S);
+	mirror_close(w->m);
+	image_restore(w, 0, &image);
+	w->places[0].away = false;
+	w->places[1].away = true;
+	mirror_up(w);
+	stays_unavailable(w, &status);
+	w->places[1].away = false;
+	is_resynced(w, 0, 2);
+}
+
+static void stale_replica_is_served_and_the_other_returns(struct world *w)
+{
+	static struct image image;
+	struct mirror_status status;
+	image_take(w, 0, &image);
+	mirror_close(w->m);
+	w->view.progress.floor = 0; /* there is no witness */
+	image_restore(w, 0, &image);
+	w->places[0].away = false;
+	w->places[1].away = true;
+	mirror_up(w);
+	is_written(w, 3);
+	mirror_again(w);
+	w->places[1].away = false;
+	stays_unavailable(w, &status);
+	CHECK(status.copies[1].is_ahead && copy_reads_as(w, 1, 0, 2));
+	mirror_close(w->m);
+	w->places[1].away = true;
+	mirror_up(w);
+	stays_unavailable(w, &status); /* the view knows it now */
+	w->places[1].away = false;
+	fiber_sleep(5 * NS_PER_S);
+}
+
+MIRROR_TEST(2, a_replica_that_returns_with_later_writes_is_not_overwritten_and_can_be_salvaged)
+{
+	stale_replica_is_served_and_the_other_returns(w);
+	CHECK_OK(mirror_salvage(w->m, &w->places[1].pool_id));
+	is_resynced(w, 0, 2);
+}
+
+MIRROR_TEST(2, a_replica_that_returns_with_later_writes_is_overwritten_when_the_other_is_salvaged)
+{
+	stale_replica_is_served_and_the_other_returns(w);
+	CHECK_OK(mirror_salvage(w->m, &w->places[0].pool_id));
+	is_resynced(w, 1, 3);
+}
+
+/* The view lists both, though the first has missed a write since. */
+static void store_goes_back(struct world *w)
+{
+	static struct view old;
+	marks_begin(w);
+	is_written(w, 1);
+	old = w->view;
+	for (int i = 0; i < 10; i++)
+		mirror_again(w);
+	goes_away(w, 0);
+	is_written(w, 2);
+	w->view = old;
+	w->revision += 100;
+}
+
+MIRROR_TEST(2, a_view_that_went_back_is_replaced_by_the_one_that_the_replicas_keep)
+{
+	store_goes_back(w);
+	mirror_close(w->m);
+	w->places[0].away = false;
+	engines_run(w);
+	is_resynced(w, 0, 2);
+	CHECK_EQ(w->view.progress.restored_epoch, 0);
+}
+
+MIRROR_TEST(2, after_the_view_went_back_a_member_that_is_offline_is_waited_for_by_every_engine)
+{
+	struct mirror_status status;
+	store_goes_back(w);
+	mirror_close(w->m);
+	w->places[0].away = false;
+	w->places[1].away = true;
+	for (int i = 0; i < 5; i++) {
+		engines_run(w);
+		stays_unavailable(w, &status);
+		CHECK(status.view_was_restored && status.awaited == 2);
+		mirror_close(w->m);
+	}
+	w->places[1].away = false;
+	engines_run(w);
+	is_resynced(w, 0, 2);
+}
+
+MIRROR_TEST(2, after_the_view_went_back_a_replica_that_cannot_report_its_own_is_waited_for)
+{
+	struct mirror_status status;
+	static struct view old;
+	marks_begin(w);
+	old = w->view;
+	goes_away(w, 0);
+	is_written(w, 2);
+	mirror_close(w->m);
+	w->view = old;
+	w->places[0].away = false;
+	w->places[1].is_old = true;
+	engines_run(w);
+	stays_unavailable(w, &status);
+	CHECK(status.view_was_restored && status.awaited == 2);
+	CHECK_OK(mirror_salvage(w->m, &w->places[1].pool_id));
+	is_resynced(w, 0, 2);
+}
+
+MIRROR_TEST(2, a_view_that_went_back_unnoticed_stops_the_volume_when_the_witness_returns)
+{
+	static struct view old;
+	struct mirror_status status;
+	marks_begin(w);
+	is_written(w, 1);
+	old = w->view;
+	goes_away(w, 0);
+	for (int i = 0; i < 10; i++)
+		mirror_again(w);
+	is_written(w, 2);
+	mirror_close(w->m);
+	w->view = old;
+	w->places[0].away = false;
+	w->places[1].away = true;
+	engines_run(w);
+	is_written(w, 3);
+	w->places[1].away = false;
+	fiber_sleep(5 * NS_PER_S);
+	CHECK_ERR(mirror_wait(w->m, 0), OXE_FENCED);
+	mirror_close(w->m);
+	engines_run(w);
+	stays_unavailable(w, &status);
+	CHECK(status.copies[1].is_ahead && copy_reads_as(w, 0, 0, 3) && copy_reads_as(w, 1, 0, 2));
+	CHECK_OK(mirror_salvage(w->m, &w->places[1].pool_id));
+	is_resynced(w, 0, 2);
+}
+
+MIRROR_TEST(2, an_image_from_before_there_were_marks_is_stale_without_another_write)
+{
+	struct uuid id = an_id(VOLUME_ID);
+	is_written(w, 2);
+	fiber_sleep(10 * NS_PER_S);
+	marks_begin(w);
+	fiber_sleep(NS_PER_S);
+	mirror_close(w->m);
+	copy_changes(w, 0, 0, 1);
+	CHECK_OK(pool_note_set(w->places[0].pool, &id, KEEPSAKE_NOTE, "", 0));
+	mirror_up(w);
+	is_resynced(w, 0, 2);
+}
+
+/* No replica was opened under the forgotten epoch, so none refuses the new engine. */
+MIRROR_TEST(2, a_view_that_went_back_by_one_epoch_is_told_by_the_keepsakes_alone)
+{
+	static struct view old;
+	marks_begin(w);
+	old = w->view;
+	w->places[2].away = true;
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	is_written(w, 1);
+	CHECK_EQ(w->view.epoch, old.epoch + 1);
+	mirror_close(w->m);
+	w->view = old;
+	engines_run(w);
+	CHECK_EQ(w->view.replica_count, 3);
+}
+
+MIRROR_TEST(2, a_running_engine_puts_its_view_back_when_the_store_went_back)
+{
+	store_goes_back(w);
+	fiber_sleep(5 * NS_PER_S);
+	CHECK(one_is_out(w));
+	w->places[0].away = false;
+	is_resynced(w, 0, 2);
+}

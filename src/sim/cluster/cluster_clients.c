@@ -1,0 +1,513 @@
+/*
+ * cluster_clients.c: what clients do, and what they may be told.
+ *
+ * A client is a fiber in the process of its engine: it reads, writes, zeroes, trims, flushes, grows, makes snapshots, reads, renames and deletes
+ * them and goes back to them, each at random, until its engine is over. What it asked and what it was answered goes into the history, which says
+ * whether that can be; an error that nothing in the world accounts for fails the seed. A request lies on its client's stack and in the list of what is
+ * being done: when the process is gone, nobody knows its outcome.
+ */
+#include "sim/cluster/cluster_private.h"
+
+#define BLOCK_SECTORS (POOL_BLOCK_BYTES / HISTORY_SECTOR_BYTES)
+
+/* A payload, or room for one. Mostly it is aligned, as a frontend's is. */
+struct payload {
+	uint8_t *memory, *data;
+};
+
+static struct payload payload_new(struct run *r, struct place at)
+{
+	uint64_t len_bytes = at.count * HISTORY_SECTOR_BYTES;
+	uint8_t *memory = aligned_alloc(RT_IO_ALIGN, u64_align_up(len_bytes, RT_IO_ALIGN) + RT_IO_ALIGN);
+	assert(memory);
+	return (struct payload){memory, memory + (chance(r, 16) ? 0 : chance(r, RT_IO_ALIGN))};
+}
+
+/* Not zeroes, so that a read that leaves a hole as it is shows. */
+static struct payload payload_for_read(struct run *r, struct place at)
+{
+	struct payload p = payload_new(r, at);
+	memset(p.data, 0xa5, at.count * HISTORY_SECTOR_BYTES);
+	return p;
+}
+
+static void doing_begin(struct run *r, struct doing *d, struct cluster_engine *e, struct place at,
+			uint64_t value)
+{
+	struct cluster_volume *v = e->volume;
+	*d = (struct doing){.engine = e, .fiber = fiber_current(), .is_write = true};
+	history_write_begin(v->history, &d->write, at.first, at.count, value, e->node->index);
+	list_add_tail(&r->doing, &d->link);
+	v->recent[v->recent_count++ % RECENT_MAX] = at;
+	r->report->requests++;
+	bool is_long = at.count * HISTORY_SECTOR_BYTES > SHAPE_SMALL_BYTES;
+	if (r->ambushes && !r->faults_are_over && chance(r, is_long ? 16 : 400) == 0)
+		ambush_set(r, &r->cluster.nodes[chance(r, CLUSTER_NODES)], NS_PER_MS + 2 * r->call_max_ns);
+}
+
+/* What has just been promised to be durable is put to the test at once, now and then. */
+static void promise_test(struct run *r, struct cluster_engine *e)
+{
+	if (r->ambushes && !r->faults_are_over && chance(r, 60) == 0)
+		ambush_set(r, e->node, NS_PER_US);
+}
+
+static void doing_end(struct run *r, struct doing *d, int err, unsigned flags)
+{
+	list_del(&d->link);
+	history_write_end(d->engine->volume->history, &d->write, err == 0);
+	if (err || !(flags & VOL_FUA))
+		return;
+	history_write_durable(d->engine->volume->history, &d->write);
+	promise_test(r, d->engine);
+}
+
+static void looking_begin(struct run *r, struct doing *d, struct cluster_engine *e)
+{
+	*d = (struct doing){.engine = e};
+	history_reader_begin(e->volume->history, &d->reader);
+	list_add_tail(&r->doing, &d->link);
+}
+
+static void looking_end(struct doing *d)
+{
+	list_del(&d->link);
+	history_reader_end(&d->reader);
+}
+
+/* Errors that nothing in the world accounts for. A disk that fails requests accounts for OXE_IO, and for that of the last copy only. */
+static void judge(struct run *r, struct cluster_engine *e, const char *what, int err)
+{
+	if (is_over_error(err))
+		engine_over(e);
+	else if (err && err != OXE_IO && err != OXE_NOSPC && !(err == OXE_CORRUPT && r->damage_count))
+		cluster_fail(&r->cluster, "%s got %s", what, err_name(err));
+}
+
+/* What had been asked for before the volume went back to a smaller snapshot may be beyond its end by now; and an engine that another has replaced, and
+ * that has not heard of it yet, knows nothing of how the volume grew since. */
+static int unless_size_differs(const struct cluster_engine *e, struct place at, int err)
+{
+	bool is_replaced = !uuid_equal(&e->id, &e->volume->view.engine_id);
+	uint64_t size_bytes = is_replaced ? mirror_size_bytes(e->mirror) : e->volume->size_bytes;
+	return err == OXE_RANGE && (at.first + at.count) * HISTORY_SECTOR_BYTES > size_bytes ? 0 : err;
+}
+
+static struct place place_choose(struct run *r, struct cluster_engine *e, enum shape_use use)
+{
+	return shape_place(&e->volume->shape, r->cluster.rng, use, e->volume->size_bytes);
+}
+
+static unsigned fua_choose(struct run *r)
+{
+	return chance(r, r->flickers ? 64 : 8) ? 0 : VOL_FUA;
+}
+
+static void client_write(struct run *r, struct cluster_engine *e)
+{
+	struct place at = place_choose(r, e, SHAPE_WRITE);
+	struct payload p = payload_new(r, at);
+	uint64_t value = chance(r, 32) ? value_new(r, e->volume) : 0;
+	unsigned flags = fua_choose(r);
+	struct doing d;
+	for (uint64_t i = 0; i < at.count; i++)
+		history_fill(p.data + i * HISTORY_SECTOR_BYTES, value, at.first + i);
+	doing_begin(r, &d, e, at, value);
+	int err = mirror_write(e->mirror, p.data, at.first * HISTORY_SECTOR_BYTES,
+			       at.count * HISTORY_SECTOR_BYTES, flags);
+	doing_end(r, &d, err, flags);
+	free(p.memory);
+	judge(r, e, "a write", unless_size_differs(e, at, err));
+}
+
+static void client_zero(struct run *r, struct cluster_engine *e)
+{
+	unsigned flags = fua_choose(r) | (chance(r, 4) ? 0 : VOL_NO_HOLE);
+	struct place at = place_choose(r, e, flags & VOL_NO_HOLE ? SHAPE_WRITE : SHAPE_CLEAR);
+	struct doing d;
+	doing_begin(r, &d, e, at, 0);
+	int err = mirror_zero(e->mirror, at.first * HISTORY_SECTOR_BYTES, at.count * HISTORY_SECTOR_BYTES,
+			      flags);
+	doing_end(r, &d, err, flags);
+	judge(r, e, "a write of zeroes", unless_size_differs(e, at, err));
+}
+
+/* Whole blocks become zeroes; that is what this store does, and says. */
+static void client_trim(struct run *r, struct cluster_engine *e)
+{
+	struct place at = place_choose(r, e, SHAPE_CLEAR);
+	struct doing d;
+	uint64_t from = u64_align_up(at.first, BLOCK_SECTORS),
+		 to = u64_align_down(at.first + at.count, BLOCK_SECTORS);
+	doing_begin(r, &d, e, (struct place){from, to > from ? to - from : 0}, 0);
+	int err = mirror_trim(e->mirror, at.first * HISTORY_SECTOR_BYTES, at.count * HISTORY_SECTOR_BYTES);
+	doing_end(r, &d, err, 0);
+	judge(r, e, "a trim", unless_size_differs(e, at, err));
+}
+
+static void client_read(struct run *r, struct cluster_engine *e, struct place at)
+{
+	struct payload p = payload_for_read(r, at);
+	struct doing d;
+	char why[700];
+	looking_begin(r, &d, e);
+	r->report->requests++;
+	int err = mirror_read(e->mirror, p.data, at.first * HISTORY_SECTOR_BYTES,
+			      at.count * HISTORY_SECTOR_BYTES);
+	if (!err && !history_read_end(e->volume->history, d.reader.asked, at.first, at.count, p.data, why,
+				      sizeof(why)))
+		cluster_fail(&r->cluster, "engine %llu on node %u read what it may not: %s",
+			     (unsigned long long)e->number, e->node->index, why);
+	looking_end(&d);
+	free(p.memory);
+	judge(r, e, "a read", unless_size_differs(e, at, err));
+}
+
+/* One end of a change that was asked for lately: a fault is likeliest to have hurt those, and the next write would hide it. */
+static void client_read_back(struct run *r, struct cluster_engine *e, uint64_t age)
+{
+	const struct cluster_volume *v = e->volume;
+	if (age >= v->recent_count)
+		return;
+	struct place at = v->recent[(v->recent_count - 1 - age) % RECENT_MAX];
+	uint64_t count = u64_min(at.count, SHAPE_SMALL_BYTES / HISTORY_SECTOR_BYTES);
+	client_read(r, e, (struct place){chance(r, 2) ? at.first : at.first + at.count - count, count});
+}
+
+/* Forward, piece by piece, so that the store reads ahead while others write. */
+static void client_stream(struct run *r, struct cluster_engine *e)
+{
+	struct place at = place_choose(r, e, SHAPE_READ);
+	at.count = u64_min(at.count, SHAPE_SMALL_BYTES / HISTORY_SECTOR_BYTES);
+	for (uint32_t i = 0; i < 6 && !e->is_over && !r->clients_stop; i++, at.first += at.count)
+		client_read(r, e, at);
+}
+
+/* The list covers the range from its beginning, and what it calls zeroes is judged as a read that found zeroes. */
+static void client_extents(struct run *r, struct cluster_engine *e)
+{
+	static const uint8_t zeroes[SHAPE_SMALL_BYTES];
+	struct place at = place_choose(r, e, SHAPE_READ);
+	struct vol_extent extents[8];
+	struct doing d;
+	size_t count = 0;
+	char why[700] = "";
+	uint64_t next = at.first * HISTORY_SECTOR_BYTES, end = next + at.count * HISTORY_SECTOR_BYTES;
+	looking_begin(r, &d, e);
+	int err = mirror_extents(e->mirror, NULL, NULL, next, end - next, extents, ARRAY_COUNT(extents),
+				 &count);
+	bool is_right = err || count > 0;
+	for (size_t i = 0; !err && is_right && i < count; i++) {
+		const struct vol_extent *x = &extents[i];
+		is_right = x->offset_bytes == next && x->len_bytes > 0 && x->len_bytes <= end - next;
+		if (is_right && x->flags & (VOL_EXTENT_ZERO | VOL_EXTENT_HOLE))
+			is_right = history_read_end(
+				e->volume->history, d.reader.asked, next / HISTORY_SECTOR_BYTES,
+				u64_min(x->len_bytes, sizeof(zeroes)) / HISTORY_SECTOR_BYTES, zeroes, why,
+				sizeof(why));
+		next += x->len_bytes;
+	}
+	if (!is_right)
+		cluster_fail(&r->cluster, "engine %llu on node %u gave wrong extents: %s",
+			     (unsigned long long)e->number, e->node->index,
+			     *why ? why : "they do not cover the range");
+	looking_end(&d);
+	judge(r, e, "asking for extents", unless_size_differs(e, at, err));
+}
+
+/* Past the end, by a length that wraps around, or by part of a logical block: refused, and nothing changes. */
+static void client_mistake(struct run *r, struct cluster_engine *e)
+{
+	static const uint8_t data[2 * POOL_BLOCK_BYTES] = {1};
+	const uint64_t offsets[] = {shape_size_max(&e->volume->shape) - POOL_BLOCK_BYTES,
+				    -(uint64_t)POOL_BLOCK_BYTES, e->volume->shape.lba_bytes / 2};
+	uint64_t which = chance(r, ARRAY_COUNT(offsets));
+	int err = chance(r, 2) ? mirror_write(e->mirror, data, offsets[which], sizeof(data), 0)
+			       : mirror_zero(e->mirror, offsets[which], sizeof(data), 0);
+	if (is_over_error(err))
+		engine_over(e);
+	else if (err != (which == 2 ? OXE_ALIGN : OXE_RANGE))
+		cluster_fail(&r->cluster, "a write at byte %llu got %s", (unsigned long long)offsets[which],
+			     err_name(err));
+}
+
+static void client_flush(struct run *r, struct cluster_engine *e)
+{
+	uint64_t asked = history_now(e->volume->history);
+	int err = mirror_flush(e->mirror);
+	if (!err) {
+		history_flush_end(e->volume->history, asked);
+		promise_test(r, e);
+	}
+	judge(r, e, "a flush", err);
+}
+
+static void client_snapshot(struct run *r, struct cluster_engine *e)
+{
+	struct cluster_volume *v = e->volume;
+	if (v->snapshot_count == v->snapshots_max || v->snapshot_under_way)
+		return;
+	struct snapshot *s = &v->snapshots[v->snapshot_count++];
+	struct doing d;
+	looking_begin(r, &d, e);
+	prng_fill(r->cluster.rng, &s->id, sizeof(s->id));
+	snprintf(s->name, sizeof(s->name), "s%u", v->snapshot_count);
+	v->snapshot_under_way = e;
+	int err = mirror_snapshot(e->mirror, &s->id, s->name, NULL);
+	v->snapshot_under_way = NULL;
+	if (!err)
+		s->image = history_image_new(v->history, d.reader.asked);
+	looking_end(&d);
+	judge(r, e, "a snapshot", err);
+}
+
+/* As one does who did not hear the answer, whatever that was. */
+static void client_snapshot_again(struct run *r, struct cluster_engine *e)
+{
+	struct cluster_volume *v = e->volume;
+	struct snapshot *s = v->snapshot_count ? &v->snapshots[v->snapshot_count - 1] : NULL;
+	if (!s || s->is_deleted || v->snapshot_under_way)
+		return;
+	v->snapshot_under_way = e;
+	int err = mirror_snapshot(e->mirror, &s->id, s->name, NULL);
+	v->snapshot_under_way = NULL;
+	judge(r, e, "a snapshot that was asked for again", err);
+}
+
+static void client_snapshot_delete(struct run *r, struct cluster_engine *e)
+{
+	struct cluster_volume *v = e->volume;
+	if (v->snapshot_count == 0 || v->snapshot_under_way)
+		return;
+	struct snapshot *s = &v->snapshots[chance(r, v->snapshot_count)];
+	s->is_deleted = true;
+	int err = mirror_layer_delete(e->mirror, &s->id);
+	judge(r, e, "the deletion of a snapshot", err);
+}
+
+static struct snapshot *snapshot_any(struct run *r, struct cluster_volume *v)
+{
+	struct snapshot *s = v->snapshot_count ? &v->snapshots[chance(r, v->snapshot_count)] : NULL;
+	return s && s->image && !s->is_deleted ? s : NULL;
+}
+
+static void client_snapshot_read(struct run *r, struct cluster_engine *e)
+{
+	struct snapshot *s = snapshot_any(r, e->volume);
+	char why[400];
+	if (!s)
+		return;
+	struct place at = place_choose(r, e, SHAPE_READ);
+	struct payload p = payload_for_read(r, at);
+	int err = mirror_layer_read(e->mirror, &s->id, p.data, at.first * HISTORY_SECTOR_BYTES,
+				    at.count * HISTORY_SECTOR_BYTES);
+	if (!err && !history_image_check(s->image, at.first, at.count, p.data, why, sizeof(why)))
+		cluster_fail(&r->cluster, "engine %llu on node %u read of snapshot %s what it may not: %s",
+			     (unsigned long long)e->number, e->node->index, s->name, why);
+	free(p.memory);
+	bool is_beyond = (at.first + at.count) * HISTORY_SECTOR_BYTES > e->volume->shape.sizes[0];
+	bool may = (err == OXE_RANGE && is_beyond) || (err == OXE_NOENT && s->is_deleted);
+	judge(r, e, "a read of a snapshot", may ? 0 : err);
+}
+
+static void client_rename(struct run *r, struct cluster_engine *e)
+{
+	struct cluster_volume *v = e->volume;
+	struct snapshot *s = snapshot_any(r, v);
+	char name[POOL_NAME_MAX + 1];
+	if (!s || v->snapshot_under_way)
+		return;
+	v->snapshot_under_way = e;
+	s->is_renamed = true;
+	snprintf(name, sizeof(name), "r%llu", (unsigned long long)++r->value_count);
+	int err = mirror_layer_rename(e->mirror, &s->id, name);
+	v->snapshot_under_way = NULL;
+	s->is_renamed = err != 0;
+	if (!err)
+		memcpy(s->name, name, sizeof(name));
+	judge(r, e, "renaming a snapshot", err == OXE_NOENT && s->is_deleted ? 0 : err);
+}
+
+static bool layer_is_last(void *ctx, const struct replica_layer *layer)
+{
+	*(struct replica_layer *)ctx = *layer;
+	return true;
+}
+
+/* To the youngest. How large the volume is while nobody knows whether it has gone back: clients keep to what is there in any case. */
+static void client_revert(struct run *r, struct cluster_engine *e)
+{
+	struct cluster_volume *v = e->volume;
+	struct replica_layer last = {0};
+	struct doing d = {.engine = e, .is_write = true};
+	struct uuid head_id;
+	mirror_snapshot_walk(e->mirror, layer_is_last, &last);
+	struct snapshot *s = NULL;
+	for (uint32_t i = 0; i < v->snapshot_count; i++)
+		if (uuid_equal(&v->snapshots[i].id, &last.id))
+			s = &v->snapshots[i];
+	if (!s || !s->image || s->is_deleted || v->snapshot_under_way)
+		return;
+	v->snapshot_under_way = e;
+	v->size_bytes = u64_min(v->size_bytes, last.size_bytes);
+	v->reverts++;
+	history_revert_begin(v->history, &d.write, s->image);
+	list_add_tail(&r->doing, &d.link);
+	prng_fill(r->cluster.rng, &head_id, sizeof(head_id));
+	int err = mirror_revert(e->mirror, &last.id, &head_id, NULL);
+	v->size_bytes = err ? v->size_bytes : last.size_bytes;
+	if (!err && mirror_size_bytes(e->mirror) != last.size_bytes)
+		cluster_fail(&r->cluster, "after a revert the volume does not have the size of the snapshot");
+	list_del(&d.link);
+	history_revert_end(v->history, &d.write, err == 0);
+	if (!err && chance(r, 2)) { /* as one does who did not hear the answer; others have written since */
+		fiber_sleep(chance(r, NS_PER_S));
+		err = mirror_revert(e->mirror, &last.id, &head_id, NULL);
+	}
+	v->snapshot_under_way = NULL;
+	judge(r, e, "going back to a snapshot", err == OXE_BUSY || err == OXE_NOENT ? 0 : err);
+}
+
+static void client_grow(struct run *r, struct cluster_engine *e)
+{
+	struct cluster_volume *v = e->volume;
+	uint64_t size_bytes = 0;
+	for (uint32_t i = 0; i < SHAPE_SIZES && size_bytes <= v->size_bytes; i++)
+		size_bytes = v->shape.sizes[i];
+	if (size_bytes <= v->size_bytes || v->snapshot_under_way)
+		return;
+	v->snapshot_under_way = e;
+	int err = mirror_grow(e->mirror, size_bytes);
+	v->snapshot_under_way = NULL;
+	if (!err)
+		v->size_bytes = u64_max(v->size_bytes, size_bytes);
+	judge(r, e, "growing", err == OXE_INVAL ? 0 : err);
+}
+
+/* Nothing rots in this world: whatever it finds is false, or a bug that clients have not met yet. */
+static void client_scrub(struct run *r, struct cluster_engine *e)
+{
+	struct mirror_scrub_status status;
+	mirror_scrub_status(e->mirror, &status);
+	for (uint32_t i = 0; i < status.finding_count; i++)
+		if (!status.findings[i].is_unreadable)
+			cluster_fail(&r->cluster,
+				     "engine %llu on node %u found members to differ at byte %llu",
+				     (unsigned long long)e->number, e->node->index,
+				     (unsigned long long)status.findings[i].offset_bytes);
+	if (chance(r, 8) == 0) {
+		mirror_scrub_stop(e->mirror);
+	} else if (e->volume->scrubs_left) {
+		e->volume->scrubs_left--;
+		mirror_scrub_start(e->mirror, chance(r, 2) ? 0 : (1 + chance(r, 16)) * MiB);
+	}
+}
+
+static void client_act_rarely(struct run *r, struct cluster_engine *e)
+{
+	switch (chance(r, 8)) {
+	case 0:
+		client_grow(r, e);
+		break;
+	case 1:
+		client_revert(r, e);
+		break;
+	case 2:
+		client_rename(r, e);
+		break;
+	case 3 ... 4:
+		client_scrub(r, e);
+		break;
+	default:
+		client_snapshot_read(r, e);
+	}
+}
+
+static void client_act(struct run *r, struct cluster_engine *e)
+{
+	bool is_order = r->orders_often && !r->faults_are_over && chance(r, 4) == 0;
+	switch (chance(r, is_order ? 3 : 64)) {
+	case 0:
+		if (is_order && chance(r, 2))
+			client_snapshot_again(r, e);
+		else
+			client_snapshot(r, e);
+		break;
+	case 1:
+		client_snapshot_delete(r, e);
+		break;
+	case 2:
+		client_act_rarely(r, e);
+		break;
+	case 3 ... 6:
+		if (!r->flickers || chance(r, 8) == 0)
+			client_flush(r, e);
+		break;
+	case 7 ... 10:
+		client_zero(r, e);
+		break;
+	case 11 ... 12:
+		client_trim(r, e);
+		break;
+	case 13:
+		client_extents(r, e);
+		break;
+	case 14:
+		if (chance(r, 4))
+			client_stream(r, e);
+		else
+			client_mistake(r, e);
+		break;
+	case 15 ... 20:
+		client_read_back(r, e, chance(r, RECENT_MAX));
+		break;
+	case 21 ... 34:
+		client_read(r, e, place_choose(r, e, SHAPE_READ));
+		break;
+	default:
+		client_write(r, e);
+	}
+}
+
+/* A cluster gets about as many requests a second however many clients it has, and few while a long rebuild is waited for. */
+static uint64_t think_ns(struct run *r, const struct cluster_volume *v)
+{
+	uint64_t ns = chance(r, 8) ? chance(r, 12 * NS_PER_MS) : chance(r, 300 * NS_PER_MS);
+	bool is_waiting = r->faults_are_over && now_ns(r) > r->peace_ns + 15 * NS_PER_S;
+	if (chance(r, 4) == 0)
+		return 0;
+	return ns * v->clients * (r->volume_count + 1) / 4 * (is_waiting ? 10 : 1);
+}
+
+void client_main(void *arg)
+{
+	struct cluster_engine *e = arg;
+	struct run *r = the_run;
+	int err = mirror_wait(e->mirror, UINT64_MAX / 2);
+	if (err)
+		engine_over(e);
+	for (uint64_t age = 0; age < RECENT_MAX / 2 && !e->is_over && !r->clients_stop; age++)
+		client_read_back(r, e, age);
+	while (!e->is_over && !r->clients_stop && !r->is_done) {
+		client_act(r, e);
+		fiber_sleep(think_ns(r, e->volume));
+	}
+}
+
+/* Its fibers never run again. */
+void clients_cut_off(struct run *r, struct cluster_node *n)
+{
+	struct doing *d, *tmp;
+	list_for_each_safe (d, tmp, &r->doing, link) {
+		if (d->engine->node != n)
+			continue;
+		list_del(&d->link);
+		if (d->is_write)
+			history_write_end(d->engine->volume->history, &d->write, false);
+		else
+			history_reader_end(&d->reader);
+	}
+	volumes_for_each (v, r)
+		if (v->snapshot_under_way && v->snapshot_under_way->node == n)
+			v->snapshot_under_way = NULL;
+}

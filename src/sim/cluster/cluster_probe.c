@@ -1,0 +1,172 @@
+/*
+ * cluster_probe.c: what an engine asks of its replicas, checked as it asks.
+ *
+ * A write that goes out without its write intent (V6) harms nobody unless the engine dies within that millisecond, and the place is then read
+ * before it is written again. The probe fails the seed at the write itself. It sits between the mirror and a replica of any transport, and
+ * notes which intents the replica has confirmed: in its answer to an open, or by accepting a new set.
+ *
+ * It also checks the fence (V4): once another engine's open has returned, no change that this engine sends in its old session may succeed.
+ */
+#include "data/replica/regions.h"
+#include "sim/cluster/cluster_private.h"
+
+struct replica_probe {
+	struct replica_ops ops; /* the replica's own, but for those that are watched */
+	const struct replica_ops *real;
+	struct cluster_engine *engine;
+	const struct cluster_node *node;
+	uint64_t incarnation; /* of that node's process, at the last open */
+	uint64_t opened;      /* the moment of the volume's history at which its last open returned */
+	struct replica_regions intents;
+	unsigned shift; /* a region of `intents` is 1 << shift bytes */
+};
+
+static struct replica_probe *probe_of(const struct replica *r)
+{
+	return container_of((struct replica_ops *)r->ops, struct replica_probe, ops);
+}
+
+static int probe_open(struct replica *r, uint64_t epoch, const struct uuid *engine_id,
+		      struct replica_state *out)
+{
+	struct replica_probe *p = probe_of(r);
+	struct cluster_volume *v = p->engine->volume;
+	uint64_t asked = history_now(v->history);
+	int err = p->real->open(r, epoch, engine_id, out);
+	if (!err && epoch) { /* without an epoch it only looks */
+		p->incarnation = p->node->incarnation;
+		p->opened = history_now(v->history);
+		v->open_asked[p->node->index] = u64_max(v->open_asked[p->node->index], asked);
+		p->intents = out->intents;
+		p->shift = replica_region_shift(out->size_bytes);
+	}
+	return err;
+}
+
+static int probe_intents_set(struct replica *r, const struct replica_regions *regions)
+{
+	struct replica_probe *p = probe_of(r);
+	struct replica_regions asked = *regions;
+	unsigned shift = replica_region_shift(mirror_size_bytes(p->engine->mirror));
+	int err = p->real->intents_set(r, regions);
+	if (!err) {
+		p->intents = asked;
+		p->shift = shift;
+	}
+	return err;
+}
+
+/* The mirror asks the first replica from the client's own fiber. What its other fibers write is a resync or a repair, which needs no intent. */
+static bool is_a_client(void)
+{
+	struct doing *d;
+	list_for_each (d, &the_run->doing, link)
+		if (d->fiber == fiber_current())
+			return true;
+	return false;
+}
+
+static bool intents_cover(const struct replica_probe *p, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	for (uint64_t i = offset_bytes >> p->shift; i <= (offset_bytes + len_bytes - 1) >> p->shift; i++)
+		if (i >= REPLICA_REGIONS || !regions_has(&p->intents, (uint32_t)i))
+			return false;
+	return true;
+}
+
+static void change_check(const struct replica *r, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	struct cluster_engine *e = probe_of(r)->engine;
+	struct mirror_status s;
+	uint32_t in_view = 0;
+	if (!is_a_client())
+		return;
+	mirror_status(e->mirror, &s);
+	for (uint32_t i = 0; i < s.copy_count; i++)
+		in_view += view_role_is_in(s.copies[i].role);
+	for (uint32_t i = 0; in_view > 1 && i < s.copy_count; i++) {
+		if (s.copies[i].role != VIEW_MEMBER || s.copies[i].session != MIRROR_OPEN)
+			continue;
+		for (uint32_t j = 0; j < CLUSTER_NODES; j++)
+			if (uuid_equal(&s.copies[i].pool_id, &the_run->cluster.nodes[j].pool_id) &&
+			    !intents_cover(e->probes[j], offset_bytes, len_bytes))
+				cluster_fail(&the_run->cluster,
+					     "V6: engine %llu changes %llu bytes at %llu, and node %u has no "
+					     "write intent for all of them",
+					     (unsigned long long)e->number, (unsigned long long)len_bytes,
+					     (unsigned long long)offset_bytes, j);
+	}
+}
+
+static bool session_is_over(const struct replica *r)
+{
+	const struct replica_probe *p = probe_of(r);
+	return p->engine->volume->open_asked[p->node->index] > p->opened;
+}
+
+static int fence_check(const struct replica *r, bool was_over, int err)
+{
+	const struct replica_probe *p = probe_of(r);
+	if (was_over && !err)
+		cluster_fail(
+			&the_run->cluster,
+			"V4: engine %llu changed the replica on node %u after another engine had opened it",
+			(unsigned long long)p->engine->number, p->node->index);
+	return err;
+}
+
+static int probe_seal(struct replica *r, uint64_t epoch, const struct uuid *layer_id, const char *name,
+		      uint64_t created_wall_ns)
+{
+	bool was_over = session_is_over(r);
+	return fence_check(r, was_over, probe_of(r)->real->seal(r, epoch, layer_id, name, created_wall_ns));
+}
+
+static int probe_write(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
+		       unsigned vol_flags)
+{
+	change_check(r, offset_bytes, len_bytes);
+	bool was_over = session_is_over(r);
+	return fence_check(r, was_over,
+			   probe_of(r)->real->write(r, data, offset_bytes, len_bytes, vol_flags));
+}
+
+static int probe_zero(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, unsigned vol_flags)
+{
+	change_check(r, offset_bytes, len_bytes);
+	bool was_over = session_is_over(r);
+	return fence_check(r, was_over, probe_of(r)->real->zero(r, offset_bytes, len_bytes, vol_flags));
+}
+
+static int probe_trim(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	change_check(r, offset_bytes, len_bytes);
+	bool was_over = session_is_over(r);
+	return fence_check(r, was_over, probe_of(r)->real->trim(r, offset_bytes, len_bytes));
+}
+
+uint64_t probe_incarnation(const struct cluster_engine *e, const struct cluster_node *n)
+{
+	return e->probes[n->index] ? e->probes[n->index]->incarnation : 0;
+}
+
+struct replica *probe_attach(struct cluster_engine *e, const struct cluster_node *n, struct replica *replica)
+{
+	if (!replica)
+		return NULL;
+	if (!e->probes[n->index])
+		e->probes[n->index] = mem_zalloc(sizeof(struct replica_probe));
+	struct replica_probe *p = e->probes[n->index];
+	p->engine = e;
+	p->node = n;
+	p->real = replica->ops;
+	p->ops = *replica->ops;
+	p->ops.open = probe_open;
+	p->ops.intents_set = probe_intents_set;
+	p->ops.seal = probe_seal;
+	p->ops.write = probe_write;
+	p->ops.zero = probe_zero;
+	p->ops.trim = probe_trim;
+	replica->ops = &p->ops;
+	return replica;
+}

@@ -1,0 +1,131 @@
+/*
+ * cluster_rot.c: a bit that rots in one member, when all else is well.
+ *
+ * Comparing the members must find it. Of three and more that one is repaired; of two nobody knows which is right, so that it is reported
+ * and left, and healed by hand for what is looked at next.
+ */
+#include "sim/cluster/cluster_private.h"
+
+/* What a pool has read ahead is gone by then, and the disk is asked (src/data/store/readahead.c). */
+#define READ_AHEAD_GONE_NS (5 * NS_PER_S)
+
+/* One bit of every place on a disk where this sector lies. */
+static void sector_flip(struct sim_disk *disk, const uint8_t *sector)
+{
+	uint8_t page[POOL_BLOCK_BYTES];
+	for (uint64_t at = 0; at < the_run->disk_bytes; at += sizeof(page)) {
+		if (!sim_disk_was_written(disk, at))
+			continue;
+		sim_disk_peek(disk, page, sizeof(page), at);
+		for (uint64_t i = 0; i < sizeof(page); i += HISTORY_SECTOR_BYTES)
+			if (memcmp(page + i, sector, HISTORY_SECTOR_BYTES) == 0)
+				sim_disk_flip_bit(disk, at + i + 64, 1);
+	}
+}
+
+/* What is flipped, and flipped again, is as it was. */
+static void sector_flip_back(struct sim_disk *disk, uint8_t *sector)
+{
+	sector[64] ^= 1u << 1;
+	sector_flip(disk, sector);
+}
+
+static bool is_rotten(const struct cluster_volume *v, const struct cluster_node *n, uint64_t number,
+		      const uint8_t *wanted)
+{
+	uint8_t *found = cluster_buffer(v->shape.lba_bytes);
+	struct vol *vol;
+	int err = vol_open(n->pool, &v->id, &vol);
+	if (!err) {
+		err = vol_read(vol, found, number * HISTORY_SECTOR_BYTES, v->shape.lba_bytes);
+		vol_close(vol);
+	}
+	bool rotten = !err && memcmp(found, wanted, HISTORY_SECTOR_BYTES) != 0;
+	free(found);
+	return rotten;
+}
+
+static void scrub_judge(struct run *r, const struct mirror_scrub_status *s, uint64_t number, uint32_t members)
+{
+	uint64_t block = number * HISTORY_SECTOR_BYTES / POOL_BLOCK_BYTES * POOL_BLOCK_BYTES;
+	bool found = false;
+	for (uint32_t i = 0; i < s->finding_count; i++) {
+		const struct mirror_finding *f = &s->findings[i];
+		if (f->offset_bytes != block || !uuid_is_nil(&f->layer_id))
+			continue;
+		found = true;
+		if (f->is_repaired != (members > 2) || f->pool_count != (members > 2 ? 1 : members))
+			cluster_fail(&r->cluster, "of %u members one rotted: %u named, %s", members,
+				     f->pool_count, f->is_repaired ? "repaired" : "left");
+	}
+	if (!found && s->finding_count < MIRROR_FINDINGS_MAX)
+		cluster_fail(&r->cluster, "a rotten block of one of %u members was not found", members);
+}
+
+/* Until then a copy that was wrong in a snapshot is filled anew. */
+static void even_wait(struct run *r, const struct cluster_volume *v)
+{
+	uint64_t until_ns = now_ns(r) + well_within_ns(r);
+	while (!all_is_even(r, v) && now_ns(r) < until_ns)
+		fiber_sleep(100 * NS_PER_MS);
+	if (!all_is_even(r, v))
+		explain_stuck(r, v);
+}
+
+static void scrub_wait(struct cluster_engine *e, struct mirror_scrub_status *status)
+{
+	for (mirror_scrub_status(e->mirror, status); status->is_running;
+	     mirror_scrub_status(e->mirror, status))
+		fiber_sleep(20 * NS_PER_MS);
+}
+
+bool was_fenced(const struct cluster_engine *e)
+{
+	struct mirror_status status;
+	mirror_status(e->mirror, &status);
+	return status.was_fenced;
+}
+
+int damage_seek(struct run *r, struct cluster_engine *e)
+{
+	struct mirror_scrub_status status;
+	mirror_scrub_stop(e->mirror);
+	scrub_wait(e, &status);
+	mirror_scrub_start(e->mirror, 0);
+	scrub_wait(e, &status);
+	if (was_fenced(e))
+		return OXE_FENCED;
+	even_wait(r, e->volume);
+	return 0;
+}
+
+/* A bit rots in one member. Of three and more that one is repaired; of two nobody knows, and it is healed by hand. */
+int rot_one(struct run *r, struct cluster_engine *e, uint32_t members)
+{
+	struct cluster_node *n = &r->cluster.nodes[chance(r, CLUSTER_NODES)];
+	struct cluster_volume *v = e->volume;
+	uint64_t number = shape_place(&v->shape, r->cluster.rng, SHAPE_WRITE, v->size_bytes).first;
+	uint8_t *sector = cluster_buffer(v->shape.lba_bytes);
+	struct sim_disk *disk = disk_of_node(n);
+	struct mirror_scrub_status status;
+	bool fenced = false;
+	mirror_scrub_stop(e->mirror);
+	scrub_wait(e, &status);
+	fiber_sleep(READ_AHEAD_GONE_NS);
+	if (members > 1 && view_find(&v->view, &n->pool_id) &&
+	    mirror_read(e->mirror, sector, number * HISTORY_SECTOR_BYTES, v->shape.lba_bytes) == 0 &&
+	    memcmp(sector, &(uint64_t){0}, 8) != 0) {
+		sector_flip(disk, sector);
+		bool rotten = is_rotten(v, n, number, sector);
+		mirror_scrub_start(e->mirror, 0);
+		scrub_wait(e, &status);
+		fenced = was_fenced(e);
+		if (rotten && !fenced)
+			scrub_judge(r, &status, number, members);
+		even_wait(r, e->volume);
+		if (members == 2 || fenced)
+			sector_flip_back(disk, sector);
+	}
+	free(sector);
+	return fenced ? OXE_FENCED : 0;
+}

@@ -1,0 +1,267 @@
+/*
+ * manager_sim_test.c: a whole node, simulated, whose manager leads a cluster that is only on record: nodes, pools and volumes that others would serve. So
+ * there may be ten thousand, and each step of those others is the test's.
+ *
+ * OXBOW_VOLUMES=N: what a change costs among so many.
+ */
+#include "base/test.h"
+#include "doubles/facts_double.h"
+#include "doubles/nodes_double.h"
+
+#include <stdio.h>
+#include <time.h>
+
+#define NODE	     2u	 /* the first of three; 1 is nobody */
+#define POOL	     12u /* and of theirs */
+#define FIRST_VOLUME 100u
+#define FILLS	     8u /* at a time, in the whole cluster */
+#define SOON_NS	     (2 * NS_PER_S)
+
+/* The way of the test to the record. */
+static struct meta *meta;
+static uint64_t revision;
+
+static void record_put(void *ctx, const char *key, const void *value, size_t len_bytes)
+{
+	(void)ctx;
+	CHECK_OK(value ? meta_put(meta, key, value, len_bytes, META_ANY, 0, &revision)
+		       : meta_delete(meta, key, META_ANY, &revision));
+}
+
+static const struct facts_double records = {.put = record_put};
+
+/* With copies in the first so many pools: members, but for the third. */
+static void volume_put_with(uint32_t number, uint32_t copies, enum view_role third, uint64_t size_bytes)
+{
+	facts_double_volume(&records,
+			    &(struct facts_double_volume){.number = FIRST_VOLUME + number,
+							  .home = NODE + number % 2,
+							  .size_bytes = size_bytes,
+							  .wish = {.replicas = 3, .tags = "ssd"},
+							  .placed = {POOL, POOL + 1, POOL + 2},
+							  .placed_count = copies,
+							  .roles = {VIEW_MEMBER, VIEW_MEMBER, third}});
+}
+
+static void volume_put(uint32_t number, uint32_t copies)
+{
+	volume_put_with(number, copies, VIEW_MEMBER, 0);
+}
+
+/* Until the node's manager has seen what was put last. */
+static void catch_up(void)
+{
+	while (node_facts_revision(w.machines[0].node) < revision)
+		fiber_sleep(NS_PER_MS);
+	fiber_sleep(NS_PER_MS);
+}
+
+/* Three nodes with a pool each, and one that runs, whose pool nobody wants. */
+static void cluster_begin(void *rt)
+{
+	meta = meta_memory_client(w.store, rt);
+	for (uint32_t i = 0; i < 3; i++) {
+		facts_double_node(&records, NODE + i, DUTY_SERVES);
+		facts_double_pool(&records, POOL + i, NODE + i, "ssd", false, false);
+	}
+	fiber_sleep(60 * NS_PER_S);
+	catch_up();
+}
+
+static void run(void (*fn)(void *rt))
+{
+	struct sim_node *director = world_begin(1, 1);
+	fiber_spawn_big(sim_node_rt(director), "test", fn, sim_node_rt(director));
+	world_end(director);
+}
+
+/* ---- who waited is seen to ------------------------------------------------------------------------------------------------------- */
+
+/* How many copies a volume is to have by what the manager decided. */
+static uint32_t placed(uint32_t number)
+{
+	const struct uuid id = facts_double_id(FIRST_VOLUME + number);
+	return facts_volume(node_facts(w.machines[0].node), &id)->placed_count;
+}
+
+static uint32_t given(uint32_t count)
+{
+	uint32_t found = 0;
+	for (uint32_t i = 0; i < count; i++)
+		found += placed(i) == 3;
+	return found;
+}
+
+static const char *reason(uint32_t number)
+{
+	static struct node_condition c;
+	const struct uuid id = facts_double_id(FIRST_VOLUME + number);
+	return manager_condition(w.machines[0].manager, &id, &c) ? c.reason : "";
+}
+
+static void room_main(void *rt)
+{
+	cluster_begin(rt);
+	volume_put_with(0, 3, VIEW_MEMBER, 2 * GiB - 100 * MiB);
+	volume_put_with(1, 2, VIEW_MEMBER, 64 * MiB);
+	volume_put_with(2, 2, VIEW_MEMBER, 64 * MiB);
+	fiber_sleep(SOON_NS);
+	CHECK(placed(1) + placed(2) == 5);
+	uint32_t poor = placed(1) == 2 ? 1 : 2;
+	CHECK_STR(reason(poor), "NoPool");
+	facts_double_volume_gone(&records, FIRST_VOLUME);
+	fiber_sleep(SOON_NS);
+	CHECK(placed(poor) == 3 && !*reason(poor));
+	w.is_done = true;
+}
+
+TEST(a_volume_that_found_no_room_is_given_its_copy_when_another_one_has_gone)
+{
+	run(room_main);
+}
+
+static void turn_main(void *rt)
+{
+	cluster_begin(rt);
+	for (uint32_t i = 0; i < FILLS + 2; i++)
+		volume_put(i, 2);
+	fiber_sleep(SOON_NS);
+	CHECK_EQ(given(FILLS + 2), FILLS);
+	CHECK_STR(reason(FILLS), "FillQueued");
+	volume_put(0, 3); /* it is filled */
+	fiber_sleep(SOON_NS);
+	CHECK_EQ(given(FILLS + 2), FILLS + 1);
+	CHECK(placed(FILLS) == 3 && placed(FILLS + 1) == 2);
+	for (uint32_t i = 1; i <= FILLS; i++)
+		volume_put_with(i, 3, VIEW_JOINING, 0); /* and the others are not, for ever */
+	fiber_sleep(SOON_NS);
+	CHECK_EQ(placed(FILLS + 1), 2);
+	fiber_sleep(REPLACE_NS);
+	CHECK_EQ(given(FILLS + 2), FILLS + 2);
+	w.is_done = true;
+}
+
+TEST(the_next_in_the_queue_is_given_its_copy_when_one_has_come_or_has_not_for_too_long)
+{
+	run(turn_main);
+}
+
+static void in_vain_main(void *rt)
+{
+	struct facts_double_volume v = {.number = FIRST_VOLUME,
+					.home = NODE,
+					.wish = {.replicas = 2, .tags = "ssd"},
+					.placed = {POOL, POOL + 1},
+					.placed_count = 2,
+					.roles = {VIEW_MEMBER, VIEW_JOINING}};
+	cluster_begin(rt);
+	facts_double_volume(&records, &v);
+	fiber_sleep(2 * REPLACE_NS); /* a long filling is no absence */
+	for (uint32_t i = 0; i < 5; i++) {
+		CHECK_EQ(placed(0), 2);
+		v.roles[1] = i % 2 ? VIEW_JOINING : VIEW_ABSENT;
+		facts_double_view(&records, &v);
+		fiber_sleep(REPLACE_NS * 2 / 5);
+	}
+	CHECK_EQ(placed(0), 3);
+	w.is_done = true;
+}
+
+TEST(a_copy_that_begins_to_join_again_and_again_is_replaced_like_one_that_stays_away)
+{
+	run(in_vain_main);
+}
+
+static void lingers_main(void *rt)
+{
+	struct manager_stats stats;
+	cluster_begin(rt);
+	facts_double_volume(&records,
+			    &(struct facts_double_volume){
+				    .number = FIRST_VOLUME,
+				    .home = NODE,
+				    .wish = {.replicas = 1, .locality = LOCALITY_STRICT, .tags = "ssd"},
+				    .placed = {POOL + 1, POOL},
+				    .placed_count = 2,
+				    .roles = {VIEW_MEMBER, VIEW_ABSENT}});
+	fiber_sleep(REPLACE_NS + SOON_NS);
+	manager_stats(w.machines[0].manager, &stats);
+	CHECK_EQ(stats.changes, 1);
+	w.is_done = true;
+}
+
+TEST(a_copy_that_was_given_up_is_not_placed_again_while_it_lingers_in_the_view)
+{
+	run(lingers_main);
+}
+
+/* ---- what a change costs ---------------------------------------------------------------------------------------------------------------- */
+
+#define CHANGES 200u
+
+/* Volumes whose every copy is well. */
+static struct cost {
+	uint32_t volumes;
+	uint64_t looked_at;
+	double one_us,
+		all_us; /* of CPU, of the simulator's whole process, for a change of one volume, and for one that concerns all */
+} cost;
+
+static double cpu_us(void)
+{
+	struct timespec t;
+	clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &t);
+	return (double)t.tv_sec * 1e6 + (double)t.tv_nsec / 1e3;
+}
+
+static uint64_t looked_at(void)
+{
+	struct manager_stats s;
+	manager_stats(w.machines[0].manager, &s);
+	CHECK(s.leads && s.changes == 0);
+	return s.volumes;
+}
+
+static void change_a_volume(uint32_t i)
+{
+	volume_put(i * 7919 % cost.volumes, 3);
+}
+
+static void change_a_node(uint32_t i)
+{
+	facts_double_node(&records, NODE, i % 2 ? DUTY_SERVES : DUTY_CORDONED);
+}
+
+/* CPU for each of so many changes, once the node has seen it. */
+static double change_us(void (*change)(uint32_t i), uint32_t count)
+{
+	double began_us = cpu_us();
+	for (uint32_t i = 0; i < count; i++) {
+		change(i);
+		catch_up();
+	}
+	return (cpu_us() - began_us) / count;
+}
+
+static void cost_main(void *rt)
+{
+	cluster_begin(rt);
+	for (uint32_t i = 0; i < cost.volumes; i++)
+		volume_put(i, 3);
+	catch_up();
+	uint64_t before = looked_at();
+	cost.one_us = change_us(change_a_volume, CHANGES);
+	cost.looked_at = looked_at() - before;
+	cost.all_us = change_us(change_a_node, CHANGES / 10);
+	w.is_done = true;
+}
+
+TEST(a_change_of_one_volume_is_looked_at_for_that_volume_however_many_there_are)
+{
+	const char *volumes = getenv("OXBOW_VOLUMES");
+	cost.volumes = volumes ? (uint32_t)strtoul(volumes, NULL, 10) : 1000;
+	run(cost_main);
+	printf("   %u volumes: %.1f us of CPU for a change of one, %.0f us for one of a node\n", cost.volumes,
+	       cost.one_us, cost.all_us);
+	CHECK(cost.looked_at >= CHANGES && cost.looked_at <= 2 * CHANGES); /* its record, and its view */
+}
