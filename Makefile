@@ -41,18 +41,18 @@ bench:              ## measure against peers, write docs/performance.md; QUICK=1
 
 field: deps         ## daemons, networks, disks, metastores and allocations that fail, and attaches killed at every step: half an hour
 	@scripts/build release
-	@tests/etcd_test.py
-	@tests/field_test.py
-	@tests/field_kernel_test.py
-	@tests/attach_kernel_test.py killed
-	@tests/memory_test.py
+	@tests/cluster/etcd_test.py
+	@tests/cluster/field_test.py
+	@tests/cluster/field_kernel_test.py
+	@tests/attach/attach_kernel_test.py killed
+	@tests/daemon/memory_test.py
 
 kubernetes: deps    ## volumes for the pods of a real Kubernetes: ten minutes, and ten once to build it
 	@scripts/deps kubernetes
 	@scripts/build release
 	@[ -n "$$OXBOW_KUBERNETES" ] || tests/kubernetes/build
 	@tests/guest.py || tests/uml/build
-	@tests/kubernetes_test.py
+	@tests/kubernetes/kubernetes_test.py
 
 cover:              ## line and branch coverage of the unit tests, in build/cover/report
 	@scripts/deps build test cover
@@ -65,8 +65,8 @@ cover:              ## line and branch coverage of the unit tests, in build/cove
 SOAK_KILLS ?= 1000
 soak: deps          ## kill the daemon SOAK_KILLS (1000) times under verified load, and three with a mirrored volume
 	@scripts/build release
-	@tests/kill_test.py --kills $(SOAK_KILLS)
-	@OXBOW_KILLS=$(SOAK_KILLS) tests/field_test.py all_killed
+	@tests/daemon/kill_test.py --kills $(SOAK_KILLS)
+	@OXBOW_KILLS=$(SOAK_KILLS) tests/cluster/field_test.py all_killed
 
 FOR ?= 10m
 stability: deps     ## faults of every kind upon a mirrored volume over three daemons, for FOR (10m)
@@ -75,12 +75,12 @@ stability: deps     ## faults of every kind upon a mirrored volume over three da
 
 crowd: deps         ## operators who ask three daemons under ASan for everything at once, while they are killed, for FOR
 	@scripts/build asan-gcc cmd/oxbowd cmd/oxbow cmd/oxbow-bench
-	@OXBOW_BUILD=$(CURDIR)/build/asan-gcc tests/crowd_test.py --for $(FOR)
+	@OXBOW_BUILD=$(CURDIR)/build/asan-gcc tests/cluster/crowd_test.py --for $(FOR)
 
 compat: deps        ## daemons of 0.1.0, built from git history, and of this tree replicate to each other; OXBOW_OLD_BIN: prebuilt ones
 	@scripts/build release
-	@tests/mixed_versions_test.py
-	@OXBOW_OLD_BIN=$${OXBOW_OLD_BIN:-$$(tests/released/build 0.1.0)} tests/csi_safety_test.py released_driver
+	@tests/cluster/mixed_versions_test.py
+	@OXBOW_OLD_BIN=$${OXBOW_OLD_BIN:-$$(tests/released/build 0.1.0)} tests/kubernetes/csi_safety_test.py released_driver
 
 arm64:              ## cross-compile for arm64 and run the unit tests under qemu-user
 	@scripts/deps build arm64
@@ -116,7 +116,7 @@ deb:                ## Debian packages in build/deb: the daemon, the command lin
 debtest: deb        ## install, upgrade, remove and purge them in a clean Debian with its own systemd, as root
 	@scripts/deps test debtest
 	@scripts/build release
-	@tests/deb_test.py
+	@tests/daemon/deb_test.py
 
 install: build      ## install daemon, command line, man pages, completion and systemd unit (DESTDIR, PREFIX)
 	@meson configure build/release $(if $(PREFIX),--prefix $(PREFIX)) >/dev/null

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus: "rule_files: [/usr/share/oxbow/oxbow-alerts.yml]". tests/alerts.yml has an example of each, and of peace.
+# Alert rules for Prometheus: "rule_files: [/usr/share/oxbow/oxbow-alerts.yml]". tests/api/alerts.yml has an example of each, and of peace.
 #
 # `runbook` is a heading of docs/operations.md, which the package has in /usr/share/doc/oxbow. All metrics are in docs/monitoring.md.
 groups:

@@ -42,7 +42,7 @@ EXCEPTIONS = {
     "rt/fiber.c": (DYING_WORDS, "says which fiber overran its stack before it aborts"),
     "sim/sim_disk.c": (DYING_WORDS, "tells a person about the run"),
     "sim/sim_trace.c": (DYING_WORDS, "the same"),
-    "sim/pool_run.c": (DYING_WORDS, "the same"),
+    "sim/pool/pool_run.c": (DYING_WORDS, "the same"),
     **{path.removeprefix("src/"): (foreign.symbols, foreign.why) for path, foreign in FOREIGN_FILES.items()},
 }
 

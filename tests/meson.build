@@ -2,7 +2,7 @@
 test('store', executable('store_test', '../src/data/store/store_test.c', dependencies: [store_dep, host_dep, test_dep]),
   suite: 'unit', timeout: 300)
 
-# The clients the whole-process tests steer (tests/*_test.py). They share nothing with the daemon but base/.
+# The clients the whole-process tests steer (tests/*/*_test.py). They share nothing with the daemon but base/.
 verify_client = executable('verify_client',
   'verify/verify_client.c', 'verify/ledger.c', 'verify/nbd_client.c',
   include_directories: include_directories('verify'), dependencies: base_dep, build_by_default: products)
@@ -65,5 +65,5 @@ executable('copy_print', 'verify/copy_print.c', dependencies: [store_dep, host_d
 # So that a guest runs on any processor (tests/guest.py). Loaded into a program that knows nothing of sanitizers.
 shared_module('xstate', 'uml/xstate.c', override_options: ['b_sanitize=none', 'b_coverage=false', 'b_lundef=true'])
 
-# One allocation of a real daemon fails (tests/memory_test.py).
+# One allocation of a real daemon fails (tests/daemon/memory_test.py).
 shared_module('no_memory', 'verify/no_memory.c', build_by_default: products, override_options: ['b_sanitize=none', 'b_coverage=false'])

@@ -1570,7 +1570,7 @@ TEST(an_empty_buffer_pool_is_back_pressure_in_order)
 	run(back_pressure);
 }
 
-/* ---- block devices that we serve: what there is to see without a driver; the rest is tests/ublk_kernel_test.py's ---------- */
+/* ---- block devices that we serve: what there is to see without a driver; the rest is tests/frontends/ublk_kernel_test.py's ---------- */
 
 static void no_driver(void)
 {

@@ -10,7 +10,7 @@ import time
 import uuid
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-import nvme_wire as wire  # noqa: E402
+from frontends import nvme_wire as wire  # noqa: E402
 
 READ = 0x02
 LBA = 512

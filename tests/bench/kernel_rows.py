@@ -12,11 +12,11 @@ import sys
 sys.dont_write_bytecode = True
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path[:0] = [HERE, os.path.dirname(HERE)]
-import attach_kernel_test  # noqa: E402
+from attach import attach_kernel_test  # noqa: E402
 import guest  # noqa: E402
 import harness  # noqa: E402
 import measure  # noqa: E402
-from attach_kernel_test import VOLUME_BYTES  # noqa: E402
+from attach.attach_kernel_test import VOLUME_BYTES  # noqa: E402
 
 ROWS = (("4 KiB random read, depth 1", "randread", "4k", 1), ("4 KiB random read, depth 32", "randread", "4k", 32),
         ("4 KiB random write, depth 1", "randwrite", "4k", 1), ("4 KiB random write, depth 32", "randwrite", "4k", 32),

@@ -9,10 +9,10 @@ import sys
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-import cluster_test  # noqa: E402
+from cluster import cluster_test  # noqa: E402
 import etcd  # noqa: E402
-import etcd_test  # noqa: E402
-import field_test  # noqa: E402
+from cluster import etcd_test  # noqa: E402
+from cluster import field_test  # noqa: E402
 import harness  # noqa: E402
 import measure  # noqa: E402
 from harness import GIB, MIB  # noqa: E402

@@ -11,11 +11,11 @@ import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-import cluster_test  # noqa: E402
+from cluster import cluster_test  # noqa: E402
 import frontend_rows  # noqa: E402
 import harness  # noqa: E402
 import measure  # noqa: E402
-import mirror_test  # noqa: E402
+from cluster import mirror_test  # noqa: E402
 import peers  # noqa: E402
 from harness import GIB, MIB  # noqa: E402
 

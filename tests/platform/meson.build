@@ -2,5 +2,5 @@
 test('pool_alignment', executable('pool_alignment_test', 'pool_alignment_test.c', dependencies: [sim_dep, store_dep, test_dep]),
   suite: 'unit')
 
-# Preloaded into a daemon by tests/sectors_kernel_test.py.
+# Preloaded into a daemon by tests/platform/sectors_kernel_test.py.
 shared_module('other_statx', 'other_statx.c', build_by_default: products, override_options: ['b_sanitize=none', 'b_coverage=false'])

@@ -11,7 +11,7 @@
  *   who may           each route needs a role, and each caller has one. What is not a GET is logged: who asked for what, and what came
  *                     of it (api_audit.c)
  *
- * docs/openapi.json describes every route; tests/api_test.py holds it against api_routes_print().
+ * docs/openapi.json describes every route; tests/api/api_test.py holds it against api_routes_print().
  */
 #ifndef OXBOW_CONTROL_API_API_H
 #define OXBOW_CONTROL_API_API_H

@@ -1,5 +1,5 @@
 /* attach_test.c: the record, what the kernel is told, and what is found in a sysfs made of files. The rest wants a kernel:
- * tests/attach_test.py and tests/attach_kernel_test.py. */
+ * tests/attach/attach_test.py and tests/attach/attach_kernel_test.py. */
 #include "host/attach/attach_impl.h"
 
 #include "base/test.h"

@@ -1,5 +1,5 @@
 /*
- * meta_etcd_test.c: the etcd form keeps the contract, against etcd itself. tests/etcd_test.py starts its members, says where they are, and kills and
+ * meta_etcd_test.c: the etcd form keeps the contract, against etcd itself. tests/cluster/etcd_test.py starts its members, says where they are, and kills and
  * freezes them meanwhile:
  *
  *     OXBOW_ETCD=https://...,https://... OXBOW_ETCD_PEM=FILE [OXBOW_ETCD_SECONDS=N] [OXBOW_META_MUTANT=N] meta_etcd_test [TEST]
@@ -70,7 +70,7 @@ static void run_on_host(void (*fn)(void))
 	struct run run = {host_rt_new(&(struct host_options){0}), fn};
 	const char *mutant = getenv("OXBOW_META_MUTANT");
 	if (!getenv("OXBOW_ETCD")) {
-		printf("OXBOW_ETCD does not say where an etcd is: tests/etcd_test.py starts one\n");
+		printf("OXBOW_ETCD does not say where an etcd is: tests/cluster/etcd_test.py starts one\n");
 		exit(77);
 	}
 #ifdef OXBOW_MUTANTS

@@ -1,0 +1,266 @@
+# Examples for dist/oxbow-alerts.yml, for `promtool test rules`: what a node says for half an hour, and which alerts fire then.
+rule_files: [../../dist/oxbow-alerts.yml]
+evaluation_interval: 1m
+tests:
+  - name: peace
+    interval: 1m
+    input_series:
+      - {series: 'up{job="oxbow",instance="a"}', values: '1x30'}
+      - {series: 'process_start_time_seconds{job="oxbow",instance="a"}', values: '1000x30'}
+      - {series: 'oxbow_ready{instance="a"}', values: '1x30'}
+      - {series: 'oxbow_node_up{node="b",instance="a"}', values: '1x30'}
+      - {series: 'oxbow_metastore_up{instance="a"}', values: '1x30'}
+      - {series: 'oxbow_pool_up{pool="fast"}', values: '1x30'}
+      - {series: 'oxbow_pool_free_bytes{pool="fast"}', values: '50x30'}
+      - {series: 'oxbow_pool_reserve_bytes{pool="fast"}', values: '1x30'}
+      - {series: 'oxbow_pool_size_bytes{pool="fast"}', values: '100x30'}
+      - {series: 'oxbow_pool_list_damaged{pool="fast"}', values: '0x30'}
+      - {series: 'oxbow_pool_metadata_pages_lost{pool="fast"}', values: '0x30'}
+      - {series: 'oxbow_mirror_serves{volume="db"}', values: '1x30'}
+      - {series: 'oxbow_copy_member{volume="db",pool="fast",node="a"}', values: '1x30'}
+      - {series: 'oxbow_copy_answers{volume="db",pool="fast",node="a"}', values: '1x30'}
+      - {series: 'oxbow_copy_member{volume="db",pool="slow",node="b"}', values: '1x30'}
+      - {series: 'oxbow_copy_answers{volume="db",pool="slow",node="b"}', values: '1x30'}
+      - {series: 'oxbow_copy_role{volume="db",pool="fast",node="a",role="member"}', values: '1x30'}
+      - {series: 'oxbow_mirror_epoch{volume="db"}', values: '7x30'}
+      - {series: 'oxbow_attachment_up{volume="db",node="a"}', values: '1x30'}
+      - {series: 'oxbow_failed_attempts{kind="pool",name="fast"}', values: '0x30'}
+      - {series: 'oxbow_scrub_differed_bytes{volume="db"}', values: '4096x30'}
+      - {series: 'oxbow_scrub_repaired_bytes{volume="db"}', values: '4096x30'}
+      - {series: 'oxbow_volume_errors_total{volume="db",op="write"}', values: '3x30'}
+      - {series: 'oxbow_volume_latency_seconds_bucket{volume="db",op="read",le="0.000262144"}', values: '0+990x30'}
+      - {series: 'oxbow_volume_latency_seconds_bucket{volume="db",op="read",le="+Inf"}', values: '0+991x30'}
+      - {series: 'oxbow_nvme_authentications_failed_total{instance="a"}', values: '0+1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples: []
+  - name: a daemon is gone
+    interval: 1m
+    input_series:
+      - {series: 'up{job="oxbow",instance="a"}', values: '0x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowDaemonDown"}', value: 1}
+  - name: a daemon starts again and again
+    interval: 1m
+    input_series:
+      - {series: 'process_start_time_seconds{job="oxbow",instance="a"}', values: '1000+60x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowRestartsOften"}', value: 1}
+  - name: not everything is served
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_ready{instance="a"}', values: '0x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowNotReady"}', value: 1}
+  - name: a node is gone in the eyes of all
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_node_up{node="c",instance="a"}', values: '0x30'}
+      - {series: 'oxbow_node_up{node="c",instance="b"}', values: '0x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowNodeGone"}', value: 1}
+  - name: a node is cut off and says that it lives
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_node_up{node="c",instance="a"}', values: '0x30'}
+      - {series: 'oxbow_node_up{node="c",instance="c"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples: []
+  - name: the metastore is away
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_metastore_up{instance="a"}', values: '0x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowMetastoreAway"}', value: 1}
+  - name: a pool is closed
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_pool_up{pool="fast"}', values: '0x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowPoolDown"}', value: 1}
+  - name: a pool fills up
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_pool_free_bytes{pool="fast"}', values: '10x30'}
+      - {series: 'oxbow_pool_reserve_bytes{pool="fast"}', values: '1x30'}
+      - {series: 'oxbow_pool_size_bytes{pool="fast"}', values: '100x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowPoolNearlyFull"}', value: 1}
+  - name: a pool is full
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_pool_free_bytes{pool="fast"}', values: '2x30'}
+      - {series: 'oxbow_pool_reserve_bytes{pool="fast"}', values: '1x30'}
+      - {series: 'oxbow_pool_size_bytes{pool="fast"}', values: '100x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowPoolNearlyFull"}', value: 1}
+          - {labels: '{alertname="OxbowPoolFull"}', value: 1}
+  - name: metadata is lost
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_pool_list_damaged{pool="fast"}', values: '0x30'}
+      - {series: 'oxbow_pool_metadata_pages_lost{pool="fast"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowMetadataDamaged"}', value: 1}
+  - name: a volume waits
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_mirror_serves{volume="db"}', values: '0x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowVolumeWaits"}', value: 1}
+  - name: there is no pool for another copy
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_manager_unmet_volumes{instance="a"}', values: '2x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowVolumeUnmet"}', value: 1}
+  - name: one of two copies does not answer
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_copy_member{volume="db",pool="fast",node="a"}', values: '1x30'}
+      - {series: 'oxbow_copy_answers{volume="db",pool="fast",node="a"}', values: '1x30'}
+      - {series: 'oxbow_copy_member{volume="db",pool="slow",node="b"}', values: '1x30'}
+      - {series: 'oxbow_copy_answers{volume="db",pool="slow",node="b"}', values: '0x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowLastCopy"}', value: 1}
+  - name: a copy is absent
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_copy_role{volume="db",pool="slow",node="b",role="absent"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowCopyAway"}', value: 1}
+  - name: a copy is filled
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_copy_role{volume="db",pool="slow",node="b",role="joining"}', values: '1x30'}
+      - {series: 'oxbow_copy_fill_done_bytes{volume="db",pool="slow",node="b"}', values: '0+65536x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples: []
+  - name: a copy should be filled and is not
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_copy_role{volume="db",pool="slow",node="b",role="joining"}', values: '1x31'}
+      - {series: 'oxbow_copy_fill_done_bytes{volume="db",pool="slow",node="b"}', values: '65536x31'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 31m
+        exp_samples:
+          - {labels: '{alertname="OxbowFillingStands"}', value: 1}
+  - name: a copy comes and goes now and then
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_mirror_epoch{volume="db"}', values: '7+1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples: []
+  - name: copies come and go all the time
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_mirror_epoch{volume="db"}', values: '7+2x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowViewChangesOften"}', value: 1}
+  - name: something is tried in vain
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_failed_attempts{kind="pool",name="fast"}', values: '1+1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowTriedInVain"}', value: 1}
+  - name: copies differ
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_scrub_differed_bytes{volume="db"}', values: '8192x30'}
+      - {series: 'oxbow_scrub_repaired_bytes{volume="db"}', values: '4096x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowCopiesDiffer"}', value: 1}
+  - name: a host has not got its disk
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_attachment_up{volume="db",node="a"}', values: '0x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowNotAttached"}', value: 1}
+  - name: clients get errors
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_volume_errors_total{volume="db",op="write"}', values: '0+1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowVolumeErrors"}', value: 1}
+  - name: a volume is slow
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_volume_latency_seconds_bucket{volume="db",op="read",le="0.000262144"}', values: '0+90x30'}
+      - {series: 'oxbow_volume_latency_seconds_bucket{volume="db",op="read",le="1.07374182"}', values: '0+100x30'}
+      - {series: 'oxbow_volume_latency_seconds_bucket{volume="db",op="read",le="+Inf"}', values: '0+100x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowVolumeSlow"}', value: 1}
+  - name: secrets are guessed
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_nvme_authentications_failed_total{instance="a"}', values: '0+5x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowSecretsGuessed"}', value: 1}

@@ -1,0 +1,328 @@
+#!/usr/bin/python3
+"""Leases with real daemons: one writer to a volume, over NBD and through `oxbow attach` (nbdfuse and loop devices).
+
+    tests/attach/lease_test.py [NAME ...]       only the tests whose names contain NAME
+
+tests/attach/lease_kernel_test.py has NVMe/TCP and ublk. Needs root, FUSE and loop devices.
+"""
+import concurrent.futures
+import contextlib
+import os
+import signal
+import sqlite3
+import sys
+import time
+
+import nbd
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import harness  # noqa: E402
+from attach.attach_test import Host, host_and_daemon, why_not  # noqa: E402
+from cluster.cluster_test import Node, cluster, volume_make, wait_healthy, wait_known  # noqa: E402
+from harness import Refused, expect, new_id, wait_until  # noqa: E402
+from attach.keep_test import Keeper  # noqa: E402
+
+FAIL_OVER_S = 6
+LEASE = "/v1/volumes/db/lease"
+
+
+@contextlib.contextmanager
+def three_nodes(fail_over_s=FAIL_OVER_S):
+    """With the volume db, whose primary is the first."""
+    with cluster(lambda directory, i: Node(directory, i, options=("--fail-over", str(fail_over_s)))) as (directory, nodes):
+        volume_make(nodes[0])
+        wait_healthy(nodes[0])
+        for node in nodes:
+            wait_known(node)
+        yield directory, nodes
+
+
+def acquire(node, **more):
+    """For a host on that node. The refusal, or the answer with the claim in it."""
+    body = {"node": node.name, "claim": new_id(), **more}
+    try:
+        return {**node.api.call("POST", LEASE, body), "claim": body["claim"]}
+    except Refused as no:
+        return no.body
+
+
+def acquire_soon(node):
+    return wait_until(lambda: (answer := acquire(node)).get("token") and answer, f"lease for {node.name}", 60, 0.1)
+
+
+def release(node, grant):
+    node.api.call("POST", LEASE + "/release", {"claim": grant["claim"]})
+
+
+def connect(node, grant=None):
+    client = nbd.NBD()
+    client.set_export_name(f"db:lease:{grant['token']}" if grant else "db")
+    client.connect_unix(node.nbd)
+    return client
+
+
+def can_write(client):
+    client.set_strict_mode(0)  # the server has to refuse it, not the library
+    try:
+        client.pwrite(b"w" * 4096, 0)
+        return True
+    except nbd.Error:
+        return False
+
+
+def is_admitted(node, grant=None):
+    try:
+        client = connect(node, grant)
+    except nbd.Error:
+        return False
+    has_written = can_write(client)
+    client.shutdown()
+    node.api.close_wait("volume", "db")
+    return has_written
+
+
+def move(nodes, to):
+    nodes[0].api.call("POST", "/v1/volumes/db/move", {"node": to.name})
+    wait_until(lambda: to.api.volume("db")["mirror"]["is_here"] and to.api.volume("db")["mirror"]["serves"], f"{to.name} serving")
+
+
+def of_hosts_that_ask_at_once_exactly_one_wins():
+    with three_nodes(60) as (_, nodes), concurrent.futures.ThreadPoolExecutor(6) as threads:
+        for _ in range(10):
+            answers = list(threads.map(acquire, nodes * 2))
+            winners = [answer for answer in answers if "token" in answer]
+            expect(len(winners) == 1 and [a.get("error") for a in answers].count("BUSY") == 5, f"{answers}")
+            release(nodes[2], winners[0])
+
+
+def only_the_holder_writes_through_restarts_and_changes_of_primary():
+    with three_nodes(60) as (_, nodes):
+        old = acquire(nodes[1])
+        release(nodes[1], old)
+        grant = acquire(nodes[2])
+        for primary in (nodes[0], nodes[1]):
+            move(nodes, primary)
+            for _ in range(2):
+                expect(is_admitted(primary, grant), "the holder is refused")
+                expect(not is_admitted(primary) and not is_admitted(primary, old), "another host wrote")
+                expect(connect(primary).pread(4096, 0) == b"w" * 4096, "a client without a lease cannot read")
+                expect(acquire(primary)["error"] == "BUSY", "a healthy holder was displaced")
+                primary.kill()
+                primary.start()
+                wait_healthy(primary)
+        release(nodes[0], grant)
+        expect(is_admitted(nodes[1]), "a volume that nobody holds refuses a plain client")
+        expect(not is_admitted(nodes[1], old) and not is_admitted(nodes[1], grant), "an ended generation came back")
+
+
+def a_holder_is_displaced_only_when_its_node_is_dead_and_it_has_no_connection():
+    with three_nodes() as (_, nodes):
+        grant = acquire(nodes[1])
+        client = connect(nodes[0], grant)
+        nodes[1].kill()
+        wait_until(lambda: sum(n["is_alive"] for n in nodes[0].api.call("GET", "/v1/nodes")["nodes"]) == 2, "missed heartbeats")
+        end = time.monotonic() + FAIL_OVER_S
+        while time.monotonic() < end:  # it has to hold for longer than any wait
+            expect("connected to it" in acquire(nodes[2])["message"] and can_write(client), "a connected holder was displaced")
+        client.shutdown()
+        successor = acquire_soon(nodes[2])
+        nodes[1].start()
+        expect(is_admitted(nodes[0], successor) and not is_admitted(nodes[0], grant), "the wrong host writes")
+        release(nodes[2], successor)
+        expect(not is_admitted(nodes[0], grant), "the revoked generation came back after its successor left")
+        expect(acquire(nodes[1], claim=grant["claim"], token=grant["token"])["error"] == "REVOKED", "it was confirmed")
+        expect(is_admitted(nodes[0], acquire(nodes[1])), "the host cannot attach anew")
+
+
+def a_node_that_stops_on_request_gets_a_longer_grace():
+    with three_nodes(20) as (_, nodes):
+        acquire(nodes[1])
+        expect(nodes[1].stop() == 0, "it did not stop")
+        said = wait_until(lambda: "displaced in" in (m := acquire(nodes[2])["message"]) and m, "missed heartbeats", 60, 0.2)
+        expect("restarting" in said and int(said.split()[-2]) > 40, said)
+        nodes[1].start()
+        wait_until(lambda: "which is up" in acquire(nodes[2])["message"], "end of the restart")
+
+
+def revoking_ends_the_connection_before_it_returns_on_any_node():
+    with three_nodes(60) as (_, nodes):
+        client = connect(nodes[0], acquire(nodes[1]))
+        nodes[2].oxbow("lease", "revoke", "db", "--node", "n2", "--yes")
+        expect(can_write(client), "revoking another node's lease cut this one off")
+        expect(nodes[2].oxbow("lease", "revoke", "db", check=False).returncode == 2, "it was revoked without --yes")
+        nodes[2].oxbow("lease", "revoke", "db", "--yes")
+        expect(not can_write(client), "a revoked host wrote")
+
+
+def clients_without_a_lease_come_first_and_a_held_volume_is_not_deleted():
+    with three_nodes(60) as (_, nodes):
+        plain = connect(nodes[0])
+        expect("without a lease" in acquire(nodes[1])["message"] and can_write(plain), "a connected client was cut off")
+        shared = [acquire(node, shared=True) for node in nodes[1:]]
+        expect(all(can_write(connect(nodes[0], grant)) for grant in shared) and can_write(plain), "shared holders exclude somebody")
+        plain.shutdown()
+        nodes[0].api.close_wait("volume", "db")
+        expect("held shared" in acquire(nodes[0])["message"], "an exclusive lease beside shared ones")
+        expect("held shared" in nodes[1].oxbow("volume", "delete", "db", "--yes", check=False).stderr, "a held volume was deleted")
+        again = {"name": "db", "id": nodes[0].api.volume("db")["id"], "size_bytes": harness.MIB}
+
+        def made_again():
+            with contextlib.suppress(Refused):  # until the old replica's space is freed
+                return nodes[0].api.call("POST", "/v1/volumes", again)
+        for _ in ("replicated", "local"):
+            nodes[0].api.call("DELETE", LEASE)
+            nodes[0].api.volume_delete("db")
+            expect(wait_until(made_again, "new volume")["lease"]["generation"] == 0, "a new volume has the lease of a deleted one")
+            expect("token" in acquire(nodes[0]), "it cannot be held")
+
+
+def database_copy(source, target):
+    with contextlib.closing(sqlite3.connect(source)) as one, contextlib.closing(sqlite3.connect(target)) as other:
+        one.backup(other)
+
+
+def a_restored_metastore_does_not_readmit_a_revoked_host():
+    with three_nodes(60) as (directory, nodes):
+        old = acquire(nodes[1])
+        for node in nodes:
+            node.kill()
+        database_copy(f"{directory}/metastore.db", f"{directory}/backup.db")
+        for node in nodes:
+            node.start()
+        nodes[0].api.call("DELETE", LEASE)
+        grant = acquire_soon(nodes[2])
+        for node in nodes:
+            node.kill()
+        database_copy(f"{directory}/backup.db", f"{directory}/metastore.db")
+        for node in nodes:
+            node.start()
+        wait_until(lambda: nodes[1].api.call("GET", LEASE)["holders"][0]["token"] == grant["token"], "the later lease in the metastore")
+        wait_healthy(nodes[0])
+        expect(is_admitted(nodes[0], grant) and not is_admitted(nodes[0], old), "the wrong host writes")
+
+
+def a_local_volume_is_protected_while_the_metastore_cannot_be_opened():
+    with host_and_daemon("db", "free", options=("--node", "n")) as (_, daemon):
+        daemon.name = "n"
+        grant = wait_until(lambda: (answer := acquire(daemon)).get("token") and answer, "lease")
+        daemon.kill()
+        daemon.process = daemon.spawn("--metastore", f"sqlite:{daemon.directory}/missing/metastore.db")
+
+        def is_open():
+            with contextlib.suppress(harness.Gone, Refused):
+                return daemon.api.volume("db") and os.path.exists(daemon.nbd) and connect(daemon, grant)
+        wait_until(is_open, "pool").shutdown()
+        expect(not daemon.is_ready(), "the metastore was opened")
+        expect(is_admitted(daemon, grant) and not is_admitted(daemon), "the wrong host writes")
+        free = nbd.NBD()
+        free.connect_uri(daemon.uri("free"))
+        expect(can_write(free), "a volume that nobody holds waits for the metastore")
+
+
+def device_writes(path):
+    try:
+        with open(path, "r+b", buffering=0) as device:
+            device.write(b"d" * 4096)
+            os.fsync(device.fileno())
+        return True
+    except OSError:
+        return False
+
+
+def attach_exclusive_keeps_other_hosts_out_and_a_refused_attach_leaves_nothing():
+    with host_and_daemon("db") as (host, daemon):
+        other = Host(os.path.join(daemon.directory, "other"), daemon.socket)
+        attached = host.attach("db", "--exclusive")
+        expect(attached["lease"] == "exclusive" and device_writes(attached["device"]), f"{attached}")
+        expect(host.attach("db", "--exclusive")["device"] == attached["device"], "attaching again made another device")
+        for options in (["--exclusive"], ["--shared"], []):
+            refusal = other.refused("attach", "db", *options)
+            expect(refusal["error"] == "BUSY" and "held exclusively" in refusal["message"], f"{refusal}")
+            other.expect_nothing("refused")
+        host.detach("db")
+        expect(daemon.api.call("GET", LEASE)["mode"] == "none", "detach left the lease")
+
+        os.makedirs(other.links, exist_ok=True)
+        with open(f"{other.links}/db", "w", encoding="utf-8"):
+            other.refused("attach", "db", "--exclusive")  # fails after the lease was granted
+        os.unlink(f"{other.links}/db")
+        lease = daemon.api.call("GET", LEASE)
+        expect((lease["mode"], lease["generation"]) == ("none", 2), f"a failed attach left {lease}")
+        other.expect_nothing("failed")
+
+        host.attach("db")
+        expect(host.refused("attach", "db", "--exclusive")["error"] == "EXISTS", "a device without the lease was taken for exclusive")
+
+
+def a_revoked_host_attaches_anew_only_after_it_has_dropped_its_device():
+    with host_and_daemon("db") as (host, daemon):
+        device = host.attach("db", "--exclusive")["device"]
+        with open(device, "rb"):
+            daemon.api.call("DELETE", LEASE)
+            expect(not device_writes(device), "a revoked device was written to")
+            expect(host.listed()[0]["state"] == "revoked", f"{host.listed()}")
+            expect(host.refused("attach", "db", "--exclusive")["error"] == "REVOKED", "it was attached anew under its user")
+        host.oxbow("attachment", "reap")
+        expect(daemon.api.call("GET", LEASE)["mode"] == "none", "the volume was taken back without anybody asking")
+        expect(device_writes(host.attach("db", "--exclusive")["device"]), "it cannot attach anew")
+        daemon.process.send_signal(signal.SIGSTOP)
+        expect(host.listed()[0]["state"] == "attached", "a frozen daemon keeps attachments from being listed")
+        daemon.kill()
+        expect("not released" in host.refused("detach", "db")["message"], "a lease that stays was not mentioned")
+        daemon.start()
+        host.oxbow("attachment", "reap")
+        expect(daemon.api.call("GET", LEASE)["mode"] == "none", "the lease was left behind")
+
+
+def an_exclusive_attach_or_detach_that_is_killed_leaves_no_lease_once_it_is_reaped():
+    with host_and_daemon("db") as (host, daemon):
+        for verb in (("attach", "db", "--exclusive"), ("detach", "db")):
+            for syscall in ("rename", "sendto", "recvfrom"):
+                count = 0
+                while True:
+                    count += 1
+                    if verb[0] == "detach":
+                        host.attach("db", "--exclusive")
+                    was_killed = host.kill_at(syscall, count, *verb)
+                    host.oxbow("attachment", "reap")
+                    if host.listed():
+                        host.detach("db")
+                    host.expect_nothing(f"{verb[0]} killed at {syscall} {count}")
+                    wait_until(lambda: daemon.api.call("GET", LEASE)["mode"] == "none", f"release after {syscall} {count}", 2)
+                    daemon.api.close_wait("volume", "db")
+                    if not was_killed:
+                        break
+
+
+def attach_on_a_node_takes_the_lease_too():
+    with host_and_daemon("db", options=("--node", "n")) as (host, daemon):
+        keeper = Keeper(host)
+        try:
+            link = daemon.oxbow("attach", "db", "--on", "n", "--exclusive")["link"]
+            expect(device_writes(link) and not can_write(connect(daemon)), "the wrong host writes")
+            daemon.oxbow("detach", "db", "--on", "n")
+            wait_until(lambda: daemon.api.call("GET", LEASE)["mode"] == "none", "release")
+        finally:
+            keeper.kill()
+
+
+TESTS = [
+    of_hosts_that_ask_at_once_exactly_one_wins,
+    only_the_holder_writes_through_restarts_and_changes_of_primary,
+    a_holder_is_displaced_only_when_its_node_is_dead_and_it_has_no_connection,
+    a_node_that_stops_on_request_gets_a_longer_grace,
+    revoking_ends_the_connection_before_it_returns_on_any_node,
+    clients_without_a_lease_come_first_and_a_held_volume_is_not_deleted,
+    a_restored_metastore_does_not_readmit_a_revoked_host,
+    a_local_volume_is_protected_while_the_metastore_cannot_be_opened,
+    attach_exclusive_keeps_other_hosts_out_and_a_refused_attach_leaves_nothing,
+    a_revoked_host_attaches_anew_only_after_it_has_dropped_its_device,
+    an_exclusive_attach_or_detach_that_is_killed_leaves_no_lease_once_it_is_reaped,
+    attach_on_a_node_takes_the_lease_too,
+]
+
+if __name__ == "__main__":
+    if why := why_not():
+        harness.skip(why)
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))

@@ -1,0 +1,368 @@
+#!/usr/bin/python3
+"""The metastore over etcd: three members with TLS, killed with kill -9 and frozen in turn.
+
+    tests/cluster/etcd_test.py [NAME ...]    the tests whose names contain one of these; all without
+"""
+import base64
+import concurrent.futures
+import contextlib
+import os
+import random
+import re
+import subprocess
+import sys
+import threading
+import time
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from api import api_test  # noqa: E402
+from cluster import cluster_test  # noqa: E402
+from etcd import etcd_running  # noqa: E402
+from harness import BUILD, OXBOW, ROOT, Broken, Gone, Refused, Verifier, expect, running, scratch_dir, wait_until  # noqa: E402
+
+META = os.path.join(BUILD, "src", "control", "meta")
+CHAOS_S = 10
+
+
+class Chaos(threading.Thread):
+    """Something happens to a member all the time: it is killed and started again, or frozen; now and then to two at once."""
+
+    def __init__(self, etcd, seed, limit_s):
+        super().__init__(daemon=True)
+        self.etcd, self.rng, self.over = etcd, random.Random(seed), threading.Event()
+        self.limit_s = limit_s
+        self.done = []
+
+    def hurt(self, members, how, seconds):
+        self.done.append(f"{how} {'+'.join(m.name for m in members)}")
+        for member in members:
+            member.kill() if how == "kill" else member.freeze()
+        self.over.wait(seconds)
+        for member in members:
+            member.start() if how == "kill" else member.thaw()
+
+    def run(self):
+        turn = 0
+        timer = threading.Timer(self.limit_s, self.over.set)
+        timer.start()
+        while not self.over.wait(self.rng.uniform(0.1, 0.8)):
+            count = 2 if turn % 4 == 3 else 1
+            self.hurt(self.rng.sample(self.etcd.members, count), ("kill", "freeze")[turn % 2], self.rng.uniform(0.2, 2.0))
+            turn += 1
+        timer.cancel()
+
+    def __enter__(self):
+        self.start()
+        return self
+
+    def __exit__(self, *_):
+        self.over.set()
+        self.join()
+
+
+def c_test(etcd, name, program="meta_etcd_test", seconds=CHAOS_S, mutant=None):
+    """Its status and what it said."""
+    surroundings = {"OXBOW_ETCD": etcd.endpoints, "OXBOW_ETCD_PEM": etcd.pem, "OXBOW_ETCD_SECONDS": str(seconds)}
+    if mutant is not None:
+        surroundings["OXBOW_META_MUTANT"] = str(mutant)
+    try:
+        ran = subprocess.run([os.path.join(META, program), name], env={**os.environ, **surroundings}, text=True, timeout=CHAOS_S + 50,
+                             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
+    except subprocess.TimeoutExpired:
+        return None, "  (it waits for ever)"
+    return ran.returncode, ran.stdout
+
+
+def check_passes(etcd, name):
+    status, said = c_test(etcd, name)
+    print(said, end="")
+    expect(status == 0, f"{name}: status {status}")
+
+
+def the_contract_is_kept(etcd):
+    check_passes(etcd, "the_contract_is_kept")
+
+
+def members_are_killed_and_frozen(etcd):
+    """Registers and watches at the same time, in a process each."""
+    with Chaos(etcd, 1, CHAOS_S) as chaos, concurrent.futures.ThreadPoolExecutor() as pool:
+        list(pool.map(lambda name: check_passes(etcd, name), ("each_key_is_one_register", "a_watch_hears_each_change_once")))
+    print("   " + ", ".join(chaos.done))
+
+
+# ---- three daemons --------------------------------------------------------------------------------------------------
+
+
+def options_of(etcd):
+    return ("--metastore", "etcd:" + etcd.endpoints, "--metastore-ca", etcd.pem, "--metastore-cert", etcd.pem, "--metastore-key", etcd.pem)
+
+
+def cluster_over(etcd):
+    return cluster_test.cluster(lambda directory, index: cluster_test.Node(directory, index, options=options_of(etcd)))
+
+
+class Pulse(threading.Thread):
+    """One small write after the other; how long the longest took."""
+
+    def __init__(self, daemon, name):
+        import nbd  # pylint: disable=import-outside-toplevel
+        super().__init__(daemon=True)
+        self.client, self.over, self.worst_s, self.error = nbd.NBD(), threading.Event(), 0.0, None
+        self.client.connect_uri(daemon.uri(name))
+
+    def run(self):
+        count = 0
+        while not self.over.wait(0.01):
+            began = time.monotonic()
+            try:
+                self.client.pwrite(bytes([count % 256]) * 4096, count % 64 * 4096)
+            except Exception as why:  # noqa: BLE001
+                self.error = why
+                return
+            self.worst_s = max(self.worst_s, time.monotonic() - began)
+            count += 1
+
+    def __enter__(self):
+        self.start()
+        return self
+
+    def __exit__(self, *_):
+        self.over.set()
+        self.join()
+        expect(self.error is None, f"a client's write failed: {self.error}")
+
+
+def why_refused(node, name, size_bytes=1 << 20):
+    """What is said when a volume cannot be made."""
+    try:
+        cluster_test.volume_make(node, name=name, size_bytes=size_bytes)
+    except Refused as no:
+        return f"{no.error} {no.body.get('message')}"
+    return ""
+
+
+def reasons(node):
+    try:
+        return node.api.call("GET", "/v1/ready").get("reasons", [])
+    except Refused as no:
+        return no.body.get("reasons", [])
+    except Gone:
+        return []
+
+
+def clients_do_not_notice_what_happens_to_the_metastore(etcd):
+    with cluster_over(etcd) as (directory, nodes):
+        home = nodes[0]
+        cluster_test.volume_make(home)
+        cluster_test.volume_make(home, name="pulse", size_bytes=1 << 20)
+        verifier = Verifier(home, directory, 4096, cluster_test.VOLUME_BYTES)
+        verifier.load_start("db", seed=1, depth=8)
+        with Pulse(home, "pulse") as pulse:
+            for member in etcd.members:  # in turn: what is asked of the others is done
+                member.kill()
+                began = time.monotonic()
+                cluster_test.volume_make(home, name="without-" + member.name, size_bytes=1 << 20)
+                print(f"   without {member.name} a volume is made in {time.monotonic() - began:.1f} s")
+                member.start()
+                wait_until(member.is_healthy, f"return of {member.name}", 30, 0.1)
+            for member in etcd.members[1:]:  # no majority is left
+                member.freeze()
+            said = why_refused(home, "late")
+            print(f"   without a majority: {said}")
+            expect(etcd.members[1].client in said and etcd.members[2].client in said, f"it does not say who is silent: {said}")
+            wait_until(lambda: "\noxbow_metastore_up 0\n" in oxbow(home, "metrics"), "word of it for the alert", 60, 0.2)
+            expect("the metastore does not answer" in oxbow(home, "status"), "the status does not say so")
+            began = time.monotonic()
+            nodes[2].kill()
+            nodes[2].process = nodes[2].spawn()
+            wait_until(lambda: any(etcd.members[1].client in r["message"] for r in reasons(nodes[2])), "reason to be not ready that names the member", 30, 0.1)
+            away_s = time.monotonic() - began  # for so long its copy is waited for: nobody can put it on record that it is gone
+            for member in etcd.members[1:]:
+                member.thaw()
+            nodes[2].wait_ready()
+            # "late" may be made yet: whether it was done was in doubt
+            wait_until(lambda: not why_refused(home, f"after-{time.monotonic_ns()}"), "volume made after the majority returned", 30, 0.5)
+            wait_until(lambda: "\noxbow_metastore_up 1\n" in oxbow(home, "metrics"), "end of the alert", 60, 0.2)
+        verifier.load_stop()
+        verifier.check("db")
+        cluster_test.wait_healthy(home)
+        expect(pulse.worst_s < away_s + 8, f"a client waited for {pulse.worst_s:.1f} s")
+        print(f"   the longest write of a client took {pulse.worst_s * 1000:.0f} ms")
+
+
+# ---- clusters that are made, joined, left ------------------------------------------------------------------------------
+
+
+def oxbow(node, *arguments, stdin=None, status=0):
+    """What it printed: standard output if it was done, else the complaint."""
+    done = subprocess.run([OXBOW, "-s", node.socket, *arguments], input=stdin, capture_output=True, text=True, timeout=120, check=False)
+    expect(done.returncode == status, f"oxbow {' '.join(arguments)}: status {done.returncode}: {done.stderr}")
+    return done.stderr if status else done.stdout
+
+
+def cluster_init(node, etcd):
+    certificate = etcd.pem.replace(".pem", ".crt")
+    return oxbow(node, "cluster", "init", etcd.endpoints, "--ca", certificate, "--cert", certificate, "--key", etcd.pem.replace(".pem", ".key"))
+
+
+class Alone(cluster_test.Node):
+    """A daemon with a metastore of its own."""
+
+    def __init__(self, directory, index):
+        super().__init__(directory, index)
+        at = self.arguments.index("--metastore")
+        del self.arguments[at:at + 2]
+
+
+def names(node):
+    return sorted(n["name"] for n in node.api.call("GET", "/v1/nodes")["nodes"])
+
+
+def no_secret_is_told(nodes, ticket):
+    """In no log, and in no file that others may read."""
+    secret = re.search(r'"secret":"(.*?)"', base64.b64decode(ticket.split(":")[1]).decode())[1]
+    for node in nodes:
+        with open(node.log, encoding="utf-8") as log:
+            text = log.read()
+        expect(secret not in text and ticket.strip() not in text, f"the log of {node.name} has a secret")
+        mode = os.stat(os.path.join(node.data_dir, "metastore.db")).st_mode & 0o777
+        expect(mode == 0o600, f"others may read the ticket: {mode:o}")
+
+
+def machines_join_with_one_command_each(etcd):
+    with contextlib.ExitStack() as stack:
+        directory = stack.enter_context(scratch_dir())
+        nodes = [stack.enter_context(running(Alone(directory, i))) for i in range(3)]
+        for node in nodes:
+            node.pool_make(1 << 30)
+        first, second, third = nodes
+        ticket = cluster_init(first, etcd)
+        check = api_test.Checker(first.api)  # answers are as docs/openapi.json has them
+        expect(check.call("GET", "/v1/cluster/ticket")["ticket"] == ticket.strip(), "the ticket is another one when it is asked for")
+        expect(len(check.call("GET", "/v1/cluster")["members"]) == 3, "its etcd has three members")
+        oxbow(second, "cluster", "join", stdin=ticket)
+        expect("no ticket" in oxbow(third, "cluster", "join", stdin=ticket[:-9], status=1), "a ticket that was cut was taken")
+        oxbow(third, "cluster", "join", stdin=ticket)
+        oxbow(third, "cluster", "join", stdin=ticket)  # twice is once
+        wait_until(lambda: all(cluster_test.pools_known(n) == 3 for n in nodes), "pools of all, in the eyes of every node")
+        cluster_test.volume_make(second)
+        cluster_test.wait_healthy(second)
+        expect("db" in oxbow(third, "cluster", "leave", "-y", status=1), "it may leave though it has a copy")
+        for node in nodes:
+            node.kill()
+        for node in nodes:
+            node.start()
+        expect(names(first) == ["n0", "n1", "n2"], "after a restart it is in another cluster")
+        cluster_test.wait_healthy(second)
+        oxbow(second, "copy", "forget", "db", "p2", "-y")
+        oxbow(third, "cluster", "leave", "-y")
+        expect(names(third) == ["n2"], f"it left, and knows of {names(third)}")
+        cluster_test.volume_make(third, copies="p2", name="own", size_bytes=1 << 20)
+        expect("of its own" in oxbow(third, "cluster", "join", stdin=ticket, status=1), "it joined, and left a volume behind")
+        expect(oxbow(third, "volume", "list", "-q").strip() == "own", "a refusal cost it its records")
+        oxbow(third, "volume", "delete", "own", "-y")
+        wait_until(lambda: "house" not in oxbow(third, "cluster", "status"), "the node out of the cluster")
+        no_secret_is_told(nodes, ticket)
+
+
+def a_running_cluster_moves_to_etcd_and_its_clients_do_not_notice(etcd):
+    with cluster_test.cluster() as (directory, nodes):
+        home = nodes[0]
+        cluster_test.volume_make(home)
+        cluster_test.volume_make(home, name="pulse", size_bytes=1 << 20)
+        verifier = Verifier(home, directory, 4096, cluster_test.VOLUME_BYTES)
+        verifier.load_start("db", seed=1, depth=8)
+        with Pulse(home, "pulse") as pulse:
+            began = time.monotonic()
+            cluster_init(nodes[1], etcd)
+            wait_until(lambda: all(is_moved(n) for n in nodes), "node in the etcd, all of them")
+            took_s, worst_s = time.monotonic() - began, pulse.worst_s
+            expect(worst_s < 1, f"a client waited {worst_s:.1f} s for the move")
+            nodes[2].kill()  # the view changes, in the new store
+            wait_until(lambda: cluster_test.role_of(home, "p2") == "absent", "view without p2", 30)
+            nodes[2].start()
+            cluster_test.wait_healthy(home)
+            cluster_test.volume_make(nodes[2], name="late", size_bytes=1 << 20)
+        verifier.load_stop()
+        verifier.check("db")
+        print(f"   moved in {took_s:.2f} s; the longest write of a client took {worst_s * 1000:.0f} ms meanwhile")
+
+
+def cluster_init_or_not(node, etcd):
+    with contextlib.suppress(Broken):  # its daemon is killed meanwhile
+        cluster_init(node, etcd)
+
+
+def is_moved(node):
+    return node.api.call("GET", "/v1/cluster")["metastore"] == "etcd"
+
+
+def killed_at_any_moment_of_the_move_every_node_ends_in_the_same_store(etcd):
+    """All three at once, each time a little later."""
+    moved = 0
+    for after_ms in range(20, 260, 30):
+        etcd.empty()
+        with cluster_test.cluster() as (directory, nodes):
+            cluster_test.volume_make(nodes[0])
+            verifier = Verifier(nodes[0], directory, 4096, cluster_test.VOLUME_BYTES)
+            verifier.load_start("db", seed=after_ms, depth=8, commands=500)
+            verifier.load_end(False)
+            command = threading.Thread(target=cluster_init_or_not, args=(nodes[1], etcd))
+            command.start()
+            time.sleep(after_ms / 1000)  # the moment is the test
+            for node in nodes:
+                node.process.kill()
+            for node in nodes:
+                node.process.wait()
+                node.start()
+            command.join()
+            wait_until(lambda: len({is_moved(n) for n in nodes}) == 1, "same store for all")
+            moved += is_moved(nodes[0])
+            wait_until(lambda: cluster_test.is_healthy(nodes[0]), "healthy volume", 30)
+            verifier.check("db")
+            cluster_test.volume_make(nodes[2], name="late", size_bytes=1 << 20)
+            wait_until(lambda: len(nodes[1].api.volumes()) == 2, "volume that every node knows")
+    print(f"   {moved} of 8 had gone, or went on by themselves")
+
+
+# ---- bugs -------------------------------------------------------------------------------------------------------------
+
+
+def mutant_numbers():
+    """name -> number of each bug that can be planted (meta_form.h)."""
+    with open(os.path.join(ROOT, "src", "control", "meta", "meta_form.h"), encoding="utf-8") as header:
+        names = re.findall(r"^\t(?:META_NO_MUTANT|META_MUTANT_(\w+)),", header.read(), re.MULTILINE)
+    return {name: number for number, name in enumerate(names)}
+
+
+def planted_bugs_are_noticed(etcd):
+    numbers = mutant_numbers()
+    for mutant, name in (("DOUBT_IS_YES", "each_key_is_one_register"), ("WATCH_SKIPS", "a_watch_hears_each_change_once"), ("WATCH_REPEATS", "a_watch_hears_each_change_once"),
+                         ("WATCH_GAP", "the_contract_is_kept")):
+        with Chaos(etcd, 3, 0 if name == "the_contract_is_kept" else CHAOS_S):
+            status, said = c_test(etcd, name, "meta_etcd_mutants_test", mutant=numbers[mutant])
+        expect(status in (None, -6), f"nobody noticed {mutant}: status {status}")
+        print(f"   {mutant}: {next((line.strip() for line in said.splitlines() if re.match('  .*([.]c:|for ever)', line)), '')}", flush=True)
+
+
+TESTS = (the_contract_is_kept, members_are_killed_and_frozen, clients_do_not_notice_what_happens_to_the_metastore,
+         machines_join_with_one_command_each, a_running_cluster_moves_to_etcd_and_its_clients_do_not_notice,
+         killed_at_any_moment_of_the_move_every_node_ends_in_the_same_store, planted_bugs_are_noticed)
+
+
+def main(wanted):
+    for test in TESTS:
+        if wanted and not any(word in test.__name__ for word in wanted):
+            continue
+        with etcd_running() as etcd:
+            test(etcd)
+        print(f"ok {test.__name__}", flush=True)
+
+
+if __name__ == "__main__":
+    try:
+        main(sys.argv[1:])
+    except Broken as why:
+        print(f"BROKEN: {why}")
+        sys.exit(1)

@@ -1,0 +1,245 @@
+#!/usr/bin/python3
+"""Daemons of 0.1.0 and of this build in one cluster, as during a rolling upgrade: each replicates to the other.
+
+    tests/cluster/mixed_versions_test.py [NAME ...]
+
+0.1.0 is built from git history into build/released-0.1.0. OXBOW_OLD_BIN names a folder that has its oxbowd and oxbow already.
+"""
+import contextlib
+import functools
+import os
+import subprocess
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from cluster import cluster_test  # noqa: E402
+import harness  # noqa: E402
+from cluster import mirror_test  # noqa: E402
+from cluster.cluster_test import VOLUME_BYTES, wait_healthy  # noqa: E402
+from harness import expect, wait_until  # noqa: E402
+
+OLD, NEW = "old", "new"
+
+
+@functools.cache
+def old_bin():
+    if folder := os.environ.get("OXBOW_OLD_BIN"):
+        return os.path.abspath(folder)
+    done = subprocess.run([os.path.join(harness.ROOT, "tests/released/build"), "0.1.0"], stdout=subprocess.PIPE, text=True, check=False)
+    if done.returncode != 0:
+        sys.exit(done.returncode)
+    return done.stdout.strip()
+
+
+def program_of(version):
+    return os.path.join(old_bin(), "oxbowd") if version == OLD else harness.OXBOWD
+
+
+class Cluster:
+    """Three daemons and the volume "db", with a client that knows what it must read."""
+
+    def __init__(self, directory, nodes, copies):
+        self.nodes, self.primary, self.seed, self.snapshots = nodes, nodes[0], 0, {}
+        self.volume_id = cluster_test.volume_make(self.primary, copies)
+        self.client = harness.Verifier(self.primary, directory, 4096, VOLUME_BYTES)
+
+    def write(self):
+        self.seed += 1
+        self.client.load_start("db", seed=self.seed, depth=8, commands=1000)
+        self.client.load_end(may_be_lost=False, limit_s=120)
+
+    def load_start(self):
+        """Returns when the load is writing."""
+        def writes():
+            return sum(e["write"]["bytes"] for e in self.primary.api.call("GET", "/v1/stats")["exports"])
+
+        self.seed += 1
+        before = writes()
+        self.client.load_start("db", seed=self.seed, depth=16)
+        wait_until(lambda: writes() > before + harness.MIB, "writes of the load")
+
+    def snapshot(self, name, asked):
+        asked.api.snapshot_create("db", name)
+        self.snapshots[name] = self.client.hash(f"db@{name}")
+
+    def served_by(self, node):
+        wait_until(lambda: mirror_test.serves(node) and mirror_test.mirror_of(node)["is_here"], f"service by {node.name}", 60)
+        self.primary = self.client.daemon = node
+
+    def move(self, node):
+        self.primary.oxbow("volume", "move", "db", "--to", node.name)
+        self.served_by(node)
+
+    def check(self):
+        self.client.check("db")
+        for name, content in self.snapshots.items():
+            expect(self.client.hash(f"db@{name}") == content, f"snapshot {name} reads differently through {self.primary.name}")
+
+    def finish(self):
+        wait_healthy(self.primary)
+        self.check()
+        cluster_test.copies_are_the_same(self.nodes, self.volume_id)
+        for node in self.nodes:
+            with open(node.log, encoding="utf-8") as log:
+                refused = [line for line in log if "metastore.record_refused" in line]
+            expect(not refused, f"{node.name} did not understand records of the other version: {refused[:3]}")
+
+
+@contextlib.contextmanager
+def mixed(versions, copies="p0,p1,p2", options=()):
+    def make(directory, index):
+        node = cluster_test.Node(directory, index, options=options)
+        node.program = program_of(versions[index])
+        return node
+
+    with cluster_test.cluster(make) as (directory, nodes):
+        yield Cluster(directory, nodes, copies)
+
+
+def both_ways(test):
+    """n0, the first primary, has one version, and n1 and n2 have the other."""
+    def variant(first, other):
+        def run():
+            test((first, other, other))
+        run.__name__ = f"{test.__name__}_{first}_primary"
+        return run
+    return [variant(OLD, NEW), variant(NEW, OLD)]
+
+
+# ---- the tests -------------------------------------------------------------------------------------------------------
+
+
+def a_killed_replica_is_resynced(versions):
+    with mixed(versions) as c:
+        victim = c.nodes[1]
+        c.load_start()
+        victim.kill()
+        victim.start()
+        wait_healthy(c.primary)
+        victim.kill()
+        wait_until(lambda: cluster_test.role_of(c.primary, victim.pool) == "absent", "the replica marked failed", 60)
+        c.client.load_stop()
+        c.snapshot("while-offline", c.primary)
+        c.write()
+        victim.start()
+        wait_healthy(c.primary)
+        c.move(victim)
+        c.finish()
+
+
+def kills_of_the_primary_and_of_all_nodes_lose_nothing(versions):
+    with mixed(versions) as c:
+        for victims in (c.nodes[:1], c.nodes, c.nodes[:2]):
+            c.load_start()
+            for node in victims:
+                node.kill()
+            c.client.load_end(may_be_lost=True)
+            for node in victims:
+                node.process = node.spawn()
+            for node in victims:
+                node.wait_ready()
+            c.check()
+            wait_healthy(c.primary)
+        c.finish()
+
+
+def a_new_replica_is_rebuilt_with_its_snapshots_under_load(versions):
+    with mixed(versions, copies="p0,p1") as c:
+        cluster_test.wait_known(c.nodes[2])
+        for name, asked in (("one", c.nodes[0]), ("two", c.nodes[2]), ("three", c.nodes[1])):
+            c.write()
+            c.snapshot(name, asked)
+        c.nodes[2].api.snapshot_delete("db@two")
+        del c.snapshots["two"]
+        c.load_start()
+        c.primary.oxbow("copy", "add", "db", "p2")
+        wait_until(lambda: len(mirror_test.mirror_of(c.primary)["copies"]) == 3, "a third replica")
+        wait_healthy(c.primary)
+        c.client.load_stop()
+        c.move(c.nodes[2])
+        c.finish()
+
+
+def the_primary_moves_between_versions(versions):
+    with mixed(versions) as c:
+        for turn, index in enumerate((1, 0, 2, 0)):
+            c.write()
+            c.snapshot(f"s{turn}", c.primary)
+            c.move(c.nodes[index])
+            c.check()
+            wait_healthy(c.primary)
+        c.finish()
+
+
+def the_other_version_takes_over_from_a_dead_primary(versions):
+    with mixed(versions, options=("--fail-over", "4")) as c:
+        dead = c.primary
+        c.load_start()
+        dead.kill()
+        c.client.load_end(may_be_lost=True)
+        c.served_by(wait_until(lambda: next((n for n in c.nodes[1:] if mirror_test.serves(n) and mirror_test.mirror_of(n)["is_here"]),
+                                            None), "a new primary", 60))
+        c.check()
+        c.write()
+        dead.start()
+        wait_healthy(c.primary)
+        c.move(dead)
+        c.finish()
+
+
+def a_deleted_volume_is_freed_on_every_node(versions):
+    with mixed(versions) as c:
+        c.write()
+        c.primary.api.close_wait("volume", "db")
+        c.primary.api.volume_delete("db")
+        wait_until(lambda: all(mirror_test.reaped(node) == 1 for node in c.nodes), "deletion of the replicas", 60, every_s=0.05)
+
+
+def a_rolling_upgrade_and_its_rollback_keep_the_data():
+    with mixed((OLD, OLD, OLD)) as c:
+        for version in (NEW, OLD):
+            for node in reversed(c.nodes):
+                c.load_start()
+                expect(node.stop() == 0, f"{node.name} did not stop cleanly")
+                node.program = program_of(version)
+                node.start()
+                wait_healthy(c.primary)
+                c.client.load_stop(may_be_lost=node is c.primary)
+                c.check()
+                c.snapshot(f"{node.name}-{version}", node)
+        c.finish()
+
+
+def a_lease_names_the_nodes_that_cannot_enforce_it():
+    with mixed((OLD, NEW, NEW)) as c:
+        old, new = c.nodes[0], c.nodes[1]
+        path = "/v1/volumes/db/lease"
+        cluster_test.wait_known(new)
+        wait_until(lambda: mirror_test.mirror_of(new)["state"] == "live", "the volume, as a new node sees it")
+        warnings = new.api.call("POST", path, {"node": new.name, "assign": True})["warnings"]
+        expect(len(warnings) == 1 and "not enforced now" in warnings[0] and "Upgrade: n0." in warnings[0], f"{warnings}")
+        expect("BUSY" in c.nodes[2].oxbow("attach", "db", "--exclusive", "--on", "n2", check=False).stderr, "two nodes hold it")
+        c.move(new)
+        expect("if its primary moves" in new.api.call("GET", path)["warnings"][0], "a node that could become the primary is not named")
+        old.stop()
+        old.program = program_of(NEW)
+        old.start()
+        wait_until(lambda: not new.api.call("GET", path)["warnings"], "end of the warning")
+        c.finish()
+
+
+TESTS = [
+    a_lease_names_the_nodes_that_cannot_enforce_it,
+    *both_ways(a_killed_replica_is_resynced),
+    *both_ways(kills_of_the_primary_and_of_all_nodes_lose_nothing),
+    *both_ways(a_new_replica_is_rebuilt_with_its_snapshots_under_load),
+    *both_ways(the_primary_moves_between_versions),
+    *both_ways(the_other_version_takes_over_from_a_dead_primary),
+    *both_ways(a_deleted_volume_is_freed_on_every_node),
+    a_rolling_upgrade_and_its_rollback_keep_the_data,
+]
+
+if __name__ == "__main__":
+    old_bin()
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))

@@ -1,0 +1,83 @@
+#!/usr/bin/python3
+"""The metastore of three daemons is lost, and made anew from what the copies of their volumes keep.
+
+    tests/cluster/rebuild_test.py [NAME ...]
+"""
+import os
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from cluster import cluster_test  # noqa: E402
+from cluster import field_test  # noqa: E402
+import harness  # noqa: E402
+from cluster import mirror_test  # noqa: E402
+from harness import expect  # noqa: E402
+
+HOST = "nqn.2014-08.org.nvmexpress:uuid:11111111-2222-4333-8444-555555555555"
+
+
+def metastore_lose(directory, nodes):
+    field_test.kill_all(nodes)
+    lost = [name for name in os.listdir(directory) if name.startswith("metastore.db")]
+    expect(lost, "no metastore")
+    for name in lost:
+        os.unlink(os.path.join(directory, name))
+
+
+def rebuilt(node, accept=False):
+    answer = node.api.call("POST", "/v1/metastore/rebuild", {"accept": accept})
+    return {volume["name"]: volume for volume in answer["volumes"]}
+
+
+def copies_found(node, name):
+    return rebuilt(node).get(name, {"copy_count": 0})["copy_count"]
+
+
+def hosts_of(node, name):
+    return [host["nqn"] for host in node.api.call("GET", f"/v1/volumes/{name}/hosts")["hosts"]]
+
+
+# ---- the tests -------------------------------------------------------------------------------------------------------
+
+
+def a_lost_metastore_is_made_anew_and_every_byte_is_there():
+    with cluster_test.cluster() as (directory, nodes):
+        home = nodes[0]
+        volume_id = cluster_test.volume_make(home)
+        verifier = harness.Verifier(home, directory, 4096, cluster_test.VOLUME_BYTES)
+        verifier.load_start("db", seed=1, depth=8, commands=2000)
+        verifier.load_end(may_be_lost=False)
+        home.api.snapshot_create("db", "s")
+        clone_id = home.api.clone("db@s", "copy")["id"]
+        home.oxbow("volume", "rename", "copy", "second")
+        home.oxbow("volume", "allow", "second", HOST)
+        nodes[2].kill()  # it misses what comes, and must not be taken for up to date
+        harness.wait_until(lambda: cluster_test.role_of(home, "p2") == "absent", "a view without p2", 30)
+        verifier.load_start("db", seed=2, depth=8, commands=2000)
+        verifier.load_end(may_be_lost=False)
+        metastore_lose(directory, nodes)
+        nodes[0].start()
+        nodes[2].start()
+        harness.wait_until(lambda: copies_found(home, "db") == 2, "two copies found", 30)
+        found = rebuilt(home, accept=True)["db"]
+        expect(not found["can_be_rebuilt"] and not found["is_rebuilt"] and "not found" in found["message"], f"without a member: {found}")
+        expect(home.api.volumes() == [], f"made by a guess: {home.api.volumes()}")
+        nodes[1].start()
+        harness.wait_until(lambda: all(copies_found(home, name) == 3 for name in ("db", "second")), "three copies of both found", 30)
+        home.oxbow("cluster", "rebuild-meta", "--yes")
+        for name in ("db", "second"):
+            harness.wait_until(lambda of=name: mirror_test.serves(home, of), f"service of {name}", 30)
+            cluster_test.wait_healthy(home, name=name)
+        expect([s["name"] for s in home.api.snapshots("db")] == ["s"], f"{home.api.snapshots('db')}")
+        expect(hosts_of(home, "second") == [HOST] and hosts_of(home, "db") == [], "who may connect")
+        expect(rebuilt(home) == {}, f"nothing is left to make anew: {rebuilt(home)}")
+        verifier.check("db")
+        cluster_test.copies_are_the_same(nodes, volume_id)
+        cluster_test.copies_are_the_same(nodes, clone_id)
+
+
+TESTS = [a_lost_metastore_is_made_anew_and_every_byte_is_there]
+
+if __name__ == "__main__":
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))

@@ -1,0 +1,77 @@
+#!/usr/bin/python3
+"""V11 under real daemons: a write stays in a volatile cache only while an in-sync replica is on the client's machine.
+
+    tests/cluster/write_cache_test.py [NAME ...]
+
+The pools are on loop devices, whose cache flushes the kernel counts; a loop device turns FUA into a flush. The cluster simulator cuts
+the power. Needs root.
+"""
+import contextlib
+import os
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import harness  # noqa: E402
+from cluster.cluster_test import cluster, volume_make, wait_healthy  # noqa: E402
+from harness import MIB, expect  # noqa: E402
+from cluster.rollback_test import Node, connected  # noqa: E402
+
+WRITES = 200
+FLUSHES_COLUMN = 15  # of /sys/block/DEVICE/stat
+
+
+class LoopNode(Node):
+    def __init__(self, directory, index, devices):
+        super().__init__(directory, index)
+        self.reboot()  # a boot id of its own makes it another machine
+        self.device = devices.enter_context(harness.loop_device(self.pool_path(), 128 * MIB))
+
+    def pool_make(self, _):
+        self.api.call("POST", "/v1/pools", {"name": self.pool, "path": self.device})
+
+
+@contextlib.contextmanager
+def volume(copies):
+    """Its primary is the first node."""
+    with contextlib.ExitStack() as devices, cluster(lambda directory, i: LoopNode(directory, i, devices)) as (_, nodes):
+        volume_make(nodes[0], copies, size_bytes=4 * MIB)
+        wait_healthy(nodes[0])
+        yield nodes
+
+
+def device_flushes(node):
+    with open(f"/sys/block/{os.path.basename(node.device)}/stat", encoding="ascii") as stat:
+        return int(stat.read().split()[FLUSHES_COLUMN])
+
+
+def flushes_during_writes(client, replica_node):
+    before = device_flushes(replica_node)
+    for _ in range(WRITES):
+        client.pwrite(b"w" * 4096, 0)
+    return device_flushes(replica_node) - before
+
+
+def a_primary_without_a_replica_writes_through():
+    with volume("p1,p2") as nodes, connected(nodes[0]) as client:
+        for node in nodes[1:]:
+            flushes = flushes_during_writes(client, node)
+            expect(flushes >= WRITES, f"{node.name} flushed {flushes} times for {WRITES} writes")
+
+
+def a_connected_client_loses_the_cache_with_the_local_replica():
+    with volume("p0,p1,p2") as nodes, connected(nodes[0]) as client:
+        flushes = flushes_during_writes(client, nodes[1])
+        expect(flushes < WRITES, f"with a local replica, {WRITES} writes cost {flushes} flushes")
+        nodes[0].api.call("DELETE", "/v1/volumes/db/copies/p0")
+        wait_healthy(nodes[0])
+        flushes = flushes_during_writes(client, nodes[1])
+        expect(flushes >= WRITES, f"without a local replica, {WRITES} writes cost {flushes} flushes")
+
+
+TESTS = [a_primary_without_a_replica_writes_through, a_connected_client_loses_the_cache_with_the_local_replica]
+
+if __name__ == "__main__":
+    if os.geteuid() != 0:
+        harness.skip("loop devices need root")
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))

@@ -1,0 +1,296 @@
+#!/usr/bin/python3
+"""A mirrored volume that moves between three nodes under a connected Linux 6.12 (user-mode Linux), whose own multipath follows it.
+
+    tests/frontends/paths_kernel_test.py [NAME ...]      only the tests whose names contain NAME
+
+Needs root and the guest kernel (tests/guest.py says where from); without them it is skipped. The daemons run in
+the guest, too.
+"""
+import contextlib
+import mmap
+import os
+import signal
+import subprocess
+import sys
+import threading
+import time
+import traceback
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from attach import attach_kernel_test as attach_kernel  # noqa: E402
+from cluster import field_kernel_test as field_kernel  # noqa: E402
+import guest  # noqa: E402
+import harness  # noqa: E402
+from attach.attach_test import call, mounted  # noqa: E402
+from cluster.cluster_test import cluster, volume_make, wait_healthy  # noqa: E402
+from cluster.field_test import copies_are_the_same, scrub_finds_nothing  # noqa: E402
+from harness import MIB, expect, wait_until  # noqa: E402
+
+MOVES = int(os.environ.get("OXBOW_MOVES", "10"))
+DEATHS = int(os.environ.get("OXBOW_DEATHS", "1"))
+GENTLE = "--rate_iops=100"  # there is one processor, which copies have to be filled with, too
+GUEST_LIMIT_S = 280
+
+
+# ---- inside: what the host sees ------------------------------------------------------------------------------------------
+
+
+class Pulse(threading.Thread):
+    """Writes a block of a file again and again, each time past every cache, and notes how long the longest took."""
+
+    def __init__(self, directory):
+        super().__init__(daemon=True)
+        self.file = os.open(os.path.join(directory, "pulse"), os.O_CREAT | os.O_RDWR | os.O_DIRECT)
+        self.block, self.is_over, self.began, self.longest_s, self.error, self.beats = mmap.mmap(-1, 4096), False, None, 0, None, 0
+        self.start()
+
+    def run(self):
+        try:
+            while not self.is_over:
+                self.began = time.monotonic()
+                os.pwrite(self.file, self.block, 0)
+                self.longest_s = max(self.longest_s, time.monotonic() - self.began)
+                self.beats += 1
+                time.sleep(0.001)
+        except OSError as error:
+            self.error = error
+
+    def pause_over(self, act):
+        """How long the longest write took while `act` went on, and until the next one after it had ended."""
+        self.longest_s = 0
+        act()
+        beats = self.beats
+        wait_until(lambda: self.beats > beats + 5 or self.error, "writes that go on", 120)
+        expect(not self.error, f"the file system said {self.error}")
+        return self.longest_s
+
+    def end(self):
+        self.is_over = True
+        self.join(60)
+        os.close(self.file)
+        expect(not self.error, f"the file system said {self.error}")
+
+
+def paths(nqn):
+    """The state of each way to the volume, by the node's address."""
+    found = {}
+    for controller, name in attach_kernel.connections():
+        if name != nqn:
+            continue
+        base = f"/sys/class/nvme/{controller}"
+        with contextlib.suppress(OSError, StopIteration):
+            address = attach_kernel.read(base + "/address").split("traddr=")[1].split(",")[0]
+            namespace = next(entry for entry in os.listdir(base) if entry.startswith("nvme"))
+            found[address] = (attach_kernel.read(base + "/state"), attach_kernel.read(f"{base}/{namespace}/ana_state"))
+    return found
+
+
+def wait_paths(nqn, home, count=3):
+    """Every node is connected, and one of them is the way."""
+    def is_so():
+        seen = paths(nqn)
+        return (len(seen) == count and all(state == "live" for state, _ in seen.values()) and
+                all((ana == "optimized") == (address == host_of(home)) for address, (_, ana) in seen.items()))
+    try:
+        wait_until(is_so, f"ways that lead to {home.name}", 60, every_s=0.02)
+    except harness.Broken as late:
+        raise harness.Broken(f"{late}: {paths(nqn)}") from None
+
+
+def state_at(node):
+    """What this node has heard of the volume."""
+    try:
+        return node.api.volume("db")["mirror"]["state"]
+    except harness.Refused:
+        return None
+
+
+def host_of(node):
+    return node.address.split(":")[0]
+
+
+def disk_of(nqn):
+    for name in os.listdir("/sys/block"):
+        with contextlib.suppress(OSError):
+            base = f"/sys/block/{name}"
+            if attach_kernel.read(base + "/device/subsysnqn") == nqn and attach_kernel.read(base + "/hidden") != "1":
+                return "/dev/" + name
+    return None
+
+
+def summary(what, times):
+    times = sorted(times)
+    print(f"NOTE {what}: {len(times)} times; longest write median {times[len(times) // 2] * 1000:.0f} ms, worst {times[-1] * 1000:.0f} ms",
+          flush=True)
+
+
+# ---- inside: the tests ------------------------------------------------------------------------------------------------------
+
+
+@contextlib.contextmanager
+def explained(nodes, nqn):
+    """A file system whose disk has no way left cannot be unmounted: so whatever fails ends the guest, with all there is to say."""
+    try:
+        yield
+    except BaseException:
+        logs = "; ".join(f"echo; grep -h volume. {node.log} | tail -n 12 | cut -c1-200" for node in nodes)
+        subprocess.run(logs + "; dmesg | tail -20", shell=True, check=False)
+        print(f"paths: {paths(nqn)}\n{traceback.format_exc()}", flush=True)
+        os._exit(1)
+
+
+@contextlib.contextmanager
+def connected_by_hand(_, nodes, nqn):
+    host, port = nodes[1].address.split(":")
+    call("nvme", "connect-all", "-t", "tcp", "-a", host, "-s", port, "--ctrl-loss-tmo=-1", "--reconnect-delay=1", "--keep-alive-tmo=2")
+    wait_until(lambda: disk_of(nqn), "the disk")
+    yield disk_of(nqn)
+    call("nvme", "disconnect", "-n", nqn)
+
+
+@contextlib.contextmanager
+def attached(directory, nodes, _):
+    """By the daemon of a node that does not serve it."""
+    host = attach_kernel.GuestHost(directory, nodes[1].socket)
+    yield host.attach("db")["link"]
+    host.detach("db")
+    host.expect_nothing("detached")
+
+
+@contextlib.contextmanager
+def load_on_a_volume_of_three_nodes(connect, *fio_options):
+    """ext4 on it, verified fio, and a pulse; in the end the copies are the same."""
+    with contextlib.ExitStack() as stack:
+        directory, nodes = stack.enter_context(cluster(pool_bytes=field_kernel.SIZES))
+        volume_id = volume_make(nodes[0], size_bytes=24 * MIB)
+        nqn = nodes[0].api.volume("db")["nqn"]
+        wait_until(lambda: state_at(nodes[1]) == "live", "the volume, in the eyes of another node")
+        connection = contextlib.ExitStack()
+        disk = connection.enter_context(connect(directory, nodes, nqn))
+        wait_paths(nqn, nodes[0])
+        call("mkfs.ext4", "-q", disk)
+        with mounted(disk, "/tmp") as mountpoint:
+            load, pulse = attach_kernel.fio_start(mountpoint, "--size=4m", *fio_options), Pulse(mountpoint)
+            with explained(nodes, nqn):
+                yield nodes, nqn, pulse
+            expect(load.poll() is None, "fio ended")
+            pulse.end()
+            attach_kernel.fio_end(load)
+            options = next(line.split()[3] for line in open("/proc/mounts", encoding="utf-8") if line.split()[1] == mountpoint)
+            expect("rw" in options.split(","), f"mounted {options}")
+        call("fsck.ext4", "-f", "-n", disk)
+        connection.close()
+        home = next(node for node in nodes if node.api.volume("db")["mirror"]["home"] == node.name)
+        wait_healthy(home)
+        scrub_finds_nothing(home, "db")
+        copies_are_the_same(nodes, volume_id)
+
+
+def move(to):
+    to.oxbow("volume", "move", "db", "--to", to.name)
+
+
+def a_volume_that_is_moved_ten_times_under_load_is_a_pause_each_time_and_no_error():
+    times = []
+    with load_on_a_volume_of_three_nodes(connected_by_hand) as (nodes, nqn, pulse):
+        for turn in range(MOVES):
+            to = nodes[(turn + 1) % 3]
+            time.sleep(0.3)  # load
+            times.append(pulse.pause_over(lambda to=to: move(to)))
+            wait_paths(nqn, to)
+    summary("moved", times)
+
+
+def a_home_that_is_killed_and_given_up_for_another_is_a_pause():
+    times = []
+    with load_on_a_volume_of_three_nodes(attached, GENTLE) as (nodes, nqn, pulse):
+        for turn in range(DEATHS):
+            home, to = nodes[turn % 3], nodes[(turn + 1) % 3]
+
+            def die_and_move(home=home, to=to):
+                home.kill()
+                move(to)
+            times.append(pulse.pause_over(die_and_move))
+            home.start()
+            wait_paths(nqn, to)
+            if turn + 1 < DEATHS:
+                wait_healthy(to, 200)
+    summary("home killed and moved", times)
+
+
+def a_home_that_stands_still_as_a_dead_machine_does_and_is_given_up_for_another_is_a_pause():
+    times = []
+    with load_on_a_volume_of_three_nodes(attached, GENTLE) as (nodes, nqn, pulse):
+        for turn in range(DEATHS):
+            home, to = nodes[turn % 3], nodes[(turn + 1) % 3]
+
+            def freeze_and_move(home=home, to=to):
+                home.process.send_signal(signal.SIGSTOP)
+                move(to)
+            times.append(pulse.pause_over(freeze_and_move))
+            home.process.send_signal(signal.SIGCONT)
+            wait_paths(nqn, to)
+            if turn + 1 < DEATHS:
+                wait_healthy(to, 200)
+    summary("home frozen and moved", times)
+
+
+def a_way_to_a_node_that_comes_later_is_had_with_the_next_reaping():
+    with cluster(pool_bytes=field_kernel.SIZES) as (directory, nodes):
+        volume_make(nodes[0], size_bytes=24 * MIB)
+        nqn = nodes[0].api.volume("db")["nqn"]
+        wait_until(lambda: state_at(nodes[1]) == "live", "the volume, in the eyes of another node")
+        nodes[2].kill()
+        host = attach_kernel.GuestHost(directory, nodes[1].socket)
+        done = host.attach("db")
+        wait_paths(nqn, nodes[0], count=2)
+        nodes[2].start()
+        wait_until(lambda: state_at(nodes[2]) == "live" and len(nodes[1].api.volume("db")["mirror"]["paths"]) == 3, "the node's return")
+        expect(host.oxbow("attachment", "reap")["left"] == 0, "something could not be reaped")
+        wait_paths(nqn, nodes[0])
+        move(nodes[2])
+        wait_paths(nqn, nodes[2])
+        expect(host.attach("db")["device"] == done["device"], "it is another disk")
+        host.detach("db")
+        host.expect_nothing("detached")
+
+
+def a_volume_of_one_pool_is_given_replicas_and_leaves_its_node_under_a_file_system():
+    with cluster(pool_bytes=field_kernel.SIZES) as (directory, nodes):
+        nqn = nodes[0].api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": 24 * MIB, "pool": nodes[0].pool})["nqn"]
+        host = attach_kernel.GuestHost(directory, nodes[0].socket)
+        disk = host.attach("db")["link"]
+        call("mkfs.ext4", "-q", disk)
+        with mounted(disk, "/tmp") as mountpoint, explained(nodes, nqn):
+            load = attach_kernel.fio_start(mountpoint, "--size=4m", GENTLE)
+            wait_until(lambda: set(os.listdir(mountpoint)) - {"lost+found"}, "file of the load")
+            pulse = Pulse(mountpoint)
+            summary("mirrored", [pulse.pause_over(lambda: nodes[0].oxbow("volume", "set", "db", "--replicas", "2"))])
+            expect(host.oxbow("attachment", "reap")["left"] == 0, "something could not be reaped")
+            wait_paths(nqn, nodes[0])
+            summary("drained", [pulse.pause_over(lambda: nodes[0].oxbow("node", "drain", nodes[0].name, "--wait"))])
+            pulse.end()
+            attach_kernel.fio_end(load)
+        call("fsck.ext4", "-f", "-n", disk)
+        host.detach("db")
+        host.expect_nothing("detached")
+
+
+TESTS = [
+    a_volume_of_one_pool_is_given_replicas_and_leaves_its_node_under_a_file_system,
+    a_way_to_a_node_that_comes_later_is_had_with_the_next_reaping,
+    a_home_that_is_killed_and_given_up_for_another_is_a_pause,
+    a_home_that_stands_still_as_a_dead_machine_does_and_is_given_up_for_another_is_a_pause,
+    a_volume_that_is_moved_ten_times_under_load_is_a_pause_each_time_and_no_error,
+]
+
+
+def in_guest(name, *_):
+    next(test for test in TESTS if test.__name__ == name)()
+
+
+if __name__ == "__main__":
+    guest.main(guest.booted(__file__, TESTS, "oxpaths", GUEST_LIMIT_S, f"OXBOW_MOVES={MOVES}", f"OXBOW_DEATHS={DEATHS}",
+                             "OXBOW_SCRATCH=/tmp"),
+               ("nvme", "fio", "mkfs.ext4"), in_guest)
