@@ -26,7 +26,7 @@ from cluster import mirror_test  # noqa: E402
 from harness import MIB, ROOT, expect  # noqa: E402
 
 ALERTS = os.path.join(ROOT, "dist", "oxbow-alerts.yml")
-EXAMPLES = os.path.join(ROOT, "tests", "alerts.yml")
+EXAMPLES = os.path.join(ROOT, "tests", "api", "alerts.yml")
 DASHBOARD = os.path.join(ROOT, "dist", "oxbow-grafana.json")
 DOCUMENT = os.path.join(ROOT, "docs", "monitoring.md")
 NAME = re.compile(r"\b(?:oxbow|process)_[a-z_]+\b")
