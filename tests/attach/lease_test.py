@@ -195,8 +195,10 @@ def a_restored_metastore_does_not_readmit_a_revoked_host():
         for node in nodes:
             node.kill()
         database_copy(f"{directory}/backup.db", f"{directory}/metastore.db")
+        for node in nodes:  # after a restore no node is ready before every in-sync replica has confirmed the replica set
+            node.process = node.spawn()
         for node in nodes:
-            node.start()
+            node.wait_ready()
         wait_until(lambda: nodes[1].api.call("GET", LEASE)["holders"][0]["token"] == grant["token"], "the later lease in the metastore")
         wait_healthy(nodes[0])
         expect(is_admitted(nodes[0], grant) and not is_admitted(nodes[0], old), "the wrong host writes")
