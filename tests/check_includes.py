@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Each room includes only the rooms the design lets it (docs/architecture.md, "The house"), and nothing runs in circles.
+"""Each room includes only the rooms the design lets it (docs/internals/architecture.md, "Source layout"), and nothing runs in circles.
 
     tests/check_includes.py [ROOT]        complain as `file:line: rule`, status 1 if there is anything
     tests/check_includes.py --self-test   plant each fault in a scratch tree and see that it is named

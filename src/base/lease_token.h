@@ -1,5 +1,5 @@
 /*
- * lease_token.h: the token that a host shows to use its lease on a volume (docs/fencing.md).
+ * lease_token.h: the token that a host shows to use its lease on a volume (docs/attaching.md).
  *
  * A token is a UUID: the generation of the grant, a flag for the mode, and random bits. A host appends it to a name
  * that its protocol carries anyway, the NVMe host NQN or the NBD export name. The kernel repeats that name on every

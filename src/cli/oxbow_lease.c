@@ -1,4 +1,4 @@
-/* oxbow_lease.c: `oxbow lease show` and `oxbow lease revoke`, and the lease as other verbs print it (docs/fencing.md). */
+/* oxbow_lease.c: `oxbow lease show` and `oxbow lease revoke`, and the lease as other verbs print it (docs/attaching.md). */
 #include "oxbow_verbs.h"
 
 #include <stdio.h>

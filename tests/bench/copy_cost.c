@@ -1,6 +1,6 @@
 /*
  * copy_cost.c: what the way to a copy costs: the head of one in this process, and of one in another process behind NVMe/TCP on loopback
- * (docs/protocol.md), 4 KiB overwrites and reads of a warm set, and 1 MiB layer reads as filling makes them.
+ * (docs/internals/protocol.md), 4 KiB overwrites and reads of a warm set, and 1 MiB layer reads as filling makes them.
  *
  *     copy_cost DIRECTORY [ROUNDS [MILLISECONDS]]
  *

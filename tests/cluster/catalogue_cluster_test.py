@@ -4,7 +4,7 @@ three daemons here, and what must happen instead is checked. Numbers are issues 
 
     tests/cluster/catalogue_cluster_test.py [NUMBER ...]
 
-docs/testing.md lists them all, also those that other tests reproduce.
+docs/internals/testing.md lists them all, also those that other tests reproduce.
 """
 import concurrent.futures
 import contextlib

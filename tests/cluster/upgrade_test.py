@@ -19,7 +19,7 @@ from daemon.catalogue_test import crc32c  # noqa: E402
 from cluster.cluster_test import cluster  # noqa: E402
 from harness import MIB, expect  # noqa: E402
 
-SLOTS = (0, 65536)  # docs/format.md: the superblocks, and in each CRC and version
+SLOTS = (0, 65536)  # docs/internals/format.md: the superblocks, and in each CRC and version
 SUPER_BYTES = 4096
 
 

@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """Failures this field has really had, each as a test by name. Numbers are issues of longhorn/longhorn unless another project is
-named: what triggered it there is done here, and what must happen instead is checked. docs/testing.md lists them all.
+named: what triggered it there is done here, and what must happen instead is checked. docs/internals/testing.md lists them all.
 
     tests/daemon/catalogue_test.py [NUMBER ...]
 """
@@ -404,7 +404,7 @@ def issue_spdk_3864_an_unclean_stop_of_a_large_pool_costs_what_the_journal_costs
 # ---- damage ---------------------------------------------------------------------------------------------------------
 
 PAGE_BYTES = 4096
-KINDS = {1: "MAP", 2: "BITMAP", 3: "CATALOG", 4: "USAGE"}  # docs/format.md
+KINDS = {1: "MAP", 2: "BITMAP", 3: "CATALOG", 4: "USAGE"}  # docs/internals/format.md
 HEADER = struct.Struct("<IBB2xQQQQ16sQ")
 
 

@@ -1,5 +1,5 @@
 /*
- * node_lease.h: leases on volumes, as the API sees them (lease.h, docs/fencing.md).
+ * node_lease.h: leases on volumes, as the API sees them (lease.h, docs/attaching.md).
  *
  * A lease is granted by the node that serves the volume, because only that node knows who is connected. It can be
  * released on any node. Memory, reactor and errors are as in node.h.

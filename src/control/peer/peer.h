@@ -1,5 +1,5 @@
 /*
- * peer.h: what one node asks another: a text, and the answer to it, over the way that copies take (docs/protocol.md).
+ * peer.h: what one node asks another: a text, and the answer to it, over the way that copies take (docs/internals/protocol.md).
  *
  *     peer_ask        an association with the node's subsystem, one question, the answer in pieces, and the end of it
  *     peer_session    the other end: an association, of which each question is answered by whoever is there for it

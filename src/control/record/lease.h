@@ -1,5 +1,5 @@
 /*
- * lease.h: a volume's lease, which says which hosts may write to it (V13, docs/fencing.md). Pure functions; node_lease.c
+ * lease.h: a volume's lease, which says which hosts may write to it (V13, docs/attaching.md). Pure functions; node_lease.c
  * stores the result by compare-and-swap.
  *
  * Every grant has a generation, one higher than the last. The record outlives its holders, so a token that is not a

@@ -1,6 +1,6 @@
 /*
  * mirror_catalogue_test.c: failures that users of other stores have reported, where the moment decides: told here in virtual time. The numbers are
- * issues of longhorn/longhorn unless another project is named; docs/testing.md lists them all.
+ * issues of longhorn/longhorn unless another project is named; docs/internals/testing.md lists them all.
  */
 #include "doubles/mirror_double.h"
 

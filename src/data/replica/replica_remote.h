@@ -1,5 +1,5 @@
 /*
- * replica_remote.h: a copy on another node (replica.h), reached by NVMe/TCP through its node's target (docs/protocol.md).
+ * replica_remote.h: a copy on another node (replica.h), reached by NVMe/TCP through its node's target (docs/internals/protocol.md).
  *
  *     open      makes a new association with the copy's subsystem, after the one before has been ended; nothing is sent anew on it
  *     a verb    is one command, or several where one would be too long: those run side by side

@@ -1,5 +1,5 @@
 /*
- * replica_wire.h: a copy's verbs as NVMe commands, byte by byte (docs/protocol.md tells what they mean). Little-endian.
+ * replica_wire.h: a copy's verbs as NVMe commands, byte by byte (docs/internals/protocol.md tells what they mean). Little-endian.
  *
  * Every verb is an I/O command of namespace 1. Those of NVMe itself read and write the session's head, in blocks of REPLICA_WIRE_LBA
  * whatever the volume's are; the others are vendor specific, their arguments where NVMe leaves room for such: an id in dwords 10-13,
@@ -18,7 +18,7 @@
 #define REPLICA_WIRE_MAJOR 1u
 #define REPLICA_WIRE_MINOR 5u
 
-/* What each takes and answers is a table of docs/protocol.md. */
+/* What each takes and answers is a table of docs/internals/protocol.md. */
 enum replica_wire_opcode {
 	REPLICA_WIRE_PING = 0x80,
 	REPLICA_WIRE_CREATE = 0x81,

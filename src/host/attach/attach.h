@@ -46,7 +46,7 @@ struct attach_way {
 	int (*unmake)(struct attach *a, const struct attach_record *r, int claim, bool force);
 };
 
-/* The daemon's side of a lease (docs/fencing.md). */
+/* The daemon's side of a lease (docs/attaching.md). */
 struct attach_leases {
 	/* Without r->lease_token: takes the lease for r->lease_claim, and fills that in. With one: confirms it. OXE_BUSY: another host holds
 	 * the volume. OXE_REVOKED. *is_in_doubt: it may have been granted although an error is returned. */

@@ -3,13 +3,13 @@
  * out that prevents a loss, which must be seen.
  *
  * A volume is deleted and another made, whose record gets the old one's places in the catalog; then a power cut, and the map
- * page of the old one is damaged (docs/findings.md, 18). What hung under the page could not be given back, so that the old layer
+ * page of the old one is damaged. What hung under the page could not be given back, so that the old layer
  * stays where it is, and one of the new objects has to go elsewhere. Both must be there at the next start.
  *
  * A snapshot is deleted of which one block cannot be read: that stays where it is, and the rest is merged around it.
  *
  * A layer of a fresh volume is merged into the one above it and removed, and the volume grafted upon another; then a kill, and the map
- * page of the layer is damaged (docs/findings.md, 27). It could not be removed, and is in the way of the graft. What was merged and
+ * page of the layer is damaged. It could not be removed, and is in the way of the graft. What was merged and
  * grafted has nothing to do with that page.
  *
  * While a pool is opened its disk cannot be read for a while, or not any more: it opens when the disk is back, or does not open. No

@@ -1,5 +1,5 @@
 /*
- * pool_model_test.c: what the model makes of a crash while a volume was grafted upon another (docs/findings.md, 26).
+ * pool_model_test.c: what the model makes of a crash while a volume was grafted upon another.
  *
  * The graft may have happened. The start that finds out decides it: what clients write from then on goes over what that start found, and
  * no later start may find it decided the other way.

@@ -2,18 +2,18 @@
  * pool_unsettled_test.c: four stories of a block within the second before it is settled (flush.h), each told with a crash at every
  * moment; and once more with the rule left out that prevents a loss, which must be seen.
  *
- * Written, flushed, zeroed beside other data, written again, and a power cut (docs/findings.md, 6). The flushed data lies where the last write goes. If that write is on the disk and the records of the zero and of the write are
+ * Written, flushed, zeroed beside other data, written again, and a power cut. The flushed data lies where the last write goes. If that write is on the disk and the records of the zero and of the write are
  * not, the flushed record finds other data than its own, and the block falls back to what the snapshot below says of it: a
  * flushed write is lost. Every subset of what a power cut can take is tried.
  *
- * Written, written again, of which a device error leaves some sectors and not others, and a kill (docs/findings.md, 7). The block is
+ * Written, written again, of which a device error leaves some sectors and not others, and a kill. The block is
  * neither what the first record says nor what the second does. It must not be taken for nothing.
  *
- * Written on a used disk, and a power cut that takes the data and leaves the record (docs/findings.md, 14). The next start rejects the
+ * Written on a used disk, and a power cut that takes the data and leaves the record. The next start rejects the
  * record, and is killed at any moment; the one after it is killed, too, and takes the newest superblock along. Whatever these
  * starts made durable, the fourth must not believe the record: the disk holds somebody else's bytes there.
  *
- * Written over since a snapshot, which is deleted while another is being merged (docs/findings.md, 2), and a power cut. The merge that
+ * Written over since a snapshot, which is deleted while another is being merged, and a power cut. The merge that
  * follows copies what was written over into the snapshot's cluster. If that is on the disk and the record of the deletion is not, the
  * snapshot is back with other content.
  */

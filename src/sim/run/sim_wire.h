@@ -1,4 +1,4 @@
-/* sim_wire.h: the protocol of copies (docs/protocol.md) between the nodes of a simulated cluster. */
+/* sim_wire.h: the protocol of copies (docs/internals/protocol.md) between the nodes of a simulated cluster. */
 #ifndef OXBOW_CMD_SIM_WIRE_H
 #define OXBOW_CMD_SIM_WIRE_H
 

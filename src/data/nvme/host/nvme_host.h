@@ -47,7 +47,7 @@
  *                     in time, aborted, and without effect (a read, a compare); a write in that place is OXE_INDOUBT
  *   what is durable   as the target says: what was answered before a flush that was answered
  *
- * Copies (is_copy; docs/protocol.md). The namespace is not looked at: its blocks are of REPLICA_WIRE_LBA bytes, and the target judges
+ * Copies (is_copy; docs/internals/protocol.md). The namespace is not looked at: its blocks are of REPLICA_WIRE_LBA bytes, and the target judges
  * ranges. A status of type 7h is an OXE_ code. There is one association: when it has ended, or could not be made, that is all. And a
  * command that is late is not aborted, but ends it. For NVME_HOST_REPORT.
  *
