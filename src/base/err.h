@@ -16,36 +16,36 @@
 /*      name             parent errno   sentence */
 #define OX_ERRORS(X)                                                                                         \
 	X(NOMEM, ENOMEM, "out of memory")                                                                    \
-	X(IO, EIO, "the device failed the request")                                                          \
+	X(IO, EIO, "device I/O error")                                                                       \
 	X(NOSPC, ENOSPC, "the pool is full")                                                                 \
 	X(INVAL, EINVAL, "the request is malformed")                                                         \
-	X(RANGE, EINVAL, "the range lies outside the object")                                                \
+	X(RANGE, EINVAL, "the range is out of bounds")                                                       \
 	X(ALIGN, EINVAL, "the offset or length is not a multiple of the logical block size")                 \
 	X(NOENT, ENOENT, "no such object")                                                                   \
 	X(EXISTS, EEXIST, "another object already has this name or id")                                      \
 	X(BUSY, EBUSY, "the object is in use")                                                               \
 	X(ROFS, EROFS, "the object is read-only")                                                            \
 	X(PERM, EACCES, "not permitted")                                                                     \
-	X(CORRUPT, EUCLEAN, "what was read is not what was written")                                         \
-	X(NOTPOOL, EMEDIUMTYPE, "the disk holds no Oxbow pool")                                              \
-	X(OCCUPIED, EEXIST, "the disk holds something Oxbow did not write")                                  \
-	X(VERSION, EPROTONOSUPPORT, "the format is newer than this program")                                 \
+	X(CORRUPT, EUCLEAN, "data is corrupt")                                                               \
+	X(NOTPOOL, EMEDIUMTYPE, "the disk does not contain an Oxbow pool")                                   \
+	X(OCCUPIED, EEXIST, "the disk contains data that Oxbow did not write")                               \
+	X(VERSION, EPROTONOSUPPORT, "the format is newer than this version of Oxbow supports")               \
 	X(TOOSMALL, ENOSPC, "the disk is too small")                                                         \
 	X(SHUTDOWN, ESHUTDOWN, "the service is stopping")                                                    \
 	X(FAILED, EIO, "an earlier device error stopped the pool")                                           \
-	X(TIMEOUT, ETIMEDOUT, "no answer in time")                                                           \
+	X(TIMEOUT, ETIMEDOUT, "timed out")                                                                   \
 	X(CLOSED, ECONNRESET, "the peer closed the connection")                                              \
 	X(CANCELLED, ECANCELED, "cancelled on request")                                                      \
-	X(PROTO, EPROTO, "the peer broke the protocol")                                                      \
+	X(PROTO, EPROTO, "protocol error")                                                                   \
 	X(UNSUPPORTED, EOPNOTSUPP, "not supported")                                                          \
-	X(TOOBIG, EMSGSIZE, "larger than the limit")                                                         \
+	X(TOOBIG, EMSGSIZE, "the size limit is exceeded")                                                    \
 	X(NOTREADY, EAGAIN, "not ready yet")                                                                 \
 	X(CHILDREN, EBUSY, "clones or newer layers depend on it")                                            \
-	X(SYS, EIO, "the operating system refused")                                                          \
-	X(INDOUBT, EIO, "whether the request was carried out is not known")                                  \
-	X(DIFFERS, EILSEQ, "what is there is not what it was compared with")                                 \
-	X(COMPACTED, ESTALE, "the history asked for is no longer kept")                                      \
-	X(FENCED, ESTALE, "a newer engine has the volume")                                                   \
+	X(SYS, EIO, "operating system error")                                                                \
+	X(INDOUBT, EIO, "the outcome of the request is unknown")                                             \
+	X(DIFFERS, EILSEQ, "the data does not match")                                                        \
+	X(COMPACTED, ESTALE, "the requested history is no longer available")                                 \
+	X(FENCED, ESTALE, "a newer primary has taken over the volume")                                       \
 	X(REVOKED, EIO, "the lease on the volume was revoked")
 
 enum ox_err {

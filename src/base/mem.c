@@ -47,7 +47,7 @@ char *mem_printf(const char *format, ...)
 	char *text;
 	va_start(args, format);
 	if (vasprintf(&text, format, args) < 0)
-		mem_exhausted("a text");
+		mem_exhausted("a string");
 	va_end(args);
 	return text;
 }

@@ -97,16 +97,17 @@ static void wrong_note(struct volume *v, const uint8_t *sector, uint64_t unit, u
 	if (r->wrong_units++ > 0)
 		return;
 	int n = snprintf(r->first_wrong, sizeof(r->first_wrong),
-			 "target %u, unit %llu, sector %u: wants generation %u, ", v->index,
+			 "target %u, unit %llu, sector %u: expected generation %u, ", v->index,
 			 (unsigned long long)unit, index, generation);
 	if (le64_get(s.magic) == STAMP_MAGIC && n > 0)
 		snprintf(r->first_wrong + n, sizeof(r->first_wrong) - (size_t)n,
-			 "holds target %u, unit %llu, sector %u, generation %u%s", le32_get(s.target),
+			 "found target %u, unit %llu, sector %u, generation %u%s", le32_get(s.target),
 			 (unsigned long long)le64_get(s.unit), le32_get(s.sector), le32_get(s.generation),
-			 le64_get(s.seed) == v->load->options->seed ? "" : " of another run");
+			 le64_get(s.seed) == v->load->options->seed ? "" : " from another run");
 	else if (n > 0)
 		snprintf(r->first_wrong + n, sizeof(r->first_wrong) - (size_t)n, "%s",
-			 bytes_are_zero(sector, SECTOR_BYTES) ? "reads as zeroes" : "holds nothing of ours");
+			 bytes_are_zero(sector, SECTOR_BYTES) ? "found zeroes"
+							      : "found data that oxbow-bench did not write");
 }
 
 static void unit_check(struct volume *v, const uint8_t *data, uint64_t unit)
@@ -241,15 +242,15 @@ static int volume_size(struct volume *v)
 	uint64_t size_bytes = o->size_bytes ? o->size_bytes : info->size_bytes;
 	v->units = size_bytes / o->block_bytes;
 	if (o->block_bytes % info->lba_bytes)
-		return refuse(l, OXE_ALIGN, "--block is no multiple of the target's block size");
+		return refuse(l, OXE_ALIGN, "--block is not a multiple of the target's block size");
 	if (o->block_bytes > nvme_host_max_bytes(v->host, NVME_HOST_READ))
-		return refuse(l, OXE_TOOBIG, "--block is more than the target takes in one request");
+		return refuse(l, OXE_TOOBIG, "--block exceeds the target's maximum request size");
 	if (size_bytes > info->size_bytes)
 		return refuse(l, OXE_RANGE, "the target is smaller than --size");
 	if (v->units == 0 || (o->verify && v->units <= o->depth))
 		return refuse(l, OXE_TOOSMALL, "there are fewer blocks than requests in flight");
 	if (o->verify && v->units > UINT32_MAX)
-		return refuse(l, OXE_TOOBIG, "too many blocks for --verify: give a --size");
+		return refuse(l, OXE_TOOBIG, "too many blocks for --verify: set --size");
 	return 0;
 }
 

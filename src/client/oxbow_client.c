@@ -44,7 +44,7 @@ struct client *client_new(const char *where)
 		c->where[len - 1] = '\0';
 	c->curl = curl_easy_init();
 	if (!c->curl)
-		mem_exhausted("a client of the API");
+		mem_exhausted("an API client");
 	return c;
 }
 

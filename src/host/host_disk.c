@@ -596,7 +596,7 @@ static int kernel_disk_open(struct host_disk *d, const char *path, unsigned flag
 	if (t.result)
 		return t.result;
 	if (t.buffered)
-		LOG_WARN("disk.buffered", "the file system refuses direct I/O: its cache is in between",
+		LOG_WARN("disk.buffered", "the file system does not support direct I/O; using the page cache",
 			 F_STR("path", path));
 	d->disk.info = t.info;
 	d->fd = t.fd;

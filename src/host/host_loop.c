@@ -70,7 +70,7 @@ static void host_random(struct rt *rt, void *data, size_t len_bytes)
 		if (n > 0)
 			p += n;
 		else if (errno != EINTR)
-			host_die("no randomness", errno);
+			host_die("cannot get random numbers", errno);
 	}
 }
 
@@ -250,7 +250,7 @@ static void ring_enable(struct host *h)
 		/* By its bare name: Debian's liburing 2.3 forgets to export io_uring_enable_rings(). */
 		int ret = io_uring_register((unsigned)h->ring.ring_fd, IORING_REGISTER_ENABLE_RINGS, NULL, 0);
 		if (ret < 0)
-			host_die("cannot enable the io_uring", -ret);
+			host_die("cannot enable io_uring", -ret);
 		h->ring_enabled = true;
 	}
 	if (!h->plain_ring_fd)
@@ -583,7 +583,7 @@ static const struct rt_ops host_ops = {
 
 static struct rt *host_refused(struct host *h, const char *what, int os_errno)
 {
-	LOG_ERROR("host.refused", "the kernel refuses what a reactor needs", F_STR("what", what),
+	LOG_ERROR("host.refused", "the kernel refused a feature that Oxbow needs", F_STR("what", what),
 		  F_STR("reason", strerror(os_errno)));
 	if (h->wake_fd >= 0)
 		close(h->wake_fd);

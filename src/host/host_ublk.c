@@ -276,8 +276,7 @@ static int blk_make(struct rt *rt, const struct rt_blk_spec *wanted, struct rt_b
 	}
 	blk_close(&b->blk);
 	if (blk_remove(rt, spec.number))
-		LOG_WARN("ublk.left", "a half-made device could not be deleted",
-			 F_U64("number", spec.number));
+		LOG_WARN("ublk.left", "cannot delete a partly created device", F_U64("number", spec.number));
 	return err;
 }
 
@@ -347,7 +346,7 @@ static void tag_complete(struct host_op *op, int res, uint32_t flags)
 		b->with_us++;
 		list_add_tail(&b->ready, &t->link);
 	} else if (res != -ENODEV) {
-		LOG_ERROR("ublk.refused", "the kernel refuses to hand out requests",
+		LOG_ERROR("ublk.refused", "the kernel refused to deliver the device's requests",
 			  F_U64("number", b->blk.spec.number), F_U64("tag", t->number),
 			  F_STR("reason", strerror(-res)));
 	}
@@ -519,9 +518,8 @@ static void timeout_work(void *arg)
 		;
 	if (err)
 		LOG_WARN("ublk.slow_recovery",
-			 "the request timeout could not be lowered: after a kill under full load it may take "
-			 "30 s "
-			 "until the device can be recovered",
+			 "cannot lower the request timeout: if the daemon is killed under load, recovering "
+			 "the device may take 30 s",
 			 F_STR("path", path), F_STR("reason", strerror(err)));
 }
 

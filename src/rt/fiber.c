@@ -177,9 +177,8 @@ void fiber_park(void)
 {
 	struct fiber *f = fiber_current();
 	if (!f)
-		rt_panic("something that suspends was called on the loop's stack (from a `done` or a timer), "
-			 "where "
-			 "no fiber runs");
+		rt_panic("a blocking call was made on the loop's stack (from a `done` or a timer), where no "
+			 "fiber runs");
 	f->state = FIBER_PARKED;
 	fiber_to_loop(f);
 }

@@ -522,7 +522,7 @@ def walk_ublk(check):
     check.call("POST", "/v1/ublk", {"volume": "nobody"}, status=404)
     if not os.path.exists("/dev/ublk-control"):
         no = check.call("POST", "/v1/ublk", {"volume": "u"}, status=409)
-        expect(no["error"] == "UNSUPPORTED" and "no ublk driver" in no["message"] and no["hint"], f"it says {no}")
+        expect(no["error"] == "UNSUPPORTED" and "ublk driver is not loaded" in no["message"] and no["hint"], f"it says {no}")
     check.call("POST", "/v1/ublk/u/detach", status=204)
     check.call("POST", "/v1/ublk/nobody/detach", {"force": True}, status=404)
     check.call("DELETE", "/v1/volumes/u", status=204)

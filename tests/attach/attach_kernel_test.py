@@ -117,7 +117,7 @@ def by_nvme_it_is_a_disk_whose_daemon_may_be_killed_under_load():
     with host_and_daemon("disk") as (host, daemon):
         done = host.attach("disk")
         expect(done["by"] == "nvme" and done["link"] == host.links + "/disk", f"{done}")
-        expect(any("udev does not run here" in note for note in done["notes"]), f"{done['notes']}")
+        expect(any("udev is not running" in note for note in done["notes"]), f"{done['notes']}")
         controller = controller_of(nqn_of(daemon, "disk"))
         expect(attribute(controller, "ctrl_loss_tmo") == "off", attribute(controller, "ctrl_loss_tmo"))
         expect(attribute(controller, "reconnect_delay") == "1", attribute(controller, "reconnect_delay"))

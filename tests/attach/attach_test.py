@@ -269,7 +269,7 @@ def a_name_that_was_asked_for_and_is_taken_is_an_error():
     with host_and_daemon("disk", "other") as (host, _):
         host.attach("disk", "--as", "mine")
         refusal = host.refused("attach", "other", "--as", "mine")
-        expect(refusal["error"] == "EXISTS" and "another volume's" in refusal["message"], f"{refusal}")
+        expect(refusal["error"] == "EXISTS" and "belongs to another volume" in refusal["message"], f"{refusal}")
         host.detach("disk")
         host.expect_nothing("refused")
         both = [subprocess.Popen(host.command("attach", name, "--as", "mine"), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
@@ -310,7 +310,7 @@ def a_disk_whose_daemon_was_killed_is_made_anew_once_nobody_uses_it():
             refusal = host.refused("attach", "disk")
             expect(refusal["error"] == "BUSY" and "lost its daemon" in refusal["message"], f"{refusal}")
         again = host.attach("disk")
-        expect(any("made anew" in note for note in again["notes"]), f"{again['notes']}")
+        expect(any("being recreated" in note for note in again["notes"]), f"{again['notes']}")
         call("fsck.ext4", "-f", "-n", again["link"])
 
 

@@ -124,7 +124,7 @@ def a_disk_is_there_again_after_its_daemon_or_its_server_was_killed():
             daemon.kill()
             daemon.start()
             wait_until(lambda: reason(daemon) == "NotAttached", "word that it has failed")
-            expect("serves no more" in attachment(daemon)["conditions"][0]["message"], f"{attachment(daemon)}")
+            expect("no longer works" in attachment(daemon)["conditions"][0]["message"], f"{attachment(daemon)}")
         wait_until(lambda: attachment(daemon)["is_attached"], "the disk after a kill of the daemon")
         call("fsck.ext4", "-f", "-n", link)
         call("pkill", "-KILL", "-f", f"^nbdfuse.*{host.state}")

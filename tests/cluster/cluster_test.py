@@ -386,7 +386,7 @@ def nodes_change_to_tls_one_by_one_and_then_nothing_can_be_read_between_them():
         other.arguments += ["--cluster-tls", "off"]
         other.start()
         refusal(other.api.call, "GET", "/v1/volumes/db/snapshots")
-        expect("it has to come through TLS" in home.log_tail(), f"the log does not say why it was refused:\n{home.log_tail()}")
+        expect("TLS is required" in home.log_tail(), f"the log does not say why it was refused:\n{home.log_tail()}")
         wait_healthy(home)
         copies_are_the_same(nodes, volume_id)
 

@@ -111,7 +111,7 @@ def what_somebody_else_writes_under_it_is_noticed():
         while load.poll() is None:
             subprocess.run(["qemu-io", "-f", "raw", "-c", "write -z 0 16M", daemon.uri("one")], check=True, capture_output=True)
         status, report, err = end(load)
-        expect(status == 1 and report["wrong_units"] > 0 and "reads as zeroes" in err, f"{status} {report} {err}")
+        expect(status == 1 and report["wrong_units"] > 0 and "found zeroes" in err, f"{status} {report} {err}")
 
 
 def a_snapshot_is_read_under_load_and_refuses_writes_at_once():
@@ -149,9 +149,9 @@ def a_load_proves_its_secret_and_has_the_target_prove_its_own():
         for more in ((), ("--controller-secret-file", theirs), ("--dh-group", "ffdhe4096")):
             report = fine(bench(daemon, *who, "--secret-file", ours, "--rw", "mixed", "--verify", "--size", "4M", *more))
             expect(report["checked_units"] > 0, report)
-        for more, why in (((), "wants authentication"),
-                          (("--secret-file", ours, "--controller-secret-file", ours), "did not prove itself"),
-                          (("--secret-file", theirs), "does not believe us")):  # the last one: who guesses has to wait after it
+        for more, why in (((), "requires authentication"),
+                          (("--secret-file", ours, "--controller-secret-file", ours), "target failed to authenticate"),
+                          (("--secret-file", theirs), "rejected authentication: wrong secret")):  # the last one: who guesses has to wait after it
             status, _, err = bench(daemon, *who, *more)
             expect(status == 3 and why in err, f"{more}: status {status}: {err}")
         for more in (("--secret-file", "/nowhere"), ("--secret-file", daemon.log), ("--dh-group", "ffdhe1024"),

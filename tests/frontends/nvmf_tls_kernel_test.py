@@ -71,8 +71,8 @@ def a_daemon_killed_under_verified_load_through_tls_is_a_pause():
 
 
 def the_kernel_is_refused_without_a_key_with_a_wrong_one_and_in_the_clear():
-    with_daemon("refusals", r'nvmf\.dropped: .*because="it offered no key that is known here"',
-                r'nvmf\.dropped: .*because="it came in the clear, where TLS is required')
+    with_daemon("refusals", r'nvmf\.dropped: .*because="the peer offered no known TLS key"',
+                r'nvmf\.dropped: .*because="unencrypted connection, but TLS is required')
 
 
 def volumes_are_found_and_connected_through_tls():
@@ -187,7 +187,7 @@ def attach(key):
     command = [harness.OXBOW, "attach", kernel.VOLUME_ID, "--at", f"{guest.HOST}:{kernel.PORT},{guest.HOST}:{OTHER_PORT}", "--as=disk",
                "--tls-key-file=/tmp/key", *places]
     refused = subprocess.run(command, check=False, capture_output=True, text=True)
-    expect(refused.returncode == 1 and "the volume's list has another key for this host" in refused.stderr, f"{refused}")
+    expect(refused.returncode == 1 and "access list has a different key for this host" in refused.stderr, f"{refused}")
     file = next(path for path in ("/etc/nvme/hostnqn", "/tmp/attach/hostnqn") if os.path.exists(path))
     with open(file, encoding="utf-8") as name:
         kernel.outside("allow_key", name.read().strip(), key)

@@ -139,13 +139,13 @@ def openssl_with_a_wrong_key_an_unknown_name_or_another_version_of_tls_is_refuse
         identity, session = session_key(key, 0)
         answer, said = s_client(port, identity, bytes(32))
         expect(not answer and "alert" in said, said)
-        logged(daemon, r'nvmf\.dropped: .*because="its key is another"')
+        logged(daemon, r'nvmf\.dropped: .*because="wrong TLS key"')
         answer, said = s_client(port, identity.replace("R01", "R02"), session)
         expect(not answer and "unknown psk identity" in said, said)
-        logged(daemon, r'nvmf\.dropped: .*because="it offered no key that is known here"')
+        logged(daemon, r'nvmf\.dropped: .*because="the peer offered no known TLS key"')
         answer, said = s_client(port, identity, session, "-tls1_2")
         expect(not answer and "alert" in said, f"{answer!r} {said}")
-        logged(daemon, r'nvmf\.dropped: .*because="it offered no key"')
+        logged(daemon, r'nvmf\.dropped: .*because="the peer offered no TLS key"')
 
 
 def the_projects_own_host_verifies_its_load_through_tls_and_a_kill_is_a_pause():
@@ -162,7 +162,7 @@ def the_projects_own_host_verifies_its_load_through_tls_and_a_kill_is_a_pause():
         expect("invalid host" in said, said)
         oxbow(daemon, "volume", "allow", "disk", HOST, "--generate-tls-key")
         said = bench(port, key, "--time=1", "--connect=2", status=3)
-        expect("no TLS" in said, said)
+        expect("TLS failed" in said, said)
 
 
 def what_is_in_the_clear_is_told_so_where_tls_is_required():
@@ -171,7 +171,7 @@ def what_is_in_the_clear_is_told_so_where_tls_is_required():
             plain.sendall(ICREQ)
             answer = plain.recv(4096)
         expect(answer[0] == TERM, f"{answer!r}")
-        logged(daemon, r'nvmf\.dropped: .*because="it came in the clear, where TLS is required')
+        logged(daemon, r'nvmf\.dropped: .*because="unencrypted connection, but TLS is required')
         bench(port, key, "--rw=randread", "--time=1")
 
 
@@ -179,10 +179,10 @@ def a_client_of_tls_is_named_in_the_log_where_tls_is_off():
     with served("--nvme=tcp:127.0.0.1:0") as (daemon, port, key):
         answer, _ = s_client(port, *session_key(key, 1))
         expect(not answer, f"{answer!r}")
-        logged(daemon, r'nvmf\.dropped: .*because="it speaks TLS, which is off here')
+        logged(daemon, r'nvmf\.dropped: .*because="the host uses TLS, which is disabled on this node')
         said = bench(port, None, "--time=1", "--connect=2", status=3)
         expect("invalid host" in said, said)
-        logged(daemon, r'nvmf\.refused: .*because="it has to come through TLS, which is off here')
+        logged(daemon, r'nvmf\.refused: .*because="this host must use TLS, which is disabled on this node')
 
 
 def half_a_handshake_and_noise_are_no_harm():

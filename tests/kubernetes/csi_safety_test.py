@@ -104,7 +104,7 @@ def data_without_a_signature_is_not_formatted_nor_are_its_clones_and_restores():
         copies = {"raw": volume, "clone": create(it, "clone", SIZE, volume_content_source=of_volume(volume)),
                   "restore": create(it, "restore", 2 * SIZE, volume_content_source=of_snapshot(snapshot_of(it, volume, "s")))}
         for name, one in copies.items():
-            expect("left as it is" in expect_no_stage(it, Pod(it, one, FILES), "FAILED_PRECONDITION"), name)
+            expect("left unchanged" in expect_no_stage(it, Pod(it, one, FILES), "FAILED_PRECONDITION"), name)
             with raw(it.daemon, name) as client:
                 expect(client.pread(len(DATA), SIZE - len(DATA)) == DATA and client.pread(4096, 0) == bytes(4096), f"{name} changed")
         with raw(it.daemon, "clone") as client:

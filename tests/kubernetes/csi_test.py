@@ -402,7 +402,7 @@ def what_is_in_use_elsewhere_is_not_staged_and_what_holds_something_else_is_not_
         client.shutdown()
         it.daemon.api.close_wait("volume", "pvc-1")
         code, said = it.refused(it.node, "NodeStageVolume", **pod.stage, volume_capability=FILES)
-        expect(code == "FAILED_PRECONDITION" and "left as it is" in said, f"{code}: {said}")
+        expect(code == "FAILED_PRECONDITION" and "left unchanged" in said, f"{code}: {said}")
         it.node("NodeUnstageVolume", **pod.stage)
 
 

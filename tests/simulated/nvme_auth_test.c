@@ -183,27 +183,28 @@ WITH_TARGET(our_host_proves_itself_anew_to_a_target_that_comes_back)
 WITH_TARGET(our_host_with_another_secret_is_told_that_it_is_not_believed)
 {
 	allow(S32, NULL);
-	expect_refusal(host_of(ADDRESS, S48, NULL, 0), OXE_PERM, "does not believe us");
+	expect_refusal(host_of(ADDRESS, S48, NULL, 0), OXE_PERM, "rejected authentication: wrong secret");
 }
 
 WITH_TARGET(our_host_without_a_secret_says_that_one_is_wanted)
 {
 	allow(S32, NULL);
-	expect_refusal(host_of(ADDRESS, NULL, NULL, 0), OXE_PERM, "wants authentication");
+	expect_refusal(host_of(ADDRESS, NULL, NULL, 0), OXE_PERM, "requires authentication");
 }
 
 WITH_TARGET(a_target_with_another_secret_than_it_should_have_is_not_believed)
 {
 	struct nvmf_stats stats;
 	allow(S32, S48);
-	expect_refusal(host_of(ADDRESS, S32, S64, 0), OXE_PERM, "did not prove itself");
+	expect_refusal(host_of(ADDRESS, S32, S64, 0), OXE_PERM, "target failed to authenticate");
 	nvmf_server_stats(t.server, &stats);
 	CHECK(stats.connections_dropped > 0);
 }
 
 WITH_TARGET(a_target_that_asks_for_nothing_is_left_alone_by_a_host_that_wants_proof_of_it)
 {
-	expect_refusal(host_of(ADDRESS, S32, S48, 0), OXE_PERM, "does not believe us"); /* it has no list */
+	expect_refusal(host_of(ADDRESS, S32, S48, 0), OXE_PERM,
+		       "rejected authentication: wrong secret"); /* it has no list */
 }
 
 WITH_TARGET(a_secret_that_is_none_makes_no_host)
@@ -315,6 +316,6 @@ WITH_OPTIONS(groups_taken_out_of_the_offer_on_the_way_are_missed_by_a_target_tha
 	allow(S32, NULL);
 	between_start();
 	expect_refusal(host_of(BETWEEN, S32, NULL, LEAST(NVME_AUTH_GROUP_NULL)), OXE_PERM,
-		       "no group in common");
+		       "none of the offered DH groups");
 	between_stop();
 }

@@ -129,7 +129,8 @@ static const struct js *asked(struct csi_call *c, int status, const struct js *a
 	if (c->code || status / 100 == 2)
 		return c->code ? NULL : answer;
 	csi_fail(c, code_of(status, text_or(answer, "error", "")), "%s%s%s",
-		 text_or(answer, "message", status ? "oxbowd said nothing" : "oxbowd cannot be reached"),
+		 text_or(answer, "message",
+			 status ? "oxbowd returned no error message" : "oxbowd is unreachable"),
 		 *hint ? "; " : "", hint);
 	return NULL;
 }
@@ -183,7 +184,7 @@ const struct js *csi_volume(struct csi_call *c, const char *volume_id)
 	if (volume && !csi_has_prefix(name, CSI_DELETED) && !csi_has_prefix(name, CSI_UNFINISHED) &&
 	    strcmp(csi_field(js_get(volume, "mirror"), "state"), "deleting") != 0)
 		return volume;
-	csi_fail(c, CSI_NOT_FOUND, "there is no volume %s", volume_id);
+	csi_fail(c, CSI_NOT_FOUND, "volume %s does not exist", volume_id);
 	return NULL;
 }
 
@@ -208,7 +209,7 @@ const char *csi_run(struct csi_call *c, const char *const *words)
 	const char *output = "";
 	int status = csi_try(c, words, &output);
 	if (status)
-		csi_fail(c, CSI_INTERNAL, "%s ended with status %d: %s", words[0], status, output);
+		csi_fail(c, CSI_INTERNAL, "%s exited with status %d: %s", words[0], status, output);
 	return c->code ? NULL : output;
 }
 

@@ -7,7 +7,7 @@ CSI_VERB(validate_capabilities)
 	Csi__ValidateVolumeCapabilitiesResponse *r = out;
 	struct csi_class class;
 	if (!*q->volume_id || !q->n_volume_capabilities) {
-		csi_fail(c, CSI_INVALID, "a volume id and capabilities are needed");
+		csi_fail(c, CSI_INVALID, "a volume id and capabilities are required");
 		return;
 	}
 	const struct js *volume = csi_volume(c, q->volume_id);
@@ -46,8 +46,8 @@ static void unused_check(struct csi_call *c, const char *volume_id, const struct
 		csi_lease_unreserve(c, volume_id);
 	}
 	if (is_used)
-		csi_fail(c, CSI_PRECONDITION, "the volume %s is in use: see 'oxbow volume show %s'",
-			 volume_id, csi_field(volume, "name"));
+		csi_fail(c, CSI_PRECONDITION, "volume %s is in use: see 'oxbow volume show %s'", volume_id,
+			 csi_field(volume, "name"));
 }
 
 /* A volume that has snapshots is renamed, which frees its name and hides it from every call. It is removed with its last snapshot. */
@@ -56,7 +56,7 @@ CSI_VERB(delete_volume)
 	const Csi__DeleteVolumeRequest *q = in;
 	(void)out;
 	if (!*q->volume_id)
-		csi_fail(c, CSI_INVALID, "no volume id is given");
+		csi_fail(c, CSI_INVALID, "a volume id is required");
 	const char *id = csi_uuid_canonical(c, q->volume_id);
 	if (!id) /* it was never here */
 		return;
@@ -92,7 +92,7 @@ CSI_VERB(controller_expand)
 	Csi__ControllerExpandVolumeResponse *r = out;
 	const Csi__CapacityRange *range = q->capacity_range;
 	if (!*q->volume_id || !range || (!range->required_bytes && !range->limit_bytes)) {
-		csi_fail(c, CSI_INVALID, "a volume id and a size are needed");
+		csi_fail(c, CSI_INVALID, "a volume id and a size are required");
 		return;
 	}
 	if (!csi_range_check(c, range) ||

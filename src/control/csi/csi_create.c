@@ -46,7 +46,7 @@ static bool request_read(struct csi_call *c, const Csi__CreateVolumeRequest *q, 
 	bool is_snapshot = source->type_case == CSI__VOLUME_CONTENT_SOURCE__TYPE_SNAPSHOT;
 	const char *from = source->type_case ? (is_snapshot ? source->snapshot : source->volume)->id : "";
 	if (!*from)
-		return csi_fail(c, CSI_INVALID, "the content source names no snapshot and no volume");
+		return csi_fail(c, CSI_INVALID, "the content source must name a snapshot or a volume");
 	*(is_snapshot ? &out->snapshot_id : &out->volume_id) = from;
 	const struct uuid hash = csi_id_of("source", from);
 	for (unsigned i = CSI_ID_NAME_BYTES; i < CSI_ID_NAME_BYTES + SOURCE_BYTES; i++)
@@ -61,7 +61,8 @@ static void existing_check(struct csi_call *c, const struct creation *w, const s
 	int64_t size_bytes = (int64_t)csi_number(volume, "size_bytes");
 	struct uuid id = {0};
 	if (uuid_parse(csi_field(volume, "id"), &id) != 0 || memcmp(&id, &w->id, CSI_ID_NAME_BYTES) != 0) {
-		csi_fail(c, CSI_EXISTS, "a volume \"%s\" exists that this driver did not create", w->name);
+		csi_fail(c, CSI_EXISTS, "volume \"%s\" already exists and was not created by this driver",
+			 w->name);
 		return;
 	}
 	/* Version 0.1.0 left the source out of the id. */
@@ -70,13 +71,14 @@ static void existing_check(struct csi_call *c, const struct creation *w, const s
 				      : memcmp(&id, &w->id, CSI_ID_NAME_BYTES + SOURCE_BYTES) == 0;
 	const char *difference = is_same_source ? csi_class_difference(&w->class, volume) : "content source";
 	if (difference)
-		csi_fail(c, CSI_EXISTS, "the volume \"%s\" exists, and differs in: %s", w->name, difference);
+		csi_fail(c, CSI_EXISTS, "volume \"%s\" already exists and differs in: %s", w->name,
+			 difference);
 	if (range &&
 	    (size_bytes < range->required_bytes || (range->limit_bytes && size_bytes > range->limit_bytes)))
-		csi_fail(c, CSI_EXISTS, "the volume \"%s\" exists, and has %lld bytes", w->name,
+		csi_fail(c, CSI_EXISTS, "volume \"%s\" already exists with a size of %lld bytes", w->name,
 			 (long long)size_bytes);
 	if (strcmp(csi_field(js_get(volume, "mirror"), "state"), "deleting") == 0)
-		csi_fail(c, CSI_ABORTED, "a volume \"%s\" is still being deleted", w->name);
+		csi_fail(c, CSI_ABORTED, "volume \"%s\" is still being deleted", w->name);
 }
 
 /* A clone starts in its origin's pools, so nothing else would refuse a class that cannot be met. A 0.1.0 daemon cannot be asked (404). */
@@ -138,7 +140,8 @@ static const struct js *clone_make(struct csi_call *c, const struct creation *w)
 	const struct js *source =
 		w->volume_id ? csi_volume(c, w->volume_id) : csi_snapshot_find(c, w->snapshot_id);
 	if (!source) {
-		csi_fail(c, CSI_NOT_FOUND, "there is no snapshot %s", w->snapshot_id ? w->snapshot_id : "");
+		csi_fail(c, CSI_NOT_FOUND, "snapshot %s does not exist",
+			 w->snapshot_id ? w->snapshot_id : "");
 		return NULL;
 	}
 	uint64_t size_bytes =

@@ -174,15 +174,14 @@ static void file_system_ensure(struct csi_call *c, const struct csi_host *host, 
 	}
 
 	if (!content->is_readable)
-		csi_fail(c, CSI_INTERNAL, "the volume %s cannot be read, and is left as it is",
-			 host->volume_id);
+		csi_fail(c, CSI_INTERNAL, "volume %s cannot be read and was left unchanged", host->volume_id);
 	else if (content->has_no_signature)
 		csi_fail(c, CSI_PRECONDITION,
-			 "the volume %s holds data but no file system that can be read, and is left as it is",
+			 "volume %s contains data but no readable file system, and was left unchanged",
 			 host->volume_id);
 	else if (!*content->fs_type || (*wanted && strcmp(wanted, content->fs_type) != 0))
 		csi_fail(c, CSI_PRECONDITION,
-			 "the volume holds something that is not %s, and is left as it is: %s",
+			 "the volume contains something other than %s, and was left unchanged: %s",
 			 *wanted ? wanted : "ext4 or xfs", content->signature);
 }
 

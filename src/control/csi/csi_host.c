@@ -97,7 +97,7 @@ bool csi_host_read(struct csi_call *c, const char *volume_id, struct csi_host *o
 	const char *list = csi_run(c, CSI_WORDS("oxbow", "-o", "json", "attachment", "list"));
 	out->attachments = js_get(csi_parse(c, list), "attachments");
 	if (!js_is_array(out->attachments))
-		return csi_fail(c, CSI_INTERNAL, "'oxbow attachment list' printed no list");
+		return csi_fail(c, CSI_INTERNAL, "'oxbow attachment list' did not print a list");
 	out->attachment = csi_element(out->attachments, "id", volume_id);
 	out->is_attached = is_attached(out->attachment);
 	out->is_revoked = strcmp(csi_field(out->attachment, "state"), "revoked") == 0;

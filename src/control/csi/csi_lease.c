@@ -14,7 +14,7 @@ const struct js *csi_node_here(struct csi_call *c)
 	for (size_t i = 0; i < js_length(nodes); i++)
 		if (js_true(js_get(js_at(nodes, i), "is_this")))
 			return js_at(nodes, i);
-	csi_fail(c, CSI_UNAVAILABLE, "oxbowd does not know yet which node it is");
+	csi_fail(c, CSI_UNAVAILABLE, "oxbowd has not determined its node identity yet");
 	return NULL;
 }
 
@@ -33,8 +33,7 @@ static const struct js *lease_take(struct csi_call *c, const char *volume_id, co
 	const struct js *lease = csi_ask(c, "POST", csi_text(c, "/v1/volumes/%s/lease", volume_id), body);
 	if (c->code == CSI_PRECONDITION) {
 		const struct csi_failure refusal = csi_cleanup_begin(c);
-		csi_fail(c, refusal.code, "the volume %s is in use elsewhere: %s", volume_id,
-			 refusal.message);
+		csi_fail(c, refusal.code, "volume %s is in use elsewhere: %s", volume_id, refusal.message);
 	}
 	const char *warning = js_text(js_at(js_get(lease, "warnings"), 0));
 	if (warning)
@@ -61,7 +60,8 @@ CSI_VERB(controller_publish)
 	if (!*q->volume_id || !*q->node_id)
 		csi_fail(c, CSI_INVALID, "a volume id and a node id are required");
 	if (q->readonly)
-		csi_fail(c, CSI_INVALID, "a volume is made read-only by NodePublishVolume, not here");
+		csi_fail(c, CSI_INVALID,
+			 "read-only is set in NodePublishVolume, not in ControllerPublishVolume");
 	csi_capability_check(c, q->volume_capability, CSI_INVALID);
 	const struct js *volume = csi_volume(c, q->volume_id);
 	if (volume && !csi_leases_exist(volume))

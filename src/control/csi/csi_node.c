@@ -22,7 +22,7 @@
 static bool is_named(struct csi_call *c, const char *volume_id, const char *path)
 {
 	return (*volume_id && *path == '/') ||
-	       csi_fail(c, CSI_INVALID, "a volume id and an absolute path are needed");
+	       csi_fail(c, CSI_INVALID, "a volume id and an absolute path are required");
 }
 
 /* ---- notes ---- */
@@ -39,7 +39,7 @@ static void note_set(struct csi_call *c, const char *key, const char *text)
 {
 	const char *why = c->code ? NULL : c->outside->note_set(c->outside->ctx, key, text);
 	if (why)
-		csi_fail(c, CSI_INTERNAL, "cannot write in the directory of the driver's socket: %s", why);
+		csi_fail(c, CSI_INTERNAL, "cannot write to the driver's socket directory: %s", why);
 }
 
 static const char *hash_text(struct csi_call *c, const char *text)
@@ -103,8 +103,7 @@ static void unopened_check(struct csi_call *c, const char *volume_id)
 	const struct js *volume = csi_ask(c, "GET", csi_text(c, "/v1/volumes/%s?home=true", volume_id), NULL);
 	if (csi_number(volume, "open_count"))
 		csi_fail(c, CSI_PRECONDITION,
-			 "the volume %s is in use elsewhere: it can be used here when that is over",
-			 volume_id);
+			 "volume %s is in use elsewhere: it can be used here once it is released", volume_id);
 }
 
 /* What a pod writes takes one way less. */
@@ -140,7 +139,7 @@ static void disk_attach(struct csi_call *c, struct csi_host *host)
 			words[count++] = "--exclusive";
 		else if (!c->code)
 			LOG_WARN("csi.unfenced",
-				 "This node's oxbowd is 0.1.0, so the volume is staged without a lease.",
+				 "this node's oxbowd is 0.1.0, so the volume is staged without a lease",
 				 F_STR("of", id));
 		if (!lease || js_length(js_get(lease, "warnings")))
 			unopened_check(c, id);
@@ -157,11 +156,11 @@ static void disk_attach(struct csi_call *c, struct csi_host *host)
 		enum csi_code code = strcmp(name, "BUSY") == 0	   ? CSI_PRECONDITION
 				     : strcmp(name, "CLOSED") == 0 ? CSI_UNAVAILABLE
 								   : CSI_INTERNAL;
-		csi_fail(c, code, "cannot attach the volume %s: %s%s%s", id,
+		csi_fail(c, code, "cannot attach volume %s: %s%s%s", id,
 			 *name ? csi_field(error, "message") : said, *hint ? "; " : "", hint);
 	}
 	if (csi_host_read(c, id, host) && !host->is_attached)
-		csi_fail(c, CSI_INTERNAL, "the volume %s was attached, and is no disk here", id);
+		csi_fail(c, CSI_INTERNAL, "volume %s was attached, but no block device appeared", id);
 }
 
 /* ---- stage ---- */
@@ -174,8 +173,8 @@ static void unstage(struct csi_call *c, struct csi_host *host, const char *path)
 	for (const struct csi_mount *m = host->mounts; m < host->mounts + host->mount_count; m++)
 		if (is_publication(c, host, m, path) &&
 		    (m->is_block || *note_get(c, hash_text(c, m->target))))
-			csi_fail(c, CSI_PRECONDITION, "the volume %s is still published at %s",
-				 host->volume_id, m->target);
+			csi_fail(c, CSI_PRECONDITION, "volume %s is still published at %s", host->volume_id,
+				 m->target);
 	/* A revoked device may queue I/O for ever, and umount would wait for it. Nothing that it still holds may be written anyway. */
 	if (host->is_revoked)
 		csi_run(c, CSI_WORDS("oxbow", "detach", host->volume_id, "--owner", CSI_OWNER, "--force"));
@@ -226,11 +225,11 @@ static bool stage(struct csi_call *c, struct csi_host *host, const Csi__VolumeCa
 	if (mount && !csi_mount_is_of(host, mount))
 		return csi_fail(c, conflict, "something else is mounted at %s: %s", path, mount->device);
 	if (*note && !note_has_path(c, note, path))
-		return csi_fail(c, CSI_PRECONDITION, "the volume %s is staged at another path", id);
+		return csi_fail(c, CSI_PRECONDITION, "volume %s is staged at another path", id);
 	if (mount || is_block) {
 		if (!(mount ? has_fs_type(mount, how) : csi_is_block(how)) ||
 		    (*note && !is_for_publish && strcmp(note, wanted) != 0))
-			csi_fail(c, conflict, "the volume %s is staged at %s with another capability (%s)",
+			csi_fail(c, conflict, "volume %s is staged at %s with a different capability (%s)",
 				 id, path, mount ? mount->fs_type : "block");
 		/* The driver may have been killed between mounting and growing. */
 		if (mount && !mount->is_read_only && !is_for_publish && strcmp(mount->fs_type, "xfs") == 0)
@@ -246,7 +245,7 @@ static bool stage(struct csi_call *c, struct csi_host *host, const Csi__VolumeCa
 		const struct csi_mount *m = &host->mounts[i];
 		is_in_use |= csi_mount_is_of(host, m);
 		if (csi_mount_is_of(host, m) && m->is_block != csi_is_block(how))
-			return csi_fail(c, conflict, "the volume %s is in use with another access type at %s",
+			return csi_fail(c, conflict, "volume %s is in use with a different access type at %s",
 					id, m->target);
 	}
 	note_set(c, id, NULL);
@@ -336,10 +335,10 @@ static bool publish_repeat(struct csi_call *c, const Csi__NodePublishVolumeReque
 		       (*note ? strcmp(note, wanted) == 0 : mount->is_read_only == is_read_only(c, q));
 	if (!is_same) {
 		csi_fail(c, CSI_EXISTS,
-			 "%s is already published, with another volume, capability or read-only flag",
+			 "%s is already published with a different volume, capability or read-only flag",
 			 mount->target);
 	} else if (!host->is_attached) {
-		csi_fail(c, CSI_PRECONDITION, "the device of the volume %s has failed: unpublish it first",
+		csi_fail(c, CSI_PRECONDITION, "the device of volume %s has failed: unpublish it first",
 			 host->volume_id);
 	} else if (mount->is_block && is_read_only(c, q) && strcmp(mount->device, host->loop) != 0) {
 		/* Version 0.1.0 bound the writable device. */
@@ -357,7 +356,7 @@ static void single_user_check(struct csi_call *c, const struct csi_host *host, c
 		if (strcmp(m->target, target) != 0 && is_publication(c, host, m, staging_path) &&
 		    (strstr(wanted, ",single-") || strstr(note_get(c, hash_text(c, m->target)), ",single-")))
 			csi_fail(c, CSI_PRECONDITION,
-				 "the volume %s is already published at %s, and its access mode allows one "
+				 "volume %s is already published at %s, and its access mode allows only one "
 				 "user",
 				 host->volume_id, m->target);
 }
@@ -424,7 +423,7 @@ static const struct js *volume_at(struct csi_call *c, const char *volume_id, con
 				  struct csi_host *host, const struct csi_mount **mount)
 {
 	if (!*volume_id || !*path) {
-		csi_fail(c, CSI_INVALID, "a volume id and a path are needed");
+		csi_fail(c, CSI_INVALID, "a volume id and a path are required");
 		return NULL;
 	}
 	const struct js *volume = csi_volume(c, volume_id);
@@ -435,7 +434,7 @@ static const struct js *volume_at(struct csi_call *c, const char *volume_id, con
 	const char *note = stage_note(c, host);
 	if (*mount ? !csi_mount_is_of(host, *mount)
 		   : !csi_has_prefix(note, "block") || !note_has_path(c, note, path))
-		csi_fail(c, CSI_NOT_FOUND, "the volume %s is not at %s", volume_id, path);
+		csi_fail(c, CSI_NOT_FOUND, "volume %s is not staged or published at %s", volume_id, path);
 	return c->code ? NULL : volume;
 }
 
@@ -452,13 +451,12 @@ CSI_VERB(node_expand)
 	uint64_t required_bytes = q->capacity_range ? (uint64_t)q->capacity_range->required_bytes : 0;
 	uint64_t device_bytes = csi_device_bytes(c, host.device);
 	if (required_bytes > u64_max(device_bytes, csi_number(volume, "size_bytes")))
-		csi_fail(c, CSI_OUT_OF_RANGE,
-			 "the volume %s has %llu bytes: ControllerExpandVolume comes first", q->volume_id,
-			 (unsigned long long)csi_number(volume, "size_bytes"));
+		csi_fail(c, CSI_OUT_OF_RANGE, "volume %s has %llu bytes: call ControllerExpandVolume first",
+			 q->volume_id, (unsigned long long)csi_number(volume, "size_bytes"));
 	if (required_bytes > device_bytes)
 		csi_fail(c, CSI_PRECONDITION,
-			 "the disk %s does not grow while it is attached: it will have grown when it is "
-			 "staged again",
+			 "device %s cannot grow while it is attached: it gets the new size when it is staged "
+			 "again",
 			 host.device);
 	r->capacity_bytes = (int64_t)device_bytes;
 	if (*host.loop)

@@ -41,7 +41,7 @@ const char *csi_capability_objection(struct csi_call *c, const Csi__VolumeCapabi
 	case CSI__ACCESS_MODE__MODE__SINGLE_NODE_MULTI_WRITER:
 		return fs_type_objection(c, how);
 	default:
-		return "a volume is used on one node at a time";
+		return "a volume can be used on only one node at a time";
 	}
 }
 
@@ -98,7 +98,7 @@ static bool number_parse(struct csi_call *c, const Csi__Pair *p, uint64_t *out)
 	size_t len = strlen(p->value);
 	*out = strtoull(p->value, NULL, 10);
 	return (len && strspn(p->value, "0123456789") == len && *out <= INT64_MAX) ||
-	       csi_fail(c, CSI_INVALID, "the parameter %s is a number, not \"%s\"", p->key, p->value);
+	       csi_fail(c, CSI_INVALID, "parameter %s must be a number, not \"%s\"", p->key, p->value);
 }
 
 static bool parameter_parse(struct csi_call *c, const Csi__Pair *p, struct csi_class *class)
@@ -119,8 +119,7 @@ static bool parameter_parse(struct csi_call *c, const Csi__Pair *p, struct csi_c
 	}
 	/* The provisioner leaves some of its own among them. */
 	return csi_has_prefix(p->key, "csi.storage.k8s.io/") ||
-	       csi_fail(c, CSI_INVALID, "there is no parameter \"%s\": docs/kubernetes.md lists them",
-			p->key);
+	       csi_fail(c, CSI_INVALID, "unknown parameter \"%s\": see docs/kubernetes.md", p->key);
 }
 
 bool csi_class_parse(struct csi_call *c, Csi__Pair *const *parameters, size_t count, struct csi_class *out)
@@ -131,7 +130,7 @@ bool csi_class_parse(struct csi_call *c, Csi__Pair *const *parameters, size_t co
 		if (!parameter_parse(c, parameters[i], out))
 			return false;
 	return out->replicas || !out->has_policy ||
-	       csi_fail(c, CSI_INVALID, "spread, locality and tags need replicas of 1 or more");
+	       csi_fail(c, CSI_INVALID, "spread, locality and tags require replicas to be 1 or more");
 }
 
 void csi_class_policy(const struct csi_class *class, struct js *body)

@@ -19,7 +19,7 @@ const struct js *csi_snapshots(struct csi_call *c, const char *volume_id)
 {
 	const struct js *answer = csi_find(c, csi_text(c, "/v1/volumes/%s/snapshots", volume_id));
 	if (answer && !js_is_array(js_get(answer, "snapshots")))
-		csi_fail(c, CSI_INTERNAL, "oxbowd sent no list of the snapshots of %s", volume_id);
+		csi_fail(c, CSI_INTERNAL, "oxbowd did not return the snapshot list of %s", volume_id);
 	return js_get(answer, "snapshots");
 }
 
@@ -96,11 +96,12 @@ static const struct js *snapshot_create(struct csi_call *c, const char *volume_i
 	if (snapshot && strcmp(csi_field(snapshot, "volume_id"), volume_id) == 0)
 		return snapshot; /* another call has just taken it */
 	if (snapshot)
-		csi_fail(c, CSI_EXISTS, "the snapshot \"%s\" exists, and is of the volume %s", name,
+		csi_fail(c, CSI_EXISTS, "snapshot \"%s\" already exists and belongs to volume %s", name,
 			 csi_field(snapshot, "volume_id"));
 	name = csi_name_of(c, name, &first_id);
 	if (csi_element(own, "name", name))
-		csi_fail(c, CSI_EXISTS, "a snapshot \"%s\" exists that this driver did not create", name);
+		csi_fail(c, CSI_EXISTS, "snapshot \"%s\" already exists and was not created by this driver",
+			 name);
 	for (unsigned i = 0; !c->code && i < CSI_ID_VARIANTS; i++) {
 		const struct uuid id = csi_id_variant(first_id, i);
 		struct js *body = js_object();
@@ -124,7 +125,7 @@ CSI_VERB(create_snapshot)
 		csi_fail(c, CSI_INVALID, "a source volume id is required");
 	for (size_t i = 0; i < q->n_parameters; i++)
 		if (!csi_has_prefix(q->parameters[i]->key, "csi.storage.k8s.io/"))
-			csi_fail(c, CSI_INVALID, "there is no parameter \"%s\": snapshots have none",
+			csi_fail(c, CSI_INVALID, "unknown parameter \"%s\": snapshots take no parameters",
 				 q->parameters[i]->key);
 	const char *volume_id = csi_field(csi_volume(c, q->source_volume_id), "id");
 	const struct js *snapshot = snapshot_create(c, volume_id, q->name);

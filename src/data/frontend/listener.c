@@ -48,8 +48,8 @@ static bool room_make(struct listeners *s, struct rt_conn *conn)
 	s->refused++;
 	if (!s->was_full)
 		LOG_WARN(s->ops->full_event,
-			 "the limit of connections is reached: those that nobody has let in make room, and "
-			 "others are refused",
+			 "connection limit reached: connections still in their handshake are dropped first, "
+			 "then new ones are refused",
 			 F_STR("peer", rt_conn_peer(conn)), F_U64("limit", s->connections_max));
 	s->was_full = true;
 	if (!guest)

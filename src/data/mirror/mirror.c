@@ -42,8 +42,9 @@ void mirror_fenced(struct mirror *m, const char *by)
 		return;
 	m->was_fenced = true;
 	m->serves = false;
-	LOG_WARN("engine.fenced", "another engine has the volume", F_UUID("volume", &m->options.volume_id),
-		 F_U64("epoch", m->view.epoch), F_STR("seen_at", by));
+	LOG_WARN("engine.fenced", "another primary has taken over the volume",
+		 F_UUID("volume", &m->options.volume_id), F_U64("epoch", m->view.epoch),
+		 F_STR("seen_at", by));
 	waitq_wake_all(&m->gate);
 	waitq_wake_all(&m->intents_changed);
 	waitq_wake_all(&m->room);

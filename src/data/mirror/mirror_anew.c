@@ -83,8 +83,9 @@ void mirror_make_anew(struct copy *c)
 	if (err)
 		mirror_copy_join_later(c, OXE_CORRUPT);
 	LOG_WARN("copy.damaged",
-		 c->is_needed ? "a copy is damaged, and kept: the members cannot read all there is"
-		 : err	      ? "a copy is damaged, and could not be deleted in its pool"
-			      : "a copy was damaged: it was deleted in its pool, and is made anew",
+		 c->is_needed ? "a replica is damaged, but is kept because the in-sync replicas cannot read "
+				"all data"
+		 : err	      ? "a replica is damaged and could not be deleted from its pool"
+			      : "deleted a damaged replica from its pool; it will be rebuilt",
 		 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id), F_ERR(err));
 }

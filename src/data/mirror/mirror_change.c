@@ -17,7 +17,7 @@ void mirror_retry_later(struct mirror *m)
 /* A copy is out of the view. A joining one that goes has failed to join, and waits longer each time (no loop without progress). */
 static void copy_left(struct mirror *m, struct copy *c, enum view_role role_before)
 {
-	LOG_WARN("copy.out", "a copy is out of the view", F_UUID("volume", &m->options.volume_id),
+	LOG_WARN("copy.out", "replica marked failed", F_UUID("volume", &m->options.volume_id),
 		 F_UUID("pool", &c->pool_id), F_U64("epoch", m->view.epoch), F_ERR(c->last_err));
 	if (role_before == VIEW_JOINING || c->failed)
 		mirror_copy_join_later(c, c->failed);
@@ -138,7 +138,7 @@ static void view_install(struct mirror *m, const struct view *v, uint64_t revisi
 	if (m->claimed && v->epoch < m->view.epoch) {
 		/* V14: epochs only grow, so the store went back in time. The next step puts this engine's view back. */
 		LOG_WARN("view.restored",
-			 "the metastore has an older replica set than the primary: it is written again",
+			 "the metastore has an older replica set than the primary; rewriting it",
 			 F_UUID("volume", &m->options.volume_id), F_U64("epoch", m->view.epoch),
 			 F_U64("stored_epoch", v->epoch));
 		m->swap_view = m->view;
@@ -148,7 +148,7 @@ static void view_install(struct mirror *m, const struct view *v, uint64_t revisi
 		return;
 	}
 	if (m->claimed && !is_ours) {
-		mirror_fenced(m, "the view");
+		mirror_fenced(m, "the metastore");
 		return;
 	}
 	struct view *before = mem_zalloc(sizeof(*before));
@@ -280,7 +280,8 @@ void mirror_step_claim(struct mirror *m)
 	next->engine_id = m->options.engine_id;
 	if (MUTANT(253))
 		next->revert_layer_id = (struct uuid){0};
-	(void)mirror_change_end(m, next, "engine.claimed", "this engine takes the volume");
+	(void)mirror_change_end(m, next, "engine.claimed",
+				"this node is taking over as the volume's primary");
 }
 
 static struct uuid seal_add(struct view *next, struct uuid id)
@@ -358,7 +359,7 @@ void mirror_step_put_out(struct mirror *m, uint32_t copies)
 		if (copies >> i & 1)
 			entry_put_out(m, next, i, &seal_id);
 	(void)mirror_change_end(m, next, "view.removed",
-				"copies that do not answer are taken out of the view");
+				"removing failed or unreachable replicas from the in-sync set");
 }
 
 void mirror_step_tidy(struct mirror *m)
@@ -367,7 +368,8 @@ void mirror_step_tidy(struct mirror *m)
 	next->seal_count = 0;
 	memset(next->seals, 0, sizeof(next->seals));
 	next->must_wait = false;
-	(void)mirror_change_end(m, next, "view.settled", "all copies in the view have sealed");
+	(void)mirror_change_end(m, next, "view.settled",
+				"all active replicas have sealed their current layer");
 }
 
 /* V8. What it missed, and what it wrote when it was last written to, are where its old head may differ from the seal. */
@@ -402,7 +404,8 @@ void mirror_step_join(struct mirror *m, uint32_t copies)
 	struct view *next = mirror_change_begin(m, true);
 	struct uuid join_id = seal_add(next, rt_random_uuid(m->rt));
 	entry_join(&next->replicas[i], m->copies[i], &join_id);
-	(void)mirror_change_end(m, next, "view.joining", "a copy gets every write from now on");
+	(void)mirror_change_end(m, next, "view.joining",
+				"rebuild started: the replica now receives all writes");
 }
 
 void mirror_step_admit(struct mirror *m, uint32_t copies)
@@ -415,7 +418,7 @@ void mirror_step_admit(struct mirror *m, uint32_t copies)
 		return;
 	assert(m->view.replicas[i].role == VIEW_JOINING && c->has_chain); /* V8 */
 	if (c->mark < m->progress.floor) { /* as a member it would be taken for stale (V14) */
-		mirror_copy_fail(c, OXE_NOSPC, "it could not store its progress mark");
+		mirror_copy_fail(c, OXE_NOSPC, "cannot store the replica's progress mark");
 		return;
 	}
 	uint64_t session = c->session_number;
@@ -424,12 +427,12 @@ void mirror_step_admit(struct mirror *m, uint32_t copies)
 	if (!mirror_copy_answered(c, session, err))
 		return;
 	if (err) {
-		mirror_copy_fail(c, err, "its new head could not be put upon its chain");
+		mirror_copy_fail(c, err, "cannot link the replica's new writes to its rebuilt layers");
 		return;
 	}
 	c->state.is_joining = false;
 	struct view *next = mirror_change_begin(m, true);
 	struct view_replica *e = &next->replicas[i];
 	*e = (struct view_replica){.pool_id = e->pool_id, .role = VIEW_MEMBER};
-	(void)mirror_change_end(m, next, "view.admitted", "a copy has everything, and is read from now on");
+	(void)mirror_change_end(m, next, "view.admitted", "rebuild finished: the replica is in sync");
 }

@@ -101,10 +101,11 @@ static int layer_compare(struct comparison *c)
 static int layer_suspect(struct filling *f, const struct replica_layer *layer)
 {
 	LOG_WARN("layer.differs",
-		 "a layer of a copy that returns is not what a member has: it is filled anew from there",
+		 "a layer of a returning replica differs from the in-sync replicas; rebuilding from that "
+		 "layer",
 		 F_UUID("volume", &f->m->options.volume_id), F_UUID("pool", &f->to->pool_id),
 		 F_UUID("layer", &layer->id), F_STR("name", layer->name));
-	return fill_suspect(f, &layer->id, OXE_DIFFERS, "it has a layer that is not what others have");
+	return fill_suspect(f, &layer->id, OXE_DIFFERS, "a layer differs from the other replicas");
 }
 
 /* The copy's are the lowest of the member's by now, without a gap (mirror_fill.c). */

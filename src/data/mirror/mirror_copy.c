@@ -76,7 +76,7 @@ static void copy_lost(struct copy *c, int err)
 	c->session = MIRROR_LOST;
 	c->silent_since_ns = rt_now_ns(m->rt);
 	c->last_err = err;
-	LOG_WARN("copy.lost", "a copy does not answer", F_UUID("volume", &m->options.volume_id),
+	LOG_WARN("copy.lost", "replica unreachable", F_UUID("volume", &m->options.volume_id),
 		 F_UUID("pool", &c->pool_id), F_U64("epoch", m->view.epoch), F_ERR(err));
 	mirror_kick(m);
 }
@@ -98,7 +98,7 @@ static bool way_is_broken(int err)
 bool mirror_copy_answered(struct copy *c, uint64_t session_number, int err)
 {
 	if (err == OXE_FENCED && session_number == c->session_number)
-		mirror_fenced(c->m, "a copy");
+		mirror_fenced(c->m, "a replica");
 	if (err == OXE_FENCED || c->session == MIRROR_STALE)
 		return false;
 	bool is_present = session_number == c->session_number, has_answered = !way_is_broken(err);
@@ -208,7 +208,7 @@ static void look_for_lacks(struct copy *c)
 	struct mirror *m = c->m;
 	if (!mirror_copy_may_lack(c) || !c->state.exists || !view_role_is_in(mirror_copy_entry(c)->role))
 		return;
-	LOG_WARN("copy.may_lack", "the machine of a copy was off: what was not flushed may be gone there",
+	LOG_WARN("copy.may_lack", "a replica's machine was restarted; unflushed writes may be missing there",
 		 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id),
 		 F_U64("epoch", m->view.epoch), F_U64("regions", regions_count(&c->state.may_lack)));
 	m->lacks_seen++;
@@ -238,7 +238,7 @@ static void cache_loss_note(struct copy *c)
 		return;
 	m->cache_losses++;
 	LOG_ERROR("volume.cache_lost",
-		  "every replica lost its cache with unflushed writes in it: the next flush fails",
+		  "every replica lost its cache with unflushed writes in it; the next flush will fail",
 		  F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id));
 }
 
@@ -281,7 +281,7 @@ static void copy_opened(struct copy *c, const struct replica_state *state)
 	c->session = MIRROR_OPEN;
 	c->last_err = 0;
 	if (!state->exists) {
-		mirror_copy_fail(c, OXE_NOENT, "the volume is not in that pool any more");
+		mirror_copy_fail(c, OXE_NOENT, "the volume is no longer in that pool");
 	} else if (mirror_copy_entry(c)->role == VIEW_MEMBER) {
 		size_follow(m, state->size_bytes);
 		m->lba_bytes = state->lba_bytes;
@@ -289,7 +289,7 @@ static void copy_opened(struct copy *c, const struct replica_state *state)
 			m->first_open_ns = rt_now_exact_ns(m->rt); /* not before the open was answered (V5) */
 	}
 	look_for_lacks(c);
-	LOG_INFO("copy.open", "a copy answers", F_UUID("volume", &m->options.volume_id),
+	LOG_INFO("copy.open", "replica connected", F_UUID("volume", &m->options.volume_id),
 		 F_UUID("pool", &c->pool_id), F_U64("epoch", m->view.epoch),
 		 F_U64("epoch_before", state->epoch_before));
 	mirror_kick(m);
@@ -333,7 +333,7 @@ static void copy_open(struct copy *c)
 	if (!err)
 		err = copy_find_or_make(c, state);
 	if (err == OXE_FENCED) {
-		mirror_fenced(c->m, "a copy");
+		mirror_fenced(c->m, "a replica");
 		mirror_rollback_fenced(c);
 	}
 	if (!err && !c->is_forgotten && mirror_rollback_check(c, state)) {

@@ -52,7 +52,7 @@ int fill_to_said(struct filling *f, int err)
 	if (!mirror_copy_answered(f->to, f->to_session, err))
 		return FILL_OVER;
 	if (err)
-		mirror_copy_fail(f->to, err, "it could not be filled");
+		mirror_copy_fail(f->to, err, "the rebuild failed");
 	return err ? FILL_OVER : FILL_OK;
 }
 
@@ -371,7 +371,8 @@ static int run_lose(void *ctx, struct fill_window *w)
 	struct filling *f = ctx;
 	struct replica *to = f->to->replica;
 	LOG_WARN("block.lost",
-		 "no member can read it: it is an error in the copy that joins until it is written",
+		 "no in-sync replica can read these blocks; on the rebuilding replica they return errors "
+		 "until rewritten",
 		 F_UUID("volume", &f->m->options.volume_id), F_UUID("pool", &f->to->pool_id),
 		 F_UUID("layer", &f->next->id), F_U64("offset", w->offset_bytes),
 		 F_U64("blocks", u64_div_up(w->len_bytes, REPLICA_CHECKSUM_BYTES)));
@@ -459,7 +460,7 @@ static int hole_look(struct filling *f)
 			continue;
 		}
 		return fill_suspect(f, &f->here[i].id, OXE_NOENT,
-				    "it lacks a layer below others that it has");
+				    "the replica is missing a layer in the middle of its chain");
 	}
 	return FILL_OK;
 }
@@ -521,7 +522,8 @@ static int one_layer(struct filling *f)
 	if (none < 0)
 		return FILL_AGAIN;
 	if (!none && regions_mislead(f)) {
-		mirror_copy_fail(f->to, OXE_DIFFERS, "it lacks a layer below the one at which it left");
+		mirror_copy_fail(f->to, OXE_DIFFERS,
+				 "the replica is missing a layer from before it went offline");
 		return FILL_OVER;
 	}
 	if (!none && !(MUTANT(240) && f->next == &f->there[f->there_count - 1]))
@@ -546,8 +548,8 @@ static void fill_fiber(void *arg)
 			mirror_pause(m, rt_now_ns(m->rt) + mirror_backoff_ns(m, tries));
 	}
 	LOG_INFO("copy.filled",
-		 f->to->has_chain ? "a joining copy has its layers"
-				  : "a joining copy could not be filled further",
+		 f->to->has_chain ? "all layers were copied to the rebuilding replica"
+				  : "the rebuild was interrupted",
 		 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &f->to->pool_id),
 		 F_U64("copied_bytes", f->to->filled_bytes), F_U64("compared_bytes", f->to->compared_bytes));
 	f->to->is_filling = false;

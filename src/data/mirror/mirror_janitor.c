@@ -61,7 +61,8 @@ int mirror_order_let_go(struct mirror *m, struct order *o)
 	struct view *next = mirror_change_begin(m, true);
 	*view_find(next, o->id) = (struct view_replica){.pool_id = *o->id, .role = VIEW_ABSENT};
 	return mirror_change_end(m, next, "view.let_go",
-				 "no layers are kept any more for a copy that is away") == 0
+				 "stopped keeping layers for an offline replica; it needs a full comparison "
+				 "if it returns") == 0
 		       ? 0
 		       : ORDER_AGAIN;
 }
@@ -100,7 +101,7 @@ static bool layer_drop(struct mirror *m, const struct uuid *id)
 	struct request q = {.kind = REQUEST_LAYER_DELETE, .layer_id = id, .inside = janitor_inside};
 	int err = mirror_request_run(m, &q);
 	if (err && err != OXE_BUSY && err != OXE_FENCED && err != OXE_SHUTDOWN)
-		LOG_INFO("layer.kept", "a layer that nobody needs could not be deleted yet",
+		LOG_INFO("layer.kept", "cannot delete an unused layer yet",
 			 F_UUID("volume", &m->options.volume_id), F_UUID("layer", id), F_ERR(err));
 	return !err;
 }

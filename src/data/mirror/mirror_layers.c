@@ -46,7 +46,7 @@ static bool list_get(struct mirror *m, uint32_t index, struct lists *ls)
 	if (!mirror_copy_answered(c, session, err))
 		return MUTANT(233);
 	if (err)
-		mirror_copy_fail(c, err, "it does not say which layers it has");
+		mirror_copy_fail(c, err, "the replica did not return its list of layers");
 	if (m->view.replicas[index].role == VIEW_JOINING)
 		ls->first[index] =
 			c->was_grafted ? index_after(ls, index, &m->view.replicas[index].join_id) : filled;
@@ -84,7 +84,7 @@ static bool layer_drop_everywhere(struct mirror *m, const struct replica_layer *
 {
 	struct request q = {
 		.kind = REQUEST_LAYER_DELETE, .layer_id = &layer->id, .pending = mirror_copies_in_view(m)};
-	LOG_INFO("layer.dropped", "a snapshot that was not made, or not deleted, in all copies is deleted",
+	LOG_INFO("layer.dropped", "deleted a snapshot that existed on only some replicas",
 		 F_UUID("volume", &m->options.volume_id), F_UUID("layer", &layer->id),
 		 F_STR("name", layer->name), F_U64("epoch", m->view.epoch));
 	mirror_request_ask(m, &q, q.pending);
@@ -135,7 +135,7 @@ static bool rename_one(struct mirror *m, uint32_t index, const struct replica_la
 			    .name = wanted->name,
 			    .pending = 1u << index};
 	m->renames++;
-	LOG_INFO("layer.renamed", "a name that was not changed in all copies is made one",
+	LOG_INFO("layer.renamed", "completed a snapshot rename that had reached only some replicas",
 		 F_UUID("volume", &m->options.volume_id), F_UUID("layer", &wanted->id),
 		 F_STR("name", wanted->name), F_U64("epoch", m->view.epoch));
 	mirror_request_ask(m, &q, q.pending);

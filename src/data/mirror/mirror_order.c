@@ -98,7 +98,7 @@ static int order_add(struct mirror *m, struct order *o)
 		return OXE_NOSPC;
 	struct view *next = mirror_change_begin(m, true);
 	next->replicas[next->replica_count++] = (struct view_replica){.pool_id = *o->id, .role = VIEW_ABSENT};
-	return mirror_change_end(m, next, "view.copy_added", "a copy is to be made") == 0 ? 0 : ORDER_AGAIN;
+	return mirror_change_end(m, next, "view.copy_added", "replica added") == 0 ? 0 : ORDER_AGAIN;
 }
 
 /* A member goes only when those that stay have just been flushed: one may have died unnoticed, and the one that goes be all there is. */
@@ -122,9 +122,7 @@ static int order_forget(struct mirror *m, struct order *o)
 	memmove(&next->replicas[index], &next->replicas[index + 1],
 		(--next->replica_count - index) * sizeof(next->replicas[0]));
 	memset(&next->replicas[next->replica_count], 0, sizeof(next->replicas[0]));
-	return mirror_change_end(m, next, "view.copy_forgotten", "a copy is no longer one") == 0
-		       ? 0
-		       : ORDER_AGAIN;
+	return mirror_change_end(m, next, "view.copy_forgotten", "replica removed") == 0 ? 0 : ORDER_AGAIN;
 }
 
 static int order_run(struct mirror *m, struct order *o)

@@ -187,7 +187,8 @@ static void blame(struct mirror *m, struct request *q)
 			continue;
 		if (q->err == OXE_NOSPC && m->view.replicas[i].role == VIEW_MEMBER)
 			continue;
-		if (!mirror_copy_fail(m->copies[i], q->err, "it refused what others accepted"))
+		if (!mirror_copy_fail(m->copies[i], q->err,
+				      "the replica failed a request that the others accepted"))
 			continue;
 		q->refused &= ~(1u << i);
 		q->pending |= 1u << i;

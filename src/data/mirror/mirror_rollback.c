@@ -114,8 +114,8 @@ static void store_repair(struct copy *c, const struct view *kept, uint64_t repli
 							.restored_epoch = u64_max(restored_epoch, 1)};
 		err = store->swap(store, next, revision, &revision);
 		LOG_WARN("view.restored",
-			 "a replica knows a later epoch than the metastore: the replica set is taken from "
-			 "the replicas",
+			 "a replica has a newer epoch than the metastore; restoring the replica set from the "
+			 "replicas",
 			 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id),
 			 F_U64("epoch", next->epoch), F_U64("stored_epoch", stored_epoch), F_ERR(err));
 	}
@@ -148,7 +148,8 @@ static void copy_stale(struct copy *c, uint64_t mark)
 	struct mirror *m = c->m;
 	if (c->session == MIRROR_STALE)
 		return;
-	LOG_WARN("replica.stale", "a replica went back in time: it is not read until it has been resynced",
+	LOG_WARN("replica.stale",
+		 "a replica was rolled back to older data; it will not be read until it is resynced",
 		 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id),
 		 F_U64("epoch", m->view.epoch), F_U64("mark", mark),
 		 F_U64("expected_mark", u64_max(m->progress.floor, c->mark)));
@@ -207,7 +208,7 @@ static bool copy_judge(struct copy *c, const struct replica_state *state, struct
 	uint64_t mark = has_marks ? kept->progress.mark : mirror_epoch_mark(kept->epoch);
 
 	if (role == VIEW_MEMBER && is_later_view(m, kept)) {
-		mirror_fenced(m, "a replica's keepsake");
+		mirror_fenced(m, "a replica's metadata copy");
 		store_repair(c, kept, state->epoch_before);
 		return false;
 	}
@@ -221,8 +222,8 @@ static bool copy_judge(struct copy *c, const struct replica_state *state, struct
 	c->is_ahead = role != VIEW_MEMBER && is_ahead(c, kept);
 	if (c->is_ahead && !was_ahead)
 		LOG_ERROR("replica.ahead",
-			  "an offline replica has writes that the in-sync replicas lack: they went back in "
-			  "time, and the volume waits",
+			  "an offline replica has writes that the in-sync replicas lack: they were rolled "
+			  "back, and the volume is unavailable",
 			  F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id),
 			  F_U64("epoch", m->view.epoch), F_U64("mark", mark));
 	if (c->is_ahead)

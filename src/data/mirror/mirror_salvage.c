@@ -101,7 +101,8 @@ static void entry_leave(struct mirror *m, struct view *next, uint32_t index)
 static void loss_log(const struct mirror *m, const struct copy *c, enum view_role role, int err)
 {
 	LOG_WARN("volume.salvaged",
-		 "a person had the volume go on with one copy, whatever others may have had",
+		 "the volume was salvaged from one replica on request; newer writes on other replicas are "
+		 "discarded",
 		 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id),
 		 F_STR("was", view_role_name(role)), F_U64("epoch_before", c->state.epoch_before),
 		 F_U64("epoch", m->view.epoch), F_U64("regions_in_doubt", regions_count(&c->state.intents)),
@@ -123,7 +124,8 @@ static int view_salvage(struct mirror *m, uint32_t index)
 		if (i != index)
 			entry_leave(m, next, i);
 	next->replicas[index] = (struct view_replica){.pool_id = c->pool_id, .role = VIEW_MEMBER};
-	int err = mirror_change_end(m, next, "view.salvaged", "one copy is all there is from now on");
+	int err = mirror_change_end(m, next, "view.salvaged",
+				    "the salvaged replica is now the only in-sync replica");
 	loss_log(m, c, role, err);
 	return err;
 }

@@ -176,13 +176,14 @@ static void told_log(struct scrub *s)
 	const struct mirror_finding *f = &s->told;
 	bool is_repaired = f->is_repaired && uuid_is_nil(&f->layer_id);
 	if (f->pool_count && f->is_lost)
-		LOG_WARN("scrub.lost", "no member can read it: it is an error until it is written",
+		LOG_WARN("scrub.lost",
+			 "no in-sync replica can read these blocks; they return errors until rewritten",
 			 F_UUID("volume", &s->m->options.volume_id), F_UUID("layer", &f->layer_id),
 			 F_U64("offset", f->offset_bytes), F_U64("bytes", f->len_bytes));
 	for (uint32_t i = 0; !f->is_lost && i < f->pool_count; i++)
 		LOG_WARN("scrub.differs",
-			 is_repaired ? "a member differed from the others, and is repaired"
-				     : "members differ",
+			 is_repaired ? "repaired a replica that differed from the others"
+				     : "in-sync replicas differ",
 			 F_UUID("volume", &s->m->options.volume_id), F_UUID("layer", &f->layer_id),
 			 F_U64("offset", f->offset_bytes), F_U64("bytes", f->len_bytes),
 			 F_UUID("pool", &f->pool_ids[i]));
@@ -238,7 +239,7 @@ static bool block_write(struct scrub *s, uint32_t i, uint64_t offset_bytes, uint
 	if (mirror_copy_answered(c, session, err) && err)
 		c->last_err = err;
 	if (err == OXE_CORRUPT) /* it is no bad sector, which writing makes good */
-		(void)mirror_copy_fail(c, err, "what it cannot read cannot be written there again");
+		(void)mirror_copy_fail(c, err, "cannot rewrite the replica's unreadable blocks");
 	return !err;
 }
 
@@ -428,7 +429,7 @@ static bool copy_refill(struct mirror *m, uint32_t i)
 	if (!view_role_is_in(m->view.replicas[i].role))
 		return false;
 	c->suspect_id = c->odd_id;
-	if (mirror_copy_fail(c, OXE_DIFFERS, "a snapshot in it is not what the other members have"))
+	if (mirror_copy_fail(c, OXE_DIFFERS, "a snapshot differs from the other in-sync replicas"))
 		return true;
 	c->suspect_id = (struct uuid){0};
 	return false;
@@ -449,10 +450,10 @@ static void snapshots_repair(struct scrub *s)
 	struct mirror_scrub_status *st = &m->scrub.status;
 	bool is_whole = somebody_is_whole(m), is_over = !m->scrub.wanted || mirror_over(m);
 	if (s->refill_bytes && !is_whole && !is_over)
-		LOG_WARN(
-			"scrub.left",
-			"a copy has not all of a snapshot, and is kept: no other is known to have everything",
-			F_UUID("volume", &m->options.volume_id));
+		LOG_WARN("scrub.left",
+			 "a replica has bad snapshot data, but is kept because no other replica is known to "
+			 "be complete",
+			 F_UUID("volume", &m->options.volume_id));
 	bool done = is_whole && !is_over && odd_refill(m);
 	s->refill_bytes = done ? s->refill_bytes : 0;
 	for (uint32_t i = 0; i < st->finding_count; i++)
@@ -513,7 +514,7 @@ static void scrub_fiber(void *arg)
 		mirror_pause(m, UINT64_MAX);
 	if (m->scrub.wanted && !mirror_over(m))
 		run(s);
-	LOG_INFO("scrub.done", m->scrub.wanted ? "members were compared" : "comparing members was stopped",
+	LOG_INFO("scrub.done", m->scrub.wanted ? "scrub finished" : "scrub stopped",
 		 F_UUID("volume", &m->options.volume_id), F_U64("bytes", m->scrub.status.done_bytes),
 		 F_U64("differed", m->scrub.status.differed_bytes),
 		 F_U64("repaired", m->scrub.status.repaired_bytes));

@@ -30,7 +30,8 @@ bool mirror_all_answered(struct mirror *m, const struct request *q, uint32_t set
 {
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		if (q->refused >> i & 1)
-			mirror_copy_fail(m->copies[i], q->err, "it could not do what the view asks for");
+			mirror_copy_fail(m->copies[i], q->err,
+					 "the replica could not apply a pending snapshot, resize or revert");
 	return !q->refused && (q->done & set) == set;
 }
 
@@ -52,7 +53,7 @@ static bool join_began(struct copy *c, const struct uuid *join_id)
 	if (!mirror_copy_answered(c, session, err))
 		return false;
 	if (err)
-		mirror_copy_fail(c, err, "it could not begin a new head");
+		mirror_copy_fail(c, err, "the replica could not start a new layer");
 	s->is_joining = !err;
 	s->join_id = *join_id;
 	return !err;
@@ -103,7 +104,7 @@ static bool copy_has_layer(struct copy *c, const struct uuid *id, bool *has)
 	bool answered = mirror_copy_answered(c, session, err);
 	*has = answered && !err && mirror_layer_index(layers, count, id) < count;
 	if (answered && err)
-		mirror_copy_fail(c, err, "it does not say which layers it has");
+		mirror_copy_fail(c, err, "the replica did not return its list of layers");
 	free(layers);
 	return answered && !err;
 }
@@ -136,7 +137,7 @@ static bool snapshot_end(struct mirror *m, struct order *o)
 	for (uint32_t i = 0; o->has_begun && i < m->view.replica_count; i++)
 		if (lacking >> i & 1)
 			mirror_copy_fail(m->copies[i], OXE_DIFFERS,
-					 "its machine was off while a snapshot was taken");
+					 "the replica's machine was down while a snapshot was taken");
 	if (lacking)
 		return !o->has_begun;
 	struct request q = {.kind = REQUEST_SEAL,
@@ -186,7 +187,7 @@ static bool joining_is_sound(struct copy *c)
 	c->was_grafted |= has;
 	c->has_chain |= c->was_grafted;
 	if (!c->was_grafted)
-		mirror_copy_fail(c, OXE_NOENT, "the new head it had begun is gone");
+		mirror_copy_fail(c, OXE_NOENT, "the layer that held the replica's new writes is missing");
 	return c->was_grafted;
 }
 

@@ -118,7 +118,8 @@ static int blocks_lose(const struct window *w, struct copy *c, uint64_t first, u
 {
 	struct replica *r = c->replica;
 	uint64_t offset_bytes = w->offset_bytes + first * REPLICA_CHECKSUM_BYTES;
-	LOG_WARN("block.lost", "nobody can read it who has it: it is an error until it is written",
+	LOG_WARN("block.lost",
+		 "no up-to-date replica can read these blocks; they return errors until rewritten",
 		 F_UUID("volume", &w->m->options.volume_id), F_UUID("pool", &c->pool_id),
 		 F_U64("offset", offset_bytes), F_U64("blocks", count));
 	return r->ops->lose(r, offset_bytes, count * REPLICA_CHECKSUM_BYTES, false);
@@ -147,7 +148,7 @@ static bool even_said(struct copy *c, uint64_t session, int err)
 	if (!mirror_copy_answered(c, session, err))
 		return false;
 	if (err)
-		(void)mirror_copy_fail(c, err, "it could not be made equal to another");
+		(void)mirror_copy_fail(c, err, "the resync failed");
 	return !err;
 }
 
@@ -470,7 +471,7 @@ static void settle_next(struct mirror *m, uint32_t region)
 		region = m->settle_first;
 	m->settle_first = REPLICA_REGIONS;
 	if (region_settle(m, region) == 0 && regions_empty(&m->unsettled))
-		LOG_INFO("engine.settled", "members are equal again", F_UUID("volume", &m->options.volume_id),
+		LOG_INFO("engine.settled", "resync finished", F_UUID("volume", &m->options.volume_id),
 			 F_U64("epoch", m->view.epoch));
 	mirror_kick(m);
 }

@@ -167,7 +167,7 @@ static bool joining_renamed(struct mirror *m, const struct order *o)
 	mirror_request_ask(m, &q, joining);
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		if ((q.refused >> i & 1) && m->copies[i]->has_chain)
-			mirror_copy_fail(m->copies[i], q.err, "it could not rename a layer");
+			mirror_copy_fail(m->copies[i], q.err, "the replica could not rename a layer");
 	return !q.pending;
 }
 
@@ -215,7 +215,7 @@ static int revert_promise(struct mirror *m, const struct order *o)
 	next->revert_head_id = *o->head_id;
 	for (uint32_t i = 0; i < next->replica_count; i++)
 		entry_follow_revert(&next->replicas[i]);
-	(void)mirror_change_end(m, next, "view.reverting", "the volume goes back to a snapshot");
+	(void)mirror_change_end(m, next, "view.reverting", "reverting the volume to a snapshot");
 	return ORDER_AGAIN;
 }
 
@@ -269,7 +269,7 @@ static void revert_give_up(struct mirror *m, int err)
 	m->revert_refused_id = m->view.revert_head_id;
 	m->revert_err = err;
 	next->revert_layer_id = next->revert_head_id = (struct uuid){0};
-	(void)mirror_change_end(m, next, "view.revert_refused", "no copy goes back to the snapshot");
+	(void)mirror_change_end(m, next, "view.revert_refused", "revert cancelled: every replica refused it");
 }
 
 /* All heads are the snapshot: nothing differs, and what was noted of the head before is of no use. */
@@ -287,7 +287,7 @@ static void revert_done(struct mirror *m, uint64_t size_bytes)
 	m->layers_agreed = m->agreed = false;
 	struct view *next = mirror_change_begin(m, true);
 	next->revert_layer_id = (struct uuid){0};
-	(void)mirror_change_end(m, next, "view.reverted", "the volume is as the snapshot has it");
+	(void)mirror_change_end(m, next, "view.reverted", "volume reverted to the snapshot");
 }
 
 void mirror_step_revert(struct mirror *m)

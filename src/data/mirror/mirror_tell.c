@@ -32,7 +32,8 @@ static bool tell_flatten(struct copy *c)
 	if (is_done)
 		c->flatten_told = wanted;
 	if (answered && err)
-		LOG_WARN("copy.not_flattened", "a copy goes on sharing with the volume it was cloned from",
+		LOG_WARN("copy.not_flattened",
+			 "cannot flatten a replica; it still shares data with the clone's origin",
 			 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id), F_ERR(err));
 	return is_done;
 }

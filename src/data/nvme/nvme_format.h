@@ -109,12 +109,12 @@ enum nvme_io_opcode {
 	X(INVALID_FIELD, 0x002, "invalid field in command")                                                  \
 	X(CID_CONFLICT, 0x003, "command identifier conflict")                                                \
 	X(DATA_TRANSFER_ERROR, 0x004, "data transfer error")                                                 \
-	X(POWER_LOSS, 0x005, "aborted by loss of power")                                                     \
+	X(POWER_LOSS, 0x005, "aborted due to power loss")                                                    \
 	X(INTERNAL, 0x006, "internal error")                                                                 \
 	X(ABORT_REQUESTED, 0x007, "aborted on request")                                                      \
-	X(ABORTED_SQ_DELETION, 0x008, "aborted by the deletion of its queue")                                \
-	X(FUSED_FAILED, 0x009, "aborted by the failure of its fused companion")                              \
-	X(FUSED_MISSING, 0x00a, "aborted for want of its fused companion")                                   \
+	X(ABORTED_SQ_DELETION, 0x008, "aborted due to queue deletion")                                       \
+	X(FUSED_FAILED, 0x009, "aborted due to a failed fused command")                                      \
+	X(FUSED_MISSING, 0x00a, "aborted due to a missing fused command")                                    \
 	X(INVALID_NAMESPACE, 0x00b, "invalid namespace or format")                                           \
 	X(SEQUENCE_ERROR, 0x00c, "command sequence error")                                                   \
 	X(SGL_SEGMENT_INVALID, 0x00d, "invalid SGL segment descriptor")                                      \
@@ -124,9 +124,9 @@ enum nvme_io_opcode {
 	X(ATOMIC_UNIT, 0x014, "atomic write unit exceeded")                                                  \
 	X(OPERATION_DENIED, 0x015, "operation denied")                                                       \
 	X(SGL_OFFSET_INVALID, 0x016, "invalid SGL offset")                                                   \
-	X(HOSTID_INCONSISTENT, 0x018, "inconsistent format of the host identifier")                          \
+	X(HOSTID_INCONSISTENT, 0x018, "inconsistent host identifier format")                                 \
 	X(KEEP_ALIVE_EXPIRED, 0x019, "keep alive timer expired")                                             \
-	X(KEEP_ALIVE_INVALID, 0x01a, "invalid keep alive time-out")                                          \
+	X(KEEP_ALIVE_INVALID, 0x01a, "invalid keep alive timeout")                                           \
 	X(PREEMPT_ABORT, 0x01b, "aborted by a preempt and abort")                                            \
 	X(WRITE_PROTECTED, 0x020, "the namespace is write-protected")                                        \
 	X(INTERRUPTED, 0x021, "command interrupted")                                                         \

@@ -45,9 +45,9 @@ static int check_data_place(const struct nvmetcp_terms *t, const struct nvmetcp_
 	uint32_t plen = le32_get(ch->plen), alignment = 4 * (t->rx_pda + 1u);
 	uint32_t tail = t->data_digest ? NVMETCP_DIGEST_BYTES : 0;
 	if (ch->pdo < out->head_bytes || ch->pdo % alignment)
-		return FIELD_FAULT(fault, struct nvmetcp_ch, pdo, "data at an offset that cannot be");
+		return FIELD_FAULT(fault, struct nvmetcp_ch, pdo, "an invalid data offset");
 	if (plen <= ch->pdo + tail)
-		return FIELD_FAULT(fault, struct nvmetcp_ch, plen, "a length that ends before the data");
+		return FIELD_FAULT(fault, struct nvmetcp_ch, plen, "a PDU length that ends before the data");
 	out->has_data_digest = t->data_digest;
 	out->data_offset_bytes = ch->pdo;
 	out->data_bytes = plen - ch->pdo - tail;
@@ -61,9 +61,9 @@ static int check_data(const struct nvmetcp_terms *t, const struct nvmetcp_ch *ch
 	if (err)
 		return err;
 	if (carries == CAPSULE_DATA && out->data_bytes > t->rx_capsule_data_max)
-		return FIELD_FAULT(fault, struct nvmetcp_ch, plen, "more data in a capsule than it holds");
+		return FIELD_FAULT(fault, struct nvmetcp_ch, plen, "too much in-capsule data");
 	if (carries == DATA && out->data_bytes > t->rx_data_max)
-		return faulty(fault, NVMETCP_FES_DATA_LIMIT, 0, "more data in one PDU than agreed upon");
+		return faulty(fault, NVMETCP_FES_DATA_LIMIT, 0, "more data in one PDU than negotiated");
 	return 0;
 }
 
@@ -73,15 +73,15 @@ static int check_length(const struct nvmetcp_terms *t, const struct nvmetcp_ch *
 	uint32_t plen = le32_get(ch->plen);
 	if (rule->carries == QUOTED) {
 		if (plen < ch->hlen || plen > ch->hlen + NVMETCP_TERM_DATA_MAX)
-			return FIELD_FAULT(fault, struct nvmetcp_ch, plen,
-					   "a length that is none of a TermReq");
+			return FIELD_FAULT(fault, struct nvmetcp_ch, plen, "an invalid TermReq length");
 		out->data_bytes = plen - ch->hlen;
 		return 0;
 	}
 	if (rule->carries == DATA || (rule->carries == CAPSULE_DATA && plen > out->head_bytes))
 		return check_data(t, ch, rule->carries, out, fault);
 	if (plen != out->head_bytes)
-		return FIELD_FAULT(fault, struct nvmetcp_ch, plen, "a length that is not the header's");
+		return FIELD_FAULT(fault, struct nvmetcp_ch, plen,
+				   "a PDU length that does not match the header");
 	return 0;
 }
 
@@ -90,9 +90,9 @@ int nvmetcp_ch_check(const struct nvmetcp_terms *t, const struct nvmetcp_ch *ch,
 {
 	const struct pdu_rule *rule = ch->type < NVMETCP_TYPES ? &rules[ch->type] : NULL;
 	if (!rule || rule->hlen == 0 || rule->to != t->side)
-		return FIELD_FAULT(fault, struct nvmetcp_ch, type, "a type of PDU that is not for us");
+		return FIELD_FAULT(fault, struct nvmetcp_ch, type, "an unexpected PDU type");
 	if (ch->hlen != rule->hlen)
-		return FIELD_FAULT(fault, struct nvmetcp_ch, hlen, "a header length that is not the type's");
+		return FIELD_FAULT(fault, struct nvmetcp_ch, hlen, "a wrong header length for the PDU type");
 	bool header_digest = rule->digests && t->header_digest;
 	*out = (struct nvmetcp_pdu){
 		.type = ch->type,
@@ -108,7 +108,7 @@ int nvmetcp_ch_check(const struct nvmetcp_terms *t, const struct nvmetcp_ch *ch,
 	     says_data = ch->flags & NVMETCP_FLAG_DATA_DIGEST;
 	if (says_header != header_digest ||
 	    (rule->digests && out->data_bytes > 0 && says_data != t->data_digest))
-		return FIELD_FAULT(fault, struct nvmetcp_ch, flags, "digests that were not agreed upon");
+		return FIELD_FAULT(fault, struct nvmetcp_ch, flags, "digests that were not negotiated");
 	return 0;
 }
 
@@ -116,9 +116,9 @@ static int check_icreq(const struct nvmetcp_icreq *w, struct nvmetcp_fault *faul
 {
 	if (le16_get(w->pfv) != 0)
 		return faulty(fault, NVMETCP_FES_UNSUPPORTED, offsetof(struct nvmetcp_icreq, pfv),
-			      "a PDU format version that is not 0");
+			      "an unsupported PDU format version");
 	if (w->hpda > NVMETCP_PDA_MAX)
-		return FIELD_FAULT(fault, struct nvmetcp_icreq, hpda, "a data alignment that cannot be");
+		return FIELD_FAULT(fault, struct nvmetcp_icreq, hpda, "an invalid data alignment");
 	return 0;
 }
 
@@ -126,9 +126,9 @@ static int check_icresp(const struct nvmetcp_icresp *w, struct nvmetcp_fault *fa
 {
 	if (le16_get(w->pfv) != 0)
 		return faulty(fault, NVMETCP_FES_UNSUPPORTED, offsetof(struct nvmetcp_icresp, pfv),
-			      "a PDU format version that is not 0");
+			      "an unsupported PDU format version");
 	if (w->cpda > NVMETCP_PDA_MAX)
-		return FIELD_FAULT(fault, struct nvmetcp_icresp, cpda, "a data alignment that cannot be");
+		return FIELD_FAULT(fault, struct nvmetcp_icresp, cpda, "an invalid data alignment");
 	if (le32_get(w->maxh2cdata) < NVMETCP_MAXH2CDATA_MIN)
 		return FIELD_FAULT(fault, struct nvmetcp_icresp, maxh2cdata,
 				   "a MAXH2CDATA that is too small");
@@ -140,12 +140,12 @@ static int check_transfer(const struct nvmetcp_data *w, const struct nvmetcp_pdu
 {
 	uint32_t length = le32_get(w->length);
 	if (le32_get(w->offset) % 4)
-		return FIELD_FAULT(fault, struct nvmetcp_data, offset, "data at an odd offset");
+		return FIELD_FAULT(fault, struct nvmetcp_data, offset, "data at an unaligned offset");
 	if (length == 0 || length % 4)
-		return FIELD_FAULT(fault, struct nvmetcp_data, length, "data of an odd length");
+		return FIELD_FAULT(fault, struct nvmetcp_data, length, "data of an invalid length");
 	if (pdu->type != NVMETCP_R2T && length != pdu->data_bytes)
 		return FIELD_FAULT(fault, struct nvmetcp_data, length,
-				   "a length of data that is not the PDU's");
+				   "a data length that does not match the PDU");
 	return 0;
 }
 
@@ -162,7 +162,7 @@ int nvmetcp_head_check(const struct nvmetcp_terms *t, const struct nvmetcp_pdu *
 		memcpy(&digest, (const uint8_t *)head + ch->hlen, sizeof(digest));
 		if (crc32c(0, head, ch->hlen) != le32_get(digest))
 			return faulty(fault, NVMETCP_FES_HEADER_DIGEST, le32_get(digest),
-				      "a header that is not what its digest says");
+				      "a header with a bad digest");
 	}
 	switch (pdu->type) {
 	case NVMETCP_ICREQ:

@@ -159,7 +159,7 @@ static int note_load(struct copy *c)
 	if (!err)
 		err = replica_note_decode(data, len_bytes, &c->note);
 	if (err)
-		LOG_ERROR("replica.note_lost", "what a copy knew of itself cannot be believed",
+		LOG_ERROR("replica.note_lost", "a replica's state record is damaged",
 			  F_UUID("pool", &pool_ident(c->pool)->id), F_UUID("volume", &c->volume_id),
 			  F_ERR(err));
 	return err;

@@ -61,7 +61,7 @@ static void note_why(struct remote *m, int err)
 	struct nvme_host_status status;
 	nvme_host_status(m->host, &status);
 	if (status.state == NVME_HOST_LIVE && !status.last_error)
-		say_why(m, "the copy says: %s", err_text(err));
+		say_why(m, "the replica reported: %s", err_text(err));
 	else
 		say_why(m, "%s", status.why);
 }
@@ -70,7 +70,7 @@ static void session_over(struct remote *m, int err)
 {
 	m->is_open = false;
 	note_why(m, err);
-	LOG_INFO("replica.remote_lost", "the session with a copy on another node is over",
+	LOG_INFO("replica.remote_lost", "lost the session with a remote replica",
 		 F_UUID("pool", &m->base.pool_id), F_UUID("volume", &m->base.volume_id),
 		 F_STR("address", m->address), F_STR("why", m->why), F_ERR(err));
 }
@@ -621,7 +621,7 @@ static int host_start(struct remote *m)
 	int err = nvme_host_new(m->rt, &options, &m->host);
 	if (err) {
 		m->host = NULL;
-		say_why(m, "it cannot be asked: %s", err_text(err));
+		say_why(m, "cannot connect: %s", err_text(err));
 		return OXE_CLOSED;
 	}
 	err = nvme_host_wait(m->host, rt_now_ns(m->rt) + o->connect_timeout_ns + NS_PER_S);
@@ -675,7 +675,7 @@ static int ask_open(struct remote *m, uint64_t epoch, const struct uuid *engine_
 	free(state);
 	err = said(m, m->session, err ? err : is_whole ? 0 : OXE_PROTO, true);
 	if (err == OXE_VERSION)
-		say_why(m, "it speaks version %u.%u of the protocol of copies, this program %u.%u",
+		say_why(m, "the node uses replication protocol %u.%u; this node uses %u.%u",
 			(uint16_t)io.value, (uint16_t)(io.value >> 16), REPLICA_WIRE_MAJOR,
 			REPLICA_WIRE_MINOR);
 	else if (err)
@@ -690,11 +690,11 @@ static void tell(struct remote *m, int err)
 	if (!is_news)
 		return;
 	if (err)
-		LOG_WARN("replica.unreachable", "a copy on another node cannot be opened; trying on",
+		LOG_WARN("replica.unreachable", "cannot open a remote replica; retrying",
 			 F_UUID("pool", &m->base.pool_id), F_UUID("volume", &m->base.volume_id),
 			 F_STR("address", m->address), F_STR("why", m->why), F_ERR(err));
 	else
-		LOG_INFO("replica.reached", "the copy on another node is open again",
+		LOG_INFO("replica.reached", "reconnected to the remote replica",
 			 F_UUID("pool", &m->base.pool_id), F_UUID("volume", &m->base.volume_id),
 			 F_STR("address", m->address));
 }

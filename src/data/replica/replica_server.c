@@ -520,7 +520,7 @@ static bool speaks_ours(struct asked *a)
 	if (le16_get(w->major) == REPLICA_WIRE_MAJOR)
 		return true;
 	a->result = REPLICA_WIRE_MAJOR | REPLICA_WIRE_MINOR << 16;
-	LOG_WARN("replica.version", "an engine speaks another version of the protocol of copies",
+	LOG_WARN("replica.version", "a primary uses an incompatible replication protocol version",
 		 F_UUID("pool", &a->session->pool_id), F_UUID("volume", &a->session->volume_id),
 		 F_U64("its", le16_get(w->major)), F_U64("ours", REPLICA_WIRE_MAJOR));
 	return false;

@@ -183,7 +183,7 @@ static const char *map_entry_fault(const struct map_entry *e, uint64_t cluster_c
 	if (e->zero & ~e->defined)
 		return "a block is zero but not defined";
 	if (e->lost & ~e->zero)
-		return "a block is lost and has data";
+		return "a block is marked lost but has data";
 	if ((data != 0) != (e->cluster != 0))
 		return "data blocks and cluster disagree";
 	if (e->cluster >= cluster_count)
@@ -199,7 +199,7 @@ static const char *payload_fault(struct pool *pool, const uint8_t *image, enum p
 	uint64_t page_count = pool->cluster_count * PAGES_PER_CLUSTER;
 	for (unsigned i = 0; level > 0 && i < PAGE_FANOUT; i++) {
 		if (inner[i].page >= page_count)
-			return "a child lies beyond the end of the pool";
+			return "a child page lies beyond the end of the pool";
 	}
 	for (unsigned i = 0; level == 0 && kind == PAGE_MAP && i < PAGE_FANOUT; i++) {
 		const char *fault = map_entry_fault(&entries[i], pool->cluster_count);
@@ -218,18 +218,18 @@ static const char *header_fault(struct pool *pool, const uint8_t *image, enum pa
 	const struct page_header_disk *h = (const void *)image;
 	uint32_t crc = crc32c_around(image, PAGE_BYTES, offsetof(struct page_header_disk, crc));
 	if (le32_get(h->crc) != crc && !MUTANT(57))
-		return "its checksum does not match";
+		return "checksum mismatch";
 	if (memcmp(h->pool_id, &pool->ident.id, sizeof(h->pool_id)) != 0)
-		return "it belongs to another pool";
+		return "the page belongs to another pool";
 	if (le64_get(h->page) != address && !MUTANT(58))
-		return "it was meant for another place";
+		return "the page was written for another address";
 	if (h->kind != kind || h->level != level || (le64_get(h->owner) != owner && !MUTANT(59)) ||
 	    le64_get(h->index) != index)
-		return "it is another page";
+		return "the page has the wrong kind, level, owner or index";
 	if (generation == 0)
-		return "it was disowned"; /* whatever it says of itself: see page_disown */
+		return "the page was invalidated earlier"; /* whatever it says of itself: see page_disown */
 	if ((uint32_t)le64_get(h->generation) != generation && !MUTANT(60))
-		return "it is of another generation";
+		return "the page has the wrong generation";
 	return NULL;
 }
 
@@ -244,7 +244,7 @@ int page_believe(struct pool *pool, const uint8_t *image, enum page_kind kind, u
 	if (address == pool->told_page)
 		return OXE_CORRUPT;
 	pool->told_page = address;
-	LOG_ERROR("pool.page_corrupt", "a metadata page cannot be believed", F_UUID("pool", &pool->ident.id),
+	LOG_ERROR("pool.page_corrupt", "a metadata page is corrupt", F_UUID("pool", &pool->ident.id),
 		  F_U64("page", address), F_U64("kind", kind), F_U64("owner", owner), F_U64("level", level),
 		  F_U64("index", index), F_STR("reason", fault));
 	return OXE_CORRUPT;
@@ -277,7 +277,7 @@ static int page_load(struct page *p)
 {
 	struct pool *pool = p->tree->pool;
 	if (!metapage_is_used(pool->metapages, p->address)) {
-		LOG_ERROR("pool.page_corrupt", "a metadata page lies where none should",
+		LOG_ERROR("pool.page_corrupt", "a metadata page is at an address that is marked free",
 			  F_UUID("pool", &pool->ident.id), F_U64("page", p->address),
 			  F_U64("owner", p->tree->owner), F_U64("index", p->index));
 		return OXE_CORRUPT;

@@ -754,7 +754,7 @@ static int by_number(const void *a, const void *b)
 /* An entry that contradicts others, or itself, on a page that is whole: the object is lost, its slot stays as it is. */
 static void entry_lose(struct catalog *c, const struct loaded *at)
 {
-	LOG_ERROR("pool.catalog_entry_corrupt", "an entry of the list of volumes and layers makes no sense",
+	LOG_ERROR("pool.catalog_entry_corrupt", "an entry in the pool's volume catalog is corrupt",
 		  F_UUID("pool", &c->pool->ident.id), F_U64("slot", at->slot),
 		  F_U64("number", le64_get(at->entry->number)));
 	c->slots[at->slot].state = SLOT_LOST;
@@ -967,8 +967,8 @@ void catalog_damage_log(const struct catalog *c)
 	uint32_t broken = catalog_damaged_volumes(c);
 	if (c->damaged)
 		LOG_ERROR("pool.catalog_damaged",
-			  "part of the list of volumes and layers is lost: nothing new is made in this pool, "
-			  "and no space given back",
+			  "part of the pool's volume catalog is lost: nothing can be created in this pool "
+			  "and no space is reclaimed",
 			  F_UUID("pool", &c->pool->ident.id), F_U64("pages_lost", c->lost_count),
 			  F_U64("volumes_whole", c->volume_count - broken), F_U64("volumes_damaged", broken));
 }

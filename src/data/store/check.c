@@ -78,7 +78,7 @@ static void page_found(struct check *c, const struct tree *t, uint64_t page)
 	u32map_get(&c->pages, cluster, &mask);
 	if (mask & bit)
 		problem(c, POOL_PROBLEM_OWNED_TWICE,
-			"metadata page %llu is in two places, one of them the %s of %llu",
+			"metadata page %llu is referenced twice, once by the %s of %llu",
 			(unsigned long long)page, t->kind == PAGE_MAP ? "map" : "tree",
 			(unsigned long long)t->owner);
 	u32map_put(&c->pages, cluster, mask | bit);
@@ -134,7 +134,7 @@ static void check_leaf(struct check *c, struct tree *t, const struct page *leaf)
 		c->out->clusters_reachable++;
 		if (e->cluster < c->pool->first_cluster || e->cluster >= c->pool->cluster_count)
 			problem(c, POOL_PROBLEM_CHAIN,
-				"layer %llu names cluster %u, which is outside the pool",
+				"layer %llu refers to cluster %u, which is outside the pool",
 				(unsigned long long)t->owner, e->cluster);
 		else if (!own(c, e->cluster))
 			problem(c, POOL_PROBLEM_OWNED_TWICE, "cluster %u is owned twice, once by layer %llu",
@@ -164,7 +164,7 @@ static void check_map(struct check *c, struct layer *l)
 	if (found < l->cluster_count && layer_is_unread(l))
 		c->dropped_clusters += l->cluster_count - found;
 	else
-		problem(c, POOL_PROBLEM_COUNT, "layer %llu counts %llu clusters, its map names %llu",
+		problem(c, POOL_PROBLEM_COUNT, "layer %llu records %llu clusters, but its map has %llu",
 			(unsigned long long)l->number, (unsigned long long)l->cluster_count,
 			(unsigned long long)found);
 }
@@ -176,17 +176,18 @@ static void check_layer(struct check *c, struct layer *l)
 	c->out->layers++;
 	check_map(c, l);
 	if (l->parent && l->parent->map.lost)
-		problem(c, POOL_PROBLEM_CHAIN, "layer %llu stands on layer %llu, which is lost",
+		problem(c, POOL_PROBLEM_CHAIN, "layer %llu is based on layer %llu, which is lost",
 			(unsigned long long)l->number, (unsigned long long)l->parent->number);
 	else if (l->parent && !l->parent->sealed)
-		problem(c, POOL_PROBLEM_CHAIN, "layer %llu stands on layer %llu, which is not sealed",
+		problem(c, POOL_PROBLEM_CHAIN, "layer %llu is based on layer %llu, which is not sealed",
 			(unsigned long long)l->number, (unsigned long long)l->parent->number);
 	else if (is_in_loop(c, l))
-		problem(c, POOL_PROBLEM_CHAIN, "layer %llu stands on itself", (unsigned long long)l->number);
+		problem(c, POOL_PROBLEM_CHAIN, "layer %llu is its own ancestor",
+			(unsigned long long)l->number);
 	list_for_each (child, &l->children, sibling)
 		children++;
 	if (children != l->child_count)
-		problem(c, POOL_PROBLEM_COUNT, "layer %llu counts %u children and has %u",
+		problem(c, POOL_PROBLEM_COUNT, "layer %llu records %u children, but has %u",
 			(unsigned long long)l->number, l->child_count, children);
 	if (l->volume && l->volume->lost)
 		problem(c, POOL_PROBLEM_CHAIN, "layer %llu belongs to volume %llu, which is lost",
@@ -205,7 +206,7 @@ static void check_usage(void *ctx, const struct usage_entry *e)
 	u32map_get(&c->pages, e->cluster, &found);
 	if (found & (uint32_t)~e->used)
 		problem(c, POOL_PROBLEM_UNMARKED,
-			"pages %04x of metadata cluster %u are in use and marked free",
+			"pages %04x of metadata cluster %u are in use but marked free",
 			found & (uint32_t)~e->used, e->cluster);
 	if (e->used & ~found)
 		garbage_found(c, e->cluster, (uint16_t)(e->used & ~found));
@@ -213,7 +214,7 @@ static void check_usage(void *ctx, const struct usage_entry *e)
 		c->pages_may += (unsigned)__builtin_popcount(e->used & ~found);
 	else if (e->used & ~found)
 		problem(c, POOL_PROBLEM_LEAKED,
-			"pages %04x of metadata cluster %u are marked used and reachable from nowhere",
+			"pages %04x of metadata cluster %u are marked used but unreferenced",
 			e->used & ~found, e->cluster);
 	if (!own(c, e->cluster))
 		problem(c, POOL_PROBLEM_OWNED_TWICE, "cluster %u is both data and metadata", e->cluster);
@@ -237,11 +238,10 @@ static void check_bits(struct check *c, uint64_t leaf, const uint8_t *bits)
 		if (marked && !owned && may_be_marked(c))
 			c->clusters_may++;
 		else if (marked && !owned)
-			problem(c, POOL_PROBLEM_LEAKED,
-				"cluster %llu is marked used and reachable from nowhere",
+			problem(c, POOL_PROBLEM_LEAKED, "cluster %llu is marked used but unreferenced",
 				(unsigned long long)i);
 		if (!marked && owned)
-			problem(c, POOL_PROBLEM_UNMARKED, "cluster %llu is in use and marked free",
+			problem(c, POOL_PROBLEM_UNMARKED, "cluster %llu is in use but marked free",
 				(unsigned long long)i);
 	}
 }
@@ -281,7 +281,7 @@ static void check_counts(struct check *c)
 	space_numbers(c->pool->space, &n);
 	uint64_t free_clusters = c->pool->cluster_count - c->pool->first_cluster - c->owned_count;
 	if (may_be_marked(c) ? n.free_clusters > free_clusters : n.free_clusters != free_clusters)
-		problem(c, POOL_PROBLEM_COUNT, "%llu clusters are counted free, %llu are",
+		problem(c, POOL_PROBLEM_COUNT, "%llu clusters are recorded as free, but %llu are free",
 			(unsigned long long)n.free_clusters, (unsigned long long)free_clusters);
 }
 
@@ -298,13 +298,12 @@ static void check_damage(struct check *c)
 {
 	if (c->open->contradictions)
 		problem(c, POOL_PROBLEM_UNMARKED,
-			"%llu clusters or pages were given back that were marked free",
+			"%llu clusters or pages were freed while already marked free",
 			(unsigned long long)c->open->contradictions);
 	if (c->unreadable || !catalog_is_damaged(c->pool->catalog))
 		return;
 	c->unreadable++;
-	problem(c, POOL_PROBLEM_PAGE,
-		"part of the list of volumes and layers was lost when the pool was opened");
+	problem(c, POOL_PROBLEM_PAGE, "part of the volume catalog was unreadable when the pool was opened");
 }
 
 static void check_volume_counts(struct check *c, const struct volume *v)
@@ -320,11 +319,11 @@ static void check_volume_counts(struct check *c, const struct volume *v)
 		origin = origin->parent;
 	if (clusters != v->cluster_count || snapshots != v->snapshot_count)
 		problem(c, POOL_PROBLEM_COUNT,
-			"volume %s counts %llu clusters and %u snapshots, and has %llu and %u", v->name,
+			"volume %s records %llu clusters and %u snapshots, but has %llu and %u", v->name,
 			(unsigned long long)v->cluster_count, v->snapshot_count, (unsigned long long)clusters,
 			snapshots);
 	if (origin != volume_origin(v))
-		problem(c, POOL_PROBLEM_CHAIN, "volume %s does not stand on the layer it is said to",
+		problem(c, POOL_PROBLEM_CHAIN, "volume %s is not based on its recorded origin layer",
 			v->name);
 }
 
@@ -354,13 +353,13 @@ static void check_everything(struct check *c)
 	metapages_walk(c->pool->metapages, check_usage, c);
 	if (c->pages.count)
 		problem(c, POOL_PROBLEM_UNMARKED,
-			"%u clusters hold metadata pages and are not in the usage table", c->pages.count);
+			"%u clusters hold metadata pages but are not in the usage table", c->pages.count);
 	check_bitmap(c);
 	check_counts(c);
 	if (c->unreadable && (c->clusters_may || c->pages_may))
 		problem(c, POOL_PROBLEM_PAGE,
-			"%llu clusters and %llu metadata pages may belong to what the unreadable pages "
-			"named: they stay as they are",
+			"%llu clusters and %llu metadata pages may be referenced by the unreadable pages and "
+			"stay allocated",
 			(unsigned long long)c->clusters_may, (unsigned long long)c->pages_may);
 }
 

@@ -245,11 +245,11 @@ static void larder_fill(struct checkpoint *c)
 	pool->is_cramped = err == OXE_NOSPC;
 	if (pool->is_cramped)
 		LOG_WARN("pool.cramped",
-			 "the file system under the pool's file is full: what needs more space is refused, "
-			 "the rest goes on",
+			 "the file system that holds the pool file is full: requests that need more space "
+			 "fail, others continue",
 			 F_UUID("pool", &pool->ident.id), F_STR("path", rt_disk_info(pool->disk)->path));
 	else
-		LOG_INFO("pool.roomy", "there is space under the pool's file again",
+		LOG_INFO("pool.roomy", "the file system that holds the pool file has free space again",
 			 F_UUID("pool", &pool->ident.id));
 }
 

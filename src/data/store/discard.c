@@ -194,7 +194,7 @@ static void run_discard(struct discard *d, const struct run *run, uint8_t *bits)
 	space_unhold(pool->space, run->from, run->to);
 	d->refused = err || rt_disk_info(pool->disk)->refuses_discards;
 	if (err)
-		LOG_WARN("pool.discard_failed", "the disk failed a discard; no more are sent to it",
+		LOG_WARN("pool.discard_failed", "a discard failed; discards are now disabled for this disk",
 			 F_UUID("pool", &pool->ident.id), F_ERR(err));
 	if (d->refused)
 		return;

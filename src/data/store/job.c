@@ -250,8 +250,8 @@ static bool job_ended(struct jobs *j, uint64_t number, int err)
 {
 	j->number = 0;
 	if (err && err != OXE_SHUTDOWN && err != OXE_FAILED && err != j->logged_err)
-		LOG_WARN("pool.job_stuck", "a background job cannot go on for now",
-			 F_UUID("pool", &j->pool->ident.id), F_U64("number", number), F_ERR(err));
+		LOG_WARN("pool.job_stuck", "a background job is blocked", F_UUID("pool", &j->pool->ident.id),
+			 F_U64("number", number), F_ERR(err));
 	if (err)
 		j->stuck_err = j->logged_err = err;
 	j->may_heal |= err && err != OXE_CORRUPT;

@@ -482,7 +482,7 @@ static int look_for_damage(struct scan *s, const struct journal_position *at)
 		const struct journal_block_disk *h = (const void *)image;
 		if (!block_is_whole(s->pool, image, seq) || le64_get(h->settled_seq) < missing)
 			continue;
-		LOG_ERROR("pool.journal_corrupt", "a journal block that was durable is damaged",
+		LOG_ERROR("pool.journal_corrupt", "a committed journal block is damaged",
 			  F_UUID("pool", &s->pool->ident.id), F_U64("block", missing),
 			  F_U64("offset_bytes", block_offset_bytes(s->block_count, missing)),
 			  F_U64("proved_by_block", seq));

@@ -76,8 +76,7 @@ static bool is_given_up(const struct pool *pool, uint64_t page)
 
 static void give_up(struct pool *pool, uint64_t page)
 {
-	LOG_ERROR("pool.page_unreadable",
-		  "a metadata page cannot be read: what hangs under it is lost for now",
+	LOG_ERROR("pool.page_unreadable", "cannot read a metadata page: the data it maps is unavailable",
 		  F_UUID("pool", &pool->ident.id), F_U64("page", page));
 	pool->given_up = mem_realloc(pool->given_up, (pool->given_up_count + 1) * sizeof(*pool->given_up));
 	pool->given_up[pool->given_up_count++] = page;

@@ -243,7 +243,7 @@ static void pool_end(struct pool *pool)
 
 static void log_opened(const struct pool *pool)
 {
-	LOG_INFO("pool.opened", "the pool is ready", F_UUID("pool", &pool->ident.id),
+	LOG_INFO("pool.opened", "pool opened", F_UUID("pool", &pool->ident.id),
 		 F_STR("name", pool->ident.name), F_STR("path", rt_disk_info(pool->disk)->path),
 		 F_U64("generation", pool->ident.generation),
 		 F_U64("volumes", catalog_volume_count(pool->catalog)),
@@ -259,8 +259,8 @@ int pool_open(struct rt_disk *disk, const struct pool_options *options, struct p
 	struct pool *pool = pool_new(disk, options);
 	int err = pool_recover(pool);
 	if (err) {
-		LOG_ERROR("pool.open_failed", "the pool could not be opened",
-			  F_STR("path", rt_disk_info(disk)->path), F_ERR(err));
+		LOG_ERROR("pool.open_failed", "cannot open the pool", F_STR("path", rt_disk_info(disk)->path),
+			  F_ERR(err));
 		pool->failed = true; /* nothing that waits should wait on */
 		pool_end(pool);
 		return err;
@@ -281,7 +281,7 @@ int pool_close(struct pool *pool)
 	jobs_stop(pool->jobs);
 	if (!pool->options.read_only && !pool->failed)
 		err = checkpoint_wait(pool);
-	LOG_INFO("pool.closed", "the pool is closed", F_UUID("pool", &pool->ident.id), F_ERR(err));
+	LOG_INFO("pool.closed", "pool closed", F_UUID("pool", &pool->ident.id), F_ERR(err));
 	fmutex_unlock(&pool->control);
 	pool_end(pool);
 	return 0; /* an error cost the checkpoint, not the data: the next start replays */
@@ -301,7 +301,7 @@ int pool_disk_check(struct pool *pool)
 {
 	uint8_t *image = mem_alloc_aligned(RT_IO_ALIGN, SUPER_BYTES);
 	if (!pool->failed && !disk_answers(pool->disk, image))
-		pool_fail(pool, OXE_IO, "nothing can be read from the disk");
+		pool_fail(pool, OXE_IO, "the disk fails all reads");
 	free(image);
 	return pool->failed ? OXE_FAILED : 0;
 }
@@ -325,7 +325,7 @@ void pool_contradicted(struct pool *pool, const char *what, uint64_t number)
 {
 	if (pool->contradictions++ == 0)
 		LOG_ERROR("pool.contradiction",
-			  "metadata disagrees about what is in use, though its checksums hold: copy the "
+			  "allocation metadata is inconsistent although its checksums are valid: copy the "
 			  "volumes to another pool",
 			  F_UUID("pool", &pool->ident.id), F_U64(what, number));
 }

@@ -389,8 +389,8 @@ static int make_verdict_durable(struct pool *pool, const struct super *s, const 
 /* Before any record that an older program does not know: both superblocks send it away. */
 static int upgrade(struct pool *pool)
 {
-	LOG_INFO("pool.upgraded", "the pool has the newest format from here on",
-		 F_UUID("pool", &pool->ident.id), F_U64("version", SUPER_FORMAT_VERSION));
+	LOG_INFO("pool.upgraded", "upgraded the pool to the latest format", F_UUID("pool", &pool->ident.id),
+		 F_U64("version", SUPER_FORMAT_VERSION));
 	int err = checkpoint_wait(pool);
 	return err ? err : checkpoint_wait(pool);
 }
@@ -460,7 +460,8 @@ static int fold_either(struct recovery *r, struct super *newest, struct super *o
 	int older_err = fold(r, older, at);
 	if (older_err || is_damaged(pool, 0) || at->last_seq + 1 < newest->replay_seq)
 		return fold(r, newest, at);
-	LOG_WARN("pool.fell_back", "the newest checkpoint has damaged metadata; the one before it has not",
+	LOG_WARN("pool.fell_back",
+		 "the latest checkpoint has damaged metadata; recovering from the previous one",
 		 F_UUID("pool", &pool->ident.id), F_U64("generation", newest->generation));
 	err = pool->options.read_only ? 0 : super_wipe(pool->disk, newest->generation);
 	*newest = *older;
@@ -474,7 +475,7 @@ static int unreadable_super_wipe(struct pool *pool, const struct super *readable
 {
 	if (pool->options.read_only || MUTANT(74))
 		return 0;
-	LOG_WARN("pool.super_unreadable", "one of the two superblocks cannot be read, and is written anew",
+	LOG_WARN("pool.super_unreadable", "one of the two superblocks is unreadable; rewriting it",
 		 F_UUID("pool", &pool->ident.id), F_U64("generation", readable->generation));
 	return super_wipe(pool->disk, readable->generation + 1);
 }
@@ -484,7 +485,7 @@ static void damage_log(const struct pool *pool)
 {
 	catalog_damage_log(pool->catalog);
 	if (pool->records_lost)
-		LOG_ERROR("pool.records_lost", "journal records are about metadata that is lost",
+		LOG_ERROR("pool.records_lost", "some journal records refer to lost metadata",
 			  F_UUID("pool", &pool->ident.id), F_U64("records", pool->records_lost));
 }
 

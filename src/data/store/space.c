@@ -141,7 +141,7 @@ static void leaf_lose(struct space *s, uint64_t leaf)
 	s->free_in_leaf[leaf] = 0;
 	s->pool->pages_lost++;
 	LOG_ERROR("pool.bitmap_page_lost",
-		  "which clusters are free is not known in a part of the pool: none of them is used until "
+		  "part of the free-space bitmap is lost: that part of the pool is not allocated from until "
 		  "the next start",
 		  F_UUID("pool", &s->pool->ident.id), F_U64("first_cluster", leaf * BITMAP_BITS_PER_PAGE));
 }
@@ -357,7 +357,7 @@ int space_rebuild_lost(struct space *s)
 		err = s->lost[leaf] ? leaf_rebuild(s, leaf, bits) : 0;
 	if (!err && s->leaf_count > 1 && !MUTANT(98)) /* the old leaves, if it was a page above them */
 		err = stray_pages_free(s->pool);
-	LOG_WARN("pool.bitmap_rebuilt", "which clusters are free was found out again from the maps",
+	LOG_WARN("pool.bitmap_rebuilt", "rebuilt the free-space bitmap from the layer maps",
 		 F_UUID("pool", &s->pool->ident.id), F_ERR(err));
 	free(bits);
 	return err == OXE_CORRUPT ? 0 : err;

@@ -50,7 +50,7 @@ static int garbage_collect(struct jobs *j)
 	for (size_t i = 0; !err && i < g.count; i++)
 		err = give_back(j->pool, &g.items[i]);
 	if (!err)
-		LOG_INFO("pool.swept", "what hung under damaged pages, and nobody needs, is free again",
+		LOG_INFO("pool.swept", "reclaimed unused space that damaged metadata pages referred to",
 			 F_UUID("pool", &j->pool->ident.id), F_U64("places", g.count));
 	free(g.items);
 	return err;

@@ -419,7 +419,7 @@ static void piece_reject(struct write *w, struct piece *p)
 		err = journal_wait(pool->journal, p->seq);
 	}
 	if (err)
-		pool_fail(pool, err, "a record could not be taken back");
+		pool_fail(pool, err, "a journal record could not be cancelled");
 }
 
 static int piece_wait(struct write *w, struct piece *p)

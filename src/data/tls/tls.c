@@ -278,12 +278,12 @@ static const char *why_failed(const struct tls *t, int error)
 	unsigned long code = ERR_peek_error();
 	const char *text = ERR_reason_error_string(code);
 	if (is_cut_short(error) || error == SSL_ERROR_WANT_READ)
-		return "it left the TLS handshake";
+		return "the peer abandoned the TLS handshake";
 	if (ERR_GET_REASON(code) == SSL_R_CALLBACK_FAILED)
-		return t->was_offered ? "it offered no key that is known here" : "it offered no key";
+		return t->was_offered ? "the peer offered no known TLS key" : "the peer offered no TLS key";
 	if (ERR_GET_REASON(code) == SSL_R_BINDER_DOES_NOT_VERIFY ||
 	    ERR_GET_REASON(code) == SSL_R_TLSV1_ALERT_DECRYPT_ERROR)
-		return "its key is another";
+		return "wrong TLS key";
 	return text ? text : "the TLS handshake failed";
 }
 
@@ -342,7 +342,7 @@ static int session_begin(struct tls *t, const struct tls_keys *keys, struct tls 
 {
 	int err = handshake(t, keys, because);
 	if (err == 0 && t->psk && !SSL_session_reused(t->ssl)) {
-		*because = "the key was not used";
+		*because = "the pre-shared key was not used";
 		err = OXE_PROTO;
 	}
 	key_forget(t);
@@ -357,7 +357,7 @@ int tls_accept(const struct tls_context *context, struct rt_conn *conn, struct t
 	       const char **because)
 {
 	struct tls *t = session_new(context->ctx, conn);
-	*because = "there is no memory";
+	*because = "out of memory";
 	if (!t)
 		return OXE_NOMEM;
 	SSL_set_accept_state(t->ssl);
@@ -417,7 +417,7 @@ int tls_accept_key(const struct tls_keys *keys, struct rt_conn *conn, const void
 		   struct tls **out, const char **because)
 {
 	struct tls *t = key_session_new(TLS_server_method(), conn);
-	*because = "there is no memory";
+	*because = "out of memory";
 	if (!t)
 		return OXE_NOMEM;
 	assert(early_bytes <= IN_BYTES);
@@ -431,7 +431,7 @@ int tls_accept_key(const struct tls_keys *keys, struct rt_conn *conn, const void
 int tls_connect_key(const struct tls_psk *psk, struct rt_conn *conn, struct tls **out, const char **because)
 {
 	struct tls *t = key_session_new(TLS_client_method(), conn);
-	*because = "there is no memory";
+	*because = "out of memory";
 	if (!t)
 		return OXE_NOMEM;
 	*t->psk = *psk;
@@ -456,7 +456,7 @@ static const char *last_reason(const char *otherwise)
 
 static int load_identity(SSL_CTX *ctx, const struct tls_files *files, const char **because)
 {
-	*because = "it takes both";
+	*because = "both are required";
 	if (!files->certificate_file || !files->key_file)
 		return OXE_INVAL;
 	if (SSL_CTX_use_certificate_chain_file(ctx, files->certificate_file) == 1 &&
@@ -471,7 +471,7 @@ static int load_authority(SSL_CTX *ctx, const char *file, const char **because)
 {
 	STACK_OF(X509_NAME) *names = SSL_load_client_CA_file(file);
 	if (!names || SSL_CTX_load_verify_locations(ctx, file, NULL) != 1) {
-		*because = last_reason("no certificate was found in it");
+		*because = last_reason("the file contains no certificate");
 		sk_X509_NAME_pop_free(names, X509_NAME_free);
 		return OXE_INVAL;
 	}

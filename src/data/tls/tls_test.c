@@ -182,13 +182,13 @@ WITH_SERVER(a_name_may_be_as_long_as_two_of_nvme_and_a_digest)
 WITH_SERVER(another_key_under_a_known_name_is_refused)
 {
 	struct tls_psk other = key(TLS_SHA256, "somebody", 77);
-	expect_refused(&other, "its key is another", "sslv3 alert illegal parameter");
+	expect_refused(&other, "wrong TLS key", "sslv3 alert illegal parameter");
 }
 
 WITH_SERVER(an_unknown_name_is_refused)
 {
 	struct tls_psk other = key(TLS_SHA256, "nobody", 1);
-	expect_refused(&other, "it offered no key that is known here", "tlsv1 alert unknown psk identity");
+	expect_refused(&other, "the peer offered no known TLS key", "tlsv1 alert unknown psk identity");
 	CHECK_STR(t.asked, "nobody");
 }
 

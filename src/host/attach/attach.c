@@ -24,7 +24,8 @@ static int look(struct attach *a, const struct attach_record *r, struct attach_d
 {
 	const struct attach_way *way = way_of(a, r);
 	*out = (struct attach_device){0};
-	return way ? way->look(a, r, out) : attach_why(a, OXE_UNSUPPORTED, "", "%s is by ublk", r->volume);
+	return way ? way->look(a, r, out)
+		   : attach_why(a, OXE_UNSUPPORTED, "", "%s is attached through ublk", r->volume);
 }
 
 /* ---- links ----------------------------------------------------------------------------------------------------------- */
@@ -91,17 +92,17 @@ static int link_make(struct attach *a, const struct attach_record *r)
 	if (same_device(path, r->device))
 		return 0;
 	if (lstat(path, &st) == 0 && !is_link_to_device(path))
-		return attach_why(a, OXE_EXISTS, "--as NAME gives it another one",
-				  "%s is there, and no link to a device", path);
+		return attach_why(a, OXE_EXISTS, "choose another name with --as NAME",
+				  "%s exists and is not a link to a device", path);
 	link_beside(a, r->link, beside);
 	parents_make(path, 0755);
 	unlink(beside);
 	if (symlink(r->device, beside) != 0 || rename(beside, path) != 0)
-		return attach_why(a, err_from_errno(errno), "", "cannot make the link %s: %m", path);
+		return attach_why(a, err_from_errno(errno), "", "cannot create link %s: %m", path);
 	if (r->by == ATTACH_BY_NVME)
-		attach_note(a, "%s, so %s was made by this command",
-			    has_udev ? "udev did not (is 60-oxbow.rules installed?)"
-				     : "udev does not run here",
+		attach_note(a, "%s, so this command created %s",
+			    has_udev ? "udev did not create the link (is 60-oxbow.rules installed?)"
+				     : "udev is not running",
 			    path);
 	return 0;
 }
@@ -165,8 +166,8 @@ static int link_choose(struct attach *a, struct attach_record *r)
 			break;
 		snprintf(r->link, sizeof(r->link), "%s", r->volume);
 	}
-	return attach_why(a, OXE_EXISTS, "--as NAME gives it another one", "%s/%s is another volume's",
-			  a->links_dir, asked);
+	return attach_why(a, OXE_EXISTS, "choose another name with --as NAME",
+			  "%s/%s belongs to another volume", a->links_dir, asked);
 }
 
 /* ---- making ---------------------------------------------------------------------------------------------------------- */
@@ -178,9 +179,12 @@ static int answers(struct attach *a, const struct attach_record *r, const struct
 	if (fd >= 0)
 		close(fd);
 	if (err == OXE_TIMEOUT)
-		return attach_why(a, err, "it does once its daemon is back: it is not given up by itself",
-				  "%s is %s, which does not answer", r->volume, d->path);
-	return err ? attach_why(a, err, "", "%s is %s, which fails: %s", r->volume, d->path, err_text(err))
+		return attach_why(
+			a, err,
+			"I/O resumes when its daemon is back; the device is not removed automatically",
+			"%s is attached as %s, which is not responding", r->volume, d->path);
+	return err ? attach_why(a, err, "", "%s is attached as %s, which returns errors: %s", r->volume,
+				d->path, err_text(err))
 		   : 0;
 }
 
@@ -191,10 +195,10 @@ static int broken_remove(struct attach *a, const struct attach_record *r, const 
 	int claim, err = hold_claim(a, d->path, &claim);
 	if (err) {
 		memcpy(held, a->why, sizeof(held));
-		return attach_why(a, err, "unmount it; --force of 'oxbow detach' takes it away as it is",
-				  "%s lost its daemon and serves no more; %s", r->volume, held);
+		return attach_why(a, err, "unmount it, or remove it anyway with 'oxbow detach --force'",
+				  "%s lost its daemon and no longer works; %s", r->volume, held);
 	}
-	attach_note(a, "%s lost its daemon, and is made anew", d->path);
+	attach_note(a, "%s lost its daemon and is being recreated", d->path);
 	err = way_of(a, r)->unmake(a, r, claim, false);
 	return err ? err : OXE_NOENT;
 }
@@ -233,7 +237,7 @@ static int old_device_remove(struct attach *a, const struct attach_record *r)
 	if (*d.path && hold_claim(a, d.path, &claim)) {
 		memcpy(held, a->why, sizeof(held));
 		return attach_why(
-			a, OXE_REVOKED, "unmount it, or 'oxbow detach --force'; then attach it again",
+			a, OXE_REVOKED, "unmount it or run 'oxbow detach --force', then attach it again",
 			"this host's lease on %s was revoked, and its old device is still in use: %s",
 			r->volume, held);
 	}
@@ -301,7 +305,7 @@ static int take_down(struct attach *a, struct attach_record *r, bool force)
 		char because[sizeof(a->why)];
 		memcpy(because, a->why, sizeof(because));
 		return attach_why(a, err, "run 'oxbow detach' again, or 'oxbow attachment reap'",
-				  "%s has no device here any more, but its lease is not released: %s",
+				  "the device of %s was removed, but its lease was not released: %s",
 				  r->volume, because);
 	}
 	return err ? err : state_remove(a, &r->id);
@@ -314,7 +318,7 @@ static void undo(struct attach *a, struct attach_record *r)
 	memcpy(why, a->why, sizeof(why));
 	memcpy(hint, a->hint, sizeof(hint));
 	if (take_down(a, r, false))
-		attach_note(a, "what was begun could not be undone (%s): 'oxbow attachment reap' tries again",
+		attach_note(a, "cannot undo the partial attachment (%s): retry with 'oxbow attachment reap'",
 			    a->why);
 	memcpy(a->why, why, sizeof(why));
 	memcpy(a->hint, hint, sizeof(hint));
@@ -352,7 +356,7 @@ static int make_new(struct attach *a, struct attach_record *r, const char *owner
 	struct attach_device d;
 	/* Checked before there is a record, whose undoing would remove a device that somebody else made. */
 	if (r->lease && (r->by == ATTACH_BY_UBLK ? look(a, r, &d) == 0 : is_stray(a, r)))
-		return attach_why(a, OXE_EXISTS, "'oxbow detach' or 'oxbow ublk detach' first",
+		return attach_why(a, OXE_EXISTS, "run 'oxbow detach' or 'oxbow ublk detach' first",
 				  "%s already has a device on this host, without this lease", r->volume);
 	int err = intend(a, r, owner);
 	if (err)
@@ -370,10 +374,11 @@ static int make_again(struct attach *a, struct attach_record *r, const struct at
 	char boot_id[sizeof(r->boot_id)];
 	bool was_made = have->phase == ATTACH_MADE;
 	if (!any_way && have->by != r->by)
-		return attach_why(a, OXE_EXISTS, "'oxbow detach' first", "%s is attached by %s already",
-				  have->volume, attach_by_name(have->by));
+		return attach_why(a, OXE_EXISTS, "run 'oxbow detach' first",
+				  "%s is already attached through %s", have->volume,
+				  attach_by_name(have->by));
 	if (r->lease && have->lease != r->lease)
-		return attach_why(a, OXE_EXISTS, "'oxbow detach' first",
+		return attach_why(a, OXE_EXISTS, "run 'oxbow detach' first",
 				  "%s is already attached without --%s", have->volume,
 				  attach_lease_name(r->lease));
 	memcpy(boot_id, r->boot_id, sizeof(boot_id));
@@ -381,10 +386,10 @@ static int make_again(struct attach *a, struct attach_record *r, const struct at
 	if (*have->boot_id) /* else somebody wants it to stay */
 		memcpy(r->boot_id, boot_id, sizeof(boot_id));
 	if (!way_of(a, r))
-		return attach_why(a, OXE_UNSUPPORTED, "", "%s is by ublk", r->volume);
+		return attach_why(a, OXE_UNSUPPORTED, "", "%s is attached through ublk", r->volume);
 	if (attach_owner_add(r, owner))
-		return attach_why(a, OXE_TOOBIG, "'oxbow attachment list' shows them",
-				  "%s has %d owners already", r->volume, ATTACH_OWNERS_MAX);
+		return attach_why(a, OXE_TOOBIG, "list them with 'oxbow attachment list'",
+				  "%s already has %d owners", r->volume, ATTACH_OWNERS_MAX);
 	int err = bring_up(a, r);
 	if (err && !was_made)
 		undo(a, r);
@@ -443,7 +448,7 @@ static int strays_remove(struct attach *a, const struct uuid *id, bool force, st
 			continue;
 		err = take_down(a, r, force);
 		if (told)
-			told(a, r, "had no owner, and is taken away", err);
+			told(a, r, "had no owner: removed", err);
 	}
 	return err ? err : state_remove(a, id);
 }
@@ -542,22 +547,22 @@ static int made_keep(struct attach *a, struct attach_record *r)
 static unsigned record_reap(struct attach *a, struct attach_record *r, told_fn told)
 {
 	bool is_over = *r->boot_id && *a->boot_id && strcmp(r->boot_id, a->boot_id) != 0;
-	const char *what = is_over			 ? "was to end with a reboot, and is gone"
-			   : r->phase == ATTACH_INTENDED ? "was half made, and is undone"
-							 : "was leaving, and is gone";
+	const char *what = is_over			 ? "was set to end at reboot: removed"
+			   : r->phase == ATTACH_INTENDED ? "was partly attached: undone"
+							 : "was being detached: removed";
 	struct attach_device d;
 	int err;
 	if (r->phase != ATTACH_MADE || is_over) {
 		err = take_down(a, r, false);
 		if (err == OXE_BUSY && r->phase == ATTACH_INTENDED && bring_up(a, r) == 0)
-			told(a, r, "was half made and is in use, and is finished", 0);
+			told(a, r, "was partly attached and is in use: completed", 0);
 		else
 			told(a, r, what, err);
 		return is_failure(err);
 	}
 	if (*r->lease_token &&
 	    a->leases->is_revoked(a, r)) { /* taking the volume back is a person's decision */
-		told(a, r, "is left as it is",
+		told(a, r, "left unchanged",
 		     attach_why(a, OXE_BUSY, "", "its lease was revoked: detach it, or attach it again"));
 		return 0;
 	}
@@ -567,7 +572,7 @@ static unsigned record_reap(struct attach *a, struct attach_record *r, told_fn t
 	else
 		err = bring_up(a, r);
 	if (err || seen)
-		told(a, r, "was not there any more, and is made again", err);
+		told(a, r, "was missing: attached again", err);
 	return is_failure(err);
 }
 

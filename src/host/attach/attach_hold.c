@@ -201,7 +201,7 @@ static void swap_look(struct search *s, char *line)
 {
 	char *path = strsep(&line, " \t");
 	if (is_searched_path(s, path))
-		found(s, "swapped to as", path);
+		found(s, "used as swap at", path);
 }
 
 /* A process that has one of them open, but for ourselves. */
@@ -226,7 +226,7 @@ static void process_look(struct search *s, const char *pid)
 		name[0] = '\0';
 	snprintf(inside, sizeof(inside), "process %s (%s)", pid, name);
 	s->processes++;
-	found(s, "open by", inside);
+	found(s, "opened by", inside);
 }
 
 static void processes_look(struct search *s)
@@ -257,13 +257,12 @@ static void search_run(struct attach *a, struct search *s, const char *device)
 
 int hold_claim(struct attach *a, const char *device, int *claim)
 {
-	static const char hint[] =
-		"end that first; --force takes it away, and what was not written back is lost";
+	static const char hint[] = "stop using it first; --force detaches it anyway and loses unwritten data";
 	struct search s = {0};
 	int err = hold_open(device, O_RDONLY | O_EXCL, false, OPEN_TIMEOUT_MS, claim);
 	if (err == OXE_TIMEOUT)
-		return attach_why(a, err, "it does once its daemon is back; --force gives it up",
-				  "%s does not answer", device);
+		return attach_why(a, err, "I/O resumes when its daemon is back; --force detaches it anyway",
+				  "%s is not responding", device);
 	if (err && err != OXE_BUSY)
 		return attach_why(a, err, "", "cannot open %s: %s", device, err_text(err));
 	struct deadline end = deadline_in(LOOK_TIMEOUT_MS);
@@ -272,7 +271,8 @@ int hold_claim(struct attach *a, const char *device, int *claim)
 	} while (!err && s.found && s.found == s.processes && deadline_wait(&end));
 	if (err || s.found)
 		err = attach_why(a, OXE_BUSY, hint, "%s is in use: %s", device,
-				 s.found ? text_get(&s.who) : "by a mount elsewhere or another device");
+				 s.found ? text_get(&s.who)
+					 : "by a mount in another namespace or by another device");
 	if (err && *claim >= 0) {
 		close(*claim);
 		*claim = -1;

@@ -52,7 +52,7 @@ int attach_nbd_probe(struct attach *a)
 		return attach_why(a, OXE_UNSUPPORTED, "modprobe loop",
 				  "this kernel has no loop devices (/dev/loop-control)");
 	if (!program_is_there("nbdfuse"))
-		return attach_why(a, OXE_UNSUPPORTED, "it is in Debian's package libnbd-bin",
+		return attach_why(a, OXE_UNSUPPORTED, "install it (Debian package libnbd-bin)",
 				  "nbdfuse is not installed");
 	return 0;
 }
@@ -201,7 +201,7 @@ static int loop_make(struct attach *a, struct attach_record *r, const char *file
 	if (failed)
 		return attach_why(a, err_from_errno(failed),
 				  failed == EACCES || failed == EPERM ? "run it as root" : "",
-				  "no loop device for %s: %s", r->volume, strerror(failed));
+				  "cannot create a loop device for %s: %s", r->volume, strerror(failed));
 	snprintf(r->device, sizeof(r->device), "%s", device);
 	return 0;
 }
@@ -302,9 +302,9 @@ static int serve_failed(struct attach *a, const struct attach_record *r, const c
 		text[0] = '\0';
 	text[strcspn(text, "\n")] = '\0';
 	return attach_why(a, OXE_FAILED,
-			  "'oxbow volume why' shows whether it is available, and served by this node",
+			  "'oxbow volume why' shows whether it is available and whether this node serves it",
 			  "nbdfuse could not serve %s from %s: %s", r->volume, r->at,
-			  *text ? text : "the daemon did not answer in time");
+			  *text ? text : "the daemon did not respond in time");
 }
 
 /* It stays when we end, and ends when its directory is unmounted. */
@@ -314,7 +314,7 @@ static int serve(struct attach *a, const struct attach_record *r, const char *mo
 	struct stat st;
 	log_path(mountpoint, log);
 	if (mkdir(mountpoint, 0700) != 0 && errno != EEXIST)
-		return attach_why(a, err_from_errno(errno), "", "cannot make %s: %m", mountpoint);
+		return attach_why(a, err_from_errno(errno), "", "cannot create %s: %m", mountpoint);
 	pid_t child = fork();
 	if (child == 0)
 		child_serve(r, mountpoint, log);
@@ -341,7 +341,7 @@ static int look(struct attach *a, const struct attach_record *r, struct attach_d
 		return OXE_NOENT;
 	if (stat(out->probe, &st) == 0 && S_ISREG(st.st_mode))
 		return 0;
-	return attach_why(a, OXE_FAILED, "", "%s has lost its nbdfuse", out->path);
+	return attach_why(a, OXE_FAILED, "", "the nbdfuse process behind %s has exited", out->path);
 }
 
 /* With others at the device it would be cleared when the last of them has closed it, which is not "now". */
@@ -362,8 +362,8 @@ static int loop_clear(struct attach *a, const struct attach_record *r, int claim
 		if (!deadline_wait(&end))
 			failed = EBUSY;
 	}
-	return failed && failed != ENXIO ? attach_why(a, err_from_errno(failed), "",
-						      "%s is not let go of: %s", device, strerror(failed))
+	return failed && failed != ENXIO ? attach_why(a, err_from_errno(failed), "", "cannot release %s: %s",
+						      device, strerror(failed))
 					 : 0;
 }
 
@@ -389,7 +389,7 @@ static int servers_end(struct attach *a, const char *mountpoint)
 			break;
 	}
 	return servers_signal(mountpoint, SIGKILL)
-		       ? attach_why(a, OXE_TIMEOUT, "", "nbdfuse on %s does not end", mountpoint)
+		       ? attach_why(a, OXE_TIMEOUT, "", "nbdfuse on %s does not exit", mountpoint)
 		       : 0;
 }
 

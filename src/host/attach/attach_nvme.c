@@ -47,7 +47,7 @@ int attach_nvme_probe(struct attach *a)
 		module_load("nvme-tcp");
 	return access(path, F_OK) == 0 ? 0
 				       : attach_why(a, OXE_UNSUPPORTED, "modprobe nvme-tcp",
-						    "this kernel has no NVMe/TCP host (%s)", path);
+						    "this kernel has no NVMe/TCP host driver (%s)", path);
 }
 
 /* ---- sysfs ----------------------------------------------------------------------------------------------------------- */
@@ -152,7 +152,7 @@ int attach_uuid_new(struct attach *a, char text[UUID_TEXT_LEN + 1])
 {
 	uint8_t random[16];
 	if (getrandom(random, sizeof(random), 0) != sizeof(random))
-		return attach_why(a, OXE_SYS, "", "the kernel gives no random numbers");
+		return attach_why(a, OXE_SYS, "", "cannot get random numbers from the kernel");
 	struct uuid id = uuid_from_random(random);
 	uuid_format(&id, text);
 	return 0;
@@ -203,11 +203,11 @@ int nvme_identity(struct attach *a, struct attach_record *r)
 		err = state_text_save(a, "hostnqn", r->host_nqn);
 	}
 	if (!err && !nqn_is_sane(r->host_nqn))
-		err = attach_why(a, OXE_INVAL, "see /etc/nvme/hostnqn", "\"%s\" is no name of a host",
+		err = attach_why(a, OXE_INVAL, "see /etc/nvme/hostnqn", "\"%s\" is not a valid host NQN",
 				 r->host_nqn);
 	if (!err && r->lease && strlen(r->host_nqn) + LEASE_SUFFIX_LEN > NVME_NQN_MAX)
 		err = attach_why(a, OXE_TOOBIG, "shorten /etc/nvme/hostnqn",
-				 "the host NQN has %zu bytes; with a lease it may have %zu",
+				 "the host NQN has %zu bytes; with a lease the limit is %zu",
 				 strlen(r->host_nqn), NVME_NQN_MAX - LEASE_SUFFIX_LEN);
 	return err;
 }
@@ -296,7 +296,7 @@ static int secret_read(struct attach *a, const char *file, char secret[SECRET_SI
 	secret[strcspn(secret, "\r\n")] = '\0';
 	if (err || (*file && strncmp(secret, "DHHC-1:", 7) != 0))
 		return attach_why(a, err ? err : OXE_INVAL,
-				  "it has the form DHHC-1:..., 'oxbow volume allow' makes one",
+				  "a secret has the form DHHC-1:...; 'oxbow volume allow' creates one",
 				  "cannot read a secret from %s%s%s", file, err ? ": " : "",
 				  err ? err_text(err) : "");
 	return 0;
@@ -305,21 +305,21 @@ static int secret_read(struct attach *a, const char *file, char secret[SECRET_SI
 static int refused(struct attach *a, const struct attach_record *r, const char *host, const char *port,
 		   int os_errno)
 {
-	const char *hint = "'dmesg' has the kernel's own words";
+	const char *hint = "see 'dmesg' for the kernel's message";
 	if (os_errno == ECONNREFUSED || os_errno == EHOSTUNREACH || os_errno == ENETUNREACH ||
 	    os_errno == ETIMEDOUT)
-		hint = "is oxbowd running there, with --nvme?";
+		hint = "is oxbowd running there with --nvme?";
 	else if (os_errno == ESRCH)
-		hint = "it leaves the handshake of TLS to tlshd (ktls-utils), which does not run here";
+		hint = "the kernel needs tlshd (ktls-utils) for the TLS handshake, and it is not running";
 	else if (os_errno == EACCES && *r->tls_key_file)
-		hint = "there was no handshake of TLS: the volume's list has another key for this host, or "
-		       "none; the log of oxbowd there says which";
+		hint = "the TLS handshake failed: the volume's access list has a different key for this "
+		       "host, or none; see the oxbowd log on that node";
 	else if (os_errno == EACCES || os_errno == EPERM)
 		hint = "run it as root";
 	else if (os_errno == EINVAL)
-		hint = "it does not know one of the options (an older kernel, or one without "
-		       "authentication), or the "
-		       "volume is not served there, or not to this host; 'dmesg' says which";
+		hint = "the kernel does not support one of the options (too old, or built without "
+		       "authentication), the volume is not served there, or this host is not allowed; see "
+		       "'dmesg'";
 	return attach_why(a, os_errno == ECONNREFUSED ? OXE_CLOSED : err_from_errno(os_errno), hint,
 			  "the kernel could not connect to %s at %s:%s: %s", r->volume, host, port,
 			  strerror(os_errno));
@@ -359,7 +359,7 @@ int nvme_connect(struct attach *a, const struct attach_record *r, const char *ho
 		err = secret_read(a, r->controller_secret_file, controller_secret);
 	if (!err && nvme_connect_text(r, host, port, secret, controller_secret, &text))
 		err = attach_why(a, OXE_INVAL, "",
-				 "a comma or blank in the address, the host's name or a secret");
+				 "the address, host NQN or secret contains a comma or space");
 	if (!err && *r->tls_key_file)
 		err = tls_add(a, r, &text);
 	if (!err && (failed = text_tell(a, &text)))
@@ -447,8 +447,8 @@ static int make(struct attach *a, struct attach_record *r)
 	struct deadline end = deadline_in(READY_TIMEOUT_MS);
 	while (look(a, r, &d) != 0) {
 		if (!deadline_wait(&end))
-			return attach_why(a, OXE_TIMEOUT, "'dmesg' has the kernel's own words",
-					  "%s is connected, but no disk of it has appeared", r->volume);
+			return attach_why(a, OXE_TIMEOUT, "see 'dmesg' for the kernel's message",
+					  "%s is connected, but no block device appeared", r->volume);
 	}
 	snprintf(r->device, sizeof(r->device), "%s", d.path);
 	return 0;
@@ -470,7 +470,7 @@ static int unmake(struct attach *a, const struct attach_record *r, int claim, bo
 		if (!f.controller_count && !*f.block)
 			return 0;
 	} while (deadline_wait(&end));
-	return attach_why(a, OXE_TIMEOUT, "", "the kernel does not let go of %s",
+	return attach_why(a, OXE_TIMEOUT, "", "the kernel has not released %s",
 			  f.controller_count ? f.controllers[0] : f.block);
 }
 

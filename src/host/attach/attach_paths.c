@@ -83,7 +83,8 @@ static int path_ensure(struct attach *a, const struct attach_record *r, const st
 {
 	char host[ATTACH_NAME_SIZE], port[8];
 	if (nvme_address_split(at, host, port))
-		return attach_why(a, OXE_INVAL, "HOST:PORT or [HOST]:PORT", "\"%s\" is no address", at);
+		return attach_why(a, OXE_INVAL, "use HOST:PORT or [HOST]:PORT",
+				  "\"%s\" is not a valid address", at);
 	int err = nvme_host_resolve(a, host);
 	return err || is_connected(f, host, port) ? err : nvme_connect(a, r, host, port);
 }
@@ -115,9 +116,7 @@ int paths_connect(struct attach *a, const struct attach_record *r, const struct 
 		memcpy(hint, a->hint, sizeof(hint));
 	}
 	if (count && first_err)
-		attach_note(a,
-			    "%s; it is connected by other ways, and by this one with the next 'oxbow "
-			    "attachment reap'",
+		attach_note(a, "%s; other paths are connected, and 'oxbow attachment reap' retries this one",
 			    why);
 	if (count)
 		return 0;

@@ -158,8 +158,8 @@ int attach_load(struct attach *a, const struct uuid *id, struct attach_record *o
 		return 0;
 	memset(out, 0, sizeof(*out));
 	out->id = *id;
-	return attach_why(a, err, "correct it, or remove it if nothing of this volume is in use on this host",
-			  "%s is no record of an attachment: %s", path, err_text(err));
+	return attach_why(a, err, "fix the file, or remove it if this host is not using the volume",
+			  "%s is not a valid attachment record: %s", path, err_text(err));
 }
 
 int attach_walk(struct attach *a, void (*fn)(void *ctx, const struct attach_record *r, int err), void *ctx)
@@ -208,7 +208,7 @@ int state_lock(struct attach *a, const struct uuid *id, int *lock)
 	if (fcntl(*lock, F_OFD_SETLK, &want) == 0)
 		return 0;
 	if (id)
-		attach_note(a, "waiting for another process that is at work on this volume");
+		attach_note(a, "waiting for another process that is working on this volume");
 	while (fcntl(*lock, F_OFD_SETLKW, &want) != 0) {
 		if (errno == EINTR)
 			continue;

@@ -49,8 +49,9 @@ static int key_read(struct attach *a, const char *file, struct nvme_secret *key)
 	if (!err)
 		err = nvme_tls_key_parse(text, key);
 	explicit_bzero(text, sizeof(text));
-	return err ? attach_why(a, err, "it has the form NVMeTLSkey-1:..., 'oxbow volume allow' makes one",
-				"cannot read a key for TLS from %s: %s", file, err_text(err))
+	return err ? attach_why(a, err,
+				"a TLS key has the form NVMeTLSkey-1:...; 'oxbow volume allow' creates one",
+				"cannot read a TLS key from %s: %s", file, err_text(err))
 		   : 0;
 }
 
@@ -60,7 +61,8 @@ int nvme_tls_key_give(struct attach *a, const struct attach_record *r, const cha
 	struct tls_psk psk;
 	int keyring = keyring_find();
 	if (!keyring)
-		return attach_why(a, OXE_UNSUPPORTED, "", "this kernel's NVMe/TCP host knows no TLS");
+		return attach_why(a, OXE_UNSUPPORTED, "",
+				  "this kernel's NVMe/TCP host driver does not support TLS");
 	int err = key_read(a, r->tls_key_file, &key);
 	if (err)
 		return err;
@@ -72,7 +74,5 @@ int nvme_tls_key_give(struct attach *a, const struct attach_record *r, const cha
 	*serial = err ? 0 : key_put(keyring, &psk);
 	explicit_bzero(&key, sizeof(key));
 	explicit_bzero(&psk, sizeof(psk));
-	return *serial > 0
-		       ? 0
-		       : attach_why(a, OXE_SYS, "run it as root", "the kernel does not take the key for TLS");
+	return *serial > 0 ? 0 : attach_why(a, OXE_SYS, "run it as root", "the kernel rejected the TLS key");
 }

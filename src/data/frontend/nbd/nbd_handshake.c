@@ -164,7 +164,7 @@ static int open_once(struct nbd_conn *c, const char *name, struct engine **out)
 
 static void lease_revoked(void *ctx)
 {
-	nbd_drop(ctx, "its right to write to the volume was revoked");
+	nbd_drop(ctx, "write access to the volume was revoked");
 	nbd_conn_break(ctx);
 }
 
@@ -179,7 +179,7 @@ int nbd_export_open(struct nbd_conn *c, const char *name_and_token, struct engin
 		err = open_once(c, name, out);
 	while (err == OXE_NOTREADY && may_wait(c));
 	if (err == OXE_TIMEOUT || err == OXE_NOTREADY)
-		nbd_drop(c, "no copy of its volume answered in time");
+		nbd_drop(c, "no replica of the volume responded in time");
 	if (err)
 		return err;
 	engines_lease_refresh(c->server->engines, engine_volume_id(*out), &client.token);
@@ -223,7 +223,7 @@ static enum next option_export_name(struct nbd_conn *c, uint32_t option, struct 
 	struct engine *e;
 	copy_name(name, (const char *)in.at, (size_t)(in.end - in.at));
 	if (nbd_export_open(c, name, &e))
-		return drop(c, "it asked for an export that does not exist");
+		return drop(c, "the requested export does not exist");
 	static const uint8_t zeroes[NBD_OPT_ZEROES];
 	struct nbd_export_name_reply_wire w = {
 		.size = be64_of(engine_info(e)->size_bytes),
@@ -392,7 +392,8 @@ static enum next option_info_or_go(struct nbd_conn *c, uint32_t option, struct n
 		return refuse(c, option, NBD_REP_ERR_POLICY, "this lease on the volume was revoked");
 	if (err)
 		return refuse(c, option, NBD_REP_ERR_UNKNOWN,
-			      name[0] ? err_text(err) : "there is not exactly one volume: say which");
+			      name[0] ? err_text(err)
+				      : "an export name is required unless there is exactly one volume");
 	enum next next = inform(c, option, e, wants);
 	if (option == NBD_OPT_GO && next == NEXT_OPTION)
 		return begin(c, e);
@@ -406,9 +407,10 @@ static enum next option_structured_reply(struct nbd_conn *c, uint32_t option, st
 {
 	if (c->form == NBD_FORM_EXTENDED)
 		return refuse(c, option, NBD_REP_ERR_EXT_HEADER_REQD,
-			      "extended headers are agreed upon already");
+			      "extended headers are already negotiated");
 	if (in.at != in.end || c->form != NBD_FORM_SIMPLE)
-		return refuse(c, option, NBD_REP_ERR_INVALID, "it takes no data, and is sent once");
+		return refuse(c, option, NBD_REP_ERR_INVALID,
+			      "this option takes no data and may be sent only once");
 	c->form = NBD_FORM_STRUCTURED;
 	return acknowledge(c, option);
 }
@@ -416,7 +418,8 @@ static enum next option_structured_reply(struct nbd_conn *c, uint32_t option, st
 static enum next option_extended_headers(struct nbd_conn *c, uint32_t option, struct nbd_cursor in)
 {
 	if (in.at != in.end || c->form == NBD_FORM_EXTENDED)
-		return refuse(c, option, NBD_REP_ERR_INVALID, "it takes no data, and is sent once");
+		return refuse(c, option, NBD_REP_ERR_INVALID,
+			      "this option takes no data and may be sent only once");
 	c->form = NBD_FORM_EXTENDED;
 	return acknowledge(c, option);
 }
@@ -438,13 +441,14 @@ static void forget_agreements(struct nbd_conn *c)
 static enum next option_starttls(struct nbd_conn *c, uint32_t option, struct nbd_cursor in)
 {
 	if (in.at != in.end || c->link.tls)
-		return refuse(c, option, NBD_REP_ERR_INVALID, "it takes no data, and is sent once");
+		return refuse(c, option, NBD_REP_ERR_INVALID,
+			      "this option takes no data and may be sent only once");
 	if (!c->server->tls)
 		return refuse(c, option, NBD_REP_ERR_POLICY, "this server has no certificate");
 	/* What was sent ahead in the clear must not pass for something said under TLS. */
 	link_take(&c->link, sizeof(struct nbd_option_wire));
 	if (link_buffered(&c->link) > 0)
-		return drop(c, "bytes in the clear after STARTTLS");
+		return drop(c, "unencrypted data after STARTTLS");
 	if (nbd_option_reply(c, option, NBD_REP_ACK, NULL, 0))
 		return NEXT_END;
 	const char *because;
@@ -476,8 +480,8 @@ static enum next handle_option(struct nbd_conn *c, uint32_t option, uint32_t len
 	bool is_plain = !c->link.tls;
 	if (c->tls_required && is_plain && option != NBD_OPT_STARTTLS && option != NBD_OPT_ABORT) {
 		if (option == NBD_OPT_EXPORT_NAME)
-			return drop(c, "it asked for an export without TLS");
-		return refuse(c, option, NBD_REP_ERR_TLS_REQD, "TLS comes first");
+			return drop(c, "export requested without TLS");
+		return refuse(c, option, NBD_REP_ERR_TLS_REQD, "TLS is required");
 	}
 	if (option >= ARRAY_COUNT(option_handlers) || !option_handlers[option])
 		return refuse(c, option, NBD_REP_ERR_UNSUP, "unknown option");
@@ -488,11 +492,11 @@ static enum next handle_option(struct nbd_conn *c, uint32_t option, uint32_t len
 static enum next refuse_oversized(struct nbd_conn *c, uint32_t option, uint32_t length)
 {
 	if (length > OPTION_SKIP_MAX || option == NBD_OPT_EXPORT_NAME)
-		return drop(c, "an oversized option");
+		return drop(c, "option too large");
 	link_take(&c->link, sizeof(struct nbd_option_wire));
 	if (link_skip(&c->link, length))
 		return NEXT_END;
-	return refuse(c, option, NBD_REP_ERR_TOO_BIG, "more data than any option of this server takes");
+	return refuse(c, option, NBD_REP_ERR_TOO_BIG, "option data too large");
 }
 
 static enum next receive_option(struct nbd_conn *c)
@@ -502,7 +506,7 @@ static enum next receive_option(struct nbd_conn *c)
 	const struct nbd_option_wire *w = (const void *)link_bytes(&c->link);
 	uint32_t option = be32_get(w->option), length = be32_get(w->length);
 	if (be64_get(w->magic) != NBD_OPTS_MAGIC)
-		return drop(c, "an option without its magic number");
+		return drop(c, "bad option magic number");
 	if (length > NBD_OPTION_MAX)
 		return refuse_oversized(c, option, length);
 	size_t whole_bytes = sizeof(*w) + length;
@@ -531,7 +535,7 @@ static int greet(struct nbd_conn *c)
 	link_take(&c->link, sizeof(be32));
 	c->no_zeroes = flags & NBD_FLAG_C_NO_ZEROES;
 	if (flags & ~(uint32_t)(NBD_FLAG_C_FIXED_NEWSTYLE | NBD_FLAG_C_NO_ZEROES))
-		return nbd_drop(c, "client flags this server does not know");
+		return nbd_drop(c, "unknown client flags");
 	return 0;
 }
 
@@ -541,10 +545,9 @@ int nbd_handshake(struct nbd_conn *c)
 	int err = greet(c);
 	enum next next = err ? NEXT_END : NEXT_OPTION;
 	for (uint32_t i = 0; next == NEXT_OPTION; i++)
-		next = i < c->server->options.options_max ? receive_option(c)
-							  : drop(c, "options without end");
+		next = i < c->server->options.options_max ? receive_option(c) : drop(c, "too many options");
 	link_deadline(&c->link, 0);
 	if (c->link.timed_out)
-		nbd_drop(c, "its handshake took too long");
+		nbd_drop(c, "handshake timed out");
 	return next == NEXT_TRANSMISSION && !c->link.timed_out ? 0 : OXE_CLOSED;
 }

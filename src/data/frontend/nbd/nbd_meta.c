@@ -181,7 +181,7 @@ static int answer_set(struct nbd_conn *c, struct engine *e, struct nbd_cursor in
 			continue;
 		c->context_count = 0;
 		return nbd_option_refuse(c, NBD_OPT_SET_META_CONTEXT, NBD_REP_ERR_TOO_BIG,
-					 "more contexts than this server keeps for a connection");
+					 "too many metadata contexts for one connection");
 	}
 	int err = announce_chosen(c, e);
 	return err ? err : nbd_option_reply(c, NBD_OPT_SET_META_CONTEXT, NBD_REP_ACK, NULL, 0);
@@ -195,7 +195,8 @@ int nbd_option_meta(struct nbd_conn *c, uint32_t option, struct nbd_cursor in)
 	if (option == NBD_OPT_SET_META_CONTEXT)
 		c->context_count = 0; /* each SET replaces what was chosen before, also when it fails */
 	if (c->form == NBD_FORM_SIMPLE)
-		return nbd_option_refuse(c, option, NBD_REP_ERR_INVALID, "structured replies come first");
+		return nbd_option_refuse(c, option, NBD_REP_ERR_INVALID,
+					 "negotiate structured replies first");
 	if (!nbd_cursor_name(&in, name) || !nbd_cursor_u32(&in, &count) || count > QUERIES_MAX ||
 	    !queries_are_whole(in, count))
 		return nbd_option_refuse(c, option, NBD_REP_ERR_INVALID, "malformed, or too many queries");

@@ -85,7 +85,7 @@ static void batch_send(struct batch *b, struct nbd_conn *c)
 	if (err) {
 		nbd_conn_break(c); /* the receiver ends too */
 		if (err == OXE_TIMEOUT)
-			nbd_drop(c, "it does not read its replies");
+			nbd_drop(c, "the client is not reading replies");
 	}
 }
 

@@ -33,10 +33,10 @@ static void log_end(struct nbd_conn *c)
 	const char *peer = rt_conn_peer(c->link.conn), *export = c->engine ? engine_name(c->engine) : "";
 	if (c->dropped_because) {
 		c->server->stats.connections_dropped++;
-		LOG_WARN("nbd.dropped", "a client was dropped", F_STR("peer", peer), F_STR("export", export),
+		LOG_WARN("nbd.dropped", "client dropped", F_STR("peer", peer), F_STR("export", export),
 			 F_STR("because", c->dropped_because));
 	} else if (c->engine) {
-		LOG_INFO("nbd.detached", "a client left", F_STR("peer", peer), F_STR("export", export));
+		LOG_INFO("nbd.detached", "client disconnected", F_STR("peer", peer), F_STR("export", export));
 	}
 }
 
@@ -93,7 +93,7 @@ static void conn_run(void *arg)
 	struct nbd_server *server = c->server;
 	if (nbd_handshake(c) == 0) {
 		listener_guest_leave(&c->guest);
-		LOG_INFO("nbd.attached", "a client attached", F_STR("peer", rt_conn_peer(c->link.conn)),
+		LOG_INFO("nbd.attached", "client connected", F_STR("peer", rt_conn_peer(c->link.conn)),
 			 F_STR("export", engine_name(c->engine)), F_U64("tls", c->link.tls != NULL));
 		nbd_transmission(c);
 	}
@@ -144,7 +144,7 @@ int nbd_server_listen(struct nbd_server *server, const char *address, const char
 		return err;
 	if (bound)
 		*bound = l->address;
-	LOG_INFO("nbd.listening", "NBD is served", F_STR("address", l->address));
+	LOG_INFO("nbd.listening", "listening for NBD", F_STR("address", l->address));
 	return 0;
 }
 

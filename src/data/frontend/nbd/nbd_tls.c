@@ -11,8 +11,8 @@ int nbd_tls_context_new(const struct nbd_tls_options *options, struct tls_contex
 	const char *what = "", *file = "", *because = "";
 	int err = tls_context_new(&files, out, &what, &file, &because);
 	if (err)
-		LOG_ERROR("nbd.tls_unusable", "TLS cannot be set up", F_STR("what", what),
-			  F_STR("file", file), F_STR("because", because));
+		LOG_ERROR("nbd.tls_unusable", "cannot set up TLS", F_STR("what", what), F_STR("file", file),
+			  F_STR("because", because));
 	return err;
 }
 

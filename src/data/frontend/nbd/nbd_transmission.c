@@ -265,7 +265,7 @@ static int refuse(struct nbd_conn *c, const struct nbd_command *command, uint64_
 		  uint32_t error)
 {
 	if (payload_bytes > NBD_SKIP_MAX)
-		return nbd_drop(c, "a payload nobody could send in good faith");
+		return nbd_drop(c, "request payload too large");
 	int err = link_skip(&c->link, payload_bytes);
 	if (err)
 		return err;
@@ -367,7 +367,7 @@ static int receive_request(struct nbd_conn *c, bool *after_large, bool *is_disco
 	bool has_magic = nbd_command_decode(link_bytes(&c->link), extended, &command);
 	link_take(&c->link, header_bytes);
 	if (!has_magic)
-		return nbd_drop(c, "a request without its magic number");
+		return nbd_drop(c, "bad request magic number");
 	c->server->stats.requests++;
 	nbd_linger_count(c, &command);
 	*is_disconnect = command.type == NBD_CMD_DISC;
@@ -385,7 +385,7 @@ void nbd_transmission(struct nbd_conn *c)
 	while (err == 0 && !is_disconnect && !c->is_broken)
 		err = receive_request(c, &after_large, &is_disconnect);
 	if (err == OXE_TIMEOUT)
-		nbd_drop(c, "it stalled in the middle of a request");
+		nbd_drop(c, "the client stalled in the middle of a request");
 	if (err && err != OXE_CLOSED) { /* who only stopped sending still gets its answers */
 		nbd_conn_break(c);
 	}

@@ -31,18 +31,21 @@ int nvmf_access_host_make(const char *nqn, const struct nvmf_access_texts *texts
 {
 	memset(out, 0, sizeof(*out));
 	if (strlen(nqn) > NVME_NQN_MAX)
-		return REFUSE("a host NQN has at most 223 characters");
+		return REFUSE("a host NQN can have at most 223 characters");
 	nvme_nqn_put(out->nqn, nqn);
 	if (!nvme_nqn_is_valid(out->nqn))
-		return REFUSE("a host NQN begins with \"nqn.\" and has no spaces ('nvme show-hostnqn')");
+		return REFUSE("a host NQN must begin with \"nqn.\" and contain no spaces (see 'nvme "
+			      "show-hostnqn')");
 	if (take_secret(nvme_secret_parse, texts->secret, &out->secret))
-		return REFUSE("a secret is DHHC-1:00:...: with a right sum ('nvme gen-dhchap-key')");
+		return REFUSE("the secret must have the form DHHC-1:00:...: and a valid checksum (see 'nvme "
+			      "gen-dhchap-key')");
 	if (take_secret(nvme_secret_parse, texts->controller_secret, &out->controller_secret))
-		return REFUSE("a controller secret is DHHC-1:00:...: with a right sum");
+		return REFUSE("the controller secret must have the form DHHC-1:00:...: and a valid checksum");
 	if (nvme_secret_is_set(&out->controller_secret) && !nvme_secret_is_set(&out->secret))
-		return REFUSE("a controller secret goes with a secret of the host's");
+		return REFUSE("a controller secret requires a host secret");
 	if (take_secret(nvme_tls_key_parse, texts->tls_key, &out->tls_key))
-		return REFUSE("a key for TLS is NVMeTLSkey-1:01:...: with a right sum ('nvme gen-tls-key')");
+		return REFUSE("the TLS key must have the form NVMeTLSkey-1:01:...: and a valid checksum (see "
+			      "'nvme gen-tls-key')");
 	return 0;
 }
 

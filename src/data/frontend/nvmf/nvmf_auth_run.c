@@ -39,7 +39,7 @@ struct nvmf_auth {
 static void too_late(struct rt_timer *timer)
 {
 	struct nvmf_auth *a = container_of(timer, struct nvmf_auth, timer);
-	nvmf_drop(a->conn, "it did not authenticate in time");
+	nvmf_drop(a->conn, "authentication timed out");
 	nvmf_conn_break(a->conn);
 }
 
@@ -143,7 +143,7 @@ static void succeed(struct nvmf_auth *a)
 	c->server->stats.hosts_proved++;
 	*failures_of(c) = (struct nvmf_auth_failures){0};
 	timer_cancel(c->server->rt, &a->timer);
-	LOG_INFO("nvmf.authenticated", "a host has proved itself", F_STR("peer", rt_conn_peer(c->link.conn)),
+	LOG_INFO("nvmf.authenticated", "host authenticated", F_STR("peer", rt_conn_peer(c->link.conn)),
 		 F_STR("host", c->controller->hostnqn), F_STR("subsystem", c->controller->subnqn),
 		 F_U64("queue", c->qid), F_U64("hash", a->x.hash), F_U64("group", a->x.group),
 		 F_U64("both", a->x.wants_proof));
@@ -207,20 +207,20 @@ static void negotiate(struct nvmf_auth *a, const void *message, size_t len_bytes
 	x->t_id = a->t_id;
 	int explanation = nvmf_auth_negotiate_decode(message, len_bytes, &offer);
 	if (explanation)
-		return refuse(a, (uint8_t)explanation, "its offer of authentication cannot be read");
+		return refuse(a, (uint8_t)explanation, "malformed authentication negotiation");
 	if (!wait_after_failures(a->conn))
-		return refuse(a, NVME_AUTH_FAILED, "it failed to prove itself too often");
+		return refuse(a, NVME_AUTH_FAILED, "too many failed authentication attempts");
 	if (!take_secrets(a))
-		return refuse(a, NVME_AUTH_FAILED, "there is no secret for it");
+		return refuse(a, NVME_AUTH_FAILED, "no secret is configured for this host");
 	explanation = nvmf_auth_choose(&offer, x->secret.len_bytes, server->options.auth_group, &x->hash,
 				       &x->group);
 	if (explanation)
-		return refuse(a, (uint8_t)explanation, "it has no hash or group that may be used");
+		return refuse(a, (uint8_t)explanation, "the host offered no acceptable hash or DH group");
 	x->sequence = (uint32_t)rt_random_u64(server->rt) | 1;
 	rt_random(server->rt, x->challenge, sizeof(x->challenge));
 	rt_random(server->rt, x->exponent, sizeof(x->exponent));
 	if (offload(a, make_key))
-		refuse(a, NVME_AUTH_FAILED, "the arithmetic failed");
+		refuse(a, NVME_AUTH_FAILED, "cannot compute the DH key");
 }
 
 static void take_reply(struct nvmf_auth *a, const void *message, size_t len_bytes)
@@ -236,13 +236,13 @@ static void take_reply(struct nvmf_auth *a, const void *message, size_t len_byte
 		failures_of(a->conn)->count++;
 	a->conn->server->stats.proofs_failed++;
 	refuse(a, (uint8_t)explanation,
-	       explanation == NVME_AUTH_FAILED ? "it did not prove itself: its secret is another"
-					       : "its proof cannot be read");
+	       explanation == NVME_AUTH_FAILED ? "authentication failed: wrong secret"
+					       : "malformed authentication reply");
 }
 
 static void host_refuses(struct nvmf_auth *a)
 {
-	nvmf_drop(a->conn, "it did not believe our proof: the controller secret is another");
+	nvmf_drop(a->conn, "the host rejected the controller's response: wrong controller secret");
 	a->conn->is_leaving = true; /* the sender closes behind the answer */
 }
 
@@ -258,12 +258,12 @@ static void take_message(struct nvmf_auth *a, const void *message, size_t len_by
 		return;
 	if (explanation || is_other)
 		return refuse(a, explanation ? (uint8_t)explanation : NVME_AUTH_WRONG_PAYLOAD,
-			      "it sent no message of this authentication");
+			      "the message does not belong to this authentication");
 	enum nvmf_auth_state before = a->state;
 	a->state = nvmf_auth_next(before, event);
 	a->t_id = t_id;
 	if (a->state == AUTH_REFUSING)
-		refuse(a, NVME_AUTH_WRONG_MESSAGE, "it sent a message of authentication out of turn");
+		refuse(a, NVME_AUTH_WRONG_MESSAGE, "authentication message sent out of order");
 	else if (event == AUTH_ON_NEGOTIATE)
 		negotiate(a, message, len_bytes);
 	else if (event == AUTH_ON_REPLY)
@@ -280,7 +280,7 @@ static size_t give_message(struct nvmf_auth *a, uint8_t *out)
 	size_t len_bytes = 0;
 	a->state = nvmf_auth_next(before, AUTH_ON_FETCH);
 	if (a->state == AUTH_REFUSING) /* there is nothing to fetch */
-		refuse(a, NVME_AUTH_WRONG_MESSAGE, "it fetched a message of authentication out of turn");
+		refuse(a, NVME_AUTH_WRONG_MESSAGE, "authentication message requested out of order");
 	if (before == AUTH_CHALLENGING)
 		len_bytes = nvmf_auth_challenge_build(&a->x, out);
 	else if (before == AUTH_AGREED || before == AUTH_PROVED)
@@ -303,7 +303,8 @@ static uint16_t run_receive(struct nvmf_request *r, struct nvmf_auth *a)
 	free(message);
 	bool is_over = a->state == AUTH_REFUSING || a->state == AUTH_OVER;
 	if (!fits || is_over) {
-		nvmf_drop(r->conn, fits ? a->because : "it has no room for a message of authentication");
+		nvmf_drop(r->conn, fits ? a->because
+					: "the host's buffer is too small for the authentication message");
 		a->state = AUTH_OVER;
 		r->conn->is_leaving = true; /* the sender closes behind the answer */
 	}

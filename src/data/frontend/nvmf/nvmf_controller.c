@@ -164,7 +164,7 @@ static void keep_alive_fired(struct rt_timer *timer)
 	if (ctrl->was_heard && late_ns < keep_alive_ns(ctrl))
 		nvmf_keep_alive_set(ctrl, ctrl->kato_ms);
 	else
-		nvmf_controller_end(ctrl, "it kept silent for longer than its keep alive time-out");
+		nvmf_controller_end(ctrl, "keep-alive timeout expired");
 }
 
 void nvmf_keep_alive_set(struct nvmf_controller *ctrl, uint32_t kato_ms)

@@ -87,7 +87,7 @@ int nvmf_fence_read(struct nvmf_subsystem *s, struct engine *engine)
 	fmutex_unlock(&f->turn);
 	if (err)
 		LOG_ERROR("nvmf.reservation_unreadable",
-			  "nobody may connect to the volume: its reservations cannot be read",
+			  "cannot read the volume's reservations: all connections to it are refused",
 			  F_STR("volume", engine_name(engine)), F_ERR(err));
 	return err;
 }
@@ -159,7 +159,7 @@ void nvmf_fence_log_seen(struct nvmf_controller *ctrl)
 
 static void log_change(const struct nvmf_controller *ctrl, const struct nvmf_reservation *r)
 {
-	LOG_INFO("nvmf.reservation", "a host changed the reservation of a volume",
+	LOG_INFO("nvmf.reservation", "a host changed the volume's reservation",
 		 F_STR("volume", engine_name(ctrl->engine)), F_STR("host", ctrl->hostnqn),
 		 F_U64("type", r->type), F_U64("registrants", r->count), F_U64("generation", r->generation));
 }
@@ -234,7 +234,7 @@ static int clear(struct nvmf_subsystem *s, struct engine *engine, bool *was_ther
 		return err;
 	f->reservation = (struct nvmf_reservation){.generation = f->is_read ? was.generation + 1 : 0};
 	f->is_read = true;
-	LOG_WARN("nvmf.reservation_cleared", "the reservation of a volume was taken away on request",
+	LOG_WARN("nvmf.reservation_cleared", "the volume's reservation was cleared on request",
 		 F_STR("volume", engine_name(engine)), F_U64("type", was.type),
 		 F_U64("registrants", was.count));
 	tell_cleared(s, &was);

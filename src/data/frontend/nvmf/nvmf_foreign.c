@@ -43,7 +43,7 @@ static bool end_those_of(struct nvmf_server *server, const struct nvme_connect_d
 		if (!ctrl->foreign || !nvmf_is_of_host(ctrl, data))
 			continue;
 		are_there = true;
-		nvmf_controller_end(ctrl, "the same host has connected anew");
+		nvmf_controller_end(ctrl, "the same host reconnected");
 	}
 	return are_there;
 }
@@ -62,11 +62,11 @@ static const char *why_not(const struct nvmf_controller *ctrl, const char *peer)
 	const struct nvmf_server *server = ctrl->server;
 	struct where where = where_of(peer);
 	if (server->foreign.tls_required && !ctrl->is_tls)
-		return "it has to come through TLS (--cluster-tls)";
+		return "TLS is required (--cluster-tls)";
 	if (nvme_secret_is_set(&server->foreign_secret) || server->foreign.insecure ||
 	    where_is_loopback(&where))
 		return NULL;
-	return "it comes from another machine, and the cluster has no secret (--cluster-secret-file)";
+	return "the connection is from another machine and the cluster has no secret (--cluster-secret-file)";
 }
 
 uint16_t nvmf_foreign_check(struct nvmf_controller *ctrl, const char *peer)
@@ -76,7 +76,7 @@ uint16_t nvmf_foreign_check(struct nvmf_controller *ctrl, const char *peer)
 	if (!because)
 		return 0;
 	ctrl->server->stats.hosts_refused++;
-	LOG_WARN("nvmf.refused", "a host may not connect to the subsystem", F_STR("peer", peer),
+	LOG_WARN("nvmf.refused", "connection to the subsystem refused", F_STR("peer", peer),
 		 F_STR("host", ctrl->hostnqn), F_STR("subsystem", ctrl->subnqn), F_STR("because", because));
 	return REFUSED(NVME_STATUS_CONNECT_HOST);
 }

@@ -47,13 +47,13 @@ static struct admission admission_of(const struct nvmf_server *server, const str
 				     const char *hostnqn, bool is_tls)
 {
 	const struct nvmf_access_host *host = nvmf_access_find(access, hostnqn);
-	struct admission a = {.because = "it is not on the volume's list",
+	struct admission a = {.because = "the host is not on the volume's access list",
 			      .must_prove = host && nvme_secret_is_set(&host->secret),
 			      .by_tls = host && nvme_secret_is_set(&host->tls_key)};
 	if (a.by_tls && !is_tls)
 		a.because = server->options.tls == NVMF_TLS_OFF
-				    ? "it has to come through TLS, which is off here (--nvme-tls)"
-				    : "it has to come through TLS";
+				    ? "this host must use TLS, which is disabled on this node (--nvme-tls)"
+				    : "this host must use TLS";
 	else if (server->options.authenticated_only)
 		a.is_admitted = a.must_prove || a.by_tls;
 	else
@@ -63,7 +63,7 @@ static struct admission admission_of(const struct nvmf_server *server, const str
 
 static void log_refusal(const struct nvmf_controller *ctrl, const char *peer, const char *because)
 {
-	LOG_WARN("nvmf.refused", "a host may not connect to the volume", F_STR("peer", peer),
+	LOG_WARN("nvmf.refused", "connection to the volume refused", F_STR("peer", peer),
 		 F_STR("host", ctrl->hostnqn), F_STR("volume", nvmf_name(ctrl)), F_STR("because", because));
 }
 
@@ -110,10 +110,11 @@ static void end_refused(struct nvmf_server *server, const struct uuid *volume_id
 		if (access)
 			a = admission_of(server, access, ctrl->hostnqn, ctrl->is_tls);
 		if (!a.is_admitted)
-			nvmf_controller_end(ctrl, a.by_tls ? "it has to come through TLS now"
-							   : "it is not on the volume's list any more");
+			nvmf_controller_end(ctrl,
+					    a.by_tls ? "this host must now use TLS"
+						     : "the host was removed from the volume's access list");
 		else if (a.must_prove && !ctrl->must_prove)
-			nvmf_controller_end(ctrl, "it has to prove itself now");
+			nvmf_controller_end(ctrl, "this host must now authenticate");
 	}
 }
 

@@ -226,11 +226,11 @@ static const char *why_lost(int err)
 {
 	switch (err) {
 	case OXE_FENCED:
-		return "a newer engine has its volume";
+		return "a newer primary has taken over the volume";
 	case OXE_SHUTDOWN:
-		return "its volume is not served any more";
+		return "the volume is no longer served";
 	default:
-		return "its pool failed";
+		return "the volume's pool failed";
 	}
 }
 

@@ -14,13 +14,13 @@ static const char *reason_of(int err)
 	if (err == OXE_BUSY)
 		return "another host holds the volume exclusively";
 	if (err == OXE_REVOKED)
-		return "its lease on the volume was revoked";
-	return "its lease is newer than the metastore's record of it";
+		return "the host's lease on the volume was revoked";
+	return "the host's lease is newer than the one stored in the metastore";
 }
 
 static void revoked(void *ctx)
 {
-	nvmf_controller_end(ctx, "its right to write to the volume was revoked");
+	nvmf_controller_end(ctx, "write access to the volume was revoked");
 }
 
 static int admit(struct nvmf_controller *ctrl)
@@ -42,7 +42,7 @@ uint16_t nvmf_lease_check(struct nvmf_controller *ctrl, const char *peer)
 	if (!err)
 		return 0;
 	ctrl->server->stats.hosts_refused++;
-	LOG_WARN("nvmf.refused", "a host may not connect to the volume", F_STR("peer", peer),
+	LOG_WARN("nvmf.refused", "connection to the volume refused", F_STR("peer", peer),
 		 F_STR("host", ctrl->hostnqn), F_STR("volume", nvmf_name(ctrl)),
 		 F_STR("because", reason_of(err)));
 	return err == OXE_NOTREADY ? NVME_STATUS_CONNECT_BUSY : NVME_STATUS_CONNECT_HOST | NVME_STATUS_DNR;

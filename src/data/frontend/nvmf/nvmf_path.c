@@ -141,7 +141,7 @@ static void await_main(void *arg)
 		retry_ns = u64_min(2 * retry_ns, WAIT_STEP_NS);
 	}
 	if (count)
-		LOG_INFO("nvmf.arrived", "a volume is served here now, and hosts that waited for it are told",
+		LOG_INFO("nvmf.arrived", "the volume is now served on this node; waiting hosts were notified",
 			 F_STR("volume", uuid_format(&s->id, id)), F_U64("hosts", count));
 	s->is_awaited = false;
 	waitq_wake_all(&server->departures); /* and who waits for an I/O queue */
@@ -155,7 +155,7 @@ void nvmf_path_look(struct nvmf_controller *ctrl)
 	if (ctrl->is_ending)
 		return;
 	if (!nvmf_path_find(ctrl->server, &s->id, &ctrl->away)) {
-		nvmf_controller_end(ctrl, "its volume is gone");
+		nvmf_controller_end(ctrl, "the volume no longer exists");
 		return;
 	}
 	nvmf_lease_review(ctrl);

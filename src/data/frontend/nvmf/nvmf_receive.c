@@ -157,7 +157,7 @@ static int take_command(struct nvmf_conn *c, const struct received *in)
 {
 	const struct nvme_sqe *sqe = &((const struct nvmetcp_command *)in->head)->sqe;
 	if (c->outstanding >= c->entries)
-		return nvmf_drop(c, "more commands than its queue has entries");
+		return nvmf_drop(c, "more commands than the queue has entries");
 	struct nvmf_request *r = nvmf_request_new(c, sqe);
 	c->server->stats.commands++;
 	c->sq_head = (uint16_t)((c->sq_head + 1) % c->entries);
@@ -203,15 +203,15 @@ static int take_data(struct nvmf_conn *c, const struct received *in)
 	if (!r || r->state != NVMF_AWAITING_DATA || r->sqe.cid.b[0] != w->cccid.b[0] ||
 	    r->sqe.cid.b[1] != w->cccid.b[1])
 		return refuse_pdu(c, in, NVMETCP_FES_INVALID_HEADER, offsetof(struct nvmetcp_data, ttag),
-				  "data that was not asked for");
+				  "unsolicited data");
 	uint32_t rest = r->command.data_bytes - r->received_bytes;
 	if (le32_get(w->offset) != r->received_bytes || in->pdu.data_bytes > rest)
 		return refuse_pdu(c, in, NVMETCP_FES_DATA_RANGE, offsetof(struct nvmetcp_data, offset),
-				  "data out of order, or beyond what was asked for");
+				  "data out of order or outside the requested range");
 	bool is_last = in->pdu.flags & NVMETCP_FLAG_LAST;
 	if (is_last != (in->pdu.data_bytes == rest))
 		return refuse_pdu(c, in, NVMETCP_FES_INVALID_HEADER, offsetof(struct nvmetcp_ch, flags),
-				  "data that ends early, or does not end");
+				  "the last-PDU flag does not match the data length");
 	c->controller->was_heard = true;
 	return receive_asked(c, in, r);
 }
@@ -235,7 +235,8 @@ static int take_icreq(struct nvmf_conn *c, const struct received *in)
 static int take_term(struct nvmf_conn *c, const struct received *in)
 {
 	const struct nvmetcp_term *w = (const void *)in->head;
-	LOG_WARN("nvmf.terminated", "a host ended the connection", F_STR("peer", rt_conn_peer(c->link.conn)),
+	LOG_WARN("nvmf.terminated", "host terminated the connection",
+		 F_STR("peer", rt_conn_peer(c->link.conn)),
 		 F_STR("because", nvmetcp_fes_text(le16_get(w->fes))), F_U64("field", le32_get(w->fei)));
 	return OXE_CLOSED;
 }
@@ -246,7 +247,7 @@ static int take_pdu(struct nvmf_conn *c, const struct received *in)
 		return OXE_CLOSED;
 	bool is_first = in->pdu.type == NVMETCP_ICREQ;
 	if (in->pdu.type != NVMETCP_H2C_TERM && is_first == c->is_initialized)
-		return refuse_pdu(c, in, NVMETCP_FES_SEQUENCE, 0, "a PDU that cannot come now");
+		return refuse_pdu(c, in, NVMETCP_FES_SEQUENCE, 0, "PDU out of sequence");
 	switch (in->pdu.type) {
 	case NVMETCP_ICREQ:
 		return take_icreq(c, in);
@@ -299,7 +300,7 @@ static int receive_pdu(struct nvmf_conn *c)
 void nvmf_receive(struct nvmf_conn *c)
 {
 	static const struct nvmetcp_fault in_the_clear = {
-		NVMETCP_FES_SEQUENCE, 0, "it came in the clear, where TLS is required (--nvme-tls)"};
+		NVMETCP_FES_SEQUENCE, 0, "unencrypted connection, but TLS is required (--nvme-tls)"};
 	bool is_refused;
 	int err;
 	link_deadline(&c->link, rt_now_ns(c->server->rt) + c->server->options.handshake_timeout_ns);
@@ -309,6 +310,6 @@ void nvmf_receive(struct nvmf_conn *c)
 	while (err == 0 && !c->is_broken)
 		err = receive_pdu(c);
 	if (err == OXE_TIMEOUT)
-		nvmf_drop(c, c->controller ? "it stalled in the middle of something"
-					   : "it did not connect in time");
+		nvmf_drop(c, c->controller ? "the host stalled in the middle of a transfer"
+					   : "timed out waiting for Connect");
 }

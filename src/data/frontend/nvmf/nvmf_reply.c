@@ -70,7 +70,7 @@ static void batch_send(struct batch *b, struct nvmf_conn *c)
 		return;
 	int err = link_send(&c->link, b->parts, b->part_count);
 	if (err == OXE_TIMEOUT)
-		nvmf_drop(c, "it does not read its answers");
+		nvmf_drop(c, "the host is not reading responses");
 	if (err)
 		nvmf_conn_break(c);
 }

@@ -151,7 +151,7 @@ static void extra_take(struct nvmf_conn *c, uint64_t bytes)
 	list_for_each (other, &server->connections, link_in_server)
 		if (!other->is_broken && other->extra_bytes > most->extra_bytes)
 			most = other;
-	nvmf_drop(most, "it held most of the memory, and more was needed");
+	nvmf_drop(most, "buffer memory ran out and this host held the most");
 	nvmf_conn_break(most);
 }
 

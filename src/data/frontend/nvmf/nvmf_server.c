@@ -37,11 +37,11 @@ static void log_end(struct nvmf_conn *c)
 	const char *host = ctrl ? ctrl->hostnqn : "", *subsystem = ctrl ? ctrl->subnqn : "";
 	if (c->dropped_because) {
 		c->server->stats.connections_dropped++;
-		LOG_WARN("nvmf.dropped", "a host was dropped", F_STR("peer", peer), F_STR("host", host),
+		LOG_WARN("nvmf.dropped", "host dropped", F_STR("peer", peer), F_STR("host", host),
 			 F_STR("subsystem", subsystem), F_U64("queue", c->qid),
 			 F_STR("because", c->dropped_because));
 	} else if (ctrl && c->qid == NVME_ADMIN_QUEUE) {
-		LOG_INFO("nvmf.left", "a host left", F_STR("peer", peer), F_STR("host", host),
+		LOG_INFO("nvmf.left", "host disconnected", F_STR("peer", peer), F_STR("host", host),
 			 F_STR("subsystem", subsystem), F_U64("controller", ctrl->cntlid));
 	}
 }
@@ -132,7 +132,7 @@ int nvmf_server_listen(struct nvmf_server *server, const char *address, const ch
 		return err;
 	if (bound)
 		*bound = l->address;
-	LOG_INFO("nvmf.listening", "NVMe over TCP is served", F_STR("address", l->address));
+	LOG_INFO("nvmf.listening", "listening for NVMe/TCP", F_STR("address", l->address));
 	nvmf_server_changed(server);
 	return 0;
 }
@@ -224,7 +224,7 @@ void nvmf_server_evict(struct nvmf_server *server, const char *pool_name)
 	struct nvmf_controller *ctrl;
 	list_for_each (ctrl, &server->controllers, link_in_server)
 		if (ctrl->engine && engine_is_of_pool(ctrl->engine, pool_name))
-			nvmf_controller_end(ctrl, "its pool is to be closed");
+			nvmf_controller_end(ctrl, "the volume's pool is being closed");
 }
 
 void nvmf_server_evict_volume(struct nvmf_server *server, const struct uuid *volume_id)
@@ -232,7 +232,7 @@ void nvmf_server_evict_volume(struct nvmf_server *server, const struct uuid *vol
 	struct nvmf_controller *ctrl;
 	list_for_each (ctrl, &server->controllers, link_in_server)
 		if (ctrl->engine && engine_is_of_volume(ctrl->engine, volume_id))
-			nvmf_controller_end(ctrl, "its volume is not served here any more");
+			nvmf_controller_end(ctrl, "the volume is no longer served on this node");
 }
 
 void nvmf_server_close(struct nvmf_server *server)

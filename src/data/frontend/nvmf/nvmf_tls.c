@@ -117,9 +117,9 @@ static bool find_in_here(struct nvmf_conn *c, const struct uuid *volume_id, cons
 	if (engine)
 		engine_close(engine);
 	if (!is_there)
-		return left_without_a_word(c, "its volume is not here");
+		return left_without_a_word(c, "the volume is not on this node");
 	if (err && err != OXE_NOENT)
-		return left_without_a_word(c, "its volume's list cannot be read");
+		return left_without_a_word(c, "cannot read the volume's access list");
 	return err == 0;
 }
 
@@ -130,7 +130,7 @@ static bool find_in_named(struct nvmf_conn *c, const char *identity, const struc
 	struct uuid volume_id, snapshot_id;
 	if (nvme_nqn_to_snapshot(name->subnqn, &snapshot_id) == 0) {
 		if (engines_volume_of(c->server->engines, &snapshot_id, &volume_id))
-			return left_without_a_word(c, "its snapshot is not here");
+			return left_without_a_word(c, "the snapshot is not on this node");
 	} else if (nvme_nqn_to_volume(name->subnqn, &volume_id)) {
 		return false;
 	}
@@ -147,7 +147,7 @@ static bool find_key(void *ctx, const char *identity, struct tls_psk *out)
 	if (nvmf_foreign_knows(c->server, name.subnqn))
 		is_found = is_key(&c->server->foreign_tls_key, identity, &name, out);
 	else if (c->server->options.tls == NVMF_TLS_OFF)
-		nvmf_drop(c, "it comes through TLS for a volume, which is off here (--nvme-tls)");
+		nvmf_drop(c, "TLS for volumes is disabled on this node (--nvme-tls)");
 	else if (strcmp(name.subnqn, NVME_NQN_DISCOVERY) == 0)
 		is_found = find_in_any(c->server, identity, &name, out);
 	else
@@ -189,7 +189,7 @@ int nvmf_tls_begin(struct nvmf_conn *c, bool *is_refused)
 		return 0;
 	}
 	if (c->server->options.tls == NVMF_TLS_OFF && !nvme_secret_is_set(&c->server->foreign_tls_key))
-		return nvmf_drop(c, "it speaks TLS, which is off here (--nvme-tls)");
+		return nvmf_drop(c, "the host uses TLS, which is disabled on this node (--nvme-tls)");
 	return shake_hands(c);
 }
 
@@ -198,8 +198,9 @@ bool nvmf_tls_admits(const struct nvmf_conn *c, const struct nvme_connect_data *
 	if (!c->tls_peer || (strcmp(c->tls_peer->hostnqn, data->hostnqn) == 0 &&
 			     strcmp(c->tls_peer->subnqn, data->subnqn) == 0))
 		return true;
-	LOG_WARN("nvmf.refused", "a host may not connect to the volume",
+	LOG_WARN("nvmf.refused", "connection to the volume refused",
 		 F_STR("peer", rt_conn_peer(c->link.conn)), F_STR("host", data->hostnqn),
-		 F_STR("subsystem", data->subnqn), F_STR("because", "its key is for another host or volume"));
+		 F_STR("subsystem", data->subnqn),
+		 F_STR("because", "the TLS key is for another host or volume"));
 	return false;
 }

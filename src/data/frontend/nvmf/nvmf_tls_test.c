@@ -405,7 +405,7 @@ WITH_OPTIONS(the_projects_own_host_says_why_it_gets_no_tls, .tls = NVMF_TLS_ALLO
 {
 	allow(HOST_NQN, KEY32);
 	expect_never_live(KEY48, "queue 0: no TLS: tlsv1 alert unknown psk identity");
-	expect_never_live(NULL, "the target refuses the connection: connect: invalid host");
+	expect_never_live(NULL, "the target refused the connection: connect: invalid host");
 }
 
 WITH_OPTIONS(the_projects_own_host_goes_on_through_tls_when_it_was_cut_off, .tls = NVMF_TLS_ALLOWED)

@@ -135,8 +135,7 @@ static int record_save(struct ublk_server *s)
 	fmutex_unlock(&s->saving);
 	text_free(&text);
 	if (err)
-		LOG_ERROR("ublk.record_failed", "the record of attached devices could not be saved",
-			  F_ERR(err));
+		LOG_ERROR("ublk.record_failed", "cannot save the list of attached devices", F_ERR(err));
 	return err;
 }
 
@@ -332,10 +331,10 @@ static const char *size_follow(struct attachment *a)
 		return REFUSED_MESSAGE;
 	if (size_bytes > a->info.size_bytes && rt_blk_grow(a->device.blk, size_bytes) == 0)
 		a->info.size_bytes = size_bytes;
-	return size_bytes <= a->info.size_bytes ? ""
-						: "the volume is larger than its device: this kernel (before "
-						  "Linux 6.16) cannot resize one in "
-						  "use; detach and attach it to see all of it";
+	return size_bytes <= a->info.size_bytes
+		       ? ""
+		       : "the volume is larger than its device: kernels before Linux 6.16 cannot resize a "
+			 "device in use; detach and attach it to get the new size";
 }
 
 static void device_up(struct attachment *a, bool recovered)
@@ -348,8 +347,8 @@ static void device_up(struct attachment *a, bool recovered)
 	if (a->renamed && record_save(a->server) == 0)
 		a->renamed = false;
 	LOG_INFO(recovered ? "ublk.recovered" : "ublk.attached",
-		 recovered ? "the device goes on where it was left" : "the device is there",
-		 F_STR("name", a->info.name), F_U64("number", a->info.number));
+		 recovered ? "device recovered" : "device attached", F_STR("name", a->info.name),
+		 F_U64("number", a->info.number));
 	state_say(a, UBLK_SERVING, size_follow(a));
 }
 
@@ -371,7 +370,7 @@ static int come_up(struct attachment *a)
 		return 0;
 	}
 	if (device_stop(a))
-		LOG_ERROR("ublk.stuck", "a device that could not be started could not be stopped either",
+		LOG_ERROR("ublk.stuck", "a device failed to start and could not be stopped",
 			  F_U64("number", a->info.number));
 	engine_let_go(a);
 	return err;
@@ -383,23 +382,23 @@ static const char *why_waiting(int err)
 {
 	switch (err) {
 	case OXE_NOENT:
-		return "no open pool has this volume";
+		return "no open pool contains this volume";
 	case OXE_TIMEOUT:
-		return "no copy of this volume can be asked; 'oxbow volume show' says for whom it waits";
+		return "no replica of this volume is reachable: see 'oxbow volume why'";
 	case OXE_FENCED:
-		return "a newer engine has this volume";
+		return "a newer primary has taken over this volume";
 	case OXE_REVOKED:
 		return REFUSED_MESSAGE;
 	case OXE_UNSUPPORTED:
-		return "this kernel has no ublk driver, or one older than Linux 6.5 ('modprobe ublk_drv' "
-		       "loads it)";
+		return "the ublk driver is not loaded ('modprobe ublk_drv'), or the kernel is older than "
+		       "Linux 6.5";
 	case OXE_PERM:
-		return "the kernel lets only root (CAP_SYS_ADMIN) make block devices";
+		return "creating block devices requires root (CAP_SYS_ADMIN)";
 	case OXE_CORRUPT:
-		return "the device is not as the volume is (block size, read-only, size): it is left alone; "
-		       "detaching removes it";
+		return "the device does not match the volume (block size, read-only flag or size) and was "
+		       "left unchanged; detach to remove it";
 	case OXE_BUSY:
-		return "the kernel has not let go of the device's last server yet";
+		return "the kernel has not released the device's previous server yet";
 	default:
 		return err_text(err);
 	}
@@ -420,13 +419,13 @@ static void engine_replace(struct attachment *a)
 {
 	uint64_t since_ns = rt_now_ns(a->server->rt);
 	int err;
-	state_say(a, UBLK_WAITING, "its volume is not served; what is asked of the device waits");
+	state_say(a, UBLK_WAITING, "the volume is not being served; I/O to the device is paused");
 	engine_let_go(a);
 	while (!is_over(a) && !a->device.ended && (err = engine_get(a)) != 0)
 		pause_before_retry(a, since_ns);
 	if (a->device.engine) {
 		state_say(a, UBLK_SERVING, size_follow(a));
-		LOG_INFO("ublk.resumed", "the volume is served again and the device goes on",
+		LOG_INFO("ublk.resumed", "the volume is served again; I/O resumed",
 			 F_STR("name", a->info.name), F_U64("number", a->info.number));
 	}
 }
@@ -449,7 +448,7 @@ static void device_lost(struct attachment *a)
 	device_close(a);
 	engine_let_go(a);
 	if (!a->server->stopping)
-		state_say(a, UBLK_WAITING, "somebody stopped the device; it is made anew");
+		state_say(a, UBLK_WAITING, "the device was stopped externally and is being recreated");
 }
 
 static int device_delete(struct attachment *a)
@@ -481,7 +480,7 @@ static void go_down(struct attachment *a)
 	link_make(a, false);
 	state_set(a, UBLK_LEAVING, "");
 	while ((err = device_delete(a)) != 0 && !a->server->stopping) {
-		state_say(a, UBLK_LEAVING, "the kernel does not let go of the device yet; it is tried again");
+		state_say(a, UBLK_LEAVING, "the kernel has not released the device yet; retrying");
 		fiber_sleep(u64_min(u64_max((rt_now_ns(a->server->rt) - since_ns) / 8, RETRY_MIN_NS),
 				    RETRY_MAX_NS));
 	}
@@ -492,7 +491,7 @@ static void go_down(struct attachment *a)
 	engine_let_go(a);
 	list_del(&a->link);
 	if (record_save(a->server) == 0 && !a->trial_err)
-		LOG_INFO("ublk.detached", "the device is gone", F_STR("name", a->info.name));
+		LOG_INFO("ublk.detached", "device detached", F_STR("name", a->info.name));
 }
 
 static void keep(struct attachment *a)
@@ -567,7 +566,7 @@ static int attach_possible(struct ublk_server *s, struct ublk_info *out)
 	int err = s->start_err ? s->start_err : rt_blk_probe(s->rt, &can_grow);
 	if (err)
 		snprintf(out->message, sizeof(out->message), "%s",
-			 s->start_err ? "the record of attached devices could not be read at the start"
+			 s->start_err ? "the list of attached devices could not be read at startup"
 				      : why_waiting(err));
 	return err;
 }
@@ -687,8 +686,7 @@ static void reap_one(struct ublk_server *s, const struct rt_blk_info *i)
 {
 	int err = rt_blk_remove(s->rt, i->spec.number);
 	LOG_WARN("ublk.reaped",
-		 err ? "a device of this server's that is on no record could not be removed"
-		     : "a device of this server's that is on no record was removed",
+		 err ? "cannot remove an orphaned ublk device" : "removed an orphaned ublk device",
 		 F_U64("number", i->spec.number), F_ERR(err));
 }
 

@@ -332,7 +332,7 @@ WITH_SERVER(without_ublk_attach_says_so_and_leaves_nothing)
 	struct ublk_info info;
 	blk_double_fail(BLK_DOUBLE_PROBE, OXE_UNSUPPORTED);
 	CHECK_ERR(attach_err(&t.disk, &info), OXE_UNSUPPORTED);
-	CHECK(strstr(info.message, "no ublk driver"));
+	CHECK(strstr(info.message, "ublk driver is not loaded"));
 	CHECK_EQ(t.saves, 0);
 }
 

@@ -401,9 +401,9 @@ static void command_late(struct nvme_host *h, struct nvme_queue *q, struct nvme_
 	if (q->qid != NVME_ADMIN_QUEUE && !c->is_aborted && !h->options.is_copy)
 		command_abort(h, q, c);
 	else
-		nvme_host_lose(h, OXE_TIMEOUT, "queue %u: %s was not answered in time", q->qid,
-			       c->call == &h->keep_alive ? "a keep alive"
-			       : c->is_aborted		 ? "a command, aborted,"
+		nvme_host_lose(h, OXE_TIMEOUT, "queue %u: %s timed out", q->qid,
+			       c->call == &h->keep_alive ? "a keep-alive"
+			       : c->is_aborted		 ? "an aborted command"
 							 : "a command");
 }
 
@@ -556,7 +556,7 @@ static enum nvme_host_event back_off(struct nvme_host *h)
 static void make_expired(struct rt_timer *timer)
 {
 	struct nvme_host *h = container_of(timer, struct nvme_host, make_limit);
-	nvme_host_lose(h, OXE_TIMEOUT, "no association in time");
+	nvme_host_lose(h, OXE_TIMEOUT, "timed out connecting");
 }
 
 static enum nvme_host_event make(struct nvme_host *h)
@@ -571,7 +571,7 @@ static enum nvme_host_event make(struct nvme_host *h)
 	if (!err && !h->is_lost)
 		return NVME_HOST_MADE;
 	if (h->status.failed_tries++ == 0 && !h->options.is_copy) /* a copy's user tells of it */
-		LOG_WARN("nvme.host_waits", "no association with the target; trying on",
+		LOG_WARN("nvme.host_waits", "cannot connect to the target; retrying",
 			 F_STR("address", h->address), F_STR("subsystem", h->subsystem_nqn),
 			 F_STR("why", h->status.why), F_ERR(h->status.last_error));
 	return NVME_HOST_FAILED;
@@ -584,7 +584,7 @@ static enum nvme_host_event serve(struct nvme_host *h)
 	h->status.failed_tries = 0;
 	h->has_answered = false;
 	h->keep_alive_at_ns = began_ns + h->options.keep_alive_ns / 2;
-	LOG_INFO("nvme.host_live", "association with the target", F_STR("address", h->address),
+	LOG_INFO("nvme.host_live", "connected to the target", F_STR("address", h->address),
 		 F_STR("subsystem", h->subsystem_nqn), F_U64("queues", h->queue_count),
 		 F_U64("association", h->status.associations));
 	waitq_wake_all(&h->watchers);
@@ -600,7 +600,7 @@ static enum nvme_host_event serve(struct nvme_host *h)
 		h->backoff_step = 0; /* one that ends as soon as it is made is no progress */
 	if (h->is_closing)
 		return NVME_HOST_CLOSE;
-	LOG_WARN("nvme.host_lost", "the association with the target ended", F_STR("address", h->address),
+	LOG_WARN("nvme.host_lost", "lost the connection to the target", F_STR("address", h->address),
 		 F_STR("subsystem", h->subsystem_nqn), F_STR("why", h->status.why),
 		 F_ERR(h->status.last_error), F_U64("in_flight", h->status.in_flight));
 	if (h->options.on_lost)

@@ -70,16 +70,16 @@ size_t nvme_host_auth_refuse(const struct nvme_host_auth *a, uint8_t *out)
 static const char *explanation_text(uint8_t explanation)
 {
 	static const char *const texts[] = {
-		[NVME_AUTH_FAILED] = "the target does not believe us: the secret is another",
-		[NVME_AUTH_NOT_USABLE] = "the target does not know DH-HMAC-CHAP",
-		[NVME_AUTH_CONCAT_MISMATCH] = "the target wants a secure channel",
-		[NVME_AUTH_HASH_UNUSABLE] = "the target has no hash in common",
-		[NVME_AUTH_GROUP_UNUSABLE] = "the target has no group in common",
-		[NVME_AUTH_WRONG_PAYLOAD] = "the target could not read a message of authentication",
-		[NVME_AUTH_WRONG_MESSAGE] = "the target expected another message of authentication",
+		[NVME_AUTH_FAILED] = "the target rejected authentication: wrong secret",
+		[NVME_AUTH_NOT_USABLE] = "the target does not support DH-HMAC-CHAP",
+		[NVME_AUTH_CONCAT_MISMATCH] = "the target requires a secure channel",
+		[NVME_AUTH_HASH_UNUSABLE] = "the target supports none of the offered hashes",
+		[NVME_AUTH_GROUP_UNUSABLE] = "the target supports none of the offered DH groups",
+		[NVME_AUTH_WRONG_PAYLOAD] = "the target could not parse an authentication message",
+		[NVME_AUTH_WRONG_MESSAGE] = "the target expected a different authentication message",
 	};
 	const char *text = explanation < ARRAY_COUNT(texts) ? texts[explanation] : NULL;
-	return text ? text : "the target refuses authentication";
+	return text ? text : "the target refused authentication";
 }
 
 /* Is it the message that must come now, and as long as its head at least? */
@@ -88,11 +88,11 @@ static int check_head(struct nvme_host_auth *a, const void *message, size_t len_
 {
 	const struct nvme_auth_failure *w = message;
 	if (len_bytes < sizeof(*w) || le16_get(w->head.t_id) != a->t_id)
-		return wrong(a, OXE_PROTO, "the target sent no message of this authentication");
+		return wrong(a, OXE_PROTO, "the target's message does not belong to this authentication");
 	if (w->head.type == NVME_AUTH_COMMON && w->head.id == NVME_AUTH_FAILURE1)
 		return wrong(a, OXE_PERM, explanation_text(w->explanation));
 	if (w->head.type != NVME_AUTH_DHCHAP || w->head.id != id || len_bytes < wanted_bytes)
-		return wrong(a, OXE_PROTO, "the target sent another message of authentication than was due");
+		return wrong(a, OXE_PROTO, "the target sent an unexpected authentication message");
 	return 0;
 }
 
@@ -104,10 +104,10 @@ int nvme_host_auth_take_challenge(struct nvme_host_auth *a, const void *message,
 		return err;
 	size_t hash_bytes = auth_hash_bytes(w->hash), key_bytes = auth_group_bytes(w->group);
 	if (hash_bytes == 0 || w->group >= NVME_AUTH_GROUPS || w->group < a->least_group)
-		return wrong(a, OXE_UNSUPPORTED, "the target chose a hash or a group that was not offered");
+		return wrong(a, OXE_UNSUPPORTED, "the target chose a hash or DH group that was not offered");
 	if (w->hash_bytes != hash_bytes || le16_get(w->key_bytes) != key_bytes ||
 	    len_bytes < sizeof(*w) + hash_bytes + key_bytes)
-		return wrong(a, OXE_PROTO, "the target sent a challenge whose lengths cannot be");
+		return wrong(a, OXE_PROTO, "the target sent a challenge with invalid lengths");
 	a->hash = w->hash;
 	a->group = w->group;
 	a->sequence = le32_get(w->sequence);
@@ -126,7 +126,8 @@ int nvme_host_auth_take_success(struct nvme_host_auth *a, const void *message, s
 	a->doubts = w->has_response != 1 || w->hash_bytes != hash_bytes ||
 		    len_bytes < sizeof(*w) + hash_bytes ||
 		    !nvme_auth_are_equal((const uint8_t *)(w + 1), a->wanted, hash_bytes);
-	return a->doubts ? wrong(a, OXE_PERM, "the target did not prove itself: its secret is another") : 0;
+	return a->doubts ? wrong(a, OXE_PERM, "the target failed to authenticate: wrong controller secret")
+			 : 0;
 }
 
 /* ---- both proofs ---------------------------------------------------------------------------------------------------------- */
@@ -160,7 +161,7 @@ int nvme_host_auth_work(struct nvme_host_auth *a)
 		return work_with(a, NULL);
 	int err = auth_public_key(a->group, a->exponent, a->host_key);
 	if (!err && auth_shared_key(a->group, a->exponent, a->key, shared))
-		return wrong(a, OXE_PROTO, "the target's key would make the shared one known to anybody");
+		return wrong(a, OXE_PROTO, "the target sent an insecure DH public key");
 	if (!err)
 		err = work_with(a, shared);
 	explicit_bzero(shared, sizeof(shared));

@@ -20,7 +20,7 @@
 static int refused(struct nvme_host *h, const struct nvme_call *call, const char *what)
 {
 	if (call->result && call->result != OXE_CLOSED)
-		nvme_host_lose(h, call->result, "the target refuses %s: %s", what,
+		nvme_host_lose(h, call->result, "the target refused %s: %s", what,
 			       nvme_status_text(call->status));
 	return call->result;
 }
@@ -40,7 +40,7 @@ static int property_get(struct nvme_host *h, uint32_t offset, bool is_8_bytes, u
 	p->offset = le32_of(offset);
 	int err = admin_call(h, &call);
 	*value = is_8_bytes ? call.value : (uint32_t)call.value;
-	return err ? refused(h, &call, "to say what it can") : 0;
+	return err ? refused(h, &call, "Property Get") : 0;
 }
 
 static int property_set(struct nvme_host *h, uint32_t offset, uint32_t value)
@@ -51,7 +51,7 @@ static int property_set(struct nvme_host *h, uint32_t offset, uint32_t value)
 	p->fctype = NVME_FABRICS_PROPERTY_SET;
 	p->offset = le32_of(offset);
 	p->value = le64_of(value);
-	return admin_call(h, &call) ? refused(h, &call, "to be enabled") : 0;
+	return admin_call(h, &call) ? refused(h, &call, "Property Set") : 0;
 }
 
 /* Its errors are the caller's to judge. */
@@ -94,8 +94,8 @@ static int prove_if_need_be(struct nvme_queue *q, uint32_t answer)
 	if (nvme_secret_is_set(&h->secret) && !(answer & NVME_CONNECT_ASCR))
 		return nvme_host_prove(q);
 	nvme_host_lose(h, OXE_PERM,
-		       answer & NVME_CONNECT_ASCR ? "the target wants a secure channel"
-						  : "the target wants authentication");
+		       answer & NVME_CONNECT_ASCR ? "the target requires a secure channel"
+						  : "the target requires authentication");
 	return OXE_PERM;
 }
 
@@ -131,7 +131,7 @@ static int open_and_connect(struct nvme_queue *q, uint32_t depth, uint16_t cntli
 	struct nvme_host *h = q->host;
 	int err = nvme_queue_open(q, depth, h->make_limit.deadline_ns);
 	if (err) {
-		nvme_host_lose(h, err, "queue %u: no connection: %s", q->qid, err_text(err));
+		nvme_host_lose(h, err, "queue %u: cannot connect: %s", q->qid, err_text(err));
 		return err;
 	}
 	return fabrics_connect(q, depth, cntlid);
@@ -145,7 +145,7 @@ static int wait_until_ready(struct nvme_host *h)
 		if (err)
 			return err;
 		if (csts & NVME_CSTS_CFS) {
-			nvme_host_lose(h, OXE_FAILED, "the controller says that it has failed");
+			nvme_host_lose(h, OXE_FAILED, "the controller reports a fatal error");
 			return OXE_FAILED;
 		}
 		if (csts & NVME_CSTS_RDY)
@@ -179,7 +179,7 @@ static int look_at_controller(struct nvme_host *h, void *page)
 	struct nvme_host_limits *l = &h->limits;
 	struct nvme_call call;
 	if (identify(h, NVME_CNS_CONTROLLER, 0, page, &call))
-		return refused(h, &call, "to identify itself");
+		return refused(h, &call, "Identify Controller");
 	uint64_t capsule_bytes = (uint64_t)le32_get(id->ioccsz) * NVME_CAPSULE_UNIT;
 	l->capsule_bytes = capsule_bytes > sizeof(struct nvme_sqe) && le16_get(id->icdoff) == 0 &&
 					   !h->options.no_in_capsule
@@ -226,12 +226,12 @@ static int take_namespace(struct nvme_host *h, const struct nvme_id_ns *id, cons
 	uint64_t blocks = le64_get(id->nsze);
 	if (format->data_shift < LBA_SHIFT_MIN || format->data_shift > LBA_SHIFT_MAX ||
 	    le16_get(format->metadata_bytes) != 0 || id->dps & 7)
-		return wrong_namespace(h, OXE_UNSUPPORTED, "its block format");
+		return wrong_namespace(h, OXE_UNSUPPORTED, "unsupported block format");
 	uint32_t lba_bytes = 1u << format->data_shift;
 	if (blocks == 0 || blocks > (uint64_t)INT64_MAX / lba_bytes)
-		return wrong_namespace(h, OXE_NOENT, "there is none of this id, or its size cannot be");
+		return wrong_namespace(h, OXE_NOENT, "it does not exist or has an invalid size");
 	if (info->lba_bytes && (info->lba_bytes != lba_bytes || !uuid_equal(&info->uuid, uuid)))
-		return wrong_namespace(h, OXE_EXISTS, "it is another one than before");
+		return wrong_namespace(h, OXE_EXISTS, "its UUID or block size changed");
 	info->size_bytes = blocks * lba_bytes;
 	info->lba_bytes = lba_bytes;
 	info->read_only = id->nsattr & NVME_NSATTR_READ_ONLY;
@@ -260,7 +260,7 @@ static int look_at_namespace(struct nvme_host *h, void *page)
 	struct nvme_call call;
 	struct nvme_id_ns id;
 	if (identify(h, NVME_CNS_NAMESPACE, h->options.namespace_id, page, &call))
-		return refused(h, &call, "to identify the namespace");
+		return refused(h, &call, "Identify Namespace");
 	memcpy(&id, page, sizeof(id));
 	int err = identify(h, NVME_CNS_NAMESPACE_DESCRIPTORS, h->options.namespace_id, page, &call);
 	if (err == OXE_CLOSED)
@@ -351,7 +351,7 @@ static int agree_on_queues(struct nvme_host *h)
 					 .cdw10 = le32_of(NVME_FEATURE_QUEUES),
 					 .cdw11 = le32_of(wanted | wanted << 16)}};
 	if (admin_call(h, &call))
-		return refused(h, &call, "to have I/O queues");
+		return refused(h, &call, "to allocate I/O queues");
 	uint64_t granted = u64_min(call.value & 0xffff, call.value >> 16 & 0xffff) + 1;
 	h->queue_count = h->info.queues = (uint32_t)u64_min(granted, h->options.queues);
 	uint64_t depth = u64_min(h->options.queue_depth, h->limits.entries_max - 1);

@@ -22,7 +22,7 @@ static int send_message(struct nvme_queue *q, const uint8_t *message, size_t len
 	int err = nvme_queue_call(q, &call);
 	q->capsule_bytes = capsule_bytes;
 	if (err && err != OXE_CLOSED)
-		nvme_host_lose(q->host, OXE_PERM, "the target refuses authentication: %s",
+		nvme_host_lose(q->host, OXE_PERM, "the target refused authentication: %s",
 			       nvme_status_text(call.status));
 	return err;
 }
@@ -40,7 +40,7 @@ static int receive_message(struct nvme_queue *q, uint8_t message[NVME_AUTH_BYTES
 	memset(message, 0, NVME_AUTH_BYTES_MAX);
 	int err = nvme_queue_call(q, &call);
 	if (err && err != OXE_CLOSED)
-		nvme_host_lose(q->host, OXE_PERM, "the target refuses authentication: %s",
+		nvme_host_lose(q->host, OXE_PERM, "the target refused authentication: %s",
 			       nvme_status_text(call.status));
 	return err;
 }

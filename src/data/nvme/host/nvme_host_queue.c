@@ -218,7 +218,7 @@ static void sender_run(void *arg)
 			;
 		int err = queue_put(q, b.parts, b.part_count);
 		if (err)
-			nvme_host_lose(q->host, err, "queue %u: a send failed: %s", q->qid, err_text(err));
+			nvme_host_lose(q->host, err, "queue %u: send failed: %s", q->qid, err_text(err));
 		batch_sent(&b, q);
 	}
 	q->has_sender = false;
@@ -386,7 +386,7 @@ static int queue_agree(struct nvme_queue *q)
 	struct nvmetcp_icreq ask;
 	struct nvmetcp_icresp answer;
 	struct nvmetcp_pdu pdu;
-	struct nvmetcp_fault fault = {.what = "a PDU that is no ICResp"};
+	struct nvmetcp_fault fault = {.what = "a PDU other than ICResp"};
 	const struct nvme_host_options *o = &q->host->options;
 	uint8_t wanted =
 		(o->header_digest ? NVMETCP_DIGEST_HEADER : 0) | (o->data_digest ? NVMETCP_DIGEST_DATA : 0);
@@ -404,7 +404,7 @@ static int queue_agree(struct nvme_queue *q)
 	if (!err)
 		err = nvmetcp_head_check(&q->terms, &pdu, &answer, &fault);
 	if (!err && (answer.digests & ~wanted)) {
-		fault.what = "an ICResp with digests nobody asked for";
+		fault.what = "an ICResp with digests that were not requested";
 		err = OXE_PROTO;
 	}
 	if (err == OXE_PROTO)
@@ -423,7 +423,7 @@ static int queue_secure(struct nvme_queue *q)
 	const char *because;
 	int err = tls_connect_key(q->host->psk, q->conn, &q->tls, &because);
 	if (err)
-		nvme_host_lose(q->host, err, "queue %u: no TLS: %s", q->qid, because);
+		nvme_host_lose(q->host, err, "queue %u: TLS failed: %s", q->qid, because);
 	return err;
 }
 

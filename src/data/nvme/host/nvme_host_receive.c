@@ -142,9 +142,9 @@ static int take_response(struct nvme_queue *q, const struct nvmetcp_response *w)
 	struct nvme_command *c = find_begun(q, w->cqe.cid);
 	uint16_t status = nvme_cqe_status(&w->cqe);
 	if (!c)
-		return broken(q, "an answer to a command that is not in flight");
+		return broken(q, "a response to a command that is not in flight");
 	if (!(status & NVME_STATUS_CODE_MASK) && c->passed_bytes != c->len_bytes && !may_be_short(c))
-		return broken(q, "a success before all of the data had passed");
+		return broken(q, "a success response before all data was transferred");
 	nvme_command_answer(q, c, status, le64_get(w->cqe.result));
 	return 0;
 }
@@ -157,7 +157,7 @@ static int check_r2t(struct nvme_queue *q, const struct nvmetcp_r2t *w, const st
 	if (c->passed_bytes != c->granted_bytes)
 		return broken(q, "an R2T before the last one was answered");
 	if (offset != c->granted_bytes || length > c->len_bytes - offset)
-		return broken(q, "an R2T for a range that is not the command's next");
+		return broken(q, "an R2T for an unexpected range");
 	return 0;
 }
 
@@ -174,12 +174,12 @@ static int check_data(struct nvme_queue *q, const struct nvmetcp_data *w, const 
 {
 	uint32_t offset = le32_get(w->offset), length = le32_get(w->length);
 	if (!c || c->way != NVME_WAY_IN)
-		return broken(q, "data for a command that wants none");
+		return broken(q, "data for a command that expects none");
 	if (offset != c->passed_bytes || length > c->len_bytes - offset)
-		return broken(q, "data for a range that is not the command's next");
+		return broken(q, "data for an unexpected range");
 	if (w->ch.flags & NVMETCP_FLAG_SUCCESS &&
 	    (!(w->ch.flags & NVMETCP_FLAG_LAST) || length != c->len_bytes - offset))
-		return broken(q, "data that stands for a success, but is not the last");
+		return broken(q, "the success flag on a data PDU that is not the last");
 	return 0;
 }
 
@@ -188,7 +188,7 @@ static int check_data_digest(struct nvme_queue *q, const uint8_t *data, size_t l
 	le32 digest;
 	int err = read_into(q, digest.b, sizeof(digest));
 	if (!err && le32_get(digest) != crc32c(0, data, len_bytes))
-		return broken(q, "data that is not what its digest says");
+		return broken(q, "data with a bad digest");
 	return err;
 }
 
@@ -216,7 +216,7 @@ static int take_data(struct nvme_queue *q, const struct nvmetcp_data *w, const s
 
 static int take_term(struct nvme_queue *q, const struct nvmetcp_term *w)
 {
-	nvme_host_lose(q->host, OXE_PROTO, "queue %u: the target ends the connection: %s (%u)", q->qid,
+	nvme_host_lose(q->host, OXE_PROTO, "queue %u: the target terminated the connection: %s (%u)", q->qid,
 		       nvmetcp_fes_text(le16_get(w->fes)), le32_get(w->fei));
 	return OXE_PROTO;
 }
@@ -265,7 +265,7 @@ void nvme_queue_receive(void *arg)
 	while (!err)
 		err = receive_pdu(q);
 	bool is_buried = err == OXE_CLOSED && !h->is_shut;
-	nvme_host_lose(h, err, "queue %u: the connection ended: %s", q->qid, err_text(err));
+	nvme_host_lose(h, err, "queue %u: connection lost: %s", q->qid, err_text(err));
 	nvme_queue_end(q, is_buried);
 	group_done(&h->streams);
 }

@@ -709,7 +709,7 @@ WITH(a_half_open_connection_is_noticed_by_the_keep_alive, TARGET(0),
 	proxy_stall(true);
 	fiber_sleep(8 * NS_PER_S);
 	CHECK(status().state != NVME_HOST_LIVE);
-	CHECK(strstr(status().why, "keep alive") || strstr(status().why, "in time"));
+	CHECK(strstr(status().why, "keep-alive") || strstr(status().why, "timed out"));
 	proxy_stall(false);
 	write_and_read(0, 4096, 1);
 	nvme_host_close(t.host);
@@ -740,7 +740,7 @@ WITH(tries_to_connect_become_rarer_but_never_end, TARGET(0),
 	host_start();
 	CHECK_ERR(nvme_host_wait(t.host, rt_now_ns(t.rt) + 100 * NS_PER_S), OXE_TIMEOUT);
 	CHECK(status().failed_tries > 100 && status().failed_tries < 250);
-	CHECK(strstr(status().why, "no connection"));
+	CHECK(strstr(status().why, "cannot connect"));
 }
 
 WITH(a_close_ends_what_is_in_flight_and_what_waits, TARGET(.hook = hook_swallow),
@@ -770,7 +770,7 @@ WITH(another_namespace_behind_the_same_name_is_not_written_to, TARGET(.uuid = {{
 	many_submit(NVME_HOST_WRITE, t.a, 0, 4096);
 	fiber_sleep(10 * NS_PER_S);
 	CHECK_EQ(set.ended, 0);
-	CHECK(strstr(status().why, "another one"));
+	CHECK(strstr(status().why, "UUID or block size changed"));
 	t.target.uuid.b[0] = 1;
 	many_wait();
 	CHECK_EQ(many_count(0), 1);
@@ -912,24 +912,24 @@ static const struct lie lies[] = {
 	{"not in flight", lie_unknown, NVME_HOST_READ},
 	{"not in flight", lie_earlier_use, NVME_HOST_READ},
 	{"not in flight", lie_twice, NVME_HOST_READ},
-	{"not the command's next", lie_too_much, NVME_HOST_READ},
-	{"not the command's next", lie_beyond, NVME_HOST_READ},
-	{"not the command's next", lie_wraps, NVME_HOST_READ},
-	{"not the command's next", lie_again, NVME_HOST_READ},
-	{"before all of the data", lie_short, NVME_HOST_READ},
+	{"for an unexpected range", lie_too_much, NVME_HOST_READ},
+	{"for an unexpected range", lie_beyond, NVME_HOST_READ},
+	{"for an unexpected range", lie_wraps, NVME_HOST_READ},
+	{"for an unexpected range", lie_again, NVME_HOST_READ},
+	{"before all data was transferred", lie_short, NVME_HOST_READ},
 	{"not the last", lie_short_success, NVME_HOST_READ},
 	{"not the last", lie_not_last, NVME_HOST_READ},
-	{"before all of the data", lie_nothing_sent, NVME_HOST_WRITE},
-	{"not the command's next", lie_r2t_beyond, NVME_HOST_WRITE},
-	{"not the command's next", lie_r2t_gap, NVME_HOST_WRITE},
-	{"not the command's next", lie_r2t_wraps, NVME_HOST_WRITE},
+	{"before all data was transferred", lie_nothing_sent, NVME_HOST_WRITE},
+	{"for an unexpected range", lie_r2t_beyond, NVME_HOST_WRITE},
+	{"for an unexpected range", lie_r2t_gap, NVME_HOST_WRITE},
+	{"for an unexpected range", lie_r2t_wraps, NVME_HOST_WRITE},
 	{"", lie_r2t_twice, NVME_HOST_WRITE}, /* too early or too far, by the seed */
 	{"no data to send", lie_r2t, NVME_HOST_READ},
-	{"wants none", lie_data, NVME_HOST_WRITE},
-	{"wants none", lie_data, NVME_HOST_FLUSH},
+	{"expects none", lie_data, NVME_HOST_WRITE},
+	{"expects none", lie_data, NVME_HOST_FLUSH},
 	{"out of sequence", lie_icresp, NVME_HOST_FLUSH},
 	{"transfer limit exceeded", lie_term, NVME_HOST_FLUSH},
-	{"a type of PDU", lie_junk, NVME_HOST_READ},
+	{"unexpected PDU type", lie_junk, NVME_HOST_READ},
 };
 
 static bool hook_lie(struct nvme_target_double *target, struct double_conn *c, const struct nvme_sqe *sqe)
