@@ -20,7 +20,8 @@ oxbowd = executable('oxbowd',
   products, install: true)
 
 oxbow = executable('oxbow',
-  'oxbow.c', '../src/cli/host/oxbow_archive.c', '../src/cli/oxbow_ask.c', '../src/cli/host/oxbow_attach.c',
+  'oxbow.c', '../src/cli/command_line.c', '../src/cli/command_names.c', '../src/cli/remarks.c',
+  '../src/cli/host/oxbow_archive.c', '../src/cli/oxbow_ask.c', '../src/cli/host/oxbow_attach.c',
   '../src/cli/host/oxbow_attach_lease.c', '../src/cli/host/oxbow_attach_on.c', '../src/cli/oxbow_lease.c',
   '../src/client/oxbow_client.c', '../src/cli/oxbow_daemon.c', '../src/cli/oxbow_generate.c',
   '../src/cli/oxbow_job.c', '../src/cli/host/oxbow_keep.c', '../src/cli/oxbow_metrics.c', '../src/cli/oxbow_mirror.c',

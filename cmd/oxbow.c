@@ -1,36 +1,10 @@
 /* oxbow.c: reads the command line by the table of verbs, and runs one; see oxbow.h. */
-#include "cli/oxbow.h"
+#include "cli/command_line.h"
 
-#include <getopt.h>
 #include <stdio.h>
 #include <unistd.h>
 
 #define DEFAULT_SOCKET "/var/lib/oxbow/oxbow.sock"
-
-enum {
-	GLOBAL_HELP = 256,
-	GLOBAL_VERSION,
-	GLOBAL_TOKEN,
-	GLOBAL_CA,
-	GLOBAL_CERT,
-	GLOBAL_KEY,
-	VERB_OPTIONS = 512
-};
-
-static const struct option global_options[] = {
-	{"socket", required_argument, NULL, 's'},
-	{"output", required_argument, NULL, 'o'},
-	{"quiet", no_argument, NULL, 'q'},
-	{"token-file", required_argument, NULL, GLOBAL_TOKEN},
-	{"ca-file", required_argument, NULL, GLOBAL_CA},
-	{"cert-file", required_argument, NULL, GLOBAL_CERT},
-	{"key-file", required_argument, NULL, GLOBAL_KEY},
-	{"help", no_argument, NULL, GLOBAL_HELP},
-	{"version", no_argument, NULL, GLOBAL_VERSION},
-	{NULL, 0, NULL, 0},
-};
-
-#define GLOBAL_COUNT (ARRAY_COUNT(global_options) - 1)
 
 /* ---- help ------------------------------------------------------------------------------------------------------------ */
 
@@ -45,14 +19,20 @@ static void option_print(const struct option_text *o)
 	char left[40];
 	snprintf(left, sizeof(left), "%c%c%s--%s%s%s", o->letter ? '-' : ' ', o->letter ? o->letter : ' ',
 		 o->letter ? ", " : "  ", o->name, o->metavar ? " " : "", o->metavar ? o->metavar : "");
-	printf("  %-24s %s\n", left, o->help);
+	printf("  %-24s %s", left, o->help);
+	if (o->alias)
+		printf(" (also --%s)", o->alias);
+	printf("\n");
 }
 
 static void verb_help(const struct verb *v)
 {
 	printf("Usage: ");
 	command_print(v);
-	printf("%s\n\n%s%c%s.\n", v->options & ~v->required ? " [OPTION]..." : "", "", v->summary[0] & ~0x20,
+	bool has_optional = false;
+	for (int i = 0; i < OPT_COUNT; i++)
+		has_optional |= has_option(v->options, i) && !has_option(v->required, i);
+	printf("%s\n\n%s%c%s.\n", has_optional ? " [OPTION]..." : "", "", v->summary[0] & ~0x20,
 	       v->summary + 1);
 	if (v->details)
 		printf("%s\n", v->details);
@@ -84,16 +64,18 @@ static void summary_print(const char *noun)
 /* Every option any of the verbs takes, once. */
 static void options_summary(const char *noun)
 {
-	uint64_t taken = 0;
-	for (size_t i = 0; i < verb_count; i++)
-		taken |= noun && strcmp(noun, verbs[i].noun) != 0 ? 0 : verbs[i].options;
+	bool taken[OPT_COUNT] = {0};
+	for (size_t i = 0; i < verb_count; i++) {
+		for (int o = 0; o < OPT_COUNT; o++)
+			taken[o] |= (!noun || strcmp(noun, verbs[i].noun) == 0) &&
+				    has_option(verbs[i].options, o);
+	}
 	printf("\nOptions of these:");
 	for (int i = 0; i < OPT_COUNT; i++) {
 		bool told = false; /* several verbs may have options of one name */
 		for (int j = 0; j < i; j++)
-			told |= has_option(taken, j) &&
-				strcmp(option_texts[i].name, option_texts[j].name) == 0;
-		if (has_option(taken, i) && !told)
+			told |= taken[j] && strcmp(option_texts[i].name, option_texts[j].name) == 0;
+		if (taken[i] && !told)
 			printf(" --%s", option_texts[i].name);
 	}
 	printf("\n");
@@ -119,131 +101,9 @@ static void general_help(const char *noun)
 	       "Exit status: 0 done, 1 failed, 2 mistaken command, 3 no daemon reached.\n");
 }
 
-static const struct verb *verb_find(const char *noun, const char *name)
-{
-	for (size_t i = 0; i < verb_count; i++) {
-		const struct verb *v = &verbs[i];
-		if (strcmp(v->noun, noun) == 0 && (!v->name || (name && strcmp(v->name, name) == 0)))
-			return v;
-	}
-	return NULL;
-}
-
-static bool noun_is_known(const char *noun)
-{
-	for (size_t i = 0; i < verb_count; i++) {
-		if (strcmp(verbs[i].noun, noun) == 0)
-			return true;
-	}
-	return false;
-}
-
-void help_print(const char *noun, const char *name)
-{
-	const struct verb *v = noun ? verb_find(noun, name) : NULL;
-	if (noun && !noun_is_known(noun))
-		fail(EXIT_USAGE, "'oxbow help' lists them", "there is no noun \"%s\"", noun);
-	if (v)
-		verb_help(v);
-	else
-		general_help(noun);
-}
-
 /* ---- options --------------------------------------------------------------------------------------------------------- */
 
-struct parsed {
-	struct cli cli;
-	struct client_proof proof;
-	const char *socket_path;
-	bool help;
-};
-
-static void global_take(struct parsed *p, int id, const char *value)
-{
-	switch (id) {
-	case 's':
-		p->socket_path = value;
-		return;
-	case 'o':
-		if (strcmp(value, "json") != 0 && strcmp(value, "table") != 0)
-			fail(EXIT_USAGE, "", "--output is table or json, not \"%s\"", value);
-		p->cli.json = strcmp(value, "json") == 0;
-		return;
-	case 'q':
-		p->cli.quiet = true;
-		return;
-	case GLOBAL_TOKEN:
-		p->proof.token_file = value;
-		return;
-	case GLOBAL_CA:
-		p->proof.ca_file = value;
-		return;
-	case GLOBAL_CERT:
-		p->proof.certificate = value;
-		return;
-	case GLOBAL_KEY:
-		p->proof.key_file = value;
-		return;
-	case GLOBAL_VERSION:
-		printf("oxbow " OXBOW_VERSION "\n");
-		exit(EXIT_DONE);
-	case GLOBAL_HELP:
-	case 'h':
-		p->help = true;
-		return;
-	default:
-		fprintf(stderr, "hint: oxbow --help\n");
-		exit(EXIT_USAGE);
-	}
-}
-
-/* The options a verb takes, beside the global ones, in getopt's form. */
-static char *options_of(const struct verb *v, struct option *long_options)
-{
-	static char letters[64];
-	size_t count = GLOBAL_COUNT;
-	memcpy(long_options, global_options, sizeof(global_options));
-	snprintf(letters, sizeof(letters), "hs:o:q");
-	for (int i = 0; i < OPT_COUNT; i++) {
-		const struct option_text *o = &option_texts[i];
-		if (!has_option(v->options, i))
-			continue;
-		long_options[count++] = (struct option){o->name, o->metavar ? required_argument : no_argument,
-							NULL, VERB_OPTIONS + i};
-		if (o->letter)
-			letters[strlen(letters)] = o->letter;
-	}
-	long_options[count] = (struct option){0};
-	return letters;
-}
-
-static int letter_option(int letter)
-{
-	for (int i = 0; i < OPT_COUNT; i++) {
-		if (option_texts[i].letter == letter)
-			return VERB_OPTIONS + i;
-	}
-	return letter;
-}
-
-static void verb_options_take(struct parsed *p, const struct verb *v, int argc, char **argv)
-{
-	struct option long_options[ARRAY_COUNT(global_options) + OPT_COUNT + 1];
-	char *letters = options_of(v, long_options);
-	int id;
-	optind = 0;
-	while ((id = getopt_long(argc, argv, letters, long_options, NULL)) != -1) {
-		id = id < GLOBAL_HELP && id != '?' ? letter_option(id) : id;
-		if (id >= VERB_OPTIONS)
-			p->cli.values[id - VERB_OPTIONS] = optarg ? optarg : "";
-		else
-			global_take(p, id, optarg);
-	}
-	p->cli.args = argv + optind;
-	p->cli.arg_count = argc - optind;
-}
-
-static void verb_usage_check(const struct parsed *p, const struct verb *v)
+static void verb_usage_check(const struct command_line *p, const struct verb *v)
 {
 	const char *space = v->name ? " " : "", *name = v->name ? v->name : "";
 	char hint[200];
@@ -271,7 +131,7 @@ static const char *from_env(const char *given, const char *name)
 	return given ? given : value && *value ? value : NULL;
 }
 
-static struct client *client_make(struct parsed *p)
+static struct client *client_make(struct command_line *p)
 {
 	const char *where = from_env(p->socket_path, "OXBOW_SOCKET");
 	p->proof.token_file = from_env(p->proof.token_file, "OXBOW_TOKEN_FILE");
@@ -282,47 +142,26 @@ static struct client *client_make(struct parsed *p)
 	return client_new(where ? where : DEFAULT_SOCKET);
 }
 
-static int verb_run(struct parsed *p, const struct verb *v, int argc, char **argv)
-{
-	verb_options_take(p, v, argc, argv);
-	if (p->help) {
-		verb_help(v);
-		return EXIT_DONE;
-	}
-	verb_usage_check(p, v);
-	p->cli.client = client_make(p);
-	int status = v->run(&p->cli);
-	client_free(p->cli.client);
-	return fflush(stdout) == 0 ? status : EXIT_FAILED;
-}
-
-/* A noun with an unknown verb, or without one. */
-static int noun_only(const struct parsed *p, const char *noun, const char *name)
-{
-	if (!noun_is_known(noun))
-		fail(EXIT_USAGE, "'oxbow help' lists them", "there is no noun \"%s\"", noun);
-	if (p->help || !name || strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0) {
-		help_print(noun, NULL);
-		return name || p->help ? EXIT_DONE : EXIT_USAGE;
-	}
-	fail(EXIT_USAGE, "see 'oxbow help NOUN'", "\"%s\" has no verb \"%s\"", noun, name);
-}
-
 int main(int argc, char **argv)
 {
-	struct parsed p = {0};
-	int id;
-	while ((id = getopt_long(argc, argv, "+hs:o:q", global_options, NULL)) != -1)
-		global_take(&p, id, optarg);
-	char **words = argv + optind;
-	int count = argc - optind;
-	if (count == 0 || strcmp(words[0], "help") == 0) {
-		help_print(count > 1 ? words[1] : NULL, count > 2 ? words[2] : NULL);
-		return count || p.help ? EXIT_DONE : EXIT_USAGE;
+	struct command_line p;
+	command_line_parse(argc, argv, &p);
+	if (p.version) {
+		printf("oxbow " OXBOW_VERSION "\n");
+		return EXIT_DONE;
 	}
-	const struct verb *v = verb_find(words[0], count > 1 ? words[1] : NULL);
-	if (!v)
-		return noun_only(&p, words[0], count > 1 ? words[1] : NULL);
-	int used = v->name ? 1 : 0; /* getopt skips one more: it takes that for the program's name */
-	return verb_run(&p, v, count - used, words + used);
+	if (!p.verb) {
+		general_help(p.noun);
+		return p.help ? EXIT_DONE : EXIT_USAGE;
+	}
+	if (p.help) {
+		verb_help(p.verb);
+		return EXIT_DONE;
+	}
+	verb_usage_check(&p, p.verb);
+	p.cli.client = client_make(&p);
+	int status = p.verb->run(&p.cli);
+	show_finish(&p.cli);
+	client_free(p.cli.client);
+	return fflush(stdout) == 0 ? status : EXIT_FAILED;
 }

@@ -1,7 +1,10 @@
 /*
  * oxbow.h: the command line: nouns and verbs over the daemon's API.
  *
- *     oxbow.c               the table's reader: options, help, main
+ *     oxbow.c               help, main
+ *     command_line.c        finds the verb and its options in argv (command_line.h)
+ *     command_names.c       aliases of nouns and verbs
+ *     remarks.c             remarks and warnings
  *     oxbow_verbs.c         the table of verbs
  *     oxbow_pool.c          pools
  *     oxbow_volume.c        volumes made, changed, deleted
@@ -37,7 +40,7 @@
 
 enum { EXIT_DONE = 0, EXIT_FAILED = 1, EXIT_USAGE = 2, EXIT_UNREACHED = 3 };
 
-/* Options of verbs; a verb names those it takes as a set of bits. */
+/* Options of verbs; a verb lists those it takes. */
 enum verb_option {
 	OPT_NAME,
 	OPT_SIZE,
@@ -103,19 +106,24 @@ enum verb_option {
 	OPT_HOLDER,
 	OPT_COUNT
 };
-#define OPT(name) (UINT64_C(1) << OPT_##name)
-static_assert(OPT_COUNT <= 64, "a set of options is 64 bits");
+/* A list of options for the table of verbs. NULL is the empty list. */
+#define OPTIONS(...) ((const enum verb_option[]){__VA_ARGS__, OPT_COUNT})
 
-static inline bool has_option(uint64_t set, int option)
+static inline bool has_option(const enum verb_option *list, int option)
 {
-	return set >> option & 1;
+	for (; list && *list != OPT_COUNT; list++) {
+		if ((int)*list == option)
+			return true;
+	}
+	return false;
 }
 
 struct option_text {
 	const char *name;    /* without the dashes */
 	const char *metavar; /* NULL: it takes no value */
 	const char *help;
-	char letter; /* 0: none */
+	char letter;	   /* 0: none */
+	const char *alias; /* another name that works too, such as an earlier one; NULL: none */
 };
 extern const struct option_text option_texts[OPT_COUNT];
 
@@ -131,8 +139,8 @@ struct verb {
 	const char *noun, *name; /* name NULL: the noun alone is the command */
 	const char *args;	 /* "NAME --size SIZE" */
 	const char *summary;
-	const char *details;	    /* more sentences, may be NULL */
-	uint64_t options, required; /* sets of OPT() */
+	const char *details;			    /* more sentences, may be NULL */
+	const enum verb_option *options, *required; /* OPTIONS(...) */
 	int min_args, max_args;
 	int (*run)(struct cli *cli);
 };
@@ -171,6 +179,19 @@ bool shows_progress(const struct cli *cli);
 void bar_draw(const struct cli *cli, const char *label, uint64_t done, uint64_t total);
 void bar_clear(const struct cli *cli);
 
+/* ---- remarks.c: standard output carries only the result ---------------------------------------------------------------- */
+
+/* A line on standard error. Nothing with -o json or -q. */
+void show_remark(const struct cli *cli, const char *format, ...) OX_PRINTF(2, 3);
+/* "warning: ..." as a remark. With -o json it joins the "warnings" array of the result, so call it before that is printed. */
+void show_warning(const struct cli *cli, const char *format, ...) OX_PRINTF(2, 3);
+/* show_warning for each text in the object's "warnings". daemon_ask does this for every answer to a change. */
+void show_warnings_of(const struct cli *cli, const struct js *object);
+/* Prints a JSON result and a newline, with the warnings so far. */
+void show_json(const char *json);
+/* After the verb: prints the warnings that no JSON result has carried. */
+void show_finish(const struct cli *cli);
+
 /* ---- oxbow_ask.c, oxbow_attach*.c and oxbow_keep.c ----------------------------------------------------------------------------------- */
 
 /* `path` from the root, or as it is for "mem:..."; to be free()d. */
@@ -185,9 +206,8 @@ int detach_on(struct cli *cli);
 int attachment_list_all(struct cli *cli);
 int attachment_keep(struct cli *cli);
 
-/* ---- oxbow.c and oxbow_generate.c ------------------------------------------------------------------------------------- */
+/* ---- oxbow_generate.c ------------------------------------------------------------------------------------------------- */
 
-void help_print(const char *noun, const char *name);
 int generate_run(struct cli *cli);
 
 #endif

@@ -27,6 +27,8 @@ struct answer daemon_ask(struct cli *cli, const char *method, char *target, stru
 	client_call(cli->client, method, target, body, CLIENT_RESEND, &answer);
 	if (answer.status < 200 || answer.status > 299)
 		fail_answer(cli, &answer);
+	if (strcmp(method, "GET") != 0)
+		show_warnings_of(cli, answer.body);
 	js_free(body);
 	free(target);
 	return answer;

@@ -28,6 +28,10 @@ static void man_option(const struct option_text *o)
 		printf("\\-%c, ", o->letter);
 	printf("\\-\\-");
 	roff(o->name);
+	if (o->alias) {
+		printf(", \\-\\-");
+		roff(o->alias);
+	}
 	printf("%s%s\n", o->metavar ? " " : "", o->metavar ? o->metavar : "");
 	printf("%c", toupper(o->help[0]));
 	roff(o->help + 1);

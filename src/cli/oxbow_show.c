@@ -168,7 +168,7 @@ static void table_print(const struct js *list, const struct column *columns, siz
 static void raw_print(const struct answer *answer)
 {
 	if (answer->raw.len_bytes)
-		printf("%s\n", text_get(&answer->raw));
+		show_json(text_get(&answer->raw));
 }
 
 void show_list(const struct cli *cli, const struct answer *answer, const char *key,

@@ -1,0 +1,33 @@
+/*
+ * command_line.h: finds the verb, its options and its arguments in argv.
+ *
+ * Options may stand anywhere, also before the noun and the verb. A mistake ends the program with EXIT_USAGE.
+ */
+#ifndef OXBOW_CLI_COMMAND_LINE_H
+#define OXBOW_CLI_COMMAND_LINE_H
+
+#include "oxbow.h"
+
+struct command_line {
+	const char *noun;	 /* as in verbs[]; NULL if none was given */
+	const struct verb *verb; /* NULL if none was given */
+	struct cli cli;		 /* without a client */
+	struct client_proof proof;
+	const char *socket_path;
+	bool help, version;
+};
+
+/* Reorders argv, and `out` points into it. */
+void command_line_parse(int argc, char **argv, struct command_line *out);
+
+/* ---- command_names.c: nouns, verbs and their aliases ---- */
+
+/* The name in verbs[] for what the user typed; NULL if it is no noun. */
+const char *noun_lookup(const char *word);
+/* `word` may be NULL. `has_args` tells whether "get" means list or show. NULL if there is no such verb. */
+const struct verb *verb_lookup(const char *noun, const char *word, bool has_args);
+/* Both suggest the nearest name. */
+_Noreturn void fail_unknown_noun(const char *word);
+_Noreturn void fail_unknown_verb(const char *noun, const char *word);
+
+#endif

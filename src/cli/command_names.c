@@ -1,0 +1,130 @@
+/* command_names.c: the other names that nouns and verbs answer to; see command_line.h. */
+#include "command_line.h"
+
+#include "base/spelling.h"
+
+#include <stdio.h>
+#include <strings.h>
+
+/*
+ * Each row is a set of synonyms. A word that is not in verbs[] stands for the first word of its row that is, so a
+ * noun or verb can be renamed there and its old name keeps working. Plurals in -s need no entry.
+ */
+static const char *const noun_synonyms[][6] = {
+	{"volume", "vol"},   {"snapshot", "snap"},  {"replica", "copy", "copies"},
+	{"events", "event"}, {"metrics", "metric"},
+};
+
+static const char *const verb_synonyms[][10] = {
+	{"list", "ls"},
+	{"show", "status", "describe", "inspect", "info"},
+	{"create", "add", "new"},
+	{"delete", "remove", "forget", "revoke", "rm", "del", "destroy"},
+	{"grow", "resize", "extend", "expand"},
+	{"revert", "rollback"},
+	{"join-token", "ticket"},
+	{"why", "explain"},
+	{"limit", "limits"},
+	{"tag", "tags"},
+};
+
+static const char *noun_exact(const char *word, size_t len)
+{
+	for (size_t i = 0; i < verb_count; i++) {
+		if (strlen(verbs[i].noun) == len && strncasecmp(verbs[i].noun, word, len) == 0)
+			return verbs[i].noun;
+	}
+	return NULL;
+}
+
+static bool row_contains(const char *const *row, const char *word, size_t len)
+{
+	for (; *row; row++) {
+		if (strlen(*row) == len && strncasecmp(*row, word, len) == 0)
+			return true;
+	}
+	return false;
+}
+
+static const char *noun_or_synonym(const char *word, size_t len)
+{
+	const char *noun = noun_exact(word, len);
+	for (size_t i = 0; !noun && i < ARRAY_COUNT(noun_synonyms); i++) {
+		if (!row_contains(noun_synonyms[i], word, len))
+			continue;
+		for (const char *const *other = noun_synonyms[i]; !noun && *other; other++)
+			noun = noun_exact(*other, strlen(*other));
+	}
+	return noun;
+}
+
+const char *noun_lookup(const char *word)
+{
+	size_t len = strlen(word);
+	const char *noun = noun_or_synonym(word, len);
+	if (!noun && len > 1 && word[len - 1] == 's')
+		noun = noun_or_synonym(word, len - 1);
+	return noun;
+}
+
+static const struct verb *verb_exact(const char *noun, const char *word)
+{
+	for (size_t i = 0; i < verb_count; i++) {
+		const struct verb *v = &verbs[i];
+		if (strcmp(v->noun, noun) == 0 && (!v->name || (word && strcasecmp(v->name, word) == 0)))
+			return v;
+	}
+	return NULL;
+}
+
+static const struct verb *verb_or_synonym(const char *noun, const char *word)
+{
+	const struct verb *v = verb_exact(noun, word);
+	for (size_t i = 0; !v && word && i < ARRAY_COUNT(verb_synonyms); i++) {
+		if (!row_contains(verb_synonyms[i], word, strlen(word)))
+			continue;
+		for (const char *const *other = verb_synonyms[i]; !v && *other; other++)
+			v = verb_exact(noun, *other);
+	}
+	return v;
+}
+
+const struct verb *verb_lookup(const char *noun, const char *word, bool has_args)
+{
+	const struct verb *v = verb_or_synonym(noun, word);
+	if (v || !word || strcasecmp(word, "get") != 0)
+		return v;
+	v = verb_or_synonym(noun, has_args ? "show" : "list");
+	return v ? v : verb_or_synonym(noun, has_args ? "list" : "show");
+}
+
+void fail_unknown_noun(const char *word)
+{
+	struct spelling spelling = {.typed = word};
+	struct text hint = {0};
+	for (size_t i = 0; i < verb_count; i++)
+		spelling_consider(&spelling, verbs[i].noun);
+	for (size_t i = 0; i < verb_count; i++) {
+		if (verbs[i].name && verb_or_synonym(verbs[i].noun, word) == &verbs[i])
+			text_printf(&hint, "%s'oxbow %s %s'", hint.len_bytes ? " or " : "did you mean ",
+				    verbs[i].noun, verbs[i].name);
+	}
+	if (!hint.len_bytes && spelling.nearest)
+		text_printf(&hint, "did you mean 'oxbow %s'", spelling.nearest);
+	text_printf(&hint, "%s'oxbow help' lists all commands", hint.len_bytes ? "? " : "");
+	fail(EXIT_USAGE, text_get(&hint), "unknown command \"%s\"", word);
+}
+
+void fail_unknown_verb(const char *noun, const char *word)
+{
+	struct spelling spelling = {.typed = word};
+	struct text hint = {0};
+	for (size_t i = 0; i < verb_count; i++) {
+		if (verbs[i].name && strcmp(verbs[i].noun, noun) == 0)
+			spelling_consider(&spelling, verbs[i].name);
+	}
+	if (spelling.nearest)
+		text_printf(&hint, "did you mean 'oxbow %s %s'? ", noun, spelling.nearest);
+	text_printf(&hint, "'oxbow help %s' lists its verbs", noun);
+	fail(EXIT_USAGE, text_get(&hint), "\"%s\" has no verb \"%s\"", noun, word);
+}
