@@ -1,4 +1,5 @@
-# Oxbow for Kubernetes: docs/kubernetes.md. The driver itself is no container: oxbow-csi.service runs on each node. Here is who asks it, and what you may ask for.
+# Oxbow for Kubernetes: docs/kubernetes.md. The driver does not run in a container: oxbow-csi.service runs on each node.
+# This file installs the CSI sidecars that call it, their permissions, and a StorageClass.
 #
 #   kubectl apply -f kubernetes.yaml
 apiVersion: storage.k8s.io/v1
@@ -20,7 +21,7 @@ allowVolumeExpansion: true
 reclaimPolicy: Delete
 volumeBindingMode: Immediate
 parameters:
-  replicas: "3" # as many nodes as that have a pool; "1" on a single one
+  replicas: "3" # needs this many nodes with a pool; use "1" on a single node
 ---
 apiVersion: v1
 kind: Namespace
@@ -73,7 +74,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: oxbow-csi-leade
 subjects:
   - {kind: ServiceAccount, name: oxbow-csi, namespace: oxbow}
 ---
-# On each node: the registrar tells kubelet of the driver. One of the others, by a lease, provides volumes; any node will do.
+# The registrar registers the driver with the kubelet on each node. The other sidecars elect a leader, which can be on any node.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -105,7 +106,7 @@ spec:
           args: [--csi-address=/csi/csi.sock, --leader-election, --timeout=120s]
           volumeMounts:
             - {name: socket, mountPath: /csi}
-        # Needs the snapshot controller and its definitions in the cluster; take it out if you have none.
+        # Needs the snapshot controller and its CRDs. Remove this container if the cluster does not have them.
         - name: snapshotter
           image: registry.k8s.io/sig-storage/csi-snapshotter:v8.2.1
           args: [--csi-address=/csi/csi.sock, --leader-election, --timeout=120s]

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus: "rule_files: [/usr/share/oxbow/oxbow-alerts.yml]". tests/api/alerts.yml has an example of each, and of peace.
+# Alert rules for Prometheus: "rule_files: [/usr/share/oxbow/oxbow-alerts.yml]". tests/api/alerts.yml tests each rule, and that a healthy cluster raises none.
 #
 # `runbook` is a heading of docs/operations.md, which the package has in /usr/share/doc/oxbow. All metrics are in docs/monitoring.md.
 groups:
@@ -9,16 +9,16 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "oxbowd on {{ $labels.instance }} does not answer"
-          action: "Look at 'systemctl status oxbowd' and 'journalctl -u oxbowd' there. Starting it is all the recovery there is."
+          summary: "oxbowd on {{ $labels.instance }} is unreachable"
+          action: "Check 'systemctl status oxbowd' and 'journalctl -u oxbowd' on that node. The daemon recovers automatically when it starts."
           runbook: "operations.md#a-daemon-that-is-gone"
 
       - alert: OxbowRestartsOften
         expr: changes(process_start_time_seconds{job="oxbow"}[30m]) > 4
         labels: {severity: warning}
         annotations:
-          summary: "oxbowd on {{ $labels.instance }} was started {{ $value }} times in half an hour"
-          action: "'journalctl -u oxbowd' has what it said last each time. Clients saw a pause for each."
+          summary: "oxbowd on {{ $labels.instance }} restarted {{ $value }} times in 30 minutes"
+          action: "See 'journalctl -u oxbowd' for the messages before each exit. Each restart paused client I/O."
           runbook: "operations.md#a-daemon-that-is-gone"
 
       - alert: OxbowNotReady
@@ -26,8 +26,8 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not serve everything it has"
-          action: "'oxbow ready' says what is missing, and what can be done."
+          summary: "{{ $labels.instance }} is not ready"
+          action: "Run 'oxbow ready' on that node to see the cause and the fix."
           runbook: "operations.md#is-it-well"
 
       - alert: OxbowNodeGone
@@ -35,8 +35,8 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The node {{ $labels.node }} gives no sign of life"
-          action: "Bring it back: its copies are brought up to date by themselves. If it was the home of volumes, they can be moved: 'oxbow volume move'."
+          summary: "Node {{ $labels.node }} is offline (missed heartbeats)"
+          action: "Bring the node back; its replicas resync automatically. To move a volume whose primary it was, use 'oxbow volume move'."
           runbook: "operations.md#a-node-that-is-gone"
 
       - alert: OxbowMetastoreAway
@@ -45,7 +45,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot use the metastore"
-          action: "What is served goes on, but no copy can come or go. 'oxbow ready' and the log say why."
+          action: "Volumes keep serving I/O, but no replica can be added or marked failed. See 'oxbow ready' and the log for the cause."
           runbook: "operations.md#what-fails-and-what-a-client-sees-of-it"
 
       - alert: OxbowPoolDown
@@ -53,8 +53,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The pool {{ $labels.pool }} on {{ $labels.instance }} is not served"
-          action: "'oxbow pool show {{ $labels.pool }}' says what is wrong with its disk. It is opened by itself when that is over."
+          summary: "Pool {{ $labels.pool }} on {{ $labels.instance }} is offline"
+          action: "'oxbow pool show {{ $labels.pool }}' shows what is wrong with its disk. The pool reopens automatically once that is fixed."
           runbook: "operations.md#is-it-well"
 
       - alert: OxbowPoolNearlyFull
@@ -62,8 +62,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The pool {{ $labels.pool }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} left"
-          action: "Delete snapshots or volumes, trim inside the clients, or make the pool larger, before writes get ENOSPC."
+          summary: "Pool {{ $labels.pool }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} free"
+          action: "Delete snapshots or volumes, run fstrim on the clients, or grow the pool before writes fail with ENOSPC."
           runbook: "operations.md#a-full-pool"
 
       - alert: OxbowPoolFull
@@ -71,16 +71,16 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The pool {{ $labels.pool }} on {{ $labels.instance }} is full, or is about to be"
-          action: "Writes that need new space get ENOSPC; nothing else does. Delete snapshots or volumes, or make the pool larger."
+          summary: "Pool {{ $labels.pool }} on {{ $labels.instance }} is full or almost full"
+          action: "Writes that need new space fail with ENOSPC; other I/O continues. Delete snapshots or volumes, or grow the pool."
           runbook: "operations.md#a-full-pool"
 
       - alert: OxbowMetadataDamaged
         expr: oxbow_pool_list_damaged == 1 or oxbow_pool_metadata_pages_lost > 0
         labels: {severity: critical}
         annotations:
-          summary: "The pool {{ $labels.pool }} on {{ $labels.instance }} lost part of its metadata"
-          action: "Copy what still reads to another pool; 'oxbow pool check {{ $labels.pool }}' names what is lost."
+          summary: "Pool {{ $labels.pool }} on {{ $labels.instance }} lost part of its metadata"
+          action: "Copy the readable data to another pool. 'oxbow pool check {{ $labels.pool }}' lists what is lost."
           runbook: "operations.md#a-corrupt-disk"
 
       - alert: OxbowVolumeWaits
@@ -88,8 +88,8 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "The volume {{ $labels.volume }} waits, and its clients with it"
-          action: "'oxbow volume show {{ $labels.volume }}' says for which copies. Bring one of them back."
+          summary: "Volume {{ $labels.volume }} is unavailable; client I/O is paused"
+          action: "'oxbow volume why {{ $labels.volume }}' shows which replicas it needs. Bring one of them back."
           runbook: "operations.md#a-volume-that-waits"
 
       - alert: OxbowVolumeUnmet
@@ -97,8 +97,8 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} volumes cannot be as they were asked to be"
-          action: "'oxbow volume list' has them, and 'oxbow volume why' says what each lacks: mostly a pool that may take another copy."
+          summary: "{{ $value }} volumes do not meet their placement policy"
+          action: "Find them with 'oxbow volume list', then run 'oxbow volume why'. The usual cause is that no pool is eligible for another replica."
           runbook: "operations.md#a-volume-that-cannot-be-as-it-was-asked-to-be"
 
       - alert: OxbowLastCopy
@@ -106,8 +106,8 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "One copy of the volume {{ $labels.volume }} is all that is left"
-          action: "Bring the others back ('oxbow volume show {{ $labels.volume }}' says where they are), or add one: 'oxbow copy add'."
+          summary: "Volume {{ $labels.volume }} has only one in-sync replica left"
+          action: "Bring the other replicas back ('oxbow replica list {{ $labels.volume }}' shows where they are), or rebuild them elsewhere with 'oxbow replica replace'."
           runbook: "operations.md#a-copy-that-is-away"
 
       - alert: OxbowCopyAway
@@ -115,8 +115,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The copy of {{ $labels.volume }} in the pool {{ $labels.pool }} on {{ $labels.node }} is away"
-          action: "When its node and pool are back it is brought up to date by itself. If they never return: 'oxbow copy add', then 'oxbow copy forget'."
+          summary: "The replica of {{ $labels.volume }} in pool {{ $labels.pool }} on {{ $labels.node }} is offline"
+          action: "It resyncs automatically when its node and pool return. If they will not return, run 'oxbow replica remove {{ $labels.volume }} {{ $labels.node }}/{{ $labels.pool }}'."
           runbook: "operations.md#a-copy-that-is-away"
 
       - alert: OxbowFillingStands
@@ -124,16 +124,16 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The copy of {{ $labels.volume }} in the pool {{ $labels.pool }} is not being filled"
-          action: "'oxbow volume show {{ $labels.volume }}' says what its last attempt ended with. Two copies are filled at once, others wait for their turn."
+          summary: "The rebuild of {{ $labels.volume }} in pool {{ $labels.pool }} is making no progress"
+          action: "'oxbow volume show {{ $labels.volume }}' shows the last error. Two replicas are rebuilt at a time; others are queued."
           runbook: "operations.md#a-copy-that-is-away"
 
       - alert: OxbowViewChangesOften
         expr: delta(oxbow_mirror_epoch[10m]) > 12
         labels: {severity: warning}
         annotations:
-          summary: "Copies of the volume {{ $labels.volume }} come and go: {{ $value | humanize }} changes in ten minutes"
-          action: "'oxbow events --about {{ $labels.volume }}' says which. Usually a link or a disk fails now and then; take that copy away until it is mended."
+          summary: "Replicas of volume {{ $labels.volume }} are flapping: {{ $value | humanize }} changes in ten minutes"
+          action: "'oxbow events --about {{ $labels.volume }}' shows which. The usual cause is an unreliable link or disk; replace that replica with 'oxbow replica replace'."
           runbook: "operations.md#something-is-tried-in-vain"
 
       - alert: OxbowTriedInVain
@@ -141,16 +141,16 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has tried the same {{ $value }} times in a row for the {{ $labels.kind }} {{ $labels.name }}"
-          action: "It goes on trying, ever more seldom, and harms nothing. The object's condition says what stands in the way."
+          summary: "{{ $labels.instance }} has failed {{ $value }} attempts in a row for {{ $labels.kind }} {{ $labels.name }}"
+          action: "Oxbow keeps retrying with backoff, which is harmless. The object's condition shows the cause."
           runbook: "operations.md#something-is-tried-in-vain"
 
       - alert: OxbowCopiesDiffer
         expr: oxbow_scrub_differed_bytes > oxbow_scrub_repaired_bytes
         labels: {severity: critical}
         annotations:
-          summary: "Copies of the volume {{ $labels.volume }} differ, and nobody knows which is right"
-          action: "The log has layer, place and pools ('oxbow events --about {{ $labels.volume }}'). Look at the disks, and at the data there."
+          summary: "Replicas of volume {{ $labels.volume }} differ, and the scrub cannot tell which is correct"
+          action: "'oxbow events --about {{ $labels.volume }}' shows the layer, offset and pools. Check the disks and the data at that offset."
           runbook: "operations.md#copies-that-differ"
 
       - alert: OxbowNotAttached
@@ -158,8 +158,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The host of {{ $labels.node }} has not got the volume {{ $labels.volume }}, which it is to have as a disk"
-          action: "'oxbow attachment list --all' says what it waits for. It is tried again by itself."
+          summary: "Volume {{ $labels.volume }} should be attached on {{ $labels.node }}, but is not"
+          action: "'oxbow attachment list --all' shows the cause. Oxbow retries automatically."
           runbook: "operations.md#a-host-that-is-to-have-a-volume"
 
       - alert: OxbowVolumeErrors
@@ -167,7 +167,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Clients of {{ $labels.volume }} got errors for {{ $labels.op }}"
-          action: "Is the pool full? Else a disk cannot read or write a place, and no other copy has it: see the log and 'dmesg'."
+          action: "Check whether the pool is full. If not, a disk has bad blocks that no other replica can supply: see the log and 'dmesg'."
           runbook: "operations.md#what-fails-and-what-a-client-sees-of-it"
 
       - alert: OxbowVolumeSlow
@@ -175,14 +175,14 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "One in a hundred requests ({{ $labels.op }}) to {{ $labels.volume }} takes {{ $value | humanizeDuration }} or longer"
-          action: "'oxbow top' shows who is busy. A mirrored volume writes as fast as its slowest copy."
+          summary: "The 99th percentile {{ $labels.op }} latency of {{ $labels.volume }} is {{ $value | humanizeDuration }}"
+          action: "'oxbow top' shows which volumes are busy. A replicated volume writes only as fast as its slowest replica."
           runbook: "operations.md#a-slow-volume"
 
       - alert: OxbowSecretsGuessed
         expr: increase(oxbow_nvme_authentications_failed_total[10m]) > 20
         labels: {severity: warning}
         annotations:
-          summary: "Hosts prove wrong secrets to {{ $labels.instance }}"
-          action: "'oxbow events' has their names and addresses: a host with an old secret, or a stranger."
+          summary: "Hosts are failing NVMe authentication on {{ $labels.instance }}"
+          action: "'oxbow events' shows their NQNs and addresses. The cause is an outdated secret or an unauthorised host."
           runbook: "nvmf.md#who-may-connect"
