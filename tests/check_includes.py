@@ -118,7 +118,7 @@ def includes_of(root, path):
 
 
 def room_of(path):
-    inside = re.sub(r"^control/(volume|access|pool|cluster|peer|record|events)/", "control/node/", path.removeprefix("src/"))
+    inside = re.sub(r"^control/(context|volume|access|pool|cluster|peer|record|events)/", "control/node/", path.removeprefix("src/"))
     fitting = [room for room in ROOMS if inside.startswith(room + "/")]
     return max(fitting, key=len, default=None)
 

@@ -81,7 +81,7 @@ def folder_of_archive(build_dir, archive):
 
 def room_of(folder, member):
     """The room of one object in an archive made in `folder`: meson writes api/api.c as api_api.c.o. None: in no room."""
-    member = re.sub(r"^(volume|access|pool|cluster|peer|record|events)_", "node_", member) if folder == "control" else member
+    member = re.sub(r"^(context|volume|access|pool|cluster|peer|record|events)_", "node_", member) if folder == "control" else member
     fitting = [room for room in ROOMS
                if room == folder or (room.startswith(folder + "/")
                                      and member.startswith(room.removeprefix(folder + "/").replace("/", "_") + "_"))]

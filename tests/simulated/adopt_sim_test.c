@@ -5,7 +5,7 @@
  * OXBOW_SEED=N runs one seed of the kills.
  */
 #include "base/test.h"
-#include "control/node/node_impl.h"
+#include "control/context/node_impl.h"
 #include "data/frontend/nvmf/nvmf_reservation.h"
 #include "doubles/nodes_double.h"
 

@@ -14,7 +14,7 @@
  */
 #include "base/log.h"
 #include "base/test.h"
-#include "control/node/node_impl.h"
+#include "control/context/node_impl.h"
 #include "nodes_clients.h"
 
 #include <stdio.h>

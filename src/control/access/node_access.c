@@ -2,7 +2,7 @@
  * node_access.c: who may connect to a volume over NVMe. The list is the volume's note; it is read, changed and written whole,
  * one change at a time, and the frontend hears of it when it is durable.
  */
-#include "control/node/node_impl.h"
+#include "control/context/node_impl.h"
 
 #include "base/log.h"
 #include "data/frontend/nvmf/nvmf_access.h"

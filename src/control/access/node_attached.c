@@ -6,7 +6,7 @@
  * The file is written by a fiber of its own when the set has changed, at most every REST_NS: opening waits for nothing, and a client that came in the last
  * moment before the kill may be missing. What is not understood in it is passed over, and costs no more than this protection.
  */
-#include "control/node/node_impl.h"
+#include "control/context/node_impl.h"
 
 #include "base/log.h"
 #include "base/text.h"

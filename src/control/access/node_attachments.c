@@ -2,7 +2,7 @@
 #include "control/access/node_attachments.h"
 
 #include "base/log.h"
-#include "control/volume/node_find.h"
+#include "control/volume/local/local.h"
 #include "control/access/node_lease.h"
 
 #include <stdio.h>

@@ -2,7 +2,7 @@
  * node_clients.c: who has what open, asked of each frontend. Nobody writes down that a host has a volume: what is connected is what there is, and so it cannot be
  * wrong. What a host itself wants to have attached is on record there (host/attach).
  */
-#include "control/node/node_impl.h"
+#include "control/context/node_impl.h"
 
 #include <stdio.h>
 

@@ -2,7 +2,7 @@
 #ifndef OXBOW_CONTROL_NODE_NODE_LEASE_IMPL_H
 #define OXBOW_CONTROL_NODE_NODE_LEASE_IMPL_H
 
-#include "control/node/node_impl.h"
+#include "control/context/node_impl.h"
 #include "control/access/node_lease.h"
 
 /* It is a local volume, or this node is its primary. */

@@ -1,7 +1,7 @@
 /*
  * node_nvme.c: who is connected over NVMe, and reservations: asked of the target, or of the pool where there is no target.
  */
-#include "control/node/node_impl.h"
+#include "control/context/node_impl.h"
 
 #include "base/log.h"
 

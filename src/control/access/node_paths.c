@@ -7,7 +7,7 @@
  *     number      this node's: "number/N" is created once, by compare-and-swap, and kept. One whose node is not on record any more is free
  *     lists       who may connect is changed on any node: the others hear of it by the note's key
  */
-#include "control/node/node_impl.h"
+#include "control/context/node_impl.h"
 
 #include "base/log.h"
 #include "base/prng.h"

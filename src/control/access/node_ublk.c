@@ -1,5 +1,5 @@
 /* node_ublk.c: volumes and snapshots as block devices of this host: references resolved, reasons given; ublk.h does the rest. */
-#include "control/node/node_impl.h"
+#include "control/context/node_impl.h"
 
 #include <stdio.h>
 

@@ -1,6 +1,6 @@
 /* routes_cluster.c: the cluster this node is one of. Its ticket is a secret: it comes and goes here, and is in no other answer. */
 #include "control/api/route.h"
-#include "control/cluster/node_cluster.h"
+#include "control/cluster/cluster.h"
 #include "control/cluster/ticket.h"
 
 static struct js *show_member(const struct node_cluster_member *member)

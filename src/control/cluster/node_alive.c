@@ -6,7 +6,7 @@
  * act on it. So a store that was away, after which every lease begins anew, makes no node look dead; and when nothing happens the store
  * hears of leases alone.
  */
-#include "control/node/node_impl.h"
+#include "control/context/node_impl.h"
 
 #define RETRY_NS (200 * NS_PER_MS)
 #define KEEPS	 4 /* times in the life of a lease */

@@ -1,8 +1,8 @@
 /* node_cluster.c: see node_cluster.h. */
-#include "control/cluster/node_cluster.h"
+#include "control/cluster/cluster.h"
 
 #include "base/log.h"
-#include "control/node/node_impl.h"
+#include "control/context/node_impl.h"
 
 #define JOIN_NS (60 * NS_PER_S)
 #define LOOK_NS (200 * NS_PER_MS)

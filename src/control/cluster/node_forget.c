@@ -2,7 +2,7 @@
  * node_forget.c: a node and its pools are taken off the record: by itself, when it leaves its cluster; or by another, when it is gone for good. Never
  * while a volume needs it. One that comes back all the same puts itself on record again, and what was to be removed from its pools still is (node_reap.c).
  */
-#include "control/node/node_impl.h"
+#include "control/context/node_impl.h"
 
 #include "base/log.h"
 

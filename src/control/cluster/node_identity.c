@@ -20,7 +20,7 @@
  * heartbeat never lapsed it takes the record back and names the other as displaced; otherwise it was the one that was
  * replaced. The loser takes a new id, so two daemons never take turns.
  */
-#include "control/node/node_impl.h"
+#include "control/context/node_impl.h"
 
 #include "base/log.h"
 

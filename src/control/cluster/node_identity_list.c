@@ -5,7 +5,7 @@
  * too, nothing lists them. They are then looked for and named in the log, but not opened: a pool that lies beside ours may
  * have been exported, or be another daemon's.
  */
-#include "control/node/node_impl.h"
+#include "control/context/node_impl.h"
 
 #include "base/log.h"
 

@@ -9,8 +9,8 @@
  * Without a metastore nothing that is served stops: the table stays as it was, engines go on under the view they have, and what would
  * change something is OXE_NOTREADY.
  */
-#include "control/cluster/node_cluster.h"
-#include "control/node/node_impl.h"
+#include "control/cluster/cluster.h"
+#include "control/context/node_impl.h"
 
 #include "base/log.h"
 

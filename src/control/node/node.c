@@ -1,5 +1,5 @@
 /* node.c: start, stop and readiness; see node.h. */
-#include "control/node/node_impl.h"
+#include "control/context/node_impl.h"
 
 #include "base/log.h"
 #include "base/text.h"

@@ -4,7 +4,7 @@
  * Whoever asks shows a key that only those can know who read the metastore: other nodes. Without it anybody on this host could have
  * the API's answers by TCP, who may not open its socket. The key is the first line of a question.
  */
-#include "control/node/node_impl.h"
+#include "control/context/node_impl.h"
 #include "control/peer/peer.h"
 
 /* Each is a connection or two there, where clients have theirs. The others wait; one node that hangs holds up nobody who asks another. */

@@ -4,7 +4,7 @@
  * The hint's path is tried first and alone: a start costs one open. Only if it is not there, or holds another pool, are the
  * other places tried, one search at a time, since a search holds each disk it looks at.
  */
-#include "control/node/node_impl.h"
+#include "control/context/node_impl.h"
 
 #include "base/log.h"
 

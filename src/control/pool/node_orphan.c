@@ -10,7 +10,7 @@
  *     nothing of these                                   is an orphan
  */
 #include "base/size.h"
-#include "control/node/node_impl.h"
+#include "control/context/node_impl.h"
 
 #include <stdio.h>
 

@@ -1,5 +1,5 @@
 /* node_pool.c: what people ask of pools: create, import, export, grow, check; see node.h. */
-#include "control/node/node_impl.h"
+#include "control/context/node_impl.h"
 
 #include "base/log.h"
 

@@ -12,7 +12,7 @@
  *
  * Each node does this for the pools it has open; a pool that is away is seen to when it is back.
  */
-#include "control/node/node_impl.h"
+#include "control/context/node_impl.h"
 #include "control/pool/reap_order.h"
 
 #include "base/log.h"

@@ -7,7 +7,7 @@
  * It holds hints only; losing it loses no data ('oxbow pool import' brings each pool back). All the same a list that cannot
  * be read is never written over: a person looks at it first.
  */
-#include "control/node/node_impl.h"
+#include "control/context/node_impl.h"
 
 #include "control/js.h"
 

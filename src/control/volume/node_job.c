@@ -1,5 +1,5 @@
 /* node_job.c: what pools do in the background, and copies that are filled: shown, cancelled, slowed down. */
-#include "control/volume/node_find.h"
+#include "control/volume/local/local.h"
 
 #include "base/log.h"
 

@@ -1,5 +1,5 @@
 /* node_snapshot.c: what people ask of snapshots, and which parts of either have data: extents. */
-#include "control/volume/node_find.h"
+#include "control/volume/local/local.h"
 
 #include "base/log.h"
 

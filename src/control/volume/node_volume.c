@@ -1,5 +1,5 @@
 /* node_volume.c: what people ask of volumes: find by reference (node_find.h), enter the pool, call the store, explain. */
-#include "control/volume/node_find.h"
+#include "control/volume/local/local.h"
 
 #include "data/frontend/nvmf/nvmf.h"
 

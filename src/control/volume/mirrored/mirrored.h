@@ -19,7 +19,7 @@
 #ifndef OXBOW_CONTROL_NODE_MIRRORED_H
 #define OXBOW_CONTROL_NODE_MIRRORED_H
 
-#include "control/node/node_impl.h"
+#include "control/context/node_impl.h"
 
 /* ---- node_mirrored.c ---------------------------------------------------------------------------------------------------- */
 

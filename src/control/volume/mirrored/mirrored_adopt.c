@@ -14,7 +14,7 @@
 #include "control/volume/mirrored/mirrored.h"
 
 #include "base/log.h"
-#include "control/volume/node_find.h"
+#include "control/volume/local/local.h"
 #include "data/frontend/nvmf/nvmf_reservation.h"
 
 #define START_NS (3 * NS_PER_S) /* for a mirror to serve. Clients go on meanwhile */

@@ -5,7 +5,7 @@
 #include "control/volume/mirrored/mirrored.h"
 
 #include "base/log.h"
-#include "control/volume/node_find.h"
+#include "control/volume/local/local.h"
 
 int node_wish_check(const struct volume_wish *w, struct node_why *why)
 {

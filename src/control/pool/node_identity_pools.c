@@ -10,8 +10,8 @@
  *     its replicas belong to a cluster, and their volumes are in the        old metastore  by joining the cluster, or
  *       metastore file that this node uses                                                 by 'oxbow pool import'
  */
-#include "control/cluster/node_cluster.h"
-#include "control/node/node_impl.h"
+#include "control/cluster/cluster.h"
+#include "control/context/node_impl.h"
 
 #include "base/log.h"
 #include "control/js.h"

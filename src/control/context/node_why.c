@@ -1,5 +1,5 @@
 /* node_why.c: errors as sentences with advice. The advice that depends only on the error is in the table here. */
-#include "control/node/node_impl.h"
+#include "control/context/node_impl.h"
 
 #include <stdarg.h>
 #include <stdio.h>

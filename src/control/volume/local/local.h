@@ -8,7 +8,7 @@
 #ifndef OXBOW_CONTROL_NODE_NODE_FIND_H
 #define OXBOW_CONTROL_NODE_NODE_FIND_H
 
-#include "control/node/node_impl.h"
+#include "control/context/node_impl.h"
 
 struct found {
 	struct node_pool *p;

@@ -1,5 +1,5 @@
 /* node_find.c: references taken apart, looked up, and explained when they are nothing. See node_find.h. */
-#include "control/volume/node_find.h"
+#include "control/volume/local/local.h"
 
 #include <stdio.h>
 
