@@ -9,7 +9,6 @@
 
 #include "base/log.h"
 #include "control/api/http/http_server.h"
-#include "control/access/node_lease.h"
 #include "host/host.h"
 #include "host/host_text.h"
 

@@ -12,6 +12,11 @@ from typing import NamedTuple
 
 BELOW = ("base", "rt")
 
+# The folders of a node, bottom up: each may use those before it.
+NODE = ("control/context", "control/record", "control/peer", "control/pool", "control/volume/common", "control/volume/local",
+        "control/volume/mirrored", "control/volume", "control/access", "control/cluster", "control/node")
+UNDER_NODE = BELOW + ("control", "control/meta", "data/store", "data/replica", "data/mirror", "data/export", "data/frontend", "data/nvme")
+
 # room -> the other rooms whose headers it may include. A file belongs to the longest room its path starts with.
 ROOMS = {
     "base": (),
@@ -27,11 +32,13 @@ ROOMS = {
     "data/frontend": BELOW + ("data/export", "data/nvme", "data/tls"),
     "control": BELOW,  # the files that lie there themselves: what all of control/ shares
     "control/meta": BELOW + ("control",),
-    "control/node": BELOW + ("control", "control/meta", "data/store", "data/nvme", "data/nvme/host", "data/replica", "data/mirror", "data/export",
-                             "data/frontend"),
-    "control/manager": BELOW + ("control", "control/meta", "control/node"),
-    "control/csi": BELOW + ("control", "control/manager", "control/node"),
-    "control/api": BELOW + ("control", "control/manager", "control/node"),
+    "control/events": BELOW,
+    "control/context": BELOW,
+    **{room: UNDER_NODE + NODE[:i] for i, room in enumerate(NODE) if i},
+    "control/peer": BELOW + ("control/context", "control/record", "data/nvme", "data/nvme/host", "data/replica"),
+    "control/manager": BELOW + ("control", "control/meta") + NODE,
+    "control/csi": BELOW + ("control",),
+    "control/api": BELOW + ("control", "control/events", "control/manager") + NODE,
     "host": BELOW,
     "host/attach": BELOW + ("data/nvme", "host"),  # volumes as block devices of a client: for commands, not for reactors
     "sim": BELOW + ("data/store", "data/replica", "data/mirror", "data/export"),  # its model of a pool and its workload speak the store's interface
@@ -43,6 +50,18 @@ OUTSIDE = re.compile(r"^(cmd|tests|src/(cli|client|daemon|bench|sim/run))/|_(tes
 # header -> the only rooms that may include it, whatever ROOMS says.
 PRIVATE_HEADERS = {
     "rt/rt_platform.h": ("rt", "host", "sim"),
+    "control/context/node_impl.h": NODE,
+}
+
+# room -> the only headers of it that other rooms may include.
+OFFERED_HEADERS = {
+    "control/pool": ("pools.h",),
+    "control/volume/common": ("volume_ops.h",),
+    "control/volume/local": ("local.h",),
+    "control/volume/mirrored": ("mirrored.h",),
+    "control/volume": ("volume.h",),
+    "control/access": ("access.h",),
+    "control/cluster": ("cluster.h", "ticket.h"),
 }
 
 TEST_HEADERS = ("src/base/test.h", "src/base/fuzz.h")
@@ -58,12 +77,10 @@ PURE_HEADERS = {
 }
 REAL_ROOMS = ("host", "host/attach")
 
-
 class Foreign(NamedTuple):
     headers: str  # regular expressions
     symbols: str
     why: str
-
 
 # A foreign library lives in host/ or in one file. These are the files, and all they may reach beyond what is pure.
 FOREIGN_FILES = {
@@ -100,14 +117,12 @@ MADE = {"src/control/csi/csi.pb-c.h": "src/control/csi/csi.proto"}
 
 INCLUDE = re.compile(r'^\s*#\s*include\s*([<"])([^">]+)[">]')
 
-
 def source_files(root):
     for top in ("src", "cmd", "tests"):
         for folder, _, names in os.walk(os.path.join(root, top)):
             for name in sorted(names):
                 if name.endswith((".c", ".h")):
                     yield os.path.relpath(os.path.join(folder, name), root)
-
 
 def includes_of(root, path):
     """(line number, is a system header, header as written) of each include."""
@@ -116,12 +131,10 @@ def includes_of(root, path):
             if match := INCLUDE.match(line):
                 yield number, match[1] == "<", match[2]
 
-
 def room_of(path):
-    inside = re.sub(r"^control/(context|volume|access|pool|cluster|peer|record|events)/", "control/node/", path.removeprefix("src/"))
+    inside = path.removeprefix("src/")
     fitting = [room for room in ROOMS if inside.startswith(room + "/")]
     return max(fitting, key=len, default=None)
-
 
 def resolve(root, path, header):
     """The project's file that `header` names in `path`, or None."""
@@ -132,14 +145,12 @@ def resolve(root, path, header):
             return candidate
     return None
 
-
 def foreign_complaint(path, header):
     room = room_of(path)
     foreign = FOREIGN_FILES.get(path)
     if room in REAL_ROOMS or header in PURE_HEADERS or (foreign and re.fullmatch(foreign.headers, header)):
         return None
     return f"{room}/ runs in the simulator and may not include <{header}>; foreign libraries live in host/"
-
 
 def room_complaint(path, target):
     room, other = room_of(path), room_of(target)
@@ -153,8 +164,9 @@ def room_complaint(path, target):
     if other != room and other not in ROOMS[room]:
         allowed = ", ".join(ROOMS[room]) or "nothing"
         return f"{room}/ may not include {other}/ (it may: {allowed})"
+    if other != room and other in OFFERED_HEADERS and os.path.basename(target) not in OFFERED_HEADERS[other]:
+        return f"{other}/ offers only {', '.join(OFFERED_HEADERS[other])}"
     return None
-
 
 def complaint_about(root, path, is_system, header):
     if OUTSIDE.search(path):
@@ -165,7 +177,6 @@ def complaint_about(root, path, is_system, header):
         return foreign_complaint(path, header)
     target = resolve(root, path, header)
     return room_complaint(path, target) if target else f'"{header}" is no file of the project'
-
 
 def circles(graph):
     """Each circle once, as a list of nodes."""
@@ -185,7 +196,6 @@ def circles(graph):
         visit(node, [])
     return found
 
-
 def check(root):
     complaints, files, rooms = [], {}, {}
     for path in source_files(root):
@@ -202,7 +212,6 @@ def check(root):
     for circle in circles(rooms):
         complaints.append(f"src/{circle[0]}:1: rooms include each other: {' -> '.join(circle)}")
     return complaints
-
 
 # ---- does it see what it should? ------------------------------------------------------------------------------------
 
@@ -226,6 +235,11 @@ SAMPLES = (
     ({"tests/doubles/pool_double.c": "#include <time.h>\n"}, None),
     ({"src/control/node/n.c": '#include "control/js.h"\n', "src/control/js.h": ""}, None),
     ({"src/control/js.h": '#include "control/node/n.h"\n', "src/control/node/n.h": ""}, "may not include control/node/"),
+    ({"src/control/pool/p.c": '#include "control/cluster/cluster.h"\n', "src/control/cluster/cluster.h": ""}, "may not include control/cluster/"),
+    ({"src/control/volume/mirrored/m.c": '#include "control/volume/volume.h"\n', "src/control/volume/volume.h": ""},
+     "control/volume/mirrored/ may not include control/volume/"),
+    ({"src/control/access/a.c": '#include "control/pool/keeper.h"\n', "src/control/pool/keeper.h": ""}, "offers only pools.h"),
+    ({"src/control/api/a.c": '#include "control/context/node_impl.h"\n', "src/control/context/node_impl.h": ""}, "node_impl.h is for"),
     ({"src/data/store/s.c": '#include "rt/rt_platform.h"\n', "src/rt/rt_platform.h": ""}, "is for rt, host, sim only"),
     ({"src/base/a.h": '#include "base/b.h"\n', "src/base/b.h": '#include "base/a.h"\n'}, "includes run in a circle"),
     ({"src/stray/a.c": '#include "base/b.h"\n', "src/base/b.h": ""}, "in no room"),
@@ -234,7 +248,6 @@ SAMPLES = (
     ({"src/rt/a.c": '#include "base/fuzz.h"\n', "src/base/fuzz.h": ""}, "for tests only"),
 )
 
-
 def check_sample(files):
     with tempfile.TemporaryDirectory() as root:
         for path, text in files.items():
@@ -242,7 +255,6 @@ def check_sample(files):
             with open(os.path.join(root, path), "w", encoding="utf-8") as sample:
                 sample.write(text)
         return check(root)
-
 
 def self_test(samples, complaints_about):
     """Each sample is a pair: what is planted, and what the one complaint about it must contain (None: there is none)."""
@@ -256,7 +268,6 @@ def self_test(samples, complaints_about):
     print(f"{len(samples) - failures} passed, {failures} failed")
     return 1 if failures else 0
 
-
 def main(arguments):
     if arguments == ["--self-test"]:
         return self_test(SAMPLES, check_sample)
@@ -264,7 +275,6 @@ def main(arguments):
     complaints = check(root)
     print("\n".join(complaints) or "every include follows the table")
     return 1 if complaints else 0
-
 
 if __name__ == "__main__":
     sys.exit(main(sys.argv[1:]))

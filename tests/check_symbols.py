@@ -65,7 +65,6 @@ KINDS = (
     (re.compile(r"^(getenv|setenv|getpid|printf|puts|fopen)"), "the process's surroundings"),
 )
 
-
 def nm(archive, *options):
     """(object file, type letter, symbol) of each symbol."""
     text = subprocess.run(["nm", "-A", *options, archive], check=True, capture_output=True, text=True).stdout
@@ -74,24 +73,19 @@ def nm(archive, *options):
         fields = rest.split()
         yield where.rpartition(":")[2] or where, fields[-2], fields[-1].partition("@")[0]
 
-
 def folder_of_archive(build_dir, archive):
     return os.path.relpath(os.path.dirname(archive), os.path.join(build_dir, "src"))
 
-
 def room_of(folder, member):
     """The room of one object in an archive made in `folder`: meson writes api/api.c as api_api.c.o. None: in no room."""
-    member = re.sub(r"^(context|volume|access|pool|cluster|peer|record|events)_", "node_", member) if folder == "control" else member
     fitting = [room for room in ROOMS
                if room == folder or (room.startswith(folder + "/")
                                      and member.startswith(room.removeprefix(folder + "/").replace("/", "_") + "_"))]
     return max(fitting, key=len, default=None)
 
-
 def is_outside(name):
     """Test doubles, and the store with bugs to plant: never part of a product."""
     return "mutants" in name or OUTSIDE.search(name.removeprefix("lib").removesuffix(".a") + ".c")
-
 
 def archives_in(build_dir):
     """(path, folder of the house) of each archive."""
@@ -101,25 +95,21 @@ def archives_in(build_dir):
             if name.endswith(".a") and not is_outside(name):
                 yield path, folder_of_archive(build_dir, path)
 
-
 def definitions(archives):
     """symbol -> the room that defines it."""
     return {symbol: room_of(folder, os.path.basename(member)) for path, folder in archives
             for member, _, symbol in nm(path, "--defined-only")}
-
 
 def source_of(room, member):
     """The exception's file for an object: nbd_nbd_server.c.o of data/frontend is data/frontend/nbd/nbd_server.c."""
     mangled = member.removesuffix(".o").removeprefix("meson-generated_.._")
     return next((path for path in EXCEPTIONS if path.startswith(room + "/") and path.replace("/", "_").endswith(mangled)), None)
 
-
 def is_pure(room, member, symbol):
     if symbol in PURE or any(p.match(symbol) for p in PURE_PATTERNS):
         return True
     source = source_of(room, member)
     return source is not None and re.fullmatch(EXCEPTIONS[source][0], symbol) is not None
-
 
 def complaint_about(room, member, symbol, defined):
     if symbol in defined:
@@ -131,7 +121,6 @@ def complaint_about(room, member, symbol, defined):
         return None
     kind = next((text for pattern, text in KINDS if pattern.match(symbol)), "not on the list of pure functions")
     return f"{symbol}: {kind}"
-
 
 def check(build_dir):
     archives = list(archives_in(build_dir))
@@ -150,7 +139,6 @@ def check(build_dir):
                 complaints.append(f"{short}({member}): {complaint}")
     return complaints, checked
 
-
 # ---- does it see what it should? ------------------------------------------------------------------------------------
 
 # (source of src/data/store/s.c, what the complaint must contain; None: there must be none)
@@ -167,7 +155,6 @@ SAMPLES = (
     ("int base_thing(void); int f(void) { return base_thing(); }", None),
 )
 
-
 def compile_archive(build_dir, room, source):
     folder = os.path.join(build_dir, "src", room)
     os.makedirs(folder)
@@ -176,14 +163,12 @@ def compile_archive(build_dir, room, source):
     subprocess.run(["gcc", "-O1", "-c", "s.c", "-o", "s.o"], cwd=folder, check=True)
     subprocess.run(["ar", "rcs", f"lib{os.path.basename(room)}.a", "s.o"], cwd=folder, check=True)
 
-
 def check_sample(source):
     with tempfile.TemporaryDirectory() as build_dir:
         compile_archive(build_dir, "base", "int base_thing(void) { return 1; }")
         compile_archive(build_dir, "host", "int host_thing(void) { return 1; }")
         compile_archive(build_dir, "data/store", source)
         return check(build_dir)[0]
-
 
 def main(arguments):
     if arguments == ["--self-test"]:
@@ -194,7 +179,6 @@ def main(arguments):
     complaints, checked = check(arguments[0])
     print("\n".join(complaints) or f"{len(checked)} archives are pure: {' '.join(checked)}")
     return 1 if complaints or not checked else 0
-
 
 if __name__ == "__main__":
     sys.exit(main(sys.argv[1:]))

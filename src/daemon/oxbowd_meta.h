@@ -6,7 +6,7 @@
 
 #include "control/meta/etcd/meta_etcd.h"
 #include "control/meta/sqlite/meta_sqlite.h"
-#include "control/cluster/cluster.h"
+#include "control/context/context.h"
 #include "control/cluster/ticket.h"
 
 struct metastore {

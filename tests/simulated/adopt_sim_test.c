@@ -6,6 +6,7 @@
  */
 #include "base/test.h"
 #include "control/context/node_impl.h"
+#include "control/node/node.h"
 #include "data/frontend/nvmf/nvmf_reservation.h"
 #include "doubles/nodes_double.h"
 
@@ -90,7 +91,7 @@ static void client_main(void *arg)
 		CHECK_EQ(block_read(snapshot, 0), OF_SNAPSHOT);
 		if (number == 0)
 			(void)hosts_check();
-		bool is_thrilling = facts_is_adopting(&home->node->meta.facts, &spec.id);
+		bool is_thrilling = facts_is_adopting(&home->node->meta->facts, &spec.id);
 		fiber_sleep(is_thrilling ? 0 : 5 * NS_PER_MS);
 	}
 	engine_close(snapshot);
@@ -220,7 +221,7 @@ static uint32_t kills[4];
 
 static void kill_count(void)
 {
-	const struct fact_volume *f = facts_volume(&w.machines[1].node->meta.facts, &spec.id);
+	const struct fact_volume *f = facts_volume(&w.machines[1].node->meta->facts, &spec.id);
 	const struct mirrored *v = mirrored_find(home->node, &spec.id);
 	kills[!f ? 0 : f->state == FACT_LIVE ? 3 : v && v->mirror ? 2 : 1]++;
 }
@@ -315,7 +316,7 @@ TEST(a_volume_with_a_snapshot_beside_its_chain_is_not_mirrored_and_that_snapshot
 
 static void meanwhile_main(void *arg)
 {
-	const struct facts *facts = &w.machines[1].node->meta.facts;
+	const struct facts *facts = &w.machines[1].node->meta->facts;
 	rt_call(home->rt, prepare, arg);
 	fiber_spawn_big(home->rt, "operator", operator_main, NULL);
 	UNTIL(facts_is_adopting(facts, &spec.id));

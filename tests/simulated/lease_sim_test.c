@@ -13,7 +13,6 @@
  * OXBOW_SEED=N runs one seed; OXBOW_SEEDS=N runs more than `make test` does.
  */
 #include "base/test.h"
-#include "control/access/node_lease.h"
 #include "doubles/nodes_double.h"
 
 #define NODES	   3u

@@ -15,6 +15,7 @@
 #include "base/log.h"
 #include "base/test.h"
 #include "control/context/node_impl.h"
+#include "control/node/node.h"
 #include "nodes_clients.h"
 
 #include <stdio.h>
@@ -444,7 +445,7 @@ static bool is_empty(const struct machine *m)
 {
 	struct pool_stats stats;
 	const struct facts *f = node_facts(m->node);
-	pool_stats(list_first(&m->node->pools, struct node_pool, link)->pool, &stats);
+	pool_stats(list_first(&m->node->pools->list, struct node_pool, link)->pool, &stats);
 	return !stats.layer_count && !stats.data_bytes && list_empty(&f->volumes) && list_empty(&f->views) &&
 	       list_empty(&f->reaps);
 }

@@ -3,7 +3,8 @@
 #include "control/api/api.h"
 #include "control/api/metrics/metrics.h"
 #include "doubles/facts_double.h"
-#include "control/volume/mirrored/mirrored.h"
+#include "control/context/node_impl.h"
+#include "control/node/node.h"
 #include "doubles/nodes_double.h"
 
 #define VOLUME_BYTES (4 * MiB)
@@ -148,7 +149,7 @@ TEST(a_volume_loses_nothing_when_the_disk_that_it_leaves_is_away_for_a_while)
 
 static bool others_know_it_has_grown(void)
 {
-	const struct fact_volume *f = facts_volume(&w.machines[1].node->meta.facts, &spec.id);
+	const struct fact_volume *f = facts_volume(&w.machines[1].node->meta->facts, &spec.id);
 	return f && f->size_bytes == 2 * VOLUME_BYTES;
 }
 
@@ -171,7 +172,7 @@ TEST(the_size_on_record_follows_that_of_the_copies_when_a_growth_was_cut_short)
 
 static const struct fact_view *view_at_the_second(void)
 {
-	return facts_view(&w.machines[1].node->meta.facts, &spec.id);
+	return facts_view(&w.machines[1].node->meta->facts, &spec.id);
 }
 
 static bool the_second_serves(void)

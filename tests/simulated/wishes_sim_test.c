@@ -9,7 +9,8 @@
  */
 #include "base/test.h"
 #include "doubles/facts_double.h"
-#include "control/volume/mirrored/mirrored.h"
+#include "control/context/node_impl.h"
+#include "control/node/node.h"
 #include "doubles/nodes_double.h"
 
 #include <stdio.h>

@@ -2,9 +2,10 @@
  * node_access.c: who may connect to a volume over NVMe. The list is the volume's note; it is read, changed and written whole,
  * one change at a time, and the frontend hears of it when it is durable.
  */
-#include "control/context/node_impl.h"
+#include "control/access/access.h"
 
 #include "base/log.h"
+#include "control/context/node_impl.h"
 #include "data/frontend/nvmf/nvmf_access.h"
 
 #include <stdio.h>
@@ -51,7 +52,7 @@ static void access_leave(struct access *a, int err)
 }
 
 /* The list is not read. */
-static int volume_enter(struct node *n, const char *ref, struct access **out, struct node_why *why)
+static int notes_enter(struct node *n, const char *ref, struct access **out, struct node_why *why)
 {
 	struct access *a = mem_zalloc(sizeof(*a));
 	int err = node_volume_get(n, ref, &a->volume, why);
@@ -69,7 +70,7 @@ static int volume_enter(struct node *n, const char *ref, struct access **out, st
 
 static int access_enter(struct node *n, const char *ref, struct access **out, struct node_why *why)
 {
-	int err = volume_enter(n, ref, out, why);
+	int err = notes_enter(n, ref, out, why);
 	if (err)
 		return err;
 	err = list_read(*out, why);
@@ -132,9 +133,9 @@ int node_volume_allow(struct node *n, const char *ref, const char *nqn,
 	if (err)
 		return why_set(why, err, "%s", because);
 	*out = host_out(&host);
-	fmutex_lock(&n->access);
+	fmutex_lock(&n->pools->notes_lock);
 	err = allow(n, ref, &host, created, why);
-	fmutex_unlock(&n->access);
+	fmutex_unlock(&n->pools->notes_lock);
 	explicit_bzero(&host, sizeof(host));
 	return err;
 }
@@ -173,9 +174,9 @@ static int disallow(struct node *n, const char *ref, const char *nqn, bool to_an
 int node_volume_disallow(struct node *n, const char *ref, const char *nqn, bool to_anyone,
 			 struct node_why *why)
 {
-	fmutex_lock(&n->access);
+	fmutex_lock(&n->pools->notes_lock);
 	int err = disallow(n, ref, nqn, to_anyone, why);
-	fmutex_unlock(&n->access);
+	fmutex_unlock(&n->pools->notes_lock);
 	return err;
 }
 
@@ -183,7 +184,7 @@ int node_volume_disallow(struct node *n, const char *ref, const char *nqn, bool 
 static int disallow_all(struct node *n, const char *ref, struct node_why *why)
 {
 	struct access *a;
-	int err = volume_enter(n, ref, &a, why);
+	int err = notes_enter(n, ref, &a, why);
 	if (err)
 		return err;
 	err = list_write(a, why);
@@ -202,9 +203,9 @@ int node_volume_disallow_all(struct node *n, const char *ref, bool to_anyone, st
 		why_hint(why, "add --yes if you mean that");
 		return OXE_BUSY;
 	}
-	fmutex_lock(&n->access);
+	fmutex_lock(&n->pools->notes_lock);
 	int err = disallow_all(n, ref, why);
-	fmutex_unlock(&n->access);
+	fmutex_unlock(&n->pools->notes_lock);
 	return err;
 }
 

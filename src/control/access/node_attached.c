@@ -6,10 +6,11 @@
  * The file is written by a fiber of its own when the set has changed, at most every REST_NS: opening waits for nothing, and a client that came in the last
  * moment before the kill may be missing. What is not understood in it is passed over, and costs no more than this protection.
  */
-#include "control/context/node_impl.h"
+#include "control/access/access.h"
 
 #include "base/log.h"
 #include "base/text.h"
+#include "control/context/node_impl.h"
 
 #define GRACE_NS     (60 * NS_PER_S)
 #define REST_NS	     (50 * NS_PER_MS)
@@ -26,7 +27,7 @@ static size_t before_find(const struct node_attached *a, const struct uuid *id)
 /* Who comes back has it open, and that is protection enough. */
 static void volume_heard(void *ctx, const struct uuid *volume_id)
 {
-	struct node_attached *a = &((struct node *)ctx)->attached;
+	struct node_attached *a = &((struct node *)ctx)->access->attached;
 	size_t i = before_find(a, volume_id);
 	if (i < a->before.count)
 		a->before.ids[i] = a->before.ids[--a->before.count];
@@ -52,8 +53,8 @@ static char *attached_text(const struct node *n)
 	struct id_list all = {0};
 	struct text text = {0};
 	char line[UUID_TEXT_LEN + 1];
-	for (size_t i = 0; i < n->attached.before.count; i++)
-		id_push(&all, &n->attached.before.ids[i]);
+	for (size_t i = 0; i < n->access->attached.before.count; i++)
+		id_push(&all, &n->access->attached.before.ids[i]);
 	engines_open_walk(n->options.engines, open_push, &all);
 	if (all.count)
 		qsort(all.ids, all.count, sizeof(*all.ids), id_order);
@@ -77,7 +78,7 @@ static void attached_load(struct node *n)
 		return;
 	for (char *line = strtok_r(text, "\n", &rest); line; line = strtok_r(NULL, "\n", &rest)) {
 		if (uuid_parse(line, &id) == 0)
-			id_push(&n->attached.before, &id);
+			id_push(&n->access->attached.before, &id);
 	}
 	free(text);
 }
@@ -116,9 +117,9 @@ static void change_wait(struct node_attached *a, uint64_t seen)
 static void attached_main(void *arg)
 {
 	struct node *n = arg;
-	struct node_attached *a = &n->attached;
+	struct node_attached *a = &n->access->attached;
 	char *saved = attached_text(n);
-	while (!n->meta.leaving) {
+	while (!n->meta->leaving) {
 		uint64_t seen = a->changes;
 		if (rt_now_ns(n->options.rt) >= a->until_ns)
 			a->before.count = 0;
@@ -135,7 +136,7 @@ void node_attached_start(struct node *n)
 	if (!n->options.platform.attached_load)
 		return;
 	attached_load(n);
-	n->attached.until_ns = rt_now_ns(n->options.rt) + GRACE_NS;
+	n->access->attached.until_ns = rt_now_ns(n->options.rt) + GRACE_NS;
 	engines_watch(n->options.engines, volume_heard, n);
 	group_add(&n->keepers, 1);
 	fiber_spawn(n->options.rt, "attached", attached_main, n);
@@ -144,13 +145,13 @@ void node_attached_start(struct node *n)
 void node_attached_stop(struct node *n)
 {
 	engines_watch(n->options.engines, NULL, NULL);
-	n->attached.changes++;
-	waitq_wake_all(&n->attached.changed);
+	n->access->attached.changes++;
+	waitq_wake_all(&n->access->attached.changed);
 }
 
 int attached_check(struct node *n, const struct uuid *volume_id, const char *name, struct node_why *why)
 {
-	const struct node_attached *a = &n->attached;
+	const struct node_attached *a = &n->access->attached;
 	uint64_t now_ns = rt_now_ns(n->options.rt);
 	int err = attachment_wanted_check(n, volume_id, name, why);
 	if (!err)

@@ -1,9 +1,8 @@
 /* node_attachments.c: see node_attachments.h. */
-#include "control/access/node_attachments.h"
+#include "control/access/access.h"
 
 #include "base/log.h"
-#include "control/volume/local/local.h"
-#include "control/access/node_lease.h"
+#include "control/context/node_impl.h"
 
 #include <stdio.h>
 
@@ -21,7 +20,7 @@ struct told {
 static struct told *told_find(const struct node *n, const struct uuid *volume_id)
 {
 	uint64_t hash = uuid_hash(volume_id);
-	for (struct hnode *h = htab_first(&n->attachments.by_id, hash); h; h = htab_next(h)) {
+	for (struct hnode *h = htab_first(&n->access->attachments.by_id, hash); h; h = htab_next(h)) {
 		struct told *t = container_of(h, struct told, by_id);
 		if (uuid_equal(&t->volume_id, volume_id))
 			return t;
@@ -48,7 +47,7 @@ static int volume_seek(struct node *n, const char *ref, struct fact_attachment *
 	int err = mirrored_find_ref(n, ref, &a->volume_id, why);
 	if (!err)
 		snprintf(a->volume, sizeof(a->volume), "%s",
-			 facts_volume(&n->meta.facts, &a->volume_id)->name);
+			 facts_volume(&n->meta->facts, &a->volume_id)->name);
 	if (err != OXE_NOENT)
 		return err;
 	err = find_volume(n, ref, &f, why);
@@ -62,12 +61,12 @@ static int volume_seek(struct node *n, const char *ref, struct fact_attachment *
 static int want_record(struct node *n, const struct fact_attachment *a, bool *created, struct node_why *why)
 {
 	char key[FACT_KEY_SIZE];
-	*created = !facts_attachment(&n->meta.facts, &a->volume_id, &a->node_id);
+	*created = !facts_attachment(&n->meta->facts, &a->volume_id, &a->node_id);
 	if (!*created)
 		return 0;
 	fact_attachment_key(key, &a->volume_id, &a->node_id);
 	int err = node_meta_put(n, key, fact_attachment_value(a), 0, "an attachment", why);
-	if (err != OXE_DIFFERS || !facts_attachment(&n->meta.facts, &a->volume_id, &a->node_id))
+	if (err != OXE_DIFFERS || !facts_attachment(&n->meta->facts, &a->volume_id, &a->node_id))
 		return err;
 	*created = false; /* somebody else wanted the same at the same moment */
 	return 0;
@@ -80,7 +79,7 @@ static int want_with_lease(struct node *n, const struct fact_attachment *a, bool
 	char node[UUID_TEXT_LEN + 1];
 	struct lease_holder granted;
 	struct node_why ignored;
-	const struct fact_attachment *was = facts_attachment(&n->meta.facts, &a->volume_id, &a->node_id);
+	const struct fact_attachment *was = facts_attachment(&n->meta->facts, &a->volume_id, &a->node_id);
 	const struct lease *l = node_lease(n, &a->volume_id);
 	if (was && was->is_exclusive != a->is_exclusive) {
 		why_set(why, OXE_EXISTS, "%s is already attached to that node %s --exclusive", a->volume,
@@ -109,7 +108,7 @@ int node_attachment_want(struct node *n, const char *volume_ref, const char *nod
 			 bool *created, struct node_attachment *out, struct node_why *why)
 {
 	struct fact_attachment a = {.is_exclusive = is_exclusive};
-	int err = n->meta.is_known ? node_resolve(n, node_ref, &a.node_id, why) : node_meta_away(n, why);
+	int err = n->meta->is_known ? node_resolve(n, node_ref, &a.node_id, why) : node_meta_away(n, why);
 	if (!err)
 		err = volume_seek(n, volume_ref, &a, why);
 	if (!err)
@@ -131,7 +130,7 @@ static const struct fact_attachment *wanted_find(const struct node *n, const str
 						 const char *ref, const struct uuid *node_id)
 {
 	const struct fact_attachment *a;
-	list_for_each (a, &n->meta.facts.attachments, link) {
+	list_for_each (a, &n->meta->facts.attachments, link) {
 		if (uuid_equal(&a->node_id, node_id) &&
 		    (uuid_equal(&a->volume_id, volume_id) || strcmp(a->volume, ref) == 0))
 			return a;
@@ -143,7 +142,8 @@ int node_attachment_unwant(struct node *n, const char *volume_ref, const char *n
 {
 	char key[FACT_KEY_SIZE];
 	struct fact_attachment sought = {0};
-	int err = n->meta.is_known ? node_resolve(n, node_ref, &sought.node_id, why) : node_meta_away(n, why);
+	int err =
+		n->meta->is_known ? node_resolve(n, node_ref, &sought.node_id, why) : node_meta_away(n, why);
 	if (err)
 		return err;
 	struct uuid node_id = sought.node_id;
@@ -175,7 +175,7 @@ int attachment_wanted_check(const struct node *n, const struct uuid *volume_id, 
 			    struct node_why *why)
 {
 	char node[NODE_NAME_SIZE];
-	const struct fact_attachment *a = facts_attachment(&n->meta.facts, volume_id, NULL);
+	const struct fact_attachment *a = facts_attachment(&n->meta->facts, volume_id, NULL);
 	if (!a)
 		return 0;
 	node_call(n, &a->node_id, node);
@@ -195,7 +195,8 @@ static void condition_say(struct node_attachment *a, const char *reason, uint64_
 
 static bool host_is_silent(const struct node *n)
 {
-	return !n->attachments.asking && rt_now_ns(n->options.rt) > n->attachments.heard_ns + SILENCE_NS;
+	return !n->access->attachments.asking &&
+	       rt_now_ns(n->options.rt) > n->access->attachments.heard_ns + SILENCE_NS;
 }
 
 /* Of this node's. */
@@ -227,7 +228,7 @@ static void elsewhere_fill(struct node_attachment *a)
 
 static const char *name_now(const struct node *n, const struct fact_attachment *f, const struct told *t)
 {
-	const struct fact_volume *v = f ? facts_volume(&n->meta.facts, &f->volume_id) : NULL;
+	const struct fact_volume *v = f ? facts_volume(&n->meta->facts, &f->volume_id) : NULL;
 	return v ? v->name : f ? f->volume : t->is.volume;
 }
 
@@ -235,7 +236,7 @@ bool node_attachment_get(const struct node *n, const struct node_attachment_id *
 			 struct node_attachment *out)
 {
 	bool is_here = uuid_equal(&id->node_id, &n->id);
-	const struct fact_attachment *f = facts_attachment(&n->meta.facts, &id->volume_id, &id->node_id);
+	const struct fact_attachment *f = facts_attachment(&n->meta->facts, &id->volume_id, &id->node_id);
 	const struct told *t = is_here ? told_find(n, &id->volume_id) : NULL;
 	if (!f && !t)
 		return false;
@@ -258,15 +259,15 @@ size_t node_attachment_ids(const struct node *n, struct node_attachment_id **out
 	const struct fact_attachment *f;
 	const struct told *t;
 	size_t count = 0, most = 0;
-	list_for_each (f, &n->meta.facts.attachments, link)
+	list_for_each (f, &n->meta->facts.attachments, link)
 		most++;
-	list_for_each (t, &n->attachments.told, link)
+	list_for_each (t, &n->access->attachments.told, link)
 		most++;
 	*out = mem_alloc((most + 1) * sizeof(**out));
-	list_for_each (f, &n->meta.facts.attachments, link)
+	list_for_each (f, &n->meta->facts.attachments, link)
 		(*out)[count++] = (struct node_attachment_id){f->volume_id, f->node_id};
-	list_for_each (t, &n->attachments.told, link) {
-		if (!facts_attachment(&n->meta.facts, &t->volume_id, &n->id))
+	list_for_each (t, &n->access->attachments.told, link) {
+		if (!facts_attachment(&n->meta->facts, &t->volume_id, &n->id))
 			(*out)[count++] = (struct node_attachment_id){t->volume_id, n->id};
 	}
 	return count;
@@ -276,41 +277,41 @@ size_t node_attachment_ids(const struct node *n, struct node_attachment_id **out
 
 void attachments_init(struct node *n)
 {
-	list_init(&n->attachments.told);
-	n->attachments.heard_ns = rt_now_ns(n->options.rt); /* it has yet to ask */
+	list_init(&n->access->attachments.told);
+	n->access->attachments.heard_ns = rt_now_ns(n->options.rt); /* it has yet to ask */
 }
 
 void attachments_hear(struct node *n, uint64_t revision)
 {
-	n->attachments.revision = revision;
+	n->access->attachments.revision = revision;
 }
 
 static void told_drop(struct node *n, struct told *t)
 {
 	list_del(&t->link);
-	htab_remove(&n->attachments.by_id, &t->by_id);
+	htab_remove(&n->access->attachments.by_id, &t->by_id);
 	free(t);
 }
 
 void attachments_free(struct node *n)
 {
-	while (!list_empty(&n->attachments.told))
-		told_drop(n, list_first(&n->attachments.told, struct told, link));
-	htab_free(&n->attachments.by_id);
+	while (!list_empty(&n->access->attachments.told))
+		told_drop(n, list_first(&n->access->attachments.told, struct told, link));
+	htab_free(&n->access->attachments.by_id);
 }
 
 int node_attachment_wait(struct node *n, uint64_t after, uint64_t deadline_ns, uint64_t *now,
 			 struct node_why *why)
 {
-	n->attachments.asking++;
-	while (!n->meta.leaving && (!n->meta.is_known || n->attachments.revision == after)) {
-		if (!after || !waitq_wait_until(&n->meta.facts_changed, deadline_ns))
+	n->access->attachments.asking++;
+	while (!n->meta->leaving && (!n->meta->is_known || n->access->attachments.revision == after)) {
+		if (!after || !waitq_wait_until(&n->meta->facts_changed, deadline_ns))
 			break;
 	}
-	n->attachments.asking--;
-	n->attachments.heard_ns = rt_now_ns(n->options.rt);
-	*now = n->attachments.revision;
-	return n->meta.is_known ? 0 : node_meta_away(n, why);
+	n->access->attachments.asking--;
+	n->access->attachments.heard_ns = rt_now_ns(n->options.rt);
+	*now = n->access->attachments.revision;
+	return n->meta->is_known ? 0 : node_meta_away(n, why);
 }
 
 static void told_log(const struct told *t, bool was_attached)
@@ -331,8 +332,8 @@ void node_attachment_tell(struct node *n, const struct uuid *volume_id,
 	if (!t) {
 		t = mem_zalloc(sizeof(*t));
 		t->volume_id = *volume_id;
-		list_add_tail(&n->attachments.told, &t->link);
-		htab_insert(&n->attachments.by_id, &t->by_id, uuid_hash(volume_id));
+		list_add_tail(&n->access->attachments.told, &t->link);
+		htab_insert(&n->access->attachments.by_id, &t->by_id, uuid_hash(volume_id));
 	}
 	if (!*t->is.message)
 		t->condition_since_wall_ns = rt_wall_ns(n->options.rt);

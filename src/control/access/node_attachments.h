@@ -12,7 +12,7 @@
 #ifndef OXBOW_CONTROL_NODE_NODE_ATTACHMENTS_H
 #define OXBOW_CONTROL_NODE_NODE_ATTACHMENTS_H
 
-#include "control/node/node.h"
+#include "control/context/context.h"
 
 /* What a host says of one. "": nothing. */
 struct node_attachment_told {

@@ -2,6 +2,8 @@
  * node_clients.c: who has what open, asked of each frontend. Nobody writes down that a host has a volume: what is connected is what there is, and so it cannot be
  * wrong. What a host itself wants to have attached is on record there (host/attach).
  */
+#include "control/access/access.h"
+
 #include "control/context/node_impl.h"
 
 #include <stdio.h>
@@ -54,7 +56,19 @@ void node_client_walk(struct node *n, void (*fn)(void *ctx, const struct node_cl
 {
 	struct walk w = {fn, ctx};
 	node_nvme_walk(n, NULL, nvme_client, &w);
-	if (n->nbd)
-		nbd_server_walk(n->nbd, nbd_client, &w);
+	if (n->access->nbd)
+		nbd_server_walk(n->access->nbd, nbd_client, &w);
 	node_ublk_walk(n, ublk_client, &w);
+}
+
+void node_nbd_set(struct node *n, const struct nbd_server *server)
+{
+	n->access->nbd = server;
+}
+
+bool node_nbd_stats(const struct node *n, struct nbd_stats *out)
+{
+	if (n->access->nbd)
+		nbd_server_stats(n->access->nbd, out);
+	return n->access->nbd;
 }

@@ -1,9 +1,10 @@
 /* node_lease.c: grants and releases leases, and decides when a holder may be displaced. See node_lease.h. */
-#include "control/volume/mirrored/mirrored.h"
-#include "control/access/node_lease_impl.h"
+#include "control/access/access.h"
 
 #include "base/log.h"
 #include "base/text.h"
+#include "control/access/node_lease_impl.h"
+#include "control/context/node_impl.h"
 
 #include <stdio.h>
 
@@ -25,11 +26,11 @@ static const char *holder_name(const struct node *n, const struct lease_holder *
 
 bool node_lease_warning(const struct node *n, const struct uuid *volume_id, char *text, size_t size_bytes)
 {
-	const struct fact_volume *f = facts_volume(&n->meta.facts, volume_id);
+	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
 	const struct fact_node *node;
 	struct text names = {0};
 	bool is_unenforced = false;
-	list_for_each (node, &n->meta.facts.nodes, link) {
+	list_for_each (node, &n->meta->facts.nodes, link) {
 		if (!f || node->enforces_leases || uuid_equal(&node->id, &n->id))
 			continue;
 		text_printf(&names, "%s%s", names.len_bytes ? ", " : "", node->name);
@@ -80,8 +81,8 @@ static struct connections connections_of(struct node *n, const struct uuid *volu
 {
 	struct connections c = {.lease = l, .asking = asking};
 	engines_writers_walk(n->options.engines, volume_id, writer_count, &c);
-	if (n->nvmf && l->count)
-		nvmf_server_walk(n->nvmf, waiting_host_count, &c);
+	if (n->access->nvmf && l->count)
+		nvmf_server_walk(n->access->nvmf, waiting_host_count, &c);
 	return c;
 }
 
@@ -89,7 +90,7 @@ static struct connections connections_of(struct node *n, const struct uuid *volu
 static uint64_t protected_for_ns(const struct node *n, const struct uuid *volume_id,
 				 const struct lease_holder *h)
 {
-	const struct fact_node *node = facts_node(&n->meta.facts, &h->node_id);
+	const struct fact_node *node = facts_node(&n->meta->facts, &h->node_id);
 	uint64_t now_ns = rt_now_ns(n->options.rt), idle_ns = lease_idle_ns(n, volume_id), since_ns;
 	uint64_t reconnect_ns = RECONNECT_NS - u64_min(idle_ns, RECONNECT_NS);
 	bool is_reservation = uuid_is_nil(&h->claim) && !h->is_assigned;
@@ -99,7 +100,7 @@ static uint64_t protected_for_ns(const struct node *n, const struct uuid *volume
 	if (!uuid_is_nil(&h->boot_id) && !uuid_is_nil(&node->boot_id) &&
 	    !uuid_equal(&h->boot_id, &node->boot_id))
 		return reconnect_ns;
-	if (uuid_equal(&node->id, &n->id) || !facts_is_silent(&n->meta.facts, &node->id, &since_ns))
+	if (uuid_equal(&node->id, &n->id) || !facts_is_silent(&n->meta->facts, &node->id, &since_ns))
 		return UINT64_MAX;
 	uint64_t until_ns = since_ns + node_silence_ns(n);
 	if (node->is_restarting)
@@ -120,7 +121,7 @@ static int held_by(const struct node *n, const struct uuid *volume_id, const cha
 		   const struct connections *c, uint32_t index, struct node_why *why)
 {
 	const struct lease_holder *h = &c->lease->holders[index];
-	const struct fact_node *node = facts_node(&n->meta.facts, &h->node_id);
+	const struct fact_node *node = facts_node(&n->meta->facts, &h->node_id);
 	char holder[HOLDER_NAME_SIZE], state[160];
 	uint64_t left_ns = protected_for_ns(n, volume_id, h);
 	if (c->holders >> index & 1u)
@@ -193,7 +194,7 @@ static int volume_look(struct node *n, const struct uuid *volume_id, char name[P
 
 static bool primary_enforces(const struct node *n, const struct fact_volume *f)
 {
-	const struct fact_node *primary = facts_node(&n->meta.facts, &f->home_id);
+	const struct fact_node *primary = facts_node(&n->meta->facts, &f->home_id);
 	return primary && primary->enforces_leases;
 }
 
@@ -201,7 +202,7 @@ static bool primary_enforces(const struct node *n, const struct fact_volume *f)
 static int grantor_check(struct node *n, const struct uuid *volume_id, struct node_why *why)
 {
 	char primary[NODE_NAME_SIZE];
-	const struct fact_volume *f = facts_volume(&n->meta.facts, volume_id);
+	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
 	bool is_here = lease_is_served_here(n, volume_id);
 	/* Before the state is looked at: the primary's knowledge of it is newer than ours. */
 	if (!is_here && node_is_alive(n, &f->home_id) && primary_enforces(n, f))
@@ -228,7 +229,7 @@ static int unleased_users_check(const struct node *n, const struct uuid *volume_
 		why_hint(why, "'oxbow volume clients %s' lists them; disconnect them first", name);
 		return OXE_BUSY;
 	}
-	list_for_each (a, &n->meta.facts.attachments, link) {
+	list_for_each (a, &n->meta->facts.attachments, link) {
 		if (!uuid_equal(&a->volume_id, volume_id) || a->is_exclusive ||
 		    uuid_equal(&a->node_id, node_id) || !node_is_alive(n, &a->node_id))
 			continue;
@@ -289,21 +290,21 @@ int node_lease_acquire(struct node *n, const struct uuid *volume_id, const char 
 {
 	char warning[480];
 	struct lease_request filled = *request;
-	int err = n->meta.is_known ? 0 : node_meta_away(n, why);
+	int err = n->meta->is_known ? 0 : node_meta_away(n, why);
 	if (!err && node_ref)
 		err = node_resolve(n, node_ref, &filled.holder.node_id, why);
 	if (err)
 		return err;
-	const struct fact_node *node = facts_node(&n->meta.facts, &filled.holder.node_id);
+	const struct fact_node *node = facts_node(&n->meta->facts, &filled.holder.node_id);
 	if (node && until_reboot)
 		filled.holder.boot_id = node->boot_id;
 	filled.holder.since_wall_ns = rt_wall_ns(n->options.rt);
 
-	fmutex_lock(&n->leases.changing);
+	fmutex_lock(&n->access->leases.changing);
 	err = OXE_DIFFERS;
 	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++)
 		err = acquire_once(n, volume_id, &filled, out, why);
-	fmutex_unlock(&n->leases.changing);
+	fmutex_unlock(&n->access->leases.changing);
 	if (!err && uuid_is_nil(&request->holder.token) &&
 	    node_lease_warning(n, volume_id, warning, sizeof(warning)))
 		LOG_WARN("lease.unenforced", warning, F_UUID("volume", volume_id));
@@ -335,7 +336,7 @@ int node_lease_release(struct node *n, const struct uuid *volume_id, enum lease_
 		       struct node_why *why)
 {
 	struct uuid id = {0};
-	int err = n->meta.is_known ? 0 : node_meta_away(n, why);
+	int err = n->meta->is_known ? 0 : node_meta_away(n, why);
 	if (!err && ref && uuid_parse(ref, &id)) /* by its id also a node that was forgotten */
 		err = node_resolve(n, ref, &id, why);
 	if (!err && ref && uuid_is_nil(&id))
@@ -343,16 +344,16 @@ int node_lease_release(struct node *n, const struct uuid *volume_id, enum lease_
 	if (err)
 		return err;
 
-	fmutex_lock(&n->leases.changing);
+	fmutex_lock(&n->access->leases.changing);
 	err = OXE_DIFFERS;
 	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++)
 		err = release_once(n, volume_id, how, &id, why);
-	fmutex_unlock(&n->leases.changing);
+	fmutex_unlock(&n->access->leases.changing);
 	if (err || how != LEASE_REVOKED)
 		return err == OXE_DIFFERS ? OXE_NOTREADY : err;
 
 	/* A primary that is down or cut off is fenced before its successor admits anybody (V3). */
-	const struct fact_volume *f = facts_volume(&n->meta.facts, volume_id);
+	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
 	if (!lease_is_served_here(n, volume_id))
 		return node_is_alive(n, &f->home_id) && primary_enforces(n, f) ? mirrored_elsewhere(n, f, why)
 									       : 0;
@@ -369,7 +370,7 @@ int node_lease_release(struct node *n, const struct uuid *volume_id, enum lease_
 static bool holds_any(const struct node *n)
 {
 	const struct fact_lease *f;
-	list_for_each (f, &n->meta.facts.leases, link)
+	list_for_each (f, &n->meta->facts.leases, link)
 		for (uint32_t i = 0; i < f->lease.count; i++)
 			if (uuid_equal(&f->lease.holders[i].node_id, &n->id))
 				return true;
@@ -381,9 +382,9 @@ void node_announce_restart(struct node *n, uint64_t deadline_ns)
 	const struct fact_node *self;
 	if (!n->options.meta_is_shared || !node_meta_answers(n) || !holds_any(n))
 		return;
-	n->leases.is_restarting = true;
+	n->access->leases.is_restarting = true;
 	node_register_kick(n);
-	while ((self = facts_node(&n->meta.facts, &n->id)) && !self->is_restarting)
-		if (!waitq_wait_until(&n->meta.facts_changed, deadline_ns))
+	while ((self = facts_node(&n->meta->facts, &n->id)) && !self->is_restarting)
+		if (!waitq_wait_until(&n->meta->facts_changed, deadline_ns))
 			return;
 }

@@ -8,7 +8,7 @@
 #define OXBOW_CONTROL_NODE_NODE_LEASE_H
 
 #include "control/record/lease.h"
-#include "control/node/node.h"
+#include "control/context/context.h"
 
 /* As far as this node knows. Valid until the caller suspends. */
 const struct lease *node_lease(struct node *n, const struct uuid *volume_id);

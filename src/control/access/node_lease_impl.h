@@ -2,8 +2,7 @@
 #ifndef OXBOW_CONTROL_NODE_NODE_LEASE_IMPL_H
 #define OXBOW_CONTROL_NODE_NODE_LEASE_IMPL_H
 
-#include "control/context/node_impl.h"
-#include "control/access/node_lease.h"
+#include "control/access/access.h"
 
 /* It is a local volume, or this node is its primary. */
 bool lease_is_served_here(const struct node *n, const struct uuid *volume_id);

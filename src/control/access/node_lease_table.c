@@ -5,9 +5,11 @@
  * data directory, and enforces whichever of the two has the higher serial. So a local volume is protected before the
  * metastore has been reached, and a metastore that is restored from a backup does not readmit a revoked host.
  */
-#include "control/access/node_lease_impl.h"
+#include "control/access/access.h"
 
 #include "base/log.h"
+#include "control/access/node_lease_impl.h"
+#include "control/context/node_impl.h"
 #include "control/record/facts_value.h"
 
 #include <stdio.h>
@@ -26,7 +28,8 @@ struct served_lease {
 
 static struct served_lease *served_find(const struct node *n, const struct uuid *volume_id)
 {
-	for (struct hnode *h = htab_first(&n->leases.by_id, uuid_hash(volume_id)); h; h = htab_next(h)) {
+	for (struct hnode *h = htab_first(&n->access->leases.by_id, uuid_hash(volume_id)); h;
+	     h = htab_next(h)) {
 		struct served_lease *s = container_of(h, struct served_lease, by_id);
 		if (uuid_equal(&s->volume_id, volume_id))
 			return s;
@@ -40,32 +43,32 @@ static struct served_lease *served_put(struct node *n, const struct uuid *volume
 	if (!s) {
 		s = mem_zalloc(sizeof(*s));
 		s->volume_id = *volume_id;
-		list_add_tail(&n->leases.served, &s->link);
-		htab_insert(&n->leases.by_id, &s->by_id, uuid_hash(volume_id));
+		list_add_tail(&n->access->leases.served, &s->link);
+		htab_insert(&n->access->leases.by_id, &s->by_id, uuid_hash(volume_id));
 	}
 	if (l->serial >= s->lease.serial)
 		s->lease = *l;
-	s->is_local = !facts_volume(&n->meta.facts, volume_id);
+	s->is_local = !facts_volume(&n->meta->facts, volume_id);
 	return s;
 }
 
 static void served_drop(struct node *n, struct served_lease *s)
 {
 	list_del(&s->link);
-	htab_remove(&n->leases.by_id, &s->by_id);
+	htab_remove(&n->access->leases.by_id, &s->by_id);
 	free(s);
 }
 
 bool lease_is_served_here(const struct node *n, const struct uuid *volume_id)
 {
-	const struct fact_volume *f = facts_volume(&n->meta.facts, volume_id);
+	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
 	return !f || uuid_equal(&f->home_id, &n->id);
 }
 
 const struct lease *node_lease(struct node *n, const struct uuid *volume_id)
 {
 	static const struct lease never_held;
-	const struct fact_lease *stored = facts_lease(&n->meta.facts, volume_id);
+	const struct fact_lease *stored = facts_lease(&n->meta->facts, volume_id);
 	if (!lease_is_served_here(n, volume_id))
 		return stored ? &stored->lease : &never_held;
 	const struct served_lease *s =
@@ -75,10 +78,10 @@ const struct lease *node_lease(struct node *n, const struct uuid *volume_id)
 
 uint64_t lease_idle_ns(const struct node *n, const struct uuid *volume_id)
 {
-	const struct fact_volume *f = facts_volume(&n->meta.facts, volume_id);
+	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
 	const struct served_lease *s = served_find(n, volume_id);
 	uint64_t since_ns =
-		u64_max(n->meta.facts.known_ns, u64_max(f ? f->home_ns : 0, s ? s->active_ns : 0));
+		u64_max(n->meta->facts.known_ns, u64_max(f ? f->home_ns : 0, s ? s->active_ns : 0));
 	return rt_now_ns(n->options.rt) - u64_min(since_ns, rt_now_ns(n->options.rt));
 }
 
@@ -97,9 +100,9 @@ static int table_save(struct node *n)
 	const struct served_lease *s;
 	if (!platform->leases_save)
 		return 0;
-	fmutex_lock(&n->leases.saving);
+	fmutex_lock(&n->access->leases.saving);
 	struct js *file = js_object(), *list = js_array();
-	list_for_each (s, &n->leases.served, link) {
+	list_for_each (s, &n->access->leases.served, link) {
 		struct js *o = js_object();
 		js_set_uuid(o, "volume", &s->volume_id);
 		js_set_bool(o, "is_local", s->is_local);
@@ -111,7 +114,7 @@ static int table_save(struct node *n)
 	char *text = js_print(file, false);
 	js_free(file);
 	int err = platform->leases_save(platform->ctx, text);
-	fmutex_unlock(&n->leases.saving);
+	fmutex_unlock(&n->access->leases.saving);
 	free(text);
 	if (err)
 		LOG_ERROR("lease.unsaved", "The leases cannot be saved in the data directory.", F_ERR(err));
@@ -150,7 +153,7 @@ int node_lease_refresh(struct node *n, const struct uuid *volume_id, struct node
 {
 	char key[FACT_KEY_SIZE];
 	struct meta_list found;
-	struct meta *m = n->meta.is_known && node_meta_answers(n) ? node_meta_enter(n) : NULL;
+	struct meta *m = n->meta->is_known && node_meta_answers(n) ? node_meta_enter(n) : NULL;
 	if (!m)
 		return node_meta_away(n, why);
 	fact_key(key, "lease", volume_id);
@@ -162,14 +165,14 @@ int node_lease_refresh(struct node *n, const struct uuid *volume_id, struct node
 	meta_list_free(&found);
 	if (revision)
 		node_facts_wait(n, revision - 1, rt_now_ns(n->options.rt) + REFRESH_NS);
-	return n->meta.revision >= revision ? 0 : node_meta_away(n, why);
+	return n->meta->revision >= revision ? 0 : node_meta_away(n, why);
 }
 
 int lease_store(struct node *n, const struct uuid *volume_id, const struct lease *next, struct node_why *why)
 {
 	char lease_key[FACT_KEY_SIZE], volume_key[FACT_KEY_SIZE];
-	const struct fact_lease *stored = facts_lease(&n->meta.facts, volume_id);
-	const struct fact_volume *f = facts_volume(&n->meta.facts, volume_id);
+	const struct fact_lease *stored = facts_lease(&n->meta->facts, volume_id);
+	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
 	char *value = fact_lease_value(next);
 	fact_key(lease_key, "lease", volume_id);
 	fact_key(volume_key, "volume", volume_id);
@@ -202,7 +205,7 @@ void lease_forget_local(struct node *n, const struct uuid *volume_id)
 		served_drop(n, s);
 		(void)table_save(n);
 	}
-	const struct fact_lease *stored = facts_lease(&n->meta.facts, volume_id);
+	const struct fact_lease *stored = facts_lease(&n->meta->facts, volume_id);
 	fact_key(key, "lease", volume_id);
 	if (stored && node_meta_put(n, key, NULL, stored->revision, "the volume's lease", &why))
 		LOG_WARN("lease.left_behind", why.message, F_UUID("volume", volume_id));
@@ -210,7 +213,7 @@ void lease_forget_local(struct node *n, const struct uuid *volume_id)
 
 static bool is_behind(const struct node *n, const struct served_lease *s)
 {
-	const struct fact_lease *stored = facts_lease(&n->meta.facts, &s->volume_id);
+	const struct fact_lease *stored = facts_lease(&n->meta->facts, &s->volume_id);
 	return !stored || stored->lease.serial < s->lease.serial;
 }
 
@@ -220,11 +223,11 @@ static void repair_main(void *arg)
 	struct id_list behind = {0};
 	struct node_why why;
 	const struct served_lease *s;
-	fmutex_lock(&n->leases.changing);
-	list_for_each (s, &n->leases.served, link)
+	fmutex_lock(&n->access->leases.changing);
+	list_for_each (s, &n->access->leases.served, link)
 		if (is_behind(n, s))
 			id_push(&behind, &s->volume_id);
-	for (size_t i = 0; i < behind.count && !n->meta.leaving; i++) {
+	for (size_t i = 0; i < behind.count && !n->meta->leaving; i++) {
 		s = served_find(n, &behind.ids[i]);
 		if (!s || !is_behind(n, s) || !lease_is_served_here(n, &behind.ids[i]))
 			continue;
@@ -235,7 +238,7 @@ static void repair_main(void *arg)
 			 "written back.",
 			 F_UUID("volume", &behind.ids[i]), F_U64("generation", known.generation), F_ERR(err));
 	}
-	fmutex_unlock(&n->leases.changing);
+	fmutex_unlock(&n->access->leases.changing);
 	free(behind.ids);
 	group_done(&n->keepers);
 }
@@ -252,7 +255,7 @@ void leases_hear(struct node *n, const struct meta_entry *e)
 	else if (s)
 		(void)node_lease(n, &id);
 	engines_lease_changed(n->options.engines, &id);
-	n->paths_changed =
+	n->access->paths_changed =
 		true; /* hosts that are connected to a node other than the primary are checked, too */
 }
 
@@ -260,8 +263,8 @@ void leases_hear_anew(struct node *n)
 {
 	struct served_lease *s, *next;
 	bool needs_repair = false;
-	list_for_each_safe (s, next, &n->leases.served, link) {
-		const struct fact_volume *f = facts_volume(&n->meta.facts, &s->volume_id);
+	list_for_each_safe (s, next, &n->access->leases.served, link) {
+		const struct fact_volume *f = facts_volume(&n->meta->facts, &s->volume_id);
 		if (f ? !uuid_equal(&f->home_id, &n->id) : !s->is_local)
 			served_drop(n, s);
 		else
@@ -294,9 +297,9 @@ static void policy_disconnected(void *ctx, const struct uuid *volume_id)
 
 void leases_init(struct node *n)
 {
-	list_init(&n->leases.served);
-	fmutex_init(&n->leases.changing);
-	fmutex_init(&n->leases.saving);
+	list_init(&n->access->leases.served);
+	fmutex_init(&n->access->leases.changing);
+	fmutex_init(&n->access->leases.saving);
 }
 
 void leases_start(struct node *n)
@@ -316,7 +319,7 @@ void leases_start(struct node *n)
 
 void leases_free(struct node *n)
 {
-	while (!list_empty(&n->leases.served))
-		served_drop(n, list_first(&n->leases.served, struct served_lease, link));
-	htab_free(&n->leases.by_id);
+	while (!list_empty(&n->access->leases.served))
+		served_drop(n, list_first(&n->access->leases.served, struct served_lease, link));
+	htab_free(&n->access->leases.by_id);
 }

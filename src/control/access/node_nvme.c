@@ -1,20 +1,21 @@
 /*
  * node_nvme.c: who is connected over NVMe, and reservations: asked of the target, or of the pool where there is no target.
  */
-#include "control/context/node_impl.h"
+#include "control/access/access.h"
 
 #include "base/log.h"
+#include "control/context/node_impl.h"
 
 void node_nvme_set(struct node *n, struct nvmf_server *server)
 {
-	n->nvmf = server;
+	n->access->nvmf = server;
 }
 
 bool node_nvme_stats(const struct node *n, struct nvmf_stats *out)
 {
-	if (n->nvmf)
-		nvmf_server_stats(n->nvmf, out);
-	return n->nvmf;
+	if (n->access->nvmf)
+		nvmf_server_stats(n->access->nvmf, out);
+	return n->access->nvmf;
 }
 
 struct one_export {
@@ -33,8 +34,8 @@ void node_nvme_walk(const struct node *n, const struct uuid *id,
 		    bool (*fn)(void *ctx, const struct nvmf_association *a), void *ctx)
 {
 	struct one_export one = {id, fn, ctx};
-	if (n->nvmf)
-		nvmf_server_walk(n->nvmf, pass_association, &one);
+	if (n->access->nvmf)
+		nvmf_server_walk(n->access->nvmf, pass_association, &one);
 }
 
 int node_export_id(struct node *n, const char *ref, struct uuid *id, struct node_why *why)
@@ -88,8 +89,8 @@ static int reservation_noted(struct node *n, const struct node_pool *p, const st
 }
 
 /* *p is NULL for a mirrored volume, whose note is in the metastore. */
-static int volume_enter(struct node *n, const char *ref, struct node_volume *v, struct node_pool **p,
-			struct node_why *why)
+static int notes_enter(struct node *n, const char *ref, struct node_volume *v, struct node_pool **p,
+		       struct node_why *why)
 {
 	int err = node_volume_get(n, ref, v, why);
 	*p = NULL;
@@ -111,10 +112,10 @@ int node_volume_reservation(struct node *n, const char *ref, struct node_reserva
 	struct node_volume v;
 	struct node_pool *p;
 	memset(out, 0, sizeof(*out));
-	int err = volume_enter(n, ref, &v, &p, why);
+	int err = notes_enter(n, ref, &v, &p, why);
 	if (!err) {
-		err = n->nvmf ? nvmf_server_reservation(n->nvmf, &v.info.id, r)
-			      : reservation_noted(n, p, &v.info.id, r);
+		err = n->access->nvmf ? nvmf_server_reservation(n->access->nvmf, &v.info.id, r)
+				      : reservation_noted(n, p, &v.info.id, r);
 		volume_leave(p, err);
 		out->is_unreadable = err == OXE_CORRUPT || err == OXE_VERSION;
 		err = out->is_unreadable
@@ -142,11 +143,11 @@ int node_volume_unreserve(struct node *n, const char *ref, struct node_why *why)
 	struct node_volume v;
 	struct node_pool *p;
 	bool was_there;
-	int err = volume_enter(n, ref, &v, &p, why);
+	int err = notes_enter(n, ref, &v, &p, why);
 	if (err)
 		return err;
-	err = n->nvmf ? nvmf_server_reservation_clear(n->nvmf, &v.info.id, &was_there)
-		      : note_take_away(n, p, &v);
+	err = n->access->nvmf ? nvmf_server_reservation_clear(n->access->nvmf, &v.info.id, &was_there)
+			      : note_take_away(n, p, &v);
 	why_failed(why, err, "cannot clear the reservation of \"%s\"", v.info.name);
 	if (err == OXE_CORRUPT)
 		why_hint(why, "the page it is noted on is damaged: take a snapshot, and clone that");

@@ -7,10 +7,11 @@
  *     number      this node's: "number/N" is created once, by compare-and-swap, and kept. One whose node is not on record any more is free
  *     lists       who may connect is changed on any node: the others hear of it by the note's key
  */
-#include "control/context/node_impl.h"
+#include "control/access/access.h"
 
 #include "base/log.h"
 #include "base/prng.h"
+#include "control/context/node_impl.h"
 #include "data/frontend/where.h"
 
 #include <stdio.h>
@@ -31,7 +32,7 @@ static void number_note(const struct node *n, const struct meta_entry *e, struct
 	if (number == 0 || number > NVMF_NODES_MAX)
 		return;
 	out->revisions[number] = e->mod_revision;
-	out->is_taken[number] = err || facts_node(&n->meta.facts, &node_id);
+	out->is_taken[number] = err || facts_node(&n->meta->facts, &node_id);
 	if (!err && uuid_equal(&node_id, &n->id))
 		out->ours = number;
 }
@@ -74,19 +75,19 @@ static int number_take(struct node *n, const struct numbers *s, uint32_t number)
 /* Everything else goes on; one may come free. */
 static int number_missing(struct node *n)
 {
-	if (!n->has_no_number)
+	if (!n->access->has_no_number)
 		LOG_ERROR("node.no_number",
 			  "there are too many nodes: this one cannot serve mirrored volumes over NVMe",
 			  F_U64("nodes_max", NVMF_NODES_MAX));
-	n->has_no_number = true;
+	n->access->has_no_number = true;
 	return 0;
 }
 
 /* In each metastore that it comes to; until it knows, it has the one it had. */
 int node_number_claim(struct node *n)
 {
-	uint64_t opens = n->meta.opens;
-	int err = n->number && n->number_opens == opens ? 0 : OXE_DIFFERS;
+	uint64_t opens = n->meta->opens;
+	int err = n->access->number && n->access->number_opens == opens ? 0 : OXE_DIFFERS;
 	while (err == OXE_DIFFERS) { /* another node was quicker */
 		struct numbers s = {0};
 		err = numbers_read(n, &s);
@@ -97,9 +98,9 @@ int node_number_claim(struct node *n)
 			return number_missing(n);
 		err = s.ours ? 0 : number_take(n, &s, number);
 		if (!err)
-			n->number = number;
+			n->access->number = number;
 	}
-	n->number_opens = err ? 0 : opens;
+	n->access->number_opens = err ? 0 : opens;
 	return err;
 }
 
@@ -107,13 +108,13 @@ int node_number_claim(struct node *n)
 
 static uint32_t path_number(void *ctx)
 {
-	return ((struct node *)ctx)->number;
+	return ((struct node *)ctx)->access->number;
 }
 
 static bool path_find(void *ctx, const struct uuid *volume_id, struct nvmf_path_volume *out)
 {
 	const struct node *n = ctx;
-	const struct fact_volume *f = facts_volume(&n->meta.facts, volume_id);
+	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
 	if (!f || f->state != FACT_LIVE)
 		return false;
 	*out = (struct nvmf_path_volume){
@@ -127,7 +128,7 @@ static void path_volumes_walk(void *ctx, void (*fn)(void *fn_ctx, const struct u
 {
 	const struct node *n = ctx;
 	const struct fact_volume *f;
-	list_for_each (f, &n->meta.facts.volumes, link)
+	list_for_each (f, &n->meta->facts.volumes, link)
 		if (f->state == FACT_LIVE)
 			fn(fn_ctx, &f->id);
 }
@@ -164,7 +165,7 @@ static void path_addresses_walk(void *ctx, void (*fn)(void *fn_ctx, const char *
 {
 	const struct node *n = ctx;
 	const struct fact_node *f;
-	list_for_each (f, &n->meta.facts.nodes, link) {
+	list_for_each (f, &n->meta->facts.nodes, link) {
 		const char *address = address_of(n, f);
 		if (address && !uuid_equal(&f->id, &n->id) && node_is_alive(n, &f->id))
 			fn(fn_ctx, address);
@@ -190,10 +191,10 @@ struct nvmf_paths node_nvme_paths(struct node *n)
 void node_volume_paths_walk(struct node *n, const struct uuid *volume_id,
 			    void (*fn)(void *ctx, const char *address), void *ctx)
 {
-	const struct fact_volume *v = facts_volume(&n->meta.facts, volume_id);
+	const struct fact_volume *v = facts_volume(&n->meta->facts, volume_id);
 	const struct fact_node *f;
 	for (int is_home = 1; v && is_home >= 0; is_home--) {
-		list_for_each (f, &n->meta.facts.nodes, link) {
+		list_for_each (f, &n->meta->facts.nodes, link) {
 			const char *address = address_of(n, f);
 			if (address && uuid_equal(&f->id, &v->home_id) == is_home && node_is_alive(n, &f->id))
 				fn(ctx, address);
@@ -213,7 +214,7 @@ static void lists_main(void *arg)
 {
 	struct lists *l = arg;
 	const struct node_platform *platform = &l->node->options.platform;
-	for (size_t i = 0; i < l->count && !l->node->meta.leaving; i++)
+	for (size_t i = 0; i < l->count && !l->node->meta->leaving; i++)
 		platform->access_changed(platform->ctx, &l->volume_ids[i]);
 	group_done(&l->node->keepers);
 	free(l);
@@ -231,7 +232,7 @@ void paths_hear(struct node *n, const struct meta_entry *e)
 	char key[FACT_KEY_SIZE], text[UUID_TEXT_LEN + 1] = "";
 	struct uuid id;
 	if (strncmp(e->key, "volume/", 7) == 0)
-		n->paths_changed = true;
+		n->access->paths_changed = true;
 	if (strncmp(e->key, "note/", 5) != 0)
 		return;
 	snprintf(text, sizeof(text), "%s", e->key + 5);
@@ -253,15 +254,15 @@ void paths_hear_anew(struct node *n)
 	const struct fact_volume *f;
 	struct mirrored *v;
 	size_t count = 0;
-	n->paths_changed = true;
-	list_for_each (v, &n->mirrored, link)
+	n->access->paths_changed = true;
+	list_for_each (v, &n->mirrors->list, link)
 		mirrored_notes_changed(v);
-	if (n->meta.opens < 2 || !n->options.platform.access_changed)
+	if (n->meta->opens < 2 || !n->options.platform.access_changed)
 		return;
-	list_for_each (f, &n->meta.facts.volumes, link)
+	list_for_each (f, &n->meta->facts.volumes, link)
 		count++;
 	struct lists *l = mem_zalloc(sizeof(*l) + count * sizeof(f->id));
-	list_for_each (f, &n->meta.facts.volumes, link)
+	list_for_each (f, &n->meta->facts.volumes, link)
 		l->volume_ids[l->count++] = f->id;
 	lists_tell(n, l);
 }
@@ -277,9 +278,9 @@ void paths_tell(struct node *n)
 {
 	uint64_t hash = 1;
 	path_addresses_walk(n, hash_address, &hash);
-	if (!n->paths_changed && hash == n->paths_hash)
+	if (!n->access->paths_changed && hash == n->access->paths_hash)
 		return;
-	n->paths_changed = false;
-	n->paths_hash = hash;
+	n->access->paths_changed = false;
+	n->access->paths_hash = hash;
 	node_volumes_changed(n);
 }

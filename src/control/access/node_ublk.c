@@ -1,11 +1,21 @@
 /* node_ublk.c: volumes and snapshots as block devices of this host: references resolved, reasons given; ublk.h does the rest. */
+#include "control/access/access.h"
+
 #include "control/context/node_impl.h"
 
 #include <stdio.h>
 
+static void ublk_grown(struct node *n, const struct uuid *id)
+{
+	/* What it answers is said by the attachment itself, for as long as it is so. */
+	if (n->access->ublk && ublk_server_grown(n->access->ublk, id) == OXE_UNSUPPORTED)
+		return;
+}
+
 void node_ublk_set(struct node *n, struct ublk_server *server)
 {
-	n->ublk = server;
+	n->access->ublk = server;
+	n->signals->volume_grown = ublk_grown;
 }
 
 /* ---- finding ---------------------------------------------------------------------------------------------------------- */
@@ -52,7 +62,7 @@ static int not_serving(struct node_why *why)
 static int attached_find(struct node *n, const char *ref, struct ublk_info *out, struct node_why *why)
 {
 	struct ublk_search s = {.ref = ref, .out = out};
-	ublk_server_walk(n->ublk, search_one, &s);
+	ublk_server_walk(n->access->ublk, search_one, &s);
 	if (s.count > 1) {
 		why_set(why, OXE_INVAL, "%u devices could be meant by \"%s\"", s.count, ref);
 		why_hint(why, "say which: POOL/%s", ref);
@@ -64,7 +74,7 @@ static int attached_find(struct node *n, const char *ref, struct ublk_info *out,
 int node_ublk_get(struct node *n, const char *ref, struct ublk_info *out, struct node_why *why)
 {
 	struct uuid id;
-	if (!n->ublk)
+	if (!n->access->ublk)
 		return not_serving(why);
 	int err = attached_find(n, ref, out, why);
 	if (err != OXE_NOENT)
@@ -78,8 +88,8 @@ int node_ublk_get(struct node *n, const char *ref, struct ublk_info *out, struct
 
 void node_ublk_walk(struct node *n, bool (*fn)(void *ctx, const struct ublk_info *a), void *ctx)
 {
-	if (n->ublk)
-		ublk_server_walk(n->ublk, fn, ctx);
+	if (n->access->ublk)
+		ublk_server_walk(n->access->ublk, fn, ctx);
 }
 
 const char *node_ublk_state_name(const struct ublk_info *a)
@@ -93,12 +103,12 @@ int node_ublk_attach(struct node *n, const char *ref, const struct uuid *token, 
 		     struct ublk_info *out, struct node_why *why)
 {
 	struct uuid id;
-	if (!n->ublk)
+	if (!n->access->ublk)
 		return not_serving(why);
 	int err = export_id_find(n, ref, &id, why);
 	if (err)
 		return err;
-	err = ublk_server_attach_leased(n->ublk, &id, token, created, out);
+	err = ublk_server_attach_leased(n->access->ublk, &id, token, created, out);
 	if (!err)
 		return 0;
 	why_failed(why, err, "\"%s\" cannot be attached", ref);
@@ -119,14 +129,14 @@ int node_ublk_detach(struct node *n, const char *ref, bool force, struct node_wh
 {
 	struct ublk_info a;
 	struct uuid id;
-	if (!n->ublk)
+	if (!n->access->ublk)
 		return not_serving(why);
 	int err = attached_find(n, ref, &a, why);
 	if (err == OXE_NOENT) /* a volume that is not attached is detached already */
 		return uuid_parse(ref, &id) == 0 ? 0 : export_id_find(n, ref, &id, why);
 	if (err)
 		return err;
-	err = ublk_server_detach(n->ublk, &a.id, force);
+	err = ublk_server_detach(n->access->ublk, &a.id, force);
 	why_failed(why, err, "/dev/ublkb%u cannot be detached", a.number);
 	if (err == OXE_BUSY)
 		why_hint(why,
@@ -134,11 +144,4 @@ int node_ublk_detach(struct node *n, const char *ref, bool force, struct node_wh
 			 "written back is lost",
 			 a.number);
 	return err;
-}
-
-void ublk_grown(struct node *n, const struct uuid *id)
-{
-	/* What it answers is said by the attachment itself, for as long as it is so. */
-	if (n->ublk && ublk_server_grown(n->ublk, id) == OXE_UNSUPPORTED)
-		return;
 }

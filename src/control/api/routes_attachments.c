@@ -5,7 +5,6 @@
  *     /v1/host/attachments    for the host of this node, which does it: `oxbow attachment keep`
  */
 #include "control/api/route.h"
-#include "control/access/node_attachments.h"
 
 #include <stdio.h>
 

@@ -1,6 +1,5 @@
 /* routes_lease.c: /v1/volumes/{volume}/lease: which hosts may write to a volume (node_lease.h). */
 #include "control/api/route.h"
-#include "control/access/node_lease.h"
 #include "control/record/record.h"
 
 #include <stdio.h>

@@ -1,56 +1,113 @@
 /*
- * node_cluster.h: the cluster that a node is one of: the nodes that share an etcd for a metastore.
+ * cluster.h: the cluster that a node is one of: the nodes that share an etcd for a metastore. This folder follows the metastore and
+ * tells the folders below it what has changed; and it puts this node on record.
  *
  * A node that comes to one brings its records along, or, if the cluster is there already, must have none that would be left behind. What it serves goes on
  * meanwhile; changes wait.
  *
- *   who owns memory   texts in struct node_cluster are good until the next suspension; a ticket is wiped and freed by ticket_text_free (control/ticket.h)
+ *   who owns memory   texts in struct node_cluster are good until the next suspension; a ticket is wiped and freed by ticket_text_free (ticket.h)
  *   errors            as node.h; `why` has the sentence
  */
-#ifndef OXBOW_CONTROL_NODE_NODE_CLUSTER_H
-#define OXBOW_CONTROL_NODE_NODE_CLUSTER_H
+#ifndef OXBOW_CONTROL_CLUSTER_CLUSTER_H
+#define OXBOW_CONTROL_CLUSTER_CLUSTER_H
 
-#include "base/uuid.h"
-
-struct meta;
-struct node;
-struct node_why;
-
-#define NODE_CLUSTER_MEMBERS_MAX 9
-
-struct node_cluster_member { /* of the etcd */
-	const char *endpoint;
-	bool answers, is_leader;
-	const char *words; /* why it does not */
-};
-
-struct node_cluster {
-	struct uuid id;	     /* nil: none, or an etcd that --metastore names */
-	const char *name;    /* "" */
-	const char *refusal; /* why it did not come to the last one it was told to; "" */
-	bool has_etcd;
-	struct node_cluster_member members[NODE_CLUSTER_MEMBERS_MAX];
-	size_t member_count;
-};
-
-/* What the daemon does for this; `words` are of NODE_WORDS_SIZE bytes. */
-struct node_cluster_platform {
-	/* Has the store behind `m` go to the cluster of a ticket, which happens when the store is opened next. *id becomes the cluster's. */
-	int (*join)(struct meta *m, const char *ticket, bool is_new, struct uuid *id, char *words);
-	/* The next store is this node's own again, and empty. */
-	int (*leave)(char *words);
-	void (*look)(struct node_cluster *out);
-	char *(*ticket)(void);	     /* NULL: there is none */
-	const char *(*secret)(void); /* that nodes prove to each other for copies; NULL: none */
-};
+#include "control/access/access.h"
+#include "control/cluster/node_identity.h"
 
 /* Done when this node uses the cluster's records. is_new: the cluster is made with it, and its etcd must be empty. Doing it twice is doing it once. Suspends. */
 OX_CHECKED int node_cluster_join(struct node *n, const char *ticket, bool is_new, struct node_why *why);
 /* OXE_BUSY: a volume has its home here, or a copy. Suspends. */
 OX_CHECKED int node_cluster_leave(struct node *n, struct node_why *why);
-/* False: this daemon can be in none. */
-bool node_cluster_look(const struct node *n, struct node_cluster *out);
 /* OXE_NOENT: it is in none. */
 OX_CHECKED int node_cluster_ticket(const struct node *n, char **ticket, struct node_why *why);
+
+/* Where clients can connect: "unix:/path", "tcp:host:port". For the URIs the API shows. Do not suspend. */
+enum node_protocol { NODE_NBD, NODE_NVME_TCP, NODE_API /* by which no volume is reached */ };
+void node_address_add(struct node *n, const char *address, enum node_protocol protocol, bool tls);
+struct node_address {
+	char text[NODE_PATH_MAX];
+	enum node_protocol protocol;
+	bool tls;
+};
+size_t node_addresses(const struct node *n, const struct node_address **out);
+
+/* ---- the nodes that share a metastore -------------------------------------------------------------------------------- */
+
+struct node_info {
+	struct uuid id;
+	char name[NODE_NAME_SIZE], address[NODE_NAME_SIZE]; /* address of its copies; "" it serves none */
+	char zone[NODE_NAME_SIZE];
+	const char *duty;		   /* "serves" ... (wish.h); static */
+	bool is_this, is_alive, leads;	   /* leads: its manager is the one that acts */
+	uint32_t pool_count, volume_count; /* on record with it; volumes: those it is the home of */
+};
+/* Does not suspend, nor may fn. */
+void node_walk(const struct node *n, bool (*fn)(void *ctx, const struct node_info *i), void *ctx);
+/* By name or uuid; the manager follows. */
+OX_CHECKED int node_duty_set(struct node *n, const char *ref, enum node_duty duty, struct node_info *out,
+			     struct node_why *why);
+/* Off the record, with its pools. By uuid it is 0 if there is none. OXE_BUSY: it is alive, or a volume needs it. */
+OX_CHECKED int node_gone_forget(struct node *n, const char *ref, struct node_why *why);
+
+/* A pool as all nodes know it. */
+struct node_pool_record {
+	struct uuid id, node_id;
+	char name[POOL_NAME_MAX + 1], node_name[NODE_NAME_SIZE], tags[TAGS_SIZE];
+	bool is_open, is_evacuating;
+	bool is_damaged;		 /* nothing new can be made in it */
+	bool has_volumes;		 /* that are in it alone; true as long as nobody knows */
+	uint64_t size_bytes, free_bytes; /* as they were when it mattered last */
+	uint32_t copy_count;		 /* of mirrored volumes */
+};
+/* Of any node. NULL: as it is. The manager follows. */
+OX_CHECKED int node_pool_wish_set(struct node *n, const char *ref, const char *tags,
+				  const bool *is_evacuating, struct node_pool_record *out,
+				  struct node_why *why);
+/* All of them. Does not suspend, nor may fn. */
+void node_pool_record_walk(const struct node *n, bool (*fn)(void *ctx, const struct node_pool_record *p),
+			   void *ctx);
+/* Is it this node whose manager acts? */
+bool node_leads(const struct node *n);
+
+struct node_meta_info {
+	bool answers;
+	uint64_t opens, revision; /* how often it was opened; of the newest record that is known */
+	uint32_t failures;	  /* to open it, or to follow it, in a row */
+	uint32_t
+		reap_failures; /* rounds in a row in which a copy that is none any more could not be removed */
+};
+
+/* False: there is none. */
+bool node_meta_look(const struct node *n, struct node_meta_info *out);
+
+/* A mirrored volume of which copies were found that nothing on record names: the metastore was lost. */
+struct node_rebuilt {
+	struct uuid id;
+	char name[POOL_NAME_MAX + 1]; /* "": not known */
+	uint64_t size_bytes, epoch;
+	uint32_t copy_count, member_count; /* found; and up to date, as the newest of them knows */
+	bool can, is_done;		   /* its records can be, or were, made anew */
+	char message[300];		   /* why not; else "" */
+};
+
+/* Says of each what would be done; with `accept` it is. What would be a guess is never done. `fn` does not suspend. OXE_NOTREADY. */
+OX_CHECKED int node_rebuild(struct node *n, bool accept, void (*fn)(void *ctx, const struct node_rebuilt *v),
+			    void *ctx, struct node_why *why);
+
+/* ---- state --------------------------------------------------------------------------------------------- */
+
+struct node_membership {
+	struct node_identity identity;
+	uint64_t lease, lease_until_ns; /* node_alive.c; 0: none */
+	struct node_address addresses[NODE_ADDRESSES_MAX];
+	size_t address_count;
+};
+
+void membership_init(struct node *n);
+void membership_free(struct node *n);
+void node_meta_start(struct node *n);
+void node_meta_stop(struct node *n); /* the fibers end by themselves (n->keepers) */
+/* That node and its pools are on record no more. OXE_BUSY: a volume has its home or a copy there, or is to be attached there (node_forget.c). */
+OX_CHECKED int node_records_forget(struct node *n, const struct uuid *id, struct node_why *why);
 
 #endif

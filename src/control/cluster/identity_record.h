@@ -9,7 +9,7 @@
 #ifndef OXBOW_CONTROL_NODE_IDENTITY_RECORD_H
 #define OXBOW_CONTROL_NODE_IDENTITY_RECORD_H
 
-#include "control/node/node.h"
+#include "control/context/context.h"
 
 #define IDENTITY_POOLS_MAX                                                                                   \
 	128u /* further pools are left out; with the longest paths these fit a metastore value */

@@ -6,33 +6,30 @@
  * act on it. So a store that was away, after which every lease begins anew, makes no node look dead; and when nothing happens the store
  * hears of leases alone.
  */
+#include "control/cluster/cluster.h"
+
 #include "control/context/node_impl.h"
 
 #define RETRY_NS (200 * NS_PER_MS)
 #define KEEPS	 4 /* times in the life of a lease */
 
-static uint32_t ttl_s(const struct node *n)
-{
-	return (uint32_t)u64_max(n->options.fail_over_ns / 2 / NS_PER_S, 1);
-}
-
 bool node_has_lease(const struct node *n)
 {
-	return n->meta.lease && rt_now_ns(n->options.rt) < n->meta.lease_until_ns;
+	return n->cluster->lease && rt_now_ns(n->options.rt) < n->cluster->lease_until_ns;
 }
 
 /* Another one if it has ended: whatever hung on it has gone. */
 static int lease_keep(struct node *n, struct meta *m)
 {
 	uint64_t until_ns = 0;
-	int err = node_has_lease(n) ? meta_lease_keep(m, n->meta.lease, &until_ns) : OXE_NOENT;
+	int err = node_has_lease(n) ? meta_lease_keep(m, n->cluster->lease, &until_ns) : OXE_NOENT;
 	if (err == OXE_NOENT) {
-		n->meta.lease = rt_random_u64(n->options.rt) % META_LEASE_MAX_ID + 1;
-		n->meta.lease_until_ns = 0;
-		err = meta_lease_grant(m, n->meta.lease, ttl_s(n), &until_ns);
+		n->cluster->lease = rt_random_u64(n->options.rt) % META_LEASE_MAX_ID + 1;
+		n->cluster->lease_until_ns = 0;
+		err = meta_lease_grant(m, n->cluster->lease, node_heartbeat_ttl_s(n), &until_ns);
 	}
 	if (!err)
-		n->meta.lease_until_ns = until_ns;
+		n->cluster->lease_until_ns = until_ns;
 	return err;
 }
 
@@ -40,10 +37,10 @@ static int lease_keep(struct node *n, struct meta *m)
 static int sign_put(struct node *n, const char *key, uint64_t revision)
 {
 	struct node_why why;
-	char *value = fact_sign_value(&n->id, n->meta.lease);
+	char *value = fact_sign_value(&n->id, n->cluster->lease);
 	const struct meta_compare compare = {.key = key, .mod_revision = revision};
 	const struct meta_write write = {
-		.key = key, .value = value, .value_len_bytes = strlen(value), .lease = n->meta.lease};
+		.key = key, .value = value, .value_len_bytes = strlen(value), .lease = n->cluster->lease};
 	const struct meta_txn txn = {
 		.compares = &compare, .compare_count = 1, .writes = &write, .write_count = 1};
 	int err = node_meta_commit(n, &txn, "a sign of life", &why);
@@ -54,30 +51,30 @@ static int sign_put(struct node *n, const char *key, uint64_t revision)
 static int signs_put(struct node *n)
 {
 	char key[FACT_KEY_SIZE];
-	const struct facts *f = &n->meta.facts;
+	const struct facts *f = &n->meta->facts;
 	const struct fact_sign *sign = facts_sign(f, &n->id);
 	int err = 0;
 	fact_key(key, "alive", &n->id);
-	if (!sign || !sign->is_there || sign->lease != n->meta.lease)
+	if (!sign || !sign->is_there || sign->lease != n->cluster->lease)
 		err = sign_put(n, key, sign ? sign->revision : 0);
 	if (!err && !identity_is_held(n))
 		err = OXE_NOTREADY;
 	if (!err)
-		n->identity.heartbeat_lease = n->meta.lease;
+		n->cluster->identity.heartbeat_lease = n->cluster->lease;
 	bool is_free = uuid_is_nil(&f->leader_id) || uuid_equal(&f->leader_id, &n->id);
-	if (!err && is_free && f->leader_lease != n->meta.lease)
+	if (!err && is_free && f->leader_lease != n->cluster->lease)
 		err = sign_put(n, "leader", f->leader_revision);
 	return err;
 }
 
 static void alive_step(struct node *n)
 {
-	struct meta *m = n->meta.is_known ? node_meta_enter(n) : NULL;
+	struct meta *m = n->meta->is_known ? node_meta_enter(n) : NULL;
 	if (!m)
 		return;
 	int err = lease_keep(n, m);
 	node_meta_leave(n, err);
-	n->meta.is_silent = err && !node_has_lease(n);
+	n->meta->is_silent = err && !node_has_lease(n);
 	if (!err && identity_is_held(n))
 		(void)!signs_put(n);
 }
@@ -85,7 +82,7 @@ static void alive_step(struct node *n)
 /* Is there something to be put on record? */
 static bool is_missing(const struct node *n)
 {
-	const struct facts *f = &n->meta.facts;
+	const struct facts *f = &n->meta->facts;
 	const struct fact_sign *sign = facts_sign(f, &n->id);
 	return !sign || !sign->is_there || uuid_is_nil(&f->leader_id);
 }
@@ -93,15 +90,15 @@ static bool is_missing(const struct node *n)
 static void alive_main(void *arg)
 {
 	struct node *n = arg;
-	uint64_t keep_ns = ttl_s(n) * NS_PER_S / KEEPS;
-	while (!n->meta.leaving) {
+	uint64_t keep_ns = node_heartbeat_ttl_s(n) * NS_PER_S / KEEPS;
+	while (!n->meta->leaving) {
 		bool was_held = identity_is_held(n);
 		alive_step(n);
 		uint64_t now_ns = rt_now_ns(n->options.rt),
 			 until_ns = now_ns + (is_missing(n) ? RETRY_NS : keep_ns);
-		while (!n->meta.leaving && rt_now_ns(n->options.rt) < until_ns &&
+		while (!n->meta->leaving && rt_now_ns(n->options.rt) < until_ns &&
 		       (was_held || !identity_is_held(n))) {
-			waitq_wait_until(&n->meta.facts_changed, until_ns);
+			waitq_wait_until(&n->meta->facts_changed, until_ns);
 			if (is_missing(n))
 				until_ns = u64_min(until_ns, now_ns + RETRY_NS);
 		}
@@ -115,15 +112,10 @@ void node_alive_start(struct node *n)
 	fiber_spawn(n->options.rt, "alive", alive_main, n);
 }
 
-uint64_t node_silence_ns(const struct node *n)
-{
-	return n->options.fail_over_ns - u64_min(n->options.fail_over_ns, ttl_s(n) * NS_PER_S);
-}
-
 bool node_leads(const struct node *n)
 {
-	const struct facts *f = &n->meta.facts;
+	const struct facts *f = &n->meta->facts;
 	if (!n->options.meta_is_shared)
-		return n->meta.is_known;
-	return node_has_lease(n) && uuid_equal(&f->leader_id, &n->id) && f->leader_lease == n->meta.lease;
+		return n->meta->is_known;
+	return node_has_lease(n) && uuid_equal(&f->leader_id, &n->id) && f->leader_lease == n->cluster->lease;
 }

@@ -1,4 +1,4 @@
-/* node_cluster.c: see node_cluster.h. */
+/* node_cluster.c: see cluster.h. */
 #include "control/cluster/cluster.h"
 
 #include "base/log.h"
@@ -10,25 +10,6 @@
 static const struct node_cluster_platform *platform_of(const struct node *n)
 {
 	return n->options.platform.cluster;
-}
-
-const char *node_cluster_secret(const struct node *n)
-{
-	return platform_of(n) ? platform_of(n)->secret() : n->options.cluster_secret;
-}
-
-bool node_cluster_tls(const struct node *n)
-{
-	return n->options.cluster_tls && node_cluster_secret(n);
-}
-
-bool node_cluster_look(const struct node *n, struct node_cluster *out)
-{
-	*out = (struct node_cluster){.name = "", .refusal = ""};
-	if (!platform_of(n))
-		return false;
-	platform_of(n)->look(out);
-	return true;
 }
 
 static int no_clusters(struct node_why *why)
@@ -46,13 +27,13 @@ static int failed(struct node_why *why, int err, const char *what, const char *w
 /* Is the store that is open now known here, and this node on record in it? */
 static bool is_settled(const struct node *n)
 {
-	return n->meta.client && !n->meta.must_close && n->meta.watch && identity_is_held(n) &&
-	       facts_node(&n->meta.facts, &n->id);
+	return n->meta->client && !n->meta->must_close && n->meta->watch && identity_is_held(n) &&
+	       facts_node(&n->meta->facts, &n->id);
 }
 
 static void look_wait(struct node *n)
 {
-	waitq_wait_until(&n->meta.facts_changed, rt_now_ns(n->options.rt) + LOOK_NS);
+	waitq_wait_until(&n->meta->facts_changed, rt_now_ns(n->options.rt) + LOOK_NS);
 }
 
 /* ---- coming ------------------------------------------------------------------------------------------------------------- */
@@ -71,7 +52,7 @@ static int join_wait(struct node *n, const struct uuid *id, struct node_why *why
 		if (rt_now_ns(n->options.rt) > end_ns)
 			return failed(why, OXE_NOTREADY,
 				      "the records are still on their way, which goes on by itself",
-				      n->meta.why);
+				      n->meta->why);
 		look_wait(n);
 	}
 }

@@ -2,9 +2,10 @@
  * node_forget.c: a node and its pools are taken off the record: by itself, when it leaves its cluster; or by another, when it is gone for good. Never
  * while a volume needs it. One that comes back all the same puts itself on record again, and what was to be removed from its pools still is (node_reap.c).
  */
-#include "control/context/node_impl.h"
+#include "control/cluster/cluster.h"
 
 #include "base/log.h"
+#include "control/context/node_impl.h"
 
 static int homes_check(const struct facts *facts, const struct fact_node *node, struct node_why *why)
 {
@@ -74,9 +75,9 @@ int node_records_forget(struct node *n, const struct uuid *id, struct node_why *
 	const struct fact_pool *pool;
 	int err = needs_check(node_facts_now(n, &room), id, why);
 	facts_clear(&room);
-	while (!err && (pool = a_pool_of(&n->meta.facts, id)))
+	while (!err && (pool = a_pool_of(&n->meta->facts, id)))
 		err = forget(n, "pool", &pool->id, pool->revision, why);
-	const struct fact_node *node = facts_node(&n->meta.facts, id);
+	const struct fact_node *node = facts_node(&n->meta->facts, id);
 	uint64_t revision = node ? node->revision : 0;
 	if (!err)
 		err = identity_forget(n, id, why);
@@ -86,7 +87,7 @@ int node_records_forget(struct node *n, const struct uuid *id, struct node_why *
 int node_gone_forget(struct node *n, const char *ref, struct node_why *why)
 {
 	struct uuid id;
-	int err = n->meta.is_known ? node_resolve(n, ref, &id, why) : node_meta_away(n, why);
+	int err = n->meta->is_known ? node_resolve(n, ref, &id, why) : node_meta_away(n, why);
 	if (err)
 		return err == OXE_NOENT && uuid_parse(ref, &id) == 0 ? 0 : err;
 	if (node_is_alive(n, &id)) {

@@ -20,9 +20,10 @@
  * heartbeat never lapsed it takes the record back and names the other as displaced; otherwise it was the one that was
  * replaced. The loser takes a new id, so two daemons never take turns.
  */
-#include "control/context/node_impl.h"
+#include "control/cluster/cluster.h"
 
 #include "base/log.h"
+#include "control/context/node_impl.h"
 
 #include <stdio.h>
 
@@ -71,38 +72,38 @@ static void data_dir_describe(const struct node *n, char out[IDENTITY_DATA_DIR_S
 static void name_disambiguate(struct node *n, const struct facts *facts)
 {
 	char id[UUID_TEXT_LEN + 1];
-	const struct fact_node *original = facts_node(facts, &n->identity.former_id);
+	const struct fact_node *original = facts_node(facts, &n->pools->former_id);
 	if (original && n->options.name && strcmp(original->name, n->options.name) == 0)
 		snprintf(n->name, sizeof(n->name), "%.100s-%.8s", n->options.name, uuid_format(&n->id, id));
 }
 
 static int id_renew(struct node *n, const struct facts *facts, const char *evidence)
 {
-	struct node_identity *identity = &n->identity;
+	struct node_identity *identity = &n->cluster->identity;
 	struct node_why why;
 	struct node_pool *p;
 	char message[480], original_name[NODE_NAME_SIZE];
 
-	fmutex_lock(&n->membership);
+	fmutex_lock(&n->pools->membership);
 	const struct fact_node *original = facts_node(facts, &n->id);
 	const struct fact_sign *heartbeat = facts_sign(facts, &n->id);
 	snprintf(original_name, sizeof(original_name), "%s",
 		 original ? original->name : "(not registered yet)");
-	list_for_each (p, &n->pools, link) {
+	list_for_each (p, &n->pools->list, link) {
 		const struct fact_pool *f = facts_pool(facts, &p->id);
 		/* A pool that the living node cannot find is not on both machines. */
 		if (f && uuid_equal(&f->node_id, &n->id) &&
 		    (f->is_open || !heartbeat || !heartbeat->is_there))
 			p->identity.is_duplicate = true;
 	}
-	const struct uuid old_id = n->id, old_former_id = identity->former_id;
-	identity->former_id = old_id;
+	const struct uuid old_id = n->id, old_former_id = n->pools->former_id;
+	n->pools->former_id = old_id;
 	n->id = rt_random_uuid(n->options.rt);
 	int err = node_state_save(n, &why);
-	fmutex_unlock(&n->membership);
+	fmutex_unlock(&n->pools->membership);
 	if (err) {
 		n->id = old_id;
-		identity->former_id = old_former_id;
+		n->pools->former_id = old_former_id;
 		snprintf(message, sizeof(message),
 			 "This machine is a clone of node %.100s and cannot store a new node id: %.280s",
 			 original_name, why.message);
@@ -114,7 +115,7 @@ static int id_renew(struct node *n, const struct facts *facts, const char *evide
 	identity->revision = 0;
 	identity->owns_record = identity->must_yield = false;
 	identity->displaced_id = (struct uuid){0};
-	n->number = 0;
+	n->access->number = 0;
 	name_disambiguate(n, facts);
 	node_release(n, HOLD);
 	snprintf(message, sizeof(message),
@@ -132,7 +133,7 @@ static int id_renew(struct node *n, const struct facts *facts, const char *evide
 static bool listeners_are_starting(const struct node *n)
 {
 	const struct node_hold *h;
-	list_for_each (h, &n->holds, link) {
+	list_for_each (h, &n->signals->holds, link) {
 		if (strcmp(h->name, "start") == 0 || strncmp(h->name, "nvme-", 5) == 0)
 			return true;
 	}
@@ -142,9 +143,9 @@ static bool listeners_are_starting(const struct node *n)
 /* Where other nodes reach this one; "": nowhere. */
 static const char *own_address(const struct node *n)
 {
-	for (size_t i = 0; i < n->address_count; i++) {
-		if (n->addresses[i].protocol == NODE_NVME_TCP)
-			return n->addresses[i].text;
+	for (size_t i = 0; i < n->cluster->address_count; i++) {
+		if (n->cluster->addresses[i].protocol == NODE_NVME_TCP)
+			return n->cluster->addresses[i].text;
 	}
 	return "";
 }
@@ -210,7 +211,7 @@ static int liveness_judge(struct admission *a, const char *address, enum verdict
 	struct node *n = a->node;
 	struct rt *rt = n->options.rt;
 	char key[FACT_KEY_SIZE];
-	challenge_key(key, &n->id, &n->identity.instance_id);
+	challenge_key(key, &n->id, &n->cluster->identity.instance_id);
 
 	if (a->challenged_ns) {
 		bool is_unanswered;
@@ -269,7 +270,7 @@ static int liveness_judge(struct admission *a, const char *address, enum verdict
 static int judge(struct admission *a, enum verdict *verdict)
 {
 	struct node *n = a->node;
-	const struct node_identity *identity = &n->identity;
+	const struct node_identity *identity = &n->cluster->identity;
 	const struct identity_record *record = &a->record;
 	char data_dir[IDENTITY_DATA_DIR_SIZE], key[FACT_KEY_SIZE];
 	int err = record_read(a);
@@ -280,7 +281,7 @@ static int judge(struct admission *a, enum verdict *verdict)
 	bool is_ours = uuid_equal(&record->instance_id, &identity->instance_id) ||
 		       (*data_dir && strcmp(data_dir, record->data_dir) == 0);
 	/* The metastore was restored under this running daemon. */
-	bool is_from_our_past = identity->heartbeat_lease && record->registrations < identity->registrations;
+	bool is_from_our_past = identity->heartbeat_lease && record->registrations < n->pools->registrations;
 	*verdict = SAME_NODE;
 	if (!n->options.meta_is_shared || is_ours || is_from_our_past)
 		return 0;
@@ -289,8 +290,8 @@ static int judge(struct admission *a, enum verdict *verdict)
 	uint64_t lease;
 	fact_key(key, "alive", &n->id);
 	err = key_look(a->meta, key, &has_heartbeat, &lease);
-	bool is_older = record->registrations > identity->registrations;
-	if (err || (!is_older && (!has_heartbeat || lease == n->meta.lease)))
+	bool is_older = record->registrations > n->pools->registrations;
+	if (err || (!is_older && (!has_heartbeat || lease == n->cluster->lease)))
 		return err;
 
 	uint64_t waited_ns = rt_now_ns(n->options.rt) - a->began_ns;
@@ -320,20 +321,20 @@ static int judge(struct admission *a, enum verdict *verdict)
 static void same_node_admit(struct admission *a)
 {
 	struct node *n = a->node;
-	struct node_identity *identity = &n->identity;
+	struct node_identity *identity = &n->cluster->identity;
 	identity->revision = a->revision;
 	identity->owns_record = uuid_equal(&a->record.instance_id, &identity->instance_id);
 	identity->written_list_generation = a->record.list_generation;
 	if (identity->owns_record)
 		return;
-	if (a->record.registrations > identity->registrations) {
+	if (a->record.registrations > n->pools->registrations) {
 		LOG_WARN("node.data_dir_outdated",
 			 "The data directory is older than this node's record in the metastore: it was "
 			 "restored from a backup. "
 			 "Check 'oxbow token list' for tokens that were revoked since.",
-			 F_UUID("node", &n->id), F_NOTICE, F_U64("registrations", identity->registrations),
+			 F_UUID("node", &n->id), F_NOTICE, F_U64("registrations", n->pools->registrations),
 			 F_U64("registrations_in_metastore", a->record.registrations));
-		identity->registrations = a->record.registrations;
+		n->pools->registrations = a->record.registrations;
 		identity->is_counted = false;
 	}
 	pool_list_catch_up(n, &a->record, a->facts);
@@ -341,7 +342,7 @@ static void same_node_admit(struct admission *a)
 
 int identity_admit(struct node *n, struct meta *m, const struct facts *facts)
 {
-	struct node_identity *identity = &n->identity;
+	struct node_identity *identity = &n->cluster->identity;
 	if (uuid_is_nil(&identity->instance_id))
 		identity->instance_id = rt_random_uuid(n->options.rt);
 	name_disambiguate(n, facts);
@@ -356,7 +357,7 @@ int identity_admit(struct node *n, struct meta *m, const struct facts *facts)
 	while (!err && verdict == UNDECIDED) {
 		bool is_long = rt_now_ns(n->options.rt) - a->began_ns > NS_PER_S;
 		fiber_sleep(is_long ? 10 * POLL_NS : a->challenged_ns ? POLL_NS : NS_PER_MS);
-		err = n->meta.leaving ? OXE_CANCELLED : judge(a, &verdict);
+		err = n->meta->leaving ? OXE_CANCELLED : judge(a, &verdict);
 	}
 	node_release(n, HOLD);
 	if (!err && verdict == ANOTHER_MACHINE)
@@ -365,7 +366,7 @@ int identity_admit(struct node *n, struct meta *m, const struct facts *facts)
 		same_node_admit(a);
 	free(a);
 
-	identity->is_admitted = !err;
+	n->meta->is_admitted = !err;
 	identity->is_challenged = n->options.meta_is_shared;
 	identity->must_yield = false;
 	return err;
@@ -375,12 +376,12 @@ int identity_admit(struct node *n, struct meta *m, const struct facts *facts)
 
 bool identity_is_held(const struct node *n)
 {
-	return n->identity.is_admitted && n->identity.owns_record;
+	return n->meta->is_admitted && n->cluster->identity.owns_record;
 }
 
 bool identity_hear(struct node *n, const struct meta_entry *entry)
 {
-	struct node_identity *identity = &n->identity;
+	struct node_identity *identity = &n->cluster->identity;
 	char key[FACT_KEY_SIZE];
 	if (strncmp(entry->key, "challenge/", strlen("challenge/")) == 0) {
 		challenge_key(key, &n->id, NULL);
@@ -390,7 +391,7 @@ bool identity_hear(struct node *n, const struct meta_entry *entry)
 		}
 		return true;
 	}
-	fact_key(key, "node", &identity->former_id);
+	fact_key(key, "node", &n->pools->former_id);
 	if (strcmp(entry->key, key) == 0)
 		node_register_kick(n); /* the original may have registered under our name */
 	fact_key(key, "identity", &n->id);
@@ -410,12 +411,13 @@ bool identity_hear(struct node *n, const struct meta_entry *entry)
 			bool is_predecessor =
 				!n->options.meta_is_shared ||
 				(*data_dir && strcmp(data_dir, record->data_dir) == 0) ||
-				record->registrations + identity->is_counted <= identity->registrations;
-			bool never_lapsed = node_has_lease(n) && identity->heartbeat_lease == n->meta.lease;
+				record->registrations + identity->is_counted <= n->pools->registrations;
+			bool never_lapsed =
+				node_has_lease(n) && identity->heartbeat_lease == n->cluster->lease;
 			bool is_displaced = uuid_equal(&record->displaced_id, &identity->instance_id);
 			identity->must_yield = is_displaced || !(never_lapsed || is_predecessor);
 			identity->displaced_id = record->instance_id;
-			identity->registrations = u64_max(identity->registrations, record->registrations);
+			n->pools->registrations = u64_max(n->pools->registrations, record->registrations);
 			identity->is_counted = false;
 			node_register_kick(n);
 		}
@@ -426,32 +428,32 @@ bool identity_hear(struct node *n, const struct meta_entry *entry)
 
 static int record_write(struct node *n)
 {
-	struct node_identity *identity = &n->identity;
+	struct node_identity *identity = &n->cluster->identity;
 	struct node_why why;
 	struct node_pool *p;
 	char key[FACT_KEY_SIZE];
 
 	/* pools.json first: after a crash in between, the record must not make this directory look like an old copy. */
 	if (n->options.meta_is_shared && !identity->is_counted) {
-		fmutex_lock(&n->membership);
-		identity->registrations++;
+		fmutex_lock(&n->pools->membership);
+		n->pools->registrations++;
 		if (node_state_save(n, &why) != 0) {
-			identity->registrations--;
+			n->pools->registrations--;
 			LOG_WARN("node.save_failed", why.message, F_UUID("node", &n->id));
 		}
-		fmutex_unlock(&n->membership);
+		fmutex_unlock(&n->pools->membership);
 		identity->is_counted = true;
 	}
-	if (!identity->is_admitted || identity->must_yield)
+	if (!n->meta->is_admitted || identity->must_yield)
 		return OXE_NOTREADY;
 
 	struct identity_record *record = mem_zalloc(sizeof(*record));
 	record->instance_id = identity->instance_id;
 	record->displaced_id = identity->displaced_id;
-	record->registrations = identity->registrations;
-	record->list_generation = identity->list_generation;
+	record->registrations = n->pools->registrations;
+	record->list_generation = n->pools->list_generation;
 	data_dir_describe(n, record->data_dir);
-	list_for_each (p, &n->pools, link) {
+	list_for_each (p, &n->pools->list, link) {
 		if (!pool_is_remembered(p) || record->pool_count == IDENTITY_POOLS_MAX)
 			continue;
 		record->pools[record->pool_count].id = p->id;
@@ -470,9 +472,9 @@ static int challenges_answer(struct node *n)
 	struct meta *m = node_meta_enter(n);
 	if (!m)
 		return OXE_NOTREADY;
-	n->identity.is_challenged = false;
+	n->cluster->identity.is_challenged = false;
 	challenge_key(prefix, &n->id, NULL);
-	challenge_key(own, &n->id, &n->identity.instance_id);
+	challenge_key(own, &n->id, &n->cluster->identity.instance_id);
 	int err = meta_range(m, &(struct meta_range){.prefix = prefix}, &challenges);
 	for (size_t i = 0; !err && i < challenges.count; i++) {
 		uint64_t revision;
@@ -484,7 +486,7 @@ static int challenges_answer(struct node *n)
 				 "this node is unaffected.",
 				 F_UUID("node", &n->id));
 	}
-	n->identity.is_challenged |= err || challenges.more;
+	n->cluster->identity.is_challenged |= err || challenges.more;
 	meta_list_free(&challenges);
 	node_meta_leave(n, err);
 	return err;
@@ -492,28 +494,28 @@ static int challenges_answer(struct node *n)
 
 int identity_register(struct node *n)
 {
-	struct node_identity *identity = &n->identity;
-	int err = identity->is_admitted ? 0 : OXE_NOTREADY;
+	struct node_identity *identity = &n->cluster->identity;
+	int err = n->meta->is_admitted ? 0 : OXE_NOTREADY;
 	if (!err && identity->must_yield) {
-		err = id_renew(n, &n->meta.facts, "another daemon runs as that node");
+		err = id_renew(n, &n->meta->facts, "another daemon runs as that node");
 		pools_review(n);
 		mirrored_look(n);
-		attachments_hear(n, n->meta.revision);
+		attachments_hear(n, n->meta->revision);
 		paths_hear_anew(n);
 		paths_tell(n);
 	}
-	name_disambiguate(n, &n->meta.facts);
-	if (identity->must_save || identity->must_save_checkpoints) {
+	name_disambiguate(n, &n->meta->facts);
+	if (n->pools->must_save || n->pools->must_save_checkpoints) {
 		struct node_why why;
-		fmutex_lock(&n->membership);
-		if (identity->must_save)
-			identity->must_save = node_state_save(n, &why) != 0;
+		fmutex_lock(&n->pools->membership);
+		if (n->pools->must_save)
+			n->pools->must_save = node_state_save(n, &why) != 0;
 		else
-			identity->must_save_checkpoints = node_state_save_checkpoints(n, &why) != 0;
-		fmutex_unlock(&n->membership);
+			n->pools->must_save_checkpoints = node_state_save_checkpoints(n, &why) != 0;
+		fmutex_unlock(&n->pools->membership);
 	}
 	bool is_current = identity->owns_record &&
-			  identity->written_list_generation == identity->list_generation &&
+			  identity->written_list_generation == n->pools->list_generation &&
 			  (identity->is_counted || !n->options.meta_is_shared);
 	if (!err && !is_current)
 		err = record_write(n);

@@ -5,20 +5,20 @@
  * too, nothing lists them. They are then looked for and named in the log, but not opened: a pool that lies beside ours may
  * have been exported, or be another daemon's.
  */
-#include "control/context/node_impl.h"
+#include "control/cluster/cluster.h"
 
 #include "base/log.h"
+#include "control/context/node_impl.h"
 
 #include <stdio.h>
 
 void pool_list_catch_up(struct node *n, const struct identity_record *record, const struct facts *facts)
 {
-	struct node_identity *identity = &n->identity;
 	struct node_why why;
-	if (record->list_generation <= identity->loaded_list_generation)
+	if (record->list_generation <= n->pools->loaded_list_generation)
 		return;
 
-	fmutex_lock(&n->membership);
+	fmutex_lock(&n->pools->membership);
 	for (uint32_t i = 0; i < record->pool_count; i++) {
 		const struct identity_pool *listed = &record->pools[i];
 		const struct fact_pool *f = facts_pool(facts, &listed->id);
@@ -37,24 +37,24 @@ void pool_list_catch_up(struct node *n, const struct identity_record *record, co
 			continue;
 		}
 		p = node_pool_new(n, &f->id, f->name, listed->path);
-		list_add_tail(&n->pools, &p->link);
+		list_add_tail(&n->pools->list, &p->link);
 		keeper_start(p);
 	}
-	identity->loaded_list_generation = record->list_generation;
-	identity->list_generation = u64_max(identity->list_generation, record->list_generation);
+	n->pools->loaded_list_generation = record->list_generation;
+	n->pools->list_generation = u64_max(n->pools->list_generation, record->list_generation);
 	if (node_state_save(n, &why) != 0)
 		LOG_WARN("node.save_failed", why.message, F_UUID("node", &n->id));
-	fmutex_unlock(&n->membership);
+	fmutex_unlock(&n->pools->membership);
 }
 
-/* With n->membership, so that an import does not find the disk busy. */
+/* With n->pools->membership, so that an import does not find the disk busy. */
 static void unlisted_report(struct node *n, const char *path)
 {
 	const struct node_pool *p;
 	struct pool_ident ident;
 	struct rt_disk *disk;
 	char content[64], message[480];
-	list_for_each (p, &n->pools, link) {
+	list_for_each (p, &n->pools->list, link) {
 		if (strcmp(p->path, path) == 0)
 			return;
 	}
@@ -64,7 +64,7 @@ static void unlisted_report(struct node *n, const char *path)
 		return;
 	int err = pool_identify(disk, &ident);
 	rt_disk_close(disk);
-	if (err || pool_by_id(n, &ident.id) || pool_of_another(n, &n->meta.facts, &ident.id))
+	if (err || pool_by_id(n, &ident.id) || pool_of_another(n, &n->meta->facts, &ident.id))
 		return;
 	snprintf(message, sizeof(message),
 		 "Pool %s is not listed in the restored data directory. If it is this node's, run: oxbow "
@@ -77,12 +77,12 @@ static void unlisted_report(struct node *n, const char *path)
 static void paths_report(struct node *n, char **paths, size_t count)
 {
 	for (size_t i = 0; i < count; i++) {
-		fmutex_lock(&n->membership);
-		fmutex_lock(&n->search);
-		if (!n->meta.leaving)
+		fmutex_lock(&n->pools->membership);
+		fmutex_lock(&n->pools->search);
+		if (!n->meta->leaving)
 			unlisted_report(n, paths[i]);
-		fmutex_unlock(&n->search);
-		fmutex_unlock(&n->membership);
+		fmutex_unlock(&n->pools->search);
+		fmutex_unlock(&n->pools->membership);
 		free(paths[i]);
 	}
 	free(paths);
@@ -96,7 +96,7 @@ static void search_main(void *arg)
 	size_t known_count = 0;
 	char **known = NULL, **found;
 
-	list_for_each (p, &n->pools, link) {
+	list_for_each (p, &n->pools->list, link) {
 		known = mem_realloc(known, (known_count + 1) * sizeof(*known));
 		known[known_count++] = mem_strdup(p->path);
 	}

@@ -10,215 +10,29 @@
  * change something is OXE_NOTREADY.
  */
 #include "control/cluster/cluster.h"
-#include "control/context/node_impl.h"
 
 #include "base/log.h"
+#include "control/context/node_impl.h"
 
 #include <stdio.h>
 
 #define WATCH_NS	(5 * NS_PER_S)
 #define RETRY_MIN_NS	(100 * NS_PER_MS)
 #define RETRY_MAX_NS	(10 * NS_PER_S)
-#define CATCH_UP_NS	(250 * NS_PER_MS)
-#define COMMIT_NS	(10 * NS_PER_S)
 #define REGISTER_NS	NS_PER_S	/* after a failure */
 #define POOLS_LOOK_NS	(10 * NS_PER_S) /* at how full they are */
 #define POOL_TOLD_PARTS 16
 #define POOLS_FIRST_NS	(250 * NS_PER_MS)
 #define HOLD		"metastore"
 
-/* ---- using it ------------------------------------------------------------------------------------------------------------ */
-
-struct meta *node_meta_enter(void *ctx)
-{
-	struct node *n = ctx;
-	if (!n->meta.client || n->meta.must_close || !n->identity.is_admitted)
-		return NULL;
-	n->meta.users++;
-	return n->meta.client;
-}
-
-bool node_meta_answers(const struct node *n)
-{
-	return n->meta.client && !n->meta.must_close && !n->meta.is_silent;
-}
-
-void node_meta_reopen(struct node *n)
-{
-	n->meta.must_close = true;
-	if (n->meta.watch)
-		meta_watch_cancel(n->meta.watch);
-}
-
-/* A store that its disk has failed is opened anew, which reads what is true. */
-void node_meta_leave(void *ctx, int err)
-{
-	struct node *n = ctx;
-	n->meta.users--;
-	if (err == OXE_FAILED)
-		node_meta_reopen(n);
-	waitq_wake_all(&n->meta.changed);
-}
-
-/* Which of its members do not answer, if it has any. */
-static void words_ask(const struct node *n, char words[NODE_META_WHY])
-{
-	words[0] = '\0';
-	if (n->meta.client && n->options.platform.meta_say)
-		n->options.platform.meta_say(n->options.platform.ctx, n->meta.client, words);
-}
-
-int node_meta_away(struct node *n, struct node_why *why)
-{
-	if (!n->options.platform.meta_open) {
-		why_set(why, OXE_NOTREADY, "this daemon has no metastore, and so no mirrored volumes");
-		return OXE_NOTREADY;
-	}
-	why_set(why, OXE_NOTREADY, "the metastore cannot be reached%s%.200s", *n->meta.why ? ": " : "",
-		n->meta.why);
-	why_hint(why, "it is tried again by itself; see 'oxbow ready'");
-	return OXE_NOTREADY;
-}
-
-int node_meta_commit(struct node *n, const struct meta_txn *txn, const char *what, struct node_why *why)
-{
-	uint64_t revision, deadline_ns = rt_now_exact_ns(n->options.rt) + COMMIT_NS;
-	struct meta *m = node_meta_enter(n);
-	if (!m)
-		return node_meta_away(n, why);
-	int err = meta_commit_settled(m, txn, deadline_ns, &revision);
-	node_meta_leave(n, err);
-	if (err == OXE_FAILED || err == OXE_BUSY)
-		err = OXE_NOTREADY;
-	if (err) {
-		char words[NODE_META_WHY];
-		words_ask(n, words);
-		why_failed(why, err, *words ? "%s: the metastore (%s) says" : "%s: the metastore says", what,
-			   words);
-		if (err == OXE_INDOUBT)
-			why_hint(why,
-				 "when it answers again ('oxbow cluster status'), look whether it was done");
-		if (err == OXE_DIFFERS)
-			why_hint(why, "somebody else changed it at the same moment: look, and try again");
-		if (err == OXE_DIFFERS) /* who tries again does so from what is there now */
-			node_facts_wait(n, n->meta.revision, rt_now_ns(n->options.rt) + CATCH_UP_NS);
-		return err;
-	}
-	node_facts_wait(n, revision - 1, deadline_ns);
-	return 0;
-}
-
-int node_meta_put(struct node *n, const char *key, char *value, uint64_t revision, const char *what,
-		  struct node_why *why)
-{
-	const struct meta_compare compare = {.key = key, .mod_revision = revision};
-	const struct meta_write write = {.key = key,
-					 .value = value,
-					 .value_len_bytes = value ? strlen(value) : 0,
-					 .is_delete = !value};
-	const struct meta_txn txn = {
-		.compares = &compare, .compare_count = 1, .writes = &write, .write_count = 1};
-	int err = node_meta_commit(n, &txn, what, why);
-	free(value);
-	return err;
-}
-
-/* ---- for the manager (record.h) --------------------------------------------------------------------------------------------- */
-
-const struct facts *node_facts(const struct node *n)
-{
-	return n->meta.is_known ? &n->meta.facts : NULL;
-}
-
-uint64_t node_facts_revision(const struct node *n)
-{
-	return n->meta.revision;
-}
-
-void node_facts_wait(struct node *n, uint64_t revision, uint64_t deadline_ns)
-{
-	while (!n->meta.leaving && n->meta.revision <= revision) {
-		if (!waitq_wait_until(&n->meta.facts_changed, deadline_ns))
-			return;
-	}
-}
-
-bool node_is_stopping(const struct node *n)
-{
-	return n->meta.leaving;
-}
-
-const struct uuid *node_id(const struct node *n)
-{
-	return &n->id;
-}
-
-int node_volume_record_swap(struct node *n, const struct fact_volume *next, struct node_why *why)
-{
-	char key[FACT_KEY_SIZE];
-	fact_key(key, "volume", &next->id);
-	return node_meta_put(n, key, fact_volume_value(next), next->revision, "a volume", why);
-}
-
 /* ---- following it ---------------------------------------------------------------------------------------------------------- */
-
-static void entry_apply(struct node *n, struct facts *f, const struct meta_entry *e)
-{
-	int err = facts_apply(f, e, rt_now_ns(n->options.rt));
-	if (err)
-		LOG_ERROR("metastore.record_refused",
-			  "a record of the metastore is not understood, and passed over",
-			  F_STR("key", e->key), F_U64("revision", e->mod_revision), F_ERR(err));
-}
-
-/* All pages, as of one moment. A store whose format is another's is not used at all. */
-static int facts_read(struct node *n, struct meta *m, struct facts *out, uint64_t *revision)
-{
-	struct meta_list page = {.more = true};
-	char after[META_KEY_MAX_BYTES + 1] = "";
-	int err = 0;
-	*revision = 0;
-	while (!err && page.more) {
-		const struct meta_range range = {
-			.prefix = "", .after = *after ? after : NULL, .revision = *revision};
-		page = (struct meta_list){0};
-		err = meta_range(m, &range, &page);
-		if (err)
-			break;
-		*revision = page.revision;
-		for (size_t i = 0; i < page.count; i++) {
-			const struct meta_entry *e = &page.entries[i];
-			if (strcmp(e->key, "format") == 0)
-				err = facts_apply(out, e, 0);
-			else
-				entry_apply(n, out, e);
-		}
-		if (page.count)
-			snprintf(after, sizeof(after), "%s", page.entries[page.count - 1].key);
-		bool more = page.more;
-		meta_list_free(&page);
-		page.more = more;
-	}
-	return err;
-}
-
-const struct facts *node_facts_now(struct node *n, struct facts *room)
-{
-	uint64_t revision;
-	facts_init(room);
-	struct meta *m = node_meta_enter(n);
-	int err = m ? facts_read(n, m, room, &revision) : OXE_NOTREADY;
-	if (m)
-		node_meta_leave(n, err);
-	return err ? &n->meta.facts : room;
-}
 
 /* is_all: more than one volume's record has changed. */
 static void facts_tell(struct node *n, uint64_t revision, bool is_all)
 {
-	n->meta.revision = revision;
-	n->meta.is_known = true;
-	waitq_wake_all(&n->meta.facts_changed);
+	n->meta->revision = revision;
+	n->meta->is_known = true;
+	waitq_wake_all(&n->meta->facts_changed);
 	if (is_all)
 		mirrored_look(n);
 	paths_tell(n);
@@ -236,10 +50,10 @@ static int format_ensure(struct meta *m)
 
 static int watch_all(struct node *n, struct meta *m, uint64_t revision)
 {
-	int err = meta_watch_open(m, "", revision + 1, &n->meta.watch);
-	while (!err && !n->meta.must_close && !n->meta.leaving) {
+	int err = meta_watch_open(m, "", revision + 1, &n->meta->watch);
+	while (!err && !n->meta->must_close && !n->meta->leaving) {
 		struct meta_list list;
-		err = meta_watch_next(n->meta.watch, rt_now_exact_ns(n->options.rt) + WATCH_NS, &list);
+		err = meta_watch_next(n->meta->watch, rt_now_exact_ns(n->options.rt) + WATCH_NS, &list);
 		if (err == OXE_TIMEOUT || err == OXE_BUSY) { /* busy: another process holds it */
 			if (err == OXE_BUSY)
 				fiber_sleep(RETRY_MIN_NS);
@@ -252,7 +66,7 @@ static int watch_all(struct node *n, struct meta *m, uint64_t revision)
 		for (size_t i = 0; i < list.count; i++) {
 			if (identity_hear(n, &list.entries[i]))
 				continue;
-			entry_apply(n, &n->meta.facts, &list.entries[i]);
+			node_facts_apply(n, &n->meta->facts, &list.entries[i]);
 			paths_hear(n, &list.entries[i]);
 			leases_hear(n, &list.entries[i]);
 			if (fact_is_attachment(list.entries[i].key))
@@ -264,9 +78,9 @@ static int watch_all(struct node *n, struct meta *m, uint64_t revision)
 			node_register_kick(n);
 		meta_list_free(&list);
 	}
-	if (n->meta.watch)
-		meta_watch_close(n->meta.watch);
-	n->meta.watch = NULL;
+	if (n->meta->watch)
+		meta_watch_close(n->meta->watch);
+	n->meta->watch = NULL;
 	return err;
 }
 
@@ -275,7 +89,7 @@ static int follow(struct node *n, struct meta *m)
 	struct facts fresh;
 	uint64_t revision;
 	facts_init(&fresh);
-	int err = facts_read(n, m, &fresh, &revision);
+	int err = node_facts_read(n, m, &fresh, &revision);
 	if (!err && !fresh.has_format)
 		err = format_ensure(m);
 	if (!err)
@@ -284,23 +98,23 @@ static int follow(struct node *n, struct meta *m)
 		facts_clear(&fresh);
 		return err;
 	}
-	facts_take(&n->meta.facts, &fresh, rt_now_ns(n->options.rt));
+	facts_take(&n->meta->facts, &fresh, rt_now_ns(n->options.rt));
 	struct node_pool *p;
-	list_for_each (p, &n->pools, link)
-		p->identity.is_checked &= !p->identity.is_ahead && n->meta.is_known;
+	list_for_each (p, &n->pools->list, link)
+		p->identity.is_checked &= !p->identity.is_ahead && n->meta->is_known;
 	pools_review(n);
 	data_dir_review_start(n);
 	paths_hear_anew(n);
 	leases_hear_anew(n);
 	attachments_hear(n, revision);
 	facts_tell(n, revision, true);
-	n->meta.why[0] = '\0';
-	n->meta.failures = 0;
+	n->meta->why[0] = '\0';
+	n->meta->failures = 0;
 	node_release(n, HOLD);
 	node_register_kick(n);
 	do
-		err = watch_all(n, m, n->meta.revision);
-	while (!err && !n->meta.must_close && !n->meta.leaving);
+		err = watch_all(n, m, n->meta->revision);
+	while (!err && !n->meta->must_close && !n->meta->leaving);
 	return err;
 }
 
@@ -308,26 +122,26 @@ static int follow(struct node *n, struct meta *m)
 
 static void client_close(struct node *n)
 {
-	n->meta.must_close = true; /* nobody enters */
-	n->identity.is_admitted = false;
-	while (n->meta.users > 0)
-		waitq_wait(&n->meta.changed);
-	struct meta *m = n->meta.client;
-	n->meta.client = NULL;
-	n->meta.must_close = false;
+	n->meta->must_close = true; /* nobody enters */
+	n->meta->is_admitted = false;
+	while (n->meta->users > 0)
+		waitq_wait(&n->meta->changed);
+	struct meta *m = n->meta->client;
+	n->meta->client = NULL;
+	n->meta->must_close = false;
 	n->options.platform.meta_close(n->options.platform.ctx, m);
 }
 
 static void trouble(struct node *n, int err, const char *words)
 {
 	char message[480];
-	bool is_new = !*n->meta.why;
-	n->meta.failures++;
-	snprintf(n->meta.why, sizeof(n->meta.why), "%s", *words ? words : err_text(err));
-	snprintf(message, sizeof(message), "the metastore cannot be used: %.300s", n->meta.why);
+	bool is_new = !*n->meta->why;
+	n->meta->failures++;
+	snprintf(n->meta->why, sizeof(n->meta->why), "%s", *words ? words : err_text(err));
+	snprintf(message, sizeof(message), "the metastore cannot be used: %.300s", n->meta->why);
 	if (is_new)
 		LOG_ERROR("metastore.away", message, F_ERR(err));
-	if (!n->meta.is_known)
+	if (!n->meta->is_known)
 		node_hold(n, HOLD, err == OXE_VERSION ? "MetastoreTooNew" : "MetastoreAway", message,
 			  err == OXE_VERSION ? "upgrade oxbowd on this host"
 					     : "it is tried again by itself; see --metastore");
@@ -350,30 +164,21 @@ static int metastore_use(struct node *n, char words[NODE_META_WHY])
 	int err = n->options.platform.meta_open(n->options.platform.ctx, &m, words);
 	if (err)
 		return err;
-	n->meta.client = m;
-	n->meta.opens++;
+	n->meta->client = m;
+	n->meta->opens++;
 	share_begin(n);
 	err = follow(n, m);
-	words_ask(n, words);
+	node_meta_words(n, words);
 	client_close(n);
 	return err;
-}
-
-bool pools_are_tried(const struct node *n)
-{
-	const struct node_pool *p;
-	list_for_each (p, &n->pools, link) {
-		if (!p->attempts)
-			return false;
-	}
-	return true;
 }
 
 /* Whoever hears of hundreds of volumes starts their engines, which ask for the copies in its own pools first, and would keep it from opening those. */
 static void pools_first(struct node *n)
 {
 	uint64_t until_ns = rt_now_ns(n->options.rt) + POOLS_FIRST_NS;
-	while (!n->meta.leaving && !pools_are_tried(n) && waitq_wait_until(&n->ready_changed, until_ns))
+	while (!n->meta->leaving && !pools_are_tried(n) &&
+	       waitq_wait_until(&n->signals->ready_changed, until_ns))
 		continue;
 }
 
@@ -383,22 +188,39 @@ static void metastore_main(void *arg)
 	uint64_t wait_ns = RETRY_MIN_NS;
 	char words[NODE_META_WHY];
 	pools_first(n);
-	while (!n->meta.leaving) {
+	while (!n->meta->leaving) {
 		uint64_t began_ns = rt_now_ns(n->options.rt);
 		int err = metastore_use(n, words);
-		if (n->meta.leaving)
+		if (n->meta->leaving)
 			break;
 		if (err && err != OXE_COMPACTED && err != OXE_CANCELLED)
 			trouble(n, err, words);
 		if (rt_now_ns(n->options.rt) - began_ns > RETRY_MAX_NS)
 			wait_ns = RETRY_MIN_NS;
-		waitq_wait_until(&n->meta.changed, rt_now_ns(n->options.rt) + wait_ns);
+		waitq_wait_until(&n->meta->changed, rt_now_ns(n->options.rt) + wait_ns);
 		wait_ns = u64_min(2 * wait_ns, RETRY_MAX_NS);
 	}
 	group_done(&n->keepers);
 }
 
 /* ---- what this node says of itself ------------------------------------------------------------------------------------------- */
+
+void node_address_add(struct node *n, const char *address, enum node_protocol protocol, bool tls)
+{
+	if (n->cluster->address_count == NODE_ADDRESSES_MAX)
+		return;
+	struct node_address *a = &n->cluster->addresses[n->cluster->address_count++];
+	snprintf(a->text, sizeof(a->text), "%s", address);
+	a->protocol = protocol;
+	a->tls = tls;
+	node_register_kick(n);
+}
+
+size_t node_addresses(const struct node *n, const struct node_address **out)
+{
+	*out = n->cluster->addresses;
+	return n->cluster->address_count;
+}
 
 static bool node_differs(const struct fact_node *was, const struct fact_node *is)
 {
@@ -414,15 +236,15 @@ static void node_describe(const struct node *n, struct fact_node *out)
 	*out = (struct fact_node){.id = n->id,
 				  .boot_id = n->options.boot_id,
 				  .enforces_leases = true,
-				  .is_restarting = n->leases.is_restarting};
+				  .is_restarting = n->access->leases.is_restarting};
 	snprintf(out->name, sizeof(out->name), "%s", n->name);
 	snprintf(out->zone, sizeof(out->zone), "%s", n->options.zone ? n->options.zone : "");
-	for (size_t i = 0; i < n->address_count && out->address_count < FACT_ADDRESSES_MAX; i++) {
-		if (n->addresses[i].protocol != NODE_NVME_TCP)
+	for (size_t i = 0; i < n->cluster->address_count && out->address_count < FACT_ADDRESSES_MAX; i++) {
+		if (n->cluster->addresses[i].protocol != NODE_NVME_TCP)
 			continue;
-		size_t len = strlen(n->addresses[i].text);
+		size_t len = strlen(n->cluster->addresses[i].text);
 		if (len < FACT_TEXT_MAX)
-			memcpy(out->addresses[out->address_count++], n->addresses[i].text, len + 1);
+			memcpy(out->addresses[out->address_count++], n->cluster->addresses[i].text, len + 1);
 	}
 }
 
@@ -431,23 +253,16 @@ static int node_register(struct node *n)
 	struct fact_node is;
 	struct node_why why;
 	char key[FACT_KEY_SIZE];
-	const struct fact_node *was = facts_node(&n->meta.facts, &n->id);
+	const struct fact_node *was = facts_node(&n->meta->facts, &n->id);
 	node_describe(n, &is);
 	if (!node_differs(was, &is))
 		return 0;
 	if (!was)
-		n->number_opens = 0; /* if it was forgotten, another may have its number */
+		n->access->number_opens = 0; /* if it was forgotten, another may have its number */
 	is.duty = was ? was->duty : DUTY_SERVES;
 	is.ask_key = was && !uuid_is_nil(&was->ask_key) ? was->ask_key : rt_random_uuid(n->options.rt);
 	fact_key(key, "node", &n->id);
 	return node_meta_put(n, key, fact_node_value(&is), was ? was->revision : 0, "this node", &why);
-}
-
-bool pool_has_volumes(const struct node_pool *p)
-{
-	struct pool_stats stats;
-	pool_stats(p->pool, &stats);
-	return stats.volume_count || stats.catalog_damaged;
 }
 
 /* As it is to be on record; what people said of it stays. */
@@ -491,15 +306,15 @@ static bool pool_differs(const struct node_pool *p, const struct fact_pool *was,
 static bool pool_untold(const struct node *n, struct fact_pool *is)
 {
 	const struct node_pool *p;
-	list_for_each (p, &n->pools, link) {
-		const struct fact_pool *was = facts_pool(&n->meta.facts, &p->id);
+	list_for_each (p, &n->pools->list, link) {
+		const struct fact_pool *was = facts_pool(&n->meta->facts, &p->id);
 		pool_describe(p, was, is);
 		if (pool_differs(p, was, is))
 			return true;
 	}
 	/* Exported while the metastore was away, or since its backup. Left as open, it would make the real one look like a clone. */
 	const struct fact_pool *f;
-	list_for_each (f, &n->meta.facts.pools, link) {
+	list_for_each (f, &n->meta->facts.pools, link) {
 		if (f->is_open && uuid_equal(&f->node_id, &n->id) && !pool_by_id(n, &f->id)) {
 			*is = *f;
 			is->is_open = false;
@@ -513,7 +328,7 @@ static int pool_register(struct node *n, const struct fact_pool *is)
 {
 	struct node_why why;
 	char key[FACT_KEY_SIZE];
-	const struct fact_pool *was = facts_pool(&n->meta.facts, &is->id);
+	const struct fact_pool *was = facts_pool(&n->meta->facts, &is->id);
 	fact_key(key, "pool", &is->id);
 	return node_meta_put(n, key, fact_pool_value(is), was ? was->revision : 0, "a pool", &why);
 }
@@ -521,7 +336,7 @@ static int pool_register(struct node *n, const struct fact_pool *is)
 static int register_all(struct node *n)
 {
 	struct fact_pool is;
-	if (!n->meta.is_known || !n->identity.is_admitted)
+	if (!n->meta->is_known || !n->meta->is_admitted)
 		return OXE_NOTREADY;
 	pools_review(n);
 	int err = identity_register(n);
@@ -537,52 +352,30 @@ static int register_all(struct node *n)
 static void registrar_main(void *arg)
 {
 	struct node *n = arg;
-	while (!n->meta.leaving) {
-		uint64_t kicks = n->meta.register_kicks;
+	while (!n->meta->leaving) {
+		uint64_t kicks = n->signals->register_kicks;
 		uint64_t wait_ns = register_all(n) ? REGISTER_NS : POOLS_LOOK_NS;
-		if (!n->meta.leaving && kicks == n->meta.register_kicks)
-			waitq_wait_until(&n->meta.register_kick, rt_now_ns(n->options.rt) + wait_ns);
+		if (!n->meta->leaving && kicks == n->signals->register_kicks)
+			waitq_wait_until(&n->signals->register_kick, rt_now_ns(n->options.rt) + wait_ns);
 	}
 	group_done(&n->keepers);
 }
 
-void node_register_kick(struct node *n)
-{
-	n->meta.register_kicks++;
-	waitq_wake_all(&n->meta.register_kick);
-	reaper_kick(n);
-}
-
-void pool_unregister(struct node *n, const struct uuid *pool_id)
-{
-	struct node_why why;
-	char key[FACT_KEY_SIZE];
-	const struct fact_pool *was = facts_pool(&n->meta.facts, pool_id);
-	if (!was || !uuid_equal(&was->node_id, &n->id))
-		return;
-	fact_key(key, "pool", pool_id);
-	int err = node_meta_put(n, key, NULL, was->revision, "a pool", &why);
-	was = facts_pool(&n->meta.facts, pool_id);
-	if (err == OXE_DIFFERS && was && uuid_equal(&was->node_id, &n->id)) /* the registrar was quicker */
-		err = node_meta_put(n, key, NULL, was->revision, "a pool", &why);
-	if (err)
-		LOG_WARN("pool.still_registered", why.message, F_UUID("pool", pool_id));
-}
-
 /* ---- begin and end ------------------------------------------------------------------------------------------------------------ */
 
-void node_meta_init(struct node *n)
+void membership_init(struct node *n)
 {
-	facts_init(&n->meta.facts);
-	fmutex_init(&n->identity.review_lock);
-	waitq_init(&n->meta.changed);
-	waitq_init(&n->meta.facts_changed);
-	waitq_init(&n->meta.register_kick);
+	n->cluster = mem_zalloc(sizeof(*n->cluster));
+}
+
+void membership_free(struct node *n)
+{
+	free(n->cluster);
 }
 
 void node_meta_start(struct node *n)
 {
-	if (!n->options.platform.meta_open || !n->list_is_known)
+	if (!n->options.platform.meta_open || !n->pools->list_is_known)
 		return;
 	node_hold(n, HOLD, "MetastoreAway", "the metastore is being opened", "");
 	group_add(&n->keepers, 2);
@@ -594,12 +387,22 @@ void node_meta_start(struct node *n)
 
 void node_meta_stop(struct node *n)
 {
-	n->meta.leaving = true;
-	if (n->meta.watch)
-		meta_watch_cancel(n->meta.watch);
-	waitq_wake_all(&n->meta.changed);
-	waitq_wake_all(&n->meta.register_kick);
-	waitq_wake_all(&n->meta.facts_changed);
+	n->meta->leaving = true;
+	if (n->meta->watch)
+		meta_watch_cancel(n->meta->watch);
+	waitq_wake_all(&n->meta->changed);
+	waitq_wake_all(&n->signals->register_kick);
+	waitq_wake_all(&n->meta->facts_changed);
 	reaper_kick(n);
 	mirrored_look(n);
+}
+
+bool node_meta_look(const struct node *n, struct node_meta_info *out)
+{
+	*out = (struct node_meta_info){.answers = node_meta_answers(n),
+				       .opens = n->meta->opens,
+				       .revision = n->meta->revision,
+				       .failures = n->meta->failures,
+				       .reap_failures = n->pools->reap_failures};
+	return n->options.platform.meta_open;
 }

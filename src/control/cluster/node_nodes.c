@@ -3,61 +3,12 @@
  * listed; and what people want of them (wish.h), which the manager follows.
  * A node is alive as long as there is a sign of it (node_alive.c).
  */
-#include "control/volume/mirrored/mirrored.h"
+#include "control/cluster/cluster.h"
 
 #include "base/log.h"
+#include "control/context/node_impl.h"
 
 #include <stdio.h>
-
-const char *node_call(const struct node *n, const struct uuid *id, char out[NODE_NAME_SIZE])
-{
-	char text[UUID_TEXT_LEN + 1];
-	const struct fact_node *f = facts_node(&n->meta.facts, id);
-	snprintf(out, NODE_NAME_SIZE, "%s",
-		 uuid_equal(id, &n->id) ? n->name
-		 : f			? f->name
-					: uuid_format(id, text));
-	return out;
-}
-
-int node_resolve(const struct node *n, const char *ref, struct uuid *id, struct node_why *why)
-{
-	const struct fact_node *f;
-	unsigned count = 0;
-	if (uuid_parse(ref, id) == 0 && facts_node(&n->meta.facts, id))
-		return 0;
-	list_for_each (f, &n->meta.facts.nodes, link) {
-		if (strcmp(f->name, ref) == 0) {
-			*id = f->id;
-			count++;
-		}
-	}
-	if (count == 1)
-		return 0;
-	int err = why_set(why, count ? OXE_INVAL : OXE_NOENT,
-			  count ? "several nodes are called \"%.80s\"" : "no node \"%.80s\" is known", ref);
-	why_hint(why, "'oxbow node list' shows them%s",
-		 count ? "; name it by its uuid. One that is gone for good: 'oxbow node forget'" : "");
-	return err;
-}
-
-bool node_is_alive(const struct node *n, const struct uuid *id)
-{
-	uint64_t since_ns;
-	return uuid_equal(id, &n->id) || !facts_is_silent(&n->meta.facts, id, &since_ns);
-}
-
-const struct fact_pool *pool_of_another(const struct node *n, const struct facts *facts,
-					const struct uuid *pool_id)
-{
-	const struct fact_pool *f = facts_pool(facts, pool_id);
-	return f && !uuid_equal(&f->node_id, &n->id) ? f : NULL;
-}
-
-bool pool_is_served(const struct node *n, const struct fact_pool *f)
-{
-	return f->is_open && node_is_alive(n, &f->node_id);
-}
 
 static void node_describe(const struct node *n, const struct fact_node *f, struct node_info *out)
 {
@@ -68,11 +19,11 @@ static void node_describe(const struct node *n, const struct fact_node *f, struc
 	snprintf(out->address, sizeof(out->address), "%s", f->address_count ? f->addresses[0] : "");
 	snprintf(out->zone, sizeof(out->zone), "%s", f->zone);
 	out->duty = node_duty_name(f->duty);
-	out->leads = uuid_equal(&n->meta.facts.leader_id, &f->id);
+	out->leads = uuid_equal(&n->meta->facts.leader_id, &f->id);
 	out->is_alive = node_is_alive(n, &f->id);
-	list_for_each (p, &n->meta.facts.pools, link)
+	list_for_each (p, &n->meta->facts.pools, link)
 		out->pool_count += uuid_equal(&p->node_id, &f->id);
-	list_for_each (v, &n->meta.facts.volumes, link)
+	list_for_each (v, &n->meta->facts.volumes, link)
 		out->volume_count += uuid_equal(&v->home_id, &f->id);
 }
 
@@ -80,7 +31,7 @@ void node_walk(const struct node *n, bool (*fn)(void *ctx, const struct node_inf
 {
 	const struct fact_node *f;
 	struct node_info info;
-	list_for_each (f, &n->meta.facts.nodes, link) {
+	list_for_each (f, &n->meta->facts.nodes, link) {
 		node_describe(n, f, &info);
 		if (!fn(ctx, &info))
 			return;
@@ -89,20 +40,11 @@ void node_walk(const struct node *n, bool (*fn)(void *ctx, const struct node_inf
 
 /* ---- what is wanted of them ------------------------------------------------------------------------------------------------------- */
 
-int node_tags_check(const char *tags, struct node_why *why)
-{
-	if (tags_check(tags) == 0)
-		return 0;
-	why_set(why, OXE_INVAL, "\"%.80s\" are no tags", tags);
-	why_hint(why, "names of [A-Za-z0-9._-] with commas between, %d bytes at most", TAGS_SIZE - 1);
-	return OXE_INVAL;
-}
-
 /* OXE_DIFFERS: it was changed at the same moment. */
 static int duty_record(struct node *n, const struct uuid *id, enum node_duty duty, struct node_why *why)
 {
 	char key[FACT_KEY_SIZE];
-	const struct fact_node *f = facts_node(&n->meta.facts, id);
+	const struct fact_node *f = facts_node(&n->meta->facts, id);
 	if (!f)
 		return why_set(why, OXE_NOENT, "the node has just been forgotten");
 	struct fact_node next = *f;
@@ -115,7 +57,7 @@ int node_duty_set(struct node *n, const char *ref, enum node_duty duty, struct n
 		  struct node_why *why)
 {
 	struct uuid id;
-	int err = n->meta.is_known ? node_resolve(n, ref, &id, why) : node_meta_away(n, why);
+	int err = n->meta->is_known ? node_resolve(n, ref, &id, why) : node_meta_away(n, why);
 	if (!err)
 		err = duty_record(n, &id, duty, why);
 	if (err == OXE_DIFFERS)
@@ -124,7 +66,7 @@ int node_duty_set(struct node *n, const char *ref, enum node_duty duty, struct n
 		return err;
 	LOG_INFO("node.duty", "what a node is to do was said", F_UUID("node", &id),
 		 F_STR("duty", node_duty_name(duty)));
-	node_describe(n, facts_node(&n->meta.facts, &id), out);
+	node_describe(n, facts_node(&n->meta->facts, &id), out);
 	return 0;
 }
 
@@ -149,21 +91,15 @@ static void pool_describe(const struct node *n, const struct fact_pool *f, struc
 	memcpy(out->name, f->name, sizeof(out->name));
 	memcpy(out->tags, f->tags, sizeof(out->tags));
 	node_call(n, &f->node_id, out->node_name);
-	list_for_each (view, &n->meta.facts.views, link)
+	list_for_each (view, &n->meta->facts.views, link)
 		out->copy_count += mirrored_has_copy(n, &view->volume_id, &f->id);
-}
-
-const char *node_pool_name(const struct node *n, const struct uuid *id)
-{
-	const struct fact_pool *f = facts_pool(&n->meta.facts, id);
-	return f ? f->name : "";
 }
 
 static int pool_record(struct node *n, const struct uuid *id, const char *tags, const bool *is_evacuating,
 		       struct node_why *why)
 {
 	char key[FACT_KEY_SIZE];
-	const struct fact_pool *f = facts_pool(&n->meta.facts, id);
+	const struct fact_pool *f = facts_pool(&n->meta->facts, id);
 	if (!f)
 		return why_set(why, OXE_NOTREADY, "the pool is not on record yet");
 	struct fact_pool next = *f;
@@ -179,7 +115,7 @@ int node_pool_wish_set(struct node *n, const char *ref, const char *tags, const 
 		       struct node_pool_record *out, struct node_why *why)
 {
 	struct uuid id;
-	int err = n->meta.is_known ? node_pool_resolve(n, ref, &id, why) : node_meta_away(n, why);
+	int err = n->meta->is_known ? node_pool_resolve(n, ref, &id, why) : node_meta_away(n, why);
 	if (!err && tags)
 		err = node_tags_check(tags, why);
 	if (!err)
@@ -188,7 +124,7 @@ int node_pool_wish_set(struct node *n, const char *ref, const char *tags, const 
 		err = pool_record(n, &id, tags, is_evacuating, why);
 	if (err)
 		return err;
-	pool_describe(n, facts_pool(&n->meta.facts, &id), out);
+	pool_describe(n, facts_pool(&n->meta->facts, &id), out);
 	LOG_INFO("pool.wish", "what is wanted of a pool was said", F_UUID("pool", &id),
 		 F_STR("pool_name", out->name), F_STR("tags", out->tags),
 		 F_STR("evacuating", out->is_evacuating ? "yes" : "no"));
@@ -200,7 +136,7 @@ void node_pool_record_walk(const struct node *n, bool (*fn)(void *ctx, const str
 {
 	const struct fact_pool *f;
 	struct node_pool_record record;
-	list_for_each (f, &n->meta.facts.pools, link) {
+	list_for_each (f, &n->meta->facts.pools, link) {
 		pool_describe(n, f, &record);
 		if (!fn(ctx, &record))
 			return;

@@ -7,84 +7,13 @@
  *
  * Nothing in a pool is changed by any of this. What cannot be made anew without guessing is refused, and said why.
  */
-#include "control/volume/mirrored/mirrored.h"
-#include "control/cluster/rebuild.h"
+#include "control/cluster/cluster.h"
 
 #include "base/log.h"
+#include "control/cluster/rebuild.h"
+#include "control/context/node_impl.h"
 
 #include <stdio.h>
-
-#define FOUND "found/"
-
-/* ---- what is found, put on record ------------------------------------------------------------------------------------------ */
-
-static void found_key(char key[FACT_KEY_SIZE], const struct uuid *pool_id, const struct uuid *volume_id,
-		      unsigned kind)
-{
-	char pool[UUID_TEXT_LEN + 1], volume[UUID_TEXT_LEN + 1];
-	snprintf(key, FACT_KEY_SIZE, FOUND "%s/%s/%u", uuid_format(pool_id, pool),
-		 uuid_format(volume_id, volume), kind);
-}
-
-static int found_put(struct node *n, const char *key, const uint8_t *data, uint32_t len_bytes)
-{
-	uint64_t revision;
-	struct meta *m = node_meta_enter(n);
-	int err = m ? meta_put(m, key, data, len_bytes, META_ANY, 0, &revision) : OXE_NOTREADY;
-	if (m)
-		node_meta_leave(n, err);
-	return err;
-}
-
-static int copy_publish(struct node_pool *p, const struct uuid *volume_id)
-{
-	uint8_t data[POOL_NOTE_BYTES_MAX];
-	uint32_t len_bytes;
-	char key[FACT_KEY_SIZE];
-	struct node_why why;
-	int err = 0;
-	for (unsigned kind = 0; !err && kind < POOL_NOTE_REPLICA; kind++) {
-		if (pool_enter(p, &why) != 0)
-			return OXE_NOTREADY;
-		err = pool_note_get(p->pool, volume_id, kind, data, &len_bytes);
-		pool_leave(p, err);
-		if (err == OXE_NOENT || err == OXE_CORRUPT) {
-			err = 0;
-			if (kind != KEEPSAKE_NOTE)
-				continue;
-			len_bytes = 0; /* that there is a copy is said in any case */
-		}
-		found_key(key, &p->id, volume_id, kind);
-		if (!err)
-			err = found_put(p->node, key, data, len_bytes);
-	}
-	return err;
-}
-
-int orphans_publish(struct node *n)
-{
-	struct node_pool *p;
-	struct node_why why;
-	int err = 0;
-	list_for_each (p, &n->pools, link) {
-		size_t count;
-		if (pool_enter(p, &why) != 0)
-			continue;
-		struct uuid *ids = orphans_collect(p, &count);
-		struct node_condition c;
-		if (count > p->identity.orphans_logged && orphans_condition(p, &c))
-			LOG_WARN("pool.condition", c.message, F_STR("pool_name", p->name),
-				 F_UUID("pool", &p->id), F_STR("reason", c.reason), F_STR("hint", c.hint));
-		p->identity.orphans_logged = count;
-		for (size_t i = 0; !err && i < count; i++)
-			err = copy_publish(p, &ids[i]);
-		free(ids);
-		pool_leave(p, 0); /* and only now it may be exported, and freed */
-		if (err)
-			break;
-	}
-	return err;
-}
 
 /* ---- what all nodes have found, read ------------------------------------------------------------------------------------------ */
 
@@ -109,7 +38,7 @@ static void findings_free(struct findings *f)
 static bool key_parse(const char *key, struct uuid *pool_id, struct uuid *volume_id, unsigned *kind)
 {
 	char text[UUID_TEXT_LEN + 1] = "";
-	const char *at = key + strlen(FOUND);
+	const char *at = key + strlen(FOUND_PREFIX);
 	if (strlen(at) != 2 * (UUID_TEXT_LEN + 1) + 1)
 		return false;
 	memcpy(text, at, UUID_TEXT_LEN);
@@ -141,7 +70,8 @@ static int findings_read(struct node *n, struct findings *f, struct node_why *wh
 	bool more = true;
 	int err = 0;
 	while (!err && more) {
-		const struct meta_range range = {.prefix = FOUND, .after = after, .revision = revision};
+		const struct meta_range range = {
+			.prefix = FOUND_PREFIX, .after = after, .revision = revision};
 		f->pages = mem_realloc(f->pages, (f->page_count + 1) * sizeof(*f->pages));
 		struct meta_list *page = &f->pages[f->page_count];
 		*page = (struct meta_list){0};
@@ -190,7 +120,7 @@ static int record_of(struct node *n, const struct keepsake *k, struct fact_volum
 		*out = *f;
 		out->state = FACT_LIVE;
 		out->leaving_id = (struct uuid){{0}};
-		if (!facts_node(&n->meta.facts, &out->home_id))
+		if (!facts_node(&n->meta->facts, &out->home_id))
 			out->home_id = n->id;
 	}
 	err = err ? err : f ? 0 : OXE_CORRUPT;
@@ -205,7 +135,7 @@ static void missing_tell(struct node *n, const struct rebuild_plan *plan, struct
 				       "not found, and possibly ahead of those that are: pool");
 	for (uint32_t i = 0; i < plan->view.replica_count && used < sizeof(out->message); i++) {
 		const struct uuid *pool_id = &plan->view.replicas[i].pool_id;
-		const struct fact_pool *p = facts_pool(&n->meta.facts, pool_id);
+		const struct fact_pool *p = facts_pool(&n->meta->facts, pool_id);
 		if (plan->missing >> i & 1)
 			used += (size_t)snprintf(out->message + used, sizeof(out->message) - used, " %s",
 						 p ? p->name : uuid_format(pool_id, id));
@@ -229,7 +159,7 @@ static void describe(struct node *n, const struct rebuild_claim *claim, const st
 	else if (!out->can)
 		snprintf(out->message, sizeof(out->message),
 			 "its copies do not say which of them is up to date");
-	else if (facts_volume_named(&n->meta.facts, record->name))
+	else if (facts_volume_named(&n->meta->facts, record->name))
 		snprintf(out->message, sizeof(out->message), "there is another volume of this name");
 	out->can &= !*out->message;
 }
@@ -301,7 +231,7 @@ static bool is_first(const struct findings *f, size_t i)
 int node_rebuild(struct node *n, bool accept, void (*fn)(void *ctx, const struct node_rebuilt *v), void *ctx,
 		 struct node_why *why)
 {
-	if (!n->meta.is_known)
+	if (!n->meta->is_known)
 		return node_meta_away(n, why);
 	struct findings *f = mem_zalloc(sizeof(*f));
 	struct rebuild_plan *plan = mem_alloc(sizeof(*plan));
@@ -310,7 +240,7 @@ int node_rebuild(struct node *n, bool accept, void (*fn)(void *ctx, const struct
 		const struct rebuild_claim *claim = &f->claims[i];
 		struct fact_volume record = {.name = ""};
 		struct node_rebuilt out;
-		if (!is_first(f, i) || facts_volume(&n->meta.facts, &claim->volume_id))
+		if (!is_first(f, i) || facts_volume(&n->meta->facts, &claim->volume_id))
 			continue;
 		rebuild_plan(f->claims, f->count, &claim->volume_id, plan);
 		describe(n, claim, plan, &record, &out);

@@ -1,4 +1,6 @@
 /* node_why.c: errors as sentences with advice. The advice that depends only on the error is in the table here. */
+#include "control/context/context.h"
+
 #include "control/context/node_impl.h"
 
 #include <stdarg.h>

@@ -4,8 +4,10 @@
  * Whoever asks shows a key that only those can know who read the metastore: other nodes. Without it anybody on this host could have
  * the API's answers by TCP, who may not open its socket. The key is the first line of a question.
  */
-#include "control/context/node_impl.h"
 #include "control/peer/peer.h"
+
+#include "control/context/node_impl.h"
+#include "control/record/record.h"
 
 /* Each is a connection or two there, where clients have theirs. The others wait; one node that hangs holds up nobody who asks another. */
 #define QUESTIONS_MAX 16u
@@ -15,11 +17,28 @@ struct question {
 	struct uuid node_id;
 };
 
+struct node_peers {
+	struct list questions; /* to other nodes, under way */
+	struct waitq question_ended;
+};
+
+void peers_init(struct node *n)
+{
+	n->peers = mem_zalloc(sizeof(*n->peers));
+	list_init(&n->peers->questions);
+	waitq_init(&n->peers->question_ended);
+}
+
+void peers_free(struct node *n)
+{
+	free(n->peers);
+}
+
 static unsigned questions_to(const struct node *n, const struct uuid *node_id)
 {
 	const struct question *q;
 	unsigned count = 0;
-	list_for_each (q, &n->questions, link)
+	list_for_each (q, &n->peers->questions, link)
 		count += uuid_equal(&q->node_id, node_id);
 	return count;
 }
@@ -27,14 +46,14 @@ static unsigned questions_to(const struct node *n, const struct uuid *node_id)
 static void question_begin(struct node *n, struct question *q)
 {
 	while (questions_to(n, &q->node_id) >= QUESTIONS_MAX)
-		waitq_wait(&n->question_ended);
-	list_add_tail(&n->questions, &q->link);
+		waitq_wait(&n->peers->question_ended);
+	list_add_tail(&n->peers->questions, &q->link);
 }
 
 static void question_end(struct node *n, struct question *q)
 {
 	list_del(&q->link);
-	waitq_wake_all(&n->question_ended);
+	waitq_wake_all(&n->peers->question_ended);
 }
 
 static bool is_key_of(const struct fact_node *f, const char text[static UUID_TEXT_LEN])
@@ -52,7 +71,7 @@ static bool is_key_of(const struct fact_node *f, const char text[static UUID_TEX
 const char *node_question(const struct node *n, const char *text, size_t len_bytes)
 {
 	return len_bytes > UUID_TEXT_LEN && text[UUID_TEXT_LEN] == '\n' &&
-			       is_key_of(facts_node(&n->meta.facts, &n->id), text)
+			       is_key_of(facts_node(&n->meta->facts, &n->id), text)
 		       ? text + UUID_TEXT_LEN + 1
 		       : NULL;
 }
@@ -86,7 +105,7 @@ int node_ask(struct node *n, const struct uuid *node_id, const char *question, u
 	struct question q = {.node_id = *node_id};
 	struct peer_options options = {.address = address, .node_id = *node_id, .timeout_ns = timeout_ns};
 	question_begin(n, &q);
-	const struct fact_node *f = facts_node(&n->meta.facts, node_id);
+	const struct fact_node *f = facts_node(&n->meta->facts, node_id);
 	bool can_be = f && f->address_count && !uuid_is_nil(&f->ask_key) && !uuid_equal(node_id, &n->id);
 	int err = can_be ? 0 : OXE_NOTREADY;
 	if (!err) {

@@ -55,4 +55,18 @@ void peer_session_end(struct peer_session *s);
 OX_CHECKED uint16_t peer_session_command(struct peer_session *s, const struct nvme_sqe *sqe, void *data,
 					 uint32_t data_bytes, uint32_t *answer_bytes, uint64_t *result);
 
+/* ---- questions of this node (node_elsewhere.c) --------------------------------------------------------- */
+
+struct node;
+struct node_why;
+
+void peers_init(struct node *n);
+void peers_free(struct node *n);
+/* Ask another node's API (control/api). Appends its answer. On an error `why` says what came of it, or is as it was if that node cannot be
+ * asked at all. Suspends. */
+OX_CHECKED int node_ask(struct node *n, const struct uuid *node_id, const char *question, uint64_t timeout_ns,
+			struct text *answer, uint32_t *status, struct node_why *why);
+/* What a node that asks us wants, inside `text`; NULL: it is none of ours. Does not suspend. */
+const char *node_question(const struct node *n, const char *text, size_t len_bytes);
+
 #endif

@@ -10,10 +10,10 @@
  *     its replicas belong to a cluster, and their volumes are in the        old metastore  by joining the cluster, or
  *       metastore file that this node uses                                                 by 'oxbow pool import'
  */
-#include "control/cluster/cluster.h"
-#include "control/context/node_impl.h"
+#include "control/pool/pools.h"
 
 #include "base/log.h"
+#include "control/context/node_impl.h"
 #include "control/js.h"
 
 #include <stdio.h>
@@ -59,7 +59,7 @@ static void metastore_check(struct node_pool *p, struct pool *pool)
 
 	if (node_cluster_look(n, &cluster) && !cluster.has_etcd) {
 		const struct fact_view *view;
-		list_for_each (view, &n->meta.facts.views, link) {
+		list_for_each (view, &n->meta->facts.views, link) {
 			for (uint32_t i = 0; i < view->count && count < SAMPLE_MAX; i++) {
 				if (!uuid_equal(&view->pools[i], &p->id))
 					continue;
@@ -87,7 +87,7 @@ static void metastore_check(struct node_pool *p, struct pool *pool)
 void pool_metastore_check(struct node_pool *p, struct pool *pool)
 {
 	p->identity.is_checked = false;
-	if (p->node->meta.is_known)
+	if (p->node->meta->is_known)
 		metastore_check(p, pool);
 }
 
@@ -108,20 +108,20 @@ void pool_rollback_check(struct node_pool *p)
 	LOG_WARN("pool.rolled_back", message, F_STR("pool_name", p->name), F_UUID("pool", &p->id),
 		 F_STR("path", p->path), F_NOTICE);
 	p->identity.generation = generation;
-	p->node->identity.must_save = true;
+	p->node->pools->must_save = true;
 }
 
 static void generations_note(struct node *n)
 {
 	struct node_pool *p;
 	uint64_t now_ns = rt_now_ns(n->options.rt);
-	list_for_each (p, &n->pools, link) {
+	list_for_each (p, &n->pools->list, link) {
 		uint64_t generation = pool_is_open(p) ? pool_ident(p->pool)->generation : 0;
 		if (generation <= p->identity.generation || now_ns < p->identity.generation_due_ns)
 			continue;
 		p->identity.generation = generation;
 		p->identity.generation_due_ns = now_ns + GENERATION_NS;
-		n->identity.must_save_checkpoints = true;
+		n->pools->must_save_checkpoints = true;
 	}
 }
 
@@ -129,7 +129,7 @@ static void generations_note(struct node *n)
 
 static bool is_contested(const struct node_pool *p)
 {
-	const struct fact_pool *f = pool_of_another(p->node, &p->node->meta.facts, &p->id);
+	const struct fact_pool *f = pool_of_another(p->node, &p->node->meta->facts, &p->id);
 	return f && pool_is_served(p->node, f);
 }
 
@@ -149,14 +149,14 @@ static void hold_explain(struct node_pool *p)
 			 "from before it joined. "
 			 "They are not served from these outdated records.",
 			 p->name);
-		condition_set(
+		pool_condition_set(
 			p, "MetastoreOutdated", message,
 			"Stop oxbowd, move metastore.db* out of the data directory, start it and run 'oxbow "
 			"cluster join'. "
 			"If the cluster is gone, run 'oxbow cluster rebuild-meta' instead of the join.");
 		return;
 	}
-	const struct fact_pool *f = pool_of_another(p->node, &p->node->meta.facts, &p->id);
+	const struct fact_pool *f = pool_of_another(p->node, &p->node->meta->facts, &p->id);
 	if (f)
 		node_call(p->node, &f->node_id, name);
 	snprintf(message, sizeof(message),
@@ -169,7 +169,7 @@ static void hold_explain(struct node_pool *p)
 		 "--force'. "
 		 "If the original is lost for good: 'oxbow pool import PATH'.",
 		 p->name);
-	condition_set(p, "PoolCloned", message, hint);
+	pool_condition_set(p, "PoolCloned", message, hint);
 }
 
 void pool_door_open(struct node_pool *p)
@@ -181,7 +181,7 @@ void pool_door_open(struct node_pool *p)
 		return;
 	}
 	p->door = replica_door_new(p->pool, &p->identity.boot_id);
-	condition_clear(p);
+	pool_condition_clear(p);
 }
 
 static bool needs_review(const struct node_pool *p)
@@ -199,7 +199,7 @@ static bool needs_review(const struct node_pool *p)
 static struct node_pool *first_to_review(const struct node *n)
 {
 	struct node_pool *p;
-	list_for_each (p, &n->pools, link) {
+	list_for_each (p, &n->pools->list, link) {
 		if (needs_review(p))
 			return p;
 	}
@@ -226,7 +226,7 @@ static void pool_review(struct node_pool *p)
 		identity->contested_since_ns = u64_max(now_ns, 1);
 	} else if (now_ns - identity->contested_since_ns > n->options.fail_over_ns) {
 		identity->is_duplicate = true;
-		n->identity.must_save = true;
+		n->pools->must_save = true;
 	}
 
 	if (identity->hold == hold_needed(p))
@@ -240,20 +240,20 @@ void pools_review(struct node *n)
 {
 	struct node_pool *p;
 	struct node_why why;
-	fmutex_lock(&n->identity.review_lock);
+	fmutex_lock(&n->pools->review_lock);
 	while ((p = first_to_review(n)) && pool_enter(p, &why) == 0) {
 		pool_review(p);
 		pool_leave(p, 0);
 	}
 	generations_note(n);
-	fmutex_unlock(&n->identity.review_lock);
+	fmutex_unlock(&n->pools->review_lock);
 }
 
 int pool_hold_override(struct node_pool *p, struct node_why *why)
 {
 	p->identity.is_duplicate = p->identity.is_ahead = false;
 	int err = node_state_save(p->node, why);
-	if (p->node->meta.is_known)
+	if (p->node->meta->is_known)
 		pools_review(p->node);
 	else if (pool_is_open(p) && !p->door)
 		pool_door_open(p);

@@ -4,9 +4,10 @@
  * The hint's path is tried first and alone: a start costs one open. Only if it is not there, or holds another pool, are the
  * other places tried, one search at a time, since a search holds each disk it looks at.
  */
-#include "control/context/node_impl.h"
+#include "control/pool/pools.h"
 
 #include "base/log.h"
+#include "control/context/node_impl.h"
 
 #include <stdio.h>
 
@@ -29,7 +30,7 @@ static int disk_identify(struct rt_disk *disk, struct pool_ident *ident)
 static const struct node_pool *open_from(const struct node *n, const char *path)
 {
 	const struct node_pool *p;
-	list_for_each (p, &n->pools, link) {
+	list_for_each (p, &n->pools->list, link) {
 		if (p->pool && strcmp(p->path, path) == 0)
 			return p;
 	}
@@ -146,10 +147,10 @@ static size_t candidates(struct node *n, char ***paths)
 {
 	struct node_pool *p;
 	size_t count = n->options.platform.paths_scan(n->options.platform.ctx, paths);
-	list_for_each (p, &n->pools, link)
+	list_for_each (p, &n->pools->list, link)
 		list_add_path(paths, &count, p->path);
-	for (size_t i = 0; i < n->place_count; i++)
-		list_add_path(paths, &count, n->places[i]);
+	for (size_t i = 0; i < n->pools->place_count; i++)
+		list_add_path(paths, &count, n->pools->places[i]);
 	return count;
 }
 
@@ -157,7 +158,7 @@ static void search_everywhere(struct search *s)
 {
 	char **paths = NULL;
 	struct node *n = s->p->node;
-	fmutex_lock(&n->search);
+	fmutex_lock(&n->pools->search);
 	size_t count = candidates(n, &paths);
 	for (size_t i = 0; i < count; i++) {
 		if (!open_from(n, paths[i]))
@@ -165,7 +166,7 @@ static void search_everywhere(struct search *s)
 		free(paths[i]);
 	}
 	free(paths);
-	fmutex_unlock(&n->search);
+	fmutex_unlock(&n->pools->search);
 }
 
 /* Leaves `why` as the hint's failure if it is nowhere else either. */
@@ -204,7 +205,7 @@ void pool_opened(struct node_pool *p, struct rt_disk *disk, struct pool *pool, u
 	p->has_limits = false;
 	snprintf(p->name, sizeof(p->name), "%s", pool_ident(pool)->name);
 	keeper_step(&p->keeper, KEEPER_OPENED, rt_now_ns(n->options.rt), 0);
-	pool_set_background_rate(pool, n->background_bytes_per_s);
+	pool_set_background_rate(pool, n->pools->background_bytes_per_s);
 	pool_stats(pool, &stats);
 	damage_look(p, &stats);
 	engines_add_pool(n->options.engines, pool);
@@ -261,7 +262,7 @@ static void pool_try_open(struct node_pool *p)
 	node_ready_check(p->node);
 	if (!err || p->leaving)
 		return;
-	condition_set(p, err == OXE_EXISTS ? "DuplicateUuid" : reason_for(err), why.message, why.hint);
+	pool_condition_set(p, err == OXE_EXISTS ? "DuplicateUuid" : reason_for(err), why.message, why.hint);
 	keeper_step(&p->keeper, err == OXE_BUSY ? KEEPER_TAKEN : KEEPER_REFUSED, rt_now_ns(rt),
 		    rt_random_u64(rt));
 }
@@ -278,7 +279,7 @@ void pool_door_shut(struct node_pool *p)
 	p->door = NULL; /* nobody finds it from here on */
 	if (n->options.platform.copies_evict)
 		n->options.platform.copies_evict(n->options.platform.ctx, &p->id);
-	ways_let_go(&n->ways, door);
+	ways_let_go(&n->pools->ways, door);
 	replica_door_free(door);
 }
 
@@ -312,16 +313,16 @@ static void pool_try_close(struct node_pool *p)
 {
 	struct rt *rt = p->node->options.rt;
 	struct node_platform *platform = &p->node->options.platform;
-	condition_set(p, "DeviceFailed", "a device error stopped the pool; it is closed and opened again",
-		      DEVICE_HINT);
+	pool_condition_set(p, "DeviceFailed",
+			   "a device error stopped the pool; it is closed and opened again", DEVICE_HINT);
 	p->identity.has_failed = true;
 	if (platform->pool_evict)
 		platform->pool_evict(platform->ctx, p->name);
 	int err = pool_shut(p);
 	if (err == OXE_BUSY)
-		condition_set(p, "DeviceFailedInUse",
-			      "a device error stopped the pool, and clients still hold its volumes",
-			      "disconnect the clients; the pool is then opened again by itself");
+		pool_condition_set(p, "DeviceFailedInUse",
+				   "a device error stopped the pool, and clients still hold its volumes",
+				   "disconnect the clients; the pool is then opened again by itself");
 	keeper_step(&p->keeper, err == OXE_BUSY ? KEEPER_HELD : KEEPER_CLOSED, rt_now_ns(rt),
 		    rt_random_u64(rt));
 }

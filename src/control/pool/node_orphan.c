@@ -9,6 +9,9 @@
  *     that it is to be reaped                            is seen to
  *     nothing of these                                   is an orphan
  */
+#include "control/pool/pools.h"
+
+#include "base/log.h"
 #include "base/size.h"
 #include "control/context/node_impl.h"
 
@@ -31,10 +34,10 @@ static bool view_has(const struct fact_view *view, const struct uuid *pool_id)
 
 static bool is_named(const struct node *n, const struct uuid *pool_id, const struct uuid *volume_id)
 {
-	const struct fact_view *view = facts_view(&n->meta.facts, volume_id);
-	if (facts_reap(&n->meta.facts, pool_id, volume_id))
+	const struct fact_view *view = facts_view(&n->meta->facts, volume_id);
+	if (facts_reap(&n->meta->facts, pool_id, volume_id))
 		return true;
-	return view ? view_has(view, pool_id) : facts_volume(&n->meta.facts, volume_id) != NULL;
+	return view ? view_has(view, pool_id) : facts_volume(&n->meta->facts, volume_id) != NULL;
 }
 
 static bool look(void *ctx, const struct volume_info *v)
@@ -64,7 +67,7 @@ static bool id_collect(void *ctx, const struct volume_info *v)
 struct uuid *orphans_collect(const struct node_pool *p, size_t *count)
 {
 	struct orphan_ids found = {.pool = p};
-	if (p->node->meta.is_known && p->identity.hold != POOL_HOLD_DUPLICATE)
+	if (p->node->meta->is_known && p->identity.hold != POOL_HOLD_DUPLICATE)
 		volume_walk_any(p->pool, id_collect, &found);
 	*count = found.list.count;
 	return found.list.ids;
@@ -74,7 +77,7 @@ bool orphans_condition(const struct node_pool *p, struct node_condition *out)
 {
 	struct orphans o = {.pool = p};
 	char id[UUID_TEXT_LEN + 1], size[SIZE_TEXT_MAX];
-	if (!p->node->meta.is_known)
+	if (!p->node->meta->is_known)
 		return false;
 	volume_walk_any(p->pool, look, &o);
 	if (!o.count)
@@ -90,4 +93,74 @@ bool orphans_condition(const struct node_pool *p, struct node_condition *out)
 		 "cluster join)? "
 		 "Nothing in the pool is removed. 'oxbow cluster rebuild-meta' says what can be made anew");
 	return true;
+}
+
+/* ---- what is found, put on record ------------------------------------------------------------------------------------------ */
+
+void found_key(char key[FACT_KEY_SIZE], const struct uuid *pool_id, const struct uuid *volume_id,
+	       unsigned kind)
+{
+	char pool[UUID_TEXT_LEN + 1], volume[UUID_TEXT_LEN + 1];
+	snprintf(key, FACT_KEY_SIZE, FOUND_PREFIX "%s/%s/%u", uuid_format(pool_id, pool),
+		 uuid_format(volume_id, volume), kind);
+}
+
+static int found_put(struct node *n, const char *key, const uint8_t *data, uint32_t len_bytes)
+{
+	uint64_t revision;
+	struct meta *m = node_meta_enter(n);
+	int err = m ? meta_put(m, key, data, len_bytes, META_ANY, 0, &revision) : OXE_NOTREADY;
+	if (m)
+		node_meta_leave(n, err);
+	return err;
+}
+
+static int copy_publish(struct node_pool *p, const struct uuid *volume_id)
+{
+	uint8_t data[POOL_NOTE_BYTES_MAX];
+	uint32_t len_bytes;
+	char key[FACT_KEY_SIZE];
+	struct node_why why;
+	int err = 0;
+	for (unsigned kind = 0; !err && kind < POOL_NOTE_REPLICA; kind++) {
+		if (pool_enter(p, &why) != 0)
+			return OXE_NOTREADY;
+		err = pool_note_get(p->pool, volume_id, kind, data, &len_bytes);
+		pool_leave(p, err);
+		if (err == OXE_NOENT || err == OXE_CORRUPT) {
+			err = 0;
+			if (kind != KEEPSAKE_NOTE)
+				continue;
+			len_bytes = 0; /* that there is a copy is said in any case */
+		}
+		found_key(key, &p->id, volume_id, kind);
+		if (!err)
+			err = found_put(p->node, key, data, len_bytes);
+	}
+	return err;
+}
+
+int orphans_publish(struct node *n)
+{
+	struct node_pool *p;
+	struct node_why why;
+	int err = 0;
+	list_for_each (p, &n->pools->list, link) {
+		size_t count;
+		if (pool_enter(p, &why) != 0)
+			continue;
+		struct uuid *ids = orphans_collect(p, &count);
+		struct node_condition c;
+		if (count > p->identity.orphans_logged && orphans_condition(p, &c))
+			LOG_WARN("pool.condition", c.message, F_STR("pool_name", p->name),
+				 F_UUID("pool", &p->id), F_STR("reason", c.reason), F_STR("hint", c.hint));
+		p->identity.orphans_logged = count;
+		for (size_t i = 0; !err && i < count; i++)
+			err = copy_publish(p, &ids[i]);
+		free(ids);
+		pool_leave(p, 0); /* and only now it may be exported, and freed */
+		if (err)
+			break;
+	}
+	return err;
 }

@@ -1,7 +1,8 @@
 /* node_pool.c: what people ask of pools: create, import, export, grow, check; see node.h. */
-#include "control/context/node_impl.h"
+#include "control/pool/pools.h"
 
 #include "base/log.h"
+#include "control/context/node_impl.h"
 
 #include <stdio.h>
 
@@ -12,7 +13,7 @@
 struct node_pool *pool_by_id(const struct node *n, const struct uuid *id)
 {
 	struct node_pool *p;
-	list_for_each (p, &n->pools, link) {
+	list_for_each (p, &n->pools->list, link) {
 		if (uuid_equal(&p->id, id))
 			return p;
 	}
@@ -22,7 +23,7 @@ struct node_pool *pool_by_id(const struct node *n, const struct uuid *id)
 static struct node_pool *pool_by_path(const struct node *n, const char *path)
 {
 	struct node_pool *p;
-	list_for_each (p, &n->pools, link) {
+	list_for_each (p, &n->pools->list, link) {
 		if (strcmp(p->path, path) == 0)
 			return p;
 	}
@@ -33,7 +34,7 @@ static struct node_pool *pool_by_name(const struct node *n, const char *name, un
 {
 	struct node_pool *p, *found = NULL;
 	*count = 0;
-	list_for_each (p, &n->pools, link) {
+	list_for_each (p, &n->pools->list, link) {
 		if (strcmp(p->name, name) == 0) {
 			found = p;
 			++*count;
@@ -53,13 +54,50 @@ struct node_pool *pool_by_ref(const struct node *n, const char *ref, int *err, s
 	if (count > 1) {
 		*err = why_set(why, OXE_INVAL, "%u pools are called \"%s\"", count, ref);
 		why_hint(why, "name it by its uuid: 'oxbow pool list -o json' shows them");
-	} else if (!p && !n->list_is_known) {
+	} else if (!p && !n->pools->list_is_known) {
 		*err = why_set(why, OXE_NOTREADY, "the known pools are not read yet");
 	} else if (!p) {
 		*err = why_set(why, OXE_NOENT, "no pool \"%.80s\" is known", ref);
 		why_hint(why, "'oxbow pool list' shows what is known; 'oxbow pool import PATH' adds one");
 	}
 	return *err ? NULL : p;
+}
+
+/* How many pools on record are called so; the id of one of them. */
+static unsigned pools_named(const struct node *n, const char *name, struct uuid *id)
+{
+	const struct fact_pool *p;
+	unsigned count = 0;
+	list_for_each (p, &n->meta->facts.pools, link) {
+		if (strcmp(p->name, name) == 0) {
+			*id = p->id;
+			count++;
+		}
+	}
+	return count;
+}
+
+int node_pool_resolve(struct node *n, const char *ref, struct uuid *id, struct node_why *why)
+{
+	int err;
+	const struct node_pool *here = pool_by_ref(n, ref, &err, why);
+	if (here) {
+		*id = here->id;
+		return 0;
+	}
+	if (err != OXE_NOENT)
+		return err;
+	if (uuid_parse(ref, id) == 0 && facts_pool(&n->meta->facts, id))
+		return 0;
+	unsigned count = pools_named(n, ref, id);
+	if (count == 1)
+		return 0;
+	if (count > 1) {
+		why_set(why, OXE_INVAL, "%u pools are called \"%.80s\"", count, ref);
+		why_hint(why, "name it by its uuid");
+		return OXE_INVAL;
+	}
+	return err; /* and `why` says that no pool is known */
 }
 
 int pool_enter(struct node_pool *p, struct node_why *why)
@@ -141,7 +179,7 @@ void node_pool_walk(const struct node *n, bool (*fn)(void *ctx, const struct nod
 {
 	struct node_pool *p;
 	struct node_pool_info info;
-	list_for_each (p, &n->pools, link) {
+	list_for_each (p, &n->pools->list, link) {
 		pool_info(p, &info);
 		if (!fn(ctx, &info))
 			return;
@@ -153,7 +191,7 @@ void node_pool_walk(const struct node *n, bool (*fn)(void *ctx, const struct nod
 /* Nothing is begun that could not be remembered. */
 static int list_check(const struct node *n, struct node_why *why)
 {
-	if (n->list_is_known)
+	if (n->pools->list_is_known)
 		return 0;
 	why_set(why, OXE_NOTREADY, "the list of known pools has not been read");
 	why_hint(why, "see 'oxbow ready'");
@@ -175,7 +213,7 @@ static uint64_t attempts_seen(const struct node *n, bool *is_running)
 	const struct node_pool *p;
 	uint64_t count = 0;
 	*is_running = false;
-	list_for_each (p, &n->pools, link) {
+	list_for_each (p, &n->pools->list, link) {
 		bool is_opening = p->keeper.state == KEEPER_OPENING;
 		count += 2 * p->attempts + is_opening;
 		*is_running |= is_opening;
@@ -184,13 +222,13 @@ static uint64_t attempts_seen(const struct node *n, bool *is_running)
 }
 
 /* A keeper locks each disk that it examines or recovers, so a busy disk may be held by this daemon itself. True: an attempt
- * overlapped the caller's, which began at `seen`, and the caller should try again. Needs n->membership. */
+ * overlapped the caller's, which began at `seen`, and the caller should try again. Needs n->pools->membership. */
 static bool keeper_may_have_held(struct node *n, uint64_t seen, uint64_t deadline_ns)
 {
 	bool is_running;
 	if (attempts_seen(n, &is_running) != seen)
 		return rt_now_ns(n->options.rt) < deadline_ns;
-	return is_running && waitq_wait_until(&n->ready_changed, deadline_ns);
+	return is_running && waitq_wait_until(&n->signals->ready_changed, deadline_ns);
 }
 
 /* Takes the disk. The list is written before the pool is shown: what was answered is remembered. */
@@ -208,7 +246,7 @@ static int pool_adopt(struct node *n, struct rt_disk *disk, const char *path, st
 	struct node_pool *p = node_pool_new(n, &pool_ident(pool)->id, pool_ident(pool)->name, path);
 	p->keeper.state = KEEPER_OPENING;
 	p->identity.generation = pool_ident(pool)->generation;
-	list_add_tail(&n->pools, &p->link);
+	list_add_tail(&n->pools->list, &p->link);
 	err = node_state_save(n, why);
 	if (err) {
 		node_pool_free(p);
@@ -373,7 +411,7 @@ int node_pool_create(struct node *n, const struct node_pool_spec *spec, bool *cr
 	struct node_pool_spec with_id = *spec;
 	if (uuid_is_nil(&spec->id))
 		with_id.id = rt_random_uuid(n->options.rt);
-	fmutex_lock(&n->membership);
+	fmutex_lock(&n->pools->membership);
 	struct node_pool *known = pool_by_id(n, &with_id.id);
 	*created = !known;
 	uint64_t seen, deadline_ns = rt_now_ns(n->options.rt) + KEEPER_WAIT_NS;
@@ -383,7 +421,7 @@ int node_pool_create(struct node *n, const struct node_pool_spec *spec, bool *cr
 		seen = attempts_seen(n, &is_running);
 		err = known ? pool_made_before(known, &with_id, out, why) : pool_make(n, &with_id, out, why);
 	} while (err == OXE_BUSY && keeper_may_have_held(n, seen, deadline_ns));
-	fmutex_unlock(&n->membership);
+	fmutex_unlock(&n->pools->membership);
 	return err;
 }
 
@@ -489,14 +527,14 @@ int node_pool_import(struct node *n, const char *path, bool *created, struct nod
 		err = path_check(path, why);
 	if (err)
 		return err;
-	fmutex_lock(&n->membership);
+	fmutex_lock(&n->pools->membership);
 	uint64_t seen, deadline_ns = rt_now_ns(n->options.rt) + KEEPER_WAIT_NS;
 	bool is_running;
 	do {
 		seen = attempts_seen(n, &is_running);
 		err = pool_import(n, path, created, out, why);
 	} while (err == OXE_BUSY && keeper_may_have_held(n, seen, deadline_ns));
-	fmutex_unlock(&n->membership);
+	fmutex_unlock(&n->pools->membership);
 	if (!err && *created)
 		LOG_INFO("pool.imported", "a pool was imported", F_UUID("pool", &out->id),
 			 F_STR("pool_name", out->name), F_STR("path", path));
@@ -578,10 +616,10 @@ static int pool_export(struct node *n, const char *ref, const struct facts *fact
 int node_pool_export(struct node *n, const char *ref, struct node_why *why)
 {
 	struct facts room;
-	fmutex_lock(&n->membership);
+	fmutex_lock(&n->pools->membership);
 	int err = pool_export(n, ref, node_facts_now(n, &room), why);
 	facts_clear(&room);
-	fmutex_unlock(&n->membership);
+	fmutex_unlock(&n->pools->membership);
 	return err;
 }
 

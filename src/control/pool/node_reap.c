@@ -12,10 +12,10 @@
  *
  * Each node does this for the pools it has open; a pool that is away is seen to when it is back.
  */
-#include "control/context/node_impl.h"
-#include "control/pool/reap_order.h"
+#include "control/pool/pools.h"
 
 #include "base/log.h"
+#include "control/context/node_impl.h"
 
 #define RETRY_MIN_NS NS_PER_S
 #define RETRY_MAX_NS (30 * NS_PER_S)
@@ -75,7 +75,7 @@ static int order_check(struct node *n, const struct fact_reap *r, const struct r
 	*is_outdated = false;
 	err = pool_leave(p, keepsake_read(p->pool, &r->volume_id, kept));
 	if (!err) { /* the view second, so that it is not older than what the replica keeps */
-		err = n->views.store.get(&n->views.store, &r->volume_id, view, &revision);
+		err = n->meta->views.store.get(&n->meta->views.store, &r->volume_id, view, &revision);
 		if (!err || err == OXE_NOENT)
 			*is_outdated = reap_order_is_outdated(order, err ? 0 : view->epoch, kept);
 	} else if (err == OXE_CORRUPT) {
@@ -105,7 +105,7 @@ static int reap_one(struct node *n, const struct fact_reap *r)
 {
 	struct reap_order order;
 	bool yes, is_outdated = false;
-	int err = view_store_has_copy(&n->views.store, &r->volume_id, &r->pool_id, &yes);
+	int err = view_store_has_copy(&n->meta->views.store, &r->volume_id, &r->pool_id, &yes);
 	if (err || (yes && !r->begun))
 		return err;
 	err = order_read(n, r, &order);
@@ -140,7 +140,7 @@ static struct fact_reap *collect(const struct node *n, size_t *count)
 	const struct fact_reap *r;
 	struct fact_reap *batch = NULL;
 	*count = 0;
-	list_for_each (r, &n->meta.facts.reaps, link) {
+	list_for_each (r, &n->meta->facts.reaps, link) {
 		if (!is_here(n, &r->pool_id))
 			continue;
 		batch = mem_realloc(batch, (*count + 1) * sizeof(*batch));
@@ -154,7 +154,7 @@ static bool reap_all(struct node *n)
 	size_t count;
 	struct fact_reap *batch = collect(n, &count);
 	bool all_well = true;
-	for (size_t i = 0; i < count && !n->meta.leaving; i++)
+	for (size_t i = 0; i < count && !n->meta->leaving; i++)
 		all_well &= reap_one(n, &batch[i]) == 0;
 	free(batch);
 	return all_well;
@@ -163,11 +163,11 @@ static bool reap_all(struct node *n)
 /* After a pool was opened, or the metastore was: only then may there be copies that nothing names. */
 static bool publish(struct node *n)
 {
-	uint64_t kicks = n->meta.register_kicks;
-	if (!n->meta.is_known || n->published_kicks == kicks)
+	uint64_t kicks = n->signals->register_kicks;
+	if (!n->meta->is_known || n->pools->published_kicks == kicks)
 		return true;
 	int err = orphans_publish(n);
-	n->published_kicks = err ? 0 : kicks;
+	n->pools->published_kicks = err ? 0 : kicks;
 	return !err;
 }
 
@@ -176,34 +176,28 @@ static void rest(struct node *n, uint32_t failures)
 {
 	struct rt *rt = n->options.rt;
 	if (failures)
-		waitq_wait_until(&n->reap_changed,
+		waitq_wait_until(&n->signals->reap_changed,
 				 rt_now_ns(rt) + rt_backoff_ns(rt, RETRY_MIN_NS, RETRY_MAX_NS, failures - 1));
 	else
-		waitq_wait(&n->reap_changed);
+		waitq_wait(&n->signals->reap_changed);
 }
 
 static void reaper_main(void *arg)
 {
 	struct node *n = arg;
 	uint32_t failures = 0; /* since something changed */
-	while (!n->meta.leaving) {
-		uint64_t kicks = n->reap_kicks;
+	while (!n->meta->leaving) {
+		uint64_t kicks = n->signals->reap_kicks;
 		bool all_well = reap_all(n);
 		all_well &= publish(n);
-		n->reap_failures = all_well ? 0 : n->reap_failures + 1;
+		n->pools->reap_failures = all_well ? 0 : n->pools->reap_failures + 1;
 		failures = all_well ? 0 : failures + 1;
-		if (!n->meta.leaving && kicks == n->reap_kicks)
+		if (!n->meta->leaving && kicks == n->signals->reap_kicks)
 			rest(n, failures);
-		if (kicks != n->reap_kicks)
+		if (kicks != n->signals->reap_kicks)
 			failures = 0;
 	}
 	group_done(&n->keepers);
-}
-
-void reaper_kick(struct node *n)
-{
-	n->reap_kicks++;
-	waitq_wake_all(&n->reap_changed);
 }
 
 void reaper_start(struct node *n)

@@ -7,8 +7,9 @@
  * It holds hints only; losing it loses no data ('oxbow pool import' brings each pool back). All the same a list that cannot
  * be read is never written over: a person looks at it first.
  */
-#include "control/context/node_impl.h"
+#include "control/pool/pools.h"
 
+#include "control/context/node_impl.h"
 #include "control/js.h"
 
 #include <stdio.h>
@@ -17,16 +18,17 @@
 
 void place_remember(struct node *n, const char *path)
 {
-	for (size_t i = 0; i < n->place_count; i++) {
-		if (strcmp(n->places[i], path) == 0)
+	for (size_t i = 0; i < n->pools->place_count; i++) {
+		if (strcmp(n->pools->places[i], path) == 0)
 			return;
 	}
-	if (n->place_count == NODE_PLACES_MAX) {
-		free(n->places[0]);
-		memmove(n->places, n->places + 1, (NODE_PLACES_MAX - 1) * sizeof(n->places[0]));
-		n->place_count--;
+	if (n->pools->place_count == NODE_PLACES_MAX) {
+		free(n->pools->places[0]);
+		memmove(n->pools->places, n->pools->places + 1,
+			(NODE_PLACES_MAX - 1) * sizeof(n->pools->places[0]));
+		n->pools->place_count--;
 	}
-	n->places[n->place_count++] = mem_strdup(path);
+	n->pools->places[n->pools->place_count++] = mem_strdup(path);
 }
 
 void pool_path_set(struct node_pool *p, const char *path)
@@ -58,7 +60,7 @@ static int pool_entry_load(struct node *n, const struct js *entry)
 	struct node_pool *p = node_pool_new(n, &id, name, path);
 	p->identity.is_duplicate = js_true(js_get(entry, "is_duplicate"));
 	js_u64(js_get(entry, "checkpoint"), &p->identity.generation);
-	list_add_tail(&n->pools, &p->link);
+	list_add_tail(&n->pools->list, &p->link);
 	return 0;
 }
 
@@ -73,13 +75,13 @@ static int state_decode(struct node *n, const struct js *root)
 	const char *node_id = js_text(js_get(root, "node_id"));
 	if (node_id && (uuid_parse(node_id, &n->id) != 0 || uuid_is_nil(&n->id)))
 		return OXE_CORRUPT;
-	js_u64(js_get(root, "background_bytes_per_s"), &n->background_bytes_per_s);
+	js_u64(js_get(root, "background_bytes_per_s"), &n->pools->background_bytes_per_s);
 	const char *former_id = js_text(js_get(root, "former_node_id"));
-	if (former_id && uuid_parse(former_id, &n->identity.former_id) != 0)
+	if (former_id && uuid_parse(former_id, &n->pools->former_id) != 0)
 		return OXE_CORRUPT;
-	js_u64(js_get(root, "registrations"), &n->identity.registrations);
-	js_u64(js_get(root, "generation"), &n->identity.list_generation);
-	n->identity.loaded_list_generation = n->identity.list_generation;
+	js_u64(js_get(root, "registrations"), &n->pools->registrations);
+	js_u64(js_get(root, "generation"), &n->pools->list_generation);
+	n->pools->loaded_list_generation = n->pools->list_generation;
 	places_load(n, js_get(root, "places"));
 	for (size_t i = 0; i < js_length(pools); i++) {
 		int err = pool_entry_load(n, js_at(pools, i));
@@ -92,7 +94,7 @@ static int state_decode(struct node *n, const struct js *root)
 static void pools_forget(struct node *n)
 {
 	struct node_pool *p;
-	while ((p = list_pop(&n->pools, struct node_pool, link)))
+	while ((p = list_pop(&n->pools->list, struct node_pool, link)))
 		node_pool_free(p);
 }
 
@@ -102,7 +104,7 @@ int node_state_load(struct node *n, struct node_why *why)
 	struct js *root = NULL;
 	int err = n->options.platform.state_load(n->options.platform.ctx, &text);
 	if (err == OXE_NOENT) {
-		n->list_is_known = true;
+		n->pools->list_is_known = true;
 		return 0;
 	}
 	if (err)
@@ -116,7 +118,7 @@ int node_state_load(struct node *n, struct node_why *why)
 		why_hint(why, "repair pools.json in the data directory, or move it away, restart, and 'oxbow "
 			      "pool import' each disk");
 	}
-	n->list_is_known = !err;
+	n->pools->list_is_known = !err;
 	js_free(root);
 	free(text);
 	return err;
@@ -144,7 +146,7 @@ static int state_save(struct node *n, uint64_t generation, struct node_why *why)
 {
 	struct js *root, *pools, *places;
 	struct node_pool *p;
-	if (!n->list_is_known) {
+	if (!n->pools->list_is_known) {
 		why_set(why, OXE_NOTREADY,
 			"the list of known pools could not be read, and is not written over");
 		why_hint(why, "see 'oxbow ready' for what is wrong with it");
@@ -155,16 +157,16 @@ static int state_save(struct node *n, uint64_t generation, struct node_why *why)
 	places = js_array();
 	js_set_u64(root, "format", STATE_FORMAT);
 	js_set_uuid(root, "node_id", &n->id);
-	js_set_uuid(root, "former_node_id", &n->identity.former_id);
-	js_set_u64(root, "registrations", n->identity.registrations);
+	js_set_uuid(root, "former_node_id", &n->pools->former_id);
+	js_set_u64(root, "registrations", n->pools->registrations);
 	js_set_u64(root, "generation", generation);
-	js_set_u64(root, "background_bytes_per_s", n->background_bytes_per_s);
-	list_for_each (p, &n->pools, link) {
+	js_set_u64(root, "background_bytes_per_s", n->pools->background_bytes_per_s);
+	list_for_each (p, &n->pools->list, link) {
 		if (pool_is_remembered(p))
 			js_push(pools, pool_entry(p));
 	}
-	for (size_t i = 0; i < n->place_count; i++)
-		js_push_text(places, n->places[i]);
+	for (size_t i = 0; i < n->pools->place_count; i++)
+		js_push_text(places, n->pools->places[i]);
 	js_set(root, "pools", pools);
 	js_set(root, "places", places);
 	char *text = js_print(root, true);
@@ -172,7 +174,7 @@ static int state_save(struct node *n, uint64_t generation, struct node_why *why)
 	int err = n->options.platform.state_save(n->options.platform.ctx, text);
 	free(text);
 	if (!err) {
-		n->identity.list_generation = u64_max(n->identity.list_generation, generation);
+		n->pools->list_generation = u64_max(n->pools->list_generation, generation);
 		node_register_kick(n);
 	}
 	return why_file_failed(why, err, "cannot write the list of known pools");
@@ -180,10 +182,10 @@ static int state_save(struct node *n, uint64_t generation, struct node_why *why)
 
 int node_state_save(struct node *n, struct node_why *why)
 {
-	return state_save(n, n->identity.list_generation + 1, why);
+	return state_save(n, n->pools->list_generation + 1, why);
 }
 
 int node_state_save_checkpoints(struct node *n, struct node_why *why)
 {
-	return state_save(n, n->identity.list_generation, why);
+	return state_save(n, n->pools->list_generation, why);
 }

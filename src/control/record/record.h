@@ -1,13 +1,35 @@
 /*
- * record.h: what the manager (control/manager) may see and change: the node's table of facts, and volumes' records, by compare-and-swap.
+ * record.h: the metastore as this node sees it: the client, the table of facts that follows it (facts.h), and changes by
+ * compare-and-swap. control/cluster opens the client and keeps the table current; everybody else only reads the table.
  *
  * Facts are good until the caller suspends (facts.h).
  */
-#ifndef OXBOW_CONTROL_NODE_RECORD_H
-#define OXBOW_CONTROL_NODE_RECORD_H
+#ifndef OXBOW_CONTROL_RECORD_RECORD_H
+#define OXBOW_CONTROL_RECORD_RECORD_H
 
+#include "control/context/context.h"
 #include "control/record/facts.h"
-#include "control/node/node.h"
+#include "control/record/views.h"
+
+#define NODE_META_WHY 256
+
+struct node_meta {
+	struct meta *client; /* NULL: away */
+	struct meta_watch *watch;
+	uint32_t users;
+	bool must_close, leaving, is_known; /* known: the facts are those of some moment */
+	struct facts facts;
+	uint64_t revision, opens; /* of the facts; how often it was opened */
+	uint32_t failures;	  /* in a row */
+	struct waitq changed, facts_changed;
+	char why[NODE_META_WHY]; /* what was wrong last; "" nothing */
+	bool is_silent;		 /* the lease ran out, and the last try for one failed */
+	bool is_admitted;	 /* this daemon may act as the node in the metastore that is open */
+	struct views views;
+};
+
+void node_meta_init(struct node *n);
+void node_meta_free(struct node *n);
 
 /* NULL: nothing is known yet. */
 const struct facts *node_facts(const struct node *n);
@@ -18,20 +40,54 @@ void node_facts_wait(struct node *n, uint64_t revision, uint64_t deadline_ns);
 bool node_is_stopping(const struct node *n);
 /* How long after the sign of a node has gone its volumes are served by others. */
 uint64_t node_silence_ns(const struct node *n);
-/* Is it this node whose manager acts? */
-bool node_leads(const struct node *n);
-const struct uuid *node_id(const struct node *n);
 /* This one always does. */
 bool node_is_alive(const struct node *n, const struct uuid *id);
 /* Its name, or what there is instead. */
 const char *node_call(const struct node *n, const struct uuid *id, char out[NODE_NAME_SIZE]);
-/* A pool that is open here or on record, by name or uuid. OXE_NOENT, OXE_INVAL: several are called so. */
-OX_CHECKED int node_pool_resolve(struct node *n, const char *ref, struct uuid *id, struct node_why *why);
-/* Fill `why` and return `err`. The hint is the general one for the error (may be ""). */
-int why_set(struct node_why *why, int err, const char *format, ...) OX_PRINTF(3, 4);
-/* Another one, in its place. */
-void why_hint(struct node_why *why, const char *format, ...) OX_PRINTF(2, 3);
 /* In place of the one of next->revision. When it returns 0 the table has it. OXE_DIFFERS: it was changed meanwhile. Suspends. */
 OX_CHECKED int node_volume_record_swap(struct node *n, const struct fact_volume *next, struct node_why *why);
+
+/* ---- the client (record_client.c) ---------------------------------------------------------------------- */
+
+/* The client, held until left; NULL: there is none now. `ctx` is the node. */
+struct meta *node_meta_enter(void *ctx);
+void node_meta_leave(void *ctx, int err);
+/* A client of etcd stays open while no member answers: only the lease tells. */
+bool node_meta_answers(const struct node *n);
+/* Says why there is none. OXE_NOTREADY. */
+int node_meta_away(struct node *n, struct node_why *why);
+/* The store is closed and opened again, wherever it is then. */
+void node_meta_reopen(struct node *n);
+/* meta_commit_settled; when it returns 0 the facts have it. `what` begins the sentence of a failure. */
+OX_CHECKED int node_meta_commit(struct node *n, const struct meta_txn *txn, const char *what,
+				struct node_why *why);
+/* One key, which was of this revision. Frees the value; NULL deletes. */
+OX_CHECKED int node_meta_put(struct node *n, const char *key, char *value, uint64_t revision,
+			     const char *what, struct node_why *why);
+/* What is on record now, and not what was heard last; the latter if the metastore cannot be asked. `room` is to be cleared after use. Suspends. */
+const struct facts *node_facts_now(struct node *n, struct facts *room);
+/* What the client says is wrong with the metastore; "" if nothing. */
+void node_meta_words(const struct node *n, char words[NODE_META_WHY]);
+/* Reads all records as of one revision. OXE_VERSION: the store has another format. Suspends. */
+OX_CHECKED int node_facts_read(struct node *n, struct meta *m, struct facts *out, uint64_t *revision);
+/* As facts_apply, but a record that is not understood is logged and skipped. */
+void node_facts_apply(struct node *n, struct facts *f, const struct meta_entry *e);
+
+/* ---- lookups in the table (record_lookup.c) ------------------------------------------------------------ */
+
+/* By name or uuid. OXE_NOENT, OXE_INVAL: several are called so. */
+OX_CHECKED int node_resolve(const struct node *n, const char *ref, struct uuid *id, struct node_why *why);
+/* OXE_INVAL, and `why` says how they are written. */
+OX_CHECKED int node_tags_check(const char *tags, struct node_why *why);
+/* Its record, if that names another node; and whether the node that a record names lives and has it open. */
+const struct fact_pool *pool_of_another(const struct node *n, const struct facts *facts,
+					const struct uuid *pool_id);
+bool pool_is_served(const struct node *n, const struct fact_pool *f);
+/* "": it is not known. Does not suspend. */
+const char *node_pool_name(const struct node *n, const struct uuid *id);
+/* Has the view, as it is known here, a copy of it in this pool, whatever that one's role? */
+bool mirrored_has_copy(const struct node *n, const struct uuid *volume_id, const struct uuid *pool_id);
+/* The lifetime of a heartbeat: half of the fail-over time. */
+uint32_t node_heartbeat_ttl_s(const struct node *n);
 
 #endif

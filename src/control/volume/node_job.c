@@ -1,7 +1,8 @@
 /* node_job.c: what pools do in the background, and copies that are filled: shown, cancelled, slowed down. */
-#include "control/volume/local/local.h"
+#include "control/volume/volume.h"
 
 #include "base/log.h"
+#include "control/context/node_impl.h"
 
 #include <stdio.h>
 
@@ -74,7 +75,7 @@ static void fills_of(struct node *n, const struct uuid *volume_id, struct job_wa
 /* On record, so that of thousands of volumes only those few are looked at that may have one. */
 static bool has_joining(const struct node *n, const struct uuid *volume_id)
 {
-	const struct fact_view *view = facts_view(&n->meta.facts, volume_id);
+	const struct fact_view *view = facts_view(&n->meta->facts, volume_id);
 	for (uint32_t i = 0; view && i < view->count; i++) {
 		if (view->roles[i] == VIEW_JOINING)
 			return true;
@@ -87,12 +88,12 @@ void node_job_walk(struct node *n, bool (*fn)(void *ctx, const struct node_job *
 	struct job_walk w = {.fn = fn, .ctx = ctx};
 	struct node_pool *p;
 	const struct mirrored *v;
-	list_for_each (p, &n->pools, link) {
+	list_for_each (p, &n->pools->list, link) {
 		w.p = p;
 		if (!w.stopped && pool_is_open(p))
 			pool_job_walk(p->pool, job_walked, &w);
 	}
-	list_for_each (v, &n->mirrored, link) {
+	list_for_each (v, &n->mirrors->list, link) {
 		if (!w.stopped && has_joining(n, &v->id))
 			fills_of(n, &v->id, &w);
 	}
@@ -118,11 +119,11 @@ static bool job_matched(void *ctx, const struct node_job *j)
 static bool all_is_known(const struct node *n)
 {
 	struct node_pool *p;
-	list_for_each (p, &n->pools, link) {
+	list_for_each (p, &n->pools->list, link) {
 		if (!pool_is_open(p))
 			return false;
 	}
-	return n->list_is_known && (!n->options.platform.meta_open || n->meta.is_known);
+	return n->pools->list_is_known && (!n->options.platform.meta_open || n->meta->is_known);
 }
 
 int node_job_get(struct node *n, const struct uuid *id, struct node_job *out, struct node_why *why)
@@ -203,33 +204,33 @@ const char *node_job_end(struct node *n, const struct node_job *job)
 
 uint64_t node_job_rate(const struct node *n)
 {
-	return n->background_bytes_per_s;
+	return n->pools->background_bytes_per_s;
 }
 
 static void rate_tell(const struct node *n)
 {
 	struct node_pool *p;
 	struct mirrored *v;
-	list_for_each (p, &n->pools, link) {
+	list_for_each (p, &n->pools->list, link) {
 		if (pool_is_open(p))
-			pool_set_background_rate(p->pool, n->background_bytes_per_s);
+			pool_set_background_rate(p->pool, n->pools->background_bytes_per_s);
 	}
-	list_for_each (v, &n->mirrored, link) {
+	list_for_each (v, &n->mirrors->list, link) {
 		if (v->mirror)
-			mirror_fill_limit(v->mirror, n->background_bytes_per_s);
+			mirror_fill_limit(v->mirror, n->pools->background_bytes_per_s);
 	}
 }
 
 int node_job_rate_set(struct node *n, uint64_t bytes_per_s, struct node_why *why)
 {
-	fmutex_lock(&n->membership);
-	uint64_t before = n->background_bytes_per_s;
-	n->background_bytes_per_s = bytes_per_s;
+	fmutex_lock(&n->pools->membership);
+	uint64_t before = n->pools->background_bytes_per_s;
+	n->pools->background_bytes_per_s = bytes_per_s;
 	int err = node_state_save(n, why);
 	if (err)
-		n->background_bytes_per_s = before;
+		n->pools->background_bytes_per_s = before;
 	rate_tell(n); /* whoever started meanwhile was told the other one */
-	fmutex_unlock(&n->membership);
+	fmutex_unlock(&n->pools->membership);
 	if (!err)
 		LOG_INFO("jobs.throttled", "the limit on background copying was set",
 			 F_U64("bytes_per_s", bytes_per_s));

@@ -2,53 +2,11 @@
  * node_limits.c: how much a volume may be asked for a second (limits.h). What is kept is the truth, and the engines' room does as it says: of a
  * pool's volume a note, read when its pool was opened; of a mirrored one its record, which its keeper follows (node_mirror.c).
  */
-#include "control/record/limits.h"
-#include "control/volume/mirrored/mirrored.h"
+#include "control/volume/volume.h"
 
 #include "base/log.h"
-
-/* ---- after opening a pool ------------------------------------------------------------------------------------------------ */
-
-static bool id_add(void *ctx, const struct volume_info *v)
-{
-	id_push(ctx, &v->id);
-	return true;
-}
-
-static int limits_load(struct node_pool *p, const struct uuid *id)
-{
-	uint8_t note[POOL_NOTE_BYTES_MAX];
-	uint32_t len_bytes;
-	struct engine_limits limits;
-	int err = pool_note_get(p->pool, id, POOL_NOTE_LIMITS, note, &len_bytes);
-	if (!err)
-		err = limits_note_decode(note, len_bytes, &limits);
-	if (!err)
-		err = engines_limit_set(p->node->options.engines, id, &limits);
-	if (err && err != OXE_NOENT && err != OXE_FAILED)
-		LOG_WARN("volume.limits_unreadable",
-			 "the limits of a volume cannot be read: it has none until they are set again",
-			 F_UUID("volume", id), F_ERR(err));
-	return err;
-}
-
-void pool_limits_load(struct node_pool *p)
-{
-	struct node_why why;
-	struct id_list found = {0};
-	if (pool_enter(p, &why) == 0) {
-		volume_walk(p->pool, id_add, &found);
-		for (size_t i = 0; i < found.count; i++) {
-			if (limits_load(p, &found.ids[i]) == OXE_FAILED)
-				break;
-		}
-		(void)pool_leave(p, 0);
-	}
-	free(found.ids);
-	p->has_limits = true; /* else it is being closed, and they are read when it is opened again */
-}
-
-/* ---- setting ------------------------------------------------------------------------------------------------------------- */
+#include "control/context/node_impl.h"
+#include "control/record/limits.h"
 
 static int limits_check(const struct engine_limits *l, struct node_why *why)
 {
@@ -68,7 +26,7 @@ static int note_write(struct node *n, const struct node_volume *v, const struct 
 	struct node_pool *p = pool_by_id(n, &v->pool_id);
 	char *note = engine_limits_any(limits) ? limits_note_encode(limits) : NULL;
 	int err = pool_enter(p, why);
-	fmutex_lock(&n->access); /* note and engine change in one order */
+	fmutex_lock(&n->pools->notes_lock); /* note and engine change in one order */
 	if (!err) {
 		err = pool_note_set(p->pool, &v->info.id, POOL_NOTE_LIMITS, note,
 				    note ? (uint32_t)strlen(note) : 0);
@@ -78,7 +36,7 @@ static int note_write(struct node *n, const struct node_volume *v, const struct 
 					 "cannot limit \"%s\"", v->info.name);
 		pool_leave(p, err);
 	}
-	fmutex_unlock(&n->access);
+	fmutex_unlock(&n->pools->notes_lock);
 	free(note);
 	return err;
 }

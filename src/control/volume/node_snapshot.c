@@ -1,7 +1,8 @@
 /* node_snapshot.c: what people ask of snapshots, and which parts of either have data: extents. */
-#include "control/volume/local/local.h"
+#include "control/volume/volume.h"
 
 #include "base/log.h"
+#include "control/context/node_impl.h"
 
 /* ---- extents --------------------------------------------------------------------------------------------------------- */
 

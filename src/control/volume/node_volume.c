@@ -1,9 +1,9 @@
 /* node_volume.c: what people ask of volumes: find by reference (node_find.h), enter the pool, call the store, explain. */
-#include "control/volume/local/local.h"
-
-#include "data/frontend/nvmf/nvmf.h"
+#include "control/volume/volume.h"
 
 #include "base/log.h"
+#include "control/context/node_impl.h"
+#include "data/frontend/nvmf/nvmf.h"
 
 void node_volume_nqn(const struct uuid *volume_id, char nqn[NODE_NQN_SIZE])
 {
@@ -20,9 +20,9 @@ static struct node_pool *pool_for_create(struct node *n, const char *pool_ref, i
 {
 	if (*pool_ref)
 		return pool_by_ref(n, pool_ref, err, why);
-	if (!list_empty(&n->pools) && n->pools.next == n->pools.prev)
-		return list_first(&n->pools, struct node_pool, link);
-	if (list_empty(&n->pools)) {
+	if (!list_empty(&n->pools->list) && n->pools->list.next == n->pools->list.prev)
+		return list_first(&n->pools->list, struct node_pool, link);
+	if (list_empty(&n->pools->list)) {
 		*err = why_set(why, OXE_NOENT, "there is no pool yet");
 		why_hint(why, "make one: oxbow pool create PATH --name NAME --size 10G");
 	} else {
@@ -32,33 +32,9 @@ static struct node_pool *pool_for_create(struct node *n, const char *pool_ref, i
 	return NULL;
 }
 
-int volume_name_check(const char *name, struct node_why *why)
-{
-	if (pool_name_check(name) == 0)
-		return 0;
-	return why_set(why, OXE_INVAL,
-		       "\"%.80s\" is no name: 1 to %u of [A-Za-z0-9._-], not starting with . or -", name,
-		       POOL_NAME_MAX);
-}
-
-static int size_check(uint64_t size_bytes, struct node_why *why)
-{
-	if (size_bytes >= VOLUME_SIZE_MIN && size_bytes <= VOLUME_SIZE_MAX &&
-	    u64_is_aligned(size_bytes, POOL_BLOCK_BYTES))
-		return 0;
-	return why_set(why, OXE_INVAL, "%llu is no volume size: a multiple of 4096, up to 128 TiB",
-		       (unsigned long long)size_bytes);
-}
-
-int volume_spec_check(const struct volume_spec *spec, struct node_why *why)
-{
-	int err = volume_name_check(spec->name, why);
-	return err ? err : size_check(spec->size_bytes, why);
-}
-
 static int not_a_mirrored_name(struct node *n, const char *name, struct node_why *why)
 {
-	if (!facts_volume_named(&n->meta.facts, name))
+	if (!facts_volume_named(&n->meta->facts, name))
 		return 0;
 	why_set(why, OXE_EXISTS, "there is a mirrored volume \"%s\"", name);
 	why_hint(why, "choose another name: a mirrored volume is known by it alone");
@@ -96,7 +72,7 @@ int node_volume_clone(struct node *n, const char *snapshot_ref, const struct vol
 	struct volume_info before;
 	int err = volume_name_check(spec->name, why);
 	if (!err && spec->size_bytes)
-		err = size_check(spec->size_bytes, why);
+		err = volume_size_check(spec->size_bytes, why);
 	if (!err && mirrored_has_snapshot(n, snapshot_ref))
 		return mirrored_clone(n, snapshot_ref, spec, full_copy, created, out, why);
 	if (!err)
@@ -164,7 +140,7 @@ int node_volume_change(struct node *n, const char *ref, const char *name, uint64
 	struct uuid id;
 	int err = name ? volume_name_check(name, why) : 0;
 	if (!err && size_bytes)
-		err = size_check(size_bytes, why);
+		err = volume_size_check(size_bytes, why);
 	if (err)
 		return err;
 	err = mirrored_find_ref(n, ref, &id, why);
@@ -177,40 +153,8 @@ int node_volume_change(struct node *n, const char *ref, const char *name, uint64
 		return err;
 	err = volume_change(&f, name, size_bytes, why);
 	if (!err && size_bytes)
-		ublk_grown(n, &f.volume.id);
+		node_volume_grown(n, &f.volume.id);
 	return volume_reread(f.p, err, &f.volume.id, out, why);
-}
-
-static int mirrored_delete_unless_cloned(struct node *n, const struct uuid *id, struct node_why *why)
-{
-	const struct fact_volume *f = facts_volume(&n->meta.facts, id);
-	int err = mirrored_clones_check(n, id, NULL, f->name, why);
-	return err ? err : mirrored_delete(n, id, why);
-}
-
-int node_volume_delete(struct node *n, const char *ref, struct node_why *why)
-{
-	struct found f;
-	struct uuid id;
-	bool gone;
-	int err = mirrored_find_ref(n, ref, &id, why);
-	if (err != OXE_NOENT)
-		return err ? err : mirrored_delete_unless_cloned(n, &id, why);
-	err = delete_enter(n, ref, volume_enter, &f, &gone, why);
-	if (err || gone)
-		return err;
-	err = attached_check(n, &f.volume.id, f.volume.name, why);
-	if (err)
-		return pool_leave(f.p, err);
-	err = volume_delete(f.p->pool, &f.volume.id);
-	if (!err)
-		LOG_INFO("volume.deleted", "a volume was deleted", F_UUID("volume", &f.volume.id),
-			 F_STR("volume_name", f.volume.name), F_UUID("pool", &f.p->id));
-	node_volumes_changed(n);
-	err = pool_leave(f.p, why_failed(why, err, "cannot delete the volume \"%s\"", f.volume.name));
-	if (!err)
-		lease_forget_local(n, &f.volume.id);
-	return err;
 }
 
 int node_volume_flatten(struct node *n, const char *ref, bool start, struct node_volume *out,
@@ -258,4 +202,15 @@ int node_volume_revert(struct node *n, const char *ref, const char *snapshot, co
 			 F_UUID("snapshot", &snapshot_id), F_UUID("head", head_id));
 	why_failed(why, err, "cannot revert \"%s\" to \"%.80s\"", f.volume.name, snapshot);
 	return volume_reread(f.p, err, &f.volume.id, out, why);
+}
+
+int export_id_find(struct node *n, const char *ref, struct uuid *id, struct node_why *why)
+{
+	struct found f;
+	if (mirrored_by_ref(n, ref) || mirrored_has_snapshot(n, ref))
+		return mirrored_export_id(n, ref, id, why);
+	int err = find_any(n, ref, &f, why);
+	if (!err)
+		*id = f.is_snapshot ? f.snapshot.id : f.volume.id;
+	return err;
 }

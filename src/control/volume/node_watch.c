@@ -1,16 +1,9 @@
 /*
  * node_watch.c: what is only looked at: by metrics, by 'oxbow top'. Nothing here changes anything.
  */
-#include "control/volume/mirrored/mirrored.h"
+#include "control/volume/volume.h"
 
-void id_push(struct id_list *l, const struct uuid *id)
-{
-	if (l->count == l->room) {
-		l->room = l->room ? 2 * l->room : 64;
-		l->ids = mem_realloc(l->ids, l->room * sizeof(*l->ids));
-	}
-	l->ids[l->count++] = *id;
-}
+#include "control/context/node_impl.h"
 
 struct volume_ids {
 	const struct facts *facts;
@@ -35,11 +28,11 @@ int node_volume_ids(const struct node *n, const char *pool_ref, struct uuid **ou
 	int err = 0;
 	if (*pool_ref && !(only = pool_by_ref(n, pool_ref, &err, why)))
 		return err;
-	list_for_each (p, &n->pools, link) {
+	list_for_each (p, &n->pools->list, link) {
 		if (pool_is_open(p) && (!only || p == only))
-			volume_walk(p->pool, id_of_volume, &(struct volume_ids){&n->meta.facts, &l});
+			volume_walk(p->pool, id_of_volume, &(struct volume_ids){&n->meta->facts, &l});
 	}
-	list_for_each (f, &n->meta.facts.volumes, link) {
+	list_for_each (f, &n->meta->facts.volumes, link) {
 		if (!only || mirrored_has_copy(n, &f->id, &only->id))
 			id_push(&l, &f->id);
 	}
@@ -68,26 +61,4 @@ uint64_t node_snapshot_newest_wall_ns(struct node *n, const struct uuid *volume_
 	char text[UUID_TEXT_LEN + 1];
 	int err = node_snapshot_walk(n, uuid_format(volume_id, text), newest_of, &newest_ns, &gone);
 	return err ? 0 : newest_ns;
-}
-
-bool node_meta_look(const struct node *n, struct node_meta_info *out)
-{
-	*out = (struct node_meta_info){.answers = node_meta_answers(n),
-				       .opens = n->meta.opens,
-				       .revision = n->meta.revision,
-				       .failures = n->meta.failures,
-				       .reap_failures = n->reap_failures};
-	return n->options.platform.meta_open;
-}
-
-void node_nbd_set(struct node *n, const struct nbd_server *server)
-{
-	n->nbd = server;
-}
-
-bool node_nbd_stats(const struct node *n, struct nbd_stats *out)
-{
-	if (n->nbd)
-		nbd_server_stats(n->nbd, out);
-	return n->nbd;
 }

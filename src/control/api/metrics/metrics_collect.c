@@ -1,7 +1,6 @@
 /* metrics_collect.c: where the numbers of GET /metrics come from; see metrics.h. */
 #include "control/api/metrics/metrics.h"
 #include "control/api/route.h"
-#include "control/access/node_attachments.h"
 #include "control/record/record.h"
 
 struct collect {

@@ -1,14 +1,13 @@
 /*
- * node_find.h: what a person means by "VOLUME", "POOL/VOLUME@SNAPSHOT" or a uuid, among what is in open pools, and mirrored volumes. For the files that
- * do what is asked of volumes and snapshots (node_volume.c, node_snapshot.c, node_job.c).
+ * local.h: volumes that lie in one pool of this node: what "VOLUME", "POOL/VOLUME@SNAPSHOT" or a uuid means among the open pools.
  *
  * Finding does not suspend and only sees open pools, so what was found can be entered at once. What is not found while some
  * pool is not open is "not ready" rather than "not there": nobody shall recreate a volume because its disk was late.
  */
-#ifndef OXBOW_CONTROL_NODE_NODE_FIND_H
-#define OXBOW_CONTROL_NODE_NODE_FIND_H
+#ifndef OXBOW_CONTROL_VOLUME_LOCAL_LOCAL_H
+#define OXBOW_CONTROL_VOLUME_LOCAL_LOCAL_H
 
-#include "control/context/node_impl.h"
+#include "control/volume/common/volume_ops.h"
 
 struct found {
 	struct node_pool *p;
@@ -27,8 +26,6 @@ OX_CHECKED int find_snapshot(struct node *n, const char *text, struct found *out
 /* A snapshot named beside a volume: its bare name, uuid, or a whole reference. */
 OX_CHECKED int find_snapshot_of(struct node *n, const struct found *volume, const char *text, struct uuid *id,
 				struct node_why *why);
-/* A mirrored volume. OXE_NOENT: it is none, and `why` says nothing; OXE_INVAL: a pool has another of the name. */
-OX_CHECKED int mirrored_find_ref(struct node *n, const char *ref, struct uuid *id, struct node_why *why);
 
 /* Found, and its pool entered: leave it with pool_leave, or a reread. */
 OX_CHECKED int volume_enter(struct node *n, const char *text, struct found *out, struct node_why *why);

@@ -1,5 +1,7 @@
-/* node_find.c: references taken apart, looked up, and explained when they are nothing. See node_find.h. */
+/* node_find.c: references taken apart, looked up, and explained when they are nothing. See local.h. */
 #include "control/volume/local/local.h"
+
+#include "control/context/node_impl.h"
 
 #include <stdio.h>
 
@@ -84,7 +86,7 @@ static int not_found(struct node *n, const struct ref *ref, const char *text, st
 {
 	struct node_pool *p;
 	bool pool_known = false;
-	list_for_each (p, &n->pools, link) {
+	list_for_each (p, &n->pools->list, link) {
 		if (!pool_matches(p, ref->pool))
 			continue;
 		pool_known = true;
@@ -95,9 +97,9 @@ static int not_found(struct node *n, const struct ref *ref, const char *text, st
 			return OXE_NOTREADY;
 		}
 	}
-	if (!n->list_is_known)
+	if (!n->pools->list_is_known)
 		return why_set(why, OXE_NOTREADY, "the known pools are not read yet");
-	if (!*ref->pool && n->options.platform.meta_open && !n->meta.is_known)
+	if (!*ref->pool && n->options.platform.meta_open && !n->meta->is_known)
 		return why_set(why, OXE_NOTREADY,
 			       "\"%s\" is in no open pool, and the metastore is not read yet", text);
 	if (!pool_known && *ref->pool) {
@@ -105,7 +107,7 @@ static int not_found(struct node *n, const struct ref *ref, const char *text, st
 		why_hint(why, "'oxbow pool list' shows what is known");
 		return OXE_NOENT;
 	}
-	list_for_each (p, &n->pools, link) {
+	list_for_each (p, &n->pools->list, link) {
 		int err = pool_matches(p, ref->pool) ? maybe_lost(p, text, why) : 0;
 		if (err)
 			return err;
@@ -125,7 +127,7 @@ int find_any(struct node *n, const char *text, struct found *out, struct node_wh
 	int err = ref_parse(text, &ref, why);
 	if (err)
 		return err;
-	list_for_each (p, &n->pools, link) {
+	list_for_each (p, &n->pools->list, link) {
 		if (pool_matches(p, ref.pool) && pool_is_open(p) && found_in_pool(p, &ref, &one)) {
 			*out = one;
 			count++;
@@ -136,43 +138,10 @@ int find_any(struct node *n, const char *text, struct found *out, struct node_wh
 		why_hint(why, "say which: POOL/%s", text);
 		return OXE_INVAL;
 	}
-	if (count && facts_is_adopting(&n->meta.facts, &out->volume.id))
+	if (count && facts_is_adopting(&n->meta->facts, &out->volume.id))
 		return why_set(why, OXE_NOTREADY, "\"%s\" is just becoming a mirrored volume",
 			       out->volume.name);
 	return count ? 0 : not_found(n, &ref, text, why);
-}
-
-/* A name without a pool means one thing: a mirrored volume's is made, and others beside it, so that it does; a pool that comes from
- * elsewhere may bring another. OXE_NOENT: it is not mirrored. */
-int mirrored_find_ref(struct node *n, const char *ref, struct uuid *id, struct node_why *why)
-{
-	struct node_pool *p;
-	struct volume_info info;
-	const struct fact_volume *f = mirrored_by_ref(n, ref);
-	if (!f)
-		return OXE_NOENT;
-	*id = f->id;
-	list_for_each (p, &n->pools, link) {
-		if (!pool_is_open(p) || strcmp(ref, f->name) != 0 || volume_find(p->pool, ref, &info) != 0 ||
-		    uuid_equal(&info.id, id))
-			continue;
-		why_set(why, OXE_INVAL, "\"%s\" is a mirrored volume, and one of the pool \"%s\"", ref,
-			p->name);
-		why_hint(why, "say %s/%s, or the uuid of the mirrored one", p->name, ref);
-		return OXE_INVAL;
-	}
-	return 0;
-}
-
-int export_id_find(struct node *n, const char *ref, struct uuid *id, struct node_why *why)
-{
-	struct found f;
-	if (mirrored_by_ref(n, ref) || mirrored_has_snapshot(n, ref))
-		return mirrored_export_id(n, ref, id, why);
-	int err = find_any(n, ref, &f, why);
-	if (!err)
-		*id = f.is_snapshot ? f.snapshot.id : f.volume.id;
-	return err;
 }
 
 int find_volume(struct node *n, const char *text, struct found *out, struct node_why *why)

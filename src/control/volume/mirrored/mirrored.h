@@ -1,5 +1,5 @@
 /*
- * mirrored.h: what the files about mirrored volumes share among themselves; what others in this room may ask is in node_impl.h.
+ * mirrored.h: replicated volumes: their keepers, and what can be asked of them.
  *
  *     node_mirrored.c       finding, entering, leaving, the record
  *     mirrored_show.c       what is shown
@@ -14,12 +14,168 @@
  *     mirrored_erase.c      the record of a deleted one, for its keeper (node_mirror.c)
  *     mirrored_start.c      how many engines start at once, for the same
  *
- * Nothing here owns anything. Facts (const struct fact_volume *) are good until the caller suspends.
+ * Facts (const struct fact_volume *) are good until the caller suspends.
  */
-#ifndef OXBOW_CONTROL_NODE_MIRRORED_H
-#define OXBOW_CONTROL_NODE_MIRRORED_H
+#ifndef OXBOW_CONTROL_VOLUME_MIRRORED_MIRRORED_H
+#define OXBOW_CONTROL_VOLUME_MIRRORED_MIRRORED_H
 
-#include "control/context/node_impl.h"
+#include "base/htab.h"
+#include "control/volume/local/local.h"
+
+/* ---- what people ask of these volumes alone ------------------------------------------------------------ */
+
+/* A mirrored volume with a copy in each of these pools, "POOL,POOL...", of this node or others; this node is its home. `wish` NULL: they
+ * are placed by hand from then on, too. Returns when it serves; OXE_NOTREADY: it is on record, and does not serve yet. */
+OX_CHECKED int node_volume_create_mirrored(struct node *n, const char *pools, const struct volume_wish *wish,
+					   const struct volume_spec *spec, bool *created,
+					   struct node_volume *out, struct node_why *why);
+/* One less than a volume can have, so that each can be moved. */
+#define VOLUME_REPLICAS_MAX (VIEW_REPLICAS_MAX - 1)
+/* OXE_INVAL: it cannot be wanted. Does not suspend. */
+OX_CHECKED int node_wish_check(const struct volume_wish *wish, struct node_why *why);
+/* What is wanted of a mirrored volume's copies (wish.h). The manager follows, and looks at where they are now first. A volume of one
+ * pool that is to have replicas, or is given a copy, becomes a mirrored one under its clients (mirrored_adopt.c). */
+OX_CHECKED int node_volume_wish(struct node *n, const char *ref, struct volume_wish *out,
+				struct node_why *why);
+OX_CHECKED int node_volume_wish_set(struct node *n, const char *ref, const struct volume_wish *wish,
+				    struct node_volume *out, struct node_why *why);
+/* One copy more, filled in the background; one less. 0 if it is so. OXE_BUSY: the last member is not forgotten. */
+OX_CHECKED int node_copy_add(struct node *n, const char *ref, const char *pool_ref, struct node_volume *out,
+			     struct node_why *why);
+OX_CHECKED int node_copy_forget(struct node *n, const char *ref, const char *pool_ref,
+				struct node_volume *out, struct node_why *why);
+/* Compare its members once, in the background, at most so many bytes a second (0: no limit), and repair what more than half agree on; or
+ * stop. */
+OX_CHECKED int node_volume_scrub(struct node *n, const char *ref, bool start, uint64_t bytes_per_s,
+				 struct node_volume *out, struct node_why *why);
+/* Another node is its home from now on: an engine starts there, and the one before is fenced. */
+OX_CHECKED int node_volume_move(struct node *n, const char *ref, const char *node_ref,
+				struct node_volume *out, struct node_why *why);
+/* V9: go on with the copy in that pool alone, whatever other members that never return may have. Without accept_loss nothing is done: OXE_BUSY,
+ * and `why` says what would be lost. Refused as mirror_salvage has it. 0: it is salvaged, and serves or is about to. */
+OX_CHECKED int node_volume_salvage(struct node *n, const char *ref, const char *pool_ref, bool accept_loss,
+				   struct node_volume *out, struct node_why *why);
+/* For what only the home of a mirrored volume knows: OXE_NOTREADY, and `why` says who that is. Does not suspend. */
+OX_CHECKED int node_volume_is_elsewhere(struct node *n, const struct node_volume *v, struct node_why *why);
+
+/* ---- state --------------------------------------------------------------------------------------------- */
+
+/* Of a volume's keeper: a copy to be added, or given up (mirrored_place.c). */
+struct mirrored_errand {
+	bool is_add;
+	struct uuid pool_id;
+};
+
+/* A mirrored volume whose home is this node, or was a moment ago. */
+struct mirrored {
+	struct list link;
+	struct hnode by_id;
+	struct node *node;
+	struct uuid id;
+	char name[POOL_NAME_MAX + 1]; /* under which it is served */
+	struct mirror *mirror;	      /* NULL: no engine runs here */
+	bool was_served;	      /* by any engine since the daemon started */
+	bool is_poked;
+	struct fmutex lock; /* the keeper's step, or a verb that stops the engine */
+	struct waitq changed;
+	uint32_t users;				/* verbs that hold it */
+	uint32_t clones_begun, deletions_begun; /* of its snapshots: one excludes the other */
+	uint32_t failures;
+	uint64_t retry_ns; /* not before */
+	uint64_t
+		hand_over_until_ns; /* the home before has until then to let go; 0: there is none, or it was not looked at yet */
+	uint64_t waits_since_wall_ns; /* 0: it serves */
+	bool has_condition;
+	struct node_condition condition;
+	struct engine_notes notes;
+	uint64_t kept_revision; /* of the record that its copies keep; and whether they keep the notes */
+	bool are_notes_kept;
+	struct engine_limits limits; /* that its engine has */
+	struct mirrored_errand errand;
+	bool is_on_errand;
+	int errand_err; /* of the last one */
+	uint32_t errand_failures;
+	uint64_t errand_retry_ns,
+		errand_seen;	 /* not before, unless something has changed since (facts.changes) */
+	struct list start_link;	 /* in line for a place to start (mirrored_start.c); */
+	uint64_t start_until_ns; /* it has one until then, at most; 0: it has none */
+};
+
+struct node_mirrors {
+	struct list list; /* of struct mirrored */
+	struct htab by_id;
+	struct list start_line;
+	uint32_t starts; /* of engines, under way */
+};
+
+/* ---- node_mirror.c ---------------------------------------------------------------------------------------------------- */
+
+void mirrored_init(struct node *n);
+void mirrored_fini(struct node *n);
+/* The facts changed: keepers look, and those that are missing start. Does not suspend. */
+void mirrored_look(struct node *n);
+/* One record did: if that is the affair of one volume's keeper, or of none, it is done here. Else false: mirrored_look(). Does not suspend. */
+bool mirrored_hear(struct node *n, const char *key);
+struct mirrored *mirrored_find(const struct node *n, const struct uuid *id);
+/* Its engine ends, with v->lock held. By force its clients are sent away, and come back to whoever serves then; else OXE_BUSY while
+ * there are any. */
+int mirrored_engine_stop(struct mirrored *v, bool by_force);
+void mirrored_poke(struct mirrored *v);
+/* The volume's notes are other ones: its copies are told. Does not suspend. */
+void mirrored_notes_changed(struct mirrored *v);
+
+/* ---- node_mirrored.c, mirrored_*.c: as volume.h has them, of mirrored volumes ---------------------------------------------------------------- */
+
+/* By name or uuid; NULL: there is none. Does not suspend. */
+const struct fact_volume *mirrored_by_ref(const struct node *n, const char *ref);
+/* A mirrored volume. OXE_NOENT: it is none, and `why` says nothing; OXE_INVAL: a pool has another of the name. */
+OX_CHECKED int mirrored_find_ref(struct node *n, const char *ref, struct uuid *id, struct node_why *why);
+/* Is it "VOLUME@SNAPSHOT" of one, or the uuid of a snapshot? */
+bool mirrored_has_snapshot(const struct node *n, const char *ref);
+OX_CHECKED int mirrored_get(struct node *n, const struct uuid *id, struct node_volume *out,
+			    struct node_why *why);
+OX_CHECKED int mirrored_rename(struct node *n, const struct uuid *id, const char *name, struct node_why *why);
+OX_CHECKED int mirrored_grow(struct node *n, const struct uuid *id, uint64_t size_bytes,
+			     struct node_why *why);
+/* What refuses a deletion, apart from hosts that use the volume. *has_begun: it is on record as deleted. Does not suspend. */
+OX_CHECKED int mirrored_delete_check(struct node *n, const struct uuid *id, bool *has_begun,
+				     struct node_why *why);
+OX_CHECKED int mirrored_delete(struct node *n, const struct uuid *id, struct node_why *why);
+OX_CHECKED int mirrored_revert(struct node *n, const struct uuid *volume_id, const char *snapshot,
+			       const struct uuid *head_id, struct node_why *why);
+OX_CHECKED int mirrored_snapshot_create(struct node *n, const struct uuid *volume_id, const struct uuid *id,
+					const char *name, bool *created, uint64_t *pause_ns,
+					struct node_snapshot *out, struct node_why *why);
+OX_CHECKED int mirrored_snapshot_get(struct node *n, const char *ref, struct node_snapshot *out,
+				     struct node_why *why);
+OX_CHECKED int mirrored_snapshot_rename(struct node *n, const char *ref, const char *name,
+					struct node_snapshot *out, struct node_why *why);
+OX_CHECKED int mirrored_snapshot_delete(struct node *n, const char *ref, struct node_why *why);
+OX_CHECKED int mirrored_snapshot_walk(struct node *n, const struct uuid *volume_id,
+				      bool (*fn)(void *ctx, const struct node_snapshot *s), void *ctx,
+				      struct node_why *why);
+OX_CHECKED int mirrored_extents(struct node *n, const char *ref, const char *since, uint64_t offset_bytes,
+				uint64_t len_bytes, struct vol_extent *extents, size_t max_extents,
+				size_t *extent_count, uint64_t *end_bytes, struct node_why *why);
+OX_CHECKED int mirrored_snapshot_usage(struct node *n, const char *ref, struct node_snapshot *out,
+				       struct snapshot_usage *usage, struct node_why *why);
+OX_CHECKED int mirrored_clone(struct node *n, const char *snapshot_ref, const struct volume_spec *spec,
+			      bool full_copy, bool *created, struct node_volume *out, struct node_why *why);
+OX_CHECKED int mirrored_flatten(struct node *n, const struct uuid *id, bool start, struct node_why *why);
+/* OXE_BUSY: a clone is being made of it, or, with a layer, of this snapshot. Does not suspend. */
+OX_CHECKED int mirrored_clones_check(const struct node *n, const struct uuid *volume_id,
+				     const struct uuid *layer_id, const char *name, struct node_why *why);
+OX_CHECKED int mirrored_export_id(struct node *n, const char *ref, struct uuid *id, struct node_why *why);
+/* Why it does not serve. Does not suspend. */
+void mirrored_condition(const struct mirrored *v, struct node_condition *out);
+
+/* ---- mirrored_notes.c ---------------------------------------------------------------------------------------------------- */
+
+/* A mirrored volume's notes: as pool_note_get and pool_note_set; OXE_NOTREADY, OXE_DIFFERS. */
+OX_CHECKED int node_note_get(struct node *n, const struct uuid *volume_id, enum pool_note_kind kind,
+			     void *data, uint32_t *len_bytes);
+OX_CHECKED int node_note_set(struct node *n, const struct uuid *volume_id, enum pool_note_kind kind,
+			     const void *data, uint32_t len_bytes);
 
 /* ---- node_mirrored.c ---------------------------------------------------------------------------------------------------- */
 
@@ -89,8 +245,6 @@ OX_CHECKED int mirrored_adopted_pool_enter(struct node *n, const struct uuid *vo
 
 /* Does not suspend. */
 void mirrored_info_fill(struct node *n, const struct fact_volume *f, struct node_volume *out);
-/* Has the view, as it is known here, a copy of it in this pool, whatever that one's role? */
-bool mirrored_has_copy(const struct node *n, const struct uuid *volume_id, const struct uuid *pool_id);
 /* An open pool of this node that has a member of it; NULL: none has. */
 const struct pool *mirrored_member_here(const struct node *n, const struct uuid *volume_id);
 

@@ -14,7 +14,7 @@
 #include "control/volume/mirrored/mirrored.h"
 
 #include "base/log.h"
-#include "control/volume/local/local.h"
+#include "control/context/node_impl.h"
 #include "data/frontend/nvmf/nvmf_reservation.h"
 
 #define START_NS (3 * NS_PER_S) /* for a mirror to serve. Clients go on meanwhile */
@@ -132,7 +132,7 @@ int mirrored_adopt(struct node *n, const char *ref, const struct volume_wish *wi
 		   struct node_why *why)
 {
 	struct found from;
-	int err = n->meta.is_known ? volume_enter(n, ref, &from, why) : node_meta_away(n, why);
+	int err = n->meta->is_known ? volume_enter(n, ref, &from, why) : node_meta_away(n, why);
 	if (err)
 		return err;
 	*id = from.volume.id;
@@ -152,7 +152,7 @@ int mirrored_adopt(struct node *n, const char *ref, const struct volume_wish *wi
 int mirrored_adopted_pool_enter(struct node *n, const struct uuid *volume_id, struct node_pool **out,
 				struct node_why *why)
 {
-	const struct fact_view *view = facts_view(&n->meta.facts, volume_id);
+	const struct fact_view *view = facts_view(&n->meta->facts, volume_id);
 	*out = view ? pool_by_id(n, &view->pools[0]) : NULL;
 	return *out ? pool_enter(*out, why) : why_set(why, OXE_NOTREADY, "its pool is not here");
 }
@@ -197,10 +197,10 @@ static int note_take(struct mirrored *v, struct pool *pool, enum pool_note_kind 
 static int notes_take(struct mirrored *v, struct pool *pool, struct node_why *why)
 {
 	int err = 0;
-	fmutex_lock(&v->node->access); /* a change of the list may have begun in the pool */
+	fmutex_lock(&v->node->pools->notes_lock); /* a change of the list may have begun in the pool */
 	for (unsigned kind = 0; !err && kind < KEEPSAKE_NOTE; kind++)
 		err = note_take(v, pool, kind);
-	fmutex_unlock(&v->node->access);
+	fmutex_unlock(&v->node->pools->notes_lock);
 	return why_failed(why, err, "its list of hosts and its reservation cannot be put on record");
 }
 

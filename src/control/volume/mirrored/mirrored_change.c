@@ -6,6 +6,7 @@
 #include "control/volume/mirrored/mirrored.h"
 
 #include "base/log.h"
+#include "control/context/node_impl.h"
 
 #include <stdio.h>
 
@@ -59,7 +60,7 @@ static int rename_record(struct node *n, const struct fact_volume *f, const char
 
 int mirrored_rename(struct node *n, const struct uuid *id, const char *name, struct node_why *why)
 {
-	const struct fact_volume *f = facts_volume(&n->meta.facts, id);
+	const struct fact_volume *f = facts_volume(&n->meta->facts, id);
 	if (strcmp(f->name, name) == 0)
 		return 0;
 	if (!uuid_equal(&f->home_id, &n->id))
@@ -87,13 +88,13 @@ int mirrored_size_record(struct mirrored *v, struct node_why *why)
 {
 	int err = mirrored_record_edit(v->node, &v->id, edit_size, v, why);
 	node_volumes_changed(v->node);
-	ublk_grown(v->node, &v->id);
+	node_volume_grown(v->node, &v->id);
 	return err;
 }
 
 int mirrored_grow(struct node *n, const struct uuid *id, uint64_t size_bytes, struct node_why *why)
 {
-	const struct fact_volume *f = facts_volume(&n->meta.facts, id);
+	const struct fact_volume *f = facts_volume(&n->meta->facts, id);
 	struct mirrored *v;
 	if (size_bytes < f->size_bytes)
 		return why_set(why, OXE_INVAL, "a volume only grows, and \"%s\" has %llu bytes", f->name,
@@ -139,18 +140,23 @@ static int engine_give_up(struct node *n, const struct uuid *id, struct node_why
 	return mirrored_engine_leave(v, err);
 }
 
+int mirrored_delete_check(struct node *n, const struct uuid *id, bool *has_begun, struct node_why *why)
+{
+	const struct fact_volume *f = facts_volume(&n->meta->facts, id);
+	*has_begun = f->state == FACT_DELETING;
+	int err = mirrored_clones_check(n, id, NULL, f->name, why);
+	if (!err && !uuid_equal(&f->home_id, &n->id))
+		err = mirrored_elsewhere(n, f, why);
+	return err;
+}
+
 int mirrored_delete(struct node *n, const struct uuid *id, struct node_why *why)
 {
-	const struct fact_volume *f = facts_volume(&n->meta.facts, id);
 	struct uuid volume_id = *id;
-	if (!uuid_equal(&f->home_id, &n->id))
-		return mirrored_elsewhere(n, f, why);
-	int err = f->state == FACT_DELETING ? 0 : attached_check(n, &volume_id, f->name, why);
-	if (!err)
-		err = engine_give_up(n, &volume_id, why);
+	int err = engine_give_up(n, &volume_id, why);
 	uint64_t deadline_ns = rt_now_ns(n->options.rt) + GONE_WAIT_NS;
-	while (!err && facts_volume(&n->meta.facts, &volume_id)) {
-		if (!waitq_wait_until(&n->meta.facts_changed, deadline_ns)) {
+	while (!err && facts_volume(&n->meta->facts, &volume_id)) {
+		if (!waitq_wait_until(&n->meta->facts_changed, deadline_ns)) {
 			err = why_set(why, OXE_NOTREADY,
 				      "the volume is on record as deleted, and not gone yet");
 			why_hint(why, "it goes on by itself; see 'oxbow volume list'");
@@ -175,13 +181,13 @@ static int home_check(struct node *n, const struct uuid *id, const char *name, s
 {
 	uint64_t deadline_ns = rt_now_ns(n->options.rt) + SIGN_WAIT_NS;
 	while (!node_is_alive(n, id)) {
-		if (!waitq_wait_until(&n->meta.facts_changed, deadline_ns)) {
+		if (!waitq_wait_until(&n->meta->facts_changed, deadline_ns)) {
 			why_set(why, OXE_BUSY, "node %s gives no sign of life", name);
 			why_hint(why, "'oxbow node list' shows who does");
 			return OXE_BUSY;
 		}
 	}
-	const struct fact_node *node = facts_node(&n->meta.facts, id);
+	const struct fact_node *node = facts_node(&n->meta->facts, id);
 	if (!node || node->duty != DUTY_DRAINING)
 		return 0;
 	why_set(why, OXE_BUSY, "node %s is being drained", name);

@@ -13,6 +13,7 @@
 #include "control/volume/mirrored/mirrored.h"
 
 #include "base/log.h"
+#include "control/context/node_impl.h"
 
 #define RECORD_TRIES 5u
 #define MEMBER_TRIES 5u /* before a copy that does not answer is left to the engine */
@@ -25,7 +26,7 @@ static bool is_being_cloned(const struct node *n, const struct uuid *volume_id, 
 	const struct fact_volume *f;
 	if (v && v->clones_begun > 0)
 		return true;
-	list_for_each (f, &n->meta.facts.volumes, link) {
+	list_for_each (f, &n->meta->facts.volumes, link) {
 		if (f->state == FACT_CREATING && uuid_equal(&f->origin_volume_id, volume_id) &&
 		    (!layer_id || uuid_equal(&f->origin_layer_id, layer_id)))
 			return true;
@@ -65,7 +66,7 @@ static int clone_record(struct node *n, const struct mirrored *origin, struct fa
 	for (uint32_t i = 0; f->wish.replicas && i < view->replica_count; i++)
 		f->placed[f->placed_count++] = view->replicas[i].pool_id;
 	for (uint32_t i = 0; err == OXE_DIFFERS && i < RECORD_TRIES; i++) {
-		const struct fact_volume *from = facts_volume(&n->meta.facts, &origin->id);
+		const struct fact_volume *from = facts_volume(&n->meta->facts, &origin->id);
 		err = mirrored_name_is_free(n, f->name, NULL, why);
 		if (!err && (!from || from->state != FACT_LIVE || !uuid_equal(&from->home_id, &n->id)))
 			err = why_set(why, OXE_NOTREADY, "the volume \"%s\" has just been changed",
@@ -91,7 +92,7 @@ static int clone_anew(struct node *n, struct mirrored *origin, const struct repl
 				.origin_volume_id = origin->id,
 				.origin_layer_id = layer->id,
 				.is_flat = full_copy};
-	const struct fact_volume *from = facts_volume(&n->meta.facts, &origin->id);
+	const struct fact_volume *from = facts_volume(&n->meta->facts, &origin->id);
 	if (from)
 		f.wish = from->wish;
 	memcpy(f.name, spec->name, sizeof(f.name));
@@ -123,7 +124,7 @@ static int same_check(const struct fact_volume *f, const struct replica_layer *l
 static int clone_begun(struct node *n, struct mirrored *origin, const struct replica_layer *layer,
 		       const struct volume_spec *spec, bool full_copy, bool *created, struct node_why *why)
 {
-	const struct fact_volume *f = facts_volume(&n->meta.facts, &spec->id);
+	const struct fact_volume *f = facts_volume(&n->meta->facts, &spec->id);
 	*created = !f;
 	if (f)
 		return same_check(f, layer, spec, why);
@@ -160,7 +161,7 @@ static bool will_never_be_made(int err)
 /* Those that were not made are absent from the beginning: its engine makes them, however long that takes. */
 static int leave_to_the_engine(struct mirrored *v, struct view *view, uint64_t revision, uint32_t made)
 {
-	struct view_store *views = &v->node->views.store;
+	struct view_store *views = &v->node->meta->views.store;
 	for (uint32_t i = 0; i < view->replica_count; i++)
 		if (!(made >> i & 1))
 			view_replica_unknown(&view->replicas[i]);
@@ -203,7 +204,7 @@ int mirrored_flatten(struct node *n, const struct uuid *id, bool start, struct n
 	int err = mirrored_engine_enter(n, id, &v, why);
 	if (err)
 		return err;
-	const struct fact_volume *f = facts_volume(&n->meta.facts, id);
+	const struct fact_volume *f = facts_volume(&n->meta->facts, id);
 	bool is_clone = f && !uuid_is_nil(&f->origin_layer_id);
 	if (is_clone && f->is_flat != start)
 		err = mirrored_record_edit(n, id, edit_flat, &start, why); /* f is over */
@@ -221,7 +222,7 @@ static bool shares_here(const struct node *n, const struct uuid *id)
 {
 	const struct node_pool *p;
 	struct volume_info info;
-	list_for_each (p, &n->pools, link) {
+	list_for_each (p, &n->pools->list, link) {
 		if (pool_is_open(p) && volume_get_any(p->pool, id, &info) == 0 && info.is_clone)
 			return true;
 	}

@@ -4,9 +4,9 @@
  * lets go of it, and is taken off the record again before a new copy is made there.
  */
 #include "control/volume/mirrored/mirrored.h"
-#include "control/pool/reap_order.h"
 
 #include "base/log.h"
+#include "control/context/node_impl.h"
 
 static int copy_verb_enter(struct node *n, const char *ref, const char *pool_ref, struct uuid *pool_id,
 			   struct mirrored **v, struct node_why *why)
@@ -62,7 +62,7 @@ static int reap_cancel_once(struct node *n, const struct uuid *pool_id, const st
 			    struct node_why *why)
 {
 	char key[FACT_KEY_SIZE];
-	const struct fact_reap *r = facts_reap(&n->meta.facts, pool_id, volume_id);
+	const struct fact_reap *r = facts_reap(&n->meta->facts, pool_id, volume_id);
 	if (!r)
 		return 0;
 	if (r->begun) {
@@ -104,11 +104,11 @@ static int reap_promise(struct node *n, const struct uuid *pool_id, const struct
 			uint64_t epoch, struct node_why *why)
 {
 	char key[FACT_KEY_SIZE];
-	const struct fact_reap *r = facts_reap(&n->meta.facts, pool_id, volume_id);
+	const struct fact_reap *r = facts_reap(&n->meta->facts, pool_id, volume_id);
 	if (r && r->begun)
 		return 0;
 	fact_reap_key(key, pool_id, volume_id);
-	const struct fact_volume *f = facts_volume(&n->meta.facts, volume_id);
+	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
 	const struct reap_order order = {.epoch = epoch, .created_wall_ns = f ? f->created_wall_ns : 0};
 	return node_meta_put(n, key, reap_order_encode(&order), r ? r->revision : 0, "a copy", why);
 }
@@ -129,7 +129,7 @@ static void reap_date(struct mirrored *v, const struct uuid *pool_id)
 	struct mirror_status s = {0};
 	if (v->mirror)
 		mirror_status(v->mirror, &s);
-	if (s.epoch && !mirrored_copy_in(&s, pool_id) && facts_reap(&v->node->meta.facts, pool_id, &v->id))
+	if (s.epoch && !mirrored_copy_in(&s, pool_id) && facts_reap(&v->node->meta->facts, pool_id, &v->id))
 		(void)reap_promise(v->node, pool_id, &v->id, s.epoch, &ignored);
 }
 

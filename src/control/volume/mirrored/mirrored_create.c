@@ -6,6 +6,7 @@
 #include "control/volume/mirrored/mirrored.h"
 
 #include "base/log.h"
+#include "control/context/node_impl.h"
 
 #include <stdio.h>
 
@@ -39,7 +40,7 @@ int mirrored_name_is_free(struct node *n, const char *name, const struct uuid *e
 {
 	struct node_pool *p;
 	struct volume_info info;
-	list_for_each (p, &n->pools, link) {
+	list_for_each (p, &n->pools->list, link) {
 		if (!p->pool || p->closing || volume_find(p->pool, name, &info) != 0 ||
 		    (except_id && uuid_equal(&info.id, except_id)))
 			continue;
@@ -47,7 +48,7 @@ int mirrored_name_is_free(struct node *n, const char *name, const struct uuid *e
 		why_hint(why, "choose another name: a mirrored volume is known by it alone");
 		return OXE_EXISTS;
 	}
-	if (!facts_volume_named(&n->meta.facts, name))
+	if (!facts_volume_named(&n->meta->facts, name))
 		return 0;
 	why_set(why, OXE_EXISTS, "there is a mirrored volume \"%s\"", name);
 	why_hint(why, "choose another name, or look at it with 'oxbow volume show %s'", name);
@@ -57,7 +58,7 @@ int mirrored_name_is_free(struct node *n, const char *name, const struct uuid *e
 int mirrored_reaps_are_over(struct node *n, const struct uuid *id, struct node_why *why)
 {
 	const struct fact_reap *r;
-	list_for_each (r, &n->meta.facts.reaps, link) {
+	list_for_each (r, &n->meta->facts.reaps, link) {
 		if (uuid_equal(&r->volume_id, id))
 			return why_set(why, OXE_BUSY,
 				       "copies of a deleted volume of this id are still being removed");
@@ -148,9 +149,9 @@ int node_volume_create_mirrored(struct node *n, const char *pools, const struct 
 	int err = volume_spec_check(spec, why);
 	if (err)
 		return err;
-	if (!n->meta.is_known)
+	if (!n->meta->is_known)
 		return node_meta_away(n, why);
-	const struct fact_volume *f = facts_volume(&n->meta.facts, &spec->id);
+	const struct fact_volume *f = facts_volume(&n->meta->facts, &spec->id);
 	*created = !f;
 	err = f ? same_check(f, spec, why) : create_anew(n, pools, wish, spec, why);
 	if (!err)

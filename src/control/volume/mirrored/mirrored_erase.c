@@ -3,7 +3,8 @@
  * of its copies on record to be reaped (node_reap.c). Whatever was changed meanwhile makes it differ, and it is done again from what is there then.
  */
 #include "control/volume/mirrored/mirrored.h"
-#include "control/pool/reap_order.h"
+
+#include "control/context/node_impl.h"
 
 /* What one transaction takes away. Keys and values live in here. */
 struct erasure {
@@ -54,7 +55,7 @@ static int erasure_fill(struct node *n, struct erasure *e, const struct fact_vol
 	int err = 0;
 	for (uint32_t i = 0; view && f->state == FACT_DELETING && i < view->replica_count; i++) {
 		const struct uuid *pool_id = &view->replicas[i].pool_id;
-		const struct fact_reap *reap = facts_reap(&n->meta.facts, pool_id, &f->id);
+		const struct fact_reap *reap = facts_reap(&n->meta->facts, pool_id, &f->id);
 		const struct reap_order order = {.epoch = view->epoch, .created_wall_ns = f->created_wall_ns};
 		fact_reap_key(erasure_key(e), pool_id, &f->id);
 		erasure_add(e, reap ? reap->revision : 0, reap_order_encode(&order));
@@ -82,7 +83,7 @@ int mirrored_erase(struct node *n, const struct fact_volume *known)
 	struct fact_volume f = *known; /* the table may change while we wait */
 	struct view *view = mem_zalloc(sizeof(*view));
 	struct erasure *e = mem_zalloc(sizeof(*e));
-	struct view_store *views = &n->views.store;
+	struct view_store *views = &n->meta->views.store;
 	struct node_why why;
 	uint64_t revision = 0;
 	int err = views->get(views, &f.id, view, &revision);

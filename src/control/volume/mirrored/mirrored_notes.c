@@ -6,6 +6,8 @@
  */
 #include "control/volume/mirrored/mirrored.h"
 
+#include "control/context/node_impl.h"
+
 struct note {
 	char key[FACT_KEY_SIZE];
 	struct meta_list found;
@@ -35,7 +37,7 @@ int node_note_get(struct node *n, const struct uuid *volume_id, enum pool_note_k
 		  uint32_t *len_bytes)
 {
 	struct note note;
-	if (facts_is_adopting(&n->meta.facts, volume_id))
+	if (facts_is_adopting(&n->meta->facts, volume_id))
 		return note_from_pool(n, volume_id, kind, data, len_bytes);
 	int err = note_read(n, volume_id, kind, &note);
 	if (err)
@@ -77,7 +79,7 @@ int mirrored_note_put(struct node *n, const struct uuid *volume_id, enum pool_no
 int node_note_set(struct node *n, const struct uuid *volume_id, enum pool_note_kind kind, const void *data,
 		  uint32_t len_bytes)
 {
-	int err = facts_is_adopting(&n->meta.facts, volume_id)
+	int err = facts_is_adopting(&n->meta->facts, volume_id)
 			  ? OXE_NOTREADY
 			  : mirrored_note_put(n, volume_id, kind, data, len_bytes);
 	struct mirrored *v = mirrored_find(n, volume_id);

@@ -13,6 +13,7 @@
 #include "control/volume/mirrored/mirrored.h"
 
 #include "base/log.h"
+#include "control/context/node_impl.h"
 
 #define RETRY_MIN_NS NS_PER_S
 #define RETRY_MAX_NS (30 * NS_PER_S)
@@ -69,7 +70,7 @@ static bool recall_find(const struct facts *facts, const struct fact_volume *f, 
 /* What failed waits ever longer; but what stood in its way may be gone when this volume's record has changed, or a node's or pool's. */
 static bool errand_is_due(struct mirrored *v, const struct fact_volume *f)
 {
-	const struct facts *facts = &v->node->meta.facts;
+	const struct facts *facts = &v->node->meta->facts;
 	if (u64_max(facts->change_of_all, f->change) > v->errand_seen) {
 		v->errand_failures = 0;
 		v->errand_retry_ns = 0;
@@ -111,7 +112,7 @@ void mirrored_place(struct mirrored *v, const struct fact_volume *f, const struc
 	struct node *n = v->node;
 	if (!f->wish.replicas || s->waits || v->is_on_errand || !errand_is_due(v, f))
 		return;
-	if (!mirrored_errand_find(f, s, &v->errand) && !recall_find(&n->meta.facts, f, &v->errand))
+	if (!mirrored_errand_find(f, s, &v->errand) && !recall_find(&n->meta->facts, f, &v->errand))
 		return;
 	v->is_on_errand = true;
 	v->users++;

@@ -4,6 +4,7 @@
  */
 #include "control/volume/mirrored/mirrored.h"
 
+#include "control/context/node_impl.h"
 #include "control/js.h"
 
 #include <stdarg.h>
@@ -15,7 +16,7 @@ static void copy_describe(const struct node *n, const struct uuid *volume_id, co
 			  struct node_copy_info *out)
 {
 	const struct node_pool *here = pool_by_id(n, pool_id);
-	const struct fact_pool *p = facts_pool(&n->meta.facts, pool_id);
+	const struct fact_pool *p = facts_pool(&n->meta->facts, pool_id);
 	struct way_status way;
 	*out = (struct node_copy_info){.pool_id = *pool_id, .session = ""};
 	snprintf(out->pool_name, sizeof(out->pool_name), "%s", here ? here->name : p ? p->name : "");
@@ -23,7 +24,7 @@ static void copy_describe(const struct node *n, const struct uuid *volume_id, co
 		node_call(n, &n->id, out->node_name);
 	else if (p)
 		node_call(n, &p->node_id, out->node_name);
-	way_status(&n->ways, pool_id, volume_id, &way);
+	way_status(&n->pools->ways, pool_id, volume_id, &way);
 	snprintf(out->why, sizeof(out->why), "%s", way.why);
 	out->lost_since_wall_ns = way.lost_since_wall_ns;
 }
@@ -189,7 +190,7 @@ static void waiting_describe(const struct node *n, const struct mirrored *v, str
 	out->has_condition = true;
 	if (!node_meta_answers(n)) {
 		snprintf(c->message, sizeof(c->message), "waits for the metastore: %.200s",
-			 *n->meta.why ? n->meta.why : "it does not answer");
+			 *n->meta->why ? n->meta->why : "it does not answer");
 		snprintf(c->hint, sizeof(c->hint),
 			 "bring it back ('oxbow cluster status'): the volume goes on by itself");
 	} else if (rollback_describe(v, out)) {
@@ -209,7 +210,7 @@ static void members_away_describe(const struct node *n, const struct fact_view *
 				  struct node_mirror_info *out)
 {
 	for (uint32_t i = 0; i < view->count; i++) {
-		const struct fact_pool *pool = facts_pool(&n->meta.facts, &view->pools[i]);
+		const struct fact_pool *pool = facts_pool(&n->meta->facts, &view->pools[i]);
 		if (view->roles[i] == VIEW_MEMBER && pool && pool_is_served(n, pool))
 			return;
 	}
@@ -296,7 +297,7 @@ static bool count_layer(void *ctx, const struct replica_layer *layer)
 void mirrored_info_fill(struct node *n, const struct fact_volume *f, struct node_volume *out)
 {
 	struct node_mirror_info *i = &out->mirror;
-	const struct fact_view *view = facts_view(&n->meta.facts, &f->id);
+	const struct fact_view *view = facts_view(&n->meta->facts, &f->id);
 	const struct mirrored *v = mirrored_find(n, &f->id);
 	*out = (struct node_volume){.is_mirrored = true};
 	out->info = (struct volume_info){.id = f->id,
@@ -327,7 +328,7 @@ void mirrored_info_fill(struct node *n, const struct fact_volume *f, struct node
 
 int mirrored_get(struct node *n, const struct uuid *id, struct node_volume *out, struct node_why *why)
 {
-	const struct fact_volume *f = facts_volume(&n->meta.facts, id);
+	const struct fact_volume *f = facts_volume(&n->meta->facts, id);
 	if (!f)
 		return why_set(why, OXE_NOENT, "the volume was deleted meanwhile");
 	mirrored_info_fill(n, f, out);
@@ -337,7 +338,7 @@ int mirrored_get(struct node *n, const struct uuid *id, struct node_volume *out,
 void mirrored_condition(const struct mirrored *v, struct node_condition *out)
 {
 	struct node_volume *info = mem_alloc(sizeof(*info));
-	const struct fact_volume *f = facts_volume(&v->node->meta.facts, &v->id);
+	const struct fact_volume *f = facts_volume(&v->node->meta->facts, &v->id);
 	*out = (struct node_condition){.reason = "VolumeWaits"};
 	if (f) {
 		mirrored_info_fill(v->node, f, info);
@@ -349,19 +350,9 @@ void mirrored_condition(const struct mirrored *v, struct node_condition *out)
 	free(info);
 }
 
-bool mirrored_has_copy(const struct node *n, const struct uuid *volume_id, const struct uuid *pool_id)
-{
-	const struct fact_view *view = facts_view(&n->meta.facts, volume_id);
-	for (uint32_t i = 0; view && i < view->count; i++) {
-		if (uuid_equal(&view->pools[i], pool_id))
-			return true;
-	}
-	return false;
-}
-
 const struct pool *mirrored_member_here(const struct node *n, const struct uuid *volume_id)
 {
-	const struct fact_view *view = facts_view(&n->meta.facts, volume_id);
+	const struct fact_view *view = facts_view(&n->meta->facts, volume_id);
 	for (uint32_t i = 0; view && i < view->count; i++) {
 		const struct node_pool *p = pool_by_id(n, &view->pools[i]);
 		if (p && pool_is_open(p) && view->roles[i] == VIEW_MEMBER)

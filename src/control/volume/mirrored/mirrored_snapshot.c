@@ -6,6 +6,7 @@
 
 #include "base/log.h"
 #include "base/text.h"
+#include "control/context/node_impl.h"
 
 #include <stdio.h>
 
@@ -61,9 +62,9 @@ static const struct fact_volume *volume_by_snapshot(const struct node *n, const 
 	}
 	if (uuid_parse(ref, &id) != 0)
 		return NULL;
-	list_for_each (v, &n->mirrored, link) {
+	list_for_each (v, &n->mirrors->list, link) {
 		if (layer_find(v, ref, &layer))
-			return facts_volume(&n->meta.facts, &v->id);
+			return facts_volume(&n->meta->facts, &v->id);
 	}
 	return NULL;
 }

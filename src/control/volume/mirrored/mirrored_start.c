@@ -9,14 +9,16 @@
  */
 #include "control/volume/mirrored/mirrored.h"
 
+#include "control/context/node_impl.h"
+
 #define STARTS_MAX 64u
 #define START_NS   (100 * NS_PER_MS)
 
 /* Whose turn it is looks by itself. If it has nothing to start any more, the others look again in a second anyway (node_mirror.c, LOOK_NS). */
 static void place_pass_on(struct node *n)
 {
-	struct mirrored *next = list_pop(&n->start_line, struct mirrored, start_link);
-	n->starts--;
+	struct mirrored *next = list_pop(&n->mirrors->start_line, struct mirrored, start_link);
+	n->mirrors->starts--;
 	if (next)
 		mirrored_poke(next);
 }
@@ -26,11 +28,11 @@ bool mirrored_start_take(struct mirrored *v)
 	struct node *n = v->node;
 	assert(!v->start_until_ns); /* the step reviews first */
 	list_del(&v->start_link);
-	if (n->starts == STARTS_MAX) {
-		list_add_tail(&n->start_line, &v->start_link);
+	if (n->mirrors->starts == STARTS_MAX) {
+		list_add_tail(&n->mirrors->start_line, &v->start_link);
 		return false;
 	}
-	n->starts++;
+	n->mirrors->starts++;
 	v->start_until_ns = rt_now_ns(n->options.rt) + START_NS;
 	return true;
 }

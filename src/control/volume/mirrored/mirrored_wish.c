@@ -5,7 +5,7 @@
 #include "control/volume/mirrored/mirrored.h"
 
 #include "base/log.h"
-#include "control/volume/local/local.h"
+#include "control/context/node_impl.h"
 
 int node_wish_check(const struct volume_wish *w, struct node_why *why)
 {
@@ -23,7 +23,7 @@ struct wish_edit {
 static int edit_wish(struct fact_volume *f, const void *arg, struct node_why *why)
 {
 	const struct wish_edit *e = arg;
-	const struct fact_view *view = facts_view(&e->n->meta.facts, &f->id);
+	const struct fact_view *view = facts_view(&e->n->meta->facts, &f->id);
 	bool was_by_hand = !f->wish.replicas;
 	f->wish = *e->wish;
 	if (!f->wish.replicas)

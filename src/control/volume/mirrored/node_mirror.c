@@ -23,8 +23,7 @@
 #include "control/volume/mirrored/mirrored.h"
 
 #include "base/log.h"
-#include "base/prng.h"
-#include "data/replica/replica_remote.h"
+#include "control/context/node_impl.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -44,8 +43,8 @@ static const char *pool_call(const struct node *n, const struct uuid *pool_id, c
 {
 	char id[UUID_TEXT_LEN + 1];
 	const struct node_pool *here = pool_by_id(n, pool_id);
-	const struct fact_pool *p = facts_pool(&n->meta.facts, pool_id);
-	const struct fact_node *node = p ? facts_node(&n->meta.facts, &p->node_id) : NULL;
+	const struct fact_pool *p = facts_pool(&n->meta->facts, pool_id);
+	const struct fact_node *node = p ? facts_node(&n->meta->facts, &p->node_id) : NULL;
 	if (here)
 		snprintf(text, size_bytes, "%s", here->name);
 	else if (p && !uuid_equal(&p->node_id, &n->id))
@@ -57,57 +56,10 @@ static const char *pool_call(const struct node *n, const struct uuid *pool_id, c
 
 /* ---- where copies are ---------------------------------------------------------------------------------------------------- */
 
-static void place_far(const struct node *n, const struct uuid *pool_id, struct way_place *out)
-{
-	const struct fact_pool *p = facts_pool(&n->meta.facts, pool_id);
-	const struct fact_node *node = p ? facts_node(&n->meta.facts, &p->node_id) : NULL;
-	const char *secret = node_cluster_secret(n);
-	out->secret_hash = secret ? hash_bytes(secret, strlen(secret)) : 0;
-	if (!p)
-		snprintf(out->why, sizeof(out->why), "no node has said that it has this pool");
-	else if (uuid_equal(&p->node_id, &n->id))
-		snprintf(out->why, sizeof(out->why), "the pool is not open here");
-	else if (!node || !node->address_count)
-		snprintf(out->why, sizeof(out->why), "node %.100s does not serve copies (oxbowd --nvme)",
-			 node ? node->name : "unknown");
-	else
-		snprintf(out->address, sizeof(out->address), "%s", node->addresses[0]);
-}
-
-static void place_look(void *ctx, const struct uuid *pool_id, struct way_place *out)
-{
-	struct node *n = ctx;
-	struct node_pool *p = pool_by_id(n, pool_id);
-	if (p && p->identity.hold == POOL_HOLD_DUPLICATE)
-		p = NULL; /* the real one is elsewhere */
-	if (p && p->door && !p->closing)
-		out->door = p->door;
-	else if (p && p->has_condition)
-		snprintf(out->why, sizeof(out->why), "%.190s", p->condition.message);
-	else if (p)
-		snprintf(out->why, sizeof(out->why), "the pool is not open yet");
-	else
-		place_far(n, pool_id, out);
-}
-
 static struct replica *copy_find(void *ctx, const struct uuid *pool_id, const struct uuid *volume_id)
 {
 	struct node *n = ctx;
-	return way_new(&n->ways, pool_id, volume_id);
-}
-
-static struct replica *remote_new(void *ctx, const char *address, const struct uuid *pool_id,
-				  const struct uuid *volume_id)
-{
-	struct node *n = ctx;
-	const struct replica_remote_options options = {.address = address,
-						       .pool_id = *pool_id,
-						       .volume_id = *volume_id,
-						       .host_id = n->id,
-						       .secret = node_cluster_secret(n),
-						       .tls = node_cluster_tls(n),
-						       .ping_timeout_ns = n->options.copy_timeout_ns};
-	return replica_remote_new(n->options.rt, &options);
+	return way_new(&n->pools->ways, pool_id, volume_id);
 }
 
 /* ---- the engine's notes ------------------------------------------------------------------------------------------------- */
@@ -173,7 +125,7 @@ static void went_well(struct mirrored *v)
  * engine the volume gets is newer. */
 int mirrored_copy_make(struct mirrored *v, const struct fact_volume *f, const struct uuid *pool_id)
 {
-	struct replica *r = way_new(&v->node->ways, pool_id, &v->id);
+	struct replica *r = way_new(&v->node->pools->ways, pool_id, &v->id);
 	struct replica_state *state = mem_zalloc(sizeof(*state));
 	struct volume_spec spec = {.id = v->id, .size_bytes = f->size_bytes, .lba_bytes = f->lba_bytes};
 	memcpy(spec.name, f->name, sizeof(spec.name));
@@ -225,7 +177,7 @@ static void step_create(struct mirrored *v, const struct fact_volume *known)
 {
 	struct fact_volume f = *known; /* the table may change while we wait */
 	struct view *view = mem_zalloc(sizeof(*view));
-	struct view_store *views = &v->node->views.store;
+	struct view_store *views = &v->node->meta->views.store;
 	uint64_t revision;
 	int err = views->get(views, &v->id, view, &revision);
 	if (!err && view->epoch <= CREATE_EPOCH)
@@ -269,15 +221,15 @@ static void engine_changed(void *ctx, const struct uuid *volume_id)
 static bool may_claim(void *ctx, const struct uuid *volume_id, uint64_t view_revision)
 {
 	const struct node *n = ctx;
-	const struct fact_volume *f = facts_volume(&n->meta.facts, volume_id);
-	return n->meta.revision >= view_revision && f && uuid_equal(&f->home_id, &n->id);
+	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
+	return n->meta->revision >= view_revision && f && uuid_equal(&f->home_id, &n->id);
 }
 
 int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f, struct engine_mirror_options *out)
 {
 	struct node *n = v->node;
 	const struct mirror_options options = {.volume_id = v->id,
-					       .views = &n->views.store,
+					       .views = &n->meta->views.store,
 					       .replica_new = copy_find,
 					       .ctx = n,
 					       .changed = engine_changed,
@@ -285,7 +237,7 @@ int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f, struct 
 					       .origin_layer_id = f->origin_layer_id,
 					       .flatten = f->is_flat,
 					       .grace_ns = n->options.copy_grace_ns,
-					       .fill_bytes_per_s = n->background_bytes_per_s};
+					       .fill_bytes_per_s = n->pools->background_bytes_per_s};
 	memcpy(v->name, f->name, sizeof(v->name));
 	*out = (struct engine_mirror_options){
 		.name = v->name, .first_pool = f->first_pool, .notes = &v->notes};
@@ -505,10 +457,10 @@ static void notes_keep(struct mirrored *v)
 static bool step(struct mirrored *v)
 {
 	struct node *n = v->node;
-	const struct fact_volume *f = facts_volume(&n->meta.facts, &v->id);
-	bool is_ours = f && uuid_equal(&f->home_id, &n->id) && !n->meta.leaving;
+	const struct fact_volume *f = facts_volume(&n->meta->facts, &v->id);
+	bool is_ours = f && uuid_equal(&f->home_id, &n->id) && !n->meta->leaving;
 	bool is_wanted = is_ours && f->state != FACT_DELETING;
-	if (f && !is_ours && uuid_equal(&f->leaving_id, &n->id) && !n->meta.leaving) {
+	if (f && !is_ours && uuid_equal(&f->leaving_id, &n->id) && !n->meta->leaving) {
 		step_hand_over(v);
 		return true;
 	}
@@ -557,14 +509,14 @@ static bool step(struct mirrored *v)
 
 static bool is_at_rest(const struct mirrored *v)
 {
-	const struct fact_volume *f = facts_volume(&v->node->meta.facts, &v->id);
+	const struct fact_volume *f = facts_volume(&v->node->meta->facts, &v->id);
 	return v->mirror && f && f->state == FACT_LIVE && strcmp(v->name, f->name) == 0;
 }
 
 /* Its engine tells of whatever it is waited for (engine_changed). */
 static uint64_t look_next_ns(const struct mirrored *v, uint64_t now_ns)
 {
-	const struct fact_volume *f = facts_volume(&v->node->meta.facts, &v->id);
+	const struct fact_volume *f = facts_volume(&v->node->meta->facts, &v->id);
 	if (!is_at_rest(v))
 		return v->retry_ns > now_ns ? v->retry_ns : now_ns + LOOK_NS;
 	bool is_done = uuid_is_nil(&f->leaving_id) && has_limits(v, f) && has_size(v, f) && v->are_notes_kept;
@@ -591,7 +543,7 @@ static void mirrored_free(struct mirrored *v)
 		waitq_wait(&v->changed);
 	mirrored_start_forget(v);
 	list_del(&v->link);
-	htab_remove(&v->node->mirrored_by_id, &v->by_id);
+	htab_remove(&v->node->mirrors->by_id, &v->by_id);
 	free(v);
 }
 
@@ -617,7 +569,7 @@ static void keeper_main(void *arg)
 
 struct mirrored *mirrored_find(const struct node *n, const struct uuid *id)
 {
-	for (struct hnode *h = htab_first(&n->mirrored_by_id, uuid_hash(id)); h; h = htab_next(h)) {
+	for (struct hnode *h = htab_first(&n->mirrors->by_id, uuid_hash(id)); h; h = htab_next(h)) {
 		struct mirrored *v = container_of(h, struct mirrored, by_id);
 		if (uuid_equal(&v->id, id))
 			return v;
@@ -647,8 +599,8 @@ static void mirrored_begin(struct node *n, const struct fact_volume *f)
 	fmutex_init(&v->lock);
 	waitq_init(&v->changed);
 	list_init(&v->start_link);
-	list_add_tail(&n->mirrored, &v->link);
-	htab_insert(&n->mirrored_by_id, &v->by_id, uuid_hash(&v->id));
+	list_add_tail(&n->mirrors->list, &v->link);
+	htab_insert(&n->mirrors->by_id, &v->by_id, uuid_hash(&v->id));
 	group_add(&n->keepers, 1);
 	fiber_spawn(n->options.rt, "mirrored", keeper_main, v);
 }
@@ -656,7 +608,7 @@ static void mirrored_begin(struct node *n, const struct fact_volume *f)
 static void mirrored_meet(struct node *n, const struct fact_volume *f)
 {
 	bool is_ours = uuid_equal(&f->home_id, &n->id) || uuid_equal(&f->leaving_id, &n->id);
-	if (is_ours && !n->meta.leaving && !mirrored_find(n, &f->id))
+	if (is_ours && !n->meta->leaving && !mirrored_find(n, &f->id))
 		mirrored_begin(n, f);
 }
 
@@ -664,9 +616,9 @@ void mirrored_look(struct node *n)
 {
 	const struct fact_volume *f;
 	struct mirrored *v;
-	list_for_each (v, &n->mirrored, link)
+	list_for_each (v, &n->mirrors->list, link)
 		mirrored_poke(v);
-	list_for_each (f, &n->meta.facts.volumes, link)
+	list_for_each (f, &n->meta->facts.volumes, link)
 		mirrored_meet(n, f);
 	reaper_kick(n);
 }
@@ -677,7 +629,7 @@ bool mirrored_hear(struct node *n, const char *key)
 	enum fact_scope scope = fact_scope(key, &id);
 	if (scope != FACT_OF_VOLUME)
 		return scope == FACT_OF_NOBODY;
-	const struct fact_volume *f = facts_volume(&n->meta.facts, &id);
+	const struct fact_volume *f = facts_volume(&n->meta->facts, &id);
 	struct mirrored *v = mirrored_find(n, &id);
 	if (v)
 		mirrored_poke(v);
@@ -689,13 +641,13 @@ bool mirrored_hear(struct node *n, const char *key)
 
 void mirrored_init(struct node *n)
 {
-	list_init(&n->mirrored);
-	list_init(&n->start_line);
-	waitq_init(&n->reap_changed);
-	ways_init(&n->ways, n->options.rt);
-	n->ways.look = place_look;
-	n->ways.remote_new = remote_new;
-	n->ways.remote_why = replica_remote_why;
-	n->ways.ctx = n;
-	views_init(&n->views, node_meta_enter, node_meta_leave, n);
+	n->mirrors = mem_zalloc(sizeof(*n->mirrors));
+	list_init(&n->mirrors->list);
+	list_init(&n->mirrors->start_line);
+}
+
+void mirrored_fini(struct node *n)
+{
+	htab_free(&n->mirrors->by_id);
+	free(n->mirrors);
 }

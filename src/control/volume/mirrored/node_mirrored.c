@@ -8,6 +8,8 @@
  */
 #include "control/volume/mirrored/mirrored.h"
 
+#include "control/context/node_impl.h"
+
 #include <stdio.h>
 
 #define SERVE_WAIT_NS (15 * NS_PER_S)
@@ -22,7 +24,7 @@ static bool may_have_namesake(const struct node *n, const struct fact_volume *f)
 {
 	const struct node_pool *p;
 	struct volume_info info;
-	list_for_each (p, &n->pools, link) {
+	list_for_each (p, &n->pools->list, link) {
 		if (strcmp(p->name, f->first_pool) != 0)
 			continue;
 		if (!pool_is_open(p) ||
@@ -36,7 +38,7 @@ static bool may_have_namesake(const struct node *n, const struct fact_volume *f)
 static const struct fact_volume *by_first_pool(const struct node *n, const char *ref, const char *slash)
 {
 	size_t len_bytes = (size_t)(slash - ref);
-	const struct fact_volume *f = facts_volume_named(&n->meta.facts, slash + 1);
+	const struct fact_volume *f = facts_volume_named(&n->meta->facts, slash + 1);
 	bool is_it = f && len_bytes > 0 && strlen(f->first_pool) == len_bytes &&
 		     memcmp(f->first_pool, ref, len_bytes) == 0;
 	return is_it && !may_have_namesake(n, f) ? f : NULL;
@@ -48,15 +50,36 @@ const struct fact_volume *mirrored_by_ref(const struct node *n, const char *ref)
 	const char *slash = strchr(ref, '/');
 	if (slash)
 		return by_first_pool(n, ref, slash);
-	const struct fact_volume *f = uuid_parse(ref, &id) == 0 ? facts_volume(&n->meta.facts, &id) : NULL;
-	return f ? f : facts_volume_named(&n->meta.facts, ref);
+	const struct fact_volume *f = uuid_parse(ref, &id) == 0 ? facts_volume(&n->meta->facts, &id) : NULL;
+	return f ? f : facts_volume_named(&n->meta->facts, ref);
+}
+
+/* A name without a pool means one thing: a mirrored volume's is made, and others beside it, so that it does; a pool that comes from
+ * elsewhere may bring another. OXE_NOENT: it is not mirrored. */
+int mirrored_find_ref(struct node *n, const char *ref, struct uuid *id, struct node_why *why)
+{
+	struct node_pool *p;
+	struct volume_info info;
+	const struct fact_volume *f = mirrored_by_ref(n, ref);
+	if (!f)
+		return OXE_NOENT;
+	*id = f->id;
+	list_for_each (p, &n->pools->list, link) {
+		if (!pool_is_open(p) || strcmp(ref, f->name) != 0 || volume_find(p->pool, ref, &info) != 0 ||
+		    uuid_equal(&info.id, id))
+			continue;
+		why_set(why, OXE_INVAL, "\"%s\" is a mirrored volume, and one of the pool \"%s\"", ref,
+			p->name);
+		why_hint(why, "say %s/%s, or the uuid of the mirrored one", p->name, ref);
+		return OXE_INVAL;
+	}
+	return 0;
 }
 
 int mirrored_missing(struct node *n, const char *ref, struct node_why *why)
 {
-	struct node_volume *v = mem_alloc(sizeof(*v));
-	int err = node_volume_get(n, ref, v, why);
-	free(v);
+	struct found local;
+	int err = find_volume(n, ref, &local, why);
 	if (err)
 		return err;
 	why_set(why, OXE_INVAL, "\"%.100s\" is a volume of one pool", ref);
@@ -64,49 +87,12 @@ int mirrored_missing(struct node *n, const char *ref, struct node_why *why)
 	return OXE_INVAL;
 }
 
-/* How many pools on record are called so; the id of one of them. */
-static unsigned pools_named(const struct node *n, const char *name, struct uuid *id)
-{
-	const struct fact_pool *p;
-	unsigned count = 0;
-	list_for_each (p, &n->meta.facts.pools, link) {
-		if (strcmp(p->name, name) == 0) {
-			*id = p->id;
-			count++;
-		}
-	}
-	return count;
-}
-
-int node_pool_resolve(struct node *n, const char *ref, struct uuid *id, struct node_why *why)
-{
-	int err;
-	const struct node_pool *here = pool_by_ref(n, ref, &err, why);
-	if (here) {
-		*id = here->id;
-		return 0;
-	}
-	if (err != OXE_NOENT)
-		return err;
-	if (uuid_parse(ref, id) == 0 && facts_pool(&n->meta.facts, id))
-		return 0;
-	unsigned count = pools_named(n, ref, id);
-	if (count == 1)
-		return 0;
-	if (count > 1) {
-		why_set(why, OXE_INVAL, "%u pools are called \"%.80s\"", count, ref);
-		why_hint(why, "name it by its uuid");
-		return OXE_INVAL;
-	}
-	return err; /* and `why` says that no pool is known */
-}
-
 /* ---- entering ------------------------------------------------------------------------------------------------------------------ */
 
 int mirrored_elsewhere(struct node *n, const struct fact_volume *f, struct node_why *why)
 {
 	char name[NODE_NAME_SIZE];
-	const struct fact_node *home = facts_node(&n->meta.facts, &f->home_id);
+	const struct fact_node *home = facts_node(&n->meta->facts, &f->home_id);
 	why_set(why, OXE_NOTREADY, "the volume \"%s\" is served by node %s", f->name,
 		node_call(n, &f->home_id, name));
 	why_hint(why, "ask there%s%s; or make this node its home: oxbow volume move %s --to %.60s",
@@ -118,7 +104,7 @@ int mirrored_elsewhere(struct node *n, const struct fact_volume *f, struct node_
 
 int node_volume_is_elsewhere(struct node *n, const struct node_volume *v, struct node_why *why)
 {
-	const struct fact_volume *f = facts_volume(&n->meta.facts, &v->info.id);
+	const struct fact_volume *f = facts_volume(&n->meta->facts, &v->info.id);
 	return f ? mirrored_elsewhere(n, f, why)
 		 : why_set(why, OXE_NOENT, "the volume \"%s\" has just been deleted", v->info.name);
 }
@@ -139,7 +125,7 @@ static bool serves(const struct node *n, const struct uuid *id)
 {
 	struct mirror_status s;
 	struct mirrored *v = mirrored_find(n, id);
-	if (!v || !v->mirror || facts_is_adopting(&n->meta.facts, id))
+	if (!v || !v->mirror || facts_is_adopting(&n->meta->facts, id))
 		return false;
 	mirror_status(v->mirror, &s);
 	return s.serves;
@@ -150,7 +136,7 @@ int mirrored_engine_enter(struct node *n, const struct uuid *id, struct mirrored
 	struct uuid volume_id = *id;
 	uint64_t deadline_ns = rt_now_ns(n->options.rt) + PAUSE_NS;
 	const struct fact_volume *f;
-	while ((f = facts_volume(&n->meta.facts, &volume_id)) && uuid_equal(&f->home_id, &n->id)) {
+	while ((f = facts_volume(&n->meta->facts, &volume_id)) && uuid_equal(&f->home_id, &n->id)) {
 		if (serves(n, &volume_id)) {
 			*out = mirrored_find(n, &volume_id);
 			(*out)->users++;
@@ -174,13 +160,13 @@ int mirrored_engine_leave(struct mirrored *v, int err)
 /* And everybody can know it: until then its origin's snapshot is not deleted. */
 static bool serves_on_record(const struct node *n, const struct uuid *id)
 {
-	const struct fact_volume *f = facts_volume(&n->meta.facts, id);
+	const struct fact_volume *f = facts_volume(&n->meta->facts, id);
 	return serves(n, id) && f && f->state != FACT_CREATING;
 }
 
 static bool is_ours(const struct node *n, const struct uuid *id)
 {
-	const struct fact_volume *f = facts_volume(&n->meta.facts, id);
+	const struct fact_volume *f = facts_volume(&n->meta->facts, id);
 	return f && uuid_equal(&f->home_id, &n->id);
 }
 
@@ -196,7 +182,7 @@ int mirrored_serve_wait(struct node *n, const struct uuid *id, struct node_why *
 	}
 	if (serves(n, id))
 		return 0;
-	f = facts_volume(&n->meta.facts, id);
+	f = facts_volume(&n->meta->facts, id);
 	if (!f)
 		return why_set(why, OXE_NOENT, "the volume was deleted meanwhile");
 	return uuid_equal(&f->home_id, &n->id) ? waits(n, f, why) : mirrored_elsewhere(n, f, why);
@@ -218,7 +204,7 @@ int mirrored_record_edit(struct node *n, const struct uuid *id,
 {
 	int err = OXE_DIFFERS;
 	for (unsigned i = 0; err == OXE_DIFFERS && i < RECORD_TRIES; i++) {
-		const struct fact_volume *f = facts_volume(&n->meta.facts, id);
+		const struct fact_volume *f = facts_volume(&n->meta->facts, id);
 		if (!f)
 			return why_set(why, OXE_NOENT, "the volume was deleted meanwhile");
 		struct fact_volume next = *f;

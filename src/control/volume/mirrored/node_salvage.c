@@ -3,8 +3,10 @@
  *
  * Said without accepting the loss, nothing is done but telling what it would be: what the engine knows of that copy, and no more.
  */
-#include "base/log.h"
 #include "control/volume/mirrored/mirrored.h"
+
+#include "base/log.h"
+#include "control/context/node_impl.h"
 
 #include <inttypes.h>
 
@@ -29,7 +31,7 @@ static bool is_called(const struct node *n, const struct uuid *pool_id, const ch
 {
 	struct uuid id;
 	const struct node_pool *here = pool_by_id(n, pool_id);
-	const struct fact_pool *p = facts_pool(&n->meta.facts, pool_id);
+	const struct fact_pool *p = facts_pool(&n->meta->facts, pool_id);
 	if (uuid_parse(ref, &id) == 0 && uuid_equal(&id, pool_id))
 		return true;
 	return strcmp(here ? here->name : p ? p->name : "", ref) == 0;
@@ -136,7 +138,7 @@ static void serve_wait(struct mirrored *v)
 	uint64_t deadline_ns = rt_now_ns(n->options.rt) + SERVE_WAIT_NS;
 	while (!serves(v) && rt_now_ns(n->options.rt) < deadline_ns)
 		fiber_sleep(LOOK_NS);
-	const struct fact_volume *f = facts_volume(&n->meta.facts, &v->id);
+	const struct fact_volume *f = facts_volume(&n->meta->facts, &v->id);
 	if (!serves(v) || !f || mirror_size_bytes(v->mirror) >= f->size_bytes)
 		return;
 	int err = mirror_grow(v->mirror, f->size_bytes);

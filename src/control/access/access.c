@@ -1,0 +1,20 @@
+/* access.c: the state of this folder. See access.h. */
+#include "control/access/access.h"
+
+#include "control/context/node_impl.h"
+
+void access_init(struct node *n)
+{
+	n->access = mem_zalloc(sizeof(struct node_access));
+	waitq_init(&n->access->attached.changed);
+	attachments_init(n);
+	leases_init(n);
+}
+
+void access_free(struct node *n)
+{
+	free(n->access->attached.before.ids);
+	attachments_free(n);
+	leases_free(n);
+	free(n->access);
+}

@@ -1,0 +1,203 @@
+/* access.h: who may use a volume and who does: host lists, leases, attachments, and the frontends that hosts come by. */
+#ifndef OXBOW_CONTROL_ACCESS_ACCESS_H
+#define OXBOW_CONTROL_ACCESS_ACCESS_H
+
+#include "control/access/node_attachments.h"
+#include "control/access/node_lease.h"
+#include "control/volume/volume.h"
+#include "data/frontend/nbd/nbd.h"
+#include "data/frontend/nvmf/nvmf.h"
+#include "data/frontend/ublk/ublk.h"
+
+/* By uuid, a volume that is not there is deleted already: 0. By name it is OXE_NOENT. */
+OX_CHECKED int node_volume_delete(struct node *n, const char *ref, struct node_why *why);
+
+/* ---- who may connect to a volume over NVMe (node_access.c) ------------------------------------------------------------- */
+
+/* One on a volume's list; with an empty list anybody who reaches the listener may. Secrets go in and never come out. */
+struct node_host {
+	char nqn[NODE_NQN_SIZE];
+	bool has_secret, has_controller_secret, has_tls_key;
+};
+
+/* "": none. */
+struct node_host_secrets {
+	const char *secret, *controller_secret; /* text as `nvme gen-dhchap-key` makes it */
+	const char *tls_key;			/* the same of `nvme gen-tls-key` */
+};
+
+/* Put a host on the list, or give one that is there these secrets and no others. OXE_RANGE: the list is
+ * full. */
+OX_CHECKED int node_volume_allow(struct node *n, const char *ref, const char *nqn,
+				 const struct node_host_secrets *secrets, bool *created,
+				 struct node_host *out, struct node_why *why);
+/* Take a host off it, and its connections away. The last one only `to_anyone`: an empty list keeps nobody out (else
+ * OXE_BUSY). One that is not on it is off it already: 0. */
+OX_CHECKED int node_volume_disallow(struct node *n, const char *ref, const char *nqn, bool to_anyone,
+				    struct node_why *why);
+/* Take the whole list away, also one that cannot be read; only `to_anyone` (else OXE_BUSY). OXE_CORRUPT: not even the page it is
+ * on can be believed. */
+OX_CHECKED int node_volume_disallow_all(struct node *n, const char *ref, bool to_anyone,
+					struct node_why *why);
+/* In the order they were put there. fn must not suspend. */
+OX_CHECKED int node_volume_hosts(struct node *n, const char *ref,
+				 void (*fn)(void *ctx, const struct node_host *host), void *ctx,
+				 struct node_why *why);
+
+/* ---- who has what open (node_clients.c) ------------------------------------------------------------------------------- */
+
+struct node_client { /* pointers are good for the call */
+	struct uuid volume_id;
+	const char *volume;	/* as exported: POOL/VOLUME[@SNAPSHOT], of a mirrored one without POOL/ */
+	const char *by;		/* "nvme", "nbd", "ublk" */
+	const char *host;	/* its NQN; "": it has not said who it is */
+	const char *from;	/* where its connection comes from, or the device it is here */
+	uint64_t since_wall_ns; /* 0: not known */
+};
+/* All that this node serves, whatever frontend they came by; those of NVMe that only know the way here, should the volume's home fail, are not
+ * among them. Does not suspend, nor may fn. */
+void node_client_walk(struct node *n, void (*fn)(void *ctx, const struct node_client *c), void *ctx);
+
+/* The NBD server; not the node's to free. */
+void node_nbd_set(struct node *n, const struct nbd_server *server);
+/* False: NBD is not served. */
+bool node_nbd_stats(const struct node *n, struct nbd_stats *out);
+
+/* ---- who is connected over NVMe (node_nvme.c) ------------------------------------------------------------------------ */
+
+/* What the target is to know of volumes that other nodes serve; good as long as the node. Does not suspend. */
+struct nvmf_paths node_nvme_paths(struct node *n);
+/* Where nodes that are alive answer for a mirrored volume over NVMe, tcp:HOST:PORT, its home first. Does not suspend, nor may `fn`. */
+void node_volume_paths_walk(struct node *n, const struct uuid *volume_id,
+			    void (*fn)(void *ctx, const char *address), void *ctx);
+/* The target; not the node's to free. Does not suspend. */
+void node_nvme_set(struct node *n, struct nvmf_server *server);
+/* False: NVMe is not served. Does not suspend. */
+bool node_nvme_stats(const struct node *n, struct nvmf_stats *out);
+/* As nvmf_server_walk; of one volume or snapshot only, unless `id` is NULL. Does not suspend, nor may fn. */
+void node_nvme_walk(const struct node *n, const struct uuid *id,
+		    bool (*fn)(void *ctx, const struct nvmf_association *a), void *ctx);
+/* The id of a volume or snapshot. */
+OX_CHECKED int node_export_id(struct node *n, const char *ref, struct uuid *id, struct node_why *why);
+
+struct node_registrant {
+	struct uuid host_id;
+	uint64_t key;
+	bool is_holder;
+};
+
+struct node_reservation {
+	bool is_unreadable; /* and so keeps every host out; nothing below is known then */
+	const char *type;   /* static: "none", "write exclusive" ... */
+	bool persists;	    /* through power loss */
+	uint32_t generation;
+	size_t count;
+	struct node_registrant registrants[NVMF_REGISTRANTS_MAX];
+};
+
+OX_CHECKED int node_volume_reservation(struct node *n, const char *ref, struct node_reservation *out,
+				       struct node_why *why);
+/* Take every registration and the reservation away, readable or not. None is no error. Who was registered is told. */
+OX_CHECKED int node_volume_unreserve(struct node *n, const char *ref, struct node_why *why);
+
+/* ---- volumes and snapshots as block devices of this host ------------------------------------------------------------- */
+
+/* Who makes them; not the node's to free. Does not suspend. */
+void node_ublk_set(struct node *n, struct ublk_server *server);
+/* As ublk_server_attach and ublk_server_detach. `ref` may also be a device: /dev/ublkbN. */
+OX_CHECKED int node_ublk_attach(struct node *n, const char *ref, const struct uuid *token, bool *created,
+				struct ublk_info *out, struct node_why *why);
+OX_CHECKED int node_ublk_detach(struct node *n, const char *ref, bool force, struct node_why *why);
+/* Do not suspend, nor may fn. */
+OX_CHECKED int node_ublk_get(struct node *n, const char *ref, struct ublk_info *out, struct node_why *why);
+void node_ublk_walk(struct node *n, bool (*fn)(void *ctx, const struct ublk_info *a), void *ctx);
+const char *node_ublk_state_name(const struct ublk_info *a);
+
+/* ---- state --------------------------------------------------------------------------------------------- */
+
+/* node_attached.c */
+struct node_attached {
+	struct id_list before; /* volumes that had clients when the daemon was killed, not opened since */
+	uint64_t until_ns;     /* they are kept for those clients until then */
+	uint64_t changes;      /* how often anything was opened or closed */
+	struct waitq changed;
+};
+
+/* What the host of this node is to have as disks, and has (node_attachments.c). */
+struct node_attachments {
+	struct list told;
+	struct htab by_id;
+	uint64_t revision; /* of the metastore, when what is wanted changed last; 0: not known yet */
+	uint32_t asking;   /* hosts that wait for another one now */
+	uint64_t heard_ns; /* when one asked last */
+};
+
+/* node_lease_table.c */
+struct node_leases {
+	struct list served;
+	struct htab by_id;
+	struct fmutex changing, saving;
+	bool is_restarting;
+};
+
+struct node_access {
+	struct node_attached attached;
+	struct node_attachments attachments;
+	struct node_leases leases;
+	struct ublk_server *ublk;     /* NULL: none */
+	struct nvmf_server *nvmf;     /* NULL: none */
+	const struct nbd_server *nbd; /* NULL: none */
+	uint64_t number_opens;	      /* how often the metastore had been opened when it was claimed */
+	uint32_t number;     /* of this node among those that share the metastore; 0: not known yet */
+	bool has_no_number;  /* all are taken */
+	bool paths_changed;  /* something on record of volumes, since the frontends were told */
+	uint64_t paths_hash; /* of the addresses of other nodes, as they were told */
+};
+
+void access_init(struct node *n);
+void access_free(struct node *n);
+void attachments_init(struct node *n);
+void attachments_free(struct node *n);
+void leases_init(struct node *n);
+void leases_free(struct node *n);
+
+/* ---- node_attached.c ------------------------------------------------------------------------------------------------- */
+
+void node_attached_start(struct node *n);
+void node_attached_stop(struct node *n); /* its fiber ends by itself (n->keepers) */
+/* OXE_BUSY: some host is to have it as a disk; or a client had it when the daemon was killed, and may be about to come back. Does not
+ * suspend. */
+OX_CHECKED int attached_check(struct node *n, const struct uuid *volume_id, const char *name,
+			      struct node_why *why);
+
+/* ---- node_attachments.c ---------------------------------------------------------------------------------------------- */
+
+/* What is wanted may be another set from this revision on. Does not suspend. */
+void attachments_hear(struct node *n, uint64_t revision);
+/* OXE_BUSY: some host is to have it. Does not suspend. */
+OX_CHECKED int attachment_wanted_check(const struct node *n, const struct uuid *volume_id, const char *name,
+				       struct node_why *why);
+
+/* ---- node_lease.c, node_lease_table.c -------------------------------------------------------------------------------- */
+
+void leases_start(struct node *n); /* before any pool is opened */
+/* The watch has brought this entry; everything was listed again. Do not suspend. */
+void leases_hear(struct node *n, const struct meta_entry *e);
+void leases_hear_anew(struct node *n);
+/* OXE_BUSY: a host holds it and cannot be displaced. Does not suspend. */
+OX_CHECKED int lease_held_check(struct node *n, const struct uuid *volume_id, const char *name,
+				struct node_why *why);
+/* A local volume was deleted. */
+void lease_forget_local(struct node *n, const struct uuid *volume_id);
+
+/* ---- node_paths.c -------------------------------------------------------------------------------------------------------- */
+
+/* This node, which is on record, has a number. */
+OX_CHECKED int node_number_claim(struct node *n);
+/* The watch has brought this; all was listed anew. Do not suspend. */
+void paths_hear(struct node *n, const struct meta_entry *e);
+void paths_hear_anew(struct node *n);
+/* The facts are those of a moment again: tell the frontends if that changes anything for them. Does not suspend. */
+void paths_tell(struct node *n);
+
+#endif

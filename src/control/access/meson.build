@@ -1,0 +1,16 @@
+access_deps = [volume_dep, nbd_dep, nvmf_dep, ublk_dep]
+access_sources = files(
+  'access.c',
+  'node_access.c',
+  'node_attached.c',
+  'node_attachments.c',
+  'node_clients.c',
+  'node_delete.c',
+  'node_lease.c',
+  'node_lease_table.c',
+  'node_nvme.c',
+  'node_paths.c',
+  'node_ublk.c',
+)
+access_dep = declare_dependency(dependencies: access_deps,
+  link_with: static_library('access', access_sources, include_directories: inc, dependencies: access_deps))

@@ -1,0 +1,205 @@
+/*
+ * context.h: what every folder of a node starts from: its options, errors as sentences, and the signals by which a lower
+ * folder wakes a higher one without calling it. control/node/node.h has the order of the folders.
+ */
+#ifndef OXBOW_CONTROL_CONTEXT_CONTEXT_H
+#define OXBOW_CONTROL_CONTEXT_CONTEXT_H
+
+#include "base/uuid.h"
+#include "rt/rt.h"
+
+#define NODE_PATH_MAX	   256 /* with the NUL, as in struct rt_disk_info */
+#define NODE_ADDRESSES_MAX 16
+#define NODE_NQN_SIZE	   256 /* with the NUL */
+
+#define NODE_NAME_SIZE 128
+
+struct engines;
+struct meta;
+struct node_cluster_platform;
+struct node;
+struct replica_door;
+struct text;
+
+/* Why a call failed, for a person: what happened, and what to do next. */
+struct node_why {
+	char message[480];
+	char hint[240];		  /* "" if there is no advice */
+	struct uuid elsewhere_id; /* the node that can do it, if it is another; else nil */
+};
+
+struct node_process {
+	uint64_t resident_bytes, virtual_bytes, cpu_ns, start_wall_ns;
+	uint32_t open_files, threads;
+};
+
+/* What the node needs of the host beside rt: a place for its list, and a look around. Supplied by cmd/, or by a test. All
+ * may suspend. */
+struct node_platform {
+	void *ctx;
+	/* The saved text, to be free()d. OXE_NOENT if nothing was ever saved. */
+	int (*state_load)(void *ctx, char **text);
+	/* Replace it atomically and durably. */
+	int (*state_save)(void *ctx, const char *text);
+	/* Paths that may hold pools, beside the known ones, to be free()d each and as a whole. */
+	size_t (*paths_scan)(void *ctx, char ***paths);
+	void (*process_stats)(void *ctx, struct node_process *out);
+	/* Make clients that hold this pool's volumes go away, so that a failed pool can be closed; NULL: nobody can. */
+	void (*pool_evict)(void *ctx, const char *pool_name);
+	/* Volumes came, went, or changed; NULL: nobody wants to know. Must not suspend. */
+	void (*volumes_changed)(void *ctx);
+	/* Who may connect to this volume changed; NULL: nobody wants to know. May suspend. */
+	void (*access_changed)(void *ctx, const struct uuid *volume_id);
+	/* Clients of this volume are to go away: it is served elsewhere, or not at all, from now on. NULL: nobody can. */
+	void (*volume_evict)(void *ctx, const struct uuid *volume_id);
+	/* Nobody elsewhere uses this pool's copies any more when it returns; NULL: nobody ever does. May suspend. */
+	void (*copies_evict)(void *ctx, const struct uuid *pool_id);
+	/* The metastore; `words`, of NODE_WORDS_SIZE bytes, say what is wrong with it. NULL: there is none, and no mirrored volume. */
+	int (*meta_open)(void *ctx, struct meta **out, char *words);
+	void (*meta_close)(void *ctx, struct meta *m);
+	/* What is wrong with it now, in NODE_WORDS_SIZE bytes; "": nothing that is known. NULL: it never says. Does not suspend. */
+	void (*meta_say)(void *ctx, const struct meta *m, char *words);
+	/* As state_load and state_save, for which volumes clients have (node_attached.c); it need not survive a power cut. NULL: it is not kept. */
+	int (*attached_load)(void *ctx, char **text);
+	int (*attached_save)(void *ctx, const char *text);
+	/* As state_load and state_save, for the leases of the volumes served here. NULL: only the metastore has them. */
+	int (*leases_load)(void *ctx, char **text);
+	int (*leases_save)(void *ctx, const char *text);
+	const struct node_cluster_platform *cluster; /* NULL: there is none to be in */
+	/* Names the lock that this process holds on its data directory, uniquely within one boot. NULL: unknown. */
+	const char *data_dir_lock;
+	/* The data directory was copied or restored since the last start. Then `neighbours_scan` is called: as paths_scan, with
+	 * the files in the data directory and beside the `known` paths added. */
+	bool data_dir_was_copied;
+	size_t (*neighbours_scan)(void *ctx, char *const *known, size_t known_count, char ***paths);
+};
+#define NODE_WORDS_SIZE 256
+
+struct node_options {
+	struct rt *rt;
+	struct engines *engines;
+	struct node_platform platform;
+	uint64_t cache_bytes; /* for each pool's metadata; 0: the store's default */
+	bool no_discard;      /* as in struct pool_options */
+	const char *name;     /* of this node, for people; NULL: its id */
+	struct uuid boot_id;  /* of this machine since it was switched on: replica.h */
+	bool meta_is_shared;  /* by several nodes: each shows the others that it lives */
+	const char *
+		zone; /* where it stands, for copies to be spread; NULL: apart from all others. Stays the caller's */
+	/* How long a node may give no sign of life until others serve its volumes, the same on all [20 s]; from 2 s. */
+	uint64_t fail_over_ns;
+	const char *
+		cluster_secret; /* what nodes prove to each other for copies; NULL: none. Stays the caller's */
+	bool cluster_tls;	/* other nodes are asked through TLS, where there is a secret */
+	/* For how long a copy elsewhere may be silent until it counts as lost, and one that is lost is then waited for. 0: as
+	 * replica_remote.h and mirror.h have it. */
+	uint64_t copy_timeout_ns, copy_grace_ns;
+};
+
+struct node_condition {
+	const char *reason; /* static, CamelCase: what programs match */
+	char message[480], hint[240];
+	uint64_t since_wall_ns;
+};
+
+/* ---- node_context.c ------------------------------------------------------------------------------------ */
+
+/* A node with none of the folders' state yet. */
+struct node *node_context_new(const struct node_options *options);
+void node_context_free(struct node *n);
+struct rt *node_rt(const struct node *n);
+const struct uuid *node_id(const struct node *n);
+void node_process_stats(struct node *n, struct node_process *out);
+
+/* What is found in a walk, to be looked at after it. The ids are the caller's to free. */
+struct id_list {
+	struct uuid *ids;
+	size_t count, room;
+};
+void id_push(struct id_list *l, const struct uuid *id);
+
+/* The field of an event that 'oxbow status' repeats until the daemon restarts. */
+#define F_NOTICE F_STR("kind", "status-notice")
+
+/* ---- the cluster, as the daemon knows it --------------------------------------------------------------- */
+
+#define NODE_CLUSTER_MEMBERS_MAX 9
+
+struct node_cluster_member { /* of the etcd */
+	const char *endpoint;
+	bool answers, is_leader;
+	const char *words; /* why it does not */
+};
+
+struct node_cluster {
+	struct uuid id;	     /* nil: none, or an etcd that --metastore names */
+	const char *name;    /* "" */
+	const char *refusal; /* why it did not come to the last one it was told to; "" */
+	bool has_etcd;
+	struct node_cluster_member members[NODE_CLUSTER_MEMBERS_MAX];
+	size_t member_count;
+};
+
+/* What the daemon does for this; `words` are of NODE_WORDS_SIZE bytes. */
+struct node_cluster_platform {
+	/* Has the store behind `m` go to the cluster of a ticket, which happens when the store is opened next. *id becomes the cluster's. */
+	int (*join)(struct meta *m, const char *ticket, bool is_new, struct uuid *id, char *words);
+	/* The next store is this node's own again, and empty. */
+	int (*leave)(char *words);
+	void (*look)(struct node_cluster *out);
+	char *(*ticket)(void);	     /* NULL: there is none */
+	const char *(*secret)(void); /* that nodes prove to each other for copies; NULL: none */
+};
+
+/* False: this daemon can be in none. */
+bool node_cluster_look(const struct node *n, struct node_cluster *out);
+/* What nodes prove to each other for copies; NULL: nothing. */
+const char *node_cluster_secret(const struct node *n);
+/* Are other nodes asked through TLS? Its key follows from the secret. */
+bool node_cluster_tls(const struct node *n);
+
+/* ---- node_signals.c ------------------------------------------------------------------------------------ */
+
+struct node_hold {
+	struct list link;
+	char name[32];
+	struct node_condition condition;
+};
+
+struct node_signals {
+	struct list holds; /* of node_hold */
+	struct waitq ready_changed;
+	struct waitq register_kick; /* wakes the registrar (control/cluster) */
+	uint64_t register_kicks;
+	struct waitq reap_changed; /* wakes the reaper (control/pool) */
+	uint64_t reap_kicks;
+	/* Set by control/access once it has block devices to resize; else NULL. */
+	void (*volume_grown)(struct node *n, const struct uuid *volume_id);
+};
+
+/* A part of the daemon that is not up (a listener, the pool asked for at start) holds back readiness under its own name
+ * until released. Set again to change the reason. Does not suspend. */
+void node_hold(struct node *n, const char *name, const char *reason, const char *message, const char *hint);
+void node_release(struct node *n, const char *name);
+void node_ready_check(struct node *n);	   /* something changed: wake who waits for readiness */
+void node_volumes_changed(struct node *n); /* tell the platform */
+void node_register_kick(struct node *n);   /* a pool was opened, or an address stands */
+void reaper_kick(struct node *n);
+/* May suspend. */
+void node_volume_grown(struct node *n, const struct uuid *volume_id);
+/* Keeps the time at which the condition began while the reason stays the same. */
+void condition_fill(struct node *n, struct node_condition *c, const char *reason, const char *message,
+		    const char *hint);
+
+/* ---- node_why.c ---------------------------------------------------------------------------------------- */
+
+/* Fill `why` and return `err`. The hint is the general one for the error (may be ""). */
+int why_set(struct node_why *why, int err, const char *format, ...) OX_PRINTF(3, 4);
+/* Another one, in its place. */
+void why_hint(struct node_why *why, const char *format, ...) OX_PRINTF(2, 3);
+/* As why_set: "<what>: <sentence of err>". */
+int why_failed(struct node_why *why, int err, const char *format, ...) OX_PRINTF(3, 4);
+/* The same of a file on the host, where no space is not the pool's. */
+int why_file_failed(struct node_why *why, int err, const char *format, ...) OX_PRINTF(3, 4);
+
+#endif

@@ -1,0 +1,139 @@
+/* pool_table.c: the entries for the known pools, and the condition of each. See pools.h. */
+#include "control/pool/pools.h"
+
+#include "base/log.h"
+#include "control/context/node_impl.h"
+
+#include <stdio.h>
+
+void pools_init(struct node *n)
+{
+	n->pools = mem_zalloc(sizeof(*n->pools));
+	list_init(&n->pools->list);
+	fmutex_init(&n->pools->membership);
+	fmutex_init(&n->pools->search);
+	fmutex_init(&n->pools->notes_lock);
+	fmutex_init(&n->pools->review_lock);
+	pool_ways_init(n);
+}
+
+void pools_free(struct node *n)
+{
+	assert(list_empty(&n->pools->list));
+	for (size_t i = 0; i < n->pools->place_count; i++)
+		free(n->pools->places[i]);
+	ways_fini(&n->pools->ways);
+	free(n->pools);
+}
+
+struct node_pool *node_pool_new(struct node *n, const struct uuid *id, const char *name, const char *path)
+{
+	struct node_pool *p = mem_zalloc(sizeof(*p));
+	list_init(&p->link);
+	waitq_init(&p->changed);
+	p->node = n;
+	p->id = *id;
+	snprintf(p->name, sizeof(p->name), "%s", name);
+	snprintf(p->path, sizeof(p->path), "%s", path);
+	return p;
+}
+
+void node_pool_free(struct node_pool *p)
+{
+	assert(!p->pool && !p->users && !p->keeper_running);
+	list_del(&p->link);
+	free(p);
+}
+
+bool pools_are_tried(const struct node *n)
+{
+	const struct node_pool *p;
+	list_for_each (p, &n->pools->list, link) {
+		if (!p->attempts)
+			return false;
+	}
+	return true;
+}
+
+bool pool_has_volumes(const struct node_pool *p)
+{
+	struct pool_stats stats;
+	pool_stats(p->pool, &stats);
+	return stats.volume_count || stats.catalog_damaged;
+}
+
+void pool_unregister(struct node *n, const struct uuid *pool_id)
+{
+	struct node_why why;
+	char key[FACT_KEY_SIZE];
+	const struct fact_pool *was = facts_pool(&n->meta->facts, pool_id);
+	if (!was || !uuid_equal(&was->node_id, &n->id))
+		return;
+	fact_key(key, "pool", pool_id);
+	int err = node_meta_put(n, key, NULL, was->revision, "a pool", &why);
+	was = facts_pool(&n->meta->facts, pool_id);
+	if (err == OXE_DIFFERS && was && uuid_equal(&was->node_id, &n->id)) /* the registrar was quicker */
+		err = node_meta_put(n, key, NULL, was->revision, "a pool", &why);
+	if (err)
+		LOG_WARN("pool.still_registered", why.message, F_UUID("pool", pool_id));
+}
+
+/* Logged once for each new reason, not for each attempt. */
+void pool_condition_set(struct node_pool *p, const char *reason, const char *message, const char *hint)
+{
+	bool is_new = !p->has_condition || strcmp(p->condition.reason, reason) != 0;
+	if (!p->has_condition)
+		p->condition.reason = NULL;
+	condition_fill(p->node, &p->condition, reason, message, hint);
+	p->has_condition = true;
+	if (!is_new)
+		return;
+	node_register_kick(p->node);
+	LOG_WARN("pool.condition", p->condition.message, F_STR("pool_name", p->name), F_UUID("pool", &p->id),
+		 F_STR("reason", reason), F_STR("hint", p->condition.hint));
+}
+
+void pool_condition_clear(struct node_pool *p)
+{
+	if (p->has_condition)
+		LOG_INFO("pool.condition_cleared", "the pool serves again", F_STR("pool_name", p->name),
+			 F_UUID("pool", &p->id), F_STR("reason", p->condition.reason));
+	p->has_condition = false;
+}
+
+/* ---- damage -------------------------------------------------------------------------------------------------------- */
+
+void damage_condition(const struct node_pool *p, const struct pool_stats *s, struct node_condition *out)
+{
+	*out = (struct node_condition){.reason = "MetadataDamaged", .since_wall_ns = p->damage_since_wall_ns};
+	if (s->catalog_damaged)
+		snprintf(
+			out->message, sizeof(out->message),
+			"part of the list of volumes and snapshots is lost: %u of the volumes that are known "
+			"miss data, others may not be known at all; nothing new can be made in the pool",
+			s->damaged_volume_count);
+	else
+		snprintf(out->message, sizeof(out->message),
+			 "%u metadata pages cannot be believed; what is free below them is not used until a "
+			 "restart has made them anew, which it does if all maps are whole",
+			 s->metadata_pages_lost);
+	snprintf(out->hint, sizeof(out->hint),
+		 "see what is lost with 'oxbow pool check %s' and 'oxbow volume list'; copy what still reads "
+		 "to another pool, then make this one anew or restore its disk",
+		 p->name);
+}
+
+void damage_look(struct node_pool *p, const struct pool_stats *stats)
+{
+	struct node_condition c;
+	bool is_damaged = stats->catalog_damaged || stats->metadata_pages_lost > 0;
+	bool was_damaged = p->damage_since_wall_ns != 0;
+	if (is_damaged == was_damaged)
+		return;
+	p->damage_since_wall_ns = is_damaged ? rt_wall_ns(p->node->options.rt) : 0;
+	if (!is_damaged)
+		return;
+	damage_condition(p, stats, &c);
+	LOG_WARN("pool.condition", c.message, F_STR("pool_name", p->name), F_UUID("pool", &p->id),
+		 F_STR("reason", c.reason), F_STR("hint", c.hint));
+}

@@ -1,0 +1,25 @@
+record_deps = [context_dep, js_dep, meta_dep, engine_dep, mirror_dep, replica_dep, store_dep]
+record_sources = files(
+  'facts.c',
+  'facts_key.c',
+  'facts_value.c',
+  'lease.c',
+  'limits.c',
+  'record_client.c',
+  'record_lookup.c',
+  'views.c',
+  'wish.c',
+)
+record_dep = declare_dependency(dependencies: record_deps,
+  link_with: static_library('record', record_sources, include_directories: inc, dependencies: record_deps))
+
+facts_double_dep = declare_dependency(link_with: static_library('facts_double', '../../../tests/doubles/facts_double.c',
+  include_directories: inc, dependencies: record_dep))
+test('facts', executable('facts_test', 'facts_test.c', dependencies: [test_dep, facts_double_dep, record_dep]), suite: 'unit')
+test('lease', executable('lease_test', 'lease_test.c', dependencies: [test_dep, record_dep]), suite: 'unit')
+test('limits', executable('limits_test', 'limits_test.c', dependencies: [test_dep, record_dep]), suite: 'unit')
+test('views', executable('views_test', 'views_test.c', dependencies: [test_dep, record_dep, sim_dep]), suite: 'unit')
+if fuzzing
+  executable('facts_fuzz', 'facts_fuzz.c', dependencies: record_dep, link_args: '-fsanitize=fuzzer')
+  executable('limits_fuzz', 'limits_fuzz.c', dependencies: record_dep, link_args: '-fsanitize=fuzzer')
+endif

@@ -1,0 +1,204 @@
+/* record_client.c: reading and changing the metastore through the client that control/cluster keeps open. See record.h. */
+#include "control/record/record.h"
+
+#include "base/log.h"
+#include "control/context/node_impl.h"
+
+#include <stdio.h>
+
+#define CATCH_UP_NS (250 * NS_PER_MS)
+#define COMMIT_NS   (10 * NS_PER_S)
+
+void node_meta_init(struct node *n)
+{
+	n->meta = mem_zalloc(sizeof(*n->meta));
+	facts_init(&n->meta->facts);
+	waitq_init(&n->meta->changed);
+	waitq_init(&n->meta->facts_changed);
+	views_init(&n->meta->views, node_meta_enter, node_meta_leave, n);
+}
+
+void node_meta_free(struct node *n)
+{
+	facts_clear(&n->meta->facts);
+	free(n->meta);
+}
+
+/* ---- using it ------------------------------------------------------------------------------------------------------------ */
+
+struct meta *node_meta_enter(void *ctx)
+{
+	struct node *n = ctx;
+	if (!n->meta->client || n->meta->must_close || !n->meta->is_admitted)
+		return NULL;
+	n->meta->users++;
+	return n->meta->client;
+}
+
+bool node_meta_answers(const struct node *n)
+{
+	return n->meta->client && !n->meta->must_close && !n->meta->is_silent;
+}
+
+void node_meta_reopen(struct node *n)
+{
+	n->meta->must_close = true;
+	if (n->meta->watch)
+		meta_watch_cancel(n->meta->watch);
+}
+
+/* A store that its disk has failed is opened anew, which reads what is true. */
+void node_meta_leave(void *ctx, int err)
+{
+	struct node *n = ctx;
+	n->meta->users--;
+	if (err == OXE_FAILED)
+		node_meta_reopen(n);
+	waitq_wake_all(&n->meta->changed);
+}
+
+/* Which of its members do not answer, if it has any. */
+void node_meta_words(const struct node *n, char words[NODE_META_WHY])
+{
+	words[0] = '\0';
+	if (n->meta->client && n->options.platform.meta_say)
+		n->options.platform.meta_say(n->options.platform.ctx, n->meta->client, words);
+}
+
+int node_meta_away(struct node *n, struct node_why *why)
+{
+	if (!n->options.platform.meta_open) {
+		why_set(why, OXE_NOTREADY, "this daemon has no metastore, and so no mirrored volumes");
+		return OXE_NOTREADY;
+	}
+	why_set(why, OXE_NOTREADY, "the metastore cannot be reached%s%.200s", *n->meta->why ? ": " : "",
+		n->meta->why);
+	why_hint(why, "it is tried again by itself; see 'oxbow ready'");
+	return OXE_NOTREADY;
+}
+
+int node_meta_commit(struct node *n, const struct meta_txn *txn, const char *what, struct node_why *why)
+{
+	uint64_t revision, deadline_ns = rt_now_exact_ns(n->options.rt) + COMMIT_NS;
+	struct meta *m = node_meta_enter(n);
+	if (!m)
+		return node_meta_away(n, why);
+	int err = meta_commit_settled(m, txn, deadline_ns, &revision);
+	node_meta_leave(n, err);
+	if (err == OXE_FAILED || err == OXE_BUSY)
+		err = OXE_NOTREADY;
+	if (err) {
+		char words[NODE_META_WHY];
+		node_meta_words(n, words);
+		why_failed(why, err, *words ? "%s: the metastore (%s) says" : "%s: the metastore says", what,
+			   words);
+		if (err == OXE_INDOUBT)
+			why_hint(why,
+				 "when it answers again ('oxbow cluster status'), look whether it was done");
+		if (err == OXE_DIFFERS)
+			why_hint(why, "somebody else changed it at the same moment: look, and try again");
+		if (err == OXE_DIFFERS) /* who tries again does so from what is there now */
+			node_facts_wait(n, n->meta->revision, rt_now_ns(n->options.rt) + CATCH_UP_NS);
+		return err;
+	}
+	node_facts_wait(n, revision - 1, deadline_ns);
+	return 0;
+}
+
+int node_meta_put(struct node *n, const char *key, char *value, uint64_t revision, const char *what,
+		  struct node_why *why)
+{
+	const struct meta_compare compare = {.key = key, .mod_revision = revision};
+	const struct meta_write write = {.key = key,
+					 .value = value,
+					 .value_len_bytes = value ? strlen(value) : 0,
+					 .is_delete = !value};
+	const struct meta_txn txn = {
+		.compares = &compare, .compare_count = 1, .writes = &write, .write_count = 1};
+	int err = node_meta_commit(n, &txn, what, why);
+	free(value);
+	return err;
+}
+
+/* ---- the table of facts ----------------------------------------------------------------------------------------------------- */
+
+const struct facts *node_facts(const struct node *n)
+{
+	return n->meta->is_known ? &n->meta->facts : NULL;
+}
+
+uint64_t node_facts_revision(const struct node *n)
+{
+	return n->meta->revision;
+}
+
+void node_facts_wait(struct node *n, uint64_t revision, uint64_t deadline_ns)
+{
+	while (!n->meta->leaving && n->meta->revision <= revision) {
+		if (!waitq_wait_until(&n->meta->facts_changed, deadline_ns))
+			return;
+	}
+}
+
+bool node_is_stopping(const struct node *n)
+{
+	return n->meta->leaving;
+}
+
+int node_volume_record_swap(struct node *n, const struct fact_volume *next, struct node_why *why)
+{
+	char key[FACT_KEY_SIZE];
+	fact_key(key, "volume", &next->id);
+	return node_meta_put(n, key, fact_volume_value(next), next->revision, "a volume", why);
+}
+
+void node_facts_apply(struct node *n, struct facts *f, const struct meta_entry *e)
+{
+	int err = facts_apply(f, e, rt_now_ns(n->options.rt));
+	if (err)
+		LOG_ERROR("metastore.record_refused",
+			  "a record of the metastore is not understood, and passed over",
+			  F_STR("key", e->key), F_U64("revision", e->mod_revision), F_ERR(err));
+}
+
+/* All pages, as of one moment. A store whose format is another's is not used at all. */
+int node_facts_read(struct node *n, struct meta *m, struct facts *out, uint64_t *revision)
+{
+	struct meta_list page = {.more = true};
+	char after[META_KEY_MAX_BYTES + 1] = "";
+	int err = 0;
+	*revision = 0;
+	while (!err && page.more) {
+		const struct meta_range range = {
+			.prefix = "", .after = *after ? after : NULL, .revision = *revision};
+		page = (struct meta_list){0};
+		err = meta_range(m, &range, &page);
+		if (err)
+			break;
+		*revision = page.revision;
+		for (size_t i = 0; i < page.count; i++) {
+			const struct meta_entry *e = &page.entries[i];
+			if (strcmp(e->key, "format") == 0)
+				err = facts_apply(out, e, 0);
+			else
+				node_facts_apply(n, out, e);
+		}
+		if (page.count)
+			snprintf(after, sizeof(after), "%s", page.entries[page.count - 1].key);
+		bool more = page.more;
+		meta_list_free(&page);
+		page.more = more;
+	}
+	return err;
+}
+
+const struct facts *node_facts_now(struct node *n, struct facts *room)
+{
+	uint64_t revision;
+	facts_init(room);
+	struct meta *m = node_meta_enter(n);
+	int err = m ? node_facts_read(n, m, room, &revision) : OXE_NOTREADY;
+	if (m)
+		node_meta_leave(n, err);
+	return err ? &n->meta->facts : room;
+}

@@ -1,0 +1,91 @@
+/* record_lookup.c: nodes and pools as the table of facts has them. Nothing here suspends. See record.h. */
+#include "control/record/record.h"
+
+#include "control/context/node_impl.h"
+
+#include <stdio.h>
+
+const char *node_call(const struct node *n, const struct uuid *id, char out[NODE_NAME_SIZE])
+{
+	char text[UUID_TEXT_LEN + 1];
+	const struct fact_node *f = facts_node(&n->meta->facts, id);
+	snprintf(out, NODE_NAME_SIZE, "%s",
+		 uuid_equal(id, &n->id) ? n->name
+		 : f			? f->name
+					: uuid_format(id, text));
+	return out;
+}
+
+int node_resolve(const struct node *n, const char *ref, struct uuid *id, struct node_why *why)
+{
+	const struct fact_node *f;
+	unsigned count = 0;
+	if (uuid_parse(ref, id) == 0 && facts_node(&n->meta->facts, id))
+		return 0;
+	list_for_each (f, &n->meta->facts.nodes, link) {
+		if (strcmp(f->name, ref) == 0) {
+			*id = f->id;
+			count++;
+		}
+	}
+	if (count == 1)
+		return 0;
+	int err = why_set(why, count ? OXE_INVAL : OXE_NOENT,
+			  count ? "several nodes are called \"%.80s\"" : "no node \"%.80s\" is known", ref);
+	why_hint(why, "'oxbow node list' shows them%s",
+		 count ? "; name it by its uuid. One that is gone for good: 'oxbow node forget'" : "");
+	return err;
+}
+
+bool node_is_alive(const struct node *n, const struct uuid *id)
+{
+	uint64_t since_ns;
+	return uuid_equal(id, &n->id) || !facts_is_silent(&n->meta->facts, id, &since_ns);
+}
+
+uint32_t node_heartbeat_ttl_s(const struct node *n)
+{
+	return (uint32_t)u64_max(n->options.fail_over_ns / 2 / NS_PER_S, 1);
+}
+
+uint64_t node_silence_ns(const struct node *n)
+{
+	return n->options.fail_over_ns - u64_min(n->options.fail_over_ns, node_heartbeat_ttl_s(n) * NS_PER_S);
+}
+
+const struct fact_pool *pool_of_another(const struct node *n, const struct facts *facts,
+					const struct uuid *pool_id)
+{
+	const struct fact_pool *f = facts_pool(facts, pool_id);
+	return f && !uuid_equal(&f->node_id, &n->id) ? f : NULL;
+}
+
+bool pool_is_served(const struct node *n, const struct fact_pool *f)
+{
+	return f->is_open && node_is_alive(n, &f->node_id);
+}
+
+const char *node_pool_name(const struct node *n, const struct uuid *id)
+{
+	const struct fact_pool *f = facts_pool(&n->meta->facts, id);
+	return f ? f->name : "";
+}
+
+int node_tags_check(const char *tags, struct node_why *why)
+{
+	if (tags_check(tags) == 0)
+		return 0;
+	why_set(why, OXE_INVAL, "\"%.80s\" are no tags", tags);
+	why_hint(why, "names of [A-Za-z0-9._-] with commas between, %d bytes at most", TAGS_SIZE - 1);
+	return OXE_INVAL;
+}
+
+bool mirrored_has_copy(const struct node *n, const struct uuid *volume_id, const struct uuid *pool_id)
+{
+	const struct fact_view *view = facts_view(&n->meta->facts, volume_id);
+	for (uint32_t i = 0; view && i < view->count; i++) {
+		if (uuid_equal(&view->pools[i], pool_id))
+			return true;
+	}
+	return false;
+}

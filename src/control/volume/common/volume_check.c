@@ -1,0 +1,26 @@
+/* volume_check.c: the names and sizes that a volume can have. */
+#include "control/volume/common/volume_ops.h"
+
+int volume_name_check(const char *name, struct node_why *why)
+{
+	if (pool_name_check(name) == 0)
+		return 0;
+	return why_set(why, OXE_INVAL,
+		       "\"%.80s\" is no name: 1 to %u of [A-Za-z0-9._-], not starting with . or -", name,
+		       POOL_NAME_MAX);
+}
+
+int volume_size_check(uint64_t size_bytes, struct node_why *why)
+{
+	if (size_bytes >= VOLUME_SIZE_MIN && size_bytes <= VOLUME_SIZE_MAX &&
+	    u64_is_aligned(size_bytes, POOL_BLOCK_BYTES))
+		return 0;
+	return why_set(why, OXE_INVAL, "%llu is no volume size: a multiple of 4096, up to 128 TiB",
+		       (unsigned long long)size_bytes);
+}
+
+int volume_spec_check(const struct volume_spec *spec, struct node_why *why)
+{
+	int err = volume_name_check(spec->name, why);
+	return err ? err : volume_size_check(spec->size_bytes, why);
+}

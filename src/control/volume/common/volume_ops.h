@@ -1,0 +1,82 @@
+/* volume_ops.h: what local and replicated volumes have in common. */
+#ifndef OXBOW_CONTROL_VOLUME_COMMON_VOLUME_OPS_H
+#define OXBOW_CONTROL_VOLUME_COMMON_VOLUME_OPS_H
+
+#include "control/pool/pools.h"
+
+/* One copy of a mirrored volume. */
+struct node_copy_info {
+	struct uuid pool_id;
+	char pool_name[POOL_NAME_MAX + 1], node_name[NODE_NAME_SIZE]; /* "": not known */
+	const char *role,
+		*session; /* "member" ...; "open", "lost", "never", or "" where its engine is not. Static */
+	int last_err;
+	char why[200];		     /* what is wrong with it, in words; "" nothing */
+	uint64_t lost_since_wall_ns; /* 0: it answers */
+	uint64_t filled_bytes, compared_bytes;
+	uint64_t fill_done_bytes, fill_todo_bytes; /* as in struct mirror_copy_status */
+	uint32_t joins_failed;			   /* in a row */
+	/* It answers, and cannot be used: last_err says why; 0: it is not so. is_needed as in struct mirror_copy_status. */
+	uint64_t refused_since_wall_ns;
+	bool is_needed;
+};
+
+/* Members compared with each other: the present run, or the last. */
+struct node_scrub_info {
+	bool is_running;
+	uint64_t runs_done; /* to their end, since its engine started */
+	uint64_t done_bytes, todo_bytes, differed_bytes, repaired_bytes;
+};
+
+struct node_mirror_info {
+	struct uuid home_id;
+	char home_name[NODE_NAME_SIZE];
+	const char *state,
+		*doing; /* "creating", "live" ...; what its engine does next, "" elsewhere. Static */
+	bool is_here, serves, knows_snapshots, knows_usage;
+	struct volume_wish wish;
+	uint64_t epoch;
+	uint32_t intent_count, unsettled_count, held_requests, copy_count;
+	uint32_t failures; /* of its keeper, in a row */
+	uint64_t holds;	   /* how often requests had to wait because it did not serve */
+	struct node_copy_info copies[VIEW_REPLICAS_MAX];
+	struct node_scrub_info scrub; /* zero where its engine is not */
+	bool has_condition;	      /* it does not serve, or a copy is away */
+	struct node_condition condition;
+};
+
+struct node_volume {
+	struct volume_info info;
+	struct uuid pool_id; /* nil for a mirrored one */
+	char pool_name[POOL_NAME_MAX + 1];
+	struct engine_limits limits;
+	bool is_mirrored;
+	struct node_mirror_info mirror;
+};
+
+/* Those of a mirrored volume are known to its home alone, once it has served it; else info.snapshot_count is 0 and says nothing. */
+static inline bool node_volume_has_snapshot_count(const struct node_volume *v)
+{
+	return !v->is_mirrored || v->mirror.knows_snapshots;
+}
+
+/* What a mirrored volume uses is known where a member of it is: in that one's pool. Else info.own_bytes and head_bytes are 0 and say nothing. */
+static inline bool node_volume_has_usage(const struct node_volume *v)
+{
+	return !v->is_mirrored || v->mirror.knows_usage;
+}
+
+struct node_snapshot {
+	struct snapshot_info info;
+	bool lacks_usage; /* as of a volume: info.own_bytes, child_count and parent_id say nothing */
+	struct uuid pool_id;
+	char pool_name[POOL_NAME_MAX + 1], volume_name[POOL_NAME_MAX + 1];
+};
+
+/* ---- volume_check.c: is it a name and a size that a volume can have? --------------------------------------------------------- */
+
+OX_CHECKED int volume_spec_check(const struct volume_spec *spec, struct node_why *why);
+OX_CHECKED int volume_name_check(const char *name, struct node_why *why);
+OX_CHECKED int volume_size_check(uint64_t size_bytes, struct node_why *why);
+
+#endif

@@ -1,0 +1,14 @@
+subdir('common')
+subdir('local')
+subdir('mirrored')
+
+volume_deps = [volume_mirrored_dep]
+volume_sources = files(
+  'node_job.c',
+  'node_limits.c',
+  'node_snapshot.c',
+  'node_volume.c',
+  'node_watch.c',
+)
+volume_dep = declare_dependency(dependencies: volume_deps,
+  link_with: static_library('volume', volume_sources, include_directories: inc, dependencies: volume_deps))

@@ -1,0 +1,20 @@
+volume_mirrored_deps = [volume_local_dep, nvmf_dep]
+volume_mirrored_sources = files(
+  'mirrored_adopt.c',
+  'mirrored_change.c',
+  'mirrored_clone.c',
+  'mirrored_copies.c',
+  'mirrored_create.c',
+  'mirrored_erase.c',
+  'mirrored_notes.c',
+  'mirrored_place.c',
+  'mirrored_show.c',
+  'mirrored_snapshot.c',
+  'mirrored_start.c',
+  'mirrored_wish.c',
+  'node_mirror.c',
+  'node_mirrored.c',
+  'node_salvage.c',
+)
+volume_mirrored_dep = declare_dependency(dependencies: volume_mirrored_deps,
+  link_with: static_library('volume_mirrored', volume_mirrored_sources, include_directories: inc, dependencies: volume_mirrored_deps))
