@@ -331,7 +331,7 @@ def after_a_kill_or_a_restart_a_volume_is_kept_for_the_client_that_is_about_to_c
                 end()
             daemon.start()
             told = oxbow(daemon, "volume", "delete", "used", "--yes", status=1).stderr
-            expect('a client had the volume "used"' in told and "try again in" in told, told)
+            expect('volume "used" was in use when the daemon stopped' in told and "try again in" in told, told)
             oxbow(daemon, "volume", "delete", "unused", "--yes")
             with wire.Queue(address) as host:
                 host.connect(used["nqn"])

@@ -196,7 +196,7 @@ def top_shows_who_is_busy_and_who_waits_and_leaves_the_terminal_as_it_was():
         terminal = Terminal(command, 132, 20)
         lines = terminal.screen(lambda ls: re.search(r"^busy +\S*\d", "\n".join(ls), re.M), "load on busy")
         text = "\n".join(lines)
-        expect("NOT READY" in lines[0] and "gone NOT SERVED" in lines[1] and "there is no disk at" in text, text)
+        expect("NOT READY" in lines[0] and "gone NOT SERVED" in lines[1] and "no disk found at" in text, text)
         expect(re.search(r"^waiting .* 0 of 1 +WAITS$", text, re.M), text)
         expect(text.index("\nwaiting") < text.index("\nbusy"), f"who waits comes first:\n{text}")
         os.write(terminal.side, b"n")

@@ -254,7 +254,7 @@ def what_only_the_home_can_do_is_done_whichever_node_is_asked():
         expect(other.call("GET", "/v1/volumes/db?home=true")["mirror"]["serves"], "the home's own view")
         nodes[0].kill()
         refused = refusal(other.call, "GET", "/v1/volumes/db/snapshots")
-        expect(refused.error == "NOTREADY" and "node n0, which serves it, cannot be asked" in refused.body["message"], f"{refused.body}")
+        expect(refused.error == "NOTREADY" and "the volume's primary, n0, is unreachable" in refused.body["message"], f"{refused.body}")
 
 
 def any_node_tells_who_has_a_volume_open_wherever_that_is_served():

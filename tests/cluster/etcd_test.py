@@ -259,7 +259,7 @@ def machines_join_with_one_command_each(etcd):
         oxbow(third, "cluster", "leave", "-y")
         expect(names(third) == ["n2"], f"it left, and knows of {names(third)}")
         cluster_test.volume_make(third, copies="p2", name="own", size_bytes=1 << 20)
-        expect("of its own" in oxbow(third, "cluster", "join", stdin=ticket, status=1), "it joined, and left a volume behind")
+        expect("its own replicated volumes" in oxbow(third, "cluster", "join", stdin=ticket, status=1), "it joined, and left a volume behind")
         expect(oxbow(third, "volume", "list", "-q").strip() == "own", "a refusal cost it its records")
         oxbow(third, "volume", "delete", "own", "-y")
         wait_until(lambda: "house" not in oxbow(third, "cluster", "status"), "the node out of the cluster")

@@ -146,7 +146,7 @@ def a_node_that_is_gone_is_forgotten_once_nothing_needs_it_and_known_again_if_it
     with cluster() as (_, nodes):
         home, gone = nodes[0], nodes[2]
         volume_id = volume_make(home, len(nodes))
-        expect("is alive" in refusal_of(home, "node", "forget", gone.name), "a node that lives")
+        expect("is online" in refusal_of(home, "node", "forget", gone.name), "a node that lives")
         gone.kill()
         harness.wait_until(lambda: not all_are_alive([home]), "its silence")
         expect("pool evacuate" in refusal_of(home, "node", "forget", gone.name), "a node that has a copy")
@@ -189,7 +189,7 @@ def a_volume_is_not_moved_to_a_node_that_could_not_keep_it():
         expect("is being drained" in refusal_of(home, "volume", "move", "db", "--to", "n1"), "to one that is drained")
         nodes[2].kill()
         harness.wait_until(lambda: not all_are_alive([home]), "its silence")
-        expect("no sign of life" in refusal_of(home, "volume", "move", "db", "--to", "n2"), "to one that is dead")
+        expect("n2 is offline" in refusal_of(home, "volume", "move", "db", "--to", "n2"), "to one that is dead")
 
 
 def an_administrator_is_told_which_node_to_ask():
@@ -197,7 +197,7 @@ def an_administrator_is_told_which_node_to_ask():
         volume_make(nodes[0], 1)
         harness.wait_until(lambda: nodes[1].oxbow("volume", "show", "db", check=False).returncode == 0, "sight of the volume")
         said = refusal_of(nodes[1], "volume", "salvage", "db", "--pool", "p0")
-        expect("served by node n0" in said and "ask that node" in said, said)
+        expect('the primary of volume "db" is node n0' in said and "send the request to that node" in said, said)
 
 
 def a_home_killed_for_good_under_load_is_replaced_and_so_is_its_copy():
@@ -288,7 +288,7 @@ def a_node_is_drained_and_a_pool_evacuated_under_load():
 def a_volume_of_one_pool_is_given_a_copy_and_leaves_its_pool_under_a_client_that_stays_connected():
     with cluster() as (directory, nodes):
         volume_id = nodes[0].api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": VOLUME_BYTES, "pool": "p0"})["id"]
-        expect("no pool" in refusal_of(nodes[0], "copy", "add", "db", "nowhere") and not nodes[0].api.volume("db")["mirror"], "mirrored for nothing")
+        expect('pool "nowhere" not found' in refusal_of(nodes[0], "copy", "add", "db", "nowhere") and not nodes[0].api.volume("db")["mirror"], "mirrored for nothing")
         verifier = harness.Verifier(nodes[0], directory, 4096, VOLUME_BYTES)
         verifier.load_start("db", seed=1, depth=8)
         harness.wait_until(lambda: nodes[0].api.volume("db")["own_bytes"], "a write")

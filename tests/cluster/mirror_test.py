@@ -441,7 +441,7 @@ def a_copy_that_is_filled_is_a_job_that_is_listed_shown_with_its_total_and_follo
         shown = subprocess.run([harness.OXBOW, "-s", daemon.socket, "volume", "show", "db"], capture_output=True, text=True, check=True).stdout
         expect(re.search(r"c on node \S+: joining, filling: 256 K.* of .*, 256 K.* moved", shown), shown)
         refused = daemon.oxbow("job", "cancel", job["id"], check=False)
-        expect(refused.returncode == 1 and "oxbow copy forget db c" in refused.stderr, f"{refused}")
+        expect(refused.returncode == 1 and "oxbow replica remove db c" in refused.stderr, f"{refused}")
         with subprocess.Popen([harness.OXBOW, "-s", daemon.socket, "job", "watch"], stdout=subprocess.PIPE, text=True) as watching:
             daemon.oxbow("job", "throttle", "none")
             expect(watching.wait(30) == 0, "watching did not end well")

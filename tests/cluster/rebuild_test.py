@@ -61,7 +61,7 @@ def a_lost_metastore_is_made_anew_and_every_byte_is_there():
         nodes[2].start()
         harness.wait_until(lambda: copies_found(home, "db") == 2, "two copies found", 30)
         found = rebuilt(home, accept=True)["db"]
-        expect(not found["can_be_rebuilt"] and not found["is_rebuilt"] and "not found" in found["message"], f"without a member: {found}")
+        expect(not found["can_be_rebuilt"] and not found["is_rebuilt"] and "may have newer data are missing" in found["message"], f"without a member: {found}")
         expect(home.api.volumes() == [], f"made by a guess: {home.api.volumes()}")
         nodes[1].start()
         harness.wait_until(lambda: all(copies_found(home, name) == 3 for name in ("db", "second")), "three copies of both found", 30)

@@ -67,7 +67,8 @@ static int deletion(unsigned volume)
 	struct deletion d = {.volume = volume};
 	rt_call(daemon_node->rt, volume_delete_ask, &d);
 	if (d.err)
-		CHECK(strstr(d.why.message, "a client had the volume") && strstr(d.why.hint, "try again in"));
+		CHECK(strstr(d.why.message, "was in use when the daemon stopped") &&
+		      strstr(d.why.hint, "try again in"));
 	return d.err;
 }
 

@@ -94,8 +94,8 @@ static char *attached_save(struct node *n, char *saved)
 	int err = n->options.platform.attached_save(n->options.platform.ctx, text);
 	if (err)
 		LOG_WARN("node.attached_unsaved",
-			 "which volumes clients have cannot be written down: after a kill they could be "
-			 "deleted",
+			 "cannot save the list of volumes in use: after a crash, they would not be protected "
+			 "from deletion",
 			 F_ERR(err));
 	free(saved);
 	return text;
@@ -162,9 +162,8 @@ int attached_check(struct node *n, const struct uuid *volume_id, const char *nam
 		return 0;
 	unsigned left_s = (unsigned)((a->until_ns - now_ns) / NS_PER_S + 1);
 	why_set(why, OXE_BUSY,
-		"a client had the volume \"%s\" when the daemon ended, and may be about to come back", name);
-	why_hint(why,
-		 "let the client come back, and disconnect it; if it is gone for good, try again in %u s",
+		"volume \"%s\" was in use when the daemon stopped, and its client may reconnect", name);
+	why_hint(why, "let the client reconnect and then disconnect it; if it is gone, try again in %u s",
 		 left_s);
 	return OXE_BUSY;
 }

@@ -213,7 +213,7 @@ static int grantor_check(struct node *n, const struct uuid *volume_id, struct no
 		return 0;
 	why_set(why, OXE_NOTREADY, "%s is unavailable: its primary, %s, is unreachable", f->name,
 		node_call(n, &f->home_id, primary));
-	why_hint(why, "try again after the fail-over; see 'oxbow volume why %s'", f->name);
+	why_hint(why, "try again after the failover; see 'oxbow volume why %s'", f->name);
 	return OXE_NOTREADY;
 }
 
@@ -233,7 +233,7 @@ static int unleased_users_check(const struct node *n, const struct uuid *volume_
 		if (!uuid_equal(&a->volume_id, volume_id) || a->is_exclusive ||
 		    uuid_equal(&a->node_id, node_id) || !node_is_alive(n, &a->node_id))
 			continue;
-		why_set(why, OXE_BUSY, "%s is in use: it is to be attached to node %s", name,
+		why_set(why, OXE_BUSY, "%s is in use: node %s has an attachment request for it", name,
 			node_call(n, &a->node_id, node));
 		why_hint(why, "oxbow detach %s --on %.100s", name, node);
 		return OXE_BUSY;
@@ -280,7 +280,7 @@ static int acquire_once(struct node *n, const struct uuid *volume_id, const stru
 		return err;
 	lease_touch(n, volume_id);
 	changes_log(n, volume_id, name, &was, &next, "lease.displaced",
-		    "was revoked: the holder is gone, and another asked for the volume");
+		    "was revoked: the holder is gone, and another host requested the volume");
 	*out = next.holders[index];
 	return 0;
 }
@@ -340,7 +340,7 @@ int node_lease_release(struct node *n, const struct uuid *volume_id, enum lease_
 	if (!err && ref && uuid_parse(ref, &id)) /* by its id also a node that was forgotten */
 		err = node_resolve(n, ref, &id, why);
 	if (!err && ref && uuid_is_nil(&id))
-		err = why_set(why, OXE_INVAL, "%s names no holder", ref);
+		err = why_set(why, OXE_INVAL, "%s is not a lease holder", ref);
 	if (err)
 		return err;
 

@@ -117,7 +117,7 @@ static int table_save(struct node *n)
 	fmutex_unlock(&n->access->leases.saving);
 	free(text);
 	if (err)
-		LOG_ERROR("lease.unsaved", "The leases cannot be saved in the data directory.", F_ERR(err));
+		LOG_ERROR("lease.unsaved", "cannot save the leases in the data directory", F_ERR(err));
 	return err;
 }
 
@@ -234,8 +234,8 @@ static void repair_main(void *arg)
 		struct lease known = s->lease;
 		int err = lease_store(n, &behind.ids[i], &known, &why);
 		LOG_WARN("lease.restored",
-			 "The metastore had an older lease than this node. The newer one is enforced and "
-			 "written back.",
+			 "the metastore had an older lease than this node; the newer one is enforced and "
+			 "written back",
 			 F_UUID("volume", &behind.ids[i]), F_U64("generation", known.generation), F_ERR(err));
 	}
 	fmutex_unlock(&n->access->leases.changing);
@@ -311,8 +311,8 @@ void leases_start(struct node *n)
 	int err = table_load(n);
 	if (err)
 		LOG_ERROR("lease.unreadable",
-			  "The leases in the data directory cannot be read. Those in the metastore apply "
-			  "once it is reached.",
+			  "cannot read the leases in the data directory; those in the metastore apply once "
+			  "it is reachable",
 			  F_ERR(err));
 	engines_lease_policy_set(n->options.engines, &policy);
 }

@@ -77,7 +77,7 @@ static int number_missing(struct node *n)
 {
 	if (!n->access->has_no_number)
 		LOG_ERROR("node.no_number",
-			  "there are too many nodes: this one cannot serve mirrored volumes over NVMe",
+			  "too many nodes: this node cannot serve replicated volumes over NVMe",
 			  F_U64("nodes_max", NVMF_NODES_MAX));
 	n->access->has_no_number = true;
 	return 0;

@@ -55,7 +55,7 @@ static bool search_one(void *ctx, const struct ublk_info *a)
 
 static int not_serving(struct node_why *why)
 {
-	return why_set(why, OXE_UNSUPPORTED, "this daemon makes no block devices");
+	return why_set(why, OXE_UNSUPPORTED, "this daemon does not support ublk devices");
 }
 
 /* Among what is attached, also when its volume cannot be seen. OXE_NOENT: none; `why` is not filled then. */
@@ -64,8 +64,8 @@ static int attached_find(struct node *n, const char *ref, struct ublk_info *out,
 	struct ublk_search s = {.ref = ref, .out = out};
 	ublk_server_walk(n->access->ublk, search_one, &s);
 	if (s.count > 1) {
-		why_set(why, OXE_INVAL, "%u devices could be meant by \"%s\"", s.count, ref);
-		why_hint(why, "say which: POOL/%s", ref);
+		why_set(why, OXE_INVAL, "%u devices match \"%s\"", s.count, ref);
+		why_hint(why, "specify the pool: POOL/%s", ref);
 		return OXE_INVAL;
 	}
 	return s.count ? 0 : OXE_NOENT;
@@ -81,7 +81,7 @@ int node_ublk_get(struct node *n, const char *ref, struct ublk_info *out, struct
 		return err;
 	if (export_id_find(n, ref, &id, why) == 0) {
 		why_set(why, OXE_NOENT, "\"%s\" is not attached", ref);
-		why_hint(why, "'oxbow ublk list' shows what is");
+		why_hint(why, "list the attached devices with 'oxbow ublk list'");
 	}
 	return OXE_NOENT;
 }
@@ -111,15 +111,16 @@ int node_ublk_attach(struct node *n, const char *ref, const struct uuid *token, 
 	err = ublk_server_attach_leased(n->access->ublk, &id, token, created, out);
 	if (!err)
 		return 0;
-	why_failed(why, err, "\"%s\" cannot be attached", ref);
+	why_failed(why, err, "cannot attach \"%s\"", ref);
 	if (*out->message)
-		why_set(why, err, "\"%s\" cannot be attached: %s", ref, out->message);
+		why_set(why, err, "cannot attach \"%s\": %s", ref, out->message);
 	if (err == OXE_BUSY)
-		why_hint(why, "it is just being detached: wait until 'oxbow ublk list' no longer shows it");
+		why_hint(why, "it is being detached: wait until 'oxbow ublk list' no longer shows it");
 	else if (err == OXE_EXISTS)
-		why_hint(why, "it has a device under another lease, or none: 'oxbow ublk detach' first");
+		why_hint(why, "it already has a device with a different lease or none: run 'oxbow ublk "
+			      "detach' first");
 	else if (err == OXE_UNSUPPORTED)
-		why_hint(why, "NBD works on every kernel: 'oxbow volume show' has the address");
+		why_hint(why, "NBD works on every kernel: 'oxbow volume show' prints the address");
 	else if (err == OXE_PERM)
 		why_hint(why, "run oxbowd as root");
 	return err;
@@ -137,11 +138,11 @@ int node_ublk_detach(struct node *n, const char *ref, bool force, struct node_wh
 	if (err)
 		return err;
 	err = ublk_server_detach(n->access->ublk, &a.id, force);
-	why_failed(why, err, "/dev/ublkb%u cannot be detached", a.number);
+	why_failed(why, err, "cannot detach /dev/ublkb%u", a.number);
 	if (err == OXE_BUSY)
 		why_hint(why,
-			 "unmount it first ('lsblk /dev/ublkb%u'); --force takes it away, and what was not "
-			 "written back is lost",
+			 "unmount it first (see 'lsblk /dev/ublkb%u'); --force detaches it anyway and loses "
+			 "unwritten data",
 			 a.number);
 	return err;
 }

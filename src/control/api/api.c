@@ -138,12 +138,12 @@ static int text_value(struct call *c, const struct field *f, const char *text, s
 	else if (f->type != FIELD_TEXT)
 		ok = *text != '\0';
 	if (!ok && f->type == FIELD_NAME)
-		return refuse(c, "\"%s\" must be 1 to %u of [A-Za-z0-9._-], not starting with . or -",
-			      f->name, POOL_NAME_MAX);
+		return refuse(
+			c, "\"%s\" must be 1 to %u characters from [A-Za-z0-9._-], not starting with . or -",
+			f->name, POOL_NAME_MAX);
 	if (!ok)
 		return refuse(c, "\"%s\" %s", f->name,
-			      f->type == FIELD_UUID ? "must be a uuid, and not the nil one"
-						    : "must not be empty");
+			      f->type == FIELD_UUID ? "must be a non-nil UUID" : "must not be empty");
 	memcpy(out->text, text, strlen(text) + 1);
 	out->set = true;
 	return 0;
@@ -156,7 +156,7 @@ static int number_value(struct call *c, const struct field *f, uint64_t number, 
 	if (f->type == FIELD_BLOCK_SIZE && number != 512 && number != 4096)
 		return refuse(c, "\"%s\" must be 512 or 4096", f->name);
 	if (number < least || number > most)
-		return refuse(c, "\"%s\" must be %llu to %llu", f->name, (unsigned long long)least,
+		return refuse(c, "\"%s\" must be between %llu and %llu", f->name, (unsigned long long)least,
 			      (unsigned long long)most);
 	out->number = number;
 	out->set = true;
@@ -179,7 +179,7 @@ static int json_value(struct call *c, const struct field *f, const struct js *va
 	if (f->type == FIELD_TICKET) {
 		const char *text = js_text(value);
 		if (!text || !*text || strlen(text) > TICKET_TEXT_MAX_BYTES)
-			return refuse(c, "\"%s\" must be a cluster's ticket", f->name);
+			return refuse(c, "\"%s\" must be a join token", f->name);
 		c->ticket = mem_strdup(text);
 		out->set = true;
 		return 0;
@@ -228,9 +228,9 @@ static const struct field *field_find(const struct field *fields, const char *na
 
 static int unknown_field(struct call *c, const struct field *fields, const char *place, const char *name)
 {
-	refuse(c, "%s has no \"%.60s\"", place, name);
+	refuse(c, "%s has an unknown field \"%.60s\"", place, name);
 	size_t used = (size_t)snprintf(c->why.hint, sizeof(c->why.hint), "%s",
-				       fields[0].name ? "there is:" : "nothing is taken there");
+				       fields[0].name ? "valid fields:" : "no fields are accepted there");
 	for (size_t i = 0; fields[i].name; i++)
 		used += (size_t)snprintf(c->why.hint + used, sizeof(c->why.hint) - used, " %s",
 					 fields[i].name);
@@ -271,7 +271,7 @@ static int body_decode(struct call *c, const char *body, size_t len_bytes)
 	if (len_bytes == 0)
 		return fields_complete(c, c->route->body, c->body);
 	if (js_parse(body, len_bytes, &root, why, sizeof(why)) != 0)
-		return refuse(c, "the body is not JSON: %s", why);
+		return refuse(c, "the body is not valid JSON: %s", why);
 	if (js_is_object(root))
 		js_walk(root, body_member, &w);
 	else
@@ -326,7 +326,7 @@ static int query_decode_one(struct call *c, const char *pair, size_t len_bytes)
 	size_t rest = equals ? len_bytes - key_len - 1 : 0;
 	if (!percent_decode(pair, key_len, key, sizeof(key)) ||
 	    !percent_decode(pair + len_bytes - rest, rest, text, sizeof(text)))
-		return refuse(c, "the query is badly encoded");
+		return refuse(c, "the query has invalid percent-encoding");
 	const struct field *f = field_find(c->route->query, key, &index);
 	if (!f)
 		return unknown_field(c, c->route->query, "the query", key);
@@ -414,13 +414,13 @@ static const struct route *route_find(struct call *c, const char *method, const 
 static void reply_no_route(struct api_reply *reply, const char *method, const char *target, unsigned methods)
 {
 	char message[160];
-	snprintf(message, sizeof(message), "there is no %.10s %.100s", method, target);
+	snprintf(message, sizeof(message), "no such route: %.10s %.100s", method, target);
 	if (!methods) {
 		api_reply_error(reply, 404, OXE_NOENT, message, "GET /v1/openapi.json lists every path");
 		return;
 	}
 	api_reply_error(reply, 405, OXE_UNSUPPORTED, message,
-			"GET /v1/openapi.json lists what each path takes");
+			"GET /v1/openapi.json lists the methods of each path");
 	allow_set(reply, methods);
 }
 
@@ -477,8 +477,9 @@ static void call_answer(struct call *c, struct api_reply *reply)
 	c->result = NULL;
 	bool is_elsewhere = !c->request->is_passed_on && !uuid_is_nil(&c->why.elsewhere_id);
 	if (is_elsewhere && c->route->role == API_ADMIN)
-		api_reply_error(reply, 403, OXE_PERM, c->why.message,
-				"ask that node: what only an administrator may do is not passed on");
+		api_reply_error(
+			reply, 403, OXE_PERM, c->why.message,
+			"send the request to that node: requests that need the admin role are not forwarded");
 	else if (!is_elsewhere || elsewhere_ask(c, reply) != 0)
 		reply_why(reply, err, &c->why);
 }
@@ -490,10 +491,11 @@ static void call_answer_once(struct call *c, struct api_reply *reply)
 	struct repeat *first;
 	int err = repeat_begin(repeats, c->request, &first, reply);
 	if (err == OXE_EXISTS)
-		api_reply_error(reply, 409, err, "another change was asked for under this Idempotency-Key",
-				"each change has one of its own");
+		api_reply_error(reply, 409, err,
+				"this Idempotency-Key was already used for a different request",
+				"use a new key for each change");
 	else if (err)
-		api_reply_error(reply, 400, err, "an Idempotency-Key has 1 to 64 characters", "");
+		api_reply_error(reply, 400, err, "an Idempotency-Key must have 1 to 64 characters", "");
 	if (err || !first)
 		return;
 	call_answer(c, reply);
@@ -528,8 +530,8 @@ void api_handle(struct api *api, const struct api_request *request, struct api_r
 	if (!c->route)
 		reply_no_route(reply, method, target, methods);
 	else if (bad)
-		api_reply_error(reply, 400, OXE_INVAL, "the path is badly encoded, or a part is too long",
-				"");
+		api_reply_error(reply, 400, OXE_INVAL,
+				"the path has invalid percent-encoding, or a segment is too long", "");
 	else
 		call_permitted(c, reply);
 	if (reply->body != c->text.data)

@@ -32,12 +32,13 @@ int api_permit(const struct route *route, const struct api_request *request, str
 	enum api_role needs = route->role ? route->role : API_ADMIN, has = caller ? caller->role : API_NOBODY;
 	if (has >= needs)
 		return 0;
-	snprintf(why->message, sizeof(why->message), "%s %s needs the role \"%s\", and %s has \"%s\"",
+	snprintf(why->message, sizeof(why->message), "%s %s requires the role \"%s\", but %s has \"%s\"",
 		 route->method, route->path, api_role_name(needs), caller ? caller->name : "the caller",
 		 api_role_name(has));
-	snprintf(why->hint, sizeof(why->hint),
-		 "ask with another token; an administrator makes them: oxbow token create NAME --role %s",
-		 api_role_name(needs));
+	snprintf(
+		why->hint, sizeof(why->hint),
+		"use another token; an administrator can create one with 'oxbow token create NAME --role %s'",
+		api_role_name(needs));
 	return OXE_PERM;
 }
 
@@ -69,7 +70,7 @@ void api_audit(const struct call *c, int status)
 	if (strcmp(c->route->method, "GET") == 0 || c->route->is_report)
 		return;
 	what_print(c, what, sizeof(what));
-	LOG_INFO("api.change", "a change was asked for", F_STR("who", who_asks(c)),
+	LOG_INFO("api.change", "change requested", F_STR("who", who_asks(c)),
 		 F_STR("method", c->route->method), F_STR("what", what), F_U64("status", (uint64_t)status),
 		 F_STR("request_id", request_id(c)));
 }
@@ -92,7 +93,6 @@ void api_audit_forbidden(const struct call *c)
 	if (!is_told(c->api))
 		return;
 	what_print(c, what, sizeof(what));
-	LOG_WARN("api.forbidden", "something was asked for by somebody who may not",
-		 F_STR("who", who_asks(c)), F_STR("method", c->route->method), F_STR("what", what),
-		 F_STR("request_id", request_id(c)));
+	LOG_WARN("api.forbidden", "request denied: insufficient role", F_STR("who", who_asks(c)),
+		 F_STR("method", c->route->method), F_STR("what", what), F_STR("request_id", request_id(c)));
 }

@@ -192,13 +192,13 @@ static void question_run(struct api *api, const struct js *q, struct api_reply *
 					    .is_passed_on = true};
 	if (api_role_parse(text_of(q, "role"), &caller.role) != 0 ||
 	    strlen(request.target) >= API_TARGET_MAX_BYTES) {
-		api_reply_error(reply, 400, OXE_INVAL, "another node asks in a way that is not understood",
-				"are all nodes of one version?");
+		api_reply_error(reply, 400, OXE_INVAL, "cannot parse a request forwarded by another node",
+				"check that all nodes run compatible versions");
 		return;
 	}
 	if (caller.role > API_OPERATE)
 		caller.role = API_OPERATE;
-	snprintf(caller.name, sizeof(caller.name), "%.120s, by another node", text_of(q, "caller"));
+	snprintf(caller.name, sizeof(caller.name), "%.120s, via another node", text_of(q, "caller"));
 	api_handle(api, &request, reply);
 }
 
@@ -208,7 +208,8 @@ uint32_t question_answer(struct api *api, const char *question, size_t len_bytes
 	struct js *q = NULL;
 	struct api_reply reply = {0};
 	if (!question)
-		api_reply_error(&reply, 403, OXE_PERM, "that is not asked by a node of this cluster", "");
+		api_reply_error(&reply, 403, OXE_PERM,
+				"the request does not come from a node of this cluster", "");
 	else if (js_parse(question, len_bytes, &q, why, sizeof(why)) != 0)
 		api_reply_error(&reply, 400, OXE_INVAL, why, "");
 	else

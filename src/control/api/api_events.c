@@ -165,7 +165,7 @@ static int after_of(struct call *c, uint64_t *after)
 		return 0;
 	size_t digits = strspn(header, "0123456789");
 	if (header[digits] || digits > 18) {
-		snprintf(c->why.message, sizeof(c->why.message), "Last-Event-ID is not the id of an event");
+		snprintf(c->why.message, sizeof(c->why.message), "Last-Event-ID is not a valid event id");
 		return OXE_INVAL;
 	}
 	*after = strtoull(header, NULL, 10);
@@ -179,8 +179,7 @@ int events_stream_get(struct call *c)
 	if (err)
 		return err;
 	if (c->api->stream_count == STREAM_STREAMS) {
-		c->why = (struct node_why){"as many as can follow events do so already",
-					   "ask /v1/events for pages"};
+		c->why = (struct node_why){"too many event streams are open", "poll /v1/events instead"};
 		return OXE_NOTREADY;
 	}
 	struct api_stream *s = mem_zalloc(sizeof(*s));

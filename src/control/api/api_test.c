@@ -101,11 +101,11 @@ static void pools(struct world *w)
 {
 	CHECK_EQ(status_of("GET", "/v1/ready", NULL), 200);
 	expect_refused("POST", "/v1/volumes", "{\"name\":\"a\",\"size_bytes\":4096}", 404, "NOENT",
-		       "no pool");
+		       "no pool yet");
 	expect_refused("POST", "/v1/pools", "{\"name\":\"a\",\"path\":\"relative\"}", 400, "INVAL",
 		       "absolute");
 	expect_refused("POST", "/v1/pools", "{\"name\":\"a\",\"path\":\"/nowhere/to/be/found\"}", 404,
-		       "NOENT", "nothing");
+		       "NOENT", "does not exist");
 	expect_refused("POST", "/v1/pools", "{\"name\":\"a\",\"path\":\"mem:67108864:x\",\"force\":\"/y\"}",
 		       400, "INVAL", "force");
 	static const char create[] = "{\"name\":\"one\",\"path\":\"mem:67108864:one\",\"id\":\"" ID_A "\"}";
@@ -709,7 +709,7 @@ static void tokens_live(struct world *w)
 	expect_refused("PUT", "/v1/tokens/ci", "{\"role\":\"root\"}", 400, "INVAL", "role");
 	expect_refused("PUT", "/v1/tokens/..", "{\"role\":\"read\"}", 400, "INVAL", "name");
 	w->save_err = OXE_NOSPC;
-	expect_refused("DELETE", "/v1/tokens/ci", NULL, 507, "NOSPC", "tokens");
+	expect_refused("DELETE", "/v1/tokens/ci", NULL, 507, "NOSPC", "token list");
 	CHECK(tokens_find(&w->api->tokens, second, rt_wall_ns(w->rt)));
 	w->save_err = 0;
 	CHECK_EQ(status_of("DELETE", "/v1/tokens/ci", NULL), 204);

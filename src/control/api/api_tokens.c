@@ -19,9 +19,8 @@ int api_tokens_open(struct api *api, const struct api_token_store *store)
 	free(text);
 	if (err) { /* the file is not written over, and nobody gets in by it */
 		LOG_ERROR("api.tokens_unreadable",
-			  "the list of tokens cannot be read: nobody gets in by one until it is repaired, or "
-			  "moved away, and the "
-			  "daemon restarted",
+			  "cannot read the token list: all tokens are refused until the file is repaired or "
+			  "moved away and the daemon is restarted",
 			  F_ERR(err));
 		return err;
 	}
@@ -67,8 +66,8 @@ static int tokens_become(struct call *c, struct tokens *next)
 	free(text);
 	if (err) {
 		tokens_free(next);
-		return cannot(c, err, "cannot write the list of tokens",
-			      "is there space in the data directory?");
+		return cannot(c, err, "cannot write the token list",
+			      "check for free space in the data directory");
 	}
 	tokens_free(&api->tokens);
 	api->tokens = *next;
@@ -80,13 +79,13 @@ static int token_from(struct call *c, struct token *out)
 {
 	uint64_t now_ns = rt_wall_ns(node_rt(c->api->node)), expires_s = arg_number(c, "expires_s", 0);
 	if (!node_name_is_valid(param(c, 0)))
-		return cannot(c, OXE_INVAL, "that is no name for a token",
-			      "1 to 63 of [A-Za-z0-9._-], not starting with . or -");
+		return cannot(c, OXE_INVAL, "invalid token name",
+			      "use 1 to 63 characters from [A-Za-z0-9._-], not starting with . or -");
 	if (api_role_parse(arg_text(c, "role"), &out->role) != 0)
 		return cannot(c, OXE_INVAL, "\"role\" must be read, operate or admin", "");
 	if (expires_s > 100 * UINT64_C(366) * 86400)
-		return cannot(c, OXE_INVAL, "\"expires_s\" is more than a hundred years",
-			      "leave it out: it never expires");
+		return cannot(c, OXE_INVAL, "\"expires_s\" exceeds 100 years",
+			      "omit it for a token that never expires");
 	snprintf(out->name, sizeof(out->name), "%s", param(c, 0));
 	out->created_wall_ns = now_ns;
 	out->expires_wall_ns = expires_s ? now_ns + expires_s * NS_PER_S : 0;
@@ -106,8 +105,8 @@ static int token_add(struct call *c, struct token *token)
 	int err = tokens_put(&next, token);
 	if (err) {
 		tokens_free(&next);
-		return cannot(c, err, "there are as many tokens as there can be",
-			      "revoke some: oxbow token list");
+		return cannot(c, err, "the maximum number of tokens is reached",
+			      "revoke unused tokens; see 'oxbow token list'");
 	}
 	c->status = next.count > before ? 201 : 200;
 	err = tokens_become(c, &next);
@@ -125,7 +124,7 @@ int token_put(struct call *c)
 {
 	struct token token = {0};
 	if (!c->api->token_store)
-		return cannot(c, OXE_NOTREADY, "the list of tokens was not read", "see the daemon's log");
+		return cannot(c, OXE_NOTREADY, "the token list could not be read", "see the daemon's log");
 	int err = token_from(c, &token);
 	if (err)
 		return err;
@@ -142,14 +141,14 @@ static int token_take(struct call *c)
 	if (tokens_remove(&next, param(c, 0)))
 		return tokens_become(c, &next);
 	tokens_free(&next);
-	return cannot(c, OXE_NOENT, "there is no such token", "'oxbow token list' shows them");
+	return cannot(c, OXE_NOENT, "no such token", "see 'oxbow token list'");
 }
 
 int token_delete(struct call *c)
 {
 	c->status = 204;
 	if (!c->api->token_store)
-		return cannot(c, OXE_NOTREADY, "the list of tokens was not read", "see the daemon's log");
+		return cannot(c, OXE_NOTREADY, "the token list could not be read", "see the daemon's log");
 	fmutex_lock(&c->api->tokens_change);
 	int err = token_take(c);
 	fmutex_unlock(&c->api->tokens_change);

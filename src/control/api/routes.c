@@ -237,7 +237,7 @@ static int job_id(struct call *c, struct uuid *id)
 {
 	if (uuid_parse(param(c, 0), id) == 0)
 		return 0;
-	struct node_why why = {"a job is named by its uuid", "'oxbow job list' shows them"};
+	struct node_why why = {"a job must be specified by its UUID", "see 'oxbow job list'"};
 	c->why = why;
 	return OXE_INVAL;
 }

@@ -120,7 +120,7 @@ static int attachment_id(struct call *c, struct uuid *id)
 {
 	if (uuid_parse(param(c, 0), id) == 0)
 		return 0;
-	c->why = (struct node_why){"what a host has is named by its uuid", ""};
+	c->why = (struct node_why){"the volume must be specified by its UUID", ""};
 	return OXE_INVAL;
 }
 

@@ -66,10 +66,9 @@ int volume_lease_post(struct call *c)
 					.is_shared = arg_bool(c, "shared")};
 	bool has_claim = !uuid_is_nil(&request.holder.claim);
 	if (!arg_is_set(c, "node") && (!has_claim || request.holder.is_assigned))
-		return why_set(&c->why, OXE_INVAL,
-			       "\"node\" is needed, unless a host asks with its \"claim\"");
+		return why_set(&c->why, OXE_INVAL, "\"node\" is required unless a host sends its \"claim\"");
 	if (arg_is_set(c, "token") && !has_claim)
-		return why_set(&c->why, OXE_INVAL, "\"token\" is only confirmed together with its \"claim\"");
+		return why_set(&c->why, OXE_INVAL, "\"token\" requires \"claim\"");
 	if (strlen(arg_text(c, "host")) >= LEASE_HOST_SIZE)
 		return why_set(&c->why, OXE_INVAL, "\"host\" is longer than %u bytes", LEASE_HOST_SIZE - 1);
 	snprintf(request.holder.host, LEASE_HOST_SIZE, "%s", arg_text(c, "host"));
@@ -95,7 +94,7 @@ int volume_lease_release_post(struct call *c)
 {
 	char claim[UUID_TEXT_LEN + 1];
 	if (arg_is_set(c, "claim") == arg_is_set(c, "node"))
-		return why_set(&c->why, OXE_INVAL, "exactly one of \"claim\" and \"node\" is needed");
+		return why_set(&c->why, OXE_INVAL, "exactly one of \"claim\" and \"node\" is required");
 	if (arg_is_set(c, "node"))
 		return release(c, LEASE_UNRESERVED, arg_text(c, "node"));
 	return release(c, LEASE_DETACHED, uuid_format(&arg(c, "claim")->uuid, claim));

@@ -51,14 +51,14 @@ int volumes_create(struct call *c)
 		has_wish = arg_is_set(c, "spread") || arg_is_set(c, "locality") || arg_is_set(c, "tags");
 	spec.lba_bytes = (uint32_t)arg_number(c, "block_size_bytes", 512);
 	if (arg_is_set(c, "copies") + arg_is_set(c, "pool") + (arg_number(c, "replicas", 0) > 0) > 1) {
-		c->why = (struct node_why){"a volume lies in one pool, or has copies in several that are "
-					   "named, or so many replicas",
-					   "give one of \"pool\", \"copies\" and \"replicas\""};
+		c->why = (struct node_why){
+			"a volume takes either one pool, a list of pools, or a replica count",
+			"give only one of \"pool\", \"copies\" and \"replicas\""};
 		return OXE_INVAL;
 	}
 	if (has_wish && !arg_number(c, "replicas", 0)) {
-		c->why = (struct node_why){"only of replicas can be said how they are to be placed",
-					   "say how many: \"replicas\""};
+		c->why = (struct node_why){"spread, locality and tags require a replica count",
+					   "set \"replicas\""};
 		return OXE_INVAL;
 	}
 	int err = volume_create_somewhere(c, &spec, &created, &v);

@@ -23,7 +23,7 @@ int wish_take(struct call *c, struct volume_wish *w)
 	if (arg_is_set(c, "locality") && wish_locality_parse(arg_text(c, "locality"), &w->locality))
 		return word_unknown(c, "locality", "none, best-effort, strict");
 	if (tags && strlen(tags) >= sizeof(w->tags))
-		return word_unknown(c, "tags", "at most 63 bytes");
+		return why_set(&c->why, OXE_INVAL, "\"tags\" is longer than 63 bytes");
 	memset(w->tags, 0, tags ? sizeof(w->tags) : 0);
 	memcpy(w->tags, tags ? tags : w->tags, tags ? strlen(tags) : 0);
 	return 0;

@@ -43,7 +43,7 @@ static int sign_put(struct node *n, const char *key, uint64_t revision)
 		.key = key, .value = value, .value_len_bytes = strlen(value), .lease = n->cluster->lease};
 	const struct meta_txn txn = {
 		.compares = &compare, .compare_count = 1, .writes = &write, .write_count = 1};
-	int err = node_meta_commit(n, &txn, "a sign of life", &why);
+	int err = node_meta_commit(n, &txn, "the heartbeat", &why);
 	free(value);
 	return err;
 }

@@ -14,13 +14,14 @@ static const struct node_cluster_platform *platform_of(const struct node *n)
 
 static int no_clusters(struct node_why *why)
 {
-	return why_set(why, OXE_UNSUPPORTED, "this daemon has no metastore that could be a cluster's");
+	return why_set(why, OXE_UNSUPPORTED,
+		       "this daemon has no metastore, so it cannot be part of a cluster");
 }
 
 static int failed(struct node_why *why, int err, const char *what, const char *words)
 {
 	why_set(why, err, "%s: %s", what, *words ? words : err_text(err));
-	why_hint(why, "'oxbow cluster status' shows where this node is");
+	why_hint(why, "see 'oxbow cluster status'");
 	return err;
 }
 
@@ -46,12 +47,13 @@ static int join_wait(struct node *n, const struct uuid *id, struct node_why *why
 	for (;;) {
 		node_cluster_look(n, &now);
 		if (*now.refusal)
-			return failed(why, OXE_EXISTS, "not joined", now.refusal);
+			return failed(why, OXE_EXISTS, "cannot join the cluster", now.refusal);
 		if (now.has_etcd && uuid_equal(&now.id, id) && is_settled(n))
 			return 0;
 		if (rt_now_ns(n->options.rt) > end_ns)
 			return failed(why, OXE_NOTREADY,
-				      "the records are still on their way, which goes on by itself",
+				      "the node's records are still being migrated; this continues in the "
+				      "background",
 				      n->meta->why);
 		look_wait(n);
 	}
@@ -69,10 +71,10 @@ int node_cluster_join(struct node *n, const char *ticket, bool is_new, struct no
 	int err = platform_of(n)->join(m, ticket, is_new, &id, words);
 	node_meta_leave(n, err);
 	if (err)
-		return failed(why, err, "not joined", words);
+		return failed(why, err, "cannot join the cluster", words);
 	err = join_wait(n, &id, why);
 	if (!err)
-		LOG_INFO("cluster.joined", "this node is one of a cluster", F_UUID("cluster", &id));
+		LOG_INFO("cluster.joined", "this node joined the cluster", F_UUID("cluster", &id));
 	return err;
 }
 
@@ -85,14 +87,14 @@ int node_cluster_leave(struct node *n, struct node_why *why)
 	if (!node_cluster_look(n, &now))
 		return no_clusters(why);
 	if (uuid_is_nil(&now.id))
-		return failed(why, OXE_NOENT, "not left", "this node is in no cluster");
+		return failed(why, OXE_NOENT, "cannot leave the cluster", "this node is not in a cluster");
 	int err = node_records_forget(n, &n->id, why);
 	if (err)
 		return err;
 	err = platform_of(n)->leave(words);
 	if (err)
-		return failed(why, err, "not left", words);
-	LOG_INFO("cluster.left", "this node is in no cluster any more", F_UUID("cluster", &now.id));
+		return failed(why, err, "cannot leave the cluster", words);
+	LOG_INFO("cluster.left", "this node left the cluster", F_UUID("cluster", &now.id));
 	node_meta_reopen(n);
 	uint64_t end_ns = rt_now_ns(n->options.rt) + JOIN_NS;
 	while (!is_settled(n) && rt_now_ns(n->options.rt) < end_ns)
@@ -105,7 +107,7 @@ int node_cluster_ticket(const struct node *n, char **ticket, struct node_why *wh
 	*ticket = platform_of(n) ? platform_of(n)->ticket() : NULL;
 	if (*ticket)
 		return 0;
-	why_set(why, OXE_NOENT, "this node is in no cluster that has a ticket");
-	why_hint(why, "'oxbow cluster init' makes one");
+	why_set(why, OXE_NOENT, "this node has no join token: it has not created or joined a cluster");
+	why_hint(why, "create a cluster with 'oxbow cluster init'");
 	return OXE_NOENT;
 }

@@ -13,8 +13,8 @@ static int homes_check(const struct facts *facts, const struct fact_node *node, 
 	list_for_each (v, &facts->volumes, link) {
 		if (!uuid_equal(&v->home_id, &node->id))
 			continue;
-		why_set(why, OXE_BUSY, "the volume \"%s\" has its home on node %s", v->name, node->name);
-		why_hint(why, "'oxbow volume move %s --to NODE' first", v->name);
+		why_set(why, OXE_BUSY, "the primary of volume \"%s\" is node %s", v->name, node->name);
+		why_hint(why, "run 'oxbow volume move %s --to NODE' first", v->name);
 		return OXE_BUSY;
 	}
 	return 0;
@@ -26,9 +26,9 @@ static int attachments_check(const struct facts *facts, const struct fact_node *
 	list_for_each (a, &facts->attachments, link) {
 		if (!uuid_equal(&a->node_id, &node->id))
 			continue;
-		why_set(why, OXE_BUSY, "the host of node %s is to have the volume \"%s\" as a disk",
-			node->name, a->volume);
-		why_hint(why, "'oxbow detach %s --on %s' first", a->volume, node->name);
+		why_set(why, OXE_BUSY, "node %s has an attachment request for volume \"%s\"", node->name,
+			a->volume);
+		why_hint(why, "run 'oxbow detach %s --on %s' first", a->volume, node->name);
 		return OXE_BUSY;
 	}
 	return 0;
@@ -55,7 +55,7 @@ static int forget(struct node *n, const char *kind, const struct uuid *id, uint6
 {
 	char key[FACT_KEY_SIZE];
 	fact_key(key, kind, id);
-	return node_meta_put(n, key, NULL, revision, "a node", why);
+	return node_meta_put(n, key, NULL, revision, "the node", why);
 }
 
 static const struct fact_pool *a_pool_of(const struct facts *facts, const struct uuid *node_id)
@@ -91,13 +91,13 @@ int node_gone_forget(struct node *n, const char *ref, struct node_why *why)
 	if (err)
 		return err == OXE_NOENT && uuid_parse(ref, &id) == 0 ? 0 : err;
 	if (node_is_alive(n, &id)) {
-		why_set(why, OXE_BUSY, "node %s is alive", ref);
-		why_hint(why, "'oxbow node drain %s --wait', and there 'oxbow cluster leave'", ref);
+		why_set(why, OXE_BUSY, "node %s is online", ref);
+		why_hint(why, "run 'oxbow node drain %s --wait', then 'oxbow cluster leave' on that node",
+			 ref);
 		return OXE_BUSY;
 	}
 	err = node_records_forget(n, &id, why);
 	if (!err)
-		LOG_INFO("node.forgotten", "a node that is gone was taken off the record",
-			 F_UUID("node", &id));
+		LOG_INFO("node.forgotten", "lost node removed from the cluster", F_UUID("node", &id));
 	return err;
 }

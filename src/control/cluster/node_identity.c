@@ -108,7 +108,7 @@ static int id_renew(struct node *n, const struct facts *facts, const char *evide
 			 "This machine is a clone of node %.100s and cannot store a new node id: %.280s",
 			 original_name, why.message);
 		node_hold(n, HOLD, "NodeIdInUse", message,
-			  "Make the data directory writable. Oxbow tries again by itself.");
+			  "Make the data directory writable. Oxbow retries automatically.");
 		return err;
 	}
 
@@ -540,5 +540,5 @@ int identity_forget(struct node *n, const struct uuid *node_id, struct node_why 
 		return why_failed(why, err, "cannot read the node's identity from the metastore");
 	uint64_t revision = found.count ? found.entries[0].mod_revision : 0;
 	meta_list_free(&found);
-	return revision ? node_meta_put(n, key, NULL, revision, "a node", why) : 0;
+	return revision ? node_meta_put(n, key, NULL, revision, "the node", why) : 0;
 }

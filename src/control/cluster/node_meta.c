@@ -138,13 +138,13 @@ static void trouble(struct node *n, int err, const char *words)
 	bool is_new = !*n->meta->why;
 	n->meta->failures++;
 	snprintf(n->meta->why, sizeof(n->meta->why), "%s", *words ? words : err_text(err));
-	snprintf(message, sizeof(message), "the metastore cannot be used: %.300s", n->meta->why);
+	snprintf(message, sizeof(message), "the metastore is unavailable: %.300s", n->meta->why);
 	if (is_new)
 		LOG_ERROR("metastore.away", message, F_ERR(err));
 	if (!n->meta->is_known)
 		node_hold(n, HOLD, err == OXE_VERSION ? "MetastoreTooNew" : "MetastoreAway", message,
 			  err == OXE_VERSION ? "upgrade oxbowd on this host"
-					     : "it is tried again by itself; see --metastore");
+					     : "Oxbow retries automatically; check the --metastore option");
 }
 
 /* A node that came to a cluster is not alone any more. */
@@ -330,7 +330,7 @@ static int pool_register(struct node *n, const struct fact_pool *is)
 	char key[FACT_KEY_SIZE];
 	const struct fact_pool *was = facts_pool(&n->meta->facts, &is->id);
 	fact_key(key, "pool", &is->id);
-	return node_meta_put(n, key, fact_pool_value(is), was ? was->revision : 0, "a pool", &why);
+	return node_meta_put(n, key, fact_pool_value(is), was ? was->revision : 0, "the pool", &why);
 }
 
 static int register_all(struct node *n)
@@ -377,7 +377,7 @@ void node_meta_start(struct node *n)
 {
 	if (!n->options.platform.meta_open || !n->pools->list_is_known)
 		return;
-	node_hold(n, HOLD, "MetastoreAway", "the metastore is being opened", "");
+	node_hold(n, HOLD, "MetastoreAway", "connecting to the metastore", "");
 	group_add(&n->keepers, 2);
 	fiber_spawn(n->options.rt, "metastore", metastore_main, n);
 	fiber_spawn(n->options.rt, "registrar", registrar_main, n);

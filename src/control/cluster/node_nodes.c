@@ -46,11 +46,11 @@ static int duty_record(struct node *n, const struct uuid *id, enum node_duty dut
 	char key[FACT_KEY_SIZE];
 	const struct fact_node *f = facts_node(&n->meta->facts, id);
 	if (!f)
-		return why_set(why, OXE_NOENT, "the node has just been forgotten");
+		return why_set(why, OXE_NOENT, "the node was just removed");
 	struct fact_node next = *f;
 	next.duty = duty;
 	fact_key(key, "node", id);
-	return node_meta_put(n, key, fact_node_value(&next), f->revision, "a node", why);
+	return node_meta_put(n, key, fact_node_value(&next), f->revision, "the node", why);
 }
 
 int node_duty_set(struct node *n, const char *ref, enum node_duty duty, struct node_info *out,
@@ -64,7 +64,7 @@ int node_duty_set(struct node *n, const char *ref, enum node_duty duty, struct n
 		err = duty_record(n, &id, duty, why);
 	if (err)
 		return err;
-	LOG_INFO("node.duty", "what a node is to do was said", F_UUID("node", &id),
+	LOG_INFO("node.duty", "node scheduling state changed", F_UUID("node", &id),
 		 F_STR("duty", node_duty_name(duty)));
 	node_describe(n, facts_node(&n->meta->facts, &id), out);
 	return 0;
@@ -101,14 +101,14 @@ static int pool_record(struct node *n, const struct uuid *id, const char *tags, 
 	char key[FACT_KEY_SIZE];
 	const struct fact_pool *f = facts_pool(&n->meta->facts, id);
 	if (!f)
-		return why_set(why, OXE_NOTREADY, "the pool is not on record yet");
+		return why_set(why, OXE_NOTREADY, "the pool is not registered in the metastore yet");
 	struct fact_pool next = *f;
 	if (tags)
 		snprintf(next.tags, sizeof(next.tags), "%s", tags);
 	if (is_evacuating)
 		next.is_evacuating = *is_evacuating;
 	fact_key(key, "pool", id);
-	return node_meta_put(n, key, fact_pool_value(&next), f->revision, "a pool", why);
+	return node_meta_put(n, key, fact_pool_value(&next), f->revision, "the pool", why);
 }
 
 int node_pool_wish_set(struct node *n, const char *ref, const char *tags, const bool *is_evacuating,
@@ -125,7 +125,7 @@ int node_pool_wish_set(struct node *n, const char *ref, const char *tags, const 
 	if (err)
 		return err;
 	pool_describe(n, facts_pool(&n->meta->facts, &id), out);
-	LOG_INFO("pool.wish", "what is wanted of a pool was said", F_UUID("pool", &id),
+	LOG_INFO("pool.wish", "pool tags or evacuation state changed", F_UUID("pool", &id),
 		 F_STR("pool_name", out->name), F_STR("tags", out->tags),
 		 F_STR("evacuating", out->is_evacuating ? "yes" : "no"));
 	return 0;

@@ -81,7 +81,7 @@ static int findings_read(struct node *n, struct findings *f, struct node_why *wh
 		err = meta_range(m, &range, page);
 		node_meta_leave(n, err);
 		if (err)
-			return why_failed(why, err, "the metastore says");
+			return why_failed(why, err, "cannot read the metastore");
 		f->page_count++;
 		for (size_t i = 0; i < page->count; i++)
 			claim_add(f, &page->entries[i]);
@@ -132,7 +132,7 @@ static void missing_tell(struct node *n, const struct rebuild_plan *plan, struct
 {
 	char id[UUID_TEXT_LEN + 1];
 	size_t used = (size_t)snprintf(out->message, sizeof(out->message),
-				       "not found, and possibly ahead of those that are: pool");
+				       "replicas that may have newer data are missing: pool");
 	for (uint32_t i = 0; i < plan->view.replica_count && used < sizeof(out->message); i++) {
 		const struct uuid *pool_id = &plan->view.replicas[i].pool_id;
 		const struct fact_pool *p = facts_pool(&n->meta->facts, pool_id);
@@ -158,9 +158,9 @@ static void describe(struct node *n, const struct rebuild_claim *claim, const st
 		missing_tell(n, plan, out);
 	else if (!out->can)
 		snprintf(out->message, sizeof(out->message),
-			 "its copies do not say which of them is up to date");
+			 "its replicas do not show which of them is in sync");
 	else if (facts_volume_named(&n->meta->facts, record->name))
-		snprintf(out->message, sizeof(out->message), "there is another volume of this name");
+		snprintf(out->message, sizeof(out->message), "another volume has this name");
 	out->can &= !*out->message;
 }
 
@@ -207,11 +207,11 @@ static int volume_restore(struct node *n, const struct findings *f, const struct
 		err = mirrored_record_create(n, record, &plan->view, NULL, &why);
 	out->is_done = !err;
 	if (err) {
-		snprintf(out->message, sizeof(out->message), "it could not be put on record: %s",
+		snprintf(out->message, sizeof(out->message), "cannot store it in the metastore: %s",
 			 err_text(err));
 		return err;
 	}
-	LOG_WARN("volume.rebuilt", "a volume's records were made anew from what its copies keep",
+	LOG_WARN("volume.rebuilt", "rebuilt the volume's metastore records from its replicas",
 		 F_UUID("volume", &record->id), F_STR("volume_name", record->name),
 		 F_U64("epoch", plan->view.epoch), F_U64("members", view_count(&plan->view, VIEW_MEMBER)));
 	found_forget(n, f, &record->id);

@@ -13,16 +13,15 @@ static const struct {
 	{OXE_NOSPC,
 	 "free space with 'oxbow snapshot delete' or 'oxbow volume delete', or add some with 'oxbow "
 	 "pool grow'"},
-	{OXE_BUSY, "disconnect the clients that use it, which 'oxbow volume clients' lists, then try again"},
-	{OXE_EXISTS, "choose another name, or look at what is there with 'oxbow volume list'"},
-	{OXE_FAILED,
-	 "the pool is being closed and reopened; watch it with 'oxbow pool list' and 'oxbow events -f'"},
+	{OXE_BUSY, "disconnect its clients (see 'oxbow volume clients'), then try again"},
+	{OXE_EXISTS, "choose another name; see 'oxbow volume list'"},
+	{OXE_FAILED, "the pool is being reopened; follow it with 'oxbow pool list' and 'oxbow events -f'"},
 	{OXE_NOTREADY, "wait for it with 'oxbow ready --wait 60'"},
-	{OXE_CORRUPT, "examine the disk with 'oxbowd --check PATH', and do not write to it"},
+	{OXE_CORRUPT, "check the disk with 'oxbowd --check PATH', and do not write to it"},
 	{OXE_VERSION, "upgrade oxbowd on this host"},
-	{OXE_NOTPOOL, "make a pool on it with 'oxbow pool create PATH --name NAME'"},
+	{OXE_NOTPOOL, "create a pool on it with 'oxbow pool create PATH --name NAME'"},
 	{OXE_PERM, "oxbowd needs read and write permission on the disk"},
-	{OXE_IO, "look at the kernel's log for the device ('dmesg')"},
+	{OXE_IO, "check 'dmesg' for device errors"},
 	{OXE_CHILDREN, "make the clones independent with 'oxbow volume flatten', or delete them"},
 };
 
@@ -80,7 +79,7 @@ int why_file_failed(struct node_why *why, int err, const char *format, ...)
 	va_end(args);
 	why_add(why, err == OXE_NOSPC ? "the file system is full" : err_text(err));
 	if (err == OXE_NOSPC)
-		why_hint(why, "free space on that file system ('df' shows it)");
+		why_hint(why, "free up space on that file system (see 'df')");
 	return err;
 }
 

@@ -17,13 +17,13 @@ void manager_stats(const struct manager *m, struct manager_stats *out)
 /* ---- acting --------------------------------------------------------------------------------------------------------------------- */
 
 static const char *const said[] = {
-	[DEED_HOME_SILENT] = "another node serves a volume whose home gave no sign of life",
-	[DEED_HOME_DRAINED] = "another node serves a volume whose home is being drained",
-	[DEED_COPY_MISSING] = "a volume is given a copy more",
-	[DEED_COPY_MOVED] = "a volume is given a copy in place of one that is to go, or is gone",
-	[DEED_COPY_LOCAL] = "a volume is given a copy on its home",
-	[DEED_COPY_ASKED] = "a person wants a copy of a volume in another pool",
-	[DEED_COPY_SURPLUS] = "a copy of a volume is not needed any more",
+	[DEED_HOME_SILENT] = "failover: the primary missed heartbeats, so another node took over",
+	[DEED_HOME_DRAINED] = "the primary moved to another node because its node is being drained",
+	[DEED_COPY_MISSING] = "adding a replica to reach the replica count",
+	[DEED_COPY_MOVED] = "adding a replica to replace one that is lost or must move",
+	[DEED_COPY_LOCAL] = "adding a replica on the primary for data locality",
+	[DEED_COPY_ASKED] = "moving a replica to another pool on request",
+	[DEED_COPY_SURPLUS] = "removing a surplus replica",
 };
 
 static void order_log(const struct order *o)

@@ -13,13 +13,13 @@ static int refuse(const struct volume_wish *wish, const struct placement_tally *
 {
 	char text[MISSING_TEXT];
 	placement_tally_text(tally, wish, text, sizeof(text));
-	snprintf(why->message, sizeof(why->message),
-		 "there are pools for %u of the %u copies; of %u pools, %s", found, wish->replicas,
-		 tally->pools, text);
+	snprintf(why->message, sizeof(why->message), "cannot place %u replicas, only %u; of %u pools, %s",
+		 wish->replicas, found, tally->pools, text);
 	snprintf(why->hint, sizeof(why->hint), "%s",
 		 tally->near && wish->spread != SPREAD_POOL
-			 ? "add a node, or let copies be nearer each other: --spread pool"
-			 : "add a pool, or ask for fewer --replicas; 'oxbow node list' shows what there is");
+			 ? "each replica needs its own failure domain: add a node, lower --replicas, or use "
+			   "--spread pool"
+			 : "add a pool or lower --replicas; 'oxbow node pools' lists the pools");
 	return OXE_NOSPC;
 }
 
@@ -107,11 +107,11 @@ static int room_check(const struct manager *m, const struct fact_volume *v, uint
 		if (!manager_copy_stays(&f, c) || c->room_bytes >= more_bytes)
 			continue;
 		why_set(why, OXE_NOSPC,
-			"\"%s\" can grow by %llu MiB in pool %s, of which %u %% may be promised", v->name,
-			(unsigned long long)(c->room_bytes / MiB), node_pool_name(m->node, &c->pool_id),
-			m->options.overcommit_percent);
-		why_hint(why,
-			 "'oxbow pool grow', 'oxbow copy move' to a larger one, or 'oxbowd --overcommit'");
+			"\"%s\" can grow by at most %llu MiB in pool %s, whose overcommit limit is %u%%",
+			v->name, (unsigned long long)(c->room_bytes / MiB),
+			node_pool_name(m->node, &c->pool_id), m->options.overcommit_percent);
+		why_hint(why, "use 'oxbow pool grow', move the replica to a larger pool with 'oxbow replica "
+			      "replace', or raise 'oxbowd --overcommit'");
 		return OXE_NOSPC;
 	}
 	return 0;

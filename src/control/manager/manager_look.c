@@ -121,8 +121,8 @@ static void condition_clear(struct manager *m, struct managed *v)
 	if (!v->condition.reason)
 		return;
 	if (m->stats.leads)
-		LOG_INFO("volume.met", "a volume is as it was asked to be again", F_UUID("volume", &v->id),
-			 F_STR("reason", v->condition.reason));
+		LOG_INFO("volume.met", "the volume meets its placement policy again",
+			 F_UUID("volume", &v->id), F_STR("reason", v->condition.reason));
 	m->stats.unmet--;
 	v->condition.reason = NULL;
 }

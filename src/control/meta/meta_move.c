@@ -307,8 +307,8 @@ static int check_lonely(struct meta *old, const char *const *lonely, char *why)
 	for (; *lonely && !err && !has; lonely++)
 		err = has_keys(old, *lonely, 0, &has);
 	return err   ? err
-	       : has ? refuse(why, "this node has mirrored volumes of its own on record, which the cluster "
-				   "would not know")
+	       : has ? refuse(why, "this node has its own replicated volumes, which the cluster would not "
+				   "know about")
 		     : 0;
 }
 
@@ -321,10 +321,9 @@ int meta_move_run(struct meta *old, const struct meta_move *move, struct meta *n
 	if (err)
 		return err;
 	if (c.is_used)
-		return refuse(why,
-			      "that etcd is used already, by daemons that were told of it with --metastore");
+		return refuse(why, "that etcd is already used by daemons started with --metastore");
 	if (c.revision && !uuid_equal(&c.id, cluster_id))
-		return refuse(why, "that etcd is another cluster's");
+		return refuse(why, "that etcd belongs to another cluster");
 	bool is_ours = !c.revision || uuid_equal(&c.from, &move->id);
 	if (!is_ours && !c.is_whole)
 		return OXE_NOTREADY; /* another node's records are on their way into it */

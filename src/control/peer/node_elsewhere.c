@@ -92,10 +92,11 @@ static void failed(struct node *n, const struct uuid *node_id, int err, const ch
 {
 	char name[NODE_NAME_SIZE];
 	bool in_doubt = err == OXE_INDOUBT;
-	why_set(why, OXE_NOTREADY, "node %s, which serves it, %s: %s", node_call(n, node_id, name),
-		in_doubt ? "was asked, and did not say what came of it" : "cannot be asked", words);
+	why_set(why, OXE_NOTREADY, "the volume's primary, %s, %s: %s", node_call(n, node_id, name),
+		in_doubt ? "received the request but did not report the outcome" : "is unreachable", words);
 	why_hint(why, "%s",
-		 in_doubt ? "look at what is there, or ask again" : "'oxbow node list' shows who answers");
+		 in_doubt ? "check whether the change was applied, or try again"
+			  : "'oxbow node list' shows which nodes are online");
 }
 
 int node_ask(struct node *n, const struct uuid *node_id, const char *question, uint64_t timeout_ns,

@@ -74,7 +74,7 @@ int peer_ask(struct rt *rt, const struct peer_options *o, const char *question, 
 						  .connect_timeout_ns = CONNECT_NS};
 	int err = len_bytes > PEER_QUESTION_MAX_BYTES ? OXE_TOOBIG : nvme_host_new(rt, &options, &h);
 	if (err) {
-		snprintf(why, 160, "it cannot be asked: %s", err_text(err));
+		snprintf(why, 160, "cannot connect: %s", err_text(err));
 		return OXE_CLOSED;
 	}
 	err = nvme_host_wait(h, rt_now_ns(rt) + CONNECT_NS + NS_PER_S) ? OXE_CLOSED : 0;

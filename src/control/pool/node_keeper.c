@@ -13,8 +13,8 @@
 
 #define WATCH_NS NS_PER_S
 #define DEVICE_HINT                                                                                          \
-	"look at the kernel's log for the device ('dmesg'); under a pool in a file, the file system may be " \
-	"full ('df')"
+	"check 'dmesg' for device errors; if the pool is a file, check whether its file system is full "     \
+	"('df')"
 
 /* ---- finding the disk ------------------------------------------------------------------------------------------------ */
 
@@ -66,17 +66,17 @@ static void absent_explain(const struct node_pool *p, int err, const struct pool
 {
 	char id[UUID_TEXT_LEN + 1];
 	if (err == OXE_NOENT)
-		why_set(why, err, "there is no disk at %s", p->path);
+		why_set(why, err, "no disk found at %s", p->path);
 	else if (other)
-		why_set(why, err, "%s now holds another pool, \"%s\" (%s)", p->path, other->name,
+		why_set(why, err, "%s now contains a different pool, \"%s\" (%s)", p->path, other->name,
 			uuid_format(&other->id, id));
 	else
 		why_failed(why, err, "cannot open %s", p->path);
 	if (err == OXE_NOENT || err == OXE_NOTPOOL)
-		why_hint(why, "attach the disk (it is found by itself at its old place), or say where it is: "
-			      "oxbow pool import PATH");
+		why_hint(why, "reconnect the disk (it is detected automatically at its old path), or give "
+			      "its new path: oxbow pool import PATH");
 	else if (err == OXE_BUSY)
-		why_hint(why, "find out who holds it: fuser -v %s", p->path);
+		why_hint(why, "find the process that is using it: fuser -v %s", p->path);
 }
 
 /* The hint alone. OXE_NOENT, OXE_NOTPOOL or OXE_BUSY: look elsewhere. */
@@ -178,11 +178,13 @@ static int disk_elsewhere(struct node_pool *p, int hint_err, struct rt_disk **di
 		return hint_err;
 	if (*s.second_path) {
 		rt_disk_close(s.disk);
-		why_set(why, OXE_EXISTS, "two disks hold this pool's uuid: %s and %s", s.path, s.second_path);
-		why_hint(why, "neither is opened; detach the copy, or choose one: oxbow pool import PATH");
+		why_set(why, OXE_EXISTS, "two disks have this pool's UUID: %s and %s", s.path, s.second_path);
+		why_hint(
+			why,
+			"neither is opened; disconnect the duplicate, or choose one: oxbow pool import PATH");
 		return OXE_EXISTS;
 	}
-	LOG_INFO("pool.moved", "the pool is on another path than before", F_UUID("pool", &p->id),
+	LOG_INFO("pool.moved", "found the pool at a new path", F_UUID("pool", &p->id),
 		 F_STR("old_path", p->path), F_STR("path", s.path));
 	pool_path_set(p, s.path);
 	*disk = s.disk;
@@ -313,16 +315,16 @@ static void pool_try_close(struct node_pool *p)
 {
 	struct rt *rt = p->node->options.rt;
 	struct node_platform *platform = &p->node->options.platform;
-	pool_condition_set(p, "DeviceFailed",
-			   "a device error stopped the pool; it is closed and opened again", DEVICE_HINT);
+	pool_condition_set(p, "DeviceFailed", "a device error stopped the pool; it is being reopened",
+			   DEVICE_HINT);
 	p->identity.has_failed = true;
 	if (platform->pool_evict)
 		platform->pool_evict(platform->ctx, p->name);
 	int err = pool_shut(p);
 	if (err == OXE_BUSY)
 		pool_condition_set(p, "DeviceFailedInUse",
-				   "a device error stopped the pool, and clients still hold its volumes",
-				   "disconnect the clients; the pool is then opened again by itself");
+				   "a device error stopped the pool, and clients still have its volumes open",
+				   "disconnect the clients; the pool then reopens automatically");
 	keeper_step(&p->keeper, err == OXE_BUSY ? KEEPER_HELD : KEEPER_CLOSED, rt_now_ns(rt),
 		    rt_random_u64(rt));
 }

@@ -84,14 +84,14 @@ bool orphans_condition(const struct node_pool *p, struct node_condition *out)
 		return false;
 	*out = (struct node_condition){.reason = "CopiesUnknown"};
 	snprintf(out->message, sizeof(out->message),
-		 "%u %s (%s) in this pool %s on record in the metastore, and not served: of volume %s%s",
-		 o.count, o.count == 1 ? "copy" : "copies", size_format(o.own_bytes, size),
+		 "%u orphaned %s (%s) in this pool %s in the metastore and cannot be served: volume %s%s",
+		 o.count, o.count == 1 ? "replica" : "replicas", size_format(o.own_bytes, size),
 		 o.count == 1 ? "is not" : "are not", uuid_format(&o.first_id, id),
 		 o.count == 1 ? "" : " and others");
 	snprintf(out->hint, sizeof(out->hint),
-		 "was the metastore lost, restored, or is it not these volumes' (oxbowd --metastore, oxbow "
-		 "cluster join)? "
-		 "Nothing in the pool is removed. 'oxbow cluster rebuild-meta' says what can be made anew");
+		 "the metastore may be lost, restored from a backup, or the wrong one (oxbowd --metastore, "
+		 "oxbow cluster join). Nothing in the pool is deleted. 'oxbow cluster rebuild-meta' shows "
+		 "what can be recovered");
 	return true;
 }
 

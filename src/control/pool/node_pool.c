@@ -52,13 +52,13 @@ struct node_pool *pool_by_ref(const struct node *n, const char *ref, int *err, s
 		p = pool_by_name(n, ref, &count);
 	*err = 0;
 	if (count > 1) {
-		*err = why_set(why, OXE_INVAL, "%u pools are called \"%s\"", count, ref);
-		why_hint(why, "name it by its uuid: 'oxbow pool list -o json' shows them");
+		*err = why_set(why, OXE_INVAL, "%u pools are named \"%s\"", count, ref);
+		why_hint(why, "use the pool's UUID; see 'oxbow pool list -o json'");
 	} else if (!p && !n->pools->list_is_known) {
-		*err = why_set(why, OXE_NOTREADY, "the known pools are not read yet");
+		*err = why_set(why, OXE_NOTREADY, "the pool list has not been loaded yet");
 	} else if (!p) {
-		*err = why_set(why, OXE_NOENT, "no pool \"%.80s\" is known", ref);
-		why_hint(why, "'oxbow pool list' shows what is known; 'oxbow pool import PATH' adds one");
+		*err = why_set(why, OXE_NOENT, "pool \"%.80s\" not found", ref);
+		why_hint(why, "see 'oxbow pool list', or add a pool with 'oxbow pool import PATH'");
 	}
 	return *err ? NULL : p;
 }
@@ -93,7 +93,7 @@ int node_pool_resolve(struct node *n, const char *ref, struct uuid *id, struct n
 	if (count == 1)
 		return 0;
 	if (count > 1) {
-		why_set(why, OXE_INVAL, "%u pools are called \"%.80s\"", count, ref);
+		why_set(why, OXE_INVAL, "%u pools are named \"%.80s\"", count, ref);
 		why_hint(why, "name it by its uuid");
 		return OXE_INVAL;
 	}
@@ -107,11 +107,10 @@ int pool_enter(struct node_pool *p, struct node_why *why)
 		return 0;
 	}
 	if (p->has_condition) {
-		why_set(why, OXE_NOTREADY, "the pool \"%s\" is not open: %.300s", p->name,
-			p->condition.message);
+		why_set(why, OXE_NOTREADY, "pool \"%s\" is not open: %.300s", p->name, p->condition.message);
 		why_hint(why, "%s", p->condition.hint);
 	} else {
-		why_set(why, OXE_NOTREADY, "the pool \"%s\" is still being recovered", p->name);
+		why_set(why, OXE_NOTREADY, "pool \"%s\" is still being recovered", p->name);
 	}
 	return OXE_NOTREADY;
 }
@@ -193,7 +192,7 @@ static int list_check(const struct node *n, struct node_why *why)
 {
 	if (n->pools->list_is_known)
 		return 0;
-	why_set(why, OXE_NOTREADY, "the list of known pools has not been read");
+	why_set(why, OXE_NOTREADY, "the pool list has not been loaded");
 	why_hint(why, "see 'oxbow ready'");
 	return OXE_NOTREADY;
 }
@@ -203,7 +202,7 @@ static int path_check(const char *path, struct node_why *why)
 	if (*path == '/' || strncmp(path, "mem:", 4) == 0)
 		return 0;
 	why_set(why, OXE_INVAL, "the path \"%.80s\" is not absolute", path);
-	why_hint(why, "give the whole path, beginning with /");
+	why_hint(why, "give the full path, starting with /");
 	return OXE_INVAL;
 }
 
@@ -274,20 +273,21 @@ static int create_check(struct node *n, const struct node_pool_spec *spec, struc
 		return err;
 	if (pool_name_check(spec->name) != 0)
 		return why_set(why, OXE_INVAL,
-			       "\"%.80s\" is no name: 1 to %u of [A-Za-z0-9._-], not starting with . or -",
+			       "\"%.80s\" is not a valid name: use 1 to %u characters from [A-Za-z0-9._-], "
+			       "not starting with . or -",
 			       spec->name, POOL_NAME_MAX);
 	if (*spec->force && strcmp(spec->force, spec->path) != 0)
-		return why_set(why, OXE_INVAL, "force names %s, and the pool is to be made on %s",
+		return why_set(why, OXE_INVAL, "\"force\" is %s, but the pool's path is %s; they must match",
 			       spec->force, spec->path);
 	struct node_pool *p = pool_by_path(n, spec->path);
 	if (p) {
-		why_set(why, OXE_EXISTS, "%s already is the pool \"%s\"", spec->path, p->name);
+		why_set(why, OXE_EXISTS, "%s is already pool \"%s\"", spec->path, p->name);
 		why_hint(why, "see 'oxbow pool show %s'", p->name);
 		return OXE_EXISTS;
 	}
 	if (pool_by_name(n, spec->name, &count)) {
-		why_set(why, OXE_EXISTS, "another pool is called \"%s\"", spec->name);
-		why_hint(why, "choose another name; 'oxbow pool list' shows those taken");
+		why_set(why, OXE_EXISTS, "a pool named \"%s\" already exists", spec->name);
+		why_hint(why, "choose another name; see 'oxbow pool list'");
 		return OXE_EXISTS;
 	}
 	return 0;
@@ -298,22 +298,20 @@ static int file_make(struct node *n, const struct node_pool_spec *spec, struct r
 {
 	bool in_dev = strncmp(spec->path, "/dev/", 5) == 0 && strncmp(spec->path, "/dev/shm/", 9) != 0;
 	if (in_dev || !spec->size_bytes) {
-		why_set(why, OXE_NOENT, "there is nothing at %s", spec->path);
-		why_hint(why,
-			 in_dev ? "'lsblk' lists the disks of this host"
-				: "to make a file there give its size: oxbow pool create PATH --name NAME "
-				  "--size 10G");
+		why_set(why, OXE_NOENT, "%s does not exist", spec->path);
+		why_hint(why, in_dev ? "'lsblk' lists the disks of this host"
+				     : "to create a pool file, give its size: oxbow pool create PATH --name "
+				       "NAME --size 10G");
 		return OXE_NOENT;
 	}
 	int err = rt_disk_open(n->options.rt, spec->path, RT_DISK_CREATE, spec->size_bytes, disk);
-	return why_file_failed(why, err, "cannot make the file %s", spec->path);
+	return why_file_failed(why, err, "cannot create file %s", spec->path);
 }
 
 static int occupied(const struct node_pool_spec *spec, struct node_why *why, const char *what)
 {
-	why_set(why, OXE_OCCUPIED, "%s holds %s", spec->path, what);
-	why_hint(why, "if nothing on it is needed: oxbow pool create %.120s --name %s --force", spec->path,
-		 spec->name);
+	why_set(why, OXE_OCCUPIED, "%s contains %s", spec->path, what);
+	why_hint(why, "to erase it: oxbow pool create %.120s --name %s --force", spec->path, spec->name);
 	return OXE_OCCUPIED;
 }
 
@@ -346,11 +344,11 @@ static int disk_fit(const struct node_pool_spec *spec, struct rt_disk *disk, str
 	if (!spec->size_bytes || spec->size_bytes == info->size_bytes || info->is_memory)
 		return 0;
 	if (info->is_block_device)
-		return why_set(why, OXE_INVAL, "%s is a device of %llu bytes: leave the size out", spec->path,
-			       (unsigned long long)info->size_bytes);
-	if (spec->size_bytes < info->size_bytes)
-		return why_set(why, OXE_INVAL, "the file %s has %llu bytes, and is not made smaller",
+		return why_set(why, OXE_INVAL, "%s is a block device of %llu bytes: omit the size",
 			       spec->path, (unsigned long long)info->size_bytes);
+	if (spec->size_bytes < info->size_bytes)
+		return why_set(why, OXE_INVAL, "file %s has %llu bytes and cannot be shrunk", spec->path,
+			       (unsigned long long)info->size_bytes);
 	return why_file_failed(why, rt_disk_grow(disk, spec->size_bytes), "cannot extend %s", spec->path);
 }
 
@@ -388,9 +386,9 @@ static int pool_make(struct node *n, const struct node_pool_spec *spec, struct n
 	err = pool_format(disk, &format, *spec->force != '\0');
 	if (err) {
 		rt_disk_close(disk);
-		return why_file_failed(why, err, "cannot make a pool on %s", spec->path);
+		return why_file_failed(why, err, "cannot create a pool on %s", spec->path);
 	}
-	LOG_INFO("pool.created", "a pool was made", F_UUID("pool", &spec->id), F_STR("pool_name", spec->name),
+	LOG_INFO("pool.created", "pool created", F_UUID("pool", &spec->id), F_STR("pool_name", spec->name),
 		 F_STR("path", spec->path));
 	return pool_adopt(n, disk, spec->path, out, why);
 }
@@ -400,7 +398,7 @@ static int pool_made_before(const struct node_pool *p, const struct node_pool_sp
 			    struct node_pool_info *out, struct node_why *why)
 {
 	if (strcmp(p->name, spec->name) != 0 || strcmp(p->path, spec->path) != 0)
-		return why_set(why, OXE_EXISTS, "this id is the pool \"%s\" on %s", p->name, p->path);
+		return why_set(why, OXE_EXISTS, "this id belongs to pool \"%s\" on %s", p->name, p->path);
 	pool_info(p, out);
 	return 0;
 }
@@ -430,9 +428,9 @@ int node_pool_create(struct node *n, const struct node_pool_spec *spec, bool *cr
 static int duplicate(const struct node_pool *p, const char *path, struct node_why *why)
 {
 	char id[UUID_TEXT_LEN + 1];
-	why_set(why, OXE_EXISTS, "%s holds the pool \"%s\" (%s), which is open from %s", path, p->name,
+	why_set(why, OXE_EXISTS, "%s contains pool \"%s\" (%s), which is already open from %s", path, p->name,
 		uuid_format(&p->id, id), p->path);
-	why_hint(why, "one of the two is a copy: 'oxbow pool export %s' first to use this one instead",
+	why_hint(why, "one disk is a clone of the other; to use this one, run 'oxbow pool export %s' first",
 		 p->name);
 	return OXE_EXISTS;
 }
@@ -480,10 +478,10 @@ static int twin_check(struct node *n, const struct pool_ident *ident, struct nod
 	int err = 0;
 	const struct fact_pool *f = pool_of_another(n, node_facts_now(n, &room), &ident->id);
 	if (f && pool_is_served(n, f)) {
-		err = why_set(why, OXE_BUSY, "the pool \"%s\" is open on node %s", f->name,
+		err = why_set(why, OXE_BUSY, "pool \"%s\" is open on node %s", f->name,
 			      node_call(n, &f->node_id, name));
-		why_hint(why, "an image of a pool cannot be used beside it. If it is the disk itself, "
-			      "restart or stop that node first");
+		why_hint(why, "a clone of a pool cannot be used alongside the original. If this is the "
+			      "original disk, restart or stop that node first");
 	}
 	facts_clear(&room);
 	return err;
@@ -536,7 +534,7 @@ int node_pool_import(struct node *n, const char *path, bool *created, struct nod
 	} while (err == OXE_BUSY && keeper_may_have_held(n, seen, deadline_ns));
 	fmutex_unlock(&n->pools->membership);
 	if (!err && *created)
-		LOG_INFO("pool.imported", "a pool was imported", F_UUID("pool", &out->id),
+		LOG_INFO("pool.imported", "pool imported", F_UUID("pool", &out->id),
 			 F_STR("pool_name", out->name), F_STR("path", path));
 	return err;
 }
@@ -569,13 +567,11 @@ int pool_copies_check(const struct facts *f, const struct uuid *pool_id, const c
 		for (uint32_t i = 0; v && i < view->count; i++) {
 			if (!uuid_equal(&view->pools[i], pool_id))
 				continue;
-			why_set(why, OXE_BUSY, "the pool \"%s\" has a copy of the mirrored volume \"%s\"",
-				name, v->name);
+			why_set(why, OXE_BUSY, "pool \"%s\" holds a replica of volume \"%s\"", name, v->name);
 			if (v->wish.replicas)
-				why_hint(why, "have it made elsewhere first: oxbow pool evacuate %s --wait",
-					 name);
+				why_hint(why, "move its replicas first: oxbow pool evacuate %s --wait", name);
 			else
-				why_hint(why, "give the copy up first: oxbow copy forget %s %s", v->name,
+				why_hint(why, "remove the replica first: oxbow replica remove %s %s", v->name,
 					 name);
 			return OXE_BUSY;
 		}
@@ -596,7 +592,7 @@ static int pool_export(struct node *n, const char *ref, const struct facts *fact
 		return err;
 	err = pool_retire(p);
 	if (err)
-		return why_failed(why, err, "cannot export the pool \"%s\"", p->name);
+		return why_failed(why, err, "cannot export pool \"%s\"", p->name);
 	err = node_state_save(n, why);
 	if (err) { /* it would be back after a restart: then it is not gone now either */
 		p->leaving = false;
@@ -604,8 +600,8 @@ static int pool_export(struct node *n, const char *ref, const struct facts *fact
 		keeper_start(p);
 		return err;
 	}
-	LOG_INFO("pool.exported", "the pool was closed and forgotten", F_UUID("pool", &p->id),
-		 F_STR("pool_name", p->name), F_STR("path", p->path));
+	LOG_INFO("pool.exported", "pool exported", F_UUID("pool", &p->id), F_STR("pool_name", p->name),
+		 F_STR("path", p->path));
 	struct uuid id = p->id;
 	node_pool_free(p);
 	node_ready_check(n);
@@ -627,10 +623,10 @@ static int disk_extend(struct node_pool *p, uint64_t size_bytes, struct node_why
 {
 	const struct rt_disk_info *info = rt_disk_info(p->disk);
 	if (size_bytes && info->is_block_device)
-		return why_set(why, OXE_INVAL, "%s is a device: grow the device, and leave the size out",
-			       p->path);
+		return why_set(why, OXE_INVAL,
+			       "%s is a block device: grow the device itself and omit the size", p->path);
 	if (size_bytes && size_bytes < info->size_bytes)
-		return why_set(why, OXE_INVAL, "the pool \"%s\" has %llu bytes, and only grows", p->name,
+		return why_set(why, OXE_INVAL, "pool \"%s\" has %llu bytes and cannot be shrunk", p->name,
 			       (unsigned long long)info->size_bytes);
 	size_bytes = size_bytes ? size_bytes : info->size_bytes;
 	return why_file_failed(why, rt_disk_grow(p->disk, size_bytes), "cannot extend %s", p->path);
@@ -647,9 +643,9 @@ int node_pool_grow(struct node *n, const char *ref, uint64_t size_bytes, struct 
 		return err;
 	err = disk_extend(p, size_bytes, why);
 	if (!err)
-		err = why_failed(why, pool_grow(p->pool), "cannot grow the pool \"%s\"", p->name);
+		err = why_failed(why, pool_grow(p->pool), "cannot grow pool \"%s\"", p->name);
 	if (!err)
-		LOG_INFO("pool.grown", "the pool took over new space", F_UUID("pool", &p->id),
+		LOG_INFO("pool.grown", "pool grown", F_UUID("pool", &p->id),
 			 F_U64("size_bytes", rt_disk_info(p->disk)->size_bytes));
 	pool_info(p, out);
 	return pool_leave(p, err);
@@ -665,9 +661,9 @@ int node_pool_check(struct node *n, const char *ref, void (*fn)(void *ctx, const
 	if (err)
 		return err;
 	err = pool_check(p->pool, fn, ctx, out);
-	LOG_INFO("pool.checked", "the pool was checked", F_UUID("pool", &p->id), F_STR("pool_name", p->name),
+	LOG_INFO("pool.checked", "pool check finished", F_UUID("pool", &p->id), F_STR("pool_name", p->name),
 		 F_U64("problems", err ? 0 : out->problem_count), F_ERR(err));
-	return pool_leave(p, why_failed(why, err, "cannot check the pool \"%s\"", p->name));
+	return pool_leave(p, why_failed(why, err, "cannot check pool \"%s\"", p->name));
 }
 
 struct replica_door *node_door_find(void *ctx, const struct uuid *pool_id)

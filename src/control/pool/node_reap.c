@@ -25,7 +25,7 @@ static int record(struct node *n, const struct fact_reap *r, char *value)
 	char key[FACT_KEY_SIZE];
 	struct node_why why;
 	fact_reap_key(key, &r->pool_id, &r->volume_id);
-	return node_meta_put(n, key, value, r->revision, "a copy to be removed", &why);
+	return node_meta_put(n, key, value, r->revision, "the replica's deletion order", &why);
 }
 
 static int copy_delete(struct node *n, const struct fact_reap *r)
@@ -123,7 +123,7 @@ static int reap_one(struct node *n, const struct fact_reap *r)
 	if (!err)
 		err = record(n, r, NULL);
 	if (!err)
-		LOG_INFO("copy.reaped", "a copy of a volume that is none any more was removed",
+		LOG_INFO("copy.reaped", "deleted the data of a removed replica",
 			 F_UUID("volume", &r->volume_id), F_UUID("pool", &r->pool_id));
 	return err;
 }

@@ -100,7 +100,7 @@ static void pools_forget(struct node *n)
 
 int node_state_load(struct node *n, struct node_why *why)
 {
-	char *text = NULL, parse_why[200] = "a field is missing or wrong";
+	char *text = NULL, parse_why[200] = "a field is missing or invalid";
 	struct js *root = NULL;
 	int err = n->options.platform.state_load(n->options.platform.ctx, &text);
 	if (err == OXE_NOENT) {
@@ -108,15 +108,15 @@ int node_state_load(struct node *n, struct node_why *why)
 		return 0;
 	}
 	if (err)
-		return why_failed(why, err, "cannot read the list of known pools");
+		return why_failed(why, err, "cannot read the pool list");
 	err = js_parse(text, strlen(text), &root, parse_why, sizeof(parse_why));
 	if (!err)
 		err = state_decode(n, root);
 	if (err) {
 		pools_forget(n);
-		why_set(why, err, "the list of known pools makes no sense: %s", parse_why);
-		why_hint(why, "repair pools.json in the data directory, or move it away, restart, and 'oxbow "
-			      "pool import' each disk");
+		why_set(why, err, "the pool list is corrupt: %s", parse_why);
+		why_hint(why, "repair pools.json in the data directory, or move it away, restart, and run "
+			      "'oxbow pool import' for each disk");
 	}
 	n->pools->list_is_known = !err;
 	js_free(root);
@@ -147,9 +147,8 @@ static int state_save(struct node *n, uint64_t generation, struct node_why *why)
 	struct js *root, *pools, *places;
 	struct node_pool *p;
 	if (!n->pools->list_is_known) {
-		why_set(why, OXE_NOTREADY,
-			"the list of known pools could not be read, and is not written over");
-		why_hint(why, "see 'oxbow ready' for what is wrong with it");
+		why_set(why, OXE_NOTREADY, "the pool list could not be read and will not be overwritten");
+		why_hint(why, "see 'oxbow ready' for the cause");
 		return OXE_NOTREADY;
 	}
 	root = js_object();
@@ -177,7 +176,7 @@ static int state_save(struct node *n, uint64_t generation, struct node_why *why)
 		n->pools->list_generation = u64_max(n->pools->list_generation, generation);
 		node_register_kick(n);
 	}
-	return why_file_failed(why, err, "cannot write the list of known pools");
+	return why_file_failed(why, err, "cannot write the pool list");
 }
 
 int node_state_save(struct node *n, struct node_why *why)

@@ -23,7 +23,7 @@ static int limits_load(struct node_pool *p, const struct uuid *id)
 		err = engines_limit_set(p->node->options.engines, id, &limits);
 	if (err && err != OXE_NOENT && err != OXE_FAILED)
 		LOG_WARN("volume.limits_unreadable",
-			 "the limits of a volume cannot be read: it has none until they are set again",
+			 "cannot read the volume's I/O limits: it is unlimited until they are set again",
 			 F_UUID("volume", id), F_ERR(err));
 	return err;
 }

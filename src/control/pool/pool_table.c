@@ -107,19 +107,18 @@ void damage_condition(const struct node_pool *p, const struct pool_stats *s, str
 {
 	*out = (struct node_condition){.reason = "MetadataDamaged", .since_wall_ns = p->damage_since_wall_ns};
 	if (s->catalog_damaged)
-		snprintf(
-			out->message, sizeof(out->message),
-			"part of the list of volumes and snapshots is lost: %u of the volumes that are known "
-			"miss data, others may not be known at all; nothing new can be made in the pool",
-			s->damaged_volume_count);
+		snprintf(out->message, sizeof(out->message),
+			 "part of the volume catalog is lost: %u known volumes are missing data, and others "
+			 "may be missing entirely; nothing can be created in this pool",
+			 s->damaged_volume_count);
 	else
 		snprintf(out->message, sizeof(out->message),
-			 "%u metadata pages cannot be believed; what is free below them is not used until a "
-			 "restart has made them anew, which it does if all maps are whole",
+			 "%u metadata pages are damaged; the free space they track is not used until a "
+			 "restart rebuilds them, which requires all volume maps to be intact",
 			 s->metadata_pages_lost);
 	snprintf(out->hint, sizeof(out->hint),
-		 "see what is lost with 'oxbow pool check %s' and 'oxbow volume list'; copy what still reads "
-		 "to another pool, then make this one anew or restore its disk",
+		 "run 'oxbow pool check %s' and 'oxbow volume list' to see what is lost; copy the readable "
+		 "data to another pool, then recreate this pool or restore its disk",
 		 p->name);
 }
 

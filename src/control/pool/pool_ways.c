@@ -14,11 +14,12 @@ static void place_far(const struct node *n, const struct uuid *pool_id, struct w
 	const char *secret = node_cluster_secret(n);
 	out->secret_hash = secret ? hash_bytes(secret, strlen(secret)) : 0;
 	if (!p)
-		snprintf(out->why, sizeof(out->why), "no node has said that it has this pool");
+		snprintf(out->why, sizeof(out->why), "no node has registered this pool");
 	else if (uuid_equal(&p->node_id, &n->id))
-		snprintf(out->why, sizeof(out->why), "the pool is not open here");
+		snprintf(out->why, sizeof(out->why), "the pool is not open on this node");
 	else if (!node || !node->address_count)
-		snprintf(out->why, sizeof(out->why), "node %.100s does not serve copies (oxbowd --nvme)",
+		snprintf(out->why, sizeof(out->why),
+			 "node %.100s does not accept replication connections (start oxbowd with --nvme)",
 			 node ? node->name : "unknown");
 	else
 		snprintf(out->address, sizeof(out->address), "%s", node->addresses[0]);

@@ -68,12 +68,13 @@ void node_meta_words(const struct node *n, char words[NODE_META_WHY])
 int node_meta_away(struct node *n, struct node_why *why)
 {
 	if (!n->options.platform.meta_open) {
-		why_set(why, OXE_NOTREADY, "this daemon has no metastore, and so no mirrored volumes");
+		why_set(why, OXE_NOTREADY,
+			"this daemon has no metastore, so it cannot have replicated volumes");
 		return OXE_NOTREADY;
 	}
-	why_set(why, OXE_NOTREADY, "the metastore cannot be reached%s%.200s", *n->meta->why ? ": " : "",
+	why_set(why, OXE_NOTREADY, "the metastore is unreachable%s%.200s", *n->meta->why ? ": " : "",
 		n->meta->why);
-	why_hint(why, "it is tried again by itself; see 'oxbow ready'");
+	why_hint(why, "Oxbow retries automatically; see 'oxbow ready'");
 	return OXE_NOTREADY;
 }
 
@@ -90,13 +91,14 @@ int node_meta_commit(struct node *n, const struct meta_txn *txn, const char *wha
 	if (err) {
 		char words[NODE_META_WHY];
 		node_meta_words(n, words);
-		why_failed(why, err, *words ? "%s: the metastore (%s) says" : "%s: the metastore says", what,
+		why_failed(why, err,
+			   *words ? "cannot update %s in the metastore (%s)" : "%s: the metastore says", what,
 			   words);
 		if (err == OXE_INDOUBT)
-			why_hint(why,
-				 "when it answers again ('oxbow cluster status'), look whether it was done");
+			why_hint(why, "once the metastore is reachable ('oxbow cluster status'), check "
+				      "whether the change was applied");
 		if (err == OXE_DIFFERS)
-			why_hint(why, "somebody else changed it at the same moment: look, and try again");
+			why_hint(why, "it was changed concurrently: check its state and try again");
 		if (err == OXE_DIFFERS) /* who tries again does so from what is there now */
 			node_facts_wait(n, n->meta->revision, rt_now_ns(n->options.rt) + CATCH_UP_NS);
 		return err;
@@ -156,8 +158,7 @@ void node_facts_apply(struct node *n, struct facts *f, const struct meta_entry *
 {
 	int err = facts_apply(f, e, rt_now_ns(n->options.rt));
 	if (err)
-		LOG_ERROR("metastore.record_refused",
-			  "a record of the metastore is not understood, and passed over",
+		LOG_ERROR("metastore.record_refused", "ignoring a metastore record that cannot be parsed",
 			  F_STR("key", e->key), F_U64("revision", e->mod_revision), F_ERR(err));
 }
 

@@ -31,9 +31,9 @@ int node_resolve(const struct node *n, const char *ref, struct uuid *id, struct 
 	if (count == 1)
 		return 0;
 	int err = why_set(why, count ? OXE_INVAL : OXE_NOENT,
-			  count ? "several nodes are called \"%.80s\"" : "no node \"%.80s\" is known", ref);
-	why_hint(why, "'oxbow node list' shows them%s",
-		 count ? "; name it by its uuid. One that is gone for good: 'oxbow node forget'" : "");
+			  count ? "several nodes are named \"%.80s\"" : "node \"%.80s\" does not exist", ref);
+	why_hint(why, "see 'oxbow node list'%s",
+		 count ? "; use the UUID, or remove a lost node with 'oxbow node forget'" : "");
 	return err;
 }
 
@@ -76,7 +76,8 @@ int node_tags_check(const char *tags, struct node_why *why)
 	if (tags_check(tags) == 0)
 		return 0;
 	why_set(why, OXE_INVAL, "\"%.80s\" are no tags", tags);
-	why_hint(why, "names of [A-Za-z0-9._-] with commas between, %d bytes at most", TAGS_SIZE - 1);
+	why_hint(why, "use comma-separated names of [A-Za-z0-9._-], at most %d bytes in total",
+		 TAGS_SIZE - 1);
 	return OXE_INVAL;
 }
 

@@ -136,10 +136,10 @@ int node_job_get(struct node *n, const struct uuid *id, struct node_job *out, st
 	if (!all_is_known(n))
 		return why_set(
 			why, OXE_NOTREADY,
-			"the job %s may be in a pool that is not open, or the metastore is not read yet",
+			"job %s not found, but a pool is not open or the metastore has not been read yet",
 			uuid_format(id, text));
-	why_set(why, OXE_NOENT, "there is no job %s: it has ended, or never was", uuid_format(id, text));
-	why_hint(why, "'oxbow job list' shows what is running");
+	why_set(why, OXE_NOENT, "job %s not found; it may have finished", uuid_format(id, text));
+	why_hint(why, "'oxbow job list' shows the running jobs");
 	return OXE_NOENT;
 }
 
@@ -152,16 +152,16 @@ int node_job_cancel(struct node *n, const struct uuid *id, struct node_why *why)
 		return err;
 	if (!uuid_is_nil(&job.volume_id)) {
 		why_set(why, OXE_UNSUPPORTED,
-			"a fill cannot be cancelled: \"%s\" is to have a copy in pool %s", job.subject,
+			"a rebuild cannot be cancelled: \"%s\" needs its replica in pool %s", job.subject,
 			job.pool_name);
 		why_hint(why,
-			 "give that copy up: oxbow copy forget %s %s; or ask for fewer: oxbow volume set "
-			 "--replicas",
+			 "remove the replica with 'oxbow replica remove %s %s', or lower the count with "
+			 "'oxbow volume set --replicas N'",
 			 job.subject, job.pool_name);
 		return OXE_UNSUPPORTED;
 	}
 	if (!job.is_cancellable) {
-		why_set(why, OXE_UNSUPPORTED, "a %s cannot be cancelled: some data may have moved already",
+		why_set(why, OXE_UNSUPPORTED, "a %s cannot be cancelled: some data may already have moved",
 			job.kind);
 		why_hint(why, "slow it down instead: oxbow job throttle 10M");
 		return OXE_UNSUPPORTED;
@@ -232,7 +232,7 @@ int node_job_rate_set(struct node *n, uint64_t bytes_per_s, struct node_why *why
 	rate_tell(n); /* whoever started meanwhile was told the other one */
 	fmutex_unlock(&n->pools->membership);
 	if (!err)
-		LOG_INFO("jobs.throttled", "the limit on background copying was set",
+		LOG_INFO("jobs.throttled", "background copy rate limit changed",
 			 F_U64("bytes_per_s", bytes_per_s));
 	return err;
 }

@@ -272,7 +272,7 @@ static enum guard_answer caller_remote(struct http_request *r)
 	if (answer == GUARD_PASSES)
 		snprintf(r->caller.name + used, sizeof(r->caller.name) - used, " from %s", peer);
 	else if (answer == GUARD_UNKNOWN)
-		LOG_WARN("api.refused", "somebody with a wrong token was refused", F_STR("peer", peer));
+		LOG_WARN("api.refused", "refused a request with an invalid token", F_STR("peer", peer));
 	return answer;
 }
 
@@ -403,11 +403,11 @@ static enum MHD_Result framing_look(void *ctx, enum MHD_ValueKind kind, const ch
 static enum MHD_Result unknown_refuse(struct http_request *r, enum guard_answer answer)
 {
 	if (answer == GUARD_LATER)
-		return refuse(r, 429, OXE_PERM, "too many tokens from there were wrong",
-			      "wait a minute, and send the right one");
-	return refuse(
-		r, 401, OXE_PERM, "who asks from elsewhere has to show a token, or a certificate with a role",
-		"an administrator makes tokens on the daemon's host: oxbow token create NAME --role read");
+		return refuse(r, 429, OXE_PERM, "too many failed authentication attempts from this address",
+			      "wait a minute, then retry with a valid token");
+	return refuse(r, 401, OXE_PERM, "authentication failed: token missing or invalid",
+		      "use a client certificate with a role, or create a token on the daemon's host: oxbow "
+		      "token create NAME --role read");
 }
 
 /* With the headers. Two who read the same bytes have to see the same requests in them: what leaves a doubt is refused. */
@@ -424,10 +424,11 @@ static enum MHD_Result request_begin(struct http_request *r, const char *method)
 	if (answer != GUARD_PASSES)
 		return unknown_refuse(r, answer);
 	if (f.is_odd || f.lengths + f.encodings > 1)
-		return refuse(r, 400, OXE_INVAL, "it is not clear how long the body is",
-			      "one Content-Length, or Transfer-Encoding: chunked");
+		return refuse(r, 400, OXE_INVAL, "the length of the body is ambiguous",
+			      "send one Content-Length header, or Transfer-Encoding: chunked");
 	if (r->daemon->is_remote && header(r, "Origin"))
-		return refuse(r, 403, OXE_PERM, "a page of a browser may not ask here", "");
+		return refuse(r, 403, OXE_PERM, "browser requests (with an Origin header) are not allowed",
+			      "");
 	if (strlen(r->target) > API_TARGET_MAX_BYTES)
 		return refuse(r, 414, OXE_INVAL, "the request line is longer than 4 KiB", "");
 	if (f.body_bytes > DISCARD_MAX_BYTES)
@@ -487,7 +488,7 @@ static enum MHD_Result on_request(void *ctx, struct MHD_Connection *connection, 
 static void log_socket_remade(void *arg)
 {
 	struct http_server *s = arg;
-	LOG_WARN("api.socket_remade", "the API's socket file was gone, and was made anew",
+	LOG_WARN("api.socket_remade", "the API socket file was deleted and has been recreated",
 		 F_STR("path", s->socket.path));
 }
 

@@ -67,7 +67,7 @@ static void member_away(struct client *c, unsigned index, const char *words)
 {
 	struct member *member = &c->members[index];
 	if (!member->is_away)
-		LOG_WARN("metastore.member_away", "a member of the metastore does not answer",
+		LOG_WARN("metastore.member_away", "an etcd member is unreachable",
 			 F_STR("endpoint", member->endpoint), F_STR("why", words));
 	member->is_away = true;
 	member->is_leader = false;
@@ -79,7 +79,7 @@ static void member_here(struct client *c, unsigned index)
 {
 	struct member *member = &c->members[index];
 	if (member->is_away)
-		LOG_INFO("metastore.member_back", "a member of the metastore answers again",
+		LOG_INFO("metastore.member_back", "the etcd member is reachable again",
 			 F_STR("endpoint", member->endpoint));
 	member->is_away = false;
 	member->words[0] = '\0';
@@ -491,7 +491,7 @@ static void watch_step(struct watch *w, uint64_t deadline_ns)
 		waitq_wait_until(&w->changed, deadline_ns);
 	} else if (w->is_running) {
 		if (!waitq_wait_until(&w->changed, u64_min(deadline_ns, limit_ns)) && now_ns(c) >= limit_ns)
-			member_away(c, w->member, "it does not answer a watch");
+			member_away(c, w->member, "a watch timed out");
 	} else {
 		int err = watch_connect(w);
 		if (err == OXE_NOTREADY)
@@ -572,7 +572,7 @@ static int status_read(struct request *r, const char *text, size_t len_bytes)
 	int err = etcd_status_read(text, len_bytes, &r->is_leader);
 	if (err == OXE_NOTREADY)
 		snprintf(r->words, sizeof(r->words),
-			 "it knows no leader: it is cut off, or too few members are there");
+			 "it has no leader: it is partitioned, or etcd has lost quorum");
 	return err;
 }
 
@@ -657,7 +657,8 @@ static int endpoints_take(struct client *c, const char *text, char *why)
 		const char *next = strchr(text, ',');
 		size_t length = next ? (size_t)(next - text) : strlen(text);
 		if (!endpoint_is_good(text, length)) {
-			snprintf(why, META_ETCD_WHY_BYTES, "an endpoint is https://HOST:PORT, not \"%.*s\"",
+			snprintf(why, META_ETCD_WHY_BYTES,
+				 "an endpoint must be https://HOST:PORT, not \"%.*s\"",
 				 (int)u64_min(length, 100), text);
 			return OXE_INVAL;
 		}

@@ -326,7 +326,7 @@ int etcd_refusal_read(const char *text, size_t len_bytes, char words[ETCD_WORDS_
 	const struct js *error = js_get(answer, "error"); /* in a stream, an object that has the message */
 	const char *message = js_text(error) ? js_text(error) : js_text(js_get(error, "message"));
 	int err = OXE_INDOUBT;
-	text_utf8(words, ETCD_WORDS_SIZE, message ? message : "it answers as etcd does not");
+	text_utf8(words, ETCD_WORDS_SIZE, message ? message : "the response is not from etcd");
 	for (size_t i = 0; message && i < ARRAY_COUNT(refusals); i++) {
 		if (strstr(message, refusals[i].words))
 			err = refusals[i].err;

@@ -240,7 +240,7 @@ static void thread_start(struct etcd_http *http)
 	sigfillset(&all);
 	pthread_sigmask(SIG_SETMASK, &all, &before);
 	if (pthread_create(&http->thread, NULL, http_main, http))
-		mem_exhausted("the thread that talks to etcd");
+		mem_exhausted("the etcd client thread");
 	pthread_sigmask(SIG_SETMASK, &before, NULL);
 }
 
@@ -248,7 +248,7 @@ struct etcd_http *etcd_http_new(const struct etcd_tls *tls)
 {
 	struct etcd_http *http = mem_zalloc(sizeof(*http));
 	if (curl_global_init(CURL_GLOBAL_DEFAULT) || !(http->multi = curl_multi_init()))
-		mem_exhausted("a client of etcd");
+		mem_exhausted("an etcd client");
 	http->tls[0] = (struct tls_part){CURLOPT_CAINFO, CURLOPT_CAINFO_BLOB, copy_of(tls->ca_file),
 					 copy_of(tls->ca)};
 	http->tls[1] = (struct tls_part){CURLOPT_SSLCERT, CURLOPT_SSLCERT_BLOB, copy_of(tls->cert_file),

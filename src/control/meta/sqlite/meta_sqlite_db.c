@@ -99,19 +99,19 @@ static const char *const migrations[] = {
 
 /* What SQLite's own check cannot know. One row for each thing that is wrong. */
 static const char sanity_sql[] =
-	"SELECT 'there is no row that says which store this is' WHERE (SELECT count(*) FROM store) <> 1 "
-	"UNION ALL SELECT 'its revision is less than what was compacted' FROM store "
+	"SELECT 'its identity row is missing' WHERE (SELECT count(*) FROM store) <> 1 "
+	"UNION ALL SELECT 'its revision is below the compacted revision' FROM store "
 	"  WHERE compacted < 0 OR revision < compacted "
-	"UNION ALL SELECT 'a key has a revision the store has not come to' FROM version, store "
+	"UNION ALL SELECT 'a key has an invalid revision' FROM version, store "
 	"  WHERE version.revision < 1 OR version.revision > store.revision "
-	"UNION ALL SELECT 'there is a key or value that this store would not take' FROM version "
+	"UNION ALL SELECT 'a key or value is invalid' FROM version "
 	"  WHERE length(CAST(key AS BLOB)) NOT BETWEEN 1 AND 512 OR key GLOB '*[^!-~]*' OR length(value) > "
 	"65536 "
 	"UNION ALL SELECT 'a deletion names a lease' FROM version WHERE lease <> 0 AND value IS NULL "
-	"UNION ALL SELECT 'a key names a lease that is none' FROM version AS v WHERE lease <> 0 "
+	"UNION ALL SELECT 'a key names a lease that does not exist' FROM version AS v WHERE lease <> 0 "
 	"  AND revision = (SELECT max(revision) FROM version WHERE key = v.key) "
 	"  AND lease NOT IN (SELECT id FROM lease) "
-	"UNION ALL SELECT 'there is a lease that this store would not give' FROM lease "
+	"UNION ALL SELECT 'a lease is invalid' FROM lease "
 	"  WHERE id < 1 OR ttl_s NOT BETWEEN 1 AND 86400";
 static_assert(META_KEY_MAX_BYTES == 512 && META_VALUE_MAX_BYTES == 65536 && META_LEASE_MAX_S == 86400,
 	      "the check above says the same");
@@ -190,7 +190,7 @@ static int sql_run(struct meta_db *db, enum statement which)
 static void bound(int rc)
 {
 	if (rc == SQLITE_NOMEM)
-		mem_exhausted("a question to the metastore");
+		mem_exhausted("a metastore request");
 	assert(rc == SQLITE_OK);
 }
 
@@ -232,7 +232,7 @@ static const char *row_key_text(sqlite3_stmt *s)
 {
 	const unsigned char *text = sqlite3_column_text(s, 0);
 	if (!text && sqlite3_errcode(sqlite3_db_handle(s)) == SQLITE_NOMEM)
-		mem_exhausted("an answer of the metastore");
+		mem_exhausted("a metastore response");
 	return (const char *)text;
 }
 
@@ -746,7 +746,7 @@ static int file_open(const char *path, int flags, bool is_shared, sqlite3 **out,
 {
 	int rc = sqlite3_open_v2(path, out, flags | SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX, NULL);
 	if (rc == SQLITE_CANTOPEN && sqlite3_system_errno(*out) == ENOENT)
-		return refuse(why, OXE_NOENT, "there is no such file or directory", NULL);
+		return refuse(why, OXE_NOENT, "no such file or directory", NULL);
 	if (rc == SQLITE_CANTOPEN && sqlite3_system_errno(*out))
 		return refuse(why, err_from_errno(sqlite3_system_errno(*out)), "it cannot be opened",
 			      strerror(sqlite3_system_errno(*out)));
@@ -778,9 +778,9 @@ static int whose_file(sqlite3 *sql, sqlite3_int64 *schema, char why[META_WHY_BYT
 	if (application == 0 && *schema == 0 && tables == 0)
 		return refuse(why, OXE_NOENT, "its creation was never finished", NULL);
 	if (application != APPLICATION_ID)
-		return refuse(why, OXE_OCCUPIED, "it is the database of another program", NULL);
+		return refuse(why, OXE_OCCUPIED, "it is another program's database", NULL);
 	if (*schema > SCHEMA_VERSION)
-		return refuse(why, OXE_VERSION, "it was written by a newer version of this program", NULL);
+		return refuse(why, OXE_VERSION, "it was written by a newer version of Oxbow", NULL);
 	return *schema < 1 ? refuse(why, OXE_CORRUPT, "it has no schema version", NULL) : 0;
 }
 
@@ -803,7 +803,7 @@ static int check_sanity(sqlite3 *sql, char why[META_WHY_BYTES])
 	if (rc == SQLITE_ROW)
 		return refuse(why, OXE_CORRUPT, "it is damaged", words);
 	if (rc == SQLITE_ERROR)
-		return refuse(why, OXE_CORRUPT, "its tables are not those of its version",
+		return refuse(why, OXE_CORRUPT, "its tables do not match its schema version",
 			      sqlite3_errmsg(sql));
 	return rc == SQLITE_DONE ? 0
 				 : refuse(why, err_from_sqlite(rc), "it cannot be read", sqlite3_errmsg(sql));
@@ -848,8 +848,7 @@ static int read_store(struct meta_db *db, char why[META_WHY_BYTES])
 		is_good = sqlite3_column_int64(s, 3) == store_crc(&db->id, db->revision, db->compacted);
 	}
 	sqlite3_finalize(s);
-	return is_good ? 0
-		       : refuse(why, OXE_CORRUPT, "it is damaged", "the row that says which store this is");
+	return is_good ? 0 : refuse(why, OXE_CORRUPT, "it is damaged", "the store's identity row");
 }
 
 /* Every row says what was written there. */
@@ -887,7 +886,7 @@ static int prepare_all(struct meta_db *db, char why[META_WHY_BYTES])
 		int rc = sqlite3_prepare_v3(db->sql, statements[i], -1, SQLITE_PREPARE_PERSISTENT,
 					    &db->prepared[i], NULL);
 		if (rc != SQLITE_OK)
-			return refuse(why, OXE_CORRUPT, "its tables are not those of its version",
+			return refuse(why, OXE_CORRUPT, "its tables do not match its schema version",
 				      sqlite3_errmsg(db->sql));
 	}
 	sqlite3_wal_autocheckpoint(db->sql, 0);
@@ -1004,7 +1003,7 @@ static int check_same(const char *path, const struct uuid *id, char why[META_WHY
 	if (err)
 		return err;
 	if (!uuid_equal(&db->id, id))
-		err = refuse(why, OXE_EXISTS, "there is another store already", NULL);
+		err = refuse(why, OXE_EXISTS, "a different metastore already exists there", NULL);
 	meta_db_close(db);
 	return err;
 }
@@ -1021,7 +1020,7 @@ int meta_db_create(const char *path, const struct uuid *id, char why[META_WHY_BY
 		if (err == OXE_NOENT)
 			err = create_in(sql, id, why);
 		else if (err == OXE_CORRUPT)
-			err = refuse(why, OXE_OCCUPIED, "there is a file that is no database", NULL);
+			err = refuse(why, OXE_OCCUPIED, "the file exists and is not a database", NULL);
 	}
 	sqlite3_close(sql);
 	return err || !is_there ? err : check_same(path, id, why);

@@ -270,7 +270,7 @@ TEST(a_file_that_is_not_ours_or_newer_is_left_as_it_is)
 	free(data);
 	sql_run(path, "PRAGMA user_version = 2; ALTER TABLE version RENAME TO versions");
 	data = file_read(path, &len_bytes);
-	check_refused(data, len_bytes, OXE_CORRUPT, "tables are not those");
+	check_refused(data, len_bytes, OXE_CORRUPT, "tables do not match");
 	free(data);
 	folder_end();
 }
@@ -294,18 +294,18 @@ static void damage(const char *text, const char *words)
 TEST(what_cannot_be_is_noticed_and_named)
 {
 	folder_begin();
-	damage("DELETE FROM store", "which store this is");
-	damage("UPDATE store SET revision = 3", "has not come to");
-	damage("UPDATE store SET revision = 300", "which store this is");
-	damage("UPDATE store SET compacted = 50", "less than what was compacted");
+	damage("DELETE FROM store", "identity row is missing");
+	damage("UPDATE store SET revision = 3", "an invalid revision");
+	damage("UPDATE store SET revision = 300", "identity row");
+	damage("UPDATE store SET compacted = 50", "below the compacted revision");
 	damage("UPDATE version SET value = x'00' WHERE revision = 3", "the value of a key: k");
 	damage("UPDATE version SET lease = 7 WHERE revision = 3", "the value of a key: k");
-	damage("UPDATE version SET lease = 8 WHERE revision = 5", "a lease that is none");
+	damage("UPDATE version SET lease = 8 WHERE revision = 5", "a lease that does not exist");
 	damage("UPDATE version SET lease = 7, value = NULL WHERE revision = 5", "a deletion names a lease");
-	damage("UPDATE version SET key = 'a b' WHERE revision = 3", "would not take");
-	damage("UPDATE version SET value = zeroblob(65537) WHERE revision = 3", "would not take");
+	damage("UPDATE version SET key = 'a b' WHERE revision = 3", "key or value is invalid");
+	damage("UPDATE version SET value = zeroblob(65537) WHERE revision = 3", "key or value is invalid");
 	damage("UPDATE lease SET ttl_s = 31", "a lease");
-	damage("UPDATE lease SET ttl_s = 0", "would not give");
+	damage("UPDATE lease SET ttl_s = 0", "a lease is invalid");
 	folder_end();
 }
 

@@ -52,10 +52,12 @@ static int chain_check(const struct pool *pool, const struct volume_info *v, str
 	snapshot_walk(pool, &v->id, chain_match, &c);
 	free(c.layers.ids);
 	if (err || c.layers.count == v->snapshot_count)
-		return why_failed(why, err, "cannot mirror \"%s\"", v->name);
-	why_set(why, OXE_BUSY, "\"%s\" was reverted to before its snapshot \"%s\", which no copy could have",
+		return why_failed(why, err, "cannot replicate \"%s\"", v->name);
+	why_set(why, OXE_BUSY,
+		"\"%s\" was reverted to a point before its snapshot \"%s\", which therefore cannot be "
+		"replicated",
 		v->name, c.stray);
-	why_hint(why, "delete that snapshot first; 'oxbow volume clone' keeps what it holds");
+	why_hint(why, "delete that snapshot first; to keep its data, use 'oxbow volume clone'");
 	return OXE_BUSY;
 }
 
@@ -80,10 +82,11 @@ static int fitness_check(struct pool *pool, const struct uuid *id, struct node_w
 	if (!err)
 		err = stats.catalog_damaged ? OXE_CORRUPT : volume_get(pool, id, &v);
 	if (err)
-		return why_failed(why, err, "the volume cannot be mirrored");
+		return why_failed(why, err, "cannot replicate the volume");
 	if (v.snapshot_count > MIRROR_SNAPSHOTS_MAX)
-		return why_set(why, OXE_BUSY, "\"%s\" has %u snapshots, and a mirrored volume %u at most",
-			       v.name, v.snapshot_count, MIRROR_SNAPSHOTS_MAX);
+		return why_set(why, OXE_BUSY,
+			       "\"%s\" has %u snapshots, but a replicated volume can have at most %u", v.name,
+			       v.snapshot_count, MIRROR_SNAPSHOTS_MAX);
 	return chain_check(pool, &v, why);
 }
 
@@ -110,7 +113,7 @@ static int record_write(struct node *n, const struct found *from, const struct v
 			struct node_why *why)
 {
 	if (!from->p->has_limits)
-		return why_set(why, OXE_NOTREADY, "the pool \"%s\" is still being opened", from->p->name);
+		return why_set(why, OXE_NOTREADY, "pool \"%s\" is still being opened", from->p->name);
 	if (from->p->identity.hold != POOL_HOLD_NONE) {
 		why_set(why, OXE_BUSY, "%s", from->p->condition.message);
 		why_hint(why, "%s", from->p->condition.hint);
@@ -123,7 +126,7 @@ static int record_write(struct node *n, const struct found *from, const struct v
 	int err = mirrored_record_create(n, &f, view, NULL, why);
 	free(view);
 	if (!err)
-		LOG_INFO("volume.adopting", "a volume of one pool is to be a mirrored one",
+		LOG_INFO("volume.adopting", "converting a local volume to a replicated volume",
 			 F_UUID("volume", &f.id), F_STR("volume_name", f.name), F_UUID("pool", &from->p->id));
 	return err;
 }
@@ -154,7 +157,7 @@ int mirrored_adopted_pool_enter(struct node *n, const struct uuid *volume_id, st
 {
 	const struct fact_view *view = facts_view(&n->meta->facts, volume_id);
 	*out = view ? pool_by_id(n, &view->pools[0]) : NULL;
-	return *out ? pool_enter(*out, why) : why_set(why, OXE_NOTREADY, "its pool is not here");
+	return *out ? pool_enter(*out, why) : why_set(why, OXE_NOTREADY, "its pool is not on this node");
 }
 
 static int clients_lead_over(struct mirrored *v, const struct fact_volume *f, struct pool *pool,
@@ -168,7 +171,7 @@ static int clients_lead_over(struct mirrored *v, const struct fact_volume *f, st
 		err = mirror_wait(served.mirror, rt_now_ns(n->options.rt) + START_NS);
 	if (!err)
 		err = engines_adopt(n->options.engines, &served, pool, way_copy_name(&v->id, copy_name));
-	return why_failed(why, mirrored_engine_keep(v, f, served.mirror, err), "its engine does not start");
+	return why_failed(why, mirrored_engine_keep(v, f, served.mirror, err), "cannot start replication");
 }
 
 /* ---- from 2 to 3 ------------------------------------------------------------------------------------------------------------- */
@@ -201,7 +204,7 @@ static int notes_take(struct mirrored *v, struct pool *pool, struct node_why *wh
 	for (unsigned kind = 0; !err && kind < KEEPSAKE_NOTE; kind++)
 		err = note_take(v, pool, kind);
 	fmutex_unlock(&v->node->pools->notes_lock);
-	return why_failed(why, err, "its list of hosts and its reservation cannot be put on record");
+	return why_failed(why, err, "cannot store its access list and reservation in the metastore");
 }
 
 static int edit_live(struct fact_volume *f, const void *arg, struct node_why *why)
@@ -241,7 +244,7 @@ static int go_on(struct mirrored *v, const struct fact_volume *f, struct pool *p
 	if (!err)
 		err = mirrored_record_edit(v->node, &v->id, edit_live, NULL, why);
 	if (!err)
-		LOG_INFO("volume.adopted", "a volume of one pool is a mirrored one now",
+		LOG_INFO("volume.adopted", "converted a local volume to a replicated volume",
 			 F_UUID("volume", &v->id), F_STR("volume_name", f->name));
 	return err;
 }

@@ -23,7 +23,7 @@ static int key_revision(struct node *n, const char *key, uint64_t *revision, str
 	int err = meta_get(m, key, &found);
 	node_meta_leave(n, err);
 	if (err)
-		return why_failed(why, err, "the metastore says");
+		return why_failed(why, err, "cannot read the metastore");
 	*revision = found.count ? found.entries[0].mod_revision : 0;
 	meta_list_free(&found);
 	return 0;
@@ -52,7 +52,7 @@ static int rename_record(struct node *n, const struct fact_volume *f, const char
 		{.key = keys[2], .is_delete = true}};
 	const struct meta_txn txn = {
 		.compares = compares, .compare_count = 3, .writes = writes, .write_count = 3};
-	err = node_meta_commit(n, &txn, "renaming a volume", why);
+	err = node_meta_commit(n, &txn, "the volume's name", why);
 	free(volume);
 	free(value);
 	return err;
@@ -69,7 +69,7 @@ int mirrored_rename(struct node *n, const struct uuid *id, const char *name, str
 	if (!err)
 		err = rename_record(n, f, name, why);
 	if (!err)
-		LOG_INFO("volume.changed", "a mirrored volume was renamed", F_UUID("volume", id),
+		LOG_INFO("volume.changed", "volume renamed", F_UUID("volume", id),
 			 F_STR("volume_name", name));
 	return err;
 }
@@ -97,7 +97,7 @@ int mirrored_grow(struct node *n, const struct uuid *id, uint64_t size_bytes, st
 	const struct fact_volume *f = facts_volume(&n->meta->facts, id);
 	struct mirrored *v;
 	if (size_bytes < f->size_bytes)
-		return why_set(why, OXE_INVAL, "a volume only grows, and \"%s\" has %llu bytes", f->name,
+		return why_set(why, OXE_INVAL, "volumes cannot shrink: \"%s\" has %llu bytes", f->name,
 			       (unsigned long long)f->size_bytes);
 	int err = mirrored_engine_enter(n, id, &v, why);
 	if (err)
@@ -106,7 +106,7 @@ int mirrored_grow(struct node *n, const struct uuid *id, uint64_t size_bytes, st
 	if (!err)
 		err = mirrored_size_record(v, why);
 	if (!err)
-		LOG_INFO("volume.changed", "a mirrored volume was grown", F_UUID("volume", id),
+		LOG_INFO("volume.changed", "volume grown", F_UUID("volume", id),
 			 F_STR("volume_name", v->name), F_U64("size_bytes", size_bytes));
 	return mirrored_engine_leave(v, err);
 }
@@ -130,7 +130,7 @@ static int engine_give_up(struct node *n, const struct uuid *id, struct node_why
 	/* One that is being adopted may have clients, and no engine yet. */
 	int err = engines_is_open(n->options.engines, id) ? OXE_BUSY : mirrored_engine_stop(v, false);
 	if (err)
-		why_failed(why, err, "cannot delete the volume \"%s\"", v->name);
+		why_failed(why, err, "cannot delete volume \"%s\"", v->name);
 	else
 		err = mirrored_record_edit(n, id, edit_deleting, NULL, why);
 	if (err == OXE_NOENT) /* it was asked for before, and the keeper has just finished that */
@@ -158,8 +158,8 @@ int mirrored_delete(struct node *n, const struct uuid *id, struct node_why *why)
 	while (!err && facts_volume(&n->meta->facts, &volume_id)) {
 		if (!waitq_wait_until(&n->meta->facts_changed, deadline_ns)) {
 			err = why_set(why, OXE_NOTREADY,
-				      "the volume is on record as deleted, and not gone yet");
-			why_hint(why, "it goes on by itself; see 'oxbow volume list'");
+				      "the volume is marked for deletion, but is not deleted yet");
+			why_hint(why, "deletion continues in the background; see 'oxbow volume list'");
 		}
 	}
 	node_volumes_changed(n);
@@ -170,7 +170,8 @@ static int edit_home(struct fact_volume *f, const void *arg, struct node_why *wh
 {
 	const struct fact_deed *deed = arg;
 	if (f->state != FACT_LIVE)
-		return why_set(why, OXE_BUSY, "the volume \"%s\" is %s", f->name, fact_state_name(f->state));
+		return why_set(why, OXE_BUSY, "volume \"%s\" is still %s", f->name,
+			       fact_state_name(f->state));
 	fact_deed_add(f, deed);
 	fact_home_set(f, &deed->id);
 	return 0;
@@ -182,8 +183,8 @@ static int home_check(struct node *n, const struct uuid *id, const char *name, s
 	uint64_t deadline_ns = rt_now_ns(n->options.rt) + SIGN_WAIT_NS;
 	while (!node_is_alive(n, id)) {
 		if (!waitq_wait_until(&n->meta->facts_changed, deadline_ns)) {
-			why_set(why, OXE_BUSY, "node %s gives no sign of life", name);
-			why_hint(why, "'oxbow node list' shows who does");
+			why_set(why, OXE_BUSY, "node %s is offline", name);
+			why_hint(why, "'oxbow node list' shows which nodes are online");
 			return OXE_BUSY;
 		}
 	}
@@ -191,7 +192,7 @@ static int home_check(struct node *n, const struct uuid *id, const char *name, s
 	if (!node || node->duty != DUTY_DRAINING)
 		return 0;
 	why_set(why, OXE_BUSY, "node %s is being drained", name);
-	why_hint(why, "choose another, or 'oxbow node uncordon %s'", name);
+	why_hint(why, "choose another node, or run 'oxbow node uncordon %s'", name);
 	return OXE_BUSY;
 }
 
@@ -214,7 +215,7 @@ int node_volume_move(struct node *n, const char *ref, const char *node_ref, stru
 	if (is_another && !err)
 		err = mirrored_record_edit(n, &id, edit_home, &deed, why);
 	if (!err)
-		LOG_INFO("volume.moved", "a mirrored volume has another home", F_UUID("volume", &id),
+		LOG_INFO("volume.moved", "the volume's primary was moved", F_UUID("volume", &id),
 			 F_UUID("node", &home));
 	return err ? err : mirrored_get(n, &id, out, why);
 }

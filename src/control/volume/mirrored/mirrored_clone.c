@@ -39,8 +39,8 @@ int mirrored_clones_check(const struct node *n, const struct uuid *volume_id, co
 {
 	if (!is_being_cloned(n, volume_id, layer_id))
 		return 0;
-	why_set(why, OXE_BUSY, "a clone of \"%s\" is just being made", name);
-	why_hint(why, "try again when 'oxbow volume list' does not call it creating any more");
+	why_set(why, OXE_BUSY, "a clone of \"%s\" is being created", name);
+	why_hint(why, "try again when 'oxbow volume list' no longer shows it as creating");
 	return OXE_BUSY;
 }
 
@@ -69,7 +69,7 @@ static int clone_record(struct node *n, const struct mirrored *origin, struct fa
 		const struct fact_volume *from = facts_volume(&n->meta->facts, &origin->id);
 		err = mirrored_name_is_free(n, f->name, NULL, why);
 		if (!err && (!from || from->state != FACT_LIVE || !uuid_equal(&from->home_id, &n->id)))
-			err = why_set(why, OXE_NOTREADY, "the volume \"%s\" has just been changed",
+			err = why_set(why, OXE_NOTREADY, "volume \"%s\" was changed concurrently",
 				      origin->name);
 		if (!err)
 			err = mirrored_record_create(n, f, view, from, why);
@@ -97,16 +97,18 @@ static int clone_anew(struct node *n, struct mirrored *origin, const struct repl
 		f.wish = from->wish;
 	memcpy(f.name, spec->name, sizeof(f.name));
 	if (f.size_bytes < layer->size_bytes)
-		return why_set(why, OXE_INVAL, "a clone is at least as large as its snapshot, %llu bytes",
+		return why_set(why, OXE_INVAL,
+			       "a clone must be at least as large as its snapshot (%llu bytes)",
 			       (unsigned long long)layer->size_bytes);
 	if (spec->lba_bytes && spec->lba_bytes != s.lba_bytes)
-		return why_set(why, OXE_INVAL, "a clone has its origin's block size, %u bytes", s.lba_bytes);
+		return why_set(why, OXE_INVAL, "a clone must have the block size of its origin (%u bytes)",
+			       s.lba_bytes);
 	int err = mirrored_reaps_are_over(n, &f.id, why);
 	if (!err)
 		err = clone_record(n, origin, &f, why);
 	if (!err)
-		LOG_INFO("volume.cloned", "a clone of a mirrored volume is on record",
-			 F_UUID("volume", &f.id), F_STR("volume_name", f.name), F_UUID("origin", &origin->id),
+		LOG_INFO("volume.cloned", "replicated volume cloned from a snapshot", F_UUID("volume", &f.id),
+			 F_STR("volume_name", f.name), F_UUID("origin", &origin->id),
 			 F_UUID("snapshot", &layer->id));
 	return err;
 }
@@ -117,7 +119,7 @@ static int same_check(const struct fact_volume *f, const struct replica_layer *l
 	if (strcmp(f->name, spec->name) == 0 && uuid_equal(&f->origin_layer_id, &layer->id) &&
 	    (!spec->size_bytes || f->size_bytes == spec->size_bytes) && f->state != FACT_DELETING)
 		return 0;
-	return why_set(why, OXE_EXISTS, "this id is the volume \"%s\"", f->name);
+	return why_set(why, OXE_EXISTS, "this id belongs to volume \"%s\"", f->name);
 }
 
 /* While it is counted no snapshot of the origin is deleted. */
@@ -129,7 +131,7 @@ static int clone_begun(struct node *n, struct mirrored *origin, const struct rep
 	if (f)
 		return same_check(f, layer, spec, why);
 	if (origin->deletions_begun > 0)
-		return why_set(why, OXE_BUSY, "a snapshot of \"%s\" is just being deleted", origin->name);
+		return why_set(why, OXE_BUSY, "a snapshot of \"%s\" is being deleted", origin->name);
 	origin->clones_begun++;
 	int err = clone_anew(n, origin, layer, spec, full_copy, why);
 	origin->clones_begun--;
@@ -210,8 +212,7 @@ int mirrored_flatten(struct node *n, const struct uuid *id, bool start, struct n
 		err = mirrored_record_edit(n, id, edit_flat, &start, why); /* f is over */
 	if (!err && is_clone) {
 		mirror_flatten(v->mirror, start);
-		LOG_INFO("volume.flatten",
-			 start ? "the copies of a clone copy what they share" : "flattening was cancelled",
+		LOG_INFO("volume.flatten", start ? "flattening started" : "flattening cancelled",
 			 F_UUID("volume", &v->id), F_STR("volume_name", v->name));
 	}
 	return mirrored_engine_leave(v, err);

@@ -52,8 +52,8 @@ int node_volume_scrub(struct node *n, const char *ref, bool start, uint64_t byte
 		mirror_scrub_start(v->mirror, bytes_per_s);
 	else
 		mirror_scrub_stop(v->mirror);
-	LOG_INFO("volume.scrub", start ? "the members of a volume are compared" : "comparing was stopped",
-		 F_UUID("volume", &id), F_STR("volume_name", v->name), F_U64("bytes_per_s", bytes_per_s));
+	LOG_INFO("volume.scrub", start ? "scrub started" : "scrub stopped", F_UUID("volume", &id),
+		 F_STR("volume_name", v->name), F_U64("bytes_per_s", bytes_per_s));
 	return copy_verb_leave(n, v, 0, out, why);
 }
 
@@ -66,12 +66,12 @@ static int reap_cancel_once(struct node *n, const struct uuid *pool_id, const st
 	if (!r)
 		return 0;
 	if (r->begun) {
-		why_set(why, OXE_BUSY, "a copy that was forgotten is still being removed from that pool");
+		why_set(why, OXE_BUSY, "a removed replica is still being deleted from that pool");
 		why_hint(why, "try again in a moment");
 		return OXE_BUSY;
 	}
 	fact_reap_key(key, pool_id, volume_id);
-	return node_meta_put(n, key, NULL, r->revision, "a copy", why);
+	return node_meta_put(n, key, NULL, r->revision, "a replica", why);
 }
 
 /* The pool's node may have begun at the same moment: then that is the answer. */
@@ -87,13 +87,13 @@ int mirrored_copy_add(struct mirrored *v, const struct uuid *pool_id, struct nod
 	int err = reap_cancel(v->node, pool_id, &v->id, why);
 	if (!err) {
 		err = v->mirror ? mirror_copy_add(v->mirror, pool_id) : OXE_SHUTDOWN;
-		err = mirrored_engine_said(why, err, v->name, "add a copy to");
+		err = mirrored_engine_said(why, err, v->name, "add a replica to");
 		if (err == OXE_NOSPC)
-			err = why_set(why, OXE_INVAL, "\"%s\" has %u copies, and no volume has more", v->name,
-				      VIEW_REPLICAS_MAX);
+			err = why_set(why, OXE_INVAL, "\"%s\" already has %u replicas, which is the limit",
+				      v->name, VIEW_REPLICAS_MAX);
 	}
 	if (!err)
-		LOG_INFO("copy.added", "a copy is being made", F_UUID("volume", &v->id),
+		LOG_INFO("copy.added", "replica added; rebuild started", F_UUID("volume", &v->id),
 			 F_UUID("pool", pool_id));
 	return err;
 }
@@ -110,7 +110,7 @@ static int reap_promise(struct node *n, const struct uuid *pool_id, const struct
 	fact_reap_key(key, pool_id, volume_id);
 	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
 	const struct reap_order order = {.epoch = epoch, .created_wall_ns = f ? f->created_wall_ns : 0};
-	return node_meta_put(n, key, reap_order_encode(&order), r ? r->revision : 0, "a copy", why);
+	return node_meta_put(n, key, reap_order_encode(&order), r ? r->revision : 0, "a replica", why);
 }
 
 /* The engine knows before the table does. */
@@ -140,7 +140,7 @@ int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, struct 
 	int err = is_a_copy(v, pool_id) ? reap_promise(n, pool_id, &v->id, 0, why) : 0;
 	if (!err) {
 		err = v->mirror ? mirror_copy_forget(v->mirror, pool_id) : OXE_SHUTDOWN;
-		err = mirrored_engine_said(why, err, v->name, "forget a copy of");
+		err = mirrored_engine_said(why, err, v->name, "remove a replica of");
 	}
 	if (err == OXE_BUSY) {
 		why_set(why, err, "the copy of \"%s\" there is the last that is up to date", v->name);
@@ -148,7 +148,7 @@ int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, struct 
 		(void)reap_cancel(n, pool_id, &v->id, &ignored);
 	}
 	if (!err)
-		LOG_INFO("copy.forgotten", "a copy is no longer one, and is being removed",
+		LOG_INFO("copy.forgotten", "replica removed; its data is being deleted",
 			 F_UUID("volume", &v->id), F_UUID("pool", pool_id));
 	if (!err)
 		reap_date(v, pool_id);

@@ -18,16 +18,18 @@ static int pools_resolve(struct node *n, const char *pools, struct view *view, s
 		size_t length = comma ? (size_t)(comma - at) : strlen(at);
 		struct uuid id;
 		if (length == 0 || length >= sizeof(ref))
-			return why_set(why, OXE_INVAL, "\"%.80s\" is no list of pools: POOL,POOL...", pools);
+			return why_set(why, OXE_INVAL,
+				       "\"%.80s\" is not a valid list of pools: use POOL,POOL...", pools);
 		if (view->replica_count == VIEW_REPLICAS_MAX)
-			return why_set(why, OXE_INVAL, "a volume has at most %u copies", VIEW_REPLICAS_MAX);
+			return why_set(why, OXE_INVAL, "a volume can have at most %u replicas",
+				       VIEW_REPLICAS_MAX);
 		memcpy(ref, at, length);
 		ref[length] = '\0';
 		int err = node_pool_resolve(n, ref, &id, why);
 		if (err)
 			return err;
 		if (view_find(view, &id))
-			return why_set(why, OXE_INVAL, "the pool \"%s\" is named twice", ref);
+			return why_set(why, OXE_INVAL, "pool \"%s\" is listed twice", ref);
 		view->replicas[view->replica_count++] =
 			(struct view_replica){.pool_id = id, .role = VIEW_MEMBER};
 		at = comma ? comma + 1 : NULL;
@@ -44,14 +46,14 @@ int mirrored_name_is_free(struct node *n, const char *name, const struct uuid *e
 		if (!p->pool || p->closing || volume_find(p->pool, name, &info) != 0 ||
 		    (except_id && uuid_equal(&info.id, except_id)))
 			continue;
-		why_set(why, OXE_EXISTS, "the pool \"%s\" has a volume \"%s\"", p->name, name);
-		why_hint(why, "choose another name: a mirrored volume is known by it alone");
+		why_set(why, OXE_EXISTS, "pool \"%s\" already has a volume named \"%s\"", p->name, name);
+		why_hint(why, "choose another name: a replicated volume's name must be unique");
 		return OXE_EXISTS;
 	}
 	if (!facts_volume_named(&n->meta->facts, name))
 		return 0;
-	why_set(why, OXE_EXISTS, "there is a mirrored volume \"%s\"", name);
-	why_hint(why, "choose another name, or look at it with 'oxbow volume show %s'", name);
+	why_set(why, OXE_EXISTS, "a replicated volume named \"%s\" already exists", name);
+	why_hint(why, "choose another name, or see 'oxbow volume show %s'", name);
 	return OXE_EXISTS;
 }
 
@@ -60,8 +62,9 @@ int mirrored_reaps_are_over(struct node *n, const struct uuid *id, struct node_w
 	const struct fact_reap *r;
 	list_for_each (r, &n->meta->facts.reaps, link) {
 		if (uuid_equal(&r->volume_id, id))
-			return why_set(why, OXE_BUSY,
-				       "copies of a deleted volume of this id are still being removed");
+			return why_set(
+				why, OXE_BUSY,
+				"the replicas of a deleted volume with this id are still being removed");
 	}
 	return 0;
 }
@@ -87,7 +90,7 @@ int mirrored_record_create(struct node *n, const struct fact_volume *f, const st
 		{.key = keys[2], .value = bytes, .value_len_bytes = view_encode(view, bytes)}};
 	const struct meta_txn txn = {
 		.compares = compares, .compare_count = origin ? 4 : 3, .writes = writes, .write_count = 3};
-	int err = node_meta_commit(n, &txn, "creating a volume", why);
+	int err = node_meta_commit(n, &txn, "the new volume", why);
 	free(volume);
 	free(name);
 	free(bytes);
@@ -124,9 +127,9 @@ static int create_anew(struct node *n, const char *pools, const struct volume_wi
 		err = mirrored_record_create(n, &f, view, NULL, why);
 	if (err == OXE_DIFFERS)
 		err = why_set(why, OXE_EXISTS,
-			      "a mirrored volume of this name, or id, was made at the same moment");
+			      "a replicated volume with this name or id was created concurrently");
 	if (!err)
-		LOG_INFO("volume.created", "a mirrored volume is on record", F_UUID("volume", &f.id),
+		LOG_INFO("volume.created", "replicated volume created", F_UUID("volume", &f.id),
 			 F_STR("volume_name", f.name), F_U64("size_bytes", f.size_bytes),
 			 F_U64("copies", view->replica_count));
 	free(view);
@@ -138,7 +141,7 @@ static int same_check(const struct fact_volume *f, const struct volume_spec *spe
 	if (strcmp(f->name, spec->name) == 0 && f->size_bytes == spec->size_bytes &&
 	    f->lba_bytes == spec->lba_bytes && f->state != FACT_DELETING)
 		return 0;
-	return why_set(why, OXE_EXISTS, "this id is the volume \"%s\", of %llu bytes", f->name,
+	return why_set(why, OXE_EXISTS, "this id belongs to volume \"%s\" (%llu bytes)", f->name,
 		       (unsigned long long)f->size_bytes);
 }
 

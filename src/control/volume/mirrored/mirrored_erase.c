@@ -97,7 +97,7 @@ int mirrored_erase(struct node *n, const struct fact_volume *known)
 				     .writes = e->writes,
 				     .write_count = e->count};
 	if (!err)
-		err = node_meta_commit(n, &txn, "deleting a volume", &why);
+		err = node_meta_commit(n, &txn, "the deleted volume", &why);
 	for (size_t i = 0; i < e->count; i++)
 		free(e->values[i]);
 	free(e);

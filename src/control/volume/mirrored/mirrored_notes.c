@@ -71,7 +71,7 @@ int mirrored_note_put(struct node *n, const struct uuid *volume_id, enum pool_no
 	const struct meta_txn txn = {
 		.compares = &compare, .compare_count = 1, .writes = &write, .write_count = 1};
 	if (len_bytes || note.found.count)
-		err = node_meta_commit(n, &txn, "a note", &why);
+		err = node_meta_commit(n, &txn, "the volume's settings", &why);
 	meta_list_free(&note.found);
 	return err;
 }

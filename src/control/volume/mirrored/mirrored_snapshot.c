@@ -81,13 +81,13 @@ int mirrored_snapshot_enter(struct node *n, const char *ref, struct mirrored **v
 	const char *name;
 	const struct fact_volume *f = volume_by_snapshot(n, ref, &name);
 	if (!f)
-		return why_set(why, OXE_NOENT, "there is no snapshot \"%.120s\"", ref);
+		return why_set(why, OXE_NOENT, "snapshot \"%.120s\" not found", ref);
 	struct uuid id = f->id;
 	int err = mirrored_engine_enter(n, &id, v, why);
 	if (err || layer_find(*v, name, layer))
 		return err;
-	why_set(why, OXE_NOENT, "the volume \"%s\" has no snapshot \"%.80s\"", (*v)->name, name);
-	why_hint(why, "'oxbow snapshot list %s' shows them", (*v)->name);
+	why_set(why, OXE_NOENT, "volume \"%s\" has no snapshot \"%.80s\"", (*v)->name, name);
+	why_hint(why, "see 'oxbow snapshot list %s'", (*v)->name);
 	return mirrored_engine_leave(*v, OXE_NOENT);
 }
 
@@ -137,16 +137,16 @@ int mirrored_snapshot_create(struct node *n, const struct uuid *volume_id, const
 	err = mirrored_engine_said(why, err, v->name, "take a snapshot of");
 	if (err == OXE_TOOBIG) {
 		err = why_set(why, OXE_NOSPC,
-			      "\"%s\" has %u snapshots, the most that a mirrored volume can have", v->name,
+			      "\"%s\" has %u snapshots, which is the limit for a replicated volume", v->name,
 			      MIRROR_SNAPSHOTS_MAX);
-		why_hint(why, "delete some: 'oxbow snapshot list %s'", v->name);
+		why_hint(why, "delete some first; see 'oxbow snapshot list %s'", v->name);
 	}
 	if (!err && *created)
-		LOG_INFO("snapshot.created", "a snapshot was taken", F_UUID("snapshot", id),
+		LOG_INFO("snapshot.created", "snapshot created", F_UUID("snapshot", id),
 			 F_STR("snapshot_name", name), F_UUID("volume", &v->id),
 			 F_STR("volume_name", v->name), F_U64("pause_us", *pause_ns / NS_PER_US));
 	if (!err && !layer_find(v, text, &layer))
-		err = why_set(why, OXE_NOENT, "the snapshot was deleted meanwhile");
+		err = why_set(why, OXE_NOENT, "the snapshot was just deleted");
 	if (!err)
 		snapshot_describe(v, &layer, out);
 	node_volumes_changed(n);
@@ -175,7 +175,7 @@ int mirrored_snapshot_rename(struct node *n, const char *ref, const char *name, 
 	err = mirror_layer_rename(v->mirror, &layer.id, name);
 	err = mirrored_engine_said(why, err, v->name, "rename a snapshot of");
 	if (!err) {
-		LOG_INFO("snapshot.renamed", "a snapshot was renamed", F_UUID("snapshot", &layer.id),
+		LOG_INFO("snapshot.renamed", "snapshot renamed", F_UUID("snapshot", &layer.id),
 			 F_STR("snapshot_name", name), F_STR("old_name", layer.name));
 		snprintf(layer.name, sizeof(layer.name), "%s", name);
 		snapshot_describe(v, &layer, out);
@@ -199,7 +199,7 @@ int mirrored_snapshot_delete(struct node *n, const char *ref, struct node_why *w
 	v->deletions_begun--;
 	err = mirrored_engine_said(why, err, v->name, "delete a snapshot of");
 	if (!err)
-		LOG_INFO("snapshot.deleted", "a snapshot was deleted; its layer is merged in the background",
+		LOG_INFO("snapshot.deleted", "snapshot deleted; its layer is being merged in the background",
 			 F_UUID("snapshot", &layer.id), F_STR("snapshot_name", layer.name),
 			 F_UUID("volume", &v->id), F_STR("volume_name", v->name));
 	node_volumes_changed(n);
@@ -215,7 +215,7 @@ int mirrored_snapshot_usage(struct node *n, const char *ref, struct node_snapsho
 	if (err)
 		return err;
 	err = mirror_layer_usage(v->mirror, &layer.id, usage);
-	err = mirrored_engine_said(why, err, v->name, "count what a snapshot uses of");
+	err = mirrored_engine_said(why, err, v->name, "count the snapshot usage of");
 	snapshot_describe(v, &layer, out);
 	return mirrored_engine_leave(v, err);
 }
@@ -270,12 +270,11 @@ static int younger_refuse(const struct mirrored *v, const struct replica_layer *
 	struct younger y = {.than = &layer->id};
 	mirror_snapshot_walk(v->mirror, younger_add, &y);
 	why_set(why, OXE_BUSY,
-		"the mirrored volume \"%s\" can only go back to its youngest snapshot, and %u %s younger "
-		"than "
+		"replicated volume \"%s\" can be reverted only to its latest snapshot, and %u %s newer than "
 		"\"%s\": %.220s",
 		v->name, y.count, y.count == 1 ? "is" : "are", layer->name, text_get(&y.names));
-	why_hint(why, "'oxbow snapshot delete' them first, or look at the old state beside it: 'oxbow volume "
-		      "clone'");
+	why_hint(why, "delete the newer snapshots with 'oxbow snapshot delete', or get the old data with "
+		      "'oxbow volume clone'");
 	text_free(&y.names);
 	return OXE_BUSY;
 }
@@ -290,14 +289,13 @@ int mirrored_revert(struct node *n, const struct uuid *volume_id, const char *sn
 	if (err)
 		return err;
 	if (!layer_find(v, at ? at + 1 : snapshot, &layer)) {
-		why_set(why, OXE_NOENT, "the volume \"%s\" has no snapshot \"%.80s\"", v->name, snapshot);
-		why_hint(why, "'oxbow snapshot list %s' shows them", v->name);
+		why_set(why, OXE_NOENT, "volume \"%s\" has no snapshot \"%.80s\"", v->name, snapshot);
+		why_hint(why, "see 'oxbow snapshot list %s'", v->name);
 		return mirrored_engine_leave(v, OXE_NOENT);
 	}
 	if (engines_is_open(n->options.engines, &v->id) && !mirror_was_reverted(v->mirror, head_id)) {
-		why_set(why, OXE_BUSY, "a client has the volume \"%s\": it would find another content",
-			v->name);
-		why_hint(why, "disconnect it; 'oxbow volume show %s' says how many there are", v->name);
+		why_set(why, OXE_BUSY, "cannot revert volume \"%s\" while it is in use", v->name);
+		why_hint(why, "disconnect its clients first; see 'oxbow volume clients %s'", v->name);
 		return mirrored_engine_leave(v, OXE_BUSY);
 	}
 	err = mirror_revert(v->mirror, &layer.id, head_id, NULL);
@@ -305,9 +303,9 @@ int mirrored_revert(struct node *n, const struct uuid *volume_id, const char *sn
 		return mirrored_engine_leave(v, younger_refuse(v, &layer, why));
 	err = mirrored_engine_said(why, err, v->name, "revert");
 	if (!err)
-		LOG_INFO("volume.reverted", "a mirrored volume was reverted to a snapshot",
-			 F_UUID("volume", &v->id), F_STR("volume_name", v->name),
-			 F_UUID("snapshot", &layer.id), F_UUID("head", head_id));
+		LOG_INFO("volume.reverted", "volume reverted to a snapshot", F_UUID("volume", &v->id),
+			 F_STR("volume_name", v->name), F_UUID("snapshot", &layer.id),
+			 F_UUID("head", head_id));
 	if (!err)
 		err = mirrored_size_record(v, why);
 	return mirrored_engine_leave(v, err);
@@ -323,7 +321,7 @@ static int since_find(const struct mirrored *v, const char *since, struct uuid *
 	if (!*since)
 		return 0;
 	if (!layer_find(v, at ? at + 1 : since, &layer))
-		return why_set(why, OXE_NOENT, "the volume \"%s\" has no snapshot \"%.80s\"", v->name, since);
+		return why_set(why, OXE_NOENT, "volume \"%s\" has no snapshot \"%.80s\"", v->name, since);
 	*id = layer.id;
 	return 0;
 }
@@ -353,7 +351,7 @@ int mirrored_extents(struct node *n, const char *ref, const char *since, uint64_
 		return err;
 	err = since_find(v, since, &since_id, why);
 	if (!err && offset_bytes > layer.size_bytes)
-		err = why_set(why, OXE_RANGE, "offset %llu lies behind the end, %llu",
+		err = why_set(why, OXE_RANGE, "offset %llu is beyond the end of the volume (%llu bytes)",
 			      (unsigned long long)offset_bytes, (unsigned long long)layer.size_bytes);
 	if (err)
 		return mirrored_engine_leave(v, err);

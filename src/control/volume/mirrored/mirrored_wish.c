@@ -10,7 +10,7 @@
 int node_wish_check(const struct volume_wish *w, struct node_why *why)
 {
 	if (w->replicas > VOLUME_REPLICAS_MAX)
-		return why_set(why, OXE_INVAL, "a volume has at most %u copies", VOLUME_REPLICAS_MAX);
+		return why_set(why, OXE_INVAL, "a volume can have at most %u replicas", VOLUME_REPLICAS_MAX);
 	return node_tags_check(w->tags, why);
 }
 
@@ -32,7 +32,7 @@ static int edit_wish(struct fact_volume *f, const void *arg, struct node_why *wh
 		f->placed[f->placed_count++] = view->pools[i];
 	return f->placed_count || !f->wish.replicas
 		       ? 0
-		       : why_set(why, OXE_NOTREADY, "where its copies are is not known yet");
+		       : why_set(why, OXE_NOTREADY, "the locations of its replicas are not known yet");
 }
 
 int node_volume_wish(struct node *n, const char *ref, struct volume_wish *out, struct node_why *why)
@@ -56,7 +56,7 @@ int node_volume_wish_set(struct node *n, const char *ref, const struct volume_wi
 		err = f ? mirrored_record_edit(n, &id, edit_wish, &edit, why)
 			: mirrored_adopt(n, ref, wish, &id, why);
 	if (!err)
-		LOG_INFO("volume.wish", "what is wanted of a volume's copies was said", F_UUID("volume", &id),
+		LOG_INFO("volume.wish", "placement policy changed", F_UUID("volume", &id),
 			 F_U64("replicas", wish->replicas), F_STR("spread", wish_spread_name(wish->spread)),
 			 F_STR("locality", wish_locality_name(wish->locality)), F_STR("tags", wish->tags));
 	return err ? err : mirrored_get(n, &id, out, why);

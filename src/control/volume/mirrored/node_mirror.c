@@ -111,7 +111,7 @@ static void retry_later(struct mirrored *v)
 static void went_well(struct mirrored *v)
 {
 	if (v->has_condition)
-		LOG_INFO("volume.condition_cleared", "what was wrong with a volume is over",
+		LOG_INFO("volume.condition_cleared", "the volume's problem is resolved",
 			 F_UUID("volume", &v->id), F_STR("volume_name", v->name),
 			 F_STR("reason", v->condition.reason));
 	v->has_condition = false;
@@ -157,8 +157,8 @@ static int copies_make_or_tell(struct mirrored *v, const struct fact_volume *f, 
 	int err = uuid_is_nil(&f->origin_layer_id) ? copies_make(v, f, view, &failed)
 						   : mirrored_clone_make(v, f, view, revision, &failed);
 	if (err)
-		condition(v, "CopyNotMade", "it is tried again; 'oxbow volume delete' gives it up",
-			  "a copy cannot be made in the pool %s: %s",
+		condition(v, "CopyNotMade", "Oxbow keeps retrying; to cancel, run 'oxbow volume delete'",
+			  "cannot create a replica in pool %s: %s",
 			  pool_call(v->node, &view->replicas[failed].pool_id, pool, sizeof(pool)),
 			  err_text(err));
 	return err;
@@ -188,8 +188,9 @@ static void step_create(struct mirrored *v, const struct fact_volume *known)
 		err = record_live(v, &f);
 	if (!err) {
 		went_well(v);
-		LOG_INFO("volume.copies_made", "every copy of a volume is there", F_UUID("volume", &v->id),
-			 F_STR("volume_name", f.name), F_U64("copies", view->replica_count));
+		LOG_INFO("volume.copies_made", "all replicas of the volume were created",
+			 F_UUID("volume", &v->id), F_STR("volume_name", f.name),
+			 F_U64("copies", view->replica_count));
 	} else if (err != OXE_DIFFERS) {
 		retry_later(v);
 	}
@@ -258,8 +259,8 @@ int mirrored_engine_keep(struct mirrored *v, const struct fact_volume *f, struct
 	record_keep(v, f);
 	v->limits = (struct engine_limits){0}; /* the next step sets them */
 	v->waits_since_wall_ns = rt_wall_ns(n->options.rt);
-	LOG_INFO("volume.engine_started", "an engine for a mirrored volume starts here",
-		 F_UUID("volume", &v->id), F_STR("volume_name", v->name));
+	LOG_INFO("volume.engine_started", "this node is now the volume's primary", F_UUID("volume", &v->id),
+		 F_STR("volume_name", v->name));
 	node_volumes_changed(n);
 	return 0;
 }
@@ -281,7 +282,8 @@ static void step_adopt(struct mirrored *v, const struct fact_volume *f)
 	struct node_why why;
 	if (mirrored_adopt_step(v, f, &why) == 0)
 		return;
-	condition(v, "NotAdopted", "it is tried again by itself", "it is not mirrored yet: %s", why.message);
+	condition(v, "NotAdopted", "Oxbow retries automatically", "the volume is not replicated yet: %s",
+		  why.message);
 	retry_later(v);
 }
 
@@ -309,8 +311,8 @@ int mirrored_engine_stop(struct mirrored *v, bool by_force)
 	struct mirror *m = v->mirror;
 	v->mirror = NULL;
 	mirror_close(m);
-	LOG_INFO("volume.engine_stopped", "the engine of a mirrored volume ended here",
-		 F_UUID("volume", &v->id), F_STR("volume_name", v->name));
+	LOG_INFO("volume.engine_stopped", "this node stopped serving the volume", F_UUID("volume", &v->id),
+		 F_STR("volume_name", v->name));
 	node_volumes_changed(n);
 	return 0;
 }
@@ -351,9 +353,9 @@ static void step_hand_over(struct mirrored *v)
 	if (let_go(v, &n->id))
 		retry_later(v);
 	if (v->mirror)
-		LOG_INFO("volume.handed_over", "a volume is left to its next home", F_UUID("volume", &v->id),
-			 F_STR("volume_name", v->name), F_U64("drained_us", (drained_ns - begin_ns) / 1000),
-			 F_ERR(err));
+		LOG_INFO("volume.handed_over", "handed the volume over to its new primary",
+			 F_UUID("volume", &v->id), F_STR("volume_name", v->name),
+			 F_U64("drained_us", (drained_ns - begin_ns) / 1000), F_ERR(err));
 	(void)mirrored_engine_stop(v, true);
 }
 
@@ -375,7 +377,7 @@ static void step_rename(struct mirrored *v, const struct fact_volume *f)
 	memcpy(name, f->name, sizeof(name));
 	int err = engines_rename_mirror(v->node->options.engines, &v->id, name);
 	if (err) {
-		condition(v, "NotServed", "choose another name: oxbow volume rename",
+		condition(v, "NotServed", "choose another name with 'oxbow volume rename'",
 			  "the volume cannot be served under its new name \"%s\": %s", name, err_text(err));
 		retry_later(v);
 		return;
@@ -417,7 +419,7 @@ static void step_erase(struct mirrored *v, const struct fact_volume *f)
 	char name[POOL_NAME_MAX + 1];
 	memcpy(name, f->name, sizeof(name));
 	if (mirrored_erase(v->node, f) == 0)
-		LOG_INFO("volume.deleted", "a mirrored volume was deleted; its copies are being removed",
+		LOG_INFO("volume.deleted", "replicated volume deleted; its replicas are being removed",
 			 F_UUID("volume", &v->id), F_STR("volume_name", name));
 	else
 		retry_later(v);

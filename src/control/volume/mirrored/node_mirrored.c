@@ -68,9 +68,11 @@ int mirrored_find_ref(struct node *n, const char *ref, struct uuid *id, struct n
 		if (!pool_is_open(p) || strcmp(ref, f->name) != 0 || volume_find(p->pool, ref, &info) != 0 ||
 		    uuid_equal(&info.id, id))
 			continue;
-		why_set(why, OXE_INVAL, "\"%s\" is a mirrored volume, and one of the pool \"%s\"", ref,
+		why_set(why, OXE_INVAL,
+			"\"%s\" names both a replicated volume and a local volume in pool \"%s\"", ref,
 			p->name);
-		why_hint(why, "say %s/%s, or the uuid of the mirrored one", p->name, ref);
+		why_hint(why, "use %s/%s for the local volume, or the UUID of the replicated one", p->name,
+			 ref);
 		return OXE_INVAL;
 	}
 	return 0;
@@ -82,8 +84,8 @@ int mirrored_missing(struct node *n, const char *ref, struct node_why *why)
 	int err = find_volume(n, ref, &local, why);
 	if (err)
 		return err;
-	why_set(why, OXE_INVAL, "\"%.100s\" is a volume of one pool", ref);
-	why_hint(why, "make it a mirrored one first: 'oxbow volume set %.100s --replicas N'", ref);
+	why_set(why, OXE_INVAL, "\"%.100s\" is a local volume", ref);
+	why_hint(why, "convert it to a replicated volume first: oxbow volume set %.100s --replicas N", ref);
 	return OXE_INVAL;
 }
 
@@ -93,9 +95,11 @@ int mirrored_elsewhere(struct node *n, const struct fact_volume *f, struct node_
 {
 	char name[NODE_NAME_SIZE];
 	const struct fact_node *home = facts_node(&n->meta->facts, &f->home_id);
-	why_set(why, OXE_NOTREADY, "the volume \"%s\" is served by node %s", f->name,
+	why_set(why, OXE_NOTREADY, "the primary of volume \"%s\" is node %s", f->name,
 		node_call(n, &f->home_id, name));
-	why_hint(why, "ask there%s%s; or make this node its home: oxbow volume move %s --to %.60s",
+	why_hint(why,
+		 "run the command on that node%s%s, or make this node the primary: oxbow volume move %s --to "
+		 "%.60s",
 		 home && home->address_count ? ", at " : "",
 		 home && home->address_count ? home->addresses[0] : "", f->name, n->name);
 	why->elsewhere_id = f->home_id;
@@ -106,7 +110,7 @@ int node_volume_is_elsewhere(struct node *n, const struct node_volume *v, struct
 {
 	const struct fact_volume *f = facts_volume(&n->meta->facts, &v->info.id);
 	return f ? mirrored_elsewhere(n, f, why)
-		 : why_set(why, OXE_NOENT, "the volume \"%s\" has just been deleted", v->info.name);
+		 : why_set(why, OXE_NOENT, "volume \"%s\" was just deleted", v->info.name);
 }
 
 static int waits(struct node *n, const struct fact_volume *f, struct node_why *why)
@@ -114,8 +118,8 @@ static int waits(struct node *n, const struct fact_volume *f, struct node_why *w
 	struct node_volume *out = mem_alloc(sizeof(*out));
 	mirrored_info_fill(n, f, out);
 	const struct node_condition *c = &out->mirror.condition;
-	why_set(why, OXE_NOTREADY, "the volume \"%s\" does not serve now: %.380s", f->name,
-		out->mirror.has_condition ? c->message : "it is being looked at");
+	why_set(why, OXE_NOTREADY, "volume \"%s\" is unavailable: %.380s", f->name,
+		out->mirror.has_condition ? c->message : "it is starting");
 	why_hint(why, "%s", out->mirror.has_condition && *c->hint ? c->hint : "see 'oxbow volume show'");
 	free(out);
 	return OXE_NOTREADY;
@@ -146,8 +150,7 @@ int mirrored_engine_enter(struct node *n, const struct uuid *id, struct mirrored
 			return waits(n, f, why);
 		fiber_sleep(LOOK_NS);
 	}
-	return f ? mirrored_elsewhere(n, f, why)
-		 : why_set(why, OXE_NOENT, "the volume was deleted meanwhile");
+	return f ? mirrored_elsewhere(n, f, why) : why_set(why, OXE_NOENT, "the volume was just deleted");
 }
 
 int mirrored_engine_leave(struct mirrored *v, int err)
@@ -184,7 +187,7 @@ int mirrored_serve_wait(struct node *n, const struct uuid *id, struct node_why *
 		return 0;
 	f = facts_volume(&n->meta->facts, id);
 	if (!f)
-		return why_set(why, OXE_NOENT, "the volume was deleted meanwhile");
+		return why_set(why, OXE_NOENT, "the volume was just deleted");
 	return uuid_equal(&f->home_id, &n->id) ? waits(n, f, why) : mirrored_elsewhere(n, f, why);
 }
 
@@ -192,7 +195,7 @@ int mirrored_engine_said(struct node_why *why, int err, const char *name, const 
 {
 	why_failed(why, err, "cannot %s \"%s\"", what, name);
 	if (err == OXE_FENCED || err == OXE_SHUTDOWN)
-		why_hint(why, "its engine has just ended here; look at 'oxbow volume show %s'", name);
+		why_hint(why, "this node just stopped serving it; see 'oxbow volume show %s'", name);
 	return err == OXE_FENCED ? OXE_NOTREADY : err;
 }
 
@@ -206,7 +209,7 @@ int mirrored_record_edit(struct node *n, const struct uuid *id,
 	for (unsigned i = 0; err == OXE_DIFFERS && i < RECORD_TRIES; i++) {
 		const struct fact_volume *f = facts_volume(&n->meta->facts, id);
 		if (!f)
-			return why_set(why, OXE_NOENT, "the volume was deleted meanwhile");
+			return why_set(why, OXE_NOENT, "the volume was just deleted");
 		struct fact_volume next = *f;
 		err = edit(&next, arg, why);
 		if (!err)

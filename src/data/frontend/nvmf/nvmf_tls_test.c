@@ -404,7 +404,7 @@ WITH_OPTIONS(the_projects_own_host_writes_and_reads_through_tls, .tls = NVMF_TLS
 WITH_OPTIONS(the_projects_own_host_says_why_it_gets_no_tls, .tls = NVMF_TLS_ALLOWED)
 {
 	allow(HOST_NQN, KEY32);
-	expect_never_live(KEY48, "queue 0: no TLS: tlsv1 alert unknown psk identity");
+	expect_never_live(KEY48, "queue 0: TLS failed: tlsv1 alert unknown psk identity");
 	expect_never_live(NULL, "the target refused the connection: connect: invalid host");
 }
 
@@ -431,7 +431,7 @@ WITH_TARGET(a_host_with_a_key_never_goes_on_in_the_clear)
 	struct nvme_host *h = host_new(KEY32, false);
 	CHECK_ERR(nvme_host_wait(h, rt_now_ns(frame.rt) + 10 * NS_PER_S), OXE_TIMEOUT);
 	nvme_host_status(h, &status);
-	CHECK(strncmp(status.why, "queue 0: no TLS: ", 17) == 0);
+	CHECK(strncmp(status.why, "queue 0: TLS failed: ", 17) == 0);
 	nvme_host_close(h);
 	CHECK(nvme_host_new(frame.rt,
 			    &(struct nvme_host_options){
