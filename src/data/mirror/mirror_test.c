@@ -2345,22 +2345,6 @@ static uint64_t added_under_load_ns(struct world *w, uint32_t share)
 	return ns;
 }
 
-static uint64_t under_load_ns[2];
-
-MIRROR_TEST(2, filling_at_once_while_clients_write)
-{
-	under_load_ns[0] = added_under_load_ns(w, 100);
-}
-
-MIRROR_TEST(2, filling_rests_while_clients_write_so_that_it_has_no_more_than_its_share)
-{
-	under_load_ns[1] = added_under_load_ns(w, 10);
-	CHECK(under_load_ns[1] > 3 * under_load_ns[0]);
-	mirror_close(w->m);
-	w->background_share = 0;
-	mirror_up(w);
-}
-
 static void disks_become_slow(struct world *w)
 {
 	char path[20];
@@ -2371,18 +2355,38 @@ static void disks_become_slow(struct world *w)
 	}
 }
 
-MIRROR_TEST(2, filling_at_once_where_everything_takes_long)
+static struct rebuild_trial {
+	uint32_t share;
+	bool has_slow_disks;
+	uint64_t took_ns;
+} trial;
+
+static void trial_body(struct world *w)
 {
-	disks_become_slow(w);
-	under_load_ns[0] = added_under_load_ns(w, 100);
+	if (trial.has_slow_disks)
+		disks_become_slow(w);
+	trial.took_ns = added_under_load_ns(w, trial.share);
+}
+
+/* In a world of its own. */
+static uint64_t rebuild_under_load_ns(uint32_t share, bool has_slow_disks)
+{
+	trial = (struct rebuild_trial){share, has_slow_disks};
+	world_run(2, trial_body);
+	return trial.took_ns;
+}
+
+TEST(filling_rests_while_clients_write_so_that_it_has_no_more_than_its_share)
+{
+	uint64_t at_once_ns = rebuild_under_load_ns(100, false);
+	CHECK(rebuild_under_load_ns(10, false) > 3 * at_once_ns);
 }
 
 /* A window takes longer than at its least rate: it does not rest on top of that. */
-MIRROR_TEST(2, filling_gets_on_beside_clients_also_where_everything_takes_long)
+TEST(filling_gets_on_beside_clients_also_where_everything_takes_long)
 {
-	disks_become_slow(w);
-	under_load_ns[1] = added_under_load_ns(w, 0);
-	CHECK(under_load_ns[1] < under_load_ns[0] * 3 / 2);
+	uint64_t at_once_ns = rebuild_under_load_ns(100, true);
+	CHECK(rebuild_under_load_ns(0, true) < at_once_ns * 3 / 2);
 }
 
 /* ---- layers that no user named ---------------------------------------------------------------------------------------------- */
