@@ -135,18 +135,23 @@ static int run_copy(struct filling *f, struct fill_window *w, uint64_t first, ui
 	uint64_t at = first * REPLICA_CHECKSUM_BYTES,
 		 len_bytes = u64_min(count * REPLICA_CHECKSUM_BYTES, w->len_bytes - at);
 	struct replica *from = f->from->replica, *to = f->to->replica;
-	int err = from->ops->layer_read(from, &f->next->id, f->data, w->offset_bytes + at, len_bytes),
-	    said = fill_read_said(f, f->next, w->offset_bytes + at, len_bytes, err);
-	if (said != FILL_OK)
-		return said;
-	bool zero = bytes_are_zero(f->data, len_bytes);
+	/* A trim or a resync can mark gigabytes as changed and empty. Reading them would send all those zeroes over the network. */
+	bool is_hole = !memchr(&w->is_hole[first], false, count);
+	int said = FILL_OK;
+	if (!is_hole) {
+		int err = from->ops->layer_read(from, &f->next->id, f->data, w->offset_bytes + at, len_bytes);
+		said = fill_read_said(f, f->next, w->offset_bytes + at, len_bytes, err);
+		if (said != FILL_OK)
+			return said;
+		f->to->filled_bytes += len_bytes;
+		w->copied_bytes += len_bytes;
+	}
+	bool zero = is_hole || bytes_are_zero(f->data, len_bytes);
 	uint64_t offset_bytes = w->offset_bytes + at;
 	if (MUTANT(MUTANT_REBUILD_OFFSET_32_BITS))
 		offset_bytes = (uint32_t)offset_bytes;
 	if (!zero || !MUTANT(213))
 		said = fill_to_said(f, to->ops->fill(to, zero ? NULL : f->data, offset_bytes, len_bytes));
-	f->to->filled_bytes += len_bytes;
-	w->copied_bytes += len_bytes;
 	return said;
 }
 
@@ -221,16 +226,16 @@ static bool may_have_surplus(const struct filling *f)
 /* Either side says something that the layer below does not. */
 static int window_touched(struct filling *f, struct fill_window *w, bool *any)
 {
-	bool their_holes[WINDOW_BLOCKS] = {false}, our_holes[WINDOW_BLOCKS] = {false};
+	bool our_holes[WINDOW_BLOCKS] = {false};
 	memset(w->touched, 0, sizeof(w->touched));
 	memset(w->has, 0, sizeof(w->has));
-	int said = fill_from_said(
-		f, fill_touched_by(f->from, &f->next->id, f->base, w, w->touched, their_holes));
+	int said =
+		fill_from_said(f, fill_touched_by(f->from, &f->next->id, f->base, w, w->touched, w->is_hole));
 	if (said == FILL_OK && !MUTANT(217))
 		said = fill_to_said(f, fill_touched_by(f->to, NULL, f->base, w, w->has, our_holes));
 	*any = w->has_any = false;
 	for (uint64_t b = 0; b < WINDOW_BLOCKS; b++) {
-		w->has[b] |= their_holes[b] && !our_holes[b] && may_have_surplus(f);
+		w->has[b] |= w->is_hole[b] && !our_holes[b] && may_have_surplus(f);
 		w->has_any |= w->has[b];
 		w->touched[b] |= w->has[b];
 		*any |= w->touched[b];
@@ -282,6 +287,7 @@ static int window_fill(struct filling *f, struct fill_window *w)
 		return FILL_OVER;
 	mirror_work_begin(f->m, &f->work);
 	w->copied_bytes = 0;
+	memset(w->is_hole, 0, sizeof(w->is_hole));
 	int said = goes_by_regions(f) ? window_missed(w, e, &any) : window_touched(f, w, &any);
 	if (said == FILL_OK && any)
 		said = window_even(f, w);

@@ -29,8 +29,9 @@ struct filling {
 struct fill_window {
 	uint64_t offset_bytes, len_bytes;
 	bool touched[WINDOW_BLOCKS];
-	bool has_any;		 /* the copy says something of a block that is touched, */
-	bool has[WINDOW_BLOCKS]; /* of this one */
+	bool has_any;		     /* the copy says something of a block that is touched, */
+	bool has[WINDOW_BLOCKS];     /* of this one */
+	bool is_hole[WINDOW_BLOCKS]; /* the member is known to store nothing there */
 	uint64_t copied_bytes;
 };
 

@@ -3109,6 +3109,22 @@ MIRROR_TEST(1, a_copy_that_joins_when_the_engine_dies_is_told_of_holes_and_none_
 	CHECK(copy_reads_as(w, 1, FAR_BYTES, 0));
 }
 
+MIRROR_TEST(1, a_range_that_was_trimmed_during_one_rebuild_is_not_read_for_the_next)
+{
+	struct mirror_status status;
+	thin_make(w);
+	second_joins(w);
+	CHECK_OK(mirror_trim(w->m, 41 * GiB, 256 * MiB));
+	w->places[0].answer[LAYER_READ] = 0;
+	waits_for(w, all_are_members);
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[0].pool_id));
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	waits_for(w, all_are_members);
+	mirror_status(w->m, &status);
+	CHECK(status.copies[1].filled_bytes > 0 && status.copies[1].filled_bytes < 8 * MiB);
+	CHECK(w->places[1].calls[LAYER_READ] < 40);
+}
+
 MIRROR_TEST(1, a_write_of_20_mib_that_ends_inside_a_block_reaches_a_copy_that_joins)
 {
 	CHECK_OK(mirror_grow(w->m, 32 * MiB));
