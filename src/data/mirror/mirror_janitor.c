@@ -107,11 +107,13 @@ static bool layer_drop(struct mirror *m, const struct uuid *id)
 }
 
 /* Inside the gate. SIZE_MAX: nobody said. */
-static size_t layers_not_needed(struct mirror *m, struct replica_layer *layers)
+static size_t layers_not_needed(struct mirror *m, uint32_t index, struct replica_layer *layers)
 {
 	size_t count = 0, kept = 0;
-	struct copy *c = mirror_copy_to_read(m, 0);
-	if (!c)
+	if (!(mirror_copies_members(m) >> index & 1))
+		return 0;
+	struct copy *c = m->copies[index];
+	if (c->session != MIRROR_OPEN)
 		return SIZE_MAX;
 	uint64_t session = c->session_number;
 	int err = c->replica->ops->layers(c->replica, layers, REPLICA_LAYERS_MAX, &count, NULL);
@@ -123,18 +125,21 @@ static size_t layers_not_needed(struct mirror *m, struct replica_layer *layers)
 	return kept;
 }
 
-/* False: there is something left to do, later. */
+/* Every member is asked: a deletion that a crash cut short leaves the layer in only some. False: there is something left to do, later. */
 static bool clean(struct mirror *m)
 {
 	struct replica_layer *layers = mem_zalloc(REPLICA_LAYERS_MAX * sizeof(*layers));
-	size_t count = SIZE_MAX;
-	if (mirror_gate_enter(m) == 0) {
-		count = layers_not_needed(m, layers);
-		mirror_gate_leave(m);
+	bool done = true;
+	for (uint32_t index = 0; done && index < m->view.replica_count; index++) {
+		size_t count = SIZE_MAX;
+		if (mirror_gate_enter(m) == 0) {
+			count = layers_not_needed(m, index, layers);
+			mirror_gate_leave(m);
+		}
+		done = count != SIZE_MAX;
+		for (size_t i = 0; done && i < count; i++)
+			done = may_clean(m) && layer_drop(m, &layers[i].id);
 	}
-	bool done = count != SIZE_MAX;
-	for (size_t i = 0; done && i < count; i++)
-		done = may_clean(m) && layer_drop(m, &layers[i].id);
 	free(layers);
 	return done;
 }

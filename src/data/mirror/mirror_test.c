@@ -2427,6 +2427,19 @@ MIRROR_TEST(3, layers_are_kept_for_a_copy_that_is_away_and_merged_when_it_is_bac
 	CHECK(copy_reads_as(w, 2, 0, 2) && copy_reads_as(w, 2, MiB, 1));
 }
 
+MIRROR_TEST(2, an_internal_layer_that_only_one_replica_still_has_is_merged_by_the_next_engine)
+{
+	struct uuid volume_id = an_id(VOLUME_ID), layer_id = an_id(LAYER);
+	writes(w, 0, CHUNK, 1);
+	mirror_close(w->m);
+	CHECK_OK(layer_seal(w->places[1].pool, &volume_id, &layer_id, "~left-over", 0, NULL));
+	mirror_up(w);
+	serves(w);
+	fiber_sleep(5 * NS_PER_S);
+	CHECK(none_is_left(w));
+	CHECK(copy_reads_as(w, 1, 0, 1));
+}
+
 static void mirror_with_limits(struct world *w, uint64_t max_ns, uint64_t max_bytes)
 {
 	mirror_close(w->m);
