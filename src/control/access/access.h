@@ -187,7 +187,7 @@ void leases_hear_anew(struct node *n);
 /* OXE_BUSY: a host holds it and cannot be displaced. Does not suspend. */
 OX_CHECKED int lease_held_check(struct node *n, const struct uuid *volume_id, const char *name,
 				struct node_why *why);
-/* A local volume was deleted. */
+/* The volume was deleted. The lease of a replicated one has left the metastore with it already. */
 void lease_forget_local(struct node *n, const struct uuid *volume_id);
 
 /* ---- node_paths.c -------------------------------------------------------------------------------------------------------- */

@@ -12,9 +12,7 @@
 
 /* A volume's list, entered. */
 struct access {
-	struct node *node;
-	struct node_pool *p; /* NULL: a mirrored volume, whose list is in the metastore */
-	struct node_volume volume;
+	struct volume_ref volume;
 	struct nvmf_access list;
 };
 
@@ -23,30 +21,27 @@ static int list_read(struct access *a, struct node_why *why)
 	uint8_t note[POOL_NOTE_BYTES_MAX];
 	uint32_t len_bytes;
 	static_assert(NVMF_ACCESS_NOTE_MAX <= POOL_NOTE_BYTES_MAX, "it is one note");
-	int err = a->p ? pool_note_get(a->p->pool, &a->volume.info.id, POOL_NOTE_ACCESS, note, &len_bytes)
-		       : node_note_get(a->node, &a->volume.info.id, POOL_NOTE_ACCESS, note, &len_bytes);
+	int err = a->volume.ops->note_get(&a->volume, POOL_NOTE_ACCESS, note, &len_bytes);
 	if (err == 0)
 		err = nvmf_access_decode(note, len_bytes, &a->list);
 	else if (err == OXE_NOENT)
 		err = 0; /* the empty list */
 	explicit_bzero(note, sizeof(note));
-	return why_failed(why, err, "cannot read who may connect to \"%s\"", a->volume.info.name);
+	return why_failed(why, err, "cannot read who may connect to \"%s\"", a->volume.name);
 }
 
 static int list_write(struct access *a, struct node_why *why)
 {
 	uint8_t note[NVMF_ACCESS_NOTE_MAX];
 	uint32_t len_bytes = nvmf_access_encode(&a->list, note);
-	int err = a->p ? pool_note_set(a->p->pool, &a->volume.info.id, POOL_NOTE_ACCESS, note, len_bytes)
-		       : node_note_set(a->node, &a->volume.info.id, POOL_NOTE_ACCESS, note, len_bytes);
+	int err = a->volume.ops->note_set(&a->volume, POOL_NOTE_ACCESS, note, len_bytes);
 	explicit_bzero(note, sizeof(note));
-	return why_failed(why, err, "cannot change who may connect to \"%s\"", a->volume.info.name);
+	return why_failed(why, err, "cannot change who may connect to \"%s\"", a->volume.name);
 }
 
 static void access_leave(struct access *a, int err)
 {
-	if (a->p)
-		pool_leave(a->p, err);
+	a->volume.ops->notes_leave(&a->volume, err);
 	nvmf_access_wipe(&a->list);
 	free(a);
 }
@@ -55,12 +50,9 @@ static void access_leave(struct access *a, int err)
 static int notes_enter(struct node *n, const char *ref, struct access **out, struct node_why *why)
 {
 	struct access *a = mem_zalloc(sizeof(*a));
-	int err = node_volume_get(n, ref, &a->volume, why);
-	a->node = n;
-	if (!err && !a->volume.is_mirrored) {
-		a->p = pool_by_id(n, &a->volume.pool_id);
-		err = pool_enter(a->p, why);
-	}
+	int err = volume_resolve(n, ref, &a->volume, why);
+	if (!err)
+		err = a->volume.ops->notes_enter(&a->volume, why);
 	if (err)
 		free(a);
 	else
@@ -92,11 +84,10 @@ static struct node_host host_out(const struct nvmf_access_host *h)
 static void tell_frontend(struct node *n, const struct access *a, const char *event, const char *nqn)
 {
 	const struct node_platform *platform = &n->options.platform;
-	LOG_INFO("volume.access_changed", event, F_UUID("volume", &a->volume.info.id),
-		 F_STR("volume_name", a->volume.info.name), F_STR("host", nqn),
-		 F_U64("hosts", a->list.count));
+	LOG_INFO("volume.access_changed", event, F_UUID("volume", &a->volume.id),
+		 F_STR("volume_name", a->volume.name), F_STR("host", nqn), F_U64("hosts", a->list.count));
 	if (platform->access_changed)
-		platform->access_changed(platform->ctx, &a->volume.info.id);
+		platform->access_changed(platform->ctx, &a->volume.id);
 }
 
 static int allow(struct node *n, const char *ref, const struct nvmf_access_host *host, bool *created,
@@ -108,7 +99,7 @@ static int allow(struct node *n, const char *ref, const struct nvmf_access_host 
 		return err;
 	err = nvmf_access_put(&a->list, host, created);
 	if (err) {
-		why_set(why, err, "the list of \"%s\" is full: it has %u hosts", a->volume.info.name,
+		why_set(why, err, "the list of \"%s\" is full: it has %u hosts", a->volume.name,
 			a->list.count);
 		why_hint(why, "take one off with 'oxbow volume disallow'; 32 fit, fewer with long names");
 	} else {
@@ -145,7 +136,7 @@ static int list_remove(struct access *a, const char *nqn, bool to_anyone, struct
 	if (a->list.count == 1 && !to_anyone) {
 		why_set(why, OXE_BUSY,
 			"it is the last host on the list of \"%s\": without it anybody may connect",
-			a->volume.info.name);
+			a->volume.name);
 		why_hint(why, "add --yes if you mean that, or allow another host first");
 		return OXE_BUSY;
 	}

@@ -30,12 +30,12 @@ static struct told *told_find(const struct node *n, const struct uuid *volume_id
 
 /* ---- what is wanted ---------------------------------------------------------------------------------------------------------- */
 
-static int only_here(const struct node *n, const struct found *f, struct node_why *why)
+static int only_here(const struct node *n, const struct volume_ref *v, struct node_why *why)
 {
 	char name[NODE_NAME_SIZE];
 	why_set(why, OXE_INVAL,
-		"the volume \"%s\" lies in one pool, and can only be kept attached to node %s",
-		f->volume.name, node_call(n, &n->id, name));
+		"the volume \"%s\" lies in one pool, and can only be kept attached to node %s", v->name,
+		node_call(n, &n->id, name));
 	why_hint(why, "on the other host: 'oxbow attach UUID --at HOST:PORT'; or mirror the volume");
 	return OXE_INVAL;
 }
@@ -43,19 +43,13 @@ static int only_here(const struct node *n, const struct found *f, struct node_wh
 /* Fills the volume's id and name. */
 static int volume_seek(struct node *n, const char *ref, struct fact_attachment *a, struct node_why *why)
 {
-	struct found f;
-	int err = mirrored_find_ref(n, ref, &a->volume_id, why);
-	if (!err)
-		snprintf(a->volume, sizeof(a->volume), "%s",
-			 facts_volume(&n->meta->facts, &a->volume_id)->name);
-	if (err != OXE_NOENT)
-		return err;
-	err = find_volume(n, ref, &f, why);
+	struct volume_ref v;
+	int err = volume_resolve(n, ref, &v, why);
 	if (err)
 		return err;
-	a->volume_id = f.volume.id;
-	snprintf(a->volume, sizeof(a->volume), "%s/%s", f.p->name, f.volume.name);
-	return uuid_equal(&a->node_id, &n->id) ? 0 : only_here(n, &f, why);
+	a->volume_id = v.id;
+	snprintf(a->volume, sizeof(a->volume), "%s", v.full_name);
+	return v.ops->is_cluster_wide || uuid_equal(&a->node_id, &n->id) ? 0 : only_here(n, &v, why);
 }
 
 static int want_record(struct node *n, const struct fact_attachment *a, bool *created, struct node_why *why)

@@ -74,82 +74,66 @@ static void reservation_out(const struct nvmf_reservation *r, struct node_reserv
 }
 
 /* Without a target there is nobody to ask whether the machine was off since: it is told as if it was not. */
-static int reservation_noted(struct node *n, const struct node_pool *p, const struct uuid *volume_id,
-			     struct nvmf_reservation *out)
+static int reservation_noted(const struct volume_ref *v, struct nvmf_reservation *out)
 {
 	static const struct uuid unknown_boot;
 	uint8_t note[POOL_NOTE_BYTES_MAX];
 	uint32_t len_bytes;
 	memset(out, 0, sizeof(*out));
-	int err = p ? pool_note_get(p->pool, volume_id, POOL_NOTE_RESERVATION, note, &len_bytes)
-		    : node_note_get(n, volume_id, POOL_NOTE_RESERVATION, note, &len_bytes);
+	int err = v->ops->note_get(v, POOL_NOTE_RESERVATION, note, &len_bytes);
 	if (err == 0)
 		err = nvmf_reservation_note_decode(note, len_bytes, &unknown_boot, out);
 	return err == OXE_NOENT ? 0 : err;
 }
 
-/* *p is NULL for a mirrored volume, whose note is in the metastore. */
-static int notes_enter(struct node *n, const char *ref, struct node_volume *v, struct node_pool **p,
-		       struct node_why *why)
+static int notes_enter(struct node *n, const char *ref, struct volume_ref *v, struct node_why *why)
 {
-	int err = node_volume_get(n, ref, v, why);
-	*p = NULL;
-	if (err || v->is_mirrored)
-		return err;
-	*p = pool_by_id(n, &v->pool_id);
-	return pool_enter(*p, why);
-}
-
-static int volume_leave(struct node_pool *p, int err)
-{
-	return p ? pool_leave(p, err) : err;
+	int err = volume_resolve(n, ref, v, why);
+	return err ? err : v->ops->notes_enter(v, why);
 }
 
 int node_volume_reservation(struct node *n, const char *ref, struct node_reservation *out,
 			    struct node_why *why)
 {
 	struct nvmf_reservation *r = mem_zalloc(sizeof(*r));
-	struct node_volume v;
-	struct node_pool *p;
+	struct volume_ref v;
 	memset(out, 0, sizeof(*out));
-	int err = notes_enter(n, ref, &v, &p, why);
+	int err = notes_enter(n, ref, &v, why);
 	if (!err) {
-		err = n->access->nvmf ? nvmf_server_reservation(n->access->nvmf, &v.info.id, r)
-				      : reservation_noted(n, p, &v.info.id, r);
-		volume_leave(p, err);
+		err = n->access->nvmf ? nvmf_server_reservation(n->access->nvmf, &v.id, r)
+				      : reservation_noted(&v, r);
+		v.ops->notes_leave(&v, err);
 		out->is_unreadable = err == OXE_CORRUPT || err == OXE_VERSION;
 		err = out->is_unreadable
 			      ? 0
-			      : why_failed(why, err, "cannot read the reservation of \"%s\"", v.info.name);
+			      : why_failed(why, err, "cannot read the reservation of \"%s\"", v.name);
 		reservation_out(r, out);
 	}
 	free(r);
 	return err;
 }
 
-static int note_take_away(struct node *n, struct node_pool *p, const struct node_volume *v)
+static int note_take_away(const struct volume_ref *v)
 {
-	int err = p ? pool_note_set(p->pool, &v->info.id, POOL_NOTE_RESERVATION, NULL, 0)
-		    : node_note_set(n, &v->info.id, POOL_NOTE_RESERVATION, NULL, 0);
+	int err = v->ops->note_set(v, POOL_NOTE_RESERVATION, NULL, 0);
 	if (!err)
 		LOG_WARN("volume.reservation_cleared",
-			 "the reservation of a volume was taken away on request",
-			 F_UUID("volume", &v->info.id), F_STR("volume_name", v->info.name));
+			 "the reservation of a volume was taken away on request", F_UUID("volume", &v->id),
+			 F_STR("volume_name", v->name));
 	return err;
 }
 
 int node_volume_unreserve(struct node *n, const char *ref, struct node_why *why)
 {
-	struct node_volume v;
-	struct node_pool *p;
+	struct volume_ref v;
 	bool was_there;
-	int err = notes_enter(n, ref, &v, &p, why);
+	int err = notes_enter(n, ref, &v, why);
 	if (err)
 		return err;
-	err = n->access->nvmf ? nvmf_server_reservation_clear(n->access->nvmf, &v.info.id, &was_there)
-			      : note_take_away(n, p, &v);
-	why_failed(why, err, "cannot clear the reservation of \"%s\"", v.info.name);
+	err = n->access->nvmf ? nvmf_server_reservation_clear(n->access->nvmf, &v.id, &was_there)
+			      : note_take_away(&v);
+	why_failed(why, err, "cannot clear the reservation of \"%s\"", v.name);
 	if (err == OXE_CORRUPT)
 		why_hint(why, "the page it is noted on is damaged: take a snapshot, and clone that");
-	return volume_leave(p, err);
+	return v.ops->notes_leave(&v, err);
 }

@@ -9,6 +9,7 @@ volume_sources = files(
   'node_snapshot.c',
   'node_volume.c',
   'node_watch.c',
+  'volume_resolve.c',
 )
 volume_dep = declare_dependency(dependencies: volume_deps,
   link_with: static_library('volume', volume_sources, include_directories: inc, dependencies: volume_deps))

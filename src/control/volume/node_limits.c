@@ -20,49 +20,21 @@ static int limits_check(const struct engine_limits *l, struct node_why *why)
 	return 0;
 }
 
-static int note_write(struct node *n, const struct node_volume *v, const struct engine_limits *limits,
-		      struct node_why *why)
-{
-	struct node_pool *p = pool_by_id(n, &v->pool_id);
-	char *note = engine_limits_any(limits) ? limits_note_encode(limits) : NULL;
-	int err = pool_enter(p, why);
-	fmutex_lock(&n->pools->notes_lock); /* note and engine change in one order */
-	if (!err) {
-		err = pool_note_set(p->pool, &v->info.id, POOL_NOTE_LIMITS, note,
-				    note ? (uint32_t)strlen(note) : 0);
-		why_failed(why, err, "cannot note the limits of \"%s\"", v->info.name);
-		if (!err)
-			err = why_failed(why, engines_limit_set(n->options.engines, &v->info.id, limits),
-					 "cannot limit \"%s\"", v->info.name);
-		pool_leave(p, err);
-	}
-	fmutex_unlock(&n->pools->notes_lock);
-	free(note);
-	return err;
-}
-
-static int edit_limits(struct fact_volume *f, const void *arg, struct node_why *why)
-{
-	(void)why;
-	f->limits = *(const struct engine_limits *)arg;
-	return 0;
-}
-
 int node_volume_limit(struct node *n, const char *ref, const struct engine_limits *limits,
 		      struct node_volume *out, struct node_why *why)
 {
+	struct volume_ref v;
 	int err = limits_check(limits, why);
 	if (!err)
-		err = node_volume_get(n, ref, out, why);
-	if (err)
-		return err;
-	struct uuid id = out->info.id;
-	err = out->is_mirrored ? mirrored_record_edit(n, &id, edit_limits, limits, why)
-			       : note_write(n, out, limits, why);
+		err = volume_resolve(n, ref, &v, why);
+	if (!err)
+		err = v.ops->get(&v, out, why);
+	if (!err)
+		err = v.ops->limit(&v, limits, why);
 	if (err)
 		return err;
 	out->limits = *limits;
-	LOG_INFO("volume.limited", "the limits of a volume were set", F_UUID("volume", &id),
+	LOG_INFO("volume.limited", "the limits of a volume were set", F_UUID("volume", &v.id),
 		 F_STR("volume_name", out->info.name), F_U64("iops", limits->iops[ENGINE_BOTH]),
 		 F_U64("bytes_per_s", limits->bytes_per_s[ENGINE_BOTH]));
 	return 0;

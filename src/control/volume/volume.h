@@ -4,6 +4,14 @@
 
 #include "control/volume/mirrored/mirrored.h"
 
+/* ---- references ---------------------------------------------------------------------------------------- */
+
+/* A volume; a snapshot; either. Errors as find_any (local.h). None suspends. */
+OX_CHECKED int volume_resolve(struct node *n, const char *text, struct volume_ref *out, struct node_why *why);
+OX_CHECKED int snapshot_resolve(struct node *n, const char *text, struct volume_ref *out,
+				struct node_why *why);
+OX_CHECKED int export_resolve(struct node *n, const char *text, struct volume_ref *out, struct node_why *why);
+
 /* ---- volumes ------------------------------------------------------------------------------------------------------- */
 
 /* `pool_ref` "": the only known pool. */

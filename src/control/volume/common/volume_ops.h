@@ -1,4 +1,7 @@
-/* volume_ops.h: what local and replicated volumes have in common. */
+/*
+ * volume_ops.h: what local and replicated volumes have in common: how they are shown, and the table of operations that
+ * each kind fills in. control/volume resolves a reference to one of the tables, and verbs call through it.
+ */
 #ifndef OXBOW_CONTROL_VOLUME_COMMON_VOLUME_OPS_H
 #define OXBOW_CONTROL_VOLUME_COMMON_VOLUME_OPS_H
 
@@ -71,6 +74,73 @@ struct node_snapshot {
 	bool lacks_usage; /* as of a volume: info.own_bytes, child_count and parent_id say nothing */
 	struct uuid pool_id;
 	char pool_name[POOL_NAME_MAX + 1], volume_name[POOL_NAME_MAX + 1];
+};
+
+/* ---- a resolved reference ------------------------------------------------------------------------------ */
+
+/* A volume or snapshot in an open pool of this node. */
+struct found {
+	struct node_pool *p;
+	struct volume_info volume;
+	struct snapshot_info snapshot;
+	bool is_snapshot;
+};
+
+/* Valid until the caller suspends: call one operation on it at once. */
+struct volume_ref {
+	const struct volume_ops *ops;
+	struct node *node;
+	const char *text; /* as the user gave it; stays the caller's */
+	/* Of a volume. A reference that may be a snapshot's leaves them unset: only the primary knows a replicated one. */
+	struct uuid id;
+	char name[POOL_NAME_MAX + 1];
+	char full_name[NODE_NAME_SIZE]; /* "POOL/VOLUME" of a local one */
+	struct found local;		/* for the local table alone */
+};
+
+struct volume_ops {
+	bool is_cluster_wide; /* hosts reach it through any node */
+
+	/* Of a volume. As node_volume_* and node_snapshot_* in volume.h, whose callers have checked names and sizes. */
+	int (*get)(const struct volume_ref *v, struct node_volume *out, struct node_why *why);
+	int (*change)(const struct volume_ref *v, const char *name, uint64_t size_bytes,
+		      struct node_volume *out, struct node_why *why);
+	int (*limit)(const struct volume_ref *v, const struct engine_limits *limits, struct node_why *why);
+	int (*flatten)(const struct volume_ref *v, bool start, struct node_volume *out, struct node_why *why);
+	int (*revert)(const struct volume_ref *v, const char *snapshot, const struct uuid *head_id,
+		      struct node_volume *out, struct node_why *why);
+	int (*snapshot_create)(const struct volume_ref *v, const struct uuid *id, const char *name,
+			       bool *created, uint64_t *pause_ns, struct node_snapshot *out,
+			       struct node_why *why);
+	int (*snapshot_walk)(const struct volume_ref *v, bool (*fn)(void *ctx, const struct node_snapshot *s),
+			     void *ctx, struct node_why *why);
+	/* What refuses a deletion, apart from hosts that use the volume. *has_begun: an earlier call is past that. Does not suspend. */
+	int (*delete_check)(const struct volume_ref *v, bool *has_begun, struct node_why *why);
+	int (*destroy)(const struct volume_ref *v, struct node_why *why);
+
+	/* Of a snapshot. */
+	int (*snapshot_get)(const struct volume_ref *v, struct node_snapshot *out, struct node_why *why);
+	int (*snapshot_rename)(const struct volume_ref *v, const char *name, struct node_snapshot *out,
+			       struct node_why *why);
+	int (*snapshot_delete)(const struct volume_ref *v, struct node_why *why);
+	int (*snapshot_usage)(const struct volume_ref *v, struct node_snapshot *out,
+			      struct snapshot_usage *usage, struct node_why *why);
+	int (*clone)(const struct volume_ref *v, const struct volume_spec *spec, bool full_copy,
+		     bool *created, struct node_volume *out, struct node_why *why);
+
+	/* Of either. */
+	int (*export_id)(const struct volume_ref *v, struct uuid *id, struct node_why *why);
+	int (*extents)(const struct volume_ref *v, const char *since, uint64_t offset_bytes,
+		       uint64_t len_bytes, struct vol_extent *extents, size_t max_extents,
+		       size_t *extent_count, uint64_t *end_bytes, struct node_why *why);
+
+	/* The notes of a volume, as pool_note_get and pool_note_set. Between enter and leave, `v` stays valid across suspensions. */
+	int (*notes_enter)(const struct volume_ref *v, struct node_why *why);
+	int (*notes_leave)(const struct volume_ref *v, int err); /* returns err */
+	int (*note_get)(const struct volume_ref *v, enum pool_note_kind kind, void *data,
+			uint32_t *len_bytes);
+	int (*note_set)(const struct volume_ref *v, enum pool_note_kind kind, const void *data,
+			uint32_t len_bytes);
 };
 
 /* ---- volume_check.c: is it a name and a size that a volume can have? --------------------------------------------------------- */

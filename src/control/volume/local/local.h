@@ -9,12 +9,7 @@
 
 #include "control/volume/common/volume_ops.h"
 
-struct found {
-	struct node_pool *p;
-	struct volume_info volume;
-	struct snapshot_info snapshot;
-	bool is_snapshot;
-};
+extern const struct volume_ops local_volume_ops;
 
 /* Is it meant by "", its name or its uuid? */
 bool pool_matches(const struct node_pool *p, const char *pool_ref);
@@ -29,11 +24,10 @@ OX_CHECKED int find_snapshot_of(struct node *n, const struct found *volume, cons
 
 /* Found, and its pool entered: leave it with pool_leave, or a reread. */
 OX_CHECKED int volume_enter(struct node *n, const char *text, struct found *out, struct node_why *why);
-OX_CHECKED int snapshot_enter(struct node *n, const char *text, struct found *out, struct node_why *why);
-typedef int enter_fn(struct node *n, const char *text, struct found *out, struct node_why *why);
-/* Enter for deleting. By id, what is not there (and cannot be in a pool that is not open) is deleted already: *gone. */
-OX_CHECKED int delete_enter(struct node *n, const char *ref, enter_fn *enter, struct found *out, bool *gone,
-			    struct node_why *why);
+/* It is a uuid that names nothing in any pool, and every pool is open: deleting it has been done already. */
+bool ref_is_deleted(struct node *n, const char *text);
+/* OXE_EXISTS: a replicated volume has that name. */
+OX_CHECKED int not_a_mirrored_name(struct node *n, const char *name, struct node_why *why);
 
 /* What a change left behind, read again, and the pool left. It may be gone again already: then that is the answer. With `err` that is. */
 int volume_reread(struct node_pool *p, int err, const struct uuid *id, struct node_volume *out,

@@ -170,12 +170,6 @@ int volume_enter(struct node *n, const char *text, struct found *out, struct nod
 	return err ? err : pool_enter(out->p, why);
 }
 
-int snapshot_enter(struct node *n, const char *text, struct found *out, struct node_why *why)
-{
-	int err = find_snapshot(n, text, out, why);
-	return err ? err : pool_enter(out->p, why);
-}
-
 int find_snapshot_of(struct node *n, const struct found *volume, const char *text, struct uuid *id,
 		     struct node_why *why)
 {
@@ -250,13 +244,10 @@ int snapshot_reread(struct node_pool *p, int err, const struct uuid *id, struct 
 	return pool_leave(p, err);
 }
 
-int delete_enter(struct node *n, const char *ref, enter_fn *enter, struct found *out, bool *gone,
-		 struct node_why *why)
+bool ref_is_deleted(struct node *n, const char *text)
 {
 	struct uuid id;
-	int err = find_any(n, ref, out, why);
-	*gone = err == OXE_NOENT && uuid_parse(ref, &id) == 0;
-	if (*gone)
-		return 0;
-	return err ? err : enter(n, ref, out, why);
+	struct found found;
+	struct node_why ignored;
+	return uuid_parse(text, &id) == 0 && find_any(n, text, &found, &ignored) == OXE_NOENT;
 }

@@ -7,6 +7,7 @@ volume_mirrored_sources = files(
   'mirrored_create.c',
   'mirrored_erase.c',
   'mirrored_notes.c',
+  'mirrored_ops.c',
   'mirrored_place.c',
   'mirrored_show.c',
   'mirrored_snapshot.c',

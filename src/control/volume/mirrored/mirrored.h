@@ -2,6 +2,7 @@
  * mirrored.h: replicated volumes: their keepers, and what can be asked of them.
  *
  *     node_mirrored.c       finding, entering, leaving, the record
+ *     mirrored_ops.c        the table of operations
  *     mirrored_show.c       what is shown
  *     mirrored_create.c     create                      mirrored_clone.c   clones of their snapshots
  *     mirrored_adopt.c      a volume of one pool becomes one
@@ -21,6 +22,8 @@
 
 #include "base/htab.h"
 #include "control/volume/local/local.h"
+
+extern const struct volume_ops mirrored_volume_ops;
 
 /* ---- what people ask of these volumes alone ------------------------------------------------------------ */
 

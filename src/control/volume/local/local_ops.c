@@ -1,0 +1,355 @@
+/* local_ops.c: the operations on a volume that lies in one pool: enter the pool, call the store, explain. */
+#include "control/volume/local/local.h"
+
+#include "base/log.h"
+#include "control/context/node_impl.h"
+#include "control/record/limits.h"
+
+/* ---- volumes ------------------------------------------------------------------------------------------- */
+
+int not_a_mirrored_name(struct node *n, const char *name, struct node_why *why)
+{
+	if (!facts_volume_named(&n->meta->facts, name))
+		return 0;
+	why_set(why, OXE_EXISTS, "there is a mirrored volume \"%s\"", name);
+	why_hint(why, "choose another name: a mirrored volume is known by it alone");
+	return OXE_EXISTS;
+}
+
+static int local_get(const struct volume_ref *v, struct node_volume *out, struct node_why *why)
+{
+	(void)why;
+	volume_out(v->local.p, &v->local.volume, out);
+	return 0;
+}
+
+static int volume_change(const struct found *f, const char *name, uint64_t size_bytes, struct node_why *why)
+{
+	int err = 0;
+	if (name) {
+		err = volume_rename(f->p->pool, &f->volume.id, name);
+		why_failed(why, err, "cannot rename \"%s\" to \"%s\"", f->volume.name, name);
+	}
+	if (!err && size_bytes && size_bytes < f->volume.size_bytes)
+		err = why_set(why, OXE_INVAL, "a volume only grows, and \"%s\" has %llu bytes",
+			      f->volume.name, (unsigned long long)f->volume.size_bytes);
+	else if (!err && size_bytes)
+		err = why_failed(why, volume_grow(f->p->pool, &f->volume.id, size_bytes),
+				 "cannot grow \"%s\" to %llu bytes", f->volume.name,
+				 (unsigned long long)size_bytes);
+	if (!err)
+		LOG_INFO("volume.changed", "a volume was renamed or grown", F_UUID("volume", &f->volume.id),
+			 F_STR("volume_name", name ? name : f->volume.name), F_U64("size_bytes", size_bytes));
+	return err;
+}
+
+static int local_change(const struct volume_ref *v, const char *name, uint64_t size_bytes,
+			struct node_volume *out, struct node_why *why)
+{
+	const struct found *f = &v->local;
+	int err = name ? not_a_mirrored_name(v->node, name, why) : 0;
+	if (!err)
+		err = pool_enter(f->p, why);
+	if (err)
+		return err;
+	err = volume_change(f, name, size_bytes, why);
+	if (!err && size_bytes)
+		node_volume_grown(v->node, &f->volume.id);
+	return volume_reread(f->p, err, &f->volume.id, out, why);
+}
+
+static int local_limit(const struct volume_ref *v, const struct engine_limits *limits, struct node_why *why)
+{
+	struct node *n = v->node;
+	struct node_pool *p = v->local.p;
+	char *note = engine_limits_any(limits) ? limits_note_encode(limits) : NULL;
+	int err = pool_enter(p, why);
+	fmutex_lock(&n->pools->notes_lock); /* note and engine change in one order */
+	if (!err) {
+		err = pool_note_set(p->pool, &v->id, POOL_NOTE_LIMITS, note,
+				    note ? (uint32_t)strlen(note) : 0);
+		why_failed(why, err, "cannot note the limits of \"%s\"", v->name);
+		if (!err)
+			err = why_failed(why, engines_limit_set(n->options.engines, &v->id, limits),
+					 "cannot limit \"%s\"", v->name);
+		pool_leave(p, err);
+	}
+	fmutex_unlock(&n->pools->notes_lock);
+	free(note);
+	return err;
+}
+
+static int local_flatten(const struct volume_ref *v, bool start, struct node_volume *out,
+			 struct node_why *why)
+{
+	const struct found *f = &v->local;
+	int err = pool_enter(f->p, why);
+	if (err)
+		return err;
+	err = volume_flatten(f->p->pool, &f->volume.id, start);
+	if (!err)
+		LOG_INFO("volume.flatten", start ? "copying what a clone shares" : "flattening was cancelled",
+			 F_UUID("volume", &f->volume.id), F_STR("volume_name", f->volume.name));
+	why_failed(why, err, "cannot flatten the volume \"%s\"", f->volume.name);
+	return volume_reread(f->p, err, &f->volume.id, out, why);
+}
+
+static int local_revert(const struct volume_ref *v, const char *snapshot, const struct uuid *head_id,
+			struct node_volume *out, struct node_why *why)
+{
+	const struct found *f = &v->local;
+	struct uuid snapshot_id;
+	int err = find_snapshot_of(v->node, f, snapshot, &snapshot_id, why);
+	if (!err)
+		err = pool_enter(f->p, why);
+	if (err)
+		return err;
+	err = volume_revert(f->p->pool, &f->volume.id, &snapshot_id, head_id);
+	if (!err)
+		LOG_INFO("volume.reverted", "a volume was reverted to a snapshot",
+			 F_UUID("volume", &f->volume.id), F_STR("volume_name", f->volume.name),
+			 F_UUID("snapshot", &snapshot_id), F_UUID("head", head_id));
+	why_failed(why, err, "cannot revert \"%s\" to \"%.80s\"", f->volume.name, snapshot);
+	return volume_reread(f->p, err, &f->volume.id, out, why);
+}
+
+static int local_delete_check(const struct volume_ref *v, bool *has_begun, struct node_why *why)
+{
+	(void)v;
+	(void)why;
+	*has_begun = false;
+	return 0;
+}
+
+static int local_destroy(const struct volume_ref *v, struct node_why *why)
+{
+	const struct found *f = &v->local;
+	int err = pool_enter(f->p, why);
+	if (err)
+		return err;
+	err = volume_delete(f->p->pool, &f->volume.id);
+	if (!err)
+		LOG_INFO("volume.deleted", "a volume was deleted", F_UUID("volume", &f->volume.id),
+			 F_STR("volume_name", f->volume.name), F_UUID("pool", &f->p->id));
+	node_volumes_changed(v->node);
+	return pool_leave(f->p, why_failed(why, err, "cannot delete the volume \"%s\"", f->volume.name));
+}
+
+/* ---- snapshots ----------------------------------------------------------------------------------------- */
+
+static int local_snapshot_create(const struct volume_ref *v, const struct uuid *id, const char *name,
+				 bool *created, uint64_t *pause_ns, struct node_snapshot *out,
+				 struct node_why *why)
+{
+	const struct found *f = &v->local;
+	struct snapshot_info before;
+	int err = pool_enter(f->p, why);
+	if (err)
+		return err;
+	*created = snapshot_get(f->p->pool, id, &before) != 0;
+	err = snapshot_create(f->p->pool, &f->volume.id, id, name, pause_ns);
+	if (!err && *created)
+		LOG_INFO("snapshot.created", "a snapshot was taken", F_UUID("snapshot", id),
+			 F_STR("snapshot_name", name), F_UUID("volume", &f->volume.id),
+			 F_STR("volume_name", f->volume.name), F_U64("pause_us", *pause_ns / NS_PER_US));
+	why_failed(why, err, "cannot take the snapshot \"%s@%s\"", f->volume.name, name);
+	return snapshot_reread(f->p, err, id, out, why);
+}
+
+struct snapshot_walk {
+	struct node_pool *p;
+	const char *volume_name;
+	bool (*fn)(void *ctx, const struct node_snapshot *s);
+	void *ctx;
+};
+
+static bool snapshot_walked(void *ctx, const struct snapshot_info *info)
+{
+	struct snapshot_walk *w = ctx;
+	struct node_snapshot s;
+	snapshot_out(w->p, info, w->volume_name, &s);
+	return w->fn(w->ctx, &s);
+}
+
+static int local_snapshot_walk(const struct volume_ref *v,
+			       bool (*fn)(void *ctx, const struct node_snapshot *s), void *ctx,
+			       struct node_why *why)
+{
+	const struct found *f = &v->local;
+	(void)why;
+	struct snapshot_walk w = {.p = f->p, .volume_name = f->volume.name, .fn = fn, .ctx = ctx};
+	if (f->volume.snapshot_count)
+		snapshot_walk(f->p->pool, &f->volume.id, snapshot_walked, &w);
+	return 0;
+}
+
+static int local_snapshot_get(const struct volume_ref *v, struct node_snapshot *out, struct node_why *why)
+{
+	const struct found *f = &v->local;
+	(void)why;
+	snapshot_out(f->p, &f->snapshot, f->volume.name, out);
+	return 0;
+}
+
+static int local_snapshot_rename(const struct volume_ref *v, const char *name, struct node_snapshot *out,
+				 struct node_why *why)
+{
+	const struct found *f = &v->local;
+	int err = pool_enter(f->p, why);
+	if (err)
+		return err;
+	err = snapshot_rename(f->p->pool, &f->snapshot.id, name);
+	if (!err)
+		LOG_INFO("snapshot.renamed", "a snapshot was renamed", F_UUID("snapshot", &f->snapshot.id),
+			 F_STR("snapshot_name", name), F_STR("old_name", f->snapshot.name));
+	why_failed(why, err, "cannot rename the snapshot \"%s\"", v->text);
+	return snapshot_reread(f->p, err, &f->snapshot.id, out, why);
+}
+
+static int local_snapshot_delete(const struct volume_ref *v, struct node_why *why)
+{
+	const struct found *f = &v->local;
+	int err = pool_enter(f->p, why);
+	if (err)
+		return err;
+	err = snapshot_delete(f->p->pool, &f->snapshot.id);
+	if (!err)
+		LOG_INFO("snapshot.deleted", "a snapshot was deleted; its layer is merged in the background",
+			 F_UUID("snapshot", &f->snapshot.id), F_STR("snapshot_name", f->snapshot.name),
+			 F_UUID("volume", &f->volume.id), F_STR("volume_name", f->volume.name));
+	return pool_leave(f->p, why_failed(why, err, "cannot delete the snapshot \"%s\"", v->text));
+}
+
+static int local_snapshot_usage(const struct volume_ref *v, struct node_snapshot *out,
+				struct snapshot_usage *usage, struct node_why *why)
+{
+	const struct found *f = &v->local;
+	int err = pool_enter(f->p, why);
+	if (err)
+		return err;
+	err = snapshot_usage(f->p->pool, &f->snapshot.id, usage);
+	why_failed(why, err, "cannot count what \"%s\" uses", v->text);
+	return snapshot_reread(f->p, err, &f->snapshot.id, out, why);
+}
+
+static int local_clone(const struct volume_ref *v, const struct volume_spec *spec, bool full_copy,
+		       bool *created, struct node_volume *out, struct node_why *why)
+{
+	const struct found *f = &v->local;
+	struct volume_info before;
+	int err = not_a_mirrored_name(v->node, spec->name, why);
+	if (!err)
+		err = pool_enter(f->p, why);
+	if (err)
+		return err;
+	*created = volume_get(f->p->pool, &spec->id, &before) != 0;
+	err = volume_clone(f->p->pool, spec, &f->snapshot.id, full_copy);
+	if (!err && *created)
+		LOG_INFO("volume.cloned", "a volume was cloned from a snapshot", F_UUID("volume", &spec->id),
+			 F_STR("volume_name", spec->name), F_UUID("snapshot", &f->snapshot.id),
+			 F_UUID("pool", &f->p->id));
+	why_failed(why, err, "cannot clone \"%s\" as \"%s\"", v->text, spec->name);
+	return volume_reread(f->p, err, &spec->id, out, why);
+}
+
+/* ---- either -------------------------------------------------------------------------------------------- */
+
+static int local_export_id(const struct volume_ref *v, struct uuid *id, struct node_why *why)
+{
+	const struct found *f = &v->local;
+	(void)why;
+	*id = f->is_snapshot ? f->snapshot.id : f->volume.id;
+	return 0;
+}
+
+static int extents_range(uint64_t size_bytes, uint64_t offset_bytes, uint64_t *len_bytes,
+			 struct node_why *why)
+{
+	if (offset_bytes <= size_bytes) {
+		*len_bytes = u64_min(*len_bytes, size_bytes - offset_bytes);
+		return 0;
+	}
+	return why_set(why, OXE_RANGE, "offset %llu lies behind the end, %llu",
+		       (unsigned long long)offset_bytes, (unsigned long long)size_bytes);
+}
+
+static int local_extents(const struct volume_ref *v, const char *since, uint64_t offset_bytes,
+			 uint64_t len_bytes, struct vol_extent *extents, size_t max_extents,
+			 size_t *extent_count, uint64_t *end_bytes, struct node_why *why)
+{
+	const struct found *f = &v->local;
+	struct uuid since_id;
+	struct vol *vol;
+	int err = *since ? find_snapshot_of(v->node, f, since, &since_id, why) : 0;
+	if (!err)
+		err = extents_range(f->is_snapshot ? f->snapshot.size_bytes : f->volume.size_bytes,
+				    offset_bytes, &len_bytes, why);
+	if (!err)
+		err = pool_enter(f->p, why);
+	if (err)
+		return err;
+	*end_bytes = offset_bytes + len_bytes;
+	err = vol_open(f->p->pool, f->is_snapshot ? &f->snapshot.id : &f->volume.id, &vol);
+	if (!err) {
+		if (len_bytes)
+			err = vol_extents(vol, *since ? &since_id : NULL, offset_bytes, len_bytes, extents,
+					  max_extents, extent_count);
+		vol_close(vol);
+	}
+	if (!err && *extent_count)
+		*end_bytes = extents[*extent_count - 1].offset_bytes + extents[*extent_count - 1].len_bytes;
+	why_failed(why, err, "cannot list the extents of \"%s\"", v->text);
+	if (err == OXE_NOENT && *since)
+		why_hint(why,
+			 "'since' must be a snapshot below it in its own chain: 'oxbow snapshot list %s'",
+			 f->volume.name);
+	return pool_leave(f->p, err);
+}
+
+/* ---- notes --------------------------------------------------------------------------------------------- */
+
+static int local_notes_enter(const struct volume_ref *v, struct node_why *why)
+{
+	return pool_enter(v->local.p, why);
+}
+
+static int local_notes_leave(const struct volume_ref *v, int err)
+{
+	return pool_leave(v->local.p, err);
+}
+
+static int local_note_get(const struct volume_ref *v, enum pool_note_kind kind, void *data,
+			  uint32_t *len_bytes)
+{
+	return pool_note_get(v->local.p->pool, &v->id, kind, data, len_bytes);
+}
+
+static int local_note_set(const struct volume_ref *v, enum pool_note_kind kind, const void *data,
+			  uint32_t len_bytes)
+{
+	return pool_note_set(v->local.p->pool, &v->id, kind, data, len_bytes);
+}
+
+const struct volume_ops local_volume_ops = {
+	.is_cluster_wide = false,
+	.get = local_get,
+	.change = local_change,
+	.limit = local_limit,
+	.flatten = local_flatten,
+	.revert = local_revert,
+	.snapshot_create = local_snapshot_create,
+	.snapshot_walk = local_snapshot_walk,
+	.delete_check = local_delete_check,
+	.destroy = local_destroy,
+	.snapshot_get = local_snapshot_get,
+	.snapshot_rename = local_snapshot_rename,
+	.snapshot_delete = local_snapshot_delete,
+	.snapshot_usage = local_snapshot_usage,
+	.clone = local_clone,
+	.export_id = local_export_id,
+	.extents = local_extents,
+	.notes_enter = local_notes_enter,
+	.notes_leave = local_notes_leave,
+	.note_get = local_note_get,
+	.note_set = local_note_set,
+};
