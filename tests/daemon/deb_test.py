@@ -31,10 +31,18 @@ def run(*command, **options):
     return done.stdout
 
 
+def apt_proxies():
+    """debootstrap downloads with wget, which does not read apt's configuration."""
+    proxies = {f"{scheme}_proxy": run("apt-config", "dump", "--format", "%v", "--no-empty", f"Acquire::{scheme}::Proxy") for scheme in ("http", "https")}
+    return {name: proxy for name, proxy in proxies.items() if proxy.count("://") == 1 and "DIRECT" not in proxy}
+
+
 def clean_root():
     if not os.path.exists(BASE):
         shutil.rmtree(BASE + ".part", ignore_errors=True)
-        run("debootstrap", "--variant=minbase", "--include=systemd,systemd-sysv,dbus", "bookworm", BASE + ".part")
+        mirror = run(os.path.join(ROOT, "scripts/debian-mirror")).strip()
+        run("debootstrap", "--variant=minbase", "--include=systemd,systemd-sysv,dbus", "bookworm", BASE + ".part", mirror,
+            env={**os.environ, **apt_proxies()})
         os.rename(BASE + ".part", BASE)
     return BASE
 
@@ -120,6 +128,8 @@ def install_packages(root, paths):
     for path in paths:
         shutil.copy(path, os.path.join(root, "debs"))
     shutil.copy("/etc/resolv.conf", os.path.join(root, "etc/resolv.conf"))
+    with open(os.path.join(root, "etc/apt/apt.conf.d/90host"), "w", encoding="utf-8") as file:
+        file.write(run("apt-config", "dump", "--no-empty", "Acquire::http", "Acquire::https", "Acquire::Check-Valid-Until", "Acquire::Check-Date"))
     run("chroot", root, "apt-get", "update", "-q")
     names = [f"/debs/{os.path.basename(path)}" for path in paths if "newer" not in path]
     run("chroot", root, "env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "-y", "-q", "--no-install-recommends", *names)
