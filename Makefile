@@ -1,6 +1,6 @@
 # The thin way in: everything here is one call to meson, ninja or a script that says what it does.
 .DEFAULT_GOAL := build
-.PHONY: help build deps run test asan tsan fuzz bench field kubernetes cover soak mutate sim guest kill50 stability crowd compat arm64 lint format deb debtest install uninstall clean
+.PHONY: help build deps run check test asan tsan fuzz bench field kubernetes cover soak mutate sim guest kill50 stability crowd compat arm64 lint format deb debtest install uninstall clean
 
 help:               ## this list
 	@sed -n 's/^\([a-z0-9]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -47,10 +47,10 @@ field: deps         ## daemons, networks, disks, metastores and allocations that
 	@tests/attach/attach_kernel_test.py killed
 	@tests/daemon/memory_test.py
 
-kubernetes: deps    ## volumes for the pods of a real Kubernetes: ten minutes, and ten once to build it
+kubernetes: deps    ## volumes for the pods of a real Kubernetes: ten minutes; needs root and micromamba
+	@[ -n "$$OXBOW_KUBERNETES" ] || tests/kubernetes/install
 	@scripts/deps kubernetes
 	@scripts/build release
-	@[ -n "$$OXBOW_KUBERNETES" ] || tests/kubernetes/build
 	@tests/guest.py || tests/uml/build
 	@tests/kubernetes/kubernetes_test.py
 

@@ -1,6 +1,6 @@
 """A whole Kubernetes on this machine that leaves nothing on it: one node, with its own processes, mounts, network and cgroups.
 
-What it is made of: build/kubernetes (tests/kubernetes/build) or the programs in $OXBOW_KUBERNETES, and Debian's etcd, containerd and runc. `alone` runs a test's file again inside namespaces, and
+What it is made of: build/kubernetes/bin (tests/kubernetes/install) or the programs in $OXBOW_KUBERNETES, and Debian's etcd, containerd and runc. `alone` runs a test's file again inside namespaces, and
 clears away what is outside of them when that has ended, however it did. Inside, `Node` has the processes, each of which can be killed and started again.
 """
 import contextlib
@@ -22,7 +22,7 @@ import guest
 import harness
 from harness import Broken, expect, wait_until
 
-PROGRAMS = os.path.abspath(os.environ.get("OXBOW_KUBERNETES") or os.path.join(harness.ROOT, "build/kubernetes"))
+PROGRAMS = os.path.abspath(os.environ.get("OXBOW_KUBERNETES") or os.path.join(harness.ROOT, "build/kubernetes/bin"))
 KUBELET_DIR = "/var/lib/kubelet"
 PLACES = (KUBELET_DIR, "/var/lib/cni", "/var/log")  # what Kubernetes keeps where it likes, and has of its own here
 CONTROL = guest.HOST  # the address of the API server, in a network that has nobody else

@@ -3,7 +3,7 @@
 
     tests/kubernetes/kubernetes_test.py [NAME ...]       only the tests whose names contain NAME
 
-Needs root, build/kubernetes (tests/kubernetes/build) and `scripts/deps kubernetes`; without them it says so and is skipped. What stands in for the images that
+Needs root, build/kubernetes (tests/kubernetes/install) and `scripts/deps kubernetes`; without them it says so and is skipped. What stands in for the images that
 Kubernetes gets from its registry is in tests/kubernetes/kubernetes_sidecars.py.
 """
 import contextlib
@@ -387,7 +387,7 @@ def why_not():
     if os.geteuid() != 0:
         return "it needs root"
     if not os.path.exists(f"{kubernetes_node.PROGRAMS}/kubectl"):
-        return "there is no Kubernetes: tests/kubernetes/build builds one"
+        return "there is no Kubernetes: tests/kubernetes/install installs one"
     missing = [tool for tool in ("etcd", "containerd", "runc", "/bin/busybox", "/usr/lib/cni/loopback") if not shutil.which(tool)]
     return f"no {', '.join(missing)}: scripts/deps kubernetes" if missing else csi_test.why_not()
 
