@@ -103,7 +103,7 @@ kill50: deps        ## a file system on an attached volume, its daemon killed KI
 	@tests/guest.py || tests/uml/build
 	@tests/kill50 --kills $(KILLS)
 
-lint: deps          ## format, clang-tidy, flake8, mypy, shellcheck, include table, pure archives, links in the documents
+lint: deps          ## format, clang-tidy, ruff, mypy, shellcheck, include table, pure archives, links in the documents
 	@tests/run format 'lint*' includes 'symbols*' docs
 
 format:             ## let clang-format-14 lay out every C file

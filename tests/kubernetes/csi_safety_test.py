@@ -3,7 +3,8 @@
 
     tests/kubernetes/csi_safety_test.py [NAME ...]       only the tests whose names contain NAME
 
-Needs what tests/kubernetes/csi_test.py needs. With $OXBOW_OLD_BIN, a directory with the programs of 0.1.0, it also takes over from that driver.
+Needs what tests/kubernetes/csi_test.py needs. With $OXBOW_OLD_BIN, a directory with the programs of 0.1.0, it also takes over
+from that driver.
 """
 import contextlib
 import http.client
