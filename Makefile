@@ -12,11 +12,14 @@ build:              ## a release build in build/release
 deps:               ## install what building and testing need, from Debian's packages
 	@scripts/deps build test
 
-run:                ## build, start a daemon on ./var, make a volume, say what to try; Ctrl-C stops it
-	@scripts/deps build
-	@[ -e build/release/cmd/oxbowd ] || echo "building: this takes about a minute, once"
-	@scripts/build release --quiet
-	@exec scripts/serve
+run:                ## build, start three nodes in ./var with a replicated volume, print what to try; Ctrl-C stops them
+	@scripts/deps build run
+	@[ -e build/release/cmd/oxbowd ] || echo "Building. This takes about a minute the first time."
+	@scripts/build release --quiet cmd/oxbowd cmd/oxbow
+	@exec scripts/demo up
+
+check: deps         ## the quick part of `make test`, for the edit loop: under 3 minutes on 2 cores
+	@tests/run --quick
 
 test: deps          ## everything CI runs, in some 15 minutes on 2 cores
 	@tests/run
@@ -81,6 +84,7 @@ compat: deps        ## daemons of 0.1.0, built from git history, and of this tre
 	@scripts/build release
 	@tests/cluster/mixed_versions_test.py
 	@OXBOW_OLD_BIN=$${OXBOW_OLD_BIN:-$$(tests/released/build 0.1.0)} tests/kubernetes/csi_safety_test.py released_driver
+	@OXBOW_OLD_BIN=$${OXBOW_OLD_BIN:-$$(tests/released/build 0.1.0)} tests/cluster/demo_test.py single_node_demo
 
 arm64:              ## cross-compile for arm64 and run the unit tests under qemu-user
 	@scripts/deps build arm64
