@@ -37,35 +37,33 @@ static struct {
 
 static const char usage_text[] =
 	"usage: oxbow-bench (--nqn NQN | --volume NAME)... [OPTION]...\n"
-	"  --address tcp:HOST:PORT  where the NQNs that follow are served [tcp:127.0.0.1:4420]\n"
-	"  --nqn NQN                a target; repeatable\n"
-	"  --volume NAME            a volume of the daemon on this host, which tells where it is served; "
-	"repeatable\n"
-	"  --socket PATH            that daemon's socket [$OXBOW_SOCKET, or " DEFAULT_SOCKET "]\n"
+	"  --address tcp:HOST:PORT  address of the NQNs that follow [tcp:127.0.0.1:4420]\n"
+	"  --nqn NQN                a target, by subsystem NQN; repeatable\n"
+	"  --volume NAME            a target, by volume name on the local daemon; repeatable\n"
+	"  --socket PATH            the daemon's socket [$OXBOW_SOCKET, or " DEFAULT_SOCKET "]\n"
 	"  --rw KIND                randread, randwrite, read, write, or mixed [randread]\n"
-	"  --reads PERCENT          of mixed [70]\n"
-	"  --block SIZE             bytes of a request [4K]\n"
-	"  --size SIZE              use this much of each target, from its beginning [all of it]\n"
-	"  --depth N                requests in flight on each target, 1 to 8128 [32]\n"
-	"  --queues N               I/O queues to each target, 1 to 64, a connection each [1]\n"
-	"  --time SECONDS           how long [5]\n"
+	"  --reads PERCENT          share of reads in the mixed workload [70]\n"
+	"  --block SIZE             request size [4K]\n"
+	"  --size SIZE              use only the first SIZE bytes of each target [all of it]\n"
+	"  --depth N                requests in flight per target, 1 to 8128 [32]\n"
+	"  --queues N               I/O queues (connections) per target, 1 to 64 [1]\n"
+	"  --time SECONDS           run time [5]\n"
 	"  --connect SECONDS        how long to wait for the first connection [10]\n"
-	"  --seed N                 what is drawn, and with --verify what is written [the time]\n"
-	"  --verify                 check what is read against what was written, and all of it at the end\n"
-	"  --host-nqn NQN           what this host calls itself [a new uuid each time]\n"
-	"  --tls-key-file FILE      come through TLS with the key in it, NVMeTLSkey-1:...:\n"
-	"  --digests                CRC-32C of headers and data, if the target agrees\n"
-	"  --no-in-capsule          send data only when asked for it\n"
-	"  --secret-file FILE       prove that we have the secret in it, if asked to (oxbow volume allow)\n"
-	"  --controller-secret-file FILE  and have the target prove that it has this one, or leave it alone\n"
-	"  --dh-group GROUP         the least to agree to: null, ffdhe2048, ffdhe3072, ffdhe4096, "
-	"ffdhe6144,\n"
-	"                           ffdhe8192 [ffdhe2048]\n"
-	"  --json                   print an object for programs\n"
-	"  --help                   print this, and exit\n"
-	"Writes destroy what is on the target. Lost connections are pauses: what was in flight is sent "
-	"again.\n"
-	"exit: 0 fine, 1 a request failed or held something wrong, 2 usage, 3 a target was not reached\n";
+	"  --seed N                 seed for offsets and, with --verify, data [the current time]\n"
+	"  --verify                 check every read, and read back all written data at the end\n"
+	"  --host-nqn NQN           the host NQN [a new UUID for each run]\n"
+	"  --tls-key-file FILE      use TLS with the key in FILE (NVMeTLSkey-1:...:)\n"
+	"  --digests                use CRC-32C header and data digests if the target supports them\n"
+	"  --no-in-capsule          send write data only after an R2T\n"
+	"  --secret-file FILE       authenticate with the secret in FILE (see oxbow volume allow)\n"
+	"  --controller-secret-file FILE   also require the target to authenticate with this secret\n"
+	"  --dh-group GROUP         weakest DH group to accept: null, ffdhe2048, ffdhe3072, ffdhe4096,\n"
+	"                           ffdhe6144, ffdhe8192 [ffdhe2048]\n"
+	"  --json                   print the result as JSON\n"
+	"  --help                   print this help and exit\n"
+	"Write workloads destroy the target's data. After a lost connection, requests in flight are resent.\n"
+	"Exit status: 0 success, 1 a request failed or returned wrong data, 2 usage error, 3 target "
+	"unreachable.\n";
 
 static _Noreturn void mistake(const char *format, ...) OX_PRINTF(1, 2);
 
@@ -162,7 +160,7 @@ static void dh_group_option(const char *text)
 static void target_add_nqn(const char *address, const char *nqn)
 {
 	if (options.load.target_count == LOAD_TARGETS_MAX)
-		mistake("at most %d targets", LOAD_TARGETS_MAX);
+		mistake("too many targets: the limit is %d", LOAD_TARGETS_MAX);
 	options.load.targets[options.load.target_count++] =
 		(struct load_target){mem_strdup(address), mem_strdup(nqn)};
 }
@@ -182,7 +180,7 @@ static void nqn_option(const char *text)
 static void volume_option(const char *name)
 {
 	if (options.volume_count == LOAD_TARGETS_MAX)
-		mistake("at most %d targets", LOAD_TARGETS_MAX);
+		mistake("too many targets: the limit is %d", LOAD_TARGETS_MAX);
 	options.volumes[options.volume_count++] = name;
 }
 
@@ -286,17 +284,17 @@ static void options_read(int argc, char **argv)
 	};
 	options_take(argc, argv);
 	if (optind < argc)
-		mistake("what is \"%s\"?", argv[optind]);
+		mistake("unexpected argument \"%s\"", argv[optind]);
 	if (options.load.target_count + options.volume_count == 0)
 		mistake("no target: give --nqn or --volume");
 	if (options.address_waits)
-		mistake("--address goes before the --nqn that it is for");
+		mistake("--address must come before the --nqn that it applies to");
 	if (options.load.target_count + options.volume_count > LOAD_TARGETS_MAX)
-		mistake("at most %d targets", LOAD_TARGETS_MAX);
+		mistake("too many targets: the limit is %d", LOAD_TARGETS_MAX);
 	if (options.load.controller_secret && !options.load.secret)
-		mistake("--controller-secret-file goes with --secret-file");
+		mistake("--controller-secret-file requires --secret-file");
 	if (options.load.block_bytes % 512)
-		mistake("--block takes a multiple of 512");
+		mistake("--block must be a multiple of 512");
 }
 
 /* ---- where a volume is served ----------------------------------------------------------------------------------------------------- */
@@ -332,12 +330,12 @@ static void volume_resolve(struct client *client, const char *name)
 	client_call(client, "GET", text_get(&path), NULL, CLIENT_RESEND, &answer);
 	text_free(&path);
 	if (answer.status != 200)
-		unreached(name, answer.status ? "the daemon knows none of this name" : answer.why);
+		unreached(name, answer.status ? "no such volume" : answer.why);
 	const struct js *uris = js_get(answer.body, "uris");
 	for (size_t i = 0; !found && i < js_length(uris); i++)
 		found = uri_take(js_text(js_at(uris, i)));
 	if (!found)
-		unreached(name, "the daemon does not serve NVMe over TCP (oxbowd --nvme)");
+		unreached(name, "the daemon does not serve NVMe/TCP (start oxbowd with --nvme)");
 	answer_free(&answer);
 }
 
@@ -438,7 +436,7 @@ static void report_json(const struct load_result *r)
 static int verdict(const struct load_result *r)
 {
 	if (r->errors)
-		fprintf(stderr, "oxbow-bench: %llu requests failed, the first because: %s\n",
+		fprintf(stderr, "oxbow-bench: %llu requests failed; first error: %s\n",
 			(unsigned long long)r->errors, err_text(r->first_error));
 	if (r->wrong_units)
 		fprintf(stderr, "oxbow-bench: WRONG: %s\n", r->first_wrong);

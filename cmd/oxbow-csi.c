@@ -212,7 +212,8 @@ static void verb_run(struct worker *w, grpc_call *call, const struct csi_verb *v
 	ProtobufCMessage *out = mem_zalloc(verb->out->sizeof_message);
 	verb->out->message_init(out);
 	if (!busy_begin(w->index, subject)) {
-		answer_send(w, call, NULL, CSI_ABORTED, "something else is being done with it: come again");
+		answer_send(w, call, NULL, CSI_ABORTED,
+			    "another operation is in progress for this volume or snapshot: retry later");
 		free(out);
 		return;
 	}
@@ -234,7 +235,7 @@ static void call_serve(struct worker *w, grpc_call *call, const char *path)
 		verb_run(w, call, verb, in);
 	else
 		answer_send(w, call, NULL, verb ? CSI_INVALID : CSI_UNIMPLEMENTED,
-			    verb ? "the question is malformed" : "this driver does not do that");
+			    verb ? "the request is malformed" : "this driver does not implement that call");
 	if (in)
 		protobuf_c_message_free_unpacked(in, NULL);
 }
@@ -268,12 +269,11 @@ static void *worker_main(void *arg)
 
 static void usage(FILE *out)
 {
-	fprintf(out,
-		"usage: oxbow-csi [--endpoint unix:///PATH] [--socket PATH]\n"
-		"Serves the Container Storage Interface for Kubernetes, beside the oxbowd of this node.\n\n"
-		"  --endpoint ADDRESS  where Kubernetes asks [$CSI_ENDPOINT, or " DEFAULT_ENDPOINT "]\n"
-		"  --socket PATH       of oxbowd [$OXBOW_SOCKET, or " DEFAULT_SOCKET "]\n"
-		"  --version, --help\n");
+	fprintf(out, "usage: oxbow-csi [--endpoint unix:///PATH] [--socket PATH]\n"
+		     "Oxbow's CSI driver for Kubernetes. Run it next to oxbowd on each node.\n\n"
+		     "  --endpoint ADDRESS  the socket to listen on [$CSI_ENDPOINT, or " DEFAULT_ENDPOINT
+		     "]\n  --socket PATH       oxbowd's socket [$OXBOW_SOCKET, or " DEFAULT_SOCKET "]\n"
+		     "  --version, --help\n");
 }
 
 static const char *or_else(const char *a, const char *b)
@@ -303,7 +303,7 @@ static const char *options_parse(int argc, char **argv)
 		}
 	}
 	if (optind < argc || strncmp(endpoint, "unix:", 5) != 0) {
-		fprintf(stderr, "oxbow-csi: \"%s\" is no address of a unix socket\nhint: oxbow-csi --help\n",
+		fprintf(stderr, "oxbow-csi: \"%s\" is not a Unix socket address\nhint: oxbow-csi --help\n",
 			optind < argc ? argv[optind] : endpoint);
 		exit(2);
 	}
@@ -352,13 +352,12 @@ int main(int argc, char **argv)
 	unlink(path_of(endpoint));
 	if (!grpc_server_add_http2_port(server, endpoint, grpc_insecure_server_credentials_create())) {
 		fprintf(stderr,
-			"oxbow-csi: cannot listen on %s: is there such a directory, and may this user write "
-			"there?\n",
+			"oxbow-csi: cannot listen on %s: check that the directory exists and is writable\n",
 			endpoint);
 		return 1;
 	}
 	grpc_server_start(server);
-	LOG_INFO("csi.listening", "the driver is served", F_STR("address", endpoint),
+	LOG_INFO("csi.listening", "listening for CSI calls", F_STR("address", endpoint),
 		 F_STR("daemon", daemon_socket));
 	for (unsigned i = 1; i < THREADS; i++)
 		if (pthread_create(&thread, NULL, worker_main, &workers[i]))

@@ -19,32 +19,33 @@ static void usage(FILE *out)
 	fprintf(out,
 		"usage: oxbow-sim [--seed N | --seeds A..B | --for TIME] [--states K] [-j N]\n"
 		"  --seed N        run one seed\n"
-		"  --seeds A..B    run these seeds (both included)\n"
-		"  --for TIME      run seeds of its own choice: 30s, 10m, 1h\n"
-		"  --states K      crash states to try for each seed, about (100); 0: every one, at "
-		"every write\n"
-		"  --cluster       whole nodes with engines and copies, instead of one pool\n"
-		"  --wire          with --cluster: copies are reached by the real protocol, over a network\n"
-		"                  that delays, breaks and is cut\n"
-		"  --narrow        four entries a page and a cache of a few: a small pool has the trees\n"
-		"                  and the evictions of a large one (oxbow-sim-mutants only)\n"
-		"  --tell          with --cluster: print what is logged\n"
-		"  --state S       only this crash state of the seed, and those inside it\n"
-		"  -j N            processes (1)\n"
-		"  --keep-going    go on after a seed has failed\n"
+		"  --seeds A..B    run an inclusive range of seeds\n"
+		"  --for TIME      run random seeds for this long: 30s, 10m, 1h\n"
+		"  --states K      approximate number of crash states per seed (100); 0: all, at every "
+		"write\n"
+		"  --cluster       simulate a cluster with replicas instead of one pool\n"
+		"  --wire          with --cluster: use the real replication protocol, over a network with\n"
+		"                  delays, resets and partitions\n"
+		"  --narrow        use tiny pages and a tiny cache, so that a small pool has the deep trees\n"
+		"                  and evictions of a large one (oxbow-sim-mutants only)\n"
+		"  --tell          with --cluster: print the log\n"
+		"  --state S       try only this crash state of the seed, and those nested in it\n"
+		"  -j N            number of processes (1)\n"
+		"  --keep-going    continue after a seed fails\n"
 		"  --events N      how many of the last events to print when a seed fails (80)\n"
-		"  --hash          print each seed's hash of everything that happened\n"
-		"  --mutants       plant each bug in turn and see it caught (oxbow-sim-mutants only)\n"
-		"  --rare          with --mutants: those that take minutes to find\n"
-		"  --hints FILE    with --mutants: try the seed or test first that FILE names for a bug\n"
-		"  --learn         and write down those that caught one\n"
-		"  --by TEST,...   and before that: these programs, which plant the bug that $OXBOW_MUTANT "
-		"names\n"
-		"  --mutant N      plant this one\n"
-		"  --list-faults   what can go wrong in the simulator\n"
-		"  --list-mutants  what can be planted\n"
-		"  --help          this\n"
-		"exit: 0 all is well, 1 a seed failed (or a mutant was missed), 2 usage\n");
+		"  --hash          print a hash of each seed's event history\n"
+		"  --mutants       plant each bug in turn and check that it is caught (oxbow-sim-mutants "
+		"only)\n"
+		"  --rare          with --mutants: include the bugs that take minutes to find\n"
+		"  --hints FILE    with --mutants: first try the seed or test that FILE lists for each bug\n"
+		"  --learn         record in that FILE which seeds caught each bug\n"
+		"  --by TEST,...   first run these test programs, which plant the bug named by "
+		"$OXBOW_MUTANT\n"
+		"  --mutant N      plant only this bug\n"
+		"  --list-faults   list the faults that can be injected\n"
+		"  --list-mutants  list the bugs that can be planted\n"
+		"  --help          print this help\n"
+		"Exit status: 0 all seeds passed, 1 a seed failed or a mutant was missed, 2 usage error.\n");
 }
 
 OX_PRINTF(1, 2) _Noreturn static void mistake(const char *format, ...)
@@ -65,7 +66,7 @@ static uint64_t number(const char *text, const char **rest)
 	errno = 0;
 	uint64_t n = strtoull(text, &end, 10);
 	if (end == text || *text == '-' || errno || (!rest && *end))
-		mistake("\"%s\" is no number", text);
+		mistake("\"%s\" is not a number", text);
 	if (rest)
 		*rest = end;
 	return n;
@@ -95,7 +96,7 @@ static void for_option(const char *text)
 		if (strcmp(unit, units[i].name) == 0)
 			options.for_s = n * units[i].seconds;
 	if (options.for_s == 0)
-		mistake("\"%s\" is no time (like 30s, 10m, 1h)", text);
+		mistake("\"%s\" is not a duration (such as 30s, 10m, 1h)", text);
 	options.first_seed = (uint64_t)time(NULL) * 1000000;
 	options.last_seed = UINT64_MAX - 1;
 }
@@ -193,7 +194,7 @@ static void options_parse(int argc, char **argv)
 			exit(EXIT_USAGE); /* getopt has said what is wrong */
 	}
 	if (optind < argc)
-		mistake("\"%s\" is too much", argv[optind]);
+		mistake("unexpected argument \"%s\"", argv[optind]);
 	if (options.workers == 0 || options.workers > WORKERS_MAX)
 		mistake("-j takes 1 to %u", WORKERS_MAX);
 	if ((options.mutants || options.mutant || narrow_active) && !mutants_are_built)

@@ -70,7 +70,7 @@ static void options_summary(const char *noun)
 			taken[o] |= (!noun || strcmp(noun, verbs[i].noun) == 0) &&
 				    has_option(verbs[i].options, o);
 	}
-	printf("\nOptions of these:");
+	printf("\nOptions:");
 	for (int i = 0; i < OPT_COUNT; i++) {
 		bool told = false; /* several verbs may have options of one name */
 		for (int j = 0; j < i; j++)
@@ -87,18 +87,17 @@ static void general_help(const char *noun)
 	summary_print(noun);
 	options_summary(noun);
 	printf("\n  -s, --socket PATH     the daemon's socket [$OXBOW_SOCKET, or " DEFAULT_SOCKET "]\n"
-	       "                        or, of a daemon elsewhere (oxbowd --api), https://HOST:PORT, and\n"
-	       "      --token-file FILE  what it is shown, as 'oxbow token create' printed it "
-	       "[$OXBOW_TOKEN_FILE]\n"
-	       "      --ca-file FILE    whose signature its certificate must have [$OXBOW_CA_FILE, or what "
-	       "this host trusts]\n"
-	       "      --cert-file FILE, --key-file FILE  a certificate to show instead of a token\n"
-	       "  -o, --output FORMAT   table, or json: what the API answered\n"
-	       "  -q, --quiet           lists: names only; else: nothing\n"
+	       "                        or https://HOST:PORT for a remote daemon (oxbowd --api)\n"
+	       "      --token-file FILE  API token from 'oxbow token create' [$OXBOW_TOKEN_FILE]\n"
+	       "      --ca-file FILE    CA that signed the daemon's certificate [$OXBOW_CA_FILE, or the "
+	       "system's CAs]\n"
+	       "      --cert-file FILE, --key-file FILE  client certificate to use instead of a token\n"
+	       "  -o, --output FORMAT   table, or json for the API's response\n"
+	       "  -q, --quiet           print only names in lists, and nothing for other commands\n"
 	       "      --help, --version\n\n"
-	       "'oxbow NOUN VERB --help' tells more. A volume is named VOLUME or POOL/VOLUME, or by its "
-	       "uuid.\n"
-	       "Exit status: 0 done, 1 failed, 2 mistaken command, 3 no daemon reached.\n");
+	       "Run 'oxbow NOUN VERB --help' for details. Name a volume as VOLUME, POOL/VOLUME or by its "
+	       "UUID.\n"
+	       "Exit status: 0 success, 1 failure, 2 usage error, 3 daemon unreachable.\n");
 }
 
 /* ---- options --------------------------------------------------------------------------------------------------------- */
@@ -109,13 +108,13 @@ static void verb_usage_check(const struct command_line *p, const struct verb *v)
 	char hint[200];
 	snprintf(hint, sizeof(hint), "oxbow %s%s%s %s", v->noun, space, name, v->args);
 	if (p->cli.arg_count < v->min_args)
-		fail(EXIT_USAGE, hint, "%s%s%s needs more", v->noun, space, name);
+		fail(EXIT_USAGE, hint, "too few arguments for %s%s%s", v->noun, space, name);
 	if (p->cli.arg_count > v->max_args)
-		fail(EXIT_USAGE, hint, "\"%s\" is too much for %s%s%s", p->cli.args[v->max_args], v->noun,
-		     space, name);
+		fail(EXIT_USAGE, hint, "unexpected argument \"%s\" for %s%s%s", p->cli.args[v->max_args],
+		     v->noun, space, name);
 	for (int i = 0; i < OPT_COUNT; i++) {
 		if (has_option(v->required, i) && !p->cli.values[i])
-			fail(EXIT_USAGE, hint, "--%s is missing", option_texts[i].name);
+			fail(EXIT_USAGE, hint, "--%s is required", option_texts[i].name);
 	}
 	for (int i = 0; i < p->cli.arg_count; i++) {
 		if (!*p->cli.args[i])

@@ -57,19 +57,18 @@ static void notify(void *arg)
 		address.sun_path[0] = '\0';
 	int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
 	if (fd >= 0 && sendto(fd, text, strlen(text), MSG_NOSIGNAL, (struct sockaddr *)&address, length) < 0)
-		LOG_WARN("daemon.notify_failed", "the service manager could not be told",
-			 F_STR("text", text));
+		LOG_WARN("daemon.notify_failed", "cannot notify the service manager", F_STR("text", text));
 	if (fd >= 0)
 		close(fd);
 }
 
 static void ready_main(void *arg)
 {
-	static char text[] = "READY=1\nSTATUS=every known pool is serving";
+	static char text[] = "READY=1\nSTATUS=all pools are open";
 	struct daemon *d = arg;
 	uint64_t start_ns = rt_now_exact_ns(d->rt);
 	node_ready_wait(d->node, UINT64_MAX);
-	LOG_INFO("daemon.ready", "every known pool is serving",
+	LOG_INFO("daemon.ready", "ready: all pools are open",
 		 F_U64("after_us", (rt_now_exact_ns(d->rt) - start_ns) / NS_PER_US));
 	rt_offload(notify, text);
 }
@@ -95,7 +94,7 @@ static void init_pool_main(void *arg)
 static void start_main(void *arg)
 {
 	struct daemon *d = arg;
-	LOG_INFO("daemon.started", "oxbowd starts", F_STR("version", OXBOW_VERSION),
+	LOG_INFO("daemon.started", "oxbowd is starting", F_STR("version", OXBOW_VERSION),
 		 F_U64("process_id", (uint64_t)getpid()), F_STR("data_dir", d->options.data_dir),
 		 F_STR("socket", d->options.socket_path));
 	fiber_spawn(d->rt, "ready", ready_main, d);
@@ -241,8 +240,8 @@ int main(int argc, char **argv)
 	if (d.options.check_path)
 		return check_run(&d.options);
 	if (host_survivor_start())
-		fprintf(stderr,
-			"oxbowd: no second process: connections may end late when this one is killed\n");
+		fprintf(stderr, "oxbowd: cannot start oxbow-survivor: connections may close late if this "
+				"process is killed\n");
 	data_dir_take(d.options.data_dir);
 	umask(0077); /* the metastore has secrets of hosts; what others may open says so itself */
 	int status = daemon_run(&d);

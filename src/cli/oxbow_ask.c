@@ -90,7 +90,7 @@ char *path_absolute(const char *path)
 		return mem_strdup(path);
 	cwd = getcwd(NULL, 0);
 	if (!cwd || asprintf(&result, "%s/%s", cwd, path) < 0)
-		fail(EXIT_FAILED, "give the whole path", "the current directory is gone");
+		fail(EXIT_FAILED, "give an absolute path", "the current directory no longer exists");
 	free(cwd);
 	return result;
 }
@@ -107,7 +107,7 @@ const char *new_id(char text[UUID_TEXT_LEN + 1])
 	uint8_t random[16];
 	struct uuid id;
 	if (getrandom(random, sizeof(random), 0) != sizeof(random))
-		fail(EXIT_FAILED, "", "the kernel gives no random numbers");
+		fail(EXIT_FAILED, "", "cannot get random numbers from the kernel");
 	id = uuid_from_random(random);
 	return uuid_format(&id, text);
 }

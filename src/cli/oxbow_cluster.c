@@ -44,8 +44,8 @@ static void ticket_print(const struct cli *cli, const char *ticket)
 	else
 		printf("%s\n", ticket);
 	if (!cli->quiet && !cli->json && isatty(STDOUT_FILENO))
-		fprintf(stderr, "That is the cluster's ticket, a secret. On each other node: oxbow cluster "
-				"join FILE\n");
+		fprintf(stderr, "This is the cluster's join token. Keep it secret. On each other node, run: "
+				"oxbow cluster join FILE\n");
 }
 
 int cluster_init(struct cli *cli)
@@ -55,17 +55,17 @@ int cluster_init(struct cli *cli)
 						? (char *)(uintptr_t)cli->values[OPT_CLUSTER_NAME]
 						: name,
 				.endpoints = cli->args[0],
-				.ca = option_text(cli, OPT_CA, "the authority"),
+				.ca = option_text(cli, OPT_CA, "the CA certificate"),
 				.cert = option_text(cli, OPT_CERT, "the certificate"),
 				.key = option_text(cli, OPT_KEY, "the key"),
 				.secret = secret_new(nvme_secret_format)};
 	if (!ticket.cert != !ticket.key)
-		fail(EXIT_USAGE, "", "--cert and --key go together");
+		fail(EXIT_USAGE, "", "--cert and --key must be used together");
 	if (uuid_parse(new_id(id), &ticket.id) != 0)
 		abort();
 	char *text = ticket_text(&ticket);
 	if (strlen(text) > TICKET_TEXT_MAX_BYTES)
-		fail(EXIT_USAGE, "", "the certificates are too long");
+		fail(EXIT_USAGE, "", "the certificates are too large");
 	struct answer a = ticket_use(cli, text, true);
 	ticket_print(cli, text);
 	ticket_text_free(text);
@@ -74,19 +74,19 @@ int cluster_init(struct cli *cli)
 
 int cluster_join(struct cli *cli)
 {
-	char *ticket = file_text(cli->arg_count ? cli->args[0] : "-", "a ticket");
+	char *ticket = file_text(cli->arg_count ? cli->args[0] : "-", "a join token");
 	struct answer a = ticket_use(cli, ticket, false);
 	ticket_text_free(ticket);
-	show_done(cli, &a, "this node is in the cluster %s", js_path_text(a.body, "name"));
+	show_done(cli, &a, "this node joined cluster %s", js_path_text(a.body, "name"));
 	return answer_done(&a);
 }
 
 int cluster_leave(struct cli *cli)
 {
-	if (!confirm(cli, "Have this node leave its cluster?"))
+	if (!confirm(cli, "Remove this node from its cluster?"))
 		return EXIT_FAILED;
 	struct answer a = daemon_ask(cli, "DELETE", mem_strdup("/v1/cluster"), NULL);
-	show_done(cli, &a, "this node is in no cluster any more");
+	show_done(cli, &a, "this node left the cluster");
 	return answer_done(&a);
 }
 
@@ -100,15 +100,15 @@ int cluster_ticket(struct cli *cli)
 int cluster_status(struct cli *cli)
 {
 	static const struct column columns[] = {{"ETCD", "endpoint", COLUMN_TEXT},
-						{"ANSWERS", "answers", COLUMN_YES},
-						{"LEADS", "is_leader", COLUMN_YES},
-						{"WHY NOT", "message", COLUMN_TEXT}};
+						{"REACHABLE", "answers", COLUMN_YES},
+						{"LEADER", "is_leader", COLUMN_YES},
+						{"REASON", "message", COLUMN_TEXT}};
 	struct answer a = daemon_get(cli, "/v1/cluster", "", "");
 	const char *name = js_path_text(a.body, "name");
 	if (!cli->json && !cli->quiet && strcmp(js_path_text(a.body, "metastore"), "file") == 0)
-		printf("in no cluster: the metastore is a file\n");
+		printf("not in a cluster: the metastore is a local file\n");
 	else if (!cli->json && !cli->quiet)
-		printf("cluster %s%s%s\n", *name ? name : "by --metastore", *name ? ", " : "",
+		printf("cluster %s%s%s\n", *name ? name : "configured with --metastore", *name ? ", " : "",
 		       js_path_text(a.body, "id"));
 	if (cli->json || js_length(js_get(a.body, "members")))
 		show_list(cli, &a, "members", columns, ARRAY_COUNT(columns));

@@ -57,7 +57,7 @@ int job_throttle(struct cli *cli)
 	js_set_u64(body, "bytes_per_s", none ? 0 : size_value(cli->args[0], "rate"));
 	struct answer a = daemon_ask(cli, "PUT", mem_strdup("/v1/jobs/rate"), body);
 	if (js_path_u64(a.body, "bytes_per_s"))
-		show_done(cli, &a, "background copying is limited to %s a second",
+		show_done(cli, &a, "background copying is limited to %s per second",
 			  answer_size(&a, "bytes_per_s"));
 	else
 		show_done(cli, &a, "background copying is not limited");

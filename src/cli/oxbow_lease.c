@@ -49,7 +49,7 @@ int lease_revoke(struct cli *cli)
 	bool is_held = js_length(js_get(before.body, "holders")) > 0;
 	answer_free(&before);
 	if (is_held &&
-	    !confirm(cli, "Cut %s off from %s? Its I/O will fail, and what it has not written is lost.",
+	    !confirm(cli, "Cut %s off from %s? Its I/O will fail, and its unwritten data will be lost.",
 		     node ? node : "every holder", volume))
 		return EXIT_FAILED;
 	struct text target = {0};

@@ -34,7 +34,7 @@ static void http_answer(const char *status, const char *type, const char *body, 
 
 static int http_run(struct cli *cli)
 {
-	static const char nothing[] = "there is /metrics\n", away[] = "oxbowd does not answer\n";
+	static const char nothing[] = "not found: try /metrics\n", away[] = "oxbowd is unreachable\n";
 	char request[REQUEST_MAX_BYTES + 1];
 	struct answer a = {0};
 	alarm(REQUEST_MAX_S); /* a client that says nothing is not waited for */

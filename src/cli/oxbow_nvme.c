@@ -29,7 +29,7 @@ char *secret_new(char *(*format)(const struct nvme_secret *s, char *text))
 	struct nvme_secret s = {.hash = 1, .len_bytes = 32};
 	char *text = mem_alloc(NVME_SECRET_TEXT_SIZE);
 	if (getrandom(s.key, s.len_bytes, 0) != s.len_bytes)
-		fail(EXIT_FAILED, "", "the kernel gives no random numbers");
+		fail(EXIT_FAILED, "", "cannot get random numbers from the kernel");
 	return format(&s, text);
 }
 
@@ -70,11 +70,11 @@ static void show_allowed(const struct cli *cli, const struct answer *a, const st
 	else if (cli->quiet)
 		printf("%s%s%s\n", made->secret ? made->secret : "", end, made->tls_key ? made->tls_key : "");
 	else
-		show_done(cli, a, "%s may connect to volume %s with this %s, not shown again:\n%s%s%s",
+		show_done(cli, a, "%s may connect to volume %s with this %s, shown only once:\n%s%s%s",
 			  cli->args[1], cli->args[0],
 			  !made->tls_key  ? "secret"
-			  : !made->secret ? "key for TLS"
-					  : "secret and this key for TLS",
+			  : !made->secret ? "TLS key"
+					  : "secret and TLS key",
 			  made->secret ? made->secret : "", end, made->tls_key ? made->tls_key : "");
 }
 
@@ -83,7 +83,7 @@ static char *secret_option(const struct cli *cli, enum verb_option file, enum ve
 			   char *(*format)(const struct nvme_secret *s, char *text))
 {
 	if (cli->values[file] && cli->values[generate])
-		fail(EXIT_USAGE, "", "--%s and --%s: one of them", option_texts[file].name,
+		fail(EXIT_USAGE, "", "--%s and --%s cannot be combined", option_texts[file].name,
 		     option_texts[generate].name);
 	if (cli->values[file])
 		return file_line(cli->values[file]);
@@ -119,13 +119,13 @@ int volume_allow(struct cli *cli)
 
 static int volume_disallow_all(struct cli *cli, const char *id)
 {
-	bool is_sure =
-		confirm(cli, "Let anybody connect to volume %s who reaches the listener?", cli->args[0]);
+	bool is_sure = confirm(cli, "Allow any host that can reach the listener to connect to volume %s?",
+			       cli->args[0]);
 	if (!is_sure)
 		return EXIT_FAILED;
 	struct answer a =
 		daemon_ask(cli, "DELETE", target_of("/v1/volumes/", id, "/hosts?to_anyone=true"), NULL);
-	show_done(cli, &a, "anybody may connect to volume %s", cli->args[0]);
+	show_done(cli, &a, "any host may now connect to volume %s", cli->args[0]);
 	return answer_done(&a);
 }
 
@@ -135,14 +135,15 @@ int volume_disallow(struct cli *cli)
 	struct answer found;
 	bool is_all = cli->values[OPT_ALL];
 	if (is_all == (cli->arg_count == 2))
-		fail(EXIT_USAGE, "oxbow volume disallow VOLUME HOSTNQN, or --all", "a host, or --all");
+		fail(EXIT_USAGE, "oxbow volume disallow VOLUME HOSTNQN, or --all",
+		     "give either a host NQN or --all");
 	daemon_resolve(cli, "/v1/volumes/", cli->args[0], id, &found);
 	answer_free(&found);
 	if (is_all)
 		return volume_disallow_all(cli, id);
 	const char *how = cli->values[OPT_YES] ? "?to_anyone=true" : "";
 	struct answer a = daemon_ask(cli, "DELETE", host_target(cli, id, how), NULL);
-	show_done(cli, &a, "%s may not connect to volume %s any more", cli->args[1], cli->args[0]);
+	show_done(cli, &a, "%s may no longer connect to volume %s", cli->args[1], cli->args[0]);
 	return answer_done(&a);
 }
 
@@ -152,12 +153,14 @@ int volume_unreserve(struct cli *cli)
 	struct answer found;
 	daemon_resolve(cli, "/v1/volumes/", cli->args[0], id, &found);
 	answer_free(&found);
-	bool is_sure = confirm(cli, "Take the reservation of volume %s away from whoever relies on it?",
-			       cli->args[0]);
+	bool is_sure = confirm(
+		cli,
+		"Clear the reservation of volume %s? Hosts that rely on it for fencing lose that protection.",
+		cli->args[0]);
 	if (!is_sure)
 		return EXIT_FAILED;
 	struct answer a = daemon_ask(cli, "DELETE", target_of("/v1/volumes/", id, "/reservation"), NULL);
-	show_done(cli, &a, "volume %s is not reserved any more", cli->args[0]);
+	show_done(cli, &a, "volume %s: reservation cleared", cli->args[0]);
 	return answer_done(&a);
 }
 
@@ -167,8 +170,8 @@ int nvme_list(struct cli *cli)
 		{"HOST", "host", COLUMN_TEXT},		{"FROM", "peer", COLUMN_TEXT},
 		{"VOLUME", "volume", COLUMN_TEXT},	{"QUEUES", "io_queues", COLUMN_COUNT},
 		{"COMMANDS", "commands", COLUMN_COUNT}, {"ERRORS", "errors", COLUMN_COUNT},
-		{"TLS", "is_tls", COLUMN_YES},		{"PROVED", "is_authenticated", COLUMN_YES},
-		{"HOLDS", "is_holder", COLUMN_YES},	{"ELSEWHERE", "is_elsewhere", COLUMN_YES},
+		{"TLS", "is_tls", COLUMN_YES},		{"AUTHENTICATED", "is_authenticated", COLUMN_YES},
+		{"HOLDER", "is_holder", COLUMN_YES},	{"ELSEWHERE", "is_elsewhere", COLUMN_YES},
 		{"SINCE", "since", COLUMN_TIME}};
 	struct answer a = cli->arg_count ? daemon_get(cli, "/v1/nvme?volume=", cli->args[0], "")
 					 : daemon_get(cli, "/v1/nvme", "", "");

@@ -37,7 +37,7 @@ int pool_import(struct cli *cli)
 int pool_export(struct cli *cli)
 {
 	struct answer a = daemon_ask(cli, "POST", target_of("/v1/pools/", cli->args[0], "/export"), NULL);
-	show_done(cli, &a, "pool %s exported: its disk can be moved", cli->args[0]);
+	show_done(cli, &a, "pool %s exported: its disk can now be moved", cli->args[0]);
 	return answer_done(&a);
 }
 
@@ -62,9 +62,9 @@ static const struct column pool_details[] = {
 	{"Path", "path", COLUMN_TEXT},
 	{"State", "state", COLUMN_TEXT},
 	{"Condition", "conditions.0.reason", COLUMN_TEXT},
-	{"  what", "conditions.0.message", COLUMN_TEXT},
+	{"  message", "conditions.0.message", COLUMN_TEXT},
 	{"  since", "conditions.0.since", COLUMN_TIME},
-	{"  what to do", "conditions.0.hint", COLUMN_TEXT},
+	{"  hint", "conditions.0.hint", COLUMN_TEXT},
 	{"Size", "space.total_bytes", COLUMN_SIZE},
 	{"Data", "space.data_bytes", COLUMN_SIZE},
 	{"Metadata", "space.metadata_bytes", COLUMN_SIZE},

@@ -31,10 +31,10 @@ static _Noreturn void fail_unreached(const struct cli *cli, const struct answer 
 {
 	const char *socket = client_socket(cli->client);
 	if (access(socket, F_OK) == 0 && access(socket, W_OK) != 0)
-		fail(EXIT_UNREACHED, "run it as root, or as a user who may write the socket",
+		fail(EXIT_UNREACHED, "run it as root, or as a user with write access to the socket",
 		     "no permission to reach oxbowd at %s", socket);
 	fail(EXIT_UNREACHED,
-	     "start it ('systemctl start oxbowd', or 'oxbowd'), or name its socket with -s or $OXBOW_SOCKET",
+	     "start it ('systemctl start oxbowd' or 'oxbowd'), or give its socket with -s or $OXBOW_SOCKET",
 	     "cannot reach oxbowd at %s: %s", socket, answer->why);
 }
 
@@ -48,8 +48,7 @@ void fail_answer(const struct cli *cli, const struct answer *answer)
 		fprintf(stderr, "%s\n", text_get(&answer->raw));
 		exit(EXIT_FAILED);
 	}
-	fail(EXIT_FAILED, hint ? hint : "", "%s",
-	     message ? message : "the daemon gave an answer that makes no sense");
+	fail(EXIT_FAILED, hint ? hint : "", "%s", message ? message : "the daemon sent an invalid response");
 }
 
 /* ---- values ---------------------------------------------------------------------------------------------------------- */
@@ -242,8 +241,8 @@ bool confirm(const struct cli *cli, const char *format, ...)
 	if (cli->values[OPT_YES])
 		return true;
 	if (!isatty(STDIN_FILENO))
-		fail(EXIT_USAGE, "add --yes if you mean it",
-		     "this cannot be undone, and nobody is there to ask");
+		fail(EXIT_USAGE, "confirm with --yes",
+		     "this cannot be undone, and there is no terminal to ask for confirmation");
 	va_start(args, format);
 	vfprintf(stderr, format, args);
 	va_end(args);

@@ -17,13 +17,14 @@ int snapshot_create(struct cli *cli)
 	char *at, *volume = split_at(cli->args[0], &at);
 	const char *name = cli->arg_count > 1 ? cli->args[1] : at;
 	if (!name || (at && cli->arg_count > 1))
-		fail(EXIT_USAGE, "oxbow snapshot create VOLUME NAME", "the snapshot needs one name");
+		fail(EXIT_USAGE, "oxbow snapshot create VOLUME NAME", "give exactly one snapshot name");
 	struct js *body = js_object();
 	js_set_text(body, "name", name);
 	body_set_id(cli, body, "id");
 	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", volume, "/snapshots"), body);
-	show_done(cli, &a, "snapshot %s@%s taken, writes paused for %llu us", js_path_text(a.body, "volume"),
-		  js_path_text(a.body, "name"), (unsigned long long)js_path_u64(a.body, "pause_us"));
+	show_done(cli, &a, "snapshot %s@%s created, writes paused for %llu us",
+		  js_path_text(a.body, "volume"), js_path_text(a.body, "name"),
+		  (unsigned long long)js_path_u64(a.body, "pause_us"));
 	free(volume);
 	return answer_done(&a);
 }
@@ -32,12 +33,12 @@ int snapshot_create(struct cli *cli)
 static void left_out_tell(const struct js *volumes)
 {
 	for (size_t i = 0; i < js_length(volumes); i++)
-		fprintf(stderr, "%s%s", i ? ", " : "oxbow: not listed are the snapshots of ",
+		fprintf(stderr, "%s%s", i ? ", " : "oxbow: cannot list the snapshots of ",
 			js_text(js_at(volumes, i)));
 	if (js_length(volumes))
-		fprintf(stderr,
-			"\nhint: only the node that serves a mirrored volume knows them, and it did not "
-			"answer: 'oxbow node list'\n");
+		fprintf(stderr, "\n"
+				"hint: only a replicated volume's primary knows its snapshots, and it is "
+				"unreachable; see 'oxbow node list'\n");
 }
 
 int snapshot_list(struct cli *cli)
@@ -94,7 +95,7 @@ int snapshot_rename(struct cli *cli)
 	answer_free(&found);
 	js_set_text(body, "name", cli->args[1]);
 	struct answer a = daemon_ask(cli, "PATCH", target_of("/v1/snapshots/", id, ""), body);
-	show_done(cli, &a, "snapshot %s is now called %s", cli->args[0], js_path_text(a.body, "name"));
+	show_done(cli, &a, "snapshot %s renamed to %s", cli->args[0], js_path_text(a.body, "name"));
 	return answer_done(&a);
 }
 

@@ -141,7 +141,7 @@ static void cluster_print(const struct cli *cli, const struct answer *nodes, con
 	static const struct column pool_columns[] = {
 		{"POOL", "name", COLUMN_TEXT},	     {"NODE", "node", COLUMN_TEXT},
 		{"OPEN", "is_open", COLUMN_YES},     {"SIZE", "size_bytes", COLUMN_SIZE},
-		{"FREE", "free_bytes", COLUMN_SIZE}, {"COPIES", "copy_count", COLUMN_COUNT}};
+		{"FREE", "free_bytes", COLUMN_SIZE}, {"REPLICAS", "copy_count", COLUMN_COUNT}};
 	printf("\n");
 	show_list(cli, nodes, "nodes", node_columns, ARRAY_COUNT(node_columns));
 	printf("\n");

@@ -16,7 +16,7 @@ int token_create(struct cli *cli)
 	if (cli->quiet && !cli->json)
 		printf("%s\n", js_path_text(a.body, "token"));
 	else
-		show_done(cli, &a, "token %s may %s; it is not shown again:\n%s", cli->args[0],
+		show_done(cli, &a, "token %s created with role %s; it is shown only once:\n%s", cli->args[0],
 			  js_path_text(a.body, "role"), js_path_text(a.body, "token"));
 	return answer_done(&a);
 }

@@ -167,7 +167,8 @@ int volume_limit(struct cli *cli)
 {
 	struct js *body = js_object();
 	if (body_set_limits(cli, body) == (cli->values[OPT_NONE] != NULL))
-		fail(EXIT_USAGE, "like --iops 5000 --bandwidth 200M; or --none", "say which limits");
+		fail(EXIT_USAGE, "for example --iops 5000 --bandwidth 200M, or --none to remove all limits",
+		     "give either limits or --none");
 	struct answer a = daemon_ask(cli, "PUT", target_of("/v1/volumes/", cli->args[0], "/limits"), body);
 	show_done(cli, &a, "volume %s: %s", js_path_text(a.body, "name"),
 		  cli->values[OPT_NONE] ? "no limits" : "limits set");
@@ -179,7 +180,7 @@ int volume_rename(struct cli *cli)
 	struct js *body = js_object();
 	js_set_text(body, "name", cli->args[1]);
 	struct answer a = volume_patch(cli, body);
-	show_done(cli, &a, "volume %s is now called %s", cli->args[0], js_path_text(a.body, "name"));
+	show_done(cli, &a, "volume %s renamed to %s", cli->args[0], js_path_text(a.body, "name"));
 	return answer_done(&a);
 }
 
@@ -198,7 +199,8 @@ static void flatten_follow(struct cli *cli, const char *id, const char *name)
 			usleep(100 * 1000);
 	}
 	if (is_clone)
-		fail(EXIT_FAILED, "what was copied is kept; 'oxbow volume flatten' goes on from there",
+		fail(EXIT_FAILED,
+		     "the data already copied is kept; 'oxbow volume flatten' resumes from there",
 		     "flattening %s was cancelled", name);
 }
 
@@ -224,7 +226,7 @@ int volume_flatten(struct cli *cli)
 	if (cli->values[OPT_WAIT] && !cli->values[OPT_CANCEL])
 		flatten_follow(cli, js_path_text(a.body, "id"), cli->args[0]);
 	show_done(cli, &a, "volume %s: flattening %s", cli->args[0],
-		  cli->values[OPT_CANCEL] ? "cancelled, what was copied is kept"
+		  cli->values[OPT_CANCEL] ? "cancelled; the data already copied is kept"
 		  : cli->values[OPT_WAIT] ? "done"
 					  : "started; watch it with 'oxbow job watch'");
 	return answer_done(&a);
@@ -235,10 +237,10 @@ int volume_revert(struct cli *cli)
 	char id[UUID_TEXT_LEN + 1], *snapshot, *volume = split_at(cli->args[0], &snapshot);
 	struct answer found;
 	if (!snapshot || !*snapshot)
-		fail(EXIT_USAGE, "say VOLUME@SNAPSHOT", "\"%s\" names no snapshot", cli->args[0]);
+		fail(EXIT_USAGE, "use VOLUME@SNAPSHOT", "\"%s\" does not name a snapshot", cli->args[0]);
 	daemon_resolve(cli, "/v1/volumes/", volume, id, &found);
 	answer_free(&found);
-	if (!confirm(cli, "Throw away what was written to %s since %s?", volume, snapshot))
+	if (!confirm(cli, "Discard everything written to %s since snapshot %s?", volume, snapshot))
 		return EXIT_FAILED;
 	struct js *body = js_object();
 	js_set_text(body, "snapshot", snapshot);

@@ -83,7 +83,7 @@ int volume_list(struct cli *cli)
 						{"CLIENTS", "open_count", COLUMN_COUNT},
 						{"CLONE", "is_clone", COLUMN_YES},
 						{"DAMAGED", "is_damaged", COLUMN_YES},
-						{"COPIES", "copies", COLUMN_TEXT},
+						{"REPLICAS", "copies", COLUMN_TEXT},
 						{"LIMITS", "limits_text", COLUMN_TEXT},
 						{"CREATED", "created", COLUMN_TIME}};
 	const char *pool = cli->values[OPT_POOL];

@@ -27,16 +27,15 @@ int volume_set(struct cli *cli)
 	struct js *body = js_object();
 	body_set_wish(cli, body);
 	if (js_length(body) == 0)
-		fail(EXIT_USAGE, "'oxbow volume set --help' lists what can be said",
-		     "nothing to be set is named");
+		fail(EXIT_USAGE, "see 'oxbow volume set --help'", "no settings were given");
 	struct answer a = daemon_ask(cli, "PATCH", target_of("/v1/volumes/", cli->args[0], "/wish"), body);
 	if (js_path_u64(a.body, "mirror.wish.replicas"))
 		show_done(cli, &a,
-			  "volume %s: copies wanted: %llu; 'oxbow volume why %s' tells how far it is",
+			  "volume %s: replica count set to %llu; 'oxbow volume why %s' shows the progress",
 			  cli->args[0], (unsigned long long)js_path_u64(a.body, "mirror.wish.replicas"),
 			  cli->args[0]);
 	else
-		show_done(cli, &a, "volume %s: its copies are placed by hand", cli->args[0]);
+		show_done(cli, &a, "volume %s: replicas are now placed manually", cli->args[0]);
 	return answer_done(&a);
 }
 
@@ -189,8 +188,8 @@ static void rest_add_mirrored(struct rest *r, const struct place *place, const s
 			continue;
 		has_copy = true;
 		if (is_by_hand)
-			stays_add(r, "the copy of", js_path_text(volume, "name"), "in pool",
-				  js_path_text(copy, "pool"), "was placed by hand");
+			stays_add(r, "the replica of", js_path_text(volume, "name"), "in pool",
+				  js_path_text(copy, "pool"), "was placed manually");
 	}
 	if (has_copy ? !is_by_hand : strcmp(js_path_text(mirror, "home_id"), place->id) == 0)
 		moving_add(r, volume);
@@ -205,8 +204,8 @@ static unsigned rest_add_volumes(struct rest *r, const struct js *volumes, const
 		if (js_is_object(js_get(v, "mirror")) ||
 		    strcmp(js_path_text(v, "pool_id"), js_path_text(pool, "id")) != 0)
 			continue;
-		stays_add(r, "volume", js_path_text(v, "name"), "is in pool", js_path_text(pool, "name"),
-			  "alone");
+		stays_add(r, "volume", js_path_text(v, "name"), "in pool", js_path_text(pool, "name"),
+			  "is a local volume");
 		count++;
 	}
 	return count;
@@ -217,8 +216,8 @@ static void rest_add_pool(struct rest *r, const struct js *volumes, const struct
 {
 	if (js_true(js_get(pool, "has_volumes")) && !rest_add_volumes(r, volumes, pool))
 		stays_add(r, "pool", js_path_text(pool, "name"),
-			  "has volumes that are in it alone: 'oxbow volume list' on node",
-			  js_path_text(pool, "node"), "names them");
+			  "has local volumes: run 'oxbow volume list' on node", js_path_text(pool, "node"),
+			  "to see them");
 }
 
 static struct rest rest_look(struct cli *cli, const struct place *place)
@@ -263,15 +262,15 @@ static struct rest rest_wait(struct cli *cli, const struct place *place)
 /* Whoever takes away what is not empty loses data: with --wait that is an error, and else said at once. */
 static void rest_tell(struct cli *cli, const struct place *place, const char *what)
 {
-	static const char hint[] = "what finds no pool goes when there is one. A volume of one pool, and a "
-				   "copy placed by hand, go "
-				   "once you say 'oxbow volume set VOLUME --replicas N'";
+	static const char hint[] =
+		"replicas with no eligible pool will move once you add one. To move a local volume or a "
+		"manually placed replica, run 'oxbow volume set VOLUME --replicas N'";
 	struct rest r = cli->values[OPT_WAIT] ? rest_wait(cli, place) : rest_look(cli, place);
 	if (r.stays.len_bytes && cli->values[OPT_WAIT])
-		fail(EXIT_FAILED, hint, "%s %s is not empty, do not take it away: %s", what, cli->args[0],
+		fail(EXIT_FAILED, hint, "%s %s is not empty, do not remove it: %s", what, cli->args[0],
 		     text_get(&r.stays));
 	if (r.stays.len_bytes)
-		fprintf(stderr, "oxbow: what stays there: %s\nhint: %s\n", text_get(&r.stays), hint);
+		fprintf(stderr, "oxbow: these will not be moved: %s\nhint: %s\n", text_get(&r.stays), hint);
 	rest_free(&r);
 }
 
@@ -283,30 +282,30 @@ static int node_duty(struct cli *cli, const char *duty, const char *said)
 	if (strcmp(duty, "draining") == 0)
 		rest_tell(cli, &(struct place){"node_id", js_path_text(a.body, "id")}, "node");
 	show_done(cli, &a, "node %s %s", cli->args[0],
-		  cli->values[OPT_WAIT] ? "has no volume and no copy any more" : said);
+		  cli->values[OPT_WAIT] ? "is empty: it has no volumes or replicas" : said);
 	return answer_done(&a);
 }
 
 int node_cordon(struct cli *cli)
 {
-	return node_duty(cli, "cordoned", "is given nothing new");
+	return node_duty(cli, "cordoned", "is cordoned: it gets no new volumes or replicas");
 }
 
 int node_uncordon(struct cli *cli)
 {
-	return node_duty(cli, "serves", "takes volumes and copies again");
+	return node_duty(cli, "serves", "is uncordoned: it accepts volumes and replicas again");
 }
 
 int node_forget(struct cli *cli)
 {
 	struct answer a = daemon_ask(cli, "DELETE", target_of("/v1/nodes/", cli->args[0], ""), NULL);
-	show_done(cli, &a, "node %s is forgotten", cli->args[0]);
+	show_done(cli, &a, "node %s removed", cli->args[0]);
 	return answer_done(&a);
 }
 
 int node_drain(struct cli *cli)
 {
-	return node_duty(cli, "draining", "is being drained; 'oxbow node list' tells how far it is");
+	return node_duty(cli, "draining", "is being drained; 'oxbow node list' shows the progress");
 }
 
 int node_pools(struct cli *cli)
@@ -316,8 +315,8 @@ int node_pools(struct cli *cli)
 						{"OPEN", "is_open", COLUMN_YES},
 						{"SIZE", "size_bytes", COLUMN_SIZE},
 						{"FREE", "free_bytes", COLUMN_SIZE},
-						{"COPIES", "copy_count", COLUMN_COUNT},
-						{"OWN VOLUMES", "has_volumes", COLUMN_YES},
+						{"REPLICAS", "copy_count", COLUMN_COUNT},
+						{"LOCAL VOLUMES", "has_volumes", COLUMN_YES},
 						{"TAGS", "tags", COLUMN_TEXT},
 						{"EVACUATING", "is_evacuating", COLUMN_YES},
 						{"DAMAGED", "is_damaged", COLUMN_YES},
@@ -332,7 +331,7 @@ int pool_tag(struct cli *cli)
 	struct js *body = js_object();
 	js_set_text(body, "tags", cli->arg_count > 1 ? cli->args[1] : "");
 	struct answer a = daemon_ask(cli, "PATCH", target_of("/v1/pool-records/", cli->args[0], ""), body);
-	show_done(cli, &a, "pool %s has the tags: %s", cli->args[0],
+	show_done(cli, &a, "pool %s: tags set to %s", cli->args[0],
 		  *js_path_text(a.body, "tags") ? js_path_text(a.body, "tags") : "none");
 	return answer_done(&a);
 }
@@ -346,8 +345,8 @@ int pool_evacuate(struct cli *cli)
 	if (!is_cancelled)
 		rest_tell(cli, &(struct place){"id", js_path_text(a.body, "id")}, "pool");
 	show_done(cli, &a, "pool %s %s", cli->args[0],
-		  is_cancelled		  ? "keeps the copies it has, and takes new ones"
-		  : cli->values[OPT_WAIT] ? "has no volume and no copy any more"
-					  : "is being evacuated; 'oxbow node pools' tells how far it is");
+		  is_cancelled ? "is no longer being evacuated: it keeps its replicas and accepts new ones"
+		  : cli->values[OPT_WAIT] ? "is empty: it has no volumes or replicas"
+					  : "is being evacuated; 'oxbow node pools' shows the progress");
 	return answer_done(&a);
 }

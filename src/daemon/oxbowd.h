@@ -69,7 +69,7 @@ struct daemon_options {
 void options_parse(int argc, char **argv, struct daemon_options *out);
 
 /* Is one of them on another host, and spoken to without TLS? Among the records are secrets of hosts. */
-#define ETCD_IN_THE_CLEAR "an etcd on another host is spoken to through TLS: https://"
+#define ETCD_IN_THE_CLEAR "an etcd on another host requires TLS: use https://"
 bool etcd_is_in_the_clear(const char *endpoints);
 
 /* The sink: lines at the chosen level and above, info and above into the ring. `rt` runs on the calling thread. */

@@ -52,7 +52,7 @@ static int api_listen(const char *address, const char **bound)
 	rt_offload(listen_work, &w);
 	*bound = w.bound;
 	if (!w.err)
-		LOG_INFO("api.listening", "the API is served", F_STR("address", w.bound));
+		LOG_INFO("api.listening", "listening for API requests", F_STR("address", w.bound));
 	return w.err;
 }
 
@@ -92,9 +92,8 @@ void api_start(const struct daemon_options *o, struct node *node, struct api *ap
 		listeners_start(o, node);
 		return;
 	}
-	LOG_ERROR("api.tls_unusable", "the API is not served over TCP: a file for TLS cannot be used",
+	LOG_ERROR("api.tls_unusable", "cannot serve the API over TCP: a TLS file is unusable",
 		  F_STR("file", file), F_ERR(err));
-	node_hold(node, "api", "ApiNotServing",
-		  "the API is not served over TCP: a file for TLS cannot be used",
-		  "see the log ('oxbow events'), correct --api-cert, --api-key and --api-ca, and restart");
+	node_hold(node, "api", "ApiNotServing", "cannot serve the API over TCP: a TLS file is unusable",
+		  "see 'oxbow events', correct --api-cert, --api-key and --api-ca, and restart");
 }

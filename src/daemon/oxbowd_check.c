@@ -53,7 +53,7 @@ static void check_main(void *arg)
 	else
 		fprintf(stderr, "oxbowd: cannot check %s: %s\n", c->options->check_path, err_text(err));
 	if (err == OXE_BUSY)
-		fprintf(stderr, "hint: a daemon has it open; ask that one: oxbow pool check POOL\n");
+		fprintf(stderr, "hint: a daemon has the pool open; check it with: oxbow pool check POOL\n");
 	host_rt_stop(c->rt);
 }
 
@@ -61,7 +61,7 @@ int check_run(const struct daemon_options *options)
 {
 	struct check c = {.options = options, .rt = host_rt_new(&(struct host_options){0}), .status = 1};
 	if (!c.rt) {
-		fprintf(stderr, "oxbowd: this kernel refuses io_uring\n");
+		fprintf(stderr, "oxbowd: io_uring is not available on this kernel\n");
 		return 1;
 	}
 	fiber_spawn(c.rt, "check", check_main, &c);

@@ -33,12 +33,13 @@ static int etcd_check(const struct ticket *ticket, bool is_new, char *words)
 		return err;
 	err = meta_cluster_look(etcd, &id, &is_whole);
 	if (!err && !uuid_equal(&id, &ticket->id))
-		err = refused(words, OXE_EXISTS, "that etcd is another cluster's");
+		err = refused(words, OXE_EXISTS, "that etcd belongs to another cluster");
 	else if (err == OXE_EXISTS)
-		refused(words, err,
-			"that etcd is used already, by daemons that were told of it with --metastore");
+		refused(words, err, "that etcd is already used by daemons started with --metastore");
 	else if (err == OXE_NOENT)
-		err = is_new ? 0 : refused(words, err, "its etcd knows of no cluster: was it lost?");
+		err = is_new ? 0
+			     : refused(words, err,
+				       "the join token's etcd contains no cluster: was its data lost?");
 	else if (err)
 		metastore_say(etcd, words);
 	meta_close(etcd);
@@ -52,15 +53,15 @@ static int cluster_join(struct meta *m, const char *text, bool is_new, struct uu
 	words[0] = metastore.refusal[0] = '\0';
 	if (err)
 		return refused(words, err,
-			       err == OXE_VERSION ? "the ticket was made by a newer program"
-						  : "that is no ticket, or not all of one");
+			       err == OXE_VERSION ? "the join token was created by a newer version of Oxbow"
+						  : "the join token is invalid or incomplete");
 	*id = ticket.id;
 	bool is_there = metastore.etcd && metastore.ticket.name && uuid_equal(&metastore.ticket.id, id);
 	if (metastore.etcd && !is_there)
 		err = refused(words, OXE_EXISTS,
 			      metastore.ticket.name
-				      ? "this node is in another cluster; 'oxbow cluster leave' first"
-				      : "--metastore names an etcd already");
+				      ? "this node is in another cluster; run 'oxbow cluster leave' first"
+				      : "this node already uses an etcd through --metastore");
 	if (!err && !is_there)
 		err = etcd_check(&ticket, is_new, words);
 	if (!err && !is_there) {
@@ -79,10 +80,10 @@ static int cluster_leave(char *words)
 	struct meta_move move;
 	words[0] = '\0';
 	if (!metastore.etcd || !metastore.ticket.name)
-		return refused(words, OXE_NOENT, "this node is in no cluster");
+		return refused(words, OXE_NOENT, "this node is not in a cluster");
 	if (metastore.options->metastore)
 		return refused(words, OXE_UNSUPPORTED,
-			       "other daemons of this machine share the file that --metastore names");
+			       "other daemons on this machine share the --metastore file");
 	int err = metastore_file_open(rt_current(), &file, words);
 	if (err)
 		return err;

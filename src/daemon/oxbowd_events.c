@@ -100,7 +100,7 @@ static void follow(void)
 		}
 		if (!told)
 			LOG_WARN("events.not_kept",
-				 "events cannot be written: they will be forgotten when this process ends",
+				 "cannot write the event log: events will be lost when the daemon exits",
 				 F_STR("path", file.path), F_ERR(page.err));
 		told = true;
 		fiber_sleep(TRY_AGAIN_NS);

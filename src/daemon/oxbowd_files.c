@@ -42,8 +42,9 @@ static void directory_make(const char *path)
 		*p = '/';
 	}
 	if (mkdir(path, 0750) != 0 && errno != EEXIST) {
-		fprintf(stderr, "oxbowd: cannot make %s: %s\nhint: choose another with --data-dir\n", path,
-			strerror(errno));
+		fprintf(stderr,
+			"oxbowd: cannot create %s: %s\nhint: choose another directory with --data-dir\n",
+			path, strerror(errno));
 		exit(1);
 	}
 	free(part);
@@ -60,7 +61,7 @@ static _Noreturn void lock_is_held(int fd, const char *dir)
 	ssize_t n = pread(fd, pid, sizeof(pid) - 1, 0);
 	pid[n > 0 ? strcspn(pid, "\n") : 0] = '\0';
 	fprintf(stderr, "oxbowd: %s is in use by oxbowd with process id %s\n", dir, *pid ? pid : "unknown");
-	fprintf(stderr, "hint: stop that one first, or choose another directory with --data-dir\n");
+	fprintf(stderr, "hint: stop that daemon first, or choose another directory with --data-dir\n");
 	exit(1);
 }
 

@@ -17,7 +17,7 @@ void address_init(struct address *a, const struct address_kind *kind, struct nod
 	char message[100];
 	*a = (struct address){.kind = kind, .node = node, .text = text};
 	snprintf(a->hold, sizeof(a->hold), "%s-%zu", kind->hold, index);
-	snprintf(message, sizeof(message), "%s is being started", kind->name);
+	snprintf(message, sizeof(message), "%s is starting", kind->name);
 	node_hold(node, a->hold, kind->reason, message, "");
 }
 
@@ -29,7 +29,7 @@ static int listen_once(struct address *a, const char **bound)
 		snprintf(message, sizeof(message), "cannot serve %s on %s: %s", a->kind->name, a->text,
 			 err_text(err));
 		node_hold(a->node, a->hold, a->kind->reason, message,
-			  "see who uses the address ('ss -lnp'); it is tried again by itself");
+			  "check what is using the address ('ss -lnp'); Oxbow retries automatically");
 	}
 	return err;
 }
@@ -37,7 +37,7 @@ static int listen_once(struct address *a, const char **bound)
 static void complain(const struct address *a, int err)
 {
 	char message[100];
-	snprintf(message, sizeof(message), "cannot serve %s there; it is tried again", a->kind->name);
+	snprintf(message, sizeof(message), "cannot serve %s on this address; retrying", a->kind->name);
 	LOG_ERROR(a->kind->failed_event, message, F_STR("address", a->text), F_ERR(err));
 }
 

@@ -63,7 +63,7 @@ static void file_hide(const char *path)
 		char name[NODE_PATH_MAX + 8];
 		snprintf(name, sizeof(name), "%s%s", path, ends[i]);
 		if (chmod(name, 0600) != 0 && i == 0)
-			LOG_WARN("metastore.readable", "the metastore's file may be read by others",
+			LOG_WARN("metastore.readable", "the metastore file may be readable by other users",
 				 F_STR("path", path));
 	}
 }
@@ -118,7 +118,7 @@ static int move_follow(struct rt *rt, struct meta *file, const struct meta_move 
 	int err = ticket_read(move->ticket, &ticket);
 	if (err) {
 		snprintf(words, NODE_WORDS_SIZE,
-			 "its records are in a cluster whose ticket this program does not understand");
+			 "this node is in a cluster whose join token this version of Oxbow cannot read");
 		return err;
 	}
 	err = metastore_ticket_open(rt, &ticket, out, words);
@@ -134,7 +134,7 @@ static int move_follow(struct rt *rt, struct meta *file, const struct meta_move 
 		return err;
 	}
 	if (!move->is_over)
-		LOG_INFO("metastore.moved", "the records of this node are in the cluster's etcd from now on",
+		LOG_INFO("metastore.moved", "this node's records were migrated to the cluster's etcd",
 			 F_UUID("cluster", &ticket.id), F_STR("endpoints", ticket.endpoints));
 	ticket_free(&metastore.ticket);
 	metastore.ticket = ticket;

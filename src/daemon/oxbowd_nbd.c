@@ -70,7 +70,8 @@ static void listener_main(void *arg)
 		if (inode == l->inode && device == l->device && inode)
 			continue;
 		if (nbd_server_listen(server, l->address.text, &bound) == 0)
-			LOG_WARN("nbd.socket_remade", "the socket file was gone, and was made anew",
+			LOG_WARN("nbd.socket_remade",
+				 "the NBD socket file was deleted and has been recreated",
 				 F_STR("address", bound));
 		rt_offload(socket_look, l);
 	}
@@ -84,8 +85,8 @@ static struct nbd_server *server_make(const struct daemon_options *o, struct nod
 	int err = nbd_server_new(engines, &options, &made);
 	if (!err)
 		return made;
-	node_hold(node, "nbd", "NbdNotServing", "NBD cannot be served: the TLS files are not usable",
-		  "see the log ('oxbow events'), correct --tls-cert, --tls-key and --tls-ca, and restart");
+	node_hold(node, "nbd", "NbdNotServing", "cannot serve NBD: the TLS files are unusable",
+		  "see 'oxbow events', correct --tls-cert, --tls-key and --tls-ca, and restart");
 	return NULL;
 }
 

@@ -46,7 +46,7 @@ static int nvme_listen(const char *address, const char **bound)
 }
 
 static const struct address_kind kind = {
-	.name = "NVMe over TCP",
+	.name = "NVMe/TCP",
 	.hold = "nvme",
 	.reason = "NvmeNotListening",
 	.failed_event = "nvmf.listen_failed",

@@ -13,88 +13,64 @@
 
 static const char help[] =
 	"Usage: oxbowd [OPTION]...\n"
-	"Serve volumes from pools on this host, to NVMe over TCP hosts, NBD clients and the oxbow command.\n"
-	"\n"
-	"  --data-dir DIR          list of known pools, lock and sockets [/var/lib/oxbow]\n"
-	"  --socket PATH           the API's unix socket [DIR/oxbow.sock]\n"
-	"  --api tcp:HOST:PORT     serve the API there, too, for who shows a token (oxbow token create) or "
-	"a\n"
-	"                          certificate; repeatable [nowhere]\n"
+	"Serve volumes from this host's pools over NVMe/TCP, NBD and ublk.\n\n"
+	"  --data-dir DIR          directory for the pool list, lock and sockets [/var/lib/oxbow]\n"
+	"  --socket PATH           the API's Unix socket [DIR/oxbow.sock]\n"
+	"  --api tcp:HOST:PORT     also serve the API here, to clients with a token (oxbow token create)\n"
+	"                          or a certificate; repeatable [none]\n"
 	"  --api-cert FILE, --api-key FILE\n"
-	"                          PEM; the API over TCP has TLS, which it must have beyond this host\n"
-	"  --api-ca FILE           PEM; certificates it signed count, with OU=oxbow-read, oxbow-operate or\n"
-	"                          oxbow-admin in their subject\n"
-	"  --api-insecure          allow the API in the clear beyond this host: tokens can be read on the "
-	"way\n"
-	"  --init-pool PATH,SIZE   open the pool on PATH; make it, as a sparse file, if nothing is there\n"
-	"  --scan PATTERN          where to look for a pool that moved, e.g. '/dev/disk/by-id/*'; "
-	"repeatable\n"
-	"  --cache-size SIZE       memory for each pool's metadata [64M]\n"
-	"  --ublk-links DIR        where attached block devices are linked by name [/dev/oxbow]\n"
-	"  --node NAME             what this node is called among those that share its metastore [the host's "
-	"name]\n"
+	"                          PEM files that enable TLS for --api; required on non-loopback addresses\n"
+	"  --api-ca FILE           accept client certificates signed by this CA, with OU=oxbow-read,\n"
+	"                          oxbow-operate or oxbow-admin in their subject\n"
+	"  --api-insecure          allow --api on non-loopback addresses without TLS; exposes tokens\n"
+	"  --init-pool PATH,SIZE   open the pool on PATH, creating a sparse file if PATH does not exist\n"
+	"  --scan PATTERN          where to look for moved pools, e.g. '/dev/disk/by-id/*'; repeatable\n"
+	"  --cache-size SIZE       metadata cache size per pool [64M]\n"
+	"  --ublk-links DIR        directory for links to ublk devices [/dev/oxbow]\n"
+	"  --node NAME             this node's name in the cluster [the host name]\n"
 	"  --cluster-secret-file FILE\n"
-	"                          what nodes prove to each other for copies, as 'nvme gen-dhchap-key' makes "
-	"it;\n"
-	"                          without one copies are served to loopback addresses alone\n"
+	"                          secret that authenticates replication ('nvme gen-dhchap-key');\n"
+	"                          without it, replicas are served only to loopback addresses\n"
 	"  --cluster-tls off|on|required\n"
-	"                          TLS 1.3 between nodes, by a key that follows from the cluster's secret: "
-	"on, "
-	"this\n"
-	"                          node uses it; required, others must, too [off]\n"
-	"  --copy-timeout SECONDS  how long a copy on another node may be silent until it counts as lost "
-	"[3]\n"
-	"  --copy-grace SECONDS    how long a lost copy is waited for until the volume goes on without it "
-	"[2]\n"
-	"  --zone NAME             where this node stands (a rack, a room): copies are spread over zones\n"
-	"  --fail-over SECONDS     how long a node may give no sign of life until another one serves its "
-	"volumes,\n"
-	"                          from 2; the same on all nodes [20]\n"
-	"  --replace-after SECONDS how long a copy may be away until another one is made; the same on all "
-	"[600]\n"
-	"  --overcommit PERCENT    how much of a pool's size may be promised to volumes with replicas [200]\n"
+	"                          TLS 1.3 between nodes, keyed from the cluster secret; on: use it;\n"
+	"                          required: also refuse nodes that do not [off]\n"
+	"  --copy-timeout SECONDS  time until an unresponsive replica counts as unreachable [3]\n"
+	"  --copy-grace SECONDS    time to wait for an unreachable replica before continuing without it [2]\n"
+	"  --zone NAME             this node's failure zone, such as a rack; replicas spread across zones\n"
+	"  --fail-over SECONDS     time without heartbeats until a node's volumes fail over; at least 2,\n"
+	"                          the same on all nodes [20]\n"
+	"  --replace-after SECONDS time until an offline replica is replaced; the same on all nodes [600]\n"
+	"  --overcommit PERCENT    how much of a pool's size automatic placement may provision [200]\n"
 	"  --metastore sqlite:PATH|etcd:https://HOST:PORT,...\n"
-	"                          records of nodes, pools and mirrored volumes: a file that daemons of this "
-	"host\n"
-	"                          share, or an etcd that daemons of many do [DIR/metastore.db]\n"
+	"                          where cluster records are stored: a file shared by the daemons of\n"
+	"                          one host, or etcd for several hosts [DIR/metastore.db]\n"
 	"  --metastore-ca FILE, --metastore-cert FILE, --metastore-key FILE\n"
-	"                          PEM: who signed etcd's certificates, and what this daemon shows it\n"
-	"  --reactors N            threads that move data, 1 to 8: one runs everything, and the others help "
-	"when\n"
-	"                          it is busy [1]\n"
-	"  --no-discard            keep space that becomes free, instead of giving it back to the disk\n"
-	"  --nbd ADDRESS           unix:PATH or tcp:HOST:PORT; repeatable [unix:DIR/nbd.sock]\n"
-	"  --nbd-insecure          allow TCP beyond this host without required TLS\n"
-	"  --nvme tcp:HOST:PORT    serve NVMe over TCP there, 4420 being the usual port; repeatable "
-	"[nowhere]\n"
+	"                          PEM files: etcd's CA, and this daemon's client certificate and key\n"
+	"  --reactors N            I/O threads, 1 to 8; the others help when the first is busy [1]\n"
+	"  --no-discard            do not discard (TRIM) freed space\n"
+	"  --nbd ADDRESS           serve NBD on unix:PATH or tcp:HOST:PORT; repeatable [unix:DIR/nbd.sock]\n"
+	"  --nbd-insecure          allow --nbd on non-loopback addresses without requiring TLS\n"
+	"  --nvme tcp:HOST:PORT    serve NVMe/TCP here (standard port: 4420); repeatable [none]\n"
 	"  --nvme-tls off|allowed|required\n"
-	"                          TLS 1.3 for NVMe, by the keys of volumes' lists (oxbow volume allow); "
-	"when\n"
-	"                          required, --nvme may be an address beyond this host [off]\n"
-	"  --nvme-authenticated    serve a volume to hosts it has a secret or a key for, and to no others; "
-	"then\n"
-	"                          --nvme may be an address beyond this host (what comes without TLS is in "
-	"the\n"
-	"                          clear all the same)\n"
-	"  --nvme-dh-group GROUP   the least that authentication uses: null, ffdhe2048, ffdhe3072, "
-	"ffdhe4096,\n"
-	"                          ffdhe6144 or ffdhe8192 [ffdhe2048, or null with a host that has no "
-	"other]\n"
-	"  --nvme-discover-snapshots  discovery lists snapshots, too; without it who knows their name finds "
-	"them\n"
-	"  --nvme-referral tcp:IP:PORT  another discovery service that hosts are told of; repeatable\n"
-	"  --nvme-insecure         allow that beyond this host without it\n"
-	"  --tls off|optional|required [off, or required if --tls-cert is given]\n"
+	"                          TLS 1.3 with the keys on access lists (oxbow volume allow);\n"
+	"                          required permits a non-loopback --nvme address [off]\n"
+	"  --nvme-authenticated    serve a volume only to hosts with a secret or key on its access list;\n"
+	"                          permits a non-loopback --nvme address, but does not encrypt\n"
+	"  --nvme-dh-group GROUP   weakest DH group allowed: null, ffdhe2048, ffdhe3072, ffdhe4096,\n"
+	"                          ffdhe6144 or ffdhe8192 [ffdhe2048, or null if a host has no other]\n"
+	"  --nvme-discover-snapshots  include snapshots in discovery; otherwise hosts need their NQN\n"
+	"  --nvme-referral tcp:IP:PORT  refer hosts to another discovery service; repeatable\n"
+	"  --nvme-insecure         allow --nvme on non-loopback addresses without TLS or authentication\n"
+	"  --tls off|optional|required   TLS for NBD [off, or required if --tls-cert is given]\n"
 	"  --tls-cert FILE, --tls-key FILE, --tls-ca FILE\n"
-	"                          PEM; with a CA, clients must show a certificate it signed\n"
-	"  --log-format text|json  [text; with priorities for the journal when started by systemd]\n"
+	"                          PEM files for NBD; with a CA, clients need a certificate signed by it\n"
+	"  --log-format text|json  [text; with journal priorities when started by systemd]\n"
 	"  --log-level LEVEL       debug, info, warn or error [info]\n"
-	"  --check PATH            examine the pool on PATH without changing it, and exit\n"
-	"  --routes                print the API's table of routes, and exit\n"
-	"  --version, --help\n"
-	"\n"
-	"oxbowd may be killed at any moment: starting is recovery. Exit status: 0 after SIGTERM or SIGINT,\n"
-	"1 when it could not start, 2 for a mistake on the command line.\n";
+	"  --check PATH            check the pool on PATH without changing it, and exit\n"
+	"  --routes                print the API's routes, and exit\n"
+	"  --version, --help\n\n"
+	"oxbowd is safe to kill at any time: every start runs recovery.\n"
+	"Exit status: 0 after SIGTERM or SIGINT, 1 if it could not start, 2 for a usage error.\n";
 
 _Noreturn OX_PRINTF(1, 2) static void mistake(const char *format, ...)
 {
@@ -110,7 +86,7 @@ _Noreturn OX_PRINTF(1, 2) static void mistake(const char *format, ...)
 static void list_add(const char **list, size_t *count, const char *value, const char *name)
 {
 	if (*count == OPTION_LIST_MAX)
-		mistake("more than %d times --%s", OPTION_LIST_MAX, name);
+		mistake("at most %d --%s options are allowed", OPTION_LIST_MAX, name);
 	list[(*count)++] = value;
 }
 
@@ -121,7 +97,7 @@ static unsigned choice(const char *name, const char *value, const char *const *c
 		if (strcmp(choices[i], value) == 0)
 			return i;
 	}
-	mistake("--%s takes no \"%s\"", name, value);
+	mistake("--%s does not accept \"%s\"", name, value);
 }
 
 static uint64_t size_option(const char *name, const char *value)
@@ -358,7 +334,7 @@ static void nbd_address_check(const struct daemon_options *o, const char *addres
 	if (strncmp(address, "tcp:", 4) != 0)
 		mistake("--nbd takes unix:/PATH or tcp:HOST:PORT, not \"%s\"", address);
 	if (!is_loopback(address + 4) && o->tls.mode != NBD_TLS_REQUIRED && !o->nbd_insecure)
-		mistake("%s is reachable from other hosts without TLS: give --tls-cert and --tls-key, or say "
+		mistake("%s is reachable from other hosts without TLS: add --tls-cert and --tls-key, or "
 			"--nbd-insecure",
 			address);
 }
@@ -368,7 +344,7 @@ static void api_address_check(const struct daemon_options *o, const char *addres
 	if (strncmp(address, "tcp:", 4) != 0)
 		mistake("--api takes tcp:HOST:PORT, not \"%s\"", address);
 	if (!is_loopback(address + 4) && !o->api_certificate && !o->api_insecure)
-		mistake("%s is reachable from other hosts without TLS: give --api-cert and --api-key, or say "
+		mistake("%s is reachable from other hosts without TLS: add --api-cert and --api-key, or "
 			"--api-insecure",
 			address);
 }
@@ -379,8 +355,8 @@ static void nvme_address_check(const struct daemon_options *o, const char *addre
 		mistake("--nvme takes tcp:HOST:PORT, not \"%s\"", address);
 	if (!is_loopback(address + 4) && o->nvme_tls != NVMF_TLS_REQUIRED && !o->nvme_authenticated &&
 	    !o->nvme_insecure)
-		mistake("%s is reachable from other hosts, and volumes may have no list of who may connect: "
-			"say --nvme-tls required, --nvme-authenticated or --nvme-insecure",
+		mistake("%s is reachable from other hosts, and a volume without an access list is open to "
+			"all: add --nvme-tls required, --nvme-authenticated or --nvme-insecure",
 			address);
 }
 
@@ -410,7 +386,7 @@ static const char *absolute(const char *path)
 		return path;
 	char *cwd = getcwd(NULL, 0);
 	if (!cwd)
-		mistake("the current directory is gone");
+		mistake("the current directory no longer exists");
 	const char *result = path_in(cwd, "", path);
 	free(cwd);
 	return result;
@@ -442,9 +418,9 @@ static void metastore_check(const struct daemon_options *o)
 	if (is_etcd && etcd_is_in_the_clear(place))
 		mistake("%s: " ETCD_IN_THE_CLEAR, place);
 	if (!is_etcd && (o->metastore_tls.ca_file || o->metastore_tls.cert_file || o->metastore_tls.key_file))
-		mistake("--metastore-ca, -cert and -key go with --metastore etcd:...");
+		mistake("--metastore-ca, --metastore-cert and --metastore-key require --metastore etcd:...");
 	if (!o->metastore_tls.cert_file != !o->metastore_tls.key_file)
-		mistake("--metastore-cert and --metastore-key go together");
+		mistake("--metastore-cert and --metastore-key must be used together");
 }
 
 static void options_complete(struct daemon_options *o)
@@ -499,7 +475,7 @@ void options_parse(int argc, char **argv, struct daemon_options *out)
 		exit(2);
 	}
 	if (optind < argc)
-		mistake("\"%s\" is no option", argv[optind]);
+		mistake("unexpected argument \"%s\"", argv[optind]);
 	options_complete(&given);
 	*out = given;
 }

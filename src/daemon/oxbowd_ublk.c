@@ -94,7 +94,7 @@ static void device_link(void *ctx, const char *name, uint32_t number)
 	struct link_work w = {.dir = the.options->ublk_links, .name = name, .number = number};
 	rt_offload(link_work, &w);
 	if (w.err)
-		LOG_WARN("ublk.link_failed", "the link to a device could not be changed", F_STR("dir", w.dir),
+		LOG_WARN("ublk.link_failed", "cannot update the link to a device", F_STR("dir", w.dir),
 			 F_STR("name", name), F_ERR(w.err));
 }
 
@@ -112,10 +112,10 @@ static bool first_waiting(void *ctx, const struct ublk_info *a)
 static void hold(const struct ublk_info *a)
 {
 	char message[480], id[UUID_TEXT_LEN + 1];
-	snprintf(message, sizeof(message), "the block device of %s is not served yet%s%s",
+	snprintf(message, sizeof(message), "the ublk device of %s is not ready yet%s%s",
 		 *a->name ? a->name : uuid_format(&a->id, id), *a->message ? ": " : "", a->message);
 	node_hold(the.node, HOLD, "UblkNotServing", message,
-		  "it is tried again by itself; 'oxbow ublk detach' gives it up");
+		  "Oxbow retries automatically; to remove the device, run 'oxbow ublk detach'");
 }
 
 /* Every device that was attached when we were killed is served again, or given up by a person. */
@@ -141,7 +141,7 @@ void ublk_start(const struct daemon_options *o, struct node *node, struct engine
 				       .identity = o->data_dir};
 	the.options = o;
 	the.node = node;
-	node_hold(node, HOLD, "UblkNotServing", "block devices are being looked at", "");
+	node_hold(node, HOLD, "UblkNotServing", "recovering ublk devices", "");
 	the.server = ublk_server_new(engines, &options);
 	node_ublk_set(node, the.server);
 	int err = ublk_server_start(the.server);
@@ -149,9 +149,10 @@ void ublk_start(const struct daemon_options *o, struct node *node, struct engine
 		fiber_spawn(node_rt(node), "ublk-settle", settle_main, NULL);
 		return;
 	}
-	LOG_ERROR("ublk.record_unreadable", "the record of attached devices cannot be read; none is touched",
+	LOG_ERROR("ublk.record_unreadable",
+		  "cannot read the list of attached ublk devices; no device is changed",
 		  F_STR("data_dir", o->data_dir), F_ERR(err));
 	node_hold(node, HOLD, "UblkRecordUnreadable",
-		  "the file ublk in the data directory, the record of attached block devices, cannot be read",
-		  "correct it, or remove it if no device of this daemon is in use, and restart");
+		  "cannot read the list of attached devices (the file ublk in the data directory)",
+		  "repair the file, or remove it if none of this daemon's devices is in use, then restart");
 }

@@ -176,7 +176,7 @@ def mistakes_are_told_with_a_hint_and_their_own_status():
             done = oxbow(daemon, *command, status=1)
             expect(done.stderr.startswith("oxbow: "), f"{command}: {done.stderr}")
         done = oxbow(daemon, "cluster", "init", "https://127.0.0.1:1,http://10.0.0.1:2379", status=1)
-        expect("spoken to through TLS" in done.stderr, f"secrets of hosts in the clear: {done.stderr}")
+        expect("on another host requires TLS" in done.stderr, f"secrets of hosts in the clear: {done.stderr}")
         done = oxbow(daemon, "volume", "show", "nobody", status=1)
         expect("\nhint: " in done.stderr, f"no hint: {done.stderr}")
         expect(json.loads(oxbow(daemon, "-o", "json", "volume", "show", "nobody", status=1).stderr)["error"] == "NOENT", "as JSON")

@@ -286,7 +286,7 @@ def a_support_archive_has_what_is_asked_for_and_no_secret_that_was_planted():
             expect(again.returncode == 1 and files_in(os.path.join(directory, "a.tar.gz")) == files, "an archive was written over")
             daemon.kill()
             done, files = support(daemon, directory, "b.tar.gz")
-            expect("does not answer" in done.stderr and "does not answer" in files["daemon/pools.json"] and "default" in files["config/pools.json"],
+            expect("is unreachable" in done.stderr and "is unreachable" in files["daemon/pools.json"] and "default" in files["config/pools.json"],
                    f"without a daemon: {done}")
 
 

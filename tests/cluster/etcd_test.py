@@ -242,7 +242,7 @@ def machines_join_with_one_command_each(etcd):
         expect(check.call("GET", "/v1/cluster/ticket")["ticket"] == ticket.strip(), "the ticket is another one when it is asked for")
         expect(len(check.call("GET", "/v1/cluster")["members"]) == 3, "its etcd has three members")
         oxbow(second, "cluster", "join", stdin=ticket)
-        expect("no ticket" in oxbow(third, "cluster", "join", stdin=ticket[:-9], status=1), "a ticket that was cut was taken")
+        expect("join token is invalid or incomplete" in oxbow(third, "cluster", "join", stdin=ticket[:-9], status=1), "a ticket that was cut was taken")
         oxbow(third, "cluster", "join", stdin=ticket)
         oxbow(third, "cluster", "join", stdin=ticket)  # twice is once
         wait_until(lambda: all(cluster_test.pools_known(n) == 3 for n in nodes), "pools of all, in the eyes of every node")

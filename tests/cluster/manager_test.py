@@ -337,7 +337,7 @@ def a_pool_whose_list_of_volumes_is_damaged_takes_no_copies_and_those_in_it_go_e
 def refusal_of(node, *command):
     """What the command says on standard error as it ends with status 1."""
     done = subprocess.run([harness.OXBOW, "-s", node.socket, *command], capture_output=True, text=True, timeout=60)
-    expect(done.returncode == 1 and "any more" not in done.stdout, f"{command}: status {done.returncode}, {done.stdout}{done.stderr}")
+    expect(done.returncode == 1 and "is empty" not in done.stdout, f"{command}: status {done.returncode}, {done.stdout}{done.stderr}")
     return done.stderr
 
 
@@ -347,10 +347,10 @@ def a_node_and_a_pool_with_a_volume_that_does_not_move_are_not_called_empty():
         volume_make(nodes[0], 1)
         for command in (("pool", "evacuate", "p0", "--wait"), ("node", "drain", "n0", "--wait")):
             expect("volume web is in pool p0 alone" in refusal_of(nodes[0], *command), "the volume is not named")
-            expect("pool p0 has volumes that are in it alone" in refusal_of(nodes[1], *command), "another node does not know of it")
+            expect("pool p0 has local volumes" in refusal_of(nodes[1], *command), "another node does not know of it")
         nodes[0].api.volume_delete("web")
         cluster_test.volume_make(nodes[0], copies="p0", name="hand")
-        expect("the copy of hand in pool p0 was placed by hand" in refusal_of(nodes[0], "node", "drain", "n0", "--wait"), "a copy by hand")
+        expect("the replica of hand in pool p0 was placed manually" in refusal_of(nodes[0], "node", "drain", "n0", "--wait"), "a copy by hand")
         nodes[0].api.volume_delete("hand")
         for node in nodes[:2]:
             harness.wait_until(lambda n=node: not any(p["has_volumes"] or p["copy_count"] for p in n.api.call("GET", "/v1/pool-records")["pools"]

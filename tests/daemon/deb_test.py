@@ -188,7 +188,7 @@ def through_its_life(machine, directory):
     check_data(machine, verifier)
     print("   removed, and installed again")
     said = machine.run("dpkg --purge oxbow </dev/null")
-    expect(f"/{STATE} is left" in said and not os.path.exists(os.path.join(machine.root, "etc/default/oxbowd")), f"a purge says: {said}")
+    expect(f"/{STATE} and all pools were kept" in said and not os.path.exists(os.path.join(machine.root, "etc/default/oxbowd")), f"a purge says: {said}")
     machine.run("dpkg -i /debs/newer-*.deb")
     check_data(machine, verifier)
     print("   purged, and installed again")

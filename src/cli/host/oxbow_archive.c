@@ -38,21 +38,21 @@ static void packer_start(struct archive *a, int file)
 {
 	int ends[2];
 	if (pipe2(ends, O_CLOEXEC) != 0)
-		archive_fail(a, "no pipe");
+		archive_fail(a, "cannot create a pipe");
 	a->pid = fork();
 	if (a->pid < 0)
-		archive_fail(a, "no process");
+		archive_fail(a, "cannot start gzip");
 	if (a->pid == 0) {
 		dup2(ends[0], STDIN_FILENO);
 		dup2(file, STDOUT_FILENO);
 		execlp("gzip", "gzip", "-c", (char *)NULL);
-		fprintf(stderr, "oxbow: there is no gzip\n");
+		fprintf(stderr, "oxbow: gzip is not installed\n");
 		_exit(127);
 	}
 	close(ends[0]);
 	a->packer = fdopen(ends[1], "w");
 	if (!a->packer)
-		archive_fail(a, "no pipe");
+		archive_fail(a, "cannot create a pipe");
 }
 
 struct archive *archive_new(const char *path, const char *top)
@@ -62,7 +62,7 @@ struct archive *archive_new(const char *path, const char *top)
 	*a = (struct archive){.path = path, .top = top, .now = time(NULL)};
 	int file = is_file ? open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600) : STDOUT_FILENO;
 	if (file < 0)
-		fail(EXIT_FAILED, errno == EEXIST ? "name another file" : "", "%s: %s", path,
+		fail(EXIT_FAILED, errno == EEXIST ? "choose another file name" : "", "%s: %s", path,
 		     strerror(errno));
 	signal(SIGPIPE, SIG_IGN); /* a packer that dies is an error of write */
 	packer_start(a, file);
@@ -118,7 +118,7 @@ uint64_t archive_end(struct archive *a)
 		archive_fail(a, "gzip failed");
 	}
 	if (strcmp(a->path, "-") != 0 && stat(a->path, &st) != 0)
-		archive_fail(a, "it is gone");
+		archive_fail(a, "the file has disappeared");
 	free(a);
 	return (uint64_t)st.st_size;
 }

@@ -71,7 +71,7 @@ static int acquire(struct attach *a, struct attach_record *r, bool *is_in_doubt)
 		a->note(a, js_text(js_at(warnings, i)));
 	if (answer.status == 404)
 		snprintf(a->hint, sizeof(a->hint),
-			 "a lease needs a daemon that knows the volume, and is newer than 0.1.0");
+			 "a lease needs a daemon that knows the volume and is newer than 0.1.0");
 	answer_free(&answer);
 	return err;
 }

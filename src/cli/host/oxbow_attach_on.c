@@ -78,9 +78,9 @@ static void host_wait(struct cli *cli, const struct place *place, bool is_wanted
 			return;
 		usleep(1000 * 1000 / LOOKS_S);
 	}
-	fail(EXIT_FAILED, "'oxbow attachment list --all' shows how it is",
-	     "not %s within %d s, but on record: it will be done%s%s", is_wanted ? "attached" : "detached",
-	     WAIT_S, *said ? "; it waits: " : "", said);
+	fail(EXIT_FAILED, "see 'oxbow attachment list --all'",
+	     "not %s within %d s, but the request is stored and will be retried%s%s",
+	     is_wanted ? "attached" : "detached", WAIT_S, *said ? "; waiting: " : "", said);
 }
 
 static char *target(const struct cli *cli)
@@ -127,13 +127,13 @@ int attachment_list_all(struct cli *cli)
 {
 	static const struct column columns[] = {{"VOLUME", "volume", COLUMN_TEXT},
 						{"NODE", "node", COLUMN_TEXT},
-						{"WANTED", "is_wanted", COLUMN_YES},
+						{"REQUESTED", "is_wanted", COLUMN_YES},
 						{"ATTACHED", "is_attached", COLUMN_YES},
 						{"LINK", "link", COLUMN_TEXT},
 						{"DEVICE", "device", COLUMN_TEXT},
 						{"BY", "by", COLUMN_TEXT},
 						{"OWNERS", "owners", COLUMN_TEXT},
-						{"WAITS", "conditions.0.message", COLUMN_TEXT}};
+						{"WAITING FOR", "conditions.0.message", COLUMN_TEXT}};
 	struct answer a = daemon_get(cli, "/v1/attachments", "", "");
 	show_list(cli, &a, "attachments", columns, ARRAY_COUNT(columns));
 	return answer_done(&a);

@@ -175,7 +175,7 @@ static void look(struct keep *k)
 		if (r.is_done)
 			records_take(k, js_get(r.body, "attachments"), began_ns);
 		else
-			fprintf(stderr, "cannot list what is attached: %s\n", r.message);
+			fprintf(stderr, "cannot list the attachments: %s\n", r.message);
 		run_result_free(&r);
 	}
 	if (k->look.pid || now_ns < k->look_ns)
@@ -232,9 +232,10 @@ static bool wanted_ask(struct keep *k, unsigned wait_s)
 	if (is_known)
 		wanted_take(k, a.body);
 	if (is_known && k->is_away)
-		fprintf(stderr, "the daemon says again what is wanted\n");
+		fprintf(stderr, "the daemon is reporting attachment requests again\n");
 	else if (!is_known && !k->is_away)
-		fprintf(stderr, "the daemon does not say what is wanted, so nothing is changed: %s\n",
+		fprintf(stderr,
+			"cannot get the attachment requests from the daemon, so nothing is changed: %s\n",
 			a.status ? text_in(a.body, "message") : a.why);
 	k->is_away = !is_known;
 	answer_free(&a);
@@ -290,7 +291,7 @@ static void disk_step(struct keep *k, struct disk *d)
 				  must_attach && d->is_exclusive ? "--exclusive" : NULL))
 			k->runs++;
 		else
-			failed(d, "this host has no room for one more process", "");
+			failed(d, "cannot start another process on this host", "");
 	}
 }
 

@@ -76,7 +76,7 @@ static void words_take(struct run_result *out, const char *text, size_t len, int
 	else if (line) /* a mistaken command says so in words alone */
 		snprintf(out->message, sizeof(out->message), "%.*s", line, text);
 	else
-		snprintf(out->message, sizeof(out->message), "it ended with status %#x", (unsigned)status);
+		snprintf(out->message, sizeof(out->message), "it exited with status %#x", (unsigned)status);
 	snprintf(out->hint, sizeof(out->hint), "%s", hint ? hint : "");
 	js_free(said);
 }

@@ -83,7 +83,7 @@ static bool answer_put(struct cli *cli, struct archive *a, const char *name, con
 	if (is_there)
 		text_add(&text, text_get(&answer.raw));
 	else
-		text_printf(&text, "oxbowd at %s does not answer: %s\n", client_socket(cli->client),
+		text_printf(&text, "oxbowd at %s is unreachable: %s\n", client_socket(cli->client),
 			    answer.why);
 	text_put(a, name, text_get(&text));
 	answer_free(&answer);
@@ -139,7 +139,8 @@ int support_run(struct cli *cli)
 	snprintf(file, sizeof(file), "%s.tar.gz", top);
 	const char *path = cli->arg_count ? cli->args[0] : file;
 	if (strcmp(path, "-") == 0 && isatty(STDOUT_FILENO))
-		fail(EXIT_USAGE, "name a file, or redirect it", "an archive is nothing for a terminal");
+		fail(EXIT_USAGE, "give a file name, or redirect the output",
+		     "refusing to write an archive to a terminal");
 	struct archive *a = archive_new(path, top);
 	for (size_t i = 0; i < ARRAY_COUNT(answers); i++)
 		is_there &= answer_put(cli, a, answers[i].name, answers[i].target);
@@ -148,11 +149,10 @@ int support_run(struct cli *cli)
 		output_put(a, commands[i].name, commands[i].command);
 	uint64_t bytes = archive_end(a);
 	if (!is_there)
-		fprintf(stderr, "oxbow: oxbowd does not answer, so what it would say of itself is missing\n");
+		fprintf(stderr, "oxbow: oxbowd is unreachable, so the bundle does not include its state\n");
 	if (strcmp(path, "-") != 0 && !cli->quiet)
-		printf("%s: %s. Names of hosts and volumes are in it, secrets are not: see 'tar tzf' before "
-		       "you "
-		       "hand it on\n",
+		printf("%s: %s. It contains host and volume names, but no secrets. Review it with 'tar tzf' "
+		       "before you share it.\n",
 		       path, size_format(bytes, size));
 	return EXIT_DONE;
 }

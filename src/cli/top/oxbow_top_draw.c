@@ -184,7 +184,7 @@ static const struct {
 	{"READ/S", 10, 4, read_bytes}, {"WRITTEN/S", 10, 4, written_bytes},
 	{"READ MS", 7, 6, read_ms},    {"WRITE MS", 8, 6, write_ms},
 	{"99% MS", 6, 2, slowest_ms},  {"BUSY", 4, 5, busy},
-	{"COPIES", 6, 3, copies},      {"STATE", 14, 2, state},
+	{"REPLICAS", 6, 3, copies},    {"STATE", 14, 2, state},
 };
 
 /* ---- lines -------------------------------------------------------------------------------------------------------------------------- */

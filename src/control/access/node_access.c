@@ -27,7 +27,7 @@ static int list_read(struct access *a, struct node_why *why)
 	else if (err == OXE_NOENT)
 		err = 0; /* the empty list */
 	explicit_bzero(note, sizeof(note));
-	return why_failed(why, err, "cannot read who may connect to \"%s\"", a->volume.name);
+	return why_failed(why, err, "cannot read the access list of \"%s\"", a->volume.name);
 }
 
 static int list_write(struct access *a, struct node_why *why)
@@ -36,7 +36,7 @@ static int list_write(struct access *a, struct node_why *why)
 	uint32_t len_bytes = nvmf_access_encode(&a->list, note);
 	int err = a->volume.ops->note_set(&a->volume, POOL_NOTE_ACCESS, note, len_bytes);
 	explicit_bzero(note, sizeof(note));
-	return why_failed(why, err, "cannot change who may connect to \"%s\"", a->volume.name);
+	return why_failed(why, err, "cannot change the access list of \"%s\"", a->volume.name);
 }
 
 static void access_leave(struct access *a, int err)
@@ -99,14 +99,15 @@ static int allow(struct node *n, const char *ref, const struct nvmf_access_host 
 		return err;
 	err = nvmf_access_put(&a->list, host, created);
 	if (err) {
-		why_set(why, err, "the list of \"%s\" is full: it has %u hosts", a->volume.name,
+		why_set(why, err, "the access list of \"%s\" is full (%u hosts)", a->volume.name,
 			a->list.count);
-		why_hint(why, "take one off with 'oxbow volume disallow'; 32 fit, fewer with long names");
+		why_hint(why, "remove a host with 'oxbow volume disallow'; the limit is 32 hosts, or fewer "
+			      "with long NQNs");
 	} else {
 		err = list_write(a, why);
 	}
 	if (!err)
-		tell_frontend(n, a, "a host may connect to a volume", host->nqn);
+		tell_frontend(n, a, "host added to the volume's access list", host->nqn);
 	access_leave(a, err);
 	return err;
 }
@@ -135,9 +136,10 @@ static int list_remove(struct access *a, const char *nqn, bool to_anyone, struct
 {
 	if (a->list.count == 1 && !to_anyone) {
 		why_set(why, OXE_BUSY,
-			"it is the last host on the list of \"%s\": without it anybody may connect",
+			"this is the last host on the access list of \"%s\": without it, any host can "
+			"connect",
 			a->volume.name);
-		why_hint(why, "add --yes if you mean that, or allow another host first");
+		why_hint(why, "allow another host first, or confirm with --yes");
 		return OXE_BUSY;
 	}
 	return nvmf_access_remove(&a->list, nqn);
@@ -157,7 +159,7 @@ static int disallow(struct node *n, const char *ref, const char *nqn, bool to_an
 	if (!err)
 		err = list_write(a, why);
 	if (!err)
-		tell_frontend(n, a, "a host may not connect to a volume any more", nqn);
+		tell_frontend(n, a, "host removed from the volume's access list", nqn);
 	access_leave(a, err);
 	return err;
 }
@@ -180,9 +182,9 @@ static int disallow_all(struct node *n, const char *ref, struct node_why *why)
 		return err;
 	err = list_write(a, why);
 	if (err == OXE_CORRUPT)
-		why_hint(why, "the page it is noted on is damaged: take a snapshot, and clone that");
+		why_hint(why, "the metadata page that stores it is damaged: take a snapshot and clone it");
 	if (!err)
-		tell_frontend(n, a, "the list of a volume was taken away: anybody may connect to it", "");
+		tell_frontend(n, a, "the volume's access list was removed: any host can connect", "");
 	access_leave(a, err);
 	return err;
 }
@@ -190,8 +192,8 @@ static int disallow_all(struct node *n, const char *ref, struct node_why *why)
 int node_volume_disallow_all(struct node *n, const char *ref, bool to_anyone, struct node_why *why)
 {
 	if (!to_anyone) {
-		why_set(why, OXE_BUSY, "without a list anybody may connect");
-		why_hint(why, "add --yes if you mean that");
+		why_set(why, OXE_BUSY, "without an access list, any host can connect");
+		why_hint(why, "confirm with --yes");
 		return OXE_BUSY;
 	}
 	fmutex_lock(&n->pools->notes_lock);

@@ -33,10 +33,10 @@ static struct told *told_find(const struct node *n, const struct uuid *volume_id
 static int only_here(const struct node *n, const struct volume_ref *v, struct node_why *why)
 {
 	char name[NODE_NAME_SIZE];
-	why_set(why, OXE_INVAL,
-		"the volume \"%s\" lies in one pool, and can only be kept attached to node %s", v->name,
+	why_set(why, OXE_INVAL, "\"%s\" is a local volume, so --on can name only its own node, %s", v->name,
 		node_call(n, &n->id, name));
-	why_hint(why, "on the other host: 'oxbow attach UUID --at HOST:PORT'; or mirror the volume");
+	why_hint(why, "run 'oxbow attach UUID --at HOST:PORT' on the other host, or replicate the volume "
+		      "with 'oxbow volume set --replicas N'");
 	return OXE_INVAL;
 }
 
@@ -59,7 +59,7 @@ static int want_record(struct node *n, const struct fact_attachment *a, bool *cr
 	if (!*created)
 		return 0;
 	fact_attachment_key(key, &a->volume_id, &a->node_id);
-	int err = node_meta_put(n, key, fact_attachment_value(a), 0, "an attachment", why);
+	int err = node_meta_put(n, key, fact_attachment_value(a), 0, "the attachment", why);
 	if (err != OXE_DIFFERS || !facts_attachment(&n->meta->facts, &a->volume_id, &a->node_id))
 		return err;
 	*created = false; /* somebody else wanted the same at the same moment */
@@ -110,9 +110,8 @@ int node_attachment_want(struct node *n, const char *volume_ref, const char *nod
 	if (err)
 		return err;
 	if (*created)
-		LOG_INFO("attachment.wanted", "a host is to have a volume as a disk",
-			 F_UUID("volume", &a.volume_id), F_STR("volume_name", a.volume),
-			 F_UUID("node", &a.node_id));
+		LOG_INFO("attachment.wanted", "attachment requested", F_UUID("volume", &a.volume_id),
+			 F_STR("volume_name", a.volume), F_UUID("node", &a.node_id));
 	*out = (struct node_attachment){.volume_id = a.volume_id,
 					.node_id = a.node_id}; /* unwanted already? */
 	(void)!node_attachment_get(n, &(struct node_attachment_id){a.volume_id, a.node_id}, out);
@@ -157,9 +156,9 @@ int node_attachment_unwant(struct node *n, const char *volume_ref, const char *n
 			return err;
 	}
 	fact_attachment_key(key, &sought.volume_id, &sought.node_id);
-	err = node_meta_put(n, key, NULL, sought.revision, "an attachment", why);
+	err = node_meta_put(n, key, NULL, sought.revision, "the attachment", why);
 	if (!err)
-		LOG_INFO("attachment.unwanted", "a host is not to have a volume as a disk any more",
+		LOG_INFO("attachment.unwanted", "attachment request withdrawn",
 			 F_UUID("volume", &sought.volume_id), F_STR("volume_name", sought.volume),
 			 F_UUID("node", &sought.node_id));
 	return err;
@@ -173,8 +172,8 @@ int attachment_wanted_check(const struct node *n, const struct uuid *volume_id, 
 	if (!a)
 		return 0;
 	node_call(n, &a->node_id, node);
-	why_set(why, OXE_BUSY, "the host of node %s is to have the volume \"%s\" as a disk", node, name);
-	why_hint(why, "'oxbow detach %s --on %s' first", name, node);
+	why_set(why, OXE_BUSY, "node %s has an attachment request for volume \"%s\"", node, name);
+	why_hint(why, "run 'oxbow detach %s --on %s' first", name, node);
 	return OXE_BUSY;
 }
 
@@ -206,9 +205,9 @@ static void told_fill(const struct node *n, const struct told *t, struct node_at
 	} else if (a->is_wanted && !a->told.is_attached && host_is_silent(n)) {
 		condition_say(a, "NobodyAttaches", 0);
 		snprintf(a->condition.message, sizeof(a->condition.message),
-			 "nobody on the host of node %s attaches volumes", a->node_name);
+			 "the attachment service is not running on node %s", a->node_name);
 		snprintf(a->condition.hint, sizeof(a->condition.hint),
-			 "there, as root: systemctl enable --now oxbow-attachments");
+			 "run as root on that node: systemctl enable --now oxbow-attachments");
 	}
 }
 
@@ -216,8 +215,9 @@ static void elsewhere_fill(struct node_attachment *a)
 {
 	condition_say(a, "NodeAway", 0);
 	snprintf(a->condition.message, sizeof(a->condition.message),
-		 "node %s, whose host is to have it, does not answer", a->node_name);
-	snprintf(a->condition.hint, sizeof(a->condition.hint), "'oxbow node list' shows who does");
+		 "node %s, where the volume should be attached, is unreachable", a->node_name);
+	snprintf(a->condition.hint, sizeof(a->condition.hint),
+		 "'oxbow node list' shows which nodes are online");
 }
 
 static const char *name_now(const struct node *n, const struct fact_attachment *f, const struct told *t)
@@ -311,7 +311,7 @@ int node_attachment_wait(struct node *n, uint64_t after, uint64_t deadline_ns, u
 static void told_log(const struct told *t, bool was_attached)
 {
 	if (t->is.is_attached && !was_attached)
-		LOG_INFO("attachment.attached", "a volume is a disk of this host now",
+		LOG_INFO("attachment.attached", "volume attached on this host",
 			 F_UUID("volume", &t->volume_id), F_STR("volume_name", t->is.volume),
 			 F_STR("device", t->is.device));
 	if (*t->is.message)
@@ -341,8 +341,8 @@ void node_attachment_forget(struct node *n, const struct uuid *volume_id, bool i
 {
 	struct told *t = told_find(n, volume_id);
 	if (t && is_new)
-		LOG_INFO("attachment.detached", "a volume is no disk of this host any more",
-			 F_UUID("volume", volume_id), F_STR("volume_name", t->is.volume));
+		LOG_INFO("attachment.detached", "volume detached from this host", F_UUID("volume", volume_id),
+			 F_STR("volume_name", t->is.volume));
 	if (t)
 		told_drop(n, t);
 }

@@ -117,9 +117,8 @@ static int note_take_away(const struct volume_ref *v)
 {
 	int err = v->ops->note_set(v, POOL_NOTE_RESERVATION, NULL, 0);
 	if (!err)
-		LOG_WARN("volume.reservation_cleared",
-			 "the reservation of a volume was taken away on request", F_UUID("volume", &v->id),
-			 F_STR("volume_name", v->name));
+		LOG_WARN("volume.reservation_cleared", "the volume's reservation was cleared on request",
+			 F_UUID("volume", &v->id), F_STR("volume_name", v->name));
 	return err;
 }
 
@@ -134,6 +133,6 @@ int node_volume_unreserve(struct node *n, const char *ref, struct node_why *why)
 			      : note_take_away(&v);
 	why_failed(why, err, "cannot clear the reservation of \"%s\"", v.name);
 	if (err == OXE_CORRUPT)
-		why_hint(why, "the page it is noted on is damaged: take a snapshot, and clone that");
+		why_hint(why, "the metadata page that stores it is damaged: take a snapshot and clone it");
 	return v.ops->notes_leave(&v, err);
 }

@@ -170,7 +170,7 @@ static void volumes(struct world *w)
 	CHECK_EQ(number(&a, "size_bytes"), 2097152);
 	CHECK_STR(js_text(js_get(a.body, "name")), "db2");
 	world_answer_free(&a);
-	expect_refused("PATCH", "/v1/volumes/db2", "{\"size_bytes\":4096}", 400, "INVAL", "only grows");
+	expect_refused("PATCH", "/v1/volumes/db2", "{\"size_bytes\":4096}", 400, "INVAL", "cannot shrink");
 	CHECK_EQ(status_of("GET", "/v1/volumes/db", NULL), 404);
 	CHECK_EQ(status_of("DELETE", "/v1/volumes/db", NULL), 404);
 	CHECK_EQ(status_of("DELETE", "/v1/volumes/" ID_A, NULL), 204);
@@ -196,7 +196,7 @@ static void snapshots(struct world *w)
 		CHECK_EQ(status_of("GET", refs[i], NULL), 200);
 	expect_refused("GET", "/v1/snapshots/db", NULL, 404, "NOENT", "not a snapshot");
 	expect_refused("GET", "/v1/volumes/db@monday", NULL, 404, "NOENT", "not a volume");
-	expect_refused("GET", "/v1/snapshots/db@", NULL, 400, "INVAL", "no reference");
+	expect_refused("GET", "/v1/snapshots/db@", NULL, 400, "INVAL", "not a valid volume or snapshot name");
 	CHECK_EQ(status_of("GET", "/v1/snapshots/db@monday/usage", NULL), 200);
 	CHECK_EQ(status_of("GET", "/v1/volumes/db/extents?since=monday&limit=1", NULL), 200);
 	CHECK_EQ(status_of("GET", "/v1/volumes/db/extents?since=tuesday", NULL), 404);
@@ -248,9 +248,9 @@ static void unreadable(struct world *w)
 	CHECK_EQ(status_of("POST", "/v1/volumes", "{\"name\":\"disk\",\"size_bytes\":1048576}"), 201);
 	note_spoil(w, POOL_NOTE_ACCESS);
 	note_spoil(w, POOL_NOTE_RESERVATION);
-	expect_refused("GET", "/v1/volumes/disk/hosts", NULL, 500, "CORRUPT", "who may connect");
-	expect_refused("DELETE", "/v1/volumes/disk/hosts/nqn.x:a", NULL, 500, "CORRUPT", "who may connect");
-	expect_refused("DELETE", "/v1/volumes/disk/hosts", NULL, 409, "BUSY", "anybody");
+	expect_refused("GET", "/v1/volumes/disk/hosts", NULL, 500, "CORRUPT", "access list");
+	expect_refused("DELETE", "/v1/volumes/disk/hosts/nqn.x:a", NULL, 500, "CORRUPT", "access list");
+	expect_refused("DELETE", "/v1/volumes/disk/hosts", NULL, 409, "BUSY", "any host can connect");
 	struct world_answer a = world_call(w, "GET", "/v1/volumes/disk/reservation", NULL);
 	CHECK_EQ(a.status, 200);
 	CHECK(js_true(js_get(a.body, "is_unreadable")));

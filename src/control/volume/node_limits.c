@@ -14,8 +14,8 @@ static int limits_check(const struct engine_limits *l, struct node_why *why)
 		const struct limit_member *m = &limit_members[i];
 		uint64_t value = limit_get(l, m);
 		if (value && (value < m->least || value > m->most))
-			return why_set(why, OXE_INVAL, "\"%s\" is 0 for no limit, or %llu to %llu", m->name,
-				       (unsigned long long)m->least, (unsigned long long)m->most);
+			return why_set(why, OXE_INVAL, "\"%s\" must be 0 (no limit) or between %llu and %llu",
+				       m->name, (unsigned long long)m->least, (unsigned long long)m->most);
 	}
 	return 0;
 }
@@ -34,7 +34,7 @@ int node_volume_limit(struct node *n, const char *ref, const struct engine_limit
 	if (err)
 		return err;
 	out->limits = *limits;
-	LOG_INFO("volume.limited", "the limits of a volume were set", F_UUID("volume", &v.id),
+	LOG_INFO("volume.limited", "I/O limits changed", F_UUID("volume", &v.id),
 		 F_STR("volume_name", out->info.name), F_U64("iops", limits->iops[ENGINE_BOTH]),
 		 F_U64("bytes_per_s", limits->bytes_per_s[ENGINE_BOTH]));
 	return 0;

@@ -23,11 +23,11 @@ static struct node_pool *pool_for_create(struct node *n, const char *pool_ref, i
 	if (!list_empty(&n->pools->list) && n->pools->list.next == n->pools->list.prev)
 		return list_first(&n->pools->list, struct node_pool, link);
 	if (list_empty(&n->pools->list)) {
-		*err = why_set(why, OXE_NOENT, "there is no pool yet");
-		why_hint(why, "make one: oxbow pool create PATH --name NAME --size 10G");
+		*err = why_set(why, OXE_NOENT, "this node has no pool yet");
+		why_hint(why, "create one: oxbow pool create PATH --name NAME --size 10G");
 	} else {
-		*err = why_set(why, OXE_INVAL, "there are several pools: say which");
-		why_hint(why, "add --pool POOL; 'oxbow pool list' shows them");
+		*err = why_set(why, OXE_INVAL, "this node has several pools, so one must be specified");
+		why_hint(why, "add --pool POOL; see 'oxbow pool list'");
 	}
 	return NULL;
 }
@@ -49,10 +49,10 @@ int node_volume_create(struct node *n, const char *pool_ref, const struct volume
 	*created = volume_get(p->pool, &spec->id, &before) != 0;
 	err = volume_create(p->pool, spec);
 	if (!err && *created)
-		LOG_INFO("volume.created", "a volume was created", F_UUID("volume", &spec->id),
+		LOG_INFO("volume.created", "volume created", F_UUID("volume", &spec->id),
 			 F_STR("volume_name", spec->name), F_UUID("pool", &p->id),
 			 F_U64("size_bytes", spec->size_bytes));
-	why_failed(why, err, "cannot create the volume \"%s\"", spec->name);
+	why_failed(why, err, "cannot create volume \"%s\"", spec->name);
 	return volume_reread(p, err, &spec->id, out, why);
 }
 

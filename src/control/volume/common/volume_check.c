@@ -6,8 +6,9 @@ int volume_name_check(const char *name, struct node_why *why)
 	if (pool_name_check(name) == 0)
 		return 0;
 	return why_set(why, OXE_INVAL,
-		       "\"%.80s\" is no name: 1 to %u of [A-Za-z0-9._-], not starting with . or -", name,
-		       POOL_NAME_MAX);
+		       "\"%.80s\" is not a valid name: use 1 to %u characters from [A-Za-z0-9._-], not "
+		       "starting with . or -",
+		       name, POOL_NAME_MAX);
 }
 
 int volume_size_check(uint64_t size_bytes, struct node_why *why)
@@ -15,7 +16,8 @@ int volume_size_check(uint64_t size_bytes, struct node_why *why)
 	if (size_bytes >= VOLUME_SIZE_MIN && size_bytes <= VOLUME_SIZE_MAX &&
 	    u64_is_aligned(size_bytes, POOL_BLOCK_BYTES))
 		return 0;
-	return why_set(why, OXE_INVAL, "%llu is no volume size: a multiple of 4096, up to 128 TiB",
+	return why_set(why, OXE_INVAL,
+		       "%llu is not a valid volume size: it must be a multiple of 4096 bytes, up to 128 TiB",
 		       (unsigned long long)size_bytes);
 }
 

@@ -11,8 +11,8 @@ int not_a_mirrored_name(struct node *n, const char *name, struct node_why *why)
 {
 	if (!facts_volume_named(&n->meta->facts, name))
 		return 0;
-	why_set(why, OXE_EXISTS, "there is a mirrored volume \"%s\"", name);
-	why_hint(why, "choose another name: a mirrored volume is known by it alone");
+	why_set(why, OXE_EXISTS, "a replicated volume named \"%s\" already exists", name);
+	why_hint(why, "choose another name: a replicated volume's name must be unique");
 	return OXE_EXISTS;
 }
 
@@ -31,14 +31,14 @@ static int volume_change(const struct found *f, const char *name, uint64_t size_
 		why_failed(why, err, "cannot rename \"%s\" to \"%s\"", f->volume.name, name);
 	}
 	if (!err && size_bytes && size_bytes < f->volume.size_bytes)
-		err = why_set(why, OXE_INVAL, "a volume only grows, and \"%s\" has %llu bytes",
-			      f->volume.name, (unsigned long long)f->volume.size_bytes);
+		err = why_set(why, OXE_INVAL, "volumes cannot shrink: \"%s\" has %llu bytes", f->volume.name,
+			      (unsigned long long)f->volume.size_bytes);
 	else if (!err && size_bytes)
 		err = why_failed(why, volume_grow(f->p->pool, &f->volume.id, size_bytes),
 				 "cannot grow \"%s\" to %llu bytes", f->volume.name,
 				 (unsigned long long)size_bytes);
 	if (!err)
-		LOG_INFO("volume.changed", "a volume was renamed or grown", F_UUID("volume", &f->volume.id),
+		LOG_INFO("volume.changed", "volume renamed or grown", F_UUID("volume", &f->volume.id),
 			 F_STR("volume_name", name ? name : f->volume.name), F_U64("size_bytes", size_bytes));
 	return err;
 }
@@ -68,7 +68,7 @@ static int local_limit(const struct volume_ref *v, const struct engine_limits *l
 	if (!err) {
 		err = pool_note_set(p->pool, &v->id, POOL_NOTE_LIMITS, note,
 				    note ? (uint32_t)strlen(note) : 0);
-		why_failed(why, err, "cannot note the limits of \"%s\"", v->name);
+		why_failed(why, err, "cannot store the I/O limits of \"%s\"", v->name);
 		if (!err)
 			err = why_failed(why, engines_limit_set(n->options.engines, &v->id, limits),
 					 "cannot limit \"%s\"", v->name);
@@ -88,9 +88,9 @@ static int local_flatten(const struct volume_ref *v, bool start, struct node_vol
 		return err;
 	err = volume_flatten(f->p->pool, &f->volume.id, start);
 	if (!err)
-		LOG_INFO("volume.flatten", start ? "copying what a clone shares" : "flattening was cancelled",
+		LOG_INFO("volume.flatten", start ? "flattening started" : "flattening cancelled",
 			 F_UUID("volume", &f->volume.id), F_STR("volume_name", f->volume.name));
-	why_failed(why, err, "cannot flatten the volume \"%s\"", f->volume.name);
+	why_failed(why, err, "cannot flatten volume \"%s\"", f->volume.name);
 	return volume_reread(f->p, err, &f->volume.id, out, why);
 }
 
@@ -106,9 +106,9 @@ static int local_revert(const struct volume_ref *v, const char *snapshot, const 
 		return err;
 	err = volume_revert(f->p->pool, &f->volume.id, &snapshot_id, head_id);
 	if (!err)
-		LOG_INFO("volume.reverted", "a volume was reverted to a snapshot",
-			 F_UUID("volume", &f->volume.id), F_STR("volume_name", f->volume.name),
-			 F_UUID("snapshot", &snapshot_id), F_UUID("head", head_id));
+		LOG_INFO("volume.reverted", "volume reverted to a snapshot", F_UUID("volume", &f->volume.id),
+			 F_STR("volume_name", f->volume.name), F_UUID("snapshot", &snapshot_id),
+			 F_UUID("head", head_id));
 	why_failed(why, err, "cannot revert \"%s\" to \"%.80s\"", f->volume.name, snapshot);
 	return volume_reread(f->p, err, &f->volume.id, out, why);
 }
@@ -132,7 +132,7 @@ static int local_destroy(const struct volume_ref *v, struct node_why *why)
 		LOG_INFO("volume.deleted", "a volume was deleted", F_UUID("volume", &f->volume.id),
 			 F_STR("volume_name", f->volume.name), F_UUID("pool", &f->p->id));
 	node_volumes_changed(v->node);
-	return pool_leave(f->p, why_failed(why, err, "cannot delete the volume \"%s\"", f->volume.name));
+	return pool_leave(f->p, why_failed(why, err, "cannot delete volume \"%s\"", f->volume.name));
 }
 
 /* ---- snapshots ----------------------------------------------------------------------------------------- */
@@ -152,7 +152,7 @@ static int local_snapshot_create(const struct volume_ref *v, const struct uuid *
 		LOG_INFO("snapshot.created", "a snapshot was taken", F_UUID("snapshot", id),
 			 F_STR("snapshot_name", name), F_UUID("volume", &f->volume.id),
 			 F_STR("volume_name", f->volume.name), F_U64("pause_us", *pause_ns / NS_PER_US));
-	why_failed(why, err, "cannot take the snapshot \"%s@%s\"", f->volume.name, name);
+	why_failed(why, err, "cannot create snapshot \"%s@%s\"", f->volume.name, name);
 	return snapshot_reread(f->p, err, id, out, why);
 }
 
@@ -202,7 +202,7 @@ static int local_snapshot_rename(const struct volume_ref *v, const char *name, s
 	if (!err)
 		LOG_INFO("snapshot.renamed", "a snapshot was renamed", F_UUID("snapshot", &f->snapshot.id),
 			 F_STR("snapshot_name", name), F_STR("old_name", f->snapshot.name));
-	why_failed(why, err, "cannot rename the snapshot \"%s\"", v->text);
+	why_failed(why, err, "cannot rename snapshot \"%s\"", v->text);
 	return snapshot_reread(f->p, err, &f->snapshot.id, out, why);
 }
 
@@ -214,10 +214,10 @@ static int local_snapshot_delete(const struct volume_ref *v, struct node_why *wh
 		return err;
 	err = snapshot_delete(f->p->pool, &f->snapshot.id);
 	if (!err)
-		LOG_INFO("snapshot.deleted", "a snapshot was deleted; its layer is merged in the background",
+		LOG_INFO("snapshot.deleted", "snapshot deleted; its layer is being merged in the background",
 			 F_UUID("snapshot", &f->snapshot.id), F_STR("snapshot_name", f->snapshot.name),
 			 F_UUID("volume", &f->volume.id), F_STR("volume_name", f->volume.name));
-	return pool_leave(f->p, why_failed(why, err, "cannot delete the snapshot \"%s\"", v->text));
+	return pool_leave(f->p, why_failed(why, err, "cannot delete snapshot \"%s\"", v->text));
 }
 
 static int local_snapshot_usage(const struct volume_ref *v, struct node_snapshot *out,
@@ -228,7 +228,7 @@ static int local_snapshot_usage(const struct volume_ref *v, struct node_snapshot
 	if (err)
 		return err;
 	err = snapshot_usage(f->p->pool, &f->snapshot.id, usage);
-	why_failed(why, err, "cannot count what \"%s\" uses", v->text);
+	why_failed(why, err, "cannot count the space used by \"%s\"", v->text);
 	return snapshot_reread(f->p, err, &f->snapshot.id, out, why);
 }
 
@@ -245,7 +245,7 @@ static int local_clone(const struct volume_ref *v, const struct volume_spec *spe
 	*created = volume_get(f->p->pool, &spec->id, &before) != 0;
 	err = volume_clone(f->p->pool, spec, &f->snapshot.id, full_copy);
 	if (!err && *created)
-		LOG_INFO("volume.cloned", "a volume was cloned from a snapshot", F_UUID("volume", &spec->id),
+		LOG_INFO("volume.cloned", "volume cloned from a snapshot", F_UUID("volume", &spec->id),
 			 F_STR("volume_name", spec->name), F_UUID("snapshot", &f->snapshot.id),
 			 F_UUID("pool", &f->p->id));
 	why_failed(why, err, "cannot clone \"%s\" as \"%s\"", v->text, spec->name);
@@ -269,7 +269,7 @@ static int extents_range(uint64_t size_bytes, uint64_t offset_bytes, uint64_t *l
 		*len_bytes = u64_min(*len_bytes, size_bytes - offset_bytes);
 		return 0;
 	}
-	return why_set(why, OXE_RANGE, "offset %llu lies behind the end, %llu",
+	return why_set(why, OXE_RANGE, "offset %llu is beyond the end of the volume (%llu bytes)",
 		       (unsigned long long)offset_bytes, (unsigned long long)size_bytes);
 }
 
@@ -301,7 +301,7 @@ static int local_extents(const struct volume_ref *v, const char *since, uint64_t
 	why_failed(why, err, "cannot list the extents of \"%s\"", v->text);
 	if (err == OXE_NOENT && *since)
 		why_hint(why,
-			 "'since' must be a snapshot below it in its own chain: 'oxbow snapshot list %s'",
+			 "'since' must be an older snapshot in the same chain; see 'oxbow snapshot list %s'",
 			 f->volume.name);
 	return pool_leave(f->p, err);
 }

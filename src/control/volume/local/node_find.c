@@ -18,7 +18,7 @@ static int ref_parse(const char *text, struct ref *ref, struct node_why *why)
 {
 	*ref = (struct ref){0};
 	if (strlen(text) >= REF_MAX || !*text)
-		return why_set(why, OXE_INVAL, "\"%.80s\" is no reference to a volume or snapshot", text);
+		return why_set(why, OXE_INVAL, "\"%.80s\" is not a valid volume or snapshot name", text);
 	const char *slash = strchr(text, '/'), *rest = slash ? slash + 1 : text;
 	const char *at = strchr(rest, '@');
 	if (slash)
@@ -29,8 +29,8 @@ static int ref_parse(const char *text, struct ref *ref, struct node_why *why)
 		memcpy(ref->snapshot, at + 1, strlen(at + 1));
 	ref->is_id = !at && uuid_parse(rest, &ref->id) == 0;
 	if ((slash && !*ref->pool) || !*ref->volume || (at && !*ref->snapshot)) {
-		why_set(why, OXE_INVAL, "\"%s\" is no reference", text);
-		why_hint(why, "say VOLUME, POOL/VOLUME, or VOLUME@SNAPSHOT");
+		why_set(why, OXE_INVAL, "\"%s\" is not a valid volume or snapshot name", text);
+		why_hint(why, "use VOLUME, POOL/VOLUME or VOLUME@SNAPSHOT");
 		return OXE_INVAL;
 	}
 	return 0;
@@ -76,7 +76,7 @@ static int maybe_lost(const struct node_pool *p, const char *text, struct node_w
 	if (!stats.catalog_damaged)
 		return 0;
 	why_set(why, OXE_CORRUPT,
-		"\"%s\" is not found, but the pool \"%s\" has lost part of its list: it may be there", text,
+		"\"%s\" not found, but it may be in the lost part of the volume catalog of pool \"%s\"", text,
 		p->name);
 	why_hint(why, "see 'oxbow pool show %s'", p->name);
 	return OXE_CORRUPT;
@@ -92,19 +92,21 @@ static int not_found(struct node *n, const struct ref *ref, const char *text, st
 		pool_known = true;
 		if (!pool_is_open(p)) {
 			why_set(why, OXE_NOTREADY,
-				"\"%s\" is in no open pool, and the pool \"%s\" is not open", text, p->name);
+				"\"%s\" not found in any open pool, and pool \"%s\" is not open", text,
+				p->name);
 			why_hint(why, "see 'oxbow pool show %s'", p->name);
 			return OXE_NOTREADY;
 		}
 	}
 	if (!n->pools->list_is_known)
-		return why_set(why, OXE_NOTREADY, "the known pools are not read yet");
+		return why_set(why, OXE_NOTREADY, "the pool list has not been loaded yet");
 	if (!*ref->pool && n->options.platform.meta_open && !n->meta->is_known)
 		return why_set(why, OXE_NOTREADY,
-			       "\"%s\" is in no open pool, and the metastore is not read yet", text);
+			       "\"%s\" not found in any open pool, and the metastore has not been read yet",
+			       text);
 	if (!pool_known && *ref->pool) {
-		why_set(why, OXE_NOENT, "no pool \"%s\" is known", ref->pool);
-		why_hint(why, "'oxbow pool list' shows what is known");
+		why_set(why, OXE_NOENT, "pool \"%s\" not found", ref->pool);
+		why_hint(why, "see 'oxbow pool list'");
 		return OXE_NOENT;
 	}
 	list_for_each (p, &n->pools->list, link) {
@@ -112,9 +114,8 @@ static int not_found(struct node *n, const struct ref *ref, const char *text, st
 		if (err)
 			return err;
 	}
-	why_set(why, OXE_NOENT, "there is no %s \"%s\"", ref->has_snapshot ? "snapshot" : "volume", text);
-	why_hint(why, ref->has_snapshot ? "'oxbow snapshot list' shows what there is"
-					: "'oxbow volume list' shows what there is");
+	why_set(why, OXE_NOENT, "%s \"%s\" not found", ref->has_snapshot ? "snapshot" : "volume", text);
+	why_hint(why, ref->has_snapshot ? "see 'oxbow snapshot list'" : "see 'oxbow volume list'");
 	return OXE_NOENT;
 }
 
@@ -134,12 +135,12 @@ int find_any(struct node *n, const char *text, struct found *out, struct node_wh
 		}
 	}
 	if (count > 1) {
-		why_set(why, OXE_INVAL, "%u pools have a \"%s\"", count, text);
-		why_hint(why, "say which: POOL/%s", text);
+		why_set(why, OXE_INVAL, "%u pools contain \"%s\"", count, text);
+		why_hint(why, "specify the pool: POOL/%s", text);
 		return OXE_INVAL;
 	}
 	if (count && facts_is_adopting(&n->meta->facts, &out->volume.id))
-		return why_set(why, OXE_NOTREADY, "\"%s\" is just becoming a mirrored volume",
+		return why_set(why, OXE_NOTREADY, "\"%s\" is being converted to a replicated volume",
 			       out->volume.name);
 	return count ? 0 : not_found(n, &ref, text, why);
 }
@@ -160,7 +161,7 @@ int find_snapshot(struct node *n, const char *text, struct found *out, struct no
 	if (err || out->is_snapshot)
 		return err;
 	why_set(why, OXE_NOENT, "\"%s\" is a volume, not a snapshot", text);
-	why_hint(why, "say VOLUME@SNAPSHOT; 'oxbow snapshot list %s' shows them", out->volume.name);
+	why_hint(why, "use VOLUME@SNAPSHOT; see 'oxbow snapshot list %s'", out->volume.name);
 	return OXE_NOENT;
 }
 
@@ -184,9 +185,8 @@ int find_snapshot_of(struct node *n, const struct found *volume, const char *tex
 		int err = maybe_lost(volume->p, text, why);
 		if (err)
 			return err;
-		why_set(why, OXE_NOENT, "the volume \"%s\" has no snapshot \"%.80s\"", volume->volume.name,
-			text);
-		why_hint(why, "'oxbow snapshot list %s' shows them", volume->volume.name);
+		why_set(why, OXE_NOENT, "volume \"%s\" has no snapshot \"%.80s\"", volume->volume.name, text);
+		why_hint(why, "see 'oxbow snapshot list %s'", volume->volume.name);
 		return OXE_NOENT;
 	}
 	int err = find_snapshot(n, text, &f, why);
@@ -220,7 +220,7 @@ int volume_reread(struct node_pool *p, int err, const struct uuid *id, struct no
 		return pool_leave(p, err);
 	err = volume_get(p->pool, id, &info);
 	if (err)
-		why_failed(why, err, "the volume was deleted meanwhile");
+		why_failed(why, err, "the volume was just deleted");
 	else
 		volume_out(p, &info, out);
 	node_volumes_changed(p->node);
@@ -238,7 +238,7 @@ int snapshot_reread(struct node_pool *p, int err, const struct uuid *id, struct 
 	if (!err)
 		err = volume_get(p->pool, &info.volume_id, &volume);
 	if (err)
-		why_failed(why, err, "the snapshot was deleted meanwhile");
+		why_failed(why, err, "the snapshot was just deleted");
 	else
 		snapshot_out(p, &info, volume.name, out);
 	return pool_leave(p, err);
