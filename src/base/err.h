@@ -42,7 +42,7 @@
 	X(NOTREADY, EAGAIN, "not ready yet")                                                                 \
 	X(CHILDREN, EBUSY, "clones or newer layers depend on it")                                            \
 	X(SYS, EIO, "operating system error")                                                                \
-	X(INDOUBT, EIO, "the outcome of the request is unknown")                                             \
+	X(INDOUBT, EIO, "the outcome of the request is not known")                                           \
 	X(DIFFERS, EILSEQ, "the data does not match")                                                        \
 	X(COMPACTED, ESTALE, "the requested history is no longer available")                                 \
 	X(FENCED, ESTALE, "a newer primary has taken over the volume")                                       \

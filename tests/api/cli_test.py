@@ -376,7 +376,7 @@ def jobs_are_listed_throttled_cancelled_and_waited_for():
         for name in ("s", "t"):
             oxbow(daemon, "snapshot", "create", "v", name)
         for end in (["volume", "flatten", "copy", "--cancel"], ["job", "cancel", "ID"]):
-            expect("limited to 1 B a second" in oxbow(daemon, "job", "throttle", "1").stdout, "job throttle")
+            expect("limited to 1 B per second" in oxbow(daemon, "job", "throttle", "1").stdout, "job throttle")
             waiting = subprocess.Popen([harness.OXBOW, "-s", daemon.socket, "volume", "clone", "v@s", "copy", "--full", "--wait"],
                                        stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
             job = harness.wait_until(daemon.api.jobs, "the job")[0]

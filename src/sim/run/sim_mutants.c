@@ -66,7 +66,7 @@ static bool test_notices(uint32_t mutant)
 	bool as_before = hint && *hint->test && test_fails(mutant, hint->test, found.test);
 	if (!as_before && !test_fails(mutant, "", found.test))
 		return false;
-	printf("caught %3u  by %s\n", mutant, *found.test ? found.test : "a test that does not end well");
+	printf("caught %3u  by %s\n", mutant, *found.test ? found.test : "a test that crashed or timed out");
 	if (*found.test)
 		(void)sim_hint_set(&found);
 	return true;
