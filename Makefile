@@ -16,7 +16,7 @@ run:                ## build, start three nodes in ./var with a replicated volum
 	@scripts/deps build run
 	@[ -e build/release/cmd/oxbowd ] || echo "Building. This takes about a minute the first time."
 	@scripts/build release --quiet cmd/oxbowd cmd/oxbow
-	@exec scripts/demo up
+	@OXBOW_MAKE_PID=$$PPID exec scripts/demo up
 
 check: deps         ## run the quick part of `make test`, for the edit loop: under 3 minutes on 2 cores
 	@tests/run --quick

@@ -283,9 +283,10 @@ def run() -> None:
     control = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     try:
         for number in STOP_SIGNALS:
-            signal.signal(number, on_stop_signal)
-        if "MAKELEVEL" in os.environ:  # a killed make cannot pass the signal on
-            signal_when_parent_dies(os.getppid(), signal.SIGTERM)
+            if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:  # nohup
+                signal.signal(number, on_stop_signal)
+        if make := os.environ.get("OXBOW_MAKE_PID"):  # a killed make cannot pass the signal on
+            signal_when_parent_dies(int(make), signal.SIGTERM)
         with contextlib.suppress(FileNotFoundError):
             os.unlink(CONTROL_SOCKET)
         control.bind(socket_path(CONTROL_SOCKET))
