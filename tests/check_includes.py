@@ -89,7 +89,7 @@ FOREIGN_FILES = {
         r"openssl/\w+\.h", r"(SSL|TLS|BIO|ERR|EVP|X509|OPENSSL)_\w+", "TLS; its bytes come and go through callbacks, so it touches no socket"),
     "src/data/tls/tls_hmac.c": Foreign(r"openssl/hmac\.h", r"EVP_\w+|HMAC", "hashes: bytes in, bytes out"),
     "src/data/nvme/nvme_auth_crypto.c": Foreign(
-        r"gnutls/\w+\.h|gmp\.h", r"gnutls_\w+|__gmpz_\w+", "hashes and modular exponentiation: numbers in, numbers out"),
+        r"openssl/\w+\.h", r"(BN|EVP|OSSL_PARAM)_\w+", "hashes and modular exponentiation: numbers in, numbers out"),
     "src/control/js.c": Foreign(r"jansson\.h|time\.h", r"json_\w+|strftime", "JSON text and times given to it as text: it reads no clock"),
     "src/control/meta/sqlite/meta_sqlite_db.c": Foreign(
         r"sqlite3\.h", r"sqlite3_\w+|strerror", "the metastore of one machine; it runs on worker threads and never in the simulator"),
@@ -106,7 +106,7 @@ FOREIGN_FILES = {
         "the sockets it accepts on"),
     "src/control/api/http/http_tls.c": Foreign(
         r"gnutls/\w+\.h", r"gnutls_\w+|fopen(64)?|fread|fclose", "certificates: ours from files, and those of clients"),
-    "src/control/api/digest.c": Foreign(r"gnutls/crypto\.h", r"gnutls_hash_fast", "SHA-256: bytes in, bytes out"),
+    "src/control/api/digest.c": Foreign(r"openssl/evp\.h", r"EVP_\w+", "SHA-256: bytes in, bytes out"),
     "src/control/csi/csi.h": Foreign(r"protobuf-c/protobuf-c\.h", r"", "the descriptions of messages; a test may be the world outside"),
     "src/control/csi/csi.pb-c.c": Foreign(r"", r"protobuf_c_\w+", "made from csi.proto: bytes in, messages out"),
     "src/sim/sim_loop.c": Foreign(r"sys/mman\.h", r"(mmap|munmap|mprotect)(64)?", "stacks for fibers, with a guard page"),

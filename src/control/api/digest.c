@@ -1,11 +1,10 @@
 /* digest.c: see digest.h. */
 #include "control/api/digest.h"
 
-#include <gnutls/crypto.h>
+#include <openssl/evp.h>
 
 void digest(const void *data, size_t len_bytes, uint8_t out[DIGEST_BYTES])
 {
-	int error = gnutls_hash_fast(GNUTLS_DIG_SHA256, data, len_bytes, out);
-	if (error)
+	if (!EVP_Digest(data, len_bytes, out, NULL, EVP_sha256(), NULL))
 		mem_exhausted("a digest");
 }

@@ -1,16 +1,16 @@
-gnutls_dep = dependency('gnutls')
-gmp_dep = dependency('gmp')
-
 nvme_lib = static_library('nvme',
   'nvme_auth_crypto.c', 'nvme_auth_proof.c', 'nvme_nqn.c', 'nvme_psk.c', 'nvme_secret.c', 'nvme_status.c', 'nvmetcp_pdu.c',
-  include_directories: inc, dependencies: [tls_dep, gnutls_dep, gmp_dep])
-nvme_dep = declare_dependency(link_with: nvme_lib, dependencies: [tls_dep, gnutls_dep, gmp_dep])
+  include_directories: inc, dependencies: tls_dep)
+nvme_dep = declare_dependency(link_with: nvme_lib, dependencies: tls_dep)
 
 test('nvmetcp_pdu', executable('nvmetcp_pdu_test', 'nvmetcp_pdu_test.c',
   dependencies: [nvme_dep, test_dep]), suite: 'unit', timeout: 60)
 
 test('nvme_secret', executable('nvme_secret_test', 'nvme_secret_test.c',
   dependencies: [nvme_dep, test_dep]), suite: 'unit', timeout: 60)
+
+test('nvme_auth_crypto', executable('nvme_auth_crypto_test', 'nvme_auth_crypto_test.c',
+  dependencies: [nvme_dep, gnutls_dep, test_dep]), suite: 'unit', timeout: 60)
 
 test('nvme_psk', executable('nvme_psk_test', 'nvme_psk_test.c',
   dependencies: [nvme_dep, test_dep]), suite: 'unit', timeout: 60)

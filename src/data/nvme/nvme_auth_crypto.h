@@ -1,6 +1,6 @@
 /*
  * nvme_auth_crypto.h: the arithmetic of authentication: hashes, HMAC, and Diffie-Hellman over the ffdhe groups (RFC 7919). The only
- * file here that knows GnuTLS and GMP is nvme_auth_crypto.c. Pure functions; those over groups take milliseconds: rt_offload.
+ * file here that knows OpenSSL is nvme_auth_crypto.c. Pure functions; those over groups take milliseconds: rt_offload.
  *
  *   errors      OXE_INVAL: a public key that is none of the group. OXE_NOMEM: the library fails
  */
