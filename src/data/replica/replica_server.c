@@ -603,11 +603,6 @@ uint64_t replica_session_size(const struct replica_session *s)
 	return s->size_bytes;
 }
 
-const struct uuid *replica_session_pool(const struct replica_session *s)
-{
-	return &s->pool_id;
-}
-
 /* ---- the server ----------------------------------------------------------------------------------------------------------------- */
 
 static struct replica *local_new(struct replica_server *server, const struct uuid *pool_id,

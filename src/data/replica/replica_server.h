@@ -39,6 +39,5 @@ OX_CHECKED uint16_t replica_session_command(struct replica_session *s, const str
 					    uint32_t data_bytes, uint32_t *answer_bytes, uint64_t *result);
 /* Of the head, as far as is known; 0: nothing is open. Does not suspend. */
 uint64_t replica_session_size(const struct replica_session *s);
-const struct uuid *replica_session_pool(const struct replica_session *s);
 
 #endif

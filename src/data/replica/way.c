@@ -434,11 +434,6 @@ static struct way *way_through(const struct ways *ways, const struct replica_doo
 	return NULL;
 }
 
-bool ways_hold(const struct ways *ways, const struct replica_door *door)
-{
-	return way_through(ways, door) != NULL;
-}
-
 /* A way may be closed, and others come, while one is waited for: look from the start each time. */
 void ways_let_go(struct ways *ways, const struct replica_door *door)
 {

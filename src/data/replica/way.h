@@ -57,8 +57,6 @@ struct replica *way_new(struct ways *w, const struct uuid *pool_id, const struct
 
 /* When it returns, no replica of this door is left in any way, and none will be made while `look` does not name the door. Suspends. */
 void ways_let_go(struct ways *w, const struct replica_door *door);
-/* Does anybody have a session through this door? Does not suspend. */
-bool ways_hold(const struct ways *w, const struct replica_door *door);
 
 struct way_status {
 	bool is_there;			/* somebody has this way */

@@ -79,15 +79,6 @@ static bool conflicts(const struct cluster_op *op, uint16_t mask)
 	return op->alone || (op->busy & mask);
 }
 
-static void op_wait(struct cluster_ops *ops, struct cluster_op *op, uint16_t mask)
-{
-	op->waiting++;
-	while (conflicts(op, mask))
-		waitq_wait(&op->released);
-	op->waiting--;
-	op_put(ops, op);
-}
-
 static uint16_t *inplace_slot(struct cluster_ops *ops, const struct layer *layer, uint32_t index)
 {
 	return &ops->inplace[hash_of(layer, index) % INPLACE_SLOTS];
@@ -145,13 +136,6 @@ void inplace_leave(struct cluster_ops *ops, const struct layer *layer, uint32_t 
 	assert(*slot > 0);
 	if (--*slot == 0 && !waitq_empty(&ops->inplace_left))
 		waitq_wake_all(&ops->inplace_left);
-}
-
-void inplace_wait(struct cluster_ops *ops, const struct layer *layer, uint32_t index, uint16_t mask)
-{
-	struct cluster_op *op = op_find(ops, layer, index);
-	if (op)
-		op_wait(ops, op, mask);
 }
 
 struct map_entry cluster_visible(struct cluster_ops *ops, const struct layer *layer, uint32_t index,

@@ -38,8 +38,6 @@ void cluster_release(struct cluster_ops *ops, struct cluster_hold *h);
 /* May the blocks be written in place now? If so counts the write in; inplace_leave when done. */
 bool inplace_enter(struct cluster_ops *ops, const struct layer *layer, uint32_t index, uint16_t mask);
 void inplace_leave(struct cluster_ops *ops, const struct layer *layer, uint32_t index);
-/* Suspends until the holds that were in the way may have gone. */
-void inplace_wait(struct cluster_ops *ops, const struct layer *layer, uint32_t index, uint16_t mask);
 
 /* What readers see of one layer's entry: with several holds the entry can differ from block to block, so for the lowest
  * block of `mask` returns the entry and narrows *mask to the blocks it is true of. */

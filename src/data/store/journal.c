@@ -367,11 +367,6 @@ uint64_t journal_open_seq(const struct journal *j)
 	return j->open_seq;
 }
 
-uint64_t journal_block_count(const struct journal *j)
-{
-	return j->block_count;
-}
-
 uint64_t journal_blocks_written(const struct journal *j)
 {
 	return j->blocks_written;

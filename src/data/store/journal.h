@@ -68,7 +68,6 @@ void journal_release(struct journal *j, uint64_t tail_seq);
 uint64_t journal_written_seq(const struct journal *j);
 uint64_t journal_used_blocks(const struct journal *j);
 uint64_t journal_open_seq(const struct journal *j);
-uint64_t journal_block_count(const struct journal *j);
 uint64_t journal_blocks_written(const struct journal *j);
 uint64_t journal_records_written(const struct journal *j);
 /* Wake everybody who waits: the pool has failed. */

@@ -582,11 +582,6 @@ int meta_sqlite_open_shared(struct rt *rt, const char *path, uint64_t keep_revis
 	return sqlite_open(rt, path, keep_revisions, true, out, why);
 }
 
-const struct uuid *meta_sqlite_id(const struct meta_sqlite *store)
-{
-	return meta_db_id(store->db);
-}
-
 void meta_sqlite_close(struct meta_sqlite *store)
 {
 	struct call c = {.kind = CLOSE, .store = store};

@@ -35,7 +35,6 @@ OX_CHECKED int meta_sqlite_create(struct rt *rt, const char *path, const struct 
  * wrong with it. */
 OX_CHECKED int meta_sqlite_open(struct rt *rt, const char *path, uint64_t keep_revisions,
 				struct meta_sqlite **out, char why[META_SQLITE_WHY_BYTES]);
-const struct uuid *meta_sqlite_id(const struct meta_sqlite *store);
 /* The same, beside other processes of this machine that opened it shared. A watch hears of what they did within META_SQLITE_LOOK_NS. To keep
  * a lease alive is then a write, too; a lease whose process is gone ends up to half a second late. OXE_BUSY of any call: another one held it for
  * long; nothing was done. */

@@ -72,10 +72,8 @@ OX_CHECKED int ublk_server_start(struct ublk_server *s);
 void ublk_server_stop(struct ublk_server *s);
 void ublk_server_free(struct ublk_server *s);
 
-/* Returns when the device serves, or with the reason why not; then the attachment is gone again. `out` is filled in both cases. */
-OX_CHECKED int ublk_server_attach(struct ublk_server *s, const struct uuid *id, bool *created,
-				  struct ublk_info *out);
-/* The same under a lease. OXE_EXISTS: it is attached under another token, or without one. */
+/* Returns when the device serves, or with the reason why not; then the attachment is gone again. `out` is filled in both cases.
+ * `token` is the lease's; nil: none. OXE_EXISTS: it is attached under another token, or without one. */
 OX_CHECKED int ublk_server_attach_leased(struct ublk_server *s, const struct uuid *id,
 					 const struct uuid *token, bool *created, struct ublk_info *out);
 /* OXE_BUSY: the device is mounted or otherwise held. `force` takes it away nevertheless. Returns when it is gone. */

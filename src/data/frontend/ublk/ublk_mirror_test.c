@@ -69,7 +69,7 @@ static int attach(void)
 {
 	struct ublk_info info;
 	bool created;
-	int err = ublk_server_attach(t.server, &mirrored.volume, &created, &info);
+	int err = ublk_server_attach_leased(t.server, &mirrored.volume, &(struct uuid){0}, &created, &info);
 	t.number = info.number;
 	return err;
 }
@@ -180,7 +180,7 @@ WITH_COPIES(a_device_that_waits_for_copies_does_not_starve_another, 2)
 	bool created;
 	serve();
 	CHECK_OK(volume_create(mirrored.pools[2], &spec));
-	CHECK_OK(ublk_server_attach(t.server, &spec.id, &created, &other));
+	CHECK_OK(ublk_server_attach_leased(t.server, &spec.id, &(struct uuid){0}, &created, &other));
 	CHECK_OK(attach());
 	cut(true);
 	group_add(&t.users, READERS);

@@ -586,11 +586,6 @@ static int attach_wait(struct attachment *a, struct ublk_info *out)
 	return err;
 }
 
-int ublk_server_attach(struct ublk_server *s, const struct uuid *id, bool *created, struct ublk_info *out)
-{
-	return ublk_server_attach_leased(s, id, &(struct uuid){0}, created, out);
-}
-
 int ublk_server_attach_leased(struct ublk_server *s, const struct uuid *id, const struct uuid *token,
 			      bool *created, struct ublk_info *out)
 {

@@ -169,7 +169,7 @@ static struct ublk_info attach(const struct uuid *id)
 {
 	struct ublk_info info;
 	bool created;
-	CHECK_OK(ublk_server_attach(t.server, id, &created, &info));
+	CHECK_OK(ublk_server_attach_leased(t.server, id, &(struct uuid){0}, &created, &info));
 	CHECK(created);
 	CHECK_EQ(info.state, UBLK_SERVING);
 	return info;
@@ -178,7 +178,7 @@ static struct ublk_info attach(const struct uuid *id)
 static int attach_err(const struct uuid *id, struct ublk_info *info)
 {
 	bool created;
-	return ublk_server_attach(t.server, id, &created, info);
+	return ublk_server_attach_leased(t.server, id, &(struct uuid){0}, &created, info);
 }
 
 static int io(uint32_t number, enum rt_blk_op op, uint64_t offset_bytes, uint64_t len_bytes, void *data)
@@ -296,7 +296,7 @@ WITH_SERVER(attaching_twice_is_attaching_once_and_so_is_detaching)
 {
 	struct ublk_info first = attach(&t.disk), again;
 	bool created;
-	CHECK_OK(ublk_server_attach(t.server, &t.disk, &created, &again));
+	CHECK_OK(ublk_server_attach_leased(t.server, &t.disk, &(struct uuid){0}, &created, &again));
 	CHECK(!created);
 	CHECK_EQ(again.number, first.number);
 	CHECK_EQ(blk_double_count(), 1);
