@@ -279,7 +279,7 @@ static struct js *record_js(const struct work *w, const struct attach_record *r,
 	struct js *o = js_object(), *owners = js_array();
 	snprintf(link, sizeof(link), "%s/%s", w->links_dir, r->link);
 	js_set_text(o, "id", uuid_format(&r->id, id));
-	js_set_text(o, "volume", r->volume);
+	js_set_text(o, "volume", r->volume + (*r->volume == '/')); /* 0.1.0 stored "/db" */
 	js_set_text(o, "link", *r->link ? link : NULL);
 	js_set_text(o, "device", *r->device ? r->device : NULL);
 	js_set_text(o, "by", attach_by_name(r->by));
@@ -370,8 +370,8 @@ static void names_set(const struct work *w, const struct found *f, struct attach
 {
 	const char *volume = js_path_text(f->volume.body, "name"), *as = w->cli->values[OPT_AS];
 	const char *at = is_snapshot(f) ? "@" : "", *snapshot = js_path_text(f->snapshot.body, "name");
-	snprintf(r->volume, sizeof(r->volume), "%s/%s%s%s", js_path_text(f->volume.body, "pool"), volume, at,
-		 snapshot);
+	const char *pool = js_path_text(f->volume.body, "pool"); /* a replicated volume has none */
+	snprintf(r->volume, sizeof(r->volume), "%s%s%s%s%s", pool, *pool ? "/" : "", volume, at, snapshot);
 	if (as)
 		snprintf(r->link, sizeof(r->link), "%s", as);
 	else if (is_short_name(w, volume, js_path_text(f->volume.body, "id")))
@@ -579,7 +579,8 @@ static bool is_meant(const struct work *w, const struct attach_record *r, const 
 	if (strncmp(ref, w->links_dir, links_len) == 0 && ref[links_len] == '/')
 		ref += links_len + 1;
 	return strcmp(ref, r->link) == 0 || strcmp(ref, r->volume) == 0 || strcmp(ref, r->device) == 0 ||
-	       (slash && strcmp(ref, slash + 1) == 0);
+	       (slash && strcmp(ref, slash + 1) == 0) ||
+	       (*ref == '/' && strcmp(ref + 1, r->volume) == 0); /* as 0.1.0 listed a replicated volume */
 }
 
 static void record_compare(void *ctx, const struct attach_record *r, int err)

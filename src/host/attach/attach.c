@@ -571,8 +571,11 @@ static unsigned record_reap(struct attach *a, struct attach_record *r, told_fn t
 		err = made_keep(a, r);
 	else
 		err = bring_up(a, r);
-	if (err || seen)
-		told(a, r, "was missing: attached again", err);
+	if (err)
+		told(a, r, seen ? "could not be attached again" : "could not be checked", err);
+	else if (seen)
+		told(a, r, seen == OXE_NOENT ? "was missing: attached again" : "had failed: attached again",
+		     0);
 	return is_failure(err);
 }
 
