@@ -120,7 +120,7 @@ groups:
           runbook: "operations.md#a-copy-that-is-away"
 
       - alert: OxbowFillingStands
-        expr: (oxbow_copy_role{role="joining"} == 1) and on (volume, pool, node) (changes(oxbow_copy_fill_done_bytes[15m]) == 0)
+        expr: (oxbow_copy_role{role="joining"} == 1) and on (volume, pool, node) (changes(oxbow_copy_fill_done_bytes[15m]) == 0) unless on (volume, pool, node) (changes(oxbow_copy_compared_bytes[15m]) > 0)
         for: 15m
         labels: {severity: warning}
         annotations:

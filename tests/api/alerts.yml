@@ -180,6 +180,16 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 29m
         exp_samples: []
+  - name: a resync compares for long and finds nothing to copy
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_copy_role{volume="db",pool="slow",node="b",role="joining"}', values: '1x31'}
+      - {series: 'oxbow_copy_fill_done_bytes{volume="db",pool="slow",node="b"}', values: '0x31'}
+      - {series: 'oxbow_copy_compared_bytes{volume="db",pool="slow",node="b"}', values: '0+65536x31'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 31m
+        exp_samples: []
   - name: a copy should be filled and is not
     interval: 1m
     input_series:

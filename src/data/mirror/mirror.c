@@ -353,6 +353,8 @@ void mirror_close(struct mirror *m)
 static void copy_status(const struct mirror *m, uint32_t index, struct mirror_copy_status *out)
 {
 	const struct copy *c = m->copies[index];
+	/* Its counters are then still those of the rebuild before. */
+	bool is_queued = m->view.replicas[index].role == VIEW_JOINING && !c->is_filling && !c->has_chain;
 	*out = (struct mirror_copy_status){.pool_id = c->pool_id,
 					   .role = m->view.replicas[index].role,
 					   .session = c->session,
@@ -362,8 +364,9 @@ static void copy_status(const struct mirror *m, uint32_t index, struct mirror_co
 					   .last_err = c->last_err,
 					   .filled_bytes = c->filled_bytes,
 					   .compared_bytes = c->compared_bytes,
-					   .fill_done_bytes = c->fill_done_bytes,
-					   .fill_todo_bytes = c->fill_todo_bytes,
+					   .fill_done_bytes = is_queued ? 0 : c->filled_bytes,
+					   .fill_todo_bytes =
+						   is_queued ? 0 : c->filled_bytes + c->fill_left_bytes,
 					   .joins_failed = c->joins_failed,
 					   .refused_err = c->refused_err,
 					   .refused_since_wall_ns = c->refused_since_wall_ns,

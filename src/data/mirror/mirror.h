@@ -57,8 +57,9 @@ struct mirror_options { /* 0 means the default in brackets */
 	/* Of a clone: the other volume's snapshot that it began as. A copy that is made begins on it, too, if it is in that pool, and shares what it
 	 * holds; else it is filled with all there is. [nil] */
 	struct uuid origin_layer_id;
-	bool flatten;	   /* as mirror_flatten(m, true) */
-	uint64_t grace_ns; /* [2 s] how long a silent copy is waited for */
+	bool estimates_fills; /* for progress reports; it costs a pass over the source's extents */
+	bool flatten;	      /* as mirror_flatten(m, true) */
+	uint64_t grace_ns;    /* [2 s] how long a silent copy is waited for */
 	uint64_t lease_ns; /* [2 s] the same in every engine of the volume; each clock may run a tenth off */
 	uint64_t retry_ns; /* [50 ms] first pause before something is tried again; doubles to 20 times that */
 	uint64_t intent_idle_ns; /* [5 s] an untouched region keeps its intent at least so long */
@@ -174,8 +175,8 @@ struct mirror_copy_status {
 	int last_err;	     /* what it, or the way to it, said last; 0: nothing bad */
 	uint64_t filled_bytes,
 		compared_bytes; /* by the last or present filling: moved, and found equal or not */
-	uint64_t fill_done_bytes,
-		fill_todo_bytes; /* of it: what has been gone through, of about how much; by layers, each as large as the volume was then */
+	/* Of it: moved, and to be moved in all. The total is an estimate (mirror_estimate.c); without one it is what has moved. */
+	uint64_t fill_done_bytes, fill_todo_bytes;
 	uint32_t joins_failed; /* in a row */
 	/* What it said when it was put out although it answers, and since when it is like that; 0: it has been a member since. OXE_CORRUPT: its
 	 * own metadata is damaged, and it is deleted there and made anew, if that can be. */

@@ -122,9 +122,6 @@ static int layer_choose(struct filling *f, const struct uuid *join_id)
 	if (f->base && uuid_equal(&f->base->id, join_id))
 		return 1;
 	f->next = first < f->there_count ? &f->there[first] : NULL;
-	f->to->fill_todo_bytes = f->to->fill_done_bytes;
-	for (size_t i = first; i < f->there_count; i++)
-		f->to->fill_todo_bytes += f->there[i].size_bytes;
 	return f->next ? 0 : OXE_NOENT;
 }
 
@@ -235,6 +232,7 @@ static int window_touched(struct filling *f, struct fill_window *w, bool *any)
 		said = fill_to_said(f, fill_touched_by(f->to, NULL, f->base, w, w->has, our_holes));
 	*any = w->has_any = false;
 	for (uint64_t b = 0; b < WINDOW_BLOCKS; b++) {
+		w->estimated_bytes += w->touched[b] && !w->is_hole[b] ? REPLICA_CHECKSUM_BYTES : 0;
 		w->has[b] |= w->is_hole[b] && !our_holes[b] && may_have_surplus(f);
 		w->has_any |= w->has[b];
 		w->touched[b] |= w->has[b];
@@ -286,12 +284,13 @@ static int window_fill(struct filling *f, struct fill_window *w)
 	if (!fill_goes_on(f))
 		return FILL_OVER;
 	mirror_work_begin(f->m, &f->work);
-	w->copied_bytes = 0;
+	w->copied_bytes = w->estimated_bytes = 0;
 	memset(w->is_hole, 0, sizeof(w->is_hole));
 	int said = goes_by_regions(f) ? window_missed(w, e, &any) : window_touched(f, w, &any);
 	if (said == FILL_OK && any)
 		said = window_even(f, w);
-	f->to->fill_done_bytes += said == FILL_OK ? w->len_bytes : 0;
+	if (said == FILL_OK)
+		f->to->fill_left_bytes -= u64_min(f->to->fill_left_bytes, w->estimated_bytes);
 	mirror_work_end(f->m, &f->work);
 	while (fill_goes_on(f) &&
 	       mirror_work_waits(f->m, &f->work, w->copied_bytes, f->m->options.fill_bytes_per_s))
@@ -395,7 +394,6 @@ static int layer_fill(struct filling *f)
 	for (w.offset_bytes = 0; said == FILL_OK && w.offset_bytes < f->next->size_bytes;
 	     w.offset_bytes += w.len_bytes) {
 		w.len_bytes = fill_skip(f, &skip, f->next, NULL, goes_by_regions(f), w.offset_bytes);
-		f->to->fill_done_bytes += w.len_bytes;
 		if (w.len_bytes > 0)
 			continue;
 		w.len_bytes = u64_min(WINDOW_BYTES, f->next->size_bytes - w.offset_bytes);
@@ -403,6 +401,7 @@ static int layer_fill(struct filling *f)
 		if (said == FILL_AGAIN && fill_nobody_can(f) && !MUTANT(274))
 			said = fill_by_block(f, &w, window_from_any, run_lose, f);
 	}
+	f->is_estimated &= said == FILL_OK; /* the layer is begun again */
 	if (said == FILL_OK && !fill_goes_on(f))
 		return FILL_OVER;
 	if (said != FILL_OK)
@@ -532,6 +531,8 @@ static int one_layer(struct filling *f)
 				 "the replica is missing a layer from before it went offline");
 		return FILL_OVER;
 	}
+	if (!none)
+		fill_estimate(f);
 	if (!none && !(MUTANT(240) && f->next == &f->there[f->there_count - 1]))
 		return layer_fill(f);
 	if (f->renames != f->m->renames)
@@ -559,6 +560,8 @@ static void fill_fiber(void *arg)
 		 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &f->to->pool_id),
 		 F_U64("copied_bytes", f->to->filled_bytes), F_U64("compared_bytes", f->to->compared_bytes));
 	f->to->is_filling = false;
+	if (f->to->has_chain)
+		f->to->fill_left_bytes = 0;
 	from_set(f, NULL);
 	mirror_copy_release(f->to);
 	rt_buf_put(m->buffers, f->data, WINDOW_BYTES);
@@ -604,7 +607,7 @@ void mirror_fill_start(struct mirror *m)
 		struct filling *f = mem_zalloc(sizeof(*f));
 		*f = (struct filling){.m = m, .to = mirror_copy_hold(c), .to_session = c->session_number};
 		c->is_filling = true;
-		c->filled_bytes = c->compared_bytes = c->fill_done_bytes = c->fill_todo_bytes = 0;
+		c->filled_bytes = c->compared_bytes = c->fill_left_bytes = 0;
 		group_add(&m->fibers, 1);
 		fiber_spawn(m->rt, "mirror-fill", fill_begin, f);
 	}

@@ -21,6 +21,7 @@ struct filling {
 	uint64_t renames;			 /* of the mirror, before these lists were made */
 	uint32_t could_not; /* members, by bit, that cannot read what is being filled (V10) */
 	bool may_read_yet;  /* one of them may do better next time */
+	bool is_estimated;
 	uint8_t *data;
 	struct work work;
 };
@@ -33,6 +34,7 @@ struct fill_window {
 	bool has[WINDOW_BLOCKS];     /* of this one */
 	bool is_hole[WINDOW_BLOCKS]; /* the member is known to store nothing there */
 	uint64_t copied_bytes;
+	uint64_t estimated_bytes; /* what fill_estimate counted in it */
 };
 
 /* Does it still join, in the same session? Does not suspend. */
@@ -68,6 +70,11 @@ bool fill_copy_has(const struct filling *f, const struct uuid *id);
 /* The copy is filled anew from this layer on (suspect_id). What the view says of where it may differ is of its head as it was, and has to be
  * forgotten first; and upon the layer at which it joins its new head will stand: then it fails, and joins anew. FILL_AGAIN. Does not suspend. */
 int fill_suspect(struct filling *f, const struct uuid *layer_id, int err, const char *why);
+
+/* ---- mirror_estimate.c ---- */
+
+/* Sets the target's fill_left_bytes for the layers from f->next on, unless that is done. */
+void fill_estimate(struct filling *f);
 
 /* ---- mirror_compare.c ---- */
 

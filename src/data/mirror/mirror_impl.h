@@ -63,7 +63,7 @@ struct copy {
 	/* Joining. */
 	bool is_filling, has_chain, was_grafted;
 	uint32_t joins_failed;
-	uint64_t join_not_before_ns, filled_bytes, compared_bytes, fill_done_bytes, fill_todo_bytes;
+	uint64_t join_not_before_ns, filled_bytes, compared_bytes, fill_left_bytes;
 	/* What it said when it was put out although it answers, and since when it is like that; 0: it has been a member since. */
 	int refused_err;
 	uint64_t refused_since_wall_ns;

@@ -2218,8 +2218,8 @@ MIRROR_TEST(2, a_new_copy_is_filled_without_comparing_what_it_cannot_have)
 	mirror_status(w->m, &status);
 	CHECK_EQ(status.copies[2].compared_bytes, 0);
 	CHECK_EQ(status.copies[2].filled_bytes, 2 * MiB + CHUNK);
-	CHECK_EQ(status.copies[2].fill_done_bytes, 2 * VOLUME_BYTES);
-	CHECK_EQ(status.copies[2].fill_todo_bytes, 2 * VOLUME_BYTES);
+	CHECK_EQ(status.copies[2].fill_done_bytes, 2 * MiB + CHUNK);
+	CHECK_EQ(status.copies[2].fill_todo_bytes, 2 * MiB + CHUNK);
 	CHECK(copy_snapshot_reads_as(w, 2, LAYER, MiB, 1) && copy_reads_as(w, 2, MiB, 2));
 }
 

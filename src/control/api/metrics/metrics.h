@@ -92,8 +92,8 @@
 	X(COPY_ROLE, "oxbow_copy_role", GAUGE, "Always 1; the label is the replica's role: member (in sync), joining (rebuilding) or absent (offline).") \
 	X(COPY_MEMBER, "oxbow_copy_member", GAUGE, "1 if the replica is in sync.") \
 	X(COPY_ANSWERS, "oxbow_copy_answers", GAUGE, "1 if the replica is reachable.") \
-	X(COPY_FILL_DONE, "oxbow_copy_fill_done_bytes", GAUGE, "Bytes that the rebuild has processed: copied or found equal.") \
-	X(COPY_FILL_SIZE, "oxbow_copy_fill_size_bytes", GAUGE, "Total bytes that the rebuild must process.") \
+	X(COPY_FILL_DONE, "oxbow_copy_fill_done_bytes", GAUGE, "Bytes that the rebuild has copied.") \
+	X(COPY_FILL_SIZE, "oxbow_copy_fill_size_bytes", GAUGE, "Bytes that the rebuild copies in all: an estimate, which falls as blocks are found equal.") \
 	X(COPY_FILLED, "oxbow_copy_filled_bytes", GAUGE, "Bytes copied by the last rebuild.") \
 	X(COPY_COMPARED, "oxbow_copy_compared_bytes", GAUGE, "Bytes compared by the last rebuild.") \
 	X(JOBS, "oxbow_jobs", GAUGE, "Running background jobs.") \
