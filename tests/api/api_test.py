@@ -349,7 +349,8 @@ def walk_wishes(check):
     check.call("POST", "/v1/volumes", dict(spec, spread="node"), status=507)
     check.call("POST", "/v1/volumes", spec, status=201)
     check.call("POST", "/v1/volumes", spec)
-    check.call("PUT", "/v1/volumes/wished/copies/default", status=400)
+    placed = check.call("GET", "/v1/volumes/wished")["mirror"]["copies"][0]["pool"]
+    expect(check.call("PUT", f"/v1/volumes/wished/copies/{placed}")["mirror"]["wish"]["replicas"] == 2, "it has that replica already")
     check.call("PATCH", "/v1/volumes/wished", {"size_bytes": 1 << 40}, status=507)
     check.call("PATCH", "/v1/volumes/wished", {"size_bytes": 5 * MIB})
     expect(check.call("PATCH", "/v1/volumes/wished/wish", {"replicas": 1, "tags": ""})["mirror"]["wish"]["replicas"] == 1, "one is wanted")

@@ -113,7 +113,7 @@ def a_copy_is_moved_to_the_pool_that_a_person_names_and_to_none_where_it_could_n
                 raise harness.Broken(f"moved to {to}")
             except harness.Refused as no:
                 expect(no.status == status, f"{to}: {no}")
-        expect(any("a person asked for that" in str(deed) for deed in home.api.call("GET", "/v1/volumes/db/why").values()), "why")
+        expect(any("on request" in str(deed) for deed in home.api.call("GET", "/v1/volumes/db/why").values()), "why")
 
 
 def a_copy_follows_a_volume_that_is_moved_once_and_is_not_moved_away_from_it():
@@ -122,9 +122,9 @@ def a_copy_follows_a_volume_that_is_moved_once_and_is_not_moved_away_from_it():
         nodes[0].oxbow("volume", "move", "db", "--to", nodes[1].name)
         wait_members(nodes[0], [nodes[1].pool])
         story = str(nodes[0].oxbow("volume", "why", "db"))
-        expect(story.count("on the node that serves it") == 1, story)
+        expect(story.count("on the primary.") == 1, story)
         said = refusal_of(nodes[0], "copy", "move", "db", nodes[1].pool, nodes[2].pool)
-        expect("would be given one there again" in said, said)
+        expect("would rebuild one there" in said, said)
 
 
 def a_dead_disk_is_replaced_by_a_new_one_in_the_same_machine():
@@ -149,7 +149,7 @@ def a_node_that_is_gone_is_forgotten_once_nothing_needs_it_and_known_again_if_it
         expect("is online" in refusal_of(home, "node", "forget", gone.name), "a node that lives")
         gone.kill()
         harness.wait_until(lambda: not all_are_alive([home]), "its silence")
-        expect("pool evacuate" in refusal_of(home, "node", "forget", gone.name), "a node that has a copy")
+        expect(f"oxbow replica remove db {gone.name}/{gone.pool}" in refusal_of(home, "node", "forget", gone.name), "a node that has a copy")
         home.oxbow("volume", "set", "db", "--replicas", "2")
         home.oxbow("node", "drain", gone.name, "--wait")
         home.oxbow("node", "forget", gone.name)
@@ -224,7 +224,7 @@ def a_home_killed_for_good_under_load_is_replaced_and_so_is_its_copy():
         verifier.check("db")
         why = new.api.call("GET", "/v1/volumes/db/why")
         texts = [d["text"] for d in why["decisions"]]
-        expect(any(f"node {new.name} serves it in place of n0, which gave no sign of life" == t for t in texts), f"why: {texts}")
+        expect(any(f"Failed over to {new.name}: the primary, n0, missed its heartbeats." == t for t in texts), f"why: {texts}")
         home.start()  # what it has is nobody's any more, and goes
         harness.wait_until(lambda: mirror_test.reaped(home) == 1, "the old copy gone", SLACK_S)
         expect(home_of(home) == new.name, "the old home came back as the home")
@@ -346,7 +346,7 @@ def a_node_and_a_pool_with_a_volume_that_does_not_move_are_not_called_empty():
         nodes[0].api.call("POST", "/v1/volumes", {"name": "web", "size_bytes": VOLUME_BYTES, "pool": "p0"})
         volume_make(nodes[0], 1)
         for command in (("pool", "evacuate", "p0", "--wait"), ("node", "drain", "n0", "--wait")):
-            expect("volume web is in pool p0 alone" in refusal_of(nodes[0], *command), "the volume is not named")
+            expect("volume web in pool p0 is a local volume" in refusal_of(nodes[0], *command), "the volume is not named")
             expect("pool p0 has local volumes" in refusal_of(nodes[1], *command), "another node does not know of it")
         nodes[0].api.volume_delete("web")
         cluster_test.volume_make(nodes[0], copies="p0", name="hand")
@@ -364,14 +364,14 @@ def who_waits_for_a_pool_to_be_empty_is_told_of_a_volume_that_finds_no_other():
         harness.wait_until(lambda: cluster_test.pools_known(node) == 1 and all_are_alive([node]), "the pool on record")
         volume_make(node, 1)
         said = refusal_of(node, "pool", "evacuate", "p0", "--wait")
-        expect("pool p0 is not empty" in said and "volume db: no pool can take" in said, said)
+        expect("pool p0 is not empty" in said and "volume db: no pool is eligible" in said, said)
 
 
 def what_cannot_be_is_refused_and_says_why():
     with cluster() as (_, nodes):
         nodes[0].oxbow("pool", "tag", "p1", "ssd")
-        for more, words in (({"replicas": 4}, "3 have copies or are too near them"), ({"replicas": 2, "tags": "ssd"}, "2 lack a tag (ssd)"),
-                            ({"replicas": 2, "size_bytes": 100 * GIB}, "3 have no room")):
+        for more, words in (({"replicas": 4}, "3 already have a replica or share a failure domain"), ({"replicas": 2, "tags": "ssd"}, "2 lack a required tag (ssd)"),
+                            ({"replicas": 2, "size_bytes": 100 * GIB}, "3 are too full")):
             try:
                 nodes[0].api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": VOLUME_BYTES, **more})
             except Refused as no:
@@ -389,7 +389,7 @@ def a_copy_of_a_plain_volume_is_asked_to_move_before_the_records_are_known():
         daemon.process = daemon.spawn("--metastore", f"sqlite:{directory}/no/such/file")
         harness.wait_until(lambda: daemon.oxbow("volume", "show", "plain", check=False).returncode == 0, "sight of the volume")
         said = refusal_of(daemon, "copy", "move", "plain", pool, pool)
-        expect("has no copies" in said, said)
+        expect("has no replicas" in said, said)
 
 
 TESTS = [

@@ -377,7 +377,7 @@ def going_back_past_younger_snapshots_is_refused_by_their_names_and_works_once_t
             qemu_io(daemon, f"write -P {turn} 0 64k")
             daemon.api.snapshot_create("db", f"s{turn}")
         no = daemon.oxbow("volume", "revert", "db@s1", "--yes", check=False)
-        expect(no.returncode == 1 and '2 are younger than \\"s1\\": s2, s3' in no.stderr and "snapshot delete" in no.stderr, no.stderr)
+        expect(no.returncode == 1 and '2 are newer than \\"s1\\": s2, s3' in no.stderr and "snapshot delete" in no.stderr, no.stderr)
         for younger in ("s2", "s3"):
             daemon.api.snapshot_delete(f"db@{younger}")
         daemon.api.volume_revert("db", "s1")
@@ -437,11 +437,11 @@ def a_copy_that_is_filled_is_a_job_that_is_listed_shown_with_its_total_and_follo
         third_copy_crawls(daemon)
         job = harness.wait_until(lambda: [j for j in daemon.api.jobs() if j["done_bytes"]], "the job")[0]
         expect((job["kind"], job["subject"], job["pool"], job["is_cancellable"]) == ("fill", "db", "c", False), f"{job}")
-        expect(job["done_bytes"] < job["total_bytes"] and job["total_bytes"] % VOLUME_BYTES == 0, f"{job}")
+        expect(job["done_bytes"] < job["total_bytes"] and job["total_bytes"] == 8 * MIB, f"{job}")
         shown = subprocess.run([harness.OXBOW, "-s", daemon.socket, "volume", "show", "db"], capture_output=True, text=True, check=True).stdout
         expect(re.search(r"c on node \S+: joining, filling: 256 K.* of .*, 256 K.* moved", shown), shown)
         refused = daemon.oxbow("job", "cancel", job["id"], check=False)
-        expect(refused.returncode == 1 and "oxbow replica remove db c" in refused.stderr, f"{refused}")
+        expect(refused.returncode == 1 and re.search(r"oxbow replica remove db \S+/c", refused.stderr), f"{refused}")
         with subprocess.Popen([harness.OXBOW, "-s", daemon.socket, "job", "watch"], stdout=subprocess.PIPE, text=True) as watching:
             daemon.oxbow("job", "throttle", "none")
             expect(watching.wait(30) == 0, "watching did not end well")

@@ -134,7 +134,11 @@ static int held_by(const struct node *n, const struct uuid *volume_id, const cha
 			 (unsigned long long)u64_div_up(left_ns, NS_PER_S));
 	why_set(why, OXE_BUSY, "%s is in use: it is held %s by %s, %s", name,
 		lease_is_exclusive(c->lease) ? "exclusively" : "shared", holder_name(n, h, holder), state);
-	why_hint(why, "detach it there, or cut that host off: oxbow lease revoke %s", name);
+	if (c->holders >> index & 1u || left_ns == UINT64_MAX)
+		why_hint(why, "detach it there, or cut that host off: oxbow lease revoke %s", name);
+	else
+		why_hint(why, "try again in %llu s: the lease is free then, unless that host has returned",
+			 (unsigned long long)u64_div_up(left_ns, NS_PER_S));
 	return OXE_BUSY;
 }
 

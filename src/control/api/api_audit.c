@@ -5,6 +5,7 @@
 #include "control/api/route.h"
 
 #include "base/log.h"
+#include "control/record/pool_ref.h"
 
 #include <stdio.h>
 
@@ -64,15 +65,41 @@ static const char *request_id(const struct call *c)
 	return c->request->request_id ? c->request->request_id : "";
 }
 
+/* The command line sends uuids, so that a request can be repeated safely. People know volumes and pools by name. */
+static void names_for_ids(const struct facts *facts, const char *path, struct text *out)
+{
+	while (*path) {
+		char part[UUID_TEXT_LEN + 1], pool[POOL_REF_SIZE];
+		struct uuid id;
+		size_t len_bytes = *path == '/' ? 1 : strcspn(path, "/:");
+		len_bytes += !len_bytes;
+		snprintf(part, sizeof(part), "%.36s", path);
+		bool is_id = facts && len_bytes == UUID_TEXT_LEN && uuid_parse(part, &id) == 0;
+		const struct fact_volume *v = is_id ? facts_volume(facts, &id) : NULL;
+		if (v)
+			text_add(out, v->name);
+		else if (is_id)
+			text_add(out, facts_pool_ref(facts, &id, pool));
+		else
+			text_add_bytes(out, path, len_bytes);
+		path += len_bytes;
+	}
+}
+
 void api_audit(const struct call *c, int status)
 {
 	char what[240];
 	if (strcmp(c->route->method, "GET") == 0 || c->route->is_report)
 		return;
 	what_print(c, what, sizeof(what));
-	LOG_INFO("api.change", "change requested", F_STR("who", who_asks(c)),
+	struct text message = {0};
+	text_printf(&message, "%s ", c->route->method);
+	names_for_ids(node_facts(c->api->node), what, &message);
+	text_printf(&message, " by %s%s", who_asks(c), status >= 400 ? " failed" : "");
+	LOG_INFO("api.change", text_get(&message), F_STR("who", who_asks(c)),
 		 F_STR("method", c->route->method), F_STR("what", what), F_U64("status", (uint64_t)status),
 		 F_STR("request_id", request_id(c)));
+	text_free(&message);
 }
 
 /* Whoever is refused again and again does not push out of the ring what others did: 20 at once, and one a second, are told. */

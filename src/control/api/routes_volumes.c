@@ -152,7 +152,7 @@ int volume_revert_post(struct call *c)
 int volume_copy_put(struct call *c)
 {
 	struct node_volume v;
-	int err = node_copy_add(c->api->node, param(c, 0), param(c, 1), &v, &c->why);
+	int err = manager_copy_add(c->api->manager, param(c, 0), param(c, 1), &v, &c->why);
 	return volume_result(c, err, &v);
 }
 
@@ -166,8 +166,8 @@ int volume_copy_delete(struct call *c)
 int volume_copy_move_post(struct call *c)
 {
 	struct node_volume v;
-	int err =
-		manager_copy_move(c->api->manager, param(c, 0), param(c, 1), arg_text(c, "to"), &v, &c->why);
+	int err = manager_copy_move(c->api->manager, param(c, 0), param(c, 1), arg_text_or_null(c, "to"), &v,
+				    &c->why);
 	return volume_result(c, err, &v);
 }
 

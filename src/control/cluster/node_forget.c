@@ -7,14 +7,35 @@
 #include "base/log.h"
 #include "control/context/node_impl.h"
 
-static int homes_check(const struct facts *facts, const struct fact_node *node, struct node_why *why)
+/* A node that could become the volume's primary: one with an in-sync replica, if there is any. */
+static const char *successor(const struct node *n, const struct facts *facts, const struct fact_volume *v)
+{
+	const struct fact_view *view = facts_view(facts, &v->id);
+	const struct fact_node *node;
+	const char *name = "NODE";
+	list_for_each (node, &facts->nodes, link) {
+		if (uuid_equal(&node->id, &v->home_id) || !node_is_alive(n, &node->id) ||
+		    node->duty == DUTY_DRAINING)
+			continue;
+		name = node->name;
+		for (uint32_t i = 0; view && i < view->count; i++) {
+			const struct fact_pool *pool = facts_pool(facts, &view->pools[i]);
+			if (view->roles[i] == VIEW_MEMBER && pool && uuid_equal(&pool->node_id, &node->id))
+				return name;
+		}
+	}
+	return name;
+}
+
+static int homes_check(const struct node *n, const struct facts *facts, const struct fact_node *node,
+		       struct node_why *why)
 {
 	const struct fact_volume *v;
 	list_for_each (v, &facts->volumes, link) {
 		if (!uuid_equal(&v->home_id, &node->id))
 			continue;
 		why_set(why, OXE_BUSY, "the primary of volume \"%s\" is node %s", v->name, node->name);
-		why_hint(why, "run 'oxbow volume move %s --to NODE' first", v->name);
+		why_hint(why, "run 'oxbow volume move %s --to %s' first", v->name, successor(n, facts, v));
 		return OXE_BUSY;
 	}
 	return 0;
@@ -34,18 +55,19 @@ static int attachments_check(const struct facts *facts, const struct fact_node *
 	return 0;
 }
 
-static int needs_check(const struct facts *facts, const struct uuid *id, struct node_why *why)
+static int needs_check(const struct node *n, const struct facts *facts, const struct uuid *id,
+		       struct node_why *why)
 {
 	const struct fact_pool *p;
 	const struct fact_node *node = facts_node(facts, id);
 	if (!node)
 		return 0;
-	int err = homes_check(facts, node, why);
+	int err = homes_check(n, facts, node, why);
 	if (!err)
 		err = attachments_check(facts, node, why);
 	list_for_each (p, &facts->pools, link) {
 		if (!err && uuid_equal(&p->node_id, id))
-			err = pool_copies_check(facts, &p->id, p->name, why);
+			err = pool_copies_check(facts, &p->id, pool_is_served(n, p), why);
 	}
 	return err;
 }
@@ -73,7 +95,7 @@ int node_records_forget(struct node *n, const struct uuid *id, struct node_why *
 {
 	struct facts room;
 	const struct fact_pool *pool;
-	int err = needs_check(node_facts_now(n, &room), id, why);
+	int err = needs_check(n, node_facts_now(n, &room), id, why);
 	facts_clear(&room);
 	while (!err && (pool = a_pool_of(&n->meta->facts, id)))
 		err = forget(n, "pool", &pool->id, pool->revision, why);

@@ -47,9 +47,14 @@ OX_CHECKED int manager_growth_check(const struct manager *m, const char *volume_
 				    struct node_why *why);
 
 /* One of the copies that the manager has placed is to be in another pool; it is filled there first. 0 also if it is so already. OXE_INVAL: copies are
- * placed by hand, or it could not stay there. Suspends. */
+ * placed by hand, or it could not stay there. to_pool_ref NULL: the best pool; OXE_NOSPC if none is eligible. Suspends. */
 OX_CHECKED int manager_copy_move(struct manager *m, const char *volume_ref, const char *from_pool_ref,
 				 const char *to_pool_ref, struct node_volume *out, struct node_why *why);
+
+/* A replica in this pool. If the manager places the volume's replicas, the new one stands in for one that is missing, offline or has to go; if
+ * there is none such, the replica count rises by one. Other volumes: as node_copy_add. 0 also if it is so already. Suspends. */
+OX_CHECKED int manager_copy_add(struct manager *m, const char *volume_ref, const char *pool_ref,
+				struct node_volume *out, struct node_why *why);
 
 /* Why a volume is not as it was asked to be. False: it is. Does not suspend. */
 bool manager_condition(const struct manager *m, const struct uuid *volume_id, struct node_condition *out);

@@ -3,6 +3,7 @@
  * what cannot be is told so, and has nothing half made. It grows within the same limit.
  */
 #include "control/manager/manager_impl.h"
+#include "control/record/pool_ref.h"
 
 #include <stdio.h>
 
@@ -13,8 +14,8 @@ static int refuse(const struct volume_wish *wish, const struct placement_tally *
 {
 	char text[MISSING_TEXT];
 	placement_tally_text(tally, wish, text, sizeof(text));
-	snprintf(why->message, sizeof(why->message), "cannot place %u replicas, only %u; of %u pools, %s",
-		 wish->replicas, found, tally->pools, text);
+	snprintf(why->message, sizeof(why->message), "cannot place %u replicas, only %u: %s", wish->replicas,
+		 found, text);
 	snprintf(why->hint, sizeof(why->hint), "%s",
 		 tally->near && wish->spread != SPREAD_POOL
 			 ? "each replica needs its own failure domain: add a node, lower --replicas, or use "
@@ -49,6 +50,19 @@ static int pools_choose(const struct picture *p, const struct volume_wish *wish,
 	return 0;
 }
 
+static int pools_choose_now(const struct manager *m, const struct volume_wish *wish,
+			    const struct volume_spec *spec, struct uuid *placed, struct node_why *why)
+{
+	struct picture p;
+	const struct facts *facts = node_facts(m->node);
+	if (!facts)
+		return why_set(why, OXE_NOTREADY, "the metastore has not been read yet");
+	picture_make(&p, &m->options, facts, node_id(m->node), rt_now_exact_ns(node_rt(m->node)));
+	int err = pools_choose(&p, wish, spec, placed, why);
+	picture_free(&p);
+	return err;
+}
+
 /* As node_volume_create_mirrored takes them. */
 static void pools_print(const struct uuid *placed, uint32_t count, char *text)
 {
@@ -62,7 +76,6 @@ static void pools_print(const struct uuid *placed, uint32_t count, char *text)
 int manager_volume_create(struct manager *m, const struct volume_wish *wish, const struct volume_spec *spec,
 			  bool *created, struct node_volume *out, struct node_why *why)
 {
-	struct picture p;
 	struct uuid placed[VIEW_REPLICAS_MAX];
 	char pools[VIEW_REPLICAS_MAX * (UUID_TEXT_LEN + 1) + 1] = "";
 	const struct facts *facts = node_facts(m->node);
@@ -70,9 +83,10 @@ int manager_volume_create(struct manager *m, const struct volume_wish *wish, con
 	if (err)
 		return err;
 	if (facts && !facts_volume(facts, &spec->id)) {
-		picture_make(&p, &m->options, facts, node_id(m->node), rt_now_exact_ns(node_rt(m->node)));
-		err = pools_choose(&p, wish, spec, placed, why);
-		picture_free(&p);
+		err = pools_choose_now(m, wish, spec, placed, why);
+		if (err &&
+		    node_facts_catch_up(m->node)) /* another node may have created a pool a moment ago */
+			err = pools_choose_now(m, wish, spec, placed, why);
 		if (err)
 			return err;
 		pools_print(placed, wish->replicas, pools);
@@ -83,19 +97,10 @@ int manager_volume_create(struct manager *m, const struct volume_wish *wish, con
 int manager_placement_check(const struct manager *m, const struct volume_wish *wish, uint64_t size_bytes,
 			    struct node_why *why)
 {
-	struct picture p;
 	struct uuid placed[VIEW_REPLICAS_MAX];
 	const struct volume_spec spec = {.size_bytes = size_bytes};
-	const struct facts *facts = node_facts(m->node);
 	int err = node_wish_check(wish, why);
-	if (err)
-		return err;
-	if (!facts)
-		return why_set(why, OXE_NOTREADY, "the metastore has not been read yet");
-	picture_make(&p, &m->options, facts, node_id(m->node), rt_now_exact_ns(node_rt(m->node)));
-	err = pools_choose(&p, wish, &spec, placed, why);
-	picture_free(&p);
-	return err;
+	return err ? err : pools_choose_now(m, wish, &spec, placed, why);
 }
 
 static int room_check(const struct manager *m, const struct fact_volume *v, uint64_t more_bytes,
@@ -110,8 +115,10 @@ static int room_check(const struct manager *m, const struct fact_volume *v, uint
 			"\"%s\" can grow by at most %llu MiB in pool %s, whose overcommit limit is %u%%",
 			v->name, (unsigned long long)(c->room_bytes / MiB),
 			node_pool_name(m->node, &c->pool_id), m->options.overcommit_percent);
-		why_hint(why, "use 'oxbow pool grow', move the replica to a larger pool with 'oxbow replica "
-			      "replace', or raise 'oxbowd --overcommit'");
+		char pool[POOL_REF_SIZE];
+		why_hint(why,
+			 "grow that pool, raise 'oxbowd --overcommit', or run 'oxbow replica replace %s %s'",
+			 v->name, facts_pool_ref(node_facts(m->node), &c->pool_id, pool));
 		return OXE_NOSPC;
 	}
 	return 0;

@@ -186,7 +186,7 @@ static void decide_add(struct manager *m, struct picture *p, const struct fact_v
 	bool is_local = step->cause == CAUSE_LOCAL;
 	const struct placement_pool *pool = picture_place(p, f, facts, is_local ? &f->home_id : NULL, &tally);
 	if (!pool || f->placed_count == VIEW_REPLICAS_MAX) {
-		manager_say_nowhere(f, &tally, &out->condition);
+		manager_say_nowhere(f, facts, &tally, &out->condition);
 		out->wait = WAITS_FOR_ROOM;
 		return;
 	}

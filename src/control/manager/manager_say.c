@@ -1,5 +1,6 @@
 /* manager_say.c: what the manager decided, and what keeps it from deciding, in words: each names who is meant, and says what a person can do. */
 #include "control/manager/manager_impl.h"
+#include "control/record/pool_ref.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -9,71 +10,89 @@ static bool say(struct node_condition *c, const char *reason, const char *hint, 
 {
 	va_list args;
 	*c = (struct node_condition){.reason = reason};
-	snprintf(c->hint, sizeof(c->hint), "%s", hint);
+	if (strlen(hint) < sizeof(c->hint)) /* a command that is cut off could name another volume */
+		snprintf(c->hint, sizeof(c->hint), "%s", hint);
 	va_start(args, format);
 	vsnprintf(c->message, sizeof(c->message), format, args);
 	va_end(args);
 	return true;
 }
 
-static const char *pool_call(const struct facts *facts, const struct uuid *id, char text[UUID_TEXT_LEN + 1])
-{
-	const struct fact_pool *pool = facts_pool(facts, id);
-	return pool ? pool->name : uuid_format(id, text);
-}
-
 /* ---- conditions ---------------------------------------------------------------------------------------------------------------- */
 
-static bool say_home(const struct node *n, const struct fact_volume *v, const struct manager_facts *f,
-		     const struct manager_step *step, struct node_condition *out)
+/* The way out if the primary never returns: salvage a stale replica, or else delete the volume. Either is done by a primary that is up. */
+static void lost_hint(const struct node *n, const struct facts *facts, const struct fact_volume *v,
+		      const struct manager_facts *f, char *hint, size_t size_bytes)
 {
-	char home[NODE_NAME_SIZE], next[NODE_NAME_SIZE];
+	char node[NODE_NAME_SIZE], pool[POOL_REF_SIZE];
+	for (const struct managed_copy *c = f->copies; c < f->copies + f->copy_count; c++) {
+		if (!c->lives || c->role != COPY_ABSENT)
+			continue;
+		snprintf(hint, size_bytes,
+			 "bring it back. If it is lost: 'oxbow volume move %s --to %s', then there "
+			 "'oxbow volume salvage %s --pool %s'",
+			 v->name, node_call(n, &c->node_id, node), v->name,
+			 facts_pool_ref(facts, &c->pool_id, pool));
+		return;
+	}
+	snprintf(hint, size_bytes,
+		 "bring back a node with a replica. If all are lost for good: "
+		 "'oxbow volume move %s --to %s', then 'oxbow volume delete %s'",
+		 v->name, node_call(n, node_id(n), node), v->name);
+}
+
+static bool say_home(const struct node *n, const struct picture *p, const struct fact_volume *v,
+		     const struct manager_facts *f, const struct manager_step *step,
+		     struct node_condition *out)
+{
+	char home[NODE_NAME_SIZE], next[NODE_NAME_SIZE], hint[2 * NODE_NAME_SIZE + 400];
 	node_call(n, &v->home_id, home);
-	if (step->cause == CAUSE_HOME_ALONE)
-		return say(
-			out, "HomeLost",
-			"bring that node back, or one with a copy: the volume goes on by itself, nothing is "
-			"lost "
-			"meanwhile",
-			"node %s, which serves it, gives no sign of life, and no node that does has a copy "
-			"that is up to date",
-			home);
+	if (step->cause == CAUSE_HOME_ALONE) {
+		lost_hint(n, p->facts, v, f, hint, sizeof(hint));
+		return say(out, "HomeLost", hint,
+			   "its primary, %s, is unreachable, and no reachable node has an in-sync replica",
+			   home);
+	}
 	node_call(n, &f->copies[step->copy].node_id, next);
-	return say(
-		out, "HomeSilent", "",
-		"node %s, which serves it, gives no sign of life; if that does not change, node %s serves it "
-		"in %llu s",
-		home, next, (unsigned long long)((step->until_ns - f->now_ns) / NS_PER_S + 1));
+	snprintf(hint, sizeof(hint), "to fail over now: oxbow volume move %s --to %s", v->name, next);
+	return say(out, "HomeSilent", hint, "its primary, %s, is unreachable; %s takes over in %llu s%s",
+		   home, next, (unsigned long long)((step->until_ns - f->now_ns) / NS_PER_S + 1),
+		   f->homes_lost ? " (later than usual, because the volume failed over recently)" : "");
 }
 
 bool manager_say(const struct node *n, const struct picture *p, const struct fact_volume *v,
 		 const struct manager_facts *f, const struct manager_step *step, struct node_condition *out)
 {
-	char text[UUID_TEXT_LEN + 1], home[NODE_NAME_SIZE], hint[240];
+	char pool[POOL_REF_SIZE], home[NODE_NAME_SIZE], hint[2 * POOL_NAME_MAX + 240];
 	if (step->todo != MANAGER_WAIT && step->todo != MANAGER_REST)
 		return false;
 	switch (step->cause) {
 	case CAUSE_HOME_ALONE:
 	case CAUSE_HOME_SILENT:
-		return say_home(n, v, f, step, out);
+		return say_home(n, p, v, f, step, out);
 	case CAUSE_BY_HAND:
-		snprintf(
-			hint, sizeof(hint),
-			"'oxbow copy add' and 'oxbow copy forget', or leave it to the manager: 'oxbow volume "
-			"set %s --replicas N'",
-			v->name);
+		facts_pool_ref(p->facts, &f->copies[step->copy].pool_id, pool);
+		snprintf(hint, sizeof(hint),
+			 "let Oxbow place them with 'oxbow volume set %s --replicas %u', or name a pool: "
+			 "'oxbow "
+			 "replica replace %s %s POOL'",
+			 v->name, f->copy_count, v->name, pool);
 		return say(out, "CopyToBeMoved", hint,
-			   "its copy in pool %s is to go from there, and its copies are placed by hand",
-			   pool_call(p->facts, &f->copies[step->copy].pool_id, text));
+			   "its replica in pool %s has to move, but its replicas are placed manually", pool);
 	case CAUSE_QUEUED:
-		return say(out, "FillQueued", "",
-			   "it is to be given a copy, and waits for %u other volumes that are", p->filling);
+		return say(out, "FillQueued", "", "its rebuild is queued behind %u other volumes",
+			   p->filling);
 	case CAUSE_NO_SOURCE:
-		return say(out, "NoSource", "bring one of them back: 'oxbow volume show' names them",
-			   "it is to be given a copy, and all that are up to date are away");
+		snprintf(hint, sizeof(hint), "bring one of them back; 'oxbow replica list %s' shows them",
+			 v->name);
+		return say(out, "NoSource", hint, "it cannot be rebuilt: all in-sync replicas are offline");
 	case CAUSE_NOT_LOCAL:
-		return say(out, "NotLocal", "add a pool there, or move the volume: 'oxbow volume move'",
-			   "no pool of node %s, which serves it, can take the copy that is wanted there",
+		snprintf(hint, sizeof(hint),
+			 "add a pool on that node, or relax the policy: oxbow volume set %s --locality "
+			 "best-effort",
+			 v->name);
+		return say(out, "NotLocal", hint,
+			   "its policy requires a replica on its primary, %s, which has no eligible pool",
 			   node_call(n, &v->home_id, home));
 	default:
 		return false;
@@ -96,29 +115,42 @@ void placement_tally_text(const struct placement_tally *t, const struct volume_w
 			  size_t size_bytes)
 {
 	char lacks[TAGS_SIZE + 32], lack[TAGS_SIZE + 32];
-	size_t used = 0;
-	snprintf(lacks, sizeof(lacks), "lacks a tag (%s)", wish->tags);
-	snprintf(lack, sizeof(lack), "lack a tag (%s)", wish->tags);
-	snprintf(text, size_bytes, "there is none");
-	used = add(text, size_bytes, used, t->near, "has a copy or is too near one",
-		   "have copies or are too near them");
-	used = add(text, size_bytes, used, t->full, "has no room", "have no room");
+	snprintf(lacks, sizeof(lacks), "lacks a required tag (%s)", wish->tags);
+	snprintf(lack, sizeof(lack), "lack a required tag (%s)", wish->tags);
+	if (!t->pools) {
+		snprintf(text, size_bytes, "there is no pool");
+		return;
+	}
+	size_t used = (size_t)snprintf(text, size_bytes, "of %u pool%s", t->pools, t->pools == 1 ? "" : "s");
+	used = add(text, size_bytes, used, t->near,
+		   "already has a replica or shares a failure domain with one",
+		   "already have a replica or share a failure domain with one");
+	used = add(text, size_bytes, used, t->full, "is too full", "are too full");
 	used = add(text, size_bytes, used, t->untagged, lacks, lack);
-	used = add(text, size_bytes, used, t->closed, "takes nothing new", "take nothing new");
-	add(text, size_bytes, used, t->away, "is away", "are away");
+	used = add(text, size_bytes, used, t->closed, "is cordoned, damaged or being emptied",
+		   "are cordoned, damaged or being emptied");
+	add(text, size_bytes, used, t->away, "is offline", "are offline");
 }
 
-void manager_say_nowhere(const struct fact_volume *v, const struct placement_tally *tally,
-			 struct node_condition *out)
+void manager_say_nowhere(const struct fact_volume *v, const struct manager_facts *f,
+			 const struct placement_tally *tally, struct node_condition *out)
 {
-	char why[240], hint[240];
+	char why[320], hint[POOL_NAME_MAX + 160];
+	uint32_t staying = 0;
+	for (uint32_t i = 0; i < f->copy_count; i++)
+		staying += manager_copy_stays(f, &f->copies[i]);
 	placement_tally_text(tally, &v->wish, why, sizeof(why));
-	snprintf(hint, sizeof(hint),
-		 "add a pool, or ask for less: 'oxbow volume set %s' with other --replicas, --spread or "
-		 "--tags",
-		 v->name);
-	say(out, "NoPool", hint, "no pool can take the next of its %u copies: of %u pools, %s",
-	    v->wish.replicas, tally->pools, why);
+	if (staying && staying < v->wish.replicas)
+		snprintf(hint, sizeof(hint),
+			 "add a node or a pool, or accept fewer replicas: oxbow volume set %s --replicas %u",
+			 v->name, staying);
+	else
+		snprintf(
+			hint, sizeof(hint),
+			"add a pool that meets the placement policy; 'oxbow volume show %s' shows the policy",
+			v->name);
+	say(out, "NoPool", hint, "no pool is eligible for replica %u of %u: %s",
+	    (uint32_t)u64_min(staying + 1, v->wish.replicas), v->wish.replicas, why);
 }
 
 /* ---- what was done --------------------------------------------------------------------------------------------------------------- */
@@ -127,25 +159,29 @@ void manager_say_nowhere(const struct fact_volume *v, const struct placement_tal
 static const struct deed_words {
 	const char *before, *between, *after;
 } words[DEED_KINDS] = {
-	[DEED_HOME_ASKED] = {"node ", " serves it in place of ", ": a person asked for that"},
-	[DEED_HOME_SILENT] = {"node ", " serves it in place of ", ", which gave no sign of life"},
-	[DEED_HOME_DRAINED] = {"node ", " serves it in place of ", ", which is being drained"},
-	[DEED_COPY_MISSING] = {"a copy in pool ", ": there were fewer than wanted", NULL},
-	[DEED_COPY_MOVED] = {"a copy in pool ", " in place of the one in pool ",
-			     ", which is to go or is gone"},
-	[DEED_COPY_LOCAL] = {"a copy in pool ", ", on the node that serves it", NULL},
-	[DEED_COPY_ASKED] = {"a copy in pool ", " in place of the one in pool ", ": a person asked for that"},
-	[DEED_COPY_SURPLUS] = {"the copy in pool ", " is given up: there are enough without it", NULL},
+	[DEED_HOME_ASKED] = {"Made ", " the primary in place of ", ", on request."},
+	[DEED_HOME_SILENT] = {"Failed over to ", ": the primary, ", ", missed its heartbeats."},
+	[DEED_HOME_DRAINED] = {"Made ", " the primary in place of ", ", which is being drained."},
+	[DEED_COPY_MISSING] = {"Placed a replica in ", ": there were too few.", NULL},
+	[DEED_COPY_MOVED] = {"Placed a replica in ", " to replace the one in ",
+			     ", which is offline or has to move."},
+	[DEED_COPY_LOCAL] = {"Placed a replica in ", ", on the primary.", NULL},
+	[DEED_COPY_ASKED] = {"Placed a replica in ", " to replace the one in ", ", on request."},
+	[DEED_COPY_SURPLUS] = {"Removed the replica in ", ": there are enough without it.", NULL},
+	[DEED_COPY_ADDED] = {"Added a replica in ", ", on request.", NULL},
+	[DEED_COPY_REMOVED] = {"Removed the replica in ", ", on request.", NULL},
 };
 
 static void deed_text(const struct node *n, const struct fact_deed *d, char *text, size_t size_bytes)
 {
+	static_assert(NODE_NAME_SIZE >= POOL_REF_SIZE, "one buffer serves both");
 	char to_text[NODE_NAME_SIZE], from_text[NODE_NAME_SIZE];
 	const struct deed_words *w = &words[d->kind];
 	bool is_home = d->kind <= DEED_HOME_DRAINED;
-	const char *to = is_home ? node_call(n, &d->id, to_text) : pool_call(node_facts(n), &d->id, to_text);
+	const char *to =
+		is_home ? node_call(n, &d->id, to_text) : facts_pool_ref(node_facts(n), &d->id, to_text);
 	const char *from = is_home ? node_call(n, &d->from_id, from_text)
-				   : pool_call(node_facts(n), &d->from_id, from_text);
+				   : facts_pool_ref(node_facts(n), &d->from_id, from_text);
 	snprintf(text, size_bytes, "%s%s%s%s%s", w->before, to, w->between, w->after ? from : "",
 		 w->after ? w->after : "");
 }

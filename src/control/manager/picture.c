@@ -271,7 +271,7 @@ static uint32_t shunned_find(const struct fact_volume *v, struct uuid shunned[FA
 {
 	uint32_t count = 0;
 	for (uint32_t i = 0; i < v->deed_count; i++) {
-		if (v->deeds[i].kind == DEED_COPY_SURPLUS)
+		if (v->deeds[i].kind == DEED_COPY_SURPLUS || v->deeds[i].kind == DEED_COPY_REMOVED)
 			shunned[count++] = v->deeds[i].id;
 	}
 	return count;

@@ -8,6 +8,7 @@ pools_sources = files(
   'node_reap.c',
   'node_state.c',
   'pool_limits.c',
+  'pool_resolve.c',
   'pool_table.c',
   'pool_ways.c',
   'reap_order.c',

@@ -3,10 +3,12 @@
 
 #include "base/log.h"
 #include "control/context/node_impl.h"
+#include "control/record/pool_ref.h"
 
 #include <stdio.h>
 
 #define KEEPER_WAIT_NS (20 * NS_PER_S) /* for a keeper that may hold the disk that a person names */
+#define RECORD_WAIT_NS (2 * NS_PER_S)
 
 /* ---- finding and entering -------------------------------------------------------------------------------------------- */
 
@@ -61,43 +63,6 @@ struct node_pool *pool_by_ref(const struct node *n, const char *ref, int *err, s
 		why_hint(why, "see 'oxbow pool list', or add a pool with 'oxbow pool import PATH'");
 	}
 	return *err ? NULL : p;
-}
-
-/* How many pools on record are called so; the id of one of them. */
-static unsigned pools_named(const struct node *n, const char *name, struct uuid *id)
-{
-	const struct fact_pool *p;
-	unsigned count = 0;
-	list_for_each (p, &n->meta->facts.pools, link) {
-		if (strcmp(p->name, name) == 0) {
-			*id = p->id;
-			count++;
-		}
-	}
-	return count;
-}
-
-int node_pool_resolve(struct node *n, const char *ref, struct uuid *id, struct node_why *why)
-{
-	int err;
-	const struct node_pool *here = pool_by_ref(n, ref, &err, why);
-	if (here) {
-		*id = here->id;
-		return 0;
-	}
-	if (err != OXE_NOENT)
-		return err;
-	if (uuid_parse(ref, id) == 0 && facts_pool(&n->meta->facts, id))
-		return 0;
-	unsigned count = pools_named(n, ref, id);
-	if (count == 1)
-		return 0;
-	if (count > 1) {
-		why_set(why, OXE_INVAL, "%u pools are named \"%.80s\"", count, ref);
-		why_hint(why, "name it by its uuid");
-		return OXE_INVAL;
-	}
-	return err; /* and `why` says that no pool is known */
 }
 
 int pool_enter(struct node_pool *p, struct node_why *why)
@@ -403,6 +368,15 @@ static int pool_made_before(const struct node_pool *p, const struct node_pool_sp
 	return 0;
 }
 
+/* So that the next command can use the pool on any node. Without the metastore the pool serves all the same, and is recorded later. */
+static void record_wait(struct node *n, const struct uuid *id)
+{
+	uint64_t deadline_ns = rt_now_ns(n->options.rt) + RECORD_WAIT_NS;
+	while (n->meta->is_known && node_meta_answers(n) && !node_is_stopping(n) &&
+	       !facts_pool(&n->meta->facts, id) && rt_now_ns(n->options.rt) < deadline_ns)
+		node_facts_wait(n, n->meta->revision, deadline_ns);
+}
+
 int node_pool_create(struct node *n, const struct node_pool_spec *spec, bool *created,
 		     struct node_pool_info *out, struct node_why *why)
 {
@@ -420,6 +394,8 @@ int node_pool_create(struct node *n, const struct node_pool_spec *spec, bool *cr
 		err = known ? pool_made_before(known, &with_id, out, why) : pool_make(n, &with_id, out, why);
 	} while (err == OXE_BUSY && keeper_may_have_held(n, seen, deadline_ns));
 	fmutex_unlock(&n->pools->membership);
+	if (!err)
+		record_wait(n, &with_id.id);
 	return err;
 }
 
@@ -558,23 +534,33 @@ int node_pool_ensure(struct node *n, const char *path, uint64_t size_bytes, cons
 /* ---- export, grow, check --------------------------------------------------------------------------------------------- */
 
 /* A volume would lose a copy, and perhaps its last one. */
-int pool_copies_check(const struct facts *f, const struct uuid *pool_id, const char *name,
-		      struct node_why *why)
+int pool_copies_check(const struct facts *f, const struct uuid *pool_id, bool is_online, struct node_why *why)
 {
 	const struct fact_view *view;
 	list_for_each (view, &f->views, link) {
 		const struct fact_volume *v = facts_volume(f, &view->volume_id);
+		bool is_there = false, has_other = false;
 		for (uint32_t i = 0; v && i < view->count; i++) {
-			if (!uuid_equal(&view->pools[i], pool_id))
-				continue;
-			why_set(why, OXE_BUSY, "pool \"%s\" holds a replica of volume \"%s\"", name, v->name);
-			if (v->wish.replicas)
-				why_hint(why, "move its replicas first: oxbow pool evacuate %s --wait", name);
-			else
-				why_hint(why, "remove the replica first: oxbow replica remove %s %s", v->name,
-					 name);
-			return OXE_BUSY;
+			bool is_it = uuid_equal(&view->pools[i], pool_id);
+			is_there |= is_it;
+			has_other |= !is_it && view->roles[i] == VIEW_MEMBER;
 		}
+		if (!is_there)
+			continue;
+		char pool[POOL_REF_SIZE];
+		facts_pool_ref(f, pool_id, pool);
+		why_set(why, OXE_BUSY, "pool %s holds %s replica of volume \"%s\"", pool,
+			has_other ? "a" : "the last in-sync", v->name);
+		if (is_online && v->wish.replicas)
+			why_hint(why, "move its replicas first: oxbow pool evacuate %s --wait", pool);
+		else if (has_other)
+			why_hint(why, "remove the replica first: oxbow replica remove %s %s", v->name, pool);
+		else if (is_online)
+			why_hint(why, "move it to another pool first: oxbow replica replace %s %s POOL",
+				 v->name, pool);
+		else
+			why_hint(why, "bring the pool back, or see 'oxbow volume why %s'", v->name);
+		return OXE_BUSY;
 	}
 	return 0;
 }
@@ -587,7 +573,7 @@ static int pool_export(struct node *n, const char *ref, const struct facts *fact
 		return err;
 	bool has_moved =
 		(!p->pool || p->identity.hold == POOL_HOLD_DUPLICATE) && pool_of_another(n, facts, &p->id);
-	err = has_moved ? 0 : pool_copies_check(facts, &p->id, p->name, why);
+	err = has_moved ? 0 : pool_copies_check(facts, &p->id, pool_is_open(p), why);
 	if (err)
 		return err;
 	err = pool_retire(p);

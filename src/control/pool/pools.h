@@ -62,8 +62,12 @@ OX_CHECKED int node_pool_get(const struct node *n, const char *ref, struct node_
 			     struct node_why *why);
 void node_pool_walk(const struct node *n, bool (*fn)(void *ctx, const struct node_pool_info *p), void *ctx);
 
-/* A pool that is open here or on record, by name or uuid. OXE_NOENT, OXE_INVAL: several are called so. */
+/* A pool of any node, by name, NODE/POOL or uuid; a bare name means this node's pool if it has one. OXE_NOENT, OXE_INVAL: several are called
+ * so. Suspends. */
 OX_CHECKED int node_pool_resolve(struct node *n, const char *ref, struct uuid *id, struct node_why *why);
+/* The same, but pools with a replica of the volume come first; with `prefers_local`, after this node's own. */
+OX_CHECKED int node_replica_resolve(struct node *n, const struct uuid *volume_id, const char *ref,
+				    bool prefers_local, struct uuid *id, struct node_why *why);
 /* The door of an open pool, for copies of engines elsewhere; NULL: it is not open, or about to be closed. `ctx` is the node. Does not
  * suspend. */
 struct replica_door *node_door_find(void *ctx, const struct uuid *pool_id);
@@ -176,7 +180,7 @@ int pool_enter(struct node_pool *p, struct node_why *why);
 /* Leave it, with what the call returned: OXE_FAILED wakes the keeper. Returns err. */
 int pool_leave(struct node_pool *p, int err);
 /* OXE_BUSY: a mirrored volume has a copy in it. */
-OX_CHECKED int pool_copies_check(const struct facts *f, const struct uuid *pool_id, const char *name,
+OX_CHECKED int pool_copies_check(const struct facts *f, const struct uuid *pool_id, bool is_online,
 				 struct node_why *why);
 
 /* ---- node_state.c ---------------------------------------------------------------------------------------------------- */

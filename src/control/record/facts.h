@@ -101,6 +101,8 @@ enum fact_deed_kind {
 	DEED_COPY_LOCAL,   /* on the home */
 	DEED_COPY_SURPLUS, /* a copy less */
 	DEED_COPY_ASKED,   /* in another pool: a person said so */
+	DEED_COPY_ADDED,   /* by a user */
+	DEED_COPY_REMOVED, /* by a user */
 	DEED_KINDS
 };
 

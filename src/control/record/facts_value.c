@@ -70,9 +70,9 @@ const char *fact_state_name(enum fact_state state)
 	return state_names[state];
 }
 
-static const char *const deed_names[DEED_KINDS] = {"home-asked",   "home-silent", "home-drained",
-						   "copy-missing", "copy-moved",  "copy-local",
-						   "copy-surplus", "copy-asked"};
+static const char *const deed_names[DEED_KINDS] = {
+	"home-asked", "home-silent",  "home-drained", "copy-missing", "copy-moved",
+	"copy-local", "copy-surplus", "copy-asked",   "copy-added",   "copy-removed"};
 
 static struct js *deed_value(const struct fact_deed *d)
 {

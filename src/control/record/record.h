@@ -37,6 +37,8 @@ const struct facts *node_facts(const struct node *n);
 uint64_t node_facts_revision(const struct node *n);
 /* Until the table is past that revision, the node stops, or it is deadline_ns. Suspends. */
 void node_facts_wait(struct node *n, uint64_t revision, uint64_t deadline_ns);
+/* Waits, briefly, until the table has all that the metastore holds now. Returns whether the table changed. Suspends. */
+bool node_facts_catch_up(struct node *n);
 bool node_is_stopping(const struct node *n);
 /* How long after the sign of a node has gone its volumes are served by others. */
 uint64_t node_silence_ns(const struct node *n);

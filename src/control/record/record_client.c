@@ -6,8 +6,9 @@
 
 #include <stdio.h>
 
-#define CATCH_UP_NS (250 * NS_PER_MS)
-#define COMMIT_NS   (10 * NS_PER_S)
+#define CATCH_UP_NS	(250 * NS_PER_MS)
+#define CATCH_UP_MAX_NS (2 * NS_PER_S)
+#define COMMIT_NS	(10 * NS_PER_S)
 
 void node_meta_init(struct node *n)
 {
@@ -140,6 +141,24 @@ void node_facts_wait(struct node *n, uint64_t revision, uint64_t deadline_ns)
 		if (!waitq_wait_until(&n->meta->facts_changed, deadline_ns))
 			return;
 	}
+}
+
+bool node_facts_catch_up(struct node *n)
+{
+	struct meta_list list;
+	uint64_t before = n->meta->revision;
+	struct meta *m = n->meta->is_known && node_meta_answers(n) ? node_meta_enter(n) : NULL;
+	if (!m)
+		return false;
+	int err = meta_get(m, "format", &list); /* any key: the answer has the store's revision */
+	node_meta_leave(n, err);
+	if (!err) {
+		uint64_t revision = list.revision;
+		meta_list_free(&list);
+		if (revision)
+			node_facts_wait(n, revision - 1, rt_now_ns(n->options.rt) + CATCH_UP_MAX_NS);
+	}
+	return n->meta->revision != before;
 }
 
 bool node_is_stopping(const struct node *n)

@@ -3,6 +3,7 @@
 
 #include "base/log.h"
 #include "control/context/node_impl.h"
+#include "control/record/pool_ref.h"
 
 #include <stdio.h>
 
@@ -39,13 +40,13 @@ static struct uuid fill_id(const struct uuid *volume_id, const struct uuid *pool
 	return uuid_from_random(both);
 }
 
-/* One that waits for its turn has all before it. */
+/* The total is 0 while it waits for its turn: it is counted when the rebuild begins. */
 static void fill_describe(const struct node_volume *v, const struct node_copy_info *c, struct node_job *out)
 {
 	*out = (struct node_job){.id = fill_id(&v->info.id, &c->pool_id),
 				 .kind = "fill",
 				 .done_bytes = c->fill_done_bytes,
-				 .total_bytes = c->fill_todo_bytes ? c->fill_todo_bytes : v->info.size_bytes,
+				 .total_bytes = c->fill_todo_bytes,
 				 .volume_id = v->info.id,
 				 .pool_id = c->pool_id};
 	snprintf(out->subject, sizeof(out->subject), "%s", v->info.name);
@@ -154,10 +155,10 @@ int node_job_cancel(struct node *n, const struct uuid *id, struct node_why *why)
 		why_set(why, OXE_UNSUPPORTED,
 			"a rebuild cannot be cancelled: \"%s\" needs its replica in pool %s", job.subject,
 			job.pool_name);
+		char pool[POOL_REF_SIZE];
 		why_hint(why,
-			 "remove the replica with 'oxbow replica remove %s %s', or lower the count with "
-			 "'oxbow volume set --replicas N'",
-			 job.subject, job.pool_name);
+			 "slow it down with 'oxbow job throttle 10M', or run 'oxbow replica remove %s %s'",
+			 job.subject, facts_pool_ref(&n->meta->facts, &job.pool_id, pool));
 		return OXE_UNSUPPORTED;
 	}
 	if (!job.is_cancellable) {

@@ -16,6 +16,7 @@
 #include "control/context/node_impl.h"
 
 #define RECORD_TRIES 5u
+#define ORIGIN_TRIES 2u /* before a snapshot that no replica's pool has is believed to be gone */
 #define MEMBER_TRIES 5u /* before a copy that does not answer is left to the engine */
 
 /* ---- on record ------------------------------------------------------------------------------------------------------------ */
@@ -148,8 +149,14 @@ int mirrored_clone(struct node *n, const char *snapshot_ref, const struct volume
 		return err;
 	err = clone_begun(n, origin, &layer, spec, full_copy, created, why);
 	mirrored_engine_leave(origin, err);
-	if (!err)
-		err = mirrored_serve_wait(n, &spec->id, why);
+	if (err)
+		return err;
+	err = mirrored_serve_wait(n, &spec->id, why);
+	if (err == OXE_NOENT) {
+		why_set(why, err,
+			"the clone was cancelled: it was deleted, or its snapshot moved or was removed");
+		why_hint(why, "try again; 'oxbow events --about %s' shows the cause", spec->name);
+	}
 	return err ? err : mirrored_get(n, &spec->id, out, why);
 }
 
@@ -170,10 +177,33 @@ static int leave_to_the_engine(struct mirrored *v, struct view *view, uint64_t r
 	return views->swap(views, view, revision, &revision);
 }
 
+static int edit_abandoned(struct fact_volume *f, const void *arg, struct node_why *why)
+{
+	(void)arg;
+	if (f->state != FACT_CREATING)
+		return why_set(why, OXE_DIFFERS, "it is no longer being created");
+	f->state = FACT_DELETING;
+	return 0;
+}
+
+/* The origin's replicas can move away, or be removed, before the clone's are made. The clone was never served and its creation was never
+ * acknowledged, so nothing is lost by deleting it; left as it is, it would keep its name and block the deletion of its origin. */
+static int clone_abandon(struct mirrored *v, const struct fact_volume *f)
+{
+	struct node_why why;
+	if (mirrored_record_edit(v->node, &v->id, edit_abandoned, NULL, &why))
+		return OXE_NOENT;
+	LOG_WARN("volume.clone_failed",
+		 "The clone was cancelled: its source snapshot is no longer in the pools chosen for it.",
+		 F_UUID("volume", &v->id), F_STR("volume_name", v->name),
+		 F_UUID("origin", &f->origin_volume_id), F_UUID("snapshot", &f->origin_layer_id));
+	return OXE_DIFFERS;
+}
+
 int mirrored_clone_make(struct mirrored *v, const struct fact_volume *f, struct view *view, uint64_t revision,
 			uint32_t *failed)
 {
-	uint32_t made = 0, members = 0;
+	uint32_t made = 0, members = 0, without_origin = 0;
 	int err = 0, worst = 0;
 	for (uint32_t i = 0; i < view->replica_count; i++) {
 		if (view->replicas[i].role != VIEW_MEMBER)
@@ -181,11 +211,14 @@ int mirrored_clone_make(struct mirrored *v, const struct fact_volume *f, struct 
 		members |= 1u << i;
 		err = mirrored_copy_make(v, f, &view->replicas[i].pool_id);
 		made |= (uint32_t)!err << i;
+		without_origin |= (uint32_t)(err == OXE_NOENT) << i;
 		*failed = err ? i : *failed;
 		worst = err && (!worst || !will_never_be_made(err)) ? err : worst;
 	}
 	if (made == members)
 		return 0;
+	if (without_origin == members && v->failures >= ORIGIN_TRIES)
+		return clone_abandon(v, f);
 	if (!made || (!will_never_be_made(worst) && v->failures < MEMBER_TRIES))
 		return worst;
 	return leave_to_the_engine(v, view, revision, made);

@@ -7,27 +7,9 @@
 
 #include "base/log.h"
 #include "control/context/node_impl.h"
+#include "control/record/pool_ref.h"
 
-static int copy_verb_enter(struct node *n, const char *ref, const char *pool_ref, struct uuid *pool_id,
-			   struct mirrored **v, struct node_why *why)
-{
-	const struct fact_volume *f = mirrored_by_ref(n, ref);
-	if (!f)
-		return mirrored_missing(n, ref, why);
-	struct uuid id = f->id;
-	if (f->wish.replicas) {
-		why_set(why, OXE_INVAL,
-			"where the copies of \"%s\" are is not said by hand: it is to have %u", f->name,
-			f->wish.replicas);
-		why_hint(
-			why,
-			"say how many: 'oxbow volume set %s --replicas N', or 0, and they are placed by hand",
-			f->name);
-		return OXE_INVAL;
-	}
-	int err = node_pool_resolve(n, pool_ref, pool_id, why);
-	return err ? err : mirrored_engine_enter(n, &id, v, why);
-}
+#define ERRAND_WAIT_NS (3 * NS_PER_S)
 
 static int copy_verb_leave(struct node *n, struct mirrored *v, int err, struct node_volume *out,
 			   struct node_why *why)
@@ -143,8 +125,10 @@ int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, struct 
 		err = mirrored_engine_said(why, err, v->name, "remove a replica of");
 	}
 	if (err == OXE_BUSY) {
-		why_set(why, err, "the copy of \"%s\" there is the last that is up to date", v->name);
-		why_hint(why, "wait until another one is a member: 'oxbow volume show %s'", v->name);
+		char pool[POOL_REF_SIZE];
+		why_set(why, err, "the replica in %s is the last in-sync replica of %s",
+			facts_pool_ref(&n->meta->facts, pool_id, pool), v->name);
+		why_hint(why, "wait until 'oxbow replica list %s' shows another one in sync", v->name);
 		(void)reap_cancel(n, pool_id, &v->id, &ignored);
 	}
 	if (!err)
@@ -156,14 +140,22 @@ int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, struct 
 	return err;
 }
 
-static int copy_verb(struct node *n, const char *ref, const char *pool_ref,
-		     int (*verb)(struct mirrored *v, const struct uuid *pool_id, struct node_why *why),
-		     struct node_volume *out, struct node_why *why)
+static int copy_add_by_hand(struct node *n, const char *ref, const char *pool_ref, struct node_volume *out,
+			    struct node_why *why)
 {
 	struct uuid pool_id;
 	struct mirrored *v;
-	int err = copy_verb_enter(n, ref, pool_ref, &pool_id, &v, why);
-	return err ? err : copy_verb_leave(n, v, verb(v, &pool_id, why), out, why);
+	int err = node_pool_resolve(n, pool_ref, &pool_id, why);
+	if (err)
+		return err;
+	const struct fact_volume *f = mirrored_by_ref(n, ref);
+	if (!f)
+		return mirrored_missing(n, ref, why);
+	if (f->wish.replicas) /* manager_copy_add is for those */
+		return why_set(why, OXE_NOTREADY, "the placement policy of %s has just been changed",
+			       f->name);
+	err = mirrored_engine_enter(n, &f->id, &v, why);
+	return err ? err : copy_verb_leave(n, v, mirrored_copy_add(v, &pool_id, why), out, why);
 }
 
 /* A volume of one pool becomes a mirrored one, but not for a pool that there is not. */
@@ -175,7 +167,7 @@ static int copy_add_second(struct node *n, const char *ref, const char *pool_ref
 	int err = node_pool_resolve(n, pool_ref, &pool_id, why);
 	if (!err)
 		err = mirrored_adopt(n, ref, &(struct volume_wish){0}, &id, why);
-	return err ? err : copy_verb(n, uuid_format(&id, text), pool_ref, mirrored_copy_add, out, why);
+	return err ? err : copy_add_by_hand(n, uuid_format(&id, text), pool_ref, out, why);
 }
 
 int node_copy_add(struct node *n, const char *ref, const char *pool_ref, struct node_volume *out,
@@ -183,11 +175,100 @@ int node_copy_add(struct node *n, const char *ref, const char *pool_ref, struct 
 {
 	if (!mirrored_by_ref(n, ref))
 		return copy_add_second(n, ref, pool_ref, out, why);
-	return copy_verb(n, ref, pool_ref, mirrored_copy_add, out, why);
+	return copy_add_by_hand(n, ref, pool_ref, out, why);
+}
+
+/* ---- a user removes a replica that the manager has placed ------------------------------------------------------------ */
+
+struct removal {
+	struct fact_deed deed;
+	struct mirror_status left; /* the engine's, after the removal */
+};
+
+/* In-sync replicas that were about to be replaced are placed again: the primary would otherwise remove them next, although their replacement
+ * may be the one that has just gone. */
+static int edit_removed(struct fact_volume *f, const void *arg, struct node_why *why)
+{
+	const struct removal *r = arg;
+	if (!f->wish.replicas)
+		return 0;
+	if (fact_is_placed(f, &r->deed.id))
+		fact_unplace(f, &r->deed.id);
+	for (const struct mirror_copy_status *c = r->left.copies; c < r->left.copies + r->left.copy_count;
+	     c++) {
+		if (c->role == VIEW_MEMBER && !fact_is_placed(f, &c->pool_id) &&
+		    f->placed_count < f->wish.replicas)
+			fact_place(f, &c->pool_id, 0);
+	}
+	if (!f->placed_count) /* such a record could not be read again */
+		return why_set(why, OXE_NOTREADY, "%s has just stopped on this node", f->name);
+	fact_deed_add(f, &r->deed);
+	return 0;
+}
+
+/*
+ * The engine goes first, because only it can tell whether another replica is really in sync. Errands are held off until the record has
+ * followed, or they would add the replica again. If the daemon dies in between, that is what happens, and the request can be repeated.
+ */
+static int placed_copy_remove(struct mirrored *v, const struct uuid *pool_id, struct node_why *why)
+{
+	struct node *n = v->node;
+	uint64_t deadline_ns = rt_now_ns(n->options.rt) + ERRAND_WAIT_NS;
+	while (v->is_on_errand && waitq_wait_until(&v->changed, deadline_ns))
+		continue;
+	const struct fact_volume *f = facts_volume(&n->meta->facts, &v->id);
+	if (v->is_on_errand || !v->mirror || !f) {
+		why_set(why, OXE_BUSY, "another change to the replicas of %s is in progress", v->name);
+		why_hint(why, "try again in a moment; see 'oxbow volume why %s'", v->name);
+		return OXE_BUSY;
+	}
+	struct removal r = {
+		.deed = {.wall_ns = rt_wall_ns(n->options.rt), .kind = DEED_COPY_REMOVED, .id = *pool_id}};
+	mirror_status(v->mirror, &r.left);
+	const struct mirror_copy_status *c = mirrored_copy_in(&r.left, pool_id);
+	if (!c && !fact_is_placed(f, pool_id))
+		return 0;
+	if (c && c->is_needed) {
+		why_set(why, OXE_BUSY,
+			"that replica of %s is damaged, but may hold data that the others cannot read",
+			v->name);
+		why_hint(why,
+			 "copy the readable data to another volume. To remove it anyway, first run 'oxbow "
+			 "volume set %s --replicas 0'",
+			 v->name);
+		return OXE_BUSY;
+	}
+	v->is_on_errand = true;
+	int err = mirrored_copy_forget(v, pool_id, why);
+	r.left = (struct mirror_status){0};
+	if (!err && v->mirror)
+		mirror_status(v->mirror, &r.left);
+	if (!err)
+		err = r.left.copy_count
+			      ? mirrored_record_edit(n, &v->id, edit_removed, &r, why)
+			      : mirrored_engine_said(why, OXE_FENCED, v->name, "remove a replica of");
+	v->is_on_errand = false;
+	mirrored_poke(v);
+	return err;
 }
 
 int node_copy_forget(struct node *n, const char *ref, const char *pool_ref, struct node_volume *out,
 		     struct node_why *why)
 {
-	return copy_verb(n, ref, pool_ref, mirrored_copy_forget, out, why);
+	const struct fact_volume *f = mirrored_by_ref(n, ref);
+	if (!f)
+		return mirrored_missing(n, ref, why);
+	struct uuid id = f->id, pool_id;
+	struct mirrored *v;
+	/* Since 0.1.0 a bare name, given to the primary of a manually placed volume, means the primary's pool. */
+	bool prefers_local = !f->wish.replicas && uuid_equal(&f->home_id, &n->id);
+	int err = node_replica_resolve(n, &id, pool_ref, prefers_local, &pool_id, why);
+	if (!err)
+		err = mirrored_engine_enter(n, &id, &v, why);
+	if (err)
+		return err;
+	f = facts_volume(&n->meta->facts, &id);
+	err = f->wish.replicas ? placed_copy_remove(v, &pool_id, why)
+			       : mirrored_copy_forget(v, &pool_id, why);
+	return copy_verb_leave(n, v, err, out, why);
 }

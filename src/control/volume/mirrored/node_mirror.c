@@ -152,13 +152,14 @@ static int copies_make(struct mirrored *v, const struct fact_volume *f, const st
 static int copies_make_or_tell(struct mirrored *v, const struct fact_volume *f, struct view *view,
 			       uint64_t revision)
 {
-	char pool[POOL_NAME_MAX + NODE_NAME_SIZE + 16];
+	char pool[POOL_NAME_MAX + NODE_NAME_SIZE + 16], hint[POOL_NAME_MAX + 80];
 	uint32_t failed = 0;
 	int err = uuid_is_nil(&f->origin_layer_id) ? copies_make(v, f, view, &failed)
 						   : mirrored_clone_make(v, f, view, revision, &failed);
-	if (err)
-		condition(v, "CopyNotMade", "Oxbow keeps retrying; to cancel, run 'oxbow volume delete'",
-			  "cannot create a replica in pool %s: %s",
+	snprintf(hint, sizeof(hint), "Oxbow keeps retrying; to cancel, run 'oxbow volume delete %s'",
+		 f->name);
+	if (err && err != OXE_DIFFERS)
+		condition(v, "CopyNotMade", hint, "cannot create a replica in pool %s: %s",
 			  pool_call(v->node, &view->replicas[failed].pool_id, pool, sizeof(pool)),
 			  err_text(err));
 	return err;
@@ -237,6 +238,7 @@ int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f, struct 
 					       .may_claim = may_claim,
 					       .origin_layer_id = f->origin_layer_id,
 					       .flatten = f->is_flat,
+					       .estimates_fills = true,
 					       .grace_ns = n->options.copy_grace_ns,
 					       .fill_bytes_per_s = n->pools->background_bytes_per_s};
 	memcpy(v->name, f->name, sizeof(v->name));

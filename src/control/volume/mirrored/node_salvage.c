@@ -4,6 +4,7 @@
  * Said without accepting the loss, nothing is done but telling what it would be: what the engine knows of that copy, and no more.
  */
 #include "control/volume/mirrored/mirrored.h"
+#include "control/record/pool_ref.h"
 
 #include "base/log.h"
 #include "control/context/node_impl.h"
@@ -22,19 +23,15 @@ static int no_engine(struct node *n, const char *ref, struct node_why *why)
 		return mirrored_missing(n, ref, why);
 	if (!uuid_equal(&f->home_id, &n->id))
 		return mirrored_elsewhere(n, f, why);
-	why_set(why, OXE_NOTREADY, "the engine of \"%.100s\" is not running now", ref);
-	why_hint(why, "try again in a moment; see 'oxbow volume show %.100s'", ref);
+	why_set(why, OXE_NOTREADY, "%.100s is not running on its primary yet", ref);
+	why_hint(why, "try again in a moment; see 'oxbow volume why %.100s'", ref);
 	return OXE_NOTREADY;
 }
 
 static bool is_called(const struct node *n, const struct uuid *pool_id, const char *ref)
 {
-	struct uuid id;
 	const struct node_pool *here = pool_by_id(n, pool_id);
-	const struct fact_pool *p = facts_pool(&n->meta->facts, pool_id);
-	if (uuid_parse(ref, &id) == 0 && uuid_equal(&id, pool_id))
-		return true;
-	return strcmp(here ? here->name : p ? p->name : "", ref) == 0;
+	return (here && strcmp(here->name, ref) == 0) || facts_pool_matches(&n->meta->facts, pool_id, ref);
 }
 
 /* Among those that the volume has: its pool may be on no record any more. */
@@ -52,12 +49,12 @@ static int copy_named(const struct node *n, const struct mirrored *v, const char
 	if (count == 1)
 		return 0;
 	if (!s.copy_count)
-		return why_set(why, OXE_NOTREADY, "the copies of \"%s\" are not known yet", v->name);
+		return why_set(why, OXE_NOTREADY, "the replicas of %s are not known yet", v->name);
 	int err = why_set(why, count ? OXE_INVAL : OXE_NOENT,
-			  count ? "\"%s\" has copies in several pools called \"%.80s\""
-				: "\"%s\" has no copy in a pool \"%.80s\"",
+			  count ? "%s has replicas in several pools called \"%.80s\""
+				: "%s has no replica in pool \"%.80s\"",
 			  v->name, ref);
-	why_hint(why, "'oxbow volume show %s' has its copies; a pool may be named by its uuid", v->name);
+	why_hint(why, "name the pool as NODE/POOL; 'oxbow replica list %s' shows the replicas", v->name);
 	return err;
 }
 
@@ -67,22 +64,18 @@ static int refusal_tell(const struct mirrored *v, const char *pool_ref, int err,
 {
 	switch (err) {
 	case OXE_EXISTS:
-		why_set(why, err, "\"%s\" needs no salvage: the members that answer have all there is",
-			v->name);
-		why_hint(why, "see 'oxbow volume show %s'", v->name);
+		why_set(why, err, "%s needs no salvage: the reachable replicas have all its data", v->name);
+		why_hint(why, "see 'oxbow volume why %s'", v->name);
 		return err;
 	case OXE_BUSY:
-		why_set(why, err,
-			"the copy in \"%.80s\" was being filled: what it has is of no moment, and no volume",
-			pool_ref);
-		why_hint(why, "name another copy");
+		why_set(why, err, "the replica in %.80s was being rebuilt, and is incomplete", pool_ref);
+		why_hint(why, "choose another; 'oxbow replica list %s' shows them", v->name);
 		return err;
 	case OXE_NOENT:
-		return why_set(why, err, "the copy in \"%.80s\" is empty", pool_ref);
+		return why_set(why, err, "the replica in %.80s is empty", pool_ref);
 	case OXE_NOTREADY:
-		why_set(why, err, "the copy in \"%.80s\" does not answer", pool_ref);
-		why_hint(why, "only a copy that answers can be gone on with; see 'oxbow volume show %s'",
-			 v->name);
+		why_set(why, err, "the replica in %.80s is unreachable", pool_ref);
+		why_hint(why, "choose a reachable one; 'oxbow replica list %s' shows them", v->name);
 		return err;
 	case OXE_FENCED:
 	case OXE_SHUTDOWN:
@@ -98,25 +91,24 @@ static int loss_tell(const struct mirrored *v, const char *pool_ref, const struc
 {
 	if (loss->is_stale)
 		why_set(why, OXE_BUSY,
-			"a replica of \"%s\", or the metastore, went back in time: every write that the "
-			"replica in \"%.80s\" lacks would be lost, flushed or not. Nothing was done",
+			"a replica of %s, or the metastore, went back in time: every write that the "
+			"replica in %.80s lacks would be lost, flushed or not. Nothing was done",
 			v->name, pool_ref);
 	else if (loss->role == VIEW_MEMBER)
 		why_set(why, OXE_BUSY,
-			"the copy in \"%.80s\" was up to date when its machine lost power: what was written "
-			"and not "
-			"flushed before that may be missing, in at most %" PRIu32 " pieces of %" PRIu64
+			"the replica in %.80s was in sync when its machine lost power: writes that were not "
+			"flushed by then may be missing, in at most %" PRIu32 " regions of %" PRIu64
 			" MiB. Nothing was done",
 			pool_ref, loss->region_count, loss->region_bytes / MiB);
 	else
 		why_set(why, OXE_BUSY,
-			"the copy in \"%.80s\" is %s, and not up to date: everything written to \"%s\" since "
-			"it was "
-			"(epoch %" PRIu64 ") would be lost, flushed or not. Nothing was done",
-			pool_ref, view_role_name(loss->role), v->name, loss->epoch_before);
+			"the replica in %.80s is out of sync: everything written to %s since it was last in "
+			"sync (epoch %" PRIu64 ") would be lost, flushed or not. Nothing was done",
+			pool_ref, v->name, loss->epoch_before);
 	why_hint(why,
-		 "wait for the others if they can return. If they are off for good, and serve nobody: again "
-		 "with --accept-loss");
+		 "wait for the other replicas if they can return. If they are powered off for good: oxbow "
+		 "volume salvage %s --pool %.64s --accept-loss",
+		 v->name, pool_ref);
 	return OXE_BUSY;
 }
 
@@ -142,7 +134,7 @@ static void serve_wait(struct mirrored *v)
 	if (!serves(v) || !f || mirror_size_bytes(v->mirror) >= f->size_bytes)
 		return;
 	int err = mirror_grow(v->mirror, f->size_bytes);
-	LOG_INFO("volume.salvaged_grown", "a salvaged copy was smaller than its volume, and grew",
+	LOG_INFO("volume.salvaged_grown", "Grew the salvaged replica to the size of its volume.",
 		 F_UUID("volume", &v->id), F_ERR(err));
 }
 
