@@ -4,7 +4,7 @@ _oxbow_verbs() {
 	case "$1" in
 	pool) echo "create import export list show grow tag evacuate check" ;;
 	volume) echo "create list show delete grow limit rename clone flatten revert allow disallow unreserve extents set clients why move salvage scrub" ;;
-	copy) echo "add forget move" ;;
+	replica) echo "list add remove replace" ;;
 	node) echo "list pools cordon drain uncordon forget" ;;
 	cluster) echo "init join leave status ticket rebuild-meta" ;;
 	snapshot) echo "create list show delete rename usage" ;;
@@ -28,7 +28,7 @@ _oxbow_options() {
 	"pool tag") echo "--help" ;;
 	"pool evacuate") echo "--help --cancel --wait" ;;
 	"pool check") echo "--help" ;;
-	"volume create") echo "--help --size --pool --block-size --iops --read-iops --write-iops --bandwidth --read-bandwidth --write-bandwidth --burst --id --copies --replicas --spread --locality --tags" ;;
+	"volume create") echo "--help --size --pool --block-size --iops --read-iops --write-iops --bandwidth --read-bandwidth --write-bandwidth --burst --id --pools --replicas --spread --locality --tags" ;;
 	"volume list") echo "--help --pool" ;;
 	"volume show") echo "--help" ;;
 	"volume delete") echo "--help --yes --wait" ;;
@@ -48,9 +48,10 @@ _oxbow_options() {
 	"volume move") echo "--help --to" ;;
 	"volume salvage") echo "--help --pool --accept-loss" ;;
 	"volume scrub") echo "--help --cancel" ;;
-	"copy add") echo "--help" ;;
-	"copy forget") echo "--help --yes" ;;
-	"copy move") echo "--help" ;;
+	"replica list") echo "--help --pool" ;;
+	"replica add") echo "--help --wait" ;;
+	"replica remove") echo "--help --yes --wait" ;;
+	"replica replace") echo "--help --wait" ;;
 	"node list") echo "--help" ;;
 	"node pools") echo "--help" ;;
 	"node cordon") echo "--help" ;;
@@ -88,7 +89,7 @@ _oxbow_options() {
 	"job watch") echo "--help" ;;
 	"job cancel") echo "--help" ;;
 	"job throttle") echo "--help" ;;
-	"events") echo "--help --follow --since --about" ;;
+	"events") echo "--help --follow --since --about --all" ;;
 	"top") echo "--help --interval --count --sort" ;;
 	"support") echo "--help" ;;
 	"metrics") echo "--help --http" ;;
@@ -99,7 +100,7 @@ _oxbow_options() {
 	esac
 }
 
-_oxbow_nouns="help pool volume copy node cluster snapshot nvme ublk attach detach attachment lease token job events top support metrics status ready version generate"
+_oxbow_nouns="help pool volume replica node cluster snapshot nvme ublk attach detach attachment lease token job events top support metrics status ready version generate"
 
 _oxbow_objects() {
 	case "$1" in

@@ -172,6 +172,7 @@ static void command_find(struct command_line *out, char **words, int *count)
 		return;
 	int second = next_word(words, *count, first + 1);
 	const char *noun_word = words[first], *verb_word = second < *count ? words[second] : NULL;
+	out->cli.noun_as_typed = noun_word;
 	out->noun = noun_lookup(noun_word);
 	if (!out->noun && verb_word && noun_lookup(verb_word)) { /* as in "kubectl get pods" */
 		const struct verb *v = verb_lookup(noun_lookup(verb_word), noun_word, false);

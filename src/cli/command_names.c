@@ -22,6 +22,7 @@ static const char *const verb_synonyms[][10] = {
 	{"delete", "remove", "forget", "revoke", "rm", "del", "destroy"},
 	{"grow", "resize", "extend", "expand"},
 	{"revert", "rollback"},
+	{"replace", "move"},
 	{"join-token", "ticket"},
 	{"why", "explain"},
 	{"limit", "limits"},

@@ -11,6 +11,7 @@
  *     oxbow_volume_show.c   volumes listed and shown
  *     oxbow_snapshot.c      snapshots
  *     oxbow_mirror.c        mirrored volumes: copies, homes, nodes
+ *     oxbow_replica.c       replicas listed, added, removed, replaced
  *     oxbow_wish.c          what is wanted of copies, nodes and pools; and why it is not so
  *     oxbow_cluster.c       nodes that share an etcd
  *     oxbow_nvme.c          who may connect over NVMe, and who is
@@ -104,6 +105,8 @@ enum verb_option {
 	OPT_EXCLUSIVE,
 	OPT_SHARED,
 	OPT_HOLDER,
+	OPT_IN_POOL,
+	OPT_ALL_EVENTS,
 	OPT_COUNT
 };
 /* A list of options for the table of verbs. NULL is the empty list. */
@@ -130,6 +133,7 @@ extern const struct option_text option_texts[OPT_COUNT];
 struct cli {
 	struct client *client;
 	bool json, quiet;
+	const char *noun_as_typed;
 	const char *values[OPT_COUNT]; /* NULL: not given; "" for one without a value */
 	char **args;
 	int arg_count;

@@ -30,6 +30,21 @@ static bool field_print(void *ctx, const char *key, struct js *value)
 	return true;
 }
 
+/* Connections come and go with every client, replica and query. What that means for a volume has events of its own. */
+static bool is_about_a_connection(const struct js *event)
+{
+	static const char *const names[] = {"copy.open",      "nbd.attached",	    "nbd.detached",
+					    "nvme.host_live", "nvme.host_lost",	    "nvme.host_waits",
+					    "nvmf.arrived",   "nvmf.authenticated", "nvmf.connected",
+					    "nvmf.left",      "replica.reached",    "replica.remote_lost"};
+	const char *name = js_path_text(event, "event");
+	for (size_t i = 0; i < ARRAY_COUNT(names); i++) {
+		if (strcmp(name, names[i]) == 0)
+			return true;
+	}
+	return false;
+}
+
 static void event_print(const struct cli *cli, const struct js *event)
 {
 	if (cli->json) {
@@ -38,6 +53,8 @@ static void event_print(const struct cli *cli, const struct js *event)
 		free(line);
 		return;
 	}
+	if (!cli->values[OPT_ALL_EVENTS] && is_about_a_connection(event))
+		return;
 	printf("%s %-5s %s: %s", js_path_text(event, "time"), js_path_text(event, "level"),
 	       js_path_text(event, "event"), js_path_text(event, "message"));
 	js_walk(event, field_print, NULL);

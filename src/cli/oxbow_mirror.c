@@ -1,53 +1,7 @@
-/* oxbow_mirror.c: mirrored volumes: copies added and given up, compared, another home, one salvaged; and the nodes there are. */
+/* oxbow_mirror.c: mirrored volumes: copies compared, another home, one salvaged; and the nodes there are. */
 #include "oxbow_verbs.h"
 
 #include <stdio.h>
-
-static int copy_verb(struct cli *cli, const char *method, const char *what)
-{
-	char id[UUID_TEXT_LEN + 1];
-	struct answer found;
-	struct text t = {0};
-	daemon_resolve(cli, "/v1/volumes/", cli->args[0], id, &found);
-	answer_free(&found);
-	text_printf(&t, "/v1/volumes/%s/copies/", id);
-	target_add(&t, cli->args[1]);
-	struct answer a = daemon_ask(cli, method, mem_strdup(text_get(&t)), NULL);
-	text_free(&t);
-	show_done(cli, &a, "volume %s: the copy in %s is %s", cli->args[0], cli->args[1], what);
-	return answer_done(&a);
-}
-
-int copy_add(struct cli *cli)
-{
-	return copy_verb(cli, "PUT", "being made");
-}
-
-int copy_forget(struct cli *cli)
-{
-	if (!confirm(cli, "Give up the copy of %s in pool %s?", cli->args[0], cli->args[1]))
-		return EXIT_FAILED;
-	return copy_verb(cli, "DELETE", "given up");
-}
-
-int copy_move(struct cli *cli)
-{
-	char id[UUID_TEXT_LEN + 1];
-	struct answer found;
-	struct text t = {0};
-	struct js *body = js_object();
-	daemon_resolve(cli, "/v1/volumes/", cli->args[0], id, &found);
-	answer_free(&found);
-	text_printf(&t, "/v1/volumes/%s/copies/", id);
-	target_add(&t, cli->args[1]);
-	text_printf(&t, "/move");
-	js_set_text(body, "to", cli->args[2]);
-	struct answer a = daemon_ask(cli, "POST", mem_strdup(text_get(&t)), body);
-	text_free(&t);
-	show_done(cli, &a, "volume %s: a copy is being made in %s, and the one in %s is given up then",
-		  cli->args[0], cli->args[2], cli->args[1]);
-	return answer_done(&a);
-}
 
 int volume_move(struct cli *cli)
 {

@@ -5,8 +5,11 @@
 #include "oxbow_verbs.h"
 
 const struct option_text option_texts[OPT_COUNT] = {
-	[OPT_COPIES] = {"copies", "POOL,POOL",
-			"replicate the volume, with one replica in each of these pools on any node"},
+	[OPT_COPIES] = {"pools", "POOL,POOL",
+			"replicate the volume, with one replica in each of these pools (POOL or NODE/POOL)",
+			.alias = "copies"},
+	[OPT_IN_POOL] = {"pool", "POOL", "only the replicas in this pool (POOL or NODE/POOL)"},
+	[OPT_ALL_EVENTS] = {"all", NULL, "also show connections being opened and closed"},
 	[OPT_REPLICAS] =
 		{"replicas", "N",
 		 "keep this many replicas, placed and replaced automatically; 0: place them manually"},
@@ -164,11 +167,18 @@ const struct verb verbs[] = {
 	{"volume", "scrub", "VOLUME", "compare a volume's replicas and repair blocks on which a majority agrees",
 	 "Runs in the background. Differences without a majority are reported and left unchanged. --cancel stops the scrub.", OPTIONS(OPT_CANCEL), 0, 1, 1, volume_scrub},
 
-	{"copy", "add", "VOLUME POOL", "give a volume one copy more, filled in the background",
-	 "A volume of one pool becomes a mirrored one by that, under its clients.", 0, 0, 2, 2, copy_add},
-	{"copy", "forget", "VOLUME POOL", "give up one copy of a mirrored volume",
-	 "Its space is freed when its pool is there. The last copy that is up to date is not given up.", OPTIONS(OPT_YES), 0, 2, 2, copy_forget},
-	{"copy", "move", "VOLUME POOL OTHER", "have a copy that was placed by --replicas in another pool", NULL, 0, 0, 3, 3, copy_move},
+	{"replica", "list", "[VOLUME]", "list replicas and their state",
+	 "With -q it prints VOLUME NODE/POOL on each line, which are the arguments of 'oxbow replica remove'.", OPTIONS(OPT_IN_POOL), 0, 0, 1, replica_list},
+	{"replica", "add", "VOLUME POOL", "build a replica in a pool",
+	 "POOL is a name, NODE/POOL or a uuid. A local volume becomes a replicated volume while it is in use. If the volume has a replica count (--replicas),\n"
+	 "the new replica stands in for one that is missing or offline; if none is, the count rises by one.", OPTIONS(OPT_WAIT), 0, 2, 2, replica_add},
+	{"replica", "remove", "VOLUME POOL", "remove a replica now and delete its data",
+	 "POOL is a name, NODE/POOL, a uuid or the node, and may be offline or lost. The last in-sync replica is never removed. If the volume has a replica\n"
+	 "count (--replicas), Oxbow rebuilds at once: in another pool if one is eligible, else in the same one. To keep fewer, use 'oxbow volume set --replicas N'.",
+	 OPTIONS(OPT_YES, OPT_WAIT), 0, 2, 2, replica_remove},
+	{"replica", "replace", "VOLUME POOL [NEW]", "build a replica in another pool, then remove this one",
+	 "Without NEW, Oxbow chooses the pool. Manually placed replicas (--pools) need NEW, and the command then waits until both steps are done.",
+	 OPTIONS(OPT_WAIT), 0, 2, 3, replica_replace},
 
 	{"node", "list", "", "list the cluster's nodes", NULL, 0, 0, 0, 0, node_list},
 	{"node", "pools", "", "list the pools of all nodes", NULL, 0, 0, 0, 0, node_pools},
@@ -248,7 +258,7 @@ const struct verb verbs[] = {
 	{"job", "throttle", "RATE", "limit background copying to RATE bytes per second (such as 100M, or 'none')", NULL, 0, 0, 1, 1, job_throttle},
 
 	{"events", NULL, "", "print recent events, oldest first",
-	 "The daemon keeps the last 10,000 events. With -o json, it prints one event per line.", OPTIONS(OPT_FOLLOW, OPT_AFTER, OPT_ABOUT), 0, 0, 0, events_run},
+	 "The daemon keeps the last 10,000 events. With -o json, it prints all of them, one per line.", OPTIONS(OPT_FOLLOW, OPT_AFTER, OPT_ABOUT, OPT_ALL_EVENTS), 0, 0, 0, events_run},
 	{"top", NULL, "", "show live I/O statistics for each volume",
 	 "In a pipe, or with -o json, it prints one sample after another.", OPTIONS(OPT_INTERVAL, OPT_COUNT_OF, OPT_SORT), 0, 0, 0, top_run},
 	{"support", NULL, "[FILE]", "write a support bundle (secrets removed)",

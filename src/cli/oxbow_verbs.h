@@ -85,11 +85,15 @@ int snapshot_delete(struct cli *cli);
 int snapshot_rename(struct cli *cli);
 int snapshot_usage(struct cli *cli);
 
+/* ---- oxbow_replica.c ---------------------------------------------------------------------------------------------- */
+
+int replica_list(struct cli *cli);
+int replica_add(struct cli *cli);
+int replica_remove(struct cli *cli);
+int replica_replace(struct cli *cli);
+
 /* ---- oxbow_mirror.c ----------------------------------------------------------------------------------------------- */
 
-int copy_add(struct cli *cli);
-int copy_forget(struct cli *cli);
-int copy_move(struct cli *cli);
 int volume_move(struct cli *cli);
 int volume_salvage(struct cli *cli);
 int volume_scrub(struct cli *cli);

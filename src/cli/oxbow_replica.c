@@ -1,0 +1,422 @@
+/*
+ * oxbow_replica.c: `oxbow replica list|add|remove|replace`, which 0.1.0 called `oxbow copy add|forget|move`.
+ *
+ * Pool names are unique only within a node, and a request may be passed on to the volume's primary. So a name is resolved here, among the
+ * pools that could be meant, and its uuid is sent. Under the noun `copy` the name is sent as typed, because scripts rely on a bare name meaning
+ * the daemon's own pool, and on the removal of a replica that is already gone succeeding.
+ */
+#include "oxbow_verbs.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+#define POLL_MS 200u
+#define STUCK_MS                                                                                             \
+	5000u /* a condition has to last this long before --wait gives up: a pool may be about to open */
+#define ATTEMPTS_MAX 3u /* failed attempts to rebuild, after which --wait gives up */
+#define LABEL_SIZE   256
+
+/* ---- naming a pool --------------------------------------------------------------------------------------------------- */
+
+struct pool_choice {
+	char id[LABEL_SIZE];	/* what the daemon is sent */
+	char label[LABEL_SIZE]; /* what the user is shown */
+};
+
+/* A list of replicas and a list of pools name the same things by different keys. */
+struct pool_list {
+	const struct js *entries;
+	const char *name_key, *id_key;
+	const struct js *skipped; /* replicas whose pools count only if no other matches; may be NULL */
+};
+
+static const struct js *replicas_of(const struct js *volume)
+{
+	return js_path(volume, "mirror.copies");
+}
+
+static const struct js *replica_in(const struct js *replicas, const char *pool_id)
+{
+	for (size_t i = 0; i < js_length(replicas); i++) {
+		if (strcmp(js_path_text(js_at(replicas, i), "pool_id"), pool_id) == 0)
+			return js_at(replicas, i);
+	}
+	return NULL;
+}
+
+static struct pool_choice choice_of(const struct pool_list *list, const struct js *entry)
+{
+	struct pool_choice c;
+	snprintf(c.id, sizeof(c.id), "%s", js_path_text(entry, list->id_key));
+	snprintf(c.label, sizeof(c.label), "%s/%s", js_path_text(entry, "node"),
+		 js_path_text(entry, list->name_key));
+	return c;
+}
+
+static struct pool_choice choice_as_typed(const char *ref)
+{
+	struct pool_choice c;
+	if (strlen(ref) >= sizeof(c.id))
+		fail(EXIT_FAILED, "'oxbow node pools' lists the pools", "no pool \"%.80s...\" is known", ref);
+	snprintf(c.id, sizeof(c.id), "%s", ref);
+	snprintf(c.label, sizeof(c.label), "%s", ref);
+	return c;
+}
+
+/* Finds the one entry that `ref` names: by uuid, NODE/POOL or POOL, or else by its node. Fails if several match. */
+static bool pool_choose(const struct pool_list *list, const char *ref, struct pool_choice *out)
+{
+	for (int by_node = 0; by_node < 2; by_node++) {
+		struct text matches = {0};
+		unsigned count = 0;
+		for (size_t i = 0; i < js_length(list->entries); i++) {
+			const struct js *entry = js_at(list->entries, i);
+			const struct pool_choice c = choice_of(list, entry);
+			bool is_named =
+				by_node ? strcmp(ref, js_path_text(entry, "node")) == 0
+					: strcmp(ref, c.id) == 0 || strcmp(ref, c.label) == 0 ||
+						  strcmp(ref, js_path_text(entry, list->name_key)) == 0;
+			if (!is_named || replica_in(list->skipped, c.id))
+				continue;
+			text_printf(&matches, "%s%s (%s)", count++ ? ", " : "", c.label, c.id);
+			*out = c;
+		}
+		if (count > 1)
+			fail(EXIT_FAILED, "name the pool as NODE/POOL, or by its uuid",
+			     "\"%s\" is ambiguous: it matches %s", ref, text_get(&matches));
+		text_free(&matches);
+		if (count == 1)
+			return true;
+	}
+	return false;
+}
+
+static bool sends_names_as_typed(const struct cli *cli)
+{
+	return strcmp(cli->noun_as_typed, "copy") == 0 && !cli->values[OPT_WAIT]; /* waiting needs the uuid */
+}
+
+static void replicated_check(const struct js *volume)
+{
+	char hint[LABEL_SIZE];
+	const char *name = js_path_text(volume, "name");
+	if (js_is_object(js_get(volume, "mirror")))
+		return;
+	snprintf(hint, sizeof(hint), "to replicate it: oxbow volume set %s --replicas 2", name);
+	fail(EXIT_FAILED, hint, "%s is a local volume in pool %s, and has no replicas", name,
+	     js_path_text(volume, "pool"));
+}
+
+static struct pool_choice existing_replica(const struct cli *cli, const struct js *volume, const char *ref)
+{
+	const struct pool_list list = {replicas_of(volume), "pool", "pool_id", NULL};
+	const char *name = js_path_text(volume, "name");
+	struct pool_choice c;
+	char hint[LABEL_SIZE];
+	if (sends_names_as_typed(cli))
+		return choice_as_typed(ref);
+	replicated_check(volume);
+	if (pool_choose(&list, ref, &c))
+		return c;
+	snprintf(hint, sizeof(hint), "'oxbow replica list %s' shows its replicas", name);
+	fail(EXIT_FAILED, hint, "%s has no replica in pool %s", name, ref);
+}
+
+/* A name that matches nothing here is left to the daemon, which also finds a pool that was created a moment ago. */
+static struct pool_choice pool_look_up(struct cli *cli, const struct js *volume, const char *ref)
+{
+	struct answer a = daemon_get(cli, "/v1/pool-records", "", "");
+	const struct pool_list all = {js_get(a.body, "pools"), "name", "id", NULL};
+	const struct pool_list unused = {all.entries, "name", "id", replicas_of(volume)};
+	struct pool_choice c;
+	if (!pool_choose(&unused, ref, &c) && !pool_choose(&all, ref, &c))
+		c = choice_as_typed(ref);
+	answer_free(&a);
+	return c;
+}
+
+static struct pool_choice target_pool(struct cli *cli, const struct js *volume, const char *ref)
+{
+	return sends_names_as_typed(cli) ? choice_as_typed(ref) : pool_look_up(cli, volume, ref);
+}
+
+/* ---- requests -------------------------------------------------------------------------------------------------------- */
+
+static uint64_t replica_count(const struct js *volume)
+{
+	return js_path_u64(volume, "mirror.wish.replicas"); /* 0: placed by hand */
+}
+
+static struct answer replica_ask(struct cli *cli, const char *method, const struct js *volume,
+				 const struct pool_choice *pool, const char *suffix, struct js *body)
+{
+	struct text t = {0};
+	text_printf(&t, "/v1/volumes/%s/copies/", js_path_text(volume, "id"));
+	target_add(&t, pool->id);
+	text_add(&t, suffix);
+	return daemon_ask(cli, method, t.data, body);
+}
+
+/* ---- waiting --------------------------------------------------------------------------------------------------------- */
+
+static bool is_in_sync(const struct js *replica)
+{
+	return strcmp(js_path_text(replica, "role"), "member") == 0;
+}
+
+/* A condition that does not go away by itself; NULL if there is none. */
+static const struct js *obstacle_of(const struct js *volume)
+{
+	static const char *const reasons[] = {"NoPool", "NoSource", "HomeLost", "VolumeWaits"};
+	const struct js *conditions = js_path(volume, "mirror.conditions");
+	for (size_t i = 0; i < js_length(conditions); i++) {
+		for (size_t k = 0; k < ARRAY_COUNT(reasons); k++) {
+			if (strcmp(js_path_text(js_at(conditions, i), "reason"), reasons[k]) == 0)
+				return js_at(conditions, i);
+		}
+	}
+	return NULL;
+}
+
+/* What --wait waits for. */
+struct goal {
+	const char *added_id;	/* this pool has an in-sync replica; NULL: the replica count is met */
+	const char *removed_id; /* and this one has no replica; may be NULL */
+};
+
+static bool goal_is_met(const struct js *volume, const struct goal *goal)
+{
+	const struct js *replicas = replicas_of(volume);
+	uint64_t in_sync = 0;
+	if (goal->removed_id && replica_in(replicas, goal->removed_id))
+		return false;
+	if (goal->added_id)
+		return is_in_sync(replica_in(replicas, goal->added_id));
+	for (size_t i = 0; i < js_length(replicas); i++)
+		in_sync += is_in_sync(js_at(replicas, i));
+	return in_sync >= replica_count(volume);
+}
+
+/* Why the new replica does not get on; NULL while it may. */
+static const char *rebuild_trouble(const struct js *volume, const struct goal *goal)
+{
+	const struct js *added = goal->added_id ? replica_in(replicas_of(volume), goal->added_id) : NULL;
+	if (goal->added_id && !added)
+		return *js_path_text(volume, "mirror.doing")
+			       ? "the new replica was not created, or was removed"
+			       : NULL;
+	bool fails = js_path_u64(added, "joins_failed") >= ATTEMPTS_MAX ||
+		     (*js_path_text(added, "why") && strcmp(js_path_text(added, "session"), "open") != 0);
+	return fails ? js_path_text(added, "why") : NULL;
+}
+
+/* Replaces *a by the volume as it is once the goal is met. Fails if that needs a person. */
+static void rebuild_wait(struct cli *cli, struct answer *a, const struct goal *goal)
+{
+	char id[UUID_TEXT_LEN + 1], hint[LABEL_SIZE];
+	snprintf(id, sizeof(id), "%s", js_path_text(a->body, "id"));
+	snprintf(hint, sizeof(hint), "Oxbow keeps trying; see 'oxbow volume why %s'",
+		 js_path_text(a->body, "name"));
+	for (unsigned stuck_ms = 0; !goal_is_met(a->body, goal);) {
+		usleep(POLL_MS * 1000);
+		answer_free(a);
+		*a = daemon_get(cli, "/v1/volumes/", id, "?home=true");
+		const struct js *replicas = replicas_of(a->body), *obstacle = obstacle_of(a->body);
+		const char *trouble = rebuild_trouble(a->body, goal);
+		uint64_t done_bytes = 0, total_bytes = 0;
+		bool is_rebuilding = false;
+		for (size_t i = 0; i < js_length(replicas); i++) {
+			if (strcmp(js_path_text(js_at(replicas, i), "role"), "joining") != 0)
+				continue;
+			is_rebuilding = true;
+			done_bytes += js_path_u64(js_at(replicas, i), "fill_done_bytes");
+			total_bytes += js_path_u64(js_at(replicas, i), "fill_total_bytes");
+		}
+		bar_draw(cli, "rebuilding", done_bytes, total_bytes);
+		stuck_ms = (obstacle || trouble) && !is_rebuilding ? stuck_ms + POLL_MS : 0;
+		if (stuck_ms < STUCK_MS)
+			continue;
+		bar_clear(cli);
+		fail(EXIT_FAILED, obstacle ? js_path_text(obstacle, "hint") : hint,
+		     "the rebuild of %s has not finished: %s", cli->args[0],
+		     obstacle ? js_path_text(obstacle, "message") : trouble);
+	}
+	bar_clear(cli);
+}
+
+/* ---- the verbs ------------------------------------------------------------------------------------------------------- */
+
+int replica_add(struct cli *cli)
+{
+	const char *name = cli->args[0];
+	struct answer volume = daemon_get(cli, "/v1/volumes/", name, "");
+	struct pool_choice pool = target_pool(cli, volume.body, cli->args[1]);
+	struct answer a = replica_ask(cli, "PUT", volume.body, &pool, "", NULL);
+	char raised[64] = "";
+	if (replica_count(a.body) > replica_count(volume.body))
+		snprintf(raised, sizeof(raised), " The replica count is now %llu.",
+			 (unsigned long long)replica_count(a.body));
+	if (cli->values[OPT_WAIT]) {
+		pool = pool_look_up(cli, volume.body, pool.id); /* the daemon knows it by now */
+		rebuild_wait(cli, &a, &(struct goal){.added_id = pool.id});
+	}
+	if (replica_in(replicas_of(volume.body), pool.id))
+		show_done(cli, &a, "%s already has a replica in %s.", name, pool.label);
+	else
+		show_done(cli, &a, "%s a replica of %s in %s.%s",
+			  cli->values[OPT_WAIT] ? "Built" : "Building", name, pool.label, raised);
+	answer_free(&volume);
+	return answer_done(&a);
+}
+
+int replica_remove(struct cli *cli)
+{
+	const char *name = cli->args[0];
+	struct answer volume = daemon_get(cli, "/v1/volumes/", name, "");
+	const struct pool_choice pool = existing_replica(cli, volume.body, cli->args[1]);
+	if (!confirm(cli, "Remove the replica of %s in %s and delete its data?", name, pool.label)) {
+		answer_free(&volume);
+		return EXIT_FAILED;
+	}
+	struct answer a = replica_ask(cli, "DELETE", volume.body, &pool, "", NULL);
+	unsigned long long count = replica_count(a.body);
+	if (cli->values[OPT_WAIT])
+		rebuild_wait(cli, &a, &(struct goal){0});
+	if (sends_names_as_typed(cli)) /* it may have had none there */
+		show_done(cli, &a, "%s has no replica in %s now.", name, pool.label);
+	else if (!count)
+		show_done(cli, &a, "Removed the replica of %s in %s.", name, pool.label);
+	else if (cli->values[OPT_WAIT])
+		show_done(cli, &a, "Removed the replica of %s in %s. %llu of %llu replicas are in sync.",
+			  name, pool.label, count, count);
+	else
+		show_done(
+			cli, &a,
+			"Removed the replica of %s in %s. Oxbow rebuilds to keep the replica count at %llu.",
+			name, pool.label, count);
+	answer_free(&volume);
+	return answer_done(&a);
+}
+
+/* Nothing in the cluster remembers this order, so the command stays for both steps. If it is interrupted, it can be run again. */
+static struct answer replace_by_hand(struct cli *cli, const struct js *volume, const struct pool_choice *from,
+				     struct pool_choice *to)
+{
+	if (strcmp(from->id, to->id) == 0)
+		fail(EXIT_FAILED, "'oxbow node pools' lists the other pools", "%s cannot replace itself",
+		     to->label);
+	struct answer a = replica_ask(cli, "PUT", volume, to, "", NULL);
+	*to = pool_look_up(cli, volume, to->id);
+	rebuild_wait(cli, &a, &(struct goal){.added_id = to->id});
+	answer_free(&a);
+	return replica_ask(cli, "DELETE", volume, from, "", NULL);
+}
+
+int replica_replace(struct cli *cli)
+{
+	const char *name = cli->args[0];
+	struct answer a, volume = daemon_get(cli, "/v1/volumes/", name, "");
+	const struct pool_choice from = existing_replica(cli, volume.body, cli->args[1]);
+	bool is_named = cli->arg_count > 2;
+	struct pool_choice to = is_named ? target_pool(cli, volume.body, cli->args[2])
+					 : (struct pool_choice){.label = "another pool"};
+	bool is_by_hand = is_named && !replica_count(volume.body) && !sends_names_as_typed(cli);
+	if (is_by_hand) {
+		a = replace_by_hand(cli, volume.body, &from, &to);
+	} else {
+		struct js *body = js_object();
+		if (is_named)
+			js_set_text(body, "to", to.id);
+		a = replica_ask(cli, "POST", volume.body, &from, "/move", body);
+		if (cli->values[OPT_WAIT])
+			rebuild_wait(cli, &a, &(struct goal){.removed_id = from.id});
+	}
+	if (is_by_hand || cli->values[OPT_WAIT])
+		show_done(cli, &a, "Replaced the replica of %s in %s with one in %s.", name, from.label,
+			  to.label);
+	else
+		show_done(cli, &a,
+			  "Building a replica of %s in %s. The one in %s is removed once that is in sync.",
+			  name, to.label, from.label);
+	answer_free(&volume);
+	return answer_done(&a);
+}
+
+/* ---- listing --------------------------------------------------------------------------------------------------------- */
+
+/* A daemon of release 0.1.0 reports a role instead of a state. */
+static const char *state_of(const struct js *replica)
+{
+	const char *state = js_path_text(replica, "state"), *role = js_path_text(replica, "role");
+	if (*state)
+		return state;
+	if (strcmp(role, "joining") == 0)
+		return "rebuilding";
+	return is_in_sync(replica) && !*js_path_text(replica, "why") ? "in-sync" : "offline";
+}
+
+static void rows_add(struct js *rows, const struct js *volume, const char *only_pool_id)
+{
+	const struct js *states = js_path(volume, "status.replicas");
+	const struct pool_list list = {js_is_array(states) ? states : replicas_of(volume), "pool", "pool_id",
+				       NULL};
+	for (size_t i = 0; replicas_of(volume) && i < js_length(list.entries); i++) {
+		const struct js *r = js_at(list.entries, i);
+		const struct pool_choice pool = choice_of(&list, r);
+		uint64_t percent;
+		if (only_pool_id && strcmp(pool.id, only_pool_id) != 0)
+			continue;
+		struct js *row = js_object();
+		js_set_text(row, "volume", js_path_text(volume, "name"));
+		js_set_text(row, "node", js_path_text(r, "node"));
+		js_set_text(row, "pool", js_path_text(r, "pool"));
+		js_set_text(row, "pool_id", pool.id);
+		js_set_text(row, "ref", *js_path_text(r, "pool") ? pool.label : pool.id);
+		js_set_text(row, "state", state_of(r));
+		if (strcmp(state_of(r), "rebuilding") == 0 && js_u64(js_get(r, "percent"), &percent))
+			js_set_u64(row, "percent", percent);
+		const char *reason = js_path_text(r, js_is_array(states) ? "reason" : "why");
+		js_set_text(row, "reason", *reason ? reason : NULL);
+		js_push(rows, row);
+	}
+}
+
+int replica_list(struct cli *cli)
+{
+	static const struct column columns[] = {{"VOLUME", "volume", COLUMN_TEXT},
+						{"REPLICA", "ref", COLUMN_TEXT},
+						{"STATE", "state", COLUMN_TEXT},
+						{"REBUILT %", "percent", COLUMN_COUNT},
+						{"REASON", "reason", COLUMN_TEXT}};
+	struct pool_choice pool = {0};
+	struct js *rows = js_array();
+	struct answer a = cli->arg_count ? daemon_get(cli, "/v1/volumes/", cli->args[0], "")
+					 : daemon_get(cli, "/v1/volumes", "", "");
+	const struct js *volumes = js_get(a.body, "volumes");
+	struct uuid id;
+	if (cli->values[OPT_IN_POOL]) {
+		pool = pool_look_up(cli, NULL, cli->values[OPT_IN_POOL]);
+		if (uuid_parse(pool.id, &id) != 0)
+			fail(EXIT_FAILED, "'oxbow node pools' lists the pools", "no pool \"%s\" is known",
+			     pool.id);
+	}
+	if (cli->arg_count) {
+		replicated_check(a.body);
+		rows_add(rows, a.body, *pool.id ? pool.id : NULL);
+	}
+	for (size_t i = 0; i < js_length(volumes); i++)
+		rows_add(rows, js_at(volumes, i), *pool.id ? pool.id : NULL);
+	answer_free(&a);
+	a = (struct answer){.status = 200, .body = js_object()};
+	js_set(a.body, "replicas", rows);
+	char *json = js_print(a.body, false);
+	text_add(&a.raw, json);
+	free(json);
+	if (cli->json || !cli->quiet)
+		show_list(cli, &a, "replicas", columns, ARRAY_COUNT(columns));
+	/* -q prints the arguments of `oxbow replica remove`, for xargs. */
+	for (size_t i = 0; cli->quiet && !cli->json && i < js_length(rows); i++)
+		printf("%s %s\n", js_path_text(js_at(rows, i), "volume"),
+		       js_path_text(js_at(rows, i), "ref"));
+	return answer_done(&a);
+}
