@@ -106,11 +106,6 @@ void manager_start(struct manager *m)
 	fiber_spawn(node_rt(m->node), "manager", manager_main, m);
 }
 
-void manager_join(struct manager *m)
-{
-	group_wait(&m->main);
-}
-
 void manager_free(struct manager *m)
 {
 	assert(!m->main.pending);

@@ -29,7 +29,6 @@ struct manager_options {
 
 struct manager *manager_new(const struct manager_options *options);
 void manager_start(struct manager *m); /* Does not suspend. */
-void manager_join(struct manager *m);  /* Once the node stops. */
 void manager_free(struct manager *m);
 
 /* A mirrored volume with as many copies as are wanted, where they are best. Else as node_volume_create_mirrored. OXE_NOSPC: there are not enough

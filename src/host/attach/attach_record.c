@@ -18,11 +18,6 @@ const char *attach_lease_name(enum attach_lease lease)
 	return lease ? lease_names[lease] : NULL;
 }
 
-const char *attach_phase_name(enum attach_phase phase)
-{
-	return phase_names[phase];
-}
-
 const char *attach_by_name(enum attach_by by)
 {
 	return by_names[by];

@@ -64,7 +64,6 @@ void attach_record_print(const struct attach_record *r, struct text *out);
 /* `text` ends in a NUL. OXE_VERSION, OXE_CORRUPT. */
 OX_CHECKED int attach_record_parse(const char *text, struct attach_record *out);
 
-const char *attach_phase_name(enum attach_phase phase);
 const char *attach_by_name(enum attach_by by);
 const char *attach_lease_name(enum attach_lease lease); /* NULL for none */
 /* OXE_INVAL: there is no such way. */
