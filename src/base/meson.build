@@ -1,5 +1,6 @@
 base_lib = static_library('base',
-  'base64.c', 'crc32c.c', 'err.c', 'hist.c', 'htab.c', 'log.c', 'mem.c', 'narrow.c', 'prng.c', 'redact.c', 'size.c', 'spelling.c', 'text.c', 'u32map.c', 'uuid.c',
+  'address.c', 'base64.c', 'crc32c.c', 'err.c', 'hist.c', 'htab.c', 'log.c', 'mem.c', 'narrow.c', 'prng.c',
+  'quantity.c', 'redact.c', 'secret_text.c', 'size.c', 'spelling.c', 'text.c', 'text_input.c', 'u32map.c', 'uuid.c',
   include_directories: inc, override_options: busy)
 base_dep = declare_dependency(link_with: base_lib, include_directories: inc)
 
@@ -9,12 +10,16 @@ test_dep = declare_dependency(
   compile_args: {'1': ['-O0'], '3': ['-O1']}.get(get_option('optimization'), []),
   dependencies: base_dep)
 
+test('address', executable('address_test', 'address_test.c', dependencies: test_dep), suite: 'unit')
 test('base', executable('base_test', 'base_test.c', dependencies: test_dep), suite: 'unit')
+test('quantity', executable('quantity_test', 'quantity_test.c', dependencies: test_dep), suite: 'unit')
 test('redact', executable('redact_test', 'redact_test.c', dependencies: test_dep), suite: 'unit')
+test('secret_text', executable('secret_text_test', 'secret_text_test.c', dependencies: test_dep), suite: 'unit')
 test('size', executable('size_test', 'size_test.c', dependencies: test_dep), suite: 'unit')
 test('text', executable('text_test', 'text_test.c', dependencies: test_dep), suite: 'unit')
 
 if fuzzing
-  executable('redact_fuzz', 'redact_fuzz.c', dependencies: base_dep, link_args: '-fsanitize=fuzzer')
-  executable('size_fuzz', 'size_fuzz.c', dependencies: base_dep, link_args: '-fsanitize=fuzzer')
+  foreach name : ['address_fuzz', 'quantity_fuzz', 'redact_fuzz', 'secret_text_fuzz']
+    executable(name, name + '.c', dependencies: base_dep, link_args: '-fsanitize=fuzzer')
+  endforeach
 endif

@@ -39,3 +39,24 @@ TEST(foreign_bytes_become_question_marks_and_characters_are_not_cut)
 	text_utf8(to, sizeof(to), "123456\xc3\xa4");
 	CHECK_STR(to, "123456");
 }
+
+TEST(control_characters_and_broken_utf8_are_escaped_and_the_rest_is_not)
+{
+	char out[64];
+	CHECK_STR(text_escape(out, sizeof(out), "a\r\n\033[2J\x7f\xc2\x9b", ""),
+		  "a\\r\\n\\u001b[2J\\u007f\\u009b");
+	CHECK_STR(text_escape(out, sizeof(out), "caf\xe9 caf\xc3\xa9\n", "\n"), "caf\\xe9 caf\xc3\xa9\n");
+	CHECK_STR(text_escape(out, 6, "ab\033", ""), "ab");
+	CHECK(text_is_printable("z\xc3\xbcrich") && !text_is_printable("z\xfcrich") &&
+	      !text_is_printable("a\t"));
+}
+
+TEST(utf16_becomes_utf8_and_half_a_pair_is_refused)
+{
+	struct text t;
+	CHECK(text_decode(&t, "\xff\xfe\xe9\x00\xac\x20\x3d\xd8\x00\xde", 10));
+	CHECK_STR(text_get(&t), "\xc3\xa9\xe2\x82\xac\xf0\x9f\x98\x80");
+	text_free(&t);
+	CHECK(!text_decode(&t, "\xff\xfe\x3d\xd8", 4));
+	text_free(&t);
+}
