@@ -2,6 +2,7 @@
 #include "base/log.h"
 
 #include "base/err.h"
+#include "base/text.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -55,26 +56,28 @@ OX_PRINTF(2, 3) static void line_printf(struct line *l, const char *format, ...)
 		l->used = u64_min(l->used + (size_t)n, l->size - 1);
 }
 
-/* The inside of a JSON string. Bytes of 0x80 and up pass: they are UTF-8 or somebody's honest mistake. */
-static void line_escaped(struct line *l, const char *text)
+/* Text on one line, in UTF-8 and without control characters. With `is_quoted`, the inside of a JSON string. */
+static void line_escaped(struct line *l, const char *text, bool is_quoted)
 {
-	for (const char *p = text ? text : ""; *p; p++) {
-		unsigned char c = (unsigned char)*p;
-		if (c == '"' || c == '\\')
-			line_printf(l, "\\%c", c);
-		else if (c == '\n')
-			line_printf(l, "\\n");
-		else if (c < 0x20 || c == 0x7f)
-			line_printf(l, "\\u%04x", c);
-		else
-			line_char(l, (char)c);
+	for (const char *p = text ? text : ""; *p;) {
+		char escape[TEXT_ESCAPE_SIZE];
+		size_t len = text_escape_next(p, escape);
+		if (is_quoted && (*p == '"' || *p == '\\' || (*escape && escape[1] == 'x')))
+			line_char(l, '\\');
+		if (*p == '\r' || *p == '\t')
+			line_printf(l, "\\u%04x", *p);
+		else if (*escape)
+			line_printf(l, "%s", escape);
+		else if (l->used + len < l->size)
+			line_printf(l, "%.*s", (int)len, p);
+		p += len;
 	}
 }
 
 static void line_quoted(struct line *l, const char *text)
 {
 	line_char(l, '"');
-	line_escaped(l, text);
+	line_escaped(l, text, true);
 	line_char(l, '"');
 }
 
@@ -84,7 +87,7 @@ static bool text_is_plain(const char *text)
 	if (!text || !*text)
 		return false;
 	for (const char *p = text; *p; p++) {
-		if (*p <= ' ' || *p == '"' || *p == '\\' || *p == '=' || *p == 0x7f)
+		if ((signed char)*p <= ' ' || *p == '"' || *p == '\\' || *p == '=' || *p == 0x7f)
 			return false;
 	}
 	return true;
@@ -119,7 +122,8 @@ static void line_value(struct line *l, const struct log_field *f, bool json)
 size_t log_format_text(const struct log_event *event, char *text, size_t size_bytes)
 {
 	struct line l = {text, 0, size_bytes};
-	line_printf(&l, "%s: %s", event->event, event->message);
+	line_printf(&l, "%s: ", event->event);
+	line_escaped(&l, event->message, false);
 	for (size_t i = 0; i < event->field_count; i++) {
 		line_printf(&l, " %s=", event->fields[i].key);
 		line_value(&l, &event->fields[i], false);

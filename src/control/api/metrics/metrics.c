@@ -17,16 +17,17 @@ static const struct {
 
 /* ---- taking samples: on the reactor, and so without more work than it takes -------------------------------------------- */
 
-/* A label's value: backslash, quote and newline are escaped. */
+/* A label's value. The format has escapes for backslash, quote and newline only, so other escapes are written as text. */
 static void value_add(struct text *out, const char *value)
 {
-	size_t plain;
-	while ((plain = strcspn(value, "\\\"\n")), value[plain]) {
-		text_add_bytes(out, value, plain);
-		text_add(out, value[plain] == '\n' ? "\\n" : value[plain] == '"' ? "\\\"" : "\\\\");
-		value += plain + 1;
+	while (*value) {
+		char escape[TEXT_ESCAPE_SIZE];
+		size_t len = text_escape_next(value, escape);
+		if (*value == '\\' || *value == '"' || (*escape && *value != '\n'))
+			text_add(out, "\\");
+		text_add_bytes(out, *escape ? escape : value, *escape ? strlen(escape) : len);
+		value += len;
 	}
-	text_add_bytes(out, value, plain);
 }
 
 size_t metrics_labels(struct metrics *m, const struct label *labels, size_t count)
