@@ -62,6 +62,12 @@ struct nvmf_auth_failures {
 
 struct nvmf_auth;
 
+/* A refused Connect that was logged. */
+struct nvmf_refusal {
+	uint32_t key;
+	uint64_t quiet_until_ns;
+};
+
 struct nvmf_server {
 	struct rt *rt;
 	struct engines *engines;
@@ -75,6 +81,7 @@ struct nvmf_server {
 	struct list connections, subsystems, controllers;
 	struct htab controllers_by_name; /* of their subsystem */
 	struct listeners listeners;
+	struct nvmf_refusal refusals[64];
 	uint16_t last_cntlid;
 	uint64_t discovery_generation, discovery_hash;
 	struct nvmf_auth_failures auth_failures[NVMF_AUTH_FAILURES_KEPT]; /* by key; a newcomer displaces */

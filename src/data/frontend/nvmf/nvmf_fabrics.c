@@ -3,9 +3,13 @@
  */
 #include "data/frontend/nvmf/nvmf_conn.h"
 
+#include "base/crc32c.h"
 #include "base/log.h"
 
+#include <stdio.h>
+
 #define CAP_TIMEOUT_UNITS 60 /* of 500 ms: how long enabling may take; it does not */
+#define REFUSAL_QUIET_NS  (60 * NS_PER_S)
 #define VERSION		  NVME_VERSION(2, 0, 0)
 
 /* ---- Connect --------------------------------------------------------------------------------------------------------------- */
@@ -25,6 +29,68 @@ static uint16_t check_connect(const struct nvme_connect *sqe, const struct nvme_
 	else
 		return 0;
 	return NVME_STATUS_CONNECT_INVALID | NVME_STATUS_DNR;
+}
+
+static void log_wrong_field(struct nvmf_request *r, const char *field, const char *because, uint64_t value)
+{
+	struct nvme_connect_data data;
+	memcpy(&data, r->payload, sizeof(data));
+	struct nvmf_server *server = r->conn->server;
+	char subnqn[NVME_NQN_FIELD + 1] = "", hostnqn[NVME_NQN_FIELD + 1] = "";
+	memcpy(subnqn, data.subnqn, NVME_NQN_FIELD);
+	memcpy(hostnqn, data.hostnqn, NVME_NQN_FIELD);
+	/* A host that retries is logged once in a while. */
+	uint32_t key = crc32c(crc32c(0, because, strlen(because)), data.subnqn, NVME_NQN_FIELD);
+	key = crc32c(crc32c(key, data.hostnqn, NVME_NQN_FIELD), &value, sizeof(value));
+	struct nvmf_refusal *last = &server->refusals[key % ARRAY_COUNT(server->refusals)];
+	if (last->key == key && rt_now_ns(server->rt) < last->quiet_until_ns)
+		return;
+	*last = (struct nvmf_refusal){key, rt_now_ns(server->rt) + REFUSAL_QUIET_NS};
+	bool is_name = strstr(field, "nqn") != NULL;
+	char number[24];
+	snprintf(number, sizeof(number), "%llu", (unsigned long long)value);
+	LOG_INFO("nvmf.connect_refused", "refused a Connect command",
+		 F_STR("peer", rt_conn_peer(r->conn->link.conn)), F_STR("field", field),
+		 F_STR("value", !is_name	? number
+				: *field == 's' ? subnqn
+						: hostnqn),
+		 F_STR("because", because), F_STR("host", hostnqn), F_STR("subsystem", subnqn));
+}
+
+/* The answer names the field by its offset, which few hosts decode. Refusals by an access list, a lease or TLS are logged where they are made. */
+static void log_refusal(struct nvmf_request *r, uint16_t status)
+{
+	const struct nvme_connect *sqe = (const void *)&r->sqe;
+	le16 cntlid;
+	memcpy(&cntlid, (const char *)r->payload + offsetof(struct nvme_connect_data, cntlid),
+	       sizeof(cntlid));
+	uint16_t code = status & (uint16_t)~NVME_STATUS_DNR, qid = le16_get(sqe->qid);
+	if (code == NVME_STATUS_CONNECT_FORMAT)
+		log_wrong_field(r, "recfmt", "the record format must be 0", le16_get(sqe->format));
+	else if (r->result == NVME_CONNECT_IN_SQE(sqsize))
+		log_wrong_field(r, "sqsize", "the queue size is out of range", le16_get(sqe->sqsize));
+	else if (r->result == NVME_CONNECT_IN_DATA(subnqn))
+		log_wrong_field(
+			r, "subnqn",
+			status == code ? "this node does not serve that volume or snapshot"
+				       : "it is not the NQN of a volume, a snapshot or the discovery service",
+			0);
+	else if (r->result == NVME_CONNECT_IN_DATA(hostnqn) && code == NVME_STATUS_CONNECT_INVALID)
+		log_wrong_field(r, "hostnqn", "it is not a valid NQN, like nqn.2014-08.org.example:host1", 0);
+	else if (r->result == NVME_CONNECT_IN_DATA(cntlid))
+		log_wrong_field(r, "cntlid",
+				qid ? "there is no such controller" : "an admin queue must ask for 65535",
+				le16_get(cntlid));
+	else if (code == NVME_STATUS_SEQUENCE_ERROR && !r->result)
+		log_wrong_field(r, "cntlid", "the controller is not enabled", le16_get(cntlid));
+	else if (r->result == NVME_CONNECT_IN_SQE(qid))
+		log_wrong_field(r, "qid",
+				code == NVME_STATUS_SEQUENCE_ERROR ? "the queue is already connected"
+								   : "the controller has no such queue",
+				qid);
+	else if (code == NVME_STATUS_CONNECT_HOST && !r->result)
+		log_wrong_field(r, "hostnqn",
+				"the host NQN, host id or use of TLS differs from the admin queue's", 0);
 }
 
 static uint16_t connect_queue(struct nvmf_request *r)
@@ -65,6 +131,8 @@ void nvmf_connect_run(struct nvmf_request *r)
 			 F_STR("subsystem", ctrl->subnqn), F_U64("controller", ctrl->cntlid),
 			 F_U64("queue", c->qid), F_U64("entries", c->entries), F_U64("tls", ctrl->is_tls));
 	}
+	if (status && r->payload)
+		log_refusal(r, status);
 	nvmf_answer(r, status);
 }
 
