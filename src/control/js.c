@@ -244,6 +244,17 @@ bool js_u64(const struct js *value, uint64_t *number)
 	return true;
 }
 
+bool js_whole_number(const struct js *value, uint64_t *number)
+{
+	if (!json_is_real(unwrap(value)))
+		return js_u64(value, number);
+	double real = json_real_value(unwrap(value));
+	if (!(real >= 0 && real < 0x1p53))
+		return false;
+	*number = (uint64_t)real;
+	return (double)*number == real;
+}
+
 bool js_true(const struct js *value)
 {
 	return json_is_true(unwrap(value));

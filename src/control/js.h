@@ -55,6 +55,8 @@ bool js_is_null(const struct js *value); /* also if there is no value */
 const char *js_text(const struct js *value);
 /* False unless it is an integer of 0 or more. */
 bool js_u64(const struct js *value, uint64_t *number);
+/* The same, or a number like 4096.0 or 1e9 that is whole and small enough for a double to hold exactly. */
+bool js_whole_number(const struct js *value, uint64_t *number);
 bool js_true(const struct js *value);
 /* Elements of an array or members of an object; 0 for anything else. */
 size_t js_length(const struct js *value);

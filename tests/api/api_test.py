@@ -375,7 +375,7 @@ def walk_wishes(check):
     check.call("DELETE", "/v1/nodes/nothing", status=404)
     check.call("DELETE", "/v1/nodes/00000000-0000-4000-8000-000000000001", status=204)
     check.call("PATCH", "/v1/pool-records/mirror-a", {"tags": "ssd,new", "is_evacuating": True})
-    check.call("PATCH", "/v1/pool-records/mirror-a", {"tags": "ssd new"}, status=400)
+    check.call("PATCH", "/v1/pool-records/mirror-a", {"tags": "ssd/new"}, status=400)
     check.call("PATCH", "/v1/pool-records/nothing", {"tags": ""}, status=404)
     check.call("GET", "/v1/placement?replicas=1&size_bytes=4096", status=204)
     check.call("GET", "/v1/placement?replicas=1&tags=absent", status=507)

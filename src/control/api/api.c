@@ -3,6 +3,7 @@
  * Everything that comes from outside passes here first (api_fuzz.c).
  */
 #include "control/api/route.h"
+#include "base/secret_text.h"
 #include "control/cluster/ticket.h"
 
 #include <stdarg.h>
@@ -126,7 +127,7 @@ OX_PRINTF(2, 3) static int refuse(struct call *c, const char *format, ...)
 
 /* ---- values ---------------------------------------------------------------------------------------------------------- */
 
-static int text_value(struct call *c, const struct field *f, const char *text, struct field_value *out)
+static int tidy_text_value(struct call *c, const struct field *f, const char *text, struct field_value *out)
 {
 	bool ok = true;
 	if (strlen(text) >= sizeof(out->text) || (f->type == FIELD_PATH && strlen(text) >= NODE_PATH_MAX))
@@ -138,15 +139,24 @@ static int text_value(struct call *c, const struct field *f, const char *text, s
 	else if (f->type != FIELD_TEXT)
 		ok = *text != '\0';
 	if (!ok && f->type == FIELD_NAME)
-		return refuse(
-			c, "\"%s\" must be 1 to %u characters from [A-Za-z0-9._-], not starting with . or -",
-			f->name, POOL_NAME_MAX);
+		return refuse(c,
+			      "\"%s\" must be 1 to %u characters from [A-Za-z0-9._-], not starting with . or "
+			      "-; got \"%.80s\"",
+			      f->name, POOL_NAME_MAX, text);
 	if (!ok)
 		return refuse(c, "\"%s\" %s", f->name,
 			      f->type == FIELD_UUID ? "must be a non-nil UUID" : "must not be empty");
 	memcpy(out->text, text, strlen(text) + 1);
 	out->set = true;
 	return 0;
+}
+
+static int text_value(struct call *c, const struct field *f, const char *text, struct field_value *out)
+{
+	char *tidy = tidy_field(c->route, f, text);
+	int err = tidy_text_value(c, f, tidy, out);
+	secret_text_free(tidy);
+	return err;
 }
 
 static int number_value(struct call *c, const struct field *f, uint64_t number, struct field_value *out)
@@ -178,9 +188,9 @@ static int json_value(struct call *c, const struct field *f, const struct js *va
 	}
 	if (f->type == FIELD_TICKET) {
 		const char *text = js_text(value);
-		if (!text || !*text || strlen(text) > TICKET_TEXT_MAX_BYTES)
+		c->ticket = text ? tidy_field(c->route, f, text) : NULL;
+		if (!text || !*text || strlen(c->ticket) > TICKET_TEXT_MAX_BYTES)
 			return refuse(c, "\"%s\" must be a join token", f->name);
-		c->ticket = mem_strdup(text);
 		out->set = true;
 		return 0;
 	}
@@ -190,9 +200,14 @@ static int json_value(struct call *c, const struct field *f, const struct js *va
 		*out = (struct field_value){.set = true, .number = js_true(value)};
 		return 0;
 	}
-	if (!js_u64(value, &number))
-		return refuse(c, "\"%s\" must be a whole number of 0 or more", f->name);
-	return number_value(c, f, number, out);
+	if (js_whole_number(value, &number))
+		return number_value(c, f, number, out);
+	char *given = js_print(value, false);
+	refuse(c,
+	       "\"%s\" must be a whole number of 0 or more, like 4096, without quotes or a unit; got %.40s",
+	       f->name, given);
+	free(given);
+	return OXE_INVAL;
 }
 
 static int query_value(struct call *c, const struct field *f, const char *text, struct field_value *out)
@@ -248,6 +263,7 @@ static int fields_complete(struct call *c, const struct field *fields, const str
 
 struct body_walk {
 	struct call *c;
+	struct js *tidy; /* the members that were accepted */
 	int err;
 };
 
@@ -260,22 +276,48 @@ static bool body_member(void *ctx, const char *key, struct js *value)
 		w->err = unknown_field(w->c, w->c->route->body, "the body", key);
 	else if (!js_is_null(value))
 		w->err = json_value(w->c, f, value, &w->c->body[index]);
-	return w->err == 0;
+	if (w->err || js_is_null(value))
+		return w->err == 0;
+	if (is_text_type(f->type))
+		js_set_text(w->tidy, key, w->c->body[index].text);
+	else if (f->type == FIELD_BOOL || f->type == FIELD_TICKET)
+		js_set_also(w->tidy, key, value);
+	else
+		js_set_u64(w->tidy, key, w->c->body[index].number);
+	return true;
+}
+
+/* A PUT replaces what is there, and a script's variable that is empty by mistake would clear it. */
+static int no_body(struct call *c)
+{
+	const struct route *r = c->route;
+	int err = fields_complete(c, r->body, c->body);
+	if (err || strcmp(r->method, "PUT") != 0 || !r->body[0].name || r->takes_no_body)
+		return err;
+	refuse(c, "the body is empty, and this request replaces all settings");
+	snprintf(c->why.hint, sizeof(c->why.hint), "send a JSON object; {} clears them");
+	return OXE_INVAL;
 }
 
 static int body_decode(struct call *c, const char *body, size_t len_bytes)
 {
-	struct body_walk w = {.c = c};
 	struct js *root = NULL;
-	char why[240];
+	struct text text;
+	char why[240] = "it is not UTF-8 or UTF-16 text";
 	if (len_bytes == 0)
-		return fields_complete(c, c->route->body, c->body);
-	if (js_parse(body, len_bytes, &root, why, sizeof(why)) != 0)
+		return no_body(c);
+	bool is_json = text_decode(&text, body, len_bytes) &&
+		       js_parse(text.data, text.len_bytes, &root, why, sizeof(why)) == 0;
+	secret_text_free(text.data);
+	if (!is_json)
 		return refuse(c, "the body is not valid JSON: %s", why);
+	struct body_walk w = {.c = c, .tidy = js_object()};
 	if (js_is_object(root))
 		js_walk(root, body_member, &w);
 	else
 		w.err = refuse(c, "the body is not a JSON object");
+	c->tidy_body = js_print(w.tidy, false);
+	js_free(w.tidy);
 	js_free(root);
 	return w.err ? w.err : fields_complete(c, c->route->body, c->body);
 }
@@ -364,6 +406,9 @@ static bool path_matches(const char *pattern, const char *path, size_t len_bytes
 			struct field_value *v = &params[count++];
 			if (have == 0 || !percent_decode(path, have, v->text, sizeof(v->text)))
 				*bad = true;
+			else if (strncmp(pattern, "{volume}", want) == 0 ||
+				 strncmp(pattern, "{snapshot}", want) == 0)
+				tidy_reference(v->text);
 		} else if (have != want || memcmp(pattern, path, want) != 0) {
 			return false;
 		}
@@ -537,6 +582,7 @@ void api_handle(struct api *api, const struct api_request *request, struct api_r
 	if (reply->body != c->text.data)
 		text_free(&c->text);
 	ticket_text_free(c->ticket);
+	secret_text_free(c->tidy_body);
 	free(c);
 }
 

@@ -72,7 +72,10 @@ static int ask(struct api *api, const struct uuid *node_id, const struct api_req
 int elsewhere_ask(struct call *c, struct api_reply *reply)
 {
 	const struct uuid node_id = c->why.elsewhere_id;
-	return ask(c->api, &node_id, c->request, reply, &c->why);
+	struct api_request request = *c->request;
+	request.body = c->tidy_body;
+	request.body_len_bytes = c->tidy_body ? strlen(c->tidy_body) : 0;
+	return ask(c->api, &node_id, &request, reply, &c->why);
 }
 
 /* ---- what several nodes know a part of ------------------------------------------------------------------------------------------ */

@@ -52,6 +52,7 @@ struct route {
 	enum api_role role; /* that it needs. Not said: API_ADMIN */
 	struct field query[ROUTE_FIELDS_MAX + 1], body[ROUTE_FIELDS_MAX + 1];
 	bool is_report;	      /* it tells what is so, and asks for nothing: no event */
+	bool takes_no_body;   /* a PUT that may come without one, because that clears nothing */
 	const char *statuses; /* "200 404"; what every route may answer is not repeated: 400, 413, 500, 503 */
 };
 
@@ -84,7 +85,8 @@ struct call {
 	struct api_stream *stream; /* beside text: what follows it */
 	unsigned shown;		   /* objects of a long list so far */
 	struct node_why why;
-	char *ticket; /* of FIELD_TICKET: a secret, and longer than a value; wiped with the call */
+	char *tidy_body; /* the body as plain JSON, for another node of any version; NULL if there is none */
+	char *ticket;	 /* of FIELD_TICKET: a secret, and longer than a value; wiped with the call */
 };
 
 extern const struct route api_routes[];
@@ -101,6 +103,11 @@ bool arg_bool(const struct call *c, const char *name); /* false if not given */
 struct uuid arg_uuid_or_new(const struct call *c, const char *name);
 const char *param(const struct call *c, unsigned index); /* from the path */
 uint64_t arg_deadline_ns(const struct call *c);		 /* now + "wait" */
+
+/* api_tidy.c: lists with spaces, words in any case, secrets with their label, snapshot names with a time of day. */
+char *tidy_field(const struct route *route, const struct field *f,
+		 const char *text);   /* for secret_text_free */
+void tidy_reference(char *reference); /* VOLUME@SNAPSHOT */
 
 /* api_turns.c: lists of thousands. After API_TURN_OBJECTS objects the requests of clients have their turn (api_pace.h). */
 #define API_TURN_OBJECTS 16u

@@ -422,7 +422,7 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/volumes/{volume}/hosts", volume_hosts_list, API_READ, .statuses = "200 404"},
 	{"DELETE", "/v1/volumes/{volume}/hosts", volume_hosts_delete, API_ADMIN,
 	 .query = {{"to_anyone", FIELD_BOOL, false}}, .statuses = "204 404 409"},
-	{"PUT",    "/v1/volumes/{volume}/hosts/{host}", volume_host_put, API_ADMIN,
+	{"PUT",    "/v1/volumes/{volume}/hosts/{host}", volume_host_put, API_ADMIN, .takes_no_body = true,
 	 .body = {{"secret", FIELD_REF, false}, {"controller_secret", FIELD_REF, false}, {"tls_key", FIELD_REF, false}},
 	 .statuses = "200 201 404 507"},
 	{"DELETE", "/v1/volumes/{volume}/hosts/{host}", volume_host_delete, API_ADMIN,
@@ -452,7 +452,7 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/clients", clients_list, API_READ, .query = {{"volume", FIELD_REF, false}}, .statuses = "200 404"},
 
 	{"GET",    "/v1/attachments", attachments_list, API_READ, .query = {{"volume", FIELD_REF, false}}, .statuses = "200"},
-	{"PUT",    "/v1/attachments/{volume}/{node}", attachment_put, API_OPERATE, .body = {{"exclusive", FIELD_BOOL, false}},
+	{"PUT",    "/v1/attachments/{volume}/{node}", attachment_put, API_OPERATE, .takes_no_body = true, .body = {{"exclusive", FIELD_BOOL, false}},
 	 .statuses = "200 201 404 409"},
 	{"DELETE", "/v1/attachments/{volume}/{node}", attachment_delete, API_OPERATE, .statuses = "204 404"},
 	{"GET",    "/v1/host/attachments", host_attachments_get, API_READ, .query = {{"after", FIELD_BYTES, false}, WAIT}, .statuses = "200"},

@@ -1,6 +1,8 @@
 /* routes_hosts.c: who may connect to a volume over NVMe, who is connected, who has reserved it; and who has what open, by any way. */
 #include "control/api/route.h"
 
+#include <stdio.h>
+
 /* ---- who may connect ---- */
 
 static void push_host(void *ctx, const struct node_host *host)
@@ -16,6 +18,30 @@ int volume_hosts_list(struct call *c)
 	return err;
 }
 
+struct host_search {
+	const char *nqn;
+	bool has_secrets;
+};
+
+static void host_search_step(void *ctx, const struct node_host *host)
+{
+	struct host_search *s = ctx;
+	s->has_secrets |= strcmp(host->nqn, s->nqn) == 0 && (host->has_secret || host->has_tls_key);
+}
+
+/* Without a body a host may be added, but it does not lose its secrets. */
+static int secrets_kept_check(struct call *c)
+{
+	struct host_search search = {.nqn = param(c, 1)};
+	int err = node_volume_hosts(c->api->node, param(c, 0), host_search_step, &search, &c->why);
+	if (err || !search.has_secrets)
+		return err;
+	snprintf(c->why.message, sizeof(c->why.message),
+		 "the body is empty, which would remove this host's secrets");
+	snprintf(c->why.hint, sizeof(c->why.hint), "send the secrets, or {} to remove them");
+	return OXE_INVAL;
+}
+
 int volume_host_put(struct call *c)
 {
 	struct node_host host;
@@ -23,8 +49,10 @@ int volume_host_put(struct call *c)
 	const struct node_host_secrets secrets = {.secret = arg_text(c, "secret"),
 						  .controller_secret = arg_text(c, "controller_secret"),
 						  .tls_key = arg_text(c, "tls_key")};
-	int err =
-		node_volume_allow(c->api->node, param(c, 0), param(c, 1), &secrets, &created, &host, &c->why);
+	int err = c->request->body_len_bytes ? 0 : secrets_kept_check(c);
+	if (!err)
+		err = node_volume_allow(c->api->node, param(c, 0), param(c, 1), &secrets, &created, &host,
+					&c->why);
 	if (!err)
 		result_created(c, created, show_host(&host));
 	return err;
