@@ -21,6 +21,7 @@ oxbowd = executable('oxbowd',
 
 oxbow = executable('oxbow',
   'oxbow.c', '../src/cli/command_line.c', '../src/cli/command_names.c', '../src/cli/remarks.c',
+  '../src/cli/terminal.c', '../src/cli/values.c',
   '../src/cli/host/oxbow_archive.c', '../src/cli/oxbow_ask.c', '../src/cli/host/oxbow_attach.c',
   '../src/cli/host/oxbow_attach_lease.c', '../src/cli/host/oxbow_attach_on.c', '../src/cli/oxbow_lease.c',
   '../src/client/oxbow_client.c', '../src/cli/oxbow_daemon.c', '../src/cli/oxbow_generate.c',
@@ -35,12 +36,12 @@ oxbow = executable('oxbow',
   build_by_default: products, install: true)
 
 executable('oxbow-bench', 'oxbow-bench.c', '../src/bench/bench_load.c', '../src/client/oxbow_client.c',
-  include_directories: inc, dependencies: [nvme_host_dep, host_dep, js_dep, dependency('libcurl')], build_by_default: products,
+  include_directories: inc, dependencies: [nvme_host_dep, host_dep, host_text_dep, js_dep, dependency('libcurl')], build_by_default: products,
   install: true)
 
 if products
   executable('oxbow-csi', 'oxbow-csi.c', '../src/client/oxbow_client.c', include_directories: inc,
-    dependencies: [csi_dep, dependency('libcurl'), dependency('threads'), cc.find_library('grpc'), cc.find_library('gpr')],
+    dependencies: [csi_dep, host_text_dep, dependency('libcurl'), dependency('threads'), cc.find_library('grpc'), cc.find_library('gpr')],
     install: true)
 endif
 

@@ -3,7 +3,9 @@
  *
  * One thread, one reactor. See bench_load.h for what is done, and for what --verify knows.
  */
+#include "base/address.h"
 #include "base/log.h"
+#include "base/quantity.h"
 #include "base/size.h"
 #include "bench/bench_load.h"
 #include "control/js.h"
@@ -80,32 +82,13 @@ static _Noreturn void mistake(const char *format, ...)
 
 /* ---- options ------------------------------------------------------------------------------------------------------------------ */
 
-static uint64_t number(const char *text, const char *name, uint64_t least, uint64_t most)
+static uint64_t quantity(const char *text, const char *name, enum quantity_kind kind, uint64_t least,
+			 uint64_t most)
 {
-	char *end;
-	errno = 0;
-	unsigned long long n = strtoull(text, &end, 10);
-	if (*text < '0' || *text > '9' || *end || errno || n < least || n > most)
-		mistake("--%s takes a number from %llu to %llu, not \"%s\"", name, (unsigned long long)least,
-			(unsigned long long)most, text);
-	return n;
-}
-
-static uint64_t seconds_ns(const char *text, const char *name)
-{
-	char *end;
-	double s = strtod(text, &end);
-	if (*end || end == text || !(s > 0 && s <= 1e6))
-		mistake("--%s takes seconds, not \"%s\"", name, text);
-	return (uint64_t)(s * 1e9);
-}
-
-static uint64_t size(const char *text, const char *name)
-{
-	uint64_t bytes;
-	if (size_parse(text, &bytes) || bytes == 0)
-		mistake("--%s takes a size like 4K or 10G, not \"%s\"", name, text);
-	return bytes;
+	struct quantity q;
+	if (quantity_parse(text, (struct quantity_form){kind, least, most}, &q) != 0)
+		mistake("--%s: %s", name, q.message);
+	return q.value;
 }
 
 static void rw_option(const char *text)
@@ -119,31 +102,28 @@ static void rw_option(const char *text)
 	mistake("--rw takes randread, randwrite, read, write or mixed, not \"%s\"", text);
 }
 
-/* The first line of a file; never an argument, which anybody on this machine may see. */
-static const char *secret_of(const char *path)
+/* From a file; never an argument, which anybody on this machine may see. */
+static const char *secret_of(const char *path, enum secret_kind kind)
 {
 	struct nvme_secret secret;
-	char *line = NULL;
-	size_t size_bytes = 0;
-	FILE *file = fopen(path, "re");
-	if (!file || getline(&line, &size_bytes, file) < 0)
-		mistake("no secret can be read from %s", path);
-	fclose(file);
-	line[strcspn(line, "\r\n")] = '\0';
-	if (nvme_secret_parse(line, &secret))
-		mistake("%s holds no secret: it is DHHC-1:00:...: with a right sum", path);
+	char message[SECRET_MESSAGE_SIZE];
+	char *text = host_secret_read(path, kind, message);
+	if (!text)
+		mistake("%s", message);
+	if (kind == SECRET_NVME ? nvme_secret_parse(text, &secret) : nvme_tls_key_parse(text, &secret))
+		mistake("%s holds %s with a wrong length or checksum", path, secret_kind_text(kind));
 	explicit_bzero(&secret, sizeof(secret));
-	return line;
+	return text;
 }
 
 static void secret_option(const char *path)
 {
-	options.load.secret = secret_of(path);
+	options.load.secret = secret_of(path, SECRET_NVME);
 }
 
 static void controller_secret_option(const char *path)
 {
-	options.load.controller_secret = secret_of(path);
+	options.load.controller_secret = secret_of(path, SECRET_NVME);
 }
 
 /* 1 + its number. */
@@ -167,7 +147,11 @@ static void target_add_nqn(const char *address, const char *nqn)
 
 static void address_option(const char *text)
 {
-	options.address = text;
+	static char plain[ADDRESS_TEXT_SIZE];
+	struct net_address a;
+	if (address_read(text, (struct address_form){"unix nvme nvme+tcp", 4420}, &a) != 0)
+		mistake("--address: %s", a.message);
+	options.address = address_format(&a, "tcp:", plain);
 	options.address_waits = true;
 }
 
@@ -184,22 +168,14 @@ static void volume_option(const char *name)
 	options.volumes[options.volume_count++] = name;
 }
 
-/* The first line of a file. */
 static void tls_key_option(const char *path)
 {
-	char *line = NULL;
-	size_t size_bytes = 0;
-	FILE *file = fopen(path, "re");
-	if (!file || getline(&line, &size_bytes, file) < 0)
-		mistake("cannot read a key from %s", path);
-	line[strcspn(line, "\r\n")] = '\0';
-	fclose(file);
-	options.load.tls_key = line;
+	options.load.tls_key = secret_of(path, SECRET_TLS_KEY);
 }
 
 static void seed_option(const char *text)
 {
-	options.load.seed = number(text, "seed", 0, UINT64_MAX);
+	options.load.seed = quantity(text, "seed", QUANTITY_COUNT, 0, UINT64_MAX);
 }
 
 /* What an option does with its value: the one of these that is there. */
@@ -209,7 +185,8 @@ static const struct option_row {
 	const char **text;
 	uint64_t *size_bytes, *time_ns;
 	uint32_t *number;
-	uint32_t least, most; /* of the number */
+	uint32_t least, most;	 /* of the number */
+	enum quantity_kind kind; /* the same */
 	void (*take)(const char *text);
 } rows[] = {
 	{"address", .take = address_option},
@@ -217,7 +194,7 @@ static const struct option_row {
 	{"volume", .take = volume_option},
 	{"socket", .text = &options.socket},
 	{"rw", .take = rw_option},
-	{"reads", .number = &options.load.read_percent, 0, 100},
+	{"reads", .number = &options.load.read_percent, 0, 100, QUANTITY_PERCENT},
 	{"block", .size_bytes = &options.load.block_bytes},
 	{"size", .size_bytes = &options.load.size_bytes},
 	{"depth", .number = &options.load.depth, 1, 64 * 127},
@@ -243,11 +220,12 @@ static void option_take(const struct option_row *row, const char *text)
 	else if (row->text)
 		*row->text = text;
 	else if (row->size_bytes)
-		*row->size_bytes = size(text, row->name);
+		*row->size_bytes = quantity(text, row->name, QUANTITY_SIZE, 1, UINT64_MAX);
 	else if (row->time_ns)
-		*row->time_ns = seconds_ns(text, row->name);
+		*row->time_ns =
+			quantity(text, row->name, QUANTITY_DURATION, 1, UINT64_C(365) * 86400 * NS_PER_S);
 	else if (row->number)
-		*row->number = (uint32_t)number(text, row->name, row->least, row->most);
+		*row->number = (uint32_t)quantity(text, row->name, row->kind, row->least, row->most);
 	else
 		row->take(text);
 }

@@ -4,6 +4,7 @@
  * THREADS threads wait for calls, and each does one at a time, from the question to the answer. Two about one volume at once are not done: the second is told to
  * come again (ABORTED), as the specification wants it. What the driver knows is with the daemon and on the host: it may be killed at any time.
  */
+#include "base/address.h"
 #include "base/log.h"
 #include "control/csi/csi.h"
 #include "client/oxbow_client.h"
@@ -290,7 +291,7 @@ static const char *options_parse(int argc, char **argv)
 					      {0}};
 	const char *endpoint = or_else(getenv("CSI_ENDPOINT"), DEFAULT_ENDPOINT);
 	daemon_socket = or_else(getenv("OXBOW_SOCKET"), DEFAULT_SOCKET);
-	for (int option; (option = getopt_long(argc, argv, "", table, NULL)) != -1;) {
+	for (int option; (option = getopt_long(argc, argv, "h", table, NULL)) != -1;) {
 		if (option == 'e')
 			endpoint = optarg;
 		else if (option == 's')
@@ -302,11 +303,18 @@ static const char *options_parse(int argc, char **argv)
 			exit(2);
 		}
 	}
-	if (optind < argc || strncmp(endpoint, "unix:", 5) != 0) {
-		fprintf(stderr, "oxbow-csi: \"%s\" is not a Unix socket address\nhint: oxbow-csi --help\n",
-			optind < argc ? argv[optind] : endpoint);
+	static char plain[ADDRESS_TEXT_SIZE];
+	struct net_address a;
+	if (optind < argc || address_read(endpoint, (struct address_form){"unix"}, &a) != 0 ||
+	    !address_is_unix(&a)) {
+		fprintf(stderr,
+			"oxbow-csi: \"%s\" is not a unix socket address; use a form like "
+			"unix:///csi/csi.sock\nhint: oxbow-csi --help\n",
+			text_escape(plain, sizeof(plain), optind < argc ? argv[optind] : endpoint, ""));
 		exit(2);
 	}
+	if (strncmp(endpoint, "unix:", 5) != 0)
+		endpoint = address_format(&a, "", plain);
 	setenv("OXBOW_SOCKET", daemon_socket, 1); /* for the commands it runs */
 	return endpoint;
 }

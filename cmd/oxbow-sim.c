@@ -1,4 +1,5 @@
 /* oxbow-sim: pools under a seed, crashed after every write, and clusters of them. See src/sim/pool/pool_run.h and cluster_run.h for what a run is. */
+#include "base/quantity.h"
 #include "sim/run/oxbow-sim.h"
 
 #include "base/narrow.h"
@@ -59,51 +60,41 @@ OX_PRINTF(1, 2) _Noreturn static void mistake(const char *format, ...)
 	exit(EXIT_USAGE);
 }
 
-/* With `rest` something may follow, and is there. */
-static uint64_t number(const char *text, const char **rest)
+static uint64_t quantity(const char *text, enum quantity_kind kind, uint64_t least, uint64_t most)
 {
-	char *end;
-	errno = 0;
-	uint64_t n = strtoull(text, &end, 10);
-	if (end == text || *text == '-' || errno || (!rest && *end))
-		mistake("\"%s\" is not a number", text);
-	if (rest)
-		*rest = end;
-	return n;
+	struct quantity q;
+	if (quantity_parse(text, (struct quantity_form){kind, least, most}, &q) != 0)
+		mistake("%s", q.message);
+	return q.value;
 }
 
+static uint64_t number(const char *text)
+{
+	return quantity(text, QUANTITY_COUNT, 0, UINT64_MAX);
+}
+
+/* A seed, FIRST..LAST or FIRST-LAST. */
 static void seeds_option(const char *text)
 {
-	const char *rest;
-	options.first_seed = options.last_seed = number(text, &rest);
-	if (strncmp(rest, "..", 2) == 0)
-		options.last_seed = number(rest + 2, NULL);
-	else if (*rest)
-		mistake("\"%s\" is neither a seed nor FIRST..LAST", text);
+	const char *dots = strstr(text, ".."), *end = dots ? dots : strchr(text + (*text != '\0'), '-');
+	char *first = mem_printf("%.*s", (int)(end ? (size_t)(end - text) : strlen(text)), text);
+	options.first_seed = number(first);
+	options.last_seed = end ? number(end + (dots ? 2 : 1)) : options.first_seed;
+	free(first);
 	if (options.last_seed < options.first_seed)
 		mistake("\"%s\": the last seed comes before the first", text);
 }
 
 static void for_option(const char *text)
 {
-	const char *unit;
-	uint64_t n = number(text, &unit);
-	static const struct {
-		const char *name;
-		uint32_t seconds;
-	} units[] = {{"", 1}, {"s", 1}, {"m", 60}, {"h", 3600}};
-	for (size_t i = 0; i < ARRAY_COUNT(units); i++)
-		if (strcmp(unit, units[i].name) == 0)
-			options.for_s = n * units[i].seconds;
-	if (options.for_s == 0)
-		mistake("\"%s\" is not a duration (such as 30s, 10m, 1h)", text);
+	options.for_s = quantity(text, QUANTITY_DURATION, NS_PER_S, UINT64_MAX) / NS_PER_S;
 	options.first_seed = (uint64_t)time(NULL) * 1000000;
 	options.last_seed = UINT64_MAX - 1;
 }
 
 static void mutant_option(const char *text)
 {
-	mutant_active = options.mutant = (uint32_t)number(text, NULL);
+	mutant_active = options.mutant = (uint32_t)number(text);
 }
 
 static void faults_option(const char *text)
@@ -168,9 +159,9 @@ static void option_take(const struct option_row *row, const char *text)
 	else if (row->text)
 		*row->text = text;
 	else if (row->number)
-		*row->number = (uint32_t)number(text, NULL);
+		*row->number = (uint32_t)number(text);
 	else if (row->number64)
-		*row->number64 = number(text, NULL);
+		*row->number64 = number(text);
 	else
 		row->take(text);
 }
@@ -187,7 +178,7 @@ static void options_parse(int argc, char **argv)
 		if (opt >= 256)
 			option_take(&rows[opt - 256], optarg);
 		else if (opt == 'j')
-			options.workers = (uint32_t)number(optarg, NULL);
+			options.workers = (uint32_t)number(optarg);
 		else if (opt == 'h')
 			help_option(NULL);
 		else

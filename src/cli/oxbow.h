@@ -5,6 +5,8 @@
  *     command_line.c        finds the verb and its options in argv (command_line.h)
  *     command_names.c       aliases of nouns and verbs
  *     remarks.c             remarks and warnings
+ *     terminal.c            escapes control characters in all output
+ *     values.c              sizes, durations, times and secrets in options
  *     oxbow_verbs.c         the table of verbs
  *     oxbow_pool.c          pools
  *     oxbow_volume.c        volumes made, changed, deleted
@@ -195,6 +197,14 @@ void show_warnings_of(const struct cli *cli, const struct js *object);
 void show_json(const char *json);
 /* After the verb: prints the warnings that no JSON result has carried. */
 void show_finish(const struct cli *cli);
+
+/* ---- terminal.c ------------------------------------------------------------------------------------------------------ */
+
+/* From here on the stream escapes control characters other than newline and tab. To move the cursor, write to its descriptor. */
+void terminal_guard_errors(void);
+void terminal_guard_output(const struct cli *cli);
+/* Text from the daemon, with newlines and tabs escaped too, unless the output is JSON. A copy lasts for 31 more calls. */
+const char *terminal_line(const char *text);
 
 /* ---- oxbow_ask.c, oxbow_attach*.c and oxbow_keep.c ----------------------------------------------------------------------------------- */
 

@@ -60,28 +60,6 @@ const char *answer_size(const struct answer *answer, const char *path)
 
 /* ---- options --------------------------------------------------------------------------------------------------------- */
 
-uint64_t size_value(const char *text, const char *what)
-{
-	uint64_t bytes;
-	int err = size_parse(text, &bytes);
-	if (err == OXE_RANGE || (!err && bytes > INT64_MAX))
-		fail(EXIT_USAGE, "", "%s: \"%s\" is too large", what, text);
-	if (err)
-		fail(EXIT_USAGE, "sizes look like 512M, 10G, 1.5T (powers of 1024), or are a number of bytes",
-		     "%s: \"%s\" is no size", what, text);
-	return bytes;
-}
-
-uint64_t number_value(const char *text, const char *what, uint64_t most)
-{
-	char *end;
-	uint64_t number = strtoull(text, &end, 10);
-	if (*text < '0' || *text > '9' || *end || number > most)
-		fail(EXIT_USAGE, "", "%s: \"%s\" is no whole number up to %llu", what, text,
-		     (unsigned long long)most);
-	return number;
-}
-
 /* The daemon has another working directory. Symbolic links stay: /dev/disk/by-id is a better hint than /dev/sdb. */
 char *path_absolute(const char *path)
 {
@@ -95,11 +73,29 @@ char *path_absolute(const char *path)
 	return result;
 }
 
+static uint64_t size_option(const struct cli *cli, const char *text)
+{
+	struct quantity_form form = {QUANTITY_SIZE, 0, INT64_MAX};
+	return u64_align_up(quantity_value(cli, text, "--size", form), 4096);
+}
+
 void body_set_size(struct cli *cli, struct js *body)
 {
 	if (cli->values[OPT_SIZE])
-		js_set_u64(body, "size_bytes",
-			   u64_align_up(size_value(cli->values[OPT_SIZE], "--size"), 4096));
+		js_set_u64(body, "size_bytes", size_option(cli, cli->values[OPT_SIZE]));
+}
+
+void body_set_new_size(struct cli *cli, struct js *body, const char *collection, const char *path)
+{
+	const char *text = cli->values[OPT_SIZE];
+	if (!text || *text != '+') {
+		body_set_size(cli, body);
+		return;
+	}
+	uint64_t more_bytes = size_option(cli, text + 1);
+	struct answer now = daemon_get(cli, collection, cli->args[0], "");
+	js_set_u64(body, "size_bytes", js_path_u64(now.body, path) + more_bytes);
+	answer_free(&now);
 }
 
 const char *new_id(char text[UUID_TEXT_LEN + 1])

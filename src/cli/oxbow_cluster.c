@@ -4,6 +4,7 @@
  */
 #include "oxbow_verbs.h"
 
+#include "base/address.h"
 #include "control/cluster/ticket.h"
 #include "data/nvme/nvme_secret.h"
 
@@ -21,7 +22,12 @@ static char *file_text(const char *path, const char *what)
 		fail(EXIT_USAGE, "", "cannot read %s from %s", what, is_stdin ? "standard input" : path);
 	if (!is_stdin)
 		fclose(file);
-	return text;
+	struct text decoded;
+	if (!text_decode(&decoded, text, length))
+		fail(EXIT_USAGE, "", "%s in %s is not text; use the PEM format", what, path);
+	explicit_bzero(text, length);
+	free(text);
+	return decoded.data;
 }
 
 static char *option_text(const struct cli *cli, enum verb_option option, const char *what)
@@ -39,22 +45,28 @@ static struct answer ticket_use(struct cli *cli, const char *ticket, bool is_new
 
 static void ticket_print(const struct cli *cli, const char *ticket)
 {
-	if (cli->json)
-		printf("{\"ticket\": \"%s\"}\n", ticket);
-	else
+	if (cli->json) {
+		char *json = mem_printf("{\"ticket\": \"%s\"}", ticket);
+		show_json(json);
+		ticket_text_free(json);
+	} else {
 		printf("%s\n", ticket);
-	if (!cli->quiet && !cli->json && isatty(STDOUT_FILENO))
-		fprintf(stderr, "This is the cluster's join token. Keep it secret. On each other node, run: "
-				"oxbow cluster join FILE\n");
+	}
+	if (isatty(STDOUT_FILENO))
+		show_remark(cli, "This is the cluster's join token. Keep it secret. On each other node, run: "
+				 "oxbow cluster join FILE");
 }
 
 int cluster_init(struct cli *cli)
 {
 	char name[] = "oxbow", id[UUID_TEXT_LEN + 1];
+	struct text urls = {0};
+	if (address_etcd_urls(cli->args[0], cli->values[OPT_CA] || cli->values[OPT_CERT], &urls) != 0)
+		fail(EXIT_USAGE, "", "%s", text_get(&urls));
 	struct ticket ticket = {.name = cli->values[OPT_CLUSTER_NAME]
 						? (char *)(uintptr_t)cli->values[OPT_CLUSTER_NAME]
 						: name,
-				.endpoints = cli->args[0],
+				.endpoints = urls.data,
 				.ca = option_text(cli, OPT_CA, "the CA certificate"),
 				.cert = option_text(cli, OPT_CERT, "the certificate"),
 				.key = option_text(cli, OPT_KEY, "the key"),
@@ -69,12 +81,13 @@ int cluster_init(struct cli *cli)
 	struct answer a = ticket_use(cli, text, true);
 	ticket_print(cli, text);
 	ticket_text_free(text);
+	text_free(&urls);
 	return answer_done(&a);
 }
 
 int cluster_join(struct cli *cli)
 {
-	char *ticket = file_text(cli->arg_count ? cli->args[0] : "-", "a join token");
+	char *ticket = secret_value(cli->arg_count ? cli->args[0] : "-", SECRET_JOIN_TOKEN);
 	struct answer a = ticket_use(cli, ticket, false);
 	ticket_text_free(ticket);
 	show_done(cli, &a, "this node joined cluster %s", js_path_text(a.body, "name"));

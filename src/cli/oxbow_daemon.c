@@ -14,6 +14,8 @@ static time_t clock_s(void)
 
 /* ---- events ------------------------------------------------------------------------------------------------------------ */
 
+static uint64_t since_wall_ns; /* older events are not printed */
+
 static bool field_print(void *ctx, const char *key, struct js *value)
 {
 	static const char *const shown[] = {"id", "time", "level", "event", "message"};
@@ -26,7 +28,7 @@ static bool field_print(void *ctx, const char *key, struct js *value)
 	if (js_u64(value, &number))
 		printf(" %s=%llu", key, (unsigned long long)number);
 	else
-		printf(" %s=%s", key, js_text(value) ? js_text(value) : "?");
+		printf(" %s=%s", key, js_text(value) ? terminal_line(js_text(value)) : "?");
 	return true;
 }
 
@@ -47,6 +49,9 @@ static bool is_about_a_connection(const struct js *event)
 
 static void event_print(const struct cli *cli, const struct js *event)
 {
+	uint64_t wall_ns;
+	if (js_time(js_get(event, "time"), &wall_ns) && wall_ns < since_wall_ns)
+		return;
 	if (cli->json) {
 		char *line = js_print(event, false);
 		printf("%s\n", line);
@@ -137,7 +142,9 @@ static int events_follow(struct cli *cli, uint64_t after)
 int events_run(struct cli *cli)
 {
 	const char *after_text = cli->values[OPT_AFTER];
-	uint64_t after = after_text ? number_value(after_text, "--since", INT64_MAX) : 0;
+	bool is_id = after_text && !after_text[strspn(after_text, "0123456789 \r\n")];
+	uint64_t after = is_id ? number_value(after_text, "--since", INT64_MAX) : 0;
+	since_wall_ns = after_text && !is_id ? past_time_value(after_text, "--since") : 0;
 	if (cli->values[OPT_FOLLOW])
 		return events_follow(cli, after);
 	while (events_page(cli, &after) > 0 && !ferror(stdout))
@@ -179,7 +186,8 @@ struct answer ready_ask(struct cli *cli, unsigned wait_s)
 int ready_run(struct cli *cli)
 {
 	const char *wait = cli->values[OPT_WAIT_S];
-	struct answer a = ready_ask(cli, wait ? (unsigned)number_value(wait, "--wait", 86400) : 0);
+	struct answer a =
+		ready_ask(cli, wait ? (unsigned)duration_value(wait, "--wait", 86400, NS_PER_S) : 0);
 	if (a.status != 200 && a.status != 503)
 		fail_answer(cli, &a);
 	if (!cli->json && !cli->quiet && a.status != 200)

@@ -53,8 +53,7 @@ int job_cancel(struct cli *cli)
 int job_throttle(struct cli *cli)
 {
 	struct js *body = js_object();
-	bool none = strcmp(cli->args[0], "none") == 0;
-	js_set_u64(body, "bytes_per_s", none ? 0 : size_value(cli->args[0], "rate"));
+	js_set_u64(body, "bytes_per_s", rate_value(cli, cli->args[0], "rate"));
 	struct answer a = daemon_ask(cli, "PUT", mem_strdup("/v1/jobs/rate"), body);
 	if (js_path_u64(a.body, "bytes_per_s"))
 		show_done(cli, &a, "background copying is limited to %s per second",

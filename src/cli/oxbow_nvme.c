@@ -9,21 +9,6 @@
 #include <stdio.h>
 #include <sys/random.h>
 
-/* The first line of a file, to be free()d. */
-static char *file_line(const char *path)
-{
-	char *line = NULL;
-	size_t size = 0;
-	bool is_stdin = strcmp(path, "-") == 0;
-	FILE *file = is_stdin ? stdin : fopen(path, "re");
-	if (!file || getline(&line, &size, file) < 0)
-		fail(EXIT_USAGE, "", "cannot read a secret from %s", path);
-	line[strcspn(line, "\r\n")] = '\0';
-	if (!is_stdin)
-		fclose(file);
-	return line;
-}
-
 char *secret_new(char *(*format)(const struct nvme_secret *s, char *text))
 {
 	struct nvme_secret s = {.hash = 1, .len_bytes = 32};
@@ -55,27 +40,27 @@ static void show_made_as_json(const struct answer *a, const struct made *made)
 	if (made->tls_key)
 		js_set_text(whole, "tls_key", made->tls_key);
 	char *text = js_print(whole, false);
-	printf("%s\n", text);
+	show_json(text);
 	free(text);
 	js_free(whole);
 }
 
 static void show_allowed(const struct cli *cli, const struct answer *a, const struct made *made)
 {
-	const char *end = made->secret && made->tls_key ? "\n" : "";
-	if (!made->secret && !made->tls_key)
+	if (!made->secret && !made->tls_key) {
 		show_done(cli, a, "%s may connect to volume %s", cli->args[1], cli->args[0]);
-	else if (cli->json)
+		return;
+	}
+	show_remark(cli, "%s may connect to volume %s with this %s, shown only once:", cli->args[1],
+		    cli->args[0],
+		    !made->tls_key  ? "secret"
+		    : !made->secret ? "TLS key"
+				    : "secret and TLS key");
+	if (cli->json)
 		show_made_as_json(a, made);
-	else if (cli->quiet)
-		printf("%s%s%s\n", made->secret ? made->secret : "", end, made->tls_key ? made->tls_key : "");
 	else
-		show_done(cli, a, "%s may connect to volume %s with this %s, shown only once:\n%s%s%s",
-			  cli->args[1], cli->args[0],
-			  !made->tls_key  ? "secret"
-			  : !made->secret ? "TLS key"
-					  : "secret and TLS key",
-			  made->secret ? made->secret : "", end, made->tls_key ? made->tls_key : "");
+		printf("%s%s%s\n", made->secret ? made->secret : "",
+		       made->secret && made->tls_key ? "\n" : "", made->tls_key ? made->tls_key : "");
 }
 
 /* From a file, or made, or none; to be free()d. */
@@ -86,7 +71,8 @@ static char *secret_option(const struct cli *cli, enum verb_option file, enum ve
 		fail(EXIT_USAGE, "", "--%s and --%s cannot be combined", option_texts[file].name,
 		     option_texts[generate].name);
 	if (cli->values[file])
-		return file_line(cli->values[file]);
+		return secret_value(cli->values[file],
+				    file == OPT_TLS_KEY_FILE ? SECRET_TLS_KEY : SECRET_NVME);
 	return cli->values[generate] ? secret_new(format) : NULL;
 }
 
@@ -98,7 +84,7 @@ int volume_allow(struct cli *cli)
 	const char *controller_file = cli->values[OPT_CONTROLLER_SECRET_FILE];
 	char *secret = secret_option(cli, OPT_SECRET_FILE, OPT_GENERATE_SECRET, nvme_secret_format);
 	char *tls_key = secret_option(cli, OPT_TLS_KEY_FILE, OPT_GENERATE_TLS_KEY, nvme_tls_key_format);
-	char *controller_secret = controller_file ? file_line(controller_file) : NULL;
+	char *controller_secret = controller_file ? secret_value(controller_file, SECRET_NVME) : NULL;
 	struct made made = {.secret = cli->values[OPT_GENERATE_SECRET] ? secret : NULL,
 			    .tls_key = cli->values[OPT_GENERATE_TLS_KEY] ? tls_key : NULL};
 	if (secret)

@@ -8,6 +8,7 @@
 int pool_create(struct cli *cli)
 {
 	char *path = path_absolute(cli->args[0]);
+	require_utf8(path, "the path");
 	struct js *body = js_object();
 	js_set_text(body, "path", path);
 	js_set_text(body, "name", cli->values[OPT_NAME]);
@@ -25,6 +26,7 @@ int pool_create(struct cli *cli)
 int pool_import(struct cli *cli)
 {
 	char *path = path_absolute(cli->args[0]);
+	require_utf8(path, "the path");
 	struct js *body = js_object();
 	js_set_text(body, "path", path);
 	struct answer a = daemon_ask(cli, "POST", mem_strdup("/v1/pools/import"), body);

@@ -71,7 +71,7 @@ const struct js *js_path(const struct js *value, const char *path)
 const char *js_path_text(const struct js *value, const char *path)
 {
 	const char *text = js_text(js_path(value, path));
-	return text ? text : "";
+	return text ? terminal_line(text) : "";
 }
 
 uint64_t js_path_u64(const struct js *value, const char *path)
@@ -86,7 +86,8 @@ static void list_format(const struct js *list, char cell[CELL_MAX * 4])
 	cell[0] = '\0';
 	for (size_t i = 0; i < js_length(list) && used < size; i++) {
 		const char *text = js_text(js_at(list, i));
-		used += (size_t)snprintf(cell + used, size - used, "%s%s", i ? "\n" : "", text ? text : "?");
+		used += (size_t)snprintf(cell + used, size - used, "%s%s", i ? "\n" : "",
+					 text ? terminal_line(text) : "?");
 	}
 }
 
@@ -116,7 +117,8 @@ static void cell_format(const struct js *object, const struct column *c, char ce
 	else if (c->kind == COLUMN_TIME)
 		time_format(js_text(value) ? js_text(value) : "", cell);
 	else
-		snprintf(cell, (size_t)CELL_MAX * 4, "%s", js_text(value) ? js_text(value) : "?");
+		snprintf(cell, (size_t)CELL_MAX * 4, "%s",
+			 js_text(value) ? terminal_line(js_text(value)) : "?");
 }
 
 /* ---- tables ---------------------------------------------------------------------------------------------------------- */
@@ -272,16 +274,17 @@ void bar_draw(const struct cli *cli, const char *label, uint64_t done, uint64_t 
 	unsigned width = (unsigned)u64_min(sizeof(full) - 1, terminal_columns() / 3);
 	done = u64_min(done, total);
 	unsigned filled = total ? (unsigned)((unsigned __int128)done * width / total) : 0;
-	fprintf(stderr, "\r\033[K%.40s [%.*s%*s] %3u %%  %s of %s", label, (int)filled, full,
+	char name[41];
+	text_escape(name, sizeof(name), label, "");
+	dprintf(STDERR_FILENO, "\r\033[K%s [%.*s%*s] %3u %%  %s of %s", name, (int)filled, full,
 		(int)(width - filled), "", total ? (unsigned)((unsigned __int128)done * 100 / total) : 0,
 		size_format(done, done_text), size_format(total, total_text));
-	fflush(stderr);
 }
 
 void bar_clear(const struct cli *cli)
 {
 	if (shows_progress(cli))
-		fprintf(stderr, "\r\033[K");
+		dprintf(STDERR_FILENO, "\r\033[K");
 }
 
 void job_follow(const struct cli *cli, const char *job_id, const char *label)

@@ -12,6 +12,15 @@ char *split_at(const char *ref, char **snapshot)
 	return volume;
 }
 
+static void name_change_tell(const struct cli *cli, const char *given, const struct answer *a)
+{
+	const char *stored = js_path_text(a->body, "name");
+	if (strcmp(given, stored) != 0)
+		show_warning(cli,
+			     "names cannot contain ':' or '+', so %s is stored as %s; commands accept both",
+			     given, stored);
+}
+
 int snapshot_create(struct cli *cli)
 {
 	char *at, *volume = split_at(cli->args[0], &at);
@@ -22,6 +31,7 @@ int snapshot_create(struct cli *cli)
 	js_set_text(body, "name", name);
 	body_set_id(cli, body, "id");
 	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", volume, "/snapshots"), body);
+	name_change_tell(cli, name, &a);
 	show_done(cli, &a, "snapshot %s@%s created, writes paused for %llu us",
 		  js_path_text(a.body, "volume"), js_path_text(a.body, "name"),
 		  (unsigned long long)js_path_u64(a.body, "pause_us"));
@@ -30,15 +40,17 @@ int snapshot_create(struct cli *cli)
 }
 
 /* A list that is not whole says so. */
-static void left_out_tell(const struct js *volumes)
+static void left_out_tell(const struct cli *cli, const struct js *volumes)
 {
+	struct text names = {0};
 	for (size_t i = 0; i < js_length(volumes); i++)
-		fprintf(stderr, "%s%s", i ? ", " : "oxbow: cannot list the snapshots of ",
-			js_text(js_at(volumes, i)));
-	if (js_length(volumes))
-		fprintf(stderr, "\n"
-				"hint: only a replicated volume's primary knows its snapshots, and it is "
-				"unreachable; see 'oxbow node list'\n");
+		text_printf(&names, "%s%s", i ? ", " : "", js_text(js_at(volumes, i)));
+	if (js_length(volumes)) {
+		show_warning(cli, "cannot list the snapshots of %s", text_get(&names));
+		show_remark(cli, "hint: only a replicated volume's primary knows its snapshots, and it is "
+				 "unreachable; see 'oxbow node list'");
+	}
+	text_free(&names);
 }
 
 int snapshot_list(struct cli *cli)
@@ -50,8 +62,8 @@ int snapshot_list(struct cli *cli)
 		{"CREATED", "created", COLUMN_TIME}};
 	struct answer a = cli->arg_count ? daemon_get(cli, "/v1/volumes/", cli->args[0], "/snapshots")
 					 : daemon_get(cli, "/v1/snapshots", "", "");
+	left_out_tell(cli, js_get(a.body, "left_out"));
 	show_list(cli, &a, "snapshots", columns, ARRAY_COUNT(columns));
-	left_out_tell(js_get(a.body, "left_out"));
 	return answer_done(&a);
 }
 
@@ -95,6 +107,7 @@ int snapshot_rename(struct cli *cli)
 	answer_free(&found);
 	js_set_text(body, "name", cli->args[1]);
 	struct answer a = daemon_ask(cli, "PATCH", target_of("/v1/snapshots/", id, ""), body);
+	name_change_tell(cli, cli->args[1], &a);
 	show_done(cli, &a, "snapshot %s renamed to %s", cli->args[0], js_path_text(a.body, "name"));
 	return answer_done(&a);
 }

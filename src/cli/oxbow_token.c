@@ -3,21 +3,26 @@
 
 #include <stdio.h>
 
-#define DAY_S 86400
+#define DAY_NS (86400 * NS_PER_S)
 
 int token_create(struct cli *cli)
 {
 	struct js *body = js_object();
 	js_set_text(body, "role", cli->values[OPT_ROLE]);
-	if (cli->values[OPT_EXPIRES])
-		js_set_u64(body, "expires_s",
-			   DAY_S * number_value(cli->values[OPT_EXPIRES], "--expires", 36500));
+	const char *expires = cli->values[OPT_EXPIRES];
+	if (expires && strcmp(expires, "never") != 0) {
+		struct quantity_form form = {QUANTITY_DURATION, 0, 36500 * DAY_NS, DAY_NS};
+		uint64_t ns = quantity_value(NULL, expires, "--expires", form);
+		js_set_u64(body, "expires_s", (ns + NS_PER_S - 1) / NS_PER_S); /* 0 would be never */
+	}
 	struct answer a = daemon_ask(cli, "PUT", target_of("/v1/tokens/", cli->args[0], ""), body);
-	if (cli->quiet && !cli->json)
-		printf("%s\n", js_path_text(a.body, "token"));
+	const char *until = js_path_text(a.body, "expires");
+	show_remark(cli, "token %s created with role %s%s%.19s%s; it is shown only once:", cli->args[0],
+		    js_path_text(a.body, "role"), *until ? ", valid until " : "", until, *until ? "Z" : "");
+	if (cli->json)
+		show_json(text_get(&a.raw));
 	else
-		show_done(cli, &a, "token %s created with role %s; it is shown only once:\n%s", cli->args[0],
-			  js_path_text(a.body, "role"), js_path_text(a.body, "token"));
+		printf("%s\n", js_path_text(a.body, "token"));
 	return answer_done(&a);
 }
 

@@ -8,6 +8,8 @@
 
 #include "oxbow.h"
 
+#include "base/quantity.h"
+
 /* ---- oxbow_ask.c: asking ----------------------------------------------------------------------------------------------- */
 
 /* "/v1/volumes/", "fast/db", "/snapshots" -> the encoded target, to be free()d. */
@@ -23,12 +25,27 @@ int answer_done(struct answer *answer);
 /* A size in the answer, for people; good until the next call. */
 const char *answer_size(const struct answer *answer, const char *path);
 
-/* ---- oxbow_ask.c: options. `what` begins the sentence when a value is wrong --------------------------------------------- */
+/* ---- values.c. `what` begins the sentence when a value is wrong ------------------------------------------------------------ */
 
-uint64_t size_value(const char *text, const char *what);
+/* With `cli`, a remark shows how a value with two common meanings, like 10GB, was read. */
+uint64_t quantity_value(const struct cli *cli, const char *text, const char *what, struct quantity_form form);
+uint64_t rate_value(const struct cli *cli, const char *text, const char *what); /* 0: no limit */
 uint64_t number_value(const char *text, const char *what, uint64_t most);
+/* In units of `unit_ns`, rounded up. A bare number is seconds. */
+uint64_t duration_value(const char *text, const char *what, uint64_t most_s, uint64_t unit_ns);
+/* Nanoseconds since 1970, from a date and time, "today", "yesterday", or a duration before now. */
+uint64_t past_time_value(const char *text, const char *what);
+/* From a file, or "-" for standard input; for secret_text_free. */
+char *secret_value(const char *path, enum secret_kind kind);
+/* JSON would silently change any other text. */
+void require_utf8(const char *text, const char *what);
+
+/* ---- oxbow_ask.c: options ---------------------------------------------------------------------------------------------- */
+
 /* --size, if it is given. Volumes come in blocks of 4 KiB; 1.1G is rounded up to one. */
 void body_set_size(struct cli *cli, struct js *body);
+/* The same, but +SIZE adds to the size at `path` in the object that the first argument names. */
+void body_set_new_size(struct cli *cli, struct js *body, const char *collection, const char *path);
 /* --id, or a new one. */
 void body_set_id(struct cli *cli, struct js *body, const char *key);
 

@@ -41,11 +41,14 @@ static bool body_set_limits(struct cli *cli, struct js *body)
 		any |= value != NULL;
 		if (value)
 			js_set_u64(body, limits[i].key,
-				   limits[i].is_size ? size_value(value, limits[i].what)
-						     : number_value(value, limits[i].what, INT64_MAX));
+				   limits[i].is_size ? rate_value(cli, value, limits[i].what)
+						     : quantity_value(cli, value, limits[i].what,
+								      (struct quantity_form){QUANTITY_IOPS, 0,
+											     INT64_MAX}));
 	}
 	if (cli->values[OPT_BURST])
-		js_set_u64(body, "burst_ms", 1000 * number_value(cli->values[OPT_BURST], "--burst", 3600));
+		js_set_u64(body, "burst_ms",
+			   duration_value(cli->values[OPT_BURST], "--burst", 3600, NS_PER_MS));
 	return any;
 }
 
@@ -62,7 +65,8 @@ int volume_create(struct cli *cli)
 	body_set_wish(cli, body);
 	if (cli->values[OPT_BLOCK_SIZE])
 		js_set_u64(body, "block_size_bytes",
-			   number_value(cli->values[OPT_BLOCK_SIZE], "--block-size", 4096));
+			   quantity_value(NULL, cli->values[OPT_BLOCK_SIZE], "--block-size",
+					  (struct quantity_form){QUANTITY_SIZE, 0, 4096}));
 	(void)body_set_limits(cli, body);
 	struct answer a = daemon_ask(cli, "POST", mem_strdup("/v1/volumes"), body);
 	volume_done(cli, &a, "created");
@@ -157,7 +161,7 @@ static struct answer volume_patch(struct cli *cli, struct js *body)
 int volume_grow(struct cli *cli)
 {
 	struct js *body = js_object();
-	body_set_size(cli, body);
+	body_set_new_size(cli, body, "/v1/volumes/", "size_bytes");
 	struct answer a = volume_patch(cli, body);
 	show_done(cli, &a, "volume %s: %s", js_path_text(a.body, "name"), answer_size(&a, "size_bytes"));
 	return answer_done(&a);

@@ -1,9 +1,12 @@
 /* oxbow_client.c: see oxbow_client.h. The only file that knows libcurl. */
 #include "oxbow_client.h"
 
+#include "base/address.h"
+
 #include <curl/curl.h>
 #include <stdio.h>
 #include <sys/random.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -19,29 +22,35 @@ struct client {
 	long limit_ms;
 };
 
-bool client_prove_with(const struct client_proof *with)
+bool client_prove_with(const struct client_proof *with, char message[SECRET_MESSAGE_SIZE])
 {
-	char line[512] = "";
 	proof = *with;
-	if (!proof.token_file)
-		return true;
-	FILE *f = fopen(proof.token_file, "re");
-	bool is_read = f && fgets(line, sizeof(line), f);
-	if (f)
-		fclose(f);
-	line[strcspn(line, "\r\n \t")] = '\0';
-	token = mem_strdup(line);
-	return is_read && *token;
+	token = proof.token_file ? host_secret_read(proof.token_file, SECRET_API_TOKEN, message) : NULL;
+	return token || !proof.token_file;
+}
+
+/* A socket's path or a URL, to be free()d. What is neither is taken for a path, so that the error names it. */
+static char *place_of(const char *where, bool *is_far)
+{
+	struct stat st;
+	struct net_address a;
+	struct text url = {0};
+	if (stat(where, &st) == 0)
+		return S_ISDIR(st.st_mode) ? mem_printf("%s/oxbow.sock", where) : mem_strdup(where);
+	if (text_has_prefix_any_case(where, "unix:") &&
+	    address_read(where, (struct address_form){"unix"}, &a) == 0)
+		return mem_strdup(a.host);
+	*is_far = address_url(where, 0, proof.ca_file || proof.certificate, &url) == 0;
+	if (*is_far)
+		return url.data;
+	text_free(&url);
+	return mem_strdup(where);
 }
 
 struct client *client_new(const char *where)
 {
 	struct client *c = mem_zalloc(sizeof(*c));
-	size_t len = strlen(where);
-	c->where = mem_strdup(where);
-	c->is_far = strncmp(where, "https://", 8) == 0 || strncmp(where, "http://", 7) == 0;
-	if (c->is_far && where[len - 1] == '/')
-		c->where[len - 1] = '\0';
+	c->where = place_of(where, &c->is_far);
 	c->curl = curl_easy_init();
 	if (!c->curl)
 		mem_exhausted("an API client");

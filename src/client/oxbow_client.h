@@ -11,6 +11,7 @@
 
 #include "base/text.h"
 #include "control/js.h"
+#include "host/host_secret.h"
 
 #define CLIENT_RETRY_S 15
 
@@ -25,13 +26,13 @@ struct answer {
 
 /* What a daemon elsewhere has to be shown, and is believed by. */
 struct client_proof {
-	const char *token_file;		    /* its first line; NULL: none */
+	const char *token_file;		    /* NULL: none */
 	const char *ca_file;		    /* PEM; NULL: those this host trusts */
 	const char *certificate, *key_file; /* PEM, our own; NULL: none */
 };
-/* For all clients made afterwards. False: the token file cannot be read. */
-bool client_prove_with(const struct client_proof *proof);
-/* `where` is the path of a socket, or https://HOST:PORT; http:// is for this host alone. */
+/* For all clients made afterwards. False: the token file cannot be read, and `message` and errno say why (host_secret.h). */
+bool client_prove_with(const struct client_proof *proof, char message[SECRET_MESSAGE_SIZE]);
+/* `where` is the path of a socket or of its directory, or an address (base/address.h); http:// is for this host alone. */
 struct client *client_new(const char *where);
 void client_free(struct client *client);
 /* While a call waits for its answer `fn` is called now and then: several times a second at first, then about once. It may call

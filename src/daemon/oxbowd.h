@@ -91,8 +91,6 @@ int files_save(const char *name, const char *text);
 struct nvmf_foreign copies_start(const struct daemon_options *options, struct node *node, struct api *api);
 /* For struct node_platform. */
 void copies_evict(void *ctx, const struct uuid *pool_id);
-/* The file's first line, to be kept; NULL: there is none. */
-const char *cluster_secret_read(const char *path);
 /* What was given, else that of the cluster this node is one of, else NULL. Good until the next suspension. */
 const char *cluster_secret(void);
 

@@ -87,19 +87,3 @@ void copies_evict(void *ctx, const struct uuid *pool_id)
 	if (copies)
 		replica_server_evict(copies, pool_id);
 }
-
-const char *cluster_secret_read(const char *path)
-{
-	char *line = NULL;
-	size_t size = 0;
-	FILE *file = fopen(path, "re");
-	bool is_read = file && getline(&line, &size, file) > 0;
-	if (file)
-		fclose(file);
-	if (!is_read) {
-		free(line);
-		return NULL;
-	}
-	line[strcspn(line, "\r\n")] = '\0';
-	return line;
-}

@@ -1,15 +1,21 @@
 /* oxbowd_options.c: the daemon's command line; dist/oxbowd.8 says the same at length. */
 #include "oxbowd.h"
 
-#include "base/size.h"
+#include "base/address.h"
+#include "base/quantity.h"
 #include "data/nvme/nvme_auth_proof.h"
 #include "data/nvme/nvme_secret.h"
+#include "host/host_secret.h"
 
 #include <arpa/inet.h>
 #include <getopt.h>
+#include <netdb.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <strings.h>
 #include <unistd.h>
+
+enum { NVME_USUAL_PORT = 4420, NVME_DISCOVERY_PORT = 8009, NBD_USUAL_PORT = 10809 };
 
 static const char help[] =
 	"Usage: oxbowd [OPTION]...\n"
@@ -74,12 +80,12 @@ static const char help[] =
 
 _Noreturn OX_PRINTF(1, 2) static void mistake(const char *format, ...)
 {
+	char text[1024], shown[2048];
 	va_list args;
 	va_start(args, format);
-	fprintf(stderr, "oxbowd: ");
-	vfprintf(stderr, format, args);
-	fprintf(stderr, "\nhint: oxbowd --help\n");
+	vsnprintf(text, sizeof(text), format, args);
 	va_end(args);
+	fprintf(stderr, "oxbowd: %s\nhint: oxbowd --help\n", text_escape(shown, sizeof(shown), text, ""));
 	exit(2);
 }
 
@@ -93,29 +99,36 @@ static void list_add(const char **list, size_t *count, const char *value, const 
 /* The index of `value` among `choices`. */
 static unsigned choice(const char *name, const char *value, const char *const *choices)
 {
+	char word[32];
+	struct text all = {0};
+	text_value_trim(word, sizeof(word), value);
+	text_keyword_tidy(word);
 	for (unsigned i = 0; choices[i]; i++) {
-		if (strcmp(choices[i], value) == 0)
+		if (strcmp(choices[i], word) == 0)
 			return i;
 	}
-	mistake("--%s does not accept \"%s\"", name, value);
+	for (unsigned i = 0; choices[i]; i++)
+		text_printf(&all, "%s%s", i == 0 ? "" : choices[i + 1] ? ", " : " or ", choices[i]);
+	mistake("--%s does not accept \"%s\"; use %s", name, value, text_get(&all));
+}
+
+static uint64_t quantity_option(const char *name, const char *value, enum quantity_kind kind, uint64_t least,
+				uint64_t most)
+{
+	struct quantity q;
+	if (quantity_parse(value, (struct quantity_form){kind, least, most}, &q) != 0)
+		mistake("--%s: %s", name, q.message);
+	return q.value;
 }
 
 static uint64_t size_option(const char *name, const char *value)
 {
-	uint64_t bytes;
-	if (size_parse(value, &bytes) != 0)
-		mistake("--%s: \"%s\" is no size (like 64M, 10G)", name, value);
-	return bytes;
+	return quantity_option(name, value, QUANTITY_SIZE, 0, INT64_MAX);
 }
 
-/* In seconds, with a fraction if wanted: from a tenth to an hour. */
-static uint64_t seconds_option(const char *name, const char *value)
+static uint64_t duration_option(const char *name, const char *value, uint64_t least_ms, uint64_t most_s)
 {
-	char *end;
-	double seconds = strtod(value, &end);
-	if (end == value || *end || !(seconds >= 0.1 && seconds <= 3600))
-		mistake("--%s: \"%s\" is not a number of seconds from 0.1 to 3600", name, value);
-	return (uint64_t)(seconds * NS_PER_S);
+	return quantity_option(name, value, QUANTITY_DURATION, least_ms * NS_PER_MS, most_s * NS_PER_S);
 }
 
 /* ---- the table -------------------------------------------------------------------------------------------------------------------- */
@@ -145,7 +158,9 @@ static void log_format_option(const char *value)
 static void log_level_option(const char *value)
 {
 	static const char *const levels[] = {"debug", "info", "warn", "error", NULL};
-	given.log_level = (enum log_level)choice("log-level", value, levels);
+	given.log_level = strcasecmp(value, "warning") == 0
+				  ? LOG_LEVEL_WARN
+				  : (enum log_level)choice("log-level", value, levels);
 }
 
 static void cache_size_option(const char *value)
@@ -155,49 +170,39 @@ static void cache_size_option(const char *value)
 
 static void reactors_option(const char *value)
 {
-	char *end;
-	long count = strtol(value, &end, 10);
-	if (end == value || *end || count < 1 || count > REACTORS_MAX)
-		mistake("--reactors takes a number from 1 to %d, not \"%s\"", REACTORS_MAX, value);
-	given.reactors = (unsigned)count;
+	given.reactors = (unsigned)quantity_option("reactors", value, QUANTITY_COUNT, 1, REACTORS_MAX);
 }
 
 static void copy_timeout_option(const char *value)
 {
-	given.copy_timeout_ns = seconds_option("copy-timeout", value);
+	given.copy_timeout_ns = duration_option("copy-timeout", value, 100, 3600);
 }
 
 static void fail_over_option(const char *value)
 {
-	given.fail_over_ns = seconds_option("fail-over", value);
-	if (given.fail_over_ns < 2 * NS_PER_S)
-		mistake("--fail-over takes 2 seconds or more");
+	given.fail_over_ns = duration_option("fail-over", value, 2000, 3600);
 }
 
 static void replace_after_option(const char *value)
 {
-	given.replace_ns = seconds_option("replace-after", value);
+	given.replace_ns = duration_option("replace-after", value, 100, UINT64_C(365) * 86400);
 }
 
 static void overcommit_option(const char *value)
 {
-	char *end;
-	unsigned long percent = strtoul(value, &end, 10);
-	if (end == value || *end || percent < 1 || percent > 10000)
-		mistake("--overcommit takes 1 to 10000 (percent), not \"%s\"", value);
-	given.overcommit_percent = (uint32_t)percent;
+	given.overcommit_percent = (uint32_t)quantity_option("overcommit", value, QUANTITY_PERCENT, 1, 10000);
 }
 
 static void copy_grace_option(const char *value)
 {
-	given.copy_grace_ns = seconds_option("copy-grace", value);
+	given.copy_grace_ns = duration_option("copy-grace", value, 100, 3600);
 }
 
 static void init_pool_option(const char *value)
 {
 	const char *comma = strrchr(value, ',');
 	if (!comma || comma == value)
-		mistake("--init-pool takes PATH,SIZE");
+		mistake("--init-pool takes PATH,SIZE, like /var/lib/oxbow/pool,100G, not \"%s\"", value);
 	given.init_pool_bytes = u64_align_up(size_option("init-pool", comma + 1), POOL_BLOCK_BYTES);
 	char *path = mem_strdup(value);
 	path[comma - value] = '\0';
@@ -207,9 +212,14 @@ static void init_pool_option(const char *value)
 static void cluster_secret_option(const char *value)
 {
 	struct nvme_secret secret;
-	given.cluster_secret = cluster_secret_read(value);
-	if (!given.cluster_secret || nvme_secret_parse(given.cluster_secret, &secret) != 0)
-		mistake("--cluster-secret-file: the first line of %s is no secret (DHHC-1:...)", value);
+	char message[SECRET_MESSAGE_SIZE];
+	given.cluster_secret = host_secret_read(value, SECRET_NVME, message);
+	if (!given.cluster_secret)
+		mistake("--cluster-secret-file: %s", message);
+	if (nvme_secret_parse(given.cluster_secret, &secret) != 0)
+		mistake("--cluster-secret-file: the secret in %s has a wrong length or checksum; 'nvme "
+			"gen-dhchap-key' makes one",
+			value);
 	explicit_bzero(&secret, sizeof(secret));
 }
 
@@ -303,8 +313,9 @@ static const struct option_row {
 
 static void option_take(const struct option_row *row, const char *value)
 {
+	static const char *const truths[] = {"false", "true", NULL};
 	if (row->flag)
-		*row->flag = true;
+		*row->flag = !value || choice(row->name, value, truths);
 	else if (row->text)
 		*row->text = value;
 	else if (row->list)
@@ -326,13 +337,36 @@ static bool is_loopback(const char *host)
 	       strncmp(host, "localhost:", 10) == 0;
 }
 
+/* Rewrites *text as tcp:HOST:PORT or unix:PATH. */
+static struct net_address address_option(const char *name, const char **text, struct address_form form)
+{
+	struct net_address a;
+	char plain[ADDRESS_TEXT_SIZE];
+	if (address_read(*text, form, &a) != 0)
+		mistake("--%s: %s", name, a.message);
+	if (strcmp(*text, address_format(&a, "tcp:", plain)) != 0)
+		*text = mem_strdup(plain);
+	return a;
+}
+
+static void api_address_option(const struct daemon_options *o, const char **text)
+{
+	const char *colon = strrchr(*text, ':');
+	if (strncmp(*text, "tcp:", 4) == 0 && colon > *text + 4 && getservbyname(colon + 1, "tcp"))
+		return; /* tcp:HOST:https */
+	const char *given_text = *text;
+	struct net_address a = address_option("api", text, (struct address_form){"http https", 0, true});
+	if (strcmp(a.scheme, "https") == 0 && !o->api_certificate)
+		mistake("--api %s needs --api-cert and --api-key", given_text);
+}
+
 /* Data in the clear on a network is somebody's explicit decision. */
 static void nbd_address_check(const struct daemon_options *o, const char *address)
 {
 	if (strncmp(address, "unix:/", 6) == 0)
 		return;
 	if (strncmp(address, "tcp:", 4) != 0)
-		mistake("--nbd takes unix:/PATH or tcp:HOST:PORT, not \"%s\"", address);
+		mistake("--nbd takes a socket's absolute path, like unix:/run/nbd.sock, not \"%s\"", address);
 	if (!is_loopback(address + 4) && o->tls.mode != NBD_TLS_REQUIRED && !o->nbd_insecure)
 		mistake("%s is reachable from other hosts without TLS: add --tls-cert and --tls-key, or "
 			"--nbd-insecure",
@@ -341,8 +375,6 @@ static void nbd_address_check(const struct daemon_options *o, const char *addres
 
 static void api_address_check(const struct daemon_options *o, const char *address)
 {
-	if (strncmp(address, "tcp:", 4) != 0)
-		mistake("--api takes tcp:HOST:PORT, not \"%s\"", address);
 	if (!is_loopback(address + 4) && !o->api_certificate && !o->api_insecure)
 		mistake("%s is reachable from other hosts without TLS: add --api-cert and --api-key, or "
 			"--api-insecure",
@@ -351,8 +383,6 @@ static void api_address_check(const struct daemon_options *o, const char *addres
 
 static void nvme_address_check(const struct daemon_options *o, const char *address)
 {
-	if (strncmp(address, "tcp:", 4) != 0)
-		mistake("--nvme takes tcp:HOST:PORT, not \"%s\"", address);
 	if (!is_loopback(address + 4) && o->nvme_tls != NVMF_TLS_REQUIRED && !o->nvme_authenticated &&
 	    !o->nvme_insecure)
 		mistake("%s is reachable from other hosts, and a volume without an access list is open to "
@@ -361,22 +391,22 @@ static void nvme_address_check(const struct daemon_options *o, const char *addre
 }
 
 /* Hosts connect to what they are told as it stands: a name would mean something else to each of them. */
-static void referral_check(const char *address)
+static void referral_option(const char **text)
 {
-	char host[INET6_ADDRSTRLEN + 2];
 	uint8_t raw[16];
-	const char *colon = strrchr(address, ':');
-	size_t length = colon && colon > address + 4 ? (size_t)(colon - address - 4) : 0;
-	bool is_right = strncmp(address, "tcp:", 4) == 0 && length > 0 && length < sizeof(host) && colon[1];
-	if (is_right) {
-		bool is_v6 = address[4] == '[' && colon[-1] == ']';
-		snprintf(host, sizeof(host), "%.*s", (int)(length - (is_v6 ? 2 : 0)), address + 4 + is_v6);
-		is_right = inet_pton(is_v6 ? AF_INET6 : AF_INET, host, raw) == 1 &&
-			   strspn(colon + 1, "0123456789") == strlen(colon + 1) && atoi(colon + 1) > 0 &&
-			   atoi(colon + 1) < 65536;
-	}
-	if (!is_right)
-		mistake("--nvme-referral takes tcp:IP:PORT, not \"%s\"", address);
+	struct net_address a =
+		address_option("nvme-referral", text, (struct address_form){NULL, NVME_DISCOVERY_PORT});
+	if (inet_pton(AF_INET, a.host, raw) != 1 && inet_pton(AF_INET6, a.host, raw) != 1)
+		mistake("--nvme-referral takes tcp:IP:PORT, and \"%s\" is not an IP address", a.host);
+}
+
+/* Without the line end that a file saved on Windows leaves, which would make "rack1" two zones. */
+static const char *name_option(const char *name)
+{
+	size_t len = strlen(name);
+	while (len > 1 && (name[len - 1] == '\r' || name[len - 1] == '\n'))
+		len--;
+	return name[len] ? mem_printf("%.*s", (int)len, name) : name;
 }
 
 /* Messages and the list of pools name things from the root. */
@@ -409,6 +439,24 @@ bool etcd_is_in_the_clear(const char *endpoints)
 	return false;
 }
 
+/* As sqlite:/PATH or etcd:URL,URL. */
+static const char *metastore_option(const char *place, bool has_tls)
+{
+	struct text urls = {0};
+	if (*place == '/')
+		return mem_printf("sqlite:%s", place);
+	if (strncmp(place, "etcd:", 5) != 0 && !text_has_prefix_any_case(place, "http"))
+		return place;
+	const char *list = place + (strncmp(place, "etcd://", 7) == 0 ? 7
+				    : strncmp(place, "etcd:", 5) == 0 ? 5
+								      : 0);
+	if (address_etcd_urls(list, has_tls, &urls) != 0)
+		mistake("--metastore: %s", text_get(&urls));
+	place = mem_printf("etcd:%s", text_get(&urls));
+	text_free(&urls);
+	return place;
+}
+
 static void metastore_check(const struct daemon_options *o)
 {
 	const char *place = o->metastore;
@@ -428,10 +476,15 @@ static void options_complete(struct daemon_options *o)
 	o->data_dir = absolute(o->data_dir);
 	if (!o->node_name)
 		o->node_name = host_name();
+	o->node_name = name_option(o->node_name);
+	o->zone = o->zone ? name_option(o->zone) : NULL;
 	if (!*o->node_name || strlen(o->node_name) >= NODE_NAME_SIZE)
 		mistake("--node takes a name of 1 to %d bytes", NODE_NAME_SIZE - 1);
 	if (o->zone && strlen(o->zone) >= NODE_NAME_SIZE)
 		mistake("--zone takes a name of at most %d bytes", NODE_NAME_SIZE - 1);
+	if (o->metastore)
+		o->metastore = metastore_option(o->metastore,
+						o->metastore_tls.ca_file || o->metastore_tls.cert_file);
 	metastore_check(o);
 	o->ublk_links = absolute(o->ublk_links);
 	if (!o->socket_path)
@@ -444,16 +497,28 @@ static void options_complete(struct daemon_options *o)
 		list_add(o->nbd, &o->nbd_count, path_in(o->data_dir, "unix:", "nbd.sock"), "nbd");
 	if (!o->api_certificate != !o->api_key || (o->api_client_ca && !o->api_certificate))
 		mistake("TLS for the API needs --api-cert and --api-key");
-	for (size_t i = 0; i < o->api_count; i++)
+	for (size_t i = 0; i < o->api_count; i++) {
+		api_address_option(o, &o->api[i]);
 		api_address_check(o, o->api[i]);
-	for (size_t i = 0; i < o->nbd_count; i++)
+	}
+	for (size_t i = 0; i < o->nbd_count; i++) {
+		address_option("nbd", &o->nbd[i], (struct address_form){"unix nbd", NBD_USUAL_PORT, true});
 		nbd_address_check(o, o->nbd[i]);
-	for (size_t i = 0; i < o->nvme_count; i++)
+	}
+	for (size_t i = 0; i < o->nvme_count; i++) {
+		address_option("nvme", &o->nvme[i],
+			       (struct address_form){"nvme nvme+tcp", NVME_USUAL_PORT, true});
 		nvme_address_check(o, o->nvme[i]);
+	}
 	for (size_t i = 0; i < o->nvme_referral_count; i++)
-		referral_check(o->nvme_referrals[i]);
+		referral_option(&o->nvme_referrals[i]);
 	if (o->init_pool_path)
 		o->init_pool_path = absolute(o->init_pool_path);
+	/* The list of pools is JSON. A pool that 0.1.0 made at such a path is still opened by this option. */
+	if (o->init_pool_path && !text_is_utf8(o->init_pool_path) && access(o->init_pool_path, F_OK) != 0)
+		mistake("--init-pool: the path \"%s\" is not valid UTF-8; use another, or a symbolic link to "
+			"its directory",
+			o->init_pool_path);
 }
 
 void options_parse(int argc, char **argv, struct daemon_options *out)
@@ -462,14 +527,20 @@ void options_parse(int argc, char **argv, struct daemon_options *out)
 	int answer, index;
 	for (size_t i = 0; i < ARRAY_COUNT(rows); i++) {
 		forms[i].name = rows[i].name;
-		forms[i].has_arg = rows[i].flag || rows[i].is_bare ? no_argument : required_argument;
+		forms[i].has_arg = rows[i].flag	     ? optional_argument
+				   : rows[i].is_bare ? no_argument
+						     : required_argument;
 	}
 	given = (struct daemon_options){.reactors = 1,
 					.data_dir = "/var/lib/oxbow",
 					.ublk_links = "/dev/oxbow",
 					.log_level = LOG_LEVEL_INFO};
-	while ((answer = getopt_long(argc, argv, "", forms, &index)) == 0)
+	while ((answer = getopt_long(argc, argv, "hV", forms, &index)) == 0)
 		option_take(&rows[index], optarg);
+	if (answer == 'h' || (answer == -1 && optind < argc && strcmp(argv[optind], "help") == 0))
+		help_option(NULL);
+	if (answer == 'V')
+		version_option(NULL);
 	if (answer != -1) { /* getopt has said why */
 		fprintf(stderr, "hint: oxbowd --help\n");
 		exit(2);

@@ -163,7 +163,7 @@ def options_may_stand_anywhere_and_the_environment_names_the_socket():
 def mistakes_are_told_with_a_hint_and_their_own_status():
     with harness.scratch_dir() as directory, harness.running_daemon(directory, *pool_option(directory)) as daemon:
         usage = (["nonsense"], ["volume"], ["volume", "nonsense"], ["volume", "show"], ["volume", "show", "a", "b"],
-                 ["volume", "create", "a"], ["volume", "create", "a", "--size"], ["volume", "create", "a", "--size", "1GB"],
+                 ["volume", "create", "a"], ["volume", "create", "a", "--size"], ["volume", "create", "a", "--size", "1,500G"],
                  ["volume", "create", "a", "--size", "99999P"], ["volume", "create", "a", "--sizes", "1"], ["-o", "xml", "status"],
                  ["volume", "revert", "a", "--yes"], ["events", "--since", "x"], ["volume", "show", ""], [])
         for command in usage:
@@ -411,12 +411,12 @@ def jobs_are_listed_throttled_cancelled_and_waited_for():
 def the_daemon_refuses_mistakes_with_status_2_and_a_hint():
     mistakes = (["--nonsense"], ["extra"], ["--nbd", "tcp:0.0.0.0:10809"], ["--nbd", "nonsense"], ["--nvme", "tcp:0.0.0.0:4420"],
                 ["--nvme", "unix:/tmp/x"], ["--init-pool", "x"], ["--nvme-referral", "tcp:other:8009"],
-                ["--nvme-referral", "tcp:10.0.0.1"], ["--nvme-referral", "tcp:10.0.0.1:0"], ["--nvme-referral", "tcp:fd00::1:8009"],
+                ["--nvme-referral", "tcp:10.0.0.1:"], ["--nvme-referral", "tcp:10.0.0.1:0"], ["--nvme-referral", "tcp:fd00::1:8009"],
                 ["--nvme-dh-group", "ffdhe1024"],
                 ["--nvme-tls", "optional"], ["--nvme", "tcp:0.0.0.0:4420", "--nvme-tls", "allowed"],
-                ["--init-pool", "x,1GB"], ["--log-format", "xml"], ["--log-level", "all"], ["--tls", "required"], ["--cache-size", "-1"])
+                ["--init-pool", "x,1GX"], ["--log-format", "xml"], ["--log-level", "all"], ["--tls", "required"], ["--cache-size", "-1"])
     for arguments in mistakes:
-        done = run(harness.OXBOWD, *arguments)
+        done = run(harness.OXBOWD, "--routes", *arguments)  # so that one that is accepted starts no daemon
         expect(done.returncode == 2 and "hint:" in done.stderr, f"{arguments}: {done}")
     for arguments in (["--help"], ["--version"], ["--routes"]):
         done = run(harness.OXBOWD, *arguments)

@@ -7,6 +7,7 @@
  */
 #include "oxbow_attach_lease.h"
 
+#include "base/address.h"
 #include "base/err.h"
 #include "data/nvme/nvme_nqn.h"
 #include "host/attach/attach.h"
@@ -194,8 +195,7 @@ static void on_note(struct attach *a, const char *text)
 {
 	struct work *w = work_of(a);
 	js_push_text(w->notes, text);
-	if (!w->cli->json && !w->cli->quiet)
-		fprintf(stderr, "oxbow: %s\n", text);
+	show_remark(w->cli, "oxbow: %s", text);
 }
 
 /* One directory has one name: what is made on the host is known by it. */
@@ -295,7 +295,7 @@ static struct js *record_js(const struct work *w, const struct attach_record *r,
 static void js_show(const struct js *o)
 {
 	char *text = js_print(o, false);
-	printf("%s\n", text);
+	show_json(text);
 	free(text);
 }
 
@@ -471,12 +471,18 @@ static int nbd_why_not(struct attach *a, const struct found *f)
 /* HOST:PORT,HOST:PORT: of a mirrored volume several nodes may be named. */
 static void given_where(const char *given, char at[ATTACH_ADDRESS_SIZE])
 {
-	char one[ATTACH_NAME_SIZE];
-	for (size_t len; *given; given += len + (given[len] == ',')) {
-		len = strcspn(given, ",");
-		snprintf(one, sizeof(one), "%.*s", (int)len, given);
-		attach_path_add(at, one);
+	struct text list = {0};
+	struct net_address a;
+	char one[ADDRESS_TEXT_SIZE];
+	text_list_tidy(&list, given);
+	for (char *rest = list.data, *word; (word = strsep(&rest, ","));) {
+		if (!*word)
+			continue;
+		if (address_read(word, (struct address_form){"nvme nvme+tcp", 4420}, &a) != 0)
+			fail(EXIT_USAGE, "", "--at: %s", a.message);
+		attach_path_add(at, address_format(&a, "", one));
 	}
+	text_free(&list);
 }
 
 /* Can it be done this way? Fills r->by and r->at. */

@@ -149,10 +149,12 @@ int support_run(struct cli *cli)
 		output_put(a, commands[i].name, commands[i].command);
 	uint64_t bytes = archive_end(a);
 	if (!is_there)
-		fprintf(stderr, "oxbow: oxbowd is unreachable, so the bundle does not include its state\n");
-	if (strcmp(path, "-") != 0 && !cli->quiet)
-		printf("%s: %s. It contains host and volume names, but no secrets. Review it with 'tar tzf' "
-		       "before you share it.\n",
-		       path, size_format(bytes, size));
+		show_warning(cli, "oxbowd is unreachable, so the bundle does not include its state");
+	if (strcmp(path, "-") == 0)
+		return EXIT_DONE;
+	if (!cli->quiet)
+		printf("%s: %s\n", path, size_format(bytes, size));
+	show_remark(cli, "It contains host and volume names, but no secrets. Review it with 'tar tzf' before "
+			 "you share it.");
 	return EXIT_DONE;
 }

@@ -276,11 +276,8 @@ static enum top_order order_value(const char *text)
 
 static double interval_value(const char *text)
 {
-	char *end;
-	double seconds = text ? strtod(text, &end) : 2;
-	if (text && (*end || end == text || !(seconds >= 0.1 && seconds <= 3600)))
-		fail(EXIT_USAGE, "", "--interval is 0.1 to 3600 seconds, not \"%s\"", text);
-	return seconds;
+	struct quantity_form form = {QUANTITY_DURATION, NS_PER_S / 10, 3600 * NS_PER_S};
+	return text ? (double)quantity_value(NULL, text, "--interval", form) / (double)NS_PER_S : 2;
 }
 
 int top_run(struct cli *cli)

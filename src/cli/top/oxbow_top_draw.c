@@ -192,6 +192,8 @@ static const struct {
 static void line_add(const struct top_view *view, struct text *out, bool is_bold, const char *line)
 {
 	unsigned columns_used = 0;
+	char shown[2048];
+	line = text_escape(shown, sizeof(shown), line, "\n");
 	const char *end = line;
 	while (*end && *end != '\n' && columns_used < view->columns) {
 		size_t len = text_utf8_length(end);

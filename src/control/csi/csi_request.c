@@ -1,6 +1,11 @@
 /* csi_request.c: see csi_request.h. */
 #include "control/csi/csi_request.h"
 
+#include "base/quantity.h"
+#include "base/text.h"
+
+#include <stdio.h>
+
 #define SIZE_DEFAULT_BYTES (1 * GiB)
 #define SIZE_UNIT_BYTES	   4096u
 #define SIZE_MAX_BYTES	   (128ull << 40)
@@ -91,31 +96,53 @@ uint64_t csi_size_choose(struct csi_call *c, const Csi__CapacityRange *range, ui
 static const char *const limit_names[CSI_LIMITS] = {"iops",	   "read_iops",	       "write_iops",
 						    "bytes_per_s", "read_bytes_per_s", "write_bytes_per_s",
 						    "burst_ms"};
+static const enum quantity_kind limit_kinds[CSI_LIMITS] = {QUANTITY_IOPS,    QUANTITY_IOPS, QUANTITY_IOPS,
+							   QUANTITY_RATE,    QUANTITY_RATE, QUANTITY_RATE,
+							   QUANTITY_DURATION};
 enum { BURST = CSI_LIMITS - 1 };
 
-static bool number_parse(struct csi_call *c, const Csi__Pair *p, uint64_t *out)
+static bool number_parse(struct csi_call *c, const Csi__Pair *p, enum quantity_kind kind, uint64_t *out)
 {
-	size_t len = strlen(p->value);
-	*out = strtoull(p->value, NULL, 10);
-	return (len && strspn(p->value, "0123456789") == len && *out <= INT64_MAX) ||
-	       csi_fail(c, CSI_INVALID, "parameter %s must be a number, not \"%s\"", p->key, p->value);
+	struct quantity q;
+	bool is_time = kind == QUANTITY_DURATION;
+	struct quantity_form form = {kind, 0, INT64_MAX, NS_PER_MS};
+	if (quantity_parse(p->value, form, &q) != 0)
+		return csi_fail(c, CSI_INVALID, "parameter %s: %s", p->key, q.message);
+	*out = is_time ? (q.value + NS_PER_MS - 1) / NS_PER_MS : q.value;
+	return true;
+}
+
+/* In the form that the daemon stores, so that a repeated request finds the volume unchanged. */
+static bool word_parse(struct csi_call *c, const Csi__Pair *p, char out[CSI_WORD_SIZE])
+{
+	if (!text_value_trim(out, CSI_WORD_SIZE, p->value))
+		return csi_fail(c, CSI_INVALID, "parameter %s is longer than %d bytes", p->key,
+				CSI_WORD_SIZE - 1);
+	if (strcmp(p->key, "tags") == 0) {
+		struct text list = {0};
+		text_list_tidy(&list, out);
+		snprintf(out, CSI_WORD_SIZE, "%s", text_get(&list));
+		text_free(&list);
+	} else {
+		text_keyword_tidy(out);
+	}
+	return true;
 }
 
 static bool parameter_parse(struct csi_call *c, const Csi__Pair *p, struct csi_class *class)
 {
 	if (strcmp(p->key, "replicas") == 0)
-		return number_parse(c, p, &class->replicas);
+		return number_parse(c, p, QUANTITY_COUNT, &class->replicas);
 	for (size_t i = 0; i < CSI_LIMITS; i++)
 		if (strcmp(p->key, limit_names[i]) == 0)
-			return number_parse(c, p, &class->limits[i]);
-	const char **text = strcmp(p->key, "spread") == 0     ? &class->spread
-			    : strcmp(p->key, "locality") == 0 ? &class->locality
-			    : strcmp(p->key, "tags") == 0     ? &class->tags
-							      : NULL;
+			return number_parse(c, p, limit_kinds[i], &class->limits[i]);
+	char *text = strcmp(p->key, "spread") == 0     ? class->spread
+		     : strcmp(p->key, "locality") == 0 ? class->locality
+		     : strcmp(p->key, "tags") == 0     ? class->tags
+						       : NULL;
 	if (text) {
-		*text = p->value;
 		class->has_policy = true;
-		return true;
+		return word_parse(c, p, text);
 	}
 	/* The provisioner leaves some of its own among them. */
 	return csi_has_prefix(p->key, "csi.storage.k8s.io/") ||

@@ -19,9 +19,11 @@ bool csi_range_check(struct csi_call *c, const Csi__CapacityRange *range);
 uint64_t csi_size_choose(struct csi_call *c, const Csi__CapacityRange *range, uint64_t least_bytes);
 
 #define CSI_LIMITS 7
+enum { CSI_WORD_SIZE = 128 };
+
 struct csi_class {
 	uint64_t replicas; /* 0: a local volume */
-	const char *spread, *locality, *tags;
+	char spread[CSI_WORD_SIZE], locality[CSI_WORD_SIZE], tags[CSI_WORD_SIZE];
 	bool has_policy; /* one of the three is given */
 	uint64_t limits[CSI_LIMITS];
 };

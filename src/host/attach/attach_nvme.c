@@ -8,6 +8,7 @@
 
 #include "base/lease_token.h"
 #include "data/nvme/nvme_nqn.h"
+#include "host/host_secret.h"
 
 #include <dirent.h>
 #include <fcntl.h>
@@ -291,15 +292,13 @@ int nvme_connect_text(const struct attach_record *r, const char *host, const cha
 
 static int secret_read(struct attach *a, const char *file, char secret[SECRET_SIZE])
 {
-	secret[0] = '\0';
-	int err = *file ? text_read(file, secret, SECRET_SIZE) : 0;
-	secret[strcspn(secret, "\r\n")] = '\0';
-	if (err || (*file && strncmp(secret, "DHHC-1:", 7) != 0))
-		return attach_why(a, err ? err : OXE_INVAL,
-				  "a secret has the form DHHC-1:...; 'oxbow volume allow' creates one",
-				  "cannot read a secret from %s%s%s", file, err ? ": " : "",
-				  err ? err_text(err) : "");
-	return 0;
+	char message[SECRET_MESSAGE_SIZE];
+	char *text = *file ? host_secret_read(file, SECRET_NVME, message) : NULL;
+	snprintf(secret, SECRET_SIZE, "%s", text ? text : "");
+	secret_text_free(text);
+	return *secret || !*file
+		       ? 0
+		       : attach_why(a, OXE_INVAL, "'oxbow volume allow' creates one", "%s", message);
 }
 
 static int refused(struct attach *a, const struct attach_record *r, const char *host, const char *port,

@@ -5,6 +5,7 @@
 #include "host/attach/attach_impl.h"
 
 #include "data/nvme/nvme_psk.h"
+#include "host/host_secret.h"
 
 #include <linux/keyctl.h>
 #include <stdio.h>
@@ -44,15 +45,14 @@ static long key_put(int keyring, const struct tls_psk *psk)
 
 static int key_read(struct attach *a, const char *file, struct nvme_secret *key)
 {
-	char text[NVME_SECRET_TEXT_SIZE];
-	int err = text_read(file, text, sizeof(text));
-	if (!err)
-		err = nvme_tls_key_parse(text, key);
-	explicit_bzero(text, sizeof(text));
-	return err ? attach_why(a, err,
-				"a TLS key has the form NVMeTLSkey-1:...; 'oxbow volume allow' creates one",
-				"cannot read a TLS key from %s: %s", file, err_text(err))
-		   : 0;
+	const char *hint = "'oxbow volume allow' creates one";
+	char message[SECRET_MESSAGE_SIZE];
+	char *text = host_secret_read(file, SECRET_TLS_KEY, message);
+	if (!text)
+		return attach_why(a, OXE_INVAL, hint, "%s", message);
+	int err = nvme_tls_key_parse(text, key);
+	secret_text_free(text);
+	return err ? attach_why(a, err, hint, "the TLS key in %s has a wrong length or checksum", file) : 0;
 }
 
 int nvme_tls_key_give(struct attach *a, const struct attach_record *r, const char *nqn, long *serial)
