@@ -1,6 +1,6 @@
 # The thin way in: everything here is one call to meson, ninja or a script that says what it does.
 .DEFAULT_GOAL := build
-.PHONY: help build deps run check test asan tsan fuzz bench field kubernetes cover soak mutate sim guest kill50 stability crowd compat arm64 lint format deb debtest install uninstall clean
+.PHONY: help build deps run check test asan tsan fuzz bench field kubernetes cover soak mutate sim guest kill50 stability crowd compat arm64 lint format docs deb debtest install uninstall clean
 
 help:               ## list the targets
 	@sed -n 's/^\([a-z0-9]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -112,6 +112,12 @@ lint: deps          ## check formatting, includes, symbols and doc links, and ru
 
 format:             ## format every C file with clang-format-14
 	@tests/check_format --fix
+
+docs:               ## regenerate docs/cli.md, the man page and the bash completion from the CLI's table of commands
+	@scripts/build release --quiet cmd/oxbow
+	@build/release/cmd/oxbow generate markdown >docs/cli.md
+	@build/release/cmd/oxbow generate man >dist/oxbow.1
+	@build/release/cmd/oxbow generate bash >dist/oxbow.bash
 
 deb:                ## build Debian packages in build/deb: daemon, client, CSI driver and tools
 	@scripts/deps build deb

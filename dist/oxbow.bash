@@ -108,7 +108,7 @@ _oxbow_objects() {
 	volume|snapshot|nvme|attach) oxbow -q volume list 2>/dev/null ;;
 	detach) oxbow -q attachment list 2>/dev/null ;;
 	job) oxbow -q job list 2>/dev/null ;;
-	generate) echo man bash ;;
+	generate) echo man bash markdown ;;
 	esac
 }
 

@@ -6,7 +6,7 @@
 Every relative link in every Markdown file resolves, anchors included; every file a document names in `backticks` under src/,
 tests/, docs/, scripts/ or cmd/ exists; every `make` target a document shows exists; every test that is named with its file,
 as in `a_test` (`tests/x_test.py`), is in it, or one whose name begins so. With a build that has the programs: each
-option in --help is in the man page and the other way round.
+option in --help is in the man page and the other way round, and docs/cli.md is current.
 """
 import glob
 import os
@@ -22,6 +22,7 @@ NAMED_TESTS = re.compile(r"((?:`[a-z]\w+`, )*`[a-z]\w+`) \(`([\w/]+_test\.(?:c|p
 HEADING = re.compile(r"^#+ +(.*)$", re.MULTILINE)
 FENCE = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)
 OPTION = re.compile(r"(?<![\w-])(--[a-z][a-z-]+)")
+OLD_OPTIONS = {"--copies"}  # aliases, which only the man page lists
 PROGRAMS = {"oxbowd": "oxbowd.8", "oxbow": "oxbow.1", "oxbow-bench": "oxbow-bench.1", "oxbow-csi": "oxbow-csi.1", "oxbow-sim": "oxbow-sim.1"}
 
 
@@ -94,7 +95,13 @@ def man_complaints(build_dir):
         in_help, in_man = options_of_help(binary), options_of_man(pages[0])
         page = os.path.relpath(pages[0], ROOT)
         yield from (f"{page}: {option} of {program} --help is missing" for option in sorted(in_help - in_man))
-        yield from (f"{page}: {option} is not in {program} --help" for option in sorted(in_man - in_help))
+        yield from (f"{page}: {option} is not in {program} --help" for option in sorted(in_man - in_help - OLD_OPTIONS))
+
+
+def reference_complaints(oxbow):
+    generated = subprocess.run([oxbow, "generate", "markdown"], capture_output=True, text=True, check=True).stdout
+    if generated != read(os.path.join(ROOT, "docs", "cli.md")):
+        yield "docs/cli.md is out of date: run make docs"
 
 
 def main(arguments):
@@ -105,6 +112,8 @@ def main(arguments):
         complaints += [f"{short}: {complaint}" for complaint in found]
     if arguments:
         complaints += man_complaints(arguments[0])
+        if os.path.exists(oxbow := os.path.join(arguments[0], "cmd", "oxbow")):
+            complaints += reference_complaints(oxbow)
     print("\n".join(complaints) or f"{len(documents())} documents are right")
     return 1 if complaints else 0
 

@@ -1,4 +1,4 @@
-/* oxbow_generate.c: oxbow(1) and the bash completion, from the table of verbs, so that neither can fall behind it. */
+/* oxbow_generate.c: oxbow(1), the bash completion and the CLI reference, from the table of verbs, so that none can fall behind it. */
 #include "oxbow.h"
 
 #include <ctype.h>
@@ -181,7 +181,7 @@ static void bash_print(void)
 	      "\tvolume|snapshot|nvme|attach) oxbow -q volume list 2>/dev/null ;;\n"
 	      "\tdetach) oxbow -q attachment list 2>/dev/null ;;\n"
 	      "\tjob) oxbow -q job list 2>/dev/null ;;\n"
-	      "\tgenerate) echo man bash ;;\n"
+	      "\tgenerate) echo man bash markdown ;;\n"
 	      "\tesac\n"
 	      "}\n\n"
 	      "_oxbow() {\n"
@@ -202,13 +202,85 @@ static void bash_print(void)
 	      stdout);
 }
 
+/* ---- the CLI reference, docs/cli.md ---------------------------------------------------------------------------------- */
+
+/* Prints help text as a Markdown sentence on one line. Options become code, because renderers turn "--" into a dash. */
+static void markdown_text(const char *text)
+{
+	for (const char *p = text; *p; p++) {
+		if (strncmp(p, "--", 2) == 0 && islower((unsigned char)p[2])) {
+			int length = (int)strspn(p, "-abcdefghijklmnopqrstuvwxyz");
+			printf("`%.*s`", length, p);
+			p += length - 1;
+		} else if (strchr("\\`*_<|", *p)) {
+			printf("\\%c", *p);
+		} else {
+			putchar(*p == '\n' ? ' ' : *p);
+		}
+	}
+}
+
+static void markdown_verb(const struct verb *v)
+{
+	const char *space = v->name ? " " : "", *name = v->name ? v->name : "";
+	printf("\n## %s%s%s\n\n", v->noun, space, name);
+	printf("    oxbow %s%s%s%s%s\n\n", v->noun, space, name, *v->args ? " " : "", v->args);
+	putchar(toupper((unsigned char)v->summary[0]));
+	markdown_text(v->summary + 1);
+	printf(v->details ? ". " : ".");
+	if (v->details)
+		markdown_text(v->details);
+	putchar('\n');
+
+	bool has_header = false;
+	for (int i = 0; i < OPT_COUNT; i++) {
+		const struct option_text *o = &option_texts[i];
+		if (!has_option(v->options, i))
+			continue;
+		if (!has_header)
+			printf("\n| option | meaning |\n|---|---|\n");
+		has_header = true;
+		printf("| ");
+		if (o->letter)
+			printf("`-%c`, ", o->letter);
+		printf("`--%s%s%s`", o->name, o->metavar ? " " : "", o->metavar ? o->metavar : "");
+		if (o->alias)
+			printf(", `--%s`", o->alias);
+		printf(" | ");
+		markdown_text(o->help);
+		printf(" |\n");
+	}
+}
+
+static void markdown_print(void)
+{
+	fputs("# CLI reference\n\n"
+	      "`make docs` generates this page with `oxbow generate markdown`. "
+	      "The daemon's options are in `man oxbowd`.\n\n"
+	      "    oxbow [-s SOCKET] [-o table|json] [-q] NOUN VERB ...\n\n"
+	      "| global option | meaning |\n|---|---|\n"
+	      "| `-s`, `--socket PATH` | the daemon's socket, or `https://HOST:PORT` "
+	      "[`$OXBOW_SOCKET`, or /var/lib/oxbow/oxbow.sock] |\n"
+	      "| `--token-file FILE` | the API token for a remote daemon [`$OXBOW_TOKEN_FILE`] |\n"
+	      "| `--ca-file FILE` | the CA of its certificate [`$OXBOW_CA_FILE`, or the system's] |\n"
+	      "| `--cert-file FILE`, `--key-file FILE` | a client certificate instead of a token |\n"
+	      "| `-o`, `--output FORMAT` | `table`, or `json` for the API's response |\n"
+	      "| `-q`, `--quiet` | print only names in lists, and nothing for changes |\n\n"
+	      "Exit status: 0 success, 1 failure, 2 usage error, 3 daemon unreachable.\n",
+	      stdout);
+	for (size_t i = 0; i < verb_count; i++)
+		markdown_verb(&verbs[i]);
+}
+
 int generate_run(struct cli *cli)
 {
 	if (strcmp(cli->args[0], "man") == 0)
 		man_print();
 	else if (strcmp(cli->args[0], "bash") == 0)
 		bash_print();
+	else if (strcmp(cli->args[0], "markdown") == 0)
+		markdown_print();
 	else
-		fail(EXIT_USAGE, "oxbow generate man|bash", "cannot generate \"%s\"", cli->args[0]);
+		fail(EXIT_USAGE, "oxbow generate man|bash|markdown", "cannot generate \"%s\"", cli->args[0]);
 	return EXIT_DONE;
 }

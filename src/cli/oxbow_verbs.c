@@ -268,7 +268,7 @@ const struct verb verbs[] = {
 	{"status", NULL, "", "show a summary of the daemon, pools and nodes, and any unhealthy volumes", NULL, 0, 0, 0, 0, status_run},
 	{"ready", NULL, "", "check that every known pool is open, and list any problems", NULL, OPTIONS(OPT_WAIT_S), 0, 0, 0, ready_run},
 	{"version", NULL, "", "print the versions of this command and the daemon", NULL, 0, 0, 0, 0, version_run},
-	{"generate", NULL, "man|bash", "print the man page or the bash completion script", NULL, 0, 0, 1, 1, generate_run},
+	{"generate", NULL, "man|bash|markdown", "print the man page, the bash completion script or the CLI reference", NULL, 0, 0, 1, 1, generate_run},
 };
 /* clang-format on */
 
