@@ -111,7 +111,7 @@ class Reactors(Served):
 
 class Pingpong:
     def __init__(self, memory_bytes=0):
-        self.name = "pingpong and one copy" if memory_bytes else "pingpong (TCP alone)"
+        self.name = "TCP and one memcpy" if memory_bytes else "TCP alone"
         self.memory_bytes = memory_bytes
 
     def start(self):
@@ -166,28 +166,7 @@ def calls_text(served, table):
         calls = calls_of(served, row)
         most = sorted(calls.items(), key=lambda item: -item[1])[:2]
         cells.append([row.title, f"{sum(calls.values()):.2f}", ", ".join(f"{name} {count:.2f}" for name, count in most if count >= 0.005)])
-    return f"""### System calls and copies
-
-{table(["", "system calls an I/O", "most of them"], cells)}
-
-Of the daemon, for I/O on a memory pool, counted by `strace -f -c`. A large write is copied once on its way, by the kernel out of the socket into the buffer that
-goes to the device by O_DIRECT; a small one twice, since many come by one receive and O_DIRECT wants each aligned; a read once, out of that buffer into the socket. A memory pool copies once more, being the
-device, and from cold memory: that is a quarter to a third of the daemon's time (`perf`), and pingpong has nothing like it.
-
-What was tried, each beside the unchanged program in 7 to 15 alternating rounds of `oxbow-bench`, 4 KiB on a memory pool:
-
-| | depth 32 | depth 128 | |
-|---|---:|---:|---|
-| the host sends what is submitted together by one of 4 queues, not by each in turn | 1.9 to 2.3x | 1.2 to 1.3x | kept |
-| the host sends a third of its commands at a time | 1.1 to 1.3x | 1.0 to 1.1x | kept |
-| more parts to a send, and transparent huge pages under a memory pool | 1.1x | 1.1x | kept |
-| a command is begun as it is taken apart, and memory is read or written without suspending | 1.05 to 1.2x | 1.1 to 1.2x | kept |
-| writing to a memory pool past the caches, without a fence after each block | 1.1x | 1.1x | kept |
-| the target answers after every 16 commands | 1.0x | 0.8 to 1.0x | |
-| receives of 64 KiB at most | 1.0 to 1.1x | 0.8 to 1.0x | |
-| looking for work for 200 µs before sleeping | 1.0 to 1.1x | 1.1x | not worth the CPU time |
-| copying to and from a memory pool by `rep movsb` | 0.95 to 1.1x | 1.0x | |
-| prefetching a block of a memory pool | 0.9x | 1.1x | |"""
+    return table(["", "system calls per I/O", "most frequent"], cells)
 
 
 @contextlib.contextmanager
@@ -235,10 +214,10 @@ def goal_lines(found, names):
     lines = []
     for kind in ("read", "write"):
         rate = {(depth, name): found[f"4 KiB random {kind}, depth {depth}, 1 queue", name]["iops"] for depth in (1, 32, 128) for name in names}
-        lines += [goal_line(f"4 KiB {kind}, depth {depth}, memory pool: the peer's figure", rate[depth, memory], PEER[kind, depth], "{:,.0f}/s") for depth in (32, 128)]
-        lines.append(goal_line(f"4 KiB {kind}, depth 128, memory pool: share of pingpong (with one copy it has {rate[128, copying] / rate[128, bare]:.2f})",
+        lines += [goal_line(f"4 KiB {kind}, depth {depth}, memory pool: rate of SPDK", rate[depth, memory], PEER[kind, depth], "{:,.0f}/s") for depth in (32, 128)]
+        lines.append(goal_line(f"4 KiB {kind}, depth 128, memory pool: share of TCP alone (with one memcpy: {rate[128, copying] / rate[128, bare]:.2f})",
                                rate[128, memory] / rate[128, bare], 0.8, "{:.2f}"))
-        lines.append(goal_line(f"4 KiB {kind}, depth 1, on the disk: mean time, over pingpong's plus the raw file's",
+        lines.append(goal_line(f"4 KiB {kind}, depth 1, on the disk: latency relative to TCP plus raw file",
                                (1 / rate[1, disk]) / (1 / rate[1, bare] + 1 / rate[1, raw]), 1.25, "{:.2f}x", more_is_better=False))
     return lines
 
@@ -275,11 +254,9 @@ def reactors_text(size, table):
                       f"{one[measure.FIRST_THREAD]:.2f}", f"{two[measure.FIRST_THREAD]:.2f} + {two[measure.HELPER_THREAD]:.2f}"])
     return f"""### A second reactor
 
-{table(["", "one", "two", "one: µs of CPU an I/O", "two: µs of the first + of the second"], cells)}
+{table(["", "one", "two", "one: µs of CPU per I/O", "two: first + second"], cells)}
 
-Where the second takes next to no time it was found not to help: what differs there is the machine's mood.
-The same daemon with `--reactors 1` and `2` in turn, its pool a file on tmpfs. The host throws away what it reads (`tests/bench/deaf_host.py`) and
-costs little, but it is one more thread: on {os.cpu_count()} cores two reactors have {"one each" if os.cpu_count() > 2 else "none to spare for it"}.
+`oxbowd --reactors 1` and `2`, with a pool on tmpfs. The second thread is used only while it raises throughput; where it has almost no CPU time, the difference is noise.
 """
 
 
@@ -309,21 +286,22 @@ def text(quick, rounds, table):
              for row in ROWS]
     cost = [[row.title, *(f"{found[row.title, name]['server_us']:.2f} / {found[row.title, name]['host_us']:.2f}"
                           for name in names[:-1])] for row in ROWS]
-    return f"""## Over NVMe/TCP
+    return f"""## NVMe/TCP
 
-{table(["", *names], speed)}
+A local volume of {size.volume_bytes // MIB} MiB, with `oxbow-bench` as the client on loopback. In parentheses: the share of what TCP alone moves in the same pattern (`tests/bench/pingpong.c`).
 
-In parentheses: the share of what loopback TCP moves by itself, the same bytes in the same pattern (`tests/bench/pingpong.c`). It never looks at
-them; with *one copy* its server moves each block to or from a place in {size.volume_bytes // MIB} MiB of memory, and does nothing else. The host is oxbow-bench, the connections are TCP on 127.0.0.1 with cubic. Medians of {size.rounds} rounds of {size.seconds} s, {size.volume_bytes // MIB} MiB volumes.
+{table(["", *names], [line for line, row in zip(speed, ROWS) if row.queues == 1])}
 
 {table(["goal", "measured", "wanted", ""], goal_lines(found, names))}
 
-The peer is SPDK on a memory disk, measured on another day and not beside us: it cannot be installed here. This machine's speed moves by half between hours.
+The SPDK rates are for a memory disk, and come from a separate run on another day.
 
-{table(["µs of CPU an I/O: server / host", *names[:-1]], cost)}
+{reactors_text(size, table)}{measure.DETAILS}
+{table(["", *names], [line for line, row in zip(speed, ROWS) if row.queues > 1])}
 
-Idle, with no host connected, the daemon takes {idle:.1f} % of a core.
+{table(["CPU, µs per I/O: server / client", *names[:-1]], cost)}
+
+Idle, the daemon uses {idle:.1f} % of a core.
 
 {calls}
-
-{reactors_text(size, table)}"""
+"""

@@ -53,7 +53,7 @@ def cell(iops, loop):
 
 
 def text(short, rounds, table):
-    title = "## As a block device of Linux\n\n"
+    title = "## Kernel block devices\n\n"
     if missing := guest.why_none(("nvme", "losetup", "nbdfuse", "fio")):
         return f"{title}Not measured: {missing}.\n"
     seconds = 1 if short else 2
@@ -62,10 +62,8 @@ def text(short, rounds, table):
     lines = [[row, *(cell(found[row][name], found[row][LOOP]) for name in WAYS.values()), f"{found[row][LOOP]:,.0f}/s"] for row, *_ in ROWS]
     return f"""{title}{table(["", *WAYS.values(), LOOP], lines)}
 
-`oxbow attach --by ublk`, `nvme` and `nbd` in turn; daemon, pool and fio all in one guest (Linux {guest_release()}, user-mode, one core, all in memory).
-Such a kernel pays some ten times as much for each system call and each switch between processes as one on a machine, so only columns beside each
-other say something. In parentheses: the share of what a loop device does there with no other process. By nbdfuse it is the page cache that
-answers reads. Medians of {rounds} rounds of {seconds} s.
+`oxbow attach` by each transport, all inside one user-mode Linux {guest_release()} with one core. Its system calls are slow, so only the ratios mean anything.
+In parentheses: the share of a plain loop device. With nbdfuse, the page cache answers the reads.
 """
 
 

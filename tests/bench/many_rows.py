@@ -182,17 +182,14 @@ def text(short, table):
     etcd_percent, etcd_written, _ = idle_over_etcd()
     return f"""## Many volumes
 
-Three daemons on {os.cpu_count()} cores of one machine, which share a metastore; each volume has a copy in each of them. Volumes are made by {CALLERS} callers at
-once, and attached by as many: by NBD, until the first block is read. Then nobody uses them. Then all daemons are killed at once with kill -9 and started again.
+Three daemons share a metastore. {CALLERS} callers create and attach the volumes, which then sit idle. Finally all daemons are killed and restarted.
 
-{table(["volumes of 3 copies", "made", "attached", "idle CPU of a daemon", "and in a minute: records written, looks of its manager (goals: 0)", "memory of a daemon, a volume", "after the kill: first volume healthy (goal: 1 s)", "all healthy (goal at 1,000: 5 s)"],
+{table(["volumes of 3 replicas", "created", "attached", "idle CPU per daemon", "idle metastore writes, manager passes per minute", "memory per daemon and volume", "first healthy after the kill", "all healthy"],
        lines(COUNTS[:2] if short else COUNTS))}
 
-With three members of etcd as the metastore, {etcd_written:.0f} records were written in a minute in which nobody asked for anything: leases are kept, and no more. A daemon took {etcd_percent:.2f} % of a core
-then, with {ETCD_VOLUMES} volumes; those that share a file look into it ten times a second.
+With etcd and {ETCD_VOLUMES} idle volumes, a daemon uses {etcd_percent:.2f} % of a core, and the cluster writes {etcd_written:.0f} records a minute.
 
-**What did not change costs nothing.** When a record changes, every node hears of it, and its manager looks at the volumes that it concerns. CPU for that, metastore and all, in the
-simulator, of a node among so many volumes (`build/release/tests/manager_sim_test a_change_of_one_volume`, OXBOW_VOLUMES=N):
+CPU time for a node to handle a change, in the simulator (`OXBOW_VOLUMES=N build/release/tests/manager_sim_test a_change_of_one_volume`):
 
-{table(["volumes", "a volume's record and view change", "a node changes, which may concern every volume"], change_lines())}
+{table(["volumes", "one volume changes", "a node changes"], change_lines())}
 """

@@ -24,7 +24,7 @@ MEMORY = "/dev/shm"
 POOL_BYTES = 4 * GIB
 SILENCE_S, GRACE_S = 3, 2  # oxbowd --copy-timeout and --copy-grace, as they are when nobody says otherwise
 ALL_COPIES = "p0,p1,p2"
-IN_MEMORY = "NVMe/TCP: 3 copies, memory pools"
+IN_MEMORY = "NVMe/TCP: 3 replicas, memory pools"
 MEMORY_POOLS = ("m0", "m1", "m2")
 
 # Another program on another machine, in a run of its own: SPDK's raid1 of three over NVMe/TCP, all in one process, on memory disks.
@@ -131,7 +131,7 @@ def speed_table(table, subjects, rows, found):
 def cost_table(table, subjects, rows, found):
     def cell(row, subject):
         return " + ".join(f"{found[row.title, subject.name][name + '_us']:.1f}" for name in subject.groups)
-    return table(["µs of server CPU an I/O", *(s.name for s in subjects)],
+    return table(["server CPU, µs per I/O", *(s.name for s in subjects)],
                  [[row.title, *(cell(row, s) for s in subjects)] for row in rows])
 
 
@@ -141,7 +141,7 @@ def fill(daemon, name, size_bytes):
 
 # ---- one daemon --------------------------------------------------------------------------------------------------------------
 
-ONE_DAEMON = (("plain", {"pool": "a"}), ("1 copy", {"copies": "a"}), ("2 copies", {"copies": "a,b"}), ("3 copies", {"copies": "a,b,c"}))
+ONE_DAEMON = (("local", {"pool": "a"}), ("1 replica", {"copies": "a"}), ("2 replicas", {"copies": "a,b"}), ("3 replicas", {"copies": "a,b,c"}))
 
 
 def one_daemon(place, size, table):
@@ -165,9 +165,9 @@ def one_daemon(place, size, table):
 
 
 def tables(table, lists, rows, size, what):
-    """As text, and as figures."""
+    """((speed tables, CPU tables), figures)"""
     found = measured([s for subjects in lists for s in subjects], rows, size, what)
-    return "\n\n".join(make(table, subjects, rows, found) for subjects in lists for make in (speed_table, cost_table)), found
+    return ["\n\n".join(make(table, subjects, rows, found) for subjects in lists) for make in (speed_table, cost_table)], found
 
 
 # ---- three daemons -----------------------------------------------------------------------------------------------------------
@@ -278,7 +278,7 @@ def three_daemons(size, table):
         home = nodes[0]
         groups = {"home": [home.process.pid], "replicas": [n.process.pid for n in nodes[1:]]}
         nbd, nvme = [], []
-        for title, where in (("plain", {"pool": "p0"}), ("2 copies", {"copies": "p0,p1"}), ("3 copies", {"copies": ALL_COPIES})):
+        for title, where in (("local", {"pool": "p0"}), ("2 replicas", {"copies": "p0,p1"}), ("3 replicas", {"copies": ALL_COPIES})):
             name = title.replace(" ", "-")
             volume_make(home, name, size.volume_bytes, **where)
             nbd.append(OverNbd(f"NBD: {title}", home.uri(name), groups, size.volume_bytes))
@@ -312,7 +312,7 @@ def lost_member(nodes, size):
     home, victim, lines = nodes[0], nodes[1], []
     for how, detection_s in (("killed", GRACE_S), ("stopped (SIGSTOP)", SILENCE_S + GRACE_S)):
         gaps = [gap_without(home, victim, how == "killed", detection_s) for _ in range(1 if how != "killed" else size.losses)]
-        lines.append([f"a member is {how}, writes at depth 32: longest pause beyond detection",
+        lines.append([f"replica {how}: pause beyond detection",
                       f"{max(gaps) - detection_s * 1000:,.0f} ms", f"{max(gaps):,.0f} ms, of which {detection_s:.0f} s are detection",
                       "1 s beyond 5 s"])
     return lines
@@ -347,8 +347,8 @@ def snapshot_pause(nodes, size):
     gap_ms = bench_end(load)["pause_ms"]
     for number in range(size.snapshots):
         home.api.snapshot_delete(f"db@s{number}")
-    return [["pause of writes at a snapshot of 3 copies, writes at depth 32", f"{statistics.median(pauses):.2f} ms, worst {max(pauses):.2f} ms",
-             f"longest gap of the client {gap_ms:.1f} ms; without snapshots {quiet['pause_ms']:.1f} ms", "10 ms"]]
+    return [["write pause at a snapshot, 3 replicas", f"{statistics.median(pauses):.2f} ms, worst {max(pauses):.2f} ms",
+             f"longest client gap {gap_ms:.1f} ms; without snapshots {quiet['pause_ms']:.1f} ms", "10 ms"]]
 
 
 def restart(nodes, size):
@@ -360,8 +360,8 @@ def restart(nodes, size):
         ready.append(home.start() * 1000)
         gaps.append(bench_end(load)["pause_ms"])
         cluster_test.wait_healthy(home)
-    return [["the home is killed and started again, writes at depth 32: its client's longest gap", f"{statistics.median(gaps):,.0f} ms, worst {max(gaps):,.0f} ms",
-             f"the API ready {statistics.median(ready):,.0f} ms after the start", "1 s"]]
+    return [["primary killed and restarted: longest pause", f"{statistics.median(gaps):,.0f} ms, worst {max(gaps):,.0f} ms",
+             f"API ready {statistics.median(ready):,.0f} ms after the start", "1 s"]]
 
 
 def rebuild(nodes, size):
@@ -371,9 +371,9 @@ def rebuild(nodes, size):
     quiet = bench_end(bench_start(home, "loaded", "randwrite", 4096, 8, 1))
     rates["alone"], _ = rebuild_once(home, "alone", False)
     rates["loaded"], busy = rebuild_once(home, "loaded", True)
-    return [["a third copy is filled, nobody asking: what moves", f"{rates['alone']:,.0f} MiB/s", f"{size.fill_bytes // MIB} MiB", ""],
-            ["the same under writes at depth 8", f"{rates['loaded']:,.0f} MiB/s",
-             f"the client's p99 {busy['p99_ns'] / 1000:,.0f} µs, {busy['iops']:,.0f}/s; without {quiet['p99_ns'] / 1000:,.0f} µs, {quiet['iops']:,.0f}/s", ""]]
+    return [["rebuild of an idle volume", f"{rates['alone']:,.0f} MiB/s", f"{size.fill_bytes // MIB} MiB", ""],
+            ["rebuild under writes at depth 8", f"{rates['loaded']:,.0f} MiB/s",
+             f"client p99 {busy['p99_ns'] / 1000:,.0f} µs, {busy['iops']:,.0f}/s; without {quiet['p99_ns'] / 1000:,.0f} µs, {quiet['iops']:,.0f}/s", ""]]
 
 
 def rebuild_once(home, name, is_loaded):
@@ -426,8 +426,8 @@ def intents_figures(out, depth, name):
 
 
 def intents_line(depth, noted, without):
-    return [f"intents, overwrites of a set whose regions are noted, depth {depth}", f"{noted[0]:,.0f}/s, {noted[1]:.2f} µs of CPU",
-            f"without {without[0]:,.0f}/s, {without[1]:.2f} µs: with them {100 * (without[0] / noted[0] - 1):+.1f} % slower", "3 %"]
+    return [f"write-intent bitmap, overwrites of marked regions, depth {depth}", f"{noted[0]:,.0f}/s, {noted[1]:.2f} µs of CPU",
+            f"without {without[0]:,.0f}/s, {without[1]:.2f} µs: {100 * (without[0] / noted[0] - 1):+.1f} % slower", "3 %"]
 
 
 # ---- the document ------------------------------------------------------------------------------------------------------------
@@ -436,54 +436,65 @@ def recovery_text(short, rounds, table):
     """Normal performance with and without what recovery rests on."""
     size = Size(short, rounds)
     with frontend_rows.cubic():
-        memory, _ = one_daemon(MEMORY, size, table)
-    return f"""## With and without the recovery machinery
+        (memory, memory_costs), _ = one_daemon(MEMORY, size, table)
+    return f"""## Cost of crash recovery
 
-"plain" is a volume of one pool, without views, epochs, leases and intents; "1 copy" is the same volume with all of them, and nothing else. Medians of
-{size.rounds} rounds of {size.seconds} s, pools on tmpfs, where a difference is largest. In parentheses: the share of plain.
+A local volume has no epochs, leases or write-intent bitmap; a volume with 1 replica has them all. Medians of {size.rounds} rounds of {size.seconds} s,
+with pools on tmpfs, where the difference is largest. In parentheses: the share of the local volume.
 
 {memory}
 
-{table(["", "measured", "beside", "goal"], intents(size))}
+{memory_costs}
 
-Without intents is a build with a switch that leaves them out, on and off in turn in one process, two copies in memory.
+{table(["", "measured", "compared with", "goal"], intents(size))}
+
+These rows compare with a build that has no write-intent bitmap.
 """
 
 
 def text(short, rounds, table):
     size = Size(short, rounds)
     with frontend_rows.cubic():
-        (memory, lines), (disk, _) = (one_daemon(place, size, table) for place in (MEMORY, harness.SCRATCH))
-        spread, more = three_daemons(size, table)
-        lines += more + pauses(size)
+        (memory, memory_costs), spdk = one_daemon(MEMORY, size, table)
+        (disk, disk_costs), _ = one_daemon(harness.SCRATCH, size, table)
+        (spread, spread_costs), more_spdk = three_daemons(size, table)
+        lines = pauses(size)
     lines += intents(size)
-    return f"""## Mirrored
+    return f"""## Replicated volumes
 
-Medians of {size.rounds} rounds of {size.seconds} s, volumes of {size.volume_bytes // MIB} MiB. In parentheses: the share of a plain volume, which has no mirror, in the
-same run. NBD is fio over a unix socket, NVMe/TCP is oxbow-bench on 127.0.0.1, both with cubic on this machine.
+Rounds of {size.seconds} s on {size.volume_bytes // MIB} MiB volumes. In parentheses: the share of a local volume.
 
-### One daemon, a pool a copy, on tmpfs
+### Three daemons, pools on tmpfs
 
-{memory}
-
-### The same on the disk
-
-{disk}
-
-### Three daemons, a pool on tmpfs each
-
-Copies over NVMe/TCP on 127.0.0.2 to 127.0.0.4, and three daemons and a client on {os.cpu_count()} cores. CPU: home + all replicas. Beside it
-qemu-storage-daemon's quorum driver over files in the same place: three children, each write on all, each read from one; in the first column of
-it, as with us, one child is its own. It reaches the others by unix sockets, which cost less than our TCP: over TCP its requests stall for some 40 ms at a time at any depth above 1,
-and it does a few hundred a second.
+All daemons and the client share {os.cpu_count()} cores. The comparison is qemu-storage-daemon's quorum driver, which reaches its children over unix sockets, because over TCP it stalls.
 
 {spread}
 
-### Goals, and pauses
+### One daemon, pools on disk
 
-{table(["", "measured", "beside", "goal"], lines)}
+{disk}
 
-SPDK is its raid1 of three over NVMe/TCP in one process on memory disks, measured in another run on another machine: to be aimed at, not to
-be compared by the per cent. With three daemons two of the copies are behind TCP once more, and four processes share the cores. Pauses: pools on tmpfs, metastore on the disk. Without intents is a build with a switch that leaves them
-out (`tests/bench/engine_cost.c`, planted bug 203), on and off in turn in one process, two copies in memory, no client beside.
+### Pauses and rebuilds
+
+Three daemons with pools on tmpfs, under writes at depth 32 unless stated. The last two rows compare with a build that has no write-intent bitmap.
+
+{table(["", "measured", "compared with", "goal"], lines)}
+{measure.DETAILS}
+Three daemons; CPU is the primary's + the other replicas':
+
+{spread_costs}
+
+One daemon, pools on disk:
+
+{disk_costs}
+
+One daemon, pools on tmpfs:
+
+{memory}
+
+{memory_costs}
+
+SPDK is its raid1 of three memory disks in one process, measured on another machine:
+
+{table(["", "measured", "compared with", "goal"], spdk + more_spdk)}
 """

@@ -102,7 +102,7 @@ class QsdQcow2(QsdRaw):
 
 class NbdkitFile(Peer):
     name, tools = "nbdkit file", ("nbdkit",)
-    note = "from the page cache, which has room for the whole volume"
+    note = "served from the page cache"
 
     def command(self):
         return ["nbdkit", "-f", "-U", self.socket, "-e", "vol", "file", self.file]
@@ -112,7 +112,7 @@ class NbdkitUncached(NbdkitFile):
     """What it has nearest to direct I/O: the cache reads ahead and writes behind, and is advised to let go of each page after its use. The
     kernel hardly takes that advice, so the file is put out of the cache before each point."""
     name, places = "nbdkit file cache=none", ("disk",)
-    note = "through the page cache, which is emptied of the volume before each point and advised to keep nothing"
+    note = "page cache dropped before each test"
 
     def command(self):
         return [*super().command(), "cache=none"]

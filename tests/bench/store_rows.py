@@ -159,7 +159,7 @@ def snapshot_create_at_many(size):
             daemon.api.snapshot_create(f"v{number % volumes}", f"s{number}")
             times.append((time.perf_counter() - began) * 1000)
     first, last = (statistics.median(times[:size.snapshots_sampled]), statistics.median(times[-size.snapshots_sampled:]))
-    return [[f"snapshot create with {size.snapshots:,} snapshots there", f"{last:.2f} ms", f"with none: {first:.2f} ms",
+    return [[f"snapshot create with {size.snapshots:,} snapshots", f"{last:.2f} ms", f"with none: {first:.2f} ms",
              "no slower"]]
 
 
@@ -199,7 +199,7 @@ def pause_at_snapshot(size):
         harness.wait_until(lambda: daemon.api.volume("v")["open_count"] > 0, "load")
         pauses = [daemon.api.snapshot_create("v", f"s{number}")["pause_us"] / 1000 for number in range(size.pauses)]
         load.join()
-    return [["pause of writes at a snapshot, random writes at depth 32", f"{statistics.median(pauses):.2f} ms",
+    return [["write pause at a snapshot, depth 32", f"{statistics.median(pauses):.2f} ms",
              f"worst of {size.pauses}: {max(pauses):.2f} ms", "2 ms"]]
 
 
@@ -221,8 +221,8 @@ def start_line(size, pool_bytes, name):
             first.append((time.monotonic() - began) * 1000)
         recovery = daemon.api.pools()[0]["recovery"]
     return [f"start after kill -9, {size.volumes:,} volumes, journal in use, pool of {name}",
-            f"ready in {statistics.median(ready):.0f} ms", f"first I/O of a new fio after {statistics.median(first):.0f} ms; "
-            f"recovery {recovery['recovery_us'] / 1000:.0f} ms of it: {recovery['records']:,} records replayed, "
+            f"ready in {statistics.median(ready):.0f} ms", f"first I/O after {statistics.median(first):.0f} ms; "
+            f"recovery {recovery['recovery_us'] / 1000:.0f} ms: {recovery['records']:,} records replayed, "
             f"{recovery['blocks_verified']:,} blocks verified", "1 s"]
 
 
@@ -246,10 +246,9 @@ def text(quick, rounds, table, only=None):
         moods.append(measure.flush_us(harness.SCRATCH))
         lines += row(size)
         print(f"store: {row.__name__} ({time.monotonic() - began:.0f} s)", file=sys.stderr)
-    return f"""## What only a store has
+    return f"""## Snapshots and crash recovery
 
-{table(["", "measured", "beside", "goal"], lines)}
+{table(["", "measured", "compared with", "goal"], lines)}
 
-Volumes of {size.volume_bytes // MIB} MiB on the disk, medians of {size.rounds}. FLUSH of a 4 KiB write took {min(moods):.0f} to {max(moods):.0f} µs meanwhile.
-The store flushes the device after every 32 MiB of first writes, which bounds what a recovery has to verify; overwrites are flushed after the time was taken.
+Local volumes of {size.volume_bytes // MIB} MiB. A flush took {min(moods):.0f} to {max(moods):.0f} µs. First writes include a flush every 32 MiB; overwrites do not.
 """
