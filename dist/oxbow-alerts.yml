@@ -1,6 +1,6 @@
 # Alert rules for Prometheus: "rule_files: [/usr/share/oxbow/oxbow-alerts.yml]". tests/api/alerts.yml tests each rule, and that a healthy cluster raises none.
 #
-# `runbook` is a heading of docs/operations.md, which the package has in /usr/share/doc/oxbow. All metrics are in docs/monitoring.md.
+# `runbook` is a heading of docs/troubleshooting.md, which the package has in /usr/share/doc/oxbow. All metrics are in docs/monitoring.md.
 groups:
   - name: oxbow
     rules:
@@ -11,7 +11,7 @@ groups:
         annotations:
           summary: "oxbowd on {{ $labels.instance }} is unreachable"
           action: "Check 'systemctl status oxbowd' and 'journalctl -u oxbowd' on that node. The daemon recovers automatically when it starts."
-          runbook: "operations.md#a-daemon-that-is-gone"
+          runbook: "troubleshooting.md#oxbowdaemondown"
 
       - alert: OxbowRestartsOften
         expr: changes(process_start_time_seconds{job="oxbow"}[30m]) > 4
@@ -19,7 +19,7 @@ groups:
         annotations:
           summary: "oxbowd on {{ $labels.instance }} restarted {{ $value }} times in 30 minutes"
           action: "See 'journalctl -u oxbowd' for the messages before each exit. Each restart paused client I/O."
-          runbook: "operations.md#a-daemon-that-is-gone"
+          runbook: "troubleshooting.md#oxbowrestartsoften"
 
       - alert: OxbowNotReady
         expr: oxbow_ready == 0
@@ -28,7 +28,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not ready"
           action: "Run 'oxbow ready' on that node to see the cause and the fix."
-          runbook: "operations.md#is-it-well"
+          runbook: "troubleshooting.md#oxbownotready"
 
       - alert: OxbowNodeGone
         expr: max by (node) (oxbow_node_up) == 0
@@ -37,7 +37,7 @@ groups:
         annotations:
           summary: "Node {{ $labels.node }} is offline (missed heartbeats)"
           action: "Bring the node back; its replicas resync automatically. To move a volume whose primary it was, use 'oxbow volume move'."
-          runbook: "operations.md#a-node-that-is-gone"
+          runbook: "troubleshooting.md#oxbownodegone"
 
       - alert: OxbowMetastoreAway
         expr: oxbow_metastore_up == 0
@@ -46,7 +46,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot use the metastore"
           action: "Volumes keep serving I/O, but no replica can be added or marked failed. See 'oxbow ready' and the log for the cause."
-          runbook: "operations.md#what-fails-and-what-a-client-sees-of-it"
+          runbook: "troubleshooting.md#oxbowmetastoreaway"
 
       - alert: OxbowPoolDown
         expr: oxbow_pool_up == 0
@@ -55,7 +55,7 @@ groups:
         annotations:
           summary: "Pool {{ $labels.pool }} on {{ $labels.instance }} is offline"
           action: "'oxbow pool show {{ $labels.pool }}' shows what is wrong with its disk. The pool reopens automatically once that is fixed."
-          runbook: "operations.md#is-it-well"
+          runbook: "troubleshooting.md#oxbowpooldown"
 
       - alert: OxbowPoolNearlyFull
         expr: (oxbow_pool_free_bytes - oxbow_pool_reserve_bytes) / oxbow_pool_size_bytes < 0.15
@@ -64,7 +64,7 @@ groups:
         annotations:
           summary: "Pool {{ $labels.pool }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} free"
           action: "Delete snapshots or volumes, run fstrim on the clients, or grow the pool before writes fail with ENOSPC."
-          runbook: "operations.md#a-full-pool"
+          runbook: "troubleshooting.md#oxbowpoolnearlyfull"
 
       - alert: OxbowPoolFull
         expr: (oxbow_pool_free_bytes - oxbow_pool_reserve_bytes) / oxbow_pool_size_bytes < 0.02
@@ -73,7 +73,7 @@ groups:
         annotations:
           summary: "Pool {{ $labels.pool }} on {{ $labels.instance }} is full or almost full"
           action: "Writes that need new space fail with ENOSPC; other I/O continues. Delete snapshots or volumes, or grow the pool."
-          runbook: "operations.md#a-full-pool"
+          runbook: "troubleshooting.md#oxbowpoolfull"
 
       - alert: OxbowMetadataDamaged
         expr: oxbow_pool_list_damaged == 1 or oxbow_pool_metadata_pages_lost > 0
@@ -81,7 +81,7 @@ groups:
         annotations:
           summary: "Pool {{ $labels.pool }} on {{ $labels.instance }} lost part of its metadata"
           action: "Copy the readable data to another pool. 'oxbow pool check {{ $labels.pool }}' lists what is lost."
-          runbook: "operations.md#a-corrupt-disk"
+          runbook: "troubleshooting.md#oxbowmetadatadamaged"
 
       - alert: OxbowVolumeWaits
         expr: oxbow_mirror_serves == 0
@@ -90,7 +90,7 @@ groups:
         annotations:
           summary: "Volume {{ $labels.volume }} is unavailable; client I/O is paused"
           action: "'oxbow volume why {{ $labels.volume }}' shows which replicas it needs. Bring one of them back."
-          runbook: "operations.md#a-volume-that-waits"
+          runbook: "troubleshooting.md#oxbowvolumewaits"
 
       - alert: OxbowVolumeUnmet
         expr: oxbow_manager_unmet_volumes > 0
@@ -99,7 +99,7 @@ groups:
         annotations:
           summary: "{{ $value }} volumes do not meet their placement policy"
           action: "Find them with 'oxbow volume list', then run 'oxbow volume why'. The usual cause is that no pool is eligible for another replica."
-          runbook: "operations.md#a-volume-that-cannot-be-as-it-was-asked-to-be"
+          runbook: "troubleshooting.md#oxbowvolumeunmet"
 
       - alert: OxbowLastCopy
         expr: (sum by (volume) (oxbow_copy_member * oxbow_copy_answers) == 1) and (count by (volume) (oxbow_copy_member) > 1)
@@ -108,7 +108,7 @@ groups:
         annotations:
           summary: "Volume {{ $labels.volume }} has only one in-sync replica left"
           action: "Bring the other replicas back ('oxbow replica list {{ $labels.volume }}' shows where they are), or rebuild them elsewhere with 'oxbow replica replace'."
-          runbook: "operations.md#a-copy-that-is-away"
+          runbook: "troubleshooting.md#oxbowlastcopy"
 
       - alert: OxbowCopyAway
         expr: oxbow_copy_role{role="absent"} == 1
@@ -117,7 +117,7 @@ groups:
         annotations:
           summary: "The replica of {{ $labels.volume }} in pool {{ $labels.pool }} on {{ $labels.node }} is offline"
           action: "It resyncs automatically when its node and pool return. If they will not return, run 'oxbow replica remove {{ $labels.volume }} {{ $labels.node }}/{{ $labels.pool }}'."
-          runbook: "operations.md#a-copy-that-is-away"
+          runbook: "troubleshooting.md#oxbowcopyaway"
 
       - alert: OxbowFillingStands
         expr: (oxbow_copy_role{role="joining"} == 1) and on (volume, pool, node) (changes(oxbow_copy_fill_done_bytes[15m]) == 0) unless on (volume, pool, node) (changes(oxbow_copy_compared_bytes[15m]) > 0)
@@ -126,7 +126,7 @@ groups:
         annotations:
           summary: "The rebuild of {{ $labels.volume }} in pool {{ $labels.pool }} is making no progress"
           action: "'oxbow volume show {{ $labels.volume }}' shows the last error. Two replicas are rebuilt at a time; others are queued."
-          runbook: "operations.md#a-copy-that-is-away"
+          runbook: "troubleshooting.md#oxbowfillingstands"
 
       - alert: OxbowViewChangesOften
         expr: delta(oxbow_mirror_epoch[10m]) > 12
@@ -134,7 +134,7 @@ groups:
         annotations:
           summary: "Replicas of volume {{ $labels.volume }} are flapping: {{ $value | humanize }} changes in ten minutes"
           action: "'oxbow events --about {{ $labels.volume }}' shows which. The usual cause is an unreliable link or disk; replace that replica with 'oxbow replica replace'."
-          runbook: "operations.md#something-is-tried-in-vain"
+          runbook: "troubleshooting.md#oxbowviewchangesoften"
 
       - alert: OxbowTriedInVain
         expr: oxbow_failed_attempts > 10
@@ -143,7 +143,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has failed {{ $value }} attempts in a row for {{ $labels.kind }} {{ $labels.name }}"
           action: "Oxbow keeps retrying with backoff, which is harmless. The object's condition shows the cause."
-          runbook: "operations.md#something-is-tried-in-vain"
+          runbook: "troubleshooting.md#oxbowtriedinvain"
 
       - alert: OxbowCopiesDiffer
         expr: oxbow_scrub_differed_bytes > oxbow_scrub_repaired_bytes
@@ -151,7 +151,7 @@ groups:
         annotations:
           summary: "Replicas of volume {{ $labels.volume }} differ, and the scrub cannot tell which is correct"
           action: "'oxbow events --about {{ $labels.volume }}' shows the layer, offset and pools. Check the disks and the data at that offset."
-          runbook: "operations.md#copies-that-differ"
+          runbook: "troubleshooting.md#oxbowcopiesdiffer"
 
       - alert: OxbowNotAttached
         expr: oxbow_attachment_up == 0
@@ -160,7 +160,7 @@ groups:
         annotations:
           summary: "Volume {{ $labels.volume }} should be attached on {{ $labels.node }}, but is not"
           action: "'oxbow attachment list --all' shows the cause. Oxbow retries automatically."
-          runbook: "operations.md#a-host-that-is-to-have-a-volume"
+          runbook: "troubleshooting.md#oxbownotattached"
 
       - alert: OxbowVolumeErrors
         expr: increase(oxbow_volume_errors_total[5m]) > 0
@@ -168,7 +168,7 @@ groups:
         annotations:
           summary: "Clients of {{ $labels.volume }} got errors for {{ $labels.op }}"
           action: "Check whether the pool is full. If not, a disk has bad blocks that no other replica can supply: see the log and 'dmesg'."
-          runbook: "operations.md#what-fails-and-what-a-client-sees-of-it"
+          runbook: "troubleshooting.md#oxbowvolumeerrors"
 
       - alert: OxbowVolumeSlow
         expr: histogram_quantile(0.99, sum by (instance, volume, op, le) (rate(oxbow_volume_latency_seconds_bucket[5m]))) > 0.25
@@ -177,7 +177,7 @@ groups:
         annotations:
           summary: "The 99th percentile {{ $labels.op }} latency of {{ $labels.volume }} is {{ $value | humanizeDuration }}"
           action: "'oxbow top' shows which volumes are busy. A replicated volume writes only as fast as its slowest replica."
-          runbook: "operations.md#a-slow-volume"
+          runbook: "troubleshooting.md#oxbowvolumeslow"
 
       - alert: OxbowSecretsGuessed
         expr: increase(oxbow_nvme_authentications_failed_total[10m]) > 20
@@ -185,4 +185,4 @@ groups:
         annotations:
           summary: "Hosts are failing NVMe authentication on {{ $labels.instance }}"
           action: "'oxbow events' shows their NQNs and addresses. The cause is an outdated secret or an unauthorised host."
-          runbook: "nvmf.md#who-may-connect"
+          runbook: "troubleshooting.md#oxbowsecretsguessed"

@@ -115,6 +115,7 @@ def each_alert_says_what_to_do_and_where_that_is_written():
         name = rule.split("\n", 1)[0]
         runbook = re.search(r'runbook: "([a-z]+\.md)#([a-z0-9-]+)"', rule)
         expect(runbook and re.search(r"action: \".{20,}\"", rule), f"{name} does not say what to do")
+        expect(runbook.groups() == ("troubleshooting.md", name.lower()), f"{name} has no entry of its own in docs/troubleshooting.md")
         headings = re.findall(r"^#+ +(.*)$", read(os.path.join(ROOT, "docs", runbook[1])), re.M)
         anchors = {re.sub(r"[^\w\- ]", "", heading.lower()).strip().replace(" ", "-") for heading in headings}
         expect(runbook[2] in anchors, f"{name}: docs/{runbook[1]} has no heading #{runbook[2]}")
