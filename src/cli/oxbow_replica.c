@@ -57,7 +57,7 @@ static struct pool_choice choice_as_typed(const char *ref)
 {
 	struct pool_choice c;
 	if (strlen(ref) >= sizeof(c.id))
-		fail(EXIT_FAILED, "'oxbow node pools' lists the pools", "no pool \"%.80s...\" is known", ref);
+		fail(EXIT_FAILED, "'oxbow node pools' lists the pools", "pool \"%.80s...\" not found", ref);
 	snprintf(c.id, sizeof(c.id), "%s", ref);
 	snprintf(c.label, sizeof(c.label), "%s", ref);
 	return c;
@@ -82,7 +82,7 @@ static bool pool_choose(const struct pool_list *list, const char *ref, struct po
 			*out = c;
 		}
 		if (count > 1)
-			fail(EXIT_FAILED, "name the pool as NODE/POOL, or by its uuid",
+			fail(EXIT_FAILED, "name the pool as NODE/POOL, or by its UUID",
 			     "\"%s\" is ambiguous: it matches %s", ref, text_get(&matches));
 		text_free(&matches);
 		if (count == 1)
@@ -397,7 +397,7 @@ int replica_list(struct cli *cli)
 	if (cli->values[OPT_IN_POOL]) {
 		pool = pool_look_up(cli, NULL, cli->values[OPT_IN_POOL]);
 		if (uuid_parse(pool.id, &id) != 0)
-			fail(EXIT_FAILED, "'oxbow node pools' lists the pools", "no pool \"%s\" is known",
+			fail(EXIT_FAILED, "'oxbow node pools' lists the pools", "pool \"%s\" not found",
 			     pool.id);
 	}
 	if (cli->arg_count) {

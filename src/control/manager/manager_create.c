@@ -14,8 +14,8 @@ static int refuse(const struct volume_wish *wish, const struct placement_tally *
 {
 	char text[MISSING_TEXT];
 	placement_tally_text(tally, wish, text, sizeof(text));
-	snprintf(why->message, sizeof(why->message), "cannot place %u replicas, only %u: %s", wish->replicas,
-		 found, text);
+	snprintf(why->message, sizeof(why->message), "cannot place %u replicas (only %u can be placed): %s",
+		 wish->replicas, found, text);
 	snprintf(why->hint, sizeof(why->hint), "%s",
 		 tally->near && wish->spread != SPREAD_POOL
 			 ? "each replica needs its own failure domain: add a node, lower --replicas, or use "

@@ -58,7 +58,7 @@ static int place_in(const struct manager *m, const struct fact_volume *v, const 
 	if (!uuid_is_nil(&d->from_id))
 		fact_unplace(next, &d->from_id);
 	if (next->placed_count == VIEW_REPLICAS_MAX || next->wish.replicas > VOLUME_REPLICAS_MAX)
-		return why_set(why, OXE_INVAL, "a volume has at most %u replicas", VOLUME_REPLICAS_MAX);
+		return why_set(why, OXE_INVAL, "a volume can have at most %u replicas", VOLUME_REPLICAS_MAX);
 	/* As the last: of two in one failure domain, the later is the one that cannot stay. */
 	fact_place(next, &d->id, rt_now_exact_ns(node_rt(m->node)));
 	fact_deed_add(next, d);
