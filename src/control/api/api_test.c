@@ -359,7 +359,7 @@ static void events(struct world *w)
 		events_add(w->events, 1, &event);
 	struct world_answer a = world_call(w, "GET", "/v1/events", NULL);
 	CHECK_EQ(js_length(js_get(a.body, "events")), WORLD_EVENTS);
-	CHECK_STR(js_text(js_get(js_at(js_get(a.body, "events"), 0), "bad")), "a?\"");
+	CHECK_STR(js_text(js_get(js_at(js_get(a.body, "events"), 0), "bad")), "a\\xff\"");
 	char target[80];
 	snprintf(target, sizeof(target), "/v1/events?after=%llu", (unsigned long long)number(&a, "next") - 3);
 	world_answer_free(&a);
