@@ -30,7 +30,8 @@ static char *scheme_take(char *text, struct net_address *out)
 	bool has_slashes = len > 0 && len < sizeof(out->scheme) && strncmp(text + len, "://", 3) == 0;
 	if (!has_slashes && !text_has_prefix_any_case(text, "tcp:") &&
 	    !text_has_prefix_any_case(text, "unix:")) {
-		strcpy(out->scheme, *text == '/' || strncmp(text, "./", 2) == 0 ? "unix" : "tcp");
+		bool is_path = *text == '/' || strncmp(text, "./", 2) == 0;
+		snprintf(out->scheme, sizeof(out->scheme), "%s", is_path ? "unix" : "tcp");
 		return text;
 	}
 	for (size_t i = 0; i < len; i++)

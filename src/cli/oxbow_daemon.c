@@ -110,8 +110,11 @@ static bool stream_line(void *ctx, const char *line)
 		return true;
 	struct js *event = js_load(line + 6, strlen(line + 6));
 	if (js_u64(js_get(event, "lost"), &lost)) {
-		fprintf(stderr, "oxbow: %llu events were missed, for they came faster than they were read\n",
-			(unsigned long long)lost);
+		/* Not show_warning: a stream has no last result to carry it, and a gap must be told even with -q. */
+		fprintf(stderr,
+			"%s%llu events were missed because they arrived faster than they were read%s\n",
+			f->cli->json ? "{\"warnings\":[\"" : "warning: ", (unsigned long long)lost,
+			f->cli->json ? "\"]}" : "");
 	} else {
 		event_print(f->cli, event);
 		f->after = js_path_u64(event, "id");

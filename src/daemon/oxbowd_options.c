@@ -75,6 +75,8 @@ static const char help[] =
 	"  --check PATH            check the pool on PATH without changing it, and exit\n"
 	"  --routes                print the API's routes, and exit\n"
 	"  --version, --help\n\n"
+	"Sizes look like 512M or 10GiB (powers of 1024, also GB). SECONDS may have units: 30s, 1m30s, 2h.\n"
+	"Addresses may leave out tcp:. A bare port is on 127.0.0.1, and :PORT is on every interface.\n\n"
 	"oxbowd is safe to kill at any time: every start runs recovery.\n"
 	"Exit status: 0 after SIGTERM or SIGINT, 1 if it could not start, 2 for a usage error.\n";
 

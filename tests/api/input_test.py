@@ -16,10 +16,10 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-import harness
-from etcd import etcd_running
-from frontends import nvme_wire as wire
-from harness import GIB, MIB, expect
+import harness  # noqa: E402
+from etcd import etcd_running  # noqa: E402
+from frontends import nvme_wire as wire  # noqa: E402
+from harness import GIB, MIB, expect  # noqa: E402
 
 NQN = "nqn.2014-08.org.example:host1"
 RAW = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f]")

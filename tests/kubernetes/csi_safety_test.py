@@ -289,6 +289,15 @@ def restores_and_clones_have_their_own_class_and_not_their_sources():
         expect_code(it, "ALREADY_EXISTS", it.controller, "CreateSnapshot", source_volume_id=other.volume_id, name="s0")
 
 
+def class_parameters_take_units_and_a_repeat_in_other_words_is_the_same():
+    with driver() as it:
+        volume = create(it, "pvc", SIZE, parameters=pairs(iops="5k", bytes_per_s="100Mi", burst_ms="2s", spread="Pool "))
+        limits = it.daemon.api.volume(volume.volume_id)["limits"]
+        expect((limits["iops"], limits["bytes_per_s"], limits["burst_ms"]) == (5000, 100 * MIB, 2000), f"{limits}")
+        again = create(it, "pvc", SIZE, parameters=pairs(iops=5000, bytes_per_s="100 MB/s", burst_ms=2000, spread="POOL"))
+        expect(again.volume_id == volume.volume_id, "the same volume")
+
+
 def a_create_that_is_refused_leaves_nothing_and_a_repeat_must_be_the_same():
     with driver() as it:
         volume = create(it, "pvc", SIZE, parameters=pairs(iops=100))
@@ -505,6 +514,7 @@ TESTS = [
     only_a_file_system_with_errors_is_checked,
     snapshots_outlive_their_volume_and_the_last_one_frees_the_space,
     restores_and_clones_have_their_own_class_and_not_their_sources,
+    class_parameters_take_units_and_a_repeat_in_other_words_is_the_same,
     a_create_that_is_refused_leaves_nothing_and_a_repeat_must_be_the_same,
     a_controller_killed_after_any_change_finishes_when_it_is_asked_again,
     a_read_only_block_device_refuses_writes_beside_one_that_takes_them,

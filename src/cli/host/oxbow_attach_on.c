@@ -43,8 +43,8 @@ static void note(const struct cli *cli, const struct js *one, char said[512])
 	if (strcmp(said, message) == 0)
 		return;
 	snprintf(said, 512, "%s", message);
-	if (*message && !cli->quiet && !cli->json)
-		fprintf(stderr, "oxbow: waiting: %s%s%s\n", message, *hint ? "; " : "", hint);
+	if (*message)
+		show_remark(cli, "oxbow: waiting: %s%s%s", message, *hint ? "; " : "", hint);
 }
 
 static bool is_done(const struct js *one, bool is_wanted)
