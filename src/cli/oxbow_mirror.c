@@ -17,7 +17,7 @@ int volume_move(struct cli *cli)
 	answer_free(&found);
 	js_set_text(body, "node", cli->values[OPT_TO]);
 	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", id, "/move"), body);
-	show_done(cli, &a, "volume %s: node %s serves it from now on", cli->args[0],
+	show_done(cli, &a, "volume %s: its primary is now %s", cli->args[0],
 		  js_path_text(a.body, "mirror.home"));
 	return answer_done(&a);
 }
@@ -33,7 +33,7 @@ int volume_salvage(struct cli *cli)
 	js_set_text(body, "pool", cli->values[OPT_POOL]);
 	js_set_bool(body, "accept_loss", cli->values[OPT_ACCEPT_LOSS]);
 	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", id, "/salvage"), body);
-	show_done(cli, &a, "volume %s: the copy in %s is all there is from now on", cli->args[0],
+	show_done(cli, &a, "volume %s: salvaged from the replica in %s; check the data in it", cli->args[0],
 		  cli->values[OPT_POOL]);
 	return answer_done(&a);
 }
@@ -46,10 +46,11 @@ int volume_scrub(struct cli *cli)
 	daemon_resolve(cli, "/v1/volumes/", cli->args[0], id, &found);
 	answer_free(&found);
 	struct answer a = daemon_ask(cli, method, target_of("/v1/volumes/", id, "/scrub"), NULL);
-	show_done(cli, &a, "volume %s: %s", cli->args[0],
-		  cli->values[OPT_CANCEL]
-			  ? "its copies are not compared any more"
-			  : "its copies are being compared; 'oxbow volume show' tells how far");
+	if (cli->values[OPT_CANCEL])
+		show_done(cli, &a, "volume %s: scrub stopped", cli->args[0]);
+	else
+		show_done(cli, &a, "volume %s: scrub started; 'oxbow volume show %s' shows the progress",
+			  cli->args[0], cli->args[0]);
 	return answer_done(&a);
 }
 
@@ -97,7 +98,7 @@ int cluster_rebuild_meta(struct cli *cli)
 	struct answer a = rebuild_ask(cli, accept);
 	unsigned can = rebuilt_count(&a, "can_be_rebuilt", true);
 	if (!accept && can && !cli->json) {
-		if (!confirm(cli, "Make the records of %u volumes anew?", can))
+		if (!confirm(cli, "Rebuild the metastore records of %u volumes?", can))
 			return EXIT_FAILED;
 		answer_free(&a);
 		a = rebuild_ask(cli, accept = true);

@@ -114,8 +114,11 @@ static void hold(const struct ublk_info *a)
 	char message[480], id[UUID_TEXT_LEN + 1];
 	snprintf(message, sizeof(message), "the ublk device of %s is not ready yet%s%s",
 		 *a->name ? a->name : uuid_format(&a->id, id), *a->message ? ": " : "", a->message);
-	node_hold(the.node, HOLD, "UblkNotServing", message,
-		  "Oxbow retries automatically; to remove the device, run 'oxbow ublk detach'");
+	char hint[128];
+	snprintf(hint, sizeof(hint),
+		 "Oxbow retries automatically; to remove the device, run 'oxbow ublk detach %s'",
+		 uuid_format(&a->id, id));
+	node_hold(the.node, HOLD, "UblkNotServing", message, hint);
 }
 
 /* Every device that was attached when we were killed is served again, or given up by a person. */

@@ -309,9 +309,20 @@ def a_disk_whose_daemon_was_killed_is_made_anew_once_nobody_uses_it():
             daemon.start()
             refusal = host.refused("attach", "disk")
             expect(refusal["error"] == "BUSY" and "lost its daemon" in refusal["message"], f"{refusal}")
+            call("umount", "--lazy", f"{host.state}/mnt-{host.listed()[0]['id']}")  # as when nbdfuse has gone too
+            reaped = json.loads(host.run("attachment", "reap").stdout)["reaped"]
+            expect([r["what"] for r in reaped] == ["could not be attached again"], f"it is in use: {reaped}")
         again = host.attach("disk")
         expect(any("being recreated" in note for note in again["notes"]), f"{again['notes']}")
         call("fsck.ext4", "-f", "-n", again["link"])
+
+
+def a_replicated_volume_goes_by_its_name_alone():
+    with host_and_daemon() as (host, daemon):
+        daemon.api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": 64 * MIB, "replicas": 1})
+        expect(host.attach("db")["volume"] == host.listed()[0]["volume"] == "db", f"{host.listed()}")
+        host.detach("/db")  # as 0.1.0 listed it
+        host.expect_nothing("detached")
 
 
 def without_a_daemon_it_can_be_detached_and_listed_and_not_attached():
@@ -459,6 +470,7 @@ TESTS = [
     a_link_of_somebody_elses_is_left_alone,
     a_volume_with_blocks_of_4096_is_a_disk_with_such,
     a_disk_whose_daemon_was_killed_is_made_anew_once_nobody_uses_it,
+    a_replicated_volume_goes_by_its_name_alone,
     without_a_daemon_it_can_be_detached_and_listed_and_not_attached,
     what_a_reboot_takes_is_made_again_and_what_has_no_record_is_taken_away,
     a_disk_is_found_though_the_whole_state_directory_is_lost,

@@ -141,6 +141,8 @@ def a_node_that_stops_on_request_gets_a_longer_grace():
         expect(nodes[1].stop() == 0, "it did not stop")
         said = wait_until(lambda: "displaced in" in (m := acquire(nodes[2])["message"]) and m, "missed heartbeats", 60, 0.2)
         expect("restarting" in said and int(said.split()[-2]) > 40, said)
+        hint = acquire(nodes[2])["hint"]
+        expect(hint.startswith("try again in") and "revoke" not in hint, hint)
         nodes[1].start()
         wait_until(lambda: "which is up" in acquire(nodes[2])["message"], "end of the restart")
 

@@ -442,29 +442,44 @@ static int why_not(struct attach *a, const char *hint, const char *why)
 	return OXE_UNSUPPORTED;
 }
 
+static void this_node_name(const struct work *w, char *out, size_t size_bytes)
+{
+	struct answer a;
+	ask(w, "GET", "/v1/nodes", "", "", NULL, &a);
+	const struct js *nodes = js_get(a.body, "nodes");
+	snprintf(out, size_bytes, "NODE");
+	for (size_t i = 0; i < js_length(nodes); i++) {
+		if (js_true(js_get(js_at(nodes, i), "is_this")))
+			snprintf(out, size_bytes, "%s", js_path_text(js_at(nodes, i), "name"));
+	}
+	answer_free(&a);
+}
+
 /* Only its home serves it by NBD, and on its own host. */
 static int nbd_why_not(struct attach *a, const struct found *f)
 {
-	char why[300], hint[300];
+	char why[300], hint[300], here[128];
 	const char *name = js_path_text(f->volume.body, "name");
 	if (js_is_null(js_get(f->volume.body, "mirror")) ||
 	    js_true(js_path(f->volume.body, "mirror.is_here")))
 		return why_not(a, "", "the daemon serves no NBD on a unix socket without TLS");
+	this_node_name(work_of(a), here, sizeof(here));
 	if (js_length(js_path(f->volume.body,
 			      "lease.holders"))) { /* a move would break its holder's NBD or ublk device */
 		const char *node = js_path_text(f->volume.body, "lease.holders.0.node");
 		snprintf(why, sizeof(why), "%s is served by node %s and held by %s", name,
 			 js_path_text(f->volume.body, "mirror.home"),
 			 *node ? node : js_path_text(f->volume.body, "lease.holders.0.host"));
-		return why_not(a,
-			       "detach it there before you move it; only if that host is gone, 'oxbow volume "
-			       "move' it to this node now",
-			       why);
+		snprintf(hint, sizeof(hint),
+			 "detach it there first, unless that host is gone; then run 'oxbow volume move %s "
+			 "--to %s'",
+			 name, here);
+		return why_not(a, hint, why);
 	}
 	snprintf(why, sizeof(why), "%s is served by node %s", name,
 		 js_path_text(f->volume.body, "mirror.home"));
-	snprintf(hint, sizeof(hint), "'oxbow volume move %s --to' this node, or a kernel with NVMe/TCP",
-		 name);
+	snprintf(hint, sizeof(hint), "run 'oxbow volume move %s --to %s', or use a kernel with NVMe/TCP",
+		 name, here);
 	return why_not(a, hint, why);
 }
 

@@ -365,7 +365,10 @@ int node_lease_release(struct node *n, const struct uuid *volume_id, enum lease_
 		return 0;
 	why_set(why, OXE_NOTREADY,
 		"the lease is revoked, but writes of its holder are still waiting for a replica");
-	why_hint(why, "the next holder's requests wait for them; see 'oxbow volume why'");
+	char text[UUID_TEXT_LEN + 1];
+	f = facts_volume(&n->meta->facts, volume_id);
+	why_hint(why, "the next holder's requests wait for them; see 'oxbow volume why %s'",
+		 f ? f->name : uuid_format(volume_id, text));
 	return OXE_NOTREADY;
 }
 

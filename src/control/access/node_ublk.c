@@ -117,10 +117,13 @@ int node_ublk_attach(struct node *n, const char *ref, const struct uuid *token, 
 	if (err == OXE_BUSY)
 		why_hint(why, "it is being detached: wait until 'oxbow ublk list' no longer shows it");
 	else if (err == OXE_EXISTS)
-		why_hint(why, "it already has a device with a different lease or none: run 'oxbow ublk "
-			      "detach' first");
+		why_hint(why,
+			 "it already has a device with a different lease or none: run 'oxbow ublk "
+			 "detach %.128s' first",
+			 ref);
 	else if (err == OXE_UNSUPPORTED)
-		why_hint(why, "NBD works on every kernel: 'oxbow volume show' prints the address");
+		why_hint(why, "NBD works on every kernel: 'oxbow volume show %.*s' prints the address",
+			 (int)strcspn(ref, "@"), ref);
 	else if (err == OXE_PERM)
 		why_hint(why, "run oxbowd as root");
 	return err;

@@ -25,9 +25,12 @@ static void lost_hint(const struct node *n, const struct facts *facts, const str
 		      const struct manager_facts *f, char *hint, size_t size_bytes)
 {
 	char node[NODE_NAME_SIZE], pool[POOL_REF_SIZE];
-	for (const struct managed_copy *c = f->copies; c < f->copies + f->copy_count; c++) {
-		if (!c->lives || c->role != COPY_ABSENT)
-			continue;
+	const struct managed_copy *c = NULL; /* the reachable one that went offline last */
+	for (const struct managed_copy *other = f->copies; other < f->copies + f->copy_count; other++) {
+		if (other->lives && other->role == COPY_ABSENT && (!c || other->since_ns > c->since_ns))
+			c = other;
+	}
+	if (c) {
 		snprintf(hint, size_bytes,
 			 "bring it back. If it is lost: 'oxbow volume move %s --to %s', then there "
 			 "'oxbow volume salvage %s --pool %s'",

@@ -551,7 +551,14 @@ int pool_copies_check(const struct facts *f, const struct uuid *pool_id, bool is
 		facts_pool_ref(f, pool_id, pool);
 		why_set(why, OXE_BUSY, "pool %s holds %s replica of volume \"%s\"", pool,
 			has_other ? "a" : "the last in-sync", v->name);
-		if (is_online && v->wish.replicas)
+		const struct fact_pool *record = facts_pool(f, pool_id);
+		bool is_being_emptied = record && (record->is_evacuating || record->is_damaged);
+		if (is_online && v->wish.replicas && is_being_emptied && has_other)
+			why_hint(why,
+				 "it moves once another pool is eligible. To do without it now: oxbow "
+				 "replica remove %s %s",
+				 v->name, pool);
+		else if (is_online && v->wish.replicas)
 			why_hint(why, "move its replicas first: oxbow pool evacuate %s --wait", pool);
 		else if (has_other)
 			why_hint(why, "remove the replica first: oxbow replica remove %s %s", v->name, pool);

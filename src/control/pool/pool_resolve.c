@@ -13,15 +13,17 @@ struct matches {
 	char names[300]; /* of as many as fit */
 };
 
-static void match_add(struct matches *m, const struct facts *facts, const struct uuid *id, const char *ref)
+static void match_add(struct matches *m, const struct node *n, const struct uuid *id, const char *ref)
 {
+	const struct facts *facts = &n->meta->facts;
+	const struct fact_pool *pool = facts_pool(facts, id);
 	char name[POOL_REF_SIZE];
 	size_t used = strlen(m->names);
 	if (!facts_pool_matches(facts, id, ref))
 		return;
-	if (used + POOL_REF_SIZE + 2 <= sizeof(m->names))
-		snprintf(m->names + used, sizeof(m->names) - used, "%s%s", used ? ", " : "",
-			 facts_pool_ref(facts, id, name));
+	if (used + POOL_REF_SIZE + sizeof(",  offline") <= sizeof(m->names))
+		snprintf(m->names + used, sizeof(m->names) - used, "%s%s%s", used ? ", " : "",
+			 facts_pool_ref(facts, id, name), pool && pool_is_served(n, pool) ? "" : " offline");
 	m->id = *id;
 	m->count++;
 }
@@ -36,12 +38,12 @@ static int match_take(const struct matches *m, const char *ref, struct uuid *id,
 	return OXE_INVAL;
 }
 
-static struct matches pools_matching(const struct facts *facts, const char *ref)
+static struct matches pools_matching(const struct node *n, const char *ref)
 {
 	const struct fact_pool *p;
 	struct matches m = {0};
-	list_for_each (p, &facts->pools, link)
-		match_add(&m, facts, &p->id, ref);
+	list_for_each (p, &n->meta->facts.pools, link)
+		match_add(&m, n, &p->id, ref);
 	return m;
 }
 
@@ -55,9 +57,9 @@ int node_pool_resolve(struct node *n, const char *ref, struct uuid *id, struct n
 	}
 	if (err != OXE_NOENT)
 		return err;
-	struct matches m = pools_matching(&n->meta->facts, ref);
+	struct matches m = pools_matching(n, ref);
 	if (!m.count && node_facts_catch_up(n)) /* another node may have created it a moment ago */
-		m = pools_matching(&n->meta->facts, ref);
+		m = pools_matching(n, ref);
 	if (m.count)
 		return match_take(&m, ref, id, why);
 	if (n->meta->is_known)
@@ -76,10 +78,10 @@ int node_replica_resolve(struct node *n, const struct uuid *volume_id, const cha
 	if (!v || (prefers_local && pool_by_ref(n, ref, &err, why)))
 		return node_pool_resolve(n, ref, id, why);
 	for (uint32_t i = 0; i < v->placed_count; i++)
-		match_add(&m, facts, &v->placed[i], ref);
+		match_add(&m, n, &v->placed[i], ref);
 	for (uint32_t i = 0; view && i < view->count; i++) {
 		if (!fact_is_placed(v, &view->pools[i]))
-			match_add(&m, facts, &view->pools[i], ref);
+			match_add(&m, n, &view->pools[i], ref);
 	}
 	return m.count ? match_take(&m, ref, id, why) : node_pool_resolve(n, ref, id, why);
 }

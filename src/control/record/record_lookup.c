@@ -18,7 +18,8 @@ const char *node_call(const struct node *n, const struct uuid *id, char out[NODE
 
 int node_resolve(const struct node *n, const char *ref, struct uuid *id, struct node_why *why)
 {
-	const struct fact_node *f;
+	const struct fact_node *f, *offline = NULL;
+	char text[UUID_TEXT_LEN + 1];
 	unsigned count = 0;
 	if (uuid_parse(ref, id) == 0 && facts_node(&n->meta->facts, id))
 		return 0;
@@ -26,14 +27,18 @@ int node_resolve(const struct node *n, const char *ref, struct uuid *id, struct 
 		if (strcmp(f->name, ref) == 0) {
 			*id = f->id;
 			count++;
+			offline = node_is_alive(n, &f->id) ? offline : f;
 		}
 	}
 	if (count == 1)
 		return 0;
 	int err = why_set(why, count ? OXE_INVAL : OXE_NOENT,
 			  count ? "several nodes are named \"%.80s\"" : "node \"%.80s\" does not exist", ref);
-	why_hint(why, "see 'oxbow node list'%s",
-		 count ? "; use the UUID, or remove a lost node with 'oxbow node forget'" : "");
+	if (offline)
+		why_hint(why, "use the UUID. If the offline one is lost for good: oxbow node forget %s",
+			 uuid_format(&offline->id, text));
+	else
+		why_hint(why, "see 'oxbow node list'%s", count ? ", and use the UUID" : "");
 	return err;
 }
 

@@ -226,6 +226,14 @@ static int device_ensure(struct attach *a, struct attach_record *r)
 	return err;
 }
 
+/* "run 'oxbow detach db' first", and the like. Valid until the next call. */
+static const char *detach_hint(const char *before, const struct attach_record *r, const char *after)
+{
+	static char hint[ATTACH_NAME_SIZE + 128];
+	snprintf(hint, sizeof(hint), "%s 'oxbow detach %s%s", before, r->volume, after);
+	return hint;
+}
+
 /* I/O that a device queued under one token must never be sent under another, so the old device goes first. */
 static int old_device_remove(struct attach *a, const struct attach_record *r)
 {
@@ -237,7 +245,8 @@ static int old_device_remove(struct attach *a, const struct attach_record *r)
 	if (*d.path && hold_claim(a, d.path, &claim)) {
 		memcpy(held, a->why, sizeof(held));
 		return attach_why(
-			a, OXE_REVOKED, "unmount it or run 'oxbow detach --force', then attach it again",
+			a, OXE_REVOKED,
+			detach_hint("unmount it or run", r, " --force', then attach it again"),
 			"this host's lease on %s was revoked, and its old device is still in use: %s",
 			r->volume, held);
 	}
@@ -304,7 +313,7 @@ static int take_down(struct attach *a, struct attach_record *r, bool force)
 	if (!err && *r->lease_claim && (err = a->leases->release(a, r)) != 0) {
 		char because[sizeof(a->why)];
 		memcpy(because, a->why, sizeof(because));
-		return attach_why(a, err, "run 'oxbow detach' again, or 'oxbow attachment reap'",
+		return attach_why(a, err, detach_hint("run", r, "' again, or 'oxbow attachment reap'"),
 				  "the device of %s was removed, but its lease was not released: %s",
 				  r->volume, because);
 	}
@@ -356,7 +365,7 @@ static int make_new(struct attach *a, struct attach_record *r, const char *owner
 	struct attach_device d;
 	/* Checked before there is a record, whose undoing would remove a device that somebody else made. */
 	if (r->lease && (r->by == ATTACH_BY_UBLK ? look(a, r, &d) == 0 : is_stray(a, r)))
-		return attach_why(a, OXE_EXISTS, "run 'oxbow detach' or 'oxbow ublk detach' first",
+		return attach_why(a, OXE_EXISTS, detach_hint("run", r, "' or 'oxbow ublk detach' first"),
 				  "%s already has a device on this host, without this lease", r->volume);
 	int err = intend(a, r, owner);
 	if (err)
@@ -374,11 +383,11 @@ static int make_again(struct attach *a, struct attach_record *r, const struct at
 	char boot_id[sizeof(r->boot_id)];
 	bool was_made = have->phase == ATTACH_MADE;
 	if (!any_way && have->by != r->by)
-		return attach_why(a, OXE_EXISTS, "run 'oxbow detach' first",
+		return attach_why(a, OXE_EXISTS, detach_hint("run", have, "' first"),
 				  "%s is already attached through %s", have->volume,
 				  attach_by_name(have->by));
 	if (r->lease && have->lease != r->lease)
-		return attach_why(a, OXE_EXISTS, "run 'oxbow detach' first",
+		return attach_why(a, OXE_EXISTS, detach_hint("run", have, "' first"),
 				  "%s is already attached without --%s", have->volume,
 				  attach_lease_name(r->lease));
 	memcpy(boot_id, r->boot_id, sizeof(boot_id));

@@ -57,7 +57,8 @@ static int chain_check(const struct pool *pool, const struct volume_info *v, str
 		"\"%s\" was reverted to a point before its snapshot \"%s\", which therefore cannot be "
 		"replicated",
 		v->name, c.stray);
-	why_hint(why, "delete that snapshot first; to keep its data, use 'oxbow volume clone'");
+	why_hint(why, "delete that snapshot first; to keep its data, use 'oxbow volume clone %s@%s NEW'",
+		 v->name, c.stray);
 	return OXE_BUSY;
 }
 

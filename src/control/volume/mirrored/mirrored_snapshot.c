@@ -273,8 +273,9 @@ static int younger_refuse(const struct mirrored *v, const struct replica_layer *
 		"replicated volume \"%s\" can be reverted only to its latest snapshot, and %u %s newer than "
 		"\"%s\": %.220s",
 		v->name, y.count, y.count == 1 ? "is" : "are", layer->name, text_get(&y.names));
-	why_hint(why, "delete the newer snapshots with 'oxbow snapshot delete', or get the old data with "
-		      "'oxbow volume clone'");
+	why_hint(why,
+		 "delete the newer snapshots first, or get the old data with 'oxbow volume clone %s@%s NEW'",
+		 v->name, layer->name);
 	text_free(&y.names);
 	return OXE_BUSY;
 }

@@ -379,8 +379,11 @@ static void step_rename(struct mirrored *v, const struct fact_volume *f)
 	memcpy(name, f->name, sizeof(name));
 	int err = engines_rename_mirror(v->node->options.engines, &v->id, name);
 	if (err) {
-		condition(v, "NotServed", "choose another name with 'oxbow volume rename'",
-			  "the volume cannot be served under its new name \"%s\": %s", name, err_text(err));
+		char id[UUID_TEXT_LEN + 1], hint[100];
+		snprintf(hint, sizeof(hint), "choose another name: oxbow volume rename %s NEW",
+			 uuid_format(&v->id, id));
+		condition(v, "NotServed", hint, "the volume cannot be served under its new name \"%s\": %s",
+			  name, err_text(err));
 		retry_later(v);
 		return;
 	}

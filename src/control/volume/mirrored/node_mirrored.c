@@ -120,7 +120,10 @@ static int waits(struct node *n, const struct fact_volume *f, struct node_why *w
 	const struct node_condition *c = &out->mirror.condition;
 	why_set(why, OXE_NOTREADY, "volume \"%s\" is unavailable: %.380s", f->name,
 		out->mirror.has_condition ? c->message : "it is starting");
-	why_hint(why, "%s", out->mirror.has_condition && *c->hint ? c->hint : "see 'oxbow volume show'");
+	if (out->mirror.has_condition && *c->hint)
+		why_hint(why, "%s", c->hint);
+	else
+		why_hint(why, "see 'oxbow volume why %s'", f->name);
 	free(out);
 	return OXE_NOTREADY;
 }

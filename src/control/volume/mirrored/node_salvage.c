@@ -103,7 +103,8 @@ static int loss_tell(const struct mirrored *v, const char *pool_ref, const struc
 	else
 		why_set(why, OXE_BUSY,
 			"the replica in %.80s is out of sync: everything written to %s since it was last in "
-			"sync (epoch %" PRIu64 ") would be lost, flushed or not. Nothing was done",
+			"sync (epoch %" PRIu64 ") would be lost, flushed or not. If several are out of sync, "
+			"choose the one that went offline last. Nothing was done",
 			pool_ref, v->name, loss->epoch_before);
 	why_hint(why,
 		 "wait for the other replicas if they can return. If they are powered off for good: oxbow "
