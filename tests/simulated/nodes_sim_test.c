@@ -89,6 +89,45 @@ static void ask_move(void *arg)
 	free(out);
 }
 
+/* In a fiber of its own: it may wait for a machine that only the director can start. */
+static void remove_main(void *arg)
+{
+	struct ask a = *(struct ask *)arg;
+	struct node_volume out;
+	struct node_why why;
+	char id[UUID_TEXT_LEN + 1];
+	free(arg);
+	(void)!node_copy_forget(a.m->node, uuid_format(&volumes[a.volume], id), a.text, &out, &why);
+}
+
+/* Every node is asked; the primary does it. */
+static void remove_everywhere(struct ask a)
+{
+	for (uint32_t i = 0; i < MACHINES; i++) {
+		a.m = &w.machines[i];
+		if (!a.m->rt || !a.m->is_ready)
+			continue;
+		struct ask *own = mem_alloc(sizeof(*own));
+		*own = a;
+		fiber_spawn_big(a.m->rt, "remove", remove_main, own);
+	}
+}
+
+/* A replica in the named pool, or another in its place. */
+static void ask_place(void *arg)
+{
+	struct ask *a = arg;
+	struct node_volume *out = mem_alloc(sizeof(*out));
+	struct node_why why;
+	char id[UUID_TEXT_LEN + 1];
+	uuid_format(&volumes[a->volume], id);
+	if (a->number || a->volume < PLAIN)
+		a->err = manager_copy_move(a->m->manager, id, a->text, NULL, out, &why);
+	else
+		a->err = manager_copy_add(a->m->manager, id, a->text, out, &why);
+	free(out);
+}
+
 /* So that copies are being filled for long enough to be met by a fault. */
 static void ask_rate(void *arg)
 {
@@ -276,12 +315,16 @@ static void order(void)
 		void (*fn)(void *arg);
 		uint32_t least, choices; /* of its number */
 	} orders[] = {{ask_duty, 0, 3},	    {ask_evacuate, 0, 2}, {ask_replicas, 1, 3},
-		      {ask_replicas, 1, 3}, {ask_move, 0, 1},	  {ask_rate, 0, 3}};
+		      {ask_replicas, 1, 3}, {ask_move, 0, 1},	  {ask_rate, 0, 3},
+		      {ask_place, 0, 2},    {NULL, 0, 1},	  {NULL, 0, 1}};
 	size_t i = world_chance(ARRAY_COUNT(orders));
 	struct ask a = {.text = machine_names[world_chance(MACHINES)]};
 	a.volume = (uint32_t)world_chance(VOLUMES);
 	a.number = orders[i].least + (uint32_t)world_chance(orders[i].choices);
-	(void)!ask(orders[i].fn, a);
+	if (orders[i].fn)
+		(void)!ask(orders[i].fn, a);
+	else
+		remove_everywhere(a);
 }
 
 /* Two of five are to be left alone: there is room for three copies. */
@@ -367,8 +410,8 @@ static void nothing_is_repeated(void)
 		const struct fact_volume *v = facts_volume(node_facts(w.machines[2].node), &volumes[i]);
 		for (uint32_t k = 1; k < v->deed_count; k++) {
 			const struct fact_deed *a = &v->deeds[k - 1], *b = &v->deeds[k];
-			CHECK(a->kind == DEED_HOME_ASKED || a->kind != b->kind ||
-			      !uuid_equal(&a->id, &b->id));
+			CHECK(a->kind == DEED_HOME_ASKED || a->kind == DEED_COPY_ADDED ||
+			      a->kind != b->kind || !uuid_equal(&a->id, &b->id));
 		}
 	}
 }

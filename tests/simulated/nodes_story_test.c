@@ -109,6 +109,79 @@ TEST(the_filling_of_a_copy_is_a_job_that_is_done_when_it_is_a_member_and_cancell
 	story_run(3, fill_main);
 }
 
+/* ---- a user removes a replica ---------------------------------------------------------------------------------------- */
+
+static bool is_created_with_two(void)
+{
+	bool created;
+	const struct volume_wish wish = {.replicas = 2};
+	return node_volume_create_mirrored(n, "a,b", &wish, &spec, &created, &volume, &why) == 0;
+}
+
+static bool second_is_being_replaced(void)
+{
+	return manager_copy_move(w.machines[0].manager, "v", "b", "c/c", &volume, &why) == 0;
+}
+
+static void cancel_main(void *arg)
+{
+	(void)arg;
+	waits_for(is_created_with_two);
+	is_written();
+	CHECK_OK(node_job_rate_set(n, 1, &why));
+	waits_for(second_is_being_replaced);
+	waits_for(a_job_gets_on);
+	CHECK_EQ(job.total_bytes, VOLUME_BYTES);
+	CHECK_OK(node_copy_forget(n, "v", "c", &volume, &why));
+	fiber_sleep(2 * REPLACE_NS);
+	CHECK_OK(node_volume_get(n, "v", &volume, &why));
+	CHECK_EQ(volume.mirror.copy_count, 2);
+	CHECK_STR(volume.mirror.copies[1].pool_name, "b");
+	CHECK_STR(volume.mirror.copies[1].role, "member");
+	w.is_done = true;
+}
+
+TEST(removing_an_unfinished_replacement_keeps_the_replica_that_it_was_to_replace)
+{
+	story_run(3, cancel_main);
+}
+
+/* ---- a clone whose snapshot has gone --------------------------------------------------------------------------------- */
+
+static bool clone_is_gone(void)
+{
+	return !facts_volume_named(node_facts(n), "clone");
+}
+
+/* As if the origin's replicas had left their pools just after the clone was recorded. */
+static void orphan_main(void *arg)
+{
+	(void)arg;
+	waits_for(is_created);
+	const struct fact_view *origin = facts_view(node_facts(n), &spec.id);
+	struct fact_volume clone = *facts_volume(node_facts(n), &spec.id);
+	struct view *view = mem_zalloc(sizeof(*view));
+	clone.id = facts_double_id(7);
+	clone.state = FACT_CREATING;
+	clone.origin_volume_id = spec.id;
+	clone.origin_layer_id = facts_double_id(8);
+	memcpy(clone.name, "clone", sizeof("clone"));
+	*view = (struct view){.volume_id = clone.id, .epoch = 1, .replica_count = origin->count};
+	for (uint32_t i = 0; i < origin->count; i++)
+		view->replicas[i] = (struct view_replica){.pool_id = origin->pools[i], .role = VIEW_MEMBER};
+	CHECK_OK(mirrored_record_create(n, &clone, view, NULL, &why));
+	free(view);
+	CHECK(!clone_is_gone());
+	waits_for(clone_is_gone);
+	CHECK_OK(node_volume_delete(n, "v", &why));
+	w.is_done = true;
+}
+
+TEST(a_clone_whose_snapshot_is_in_none_of_its_pools_is_cancelled_and_does_not_block_its_origin)
+{
+	story_run(2, orphan_main);
+}
+
 /* ---- a disk that is away for a while --------------------------------------------------------------------------------------------- */
 
 static bool first_is_given_up(void)

@@ -1,0 +1,331 @@
+#!/usr/bin/python3
+"""Repairs on three daemons whose pools are all called "default": replicas are removed, replaced and added, and hints are run as printed.
+
+    tests/cluster/replica_test.py [NAME ...]
+"""
+import contextlib
+import os
+import re
+import shlex
+import subprocess
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import harness  # noqa: E402
+from cluster import cluster_test  # noqa: E402
+from cluster.manager_test import all_are_alive, events_of, list_of_volumes_rots, refusal_of  # noqa: E402
+from cluster.mirror_test import qemu_io, rot_one_block, run_copy_print  # noqa: E402
+from harness import GIB, MIB, expect, wait_until  # noqa: E402
+
+POOL_BYTES = 256 * MIB
+ALL = ["n0/default", "n1/default", "n2/default"]
+
+
+class Node(cluster_test.Node):
+    """An offline replica is waited for ten minutes, as by default, so every rebuild here was caused by a command."""
+
+    def __init__(self, directory, index, options=()):
+        super().__init__(directory, index, options=("--fail-over", "4", "--copy-grace", "0.5", "--copy-timeout", "2", *options))
+        self.pool = "default"
+
+
+@contextlib.contextmanager
+def cluster(make=Node):
+    with cluster_test.cluster(make, (POOL_BYTES,) * 3) as (directory, nodes):
+        wait_until(lambda: all_are_alive(nodes), "heartbeats of all nodes")
+        yield directory, nodes
+
+
+def run(node, *words):
+    """What a user reads."""
+    done = subprocess.run([harness.OXBOW, "-s", node.socket, *words], capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=120,
+                          check=False)
+    expect(done.returncode == 0, f"oxbow {' '.join(words)}: status {done.returncode}: {done.stdout}{done.stderr}")
+    return done.stdout
+
+
+def command_in(text, verb):
+    found = re.search(rf"oxbow ({verb}[^';\n]*)", text)
+    expect(found, f"no 'oxbow {verb}' in: {text}")
+    return shlex.split(found[1])
+
+
+def follow(node, text, verb):
+    """Runs the command of a hint as it was printed."""
+    return run(node, *command_in(text, verb), *(["--yes"] if verb == "replica remove" else []))
+
+
+def volume_make(nodes, *options):
+    """Served by the first node, with data, and known to all."""
+    volume_id = nodes[0].oxbow("volume", "create", "db", "--size", "16M", *options)["id"]
+    qemu_io(nodes[0], "write -P 0xab 0 2M", "flush")
+    for node in nodes:
+        cluster_test.wait_known(node)
+    return volume_id
+
+
+def mirror(node):
+    return node.api.call("GET", "/v1/volumes/db?home=true")["mirror"]
+
+
+def roles(node):
+    return {f"{c['node']}/{c['pool']}": c["role"] for c in mirror(node)["copies"]}
+
+
+def wait_in_sync(node, pools):
+    """These pools have an in-sync replica each, and no other pool has a replica."""
+    try:
+        wait_until(lambda: roles(node) == dict.fromkeys(pools, "member"), f"replicas in {pools} alone", 60, 0.05)
+    except harness.Broken as late:
+        raise harness.Broken(f"{late}: {run(node, 'volume', 'why', 'db')}") from None
+
+
+def wait_offline(node, pool):
+    wait_until(lambda: roles(node)[pool] == "absent", f"an in-sync set without {pool}", 60, 0.05)
+
+
+def hint_of(node, reason):
+    return wait_until(lambda: [c["hint"] for c in mirror(node)["conditions"] if c["reason"] == reason], reason, 60, 0.05)[0]
+
+
+def expect_identical(primary, nodes, volume_id, paths=None):
+    qemu_io(primary, "read -P 0xab 0 2M")
+    for node in nodes:
+        node.kill()
+    contents = {run_copy_print(path, volume_id) for path in paths or [node.pool_path() for node in nodes]}
+    expect(len(contents) == 1 and contents != {"absent\n"}, f"the replicas differ: {contents}")
+
+
+def disk_lose(node):
+    node.kill()
+    os.unlink(node.pool_path())
+    node.process = node.spawn()
+    wait_until(lambda: "PoolAbsent" in node.oxbow("ready", check=False).stdout, "word of the missing disk", every_s=0.05)
+
+
+# ---- the repairs -----------------------------------------------------------------------------------------------------
+
+
+def a_lost_disk_is_replaced_under_its_old_name_without_a_spare():
+    with cluster() as (_, nodes):
+        volume_id = volume_make(nodes, "--replicas", "3")
+        disk_lose(nodes[1])
+        wait_offline(nodes[2], "n1/default")
+        follow(nodes[2], refusal_of(nodes[1], "pool", "export", "default"), "replica remove")
+        run(nodes[1], "pool", "export", "default")
+        expect("--replicas 2" in hint_of(nodes[0], "NoPool"), "the hint does not say how many replicas fit")
+        run(nodes[1], "pool", "create", nodes[1].pool_path(), "--name", "default", "--size", "256M")
+        wait_in_sync(nodes[2], ALL)
+        run(nodes[1], "ready")
+        expect(len(nodes[1].oxbow("node", "pools")["pools"]) == 3, "the lost pool is still listed")
+        expect_identical(nodes[0], nodes, volume_id)
+
+
+def a_lost_disk_is_replaced_by_adding_a_replica_beside_it_with_the_verbs_of_0_1_0():
+    with cluster() as (directory, nodes):
+        volume_id = volume_make(nodes, "--replicas", "3")
+        disk_lose(nodes[1])
+        wait_offline(nodes[2], "n1/default")
+        run(nodes[1], "pool", "create", f"{directory}/new", "--name", "new", "--size", "256M")
+        run(nodes[2], "copy", "add", "db", "new")
+        wait_in_sync(nodes[2], ["n0/default", "n1/new", "n2/default"])
+        run(nodes[2], "copy", "forget", "db", "n1/default", "--yes")
+        expect(mirror(nodes[2])["wish"]["replicas"] == 3, "the replica count changed")
+        run(nodes[2], "pool", "evacuate", "n1/default", "--wait")
+        run(nodes[1], "pool", "export", "default")
+        expect(len(nodes[1].oxbow("node", "pools")["pools"]) == 3, "the lost pool is still listed")
+        expect_identical(nodes[0], nodes, volume_id, [nodes[0].pool_path(), f"{directory}/new", nodes[2].pool_path()])
+
+
+def a_pool_with_a_damaged_volume_list_is_reformatted_without_a_spare():
+    with cluster() as (_, nodes):
+        volume_id = volume_make(nodes, "--replicas", "3")
+        list_of_volumes_rots(nodes[1])
+        hint_of(nodes[1], "NoPool")
+        follow(nodes[1], refusal_of(nodes[1], "pool", "export", "default"), "replica remove")
+        run(nodes[1], "pool", "export", "default")
+        run(nodes[1], "pool", "create", nodes[1].pool_path(), "--name", "default", "--force")
+        wait_in_sync(nodes[2], ALL)
+        expect_identical(nodes[0], nodes, volume_id)
+
+
+def a_primary_lost_for_good_is_forgotten_and_a_new_node_takes_its_place():
+    with cluster() as (directory, nodes):
+        volume_id = volume_make(nodes, "--replicas", "3")
+        nodes[0].kill()
+        wait_until(lambda: nodes[1].api.volume("db")["mirror"]["home"] != "n0" and
+                   nodes[1].oxbow("volume", "scrub", "db", "--cancel", check=False).returncode == 0, "a new primary", 60, 0.1)
+        wait_offline(nodes[1], "n0/default")
+        follow(nodes[1], refusal_of(nodes[1], "node", "forget", "n0"), "replica remove")
+        run(nodes[1], "node", "forget", "n0")
+        with harness.running(Node(directory, 3)) as new:
+            new.pool_make(POOL_BYTES)
+            wait_in_sync(nodes[1], ["n1/default", "n2/default", "n3/default"])
+            primary = next(n for n in nodes if n.name == mirror(nodes[1])["home"])
+            expect_identical(primary, [*nodes[1:], new], volume_id)
+
+
+def a_damaged_replica_of_two_is_removed_and_rebuilt_in_its_own_pool():
+    with cluster() as (_, nodes):
+        run(nodes[0], "node", "cordon", "n2")
+        volume_id = volume_make(nodes, "--replicas", "2")
+        wait_until(lambda: mirror(nodes[0])["intents"] == 0, "a clean write-intent bitmap", 60, 0.1)  # or a resync would repair it
+        nodes[1].kill()
+        rot_one_block(nodes[1].pool_path(), 0xab)
+        nodes[1].start()
+        cluster_test.wait_healthy(nodes[0])
+        run(nodes[2], "volume", "scrub", "db")
+        scrub = wait_until(lambda: (s := mirror(nodes[0])["scrub"])["runs_done"] and s, "the end of the scrub", 60, 0.05)
+        expect(scrub["differed_bytes"] > scrub["repaired_bytes"], f"two replicas have no majority: {scrub}")
+        run(nodes[2], "replica", "remove", "db", "n1", "--yes", "--wait")
+        expect(roles(nodes[0]) == dict.fromkeys(ALL[:2], "member"), f"--wait ended early: {roles(nodes[0])}")
+        expect_identical(nodes[0], nodes[:2], volume_id)
+
+
+def a_volume_with_only_a_stale_replica_left_is_salvaged_by_following_the_hints():
+    with cluster() as (_, nodes):
+        volume_id = volume_make(nodes, "--replicas", "3")
+        for node in nodes[1:]:
+            node.kill()
+            qemu_io(nodes[0], "flush")
+            wait_offline(nodes[0], f"{node.name}/default")
+        nodes[0].kill()
+        nodes[1].start()
+        hint, = wait_until(lambda: [c["hint"] for c in nodes[1].api.volume("db")["mirror"]["conditions"]
+                                    if c["reason"] == "HomeLost" and "salvage" in c["hint"]], "word of the lost primary", 60, 0.1)
+        follow(nodes[1], hint, "volume move")
+        salvage = command_in(hint, "volume salvage")
+        loss = wait_until(lambda: "would be lost" in (said := refusal_of(nodes[1], *salvage)) and said, "word of the loss", every_s=0.1)
+        follow(nodes[1], loss, "volume salvage")
+        nodes[2].start()
+        follow(nodes[2], refusal_of(nodes[1], "node", "forget", "n0"), "replica remove")
+        wait_in_sync(nodes[1], ALL[1:])
+        expect_identical(nodes[1], nodes[1:], volume_id)
+
+
+def the_last_in_sync_replica_is_never_removed_and_an_ambiguous_name_removes_nothing():
+    with cluster() as (_, nodes):
+        volume_make(nodes, "--replicas", "3")
+        for node in nodes[:2]:
+            said = refusal_of(node, "replica", "remove", "db", "default", "--yes")
+            expect(all(pool in said for pool in ALL), said)
+            expect("NODE/POOL" in refusal_of(node, "copy", "forget", "db", "default", "--yes"), "the old verb guessed")
+        expect("has no replica" in refusal_of(nodes[1], "replica", "remove", "db", "n7/default", "--yes"), "an unknown pool")
+        expect(not events_of(nodes[0], "copy.forgotten"), "a replica was removed")
+        for node in nodes[1:]:
+            node.kill()
+        expect("last in-sync replica" in refusal_of(nodes[0], "replica", "remove", "db", "n0/default", "--yes"), "the others are dead")
+        run(nodes[0], "replica", "remove", "db", "n1/default", "--yes")
+        run(nodes[0], "replica", "remove", "db", "n2/default", "--yes")
+        expect("last in-sync replica" in refusal_of(nodes[0], "replica", "remove", "db", "n0/default", "--yes"), "the only one")
+        qemu_io(nodes[0], "read -P 0xab 0 2M")
+
+
+def replicas_are_replaced_and_added_on_any_node():
+    with cluster() as (_, nodes):
+        volume_id = volume_make(nodes, "--pools", "n0/default,n1/default")
+        expect("name the new pool" in refusal_of(nodes[1], "replica", "replace", "db", "n1"), "placed manually, and no pool is named")
+        run(nodes[1], "replica", "replace", "db", "n1", "default")  # the only "default" without a replica
+        expect(roles(nodes[1]) == dict.fromkeys(["n0/default", "n2/default"], "member"), f"placed manually: {roles(nodes[1])}")
+        run(nodes[1], "volume", "set", "db", "--replicas", "2")
+        run(nodes[1], "replica", "replace", "db", "n2/default", "--wait")
+        expect(roles(nodes[1]) == dict.fromkeys(ALL[:2], "member"), f"placed by the manager: {roles(nodes[1])}")
+        expect("count is now 3" in run(nodes[1], "replica", "add", "db", "n2", "--wait"), "a healthy volume gets one more")
+        expect(roles(nodes[1]) == dict.fromkeys(ALL, "member"), f"added: {roles(nodes[1])}")
+        expect("oxbow replica remove db n1/default" in refusal_of(nodes[2], "replica", "replace", "db", "n1"), "there is no spare")
+        wait_until(lambda: run(nodes[2], "replica", "list").count("in-sync") == 3, "three replicas in the list", every_s=0.1)
+        expect(run(nodes[2], "-q", "replica", "list", "--pool", "n1/default") == "db n1/default\n", "-q prints what the other verbs take")
+        expect_identical(nodes[0], nodes, volume_id)
+
+
+def the_hints_of_a_drain_and_a_failed_job_cancel_work_as_printed():
+    with cluster() as (_, nodes):
+        volume_make(nodes, "--pools", "n0/default,n1/default")
+        run(nodes[0], "node", "drain", "n1")
+        follow(nodes[2], hint_of(nodes[0], "CopyToBeMoved"), "volume set")
+        wait_in_sync(nodes[0], ["n0/default", "n2/default"])
+        run(nodes[0], "volume", "set", "db", "--replicas", "3")
+        follow(nodes[2], hint_of(nodes[0], "NoPool"), "volume set")
+        wait_until(lambda: not mirror(nodes[0])["conditions"], "the end of the condition", every_s=0.05)
+        run(nodes[0], "job", "throttle", "1")
+        run(nodes[0], "node", "uncordon", "n1")
+        wait_until(lambda: events_of(nodes[1], "copy.reaped"), "deletion of the old replica", every_s=0.05)
+        run(nodes[0], "replica", "replace", "db", "n2", "n1")
+        job, = wait_until(nodes[0].api.jobs, "the rebuild", every_s=0.05)
+        follow(nodes[1], refusal_of(nodes[0], "job", "cancel", job["id"]), "replica remove")
+        wait_in_sync(nodes[0], ["n0/default", "n2/default"])  # the replica that was to be replaced stays
+
+
+# ---- what is shown ---------------------------------------------------------------------------------------------------
+
+
+def progress_counts_the_data_of_a_thin_volume_its_snapshots_and_a_resync():
+    def rebuild_of(node):
+        return next(c for c in mirror(nodes[0])["copies"] if c["node"] == node)
+
+    def total_then_finish(node):
+        wait_until(lambda: (c := rebuild_of(node))["role"] == "joining" and c["fill_done_bytes"], "progress")
+        total = rebuild_of(node)["fill_total_bytes"]
+        expect([job["total_bytes"] for job in nodes[0].api.jobs()] == [total], f"the job: {nodes[0].api.jobs()}")
+        run(nodes[0], "job", "throttle", "none")
+        cluster_test.wait_healthy(nodes[0])
+        end = rebuild_of(node)
+        expect(end["fill_done_bytes"] == end["fill_total_bytes"] == end["filled_bytes"] == total, f"{total} were announced: {end}")
+        return total
+
+    with cluster() as (_, nodes):
+        run(nodes[0], "volume", "create", "db", "--size", "1T", "--pools", "n0/default")
+        qemu_io(nodes[0], "write -P 1 0 6M", f"write -P 1 {700 * GIB} 2M")
+        run(nodes[0], "snapshot", "create", "db", "s")
+        qemu_io(nodes[0], "write -P 2 1M 1M", f"write -P 2 {900 * GIB} 4k")
+        run(nodes[0], "job", "throttle", "1")
+        run(nodes[0], "replica", "add", "db", "n1")
+        expect(total_then_finish("n1") == 9 * MIB + 4096, "a rebuild")
+        nodes[1].kill()
+        qemu_io(nodes[0], "flush")
+        wait_offline(nodes[0], "n1/default")
+        qemu_io(nodes[0], "write -P 3 2M 3M")
+        run(nodes[0], "job", "throttle", "1")
+        nodes[1].start()
+        expect(total_then_finish("n1") == 3 * MIB, "a resync")
+
+
+def the_events_table_leaves_out_connections_and_a_request_says_what_it_was():
+    with cluster() as (_, nodes):
+        volume_make(nodes, "--replicas", "3")
+        run(nodes[0], "replica", "remove", "db", "n2", "--yes", "--wait")
+        for node, event in ((nodes[0], "nbd.attached"), (nodes[1], "nvmf.connected")):
+            expect(event not in run(node, "events"), f"{event} is in the table")
+            expect(event in run(node, "events", "--all") and event in run(node, "-o", "json", "events"), f"{event} cannot be seen")
+        expect("copy.forgotten" in run(nodes[0], "events"), "the table lacks a change")
+        history = run(nodes[1], "volume", "why", "db")
+        expect(re.search(r"DELETE /v1/volumes/db/copies/n2/default by \S", history), history)
+        expect("Removed the replica in n2/default" in history, history)
+
+
+def a_pool_created_a_moment_ago_on_another_node_is_found():
+    with cluster() as (directory, nodes):
+        for i in range(4):
+            nodes[1].api.call("POST", "/v1/pools", {"name": f"new{i}", "path": f"{directory}/new{i}", "size_bytes": 64 * MIB})
+            where = {"copies": f"new{i}"} if i % 2 else {"replicas": 4 + i, "spread": "pool"}
+            nodes[0].api.call("POST", "/v1/volumes", {"name": f"v{i}", "size_bytes": MIB, **where})
+
+
+TESTS = [
+    a_lost_disk_is_replaced_under_its_old_name_without_a_spare,
+    a_lost_disk_is_replaced_by_adding_a_replica_beside_it_with_the_verbs_of_0_1_0,
+    a_pool_with_a_damaged_volume_list_is_reformatted_without_a_spare,
+    a_primary_lost_for_good_is_forgotten_and_a_new_node_takes_its_place,
+    a_damaged_replica_of_two_is_removed_and_rebuilt_in_its_own_pool,
+    a_volume_with_only_a_stale_replica_left_is_salvaged_by_following_the_hints,
+    the_last_in_sync_replica_is_never_removed_and_an_ambiguous_name_removes_nothing,
+    replicas_are_replaced_and_added_on_any_node,
+    the_hints_of_a_drain_and_a_failed_job_cancel_work_as_printed,
+    progress_counts_the_data_of_a_thin_volume_its_snapshots_and_a_resync,
+    the_events_table_leaves_out_connections_and_a_request_says_what_it_was,
+    a_pool_created_a_moment_ago_on_another_node_is_found,
+]
+
+if __name__ == "__main__":
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
