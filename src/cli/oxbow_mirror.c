@@ -11,8 +11,8 @@ int volume_move(struct cli *cli)
 	daemon_resolve(cli, "/v1/volumes/", cli->args[0], id, &found);
 	if (js_length(js_path(found.body, "lease.holders")) && !cli->json && !cli->quiet)
 		fprintf(stderr,
-			"oxbow: a host holds %s: its device follows the move over NVMe/TCP, but not over NBD "
-			"or ublk\n",
+			"oxbow: a host holds the lease on %s: its device follows the move over NVMe/TCP, but "
+			"not over NBD or ublk\n",
 			cli->args[0]);
 	answer_free(&found);
 	js_set_text(body, "node", cli->values[OPT_TO]);
@@ -59,9 +59,9 @@ int node_list(struct cli *cli)
 	static const struct column columns[] = {
 		{"NAME", "name", COLUMN_TEXT},	       {"THIS", "is_this", COLUMN_YES},
 		{"ALIVE", "is_alive", COLUMN_YES},     {"DUTY", "duty", COLUMN_TEXT},
-		{"ZONE", "zone", COLUMN_TEXT},	       {"LEADS", "leads", COLUMN_YES},
+		{"ZONE", "zone", COLUMN_TEXT},	       {"LEADER", "leads", COLUMN_YES},
 		{"POOLS", "pool_count", COLUMN_COUNT}, {"VOLUMES", "volume_count", COLUMN_COUNT},
-		{"COPIES AT", "address", COLUMN_TEXT}, {"UUID", "id", COLUMN_TEXT}};
+		{"ADDRESS", "address", COLUMN_TEXT},   {"UUID", "id", COLUMN_TEXT}};
 	struct answer a = daemon_get(cli, "/v1/nodes", "", "");
 	show_list(cli, &a, "nodes", columns, ARRAY_COUNT(columns));
 	return answer_done(&a);
@@ -69,11 +69,14 @@ int node_list(struct cli *cli)
 
 static struct answer rebuild_ask(struct cli *cli, bool accept)
 {
-	static const struct column columns[] = {
-		{"VOLUME", "name", COLUMN_TEXT},	{"SIZE", "size_bytes", COLUMN_SIZE},
-		{"COPIES", "copy_count", COLUMN_COUNT}, {"UP TO DATE", "member_count", COLUMN_COUNT},
-		{"CAN", "can_be_rebuilt", COLUMN_YES},	{"DONE", "is_rebuilt", COLUMN_YES},
-		{"WHY NOT", "message", COLUMN_TEXT},	{"UUID", "id", COLUMN_TEXT}};
+	static const struct column columns[] = {{"VOLUME", "name", COLUMN_TEXT},
+						{"SIZE", "size_bytes", COLUMN_SIZE},
+						{"REPLICAS", "copy_count", COLUMN_COUNT},
+						{"IN SYNC", "member_count", COLUMN_COUNT},
+						{"RECOVERABLE", "can_be_rebuilt", COLUMN_YES},
+						{"DONE", "is_rebuilt", COLUMN_YES},
+						{"REASON", "message", COLUMN_TEXT},
+						{"UUID", "id", COLUMN_TEXT}};
 	struct js *body = js_object();
 	js_set_bool(body, "accept", accept);
 	struct answer a = daemon_ask(cli, "POST", mem_strdup("/v1/metastore/rebuild"), body);

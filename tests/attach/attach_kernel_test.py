@@ -387,7 +387,7 @@ def a_snapshot_is_a_read_only_disk():
 def without_nvme_it_is_ublk_and_an_attach_killed_around_any_request_is_finished_or_undone():
     with host_and_daemon("disk", options=()) as (host, _):
         done = host.attach("disk")
-        expect(done["by"] == "ublk" and "not by nvme: the daemon does not serve NVMe over TCP" in done["notes"][0], f"{done}")
+        expect(done["by"] == "ublk" and "cannot use nvme: the daemon does not serve NVMe/TCP" in done["notes"][0], f"{done}")
         host.detach("disk")
         attach_test.killed_at_every_step(host, lambda: None, ("attach", "disk"), ("sendto", "rename", "symlink"))
 

@@ -183,7 +183,7 @@ def it_falls_back_says_so_and_holds_a_file_system():
     with host_and_daemon("disk") as (host, _):
         done = host.attach("disk")
         expect(done["by"] == "nbd" and done["owners"] == ["admin"] and not done["read_only"], f"{done}")
-        expect("not by nvme: " in done["notes"][0] and "not by ublk: " in done["notes"][0], f"{done['notes']}")
+        expect("cannot use nvme: " in done["notes"][0] and "cannot use ublk: " in done["notes"][0], f"{done['notes']}")
         expect("fallback" in done["notes"][1], f"{done['notes']}")
         call("mkfs.ext4", "-q", done["link"])
         with mounted(done["link"], os.path.dirname(host.state)) as mountpoint:

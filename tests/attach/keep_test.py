@@ -173,7 +173,7 @@ def any_node_is_told_what_a_host_is_to_have_and_what_it_has():
         link = nodes[2].oxbow("attach", "disk", "--on", "n0")["link"]
         expect(link == hosts[0].links + "/disk" and len(hosts[0].listed()) == 1, f"{link}")
         nodes[2].api.call("PUT", "/v1/attachments/disk/n1")
-        wait_until(lambda: "served by node n0" in condition_on(nodes[2], "n1")["message"], "why n1 has no disk")
+        wait_until(lambda: "the primary of disk is node n0" in condition_on(nodes[2], "n1")["message"], "why n1 has no disk")
         expect("volume move disk" in condition_on(nodes[2], "n1")["hint"], f"{attachments(nodes[2])}")
         nodes[2].oxbow("detach", "disk", "--on", "n0")
         nodes[2].oxbow("volume", "move", "disk", "--to", "n1")

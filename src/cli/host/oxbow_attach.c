@@ -258,14 +258,14 @@ static const char *owner_of(const struct cli *cli)
 {
 	const char *owner = cli->values[OPT_OWNER] ? cli->values[OPT_OWNER] : DEFAULT_OWNER;
 	if (!attach_owner_is_sane(owner))
-		fail(EXIT_USAGE, "letters, digits and ._-@:/", "\"%s\" is no owner", owner);
+		fail(EXIT_USAGE, "use letters, digits and ._-@:/", "\"%s\" is not a valid owner", owner);
 	return owner;
 }
 
 static enum attach_lease lease_of(const struct cli *cli)
 {
 	if (cli->values[OPT_EXCLUSIVE] && cli->values[OPT_SHARED])
-		fail(EXIT_USAGE, "", "--exclusive and --shared exclude each other");
+		fail(EXIT_USAGE, "", "--exclusive and --shared cannot be combined");
 	if (cli->values[OPT_EXCLUSIVE])
 		return ATTACH_LEASE_EXCLUSIVE;
 	return cli->values[OPT_SHARED] ? ATTACH_LEASE_SHARED : ATTACH_LEASE_NONE;
@@ -385,12 +385,12 @@ static void record_fill(const struct work *w, const struct found *f, struct atta
 	const struct js *o = is_snapshot(f) ? f->snapshot.body : f->volume.body;
 	memset(r, 0, sizeof(*r));
 	if (uuid_parse(js_path_text(o, "id"), &r->id))
-		fail(EXIT_FAILED, "", "the daemon gave an answer that makes no sense");
+		fail(EXIT_FAILED, "", "the daemon sent an invalid response");
 	r->read_only = is_snapshot(f);
 	r->lease = lease_of(w->cli);
 	if (r->lease && r->read_only)
-		fail(EXIT_USAGE, "leave the option out",
-		     "a snapshot is read-only, and has no lease for --%s to take",
+		fail(EXIT_USAGE, "omit the option",
+		     "a snapshot is read-only and has no lease, so --%s does not apply",
 		     attach_lease_name(r->lease));
 	r->block_size_bytes = (uint32_t)js_path_u64(f->volume.body, "block_size_bytes");
 	names_set(w, f, r);
@@ -462,12 +462,12 @@ static int nbd_why_not(struct attach *a, const struct found *f)
 	const char *name = js_path_text(f->volume.body, "name");
 	if (js_is_null(js_get(f->volume.body, "mirror")) ||
 	    js_true(js_path(f->volume.body, "mirror.is_here")))
-		return why_not(a, "", "the daemon serves no NBD on a unix socket without TLS");
+		return why_not(a, "", "the daemon does not serve NBD on a Unix socket without TLS");
 	this_node_name(work_of(a), here, sizeof(here));
 	if (js_length(js_path(f->volume.body,
 			      "lease.holders"))) { /* a move would break its holder's NBD or ublk device */
 		const char *node = js_path_text(f->volume.body, "lease.holders.0.node");
-		snprintf(why, sizeof(why), "%s is served by node %s and held by %s", name,
+		snprintf(why, sizeof(why), "the primary of %s is node %s, and its lease is held by %s", name,
 			 js_path_text(f->volume.body, "mirror.home"),
 			 *node ? node : js_path_text(f->volume.body, "lease.holders.0.host"));
 		snprintf(hint, sizeof(hint),
@@ -476,7 +476,7 @@ static int nbd_why_not(struct attach *a, const struct found *f)
 			 name, here);
 		return why_not(a, hint, why);
 	}
-	snprintf(why, sizeof(why), "%s is served by node %s", name,
+	snprintf(why, sizeof(why), "the primary of %s is node %s", name,
 		 js_path_text(f->volume.body, "mirror.home"));
 	snprintf(hint, sizeof(hint), "run 'oxbow volume move %s --to %s', or use a kernel with NVMe/TCP",
 		 name, here);
@@ -517,7 +517,7 @@ static int way_prepare(struct attach *a, const struct found *f, enum attach_by b
 		given_where(given, r->at);
 	else if (!nvme_where(f, r->at))
 		return why_not(a, "start it with --nvme tcp:127.0.0.1:4420",
-			       "the daemon does not serve NVMe over TCP");
+			       "the daemon does not serve NVMe/TCP");
 	if (is_snapshot(f)) /* by the home alone, which is first */
 		r->at[strcspn(r->at, ",")] = '\0';
 	return attach_nvme_probe(a);
@@ -537,7 +537,8 @@ static void secret_paths_set(const struct work *w, struct attach_record *r)
 		char *path = path_absolute(files[i].given);
 		if (access(path, R_OK) != 0 || strlen(path) >= ATTACH_ADDRESS_SIZE)
 			fail(EXIT_USAGE,
-			     "a file stays, so that the connection can be made again after a reboot",
+			     "the file must stay in place so that the volume can be reconnected after a "
+			     "reboot",
 			     "cannot read %s", path);
 		snprintf(files[i].to, ATTACH_ADDRESS_SIZE, "%s", path);
 		free(path);
@@ -565,7 +566,7 @@ static int any_way_make(struct work *w, const struct found *f, struct attach_rec
 			on_note(&w->attach, reasons);
 		if (!unable && !ublk_is_unable(order[i], err))
 			return err;
-		snprintf(reasons + used, sizeof(reasons) - used, "%snot by %s: %s", used ? "; " : "",
+		snprintf(reasons + used, sizeof(reasons) - used, "%scannot use %s: %s", used ? "; " : "",
 			 attach_by_name(order[i]), w->attach.why);
 		snprintf(last_hint, sizeof(last_hint), "%s", w->attach.hint);
 	}
@@ -576,7 +577,7 @@ static int one_way_make(struct work *w, const struct found *f, struct attach_rec
 {
 	enum attach_by by;
 	if (attach_by_parse(w->cli->values[OPT_BY], &by))
-		fail(EXIT_USAGE, "", "--by is nvme, ublk or nbd, not \"%s\"", w->cli->values[OPT_BY]);
+		fail(EXIT_USAGE, "", "--by must be nvme, ublk or nbd, not \"%s\"", w->cli->values[OPT_BY]);
 	int err = way_prepare(&w->attach, f, by, r);
 	return err ? err : attach_make(&w->attach, r, owner, false);
 }
@@ -620,8 +621,8 @@ static unsigned records_find(struct work *w, const char *ref, struct attach_reco
 	if (err)
 		fail_attach(w, err);
 	if (s.count > 1)
-		fail(EXIT_USAGE, "say POOL/VOLUME, the link or the uuid; 'oxbow attachment list' shows them",
-		     "%u attachments could be meant by \"%s\"", s.count, ref);
+		fail(EXIT_USAGE, "use POOL/VOLUME, the link or the UUID; see 'oxbow attachment list'",
+		     "%u attachments match \"%s\"", s.count, ref);
 	return s.count;
 }
 
@@ -635,7 +636,7 @@ static bool is_foreign(const struct cli *cli, struct attach_record *r)
 	if (!cli->values[OPT_AT] || (uuid_parse(ref, &r->id) != 0 && nvme_nqn_to_volume(ref, &r->id) != 0))
 		return false;
 	if (by && strcmp(by, "nvme") != 0)
-		fail(EXIT_USAGE, "", "--at is for NVMe over TCP, not for --by %s", by);
+		fail(EXIT_USAGE, "", "--at applies only to NVMe/TCP, not to --by %s", by);
 	r->by = ATTACH_BY_NVME;
 	r->lease = lease_of(cli);
 	uuid_format(&r->id, r->volume);
@@ -672,10 +673,10 @@ static void tls_explain(struct work *w, const struct attach_record *r)
 		const struct js *h = js_at(hosts, i);
 		if (strcmp(js_path_text(h, "nqn"), r->host_nqn) != 0 || !js_true(js_get(h, "has_tls_key")))
 			continue;
-		snprintf(a->why, sizeof(a->why), "%s lets this host in through TLS alone", r->volume);
+		snprintf(a->why, sizeof(a->why), "%s requires TLS for this host", r->volume);
 		snprintf(a->hint, sizeof(a->hint),
-			 "--tls-key-file FILE, with the key of its list; the kernel leaves the handshake to "
-			 "tlshd (ktls-utils), which has to run here");
+			 "add --tls-key-file FILE with the key from its access list; tlshd (ktls-utils) must "
+			 "be running on this host");
 	}
 	answer_free(&answer);
 }
@@ -711,12 +712,11 @@ static void hints_give(struct work *w, const struct attach_record *r)
 {
 	const char *as = w->cli->values[OPT_AS];
 	if (as && strcmp(as, r->link) != 0)
-		on_note(&w->attach, "it was attached already, and keeps the link it has");
+		on_note(&w->attach, "it was already attached and keeps its existing link");
 	if (r->by == ATTACH_BY_NBD)
-		on_note(&w->attach, "this is the fallback (nbdfuse and a loop device): when the daemon is "
-				    "killed the disk fails instead "
-				    "of waiting, and has to be attached again; it does not grow with the "
-				    "volume; it is slower");
+		on_note(&w->attach,
+			"using the NBD fallback (nbdfuse and a loop device): it is slower, does not grow "
+			"with the volume, and fails and must be reattached if the daemon is killed");
 }
 
 /* Nothing else can be said of what another host does. */
@@ -724,8 +724,8 @@ static void on_alone(const struct cli *cli)
 {
 	for (int i = 0; i < OPT_COUNT; i++) {
 		if (i != OPT_ON && i != OPT_EXCLUSIVE && cli->values[i])
-			fail(EXIT_USAGE, "run it on that host, without --on",
-			     "--%s cannot be said together with --on", option_texts[i].name);
+			fail(EXIT_USAGE, "run the command on that host, without --on",
+			     "--%s cannot be combined with --on", option_texts[i].name);
 	}
 }
 
@@ -739,8 +739,8 @@ int attach_run(struct cli *cli)
 	}
 	const char *owner = owner_of(cli), *as = cli->values[OPT_AS];
 	if (as && !attach_link_is_sane(as))
-		fail(EXIT_USAGE, "letters, digits and ._-@, and / between them", "--as: \"%s\" is no name",
-		     as);
+		fail(EXIT_USAGE, "use letters, digits and ._-@, with / between path components",
+		     "--as: \"%s\" is not a valid name", as);
 	if (cli->values[OPT_AT] && !cli->values[OPT_BY])
 		cli->values[OPT_BY] = "nvme";
 	work_begin(&w, cli);
@@ -810,7 +810,7 @@ int attachment_link(struct cli *cli)
 	struct attach_record r;
 	struct uuid id;
 	if (uuid_parse(cli->args[0], &id))
-		fail(EXIT_USAGE, "", "\"%s\" is no uuid", cli->args[0]);
+		fail(EXIT_USAGE, "", "\"%s\" is not a UUID", cli->args[0]);
 	work_begin(&w, cli);
 	int err = attach_load(&w.attach, &id, &r);
 	if (!err && r.phase != ATTACH_LEAVING)
@@ -845,7 +845,7 @@ static void show_detached(struct work *w, const struct attach_record *r)
 	if (w->cli->json)
 		js_show(o);
 	else if (!w->cli->quiet && stays)
-		printf("%s stays attached: %s still has it\n", w->cli->args[0], r->owners[0]);
+		printf("%s stays attached: it is still owned by %s\n", w->cli->args[0], r->owners[0]);
 	else if (!w->cli->quiet)
 		printf("%s %s\n", w->cli->args[0], *r->device ? "detached" : "is not attached");
 	js_free(o);

@@ -34,7 +34,7 @@ static int match_take(const struct matches *m, const char *ref, struct uuid *id,
 	if (m->count == 1)
 		return 0;
 	why_set(why, OXE_INVAL, "\"%.80s\" is ambiguous: it matches %u pools (%s)", ref, m->count, m->names);
-	why_hint(why, "name the pool as NODE/POOL, or by its uuid; 'oxbow node pools' lists both");
+	why_hint(why, "name the pool as NODE/POOL, or by its UUID; 'oxbow node pools' lists both");
 	return OXE_INVAL;
 }
 

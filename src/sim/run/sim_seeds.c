@@ -90,7 +90,7 @@ static void dying(int signo)
 	if (!run_is_quiet)
 		cluster_story_tell(complain, run_event_lines);
 	snprintf(shared->failure, sizeof(shared->failure), "%s (%s)",
-		 signo == SIGPROF ? "it spins for ever" : strsignal(signo), where);
+		 signo == SIGPROF ? "endless loop" : strsignal(signo), where);
 	if (!run_is_quiet) {
 		fprintf(stderr, "FAILED seed %llu: %s\n", (unsigned long long)self->seed, shared->failure);
 		print_replay(stderr, self->seed, self->state_id);

@@ -91,8 +91,8 @@ static int loss_tell(const struct mirrored *v, const char *pool_ref, const struc
 {
 	if (loss->is_stale)
 		why_set(why, OXE_BUSY,
-			"a replica of %s, or the metastore, went back in time: every write that the "
-			"replica in %.80s lacks would be lost, flushed or not. Nothing was done",
+			"a replica of %s, or the metastore, was rolled back: every write that the replica in "
+			"%.80s lacks would be lost, flushed or not. Nothing was done",
 			v->name, pool_ref);
 	else if (loss->role == VIEW_MEMBER)
 		why_set(why, OXE_BUSY,
