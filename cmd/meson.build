@@ -11,12 +11,12 @@ if products
 endif
 oxbowd = executable('oxbowd',
   'oxbowd.c', '../src/daemon/oxbowd_api.c', '../src/daemon/oxbowd_check.c', '../src/daemon/oxbowd_cluster.c',
-  '../src/daemon/oxbowd_copies.c', '../src/data/replica/service/copy_service.c', '../src/daemon/oxbowd_events.c',
+  '../src/daemon/oxbowd_copies.c', '../src/daemon/oxbowd_events.c',
   '../src/daemon/oxbowd_files.c', '../src/daemon/oxbowd_listen.c', '../src/daemon/oxbowd_log.c', '../src/daemon/oxbowd_meta.c',
   '../src/daemon/oxbowd_nbd.c', '../src/daemon/oxbowd_nvmf.c',
   '../src/daemon/oxbowd_options.c', '../src/daemon/oxbowd_ublk.c',
   include_directories: inc,
-  dependencies: [http_dep, ticket_dep, nbd_dep, nvmf_dep, replica_server_dep, host_dep, host_text_dep], build_by_default:
+  dependencies: [http_dep, ticket_dep, nbd_dep, replica_service_dep, host_dep, host_text_dep], build_by_default:
   products, install: true)
 
 oxbow = executable('oxbow',

@@ -35,7 +35,7 @@ ROOMS = {
     "control/events": BELOW,
     "control/context": BELOW,
     **{room: UNDER_NODE + NODE[:i] for i, room in enumerate(NODE) if i},
-    "control/peer": BELOW + ("control/context", "control/record", "data/nvme", "data/nvme/host", "data/replica"),
+    "control/peer": BELOW + ("control/context", "control/record", "data/frontend", "data/nvme", "data/nvme/host", "data/replica"),
     "control/manager": BELOW + ("control", "control/meta") + NODE,
     "control/csi": BELOW + ("control",),
     "control/api": BELOW + ("control", "control/events", "control/manager") + NODE,

@@ -13,8 +13,8 @@ executable('engine_cost', 'bench/engine_cost.c', dependencies: [engine_dep, repl
 executable('intents_cost', 'bench/engine_cost.c', engine_sources, c_args: '-DOXBOW_MUTANTS', build_by_default: false,
   include_directories: inc, dependencies: [mirror_mutants_dep, replica_dep, store_dep, host_dep])
 # And the way to a copy in another process.
-executable('copy_cost', 'bench/copy_cost.c', '../src/data/replica/service/copy_service.c',
-  dependencies: [nvmf_dep, replica_remote_dep, replica_server_dep, store_dep, host_dep], build_by_default: products)
+executable('copy_cost', 'bench/copy_cost.c',
+  dependencies: [replica_service_dep, replica_remote_dep, store_dep, host_dep], build_by_default: products)
 
 # What loopback TCP allows by itself, to hold the figures of oxbow-bench against.
 executable('pingpong', 'bench/pingpong.c', dependencies: [base_dep, dependency('liburing')], build_by_default: products)
@@ -31,14 +31,14 @@ test('nvme_mirror', executable('nvme_mirror_test', 'simulated/nvme_mirror_test.c
 killed_processes = environment({'ASAN_OPTIONS': 'detect_leaks=0'}, method: 'append', separator: ':')
 
 # A copy on another node: client, network, target, server, pool.
-test('replica_wire', executable('replica_wire_test', 'simulated/replica_wire_test.c', '../src/data/replica/service/copy_service.c',
-  dependencies: [nvmf_dep, replica_remote_dep, replica_server_dep, store_dep, sim_dep, test_dep]), suite: 'unit', timeout: 240,
+test('replica_wire', executable('replica_wire_test', 'simulated/replica_wire_test.c',
+  dependencies: [replica_service_dep, replica_remote_dep, store_dep, sim_dep, test_dep]), suite: 'unit', timeout: 240,
   env: killed_processes)
 
 # Whole nodes with their managers, on simulated machines; and one among many that are only on record.
-nodes_double_dep = declare_dependency(dependencies: [manager_dep, facts_double_dep, replica_server_dep, sim_dep, test_dep],
-  link_with: static_library('nodes_double', 'doubles/nodes_double.c', '../src/data/replica/service/copy_service.c',
-    dependencies: [manager_dep, replica_server_dep, sim_dep, test_dep]))
+nodes_double_dep = declare_dependency(dependencies: [manager_dep, facts_double_dep, replica_service_dep, sim_dep, test_dep],
+  link_with: static_library('nodes_double', 'doubles/nodes_double.c',
+    dependencies: [replica_service_dep, manager_dep, sim_dep, test_dep]))
 test('nodes_sim', executable('nodes_sim_test', 'simulated/nodes_sim_test.c', 'simulated/nodes_clients.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 240, env: killed_processes)
 test('attached_sim', executable('attached_sim_test', 'simulated/attached_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', env: killed_processes)
 test('lease_sim', executable('lease_sim_test', 'simulated/lease_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 240, env: killed_processes)

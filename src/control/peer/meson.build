@@ -3,6 +3,7 @@ peer_sources = files(
   'node_elsewhere.c',
   'peer_answer.c',
   'peer_ask.c',
+  'peer_service.c',
 )
 peer_dep = declare_dependency(dependencies: peer_deps,
   link_with: static_library('peer', peer_sources, include_directories: inc, dependencies: peer_deps))

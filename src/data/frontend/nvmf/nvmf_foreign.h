@@ -1,6 +1,6 @@
 /*
  * nvmf_foreign.h: subsystems that are somebody else's: the target brings the association, the queues and the data, and another room
- * carries out the I/O commands. Copies of volumes are served so (docs/internals/protocol.md); cmd/ introduces the two to each other.
+ * carries out the I/O commands. Copies of volumes are served so (docs/internals/protocol.md); data/replica/service introduces the two to each other.
  *
  * Such a subsystem has one namespace of blocks of NVMF_FOREIGN_LBA, no reservations, no events, and is not in discovery. An I/O
  * command's data goes the way the two low bits of its opcode say, and is as long as its SGL. All limits of nvmf.h hold.

@@ -1,0 +1,53 @@
+/* service_pair.c: see service_pair.h. */
+#include "data/replica/service/service_pair.h"
+
+struct pair_session {
+	const struct nvmf_foreign *service;
+	void *inner;
+};
+
+static bool knows(void *ctx, const char *subnqn)
+{
+	const struct service_pair *pair = ctx;
+	return pair->first.knows(pair->first.ctx, subnqn) || pair->second.knows(pair->second.ctx, subnqn);
+}
+
+static void *attach(void *ctx, const char *subnqn, struct uuid *id)
+{
+	const struct service_pair *pair = ctx;
+	struct pair_session *s = mem_alloc(sizeof(*s));
+	s->service = pair->first.knows(pair->first.ctx, subnqn) ? &pair->first : &pair->second;
+	s->inner = s->service->attach(s->service->ctx, subnqn, id);
+	return s;
+}
+
+static void detach(void *session)
+{
+	struct pair_session *s = session;
+	s->service->detach(s->inner);
+	free(s);
+}
+
+static uint16_t run(void *session, const struct nvme_sqe *sqe, void *data, uint32_t data_bytes,
+		    uint32_t *answer_bytes, uint64_t *result)
+{
+	const struct pair_session *s = session;
+	return s->service->run(s->inner, sqe, data, data_bytes, answer_bytes, result);
+}
+
+static uint64_t size_bytes(const void *session)
+{
+	const struct pair_session *s = session;
+	return s->service->size_bytes(s->inner);
+}
+
+struct nvmf_foreign service_pair(struct service_pair *pair)
+{
+	return (struct nvmf_foreign){.model = pair->first.model,
+				     .ctx = pair,
+				     .knows = knows,
+				     .attach = attach,
+				     .detach = detach,
+				     .run = run,
+				     .size_bytes = size_bytes};
+}
