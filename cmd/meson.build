@@ -1,4 +1,4 @@
-sim_sources = files('../src/data/replica/service/copy_service.c', 'oxbow-sim.c', '../src/sim/run/sim_heap.c',
+sim_sources = files('../src/data/replica/service/copy_service.c', '../src/sim/run/sim_options.c', '../src/sim/run/sim_heap.c',
   '../src/sim/run/sim_hints.c', '../src/sim/run/sim_mutants.c', '../src/sim/run/sim_seeds.c', '../src/sim/run/sim_wire.c')
 wire_deps = [nvmf_dep, replica_remote_dep, replica_server_dep]
 oxbow_sim = executable('oxbow-sim', sim_sources, dependencies: [sim_pool_dep, sim_cluster_dep, wire_deps],
@@ -10,7 +10,7 @@ if products
   test('sim-seeds', oxbow_sim, args: ['--seeds', '1..40'], suite: 'sim', timeout: 300)
 endif
 oxbowd = executable('oxbowd',
-  'oxbowd.c', '../src/daemon/oxbowd_api.c', '../src/daemon/oxbowd_check.c', '../src/daemon/oxbowd_cluster.c',
+  '../src/daemon/oxbowd_run.c', '../src/daemon/oxbowd_api.c', '../src/daemon/oxbowd_check.c', '../src/daemon/oxbowd_cluster.c',
   '../src/daemon/oxbowd_copies.c', '../src/daemon/oxbowd_events.c',
   '../src/daemon/oxbowd_files.c', '../src/daemon/oxbowd_listen.c', '../src/daemon/oxbowd_log.c', '../src/daemon/oxbowd_meta.c',
   '../src/daemon/oxbowd_nbd.c', '../src/daemon/oxbowd_nvmf.c',
@@ -20,7 +20,7 @@ oxbowd = executable('oxbowd',
   products, install: true)
 
 oxbow = executable('oxbow',
-  'oxbow.c', '../src/cli/command_line.c', '../src/cli/command_names.c', '../src/cli/remarks.c',
+  '../src/cli/oxbow_help.c', '../src/cli/command_line.c', '../src/cli/command_names.c', '../src/cli/remarks.c',
   '../src/cli/terminal.c', '../src/cli/values.c',
   '../src/cli/host/oxbow_archive.c', '../src/cli/oxbow_ask.c', '../src/cli/host/oxbow_attach.c',
   '../src/cli/host/oxbow_attach_lease.c', '../src/cli/host/oxbow_attach_on.c', '../src/cli/oxbow_lease.c',
@@ -35,12 +35,12 @@ oxbow = executable('oxbow',
   include_directories: inc, dependencies: [js_dep, ticket_dep, nvme_dep, attach_dep, dependency('libcurl'), cc.find_library('m')],
   build_by_default: products, install: true)
 
-executable('oxbow-bench', 'oxbow-bench.c', '../src/bench/bench_load.c', '../src/client/oxbow_client.c',
+executable('oxbow-bench', '../src/bench/bench_command.c', '../src/bench/bench_load.c', '../src/client/oxbow_client.c',
   include_directories: inc, dependencies: [nvme_host_dep, host_dep, host_text_dep, js_dep, dependency('libcurl')], build_by_default: products,
   install: true)
 
 if products
-  executable('oxbow-csi', 'oxbow-csi.c', '../src/client/oxbow_client.c', include_directories: inc,
+  executable('oxbow-csi', '../src/csi_server/csi_server.c', '../src/client/oxbow_client.c', include_directories: inc,
     dependencies: [csi_dep, host_text_dep, dependency('libcurl'), dependency('threads'), cc.find_library('grpc'), cc.find_library('gpr')],
     install: true)
 endif
