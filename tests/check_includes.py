@@ -42,10 +42,19 @@ ROOMS = {
     "host": BELOW,
     "host/attach": BELOW + ("data/nvme", "host"),  # volumes as block devices of a client: for commands, not for reactors
     "sim": BELOW + ("data/store", "data/replica", "data/mirror", "data/export"),  # its model of a pool and its workload speak the store's interface
+    # The programs. They run on a real machine only.
+    "sim/run": BELOW + ("sim", "data/export", "data/replica", "data/replica/service"),
+    "client": ("base", "control", "host"),
+    "cli": ("base", "client", "control", "control/cluster", "data/nvme", "host", "host/attach"),
+    "bench": BELOW + ("client", "control", "data/nvme", "data/nvme/host", "host"),
+    "csi_server": ("base", "client", "control/csi"),
+    "daemon": BELOW + ("control", "control/api", "control/cluster", "control/context", "control/meta", "control/node", "control/peer",
+                       "data/frontend", "data/nvme", "data/replica/service", "host"),
+    "cmd": ("base", "bench", "cli", "csi_server", "daemon", "host", "sim/run"),
 }
 
-# Mains and tests stand outside the house: they choose the world (host, sim or a double of their own) the rest runs in.
-OUTSIDE = re.compile(r"^(cmd|tests|src/(cli|client|daemon|bench|csi_server|sim/run))/|_(test|fuzz|bench|testrt|testclient|double|contract)\.[ch]$|(^|/)test_main\.c$")
+# Tests stand outside the house: they choose the world (host, sim or a double of their own) the rest runs in.
+OUTSIDE = re.compile(r"^tests/|_(test|fuzz|bench|testrt|testclient|double|contract)\.[ch]$|(^|/)test_main\.c$")
 
 # header -> the only rooms that may include it, whatever ROOMS says.
 PRIVATE_HEADERS = {
@@ -75,7 +84,7 @@ PURE_HEADERS = {
     "sanitizer/common_interface_defs.h",
     "valgrind/valgrind.h", "valgrind/memcheck.h",
 }
-REAL_ROOMS = ("host", "host/attach")
+REAL_ROOMS = ("host", "host/attach", "sim/run", "client", "cli", "bench", "csi_server", "daemon", "cmd")
 
 class Foreign(NamedTuple):
     headers: str  # regular expressions
@@ -240,6 +249,8 @@ SAMPLES = (
      "control/volume/mirrored/ may not include control/volume/"),
     ({"src/control/access/a.c": '#include "control/pool/keeper.h"\n', "src/control/pool/keeper.h": ""}, "offers only pools.h"),
     ({"src/control/api/a.c": '#include "control/context/node_impl.h"\n', "src/control/context/node_impl.h": ""}, "node_impl.h is for"),
+    ({"src/daemon/d.c": '#include <unistd.h>\n#include "data/mirror/m.h"\n', "src/data/mirror/m.h": ""}, "daemon/ may not include data/mirror/"),
+    ({"cmd/m.c": '#include "control/node/n.h"\n', "src/control/node/n.h": ""}, "cmd/ may not include control/node/"),
     ({"src/data/store/s.c": '#include "rt/rt_platform.h"\n', "src/rt/rt_platform.h": ""}, "is for rt, host, sim only"),
     ({"src/base/a.h": '#include "base/b.h"\n', "src/base/b.h": '#include "base/a.h"\n'}, "includes run in a circle"),
     ({"src/stray/a.c": '#include "base/b.h"\n', "src/base/b.h": ""}, "in no room"),

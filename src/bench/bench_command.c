@@ -4,6 +4,8 @@
  * One thread, one reactor. See bench_load.h for what is done, and for what --verify knows.
  */
 #include "base/address.h"
+#include "bench/bench_command.h"
+
 #include "base/log.h"
 #include "base/quantity.h"
 #include "base/size.h"
@@ -446,7 +448,7 @@ static void targets_free(void)
 	}
 }
 
-int main(int argc, char **argv)
+int bench_command_run(int argc, char **argv)
 {
 	options_read(argc, argv);
 	log_sink_set(log_line, NULL, LOG_LEVEL_WARN);

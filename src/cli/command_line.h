@@ -8,6 +8,8 @@
 
 #include "oxbow.h"
 
+#define DEFAULT_SOCKET "/var/lib/oxbow/oxbow.sock"
+
 struct command_line {
 	const char *noun;	 /* as in verbs[]; NULL if none was given */
 	const struct verb *verb; /* NULL if none was given */
@@ -29,5 +31,9 @@ const struct verb *verb_lookup(const char *noun, const char *word, bool has_args
 /* Both suggest the nearest name. */
 _Noreturn void fail_unknown_noun(const char *word);
 _Noreturn void fail_unknown_verb(const char *noun, const char *word);
+
+/* oxbow_help.c. `noun` NULL: of all nouns. */
+void general_help(const char *noun);
+void verb_help(const struct verb *v);
 
 #endif

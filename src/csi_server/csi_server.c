@@ -1,24 +1,23 @@
 /*
- * oxbow-csi.c: the driver that Kubernetes talks to, one on each node: gRPC on a unix socket in front of the verbs of src/control/csi.
+ * csi_server.c: the driver that Kubernetes talks to, one on each node: gRPC on a unix socket in front of the verbs of src/control/csi.
  *
  * THREADS threads wait for calls, and each does one at a time, from the question to the answer. Two about one volume at once are not done: the second is told to
  * come again (ABORTED), as the specification wants it. What the driver knows is with the daemon and on the host: it may be killed at any time.
  */
-#include "base/address.h"
+#include "csi_server/csi_server.h"
+
 #include "base/log.h"
 #include "control/csi/csi.h"
 #include "client/oxbow_client.h"
 
 #include <errno.h>
 #include <fcntl.h>
-#include <getopt.h>
 #include <grpc/byte_buffer_reader.h>
 #include <grpc/grpc.h>
 #include <grpc/grpc_security.h>
 #include <grpc/support/alloc.h>
 #include <limits.h>
 #include <pthread.h>
-#include <signal.h>
 #include <spawn.h>
 #include <stdio.h>
 #include <sys/mman.h>
@@ -28,8 +27,6 @@
 #include <unistd.h>
 
 #define THREADS		 16
-#define DEFAULT_ENDPOINT "unix:///csi/csi.sock"
-#define DEFAULT_SOCKET	 "/var/lib/oxbow/oxbow.sock"
 #define OUTPUT_MAX_BYTES (64 * MiB) /* the mount table of a large node has several MiB */
 #define NOTE_MAX_BYTES	 256
 
@@ -266,73 +263,7 @@ static void *worker_main(void *arg)
 	return NULL;
 }
 
-/* ---- main --------------------------------------------------------------------------------------------------------------------------- */
-
-static void usage(FILE *out)
-{
-	fprintf(out, "usage: oxbow-csi [--endpoint unix:///PATH] [--socket PATH]\n"
-		     "Oxbow's CSI driver for Kubernetes. Run it next to oxbowd on each node.\n\n"
-		     "  --endpoint ADDRESS  the socket to listen on [$CSI_ENDPOINT, or " DEFAULT_ENDPOINT
-		     "]\n  --socket PATH       oxbowd's socket [$OXBOW_SOCKET, or " DEFAULT_SOCKET "]\n"
-		     "  --version, --help\n");
-}
-
-static const char *or_else(const char *a, const char *b)
-{
-	return a && *a ? a : b;
-}
-
-static const char *options_parse(int argc, char **argv)
-{
-	static const struct option table[] = {{"endpoint", required_argument, NULL, 'e'},
-					      {"socket", required_argument, NULL, 's'},
-					      {"version", no_argument, NULL, 'v'},
-					      {"help", no_argument, NULL, 'h'},
-					      {0}};
-	const char *endpoint = or_else(getenv("CSI_ENDPOINT"), DEFAULT_ENDPOINT);
-	daemon_socket = or_else(getenv("OXBOW_SOCKET"), DEFAULT_SOCKET);
-	for (int option; (option = getopt_long(argc, argv, "h", table, NULL)) != -1;) {
-		if (option == 'e')
-			endpoint = optarg;
-		else if (option == 's')
-			daemon_socket = optarg;
-		else if (option == 'v' || option == 'h') {
-			option == 'v' ? (void)printf("oxbow-csi " OXBOW_VERSION "\n") : usage(stdout);
-			exit(0);
-		} else {
-			exit(2);
-		}
-	}
-	static char plain[ADDRESS_TEXT_SIZE];
-	struct net_address a;
-	if (optind < argc || address_read(endpoint, (struct address_form){"unix"}, &a) != 0 ||
-	    !address_is_unix(&a)) {
-		fprintf(stderr,
-			"oxbow-csi: \"%s\" is not a unix socket address; use a form like "
-			"unix:///csi/csi.sock\nhint: oxbow-csi --help\n",
-			text_escape(plain, sizeof(plain), optind < argc ? argv[optind] : endpoint, ""));
-		exit(2);
-	}
-	if (strncmp(endpoint, "unix:", 5) != 0)
-		endpoint = address_format(&a, "", plain);
-	setenv("OXBOW_SOCKET", daemon_socket, 1); /* for the commands it runs */
-	return endpoint;
-}
-
-static void line_print(void *ctx, const struct log_event *event)
-{
-	char line[1200];
-	(void)ctx;
-	log_format_text(event, line, sizeof(line));
-	fprintf(stderr, "%s %s\n", log_level_name(event->level), line);
-}
-
-/* Process 1 of a container has to say so. */
-static void on_signal(int number)
-{
-	(void)number;
-	_exit(0);
-}
+/* ---- serving ------------------------------------------------------------------------------------------------------------------------ */
 
 /* "unix:///a/b" -> "/a/b", which an earlier process may have left. */
 static const char *path_of(const char *endpoint)
@@ -341,14 +272,11 @@ static const char *path_of(const char *endpoint)
 	return strncmp(path, "//", 2) == 0 ? path + 2 : path;
 }
 
-int main(int argc, char **argv)
+int csi_serve(const char *endpoint, const char *socket_path)
 {
 	static struct worker workers[THREADS];
 	pthread_t thread;
-	const char *endpoint = options_parse(argc, argv);
-	log_sink_set(line_print, NULL, LOG_LEVEL_INFO);
-	signal(SIGTERM, on_signal);
-	signal(SIGINT, on_signal);
+	daemon_socket = socket_path;
 	grpc_init();
 	server = grpc_server_create(NULL, NULL);
 	for (unsigned i = 0; i < THREADS; i++) {

@@ -1,7 +1,7 @@
 /*
- * oxbowd.h: the daemon's parts. cmd/oxbowd*.c together are a thin main: options, a log, files, and the wiring of rooms.
+ * oxbowd.h: the daemon's parts: options, a log, files, and the wiring of rooms.
  *
- *     oxbowd.c          main: wires reactor, node, API, NBD; readiness to systemd; the end
+ *     oxbowd_run.c      wires reactor, node, API, NBD; readiness to systemd; the end
  *     oxbowd_options.c  the command line
  *     oxbowd_log.c      events as lines on stderr and into the ring
  *     oxbowd_events.c   events that outlive the process
@@ -148,5 +148,10 @@ void nvmf_access_changed(void *ctx, const struct uuid *volume_id);
 
 /* Runs a reactor of its own; the exit status: 0 clean, 1 problems or unreadable. */
 int check_run(const struct daemon_options *options);
+
+/* ---- oxbowd_run.c -------------------------------------------------------------------------------------- */
+
+/* Serves until a signal stops it; returns the exit status. Other threads still run then. */
+int daemon_run(const struct daemon_options *options);
 
 #endif

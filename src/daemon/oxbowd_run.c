@@ -1,5 +1,5 @@
 /*
- * oxbowd.c: the daemon. Wires the rooms together, and then is a reactor until it is stopped or killed.
+ * oxbowd_run.c: the daemon. Wires the rooms together, and then is a reactor until it is stopped or killed.
  *
  * Serving starts first: the API answers before the first pool is looked at, each pool recovers in a fiber of its own, and
  * /v1/ready tells when all is there. The end is an exit without a last word to the disks: killing it is as good (design
@@ -18,7 +18,6 @@
 #include <stdio.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
-#include <sys/stat.h>
 #include <sys/un.h>
 #include <unistd.h>
 
@@ -198,9 +197,12 @@ static void rooms_make(struct daemon *d)
 	d->api = api_new(d->node, d->manager, d->events);
 }
 
-static int daemon_run(struct daemon *d)
+int daemon_run(const struct daemon_options *options)
 {
+	static struct daemon daemon;
+	struct daemon *d = &daemon;
 	static char stopping[] = "STOPPING=1";
+	d->options = *options;
 	files_limit_raise();
 	d->rt = host_rt_new(
 		&(struct host_options){.worker_threads = DAEMON_WORKERS, .helpers = d->options.reactors - 1});
@@ -220,31 +222,4 @@ static int daemon_run(struct daemon *d)
 	events_end();
 	notify(stopping);
 	return 0;
-}
-
-static int routes_print(void)
-{
-	struct text out = {0};
-	api_routes_print(&out);
-	fputs(text_get(&out), stdout);
-	text_free(&out);
-	return 0;
-}
-
-int main(int argc, char **argv)
-{
-	static struct daemon d;
-	options_parse(argc, argv, &d.options);
-	if (d.options.print_routes)
-		return routes_print();
-	if (d.options.check_path)
-		return check_run(&d.options);
-	if (host_survivor_start())
-		fprintf(stderr, "oxbowd: cannot start oxbow-survivor: connections may close late if this "
-				"process is killed\n");
-	data_dir_take(d.options.data_dir);
-	umask(0077); /* the metastore has secrets of hosts; what others may open says so itself */
-	int status = daemon_run(&d);
-	fflush(NULL);
-	_exit(status); /* other threads still run, and nothing is left to be done */
 }

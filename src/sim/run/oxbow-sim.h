@@ -1,7 +1,7 @@
 /*
  * oxbow-sim.h: the parts of oxbow-sim.
  *
- *     oxbow-sim.c     the command line
+ *     sim_options.c   the command line
  *     sim_seeds.c     processes that take seed after seed, and what came of it
  *     sim_mutants.c   bugs planted in turn, each to be caught
  *     sim_hints.c     which seed caught one the last time
@@ -34,6 +34,8 @@ struct options {
 	const char *by;	   /* programs, with commas between them; NULL: none */
 };
 extern struct options options;
+/* A mistake ends the program with EXIT_USAGE. */
+void options_parse(int argc, char **argv);
 
 struct worker {
 	pid_t pid;

@@ -1,4 +1,4 @@
-/* oxbow-sim: pools under a seed, crashed after every write, and clusters of them. See src/sim/pool/pool_run.h and cluster_run.h for what a run is. */
+/* sim_options.c: the command line of oxbow-sim. */
 #include "base/quantity.h"
 #include "sim/run/oxbow-sim.h"
 
@@ -166,7 +166,7 @@ static void option_take(const struct option_row *row, const char *text)
 		row->take(text);
 }
 
-static void options_parse(int argc, char **argv)
+void options_parse(int argc, char **argv)
 {
 	struct option table[ARRAY_COUNT(rows) + 1] = {{0}};
 	for (size_t i = 0; i < ARRAY_COUNT(rows); i++)
@@ -190,14 +190,4 @@ static void options_parse(int argc, char **argv)
 		mistake("-j takes 1 to %u", WORKERS_MAX);
 	if ((options.mutants || options.mutant || narrow_active) && !mutants_are_built)
 		mistake("built without mutants: use oxbow-sim-mutants");
-}
-
-int main(int argc, char **argv)
-{
-	options_parse(argc, argv);
-	if (!seeds_prepare())
-		return EXIT_DIED;
-	if (options.mutants)
-		return mutants_run();
-	return seeds_run(true) ? EXIT_FINE : EXIT_FAILED;
 }

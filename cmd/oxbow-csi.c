@@ -1,0 +1,90 @@
+/* oxbow-csi.c: the driver that Kubernetes talks to; see src/csi_server. */
+#include "base/address.h"
+#include "base/log.h"
+#include "base/text.h"
+#include "csi_server/csi_server.h"
+
+#include <getopt.h>
+#include <signal.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#define DEFAULT_ENDPOINT "unix:///csi/csi.sock"
+#define DEFAULT_SOCKET	 "/var/lib/oxbow/oxbow.sock"
+
+static const char *daemon_socket;
+
+static void usage(FILE *out)
+{
+	fprintf(out, "usage: oxbow-csi [--endpoint unix:///PATH] [--socket PATH]\n"
+		     "Oxbow's CSI driver for Kubernetes. Run it next to oxbowd on each node.\n\n"
+		     "  --endpoint ADDRESS  the socket to listen on [$CSI_ENDPOINT, or " DEFAULT_ENDPOINT
+		     "]\n  --socket PATH       oxbowd's socket [$OXBOW_SOCKET, or " DEFAULT_SOCKET "]\n"
+		     "  --version, --help\n");
+}
+
+static const char *or_else(const char *a, const char *b)
+{
+	return a && *a ? a : b;
+}
+
+static const char *options_parse(int argc, char **argv)
+{
+	static const struct option table[] = {{"endpoint", required_argument, NULL, 'e'},
+					      {"socket", required_argument, NULL, 's'},
+					      {"version", no_argument, NULL, 'v'},
+					      {"help", no_argument, NULL, 'h'},
+					      {0}};
+	const char *endpoint = or_else(getenv("CSI_ENDPOINT"), DEFAULT_ENDPOINT);
+	daemon_socket = or_else(getenv("OXBOW_SOCKET"), DEFAULT_SOCKET);
+	for (int option; (option = getopt_long(argc, argv, "h", table, NULL)) != -1;) {
+		if (option == 'e')
+			endpoint = optarg;
+		else if (option == 's')
+			daemon_socket = optarg;
+		else if (option == 'v' || option == 'h') {
+			option == 'v' ? (void)printf("oxbow-csi " OXBOW_VERSION "\n") : usage(stdout);
+			exit(0);
+		} else {
+			exit(2);
+		}
+	}
+	static char plain[ADDRESS_TEXT_SIZE];
+	struct net_address a;
+	if (optind < argc || address_read(endpoint, (struct address_form){"unix"}, &a) != 0 ||
+	    !address_is_unix(&a)) {
+		fprintf(stderr,
+			"oxbow-csi: \"%s\" is not a unix socket address; use a form like "
+			"unix:///csi/csi.sock\nhint: oxbow-csi --help\n",
+			text_escape(plain, sizeof(plain), optind < argc ? argv[optind] : endpoint, ""));
+		exit(2);
+	}
+	if (strncmp(endpoint, "unix:", 5) != 0)
+		endpoint = address_format(&a, "", plain);
+	setenv("OXBOW_SOCKET", daemon_socket, 1); /* for the commands it runs */
+	return endpoint;
+}
+
+static void line_print(void *ctx, const struct log_event *event)
+{
+	char line[1200];
+	(void)ctx;
+	log_format_text(event, line, sizeof(line));
+	fprintf(stderr, "%s %s\n", log_level_name(event->level), line);
+}
+
+/* Process 1 of a container has to say so. */
+static void on_signal(int number)
+{
+	(void)number;
+	_exit(0);
+}
+
+int main(int argc, char **argv)
+{
+	const char *endpoint = options_parse(argc, argv);
+	log_sink_set(line_print, NULL, LOG_LEVEL_INFO);
+	signal(SIGTERM, on_signal);
+	signal(SIGINT, on_signal);
+	return csi_serve(endpoint, daemon_socket);
+}

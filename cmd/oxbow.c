@@ -1,0 +1,79 @@
+/* oxbow.c: reads the command line by the table of verbs, and runs one; see src/cli/oxbow.h. */
+#include "cli/command_line.h"
+#include "cli/oxbow_verbs.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <unistd.h>
+
+static void verb_usage_check(const struct command_line *p, const struct verb *v)
+{
+	const char *space = v->name ? " " : "", *name = v->name ? v->name : "";
+	char hint[200];
+	snprintf(hint, sizeof(hint), "oxbow %s%s%s %s", v->noun, space, name, v->args);
+	if (p->cli.arg_count < v->min_args)
+		fail(EXIT_USAGE, hint, "too few arguments for %s%s%s", v->noun, space, name);
+	if (p->cli.arg_count > v->max_args)
+		fail(EXIT_USAGE, hint, "unexpected argument \"%s\" for %s%s%s", p->cli.args[v->max_args],
+		     v->noun, space, name);
+	for (int i = 0; i < OPT_COUNT; i++) {
+		if (has_option(v->required, i) && !p->cli.values[i])
+			fail(EXIT_USAGE, hint, "--%s is required", option_texts[i].name);
+	}
+	for (int i = 0; i < p->cli.arg_count; i++) {
+		if (!*p->cli.args[i])
+			fail(EXIT_USAGE, hint, "an argument is empty");
+		if (!strstr(v->args, "FILE"))
+			require_utf8(p->cli.args[i], "the argument");
+	}
+	for (int i = 0; i < OPT_COUNT; i++) {
+		const char *kind = option_texts[i].metavar; /* a file that is opened here may have any name */
+		if (p->cli.values[i] && kind && strcmp(kind, "FILE") != 0 && strcmp(kind, "DIR") != 0)
+			require_utf8(p->cli.values[i], "the value");
+	}
+}
+
+static const char *from_env(const char *given, const char *name)
+{
+	const char *value = getenv(name);
+	return given ? given : value && *value ? value : NULL;
+}
+
+static struct client *client_make(struct command_line *p)
+{
+	const char *where = from_env(p->socket_path, "OXBOW_SOCKET");
+	p->proof.token_file = from_env(p->proof.token_file, "OXBOW_TOKEN_FILE");
+	p->proof.ca_file = from_env(p->proof.ca_file, "OXBOW_CA_FILE");
+	char message[SECRET_MESSAGE_SIZE];
+	if (!client_prove_with(&p->proof, message))
+		fail(errno == EINVAL ? EXIT_FAILED : EXIT_USAGE, "", "%s", message);
+	return client_new(where ? where : DEFAULT_SOCKET);
+}
+
+int main(int argc, char **argv)
+{
+	struct command_line p;
+	terminal_guard_errors();
+	command_line_parse(argc, argv, &p);
+	if (p.version) {
+		printf("oxbow " OXBOW_VERSION "\n");
+		return EXIT_DONE;
+	}
+	if (!p.verb) {
+		general_help(p.noun);
+		return p.help ? EXIT_DONE : EXIT_USAGE;
+	}
+	if (p.help) {
+		verb_help(p.verb);
+		return EXIT_DONE;
+	}
+	verb_usage_check(&p, p.verb);
+	/* Programs read metrics byte for byte. */
+	if (p.verb->run != metrics_run || isatty(STDOUT_FILENO))
+		terminal_guard_output(&p.cli);
+	p.cli.client = client_make(&p);
+	int status = p.verb->run(&p.cli);
+	show_finish(&p.cli);
+	client_free(p.cli.client);
+	return fflush(stdout) == 0 ? status : EXIT_FAILED;
+}

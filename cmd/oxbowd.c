@@ -1,0 +1,35 @@
+/* oxbowd.c: the daemon; see src/daemon/oxbowd.h. */
+#include "daemon/oxbowd.h"
+
+#include "host/host.h"
+
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+static int routes_print(void)
+{
+	struct text out = {0};
+	api_routes_print(&out);
+	fputs(text_get(&out), stdout);
+	text_free(&out);
+	return 0;
+}
+
+int main(int argc, char **argv)
+{
+	static struct daemon_options options;
+	options_parse(argc, argv, &options);
+	if (options.print_routes)
+		return routes_print();
+	if (options.check_path)
+		return check_run(&options);
+	if (host_survivor_start())
+		fprintf(stderr, "oxbowd: cannot start oxbow-survivor: connections may close late if this "
+				"process is killed\n");
+	data_dir_take(options.data_dir);
+	umask(0077); /* the metastore has secrets of hosts; what others may open says so itself */
+	int status = daemon_run(&options);
+	fflush(NULL);
+	_exit(status); /* other threads still run, and nothing is left to be done */
+}

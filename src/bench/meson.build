@@ -1,0 +1,4 @@
+bench_sources = files(
+  'bench_command.c',
+  'bench_load.c',
+)

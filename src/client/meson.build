@@ -1,0 +1,3 @@
+client_sources = files(
+  'oxbow_client.c',
+)

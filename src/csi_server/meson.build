@@ -1,0 +1,3 @@
+csi_server_sources = files(
+  'csi_server.c',
+)

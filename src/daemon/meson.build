@@ -1,0 +1,16 @@
+daemon_sources = files(
+  'oxbowd_api.c',
+  'oxbowd_check.c',
+  'oxbowd_cluster.c',
+  'oxbowd_copies.c',
+  'oxbowd_events.c',
+  'oxbowd_files.c',
+  'oxbowd_listen.c',
+  'oxbowd_log.c',
+  'oxbowd_meta.c',
+  'oxbowd_nbd.c',
+  'oxbowd_nvmf.c',
+  'oxbowd_options.c',
+  'oxbowd_run.c',
+  'oxbowd_ublk.c',
+)
