@@ -213,7 +213,7 @@ def a_host_that_has_to_come_through_tls_is_told_what_it_lacks():
         identity = read("/etc/nvme/hostnqn") if os.path.exists("/etc/nvme/hostnqn") else read(host.state + "/hostnqn")
         made = daemon.oxbow("volume", "allow", "disk", identity, "--generate-tls-key")
         refusal = host.refused("attach", "disk", "--by", "nvme")
-        expect("through TLS alone" in refusal["message"] and "--tls-key-file" in refusal["hint"], f"{refusal}")
+        expect("requires TLS for this host" in refusal["message"] and "--tls-key-file" in refusal["hint"], f"{refusal}")
         with open("/tmp/key", "w", encoding="ascii") as file:
             file.write(made["tls_key"] + "\n")
         refusal = host.refused("attach", "disk", "--by", "nvme", "--tls-key-file", "/tmp/key")
