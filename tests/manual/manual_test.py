@@ -1,0 +1,253 @@
+#!/usr/bin/python3
+"""The commands of the README, the quick start and the installation guide, taken from the pages and run as they are written.
+
+    tests/manual/manual_test.py [NAME ...]      needs root; MANUAL_SHOW=1 prints what the commands print
+
+A machine is a root shell with its own network, host name, /etc, /var/lib, /srv and /mnt. etcd, openssl, mkfs and Oxbow are real.
+Only these are substituted (stand_in.py):
+
+    apt install     installs nothing, and starts the packages' services as Debian does. Oxbow comes from the build
+    systemctl       runs the real unit file's command and waits for it to be ready, without the unit's sandboxing
+    ssh             enters the other machine's namespaces
+    modprobe        does nothing, so on a kernel without nvme-tcp, `oxbow attach` falls back to nbdfuse
+
+Of `make run`, only the last command runs: a machine has no network to install packages from, and the build exists already.
+"""
+import contextlib
+import os
+import pathlib
+import re
+import shlex
+import shutil
+import signal
+import subprocess
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import guest  # noqa: E402
+import harness  # noqa: E402
+from harness import Broken, expect, wait_until  # noqa: E402
+
+ROOT = pathlib.Path(harness.ROOT)
+BUILD = os.path.abspath(harness.BUILD)
+NODES = {"node-a": "10.0.0.1", "node-b": "10.0.0.2", "node-c": "10.0.0.3"}
+ETCD_UNIT = "/lib/systemd/system/etcd.service"
+BLOCK_LIMIT_S = 120
+BOOT = """
+hostname {name}
+mkdir -p upper work /dev/oxbow
+mount -t overlay -o lowerdir=/etc,upperdir=upper,workdir=work overlay /etc
+rm -f /etc/default/oxbowd
+for directory in /var/lib /srv /mnt /dev/oxbow; do mount -t tmpfs -o mode=755 tmpfs $directory; done
+install -d -o etcd /var/lib/etcd
+mkdir -p /etc/modules-load.d
+"""
+
+
+def section(page, heading):
+    """The text under a level-two heading; with None, the whole page."""
+    text = (ROOT / page).read_text()
+    return text.split(f"\n## {heading}\n")[1].split("\n## ")[0] if heading else text
+
+
+def blocks(text, language):
+    found = re.findall(rf"^```{language}\n(.*?)^```$", text, re.M | re.S)
+    expect(found, f"the page has no {language} block")
+    return found
+
+
+class Machine:
+    """One shell, which keeps its variables and directory from block to block, and ends at the first command that fails."""
+
+    def __init__(self, site, name, namespace):
+        self.name, self.namespace, self.directory, self.count = name, namespace, site / name, 0
+        self.directory.mkdir()
+        environment = {"PATH": f"{site}/bin:{BUILD}/cmd:/usr/sbin:/usr/bin:/sbin:/bin", "MANUAL_SITE": str(site),
+                       "HOME": str(self.directory)}
+        self.shell = subprocess.Popen(["ip", "netns", "exec", namespace, "unshare", "--mount", "--uts", "bash", "-e", "-o", "pipefail"],
+                                      stdin=subprocess.PIPE, cwd=self.directory, env=environment, text=True)
+        (self.directory / "shell.pid").write_text(str(self.shell.pid))
+
+    def start(self, commands):
+        self.count += 1
+        self.block = self.directory / f"block{self.count}"
+        self.block.write_text(commands)
+        path = shlex.quote(str(self.block))
+        print(f"source {path} </dev/null >{path}.out 2>&1; touch {path}.done", file=self.shell.stdin, flush=True)
+
+    def finish(self):
+        done = self.block.with_suffix(".done")
+        wait_until(lambda: done.exists() or self.shell.poll() is not None, f"end of {self.block}", BLOCK_LIMIT_S, 0.02)
+        output = self.block.with_suffix(".out").read_text()
+        expect(done.exists(), f"a command failed on {self.name}:\n{self.block.read_text()}\n--- output:\n{output}")
+        return output
+
+    def run(self, commands):
+        self.start(commands)
+        return self.finish()
+
+    def power_off(self):
+        """Every process in the machine's network namespace was started by its shell."""
+        def is_empty():
+            pids = subprocess.run(["ip", "netns", "pids", self.namespace], capture_output=True, text=True, check=True).stdout.split()
+            for pid in pids:
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(int(pid), signal.SIGKILL)
+            return not pids
+        # A loop device belongs to no namespace, and would outlive a failed test.
+        with contextlib.suppress(OSError):
+            for link in pathlib.Path(f"/proc/{self.shell.pid}/root/dev/oxbow").iterdir():
+                if (device := os.readlink(link)).startswith("/dev/loop"):
+                    subprocess.run(["losetup", "--detach", device], check=False)
+        wait_until(is_empty, f"end of the processes of {self.name}", every_s=0.05)
+        self.shell.wait()
+
+
+@contextlib.contextmanager
+def machines(*names):
+    """{name: Machine}, on a bridge that leads nowhere else."""
+    with harness.scratch_dir() as directory, contextlib.ExitStack() as stack:
+        site = pathlib.Path(directory)
+        (site / "bin").mkdir()
+        for program in ("apt", "systemctl", "ssh", "modprobe"):
+            (site / "bin" / program).symlink_to(ROOT / "tests/manual/stand_in.py")
+        shutil.copy(ETCD_UNIT, site)
+        (site / "oxbowd.service").write_text((ROOT / "dist/oxbowd.service").read_text().replace("@bindir@", f"{BUILD}/cmd"))
+
+        bridge, made = guest.netns("oxmanual"), {}
+        stack.enter_context(guest.empty_netns(bridge))
+        guest.ip("-n", bridge, "link", "add", "br0", "up", "type", "bridge")
+        for name in names:
+            namespace = f"{bridge}-{name}"
+            stack.enter_context(guest.empty_netns(namespace))
+            guest.ip("-n", namespace, "link", "add", "eth0", "type", "veth", "peer", "name", name, "netns", bridge)
+            guest.ip("-n", bridge, "link", "set", name, "master", "br0", "up")
+            guest.ip("-n", namespace, "addr", "add", f"{NODES[name]}/24", "dev", "eth0")
+            for link in ("lo", "eth0"):
+                guest.ip("-n", namespace, "link", "set", link, "up")
+            made[name] = Machine(site, name, namespace)
+            stack.callback(made[name].power_off)
+            made[name].run(BOOT.format(name=name))
+        yield made
+
+
+def follow_guide(text, nodes):
+    """Each block says in its first line where it runs. Returns the output of the last."""
+    for block in blocks(text, "sh"):
+        where = re.match(r"# on (every node|node-[abc])\n", block)
+        expect(where, f"this block does not say where it runs:\n{block}")
+        chosen = list(nodes.values()) if where[1] == "every node" else [nodes[where[1]]]
+        for node in chosen:
+            node.start(block)
+        output = "".join(node.finish() for node in chosen)
+        if os.environ.get("MANUAL_SHOW"):
+            print(block + output)
+    return output
+
+
+def comparable(output):
+    """Without what differs between runs: times, durations, pids, the checkout's path and the width of columns."""
+    output = re.sub(r"(\d{4}-\d\d-\d\d[ T])?\d\d:\d\d:\d\d", "TIME", output)
+    output = re.sub(r"(?<=pid )\d+|(?<=kill -9 )\d+|[\d.]+ [uµm]?s\b", "N", output)
+    output = re.sub(r"\S+(?=/var/node-)", "...", output)
+    return [" ".join(line.split()) for line in output.splitlines() if line.strip()]
+
+
+def matches(shown, output):
+    """A line "..." on the page stands for any number of lines."""
+    pattern = "".join(r"(.*\n)*" if line == "..." else re.escape(line) + r"\n" for line in comparable(shown))
+    return re.fullmatch(pattern, "".join(f"{line}\n" for line in comparable(output)))
+
+
+def follow_transcripts(text, machine):
+    """Runs each "$ " line of the console blocks, and expects the output that the page shows.
+
+    A reader takes seconds between commands. Here, a command that only looks at the cluster is repeated until it shows that state."""
+    for block in blocks(text, "console"):
+        for command, shown in re.findall(r"^\$ (.*)\n((?:(?!\$ ).*\n)*)", block, re.M):
+            only_looks = re.search(r"oxbow (\w+ (list|why|show)|status)\b", command)
+            outputs = []
+
+            def is_shown():
+                outputs.append(machine.run(command))  # noqa: B023
+                return matches(shown, outputs[-1])  # noqa: B023
+            with contextlib.suppress(Broken):
+                wait_until(is_shown, command, 60 if only_looks else 0, 0.2)
+            output = outputs[-1] if machine.shell.poll() is None else machine.finish()
+            if os.environ.get("MANUAL_SHOW"):
+                print(f"$ {command}\n{output}", end="")
+            expect(matches(shown, output), f"{command} printed:\n{output}\nThe page shows:\n{shown}")
+
+
+def try_the_demo(page):
+    text = section(page, None)
+    expect(re.search(r"^make run\b", blocks(text, "sh")[0], re.M), f"{page} does not begin with make run")
+    with machines("node-a") as nodes:
+        machine = nodes["node-a"]
+        log = machine.directory / "make-run.log"
+        recipe = subprocess.check_output(["make", "--dry-run", "--no-print-directory", "-C", ROOT, "run"], text=True)
+        shutil.copytree(ROOT / "scripts", machine.directory / "scripts")  # a checkout of its own, so that ./var is new
+        (machine.directory / "build").mkdir()
+        (machine.directory / "build/release").symlink_to(BUILD)
+        machine.run(f"shopt -s expand_aliases\nsh -c {shlex.quote(recipe.splitlines()[-1])} >{log.name} 2>&1 &")
+        wait_until(lambda: log.exists() and "scripts/demo write" in log.read_text(), f"welcome in {log}", BLOCK_LIMIT_S, 0.05)
+        follow_transcripts(text, machine)
+
+
+def the_readme_shows_what_its_commands_print():
+    try_the_demo("README.md")
+
+
+def the_quick_start_shows_what_its_commands_print():
+    try_the_demo("docs/quick-start.md")
+
+
+def the_guide_for_one_node_works():
+    with machines("node-a") as nodes:
+        follow_guide(section("docs/install.md", "One node"), nodes)
+        expect(nodes["node-a"].run("oxbow -q volume list").split() in (["data"], ["main/data"]), "the volume is missing")
+
+
+def the_cluster_guide_makes_a_cluster_that_replicates():
+    if not all(map(os.path.exists, ("/dev/fuse", "/dev/loop-control"))):
+        return "its last step needs FUSE and loop devices"
+    with machines(*NODES) as nodes:
+        output = follow_guide(section("docs/install.md", "A cluster of three nodes"), nodes)
+        expect(re.search(r"^db .* healthy +3/3", output, re.M), f"db is not healthy:\n{output}")
+        # The file that the guide wrote through node-a must be in node-c's replica.
+        for name in ("node-a", "node-b"):
+            nodes[name].run("kill -9 $(cat $HOME/oxbowd.pid)")
+        nodes["node-c"].run("oxbow volume move db --to node-c")
+        nodes["node-c"].run("nbdcopy 'nbd+unix:///db?socket=/var/lib/oxbow/nbd.sock' /srv/db.img")
+        read = nodes["node-c"].run("debugfs -R 'cat file' /srv/db.img")
+        expect(read.endswith("\nhello\n"), f"node-c does not have the file: {read}")
+    return None
+
+
+def a_failing_command_and_other_output_are_noticed():
+    expect(matches("a  10:00:00\n...\nc\n", "a 11:22:33\nb\nb\nc\n") and not matches("a\nc\n", "a\nb\nc\n"), "outputs are not compared")
+    for follow, page in ((follow_guide, "```sh\n# on node-a\nfalse | cat\ntrue\n```"),
+                         (follow_transcripts, "```console\n$ echo a\nb\n```")):
+        with machines("node-a") as nodes:
+            try:
+                follow(page, nodes if follow is follow_guide else nodes["node-a"])
+            except Broken:
+                continue
+            raise Broken(f"this passed: {page}")
+
+
+TESTS = (
+    a_failing_command_and_other_output_are_noticed,
+    the_readme_shows_what_its_commands_print,
+    the_quick_start_shows_what_its_commands_print,
+    the_guide_for_one_node_works,
+    the_cluster_guide_makes_a_cluster_that_replicates,
+)
+
+if __name__ == "__main__":
+    if os.geteuid() != 0:
+        harness.skip("network and mount namespaces need root")
+    if "overlay" not in pathlib.Path("/proc/filesystems").read_text() or not os.path.exists(ETCD_UNIT):
+        harness.skip("needs overlayfs, and Debian's etcd-server (make deps)")
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
