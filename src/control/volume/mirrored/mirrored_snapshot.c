@@ -274,8 +274,9 @@ static int younger_refuse(const struct mirrored *v, const struct replica_layer *
 		"\"%s\": %.220s",
 		v->name, y.count, y.count == 1 ? "is" : "are", layer->name, text_get(&y.names));
 	why_hint(why,
-		 "delete the newer snapshots first, or get the old data with 'oxbow volume clone %s@%s NEW'",
-		 v->name, layer->name);
+		 "delete the newer ones with 'oxbow snapshot delete %s@NAME', or get the old data with "
+		 "'oxbow volume clone %s@%s NEW'",
+		 v->name, v->name, layer->name);
 	text_free(&y.names);
 	return OXE_BUSY;
 }
