@@ -15,7 +15,7 @@ BELOW = ("base", "rt")
 # The folders of a node, bottom up: each may use those before it.
 NODE = ("control/context", "control/record", "control/peer", "control/pool", "control/volume/common", "control/volume/local",
         "control/volume/mirrored", "control/volume", "control/access", "control/cluster", "control/node")
-UNDER_NODE = BELOW + ("control", "control/meta", "data/store", "data/replica", "data/mirror", "data/export", "data/frontend", "data/nvme")
+UNDER_NODE = BELOW + ("control", "control/health", "control/meta", "data/store", "data/replica", "data/mirror", "data/export", "data/frontend", "data/nvme")
 
 # room -> the other rooms whose headers it may include. A file belongs to the longest room its path starts with.
 ROOMS = {
@@ -33,12 +33,13 @@ ROOMS = {
     "control": BELOW,  # the files that lie there themselves: what all of control/ shares
     "control/meta": BELOW + ("control",),
     "control/events": BELOW,
+    "control/health": ("base",),
     "control/context": BELOW,
     **{room: UNDER_NODE + NODE[:i] for i, room in enumerate(NODE) if i},
     "control/peer": BELOW + ("control/context", "control/record", "data/frontend", "data/nvme", "data/nvme/host", "data/replica"),
-    "control/manager": BELOW + ("control", "control/meta") + NODE,
+    "control/manager": BELOW + ("control", "control/health", "control/meta") + NODE,
     "control/csi": BELOW + ("control",),
-    "control/api": BELOW + ("control", "control/events", "control/manager") + NODE,
+    "control/api": BELOW + ("control", "control/events", "control/health", "control/manager") + NODE,
     "host": BELOW,
     "host/attach": BELOW + ("data/nvme", "host"),  # volumes as block devices of a client: for commands, not for reactors
     "sim": BELOW + ("data/store", "data/replica", "data/mirror", "data/export"),  # its model of a pool and its workload speak the store's interface

@@ -7,6 +7,7 @@ test('js', executable('js_test', 'js_test.c', dependencies: [test_dep, js_dep]),
 # Bottom up, as in tests/check_includes.py.
 subdir('meta')
 subdir('events')
+subdir('health')
 subdir('context')
 subdir('record')
 subdir('pool')

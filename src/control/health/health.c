@@ -1,0 +1,198 @@
+/* health.c: see health.h. */
+#include "control/health/health.h"
+
+const char *health_name(enum health health)
+{
+	static const char *const names[HEALTH_COUNT] = {
+		[HEALTH_HEALTHY] = "healthy",	      [HEALTH_REBUILDING] = "rebuilding",
+		[HEALTH_DEGRADED] = "degraded",	      [HEALTH_UNKNOWN] = "unknown",
+		[HEALTH_UNAVAILABLE] = "unavailable", [HEALTH_FAULTED] = "faulted"};
+	return names[health];
+}
+
+const char *replica_health_name(enum replica_health state)
+{
+	static const char *const names[] = {
+		[REPLICA_IN_SYNC] = "in-sync", [REPLICA_REBUILDING] = "rebuilding",
+		[REPLICA_WAITING] = "waiting", [REPLICA_OFFLINE] = "offline",
+		[REPLICA_STALE] = "stale",     [REPLICA_FAILED] = "failed",
+		[REPLICA_UNKNOWN] = "unknown"};
+	return names[state];
+}
+
+const char *health_cause_name(enum health_cause cause)
+{
+	static const char *const names[] = {[WHY_NONE] = "",
+					    [WHY_PRIMARY_UNREACHABLE] = "PrimaryUnreachable",
+					    [WHY_NOT_KNOWN] = "NotKnown",
+					    [WHY_POOL_NOT_OPEN] = "PoolNotOpen",
+					    [WHY_CREATING] = "Creating",
+					    [WHY_DELETING] = "Deleting",
+					    [WHY_DATA_LOST] = "DataLost",
+					    [WHY_DIVERGED] = "ReplicasDiverged",
+					    [WHY_STALE] = "ReplicasStale",
+					    [WHY_METASTORE] = "MetastoreUnreachable",
+					    [WHY_CONFIRMATION] = "MetastoreRestored",
+					    [WHY_REPLICAS_OFFLINE] = "ReplicasOffline",
+					    [WHY_STARTING] = "Starting",
+					    [WHY_TOO_FEW_REPLICAS] = "TooFewReplicas",
+					    [WHY_POOL_FULL] = "PoolFull",
+					    [WHY_REPLICAS_DIFFER] = "ReplicasDiffer"};
+	return names[cause];
+}
+
+enum contact health_contact(const struct contact_facts *f)
+{
+	if (f->responded)
+		return CONTACT_RESPONDS;
+	/* Without the metastore, heartbeats are old news, and a node that reaches nobody may be the one that is cut off. */
+	if (!f->metastore_reachable)
+		return f->failed && f->any_other_responded ? CONTACT_UNREACHABLE : CONTACT_UNKNOWN;
+	return f->failed || !f->has_heartbeat ? CONTACT_UNREACHABLE : CONTACT_HEARTBEAT;
+}
+
+struct health_summary health_of_node(const struct node_health_facts *f)
+{
+	if (f->contact == CONTACT_UNREACHABLE)
+		return (struct health_summary){HEALTH_UNAVAILABLE, "it is unreachable"};
+	if (f->contact == CONTACT_UNKNOWN)
+		return (struct health_summary){HEALTH_UNKNOWN, "neither it nor the metastore can be reached"};
+	if (f->lacks_metastore)
+		return (struct health_summary){HEALTH_DEGRADED, "it cannot reach the metastore"};
+	if (f->has_unhealthy_pool)
+		return (struct health_summary){HEALTH_DEGRADED, "one of its pools is not healthy"};
+	if (f->is_not_ready)
+		return (struct health_summary){HEALTH_DEGRADED, "it is not ready"};
+	return (struct health_summary){HEALTH_HEALTHY, ""};
+}
+
+struct health_summary health_of_pool(const struct pool_health_facts *f)
+{
+	if (f->contact == CONTACT_UNREACHABLE)
+		return (struct health_summary){HEALTH_UNAVAILABLE, "its node is unreachable"};
+	if (f->contact == CONTACT_UNKNOWN)
+		return (struct health_summary){HEALTH_UNKNOWN,
+					       "neither its node nor the metastore can be reached"};
+	if (!f->is_open)
+		return (struct health_summary){HEALTH_UNAVAILABLE, "it is not open"};
+	if (f->lost_volumes)
+		return (struct health_summary){HEALTH_FAULTED, "part of its volume list is lost"};
+	if (f->lost_pages)
+		return (struct health_summary){HEALTH_DEGRADED, "some of its metadata is damaged"};
+	if (f->is_full)
+		return (struct health_summary){HEALTH_DEGRADED, "it is full"};
+	return (struct health_summary){HEALTH_HEALTHY, ""};
+}
+
+bool health_pool_is_full(uint64_t size_bytes, uint64_t free_bytes, uint64_t reserve_bytes)
+{
+	return free_bytes < reserve_bytes + u64_min(size_bytes / 50, 64 * MiB);
+}
+
+uint32_t health_percent(uint64_t done_bytes, uint64_t total_bytes)
+{
+	return total_bytes ? (uint32_t)((unsigned __int128)u64_min(done_bytes, total_bytes - 1) * 100 /
+					total_bytes)
+			   : 0;
+}
+
+static enum replica_health health_of_replica(const struct replica_health_facts *r)
+{
+	switch (r->link) {
+	case LINK_LOST:
+		return REPLICA_OFFLINE;
+	case LINK_STALE:
+		return REPLICA_STALE;
+	case LINK_FAILED:
+	case LINK_DAMAGED:
+		return REPLICA_FAILED;
+	case LINK_AHEAD:
+		return REPLICA_WAITING;
+	case LINK_NOT_REPORTED:
+		if (r->contact == CONTACT_UNKNOWN)
+			return REPLICA_UNKNOWN;
+		if (r->contact == CONTACT_UNREACHABLE || !r->pool_is_open)
+			return REPLICA_OFFLINE;
+		return r->role == ROLE_IN_SET ? REPLICA_IN_SYNC : REPLICA_WAITING;
+	case LINK_OPEN:
+		break;
+	}
+	return r->role == ROLE_IN_SET	 ? REPLICA_IN_SYNC
+	       : r->role == ROLE_JOINING ? REPLICA_REBUILDING
+					 : REPLICA_WAITING;
+}
+
+/* What the replicas amount to. */
+struct tally {
+	uint32_t offline_in_set, damaged_in_set, stale, ahead, needed, full;
+};
+
+static void decide(struct volume_health *h, enum health health, enum health_cause cause)
+{
+	h->health = health;
+	h->cause = cause;
+}
+
+static void decide_not_serving(const struct volume_health_facts *f, const struct tally *t,
+			       struct volume_health *h)
+{
+	if (t->stale && t->ahead)
+		decide(h, HEALTH_FAULTED, WHY_DIVERGED);
+	else if (f->wait == WAIT_METASTORE)
+		decide(h, HEALTH_UNAVAILABLE, WHY_METASTORE);
+	else if (t->stale && !h->in_sync) /* an offline replica may still have the latest writes */
+		decide(h, t->offline_in_set ? HEALTH_UNAVAILABLE : HEALTH_FAULTED, WHY_STALE);
+	else if (f->wait == WAIT_CONFIRMATION)
+		decide(h, HEALTH_UNAVAILABLE, WHY_CONFIRMATION);
+	else
+		decide(h, HEALTH_UNAVAILABLE, t->offline_in_set ? WHY_REPLICAS_OFFLINE : WHY_STARTING);
+}
+
+struct volume_health health_of_volume(const struct volume_health_facts *f)
+{
+	struct volume_health h = {.wanted = f->wanted ? f->wanted : f->replica_count};
+	struct tally t = {0};
+	uint64_t done_bytes = 0, total_bytes = 0;
+	assert(f->replica_count <= HEALTH_REPLICAS_MAX);
+	for (uint32_t i = 0; i < f->replica_count; i++) {
+		const struct replica_health_facts *r = &f->replicas[i];
+		h.states[i] = health_of_replica(r);
+		h.in_sync += h.states[i] == REPLICA_IN_SYNC;
+		t.offline_in_set += r->role == ROLE_IN_SET && h.states[i] == REPLICA_OFFLINE;
+		t.damaged_in_set += r->role == ROLE_IN_SET && r->link == LINK_DAMAGED;
+		t.stale += r->link == LINK_STALE;
+		t.ahead += r->link == LINK_AHEAD;
+		t.full += h.states[i] == REPLICA_IN_SYNC && r->pool_is_full;
+		t.needed += r->is_needed;
+		if (h.states[i] == REPLICA_REBUILDING) {
+			h.is_rebuilding = true;
+			done_bytes += r->done_bytes;
+			total_bytes += r->total_bytes;
+		}
+	}
+	h.rebuild_percent = health_percent(done_bytes, total_bytes);
+
+	/* A local volume is served whenever its pool is open, so a heartbeat is evidence enough. A replicated one may be waiting. */
+	bool is_known =
+		f->contact == CONTACT_RESPONDS || (f->contact == CONTACT_HEARTBEAT && !f->is_replicated);
+	if (f->contact == CONTACT_UNREACHABLE)
+		decide(&h, HEALTH_UNAVAILABLE, WHY_PRIMARY_UNREACHABLE);
+	else if (!is_known)
+		decide(&h, HEALTH_UNKNOWN, WHY_NOT_KNOWN);
+	else if (!f->is_replicated && !h.in_sync)
+		decide(&h, HEALTH_UNAVAILABLE, WHY_POOL_NOT_OPEN);
+	else if (f->is_creating || f->is_deleting)
+		decide(&h, HEALTH_UNAVAILABLE, f->is_creating ? WHY_CREATING : WHY_DELETING);
+	else if (f->is_damaged || t.needed || (t.damaged_in_set && !h.in_sync && !t.offline_in_set))
+		decide(&h, HEALTH_FAULTED, WHY_DATA_LOST);
+	else if (f->is_replicated && (!f->serves || (!h.in_sync && t.offline_in_set)))
+		decide_not_serving(f, &t, &h);
+	else if (h.in_sync < h.wanted || !h.in_sync)
+		decide(&h, h.is_rebuilding ? HEALTH_REBUILDING : HEALTH_DEGRADED, WHY_TOO_FEW_REPLICAS);
+	else if (t.full)
+		decide(&h, HEALTH_DEGRADED, WHY_POOL_FULL);
+	else if (f->replicas_differ)
+		decide(&h, HEALTH_DEGRADED, WHY_REPLICAS_DIFFER);
+	assert(h.health != HEALTH_HEALTHY || (is_known && h.in_sync && h.in_sync >= h.wanted));
+	return h;
+}

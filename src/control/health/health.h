@@ -1,0 +1,186 @@
+/*
+ * health.h: the health of volumes, pools and nodes. Every command, route and metric that shows a health gets it from here.
+ *
+ * These are pure functions: no I/O, no clock, no allocation. api/health collects their inputs. A volume's primary is the authority on its
+ * replicas, so nodes that can reach the primary agree; without it, heartbeats and the metastore's records decide.
+ *
+ *     facts, in this order                                                  health
+ *     its primary is unreachable, or its only pool is not open              unavailable
+ *     its primary cannot be asked, and may be serving                       unknown
+ *     data is lost, or only a salvage can bring it back                     faulted
+ *     it does not serve                                                     unavailable
+ *     too few replicas are in sync, and one is being rebuilt                rebuilding
+ *     too few are in sync, one's pool is full, or a scrub left differences  degraded
+ *     otherwise                                                             healthy
+ *
+ * Strings in the facts belong to the caller and are never NULL. Times are wall-clock times; 0 means not known.
+ */
+#ifndef OXBOW_CONTROL_HEALTH_HEALTH_H
+#define OXBOW_CONTROL_HEALTH_HEALTH_H
+
+#include "base/base.h"
+
+/* From best to worst. UNKNOWN is not a state of the object: it says that the node that was asked cannot find out. */
+enum health {
+	HEALTH_HEALTHY,
+	HEALTH_REBUILDING,
+	HEALTH_DEGRADED,
+	HEALTH_UNKNOWN,
+	HEALTH_UNAVAILABLE,
+	HEALTH_FAULTED,
+	HEALTH_COUNT
+};
+const char *health_name(enum health health);
+
+/* ---- nodes ---- */
+
+struct contact_facts {
+	bool responded;		  /* to a request just now; a node always responds to itself */
+	bool failed;		  /* it was asked, and did not respond */
+	bool has_heartbeat;	  /* in the metastore, as last read */
+	bool metastore_reachable; /* from the node that asks */
+	bool any_other_responded; /* so the node that asks is not cut off */
+};
+
+enum contact {
+	CONTACT_RESPONDS,
+	CONTACT_HEARTBEAT, /* it was not asked, or has no address; its heartbeat is current */
+	CONTACT_UNREACHABLE,
+	CONTACT_UNKNOWN
+};
+enum contact health_contact(const struct contact_facts *f);
+
+struct health_summary {
+	enum health health;
+	const char *message; /* static; "" if healthy */
+};
+
+struct node_health_facts {
+	enum contact contact;
+	bool lacks_metastore, is_not_ready; /* as it says itself */
+	bool has_unhealthy_pool;
+};
+struct health_summary health_of_node(const struct node_health_facts *f);
+
+/* ---- pools ---- */
+
+struct pool_health_facts {
+	enum contact contact; /* with its node */
+	bool is_open;
+	bool lost_volumes, lost_pages; /* part of its volume list; other metadata */
+	bool is_full;
+};
+struct health_summary health_of_pool(const struct pool_health_facts *f);
+/* Writes that need new space fail, or are about to. `free_bytes` includes the reserve. */
+bool health_pool_is_full(uint64_t size_bytes, uint64_t free_bytes, uint64_t reserve_bytes);
+
+/* ---- volumes ---- */
+
+#define HEALTH_REPLICAS_MAX 8u
+
+enum replica_set_role { ROLE_IN_SET, ROLE_JOINING, ROLE_OUT_OF_SET };
+
+/* What the primary says about a replica. */
+enum replica_link {
+	LINK_NOT_REPORTED,
+	LINK_OPEN,
+	LINK_LOST,
+	LINK_STALE,   /* it went back in time */
+	LINK_AHEAD,   /* it has writes that the in-sync set lacks */
+	LINK_FAILED,  /* it responds with errors */
+	LINK_DAMAGED, /* its metadata is damaged */
+};
+
+struct replica_health_facts {
+	const char *node, *pool;
+	const char *pool_ref; /* for commands: the pool's name, or its id if the name is not unique */
+	const char *error;    /* the primary's last one */
+	enum replica_set_role role;
+	enum replica_link link;
+	enum contact contact;
+	bool pool_is_open, pool_is_full;
+	bool is_needed; /* damaged, and kept because the others cannot read everything either */
+	uint64_t since_ns, done_bytes, total_bytes;
+};
+
+/* Why a primary that responds does not serve. */
+enum volume_wait {
+	WAIT_OTHER,
+	WAIT_METASTORE,
+	WAIT_CONFIRMATION, /* of the replica set, after the metastore was restored from a backup */
+};
+
+struct volume_health_facts {
+	const char *ref; /* for commands */
+	const char *primary;
+	const char *error;    /* what keeps the primary from creating or serving it */
+	enum contact contact; /* with the primary, or with the node of a local volume */
+	bool is_replicated, is_creating, is_deleting;
+	bool serves, is_damaged, replicas_differ;
+	enum volume_wait wait;
+	uint64_t since_ns;	/* the primary has been unreachable, or has not served */
+	uint32_t wanted;	/* 0: its replicas are placed by hand */
+	uint32_t replica_count; /* a local volume has one */
+	struct replica_health_facts replicas[HEALTH_REPLICAS_MAX];
+};
+
+enum replica_health {
+	REPLICA_IN_SYNC,
+	REPLICA_REBUILDING,
+	REPLICA_WAITING, /* reachable, and about to be rebuilt */
+	REPLICA_OFFLINE,
+	REPLICA_STALE,
+	REPLICA_FAILED,
+	REPLICA_UNKNOWN
+};
+const char *replica_health_name(enum replica_health state);
+
+enum health_cause {
+	WHY_NONE,
+	WHY_PRIMARY_UNREACHABLE,
+	WHY_NOT_KNOWN,
+	WHY_POOL_NOT_OPEN,
+	WHY_CREATING,
+	WHY_DELETING,
+	WHY_DATA_LOST,
+	WHY_DIVERGED,
+	WHY_STALE,
+	WHY_METASTORE,
+	WHY_CONFIRMATION,
+	WHY_REPLICAS_OFFLINE,
+	WHY_STARTING,
+	WHY_TOO_FEW_REPLICAS,
+	WHY_POOL_FULL,
+	WHY_REPLICAS_DIFFER
+};
+const char *health_cause_name(enum health_cause cause); /* CamelCase, for programs */
+
+struct volume_health {
+	enum health health;
+	enum health_cause cause;
+	uint32_t in_sync, wanted;
+	bool is_rebuilding;	  /* also while a healthy volume's replica is being moved */
+	uint32_t rebuild_percent; /* below 100 until the replica is in sync */
+	enum replica_health states[HEALTH_REPLICAS_MAX];
+};
+struct volume_health health_of_volume(const struct volume_health_facts *f);
+uint32_t health_percent(uint64_t done_bytes, uint64_t total_bytes);
+
+/* ---- health_explain.c: the same in words ---- */
+
+/* What the manager will do if nothing changes. */
+enum health_next { NEXT_NOTHING, NEXT_FAIL_OVER, NEXT_REBUILD, NEXT_NO_POOL, NEXT_NEEDS_METASTORE };
+
+struct health_explanation {
+	char message[320]; /* follows "NAME is HEALTH: " */
+	char advice[320];  /* a sentence that `command` completes; "" if there is nothing to do */
+	char command[320];
+	bool needs_attention; /* Oxbow cannot make it healthy by itself right now */
+};
+/* `next_node`: the new primary of NEXT_FAIL_OVER. */
+void health_explain(const struct volume_health_facts *f, const struct volume_health *h, enum health_next next,
+		    const char *next_node, struct health_explanation *out);
+/* Why a replica is not in sync; "" if it is, or is being rebuilt. Static, or one of the facts' strings. */
+const char *health_replica_reason(const struct replica_health_facts *r, enum replica_health state);
+
+#endif

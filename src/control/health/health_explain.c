@@ -1,0 +1,248 @@
+/* health_explain.c: a volume's health in words, and a command that works in that state. See health.h. */
+#include "control/health/health.h"
+
+#include <stdio.h>
+
+#define PUT(field, ...) snprintf(field, sizeof(field), __VA_ARGS__)
+
+const char *health_replica_reason(const struct replica_health_facts *r, enum replica_health state)
+{
+	switch (state) {
+	case REPLICA_IN_SYNC:
+	case REPLICA_REBUILDING:
+		return "";
+	case REPLICA_WAITING:
+		return r->link == LINK_AHEAD ? "has writes that the other replicas lack" : "out of date";
+	case REPLICA_STALE:
+		return "went back in time: restored from an older image?";
+	case REPLICA_FAILED:
+		return r->link == LINK_DAMAGED ? "its metadata is damaged" : r->error;
+	case REPLICA_UNKNOWN:
+		return "its node cannot be asked";
+	case REPLICA_OFFLINE:
+		break;
+	}
+	if (r->contact == CONTACT_UNREACHABLE)
+		return "node unreachable";
+	if (!r->pool_is_open)
+		return "pool not open";
+	return r->contact == CONTACT_RESPONDS && *r->error ? r->error : "unreachable from the primary";
+}
+
+/* The first replica in that state; NULL: there is none. */
+static const struct replica_health_facts *first(const struct volume_health_facts *f,
+						const struct volume_health *h, enum replica_health state)
+{
+	for (uint32_t i = 0; i < f->replica_count; i++)
+		if (h->states[i] == state)
+			return &f->replicas[i];
+	return NULL;
+}
+
+/* The reachable replica with the latest data. One that was being rebuilt is incomplete, and cannot be salvaged. */
+static const struct replica_health_facts *salvageable(const struct volume_health_facts *f,
+						      const struct volume_health *h)
+{
+	const struct replica_health_facts *best = NULL;
+	for (uint32_t i = 0; i < f->replica_count; i++) {
+		const struct replica_health_facts *r = &f->replicas[i];
+		enum replica_health state = h->states[i];
+		bool is_usable =
+			state == REPLICA_IN_SYNC || state == REPLICA_WAITING || state == REPLICA_STALE;
+		if (r->link == LINK_AHEAD)
+			return r;
+		if (is_usable && r->role != ROLE_JOINING && (!best || r->role < best->role))
+			best = r;
+	}
+	return best;
+}
+
+static void advise_return(const struct replica_health_facts *r, struct health_explanation *out)
+{
+	if (r->contact != CONTACT_UNREACHABLE && !r->pool_is_open) {
+		PUT(out->advice, "The volume returns when pool %s opens. To see why it does not", r->pool);
+		PUT(out->command, "oxbow pool show %s", r->pool_ref);
+	} else {
+		PUT(out->advice,
+		    "Bring %s back: the volume then returns with all its data. To check the node", r->node);
+		PUT(out->command, "oxbow node list");
+	}
+}
+
+static void advise_salvage(const struct volume_health_facts *f, const struct volume_health *h,
+			   struct health_explanation *out)
+{
+	const struct replica_health_facts *keep = salvageable(f, h), *offline = first(f, h, REPLICA_OFFLINE);
+	if (!keep) {
+		if (offline)
+			advise_return(offline, out);
+		return;
+	}
+	if (h->cause == WHY_DIVERGED)
+		PUT(out->advice,
+		    "Choose the replica to keep; writes that only the others have are lost. To keep "
+		    "the writes from before the restore");
+	else if (offline)
+		PUT(out->advice,
+		    "Bring %s/%s back. If it is gone for good, continue with %s/%s and lose the writes "
+		    "that it lacks",
+		    offline->node, offline->pool, keep->node, keep->pool);
+	else
+		PUT(out->advice, "To continue with %s/%s and lose the writes that it lacks", keep->node,
+		    keep->pool);
+	PUT(out->command, "oxbow volume salvage %s --pool %s --accept-loss", f->ref, keep->pool_ref);
+}
+
+static void explain_primary(const struct volume_health_facts *f, const struct volume_health *h,
+			    enum health_next next, const char *next_node, struct health_explanation *out)
+{
+	const struct replica_health_facts *older = salvageable(f, h);
+	PUT(out->message, "its %s, %s, is unreachable", f->is_replicated ? "primary" : "node", f->primary);
+	if (next == NEXT_FAIL_OVER) {
+		PUT(out->advice, "To fail over now");
+		PUT(out->command, "oxbow volume move %s --to %s", f->ref, next_node);
+	} else if (older && !h->in_sync) {
+		PUT(out->advice,
+		    "No in-sync replica is reachable: bring %s back. If it is gone for good, move the "
+		    "volume to the out-of-date replica, then salvage it",
+		    f->primary);
+		PUT(out->command, "oxbow volume move %s --to %s", f->ref, older->node);
+	} else {
+		advise_return(&(struct replica_health_facts){.node = f->primary, .contact = f->contact}, out);
+	}
+}
+
+static void explain_too_few(const struct volume_health_facts *f, const struct volume_health *h,
+			    enum health_next next, struct health_explanation *out)
+{
+	const struct replica_health_facts *bad = first(f, h, REPLICA_OFFLINE);
+	bad = bad ? bad : first(f, h, REPLICA_FAILED);
+	PUT(out->message, "%u of %u replicas %s in sync", h->in_sync, h->wanted,
+	    h->in_sync == 1 ? "is" : "are");
+	out->needs_attention = next == NEXT_NO_POOL || (bad && h->health == HEALTH_DEGRADED);
+	if (next == NEXT_NO_POOL) {
+		uint32_t possible = 0;
+		for (uint32_t i = 0; i < f->replica_count; i++)
+			possible += h->states[i] != REPLICA_OFFLINE && h->states[i] != REPLICA_FAILED;
+		if (bad)
+			PUT(out->advice,
+			    "Bring %s/%s back, or add a node or pool. To run with fewer replicas instead",
+			    bad->node, bad->pool);
+		else
+			PUT(out->advice, "Add a node or pool. To run with fewer replicas instead");
+		PUT(out->command, "oxbow volume set %s --replicas %u", f->ref, possible ? possible : 1);
+	} else if (bad && next == NEXT_REBUILD) {
+		PUT(out->advice, "To rebuild now");
+		PUT(out->command, "oxbow replica remove %s %s", f->ref, bad->pool_ref);
+	} else if (bad && !f->wanted) {
+		PUT(out->advice,
+		    "Its replicas were placed by hand, so Oxbow resyncs %s/%s when it returns but does "
+		    "not replace it. To remove it",
+		    bad->node, bad->pool);
+		PUT(out->command, "oxbow replica remove %s %s", f->ref, bad->pool_ref);
+	}
+}
+
+void health_explain(const struct volume_health_facts *f, const struct volume_health *h, enum health_next next,
+		    const char *next_node, struct health_explanation *out)
+{
+	*out = (struct health_explanation){.needs_attention = h->health != HEALTH_HEALTHY};
+	switch (h->cause) {
+	case WHY_NONE:
+		if (!f->is_replicated)
+			PUT(out->message, "it is a local volume on %s and is not replicated", f->primary);
+		else if (h->in_sync == 1)
+			PUT(out->message, "its only replica is in sync");
+		else
+			PUT(out->message, "%u of %u replicas are in sync", h->in_sync, h->wanted);
+		break;
+	case WHY_PRIMARY_UNREACHABLE:
+		explain_primary(f, h, next, next_node, out);
+		break;
+	case WHY_NOT_KNOWN:
+		PUT(out->message, "this node cannot ask %s, which serves it", f->primary);
+		PUT(out->advice, "Run this command on %s. To check what this node can reach", f->primary);
+		PUT(out->command, "oxbow node list");
+		break;
+	case WHY_POOL_NOT_OPEN:
+		PUT(out->message, "its pool, %s on %s, is not open", f->replicas[0].pool, f->primary);
+		advise_return(&f->replicas[0], out);
+		break;
+	case WHY_CREATING:
+	case WHY_DELETING:
+		PUT(out->message, "it is being %s%s%.200s", f->is_creating ? "created" : "deleted",
+		    *f->error ? ", but " : "", f->error);
+		out->needs_attention = *f->error;
+		if (*f->error && f->is_creating) {
+			PUT(out->advice, "Oxbow keeps trying. To give up");
+			PUT(out->command, "oxbow volume delete %s", f->ref);
+		}
+		break;
+	case WHY_DATA_LOST:
+		PUT(out->message, "part of its data is lost because metadata on disk is damaged");
+		PUT(out->advice,
+		    "Copy what still reads to another volume, and restore the rest from a backup. To "
+		    "see the damaged pools");
+		PUT(out->command, "oxbow pool list");
+		break;
+	case WHY_DIVERGED:
+		PUT(out->message,
+		    "a replica went back in time and was served while another was offline. Each may "
+		    "have writes that the other lacks");
+		advise_salvage(f, h, out);
+		break;
+	case WHY_STALE:
+		PUT(out->message, "no reachable replica has its latest writes");
+		advise_salvage(f, h, out);
+		break;
+	case WHY_METASTORE:
+		PUT(out->message, "its primary, %s, needs the metastore and cannot reach it", f->primary);
+		next = NEXT_NEEDS_METASTORE;
+		break;
+	case WHY_CONFIRMATION:
+		PUT(out->message,
+		    "the metastore went back in time, so every in-sync replica has to confirm the "
+		    "replica set%s",
+		    first(f, h, REPLICA_OFFLINE) ? ""
+						 : ". A node that runs 0.1.0 cannot do that: upgrade it");
+		advise_salvage(f, h, out);
+		break;
+	case WHY_REPLICAS_OFFLINE:
+		PUT(out->message, h->in_sync ? "it waits for an offline replica that may have later writes"
+					     : "every in-sync replica is offline");
+		advise_salvage(f, h, out);
+		break;
+	case WHY_STARTING:
+		if (*f->error)
+			PUT(out->message, "its primary, %s, cannot start it: %.150s", f->primary, f->error);
+		else
+			PUT(out->message, "its primary, %s, is starting it", f->primary);
+		break;
+	case WHY_TOO_FEW_REPLICAS:
+		explain_too_few(f, h, next, out);
+		break;
+	case WHY_POOL_FULL:
+		for (const struct replica_health_facts *r = f->replicas; r < f->replicas + f->replica_count;
+		     r++)
+			if (r->pool_is_full && h->states[r - f->replicas] == REPLICA_IN_SYNC) {
+				PUT(out->message, "pool %s/%s is full, so writes that need new space fail",
+				    r->node, r->pool);
+				PUT(out->advice, "Delete snapshots or volumes there, or grow the pool. To "
+						 "see what is in it");
+				PUT(out->command, "oxbow volume list --pool %s", r->pool_ref);
+			}
+		break;
+	case WHY_REPLICAS_DIFFER:
+		PUT(out->message,
+		    "the last scrub found blocks that differ, and no majority to repair them from");
+		PUT(out->advice, "To see which blocks and pools");
+		PUT(out->command, "oxbow events --about %s", f->ref);
+		break;
+	}
+	/* Every repair is a change in the metastore, so no other command would work. */
+	if (next == NEXT_NEEDS_METASTORE && out->needs_attention) {
+		PUT(out->advice,
+		    "Fail-over and rebuilds wait for the metastore, which is unreachable. To check it");
+		PUT(out->command, "oxbow cluster status");
+	}
+}

@@ -1,0 +1,226 @@
+/* health_test.c: each row of the table in health.h, and the commands that go with it. */
+#include "control/health/health.h"
+
+#include "base/test.h"
+
+/* Three replicas in sync, served by n0. */
+static struct volume_health_facts whole(void)
+{
+	static const char *const nodes[] = {"n0", "n1", "n2"}, *const pools[] = {"p0", "p1", "p2"};
+	struct volume_health_facts f = {.ref = "db",
+					.primary = "n0",
+					.error = "",
+					.is_replicated = true,
+					.serves = true,
+					.wanted = 3,
+					.replica_count = 3};
+	for (unsigned i = 0; i < 3; i++)
+		f.replicas[i] = (struct replica_health_facts){.node = nodes[i],
+							      .pool = pools[i],
+							      .pool_ref = pools[i],
+							      .error = "",
+							      .link = LINK_OPEN,
+							      .pool_is_open = true};
+	return f;
+}
+
+static struct volume_health_facts local(void)
+{
+	struct volume_health_facts f = whole();
+	f.is_replicated = false;
+	f.wanted = 0;
+	f.replica_count = 1;
+	f.replicas[0].link = LINK_NOT_REPORTED;
+	return f;
+}
+
+static void lose(struct volume_health_facts *f, unsigned i, enum replica_set_role role)
+{
+	f->replicas[i].role = role;
+	f->replicas[i].link = LINK_LOST;
+	f->replicas[i].contact = CONTACT_UNREACHABLE;
+}
+
+static bool is(const struct volume_health_facts *f, enum health health, enum health_cause cause)
+{
+	struct volume_health h = health_of_volume(f);
+	return h.health == health && h.cause == cause;
+}
+
+static struct health_explanation explained(const struct volume_health_facts *f, enum health_next next)
+{
+	struct health_explanation e;
+	struct volume_health h = health_of_volume(f);
+	health_explain(f, &h, next, "n1", &e);
+	return e;
+}
+
+static bool advises(const struct volume_health_facts *f, enum health_next next, const char *command)
+{
+	struct health_explanation e = explained(f, next);
+	return strcmp(e.command, command) == 0;
+}
+
+TEST(a_volume_degrades_rebuilds_and_heals)
+{
+	struct volume_health_facts f = whole();
+	CHECK(is(&f, HEALTH_HEALTHY, WHY_NONE));
+	CHECK(!explained(&f, NEXT_NOTHING).needs_attention);
+	lose(&f, 2, ROLE_IN_SET); /* before the primary has taken it out of the set */
+	CHECK(is(&f, HEALTH_DEGRADED, WHY_TOO_FEW_REPLICAS));
+	lose(&f, 2, ROLE_OUT_OF_SET);
+	CHECK_EQ(health_of_volume(&f).in_sync, 2);
+	CHECK(explained(&f, NEXT_REBUILD).needs_attention);
+	CHECK(advises(&f, NEXT_REBUILD, "oxbow replica remove db p2"));
+	CHECK(advises(&f, NEXT_NO_POOL, "oxbow volume set db --replicas 2"));
+	CHECK(advises(&f, NEXT_NEEDS_METASTORE, "oxbow cluster status"));
+	f.replicas[2].link = LINK_OPEN;
+	f.replicas[2].role = ROLE_JOINING;
+	f.replicas[2].done_bytes = 41;
+	f.replicas[2].total_bytes = 100;
+	CHECK(is(&f, HEALTH_REBUILDING, WHY_TOO_FEW_REPLICAS));
+	CHECK_EQ(health_of_volume(&f).rebuild_percent, 41);
+	CHECK(!explained(&f, NEXT_NOTHING).needs_attention);
+	f.wanted = 2; /* the third is a replica on the move */
+	CHECK(is(&f, HEALTH_HEALTHY, WHY_NONE));
+}
+
+TEST(the_wanted_count_decides_and_not_the_size_of_the_set)
+{
+	struct volume_health_facts f = whole();
+	f.replica_count = 2;
+	CHECK(is(&f, HEALTH_DEGRADED, WHY_TOO_FEW_REPLICAS));
+	CHECK(!explained(&f, NEXT_REBUILD).needs_attention);
+	CHECK(explained(&f, NEXT_NO_POOL).needs_attention);
+	f.wanted = 0;
+	CHECK(is(&f, HEALTH_HEALTHY, WHY_NONE));
+}
+
+TEST(without_its_primary_a_volume_is_unavailable_whatever_the_records_say)
+{
+	struct volume_health_facts f = whole();
+	f.contact = f.replicas[0].contact = CONTACT_UNREACHABLE;
+	for (unsigned i = 0; i < 3; i++)
+		f.replicas[i].link = LINK_NOT_REPORTED;
+	CHECK(is(&f, HEALTH_UNAVAILABLE, WHY_PRIMARY_UNREACHABLE));
+	CHECK_EQ(health_of_volume(&f).in_sync, 2);
+	CHECK(advises(&f, NEXT_FAIL_OVER, "oxbow volume move db --to n1"));
+	f.replicas[1].role = ROLE_JOINING;
+	f.replicas[2].role = ROLE_OUT_OF_SET;
+	CHECK(advises(&f, NEXT_NOTHING, "oxbow volume move db --to n2"));
+	f.replica_count = 1;
+	CHECK(advises(&f, NEXT_NOTHING, "oxbow node list"));
+}
+
+TEST(old_data_is_unavailable_while_a_replica_may_return_and_faulted_otherwise)
+{
+	struct volume_health_facts f = whole();
+	f.serves = false;
+	f.replica_count = 2;
+	CHECK(is(&f, HEALTH_UNAVAILABLE, WHY_STARTING));
+	lose(&f, 1, ROLE_IN_SET);
+	CHECK(is(&f, HEALTH_UNAVAILABLE, WHY_REPLICAS_OFFLINE));
+	f.replicas[0].link = LINK_STALE;
+	CHECK(is(&f, HEALTH_UNAVAILABLE, WHY_STALE));
+	CHECK(advises(&f, NEXT_NOTHING, "oxbow volume salvage db --pool p0 --accept-loss"));
+	f.replicas[1].link = LINK_STALE;
+	CHECK(is(&f, HEALTH_FAULTED, WHY_STALE));
+	f.replicas[1].link = LINK_AHEAD;
+	f.replicas[1].role = ROLE_OUT_OF_SET;
+	CHECK(is(&f, HEALTH_FAULTED, WHY_DIVERGED));
+	CHECK(advises(&f, NEXT_NOTHING, "oxbow volume salvage db --pool p1 --accept-loss"));
+}
+
+TEST(damage_degrades_while_another_replica_is_whole_and_faults_otherwise)
+{
+	struct volume_health_facts f = whole();
+	f.replicas[2].link = LINK_DAMAGED;
+	f.replicas[2].role = ROLE_OUT_OF_SET;
+	CHECK(is(&f, HEALTH_DEGRADED, WHY_TOO_FEW_REPLICAS));
+	f.replicas[2].is_needed = true;
+	CHECK(is(&f, HEALTH_FAULTED, WHY_DATA_LOST));
+	f = whole();
+	f.replicas_differ = true;
+	CHECK(is(&f, HEALTH_DEGRADED, WHY_REPLICAS_DIFFER));
+	f.replica_count = f.wanted = 1;
+	f.replicas[0].link = LINK_DAMAGED;
+	CHECK(is(&f, HEALTH_FAULTED, WHY_DATA_LOST));
+}
+
+TEST(a_local_volume_follows_its_node_and_pool)
+{
+	struct volume_health_facts f = local();
+	CHECK(is(&f, HEALTH_HEALTHY, WHY_NONE));
+	f.replicas[0].pool_is_full = true;
+	CHECK(is(&f, HEALTH_DEGRADED, WHY_POOL_FULL));
+	f.is_damaged = true;
+	CHECK(is(&f, HEALTH_FAULTED, WHY_DATA_LOST));
+	f.replicas[0].pool_is_open = false;
+	CHECK(is(&f, HEALTH_UNAVAILABLE, WHY_POOL_NOT_OPEN));
+	CHECK(advises(&f, NEXT_NOTHING, "oxbow pool show p0"));
+	f.contact = f.replicas[0].contact = CONTACT_UNREACHABLE;
+	CHECK(is(&f, HEALTH_UNAVAILABLE, WHY_PRIMARY_UNREACHABLE));
+	CHECK_EQ(health_of_volume(&f).in_sync, 0);
+}
+
+TEST(over_all_inputs_nothing_is_healthy_without_evidence_and_all_else_is_explained)
+{
+	for (unsigned n = 0; n < 4 * 2 * 3 * 7 * 3 * 7; n++) {
+		struct volume_health_facts f = whole();
+		unsigned rest = n / 8;
+		f.contact = (enum contact)(n % 4);
+		f.serves = n / 4 % 2;
+		f.replica_count = f.wanted = 2;
+		for (unsigned i = 0; i < 2; i++, rest /= 21) {
+			f.replicas[i].role = (enum replica_set_role)(rest % 3);
+			f.replicas[i].link = (enum replica_link)(rest / 3 % 7);
+		}
+		bool is_whole = f.contact == CONTACT_RESPONDS && f.serves;
+		for (unsigned i = 0; i < 2; i++)
+			is_whole &= f.replicas[i].role == ROLE_IN_SET && f.replicas[i].link <= LINK_OPEN;
+		CHECK_EQ(health_of_volume(&f).health == HEALTH_HEALTHY, is_whole);
+		struct health_explanation e = explained(&f, NEXT_NOTHING);
+		CHECK(*e.message && !*e.advice == !*e.command);
+	}
+}
+
+TEST(a_node_that_reaches_nobody_does_not_call_the_others_dead_or_healthy)
+{
+	struct contact_facts f = {.failed = true, .has_heartbeat = true};
+	CHECK_EQ(health_contact(&f), CONTACT_UNKNOWN);
+	f.any_other_responded = true;
+	CHECK_EQ(health_contact(&f), CONTACT_UNREACHABLE);
+	f = (struct contact_facts){.has_heartbeat = true};
+	CHECK_EQ(health_contact(&f), CONTACT_UNKNOWN);
+	f.metastore_reachable = true;
+	CHECK_EQ(health_contact(&f), CONTACT_HEARTBEAT);
+	f.failed = true; /* killed a moment ago */
+	CHECK_EQ(health_contact(&f), CONTACT_UNREACHABLE);
+	f = (struct contact_facts){.responded = true, .metastore_reachable = true};
+	CHECK_EQ(health_contact(&f), CONTACT_RESPONDS);
+}
+
+TEST(a_pool_is_no_healthier_than_the_contact_with_its_node)
+{
+	struct pool_health_facts p = {.is_open = true};
+	CHECK_EQ(health_of_pool(&p).health, HEALTH_HEALTHY);
+	p.is_full = true;
+	CHECK_EQ(health_of_pool(&p).health, HEALTH_DEGRADED);
+	p.lost_volumes = true;
+	CHECK_EQ(health_of_pool(&p).health, HEALTH_FAULTED);
+	p = (struct pool_health_facts){.is_open = true, .contact = CONTACT_UNREACHABLE};
+	CHECK_EQ(health_of_pool(&p).health, HEALTH_UNAVAILABLE);
+	p.contact = CONTACT_UNKNOWN;
+	CHECK_EQ(health_of_pool(&p).health, HEALTH_UNKNOWN);
+	CHECK_EQ(health_of_node(&(struct node_health_facts){.contact = CONTACT_UNKNOWN}).health,
+		 HEALTH_UNKNOWN);
+	CHECK_EQ(health_of_node(&(struct node_health_facts){.has_unhealthy_pool = true}).health,
+		 HEALTH_DEGRADED);
+}
+
+TEST(progress_stays_below_100_until_the_replica_is_in_sync)
+{
+	CHECK_EQ(health_percent(0, 0), 0);
+	CHECK_EQ(health_percent(UINT64_MAX, UINT64_MAX), 99);
+	CHECK_EQ(health_percent(2000, 1000), 99);
+}
