@@ -90,3 +90,9 @@ int nvme_nqn_to_copy(const char *name, struct uuid *pool_id, struct uuid *volume
 		err = uuid_parse(name + prefix_bytes + UUID_TEXT_LEN + 1, volume_id);
 	return err ? OXE_NOENT : 0;
 }
+
+enum log_level nvme_nqn_log_level(const char *name)
+{
+	struct uuid node_id;
+	return nvme_nqn_to_node(name, &node_id) == 0 ? LOG_LEVEL_DEBUG : LOG_LEVEL_INFO;
+}

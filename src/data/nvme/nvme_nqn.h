@@ -6,6 +6,7 @@
 #ifndef OXBOW_DATA_NVME_NVME_NQN_H
 #define OXBOW_DATA_NVME_NVME_NQN_H
 
+#include "base/log.h"
 #include "base/uuid.h"
 #include "data/nvme/nvme_format.h"
 
@@ -32,5 +33,7 @@ OX_CHECKED int nvme_nqn_to_copy(const char *name, struct uuid *pool_id, struct u
 /* The same of a node. */
 char *nvme_nqn_of_node(const struct uuid *node_id, char field[NVME_NQN_FIELD]);
 OX_CHECKED int nvme_nqn_to_node(const char *name, struct uuid *node_id);
+/* Nodes connect to each other for every question, also for each metrics scrape, so those connections are logged only for debugging. */
+enum log_level nvme_nqn_log_level(const char *name);
 
 #endif

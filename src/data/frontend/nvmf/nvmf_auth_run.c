@@ -143,10 +143,10 @@ static void succeed(struct nvmf_auth *a)
 	c->server->stats.hosts_proved++;
 	*failures_of(c) = (struct nvmf_auth_failures){0};
 	timer_cancel(c->server->rt, &a->timer);
-	LOG_INFO("nvmf.authenticated", "host authenticated", F_STR("peer", rt_conn_peer(c->link.conn)),
-		 F_STR("host", c->controller->hostnqn), F_STR("subsystem", c->controller->subnqn),
-		 F_U64("queue", c->qid), F_U64("hash", a->x.hash), F_U64("group", a->x.group),
-		 F_U64("both", a->x.wants_proof));
+	LOG_AT(nvme_nqn_log_level(c->controller->subnqn), "nvmf.authenticated", "host authenticated",
+	       F_STR("peer", rt_conn_peer(c->link.conn)), F_STR("host", c->controller->hostnqn),
+	       F_STR("subsystem", c->controller->subnqn), F_U64("queue", c->qid), F_U64("hash", a->x.hash),
+	       F_U64("group", a->x.group), F_U64("both", a->x.wants_proof));
 	explicit_bzero(&a->x, sizeof(a->x));
 }
 

@@ -126,10 +126,10 @@ void nvmf_connect_run(struct nvmf_request *r)
 		} else if (!nvmf_is_discovery(ctrl)) {
 			listener_guest_leave(&c->guest);
 		}
-		LOG_INFO("nvmf.connected", "host connected a queue",
-			 F_STR("peer", rt_conn_peer(c->link.conn)), F_STR("host", ctrl->hostnqn),
-			 F_STR("subsystem", ctrl->subnqn), F_U64("controller", ctrl->cntlid),
-			 F_U64("queue", c->qid), F_U64("entries", c->entries), F_U64("tls", ctrl->is_tls));
+		LOG_AT(nvme_nqn_log_level(ctrl->subnqn), "nvmf.connected", "host connected a queue",
+		       F_STR("peer", rt_conn_peer(c->link.conn)), F_STR("host", ctrl->hostnqn),
+		       F_STR("subsystem", ctrl->subnqn), F_U64("controller", ctrl->cntlid),
+		       F_U64("queue", c->qid), F_U64("entries", c->entries), F_U64("tls", ctrl->is_tls));
 	}
 	if (status && r->payload)
 		log_refusal(r, status);

@@ -41,8 +41,8 @@ static void log_end(struct nvmf_conn *c)
 			 F_STR("subsystem", subsystem), F_U64("queue", c->qid),
 			 F_STR("because", c->dropped_because));
 	} else if (ctrl && c->qid == NVME_ADMIN_QUEUE) {
-		LOG_INFO("nvmf.left", "host disconnected", F_STR("peer", peer), F_STR("host", host),
-			 F_STR("subsystem", subsystem), F_U64("controller", ctrl->cntlid));
+		LOG_AT(nvme_nqn_log_level(subsystem), "nvmf.left", "host disconnected", F_STR("peer", peer),
+		       F_STR("host", host), F_STR("subsystem", subsystem), F_U64("controller", ctrl->cntlid));
 	}
 }
 

@@ -584,9 +584,9 @@ static enum nvme_host_event serve(struct nvme_host *h)
 	h->status.failed_tries = 0;
 	h->has_answered = false;
 	h->keep_alive_at_ns = began_ns + h->options.keep_alive_ns / 2;
-	LOG_INFO("nvme.host_live", "connected to the target", F_STR("address", h->address),
-		 F_STR("subsystem", h->subsystem_nqn), F_U64("queues", h->queue_count),
-		 F_U64("association", h->status.associations));
+	LOG_AT(nvme_nqn_log_level(h->subsystem_nqn), "nvme.host_live", "connected to the target",
+	       F_STR("address", h->address), F_STR("subsystem", h->subsystem_nqn),
+	       F_U64("queues", h->queue_count), F_U64("association", h->status.associations));
 	waitq_wake_all(&h->watchers);
 	nvme_host_listen(h);
 	while (!h->is_lost && !h->is_closing) {
