@@ -44,6 +44,11 @@ struct js *js_null(void)
 	return wrap(json_null());
 }
 
+struct js *js_copy(const struct js *value)
+{
+	return wrap(made(json_copy(unwrap(value))));
+}
+
 void js_free(struct js *value)
 {
 	json_decref(unwrap(value));

@@ -20,6 +20,8 @@ struct js; /* a value; never defined: it is jansson's */
 struct js *js_object(void);
 struct js *js_array(void);
 struct js *js_null(void);
+/* A new object or array with the same members, which it shares with `value`. */
+struct js *js_copy(const struct js *value);
 void js_free(struct js *value); /* NULL is harmless */
 
 void js_set(struct js *object, const char *key, struct js *value);

@@ -204,8 +204,11 @@ def events_in(lines, count):
 
 def walk_daemon(check):
     for target in ("/v1/version", "/v1/health", "/v1/ready?wait=5", "/v1/stats", "/v1/events?limit=5", "/v1/pools",
-                   "/v1/volumes", "/v1/snapshots", "/v1/jobs"):
+                   "/v1/volumes", "/v1/snapshots", "/v1/jobs", "/v1/health/cluster", "/v1/health/report", "/v1/cluster/settings"):
         check.call("GET", target)
+    check.call("GET", "/v1/health/report?volumes=some", status=400)
+    check.call("PATCH", "/v1/cluster/settings", {"default_replicas": 8}, status=400)
+    check.call("PATCH", "/v1/cluster/settings", {"default_replicas": 0})
     with followed(check.api.socket_path) as lines:
         expect(next(lines).startswith("retry: "), "what a stream begins with")
         check.seen.add(("get", "/v1/events/stream", "200"))

@@ -320,9 +320,10 @@ static uint32_t leader(void)
 	return set;
 }
 
-#define WAITS  "\noxbow_mirror_serves{volume=\"v\"} 0\n"
-#define SERVES "\noxbow_mirror_serves{volume=\"v\"} 1\n"
-#define LOST   "\noxbow_condition{kind=\"volume\",name=\"v\",reason=\"HomeLost\"} 1\n"
+#define WAITS	    "\noxbow_mirror_serves{volume=\"v\"} 0\n"
+#define SERVES	    "\noxbow_mirror_serves{volume=\"v\"} 1\n"
+#define LOST	    "\noxbow_condition{kind=\"volume\",name=\"v\",reason=\"HomeLost\"} 1\n"
+#define UNAVAILABLE "\noxbow_volume_health{volume=\"v\",node=\"b\",health=\"unavailable\"} 1\n"
 
 static bool the_leader_says_that_it_waits(void)
 {
@@ -355,6 +356,7 @@ static void home_gone_main(void *arg)
 	waits_for(the_home_says_that_it_serves);
 	machine_kill(&w.machines[1], 0);
 	waits_for(the_leader_says_that_it_waits);
+	CHECK_EQ(told_by(UNAVAILABLE), 1 | 4); /* both nodes that are left */
 	machine_start(&w.machines[1]);
 	waits_for(the_home_says_that_it_serves);
 	w.is_done = true;

@@ -506,8 +506,12 @@ static int call_run(struct call *c)
 	int err = query_decode(c, mark ? mark + 1 : "");
 	if (!err)
 		err = body_decode(c, c->request->body, c->request->body_len_bytes);
+	if (!err && c->route->reaches_other_nodes)
+		err = other_volume_route(c);
 	if (!err)
 		err = c->route->fn(c);
+	if (err == OXE_NOENT)
+		other_volume_hint(c);
 	return err;
 }
 

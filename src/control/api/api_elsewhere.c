@@ -15,6 +15,16 @@
 
 #define ANSWER_NS   ((API_WAIT_MAX_S + 60) * NS_PER_S)
 #define CATCH_UP_NS (5 * NS_PER_S)
+/* For lists, which should be prompt while a node is down. */
+#define LIST_ANSWER_NS	 (20 * NS_PER_S)
+#define LIST_CATCH_UP_NS (250 * NS_PER_MS)
+#define RETRY_CONNECT_NS                                                                                     \
+	(500 * NS_PER_MS) /* for a node that has no heartbeat, or was unreachable within RECENT_NS */
+#define RECENT_NS (30 * NS_PER_S)
+
+struct patience {
+	uint64_t connect_ns, answer_ns, catch_up_ns;
+};
 
 static char *question_of(const struct api_request *request)
 {
@@ -37,12 +47,13 @@ static char *question_of(const struct api_request *request)
 }
 
 /* Takes what is in `answer`. */
-static void reply_take(struct node *n, uint32_t status, struct text *answer, struct api_reply *reply)
+static void reply_take(struct node *n, uint32_t status, struct text *answer, uint64_t catch_up_ns,
+		       struct api_reply *reply)
 {
 	char *body;
 	uint64_t revision = strtoull(text_get(answer), &body, 10);
 	if (revision)
-		node_facts_wait(n, revision - 1, rt_now_ns(node_rt(n)) + CATCH_UP_NS);
+		node_facts_wait(n, revision - 1, rt_now_ns(node_rt(n)) + catch_up_ns);
 	body += *body == '\n';
 	size_t len_bytes = strlen(body);
 	while (len_bytes > 0 && body[len_bytes - 1] == ' ') /* peer.h fills up with them */
@@ -55,17 +66,18 @@ static void reply_take(struct node *n, uint32_t status, struct text *answer, str
 }
 
 static int ask(struct api *api, const struct uuid *node_id, const struct api_request *request,
-	       struct api_reply *reply, struct node_why *why)
+	       const struct patience *patience, struct api_reply *reply, struct node_why *why)
 {
 	struct text answer = {0};
 	uint32_t status;
 	char *question = question_of(request);
-	int err = node_ask(api->node, node_id, question, ANSWER_NS, &answer, &status, why);
+	int err = node_ask(api->node, node_id, question, patience->connect_ns, patience->answer_ns, &answer,
+			   &status, why);
 	free(question);
 	if (err)
 		text_free(&answer);
 	else
-		reply_take(api->node, status, &answer, reply);
+		reply_take(api->node, status, &answer, patience->catch_up_ns, reply);
 	return err;
 }
 
@@ -75,13 +87,23 @@ int elsewhere_ask(struct call *c, struct api_reply *reply)
 	struct api_request request = *c->request;
 	request.body = c->tidy_body;
 	request.body_len_bytes = c->tidy_body ? strlen(c->tidy_body) : 0;
-	return ask(c->api, &node_id, &request, reply, &c->why);
+	/* The other node has the volume itself, and may be too old to know "all". */
+	char *target = mem_strdup(request.target);
+	if (c->route->reaches_other_nodes)
+		target[strcspn(target, "?")] = '\0';
+	request.target = target;
+	int err = ask(c->api, &node_id, &request, &(struct patience){0, ANSWER_NS, CATCH_UP_NS}, reply,
+		      &c->why);
+	free(target);
+	return err;
 }
 
 /* ---- what several nodes know a part of ------------------------------------------------------------------------------------------ */
 
 struct asking {
-	struct call *c;
+	struct api *api;
+	const struct api_caller *caller;
+	uint64_t connect_ns;
 	const char *target;
 	struct elsewhere_node *node;
 	struct api_reply reply;
@@ -95,13 +117,58 @@ static void parse_run(void *arg)
 	a->node->answer = js_load(a->reply.body, a->reply.body_len_bytes);
 }
 
+/* ELSEWHERE_MAX: it has none. */
+static uint32_t unreachable_slot(const struct api *api, const struct uuid *node_id)
+{
+	uint32_t i = 0;
+	while (i < ELSEWHERE_MAX && !uuid_equal(&api->unreachable[i].id, node_id))
+		i++;
+	return i;
+}
+
+uint64_t elsewhere_unreachable_since(const struct api *api, const struct uuid *node_id)
+{
+	uint32_t i = unreachable_slot(api, node_id);
+	return i < ELSEWHERE_MAX ? api->unreachable[i].since_ns : UINT64_MAX;
+}
+
+/* An old failure says nothing of the time since: the node may have been back while nobody asked. */
+static void outcome_note(struct api *api, const struct elsewhere_node *node, uint64_t asked_ns)
+{
+	uint32_t i = unreachable_slot(api, &node->id);
+	if (i == ELSEWHERE_MAX && !node->is_unreachable)
+		return;
+	if (i == ELSEWHERE_MAX) {
+		i = 0;
+		for (uint32_t k = 1; k < ELSEWHERE_MAX; k++)
+			i = api->unreachable[k].last_ns < api->unreachable[i].last_ns ? k : i;
+	}
+	struct unreachable *u = &api->unreachable[i];
+	bool goes_on = uuid_equal(&u->id, &node->id) && asked_ns < u->last_ns + RECENT_NS;
+	if (node->is_unreachable)
+		*u = (struct unreachable){node->id, goes_on ? u->since_ns : asked_ns,
+					  rt_now_ns(node_rt(api->node))};
+	else
+		*u = (struct unreachable){0};
+}
+
 static void asking_main(void *arg)
 {
 	struct asking *a = arg;
-	struct node_why why;
-	const struct api_request request = {
-		.caller = a->c->request->caller, .method = "GET", .target = a->target};
-	int err = ask(a->c->api, &a->node->id, &request, &a->reply, &why);
+	struct node *n = a->api->node;
+	struct node_why why = {0};
+	const struct api_request request = {.caller = a->caller, .method = "GET", .target = a->target};
+	uint64_t asked_ns = rt_now_ns(node_rt(n));
+	uint32_t slot = unreachable_slot(a->api, &a->node->id);
+	bool is_doubtful =
+		(slot < ELSEWHERE_MAX && asked_ns < a->api->unreachable[slot].last_ns + RECENT_NS) ||
+		!node_is_alive(n, &a->node->id);
+	const struct patience patience = {is_doubtful ? RETRY_CONNECT_NS : a->connect_ns, LIST_ANSWER_NS,
+					  node_meta_answers(n) ? LIST_CATCH_UP_NS : 0};
+	int err = ask(a->api, &a->node->id, &request, &patience, &a->reply, &why);
+	a->node->status = err ? 0 : a->reply.status;
+	a->node->is_unreachable = err && *why.message; /* no message: it has no address to ask */
+	outcome_note(a->api, a->node, asked_ns);
 	if (!err && a->reply.status == 200 && a->reply.body)
 		rt_offload(parse_run, a);
 	if (!err)
@@ -148,17 +215,37 @@ struct elsewhere *elsewhere_all(const struct node *n, char here[NODE_NAME_SIZE])
 	return all.others;
 }
 
-void elsewhere_get(struct call *c, struct elsewhere *e, const char *target)
+void elsewhere_fetch(struct api *api, const struct api_caller *caller, struct elsewhere *e,
+		     const char *target, uint64_t connect_ns)
 {
 	struct rt_group all;
 	group_init(&all);
-	for (uint32_t i = 0; i < e->count && !c->request->is_passed_on; i++) {
+	for (uint32_t i = 0; i < e->count; i++) {
+		if (e->of[i].answer || e->of[i].is_unreachable)
+			continue;
 		struct asking *a = mem_zalloc(sizeof(*a));
-		*a = (struct asking){.c = c, .target = target, .node = &e->of[i], .all = &all};
+		*a = (struct asking){.api = api,
+				     .caller = caller,
+				     .connect_ns = connect_ns,
+				     .target = target,
+				     .node = &e->of[i],
+				     .all = &all};
 		group_add(&all, 1);
-		fiber_spawn_big(node_rt(c->api->node), "ask", asking_main, a);
+		fiber_spawn_big(node_rt(api->node), "ask", asking_main, a);
 	}
 	group_wait(&all);
+}
+
+void elsewhere_get(struct call *c, struct elsewhere *e, const char *target)
+{
+	if (!c->request->is_passed_on)
+		elsewhere_fetch(c->api, c->request->caller, e, target, 0);
+}
+
+const struct elsewhere_node *elsewhere_find(const struct elsewhere *e, const struct uuid *node_id)
+{
+	uint32_t i = index_of(e, node_id);
+	return i < e->count ? &e->of[i] : NULL;
 }
 
 struct js *elsewhere_answer(const struct elsewhere *e, const struct uuid *node_id)

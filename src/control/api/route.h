@@ -51,12 +51,22 @@ struct route {
 	int (*fn)(struct call *c);
 	enum api_role role; /* that it needs. Not said: API_ADMIN */
 	struct field query[ROUTE_FIELDS_MAX + 1], body[ROUTE_FIELDS_MAX + 1];
-	bool is_report;	      /* it tells what is so, and asks for nothing: no event */
-	bool takes_no_body;   /* a PUT that may come without one, because that clears nothing */
+	bool reaches_other_nodes; /* with all=true, its only query, the path may name another node's local volume */
+	bool is_report;		  /* it tells what is so, and asks for nothing: no event */
+	bool takes_no_body;	  /* a PUT that may come without one, because that clears nothing */
 	const char *statuses; /* "200 404"; what every route may answer is not repeated: 400, 413, 500, 503 */
 };
 
+#define ELSEWHERE_MAX 64u
+
+/* A node that did not respond the last time it was asked. Times are monotonic. */
+struct unreachable {
+	struct uuid id; /* nil: the slot is free */
+	uint64_t since_ns, last_ns;
+};
+
 struct api {
+	struct unreachable unreachable[ELSEWHERE_MAX];
 	struct node *node;
 	struct manager *manager;
 	struct events *events;
@@ -119,8 +129,9 @@ OX_CHECKED int volumes_in_turns(struct api *api, const char *pool_ref, unsigned 
 
 /* show.c: what the API says about things. */
 struct js *show_condition(const char *pool_name, const struct node_condition *condition);
-struct js *show_pool(const struct node_pool_info *pool);
-struct js *show_volume(struct api *api, const struct node_volume *volume);
+/* Without their health; health/ has them with it. */
+struct js *show_pool_bare(const struct node_pool_info *pool);
+struct js *show_volume_bare(struct api *api, const struct node_volume *volume);
 /* The same for who asks: whoever asked another node has no use for this one's unix sockets, and it is not "here". */
 struct js *show_volume_to(const struct call *c, const struct node_volume *volume);
 struct js *show_node(const struct node_info *node);
@@ -140,11 +151,12 @@ struct js *show_process(struct node *n);
 OX_CHECKED int elsewhere_ask(struct call *c, struct api_reply *reply);
 
 /* Other nodes, all asked the same at once: what several of them know a part of. Zeroed memory is empty, and freed with elsewhere_free. */
-#define ELSEWHERE_MAX 64u
 struct elsewhere {
 	struct elsewhere_node {
 		struct uuid id;
-		struct js *answer; /* NULL: none */
+		struct js *answer;   /* NULL: none */
+		int status;	     /* of its last reply; 0: there was none */
+		bool is_unreachable; /* it was asked, and did not reply */
 	} of[ELSEWHERE_MAX];
 	uint32_t count;
 };
@@ -153,6 +165,13 @@ void elsewhere_put(struct elsewhere *e, const struct uuid *node_id); /* if it is
 struct elsewhere *elsewhere_all(const struct node *n, char here[NODE_NAME_SIZE]);
 /* Nobody is asked if we are asked by a node ourselves. Suspends. */
 void elsewhere_get(struct call *c, struct elsewhere *e, const char *target);
+/* Asks those that have neither answered nor been unreachable. A node that was unreachable a moment ago gets less than `connect_ns`. Suspends. */
+void elsewhere_fetch(struct api *api, const struct api_caller *caller, struct elsewhere *e,
+		     const char *target, uint64_t connect_ns);
+/* Monotonic; UINT64_MAX: it replied the last time it was asked, or never was. */
+uint64_t elsewhere_unreachable_since(const struct api *api, const struct uuid *node_id);
+const struct elsewhere_node *elsewhere_find(const struct elsewhere *e,
+					    const struct uuid *node_id); /* NULL: not among them */
 /* The elsewhere's; NULL: none. */
 struct js *elsewhere_answer(const struct elsewhere *e, const struct uuid *node_id);
 void elsewhere_free(struct elsewhere *e);
@@ -187,7 +206,6 @@ void result_list(struct call *c, const char *name, struct js *list);
 /* routes_volumes.c */
 int volumes_create(struct call *c);
 int snapshot_clone(struct call *c);
-int volume_show(struct call *c);
 int volume_patch(struct call *c);
 int volume_limits_put(struct call *c);
 int volume_delete_call(struct call *c);
@@ -230,7 +248,6 @@ int volume_lease_post(struct call *c);
 int volume_lease_release_post(struct call *c);
 int volume_lease_delete(struct call *c);
 /* routes_lists.c */
-int volumes_list(struct call *c);
 int snapshots_list(struct call *c);
 int volume_snapshots_list(struct call *c);
 /* routes_wish.c */
@@ -239,8 +256,27 @@ int volume_wish_patch(struct call *c);
 int placement_get(struct call *c);
 int node_patch(struct call *c);
 int node_delete(struct call *c);
-int pool_records_list(struct call *c);
 int pool_wish_patch(struct call *c);
+/* health/ */
+struct js *show_pool(const struct node *n, const struct node_pool_info *info);
+struct js *show_volume(struct api *api,
+		       const struct node_volume *v); /* Suspends if another node is its primary. */
+int health_cluster_get(struct call *c);
+int health_report_get(struct call *c);
+int volume_show(struct call *c);
+int volumes_list(struct call *c);
+int pools_list(struct call *c);
+int pool_records_list(struct call *c);
+int nodes_list(struct call *c);
+/* Before a route that reaches other nodes. 0: it is for this node. OXE_NOTREADY with c->why.elsewhere_id: pass it on. Suspends. */
+OX_CHECKED int other_volume_route(struct call *c);
+/* After OXE_NOENT: if another node has that volume, the hint says so. */
+void other_volume_hint(struct call *c);
+/* Adds "warnings" to the volume in c->result if other nodes have local volumes of its name: by the inventory, or with `ask` by asking them. */
+void namesakes_warn(struct call *c, bool ask);
+/* routes_settings.c */
+int settings_get(struct call *c);
+int settings_patch(struct call *c);
 /* routes_why.c */
 int volume_why_get(struct call *c);
 /* routes_cluster.c */

@@ -87,20 +87,6 @@ static int metrics_get(struct call *c)
 
 /* ---- pools ----------------------------------------------------------------------------------------------------------- */
 
-static bool push_pool(void *ctx, const struct node_pool_info *pool)
-{
-	js_push(ctx, show_pool(pool));
-	return true;
-}
-
-static int pools_list(struct call *c)
-{
-	struct js *list = js_array();
-	node_pool_walk(c->api->node, push_pool, list);
-	result_list(c, "pools", list);
-	return 0;
-}
-
 static int pools_create(struct call *c)
 {
 	struct node_pool_spec spec = {.size_bytes = arg_number(c, "size_bytes", 0)};
@@ -113,7 +99,7 @@ static int pools_create(struct call *c)
 	memcpy(spec.force, arg_text(c, "force"), sizeof(spec.force));
 	int err = node_pool_create(c->api->node, &spec, &created, &pool, &c->why);
 	if (!err)
-		result_created(c, created, show_pool(&pool));
+		result_created(c, created, show_pool(c->api->node, &pool));
 	return err;
 }
 
@@ -123,7 +109,7 @@ static int pools_import(struct call *c)
 	bool created;
 	int err = node_pool_import(c->api->node, arg_text(c, "path"), &created, &pool, &c->why);
 	if (!err)
-		result_created(c, created, show_pool(&pool));
+		result_created(c, created, show_pool(c->api->node, &pool));
 	return err;
 }
 
@@ -132,7 +118,7 @@ static int pool_show(struct call *c)
 	struct node_pool_info pool;
 	int err = node_pool_get(c->api->node, param(c, 0), &pool, &c->why);
 	if (!err)
-		c->result = show_pool(&pool);
+		c->result = show_pool(c->api->node, &pool);
 	return err;
 }
 
@@ -147,7 +133,7 @@ static int pool_grow_post(struct call *c)
 	uint64_t size_bytes = arg_number(c, "size_bytes", 0);
 	int err = node_pool_grow(c->api->node, param(c, 0), size_bytes, &pool, &c->why);
 	if (!err)
-		c->result = show_pool(&pool);
+		c->result = show_pool(c->api->node, &pool);
 	return err;
 }
 
@@ -183,20 +169,6 @@ static int pool_check_post(struct call *c)
 }
 
 /* ---- nodes ----------------------------------------------------------------------------------------------------------- */
-
-static bool push_node(void *ctx, const struct node_info *i)
-{
-	js_push(ctx, show_node(i));
-	return true;
-}
-
-static int nodes_list(struct call *c)
-{
-	struct js *list = js_array();
-	node_walk(c->api->node, push_node, list);
-	result_list(c, "nodes", list);
-	return 0;
-}
 
 static void push_rebuilt(void *ctx, const struct node_rebuilt *v)
 {
@@ -339,6 +311,11 @@ static int ublk_detach(struct call *c)
 	{                                                                                                    \
 		"id", FIELD_UUID, false                                                                      \
 	}
+#define ALL                                                                                                  \
+	{                                                                                                    \
+		"all", FIELD_BOOL, false                                                                     \
+	}
+#define ANY_NODE .reaches_other_nodes = true, .query = {ALL}
 #define NAME                                                                                                 \
 	{                                                                                                    \
 		"name", FIELD_NAME, true                                                                     \
@@ -368,6 +345,8 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/version", version_get, API_READ, .statuses = "200"},
 	{"GET",    "/v1/openapi.json", openapi_get, API_READ, .statuses = "200"},
 	{"GET",    "/v1/health", health_get, API_READ, .statuses = "200"},
+	{"GET",    "/v1/health/cluster", health_cluster_get, API_READ, .statuses = "200"},
+	{"GET",    "/v1/health/report", health_report_get, API_READ, .query = {{"volumes", FIELD_REF, false}}, .statuses = "200"},
 	{"GET",    "/v1/ready", ready_get, API_READ, .query = {WAIT}, .statuses = "200 503"},
 	{"GET",    "/v1/stats", stats_get, API_READ, .statuses = "200"},
 	{"GET",    "/metrics", metrics_get, API_READ, .statuses = "200"},
@@ -376,7 +355,7 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/events/stream", events_stream_get, API_READ,
 	 .query = {{"after", FIELD_BYTES, false}, {"about", FIELD_REF, false}}, .statuses = "200"},
 
-	{"GET",    "/v1/pools", pools_list, API_READ, .statuses = "200"},
+	{"GET",    "/v1/pools", pools_list, API_READ, .query = {ALL}, .statuses = "200"},
 	{"POST",   "/v1/pools", pools_create, API_ADMIN,
 	 .body = {NAME, {"path", FIELD_PATH, true}, ID, SIZE, {"force", FIELD_PATH, false}},
 	 .statuses = "200 201 403 404 409 507"},
@@ -387,21 +366,21 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/pools/{pool}/grow", pool_grow_post, API_ADMIN, .body = {SIZE}, .statuses = "200 404 507"},
 	{"POST",   "/v1/pools/{pool}/check", pool_check_post, API_OPERATE, .statuses = "200 404"},
 
-	{"GET",    "/v1/volumes", volumes_list, API_READ, .query = {{"pool", FIELD_REF, false}, {"home", FIELD_BOOL, false}}, .statuses = "200 404"},
-	{"POST",   "/v1/volumes", volumes_create, API_OPERATE,
+	{"GET",    "/v1/volumes", volumes_list, API_READ, .query = {{"pool", FIELD_REF, false}, {"home", FIELD_BOOL, false}, ALL}, .statuses = "200 404"},
+	{"POST",   "/v1/volumes", volumes_create, API_OPERATE, .query = {ALL},
 	 .body = {NAME, {"size_bytes", FIELD_BYTES, true}, ID, {"pool", FIELD_REF, false},
 		  {"block_size_bytes", FIELD_BLOCK_SIZE, false}, {"copies", FIELD_REF, false}, WISH, LIMITS},
 	 .statuses = "200 201 404 409 507"},
-	{"GET",    "/v1/volumes/{volume}", volume_show, API_READ, .query = {{"home", FIELD_BOOL, false}}, .statuses = "200 404"},
-	{"PUT",    "/v1/volumes/{volume}/limits", volume_limits_put, API_OPERATE, .body = {LIMITS}, .statuses = "200 404 507"},
-	{"PATCH",  "/v1/volumes/{volume}", volume_patch, API_OPERATE, .body = {{"name", FIELD_NAME, false}, SIZE},
+	{"GET",    "/v1/volumes/{volume}", volume_show, API_READ, .query = {{"home", FIELD_BOOL, false}, ALL}, .statuses = "200 404"},
+	{"PUT",    "/v1/volumes/{volume}/limits", volume_limits_put, API_OPERATE, ANY_NODE, .body = {LIMITS}, .statuses = "200 404 507"},
+	{"PATCH",  "/v1/volumes/{volume}", volume_patch, API_OPERATE, ANY_NODE, .body = {{"name", FIELD_NAME, false}, SIZE},
 	 .statuses = "200 404 409 507"},
-	{"PATCH",  "/v1/volumes/{volume}/wish", volume_wish_patch, API_OPERATE, .body = {WISH}, .statuses = "200 404"},
-	{"GET",    "/v1/volumes/{volume}/why", volume_why_get, API_READ, .statuses = "200 404"},
-	{"DELETE", "/v1/volumes/{volume}", volume_delete_call, API_OPERATE, .statuses = "204 404 409"},
-	{"POST",   "/v1/volumes/{volume}/flatten", volume_flatten_post, API_OPERATE, .statuses = "200 404"},
-	{"DELETE", "/v1/volumes/{volume}/flatten", volume_flatten_delete, API_OPERATE, .statuses = "200 404"},
-	{"POST",   "/v1/volumes/{volume}/revert", volume_revert_post, API_OPERATE,
+	{"PATCH",  "/v1/volumes/{volume}/wish", volume_wish_patch, API_OPERATE, ANY_NODE, .body = {WISH}, .statuses = "200 404"},
+	{"GET",    "/v1/volumes/{volume}/why", volume_why_get, API_READ, .query = {ALL}, .statuses = "200 404"},
+	{"DELETE", "/v1/volumes/{volume}", volume_delete_call, API_OPERATE, ANY_NODE, .statuses = "204 404 409"},
+	{"POST",   "/v1/volumes/{volume}/flatten", volume_flatten_post, API_OPERATE, ANY_NODE, .statuses = "200 404"},
+	{"DELETE", "/v1/volumes/{volume}/flatten", volume_flatten_delete, API_OPERATE, ANY_NODE, .statuses = "200 404"},
+	{"POST",   "/v1/volumes/{volume}/revert", volume_revert_post, API_OPERATE, ANY_NODE,
 	 .body = {{"snapshot", FIELD_REF, true}, {"head_id", FIELD_UUID, false}},
 	 .statuses = "200 404 409"},
 	{"GET",    "/v1/volumes/{volume}/extents", extents_get, API_READ,
@@ -437,16 +416,16 @@ const struct route api_routes[] = {
 	{"DELETE", "/v1/volumes/{volume}/lease", volume_lease_delete, API_OPERATE, .query = {{"node", FIELD_REF, false}}, .statuses = "204 404"},
 	{"GET",    "/v1/volumes/{volume}/reservation", volume_reservation_get, API_READ, .statuses = "200 404"},
 	{"DELETE", "/v1/volumes/{volume}/reservation", volume_reservation_delete, API_ADMIN, .statuses = "204 404"},
-	{"GET",    "/v1/volumes/{volume}/snapshots", volume_snapshots_list, API_READ, .statuses = "200 404"},
-	{"POST",   "/v1/volumes/{volume}/snapshots", volume_snapshots_create, API_OPERATE, .body = {NAME, ID},
+	{"GET",    "/v1/volumes/{volume}/snapshots", volume_snapshots_list, API_READ, ANY_NODE, .statuses = "200 404"},
+	{"POST",   "/v1/volumes/{volume}/snapshots", volume_snapshots_create, API_OPERATE, ANY_NODE, .body = {NAME, ID},
 	 .statuses = "200 201 404 409 507"},
 
 	{"GET",    "/v1/snapshots", snapshots_list, API_READ, .query = {{"home", FIELD_BOOL, false}}, .statuses = "200"},
-	{"GET",    "/v1/snapshots/{snapshot}", snapshot_show, API_READ, .statuses = "200 404"},
-	{"PATCH",  "/v1/snapshots/{snapshot}", snapshot_patch, API_OPERATE, .body = {NAME}, .statuses = "200 404 409"},
-	{"DELETE", "/v1/snapshots/{snapshot}", snapshot_delete_call, API_OPERATE, .statuses = "204 404 409"},
-	{"GET",    "/v1/snapshots/{snapshot}/usage", snapshot_usage_get, API_READ, .statuses = "200 404"},
-	{"POST",   "/v1/snapshots/{snapshot}/clone", snapshot_clone, API_OPERATE,
+	{"GET",    "/v1/snapshots/{snapshot}", snapshot_show, API_READ, ANY_NODE, .statuses = "200 404"},
+	{"PATCH",  "/v1/snapshots/{snapshot}", snapshot_patch, API_OPERATE, ANY_NODE, .body = {NAME}, .statuses = "200 404 409"},
+	{"DELETE", "/v1/snapshots/{snapshot}", snapshot_delete_call, API_OPERATE, ANY_NODE, .statuses = "204 404 409"},
+	{"GET",    "/v1/snapshots/{snapshot}/usage", snapshot_usage_get, API_READ, ANY_NODE, .statuses = "200 404"},
+	{"POST",   "/v1/snapshots/{snapshot}/clone", snapshot_clone, API_OPERATE, ANY_NODE,
 	 .body = {NAME, ID, SIZE, {"full_copy", FIELD_BOOL, false}}, .statuses = "200 201 404 409 507"},
 
 	{"GET",    "/v1/clients", clients_list, API_READ, .query = {{"volume", FIELD_REF, false}}, .statuses = "200 404"},
@@ -484,6 +463,8 @@ const struct route api_routes[] = {
 	{"PUT",    "/v1/cluster", cluster_put, API_ADMIN,
 		.body = {{"ticket", FIELD_TICKET, true}, {"create", FIELD_BOOL}}, .statuses = "200 404 409"},
 	{"DELETE", "/v1/cluster", cluster_delete, API_ADMIN, .statuses = "204 404 409"},
+	{"GET",    "/v1/cluster/settings", settings_get, API_READ, .statuses = "200"},
+	{"PATCH",  "/v1/cluster/settings", settings_patch, API_ADMIN, .body = {{"default_replicas", FIELD_BYTES, false}}, .statuses = "200"},
 	{"GET",    "/v1/cluster/ticket", cluster_ticket_get, API_ADMIN, .statuses = "200 404"},
 
 	{"POST",   "/v1/metastore/rebuild", metastore_rebuild_post, API_ADMIN, .body = {{"accept", FIELD_BOOL, false}},

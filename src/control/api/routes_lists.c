@@ -1,80 +1,8 @@
 /*
- * routes_lists.c: lists of volumes and of snapshots. Of a mirrored volume the node that serves it knows most: who has it open, its snapshots, its space. So each
- * home is asked once for all it serves, and what it says stands in the list; if it does not answer, what this node knows, or a name under "left_out".
+ * routes_lists.c: lists of snapshots. Those of a mirrored volume are known to the node that serves it. So each home is asked once for all it serves, and what
+ * it says stands in the list; if it does not answer, a name under "left_out".
  */
 #include "control/api/route.h"
-
-/* ---- volumes --------------------------------------------------------------------------------------------------------------- */
-
-struct volume_list {
-	struct call *c;
-	struct js *list;
-	struct elsewhere *homes; /* NULL: as this node sees them */
-};
-
-/* With "home", what another node asks is only what we serve. */
-static void push_volume(void *ctx, const struct node_volume *v)
-{
-	struct volume_list *l = ctx;
-	bool is_elsewhere = l->homes && v->is_mirrored && !v->mirror.is_here;
-	if (is_elsewhere)
-		elsewhere_put(l->homes, &v->mirror.home_id);
-	if (!l->homes || !l->c->request->is_passed_on || (v->is_mirrored && !is_elsewhere))
-		js_push(l->list, show_volume_to(l->c, v));
-}
-
-static int by_id(const void *a, const void *b)
-{
-	return strcmp(js_text(js_get(*(struct js *const *)a, "id")),
-		      js_text(js_get(*(struct js *const *)b, "id")));
-}
-
-/* Those that homes have told of, in order of their ids. */
-static struct js **volumes_told(const struct elsewhere *homes, size_t *count)
-{
-	struct js **told = NULL;
-	*count = 0;
-	for (uint32_t i = 0; i < homes->count; i++) {
-		const struct js *volumes = js_get(homes->of[i].answer, "volumes");
-		told = mem_realloc(told, (*count + js_length(volumes) + 1) * sizeof(struct js *));
-		for (size_t k = 0; k < js_length(volumes); k++)
-			if (js_text(js_get(js_at(volumes, k), "id")))
-				told[(*count)++] = js_at(volumes, k);
-	}
-	if (*count)
-		qsort(told, *count, sizeof(struct js *), by_id);
-	return told;
-}
-
-/* The same list, each volume as its home sees it, if that one answers. */
-static void volumes_ask(struct volume_list *l)
-{
-	size_t count;
-	struct js *all = js_array();
-	elsewhere_get(l->c, l->homes, "/v1/volumes?home=true");
-	struct js **told = volumes_told(l->homes, &count);
-	for (size_t i = 0; i < js_length(l->list); i++) {
-		struct js *own = js_at(l->list, i);
-		struct js **better = count ? bsearch(&own, told, count, sizeof(struct js *), by_id) : NULL;
-		js_push_also(all, better ? *better : own);
-	}
-	js_free(l->list);
-	l->list = all;
-	free(told);
-	elsewhere_free(l->homes);
-}
-
-int volumes_list(struct call *c)
-{
-	struct volume_list l = {.c = c, .list = js_array()};
-	if (arg_bool(c, "home"))
-		l.homes = mem_zalloc(sizeof(*l.homes));
-	int err = volumes_in_turns(c->api, arg_text(c, "pool"), &c->shown, push_volume, &l, &c->why);
-	if (l.homes)
-		volumes_ask(&l);
-	result_list(c, "volumes", l.list);
-	return err;
-}
 
 /* ---- snapshots -------------------------------------------------------------------------------------------------------------- */
 

@@ -1,6 +1,7 @@
 /* routes_volumes.c: volumes and snapshots one by one, made, changed and deleted; and of mirrored volumes their copies and homes. */
 #include "control/api/route.h"
 #include "control/record/limits.h"
+#include "control/record/record.h"
 
 /* ---- volumes --------------------------------------------------------------------------------------------------------- */
 
@@ -25,11 +26,25 @@ static bool limits_of(struct call *c, struct engine_limits *out)
 	return any;
 }
 
+/* The cluster's default applies unless the request places the volume itself, or repeats one that made a local volume. */
+static uint32_t replicas_wanted(struct call *c, const struct volume_spec *spec)
+{
+	const struct facts *facts = node_facts(c->api->node);
+	char id[UUID_TEXT_LEN + 1];
+	struct node_why why;
+	struct node_volume v;
+	if (arg_is_set(c, "replicas") || arg_is_set(c, "pool") || arg_is_set(c, "copies") || !facts ||
+	    !facts->settings.default_replicas ||
+	    (node_volume_get(c->api->node, uuid_format(&spec->id, id), &v, &why) == 0 && !v.is_mirrored))
+		return (uint32_t)u64_min(arg_number(c, "replicas", 0), UINT32_MAX);
+	return facts->settings.default_replicas;
+}
+
 /* In one pool, in those that are named, or where the manager places it. */
 static int volume_create_somewhere(struct call *c, const struct volume_spec *spec, bool *created,
 				   struct node_volume *v)
 {
-	struct volume_wish wish = {0};
+	struct volume_wish wish = {.replicas = replicas_wanted(c, spec)};
 	int err = wish_take(c, &wish);
 	if (err)
 		return err;
@@ -56,7 +71,7 @@ int volumes_create(struct call *c)
 			"give only one of \"pool\", \"copies\" and \"replicas\""};
 		return OXE_INVAL;
 	}
-	if (has_wish && !arg_number(c, "replicas", 0)) {
+	if (has_wish && !replicas_wanted(c, &spec)) {
 		c->why = (struct node_why){"spread, locality and tags require a replica count",
 					   "set \"replicas\""};
 		return OXE_INVAL;
@@ -64,9 +79,11 @@ int volumes_create(struct call *c)
 	int err = volume_create_somewhere(c, &spec, &created, &v);
 	if (!err && limits_of(c, &limits)) /* again with the same id if this is all that fails */
 		err = node_volume_limit(c->api->node, uuid_format(&v.info.id, id), &limits, &v, &c->why);
-	if (!err)
-		result_created(c, created, show_volume(c->api, &v));
-	return err;
+	if (err)
+		return err;
+	result_created(c, created, show_volume(c->api, &v));
+	namesakes_warn(c, arg_bool(c, "all"));
+	return 0;
 }
 
 int snapshot_clone(struct call *c)
@@ -76,26 +93,17 @@ int snapshot_clone(struct call *c)
 	bool created;
 	int err = node_volume_clone(c->api->node, param(c, 0), &spec, arg_bool(c, "full_copy"), &created, &v,
 				    &c->why);
-	if (!err)
-		result_created(c, created, show_volume(c->api, &v));
-	return err;
+	if (err)
+		return err;
+	result_created(c, created, show_volume(c->api, &v));
+	namesakes_warn(c, false);
+	return 0;
 }
 
 static int volume_result(struct call *c, int err, const struct node_volume *v)
 {
 	if (!err)
 		c->result = show_volume(c->api, v);
-	return err;
-}
-
-int volume_show(struct call *c)
-{
-	struct node_volume v;
-	int err = node_volume_get(c->api->node, param(c, 0), &v, &c->why);
-	if (!err && arg_bool(c, "home") && v.is_mirrored && !v.mirror.is_here)
-		err = node_volume_is_elsewhere(c->api->node, &v, &c->why);
-	if (!err)
-		c->result = show_volume_to(c, &v);
 	return err;
 }
 
@@ -107,7 +115,10 @@ int volume_patch(struct call *c)
 	if (!err)
 		err = node_volume_change(c->api->node, param(c, 0), arg_text_or_null(c, "name"), size_bytes,
 					 &v, &c->why);
-	return volume_result(c, err, &v);
+	err = volume_result(c, err, &v);
+	if (!err && arg_is_set(c, "name"))
+		namesakes_warn(c, false);
+	return err;
 }
 
 int volume_limits_put(struct call *c)

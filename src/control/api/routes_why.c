@@ -1,9 +1,9 @@
 /*
  * routes_why.c: why a volume is not as it was asked to be: what it waits for, what was decided, and what happened to it, on all nodes in the order of time.
  *
- * Each node keeps its own events. Those that give a sign of life are asked for theirs, all at once; the home also for the volume itself.
+ * Each node keeps its own events. Those that responded when they were asked about the volume are asked for theirs, all at once.
  */
-#include "control/api/route.h"
+#include "control/api/health/assess.h"
 
 #include <stdio.h>
 
@@ -108,25 +108,31 @@ static struct js *events_merge(struct js *own, const struct elsewhere *others)
 
 int volume_why_get(struct call *c)
 {
-	struct node_volume v;
-	char here[NODE_NAME_SIZE];
-	int err = node_volume_get(c->api->node, param(c, 0), &v, &c->why);
-	if (err)
+	char here[NODE_NAME_SIZE], target[64];
+	struct js *volume, *deeds;
+	struct survey s = survey_new(c->api);
+	survey_include_all(&s);
+	int err = volume_look_up(c, &s, true, &volume);
+	if (err) {
+		survey_free(&s);
 		return err;
-	struct elsewhere *others = elsewhere_all(c->api->node, here);
-	if (v.is_mirrored)
-		elsewhere_get(c, others, c->request->target);
-	/* As its home sees it, if that one answers. */
-	struct js *volume = js_get(elsewhere_answer(others, &v.mirror.home_id), "volume"),
-		  *deeds = js_array();
-	manager_deeds_walk(c->api->manager, &v.info.id, push_deed, deeds);
+	}
+	struct uuid id = member_uuid(volume, "id");
+	struct elsewhere *others = mem_zalloc(sizeof(*others));
+	for (uint32_t i = 0; i < s.nodes->count; i++)
+		if (js_length(js_get(s.nodes->of[i].answer, "volumes")))
+			elsewhere_put(others, &s.nodes->of[i].id);
+	survey_free(&s);
+	snprintf(target, sizeof(target), "/v1/volumes/%.36s/why", member_text(volume, "id"));
+	elsewhere_get(c, others, target);
+
+	deeds = js_array();
+	manager_deeds_walk(c->api->manager, &id, push_deed, deeds);
+	node_call(c->api->node, node_id(c->api->node), here);
 	c->result = js_object();
-	if (volume)
-		js_set_also(c->result, "volume", volume);
-	else
-		js_set(c->result, "volume", show_volume_to(c, &v));
+	js_set(c->result, "volume", volume);
 	js_set(c->result, "decisions", deeds);
-	js_set(c->result, "events", events_merge(events_about(c->api, here, &v.info.id), others));
+	js_set(c->result, "events", events_merge(events_about(c->api, here, &id), others));
 	elsewhere_free(others);
 	return 0;
 }

@@ -70,21 +70,6 @@ int node_delete(struct call *c)
 	return result_none(c, node_gone_forget(c->api->node, param(c, 0), &c->why));
 }
 
-static bool push_pool_record(void *ctx, const struct node_pool_record *p)
-{
-	js_push(ctx, show_pool_record(p));
-	return true;
-}
-
-int pool_records_list(struct call *c)
-{
-	struct js *list = js_array();
-	node_pool_record_walk(c->api->node, push_pool_record, list);
-	c->result = js_object();
-	js_set(c->result, "pools", list);
-	return 0;
-}
-
 int pool_wish_patch(struct call *c)
 {
 	struct node_pool_record p;

@@ -56,7 +56,7 @@ static struct js *show_check(const struct pool_stats *s)
 	return o;
 }
 
-struct js *show_pool(const struct node_pool_info *pool)
+struct js *show_pool_bare(const struct node_pool_info *pool)
 {
 	struct js *o = js_object(), *conditions = js_array();
 	js_set_uuid(o, "id", &pool->id);
@@ -135,6 +135,9 @@ static struct js *show_copy(const struct node_copy_info *c)
 	js_set_u64(o, "fill_done_bytes", c->fill_done_bytes);
 	js_set_u64(o, "fill_total_bytes", c->fill_todo_bytes);
 	js_set_u64(o, "joins_failed", c->joins_failed);
+	js_set_bool(o, "is_stale", c->is_stale);
+	js_set_bool(o, "is_ahead", c->is_ahead);
+	js_set_bool(o, "is_needed", c->is_needed);
 	return o;
 }
 
@@ -172,6 +175,7 @@ static struct js *show_mirror(struct api *api, const struct uuid *volume_id, con
 	js_set_text(o, "state", m->state);
 	js_set_bool(o, "serves", m->serves);
 	js_set_text(o, "doing", m->doing);
+	js_set_text(o, "waits_for", m->waits_for);
 	js_set(o, "wish", show_wish(&m->wish));
 	js_set_u64(o, "epoch", m->epoch);
 	js_set_u64(o, "intents", m->intent_count);
@@ -247,7 +251,7 @@ static void set_known_u64(struct js *o, const char *name, bool is_known, uint64_
 		js_set(o, name, js_null());
 }
 
-struct js *show_volume(struct api *api, const struct node_volume *v)
+struct js *show_volume_bare(struct api *api, const struct node_volume *v)
 {
 	struct node *n = api->node;
 	struct js *o = js_object();
@@ -284,7 +288,7 @@ struct js *show_volume(struct api *api, const struct node_volume *v)
 
 struct js *show_volume_to(const struct call *c, const struct node_volume *v)
 {
-	struct js *volume = show_volume(c->api, v);
+	struct js *volume = show_volume_bare(c->api, v);
 	if (!c->request->is_passed_on)
 		return volume;
 	const struct js *uris = js_get(volume, "uris");

@@ -103,6 +103,11 @@ struct node_membership {
 	size_t address_count;
 };
 
+/* inventory.c: brings the metastore's list of this node's local volumes one transaction nearer to the truth. Suspends. */
+OX_CHECKED int inventory_publish(struct node *n);
+/* Does an open pool of this node have that volume? */
+bool inventory_is_here(const struct node *n, const struct fact_local *entry);
+
 void membership_init(struct node *n);
 void membership_free(struct node *n);
 void node_meta_start(struct node *n);

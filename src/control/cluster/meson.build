@@ -1,6 +1,7 @@
-cluster_deps = [access_dep]
+cluster_deps = [access_dep, health_dep]
 cluster_sources = files(
   'identity_record.c',
+  'inventory.c',
   'node_alive.c',
   'node_cluster.c',
   'node_forget.c',

@@ -12,6 +12,7 @@
 #include "control/cluster/cluster.h"
 
 #include "base/log.h"
+#include "control/health/health.h"
 #include "control/context/node_impl.h"
 
 #include <stdio.h>
@@ -280,6 +281,7 @@ static void pool_describe(const struct node_pool *p, const struct fact_pool *was
 	is->free_bytes = stats.free_bytes;
 	is->has_volumes = pool_has_volumes(p);
 	is->is_damaged = stats.catalog_damaged;
+	is->is_full = health_pool_is_full(stats.total_bytes, stats.free_bytes, stats.reserve_bytes);
 }
 
 static bool is_near(uint64_t a, uint64_t b, uint64_t by)
@@ -298,7 +300,7 @@ static bool pool_differs(const struct node_pool *p, const struct fact_pool *was,
 		return is->is_open && !pool_is_served(p->node, was);
 	return !was || strcmp(was->name, is->name) != 0 || was->is_open != is->is_open ||
 	       was->has_volumes != is->has_volumes || was->is_damaged != is->is_damaged ||
-	       was->size_bytes != is->size_bytes ||
+	       was->size_bytes != is->size_bytes || was->is_full != is->is_full ||
 	       !is_near(was->free_bytes, is->free_bytes, is->size_bytes / POOL_TOLD_PARTS);
 }
 
@@ -346,7 +348,7 @@ static int register_all(struct node *n)
 		err = node_number_claim(n);
 	while (!err && identity_is_held(n) && pool_untold(n, &is))
 		err = pool_register(n, &is);
-	return err;
+	return err ? err : inventory_publish(n);
 }
 
 static void registrar_main(void *arg)

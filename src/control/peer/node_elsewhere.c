@@ -99,12 +99,13 @@ static void failed(struct node *n, const struct uuid *node_id, int err, const ch
 			  : "'oxbow node list' shows which nodes are online");
 }
 
-int node_ask(struct node *n, const struct uuid *node_id, const char *question, uint64_t timeout_ns,
-	     struct text *answer, uint32_t *status, struct node_why *why)
+int node_ask(struct node *n, const struct uuid *node_id, const char *question, uint64_t connect_ns,
+	     uint64_t timeout_ns, struct text *answer, uint32_t *status, struct node_why *why)
 {
 	char words[160], address[FACT_TEXT_MAX];
 	struct question q = {.node_id = *node_id};
-	struct peer_options options = {.address = address, .node_id = *node_id, .timeout_ns = timeout_ns};
+	struct peer_options options = {
+		.address = address, .node_id = *node_id, .timeout_ns = timeout_ns, .connect_ns = connect_ns};
 	question_begin(n, &q);
 	const struct fact_node *f = facts_node(&n->meta->facts, node_id);
 	bool can_be = f && f->address_count && !uuid_is_nil(&f->ask_key) && !uuid_equal(node_id, &n->id);

@@ -32,6 +32,7 @@ struct peer_options {
 	const char *secret;  /* the cluster's; NULL: none */
 	bool tls;	     /* as in replica_remote.h */
 	uint64_t timeout_ns; /* until the answer is there */
+	uint64_t connect_ns; /* until it has accepted the connection; 0: 3 s */
 };
 
 /* Appends the answer. On an error `why` has it in words. */
@@ -64,8 +65,8 @@ void peers_init(struct node *n);
 void peers_free(struct node *n);
 /* Ask another node's API (control/api). Appends its answer. On an error `why` says what came of it, or is as it was if that node cannot be
  * asked at all. Suspends. */
-OX_CHECKED int node_ask(struct node *n, const struct uuid *node_id, const char *question, uint64_t timeout_ns,
-			struct text *answer, uint32_t *status, struct node_why *why);
+OX_CHECKED int node_ask(struct node *n, const struct uuid *node_id, const char *question, uint64_t connect_ns,
+			uint64_t timeout_ns, struct text *answer, uint32_t *status, struct node_why *why);
 /* What a node that asks us wants, inside `text`; NULL: it is none of ours. Does not suspend. */
 const char *node_question(const struct node *n, const char *text, size_t len_bytes);
 

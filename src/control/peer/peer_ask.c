@@ -64,6 +64,7 @@ int peer_ask(struct rt *rt, const struct peer_options *o, const char *question, 
 	char name[NVME_NQN_FIELD];
 	struct nvme_host_status said;
 	struct nvme_host *h;
+	uint64_t connect_ns = o->connect_ns ? o->connect_ns : CONNECT_NS;
 	const struct nvme_host_options options = {.address = o->address,
 						  .subsystem_nqn = nvme_nqn_of_node(&o->node_id, name),
 						  .secret = o->secret,
@@ -71,13 +72,13 @@ int peer_ask(struct rt *rt, const struct peer_options *o, const char *question, 
 						  .tls_by_secret = o->tls,
 						  .lost = NVME_HOST_REPORT,
 						  .is_copy = true,
-						  .connect_timeout_ns = CONNECT_NS};
+						  .connect_timeout_ns = connect_ns};
 	int err = len_bytes > PEER_QUESTION_MAX_BYTES ? OXE_TOOBIG : nvme_host_new(rt, &options, &h);
 	if (err) {
 		snprintf(why, 160, "cannot connect: %s", err_text(err));
 		return OXE_CLOSED;
 	}
-	err = nvme_host_wait(h, rt_now_ns(rt) + CONNECT_NS + NS_PER_S) ? OXE_CLOSED : 0;
+	err = nvme_host_wait(h, rt_now_ns(rt) + connect_ns + NS_PER_S) ? OXE_CLOSED : 0;
 	if (!err)
 		err = question_put(h, o, question, len_bytes, answer, status);
 	nvme_host_status(h, &said);

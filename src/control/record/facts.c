@@ -22,9 +22,10 @@ IS_FACT(fact_volume, id);
 IS_FACT(fact_view, volume_id);
 IS_FACT(fact_load, id);
 IS_FACT(fact_lease, volume_id);
+IS_FACT(fact_local, volume_id);
 IS_FACT(fact_attachment, volume_id); /* of which there may be several of one id */
 
-enum fact_kind { NODE, SIGN, POOL, VOLUME, VIEW, LOAD, ATTACHMENT, LEASE, FACT_KINDS };
+enum fact_kind { NODE, SIGN, POOL, VOLUME, VIEW, LOAD, ATTACHMENT, LEASE, LOCAL, FACT_KINDS };
 
 void facts_init(struct facts *f)
 {
@@ -37,14 +38,16 @@ void facts_init(struct facts *f)
 	list_init(&f->loads);
 	list_init(&f->attachments);
 	list_init(&f->leases);
+	list_init(&f->locals);
 	list_init(&f->arriving);
 	list_init(&f->reaps);
 }
 
 static struct list *list_of(struct facts *f, enum fact_kind kind)
 {
-	struct list *const lists[FACT_KINDS] = {&f->nodes, &f->signs, &f->pools,       &f->volumes,
-						&f->views, &f->loads, &f->attachments, &f->leases};
+	struct list *const lists[FACT_KINDS] = {&f->nodes,	 &f->signs,  &f->pools,
+						&f->volumes,	 &f->views,  &f->loads,
+						&f->attachments, &f->leases, &f->locals};
 	return lists[kind];
 }
 
@@ -129,6 +132,17 @@ const struct fact_load *facts_load(const struct facts *f, const struct uuid *id)
 const struct fact_lease *facts_lease(const struct facts *f, const struct uuid *volume_id)
 {
 	return fact_find(f, LEASE, volume_id);
+}
+
+const struct fact_local *facts_local(const struct facts *f, const struct uuid *pool_id,
+				     const struct uuid *volume_id)
+{
+	for (struct hnode *n = htab_first(&f->by_id, hash_of(LOCAL, volume_id)); n; n = htab_next(n)) {
+		const struct fact_local *l = container_of(n, struct fact_local, by_id);
+		if (uuid_equal(&l->volume_id, volume_id) && uuid_equal(&l->pool_id, pool_id))
+			return l;
+	}
+	return NULL;
 }
 
 const struct fact_attachment *facts_attachment(const struct facts *f, const struct uuid *volume_id,
@@ -411,6 +425,7 @@ void facts_take(struct facts *f, struct facts *from, uint64_t now_ns)
 	f->leader_lease = from->leader_lease;
 	f->known_ns = from->known_ns;
 	f->has_format = from->has_format;
+	f->settings = from->settings;
 	facts_init(from);
 }
 
@@ -603,6 +618,33 @@ static int attachment_apply(struct facts *f, const struct meta_entry *e, const c
 	return err;
 }
 
+static int local_apply(struct facts *f, const struct meta_entry *e, const char *rest, const struct js *o)
+{
+	struct uuid pool_id, volume_id;
+	if (fact_pair_parse(rest, &pool_id, &volume_id))
+		return OXE_CORRUPT;
+	free(fact_take(f, (struct fact *)(uintptr_t)facts_local(f, &pool_id, &volume_id)));
+	if (!o)
+		return 0;
+	struct fact_local *is = mem_zalloc(sizeof(*is));
+	is->pool_id = pool_id;
+	is->volume_id = volume_id;
+	is->revision = e->mod_revision;
+	int err = fact_local_decode(o, is);
+	if (err)
+		free(is);
+	else
+		fact_insert(f, LOCAL, is);
+	return err;
+}
+
+/* The revision is kept even if the value is not understood, so that it can be replaced. */
+static int settings_apply(struct facts *f, const struct meta_entry *e, const struct js *o)
+{
+	f->settings = (struct fact_settings){.revision = e->deleted ? 0 : e->mod_revision};
+	return o ? fact_settings_decode(o, &f->settings) : 0;
+}
+
 /* Unlike other records, one that cannot be read leaves the last that could: forgetting it would admit every host. */
 static int lease_apply(struct facts *f, const struct meta_entry *e, const struct uuid *id, const struct js *o)
 {
@@ -634,6 +676,10 @@ static int record_apply(struct facts *f, const struct meta_entry *e, const struc
 		f->has_format = o != NULL;
 	else if (strcmp(e->key, "leader") == 0)
 		return leader_apply(f, e, o);
+	else if (strcmp(e->key, "settings") == 0)
+		return settings_apply(f, e, o);
+	else if ((rest = fact_key_after(e->key, "local/")))
+		return local_apply(f, e, rest, o);
 	else if ((rest = fact_key_after(e->key, "reap/")))
 		return reap_apply(f, e, rest, o);
 	else if ((rest = fact_key_after(e->key, "attachment/")))
@@ -655,9 +701,9 @@ static int record_apply(struct facts *f, const struct meta_entry *e, const struc
 
 static bool is_record(const char *key)
 {
-	static const char *const kinds[] = {"reap/",   "attachment/", "node/", "pool/",
-					    "volume/", "alive/",      "lease/"};
-	bool is = strcmp(key, "format") == 0 || strcmp(key, "leader") == 0;
+	static const char *const kinds[] = {"reap/",   "attachment/", "node/",	"pool/",
+					    "volume/", "alive/",      "lease/", "local/"};
+	bool is = strcmp(key, "format") == 0 || strcmp(key, "leader") == 0 || strcmp(key, "settings") == 0;
 	for (size_t i = 0; i < ARRAY_COUNT(kinds); i++)
 		is |= fact_key_after(key, kinds[i]) != NULL;
 	return is;

@@ -8,7 +8,7 @@
  *     leader                 the same                                                      whose manager acts (control/manager)
  *     pool/POOL              {"format", "name", "node", "is_open", "size_bytes",           the node that has it; tags, evacuating: people
  *                             "free_bytes", "has_volumes", "is_damaged", "tags",
- *                             "is_evacuating"}
+ *                             "is_evacuating", "is_full"}
  *     volume/VOLUME          {"format", "name", "size_bytes", "block_size_bytes",          create, rename, grow, move, delete;
  *                             "home", "state", "created_wall_ns", "limits",                home, placed, deeds: also the manager
  *                             "replicas", "spread", "locality", "tags", "placed", "deeds",
@@ -22,6 +22,9 @@
  *                                                                                          space is to be freed by who has the pool open
  *     attachment/VOLUME/NODE {"format", "volume", "is_exclusive"}                          people: that host is to have it as a disk
  *     lease/VOLUME           {"format", "serial", "generation", "holders"}                 node_lease.c: which hosts may write
+ *     local/POOL/VOLUME      {"format", "name", "size_bytes", "block_size_bytes",          the pool's node (cluster/inventory.c); only for
+ *                             "created_wall_ns"}                                           showing a local volume on other nodes
+ *     settings               {"format", "default_replicas"}                                people
  *
  * NODE, POOL and VOLUME are uuids. A record of another format is refused: what it is of is not served, and not changed, by this program.
  *
@@ -81,7 +84,7 @@ struct fact_pool {
 	struct hnode by_id;
 	struct uuid id, node_id;
 	uint64_t revision;
-	bool is_open, is_evacuating;
+	bool is_open, is_evacuating, is_full;
 	bool is_damaged;  /* part of its list of volumes is lost: nothing new can be made in it */
 	bool has_volumes; /* that are in it alone; true as long as nobody knows */
 	uint64_t size_bytes, free_bytes; /* as they were when it mattered last */
@@ -186,8 +189,23 @@ struct fact_lease {
 	struct lease lease;
 };
 
+/* A local volume, as its node last listed it. */
+struct fact_local {
+	struct list link;
+	struct hnode by_id;
+	struct uuid volume_id, pool_id;
+	uint64_t revision, size_bytes, created_wall_ns;
+	uint32_t lba_bytes;
+	char name[POOL_NAME_MAX + 1];
+};
+
+struct fact_settings {
+	uint64_t revision;
+	uint32_t default_replicas; /* of a volume that is created without a placement; 0: it is local */
+};
+
 struct facts {
-	struct list nodes, signs, pools, volumes, views, loads, reaps, leases,
+	struct list nodes, signs, pools, volumes, views, loads, reaps, leases, locals,
 		attachments; /* volumes: what changed last is last */
 	struct list
 		arriving; /* volumes that are to have a copy somewhere, and have none there that is up to date */
@@ -198,6 +216,7 @@ struct facts {
 	struct uuid leader_id;				  /* nil: there is none */
 	uint64_t leader_revision, leader_lease, known_ns; /* known: since when there is a table at all */
 	bool has_format;
+	struct fact_settings settings;
 };
 
 void facts_init(struct facts *f);
@@ -219,6 +238,8 @@ const struct fact_load *facts_load(const struct facts *f, const struct uuid *poo
 const struct fact_reap *facts_reap(const struct facts *f, const struct uuid *pool_id,
 				   const struct uuid *volume_id);
 const struct fact_lease *facts_lease(const struct facts *f, const struct uuid *volume_id);
+const struct fact_local *facts_local(const struct facts *f, const struct uuid *pool_id,
+				     const struct uuid *volume_id);
 /* node_id NULL: to be attached anywhere. */
 const struct fact_attachment *facts_attachment(const struct facts *f, const struct uuid *volume_id,
 					       const struct uuid *node_id);
@@ -254,6 +275,7 @@ void fact_key(char key[FACT_KEY_SIZE], const char *kind, const struct uuid *id);
 void fact_name_key(char key[FACT_KEY_SIZE], const char *name);
 void fact_reap_key(char key[FACT_KEY_SIZE], const struct uuid *pool_id, const struct uuid *volume_id);
 void fact_attachment_key(char key[FACT_KEY_SIZE], const struct uuid *volume_id, const struct uuid *node_id);
+void fact_local_key(char key[FACT_KEY_SIZE], const struct uuid *pool_id, const struct uuid *volume_id);
 void fact_note_key(char key[FACT_KEY_SIZE], const struct uuid *volume_id, unsigned kind);
 
 /* Values, to be free()d; their length is that of the text. */
@@ -264,6 +286,8 @@ char *fact_pool_value(const struct fact_pool *pool);
 char *fact_volume_value(const struct fact_volume *volume);
 char *fact_name_value(const struct uuid *volume_id);
 char *fact_lease_value(const struct lease *lease);
+char *fact_local_value(const struct fact_local *local);
+char *fact_settings_value(const struct fact_settings *settings);
 char *fact_reap_value(bool begun);
 char *fact_attachment_value(const struct fact_attachment *attachment);
 

@@ -45,6 +45,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 			again(key, fact_node_value(list_first(&f.nodes, struct fact_node, link)));
 		if (!list_empty(&f.leases))
 			again(key, fact_lease_value(&list_first(&f.leases, struct fact_lease, link)->lease));
+		if (!list_empty(&f.locals))
+			again(key, fact_local_value(list_first(&f.locals, struct fact_local, link)));
+		if (f.settings.revision)
+			again(key, fact_settings_value(&f.settings));
 		if (!list_empty(&f.attachments))
 			again(key, fact_attachment_value(
 					   list_first(&f.attachments, struct fact_attachment, link)));

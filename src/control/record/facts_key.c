@@ -30,6 +30,11 @@ void fact_attachment_key(char key[FACT_KEY_SIZE], const struct uuid *volume_id, 
 	pair_key(key, "attachment", volume_id, node_id);
 }
 
+void fact_local_key(char key[FACT_KEY_SIZE], const struct uuid *pool_id, const struct uuid *volume_id)
+{
+	pair_key(key, "local", pool_id, volume_id);
+}
+
 void fact_note_key(char key[FACT_KEY_SIZE], const struct uuid *volume_id, unsigned kind)
 {
 	char volume[UUID_TEXT_LEN + 1];
@@ -66,7 +71,8 @@ enum fact_scope fact_scope(const char *key, struct uuid *volume_id)
 	static const char *const of_volumes[] = {"volume/", "view/", "note/"};
 	char text[UUID_TEXT_LEN + 1];
 	if (fact_key_after(key, "name/") || fact_key_after(key, "alive/") || fact_is_attachment(key) ||
-	    fact_key_after(key, "lease/") || strcmp(key, "leader") == 0)
+	    fact_key_after(key, "lease/") || fact_key_after(key, "local/") || strcmp(key, "leader") == 0 ||
+	    strcmp(key, "settings") == 0)
 		return FACT_OF_NOBODY;
 	for (size_t i = 0; i < ARRAY_COUNT(of_volumes); i++) {
 		const char *id = fact_key_after(key, of_volumes[i]);

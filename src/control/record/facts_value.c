@@ -58,6 +58,7 @@ char *fact_pool_value(const struct fact_pool *pool)
 	js_set_u64(o, "free_bytes", pool->free_bytes);
 	js_set_bool(o, "has_volumes", pool->has_volumes);
 	js_set_bool(o, "is_damaged", pool->is_damaged);
+	js_set_bool(o, "is_full", pool->is_full);
 	js_set_text(o, "tags", pool->tags);
 	js_set_bool(o, "is_evacuating", pool->is_evacuating);
 	return record_end(o);
@@ -145,6 +146,23 @@ char *fact_attachment_value(const struct fact_attachment *a)
 	struct js *o = record_begin();
 	js_set_text(o, "volume", a->volume);
 	js_set_bool(o, "is_exclusive", a->is_exclusive);
+	return record_end(o);
+}
+
+char *fact_local_value(const struct fact_local *local)
+{
+	struct js *o = record_begin();
+	js_set_text(o, "name", local->name);
+	js_set_u64(o, "size_bytes", local->size_bytes);
+	js_set_u64(o, "block_size_bytes", local->lba_bytes);
+	js_set_u64(o, "created_wall_ns", local->created_wall_ns);
+	return record_end(o);
+}
+
+char *fact_settings_value(const struct fact_settings *settings)
+{
+	struct js *o = record_begin();
+	js_set_u64(o, "default_replicas", settings->default_replicas);
 	return record_end(o);
 }
 
@@ -252,6 +270,26 @@ int fact_node_decode(const struct js *o, struct fact_node *n)
 	return 0;
 }
 
+int fact_local_decode(const struct js *o, struct fact_local *local)
+{
+	uint64_t lba_bytes;
+	if (!js_u64(js_get(o, "size_bytes"), &local->size_bytes) ||
+	    !js_u64(js_get(o, "block_size_bytes"), &lba_bytes) || lba_bytes > UINT32_MAX ||
+	    !js_u64(js_get(o, "created_wall_ns"), &local->created_wall_ns))
+		return OXE_CORRUPT;
+	local->lba_bytes = (uint32_t)lba_bytes;
+	return name_member(o, local->name);
+}
+
+int fact_settings_decode(const struct js *o, struct fact_settings *settings)
+{
+	uint64_t replicas;
+	if (!js_u64(js_get(o, "default_replicas"), &replicas) || replicas >= VIEW_REPLICAS_MAX)
+		return OXE_CORRUPT;
+	settings->default_replicas = (uint32_t)replicas;
+	return 0;
+}
+
 int fact_attachment_decode(const struct js *o, struct fact_attachment *a)
 {
 	a->is_exclusive = js_true(js_get(o, "is_exclusive"));
@@ -277,6 +315,7 @@ int fact_pool_decode(const struct js *o, struct fact_pool *p)
 	p->has_volumes =
 		!js_get(o, "has_volumes") || js_true(js_get(o, "has_volumes")); /* old ones do not say */
 	p->is_damaged = js_true(js_get(o, "is_damaged"));
+	p->is_full = js_true(js_get(o, "is_full"));
 	p->is_evacuating = js_true(js_get(o, "is_evacuating"));
 	return 0;
 }

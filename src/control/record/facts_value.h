@@ -11,6 +11,8 @@ OX_CHECKED int fact_node_decode(const struct js *o, struct fact_node *out);
 OX_CHECKED int fact_leader_decode(const struct js *o, struct uuid *node_id);
 OX_CHECKED int fact_pool_decode(const struct js *o, struct fact_pool *out);
 OX_CHECKED int fact_volume_decode(const struct js *o, struct fact_volume *out);
+OX_CHECKED int fact_local_decode(const struct js *o, struct fact_local *out);
+OX_CHECKED int fact_settings_decode(const struct js *o, struct fact_settings *out);
 OX_CHECKED int fact_attachment_decode(const struct js *o, struct fact_attachment *out);
 
 /* What follows the prefix; NULL: it does not begin so. */

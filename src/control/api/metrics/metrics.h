@@ -24,6 +24,7 @@
 	X(EVENT_STREAMS, "oxbow_event_streams", GAUGE, "Open event streams.") \
 	X(EVENTS_LOST, "oxbow_events_lost_total", COUNTER, "Events that stream clients missed because they read too slowly.") \
 	X(NODE_UP, "oxbow_node_up", GAUGE, "1 if the node is sending heartbeats, as seen by this node.") \
+	X(NODE_HEALTH, "oxbow_node_health", GAUGE, "Always 1; the label is the node's health: healthy, degraded, unavailable or unknown. Every node exports all nodes.") \
 	X(NODE_POOLS, "oxbow_node_pools", GAUGE, "Pools registered to the node.") \
 	X(NODE_VOLUMES, "oxbow_node_volumes", GAUGE, "Replicated volumes whose primary is the node.") \
 	X(NODE_DUTY, "oxbow_node_duty", GAUGE, "Always 1; the label is the node's scheduling state: serves, cordoned or draining.") \
@@ -36,6 +37,7 @@
 	X(MANAGER_CHANGES, "oxbow_manager_changes_total", COUNTER, "Changes of primaries and replicas made by the manager.") \
 	X(MANAGER_REFUSALS, "oxbow_manager_refusals_total", COUNTER, "Manager changes rejected because of a concurrent change.") \
 	X(MANAGER_UNMET, "oxbow_manager_unmet_volumes", GAUGE, "Volumes that do not meet their placement policy; reported by the leader.") \
+	X(POOL_HEALTH, "oxbow_pool_health", GAUGE, "Always 1; the label is the pool's health: healthy, degraded, unavailable, faulted or unknown. Every node exports all pools.") \
 	X(POOL_UP, "oxbow_pool_up", GAUGE, "1 if the pool is open and serving.") \
 	X(POOL_STATE, "oxbow_pool_state", GAUGE, "Always 1; the label is the state: recovering, open, waiting or closing.") \
 	X(POOL_OPENED, "oxbow_pool_opened_total", COUNTER, "Times the pool was opened.") \
@@ -64,6 +66,7 @@
 	X(POOL_LIST_DAMAGED, "oxbow_pool_list_damaged", GAUGE, "1 if part of the pool's volume catalog is lost.") \
 	X(POOL_DAMAGED_VOLUMES, "oxbow_pool_damaged_volumes", GAUGE, "Volumes that are known to have lost data.") \
 	X(POOL_PAGES_LOST, "oxbow_pool_metadata_pages_lost", GAUGE, "Damaged metadata pages, excluding those of volume maps.") \
+	X(VOLUME_HEALTH, "oxbow_volume_health", GAUGE, "Always 1; the label is the volume's health: healthy, rebuilding, degraded, unavailable, faulted or unknown. Every node exports all volumes.") \
 	X(VOLUME_SIZE, "oxbow_volume_size_bytes", GAUGE, "Size of the volume, as clients see it.") \
 	X(VOLUME_USED, "oxbow_volume_used_bytes", GAUGE, "Space used by the volume and its snapshots, per replica.") \
 	X(VOLUME_CLIENTS, "oxbow_volume_clients", GAUGE, "Clients that have the volume open.") \
@@ -174,6 +177,8 @@ void metric_add_latency(struct metrics *m, enum metric metric, size_t labels, co
 /* All there is, now. On the reactor; lets others have their turn after every API_TURN_OBJECTS objects. */
 struct api;
 void metrics_collect(struct api *api, struct metrics *m);
+/* The part of it that asks the other nodes (metrics_health.c). */
+void metrics_collect_health(struct api *api, struct metrics *m);
 
 /* Sorts, prints, and frees what is in it. Touches nothing else: for a worker thread. */
 void metrics_format(struct metrics *m, struct text *out);

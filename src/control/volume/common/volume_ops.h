@@ -22,6 +22,7 @@ struct node_copy_info {
 	/* It answers, and cannot be used: last_err says why; 0: it is not so. is_needed as in struct mirror_copy_status. */
 	uint64_t refused_since_wall_ns;
 	bool is_needed;
+	bool is_stale, is_ahead; /* V14: it went back in time; it has writes that the members lack */
 };
 
 /* Members compared with each other: the present run, or the last. */
@@ -35,7 +36,8 @@ struct node_mirror_info {
 	struct uuid home_id;
 	char home_name[NODE_NAME_SIZE];
 	const char *state,
-		*doing; /* "creating", "live" ...; what its engine does next, "" elsewhere. Static */
+		*doing;	       /* "creating", "live" ...; what its engine does next, "" elsewhere. Static */
+	const char *waits_for; /* "metastore", "confirmation" of a restored view, or "". Static */
 	bool is_here, serves, knows_snapshots, knows_usage;
 	struct volume_wish wish;
 	uint64_t epoch;

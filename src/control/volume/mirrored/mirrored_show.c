@@ -48,6 +48,8 @@ static void copy_from_engine(const struct mirror_copy_status *s, struct node_cop
 	out->fill_done_bytes = s->fill_done_bytes;
 	out->fill_todo_bytes = s->fill_todo_bytes;
 	out->joins_failed = s->joins_failed;
+	out->is_stale = s->session == MIRROR_STALE;
+	out->is_ahead = s->is_ahead;
 	if (s->role == VIEW_ABSENT && s->refused_err) {
 		out->last_err = s->refused_err;
 		out->refused_since_wall_ns = s->refused_since_wall_ns;
@@ -158,23 +160,26 @@ static bool rollback_describe(const struct mirrored *v, struct node_mirror_info 
 			 "one in pool %s was offline. Each may have writes that the other lacks",
 			 stale, ahead);
 		snprintf(c->hint, sizeof(c->hint),
-			 "choose the replica to keep with 'oxbow volume salvage'; %s has the writes from "
-			 "before the restore",
-			 ahead);
+			 "choose the replica to keep, as 'oxbow volume why %.63s' shows; %.63s has the "
+			 "writes from before the restore",
+			 v->name, ahead);
 	} else if (stale) {
 		snprintf(c->message, sizeof(c->message),
 			 "is unavailable: no reachable replica has its latest writes. It waits for %s",
 			 names);
 		snprintf(c->hint, sizeof(c->hint),
-			 "bring back a replica that is up to date, or accept the older data with 'oxbow "
-			 "volume salvage'");
+			 "bring back a replica that is up to date, or salvage the older data as 'oxbow "
+			 "volume why %s' shows",
+			 v->name);
 	} else if (s.view_was_restored && s.doing == MIRROR_WAIT && s.awaited) {
+		out->waits_for = "confirmation";
 		snprintf(c->message, sizeof(c->message),
 			 "is unavailable: the metastore went back in time, so every in-sync replica has to "
 			 "confirm the replica set. It waits for %s",
 			 any_missing ? names : "a node that runs release 0.1.0 and cannot do that");
-		snprintf(c->hint, sizeof(c->hint), "%s. If that is not possible: 'oxbow volume salvage'",
-			 any_missing ? "bring the pool or its node back" : "upgrade the node");
+		snprintf(c->hint, sizeof(c->hint),
+			 "%s. If that is not possible, salvage the volume as 'oxbow volume why %s' shows",
+			 any_missing ? "bring the pool or its node back" : "upgrade the node", v->name);
 	} else {
 		return false;
 	}
@@ -189,19 +194,21 @@ static void waiting_describe(const struct node *n, const struct mirrored *v, str
 	*c = (struct node_condition){.reason = "VolumeWaits", .since_wall_ns = v->waits_since_wall_ns};
 	out->has_condition = true;
 	if (!node_meta_answers(n)) {
-		snprintf(c->message, sizeof(c->message), "waits for the metastore: %.200s",
-			 *n->meta->why ? n->meta->why : "it does not answer");
+		out->waits_for = "metastore";
+		snprintf(c->message, sizeof(c->message), "is unavailable: it needs the metastore: %.200s",
+			 *n->meta->why ? n->meta->why : "unreachable");
 		snprintf(c->hint, sizeof(c->hint),
-			 "bring it back ('oxbow cluster status'): the volume goes on by itself");
+			 "bring the metastore back, and the volume resumes; see 'oxbow cluster status'");
 	} else if (rollback_describe(v, out)) {
 		return;
 	} else if (missing_copies(out, false, names, sizeof(names))) {
-		snprintf(c->message, sizeof(c->message), "waits for %s", names);
+		snprintf(c->message, sizeof(c->message), "is unavailable: it waits for %s", names);
 		snprintf(c->hint, sizeof(c->hint),
-			 "bring the pool or its node back: the volume goes on by itself, nothing is lost "
-			 "meanwhile. If it never returns: 'oxbow volume salvage'");
+			 "bring the pool or its node back, and the volume resumes with all its data. If it "
+			 "is gone for good, see 'oxbow volume why %s'",
+			 v->name);
 	} else {
-		snprintf(c->message, sizeof(c->message), "its engine is starting (%s)", out->doing);
+		snprintf(c->message, sizeof(c->message), "is starting (%s)", out->doing);
 	}
 }
 
@@ -215,8 +222,8 @@ static void members_away_describe(const struct node *n, const struct fact_view *
 			return;
 	}
 	out->has_condition = true;
-	out->condition = (struct node_condition){.reason = "VolumeWaits",
-						 .message = "waits: every copy that is up to date is away"};
+	out->condition = (struct node_condition){
+		.reason = "VolumeWaits", .message = "is unavailable: every in-sync replica is offline"};
 }
 
 /* The first that answers and cannot be used; NULL: none. */
@@ -228,24 +235,20 @@ static const struct node_copy_info *refused_copy(const struct node_mirror_info *
 	return NULL;
 }
 
-static void degraded_hint(const struct node_copy_info *refused, struct node_mirror_info *out)
+static void degraded_hint(const char *name, const struct node_copy_info *refused,
+			  struct node_mirror_info *out)
 {
-	const char *first = !refused ? "when it is back it is brought up to date by itself"
-			    : refused->last_err == OXE_CORRUPT
-				    ? "it is damaged, and made anew by itself, later each time that fails"
-				    : "it is tried again by itself, later each time: make good what it says";
-	const char *then = out->wish.replicas
-				   ? "If it stays so it is replaced; 'oxbow copy move' does that now"
-				   : "If it stays so: 'oxbow copy forget', and a copy in another pool";
-	if (refused && refused->is_needed) {
-		first = "it is damaged, and kept, for the others cannot read all there is, either";
-		then = "Copy what still reads to another volume, and restore the rest from a backup";
-	}
-	snprintf(out->condition.hint, sizeof(out->condition.hint), "%s. %s", first, then);
+	const char *next = !refused		? "the replica is resynced when it returns"
+			   : refused->is_needed ? "the replica is damaged, and is kept because the others "
+						  "cannot read everything either"
+			   : refused->last_err == OXE_CORRUPT ? "the replica is damaged and will be rebuilt"
+							      : "the replica is retried at growing intervals";
+	snprintf(out->condition.hint, sizeof(out->condition.hint),
+		 "%s; 'oxbow volume why %s' shows what you can do", next, name);
 }
 
 /* It serves, and a copy is not what it was asked to be. */
-static void degraded_describe(struct node_mirror_info *out)
+static void degraded_describe(const struct mirrored *v, struct node_mirror_info *out)
 {
 	char names[400];
 	const struct node_copy_info *refused = refused_copy(out);
@@ -255,8 +258,9 @@ static void degraded_describe(struct node_mirror_info *out)
 	out->condition =
 		(struct node_condition){.reason = refused ? "CopyFails" : "CopyAway",
 					.since_wall_ns = refused ? refused->refused_since_wall_ns : 0};
-	snprintf(out->condition.message, sizeof(out->condition.message), "serves without %s", names);
-	degraded_hint(refused, out);
+	snprintf(out->condition.message, sizeof(out->condition.message),
+		 "is degraded: it is served without %s", names);
+	degraded_hint(v->name, refused, out);
 }
 
 /* ---- the whole ---------------------------------------------------------------------------------------------------------------- */
@@ -272,7 +276,7 @@ static void info_here(struct node *n, const struct mirrored *v, struct node_mirr
 	} else if (!v->mirror || !out->serves) {
 		waiting_describe(n, v, out);
 	} else {
-		degraded_describe(out);
+		degraded_describe(v, out);
 	}
 }
 
@@ -285,6 +289,10 @@ static void usage_fill(const struct node *n, struct node_volume *out)
 		return;
 	out->info.own_bytes = info.own_bytes;
 	out->info.head_bytes = info.head_bytes;
+	uint32_t members = 0;
+	for (uint32_t i = 0; i < out->mirror.copy_count; i++)
+		members += strcmp(out->mirror.copies[i].role, view_role_name(VIEW_MEMBER)) == 0;
+	out->info.is_damaged = info.is_damaged && members == 1;
 }
 
 static bool count_layer(void *ctx, const struct replica_layer *layer)
@@ -312,7 +320,7 @@ void mirrored_info_fill(struct node *n, const struct fact_volume *f, struct node
 	i->wish = f->wish;
 	node_call(n, &f->home_id, i->home_name);
 	i->state = fact_state_name(f->state);
-	i->doing = "";
+	i->doing = i->waits_for = "";
 	i->is_here = uuid_equal(&f->home_id, &n->id);
 	if (i->is_here && v)
 		info_here(n, v, i);
@@ -342,7 +350,7 @@ void mirrored_condition(const struct mirrored *v, struct node_condition *out)
 	*out = (struct node_condition){.reason = "VolumeWaits"};
 	if (f) {
 		mirrored_info_fill(v->node, f, info);
-		snprintf(out->message, sizeof(out->message), "the mirrored volume %s %.380s", f->name,
+		snprintf(out->message, sizeof(out->message), "volume %s %.380s", f->name,
 			 info->mirror.has_condition ? info->mirror.condition.message : "is starting");
 		snprintf(out->hint, sizeof(out->hint), "%s", info->mirror.condition.hint);
 		out->since_wall_ns = v->waits_since_wall_ns;

@@ -1,0 +1,373 @@
+/* assess_volume.c: the facts of one volume, and its health as JSON. See assess.h. */
+#include "control/api/health/assess.h"
+
+#include "control/manager/manager_forecast.h"
+#include "control/record/pool_ref.h"
+
+static_assert(HEALTH_REPLICAS_MAX == VIEW_REPLICAS_MAX, "every replica has a health");
+
+/* The facts, and the strings that they point to. Good until the next suspension. */
+struct subject {
+	struct uuid id, primary_id, pool_ids[HEALTH_REPLICAS_MAX];
+	char primary[NODE_NAME_SIZE], nodes[HEALTH_REPLICAS_MAX][NODE_NAME_SIZE];
+	char pool_refs[HEALTH_REPLICAS_MAX][POOL_REF_SIZE];
+	struct volume_health_facts facts;
+};
+
+static bool is_whole(const struct node_volume *v)
+{
+	const struct node_mirror_info *m = &v->mirror;
+	bool whole = m->serves && !m->has_condition && !m->scrub.differed_bytes && !v->info.is_damaged;
+	for (uint32_t i = 0; i < m->copy_count; i++)
+		whole &= strcmp(m->copies[i].role, "member") == 0 &&
+			 strcmp(m->copies[i].session, "open") == 0 && !m->copies[i].last_err;
+	return whole;
+}
+
+struct js *volume_brief(struct api *api, const struct node_volume *v)
+{
+	char text[UUID_TEXT_LEN + 1];
+	if (v->is_mirrored && v->mirror.is_here && !is_whole(v))
+		return show_volume_bare(api, v);
+	struct js *o = js_object();
+	js_set_uuid(o, "id", &v->info.id);
+	js_set_text(o, "name", v->info.name);
+	if (!v->is_mirrored) {
+		js_set_text(o, "pool", v->pool_name);
+		js_set_uuid(o, "pool_id", &v->pool_id);
+		js_set_bool(o, "is_damaged", v->info.is_damaged);
+		return o;
+	}
+	struct js *mirror = js_object(), *in_sync = js_array();
+	for (uint32_t i = 0; v->mirror.is_here && i < v->mirror.copy_count; i++)
+		js_push_text(in_sync, uuid_format(&v->mirror.copies[i].pool_id, text));
+	js_set_uuid(mirror, "home_id", &v->mirror.home_id);
+	js_set_bool(mirror, "serves", v->mirror.serves);
+	js_set_u64(mirror, "epoch", v->mirror.epoch);
+	js_set(mirror, "in_sync", in_sync);
+	js_set(o, "mirror", mirror);
+	return o;
+}
+
+/* ---- the facts ---- */
+
+static uint64_t rank_of(const struct js *volume)
+{
+	const struct js *mirror = js_get(volume, "mirror");
+	return js_true(js_get(mirror, "serves")) ? member_u64(mirror, "epoch") + 1 : 0;
+}
+
+/* The metastore says who the primary is. Without it, the node that serves under the highest epoch is. */
+struct js *volume_by_primary(const struct survey *s, const struct js *volume)
+{
+	struct uuid id = member_uuid(volume, "id"),
+		    primary_id = member_uuid(js_get(volume, "mirror"), "home_id");
+	struct js *best = NULL;
+	uint64_t best_rank = rank_of(volume);
+	const struct account *a = survey_account(s, &id);
+	for (; a && a < s->accounts + s->account_count && uuid_equal(&a->volume_id, &id); a++) {
+		bool is_named = uuid_equal(&a->node_id, &primary_id);
+		bool is_better =
+			s->metastore_reachable ? is_named : rank_of(a->volume) + is_named > best_rank;
+		if (is_better && js_is_object(js_get(a->volume, "mirror"))) {
+			best = a->volume;
+			best_rank = rank_of(best);
+		}
+	}
+	return best;
+}
+
+static struct replica_health_facts *replica_add(const struct survey *s, struct subject *v,
+						const struct uuid *pool_id, enum replica_set_role role)
+{
+	const struct node *n = s->api->node;
+	const struct facts *facts = node_facts(n);
+	const struct fact_pool *pool = facts ? facts_pool(facts, pool_id) : NULL;
+	const struct node_pool *own = pool_by_id(n, pool_id);
+	const struct uuid *node = own && (!pool || pool_is_open(own)) ? node_id(n)
+				  : pool			      ? &pool->node_id
+								      : NULL;
+	uint32_t i = v->facts.replica_count++;
+	assert(i < HEALTH_REPLICAS_MAX);
+	v->pool_ids[i] = *pool_id;
+	struct replica_health_facts *r = &v->facts.replicas[i];
+	*r = (struct replica_health_facts){.node = node ? node_call(n, node, v->nodes[i]) : "(no node)",
+					   .pool = own	  ? own->name
+						   : pool ? pool->name
+							  : v->pool_refs[i],
+					   .pool_ref = uuid_format(pool_id, v->pool_refs[i]),
+					   .error = "",
+					   .role = role,
+					   .contact = node ? survey_contact(s, node) : CONTACT_HEARTBEAT,
+					   .pool_is_open = survey_pool_is_open(s, pool_id),
+					   .pool_is_full = pool && pool->is_full};
+	if (node && r->contact == CONTACT_UNREACHABLE)
+		r->since_ns = survey_unreachable_since(s, node);
+	return r;
+}
+
+static enum replica_set_role role_named(const char *name)
+{
+	return strcmp(name, "member") == 0    ? ROLE_IN_SET
+	       : strcmp(name, "joining") == 0 ? ROLE_JOINING
+					      : ROLE_OUT_OF_SET;
+}
+
+/* A replica keeps its last error after a repair, so that counts only if it was taken out of the set, or if no other could replace it. */
+static enum replica_link link_of(const struct js *copy, bool is_last_in_set)
+{
+	bool is_out = member_is(copy, "role", "absent");
+	if (js_true(js_get(copy, "is_ahead")))
+		return LINK_AHEAD;
+	if (js_true(js_get(copy, "is_stale")))
+		return LINK_STALE;
+	if (!member_is(copy, "session", "open"))
+		return member_is(copy, "session", "lost") || *member_text(copy, "why") ? LINK_LOST
+										       : LINK_NOT_REPORTED;
+	if (member_is(copy, "last_error", err_name(OXE_CORRUPT)) && (is_out || is_last_in_set))
+		return LINK_DAMAGED;
+	return is_out && *member_text(copy, "last_error") ? LINK_FAILED : LINK_OPEN;
+}
+
+static void replicas_from_primary(const struct survey *s, struct subject *v, const struct js *mirror)
+{
+	const struct js *copies = js_get(mirror, "copies"), *in_sync = js_get(mirror, "in_sync");
+	size_t set_size = 0;
+	for (size_t i = 0; i < js_length(in_sync) && v->facts.replica_count < HEALTH_REPLICAS_MAX; i++) {
+		struct uuid pool_id;
+		const char *text = js_text(js_at(in_sync, i));
+		if (text && uuid_parse(text, &pool_id) == 0)
+			replica_add(s, v, &pool_id, ROLE_IN_SET)->link = LINK_OPEN;
+	}
+	for (size_t i = 0; i < js_length(copies); i++)
+		set_size += member_is(js_at(copies, i), "role", "member");
+	for (size_t i = 0; i < js_length(copies) && v->facts.replica_count < HEALTH_REPLICAS_MAX; i++) {
+		const struct js *copy = js_at(copies, i);
+		struct uuid pool_id = member_uuid(copy, "pool_id");
+		struct replica_health_facts *r =
+			replica_add(s, v, &pool_id, role_named(member_text(copy, "role")));
+		r->link = link_of(copy, r->role == ROLE_IN_SET && set_size == 1);
+		r->error = member_text(copy, "why");
+		r->is_needed = js_true(js_get(copy, "is_needed"));
+		r->done_bytes = member_u64(copy, "fill_done_bytes");
+		r->total_bytes = member_u64(copy, "fill_total_bytes");
+		if (member_time(copy, "lost_since"))
+			r->since_ns = member_time(copy, "lost_since");
+	}
+}
+
+/* A replica has been out of sync at least since it left the in-sync set, which is earlier than a new primary can know. */
+static void replicas_date(const struct survey *s, struct subject *v, const struct fact_view *view)
+{
+	struct rt *rt = node_rt(s->api->node);
+	for (uint32_t i = 0; i < v->facts.replica_count; i++) {
+		struct replica_health_facts *r = &v->facts.replicas[i];
+		for (uint32_t k = 0; k < view->count; k++) {
+			if (view->roles[k] == VIEW_MEMBER || !uuid_equal(&view->pools[k], &v->pool_ids[i]))
+				continue;
+			uint64_t age_ns = u64_max(rt_now_ns(rt), view->since_ns[k]) - view->since_ns[k];
+			r->since_ns =
+				u64_min(r->since_ns ? r->since_ns : UINT64_MAX, rt_wall_ns(rt) - age_ns);
+		}
+	}
+}
+
+static void primary_take(struct volume_health_facts *f, const struct js *volume)
+{
+	const struct js *mirror = js_get(volume, "mirror"), *scrub = js_get(mirror, "scrub");
+	const struct js *condition = js_at(js_get(mirror, "conditions"), 0);
+	/* While a local volume becomes a replicated one, its pool serves it. */
+	f->serves = js_true(js_get(mirror, "serves")) || member_is(mirror, "state", "adopting");
+	f->is_creating = member_is(mirror, "state", "creating");
+	f->is_deleting = member_is(mirror, "state", "deleting");
+	f->is_damaged = js_true(js_get(volume, "is_damaged"));
+	f->replicas_differ = !js_true(js_get(scrub, "is_running")) &&
+			     member_u64(scrub, "differed_bytes") > member_u64(scrub, "repaired_bytes");
+	f->wait = member_is(mirror, "waits_for", "metastore")	   ? WAIT_METASTORE
+		  : member_is(mirror, "waits_for", "confirmation") ? WAIT_CONFIRMATION
+								   : WAIT_OTHER;
+	if (member_is(condition, "reason", "CopyNotMade") || member_is(condition, "reason", "NotServed"))
+		f->error = member_text(condition, "message");
+	if (!f->serves)
+		f->since_ns = member_time(condition, "since");
+}
+
+static void replicated_facts(const struct survey *s, const struct js *volume, struct subject *v)
+{
+	static const enum replica_set_role roles[] = {
+		[VIEW_MEMBER] = ROLE_IN_SET, [VIEW_JOINING] = ROLE_JOINING, [VIEW_ABSENT] = ROLE_OUT_OF_SET};
+	const struct facts *facts = node_facts(s->api->node);
+	const struct fact_volume *record = facts ? facts_volume(facts, &v->id) : NULL;
+	const struct fact_view *view = facts ? facts_view(facts, &v->id) : NULL;
+	const struct js *told = volume_by_primary(s, volume);
+	v->primary_id = member_uuid(js_get(told ? told : volume, "mirror"), "home_id");
+	if (!told && uuid_equal(&v->primary_id, node_id(s->api->node)))
+		told = volume;
+	v->facts.is_replicated = true;
+	v->facts.ref = member_text(volume, "name");
+	v->facts.wanted = record ? record->wish.replicas : 0;
+	v->facts.contact = survey_contact(s, &v->primary_id);
+	if (told) {
+		primary_take(&v->facts, told);
+		replicas_from_primary(s, v, js_get(told, "mirror"));
+	}
+	for (uint32_t i = 0; !told && view && i < view->count; i++)
+		replica_add(s, v, &view->pools[i], roles[view->roles[i]]);
+	if (view)
+		replicas_date(s, v, view);
+}
+
+static void local_facts(const struct survey *s, const struct js *volume, struct subject *v)
+{
+	struct uuid pool_id = member_uuid(volume, "pool_id");
+	const struct account *account = survey_account(s, &v->id);
+	v->primary_id = member_uuid(volume, "node_id");
+	if (uuid_is_nil(&v->primary_id))
+		v->primary_id = *node_id(s->api->node);
+	v->facts.ref = member_text(volume, "id");
+	v->facts.contact = survey_contact(s, &v->primary_id);
+	v->facts.is_damaged = js_true(js_get(volume, "is_damaged"));
+	struct replica_health_facts *r = replica_add(s, v, &pool_id, ROLE_IN_SET);
+	if (account && uuid_equal(&account->node_id, &v->primary_id))
+		r->link = LINK_OPEN;
+}
+
+static struct subject *subject_new(const struct survey *s, const struct js *volume)
+{
+	struct subject *v = mem_zalloc(sizeof(*v));
+	v->id = member_uuid(volume, "id");
+	v->facts.error = "";
+	if (js_is_object(js_get(volume, "mirror")))
+		replicated_facts(s, volume, v);
+	else
+		local_facts(s, volume, v);
+	v->facts.primary = node_call(s->api->node, &v->primary_id, v->primary);
+	if (v->facts.contact == CONTACT_UNREACHABLE)
+		v->facts.since_ns = survey_unreachable_since(s, &v->primary_id);
+	return v;
+}
+
+enum health volume_health(const struct survey *s, const struct js *volume, char node[NODE_NAME_SIZE])
+{
+	struct subject *v = subject_new(s, volume);
+	enum health health = health_of_volume(&v->facts).health;
+	memcpy(node, v->primary, NODE_NAME_SIZE);
+	free(v);
+	return health;
+}
+
+/* ---- the status ---- */
+
+static struct forecast forecast_of(const struct survey *s, const struct subject *v,
+				   const struct volume_health *h)
+{
+	struct rt *rt = node_rt(s->api->node);
+	struct forecast_faults faults = {.primary_is_unreachable = h->cause == WHY_PRIMARY_UNREACHABLE};
+	if (!v->facts.is_replicated || (!faults.primary_is_unreachable && h->cause != WHY_TOO_FEW_REPLICAS))
+		return (struct forecast){.next = NEXT_NOTHING};
+	if (!s->metastore_reachable)
+		return (struct forecast){.next = NEXT_NEEDS_METASTORE};
+	uint64_t age_ns = u64_max(rt_wall_ns(rt), v->facts.since_ns) - v->facts.since_ns;
+	faults.primary_since_ns = rt_now_ns(rt) - u64_min(age_ns, rt_now_ns(rt));
+	for (uint32_t i = 0; i < v->facts.replica_count; i++)
+		if (h->states[i] == REPLICA_OFFLINE || h->states[i] == REPLICA_FAILED)
+			faults.pools[faults.pool_count++] = v->pool_ids[i];
+	return manager_forecast(s->api->manager, &v->id, &faults);
+}
+
+static struct js *show_next(const struct survey *s, const struct subject *v, const struct forecast *f,
+			    const char *target)
+{
+	if (f->next != NEXT_FAIL_OVER && f->next != NEXT_REBUILD)
+		return js_null();
+	const char *unless = f->next == NEXT_FAIL_OVER ? v->primary : "";
+	for (uint32_t i = 0; i < v->facts.replica_count; i++) {
+		const struct replica_health_facts *r = &v->facts.replicas[i];
+		if (uuid_equal(&v->pool_ids[i], &f->replaced_id))
+			unless = r->contact == CONTACT_UNREACHABLE ? r->node : r->pool_ref;
+	}
+	struct js *o = js_object();
+	js_set_text(o, "action", f->next == NEXT_FAIL_OVER ? "fail-over" : "rebuild");
+	js_set_text(o, "target", target);
+	js_set_time(o, "at", f->wait_ns ? rt_wall_ns(node_rt(s->api->node)) + f->wait_ns : 0);
+	js_set_text(o, "unless", unless);
+	return o;
+}
+
+static void percent_set(struct js *o, bool is_rebuilding, uint32_t percent)
+{
+	if (is_rebuilding)
+		js_set_u64(o, "rebuild_percent", percent);
+	else
+		js_set(o, "rebuild_percent", js_null());
+}
+
+static struct js *show_replicas(const struct subject *v, const struct volume_health *h)
+{
+	struct js *list = js_array();
+	for (uint32_t i = 0; i < v->facts.replica_count; i++) {
+		const struct replica_health_facts *r = &v->facts.replicas[i];
+		struct js *o = js_object();
+		js_set_text(o, "node", r->node);
+		js_set_text(o, "pool", r->pool);
+		js_set_uuid(o, "pool_id", &v->pool_ids[i]);
+		js_set_text(o, "state", replica_health_name(h->states[i]));
+		js_set_text(o, "reason", health_replica_reason(r, h->states[i]));
+		js_set_time(o, "since", h->states[i] == REPLICA_IN_SYNC ? 0 : r->since_ns);
+		percent_set(o, h->states[i] == REPLICA_REBUILDING,
+			    health_percent(r->done_bytes, r->total_bytes));
+		js_push(list, o);
+	}
+	return list;
+}
+
+/* What keeps the manager from carrying out the placement policy. Its conditions about the primary repeat what the health says. */
+static const char *placement_note(const struct survey *s, const struct subject *v, enum health_next next,
+				  struct node_condition *c, bool *needs_attention)
+{
+	if (!manager_condition(s->api->manager, &v->id, c) || strncmp(c->reason, "Home", 4) == 0)
+		return next == NEXT_NO_POOL ? "no other pool can take a replica, so Oxbow cannot rebuild"
+					    : "";
+	*needs_attention |= strcmp(c->reason, "FillQueued") != 0;
+	return c->message;
+}
+
+enum health volume_assess(const struct survey *s, struct js *volume)
+{
+	const struct facts *facts = node_facts(s->api->node);
+	struct subject *v = subject_new(s, volume);
+	struct volume_health h = health_of_volume(&v->facts);
+	struct forecast forecast = forecast_of(s, v, &h);
+	struct health_explanation e;
+	struct node_condition unmet;
+	char node[NODE_NAME_SIZE], pool[POOL_REF_SIZE];
+	const char *target = "";
+	if (forecast.next == NEXT_FAIL_OVER)
+		target = node_call(s->api->node, &forecast.target_id, node);
+	else if (forecast.next == NEXT_REBUILD)
+		target = facts_pool_ref(facts, &forecast.target_id, pool);
+	/* A readable name takes a search of all pools, and only commands need one. */
+	for (uint32_t i = 0; facts && h.health != HEALTH_HEALTHY && i < v->facts.replica_count; i++)
+		facts_pool_ref(facts, &v->pool_ids[i], v->pool_refs[i]);
+	health_explain(&v->facts, &h, forecast.next, target, &e);
+
+	struct js *status = js_object();
+	js_set_text(status, "reason", health_cause_name(h.cause));
+	js_set_text(status, "message", e.message);
+	js_set_time(status, "since", v->facts.since_ns);
+	js_set_u64(status, "in_sync", h.in_sync);
+	js_set_u64(status, "wanted", h.wanted);
+	percent_set(status, h.is_rebuilding, h.rebuild_percent);
+	js_set(status, "replicas", show_replicas(v, &h));
+	js_set(status, "next", show_next(s, v, &forecast, target));
+	js_set_text(status, "note", placement_note(s, v, forecast.next, &unmet, &e.needs_attention));
+	js_set_text(status, "advice", e.advice);
+	js_set_text(status, "command", e.command);
+	js_set_bool(status, "needs_attention", e.needs_attention);
+	js_set_text(volume, "node", v->primary);
+	js_set_uuid(volume, "node_id", &v->primary_id);
+	js_set_text(volume, "health", health_name(h.health));
+	js_set(volume, "status", status);
+	free(v);
+	return h.health;
+}

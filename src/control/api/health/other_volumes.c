@@ -1,0 +1,318 @@
+/*
+ * other_volumes.c: local volumes of other nodes, and of pools that are not open: listing them, and finding the one that a reference means.
+ *
+ * Names of local volumes and of pools are each node's own, and a script written for one node must not change another node's data. So
+ * a request looks beyond its node only with all=true, and only if nothing on its node matches. Even then a bare name is for reading only,
+ * and POOL/NAME means this node's pool if it has one of that name.
+ */
+#include "control/api/health/assess.h"
+
+#include <stdio.h>
+
+/* Its node has listed what is in it, so the inventory adds nothing. */
+static bool pool_was_listed(const struct survey *s, const struct fact_pool *pool)
+{
+	bool was_asked = uuid_equal(&pool->node_id, node_id(s->api->node)) ||
+			 js_get(elsewhere_answer(s->nodes, &pool->node_id), "volumes");
+	return was_asked && survey_pool_is_open(s, &pool->id);
+}
+
+static struct js *volume_from_inventory(const struct survey *s, const struct fact_local *entry,
+					const struct fact_pool *pool)
+{
+	static const char *const not_known[] = {"own_bytes", "head_bytes", "snapshot_count"};
+	struct node_volume *v = mem_zalloc(sizeof(*v));
+	v->info = (struct volume_info){.id = entry->volume_id,
+				       .size_bytes = entry->size_bytes,
+				       .lba_bytes = entry->lba_bytes,
+				       .created_wall_ns = entry->created_wall_ns,
+				       .is_damaged = pool->is_damaged};
+	v->pool_id = pool->id;
+	memcpy(v->info.name, entry->name, sizeof(v->info.name));
+	memcpy(v->pool_name, pool->name, sizeof(v->pool_name));
+	struct js *o = show_volume_bare(s->api, v);
+	free(v);
+	for (size_t i = 0; i < ARRAY_COUNT(not_known); i++)
+		js_set(o, not_known[i], js_null());
+	js_set(o, "uris", js_array());
+	js_set_uuid(o, "node_id", &pool->node_id);
+	return o;
+}
+
+/* NULL: a better source has it, or it is gone. An open pool that has lost part of its list has lost the volumes that it does not list. */
+static const struct fact_pool *pool_of_unlisted(const struct survey *s, const struct fact_local *entry)
+{
+	const struct facts *facts = node_facts(s->api->node);
+	const struct fact_pool *pool = facts_pool(facts, &entry->pool_id);
+	if (!pool || facts_volume(facts, &entry->volume_id) || survey_account(s, &entry->volume_id))
+		return NULL;
+	if (pool_was_listed(s, pool) && (!pool->is_damaged || inventory_is_here(s->api->node, entry)))
+		return NULL;
+	return pool;
+}
+
+/* Of the inventory only those with this name or id, unless that is NULL. */
+static void walk(const struct survey *s, const char *name_or_id, void (*fn)(void *ctx, struct js *volume),
+		 void *ctx)
+{
+	const struct facts *facts = node_facts(s->api->node);
+	const struct fact_local *entry;
+	struct id_list ids = {0};
+	struct uuid id;
+	unsigned shown = 0;
+	if (!facts)
+		return;
+	bool is_id = name_or_id && uuid_parse(name_or_id, &id) == 0;
+	for (size_t i = 0; i < s->account_count; i++) {
+		const struct account *a = &s->accounts[i];
+		if (js_is_object(js_get(a->volume, "mirror")) || facts_volume(facts, &a->volume_id))
+			continue;
+		js_set_uuid(a->volume, "node_id", &a->node_id);
+		fn(ctx, a->volume);
+		turn_take(s->api, &shown, 1);
+	}
+	list_for_each (entry, &facts->locals, link) {
+		bool is_meant = !name_or_id || strcmp(entry->name, name_or_id) == 0 ||
+				(is_id && uuid_equal(&entry->volume_id, &id));
+		if (is_meant && pool_of_unlisted(s, entry)) {
+			id_push(&ids, &entry->pool_id);
+			id_push(&ids, &entry->volume_id);
+		}
+	}
+	for (size_t i = 0; i < ids.count; i += 2) { /* by id, since the records may change between turns */
+		entry = facts_local(facts, &ids.ids[i], &ids.ids[i + 1]);
+		const struct fact_pool *pool = entry ? pool_of_unlisted(s, entry) : NULL;
+		struct js *volume = pool ? volume_from_inventory(s, entry, pool) : NULL;
+		if (volume)
+			fn(ctx, volume);
+		js_free(volume);
+		turn_take(s->api, &shown, 1);
+	}
+	free(ids.ids);
+}
+
+void other_volumes_walk(const struct survey *s, void (*fn)(void *ctx, struct js *volume), void *ctx)
+{
+	walk(s, NULL, fn, ctx);
+}
+
+struct js *other_volumes_left_out(const struct survey *s)
+{
+	const struct facts *facts = node_facts(s->api->node);
+	const struct fact_pool *pool;
+	const struct fact_local *entry;
+	char node[NODE_NAME_SIZE], name[NODE_NAME_SIZE + POOL_NAME_MAX + 1];
+	struct js *names = js_array();
+	if (!facts)
+		return names;
+	list_for_each (pool, &facts->pools, link) {
+		bool is_missing = pool->has_volumes && !pool_was_listed(s, pool);
+		if (!is_missing)
+			continue;
+		list_for_each (entry, &facts->locals, link)
+			is_missing &= !uuid_equal(&entry->pool_id, &pool->id);
+		snprintf(name, sizeof(name), "%s/%s", node_call(s->api->node, &pool->node_id, node),
+			 pool->name);
+		if (is_missing)
+			js_push_text(names, name);
+	}
+	return names;
+}
+
+struct all_walk {
+	struct api *api;
+	void (*fn)(void *ctx, struct js *volume);
+	void *ctx;
+};
+
+static void own_volume_visit(void *ctx, const struct node_volume *v)
+{
+	const struct all_walk *w = ctx;
+	struct js *volume = volume_brief(w->api, v);
+	w->fn(w->ctx, volume);
+	js_free(volume);
+}
+
+void all_volumes_walk(const struct survey *s, void (*fn)(void *ctx, struct js *volume), void *ctx)
+{
+	struct node_why why;
+	unsigned shown = 0;
+	int err = volumes_in_turns(s->api, "", &shown, own_volume_visit, &(struct all_walk){s->api, fn, ctx},
+				   &why);
+	assert(!err); /* no pool was named */
+	other_volumes_walk(s, fn, ctx);
+}
+
+/* ---- by reference ---- */
+
+struct matches {
+	char pool[REF_TEXT_MAX];    /* "": any */
+	const struct uuid *node_id; /* NULL: any */
+	struct js *list;
+};
+
+static void match_push(void *ctx, struct js *volume)
+{
+	struct matches *m = ctx;
+	struct uuid owner = member_uuid(volume, "node_id");
+	if (m->node_id && !uuid_equal(&owner, m->node_id))
+		return;
+	if (!*m->pool || member_is(volume, "pool", m->pool) || member_is(volume, "pool_id", m->pool))
+		js_push_also(m->list, volume);
+}
+
+/* What `ref` may mean, by what the survey has found and by the inventory. */
+static struct js *matches_of(const struct survey *s, const char *ref, const struct uuid *only_node_id)
+{
+	struct matches m = {.node_id = only_node_id, .list = js_array()};
+	char name[REF_TEXT_MAX];
+	const char *slash = strchr(ref, '/'), *rest = slash ? slash + 1 : ref;
+	snprintf(m.pool, sizeof(m.pool), "%.*s", slash ? (int)(slash - ref) : 0, ref);
+	snprintf(name, sizeof(name), "%.*s", (int)strcspn(rest, "@"), rest);
+	walk(s, name, match_push, &m);
+	return m.list;
+}
+
+static const char *owner_of(const struct node *n, const struct js *volume, char name[NODE_NAME_SIZE])
+{
+	struct uuid id = member_uuid(volume, "node_id");
+	return node_call(n, &id, name);
+}
+
+static bool names_own_pool(const struct node *n, const char *ref)
+{
+	char pool[REF_TEXT_MAX];
+	struct node_why why;
+	int err;
+	snprintf(pool, sizeof(pool), "%.*s", (int)strcspn(ref, "/"), ref);
+	return strchr(ref, '/') && pool_by_ref(n, pool, &err, &why);
+}
+
+static bool is_bare_name(const char *ref)
+{
+	char volume[REF_TEXT_MAX];
+	struct uuid id;
+	snprintf(volume, sizeof(volume), "%.*s", (int)strcspn(ref, "@"), ref);
+	return !strchr(ref, '/') && uuid_parse(volume, &id) != 0;
+}
+
+static int find(struct call *c, struct survey *s, const char *collection, const char *ref, struct js **out)
+{
+	char node[NODE_NAME_SIZE];
+	bool is_own = names_own_pool(c->api->node, ref);
+	if (!is_own) {
+		survey_include_all(s);
+		survey_ask_about(s, collection, ref);
+	}
+	struct js *found = matches_of(s, ref, is_own ? node_id(c->api->node) : NULL),
+		  *first = js_at(found, 0);
+	int err = js_length(found) == 1 ? 0 : first ? OXE_INVAL : OXE_NOENT;
+	if (!err)
+		*out = js_copy(first);
+	if (err == OXE_INVAL) {
+		why_set(&c->why, err, "\"%.100s\" is ambiguous: %zu pools have a local volume of that name",
+			ref, js_length(found));
+		why_hint(&c->why, "use POOL/NAME or the id, such as %.36s for the one on %.100s",
+			 member_text(first, "id"), owner_of(c->api->node, first, node));
+	}
+	js_free(found);
+	return err;
+}
+
+int other_volume_find(struct call *c, struct survey *s, const char *ref, struct js **out)
+{
+	return strchr(ref, '@') ? OXE_NOENT : find(c, s, "/v1/volumes/", ref, out);
+}
+
+/* Also if the reference is malformed or ambiguous here: the route says so. */
+static bool is_known_here(struct call *c, bool is_snapshot)
+{
+	struct node_why why = {0};
+	union {
+		struct node_volume volume;
+		struct node_snapshot snapshot;
+	} *found = mem_zalloc(sizeof(*found));
+	int err = is_snapshot ? node_snapshot_get(c->api->node, param(c, 0), &found->snapshot, &why)
+			      : node_volume_get(c->api->node, param(c, 0), &found->volume, &why);
+	free(found);
+	return !err || err == OXE_INVAL || !uuid_is_nil(&why.elsewhere_id);
+}
+
+int other_volume_route(struct call *c)
+{
+	bool is_snapshot = strstr(c->route->path, "/{snapshot}");
+	const char *ref = param(c, 0);
+	char node[NODE_NAME_SIZE];
+	struct js *found;
+	if (!arg_bool(c, "all") || c->request->is_passed_on || is_known_here(c, is_snapshot) ||
+	    (is_bare_name(ref) && strcmp(c->route->method, "GET") != 0))
+		return 0;
+	struct survey s = survey_new(c->api);
+	int err = find(c, &s, is_snapshot ? "/v1/snapshots/" : "/v1/volumes/", ref, &found);
+	if (!err) {
+		struct uuid owner = member_uuid(found, "node_id");
+		js_free(found);
+		if (!uuid_equal(&owner, node_id(c->api->node))) {
+			err = why_set(&c->why, OXE_NOTREADY,
+				      "\"%.100s\" is unavailable: its node, %s, is unreachable", ref,
+				      node_call(c->api->node, &owner, node));
+			why_hint(&c->why, "'oxbow node list' shows the health of each node");
+			if (survey_contact(&s, &owner) == CONTACT_RESPONDS)
+				c->why.elsewhere_id = owner;
+		}
+	}
+	survey_free(&s);
+	return err == OXE_NOENT ? 0 : err;
+}
+
+void other_volume_hint(struct call *c)
+{
+	char node[NODE_NAME_SIZE], qualified[2 * POOL_NAME_MAX + 2];
+	const char *ref = param(c, 0);
+	if (!strstr(c->route->path, "/{volume}") || c->request->is_passed_on || is_known_here(c, false))
+		return;
+	struct survey s = survey_new(c->api);
+	struct js *found = matches_of(&s, ref, NULL), *volume = js_at(found, 0);
+	if (volume) {
+		snprintf(qualified, sizeof(qualified), "%s/%s", member_text(volume, "pool"),
+			 member_text(volume, "name"));
+		bool use_id = js_length(found) > 1 || names_own_pool(c->api->node, qualified);
+		owner_of(c->api->node, volume, node);
+		if (is_bare_name(ref) || names_own_pool(c->api->node, ref))
+			why_hint(&c->why,
+				 "node %.60s has a local volume of that name: run this there, or call it %s",
+				 node, use_id ? member_text(volume, "id") : qualified);
+		else
+			why_hint(&c->why, "it is a local volume of node %.100s: run this there", node);
+	}
+	js_free(found);
+	survey_free(&s);
+}
+
+void namesakes_warn(struct call *c, bool ask)
+{
+	char node[NODE_NAME_SIZE];
+	const char *name = member_text(c->result, "name");
+	struct survey s = survey_new(c->api);
+	if (ask && !c->request->is_passed_on) {
+		survey_include_all(&s);
+		survey_ask_about(&s, "/v1/volumes/", name);
+	}
+	struct js *found = matches_of(&s, name, NULL), *warnings = js_array();
+	for (size_t i = 0; i < js_length(found); i++) {
+		const struct js *other = js_at(found, i);
+		struct uuid owner = member_uuid(other, "node_id");
+		struct text warning = {0};
+		if (uuid_equal(&owner, node_id(c->api->node)))
+			continue;
+		text_printf(&warning, "node %s already has a different volume named %s, in pool %s",
+			    owner_of(c->api->node, other, node), name, member_text(other, "pool"));
+		js_push_text(warnings, text_get(&warning));
+		text_free(&warning);
+	}
+	if (js_length(warnings))
+		js_set_also(c->result, "warnings", warnings);
+	js_free(warnings);
+	js_free(found);
+	survey_free(&s);
+}

@@ -1,0 +1,57 @@
+/*
+ * survey.h: what the other nodes say about themselves right now. A request that shows health makes one survey: one question to each node
+ * concerned, all at once, however many volumes there are. Nothing is cached, and a node that accepts no connection delays it by 2 s at most.
+ *
+ * A node's report (GET /v1/health/report) has its pools and the volumes that it serves. Its volumes have the fields of GET /v1/volumes, or
+ * some of them, so a 0.1.0 node, which has no report, is asked for that list instead.
+ *
+ * A survey belongs to one fiber. Only the survey_ask functions suspend.
+ */
+#ifndef OXBOW_CONTROL_API_HEALTH_SURVEY_H
+#define OXBOW_CONTROL_API_HEALTH_SURVEY_H
+
+#include "control/api/route.h"
+#include "control/health/health.h"
+#include "control/record/record.h"
+
+enum report_detail { REPORT_NO_VOLUMES, REPORT_BRIEF, REPORT_FULL };
+
+/* A volume as described by the node that serves it. */
+struct account {
+	struct uuid volume_id, node_id;
+	struct js *volume; /* the survey's */
+};
+
+struct survey {
+	struct api *api;
+	struct elsewhere *nodes;
+	bool metastore_reachable, any_responded;
+	struct account *accounts; /* sorted by volume id */
+	size_t account_count;
+};
+
+/* A survey that has asked nobody. */
+struct survey survey_new(struct api *api);
+void survey_free(struct survey *s);
+/* Choose whom to ask, then ask once. This node is never asked. */
+void survey_include(struct survey *s, const struct uuid *id);
+void survey_include_all(struct survey *s);
+void survey_ask(struct survey *s, enum report_detail detail);
+/* For one object: `collection` is "/v1/volumes/" or "/v1/snapshots/". */
+void survey_ask_about(struct survey *s, const char *collection, const char *ref);
+
+enum contact survey_contact(const struct survey *s, const struct uuid *id);
+/* Wall-clock time of the first sign that a node was unreachable; 0: there is none. */
+uint64_t survey_unreachable_since(const struct survey *s, const struct uuid *id);
+bool survey_pool_is_open(const struct survey *s, const struct uuid *pool_id);
+/* The first account of a volume; NULL: there is none. Further ones follow it in s->accounts. */
+const struct account *survey_account(const struct survey *s, const struct uuid *volume_id);
+
+/* Readers for JSON from other nodes, in which any member may be missing: "", 0 or nil then. */
+const char *member_text(const struct js *object, const char *key);
+bool member_is(const struct js *object, const char *key, const char *text);
+uint64_t member_u64(const struct js *object, const char *key);
+uint64_t member_time(const struct js *object, const char *key);
+struct uuid member_uuid(const struct js *object, const char *key);
+
+#endif

@@ -1,0 +1,53 @@
+/* metrics_health.c: the health of every volume, pool and node of the cluster. Each node exports all of them, so a dead node's are not missing. */
+#include "control/api/health/assess.h"
+#include "control/api/metrics/metrics.h"
+
+#include <stdio.h>
+
+struct collect {
+	const struct survey *s;
+	struct metrics *m;
+	const struct js *pools;
+};
+
+static void volume_add(void *ctx, struct js *volume)
+{
+	const struct collect *c = ctx;
+	char node[NODE_NAME_SIZE], name[2 * POOL_NAME_MAX + 2];
+	const char *pool = member_text(volume, "pool"),
+		   *health = health_name(volume_health(c->s, volume, node));
+	snprintf(name, sizeof(name), "%s%s%s", pool, *pool ? "/" : "", member_text(volume, "name"));
+	metric_add(c->m, METRIC_VOLUME_HEALTH,
+		   LABELS(c->m, {"volume", name}, {"node", node}, {"health", health}), 1);
+}
+
+static bool node_add(void *ctx, const struct node_info *info)
+{
+	const struct collect *c = ctx;
+	struct js *node = show_node(info);
+	node_assess(c->s, c->pools, node);
+	metric_add(c->m, METRIC_NODE_HEALTH,
+		   LABELS(c->m, {"node", info->name}, {"health", member_text(node, "health")}), 1);
+	js_free(node);
+	return true;
+}
+
+void metrics_collect_health(struct api *api, struct metrics *m)
+{
+	struct survey s = survey_new(api);
+	survey_include_all(&s);
+	survey_ask(&s, REPORT_BRIEF);
+	struct js *pools = pools_assess(&s, true);
+	struct collect c = {&s, m, pools};
+	for (size_t i = 0; i < js_length(pools); i++) {
+		const struct js *p = js_at(pools, i);
+		metric_add(m, METRIC_POOL_HEALTH,
+			   LABELS(m, {"pool", member_text(p, "name")}, {"node", member_text(p, "node")},
+				  {"health", member_text(p, "health")}),
+			   1);
+	}
+	node_walk(api->node, node_add, &c);
+	all_volumes_walk(&s, volume_add, &c);
+	js_free(pools);
+	survey_free(&s);
+}

@@ -1,0 +1,119 @@
+/*
+ * inventory.c: a node that shares its metastore lists its local volumes there, so that the others can show them while it or their pool is down.
+ *
+ * The pool stays the only truth: the inventory follows it in the background, is written only when a volume comes, goes, or changes its name or
+ * size, and is used for nothing but showing.
+ */
+#include "control/cluster/cluster.h"
+#include "control/context/node_impl.h"
+
+#define BATCH_MAX (META_TXN_MAX_COUNT / 2) /* the metastore's guard adds a compare of its own */
+
+struct batch {
+	const struct facts *facts;
+	const struct node_pool *pool;
+	size_t count;
+	char keys[BATCH_MAX][FACT_KEY_SIZE];
+	char *values[BATCH_MAX];
+	struct meta_compare compares[BATCH_MAX];
+	struct meta_write writes[BATCH_MAX];
+};
+
+/* Takes the value; NULL deletes. */
+static void batch_add(struct batch *b, const struct fact_local *entry, char *value)
+{
+	size_t i = b->count++;
+	assert(i < BATCH_MAX);
+	fact_local_key(b->keys[i], &entry->pool_id, &entry->volume_id);
+	b->values[i] = value;
+	b->compares[i] = (struct meta_compare){.key = b->keys[i], .mod_revision = entry->revision};
+	b->writes[i] = (struct meta_write){.key = b->keys[i],
+					   .value = value,
+					   .value_len_bytes = value ? strlen(value) : 0,
+					   .is_delete = !value};
+}
+
+static bool volume_compare(void *ctx, const struct volume_info *v)
+{
+	struct batch *b = ctx;
+	const struct fact_local *was = facts_local(b->facts, &b->pool->id, &v->id);
+	if (was && was->size_bytes == v->size_bytes && strcmp(was->name, v->name) == 0)
+		return true;
+	struct fact_local is = {.volume_id = v->id,
+				.pool_id = b->pool->id,
+				.revision = was ? was->revision : 0,
+				.size_bytes = v->size_bytes,
+				.lba_bytes = v->lba_bytes,
+				.created_wall_ns = v->created_wall_ns};
+	memcpy(is.name, v->name, sizeof(is.name));
+	batch_add(b, &is, fact_local_value(&is));
+	return b->count < BATCH_MAX;
+}
+
+bool inventory_is_here(const struct node *n, const struct fact_local *entry)
+{
+	struct volume_info info;
+	const struct node_pool *p = pool_by_id(n, &entry->pool_id);
+	return p && pool_is_open(p) && volume_get(p->pool, &entry->volume_id, &info) == 0;
+}
+
+/* The open pool, if the metastore agrees that it is this node's. */
+static const struct node_pool *own_pool(const struct node *n, const struct fact_pool *record)
+{
+	const struct node_pool *p = uuid_equal(&record->node_id, &n->id) ? pool_by_id(n, &record->id) : NULL;
+	return p && pool_is_open(p) ? p : NULL;
+}
+
+static bool is_obsolete(const struct node *n, const struct fact_local *entry)
+{
+	struct pool_stats stats;
+	const struct fact_pool *record = facts_pool(&n->meta->facts, &entry->pool_id);
+	if (!record) /* exported, or its node was removed */
+		return node_leads(n);
+	const struct node_pool *p = own_pool(n, record);
+	if (!p || inventory_is_here(n, entry))
+		return false;
+	pool_stats(p->pool, &stats);
+	return !stats.catalog_damaged; /* else it is lost, and people should see that */
+}
+
+static void batch_fill(const struct node *n, struct batch *b)
+{
+	const struct fact_pool *record;
+	const struct fact_local *entry;
+	b->facts = &n->meta->facts;
+	b->count = 0;
+	list_for_each (record, &b->facts->pools, link) {
+		b->pool = own_pool(n, record);
+		if (b->pool && b->count < BATCH_MAX && pool_has_volumes(b->pool))
+			volume_walk(b->pool->pool, volume_compare, b);
+	}
+	list_for_each (entry, &b->facts->locals, link) {
+		if (b->count < BATCH_MAX && is_obsolete(n, entry))
+			batch_add(b, entry, NULL);
+	}
+}
+
+int inventory_publish(struct node *n)
+{
+	struct node_why why;
+	if (!n->options.meta_is_shared || !identity_is_held(n))
+		return 0;
+	struct batch *b = mem_alloc(sizeof(*b));
+	batch_fill(n, b);
+	int err = 0;
+	if (b->count) {
+		err = node_meta_commit(n,
+				       &(struct meta_txn){.compares = b->compares,
+							  .compare_count = b->count,
+							  .writes = b->writes,
+							  .write_count = b->count},
+				       "listing local volumes", &why);
+		/* There may be more, or something changed meanwhile. The registrar's other duties get their turn in between. */
+		n->signals->register_kicks += !err;
+	}
+	for (size_t i = 0; i < b->count; i++)
+		free(b->values[i]);
+	free(b);
+	return err;
+}
