@@ -83,6 +83,32 @@ groups:
           action: "Copy the readable data to another pool. 'oxbow pool check {{ $labels.pool }}' lists what is lost."
           runbook: "troubleshooting.md#oxbowmetadatadamaged"
 
+      - alert: OxbowVolumeUnavailable
+        expr: max by (volume) (oxbow_volume_health{health=~"unavailable|unknown"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Volume {{ $labels.volume }} is unavailable, or its health cannot be determined"
+          action: "'oxbow volume why {{ $labels.volume }}' on any node shows the cause and what to do."
+          runbook: "troubleshooting.md#oxbowvolumeunavailable"
+
+      - alert: OxbowVolumeFaulted
+        expr: max by (volume) (oxbow_volume_health{health="faulted"}) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Volume {{ $labels.volume }} has lost data or needs a salvage"
+          action: "'oxbow volume why {{ $labels.volume }}' shows what is lost and how to continue."
+          runbook: "troubleshooting.md#oxbowvolumefaulted"
+
+      - alert: OxbowVolumeDegraded
+        expr: max by (volume) (oxbow_volume_health{health="degraded"}) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Volume {{ $labels.volume }} has been degraded for 15 minutes and is not being rebuilt"
+          action: "'oxbow volume why {{ $labels.volume }}' names the replica or pool, and the command that repairs it."
+          runbook: "troubleshooting.md#oxbowvolumedegraded"
+
       - alert: OxbowVolumeWaits
         expr: oxbow_mirror_serves == 0
         for: 30s

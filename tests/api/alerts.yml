@@ -17,6 +17,8 @@ tests:
       - {series: 'oxbow_pool_list_damaged{pool="fast"}', values: '0x30'}
       - {series: 'oxbow_pool_metadata_pages_lost{pool="fast"}', values: '0x30'}
       - {series: 'oxbow_mirror_serves{volume="db"}', values: '1x30'}
+      - {series: 'oxbow_volume_health{volume="db",node="a",health="healthy"}', values: '1x30'}
+      - {series: 'oxbow_volume_health{volume="logs",node="a",health="rebuilding"}', values: '1x30'}
       - {series: 'oxbow_copy_member{volume="db",pool="fast",node="a"}', values: '1x30'}
       - {series: 'oxbow_copy_answers{volume="db",pool="fast",node="a"}', values: '1x30'}
       - {series: 'oxbow_copy_member{volume="db",pool="slow",node="b"}', values: '1x30'}
@@ -274,3 +276,33 @@ tests:
         eval_time: 29m
         exp_samples:
           - {labels: '{alertname="OxbowSecretsGuessed"}', value: 1}
+  - name: two nodes report that a volume is unavailable
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_volume_health{volume="db",node="c",health="unavailable",instance="a"}', values: '1x30'}
+      - {series: 'oxbow_volume_health{volume="db",node="c",health="unavailable",instance="b"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowVolumeUnavailable"}', value: 1}
+  - name: two nodes report that a volume is faulted
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_volume_health{volume="db",node="c",health="faulted",instance="a"}', values: '1x30'}
+      - {series: 'oxbow_volume_health{volume="db",node="c",health="faulted",instance="b"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowVolumeFaulted"}', value: 1}
+  - name: two nodes report that a volume is degraded
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_volume_health{volume="db",node="c",health="degraded",instance="a"}', values: '1x30'}
+      - {series: 'oxbow_volume_health{volume="db",node="c",health="degraded",instance="b"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowVolumeDegraded"}', value: 1}
