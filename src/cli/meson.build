@@ -1,6 +1,8 @@
 cli_sources = files(
+  'cluster_settings.c',
   'command_line.c',
   'command_names.c',
+  'health_output.c',
   'host/oxbow_archive.c',
   'host/oxbow_attach.c',
   'host/oxbow_attach_lease.c',
@@ -35,4 +37,5 @@ cli_sources = files(
   'top/oxbow_top_draw.c',
   'top/oxbow_top_read.c',
   'values.c',
+  'volume_why.c',
 )

@@ -1,7 +1,7 @@
 /*
  * oxbow.h: the command line: nouns and verbs over the daemon's API.
  *
- *     oxbow.c               help, main
+ *     oxbow_help.c          help
  *     command_line.c        finds the verb and its options in argv (command_line.h)
  *     command_names.c       aliases of nouns and verbs
  *     remarks.c             remarks and warnings
@@ -11,6 +11,9 @@
  *     oxbow_pool.c          pools
  *     oxbow_volume.c        volumes made, changed, deleted
  *     oxbow_volume_show.c   volumes listed and shown
+ *     volume_why.c          a volume's health explained
+ *     health_output.c       health as text, and the scope of lists
+ *     cluster_settings.c    settings of the whole cluster
  *     oxbow_snapshot.c      snapshots
  *     oxbow_mirror.c        mirrored volumes: copies, homes, nodes
  *     oxbow_replica.c       replicas listed, added, removed, replaced
@@ -109,6 +112,9 @@ enum verb_option {
 	OPT_HOLDER,
 	OPT_IN_POOL,
 	OPT_ALL_EVENTS,
+	OPT_WHOLE_CLUSTER,
+	OPT_CHECK,
+	OPT_DEFAULT_REPLICAS,
 	OPT_COUNT
 };
 /* A list of options for the table of verbs. NULL is the empty list. */
@@ -135,6 +141,7 @@ extern const struct option_text option_texts[OPT_COUNT];
 struct cli {
 	struct client *client;
 	bool json, quiet;
+	bool reaches_other_nodes; /* reach_other_nodes() */
 	const char *noun_as_typed;
 	const char *values[OPT_COUNT]; /* NULL: not given; "" for one without a value */
 	char **args;

@@ -21,10 +21,41 @@ char *target_of(const char *before, const char *ref, const char *after)
 	return t.data;
 }
 
+void daemon_call_all(struct cli *cli, const char *method, const char *target, const struct js *body,
+		     struct answer *out)
+{
+	struct text all = {0};
+	text_printf(&all, "%s%call=true", target, strchr(target, '?') ? '&' : '?');
+	client_call(cli->client, method, text_get(&all), body, CLIENT_RESEND, out);
+	text_free(&all);
+	if (out->status == 400 && strstr(js_path_text(out->body, "message"), "query has no \"all\"")) {
+		answer_free(out);
+		client_call(cli->client, method, target, body, CLIENT_RESEND, out);
+	}
+}
+
+void reach_other_nodes(struct cli *cli)
+{
+	char volume[UUID_TEXT_LEN + 2];
+	struct uuid id;
+	const char *ref = cli->arg_count ? cli->args[0] : "";
+	snprintf(volume, sizeof(volume), "%.*s", (int)strcspn(ref, "@"), ref);
+	cli->reaches_other_nodes = strchr(ref, '/') || uuid_parse(volume, &id) == 0;
+}
+
+static bool names_a_volume(const char *target)
+{
+	return strncmp(target, "/v1/volumes", strlen("/v1/volumes")) == 0 ||
+	       strncmp(target, "/v1/snapshots/", strlen("/v1/snapshots/")) == 0;
+}
+
 struct answer daemon_ask(struct cli *cli, const char *method, char *target, struct js *body)
 {
 	struct answer answer;
-	client_call(cli->client, method, target, body, CLIENT_RESEND, &answer);
+	if (cli->reaches_other_nodes && names_a_volume(target))
+		daemon_call_all(cli, method, target, body, &answer);
+	else
+		client_call(cli->client, method, target, body, CLIENT_RESEND, &answer);
 	if (answer.status < 200 || answer.status > 299)
 		fail_answer(cli, &answer);
 	if (strcmp(method, "GET") != 0)

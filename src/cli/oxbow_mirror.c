@@ -57,10 +57,10 @@ int volume_scrub(struct cli *cli)
 int node_list(struct cli *cli)
 {
 	static const struct column columns[] = {
-		{"NAME", "name", COLUMN_TEXT},	       {"THIS", "is_this", COLUMN_YES},
-		{"ALIVE", "is_alive", COLUMN_YES},     {"DUTY", "duty", COLUMN_TEXT},
+		{"NAME", "name", COLUMN_TEXT},	       {"HEALTH", "health", COLUMN_TEXT},
+		{"THIS", "is_this", COLUMN_YES},       {"DUTY", "duty", COLUMN_TEXT},
 		{"ZONE", "zone", COLUMN_TEXT},	       {"LEADER", "leads", COLUMN_YES},
-		{"POOLS", "pool_count", COLUMN_COUNT}, {"VOLUMES", "volume_count", COLUMN_COUNT},
+		{"POOLS", "pool_count", COLUMN_COUNT}, {"PRIMARY FOR", "volume_count", COLUMN_COUNT},
 		{"ADDRESS", "address", COLUMN_TEXT},   {"UUID", "id", COLUMN_TEXT}};
 	struct answer a = daemon_get(cli, "/v1/nodes", "", "");
 	show_list(cli, &a, "nodes", columns, ARRAY_COUNT(columns));

@@ -1,7 +1,7 @@
 /*
  * oxbow_pool.c: pools: disks taken into use, listed, checked. A check is long, so a second client asks meanwhile how far the first one's is.
  */
-#include "oxbow_verbs.h"
+#include "health_output.h"
 
 #include <stdio.h>
 
@@ -43,24 +43,61 @@ int pool_export(struct cli *cli)
 	return answer_done(&a);
 }
 
+/* What a pool's node does not say itself, its record in the metastore may. */
+static void pool_complete(struct js *pool)
+{
+	struct js *space = js_get(pool, "space"), *record = js_get(pool, "record");
+	js_set_text(pool, "health", health_of(pool));
+	if (space || !record)
+		return;
+	space = js_object();
+	js_set_u64(space, "total_bytes", js_path_u64(record, "size_bytes"));
+	if (js_true(js_get(record, "is_open")))
+		js_set_u64(space, "free_bytes", js_path_u64(record, "free_bytes"));
+	js_set(pool, "space", space);
+}
+
+void pools_table(const struct cli *cli, struct answer *answer)
+{
+	static const struct column columns[] = {{"POOL", "name", COLUMN_TEXT},
+						{"NODE", "node", COLUMN_TEXT},
+						{"HEALTH", "health", COLUMN_TEXT},
+						{"SIZE", "space.total_bytes", COLUMN_SIZE},
+						{"USED", "space.data_bytes", COLUMN_SIZE},
+						{"FREE", "space.free_bytes", COLUMN_SIZE},
+						{"REPLICAS", "record.copy_count", COLUMN_COUNT},
+						{"LOCAL VOLUMES", "volume_count", COLUMN_COUNT}};
+	if (!cli->quiet)
+		list_sort(answer->body, "pools", "node", "name");
+	const struct js *pools = js_get(answer->body, "pools");
+	for (size_t i = 0; i < js_length(pools); i++)
+		pool_complete(js_at(pools, i));
+	show_list(cli, answer, "pools", columns, ARRAY_COUNT(columns));
+}
+
 int pool_list(struct cli *cli)
 {
-	static const struct column columns[] = {{"NAME", "name", COLUMN_TEXT},
-						{"STATE", "state", COLUMN_TEXT},
-						{"SIZE", "space.total_bytes", COLUMN_SIZE},
-						{"DATA", "space.data_bytes", COLUMN_SIZE},
-						{"FREE", "space.free_bytes", COLUMN_SIZE},
-						{"VOLUMES", "volume_count", COLUMN_COUNT},
-						{"PATH", "path", COLUMN_TEXT},
-						{"CONDITION", "conditions.0.reason", COLUMN_TEXT}};
-	struct answer a = daemon_get(cli, "/v1/pools", "", "");
-	show_list(cli, &a, "pools", columns, ARRAY_COUNT(columns));
+	struct answer a = lists_whole_cluster(cli)
+				  ? answer_checked(cli, daemon_get_all(cli, mem_strdup("/v1/pools")))
+				  : daemon_get(cli, "/v1/pools", "", "");
+	pools_table(cli, &a);
+	const struct js *pools = js_get(a.body, "pools");
+	for (size_t i = 0; i < js_length(pools); i++) {
+		const struct js *p = js_at(pools, i);
+		const char *condition = js_path_text(p, "conditions.0.message");
+		if (*condition || *js_path_text(p, "health_message"))
+			show_remark(cli, "Pool %s/%s: %s.", js_path_text(p, "node"), js_path_text(p, "name"),
+				    *condition ? condition : js_path_text(p, "health_message"));
+	}
 	return answer_done(&a);
 }
 
 static const struct column pool_details[] = {
 	{"Name", "name", COLUMN_TEXT},
 	{"UUID", "id", COLUMN_TEXT},
+	{"Node", "node", COLUMN_TEXT},
+	{"Health", "health", COLUMN_TEXT},
+	{"  because", "health_message", COLUMN_TEXT},
 	{"Path", "path", COLUMN_TEXT},
 	{"State", "state", COLUMN_TEXT},
 	{"Condition", "conditions.0.reason", COLUMN_TEXT},
@@ -80,9 +117,51 @@ static const struct column pool_details[] = {
 	{"Opened in (us)", "recovery.open_us", COLUMN_COUNT},
 };
 
+/* By name, NODE/POOL or id. */
+static bool pool_is_called(const struct js *pool, const char *ref)
+{
+	const char *slash = strrchr(ref, '/'), *node = js_path_text(pool, "node");
+	if (slash && (strlen(node) != (size_t)(slash - ref) || memcmp(node, ref, strlen(node)) != 0))
+		return false;
+	return strcmp(js_path_text(pool, "name"), slash ? slash + 1 : ref) == 0 ||
+	       strcmp(js_path_text(pool, "id"), ref) == 0;
+}
+
+/* False: no node has it. */
+static bool other_pool_show(struct cli *cli)
+{
+	struct answer all = daemon_get_all(cli, mem_strdup("/v1/pools")), one = {0};
+	const struct js *pools = js_get(all.body, "pools");
+	for (size_t i = 0; i < js_length(pools); i++) {
+		if (!pool_is_called(js_at(pools, i), cli->args[0]))
+			continue;
+		if (one.body)
+			fail(EXIT_FAILED, "use NODE/POOL or the id; 'oxbow node pools' lists them",
+			     "several nodes have a pool \"%s\"", cli->args[0]);
+		one.body = js_at(pools, i);
+	}
+	if (one.body) {
+		char *json = js_print(one.body, false);
+		text_add(&one.raw, json);
+		pool_complete(one.body);
+		show_details(cli, &one, pool_details, ARRAY_COUNT(pool_details));
+		text_free(&one.raw);
+		free(json);
+	}
+	answer_free(&all);
+	return one.body != NULL;
+}
+
 int pool_show(struct cli *cli)
 {
-	struct answer a = daemon_get(cli, "/v1/pools/", cli->args[0], "");
+	struct answer a;
+	char *target = target_of("/v1/pools/", cli->args[0], "");
+	client_call(cli->client, "GET", target, NULL, CLIENT_RESEND, &a);
+	free(target);
+	bool may_look_further = !cli->quiet || cli->values[OPT_WHOLE_CLUSTER];
+	if (a.status == 404 && may_look_further && other_pool_show(cli))
+		return answer_done(&a);
+	a = answer_checked(cli, a);
 	show_details(cli, &a, pool_details, ARRAY_COUNT(pool_details));
 	return answer_done(&a);
 }

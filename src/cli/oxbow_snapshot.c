@@ -23,6 +23,7 @@ static void name_change_tell(const struct cli *cli, const char *given, const str
 
 int snapshot_create(struct cli *cli)
 {
+	reach_other_nodes(cli);
 	char *at, *volume = split_at(cli->args[0], &at);
 	const char *name = cli->arg_count > 1 ? cli->args[1] : at;
 	if (!name || (at && cli->arg_count > 1))
@@ -55,6 +56,7 @@ static void left_out_tell(const struct cli *cli, const struct js *volumes)
 
 int snapshot_list(struct cli *cli)
 {
+	reach_other_nodes(cli);
 	static const struct column columns[] = {
 		{"NAME", "name", COLUMN_TEXT},	    {"VOLUME", "volume", COLUMN_TEXT},
 		{"POOL", "pool", COLUMN_TEXT},	    {"SIZE", "size_bytes", COLUMN_SIZE},
@@ -69,6 +71,7 @@ int snapshot_list(struct cli *cli)
 
 int snapshot_show(struct cli *cli)
 {
+	reach_other_nodes(cli);
 	static const struct column columns[] = {{"Name", "name", COLUMN_TEXT},
 						{"UUID", "id", COLUMN_TEXT},
 						{"Volume", "volume", COLUMN_TEXT},
@@ -87,6 +90,7 @@ int snapshot_show(struct cli *cli)
 
 int snapshot_delete(struct cli *cli)
 {
+	reach_other_nodes(cli);
 	char id[UUID_TEXT_LEN + 1];
 	struct answer found;
 	daemon_resolve(cli, "/v1/snapshots/", cli->args[0], id, &found);
@@ -100,6 +104,7 @@ int snapshot_delete(struct cli *cli)
 
 int snapshot_rename(struct cli *cli)
 {
+	reach_other_nodes(cli);
 	char id[UUID_TEXT_LEN + 1];
 	struct answer found;
 	struct js *body = js_object();
@@ -114,6 +119,7 @@ int snapshot_rename(struct cli *cli)
 
 int snapshot_usage(struct cli *cli)
 {
+	reach_other_nodes(cli);
 	static const struct column columns[] = {{"Snapshot", "name", COLUMN_TEXT},
 						{"Volume", "volume", COLUMN_TEXT},
 						{"Referenced", "referenced_bytes", COLUMN_SIZE},

@@ -1,26 +1,39 @@
-/*
- * oxbow_status.c: one screen: the daemon that was asked, the volumes that are not as they should be, or not where, and, as it knows them from the metastore,
- * all nodes and their pools.
- */
-#include "oxbow_verbs.h"
+/* oxbow_status.c: one screen: the cluster's health, the daemon that was asked, each problem, and all nodes and pools. */
+#include "health_output.h"
 
 #include <stdio.h>
 
-#define TROUBLES_MAX 10
+#define PROBLEMS_MAX 10
 
+/* The members of -o json. The first ones are all that the screen needs. */
 static const struct {
 	const char *key, *target;
+	bool takes_all;
 } parts[] = {
-	{"stats", "/v1/stats"},
-	{"pools", "/v1/pools"},
-	{"jobs", "/v1/jobs"},
-	{"nodes", "/v1/nodes"},
-	{"pool_records", "/v1/pool-records"},
-	{"volumes", "/v1/volumes"},
-	{"attachments", "/v1/attachments"},
+	{"health", "/v1/health/cluster"},     {"stats", "/v1/stats"},		{"jobs", "/v1/jobs"},
+	{"attachments", "/v1/attachments"},   {"pools", "/v1/pools", true},	{"nodes", "/v1/nodes"},
+	{"pool_records", "/v1/pool-records"}, {"volumes", "/v1/volumes", true},
 };
-enum { STATS, POOLS, JOBS, NODES, RECORDS, VOLUMES, ATTACHMENTS, PARTS };
-static_assert(ARRAY_COUNT(parts) == PARTS, "a part a name");
+enum { HEALTH, STATS, JOBS, ATTACHMENTS, SCREEN_PARTS, PARTS = ARRAY_COUNT(parts) };
+
+static void summary_print(const struct js *health, bool needs_attention)
+{
+	static const char *const names[] = {"healthy", "rebuilding",  "degraded",
+					    "unknown", "unavailable", "faulted"};
+	struct text counts = {0};
+	for (size_t i = 0; i < ARRAY_COUNT(names); i++) {
+		uint64_t count = js_path_u64(js_get(health, "volume_counts"), names[i]);
+		if (count)
+			text_printf(&counts, "%s%llu %s", counts.len_bytes ? ", " : "",
+				    (unsigned long long)count, names[i]);
+	}
+	printf("health: %s%s\n", health_of(health), needs_attention ? " (needs attention)" : "");
+	if (js_get(health, "health"))
+		printf("volumes: %s\n", counts.len_bytes ? text_get(&counts) : "none");
+	else
+		printf("  hint: oxbowd is older than this command; restart it\n");
+	text_free(&counts);
+}
 
 static void daemon_print(const struct answer *ready, const struct answer *all)
 {
@@ -32,8 +45,8 @@ static void daemon_print(const struct answer *ready, const struct answer *all)
 	       (unsigned long long)up_s / 60 % 60, (unsigned long long)up_s % 60,
 	       answer_size(stats, "process.resident_bytes"), jobs, jobs == 1 ? "" : "s");
 	if (js_true(js_get(stats->body, "metastore_is_away")))
-		printf("the metastore does not answer: what follows of other nodes may be past\n  hint: "
-		       "'oxbow cluster status'\n");
+		printf("the metastore is unreachable: no fail-over, rebuild or other change can start\n"
+		       "  hint: 'oxbow cluster status' shows which etcd members respond\n");
 	reasons_print(js_get(ready->body, "reasons"));
 }
 
@@ -53,134 +66,155 @@ static void notices_print(struct cli *cli, const struct answer *stats)
 	answer_free(&answer);
 }
 
-/* ---- volumes ------------------------------------------------------------------------------------------------------------- */
+/* ---- problems ------------------------------------------------------------------------------------------------------------ */
 
-/* What is wrong with it; false: nothing that is known here. Of one that another node serves only its copies are. */
-static bool trouble_of(const struct js *volume, struct text *out)
+static void nodes_problems_print(const struct js *nodes)
 {
-	const struct js *mirror = js_get(volume, "mirror"), *copies = js_get(mirror, "copies");
-	const char *condition = js_path_text(mirror, "conditions.0.message");
-	size_t good = copies_in_sync(copies);
-	if (js_true(js_get(volume, "is_damaged")))
-		text_add(out, "part of it is lost");
-	else if (*condition)
-		text_add(out, condition);
-	else if (good < js_length(copies))
-		text_printf(out, "%zu of %zu copies are in sync; node %s serves it", good, js_length(copies),
-			    js_path_text(mirror, "home"));
-	return out->len_bytes > 0;
-}
-
-static void volumes_print(const struct js *volumes)
-{
-	size_t troubled = 0;
-	for (size_t i = 0; i < js_length(volumes); i++) {
-		const struct js *v = js_at(volumes, i);
-		const char *pool = js_path_text(v, "pool");
-		struct text what = {0};
-		if (trouble_of(v, &what) && ++troubled <= TROUBLES_MAX)
-			printf("volume %s%s%s: %s\n", pool, *pool ? "/" : "", js_path_text(v, "name"),
-			       text_get(&what));
-		text_free(&what);
+	for (size_t i = 0; i < js_length(nodes); i++) {
+		const struct js *n = js_at(nodes, i);
+		struct text since = {0};
+		clock_add(&since, js_get(n, "unreachable_since"));
+		if (since.len_bytes)
+			printf("node %s is unreachable since %s\n", js_path_text(n, "name"),
+			       text_get(&since));
+		else if (*js_path_text(n, "health_message") && !js_true(js_get(n, "is_this")))
+			printf("node %s is %s: %s\n", js_path_text(n, "name"), health_of(n),
+			       js_path_text(n, "health_message"));
+		text_free(&since);
 	}
-	if (troubled > TROUBLES_MAX)
-		printf("and %zu more: 'oxbow volume list'\n", troubled - TROUBLES_MAX);
-	if (troubled)
-		printf("  hint: 'oxbow volume why VOLUME' says more, and what to do\n");
 }
 
-/* Of hosts that are to have a volume, or not to have it any more. */
-static void attachments_print(const struct js *attachments)
+/* This node's closed pools are among the reasons why it is not ready, and an unreachable node's need no line each. */
+static void pools_problems_print(const struct js *pools, const struct js *nodes)
+{
+	const char *own_id = "";
+	for (size_t i = 0; i < js_length(nodes); i++)
+		if (js_true(js_get(js_at(nodes, i), "is_this")))
+			own_id = js_path_text(js_at(nodes, i), "id");
+	for (size_t i = 0; i < js_length(pools); i++) {
+		const struct js *p = js_at(pools, i);
+		const char *condition = js_path_text(p, "conditions.0.message"),
+			   *hint = js_path_text(p, "conditions.0.hint");
+		const char *message = *condition ? condition : js_path_text(p, "health_message"),
+			   *state = js_path_text(p, "state");
+		bool is_own = !*own_id || strcmp(js_path_text(p, "node_id"), own_id) == 0;
+		if (!*message || strcmp(state, "unknown") == 0 || (is_own && strcmp(state, "open") != 0))
+			continue;
+		printf("pool %s/%s: %s\n", js_path_text(p, "node"), js_path_text(p, "name"), message);
+		if (*hint && is_own)
+			printf("  hint: %s\n", hint);
+		else if (*hint)
+			printf("  hint: on %s, %s\n", js_path_text(p, "node"), hint);
+	}
+}
+
+static void volumes_problems_print(const struct js *health)
+{
+	const struct js *problems = js_get(health, "problems");
+	uint64_t count = js_path_u64(health, "problem_count"),
+		 shown = u64_min(js_length(problems), PROBLEMS_MAX);
+	for (size_t i = 0; i < shown; i++) {
+		const struct js *v = js_at(problems, i), *replicas = js_path(v, "status.replicas");
+		const char *pool = js_path_text(v, "pool"), *note = js_path_text(v, "status.note");
+		struct text line = {0};
+		cause_add(&line, v);
+		for (size_t k = 0; !*pool && k < js_length(replicas); k++) {
+			const struct js *r = js_at(replicas, k);
+			if (strcmp(js_path_text(r, "state"), "in-sync") == 0)
+				continue;
+			text_printf(&line, "; %s/%s ", js_path_text(r, "node"), js_path_text(r, "pool"));
+			replica_state_add(&line, r);
+		}
+		printf("volume %s%s%s is %s: %s%s%s\n", pool, *pool ? "/" : "", js_path_text(v, "name"),
+		       health_of(v), text_get(&line), *note ? "; " : "", note);
+		text_free(&line);
+	}
+	if (count > shown)
+		printf("and %llu more: see 'oxbow volume list'\n", (unsigned long long)(count - shown));
+	if (shown)
+		printf("  hint: 'oxbow volume why %s' says what happens next and what you can do\n",
+		       js_path_text(js_at(problems, 0), "name"));
+}
+
+static size_t attachments_waiting(const struct js *attachments, bool print)
 {
 	size_t waiting = 0;
 	for (size_t i = 0; i < js_length(attachments); i++) {
 		const struct js *a = js_at(attachments, i);
 		const char *message = js_path_text(a, "conditions.0.message");
-		if (*message && ++waiting <= TROUBLES_MAX)
-			printf("volume %s on the host of %s: %s\n", js_path_text(a, "volume"),
+		if (*message && ++waiting <= PROBLEMS_MAX && print)
+			printf("attachment of %s on %s: %s\n", js_path_text(a, "volume"),
 			       js_path_text(a, "node"), message);
 	}
-	if (waiting)
-		printf("  hint: 'oxbow attachment list --all' shows what each host is to have, and has\n");
-}
-
-/* ---- pools and nodes ------------------------------------------------------------------------------------------------------------ */
-
-/* A pool that is not open is among the reasons why the daemon is not ready. */
-static void pool_conditions_print(const struct js *pools)
-{
-	for (size_t i = 0; i < js_length(pools); i++) {
-		const struct js *p = js_at(pools, i);
-		const char *message = js_path_text(p, "conditions.0.message");
-		if (*message && strcmp(js_path_text(p, "state"), "open") == 0)
-			printf("pool %s: %s\n  hint: %s\n", js_path_text(p, "name"), message,
-			       js_path_text(p, "conditions.0.hint"));
-	}
-}
-
-static void pools_print(const struct cli *cli, const struct answer *pools)
-{
-	static const struct column columns[] = {{"POOL", "name", COLUMN_TEXT},
-						{"STATE", "state", COLUMN_TEXT},
-						{"SIZE", "space.total_bytes", COLUMN_SIZE},
-						{"FREE", "space.free_bytes", COLUMN_SIZE},
-						{"VOLUMES", "volume_count", COLUMN_COUNT},
-						{"SNAPSHOTS", "snapshot_count", COLUMN_COUNT}};
-	show_list(cli, pools, "pools", columns, ARRAY_COUNT(columns));
-}
-
-/* Space is as the pool's node last put it on record, which is not with every write. */
-static void cluster_print(const struct cli *cli, const struct answer *nodes, const struct answer *records)
-{
-	static const struct column node_columns[] = {{"NODE", "name", COLUMN_TEXT},
-						     {"ALIVE", "is_alive", COLUMN_YES},
-						     {"DUTY", "duty", COLUMN_TEXT},
-						     {"POOLS", "pool_count", COLUMN_COUNT},
-						     {"VOLUMES", "volume_count", COLUMN_COUNT},
-						     {"LEADS", "leads", COLUMN_YES}};
-	static const struct column pool_columns[] = {
-		{"POOL", "name", COLUMN_TEXT},	     {"NODE", "node", COLUMN_TEXT},
-		{"OPEN", "is_open", COLUMN_YES},     {"SIZE", "size_bytes", COLUMN_SIZE},
-		{"FREE", "free_bytes", COLUMN_SIZE}, {"REPLICAS", "copy_count", COLUMN_COUNT}};
-	printf("\n");
-	show_list(cli, nodes, "nodes", node_columns, ARRAY_COUNT(node_columns));
-	printf("\n");
-	show_list(cli, records, "pools", pool_columns, ARRAY_COUNT(pool_columns));
+	if (waiting && print)
+		printf("  hint: 'oxbow attachment list --all' shows requested and actual attachments\n");
+	return waiting;
 }
 
 /* ---- all of it -------------------------------------------------------------------------------------------------------------------------- */
+
+static void screen_print(struct cli *cli, const struct answer *ready, struct answer *all,
+			 bool needs_attention)
+{
+	static const struct column node_columns[] = {{"NODE", "name", COLUMN_TEXT},
+						     {"HEALTH", "health", COLUMN_TEXT},
+						     {"DUTY", "duty", COLUMN_TEXT},
+						     {"POOLS", "pool_count", COLUMN_COUNT},
+						     {"PRIMARY FOR", "volume_count", COLUMN_COUNT},
+						     {"LEADER", "leads", COLUMN_YES}};
+	struct js *health = all[HEALTH].body;
+	summary_print(health, needs_attention);
+	daemon_print(ready, all);
+	notices_print(cli, &all[STATS]);
+	if (all[HEALTH].status != 200)
+		return;
+	list_sort(health, "nodes", "name", "id");
+	nodes_problems_print(js_get(health, "nodes"));
+	pools_problems_print(js_get(health, "pools"), js_get(health, "nodes"));
+	volumes_problems_print(health);
+	attachments_waiting(js_get(all[ATTACHMENTS].body, "attachments"), true);
+	if (js_length(js_get(health, "nodes")) > 1) {
+		printf("\n");
+		show_list(cli, &all[HEALTH], "nodes", node_columns, ARRAY_COUNT(node_columns));
+	}
+	printf("\n");
+	pools_table(cli, &all[HEALTH]);
+	left_out_remark(cli, health);
+}
 
 static void json_print(const struct answer *ready, const struct answer *all)
 {
 	printf("{\"ready\":%s", text_get(&ready->raw));
 	for (size_t i = 0; i < PARTS; i++)
-		printf(",\"%s\":%s", parts[i].key, text_get(&all[i].raw));
+		printf(",\"%s\":%s", parts[i].key, all[i].status == 200 ? text_get(&all[i].raw) : "null");
 	printf("}\n");
 }
 
 int status_run(struct cli *cli)
 {
 	struct answer ready = ready_ask(cli, 0), all[PARTS];
+	size_t count = cli->json ? PARTS : SCREEN_PARTS;
+	bool check = cli->values[OPT_CHECK];
 	if (ready.status != 200 && ready.status != 503)
 		fail_answer(cli, &ready);
-	for (size_t i = 0; i < PARTS; i++)
-		all[i] = daemon_get(cli, parts[i].target, "", "");
-	if (cli->json) {
-		json_print(&ready, all);
-	} else {
-		daemon_print(&ready, all);
-		notices_print(cli, &all[STATS]);
-		pool_conditions_print(js_get(all[POOLS].body, "pools"));
-		volumes_print(js_get(all[VOLUMES].body, "volumes"));
-		attachments_print(js_get(all[ATTACHMENTS].body, "attachments"));
-		if (js_length(js_get(all[NODES].body, "nodes")) > 1)
-			cluster_print(cli, &all[NODES], &all[RECORDS]);
+	for (size_t i = 0; i < count; i++) {
+		if (parts[i].takes_all && cli->values[OPT_WHOLE_CLUSTER])
+			daemon_call_all(cli, "GET", parts[i].target, NULL, &all[i]);
 		else
-			pools_print(cli, &all[POOLS]);
+			client_call(cli->client, "GET", parts[i].target, NULL, CLIENT_RESEND, &all[i]);
+		if (all[i].status != 200 && !(i == HEALTH && all[i].status == 404)) /* 0.1.0 has no health */
+			fail_answer(cli, &all[i]);
 	}
-	int result = ready.status == 200 ? EXIT_DONE : EXIT_FAILED;
+	bool needs_attention = ready.status != 200 || all[HEALTH].status != 200 ||
+			       js_true(js_get(all[HEALTH].body, "needs_attention")) ||
+			       attachments_waiting(js_get(all[ATTACHMENTS].body, "attachments"), false);
+	if (cli->json)
+		json_print(&ready, all);
+	else if (!(check && cli->quiet))
+		screen_print(cli, &ready, all, needs_attention);
+	int result = ready.status != 200 || (check && needs_attention) ? EXIT_FAILED : EXIT_DONE;
 	answer_free(&ready);
-	for (size_t i = 0; i < PARTS; i++)
+	for (size_t i = 0; i < count; i++)
 		answer_free(&all[i]);
 	return result;
 }

@@ -17,6 +17,11 @@ char *target_of(const char *before, const char *ref, const char *after);
 /* Takes body and target; the answer is a good one, to be freed with answer_free() or answer_done(). */
 struct answer daemon_ask(struct cli *cli, const char *method, char *target, struct js *body);
 struct answer daemon_get(struct cli *cli, const char *before, const char *ref, const char *after);
+/* As client_call, with all=true added to the query; without it if the daemon is too old for that. */
+void daemon_call_all(struct cli *cli, const char *method, const char *target, const struct js *body,
+		     struct answer *out);
+/* If the first argument is an id or POOL/NAME, daemon_ask may from now on reach a local volume of another node. A bare name never does. */
+void reach_other_nodes(struct cli *cli);
 /* The id behind a reference, so that a change can be sent twice and mean the same. */
 void daemon_resolve(struct cli *cli, const char *collection, const char *ref, char id[UUID_TEXT_LEN + 1],
 		    struct answer *found);
@@ -60,6 +65,7 @@ char *secret_new(char *(*format)(const struct nvme_secret *s, char *text));
 int pool_create(struct cli *cli);
 int pool_import(struct cli *cli);
 int pool_export(struct cli *cli);
+void pools_table(const struct cli *cli, struct answer *answer); /* of its "pools" */
 int pool_list(struct cli *cli);
 int pool_show(struct cli *cli);
 int pool_grow(struct cli *cli);
@@ -79,8 +85,6 @@ int volume_extents(struct cli *cli);
 
 /* ---- oxbow_volume_show.c ------------------------------------------------------------------------------------------ */
 
-/* Of a volume's "copies": how many are members, and answer as far as is known. */
-size_t copies_in_sync(const struct js *copies);
 int volume_list(struct cli *cli);
 int volume_clients(struct cli *cli);
 int volume_show(struct cli *cli);
@@ -137,6 +141,8 @@ int cluster_init(struct cli *cli);
 int cluster_join(struct cli *cli);
 int cluster_leave(struct cli *cli);
 int cluster_status(struct cli *cli);
+int cluster_settings(struct cli *cli);
+int cluster_set(struct cli *cli);
 int cluster_ticket(struct cli *cli);
 
 /* ---- oxbow_nvme.c ------------------------------------------------------------------------------------------------- */

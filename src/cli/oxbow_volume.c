@@ -52,6 +52,15 @@ static bool body_set_limits(struct cli *cli, struct js *body)
 	return any;
 }
 
+static bool is_in_a_cluster(struct cli *cli)
+{
+	struct answer a;
+	client_call(cli->client, "GET", "/v1/cluster/settings", NULL, CLIENT_RESEND, &a);
+	bool has_others = js_path_u64(a.body, "node_count") > 1;
+	answer_free(&a);
+	return has_others;
+}
+
 int volume_create(struct cli *cli)
 {
 	struct js *body = js_object();
@@ -68,8 +77,20 @@ int volume_create(struct cli *cli)
 			   quantity_value(NULL, cli->values[OPT_BLOCK_SIZE], "--block-size",
 					  (struct quantity_form){QUANTITY_SIZE, 0, 4096}));
 	(void)body_set_limits(cli, body);
+	cli->reaches_other_nodes = true; /* only to warn of a name that they use */
 	struct answer a = daemon_ask(cli, "POST", mem_strdup("/v1/volumes"), body);
+	uint64_t replicas = js_path_u64(a.body, "mirror.wish.replicas");
 	volume_done(cli, &a, "created");
+	if (!cli->values[OPT_REPLICAS] && replicas)
+		show_remark(cli, "%s has %llu replica%s, the cluster's default.", cli->args[0],
+			    (unsigned long long)replicas, replicas == 1 ? "" : "s");
+	else if (!cli->values[OPT_REPLICAS] && !cli->json && !cli->quiet &&
+		 !js_is_object(js_get(a.body, "mirror")) && is_in_a_cluster(cli))
+		show_remark(cli,
+			    "%s is not replicated: it is unavailable whenever %s is down.\n"
+			    "To replicate it: oxbow volume set %s/%s --replicas 2",
+			    cli->args[0], js_path_text(a.body, "node"), js_path_text(a.body, "pool"),
+			    cli->args[0]);
 	return answer_done(&a);
 }
 
@@ -124,6 +145,7 @@ static bool layer_follow(struct cli *cli, const struct layers *l)
 
 int volume_delete(struct cli *cli)
 {
+	reach_other_nodes(cli);
 	char id[UUID_TEXT_LEN + 1];
 	struct answer found;
 	struct layers layers = {0};
@@ -160,6 +182,7 @@ static struct answer volume_patch(struct cli *cli, struct js *body)
 
 int volume_grow(struct cli *cli)
 {
+	reach_other_nodes(cli);
 	struct js *body = js_object();
 	body_set_new_size(cli, body, "/v1/volumes/", "size_bytes");
 	struct answer a = volume_patch(cli, body);
@@ -169,6 +192,7 @@ int volume_grow(struct cli *cli)
 
 int volume_limit(struct cli *cli)
 {
+	reach_other_nodes(cli);
 	struct js *body = js_object();
 	if (body_set_limits(cli, body) == (cli->values[OPT_NONE] != NULL))
 		fail(EXIT_USAGE, "for example --iops 5000 --bandwidth 200M, or --none to remove all limits",
@@ -181,6 +205,7 @@ int volume_limit(struct cli *cli)
 
 int volume_rename(struct cli *cli)
 {
+	reach_other_nodes(cli);
 	struct js *body = js_object();
 	js_set_text(body, "name", cli->args[1]);
 	struct answer a = volume_patch(cli, body);
@@ -210,6 +235,7 @@ static void flatten_follow(struct cli *cli, const char *id, const char *name)
 
 int volume_clone(struct cli *cli)
 {
+	reach_other_nodes(cli);
 	struct js *body = js_object();
 	js_set_text(body, "name", cli->args[1]);
 	body_set_id(cli, body, "id");
@@ -225,6 +251,7 @@ int volume_clone(struct cli *cli)
 
 int volume_flatten(struct cli *cli)
 {
+	reach_other_nodes(cli);
 	const char *method = cli->values[OPT_CANCEL] ? "DELETE" : "POST";
 	struct answer a = daemon_ask(cli, method, target_of("/v1/volumes/", cli->args[0], "/flatten"), NULL);
 	if (cli->values[OPT_WAIT] && !cli->values[OPT_CANCEL])
@@ -238,6 +265,7 @@ int volume_flatten(struct cli *cli)
 
 int volume_revert(struct cli *cli)
 {
+	reach_other_nodes(cli);
 	char id[UUID_TEXT_LEN + 1], *snapshot, *volume = split_at(cli->args[0], &snapshot);
 	struct answer found;
 	if (!snapshot || !*snapshot)

@@ -2,34 +2,11 @@
  * oxbow_volume_show.c: volumes listed and shown. What the daemon answers in parts (copies, who may connect over NVMe and who has, the
  * reservation) is put into the one object as lines for people.
  */
-#include "oxbow_verbs.h"
+#include "health_output.h"
 
 #include <stdio.h>
 
 #include "base/size.h"
-
-size_t copies_in_sync(const struct js *copies)
-{
-	size_t good = 0;
-	for (size_t i = 0; i < js_length(copies); i++) {
-		const struct js *c = js_at(copies, i);
-		const char *session = js_path_text(c, "session");
-		good += strcmp(js_path_text(c, "role"), "member") == 0 &&
-			(!*session || strcmp(session, "open") == 0);
-	}
-	return good;
-}
-
-/* "2 of 3" */
-static void volume_add_copies(struct js *volume)
-{
-	const struct js *copies = js_get(js_get(volume, "mirror"), "copies");
-	struct text t = {0};
-	if (js_length(copies))
-		text_printf(&t, "%zu of %zu", copies_in_sync(copies), js_length(copies));
-	js_set_text(volume, "copies", text_get(&t));
-	text_free(&t);
-}
 
 static void limit_add(struct text *t, const struct js *limits, const char *key, const char *unit)
 {
@@ -73,27 +50,72 @@ static struct answer ask_homes(struct cli *cli, const char *ref)
 	return daemon_get(cli, path, ref, "");
 }
 
+/* The holders of its lease; else how many clients have it open, since those need not say who they are. */
+static void attached_add(struct text *t, const struct js *volume)
+{
+	const struct js *holders = js_path(volume, "lease.holders");
+	uint64_t clients = js_path_u64(volume, "open_count");
+	for (size_t i = 0; i < js_length(holders); i++) {
+		const char *node = js_path_text(js_at(holders, i), "node");
+		text_printf(t, "%s%s", i ? "," : "", *node ? node : js_path_text(js_at(holders, i), "host"));
+	}
+	if (!t->len_bytes && clients)
+		text_printf(t, "%llu client%s", (unsigned long long)clients, clients == 1 ? "" : "s");
+	if (!t->len_bytes)
+		text_add(t, "-");
+}
+
+static void cell_set(struct js *volume, const char *key, void (*add)(struct text *t, const struct js *volume))
+{
+	struct text t = {0};
+	add(&t, volume);
+	js_set_text(volume, key, text_get(&t));
+	text_free(&t);
+}
+
+static void qualified_name_add(struct text *t, const struct js *volume)
+{
+	const char *pool = js_path_text(volume, "pool");
+	text_printf(t, "%s%s%s", pool, *pool ? "/" : "", js_path_text(volume, "name"));
+}
+
+static bool have_same_name(const struct js *a, const struct js *b)
+{
+	return strcmp(js_path_text(a, "name"), js_path_text(b, "name")) == 0;
+}
+
 int volume_list(struct cli *cli)
 {
-	static const struct column columns[] = {{"NAME", "name", COLUMN_TEXT},
-						{"POOL", "pool", COLUMN_TEXT},
-						{"SIZE", "size_bytes", COLUMN_SIZE},
-						{"USED", "own_bytes", COLUMN_SIZE},
-						{"SNAPSHOTS", "snapshot_count", COLUMN_COUNT},
-						{"CLIENTS", "open_count", COLUMN_COUNT},
-						{"CLONE", "is_clone", COLUMN_YES},
-						{"DAMAGED", "is_damaged", COLUMN_YES},
-						{"REPLICAS", "copies", COLUMN_TEXT},
-						{"LIMITS", "limits_text", COLUMN_TEXT},
-						{"CREATED", "created", COLUMN_TIME}};
+	static const struct column columns[] = {
+		{"NAME", "label", COLUMN_TEXT},		  {"SIZE", "size_bytes", COLUMN_SIZE},
+		{"USED", "own_bytes", COLUMN_SIZE},	  {"HEALTH", "health", COLUMN_TEXT},
+		{"REPLICAS", "replicas", COLUMN_TEXT},	  {"PRIMARY", "node", COLUMN_TEXT},
+		{"ATTACHED TO", "attached", COLUMN_TEXT}, {"LIMITS", "limits_text", COLUMN_TEXT}};
 	const char *pool = cli->values[OPT_POOL];
-	struct answer a = pool ? daemon_get(cli, "/v1/volumes?pool=", pool, "") : ask_homes(cli, "");
+	struct answer a;
+	if (lists_whole_cluster(cli))
+		a = answer_checked(cli, daemon_get_all(cli, pool ? target_of("/v1/volumes?pool=", pool, "")
+								 : mem_strdup("/v1/volumes")));
+	else
+		a = pool ? daemon_get(cli, "/v1/volumes?pool=", pool, "") : ask_homes(cli, "");
+	if (!cli->quiet)
+		list_sort(a.body, "volumes", "name", "node");
 	struct js *volumes = js_get(a.body, "volumes");
+	bool has_limits = false;
 	for (size_t i = 0; !cli->json && i < js_length(volumes); i++) {
-		volume_add_copies(js_at(volumes, i));
-		volume_add_limits(js_at(volumes, i));
+		struct js *v = js_at(volumes, i);
+		js_set_also(v, "label", js_get(v, "name"));
+		if (!cli->quiet && ((i && have_same_name(v, js_at(volumes, i - 1))) ||
+				    have_same_name(v, js_at(volumes, i + 1))))
+			cell_set(v, "label", qualified_name_add);
+		js_set_text(v, "health", health_of(v));
+		cell_set(v, "replicas", replica_count_add);
+		cell_set(v, "attached", attached_add);
+		volume_add_limits(v);
+		has_limits |= *js_path_text(v, "limits_text") != '\0';
 	}
-	show_list(cli, &a, "volumes", columns, ARRAY_COUNT(columns));
+	show_list(cli, &a, "volumes", columns, ARRAY_COUNT(columns) - !has_limits);
+	left_out_remark(cli, a.body);
 	return answer_done(&a);
 }
 
@@ -108,40 +130,37 @@ int volume_clients(struct cli *cli)
 					 : daemon_get(cli, "/v1/clients", "", "");
 	show_list(cli, &a, "clients", columns, ARRAY_COUNT(columns));
 	const struct js *silent = js_get(a.body, "left_out");
-	for (size_t i = 0; !cli->json && i < js_length(silent); i++)
-		fprintf(stderr, "oxbow: node %s does not answer: its clients are not listed\n",
-			js_text(js_at(silent, i)));
+	for (size_t i = 0; i < js_length(silent); i++)
+		show_remark(cli, "Node %s is unreachable, so its clients are not listed.",
+			    js_text(js_at(silent, i)));
 	return answer_done(&a);
 }
 
 static const struct column volume_details[] = {
 	{"Name", "name", COLUMN_TEXT},
 	{"UUID", "id", COLUMN_TEXT},
+	{"Health", "health_text", COLUMN_TEXT},
+	{"Replicas", "replica_lines", COLUMN_LIST},
+	{"Next", "outlook", COLUMN_LIST},
+	{"Primary", "primary", COLUMN_TEXT},
 	{"Pool", "pool", COLUMN_TEXT},
 	{"Size", "size_bytes", COLUMN_SIZE},
 	{"Logical block", "block_size_bytes", COLUMN_SIZE},
 	{"Created", "created", COLUMN_TIME},
 	{"Used with snapshots", "own_bytes", COLUMN_SIZE},
-	{"Used by the head", "head_bytes", COLUMN_SIZE},
+	{"Used without snapshots", "head_bytes", COLUMN_SIZE},
 	{"Snapshots", "snapshot_count", COLUMN_COUNT},
 	{"Clients", "open_count", COLUMN_COUNT},
 	{"Clone", "is_clone", COLUMN_YES},
 	{"Cloned from", "origin_id", COLUMN_TEXT},
 	{"Being flattened", "is_flattening", COLUMN_YES},
-	{"Damaged", "is_damaged", COLUMN_YES},
 	{"Limits", "limits_text", COLUMN_TEXT},
-	{"Served by node", "mirror.home", COLUMN_TEXT},
-	{"State", "mirror.state", COLUMN_TEXT},
-	{"Copies wanted", "mirror.wish.replicas", COLUMN_COUNT},
-	{"  apart by", "mirror.wish.spread", COLUMN_TEXT},
-	{"  on its node", "mirror.wish.locality", COLUMN_TEXT},
-	{"  in pools tagged", "mirror.wish.tags", COLUMN_TEXT},
+	{"Replica count", "mirror.wish.replicas", COLUMN_COUNT},
+	{"  spread", "mirror.wish.spread", COLUMN_TEXT},
+	{"  locality", "mirror.wish.locality", COLUMN_TEXT},
+	{"  pool tags", "mirror.wish.tags", COLUMN_TEXT},
 	{"Epoch", "mirror.epoch", COLUMN_COUNT},
-	{"Regions being written", "mirror.intents", COLUMN_COUNT},
-	{"Copies", "copies", COLUMN_LIST},
-	{"Compared", "scrub", COLUMN_TEXT},
-	{"Condition", "mirror.conditions.0.message", COLUMN_TEXT},
-	{"What to do", "mirror.conditions.0.hint", COLUMN_TEXT},
+	{"Last scrub", "scrub", COLUMN_TEXT},
 	{"Lease", "lease", COLUMN_LIST},
 	{"NVMe subsystem", "nqn", COLUMN_TEXT},
 	{"Connect", "uris", COLUMN_LIST},
@@ -190,9 +209,10 @@ static struct js *reservation_as_text(const struct js *r)
 {
 	struct js *lines = js_array();
 	const struct js *registrants = js_get(r, "registrants");
-	js_push_text(lines, js_true(js_get(r, "is_unreadable"))
-				    ? "cannot be read, and keeps every host out: 'oxbow volume unreserve'"
-				    : js_path_text(r, "type"));
+	js_push_text(lines,
+		     js_true(js_get(r, "is_unreadable"))
+			     ? "unreadable, so every host is refused; clear it with 'oxbow volume unreserve'"
+			     : js_path_text(r, "type"));
 	for (size_t i = 0; i < js_length(registrants); i++) {
 		const struct js *one = js_at(registrants, i);
 		struct text line = {0};
@@ -204,27 +224,48 @@ static struct js *reservation_as_text(const struct js *r)
 	return lines;
 }
 
-/* What NVMe says of a volume, for people. Its list may be unreadable; the rest is told all the same. */
+static struct answer get_or_not(struct cli *cli, const char *before, const char *id, const char *after)
+{
+	struct answer a;
+	char *target = target_of(before, id, after);
+	client_call(cli->client, "GET", target, NULL, CLIENT_RESEND, &a);
+	free(target);
+	return a;
+}
+
+/* These need the primary, or the metastore. What cannot be had is left out: the volume is shown all the same. */
 static void volume_add_nvme(struct cli *cli, struct js *volume)
 {
-	const char *id = js_path_text(volume, "id");
-	struct answer hosts, connected = daemon_get(cli, "/v1/nvme?volume=", id, ""),
-			     reservation = daemon_get(cli, "/v1/volumes/", id, "/reservation");
-	char *target = target_of("/v1/volumes/", id, "/hosts");
-	client_call(cli->client, "GET", target, NULL, CLIENT_RESEND, &hosts);
-	struct js *lines = js_array();
-	js_push_text(lines, "cannot be read, and so nobody: 'oxbow volume disallow --all'");
-	if (hosts.status == 200) {
-		js_free(lines);
-		lines = hosts_as_text(js_get(hosts.body, "hosts"));
+	const char *id = js_path_text(volume, "id"), *health = health_of(volume);
+	if (js_get(volume, "health") &&
+	    (strcmp(health, "unavailable") == 0 || strcmp(health, "unknown") == 0))
+		return;
+	struct answer a = get_or_not(cli, "/v1/nvme?volume=", id, "");
+	if (a.status == 200)
+		js_set(volume, "connected", connected_as_text(js_get(a.body, "associations")));
+	answer_free(&a);
+	if (js_is_object(js_get(volume, "mirror"))) {
+		a = get_or_not(cli, "/v1/health/report?volumes=none", "", "");
+		bool lacks_metastore = a.status == 200 && !js_true(js_get(a.body, "has_metastore"));
+		answer_free(&a);
+		if (lacks_metastore)
+			return;
 	}
+	a = get_or_not(cli, "/v1/volumes/", id, "/reservation");
+	if (a.status == 200)
+		js_set(volume, "reservation", reservation_as_text(a.body));
+	bool is_unreachable = a.status == 503 || a.status == 404;
+	answer_free(&a);
+	if (is_unreachable)
+		return;
+	a = get_or_not(cli, "/v1/volumes/", id, "/hosts");
+	struct js *lines = a.status == 200 ? hosts_as_text(js_get(a.body, "hosts")) : js_array();
+	if (a.status != 200 && a.status != 503)
+		js_push_text(
+			lines,
+			"none, because the list is unreadable; remove it with 'oxbow volume disallow --all'");
 	js_set(volume, "hosts", lines);
-	js_set(volume, "connected", connected_as_text(js_get(connected.body, "associations")));
-	js_set(volume, "reservation", reservation_as_text(reservation.body));
-	free(target);
-	answer_free(&hosts);
-	answer_free(&connected);
-	answer_free(&reservation);
+	answer_free(&a);
 }
 
 /* "3 G of 10 G, 0 B differed, 0 B repaired"; nothing if its copies were never compared. */
@@ -243,55 +284,63 @@ static void volume_add_scrub(struct js *volume)
 	text_free(&t);
 }
 
-/* ", filling: 3 G of 10 G, 1 G moved, 0 B compared"; of a member what its last filling moved. */
-static void copy_add_filling(struct text *t, const struct js *c)
+/* ", 3 GiB of 10 GiB" while it is rebuilt; afterwards what that moved. */
+static void rebuild_add(struct text *t, const struct js *copies, const struct js *replica)
 {
-	char texts[4][SIZE_TEXT_MAX];
-	bool is_joining = strcmp(js_path_text(c, "role"), "joining") == 0;
-	uint64_t filled = js_path_u64(c, "filled_bytes"), checked = js_path_u64(c, "compared_bytes");
-	uint64_t total = js_path_u64(c, "fill_total_bytes");
-	if (!filled && !checked && !(is_joining && total))
-		return;
-	text_printf(t, is_joining ? ", filling: " : ", last filling: ");
-	if (is_joining)
-		text_printf(t, "%s of %s, ", size_format(js_path_u64(c, "fill_done_bytes"), texts[0]),
-			    size_format(total, texts[1]));
-	text_printf(t, "%s moved, %s compared", size_format(filled, texts[2]),
-		    size_format(checked, texts[3]));
-}
-
-/* A line a copy: which, what it is, whether it answers, and how its filling goes or went. */
-static void volume_add_copy_lines(struct js *volume)
-{
-	const struct js *copies = js_get(js_get(volume, "mirror"), "copies");
-	struct js *lines = js_array();
+	char done[SIZE_TEXT_MAX], total[SIZE_TEXT_MAX];
 	for (size_t i = 0; i < js_length(copies); i++) {
 		const struct js *c = js_at(copies, i);
+		uint64_t moved = js_path_u64(c, "filled_bytes"), compared = js_path_u64(c, "compared_bytes");
+		if (strcmp(js_path_text(c, "pool_id"), js_path_text(replica, "pool_id")) != 0)
+			continue;
+		if (strcmp(js_path_text(replica, "state"), "rebuilding") == 0 &&
+		    js_path_u64(c, "fill_total_bytes"))
+			text_printf(t, ", %s of %s", size_format(js_path_u64(c, "fill_done_bytes"), done),
+				    size_format(js_path_u64(c, "fill_total_bytes"), total));
+		else if (strcmp(js_path_text(replica, "state"), "in-sync") == 0 && (moved || compared))
+			text_printf(t, "; last rebuild: %s moved, %s compared", size_format(moved, done),
+				    size_format(compared, total));
+	}
+}
+
+static void volume_add_health(struct js *volume)
+{
+	const struct js *replicas = js_path(volume, "status.replicas");
+	struct js *lines = js_array();
+	struct text health = {0};
+	text_printf(&health, "%s: ", health_of(volume));
+	cause_add(&health, volume);
+	js_set_text(volume, "health_text", text_get(&health));
+	text_free(&health);
+	js_set(volume, "outlook", outlook_lines(volume));
+	js_set_text(volume, "primary", js_path_text(volume, js_get(volume, "node") ? "node" : "mirror.home"));
+	for (size_t i = 0; js_is_object(js_get(volume, "mirror")) && i < js_length(replicas); i++) {
+		const struct js *r = js_at(replicas, i);
 		struct text t = {0};
-		const char *session = js_path_text(c, "session");
-		text_printf(&t, "%s on node %s: %s", js_path_text(c, "pool"), js_path_text(c, "node"),
-			    js_path_text(c, "role"));
-		if (*session && strcmp(session, "open") != 0)
-			text_printf(&t, ", does not answer: %s", js_path_text(c, "why"));
-		copy_add_filling(&t, c);
+		text_printf(&t, "%s/%s  ", js_path_text(r, "node"), js_path_text(r, "pool"));
+		replica_state_add(&t, r);
+		rebuild_add(&t, js_path(volume, "mirror.copies"), r);
 		js_push_text(lines, text_get(&t));
 		text_free(&t);
 	}
-	js_set(volume, "copies", lines);
-	volume_add_scrub(volume);
+	js_set(volume, "replica_lines", lines);
 }
 
 int volume_show(struct cli *cli)
 {
-	struct answer a = ask_homes(cli, cli->args[0]);
-	if (!cli->json)
-		volume_add_copy_lines(a.body);
-	if (!cli->json)
+	/* `oxbow -q volume show NAME` is how scripts ask whether this node has a volume. */
+	struct answer a =
+		cli->quiet && !cli->values[OPT_WHOLE_CLUSTER]
+			? ask_homes(cli, cli->args[0])
+			: answer_checked(cli,
+					 daemon_get_all(cli, target_of("/v1/volumes/", cli->args[0], "")));
+	if (!cli->json) {
+		volume_add_health(a.body);
+		volume_add_scrub(a.body);
 		volume_add_limits(a.body);
-	if (!cli->json)
 		volume_add_nvme(cli, a.body);
-	if (!cli->json)
 		js_set(a.body, "lease", lease_lines(js_get(a.body, "lease")));
+	}
 	show_details(cli, &a, volume_details, ARRAY_COUNT(volume_details));
 	return answer_done(&a);
 }

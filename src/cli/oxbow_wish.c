@@ -1,5 +1,5 @@
 /*
- * oxbow_wish.c: what is wanted of a volume's copies, of nodes and of pools, said once; and why a volume is not as it was asked to be.
+ * oxbow_wish.c: what is wanted of a volume's copies, of nodes and of pools, said once.
  */
 #include "oxbow_verbs.h"
 
@@ -24,6 +24,7 @@ void body_set_wish(struct cli *cli, struct js *body)
 
 int volume_set(struct cli *cli)
 {
+	reach_other_nodes(cli);
 	struct js *body = js_object();
 	body_set_wish(cli, body);
 	if (js_length(body) == 0)
@@ -36,87 +37,6 @@ int volume_set(struct cli *cli)
 			  cli->args[0]);
 	else
 		show_done(cli, &a, "volume %s: replicas are now placed manually", cli->args[0]);
-	return answer_done(&a);
-}
-
-/* ---- why ------------------------------------------------------------------------------------------------------------------ */
-
-static const char *role_tell(const char *role, const char *why)
-{
-	if (strcmp(role, "member") == 0 && *why) /* it cannot be reached, or went back in time */
-		return "listed as up to date";
-	return strcmp(role, "member") == 0    ? "up to date"
-	       : strcmp(role, "joining") == 0 ? "being filled"
-					      : role;
-}
-
-static void copies_tell(const struct js *copies)
-{
-	for (size_t i = 0; i < js_length(copies); i++) {
-		const struct js *c = js_at(copies, i);
-		const char *why = js_path_text(c, "why");
-		printf("  its copy in pool %s on node %s is %s%s%s\n", js_path_text(c, "pool"),
-		       js_path_text(c, "node"), role_tell(js_path_text(c, "role"), why), *why ? ": " : "",
-		       why);
-	}
-}
-
-static void conditions_tell(const struct js *conditions)
-{
-	for (size_t i = 0; i < js_length(conditions); i++) {
-		const struct js *c = js_at(conditions, i);
-		const char *since = js_path_text(c, "since"), *hint = js_path_text(c, "hint");
-		printf("\n%s%s%s\n", js_path_text(c, "message"), *since ? "\n  since: " : "", since);
-		if (*hint)
-			printf("  what to do: %s\n", hint);
-	}
-}
-
-static void one_tell(const struct js *one, const char *key)
-{
-	const char *pool = js_path_text(one, "pool_name");
-	const char *node = js_path_text(one, "on_node");
-	printf("  %s  %s%s%s%s%s\n", js_path_text(one, "time"), node, *node ? ": " : "",
-	       js_path_text(one, key), *pool ? ": pool " : "", pool);
-}
-
-static void lately_tell(const struct js *list, const char *key, const char *title)
-{
-	if (js_length(list))
-		printf("\n%s\n", title);
-	for (size_t i = 0; i < js_length(list); i++)
-		one_tell(js_at(list, i), key);
-}
-
-static void volume_tell(const struct js *volume)
-{
-	const char *name = js_path_text(volume, "name"), *pool = js_path_text(volume, "pool");
-	const struct js *mirror = js_get(volume, "mirror");
-	uint64_t wanted = js_path_u64(mirror, "wish.replicas");
-	if (!js_is_object(mirror)) {
-		printf("volume %s is in pool %s, which is open\n", name, pool);
-		return;
-	}
-	printf("volume %s is %s; node %s %s\n", name, js_path_text(mirror, "state"),
-	       js_path_text(mirror, "home"),
-	       js_true(js_get(mirror, "serves")) ? "serves it" : "is to serve it, and does not now");
-	if (wanted)
-		printf("  copies wanted: %llu\n", (unsigned long long)wanted);
-	copies_tell(js_get(mirror, "copies"));
-	conditions_tell(js_get(mirror, "conditions"));
-}
-
-int volume_why(struct cli *cli)
-{
-	struct answer a = daemon_get(cli, "/v1/volumes/", cli->args[0], "/why");
-	if (cli->json) {
-		printf("%s\n", text_get(&a.raw));
-		return answer_done(&a);
-	}
-	volume_tell(js_get(a.body, "volume"));
-	lease_print(js_path(a.body, "volume.lease"), "lease: ");
-	lately_tell(js_get(a.body, "decisions"), "text", "what was decided for it:");
-	lately_tell(js_get(a.body, "events"), "message", "what happened to it:");
 	return answer_done(&a);
 }
 
@@ -312,7 +232,7 @@ int node_pools(struct cli *cli)
 {
 	static const struct column columns[] = {{"NAME", "name", COLUMN_TEXT},
 						{"NODE", "node", COLUMN_TEXT},
-						{"OPEN", "is_open", COLUMN_YES},
+						{"HEALTH", "health", COLUMN_TEXT},
 						{"SIZE", "size_bytes", COLUMN_SIZE},
 						{"FREE", "free_bytes", COLUMN_SIZE},
 						{"REPLICAS", "copy_count", COLUMN_COUNT},

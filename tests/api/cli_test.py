@@ -145,7 +145,7 @@ def tables_have_a_line_an_object_and_quiet_lists_have_names_only():
             daemon.api.volume_create(name, MIB)
         lines = oxbow(daemon, "volume", "list").stdout.splitlines()
         expect(len(lines) == 3 and lines[0].startswith("NAME") and "1 MiB" in lines[1], f"{lines}")
-        expect(lines[0].index("POOL") == lines[1].index("default") == lines[2].index("default"), "columns are straight")
+        expect(lines[0].index("HEALTH") == lines[1].index("healthy") == lines[2].index("healthy"), "columns are straight")
         expect(oxbow(daemon, "-q", "volume", "list").stdout == "a\nbbbbbbbbbbbbbbbbbbbb\n", "names only")
         expect(oxbow(daemon, "-q", "volume", "create", "c", "--size", "1M").stdout == "", "quiet is quiet")
 
@@ -248,7 +248,7 @@ def a_command_whose_answer_is_lost_is_sent_again_and_works_once():
     with harness.scratch_dir() as directory, harness.running_daemon(directory, *pool_option(directory)) as daemon:
         dropper = Dropper(f"{directory}/dropper.sock", daemon.socket)
         dropper.start()
-        done = run(harness.OXBOW, "-s", f"{directory}/dropper.sock", "volume", "create", "v", "--size", "1M")
+        done = run(harness.OXBOW, "-s", f"{directory}/dropper.sock", "-q", "volume", "create", "v", "--size", "1M")
         expect(done.returncode == 0, f"{done}")
         harness.wait_until(lambda: dropper.dropped == 2, "second call")  # it is counted when it was answered
         expect(len(daemon.api.volumes()) == 1, "one volume")

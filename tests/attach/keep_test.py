@@ -97,7 +97,7 @@ def what_was_wanted_before_anybody_attaches_is_said_so_and_done_later():
         daemon.api.call("PUT", f"/v1/attachments/disk/{NODE}")
         wait_until(lambda: reason(daemon) == "NobodyAttaches", "word that nobody does it")
         screen = subprocess.run([harness.OXBOW, "-s", daemon.socket, "status"], capture_output=True, text=True, check=False).stdout
-        expect(f"volume default/disk on the host of {NODE}: the attachment service is not running" in screen, screen)
+        expect(f"attachment of default/disk on {NODE}: the attachment service is not running" in screen, screen)
         keeper = Keeper(host)
         wait_until(lambda: attachment(daemon)["is_attached"] and not attachment(daemon)["conditions"], "the disk")
         daemon.oxbow("detach", "disk", "--on", NODE)

@@ -172,7 +172,7 @@ def clients_do_not_notice_what_happens_to_the_metastore(etcd):
             print(f"   without a majority: {said}")
             expect(etcd.members[1].client in said and etcd.members[2].client in said, f"it does not say who is silent: {said}")
             wait_until(lambda: "\noxbow_metastore_up 0\n" in oxbow(home, "metrics"), "word of it for the alert", 60, 0.2)
-            expect("the metastore does not answer" in oxbow(home, "status"), "the status does not say so")
+            expect("the metastore is unreachable" in oxbow(home, "status"), "the status does not say so")
             began = time.monotonic()
             nodes[2].kill()
             nodes[2].process = nodes[2].spawn()

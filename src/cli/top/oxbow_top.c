@@ -209,10 +209,12 @@ static struct js *volume_show_js(const struct top_volume *v)
 	js_set_u64(o, "copies", v->copies);
 	js_set_u64(o, "copies_in_sync", v->copies_good);
 	js_set_bool(o, "waits", v->waits);
+	js_set_text(o, "health", *v->health ? v->health : NULL);
+	js_set_text(o, "node", *v->node ? v->node : NULL);
 	return o;
 }
 
-static void json_print(const struct top_look *look, const struct top_view *view)
+static void json_print(const struct top_look *look, const struct top_view *view, bool all)
 {
 	struct js *o = js_object(), *volumes = js_array();
 	struct timespec now;
@@ -221,7 +223,8 @@ static void json_print(const struct top_look *look, const struct top_view *view)
 	js_set_time(o, "time", (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec);
 	js_set_bool(o, "ready", look->is_ready);
 	for (size_t i = 0; i < look->volume_count; i++)
-		js_push(volumes, volume_show_js(sorted[i]));
+		if (all || !sorted[i]->is_elsewhere)
+			js_push(volumes, volume_show_js(sorted[i]));
 	js_set(o, "volumes", volumes);
 	char *line = js_print(o, false);
 	printf("%s\n", line);
@@ -235,7 +238,7 @@ static void look_print(const struct cli *cli, const struct top_look *look, struc
 {
 	struct text lines = {0};
 	if (cli->json) {
-		json_print(look, view);
+		json_print(look, view, cli->values[OPT_WHOLE_CLUSTER]);
 		return;
 	}
 	top_draw(look, view, &lines);
@@ -251,7 +254,7 @@ static int print_run(struct cli *cli, struct top_look *look, struct top_view *vi
 	for (uint64_t i = 0; i < count; i++) {
 		usleep((useconds_t)(interval_s * 1e6));
 		if (!top_look_take(cli->client, look, &next, why))
-			fail(EXIT_UNREACHED, "", "oxbowd does not answer any more: %s", why);
+			fail(EXIT_UNREACHED, "", "lost the connection to oxbowd: %s", why);
 		top_look_free(look);
 		*look = next;
 		look_print(cli, look, view, i == 0);

@@ -27,6 +27,8 @@ struct top_volume {
 	uint32_t members;	      /* by bit */
 	unsigned asked;		      /* copies of which is known whether they answer */
 	bool waits;
+	char health[16], node[TOP_NAME_MAX]; /* "": a snapshot, or the daemon is too old to say */
+	bool is_elsewhere;		     /* another node serves it: only its health is known */
 	/* Since the last look, a second; latencies in seconds, 0: nothing passed */
 	double ops_s[TOP_DIRECTIONS], bytes_s[TOP_DIRECTIONS], latency[TOP_DIRECTIONS], latency_99;
 };
@@ -47,6 +49,7 @@ struct top_look {
 	size_t volume_count, pool_count, last_volume;
 	struct text reasons; /* a line for whatever is not served */
 	bool is_ready;
+	char node[TOP_NAME_MAX]; /* that was asked */
 };
 
 /* ---- oxbow_top_read.c ---- */

@@ -31,13 +31,20 @@ static int by_name(const void *a, const void *b)
 	return strcmp((*x)->name, (*y)->name);
 }
 
-/* The larger first; who waits before all others, for nothing passes there. */
+static bool is_stopped(const struct top_volume *v)
+{
+	return v->waits || strcmp(v->health, "unavailable") == 0 || strcmp(v->health, "faulted") == 0;
+}
+
+/* The larger first; who waits before all others, for nothing passes there. Other nodes' volumes have no numbers, and come last. */
 static int by_number(const void *a, const void *b, double (*number)(const struct top_volume *v))
 {
 	const struct top_volume *const *x = a, *const *y = b;
 	double one = number(*x), other = number(*y);
-	if ((*x)->waits != (*y)->waits)
-		return (*x)->waits ? -1 : 1;
+	if (is_stopped(*x) != is_stopped(*y))
+		return is_stopped(*x) ? -1 : 1;
+	if ((*x)->is_elsewhere != (*y)->is_elsewhere)
+		return (*x)->is_elsewhere ? 1 : -1;
 	return one > other ? -1 : one < other ? 1 : by_name(a, b);
 }
 
@@ -158,20 +165,22 @@ static void busy(const struct top_volume *v, char *cell)
 static void copies(const struct top_volume *v, char *cell)
 {
 	if (v->copies)
-		snprintf(cell, CELL_MAX, "%u of %u", v->copies_good, v->copies);
+		snprintf(cell, CELL_MAX, "%u/%u", v->copies_good, v->copies);
 	else
 		snprintf(cell, CELL_MAX, "-");
 }
 
-static void state(const struct top_volume *v, char *cell)
+static void primary(const struct top_volume *v, char *cell)
 {
-	bool fills = v->copies_good < v->copies && v->fill_size > 0 && v->fill_done < v->fill_size;
-	if (v->waits)
-		snprintf(cell, CELL_MAX, "WAITS");
-	else if (fills)
-		snprintf(cell, CELL_MAX, "filling %.0f %%", floor(100 * v->fill_done / v->fill_size));
+	snprintf(cell, CELL_MAX, "%.12s", *v->node ? v->node : "-");
+}
+
+static void health(const struct top_volume *v, char *cell)
+{
+	if (strcmp(v->health, "rebuilding") == 0 && v->fill_size > 0 && v->fill_done < v->fill_size)
+		snprintf(cell, CELL_MAX, "%s %.0f%%", v->health, floor(100 * v->fill_done / v->fill_size));
 	else
-		snprintf(cell, CELL_MAX, "%s", v->copies_good < v->copies ? "a copy is away" : "");
+		snprintf(cell, CELL_MAX, "%s", *v->health ? v->health : "-");
 }
 
 static const struct {
@@ -184,7 +193,8 @@ static const struct {
 	{"READ/S", 10, 4, read_bytes}, {"WRITTEN/S", 10, 4, written_bytes},
 	{"READ MS", 7, 6, read_ms},    {"WRITE MS", 8, 6, write_ms},
 	{"99% MS", 6, 2, slowest_ms},  {"BUSY", 4, 5, busy},
-	{"REPLICAS", 6, 3, copies},    {"STATE", 14, 2, state},
+	{"REPLICAS", 8, 3, copies},    {"PRIMARY", 12, 3, primary},
+	{"HEALTH", 14, 1, health},
 };
 
 /* ---- lines -------------------------------------------------------------------------------------------------------------------------- */
@@ -249,7 +259,7 @@ static void row_add(const struct table *t, const struct top_view *view, const st
 		text_printf(&line, "  %*s", (is_last ? -1 : 1) * (int)columns[i].width,
 			    v ? cell : columns[i].title);
 	}
-	line_add(view, out, !v || v->waits, text_get(&line));
+	line_add(view, out, !v || is_stopped(v), text_get(&line));
 	text_free(&line);
 }
 
@@ -258,7 +268,7 @@ static void head_add(const struct top_look *look, const struct top_view *view, s
 	struct text line = {0};
 	char memory[SIZE_TEXT_MAX];
 	if (view->away)
-		text_printf(&line, "oxbowd does not answer: %s", view->away);
+		text_printf(&line, "oxbowd is unreachable: %s", view->away);
 	else
 		text_printf(&line, "oxbowd: %s, CPU %.0f %%, %s resident, %zu volumes, by %s",
 			    look->is_ready ? "ready" : "NOT READY", 100 * look->cpu_share,
@@ -280,7 +290,7 @@ static void pools_add(const struct top_look *look, const struct top_view *view, 
 				    size_format((uint64_t)p->free, free_text),
 				    size_format((uint64_t)p->size, size));
 		else
-			text_printf(&line, "%s NOT SERVED", p->name);
+			text_printf(&line, "%s UNAVAILABLE", p->name);
 	}
 	line_add(view, out, false, look->pool_count ? text_get(&line) : "no pools");
 	text_free(&line);
@@ -294,7 +304,7 @@ static void reasons_add(const struct top_look *look, const struct top_view *view
 		reason = strchr(reason, '\n') + 1;
 	}
 	if (*reason)
-		line_add(view, out, false, "and more: 'oxbow ready'");
+		line_add(view, out, false, "and more: see 'oxbow ready'");
 }
 
 static size_t lines_of(const struct text *t)

@@ -75,24 +75,41 @@ static const char *label(const struct line *l, const char *key)
 
 /* ---- what it is about ------------------------------------------------------------------------------------------------------------ */
 
+static struct top_volume *volume_add(struct top_look *look, const char *name)
+{
+	if (look->volume_count % 64 == 0)
+		look->volumes =
+			mem_realloc(look->volumes, (look->volume_count + 64) * sizeof(*look->volumes));
+	struct top_volume *v = &look->volumes[look->volume_count++];
+	*v = (struct top_volume){0};
+	snprintf(v->name, sizeof(v->name), "%s", name);
+	return v;
+}
+
 /* Metrics have their volumes in one order each, so it is mostly the last one, or the next. */
 static struct top_volume *volume_of(struct top_look *look, const char *name)
 {
 	for (size_t i = 0; i < look->volume_count; i++) {
 		size_t at = (look->last_volume + i) % look->volume_count;
-		if (strcmp(look->volumes[at].name, name) == 0) {
+		struct top_volume *v = &look->volumes[at];
+		/* Another node's local volume may have the same POOL/NAME as one here. */
+		if (strcmp(v->name, name) == 0 && !(v->is_elsewhere && strchr(name, '/'))) {
 			look->last_volume = at;
-			return &look->volumes[at];
+			v->is_elsewhere = false;
+			return v;
 		}
 	}
-	if (look->volume_count % 64 == 0)
-		look->volumes =
-			mem_realloc(look->volumes, (look->volume_count + 64) * sizeof(*look->volumes));
-	look->last_volume = look->volume_count++;
-	struct top_volume *v = &look->volumes[look->last_volume];
-	*v = (struct top_volume){0};
-	snprintf(v->name, sizeof(v->name), "%s", name);
-	return v;
+	look->last_volume = look->volume_count;
+	return volume_add(look, name);
+}
+
+/* The daemon prints this metric before the others of volumes. */
+static void health_take(struct top_look *look, const struct line *l)
+{
+	struct top_volume *v = volume_add(look, label(l, "volume"));
+	snprintf(v->health, sizeof(v->health), "%s", label(l, "health"));
+	snprintf(v->node, sizeof(v->node), "%s", label(l, "node"));
+	v->is_elsewhere = strcmp(v->node, look->node) != 0;
 }
 
 static struct top_pool *pool_of(struct top_look *look, const char *name)
@@ -142,6 +159,8 @@ static void volume_take(struct top_look *look, const struct line *l, const char 
 {
 	if (*label(l, "op"))
 		passed_take(look, l, what);
+	else if (strcmp(what, "health") == 0)
+		health_take(look, l);
 	else if (strcmp(what, "in_flight") == 0)
 		volume_of(look, label(l, "volume"))->in_flight = l->number;
 	else if (strcmp(what, "size_bytes") == 0)
@@ -175,6 +194,8 @@ static void mirror_take(struct top_look *look, const struct line *l, const char 
 
 static void pool_take(struct top_look *look, const struct line *l, const char *what)
 {
+	if (strcmp(what, "health") == 0) /* of all nodes */
+		return;
 	struct top_pool *p = pool_of(look, label(l, "pool"));
 	if (strcmp(what, "up") == 0)
 		p->is_up = l->number > 0;
@@ -268,7 +289,8 @@ static void compare(struct top_look *look, const struct top_look *before)
 		const struct top_volume *b = &nothing;
 		for (size_t k = 0; k < before->volume_count && b == &nothing; k++) {
 			size_t one = (at + k) % before->volume_count;
-			if (strcmp(before->volumes[one].name, look->volumes[i].name) == 0) {
+			if (strcmp(before->volumes[one].name, look->volumes[i].name) == 0 &&
+			    before->volumes[one].is_elsewhere == look->volumes[i].is_elsewhere) {
 				b = &before->volumes[one];
 				at = one;
 			}
@@ -294,6 +316,14 @@ static void reasons_take(struct client *client, struct top_look *look)
 	answer_free(&a);
 }
 
+static void node_take(struct client *client, struct top_look *look)
+{
+	struct answer a;
+	client_call(client, "GET", "/v1/health/report?volumes=none", NULL, CLIENT_ONCE, &a);
+	snprintf(look->node, sizeof(look->node), "%s", js_path_text(a.body, "node"));
+	answer_free(&a);
+}
+
 bool top_look_take(struct client *client, const struct top_look *before, struct top_look *out, char why[256])
 {
 	struct answer a;
@@ -304,6 +334,7 @@ bool top_look_take(struct client *client, const struct top_look *before, struct 
 	*out = (struct top_look){.at_s = (double)now.tv_sec + (double)now.tv_nsec / 1e9};
 	snprintf(why, 256, "%s", a.why);
 	if (is_there) {
+		node_take(client, out);
 		metrics_take(out, text_get(&a.raw));
 		reasons_take(client, out);
 	}

@@ -1,0 +1,77 @@
+/* volume_why.c: `oxbow volume why`: a volume's health and its cause, what happens next, what to do, and its recent history. */
+#include "health_output.h"
+
+#include <stdio.h>
+
+#define EVENTS_SHOWN 10 /* the latest; -o json has all */
+
+static size_t place_width(const struct js *replica)
+{
+	return strlen(js_path_text(replica, "node")) + 1 + strlen(js_path_text(replica, "pool"));
+}
+
+static void replicas_print(const struct js *replicas)
+{
+	size_t width = 0;
+	for (size_t i = 0; i < js_length(replicas); i++)
+		if (strcmp(js_path_text(js_at(replicas, i), "state"), "in-sync") != 0)
+			width = u64_max(width, place_width(js_at(replicas, i)));
+	for (size_t i = 0; i < js_length(replicas); i++) {
+		const struct js *replica = js_at(replicas, i);
+		struct text state = {0};
+		if (strcmp(js_path_text(replica, "state"), "in-sync") == 0)
+			continue;
+		replica_state_add(&state, replica);
+		printf("  %s/%s%*s  %s\n", js_path_text(replica, "node"), js_path_text(replica, "pool"),
+		       (int)(width - place_width(replica)), "", text_get(&state));
+		text_free(&state);
+	}
+}
+
+static void health_print(const struct js *volume)
+{
+	const char *health = health_of(volume), *name = js_path_text(volume, "name");
+	bool is_served = strcmp(health, "healthy") == 0 ||
+			 strcmp(js_path_text(volume, "status.reason"), "TooFewReplicas") == 0;
+	struct js *lines = outlook_lines(volume);
+	struct text cause = {0};
+	cause_add(&cause, volume);
+	printf(strcmp(health, "unknown") == 0 ? "The health of %s is %s: %s.%s\n" : "%s is %s: %s.%s\n", name,
+	       health, text_get(&cause), is_served ? " Reads and writes are being served." : "");
+	replicas_print(js_path(volume, "status.replicas"));
+	for (size_t i = 0; i < js_length(lines); i++)
+		printf("%s\n", js_text(js_at(lines, i)));
+	js_free(lines);
+	text_free(&cause);
+}
+
+static void history_print(const struct js *list, const char *key, const char *title)
+{
+	size_t count = js_length(list);
+	if (count)
+		printf("\n%s\n", title);
+	for (size_t i = count > EVENTS_SHOWN ? count - EVENTS_SHOWN : 0; i < count; i++) {
+		const struct js *one = js_at(list, i);
+		const char *pool = js_path_text(one, "pool_name"), *node = js_path_text(one, "on_node");
+		struct text time = {0};
+		clock_add(&time, js_get(one, "time"));
+		printf("  %s  %s%s%s%s%s%s\n", text_get(&time), node, *node ? ": " : "",
+		       js_path_text(one, key), *pool ? " (pool " : "", pool, *pool ? ")" : "");
+		text_free(&time);
+	}
+}
+
+int volume_why(struct cli *cli)
+{
+	struct answer a =
+		answer_checked(cli, daemon_get_all(cli, target_of("/v1/volumes/", cli->args[0], "/why")));
+	if (cli->json) {
+		show_json(text_get(&a.raw));
+		return answer_done(&a);
+	}
+	health_print(js_get(a.body, "volume"));
+	lease_print(js_path(a.body, "volume.lease"), "Lease: ");
+	history_print(js_get(a.body, "decisions"), "text", "what was decided:");
+	history_print(js_get(a.body, "events"), "message", "what happened recently:");
+	return answer_done(&a);
+}
