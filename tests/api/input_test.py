@@ -228,7 +228,7 @@ def control_characters_in_names_are_shown_escaped():
                 expect(all(json.loads(line)["event"] for line in log.splitlines()), "each line is an event")
 
 
-def a_latin1_path_is_refused_and_not_changed():
+def a_latin1_path_is_refused_or_kept_but_never_changed():
     with with_a_volume() as daemon:
         before = os.listdir(daemon.directory)
         path = os.fsencode(daemon.directory) + b"/donn\xe9es"
@@ -237,6 +237,10 @@ def a_latin1_path_is_refused_and_not_changed():
             _, err = run(*command, status=2)
             expect(r"donn\xe9es" in err and "UTF-8" in err, err)
         expect(os.listdir(daemon.directory) == before, "no file is made")
+    with harness.scratch_dir() as directory, \
+            with_a_volume("--nbd", b"unix:" + os.fsencode(directory) + b"/donn\xe9es") as daemon:
+        uri = daemon.oxbow("volume", "show", "db")["uris"][0]
+        expect(uri.endswith(f"?socket={directory}/donn%E9es"), uri)
 
 
 def a_refused_connect_is_logged_with_its_field():
@@ -267,7 +271,7 @@ TESTS = [
     request_bodies_may_come_from_windows_and_from_floating_point,
     an_empty_put_clears_nothing,
     control_characters_in_names_are_shown_escaped,
-    a_latin1_path_is_refused_and_not_changed,
+    a_latin1_path_is_refused_or_kept_but_never_changed,
     a_refused_connect_is_logged_with_its_field,
     a_join_token_is_read_however_it_was_saved,
 ]

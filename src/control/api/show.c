@@ -81,16 +81,32 @@ struct js *show_pool_bare(const struct node_pool_info *pool)
 	return o;
 }
 
+/* JSON cannot carry a path that is not UTF-8, but a URI can. Returns `to`. */
+static char *path_encode(char *to, size_t size_bytes, const char *path)
+{
+	bool is_plain = text_is_printable(path);
+	size_t used = 0;
+	for (; *path && used + 4 <= size_bytes; path++) {
+		unsigned char c = (unsigned char)*path;
+		if (is_plain || (c > ' ' && c < 0x7f && !strchr("%&#", c)))
+			to[used++] = *path;
+		else
+			used += (size_t)snprintf(to + used, 4, "%%%02X", c);
+	}
+	to[used] = '\0';
+	return to;
+}
+
 /* Where a client reaches the volume: as the NBD URI scheme has it, nbd+unix:///NAME?socket=PATH, nbd://HOST:PORT/NAME; and
  * nvme+tcp://HOST:PORT/NQN. */
 static void push_uri(struct js *uris, const struct node_address *a, const char *export_name, const char *nqn)
 {
-	char uri[NODE_PATH_MAX + ENGINE_EXPORT_NAME_MAX + NODE_NQN_SIZE + 64];
+	char path[3 * NODE_PATH_MAX], uri[sizeof(path) + ENGINE_EXPORT_NAME_MAX + NODE_NQN_SIZE + 64];
 	if (a->protocol == NODE_NVME_TCP)
 		snprintf(uri, sizeof(uri), "nvme+tcp://%s/%s", strchr(a->text, ':') + 1, nqn);
 	else if (strncmp(a->text, "unix:", 5) == 0)
 		snprintf(uri, sizeof(uri), "nbd%s+unix:///%s?socket=%s", a->tls ? "s" : "", export_name,
-			 a->text + 5);
+			 path_encode(path, sizeof(path), a->text + 5));
 	else
 		snprintf(uri, sizeof(uri), "nbd%s://%s/%s", a->tls ? "s" : "", strchr(a->text, ':') + 1,
 			 export_name);
