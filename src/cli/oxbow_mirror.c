@@ -9,11 +9,11 @@ int volume_move(struct cli *cli)
 	struct answer found;
 	struct js *body = js_object();
 	daemon_resolve(cli, "/v1/volumes/", cli->args[0], id, &found);
-	if (js_length(js_path(found.body, "lease.holders")) && !cli->json && !cli->quiet)
-		fprintf(stderr,
-			"oxbow: a host holds the lease on %s: its device follows the move over NVMe/TCP, but "
-			"not over NBD or ublk\n",
-			cli->args[0]);
+	if (js_length(js_path(found.body, "lease.holders")))
+		show_warning(cli,
+			     "a host holds the lease on %s: its device follows the move over NVMe/TCP, but "
+			     "not over NBD or ublk",
+			     cli->args[0]);
 	answer_free(&found);
 	js_set_text(body, "node", cli->values[OPT_TO]);
 	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", id, "/move"), body);
@@ -49,8 +49,9 @@ int volume_scrub(struct cli *cli)
 	if (cli->values[OPT_CANCEL])
 		show_done(cli, &a, "volume %s: scrub stopped", cli->args[0]);
 	else
-		show_done(cli, &a, "volume %s: scrub started; 'oxbow volume show %s' shows the progress",
-			  cli->args[0], cli->args[0]);
+		show_done(cli, &a, "volume %s: scrub started", cli->args[0]);
+	if (!cli->values[OPT_CANCEL])
+		show_remark(cli, "hint: 'oxbow volume show %s' shows the progress", cli->args[0]);
 	return answer_done(&a);
 }
 

@@ -259,7 +259,9 @@ int volume_flatten(struct cli *cli)
 	show_done(cli, &a, "volume %s: flattening %s", cli->args[0],
 		  cli->values[OPT_CANCEL] ? "cancelled; the data already copied is kept"
 		  : cli->values[OPT_WAIT] ? "done"
-					  : "started; watch it with 'oxbow job watch'");
+					  : "started");
+	if (!cli->values[OPT_CANCEL] && !cli->values[OPT_WAIT])
+		show_remark(cli, "hint: 'oxbow job watch' shows the progress");
 	return answer_done(&a);
 }
 

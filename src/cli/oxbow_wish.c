@@ -30,13 +30,14 @@ int volume_set(struct cli *cli)
 	if (js_length(body) == 0)
 		fail(EXIT_USAGE, "see 'oxbow volume set --help'", "no settings were given");
 	struct answer a = daemon_ask(cli, "PATCH", target_of("/v1/volumes/", cli->args[0], "/wish"), body);
-	if (js_path_u64(a.body, "mirror.wish.replicas"))
-		show_done(cli, &a,
-			  "volume %s: replica count set to %llu; 'oxbow volume why %s' shows the progress",
-			  cli->args[0], (unsigned long long)js_path_u64(a.body, "mirror.wish.replicas"),
-			  cli->args[0]);
+	uint64_t replicas = js_path_u64(a.body, "mirror.wish.replicas");
+	if (replicas)
+		show_done(cli, &a, "volume %s: replica count set to %llu", cli->args[0],
+			  (unsigned long long)replicas);
 	else
 		show_done(cli, &a, "volume %s: replicas are now placed manually", cli->args[0]);
+	if (replicas)
+		show_remark(cli, "hint: 'oxbow volume why %s' shows the progress", cli->args[0]);
 	return answer_done(&a);
 }
 
@@ -189,8 +190,10 @@ static void rest_tell(struct cli *cli, const struct place *place, const char *wh
 	if (r.stays.len_bytes && cli->values[OPT_WAIT])
 		fail(EXIT_FAILED, hint, "%s %s is not empty, do not remove it: %s", what, cli->args[0],
 		     text_get(&r.stays));
-	if (r.stays.len_bytes)
-		fprintf(stderr, "oxbow: these will not be moved: %s\nhint: %s\n", text_get(&r.stays), hint);
+	if (r.stays.len_bytes) {
+		show_warning(cli, "these will not be moved: %s", text_get(&r.stays));
+		show_remark(cli, "hint: %s", hint);
+	}
 	rest_free(&r);
 }
 
@@ -203,6 +206,8 @@ static int node_duty(struct cli *cli, const char *duty, const char *said)
 		rest_tell(cli, &(struct place){"node_id", js_path_text(a.body, "id")}, "node");
 	show_done(cli, &a, "node %s %s", cli->args[0],
 		  cli->values[OPT_WAIT] ? "is empty: it has no volumes or replicas" : said);
+	if (strcmp(duty, "draining") == 0 && !cli->values[OPT_WAIT])
+		show_remark(cli, "hint: 'oxbow node list' shows the progress");
 	return answer_done(&a);
 }
 
@@ -225,7 +230,7 @@ int node_forget(struct cli *cli)
 
 int node_drain(struct cli *cli)
 {
-	return node_duty(cli, "draining", "is being drained; 'oxbow node list' shows the progress");
+	return node_duty(cli, "draining", "is being drained");
 }
 
 int node_pools(struct cli *cli)
@@ -267,6 +272,8 @@ int pool_evacuate(struct cli *cli)
 	show_done(cli, &a, "pool %s %s", cli->args[0],
 		  is_cancelled ? "is no longer being evacuated: it keeps its replicas and accepts new ones"
 		  : cli->values[OPT_WAIT] ? "is empty: it has no volumes or replicas"
-					  : "is being evacuated; 'oxbow node pools' shows the progress");
+					  : "is being evacuated");
+	if (!is_cancelled && !cli->values[OPT_WAIT])
+		show_remark(cli, "hint: 'oxbow node pools' shows the progress");
 	return answer_done(&a);
 }
