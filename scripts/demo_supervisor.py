@@ -244,8 +244,8 @@ def volume_state(name: str) -> str:
     volume = served[1] if served else known_volume()
     if not volume:
         return f"No running node reports volume {name}."
-    in_sync = sum(replica["role"] == "member" for replica in volume["mirror"]["copies"])
-    return f"{volume['name']} has {in_sync} replicas in sync (primary: {volume['mirror']['home']})."
+    counts = f"{volume['status']['in_sync']} of {volume['status']['wanted']} replicas in sync"
+    return f"{volume['name']} is {volume['health']} ({counts}, primary {volume['mirror']['home']})."
 
 
 def welcome(volume: str) -> None:

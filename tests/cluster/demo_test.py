@@ -82,6 +82,9 @@ class Demo:
             return sorted(r["node"] for r in replicas if r["role"] == "member") == [f"node-{number}" for number in nodes]
         wait_until(is_so, f"replicas in sync on exactly the nodes {nodes}", 60, every_s=0.5)
 
+    def wait_listed(self, command, health):
+        wait_until(lambda: re.search(rf"(?m)^hello .* {health} ", self.shell(command)), f"{health} in the volume list", 60, every_s=0.5)
+
     @contextlib.contextmanager
     def ending_all_daemons(self):
         """A pidfd is readable when its process has ended, and never names another process."""
@@ -116,11 +119,12 @@ def the_printed_steps_work_for_a_user_who_is_not_root_in_a_long_path():
             demo.shell(kill)
             expect(demo.shell(read) == "some text\n", "the text after fail-over")
             demo.wait_in_sync((2, 3))
-            expect("hello" in demo.shell(show_degraded), "the list")
+            demo.wait_listed(show_degraded, "degraded")
+            demo.wait_said("hello is degraded (2 of 3 replicas in sync")
             demo.run("write written while node-1 is down")
             demo.shell(start)
             demo.wait_in_sync((1, 2, 3))
-            expect("hello" in demo.shell(show_healthy), "the list")
+            demo.wait_listed(show_healthy, "healthy")
 
             repair = suggested(demo.shell(replace))
             expect(repair and not (root / "var/node-2/pool").exists(), "the disk is still there, or no repair is suggested")
@@ -128,6 +132,9 @@ def the_printed_steps_work_for_a_user_who_is_not_root_in_a_long_path():
             for command in repair:
                 demo.shell(command)
             demo.wait_in_sync((1, 2, 3))
+            demo.wait_listed(show_healthy, "healthy")
+            wait_until(lambda: demo.shell("scripts/demo oxbow status --check >/dev/null 2>&1; echo $?") == "0\n",
+                       "clean `status --check` after the repair", 60, every_s=0.5)
             demo.run("kill 1")
             demo.run("kill 3")
             expect(demo.run("read") == "written while node-1 is down\n", "the text in the rebuilt replica")
