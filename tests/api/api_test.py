@@ -752,6 +752,7 @@ NEVER_HERE = {
         ("post", "/v1/ublk/{volume}/detach", "409"), ("post", "/v1/ublk/{volume}/detach", "507"))},
     ("post", "/v1/volumes/{volume}/move", "409"): "needs a creation or deletion to be under way",
     ("put", "/v1/volumes/{volume}/copies/{pool}", "409"): "needs a copy that was given up to be just being removed",
+    ("put", "/v1/volumes/{volume}/copies/{pool}", "507"): "needs a pool that is smaller than those that have the volume",
     ("post", "/v1/volumes/{volume}/copies/{pool}/move", "507"): "needs a pool that is smaller than those that have the volume",
     ("put", "/v1/tokens/{token}", "409"): "needs a thousand tokens, each made durable",
     ("post", "/v1/ublk", "403"): "needs a driver, and no right to use it",

@@ -387,7 +387,7 @@ const struct route api_routes[] = {
 	 .query = {{"since", FIELD_REF, false}, {"offset_bytes", FIELD_BYTES, false},
 		   {"length_bytes", FIELD_BYTES, false}, {"limit", FIELD_COUNT, false}},
 	 .statuses = "200 404"},
-	{"PUT",    "/v1/volumes/{volume}/copies/{pool}", volume_copy_put, API_OPERATE, .statuses = "200 404 409"},
+	{"PUT",    "/v1/volumes/{volume}/copies/{pool}", volume_copy_put, API_OPERATE, .statuses = "200 404 409 507"},
 	{"DELETE", "/v1/volumes/{volume}/copies/{pool}", volume_copy_delete, API_OPERATE, .statuses = "200 404 409"},
 	{"POST",   "/v1/volumes/{volume}/copies/{pool}/move", volume_copy_move_post, API_OPERATE, .body = {{"to", FIELD_REF, false}},
 	 .statuses = "200 404 507"},
