@@ -5,6 +5,7 @@
  * pools that could be meant, and its uuid is sent. Under the noun `copy` the name is sent as typed, because scripts rely on a bare name meaning
  * the daemon's own pool, and on the removal of a replica that is already gone succeeding.
  */
+#include "health_output.h"
 #include "oxbow_verbs.h"
 
 #include <stdio.h>
@@ -373,8 +374,8 @@ static void rows_add(struct js *rows, const struct js *volume, const char *only_
 		js_set_text(row, "pool_id", pool.id);
 		js_set_text(row, "ref", *js_path_text(r, "pool") ? pool.label : pool.id);
 		js_set_text(row, "state", state_of(r));
-		if (strcmp(state_of(r), "rebuilding") == 0 && js_u64(js_get(r, "percent"), &percent))
-			js_set_u64(row, "percent", percent);
+		if (strcmp(state_of(r), "rebuilding") == 0 && js_u64(js_get(r, "rebuild_percent"), &percent))
+			js_set_u64(row, "rebuild_percent", percent);
 		const char *reason = js_path_text(r, js_is_array(states) ? "reason" : "why");
 		js_set_text(row, "reason", *reason ? reason : NULL);
 		js_push(rows, row);
@@ -386,12 +387,13 @@ int replica_list(struct cli *cli)
 	static const struct column columns[] = {{"VOLUME", "volume", COLUMN_TEXT},
 						{"REPLICA", "ref", COLUMN_TEXT},
 						{"STATE", "state", COLUMN_TEXT},
-						{"REBUILT %", "percent", COLUMN_COUNT},
+						{"REBUILT %", "rebuild_percent", COLUMN_COUNT},
 						{"REASON", "reason", COLUMN_TEXT}};
 	struct pool_choice pool = {0};
 	struct js *rows = js_array();
-	struct answer a = cli->arg_count ? daemon_get(cli, "/v1/volumes/", cli->args[0], "")
-					 : daemon_get(cli, "/v1/volumes", "", "");
+	char *target =
+		cli->arg_count ? target_of("/v1/volumes/", cli->args[0], "") : mem_strdup("/v1/volumes");
+	struct answer a = answer_checked(cli, daemon_get_all(cli, target));
 	const struct js *volumes = js_get(a.body, "volumes");
 	struct uuid id;
 	if (cli->values[OPT_IN_POOL]) {

@@ -268,6 +268,9 @@ def progress_counts_the_data_of_a_thin_volume_its_snapshots_and_a_resync():
         wait_until(lambda: (c := rebuild_of(node))["role"] == "joining" and c["fill_done_bytes"], "progress")
         total = rebuild_of(node)["fill_total_bytes"]
         expect([job["total_bytes"] for job in nodes[0].api.jobs()] == [total], f"the job: {nodes[0].api.jobs()}")
+        listed, = nodes[2].oxbow("replica", "list", "db", "--pool", f"{node}/default")["replicas"]
+        percent = 100 * rebuild_of(node)["fill_done_bytes"] // total
+        expect((listed["state"], listed["rebuild_percent"]) == ("rebuilding", percent), f"{percent} %, and on another node: {listed}")
         run(nodes[0], "job", "throttle", "none")
         cluster_test.wait_healthy(nodes[0])
         end = rebuild_of(node)

@@ -133,8 +133,11 @@ static void cancel_main(void *arg)
 	waits_for(a_job_gets_on);
 	CHECK_EQ(job.total_bytes, VOLUME_BYTES);
 	CHECK_OK(node_copy_forget(n, "v", "c", &volume, &why));
+	CHECK_EQ(facts_volume(node_facts(n), &spec.id)->placed_count, 2);
 	fiber_sleep(2 * REPLACE_NS);
 	CHECK_OK(node_volume_get(n, "v", &volume, &why));
+	CHECK_EQ(volume.mirror.copies[1].compared_bytes + volume.mirror.copies[1].filled_bytes,
+		 0); /* it never left */
 	CHECK_EQ(volume.mirror.copy_count, 2);
 	CHECK_STR(volume.mirror.copies[1].pool_name, "b");
 	CHECK_STR(volume.mirror.copies[1].role, "member");
