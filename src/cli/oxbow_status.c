@@ -45,7 +45,7 @@ static void daemon_print(const struct answer *ready, const struct answer *all)
 	       (unsigned long long)up_s / 60 % 60, (unsigned long long)up_s % 60,
 	       answer_size(stats, "process.resident_bytes"), jobs, jobs == 1 ? "" : "s");
 	if (js_true(js_get(stats->body, "metastore_is_away")))
-		printf("the metastore is unreachable: no fail-over, rebuild or other change can start\n"
+		printf("the metastore is unreachable: no failover, rebuild or other change can start\n"
 		       "  hint: 'oxbow cluster status' shows which etcd members respond\n");
 	reasons_print(js_get(ready->body, "reasons"));
 }

@@ -177,9 +177,9 @@ static struct js *hosts_as_text(const struct js *hosts)
 		const struct js *h = js_at(hosts, i);
 		struct text line = {0};
 		text_printf(&line, "%s%s%s%s", js_path_text(h, "nqn"),
-			    js_true(js_get(h, "has_tls_key")) ? ", through TLS" : "",
+			    js_true(js_get(h, "has_tls_key")) ? ", with TLS" : "",
 			    js_true(js_get(h, "has_secret")) ? ", with a secret" : "",
-			    js_true(js_get(h, "has_controller_secret")) ? " on both sides" : "");
+			    js_true(js_get(h, "has_controller_secret")) ? " (mutual authentication)" : "");
 		js_push_text(lines, text_get(&line));
 		text_free(&line);
 	}
@@ -195,7 +195,7 @@ static struct js *connected_as_text(const struct js *associations)
 		const struct js *a = js_at(associations, i);
 		struct text line = {0};
 		text_printf(&line, "%s, from %s%s%s", js_path_text(a, "host"), js_path_text(a, "peer"),
-			    js_true(js_get(a, "is_tls")) ? ", through TLS" : "",
+			    js_true(js_get(a, "is_tls")) ? ", with TLS" : "",
 			    js_true(js_get(a, "is_authenticated")) ? ", authenticated" : "");
 		js_push_text(lines, text_get(&line));
 		text_free(&line);
@@ -217,7 +217,7 @@ static struct js *reservation_as_text(const struct js *r)
 		const struct js *one = js_at(registrants, i);
 		struct text line = {0};
 		text_printf(&line, "%s, key %s%s", js_path_text(one, "host_id"), js_path_text(one, "key"),
-			    js_true(js_get(one, "is_holder")) ? ", holds it" : "");
+			    js_true(js_get(one, "is_holder")) ? ", holder" : "");
 		js_push_text(lines, text_get(&line));
 		text_free(&line);
 	}

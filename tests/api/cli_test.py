@@ -58,13 +58,13 @@ def hosts_are_allowed_and_disallowed(daemon, directory):
     oxbow(daemon, "volume", "allow", "data", "nqn.x:b", "--secret-file", file, "--controller-secret-file", file)
     oxbow(daemon, "volume", "allow", "data", "nqn.x:c")
     shown = oxbow(daemon, "volume", "show", "data").stdout
-    for line in ("nqn.x:a, with a secret\n", "nqn.x:b, with a secret on both sides\n", "nqn.x:c\n"):
+    for line in ("nqn.x:a, with a secret\n", "nqn.x:b, with a secret (mutual authentication)\n", "nqn.x:c\n"):
         expect(line in shown, f"{line} in {shown}")
     expect(made not in shown, "a secret is shown")
     both = oxbow(daemon, "volume", "allow", "data", "nqn.x:c", "--generate-secret", "--generate-tls-key").stdout.splitlines()
     expect(both[-2].startswith("DHHC-1:01:") and both[-1].startswith("NVMeTLSkey-1:01:"), f"{both}")
     shown = oxbow(daemon, "volume", "show", "data").stdout
-    expect("nqn.x:c, through TLS, with a secret\n" in shown and both[-1] not in shown, shown)
+    expect("nqn.x:c, with TLS, with a secret\n" in shown and both[-1] not in shown, shown)
     with open(file, "w", encoding="utf-8") as out:
         out.write(both[-1] + "\n")
     oxbow(daemon, "volume", "allow", "data", "nqn.x:c", "--tls-key-file", file)

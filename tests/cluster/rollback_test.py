@@ -191,7 +191,7 @@ def the_only_replica_restored_makes_the_volume_wait_until_it_is_salvaged():
         primary.kill()
         primary.image_restore()
         start([primary])
-        expect_reason(primary, "went back in time")
+        expect_reason(primary, "rolled back")
         refused = primary.oxbow("volume", "salvage", "db", "--pool", "p0", check=False)
         expect(refused.returncode != 0 and "flushed or not" in refused.stdout + refused.stderr, f"without --accept-loss: {refused}")
         primary.oxbow("volume", "salvage", "db", "--pool", "p0", "--accept-loss")
@@ -231,7 +231,7 @@ def with_a_restored_metastore_the_volume_waits_for_the_replica_that_may_be_ahead
         for _ in range(3):  # each start claims a higher epoch
             kill_all(nodes)
             start(nodes[:1])
-            expect_reason(nodes[0], "the metastore went back in time")
+            expect_reason(nodes[0], "the metastore was rolled back")
         start(nodes[1:])
         expect_recovery(nodes, volume_id, "p0,p1")
 

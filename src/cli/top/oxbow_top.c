@@ -273,7 +273,7 @@ static enum top_order order_value(const char *text)
 			return (enum top_order)i;
 	}
 	if (text)
-		fail(EXIT_USAGE, "", "--sort is requests, bytes, latency or name, not \"%s\"", text);
+		fail(EXIT_USAGE, "", "--sort must be requests, bytes, latency or name, not \"%s\"", text);
 	return TOP_BY_OPS;
 }
 

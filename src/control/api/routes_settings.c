@@ -29,7 +29,7 @@ int settings_patch(struct call *c)
 			       VOLUME_REPLICAS_MAX, (unsigned long long)replicas);
 	next.default_replicas = (uint32_t)replicas;
 	int err = node_meta_put(c->api->node, "settings", fact_settings_value(&next), next.revision,
-				"changing the settings", &c->why);
+				"the cluster settings", &c->why);
 	if (!err)
 		err = settings_get(c);
 	struct node_why why;

@@ -108,7 +108,7 @@ int inventory_publish(struct node *n)
 							  .compare_count = b->count,
 							  .writes = b->writes,
 							  .write_count = b->count},
-				       "listing local volumes", &why);
+				       "the list of local volumes", &why);
 		/* There may be more, or something changed meanwhile. The registrar's other duties get their turn in between. */
 		n->signals->register_kicks += !err;
 	}

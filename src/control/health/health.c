@@ -76,7 +76,7 @@ struct health_summary health_of_pool(const struct pool_health_facts *f)
 	if (!f->is_open)
 		return (struct health_summary){HEALTH_UNAVAILABLE, "it is not open"};
 	if (f->lost_volumes)
-		return (struct health_summary){HEALTH_FAULTED, "part of its volume list is lost"};
+		return (struct health_summary){HEALTH_FAULTED, "part of its volume catalog is lost"};
 	if (f->lost_pages)
 		return (struct health_summary){HEALTH_DEGRADED, "some of its metadata is damaged"};
 	if (f->is_full)

@@ -14,11 +14,11 @@ const char *health_replica_reason(const struct replica_health_facts *r, enum rep
 	case REPLICA_WAITING:
 		return r->link == LINK_AHEAD ? "has writes that the other replicas lack" : "out of date";
 	case REPLICA_STALE:
-		return "went back in time: restored from an older image?";
+		return "rolled back: restored from an older image?";
 	case REPLICA_FAILED:
 		return r->link == LINK_DAMAGED ? "its metadata is damaged" : r->error;
 	case REPLICA_UNKNOWN:
-		return "its node cannot be asked";
+		return "its node is unreachable from this node";
 	case REPLICA_OFFLINE:
 		break;
 	}
@@ -136,8 +136,8 @@ static void explain_too_few(const struct volume_health_facts *f, const struct vo
 		PUT(out->command, "oxbow replica remove %s %s", f->ref, bad->pool_ref);
 	} else if (bad && !f->wanted) {
 		PUT(out->advice,
-		    "Its replicas were placed by hand, so Oxbow resyncs %s/%s when it returns but does "
-		    "not replace it. To remove it",
+		    "Its replicas were placed manually, so Oxbow resyncs %s/%s when it returns but does not "
+		    "replace it. To remove it",
 		    bad->node, bad->pool);
 		PUT(out->command, "oxbow replica remove %s %s", f->ref, bad->pool_ref);
 	}
@@ -160,7 +160,7 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		explain_primary(f, h, next, next_node, out);
 		break;
 	case WHY_NOT_KNOWN:
-		PUT(out->message, "this node cannot ask %s, which serves it", f->primary);
+		PUT(out->message, "this node cannot reach its primary, %s", f->primary);
 		PUT(out->advice, "Run this command on %s. To check what this node can reach", f->primary);
 		PUT(out->command, "oxbow node list");
 		break;
@@ -174,21 +174,19 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		    *f->error ? ", but " : "", f->error);
 		out->needs_attention = *f->error;
 		if (*f->error && f->is_creating) {
-			PUT(out->advice, "Oxbow keeps trying. To give up");
+			PUT(out->advice, "Oxbow keeps retrying. To cancel");
 			PUT(out->command, "oxbow volume delete %s", f->ref);
 		}
 		break;
 	case WHY_DATA_LOST:
 		PUT(out->message, "part of its data is lost because metadata on disk is damaged");
-		PUT(out->advice,
-		    "Copy what still reads to another volume, and restore the rest from a backup. To "
-		    "see the damaged pools");
+		PUT(out->advice, "Copy the readable data to another volume, and restore the rest from a "
+				 "backup. To see the damaged pools");
 		PUT(out->command, "oxbow pool list");
 		break;
 	case WHY_DIVERGED:
-		PUT(out->message,
-		    "a replica went back in time and was served while another was offline. Each may "
-		    "have writes that the other lacks");
+		PUT(out->message, "a replica was rolled back and then served while another was offline. Each "
+				  "may have writes that the other lacks");
 		advise_salvage(f, h, out);
 		break;
 	case WHY_STALE:
@@ -201,8 +199,8 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		break;
 	case WHY_CONFIRMATION:
 		PUT(out->message,
-		    "the metastore went back in time, so every in-sync replica has to confirm the "
-		    "replica set%s",
+		    "the metastore was rolled back, so every in-sync replica has to confirm the replica "
+		    "set%s",
 		    first(f, h, REPLICA_OFFLINE) ? ""
 						 : ". A node that runs 0.1.0 cannot do that: upgrade it");
 		advise_salvage(f, h, out);
@@ -242,7 +240,7 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 	/* Every repair is a change in the metastore, so no other command would work. */
 	if (next == NEXT_NEEDS_METASTORE && out->needs_attention) {
 		PUT(out->advice,
-		    "Fail-over and rebuilds wait for the metastore, which is unreachable. To check it");
+		    "Failover and rebuilds wait for the metastore, which is unreachable. To check it");
 		PUT(out->command, "oxbow cluster status");
 	}
 }

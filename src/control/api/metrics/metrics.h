@@ -96,7 +96,7 @@
 	X(COPY_MEMBER, "oxbow_copy_member", GAUGE, "1 if the replica is in sync.") \
 	X(COPY_ANSWERS, "oxbow_copy_answers", GAUGE, "1 if the replica is reachable.") \
 	X(COPY_FILL_DONE, "oxbow_copy_fill_done_bytes", GAUGE, "Bytes that the rebuild has copied.") \
-	X(COPY_FILL_SIZE, "oxbow_copy_fill_size_bytes", GAUGE, "Bytes that the rebuild copies in all: an estimate, which falls as blocks are found equal.") \
+	X(COPY_FILL_SIZE, "oxbow_copy_fill_size_bytes", GAUGE, "Total bytes that the rebuild will copy: an estimate, which falls as blocks are found equal.") \
 	X(COPY_FILLED, "oxbow_copy_filled_bytes", GAUGE, "Bytes copied by the last rebuild.") \
 	X(COPY_COMPARED, "oxbow_copy_compared_bytes", GAUGE, "Bytes compared by the last rebuild.") \
 	X(JOBS, "oxbow_jobs", GAUGE, "Running background jobs.") \

@@ -56,7 +56,7 @@ static void copy_from_engine(const struct mirror_copy_status *s, struct node_cop
 		out->is_needed = s->is_needed;
 	}
 	if (s->session == MIRROR_STALE)
-		snprintf(out->why, sizeof(out->why), "it went back in time (restored from an older image?)");
+		snprintf(out->why, sizeof(out->why), "it was rolled back (restored from an older image?)");
 	if (out->last_err && !*out->why)
 		snprintf(out->why, sizeof(out->why), "%s", err_text(out->last_err));
 }
@@ -156,7 +156,7 @@ static bool rollback_describe(const struct mirrored *v, struct node_mirror_info 
 	bool any_missing = missing_copies(out, false, names, sizeof(names)) > 0;
 	if (ahead && stale) {
 		snprintf(c->message, sizeof(c->message),
-			 "is unavailable: the replica in pool %s went back in time and was served while the "
+			 "is unavailable: the replica in pool %s was rolled back and then served while the "
 			 "one in pool %s was offline. Each may have writes that the other lacks",
 			 stale, ahead);
 		snprintf(c->hint, sizeof(c->hint),
@@ -174,7 +174,7 @@ static bool rollback_describe(const struct mirrored *v, struct node_mirror_info 
 	} else if (s.view_was_restored && s.doing == MIRROR_WAIT && s.awaited) {
 		out->waits_for = "confirmation";
 		snprintf(c->message, sizeof(c->message),
-			 "is unavailable: the metastore went back in time, so every in-sync replica has to "
+			 "is unavailable: the metastore was rolled back, so every in-sync replica has to "
 			 "confirm the replica set. It waits for %s",
 			 any_missing ? names : "a node that runs release 0.1.0 and cannot do that");
 		snprintf(c->hint, sizeof(c->hint),
@@ -338,7 +338,7 @@ int mirrored_get(struct node *n, const struct uuid *id, struct node_volume *out,
 {
 	const struct fact_volume *f = facts_volume(&n->meta->facts, id);
 	if (!f)
-		return why_set(why, OXE_NOENT, "the volume was deleted meanwhile");
+		return why_set(why, OXE_NOENT, "the volume was just deleted");
 	mirrored_info_fill(n, f, out);
 	return 0;
 }
