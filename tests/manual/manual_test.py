@@ -147,7 +147,10 @@ def follow_guide(text, nodes):
 
 
 def comparable(output):
-    """Without what differs between runs: times, durations, pids, the checkout's path and the width of columns."""
+    """Without what differs between runs: times, durations, pids, the checkout's path and the width of columns.
+
+    Either survivor may take over from node-1, and on a slow machine it has done so before a command has to wait for it."""
+    output = re.sub(r"node-[23]\b(?!/)", "node-N", output.replace("Waiting for a node to serve the volume...\n", ""))
     output = re.sub(r"(\d{4}-\d\d-\d\d[ T])?\d\d:\d\d:\d\d", "TIME", output)
     output = re.sub(r"(?<=pid )\d+|(?<=kill -9 )\d+|[\d.]+ [uµm]?s\b", "N", output)
     output = re.sub(r"\S+(?=/var/node-)", "...", output)
@@ -219,7 +222,9 @@ def the_cluster_guide_makes_a_cluster_that_replicates():
         for name in ("node-a", "node-b"):
             nodes[name].run("kill -9 $(cat $HOME/oxbowd.pid)")
         nodes["node-c"].run("oxbow volume move db --to node-c")
-        nodes["node-c"].run("nbdcopy 'nbd+unix:///db?socket=/var/lib/oxbow/nbd.sock' /srv/db.img")
+        uri = "'nbd+unix:///db?socket=/var/lib/oxbow/nbd.sock'"
+        wait_until(lambda: nodes["node-c"].run(f"nbdinfo --size {uri} 2>/dev/null || true"), "export of db on node-c", 60, 0.1)
+        nodes["node-c"].run(f"nbdcopy {uri} /srv/db.img")
         read = nodes["node-c"].run("debugfs -R 'cat file' /srv/db.img")
         expect(read.endswith("\nhello\n"), f"node-c does not have the file: {read}")
     return None
