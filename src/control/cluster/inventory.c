@@ -8,6 +8,8 @@
 #include "control/context/node_impl.h"
 
 #define BATCH_MAX (META_TXN_MAX_COUNT / 2) /* the metastore's guard adds a compare of its own */
+#define GATHER_NS                                                                                            \
+	(100 * NS_PER_MS) /* so that a burst of changes shares transactions and passes over the pools */
 
 struct batch {
 	const struct facts *facts;
@@ -111,6 +113,8 @@ int inventory_publish(struct node *n)
 				       "the list of local volumes", &why);
 		/* There may be more, or something changed meanwhile. The registrar's other duties get their turn in between. */
 		n->signals->register_kicks += !err;
+		if (!err && b->count < BATCH_MAX)
+			fiber_sleep(GATHER_NS);
 	}
 	for (size_t i = 0; i < b->count; i++)
 		free(b->values[i]);
