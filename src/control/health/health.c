@@ -144,8 +144,10 @@ static void decide_not_serving(const struct volume_health_facts *f, const struct
 		decide(h, t->offline_in_set ? HEALTH_UNAVAILABLE : HEALTH_FAULTED, WHY_STALE);
 	else if (f->wait == WAIT_CONFIRMATION)
 		decide(h, HEALTH_UNAVAILABLE, WHY_CONFIRMATION);
-	else
-		decide(h, HEALTH_UNAVAILABLE, t->offline_in_set ? WHY_REPLICAS_OFFLINE : WHY_STARTING);
+	else if (t->offline_in_set && (!h->in_sync || f->wait == WAIT_POWER_LOSS))
+		decide(h, HEALTH_UNAVAILABLE, WHY_REPLICAS_OFFLINE);
+	else /* it needs no more than it has, so no salvage must be suggested */
+		decide(h, HEALTH_UNAVAILABLE, WHY_STARTING);
 }
 
 struct volume_health health_of_volume(const struct volume_health_facts *f)
@@ -175,6 +177,7 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 	/* A local volume is served whenever its pool is open, so a heartbeat is evidence enough. A replicated one may be waiting. */
 	bool is_known =
 		f->contact == CONTACT_RESPONDS || (f->contact == CONTACT_HEARTBEAT && !f->is_replicated);
+	bool serves = f->serves || (f->wait == WAIT_CHANGE && h.in_sync);
 	if (f->contact == CONTACT_UNREACHABLE)
 		decide(&h, HEALTH_UNAVAILABLE, WHY_PRIMARY_UNREACHABLE);
 	else if (!is_known)
@@ -185,7 +188,7 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 		decide(&h, HEALTH_UNAVAILABLE, f->is_creating ? WHY_CREATING : WHY_DELETING);
 	else if (f->is_damaged || t.needed || (t.damaged_in_set && !h.in_sync && !t.offline_in_set))
 		decide(&h, HEALTH_FAULTED, WHY_DATA_LOST);
-	else if (f->is_replicated && (!f->serves || (!h.in_sync && t.offline_in_set)))
+	else if (f->is_replicated && (!serves || (!h.in_sync && t.offline_in_set)))
 		decide_not_serving(f, &t, &h);
 	else if (h.in_sync < h.wanted || !h.in_sync)
 		decide(&h, h.is_rebuilding ? HEALTH_REBUILDING : HEALTH_DEGRADED, WHY_TOO_FEW_REPLICAS);

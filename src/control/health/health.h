@@ -106,6 +106,8 @@ struct replica_health_facts {
 /* Why a primary that responds does not serve. */
 enum volume_wait {
 	WAIT_OTHER,
+	WAIT_CHANGE, /* a pause for a snapshot or a change of the replica set, which does not count as an outage */
+	WAIT_POWER_LOSS, /* the replicas that it reaches lost power, and an offline one may not have */
 	WAIT_METASTORE,
 	WAIT_CONFIRMATION, /* of the replica set, after the metastore was restored from a backup */
 };

@@ -51,7 +51,9 @@ static const struct replica_health_facts *salvageable(const struct volume_health
 			state == REPLICA_IN_SYNC || state == REPLICA_WAITING || state == REPLICA_STALE;
 		if (r->link == LINK_AHEAD)
 			return r;
-		if (is_usable && r->role != ROLE_JOINING && (!best || r->role < best->role))
+		if (is_usable && r->role != ROLE_JOINING &&
+		    (!best || r->role < best->role ||
+		     (r->role == best->role && r->since_ns > best->since_ns)))
 			best = r;
 	}
 	return best;

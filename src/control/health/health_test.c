@@ -108,6 +108,12 @@ TEST(without_its_primary_a_volume_is_unavailable_whatever_the_records_say)
 	f.replicas[1].role = ROLE_JOINING;
 	f.replicas[2].role = ROLE_OUT_OF_SET;
 	CHECK(advises(&f, NEXT_NOTHING, "oxbow volume move db --to n2"));
+	f.replicas[1].role = ROLE_OUT_OF_SET;
+	for (unsigned later = 1; later <= 2; later++) { /* the one that left last has lost the least */
+		f.replicas[later].since_ns = later;
+		CHECK(advises(&f, NEXT_NOTHING,
+			      later == 1 ? "oxbow volume move db --to n1" : "oxbow volume move db --to n2"));
+	}
 	f.replica_count = 1;
 	CHECK(advises(&f, NEXT_NOTHING, "oxbow node list"));
 }
@@ -119,6 +125,10 @@ TEST(old_data_is_unavailable_while_a_replica_may_return_and_faulted_otherwise)
 	f.replica_count = 2;
 	CHECK(is(&f, HEALTH_UNAVAILABLE, WHY_STARTING));
 	lose(&f, 1, ROLE_IN_SET);
+	CHECK(is(&f, HEALTH_UNAVAILABLE, WHY_STARTING) && advises(&f, NEXT_NOTHING, ""));
+	f.wait = WAIT_CHANGE;
+	CHECK(is(&f, HEALTH_DEGRADED, WHY_TOO_FEW_REPLICAS));
+	f.wait = WAIT_POWER_LOSS;
 	CHECK(is(&f, HEALTH_UNAVAILABLE, WHY_REPLICAS_OFFLINE));
 	f.replicas[0].link = LINK_STALE;
 	CHECK(is(&f, HEALTH_UNAVAILABLE, WHY_STALE));

@@ -172,6 +172,22 @@ static void replicas_date(const struct survey *s, struct subject *v, const struc
 	}
 }
 
+static enum volume_wait wait_of(const struct js *mirror)
+{
+	static const char *const changes[] = {"put out", "revert", "seal",  "serve",
+					      "tidy",	 "admit",  "order", "join"};
+	if (member_is(mirror, "waits_for", "metastore"))
+		return WAIT_METASTORE;
+	if (member_is(mirror, "waits_for", "confirmation"))
+		return WAIT_CONFIRMATION;
+	if (member_is(mirror, "waits_for", "later-writes"))
+		return WAIT_POWER_LOSS;
+	for (size_t i = 0; i < ARRAY_COUNT(changes); i++)
+		if (member_is(mirror, "doing", changes[i]))
+			return WAIT_CHANGE;
+	return WAIT_OTHER;
+}
+
 static void primary_take(struct volume_health_facts *f, const struct js *volume)
 {
 	const struct js *mirror = js_get(volume, "mirror"), *scrub = js_get(mirror, "scrub");
@@ -183,9 +199,7 @@ static void primary_take(struct volume_health_facts *f, const struct js *volume)
 	f->is_damaged = js_true(js_get(volume, "is_damaged"));
 	f->replicas_differ = !js_true(js_get(scrub, "is_running")) &&
 			     member_u64(scrub, "differed_bytes") > member_u64(scrub, "repaired_bytes");
-	f->wait = member_is(mirror, "waits_for", "metastore")	   ? WAIT_METASTORE
-		  : member_is(mirror, "waits_for", "confirmation") ? WAIT_CONFIRMATION
-								   : WAIT_OTHER;
+	f->wait = wait_of(mirror);
 	if (member_is(condition, "reason", "CopyNotMade") || member_is(condition, "reason", "NotServed"))
 		f->error = member_text(condition, "message");
 	if (!f->serves)
@@ -354,7 +368,7 @@ enum health volume_assess(const struct survey *s, struct js *volume)
 	struct js *status = js_object();
 	js_set_text(status, "reason", health_cause_name(h.cause));
 	js_set_text(status, "message", e.message);
-	js_set_time(status, "since", v->facts.since_ns);
+	js_set_time(status, "since", h.health >= HEALTH_UNAVAILABLE ? v->facts.since_ns : 0);
 	js_set_u64(status, "in_sync", h.in_sync);
 	js_set_u64(status, "wanted", h.wanted);
 	percent_set(status, h.is_rebuilding, h.rebuild_percent);

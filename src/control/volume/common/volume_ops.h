@@ -36,8 +36,9 @@ struct node_mirror_info {
 	struct uuid home_id;
 	char home_name[NODE_NAME_SIZE];
 	const char *state,
-		*doing;	       /* "creating", "live" ...; what its engine does next, "" elsewhere. Static */
-	const char *waits_for; /* "metastore", "confirmation" of a restored view, or "". Static */
+		*doing; /* "creating", "live" ...; what its engine does next, "" elsewhere. Static */
+	const char *
+		waits_for; /* "metastore", "confirmation" of a restored view, "later-writes" after a power loss, or "". Static */
 	bool is_here, serves, knows_snapshots, knows_usage;
 	struct volume_wish wish;
 	uint64_t epoch;

@@ -186,6 +186,20 @@ static bool rollback_describe(const struct mirrored *v, struct node_mirror_info 
 	return true;
 }
 
+static bool reachable_members_lost_power(const struct mirrored *v)
+{
+	struct mirror_status s = {0};
+	uint32_t reachable = 0, lacking = 0;
+	if (v->mirror)
+		mirror_status(v->mirror, &s);
+	for (uint32_t i = 0; i < s.copy_count; i++) {
+		bool counts = s.copies[i].role == VIEW_MEMBER && s.copies[i].session == MIRROR_OPEN;
+		reachable += counts;
+		lacking += counts && s.copies[i].may_lack;
+	}
+	return lacking && lacking == reachable;
+}
+
 /* V9: for whom. */
 static void waiting_describe(const struct node *n, const struct mirrored *v, struct node_mirror_info *out)
 {
@@ -202,6 +216,7 @@ static void waiting_describe(const struct node *n, const struct mirrored *v, str
 	} else if (rollback_describe(v, out)) {
 		return;
 	} else if (missing_copies(out, false, names, sizeof(names))) {
+		out->waits_for = reachable_members_lost_power(v) ? "later-writes" : "";
 		snprintf(c->message, sizeof(c->message), "is unavailable: it waits for %s", names);
 		snprintf(c->hint, sizeof(c->hint),
 			 "bring the pool or its node back, and the volume resumes with all its data. If it "
