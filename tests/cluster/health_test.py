@@ -78,7 +78,8 @@ def expect_everywhere(nodes, name, health):
         says(run(node, "volume list").stdout, rf"^{name} .* {health} ")
         says(run(node, f"volume show {name}").stdout, rf"^Health +{health}: ")
         says(run(node, "top --count 1 --interval 0.1").stdout, rf"^(\w+/)?{name} .* {health}( \d+%)?$")
-        says(run(node, "status", None).stdout, rf"^volumes: .*\d {health}" if health == "healthy" else rf"^volume (\w+/)?{name} is {health}: ")
+        status = run(node, "status", None).stdout
+        says(status, rf"^volumes: .*\d {health}" if health == "healthy" else rf"^volume (\w+/)?{name} is {health}: ")
         why = run(node, f"volume why {name}").stdout
         says(why, rf"\A(The health of )?{name} is {health}: ")
     return why

@@ -13,7 +13,7 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import cluster_test  # noqa: E402
+from cluster import cluster_test, health_test  # noqa: E402
 import harness  # noqa: E402
 from cluster import mirror_test  # noqa: E402
 from cluster.cluster_test import VOLUME_BYTES, wait_healthy  # noqa: E402
@@ -229,7 +229,25 @@ def a_lease_names_the_nodes_that_cannot_enforce_it():
         c.finish()
 
 
+def health_covers_the_volumes_of_an_old_node():
+    with mixed((OLD, NEW, NEW), options=health_test.PATIENT) as c:
+        old, new, other = c.nodes
+        old.api.volume_create("solo", VOLUME_BYTES)
+        old.api.snapshot_create("solo", "s")
+        for name in ("db", "solo"):
+            health_test.expect_everywhere([new], name, "healthy")
+        health_test.run(new, "snapshot delete p0/solo@s")
+        health_test.says(health_test.run(old, "volume list").stdout, "^db .* unknown ")  # a new command, an old daemon
+        health_test.run(old, "volume create more --size 4M")
+        other.kill()
+        health_test.expect_everywhere([new], "db", "degraded")
+        old.kill()
+        health_test.expect_everywhere([new], "db", "unavailable")
+        health_test.says(health_test.run(new, "volume list").stderr, "n0/p0 is unavailable, and its local volumes cannot be listed")
+
+
 TESTS = [
+    health_covers_the_volumes_of_an_old_node,
     a_lease_names_the_nodes_that_cannot_enforce_it,
     *both_ways(a_killed_replica_is_resynced),
     *both_ways(kills_of_the_primary_and_of_all_nodes_lose_nothing),
