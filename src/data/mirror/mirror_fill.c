@@ -142,6 +142,10 @@ static int run_copy(struct filling *f, struct fill_window *w, uint64_t first, ui
 			return said;
 		f->to->filled_bytes += len_bytes;
 		w->copied_bytes += len_bytes;
+		/* In the same step, or the reported total would be too large until the window ends. */
+		uint64_t counted_bytes = u64_min(len_bytes, w->estimated_bytes);
+		w->estimated_bytes -= counted_bytes;
+		f->to->fill_left_bytes -= u64_min(f->to->fill_left_bytes, counted_bytes);
 	}
 	bool zero = is_hole || bytes_are_zero(f->data, len_bytes);
 	uint64_t offset_bytes = w->offset_bytes + at;
