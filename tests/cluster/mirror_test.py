@@ -279,10 +279,12 @@ def salvaged_by_name_it_serves_what_that_copy_has_and_who_returns_is_made_equal(
         qemu_io(daemon, "write -P 2 0 1M", "flush")
         without_pools(daemon, "a")
         harness.wait_until(lambda: waits_for(daemon, "pool a"), "condition that names pool a", 30)
-        expect("volume salvage" in mirror_of(daemon)["conditions"][0]["hint"], f"conditions: {mirror_of(daemon)['conditions']}")
+        expect("oxbow volume why db" in mirror_of(daemon)["conditions"][0]["hint"], f"conditions: {mirror_of(daemon)['conditions']}")
         pool_returns(daemon, "b")
         harness.wait_until(lambda: copy_of(daemon, "b")["session"] == "open", "an answer of the copy in b", 30)
         expect(not serves(daemon), "an absent copy is not gone on with by itself")
+        advice = subprocess.run([harness.OXBOW, "-s", daemon.socket, "volume", "why", "db"], capture_output=True, text=True, check=True).stdout
+        expect(re.search(r"oxbow volume salvage db --pool (\S+/)?b --accept-loss", advice), advice)
         told = salvage(daemon, "--pool", "b")
         expect(told.returncode == 1 and "would be lost" in told.stderr and "--accept-loss" in told.stderr, f"without --accept-loss: {told}")
         expect(not serves(daemon) and copy_of(daemon, "b")["role"] == "absent", "something was done without --accept-loss")
