@@ -11,6 +11,7 @@
 #include "host/host_internal.h"
 
 #include "base/log.h"
+#include "host/host_stacks.h"
 
 #include <poll.h>
 #include <stdio.h>
@@ -77,23 +78,13 @@ static void host_random(struct rt *rt, void *data, size_t len_bytes)
 static void *host_stack_map(struct rt *rt, size_t size_bytes)
 {
 	(void)rt;
-	size_t guard_bytes = host_page_bytes();
-	int flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_STACK;
-	char *low = mmap(NULL, size_bytes + guard_bytes, PROT_READ | PROT_WRITE, flags, -1, 0);
-	if (low == MAP_FAILED)
-		return NULL;
-	if (mprotect(low, guard_bytes, PROT_NONE)) {
-		munmap(low, size_bytes + guard_bytes);
-		return NULL;
-	}
-	return low + guard_bytes;
+	return host_stack_new(size_bytes);
 }
 
 static void host_stack_unmap(struct rt *rt, void *low, size_t size_bytes)
 {
 	(void)rt;
-	size_t guard_bytes = host_page_bytes();
-	munmap((char *)low - guard_bytes, size_bytes + guard_bytes);
+	host_stack_free(low, size_bytes);
 }
 
 static void host_memory_unneeded(struct rt *rt, void *low, size_t size_bytes)
@@ -556,6 +547,7 @@ static const struct rt_ops host_ops = {
 	.random = host_random,
 	.stack_map = host_stack_map,
 	.stack_unmap = host_stack_unmap,
+	.stack_unguarded_bytes = host_stack_unguarded_bytes,
 	.memory_unneeded = host_memory_unneeded,
 	.post = host_post,
 	.offload = host_offload,

@@ -4,7 +4,7 @@ host_text_dep = declare_dependency(link_with: host_text_lib, include_directories
 
 host_lib = static_library('host',
   'host_addr.c', 'host_disk.c', 'host_loop.c', 'host_mem.c', 'host_net.c', 'host_pages.c', 'host_probe.c', 'host_share.c',
-  'host_survivor.c', 'host_ublk.c', 'host_ublk_control.c', 'host_worker.c',
+  'host_stacks.c', 'host_survivor.c', 'host_ublk.c', 'host_ublk_control.c', 'host_worker.c',
   include_directories: inc,
   dependencies: [rt_dep, dependency('liburing'), dependency('blkid'), dependency('threads')])
 host_dep = declare_dependency(link_with: host_lib, include_directories: inc,
@@ -15,4 +15,6 @@ test('host', host_test, suite: 'unit', timeout: 120)
 test('host_helpers', host_test, suite: 'unit', timeout: 120, env: ['HOST_TEST_HELPERS=2'])
 test('host_pages', executable('host_pages_test', 'host_pages_test.c', dependencies: [host_dep, test_dep],
   link_args: ['-Wl,--wrap=sysconf', '-Wl,--wrap=madvise']), suite: 'unit', timeout: 120)
+test('host_stacks', executable('host_stacks_test', 'host_stacks_test.c', dependencies: [host_dep, test_dep],
+  link_args: ['-Wl,--wrap=fopen64', '-Wl,--wrap=madvise']), suite: 'unit', timeout: 120)
 executable('host_bench', 'host_bench.c', dependencies: host_dep)

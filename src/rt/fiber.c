@@ -82,6 +82,8 @@ static struct fiber *fiber_map(struct rt *rt, unsigned kind)
 	size_t stagger = (hash_u64((uintptr_t)low) & 15) * 128;
 	struct fiber *f = (struct fiber *)(low + stack_bytes - stagger - u64_align_up(sizeof(*f), 64));
 	*f = (struct fiber){.rt = rt, .kind = kind, .stack_low = low};
+	if (rt->ops->stack_unguarded_bytes)
+		f->unguarded_bytes = (uint32_t)rt->ops->stack_unguarded_bytes(low);
 	list_init(&f->link);
 	list_init(&f->alive);
 	f->valgrind_id = VALGRIND_STACK_REGISTER(low, low + stack_bytes);
@@ -241,6 +243,16 @@ void rt_core_abandon(struct rt *rt)
 	rt->timer_count = 0;
 }
 
+/* Runs before any other fiber does, and before the turn's requests go to the kernel. */
+static void stack_check(const struct fiber *f)
+{
+	const char *gap = (const char *)f->stack_low - f->unguarded_bytes;
+	if (gap[0] == 0 && memcmp(gap, gap + 1, f->unguarded_bytes - 1) == 0)
+		return;
+	fprintf(stderr, "oxbow: in fiber %s:\n", f->name);
+	rt_panic("stack overflow");
+}
+
 static void fiber_run(struct rt *rt, struct fiber *f)
 {
 	f->state = FIBER_RUNNING;
@@ -248,6 +260,8 @@ static void fiber_run(struct rt *rt, struct fiber *f)
 	rt->switches++;
 	loop_to_fiber(rt, f);
 	rt->current = NULL;
+	if (unlikely(f->unguarded_bytes))
+		stack_check(f);
 	if (f->state == FIBER_IDLE)
 		fiber_recycle(rt, f);
 }

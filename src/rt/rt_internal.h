@@ -21,6 +21,7 @@ struct fiber {
 	enum fiber_state state;
 	bool entered; /* has a frame to return to; false for a new or abandoned stack */
 	unsigned kind;
+	uint32_t unguarded_bytes; /* below stack_low */
 	void *stack_low;
 	void *asan_state, *tsan_thread;
 	unsigned valgrind_id;

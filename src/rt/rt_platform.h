@@ -37,9 +37,11 @@ struct rt_ops {
 	uint64_t (*wall_ns)(struct rt *rt);
 	void (*random)(struct rt *rt, void *data, size_t len_bytes);
 
-	/* A stack with an unmapped guard page below it; returns its lowest usable address, or NULL. */
+	/* A stack with a gap below it; returns its lowest usable address, or NULL. */
 	void *(*stack_map)(struct rt *rt, size_t size_bytes);
 	void (*stack_unmap)(struct rt *rt, void *low, size_t size_bytes);
+	/* The size of that gap if touching it does not fault: it is zero then, and the core checks that it stays so. Else 0. Or NULL. */
+	size_t (*stack_unguarded_bytes)(const void *low);
 	/* A range of any alignment whose content nobody needs: free the whole pages inside it, which stay mapped. Or NULL. */
 	void (*memory_unneeded)(struct rt *rt, void *low, size_t size_bytes);
 
