@@ -1,6 +1,7 @@
 /* oxbowd.c: the daemon; see src/daemon/oxbowd.h. */
 #include "daemon/oxbowd.h"
 
+#include "daemon/oxbowd_limits.h"
 #include "host/host.h"
 
 #include <stdio.h>
@@ -24,6 +25,7 @@ int main(int argc, char **argv)
 		return routes_print();
 	if (options.check_path)
 		return check_run(&options);
+	limits_init();
 	if (host_survivor_start())
 		fprintf(stderr, "oxbowd: cannot start oxbow-survivor: connections may close late if this "
 				"process is killed\n");

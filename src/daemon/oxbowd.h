@@ -3,6 +3,7 @@
  *
  *     oxbowd_run.c      wires reactor, node, API, NBD; readiness to systemd; the end
  *     oxbowd_options.c  the command line
+ *     oxbowd_limits.c   bounds on connections, requests and buffers (oxbowd_limits.h)
  *     oxbowd_log.c      events as lines on stderr and into the ring
  *     oxbowd_events.c   events that outlive the process
  *     oxbowd_files.c    the data directory: lock, list of pools, the look around; what /proc says about us

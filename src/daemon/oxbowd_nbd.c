@@ -5,6 +5,7 @@
 #include "oxbowd.h"
 
 #include "base/log.h"
+#include "daemon/oxbowd_limits.h"
 
 #include <stdio.h>
 #include <sys/stat.h>
@@ -80,7 +81,11 @@ static void listener_main(void *arg)
 static struct nbd_server *server_make(const struct daemon_options *o, struct node *node,
 				      struct engines *engines)
 {
-	struct nbd_options options = {.tls = o->tls};
+	const struct daemon_limits *limits = limits_get();
+	struct nbd_options options = {.tls = o->tls,
+				      .buffer_budget_bytes = limits->buffer_bytes,
+				      .connections_max = limits->nbd_connections,
+				      .all_requests_max = limits->requests};
 	struct nbd_server *made;
 	int err = nbd_server_new(engines, &options, &made);
 	if (!err)

@@ -3,6 +3,7 @@
  */
 #include "oxbowd.h"
 
+#include "daemon/oxbowd_limits.h"
 #include "host/host_text.h"
 
 static struct nvmf_server *server; /* NULL: not asked for, or not started yet */
@@ -63,7 +64,12 @@ void nvmf_start(const struct daemon_options *o, struct node *node, struct engine
 {
 	struct nvmf_foreign foreign = copies_start(o, node, api);
 	struct nvmf_paths paths = node_nvme_paths(node);
+	const struct daemon_limits *limits = limits_get();
 	struct nvmf_options options = {
+		.buffer_budget_bytes = limits->buffer_bytes,
+		.connections_max = limits->nvme_clients + limits->nvme_handshakes,
+		.client_connections_max = limits->nvme_clients,
+		.requests_max = limits->requests,
 		.foreign = &foreign,
 		.paths = &paths,
 		.boot_id =

@@ -9,6 +9,7 @@
 
 #include "base/log.h"
 #include "control/api/http/http_server.h"
+#include "daemon/oxbowd_limits.h"
 #include "host/host.h"
 #include "host/host_text.h"
 
@@ -16,16 +17,14 @@
 #include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
-#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <unistd.h>
 
-#define INIT_POOL_NAME	    "default"
-#define INIT_RETRY_MAX_NS   (60 * NS_PER_S)
-#define ANNOUNCE_NS	    NS_PER_S
-#define DAEMON_WORKERS	    4
-#define DAEMON_FILES_WANTED 65536
+#define INIT_POOL_NAME	  "default"
+#define INIT_RETRY_MAX_NS (60 * NS_PER_S)
+#define ANNOUNCE_NS	  NS_PER_S
+#define DAEMON_WORKERS	  4
 
 struct daemon {
 	struct daemon_options options;
@@ -96,6 +95,11 @@ static void start_main(void *arg)
 	LOG_INFO("daemon.started", "oxbowd is starting", F_STR("version", OXBOW_VERSION),
 		 F_U64("process_id", (uint64_t)getpid()), F_STR("data_dir", d->options.data_dir),
 		 F_STR("socket", d->options.socket_path));
+	const struct daemon_limits *limits = limits_get();
+	LOG_INFO("daemon.limits", "limits were fitted to the descriptors and memory of the process",
+		 F_U64("descriptors", limits->descriptors), F_U64("memory_bytes", limits->memory_bytes),
+		 F_U64("connections", limits->connections), F_U64("nvme_connections", limits->nvme_clients),
+		 F_U64("nbd_connections", limits->nbd_connections), F_U64("requests", limits->requests));
 	fiber_spawn(d->rt, "ready", ready_main, d);
 	node_start(d->node);
 	manager_start(d->manager);
@@ -128,15 +132,6 @@ static void signals_set(struct rt *rt)
 	sigaction(SIGTERM, &stop, NULL);
 	sigaction(SIGINT, &stop, NULL);
 	sigaction(SIGPIPE, &ignore, NULL);
-}
-
-static void files_limit_raise(void)
-{
-	struct rlimit limit;
-	if (getrlimit(RLIMIT_NOFILE, &limit) != 0)
-		return;
-	limit.rlim_cur = limit.rlim_max < DAEMON_FILES_WANTED ? limit.rlim_max : DAEMON_FILES_WANTED;
-	setrlimit(RLIMIT_NOFILE, &limit);
 }
 
 static int failed(const char *what, int err, const char *hint)
@@ -203,9 +198,9 @@ int daemon_run(const struct daemon_options *options)
 	struct daemon *d = &daemon;
 	static char stopping[] = "STOPPING=1";
 	d->options = *options;
-	files_limit_raise();
-	d->rt = host_rt_new(
-		&(struct host_options){.worker_threads = DAEMON_WORKERS, .helpers = d->options.reactors - 1});
+	d->rt = host_rt_new(&(struct host_options){.worker_threads = DAEMON_WORKERS,
+						   .helpers = d->options.reactors - 1,
+						   .connections_max = limits_get()->connections});
 	if (!d->rt)
 		return failed("cannot start", OXE_SYS,
 			      "the kernel must allow io_uring (see sysctl kernel.io_uring_disabled)");

@@ -19,6 +19,8 @@ struct host_options {
 	unsigned worker_threads; /* for rt_offload; 0: 2 */
 	unsigned
 		helpers; /* threads more, which take over copies to sockets and files while the reactor is busy */
+	/* Accepted and made together; 0: no limit. Beyond it a new one is closed at once, and rt_connect returns OXE_TOOBIG. */
+	uint32_t connections_max;
 	bool helpers_always; /* for tests: also while it is not */
 	bool plain_ring_fd;  /* do not register the ring's own descriptor (it saves a lookup on each call) */
 };
@@ -32,6 +34,11 @@ struct rt *host_rt_new(const struct host_options *options);
 void host_rt_run(struct rt *rt);
 /* Make host_rt_run() return at the end of its turn. From any thread, and from a signal handler. */
 void host_rt_stop(struct rt *rt);
+struct host_usage {
+	uint64_t fibers, connections, connections_refused;
+};
+/* On the reactor's thread. */
+struct host_usage host_rt_usage(struct rt *rt);
 /* After host_rt_run() has returned. Every fiber must have ended and every disk and connection be closed (asserted): a
  * daemon that stops just exits (design idea 2), this is for tests and tools. */
 void host_rt_free(struct rt *rt);

@@ -66,8 +66,10 @@ struct host {
 	struct host_op wake_op;
 
 	struct host_workers *workers;
-	struct list listeners;	/* all, so that ones nobody asks again are freed in the end */
-	uint32_t open_objects;	/* disks and connections */
+	struct list listeners;		       /* all, so that ones nobody asks again are freed in the end */
+	uint32_t open_objects;		       /* disks and connections */
+	uint32_t connections, connections_max; /* also those that are being made */
+	uint64_t connections_refused, full_quiet_until_ns;
 	struct host_ublk *ublk; /* the way to the ublk driver; NULL until asked for */
 
 	struct bet spin[2];	 /* [1]: while the disk is at work */

@@ -596,6 +596,7 @@ static struct rt *reactor_new(const struct host_options *options)
 	rt_core_init(&h->rt, &host_ops);
 	h->rt.now_ns = clock_ns(CLOCK_MONOTONIC);
 	h->plain_ring_fd = options->plain_ring_fd;
+	h->connections_max = (uint32_t)u64_or(options->connections_max, UINT32_MAX);
 	list_init(&h->done_ios);
 	list_init(&h->listeners);
 	return &h->rt;
@@ -618,6 +619,12 @@ struct rt *host_rt_new(const struct host_options *options)
 		return NULL;
 	}
 	return rt;
+}
+
+struct host_usage host_rt_usage(struct rt *rt)
+{
+	return (struct host_usage){rt->fibers_live, host_of(rt)->connections,
+				   host_of(rt)->connections_refused};
 }
 
 void host_rt_free(struct rt *rt)

@@ -15,6 +15,7 @@
  */
 #include "host/host_internal.h"
 
+#include "base/log.h"
 #include "host/host_addr.h"
 #include "host/host_survivor.h"
 
@@ -96,6 +97,25 @@ static void send_buffer_widen(int fd)
 		setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &bytes, sizeof(bytes));
 }
 
+#define FULL_QUIET_NS (10 * NS_PER_S)
+
+/* The descriptors beyond the limit are for what is not a connection of ours: the API, the metastore, disks. */
+static bool connection_fits(struct host *h)
+{
+	if (h->connections < h->connections_max)
+		return true;
+	h->connections_refused++;
+	if (h->rt.now_ns < h->full_quiet_until_ns)
+		return false;
+	h->full_quiet_until_ns = h->rt.now_ns + FULL_QUIET_NS;
+	LOG_WARN("daemon.connections_full",
+		 "refused a connection: the node's connection limit is reached; raise the daemon's "
+		 "LimitNOFILE "
+		 "or memory",
+		 F_U64("limit", h->connections_max));
+	return false;
+}
+
 static struct rt_conn *conn_new(struct rt *rt, int fd)
 {
 	struct host_conn *c = mem_alloc(sizeof(*c));
@@ -108,6 +128,7 @@ static struct rt_conn *conn_new(struct rt *rt, int fd)
 	peer_describe(fd, c->peer);
 	local_describe(fd, c->local);
 	host_of(rt)->open_objects++;
+	host_of(rt)->connections++;
 	return &c->conn;
 }
 
@@ -240,6 +261,7 @@ void host_conn_close(struct rt_conn *conn)
 		shutdown(c->fd, SHUT_RDWR);
 	close(c->fd);
 	host_of(conn->rt)->open_objects--;
+	host_of(conn->rt)->connections--;
 	free(c);
 }
 
@@ -292,10 +314,14 @@ int host_connect(struct rt *rt, const char *address, uint64_t deadline_ns, struc
 	int result = addr_parse(address, &addr);
 	if (result)
 		return result;
+	if (!connection_fits(host_of(rt)))
+		return OXE_TOOBIG;
 	int fd = socket(addr.any.sa_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
 	if (fd < 0)
 		return err_from_errno(errno);
+	host_of(rt)->connections++;
 	result = connect_wait(host_of(rt), fd, &addr, deadline_ns);
+	host_of(rt)->connections--;
 	if (result) {
 		close(fd);
 		return result;
@@ -513,6 +539,10 @@ int host_accept(struct rt_listener *listener, struct rt_conn **out)
 		if (l->closed)
 			break;
 		int fd = accept4(l->fd, NULL, NULL, SOCK_CLOEXEC);
+		if (fd >= 0 && !connection_fits(host_of(listener->rt))) {
+			close(fd);
+			continue;
+		}
 		if (fd >= 0) {
 			*out = conn_new(listener->rt, fd);
 			conn_of(*out)->is_shared = host_survivor_tell(fd);

@@ -43,7 +43,7 @@ if fuzzing
 endif
 
 nvmf_lib = static_library('nvmf',
-  'nvmf/nvmf_access.c', 'nvmf/nvmf_admin.c', 'nvmf/nvmf_auth.c', 'nvmf/nvmf_auth_run.c', 'nvmf/nvmf_command.c',
+  'nvmf/nvmf_access.c', 'nvmf/nvmf_admin.c', 'nvmf/nvmf_admission.c', 'nvmf/nvmf_auth.c', 'nvmf/nvmf_auth_run.c', 'nvmf/nvmf_command.c',
   'nvmf/nvmf_controller.c', 'nvmf/nvmf_fabrics.c',
   'nvmf/nvmf_fence.c', 'nvmf/nvmf_foreign.c', 'nvmf/nvmf_gate.c', 'nvmf/nvmf_lease.c',
   'nvmf/nvmf_identify.c', 'nvmf/nvmf_io.c', 'nvmf/nvmf_log.c', 'nvmf/nvmf_path.c', 'nvmf/nvmf_receive.c', 'nvmf/nvmf_reply.c',
@@ -65,6 +65,9 @@ test('nvmf_fence', executable('nvmf_fence_test', 'nvmf/nvmf_fence_test.c',
 
 test('nvmf_access', executable('nvmf_access_test', 'nvmf/nvmf_access_test.c',
   dependencies: [nvmf_dep, test_dep]), suite: 'unit', timeout: 60)
+
+test('nvmf_admission', executable('nvmf_admission_test', 'nvmf/nvmf_admission_test.c',
+  dependencies: nvmf_test_dep), suite: 'unit', timeout: 120)
 
 test('nvmf_auth', executable('nvmf_auth_test', 'nvmf/nvmf_auth_test.c',
   dependencies: nvmf_test_dep), suite: 'unit', timeout: 120)

@@ -54,8 +54,9 @@ struct nbd_options { /* 0 means the default in brackets */
 	uint64_t handshake_timeout_ns; /* [60 s] */
 	uint64_t stall_timeout_ns;     /* [30 s] */
 	uint32_t connections_max;      /* [512] */
-	uint32_t requests_max;	       /* [256] */
-	uint32_t options_max;	       /* [256] */
+	uint32_t requests_max;	       /* [256] of a connection */
+	uint32_t all_requests_max; /* [16384] shared like the buffers; each connection can always have one */
+	uint32_t options_max;	   /* [256] */
 };
 
 /* `options` may be NULL. OXE_INVAL if a certificate, key or CA cannot be used (logged which, and why). */
@@ -77,8 +78,9 @@ struct nbd_stats {
 	uint64_t connections_accepted, connections_refused; /* refused: beyond connections_max */
 	uint64_t connections_dropped;			    /* for breaking the protocol, or its pace */
 	uint64_t requests;
-	uint64_t lingers; /* times that requests were left to gather (nbd_linger.c) */
-	uint32_t connections;
+	uint64_t lingers;	   /* times that requests were left to gather (nbd_linger.c) */
+	uint64_t requests_delayed; /* ever, by all_requests_max */
+	uint32_t connections, requests_running;
 };
 /* A connection that has its export. Pointers are good for the call. */
 struct nbd_client {

@@ -27,6 +27,7 @@ struct nbd_request *nbd_request_new(struct nbd_conn *c, const struct nbd_command
 	r->parts = r->own_parts;
 	r->part_count = 0;
 	c->in_flight++;
+	c->server->stats.requests_running++;
 	group_add(&c->requests, 1);
 	return r;
 }
@@ -48,6 +49,7 @@ void nbd_request_free(struct nbd_request *r)
 		payload_return(c, r);
 	free(r->extra);
 	c->in_flight--;
+	c->server->stats.requests_running--;
 	list_add_head(&c->free_requests, &r->link);
 	if (!waitq_empty(&c->room))
 		waitq_wake_all(&c->room);

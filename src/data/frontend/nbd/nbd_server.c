@@ -162,6 +162,7 @@ static struct nbd_options with_defaults(const struct nbd_options *given)
 		.stall_timeout_ns = u64_or(o->stall_timeout_ns, 30 * NS_PER_S),
 		.connections_max = (uint32_t)u64_or(o->connections_max, 512),
 		.requests_max = (uint32_t)u64_or(o->requests_max, 256),
+		.all_requests_max = (uint32_t)u64_or(o->all_requests_max, 16384),
 		.options_max = (uint32_t)u64_or(o->options_max, 256),
 	};
 }

@@ -235,10 +235,18 @@ static bool has_memory(const struct nbd_conn *c, uint64_t bytes)
 	return mine <= left && c->share->lent_bytes + bytes <= 3 * left;
 }
 
+/* A connection may have as many requests as it leaves for all others, and always one: so it waits only for its own. */
+static bool has_capacity(const struct nbd_conn *c)
+{
+	return c->in_flight == 0 ||
+	       c->server->stats.requests_running + c->in_flight < c->server->options.all_requests_max;
+}
+
 static void wait_for_room(struct nbd_conn *c, uint64_t bytes)
 {
+	c->server->stats.requests_delayed += !has_capacity(c);
 	for (;;) {
-		if (c->in_flight >= c->server->options.requests_max)
+		if (c->in_flight >= c->server->options.requests_max || !has_capacity(c))
 			waitq_wait(&c->room);
 		else if (!has_memory(c, bytes))
 			waitq_wait(&c->server->memory);

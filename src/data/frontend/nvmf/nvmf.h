@@ -35,9 +35,15 @@
  *     silence                 between one and two keep alive time-outs, then the association ends: hosts rely on that
  *     a TLS handshake         part of the time to connect; tls.h says what it holds
  *     authentication          handshake_timeout_ns, then dropped; failures cost time (nvmf_auth_run.c)
- *     connections             connections_max; then closed as soon as accepted
+ *     commands being run      requests_max in all, and no connection more than it leaves for the others; then they wait in their
+ *                             queue, without a fiber. Each connection can always run one
+ *     connections             connections_max; then closed as soon as accepted. client_connections_max of them to volumes; then
+ *                             Connect is answered "busy". Once a quarter of those is taken, a controller gets NVMF_QUEUES_FEW I/O queues
  *     asynchronous events     four requests; more are refused. One notice of a kind is outstanding until its log is read
  *     reservations            64 registrants a volume; more are refused. Sixteen unread notices a controller; later ones are lost
+ *
+ * Other nodes, once admitted, count against none of the limits on commands and connections, and have a quarter more payload memory
+ * than hosts can take. So hosts cannot stop replication.
  */
 #ifndef OXBOW_DATA_FRONTEND_NVMF_NVMF_H
 #define OXBOW_DATA_FRONTEND_NVMF_NVMF_H
@@ -49,6 +55,7 @@
 
 #define NVMF_ENTRIES_MAX	  128 /* of one queue */
 #define NVMF_QUEUES_MAX		  16  /* I/O queues of one controller */
+#define NVMF_QUEUES_FEW		  4   /* the same, when connections run short */
 #define NVMF_HOST_CONTROLLERS_MAX 16  /* of one host with one volume: one for each way to it is usual */
 
 #define NVMF_NQN_SIZE	   256
@@ -63,12 +70,14 @@ enum nvmf_tls_mode { /* nvmf_tls.c says what each means */
 		     NVMF_TLS_REQUIRED, /* but on loopback addresses */
 };
 
-struct nvmf_options {		       /* 0 means the default in brackets */
-	uint64_t buffer_budget_bytes;  /* [256 MiB] at least 16 MiB */
-	uint64_t connection_bytes_max; /* [32 MiB] at least 4 MiB */
-	uint64_t handshake_timeout_ns; /* [30 s] */
-	uint64_t stall_timeout_ns;     /* [30 s] */
-	uint32_t connections_max;      /* [2048] */
+struct nvmf_options {			 /* 0 means the default in brackets */
+	uint64_t buffer_budget_bytes;	 /* [256 MiB] at least 16 MiB */
+	uint64_t connection_bytes_max;	 /* [32 MiB] at least 4 MiB */
+	uint64_t handshake_timeout_ns;	 /* [30 s] */
+	uint64_t stall_timeout_ns;	 /* [30 s] */
+	uint32_t connections_max;	 /* [2048] */
+	uint32_t client_connections_max; /* [no limit] the rest of connections_max is for handshakes */
+	uint32_t requests_max;		 /* [16384] */
 	/* Of this run of the machine's kernel: a reservation that is not to persist through power loss ends with it. Nil: unknown,
 	 * and then none ends so. */
 	struct uuid boot_id;
@@ -113,6 +122,11 @@ struct nvmf_stats {
 	uint64_t hosts_refused;				    /* by a volume's list */
 	uint64_t hosts_proved, proofs_failed;		    /* authentications, a queue each */
 	uint32_t connections, controllers;
+	uint32_t client_connections; /* to volumes */
+	uint64_t clients_refused;    /* beyond client_connections_max */
+	bool is_full;		     /* the next host would be */
+	uint32_t requests_running;   /* of hosts */
+	uint64_t requests_delayed;   /* ever, by requests_max */
 };
 /* Does not suspend. */
 void nvmf_server_stats(const struct nvmf_server *server, struct nvmf_stats *out);

@@ -11,9 +11,9 @@
 
 /* ---- features ------------------------------------------------------------------------------------------------------------- */
 
-static uint32_t queues_answer(void)
+static uint32_t queues_answer(const struct nvmf_controller *ctrl)
 {
-	return (NVMF_QUEUES_MAX - 1) | (uint32_t)(NVMF_QUEUES_MAX - 1) << 16;
+	return (ctrl->queues_granted - 1u) | (ctrl->queues_granted - 1u) << 16;
 }
 
 static bool has_write_cache(const struct nvmf_controller *ctrl)
@@ -33,7 +33,7 @@ static uint16_t set_queues(struct nvmf_request *r, uint32_t value)
 {
 	if ((value & 0xffff) == 0xffff || value >> 16 == 0xffff)
 		return REFUSED(NVME_STATUS_INVALID_FIELD);
-	r->result = queues_answer();
+	r->result = queues_answer(r->conn->controller);
 	return 0;
 }
 
@@ -150,7 +150,7 @@ static uint16_t get_feature(struct nvmf_request *r, uint8_t feature, bool is_def
 		r->result = 1;
 		return has_write_cache(ctrl) ? 0 : REFUSED(NVME_STATUS_INVALID_FIELD);
 	case NVME_FEATURE_QUEUES:
-		r->result = queues_answer();
+		r->result = queues_answer(r->conn->controller);
 		return 0;
 	case NVME_FEATURE_EVENTS:
 		r->result = is_default ? 0 : ctrl->events_wanted;

@@ -138,7 +138,7 @@ static void refuse(struct nvmf_auth *a, uint8_t explanation, const char *because
 static void succeed(struct nvmf_auth *a)
 {
 	struct nvmf_conn *c = a->conn;
-	listener_guest_leave(&c->guest);
+	nvmf_connection_admit(c);
 	a->has_proved = true;
 	c->server->stats.hosts_proved++;
 	*failures_of(c) = (struct nvmf_auth_failures){0};

@@ -3,6 +3,7 @@
  * to this directory.
  *
  *     nvmf_server.c       listens, accepts, counts, ends
+ *     nvmf_admission.c    which connections and commands there is capacity for
  *     nvmf_receive.c      PDUs received, and what they do to the commands of their connection
  *     nvmf_request.c      a command's memory, its data, its fiber
  *     nvmf_reply.c        PDUs built, queued, gathered, sent
@@ -81,6 +82,8 @@ struct nvmf_server {
 	struct list connections, subsystems, controllers;
 	struct htab controllers_by_name; /* of their subsystem */
 	struct listeners listeners;
+	uint32_t node_connections;    /* of other nodes; the listeners do not count them */
+	uint64_t full_quiet_until_ns; /* a refusal for lack of connections is not logged before */
 	struct nvmf_refusal refusals[64];
 	uint16_t last_cntlid;
 	uint64_t discovery_generation, discovery_hash;
@@ -155,7 +158,8 @@ struct nvmf_controller {
 	char hostnqn[NVME_NQN_FIELD], subnqn[NVME_NQN_FIELD];
 	struct nvmf_conn *queues[NVMF_QUEUES_MAX + 1]; /* by qid; [0] is the admin queue */
 	uint32_t conn_count;			       /* which hold it; the last one frees it */
-	uint32_t parting_count; /* of these, closed, with commands that may not have ended */
+	uint32_t parting_count;	 /* of these, closed, with commands that may not have ended */
+	uint16_t queues_granted; /* I/O queues that Set Features offers */
 	bool is_ending;
 	uint32_t cc, csts;
 
@@ -207,6 +211,7 @@ struct nvmf_request {
 	uint32_t received_bytes;	   /* of the data asked for */
 	uint32_t answer_bytes;		   /* of the payload, that go to the host */
 	uint64_t result;
+	bool may_wait;		    /* there was no capacity to run it when it came */
 	bool data_is_bad;	    /* by its digest */
 	struct fiber *waiter;	    /* for data */
 	struct nvmf_request *fused; /* the command before this one: they are one */
@@ -248,6 +253,9 @@ struct nvmf_conn {
 	struct nvmf_request *fused_first;
 	struct fmutex memory_turn;
 	struct list free_requests, out;
+	struct list waiting;	    /* commands that have no fiber yet, oldest first */
+	uint32_t running;	    /* commands that have one */
+	bool is_admitted;	    /* it is no guest any more */
 	bool is_initialized;	    /* ICReq was answered */
 	bool is_sending, is_broken; /* broken: nothing can be sent any more */
 	bool is_leaving;	    /* Disconnect was answered */
@@ -260,6 +268,29 @@ struct nvmf_conn {
 int nvmf_drop(struct nvmf_conn *c, const char *because);
 /* End the connection: nothing more is sent, what waits for the host gives up. Does not suspend; a timer may call it. */
 void nvmf_conn_break(struct nvmf_conn *c);
+
+/* ---- nvmf_admission.c: nothing here suspends ---- */
+
+/* Is it another node's? */
+static inline bool nvmf_is_of_node(const struct nvmf_conn *c)
+{
+	return c->is_admitted && c->controller->foreign;
+}
+
+/* For Connect: is there capacity for this queue? A refusal is logged. */
+bool nvmf_connection_fits(struct nvmf_conn *c, const struct nvme_connect_data *data, uint16_t qid);
+/* Is there too little for another host? */
+bool nvmf_is_full(const struct nvmf_server *server);
+uint16_t nvmf_queues_to_grant(const struct nvmf_server *server);
+/* It is connected, and has authenticated if it must. Harmless if repeated. */
+void nvmf_connection_admit(struct nvmf_conn *c);
+/* It is over, admitted or not. Before it leaves its controller. */
+void nvmf_connection_release(struct nvmf_conn *c);
+/* May one more of its commands get a fiber? */
+bool nvmf_command_fits(const struct nvmf_conn *c);
+/* How far the payload memory that is lent in all may rise for this connection. */
+uint64_t nvmf_payload_budget(const struct nvmf_conn *c);
+uint64_t nvmf_payload_budget_max(const struct nvmf_options *o);
 
 /* ---- nvmf_receive.c ------------------------------------------------------------------------------------------------------ */
 
@@ -276,7 +307,7 @@ void nvmf_request_free(struct nvmf_request *r);
 OX_CHECKED int nvmf_payload_get(struct nvmf_request *r, uint64_t bytes);
 /* The same for data that came in a capsule (at most NVMF_CAPSULE_MAX), without waiting: from beyond the budget if need be. */
 void nvmf_payload_get_capsule(struct nvmf_request *r, uint64_t bytes);
-/* Start its fiber: data, then nvmf_io_run() or nvmf_admin_run(), then the answer. Suspends: an I/O command is begun at once, and may be gone. */
+/* Start its fiber, now or when there is capacity: data, then nvmf_io_run() or nvmf_admin_run(), then the answer. Suspends: an I/O command is begun at once, and may be gone. */
 void nvmf_request_start(struct nvmf_request *r);
 /* Data came for a request in state NVMF_AWAITING_DATA: all of it. */
 void nvmf_request_data_done(struct nvmf_request *r);

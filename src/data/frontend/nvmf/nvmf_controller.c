@@ -211,6 +211,7 @@ static struct nvmf_controller *controller_make(struct nvmf_conn *c, const struct
 	ctrl->away = subject->away;
 	ctrl->has_paths = subject->has_paths;
 	ctrl->cntlid = subject->cntlid;
+	ctrl->queues_granted = nvmf_queues_to_grant(server);
 	ctrl->since_wall_ns = rt_wall_ns(server->rt);
 	ctrl->is_tls = c->tls_peer != NULL;
 	ctrl->is_near = where_is_near(rt_conn_local(c->link.conn), rt_conn_peer(c->link.conn));

@@ -105,6 +105,8 @@ static uint16_t connect_queue(struct nvmf_request *r)
 		r->result = NVME_CONNECT_IN_DATA(hostnqn);
 		return NVME_STATUS_CONNECT_HOST | NVME_STATUS_DNR;
 	}
+	if (!nvmf_connection_fits(r->conn, &data, le16_get(sqe->qid)))
+		return NVME_STATUS_CONNECT_BUSY;
 	return le16_get(sqe->qid) == NVME_ADMIN_QUEUE ? nvmf_controller_new(r->conn, sqe, &data, &r->result)
 						      : nvmf_controller_join(r->conn, sqe, &data, &r->result);
 }
@@ -124,7 +126,7 @@ void nvmf_connect_run(struct nvmf_request *r)
 			nvmf_auth_require(c);
 			r->result |= NVME_CONNECT_ATR;
 		} else if (!nvmf_is_discovery(ctrl)) {
-			listener_guest_leave(&c->guest);
+			nvmf_connection_admit(c);
 		}
 		LOG_AT(nvme_nqn_log_level(ctrl->subnqn), "nvmf.connected", "host connected a queue",
 		       F_STR("peer", rt_conn_peer(c->link.conn)), F_STR("host", ctrl->hostnqn),

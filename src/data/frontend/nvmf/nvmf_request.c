@@ -6,6 +6,9 @@
  * The receiver, which brings the data that lets others end, never waits for memory: so those who wait wait for commands that
  * can end. Commands of one connection wait in a line, so that only the first of them
  * is woken when memory comes back.
+ *
+ * A command that there is no capacity to run waits without a fiber. It holds nothing of the payload pool meanwhile: the running
+ * commands that it waits for may need that.
  */
 #include "data/frontend/nvmf/nvmf_conn.h"
 
@@ -42,6 +45,7 @@ struct nvmf_request *nvmf_request_new(struct nvmf_conn *c, const struct nvme_sqe
 	r->payload_bytes = 0;
 	r->received_bytes = r->answer_bytes = 0;
 	r->result = 0;
+	r->may_wait = !list_empty(&c->waiting) || !nvmf_command_fits(c);
 	r->data_is_bad = false;
 	r->waiter = NULL;
 	r->fused = NULL;
@@ -105,10 +109,11 @@ static bool has_memory(const struct nvmf_conn *c, uint64_t bytes)
 	uint64_t mine = c->in_flight_bytes + bytes, lent = c->server->lent_bytes + bytes;
 	if (c->in_flight_bytes > 0 && mine > o->connection_bytes_max)
 		return false;
-	if (lent > o->buffer_budget_bytes)
+	uint64_t budget_bytes = nvmf_payload_budget(c);
+	if (lent > budget_bytes)
 		return false;
-	uint64_t left = o->buffer_budget_bytes - lent;
-	return mine <= left && (!s || s->lent_bytes + bytes <= 3 * left);
+	uint64_t left = budget_bytes - lent;
+	return mine <= left && (!s || c->qid == NVME_ADMIN_QUEUE || s->lent_bytes + bytes <= 3 * left);
 }
 
 static void payload_take(struct nvmf_request *r, uint64_t bytes)
@@ -149,7 +154,8 @@ static void extra_take(struct nvmf_conn *c, uint64_t bytes)
 	if (server->extra_bytes <= server->options.buffer_budget_bytes)
 		return;
 	list_for_each (other, &server->connections, link_in_server)
-		if (!other->is_broken && other->extra_bytes > most->extra_bytes)
+		if (!other->is_broken && !nvmf_is_of_node(other) &&
+		    other->extra_bytes > (nvmf_is_of_node(most) ? 0 : most->extra_bytes))
 			most = other;
 	nvmf_drop(most, "buffer memory ran out and this host held the most");
 	nvmf_conn_break(most);
@@ -159,7 +165,7 @@ void nvmf_payload_get_capsule(struct nvmf_request *r, uint64_t bytes)
 {
 	bytes = buffer_bytes(bytes);
 	assert(bytes <= 2 * NVMF_CAPSULE_MAX);
-	if (has_memory(r->conn, bytes)) {
+	if (!r->may_wait && has_memory(r->conn, bytes)) {
 		payload_take(r, bytes);
 		return;
 	}
@@ -206,9 +212,12 @@ void nvmf_request_data_done(struct nvmf_request *r)
 	fiber_ready(waiter);
 }
 
+static void waiting_advance(struct nvmf_conn *c);
+
 void nvmf_requests_give_up(struct nvmf_conn *c)
 {
 	assert(c->is_broken);
+	waiting_advance(c);
 	for (uint32_t i = 0; i < c->slot_count; i++)
 		if (c->slots[i]->state == NVMF_AWAITING_DATA)
 			nvmf_request_data_done(c->slots[i]);
@@ -250,27 +259,63 @@ static uint16_t carry_out(struct nvmf_request *r)
 static void request_run(void *arg)
 {
 	struct nvmf_request *r = arg;
-	if (r->fused) {
+	struct nvmf_conn *c = r->conn;
+	if (r->fused)
 		nvmf_pair_run(r);
-		return;
-	}
-	int err = prepare(r);
-	if (err)
+	else if (prepare(r))
 		nvmf_request_free(r); /* the connection is broken: there is nobody to answer */
 	else
 		nvmf_answer(r, carry_out(r));
+	/* Nothing has suspended since the request was handed on, so the connection is still there. */
+	c->running--;
+	c->server->stats.requests_running -= !c->controller->foreign;
+	if (unlikely(!list_empty(&c->waiting)))
+		waiting_advance(c);
+}
+
+/* With `runs_first`, an I/O command is begun at once, and this suspends. */
+static void fiber_start(struct nvmf_request *r, bool runs_first)
+{
+	struct nvmf_conn *c = r->conn;
+	struct rt *rt = c->server->rt;
+	uint8_t fctype = ((const struct nvme_connect *)&r->sqe)->fctype;
+	bool is_auth = r->sqe.opcode == NVME_FABRICS &&
+		       (fctype == NVME_FABRICS_AUTH_SEND || fctype == NVME_FABRICS_AUTH_RECEIVE);
+	c->running++;
+	c->server->stats.requests_running += !c->controller->foreign;
+	if (is_auth) /* foreign libraries, where offloading is a plain call */
+		fiber_spawn_big(rt, "nvmf-auth", request_run, r);
+	else if (c->qid == NVME_ADMIN_QUEUE)
+		fiber_spawn(rt, "nvmf-admin", request_run, r);
+	else if (runs_first)
+		fiber_begin("nvmf-request", request_run, r);
+	else
+		fiber_spawn(rt, "nvmf-request", request_run, r);
+}
+
+/* Starts the waiting commands that fit. Those of a broken connection are dropped: the host will send them again. */
+static void waiting_advance(struct nvmf_conn *c)
+{
+	while (!list_empty(&c->waiting) && (c->is_broken || nvmf_command_fits(c))) {
+		struct nvmf_request *r = list_pop(&c->waiting, struct nvmf_request, link);
+		if (!c->is_broken) {
+			fiber_start(r, false);
+			continue;
+		}
+		if (r->fused)
+			nvmf_request_free(r->fused);
+		nvmf_request_free(r);
+	}
 }
 
 void nvmf_request_start(struct nvmf_request *r)
 {
-	struct rt *rt = r->conn->server->rt;
-	uint8_t fctype = ((const struct nvme_connect *)&r->sqe)->fctype;
-	bool is_auth = r->sqe.opcode == NVME_FABRICS &&
-		       (fctype == NVME_FABRICS_AUTH_SEND || fctype == NVME_FABRICS_AUTH_RECEIVE);
-	if (is_auth) /* foreign libraries, where offloading is a plain call */
-		fiber_spawn_big(rt, "nvmf-auth", request_run, r);
-	else if (r->conn->qid == NVME_ADMIN_QUEUE)
-		fiber_spawn(rt, "nvmf-admin", request_run, r);
-	else
-		fiber_begin("nvmf-request", request_run, r);
+	struct nvmf_conn *c = r->conn;
+	if (likely(!r->may_wait) || (r->fused && !r->fused->may_wait)) {
+		fiber_start(r, true);
+		return;
+	}
+	c->server->stats.requests_delayed++;
+	list_add_tail(&c->waiting, &r->link);
+	waiting_advance(c);
 }

@@ -52,13 +52,12 @@ static void conn_free(struct nvmf_conn *c)
 		free(c->slots[i]);
 	log_end(c);
 	nvmf_auth_free(c);
+	nvmf_connection_release(c);
 	if (c->controller)
 		nvmf_controller_leave(c);
-	listener_guest_leave(&c->guest);
 	link_fini(&c->link);
 	free(c->tls_peer);
 	list_del(&c->link_in_server);
-	listeners_left(&c->server->listeners);
 	free(c);
 }
 
@@ -98,6 +97,7 @@ static void conn_start(struct listener *l, struct rt_conn *conn)
 	fmutex_init(&c->memory_turn);
 	list_init(&c->free_requests);
 	list_init(&c->out);
+	list_init(&c->waiting);
 	group_init(&c->requests);
 	listeners_guest(l->set, &c->guest, conn);
 	list_add_tail(&server->connections, &c->link_in_server);
@@ -150,6 +150,8 @@ static struct nvmf_options with_defaults(const struct nvmf_options *given)
 		.handshake_timeout_ns = u64_or(o->handshake_timeout_ns, 30 * NS_PER_S),
 		.stall_timeout_ns = u64_or(o->stall_timeout_ns, 30 * NS_PER_S),
 		.connections_max = (uint32_t)u64_or(o->connections_max, 2048),
+		.client_connections_max = (uint32_t)u64_or(o->client_connections_max, UINT32_MAX),
+		.requests_max = (uint32_t)u64_or(o->requests_max, 16384),
 		.auth_group = o->auth_group,
 		.discovers_snapshots = o->discovers_snapshots,
 		.authenticated_only = o->authenticated_only,
@@ -171,7 +173,7 @@ struct nvmf_server *nvmf_server_new(struct engines *engines, const struct nvmf_o
 	nvmf_foreign_init(server, options ? options->foreign : NULL);
 	if (options && options->paths)
 		server->paths = *options->paths;
-	server->payloads = rt_bufpool_new(server->rt, server->options.buffer_budget_bytes);
+	server->payloads = rt_bufpool_new(server->rt, nvmf_payload_budget_max(&server->options));
 	server->last_cntlid = (uint16_t)rt_random_u64(server->rt);
 	waitq_init(&server->memory);
 	waitq_init(&server->changes);

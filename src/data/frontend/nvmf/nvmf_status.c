@@ -8,9 +8,10 @@
 void nvmf_server_stats(const struct nvmf_server *server, struct nvmf_stats *out)
 {
 	*out = server->stats;
-	out->connections = server->listeners.connections;
+	out->connections = server->listeners.connections + server->node_connections;
+	out->is_full = nvmf_is_full(server);
 	out->connections_accepted = server->listeners.accepted;
-	out->connections_refused = server->listeners.refused;
+	out->connections_refused = server->listeners.refused + server->stats.clients_refused;
 }
 
 static uint32_t io_queues_of(const struct nvmf_controller *ctrl)

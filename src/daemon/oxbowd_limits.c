@@ -1,0 +1,98 @@
+/* oxbowd_limits.c: see oxbowd_limits.h. */
+#include "daemon/oxbowd_limits.h"
+
+#include <limits.h>
+#include <stdio.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#define DESCRIPTORS_WANTED (1u << 20)
+#define RESERVE_MAX	   1024u /* descriptors; or a quarter of them */
+#define NBD_CONNECTIONS	   512u
+#define REQUESTS_MIN	   256u
+#define REQUESTS_MAX	   16384u
+#define BUFFER_MAX_BYTES   (256 * MiB)
+/* What one is expected to keep resident: a fiber and a receive buffer; a fiber for each of three replicas. */
+#define CONNECTION_BYTES (128 * KiB)
+#define REQUEST_BYTES	 (32 * KiB)
+/* Stacks and buffers take about this many times more address space than memory. */
+#define ADDRESSES_PER_BYTE 8
+
+static struct daemon_limits limits;
+
+static uint64_t descriptors_raise(void)
+{
+	struct rlimit limit;
+	if (getrlimit(RLIMIT_NOFILE, &limit))
+		return RESERVE_MAX;
+	struct rlimit raised = {u64_min(limit.rlim_max, DESCRIPTORS_WANTED), limit.rlim_max};
+	return setrlimit(RLIMIT_NOFILE, &raised) ? u64_min(limit.rlim_cur, DESCRIPTORS_WANTED)
+						 : raised.rlim_cur;
+}
+
+/* UINT64_MAX if the file is missing, or says "max". */
+static uint64_t cgroup_memory_max(const char *group)
+{
+	char path[PATH_MAX + 32], text[32];
+	snprintf(path, sizeof(path), "/sys/fs/cgroup%s/memory.max", group);
+	FILE *file = fopen(path, "re");
+	uint64_t bytes = file && fgets(text, sizeof(text), file) ? strtoull(text, NULL, 10) : 0;
+	if (file)
+		fclose(file);
+	return bytes ? bytes : UINT64_MAX;
+}
+
+/* The least limit of this process's cgroup (version 2) and its ancestors. */
+static uint64_t cgroup_memory_bytes(void)
+{
+	char line[PATH_MAX];
+	uint64_t bytes = UINT64_MAX;
+	FILE *file = fopen("/proc/self/cgroup", "re");
+	if (!file)
+		return bytes;
+	while (fgets(line, sizeof(line), file)) {
+		if (strncmp(line, "0::", 3) != 0)
+			continue;
+		char *group = line + 3;
+		for (char *end = group + strcspn(group, "\n"); end; end = strrchr(group, '/')) {
+			*end = '\0';
+			bytes = u64_min(bytes, cgroup_memory_max(group));
+		}
+	}
+	fclose(file);
+	return bytes;
+}
+
+static uint64_t memory_bytes(void)
+{
+	struct rlimit limit;
+	uint64_t bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
+	if (getrlimit(RLIMIT_AS, &limit) == 0)
+		bytes = u64_min(bytes, limit.rlim_cur / ADDRESSES_PER_BYTE);
+	return u64_min(bytes, cgroup_memory_bytes());
+}
+
+void limits_init(void)
+{
+	uint64_t descriptors = descriptors_raise(), memory = memory_bytes();
+	uint64_t sockets = descriptors - u64_min(descriptors / 4, RESERVE_MAX);
+	/* At least 16, because 0 would mean "the default" to those who are given a share. */
+	uint32_t connections = (uint32_t)u64_max(u64_min(sockets, memory / 2 / CONNECTION_BYTES), 16);
+	limits = (struct daemon_limits){
+		.descriptors = descriptors,
+		.memory_bytes = memory,
+		.connections = connections,
+		.nvme_clients = connections / 2,
+		.nvme_handshakes = connections / 8,
+		.nbd_connections = (uint32_t)u64_min(connections / 8, NBD_CONNECTIONS),
+		.requests =
+			(uint32_t)u64_min(u64_max(memory / 16 / REQUEST_BYTES, REQUESTS_MIN), REQUESTS_MAX),
+		.buffer_bytes = u64_min(u64_align_up(memory / 16, MiB), BUFFER_MAX_BYTES),
+	};
+}
+
+const struct daemon_limits *limits_get(void)
+{
+	assert(limits.connections);
+	return &limits;
+}

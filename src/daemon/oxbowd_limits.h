@@ -1,0 +1,23 @@
+/*
+ * oxbowd_limits.h: the daemon's bounds, fitted once at start to the descriptors and memory that the process may use.
+ *
+ *     descriptors   a reserve for the API, the metastore and disks; the rest are connections
+ *     connections   NVMe hosts may have half of them, and NBD clients an eighth. Replication may have all
+ */
+#ifndef OXBOW_DAEMON_OXBOWD_LIMITS_H
+#define OXBOW_DAEMON_OXBOWD_LIMITS_H
+
+#include "base/base.h"
+
+struct daemon_limits {
+	uint64_t descriptors, memory_bytes; /* of the process */
+	uint32_t connections, nvme_clients, nvme_handshakes, nbd_connections;
+	uint32_t requests;     /* being run, for each of NVMe and NBD */
+	uint64_t buffer_bytes; /* likewise; a frontend takes more if it cannot work with so little */
+};
+
+/* Raises the soft limit on descriptors, and fits the bounds. Before a thread or the survivor is started. */
+void limits_init(void);
+const struct daemon_limits *limits_get(void);
+
+#endif
