@@ -37,6 +37,7 @@ NOT_TARGETS = re.compile(r"_(test|fuzz|double)\.c$")
 PROTOCOL = ("replica_remote.c", "replica_server.c")
 SIMULATOR = "cmd/oxbow-sim"
 UNIT_TESTS = re.compile(r"mirror\w*|replica\w*|view|engine_mirror")  # by their names in meson
+FREES = re.compile(r"\b(\w+_)?(free|close|release)\(")
 
 # The simulator's workers end with _exit(), which would lose their counters.
 DUMP_AT_EXIT = "void __gcov_dump(void), __real__exit(int); void __wrap__exit(int s) { __gcov_dump(); __real__exit(s); }"
@@ -239,7 +240,21 @@ class Trial:
             if not ran.passed:
                 return BY_UNIT_TEST, f"{check}; {self.seen(checks[:i], changed)}"
             changed += ran.output != check.output
+        if leaking := self.leak_of(mutant, checks):
+            return BY_UNIT_TEST, f"{leaking}, with the leak checker; {self.seen(checks, changed)}"
         return SURVIVED, f"{self.seen(checks, changed)}, {sum(check.program != SIMULATOR for check in checks)} unit tests"
+
+    def leak_of(self, mutant: Mutant, checks: list[Check]) -> Check | None:
+        """The unit test in which a dropped free() leaks memory, as `make asan` would report it."""
+        if mutant.kind != "drop" or not FREES.search(mutant.before):
+            return None
+        tests = [check for check in checks if check.program != SIMULATOR]
+        for name in dict.fromkeys(check.program for check in tests):
+            program = self.tree.link(name, "-fsanitize=leak", WORK / "mutant.o")
+            leaking = next((check for check in tests if check.program == name and not run(program, check.arguments, 60).passed), None)
+            if leaking and run(self.tree.link(name, "-fsanitize=leak"), leaking.arguments, 60).passed:
+                return leaking
+        return None
 
     @staticmethod
     def seen(checks: list[Check], changed: int) -> str:

@@ -871,6 +871,92 @@ TEST(a_peer_that_died_is_noticed_at_once)
 	sim_free(w.sim); /* what the other process had is gone with it */
 }
 
+static void slow_disk(void)
+{
+	struct uuid layer_id = an_id(LAYER);
+	w.options.command_timeout_ns = NS_PER_S;
+	struct replica *r = opened(3, ENGINE);
+	sim_disk_faults(sim_disk_find(w.there, DISK))->flush_ns = 3 * NS_PER_S;
+	CHECK_OK(r->ops->seal(r, 3, &layer_id, "s", 0));
+	r->ops->close(r);
+}
+
+TEST(a_control_operation_may_take_longer_than_a_read_or_a_write)
+{
+	world_start(1, NULL, false);
+	run_body(w.here, slow_disk);
+	world_end();
+}
+
+static void open_fails(void)
+{
+	static struct replica_state state;
+	struct replica *r = remote_new();
+	memset(&state, 1, sizeof(state));
+	w.pool_is_away = true;
+	CHECK_ERR(open_as(r, 3, ENGINE, &state), OXE_NOTREADY);
+	CHECK(!state.exists && state.epoch_before == 0 && !state.keepsake_is_known);
+	r->ops->close(r);
+}
+
+TEST(an_open_that_fails_reports_no_state)
+{
+	world_start(1, NULL, false);
+	run_body(w.here, open_fails);
+	world_end();
+}
+
+static void long_ranges(void)
+{
+	uint8_t *data = room(4096);
+	struct replica *r = opened(3, ENGINE);
+	struct vol_extent extent;
+	size_t count;
+	CHECK_ERR(r->ops->layer_extents(r, NULL, NULL, (uint64_t)1 << 62, 4096, &extent, 1, &count),
+		  OXE_RANGE);
+	CHECK_OK(r->ops->grow(r, 8 * GiB));
+	for (unsigned is_trim = 0; is_trim < 2; is_trim++) {
+		CHECK_OK(write_pattern(r, 6 * GiB - 4096, 8192, 1, 0));
+		CHECK_OK(is_trim ? r->ops->trim(r, 0, 6 * GiB) : r->ops->zero(r, 0, 6 * GiB, 0));
+		CHECK_OK(r->ops->read(r, data, 6 * GiB - 4096, 4096));
+		CHECK(bytes_are_zero(data, 4096));
+		CHECK_OK(r->ops->read(r, data, 6 * GiB, 4096));
+		CHECK(!bytes_are_zero(data, 4096));
+	}
+	r->ops->close(r);
+	free(data);
+}
+
+TEST(a_trim_or_zero_of_more_than_4_gib_is_done_whole)
+{
+	world_start(1, NULL, false);
+	run_body(w.here, long_ranges);
+	world_end();
+}
+
+static void pool_fails(void)
+{
+	struct replica *r = opened(3, ENGINE);
+	struct sim_disk *disk = sim_disk_find(w.there, DISK);
+	sim_disk_faults(disk)->flush_error_one_in = 1;
+	CHECK_ERR(write_pattern(r, 0, 4096, 1, VOL_FUA), OXE_INDOUBT);
+	uint64_t began_ns = rt_now_ns(rt_current());
+	sim_net_cut(w.sim, w.here, w.there);
+	CHECK_ERR(r->ops->flush(r), OXE_CLOSED); /* not in doubt: it was never sent */
+	CHECK_EQ(rt_now_ns(rt_current()), began_ns);
+	r->ops->close(r);
+	sim_at(w.sim, sim_now_ns(w.sim), kill_it, NULL);
+	fiber_sleep(NS_PER_MS);
+}
+
+TEST(nothing_is_sent_in_a_session_that_the_replica_has_ended)
+{
+	world_start(1, NULL, false);
+	run_body(w.here, pool_fails);
+	sim_node_stop(w.here);
+	sim_free(w.sim);
+}
+
 /* ---- fences ------------------------------------------------------------------------------------------------------------------------- */
 
 static void two_engines(void)
@@ -1158,6 +1244,69 @@ TEST(a_client_that_talks_nonsense_is_refused_and_others_do_not_notice)
 {
 	world_start(1, NULL, false);
 	run_body(w.here, nonsense_client);
+	world_end();
+}
+
+/* Straight to the server: a host would not send these. */
+static void malformed_commands(void)
+{
+	static const struct {
+		uint8_t opcode;
+		uint32_t data_bytes;
+		uint64_t value;
+	} commands[] = {
+		{NVME_IO_READ, 1024}, /* of one sector */
+		{NVME_IO_WRITE, 1024},
+		{REPLICA_WIRE_CREATE, sizeof(struct replica_wire_spec)}, /* names without an end */
+		{REPLICA_WIRE_SEAL, sizeof(struct replica_wire_name)},
+		{REPLICA_WIRE_LAYER_RENAME, sizeof(struct replica_wire_name)},
+		{REPLICA_WIRE_FILL_SEAL, sizeof(struct replica_wire_name)},
+		{REPLICA_WIRE_CHECKSUMS, 6},
+		{REPLICA_WIRE_KEEP, 4, POOL_NOTE_KINDS},
+		{REPLICA_WIRE_KEEP, 4, (uint64_t)5 << 32},
+		{REPLICA_WIRE_KEEP, 4096, (uint64_t)(POOL_NOTE_BYTES_MAX + 1) << 32},
+	};
+	char nqn[NVME_NQN_FIELD];
+	struct replica_session *s = replica_session_new(
+		w.server, nvme_nqn_of_copy(&w.options.pool_id, &w.options.volume_id, nqn));
+	union {
+		struct nvme_sqe sqe;
+		struct replica_wire_sqe wire;
+	} e = {.wire = {.opcode = REPLICA_WIRE_OPEN, .value = le64_of(3), .id = {1}}};
+	uint8_t *data = room(64 * KiB);
+	uint32_t answer_bytes;
+	uint64_t result;
+	e.wire.version.major = le16_of(REPLICA_WIRE_MAJOR);
+	e.sqe.nsid = le32_of(1);
+	CHECK_EQ(replica_session_command(s, &e.sqe, data, 64 * KiB, &answer_bytes, &result), 0);
+	for (size_t i = 0; i < ARRAY_COUNT(commands); i++) {
+		e.wire = (struct replica_wire_sqe){.opcode = commands[i].opcode,
+						   .value = le64_of(commands[i].value)};
+		e.sqe.nsid = le32_of(1);
+		memset(data, 'x', 4096);
+		CHECK_EQ(replica_session_command(s, &e.sqe, data, commands[i].data_bytes, &answer_bytes,
+						 &result),
+			 NVME_STATUS_INVALID_FIELD | NVME_STATUS_DNR);
+		CHECK_EQ(answer_bytes, 0);
+	}
+	e.sqe = (struct nvme_sqe){.opcode = NVME_IO_READ, .nsid = le32_of(1)};
+	CHECK_EQ(replica_session_command(s, &e.sqe, data, 512, &answer_bytes, &result),
+		 replica_wire_status_of(OXE_NOENT));
+	CHECK_EQ(answer_bytes, 0); /* what lay in the buffer is not sent */
+
+	struct replica_wire_spec spec = {.size_bytes = le64_of(5 * GiB), .name = {"v"}};
+	memcpy(spec.id, w.options.volume_id.b, sizeof(spec.id));
+	e.sqe = (struct nvme_sqe){.opcode = REPLICA_WIRE_CREATE, .nsid = le32_of(1)};
+	CHECK_EQ(replica_session_command(s, &e.sqe, &spec, sizeof(spec), &answer_bytes, &result), 0);
+	CHECK_EQ(replica_session_size(s), 5 * GiB);
+	replica_session_end(s);
+	free(data);
+}
+
+TEST(malformed_commands_are_refused_and_leave_their_session_usable)
+{
+	world_start(1, NULL, false);
+	run_body(w.there, malformed_commands);
 	world_end();
 }
 

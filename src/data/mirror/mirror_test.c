@@ -48,10 +48,11 @@ struct place {
 	bool was_lost;	  /* the same, and nobody has opened it since */
 	uint64_t lost_epoch;
 	unsigned losses;
-	bool is_stuck;	   /* it answers, but no write, until it is away */
-	bool is_unheard;   /* when it is told to grow or to seal next it does, and the answer is lost */
-	bool is_damaged;   /* nothing can be filled into what it has, until that is erased */
-	int answer[VERBS]; /* instead of its own; 0: its own */
+	bool is_stuck;	    /* it answers, but no write, until it is away */
+	bool is_unheard;    /* when it is told to grow or to seal next it does, and the answer is lost */
+	bool is_damaged;    /* nothing can be filled into what it has, until that is erased */
+	bool garbles_reads; /* of the head; its checksums are right */
+	int answer[VERBS];  /* instead of its own; 0: its own */
 	uint64_t calls[VERBS];
 	uint64_t cached_changes;      /* writes, zeroes and trims without VOL_FUA */
 	bool is_old;		      /* its node runs release 0.1.0 */
@@ -185,6 +186,10 @@ static int told_read(struct replica *r, void *data, uint64_t offset_bytes, uint6
 	lease_check(the_world);
 	if (is_bad(r, offset_bytes, len_bytes))
 		return OXE_IO;
+	if (place_of(&r->pool_id)->garbles_reads) {
+		memset(data, 0x66, len_bytes);
+		return 0;
+	}
 	TOLD(READ, read(r, data, offset_bytes, len_bytes));
 }
 
@@ -3892,4 +3897,327 @@ MIRROR_TEST(2, a_running_engine_puts_its_view_back_when_the_store_went_back)
 	CHECK(one_is_out(w));
 	w->places[0].away = false;
 	is_resynced(w, 0, 2);
+}
+
+/* Behind the mirror's back. */
+static void marks_edit(struct world *w, uint32_t index, void (*edit)(struct view_progress *progress))
+{
+	static struct keepsake k;
+	struct uuid id = an_id(VOLUME_ID);
+	uint8_t bytes[KEEPSAKE_BYTES_MAX];
+	uint32_t len_bytes;
+	CHECK_OK(pool_note_get(w->places[index].pool, &id, KEEPSAKE_NOTE, bytes, &len_bytes));
+	CHECK_OK(keepsake_decode(bytes, len_bytes, &k));
+	edit(&k.view.progress);
+	len_bytes = keepsake_encode(&k.view, k.record, k.record_bytes, bytes);
+	CHECK_OK(pool_note_set(w->places[index].pool, &id, KEEPSAKE_NOTE, bytes, len_bytes));
+}
+
+static void floor_forget(struct view_progress *progress)
+{
+	progress->floor = 0;
+}
+
+static void mark_advance(struct view_progress *progress)
+{
+	progress->mark += 1000;
+}
+
+/* Only the claim changes the view. */
+static void starts_with_all_in_sync(struct world *w)
+{
+	uint64_t epoch = w->view.epoch;
+	mirror_up(w);
+	serves(w);
+	fiber_sleep(10 * NS_PER_S);
+	CHECK_EQ(w->view.epoch, epoch + 1);
+}
+
+MIRROR_TEST(2, a_replica_that_has_the_last_mark_and_missed_only_the_floor_is_not_stale)
+{
+	marks_begin(w);
+	is_written(w, 1);
+	fiber_sleep(10 * NS_PER_S);
+	mirror_close(w->m);
+	marks_edit(w, 0, floor_forget);
+	w->view.progress.floor = 0;
+	w->places[1].open_ns = NS_PER_S;
+	starts_with_all_in_sync(w);
+}
+
+MIRROR_TEST(2, a_replica_behind_release_0_1_0_is_not_stale_for_reporting_no_mark)
+{
+	marks_begin(w);
+	is_written(w, 1);
+	fiber_sleep(10 * NS_PER_S);
+	mirror_close(w->m);
+	w->places[1].is_old = true;
+	starts_with_all_in_sync(w);
+}
+
+MIRROR_TEST(2, an_engine_that_finds_a_mark_which_it_never_gave_went_back_in_time_and_ends)
+{
+	struct mirror_status status;
+	marks_begin(w);
+	is_written(w, 1);
+	fiber_sleep(10 * NS_PER_S);
+	marks_edit(w, 0, mark_advance);
+	w->places[0].away = true;
+	replica_tell_lost(w->places[0].replica);
+	fiber_sleep(NS_PER_MS);
+	w->places[0].away = false;
+	fiber_sleep(NS_PER_S);
+	mirror_status(w->m, &status);
+	CHECK(status.was_fenced);
+}
+
+MIRROR_TEST(2, an_engine_that_cannot_repair_a_restored_store_of_views_still_closes)
+{
+	store_goes_back(w);
+	mirror_close(w->m);
+	w->places[0].away = false;
+	w->places[0].open_ns = w->places[1].open_ns = NS_PER_S;
+	w->swap_ns = 100 * NS_PER_MS;
+	mirror_up(w);
+	fiber_sleep(500 * NS_PER_MS); /* it has claimed the volume */
+	w->swaps_are_in_doubt = true;
+	CHECK_ERR(mirror_wait(w->m, rt_now_ns(rt_current()) + 60 * NS_PER_S), OXE_FENCED);
+	mirror_close(w->m);
+	w->swaps_are_in_doubt = false;
+	engines_run(w);
+	is_resynced(w, 0, 2);
+}
+
+/* ---- a second fault in the middle of a repair ---------------------------------------------------------------------------------- */
+
+MIRROR_TEST(3, a_scrub_repairs_nothing_from_a_read_that_does_not_match_its_checksum)
+{
+	writes(w, 0, CHUNK, 1);
+	copy_changes(w, 2, 0, 9);
+	w->places[0].garbles_reads = true;
+	scrubs(w);
+	CHECK(scrubbed.finding_count == 1 && !scrubbed.findings[0].is_repaired);
+	CHECK(copy_reads_as(w, 2, 0, 9));
+}
+
+static void resync_is_refused(struct world *w, int err)
+{
+	writes(w, 0, BLOCK, 2);
+	mirror_close(w->m);
+	copy_changes(w, 1, 0, 9);
+	w->places[1].answer[WRITE] = err;
+	mirror_up(w);
+	CHECK(reads_as(w, 0, BLOCK, 2));
+	fiber_sleep(5 * NS_PER_S);
+	w->places[1].answer[WRITE] = 0;
+	waits_for(w, all_are_members);
+	CHECK(copy_reads_as(w, 1, 0, 2));
+}
+
+MIRROR_TEST(2, a_replica_that_differs_and_refuses_its_resync_does_not_stay_in_sync_as_it_is)
+{
+	resync_is_refused(w, OXE_NOSPC);
+	resync_is_refused(w, OXE_IO);
+	resync_is_refused(w, OXE_CORRUPT);
+}
+
+MIRROR_TEST(2, no_replica_is_marked_failed_while_the_one_that_stays_cannot_be_flushed)
+{
+	writes(w, 0, BLOCK, 1);
+	w->places[0].answer[FLUSH] = OXE_IO;
+	w->places[1].away = true;
+	fiber_sleep(20 * NS_PER_S);
+	CHECK_EQ(view_count(&w->view, VIEW_MEMBER), 2);
+	w->places[0].answer[FLUSH] = 0;
+	waits_for(w, one_is_out);
+}
+
+MIRROR_TEST(3, a_replica_that_keeps_reconnecting_does_not_prolong_the_grace_of_a_silent_one)
+{
+	writes(w, 0, BLOCK, 1);
+	w->places[1].answer[PING] = OXE_INDOUBT;
+	w->places[2].away = true;
+	fiber_sleep(5 * NS_PER_S);
+	CHECK(w->view.replicas[1].role == VIEW_MEMBER && w->view.replicas[2].role == VIEW_ABSENT);
+}
+
+static void power_goes_after_the_seal(void *arg)
+{
+	struct world *w = arg;
+	fiber_sleep(200 * NS_PER_MS);
+	loses_power(w, 1, 0, 2);
+	w->places[1].away = false;
+}
+
+MIRROR_TEST(2, a_replica_that_made_a_snapshot_before_it_lost_power_is_not_rebuilt_for_it)
+{
+	uint64_t epoch = w->view.epoch;
+	writes(w, 0, BLOCK, 2);
+	w->places[1].is_unheard = true;
+	w->places[1].open_ns = 500 * NS_PER_MS;
+	fiber_spawn_big(rt_current(), "power", power_goes_after_the_seal, w);
+	snapshot(w, LAYER, "s");
+	waits_for(w, nobody_may_lack);
+	CHECK_EQ(w->view.epoch, epoch);
+	CHECK(snapshot_is(w, 1, LAYER, 2));
+}
+
+MIRROR_TEST(3, an_offline_replica_that_lost_power_causes_no_resync_of_the_others)
+{
+	writes(w, 0, BLOCK, 1);
+	loses_power(w, 2, 0, 0);
+	waits_for(w, one_is_out);
+	uint64_t reads = w->places[0].calls[READ];
+	comes_back(w, 2);
+	CHECK_EQ(w->places[0].calls[READ], reads);
+	CHECK(copy_reads_as(w, 2, 0, 1));
+}
+
+static void write_and_count(void *arg)
+{
+	struct world *w = arg;
+	writes(w, 0, BLOCK, 1);
+	w->alone++;
+}
+
+MIRROR_TEST(1, no_more_requests_are_inside_than_the_bound_and_the_rest_follow)
+{
+	struct mirror_status status;
+	w->places[0].away = true;
+	for (uint32_t i = 0; i < MIRROR_REQUESTS_MAX + 2; i++)
+		fiber_spawn(rt_current(), "write", write_and_count, w);
+	fiber_sleep(5 * NS_PER_S);
+	mirror_status(w->m, &status);
+	CHECK_EQ(status.held_requests, MIRROR_REQUESTS_MAX);
+	w->places[0].away = false;
+	fiber_sleep(30 * NS_PER_S);
+	CHECK_EQ(w->alone, MIRROR_REQUESTS_MAX + 2);
+}
+
+MIRROR_TEST(2, a_salvage_right_after_a_start_waits_for_the_member_that_is_being_opened)
+{
+	goes_away(w, 1);
+	writes(w, 0, BLOCK, 1);
+	mirror_close(w->m);
+	w->places[1].away = false;
+	w->places[0].open_ns = NS_PER_S;
+	mirror_up(w);
+	CHECK_ERR(salvage(w, 1), OXE_EXISTS);
+	CHECK(reads_as(w, 0, BLOCK, 1));
+}
+
+MIRROR_TEST(2, write_intents_that_one_replica_missed_are_sent_again_only_to_that_one)
+{
+	uint64_t calls = w->places[0].calls[INTENTS];
+	w->places[1].answer[INTENTS] = OXE_CLOSED;
+	fiber_spawn(rt_current(), "write", write_and_count, w);
+	fiber_sleep(200 * NS_PER_MS);
+	w->places[1].answer[INTENTS] = w->places[1].away = false;
+	waits_for(w, one_alone_is_done);
+	CHECK_EQ(w->places[0].calls[INTENTS], calls + 1);
+	CHECK(regions_has(&w->places[1].noted, 0));
+}
+
+MIRROR_TEST(2, a_write_whose_intent_no_replica_has_room_for_gets_that_error)
+{
+	_Alignas(BLOCK) static const uint8_t data[BLOCK] = {1};
+	w->places[0].answer[INTENTS] = w->places[1].answer[INTENTS] = OXE_NOSPC;
+	CHECK_ERR(mirror_write(w->m, data, 0, BLOCK, 0), OXE_NOSPC);
+	w->places[0].answer[INTENTS] = w->places[1].answer[INTENTS] = 0;
+	CHECK(reads_as(w, 0, BLOCK, 0));
+}
+
+MIRROR_TEST(2, a_region_keeps_its_write_intent_while_it_cannot_be_flushed)
+{
+	struct mirror_status status;
+	writes(w, 0, BLOCK, 1);
+	w->places[0].answer[FLUSH] = w->places[1].answer[FLUSH] = OXE_IO;
+	fiber_sleep(10 * NS_PER_S);
+	mirror_status(w->m, &status);
+	CHECK(w->places[0].calls[FLUSH] > 0 && status.intent_count == 1);
+}
+
+MIRROR_TEST(3, internal_layers_are_looked_for_again_when_a_replica_could_not_list_them)
+{
+	struct uuid volume_id = an_id(VOLUME_ID), layer_id = an_id(LAYER);
+	fiber_sleep(NS_PER_S);
+	CHECK_OK(layer_seal(w->places[1].pool, &volume_id, &layer_id, "~left-over", 0, NULL));
+	w->places[1].answer[LAYERS] = OXE_IO;
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[2].pool_id));
+	fiber_sleep(5 * NS_PER_S);
+	w->places[1].answer[LAYERS] = 0;
+	waits_for(w, none_is_left);
+}
+
+static void write_until_the_close(void *arg)
+{
+	_Alignas(BLOCK) static const uint8_t data[BLOCK] = {1};
+	struct world *w = arg;
+	CHECK_OK(mirror_write(w->m, data, 0, BLOCK, 0));
+	w->alone++;
+}
+
+static void first_is_unstuck(void *arg)
+{
+	struct world *w = arg;
+	w->places[0].is_stuck = false;
+}
+
+MIRROR_TEST(1, a_close_waits_for_a_write_that_a_replica_is_carrying_out)
+{
+	w->places[0].is_stuck = true;
+	fiber_spawn(rt_current(), "write", write_until_the_close, w);
+	fiber_sleep(100 * NS_PER_MS);
+	sim_at(w->sim, sim_now_ns(w->sim) + NS_PER_S, first_is_unstuck, w);
+	mirror_close(w->m);
+	CHECK_EQ(w->alone, 1);
+	mirror_up(w);
+}
+
+/* ---- beyond 4 GiB -------------------------------------------------------------------------------------------------------------- */
+
+static void write_at_5_gib(void *arg)
+{
+	writes(arg, 5 * GiB, BLOCK, 2);
+}
+
+MIRROR_TEST(2, each_region_beyond_4_gib_that_a_replica_missed_is_copied_when_it_returns)
+{
+	CHECK_OK(mirror_grow(w->m, 8 * GiB));
+	writes(w, 5 * GiB, BLOCK, 1);
+	writes(w, 6 * GiB, BLOCK, 1);
+	w->places[1].away = true;
+	fiber_spawn(rt_current(), "write", write_at_5_gib, w);
+	writes(w, 6 * GiB, BLOCK, 2);
+	copy_changes(w, 1, 6 * GiB + BLOCK, 9); /* a write that only it got */
+	comes_back(w, 1);
+	CHECK(copy_reads_as(w, 1, 5 * GiB, 2) && copy_reads_as(w, 1, 6 * GiB, 2));
+	CHECK(copy_reads_as(w, 1, 6 * GiB + BLOCK, 0));
+}
+
+MIRROR_TEST(2, a_read_beyond_4_gib_is_put_together_from_the_blocks_that_each_replica_can_read)
+{
+	CHECK_OK(mirror_grow(w->m, 8 * GiB));
+	writes(w, 5 * GiB, CHUNK, 1);
+	w->places[0].bad_end = 5 * GiB + BLOCK;
+	w->places[1].bad_end = 5 * GiB + 3 * BLOCK;
+	CHECK(reads_as(w, 5 * GiB, CHUNK, 1));
+}
+
+MIRROR_TEST(3, neighbouring_blocks_beyond_4_gib_that_differ_are_one_finding)
+{
+	CHECK_OK(mirror_grow(w->m, 8 * GiB));
+	copy_changes(w, 1, 5 * GiB, 9);
+	copy_changes(w, 1, 5 * GiB + BLOCK, 9);
+	scrubs(w);
+	CHECK(scrubbed.finding_count == 1 && scrubbed.findings[0].len_bytes == 2 * BLOCK);
+}
+
+MIRROR_TEST(2, a_growth_that_makes_regions_larger_leaves_no_write_intent_of_the_old_size)
+{
+	struct mirror_status status;
+	writes(w, 3 * MiB, BLOCK, 1);
+	CHECK_OK(mirror_grow(w->m, 64 * GiB));
+	mirror_status(w->m, &status);
+	CHECK_EQ(status.intent_count, 0);
 }
