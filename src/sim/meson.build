@@ -53,15 +53,17 @@ endif
 
 # Whole nodes: engines, copies, pools, and the ways between them.
 sim_cluster_lib = static_library('sim_cluster',
-  'cluster/cluster_clients.c', 'cluster/cluster_director.c', 'cluster/cluster_history.c', 'cluster/cluster_link.c',
-  'cluster/cluster_lost.c', 'cluster/cluster_mutants.c',
+  'cluster/cluster_catalog.c', 'cluster/cluster_clients.c', 'cluster/cluster_director.c', 'cluster/cluster_history.c',
+  'cluster/cluster_hosts.c', 'cluster/cluster_link.c', 'cluster/cluster_lost.c', 'cluster/cluster_mutants.c',
   'cluster/cluster_peace.c', 'cluster/cluster_plan.c', 'cluster/cluster_probe.c', 'cluster/cluster_process.c',
-  'cluster/cluster_repair.c', 'cluster/cluster_rollback.c',
-  'cluster/cluster_rot.c', 'cluster/cluster_run.c', 'cluster/cluster_shape.c', 'cluster/cluster_story.c', 'cluster/cluster_views.c',
+  'cluster/cluster_refuse.c', 'cluster/cluster_repair.c', 'cluster/cluster_rest.c', 'cluster/cluster_rollback.c',
+  'cluster/cluster_rot.c', 'cluster/cluster_run.c', 'cluster/cluster_shape.c', 'cluster/cluster_status.c',
+  'cluster/cluster_story.c', 'cluster/cluster_views.c',
   c_args: '-DOXBOW_MUTANTS', # it aims at the regions and map pages of narrow pools, too
   include_directories: inc, dependencies: sim_dep, override_options: busy)
-sim_cluster_dep = declare_dependency(link_with: sim_cluster_lib, dependencies: [sim_dep, mirror_dep, replica_dep, store_dep],
+sim_cluster_dep = declare_dependency(link_with: sim_cluster_lib, dependencies: [sim_dep, engine_dep, mirror_dep, replica_dep, store_dep],
   include_directories: inc)
+# Whoever links this adds engine_dep after it: that brings the mirror without planted bugs, and the first one on the command line wins.
 sim_cluster_mutants_dep = declare_dependency(link_with: sim_cluster_lib, include_directories: inc,
   dependencies: [sim_dep, mirror_mutants_dep, replica_mutants_dep, store_mutants_dep])
 # A copy in a pool of this process, on a disk where an I/O takes time.

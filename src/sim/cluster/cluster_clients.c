@@ -31,18 +31,24 @@ static struct payload payload_for_read(struct run *r, struct place at)
 	return p;
 }
 
-static void doing_begin(struct run *r, struct doing *d, struct cluster_engine *e, struct place at,
-			uint64_t value)
+static struct engine *doing_begin(struct run *r, struct doing *d, struct cluster_engine *e, struct place at,
+				  uint64_t value, bool as_holder)
 {
 	struct cluster_volume *v = e->volume;
 	*d = (struct doing){.engine = e, .fiber = fiber_current(), .is_write = true};
-	history_write_begin(v->history, &d->write, at.first, at.count, value, e->node->index);
+	struct engine *handle = host_request_begin(r, e, d, as_holder);
+	bool may_happen = !d->is_superseded && !d->must_be_refused; /* V13 */
+	history_write_begin(v->history, &d->write, at.first, may_happen ? at.count : 0, value,
+			    e->node->index);
 	list_add_tail(&r->doing, &d->link);
 	v->recent[v->recent_count++ % RECENT_MAX] = at;
 	r->report->requests++;
 	bool is_long = at.count * HISTORY_SECTOR_BYTES > SHAPE_SMALL_BYTES;
 	if (r->ambushes && !r->faults_are_over && chance(r, is_long ? 16 : 400) == 0)
 		ambush_set(r, &r->cluster.nodes[chance(r, CLUSTER_NODES)], NS_PER_MS + 2 * r->call_max_ns);
+	if (r->revokes_hosts && chance(r, is_long ? 4 : 24) == 0)
+		waitq_wake_all(&e->grant_due);
+	return handle;
 }
 
 /* What has just been promised to be durable is put to the test at once, now and then. */
@@ -55,7 +61,9 @@ static void promise_test(struct run *r, struct cluster_engine *e)
 static void doing_end(struct run *r, struct doing *d, int err, unsigned flags)
 {
 	list_del(&d->link);
-	history_write_end(d->engine->volume->history, &d->write, err == 0);
+	if (!err || !d->has_ended)
+		history_write_end(d->engine->volume->history, &d->write, err == 0);
+	host_request_end(r, d, err);
 	if (err || !(flags & VOL_FUA))
 		return;
 	history_write_durable(d->engine->volume->history, &d->write);
@@ -78,9 +86,14 @@ static void looking_end(struct doing *d)
 /* Errors that nothing in the world accounts for. A disk that fails requests accounts for OXE_IO, and for that of the last copy only. */
 static void judge(struct run *r, struct cluster_engine *e, const char *what, int err)
 {
+	bool has_cause = !err || err == OXE_REVOKED || /* host_request_end has judged that */
+			 (err == OXE_IO && may_fail_reads(r)) || (err == OXE_CORRUPT && r->damage_count) ||
+			 (err == OXE_NOSPC && (r->refuses || space_may_be_short(r)));
+	/* The only replica's disk went back to before the replica was made: that is reported, not waited for. */
+	has_cause |= err == OXE_NOENT && r->rollback.original;
 	if (is_over_error(err))
 		engine_over(e);
-	else if (err && err != OXE_IO && err != OXE_NOSPC && !(err == OXE_CORRUPT && r->damage_count))
+	else if (!has_cause)
 		cluster_fail(&r->cluster, "%s got %s", what, err_name(err));
 }
 
@@ -103,21 +116,21 @@ static unsigned fua_choose(struct run *r)
 	return chance(r, r->flickers ? 64 : 8) ? 0 : VOL_FUA;
 }
 
-static void client_write(struct run *r, struct cluster_engine *e)
+int client_write_at(struct run *r, struct cluster_engine *e, struct place at, bool as_holder)
 {
-	struct place at = place_choose(r, e, SHAPE_WRITE);
 	struct payload p = payload_new(r, at);
 	uint64_t value = chance(r, 32) ? value_new(r, e->volume) : 0;
 	unsigned flags = fua_choose(r);
 	struct doing d;
 	for (uint64_t i = 0; i < at.count; i++)
 		history_fill(p.data + i * HISTORY_SECTOR_BYTES, value, at.first + i);
-	doing_begin(r, &d, e, at, value);
-	int err = mirror_write(e->mirror, p.data, at.first * HISTORY_SECTOR_BYTES,
+	struct engine *handle = doing_begin(r, &d, e, at, value, as_holder);
+	int err = engine_write(handle, p.data, at.first * HISTORY_SECTOR_BYTES,
 			       at.count * HISTORY_SECTOR_BYTES, flags);
 	doing_end(r, &d, err, flags);
 	free(p.memory);
 	judge(r, e, "a write", unless_size_differs(e, at, err));
+	return err;
 }
 
 static void client_zero(struct run *r, struct cluster_engine *e)
@@ -125,9 +138,9 @@ static void client_zero(struct run *r, struct cluster_engine *e)
 	unsigned flags = fua_choose(r) | (chance(r, 4) ? 0 : VOL_NO_HOLE);
 	struct place at = place_choose(r, e, flags & VOL_NO_HOLE ? SHAPE_WRITE : SHAPE_CLEAR);
 	struct doing d;
-	doing_begin(r, &d, e, at, 0);
-	int err = mirror_zero(e->mirror, at.first * HISTORY_SECTOR_BYTES, at.count * HISTORY_SECTOR_BYTES,
-			      flags);
+	struct engine *handle = doing_begin(r, &d, e, at, 0, false);
+	int err =
+		engine_zero(handle, at.first * HISTORY_SECTOR_BYTES, at.count * HISTORY_SECTOR_BYTES, flags);
 	doing_end(r, &d, err, flags);
 	judge(r, e, "a write of zeroes", unless_size_differs(e, at, err));
 }
@@ -139,8 +152,9 @@ static void client_trim(struct run *r, struct cluster_engine *e)
 	struct doing d;
 	uint64_t from = u64_align_up(at.first, BLOCK_SECTORS),
 		 to = u64_align_down(at.first + at.count, BLOCK_SECTORS);
-	doing_begin(r, &d, e, (struct place){from, to > from ? to - from : 0}, 0);
-	int err = mirror_trim(e->mirror, at.first * HISTORY_SECTOR_BYTES, at.count * HISTORY_SECTOR_BYTES);
+	struct engine *handle =
+		doing_begin(r, &d, e, (struct place){from, to > from ? to - from : 0}, 0, false);
+	int err = engine_trim(handle, at.first * HISTORY_SECTOR_BYTES, at.count * HISTORY_SECTOR_BYTES);
 	doing_end(r, &d, err, 0);
 	judge(r, e, "a trim", unless_size_differs(e, at, err));
 }
@@ -152,8 +166,12 @@ static void client_read(struct run *r, struct cluster_engine *e, struct place at
 	char why[700];
 	looking_begin(r, &d, e);
 	r->report->requests++;
-	int err = mirror_read(e->mirror, p.data, at.first * HISTORY_SECTOR_BYTES,
+	int err = engine_read(host_request_begin(r, e, &d, false), p.data, at.first * HISTORY_SECTOR_BYTES,
 			      at.count * HISTORY_SECTOR_BYTES);
+	host_request_end(r, &d, err);
+	if (err == OXE_IO && !may_be_unreadable(r, e->volume, at))
+		cluster_fail(&r->cluster, "V10: a read at sector %llu failed, where no block was lost",
+			     (unsigned long long)at.first);
 	if (!err && !history_read_end(e->volume->history, d.reader.asked, at.first, at.count, p.data, why,
 				      sizeof(why)))
 		cluster_fail(&r->cluster, "engine %llu on node %u read what it may not: %s",
@@ -234,7 +252,9 @@ static void client_mistake(struct run *r, struct cluster_engine *e)
 static void client_flush(struct run *r, struct cluster_engine *e)
 {
 	uint64_t asked = history_now(e->volume->history);
-	int err = mirror_flush(e->mirror);
+	struct doing d = {.engine = e};
+	int err = engine_flush(host_request_begin(r, e, &d, false));
+	host_request_end(r, &d, err);
 	if (!err) {
 		history_flush_end(e->volume->history, asked);
 		promise_test(r, e);
@@ -253,10 +273,16 @@ static void client_snapshot(struct run *r, struct cluster_engine *e)
 	prng_fill(r->cluster.rng, &s->id, sizeof(s->id));
 	snprintf(s->name, sizeof(s->name), "s%u", v->snapshot_count);
 	v->snapshot_under_way = e;
-	int err = mirror_snapshot(e->mirror, &s->id, s->name, NULL);
+	uint64_t progress = status_progress(e), begin_ns = rt_now_exact_ns(rt_current()),
+		 pause_ns = UINT64_MAX;
+	int err = mirror_snapshot(e->mirror, &s->id, s->name, &pause_ns);
 	v->snapshot_under_way = NULL;
-	if (!err)
+	if (!err) {
 		s->image = history_image_new(v->history, d.reader.asked);
+		status_mark_check(r, e, progress);
+	}
+	if (pause_ns > rt_now_exact_ns(rt_current()) - begin_ns)
+		cluster_fail(&r->cluster, "a snapshot is said to have held requests for longer than it took");
 	looking_end(&d);
 	judge(r, e, "a snapshot", err);
 }
@@ -281,11 +307,15 @@ static void client_snapshot_delete(struct run *r, struct cluster_engine *e)
 		return;
 	struct snapshot *s = &v->snapshots[chance(r, v->snapshot_count)];
 	s->is_deleted = true;
+	uint64_t progress = status_progress(e);
 	int err = mirror_layer_delete(e->mirror, &s->id);
+	if (!err)
+		status_mark_check(r, e, progress);
+	s->is_gone |= !err && s->image;
 	judge(r, e, "the deletion of a snapshot", err);
 }
 
-static struct snapshot *snapshot_any(struct run *r, struct cluster_volume *v)
+struct snapshot *snapshot_any(struct run *r, struct cluster_volume *v)
 {
 	struct snapshot *s = v->snapshot_count ? &v->snapshots[chance(r, v->snapshot_count)] : NULL;
 	return s && s->image && !s->is_deleted ? s : NULL;
@@ -379,6 +409,8 @@ static void client_grow(struct run *r, struct cluster_engine *e)
 	v->snapshot_under_way = e;
 	int err = mirror_grow(e->mirror, size_bytes);
 	v->snapshot_under_way = NULL;
+	if (!err && mirror_size_bytes(e->mirror) != size_bytes)
+		cluster_fail(&r->cluster, "the volume does not have the size that it was grown to");
 	if (!err)
 		v->size_bytes = u64_max(v->size_bytes, size_bytes);
 	judge(r, e, "growing", err == OXE_INVAL ? 0 : err);
@@ -399,13 +431,14 @@ static void client_scrub(struct run *r, struct cluster_engine *e)
 		mirror_scrub_stop(e->mirror);
 	} else if (e->volume->scrubs_left) {
 		e->volume->scrubs_left--;
-		mirror_scrub_start(e->mirror, chance(r, 2) ? 0 : (1 + chance(r, 16)) * MiB);
+		scrub_begin(e, chance(r, 2) ? 0 : (1 + chance(r, 16)) * MiB);
 	}
 }
 
 static void client_act_rarely(struct run *r, struct cluster_engine *e)
 {
-	switch (chance(r, 8)) {
+	catalog_list_check(r, e);
+	switch (chance(r, 10)) {
 	case 0:
 		client_grow(r, e);
 		break;
@@ -417,6 +450,9 @@ static void client_act_rarely(struct run *r, struct cluster_engine *e)
 		break;
 	case 3 ... 4:
 		client_scrub(r, e);
+		break;
+	case 5 ... 6:
+		judge(r, e, "asking about snapshots", catalog_ask(r, e));
 		break;
 	default:
 		client_snapshot_read(r, e);
@@ -455,8 +491,10 @@ static void client_act(struct run *r, struct cluster_engine *e)
 	case 14:
 		if (chance(r, 4))
 			client_stream(r, e);
-		else
+		else if (chance(r, 3))
 			client_mistake(r, e);
+		else
+			judge(r, e, "a bad request", catalog_mistake(r, e));
 		break;
 	case 15 ... 20:
 		client_read_back(r, e, chance(r, RECENT_MAX));
@@ -465,7 +503,22 @@ static void client_act(struct run *r, struct cluster_engine *e)
 		client_read(r, e, place_choose(r, e, SHAPE_READ));
 		break;
 	default:
-		client_write(r, e);
+		client_write_at(r, e, place_choose(r, e, SHAPE_WRITE), false);
+	}
+}
+
+/* Over what its predecessor wrote last, or elsewhere, where no range lock makes it wait. */
+void client_take_over(struct run *r, struct cluster_engine *e)
+{
+	switch (chance(r, 4)) {
+	case 0:
+		client_read_back(r, e, 0);
+		break;
+	case 1:
+		client_write_at(r, e, place_choose(r, e, SHAPE_WRITE), true);
+		break;
+	default:
+		client_read(r, e, place_choose(r, e, SHAPE_READ));
 	}
 }
 
@@ -479,13 +532,10 @@ static uint64_t think_ns(struct run *r, const struct cluster_volume *v)
 	return ns * v->clients * (r->volume_count + 1) / 4 * (is_waiting ? 10 : 1);
 }
 
-void client_main(void *arg)
+void client_main(struct cluster_engine *e)
 {
-	struct cluster_engine *e = arg;
 	struct run *r = the_run;
-	int err = mirror_wait(e->mirror, UINT64_MAX / 2);
-	if (err)
-		engine_over(e);
+	catalog_list_check(r, e);
 	for (uint64_t age = 0; age < RECENT_MAX / 2 && !e->is_over && !r->clients_stop; age++)
 		client_read_back(r, e, age);
 	while (!e->is_over && !r->clients_stop && !r->is_done) {

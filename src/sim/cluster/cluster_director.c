@@ -72,6 +72,29 @@ static void disk_errors(struct run *r, struct sim_disk *disk)
 	f->flush_error_one_in = chance(r, 3) ? 0 : 30;
 }
 
+static void page_lose(struct run *r, struct sim_disk *disk, uint64_t offset_bytes)
+{
+	sim_disk_make_unreadable(disk, offset_bytes, POOL_BLOCK_BYTES);
+	r->lost[r->lost_count++] = (struct lost_page){disk, offset_bytes};
+}
+
+/* Wherever another node stores the same block. */
+static void twins_lose(struct run *r, const uint8_t *page)
+{
+	uint8_t sector[HISTORY_SECTOR_BYTES];
+	for (uint32_t i = 1; i < CLUSTER_NODES; i++) {
+		struct sim_disk *disk = disk_of_node(&r->cluster.nodes[i]);
+		for (uint64_t at = 0; at < r->disk_bytes && r->lost_count < LOST_MAX;
+		     at += POOL_BLOCK_BYTES) {
+			if (!sim_disk_was_written(disk, at))
+				continue;
+			sim_disk_peek(disk, sector, sizeof(sector), at);
+			if (memcmp(sector, page, sizeof(sector)) == 0)
+				page_lose(r, disk, at);
+		}
+	}
+}
+
 /* Some pages with what clients wrote cannot be read until they are written again. */
 static void sectors_lose(struct run *r, struct cluster_node *n)
 {
@@ -83,8 +106,10 @@ static void sectors_lose(struct run *r, struct cluster_node *n)
 		sim_disk_peek(disk, page, sizeof(page), at);
 		if (!history_is_data(page))
 			continue;
-		sim_disk_make_unreadable(disk, at, sizeof(page));
-		r->lost[r->lost_count++] = at;
+		page_lose(r, disk, at);
+		if (lost == 0 && !r->has_old &&
+		    chance(r, 2)) /* release 0.1.0 cannot be told of a lost block */
+			twins_lose(r, page);
 		lost_note(r, page);
 		lost++;
 	}
@@ -96,9 +121,8 @@ static void sectors_heal(struct run *r)
 {
 	uint8_t page[POOL_BLOCK_BYTES];
 	for (uint32_t i = 0; i < r->lost_count; i++) {
-		struct sim_disk *disk = sim_disk_find(r->cluster.nodes[0].machine, "/dev/sda");
-		sim_disk_peek(disk, page, sizeof(page), r->lost[i]);
-		sim_disk_poke(disk, page, sizeof(page), r->lost[i]);
+		sim_disk_peek(r->lost[i].disk, page, sizeof(page), r->lost[i].offset_bytes);
+		sim_disk_poke(r->lost[i].disk, page, sizeof(page), r->lost[i].offset_bytes);
 	}
 	r->lost_count = 0;
 	r->cluster.nodes[0].has_lost_sectors = false;
@@ -301,9 +325,20 @@ static void hand_over_main(void *arg)
 	struct cluster_engine *e = arg;
 	uint64_t ns = chance(the_run, 2) ? NS_PER_S : 20 * NS_PER_MS;
 	LOG_INFO("world.hand_over", "an engine gives its volume away", F_U64("engine", e->number));
-	(void)!mirror_drain(e->mirror, rt_now_ns(rt_current()) + ns);
+	struct run *r = the_run;
+	struct mirror_status s;
+	uint64_t faults = r->report->kills + r->report->power_cuts;
+	bool is_calm = r->climate == FAIR && is_owner(e) && all_is_even(r, e->volume) &&
+		       each_was_opened_since(r, e->volume);
+	int err = mirror_drain(e->mirror, rt_now_ns(rt_current()) + ns);
+	mirror_status(e->mirror, &s);
+	is_calm = is_calm && faults == r->report->kills + r->report->power_cuts && !space_may_be_short(r);
+	if (!err && is_calm && s.intent_count)
+		cluster_fail(&r->cluster, "engine %llu was drained, and has write intents",
+			     (unsigned long long)e->number);
 	mirror_stop(e->mirror);
 	engine_over(e);
+	group_done(&e->users);
 }
 
 static void engine_hand_over(struct run *r, struct cluster_volume *v)
@@ -313,7 +348,7 @@ static void engine_hand_over(struct run *r, struct cluster_volume *v)
 		struct cluster_engine *e = engine_on(v, n);
 		if (!e || !e->mirror)
 			continue;
-		fiber_spawn(sim_node_rt(n->machine), "hand-over", hand_over_main, e);
+		engine_spawn(e, "hand-over", hand_over_main);
 		break;
 	}
 	if (chance(r, 4) == 0)
@@ -339,6 +374,7 @@ void heal_all(struct run *r)
 		f->stall_one_in = 0;
 		f->read_error_one_in = f->write_error_one_in = f->flush_error_one_in = 0;
 		f->space_bytes = 0;
+		r->cluster.nodes[i].refuses_one_in = 0;
 	}
 }
 
@@ -469,6 +505,20 @@ static void upgrade_end(struct run *r)
 	}
 }
 
+static void fill_limits_lift(struct cluster_volume *v)
+{
+	for (uint32_t i = 0; i < CLUSTER_NODES; i++)
+		if (v->engines[i] && !v->engines[i]->is_over && v->engines[i]->mirror)
+			mirror_fill_limit(v->engines[i]->mirror, 0);
+}
+
+static void refusals_change(struct run *r, struct cluster_node *n)
+{
+	n->refuses_one_in = n->refuses_one_in ? 0 : 1 + (uint32_t)chance(r, 4);
+	LOG_INFO("world.refusals", "a pool refuses control operations", F_STR("node", n->name),
+		 F_U64("one_in", n->refuses_one_in));
+}
+
 void director(void *arg)
 {
 	struct run *r = arg;
@@ -487,8 +537,11 @@ void director(void *arg)
 		sectors_heal(r);
 		pages_heal(r);
 		upgrade_end(r);
+		if (narrow_active) /* a walk of its maps can take seconds, which the real protocol allows */
+			r->cluster.faults.call_timeout_ns = 30 * NS_PER_S;
 		r->faults_are_over = true;
 		volumes_for_each (v, r) {
+			fill_limits_lift(v);
 			v->swaps_at_peace = v->swaps;
 			v->reverts_at_peace = v->reverts;
 		}
@@ -500,6 +553,8 @@ void director(void *arg)
 	r->actions_left--;
 	if (chance(r, 3) == 0)
 		disk_act(r);
+	if (r->refuses && chance(r, 2) == 0)
+		refusals_change(r, &r->cluster.nodes[chance(r, CLUSTER_NODES)]);
 	if (r->pauses && chance(r, 4) == 0)
 		pause_one(r, v);
 	if (r->hands_over && chance(r, 3) == 0)

@@ -35,6 +35,7 @@ enum call_kind {
 	CALL_LAYER_READ,
 	CALL_LAYER_EXTENTS,
 	CALL_LAYER_CHECKSUMS,
+	CALL_LAYER_USAGE,
 	CALL_JOIN_BEGIN,
 	CALL_FILL,
 	CALL_LOSE,
@@ -169,6 +170,8 @@ static int call_run(struct replica *r, struct call *c)
 	case CALL_LAYER_EXTENTS:
 	case CALL_LAYER_CHECKSUMS:
 		return call_layer(r, c);
+	case CALL_LAYER_USAGE:
+		return r->ops->layer_usage(r, &c->id, (struct snapshot_usage *)c->data);
 	case CALL_JOIN_BEGIN:
 		return r->ops->join_begin(r, &c->id, c->len_bytes);
 	case CALL_FILL_GROW:
@@ -607,6 +610,20 @@ static int link_clone(struct replica *r, const struct volume_spec *spec, const s
 	return call_finish(c);
 }
 
+static int link_layer_usage(struct replica *r, const struct uuid *layer_id, struct snapshot_usage *out)
+{
+	if (is_old(r))
+		return OXE_UNSUPPORTED;
+	struct call *c = call_new(r, CALL_LAYER_USAGE);
+	id_put(c, layer_id);
+	room(c, NULL, sizeof(*out));
+	int err = call_do(c);
+	if (!err)
+		memcpy(out, c->data, sizeof(*out));
+	call_release(c);
+	return err;
+}
+
 static int link_erase(struct replica *r)
 {
 	return call_finish(call_new(r, CALL_ERASE));
@@ -663,6 +680,7 @@ static const struct replica_ops link_ops = {
 	.layer_read = link_layer_read,
 	.layer_extents = link_layer_extents,
 	.layer_checksums = link_layer_checksums,
+	.layer_usage = link_layer_usage,
 	.join_begin = link_join_begin,
 	.fill = link_fill,
 	.fill_grow = link_fill_grow,

@@ -23,6 +23,16 @@ static bool may_be_lost(const struct cluster_volume *v, uint64_t block)
 	return v->any_may_be_lost;
 }
 
+bool may_be_unreadable(const struct run *r, const struct cluster_volume *v, struct place at)
+{
+	uint64_t first = at.first * HISTORY_SECTOR_BYTES / POOL_BLOCK_BYTES;
+	uint64_t end = u64_div_up((at.first + at.count) * HISTORY_SECTOR_BYTES, POOL_BLOCK_BYTES);
+	for (uint32_t i = 0; i < v->lost_block_count; i++)
+		if (v->lost_blocks[i] >= first && v->lost_blocks[i] < end)
+			return true;
+	return r->climate == DISK_ERRORS || r->damage_count;
+}
+
 /* A page under the data that cannot be read, or one of metadata that cannot be believed. */
 static bool is_lost_error(int err)
 {

@@ -7,6 +7,7 @@
  * take the volume over meanwhile, all is waited for again, within the same two minutes.
  */
 #include "base/bytes.h"
+#include "data/replica/regions.h"
 #include "sim/cluster/cluster_private.h"
 
 /* What is read to be compared, by one inspector at a time. Fresh memory for each was a quarter of all page faults. */
@@ -241,6 +242,42 @@ static bool layer_missing(const struct replica_layer *wanted, const struct repli
 	return wanted->name[0] != '~';
 }
 
+/* What an in-sync replica would tell the next engine. */
+static void state_check(struct run *r, const struct cluster_volume *v, const struct cluster_node *n,
+			const struct replica_state *s)
+{
+	if (!uuid_equal(&s->boot_id, &n->boot_id) || s->is_joining || s->fill_begun ||
+	    !regions_empty(&s->may_lack) || (v->is_at_rest && !regions_empty(&s->intents)))
+		cluster_fail(&r->cluster,
+			     "the replica on node %u is in sync, and stores otherwise: joining %d, being "
+			     "filled %d, "
+			     "may lack %u regions, %u write intents",
+			     n->index, s->is_joining, s->fill_begun, regions_count(&s->may_lack),
+			     regions_count(&s->intents));
+}
+
+/* Two replicas have the same snapshots in the same order. Release 0.1.0 gives a layer its own time. */
+static void lists_compare(struct run *r, struct replica_layer *const layers[2], const size_t counts[2])
+{
+	for (size_t i = 0, j = 0;; i++, j++) {
+		while (i < counts[0] && pool_name_is_system(layers[0][i].name))
+			i++;
+		while (j < counts[1] && pool_name_is_system(layers[1][j].name))
+			j++;
+		if (i == counts[0] && j == counts[1])
+			return;
+		const struct replica_layer *a = &layers[0][i], *b = &layers[1][j];
+		if (i == counts[0] || j == counts[1] || !uuid_equal(&a->id, &b->id) ||
+		    a->size_bytes != b->size_bytes ||
+		    (a->created_wall_ns != b->created_wall_ns && !r->has_old)) {
+			cluster_fail(&r->cluster,
+				     "members differ in the list, size or time of their snapshots, at %s",
+				     i < counts[0] ? a->name : b->name);
+			return;
+		}
+	}
+}
+
 /* All copies directly, as if through an engine newer than all: nothing writes meanwhile. */
 static int copies_compare(struct run *r, struct cluster_volume *v)
 {
@@ -259,6 +296,8 @@ static int copies_compare(struct run *r, struct cluster_volume *v)
 			continue;
 		struct replica *c = copies[copy_count++] = replica_local_new(n->door, &v->id);
 		err = c->ops->open(c, v->view.epoch + 1, &me, state);
+		if (!err)
+			state_check(r, v, n, state);
 	}
 	for (uint32_t i = 0; !err && i < copy_count && !r->cluster.failed; i++) {
 		err = copies[i]->ops->layers(copies[i], layers[i > 0], REPLICA_LAYERS_MAX, &counts[i > 0],
@@ -273,6 +312,7 @@ static int copies_compare(struct run *r, struct cluster_volume *v)
 					   layers[i > 0][j].size_bytes);
 		if (err || i == 0)
 			continue;
+		lists_compare(r, layers, counts);
 		layer_equal(r, (struct layer_of){v, copies[0]}, (struct layer_of){v, copies[i]},
 			    state->size_bytes);
 		for (size_t j = 0; j < counts[0] && !r->cluster.failed; j++) {
@@ -333,10 +373,16 @@ static int inspect(struct run *r, struct cluster_engine *e, const struct mirror_
 {
 	struct cluster_volume *v = e->volume;
 	int err = read_all(r, e);
+	if (!err && !r->cluster.failed)
+		catalog_list_check(r, e);
+	if (!err && !r->cluster.failed)
+		err = rest_check(r, e);
 	if (!err && !r->cluster.failed && r->damage_count)
 		err = damage_seek(r, e);
-	if (!err && !r->cluster.failed && chance(r, 2))
+	if (!err && !r->cluster.failed && chance(r, 2)) {
+		v->is_at_rest = false;
 		err = rot_one(r, e, status->copy_count);
+	}
 	if (!err && !r->cluster.failed)
 		err = copies_compare(r, v);
 	bool is_replaced = !uuid_equal(&v->view.engine_id, &e->id); /* copies have not heard of that view */

@@ -31,6 +31,8 @@ static void faults_draw(struct run *r)
 	r->versions_change = r->has_old && chance(r, 2);
 	r->rolls_back = chance(r, 2) && (r->climate == FAIR || r->climate == DISK_ERRORS) &&
 			!r->loses_machines && !r->has_old;
+	r->revokes_hosts = chance(r, 3) == 0;
+	r->refuses = chance(r, 4) == 0;
 	r->call_max_ns = chance(r, 4) ? 2 * NS_PER_MS : 200 * NS_PER_US;
 	r->cluster.call_begins = r->ambushes ? ambush_lay : NULL;
 	sim_shuffle(r->cluster.sim, chance(r, 2));
@@ -71,6 +73,8 @@ static void volume_draw(struct run *r, struct cluster_volume *v)
 	v->options.fills_max = chance(r, 4) ? 0 : 1;
 	v->options.absent_max_ns = (chance(r, 4) ? 8 : 60) * NS_PER_S;
 	v->options.absent_max_bytes = chance(r, 2) ? 2 * MiB : 0;
+	v->options.fill_bytes_per_s = chance(r, 4) ? 0 : (1 + chance(r, 8)) * MiB;
+	v->options.estimates_fills = !is_huge && chance(r, 2);
 	v->options.flatten = chance(r, 4) == 0;
 }
 
@@ -81,6 +85,7 @@ static void replicas_place(struct run *r, struct cluster_volume *v)
 	uint32_t first = v->index ? (uint32_t)chance(r, CLUSTER_NODES) : 0;
 	v->view = (struct view){.volume_id = v->id, .epoch = 1, .replica_count = count};
 	v->revision = 1;
+	v->generation = 1;
 	for (uint32_t i = 0; i < count; i++)
 		v->view.replicas[i] = (struct view_replica){
 			.pool_id = r->cluster.nodes[(first + i) % CLUSTER_NODES].pool_id,

@@ -8,6 +8,8 @@
 #ifndef OXBOW_SIM_CLUSTER_PRIVATE_H
 #define OXBOW_SIM_CLUSTER_PRIVATE_H
 
+#include "base/log.h"
+#include "data/export/engine.h"
 #include "sim/cluster/cluster.h"
 #include "sim/cluster/cluster_run.h"
 #include "sim/cluster/cluster_shape.h"
@@ -30,6 +32,7 @@ struct snapshot {
 	char name[POOL_NAME_MAX + 1];
 	struct history_image *image; /* NULL: nobody knows what it holds */
 	bool is_deleted;	     /* or being so */
+	bool is_gone;		     /* its deletion was acknowledged */
 	bool is_renamed;	     /* nobody knows what it is called */
 };
 
@@ -63,6 +66,9 @@ struct cluster_volume {
 	uint64_t recent_count;
 	uint32_t scrubs_left;
 
+	/* Generations of its lease (cluster_hosts.c): the last that was granted, and the last that has completed a request. */
+	uint32_t generation, admitted;
+
 	/* For rollbacks (cluster_rollback.c). */
 	struct view old_view;
 	uint64_t epoch_before_rollback;
@@ -73,6 +79,7 @@ struct cluster_volume {
 	uint32_t lost_block_count;
 	bool any_may_be_lost;
 	uint64_t repair_ns, move_ns; /* when somebody looks again */
+	bool is_at_rest;	     /* its engine has cleaned up (cluster_rest.c) */
 	bool is_inspected;	     /* it has been judged, and its engine fenced by that */
 };
 
@@ -85,8 +92,43 @@ struct cluster_engine {
 	bool is_over;	/* fenced, or its process is gone */
 	bool is_moving; /* a copy is being added or given up */
 	struct replica_probe *probes
-		[CLUSTER_NODES]; /* of the replica on each node (cluster_probe.c); NULL: it never had one */
+		[CLUSTER_NODES];  /* of the replica on each node (cluster_probe.c); NULL: it never had one */
+	uint64_t replica_changes; /* calls that write to a replica, counted by the probes */
+	uint64_t begin_ns;
+	struct rt_group users; /* fibers that use the mirror, which is closed after them */
+	uint64_t closing_ns;   /* since when it is being closed; 0: it is not, or its process is gone */
+
+	/* Its hosts (cluster_hosts.c). */
+	struct engines *exports;
+	struct connection *holder, *revoked;
+	uint32_t generation;	/* the last grant that it knows of */
+	uint32_t drained_below; /* no earlier generation may have a write in flight here */
+	struct waitq grant_due;
+
+	/* Its status (cluster_status.c): at the last look, and at the last `changed` callback. */
+	struct mirror_status seen, announced;
+	uint64_t scrubs_begun, scrubs_seen;
 };
+
+/* Between an engine and one of its replicas (cluster_probe.c). */
+struct replica_probe {
+	struct replica_ops ops; /* the replica's own, but for those that are watched */
+	const struct replica_ops *real;
+	struct cluster_engine *engine;
+	const struct cluster_node *node;
+	uint64_t incarnation; /* of that node's process, at the last open */
+	uint64_t opened;      /* the moment of the volume's history at which its last open returned */
+	struct replica_regions intents;
+	unsigned shift; /* a region of `intents` is 1 << shift bytes */
+	/* Of the layer that is being rebuilt: when that began, the data sent since, and the status then. */
+	uint64_t fill_begin_ns, fill_sent_bytes;
+	struct mirror_copy_status fill_before;
+};
+
+static inline struct replica_probe *probe_of(const struct replica *r)
+{
+	return container_of((struct replica_ops *)r->ops, struct replica_probe, ops);
+}
 
 /* A request of a client, until it has ended. */
 struct doing {
@@ -96,6 +138,12 @@ struct doing {
 	struct history_write write;
 	struct history_reader reader; /* if it is no write */
 	bool is_write;
+
+	/* V13 (cluster_hosts.c). */
+	struct connection *connection; /* NULL: it goes to the mirror directly */
+	bool is_superseded,
+		must_be_refused; /* when it began: a successor had been admitted; its handle had been revoked */
+	bool has_ended;		 /* in the history, because a successor was admitted */
 };
 
 struct rollback {
@@ -137,11 +185,19 @@ struct run {
 	bool versions_change; /* and a process that starts again may be of the other version */
 	bool rolls_back;      /* disks and the store of views go back in time */
 	bool serves_remotely; /* engines start where the volume has no replica, if they can */
+	bool revokes_hosts;   /* the lease goes from host to host */
+	bool refuses;	      /* replicas refuse control operations */
+
+	bool was_short_of_space; /* some pool was nearly full at some time */
+	uint64_t minder_rounds;
 
 	struct uuid lost_pools[LOST_POOLS_MAX]; /* of machines that never return */
 	uint32_t lost_pool_count;
-	uint64_t replace_ns;	 /* when somebody looks for worn-out pools again */
-	uint64_t lost[LOST_MAX]; /* sectors of node 0 */
+	uint64_t replace_ns; /* when somebody looks for worn-out pools again */
+	struct lost_page {
+		struct sim_disk *disk;
+		uint64_t offset_bytes;
+	} lost[LOST_MAX]; /* of node 0, and the same blocks on other nodes */
 	uint32_t lost_count;
 	struct damage damages[DAMAGES_MAX]; /* to pages of node 0 */
 	uint32_t damage_count;
@@ -178,6 +234,17 @@ static inline struct cluster_engine *engine_on(const struct cluster_volume *v, c
 	return e && !e->is_over ? e : NULL;
 }
 
+/* The store of views names it. */
+static inline bool is_owner(const struct cluster_engine *e)
+{
+	return uuid_equal(&e->id, &e->volume->view.engine_id);
+}
+
+static inline bool may_fail_reads(const struct run *r)
+{
+	return r->climate == DISK_ERRORS || r->climate == LOST_SECTORS || r->climate == DAMAGED_PAGES;
+}
+
 /* What a write puts into its sectors. No two writes of a run have the same value, and a value says whose volume it is. */
 static inline uint64_t value_of_origin(const struct cluster_volume *v)
 {
@@ -208,6 +275,50 @@ struct replica *probe_attach(struct cluster_engine *e, const struct cluster_node
 /* The node's process in which the engine opened its replica last; 0: it never has. */
 uint64_t probe_incarnation(const struct cluster_engine *e, const struct cluster_node *n);
 
+/* ---- cluster_refuse.c ---- */
+
+void refusals_attach(struct replica_ops *ops);
+/* 0: the seal goes on to the replica. Suspends. */
+OX_CHECKED int refusal_of_seal(struct replica *r, const struct uuid *layer_id);
+
+/* ---- cluster_hosts.c ---- */
+
+/* Exports the engine's mirror, starts its clients and grants leases. Returns when the engine is over. */
+void hosts_serve(struct run *r, struct cluster_engine *e);
+/* After that, when its clients have ended. */
+void hosts_evict(struct cluster_engine *e);
+/* The view was changed: the engine that it names knows of every grant. */
+void hosts_follow_view(struct cluster_volume *v);
+/* The handle for a request: the holder's or, now and then unless `as_holder`, a revoked host's. */
+struct engine *host_request_begin(struct run *r, struct cluster_engine *e, struct doing *d, bool as_holder);
+void host_request_end(struct run *r, struct doing *d, int err);
+
+/* ---- cluster_status.c ---- */
+
+/* From the minder, of an engine that is not over. */
+void status_look(struct run *r, struct cluster_engine *e);
+/* As mirror_options.changed. */
+void status_changed(void *ctx, const struct uuid *volume_id);
+/* Fails the seed if a node logs a trouble that nothing in its world can cause. */
+void status_event_check(struct run *r, const struct log_event *event);
+/* V14: a change to the snapshots or the size was acknowledged, and `progress` was the status's before it. */
+void status_mark_check(struct run *r, struct cluster_engine *e, uint64_t progress);
+uint64_t status_progress(const struct cluster_engine *e);
+bool is_a_size_of(const struct cluster_volume *v, uint64_t size_bytes);
+
+/* ---- cluster_catalog.c: the errors returned are for the caller to judge ---- */
+
+/* Compares the engine's list of snapshots with what clients were told. Does not suspend. */
+void catalog_list_check(struct run *r, struct cluster_engine *e);
+/* Asks what a snapshot takes, or what changed between two. */
+OX_CHECKED int catalog_ask(struct run *r, struct cluster_engine *e);
+OX_CHECKED int catalog_mistake(struct run *r, struct cluster_engine *e);
+
+/* ---- cluster_rest.c ---- */
+
+/* From the inspector. OXE_FENCED: another engine began meanwhile. */
+OX_CHECKED int rest_check(struct run *r, struct cluster_engine *e);
+
 /* ---- cluster_rollback.c ---- */
 
 /* From the director: takes an image, or restores one. */
@@ -230,8 +341,13 @@ void engine_start(struct run *r, struct cluster_volume *v);
 bool runs_an_engine(struct run *r, const struct cluster_node *n);
 /* Its clients are answered, one by one, unless its process is gone. */
 void engine_over(struct cluster_engine *e);
+bool each_was_opened_since(const struct run *r, const struct cluster_volume *v);
 /* V3, V11: is there a machine that stays on, and has everything that was acknowledged, for each volume? */
 bool another_has_all(struct run *r, const struct cluster_node *cut);
+/* A fiber in the engine's process. It calls group_done(&e->users) when it no longer needs the mirror. */
+void engine_spawn(struct cluster_engine *e, const char *name, void (*fn)(void *arg));
+/* Does anything account for OXE_NOSPC? */
+bool space_may_be_short(struct run *r);
 /* With a struct run, on the loop's stack; comes again by itself until the run is done. So do the director and the judge. */
 void minder(void *arg);
 
@@ -252,8 +368,13 @@ void keepsakes_check(struct run *r, struct cluster_volume *v);
 
 /* ---- cluster_clients.c ---- */
 
-/* A fiber, with a struct cluster_engine. */
-void client_main(void *arg);
+/* Returns when the engine is over, or clients stop. */
+void client_main(struct cluster_engine *e);
+/* The first request of a host that has just been granted the lease. */
+void client_take_over(struct run *r, struct cluster_engine *e);
+int client_write_at(struct run *r, struct cluster_engine *e, struct place at, bool as_holder);
+/* One that was acknowledged and is not being deleted; or NULL. */
+struct snapshot *snapshot_any(struct run *r, struct cluster_volume *v);
 /* Of a process that is about to be gone: its fibers never run again. */
 void clients_cut_off(struct run *r, struct cluster_node *n);
 
@@ -284,6 +405,9 @@ void judge_peace(void *arg);
 /* The page that begins with it cannot be read any more. */
 void lost_note(struct run *r, const uint8_t *sector);
 
+/* Does anything account for OXE_IO from a read there? */
+bool may_be_unreadable(const struct run *r, const struct cluster_volume *v, struct place at);
+
 #define LOST_READ_MAX MiB
 struct lost_range {
 	uint8_t *data;
@@ -306,6 +430,10 @@ void story_end(void);
 /* ---- cluster_rot.c ---- */
 
 bool was_fenced(const struct cluster_engine *e);
+void even_wait(struct run *r, const struct cluster_volume *v);
+void scrub_begin(struct cluster_engine *e, uint64_t bytes_per_s);
+/* Stops a scrub that is under way, and waits for its end. */
+void scrub_end(struct cluster_engine *e);
 /* From a fiber of the engine's process; waits until all is even again. `members` are all the copies there are. OXE_FENCED: another engine
  * began meanwhile; nothing was judged, and what had rotted is as it was. */
 OX_CHECKED int rot_one(struct run *r, struct cluster_engine *e, uint32_t members);

@@ -6,25 +6,13 @@
  * notes which intents the replica has confirmed: in its answer to an open, or by accepting a new set.
  *
  * It also checks the fence (V4): once another engine's open has returned, no change that this engine sends in its old session may succeed.
+ *
+ * And it checks a rebuild, layer by layer: it copies no more than clients can have written, keeps to its rate limit, and counts what it sends.
  */
 #include "data/replica/regions.h"
 #include "sim/cluster/cluster_private.h"
 
-struct replica_probe {
-	struct replica_ops ops; /* the replica's own, but for those that are watched */
-	const struct replica_ops *real;
-	struct cluster_engine *engine;
-	const struct cluster_node *node;
-	uint64_t incarnation; /* of that node's process, at the last open */
-	uint64_t opened;      /* the moment of the volume's history at which its last open returned */
-	struct replica_regions intents;
-	unsigned shift; /* a region of `intents` is 1 << shift bytes */
-};
-
-static struct replica_probe *probe_of(const struct replica *r)
-{
-	return container_of((struct replica_ops *)r->ops, struct replica_probe, ops);
-}
+#define WINDOW_BYTES (256 * KiB) /* of a rebuild */
 
 static int probe_open(struct replica *r, uint64_t epoch, const struct uuid *engine_id,
 		      struct replica_state *out)
@@ -48,6 +36,7 @@ static int probe_intents_set(struct replica *r, const struct replica_regions *re
 	struct replica_probe *p = probe_of(r);
 	struct replica_regions asked = *regions;
 	unsigned shift = replica_region_shift(mirror_size_bytes(p->engine->mirror));
+	p->engine->replica_changes++;
 	int err = p->real->intents_set(r, regions);
 	if (!err) {
 		p->intents = asked;
@@ -107,6 +96,7 @@ static bool session_is_over(const struct replica *r)
 static int fence_check(const struct replica *r, bool was_over, int err)
 {
 	const struct replica_probe *p = probe_of(r);
+	p->engine->replica_changes++;
 	if (was_over && !err)
 		cluster_fail(
 			&the_run->cluster,
@@ -119,7 +109,10 @@ static int probe_seal(struct replica *r, uint64_t epoch, const struct uuid *laye
 		      uint64_t created_wall_ns)
 {
 	bool was_over = session_is_over(r);
-	return fence_check(r, was_over, probe_of(r)->real->seal(r, epoch, layer_id, name, created_wall_ns));
+	int err = refusal_of_seal(r, layer_id);
+	if (!err)
+		err = probe_of(r)->real->seal(r, epoch, layer_id, name, created_wall_ns);
+	return fence_check(r, was_over, err);
 }
 
 static int probe_write(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
@@ -145,6 +138,81 @@ static int probe_trim(struct replica *r, uint64_t offset_bytes, uint64_t len_byt
 	return fence_check(r, was_over, probe_of(r)->real->trim(r, offset_bytes, len_bytes));
 }
 
+static int probe_flush(struct replica *r)
+{
+	bool was_over = session_is_over(r);
+	return fence_check(r, was_over, probe_of(r)->real->flush(r));
+}
+
+static int probe_keep(struct replica *r, enum pool_note_kind kind, const void *data, uint32_t len_bytes)
+{
+	bool was_over = session_is_over(r);
+	return fence_check(r, was_over, probe_of(r)->real->keep(r, kind, data, len_bytes));
+}
+
+/* False: the replica is no longer one of the volume's. */
+static bool replica_status_get(const struct replica *r, struct mirror_copy_status *out)
+{
+	struct mirror_status s;
+	mirror_status(probe_of(r)->engine->mirror, &s);
+	for (uint32_t i = 0; i < s.copy_count; i++) {
+		*out = s.copies[i];
+		if (uuid_equal(&s.copies[i].pool_id, &r->pool_id))
+			return true;
+	}
+	return false;
+}
+
+/* The first call for each layer. */
+static int probe_fill_grow(struct replica *r, uint64_t size_bytes)
+{
+	struct replica_probe *p = probe_of(r);
+	p->fill_begin_ns = rt_now_exact_ns(rt_current());
+	p->fill_sent_bytes = 0;
+	(void)replica_status_get(r, &p->fill_before);
+	return p->real->fill_grow(r, size_bytes);
+}
+
+static int probe_fill(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	struct replica_probe *p = probe_of(r);
+	bool was_over = session_is_over(r);
+	p->fill_sent_bytes += data ? len_bytes : 0;
+	return fence_check(r, was_over, p->real->fill(r, data, offset_bytes, len_bytes));
+}
+
+static void fill_check(const struct replica *r)
+{
+	const struct replica_probe *p = probe_of(r);
+	const struct cluster_volume *v = p->engine->volume;
+	struct mirror_copy_status now;
+	uint64_t took_ns = rt_now_exact_ns(rt_current()) - p->fill_begin_ns;
+	if (the_run->moves_copies || !replica_status_get(r, &now))
+		return; /* a replica that is removed and added again has two rebuilds behind one probe */
+	uint64_t counted_bytes = now.filled_bytes - p->fill_before.filled_bytes;
+	uint64_t most_bytes = shape_zone_bytes(&v->shape) + 2 * WINDOW_BYTES * v->shape.zone_count;
+	uint64_t limit = the_run->faults_are_over ? 0 : v->options.fill_bytes_per_s;
+	const char *wrong = NULL;
+	if (counted_bytes < p->fill_sent_bytes)
+		wrong = "it sent more";
+	else if (counted_bytes > most_bytes && !may_fail_reads(the_run))
+		wrong = "clients cannot have written that much";
+	else if (limit && counted_bytes > took_ns / NS_PER_MS * limit / 900 + WINDOW_BYTES)
+		wrong = "its rate limit does not allow that";
+	if (wrong)
+		cluster_fail(&the_run->cluster, "engine %llu copied %llu bytes of a layer in %llu ms, and %s",
+			     (unsigned long long)p->engine->number, (unsigned long long)counted_bytes,
+			     (unsigned long long)(took_ns / NS_PER_MS), wrong);
+}
+
+static int probe_fill_seal(struct replica *r, const struct uuid *layer_id, const char *name,
+			   uint64_t created_wall_ns)
+{
+	fill_check(r);
+	int err = refusal_of_seal(r, layer_id);
+	return err ? err : probe_of(r)->real->fill_seal(r, layer_id, name, created_wall_ns);
+}
+
 uint64_t probe_incarnation(const struct cluster_engine *e, const struct cluster_node *n)
 {
 	return e->probes[n->index] ? e->probes[n->index]->incarnation : 0;
@@ -167,6 +235,12 @@ struct replica *probe_attach(struct cluster_engine *e, const struct cluster_node
 	p->ops.write = probe_write;
 	p->ops.zero = probe_zero;
 	p->ops.trim = probe_trim;
+	p->ops.flush = probe_flush;
+	p->ops.keep = probe_keep;
+	p->ops.fill_grow = probe_fill_grow;
+	p->ops.fill = probe_fill;
+	p->ops.fill_seal = probe_fill_seal;
+	refusals_attach(&p->ops);
 	replica->ops = &p->ops;
 	return replica;
 }

@@ -8,6 +8,9 @@
 #include "base/log.h"
 #include "sim/cluster/cluster_private.h"
 
+#define SHORT_OF_SPACE_BYTES (8 * MiB) /* beyond the reserve: what is freed is not usable at once */
+#define CLOSE_WITHIN_NS	     (60 * NS_PER_S)
+
 static int pool_make_fresh(struct cluster_node *n, struct rt_disk *disk)
 {
 	struct pool_format_spec spec = {.id = n->pool_id, .name = "fresh"};
@@ -68,9 +71,14 @@ static void process_gone(struct cluster_node *n, bool power_too)
 {
 	struct run *r = the_run;
 	link_node_gone(n, power_too);
-	for (uint32_t i = 0; i < r->engine_count; i++)
-		if (r->engines[i]->node == n)
-			engine_over(r->engines[i]);
+	for (uint32_t i = 0; i < r->engine_count; i++) {
+		struct cluster_engine *e = r->engines[i];
+		if (e->node != n)
+			continue;
+		waitq_init(&e->grant_due); /* its waiter never runs again */
+		e->closing_ns = 0;
+		engine_over(e);
+	}
 	volumes_for_each (v, r)
 		v->engines[n->index] = NULL;
 	n->pool = NULL;
@@ -95,6 +103,7 @@ void engine_over(struct cluster_engine *e)
 	if (e->is_over)
 		return;
 	e->is_over = true;
+	waitq_wake_all(&e->grant_due);
 	e->volume->engine_wanted_ns = now_ns(the_run) + chance(the_run, 2 * NS_PER_S);
 }
 
@@ -116,6 +125,24 @@ static struct replica *copy_find(void *ctx, const struct uuid *pool_id, const st
 	return NULL;
 }
 
+void engine_spawn(struct cluster_engine *e, const char *name, void (*fn)(void *arg))
+{
+	group_add(&e->users, 1);
+	fiber_spawn(sim_node_rt(e->node->machine), name, fn, e);
+}
+
+/* As the daemon does with an engine that is over. Whatever it was in the middle of has to end. */
+static void engine_close_down(struct cluster_engine *e)
+{
+	e->closing_ns = now_ns(the_run);
+	mirror_stop(e->mirror);
+	group_wait(&e->users);
+	hosts_evict(e);
+	mirror_close(e->mirror);
+	e->mirror = NULL;
+	e->closing_ns = 0;
+}
+
 static void engine_main(void *arg)
 {
 	struct cluster_engine *e = arg;
@@ -123,13 +150,17 @@ static void engine_main(void *arg)
 	options.engine_id = e->id;
 	options.views = views_new(e->node);
 	options.replica_new = copy_find;
+	options.changed = status_changed;
 	options.ctx = e;
+	if (the_run->faults_are_over)
+		options.fill_bytes_per_s = 0;
 	int err = mirror_new(rt_current(), &options, &e->mirror);
 	if (err)
 		cluster_fail(e->node->cluster, "mirror_new: %s", err_name(err));
 	mirror_keep(e->mirror, KEEPSAKE_NOTE, KEPT_RECORD, sizeof(KEPT_RECORD) - 1);
-	for (uint32_t i = 0; !err && i < e->volume->clients; i++)
-		fiber_spawn(rt_current(), "client", client_main, e);
+	hosts_serve(the_run, e);
+	if (!the_run->faults_are_over) /* else an inspector may be at it */
+		engine_close_down(e);
 }
 
 bool is_member(struct cluster_volume *v, const struct cluster_node *n)
@@ -160,6 +191,10 @@ void engine_start(struct run *r, struct cluster_volume *v)
 	struct cluster_engine *e = mem_zalloc(sizeof(*e));
 	e->volume = v;
 	e->node = n;
+	e->begin_ns = now_ns(r);
+	e->generation = v->generation;
+	group_init(&e->users);
+	waitq_init(&e->grant_due);
 	e->number = ++r->report->engines;
 	prng_fill(r->cluster.rng, &e->id, sizeof(e->id));
 	v->engines[n->index] = r->engines[r->engine_count++] = e;
@@ -198,7 +233,7 @@ static void engines_mind(struct run *r, struct cluster_volume *v)
 /* ---- who has everything -------------------------------------------------------------------------------------------------------------------- */
 
 /* Has the engine that serves opened each member since its machine was off? */
-static bool each_was_opened_since(const struct run *r, const struct cluster_volume *v)
+bool each_was_opened_since(const struct run *r, const struct cluster_volume *v)
 {
 	struct mirror_status s;
 	bool all = engine_that_serves(v, &s) != NULL;
@@ -270,6 +305,31 @@ static bool pool_failed(const struct cluster_node *n)
 	return stats.failed;
 }
 
+bool space_may_be_short(struct run *r)
+{
+	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
+		struct pool_stats stats;
+		if (!r->cluster.nodes[i].pool)
+			continue;
+		pool_stats(r->cluster.nodes[i].pool, &stats);
+		r->was_short_of_space |= stats.free_bytes < stats.reserve_bytes + SHORT_OF_SPACE_BYTES;
+	}
+	return r->was_short_of_space || r->climate == NO_SPACE_BELOW || r->damage_count;
+}
+
+static void engines_look(struct run *r)
+{
+	(void)space_may_be_short(r);
+	for (uint32_t i = 0; i < r->engine_count; i++) {
+		struct cluster_engine *e = r->engines[i];
+		if (!e->is_over && e->mirror && !e->volume->is_inspected)
+			status_look(r, e);
+		if (e->closing_ns && r->faults_are_over && now_ns(r) > e->closing_ns + CLOSE_WITHIN_NS)
+			cluster_fail(&r->cluster, "engine %llu on node %u does not close",
+				     (unsigned long long)e->number, e->node->index);
+	}
+}
+
 void minder(void *arg)
 {
 	struct run *r = arg;
@@ -288,9 +348,11 @@ void minder(void *arg)
 		who_has_all(r, v);
 		v->any_may_be_lost |= r->damage_count && !another_has_all_of(r, v, &r->cluster.nodes[0]);
 	}
+	if (r->minder_rounds++ % 4 == 0)
+		engines_look(r);
 	repair_look(r);
 	rollback_look(r);
 	if (r->faults_are_over)
 		fillers_delete(r);
-	sim_at(r->cluster.sim, now_ns(r) + 20 * NS_PER_MS, minder, r);
+	sim_at(r->cluster.sim, now_ns(r) + (r->clients_stop ? 100 : 20) * NS_PER_MS, minder, r);
 }

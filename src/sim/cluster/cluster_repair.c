@@ -167,6 +167,7 @@ static void repairer(void *arg)
 	if (err && !is_over_error(err) && err != OXE_BUSY && err != OXE_EXISTS && err != OXE_NOTREADY &&
 	    err != OXE_NOENT)
 		cluster_fail(&r->cluster, "a repair got %s", err_name(err));
+	group_done(&e->users);
 }
 
 static bool has_work(const struct run *r, const struct cluster_volume *v)
@@ -183,11 +184,15 @@ static void mover(void *arg)
 	struct cluster_engine *e = arg;
 	struct cluster *cl = &the_run->cluster;
 	struct uuid id = cl->nodes[chance(the_run, CLUSTER_NODES)].pool_id;
-	int err = view_find(&e->volume->view, &id) ? mirror_copy_forget(e->mirror, &id)
-						   : mirror_copy_add(e->mirror, &id);
+	bool was_there = view_find(&e->volume->view, &id) != NULL;
+	int err = was_there ? mirror_copy_forget(e->mirror, &id) : mirror_copy_add(e->mirror, &id);
+	if (!err && is_owner(e) && !the_run->rolls_back &&
+	    was_there == (view_find(&e->volume->view, &id) != NULL))
+		cluster_fail(cl, "a replica was added or removed, and the view does not say so");
 	if (err && !is_over_error(err) && err != OXE_BUSY)
 		cluster_fail(cl, "moving a copy got %s", err_name(err));
 	e->is_moving = false;
+	group_done(&e->users);
 }
 
 /* The engine that the view names, if it can be asked for something. */
@@ -209,7 +214,7 @@ static void move_look(struct run *r, struct cluster_volume *v)
 		return;
 	v->move_ns = now_ns(r) + chance(r, LOOK_NS);
 	e->is_moving = true;
-	fiber_spawn(sim_node_rt(e->node->machine), "mover", mover, e);
+	engine_spawn(e, "mover", mover);
 }
 
 void repair_look(struct run *r)
@@ -226,7 +231,7 @@ void repair_look(struct run *r)
 		v->repair_ns = now_ns(r) + LOOK_NS;
 		struct cluster_engine *e = owner_find(v);
 		if (e)
-			fiber_spawn(sim_node_rt(e->node->machine), "repairer", repairer, e);
+			engine_spawn(e, "repairer", repairer);
 	}
 }
 

@@ -45,7 +45,8 @@ static bool is_rotten(const struct cluster_volume *v, const struct cluster_node 
 	return rotten;
 }
 
-static void scrub_judge(struct run *r, const struct mirror_scrub_status *s, uint64_t number, uint32_t members)
+static void scrub_judge(struct run *r, const struct mirror_scrub_status *s, const struct cluster_node *n,
+			uint64_t number, uint32_t members)
 {
 	uint64_t block = number * HISTORY_SECTOR_BYTES / POOL_BLOCK_BYTES * POOL_BLOCK_BYTES;
 	bool found = false;
@@ -54,6 +55,11 @@ static void scrub_judge(struct run *r, const struct mirror_scrub_status *s, uint
 		if (f->offset_bytes != block || !uuid_is_nil(&f->layer_id))
 			continue;
 		found = true;
+		if (f->len_bytes != POOL_BLOCK_BYTES || f->is_unreadable || f->is_lost ||
+		    (members > 2 &&
+		     (!uuid_equal(&f->pool_ids[0], &n->pool_id) || s->repaired_bytes < POOL_BLOCK_BYTES)))
+			cluster_fail(&r->cluster, "the finding of a rotten block on node %u is wrong",
+				     n->index);
 		if (f->is_repaired != (members > 2) || f->pool_count != (members > 2 ? 1 : members))
 			cluster_fail(&r->cluster, "of %u members one rotted: %u named, %s", members,
 				     f->pool_count, f->is_repaired ? "repaired" : "left");
@@ -63,7 +69,7 @@ static void scrub_judge(struct run *r, const struct mirror_scrub_status *s, uint
 }
 
 /* Until then a copy that was wrong in a snapshot is filled anew. */
-static void even_wait(struct run *r, const struct cluster_volume *v)
+void even_wait(struct run *r, const struct cluster_volume *v)
 {
 	uint64_t until_ns = now_ns(r) + well_within_ns(r);
 	while (!all_is_even(r, v) && now_ns(r) < until_ns)
@@ -79,6 +85,40 @@ static void scrub_wait(struct cluster_engine *e, struct mirror_scrub_status *sta
 		fiber_sleep(20 * NS_PER_MS);
 }
 
+void scrub_begin(struct cluster_engine *e, uint64_t bytes_per_s)
+{
+	struct mirror_scrub_status status;
+	mirror_scrub_status(e->mirror, &status);
+	e->scrubs_begun += !status.is_running;
+	mirror_scrub_start(e->mirror, bytes_per_s);
+}
+
+void scrub_end(struct cluster_engine *e)
+{
+	struct mirror_scrub_status status;
+	mirror_scrub_stop(e->mirror);
+	scrub_wait(e, &status);
+}
+
+static bool size_add(void *ctx, const struct replica_layer *layer)
+{
+	*(uint64_t *)ctx += layer->size_bytes;
+	return true;
+}
+
+/* Of a run that nothing disturbed. */
+static void totals_judge(struct run *r, struct cluster_engine *e, const struct mirror_scrub_status *s,
+			 uint64_t runs_before)
+{
+	uint64_t all_bytes = mirror_size_bytes(e->mirror);
+	mirror_snapshot_walk(e->mirror, size_add, &all_bytes);
+	if (s->runs_done != runs_before + 1 || s->todo_bytes != all_bytes || s->done_bytes != all_bytes)
+		cluster_fail(&r->cluster,
+			     "a scrub of %llu bytes ended with %llu of %llu done, or was not counted",
+			     (unsigned long long)all_bytes, (unsigned long long)s->done_bytes,
+			     (unsigned long long)s->todo_bytes);
+}
+
 bool was_fenced(const struct cluster_engine *e)
 {
 	struct mirror_status status;
@@ -89,9 +129,8 @@ bool was_fenced(const struct cluster_engine *e)
 int damage_seek(struct run *r, struct cluster_engine *e)
 {
 	struct mirror_scrub_status status;
-	mirror_scrub_stop(e->mirror);
-	scrub_wait(e, &status);
-	mirror_scrub_start(e->mirror, 0);
+	scrub_end(e);
+	scrub_begin(e, 0);
 	scrub_wait(e, &status);
 	if (was_fenced(e))
 		return OXE_FENCED;
@@ -109,19 +148,22 @@ int rot_one(struct run *r, struct cluster_engine *e, uint32_t members)
 	struct sim_disk *disk = disk_of_node(n);
 	struct mirror_scrub_status status;
 	bool fenced = false;
-	mirror_scrub_stop(e->mirror);
-	scrub_wait(e, &status);
+	scrub_end(e);
+	mirror_scrub_status(e->mirror, &status);
+	uint64_t runs_before = status.runs_done;
 	fiber_sleep(READ_AHEAD_GONE_NS);
 	if (members > 1 && view_find(&v->view, &n->pool_id) &&
 	    mirror_read(e->mirror, sector, number * HISTORY_SECTOR_BYTES, v->shape.lba_bytes) == 0 &&
 	    memcmp(sector, &(uint64_t){0}, 8) != 0) {
 		sector_flip(disk, sector);
 		bool rotten = is_rotten(v, n, number, sector);
-		mirror_scrub_start(e->mirror, 0);
+		scrub_begin(e, 0);
 		scrub_wait(e, &status);
 		fenced = was_fenced(e);
+		if (!fenced)
+			totals_judge(r, e, &status, runs_before);
 		if (rotten && !fenced)
-			scrub_judge(r, &status, number, members);
+			scrub_judge(r, &status, n, number, members);
 		even_wait(r, e->volume);
 		if (members == 2 || fenced)
 			sector_flip_back(disk, sector);

@@ -161,6 +161,15 @@ void shape_draw(struct shape *s, struct prng *rng, uint64_t size_bytes_max, uint
 	s->budget_bytes[SHAPE_WRITE] = 2 * MiB + s->request_bytes_max;
 	s->budget_bytes[SHAPE_READ] = 4 * MiB + 2 * s->request_bytes_max;
 	s->budget_bytes[SHAPE_CLEAR] = prng_one_in(rng, 4) ? CLEAR_BYTES_MAX : 8 * MiB;
+	s->has_huge_clear = s->sizes[0] > 2 * GiB && prng_one_in(rng, 12);
+}
+
+uint64_t shape_zone_bytes(const struct shape *s)
+{
+	uint64_t sectors = 0;
+	for (uint32_t i = 0; i < s->zone_count; i++)
+		sectors += s->zones[i].count;
+	return sectors * HISTORY_SECTOR_BYTES;
 }
 
 /* ---- requests --------------------------------------------------------------------------------------------------------------- */
@@ -173,6 +182,10 @@ static uint64_t length_draw(struct shape *s, struct prng *rng, enum shape_use us
 	uint64_t len_bytes = 1 + prng_below(rng, prng_one_in(rng, 3) ? SHAPE_SMALL_BYTES : POOL_BLOCK_BYTES);
 	if (!prng_one_in(rng, use == SHAPE_CLEAR ? 6 : 24))
 		return len_bytes;
+	if (use == SHAPE_CLEAR && s->has_huge_clear && prng_one_in(rng, 8)) {
+		s->has_huge_clear = false;
+		return GiB + len_bytes + prng_below(rng, MiB); /* the mirror cuts it into pieces of a GiB */
+	}
 	uint64_t long_bytes = pieces[prng_below(rng, ARRAY_COUNT(pieces))];
 	switch (prng_below(rng, 6)) {
 	case 0:

@@ -33,6 +33,7 @@ struct shape {
 	uint64_t wide_edge;		/* its zone has room for the longest request */
 	uint64_t hot[SHAPE_HOT_PLACES]; /* edges, and other offsets, that most requests go to */
 	uint32_t hot_count;
+	bool has_huge_clear;	  /* one trim or zero of more than a GiB is still to come */
 	uint64_t budget_bytes[3]; /* what is left for long requests, by enum shape_use */
 };
 
@@ -50,6 +51,8 @@ struct place {
 void shape_draw(struct shape *s, struct prng *rng, uint64_t size_bytes_max, uint64_t request_bytes_max);
 /* Whole logical blocks, at least one, inside a volume that has this size now. */
 struct place shape_place(struct shape *s, struct prng *rng, enum shape_use use, uint64_t size_bytes);
+
+uint64_t shape_zone_bytes(const struct shape *s);
 
 static inline uint64_t shape_size_max(const struct shape *s)
 {

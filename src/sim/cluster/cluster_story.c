@@ -108,6 +108,7 @@ static void story_add(void *ctx, const struct log_event *event)
 {
 	struct run *r = ctx;
 	struct story_line *l = &story[story_count++ % STORY_KEPT];
+	status_event_check(r, event);
 	l->when_ns = now_ns(r);
 	l->speaker = speaker_now(r);
 	memset(l->lanes, ' ', sizeof(l->lanes) - 1);

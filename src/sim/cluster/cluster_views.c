@@ -78,6 +78,11 @@ static int swap_now(struct cluster *cl, const struct view *v, uint64_t revision)
 	volume->view = *v;
 	volume->revision++;
 	volume->swaps++;
+	hosts_follow_view(volume);
+	/* What follows a change of the view, the seals above all, takes milliseconds. */
+	if (the_run->ambushes && !the_run->faults_are_over && chance(the_run, 8 + volume->swaps / 2) == 0)
+		ambush_set(the_run, &cl->nodes[chance(the_run, CLUSTER_NODES)],
+			   cl->faults.views_max_ns + 6 * the_run->call_max_ns);
 	sim_trace(cl->sim, "view", v->epoch, view_count(v, VIEW_MEMBER), view_count(v, VIEW_JOINING));
 	return 0;
 }
