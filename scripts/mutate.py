@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Mutation testing of the mirror and replica code: change one thing, and see whether a test fails (docs/mutation-testing.md).
+"""Mutation testing of the mirror and replica code: change one thing, and see whether a test fails (docs/internals/testing.md).
 
 Works on a copy of the tree in build/mutate. An interrupted run goes on where it stopped.
 Exit status: 0, or 1 if the tests catch less than --at-least of the mutants that change behaviour.

@@ -48,9 +48,9 @@ struct cluster_node {
 	bool is_up;	      /* the process runs */
 	bool is_dead;	      /* it could not open its pool, and is to be started again */
 	bool has_lost_sectors;
-	bool has_filler;	 /* a volume that takes the room of its pool */
-	bool is_fresh;		 /* in place of one that was lost: its disk has no pool yet */
-	bool is_old;		 /* its program knows no verb of the last minor version (docs/protocol.md) */
+	bool has_filler; /* a volume that takes the room of its pool */
+	bool is_fresh;	 /* in place of one that was lost: its disk has no pool yet */
+	bool is_old; /* its program knows no verb of the last minor version (docs/internals/protocol.md) */
 	uint32_t refuses_one_in; /* of control operations (cluster_refuse.c); 0: none */
 	struct pool *pool;	 /* NULL: not opened (yet) */
 	struct replica_door *door;

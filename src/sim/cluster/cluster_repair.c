@@ -46,7 +46,7 @@ void machine_lose(struct run *r, struct cluster_node *n)
 		machine_replace(r, n);
 }
 
-/* Part of its list of volumes is lost, and nothing can be made there; or what hung under lost pages takes the room (docs/operations.md). */
+/* Part of its list of volumes is lost, and nothing can be made there; or what hung under lost pages takes the room (docs/troubleshooting.md). */
 static bool is_worn_out(const struct cluster_node *n)
 {
 	struct pool_stats stats;
