@@ -153,7 +153,7 @@ static void drill(struct run *r, struct cluster_engine *e, struct cluster_node *
 				&r->cluster,
 				"a replica that missed %llu bytes had %llu copied and %llu compared, with a "
 				"progress of %llu of %llu",
-				(unsigned long long)(at.count * HISTORY_SECTOR_BYTES),
+				(unsigned long long)at.count * HISTORY_SECTOR_BYTES,
 				(unsigned long long)c->filled_bytes, (unsigned long long)c->compared_bytes,
 				(unsigned long long)c->fill_done_bytes,
 				(unsigned long long)c->fill_todo_bytes);
