@@ -327,7 +327,7 @@ struct disk_task {
 	struct rt_disk_info info;
 	int fd, hold_fd;
 	long fs_type; /* *_SUPER_MAGIC; 0: a block device */
-	bool buffered;
+	bool buffered, copies_on_write;
 	uint64_t unsupported_align_bytes; /* what the disk needs, if that is why it was refused */
 	int result;
 };
@@ -350,12 +350,26 @@ static int file_size_set(int fd, uint64_t size_bytes)
 	return 0;
 }
 
+/* With copy-on-write, as on btrfs, even the journal needs new space for every write, so a full file system would stop the pool. The attribute
+ * can only be set while the file is empty. */
+static void file_overwrite_in_place(int fd)
+{
+	struct statfs fs;
+	int flags;
+	if (fstatfs(fd, &fs) || (uint32_t)fs.f_type != BTRFS_SUPER_MAGIC ||
+	    ioctl(fd, FS_IOC_GETFLAGS, &flags))
+		return;
+	flags = (flags | FS_NOCOW_FL) & ~FS_COMPR_FL;
+	(void)ioctl(fd, FS_IOC_SETFLAGS, &flags); /* opening it warns if this failed */
+}
+
 /* For file systems without nameless files. If it fails half-way the name is taken back: nothing was in it. */
 static int file_create_named(const char *path, uint64_t size_bytes)
 {
 	int fd = open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	if (fd < 0)
 		return err_from_errno(errno);
+	file_overwrite_in_place(fd);
 	int result = file_size_set(fd, size_bytes);
 	if (result)
 		unlink(path);
@@ -370,6 +384,7 @@ static int file_create_nameless(const char *path, uint64_t size_bytes)
 	free(copy);
 	if (fd < 0)
 		return err_from_errno(errno == EISDIR ? EOPNOTSUPP : errno);
+	file_overwrite_in_place(fd);
 	int result = file_size_set(fd, size_bytes);
 	snprintf(proc, sizeof(proc), "/proc/self/fd/%d", fd);
 	if (!result && linkat(AT_FDCWD, proc, AT_FDCWD, path, AT_SYMLINK_FOLLOW))
@@ -421,6 +436,9 @@ static int fd_open(struct disk_task *t)
 		return err_from_errno(errno);
 	t->fs_type = S_ISREG(st.st_mode) ? fs.f_type : 0;
 	t->info.is_block_device = S_ISBLK(st.st_mode);
+	int attributes;
+	t->copies_on_write = (uint32_t)t->fs_type == BTRFS_SUPER_MAGIC &&
+			     ioctl(t->fd, FS_IOC_GETFLAGS, &attributes) == 0 && !(attributes & FS_NOCOW_FL);
 	return type_check(st.st_mode);
 }
 
@@ -597,6 +615,12 @@ static int kernel_disk_open(struct host_disk *d, const char *path, unsigned flag
 		return t.result;
 	if (t.buffered)
 		LOG_WARN("disk.buffered", "the file system does not support direct I/O; using the page cache",
+			 F_STR("path", path));
+	if (t.copies_on_write && !d->read_only)
+		LOG_WARN("disk.copy_on_write",
+			 "btrfs copies this file on write, so the pool stops if the file system fills up. "
+			 "Stop "
+			 "the daemon and copy the file into a directory with 'chattr +C'",
 			 F_STR("path", path));
 	d->disk.info = t.info;
 	d->fd = t.fd;
