@@ -91,7 +91,8 @@ static void copy_facts(const struct mirror *m, uint32_t index, struct mirror_cop
 		.has_chain = c->has_chain && regions_empty(&m->unsettled) && !mirror_copy_may_lack(c),
 		.hides_view = c->session == MIRROR_OPEN && c->state.exists && !c->state.keepsake_is_known,
 		.may_join = role == VIEW_ABSENT && c->session == MIRROR_OPEN && c->state.exists &&
-			    !c->is_damaged && !c->is_ahead,
+			    !c->is_damaged && !c->is_ahead && !c->rebuild.holds_space,
+		.must_let_go = c->must_let_go && mirror_holds_layers(&m->view.replicas[index]),
 		.join_not_before_ns = c->join_not_before_ns};
 }
 
@@ -185,7 +186,10 @@ static void step_take(struct mirror *m, const struct mirror_step *step)
 		serve(m);
 		break;
 	case MIRROR_TIDY:
-		mirror_step_tidy(m);
+		if (step->copies)
+			mirror_step_let_go(m, step->copies);
+		else
+			mirror_step_tidy(m);
 		break;
 	case MIRROR_ADMIT:
 		mirror_step_admit(m, step->copies);
@@ -368,6 +372,7 @@ static void copy_status(const struct mirror *m, uint32_t index, struct mirror_co
 					   .fill_todo_bytes =
 						   is_queued ? 0 : c->filled_bytes + c->fill_left_bytes,
 					   .joins_failed = c->joins_failed,
+					   .full_ns = c->full_ns,
 					   .refused_err = c->refused_err,
 					   .refused_since_wall_ns = c->refused_since_wall_ns,
 					   .is_needed = c->is_needed};

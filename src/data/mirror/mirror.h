@@ -41,6 +41,12 @@
 
 struct mirror;
 
+/* A pool's free space, as last reported. */
+struct mirror_pool_space {
+	uint64_t free_bytes;
+	bool is_low, is_full;
+};
+
 struct mirror_options { /* 0 means the default in brackets */
 	struct uuid volume_id;
 	struct uuid engine_id; /* [random] of this run of it: never used twice */
@@ -54,6 +60,10 @@ struct mirror_options { /* 0 means the default in brackets */
 	/* May it take the volume from whoever has it in the view of that revision? If not it asks again later. Safety does not hang on this: it spares an
 	 * engine that serves well. Does not suspend. [it may] */
 	bool (*may_claim)(void *ctx, const struct uuid *volume_id, uint64_t revision);
+	/* Leaves `out` alone if nothing is known. Does not suspend. [only a refused write shows that a pool is full] */
+	void (*pool_space)(void *ctx, const struct uuid *pool_id, struct mirror_pool_space *out);
+	/* May the recovery of another volume hold space in this pool, which it is about to give back? Does not suspend. [no] */
+	bool (*others_recover_in)(void *ctx, const struct uuid *pool_id, const struct uuid *volume_id);
 	/* Of a clone: the other volume's snapshot that it began as. A copy that is made begins on it, too, if it is in that pool, and shares what it
 	 * holds; else it is filled with all there is. [nil] */
 	struct uuid origin_layer_id;
@@ -178,6 +188,8 @@ struct mirror_copy_status {
 	/* Of it: moved, and to be moved in all. The total is an estimate (mirror_estimate.c); without one it is what has moved. */
 	uint64_t fill_done_bytes, fill_todo_bytes;
 	uint32_t joins_failed; /* in a row */
+	uint64_t
+		full_ns; /* when a client's write last failed because its pool is full, to the second; 0: never */
 	/* What it said when it was put out although it answers, and since when it is like that; 0: it has been a member since. OXE_CORRUPT: its
 	 * own metadata is damaged, and it is deleted there and made anew, if that can be. */
 	int refused_err;

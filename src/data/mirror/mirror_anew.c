@@ -58,7 +58,7 @@ static int members_look(struct mirror *m)
 }
 
 /* Its session is over first, so that nobody goes on with it meanwhile, not even a person who says salvage. */
-static int copy_erase(struct copy *c)
+int mirror_copy_erase(struct copy *c)
 {
 	assert(mirror_copy_entry(c)->role == VIEW_ABSENT && mirror_members_with_all(c->m)); /* V9, V10 */
 	uint64_t session = c->session_number;
@@ -77,7 +77,7 @@ void mirror_make_anew(struct copy *c)
 	if (!err && !mirror_anew_is_due(c))
 		return;
 	c->is_needed = err != 0;
-	err = err ? err : copy_erase(c);
+	err = err ? err : mirror_copy_erase(c);
 	if (mirror_over(m))
 		return;
 	if (err)

@@ -21,6 +21,8 @@ static void copy_left(struct mirror *m, struct copy *c, enum view_role role_befo
 		 F_UUID("pool", &c->pool_id), F_U64("epoch", m->view.epoch), F_ERR(c->last_err));
 	if (role_before == VIEW_JOINING || c->failed)
 		mirror_copy_join_later(c, c->failed);
+	c->rebuild.holds_space = role_before == VIEW_JOINING && c->failed == OXE_NOSPC;
+	c->ask_now |= c->rebuild.holds_space;
 	c->failed = 0;
 	c->has_chain = c->was_grafted = false;
 	if (c->session == MIRROR_STALE)
@@ -56,10 +58,13 @@ static void role_changed(struct mirror *m, struct copy *c, enum view_role before
 		c->state.may_lack = (struct replica_regions){{0}}; /* of what it had */
 		c->lost_cache = false;
 		c->is_adopted = true;
+		mirror_space_rebuild_begin(c);
 	}
 	if (now == VIEW_MEMBER) {
 		c->flatten_told = MIRROR_FLATTEN_NOT_ASKED;
 		member_became(m, c, before);
+		c->rebuild.is_new = c->rebuild.is_empty = c->rebuild.holds_space = false;
+		c->full_ns = 0;
 		c->joins_failed = 0;
 		c->refused_err = 0;
 		c->refused_since_wall_ns = 0;

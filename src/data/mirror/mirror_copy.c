@@ -183,10 +183,14 @@ static int volume_create_there(struct copy *c)
 	bool may_share = !c->is_damaged; /* what was may be what it shared */
 	if (may_share && !uuid_is_nil(&m->options.origin_layer_id)) {
 		int err = c->replica->ops->clone(c->replica, &spec, &m->options.origin_layer_id);
+		c->rebuild.is_new = !err;
+		c->rebuild.is_empty = false;
 		if (!err || way_is_broken(err) || err == OXE_FENCED)
 			return err;
 	}
-	return c->replica->ops->create(c->replica, &spec); /* and all of it is filled */
+	int err = c->replica->ops->create(c->replica, &spec); /* and all of it is filled */
+	c->rebuild.is_new = c->rebuild.is_empty = !err;
+	return err;
 }
 
 /* An absent copy may not be there at all yet; one in the view that is not there has lost everything. */
@@ -394,6 +398,8 @@ static void copy_fiber(void *arg)
 			copy_open(c);
 		else if (mirror_anew_is_due(c))
 			mirror_make_anew(c);
+		else if (mirror_space_release_is_due(c))
+			mirror_space_release(c);
 		else
 			copy_ask(c);
 		wait_to_ask(c);

@@ -285,8 +285,11 @@ static int window_fill(struct filling *f, struct fill_window *w)
 {
 	struct view_replica *e = mirror_copy_entry(f->to);
 	bool any = false;
+	if (fill_goes_on(f))
+		mirror_space_rebuild_check(f->to);
 	if (!fill_goes_on(f))
 		return FILL_OVER;
+	f->to->rebuild.is_empty = false;
 	mirror_work_begin(f->m, &f->work);
 	w->copied_bytes = w->estimated_bytes = 0;
 	memset(w->is_hole, 0, sizeof(w->is_hole));

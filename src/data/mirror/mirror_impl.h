@@ -13,6 +13,7 @@
  *     mirror_compare.c layers that a joining copy has already     mirror_tell.c     what copies are told besides
  *     mirror_progress.c progress marks written                    mirror_rollback.c what went back in time, told by them
  *     mirror_anew.c    a damaged copy made anew                   mirror_skip.c     what nobody has written, passed over
+ *     mirror_space.c   recovery gives way on a full pool
  *
  * The gate. Whatever touches copies on behalf of somebody passes it, and is inside for as long as calls of copies are under way, never while
  * it waits for a copy to come back. Closing it and waiting for those inside makes all copies stand still: that is a hold.
@@ -71,6 +72,16 @@ struct copy {
 	bool is_needed; /* damaged, and kept: the members cannot read all there is, and it may have that */
 
 	uint64_t absent_since_ns, absent_since_bytes; /* of written_bytes */
+	bool must_let_go;			      /* no layers are to be kept for it any more */
+	uint64_t full_ns;			      /* see mirror_copy_status */
+	struct {
+		bool is_new;	  /* this engine created it, and it has never been in sync */
+		bool is_empty;	  /* and nothing was copied to it, nor does it share a clone's origin */
+		bool gave_way;	  /* the last rebuild was stopped for the sake of another replica's pool */
+		bool holds_space; /* that a rebuild took before it failed for lack of space */
+		bool source_was_full;	/* when the rebuild began, */
+		uint64_t written_bytes; /* and the mirror's count at that time */
+	} rebuild;
 	/* This snapshot, and what is above it, is not what the others have: it is filled anew from there. Nil: none is known. */
 	struct uuid suspect_id;
 	/* Of the present scrub: the lowest snapshot that it cannot read, or has wrong (nil: none); and whether it was right wherever members were
@@ -95,7 +106,6 @@ enum order_kind {
 	ORDER_FORGET,
 	ORDER_RENAME,
 	ORDER_REVERT,
-	ORDER_LET_GO,
 	ORDER_SALVAGE, /* its own step */
 };
 
@@ -207,6 +217,8 @@ struct mirror {
 	uint64_t cached_writes, cached_writes_flushed, cache_losses, cache_losses_told;
 	uint64_t calls, written_bytes; /* of clients, so far */
 	uint64_t rest_until_ns;
+	uint64_t cleaned_epoch;	   /* in which the janitor last found no layer left to delete */
+	uint64_t merging_until_ns; /* the layers that it deleted may take space until then */
 
 	/* V14. */
 	struct mirror_progress {
@@ -289,6 +301,8 @@ struct request {
 	uint64_t lacks_seen, salvages_seen; /* of the mirror, when it was asked */
 	int err;			    /* what the first that said no said */
 	uint32_t refused_by;		    /* which one that was */
+	uint32_t lacks_space, space_tries;  /* replicas that refused it for now, and are asked again */
+	uint64_t space_until_ns;	    /* for so long; 0: none did */
 };
 
 /* Until every copy that is in the view has it. 0, or a copy's own error. */
@@ -382,6 +396,24 @@ uint32_t mirror_copy_bit(const struct copy *c);
 bool mirror_anew_is_due(const struct copy *c);
 /* By its own fiber. Then it is not open, and to be opened; or it was not to be deleted, and is tried again later. */
 void mirror_make_anew(struct copy *c);
+/* Deletes an offline replica's data and ends its session. An in-sync replica must have every write. */
+int mirror_copy_erase(struct copy *c);
+
+/* ---- mirror_space.c. Only mirror_space_wait and mirror_space_release suspend ---- */
+
+/* Do the in-sync replicas' pools need the space of the layers kept for this one? */
+bool mirror_space_is_short(const struct copy *offline);
+void mirror_space_merge_began(struct mirror *m);
+/* Inside the gate, after the replicas answered. True: the request was refused for space that is on its way back, and is to be repeated. */
+bool mirror_space_may_return(struct mirror *m, struct request *q);
+/* Outside the gate, before it is repeated. */
+void mirror_space_wait(struct mirror *m, struct request *q);
+void mirror_space_rebuild_begin(struct copy *c);
+/* Before each piece of a rebuild. Fails the replica if it will not fit, or if the rebuild has filled a source's pool. */
+void mirror_space_rebuild_check(struct copy *c);
+/* Frees what a failed rebuild took. By the replica's own fiber; the replica does not rejoin meanwhile. */
+bool mirror_space_release_is_due(const struct copy *c);
+void mirror_space_release(struct copy *c);
 
 /* ---- mirror_change.c, mirror_seal.c, mirror_order.c: steps. Each returns when it is done or has failed; what is next is for the plan ---- */
 
@@ -563,7 +595,12 @@ bool mirror_copy_went_back(const struct copy *c);
 /* ---- mirror_janitor.c ---- */
 
 void mirror_janitor_fiber(void *arg);
-int mirror_order_let_go(struct mirror *m, struct order *o);
+static inline bool mirror_holds_layers(const struct view_replica *e)
+{
+	return e->role == VIEW_ABSENT && !uuid_is_nil(&e->seal_id);
+}
+/* Stops keeping layers for these offline replicas. */
+void mirror_step_let_go(struct mirror *m, uint32_t copies);
 /* It is absent from now on, as far as this engine knows. */
 void mirror_absence_begin(struct copy *c);
 

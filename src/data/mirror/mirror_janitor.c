@@ -4,7 +4,8 @@
  *     the view's seals       until all have sealed
  *     a copy's join layer    until it is a member
  *     an absent copy's seal  until it is back; at the latest until it has been away for absent_max_ns, or absent_max_bytes were written since
- *                            it left, as far as this engine knows. Then the view lets go of it: should the copy return, it is compared whole
+ *                            it left, as far as this engine knows, or a pool needs the space (mirror_space.c).
+ *                            Then the view lets go of it: should the copy return, it is compared whole
  *
  * While somebody joins all of them stay: one may be the last that both have. What is wanted of them besides (who differs where) is in the view,
  * so that merging one too early costs time, and no data.
@@ -39,51 +40,47 @@ void mirror_absence_begin(struct copy *c)
 {
 	c->absent_since_ns = rt_now_ns(c->m->rt);
 	c->absent_since_bytes = c->m->written_bytes;
-}
-
-static bool holds_layers(const struct view_replica *e)
-{
-	return e->role == VIEW_ABSENT && !uuid_is_nil(&e->seal_id);
+	c->must_let_go = false;
 }
 
 static bool is_over_the_limit(const struct mirror *m, const struct copy *c)
 {
 	uint64_t max_bytes = m->options.absent_max_bytes ? m->options.absent_max_bytes : m->size_bytes;
 	return c->is_damaged || rt_now_ns(m->rt) - c->absent_since_ns >= m->options.absent_max_ns ||
-	       m->written_bytes - c->absent_since_bytes >= max_bytes;
+	       m->written_bytes - c->absent_since_bytes >= max_bytes || mirror_space_is_short(c);
 }
 
-int mirror_order_let_go(struct mirror *m, struct order *o)
+/* Not an order, because those wait for unfinished writes, and these may be waiting for the space. */
+void mirror_step_let_go(struct mirror *m, uint32_t copies)
 {
-	struct view_replica *e = view_find(&m->view, o->id);
-	if (!e || !holds_layers(e))
-		return 0;
+	mirror_gate_hold(m);
 	struct view *next = mirror_change_begin(m, true);
-	*view_find(next, o->id) = (struct view_replica){.pool_id = *o->id, .role = VIEW_ABSENT};
-	return mirror_change_end(m, next, "view.let_go",
-				 "stopped keeping layers for an offline replica; it needs a full comparison "
-				 "if it returns") == 0
-		       ? 0
-		       : ORDER_AGAIN;
+	for (uint32_t i = 0; i < next->replica_count; i++) {
+		if (!(copies >> i & 1))
+			continue;
+		assert(next->replicas[i].role == VIEW_ABSENT);
+		view_replica_unknown(&next->replicas[i]);
+	}
+	(void)mirror_change_end(m, next, "view.let_go",
+				"stopped keeping layers for an offline replica; it needs a full comparison "
+				"if it returns");
 }
 
-/* One at a time. False: nobody is over the limit. */
-static bool let_go_of_one(struct mirror *m)
+static void limits_check(struct mirror *m)
 {
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
-		struct uuid pool_id = m->view.replicas[i].pool_id;
-		struct order o = {.kind = ORDER_LET_GO, .id = &pool_id};
-		if (!holds_layers(&m->view.replicas[i]) || !is_over_the_limit(m, m->copies[i]))
-			continue;
-		return mirror_order_give(m, &o) == 0;
+		struct copy *c = m->copies[i];
+		if (mirror_holds_layers(&m->view.replicas[i]) && !c->must_let_go && is_over_the_limit(m, c)) {
+			c->must_let_go = true;
+			mirror_kick(m);
+		}
 	}
-	return false;
 }
 
 static bool somebody_holds_layers(const struct mirror *m)
 {
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
-		if (holds_layers(&m->view.replicas[i]))
+		if (mirror_holds_layers(&m->view.replicas[i]))
 			return true;
 	return false;
 }
@@ -103,6 +100,8 @@ static bool layer_drop(struct mirror *m, const struct uuid *id)
 	if (err && err != OXE_BUSY && err != OXE_FENCED && err != OXE_SHUTDOWN)
 		LOG_INFO("layer.kept", "cannot delete an unused layer yet",
 			 F_UUID("volume", &m->options.volume_id), F_UUID("layer", id), F_ERR(err));
+	if (!err)
+		mirror_space_merge_began(m);
 	return !err;
 }
 
@@ -148,17 +147,15 @@ static bool clean(struct mirror *m)
 void mirror_janitor_fiber(void *arg)
 {
 	struct mirror *m = arg;
-	uint64_t cleaned_epoch = 0;
 	while (!mirror_over(m)) {
 		uint64_t epoch = m->view.epoch;
-		if (!may_clean(m) || (cleaned_epoch == epoch && !somebody_holds_layers(m))) {
+		if (!may_clean(m) || (m->cleaned_epoch == epoch && !somebody_holds_layers(m))) {
 			mirror_pause(m, UINT64_MAX);
 			continue;
 		}
-		if (let_go_of_one(m))
-			continue;
-		if (cleaned_epoch != epoch && clean(m))
-			cleaned_epoch = epoch;
+		limits_check(m);
+		if (m->cleaned_epoch != epoch && clean(m))
+			m->cleaned_epoch = epoch;
 		else if (!mirror_over(m))
 			mirror_pause(m, rt_now_ns(m->rt) + LOOK_AGAIN_NS);
 	}

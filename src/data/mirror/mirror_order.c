@@ -140,8 +140,6 @@ static int order_run(struct mirror *m, struct order *o)
 		return mirror_order_rename(m, o);
 	case ORDER_REVERT:
 		return mirror_order_revert(m, o);
-	case ORDER_LET_GO:
-		return mirror_order_let_go(m, o);
 	case ORDER_SALVAGE:
 		break;
 	}

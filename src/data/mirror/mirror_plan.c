@@ -135,7 +135,7 @@ static struct mirror_step plan_join(const struct mirror_facts *f, uint32_t absen
 /* Everybody in the view answers. */
 static struct mirror_step plan_whole(const struct mirror_facts *f)
 {
-	uint32_t ready = 0;
+	uint32_t ready = 0, let_go = 0;
 	if (view_is_reverting(f->view))
 		return step_of(MIRROR_REVERT, 0);
 	if (!f->seals_done)
@@ -146,6 +146,10 @@ static struct mirror_step plan_whole(const struct mirror_facts *f)
 		return step_of(MIRROR_SERVE, 0);
 	if (f->view->seal_count > 0 || f->view->must_wait || f->view->progress.restored_epoch)
 		return step_of(MIRROR_TIDY, 0);
+	for (uint32_t i = 0; i < copies_count(f); i++)
+		let_go |= (uint32_t)f->copies[i].must_let_go << i;
+	if (let_go)
+		return step_of(MIRROR_TIDY, let_go);
 	if (f->has_unfinished)
 		return wait_for(0, UINT64_MAX);
 	for (uint32_t i = 0; i < copies_count(f); i++)

@@ -20,6 +20,7 @@
  *     an older engine may still have a lease                                -> WAIT       V5: until it cannot
  *     we do not serve                                                       -> SERVE
  *     the seals are done, or the wait is over, and the view does not say so -> TIDY
+ *     layers kept for an absent copy are to be merged                       -> TIDY       of those copies
  *     a request from before a copy was lost is not finished                 -> WAIT
  *     a joining copy has its chain                                          -> ADMIT      V8
  *     somebody asked for a snapshot, or the like                            -> ORDER
@@ -53,6 +54,7 @@ struct mirror_copy_facts {
 	bool hides_view; /* it is open, and does not say which view it keeps */
 	bool may_join;	 /* absent: it is open and nothing speaks against it */
 	uint64_t join_not_before_ns;
+	bool must_let_go; /* absent, and the layers kept for it are to be merged */
 };
 
 struct mirror_facts {

@@ -214,6 +214,8 @@ static void wait_for_copies(struct mirror *m, struct request *q)
 		q->has_begun = true;
 		m->unfinished++;
 	}
+	if (q->lacks_space & q->pending)
+		mirror_space_wait(m, q);
 	while (!can_go_on(m, q))
 		waitq_wait(&m->changed);
 }
@@ -249,6 +251,13 @@ static int ask_all(struct mirror *m, struct request *q, bool *first)
 	if (MUTANT(210) && q->done)
 		q->pending &= mirror_copies_open(m);
 	blame(m, q);
+	q->lacks_space &= q->pending;
+	if (unlikely(q->refused) && mirror_space_may_return(m, q)) {
+		q->lacks_space |= q->refused;
+		q->pending |= q->refused;
+		q->refused = 0;
+		q->err = 0;
+	}
 	doubt(m, q);
 	return 0;
 }
@@ -269,6 +278,10 @@ int mirror_request_run(struct mirror *m, struct request *q)
 			err = q->outside(m, q);
 	} while (!err && (first || (q->pending && !(MUTANT(201) && q->done))));
 	assert(err || q->err || !(mirror_copies_in_view(m) & ~q->done)); /* V1 */
+	if (err && q->lacks_space && !q->refused) { /* the replicas differ, and the caller has to know */
+		q->refused = q->lacks_space;
+		q->refused_by = q->refused & -q->refused;
+	}
 	if (q->has_begun) {
 		assert(m->unfinished > 0);
 		m->unfinished--;

@@ -42,10 +42,11 @@ struct place {
 	struct pool *pool;
 	struct replica_door *door;
 	struct uuid pool_id;
-	bool away;	  /* since it was told so, or to answer OXE_CLOSED */
-	uint64_t bad_end; /* it cannot read the byte before; 0: it can read all */
-	bool lost_power;  /* its machine did: it may lack what it has intents for */
-	bool was_lost;	  /* the same, and nobody has opened it since */
+	struct mirror_pool_space space; /* as reported; nothing is, without free bytes */
+	bool away;			/* since it was told so, or to answer OXE_CLOSED */
+	uint64_t bad_end;		/* it cannot read the byte before; 0: it can read all */
+	bool lost_power;		/* its machine did: it may lack what it has intents for */
+	bool was_lost;			/* the same, and nobody has opened it since */
 	uint64_t lost_epoch;
 	unsigned losses;
 	bool is_stuck;	    /* it answers, but no write, until it is away */
@@ -81,7 +82,7 @@ struct world {
 	unsigned alone;		       /* fibers of a test's own that have ended */
 	unsigned power_cuts;	       /* each place has another disk, and another boot, after each */
 	unsigned claims_refused;
-	bool refuses_claims;
+	bool refuses_claims, estimates_fills;
 	bool has_keepsakes; /* the next mirror keeps them, and so gives progress marks */
 	void (*body)(struct world *w);
 	bool done;
@@ -418,6 +419,13 @@ static bool may_claim(void *ctx, const struct uuid *volume_id, uint64_t revision
 	return !w->refuses_claims;
 }
 
+static void pool_space(void *ctx, const struct uuid *pool_id, struct mirror_pool_space *out)
+{
+	(void)ctx;
+	if (place_of(pool_id)->space.free_bytes)
+		*out = place_of(pool_id)->space;
+}
+
 static void mirror_up(struct world *w)
 {
 	struct mirror_options options = {.volume_id = an_id(w->volume ? w->volume : VOLUME_ID),
@@ -428,6 +436,8 @@ static void mirror_up(struct world *w)
 					 .ctx = w,
 					 .changed = look_again,
 					 .may_claim = may_claim,
+					 .pool_space = pool_space,
+					 .estimates_fills = w->estimates_fills,
 					 .intent_idle_ns = NS_PER_S,
 					 .grace_ns = w->grace_ns,
 					 .background_share = w->background_share,
@@ -2791,6 +2801,115 @@ MIRROR_TEST(3, a_copy_that_cannot_be_filled_joins_again_later_each_time)
 	w->places[2].answer[FILL] = 0;
 	fiber_sleep(200 * NS_PER_S);
 	CHECK(all_are_members(w));
+}
+
+/* Another volume takes all but this much of the pool. */
+static void pool_fills_up(struct world *w, uint32_t index, uint64_t left_bytes)
+{
+	static const uint8_t data[CHUNK] = {1};
+	struct volume_spec spec = {.id = an_id(99), .name = "other", .size_bytes = DISK_BYTES};
+	struct vol *vol;
+	CHECK_OK(volume_create(w->places[index].pool, &spec));
+	CHECK_OK(vol_open(w->places[index].pool, &spec.id, &vol));
+	for (uint64_t at = 0; vol_write(vol, data, at, CHUNK, 0) == 0;)
+		at += CHUNK;
+	CHECK_OK(vol_trim(vol, 0, left_bytes));
+	vol_close(vol);
+}
+
+static uint64_t data_bytes(struct world *w, uint32_t index)
+{
+	struct pool_stats stats;
+	pool_stats(w->places[index].pool, &stats);
+	return stats.data_bytes;
+}
+
+static void overwrites_all(struct world *w, int value)
+{
+	for (uint64_t at = 0; at < VOLUME_BYTES; at += CHUNK)
+		writes(w, at, CHUNK, value);
+}
+
+MIRROR_TEST(3, overwrites_fit_into_a_full_pool_while_a_replica_is_offline)
+{
+	overwrites_all(w, 1);
+	pool_fills_up(w, 1, MiB);
+	goes_away(w, 2);
+	overwrites_all(w, 2);
+	CHECK(none_is_left(w) && !copy_status(w, 1).full_ns);
+	comes_back(w, 2);
+	CHECK(copy_reads_as(w, 1, VOLUME_BYTES - BLOCK, 2) && copy_reads_as(w, 2, VOLUME_BYTES - BLOCK, 2));
+}
+
+MIRROR_TEST(1, a_rebuild_gives_way_to_overwrites_and_ends_later)
+{
+	overwrites_all(w, 1);
+	pool_fills_up(w, 0, MiB);
+	second_joins(w);
+	overwrites_all(w, 2);
+	w->places[0].answer[LAYER_READ] = 0;
+	waits_for(w, all_are_members);
+	CHECK_EQ(w->places[1].calls[ERASE], 0);
+	CHECK(copy_reads_as(w, 1, 0, 2) && copy_reads_as(w, 1, VOLUME_BYTES - BLOCK, 2));
+}
+
+MIRROR_TEST(1, writes_that_would_not_fit_anyway_fail_and_stop_no_rebuild)
+{
+	uint8_t data[BLOCK] = {2};
+	writes(w, 0, MiB, 1);
+	pool_fills_up(w, 0, 0);
+	CHECK_ERR(mirror_write(w->m, data, 2 * MiB, BLOCK, 0), OXE_NOSPC);
+	CHECK(copy_status(w, 0).full_ns);
+	second_joins(w);
+	CHECK_ERR(mirror_write(w->m, data, 2 * MiB, BLOCK, 0), OXE_NOSPC);
+	fiber_sleep(NS_PER_S);
+	CHECK_EQ(copy_status(w, 1).joins_failed, 0);
+}
+
+MIRROR_TEST(3, layers_for_an_offline_replica_go_when_a_pool_is_low_and_they_take_space)
+{
+	writes(w, 0, MiB, 1);
+	w->places[1].space = (struct mirror_pool_space){.free_bytes = MiB, .is_low = true};
+	goes_away(w, 2);
+	fiber_sleep(20 * NS_PER_S);
+	CHECK_EQ(system_layers(w, 0), 1);
+	writes(w, 0, CHUNK, 2);
+	waits_for(w, none_is_left);
+}
+
+static bool second_was_erased(struct world *w)
+{
+	return w->places[1].calls[ERASE] > 0;
+}
+
+MIRROR_TEST(1, a_new_replica_that_does_not_fit_leaves_the_last_space_to_others_and_is_deleted)
+{
+	overwrites_all(w, 1);
+	pool_fills_up(w, 1, 3 * MiB);
+	uint64_t before_bytes = data_bytes(w, 1);
+	CHECK_OK(mirror_copy_add(w->m, &w->places[1].pool_id));
+	for (unsigned i = 0; i < 100000 && !second_was_erased(w); i++) {
+		CHECK(data_bytes(w, 1) < before_bytes + 2 * MiB);
+		fiber_sleep(NS_PER_MS / 10);
+	}
+	CHECK(second_was_erased(w));
+	CHECK_ERR(copy_status(w, 1).refused_err, OXE_NOSPC);
+	w->places[1].answer[FILL] = OXE_NOSPC;
+	fiber_sleep(10 * NS_PER_S);
+	CHECK_EQ(data_bytes(w, 1), before_bytes);
+}
+
+MIRROR_TEST(1, nothing_is_copied_to_a_new_replica_until_its_pool_reports_enough_space)
+{
+	overwrites_all(w, 1);
+	w->estimates_fills = true;
+	mirror_again(w);
+	w->places[1].space.free_bytes = VOLUME_BYTES - CHUNK;
+	CHECK_OK(mirror_copy_add(w->m, &w->places[1].pool_id));
+	fiber_sleep(10 * NS_PER_S);
+	CHECK_EQ(w->places[1].calls[FILL], 0);
+	w->places[1].space.free_bytes = VOLUME_BYTES;
+	waits_for(w, all_are_members);
 }
 
 MIRROR_TEST(2, a_damaged_copy_is_kept_while_the_only_member_cannot_say_where_everything_is)

@@ -92,6 +92,8 @@ int local_create(struct replica *r, const struct volume_spec *spec);
 int local_clone(struct replica *r, const struct volume_spec *spec, const struct uuid *layer_id);
 int local_erase(struct replica *r);
 int local_join_begin(struct replica *r, const struct uuid *join_id, uint64_t size_bytes);
+/* Would this write of a rebuilding replica take the last space of a pool that other volumes use? Suspends. */
+bool copy_would_crowd(const struct copy *c, struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes);
 int local_fill(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes);
 int local_fill_lose(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes);
 int local_fill_grow(struct replica *r, uint64_t size_bytes);

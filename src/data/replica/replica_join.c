@@ -76,12 +76,27 @@ static int fill_enter(struct local *l)
 	return err ? call_leave(l, err, true) : 0;
 }
 
+bool copy_would_crowd(const struct copy *c, struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	struct pool_stats stats;
+	struct vol_extent extents[2];
+	size_t count = 0;
+	pool_stats(c->pool, &stats);
+	if (stats.volume_count < 2 ||
+	    !pool_space_is_full(stats.total_bytes, stats.free_bytes, stats.reserve_bytes))
+		return false;
+	int err = vol_extents(vol, NULL, offset_bytes, len_bytes, extents, ARRAY_COUNT(extents), &count);
+	return !err && (count > 1 || (extents[0].flags & VOL_EXTENT_HOLE));
+}
+
 int local_fill(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	struct local *l = local_of(r);
 	int err = fill_enter(l);
 	if (err)
 		return err;
+	if (data && copy_would_crowd(l->copy, l->copy->vol, offset_bytes, len_bytes))
+		return call_leave(l, OXE_NOSPC, true);
 	err = data ? vol_write(l->copy->vol, data, offset_bytes, len_bytes, 0)
 		   : vol_zero(l->copy->vol, offset_bytes, len_bytes, 0);
 	return call_leave(l, err, true);

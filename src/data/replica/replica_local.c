@@ -44,6 +44,8 @@ static int local_write(struct replica *r, const void *data, uint64_t offset_byte
 	if (err)
 		return err;
 	err = joins_whole_blocks(l->copy, offset_bytes, len_bytes);
+	if (!err && l->copy->fresh && copy_would_crowd(l->copy, l->copy->fresh, offset_bytes, len_bytes))
+		err = OXE_NOSPC;
 	if (!err)
 		err = vol_write(copy_top(l->copy), data, offset_bytes, len_bytes, vol_flags);
 	return call_leave(l, err, true);

@@ -105,9 +105,15 @@ struct pool_stats { /* bytes unless named otherwise; total = data + metadata + j
 	 * volumes of which a layer is lost. */
 	uint32_t metadata_pages_lost, damaged_volume_count;
 	bool catalog_damaged, failed;
+	bool disk_is_full; /* the file system under the pool's file refused a write within the last minute, and took none since */
 	uint64_t check_pages_read,
 		check_pages_total; /* how far a pool_check under way is; 0: there is none */
 };
+/* Writes that need new space fail, or are about to. Rebuilds leave the rest to clients. `free_bytes` includes the reserve. */
+static inline bool pool_space_is_full(uint64_t size_bytes, uint64_t free_bytes, uint64_t reserve_bytes)
+{
+	return free_bytes < reserve_bytes + u64_min(size_bytes / 50, 64 * MiB);
+}
 void pool_stats(const struct pool *pool, struct pool_stats *out); /* Does not suspend. */
 bool pool_has_failed(const struct pool *pool);			  /* the same as in there */
 

@@ -48,6 +48,8 @@ struct pool {
 	uint64_t features;    /* of the next superblock */
 	uint64_t dirty_limit; /* pages that may be dirty before writers wait for a checkpoint */
 	bool failed, closing;
+	uint64_t
+		disk_full_ns; /* when the file system below last refused a write for lack of space; 0: it has space */
 	bool is_cramped; /* there is no space under the pool's file for more metadata (checkpoint.c) */
 	bool recovering; /* nothing has been written yet: pages that cannot be read are given up (metapage.c) */
 	bool replaying; /* recovery folds the journal: what a record is about may be lost (record.c) */

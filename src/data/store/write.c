@@ -431,6 +431,11 @@ static int piece_wait(struct write *w, struct piece *p)
 	if (!p->ahead || !err) {
 		int io_err = io_batch_wait(&p->batch);
 		err = err ? err : io_err;
+		/* Space that was allocated ahead takes writes for a moment longer, so a success counts only after a while. */
+		if (io_err == OXE_NOSPC)
+			pool->disk_full_ns = rt_now_ns(pool->rt);
+		else if (!io_err && !p->old.cluster && rt_now_ns(pool->rt) - pool->disk_full_ns > NS_PER_S)
+			pool->disk_full_ns = 0;
 	}
 	if (err && p->define && !pool->failed && !MUTANT(56))
 		piece_reject(w, p);
@@ -485,6 +490,8 @@ static int write_run(struct write *w)
 {
 	uint64_t settle_seq = 0;
 	int err = write_prepare(w);
+	if (err == OXE_NOSPC && w->pool->is_cramped)
+		w->pool->disk_full_ns = rt_now_ns(w->pool->rt);
 	if (!err && w->pool->failed && !MUTANT(55)) /* while it was prepared */
 		err = OXE_FAILED;
 	if (!err) {

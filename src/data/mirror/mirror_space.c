@@ -1,0 +1,202 @@
+/*
+ * mirror_space.c: recovery gives way when a pool runs out of space.
+ *
+ *     recovery holds                              given back when                           by
+ *     on in-sync replicas, the layers kept        their pool is low, or refuses a write     merging them; the offline replica is
+ *     for an offline one                                                                    compared in full when it returns
+ *     on in-sync replicas, the layers that a      their pool fills up, or refuses a write   stopping the rebuild, which keeps what it has
+ *     rebuild copies from                                                                   copied and is retried later
+ *     on the target of a stopped rebuild, the     always                                    discarding that layer
+ *     layer for new writes
+ *     on a new replica that did not fit           always                                    deleting it
+ *
+ * A refused write stays in flight meanwhile and is repeated, as it is for a replica that lost its connection. If that does not help, the pool
+ * is really full: the client gets OXE_NOSPC, later writes get it at once, and they stop no rebuild, which may be what moves the replica away.
+ */
+#include "base/log.h"
+#include "data/mirror/mirror_impl.h"
+
+#define WAIT_NS		  (8 * NS_PER_S) /* of one write, for space to come back */
+#define RETRY_MAX_NS	  (200 * NS_PER_MS)
+#define KNOWN_FULL_NS	  (60 * NS_PER_S) /* after a client's write failed there */
+#define MERGE_BYTES_PER_S (256 * MiB)	  /* replicas do not report when a merge ends, so assume a slow one */
+
+static struct mirror_pool_space space_of(const struct copy *c)
+{
+	const struct mirror_options *o = &c->m->options;
+	struct mirror_pool_space space = {.free_bytes = UINT64_MAX};
+	if (o->pool_space)
+		o->pool_space(o->ctx, &c->pool_id, &space);
+	return space;
+}
+
+static bool has_written_since_absence(const struct copy *c)
+{
+	return c->m->written_bytes > c->absent_since_bytes;
+}
+
+bool mirror_space_is_short(const struct copy *offline)
+{
+	const struct mirror *m = offline->m;
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		if (m->view.replicas[i].role != VIEW_MEMBER)
+			continue;
+		/* Without writes, the layers cost nothing. But an earlier primary may have written, so a full pool takes no chances. */
+		struct mirror_pool_space space = space_of(m->copies[i]);
+		if (space.is_full || (space.is_low && has_written_since_absence(offline)))
+			return true;
+	}
+	return false;
+}
+
+void mirror_space_merge_began(struct mirror *m)
+{
+	m->merging_until_ns = rt_now_ns(m->rt) + WAIT_NS + m->size_bytes / MERGE_BYTES_PER_S * NS_PER_S;
+}
+
+static void rebuild_stop(struct copy *c)
+{
+	if (c->failed)
+		return;
+	c->rebuild.gave_way = true;
+	mirror_copy_fail(c, OXE_NOSPC, "the rebuild was stopped to free space for the in-sync replicas");
+}
+
+/* ---- writes that a pool refuses ---- */
+
+static bool is_known_full(const struct copy *c)
+{
+	return c->full_ns && rt_now_ns(c->m->rt) - c->full_ns < KNOWN_FULL_NS;
+}
+
+/* Returns false if this volume's recovery holds nothing that could be given back now. */
+static bool give_back(struct mirror *m, bool may_stop_rebuilds)
+{
+	bool any = false;
+	if (!may_stop_rebuilds && view_count(&m->view, VIEW_JOINING))
+		return false; /* no layer is merged during a rebuild */
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		const struct view_replica *e = &m->view.replicas[i];
+		if (e->role == VIEW_JOINING)
+			rebuild_stop(m->copies[i]);
+		else if (mirror_holds_layers(e))
+			m->copies[i]->must_let_go = true;
+		else
+			continue;
+		any = true;
+	}
+	if (any)
+		mirror_kick(m);
+	return any;
+}
+
+bool mirror_space_may_return(struct mirror *m, struct request *q)
+{
+	const struct mirror_options *o = &m->options;
+	uint32_t refused = q->refused & mirror_copies_members(m);
+	uint64_t now_ns = rt_now_ns(m->rt);
+	bool is_change = q->kind == REQUEST_WRITE || q->kind == REQUEST_ZERO || q->kind == REQUEST_TRIM;
+	if (q->err != OXE_NOSPC || !is_change || !refused)
+		return false;
+
+	bool was_full = false;
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		was_full |= (refused >> i & 1) && is_known_full(m->copies[i]);
+	bool gives_back = give_back(m, !was_full);
+	bool expects_space = gives_back || m->cleaned_epoch != m->view.epoch || now_ns < m->merging_until_ns;
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		struct copy *c = m->copies[i];
+		if (!(refused >> i & 1))
+			continue;
+		if (gives_back)
+			c->full_ns = 0;
+		if (!was_full && !expects_space && !q->space_until_ns && o->others_recover_in)
+			expects_space = o->others_recover_in(o->ctx, &c->pool_id, &o->volume_id);
+	}
+	if (!q->space_until_ns && expects_space && (gives_back || !was_full))
+		q->space_until_ns = now_ns + WAIT_NS;
+	if (now_ns < q->space_until_ns)
+		return true;
+
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		struct copy *c = m->copies[i];
+		if (!(refused >> i & 1))
+			continue;
+		if (!is_known_full(c))
+			LOG_WARN("copy.full", "writes fail because a replica's pool is full",
+				 F_UUID("volume", &o->volume_id), F_UUID("pool", &c->pool_id));
+		bool is_news = !c->full_ns || now_ns - c->full_ns >= NS_PER_S;
+		if (is_news)
+			c->full_ns = now_ns;
+		if (is_news && o->changed)
+			o->changed(o->ctx, &o->volume_id);
+	}
+	return false;
+}
+
+void mirror_space_wait(struct mirror *m, struct request *q)
+{
+	uint64_t pause_ns = rt_backoff_ns(m->rt, RETRY_MAX_NS / 16, RETRY_MAX_NS, q->space_tries++);
+	mirror_rest(m, rt_now_ns(m->rt) + pause_ns);
+}
+
+/* ---- rebuilds ---- */
+
+static bool any_source_is_full(const struct mirror *m)
+{
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		if (m->view.replicas[i].role == VIEW_MEMBER && space_of(m->copies[i]).is_full)
+			return true;
+	return false;
+}
+
+void mirror_space_rebuild_begin(struct copy *c)
+{
+	c->rebuild.gave_way = false;
+	c->rebuild.source_was_full = any_source_is_full(c->m);
+	c->rebuild.written_bytes = c->m->written_bytes;
+}
+
+void mirror_space_rebuild_check(struct copy *c)
+{
+	const struct mirror *m = c->m;
+	/* The estimate is exact only for a replica that has nothing yet. */
+	if (c->rebuild.is_empty && c->fill_left_bytes > space_of(c).free_bytes)
+		mirror_copy_fail(c, OXE_NOSPC,
+				 "the replica's pool has too little free space for the rebuild");
+	else if (m->written_bytes > c->rebuild.written_bytes && !c->rebuild.source_was_full &&
+		 any_source_is_full(m))
+		rebuild_stop(c);
+}
+
+bool mirror_space_release_is_due(const struct copy *c)
+{
+	const struct mirror *m = c->m;
+	return c->rebuild.holds_space && !c->is_filling && !c->is_forgotten && c->session == MIRROR_OPEN &&
+	       m->view_is_known && mirror_copy_entry(c)->role == VIEW_ABSENT;
+}
+
+void mirror_space_release(struct copy *c)
+{
+	struct mirror *m = c->m;
+	uint64_t session = c->session_number;
+	/* A replica with a layer for new writes is incomplete, so not even a salvage can use it (V9). */
+	bool is_incomplete = c->state.is_joining && !c->is_ahead;
+	if (is_incomplete && c->rebuild.is_new && !c->rebuild.is_empty && !c->rebuild.gave_way &&
+	    mirror_members_with_all(m)) {
+		int err = mirror_copy_erase(c);
+		LOG_WARN("copy.did_not_fit", "deleting a new replica that did not fit into its pool",
+			 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id), F_ERR(err));
+	} else if (is_incomplete) {
+		/* Beginning another join discards the layer of the last one, as the next rebuild would. */
+		struct uuid join_id = rt_random_uuid(m->rt);
+		int err = c->replica->ops->join_begin(c->replica, &join_id, m->size_bytes);
+		if (mirror_copy_answered(c, session, err))
+			c->state.join_id = join_id;
+	}
+	/* The next attempt then copies no block twice. */
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		m->copies[i]->must_let_go |= mirror_holds_layers(&m->view.replicas[i]);
+	c->rebuild.holds_space = false;
+	mirror_kick(m);
+}
