@@ -205,6 +205,14 @@ groups:
           action: "'oxbow top' shows which volumes are busy. A replicated volume writes only as fast as its slowest replica."
           runbook: "troubleshooting.md#oxbowvolumeslow"
 
+      - alert: OxbowConnectionLimit
+        expr: oxbow_resource_used{resource=~".*connections"} > 0.9 * oxbow_resource_limit or increase(oxbow_resource_limit_hits_total{resource=~".*connections"}[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is at or near its limit on {{ $labels.resource }}"
+          action: "Raise LimitNOFILE or the memory of its oxbowd, or add nodes."
+          runbook: "troubleshooting.md#oxbowconnectionlimit"
+
       - alert: OxbowSecretsGuessed
         expr: increase(oxbow_nvme_authentications_failed_total[10m]) > 20
         labels: {severity: warning}

@@ -83,6 +83,7 @@ enum verb_option {
 	OPT_AS,
 	OPT_OWNER,
 	OPT_UNTIL_REBOOT,
+	OPT_PATHS_ONLY,
 	OPT_AT,
 	OPT_HOST_SECRET_FILE,
 	OPT_VOLUME_SECRET_FILE,
@@ -226,6 +227,7 @@ int attach_on(struct cli *cli);
 int detach_on(struct cli *cli);
 int attachment_list_all(struct cli *cli);
 int attachment_keep(struct cli *cli);
+void attachment_follow_begin(struct cli *cli); /* attach_follow_begin(), for attachment_keep() */
 
 /* ---- oxbow_generate.c ------------------------------------------------------------------------------------------------- */
 

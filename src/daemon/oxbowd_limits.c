@@ -1,13 +1,17 @@
 /* oxbowd_limits.c: see oxbowd_limits.h. */
 #include "daemon/oxbowd_limits.h"
 
+#include "control/node/node.h"
+#include "host/host.h"
+
 #include <limits.h>
 #include <stdio.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
 #define DESCRIPTORS_WANTED (1u << 20)
-#define RESERVE_MAX	   1024u /* descriptors; or a quarter of them */
+#define RESERVE_MIN	   64u /* descriptors */
+#define RESERVE_MAX	   1024u
 #define NBD_CONNECTIONS	   512u
 #define REQUESTS_MIN	   256u
 #define REQUESTS_MAX	   16384u
@@ -75,7 +79,8 @@ static uint64_t memory_bytes(void)
 void limits_init(void)
 {
 	uint64_t descriptors = descriptors_raise(), memory = memory_bytes();
-	uint64_t sockets = descriptors - u64_min(descriptors / 4, RESERVE_MAX);
+	uint64_t reserve = u64_min(u64_max(descriptors / 4, RESERVE_MIN), RESERVE_MAX);
+	uint64_t sockets = descriptors - u64_min(reserve, descriptors);
 	/* At least 16, because 0 would mean "the default" to those who are given a share. */
 	uint32_t connections = (uint32_t)u64_max(u64_min(sockets, memory / 2 / CONNECTION_BYTES), 16);
 	limits = (struct daemon_limits){
@@ -95,4 +100,26 @@ const struct daemon_limits *limits_get(void)
 {
 	assert(limits.connections);
 	return &limits;
+}
+
+size_t limits_usage(struct node *n, struct api_resource *out)
+{
+	struct host_usage host = host_rt_usage(node_rt(n));
+	struct nvmf_stats nvme = {0};
+	struct nbd_stats nbd = {0};
+	(void)node_nvme_stats(n, &nvme);
+	(void)node_nbd_stats(n, &nbd);
+	const struct api_resource all[] = {
+		{"connections", host.connections, limits.connections, host.connections_refused,
+		 host.is_refusing},
+		{"nvme_connections", nvme.client_connections, limits.nvme_clients, nvme.clients_refused,
+		 nvme.is_full},
+		{"nbd_connections", nbd.connections, limits.nbd_connections, nbd.connections_refused,
+		 nbd.connections >= limits.nbd_connections},
+		{"nvme_requests", nvme.requests_running, limits.requests, nvme.requests_delayed, false},
+		{"nbd_requests", nbd.requests_running, limits.requests, nbd.requests_delayed, false},
+	};
+	static_assert(ARRAY_COUNT(all) <= API_RESOURCES_MAX, "they fit");
+	memcpy(out, all, sizeof(all));
+	return ARRAY_COUNT(all);
 }

@@ -7,7 +7,7 @@
 #ifndef OXBOW_DAEMON_OXBOWD_LIMITS_H
 #define OXBOW_DAEMON_OXBOWD_LIMITS_H
 
-#include "base/base.h"
+#include "control/api/resources.h"
 
 struct daemon_limits {
 	uint64_t descriptors, memory_bytes; /* of the process */
@@ -19,5 +19,7 @@ struct daemon_limits {
 /* Raises the soft limit on descriptors, and fits the bounds. Before a thread or the survivor is started. */
 void limits_init(void);
 const struct daemon_limits *limits_get(void);
+/* For api_resources_set(). */
+size_t limits_usage(struct node *n, struct api_resource *out);
 
 #endif

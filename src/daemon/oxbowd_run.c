@@ -190,6 +190,7 @@ static void rooms_make(struct daemon *d)
 						      .replace_ns = d->options.replace_ns,
 						      .overcommit_percent = d->options.overcommit_percent});
 	d->api = api_new(d->node, d->manager, d->events);
+	api_resources_set(d->api, limits_usage);
 }
 
 int daemon_run(const struct daemon_options *options)

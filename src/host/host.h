@@ -35,7 +35,8 @@ void host_rt_run(struct rt *rt);
 /* Make host_rt_run() return at the end of its turn. From any thread, and from a signal handler. */
 void host_rt_stop(struct rt *rt);
 struct host_usage {
-	uint64_t fibers, connections, connections_refused;
+	uint64_t connections, connections_refused;
+	bool is_refusing; /* it is full, or refused one in the last seconds: attempts that fail halfway keep the count below the limit */
 };
 /* On the reactor's thread. */
 struct host_usage host_rt_usage(struct rt *rt);

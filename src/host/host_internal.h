@@ -69,7 +69,7 @@ struct host {
 	struct list listeners;		       /* all, so that ones nobody asks again are freed in the end */
 	uint32_t open_objects;		       /* disks and connections */
 	uint32_t connections, connections_max; /* also those that are being made */
-	uint64_t connections_refused, full_quiet_until_ns;
+	uint64_t connections_refused, refusing_until_ns, full_quiet_until_ns;
 	struct host_ublk *ublk; /* the way to the ublk driver; NULL until asked for */
 
 	struct bet spin[2];	 /* [1]: while the disk is at work */

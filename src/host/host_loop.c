@@ -623,8 +623,9 @@ struct rt *host_rt_new(const struct host_options *options)
 
 struct host_usage host_rt_usage(struct rt *rt)
 {
-	return (struct host_usage){rt->fibers_live, host_of(rt)->connections,
-				   host_of(rt)->connections_refused};
+	const struct host *h = host_of(rt);
+	bool is_refusing = h->connections >= h->connections_max || rt->now_ns < h->refusing_until_ns;
+	return (struct host_usage){h->connections, h->connections_refused, is_refusing};
 }
 
 void host_rt_free(struct rt *rt)

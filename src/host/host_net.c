@@ -105,6 +105,7 @@ static bool connection_fits(struct host *h)
 	if (h->connections < h->connections_max)
 		return true;
 	h->connections_refused++;
+	h->refusing_until_ns = h->rt.now_ns + FULL_QUIET_NS;
 	if (h->rt.now_ns < h->full_quiet_until_ns)
 		return false;
 	h->full_quiet_until_ns = h->rt.now_ns + FULL_QUIET_NS;

@@ -276,6 +276,20 @@ tests:
         eval_time: 29m
         exp_samples:
           - {labels: '{alertname="OxbowSecretsGuessed"}', value: 1}
+  - name: one node is near a connection limit, one refuses connections, and one only delays requests
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_resource_used{resource="connections",instance="a"}', values: '95x30'}
+      - {series: 'oxbow_resource_limit{resource="connections",instance="a"}', values: '100x30'}
+      - {series: 'oxbow_resource_limit_hits_total{resource="nvme_connections",instance="b"}', values: '0+1x30'}
+      - {series: 'oxbow_resource_used{resource="nvme_requests",instance="c"}', values: '100x30'}
+      - {series: 'oxbow_resource_limit{resource="nvme_requests",instance="c"}', values: '100x30'}
+      - {series: 'oxbow_resource_limit_hits_total{resource="nvme_requests",instance="c"}', values: '0+1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowConnectionLimit"}', value: 2}
   - name: two nodes report that a volume is unavailable
     interval: 1m
     input_series:

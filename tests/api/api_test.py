@@ -539,6 +539,7 @@ def walk_attachments(check):
     check.call("PUT", f"/v1/attachments/nobody/{node}", status=404)
     check.call("PUT", "/v1/attachments/a/nobody", status=404)
     check.call("PUT", f"/v1/attachments/a@snapshot/{node}", status=404)
+    expect(check.call("GET", f"/v1/host/paths?volume={volume['id']}")["paths"] == [], "a local volume has paths")
     before = check.call("GET", "/v1/host/attachments")
     wanted = check.call("PUT", f"/v1/attachments/a/{node}", status=201)
     expect(wanted["is_wanted"] and not wanted["is_attached"] and not wanted["is_told"], f"{wanted}")

@@ -277,7 +277,34 @@ def a_volume_of_one_pool_is_given_replicas_and_leaves_its_node_under_a_file_syst
         host.expect_nothing("detached")
 
 
+def a_host_that_follows_connects_only_to_nodes_that_can_serve_and_a_move_to_another_is_a_pause():
+    with cluster(pool_bytes=field_kernel.SIZES) as (directory, nodes):
+        volume_make(nodes[0], copies="p0", size_bytes=24 * MIB)
+        nqn = nodes[0].api.volume("db")["nqn"]
+        wait_until(lambda: state_at(nodes[1]) == "live", "the volume, in the eyes of another node")
+        host = attach_kernel.GuestHost(directory, nodes[1].socket)
+        disk = host.attach("db")["link"]
+        wait_paths(nqn, nodes[0])  # nobody follows yet, so any node may be needed
+        call("mkfs.ext4", "-q", disk)
+        keeper = subprocess.Popen(host.command("attachment", "keep"))
+        try:
+            with mounted(disk, "/tmp") as mountpoint, explained(nodes, nqn):
+                pulse = Pulse(mountpoint)
+                wait_paths(nqn, nodes[0], count=2)
+                expect(host_of(nodes[2]) not in paths(nqn), "the wrong path was ended")
+                for to, count in ((nodes[2], 3), (nodes[0], 2)):
+                    summary("followed", [pulse.pause_over(lambda to=to: nodes[1].oxbow("volume", "move", "db", "--to", to.name))])
+                    wait_paths(nqn, to, count)
+                pulse.end()
+        finally:
+            keeper.kill()
+            keeper.wait()
+        host.detach("db")
+        host.expect_nothing("detached")
+
+
 TESTS = [
+    a_host_that_follows_connects_only_to_nodes_that_can_serve_and_a_move_to_another_is_a_pause,
     a_volume_of_one_pool_is_given_replicas_and_leaves_its_node_under_a_file_system,
     a_way_to_a_node_that_comes_later_is_had_with_the_next_reaping,
     a_home_that_is_killed_and_given_up_for_another_is_a_pause,

@@ -149,7 +149,7 @@ static void nvme_address(const char *begin, char at[ATTACH_ADDRESS_SIZE])
 }
 
 /* Where nodes answer for a mirrored volume. */
-static void paths_add(const struct js *volume, char list[ATTACH_ADDRESS_SIZE])
+static void paths_add(const struct js *volume, char list[ATTACH_PATHS_SIZE])
 {
 	const struct js *paths = js_get(js_get(volume, "mirror"), "paths");
 	char at[ATTACH_ADDRESS_SIZE];
@@ -160,7 +160,7 @@ static void paths_add(const struct js *volume, char list[ATTACH_ADDRESS_SIZE])
 }
 
 /* Who is not alive may come back. */
-static void nodes_add(const struct work *w, char list[ATTACH_ADDRESS_SIZE])
+static void nodes_add(const struct work *w, char list[ATTACH_PATHS_SIZE])
 {
 	struct answer answer;
 	client_call(w->cli->client, "GET", "/v1/nodes", NULL, CLIENT_RESEND, &answer);
@@ -173,6 +173,26 @@ static void nodes_add(const struct work *w, char list[ATTACH_ADDRESS_SIZE])
 	answer_free(&answer);
 }
 
+/* Without a process that follows changes, any node may be needed later. False: the daemon lists none, or is 0.1.0. */
+static bool host_paths_get(struct attach *a, const struct uuid *volume_id, struct attach_paths *out)
+{
+	char id[UUID_TEXT_LEN + 1], at[ATTACH_ADDRESS_SIZE];
+	struct answer answer;
+	bool is_followed = attach_is_followed(a);
+	ask(work_of(a), "GET", "/v1/host/paths?volume=", uuid_format(volume_id, id), "", NULL, &answer);
+	const struct js *paths = js_get(answer.body, "paths");
+	for (size_t i = 0; i < js_length(paths); i++) {
+		const struct js *path = js_at(paths, i);
+		nvme_address(js_path_text(path, "address"), at);
+		if (is_followed && !js_true(js_get(path, "can_serve")))
+			attach_path_add(out->spare, at);
+		else
+			attach_path_add(js_true(js_get(path, "is_alive")) ? out->now : out->known, at);
+	}
+	answer_free(&answer);
+	return *out->now;
+}
+
 /* What the daemon knows now of an attached volume. Whoever says --at has chosen. */
 static bool on_paths(struct attach *a, const struct attach_record *r, struct attach_paths *out)
 {
@@ -181,6 +201,9 @@ static bool on_paths(struct attach *a, const struct attach_record *r, struct att
 	struct answer answer;
 	if (w->cli->values[OPT_AT])
 		return false;
+	if (host_paths_get(a, &r->id, out))
+		return true;
+	out->spare[0] = '\0';
 	ask(w, "GET", "/v1/volumes/", uuid_format(&r->id, id), "", NULL, &answer);
 	paths_add(answer.body, out->now);
 	answer_free(&answer);
@@ -405,7 +428,7 @@ static bool is_loopback(const char *at)
 }
 
 /* Where the volume is served over NVMe; nearest first. False: nowhere. */
-static bool nvme_where(const struct found *f, char at[ATTACH_ADDRESS_SIZE])
+static bool nvme_where(const struct found *f, char at[ATTACH_PATHS_SIZE])
 {
 	const struct js *uris = js_get(f->volume.body, "uris");
 	at[0] = '\0';
@@ -484,7 +507,7 @@ static int nbd_why_not(struct attach *a, const struct found *f)
 }
 
 /* HOST:PORT,HOST:PORT: of a mirrored volume several nodes may be named. */
-static void given_where(const char *given, char at[ATTACH_ADDRESS_SIZE])
+static void given_where(const char *given, char at[ATTACH_PATHS_SIZE])
 {
 	struct text list = {0};
 	struct net_address a;
@@ -888,11 +911,21 @@ static void reaped(struct attach *a, const struct attach_record *r, const char *
 		printf("%s %s\n", name, what);
 }
 
+void attachment_follow_begin(struct cli *cli)
+{
+	struct work w;
+	work_begin(&w, cli);
+	if (attach_follow_begin(&w.attach))
+		fprintf(stderr, "volumes will be connected to every node: %s\n", w.attach.why);
+	work_end(&w, EXIT_DONE);
+}
+
 int attachment_reap(struct cli *cli)
 {
 	struct work w;
 	work_begin(&w, cli);
-	int left = attach_reap(&w.attach, reaped);
+	int left =
+		cli->values[OPT_PATHS_ONLY] ? attach_paths_update(&w.attach) : attach_reap(&w.attach, reaped);
 	if (left < 0)
 		fail_attach(&w, left);
 	if (cli->json) {

@@ -26,6 +26,8 @@
 #define LOOK_SHARE   30u	     /* with many of them it is looked more seldom: a thirtieth of the time */
 #define RETRY_MIN_NS NS_PER_S
 #define RETRY_MAX_NS (60 * NS_PER_S)
+#define PATHS_LOOK_S 1u
+#define PATHS_NS     (30 * NS_PER_S) /* paths are updated at least this often: one may have failed to connect */
 #define WORKING_MS   1000
 
 /* What this host has on record of one. */
@@ -61,6 +63,7 @@ struct keep {
 	uint64_t look_ns; /* when to look again */
 	bool has_looked;
 	char *nodes; /* their addresses, when it was last seen to that disks are connected to all of them */
+	uint64_t paths_version, paths_ns; /* of the last update of paths; when the next is due in any case */
 	unsigned runs;
 };
 
@@ -366,37 +369,45 @@ static char *nodes_ask(struct keep *k)
 	return all.data;
 }
 
-/* When nodes come and go, `oxbow attachment reap` sees to it that disks are connected to those there are. */
-static void nodes_follow(struct keep *k)
+/* 0: the daemon does not say. */
+static uint64_t paths_version_ask(struct keep *k)
+{
+	struct answer a;
+	client_call(k->cli->client, "GET", "/v1/host/paths", NULL, CLIENT_ONCE, &a);
+	uint64_t version = a.status == 200 ? js_path_u64(a.body, "version") : 0;
+	answer_free(&a);
+	return version;
+}
+
+/* When nodes come and go, or primaries and replicas move, `oxbow attachment reap` connects disks to the nodes that can serve them. */
+static void paths_follow(struct keep *k)
 {
 	struct run_result r;
 	if (run_end(&k->reap, &r)) {
 		run_result_free(&r);
 		k->look_ns = 0;
 	}
-	char *nodes = k->reap.pid ? NULL : nodes_ask(k);
-	bool is_other = nodes && (!k->nodes || strcmp(nodes, k->nodes) != 0);
-	if (!is_other || !command_start(k, &k->reap, "attachment", "reap", false, NULL)) {
-		free(nodes);
+	if (k->reap.pid)
 		return;
+	uint64_t version = paths_version_ask(k);
+	if (version == k->paths_version && run_clock_ns() < k->paths_ns)
+		return;
+	/* Listing the nodes waits for those that have just died, so a change of paths does not. */
+	char *nodes = version == k->paths_version || !k->nodes ? nodes_ask(k) : NULL;
+	bool is_other = nodes && (!k->nodes || strcmp(nodes, k->nodes) != 0);
+	if (command_start(k, &k->reap, "attachment", "reap", false, is_other ? NULL : "--paths-only")) {
+		k->paths_version = version;
+		k->paths_ns = run_clock_ns() + PATHS_NS;
+		if (is_other) {
+			free(k->nodes);
+			k->nodes = nodes;
+			return;
+		}
 	}
-	free(k->nodes);
-	k->nodes = nodes;
+	free(nodes);
 }
 
 /* ---- round after round ----------------------------------------------------------------------------------------------------------------- */
-
-/* How long there is nothing to do unless something else is wanted. */
-static unsigned rest_s(const struct keep *k)
-{
-	const struct disk *d;
-	uint64_t now_ns = run_clock_ns(), due_ns = k->look_ns;
-	list_for_each (d, &k->disks, link) {
-		if (d->failures && d->retry_ns < due_ns)
-			due_ns = d->retry_ns;
-	}
-	return due_ns > now_ns ? (unsigned)((due_ns - now_ns) / NS_PER_S + 1) : 0;
-}
 
 static void keep_round(struct keep *k)
 {
@@ -404,7 +415,7 @@ static void keep_round(struct keep *k)
 	bool is_working = k->runs || k->look.pid || k->reap.pid;
 	if (is_working || k->is_away)
 		run_wait(WORKING_MS);
-	bool is_known = wanted_ask(k, is_working ? 0 : rest_s(k));
+	bool is_known = wanted_ask(k, is_working || k->look_ns == 0 ? 0 : PATHS_LOOK_S);
 	look(k);
 	list_for_each_safe (d, next, &k->disks, link) {
 		disk_end(k, d);
@@ -415,13 +426,16 @@ static void keep_round(struct keep *k)
 			disk_tell(k, d);
 	}
 	if (is_known)
-		nodes_follow(k);
+		paths_follow(k);
+	else
+		k->paths_version = 0; /* a new daemon counts anew */
 }
 
 int attachment_keep(struct cli *cli)
 {
 	struct keep k = {.cli = cli};
 	list_init(&k.disks);
+	attachment_follow_begin(cli);
 	for (;;)
 		keep_round(&k);
 }

@@ -70,6 +70,13 @@ struct nvmf_paths node_nvme_paths(struct node *n);
 /* Where nodes that are alive answer for a mirrored volume over NVMe, tcp:HOST:PORT, its home first. Does not suspend, nor may `fn`. */
 void node_volume_paths_walk(struct node *n, const struct uuid *volume_id,
 			    void (*fn)(void *ctx, const char *address), void *ctx);
+/* The same of all nodes, from this node's own records. `can_serve`: the node is the volume's primary, has or is getting a replica, or is this one.
+ * There are none unless it is a live replicated volume. Does not suspend, nor may `fn`. */
+void node_host_paths_walk(struct node *n, const struct uuid *volume_id,
+			  void (*fn)(void *ctx, const char *address, bool is_alive, bool can_serve),
+			  void *ctx);
+/* Changes whenever that may have, for any volume. Does not suspend. */
+uint64_t node_host_paths_version(const struct node *n);
 /* The target; not the node's to free. Does not suspend. */
 void node_nvme_set(struct node *n, struct nvmf_server *server);
 /* False: NVMe is not served. Does not suspend. */

@@ -202,6 +202,46 @@ void node_volume_paths_walk(struct node *n, const struct uuid *volume_id,
 	}
 }
 
+static bool has_pool_of(const struct facts *facts, const struct uuid *node_id, const struct uuid *pools,
+			uint32_t count)
+{
+	for (uint32_t i = 0; i < count; i++) {
+		const struct fact_pool *p = facts_pool(facts, &pools[i]);
+		if (p && uuid_equal(&p->node_id, node_id))
+			return true;
+	}
+	return false;
+}
+
+void node_host_paths_walk(struct node *n, const struct uuid *volume_id,
+			  void (*fn)(void *ctx, const char *address, bool is_alive, bool can_serve),
+			  void *ctx)
+{
+	const struct facts *facts = &n->meta->facts;
+	const struct fact_volume *v = facts_volume(facts, volume_id);
+	const struct fact_view *view = facts_view(facts, volume_id);
+	const struct fact_node *f;
+	if (!v || !view || v->state != FACT_LIVE)
+		return;
+	for (int is_primary = 1; is_primary >= 0; is_primary--) {
+		list_for_each (f, &facts->nodes, link) {
+			const char *address = address_of(n, f);
+			if (!address || uuid_equal(&f->id, &v->home_id) != is_primary)
+				continue;
+			/* This node, because the primary is often moved to its client. */
+			bool can_serve = is_primary || uuid_equal(&f->id, &n->id) ||
+					 has_pool_of(facts, &f->id, view->pools, view->count) ||
+					 has_pool_of(facts, &f->id, v->placed, v->placed_count);
+			fn(ctx, address, node_is_alive(n, &f->id), can_serve);
+		}
+	}
+}
+
+uint64_t node_host_paths_version(const struct node *n)
+{
+	return u64_max(n->meta->facts.change_of_all, n->meta->facts.change_of_placement);
+}
+
 /* ---- what it is told -------------------------------------------------------------------------------------------------------------- */
 
 struct lists {

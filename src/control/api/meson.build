@@ -5,7 +5,7 @@ api_lib = static_library('api', openapi,
   'api.c', 'api_audit.c', 'api_elsewhere.c', 'api_events.c', 'api_pace.c', 'api_repeat.c', 'api_tidy.c', 'api_tokens.c', 'api_turns.c',
   'health/assess_nodes.c', 'health/assess_volume.c', 'health/other_volumes.c', 'health/routes_health.c', 'health/survey.c',
   'metrics/metrics_health.c', 'routes_settings.c',
-  'digest.c', 'guard.c', 'metrics/metrics.c', 'metrics/metrics_collect.c', 'routes.c', 'routes_attachments.c', 'routes_cluster.c',
+  'digest.c', 'guard.c', 'metrics/metrics.c', 'metrics/metrics_collect.c', 'resources.c', 'routes.c', 'routes_attachments.c', 'routes_cluster.c',
   'routes_hosts.c', 'routes_lease.c', 'routes_lists.c', 'routes_volumes.c', 'routes_why.c', 'routes_wish.c', 'show.c', 'tokens.c',
   include_directories: inc, dependencies: [manager_dep, ticket_dep, openssl_dep])
 api_dep = declare_dependency(link_with: api_lib, dependencies: [manager_dep, ticket_dep])

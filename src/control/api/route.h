@@ -9,6 +9,7 @@
 #define OXBOW_CONTROL_API_ROUTE_H
 
 #include "control/api/api_pace.h"
+#include "control/api/resources.h"
 #include "control/api/api_repeat.h"
 #include "control/api/tokens.h"
 #include "control/js.h"
@@ -57,7 +58,8 @@ struct route {
 	const char *statuses; /* "200 404"; what every route may answer is not repeated: 400, 413, 500, 503 */
 };
 
-#define ELSEWHERE_MAX 64u
+#define ELSEWHERE_MAX 256u /* more than a cluster has nodes */
+static_assert(ELSEWHERE_MAX >= NVMF_NODES_MAX, "no node is left out of a list");
 
 /* A node that did not respond the last time it was asked. Times are monotonic. */
 struct unreachable {
@@ -68,6 +70,7 @@ struct unreachable {
 struct api {
 	struct unreachable unreachable[ELSEWHERE_MAX];
 	struct node *node;
+	size_t (*resources_fill)(struct node *n, struct api_resource *out); /* or NULL */
 	struct manager *manager;
 	struct events *events;
 	struct tokens tokens;
@@ -231,6 +234,7 @@ int volume_host_put(struct call *c);
 int volume_host_delete(struct call *c);
 int volume_hosts_delete(struct call *c);
 int nvme_get(struct call *c);
+int host_paths_get(struct call *c);
 int volume_reservation_get(struct call *c);
 int volume_reservation_delete(struct call *c);
 int clients_list(struct call *c);

@@ -434,6 +434,7 @@ const struct route api_routes[] = {
 	{"PUT",    "/v1/attachments/{volume}/{node}", attachment_put, API_OPERATE, .takes_no_body = true, .body = {{"exclusive", FIELD_BOOL, false}},
 	 .statuses = "200 201 404 409"},
 	{"DELETE", "/v1/attachments/{volume}/{node}", attachment_delete, API_OPERATE, .statuses = "204 404"},
+	{"GET",    "/v1/host/paths", host_paths_get, API_READ, .query = {{"volume", FIELD_UUID, false}}, .statuses = "200"},
 	{"GET",    "/v1/host/attachments", host_attachments_get, API_READ, .query = {{"after", FIELD_BYTES, false}, WAIT}, .statuses = "200"},
 	{"PUT",    "/v1/host/attachments/{volume}", host_attachment_put, API_OPERATE, .is_report = true,
 	 .body = {{"is_attached", FIELD_BOOL, true}, {"is_new", FIELD_BOOL, false}, {"name", FIELD_TEXT, true}, {"by", FIELD_TEXT, false},

@@ -94,6 +94,28 @@ int nvme_get(struct call *c)
 	return 0;
 }
 
+static void push_host_path(void *ctx, const char *address, bool is_alive, bool can_serve)
+{
+	struct js *path = js_object();
+	js_set_text(path, "address", strchr(address, ':') + 1);
+	js_set_bool(path, "is_alive", is_alive);
+	js_set_bool(path, "can_serve", can_serve);
+	js_push(ctx, path);
+}
+
+/* Never passed on: a host needs this most while the primary is changing. */
+int host_paths_get(struct call *c)
+{
+	struct js *list = js_array();
+	if (arg_is_set(c, "volume")) {
+		struct uuid id = arg_uuid_or_new(c, "volume");
+		node_host_paths_walk(c->api->node, &id, push_host_path, list);
+	}
+	result_list(c, "paths", list);
+	js_set_u64(c->result, "version", node_host_paths_version(c->api->node));
+	return 0;
+}
+
 int volume_reservation_get(struct call *c)
 {
 	struct node_reservation r;

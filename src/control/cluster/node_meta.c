@@ -63,7 +63,6 @@ static int watch_all(struct node *n, struct meta *m, uint64_t revision)
 		}
 		if (err)
 			break;
-		bool is_all = false;
 		for (size_t i = 0; i < list.count; i++) {
 			if (identity_hear(n, &list.entries[i]))
 				continue;
@@ -72,9 +71,9 @@ static int watch_all(struct node *n, struct meta *m, uint64_t revision)
 			leases_hear(n, &list.entries[i]);
 			if (fact_is_attachment(list.entries[i].key))
 				attachments_hear(n, list.revision);
-			is_all |= !mirrored_hear(n, list.entries[i].key);
+			mirrored_hear(n, list.entries[i].key);
 		}
-		facts_tell(n, list.revision, is_all);
+		facts_tell(n, list.revision, false);
 		if (pools_need_review(n))
 			node_register_kick(n);
 		meta_list_free(&list);

@@ -59,6 +59,8 @@ struct health_summary health_of_node(const struct node_health_facts *f)
 		return (struct health_summary){HEALTH_UNKNOWN, "neither it nor the metastore can be reached"};
 	if (f->lacks_metastore)
 		return (struct health_summary){HEALTH_DEGRADED, "it cannot reach the metastore"};
+	if (f->refuses_connections)
+		return (struct health_summary){HEALTH_DEGRADED, "it has reached a connection limit"};
 	if (f->has_unhealthy_pool)
 		return (struct health_summary){HEALTH_DEGRADED, "one of its pools is not healthy"};
 	if (f->is_not_ready)

@@ -59,6 +59,7 @@ struct node_health_facts {
 	enum contact contact;
 	bool lacks_metastore, is_not_ready; /* as it says itself */
 	bool has_unhealthy_pool;
+	bool refuses_connections; /* it has reached a limit on them */
 };
 struct health_summary health_of_node(const struct node_health_facts *f);
 

@@ -1,6 +1,7 @@
 /* facts.c: the table of what the metastore says. See facts.h. */
 #include "control/record/facts.h"
 
+#include "base/prng.h"
 #include "control/record/facts_value.h"
 
 /* ---- the table ----------------------------------------------------------------------------------------------------------- */
@@ -88,6 +89,9 @@ static void *fact_take(struct facts *f, struct fact *fact)
 void facts_clear(struct facts *f)
 {
 	struct fact_reap *reap;
+	struct fact_volume *volume;
+	list_for_each (volume, &f->volumes, link)
+		htab_remove(&f->volumes_by_name, &volume->by_name);
 	for (enum fact_kind kind = NODE; kind < FACT_KINDS; kind++) {
 		struct list *list = list_of(f, kind);
 		while (!list_empty(list))
@@ -96,6 +100,7 @@ void facts_clear(struct facts *f)
 	while ((reap = list_pop(&f->reaps, struct fact_reap, link)))
 		free(reap);
 	htab_free(&f->by_id);
+	htab_free(&f->volumes_by_name);
 	facts_init(f);
 }
 
@@ -169,10 +174,15 @@ const struct fact_volume *facts_volume_changed(const struct facts *f, uint64_t c
 	return first;
 }
 
+static uint64_t name_hash(const char *name)
+{
+	return hash_bytes(name, strlen(name));
+}
+
 const struct fact_volume *facts_volume_named(const struct facts *f, const char *name)
 {
-	const struct fact_volume *v;
-	list_for_each (v, &f->volumes, link) {
+	for (struct hnode *n = htab_first(&f->volumes_by_name, name_hash(name)); n; n = htab_next(n)) {
+		const struct fact_volume *v = container_of(n, struct fact_volume, by_name);
 		if (strcmp(v->name, name) == 0)
 			return v;
 	}
@@ -346,6 +356,10 @@ static void share_give(struct facts *f, const struct uuid *volume_id, const stru
 		if (!share_has(&is, &was->pools[i]))
 			f->change_of_room = f->changes;
 	}
+	bool lost_a_pool = f->change_of_room == f->changes;
+	if (v && was->count &&
+	    (lost_a_pool || is.count != was->count || !uuid_equal(&is.home_id, &was->home_id)))
+		f->change_of_placement = f->changes;
 }
 
 /* ---- since when ---------------------------------------------------------------------------------------------------------------- */
@@ -420,6 +434,7 @@ void facts_take(struct facts *f, struct facts *from, uint64_t now_ns)
 	list_splice_tail(&f->arriving, &from->arriving);
 	list_splice_tail(&f->reaps, &from->reaps);
 	f->by_id = from->by_id;
+	f->volumes_by_name = from->volumes_by_name;
 	f->leader_id = from->leader_id;
 	f->leader_revision = from->leader_revision;
 	f->leader_lease = from->leader_lease;
@@ -487,11 +502,15 @@ static int volume_apply(struct facts *f, const struct meta_entry *e, const struc
 		err = fact_volume_decode(o, is);
 		volume_date(is, was, now_ns);
 	}
+	if (was)
+		htab_remove(&f->volumes_by_name, &was->by_name);
 	free(was);
-	if (err)
+	if (err) {
 		free(is);
-	else if (is)
+	} else if (is) {
 		fact_insert(f, VOLUME, is);
+		htab_insert(&f->volumes_by_name, &is->by_name, name_hash(is->name));
+	}
 	share_give(f, id, &share);
 	return err;
 }

@@ -120,6 +120,7 @@ struct fact_volume {
 	struct list link;
 	struct hnode by_id;
 	struct uuid id, home_id;
+	struct hnode by_name;
 	struct list arriving;	/* on facts.arriving */
 	uint64_t change;	/* of its record or its view (facts.changes) */
 	struct uuid leaving_id; /* the home before, until it has let go; nil: there is none */
@@ -210,10 +211,12 @@ struct facts {
 	struct list
 		arriving; /* volumes that are to have a copy somewhere, and have none there that is up to date */
 	struct htab by_id; /* of all but reaps */
+	struct htab volumes_by_name;
 	/* Changes are counted, so that who has seen the table need not look at all of it again: a volume has its last one in `change`, and those
 	 * below concern every volume, and whoever found no room in a pool. */
 	uint64_t changes, change_of_all, change_of_room;
-	struct uuid leader_id;				  /* nil: there is none */
+	uint64_t change_of_placement; /* a volume got another primary, or replicas in other pools */
+	struct uuid leader_id;	      /* nil: there is none */
 	uint64_t leader_revision, leader_lease, known_ns; /* known: since when there is a table at all */
 	bool has_format;
 	struct fact_settings settings;

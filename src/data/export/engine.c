@@ -37,8 +37,13 @@ void engines_free(struct engines *set)
 	while ((p = list_pop(&set->pools, struct engine_pool, link)))
 		free(p);
 	struct engine_mirror *m;
-	while ((m = list_pop(&set->mirrors, struct engine_mirror, link)))
+	while ((m = list_pop(&set->mirrors, struct engine_mirror, link))) {
+		htab_remove(&set->mirrors_by_id, &m->by_id);
+		htab_remove(&set->mirrors_by_name, &m->by_name);
 		free(m);
+	}
+	htab_free(&set->mirrors_by_id);
+	htab_free(&set->mirrors_by_name);
 	free(set);
 }
 

@@ -13,6 +13,7 @@
 #ifndef OXBOW_DATA_ENGINE_ENGINE_INTERNAL_H
 #define OXBOW_DATA_ENGINE_ENGINE_INTERNAL_H
 
+#include "base/htab.h"
 #include "data/export/engine_limit.h"
 
 struct engine_pool {
@@ -22,6 +23,7 @@ struct engine_pool {
 
 struct engine_mirror {
 	struct list link;
+	struct hnode by_id, by_name;
 	struct mirror *mirror;
 	struct engine_notes *notes;
 	char name[POOL_NAME_MAX + 1], first_pool[POOL_NAME_MAX + 1];
@@ -31,6 +33,7 @@ struct engine_mirror {
 struct engines {
 	struct rt *rt;
 	struct list pools, mirrors, open, records, limits;
+	struct htab mirrors_by_id, mirrors_by_name;
 	uint64_t records_made;
 	struct fmutex opening;
 	void (*heard)(void *ctx,
@@ -123,6 +126,7 @@ void engine_target_adopt(struct engine_target *t, const struct pool *pool, struc
 
 /* NULL: there is none. */
 struct engine_mirror *engine_mirror_find(const struct engines *set, const struct uuid *volume_id);
+struct engine_mirror *engine_mirror_named(const struct engines *set, const char *name);
 /* OXE_FENCED or OXE_SHUTDOWN, once it is over. Suspends. */
 OX_CHECKED int engine_mirror_over(const struct engine_mirror *m);
 /* Else its snapshots may not be known yet. Does not suspend. */

@@ -7,31 +7,37 @@
  */
 #include "data/export/engine_internal.h"
 
+#include "base/prng.h"
+
 #include <stdio.h>
 
 /* ---- which there are ----------------------------------------------------------------------------------------------------- */
 
 struct engine_mirror *engine_mirror_find(const struct engines *set, const struct uuid *volume_id)
 {
-	struct engine_mirror *m;
-	list_for_each (m, &set->mirrors, link)
+	for (struct hnode *n = htab_first(&set->mirrors_by_id, uuid_hash(volume_id)); n; n = htab_next(n)) {
+		struct engine_mirror *m = container_of(n, struct engine_mirror, by_id);
 		if (uuid_equal(mirror_volume_id(m->mirror), volume_id))
 			return m;
+	}
 	return NULL;
 }
 
-static struct engine_mirror *mirror_by_name(const struct engines *set, const char *name)
+struct engine_mirror *engine_mirror_named(const struct engines *set, const char *name)
 {
-	struct engine_mirror *m;
-	list_for_each (m, &set->mirrors, link)
+	uint64_t hash = hash_bytes(name, strlen(name));
+	for (struct hnode *n = htab_first(&set->mirrors_by_name, hash); n; n = htab_next(n)) {
+		struct engine_mirror *m = container_of(n, struct engine_mirror, by_name);
 		if (strcmp(m->name, name) == 0)
 			return m;
+	}
 	return NULL;
 }
 
-static void name_set(struct engine_mirror *m, const char *name)
+static void name_set(struct engines *set, struct engine_mirror *m, const char *name)
 {
 	snprintf(m->name, sizeof(m->name), "%s", name);
+	htab_insert(&set->mirrors_by_name, &m->by_name, hash_bytes(m->name, strlen(m->name)));
 }
 
 int engines_add_mirror(struct engines *set, const struct engine_mirror_options *o)
@@ -39,13 +45,14 @@ int engines_add_mirror(struct engines *set, const struct engine_mirror_options *
 	struct engine_target found;
 	if (pool_name_check(o->name) || !o->notes)
 		return OXE_INVAL;
-	if (mirror_by_name(set, o->name) ||
+	if (engine_mirror_named(set, o->name) ||
 	    engine_resolve_volume(set, mirror_volume_id(o->mirror), &found) != OXE_NOENT)
 		return OXE_EXISTS;
 	struct engine_mirror *m = mem_zalloc(sizeof(*m));
 	m->mirror = o->mirror;
 	m->notes = o->notes;
-	name_set(m, o->name);
+	name_set(set, m, o->name);
+	htab_insert(&set->mirrors_by_id, &m->by_id, uuid_hash(mirror_volume_id(m->mirror)));
 	snprintf(m->first_pool, sizeof(m->first_pool), "%s", o->first_pool ? o->first_pool : "");
 	list_add_tail(&set->mirrors, &m->link);
 	return 0;
@@ -53,7 +60,7 @@ int engines_add_mirror(struct engines *set, const struct engine_mirror_options *
 
 int engines_rename_mirror(struct engines *set, const struct uuid *volume_id, const char *name)
 {
-	struct engine_mirror *m = engine_mirror_find(set, volume_id), *other = mirror_by_name(set, name);
+	struct engine_mirror *m = engine_mirror_find(set, volume_id), *other = engine_mirror_named(set, name);
 	struct engine *e;
 	if (!m)
 		return OXE_NOENT;
@@ -61,7 +68,8 @@ int engines_rename_mirror(struct engines *set, const struct uuid *volume_id, con
 		return OXE_INVAL;
 	if (other && other != m)
 		return OXE_EXISTS;
-	name_set(m, name);
+	htab_remove(&set->mirrors_by_name, &m->by_name);
+	name_set(set, m, name);
 	list_for_each (e, &set->open, link)
 		if (e->target.mirror == m)
 			engine_target_rename(&e->target);
@@ -90,6 +98,8 @@ int engines_remove_mirror(struct engines *set, const struct uuid *volume_id)
 		return OXE_BUSY;
 	engine_limits_forget(set, NULL, m);
 	engine_records_forget(set, NULL, m);
+	htab_remove(&set->mirrors_by_id, &m->by_id);
+	htab_remove(&set->mirrors_by_name, &m->by_name);
 	list_del(&m->link);
 	free(m);
 	return 0;

@@ -47,7 +47,7 @@ static int find_volume(struct engines *set, const struct name_parts *parts, stru
 		       struct volume_info *info)
 {
 	struct engine_pool *p;
-	struct engine_mirror *m;
+	struct engine_mirror *m = engine_mirror_named(set, parts->volume);
 	struct volume_info found;
 	size_t count = 0;
 	*out = (struct engine_target){0};
@@ -59,9 +59,7 @@ static int find_volume(struct engines *set, const struct name_parts *parts, stru
 		*info = found;
 		count++;
 	}
-	list_for_each (m, &set->mirrors, link) {
-		if (!is_pool_meant(m->first_pool, parts) || strcmp(m->name, parts->volume) != 0)
-			continue;
+	if (m && is_pool_meant(m->first_pool, parts)) {
 		out->mirror = m;
 		count++;
 	}
@@ -117,7 +115,7 @@ int engine_resolve(struct engines *set, const char *export_name, struct engine_t
 int engine_resolve_volume(struct engines *set, const struct uuid *volume_id, struct engine_target *out)
 {
 	struct engine_pool *p;
-	struct engine_mirror *m;
+	struct engine_mirror *m = engine_mirror_find(set, volume_id);
 	struct volume_info found;
 	size_t count = 0;
 	*out = (struct engine_target){.id = *volume_id, .volume_id = *volume_id};
@@ -128,9 +126,7 @@ int engine_resolve_volume(struct engines *set, const struct uuid *volume_id, str
 		format_full(out->name, p->pool, found.name, "");
 		count++;
 	}
-	list_for_each (m, &set->mirrors, link) {
-		if (!uuid_equal(mirror_volume_id(m->mirror), volume_id))
-			continue;
+	if (m) {
 		out->mirror = m;
 		format_full(out->name, NULL, m->name, "");
 		count++;

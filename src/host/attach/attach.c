@@ -608,6 +608,31 @@ static unsigned reap_one(struct attach *a, const struct uuid *id, told_fn told)
 	return left;
 }
 
+static void paths_update_one(struct attach *a, const struct uuid *id)
+{
+	struct attach_record r;
+	struct attach_device d;
+	int lock;
+	if (state_lock(a, id, &lock))
+		return;
+	bool is_due = attach_load(a, id, &r) == 0 && r.by == ATTACH_BY_NVME && r.phase == ATTACH_MADE &&
+		      look(a, &r, &d) == 0 && strcmp(d.path, r.device) == 0;
+	/* A revoked lease is not asked about: only the primary knows, and it refuses the host on a new path too. */
+	if (is_due && made_keep(a, &r))
+		attach_note(a, "%s", a->why);
+	close(lock);
+}
+
+int attach_paths_update(struct attach *a)
+{
+	struct ids ids = {0};
+	int err = ids_collect(a, &ids);
+	for (size_t i = 0; i < ids.count && !err; i++)
+		paths_update_one(a, &ids.list[i]);
+	free(ids.list);
+	return err;
+}
+
 int attach_reap(struct attach *a, told_fn told)
 {
 	struct ids ids = {0};

@@ -58,12 +58,14 @@ struct attach_leases {
 
 /* Where nodes answer for a volume over NVMe: HOST:PORT, with a blank between them. */
 struct attach_paths {
-	char now[ATTACH_ADDRESS_SIZE];
-	char known[ATTACH_ADDRESS_SIZE]; /* those that are not there, and may come back */
+	char now[ATTACH_PATHS_SIZE];
+	char known[ATTACH_PATHS_SIZE]; /* those that are not there, and may come back */
+	char spare
+		[ATTACH_PATHS_SIZE]; /* nodes that cannot serve the volume now: their connections are ended */
 };
 
 /* Once; what has no room is left out. */
-void attach_path_add(char list[ATTACH_ADDRESS_SIZE], const char *at);
+void attach_path_add(char list[ATTACH_PATHS_SIZE], const char *at);
 
 struct attach {
 	const char *state_dir, *links_dir;
@@ -96,6 +98,12 @@ OX_CHECKED int attach_remove(struct attach *a, const struct uuid *id, const char
  * OXE_BUSY: left, as it is in use. Returns how many failed, or an OXE_ code if nothing could be looked at. */
 OX_CHECKED int attach_reap(struct attach *a, void (*told)(struct attach *a, const struct attach_record *r,
 							  const char *what, int err));
+/* Only brings the paths of attachments by NVMe up to date. 0, or an OXE_ code if nothing could be looked at. */
+OX_CHECKED int attach_paths_update(struct attach *a);
+/* Declares, until this process ends, that it runs attach_paths_update() whenever paths change. Only then is it safe to connect to no more nodes
+ * than can serve a volume at present. */
+OX_CHECKED int attach_follow_begin(struct attach *a);
+bool attach_is_followed(const struct attach *a);
 /* The records there are, in no order; a file that is no record is told with an id and `err`. */
 OX_CHECKED int attach_walk(struct attach *a, void (*fn)(void *ctx, const struct attach_record *r, int err),
 			   void *ctx);

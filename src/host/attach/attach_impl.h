@@ -43,7 +43,7 @@ bool nbd_is_there(const struct attach *a, const struct uuid *id);
 /* Each volume that has a loop device of ours. */
 void nbd_walk(struct attach *a, void (*fn)(void *ctx, const struct uuid *id), void *ctx);
 
-#define NVME_PATHS_MAX 16
+#define NVME_PATHS_MAX 256
 struct nvme_found {
 	unsigned controller_count;
 	char controllers[NVME_PATHS_MAX][16];		  /* "nvme0" */
@@ -88,6 +88,8 @@ OX_CHECKED int paths_connect(struct attach *a, const struct attach_record *r, co
 void paths_refresh(struct attach *a, struct attach_record *r, struct attach_paths *out);
 /* A connection to a node that is none any more. */
 bool path_is_left_over(const struct attach_paths *paths, const char *at, bool is_live);
+/* Is this controller's node unable to serve the volume, while another path works? */
+bool path_is_spare(const struct attach_paths *paths, const struct nvme_found *f, unsigned index);
 
 /* ---- waiting --------------------------------------------------------------------------------------------------------- */
 

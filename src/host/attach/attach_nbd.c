@@ -274,7 +274,7 @@ static unsigned servers_signal(const char *mountpoint, int signal_number)
 static _Noreturn void child_serve(const struct attach_record *r, const char *mountpoint, const char *log)
 {
 	int null = open("/dev/null", O_RDWR), out = open(log, O_WRONLY | O_CREAT | O_TRUNC, 0640);
-	char uri[ATTACH_ADDRESS_SIZE + LEASE_SUFFIX_LEN];
+	char uri[sizeof(r->at) + LEASE_SUFFIX_LEN];
 	int export_end = (int)strcspn(r->at, "?");
 	snprintf(uri, sizeof(uri), "%.*s%s%s%s", export_end, r->at, *r->lease_token ? LEASE_SUFFIX : "",
 		 r->lease_token, r->at + export_end);

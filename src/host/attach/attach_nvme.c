@@ -24,6 +24,7 @@
 #define SECRET_SIZE	  256
 #define DEFAULT_PORT	  "4420"
 #define RECONNECT_DELAY_S "1"
+#define IO_QUEUES	  "4" /* each is a connection, and one thread serves them all */
 
 /* ---- what the kernel can --------------------------------------------------------------------------------------------- */
 
@@ -281,7 +282,7 @@ int nvme_connect_text(const struct attach_record *r, const char *host, const cha
 	nqn_of(r, nqn);
 	text_printf(out,
 		    "transport=tcp,traddr=%s,trsvcid=%s,nqn=%s,hostnqn=%s,hostid=%s,"
-		    "reconnect_delay=" RECONNECT_DELAY_S ",ctrl_loss_tmo=-1",
+		    "reconnect_delay=" RECONNECT_DELAY_S ",ctrl_loss_tmo=-1,nr_io_queues=" IO_QUEUES,
 		    host, port, nqn, host_nqn, host_id);
 	if (*secret)
 		text_printf(out, ",dhchap_secret=%s", secret);
@@ -408,7 +409,7 @@ static void connections_settle(struct attach *a, const struct attach_record *r,
 	struct nvme_found f;
 	nvme_find(a, &r->id, &f);
 	for (unsigned i = 0; i < f.controller_count; i++) {
-		if (path_is_left_over(paths, f.addresses[i], f.is_live[i])) {
+		if (path_is_left_over(paths, f.addresses[i], f.is_live[i]) || path_is_spare(paths, &f, i)) {
 			attribute_write(a, f.controllers[i], "delete_controller", "1");
 			continue;
 		}

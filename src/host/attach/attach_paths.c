@@ -5,6 +5,7 @@
  *     the record's `at`        HOST:PORT of each node, with a blank between them, the nearest first
  *     listed, not connected    is connected; one that cannot be is told of, and the others do
  *     connected, not listed    stays while it is live, or its node may come back; else it is taken away
+ *     connected, and spare     is taken away, once a listed one is live
  */
 #include "host/attach/attach_impl.h"
 
@@ -27,11 +28,11 @@ bool paths_next(const char **list, char out[ATTACH_NAME_SIZE])
 	return true;
 }
 
-void attach_path_add(char list[ATTACH_ADDRESS_SIZE], const char *at)
+void attach_path_add(char list[ATTACH_PATHS_SIZE], const char *at)
 {
 	size_t used = strlen(list);
-	if (!paths_has(list, at) && used + strlen(at) + 2 <= ATTACH_ADDRESS_SIZE)
-		snprintf(list + used, ATTACH_ADDRESS_SIZE - used, "%s%s", used ? " " : "", at);
+	if (!paths_has(list, at) && used + strlen(at) + 2 <= ATTACH_PATHS_SIZE)
+		snprintf(list + used, ATTACH_PATHS_SIZE - used, "%s%s", used ? " " : "", at);
 }
 
 bool paths_has(const char *list, const char *at)
@@ -143,9 +144,9 @@ static bool is_near(const char *at)
 }
 
 /* The near way first: Linux before 6.11 believes what the first one says of a write cache. */
-static void near_first(char list[ATTACH_ADDRESS_SIZE])
+static void near_first(char list[ATTACH_PATHS_SIZE])
 {
-	char sorted[ATTACH_ADDRESS_SIZE] = "", at[ATTACH_NAME_SIZE];
+	char sorted[ATTACH_PATHS_SIZE] = "", at[ATTACH_NAME_SIZE];
 	for (int near = 1; near >= 0; near--) {
 		for (const char *next = list; paths_next(&next, at);) {
 			if (is_near(at) == near)
@@ -169,4 +170,15 @@ void paths_refresh(struct attach *a, struct attach_record *r, struct attach_path
 bool path_is_left_over(const struct attach_paths *paths, const char *at, bool is_live)
 {
 	return *paths->now && *at && !is_live && !paths_has(paths->now, at) && !paths_has(paths->known, at);
+}
+
+bool path_is_spare(const struct attach_paths *paths, const struct nvme_found *f, unsigned index)
+{
+	if (!paths_has(paths->spare, f->addresses[index]) || paths_has(paths->now, f->addresses[index]))
+		return false;
+	/* The device would go with its last controller. */
+	for (unsigned i = 0; i < f->controller_count; i++)
+		if (f->is_live[i] && paths_has(paths->now, f->addresses[i]))
+			return true;
+	return false;
 }

@@ -7,7 +7,7 @@
 
 #define HEAD	       "oxbow-attachment "
 #define VERSION_LINE   "1\n"
-#define LINE_MAX_BYTES 1024
+#define LINE_MAX_BYTES (ATTACH_PATHS_SIZE + 16)
 
 static const char *const phase_names[ATTACH_PHASE_COUNT] = {"intended", "made", "leaving"};
 static const char *const by_names[ATTACH_BY_COUNT] = {"nvme", "ublk", "nbd"};

@@ -26,8 +26,9 @@
 #define ATTACH_OWNER_SIZE     64
 #define ATTACH_NAME_SIZE      256
 #define ATTACH_ADDRESS_SIZE   512
+#define ATTACH_PATHS_SIZE     16384 /* an IPv6 address and port for each of 254 nodes */
 #define ATTACH_HOST_NQN_SIZE  224
-#define ATTACH_RECORD_MAX     8192 /* bytes of text */
+#define ATTACH_RECORD_MAX     (8192 + ATTACH_PATHS_SIZE) /* bytes of text */
 #define ATTACH_BLOCK_SIZE_MAX 4096
 
 /* intended: being made, nobody was told of it; made: somebody was; leaving: being taken away. */
@@ -46,7 +47,7 @@ struct attach_record {
 	char volume[ATTACH_NAME_SIZE]; /* POOL/VOLUME[@SNAPSHOT], for people */
 	char link[ATTACH_NAME_SIZE];   /* below the directory of links */
 	char device[ATTACH_NAME_SIZE]; /* when last seen; empty: not yet */
-	char at[ATTACH_ADDRESS_SIZE]; /* nvme: HOST:PORT, one or several with a blank between them; nbd: a URI */
+	char at[ATTACH_PATHS_SIZE]; /* nvme: HOST:PORT, one or several with a blank between them; nbd: a URI */
 	char host_nqn[ATTACH_HOST_NQN_SIZE]; /* nvme: who we are */
 	char host_id[UUID_TEXT_LEN + 1];
 	/* It ends when this boot does; empty: it is made again after a reboot. */

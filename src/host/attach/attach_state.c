@@ -217,3 +217,38 @@ int state_lock(struct attach *a, const struct uuid *id, int *lock)
 	}
 	return 0;
 }
+
+/* ---- the process that follows paths: a shared lock on a byte beyond those of volumes ---- */
+
+static struct flock follower_lock(short type)
+{
+	return (struct flock){.l_type = type, .l_whence = SEEK_SET, .l_start = (off_t)1 << 32, .l_len = 1};
+}
+
+int attach_follow_begin(struct attach *a)
+{
+	static int held = -1; /* until the process ends */
+	struct flock lock = follower_lock(F_RDLCK);
+	char path[ATTACH_PATH_SIZE];
+	path_format(path, "%s/lock", a->state_dir);
+	parents_make(path, 0750);
+	if (held < 0)
+		held = open(path, O_RDONLY | O_CREAT | O_CLOEXEC, 0640);
+	if (held < 0 || fcntl(held, F_OFD_SETLK, &lock))
+		return attach_why(a, err_from_errno(errno), "run it as root, or choose another --state-dir",
+				  "cannot lock %s: %m", path);
+	return 0;
+}
+
+bool attach_is_followed(const struct attach *a)
+{
+	char path[ATTACH_PATH_SIZE];
+	struct flock lock = follower_lock(F_WRLCK);
+	path_format(path, "%s/lock", a->state_dir);
+	int fd = open(path, O_RDONLY | O_CLOEXEC);
+	if (fd < 0)
+		return false;
+	bool is_locked = fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+	close(fd);
+	return is_locked;
+}

@@ -148,9 +148,10 @@ TEST(the_kernel_is_told_to_look_every_second_and_never_to_give_up)
 	struct attach_record r = record_of(whole);
 	struct text text = {0};
 	CHECK_OK(nvme_connect_text(&r, "127.0.0.1", "4420", "DHHC-1:00:aaaa:", "", &text));
-	CHECK_STR(text_get(&text), "transport=tcp,traddr=127.0.0.1,trsvcid=4420,nqn=" SNAPSHOT
-				   ",hostnqn=nqn.2014-08.org.nvmexpress:uuid:" OTHER_ID ",hostid=" OTHER_ID
-				   ",reconnect_delay=1,ctrl_loss_tmo=-1,dhchap_secret=DHHC-1:00:aaaa:");
+	CHECK_STR(text_get(&text),
+		  "transport=tcp,traddr=127.0.0.1,trsvcid=4420,nqn=" SNAPSHOT
+		  ",hostnqn=nqn.2014-08.org.nvmexpress:uuid:" OTHER_ID ",hostid=" OTHER_ID
+		  ",reconnect_delay=1,ctrl_loss_tmo=-1,nr_io_queues=4,dhchap_secret=DHHC-1:00:aaaa:");
 	text_free(&text);
 }
 
@@ -264,20 +265,20 @@ TEST(what_the_kernel_says_of_a_connection_is_an_address_of_the_list)
 
 TEST(a_list_of_ways_has_each_once_and_no_more_than_it_has_room_for)
 {
-	char list[ATTACH_ADDRESS_SIZE] = "", at[ATTACH_NAME_SIZE];
+	char list[ATTACH_PATHS_SIZE] = "", at[ATTACH_NAME_SIZE];
 	unsigned count = 0;
 	attach_path_add(list, "a:1");
 	attach_path_add(list, "b:2");
 	attach_path_add(list, "a:1");
 	CHECK_STR(list, "a:1 b:2");
 	CHECK(paths_has(list, "b:2") && !paths_has(list, "b") && !paths_has(list, "b:22"));
-	for (int i = 0; i < 100; i++) {
-		snprintf(at, sizeof(at), "host-%d:4420", i);
+	for (int i = 0; i < 400; i++) {
+		snprintf(at, sizeof(at), "[2001:db80:1111:2222:3333:4444:5555:%04d]:14420", i);
 		attach_path_add(list, at);
 	}
 	for (const char *next = list; paths_next(&next, at); count++)
 		CHECK(strchr(at, ':')); /* whole */
-	CHECK(count > 30 && count < 50);
+	CHECK(count >= 2 + 254 && count < 400);
 }
 
 TEST(a_connection_is_left_over_only_if_its_node_is_none_any_more)
@@ -290,6 +291,18 @@ TEST(a_connection_is_left_over_only_if_its_node_is_none_any_more)
 	CHECK(!path_is_left_over(&paths, "", false));
 	paths.now[0] = '\0'; /* nobody knows */
 	CHECK(!path_is_left_over(&paths, "d:4", false));
+}
+
+TEST(a_spare_connection_is_ended_only_while_a_needed_one_is_live)
+{
+	struct attach_paths paths = {.now = "a:1 b:2", .spare = "c:3"};
+	struct nvme_found f = {
+		.controller_count = 3, .addresses = {"a:1", "c:3", "d:4"}, .is_live = {true, true, true}};
+	CHECK(!path_is_spare(&paths, &f, 0));
+	CHECK(path_is_spare(&paths, &f, 1));
+	CHECK(!path_is_spare(&paths, &f, 2)); /* made by hand */
+	f.is_live[0] = false;
+	CHECK(!path_is_spare(&paths, &f, 1));
 }
 
 TEST(who_this_host_is_is_made_once_and_kept)

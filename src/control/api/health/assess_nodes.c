@@ -123,6 +123,10 @@ void node_assess(const struct survey *s, const struct js *pools, struct js *node
 	for (size_t i = 0; i < js_length(pools); i++)
 		f.has_unhealthy_pool |= member_is(js_at(pools, i), "node_id", member_text(node, "id")) &&
 					!member_is(js_at(pools, i), "health", health_name(HEALTH_HEALTHY));
+	const char *limit = uuid_equal(&id, node_id(s->api->node)) ? api_limit_reached(s->api)
+								   : member_text(report, "limit_reached");
+	f.refuses_connections = *limit;
+	js_set_text(node, "limit_reached", limit);
 	summary_set(node, health_of_node(&f));
 	js_set_time(node, "unreachable_since",
 		    f.contact == CONTACT_UNREACHABLE ? survey_unreachable_since(s, &id) : 0);

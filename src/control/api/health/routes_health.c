@@ -41,6 +41,7 @@ int health_report_get(struct call *c)
 	js_set_text(c->result, "node", node_call(c->api->node, node_id(c->api->node), name));
 	js_set_bool(c->result, "is_ready", node_is_ready(c->api->node));
 	js_set_bool(c->result, "has_metastore", s.metastore_reachable);
+	js_set_text(c->result, "limit_reached", api_limit_reached(c->api));
 	js_set(c->result, "pools", pools_assess(&s, false));
 	survey_free(&s);
 	if (strcmp(detail, "none") == 0)

@@ -1,5 +1,6 @@
 /* metrics_collect.c: where the numbers of GET /metrics come from; see metrics.h. */
 #include "control/api/metrics/metrics.h"
+#include "control/api/resources.h"
 #include "control/api/route.h"
 #include "control/record/record.h"
 
@@ -64,6 +65,17 @@ static void manager_add(const struct manager *manager, struct metrics *m)
 	metric_add(m, METRIC_MANAGER_CHANGES, NO_LABELS, (double)s.changes);
 	metric_add(m, METRIC_MANAGER_REFUSALS, NO_LABELS, (double)s.refusals);
 	metric_add(m, METRIC_MANAGER_UNMET, NO_LABELS, s.leads ? s.unmet : 0);
+}
+
+static void resources_add(const struct api *api, struct metrics *m)
+{
+	struct api_resource all[API_RESOURCES_MAX];
+	size_t count = api_resources(api, all);
+	for (const struct api_resource *r = all; r < all + count; r++) {
+		metric_add(m, METRIC_RESOURCE_USED, LABELS(m, {"resource", r->name}), (double)r->used);
+		metric_add(m, METRIC_RESOURCE_LIMIT, LABELS(m, {"resource", r->name}), (double)r->limit);
+		metric_add(m, METRIC_RESOURCE_HITS, LABELS(m, {"resource", r->name}), (double)r->hits);
+	}
 }
 
 static void process_add(struct node *n, struct metrics *m)
@@ -367,6 +379,7 @@ static void daemon_add(struct api *api, struct metrics *m)
 	node_walk(api->node, node_add, m);
 	metastore_add(api->node, m);
 	manager_add(api->manager, m);
+	resources_add(api, m);
 	process_add(api->node, m);
 }
 

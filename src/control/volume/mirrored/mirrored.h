@@ -117,8 +117,8 @@ void mirrored_init(struct node *n);
 void mirrored_fini(struct node *n);
 /* The facts changed: keepers look, and those that are missing start. Does not suspend. */
 void mirrored_look(struct node *n);
-/* One record did: if that is the affair of one volume's keeper, or of none, it is done here. Else false: mirrored_look(). Does not suspend. */
-bool mirrored_hear(struct node *n, const char *key);
+/* One record did, and was just applied: the keepers that it concerns look. Other nodes' volumes are not walked. Does not suspend. */
+void mirrored_hear(struct node *n, const char *key);
 struct mirrored *mirrored_find(const struct node *n, const struct uuid *id);
 /* Its engine ends, with v->lock held. By force its clients are sent away, and come back to whoever serves then; else OXE_BUSY while
  * there are any. */

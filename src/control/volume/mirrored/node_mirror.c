@@ -554,6 +554,8 @@ static void mirrored_free(struct mirrored *v)
 	free(v);
 }
 
+static void mirrored_meet(struct node *n, const struct fact_volume *f);
+
 static void keeper_main(void *arg)
 {
 	struct mirrored *v = arg;
@@ -566,9 +568,13 @@ static void keeper_main(void *arg)
 			break;
 		rest(v);
 	}
+	const struct uuid id = v->id;
 	mirrored_free(v);
 	node_ready_check(n);
-	mirrored_look(n); /* it may have come back while this one went */
+	const struct fact_volume *f = facts_volume(&n->meta->facts, &id);
+	if (f) /* it may have come back while this one went */
+		mirrored_meet(n, f);
+	reaper_kick(n);
 	group_done(&n->keepers);
 }
 
@@ -619,23 +625,36 @@ static void mirrored_meet(struct node *n, const struct fact_volume *f)
 		mirrored_begin(n, f);
 }
 
-void mirrored_look(struct node *n)
+static void keepers_poke(struct node *n)
 {
-	const struct fact_volume *f;
 	struct mirrored *v;
 	list_for_each (v, &n->mirrors->list, link)
 		mirrored_poke(v);
+}
+
+void mirrored_look(struct node *n)
+{
+	const struct fact_volume *f;
+	keepers_poke(n);
 	list_for_each (f, &n->meta->facts.volumes, link)
 		mirrored_meet(n, f);
 	reaper_kick(n);
 }
 
-bool mirrored_hear(struct node *n, const char *key)
+void mirrored_hear(struct node *n, const char *key)
 {
 	struct uuid id;
 	enum fact_scope scope = fact_scope(key, &id);
-	if (scope != FACT_OF_VOLUME)
-		return scope == FACT_OF_NOBODY;
+	if (scope == FACT_OF_NOBODY)
+		return;
+	if (scope == FACT_OF_ALL) {
+		/* A pool's free space changes often, and concerns only the manager. */
+		const struct facts *facts = &n->meta->facts;
+		if (strncmp(key, "pool/", 5) != 0 || facts->change_of_room != facts->changes)
+			keepers_poke(n);
+		reaper_kick(n);
+		return;
+	}
 	const struct fact_volume *f = facts_volume(&n->meta->facts, &id);
 	struct mirrored *v = mirrored_find(n, &id);
 	if (v)
@@ -643,7 +662,6 @@ bool mirrored_hear(struct node *n, const char *key)
 	else if (f)
 		mirrored_meet(n, f);
 	reaper_kick(n);
-	return true;
 }
 
 void mirrored_init(struct node *n)

@@ -131,7 +131,9 @@ static int open_and_connect(struct nvme_queue *q, uint32_t depth, uint16_t cntli
 	struct nvme_host *h = q->host;
 	int err = nvme_queue_open(q, depth, h->make_limit.deadline_ns);
 	if (err) {
-		nvme_host_lose(h, err, "queue %u: cannot connect: %s", q->qid, err_text(err));
+		nvme_host_lose(h, err, "queue %u: cannot connect: %s", q->qid,
+			       err == OXE_TOOBIG ? "this node has reached its connection limit"
+						 : err_text(err));
 		return err;
 	}
 	return fabrics_connect(q, depth, cntlid);

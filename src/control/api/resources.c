@@ -1,0 +1,24 @@
+/* resources.c: see resources.h. */
+#include "control/api/resources.h"
+
+#include "control/api/route.h"
+
+void api_resources_set(struct api *api, size_t (*fill)(struct node *n, struct api_resource *out))
+{
+	api->resources_fill = fill;
+}
+
+size_t api_resources(const struct api *api, struct api_resource out[API_RESOURCES_MAX])
+{
+	return api->resources_fill ? api->resources_fill(api->node, out) : 0;
+}
+
+const char *api_limit_reached(const struct api *api)
+{
+	struct api_resource all[API_RESOURCES_MAX];
+	size_t count = api_resources(api, all);
+	for (size_t i = 0; i < count; i++)
+		if (all[i].is_refusing)
+			return all[i].name;
+	return "";
+}

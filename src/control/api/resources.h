@@ -1,0 +1,25 @@
+/* resources.h: what the daemon has a bound on, and how much of it is in use: for metrics and for the node's health. */
+#ifndef OXBOW_CONTROL_API_RESOURCES_H
+#define OXBOW_CONTROL_API_RESOURCES_H
+
+#include "base/base.h"
+
+struct api;
+struct node;
+
+#define API_RESOURCES_MAX 8
+
+struct api_resource {
+	const char *name; /* static */
+	uint64_t used, limit;
+	uint64_t hits;	  /* ever: connections that were refused, or requests that were delayed */
+	bool is_refusing; /* the next connection would be refused */
+};
+
+/* `fill` returns how many it filled, and does not suspend. Without it there are none. */
+void api_resources_set(struct api *api, size_t (*fill)(struct node *n, struct api_resource *out));
+size_t api_resources(const struct api *api, struct api_resource out[API_RESOURCES_MAX]);
+/* The name of the first that is refusing; "" if none is. */
+const char *api_limit_reached(const struct api *api);
+
+#endif

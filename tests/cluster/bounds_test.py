@@ -1,0 +1,120 @@
+#!/usr/bin/python3
+"""Real daemons at their limits on connections and requests: they refuse or delay, say which limit it is, and keep replicating.
+
+    tests/cluster/bounds_test.py [NAME ...]      only the tests whose names contain NAME
+"""
+import contextlib
+import os
+import re
+import subprocess
+import sys
+from typing import Iterator
+
+import nbd
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import harness  # noqa: E402
+from cluster import cluster_test  # noqa: E402
+from cluster.cluster_test import cluster, volume_make, wait_healthy  # noqa: E402
+from harness import MIB, expect, wait_until  # noqa: E402
+
+BENCH = os.path.join(harness.BUILD, "cmd", "oxbow-bench")
+
+
+class Small(cluster_test.Node):
+    """The first node has 160 descriptors: 96 connections, of which NVMe hosts may have 48 and NBD clients 12."""
+
+    def wrapper(self):
+        return ["prlimit", "--nofile=160"] if self.index == 0 else []
+
+
+def resource(node, metric, name):
+    text = node.api.call("GET", "/metrics")["text"]
+    return float(re.search(rf'^oxbow_resource_{metric}{{resource="{name}"}} (\S+)$', text, re.M)[1])
+
+
+def status_of(node):
+    return subprocess.run([harness.OXBOW, "-s", node.socket, "status"], capture_output=True, text=True, check=False).stdout
+
+
+def expect_named(nodes, limit):
+    for node in nodes[:2]:
+        line = f"node {nodes[0].name} refuses new connections: it has reached its limit on {limit}\n"
+        wait_until(lambda node=node, line=line: line in status_of(node), f"the limit in the status of {node.name}", every_s=0.1)
+
+
+@contextlib.contextmanager
+def bench(node, *options) -> Iterator[subprocess.Popen]:
+    with subprocess.Popen([BENCH, "--socket", node.socket, "--volume", "db", "--time", "600", *options],
+                          stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def hosts_that_take_all_their_connections_leave_replication_and_the_api_working():
+    with cluster(Small) as (_, nodes), contextlib.ExitStack() as hosts:
+        volume_make(nodes[0])
+        wait_healthy(nodes[0])
+        nodes[0].oxbow("volume", "limit", "db", "--iops", "100")
+        expect(resource(nodes[0], "limit", "nvme_connections") == 48, "the limit was not fitted to the descriptors")
+        for used in (17, 22, 27, 32, 37, 42, 47):  # after the first, each gets four I/O queues
+            hosts.enter_context(bench(nodes[0], "--queues", "16", "--depth", "1"))
+            wait_until(lambda used=used: resource(nodes[0], "used", "nvme_connections") == used, f"{used} connections", every_s=0.05)
+        hosts.enter_context(bench(nodes[0], "--queues", "16", "--depth", "1"))
+        wait_until(lambda: resource(nodes[0], "limit_hits_total", "nvme_connections"), "refusal", every_s=0.05)
+        expect_named(nodes, "nvme_connections")
+        volume_make(nodes[1], name="other")
+        wait_healthy(nodes[1], name="other")
+        hosts.close()
+        wait_until(lambda: "refuses" not in status_of(nodes[0]), "status without the limit", every_s=0.1)
+
+
+def a_node_with_more_replicas_than_connections_starts_and_names_the_limit():
+    with cluster() as (_, nodes):
+        for i in range(12):  # four connections each
+            volume_make(nodes[0], name=f"v{i}", size_bytes=4 * MIB)
+        nodes[0].kill()
+        nodes[0].wrapper = lambda: ["prlimit", "--nofile=106"]
+        nodes[0].process = nodes[0].spawn()
+        line = "it has reached its limit on connections\n"
+        wait_until(lambda: line in status_of(nodes[0]), "the limit in the status", 60, every_s=0.1)
+        expect(resource(nodes[0], "used", "connections") <= 42, "more connections than the limit")
+        nodes[0].kill()
+        del nodes[0].wrapper
+        nodes[0].start()
+        for i in range(12):
+            wait_healthy(nodes[0], name=f"v{i}")
+
+
+def nbd_requests_beyond_the_limit_wait_and_are_all_answered():
+    with harness.scratch_dir() as directory:
+        daemon = harness.Daemon(directory)
+        daemon.wrapper = lambda: ["prlimit", f"--as={2048 * MIB}"]
+        with harness.running(daemon):
+            daemon.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/pool", "size_bytes": 64 * MIB})
+            daemon.api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": 4 * MIB})
+            daemon.oxbow("volume", "limit", "db", "--iops", "10")
+            expect(resource(daemon, "limit", "nbd_requests") == 512, "the limit was not fitted to the address space")
+            clients, requests = [nbd.NBD() for _ in range(4)], []
+            for client in clients:
+                client.connect_uri(daemon.uri("db"))
+                requests += [(client, client.aio_trim(4096, 4096 * i)) for i in range(200)]
+            wait_until(lambda: resource(daemon, "limit_hits_total", "nbd_requests"), "delayed request", every_s=0.05)
+            expect(resource(daemon, "used", "nbd_requests") <= 512 + len(clients), "more requests run than the limit")
+            daemon.oxbow("volume", "limit", "db", "--none")
+            for client, cookie in requests:
+                while not client.aio_command_completed(cookie):
+                    client.poll(-1)
+
+
+TESTS = [
+    hosts_that_take_all_their_connections_leave_replication_and_the_api_working,
+    a_node_with_more_replicas_than_connections_starts_and_names_the_limit,
+    nbd_requests_beyond_the_limit_wait_and_are_all_answered,
+]
+
+if __name__ == "__main__":
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
