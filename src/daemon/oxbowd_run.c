@@ -24,6 +24,7 @@
 #define INIT_POOL_NAME	  "default"
 #define INIT_RETRY_MAX_NS (60 * NS_PER_S)
 #define ANNOUNCE_NS	  NS_PER_S
+#define TRIM_NS		  (10 * NS_PER_S)
 #define DAEMON_WORKERS	  4
 
 struct daemon {
@@ -89,6 +90,14 @@ static void init_pool_main(void *arg)
 	node_release(d->node, "init-pool");
 }
 
+static void trim_main(void *arg)
+{
+	for (;;) {
+		fiber_sleep(TRIM_NS);
+		host_rt_trim(arg);
+	}
+}
+
 static void start_main(void *arg)
 {
 	struct daemon *d = arg;
@@ -101,6 +110,7 @@ static void start_main(void *arg)
 		 F_U64("connections", limits->connections), F_U64("nvme_connections", limits->nvme_clients),
 		 F_U64("nbd_connections", limits->nbd_connections), F_U64("requests", limits->requests));
 	fiber_spawn(d->rt, "ready", ready_main, d);
+	fiber_spawn(d->rt, "trim", trim_main, d->rt);
 	node_start(d->node);
 	manager_start(d->manager);
 	if (d->options.init_pool_path)

@@ -34,6 +34,8 @@ struct rt *host_rt_new(const struct host_options *options);
 void host_rt_run(struct rt *rt);
 /* Make host_rt_run() return at the end of its turn. From any thread, and from a signal handler. */
 void host_rt_stop(struct rt *rt);
+/* From a fiber, every few seconds: frees the stack memory that waiting fibers once used. Suspends. */
+void host_rt_trim(struct rt *rt);
 struct host_usage {
 	uint64_t connections, connections_refused;
 	bool is_refusing; /* it is full, or refused one in the last seconds: attempts that fail halfway keep the count below the limit */

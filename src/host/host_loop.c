@@ -621,6 +621,19 @@ struct rt *host_rt_new(const struct host_options *options)
 	return rt;
 }
 
+#define TRIM_BATCH 128 /* system calls between two pauses */
+
+void host_rt_trim(struct rt *rt)
+{
+	for (uint64_t left = rt->fibers_live; left > 0;) {
+		uint64_t count = u64_min(left, TRIM_BATCH);
+		rt_core_trim(rt, count);
+		left -= count;
+		if (left)
+			fiber_sleep(NS_PER_MS);
+	}
+}
+
 struct host_usage host_rt_usage(struct rt *rt)
 {
 	const struct host *h = host_of(rt);

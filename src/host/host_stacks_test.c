@@ -9,6 +9,7 @@
 
 #include <signal.h>
 #include <stdio.h>
+#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -113,6 +114,50 @@ static int child_run(bool on_old_kernel, unsigned waiting, void (*last)(void *ar
 	}
 	CHECK_EQ(waitpid(child, &status, 0), child);
 	return status;
+}
+
+static char *deep;
+
+static __attribute__((noinline)) void stack_touch(void)
+{
+	volatile char bytes[12 * KiB];
+	for (size_t i = 0; i < sizeof(bytes); i++)
+		bytes[i] = 1;
+	deep = (char *)__builtin_frame_address(0) - sizeof(bytes);
+}
+
+static void touch_and_wait(void *arg)
+{
+	volatile int kept = 7;
+	*(struct fiber **)arg = fiber_current();
+	stack_touch();
+	fiber_park();
+	_exit(kept == 7 ? 0 : 1);
+}
+
+static bool deep_is_resident(void)
+{
+	unsigned char is;
+	CHECK_EQ(mincore(deep - (uintptr_t)deep % (4 * KiB), 1, &is), 0);
+	return is & 1;
+}
+
+static void trim(void *arg)
+{
+	(void)arg;
+	struct fiber *waiting;
+	fiber_spawn(rt_current(), "deep", touch_and_wait, &waiting);
+	fiber_yield();
+	CHECK(deep_is_resident());
+	host_rt_trim(rt_current());
+	CHECK(!deep_is_resident());
+	fiber_ready(waiting);
+}
+
+TEST(a_waiting_fiber_gives_back_the_stack_below_it_and_keeps_its_own_frames)
+{
+	if (!IS_SANITIZED && sysconf(_SC_PAGESIZE) == 4 * KiB)
+		CHECK_EQ(child_run(false, 200, trim), 0);
 }
 
 static int signal_of(int status)

@@ -148,6 +148,7 @@ static struct fiber *fiber_new(struct rt *rt, unsigned kind, const char *name, v
 	f->fn = fn;
 	f->arg = arg;
 	f->state = FIBER_READY;
+	f->trims = f->trims_to_skip = 0;
 	rt->fibers_live++;
 	list_add_tail(&rt->fibers, &f->alive);
 	return f;
@@ -243,6 +244,26 @@ void rt_core_abandon(struct rt *rt)
 	rt->timer_count = 0;
 }
 
+#define TRIM_BACKOFF_MAX 6u /* then every 64th round */
+
+void rt_core_trim(struct rt *rt, uint64_t count)
+{
+	for (count = u64_min(count, rt->fibers_live); count > 0; count--) {
+		struct fiber *f = list_pop(&rt->fibers, struct fiber, alive);
+		list_add_tail(&rt->fibers, &f->alive);
+		if (f->trims_to_skip) {
+			f->trims_to_skip--;
+		} else if (f->state == FIBER_PARKED && f->has_run) {
+			/* It is inside fiber_switch(), which keeps nothing below its stack pointer. */
+			rt->ops->memory_unneeded(rt, f->stack_low,
+						 (size_t)((char *)f->sp - (char *)f->stack_low));
+			f->has_run = false;
+			f->trims_to_skip = (uint8_t)((1u << f->trims) - 1);
+			f->trims += f->trims < TRIM_BACKOFF_MAX;
+		}
+	}
+}
+
 /* Runs before any other fiber does, and before the turn's requests go to the kernel. */
 static void stack_check(const struct fiber *f)
 {
@@ -256,6 +277,7 @@ static void stack_check(const struct fiber *f)
 static void fiber_run(struct rt *rt, struct fiber *f)
 {
 	f->state = FIBER_RUNNING;
+	f->has_run = true;
 	rt->current = f;
 	rt->switches++;
 	loop_to_fiber(rt, f);

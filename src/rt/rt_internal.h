@@ -20,6 +20,8 @@ struct fiber {
 	const char *name;
 	enum fiber_state state;
 	bool entered; /* has a frame to return to; false for a new or abandoned stack */
+	bool has_run; /* since its stack was last trimmed */
+	uint8_t trims, trims_to_skip;
 	unsigned kind;
 	uint32_t unguarded_bytes; /* below stack_low */
 	void *stack_low;

@@ -116,6 +116,10 @@ void rt_core_fini(struct rt *rt);
 /* A crash: forget every fiber where it stands (its stack is reclaimed, nothing on it is run or freed) and every timer. */
 void rt_core_abandon(struct rt *rt);
 
+/* Give back the stack memory that the next `count` fibers, in rotation, have touched below where they wait. A fiber that keeps running is
+ * skipped for more and more rounds, since it would only fault the pages in again. */
+void rt_core_trim(struct rt *rt, uint64_t count);
+
 /* Fire due timers, then run fibers until none is ready or `max_switches` have run (0: no limit). True if some are still
  * ready. Sets rt_current() for the duration. */
 bool rt_core_run(struct rt *rt, uint64_t max_switches);

@@ -48,8 +48,8 @@
 #define NVMF_ABORTS_MAX	    4
 #define NVMF_ERRORS_KEPT    16
 #define NVMF_NOTICES_KEPT   16
-#define NVMF_KATO_UNIT_MS   100	       /* KAS: keep alive time-outs are rounded up to it */
-#define NVMF_RECEIVE_MIN    (16 * KiB) /* of a connection's buffer; it grows for hosts that send much */
+#define NVMF_KATO_UNIT_MS   100	      /* KAS: keep alive time-outs are rounded up to it */
+#define NVMF_RECEIVE_MIN    (2 * KiB) /* of a connection's buffer; it grows for hosts that send much */
 #define NVMF_MODEL	    "Oxbow volume"
 #define NVMF_MODEL_SNAPSHOT "Oxbow snapshot"
 

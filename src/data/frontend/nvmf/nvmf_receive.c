@@ -12,8 +12,9 @@
 #include "base/log.h"
 #include "data/nvme/nvme_status.h"
 
-#define RECEIVE_BYTES (256 * KiB) /* once a host has shown that it sends that much at a time */
-#define PDU_MIN_BYTES 24	  /* no PDU is shorter */
+#define RECEIVE_SOME_BYTES (16 * KiB)  /* once it has sent data */
+#define RECEIVE_BYTES	   (256 * KiB) /* once a host has shown that it sends that much at a time */
+#define PDU_MIN_BYTES	   24	       /* no PDU is shorter */
 
 struct received {
 	struct nvmetcp_pdu pdu;
@@ -287,8 +288,9 @@ static int receive_pdu(struct nvmf_conn *c)
 	int err = link_fill(&c->link, PDU_MIN_BYTES, exactly);
 	if (err)
 		return err;
-	if (link_buffered(&c->link) == NVMF_RECEIVE_MIN && c->link.capacity == NVMF_RECEIVE_MIN)
-		link_resize(&c->link, RECEIVE_BYTES);
+	if (link_buffered(&c->link) == c->link.capacity && c->link.capacity < RECEIVE_BYTES)
+		link_resize(&c->link,
+			    c->link.capacity == NVMF_RECEIVE_MIN ? RECEIVE_SOME_BYTES : RECEIVE_BYTES);
 	err = check_ch(c, &in);
 	if (err == 0)
 		err = link_fill(&c->link, in.pdu.head_bytes, exactly);

@@ -23,6 +23,7 @@
 #define NVME_HOST_ADMIN_DEPTH 31u
 #define NVME_HOST_ADMIN_CAPSULE                                                                              \
 	8192u /* bytes of data every target takes inside an admin or Fabrics capsule */
+#define NVME_HOST_RECEIVE_MIN	(2 * KiB)
 #define NVME_HOST_RECEIVE_BYTES (256 * KiB)
 #define NVME_HOST_ABORTS	4u
 #define NVME_HOST_RETRY_NS	(100 * NS_PER_MS) /* after an answer that asks for another try */
@@ -83,14 +84,15 @@ struct nvme_queue {
 	bool is_ended;	      /* its receiver has left: nothing more can start */
 	bool has_sender;
 	struct nvmetcp_terms terms;
-	uint32_t data_pdu_bytes;   /* the most data in one H2CData */
-	uint32_t capsule_bytes;	   /* the most data inside a capsule */
-	uint32_t depth, in_flight; /* as agreed */
-	uint32_t command_count;	   /* as allocated */
+	uint32_t data_pdu_bytes;	     /* the most data in one H2CData */
+	uint32_t capsule_bytes;		     /* the most data inside a capsule */
+	uint32_t depth, in_flight;	     /* as agreed */
+	uint32_t command_count, command_max; /* ever used; as allocated. The others are untouched memory */
 	struct nvme_command *commands;
 	struct list free, to_send;
 	uint8_t *buffer;
-	size_t start, end; /* received and not yet taken */
+	size_t buffer_bytes; /* doubles whenever a receive fills it, so that an idle queue has little */
+	size_t start, end;   /* received and not yet taken */
 };
 
 struct nvme_host_limits { /* as the target told */

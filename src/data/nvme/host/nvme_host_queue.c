@@ -16,15 +16,12 @@
 
 void nvme_queue_init(struct nvme_queue *q, struct nvme_host *h, uint16_t qid, uint32_t depth)
 {
-	*q = (struct nvme_queue){.host = h, .qid = qid, .command_count = depth, .is_ended = true};
-	q->commands = mem_zalloc(depth * sizeof(*q->commands));
-	q->buffer = mem_alloc(NVME_HOST_RECEIVE_BYTES);
+	*q = (struct nvme_queue){.host = h, .qid = qid, .command_max = depth, .is_ended = true};
+	q->commands = mem_alloc(depth * sizeof(*q->commands));
+	q->buffer_bytes = NVME_HOST_RECEIVE_MIN;
+	q->buffer = mem_alloc(q->buffer_bytes);
 	list_init(&q->free);
 	list_init(&q->to_send);
-	for (uint32_t i = 0; i < depth; i++) {
-		q->commands[i].cid = (uint16_t)i;
-		list_add_tail(&q->free, &q->commands[i].link);
-	}
 }
 
 void nvme_queue_free(struct nvme_queue *q)
@@ -51,7 +48,12 @@ struct nvme_command *nvme_queue_find(struct nvme_queue *q, uint16_t cid)
 static struct nvme_command *command_take(struct nvme_queue *q, uint64_t timeout_ns)
 {
 	struct nvme_command *c = list_pop(&q->free, struct nvme_command, link);
-	assert(c && !q->is_ended);
+	assert((c || q->command_count < q->command_max) && !q->is_ended);
+	if (!c) {
+		c = &q->commands[q->command_count];
+		*c = (struct nvme_command){.cid = (uint16_t)q->command_count++};
+		list_init(&c->link);
+	}
 	q->in_flight++;
 	c->cid = (uint16_t)(c->cid + (1u << NVME_HOST_INDEX_BITS));
 	c->is_begun = c->is_sending = c->is_answered = c->is_lost = c->is_aborted = false;
@@ -430,7 +432,7 @@ static int queue_secure(struct nvme_queue *q)
 int nvme_queue_open(struct nvme_queue *q, uint32_t depth, uint64_t deadline_ns)
 {
 	struct nvme_host *h = q->host;
-	assert(!q->conn && depth <= q->command_count);
+	assert(!q->conn && depth <= q->command_max);
 	int err = rt_connect(h->rt, h->address, deadline_ns, &q->conn);
 	if (err) {
 		q->conn = NULL;

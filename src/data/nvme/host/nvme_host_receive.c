@@ -68,16 +68,23 @@ static size_t buffered(const struct nvme_queue *q)
 static int fill_slowly(struct nvme_queue *q, size_t need)
 {
 	int err = 0;
+	if ((q->end == q->buffer_bytes && q->buffer_bytes < NVME_HOST_RECEIVE_BYTES) ||
+	    need > q->buffer_bytes) {
+		do
+			q->buffer_bytes *= 2;
+		while (need > q->buffer_bytes);
+		q->buffer = mem_realloc(q->buffer, q->buffer_bytes);
+	}
 	if (q->start == q->end) {
 		q->start = q->end = 0;
-	} else if (NVME_HOST_RECEIVE_BYTES - q->start < need || q->end > NVME_HOST_RECEIVE_BYTES / 2) {
+	} else if (q->buffer_bytes - q->start < need || q->end > q->buffer_bytes / 2) {
 		memmove(q->buffer, q->buffer + q->start, buffered(q));
 		q->end -= q->start;
 		q->start = 0;
 	}
 	while (!err && buffered(q) < need) {
 		size_t got = 0;
-		err = nvme_queue_get(q, q->buffer + q->end, NVME_HOST_RECEIVE_BYTES - q->end, &got);
+		err = nvme_queue_get(q, q->buffer + q->end, q->buffer_bytes - q->end, &got);
 		q->end += err ? 0 : got;
 	}
 	return err;
