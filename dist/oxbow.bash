@@ -80,7 +80,7 @@ _oxbow_options() {
 	"detach") echo "--help --force --owner --state-dir --links --on" ;;
 	"attachment list") echo "--help --state-dir --links --all" ;;
 	"attachment keep") echo "--help --state-dir --links" ;;
-	"attachment reap") echo "--help --state-dir --links" ;;
+	"attachment reap") echo "--help --paths-only --state-dir --links" ;;
 	"attachment link") echo "--help --state-dir" ;;
 	"lease show") echo "--help" ;;
 	"lease revoke") echo "--help --yes --node" ;;
