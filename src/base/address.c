@@ -95,7 +95,7 @@ static const char *tcp_read(char *text, bool port_is_last, const struct address_
 		name = "127.0.0.1";
 	if (strlen(name) >= sizeof(out->host) || !consists_of(name, LETTERS DIGITS ".-_:%"))
 		return "the host must be a name or an IP address";
-	snprintf(out->host, sizeof(out->host), "%s", name);
+	memcpy(out->host, name, strlen(name) + 1);
 	return NULL;
 }
 
