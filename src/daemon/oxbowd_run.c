@@ -2,8 +2,8 @@
  * oxbowd_run.c: the daemon. Wires the rooms together, and then is a reactor until it is stopped or killed.
  *
  * Serving starts first: the API answers before the first pool is looked at, each pool recovers in a fiber of its own, and
- * /v1/ready tells when all is there. The end is an exit without a last word to the disks: killing it is as good (design
- * idea 2), and so there is one way to start, which is recovery, and it is the one that is tested.
+ * /v1/ready tells when all is there. Killing it is always safe, and there is one way to start, which is recovery. On a signal it only
+ * records that its replicas are flushed (node_shutdown).
  */
 #include "daemon/oxbowd.h"
 
@@ -25,6 +25,8 @@
 #define INIT_RETRY_MAX_NS (60 * NS_PER_S)
 #define ANNOUNCE_NS	  NS_PER_S
 #define TRIM_NS		  (10 * NS_PER_S)
+#define BOOT_WAIT_NS	  (10 * NS_PER_S) /* for which a node that is not ready delays the machine's boot */
+#define SHUTDOWN_NS	  (5 * NS_PER_S)  /* less than the unit's TimeoutStopSec */
 #define DAEMON_WORKERS	  4
 
 struct daemon {
@@ -61,11 +63,34 @@ static void notify(void *arg)
 		close(fd);
 }
 
+static void first_reason_take(void *ctx, const char *pool_name, const struct node_condition *c)
+{
+	struct node_condition *first = ctx;
+	(void)pool_name;
+	if (!first->reason)
+		*first = *c;
+}
+
+/* systemd allows no login before this unit has started, and somebody has to log in to replace a disk or repair etcd. */
+static void boot_release(struct daemon *d)
+{
+	struct node_condition c = {0};
+	char text[sizeof(c.message) + 80];
+	node_reasons_walk(d->node, first_reason_take, &c);
+	LOG_WARN("daemon.not_ready", "not ready yet; the boot continues", F_STR("cause", c.message));
+	/* A line break in a path would begin another assignment. */
+	snprintf(text, sizeof(text), "READY=1\nSTATUS=not ready (see 'oxbow ready'): %.*s",
+		 (int)strcspn(c.message, "\r\n"), c.message);
+	rt_offload(notify, text);
+}
+
 static void ready_main(void *arg)
 {
 	static char text[] = "READY=1\nSTATUS=all pools are open";
 	struct daemon *d = arg;
 	uint64_t start_ns = rt_now_exact_ns(d->rt);
+	if (!node_ready_wait(d->node, start_ns + BOOT_WAIT_NS))
+		boot_release(d);
 	node_ready_wait(d->node, UINT64_MAX);
 	LOG_INFO("daemon.ready", "ready: all pools are open",
 		 F_U64("after_us", (rt_now_exact_ns(d->rt) - start_ns) / NS_PER_US));
@@ -128,10 +153,21 @@ static void on_signal(int number)
 	host_rt_stop(signalled_rt);
 }
 
+static void stop_limit_main(void *arg)
+{
+	struct daemon *d = arg;
+	fiber_sleep(SHUTDOWN_NS);
+	LOG_WARN("daemon.shutdown_timed_out", "a disk does not respond: a reboot may count as a power loss",
+		 F_U64("waited_ms", SHUTDOWN_NS / NS_PER_MS));
+	host_rt_stop(d->rt);
+}
+
 static void stop_main(void *arg)
 {
 	struct daemon *d = arg;
 	node_announce_restart(d->node, rt_now_exact_ns(d->rt) + ANNOUNCE_NS);
+	fiber_spawn(d->rt, "stop-limit", stop_limit_main, d);
+	node_shutdown(d->node);
 	host_rt_stop(d->rt);
 }
 

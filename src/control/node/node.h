@@ -31,6 +31,10 @@ struct node *node_new(const struct node_options *options);
 /* Loads the list and starts a keeper for each known pool; does not wait for them. If the list cannot be read nothing is
  * opened and the node says why it is not ready: it never overwrites a list it could not read. */
 void node_start(struct node *n);
+/* Before the process exits on request: holds the requests of replicated volumes, and records a clean shutdown of every replica here, so that the volumes
+ * need not wait for all their replicas after a reboot. The node serves no replica afterwards. Exiting without it, or during it, is safe. It waits
+ * for disks without a limit. */
+void node_shutdown(struct node *n);
 /* Ends the keepers and closes the pools. For tests: a daemon just ends. */
 void node_stop(struct node *n);
 void node_free(struct node *n);

@@ -175,6 +175,8 @@ static void hold_explain(struct node_pool *p)
 void pool_door_open(struct node_pool *p)
 {
 	assert(p->pool && !p->door);
+	if (p->is_shut_down)
+		return;
 	p->identity.hold = hold_needed(p);
 	if (p->identity.hold != POOL_HOLD_NONE) {
 		hold_explain(p);

@@ -111,6 +111,7 @@ struct node_pool {
 
 	struct pool *pool;	   /* NULL unless open */
 	struct replica_door *door; /* for copies in it; NULL unless open, and while it is being closed */
+	bool is_shut_down;	   /* the daemon is about to exit: the pool gets no door again */
 	struct rt_disk *disk;
 	uint32_t users;
 	uint64_t open_ns, opens, attempts;

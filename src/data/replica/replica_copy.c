@@ -210,9 +210,8 @@ int copy_load(struct copy *c)
 	}
 	if (!err) {
 		copy_follow_size(c);
-		bool was_off = replica_note_boot(&c->note, &c->door->boot_id);
-		c->was_off |= was_off;
-		c->note_wanted += was_off;
+		c->note_wanted += !uuid_equal(&c->note.boot_id, &c->door->boot_id);
+		c->was_off |= replica_note_boot(&c->note, &c->door->boot_id);
 	}
 	c->fill_begun_durable = c->note.fill_begun;
 	if (err)

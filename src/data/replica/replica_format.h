@@ -35,7 +35,7 @@ struct replica_note_wire {
 	uint8_t join[16];	 /* the join layer that its new head was begun for; zero: none */
 	uint8_t join_ending[16]; /* once this is the volume's head, the two chains are one */
 	/* From version 2 on. */
-	uint8_t boot[16]; /* of the machine, when it was opened last; zero: not known */
+	uint8_t boot[16]; /* of the machine, when opened last; zero: not known; all ones: clean shutdown */
 	le16 lacks_bytes; /* of the bits, the last byte not zero */
 	uint8_t reserved2[6];
 };

@@ -6,6 +6,7 @@
 #include "base/crc32c.h"
 #include "base/test.h"
 #include "data/replica/replica_note.h"
+#include "data/replica/replica_shutdown.h"
 #include "data/store/page_format.h"
 #include "sim/sim.h"
 
@@ -678,6 +679,46 @@ REPLICA_TEST(what_a_copy_may_lack_gathers_from_one_loss_of_power_to_the_next)
 	w->boot++;
 	r = copy_again(w, r, 8, &state);
 	CHECK(regions_has(&state.may_lack, 3) && regions_has(&state.may_lack, 9));
+	close_it(r);
+}
+
+static struct replica *shut_down_and_reboot(struct world *w, uint64_t epoch, struct replica_state *state)
+{
+	struct uuid boot_id = an_id(0x300 + w->boot);
+	CHECK_OK(replica_shutdown(w->pool, &boot_id));
+	w->boot++;
+	return copy_again(w, new_replica(w), epoch, state);
+}
+
+REPLICA_TEST(a_clean_shutdown_covers_one_reboot_and_keeps_the_intents)
+{
+	struct replica *r = a_copy(w, 5);
+	struct replica_state state;
+	struct replica_regions regions = regions_of(3, 4, 2);
+	CHECK_OK(r->ops->intents_set(r, &regions));
+	close_it(r);
+	r = shut_down_and_reboot(w, 5, &state); /* the same epoch: only the boot id has to be stored */
+	CHECK(lacks_nothing(&state) && regions_equal(&state.intents, &regions));
+	w->boot++;
+	r = copy_again(w, r, 5, &state);
+	CHECK(regions_equal(&state.may_lack, &regions));
+	close_it(r);
+}
+
+REPLICA_TEST(a_clean_shutdown_does_not_hide_an_earlier_power_loss)
+{
+	struct replica *r = a_copy(w, 5);
+	struct replica_state state;
+	struct replica_regions regions = regions_of(3, 4, 2);
+	CHECK_OK(r->ops->intents_set(r, &regions));
+	close_it(r);
+	w->boot++;
+	pool_again(w);
+	r = shut_down_and_reboot(w, 6, &state); /* it was not opened in between */
+	CHECK(regions_equal(&state.may_lack, &regions));
+	close_it(r);
+	r = shut_down_and_reboot(w, 7, &state); /* it was opened, and not resynced */
+	CHECK(regions_equal(&state.may_lack, &regions));
 	close_it(r);
 }
 

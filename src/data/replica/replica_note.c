@@ -203,8 +203,13 @@ int replica_note_decode(const uint8_t *data, uint32_t len_bytes, struct replica_
 	return err ? err : lacks_decode(&w, data + used_bytes, len_bytes - used_bytes, out);
 }
 
+const struct uuid replica_boot_clean = {
+	{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}};
+
 bool replica_note_boot(struct replica_note *note, const struct uuid *boot_id)
 {
+	if (uuid_equal(&note->boot_id, &replica_boot_clean))
+		note->boot_id = *boot_id;
 	if (uuid_equal(&note->boot_id, boot_id))
 		return false;
 	if (!MUTANT(242))
