@@ -10,6 +10,7 @@ cli_sources = files(
   'host/oxbow_keep.c',
   'host/oxbow_run.c',
   'host/oxbow_support.c',
+  'node_maintenance.c',
   'oxbow_ask.c',
   'oxbow_cluster.c',
   'oxbow_daemon.c',

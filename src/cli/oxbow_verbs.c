@@ -196,7 +196,10 @@ const struct verb verbs[] = {
 	{"node", "drain", "NODE", "move a node's primaries and replicas to other nodes, so that it can be removed",
 	 "Local volumes and manually placed replicas are not moved; they are listed. With --wait, anything left behind is an error.",
 	 OPTIONS(OPT_WAIT), 0, 1, 1, node_drain},
-	{"node", "uncordon", "NODE", "allow new volumes and replicas on a node again", NULL, 0, 0, 1, 1, node_uncordon},
+	{"node", "maintenance", "NODE", "prepare a node for a reboot: its primaries move away, and its replicas stay",
+	 "Its replicas are not rebuilt elsewhere, however long it is down. With --wait, a volume that would be unavailable meanwhile is an error. "
+	 "'oxbow node uncordon' or --cancel ends the maintenance.", OPTIONS(OPT_WAIT, OPT_CANCEL), 0, 1, 1, node_maintenance},
+	{"node", "uncordon", "NODE", "end a cordon, a drain or maintenance: allow new volumes and replicas on a node again", NULL, 0, 0, 1, 1, node_uncordon},
 	{"node", "forget", "NODE", "remove a permanently lost node and its pools from the cluster",
 	 "Refused while the node is online, is a volume's primary or holds a replica: run 'oxbow node drain' first. If the node returns, it registers again.", 0, 0, 1, 1,
 	 node_forget},

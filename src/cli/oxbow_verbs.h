@@ -128,6 +128,7 @@ void body_set_wish(struct cli *cli, struct js *body);
 int volume_set(struct cli *cli);
 int volume_why(struct cli *cli);
 int node_cordon(struct cli *cli);
+int node_maintenance(struct cli *cli);
 int node_uncordon(struct cli *cli);
 int node_forget(struct cli *cli);
 int node_drain(struct cli *cli);

@@ -371,6 +371,7 @@ def walk_wishes(check):
     node, = check.call("GET", "/v1/nodes")["nodes"]
     check.call("PATCH", f"/v1/nodes/{node['id']}", {"duty": "cordoned"})
     check.call("POST", "/v1/volumes", dict(spec, id=new_id(), name="more"), status=507)
+    check.call("PATCH", f"/v1/nodes/{node['id']}", {"duty": "maintenance"})
     check.call("PATCH", f"/v1/nodes/{node['id']}", {"duty": "asleep"}, status=400)
     check.call("PATCH", f"/v1/nodes/{node['id']}", {"duty": "serves"})
     check.call("PATCH", "/v1/nodes/nothing", {"duty": "serves"}, status=404)

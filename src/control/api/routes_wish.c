@@ -58,7 +58,7 @@ int node_patch(struct call *c)
 	struct node_info info;
 	enum node_duty duty;
 	if (node_duty_parse(arg_text(c, "duty"), &duty))
-		return word_unknown(c, "duty", "serves, cordoned, draining");
+		return word_unknown(c, "duty", "serves, cordoned, draining, maintenance");
 	int err = node_duty_set(c->api->node, param(c, 0), duty, &info, &c->why);
 	if (!err)
 		c->result = show_node(&info);

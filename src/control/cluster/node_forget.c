@@ -15,7 +15,7 @@ static const char *successor(const struct node *n, const struct facts *facts, co
 	const char *name = "NODE";
 	list_for_each (node, &facts->nodes, link) {
 		if (uuid_equal(&node->id, &v->home_id) || !node_is_alive(n, &node->id) ||
-		    node->duty == DUTY_DRAINING)
+		    node->duty == DUTY_DRAINING || node->duty == DUTY_MAINTENANCE)
 			continue;
 		name = node->name;
 		for (uint32_t i = 0; view && i < view->count; i++) {

@@ -99,6 +99,7 @@ struct replica_health_facts {
 	enum replica_set_role role;
 	enum replica_link link;
 	enum contact contact;
+	bool in_maintenance; /* its node is */
 	bool pool_is_open, pool_is_full;
 	bool is_needed; /* damaged, and kept because the others cannot read everything either */
 	uint64_t since_ns, done_bytes, total_bytes;

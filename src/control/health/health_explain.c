@@ -23,7 +23,7 @@ const char *health_replica_reason(const struct replica_health_facts *r, enum rep
 		break;
 	}
 	if (r->contact == CONTACT_UNREACHABLE)
-		return "node unreachable";
+		return r->in_maintenance ? "node in maintenance" : "node unreachable";
 	if (!r->pool_is_open)
 		return "pool not open";
 	return r->contact == CONTACT_RESPONDS && *r->error ? r->error : "unreachable from the primary";
@@ -133,9 +133,14 @@ static void explain_too_few(const struct volume_health_facts *f, const struct vo
 		else
 			PUT(out->advice, "Add a node or pool. To run with fewer replicas instead");
 		PUT(out->command, "oxbow volume set %s --replicas %u", f->ref, possible ? possible : 1);
-	} else if (bad && next == NEXT_REBUILD) {
+	} else if (bad && !bad->in_maintenance && next == NEXT_REBUILD) {
 		PUT(out->advice, "To rebuild now");
 		PUT(out->command, "oxbow replica remove %s %s", f->ref, bad->pool_ref);
+	} else if (bad && bad->in_maintenance && f->wanted) {
+		PUT(out->advice,
+		    "Oxbow resyncs %s/%s when it returns. To end the maintenance, so that it can be replaced",
+		    bad->node, bad->pool);
+		PUT(out->command, "oxbow node uncordon %s", bad->node);
 	} else if (bad && !f->wanted) {
 		PUT(out->advice,
 		    "Its replicas were placed manually, so Oxbow resyncs %s/%s when it returns but does not "

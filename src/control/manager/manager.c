@@ -19,6 +19,7 @@ void manager_stats(const struct manager *m, struct manager_stats *out)
 static const char *const said[] = {
 	[DEED_HOME_SILENT] = "failover: the primary missed heartbeats, so another node took over",
 	[DEED_HOME_DRAINED] = "the primary moved to another node because its node is being drained",
+	[DEED_HOME_MAINTENANCE] = "the primary moved to another node because its node is in maintenance",
 	[DEED_COPY_MISSING] = "adding a replica to reach the replica count",
 	[DEED_COPY_MOVED] = "adding a replica to replace one that is lost or must move",
 	[DEED_COPY_LOCAL] = "adding a replica on the primary for data locality",

@@ -25,7 +25,8 @@ static struct forecast rebuild(const struct picture *p, const struct fact_volume
 	uint32_t staying = 0;
 	for (const struct managed_copy *c = f->copies; c < f->copies + f->copy_count; c++) {
 		staying += manager_copy_stays(f, c);
-		if (!c->lives && manager_copy_stays(f, c) && (!next || c->since_ns < next->since_ns))
+		if (!c->lives && !c->in_maintenance && manager_copy_stays(f, c) &&
+		    (!next || c->since_ns < next->since_ns))
 			next = c;
 	}
 	if (staying >= f->wanted) {

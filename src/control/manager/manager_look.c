@@ -169,8 +169,11 @@ static struct order *order_add(struct manager *m, const struct fact_volume *f, e
 static void decide_home(struct manager *m, struct picture *p, const struct fact_volume *f,
 			const struct manager_facts *facts, const struct manager_step *step)
 {
-	struct order *o = order_add(m, f, MANAGER_HOME,
-				    step->cause == CAUSE_HOME_SILENT ? DEED_HOME_SILENT : DEED_HOME_DRAINED);
+	const struct fact_node *home = facts_node(p->facts, &f->home_id);
+	enum fact_deed_kind kind = step->cause == CAUSE_HOME_SILENT	    ? DEED_HOME_SILENT
+				   : home && home->duty == DUTY_MAINTENANCE ? DEED_HOME_MAINTENANCE
+									    : DEED_HOME_DRAINED;
+	struct order *o = order_add(m, f, MANAGER_HOME, kind);
 	o->next.homes_lost = facts->homes_lost + (step->cause == CAUSE_HOME_SILENT);
 	o->deed.from_id = f->home_id;
 	o->deed.id = facts->copies[step->copy].node_id;

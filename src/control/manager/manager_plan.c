@@ -20,11 +20,15 @@ static bool is_home(const struct manager_facts *f, const struct managed_copy *c)
 	return uuid_equal(&c->node_id, &f->home_id);
 }
 
+static bool is_awaited_for_a_time(const struct managed_copy *c)
+{
+	return (c->role == COPY_ABSENT || c->role == COPY_NOT_YET) && !c->in_maintenance;
+}
+
 /* It was waited for long enough. */
 static bool is_given_up(const struct manager_facts *f, const struct managed_copy *c)
 {
-	return (c->role == COPY_ABSENT || c->role == COPY_NOT_YET) &&
-	       f->now_ns - c->since_ns >= f->replace_ns;
+	return is_awaited_for_a_time(c) && f->now_ns - c->since_ns >= f->replace_ns;
 }
 
 bool manager_copy_stays(const struct manager_facts *f, const struct managed_copy *c)
@@ -176,7 +180,7 @@ static uint64_t next_ns(const struct manager_facts *f)
 	uint64_t next = UINT64_MAX;
 	for (uint32_t i = 0; i < f->copy_count; i++) {
 		const struct managed_copy *c = &f->copies[i];
-		if (c->is_placed && (c->role == COPY_ABSENT || c->role == COPY_NOT_YET) && !is_given_up(f, c))
+		if (c->is_placed && is_awaited_for_a_time(c) && !is_given_up(f, c))
 			next = u64_min(next, c->since_ns + f->replace_ns);
 	}
 	return next;

@@ -22,7 +22,8 @@
  * must not be made busier by volumes that are handed to and fro.
  *
  * A copy will stay unless its pool is evacuated or damaged, its node drained, it lacks a tag, it is too near one that stays, or it has been
- * absent for replace_ns. Until then an absent one is waited for, which costs least. The one that is given up is never needed: as many as wanted are
+ * absent for replace_ns. Until then an absent one is waited for, which costs least; on a node in maintenance, without a limit.
+ * The one that is given up is never needed: as many as wanted are
  * members without it, or it is long gone and the view is full. When filling is all that is left to be done, and enough is being filled in the cluster, it waits: QUEUED;
  * and when no member is there to fill it from: NO_SOURCE.
  */
@@ -44,6 +45,7 @@ struct managed_copy {
 	bool lives;	     /* its pool is open on a node that lives */
 	bool must_go;	     /* from where it is */
 	bool may_serve;	     /* its node takes homes */
+	bool in_maintenance; /* its node is */
 	uint32_t homes;	     /* that its node has */
 	uint64_t room_bytes; /* where it is */
 };

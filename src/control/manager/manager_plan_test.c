@@ -51,6 +51,20 @@ static struct managed_copy *copy_add(struct manager_facts *f, enum managed_role 
 	return c;
 }
 
+TEST(a_replica_on_a_node_in_maintenance_is_awaited_without_a_limit)
+{
+	struct manager_facts f = healthy();
+	f.copies[2].role = COPY_ABSENT;
+	f.copies[2].lives = f.copies[2].may_serve = false;
+	f.copies[2].since_ns = NOW_NS - REPLACE_NS;
+	CHECK(manager_plan(&f).todo == MANAGER_ADD);
+	f.copies[2].in_maintenance = true;
+	struct manager_step step = manager_plan(&f);
+	CHECK(step.todo == MANAGER_REST && step.until_ns == UINT64_MAX);
+	f.copies[2].must_go = true; /* its pool is evacuated */
+	CHECK(manager_plan(&f).todo == MANAGER_ADD);
+}
+
 static void home_dies(struct manager_facts *f, uint64_t ago_ns)
 {
 	f->home_lives = false;

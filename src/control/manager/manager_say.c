@@ -165,6 +165,7 @@ static const struct deed_words {
 	[DEED_HOME_ASKED] = {"Made ", " the primary in place of ", ", on request."},
 	[DEED_HOME_SILENT] = {"Failed over to ", ": the primary, ", ", missed its heartbeats."},
 	[DEED_HOME_DRAINED] = {"Made ", " the primary in place of ", ", which is being drained."},
+	[DEED_HOME_MAINTENANCE] = {"Made ", " the primary in place of ", ", which entered maintenance."},
 	[DEED_COPY_MISSING] = {"Placed a replica in ", ": there were too few.", NULL},
 	[DEED_COPY_MOVED] = {"Placed a replica in ", " to replace the one in ",
 			     ", which is offline or has to move."},
@@ -180,7 +181,7 @@ static void deed_text(const struct node *n, const struct fact_deed *d, char *tex
 	static_assert(NODE_NAME_SIZE >= POOL_REF_SIZE, "one buffer serves both");
 	char to_text[NODE_NAME_SIZE], from_text[NODE_NAME_SIZE];
 	const struct deed_words *w = &words[d->kind];
-	bool is_home = d->kind <= DEED_HOME_DRAINED;
+	bool is_home = d->kind <= DEED_HOME_MAINTENANCE;
 	const char *to =
 		is_home ? node_call(n, &d->id, to_text) : facts_pool_ref(node_facts(n), &d->id, to_text);
 	const char *from = is_home ? node_call(n, &d->from_id, from_text)

@@ -195,6 +195,7 @@ static struct managed_copy *copy_add(const struct picture *p, struct manager_fac
 	const struct fact_pool *f = facts_pool(p->facts, pool_id);
 	c->must_go = is_to_be_emptied(f) || (node && node->duty == DUTY_DRAINING);
 	c->may_serve = node && node->lives && node->duty == DUTY_SERVES;
+	c->in_maintenance = node && node->duty == DUTY_MAINTENANCE;
 	c->homes = node ? node->homes : 0;
 	return c;
 }
@@ -233,6 +234,10 @@ static void copies_ask(const struct picture *p, const struct fact_volume *v, str
 		c->is_placed = true;
 		c->role = is_in ? role_of(view->roles[k]) : COPY_NOT_YET;
 		c->since_ns = is_in ? view->since_ns[k] : v->placed_ns[i];
+		/* The wait for an offline replica starts again when maintenance ends. */
+		const struct fact_node *node = facts_node(p->facts, &c->node_id);
+		if (node)
+			c->since_ns = u64_max(c->since_ns, u64_min(node->maintenance_ended_ns, p->now_ns));
 		c->must_go |= lacks_a_tag(p, v, c);
 	}
 	for (uint32_t i = 0; i < v->placed_count; i++)
@@ -249,15 +254,16 @@ static void copies_ask(const struct picture *p, const struct fact_volume *v, str
 void picture_ask(const struct picture *p, const struct fact_volume *v, struct manager_facts *out)
 {
 	const struct picture_node *home = node_find(p, &v->home_id);
-	*out = (struct manager_facts){.now_ns = p->now_ns,
-				      .fail_over_ns = p->options->fail_over_ns,
-				      .replace_ns = p->options->replace_ns,
-				      .state = v->state,
-				      .home_id = v->home_id,
-				      .home_must_go = home && home->duty == DUTY_DRAINING,
-				      .wanted = v->wish.replicas,
-				      .locality = v->wish.locality,
-				      .may_fill = p->filling < p->options->fills_max};
+	*out = (struct manager_facts){
+		.now_ns = p->now_ns,
+		.fail_over_ns = p->options->fail_over_ns,
+		.replace_ns = p->options->replace_ns,
+		.state = v->state,
+		.home_id = v->home_id,
+		.home_must_go = home && (home->duty == DUTY_DRAINING || home->duty == DUTY_MAINTENANCE),
+		.wanted = v->wish.replicas,
+		.locality = v->wish.locality,
+		.may_fill = p->filling < p->options->fills_max};
 	out->home_lives = node_lives(p, &v->home_id, &out->home_silent_ns);
 	if (p->now_ns - v->home_ns < STEADY_TIMES * p->options->fail_over_ns)
 		out->homes_lost = v->homes_lost;

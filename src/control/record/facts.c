@@ -416,14 +416,23 @@ static void signs_carry(struct facts *f, struct facts *from, uint64_t now_ns)
 	}
 }
 
+/* For the record that replaces `was`. */
+static uint64_t maintenance_end_ns(const struct fact_node *was, uint64_t now_ns)
+{
+	return !was ? 0 : was->duty == DUTY_MAINTENANCE ? now_ns : was->maintenance_ended_ns;
+}
+
 void facts_take(struct facts *f, struct facts *from, uint64_t now_ns)
 {
+	struct fact_node *node;
 	struct fact_view *view;
 	struct fact_volume *volume;
 	list_for_each (view, &from->views, link)
 		view_date(view, facts_view(f, &view->volume_id), now_ns);
 	list_for_each (volume, &from->volumes, link)
 		volume_date(volume, facts_volume(f, &volume->id), now_ns);
+	list_for_each (node, &from->nodes, link)
+		node->maintenance_ended_ns = maintenance_end_ns(facts_node(f, &node->id), now_ns);
 	signs_carry(f, from, now_ns);
 	from->known_ns = f->known_ns ? f->known_ns : now_ns;
 	uint64_t changes = f->changes + from->changes + 1;
@@ -520,8 +529,10 @@ static void all_changed(struct facts *f)
 	f->change_of_all = ++f->changes;
 }
 
-static int node_apply(struct facts *f, const struct meta_entry *e, const struct uuid *id, const struct js *o)
+static int node_apply(struct facts *f, const struct meta_entry *e, const struct uuid *id, const struct js *o,
+		      uint64_t now_ns)
 {
+	uint64_t ended_ns = maintenance_end_ns(facts_node(f, id), now_ns);
 	all_changed(f);
 	free(fact_take(f, fact_find(f, NODE, id)));
 	if (!o)
@@ -529,6 +540,7 @@ static int node_apply(struct facts *f, const struct meta_entry *e, const struct 
 	struct fact_node *is = mem_zalloc(sizeof(*is));
 	is->id = *id;
 	is->revision = e->mod_revision;
+	is->maintenance_ended_ns = ended_ns;
 	int err = fact_node_decode(o, is);
 	if (err)
 		free(is);
@@ -706,7 +718,7 @@ static int record_apply(struct facts *f, const struct meta_entry *e, const struc
 	else if (!slash || uuid_parse(slash + 1, &id) != 0)
 		return 0;
 	else if (fact_key_after(e->key, "node/"))
-		return node_apply(f, e, &id, o);
+		return node_apply(f, e, &id, o, now_ns);
 	else if (fact_key_after(e->key, "pool/"))
 		return pool_apply(f, e, &id, o);
 	else if (fact_key_after(e->key, "volume/"))

@@ -62,6 +62,7 @@ struct fact_node {
 	char addresses[FACT_ADDRESSES_MAX][FACT_TEXT_MAX]; /* of its copies' service */
 	uint32_t address_count;
 	enum node_duty duty;
+	uint64_t maintenance_ended_ns; /* when that was last seen; 0: never */
 	/* Shown to it by whoever asks it (node_elsewhere.c); nil: it cannot be asked yet. */
 	struct uuid ask_key;
 	struct uuid boot_id;
@@ -96,16 +97,17 @@ const char *fact_state_name(enum fact_state state); /* "creating" ... */
 
 /* What was done with a volume lately, and why. */
 enum fact_deed_kind {
-	DEED_HOME_ASKED,   /* another home: a person said so */
-	DEED_HOME_SILENT,  /* the one before did not live */
-	DEED_HOME_DRAINED, /* and this one was to be left alone */
-	DEED_COPY_MISSING, /* a copy more: there were fewer than wanted */
-	DEED_COPY_MOVED,   /* in place of one that is to leave its pool */
-	DEED_COPY_LOCAL,   /* on the home */
-	DEED_COPY_SURPLUS, /* a copy less */
-	DEED_COPY_ASKED,   /* in another pool: a person said so */
-	DEED_COPY_ADDED,   /* by a user */
-	DEED_COPY_REMOVED, /* by a user */
+	DEED_HOME_ASKED,       /* another home: a person said so */
+	DEED_HOME_SILENT,      /* the one before did not live */
+	DEED_HOME_DRAINED,     /* and this one was to be left alone */
+	DEED_HOME_MAINTENANCE, /* the one before is in maintenance */
+	DEED_COPY_MISSING,     /* a copy more: there were fewer than wanted */
+	DEED_COPY_MOVED,       /* in place of one that is to leave its pool */
+	DEED_COPY_LOCAL,       /* on the home */
+	DEED_COPY_SURPLUS,     /* a copy less */
+	DEED_COPY_ASKED,       /* in another pool: a person said so */
+	DEED_COPY_ADDED,       /* by a user */
+	DEED_COPY_REMOVED,     /* by a user */
 	DEED_KINDS
 };
 

@@ -32,7 +32,10 @@ char *fact_node_value(const struct fact_node *node)
 		js_push_text(addresses, node->addresses[i]);
 	js_set(o, "addresses", addresses);
 	js_set_text(o, "zone", node->zone);
-	js_set_text(o, "duty", node_duty_name(node->duty));
+	/* Release 0.1.0 would drop the whole record for a duty that it does not know. */
+	js_set_text(o, "duty", node_duty_name(node->duty == DUTY_MAINTENANCE ? DUTY_CORDONED : node->duty));
+	if (node->duty == DUTY_MAINTENANCE)
+		js_set_bool(o, "in_maintenance", true);
 	js_set_uuid(o, "ask_key", &node->ask_key);
 	js_set_uuid(o, "boot", &node->boot_id);
 	js_set_bool(o, "enforces_leases", node->enforces_leases);
@@ -72,8 +75,8 @@ const char *fact_state_name(enum fact_state state)
 }
 
 static const char *const deed_names[DEED_KINDS] = {
-	"home-asked", "home-silent",  "home-drained", "copy-missing", "copy-moved",
-	"copy-local", "copy-surplus", "copy-asked",   "copy-added",   "copy-removed"};
+	"home-asked", "home-silent",  "home-drained", "home-maintenance", "copy-missing", "copy-moved",
+	"copy-local", "copy-surplus", "copy-asked",   "copy-added",	  "copy-removed"};
 
 static struct js *deed_value(const struct fact_deed *d)
 {
@@ -259,6 +262,8 @@ int fact_node_decode(const struct js *o, struct fact_node *n)
 		return OXE_CORRUPT;
 	if (!js_is_null(js_get(o, "boot")) && uuid_member(o, "boot", &n->boot_id))
 		return OXE_CORRUPT;
+	if (n->duty == DUTY_CORDONED && js_true(js_get(o, "in_maintenance")))
+		n->duty = DUTY_MAINTENANCE;
 	n->enforces_leases = js_true(js_get(o, "enforces_leases"));
 	n->is_restarting = js_true(js_get(o, "is_restarting"));
 	for (size_t i = 0; i < js_length(addresses) && n->address_count < FACT_ADDRESSES_MAX; i++) {

@@ -3,7 +3,7 @@
 
 static const char *const spreads[] = {"node", "zone", "pool"};
 static const char *const localities[] = {"none", "best-effort", "strict"};
-static const char *const duties[] = {"serves", "cordoned", "draining"};
+static const char *const duties[] = {"serves", "cordoned", "draining", "maintenance"};
 
 const char *wish_spread_name(enum wish_spread spread)
 {

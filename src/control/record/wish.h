@@ -5,7 +5,8 @@
  *     spread      no two of them: on one node (the usual), in one zone, in one pool
  *     locality    a copy on the volume's home: none (no matter), best-effort (when there is a pool for it), strict (it is a wish that is not met)
  *     tags        of a volume: what its copies' pools must have, all of them. "ssd,fast"
- *     duty        of a node: it serves; cordoned: what it has it keeps, and it is given nothing new; draining: it is to have nothing at all
+ *     duty        of a node: it serves; cordoned: what it has it keeps, and it is given nothing new; draining: it is to have nothing at all;
+ *                 maintenance: cordoned, its primaries move away, and its replicas are not replaced however long they are offline
  */
 #ifndef OXBOW_CONTROL_NODE_WISH_H
 #define OXBOW_CONTROL_NODE_WISH_H
@@ -15,7 +16,7 @@
 
 enum wish_spread { SPREAD_NODE, SPREAD_ZONE, SPREAD_POOL };
 enum wish_locality { LOCALITY_NONE, LOCALITY_BEST_EFFORT, LOCALITY_STRICT };
-enum node_duty { DUTY_SERVES, DUTY_CORDONED, DUTY_DRAINING };
+enum node_duty { DUTY_SERVES, DUTY_CORDONED, DUTY_DRAINING, DUTY_MAINTENANCE };
 
 const char *wish_spread_name(enum wish_spread spread);	     /* "node" ... */
 const char *wish_locality_name(enum wish_locality locality); /* "none" ... */

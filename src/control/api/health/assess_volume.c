@@ -4,6 +4,8 @@
 #include "control/manager/manager_forecast.h"
 #include "control/record/pool_ref.h"
 
+#include <stdio.h>
+
 static_assert(HEALTH_REPLICAS_MAX == VIEW_REPLICAS_MAX, "every replica has a health");
 
 /* The facts, and the strings that they point to. Good until the next suspension. */
@@ -101,6 +103,8 @@ static struct replica_health_facts *replica_add(const struct survey *s, struct s
 					   .contact = node ? survey_contact(s, node) : CONTACT_HEARTBEAT,
 					   .pool_is_open = survey_pool_is_open(s, pool_id),
 					   .pool_is_full = pool && pool->is_full};
+	const struct fact_node *record = facts && node ? facts_node(facts, node) : NULL;
+	r->in_maintenance = record && record->duty == DUTY_MAINTENANCE;
 	if (node && r->contact == CONTACT_UNREACHABLE)
 		r->since_ns = survey_unreachable_since(s, node);
 	return r;
@@ -339,11 +343,21 @@ static struct js *show_replicas(const struct subject *v, const struct volume_hea
 static const char *placement_note(const struct survey *s, const struct subject *v, enum health_next next,
 				  struct node_condition *c, bool *needs_attention)
 {
-	if (!manager_condition(s->api->manager, &v->id, c) || strncmp(c->reason, "Home", 4) == 0)
-		return next == NEXT_NO_POOL ? "no other pool can take a replica, so Oxbow cannot rebuild"
-					    : "";
-	*needs_attention |= strcmp(c->reason, "FillQueued") != 0;
-	return c->message;
+	if (manager_condition(s->api->manager, &v->id, c) && strncmp(c->reason, "Home", 4) != 0) {
+		*needs_attention |= strcmp(c->reason, "FillQueued") != 0;
+		return c->message;
+	}
+	if (next == NEXT_NO_POOL)
+		return "no other pool can take a replica, so Oxbow cannot rebuild";
+	for (uint32_t i = 0; v->facts.is_replicated && i < v->facts.replica_count; i++) {
+		if (!v->facts.replicas[i].in_maintenance)
+			continue;
+		snprintf(c->message, sizeof(c->message),
+			 "node %s is in maintenance: its replica stays, and is not rebuilt elsewhere",
+			 v->facts.replicas[i].node);
+		return c->message;
+	}
+	return "";
 }
 
 enum health volume_assess(const struct survey *s, struct js *volume)

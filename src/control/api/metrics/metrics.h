@@ -27,7 +27,7 @@
 	X(NODE_HEALTH, "oxbow_node_health", GAUGE, "Always 1; the label is the node's health: healthy, degraded, unavailable or unknown. Every node exports all nodes.") \
 	X(NODE_POOLS, "oxbow_node_pools", GAUGE, "Pools registered to the node.") \
 	X(NODE_VOLUMES, "oxbow_node_volumes", GAUGE, "Replicated volumes whose primary is the node.") \
-	X(NODE_DUTY, "oxbow_node_duty", GAUGE, "Always 1; the label is the node's scheduling state: serves, cordoned or draining.") \
+	X(NODE_DUTY, "oxbow_node_duty", GAUGE, "Always 1; the label is the node's scheduling state: serves, cordoned, draining or maintenance.") \
 	X(METASTORE_UP, "oxbow_metastore_up", GAUGE, "1 if the metastore is reachable.") \
 	X(METASTORE_OPENS, "oxbow_metastore_opens_total", COUNTER, "Times the metastore was opened.") \
 	X(METASTORE_REVISION, "oxbow_metastore_revision", GAUGE, "Latest known metastore revision; it increases with every change.") \

@@ -189,9 +189,10 @@ static int home_check(struct node *n, const struct uuid *id, const char *name, s
 		}
 	}
 	const struct fact_node *node = facts_node(&n->meta->facts, id);
-	if (!node || node->duty != DUTY_DRAINING)
+	if (!node || (node->duty != DUTY_DRAINING && node->duty != DUTY_MAINTENANCE))
 		return 0;
-	why_set(why, OXE_BUSY, "node %s is being drained", name);
+	why_set(why, OXE_BUSY, "node %s is %s", name,
+		node->duty == DUTY_DRAINING ? "being drained" : "in maintenance");
 	why_hint(why, "choose another node, or run 'oxbow node uncordon %s'", name);
 	return OXE_BUSY;
 }
