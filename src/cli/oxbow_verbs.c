@@ -17,6 +17,8 @@ const struct option_text option_texts[OPT_COUNT] = {
 			"the failure domain that no two replicas share: node (default), zone or pool"},
 	[OPT_LOCALITY] = {"locality", "MODE",
 			  "keep a replica on the primary: none (default), best-effort or strict"},
+	[OPT_ALLOW_DEGRADED] = {"allow-degraded", NULL,
+				"if only some replicas can be placed now, add the others later"},
 	[OPT_TAGS] = {"tags", "TAG,TAG", "use only pools that have all of these tags"},
 	[OPT_TO] = {"to", "NODE", "the destination node, by name or UUID"},
 	[OPT_IOPS] = {"iops", "N", "maximum requests per second, reads and writes combined"},
@@ -131,7 +133,7 @@ const struct verb verbs[] = {
 	 "The pool stays in service: the check reads a checkpoint that it takes first. To check a pool that is not open, see --check in oxbowd(8).", 0, 0, 1, 1, pool_check},
 
 	{"volume", "create", "NAME --size SIZE", "create a volume", NULL,
-	 OPTIONS(OPT_SIZE, OPT_POOL, OPT_COPIES, OPT_REPLICAS, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_BLOCK_SIZE, OPT_ID, LIMITS), OPTIONS(OPT_SIZE), 1, 1,
+	 OPTIONS(OPT_SIZE, OPT_POOL, OPT_COPIES, OPT_REPLICAS, OPT_ALLOW_DEGRADED, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_BLOCK_SIZE, OPT_ID, LIMITS), OPTIONS(OPT_SIZE), 1, 1,
 	 volume_create},
 	{"volume", "list", "", "list the volumes of all nodes and their health", NULL, OPTIONS(OPT_POOL, OPT_WHOLE_CLUSTER), 0, 0, 0, volume_list},
 	{"volume", "show", "VOLUME", "show a volume and how to connect to it", NULL, OPTIONS(OPT_WHOLE_CLUSTER), 0, 1, 1, volume_show},

@@ -72,6 +72,8 @@ int volume_create(struct cli *cli)
 	if (cli->values[OPT_COPIES])
 		js_set_text(body, "copies", cli->values[OPT_COPIES]);
 	body_set_wish(cli, body);
+	if (cli->values[OPT_ALLOW_DEGRADED])
+		js_set_bool(body, "allow_degraded", true);
 	if (cli->values[OPT_BLOCK_SIZE])
 		js_set_u64(body, "block_size_bytes",
 			   quantity_value(NULL, cli->values[OPT_BLOCK_SIZE], "--block-size",
@@ -81,6 +83,10 @@ int volume_create(struct cli *cli)
 	struct answer a = daemon_ask(cli, "POST", mem_strdup("/v1/volumes"), body);
 	uint64_t replicas = js_path_u64(a.body, "mirror.wish.replicas");
 	volume_done(cli, &a, "created");
+	size_t placed = js_length(js_path(a.body, "mirror.copies"));
+	if (cli->values[OPT_ALLOW_DEGRADED] && placed < replicas)
+		show_warning(cli, "%s has %zu of %llu replicas; Oxbow adds the rest when a pool is eligible",
+			     cli->args[0], placed, (unsigned long long)replicas);
 	if (!cli->values[OPT_REPLICAS] && replicas)
 		show_remark(cli, "%s has %llu replica%s, the cluster's default.", cli->args[0],
 			    (unsigned long long)replicas, replicas == 1 ? "" : "s");

@@ -34,7 +34,7 @@ struct field {
 	bool required;
 };
 
-#define ROUTE_FIELDS_MAX 17
+#define ROUTE_FIELDS_MAX 18
 #define ROUTE_PARAMS_MAX 2
 #define REF_TEXT_MAX	 320
 

@@ -48,6 +48,8 @@ static int volume_create_somewhere(struct call *c, const struct volume_spec *spe
 	int err = wish_take(c, &wish);
 	if (err)
 		return err;
+	if (wish.replicas && arg_bool(c, "allow_degraded"))
+		return manager_volume_create_degraded(c->api->manager, &wish, spec, created, v, &c->why);
 	if (wish.replicas)
 		return manager_volume_create(c->api->manager, &wish, spec, created, v, &c->why);
 	if (arg_is_set(c, "copies"))
@@ -74,6 +76,11 @@ int volumes_create(struct call *c)
 	if (has_wish && !replicas_wanted(c, &spec)) {
 		c->why = (struct node_why){"spread, locality and tags require a replica count",
 					   "set \"replicas\""};
+		return OXE_INVAL;
+	}
+	if (arg_bool(c, "allow_degraded") && !replicas_wanted(c, &spec)) {
+		c->why =
+			(struct node_why){"a degraded creation requires a replica count", "set \"replicas\""};
 		return OXE_INVAL;
 	}
 	int err = volume_create_somewhere(c, &spec, &created, &v);

@@ -106,6 +106,8 @@ static const struct js *unfinished_make(struct csi_call *c, const struct creatio
 		js_set_u64(body, "size_bytes", size_bytes);
 		if (!is_clone)
 			csi_class_policy(&w->class, body);
+		if (!is_clone && w->class.replicas && w->class.allows_degraded)
+			js_set_bool(body, "allow_degraded", true);
 		const struct js *volume =
 			csi_ask_or(c, "POST", target, body, i + 1 < CSI_ID_VARIANTS ? 409 : -1);
 		if (volume)

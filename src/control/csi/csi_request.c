@@ -133,6 +133,11 @@ static bool parameter_parse(struct csi_call *c, const Csi__Pair *p, struct csi_c
 {
 	if (strcmp(p->key, "replicas") == 0)
 		return number_parse(c, p, QUANTITY_COUNT, &class->replicas);
+	if (strcmp(p->key, "allow_degraded") == 0) {
+		class->allows_degraded = strcmp(p->value, "true") == 0;
+		return class->allows_degraded || strcmp(p->value, "false") == 0 ||
+		       csi_fail(c, CSI_INVALID, "parameter \"allow_degraded\" must be true or false");
+	}
 	for (size_t i = 0; i < CSI_LIMITS; i++)
 		if (strcmp(p->key, limit_names[i]) == 0)
 			return number_parse(c, p, limit_kinds[i], &class->limits[i]);

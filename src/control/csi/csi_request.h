@@ -25,6 +25,7 @@ struct csi_class {
 	uint64_t replicas; /* 0: a local volume */
 	char spread[CSI_WORD_SIZE], locality[CSI_WORD_SIZE], tags[CSI_WORD_SIZE];
 	bool has_policy; /* one of the three is given */
+	bool allows_degraded;
 	uint64_t limits[CSI_LIMITS];
 };
 

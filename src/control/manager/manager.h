@@ -37,6 +37,11 @@ OX_CHECKED int manager_volume_create(struct manager *m, const struct volume_wish
 				     const struct volume_spec *spec, bool *created, struct node_volume *out,
 				     struct node_why *why);
 
+/* The same, but one replica is enough to begin with. The manager adds the others once there are pools for them. */
+OX_CHECKED int manager_volume_create_degraded(struct manager *m, const struct volume_wish *wish,
+					      const struct volume_spec *spec, bool *created,
+					      struct node_volume *out, struct node_why *why);
+
 /* Could a new volume of this size be placed under this policy now? Changes nothing. Errors as manager_volume_create. Does not suspend. */
 OX_CHECKED int manager_placement_check(const struct manager *m, const struct volume_wish *wish,
 				       uint64_t size_bytes, struct node_why *why);

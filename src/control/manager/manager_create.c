@@ -1,6 +1,9 @@
 /*
  * manager_create.c: a volume comes to be with as many copies as are wanted. All of its pools are chosen before anything is made: a person who asks for
  * what cannot be is told so, and has nothing half made. It grows within the same limit.
+ *
+ * A heartbeat outlives its node, so the chosen pools are asked first. If one fails after that, the volume is deleted again. On request a volume
+ * starts with the replicas that can be placed, and the manager adds the others when it can.
  */
 #include "control/manager/manager_impl.h"
 #include "control/record/pool_ref.h"
@@ -8,6 +11,14 @@
 #include <stdio.h>
 
 #define MISSING_TEXT 320
+#define SILENT_MAX   16u
+
+struct choice {
+	bool allows_degraded;
+	uint32_t count, silent_count;
+	struct uuid pools[VIEW_REPLICAS_MAX];
+	struct uuid silent[SILENT_MAX]; /* open according to the metastore, but they did not respond */
+};
 
 static int refuse(const struct volume_wish *wish, const struct placement_tally *tally, uint32_t found,
 		  struct node_why *why)
@@ -17,7 +28,10 @@ static int refuse(const struct volume_wish *wish, const struct placement_tally *
 	snprintf(why->message, sizeof(why->message), "cannot place %u replicas (only %u can be placed): %s",
 		 wish->replicas, found, text);
 	snprintf(why->hint, sizeof(why->hint), "%s",
-		 tally->near && wish->spread != SPREAD_POOL
+		 found && (tally->away || tally->closed) ? "bring those pools back, or use --allow-degraded "
+							   "to add the missing replicas later; "
+							   "'oxbow node pools' lists the pools"
+		 : tally->near && wish->spread != SPREAD_POOL
 			 ? "each replica needs its own failure domain: add a node, lower --replicas, or use "
 			   "--spread pool"
 			 : "add a pool or lower --replicas; 'oxbow node pools' lists the pools");
@@ -26,7 +40,7 @@ static int refuse(const struct volume_wish *wish, const struct placement_tally *
 
 /* Decided as if each were the next copy of a volume that has those before. */
 static int pools_choose(const struct picture *p, const struct volume_wish *wish,
-			const struct volume_spec *spec, struct uuid *placed, struct node_why *why)
+			const struct volume_spec *spec, struct choice *choice, struct node_why *why)
 {
 	struct fact_volume v = {.id = spec->id,
 				.home_id = p->self_id,
@@ -42,23 +56,29 @@ static int pools_choose(const struct picture *p, const struct volume_wish *wish,
 			is_local ? picture_place(p, &v, &f, &v.home_id, &tally) : NULL;
 		if (!pool && !(is_local && wish->locality == LOCALITY_STRICT))
 			pool = picture_place(p, &v, &f, NULL, &tally);
+		if (!pool && i > 0 && choice->allows_degraded)
+			break;
 		if (!pool)
 			return refuse(wish, &tally, i, why);
 		fact_place(&v, &pool->id, p->now_ns);
 	}
-	memcpy(placed, v.placed, sizeof(v.placed));
+	memcpy(choice->pools, v.placed, sizeof(v.placed));
+	choice->count = v.placed_count;
 	return 0;
 }
 
 static int pools_choose_now(const struct manager *m, const struct volume_wish *wish,
-			    const struct volume_spec *spec, struct uuid *placed, struct node_why *why)
+			    const struct volume_spec *spec, struct choice *choice, struct node_why *why)
 {
 	struct picture p;
 	const struct facts *facts = node_facts(m->node);
 	if (!facts)
 		return why_set(why, OXE_NOTREADY, "the metastore has not been read yet");
 	picture_make(&p, &m->options, facts, node_id(m->node), rt_now_exact_ns(node_rt(m->node)));
-	int err = pools_choose(&p, wish, spec, placed, why);
+	for (size_t i = 0; i < p.pool_count; i++)
+		for (uint32_t k = 0; k < choice->silent_count; k++)
+			p.pools[i].is_away |= uuid_equal(&p.pools[i].id, &choice->silent[k]);
+	int err = pools_choose(&p, wish, spec, choice, why);
 	picture_free(&p);
 	return err;
 }
@@ -73,34 +93,66 @@ static void pools_print(const struct uuid *placed, uint32_t count, char *text)
 	}
 }
 
-int manager_volume_create(struct manager *m, const struct volume_wish *wish, const struct volume_spec *spec,
-			  bool *created, struct node_volume *out, struct node_why *why)
+/* Chooses again for each pool that does not respond. */
+static int pools_choose_responding(struct manager *m, const struct volume_wish *wish,
+				   const struct volume_spec *spec, struct choice *choice,
+				   struct node_why *why)
 {
-	struct uuid placed[VIEW_REPLICAS_MAX];
+	int err = pools_choose_now(m, wish, spec, choice, why);
+	/* Another node may have created a pool a moment ago. */
+	if ((err || choice->count < wish->replicas) && node_facts_catch_up(m->node))
+		err = pools_choose_now(m, wish, spec, choice, why);
+	for (uint32_t i = 0; !err && i < choice->count && choice->silent_count < SILENT_MAX;) {
+		if (mirrored_pool_responds(m->node, &choice->pools[i++], &spec->id))
+			continue;
+		choice->silent[choice->silent_count++] = choice->pools[i - 1];
+		err = pools_choose_now(m, wish, spec, choice, why);
+		i = 0;
+	}
+	return err;
+}
+
+static int create(struct manager *m, const struct volume_wish *wish, const struct volume_spec *spec,
+		  bool allows_degraded, bool *created, struct node_volume *out, struct node_why *why)
+{
+	struct choice choice = {.allows_degraded = allows_degraded};
 	char pools[VIEW_REPLICAS_MAX * (UUID_TEXT_LEN + 1) + 1] = "";
 	const struct facts *facts = node_facts(m->node);
 	int err = node_wish_check(wish, why);
 	if (err)
 		return err;
 	if (facts && !facts_volume(facts, &spec->id)) {
-		err = pools_choose_now(m, wish, spec, placed, why);
-		if (err &&
-		    node_facts_catch_up(m->node)) /* another node may have created a pool a moment ago */
-			err = pools_choose_now(m, wish, spec, placed, why);
+		err = pools_choose_responding(m, wish, spec, &choice, why);
 		if (err)
 			return err;
-		pools_print(placed, wish->replicas, pools);
+		pools_print(choice.pools, choice.count, pools);
 	}
-	return node_volume_create_mirrored(m->node, pools, wish, spec, created, out, why);
+	err = node_volume_create_mirrored(m->node, pools, wish, spec, created, out, why);
+	if (err == OXE_NOTREADY && choice.count)
+		mirrored_create_cancel(m->node, &spec->id, why);
+	return err;
+}
+
+int manager_volume_create(struct manager *m, const struct volume_wish *wish, const struct volume_spec *spec,
+			  bool *created, struct node_volume *out, struct node_why *why)
+{
+	return create(m, wish, spec, false, created, out, why);
+}
+
+int manager_volume_create_degraded(struct manager *m, const struct volume_wish *wish,
+				   const struct volume_spec *spec, bool *created, struct node_volume *out,
+				   struct node_why *why)
+{
+	return create(m, wish, spec, true, created, out, why);
 }
 
 int manager_placement_check(const struct manager *m, const struct volume_wish *wish, uint64_t size_bytes,
 			    struct node_why *why)
 {
-	struct uuid placed[VIEW_REPLICAS_MAX];
+	struct choice choice = {0};
 	const struct volume_spec spec = {.size_bytes = size_bytes};
 	int err = node_wish_check(wish, why);
-	return err ? err : pools_choose_now(m, wish, &spec, placed, why);
+	return err ? err : pools_choose_now(m, wish, &spec, &choice, why);
 }
 
 static int room_check(const struct manager *m, const struct fact_volume *v, uint64_t more_bytes,

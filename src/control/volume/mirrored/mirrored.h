@@ -32,6 +32,10 @@ extern const struct volume_ops mirrored_volume_ops;
 OX_CHECKED int node_volume_create_mirrored(struct node *n, const char *pools, const struct volume_wish *wish,
 					   const struct volume_spec *spec, bool *created,
 					   struct node_volume *out, struct node_why *why);
+/* Could a replica of this volume be opened in the pool now? Stores nothing. */
+bool mirrored_pool_responds(struct node *n, const struct uuid *pool_id, const struct uuid *volume_id);
+/* Deletes a new volume if one of its replicas could not be created, and then says so in `why`. It was never served, so nothing is lost. */
+void mirrored_create_cancel(struct node *n, const struct uuid *id, struct node_why *why);
 /* One less than a volume can have, so that each can be moved. */
 #define VOLUME_REPLICAS_MAX (VIEW_REPLICAS_MAX - 1)
 /* OXE_INVAL: it cannot be wanted. Does not suspend. */

@@ -10,6 +10,9 @@
 
 #include <stdio.h>
 
+#define PROBE_NS       NS_PER_S /* in which a pool that has just opened becomes reachable */
+#define PROBE_PAUSE_NS (100 * NS_PER_MS)
+
 static int pools_resolve(struct node *n, const char *pools, struct view *view, struct node_why *why)
 {
 	char ref[POOL_NAME_MAX + UUID_TEXT_LEN + 1];
@@ -160,4 +163,45 @@ int node_volume_create_mirrored(struct node *n, const char *pools, const struct 
 	if (!err)
 		err = mirrored_serve_wait(n, &spec->id, why);
 	return err ? err : mirrored_get(n, &spec->id, out, why);
+}
+
+bool mirrored_pool_responds(struct node *n, const struct uuid *pool_id, const struct uuid *volume_id)
+{
+	struct replica_state *state = mem_zalloc(sizeof(*state));
+	uint64_t deadline_ns = rt_now_ns(n->options.rt) + PROBE_NS;
+	bool responds;
+	for (;;) {
+		struct replica *r = way_new(&n->pools->ways, pool_id, volume_id);
+		int err = r->ops->open(r, 0, &(struct uuid){0}, state);
+		r->ops->close(r);
+		responds = !err || err == OXE_FENCED; /* as release 0.1.0 may answer */
+		if (responds || rt_now_ns(n->options.rt) >= deadline_ns)
+			break;
+		fiber_sleep(PROBE_PAUSE_NS);
+	}
+	free(state);
+	return responds;
+}
+
+static int edit_cancelled(struct fact_volume *f, const void *arg, struct node_why *why)
+{
+	(void)arg;
+	if (f->state != FACT_CREATING)
+		return why_set(why, OXE_EXISTS, "it is no longer being created");
+	f->state = FACT_DELETING;
+	return 0;
+}
+
+void mirrored_create_cancel(struct node *n, const struct uuid *id, struct node_why *why)
+{
+	struct node_why ignored;
+	const struct mirrored *v = mirrored_find(n, id);
+	if (!v || !v->has_condition || strcmp(v->condition.reason, "CopyNotMade") != 0)
+		return;
+	const struct node_condition cause = v->condition;
+	if (mirrored_record_edit(n, id, edit_cancelled, NULL, &ignored) != 0)
+		return;
+	(void)!mirrored_delete(n, id, &ignored); /* only to wait: the keeper finishes it in any case */
+	why_set(why, OXE_NOTREADY, "the volume was not created: %.400s", cause.message);
+	why_hint(why, "try again; 'oxbow node pools' shows the state of the pools");
 }
