@@ -1,0 +1,215 @@
+#!/usr/bin/python3
+"""Shutdown, boot and maintenance: what an administrator does on purpose costs no availability and no rebuild.
+
+    tests/cluster/maintenance_test.py [NAME ...]
+"""
+import contextlib
+import os
+import socket
+import subprocess
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from cluster import cluster_test, manager_test, mirror_test, rollback_test  # noqa: E402
+import harness  # noqa: E402
+from cluster.cluster_test import role_of, wait_healthy  # noqa: E402
+from harness import MIB, expect, wait_until  # noqa: E402
+
+
+def oxbow(node, *words, status=0):
+    done = subprocess.run([harness.OXBOW, "-s", node.socket, *words], capture_output=True, text=True, timeout=90)
+    expect(done.returncode == status, f"{words}: status {done.returncode}: {done.stdout}{done.stderr}")
+    return " ".join((done.stdout + done.stderr).split())
+
+
+def status_of(node, name="db"):
+    return node.api.call("GET", f"/v1/volumes/{name}/why")["volume"]["status"]
+
+
+# ---- shutdown --------------------------------------------------------------------------------------------------------
+
+
+@contextlib.contextmanager
+def rebooted_without_n2(end):
+    """The write intents of the last write are still set when `end` stops the daemons."""
+    with rollback_test.volume("p0,p1,p2") as (_, nodes, volume_id):
+        rollback_test.write(nodes[0], rollback_test.NEW)
+        end(nodes)
+        for node in nodes:
+            node.reboot()
+        rollback_test.start(nodes[:2])
+        nodes[1].wait_ready()
+        yield nodes, volume_id
+
+
+def two_of_three_serve_after(end):
+    if os.geteuid() != 0:
+        return "another boot id needs root"
+    with rebooted_without_n2(end) as (nodes, volume_id):
+        nodes[0].wait_ready()
+        rollback_test.expect_content(nodes[0], rollback_test.NEW)
+        nodes[2].start()
+        rollback_test.expect_recovery(nodes, volume_id, "p0,p1,p2")
+    return None
+
+
+def two_of_three_nodes_serve_after_all_were_shut_down_at_once():
+    def end(nodes):
+        for node in nodes:
+            node.process.terminate()
+        expect([node.process.wait(30) for node in nodes] == [0, 0, 0], "SIGTERM is status 0")
+    return two_of_three_serve_after(end)
+
+
+def one_clean_shutdown_is_enough_even_if_the_primary_crashed():
+    def end(nodes):
+        nodes[0].kill()
+        nodes[2].kill()
+        expect(nodes[1].stop() == 0, "SIGTERM is status 0")
+    return two_of_three_serve_after(end)
+
+
+def without_a_clean_shutdown_the_volume_waits_for_the_third_replica():
+    if os.geteuid() != 0:
+        return "another boot id needs root"
+    with rebooted_without_n2(rollback_test.kill_all) as (nodes, _):
+        def waits():
+            with contextlib.suppress(harness.Gone, harness.Refused):
+                return mirror_test.mirror_of(nodes[0]).get("waits_for") == "later-writes"
+            return False
+        wait_until(waits, "a wait for the replica that may have later writes", every_s=0.05)
+    return None
+
+
+# ---- boot ------------------------------------------------------------------------------------------------------------
+
+
+def the_boot_continues_without_a_disk_or_a_metastore_and_systemd_is_told_why():
+    with harness.scratch_dir() as directory, contextlib.ExitStack() as stack:
+        no_disk = cluster_test.Node(directory, 0)
+        no_disk.start()
+        stack.callback(no_disk.kill)
+        no_disk.pool_make(64 * MIB)
+        no_disk.stop()
+        os.rename(no_disk.pool_path(), f"{directory}/pulled")
+        hung = stack.enter_context(socket.create_server(("127.0.0.1", 0)))  # accepts, and never answers
+        secret = f"{directory}/secret"
+        with open(os.open(secret, os.O_WRONLY | os.O_CREAT, 0o600), "w", encoding="ascii") as file:
+            file.write(harness.SECRET)
+        no_etcd = harness.Daemon(f"{directory}/e", "--metastore", f"etcd:http://127.0.0.1:{hung.getsockname()[1]}", "--cluster-secret-file", secret)
+        listeners = []
+        for i, daemon in enumerate((no_disk, no_etcd)):
+            listeners.append(stack.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)))
+            listeners[i].bind(f"{directory}/notify{i}")
+            listeners[i].settimeout(60)
+            daemon.wrapper = lambda i=i: ["env", f"NOTIFY_SOCKET={directory}/notify{i}"]
+            daemon.process = daemon.spawn()
+            stack.callback(daemon.kill)
+        for daemon, listener, cause in zip((no_disk, no_etcd), listeners, (no_disk.pool_path(), "metastore")):
+            said = listener.recv(4096).decode()
+            expect(said.startswith("READY=1\nSTATUS=not ready") and cause in said, said)
+            expect(not daemon.is_ready(), "'oxbow ready' still tells the truth")
+        os.rename(f"{directory}/pulled", no_disk.pool_path())
+        expect(b"STATUS=all pools are open" in listeners[0].recv(4096), "the status follows the repair")
+
+
+# ---- maintenance -----------------------------------------------------------------------------------------------------
+
+
+def a_node_in_maintenance_is_rebooted_with_three_replicas_on_three_nodes():
+    with manager_test.cluster() as (_, nodes):
+        volume_id = manager_test.volume_make(nodes[0], 3)
+        rollback_test.write(nodes[0], rollback_test.OLD + 1)
+        expect("can be rebooted" in oxbow(nodes[0], "node", "maintenance", "n0", "--wait"), "ready for the reboot")
+        primary = next(node for node in nodes[1:] if mirror_test.serves(node))
+        expect("n0 healthy maintenance" in oxbow(primary, "node", "list").replace(" - ", " ").replace(" no ", " "), oxbow(primary, "node", "list"))
+        why = oxbow(primary, "volume", "why", "db")
+        expect("n0 is in maintenance" in why and "which entered maintenance" in why, why)
+        expect("is in maintenance" in oxbow(primary, "volume", "move", "db", "--to", "n0", status=1), "no primary moves there")
+
+        nodes[0].stop()
+        rollback_test.write(primary, rollback_test.NEW)
+        why = oxbow(primary, "volume", "why", "db")
+        expect("(node in maintenance)" in why and "oxbow node uncordon n0" in why, why)
+        other = next(node for node in nodes[1:] if node is not primary)
+        oxbow(primary, "node", "maintenance", other.name, "--wait")
+        said = oxbow(primary, "node", "maintenance", primary.name, "--wait", status=1)
+        expect("unavailable while it is down: db" in said, said)
+        for node in nodes[1:]:
+            oxbow(primary, "node", "maintenance", node.name, "--cancel")
+
+        nodes[0].start()
+        wait_healthy(primary)
+        expect("n0 is in maintenance" in oxbow(nodes[0], "volume", "why", "db"), "maintenance outlasts the restart")
+        oxbow(nodes[0], "node", "uncordon", "n0")
+        oxbow(nodes[0], "volume", "move", "db", "--to", "n0")
+        rollback_test.expect_content(nodes[0], rollback_test.NEW)
+        expect(manager_test.copies_are_the_same(nodes, volume_id) == ["p0", "p1", "p2"], "every replica stayed")
+
+
+def a_replica_is_not_rebuilt_on_a_spare_node_until_the_maintenance_ends():
+    with manager_test.cluster() as (_, nodes):
+        cluster_test.volume_make(nodes[0], "p0,p1")
+        nodes[0].api.call("PATCH", "/v1/volumes/db/wish", {"replicas": 2})
+        oxbow(nodes[0], "node", "maintenance", "n1", "--wait")
+        nodes[1].stop()
+        wait_until(lambda: role_of(nodes[0], "p1") == "absent", "the replica offline", every_s=0.05)
+        # The manager replaces a replica that goes offline later: so the time for the first one has passed, too.
+        spare = os.path.join(nodes[2].directory, "spare")
+        nodes[2].api.call("POST", "/v1/pools", {"name": "spare", "path": spare, "size_bytes": 64 * MIB})
+        wait_until(lambda: manager_test.node_of_pool(nodes[0], "spare"), "the new pool in the metastore")
+        nodes[0].api.call("POST", "/v1/volumes", {"name": "clock", "size_bytes": 4 * MIB, "copies": "p0,spare"})
+        nodes[0].api.call("PATCH", "/v1/volumes/clock/wish", {"replicas": 2})
+        nodes[2].stop()
+        os.remove(spare)
+        nodes[2].process = nodes[2].spawn()
+        manager_test.wait_members(nodes[0], ["p0", "p2"], "clock")
+        expect(sorted(c["pool"] for c in mirror_test.mirror_of(nodes[0])["copies"]) == ["p0", "p1"], "a rebuild during maintenance")
+        expect(status_of(nodes[0])["next"] is None, f"a rebuild is announced: {status_of(nodes[0])}")
+        oxbow(nodes[0], "node", "uncordon", "n1")
+        manager_test.wait_members(nodes[0], ["p0", "p2"])
+
+
+# ---- creation with a node down ---------------------------------------------------------------------------------------
+
+
+def create_with_a_node_down(make):
+    with cluster_test.cluster(make) as (_, nodes):
+        wait_until(lambda: manager_test.all_are_alive(nodes), "all heartbeats")
+        nodes[2].kill()
+        if make is manager_test.Node:
+            wait_until(lambda: not manager_test.all_are_alive(nodes[:1]), "the end of the heartbeat", every_s=0.05)
+        create = ("volume", "create", "db", "--size", "4M", "--replicas", "3")
+        said = oxbow(nodes[0], *create, status=1)
+        expect("1 is offline" in said and "--allow-degraded" in said, said)
+        expect(nodes[0].api.volumes() == [], f"left behind: {nodes[0].api.volumes()}")
+        expect("has 2 of 3 replicas" in oxbow(nodes[0], *create, "--allow-degraded") or role_of(nodes[0], "p2") == "absent", "degraded")
+        rollback_test.write(nodes[0], rollback_test.NEW)
+        expect((status_of(nodes[0])["in_sync"], status_of(nodes[0])["wanted"]) == (2, 3), f"{status_of(nodes[0])}")
+        nodes[2].start()
+        manager_test.wait_members(nodes[0], ["p0", "p1", "p2"])
+        expect(len(manager_test.copies_are_the_same(nodes, nodes[0].api.volumes()[0]["id"])) == 3, "three equal replicas")
+
+
+def creation_leaves_nothing_or_a_degraded_volume_while_a_dead_node_still_has_a_heartbeat():
+    create_with_a_node_down(lambda directory, index: cluster_test.Node(directory, index, options=("--fail-over", "120")))
+
+
+def creation_leaves_nothing_or_a_degraded_volume_once_the_node_is_known_to_be_down():
+    create_with_a_node_down(manager_test.Node)
+
+
+TESTS = [
+    two_of_three_nodes_serve_after_all_were_shut_down_at_once,
+    one_clean_shutdown_is_enough_even_if_the_primary_crashed,
+    without_a_clean_shutdown_the_volume_waits_for_the_third_replica,
+    the_boot_continues_without_a_disk_or_a_metastore_and_systemd_is_told_why,
+    a_node_in_maintenance_is_rebooted_with_three_replicas_on_three_nodes,
+    a_replica_is_not_rebuilt_on_a_spare_node_until_the_maintenance_ends,
+    creation_leaves_nothing_or_a_degraded_volume_while_a_dead_node_still_has_a_heartbeat,
+    creation_leaves_nothing_or_a_degraded_volume_once_the_node_is_known_to_be_down,
+]
+
+if __name__ == "__main__":
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
