@@ -5,7 +5,7 @@ _oxbow_verbs() {
 	pool) echo "create import export list show grow tag evacuate check" ;;
 	volume) echo "create list show delete grow limit rename clone flatten revert allow disallow unreserve extents set clients why move salvage scrub" ;;
 	replica) echo "list add remove replace" ;;
-	node) echo "list pools cordon drain uncordon forget" ;;
+	node) echo "list pools cordon drain maintenance uncordon forget" ;;
 	cluster) echo "init join leave status settings set ticket rebuild-meta" ;;
 	snapshot) echo "create list show delete rename usage" ;;
 	nvme) echo "list" ;;
@@ -28,7 +28,7 @@ _oxbow_options() {
 	"pool tag") echo "--help" ;;
 	"pool evacuate") echo "--help --cancel --wait" ;;
 	"pool check") echo "--help" ;;
-	"volume create") echo "--help --size --pool --block-size --iops --read-iops --write-iops --bandwidth --read-bandwidth --write-bandwidth --burst --id --pools --replicas --spread --locality --tags" ;;
+	"volume create") echo "--help --size --pool --block-size --iops --read-iops --write-iops --bandwidth --read-bandwidth --write-bandwidth --burst --id --pools --replicas --allow-degraded --spread --locality --tags" ;;
 	"volume list") echo "--help --pool --all" ;;
 	"volume show") echo "--help --all" ;;
 	"volume delete") echo "--help --yes --wait" ;;
@@ -56,6 +56,7 @@ _oxbow_options() {
 	"node pools") echo "--help" ;;
 	"node cordon") echo "--help" ;;
 	"node drain") echo "--help --wait" ;;
+	"node maintenance") echo "--help --cancel --wait" ;;
 	"node uncordon") echo "--help" ;;
 	"node forget") echo "--help" ;;
 	"cluster init") echo "--help --name --ca --cert --key" ;;
