@@ -104,8 +104,13 @@ FOREIGN_FILES = {
     "src/control/meta/sqlite/meta_sqlite_db.c": Foreign(
         r"sqlite3\.h", r"sqlite3_\w+|strerror", "the metastore of one machine; it runs on worker threads and never in the simulator"),
     "src/control/meta/etcd/meta_etcd_http.c": Foreign(
-        r"curl/curl\.h|pthread\.h|signal\.h", r"curl_\w+|pthread_\w+|sig(fill|empty)set",
+        r"curl/curl\.h|pthread\.h|signal\.h|time\.h", r"curl_\w+|pthread_\w+|sig(fill|empty)set|clock_gettime",
         "HTTP to etcd, on a thread of its own; it never runs in the simulator"),
+    "src/control/meta/etcd/meta_etcd_resolver.c": Foreign(
+        r"arpa/inet\.h|netdb\.h|pthread\.h|time\.h", r"pthread_\w+|(get|free)addrinfo|getnameinfo|gai_strerror|inet_pton|clock_gettime",
+        "the addresses of etcd's members, for that thread"),
+    "src/control/meta/sqlite/meta_sqlite_lock.c": Foreign(
+        r"sys/stat\.h", r"stat(64)?|fopen(64)?|fgets|fclose|strtoul", "who holds the file's lock; it runs on worker threads"),
     "src/control/api/http/http_server.c": Foreign(
         r"microhttpd\.h|time\.h|pthread\.h|poll\.h|signal\.h|unistd\.h|sys/(socket|resource)\.h",
         r"MHD_\w+|pthread_\w+|poll|accept4|socketpair|close|shutdown|sigfillset|getsockopt|setpriority|clock_gettime",

@@ -102,7 +102,12 @@ void metastore_say(const struct meta *etcd, char *words)
 {
 	struct meta_etcd_member members[META_ETCD_MEMBERS_MAX];
 	size_t count = meta_etcd_members(etcd, members), used = 0;
+	struct meta_fault fault;
 	words[0] = '\0';
+	if (meta_fault_get(etcd, &fault) && meta_fault_is_specific(&fault)) {
+		snprintf(words, NODE_WORDS_SIZE, "%s", fault.message);
+		return;
+	}
 	for (size_t i = 0; i < count && used < NODE_WORDS_SIZE - 1; i++) {
 		if (!members[i].answers)
 			used += (size_t)snprintf(words + used, NODE_WORDS_SIZE - used, "%s%s: %s",
@@ -157,7 +162,8 @@ static int move_refused(struct meta *file, const struct meta_move *move, char *w
 static struct meta *guarded(struct meta *m, bool is_etcd)
 {
 	metastore.etcd = is_etcd ? m : NULL;
-	if (last_kind != NOWHERE && last_kind != (is_etcd ? ETCD_STORE : FILE_STORE))
+	/* An etcd may have been restored since it was last open, and would then use its revisions a second time. */
+	if (is_etcd || last_kind == ETCD_STORE)
 		shift = told;
 	last_kind = is_etcd ? ETCD_STORE : FILE_STORE;
 	return meta_guard_new(m, shift, &told);

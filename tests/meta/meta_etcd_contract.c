@@ -11,7 +11,7 @@
 #define REQUEST_BYTES 4096u
 #define HEADER	      "{\"header\":{\"member_id\":\"1\",\"revision\":\"5\"},\"leader\":\"1\",\"succeeded\":true}"
 
-enum manner { ANSWERS, BREAKS, IS_SILENT, REFUSES };
+enum manner { ANSWERS, BREAKS, IS_SILENT, REFUSES, REFUSES_CHANGES };
 
 struct member {
 	struct rt_listener *listener;
@@ -62,6 +62,8 @@ static bool request_answer(struct member *member, struct rt_conn *conn, const ch
 	char refusal[256];
 	bool is_status = strstr(request, "/maintenance/status");
 	enum manner manner = is_status && member->manner != IS_SILENT ? ANSWERS : member->manner;
+	if (manner == REFUSES_CHANGES)
+		manner = strstr(request, "/kv/txn") ? REFUSES : ANSWERS;
 	member->changes += strstr(request, "/kv/txn") != NULL;
 	snprintf(refusal, sizeof(refusal), "{\"error\":\"%s\"}", member->refusal ? member->refusal : "");
 	if (manner == ANSWERS)
@@ -250,8 +252,6 @@ static void refusals(void)
 	struct world *w = world_new(1);
 	struct member *member = &w->members[0];
 	member->manner = REFUSES;
-	member->refusal = "etcdserver: mvcc: database space exceeded";
-	CHECK_ERR(put(w->m), OXE_NOSPC);
 	member->refusal = "etcdserver: permission denied";
 	CHECK_ERR(put(w->m), OXE_PERM);
 	CHECK_ERR(get(w->m), OXE_PERM);
@@ -260,6 +260,9 @@ static void refusals(void)
 	CHECK_ERR(get(w->m), OXE_NOTREADY);
 	member->refusal = "something new";
 	CHECK_ERR(put(w->m), OXE_INDOUBT);
+	member->manner = REFUSES_CHANGES;
+	member->refusal = "etcdserver: mvcc: database space exceeded";
+	CHECK_ERR(put(w->m), OXE_NOSPC);
 	world_free(w);
 }
 

@@ -53,7 +53,7 @@ static void reply_take(struct node *n, uint32_t status, struct text *answer, uin
 	char *body;
 	uint64_t revision = strtoull(text_get(answer), &body, 10);
 	if (revision)
-		node_facts_wait(n, revision - 1, rt_now_ns(node_rt(n)) + catch_up_ns);
+		node_store_revision_wait(n, revision - 1, rt_now_ns(node_rt(n)) + catch_up_ns);
 	body += *body == '\n';
 	size_t len_bytes = strlen(body);
 	while (len_bytes > 0 && body[len_bytes - 1] == ' ') /* peer.h fills up with them */
@@ -164,7 +164,7 @@ static void asking_main(void *arg)
 		(slot < ELSEWHERE_MAX && asked_ns < a->api->unreachable[slot].last_ns + RECENT_NS) ||
 		!node_is_alive(n, &a->node->id);
 	const struct patience patience = {is_doubtful ? RETRY_CONNECT_NS : a->connect_ns, LIST_ANSWER_NS,
-					  node_meta_answers(n) ? LIST_CATCH_UP_NS : 0};
+					  node_meta_is_usable(n) ? LIST_CATCH_UP_NS : 0};
 	int err = ask(a->api, &a->node->id, &request, &patience, &a->reply, &why);
 	a->node->status = err ? 0 : a->reply.status;
 	a->node->is_unreachable = err && *why.message; /* no message: it has no address to ask */
@@ -304,7 +304,7 @@ uint32_t question_answer(struct api *api, const char *question, size_t len_bytes
 		api_reply_error(&reply, 400, OXE_INVAL, why, "");
 	else
 		question_run(api, q, &reply);
-	text_printf(answer, "%llu\n", question ? (unsigned long long)node_facts_revision(api->node) : 0ull);
+	text_printf(answer, "%llu\n", question ? (unsigned long long)node_store_revision(api->node) : 0ull);
 	if (!reply.stream)
 		text_add_bytes(answer, reply.body, reply.body_len_bytes);
 	js_free(q);

@@ -14,12 +14,13 @@
 #include "base/log.h"
 #include "control/health/health.h"
 #include "control/context/node_impl.h"
+#include "control/meta/meta_guard.h"
 
 #include <stdio.h>
 
 #define WATCH_NS	(5 * NS_PER_S)
 #define RETRY_MIN_NS	(100 * NS_PER_MS)
-#define RETRY_MAX_NS	(10 * NS_PER_S)
+#define RETRY_MAX_NS	(3 * NS_PER_S)	/* well below the life of a heartbeat */
 #define REGISTER_NS	NS_PER_S	/* after a failure */
 #define POOLS_LOOK_NS	(10 * NS_PER_S) /* at how full they are */
 #define POOL_TOLD_PARTS 16
@@ -55,6 +56,7 @@ static int watch_all(struct node *n, struct meta *m, uint64_t revision)
 	while (!err && !n->meta->must_close && !n->meta->leaving) {
 		struct meta_list list;
 		err = meta_watch_next(n->meta->watch, rt_now_exact_ns(n->options.rt) + WATCH_NS, &list);
+		node_meta_fault_log(n);
 		if (err == OXE_TIMEOUT || err == OXE_BUSY) { /* busy: another process holds it */
 			if (err == OXE_BUSY)
 				fiber_sleep(RETRY_MIN_NS);
@@ -99,6 +101,9 @@ static int follow(struct node *n, struct meta *m)
 		return err;
 	}
 	facts_take(&n->meta->facts, &fresh, rt_now_ns(n->options.rt));
+	n->meta->lists++;
+	n->meta->shift = meta_guard_shift(m);
+	n->meta->revision = revision;
 	struct node_pool *p;
 	list_for_each (p, &n->pools->list, link)
 		p->identity.is_checked &= !p->identity.is_ahead && n->meta->is_known;
@@ -144,7 +149,9 @@ static void trouble(struct node *n, int err, const char *words)
 	if (!n->meta->is_known)
 		node_hold(n, HOLD, err == OXE_VERSION ? "MetastoreTooNew" : "MetastoreAway", message,
 			  err == OXE_VERSION ? "upgrade oxbowd on this host"
-					     : "Oxbow retries automatically; check the --metastore option");
+			  : meta_fault_is_specific(&n->meta->fault)
+				  ? n->meta->fault.hint
+				  : "Oxbow retries automatically; check the --metastore option");
 }
 
 /* A node that came to a cluster is not alone any more. */
@@ -169,6 +176,7 @@ static int metastore_use(struct node *n, char words[NODE_META_WHY])
 	share_begin(n);
 	err = follow(n, m);
 	node_meta_words(n, words);
+	node_meta_fault_log(n);
 	client_close(n);
 	return err;
 }
@@ -193,11 +201,15 @@ static void metastore_main(void *arg)
 		int err = metastore_use(n, words);
 		if (n->meta->leaving)
 			break;
-		if (err && err != OXE_COMPACTED && err != OXE_CANCELLED)
+		if (err == OXE_RANGE)
+			LOG_WARN("metastore.restored", "the metastore went back in time: it was restored "
+						       "from a backup. Reading all records again");
+		else if (err && err != OXE_COMPACTED && err != OXE_CANCELLED)
 			trouble(n, err, words);
 		if (rt_now_ns(n->options.rt) - began_ns > RETRY_MAX_NS)
 			wait_ns = RETRY_MIN_NS;
 		waitq_wait_until(&n->meta->changed, rt_now_ns(n->options.rt) + wait_ns);
+		n->meta->must_close = false; /* asked for while no client was open */
 		wait_ns = u64_min(2 * wait_ns, RETRY_MAX_NS);
 	}
 	group_done(&n->keepers);
@@ -400,9 +412,9 @@ void node_meta_stop(struct node *n)
 
 bool node_meta_look(const struct node *n, struct node_meta_info *out)
 {
-	*out = (struct node_meta_info){.answers = node_meta_answers(n),
+	*out = (struct node_meta_info){.answers = node_meta_is_usable(n),
 				       .opens = n->meta->opens,
-				       .revision = n->meta->revision,
+				       .revision = node_store_revision(n),
 				       .failures = n->meta->failures,
 				       .reap_failures = n->pools->reap_failures};
 	return n->options.platform.meta_open;

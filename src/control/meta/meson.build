@@ -1,6 +1,7 @@
 # The metastore. meta_sqlite_db.c is the one file that knows SQLite, meta_etcd_http.c the one that knows libcurl.
 sqlite_dep = dependency('sqlite3')
-meta_sources = files('meta.c', 'etcd/meta_etcd.c', 'etcd/meta_etcd_codec.c', 'etcd/meta_etcd_http.c', 'meta_guard.c',
+meta_sources = files('meta.c', 'etcd/meta_etcd.c', 'etcd/meta_etcd_codec.c', 'etcd/meta_etcd_http.c',
+  'etcd/meta_etcd_resolver.c', 'meta_fault.c', 'meta_guard.c', 'sqlite/meta_sqlite_lock.c',
   'meta_memory.c', 'meta_move.c', 'sqlite/meta_sqlite.c', 'sqlite/meta_sqlite_db.c',
   'meta_state.c')
 meta_needs = [rt_dep, js_dep, sqlite_dep, dependency('libcurl'), dependency('threads')]

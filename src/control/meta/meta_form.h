@@ -8,6 +8,7 @@
 #define OXBOW_CONTROL_META_META_FORM_H
 
 #include "control/meta/meta.h"
+#include "control/meta/meta_fault.h"
 #include "rt/rt.h"
 
 #define META_CALL_LIMIT_NS (5 * NS_PER_S)
@@ -36,6 +37,7 @@ struct meta_ops {
 	int (*lease_keep)(struct meta *m, uint64_t lease, uint32_t *ttl_s);
 	int (*lease_revoke)(struct meta *m, uint64_t lease);
 	void (*close)(struct meta *m);
+	struct meta_fault (*fault)(const struct meta *m); /* NULL: it has none to report */
 };
 
 struct meta {

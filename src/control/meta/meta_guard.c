@@ -166,6 +166,13 @@ static void guard_close(struct meta *m)
 	free(g);
 }
 
+static struct meta_fault guard_fault(const struct meta *m)
+{
+	struct meta_fault fault;
+	meta_fault_get(guard_of(m)->inner, &fault);
+	return fault;
+}
+
 static const struct meta_ops guard_ops = {
 	.read = guard_read,
 	.commit = guard_commit,
@@ -177,6 +184,7 @@ static const struct meta_ops guard_ops = {
 	.lease_keep = guard_lease_keep,
 	.lease_revoke = guard_lease_revoke,
 	.close = guard_close,
+	.fault = guard_fault,
 };
 
 struct meta *meta_guard_new(struct meta *inner, uint64_t shift, uint64_t *told)
@@ -192,4 +200,9 @@ struct meta *meta_guard_new(struct meta *inner, uint64_t shift, uint64_t *told)
 struct meta *meta_guard_inner(const struct meta *m)
 {
 	return guard_of(m)->inner;
+}
+
+uint64_t meta_guard_shift(const struct meta *m)
+{
+	return m->ops == &guard_ops ? guard_of(m)->shift : 0;
 }

@@ -19,5 +19,7 @@
 struct meta *meta_guard_new(struct meta *inner, uint64_t shift, uint64_t *told);
 /* What is behind it. */
 struct meta *meta_guard_inner(const struct meta *m);
+/* Of any client; 0 if it is not a guard. */
+uint64_t meta_guard_shift(const struct meta *m);
 
 #endif

@@ -8,6 +8,7 @@
 #define OXBOW_CONTROL_RECORD_RECORD_H
 
 #include "control/context/context.h"
+#include "control/meta/meta_fault.h"
 #include "control/record/facts.h"
 #include "control/record/views.h"
 
@@ -20,6 +21,9 @@ struct node_meta {
 	bool must_close, leaving, is_known; /* known: the facts are those of some moment */
 	struct facts facts;
 	uint64_t revision, opens; /* of the facts; how often it was opened */
+	uint64_t shift;		  /* by which `revision` exceeds the store's own (meta_guard.h) */
+	uint64_t lists;		  /* how often all records were read */
+	struct meta_fault fault;  /* the last that was logged; it outlives a client */
 	uint32_t failures;	  /* in a row */
 	struct waitq changed, facts_changed;
 	char why[NODE_META_WHY]; /* what was wrong last; "" nothing */
@@ -35,7 +39,10 @@ void node_meta_free(struct node *n);
 const struct facts *node_facts(const struct node *n);
 /* Of the table: it only grows. */
 uint64_t node_facts_revision(const struct node *n);
-/* Until the table is past that revision, the node stops, or it is deadline_ns. Suspends. */
+/* The same as the store counts it, for comparing with other nodes; and waiting for such a one. */
+uint64_t node_store_revision(const struct node *n);
+void node_store_revision_wait(struct node *n, uint64_t revision, uint64_t deadline_ns);
+/* Until the table is past that revision or was read anew, the node stops, or it is deadline_ns. Suspends. */
 void node_facts_wait(struct node *n, uint64_t revision, uint64_t deadline_ns);
 /* Waits, briefly, until the table has all that the metastore holds now. Returns whether the table changed. Suspends. */
 bool node_facts_catch_up(struct node *n);
@@ -56,6 +63,12 @@ struct meta *node_meta_enter(void *ctx);
 void node_meta_leave(void *ctx, int err);
 /* A client of etcd stays open while no member answers: only the lease tells. */
 bool node_meta_answers(const struct node *n);
+/* Why the metastore cannot be used: it is unreachable, or responds and refuses. False: nothing is wrong, or this daemon has none. */
+bool node_meta_fault(const struct node *n, struct meta_fault *out);
+/* It responds, and is not known to refuse changes. */
+bool node_meta_is_usable(const struct node *n);
+/* Logs a fault that has begun or ended since the last call. */
+void node_meta_fault_log(struct node *n);
 /* Says why there is none. OXE_NOTREADY. */
 int node_meta_away(struct node *n, struct node_why *why);
 /* The store is closed and opened again, wherever it is then. */

@@ -41,11 +41,46 @@ bool node_meta_answers(const struct node *n)
 	return n->meta->client && !n->meta->must_close && !n->meta->is_silent;
 }
 
+/* A client that was just opened has seen nothing yet, so the fault of the one before it stands. */
+static struct meta_fault client_fault(const struct node *n)
+{
+	struct meta_fault fault;
+	if (n->meta->client && (meta_fault_get(n->meta->client, &fault) || n->meta->is_admitted))
+		return fault;
+	return n->meta->fault;
+}
+
+bool node_meta_fault(const struct node *n, struct meta_fault *out)
+{
+	*out = client_fault(n);
+	if (out->kind == META_FAULT_NONE && n->options.platform.meta_open && !node_meta_answers(n))
+		*out = meta_fault_of(META_FAULT_UNREACHABLE, n->meta->why);
+	return out->kind != META_FAULT_NONE;
+}
+
+bool node_meta_is_usable(const struct node *n)
+{
+	return node_meta_answers(n) && client_fault(n).kind == META_FAULT_NONE;
+}
+
+/* The client itself logs members that do not respond. */
+void node_meta_fault_log(struct node *n)
+{
+	struct meta_fault fault = client_fault(n);
+	if (meta_fault_is_specific(&fault) && fault.kind != n->meta->fault.kind)
+		LOG_ERROR("metastore.unusable", fault.message, F_STR("reason", fault.reason),
+			  F_STR("hint", fault.hint));
+	else if (fault.kind == META_FAULT_NONE && meta_fault_is_specific(&n->meta->fault))
+		LOG_INFO("metastore.usable", "the metastore can be used again");
+	n->meta->fault = fault;
+}
+
 void node_meta_reopen(struct node *n)
 {
 	n->meta->must_close = true;
 	if (n->meta->watch)
 		meta_watch_cancel(n->meta->watch);
+	waitq_wake_all(&n->meta->changed);
 }
 
 /* A store that its disk has failed is opened anew, which reads what is true. */
@@ -53,6 +88,7 @@ void node_meta_leave(void *ctx, int err)
 {
 	struct node *n = ctx;
 	n->meta->users--;
+	node_meta_fault_log(n);
 	if (err == OXE_FAILED)
 		node_meta_reopen(n);
 	waitq_wake_all(&n->meta->changed);
@@ -73,6 +109,12 @@ int node_meta_away(struct node *n, struct node_why *why)
 			"this daemon has no metastore, so it cannot have replicated volumes");
 		return OXE_NOTREADY;
 	}
+	struct meta_fault fault = client_fault(n);
+	if (meta_fault_is_specific(&fault)) {
+		why_set(why, OXE_NOTREADY, "the metastore is unusable: %s", fault.message);
+		why_hint(why, "%s", fault.hint);
+		return OXE_NOTREADY;
+	}
 	why_set(why, OXE_NOTREADY, "the metastore is unreachable%s%.200s", *n->meta->why ? ": " : "",
 		n->meta->why);
 	why_hint(why, "Oxbow retries automatically; see 'oxbow ready'");
@@ -89,6 +131,13 @@ int node_meta_commit(struct node *n, const struct meta_txn *txn, const char *wha
 	node_meta_leave(n, err);
 	if (err == OXE_FAILED || err == OXE_BUSY)
 		err = OXE_NOTREADY;
+	struct meta_fault fault = client_fault(n);
+	if (err && err != OXE_DIFFERS && meta_fault_is_specific(&fault)) {
+		why_set(why, err, "cannot update %s in the metastore: %s%s", what, fault.message,
+			err == OXE_INDOUBT ? "; the change may have been applied" : "");
+		why_hint(why, "%s", fault.hint);
+		return err;
+	}
 	if (err) {
 		char words[NODE_META_WHY];
 		node_meta_words(n, words);
@@ -135,9 +184,21 @@ uint64_t node_facts_revision(const struct node *n)
 	return n->meta->revision;
 }
 
+uint64_t node_store_revision(const struct node *n)
+{
+	return n->meta->revision - n->meta->shift;
+}
+
+void node_store_revision_wait(struct node *n, uint64_t revision, uint64_t deadline_ns)
+{
+	node_facts_wait(n, revision + n->meta->shift, deadline_ns);
+}
+
+/* A store that was restored from a backup may not reach that revision for a long time. */
 void node_facts_wait(struct node *n, uint64_t revision, uint64_t deadline_ns)
 {
-	while (!n->meta->leaving && n->meta->revision <= revision) {
+	uint64_t lists = n->meta->lists;
+	while (!n->meta->leaving && n->meta->revision <= revision && n->meta->lists == lists) {
 		if (!waitq_wait_until(&n->meta->facts_changed, deadline_ns))
 			return;
 	}
@@ -147,7 +208,7 @@ bool node_facts_catch_up(struct node *n)
 {
 	struct meta_list list;
 	uint64_t before = n->meta->revision;
-	struct meta *m = n->meta->is_known && node_meta_answers(n) ? node_meta_enter(n) : NULL;
+	struct meta *m = n->meta->is_known && node_meta_is_usable(n) ? node_meta_enter(n) : NULL;
 	if (!m)
 		return false;
 	int err = meta_get(m, "format", &list); /* any key: the answer has the store's revision */

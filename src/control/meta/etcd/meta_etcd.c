@@ -13,6 +13,7 @@
  */
 #include "control/meta/etcd/meta_etcd.h"
 
+#include "base/crc32c.h"
 #include "base/log.h"
 #include "control/meta/etcd/meta_etcd_codec.h"
 #include "control/meta/meta_form.h"
@@ -28,11 +29,13 @@
 #define PAGE_SMALL_BYTES (64 * KiB)
 #define WATCH_FULL_BYTES (4 * MiB)
 #define LEASE_SHORT_S	 15 /* etcd's own shortest time is less: one and a half elections */
+#define RECENT_COUNT	 8  /* changes that a watch looks for again when it reconnects */
 #define COMPACT_STEPS	 10 /* history is cut when a tenth of it is new */
 
 struct member {
 	char *endpoint;
 	bool is_away, is_leader;
+	enum meta_fault_kind fault; /* why it is away, if more is known than that */
 	char words[ETCD_HTTP_WORDS_SIZE];
 };
 
@@ -42,7 +45,9 @@ struct client {
 	char *space;
 	uint64_t keep_revisions;
 	struct member members[META_ETCD_MEMBERS_MAX];
-	unsigned member_count, at; /* the one that answered last */
+	unsigned member_count, at;  /* the one that answered last */
+	enum meta_fault_kind alarm; /* that etcd has raised */
+	bool is_denied;
 	struct list watches;
 	struct rt_group lookers;
 	struct waitq leave;
@@ -71,6 +76,7 @@ static void member_away(struct client *c, unsigned index, const char *words)
 			 F_STR("endpoint", member->endpoint), F_STR("why", words));
 	member->is_away = true;
 	member->is_leader = false;
+	member->fault = META_FAULT_NONE;
 	snprintf(member->words, sizeof(member->words), "%s", words);
 	watches_leave(c, index);
 }
@@ -112,7 +118,9 @@ struct request {
 	struct meta_list *list;
 	uint64_t revision;
 	uint32_t ttl_s;
+	uint32_t crc;
 	bool is_leader;
+	enum meta_fault_kind fault;
 
 	int err; /* OXE_INDOUBT: etcd does not know either */
 	char words[ETCD_WORDS_SIZE];
@@ -122,7 +130,8 @@ static void request_read(void *ctx, long status, const char *text, size_t len_by
 {
 	struct request *r = ctx;
 	r->words[0] = '\0';
-	r->err = status == 200 ? r->read(r, text, len_bytes) : etcd_refusal_read(text, len_bytes, r->words);
+	r->err = status == 200 ? r->read(r, text, len_bytes)
+			       : etcd_refusal_read(status, text, len_bytes, r->words, &r->fault);
 }
 
 static int request_meaning(const struct request *r, enum etcd_outcome outcome)
@@ -144,6 +153,7 @@ static int member_ask(struct client *c, struct request *r, unsigned index, uint6
 				 .read = request_read,
 				 .ctx = r};
 	snprintf(url, sizeof(url), "%s/v3/%s", c->members[index].endpoint, r->path);
+	r->fault = META_FAULT_NONE;
 	etcd_http_call(c->http, &call);
 	int err = request_meaning(r, call.outcome);
 	if (call.outcome != ETCD_ANSWERED)
@@ -152,6 +162,18 @@ static int member_ask(struct client *c, struct request *r, unsigned index, uint6
 		member_away(c, index, r->words);
 	else
 		member_here(c, index);
+
+	if (call.is_tls_failure)
+		c->members[index].fault = META_FAULT_TLS;
+	if (r->fault == META_FAULT_NO_GATEWAY) {
+		c->members[index].fault = r->fault;
+		r->words[0] = '\0'; /* asking again will not help */
+	}
+	if (r->fault == META_FAULT_QUOTA || r->fault == META_FAULT_CORRUPT)
+		c->alarm = r->fault;
+	/* Only keys are always subject to authentication. */
+	if (r->fault == META_FAULT_DENIED || (!err && strncmp(r->path, "kv/", 3) == 0))
+		c->is_denied = err != 0;
 	return err;
 }
 
@@ -267,12 +289,41 @@ static int txn_read(struct request *r, const char *text, size_t len_bytes)
 	return etcd_txn_read(text, len_bytes, &r->revision);
 }
 
+/* OXE_DIFFERS: a key that the transaction both compares and changes is not as it is compared. 0: it is, so the transaction has not been applied. */
+static int txn_precheck(struct client *c, const struct meta_txn *txn)
+{
+	for (const struct meta_compare *k = txn->compares;
+	     txn->compare_count && k < txn->compares + txn->compare_count; k++) {
+		for (size_t i = 0; i < txn->write_count; i++) {
+			if (strcmp(txn->writes[i].key, k->key) != 0 ||
+			    (txn->writes[i].is_delete && !k->mod_revision))
+				continue;
+			struct meta_list found = {0};
+			int err = range_ask(c, &(struct meta_query){.prefix = k->key, .is_exact = true}, NULL,
+					    0, 1, &found);
+			if (!err && (found.count ? found.entries[0].mod_revision : 0) != k->mod_revision)
+				err = OXE_DIFFERS;
+			meta_list_free(&found);
+			return err;
+		}
+	}
+	return 0;
+}
+
+/* etcd applies the transaction that takes it over its quota, and then answers "database space exceeded" as it does to those it refuses. So that
+ * answer is a refusal only if the key has not changed. Under the alarm etcd compares nothing; a caller that repeats a transaction in doubt learns
+ * its outcome from the look beforehand. */
 static int etcd_commit(struct meta *m, const struct meta_txn *txn, uint64_t *revision)
 {
 	struct client *c = client_of(m);
+	int err = c->alarm == META_FAULT_QUOTA ? txn_precheck(c, txn) : 0;
+	if (err)
+		return err;
 	struct request r = {.path = "kv/txn", .is_change = txn->write_count > 0, .read = txn_read};
 	r.body = etcd_txn_text(c->space, txn);
-	int err = ask(c, &r);
+	err = ask(c, &r);
+	if (err == OXE_NOSPC && txn_precheck(c, txn) != 0)
+		err = OXE_INDOUBT;
 	if (err)
 		return err;
 	*revision = r.revision;
@@ -336,6 +387,14 @@ static int etcd_lease_revoke(struct meta *m, uint64_t lease)
 
 /* ---- watches ---------------------------------------------------------------------------------------------------------------------------- */
 
+/* A change that a watch has delivered. */
+struct recent {
+	char *key; /* NULL: none yet */
+	uint64_t revision;
+	uint32_t crc; /* of the value */
+	bool is_deletion;
+};
+
 struct watch {
 	struct meta_watch watch;
 	struct client *c;
@@ -348,6 +407,12 @@ struct watch {
 	int err;		/* for good */
 	bool is_cancelled;
 	struct waitq changed;
+
+	/* By which a restored etcd is told from the one that was watched: the latest changes, and the state before the first. */
+	struct recent recent[RECENT_COUNT];
+	uint64_t delivered_count;
+	uint32_t start_crc;
+	bool has_start;
 
 	/* The stream: */
 	struct etcd_call call;
@@ -468,6 +533,58 @@ static void stream_start(struct watch *w)
 	etcd_http_start(c->http, &w->call);
 }
 
+static int newest_read(struct request *r, const char *text, size_t len_bytes)
+{
+	return etcd_newest_read(r->space, text, len_bytes, &r->crc);
+}
+
+/* For a watch that has delivered nothing yet. The first call takes the checksum that later ones compare. */
+static int start_check(struct watch *w)
+{
+	struct request r = {.path = "kv/range", .read = newest_read, .space = w->c->space};
+	if (w->next_revision == 1)
+		return 0;
+	r.body = etcd_newest_text(w->c->space, w->prefix, w->next_revision - 1);
+	int err = ask(w->c, &r);
+	if (err)
+		return err;
+	if (w->has_start)
+		return r.crc == w->start_crc ? 0 : OXE_RANGE;
+	w->start_crc = r.crc;
+	w->has_start = true;
+	return 0;
+}
+
+static int recent_check(struct client *c, const struct recent *change)
+{
+	const struct meta_query query = {.prefix = change->key, .is_exact = true};
+	struct meta_list after = {0}, before = {0};
+	int err = range_ask(c, &query, NULL, change->revision, 1, &after);
+	bool is_same = change->is_deletion
+			       ? !after.count
+			       : after.count && after.entries[0].mod_revision == change->revision &&
+					 crc32c(0, after.entries[0].value,
+						after.entries[0].value_len_bytes) == change->crc;
+	if (!err && is_same && change->is_deletion) {
+		err = range_ask(c, &query, NULL, change->revision - 1, 1, &before);
+		is_same = before.count > 0;
+	}
+	meta_list_free(&after);
+	meta_list_free(&before);
+	return err ? err : is_same ? 0 : OXE_RANGE;
+}
+
+/* A restored etcd counts on from the backup's revision, and may have passed this watch's by now. Its cluster id can be the same, too. What differs
+ * is what happened at those revisions. OXE_RANGE: it has another history. Compacted revisions cannot be checked; if the watch needs them, the stream
+ * says so. */
+static int history_check(struct watch *w)
+{
+	int err = w->delivered_count ? 0 : start_check(w);
+	for (size_t i = 0; i < RECENT_COUNT && w->recent[i].key && (!err || err == OXE_COMPACTED); i++)
+		err = w->is_cancelled ? OXE_CANCELLED : recent_check(w->c, &w->recent[i]);
+	return err == OXE_COMPACTED ? 0 : err;
+}
+
 static int watch_connect(struct watch *w)
 {
 	uint64_t revision;
@@ -476,6 +593,9 @@ static int watch_connect(struct watch *w)
 		return err;
 	if (w->next_revision > revision + 1)
 		return OXE_RANGE;
+	err = history_check(w);
+	if (err)
+		return err;
 	if (META_MUTANT(WATCH_SKIPS))
 		w->next_revision = revision + 1;
 	stream_start(w);
@@ -508,6 +628,13 @@ static void changes_give(struct watch *w, struct meta_list *out)
 		meta_list_add(&rest, &w->changes.entries[i]);
 	for (size_t i = 0; i < w->whole; i++)
 		meta_list_add(out, &w->changes.entries[i]);
+	for (size_t i = out->count - u64_min(out->count, RECENT_COUNT); i < out->count; i++) {
+		const struct meta_entry *e = &out->entries[i];
+		struct recent *slot = &w->recent[w->delivered_count++ % RECENT_COUNT];
+		free(slot->key);
+		*slot = (struct recent){mem_strdup(e->key), e->mod_revision,
+					e->deleted ? 0 : crc32c(0, e->value, e->value_len_bytes), e->deleted};
+	}
 	out->revision = out->entries[out->count - 1].mod_revision;
 	meta_list_free(&w->changes);
 	w->changes = rest;
@@ -559,6 +686,8 @@ static void etcd_watch_close(struct meta_watch *base)
 		waitq_wait(&w->changed);
 	list_del(&w->link);
 	meta_list_free(&w->changes);
+	for (size_t i = 0; i < RECENT_COUNT; i++)
+		free(w->recent[i].key);
 	free(w->prefix);
 	free(w->body);
 	free(w->url);
@@ -569,11 +698,23 @@ static void etcd_watch_close(struct meta_watch *base)
 
 static int status_read(struct request *r, const char *text, size_t len_bytes)
 {
-	int err = etcd_status_read(text, len_bytes, &r->is_leader);
+	int err = etcd_status_read(text, len_bytes, &r->is_leader, &r->fault);
 	if (err == OXE_NOTREADY)
 		snprintf(r->words, sizeof(r->words),
 			 "it has no leader: it is partitioned, or etcd has lost quorum");
 	return err;
+}
+
+/* Heartbeats need no login, so without a read an idle client would not notice that authentication was switched on or off. */
+static void access_look(struct client *c)
+{
+	struct meta_list list = {0};
+	struct request r = {.path = "kv/range", .read = list_read, .space = c->space, .list = &list};
+	r.body = etcd_range_text(c->space, &(struct meta_query){.prefix = "format", .is_exact = true}, NULL,
+				 0, 1);
+	(void)member_ask(c, &r, c->at, LOOK_LIMIT_NS);
+	meta_list_free(&list);
+	free(r.body);
 }
 
 /* A member that holds a watch may be frozen or cut off, and the watch would never know. */
@@ -584,12 +725,34 @@ static void look_main(void *arg)
 		for (unsigned i = 0; i < c->member_count && !c->is_leaving; i++) {
 			char body[] = "{}";
 			struct request r = {.path = "maintenance/status", .body = body, .read = status_read};
-			c->members[i].is_leader = !member_ask(c, &r, i, LOOK_LIMIT_NS) && r.is_leader;
+			int err = member_ask(c, &r, i, LOOK_LIMIT_NS);
+			c->members[i].is_leader = !err && r.is_leader;
+			if (!err)
+				c->alarm = r.fault;
 		}
+		if (!c->is_leaving && !c->members[c->at].is_away)
+			access_look(c);
 		if (!c->is_leaving)
 			waitq_wait_until(&c->leave, now_ns(c) + META_ETCD_LOOK_NS);
 	}
 	group_done(&c->lookers);
+}
+
+static struct meta_fault etcd_fault(const struct meta *m)
+{
+	const struct client *c = client_of((struct meta *)(uintptr_t)m);
+	const struct member *telling = &c->members[0];
+	bool any_responds = false;
+	for (const struct member *member = c->members; member < c->members + c->member_count; member++) {
+		any_responds |= !member->is_away;
+		telling = member->fault > telling->fault ? member : telling;
+	}
+	/* Under the CORRUPT alarm members refuse reads too, which counts as being away. */
+	if (any_responds || c->alarm == META_FAULT_CORRUPT)
+		return meta_fault_of(c->is_denied ? META_FAULT_DENIED : c->alarm, "");
+	char detail[META_ETCD_WHY_BYTES + ETCD_HTTP_WORDS_SIZE];
+	snprintf(detail, sizeof(detail), "%s: %s", telling->endpoint, telling->words);
+	return meta_fault_of(telling->fault ? telling->fault : META_FAULT_UNREACHABLE, detail);
 }
 
 size_t meta_etcd_members(const struct meta *m, struct meta_etcd_member out[META_ETCD_MEMBERS_MAX])
@@ -632,6 +795,7 @@ static const struct meta_ops etcd_ops = {
 	.lease_keep = etcd_lease_keep,
 	.lease_revoke = etcd_lease_revoke,
 	.close = etcd_close,
+	.fault = etcd_fault,
 };
 
 /* http or https, something behind it, and no path. */

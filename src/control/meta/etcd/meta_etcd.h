@@ -11,6 +11,7 @@
  *   who owns memory   the options may go when meta_etcd_open has returned; meta_close frees the client
  *   history           every so often whoever commits has etcd forget what is older than keep_revisions. The revisions are etcd's: what others
  *                     keep in it counts too, so it is best alone
+ *   restores          a watch that reconnects checks that etcd still has the history that it has seen; if not, it ends with OXE_RANGE
  *   leases            etcd has a shortest time, of a second or three; who asks for less has that, and asks twice for any shorter one
  *   errors            those of meta.h; OXE_PERM: etcd does not let this client in; OXE_PROTO: what answers is not etcd, or holds what we never wrote
  */

@@ -104,3 +104,54 @@ TEST(a_lease_that_is_none_has_no_time)
 		CHECK_EQ(ttl_s, wanted[i]);
 	}
 }
+
+TEST(refusals_are_understood_in_the_form_of_every_version)
+{
+	static const struct {
+		long status;
+		const char *text;
+		int err;
+		enum meta_fault_kind fault;
+	} all[] = {
+		{429, "{\"error\":\"etcdserver: mvcc: database space exceeded\",\"code\":8}", OXE_NOSPC,
+		 META_FAULT_QUOTA},
+		{429, "{\"code\":8,\"message\":\"etcdserver: mvcc: database space exceeded\"}", OXE_NOSPC,
+		 META_FAULT_QUOTA},
+		{404, "{\"code\":5,\"message\":\"etcdserver: requested lease not found\"}", OXE_NOENT},
+		{503, "{\"error\":{\"code\":14,\"message\":\"etcdserver: no leader\"}}", OXE_NOTREADY},
+		{503, "{\"code\":14,\"message\":\"etcdserver: request timed out\"}", OXE_INDOUBT},
+		{500, "{\"code\":15,\"message\":\"etcdserver: corrupt cluster\"}", OXE_INDOUBT,
+		 META_FAULT_CORRUPT},
+		{400, "{\"code\":3,\"message\":\"etcdserver: user name is empty\"}", OXE_PERM,
+		 META_FAULT_DENIED},
+		{404, "404 page not found\n", OXE_NOTREADY, META_FAULT_NO_GATEWAY},
+		{502, "<html>permission denied</html>", OXE_INDOUBT},
+	};
+	for (size_t i = 0; i < ARRAY_COUNT(all); i++) {
+		char words[ETCD_WORDS_SIZE];
+		enum meta_fault_kind fault;
+		CHECK_ERR(etcd_refusal_read(all[i].status, all[i].text, strlen(all[i].text), words, &fault),
+			  all[i].err);
+		CHECK_EQ(fault, all[i].fault);
+	}
+}
+
+TEST(a_failed_keepalive_stream_does_not_say_that_the_lease_has_ended)
+{
+	uint32_t ttl_s;
+	const char *text = "{\"error\":{\"code\":14,\"message\":\"etcdserver: no leader\"}}";
+	CHECK_ERR(etcd_lease_read(text, strlen(text), &ttl_s), OXE_INDOUBT);
+}
+
+TEST(alarms_are_read_from_a_status)
+{
+	bool is_leader;
+	enum meta_fault_kind alarm;
+	const char *both = "{\"header\":{\"member_id\":\"1\"},\"leader\":\"1\",\"errors\":[\"memberID:1 "
+			   "alarm:CORRUPT \",\"memberID:1 alarm:NOSPACE \"]}";
+	CHECK_OK(etcd_status_read(both, strlen(both), &is_leader, &alarm));
+	CHECK_EQ(alarm, META_FAULT_CORRUPT);
+	const char *none = "{\"header\":{\"member_id\":\"1\"},\"leader\":\"1\"}";
+	CHECK_OK(etcd_status_read(none, strlen(none), &is_leader, &alarm));
+	CHECK_EQ(alarm, META_FAULT_NONE);
+}

@@ -2,6 +2,7 @@
 #include "control/meta/etcd/meta_etcd_codec.h"
 
 #include "base/base64.h"
+#include "base/crc32c.h"
 #include "base/text.h"
 #include "control/js.h"
 #include "control/meta/meta_form.h"
@@ -51,6 +52,20 @@ char *etcd_range_text(const char *space, const struct meta_query *query, const c
 	}
 	text_printf(&t, ",\"limit\":\"%u\",\"revision\":\"%llu\"%s}", limit, (unsigned long long)revision,
 		    META_MUTANT(READ_IS_OLD) ? ",\"serializable\":true" : "");
+	return text_take(&t);
+}
+
+char *etcd_newest_text(const char *space, const char *prefix, uint64_t revision)
+{
+	struct text t = {0};
+	text_add(&t, "{");
+	key_add(&t, "key", space, prefix, "");
+	text_add(&t, ",");
+	key_add(&t, "range_end", space, prefix, KEYS_END);
+	text_printf(
+		&t,
+		",\"limit\":\"4\",\"sort_order\":\"DESCEND\",\"sort_target\":\"MOD\",\"revision\":\"%llu\"}",
+		(unsigned long long)revision);
 	return text_take(&t);
 }
 
@@ -244,6 +259,25 @@ int etcd_range_read(const char *space, const char *text, size_t len_bytes, struc
 	return err;
 }
 
+int etcd_newest_read(const char *space, const char *text, size_t len_bytes, uint32_t *crc)
+{
+	struct meta_list list = {0};
+	uint64_t count = 0;
+	struct js *answer = answer_parse(text, len_bytes);
+	int err = answer ? range_read(space, answer, &list) : OXE_PROTO;
+	if (!err)
+		err = number_read(answer, "count", &count);
+	*crc = crc32c(0, &count, sizeof(count));
+	for (const struct meta_entry *e = list.entries; list.count && e < list.entries + list.count; e++) {
+		*crc = crc32c(*crc, e->key, strlen(e->key) + 1);
+		*crc = crc32c(*crc, &e->mod_revision, sizeof(e->mod_revision));
+		*crc = crc32c(*crc, e->value, e->value_len_bytes);
+	}
+	meta_list_free(&list);
+	js_free(answer);
+	return err;
+}
+
 int etcd_txn_read(const char *text, size_t len_bytes, uint64_t *revision)
 {
 	struct js *answer = answer_parse(text, len_bytes);
@@ -278,6 +312,9 @@ int etcd_lease_read(const char *text, size_t len_bytes, uint32_t *ttl_s)
 {
 	struct js *answer = answer_parse(text, len_bytes);
 	int err = answer ? ttl_read(answer, ttl_s) : OXE_PROTO;
+	if (js_get(answer,
+		   "error")) /* a stream that failed after its status line says nothing of the lease */
+		err = OXE_INDOUBT;
 	js_free(answer);
 	return err;
 }
@@ -290,46 +327,81 @@ int etcd_done_read(const char *text, size_t len_bytes)
 	return is_answer ? 0 : OXE_PROTO;
 }
 
-int etcd_status_read(const char *text, size_t len_bytes, bool *is_leader)
+int etcd_status_read(const char *text, size_t len_bytes, bool *is_leader, enum meta_fault_kind *alarm)
 {
 	struct js *answer = answer_parse(text, len_bytes);
 	const char *self = js_text(js_get(js_get(answer, "header"), "member_id"));
 	const char *leader = js_text(js_get(answer, "leader"));
+	const struct js *errors = js_get(answer, "errors");
+	*alarm = META_FAULT_NONE;
+	for (size_t i = 0; i < js_length(errors); i++) {
+		const char *error = js_text(js_at(errors, i));
+		if (error && strstr(error, "CORRUPT"))
+			*alarm = META_FAULT_CORRUPT;
+		else if (error && strstr(error, "NOSPACE") && *alarm == META_FAULT_NONE)
+			*alarm = META_FAULT_QUOTA;
+	}
 	*is_leader = self && leader && strcmp(self, leader) == 0;
 	int err = !self ? OXE_PROTO : !leader || strcmp(leader, "0") == 0 ? OXE_NOTREADY : 0;
 	js_free(answer);
 	return err;
 }
 
-/* What etcd says before it does anything, or instead. Whatever else it says leaves open what became of the request. */
+/* What etcd says before it does anything, or instead; but for OXE_NOSPC, see etcd_commit(). Whatever else it says leaves open what became of the request. */
 static const struct refusal {
 	const char *words; /* anywhere in the message */
 	int err;
+	enum meta_fault_kind fault;
 } refusals[] = {
 	{"required revision has been compacted", OXE_COMPACTED},
 	{"required revision is a future revision", OXE_RANGE},
 	{"requested lease not found", OXE_NOENT},
 	{"lease already exists", OXE_EXISTS},
-	{"database space exceeded", OXE_NOSPC},
+	{"database space exceeded", OXE_NOSPC, META_FAULT_QUOTA},
+	{"corrupt cluster", OXE_INDOUBT, META_FAULT_CORRUPT},
 	{"request is too large", OXE_TOOBIG},
 	{"too many operations in txn request", OXE_TOOBIG},
 	{"received message larger than max", OXE_TOOBIG},
 	{"too many requests", OXE_NOTREADY},
 	{"etcdserver: no leader", OXE_NOTREADY},
-	{"permission denied", OXE_PERM},
-	{"user name is empty", OXE_PERM},
+	{"not supported for learner", OXE_NOTREADY},
+	{"permission denied", OXE_PERM, META_FAULT_DENIED},
+	{"user name is empty", OXE_PERM, META_FAULT_DENIED},
+	{"invalid auth token", OXE_PERM, META_FAULT_DENIED},
+	{"CommonName of client sending a request against gateway", OXE_PERM, META_FAULT_DENIED},
 };
 
-int etcd_refusal_read(const char *text, size_t len_bytes, char words[ETCD_WORDS_SIZE])
+/* Up to 3.5 the message is "error", and from 3.6 on only "message". In a stream, "error" is an object that has it. The HTTP server in front of the
+ * gateway refuses in plain text. */
+int etcd_refusal_read(long status, const char *text, size_t len_bytes, char words[ETCD_WORDS_SIZE],
+		      enum meta_fault_kind *fault)
 {
+	char plain[ETCD_WORDS_SIZE];
 	struct js *answer = answer_parse(text, len_bytes);
-	const struct js *error = js_get(answer, "error"); /* in a stream, an object that has the message */
-	const char *message = js_text(error) ? js_text(error) : js_text(js_get(error, "message"));
+	const struct js *error = js_get(answer, "error");
+	const char *message =
+		js_text(error) ? js_text(error) : js_text(js_get(error ? error : answer, "message"));
+	snprintf(plain, sizeof(plain), "%.*s", (int)u64_min(len_bytes, sizeof(plain)), text);
+	plain[strcspn(plain, "\r\n")] = '\0';
+	if (!message && status == 400 && strstr(plain, "CommonName"))
+		message = plain;
+
 	int err = OXE_INDOUBT;
-	text_utf8(words, ETCD_WORDS_SIZE, message ? message : "the response is not from etcd");
+	*fault = META_FAULT_NONE;
+	if (message)
+		text_utf8(words, ETCD_WORDS_SIZE, message);
+	else
+		snprintf(words, ETCD_WORDS_SIZE, "the response is not from etcd (HTTP %ld)", status);
+	if (!message && status == 404) {
+		snprintf(words, ETCD_WORDS_SIZE, "HTTP 404 from the JSON gateway's path");
+		*fault = META_FAULT_NO_GATEWAY;
+		err = OXE_NOTREADY;
+	}
 	for (size_t i = 0; message && i < ARRAY_COUNT(refusals); i++) {
-		if (strstr(message, refusals[i].words))
+		if (strstr(message, refusals[i].words)) {
 			err = refusals[i].err;
+			*fault = refusals[i].fault;
+		}
 	}
 	js_free(answer);
 	return err;

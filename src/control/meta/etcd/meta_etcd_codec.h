@@ -11,6 +11,7 @@
 #define OXBOW_CONTROL_META_META_ETCD_CODEC_H
 
 #include "control/meta/meta.h"
+#include "control/meta/meta_fault.h"
 
 struct meta_query;
 
@@ -21,6 +22,8 @@ struct meta_query;
 /* The keys of a query that come after `after`, at most `limit` of them. */
 char *etcd_range_text(const char *space, const struct meta_query *query, const char *after, uint64_t revision,
 		      uint32_t limit);
+/* The most recently written keys with that prefix, as of a revision. */
+char *etcd_newest_text(const char *space, const char *prefix, uint64_t revision);
 char *etcd_txn_text(const char *space, const struct meta_txn *txn);
 char *etcd_watch_text(const char *space, const char *prefix, uint64_t from_revision);
 char *etcd_compact_text(uint64_t revision);
@@ -36,11 +39,16 @@ OX_CHECKED int etcd_txn_read(const char *text, size_t len_bytes, uint64_t *revis
 OX_CHECKED int etcd_lease_read(const char *text, size_t len_bytes, uint32_t *ttl_s);
 /* Of anything that succeeded and says no more. */
 OX_CHECKED int etcd_done_read(const char *text, size_t len_bytes);
-/* A member's own state; OXE_NOTREADY: it knows no leader. */
-OX_CHECKED int etcd_status_read(const char *text, size_t len_bytes, bool *is_leader);
+/* The answer to etcd_newest_text as a checksum of those keys, their values and revisions, and the number of all keys. */
+OX_CHECKED int etcd_newest_read(const char *space, const char *text, size_t len_bytes, uint32_t *crc);
+/* A member's own state, and the alarm that etcd has raised, if any. OXE_NOTREADY: it knows no leader. */
+OX_CHECKED int etcd_status_read(const char *text, size_t len_bytes, bool *is_leader,
+				enum meta_fault_kind *alarm);
 
-/* A refusal: what it says in words, and the code meta.h has for it. OXE_INDOUBT: it does not say that nothing was done or will be. */
-int etcd_refusal_read(const char *text, size_t len_bytes, char words[ETCD_WORDS_SIZE]);
+/* A refusal: what it says in words, and the code meta.h has for it. OXE_INDOUBT: it does not say that nothing was done or will be.
+ * `status` is that of HTTP. *fault: the lasting cause that it names, if any. */
+int etcd_refusal_read(long status, const char *text, size_t len_bytes, char words[ETCD_WORDS_SIZE],
+		      enum meta_fault_kind *fault);
 
 struct etcd_news { /* one line of a watch */
 	struct meta_list changes;

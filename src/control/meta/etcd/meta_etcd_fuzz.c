@@ -21,12 +21,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct etcd_news news;
 	struct meta_list list = {0};
 	uint64_t revision;
-	uint32_t ttl_s;
+	uint32_t ttl_s, crc;
+	enum meta_fault_kind fault;
 	bool is_leader;
 	switch (size ? data[0] : 0) {
 	case 'r':
 		if (etcd_range_read("o/", text, size - 1, &list) == 0)
 			list_check(&list);
+		(void)!etcd_newest_read("o/", text, size - 1, &crc);
 		break;
 	case 'w':
 		if (etcd_news_read("o/", text, size - 1, &news) == 0)
@@ -37,10 +39,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		break;
 	case 'l':
 		(void)!etcd_lease_read(text, size - 1, &ttl_s);
-		(void)!etcd_status_read(text, size - 1, &is_leader);
+		(void)!etcd_status_read(text, size - 1, &is_leader, &fault);
 		break;
 	case 'e':
-		etcd_refusal_read(text, size - 1, words);
+		etcd_refusal_read(400 + (long)(size % 5), text, size - 1, words, &fault);
 		assert(strlen(words) < sizeof(words));
 		break;
 	default:

@@ -10,14 +10,18 @@
  */
 #include "control/meta/etcd/meta_etcd_http.h"
 
+#include "control/meta/etcd/meta_etcd_resolver.h"
 #include "control/meta/meta_form.h"
 
 #include <curl/curl.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
+#include <time.h>
 
 #define CONNECT_LIMIT_MS 1000L
+#define RESOLVE_LIMIT_MS 400
+#define RESOLVE_WAIT_MS	 5
 #define IDLE_WAIT_MS	 60000
 #define ANSWER_MAX_BYTES (8 * MiB)
 
@@ -27,7 +31,7 @@ struct etcd_http {
 	pthread_mutex_t lock;
 	struct list calls; /* given, and not yet seen by the thread; under the lock */
 	atomic_bool is_leaving;
-	struct list running; /* the thread's */
+	struct list running, resolving; /* the thread's */
 	struct tls_part {
 		CURLoption as_file, as_text;
 		char *file, *text;
@@ -94,6 +98,12 @@ static CURL *easy_new(const struct etcd_http *http, struct etcd_call *call)
 	if (!easy)
 		mem_exhausted("a request to etcd");
 	tls_set(http, easy);
+#if LIBCURL_VERSION_NUM >= 0x075700
+	curl_easy_setopt(easy, CURLOPT_CA_CACHE_TIMEOUT, 0L); /* or a replaced CA file is ignored for a day */
+#endif
+	call->error = mem_zalloc(CURL_ERROR_SIZE);
+	curl_easy_setopt(easy, CURLOPT_ERRORBUFFER, call->error);
+	curl_easy_setopt(easy, CURLOPT_RESOLVE, call->addresses);
 	curl_easy_setopt(easy, CURLOPT_URL, call->url);
 	curl_easy_setopt(easy, CURLOPT_POSTFIELDS, call->body);
 	curl_easy_setopt(easy, CURLOPT_HTTPHEADER, http->headers);
@@ -115,14 +125,6 @@ static CURL *easy_new(const struct etcd_http *http, struct etcd_call *call)
 	return easy;
 }
 
-static void call_begin(struct etcd_http *http, struct etcd_call *call)
-{
-	call->easy = easy_new(http, call);
-	list_add_tail(&http->running, &call->link);
-	if (curl_multi_add_handle(http->multi, call->easy))
-		mem_exhausted("a request to etcd");
-}
-
 static void call_over(void *arg)
 {
 	struct etcd_call *call = arg;
@@ -132,17 +134,72 @@ static void call_over(void *arg)
 		fiber_ready(call->fiber);
 }
 
+static uint64_t now_ms(void)
+{
+	struct timespec now;
+	clock_gettime(CLOCK_MONOTONIC, &now);
+	return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / NS_PER_MS;
+}
+
+/* Starts the transfer, ends the call unsent, or lets it wait for the first address of its host. */
+static void call_begin(struct etcd_http *http, struct etcd_call *call)
+{
+	char found[ETCD_ADDRESSES_SIZE], *host = NULL, *port = NULL;
+	CURLU *url = curl_url();
+	bool is_valid = url && !curl_url_set(url, CURLUPART_URL, call->url, 0) &&
+			!curl_url_get(url, CURLUPART_HOST, &host, 0) &&
+			!curl_url_get(url, CURLUPART_PORT, &port, CURLU_DEFAULT_PORT);
+	enum etcd_lookup lookup = is_valid ? etcd_resolve(host, found) : ETCD_LOOKUP_NUMERIC;
+	if (!call->resolve_until_ms)
+		call->resolve_until_ms = now_ms() + RESOLVE_LIMIT_MS;
+	if (lookup == ETCD_LOOKUP_FOUND) {
+		char *entry = mem_printf("%s:%s:%s", host, port, found);
+		call->addresses = curl_slist_append(NULL, entry);
+		free(entry);
+	}
+	curl_free(host);
+	curl_free(port);
+	curl_url_cleanup(url);
+
+	if (lookup == ETCD_LOOKUP_PENDING && now_ms() < call->resolve_until_ms) {
+		list_add_tail(&http->resolving, &call->link);
+	} else if (lookup == ETCD_LOOKUP_PENDING || lookup == ETCD_LOOKUP_FAILED) {
+		call->outcome = ETCD_UNSENT;
+		snprintf(call->words, sizeof(call->words), "cannot resolve its name: %.150s",
+			 lookup == ETCD_LOOKUP_FAILED ? found : "the name server does not respond");
+		rt_post(call->rt, call_over, call);
+	} else {
+		call->easy = easy_new(http, call);
+		list_add_tail(&http->running, &call->link);
+		if (curl_multi_add_handle(http->multi, call->easy))
+			mem_exhausted("a request to etcd");
+	}
+}
+
+/* In TLS 1.3 a server rejects a client's certificate after the handshake, so that arrives as an alert while reading. */
+static bool is_tls_failure(CURLcode code, const char *error)
+{
+	return code == CURLE_PEER_FAILED_VERIFICATION || code == CURLE_SSL_CERTPROBLEM ||
+	       code == CURLE_SSL_CACERT_BADFILE || (code && strstr(error, " alert "));
+}
+
 static void call_end(struct etcd_http *http, struct etcd_call *call, CURLcode code)
 {
 	long status = 0;
 	curl_easy_getinfo(call->easy, CURLINFO_RESPONSE_CODE, &status);
 	call->outcome = code == CURLE_OK ? ETCD_ANSWERED : call->begun ? ETCD_LOST : ETCD_UNSENT;
-	snprintf(call->words, sizeof(call->words), "%s", code ? curl_easy_strerror(code) : "");
+	call->is_tls_failure = is_tls_failure(code, call->error);
+	text_utf8(call->words, sizeof(call->words),
+		  call->is_tls_failure && *call->error ? call->error
+		  : code			       ? curl_easy_strerror(code)
+						       : "");
 	if (code == CURLE_OK && call->read)
 		call->read(call->ctx, status, text_get(&call->answer), call->answer.len_bytes);
 	list_del(&call->link);
 	curl_multi_remove_handle(http->multi, call->easy);
 	curl_easy_cleanup(call->easy);
+	curl_slist_free_all(call->addresses);
+	free(call->error);
 	text_free(&call->answer);
 	rt_post(call->rt, call_over, call);
 }
@@ -154,6 +211,7 @@ static void calls_take(struct etcd_http *http)
 	struct list taken;
 	struct etcd_call *call;
 	list_init(&taken);
+	list_splice_tail(&taken, &http->resolving);
 	pthread_mutex_lock(&http->lock);
 	list_splice_tail(&taken, &http->calls);
 	pthread_mutex_unlock(&http->lock);
@@ -191,7 +249,8 @@ static void *http_main(void *arg)
 		stopped_end(http);
 		curl_multi_perform(http->multi, &running);
 		ended_take(http);
-		curl_multi_poll(http->multi, NULL, 0, IDLE_WAIT_MS, NULL);
+		curl_multi_poll(http->multi, NULL, 0,
+				list_empty(&http->resolving) ? IDLE_WAIT_MS : RESOLVE_WAIT_MS, NULL);
 	}
 	return NULL;
 }
@@ -202,6 +261,9 @@ static void call_give(struct etcd_http *http, struct etcd_call *call)
 {
 	call->rt = rt_current();
 	call->begun = 0;
+	call->addresses = NULL;
+	call->resolve_until_ms = 0;
+	call->is_tls_failure = false;
 	call->answer = (struct text){0};
 	atomic_init(&call->is_stopped, false);
 	pthread_mutex_lock(&http->lock);
@@ -262,6 +324,7 @@ struct etcd_http *etcd_http_new(const struct etcd_tls *tls)
 					  "Accept:"); /* etcd logs a warning for each one that has it */
 	list_init(&http->calls);
 	list_init(&http->running);
+	list_init(&http->resolving);
 	pthread_mutex_init(&http->lock, NULL);
 	thread_start(http);
 	return http;

@@ -50,12 +50,15 @@ struct etcd_call {
 
 	enum etcd_outcome outcome;
 	char words[ETCD_HTTP_WORDS_SIZE]; /* why it was not answered */
+	bool is_tls_failure;		  /* a certificate, ours or the server's, is the reason */
 
 	/* Private. */
 	struct list link;
 	struct rt *rt;
 	struct fiber *fiber;
-	void *easy;
+	void *easy, *addresses;
+	char *error;
+	uint64_t resolve_until_ms;
 	struct text answer;
 	unsigned begun;
 	atomic_bool is_stopped;

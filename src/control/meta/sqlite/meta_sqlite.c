@@ -11,10 +11,12 @@
 #include "control/meta/sqlite/meta_sqlite.h"
 
 #include "control/meta/sqlite/meta_sqlite_db.h"
+#include "control/meta/sqlite/meta_sqlite_lock.h"
 
 static_assert(META_SQLITE_WHY_BYTES == META_WHY_BYTES, "one text is handed through");
 
 #define LEASES_LOOK_NS (500 * NS_PER_MS)
+#define FAULT_NS       (30 * NS_PER_S) /* a fault that no write has met again for so long is forgotten */
 
 struct lease {
 	struct list link;
@@ -37,6 +39,9 @@ struct meta_sqlite {
 	uint32_t client_count;
 	bool is_shared;
 	uint64_t leases_stamp; /* of the database when its leases were last looked at */
+	char *path;
+	struct meta_fault fault;
+	uint64_t fault_until_ns;
 };
 
 struct client {
@@ -66,6 +71,7 @@ struct call {
 	struct meta_list *list;
 	const struct uuid *id;
 	char *why;
+	char holder[64]; /* after OXE_BUSY: who has the lock */
 };
 
 static struct lease *lease_find(struct meta_sqlite *store, uint64_t id)
@@ -146,16 +152,43 @@ static void work(void *arg)
 {
 	struct call *c = arg;
 	c->err = work_do(c);
+	if (c->err == OXE_BUSY && c->store)
+		meta_sqlite_lock_holder(c->store->path, c->holder, sizeof(c->holder));
 }
 
 /* ---- on the store's reactor -------------------------------------------------------------------------------------------------- */
+
+/* In the caller's turn. Only a write shows whether the store can be written. */
+static void write_run(struct call *c)
+{
+	struct meta_sqlite *store = c->store;
+	rt_offload(work, c);
+	if (c->err == OXE_BUSY || c->err == OXE_NOSPC) {
+		store->fault = c->err == OXE_BUSY ? meta_fault_of(META_FAULT_LOCKED, c->holder)
+						  : meta_fault_of(META_FAULT_DISK_FULL, store->path);
+		store->fault_until_ns = rt_now_exact_ns(store->rt) + FAULT_NS;
+	} else if (!c->err || store->fault.kind == META_FAULT_LOCKED) {
+		store->fault_until_ns = 0;
+	}
+}
+
+/* Only a client on the store's reactor may look at the store without suspending. */
+static struct meta_fault sqlite_fault(const struct meta *m)
+{
+	const struct meta_sqlite *store = store_of((struct meta *)(uintptr_t)m);
+	bool has_fault = m->rt == store->rt && rt_now_exact_ns(store->rt) < store->fault_until_ns;
+	return has_fault ? store->fault : meta_fault_of(META_FAULT_NONE, "");
+}
 
 /* One request in its turn. */
 static void call_take_turn(void *arg)
 {
 	struct call *c = arg;
 	fmutex_lock(&c->store->turn);
-	rt_offload(work, c);
+	if (c->kind == COMMIT)
+		write_run(c);
+	else
+		rt_offload(work, c);
 	if (c->kind == COMMIT && !c->err)
 		waitq_wake_all(&c->store->changed);
 	fmutex_unlock(&c->store->turn);
@@ -249,7 +282,7 @@ static int leases_look(struct meta_sqlite *store)
 static int lease_end(struct meta_sqlite *store, struct lease *lease, uint64_t kept)
 {
 	struct call c = {.kind = LEASE_END, .store = store, .number = lease->id, .kept = kept};
-	rt_offload(work, &c);
+	write_run(&c);
 	if (!c.err) {
 		list_del(&lease->link);
 		free(lease);
@@ -288,7 +321,7 @@ static int lease_keep(struct meta_sqlite *store, struct lease *lease)
 {
 	struct call c = {.kind = LEASE_KEEP, .store = store, .number = lease->id};
 	if (store->is_shared)
-		rt_offload(work, &c);
+		write_run(&c);
 	if (!c.err)
 		lease_renew(store, lease);
 	return c.err;
@@ -303,7 +336,7 @@ static int grant(struct call *c)
 	struct lease *lease = lease_find(store, c->number);
 	if (lease)
 		return lease->ttl_s == c->ttl_s ? lease_keep(store, lease) : OXE_EXISTS;
-	rt_offload(work, c);
+	write_run(c);
 	if (!c->err)
 		lease_renew(store, lease_new(store, c->number, c->ttl_s));
 	return c->err;
@@ -505,6 +538,7 @@ static const struct meta_ops sqlite_ops = {
 	.lease_keep = sqlite_lease_keep,
 	.lease_revoke = sqlite_lease_revoke,
 	.close = sqlite_close,
+	.fault = sqlite_fault,
 };
 
 struct meta *meta_sqlite_client(struct meta_sqlite *store, struct rt *rt)
@@ -550,6 +584,7 @@ static int sqlite_open(struct rt *rt, const char *path, uint64_t keep_revisions,
 {
 	struct meta_sqlite *store = store_new(rt);
 	store->is_shared = is_shared;
+	store->path = mem_strdup(path);
 	struct call c = {.kind = OPEN,
 			 .store = store,
 			 .text = path,
@@ -560,6 +595,7 @@ static int sqlite_open(struct rt *rt, const char *path, uint64_t keep_revisions,
 	rt_offload(work, &c);
 	if (c.err) {
 		leases_free(store);
+		free(store->path);
 		free(store);
 		return c.err;
 	}
@@ -591,5 +627,6 @@ void meta_sqlite_close(struct meta_sqlite *store)
 	timer_cancel(store->rt, &store->expiry); /* an expirer may have armed it */
 	rt_offload(work, &c);
 	leases_free(store);
+	free(store->path);
 	free(store);
 }
