@@ -48,6 +48,39 @@ groups:
           action: "Volumes keep serving I/O, but no replica can be added or marked failed. See 'oxbow ready' and the log for the cause."
           runbook: "troubleshooting.md#oxbowmetastoreaway"
 
+      - alert: OxbowMetastoreUnusable
+        expr: oxbow_metastore_fault{reason!="MetastoreAway"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the metastore: {{ $labels.reason }}"
+          action: "No volume can fail over or drop a replica. 'oxbow cluster status' on that node shows the cause and the fix."
+          runbook: "troubleshooting.md#oxbowmetastoreunusable"
+
+      - alert: OxbowNodeLacksAddress
+        expr: max by (name) (oxbow_condition{kind="node",reason="NodeLacksAddress"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.name }} has no address that other nodes can reach"
+          action: "Start its oxbowd with --advertise IP."
+          runbook: "troubleshooting.md#oxbownodelacksaddress"
+
+      - alert: OxbowCertificateExpires
+        expr: oxbow_certificate_expiry_time_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.use }} certificate on {{ $labels.instance }} expires within 14 days, or has expired"
+          action: "Replace it; no restart is needed. 'oxbow status' on that node shows the date and how."
+          runbook: "troubleshooting.md#oxbowcertificateexpires"
+
+      - alert: OxbowCertificateNotReloaded
+        expr: oxbow_certificate_reload_failed == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The changed {{ $labels.use }} TLS files on {{ $labels.instance }} are unusable"
+          action: "The old certificate is in use until oxbowd restarts. Check that the key belongs to the certificate."
+          runbook: "troubleshooting.md#oxbowcertificatenotreloaded"
+
       - alert: OxbowPoolDown
         expr: oxbow_pool_up == 0
         for: 1m

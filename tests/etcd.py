@@ -11,10 +11,10 @@ from harness import Broken, free_port, skip, wait_until
 HEARTBEAT_MS, ELECTION_MS = 50, 500  # elections that a test need not wait for
 
 
-def certificate(folder, name):
+def certificate(folder, name, days=30):
     """NAME.crt and NAME.key for 127.0.0.1, and both in NAME.pem, which is returned. It is its own authority."""
     path = os.path.join(folder, name)
-    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-days", "30", "-nodes",
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-days", str(days), "-nodes",
                     "-subj", f"/CN={name}", "-addext", "subjectAltName=IP:127.0.0.1,DNS:localhost",
                     "-keyout", path + ".key", "-out", path + ".crt"], check=True, capture_output=True)
     with open(path + ".pem", "w", encoding="ascii") as whole:
@@ -43,7 +43,8 @@ class Member:
                  "--initial-cluster", everyone, "--initial-cluster-state", "new",
                  "--heartbeat-interval", str(HEARTBEAT_MS), "--election-timeout", str(ELECTION_MS),
                  "--client-cert-auth", "--trusted-ca-file", ca, "--cert-file", pem, "--key-file", pem,
-                 "--peer-client-cert-auth", "--peer-trusted-ca-file", ca, "--peer-cert-file", pem, "--peer-key-file", pem],
+                 "--peer-client-cert-auth", "--peer-trusted-ca-file", ca, "--peer-cert-file", pem, "--peer-key-file", pem,
+                 *self.cluster.options],
                 stdout=log, stderr=subprocess.STDOUT, env={"PATH": os.environ["PATH"], "ETCD_UNSUPPORTED_ARCH": "arm64"})
 
     def kill(self):
@@ -64,8 +65,8 @@ class Member:
 
 
 class Etcd:
-    def __init__(self, folder, count, wrapper):
-        self.folder, self.wrapper = folder, wrapper
+    def __init__(self, folder, count, wrapper, options):
+        self.folder, self.wrapper, self.options = folder, wrapper, options
         self.pem = certificate(folder, "etcd")
         self.members = []
         for number in range(count):
@@ -74,6 +75,22 @@ class Etcd:
     @property
     def endpoints(self):
         return ",".join(m.client for m in self.members)
+
+    def ctl(self, *words, stdin=None, check=True):
+        crt, key = (os.path.join(self.folder, name) for name in ("etcd.crt", "etcd.key"))
+        return subprocess.run([*self.wrapper, "etcdctl", "--endpoints", self.members[0].client, "--cacert", crt, "--cert", crt, "--key", key, *words],
+                              input=stdin, capture_output=True, text=True, check=check, env={**os.environ, "ETCDCTL_API": "3"})
+
+    def restore(self, snapshot):
+        """With the same names and addresses, so that the cluster's id stays the same."""
+        everyone = ",".join(f"{m.name}={m.peer}" for m in self.members)
+        for member in self.members:
+            member.kill()
+            data = os.path.join(self.folder, member.name)
+            shutil.rmtree(data)
+            self.ctl("snapshot", "restore", snapshot, "--data-dir", data, "--name", member.name, "--initial-cluster", everyone,
+                     "--initial-advertise-peer-urls", member.peer)
+        self.start()
 
     def empty(self):
         """As if nobody had ever used it."""
@@ -88,13 +105,13 @@ class Etcd:
 
 
 @contextlib.contextmanager
-def etcd_running(count=3, wrapper=()):
+def etcd_running(count=3, wrapper=(), options=()):
     """In memory, where a flush costs nothing; gone afterwards, whatever happened. `wrapper`: what it is started by, as words before its own."""
     for tool in ("etcd", "openssl", "curl"):
         if not shutil.which(tool):
             skip(f"{tool} is not installed (make deps)")
     folder = tempfile.mkdtemp(prefix="oxbow-etcd.", dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None)
-    etcd = Etcd(folder, count, wrapper)
+    etcd = Etcd(folder, count, wrapper, options)
     try:
         etcd.start()
         yield etcd

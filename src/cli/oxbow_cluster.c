@@ -79,7 +79,13 @@ int cluster_init(struct cli *cli)
 	if (strlen(text) > TICKET_TEXT_MAX_BYTES)
 		fail(EXIT_USAGE, "", "the certificates are too large");
 	struct answer a = ticket_use(cli, text, true);
-	ticket_print(cli, text);
+	if (strcmp(js_path_text(a.body, "id"), id) == 0) {
+		ticket_print(cli, text);
+	} else { /* the cluster was there already, and has kept its id and secret */
+		show_remark(cli, "This node now uses these endpoints and certificates. Run 'oxbow cluster "
+				 "join' with the new token on every other node.");
+		cluster_ticket(cli);
+	}
 	ticket_text_free(text);
 	text_free(&urls);
 	return answer_done(&a);
@@ -125,5 +131,10 @@ int cluster_status(struct cli *cli)
 		       js_path_text(a.body, "id"));
 	if (cli->json || js_length(js_get(a.body, "members")))
 		show_list(cli, &a, "members", columns, ARRAY_COUNT(columns));
+	const struct js *fault = js_get(a.body, "fault");
+	if (!cli->json && !cli->quiet && js_is_object(fault) &&
+	    strcmp(js_path_text(fault, "reason"), "MetastoreAway") != 0)
+		printf("the metastore is unusable: %s\n  hint: %s\n", js_path_text(fault, "message"),
+		       js_path_text(fault, "hint"));
 	return answer_done(&a);
 }

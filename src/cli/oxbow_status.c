@@ -44,7 +44,12 @@ static void daemon_print(const struct answer *ready, const struct answer *all)
 	       ready->status == 200 ? "ready" : "not ready", (unsigned long long)up_s / 3600,
 	       (unsigned long long)up_s / 60 % 60, (unsigned long long)up_s % 60,
 	       answer_size(stats, "process.resident_bytes"), jobs, jobs == 1 ? "" : "s");
-	if (js_true(js_get(stats->body, "metastore_is_away")))
+	const struct js *fault = js_get(stats->body, "metastore_fault");
+	if (js_is_object(fault) && strcmp(js_path_text(fault, "reason"), "MetastoreAway") != 0)
+		printf("the metastore is unusable, so no fail-over, rebuild or other change can start: %s\n  "
+		       "hint: %s\n",
+		       js_path_text(fault, "message"), js_path_text(fault, "hint"));
+	else if (js_true(js_get(stats->body, "metastore_is_away")))
 		printf("the metastore is unreachable: no failover, rebuild or other change can start\n"
 		       "  hint: 'oxbow cluster status' shows which etcd members respond\n");
 	reasons_print(js_get(ready->body, "reasons"));
@@ -84,8 +89,40 @@ static void nodes_problems_print(const struct js *nodes)
 		else if (*js_path_text(n, "health_message") && !js_true(js_get(n, "is_this")))
 			printf("node %s is %s: %s\n", js_path_text(n, "name"), health_of(n),
 			       js_path_text(n, "health_message"));
+		if (js_true(js_get(n, "lacks_address")))
+			printf("node %s has the address %s, which other nodes cannot reach\n"
+			       "  hint: start its oxbowd with --advertise IP, or with its own address in "
+			       "--nvme\n",
+			       js_path_text(n, "name"), js_path_text(n, "address"));
 		text_free(&since);
 	}
+}
+
+static size_t certificates_problems(const struct js *certificates, bool print)
+{
+	size_t count = 0;
+	for (size_t i = 0; i < js_length(certificates); i++) {
+		const struct js *c = js_at(certificates, i);
+		const char *use = js_path_text(c, "use"), *state = js_path_text(c, "state");
+		bool is_valid = strcmp(state, "valid") == 0, has_failed = js_true(js_get(c, "reload_failed"));
+		count += !is_valid || has_failed;
+		if (print && !is_valid)
+			printf("the %s certificate %s on %.10s\n  hint: %s\n", use,
+			       strcmp(state, "expired") == 0 ? "expired" : "expires",
+			       js_path_text(c, "expires"),
+			       strcmp(use, "etcd-server") == 0 ? "replace it on each etcd member"
+			       : strncmp(use, "etcd", 4) == 0
+				       ? "repeat 'oxbow cluster init' and 'oxbow cluster join' with a new "
+					 "one, or replace the --metastore files"
+				       : "replace its files; oxbowd reloads them without a restart");
+		if (print && has_failed)
+			printf("the changed files of the %s certificate are unusable, so the old one is "
+			       "still in use\n"
+			       "  hint: check that they are PEM files, and that the key belongs to the "
+			       "certificate\n",
+			       use);
+	}
+	return count;
 }
 
 /* This node's closed pools are among the reasons why it is not ready, and an unreachable node's need no line each. */
@@ -170,6 +207,7 @@ static void screen_print(struct cli *cli, const struct answer *ready, struct ans
 	summary_print(health, needs_attention);
 	daemon_print(ready, all);
 	notices_print(cli, &all[STATS]);
+	certificates_problems(js_get(all[STATS].body, "certificates"), true);
 	if (all[HEALTH].status != 200)
 		return;
 	list_sort(health, "nodes", "name", "id");
@@ -211,6 +249,7 @@ int status_run(struct cli *cli)
 	}
 	bool needs_attention = ready.status != 200 || all[HEALTH].status != 200 ||
 			       js_true(js_get(all[HEALTH].body, "needs_attention")) ||
+			       certificates_problems(js_get(all[STATS].body, "certificates"), false) ||
 			       attachments_waiting(js_get(all[ATTACHMENTS].body, "attachments"), false);
 	if (cli->json)
 		json_print(&ready, all);

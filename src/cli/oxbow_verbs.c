@@ -208,7 +208,8 @@ const struct verb verbs[] = {
 
 	{"cluster", "init", "URL,URL,...", "create a cluster from this node and an empty etcd, and print its join token",
 	 "This node's replicated volumes are migrated to etcd while in use. The URLs are the etcd members: https://HOST:2379. The join token\n"
-"contains everything that another node needs, including keys: keep it secret.",
+"contains everything that another node needs, including keys: keep it secret. To replace the URLs or certificates,\n"
+"repeat this on one node, and join the others with the new token.",
 	 OPTIONS(OPT_CLUSTER_NAME, OPT_CA, OPT_CERT, OPT_KEY), 0, 1, 1, cluster_init},
 	{"cluster", "join", "[FILE]", "join a cluster, using its join token from a file or standard input",
 	 "Refused if this node has replicated volumes of its own.", 0, 0, 0, 1, cluster_join},

@@ -1,5 +1,6 @@
 daemon_sources = files(
   'oxbowd_api.c',
+  'oxbowd_certificates.c',
   'oxbowd_check.c',
   'oxbowd_cluster.c',
   'oxbowd_copies.c',

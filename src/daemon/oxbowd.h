@@ -14,6 +14,7 @@
  *     oxbowd_ublk.c     block devices of this host: record, links, readiness
  *     oxbowd_meta.c     where the metastore is (oxbowd_meta.h)
  *     oxbowd_cluster.c  the cluster that this node is one of: coming, going, who answers
+ *     oxbowd_certificates.c  reloading TLS files; when certificates expire
  *     oxbowd_copies.c   copies in this node's pools, for engines of others
  *     oxbowd_check.c    --check: a pool examined without a daemon
  */
@@ -55,6 +56,7 @@ struct daemon_options {
 	const char *cluster_secret; /* of copies behind NVMe; NULL: none */
 	enum cluster_tls cluster_tls;
 	uint64_t copy_timeout_ns, copy_grace_ns; /* 0: the usual */
+	const char *advertise;			 /* "tcp:IP:PORT"; NULL: the first --nvme address */
 	const char *zone;			 /* of this node; NULL: one of its own */
 	uint64_t fail_over_ns, replace_ns;	 /* 0: the usual */
 	uint32_t overcommit_percent;
@@ -97,6 +99,16 @@ const char *cluster_secret(void);
 
 /* For struct node_platform. */
 void meta_platform(const struct daemon_options *options, struct node_platform *platform);
+
+struct certificate_files {
+	const char *use, *ca_use;	    /* as in struct node_certificate */
+	const char *certificate, *key, *ca; /* paths, or NULL */
+	int (*reload)(void); /* in a fiber with a big stack; NULL: they are read for each connection */
+};
+/* In a fiber: follows these files from now on. */
+void certificates_watch(const struct certificate_files *files);
+/* For struct node_platform. */
+size_t certificates_list(struct node_certificate out[NODE_CERTIFICATES_MAX]);
 
 /* One address that is to be served. It holds back readiness under a name of its own until it stands. */
 struct address_kind { /* all static text */

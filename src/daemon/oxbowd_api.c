@@ -10,6 +10,7 @@
 #include <stdio.h>
 
 static struct http_server *server;
+static struct http_tls_files tls;
 
 static int store_load(void *ctx, char **text)
 {
@@ -79,9 +80,22 @@ static void listeners_start(const struct daemon_options *o, struct node *node)
 	}
 }
 
+static void reload_work(void *arg)
+{
+	const char *file;
+	*(int *)arg = http_server_tls_reload(server, &tls, &file);
+}
+
+static int tls_reload(void)
+{
+	int err;
+	rt_offload(reload_work, &err);
+	return err;
+}
+
 void api_start(const struct daemon_options *o, struct node *node, struct api *api, struct http_server *http)
 {
-	const struct http_tls_files tls = {o->api_certificate, o->api_key, o->api_client_ca};
+	tls = (struct http_tls_files){o->api_certificate, o->api_key, o->api_client_ca};
 	const char *file;
 	server = http;
 	(void)api_tokens_open(api, &store); /* it has said why */
@@ -89,6 +103,8 @@ void api_start(const struct daemon_options *o, struct node *node, struct api *ap
 		return;
 	int err = http_server_remote(server, &tls, &file);
 	if (!err) {
+		certificates_watch(&(struct certificate_files){"api", "api-ca", tls.certificate, tls.key,
+							       tls.client_ca, tls_reload});
 		listeners_start(o, node);
 		return;
 	}

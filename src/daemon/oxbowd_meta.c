@@ -198,8 +198,12 @@ static int meta_start(void *ctx, struct meta **out, char *words)
 	struct rt *rt = rt_current();
 	const char *endpoints = place_of("etcd:");
 	(void)ctx;
-	if (!endpoints)
-		return start_from_file(rt, out, words);
+	if (!endpoints) {
+		fmutex_lock(&metastore.file_turn);
+		int err = start_from_file(rt, out, words);
+		fmutex_unlock(&metastore.file_turn);
+		return err;
+	}
 	struct meta *etcd;
 	const struct meta_etcd_options options = {.endpoints = endpoints,
 						  .tls = metastore.options->metastore_tls};
@@ -212,11 +216,12 @@ static int meta_start(void *ctx, struct meta **out, char *words)
 static void meta_end(void *ctx, struct meta *m)
 {
 	(void)ctx;
-	meta_close(m);
-	if (metastore.file)
-		meta_sqlite_close(metastore.file);
-	metastore.file = NULL;
-	metastore.etcd = NULL;
+	bool is_file = !metastore.etcd;
+	metastore.etcd = NULL; /* before closing suspends */
+	if (is_file)
+		metastore_file_close(m);
+	else
+		meta_close(m);
 }
 
 static void meta_say(void *ctx, const struct meta *m, char *words)
@@ -231,6 +236,7 @@ static void meta_say(void *ctx, const struct meta *m, char *words)
 void meta_platform(const struct daemon_options *o, struct node_platform *platform)
 {
 	metastore.options = o;
+	fmutex_init(&metastore.file_turn);
 	platform->meta_open = meta_start;
 	platform->meta_close = meta_end;
 	platform->meta_say = meta_say;

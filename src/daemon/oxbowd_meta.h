@@ -12,6 +12,7 @@
 struct metastore {
 	const struct daemon_options *options;
 	struct meta_sqlite *file;      /* open, or NULL: an etcd is used */
+	struct fmutex file_turn;       /* held to open the file beside an etcd, and to change `ticket` */
 	struct meta *etcd;	       /* NULL: a file is used */
 	struct ticket ticket;	       /* of the cluster that is used; name NULL: none */
 	char refusal[NODE_WORDS_SIZE]; /* why the last order to go to a cluster was not carried out; "" */

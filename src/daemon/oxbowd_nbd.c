@@ -6,6 +6,7 @@
 
 #include "base/log.h"
 #include "daemon/oxbowd_limits.h"
+#include "data/frontend/nbd/nbd_tls.h"
 
 #include <stdio.h>
 #include <sys/stat.h>
@@ -19,6 +20,7 @@ struct listener {
 };
 
 static struct nbd_server *server; /* NULL: not started, or it could not be */
+static const struct nbd_tls_options *tls_options;
 
 void nbd_pool_evict(void *ctx, const char *pool_name)
 {
@@ -95,10 +97,20 @@ static struct nbd_server *server_make(const struct daemon_options *o, struct nod
 	return NULL;
 }
 
+static int tls_reload(void)
+{
+	return nbd_tls_reload(server, tls_options);
+}
+
 void nbd_start(const struct daemon_options *o, struct node *node, struct engines *engines)
 {
+	tls_options = &o->tls;
 	server = server_make(o, node, engines);
 	node_nbd_set(node, server);
+	if (server && o->tls.mode != NBD_TLS_OFF)
+		certificates_watch(&(struct certificate_files){"nbd", "nbd-ca", o->tls.certificate_file,
+							       o->tls.key_file, o->tls.client_ca_file,
+							       tls_reload});
 	for (size_t i = 0; server && i < o->nbd_count; i++) {
 		struct listener *l = mem_zalloc(sizeof(*l));
 		bool is_unix = strncmp(o->nbd[i], "unix:", 5) == 0;

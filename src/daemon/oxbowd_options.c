@@ -57,6 +57,8 @@ static const char help[] =
 	"  --nbd ADDRESS           serve NBD on unix:PATH or tcp:HOST:PORT; repeatable [unix:DIR/nbd.sock]\n"
 	"  --nbd-insecure          allow --nbd on non-loopback addresses without requiring TLS\n"
 	"  --nvme tcp:HOST:PORT    serve NVMe/TCP here (standard port: 4420); repeatable [none]\n"
+	"  --advertise IP[:PORT]   where other nodes and hosts reach --nvme; needed in a cluster if that\n"
+	"                          is 0.0.0.0 or [::], or is behind NAT [the first --nvme address]\n"
 	"  --nvme-tls off|allowed|required\n"
 	"                          TLS 1.3 with the keys on access lists (oxbow volume allow);\n"
 	"                          required permits a non-loopback --nvme address [off]\n"
@@ -268,6 +270,7 @@ static const struct option_row {
 } rows[] = {
 	{"data-dir", .text = &given.data_dir},
 	{"socket", .text = &given.socket_path},
+	{"advertise", .text = &given.advertise},
 	{"api", .list = given.api, &given.api_count},
 	{"api-ca", .text = &given.api_client_ca},
 	{"api-cert", .text = &given.api_certificate},
@@ -402,6 +405,25 @@ static void referral_option(const char **text)
 		mistake("--nvme-referral takes tcp:IP:PORT, and \"%s\" is not an IP address", a.host);
 }
 
+/* Hosts learn it from the discovery log, which holds no names. */
+static void advertise_option(struct daemon_options *o)
+{
+	uint8_t raw[16] = {0};
+	static const uint8_t wildcard[sizeof(raw)];
+	if (!o->nvme_count)
+		mistake("--advertise needs --nvme");
+	const char *given_text = o->advertise;
+	struct net_address listener =
+		address_option("nvme", &o->nvme[0], (struct address_form){.is_listener = true});
+	struct net_address a = address_option("advertise", &o->advertise,
+					      (struct address_form){"nvme nvme+tcp", listener.port});
+	if (inet_pton(AF_INET, a.host, raw) != 1 && inet_pton(AF_INET6, a.host, raw) != 1)
+		mistake("--advertise takes IP or IP:PORT, and \"%s\" is not an IP address", a.host);
+	if (memcmp(raw, wildcard, sizeof(raw)) == 0 || !strpbrk(given_text, ".:"))
+		mistake("--advertise takes an IP address that other nodes can connect to, not \"%s\"",
+			given_text);
+}
+
 /* Without the line end that a file saved on Windows leaves, which would make "rack1" two zones. */
 static const char *name_option(const char *name)
 {
@@ -512,6 +534,8 @@ static void options_complete(struct daemon_options *o)
 			       (struct address_form){"nvme nvme+tcp", NVME_USUAL_PORT, true});
 		nvme_address_check(o, o->nvme[i]);
 	}
+	if (o->advertise)
+		advertise_option(o);
 	for (size_t i = 0; i < o->nvme_referral_count; i++)
 		referral_option(&o->nvme_referrals[i]);
 	if (o->init_pool_path)

@@ -140,6 +140,9 @@ static void start_main(void *arg)
 	manager_start(d->manager);
 	if (d->options.init_pool_path)
 		fiber_spawn(d->rt, "init-pool", init_pool_main, d);
+	const struct etcd_tls *etcd = &d->options.metastore_tls;
+	certificates_watch(&(struct certificate_files){"etcd-client", "etcd-ca", etcd->cert_file,
+						       etcd->key_file, etcd->ca_file});
 	api_start(&d->options, d->node, d->api, d->http);
 	nbd_start(&d->options, d->node, d->engines);
 	nvmf_start(&d->options, d->node, d->engines, d->api);
@@ -221,6 +224,8 @@ static void rooms_make(struct daemon *d)
 	node.cluster_tls = d->options.cluster_tls != CLUSTER_TLS_OFF;
 	node.copy_timeout_ns = d->options.copy_timeout_ns;
 	node.copy_grace_ns = d->options.copy_grace_ns;
+	node.advertised_address = d->options.advertise;
+	node.platform.certificates = certificates_list;
 	node.zone = d->options.zone;
 	node.fail_over_ns = d->options.fail_over_ns;
 	node.platform.pool_evict = pool_evict;

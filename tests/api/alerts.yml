@@ -10,6 +10,8 @@ tests:
       - {series: 'oxbow_ready{instance="a"}', values: '1x30'}
       - {series: 'oxbow_node_up{node="b",instance="a"}', values: '1x30'}
       - {series: 'oxbow_metastore_up{instance="a"}', values: '1x30'}
+      - {series: 'oxbow_certificate_expiry_time_seconds{use="api"}', values: '1296000x30'}
+      - {series: 'oxbow_certificate_reload_failed{use="api"}', values: '0x30'}
       - {series: 'oxbow_pool_up{pool="fast"}', values: '1x30'}
       - {series: 'oxbow_pool_free_bytes{pool="fast"}', values: '50x30'}
       - {series: 'oxbow_pool_reserve_bytes{pool="fast"}', values: '1x30'}
@@ -92,6 +94,42 @@ tests:
         eval_time: 29m
         exp_samples:
           - {labels: '{alertname="OxbowMetastoreAway"}', value: 1}
+  - name: etcd is out of space
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_metastore_fault{reason="MetastoreFull"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowMetastoreUnusable"}', value: 1}
+  - name: a node listens on every interface
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_condition{kind="node",name="b",reason="NodeLacksAddress"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowNodeLacksAddress"}', value: 1}
+  - name: a certificate has 13 days left
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_certificate_expiry_time_seconds{use="api"}', values: '1123200x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowCertificateExpires"}', value: 1}
+  - name: a new certificate lacks its key
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_certificate_reload_failed{use="api"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowCertificateNotReloaded"}', value: 1}
   - name: a pool is closed
     interval: 1m
     input_series:

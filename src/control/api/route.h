@@ -284,6 +284,8 @@ int settings_patch(struct call *c);
 /* routes_why.c */
 int volume_why_get(struct call *c);
 /* routes_cluster.c */
+struct js *show_metastore_fault(const struct node *n); /* null if there is none */
+struct js *show_certificates(const struct node *n);
 int cluster_get(struct call *c);
 int cluster_put(struct call *c);
 int cluster_delete(struct call *c);

@@ -73,6 +73,8 @@ static int stats_get(struct call *c)
 	js_set_u64(c->result, "uptime_ms", up_ns / NS_PER_MS);
 	struct node_meta_info meta;
 	js_set_bool(c->result, "metastore_is_away", node_meta_look(c->api->node, &meta) && !meta.answers);
+	js_set(c->result, "metastore_fault", show_metastore_fault(c->api->node));
+	js_set(c->result, "certificates", show_certificates(c->api->node));
 	js_set(c->result, "process", process);
 	js_set(c->result, "exports", show_engine_stats(c->api, &c->shown));
 	return 0;

@@ -3,6 +3,8 @@
 #include "control/cluster/cluster.h"
 #include "control/cluster/ticket.h"
 
+#define EXPIRING_NS (NS_PER_S * 14 * 86400) /* as in dist/oxbow-alerts.yml */
+
 static struct js *show_member(const struct node_cluster_member *member)
 {
 	struct js *value = js_object();
@@ -11,6 +13,38 @@ static struct js *show_member(const struct node_cluster_member *member)
 	js_set_bool(value, "is_leader", member->is_leader);
 	js_set_text(value, "message", member->words);
 	return value;
+}
+
+struct js *show_metastore_fault(const struct node *n)
+{
+	struct meta_fault fault;
+	if (!node_meta_fault(n, &fault))
+		return js_null();
+	struct js *value = js_object();
+	js_set_text(value, "reason", fault.reason);
+	js_set_text(value, "message", fault.message);
+	js_set_text(value, "hint", fault.hint);
+	return value;
+}
+
+struct js *show_certificates(const struct node *n)
+{
+	struct node_certificate all[NODE_CERTIFICATES_MAX];
+	struct js *list = js_array();
+	size_t count = node_certificates(n, all);
+	uint64_t now_ns = rt_wall_ns(node_rt(n));
+	for (size_t i = 0; i < count; i++) {
+		struct js *value = js_object();
+		js_set_text(value, "use", all[i].use);
+		js_set_time(value, "expires", all[i].expires_wall_ns);
+		js_set_text(value, "state",
+			    all[i].expires_wall_ns < now_ns		    ? "expired"
+			    : all[i].expires_wall_ns < now_ns + EXPIRING_NS ? "expiring"
+									    : "valid");
+		js_set_bool(value, "reload_failed", all[i].reload_failed);
+		js_push(list, value);
+	}
+	return list;
 }
 
 int cluster_get(struct call *c)
@@ -25,6 +59,7 @@ int cluster_get(struct call *c)
 	js_set_text(c->result, "name", now.name);
 	js_set_text(c->result, "metastore", now.has_etcd ? "etcd" : "file");
 	js_set(c->result, "members", members);
+	js_set(c->result, "fault", show_metastore_fault(c->api->node));
 	return 0;
 }
 

@@ -218,6 +218,7 @@ struct js *show_node(const struct node_info *node)
 	js_set_text(o, "address", node->address);
 	js_set_text(o, "zone", node->zone);
 	js_set_text(o, "duty", node->duty);
+	js_set_bool(o, "lacks_address", node->lacks_address);
 	js_set_bool(o, "leads", node->leads);
 	js_set_bool(o, "is_this", node->is_this);
 	js_set_bool(o, "is_alive", node->is_alive);

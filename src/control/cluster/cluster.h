@@ -14,7 +14,8 @@
 #include "control/access/access.h"
 #include "control/cluster/node_identity.h"
 
-/* Done when this node uses the cluster's records. is_new: the cluster is made with it, and its etcd must be empty. Doing it twice is doing it once. Suspends. */
+/* Done when this node uses the cluster's records. is_new: the cluster is made with it, and its etcd must be empty. Doing it twice is doing it once.
+ * A node that is in that cluster already takes the ticket's etcd endpoints and certificates. Suspends. */
 OX_CHECKED int node_cluster_join(struct node *n, const char *ticket, bool is_new, struct node_why *why);
 /* OXE_BUSY: a volume has its home here, or a copy. Suspends. */
 OX_CHECKED int node_cluster_leave(struct node *n, struct node_why *why);
@@ -39,6 +40,7 @@ struct node_info {
 	char zone[NODE_NAME_SIZE];
 	const char *duty;		   /* "serves" ... (wish.h); static */
 	bool is_this, is_alive, leads;	   /* leads: its manager is the one that acts */
+	bool lacks_address;		   /* node_lacks_address() */
 	uint32_t pool_count, volume_count; /* on record with it; volumes: those it is the home of */
 };
 /* Does not suspend, nor may fn. */

@@ -59,12 +59,34 @@ static int join_wait(struct node *n, const struct uuid *id, struct node_why *why
 	}
 }
 
+/* It needs no open metastore: the old certificates may have stopped working. */
+static int renew(struct node *n, struct uuid id, const char *ticket, bool is_new, struct node_why *why)
+{
+	char words[NODE_WORDS_SIZE];
+	bool has_changed;
+	int err = platform_of(n)->renew(ticket, is_new, &has_changed, words);
+	if (err)
+		return failed(why, err, "cannot join the cluster", words);
+	if (has_changed) {
+		LOG_INFO("cluster.renewed", "this node uses new endpoints or certificates for etcd",
+			 F_UUID("cluster", &id));
+		node_meta_reopen(n);
+	}
+	uint64_t end_ns = rt_now_ns(n->options.rt) + JOIN_NS;
+	while (!is_settled(n) && rt_now_ns(n->options.rt) < end_ns)
+		look_wait(n);
+	return is_settled(n) ? 0 : node_meta_away(n, why);
+}
+
 int node_cluster_join(struct node *n, const char *ticket, bool is_new, struct node_why *why)
 {
 	char words[NODE_WORDS_SIZE];
 	struct uuid id;
-	if (!platform_of(n))
+	struct node_cluster now;
+	if (!node_cluster_look(n, &now))
 		return no_clusters(why);
+	if (!uuid_is_nil(&now.id))
+		return renew(n, now.id, ticket, is_new, why);
 	struct meta *m = node_meta_enter(n);
 	if (!m)
 		return node_meta_away(n, why);

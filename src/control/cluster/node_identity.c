@@ -24,6 +24,7 @@
 
 #include "base/log.h"
 #include "control/context/node_impl.h"
+#include "data/frontend/where.h"
 
 #include <stdio.h>
 
@@ -155,6 +156,17 @@ static bool names_one_machine(const char *address)
 	return *address && !strstr(address, "tcp:0.0.0.0:") && !strstr(address, "tcp:[::]:");
 }
 
+/* An advertised address proves nothing, since a clone has the same options. A connection that stays on this machine, to the port on which this daemon
+ * listens everywhere, does. */
+static bool reaches_own_listener(const struct node *n, struct rt_conn *conn)
+{
+	if (!n->options.advertised_address || !*own_address(n) || names_one_machine(own_address(n)))
+		return false;
+	struct where own = where_of(own_address(n)), peer = where_of(rt_conn_peer(conn));
+	return own.is_v6 >= peer.is_v6 && strcmp(own.port, peer.port) == 0 &&
+	       where_is_near(rt_conn_local(conn), rt_conn_peer(conn));
+}
+
 /* Do the pools here have the node's in-sync replicas: some, and all that they should? */
 static bool holds_its_replicas(const struct node *n, const struct facts *facts)
 {
@@ -231,12 +243,13 @@ static int liveness_judge(struct admission *a, const char *address, enum verdict
 		int err = strcmp(address, own_address(n)) == 0
 				  ? OXE_CLOSED
 				  : rt_connect(rt, address, rt_now_exact_ns(rt) + CONNECT_NS, &conn);
-		if (err == OXE_CLOSED) {
+		bool is_self = !err && reaches_own_listener(n, conn);
+		if (!err)
+			rt_conn_close(conn);
+		if (err == OXE_CLOSED || is_self) {
 			*verdict = SAME_NODE;
 			return 0;
 		}
-		if (!err)
-			rt_conn_close(conn);
 		a->listening_ns = err ? 0 : a->listening_ns ? a->listening_ns : rt_now_ns(rt);
 		/* 0.1.0 answers no challenge. The heartbeat of a dead daemon ends after half of the fail-over time. */
 		if (a->listening_ns && rt_now_ns(rt) - a->listening_ns > n->options.fail_over_ns) {
@@ -300,8 +313,9 @@ static int judge(struct admission *a, enum verdict *verdict)
 		return 0;
 	const struct fact_node *registered = facts_node(a->facts, &n->id);
 	const char *address = registered && registered->address_count ? registered->addresses[0] : "";
+	const char *own = n->options.advertised_address ? n->options.advertised_address : own_address(n);
 	bool looks_the_same =
-		registered && strcmp(registered->name, n->name) == 0 && strcmp(address, own_address(n)) == 0;
+		registered && strcmp(registered->name, n->name) == 0 && strcmp(address, own) == 0;
 	if (is_older && !looks_the_same) {
 		if (!pools_are_tried(n) && waited_ns < RECOVERY_NS)
 			return 0;

@@ -20,7 +20,7 @@
 
 #define WATCH_NS	(5 * NS_PER_S)
 #define RETRY_MIN_NS	(100 * NS_PER_MS)
-#define RETRY_MAX_NS	(3 * NS_PER_S)	/* well below the life of a heartbeat */
+#define RETRY_MAX_NS	(10 * NS_PER_S)
 #define REGISTER_NS	NS_PER_S	/* after a failure */
 #define POOLS_LOOK_NS	(10 * NS_PER_S) /* at how full they are */
 #define POOL_TOLD_PARTS 16
@@ -101,7 +101,7 @@ static int follow(struct node *n, struct meta *m)
 		return err;
 	}
 	facts_take(&n->meta->facts, &fresh, rt_now_ns(n->options.rt));
-	n->meta->lists++;
+	n->meta->rewinds += revision < n->meta->revision;
 	n->meta->shift = meta_guard_shift(m);
 	n->meta->revision = revision;
 	struct node_pool *p;
@@ -245,6 +245,7 @@ static bool node_differs(const struct fact_node *was, const struct fact_node *is
 
 static void node_describe(const struct node *n, struct fact_node *out)
 {
+	const char *advertised = n->options.advertised_address;
 	*out = (struct fact_node){.id = n->id,
 				  .boot_id = n->options.boot_id,
 				  .enforces_leases = true,
@@ -254,8 +255,11 @@ static void node_describe(const struct node *n, struct fact_node *out)
 	for (size_t i = 0; i < n->cluster->address_count && out->address_count < FACT_ADDRESSES_MAX; i++) {
 		if (n->cluster->addresses[i].protocol != NODE_NVME_TCP)
 			continue;
+		if (advertised && !out->address_count)
+			snprintf(out->addresses[out->address_count++], FACT_TEXT_MAX, "%s", advertised);
 		size_t len = strlen(n->cluster->addresses[i].text);
-		if (len < FACT_TEXT_MAX)
+		if (len < FACT_TEXT_MAX &&
+		    !(advertised && strcmp(advertised, n->cluster->addresses[i].text) == 0))
 			memcpy(out->addresses[out->address_count++], n->cluster->addresses[i].text, len + 1);
 	}
 }

@@ -16,6 +16,7 @@ static void node_describe(const struct node *n, const struct fact_node *f, struc
 	const struct fact_volume *v;
 	*out = (struct node_info){.id = f->id, .is_this = uuid_equal(&f->id, &n->id)};
 	snprintf(out->name, sizeof(out->name), "%s", f->name);
+	out->lacks_address = node_lacks_address(n, f);
 	snprintf(out->address, sizeof(out->address), "%s", f->address_count ? f->addresses[0] : "");
 	snprintf(out->zone, sizeof(out->zone), "%s", f->zone);
 	out->duty = node_duty_name(f->duty);

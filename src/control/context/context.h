@@ -33,6 +33,15 @@ struct node_process {
 	uint32_t open_files, threads;
 };
 
+#define NODE_CERTIFICATES_MAX 8
+
+/* A certificate that this daemon depends on. */
+struct node_certificate {
+	const char *use;	  /* static: "api", "etcd-client" ... */
+	uint64_t expires_wall_ns; /* the earliest, if there are several */
+	bool reload_failed; /* its files have changed and cannot be used, so the old one is still in use */
+};
+
 /* What the node needs of the host beside rt: a place for its list, and a look around. Supplied by cmd/, or by a test. All
  * may suspend. */
 struct node_platform {
@@ -65,6 +74,8 @@ struct node_platform {
 	/* As state_load and state_save, for the leases of the volumes served here. NULL: only the metastore has them. */
 	int (*leases_load)(void *ctx, char **text);
 	int (*leases_save)(void *ctx, const char *text);
+	/* Returns how many. NULL: there are none. Does not suspend, and needs a big stack. */
+	size_t (*certificates)(struct node_certificate out[NODE_CERTIFICATES_MAX]);
 	const struct node_cluster_platform *cluster; /* NULL: there is none to be in */
 	/* Names the lock that this process holds on its data directory, uniquely within one boot. NULL: unknown. */
 	const char *data_dir_lock;
@@ -90,7 +101,9 @@ struct node_options {
 	uint64_t fail_over_ns;
 	const char *
 		cluster_secret; /* what nodes prove to each other for copies; NULL: none. Stays the caller's */
-	bool cluster_tls;	/* other nodes are asked through TLS, where there is a secret */
+	const char *
+		advertised_address; /* "tcp:IP:PORT" for other nodes and hosts; NULL: the first NVMe listener's */
+	bool cluster_tls;	    /* other nodes are asked through TLS, where there is a secret */
 	/* For how long a copy elsewhere may be silent until it counts as lost, and one that is lost is then waited for. 0: as
 	 * replica_remote.h and mirror.h have it. */
 	uint64_t copy_timeout_ns, copy_grace_ns;
@@ -109,6 +122,7 @@ struct node *node_context_new(const struct node_options *options);
 void node_context_free(struct node *n);
 struct rt *node_rt(const struct node *n);
 const struct uuid *node_id(const struct node *n);
+size_t node_certificates(const struct node *n, struct node_certificate out[NODE_CERTIFICATES_MAX]);
 void node_process_stats(struct node *n, struct node_process *out);
 
 /* What is found in a walk, to be looked at after it. The ids are the caller's to free. */
@@ -144,6 +158,8 @@ struct node_cluster {
 struct node_cluster_platform {
 	/* Has the store behind `m` go to the cluster of a ticket, which happens when the store is opened next. *id becomes the cluster's. */
 	int (*join)(struct meta *m, const char *ticket, bool is_new, struct uuid *id, char *words);
+	/* For a node that is in a cluster: takes the etcd endpoints and certificates of a ticket, from the next opening of the store on. */
+	int (*renew)(const char *ticket, bool is_new, bool *has_changed, char *words);
 	/* The next store is this node's own again, and empty. */
 	int (*leave)(char *words);
 	void (*look)(struct node_cluster *out);

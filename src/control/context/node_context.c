@@ -73,3 +73,8 @@ bool node_cluster_look(const struct node *n, struct node_cluster *out)
 	n->options.platform.cluster->look(out);
 	return true;
 }
+
+size_t node_certificates(const struct node *n, struct node_certificate out[NODE_CERTIFICATES_MAX])
+{
+	return n->options.platform.certificates ? n->options.platform.certificates(out) : 0;
+}

@@ -122,9 +122,11 @@ struct volume_health_facts {
 	bool is_replicated, is_creating, is_deleting;
 	bool serves, is_damaged, replicas_differ;
 	enum volume_wait wait;
-	uint64_t since_ns;	/* the primary has been unreachable, or has not served */
-	uint32_t wanted;	/* 0: its replicas are placed by hand */
-	uint32_t replica_count; /* a local volume has one */
+	const char
+		*metastore_fault; /* what the node that was asked knows beyond "unreachable"; may be NULL */
+	uint64_t since_ns;	  /* the primary has been unreachable, or has not served */
+	uint32_t wanted;	  /* 0: its replicas are placed by hand */
+	uint32_t replica_count;	  /* a local volume has one */
 	struct replica_health_facts replicas[HEALTH_REPLICAS_MAX];
 };
 

@@ -201,7 +201,8 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		advise_salvage(f, h, out);
 		break;
 	case WHY_METASTORE:
-		PUT(out->message, "its primary, %s, needs the metastore and cannot reach it", f->primary);
+		PUT(out->message, "its primary, %s, needs the metastore and cannot %s it", f->primary,
+		    f->metastore_fault ? "use" : "reach");
 		next = NEXT_NEEDS_METASTORE;
 		break;
 	case WHY_CONFIRMATION:
@@ -248,6 +249,10 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 	if (next == NEXT_NEEDS_METASTORE && out->needs_attention) {
 		PUT(out->advice,
 		    "Failover and rebuilds wait for the metastore, which is unreachable. To check it");
+		if (f->metastore_fault)
+			PUT(out->advice,
+			    "Fail-over and rebuilds wait for the metastore: %.232s. To see what helps",
+			    f->metastore_fault);
 		PUT(out->command, "oxbow cluster status");
 	}
 }

@@ -85,6 +85,13 @@ int meta_move_order(struct meta *old, const struct uuid *id, const char *ticket)
 	return record_put(old, META_MOVED, move_value(id, ticket, false), 0, &revision);
 }
 
+int meta_move_renew(struct meta *old, const struct meta_move *move, const char *ticket)
+{
+	uint64_t revision;
+	return record_put(old, META_MOVED, move_value(&move->id, ticket, move->is_over), move->revision,
+			  &revision);
+}
+
 int meta_move_cancel(struct meta *old, const struct meta_move *move)
 {
 	uint64_t revision;

@@ -34,6 +34,8 @@ OX_CHECKED int meta_move_look(struct meta *old, struct meta_move *out);
 void meta_move_free(struct meta_move *move);
 /* From now on the store is frozen. OXE_DIFFERS: it was before. */
 OX_CHECKED int meta_move_order(struct meta *old, const struct uuid *id, const char *ticket);
+/* The new store is reached by another ticket from now on. OXE_DIFFERS: the record has changed since it was read. */
+OX_CHECKED int meta_move_renew(struct meta *old, const struct meta_move *move, const char *ticket);
 /* Not after all: only after meta_move_run has refused it. */
 OX_CHECKED int meta_move_cancel(struct meta *old, const struct meta_move *move);
 

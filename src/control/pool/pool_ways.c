@@ -21,6 +21,11 @@ static void place_far(const struct node *n, const struct uuid *pool_id, struct w
 		snprintf(out->why, sizeof(out->why),
 			 "node %.100s does not accept replication connections (start oxbowd with --nvme)",
 			 node ? node->name : "unknown");
+	else if (node_lacks_address(n, node))
+		snprintf(out->why, sizeof(out->why),
+			 "node %.60s has the address %.20s, which other nodes cannot reach (start its oxbowd "
+			 "with --advertise IP)",
+			 node->name, node->addresses[0]);
 	else
 		snprintf(out->address, sizeof(out->address), "%s", node->addresses[0]);
 }

@@ -22,7 +22,7 @@ struct node_meta {
 	struct facts facts;
 	uint64_t revision, opens; /* of the facts; how often it was opened */
 	uint64_t shift;		  /* by which `revision` exceeds the store's own (meta_guard.h) */
-	uint64_t lists;		  /* how often all records were read */
+	uint64_t rewinds;	  /* how often `revision` went back */
 	struct meta_fault fault;  /* the last that was logged; it outlives a client */
 	uint32_t failures;	  /* in a row */
 	struct waitq changed, facts_changed;
@@ -37,12 +37,12 @@ void node_meta_free(struct node *n);
 
 /* NULL: nothing is known yet. */
 const struct facts *node_facts(const struct node *n);
-/* Of the table: it only grows. */
+/* Of the table: it grows, unless the store is restored from a backup. */
 uint64_t node_facts_revision(const struct node *n);
 /* The same as the store counts it, for comparing with other nodes; and waiting for such a one. */
 uint64_t node_store_revision(const struct node *n);
 void node_store_revision_wait(struct node *n, uint64_t revision, uint64_t deadline_ns);
-/* Until the table is past that revision or was read anew, the node stops, or it is deadline_ns. Suspends. */
+/* Until the table is past that revision or went back, the node stops, or it is deadline_ns. Suspends. */
 void node_facts_wait(struct node *n, uint64_t revision, uint64_t deadline_ns);
 /* Waits, briefly, until the table has all that the metastore holds now. Returns whether the table changed. Suspends. */
 bool node_facts_catch_up(struct node *n);
@@ -102,6 +102,8 @@ bool pool_is_served(const struct node *n, const struct fact_pool *f);
 const char *node_pool_name(const struct node *n, const struct uuid *id);
 /* Has the view, as it is known here, a copy of it in this pool, whatever that one's role? */
 bool mirrored_has_copy(const struct node *n, const struct uuid *volume_id, const struct uuid *pool_id);
+/* Is that other node registered under a wildcard address, which from here leads to this machine or this daemon and not to it? */
+bool node_lacks_address(const struct node *n, const struct fact_node *other);
 /* The lifetime of a heartbeat: half of the fail-over time. */
 uint32_t node_heartbeat_ttl_s(const struct node *n);
 

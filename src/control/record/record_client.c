@@ -197,8 +197,8 @@ void node_store_revision_wait(struct node *n, uint64_t revision, uint64_t deadli
 /* A store that was restored from a backup may not reach that revision for a long time. */
 void node_facts_wait(struct node *n, uint64_t revision, uint64_t deadline_ns)
 {
-	uint64_t lists = n->meta->lists;
-	while (!n->meta->leaving && n->meta->revision <= revision && n->meta->lists == lists) {
+	uint64_t rewinds = n->meta->rewinds;
+	while (!n->meta->leaving && n->meta->revision <= revision && n->meta->rewinds == rewinds) {
 		if (!waitq_wait_until(&n->meta->facts_changed, deadline_ns))
 			return;
 	}

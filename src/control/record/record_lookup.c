@@ -95,3 +95,17 @@ bool mirrored_has_copy(const struct node *n, const struct uuid *volume_id, const
 	}
 	return false;
 }
+
+/* Daemons of one machine do reach each other at 0.0.0.0, on different ports. */
+bool node_lacks_address(const struct node *n, const struct fact_node *other)
+{
+	const struct fact_node *self = facts_node(&n->meta->facts, &n->id);
+	const char *address = other->address_count ? other->addresses[0] : "";
+	if (other == self || (!strstr(address, "tcp:0.0.0.0:") && !strstr(address, "tcp:[::]:")))
+		return false;
+	for (uint32_t i = 0; self && i < self->address_count; i++) {
+		if (strcmp(self->addresses[i], address) == 0)
+			return true;
+	}
+	return !uuid_is_nil(&other->boot_id) && !uuid_equal(&other->boot_id, &n->options.boot_id);
+}

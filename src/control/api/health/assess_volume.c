@@ -377,6 +377,10 @@ enum health volume_assess(const struct survey *s, struct js *volume)
 	/* A readable name takes a search of all pools, and only commands need one. */
 	for (uint32_t i = 0; facts && h.health != HEALTH_HEALTHY && i < v->facts.replica_count; i++)
 		facts_pool_ref(facts, &v->pool_ids[i], v->pool_refs[i]);
+	struct meta_fault fault;
+	if (!s->metastore_reachable && node_meta_fault(s->api->node, &fault) &&
+	    fault.kind != META_FAULT_UNREACHABLE)
+		v->facts.metastore_fault = fault.message;
 	health_explain(&v->facts, &h, forecast.next, target, &e);
 
 	struct js *status = js_object();

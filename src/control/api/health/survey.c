@@ -38,7 +38,7 @@ struct survey survey_new(struct api *api)
 {
 	return (struct survey){.api = api,
 			       .nodes = mem_zalloc(sizeof(struct elsewhere)),
-			       .metastore_reachable = node_meta_answers(api->node)};
+			       .metastore_reachable = node_meta_is_usable(api->node)};
 }
 
 void survey_free(struct survey *s)
@@ -71,7 +71,7 @@ static void fetch(struct survey *s, const char *target)
 	if (!s->metastore_reachable)
 		survey_include_all(s);
 	elsewhere_fetch(s->api, &caller, s->nodes, target, CONNECT_NS);
-	s->metastore_reachable = node_meta_answers(s->api->node);
+	s->metastore_reachable = node_meta_is_usable(s->api->node);
 }
 
 static int by_volume_id(const void *a, const void *b)

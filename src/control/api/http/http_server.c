@@ -54,6 +54,8 @@ struct http_server {
 	pthread_mutex_t lock;	     /* for what follows */
 	struct guard guard;
 	struct list connections;
+	struct http_tls_credentials
+		*credentials; /* for new connections; NULL: those the library started with */
 };
 
 /* A connection, from before the library has it until it has it no more. The limits are ours: libmicrohttpd 0.9.75 locks itself out when it comes to its
@@ -63,6 +65,7 @@ struct http_connection {
 	struct http_daemon *daemon;
 	int fd;
 	uint64_t peer;
+	struct http_tls_credentials *credentials;
 	uint64_t deadline_ns; /* for what the client is doing; 0: it is us */
 };
 
@@ -173,6 +176,7 @@ static struct http_connection *connection_new(struct http_daemon *d, int fd, uin
 static void connection_free(struct http_connection *c)
 {
 	c->daemon->connection_count--;
+	http_tls_credentials_put(c->credentials);
 	list_del(&c->link);
 	free(c);
 }
@@ -196,6 +200,12 @@ static void on_connection(void *ctx, struct MHD_Connection *connection, void **c
 		*context = connection_by_fd(s, fd);
 	else if (*context)
 		connection_free(*context);
+	struct http_connection *c = what == MHD_CONNECTION_NOTIFY_STARTED ? *context : NULL;
+	/* The library cannot replace its own, and has not begun the handshake yet. */
+	if (c && c->daemon->is_tls && s->credentials)
+		c->credentials = http_tls_credentials_use(
+			s->credentials,
+			MHD_get_connection_info(connection, MHD_CONNECTION_INFO_GNUTLS_SESSION)->tls_session);
 	pthread_mutex_unlock(&s->lock);
 }
 
@@ -653,6 +663,19 @@ int http_server_remote(struct http_server *s, const struct http_tls_files *tls, 
 	*file = NULL;
 	s->remote.is_tls = tls->certificate != NULL;
 	return daemon_begin(&s->remote, s->remote.is_tls ? &texts : NULL);
+}
+
+int http_server_tls_reload(struct http_server *s, const struct http_tls_files *tls, const char **file)
+{
+	struct http_tls_credentials *loaded;
+	int err = http_tls_credentials_load(tls, &loaded, file);
+	if (err)
+		return err;
+	pthread_mutex_lock(&s->lock);
+	http_tls_credentials_put(s->credentials);
+	s->credentials = loaded;
+	pthread_mutex_unlock(&s->lock);
+	return 0;
 }
 
 static void *listener_main(void *arg)

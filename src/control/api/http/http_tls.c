@@ -30,9 +30,14 @@ static gnutls_datum_t datum_of(char *text)
 	return (gnutls_datum_t){(unsigned char *)text, (unsigned)strlen(text)};
 }
 
-/* The library that serves them would only say that it cannot start. */
-static int certificates_check(const struct http_tls_texts *t, const struct http_tls_files *files,
-			      const char **file)
+struct http_tls_credentials {
+	gnutls_certificate_credentials_t gnutls;
+	unsigned references;
+};
+
+/* `out` is NULL for a check alone: the library that serves them would only say that it cannot start. */
+static int credentials_make(const struct http_tls_texts *t, const struct http_tls_files *files,
+			    struct http_tls_credentials **out, const char **file)
 {
 	gnutls_certificate_credentials_t c;
 	if (gnutls_certificate_allocate_credentials(&c) != 0)
@@ -46,8 +51,13 @@ static int certificates_check(const struct http_tls_texts *t, const struct http_
 		*file = files->client_ca;
 		err = gnutls_certificate_set_x509_trust_mem(c, &ca, GNUTLS_X509_FMT_PEM) > 0 ? 0 : OXE_INVAL;
 	}
-	gnutls_certificate_free_credentials(c);
-	return err;
+	if (err || !out) {
+		gnutls_certificate_free_credentials(c);
+		return err;
+	}
+	*out = mem_alloc(sizeof(**out));
+	**out = (struct http_tls_credentials){.gnutls = c, .references = 1};
+	return 0;
 }
 
 int http_tls_load(const struct http_tls_files *files, struct http_tls_texts *out, const char **file)
@@ -63,7 +73,38 @@ int http_tls_load(const struct http_tls_files *files, struct http_tls_texts *out
 		*file = files->client_ca;
 		err = file_read(files->client_ca, &out->client_ca);
 	}
-	return err ? err : certificates_check(out, files, file);
+	return err ? err : credentials_make(out, files, NULL, file);
+}
+
+int http_tls_credentials_load(const struct http_tls_files *files, struct http_tls_credentials **out,
+			      const char **file)
+{
+	struct http_tls_texts texts;
+	int err = http_tls_load(files, &texts, file);
+	if (!err)
+		err = credentials_make(&texts, files, out, file);
+	if (texts.key)
+		explicit_bzero(texts.key, strlen(texts.key));
+	free(texts.key);
+	free(texts.certificate);
+	free(texts.client_ca);
+	return err;
+}
+
+struct http_tls_credentials *http_tls_credentials_use(struct http_tls_credentials *credentials, void *session)
+{
+	if (gnutls_credentials_set(session, GNUTLS_CRD_CERTIFICATE, credentials->gnutls) != 0)
+		mem_exhausted("a TLS session");
+	credentials->references++;
+	return credentials;
+}
+
+void http_tls_credentials_put(struct http_tls_credentials *credentials)
+{
+	if (!credentials || --credentials->references > 0)
+		return;
+	gnutls_certificate_free_credentials(credentials->gnutls);
+	free(credentials);
 }
 
 /* ---- theirs ---------------------------------------------------------------------------------------------------------- */

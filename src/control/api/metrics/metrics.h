@@ -31,6 +31,9 @@
 	X(METASTORE_UP, "oxbow_metastore_up", GAUGE, "1 if the metastore is reachable.") \
 	X(METASTORE_OPENS, "oxbow_metastore_opens_total", COUNTER, "Times the metastore was opened.") \
 	X(METASTORE_REVISION, "oxbow_metastore_revision", GAUGE, "Latest known metastore revision; it increases with every change.") \
+	X(METASTORE_FAULT, "oxbow_metastore_fault", GAUGE, "Always 1; present while the metastore is unusable, labelled with the reason.") \
+	X(CERTIFICATE_EXPIRY, "oxbow_certificate_expiry_time_seconds", GAUGE, "When a certificate in use expires, in seconds since 1970.") \
+	X(CERTIFICATE_RELOAD_FAILED, "oxbow_certificate_reload_failed", GAUGE, "1 if changed TLS files are unusable, so that the old certificate is still in use.") \
 	X(MANAGER_LEADS, "oxbow_manager_leads", GAUGE, "1 if this node's manager is the leader.") \
 	X(MANAGER_LOOKS, "oxbow_manager_looks_total", COUNTER, "Reconciliation passes of the manager.") \
 	X(MANAGER_VOLUMES, "oxbow_manager_volumes_total", COUNTER, "Volumes reconciled by the manager.") \

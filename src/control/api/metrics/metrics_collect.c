@@ -40,6 +40,9 @@ static bool node_add(void *ctx, const struct node_info *i)
 	metric_add(ctx, METRIC_NODE_POOLS, labels, i->pool_count);
 	metric_add(ctx, METRIC_NODE_VOLUMES, labels, i->volume_count);
 	FLAG(ctx, METRIC_NODE_DUTY, {"node", i->name}, {"duty", i->duty});
+	if (i->lacks_address)
+		FLAG(ctx, METRIC_CONDITION, {"kind", "node"}, {"name", i->name},
+		     {"reason", "NodeLacksAddress"});
 	return true;
 }
 
@@ -51,8 +54,22 @@ static void metastore_add(struct node *n, struct metrics *m)
 	metric_add(m, METRIC_METASTORE_UP, NO_LABELS, i.answers);
 	metric_add(m, METRIC_METASTORE_OPENS, NO_LABELS, (double)i.opens);
 	metric_add(m, METRIC_METASTORE_REVISION, NO_LABELS, (double)i.revision);
+	struct meta_fault fault;
+	if (node_meta_fault(n, &fault))
+		FLAG(m, METRIC_METASTORE_FAULT, {"reason", fault.reason});
 	attempts_add(m, "metastore", "", i.failures);
 	attempts_add(m, "reaper", "", i.reap_failures);
+}
+
+static void certificates_add(const struct node *n, struct metrics *m)
+{
+	struct node_certificate all[NODE_CERTIFICATES_MAX];
+	size_t count = node_certificates(n, all);
+	for (size_t i = 0; i < count; i++) {
+		size_t labels = LABELS(m, {"use", all[i].use});
+		metric_add(m, METRIC_CERTIFICATE_EXPIRY, labels, (double)all[i].expires_wall_ns / NS_PER_S);
+		metric_add(m, METRIC_CERTIFICATE_RELOAD_FAILED, labels, all[i].reload_failed);
+	}
 }
 
 static void manager_add(const struct manager *manager, struct metrics *m)
@@ -378,6 +395,7 @@ static void daemon_add(struct api *api, struct metrics *m)
 	node_reasons_walk(api->node, reason_add, m);
 	node_walk(api->node, node_add, m);
 	metastore_add(api->node, m);
+	certificates_add(api->node, m);
 	manager_add(api->manager, m);
 	resources_add(api, m);
 	process_add(api->node, m);

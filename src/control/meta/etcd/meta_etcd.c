@@ -33,7 +33,7 @@
 #define COMPACT_STEPS	 10 /* history is cut when a tenth of it is new */
 
 struct member {
-	char *endpoint;
+	char *endpoint, *certificate;
 	bool is_away, is_leader;
 	enum meta_fault_kind fault; /* why it is away, if more is known than that */
 	char words[ETCD_HTTP_WORDS_SIZE];
@@ -163,6 +163,10 @@ static int member_ask(struct client *c, struct request *r, unsigned index, uint6
 	else
 		member_here(c, index);
 
+	if (call.server_certificate) {
+		free(c->members[index].certificate);
+		c->members[index].certificate = call.server_certificate;
+	}
 	if (call.is_tls_failure)
 		c->members[index].fault = META_FAULT_TLS;
 	if (r->fault == META_FAULT_NO_GATEWAY) {
@@ -763,7 +767,8 @@ size_t meta_etcd_members(const struct meta *m, struct meta_etcd_member out[META_
 		out[i] = (struct meta_etcd_member){.endpoint = member->endpoint,
 						   .answers = !member->is_away,
 						   .is_leader = member->is_leader,
-						   .words = member->words};
+						   .words = member->words,
+						   .certificate = member->certificate};
 	}
 	return c->member_count;
 }
@@ -778,8 +783,10 @@ static void etcd_close(struct meta *m)
 	waitq_wake_all(&c->leave);
 	group_wait(&c->lookers);
 	etcd_http_free(c->http);
-	for (unsigned i = 0; i < c->member_count; i++)
+	for (unsigned i = 0; i < c->member_count; i++) {
 		free(c->members[i].endpoint);
+		free(c->members[i].certificate);
+	}
 	free(c->space);
 	free(c);
 }

@@ -41,6 +41,7 @@ struct meta_etcd_member {
 	const char *endpoint;
 	bool answers, is_leader; /* when it was last asked */
 	const char *words;	 /* why it does not answer; "" */
+	const char *certificate; /* that it presented last, in PEM; NULL: none */
 };
 /* Returns how many. The texts are good until the next suspension. */
 size_t meta_etcd_members(const struct meta *m, struct meta_etcd_member out[META_ETCD_MEMBERS_MAX]);

@@ -19,11 +19,12 @@
 #include <stdio.h>
 #include <time.h>
 
-#define CONNECT_LIMIT_MS 1000L
-#define RESOLVE_LIMIT_MS 400
-#define RESOLVE_WAIT_MS	 5
-#define IDLE_WAIT_MS	 60000
-#define ANSWER_MAX_BYTES (8 * MiB)
+#define CONNECT_LIMIT_MS  1000L
+#define RESOLVE_LIMIT_MS  400
+#define RESOLVE_WAIT_MS	  5
+#define CONNECTION_LIFE_S 300L /* so that replaced certificates, on either side, come into use */
+#define IDLE_WAIT_MS	  60000
+#define ANSWER_MAX_BYTES  (8 * MiB)
 
 struct etcd_http {
 	CURLM *multi;
@@ -104,6 +105,8 @@ static CURL *easy_new(const struct etcd_http *http, struct etcd_call *call)
 	call->error = mem_zalloc(CURL_ERROR_SIZE);
 	curl_easy_setopt(easy, CURLOPT_ERRORBUFFER, call->error);
 	curl_easy_setopt(easy, CURLOPT_RESOLVE, call->addresses);
+	curl_easy_setopt(easy, CURLOPT_CERTINFO, (long)!call->line);
+	curl_easy_setopt(easy, CURLOPT_MAXLIFETIME_CONN, CONNECTION_LIFE_S);
 	curl_easy_setopt(easy, CURLOPT_URL, call->url);
 	curl_easy_setopt(easy, CURLOPT_POSTFIELDS, call->body);
 	curl_easy_setopt(easy, CURLOPT_HTTPHEADER, http->headers);
@@ -183,11 +186,24 @@ static bool is_tls_failure(CURLcode code, const char *error)
 	       code == CURLE_SSL_CACERT_BADFILE || (code && strstr(error, " alert "));
 }
 
+static char *server_certificate(CURL *easy)
+{
+	struct curl_certinfo *chain = NULL;
+	if (curl_easy_getinfo(easy, CURLINFO_CERTINFO, &chain) || !chain || chain->num_of_certs < 1)
+		return NULL;
+	for (const struct curl_slist *field = chain->certinfo[0]; field; field = field->next) {
+		if (strncmp(field->data, "Cert:", strlen("Cert:")) == 0)
+			return mem_strdup(field->data + strlen("Cert:"));
+	}
+	return NULL;
+}
+
 static void call_end(struct etcd_http *http, struct etcd_call *call, CURLcode code)
 {
 	long status = 0;
 	curl_easy_getinfo(call->easy, CURLINFO_RESPONSE_CODE, &status);
 	call->outcome = code == CURLE_OK ? ETCD_ANSWERED : call->begun ? ETCD_LOST : ETCD_UNSENT;
+	call->server_certificate = call->line ? NULL : server_certificate(call->easy);
 	call->is_tls_failure = is_tls_failure(code, call->error);
 	text_utf8(call->words, sizeof(call->words),
 		  call->is_tls_failure && *call->error ? call->error
@@ -261,7 +277,7 @@ static void call_give(struct etcd_http *http, struct etcd_call *call)
 {
 	call->rt = rt_current();
 	call->begun = 0;
-	call->addresses = NULL;
+	call->addresses = call->server_certificate = NULL;
 	call->resolve_until_ms = 0;
 	call->is_tls_failure = false;
 	call->answer = (struct text){0};

@@ -50,7 +50,8 @@ struct etcd_call {
 
 	enum etcd_outcome outcome;
 	char words[ETCD_HTTP_WORDS_SIZE]; /* why it was not answered */
-	bool is_tls_failure;		  /* a certificate, ours or the server's, is the reason */
+	char *server_certificate; /* PEM, to be free()d, if the call is no stream and made a new TLS connection; else NULL */
+	bool is_tls_failure; /* a certificate, ours or the server's, is the reason */
 
 	/* Private. */
 	struct list link;

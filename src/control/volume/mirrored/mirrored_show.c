@@ -207,10 +207,13 @@ static void waiting_describe(const struct node *n, const struct mirrored *v, str
 	struct node_condition *c = &out->condition;
 	*c = (struct node_condition){.reason = "VolumeWaits", .since_wall_ns = v->waits_since_wall_ns};
 	out->has_condition = true;
-	if (!node_meta_answers(n)) {
+	struct meta_fault fault;
+	if (node_meta_fault(n, &fault)) {
 		out->waits_for = "metastore";
 		snprintf(c->message, sizeof(c->message), "is unavailable: it needs the metastore: %.200s",
-			 *n->meta->why ? n->meta->why : "unreachable");
+			 meta_fault_is_specific(&fault) ? fault.message
+			 : *n->meta->why		? n->meta->why
+							: "unreachable");
 		snprintf(c->hint, sizeof(c->hint),
 			 "bring the metastore back, and the volume resumes; see 'oxbow cluster status'");
 	} else if (rollback_describe(v, out)) {

@@ -158,10 +158,15 @@ static int copies_make_or_tell(struct mirrored *v, const struct fact_volume *f, 
 						   : mirrored_clone_make(v, f, view, revision, &failed);
 	snprintf(hint, sizeof(hint), "Oxbow keeps retrying; to cancel, run 'oxbow volume delete %s'",
 		 f->name);
-	if (err && err != OXE_DIFFERS)
-		condition(v, "CopyNotMade", hint, "cannot create a replica in pool %s: %s",
-			  pool_call(v->node, &view->replicas[failed].pool_id, pool, sizeof(pool)),
-			  err_text(err));
+	if (!err || err == OXE_DIFFERS)
+		return err;
+	const struct fact_pool *p = facts_pool(&v->node->meta->facts, &view->replicas[failed].pool_id);
+	const struct fact_node *node = p ? facts_node(&v->node->meta->facts, &p->node_id) : NULL;
+	condition(v, "CopyNotMade", hint, "cannot create a replica in pool %s: %s",
+		  pool_call(v->node, &view->replicas[failed].pool_id, pool, sizeof(pool)),
+		  node && node_lacks_address(v->node, node)
+			  ? "other nodes cannot reach its address; start its oxbowd with --advertise IP"
+			  : err_text(err));
 	return err;
 }
 

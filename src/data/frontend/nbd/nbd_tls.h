@@ -8,6 +8,9 @@
 /* OXE_INVAL if a file cannot be used (logged). */
 OX_CHECKED int nbd_tls_context_new(const struct nbd_tls_options *options, struct tls_context **out);
 
+/* New connections use what the files hold now. After an error (logged) nothing has changed. From a big stack. */
+OX_CHECKED int nbd_tls_reload(struct nbd_server *server, const struct nbd_tls_options *options);
+
 /* The handshake, as server, on a link that is plain so far; link->tls is set. When it fails, `because` says why (static
  * text). Suspends; from a big stack. */
 OX_CHECKED int nbd_tls_start(const struct tls_context *context, struct link *link, const char **because);
