@@ -43,6 +43,9 @@ bool nbd_is_there(const struct attach *a, const struct uuid *id);
 /* Each volume that has a loop device of ours. */
 void nbd_walk(struct attach *a, void (*fn)(void *ctx, const struct uuid *id), void *ctx);
 
+/* OXE_UNSUPPORTED: a new attachment has several paths, and this kernel would use only one. */
+OX_CHECKED int nvme_multipath_check(struct attach *a, const struct attach_record *r);
+
 #define NVME_PATHS_MAX 256
 struct nvme_found {
 	unsigned controller_count;

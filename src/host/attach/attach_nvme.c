@@ -438,10 +438,33 @@ static void adopt(struct attach *a, struct attach_record *r)
 	(void)!connect_all(a, r);
 }
 
+int nvme_multipath_check(struct attach *a, const struct attach_record *r)
+{
+	static const char problem[] = "native NVMe multipath is off, so I/O would hang after a fail-over";
+	char path[ATTACH_PATH_SIZE];
+	path_format(path, "%s/module/nvme_core/parameters", a->sys);
+	bool has_parameters = access(path, F_OK) == 0;
+	path_format(path, "%s/module/nvme_core/parameters/multipath", a->sys);
+	/* A kernel that was built without multipath lacks this one parameter. */
+	bool is_off = attribute_is(path, "N") || (has_parameters && access(path, F_OK) != 0);
+	if (!is_off || !strchr(r->at, ' '))
+		return 0;
+	if (r->phase == ATTACH_MADE) { /* a device that the host had before is better than none */
+		attach_note(a, "%s: %s; boot with nvme_core.multipath=Y", r->volume, problem);
+		return 0;
+	}
+	return attach_why(a, OXE_UNSUPPORTED,
+			  "boot with nvme_core.multipath=Y, or do without fail-over: name only the primary "
+			  "with --at HOST:PORT",
+			  "cannot attach %s: %s", r->volume, problem);
+}
+
 static int make(struct attach *a, struct attach_record *r)
 {
 	struct attach_device d;
-	int err = connect_all(a, r);
+	int err = nvme_multipath_check(a, r);
+	if (!err)
+		err = connect_all(a, r);
 	if (err)
 		return err;
 	struct deadline end = deadline_in(READY_TIMEOUT_MS);

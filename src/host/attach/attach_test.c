@@ -247,6 +247,25 @@ TEST(only_connections_to_volumes_of_ours_are_looked_at)
 
 /* ---- several ways ---------------------------------------------------------------------------------------------------- */
 
+TEST(several_paths_are_refused_without_native_multipath)
+{
+	struct attach_record r = record_of(whole);
+	world_begin();
+	r.phase = ATTACH_INTENDED;
+	file_put(w.sys, "module/nvme_core/parameters/io_timeout", "30\n");
+	CHECK_OK(nvme_multipath_check(&w.a, &r)); /* one path */
+	attach_path_add(r.at, "127.0.0.2:4420");
+	CHECK_ERR(nvme_multipath_check(&w.a, &r), OXE_UNSUPPORTED); /* built without it */
+	file_put(w.sys, "module/nvme_core/parameters/multipath", "Y\n");
+	CHECK_OK(nvme_multipath_check(&w.a, &r));
+	file_put(w.sys, "module/nvme_core/parameters/multipath", "N\n");
+	CHECK_ERR(nvme_multipath_check(&w.a, &r), OXE_UNSUPPORTED);
+	CHECK(strstr(w.a.hint, "nvme_core.multipath=Y") != NULL);
+	r.phase = ATTACH_MADE; /* after a reboot */
+	CHECK_OK(nvme_multipath_check(&w.a, &r));
+	world_end();
+}
+
 TEST(what_the_kernel_says_of_a_connection_is_an_address_of_the_list)
 {
 	static const char *const table[][2] = {
