@@ -124,6 +124,25 @@ static bool path_find(void *ctx, const struct uuid *volume_id, struct nvmf_path_
 	return true;
 }
 
+/* The metastore does not list snapshots. A node that can take over has a replica, and that has them. */
+static bool path_find_snapshot(void *ctx, const struct uuid *snapshot_id, struct nvmf_path_volume *out)
+{
+	const struct node *n = ctx;
+	const struct node_pool *p;
+	struct snapshot_info info;
+	list_for_each (p, &n->pools->list, link) {
+		if (!pool_is_open(p) || layer_get_any(p->pool, snapshot_id, &info) != 0 ||
+		    pool_name_check(info.name) != 0 || !path_find(ctx, &info.volume_id, out))
+			continue;
+		out->volume_id = info.volume_id;
+		out->info.id = *snapshot_id;
+		out->info.size_bytes = info.size_bytes;
+		out->info.read_only = true;
+		return true;
+	}
+	return false;
+}
+
 static void path_volumes_walk(void *ctx, void (*fn)(void *fn_ctx, const struct uuid *volume_id), void *fn_ctx)
 {
 	const struct node *n = ctx;
@@ -183,6 +202,7 @@ struct nvmf_paths node_nvme_paths(struct node *n)
 	return (struct nvmf_paths){.ctx = n,
 				   .number = path_number,
 				   .find = path_find,
+				   .find_snapshot = path_find_snapshot,
 				   .volumes_walk = path_volumes_walk,
 				   .addresses_walk = path_addresses_walk,
 				   .note_get = path_note_get};

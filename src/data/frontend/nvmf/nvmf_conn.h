@@ -394,6 +394,8 @@ static inline const char *nvmf_name(const struct nvmf_controller *ctrl)
 bool nvmf_path_find(const struct nvmf_server *server, const struct uuid *volume_id,
 		    struct nvmf_path_volume *out);
 /* Does one beside this node? Does not suspend. */
+bool nvmf_path_find_snapshot(const struct nvmf_server *server, const struct uuid *snapshot_id,
+			     struct nvmf_path_volume *out);
 bool nvmf_path_has_others(const struct nvmf_server *server, const struct uuid *volume_id);
 /* A note of any volume that may be asked for here (engines_note_get). Suspends. */
 OX_CHECKED int nvmf_note_get(struct nvmf_server *server, const struct uuid *volume_id,

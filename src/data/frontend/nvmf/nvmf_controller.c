@@ -193,11 +193,18 @@ struct subject {
 	uint16_t cntlid; /* for its next controller */
 };
 
+static const struct uuid *subject_volume_id(const struct subject *s)
+{
+	if (s->engine)
+		return engine_volume_id(s->engine);
+	return uuid_is_nil(&s->away.volume_id) ? &s->away.info.id : &s->away.volume_id;
+}
+
 static void subsystem_join(struct nvmf_controller *ctrl, const struct subject *s)
 {
 	const struct uuid *id = &nvmf_info(ctrl)->id;
 	ctrl->size_told = nvmf_info(ctrl)->size_bytes;
-	ctrl->subsystem = subsystem_take(ctrl->server, id, s->engine ? engine_volume_id(s->engine) : id);
+	ctrl->subsystem = subsystem_take(ctrl->server, id, subject_volume_id(s));
 	list_add_tail(&ctrl->subsystem->controllers, &ctrl->link_in_subsystem);
 }
 
@@ -241,13 +248,18 @@ static void queue_add(struct nvmf_controller *ctrl, struct nvmf_conn *c, const s
 }
 
 /* A snapshot's name opens no volume. */
-static int open_snapshot(struct engines *engines, const struct uuid *id, struct engine **out)
+static int open_snapshot(struct nvmf_server *server, const struct uuid *id, struct subject *out)
 {
-	int err = engine_open_id(engines, id, out);
-	if (err || !uuid_equal(engine_volume_id(*out), id))
-		return err;
-	engine_close(*out);
-	*out = NULL;
+	int err = engine_open_id(server->engines, id, &out->engine);
+	if (err) {
+		out->engine = NULL;
+		out->is_away = nvmf_path_find_snapshot(server, id, &out->away);
+		return out->is_away ? 0 : err;
+	}
+	if (!uuid_equal(engine_volume_id(out->engine), id))
+		return 0;
+	engine_close(out->engine);
+	out->engine = NULL;
 	return OXE_NOENT;
 }
 
@@ -274,7 +286,7 @@ static uint16_t open_subsystem(struct nvmf_conn *c, const struct nvme_connect_da
 	if (nvme_nqn_to_volume(data->subnqn, &id) == 0)
 		err = open_volume(c->server, &id, out);
 	else if (nvme_nqn_to_snapshot(data->subnqn, &id) == 0)
-		err = open_snapshot(c->server->engines, &id, &out->engine);
+		err = open_snapshot(c->server, &id, out);
 	else
 		return ANSWER(NVME_CONNECT_IN_DATA(subnqn), NVME_STATUS_CONNECT_INVALID | NVME_STATUS_DNR);
 	if (err)
@@ -332,7 +344,7 @@ static uint16_t settle(struct nvmf_controller *ctrl, const char *peer)
 static uint16_t cntlid_choose(struct nvmf_server *server, const char *subnqn, struct subject *s)
 {
 	struct nvmf_path_volume known;
-	const struct uuid *id = s->engine ? engine_volume_id(s->engine) : &s->away.info.id;
+	const struct uuid *id = subject_volume_id(s);
 	bool is_shared = (s->engine || s->is_away) && nvmf_path_find(server, id, &known);
 	uint32_t number = is_shared ? server->paths.number(server->paths.ctx) : 0;
 	if (!is_shared || number)

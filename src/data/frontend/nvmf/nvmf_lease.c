@@ -29,6 +29,8 @@ static int admit(struct nvmf_controller *ctrl)
 	lease_token_split(ctrl->hostnqn, &client.token);
 	if (ctrl->engine)
 		return engine_admit(ctrl->engine, &client);
+	if (ctrl->away.info.read_only) /* a lease keeps nobody from a snapshot */
+		return 0;
 	return engines_lease_check(ctrl->server->engines, &ctrl->subsystem->volume_id, &client.token);
 }
 

@@ -30,6 +30,18 @@ bool nvmf_path_find(const struct nvmf_server *server, const struct uuid *volume_
 	return p->find && p->find(p->ctx, volume_id, out);
 }
 
+bool nvmf_path_find_snapshot(const struct nvmf_server *server, const struct uuid *snapshot_id,
+			     struct nvmf_path_volume *out)
+{
+	const struct nvmf_paths *p = &server->paths;
+	return p->find_snapshot && p->find_snapshot(p->ctx, snapshot_id, out);
+}
+
+static bool is_snapshot(const struct nvmf_subsystem *s)
+{
+	return !uuid_equal(&s->id, &s->volume_id);
+}
+
 static void count_one(void *ctx, const char *address)
 {
 	(void)address;
@@ -91,7 +103,8 @@ static int wait_until_served(const struct nvmf_subsystem *s, struct engine *e)
 /* Who has a reservation is known before anybody passes. */
 static int engine_take(struct nvmf_subsystem *s, struct engine **out)
 {
-	int err = engine_open_volume(s->server->engines, &s->id, out);
+	int err = is_snapshot(s) ? engine_open_id(s->server->engines, &s->id, out)
+				 : engine_open_volume(s->server->engines, &s->id, out);
 	if (err)
 		return err;
 	err = wait_until_served(s, *out);
@@ -154,7 +167,8 @@ void nvmf_path_look(struct nvmf_controller *ctrl)
 	struct nvmf_subsystem *s = ctrl->subsystem;
 	if (ctrl->is_ending)
 		return;
-	if (!nvmf_path_find(ctrl->server, &s->id, &ctrl->away)) {
+	if (is_snapshot(s) ? !nvmf_path_find_snapshot(ctrl->server, &s->id, &ctrl->away)
+			   : !nvmf_path_find(ctrl->server, &s->id, &ctrl->away)) {
 		nvmf_controller_end(ctrl, "the volume no longer exists");
 		return;
 	}

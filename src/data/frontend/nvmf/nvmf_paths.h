@@ -13,7 +13,8 @@
 #define NVMF_NODES_MAX 254 /* their numbers begin with 1 */
 
 struct nvmf_path_volume {
-	struct vol_info info; /* as it is on record; it follows the volume a moment later */
+	struct vol_info info;  /* as it is on record; it follows the volume a moment later */
+	struct uuid volume_id; /* set only for a snapshot: whose it is */
 	char name[POOL_NAME_MAX + 1];
 	bool is_home; /* an engine of it runs here, or will in a moment */
 };
@@ -24,6 +25,8 @@ struct nvmf_paths {
 	uint32_t (*number)(void *ctx);
 	/* False: there is no such volume, or it is one of a pool's. */
 	bool (*find)(void *ctx, const struct uuid *volume_id, struct nvmf_path_volume *out);
+	/* The same for a snapshot of such a volume; `name` is the volume's. May be NULL. */
+	bool (*find_snapshot)(void *ctx, const struct uuid *snapshot_id, struct nvmf_path_volume *out);
 	void (*volumes_walk)(void *ctx, void (*fn)(void *fn_ctx, const struct uuid *volume_id), void *fn_ctx);
 	/* Where other nodes that are alive serve NVMe: tcp:HOST:PORT. */
 	void (*addresses_walk)(void *ctx, void (*fn)(void *fn_ctx, const char *address), void *fn_ctx);

@@ -129,7 +129,10 @@ static bool find_in_named(struct nvmf_conn *c, const char *identity, const struc
 {
 	struct uuid volume_id, snapshot_id;
 	if (nvme_nqn_to_snapshot(name->subnqn, &snapshot_id) == 0) {
-		if (engines_volume_of(c->server->engines, &snapshot_id, &volume_id))
+		struct nvmf_path_volume known;
+		if (nvmf_path_find_snapshot(c->server, &snapshot_id, &known))
+			volume_id = known.volume_id;
+		else if (engines_volume_of(c->server->engines, &snapshot_id, &volume_id))
 			return left_without_a_word(c, "the snapshot is not on this node");
 	} else if (nvme_nqn_to_volume(name->subnqn, &volume_id)) {
 		return false;
