@@ -45,6 +45,21 @@ static void health_print(const struct js *volume)
 	text_free(&cause);
 }
 
+static void devices_print(const struct js *devices, const struct js *volume)
+{
+	for (size_t i = 0; i < js_length(devices); i++) {
+		const struct js *d = js_at(devices, i);
+		const char *node = js_path_text(d, "node");
+		if (strcmp(node, js_path_text(volume, "node")) == 0)
+			printf("The ublk device %s on %s waits: %s.\n", js_path_text(d, "device"), node,
+			       js_path_text(d, "message"));
+		else
+			printf("The ublk device %s on %s waits: it needs the primary on its own node.\n"
+			       "To resume its I/O: oxbow volume move %s --to %s\n",
+			       js_path_text(d, "device"), node, js_path_text(volume, "name"), node);
+	}
+}
+
 static void history_print(const struct js *list, const char *key, const char *title)
 {
 	size_t count = js_length(list);
@@ -70,6 +85,7 @@ int volume_why(struct cli *cli)
 		return answer_done(&a);
 	}
 	health_print(js_get(a.body, "volume"));
+	devices_print(js_get(a.body, "waiting_devices"), js_get(a.body, "volume"));
 	lease_print(js_path(a.body, "volume.lease"), "Lease: ");
 	history_print(js_get(a.body, "decisions"), "text", "what was decided:");
 	history_print(js_get(a.body, "events"), "message", "what happened recently:");

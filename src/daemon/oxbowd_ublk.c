@@ -12,7 +12,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define HOLD "ublk"
+#define PAUSE_NS (3 * NS_PER_S)
+#define HOLD	 "ublk"
 
 static struct {
 	const struct daemon_options *options;
@@ -121,6 +122,32 @@ static void hold(const struct ublk_info *a)
 	node_hold(the.node, HOLD, "UblkNotServing", message, hint);
 }
 
+static bool first_paused(void *ctx, const struct ublk_info *a)
+{
+	return a->state != UBLK_WAITING || first_waiting(ctx, a);
+}
+
+/* A device whose I/O waits for longer than an ordinary pause makes the node not ready, which status, the metrics and an alert report. */
+static void pauses_watch(void)
+{
+	for (bool is_long = false;;) {
+		struct ublk_info paused = {.number = 0};
+		ublk_server_walk(the.server, first_paused, &paused);
+		bool is_paused = !uuid_is_nil(&paused.id);
+		if (is_paused && !is_long) {
+			fiber_sleep(PAUSE_NS);
+			is_long = true;
+			continue;
+		}
+		if (is_paused)
+			hold(&paused);
+		else
+			node_release(the.node, HOLD);
+		is_long = is_paused;
+		ublk_server_change_wait(the.server);
+	}
+}
+
 /* Every device that was attached when we were killed is served again, or given up by a person. */
 static void settle_main(void *arg)
 {
@@ -133,7 +160,7 @@ static void settle_main(void *arg)
 		hold(&waiting);
 		ublk_server_change_wait(the.server);
 	}
-	node_release(the.node, HOLD);
+	pauses_watch();
 }
 
 void ublk_start(const struct daemon_options *o, struct node *node, struct engines *engines)

@@ -67,6 +67,30 @@ static struct js *events_about(const struct api *api, const char *node_name, con
 	return list;
 }
 
+/* ---- devices that wait ---- */
+
+struct device_search {
+	struct js *list;
+	const struct uuid *volume_id;
+	const char *node;
+};
+
+static bool push_waiting_device(void *ctx, const struct ublk_info *a)
+{
+	const struct device_search *s = ctx;
+	char device[32];
+	if (a->state != UBLK_WAITING || a->number == UBLK_NO_NUMBER ||
+	    !(uuid_equal(&a->volume_id, s->volume_id) || uuid_equal(&a->id, s->volume_id)))
+		return true;
+	struct js *o = js_object();
+	snprintf(device, sizeof(device), "/dev/ublkb%u", a->number);
+	js_set_text(o, "node", s->node);
+	js_set_text(o, "device", device);
+	js_set_text(o, "message", a->message);
+	js_push(s->list, o);
+	return true;
+}
+
 /* ---- the answer ------------------------------------------------------------------------------------------------------------------ */
 
 static int compare(const struct js *a, const struct js *b, const char *key)
@@ -133,6 +157,11 @@ int volume_why_get(struct call *c)
 	js_set(c->result, "volume", volume);
 	js_set(c->result, "decisions", deeds);
 	js_set(c->result, "events", events_merge(events_about(c->api, here, &id), others));
+	struct device_search devices = {js_array(), &id, here};
+	node_ublk_walk(c->api->node, push_waiting_device, &devices);
+	for (uint32_t i = 0; i < others->count; i++)
+		js_push_all(devices.list, js_get(others->of[i].answer, "waiting_devices"));
+	js_set(c->result, "waiting_devices", devices.list);
 	elsewhere_free(others);
 	return 0;
 }
