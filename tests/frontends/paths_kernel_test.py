@@ -303,7 +303,57 @@ def a_host_that_follows_connects_only_to_nodes_that_can_serve_and_a_move_to_anot
         host.expect_nothing("detached")
 
 
+def dd(*words):
+    return subprocess.Popen(["dd", "bs=64k", "count=4", "status=none", *words], stdout=subprocess.PIPE)
+
+
+def an_attached_snapshot_follows_the_primary_and_keeps_the_access_list():
+    with cluster(pool_bytes=field_kernel.SIZES) as (directory, nodes):
+        volume_make(nodes[0], size_bytes=8 * MIB)
+        host = attach_kernel.GuestHost(directory, nodes[0].socket)
+        link = host.attach("db", "--by", "nvme", "--exclusive")["link"]
+        expect(dd("if=/dev/urandom", f"of={link}", "oflag=direct").wait(60) == 0, "the write")
+        written = dd(f"if={link}", "iflag=direct").communicate(timeout=60)[0]
+        snapshot = nodes[0].api.call("POST", "/v1/volumes/db/snapshots", {"name": "s"})
+        nqn = f"nqn.2026-11.dev.oxbow:snapshot:{snapshot['id']}"
+        link = host.attach("db@s", "--by", "nvme")["link"]
+        for primary in (nodes[1], nodes[2], nodes[0]):
+            nodes[0].oxbow("volume", "move", "db", "--to", primary.name)
+            wait_paths(nqn, primary)
+            expect(dd(f"if={link}", "iflag=direct").communicate(timeout=60)[0] == written, f"the snapshot at {primary.name}")
+        host.detach("db@s")
+        host.detach("db")
+
+        def connects():
+            address, port = nodes[1].address.split(":")
+            done = subprocess.run(["nvme", "connect", "-t", "tcp", "-a", address, "-s", port, "-n", nqn], capture_output=True, check=False)
+            call("nvme", "disconnect", "-n", nqn)
+            return done.returncode == 0
+        expect(connects(), "without an access list, a node that is not the primary admits any host")
+        nodes[0].oxbow("volume", "allow", "db", "nqn.2026-11.dev.example:another")
+        wait_until(lambda: not connects(), "the refusal of a host that is not on the volume's list", 30, every_s=0.2)
+
+
+def a_ublk_device_whose_primary_has_left_is_named_on_every_node_and_resumes():
+    with cluster(pool_bytes=field_kernel.SIZES) as (directory, nodes):
+        volume_make(nodes[0], size_bytes=8 * MIB)
+        host = attach_kernel.GuestHost(directory, nodes[0].socket)
+        done = host.attach("db", "--by", "ublk")
+        nodes[0].oxbow("volume", "move", "db", "--to", "n1")
+        wait_until(lambda: not nodes[0].is_ready(), "a node that says that it is not ready", 30, every_s=0.1)
+        write = dd("if=/dev/zero", f"of={done['link']}", "oflag=direct")
+        for node in nodes:
+            why = subprocess.run([harness.OXBOW, "-s", node.socket, "volume", "why", "db"], capture_output=True, text=True, check=True).stdout
+            expect(why.count(f"{done['device']} on n0 waits") == 1 and "oxbow volume move db --to n0" in why, why)
+        nodes[0].oxbow("volume", "move", "db", "--to", "n0")
+        expect(write.wait(60) == 0, "the write that waited")
+        nodes[0].wait_ready()
+        host.detach("db")
+
+
 TESTS = [
+    an_attached_snapshot_follows_the_primary_and_keeps_the_access_list,
+    a_ublk_device_whose_primary_has_left_is_named_on_every_node_and_resumes,
     a_host_that_follows_connects_only_to_nodes_that_can_serve_and_a_move_to_another_is_a_pause,
     a_volume_of_one_pool_is_given_replicas_and_leaves_its_node_under_a_file_system,
     a_way_to_a_node_that_comes_later_is_had_with_the_next_reaping,
