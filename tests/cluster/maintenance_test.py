@@ -200,7 +200,43 @@ def creation_leaves_nothing_or_a_degraded_volume_once_the_node_is_known_to_be_do
     create_with_a_node_down(manager_test.Node)
 
 
+def the_id_of_another_nodes_local_volume_is_refused_and_that_volume_survives():
+    with manager_test.cluster() as (_, nodes):
+        local = nodes[2].api.call("POST", "/v1/volumes", {"name": "db2", "size_bytes": 8 * MIB, "pool": "p2"})
+        said = oxbow(nodes[0], "volume", "create", "db", "--size", "4M", "--replicas", "3", "--id", local["id"], status=1)
+        expect("this id belongs to a volume in pool p2" in said, said)
+        expect(nodes[0].api.volumes() == [], f"left behind: {nodes[0].api.volumes()}")
+        expect(nodes[2].api.volume("db2")["id"] == local["id"], "the local volume")
+
+
+def a_volume_whose_replica_cannot_be_created_is_deleted_again():
+    """A locked metastore holds the creation up after the pools were asked, and n2 dies meanwhile. If it dies before its answer, that is repeated."""
+    def connections(node):
+        with open(node.log, encoding="utf-8") as log:
+            return sum("nvme.host_live" in line and nodes[2].address in line for line in log)
+
+    with cluster_test.cluster(lambda *where: cluster_test.Node(*where, options=("--fail-over", "120", "--log-level", "debug"))) as (directory, nodes):
+        wait_until(lambda: manager_test.all_are_alive(nodes), "all heartbeats")
+        for _ in range(10):
+            before = connections(nodes[0])
+            with rollback_test.metastore(directory) as db:
+                db.execute("BEGIN IMMEDIATE")
+                create = subprocess.Popen([harness.OXBOW, "-s", nodes[0].socket, "volume", "create", "db", "--size", "4M", "--replicas", "3"],
+                                          stderr=subprocess.PIPE, text=True)
+                wait_until(lambda before=before: connections(nodes[0]) > before, "the question to n2", every_s=0.05)
+                nodes[2].kill()
+            said = create.communicate(timeout=60)[1]
+            expect(create.returncode == 1 and nodes[0].api.volumes() == [], f"{said}; left behind: {nodes[0].api.volumes()}")
+            nodes[2].start()
+            if "the volume was not created" in said:
+                break
+        expect("the volume was not created" in said and "p2 on node n2" in said, said)
+        manager_test.volume_make(nodes[0], 3)
+
+
 TESTS = [
+    the_id_of_another_nodes_local_volume_is_refused_and_that_volume_survives,
+    a_volume_whose_replica_cannot_be_created_is_deleted_again,
     two_of_three_nodes_serve_after_all_were_shut_down_at_once,
     one_clean_shutdown_is_enough_even_if_the_primary_crashed,
     without_a_clean_shutdown_the_volume_waits_for_the_third_replica,

@@ -289,6 +289,13 @@ def restores_and_clones_have_their_own_class_and_not_their_sources():
         expect_code(it, "ALREADY_EXISTS", it.controller, "CreateSnapshot", source_volume_id=other.volume_id, name="s0")
 
 
+def a_class_that_allows_it_gets_a_degraded_volume():
+    with driver() as it:
+        volume = create(it, "pvc", SIZE, parameters=pairs(replicas=3, allow_degraded="true"))
+        mirror = it.daemon.api.volume(volume.volume_id)["mirror"]
+        expect((len(mirror["copies"]), mirror["wish"]["replicas"]) == (1, 3), f"{mirror}")
+
+
 def class_parameters_take_units_and_a_repeat_in_other_words_is_the_same():
     with driver() as it:
         volume = create(it, "pvc", SIZE, parameters=pairs(iops="5k", bytes_per_s="100Mi", burst_ms="2s", spread="Pool "))
@@ -514,6 +521,7 @@ TESTS = [
     only_a_file_system_with_errors_is_checked,
     snapshots_outlive_their_volume_and_the_last_one_frees_the_space,
     restores_and_clones_have_their_own_class_and_not_their_sources,
+    a_class_that_allows_it_gets_a_degraded_volume,
     class_parameters_take_units_and_a_repeat_in_other_words_is_the_same,
     a_create_that_is_refused_leaves_nothing_and_a_repeat_must_be_the_same,
     a_controller_killed_after_any_change_finishes_when_it_is_asked_again,

@@ -15,6 +15,7 @@
 
 struct choice {
 	bool allows_degraded;
+	bool may_hold_data; /* a pool may have something under the volume's id, which must not be deleted */
 	uint32_t count, silent_count;
 	struct uuid pools[VIEW_REPLICAS_MAX];
 	struct uuid silent[SILENT_MAX]; /* open according to the metastore, but they did not respond */
@@ -103,12 +104,18 @@ static int pools_choose_responding(struct manager *m, const struct volume_wish *
 	if ((err || choice->count < wish->replicas) && node_facts_catch_up(m->node))
 		err = pools_choose_now(m, wish, spec, choice, why);
 	for (uint32_t i = 0; !err && i < choice->count && choice->silent_count < SILENT_MAX;) {
-		if (mirrored_pool_responds(m->node, &choice->pools[i++], &spec->id))
+		enum pool_probe found = mirrored_pool_probe(m->node, &choice->pools[i++], &spec->id);
+		if (found == PROBE_LOCAL_VOLUME)
+			return why_set(why, OXE_EXISTS, "this id belongs to a volume in pool %s",
+				       node_pool_name(m->node, &choice->pools[i - 1]));
+		choice->may_hold_data |= found == PROBE_UNCERTAIN;
+		if (found != PROBE_SILENT)
 			continue;
 		choice->silent[choice->silent_count++] = choice->pools[i - 1];
 		err = pools_choose_now(m, wish, spec, choice, why);
 		i = 0;
 	}
+	choice->may_hold_data |= choice->silent_count == SILENT_MAX; /* the last choice was not probed */
 	return err;
 }
 
@@ -128,7 +135,7 @@ static int create(struct manager *m, const struct volume_wish *wish, const struc
 		pools_print(choice.pools, choice.count, pools);
 	}
 	err = node_volume_create_mirrored(m->node, pools, wish, spec, created, out, why);
-	if (err == OXE_NOTREADY && choice.count)
+	if (err == OXE_NOTREADY && choice.count && !choice.may_hold_data)
 		mirrored_create_cancel(m->node, &spec->id, why);
 	return err;
 }

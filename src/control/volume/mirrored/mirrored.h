@@ -32,9 +32,17 @@ extern const struct volume_ops mirrored_volume_ops;
 OX_CHECKED int node_volume_create_mirrored(struct node *n, const char *pools, const struct volume_wish *wish,
 					   const struct volume_spec *spec, bool *created,
 					   struct node_volume *out, struct node_why *why);
-/* Could a replica of this volume be opened in the pool now? Stores nothing. */
-bool mirrored_pool_responds(struct node *n, const struct uuid *pool_id, const struct uuid *volume_id);
-/* Deletes a new volume if one of its replicas could not be created, and then says so in `why`. It was never served, so nothing is lost. */
+/* What a pool has under the id of a volume that is about to be created. */
+enum pool_probe {
+	PROBE_SILENT,
+	PROBE_NOTHING,
+	PROBE_LOCAL_VOLUME,
+	PROBE_UNCERTAIN /* a replica that the metastore does not know, or its node runs 0.1.0 and does not say */
+};
+/* Stores nothing. */
+enum pool_probe mirrored_pool_probe(struct node *n, const struct uuid *pool_id, const struct uuid *volume_id);
+/* Deletes a new volume if one of its replicas could not be created, and then says so in `why`. That deletes whatever its pools have under its id, so
+ * each must have been probed as PROBE_NOTHING. */
 void mirrored_create_cancel(struct node *n, const struct uuid *id, struct node_why *why);
 /* One less than a volume can have, so that each can be moved. */
 #define VOLUME_REPLICAS_MAX (VIEW_REPLICAS_MAX - 1)

@@ -165,22 +165,27 @@ int node_volume_create_mirrored(struct node *n, const char *pools, const struct 
 	return err ? err : mirrored_get(n, &spec->id, out, why);
 }
 
-bool mirrored_pool_responds(struct node *n, const struct uuid *pool_id, const struct uuid *volume_id)
+enum pool_probe mirrored_pool_probe(struct node *n, const struct uuid *pool_id, const struct uuid *volume_id)
 {
 	struct replica_state *state = mem_zalloc(sizeof(*state));
 	uint64_t deadline_ns = rt_now_ns(n->options.rt) + PROBE_NS;
-	bool responds;
+	enum pool_probe found = PROBE_SILENT;
 	for (;;) {
 		struct replica *r = way_new(&n->pools->ways, pool_id, volume_id);
 		int err = r->ops->open(r, 0, &(struct uuid){0}, state);
 		r->ops->close(r);
-		responds = !err || err == OXE_FENCED; /* as release 0.1.0 may answer */
-		if (responds || rt_now_ns(n->options.rt) >= deadline_ns)
+		if (!err && !state->exists)
+			found = PROBE_NOTHING;
+		else if (!err && !state->epoch_before) /* it was never opened as a replica */
+			found = PROBE_LOCAL_VOLUME;
+		else if (!err || err == OXE_FENCED)
+			found = PROBE_UNCERTAIN;
+		if (found != PROBE_SILENT || rt_now_ns(n->options.rt) >= deadline_ns)
 			break;
 		fiber_sleep(PROBE_PAUSE_NS);
 	}
 	free(state);
-	return responds;
+	return found;
 }
 
 static int edit_cancelled(struct fact_volume *f, const void *arg, struct node_why *why)
