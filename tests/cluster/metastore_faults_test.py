@@ -315,6 +315,7 @@ def a_wildcard_address_is_named_and_an_advertised_one_is_used():
             second.pool_make(GIB)
             wait_until(lambda: f"node n0 has the address tcp:0.0.0.0:{port}" in said(second, "status"), "word of the address", 30, 0.1)
             expect('name="n0",reason="NodeLacksAddress"' in oxbow(second, "metrics"), "no metric names it")
+            expect(second.api.call("GET", "/v1/health/cluster")["needs_attention"], "the cluster counts as healthy")
             other_port = free_port()
             first = cluster_test.Node(directory, 0, f"0.0.0.0:{other_port}", ("--nvme-insecure", "--advertise", "127.0.0.9"))
             with running(first):

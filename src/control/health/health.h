@@ -60,6 +60,7 @@ struct node_health_facts {
 	bool lacks_metastore, is_not_ready; /* as it says itself */
 	bool has_unhealthy_pool;
 	bool refuses_connections; /* it has reached a limit on them */
+	bool lacks_address;	  /* it is registered under 0.0.0.0 or [::] */
 };
 struct health_summary health_of_node(const struct node_health_facts *f);
 

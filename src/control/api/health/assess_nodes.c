@@ -125,6 +125,7 @@ void node_assess(const struct survey *s, const struct js *pools, struct js *node
 					!member_is(js_at(pools, i), "health", health_name(HEALTH_HEALTHY));
 	const char *limit = uuid_equal(&id, node_id(s->api->node)) ? api_limit_reached(s->api)
 								   : member_text(report, "limit_reached");
+	f.lacks_address = js_true(js_get(node, "lacks_address"));
 	f.refuses_connections = *limit;
 	js_set_text(node, "limit_reached", limit);
 	summary_set(node, health_of_node(&f));
