@@ -108,6 +108,14 @@ groups:
           action: "Writes that need new space fail with ENOSPC; other I/O continues. Delete snapshots or volumes, or grow the pool."
           runbook: "troubleshooting.md#oxbowpoolfull"
 
+      - alert: OxbowPoolFileSystemFull
+        expr: oxbow_pool_file_system_full == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The file system that holds pool {{ $labels.pool }} on {{ $labels.instance }} is full"
+          action: "Writes that need new space fail with ENOSPC, although the pool shows free space. Free space in that file system."
+          runbook: "troubleshooting.md#oxbowpoolfilesystemfull"
+
       - alert: OxbowMetadataDamaged
         expr: oxbow_pool_list_damaged == 1 or oxbow_pool_metadata_pages_lost > 0
         labels: {severity: critical}

@@ -162,6 +162,15 @@ tests:
         exp_samples:
           - {labels: '{alertname="OxbowPoolNearlyFull"}', value: 1}
           - {labels: '{alertname="OxbowPoolFull"}', value: 1}
+  - name: the file system under a pool is full
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_pool_file_system_full{pool="fast"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowPoolFileSystemFull"}', value: 1}
   - name: metadata is lost
     interval: 1m
     input_series:

@@ -104,6 +104,12 @@ int snapshot_clone(struct call *c)
 		return err;
 	result_created(c, created, show_volume(c->api, &v));
 	namesakes_warn(c, false);
+	char warning[400];
+	if (manager_overcommit_warning(c->api->manager, &v.info.id, warning, sizeof(warning))) {
+		if (!js_get(c->result, "warnings"))
+			js_set(c->result, "warnings", js_array());
+		js_push_text(js_get(c->result, "warnings"), warning);
+	}
 	return 0;
 }
 

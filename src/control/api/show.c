@@ -25,6 +25,7 @@ static struct js *show_pool_space(const struct pool_stats *s)
 	js_set_u64(o, "journal_bytes", s->journal_bytes);
 	js_set_u64(o, "free_bytes", s->free_bytes);
 	js_set_u64(o, "reserve_bytes", s->reserve_bytes);
+	js_set_bool(o, "is_file_system_full", s->disk_is_full);
 	return o;
 }
 

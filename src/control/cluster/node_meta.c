@@ -12,20 +12,19 @@
 #include "control/cluster/cluster.h"
 
 #include "base/log.h"
-#include "control/health/health.h"
 #include "control/context/node_impl.h"
 #include "control/meta/meta_guard.h"
 
 #include <stdio.h>
 
-#define WATCH_NS	(5 * NS_PER_S)
-#define RETRY_MIN_NS	(100 * NS_PER_MS)
-#define RETRY_MAX_NS	(10 * NS_PER_S)
-#define REGISTER_NS	NS_PER_S	/* after a failure */
-#define POOLS_LOOK_NS	(10 * NS_PER_S) /* at how full they are */
-#define POOL_TOLD_PARTS 16
-#define POOLS_FIRST_NS	(250 * NS_PER_MS)
-#define HOLD		"metastore"
+#define WATCH_NS       (5 * NS_PER_S)
+#define RETRY_MIN_NS   (100 * NS_PER_MS)
+#define RETRY_MAX_NS   (10 * NS_PER_S)
+#define REGISTER_NS    NS_PER_S /* after a failure */
+#define REVIEW_NS      (10 * NS_PER_S)
+#define POOLS_LOOK_NS  NS_PER_S /* at how full they are */
+#define POOLS_FIRST_NS (250 * NS_PER_MS)
+#define HOLD	       "metastore"
 
 /* ---- following it ---------------------------------------------------------------------------------------------------------- */
 
@@ -296,7 +295,8 @@ static void pool_describe(const struct node_pool *p, const struct fact_pool *was
 	is->free_bytes = stats.free_bytes;
 	is->has_volumes = pool_has_volumes(p);
 	is->is_damaged = stats.catalog_damaged;
-	is->is_full = health_pool_is_full(stats.total_bytes, stats.free_bytes, stats.reserve_bytes);
+	is->is_full = stats.disk_is_full ||
+		      pool_space_is_full(stats.total_bytes, stats.free_bytes, stats.reserve_bytes);
 }
 
 static bool is_near(uint64_t a, uint64_t b, uint64_t by)
@@ -316,7 +316,7 @@ static bool pool_differs(const struct node_pool *p, const struct fact_pool *was,
 	return !was || strcmp(was->name, is->name) != 0 || was->is_open != is->is_open ||
 	       was->has_volumes != is->has_volumes || was->is_damaged != is->is_damaged ||
 	       was->size_bytes != is->size_bytes || was->is_full != is->is_full ||
-	       !is_near(was->free_bytes, is->free_bytes, is->size_bytes / POOL_TOLD_PARTS);
+	       !is_near(was->free_bytes, is->free_bytes, is->size_bytes / FACT_FREE_PARTS);
 }
 
 /* One of ours of which the record says something else, and what it should say. */
@@ -371,9 +371,15 @@ static void registrar_main(void *arg)
 	struct node *n = arg;
 	while (!n->meta->leaving) {
 		uint64_t kicks = n->signals->register_kicks;
-		uint64_t wait_ns = register_all(n) ? REGISTER_NS : POOLS_LOOK_NS;
-		if (!n->meta->leaving && kicks == n->signals->register_kicks)
-			waitq_wait_until(&n->signals->register_kick, rt_now_ns(n->options.rt) + wait_ns);
+		uint64_t wait_ns = register_all(n) ? REGISTER_NS : REVIEW_NS;
+		uint64_t until_ns = rt_now_ns(n->options.rt) + wait_ns;
+		struct fact_pool is;
+		while (!n->meta->leaving && kicks == n->signals->register_kicks) {
+			uint64_t look_ns = u64_min(until_ns, rt_now_ns(n->options.rt) + POOLS_LOOK_NS);
+			if (waitq_wait_until(&n->signals->register_kick, look_ns) || look_ns == until_ns ||
+			    pool_untold(n, &is))
+				break;
+		}
 	}
 	group_done(&n->keepers);
 }

@@ -83,14 +83,11 @@ struct health_summary health_of_pool(const struct pool_health_facts *f)
 		return (struct health_summary){HEALTH_FAULTED, "part of its volume catalog is lost"};
 	if (f->lost_pages)
 		return (struct health_summary){HEALTH_DEGRADED, "some of its metadata is damaged"};
+	if (f->file_system_is_full)
+		return (struct health_summary){HEALTH_DEGRADED, "the file system that holds it is full"};
 	if (f->is_full)
 		return (struct health_summary){HEALTH_DEGRADED, "it is full"};
 	return (struct health_summary){HEALTH_HEALTHY, ""};
-}
-
-bool health_pool_is_full(uint64_t size_bytes, uint64_t free_bytes, uint64_t reserve_bytes)
-{
-	return free_bytes < reserve_bytes + u64_min(size_bytes / 50, 64 * MiB);
 }
 
 uint32_t health_percent(uint64_t done_bytes, uint64_t total_bytes)

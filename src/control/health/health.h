@@ -70,11 +70,9 @@ struct pool_health_facts {
 	enum contact contact; /* with its node */
 	bool is_open;
 	bool lost_volumes, lost_pages; /* part of its volume list; other metadata */
-	bool is_full;
+	bool is_full, file_system_is_full;
 };
 struct health_summary health_of_pool(const struct pool_health_facts *f);
-/* Writes that need new space fail, or are about to. `free_bytes` includes the reserve. */
-bool health_pool_is_full(uint64_t size_bytes, uint64_t free_bytes, uint64_t reserve_bytes);
 
 /* ---- volumes ---- */
 

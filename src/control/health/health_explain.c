@@ -122,6 +122,16 @@ static void explain_too_few(const struct volume_health_facts *f, const struct vo
 	PUT(out->message, "%u of %u replicas %s in sync", h->in_sync, h->wanted,
 	    h->in_sync == 1 ? "is" : "are");
 	out->needs_attention = next == NEXT_NO_POOL || (bad && h->health == HEALTH_DEGRADED);
+	for (uint32_t i = 0; i < f->replica_count; i++) {
+		if (!f->replicas[i].pool_is_full || h->states[i] != REPLICA_IN_SYNC)
+			continue;
+		size_t used = strlen(out->message);
+		snprintf(out->message + used, sizeof(out->message) - used,
+			 ", and pool %s/%s is full, so writes that need new space fail", f->replicas[i].node,
+			 f->replicas[i].pool);
+		out->needs_attention = true;
+		break;
+	}
 	if (next == NEXT_NO_POOL) {
 		uint32_t possible = 0;
 		for (uint32_t i = 0; i < f->replica_count; i++)
@@ -233,7 +243,8 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 			if (r->pool_is_full && h->states[r - f->replicas] == REPLICA_IN_SYNC) {
 				PUT(out->message, "pool %s/%s is full, so writes that need new space fail",
 				    r->node, r->pool);
-				PUT(out->advice, "Delete snapshots or volumes there, or grow the pool. To "
+				PUT(out->advice, "Delete snapshots or volumes there, or grow the pool or its "
+						 "file system. To "
 						 "see what is in it");
 				PUT(out->command, "oxbow volume list --pool %s", r->pool_ref);
 			}

@@ -24,6 +24,7 @@ static const char *const said[] = {
 	[DEED_COPY_MOVED] = "adding a replica to replace one that is lost or must move",
 	[DEED_COPY_LOCAL] = "adding a replica on the primary for data locality",
 	[DEED_COPY_ASKED] = "moving a replica to another pool on request",
+	[DEED_COPY_FULL] = "moving a replica out of a full pool",
 	[DEED_COPY_SURPLUS] = "removing a surplus replica",
 };
 

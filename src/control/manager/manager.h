@@ -50,6 +50,10 @@ OX_CHECKED int manager_placement_check(const struct manager *m, const struct vol
 OX_CHECKED int manager_growth_check(const struct manager *m, const char *volume_ref, uint64_t size_bytes,
 				    struct node_why *why);
 
+/* Clones are not held to the overcommit limit. True, and a warning: a pool of this replicated volume is beyond it. Does not suspend. */
+bool manager_overcommit_warning(const struct manager *m, const struct uuid *volume_id, char *text,
+				size_t size_bytes);
+
 /* One of the copies that the manager has placed is to be in another pool; it is filled there first. 0 also if it is so already. OXE_INVAL: copies are
  * placed by hand, or it could not stay there. to_pool_ref NULL: the best pool; OXE_NOSPC if none is eligible. Suspends. */
 OX_CHECKED int manager_copy_move(struct manager *m, const char *volume_ref, const char *from_pool_ref,

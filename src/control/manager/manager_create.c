@@ -192,3 +192,28 @@ int manager_growth_check(const struct manager *m, const char *ref, uint64_t size
 	bool grows = v && v->wish.replicas && size_bytes > v->size_bytes;
 	return grows ? room_check(m, v, size_bytes - v->size_bytes, why) : err;
 }
+
+bool manager_overcommit_warning(const struct manager *m, const struct uuid *volume_id, char *text,
+				size_t size_bytes)
+{
+	const struct facts *facts = node_facts(m->node);
+	const struct fact_view *view = facts ? facts_view(facts, volume_id) : NULL;
+	for (uint32_t i = 0; view && i < view->count; i++) {
+		const struct fact_pool *pool = facts_pool(facts, &view->pools[i]);
+		const struct fact_load *load = facts_load(facts, &view->pools[i]);
+		uint64_t percent_bytes = pool ? pool->size_bytes / 100 : 0;
+		if (!percent_bytes || !load ||
+		    load->promised_bytes <= percent_bytes * m->options.overcommit_percent)
+			continue;
+		char ref[POOL_REF_SIZE];
+		snprintf(text, size_bytes,
+			 "the volumes in pool %s now add up to %llu%% of its size, above the overcommit "
+			 "limit of "
+			 "%u%%. Writes fail if it fills up: watch 'oxbow pool list'",
+			 facts_pool_ref(facts, &pool->id, ref),
+			 (unsigned long long)u64_div_up(load->promised_bytes, percent_bytes),
+			 m->options.overcommit_percent);
+		return true;
+	}
+	return false;
+}

@@ -58,6 +58,7 @@ void managed_free_all(struct manager *m);
 /* What is wrong, why, and what a person can do. False: nothing is. */
 bool manager_say(const struct node *n, const struct picture *p, const struct fact_volume *v,
 		 const struct manager_facts *f, const struct manager_step *step, struct node_condition *out);
+void manager_say_origin_first(struct node_condition *out);
 /* No pool can take the next copy. */
 void manager_say_nowhere(const struct fact_volume *v, const struct manager_facts *f,
 			 const struct placement_tally *tally, struct node_condition *out);

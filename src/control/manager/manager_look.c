@@ -19,7 +19,9 @@
 
 #define RETRY_MIN_NS (100 * NS_PER_MS)
 #define RETRY_MAX_NS (30 * NS_PER_S)
-#define AWAY_NS	     NS_PER_S /* while the record is not known, or it is not certain who leads */
+#define ORIGIN_NS    (500 * NS_PER_MS) /* between looks at a clone that waits for its origin */
+#define INCOMING_NS  (5 * NS_PER_S)    /* and at a volume that may fit once other rebuilds have ended */
+#define AWAY_NS	     NS_PER_S	       /* while the record is not known, or it is not certain who leads */
 
 /* What a look says of one volume. */
 struct verdict {
@@ -187,13 +189,21 @@ static void decide_add(struct manager *m, struct picture *p, const struct fact_v
 {
 	struct placement_tally tally;
 	bool is_local = step->cause == CAUSE_LOCAL;
+	if (picture_origin_moves(p, f)) {
+		manager_say_origin_first(&out->condition);
+		out->until_ns = p->now_ns + ORIGIN_NS;
+		return;
+	}
 	const struct placement_pool *pool = picture_place(p, f, facts, is_local ? &f->home_id : NULL, &tally);
 	if (!pool || f->placed_count == VIEW_REPLICAS_MAX) {
 		manager_say_nowhere(f, facts, &tally, &out->condition);
 		out->wait = WAITS_FOR_ROOM;
+		if (tally.full && p->filling)
+			out->until_ns = p->now_ns + INCOMING_NS;
 		return;
 	}
 	picture_promise(p, &pool->id, f->size_bytes);
+	picture_incoming(p, &pool->id, f->used_bytes);
 	p->filling++;
 	if (!m->stats.leads)
 		return;
@@ -205,6 +215,29 @@ static void decide_add(struct manager *m, struct picture *p, const struct fact_v
 	fact_place(&o->next, &pool->id, p->now_ns);
 	if (step->cause == CAUSE_MOVED)
 		o->deed.from_id = facts->copies[step->copy].pool_id;
+}
+
+/* The full replica stays in sync until its replacement is (mirrored_place.c). */
+static void decide_full(struct manager *m, struct picture *p, const struct fact_volume *f,
+			const struct manager_facts *facts, struct verdict *out)
+{
+	const struct managed *v = managed_find(m, &f->id);
+	bool may_act = facts->may_fill && (!v || p->now_ns >= v->not_before_ns);
+	const struct placement_pool *pool = may_act ? picture_place_full(p, f, facts) : NULL;
+	out->wait = WAITS_FOR_ROOM;
+	out->until_ns = u64_min(out->until_ns, p->now_ns + INCOMING_NS);
+	if (!pool)
+		return;
+	picture_promise(p, &pool->id, f->size_bytes);
+	picture_incoming(p, &pool->id, f->used_bytes);
+	p->filling++;
+	if (!m->stats.leads)
+		return;
+	struct order *o = order_add(m, f, MANAGER_ADD, DEED_COPY_FULL);
+	o->deed.id = pool->id;
+	o->deed.from_id = f->full_pool_id;
+	fact_unplace(&o->next, &f->full_pool_id);
+	fact_place(&o->next, &pool->id, p->now_ns);
 }
 
 static void decide_drop(struct manager *m, const struct fact_volume *f, const struct manager_facts *facts,
@@ -244,6 +277,8 @@ static void decide(struct manager *m, struct picture *p, const struct fact_volum
 		d.condition.reason = NULL;
 	if (step.todo != MANAGER_REST && step.todo != MANAGER_WAIT)
 		act(m, p, f, &facts, &step, &d);
+	else if (step.todo == MANAGER_REST && f->state == FACT_LIVE && fact_is_placed(f, &f->full_pool_id))
+		decide_full(m, p, f, &facts, &d);
 	verdict_keep(m, p, f, &d);
 }
 

@@ -102,6 +102,11 @@ bool manager_say(const struct node *n, const struct picture *p, const struct fac
 	}
 }
 
+void manager_say_origin_first(struct node_condition *out)
+{
+	say(out, "FillQueued", "", "its rebuild is queued behind that of the volume it was cloned from");
+}
+
 /* ---- where a copy cannot be ------------------------------------------------------------------------------------------------------ */
 
 static size_t add(char *text, size_t size_bytes, size_t used, uint32_t count, const char *one,
@@ -171,6 +176,7 @@ static const struct deed_words {
 			     ", which is offline or has to move."},
 	[DEED_COPY_LOCAL] = {"Placed a replica in ", ", on the primary.", NULL},
 	[DEED_COPY_ASKED] = {"Placed a replica in ", " to replace the one in ", ", on request."},
+	[DEED_COPY_FULL] = {"Placed a replica in ", " to replace the one in ", ", which is full."},
 	[DEED_COPY_SURPLUS] = {"Removed the replica in ", ": there are enough without it.", NULL},
 	[DEED_COPY_ADDED] = {"Added a replica in ", ", on request.", NULL},
 	[DEED_COPY_REMOVED] = {"Removed the replica in ", ", on request.", NULL},

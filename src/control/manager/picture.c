@@ -88,7 +88,7 @@ static void pools_make(struct picture *p)
 						.is_closed = is_to_be_emptied(f) || !node ||
 							     node->duty != DUTY_SERVES,
 						.size_bytes = f->size_bytes,
-						.free_bytes = f->free_bytes,
+						.free_bytes = f->is_full ? 0 : f->free_bytes,
 						.promised_bytes = load ? load->promised_bytes : 0};
 		htab_insert(&p->pools_by_id, &p->pool_links[p->pool_count++], uuid_hash(&f->id));
 	}
@@ -99,6 +99,13 @@ void picture_promise(struct picture *p, const struct uuid *pool_id, uint64_t siz
 	struct placement_pool *pool = pool_find(p, pool_id);
 	if (pool)
 		pool->promised_bytes += size_bytes;
+}
+
+void picture_incoming(struct picture *p, const struct uuid *pool_id, uint64_t used_bytes)
+{
+	struct placement_pool *pool = pool_find(p, pool_id);
+	if (pool)
+		pool->incoming_bytes += used_bytes;
 }
 
 void picture_home(struct picture *p, const struct uuid *node_id)
@@ -141,8 +148,12 @@ static void filling_count(struct picture *p)
 	list_for_each (v, &p->facts->arriving, arriving) {
 		uint64_t silent_ns, until_ns = 0;
 		bool is_served = v->state == FACT_LIVE && node_lives(p, &v->home_id, &silent_ns);
-		for (uint32_t i = 0; i < v->placed_count && is_served; i++)
-			until_ns = u64_max(until_ns, coming_until_ns(p, v, i));
+		for (uint32_t i = 0; i < v->placed_count && is_served; i++) {
+			uint64_t coming_ns = coming_until_ns(p, v, i);
+			until_ns = u64_max(until_ns, coming_ns);
+			if (coming_ns > p->now_ns)
+				picture_incoming(p, &v->placed[i], v->used_bytes);
+		}
 		if (until_ns <= p->now_ns)
 			continue;
 		p->filling++;
@@ -283,12 +294,21 @@ static uint32_t shunned_find(const struct fact_volume *v, struct uuid shunned[FA
 	return count;
 }
 
-const struct placement_pool *picture_place(const struct picture *p, const struct fact_volume *v,
-					   const struct manager_facts *f, const struct uuid *only_node_id,
-					   struct placement_tally *tally)
+/* NULL unless it is a clone that shares data with a volume that still exists. */
+static const struct fact_volume *origin_of(const struct picture *p, const struct fact_volume *v)
+{
+	const struct fact_volume *origin = v->is_flat ? NULL : facts_volume(p->facts, &v->origin_volume_id);
+	return origin && origin != v && origin->state == FACT_LIVE ? origin : NULL;
+}
+
+/* `full_bytes`: what the replica holds, if it is to leave a full pool; else 0. */
+static const struct placement_pool *place(const struct picture *p, const struct fact_volume *v,
+					  const struct manager_facts *f, const struct uuid *only_node_id,
+					  uint64_t full_bytes, struct placement_tally *tally)
 {
 	const struct placement_pool *copies[MANAGER_COPIES_MAX];
-	struct uuid held[MANAGER_COPIES_MAX], shunned[FACT_DEEDS_MAX];
+	struct uuid held[MANAGER_COPIES_MAX + FACT_DEEDS_MAX], shunned[FACT_DEEDS_MAX],
+		origin_pools[VIEW_REPLICAS_MAX];
 	struct placement_need need = {.wish = &v->wish,
 				      .size_bytes = v->size_bytes,
 				      .only_node_id = only_node_id,
@@ -296,14 +316,78 @@ const struct placement_pool *picture_place(const struct picture *p, const struct
 				      .held = held,
 				      .shunned = shunned,
 				      .shunned_count = shunned_find(v, shunned),
-				      .overcommit_percent = p->options->overcommit_percent};
+				      .overcommit_percent = p->options->overcommit_percent,
+				      .used_bytes = full_bytes ? full_bytes : v->used_bytes,
+				      .is_optional = full_bytes ||
+						     (only_node_id && v->wish.locality != LOCALITY_STRICT),
+				      .origin_pools = origin_pools};
+	const struct fact_volume *origin = origin_of(p, v);
+	const struct fact_view *view = origin ? facts_view(p->facts, &origin->id) : NULL;
+	for (uint32_t i = 0; view && i < view->count; i++) {
+		if (view->roles[i] == VIEW_MEMBER)
+			origin_pools[need.origin_pool_count++] = view->pools[i];
+	}
+	need.origin_bytes = origin ? u64_min(origin->used_bytes, v->size_bytes) : 0;
+	/* A pool file on a full file system looks empty, and the replica would go back and forth. */
+	for (uint32_t i = 0; need.is_optional && i < v->deed_count; i++) {
+		if (v->deeds[i].kind == DEED_COPY_FULL)
+			held[need.held_count++] = v->deeds[i].from_id;
+	}
 	for (uint32_t i = 0; i < f->copy_count; i++) {
 		const struct placement_pool *pool = pool_find(p, &f->copies[i].pool_id);
 		/* A member that was to go may be asked to stay. */
 		if (f->copies[i].is_placed || f->copies[i].role != COPY_MEMBER)
 			held[need.held_count++] = f->copies[i].pool_id;
+		/* A primary without a replica of its own cannot update the usage, but no replica is larger than its pool's contents. */
+		if (pool && f->copies[i].role == COPY_MEMBER)
+			need.used_bytes =
+				u64_min(need.used_bytes, pool->size_bytes -
+								 u64_min(pool->size_bytes, pool->free_bytes) +
+								 pool->size_bytes / FACT_FREE_PARTS);
 		if (pool && !only_node_id && manager_copy_stays(f, &f->copies[i]))
 			copies[need.copy_count++] = pool;
 	}
 	return placement_pick(p->pools, p->pool_count, &need, tally);
+}
+
+const struct placement_pool *picture_place(const struct picture *p, const struct fact_volume *v,
+					   const struct manager_facts *f, const struct uuid *only_node_id,
+					   struct placement_tally *tally)
+{
+	return place(p, v, f, only_node_id, 0, tally);
+}
+
+const struct placement_pool *picture_place_full(const struct picture *p, const struct fact_volume *v,
+						const struct manager_facts *f)
+{
+	const struct placement_pool *full = pool_find(p, &v->full_pool_id);
+	if (!full || !fact_is_placed(v, &full->id))
+		return NULL;
+	struct manager_facts without = *f;
+	for (uint32_t i = 0; i < f->copy_count; i++)
+		without.copies[i].must_go |= uuid_equal(&f->copies[i].pool_id, &full->id);
+	bool must_be_local = v->wish.locality == LOCALITY_STRICT && uuid_equal(&full->node_id, &v->home_id);
+	uint64_t used_bytes = v->used_bytes ? v->used_bytes : u64_min(v->size_bytes, full->size_bytes);
+	return place(p, v, &without, must_be_local ? &v->home_id : NULL, used_bytes, NULL);
+}
+
+bool picture_origin_moves(const struct picture *p, const struct fact_volume *v)
+{
+	const struct fact_volume *origin = origin_of(p, v);
+	struct manager_facts f;
+	if (!origin)
+		return false;
+	picture_ask(p, origin, &f);
+	if (!f.home_lives || origin->placed_count == VIEW_REPLICAS_MAX)
+		return false;
+	for (uint32_t i = 0; i < origin->placed_count; i++) {
+		if (coming_until_ns(p, origin, i) > p->now_ns)
+			return true;
+	}
+	f.may_fill = true;
+	struct manager_step step = manager_plan(&f);
+	if (step.todo == MANAGER_ADD)
+		return picture_place(p, origin, &f, step.cause == CAUSE_LOCAL ? &origin->home_id : NULL,
+				     NULL);
+	return step.cause == CAUSE_HOME_DRAINED || step.cause == CAUSE_FILLING;
 }

@@ -41,8 +41,14 @@ void picture_ask(const struct picture *p, const struct fact_volume *v, struct ma
 const struct placement_pool *picture_place(const struct picture *p, const struct fact_volume *v,
 					   const struct manager_facts *f, const struct uuid *only_node_id,
 					   struct placement_tally *tally);
+/* A pool with ample space for the replica whose pool refuses the volume's writes. NULL: there is no such replica, or no such pool. */
+const struct placement_pool *picture_place_full(const struct picture *p, const struct fact_volume *v,
+						const struct manager_facts *f);
+/* Of a clone: is its origin getting a new replica? Rebuilt at the same time, the clone would share nothing with it. */
+bool picture_origin_moves(const struct picture *p, const struct fact_volume *v);
 /* Count what was just decided, so that the next decision knows of it. */
 void picture_promise(struct picture *p, const struct uuid *pool_id, uint64_t size_bytes);
+void picture_incoming(struct picture *p, const struct uuid *pool_id, uint64_t used_bytes);
 void picture_home(struct picture *p, const struct uuid *node_id);
 
 #endif

@@ -44,6 +44,22 @@ static uint64_t room_bytes(const struct placement_pool *p, const struct placemen
 	return taken < most && p->free_bytes >= p->size_bytes / PLACEMENT_FULL_PARTS ? most - taken : 0;
 }
 
+static bool has_origin(const struct placement_pool *p, const struct placement_need *need)
+{
+	return is_among(need->origin_pools, need->origin_pool_count, &p->id);
+}
+
+static bool fits(const struct placement_pool *p, const struct placement_need *need)
+{
+	bool shares = has_origin(p, need);
+	uint64_t data_bytes = need->used_bytes + (shares ? 0 : need->origin_bytes);
+	uint64_t spare_bytes = need->is_optional ? p->size_bytes / 8 : u64_min(p->size_bytes / 50, 64 * MiB);
+	if (data_bytes && p->free_bytes < p->incoming_bytes + data_bytes + spare_bytes)
+		return false;
+	return shares ? p->free_bytes >= p->size_bytes / PLACEMENT_FULL_PARTS
+		      : room_bytes(p, need) >= need->size_bytes;
+}
+
 /* Counts why not. */
 static bool may_take(const struct placement_pool *p, const struct placement_need *need,
 		     struct placement_tally *tally)
@@ -52,7 +68,7 @@ static bool may_take(const struct placement_pool *p, const struct placement_need
 				  : p->is_closed			   ? &tally->closed
 				  : !tags_cover(p->tags, need->wish->tags) ? &tally->untagged
 				  : is_near_a_copy(p, need)		   ? &tally->near
-				  : room_bytes(p, need) < need->size_bytes ? &tally->full
+				  : !fits(p, need)			   ? &tally->full
 									   : NULL;
 	if (why_not)
 		++*why_not;
@@ -79,6 +95,8 @@ static bool is_better(const struct placement_pool *a, const struct placement_poo
 	uint64_t room_a = room_bytes(a, need), room_b = room_bytes(b, need);
 	if (crowd_a != crowd_b)
 		return crowd_a < crowd_b;
+	if (has_origin(a, need) != has_origin(b, need))
+		return has_origin(a, need);
 	if (shunned_a != shunned_b)
 		return shunned_b;
 	if (room_a != room_b)

@@ -7,13 +7,15 @@
  *     it has not all the tags that are wanted                     untagged
  *     the volume has a copy in it, or one that stays too near      near
  *     what was promised there would be more than may be           full
+ *     the volume's data does not fit into its free space          full
  *
  *     of the others the first by this order is taken
- *     a zone where the volume has no copy, then a node where it has none, then a pool that had no copy of it which was given up lately, then
+ *     a zone where the volume has no copy, then a node where it has none, then a pool that has a clone's origin,
+ *     then a pool that had no copy of it which was given up lately, then
  *     the most room, then the smallest id
  *
  * Room is what may still be promised: pools are thin, so volumes together may be larger than a pool by `overcommit_percent`; but one that is nearly full
- * takes nothing, whatever was promised.
+ * takes nothing, whatever was promised. A clone may follow its origin beyond that limit, as it was created beyond it.
  */
 #ifndef OXBOW_CONTROL_MANAGER_PLACEMENT_H
 #define OXBOW_CONTROL_MANAGER_PLACEMENT_H
@@ -29,7 +31,8 @@ struct placement_pool {
 	const char *tags;
 	bool is_away, is_closed;
 	uint64_t size_bytes, free_bytes,
-		promised_bytes; /* promised: the sizes of all volumes with a copy there */
+		promised_bytes;	 /* promised: the sizes of all volumes with a copy there */
+	uint64_t incoming_bytes; /* the data of the replicas that are being rebuilt there */
 };
 
 /* What the next copy is for. */
@@ -42,6 +45,12 @@ struct placement_need {
 		*shunned; /* pools that have one, whether it stays or not; and those that are taken last */
 	uint32_t copy_count, held_count, shunned_count;
 	uint32_t overcommit_percent;
+	uint64_t used_bytes;
+	bool is_optional; /* the volume can do without this replica, so it must leave ample space */
+	const struct uuid
+		*origin_pools; /* of a clone: there it shares origin_bytes, elsewhere it needs them too */
+	uint32_t origin_pool_count;
+	uint64_t origin_bytes;
 };
 
 struct placement_tally {

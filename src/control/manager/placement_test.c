@@ -115,3 +115,38 @@ TEST(a_pool_that_gave_the_copy_up_lately_is_taken_last_and_one_node_alone_if_tol
 	need.only_node_id = &node;
 	CHECK_EQ(pick(NULL), 4);
 }
+
+TEST(the_data_must_fit_beside_the_rebuilds_that_are_under_way)
+{
+	struct placement_tally tally;
+	begin();
+	need.size_bytes = 8 * GiB;
+	need.used_bytes = 6 * GiB;
+	for (unsigned i = 0; i < POOLS; i++)
+		pools[i].free_bytes = 6 * GiB;
+	CHECK_EQ(pick(&tally), POOLS);
+	CHECK_EQ(tally.full, POOLS);
+	pools[3].free_bytes = 7 * GiB;
+	CHECK_EQ(pick(NULL), 3);
+	need.is_optional = true;
+	CHECK_EQ(pick(NULL), POOLS);
+	need.is_optional = false;
+	pools[3].incoming_bytes = GiB;
+	CHECK_EQ(pick(NULL), POOLS);
+}
+
+TEST(a_clone_follows_its_origin_beyond_the_overcommit_limit_and_needs_its_data_elsewhere)
+{
+	begin();
+	need.origin_pools = &pools[4].id;
+	need.origin_pool_count = 1;
+	need.origin_bytes = 5 * GiB;
+	pools[4].promised_bytes = 30 * GiB;
+	pools[4].free_bytes = 2 * GiB;
+	CHECK_EQ(pick(NULL), 4);
+	pools[4].is_away = true;
+	for (unsigned i = 0; i < 5; i++)
+		pools[i].free_bytes = 4 * GiB;
+	pools[5].promised_bytes = 15 * GiB;
+	CHECK_EQ(pick(NULL), 5);
+}

@@ -26,7 +26,10 @@
 char *kept_record_encode(const struct node *n, const struct fact_volume *volume)
 {
 	struct node_cluster cluster;
-	char *text = fact_volume_value(volume);
+	struct fact_volume lasting = *volume; /* the primary finds these out again */
+	lasting.used_bytes = 0;
+	lasting.full_pool_id = (struct uuid){0};
+	char *text = fact_volume_value(&lasting);
 	if (!node_cluster_look(n, &cluster) || !cluster.has_etcd || uuid_is_nil(&cluster.id))
 		return text;
 	struct js *record = js_load(text, strlen(text));

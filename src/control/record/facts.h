@@ -12,7 +12,8 @@
  *     volume/VOLUME          {"format", "name", "size_bytes", "block_size_bytes",          create, rename, grow, move, delete;
  *                             "home", "state", "created_wall_ns", "limits",                home, placed, deeds: also the manager
  *                             "replicas", "spread", "locality", "tags", "placed", "deeds",
- *                             "homes_lost", "leaving"; of clones "origin", "origin_snapshot", "is_flat";
+ *                             "homes_lost", "leaving", "used_bytes", "full_pool";
+ *                             of clones "origin", "origin_snapshot", "is_flat";
  *                             of adopted ones "first_pool"}
  *     name/NAME              {"format", "volume"}                                          with the volume, in one transaction
  *     view/VOLUME            as view.h says, in bytes                                      the volume's engine
@@ -52,6 +53,7 @@
 #define FACT_FORMAT	   1
 #define FACT_TEXT_MAX	   128 /* with the NUL: a node's name, an address, a zone */
 #define FACT_ADDRESSES_MAX 4
+#define FACT_FREE_PARTS	   16 /* a pool's free space is recorded when it has changed by this part of its size */
 
 struct fact_node {
 	struct list link;
@@ -108,6 +110,7 @@ enum fact_deed_kind {
 	DEED_COPY_ASKED,       /* in another pool: a person said so */
 	DEED_COPY_ADDED,       /* by a user */
 	DEED_COPY_REMOVED,     /* by a user */
+	DEED_COPY_FULL,	       /* in place of one whose pool refuses writes */
 	DEED_KINDS
 };
 
@@ -135,6 +138,9 @@ struct fact_volume {
 	char first_pool[POOL_NAME_MAX + 1]; /* it was a volume of that pool alone; "": it never was */
 	struct uuid origin_volume_id, origin_layer_id; /* of a clone: the snapshot it began as; else nil */
 	bool is_flat;				       /* it is to need nothing of its origin */
+	uint64_t
+		used_bytes; /* roughly what one replica holds, without a clone's origin; 0: little, or not known */
+	struct uuid full_pool_id; /* of an in-sync replica that refuses writes for lack of space; else nil */
 	struct engine_limits limits;
 	struct volume_wish wish;
 	uint32_t placed_count, deed_count;

@@ -76,7 +76,7 @@ const char *fact_state_name(enum fact_state state)
 
 static const char *const deed_names[DEED_KINDS] = {
 	"home-asked", "home-silent",  "home-drained", "home-maintenance", "copy-missing", "copy-moved",
-	"copy-local", "copy-surplus", "copy-asked",   "copy-added",	  "copy-removed"};
+	"copy-local", "copy-surplus", "copy-asked",   "copy-added",	  "copy-removed", "copy-full"};
 
 static struct js *deed_value(const struct fact_deed *d)
 {
@@ -116,6 +116,10 @@ char *fact_volume_value(const struct fact_volume *v)
 		js_set(o, "limits", limits_show(&v->limits));
 	if (v->wish.replicas)
 		wish_add(o, v);
+	if (v->used_bytes)
+		js_set_u64(o, "used_bytes", v->used_bytes);
+	if (!uuid_is_nil(&v->full_pool_id))
+		js_set_uuid(o, "full_pool", &v->full_pool_id);
 	if (*v->first_pool)
 		js_set_text(o, "first_pool", v->first_pool);
 	if (!uuid_is_nil(&v->origin_layer_id)) {
@@ -422,6 +426,9 @@ int fact_volume_decode(const struct js *o, struct fact_volume *v)
 	v->lba_bytes = (uint32_t)lba_bytes;
 	(void)!js_u64(js_get(o, "homes_lost"), &homes_lost);
 	v->homes_lost = (uint32_t)u64_min(homes_lost, 1000);
+	(void)!js_u64(js_get(o, "used_bytes"), &v->used_bytes);
+	v->used_bytes = u64_min(v->used_bytes, 1024 * VOLUME_SIZE_MAX); /* sums of these must not overflow */
+	(void)!uuid_member(o, "full_pool", &v->full_pool_id);
 	deeds_decode(o, v);
 	return limits_read(js_get(o, "limits"), &v->limits);
 }

@@ -19,9 +19,10 @@ static void reported_pool_assess(const struct node *n, const struct uuid *node, 
 				  .is_open = member_is(pool, "state", "open"),
 				  .lost_volumes = js_true(js_get(damage, "is_list_damaged")),
 				  .lost_pages = member_u64(damage, "metadata_pages_lost") > 0,
-				  .is_full = health_pool_is_full(member_u64(space, "total_bytes"),
-								 member_u64(space, "free_bytes"),
-								 member_u64(space, "reserve_bytes"))}));
+				  .file_system_is_full = js_true(js_get(space, "is_file_system_full")),
+				  .is_full = pool_space_is_full(member_u64(space, "total_bytes"),
+								member_u64(space, "free_bytes"),
+								member_u64(space, "reserve_bytes"))}));
 }
 
 struct js *show_pool(const struct node *n, const struct node_pool_info *info)

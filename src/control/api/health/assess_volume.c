@@ -231,6 +231,8 @@ static void replicated_facts(const struct survey *s, const struct js *volume, st
 	}
 	for (uint32_t i = 0; !told && view && i < view->count; i++)
 		replica_add(s, v, &view->pools[i], roles[view->roles[i]]);
+	for (uint32_t i = 0; record && i < v->facts.replica_count; i++)
+		v->facts.replicas[i].pool_is_full |= uuid_equal(&v->pool_ids[i], &record->full_pool_id);
 	if (view)
 		replicas_date(s, v, view);
 }

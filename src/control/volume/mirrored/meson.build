@@ -11,6 +11,7 @@ volume_mirrored_sources = files(
   'mirrored_place.c',
   'mirrored_show.c',
   'mirrored_snapshot.c',
+  'mirrored_space.c',
   'mirrored_start.c',
   'mirrored_wish.c',
   'node_mirror.c',

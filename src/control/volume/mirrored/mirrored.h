@@ -9,6 +9,7 @@
  *     mirrored_change.c     rename, grow, delete, move
  *     mirrored_copies.c     copies added and given up, compared
  *     mirrored_place.c      the same, as the manager has placed them
+ *     mirrored_space.c      how full its pools are, and how much it holds
  *     mirrored_wish.c       what is wanted of its copies
  *     mirrored_notes.c      notes, for whoever serves
  *     mirrored_snapshot.c   snapshots, extents, ids
@@ -105,6 +106,7 @@ struct mirrored {
 	struct engine_notes notes;
 	uint64_t kept_revision; /* of the record that its copies keep; and whether they keep the notes */
 	bool are_notes_kept;
+	uint64_t usage_retry_ns;     /* its usage is not recorded before */
 	struct engine_limits limits; /* that its engine has */
 	struct mirrored_errand errand;
 	bool is_on_errand;
@@ -280,6 +282,14 @@ OX_CHECKED int mirrored_record_create(struct node *n, const struct fact_volume *
 /* Of a volume whose engine runs here, and does not end meanwhile. As node_copy_add and node_copy_forget. */
 OX_CHECKED int mirrored_copy_add(struct mirrored *v, const struct uuid *pool_id, struct node_why *why);
 OX_CHECKED int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, struct node_why *why);
+
+/* ---- mirrored_space.c ------------------------------------------------------------------------------------------------ */
+
+/* For struct mirror_options. */
+void mirrored_pool_space(void *node, const struct uuid *pool_id, struct mirror_pool_space *out);
+bool mirrored_others_recover_in(void *node, const struct uuid *pool_id, const struct uuid *volume_id);
+/* Updates used_bytes and full_pool_id in the record. False: there was no need, and it did not suspend. */
+bool mirrored_usage_record(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s);
 
 /* ---- mirrored_place.c ------------------------------------------------------------------------------------------------ */
 

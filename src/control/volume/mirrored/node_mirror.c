@@ -241,6 +241,8 @@ int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f, struct 
 					       .ctx = n,
 					       .changed = engine_changed,
 					       .may_claim = may_claim,
+					       .pool_space = mirrored_pool_space,
+					       .others_recover_in = mirrored_others_recover_in,
 					       .origin_layer_id = f->origin_layer_id,
 					       .flatten = f->is_flat,
 					       .estimates_fills = true,
@@ -514,7 +516,7 @@ static bool step(struct mirrored *v)
 		step_size(v);
 	else if (!v->are_notes_kept)
 		notes_keep(v);
-	else
+	else if (!mirrored_usage_record(v, f, &s))
 		mirrored_place(v, f, &s);
 	return true;
 }
@@ -532,7 +534,7 @@ static uint64_t look_next_ns(const struct mirrored *v, uint64_t now_ns)
 	if (!is_at_rest(v))
 		return v->retry_ns > now_ns ? v->retry_ns : now_ns + LOOK_NS;
 	bool is_done = uuid_is_nil(&f->leaving_id) && has_limits(v, f) && has_size(v, f) && v->are_notes_kept;
-	if (!is_done)
+	if (!is_done || !uuid_is_nil(&f->full_pool_id) || v->usage_retry_ns > now_ns)
 		return now_ns + LOOK_NS;
 	return v->errand_retry_ns > now_ns ? v->errand_retry_ns : now_ns + LOOK_REST_NS;
 }
@@ -653,9 +655,10 @@ void mirrored_hear(struct node *n, const char *key)
 	if (scope == FACT_OF_NOBODY)
 		return;
 	if (scope == FACT_OF_ALL) {
-		/* A pool's free space changes often, and concerns only the manager. */
+		/* A pool's free space changes often, and concerns only the manager, and the pool's own node, which records its volumes' usage. */
 		const struct facts *facts = &n->meta->facts;
-		if (strncmp(key, "pool/", 5) != 0 || facts->change_of_room != facts->changes)
+		if (strncmp(key, "pool/", 5) != 0 || facts->change_of_room != facts->changes ||
+		    (uuid_parse(key + 5, &id) == 0 && pool_by_id(n, &id)))
 			keepers_poke(n);
 		reaper_kick(n);
 		return;

@@ -1,0 +1,98 @@
+/*
+ * mirrored_space.c: what a volume's primary knows about space. It tells the engine how full the pools are, and records for the manager how
+ * much a replica holds and which replica's pool refuses writes.
+ */
+#include "control/volume/mirrored/mirrored.h"
+
+#include "control/context/node_impl.h"
+
+#define LOW_PARTS      8	      /* a pool is low when less than this part of it is free */
+#define USED_PARTS     8	      /* usage is recorded when it has changed by this part, */
+#define USED_MIN_BYTES (8 * MiB)      /* and by at least this much */
+#define FULL_NS	       (5 * NS_PER_S) /* after a refused write; from then on the pool's record decides */
+#define RETRY_NS       NS_PER_S
+
+void mirrored_pool_space(void *node, const struct uuid *pool_id, struct mirror_pool_space *out)
+{
+	const struct node *n = node;
+	const struct fact_pool *p = facts_pool(&n->meta->facts, pool_id);
+	if (!p || !p->size_bytes)
+		return;
+	/* The record may understate the free space, and must not veto a rebuild that would fit. */
+	*out = (struct mirror_pool_space){.free_bytes = p->free_bytes + p->size_bytes / FACT_FREE_PARTS,
+					  .is_low = p->free_bytes < p->size_bytes / LOW_PARTS,
+					  .is_full = p->is_full};
+}
+
+bool mirrored_others_recover_in(void *node, const struct uuid *pool_id, const struct uuid *volume_id)
+{
+	const struct node *n = node;
+	const struct fact_view *view;
+	list_for_each (view, &n->meta->facts.views, link) {
+		bool is_there = false, recovers = false;
+		for (uint32_t i = 0; i < view->count; i++) {
+			is_there |= uuid_equal(&view->pools[i], pool_id);
+			recovers |= view->roles[i] != VIEW_MEMBER;
+		}
+		if (is_there && recovers && !uuid_equal(&view->volume_id, volume_id))
+			return true;
+	}
+	return false;
+}
+
+struct usage {
+	uint64_t used_bytes;
+	struct uuid full_pool_id;
+};
+
+static struct usage usage_of(const struct mirrored *v, const struct fact_volume *f,
+			     const struct mirror_status *s)
+{
+	const struct node *n = v->node;
+	struct usage u = {.used_bytes = f->used_bytes};
+	bool is_whole = true;
+	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++) {
+		is_whole &= c->role == VIEW_MEMBER;
+		if (c->role != VIEW_MEMBER || !c->full_ns)
+			continue;
+		const struct fact_pool *p = facts_pool(&n->meta->facts, &c->pool_id);
+		bool is_full = rt_now_ns(n->options.rt) - c->full_ns < FULL_NS ||
+			       (p && p->is_full && uuid_equal(&f->full_pool_id, &c->pool_id));
+		/* One that is no longer placed is being replaced already. */
+		if (is_full && (uuid_is_nil(&u.full_pool_id) || !fact_is_placed(f, &u.full_pool_id)))
+			u.full_pool_id = c->pool_id;
+	}
+	struct volume_info info;
+	const struct pool *pool = mirrored_member_here(n, &v->id);
+	if (!pool || volume_get_any(pool, &v->id, &info) != 0)
+		return u;
+	/* During a recovery, the head may repeat what the layers below it hold, and those can be merged. */
+	u.used_bytes = is_whole ? info.own_bytes : u64_max(info.head_bytes, info.own_bytes - info.head_bytes);
+	return u;
+}
+
+static int edit_usage(struct fact_volume *f, const void *arg, struct node_why *why)
+{
+	const struct usage *u = arg;
+	(void)why;
+	f->used_bytes = u->used_bytes;
+	f->full_pool_id = u->full_pool_id;
+	return 0;
+}
+
+bool mirrored_usage_record(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s)
+{
+	struct node *n = v->node;
+	struct node_why why;
+	if (s->waits || !node_meta_answers(n) || rt_now_ns(n->options.rt) < v->usage_retry_ns)
+		return false;
+	struct usage u = usage_of(v, f, s);
+	uint64_t change_bytes = u64_max(u.used_bytes, f->used_bytes) - u64_min(u.used_bytes, f->used_bytes);
+	if (change_bytes < u64_max(f->used_bytes / USED_PARTS, USED_MIN_BYTES) &&
+	    uuid_equal(&u.full_pool_id, &f->full_pool_id))
+		return false;
+	if (mirrored_record_edit(n, &v->id, edit_usage, &u, &why) != 0)
+		v->usage_retry_ns = rt_now_ns(n->options.rt) + RETRY_NS;
+	mirrored_poke(v);
+	return true;
+}

@@ -1,0 +1,185 @@
+#!/usr/bin/python3
+"""Small pools: recovery never takes the space that clients need, and a full pool is named and relieved.
+
+    tests/cluster/space_test.py [NAME ...]
+"""
+import contextlib
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+
+import nbd
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import harness  # noqa: E402
+from cluster import cluster_test, manager_test, mirror_test  # noqa: E402
+from harness import MIB, expect  # noqa: E402
+
+
+@contextlib.contextmanager
+def cluster(*pool_mib: int) -> Iterator[list]:
+    with cluster_test.cluster(manager_test.Node, tuple(mib * MIB for mib in pool_mib)) as (_, nodes):
+        harness.wait_until(lambda: manager_test.all_are_alive(nodes), "every heartbeat on every node")
+        yield nodes
+
+
+def create(node, name, mib, **placement):
+    return node.api.call("POST", "/v1/volumes", {"name": name, "size_bytes": mib * MIB, **placement})["id"]
+
+
+def refused_writes(node, name, value, mibs):
+    """Writes those mebibytes, and returns how many got ENOSPC."""
+    client, refused = nbd.NBD(), 0
+    client.connect_uri(node.uri(name))
+    for at in mibs:
+        try:
+            client.pwrite(bytes([value]) * MIB, at * MIB)
+        except nbd.Error as error:
+            expect(error.errno == "ENOSPC", f"write to {name}: {error}")
+            refused += 1
+    client.flush()
+    client.shutdown()
+    return refused
+
+
+def write(node, name, value, mibs):
+    refused = refused_writes(node, name, value, mibs)
+    expect(refused == 0, f"{refused} writes to {name} got ENOSPC")
+
+
+def data_mib(node):
+    return node.api.call("GET", f"/v1/pools/{node.pool}")["space"]["data_bytes"] // MIB
+
+
+def status_of(node, name):
+    return node.api.volume(name)["status"]
+
+
+def a_volume_that_fits_when_healthy_fits_when_degraded_and_during_the_resync():
+    with cluster(64, 64, 64) as nodes:
+        home, _, away = nodes
+        volume_id = create(home, "db", 44, copies="p0,p1,p2")
+        write(home, "db", 1, range(44))
+        away.kill()
+        write(home, "db", 2, range(44))
+        home.oxbow("job", "throttle", "1M")
+        away.start()
+        harness.wait_until(lambda: mirror_test.copy_of(home, away.pool)["role"] == "joining", "the resync")
+        write(home, "db", 3, range(44))
+        home.oxbow("job", "throttle", "0")
+        cluster_test.wait_healthy(home)
+        cluster_test.copies_are_the_same(nodes, volume_id)
+
+
+def the_layers_kept_for_one_volume_give_way_to_another():
+    with cluster(64, 64, 64) as (home, _, away):
+        create(home, "db", 24, copies="p0,p1,p2")
+        create(home, "other", 24, copies="p0,p1")
+        write(home, "db", 1, range(24))
+        away.kill()
+        write(home, "db", 2, range(20))
+        expect(data_mib(home) > 40, f"no layer was kept: {data_mib(home)} MiB")
+        write(home, "other", 1, range(24))
+
+
+def a_rebuild_that_cannot_fit_is_not_placed_and_copies_nothing_when_it_is_forced():
+    with cluster(256, 256, 48) as (home, lost, small):
+        create(home, "db", 64, replicas=2)
+        create(home, "manual", 64, copies="p0")
+        for name in ("db", "manual"):
+            write(home, name, 1, range(60))
+        lost.kill()
+        write(home, "db", 1, range(1))
+        harness.wait_until(lambda: "1 is too full" in status_of(home, "db")["note"], "the reason for the missing replica")
+        home.oxbow("replica", "add", "manual", small.pool)
+        harness.wait_until(lambda: mirror_test.copy_of(home, small.pool, "manual").get("last_error") == "NOSPC", "the refusal")
+        expect(mirror_test.copy_of(home, small.pool, "manual")["filled_bytes"] == 0 == data_mib(small), "the rebuild began")
+
+
+def a_full_replica_is_named_and_moved_to_a_pool_with_space():
+    with cluster(256, 48, 256) as nodes:
+        home, small, spare = nodes
+        home.oxbow("node", "cordon", spare.name)
+        volume_id = create(home, "db", 64, replicas=2)
+        expect(refused_writes(home, "db", 1, range(64)) > 0, "everything fitted")
+        harness.wait_until(lambda: "n1/p1 is full" in status_of(home, "db")["message"], "the name of the full pool")
+        expect(manager_test.members_of(home) == [home.pool, small.pool], "the full replica was dropped")
+        home.oxbow("node", "uncordon", spare.name)
+        manager_test.wait_members(home, [home.pool, spare.pool])
+        write(home, "db", 2, range(64))
+        harness.wait_until(lambda: home.api.volume("db")["health"] == "healthy" and data_mib(small) == 0, "the end of the move")
+        expect(manager_test.copies_are_the_same(nodes, volume_id) == [home.pool, spare.pool], "a replica is left over")
+
+
+def clones_warn_of_overcommit_and_still_share_their_origin_after_a_drain():
+    with cluster(64, 64, 64) as nodes:
+        home = nodes[0]
+        create(home, "image", 24, replicas=2, locality="strict")
+        write(home, "image", 1, range(24))
+        home.api.snapshot_create("image", "gold")
+        for i in range(6):
+            warnings = home.api.clone("image@gold", f"vm{i}").get("warnings", [])
+            expect(any("overcommit limit of 200%" in w for w in warnings) == ((i + 2) * 24 > 128), f"clone {i}: {warnings}")
+            write(home, f"vm{i}", 2, range(1))
+        old, new = sorted(nodes[1:], key=data_mib, reverse=True)
+        before = data_mib(old)
+        home.oxbow("node", "drain", old.name, "--wait")
+        harness.wait_until(lambda: data_mib(new) == before, f"{before} MiB in the new pool")
+
+
+def full_file_system_check(directory, mounted):
+    with harness.running_daemon(directory, "--init-pool", f"{mounted}/pool,{1024 * MIB}") as daemon:
+        daemon.api.volume_create("v", 512 * MIB)
+        write(daemon, "v", 1, range(8))
+        expect(refused_writes(daemon, "v", 2, range(8, 256)) > 0, "everything fitted")
+        pool = daemon.api.call("GET", "/v1/pools/default")
+        expect((pool["health"], pool["health_message"]) == ("degraded", "the file system that holds it is full"), f"{pool}")
+        harness.wait_until(lambda: status_of(daemon, "v")["reason"] == "PoolFull", "the cause in the volume's status")
+        client = nbd.NBD()
+        client.connect_uri(daemon.uri("v"))
+        expect(client.pread(MIB, 4 * MIB) == b"\1" * MIB, "old data")
+        client.shutdown()
+        expect(daemon.api.call("GET", "/v1/pools/default")["opens"] == 1, "the pool stopped")
+
+
+def a_full_file_system_under_a_pool_is_named():
+    if os.geteuid() != 0:
+        return "needs root, to mount a small file system"
+    with harness.scratch_dir() as directory, harness.small_file_system(directory, "96M") as small:
+        full_file_system_check(directory, small)
+    return None
+
+
+def a_full_btrfs_under_a_pool_stops_no_reads():
+    if os.geteuid() != 0 or not shutil.which("mkfs.btrfs"):
+        return "needs root and mkfs.btrfs"
+    with harness.scratch_dir() as directory:
+        image, mounted = f"{directory}/image", f"{directory}/mounted"
+        os.mkdir(mounted)
+        with open(image, "wb") as file:
+            file.truncate(256 * MIB)
+        subprocess.run(["mkfs.btrfs", "-q", image], check=True, capture_output=True)
+        if subprocess.run(["mount", "-o", "loop", image, mounted], check=False, capture_output=True).returncode:
+            return "this kernel cannot mount btrfs"
+        try:
+            full_file_system_check(directory, mounted)
+        finally:
+            subprocess.run(["umount", "-l", mounted], check=True)
+    return None
+
+
+TESTS = [
+    a_volume_that_fits_when_healthy_fits_when_degraded_and_during_the_resync,
+    the_layers_kept_for_one_volume_give_way_to_another,
+    a_rebuild_that_cannot_fit_is_not_placed_and_copies_nothing_when_it_is_forced,
+    a_full_replica_is_named_and_moved_to_a_pool_with_space,
+    clones_warn_of_overcommit_and_still_share_their_origin_after_a_drain,
+    a_full_file_system_under_a_pool_is_named,
+    a_full_btrfs_under_a_pool_stops_no_reads,
+]
+
+if __name__ == "__main__":
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
