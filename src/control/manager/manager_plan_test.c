@@ -169,6 +169,18 @@ TEST(an_absent_copy_is_waited_for_and_then_replaced_and_given_up_when_the_new_on
 	CHECK_EQ(manager_plan(&f).copy, 3);
 }
 
+TEST(a_lower_replica_count_keeps_the_replica_on_the_primary)
+{
+	struct manager_facts f = healthy();
+	f.wanted = 2;
+	f.copies[0].room_bytes = 1;
+	f.copies[2].room_bytes = 2;
+	check_step(&f, MANAGER_DROP, CAUSE_SURPLUS);
+	CHECK_EQ(manager_plan(&f).copy, 2);
+	f.copies[0].role = COPY_ABSENT; /* but not at the cost of one that is in sync */
+	CHECK_EQ(manager_plan(&f).copy, 0);
+}
+
 TEST(more_copies_and_fewer_as_their_number_is_changed)
 {
 	struct manager_facts f = healthy();
