@@ -21,6 +21,7 @@
 #define RETRY_CONNECT_NS                                                                                     \
 	(500 * NS_PER_MS) /* for a node that has no heartbeat, or was unreachable within RECENT_NS */
 #define RECENT_NS (30 * NS_PER_S)
+#define EXPIRY_NS (2 * NS_PER_S) /* from the end of a heartbeat's lease until every node has heard of it */
 
 struct patience {
 	uint64_t connect_ns, answer_ns, catch_up_ns;
@@ -126,13 +127,24 @@ static uint32_t unreachable_slot(const struct api *api, const struct uuid *node_
 	return i;
 }
 
+/* The node may have been back while nobody asked it. Its heartbeat tells: it began anew, or it outlived the last failure. */
+static bool outage_goes_on(const struct api *api, const struct unreachable *u, uint64_t now_ns)
+{
+	const struct facts *facts = node_facts(api->node);
+	const struct fact_sign *sign = facts ? facts_sign(facts, &u->id) : NULL;
+	if (sign && !sign->is_there)
+		return sign->since_ns <= u->last_ns + node_heartbeat_ttl_s(api->node) * NS_PER_S + EXPIRY_NS;
+	return (!sign || sign->since_ns <= u->last_ns) && now_ns < u->last_ns + RECENT_NS;
+}
+
 uint64_t elsewhere_unreachable_since(const struct api *api, const struct uuid *node_id)
 {
 	uint32_t i = unreachable_slot(api, node_id);
-	return i < ELSEWHERE_MAX ? api->unreachable[i].since_ns : UINT64_MAX;
+	return i < ELSEWHERE_MAX && outage_goes_on(api, &api->unreachable[i], rt_now_ns(node_rt(api->node)))
+		       ? api->unreachable[i].since_ns
+		       : UINT64_MAX;
 }
 
-/* An old failure says nothing of the time since: the node may have been back while nobody asked. */
 static void outcome_note(struct api *api, const struct elsewhere_node *node, uint64_t asked_ns)
 {
 	uint32_t i = unreachable_slot(api, &node->id);
@@ -144,7 +156,7 @@ static void outcome_note(struct api *api, const struct elsewhere_node *node, uin
 			i = api->unreachable[k].last_ns < api->unreachable[i].last_ns ? k : i;
 	}
 	struct unreachable *u = &api->unreachable[i];
-	bool goes_on = uuid_equal(&u->id, &node->id) && asked_ns < u->last_ns + RECENT_NS;
+	bool goes_on = uuid_equal(&u->id, &node->id) && outage_goes_on(api, u, asked_ns);
 	if (node->is_unreachable)
 		*u = (struct unreachable){node->id, goes_on ? u->since_ns : asked_ns,
 					  rt_now_ns(node_rt(api->node))};
