@@ -2,6 +2,7 @@ cli_sources = files(
   'cluster_settings.c',
   'command_line.c',
   'command_names.c',
+  'event_output.c',
   'health_output.c',
   'host/oxbow_archive.c',
   'host/oxbow_attach.c',

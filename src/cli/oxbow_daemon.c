@@ -1,5 +1,5 @@
 /* oxbow_daemon.c: the daemon itself: what happened, and whether it is ready. */
-#include "oxbow_verbs.h"
+#include "event_output.h"
 
 #include <stdio.h>
 #include <time.h>
@@ -15,37 +15,7 @@ static time_t clock_s(void)
 /* ---- events ------------------------------------------------------------------------------------------------------------ */
 
 static uint64_t since_wall_ns; /* older events are not printed */
-
-static bool field_print(void *ctx, const char *key, struct js *value)
-{
-	static const char *const shown[] = {"id", "time", "level", "event", "message"};
-	uint64_t number;
-	(void)ctx;
-	for (size_t i = 0; i < ARRAY_COUNT(shown); i++) {
-		if (strcmp(key, shown[i]) == 0)
-			return true;
-	}
-	if (js_u64(value, &number))
-		printf(" %s=%llu", key, (unsigned long long)number);
-	else
-		printf(" %s=%s", key, js_text(value) ? terminal_line(js_text(value)) : "?");
-	return true;
-}
-
-/* Connections come and go with every client, replica and query. What that means for a volume has events of its own. */
-static bool is_about_a_connection(const struct js *event)
-{
-	static const char *const names[] = {"copy.open",      "nbd.attached",	    "nbd.detached",
-					    "nvme.host_live", "nvme.host_lost",	    "nvme.host_waits",
-					    "nvmf.arrived",   "nvmf.authenticated", "nvmf.connected",
-					    "nvmf.left",      "replica.reached",    "replica.remote_lost"};
-	const char *name = js_path_text(event, "event");
-	for (size_t i = 0; i < ARRAY_COUNT(names); i++) {
-		if (strcmp(name, names[i]) == 0)
-			return true;
-	}
-	return false;
-}
+static struct event_names names;
 
 static void event_print(const struct cli *cli, const struct js *event)
 {
@@ -58,12 +28,8 @@ static void event_print(const struct cli *cli, const struct js *event)
 		free(line);
 		return;
 	}
-	if (!cli->values[OPT_ALL_EVENTS] && is_about_a_connection(event))
-		return;
-	printf("%s %-5s %s: %s", js_path_text(event, "time"), js_path_text(event, "level"),
-	       js_path_text(event, "event"), js_path_text(event, "message"));
-	js_walk(event, field_print, NULL);
-	printf("\n");
+	if (cli->values[OPT_ALL_EVENTS] || !event_is_internal(event))
+		event_line_print(&names, event, cli->values[OPT_ALL_EVENTS]);
 }
 
 static void about_add(const struct cli *cli, struct text *target)
@@ -127,6 +93,8 @@ static bool stream_line(void *ctx, const char *line)
 static int events_follow(struct cli *cli, uint64_t after)
 {
 	struct follower f = {.cli = cli, .after = after};
+	if (!cli->json) /* the client cannot ask while it reads the stream */
+		event_names_load(&names);
 	while (!ferror(stdout)) {
 		struct text target = {0};
 		struct answer a;
@@ -148,10 +116,12 @@ int events_run(struct cli *cli)
 	bool is_id = after_text && !after_text[strspn(after_text, "0123456789 \r\n")];
 	uint64_t after = is_id ? number_value(after_text, "--since", INT64_MAX) : 0;
 	since_wall_ns = after_text && !is_id ? past_time_value(after_text, "--since") : 0;
+	names.cli = cli;
 	if (cli->values[OPT_FOLLOW])
 		return events_follow(cli, after);
 	while (events_page(cli, &after) > 0 && !ferror(stdout))
 		;
+	event_names_free(&names);
 	return EXIT_DONE;
 }
 

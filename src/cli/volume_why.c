@@ -1,4 +1,5 @@
 /* volume_why.c: `oxbow volume why`: a volume's health and its cause, what happens next, what to do, and its recent history. */
+#include "event_output.h"
 #include "health_output.h"
 
 #include <stdio.h>
@@ -45,19 +46,32 @@ static void health_print(const struct js *volume)
 	text_free(&cause);
 }
 
-static void history_print(const struct js *list, const char *key, const char *title)
+static void history_print(struct event_names *names, const struct js *list, const char *key,
+			  const char *title)
 {
-	size_t count = js_length(list);
-	if (count)
+	size_t first = js_length(list), shown = 0;
+	while (first > 0 && shown < EVENTS_SHOWN)
+		shown += !event_is_internal(js_at(list, --first));
+	if (shown)
 		printf("\n%s\n", title);
-	for (size_t i = count > EVENTS_SHOWN ? count - EVENTS_SHOWN : 0; i < count; i++) {
+	for (size_t i = first; i < js_length(list); i++) {
 		const struct js *one = js_at(list, i);
-		const char *pool = js_path_text(one, "pool_name"), *node = js_path_text(one, "on_node");
-		struct text time = {0};
-		clock_add(&time, js_get(one, "time"));
-		printf("  %s  %s%s%s%s%s%s\n", text_get(&time), node, *node ? ": " : "",
-		       js_path_text(one, key), *pool ? " (pool " : "", pool, *pool ? ")" : "");
-		text_free(&time);
+		const char *pool = js_path_text(one, "pool"), *node = js_path_text(one, "on_node");
+		struct text line = {0};
+		if (event_is_internal(one))
+			continue;
+		clock_add(&line, js_get(one, "time"));
+		text_printf(&line, "  %s%s", node, *node ? ": " : "");
+		event_text_add(names, &line, js_path_text(one, key));
+		if (*pool) {
+			struct text name = {0};
+			event_text_add(names, &name, pool);
+			if (strcmp(text_get(&name), pool) != 0) /* a removed pool has no name any more */
+				text_printf(&line, " (pool %s)", text_get(&name));
+			text_free(&name);
+		}
+		printf("  %s\n", text_get(&line));
+		text_free(&line);
 	}
 }
 
@@ -71,7 +85,9 @@ int volume_why(struct cli *cli)
 	}
 	health_print(js_get(a.body, "volume"));
 	lease_print(js_path(a.body, "volume.lease"), "Lease: ");
-	history_print(js_get(a.body, "decisions"), "text", "what was decided:");
-	history_print(js_get(a.body, "events"), "message", "what happened recently:");
+	struct event_names names = {.cli = cli};
+	history_print(&names, js_get(a.body, "decisions"), "text", "what was decided:");
+	history_print(&names, js_get(a.body, "events"), "message", "what happened recently:");
+	event_names_free(&names);
 	return answer_done(&a);
 }

@@ -358,14 +358,14 @@ def events_are_followed_over_a_restart():
         reader = threading.Thread(target=lambda: lines.extend(iter(follower.stdout.readline, "")), daemon=True)
         reader.start()
         daemon.api.volume_create("before", MIB)
-        harness.wait_until(lambda: any("volume_name=before" in l for l in list(lines)), "the first event")
+        harness.wait_until(lambda: any("volume=before" in l for l in list(lines)), "the first event")
         daemon.kill()
         daemon.start()
         daemon.api.volume_create("after", MIB)
-        harness.wait_until(lambda: any("volume_name=after" in l for l in list(lines)), "the event after the restart")
+        harness.wait_until(lambda: any("volume=after" in l for l in list(lines)), "the event after the restart")
         follower.kill()
         follower.wait()
-        expect(sum("volume_name=before" in l for l in lines) == 1, "an event came twice")
+        expect(sum("volume=before" in l for l in lines) == 1, "an event came twice")
 
 
 def jobs_are_listed_throttled_cancelled_and_waited_for():
