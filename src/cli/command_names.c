@@ -27,6 +27,23 @@ static const char *const verb_synonyms[][10] = {
 	{"why", "explain"},
 	{"limit", "limits"},
 	{"tag", "tags"},
+	{"set", "update", "scale", "edit", "modify"},
+};
+
+/* Verbs that other tools have, and what does their job here. Each covers its synonyms too. */
+static const struct {
+	const char *noun, *verb, *hint;
+} verb_pointers[] = {
+	{"snapshot", "revert", "use 'oxbow volume revert VOLUME@SNAPSHOT'"},
+	{"snapshot", "restore", "use 'oxbow volume revert VOLUME@SNAPSHOT'"},
+	{"snapshot", "clone", "use 'oxbow volume clone VOLUME@SNAPSHOT NEW'"},
+	{"volume", "snapshot", "use 'oxbow snapshot create VOLUME NAME'"},
+	{"volume", "attach", "use 'oxbow attach VOLUME'"},
+	{"volume", "detach", "use 'oxbow detach VOLUME'"},
+	{"node", "show", "'oxbow node list' shows every node, and 'oxbow node pools' their pools"},
+	{"node", "create", "run 'oxbow cluster join' on the new node"},
+	{"pool", "delete",
+	 "empty it with 'oxbow pool evacuate POOL --wait', then remove it with 'oxbow pool export POOL'"},
 };
 
 static const char *noun_exact(const char *word, size_t len)
@@ -116,10 +133,25 @@ void fail_unknown_noun(const char *word)
 	fail(EXIT_USAGE, text_get(&hint), "unknown command \"%s\"", word);
 }
 
+static bool verbs_are_synonyms(const char *a, const char *b)
+{
+	for (size_t i = 0; i < ARRAY_COUNT(verb_synonyms); i++) {
+		if (row_contains(verb_synonyms[i], a, strlen(a)) &&
+		    row_contains(verb_synonyms[i], b, strlen(b)))
+			return true;
+	}
+	return strcasecmp(a, b) == 0;
+}
+
 void fail_unknown_verb(const char *noun, const char *word)
 {
 	struct spelling spelling = {.typed = word};
 	struct text hint = {0};
+	for (size_t i = 0; i < ARRAY_COUNT(verb_pointers); i++) {
+		if (strcmp(verb_pointers[i].noun, noun) == 0 &&
+		    verbs_are_synonyms(verb_pointers[i].verb, word))
+			fail(EXIT_USAGE, verb_pointers[i].hint, "\"%s\" has no verb \"%s\"", noun, word);
+	}
 	for (size_t i = 0; i < verb_count; i++) {
 		if (verbs[i].name && strcmp(verbs[i].noun, noun) == 0)
 			spelling_consider(&spelling, verbs[i].name);

@@ -157,6 +157,8 @@ struct js *outlook_lines(const struct js *volume)
 	line_push(lines, &line);
 	if (*js_path_text(status, "command"))
 		text_printf(&line, "%s: %s", js_path_text(status, "advice"), js_path_text(status, "command"));
+	else if (*js_path_text(status, "advice"))
+		text_printf(&line, "%s.", js_path_text(status, "advice"));
 	line_push(lines, &line);
 	return lines;
 }

@@ -49,6 +49,24 @@ static bool names_a_volume(const char *target)
 	       strncmp(target, "/v1/snapshots/", strlen("/v1/snapshots/")) == 0;
 }
 
+/* The last reference that daemon_resolve turned into an id. */
+static struct {
+	char id[UUID_TEXT_LEN + 1], typed[256];
+} resolved;
+
+/* An error speaks of an object as the user named it, although the request named it by its id. */
+static void message_use_typed_name(struct answer *answer)
+{
+	const char *message = js_text(js_get(answer->body, "message"));
+	const char *at = message && *resolved.id ? strstr(message, resolved.id) : NULL;
+	struct text t = {0};
+	if (!at)
+		return;
+	text_printf(&t, "%.*s%s%s", (int)(at - message), message, resolved.typed, at + strlen(resolved.id));
+	js_set_text(answer->body, "message", text_get(&t));
+	text_free(&t);
+}
+
 struct answer daemon_ask(struct cli *cli, const char *method, char *target, struct js *body)
 {
 	struct answer answer;
@@ -56,8 +74,10 @@ struct answer daemon_ask(struct cli *cli, const char *method, char *target, stru
 		daemon_call_all(cli, method, target, body, &answer);
 	else
 		client_call(cli->client, method, target, body, CLIENT_RESEND, &answer);
-	if (answer.status < 200 || answer.status > 299)
+	if (answer.status < 200 || answer.status > 299) {
+		message_use_typed_name(&answer);
 		fail_answer(cli, &answer);
+	}
 	if (strcmp(method, "GET") != 0)
 		show_warnings_of(cli, answer.body);
 	js_free(body);
@@ -75,6 +95,8 @@ void daemon_resolve(struct cli *cli, const char *collection, const char *ref, ch
 {
 	*found = daemon_get(cli, collection, ref, "");
 	snprintf(id, UUID_TEXT_LEN + 1, "%s", js_path_text(found->body, "id"));
+	memcpy(resolved.id, id, sizeof(resolved.id));
+	snprintf(resolved.typed, sizeof(resolved.typed), "%s", ref);
 }
 
 int answer_done(struct answer *answer)

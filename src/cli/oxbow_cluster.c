@@ -110,6 +110,19 @@ int cluster_ticket(struct cli *cli)
 	return answer_done(&a);
 }
 
+static void file_metastore_print(struct cli *cli)
+{
+	struct answer a;
+	client_call(cli->client, "GET", "/v1/cluster/settings", NULL, CLIENT_RESEND, &a);
+	uint64_t nodes = js_path_u64(a.body, "node_count");
+	if (nodes > 1)
+		printf("%llu nodes on this machine share a metastore file; there is no etcd\n",
+		       (unsigned long long)nodes);
+	else
+		printf("not in a cluster: the metastore is a local file\n");
+	answer_free(&a);
+}
+
 int cluster_status(struct cli *cli)
 {
 	static const struct column columns[] = {{"ETCD", "endpoint", COLUMN_TEXT},
@@ -119,7 +132,7 @@ int cluster_status(struct cli *cli)
 	struct answer a = daemon_get(cli, "/v1/cluster", "", "");
 	const char *name = js_path_text(a.body, "name");
 	if (!cli->json && !cli->quiet && strcmp(js_path_text(a.body, "metastore"), "file") == 0)
-		printf("not in a cluster: the metastore is a local file\n");
+		file_metastore_print(cli);
 	else if (!cli->json && !cli->quiet)
 		printf("cluster %s%s%s\n", *name ? name : "configured with --metastore", *name ? ", " : "",
 		       js_path_text(a.body, "id"));

@@ -55,15 +55,24 @@ int volume_scrub(struct cli *cli)
 	return answer_done(&a);
 }
 
+void nodes_scheduling_set(const struct js *nodes)
+{
+	for (size_t i = 0; i < js_length(nodes); i++) {
+		const char *duty = js_path_text(js_at(nodes, i), "duty");
+		js_set_text(js_at(nodes, i), "scheduling", strcmp(duty, "serves") == 0 ? "allowed" : duty);
+	}
+}
+
 int node_list(struct cli *cli)
 {
 	static const struct column columns[] = {
 		{"NAME", "name", COLUMN_TEXT},	       {"HEALTH", "health", COLUMN_TEXT},
-		{"THIS", "is_this", COLUMN_YES},       {"DUTY", "duty", COLUMN_TEXT},
+		{"THIS", "is_this", COLUMN_YES},       {"SCHEDULING", "scheduling", COLUMN_TEXT},
 		{"ZONE", "zone", COLUMN_TEXT},	       {"LEADER", "leads", COLUMN_YES},
 		{"POOLS", "pool_count", COLUMN_COUNT}, {"PRIMARY FOR", "volume_count", COLUMN_COUNT},
 		{"ADDRESS", "address", COLUMN_TEXT},   {"UUID", "id", COLUMN_TEXT}};
 	struct answer a = daemon_get(cli, "/v1/nodes", "", "");
+	nodes_scheduling_set(js_get(a.body, "nodes"));
 	show_list(cli, &a, "nodes", columns, ARRAY_COUNT(columns));
 	return answer_done(&a);
 }

@@ -38,8 +38,15 @@ int pool_import(struct cli *cli)
 
 int pool_export(struct cli *cli)
 {
+	struct answer before;
+	char *target = target_of("/v1/pools/", cli->args[0], "");
+	client_call(cli->client, "GET", target, NULL, CLIENT_RESEND, &before);
+	bool was_open = strcmp(js_path_text(before.body, "state"), "open") == 0;
+	answer_free(&before);
+	free(target);
 	struct answer a = daemon_ask(cli, "POST", target_of("/v1/pools/", cli->args[0], "/export"), NULL);
-	show_done(cli, &a, "pool %s exported: its disk can now be moved", cli->args[0]);
+	show_done(cli, &a, "pool %s exported: %s", cli->args[0],
+		  was_open ? "its disk can now be moved" : "this node no longer looks for its disk");
 	return answer_done(&a);
 }
 

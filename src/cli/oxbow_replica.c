@@ -97,13 +97,31 @@ static bool sends_names_as_typed(const struct cli *cli)
 	return strcmp(cli->noun_as_typed, "copy") == 0 && !cli->values[OPT_WAIT]; /* waiting needs the uuid */
 }
 
-static void replicated_check(const struct js *volume)
+/* POOL/NAME reaches a local volume from any node, unless this node has another pool of that name. */
+static bool pool_name_is_shadowed(const struct cli *cli, const struct js *volume)
+{
+	struct answer own;
+	char *target = target_of("/v1/pools/", js_path_text(volume, "pool"), "");
+	client_call(cli->client, "GET", target, NULL, CLIENT_RESEND, &own);
+	bool is_shadowed = own.status == 200 &&
+			   strcmp(js_path_text(own.body, "id"), js_path_text(volume, "pool_id")) != 0;
+	answer_free(&own);
+	free(target);
+	return is_shadowed;
+}
+
+static void replicated_check(const struct cli *cli, const struct js *volume)
 {
 	char hint[LABEL_SIZE];
 	const char *name = js_path_text(volume, "name");
 	if (js_is_object(js_get(volume, "mirror")))
 		return;
-	snprintf(hint, sizeof(hint), "to replicate it: oxbow volume set %s --replicas 2", name);
+	if (pool_name_is_shadowed(cli, volume))
+		snprintf(hint, sizeof(hint), "to replicate it: oxbow volume set %s --replicas 2",
+			 js_path_text(volume, "id"));
+	else
+		snprintf(hint, sizeof(hint), "to replicate it: oxbow volume set %s/%s --replicas 2",
+			 js_path_text(volume, "pool"), name);
 	fail(EXIT_FAILED, hint, "%s is a local volume in pool %s, and has no replicas", name,
 	     js_path_text(volume, "pool"));
 }
@@ -116,7 +134,7 @@ static struct pool_choice existing_replica(const struct cli *cli, const struct j
 	char hint[LABEL_SIZE];
 	if (sends_names_as_typed(cli))
 		return choice_as_typed(ref);
-	replicated_check(volume);
+	replicated_check(cli, volume);
 	if (pool_choose(&list, ref, &c))
 		return c;
 	snprintf(hint, sizeof(hint), "'oxbow replica list %s' shows its replicas", name);
@@ -403,7 +421,7 @@ int replica_list(struct cli *cli)
 			     pool.id);
 	}
 	if (cli->arg_count) {
-		replicated_check(a.body);
+		replicated_check(cli, a.body);
 		rows_add(rows, a.body, *pool.id ? pool.id : NULL);
 	}
 	for (size_t i = 0; i < js_length(volumes); i++)

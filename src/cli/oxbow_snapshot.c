@@ -1,5 +1,5 @@
 /* oxbow_snapshot.c: snapshots taken, listed, shown, renamed, deleted, counted. */
-#include "oxbow_verbs.h"
+#include "health_output.h"
 
 #include <stdio.h>
 
@@ -54,17 +54,64 @@ static void left_out_tell(const struct cli *cli, const struct js *volumes)
 	text_free(&names);
 }
 
+/* Adds the snapshots of other nodes' local volumes to the answer. Only a volume's own node knows them. */
+static void other_nodes_snapshots_add(struct cli *cli, struct answer *a)
+{
+	struct answer here, all = daemon_get_all(cli, mem_strdup("/v1/volumes"));
+	client_call(cli->client, "GET", "/v1/health/report?volumes=none", NULL, CLIENT_RESEND, &here);
+	const struct js *volumes = js_get(all.body, "volumes");
+	for (size_t i = 0; here.status == 200 && i < js_length(volumes); i++) {
+		const struct js *v = js_at(volumes, i);
+		uint64_t count;
+		bool is_counted = js_u64(js_get(v, "snapshot_count"), &count);
+		bool is_here = strcmp(js_path_text(v, "node"), js_path_text(here.body, "node")) == 0;
+		if (js_is_object(js_get(v, "mirror")) || (is_counted && (is_here || !count)))
+			continue;
+		struct answer one = {0};
+		if (is_counted)
+			one = daemon_get_all(cli,
+					     target_of("/v1/volumes/", js_path_text(v, "id"), "/snapshots"));
+		if (one.status == 200)
+			js_push_all(js_get(a->body, "snapshots"), js_get(one.body, "snapshots"));
+		else
+			show_warning(cli, "cannot list the snapshots of %s/%s: the volume is unavailable",
+				     js_path_text(v, "pool"), js_path_text(v, "name"));
+		answer_free(&one);
+	}
+	left_out_remark(cli, all.body);
+	answer_free(&here);
+	answer_free(&all);
+
+	char *json = js_print(a->body, false);
+	text_free(&a->raw);
+	a->raw = (struct text){0};
+	text_add(&a->raw, json);
+	free(json);
+}
+
 int snapshot_list(struct cli *cli)
 {
+	static const struct column columns[] = {{"NAME", "name", COLUMN_TEXT},
+						{"VOLUME", "label", COLUMN_TEXT},
+						{"SIZE", "size_bytes", COLUMN_SIZE},
+						{"USED", "own_bytes", COLUMN_SIZE},
+						{"CREATED", "created", COLUMN_TIME}};
 	reach_other_nodes(cli);
-	static const struct column columns[] = {
-		{"NAME", "name", COLUMN_TEXT},	    {"VOLUME", "volume", COLUMN_TEXT},
-		{"POOL", "pool", COLUMN_TEXT},	    {"SIZE", "size_bytes", COLUMN_SIZE},
-		{"OWN", "own_bytes", COLUMN_SIZE},  {"CHILDREN", "child_count", COLUMN_COUNT},
-		{"CREATED", "created", COLUMN_TIME}};
+	cli->reaches_other_nodes |= lists_whole_cluster(cli);
 	struct answer a = cli->arg_count ? daemon_get(cli, "/v1/volumes/", cli->args[0], "/snapshots")
 					 : daemon_get(cli, "/v1/snapshots", "", "");
+	if (!cli->arg_count && lists_whole_cluster(cli))
+		other_nodes_snapshots_add(cli, &a);
 	left_out_tell(cli, js_get(a.body, "left_out"));
+	const struct js *snapshots = js_get(a.body, "snapshots");
+	for (size_t i = 0; i < js_length(snapshots); i++) {
+		struct js *s = js_at(snapshots, i);
+		const char *pool = js_path_text(s, "pool");
+		struct text label = {0};
+		text_printf(&label, "%s%s%s", pool, *pool ? "/" : "", js_path_text(s, "volume"));
+		js_set_text(s, "label", text_get(&label));
+		text_free(&label);
+	}
 	show_list(cli, &a, "snapshots", columns, ARRAY_COUNT(columns));
 	return answer_done(&a);
 }
@@ -77,10 +124,10 @@ int snapshot_show(struct cli *cli)
 						{"Volume", "volume", COLUMN_TEXT},
 						{"Pool", "pool", COLUMN_TEXT},
 						{"Size", "size_bytes", COLUMN_SIZE},
-						{"Own space", "own_bytes", COLUMN_SIZE},
+						{"Used", "own_bytes", COLUMN_SIZE},
 						{"Created", "created", COLUMN_TIME},
 						{"Parent", "parent_id", COLUMN_TEXT},
-						{"Children", "child_count", COLUMN_COUNT},
+						{"Layers based on it", "child_count", COLUMN_COUNT},
 						{"Clients", "open_count", COLUMN_COUNT},
 						{"NVMe subsystem", "nqn", COLUMN_TEXT}};
 	struct answer a = daemon_get(cli, "/v1/snapshots/", cli->args[0], "");

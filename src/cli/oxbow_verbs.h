@@ -86,6 +86,8 @@ int volume_extents(struct cli *cli);
 /* ---- oxbow_volume_show.c ------------------------------------------------------------------------------------------ */
 
 int volume_list(struct cli *cli);
+/* Appends a volume's "limits" as "5000 IOPS, 200 MiB/s", but none that `except` sets too. `except` may be NULL. */
+void limits_add(struct text *t, const struct js *limits, const struct js *except);
 int volume_clients(struct cli *cli);
 int volume_show(struct cli *cli);
 
@@ -119,6 +121,8 @@ int volume_move(struct cli *cli);
 int volume_salvage(struct cli *cli);
 int volume_scrub(struct cli *cli);
 int node_list(struct cli *cli);
+/* Gives each node the member "scheduling" for tables: whether it may get new replicas, which says nothing about its health. */
+void nodes_scheduling_set(const struct js *nodes);
 int cluster_rebuild_meta(struct cli *cli);
 
 /* ---- oxbow_wish.c ------------------------------------------------------------------------------------------------- */

@@ -197,9 +197,23 @@ int volume_limit(struct cli *cli)
 	if (body_set_limits(cli, body) == (cli->values[OPT_NONE] != NULL))
 		fail(EXIT_USAGE, "for example --iops 5000 --bandwidth 200M, or --none to remove all limits",
 		     "give either limits or --none");
+	struct text dropped = {0}, now = {0};
+	if (!cli->values[OPT_NONE]) {
+		struct answer before = daemon_get(cli, "/v1/volumes/", cli->args[0], "");
+		limits_add(&dropped, js_get(before.body, "limits"), body);
+		answer_free(&before);
+	}
 	struct answer a = daemon_ask(cli, "PUT", target_of("/v1/volumes/", cli->args[0], "/limits"), body);
-	show_done(cli, &a, "volume %s: %s", js_path_text(a.body, "name"),
-		  cli->values[OPT_NONE] ? "no limits" : "limits set");
+	if (dropped.len_bytes)
+		show_warning(
+			cli,
+			"this command replaces all limits, so it removed: %s. To keep a limit, give it again",
+			text_get(&dropped));
+	limits_add(&now, js_get(a.body, "limits"), NULL);
+	show_done(cli, &a, "volume %s: %s%s", js_path_text(a.body, "name"),
+		  now.len_bytes ? "limited to " : "no limits", text_get(&now));
+	text_free(&dropped);
+	text_free(&now);
 	return answer_done(&a);
 }
 

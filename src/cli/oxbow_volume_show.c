@@ -8,30 +8,30 @@
 
 #include "base/size.h"
 
-static void limit_add(struct text *t, const struct js *limits, const char *key, const char *unit)
+void limits_add(struct text *t, const struct js *limits, const struct js *except)
 {
+	static const struct {
+		const char *key, *unit;
+	} kinds[] = {
+		{"iops", " IOPS"},     {"read_iops", " read IOPS"},	{"write_iops", " write IOPS"},
+		{"bytes_per_s", "/s"}, {"read_bytes_per_s", "/s read"}, {"write_bytes_per_s", "/s written"}};
 	char size[SIZE_TEXT_MAX];
-	uint64_t value = js_path_u64(limits, key);
-	if (!value)
-		return;
-	text_add(t, t->len_bytes ? ", " : "");
-	if (strstr(key, "bytes"))
-		text_printf(t, "%s/s%s", size_format(value, size), unit);
-	else
-		text_printf(t, "%llu/s%s", (unsigned long long)value, unit);
+	for (size_t i = 0; i < ARRAY_COUNT(kinds); i++) {
+		uint64_t value = js_path_u64(limits, kinds[i].key);
+		if (!value || js_get(except, kinds[i].key))
+			continue;
+		text_add(t, t->len_bytes ? ", " : "");
+		if (strstr(kinds[i].key, "bytes"))
+			text_printf(t, "%s%s", size_format(value, size), kinds[i].unit);
+		else
+			text_printf(t, "%llu%s", (unsigned long long)value, kinds[i].unit);
+	}
 }
 
-/* "5000/s, 200 MiB/s, 10 MiB/s written" */
 static void volume_add_limits(struct js *volume)
 {
-	const struct js *limits = js_get(volume, "limits");
 	struct text t = {0};
-	limit_add(&t, limits, "iops", "");
-	limit_add(&t, limits, "read_iops", " reads");
-	limit_add(&t, limits, "write_iops", " writes");
-	limit_add(&t, limits, "bytes_per_s", "");
-	limit_add(&t, limits, "read_bytes_per_s", " read");
-	limit_add(&t, limits, "write_bytes_per_s", " written");
+	limits_add(&t, js_get(volume, "limits"), NULL);
 	js_set_text(volume, "limits_text", text_get(&t));
 	text_free(&t);
 }
@@ -79,6 +79,12 @@ static void qualified_name_add(struct text *t, const struct js *volume)
 	text_printf(t, "%s%s%s", pool, *pool ? "/" : "", js_path_text(volume, "name"));
 }
 
+static void replicas_add(struct text *t, const struct js *volume)
+{
+	replica_count_add(t, volume);
+	text_add(t, js_is_object(js_get(volume, "mirror")) ? "" : " (local)");
+}
+
 static bool have_same_name(const struct js *a, const struct js *b)
 {
 	return strcmp(js_path_text(a, "name"), js_path_text(b, "name")) == 0;
@@ -109,7 +115,7 @@ int volume_list(struct cli *cli)
 				    have_same_name(v, js_at(volumes, i + 1))))
 			cell_set(v, "label", qualified_name_add);
 		js_set_text(v, "health", health_of(v));
-		cell_set(v, "replicas", replica_count_add);
+		cell_set(v, "replicas", replicas_add);
 		cell_set(v, "attached", attached_add);
 		volume_add_limits(v);
 		has_limits |= *js_path_text(v, "limits_text") != '\0';
@@ -147,8 +153,8 @@ static const struct column volume_details[] = {
 	{"Size", "size_bytes", COLUMN_SIZE},
 	{"Logical block", "block_size_bytes", COLUMN_SIZE},
 	{"Created", "created", COLUMN_TIME},
-	{"Used with snapshots", "own_bytes", COLUMN_SIZE},
-	{"Used without snapshots", "head_bytes", COLUMN_SIZE},
+	{"Used", "own_bytes", COLUMN_SIZE},
+	{"  without snapshots", "head_bytes", COLUMN_SIZE},
 	{"Snapshots", "snapshot_count", COLUMN_COUNT},
 	{"Clients", "open_count", COLUMN_COUNT},
 	{"Clone", "is_clone", COLUMN_YES},
@@ -336,6 +342,9 @@ int volume_show(struct cli *cli)
 					 daemon_get_all(cli, target_of("/v1/volumes/", cli->args[0], "")));
 	if (!cli->json) {
 		volume_add_health(a.body);
+		/* A rebuild starts a new layer too, so a replicated volume's top layer says nothing about its snapshots. */
+		if (js_is_object(js_get(a.body, "mirror")) || !js_path_u64(a.body, "snapshot_count"))
+			js_set(a.body, "head_bytes", js_null());
 		volume_add_scrub(a.body);
 		volume_add_limits(a.body);
 		volume_add_nvme(cli, a.body);

@@ -4,6 +4,7 @@
     tests/cluster/health_test.py [NAME ...]
 """
 import contextlib
+import datetime
 import json
 import os
 import re
@@ -152,7 +153,7 @@ def a_killed_primary_is_seen_at_once_and_the_fail_over_is_announced():
         expect({v["health"] for v in listed(nodes[1]).values()} == {"unavailable"}, "a dead node's volumes, at the first look")
         why = expect_everywhere(nodes[1:], "solo", "unavailable")
         says(why, rf"\Asolo is unavailable: its node, n0, is unreachable \(since {CLOCK}\)\.$")
-        says(run(nodes[1], "volume list").stdout, r"^solo +8 MiB +- +unavailable +0/1 +n0 +-$")
+        says(run(nodes[1], "volume list").stdout, r"^solo +8 MiB +- +unavailable +0/1 \(local\) +n0 +-$")
         says(run(nodes[1], "volume delete p0/solo --yes", 1).stderr, "n0, is unreachable")
         why = expect_everywhere(nodes[1:], "db", "unavailable")
         says(why, rf"\Adb is unavailable: its primary, n0, is unreachable \(since {CLOCK}\)\.$",
@@ -294,7 +295,84 @@ def creating_says_what_is_not_replicated_and_warns_of_a_name_in_use():
         expect((wanted["db"], wanted["a"], wanted["b"]) == (3, 1, 1), f"{wanted}")
 
 
+def what_another_node_has_is_located_and_listed():
+    with cluster() as nodes:
+        here = nodes[0]
+        run(here, "volume create db --size 8M --replicas 3")
+        run(nodes[1], "volume create solo --size 8M")
+        run(nodes[1], "snapshot create solo s")
+        wait_in_inventory(here, "solo")
+        says(run(here, "volume clone db new", 1).stderr, "is a volume, not a snapshot", "VOLUME@SNAPSHOT")
+        for pool in ("p1", "n1/p1"):
+            says(run(here, f"volume create new --size 8M --pool {pool}", 1).stderr, "is on node n1", "run this command on n1")
+        run(here, "volume create new --size 8M --pool n0/p0")
+        for command in ("volume grow solo --size 16M", "volume set solo --replicas 2", "snapshot create solo t", "snapshot delete solo@s"):
+            says(run(here, command, 1).stderr, "solo is a local volume of node n1", "call it p1/solo")
+        says(run(here, "volume grow p1/solo --size 4M", 1).stderr, '"solo" is 8 MiB')
+        says(run(here, "snapshot list").stdout, "^s +p1/solo ")
+        expect(not here.oxbow("snapshot", "list")["snapshots"] and not run(here, "-q snapshot list").stdout, "scripts see further")
+        says(run(nodes[2], "top --count 1 --interval 0.1").stdout, "^db .* 3/3 ")
+        says(run(here, "cluster status").stdout, "^3 nodes ")
+        run(here, advised(run(here, "replica list solo", 1).stderr))
+
+        run(here, "volume limit db --iops 500")
+        done = run(here, "volume limit db --bandwidth 10M")
+        says(done.stdout + done.stderr, "limited to 10 MiB/s$", "^warning: .* 500 IOPS")
+        expect(not run(here, "volume limit db --bandwidth 20M").stderr, "a warning though no limit was dropped")
+        says(run(here, "snapshot rollback db@s", 2).stderr, "oxbow volume revert")
+        says(run(here, "pool rm p0", 2).stderr, "oxbow pool export")
+        run(here, "volume scale db --replicas 2")
+        wait_until(lambda: len(listed(here)["db"]["status"]["replicas"]) == 2, "two replicas")
+        says(run(here, "replica list db").stdout, r"\bp0\b")
+        events = run(here, "events").stdout
+        says(events, " volume=db", " pool=n./p")
+        expect(not re.search(rf"error=OK|view\.settled|{listed(here)['db']['id']}", events), events)
+        says(run(here, "events --all").stdout, "error=OK")
+
+
+def a_stuck_drain_and_a_dead_disk_come_with_their_commands():
+    with cluster() as nodes:
+        run(nodes[0], "volume create db --size 8M --replicas 3")
+        run(nodes[0], "node drain n1")
+        why = wait_until(lambda: "drained" in (said := run(nodes[0], "volume why db").stdout) and said, "word of the drain")
+        says(why, "its replica on n1, which is being drained: .* 1 is on a draining node", "^Add a node")
+        run(nodes[0], advised(why))
+        wait_until(lambda: run(nodes[0], "status --check", None).returncode == 0, "the end of the drain")
+
+        nodes[1].kill()
+        os.unlink(nodes[1].pool_path())
+        nodes[1].process = nodes[1].spawn()
+        why = wait_until(lambda: "new disk" in (said := run(nodes[0], "volume why db").stdout) and said, "word of the disk")
+        wait_until(lambda: "oxbow pool export p1'" in run(nodes[1], "status", None).stdout, "the commands in the status")
+        for command in advised(why).replace("PATH", f"{nodes[1].directory}/new --size 256M").split("; "):
+            said = run(nodes[1], command).stdout
+        says(said, "no longer looks for its disk")
+        wait_health(nodes, "db", "healthy")
+
+
+def a_second_outage_has_its_own_time():
+    def n2():
+        return next(n for n in nodes[0].api.call("GET", "/v1/nodes")["nodes"] if n["name"] == "n2")
+
+    def has_heartbeat():  # asks no other node, so n0 does not hear from n2 itself
+        return nodes[0].api.call("PATCH", "/v1/nodes/n2", {"duty": "serves"})["is_alive"]
+
+    with cluster(("--fail-over", "4")) as nodes:
+        nodes[2].kill()
+        wait_until(lambda: not has_heartbeat(), "the end of the heartbeat", every_s=0.1)
+        first = n2()["unreachable_since"]
+        restarted = datetime.datetime.now(datetime.timezone.utc)
+        nodes[2].start()
+        wait_until(has_heartbeat, "a new heartbeat", every_s=0.1)
+        nodes[2].kill()
+        second = n2()["unreachable_since"]
+        expect(datetime.datetime.fromisoformat(first) < restarted < datetime.datetime.fromisoformat(second), f"{first}, then {second}")
+
+
 TESTS = [
+    what_another_node_has_is_located_and_listed,
+    a_stuck_drain_and_a_dead_disk_come_with_their_commands,
+    a_second_outage_has_its_own_time,
     a_volume_degrades_is_rebuilt_by_the_advised_command_and_heals,
     without_a_spare_pool_the_advice_is_a_lower_replica_count,
     a_killed_primary_is_seen_at_once_and_the_fail_over_is_announced,

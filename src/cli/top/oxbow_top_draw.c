@@ -270,10 +270,10 @@ static void head_add(const struct top_look *look, const struct top_view *view, s
 	if (view->away)
 		text_printf(&line, "oxbowd is unreachable: %s", view->away);
 	else
-		text_printf(&line, "oxbowd: %s, CPU %.0f %%, %s resident, %zu volumes, by %s",
+		text_printf(&line, "oxbowd: %s, CPU %.0f %%, %s resident, %zu volume%s, by %s",
 			    look->is_ready ? "ready" : "NOT READY", 100 * look->cpu_share,
 			    size_format((uint64_t)look->resident, memory), look->volume_count,
-			    top_order_names[view->order]);
+			    look->volume_count == 1 ? "" : "s", top_order_names[view->order]);
 	line_add(view, out, true, text_get(&line));
 	text_free(&line);
 }

@@ -324,6 +324,34 @@ static void node_take(struct client *client, struct top_look *look)
 	answer_free(&a);
 }
 
+/* A node's metrics count only the replicas of the volumes that it serves. */
+static void other_replicas_take(struct client *client, struct top_look *look)
+{
+	struct answer a;
+	bool is_needed = false;
+	for (size_t i = 0; i < look->volume_count; i++)
+		is_needed |= look->volumes[i].is_elsewhere && !strchr(look->volumes[i].name, '/');
+	if (!is_needed)
+		return;
+	client_call(client, "GET", "/v1/volumes", NULL, CLIENT_ONCE, &a);
+	const struct js *list = js_get(a.body, "volumes");
+	struct js *status_by_name = js_object();
+	for (size_t i = 0; i < js_length(list); i++) {
+		const struct js *volume = js_at(list, i);
+		if (js_is_object(js_get(volume, "mirror")) && js_get(volume, "status"))
+			js_set_also(status_by_name, js_path_text(volume, "name"), js_get(volume, "status"));
+	}
+	for (struct top_volume *v = look->volumes; v < look->volumes + look->volume_count; v++) {
+		const struct js *status = js_get(status_by_name, v->name);
+		if (status && !v->copies && strcmp(v->health, "unknown") != 0) {
+			v->copies = (unsigned)js_path_u64(status, "wanted");
+			v->copies_good = (unsigned)js_path_u64(status, "in_sync");
+		}
+	}
+	js_free(status_by_name);
+	answer_free(&a);
+}
+
 bool top_look_take(struct client *client, const struct top_look *before, struct top_look *out, char why[256])
 {
 	struct answer a;
@@ -336,6 +364,7 @@ bool top_look_take(struct client *client, const struct top_look *before, struct 
 	if (is_there) {
 		node_take(client, out);
 		metrics_take(out, text_get(&a.raw));
+		other_replicas_take(client, out);
 		reasons_take(client, out);
 	}
 	if (is_there && before)

@@ -122,7 +122,13 @@ static void explain_too_few(const struct volume_health_facts *f, const struct vo
 	PUT(out->message, "%u of %u replicas %s in sync", h->in_sync, h->wanted,
 	    h->in_sync == 1 ? "is" : "are");
 	out->needs_attention = next == NEXT_NO_POOL || (bad && h->health == HEALTH_DEGRADED);
-	if (next == NEXT_NO_POOL) {
+	if (next == NEXT_NO_POOL && bad && bad->contact != CONTACT_UNREACHABLE && !bad->pool_is_open) {
+		PUT(out->advice, "Reconnect the disk of %s/%s. To replace it with a new disk, run on %s",
+		    bad->node, bad->pool, bad->node);
+		PUT(out->command,
+		    "oxbow pool create PATH --name NEW; oxbow pool evacuate %s --wait; oxbow pool export %s",
+		    bad->pool, bad->pool);
+	} else if (next == NEXT_NO_POOL) {
 		uint32_t possible = 0;
 		for (uint32_t i = 0; i < f->replica_count; i++)
 			possible += h->states[i] != REPLICA_OFFLINE && h->states[i] != REPLICA_FAILED;

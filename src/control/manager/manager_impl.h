@@ -59,7 +59,7 @@ void managed_free_all(struct manager *m);
 bool manager_say(const struct node *n, const struct picture *p, const struct fact_volume *v,
 		 const struct manager_facts *f, const struct manager_step *step, struct node_condition *out);
 /* No pool can take the next copy. */
-void manager_say_nowhere(const struct fact_volume *v, const struct manager_facts *f,
+void manager_say_nowhere(const struct node *n, const struct fact_volume *v, const struct manager_facts *f,
 			 const struct placement_tally *tally, struct node_condition *out);
 /* "of 3 pools, 2 are full, 1 lacks a required tag (ssd)". */
 void placement_tally_text(const struct placement_tally *tally, const struct volume_wish *wish, char *text,

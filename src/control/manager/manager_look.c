@@ -121,7 +121,10 @@ static void condition_clear(struct manager *m, struct managed *v)
 	if (!v->condition.reason)
 		return;
 	if (m->stats.leads)
-		LOG_INFO("volume.met", "the volume meets its placement policy again",
+		LOG_INFO("volume.met",
+			 strncmp(v->condition.reason, "Home", 4) == 0
+				 ? "the volume has a reachable primary again"
+				 : "the volume meets its placement policy again",
 			 F_UUID("volume", &v->id), F_STR("reason", v->condition.reason));
 	m->stats.unmet--;
 	v->condition.reason = NULL;
@@ -186,7 +189,7 @@ static void decide_add(struct manager *m, struct picture *p, const struct fact_v
 	bool is_local = step->cause == CAUSE_LOCAL;
 	const struct placement_pool *pool = picture_place(p, f, facts, is_local ? &f->home_id : NULL, &tally);
 	if (!pool || f->placed_count == VIEW_REPLICAS_MAX) {
-		manager_say_nowhere(f, facts, &tally, &out->condition);
+		manager_say_nowhere(m->node, f, facts, &tally, &out->condition);
 		out->wait = WAITS_FOR_ROOM;
 		return;
 	}

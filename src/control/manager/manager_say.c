@@ -130,12 +130,50 @@ void placement_tally_text(const struct placement_tally *t, const struct volume_w
 		   "already have a replica or share a failure domain with one");
 	used = add(text, size_bytes, used, t->full, "is too full", "are too full");
 	used = add(text, size_bytes, used, t->untagged, lacks, lack);
-	used = add(text, size_bytes, used, t->closed, "is cordoned, damaged or being emptied",
-		   "are cordoned, damaged or being emptied");
+	used = add(text, size_bytes, used, t->closed_for[CLOSED_CORDONED], "is on a cordoned node",
+		   "are on cordoned nodes");
+	used = add(text, size_bytes, used, t->closed_for[CLOSED_DRAINING], "is on a draining node",
+		   "are on draining nodes");
+	used = add(text, size_bytes, used, t->closed_for[CLOSED_EVACUATING], "is being evacuated",
+		   "are being evacuated");
+	used = add(text, size_bytes, used, t->closed_for[CLOSED_DAMAGED], "is damaged", "are damaged");
 	add(text, size_bytes, used, t->away, "is offline", "are offline");
 }
 
-void manager_say_nowhere(const struct fact_volume *v, const struct manager_facts *f,
+/* An in-sync replica cannot leave as a person asked. False: there is no such replica. */
+static bool say_cannot_leave(const struct node *n, const struct manager_facts *f, const char *why,
+			     struct node_condition *out)
+{
+	char name[NODE_NAME_SIZE], hint[NODE_NAME_SIZE + 100];
+	const struct facts *facts = node_facts(n);
+	for (const struct managed_copy *c = f->copies; facts && c < f->copies + f->copy_count; c++) {
+		const struct fact_node *node = facts_node(facts, &c->node_id);
+		const struct fact_pool *pool = facts_pool(facts, &c->pool_id);
+		if (!c->is_placed || !c->lives || c->role != COPY_MEMBER || !node || !pool ||
+		    pool->is_damaged)
+			continue;
+		if (node->duty == DUTY_DRAINING) {
+			snprintf(hint, sizeof(hint),
+				 "add a node to finish the drain. To cancel it: oxbow node uncordon %s",
+				 node_call(n, &c->node_id, name));
+			return say(out, "NoPool", hint,
+				   "no pool is eligible for its replica on %s, which is being drained: %s",
+				   name, why);
+		}
+		if (pool->is_evacuating) {
+			snprintf(hint, sizeof(hint),
+				 "add a pool to finish the evacuation. To cancel it: oxbow pool evacuate %s "
+				 "--cancel",
+				 facts_pool_ref(facts, &c->pool_id, name));
+			return say(out, "NoPool", hint,
+				   "no pool is eligible for its replica in %s, which is being evacuated: %s",
+				   name, why);
+		}
+	}
+	return false;
+}
+
+void manager_say_nowhere(const struct node *n, const struct fact_volume *v, const struct manager_facts *f,
 			 const struct placement_tally *tally, struct node_condition *out)
 {
 	char why[320], hint[POOL_NAME_MAX + 160];
@@ -143,6 +181,8 @@ void manager_say_nowhere(const struct fact_volume *v, const struct manager_facts
 	for (uint32_t i = 0; i < f->copy_count; i++)
 		staying += manager_copy_stays(f, &f->copies[i]);
 	placement_tally_text(tally, &v->wish, why, sizeof(why));
+	if (say_cannot_leave(n, f, why, out))
+		return;
 	if (staying && staying < v->wish.replicas)
 		snprintf(hint, sizeof(hint),
 			 "add a node or a pool, or accept fewer replicas: oxbow volume set %s --replicas %u",
@@ -166,8 +206,7 @@ static const struct deed_words {
 	[DEED_HOME_SILENT] = {"Failed over to ", ": the primary, ", ", missed its heartbeats."},
 	[DEED_HOME_DRAINED] = {"Made ", " the primary in place of ", ", which is being drained."},
 	[DEED_COPY_MISSING] = {"Placed a replica in ", ": there were too few.", NULL},
-	[DEED_COPY_MOVED] = {"Placed a replica in ", " to replace the one in ",
-			     ", which is offline or has to move."},
+	[DEED_COPY_MOVED] = {"Placed a replica in ", " to replace the one in ", "."},
 	[DEED_COPY_LOCAL] = {"Placed a replica in ", ", on the primary.", NULL},
 	[DEED_COPY_ASKED] = {"Placed a replica in ", " to replace the one in ", ", on request."},
 	[DEED_COPY_SURPLUS] = {"Removed the replica in ", ": there are enough without it.", NULL},
@@ -175,16 +214,21 @@ static const struct deed_words {
 	[DEED_COPY_REMOVED] = {"Removed the replica in ", ", on request.", NULL},
 };
 
+static const char *deed_pool(const struct node *n, const struct uuid *id, char text[POOL_REF_SIZE])
+{
+	return facts_pool(node_facts(n), id) ? facts_pool_ref(node_facts(n), id, text)
+					     : "a pool that no longer exists";
+}
+
 static void deed_text(const struct node *n, const struct fact_deed *d, char *text, size_t size_bytes)
 {
 	static_assert(NODE_NAME_SIZE >= POOL_REF_SIZE, "one buffer serves both");
 	char to_text[NODE_NAME_SIZE], from_text[NODE_NAME_SIZE];
 	const struct deed_words *w = &words[d->kind];
 	bool is_home = d->kind <= DEED_HOME_DRAINED;
-	const char *to =
-		is_home ? node_call(n, &d->id, to_text) : facts_pool_ref(node_facts(n), &d->id, to_text);
-	const char *from = is_home ? node_call(n, &d->from_id, from_text)
-				   : facts_pool_ref(node_facts(n), &d->from_id, from_text);
+	const char *to = is_home ? node_call(n, &d->id, to_text) : deed_pool(n, &d->id, to_text);
+	const char *from =
+		is_home ? node_call(n, &d->from_id, from_text) : deed_pool(n, &d->from_id, from_text);
 	snprintf(text, size_bytes, "%s%s%s%s%s", w->before, to, w->between, w->after ? from : "",
 		 w->after ? w->after : "");
 }

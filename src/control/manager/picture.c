@@ -90,6 +90,10 @@ static void pools_make(struct picture *p)
 						.size_bytes = f->size_bytes,
 						.free_bytes = f->free_bytes,
 						.promised_bytes = load ? load->promised_bytes : 0};
+		pool->closure = f->is_damaged			      ? CLOSED_DAMAGED
+				: f->is_evacuating		      ? CLOSED_EVACUATING
+				: node && node->duty == DUTY_DRAINING ? CLOSED_DRAINING
+								      : CLOSED_CORDONED;
 		htab_insert(&p->pools_by_id, &p->pool_links[p->pool_count++], uuid_hash(&f->id));
 	}
 }

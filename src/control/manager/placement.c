@@ -56,6 +56,8 @@ static bool may_take(const struct placement_pool *p, const struct placement_need
 									   : NULL;
 	if (why_not)
 		++*why_not;
+	if (why_not == &tally->closed)
+		tally->closed_for[p->closure]++;
 	return !why_not;
 }
 

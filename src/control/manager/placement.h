@@ -23,11 +23,15 @@
 
 #define PLACEMENT_FULL_PARTS 16 /* a pool with less than this part of it free takes no copy more */
 
+/* Why a pool is closed to new replicas. */
+enum placement_closure { CLOSED_CORDONED, CLOSED_DRAINING, CLOSED_EVACUATING, CLOSED_DAMAGED, CLOSED_KINDS };
+
 struct placement_pool {
 	struct uuid id, node_id;
 	const char *zone; /* of its node; "" is one of its own */
 	const char *tags;
 	bool is_away, is_closed;
+	enum placement_closure closure; /* if is_closed */
 	uint64_t size_bytes, free_bytes,
 		promised_bytes; /* promised: the sizes of all volumes with a copy there */
 };
@@ -46,6 +50,7 @@ struct placement_need {
 
 struct placement_tally {
 	uint32_t pools, away, closed, untagged, near, full;
+	uint32_t closed_for[CLOSED_KINDS]; /* they add up to `closed` */
 };
 
 /* NULL: there is none; the tally says why. It may be NULL. */

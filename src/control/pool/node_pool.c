@@ -2,6 +2,7 @@
 #include "control/pool/pools.h"
 
 #include "base/log.h"
+#include "base/size.h"
 #include "control/context/node_impl.h"
 #include "control/record/pool_ref.h"
 
@@ -45,6 +46,18 @@ static struct node_pool *pool_by_name(const struct node *n, const char *name, un
 	return found;
 }
 
+/* What the metastore knows by this name, NODE/POOL or id: this node's pool if there is one, else another node's. */
+static const struct fact_pool *pool_record_by_ref(const struct node *n, const char *ref)
+{
+	const struct fact_pool *record, *found = NULL;
+	list_for_each (record, &n->meta->facts.pools, link) {
+		if (facts_pool_matches(&n->meta->facts, &record->id, ref) &&
+		    (!found || uuid_equal(&record->node_id, &n->id)))
+			found = record;
+	}
+	return found;
+}
+
 struct node_pool *pool_by_ref(const struct node *n, const char *ref, int *err, struct node_why *why)
 {
 	struct uuid id;
@@ -52,12 +65,22 @@ struct node_pool *pool_by_ref(const struct node *n, const char *ref, int *err, s
 	struct node_pool *p = uuid_parse(ref, &id) == 0 ? pool_by_id(n, &id) : NULL;
 	if (!p)
 		p = pool_by_name(n, ref, &count);
+	const struct fact_pool *record = p ? NULL : pool_record_by_ref(n, ref);
+	bool is_elsewhere = record && !uuid_equal(&record->node_id, &n->id);
+	if (record && !is_elsewhere)
+		p = pool_by_id(n, &record->id);
 	*err = 0;
 	if (count > 1) {
 		*err = why_set(why, OXE_INVAL, "%u pools are named \"%s\"", count, ref);
 		why_hint(why, "use the pool's UUID; see 'oxbow pool list -o json'");
 	} else if (!p && !n->pools->list_is_known) {
 		*err = why_set(why, OXE_NOTREADY, "the pool list has not been loaded yet");
+	} else if (is_elsewhere) {
+		char node[NODE_NAME_SIZE];
+		node_call(n, &record->node_id, node);
+		*err = why_set(why, OXE_NOENT, "pool \"%.80s\" is on node %.100s, not on this node", ref,
+			       node);
+		why_hint(why, "run this command on %.100s", node);
 	} else if (!p) {
 		*err = why_set(why, OXE_NOENT, "pool \"%.80s\" not found", ref);
 		why_hint(why, "see 'oxbow pool list', or add a pool with 'oxbow pool import PATH'");
@@ -309,11 +332,11 @@ static int disk_fit(const struct node_pool_spec *spec, struct rt_disk *disk, str
 	if (!spec->size_bytes || spec->size_bytes == info->size_bytes || info->is_memory)
 		return 0;
 	if (info->is_block_device)
-		return why_set(why, OXE_INVAL, "%s is a block device of %llu bytes: omit the size",
-			       spec->path, (unsigned long long)info->size_bytes);
+		return why_set(why, OXE_INVAL, "%s is a block device of %s: omit the size", spec->path,
+			       size_format(info->size_bytes, (char[SIZE_TEXT_MAX]){0}));
 	if (spec->size_bytes < info->size_bytes)
-		return why_set(why, OXE_INVAL, "file %s has %llu bytes and cannot be shrunk", spec->path,
-			       (unsigned long long)info->size_bytes);
+		return why_set(why, OXE_INVAL, "file %s is %s and cannot be shrunk", spec->path,
+			       size_format(info->size_bytes, (char[SIZE_TEXT_MAX]){0}));
 	return why_file_failed(why, rt_disk_grow(disk, spec->size_bytes), "cannot extend %s", spec->path);
 }
 
@@ -619,8 +642,8 @@ static int disk_extend(struct node_pool *p, uint64_t size_bytes, struct node_why
 		return why_set(why, OXE_INVAL,
 			       "%s is a block device: grow the device itself and omit the size", p->path);
 	if (size_bytes && size_bytes < info->size_bytes)
-		return why_set(why, OXE_INVAL, "pool \"%s\" has %llu bytes and cannot be shrunk", p->name,
-			       (unsigned long long)info->size_bytes);
+		return why_set(why, OXE_INVAL, "pool \"%s\" is %s and cannot be shrunk", p->name,
+			       size_format(info->size_bytes, (char[SIZE_TEXT_MAX]){0}));
 	size_bytes = size_bytes ? size_bytes : info->size_bytes;
 	return why_file_failed(why, rt_disk_grow(p->disk, size_bytes), "cannot extend %s", p->path);
 }

@@ -32,7 +32,13 @@ int snapshot_resolve(struct node *n, const char *text, struct volume_ref *out, s
 	if (mirrored_has_snapshot(n, text))
 		return 0;
 	out->ops = &local_volume_ops;
-	return find_snapshot(n, text, &out->local, why);
+	int err = find_snapshot(n, text, &out->local, why);
+	const struct fact_volume *volume = err == OXE_NOENT ? mirrored_by_ref(n, text) : NULL;
+	if (volume) {
+		why_set(why, err, "\"%s\" is a volume, not a snapshot", text);
+		why_hint(why, "use VOLUME@SNAPSHOT; see 'oxbow snapshot list %s'", volume->name);
+	}
+	return err;
 }
 
 int export_resolve(struct node *n, const char *text, struct volume_ref *out, struct node_why *why)

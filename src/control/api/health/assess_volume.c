@@ -4,6 +4,9 @@
 #include "control/manager/manager_forecast.h"
 #include "control/record/pool_ref.h"
 
+#include <ctype.h>
+#include <stdio.h>
+
 static_assert(HEALTH_REPLICAS_MAX == VIEW_REPLICAS_MAX, "every replica has a health");
 
 /* The facts, and the strings that they point to. Good until the next suspension. */
@@ -151,8 +154,10 @@ static void replicas_from_primary(const struct survey *s, struct subject *v, con
 		r->is_needed = js_true(js_get(copy, "is_needed"));
 		r->done_bytes = member_u64(copy, "fill_done_bytes");
 		r->total_bytes = member_u64(copy, "fill_total_bytes");
-		if (member_time(copy, "lost_since"))
-			r->since_ns = member_time(copy, "lost_since");
+		/* A new primary knows only when it first failed to connect, so the earlier time counts. */
+		uint64_t lost_ns = member_time(copy, "lost_since");
+		if (lost_ns && (!r->since_ns || lost_ns < r->since_ns))
+			r->since_ns = lost_ns;
 	}
 }
 
@@ -346,6 +351,16 @@ static const char *placement_note(const struct survey *s, const struct subject *
 	return c->message;
 }
 
+/* A volume whose replicas are all in sync has no advice of its own, but the manager may: "ADVICE: oxbow ...", or a plain sentence. */
+static void advice_from_hint(const char *hint, struct health_explanation *e)
+{
+	const char *command = strstr(hint, ": oxbow ");
+	snprintf(e->advice, sizeof(e->advice), "%.*s",
+		 (int)(command ? (size_t)(command - hint) : strlen(hint)), hint);
+	snprintf(e->command, sizeof(e->command), "%s", command ? command + strlen(": ") : "");
+	e->advice[0] = (char)toupper((unsigned char)e->advice[0]);
+}
+
 enum health volume_assess(const struct survey *s, struct js *volume)
 {
 	const struct facts *facts = node_facts(s->api->node);
@@ -374,7 +389,10 @@ enum health volume_assess(const struct survey *s, struct js *volume)
 	percent_set(status, h.is_rebuilding, h.rebuild_percent);
 	js_set(status, "replicas", show_replicas(v, &h));
 	js_set(status, "next", show_next(s, v, &forecast, target));
-	js_set_text(status, "note", placement_note(s, v, forecast.next, &unmet, &e.needs_attention));
+	const char *note = placement_note(s, v, forecast.next, &unmet, &e.needs_attention);
+	if (note == unmet.message && h.health == HEALTH_HEALTHY)
+		advice_from_hint(unmet.hint, &e);
+	js_set_text(status, "note", note);
 	js_set_text(status, "advice", e.advice);
 	js_set_text(status, "command", e.command);
 	js_set_bool(status, "needs_attention", e.needs_attention);

@@ -265,25 +265,49 @@ int other_volume_route(struct call *c)
 	return err == OXE_NOENT ? 0 : err;
 }
 
+/* `ref` is VOLUME, perhaps with POOL/ before it and @SNAPSHOT after it. */
+static bool has_volume_here(struct call *c, const char *ref)
+{
+	char volume_ref[REF_TEXT_MAX];
+	struct node_why why = {0};
+	struct node_volume *volume = mem_zalloc(sizeof(*volume));
+	snprintf(volume_ref, sizeof(volume_ref), "%.*s", (int)strcspn(ref, "@"), ref);
+	int err = node_volume_get(c->api->node, volume_ref, volume, &why);
+	free(volume);
+	return err != OXE_NOENT;
+}
+
 void other_volume_hint(struct call *c)
 {
 	char node[NODE_NAME_SIZE], qualified[2 * POOL_NAME_MAX + 2];
 	const char *ref = param(c, 0);
-	if (!strstr(c->route->path, "/{volume}") || c->request->is_passed_on || is_known_here(c, false))
+	bool is_snapshot = strstr(c->route->path, "/{snapshot}");
+	if (!(is_snapshot || strstr(c->route->path, "/{volume}")) || c->request->is_passed_on ||
+	    has_volume_here(c, ref))
 		return;
 	struct survey s = survey_new(c->api);
 	struct js *found = matches_of(&s, ref, NULL), *volume = js_at(found, 0);
 	if (volume) {
+		const char *snapshot = ref + strcspn(ref, "@");
 		snprintf(qualified, sizeof(qualified), "%s/%s", member_text(volume, "pool"),
 			 member_text(volume, "name"));
 		bool use_id = js_length(found) > 1 || names_own_pool(c->api->node, qualified);
+		const char *reaching = use_id ? member_text(volume, "id") : qualified;
+		bool is_unqualified = is_bare_name(ref) || names_own_pool(c->api->node, ref);
 		owner_of(c->api->node, volume, node);
-		if (is_bare_name(ref) || names_own_pool(c->api->node, ref))
-			why_hint(&c->why,
-				 "node %.60s has a local volume of that name: run this there, or call it %s",
-				 node, use_id ? member_text(volume, "id") : qualified);
-		else
-			why_hint(&c->why, "it is a local volume of node %.100s: run this there", node);
+		if (is_snapshot && !is_unqualified && c->route->reaches_other_nodes && arg_bool(c, "all")) {
+			/* Its node was asked, and has no such snapshot. */
+			why_set(&c->why, OXE_NOENT, "\"%.200s\" is not a snapshot on node %.100s", ref, node);
+			why_hint(&c->why, "use VOLUME@SNAPSHOT; see 'oxbow snapshot list %s'", reaching);
+		} else {
+			why_set(&c->why, OXE_NOENT, "%s is a local volume of node %.100s, not of this node",
+				member_text(volume, "name"), node);
+			if (is_unqualified)
+				why_hint(&c->why, "run this command there, or call it %s%.64s", reaching,
+					 snapshot);
+			else
+				why_hint(&c->why, "run this command on %.100s", node);
+		}
 	}
 	js_free(found);
 	survey_free(&s);

@@ -2,6 +2,7 @@
 #include "control/volume/local/local.h"
 
 #include "base/log.h"
+#include "base/size.h"
 #include "control/context/node_impl.h"
 #include "control/record/limits.h"
 
@@ -31,12 +32,12 @@ static int volume_change(const struct found *f, const char *name, uint64_t size_
 		why_failed(why, err, "cannot rename \"%s\" to \"%s\"", f->volume.name, name);
 	}
 	if (!err && size_bytes && size_bytes < f->volume.size_bytes)
-		err = why_set(why, OXE_INVAL, "volumes cannot shrink: \"%s\" has %llu bytes", f->volume.name,
-			      (unsigned long long)f->volume.size_bytes);
+		err = why_set(why, OXE_INVAL, "volumes cannot shrink: \"%s\" is %s", f->volume.name,
+			      size_format(f->volume.size_bytes, (char[SIZE_TEXT_MAX]){0}));
 	else if (!err && size_bytes)
 		err = why_failed(why, volume_grow(f->p->pool, &f->volume.id, size_bytes),
-				 "cannot grow \"%s\" to %llu bytes", f->volume.name,
-				 (unsigned long long)size_bytes);
+				 "cannot grow \"%s\" to %s", f->volume.name,
+				 size_format(size_bytes, (char[SIZE_TEXT_MAX]){0}));
 	if (!err)
 		LOG_INFO("volume.changed", "volume renamed or grown", F_UUID("volume", &f->volume.id),
 			 F_STR("volume_name", name ? name : f->volume.name), F_U64("size_bytes", size_bytes));

@@ -6,6 +6,7 @@
 #include "control/volume/mirrored/mirrored.h"
 
 #include "base/log.h"
+#include "base/size.h"
 #include "control/context/node_impl.h"
 
 #include <stdio.h>
@@ -97,8 +98,8 @@ int mirrored_grow(struct node *n, const struct uuid *id, uint64_t size_bytes, st
 	const struct fact_volume *f = facts_volume(&n->meta->facts, id);
 	struct mirrored *v;
 	if (size_bytes < f->size_bytes)
-		return why_set(why, OXE_INVAL, "volumes cannot shrink: \"%s\" has %llu bytes", f->name,
-			       (unsigned long long)f->size_bytes);
+		return why_set(why, OXE_INVAL, "volumes cannot shrink: \"%s\" is %s", f->name,
+			       size_format(f->size_bytes, (char[SIZE_TEXT_MAX]){0}));
 	int err = mirrored_engine_enter(n, id, &v, why);
 	if (err)
 		return err;

@@ -13,6 +13,7 @@
 #include "control/volume/mirrored/mirrored.h"
 
 #include "base/log.h"
+#include "base/size.h"
 #include "control/context/node_impl.h"
 
 #define RECORD_TRIES 5u
@@ -98,9 +99,8 @@ static int clone_anew(struct node *n, struct mirrored *origin, const struct repl
 		f.wish = from->wish;
 	memcpy(f.name, spec->name, sizeof(f.name));
 	if (f.size_bytes < layer->size_bytes)
-		return why_set(why, OXE_INVAL,
-			       "a clone must be at least as large as its snapshot (%llu bytes)",
-			       (unsigned long long)layer->size_bytes);
+		return why_set(why, OXE_INVAL, "a clone must be at least as large as its snapshot (%s)",
+			       size_format(layer->size_bytes, (char[SIZE_TEXT_MAX]){0}));
 	if (spec->lba_bytes && spec->lba_bytes != s.lba_bytes)
 		return why_set(why, OXE_INVAL, "a clone must have the block size of its origin (%u bytes)",
 			       s.lba_bytes);

@@ -6,6 +6,7 @@
 #include "control/volume/mirrored/mirrored.h"
 
 #include "base/log.h"
+#include "base/size.h"
 #include "control/context/node_impl.h"
 
 #include <stdio.h>
@@ -141,8 +142,8 @@ static int same_check(const struct fact_volume *f, const struct volume_spec *spe
 	if (strcmp(f->name, spec->name) == 0 && f->size_bytes == spec->size_bytes &&
 	    f->lba_bytes == spec->lba_bytes && f->state != FACT_DELETING)
 		return 0;
-	return why_set(why, OXE_EXISTS, "this id belongs to volume \"%s\" (%llu bytes)", f->name,
-		       (unsigned long long)f->size_bytes);
+	return why_set(why, OXE_EXISTS, "this id belongs to volume \"%s\" (%s)", f->name,
+		       size_format(f->size_bytes, (char[SIZE_TEXT_MAX]){0}));
 }
 
 int node_volume_create_mirrored(struct node *n, const char *pools, const struct volume_wish *wish,
