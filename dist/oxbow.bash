@@ -67,7 +67,7 @@ _oxbow_options() {
 	"cluster ticket") echo "--help" ;;
 	"cluster rebuild-meta") echo "--help --yes" ;;
 	"snapshot create") echo "--help --id" ;;
-	"snapshot list") echo "--help" ;;
+	"snapshot list") echo "--help --all" ;;
 	"snapshot show") echo "--help" ;;
 	"snapshot delete") echo "--help --wait" ;;
 	"snapshot rename") echo "--help" ;;

@@ -158,7 +158,7 @@ static void screen_print(struct cli *cli, const struct answer *ready, struct ans
 {
 	static const struct column node_columns[] = {{"NODE", "name", COLUMN_TEXT},
 						     {"HEALTH", "health", COLUMN_TEXT},
-						     {"DUTY", "duty", COLUMN_TEXT},
+						     {"SCHEDULING", "scheduling", COLUMN_TEXT},
 						     {"POOLS", "pool_count", COLUMN_COUNT},
 						     {"PRIMARY FOR", "volume_count", COLUMN_COUNT},
 						     {"LEADER", "leads", COLUMN_YES}};
@@ -169,6 +169,7 @@ static void screen_print(struct cli *cli, const struct answer *ready, struct ans
 	if (all[HEALTH].status != 200)
 		return;
 	list_sort(health, "nodes", "name", "id");
+	nodes_scheduling_set(js_get(health, "nodes"));
 	nodes_problems_print(js_get(health, "nodes"));
 	pools_problems_print(js_get(health, "pools"), js_get(health, "nodes"));
 	volumes_problems_print(health);

@@ -9,7 +9,8 @@ const struct option_text option_texts[OPT_COUNT] = {
 			"replicate the volume, with one replica in each of these pools (POOL or NODE/POOL)",
 			.alias = "copies"},
 	[OPT_IN_POOL] = {"pool", "POOL", "only the replicas in this pool (POOL or NODE/POOL)"},
-	[OPT_ALL_EVENTS] = {"all", NULL, "also show connections being opened and closed"},
+	[OPT_ALL_EVENTS] = {"all", NULL,
+			    "also show connections and internal steps, with all fields and UUIDs"},
 	[OPT_REPLICAS] =
 		{"replicas", "N",
 		 "keep this many replicas, placed and replaced automatically; 0: place them manually"},
@@ -129,7 +130,8 @@ const struct verb verbs[] = {
 	{"pool", "check", "POOL", "verify all metadata of an open pool",
 	 "The pool stays in service: the check reads a checkpoint that it takes first. To check a pool that is not open, see --check in oxbowd(8).", 0, 0, 1, 1, pool_check},
 
-	{"volume", "create", "NAME --size SIZE", "create a volume", NULL,
+	{"volume", "create", "NAME --size SIZE", "create a volume",
+	 "Without --replicas or --pools the volume is local: it is in one pool and is not replicated. 'oxbow cluster set --default-replicas N' changes that default.",
 	 OPTIONS(OPT_SIZE, OPT_POOL, OPT_COPIES, OPT_REPLICAS, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_BLOCK_SIZE, OPT_ID, LIMITS), OPTIONS(OPT_SIZE), 1, 1,
 	 volume_create},
 	{"volume", "list", "", "list the volumes of all nodes and their health", NULL, OPTIONS(OPT_POOL, OPT_WHOLE_CLUSTER), 0, 0, 0, volume_list},
@@ -218,7 +220,7 @@ const struct verb verbs[] = {
 	 OPTIONS(OPT_YES), 0, 0, 0, cluster_rebuild_meta},
 
 	{"snapshot", "create", "VOLUME NAME", "take a snapshot", NULL, OPTIONS(OPT_ID), 0, 1, 2, snapshot_create},
-	{"snapshot", "list", "[VOLUME]", "list snapshots", NULL, 0, 0, 0, 1, snapshot_list},
+	{"snapshot", "list", "[VOLUME]", "list the snapshots of all nodes", NULL, OPTIONS(OPT_WHOLE_CLUSTER), 0, 0, 1, snapshot_list},
 	{"snapshot", "show", "VOLUME@SNAPSHOT", "show a snapshot", NULL, 0, 0, 1, 1, snapshot_show},
 	{"snapshot", "delete", "VOLUME@SNAPSHOT", "delete a snapshot; its layer is merged in the background", NULL,
 	 OPTIONS(OPT_WAIT), 0, 1, 1, snapshot_delete},

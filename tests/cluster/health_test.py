@@ -311,6 +311,8 @@ def what_another_node_has_is_located_and_listed():
         says(run(here, "volume grow p1/solo --size 4M", 1).stderr, '"solo" is 8 MiB')
         says(run(here, "snapshot list").stdout, "^s +p1/solo ")
         expect(not here.oxbow("snapshot", "list")["snapshots"] and not run(here, "-q snapshot list").stdout, "scripts see further")
+        expect([s["name"] for s in here.oxbow("snapshot", "list", "--all")["snapshots"]] == ["s"], "--all")
+        says(run(here, "status").stdout, "^n1 +healthy +allowed ")
         says(run(nodes[2], "top --count 1 --interval 0.1").stdout, "^db .* 3/3 ")
         says(run(here, "cluster status").stdout, "^3 nodes ")
         run(here, advised(run(here, "replica list solo", 1).stderr))
