@@ -97,7 +97,8 @@ def the_boot_continues_without_a_disk_or_a_metastore_and_systemd_is_told_why():
         secret = f"{directory}/secret"
         with open(os.open(secret, os.O_WRONLY | os.O_CREAT, 0o600), "w", encoding="ascii") as file:
             file.write(harness.SECRET)
-        no_etcd = harness.Daemon(f"{directory}/e", "--metastore", f"etcd:http://127.0.0.1:{hung.getsockname()[1]}", "--cluster-secret-file", secret)
+        etcd = f"etcd:http://127.0.0.1:{hung.getsockname()[1]}"
+        no_etcd = harness.Daemon(f"{directory}/e", "--metastore", etcd, "--cluster-secret-file", secret)
         listeners = []
         for i, daemon in enumerate((no_disk, no_etcd)):
             listeners.append(stack.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)))
@@ -123,7 +124,8 @@ def a_node_in_maintenance_is_rebooted_with_three_replicas_on_three_nodes():
         rollback_test.write(nodes[0], rollback_test.OLD + 1)
         expect("can be rebooted" in oxbow(nodes[0], "node", "maintenance", "n0", "--wait"), "ready for the reboot")
         primary = next(node for node in nodes[1:] if mirror_test.serves(node))
-        expect("n0 healthy maintenance" in oxbow(primary, "node", "list").replace(" - ", " ").replace(" no ", " "), oxbow(primary, "node", "list"))
+        listed = oxbow(primary, "node", "list")
+        expect("n0 healthy maintenance" in listed.replace(" - ", " ").replace(" no ", " "), listed)
         why = oxbow(primary, "volume", "why", "db")
         expect("n0 is in maintenance" in why and "which entered maintenance" in why, why)
         expect("is in maintenance" in oxbow(primary, "volume", "move", "db", "--to", "n0", status=1), "no primary moves there")
@@ -210,19 +212,20 @@ def the_id_of_another_nodes_local_volume_is_refused_and_that_volume_survives():
 
 
 def a_volume_whose_replica_cannot_be_created_is_deleted_again():
-    """A locked metastore holds the creation up after the pools were asked, and n2 dies meanwhile. If it dies before its answer, that is repeated."""
+    """A locked metastore holds the creation up after the pools were asked, and n2 dies. If it had not answered yet, try again."""
     def connections(node):
         with open(node.log, encoding="utf-8") as log:
             return sum("nvme.host_live" in line and nodes[2].address in line for line in log)
 
-    with cluster_test.cluster(lambda *where: cluster_test.Node(*where, options=("--fail-over", "120", "--log-level", "debug"))) as (directory, nodes):
+    options = ("--fail-over", "120", "--log-level", "debug")
+    with cluster_test.cluster(lambda *where: cluster_test.Node(*where, options=options)) as (directory, nodes):
         wait_until(lambda: manager_test.all_are_alive(nodes), "all heartbeats")
         for _ in range(10):
             before = connections(nodes[0])
             with rollback_test.metastore(directory) as db:
                 db.execute("BEGIN IMMEDIATE")
-                create = subprocess.Popen([harness.OXBOW, "-s", nodes[0].socket, "volume", "create", "db", "--size", "4M", "--replicas", "3"],
-                                          stderr=subprocess.PIPE, text=True)
+                words = ("volume", "create", "db", "--size", "4M", "--replicas", "3")
+                create = subprocess.Popen([harness.OXBOW, "-s", nodes[0].socket, *words], stderr=subprocess.PIPE, text=True)
                 wait_until(lambda before=before: connections(nodes[0]) > before, "the question to n2", every_s=0.05)
                 nodes[2].kill()
             said = create.communicate(timeout=60)[1]
