@@ -253,6 +253,7 @@ def the_hints_of_a_drain_and_a_failed_job_cancel_work_as_printed():
         wait_until(lambda: events_of(nodes[1], "copy.reaped"), "deletion of the old replica", every_s=0.05)
         run(nodes[0], "replica", "replace", "db", "n2", "n1")
         job, = wait_until(nodes[0].api.jobs, "the rebuild", every_s=0.05)
+        wait_until(lambda: len(nodes[1].api.volume("db")["mirror"]["copies"]) == 3, "the new replica, as n1 sees it", every_s=0.05)
         follow(nodes[1], refusal_of(nodes[0], "job", "cancel", job["id"]), "replica remove")
         wait_in_sync(nodes[0], ["n0/default", "n2/default"])  # the replica that was to be replaced stays
 
