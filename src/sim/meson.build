@@ -56,7 +56,7 @@ sim_cluster_lib = static_library('sim_cluster',
   'cluster/cluster_catalog.c', 'cluster/cluster_clients.c', 'cluster/cluster_director.c', 'cluster/cluster_history.c',
   'cluster/cluster_hosts.c', 'cluster/cluster_link.c', 'cluster/cluster_lost.c', 'cluster/cluster_mutants.c',
   'cluster/cluster_peace.c', 'cluster/cluster_plan.c', 'cluster/cluster_probe.c', 'cluster/cluster_process.c',
-  'cluster/cluster_refuse.c', 'cluster/cluster_repair.c', 'cluster/cluster_rest.c', 'cluster/cluster_rollback.c',
+  'cluster/cluster_progress.c', 'cluster/cluster_refuse.c', 'cluster/cluster_repair.c', 'cluster/cluster_rest.c', 'cluster/cluster_rollback.c',
   'cluster/cluster_rot.c', 'cluster/cluster_run.c', 'cluster/cluster_shape.c', 'cluster/cluster_status.c',
   'cluster/cluster_story.c', 'cluster/cluster_views.c',
   c_args: '-DOXBOW_MUTANTS', # it aims at the regions and map pages of narrow pools, too
@@ -100,6 +100,8 @@ mirror_double_dep = declare_dependency(
     include_directories: inc, dependencies: [engine_dep, replica_dep, sim_dep, test_dep]),
   dependencies: [engine_dep, replica_dep, store_dep, sim_dep, test_dep])
 
+test('mirror_stall', executable('mirror_stall_test', '../data/mirror/mirror_stall_test.c',
+  dependencies: mirror_double_dep), suite: 'unit', timeout: 60)
 test('engine_mirror', executable('engine_mirror_test', '../data/export/engine_mirror_test.c',
   dependencies: mirror_double_dep), suite: 'unit', timeout: 60)
 test('mirror_catalogue', executable('mirror_catalogue_test', '../data/mirror/mirror_catalogue_test.c',

@@ -201,6 +201,8 @@ struct sim_net_faults *sim_net_faults(struct sim *sim);
 void sim_net_cut(struct sim *sim, struct sim_node *from, struct sim_node *to);
 void sim_net_heal(struct sim *sim, struct sim_node *from, struct sim_node *to);
 void sim_net_heal_all(struct sim *sim);
+/* Of what is sent to this node, no segment passes that is longer (0: all do), and so many in a hundred are lost and sent again. */
+void sim_net_degrade(struct sim_node *to, size_t segment_bytes_max, uint32_t loss_percent);
 /* "10.0.0.1" */
 const char *sim_node_address(const struct sim_node *node);
 

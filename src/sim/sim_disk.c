@@ -69,6 +69,8 @@ const struct sim_fault_text sim_fault_texts[] = {
 	{"net-resets", "a connection breaks for both ends"},
 	{"net-partitions", "nothing passes from one machine to another, one way or both"},
 	{"half-open", "a machine without power leaves its peers waiting"},
+	{"half-dead",
+	 "a node gets only small messages, loses packets, crashes at each write, or its disk hangs"},
 	{NULL, NULL},
 };
 

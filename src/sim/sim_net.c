@@ -109,6 +109,18 @@ void sim_net_heal_all(struct sim *sim)
 	sim->cut_count = 0;
 }
 
+void sim_net_degrade(struct sim_node *to, size_t segment_bytes_max, uint32_t loss_percent)
+{
+	to->segment_bytes_max = segment_bytes_max;
+	to->loss_percent = loss_percent;
+}
+
+static bool is_dropped(const struct sim_node *to, size_t len_bytes)
+{
+	return (to->segment_bytes_max && len_bytes > to->segment_bytes_max) ||
+	       (to->loss_percent && sim_between(to->sim, 0, 99) < to->loss_percent);
+}
+
 static bool way_is_open(const struct sim *sim, const struct sim_node *from, const struct sim_node *to)
 {
 	for (size_t i = 0; i < sim->cut_count; i++) {
@@ -274,7 +286,9 @@ static void pump(void *arg)
 			pump_arm(e, s->when_ns);
 			break;
 		}
-		if (!way_is_open(sim, e->node, peer_of(e)->node) && ++s->tries < GIVE_UP_TRIES) {
+		const struct sim_node *to = peer_of(e)->node;
+		if ((!way_is_open(sim, e->node, to) || is_dropped(to, s->len_bytes)) &&
+		    ++s->tries < GIVE_UP_TRIES) {
 			pump_arm(e, sim->now_ns + sim->net_faults.retransmit_ns + 1);
 			break;
 		}

@@ -52,6 +52,8 @@ struct sim_node {
 	bool paused;		  /* it runs, and no code of it does */
 	uint64_t paused_clock_ns; /* what its clock had said, until it has gone on for a turn; else 0 */
 	uint32_t clock_permille;
+	size_t segment_bytes_max; /* as in sim_net_degrade */
+	uint32_t loss_percent;
 };
 
 static inline struct sim_node *node_of(struct rt *rt)

@@ -7,6 +7,7 @@
 #include "data/mirror/mirror_impl.h"
 
 #define GRACE_NS	 (2 * NS_PER_S)
+#define PING_TIMEOUT_NS	 (3 * NS_PER_S)
 #define LATE_GRACES	 10
 #define LEASE_NS	 (2 * NS_PER_S)
 #define RETRY_NS	 (50 * NS_PER_MS)
@@ -70,7 +71,9 @@ uint64_t mirror_join_backoff_ns(struct mirror *m, uint32_t tries, bool refused)
  * not for ever, for it may be this one that never answers. */
 static uint64_t silent_since_ns(const struct copy *c)
 {
-	const uint64_t *heard_ns = c->is_awaited && c->replica ? c->replica->peer_heard_ns : NULL;
+	if (c->stall.until_ns)
+		return 0; /* it has had its grace */
+	const uint64_t *heard_ns = c->is_awaited && c->calls ? c->calls->real->peer_heard_ns : NULL;
 	uint64_t since_ns = u64_max(c->silent_since_ns, c->m->answered_since_ns);
 	uint64_t latest_ns = since_ns + LATE_GRACES * c->m->options.grace_ns;
 	return heard_ns ? u64_max(since_ns, u64_min(*heard_ns, latest_ns)) : since_ns;
@@ -236,6 +239,7 @@ static int options_fill(struct rt *rt, const struct mirror_options *from, struct
 	if (uuid_is_nil(&o->engine_id))
 		o->engine_id = rt_random_uuid(rt);
 	o->grace_ns = o->grace_ns ? o->grace_ns : GRACE_NS;
+	o->ping_timeout_ns = u64_max(o->ping_timeout_ns, PING_TIMEOUT_NS);
 	o->lease_ns = o->lease_ns ? o->lease_ns : LEASE_NS;
 	o->retry_ns = o->retry_ns ? o->retry_ns : RETRY_NS;
 	o->intent_idle_ns = o->intent_idle_ns ? o->intent_idle_ns : INTENT_IDLE_NS;
@@ -276,6 +280,7 @@ int mirror_new(struct rt *rt, const struct mirror_options *options, struct mirro
 	list_init(&m->orders);
 	list_init(&m->pinned);
 	mirror_ranges_init(&m->ranges);
+	mirror_stall_init(m);
 	spawn(m, "mirror-life", life_fiber);
 	spawn(m, "mirror-intents", mirror_intents_fiber);
 	spawn(m, "mirror-settle", mirror_settle_fiber);
@@ -337,6 +342,7 @@ void mirror_close(struct mirror *m)
 	group_wait(&m->fibers);
 	while (m->requests > 0 || m->waiting > 0)
 		waitq_wait(&m->room);
+	timer_cancel(m->rt, &m->stall_timer);
 	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++) {
 		struct copy *c = m->copies[i];
 		if (c && c->replica)
@@ -376,6 +382,7 @@ static void copy_status(const struct mirror *m, uint32_t index, struct mirror_co
 					   .refused_err = c->refused_err,
 					   .refused_since_wall_ns = c->refused_since_wall_ns,
 					   .is_needed = c->is_needed};
+	mirror_stall_status(c, out);
 }
 
 static bool lacks_members(const struct mirror *m)

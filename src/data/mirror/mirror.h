@@ -70,6 +70,8 @@ struct mirror_options { /* 0 means the default in brackets */
 	bool estimates_fills; /* for progress reports; it costs a pass over the source's extents */
 	bool flatten;	      /* as mirror_flatten(m, true) */
 	uint64_t grace_ns;    /* [2 s] how long a silent copy is waited for */
+	/* [3 s, and never less] of the replicas' transport. A replica that is behind the others holds a request up for this plus grace_ns, as a dead one does. */
+	uint64_t ping_timeout_ns;
 	uint64_t lease_ns; /* [2 s] the same in every engine of the volume; each clock may run a tenth off */
 	uint64_t retry_ns; /* [50 ms] first pause before something is tried again; doubles to 20 times that */
 	uint64_t intent_idle_ns; /* [5 s] an untouched region keeps its intent at least so long */
@@ -175,7 +177,19 @@ OX_CHECKED int mirror_salvage_look(const struct mirror *m, const struct uuid *po
 
 /* ---- for people, and for the manager. None suspends ------------------------------------------------------------------- */
 
+enum mirror_trouble {
+	MIRROR_TROUBLE_NONE,
+	MIRROR_TROUBLE_SLOW,
+	MIRROR_TROUBLE_HUNG,	 /* it is connected, and completes nothing */
+	MIRROR_TROUBLE_FLAPPING, /* it connects, and is lost again */
+};
+const char *mirror_trouble_name(enum mirror_trouble trouble); /* "", "slow", "hung", "flapping" */
+
 struct mirror_copy_status {
+	/* Out of the view: why it was marked failed, and how long its next try is put off. In the view: it has kept a request waiting for
+	 * blocked_ns, beyond that limit; or else it is slow, and took that long for a write or flush that another replica did in fastest_ns. */
+	enum mirror_trouble trouble;
+	uint64_t rejoin_in_ns, blocked_ns, took_ns, fastest_ns;
 	struct uuid pool_id;
 	enum view_role role;
 	enum mirror_session session;

@@ -23,6 +23,7 @@ static void copy_left(struct mirror *m, struct copy *c, enum view_role role_befo
 		mirror_copy_join_later(c, c->failed);
 	c->rebuild.holds_space = role_before == VIEW_JOINING && c->failed == OXE_NOSPC;
 	c->ask_now |= c->rebuild.holds_space;
+	mirror_stall_left(c);
 	c->failed = 0;
 	c->has_chain = c->was_grafted = false;
 	if (c->session == MIRROR_STALE)
@@ -65,6 +66,7 @@ static void role_changed(struct mirror *m, struct copy *c, enum view_role before
 		member_became(m, c, before);
 		c->rebuild.is_new = c->rebuild.is_empty = c->rebuild.holds_space = false;
 		c->full_ns = 0;
+		mirror_stall_admitted(c);
 		c->joins_failed = 0;
 		c->refused_err = 0;
 		c->refused_since_wall_ns = 0;
@@ -305,8 +307,8 @@ static void entry_put_out(struct mirror *m, struct view *next, uint32_t index, c
 	bool was_member = e->role == VIEW_MEMBER;
 	assert(view_role_is_in(e->role));
 	assert(c->failed || c->session == MIRROR_STALE ||
-	       (c->session != MIRROR_OPEN &&
-		rt_now_ns(m->rt) - c->silent_since_ns >= m->options.grace_ns)); /* V12 */
+	       (c->session != MIRROR_OPEN && (c->stall.until_ns || rt_now_ns(m->rt) - c->silent_since_ns >=
+									   m->options.grace_ns))); /* V12 */
 	next->must_wait |= was_member && !c->was_opened && !MUTANT(208);
 	e->role = VIEW_ABSENT;
 	memset(&e->join_id, 0, sizeof(e->join_id));

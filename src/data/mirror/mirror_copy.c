@@ -38,13 +38,13 @@ struct view_replica *mirror_copy_entry(const struct copy *c)
 static uint64_t ask_idle_at_ns(const struct copy *c, uint64_t since_ns)
 {
 	const struct mirror *m = c->m;
-	const uint64_t *peer_heard_ns = c->replica ? c->replica->peer_heard_ns : NULL;
+	const uint64_t *peer_heard_ns = c->calls ? c->calls->real->peer_heard_ns : NULL;
 	uint64_t idle_ns = IDLE_LEASES * m->options.lease_ns;
 	if (c->replica && c->replica->is_local)
 		return since_ns + IDLE_MAX * idle_ns;
 	if (!peer_heard_ns || *peer_heard_ns <= since_ns)
 		return since_ns + idle_ns;
-	uint32_t copies = c->replica->peer_copies ? *c->replica->peer_copies : 0;
+	uint32_t copies = c->calls->real->peer_copies ? *c->calls->real->peer_copies : 0;
 	uint64_t spread_ns = u64_min(1 + copies / IDLE_SHARE, IDLE_MAX - 1) * idle_ns;
 	uint64_t turn_ns = uuid_hash(&m->options.volume_id) % spread_ns;
 	return u64_min(*peer_heard_ns + idle_ns + turn_ns, since_ns + IDLE_MAX * idle_ns);
@@ -75,6 +75,8 @@ static void copy_lost(struct copy *c, int err)
 		return;
 	c->session = MIRROR_LOST;
 	c->silent_since_ns = rt_now_ns(m->rt);
+	c->stall.lost_ns[1] = c->stall.lost_ns[0];
+	c->stall.lost_ns[0] = c->silent_since_ns;
 	c->last_err = err;
 	LOG_WARN("copy.lost", "replica unreachable", F_UUID("volume", &m->options.volume_id),
 		 F_UUID("pool", &c->pool_id), F_U64("epoch", m->view.epoch), F_ERR(err));
@@ -306,13 +308,23 @@ static void ask_at_once(void *ctx)
 	mirror_kick(c->m);
 }
 
+static bool call_begins(void *ctx)
+{
+	struct mirror *m = ctx;
+	mirror_stall_watch(m);
+	return m->view.replica_count > 1;
+}
+
 static int copy_reach(struct copy *c)
 {
 	struct mirror *m = c->m;
-	if (!c->replica)
-		c->replica = m->options.replica_new(m->options.ctx, &c->pool_id, &m->options.volume_id);
-	if (!c->replica)
+	if (c->replica)
+		return 0;
+	struct replica *real = m->options.replica_new(m->options.ctx, &c->pool_id, &m->options.volume_id);
+	if (!real)
 		return OXE_NOTREADY;
+	c->calls = mirror_calls_new(m->rt, real, call_begins, m);
+	c->replica = &c->calls->base;
 	c->replica->on_lost = ask_at_once;
 	c->replica->on_lost_ctx = c;
 	return 0;
@@ -394,7 +406,9 @@ static void copy_fiber(void *arg)
 	struct copy *c = arg;
 	uint32_t tries = 0; /* since a session in which it answered: one that ends at once is no progress */
 	while (!is_over(c)) {
-		if (c->session != MIRROR_OPEN)
+		if (c->stall.until_ns)
+			mirror_pause(c->m, UINT64_MAX);
+		else if (c->session != MIRROR_OPEN)
 			copy_open(c);
 		else if (mirror_anew_is_due(c))
 			mirror_make_anew(c);
@@ -456,6 +470,8 @@ static struct copy *take_known(struct copy **old, const struct uuid *pool_id)
 static void copy_forget(struct copy *c)
 {
 	mirror_copy_hold(c)->is_forgotten = true;
+	if (c->calls && mirror_calls_age_ns(c->calls) >= c->m->stall_ns)
+		mirror_calls_abort(c->calls); /* it is not sampled any more */
 	mirror_copy_release(c);
 }
 

@@ -14,6 +14,7 @@
  *     mirror_progress.c progress marks written                    mirror_rollback.c what went back in time, told by them
  *     mirror_anew.c    a damaged copy made anew                   mirror_skip.c     what nobody has written, passed over
  *     mirror_space.c   recovery gives way on a full pool
+ *     mirror_calls.c   calls in flight, and their abort           mirror_stall.c    replicas that hold requests up
  *
  * The gate. Whatever touches copies on behalf of somebody passes it, and is inside for as long as calls of copies are under way, never while
  * it waits for a copy to come back. Closing it and waiting for those inside makes all copies stand still: that is a hold.
@@ -23,6 +24,7 @@
 
 #include "base/mutant.h"
 #include "data/mirror/mirror.h"
+#include "data/mirror/mirror_calls.h"
 #include "data/mirror/mirror_mutants.h"
 #include "data/mirror/mirror_range.h"
 
@@ -36,10 +38,33 @@ struct mirror;
 
 enum mirror_flatten { MIRROR_FLATTEN_NOT_ASKED, MIRROR_FLATTEN_START, MIRROR_FLATTEN_STOP };
 
+/* What mirror_stall.c knows of a replica. */
+struct copy_stall {
+	uint32_t behind; /* a bit for each sample, the latest lowest */
+	uint64_t
+		until_ns; /* not 0: it is stalled, and is not opened before it has left the view, or before this time */
+	enum mirror_trouble trouble; /* why it stalled or left */
+	uint64_t lost_ns[2];	     /* when its last two sessions ended, the latest first */
+	uint32_t stalls,
+		departures; /* how often it left the view, with trouble and without, since it was last in sync for long */
+	uint64_t admitted_ns;
+	bool is_slow;
+	uint32_t slow_votes;
+	uint64_t slow_at_ns, took_ns, fastest_ns; /* of its last slow request */
+};
+
+/* A request of a client or an operator, while it lasts. On the asker's stack. */
+struct client_wait {
+	struct list link;
+	uint64_t since_ns;
+};
+
 struct copy {
 	struct mirror *m;
 	struct uuid pool_id;
 	struct replica *replica; /* NULL: nobody knows where it is */
+	struct calls *calls;	 /* the same object */
+	struct copy_stall stall;
 	enum mirror_session session;
 	uint64_t session_number, silent_since_ns;
 	uint64_t heard_ns; /* when the last question that it answered was asked (V5) */
@@ -171,6 +196,11 @@ struct mirror {
 	uint32_t waiting;   /* to become one of these requests */
 	uint64_t hold_since_ns, holds, hold_ns_max;
 	struct waitq gate, room, left;
+
+	struct list waits; /* struct client_wait, the oldest first */
+	uint64_t stall_ns; /* how long one may wait for a replica that is behind */
+	struct rt_timer stall_timer;
+	bool is_sampling; /* it is armed */
 
 	struct list orders;
 	const struct order *at_order; /* which the life is carrying out; NULL: none */
@@ -390,6 +420,25 @@ struct copy *mirror_copy_to_read(struct mirror *m, uint32_t except);
 struct copy *mirror_copy_to_ask(struct mirror *m, uint32_t except);
 uint32_t mirror_copy_bit(const struct copy *c);
 
+/* ---- mirror_stall.c: nothing suspends ---- */
+
+void mirror_stall_init(struct mirror *m);
+/* Something is in flight: replicas are sampled until nothing is. */
+void mirror_stall_watch(struct mirror *m);
+void mirror_wait_begin(struct mirror *m, struct client_wait *w);
+static inline int mirror_wait_end(struct client_wait *w, int err)
+{
+	list_del(&w->link);
+	return err;
+}
+/* It has left the view; it has become a member. */
+void mirror_stall_left(struct copy *c);
+void mirror_stall_admitted(struct copy *c);
+/* It took so long for a request that another replica did in fastest_ns. */
+void mirror_stall_compare(struct copy *c, uint64_t took_ns, uint64_t fastest_ns);
+/* Adds to a status that has its role. */
+void mirror_stall_status(const struct copy *c, struct mirror_copy_status *out);
+
 /* ---- mirror_anew.c ---- */
 
 /* It is damaged, nobody needs what it has, and its turn to try has come. Does not suspend. */
@@ -486,8 +535,8 @@ OX_CHECKED int mirror_reading_data(struct mirror *m, struct reading *r);
 /* Either, of the head: nothing that is not settled, or just being written. */
 OX_CHECKED int mirror_reading_head(struct mirror *m, struct reading *r);
 /* Of a request of a client: room is waited for, and given back. */
-OX_CHECKED int mirror_call_begin(struct mirror *m);
-int mirror_call_end(struct mirror *m, int err);
+OX_CHECKED int mirror_call_begin(struct mirror *m, struct client_wait *wait);
+int mirror_call_end(struct mirror *m, struct client_wait *wait, int err);
 /* The blocks touched, nobody else in them that changes something (or at all, with `changes`), and all of it settled: until `lacks_seen` changes. */
 void mirror_blocks_lock(struct mirror *m, struct range *r, uint64_t offset_bytes, uint64_t len_bytes,
 			bool changes);

@@ -27,12 +27,13 @@ static void wait_for_room(struct mirror *m)
 		waitq_wake_all(&m->room);
 }
 
-int mirror_call_begin(struct mirror *m)
+int mirror_call_begin(struct mirror *m, struct client_wait *wait)
 {
+	mirror_wait_begin(m, wait);
 	if (unlikely(m->requests >= MIRROR_REQUESTS_MAX || m->draining))
 		wait_for_room(m);
 	if (mirror_over(m))
-		return mirror_over(m);
+		return mirror_wait_end(wait, mirror_over(m));
 	if (!mirror_is_used(m))
 		mirror_kick(m); /* the copies are asked seldom */
 	m->requests++;
@@ -44,11 +45,11 @@ int mirror_call_begin(struct mirror *m)
 	return 0;
 }
 
-int mirror_call_end(struct mirror *m, int err)
+int mirror_call_end(struct mirror *m, struct client_wait *wait, int err)
 {
 	m->requests--;
 	waitq_wake_all(&m->room);
-	return m->was_fenced ? OXE_FENCED : err;
+	return mirror_wait_end(wait, m->was_fenced ? OXE_FENCED : err);
 }
 
 static int range_check(const struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
@@ -249,13 +250,14 @@ int mirror_read(struct mirror *m, void *data, uint64_t offset_bytes, uint64_t le
 {
 	struct reading r = {
 		.ask = read_ask, .data = data, .offset_bytes = offset_bytes, .len_bytes = len_bytes};
-	int err = mirror_call_begin(m);
+	struct client_wait wait;
+	int err = mirror_call_begin(m, &wait);
 	if (err)
 		return err;
 	err = range_check(m, offset_bytes, len_bytes);
 	if (!err && len_bytes > 0)
 		err = mirror_reading_head(m, &r);
-	return mirror_call_end(m, err);
+	return mirror_call_end(m, &wait, err);
 }
 
 /* ---- whole blocks ----------------------------------------------------------------------------------------------------------- */
@@ -455,9 +457,9 @@ static int write_checked(struct mirror *m, const uint8_t *data, uint64_t offset_
 }
 
 /* A trim or zero of any length. Whoever needs the gate closed waits for what is inside, and all clients wait with it: so it goes in piece by piece,
- * under intents that are noted once. */
-static int clear_checked(struct mirror *m, enum request_kind kind, uint64_t begin_bytes, uint64_t end_bytes,
-			 unsigned vol_flags)
+ * under intents that are noted once. Each piece is timed by itself. */
+static int clear_checked(struct mirror *m, struct client_wait *wait, enum request_kind kind,
+			 uint64_t begin_bytes, uint64_t end_bytes, unsigned vol_flags)
 {
 	uint64_t piece_bytes = vol_flags & VOL_NO_HOLE ? ZEROES_PIECE_BYTES : HOLE_PIECE_BYTES;
 	struct intent_pin pin;
@@ -465,8 +467,11 @@ static int clear_checked(struct mirror *m, enum request_kind kind, uint64_t begi
 		return change_checked(m, kind, NULL, begin_bytes, end_bytes - begin_bytes, vol_flags);
 	mirror_intents_pin(m, &pin, begin_bytes, end_bytes - begin_bytes);
 	int err = mirror_intents_get(m, begin_bytes, end_bytes - begin_bytes);
-	for (uint64_t at = begin_bytes; !err && at < end_bytes; at += piece_bytes)
+	for (uint64_t at = begin_bytes; !err && at < end_bytes; at += piece_bytes) {
 		err = change_checked(m, kind, NULL, at, u64_min(piece_bytes, end_bytes - at), vol_flags);
+		(void)mirror_wait_end(wait, 0);
+		mirror_wait_begin(m, wait);
+	}
 	mirror_intents_unpin(m, &pin);
 	return err;
 }
@@ -474,13 +479,14 @@ static int clear_checked(struct mirror *m, enum request_kind kind, uint64_t begi
 int mirror_write(struct mirror *m, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
 		 unsigned vol_flags)
 {
-	int err = mirror_call_begin(m);
+	struct client_wait wait;
+	int err = mirror_call_begin(m, &wait);
 	if (err)
 		return err;
 	err = range_check(m, offset_bytes, len_bytes);
 	if (!err)
 		err = write_checked(m, data, offset_bytes, len_bytes, vol_flags);
-	return mirror_call_end(m, err);
+	return mirror_call_end(m, &wait, err);
 }
 
 /* Part of a block is written, as zeroes: a new head has to get it whole. */
@@ -491,7 +497,8 @@ static int zero_part(struct mirror *m, uint64_t begin_bytes, uint64_t end_bytes,
 			      vol_flags & VOL_FUA);
 }
 
-static int zero_checked(struct mirror *m, uint64_t begin_bytes, uint64_t end_bytes, unsigned vol_flags)
+static int zero_checked(struct mirror *m, struct client_wait *wait, uint64_t begin_bytes, uint64_t end_bytes,
+			unsigned vol_flags)
 {
 	uint64_t first = u64_align_up(begin_bytes, POOL_BLOCK_BYTES),
 		 last = u64_align_down(end_bytes, POOL_BLOCK_BYTES);
@@ -504,19 +511,20 @@ static int zero_checked(struct mirror *m, uint64_t begin_bytes, uint64_t end_byt
 	}
 	int err = first > begin_bytes ? zero_part(m, begin_bytes, first, vol_flags) : 0;
 	if (!err)
-		err = clear_checked(m, REQUEST_ZERO, first, last, vol_flags);
+		err = clear_checked(m, wait, REQUEST_ZERO, first, last, vol_flags);
 	return err || last == end_bytes ? err : zero_part(m, last, end_bytes, vol_flags);
 }
 
 int mirror_zero(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes, unsigned vol_flags)
 {
-	int err = mirror_call_begin(m);
+	struct client_wait wait;
+	int err = mirror_call_begin(m, &wait);
 	if (err)
 		return err;
 	err = range_check(m, offset_bytes, len_bytes);
 	if (!err && len_bytes > 0)
-		err = zero_checked(m, offset_bytes, offset_bytes + len_bytes, vol_flags);
-	return mirror_call_end(m, err);
+		err = zero_checked(m, &wait, offset_bytes, offset_bytes + len_bytes, vol_flags);
+	return mirror_call_end(m, &wait, err);
 }
 
 /* Whole blocks only, so that every copy does the same. */
@@ -524,13 +532,14 @@ int mirror_trim(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	uint64_t first = u64_align_up(offset_bytes, POOL_BLOCK_BYTES);
 	uint64_t last = u64_align_down(offset_bytes + len_bytes, POOL_BLOCK_BYTES);
-	int err = mirror_call_begin(m);
+	struct client_wait wait;
+	int err = mirror_call_begin(m, &wait);
 	if (err)
 		return err;
 	err = range_check(m, offset_bytes, len_bytes);
 	if (!err && first < last)
-		err = clear_checked(m, REQUEST_TRIM, first, last, 0);
-	return mirror_call_end(m, err);
+		err = clear_checked(m, &wait, REQUEST_TRIM, first, last, 0);
+	return mirror_call_end(m, &wait, err);
 }
 
 /* What a copy may lack was acknowledged: it has it again before this is (S3). */
@@ -554,7 +563,8 @@ static int flush_outside(struct mirror *m, struct request *q)
 int mirror_flush(struct mirror *m)
 {
 	struct request q = {.kind = REQUEST_FLUSH, .inside = flush_inside, .outside = flush_outside};
-	int err = mirror_call_begin(m);
+	struct client_wait wait;
+	int err = mirror_call_begin(m, &wait);
 	if (err)
 		return err;
 	uint64_t cached_writes = m->cached_writes, losses_told = m->cache_losses_told;
@@ -567,5 +577,5 @@ int mirror_flush(struct mirror *m)
 		m->cached_writes_flushed = u64_max(m->cached_writes_flushed, cached_writes);
 		mirror_progress_wait(m, MIRROR_PROMISE_FLUSH);
 	}
-	return mirror_call_end(m, err);
+	return mirror_call_end(m, &wait, err);
 }

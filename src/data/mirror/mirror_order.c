@@ -179,6 +179,8 @@ int mirror_order_give(struct mirror *m, struct order *o)
 {
 	if (mirror_over(m))
 		return mirror_over(m);
+	struct client_wait wait;
+	mirror_wait_begin(m, &wait);
 	m->requests++;
 	list_add_tail(&m->orders, &o->link);
 	mirror_kick(m);
@@ -196,7 +198,7 @@ int mirror_order_give(struct mirror *m, struct order *o)
 	}
 	m->requests--;
 	waitq_wake_all(&m->room);
-	return o->result;
+	return mirror_wait_end(&wait, o->result);
 }
 
 int mirror_snapshot(struct mirror *m, const struct uuid *layer_id, const char *name, uint64_t *pause_ns)

@@ -122,6 +122,7 @@ struct part {
 	struct request *q;
 	struct copy *copy;
 	struct rt_group *group;
+	uint64_t done_ns; /* 0: it failed */
 };
 
 static void answer_note(struct request *q, struct copy *c, int err)
@@ -148,7 +149,19 @@ static void part_run(void *arg)
 		err = 0;
 	if (mirror_copy_answered(p->copy, session, err))
 		answer_note(p->q, p->copy, err);
+	p->done_ns = err ? 0 : rt_now_ns(p->copy->m->rt);
 	group_done(p->group);
+}
+
+/* Every replica got the same request at the same time, so their times can be compared. */
+static void parts_compare(const struct part *parts, uint32_t count, uint64_t begin_ns)
+{
+	uint64_t first_ns = UINT64_MAX;
+	for (uint32_t i = 0; i < count; i++)
+		first_ns = parts[i].done_ns ? u64_min(first_ns, parts[i].done_ns) : first_ns;
+	for (uint32_t i = 0; i < count; i++)
+		if (parts[i].done_ns)
+			mirror_stall_compare(parts[i].copy, parts[i].done_ns - begin_ns, first_ns - begin_ns);
 }
 
 /* The copies' indices stay what they are while anybody is inside the gate, or holds it. */
@@ -167,11 +180,19 @@ void mirror_request_ask(struct mirror *m, struct request *q, uint32_t set)
 	assert(m->inside > 0 || !m->serves);	    /* V2: the view stays as it is meanwhile */
 	assert(!(set & ~mirror_copies_in_view(m))); /* V1: an absent replica gets nothing */
 	group_add(&group, count);
-	for (uint32_t i = 1; i < count; i++)
-		fiber_spawn(m->rt, "mirror-part", part_run, &parts[i]);
+	uint64_t begin_ns = rt_now_ns(m->rt);
+	uint32_t own =
+		0; /* a remote replica if there is one: its call leaves first, and needs no other fiber */
+	while (own + 1 < count && parts[own].copy->replica->is_local)
+		own++;
+	for (uint32_t i = 0; i < count; i++)
+		if (i != own)
+			fiber_spawn(m->rt, "mirror-part", part_run, &parts[i]);
 	if (count > 0)
-		part_run(&parts[0]);
+		part_run(&parts[own]);
 	group_wait(&group);
+	if (q->kind == REQUEST_WRITE || q->kind == REQUEST_FLUSH)
+		parts_compare(parts, count, begin_ns);
 }
 
 /* ---- until all have it --------------------------------------------------------------------------------------------------- */

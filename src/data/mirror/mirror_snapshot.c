@@ -70,7 +70,8 @@ void mirror_snapshot_walk(const struct mirror *m, bool (*fn)(void *ctx, const st
 /* A copy that is just read from there has to finish first. */
 int mirror_layer_delete(struct mirror *m, const struct uuid *layer_id)
 {
-	int err = mirror_call_begin(m);
+	struct client_wait wait;
+	int err = mirror_call_begin(m, &wait);
 	if (err)
 		return err;
 	for (uint32_t tries = 0;; tries++) {
@@ -82,7 +83,7 @@ int mirror_layer_delete(struct mirror *m, const struct uuid *layer_id)
 			mirror_progress_wait(m, MIRROR_PROMISE_ALWAYS);
 		}
 		if (err != OXE_BUSY)
-			return mirror_call_end(m, err);
+			return mirror_call_end(m, &wait, err);
 		mirror_pause(m, rt_now_ns(m->rt) + mirror_backoff_ns(m, tries));
 	}
 }
@@ -103,10 +104,11 @@ int mirror_layer_read(struct mirror *m, const struct uuid *layer_id, void *data,
 			    .data = data,
 			    .offset_bytes = offset_bytes,
 			    .len_bytes = len_bytes};
-	int err = mirror_call_begin(m);
+	struct client_wait wait;
+	int err = mirror_call_begin(m, &wait);
 	if (err)
 		return err;
-	return mirror_call_end(m, len_bytes > 0 ? mirror_reading_data(m, &r) : 0);
+	return mirror_call_end(m, &wait, len_bytes > 0 ? mirror_reading_data(m, &r) : 0);
 }
 
 static int usage_ask(struct replica *r, struct reading *reading)
@@ -117,8 +119,13 @@ static int usage_ask(struct replica *r, struct reading *reading)
 int mirror_layer_usage(struct mirror *m, const struct uuid *layer_id, struct snapshot_usage *out)
 {
 	struct reading r = {.ask = usage_ask, .layer_id = layer_id, .usage = out};
-	int err = mirror_call_begin(m);
-	return err ? err : mirror_call_end(m, mirror_reading_run(m, &r));
+	struct client_wait wait;
+	int err = mirror_call_begin(m, &wait);
+	if (err)
+		return err;
+	list_del(&wait.link); /* it takes long on a replica that is well */
+	list_init(&wait.link);
+	return mirror_call_end(m, &wait, mirror_reading_run(m, &r));
 }
 
 static int extents_ask(struct replica *r, struct reading *reading)
@@ -148,13 +155,14 @@ int mirror_extents(struct mirror *m, const struct uuid *layer_id, const struct u
 			    .extents = extents,
 			    .max = max,
 			    .count = count};
-	int err = mirror_call_begin(m);
+	struct client_wait wait;
+	int err = mirror_call_begin(m, &wait);
 	if (err)
 		return err;
 	*count = 0;
 	if (len_bytes > 0)
 		err = layer_id ? mirror_reading_run(m, &r) : extents_of_head(m, &r);
-	return mirror_call_end(m, err);
+	return mirror_call_end(m, &wait, err);
 }
 
 /* ---- names ----------------------------------------------------------------------------------------------------------------- */

@@ -482,8 +482,10 @@ static void world_main(void *arg)
 	serves(w);
 	w->body(w);
 	mirror_close(w->m);
-	for (uint32_t i = 0; i < PLACES; i++)
+	for (uint32_t i = 0; i < PLACES; i++) {
+		fiber_sleep(w->places[i].open_ns); /* an aborted open outlives its mirror */
 		place_down(w, i);
+	}
 	w->done = true;
 }
 
@@ -998,6 +1000,8 @@ static void write_cut_short(void *arg)
 
 MIRROR_TEST(2, a_write_that_took_long_and_reached_one_copy_is_made_the_same_in_both_by_the_next_engine)
 {
+	w->grace_ns = 60 * NS_PER_S;
+	mirror_again(w);
 	writes(w, 0, BLOCK, 1);
 	w->places[1].is_stuck = true;
 	fiber_spawn_big(rt_current(), "write", write_cut_short, w);

@@ -192,6 +192,8 @@ struct replica_ops {
 	 * rename or delete the old one first. */
 	int (*join_end)(struct replica *r);
 
+	/* Ends the session as if the connection had broken: calls in flight return soon. Does not suspend; a timer may call it. NULL: it cannot. */
+	void (*abort)(struct replica *r);
 	/* Ends the session and frees. No call is under way. */
 	void (*close)(struct replica *r);
 };

@@ -720,6 +720,13 @@ static int remote_open(struct replica *r, uint64_t epoch, const struct uuid *eng
 	return err;
 }
 
+static void remote_abort(struct replica *r)
+{
+	struct remote *m = remote_of(r);
+	if (m->host)
+		nvme_host_drop(m->host, "the replica did not complete its requests in time");
+}
+
 static void remote_close(struct replica *r)
 {
 	struct remote *m = remote_of(r);
@@ -762,6 +769,7 @@ static const struct replica_ops remote_ops = {
 	.fill_grow = remote_fill_grow,
 	.fill_seal = remote_fill_seal,
 	.join_end = remote_join_end,
+	.abort = remote_abort,
 	.close = remote_close,
 };
 

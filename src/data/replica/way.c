@@ -352,6 +352,13 @@ static int way_open(struct replica *r, uint64_t epoch, const struct uuid *engine
 	return err;
 }
 
+static void way_abort(struct replica *r)
+{
+	struct way *w = way_of(r);
+	if (w->users > 0 && w->behind->ops->abort)
+		w->behind->ops->abort(w->behind);
+}
+
 static void way_close(struct replica *r)
 {
 	struct way *w = way_of(r);
@@ -395,6 +402,7 @@ static const struct replica_ops way_ops = {
 	.fill_grow = way_fill_grow,
 	.fill_seal = way_fill_seal,
 	.join_end = way_join_end,
+	.abort = way_abort,
 	.close = way_close,
 };
 

@@ -38,6 +38,19 @@ struct cluster_faults {
 	uint32_t views_absent_one_in, views_unknown_one_in;
 };
 
+/* What is wrong with a half-dead node (cluster_progress.c). */
+enum ailment {
+	AILMENT_NONE,
+	AILMENT_SMALL_MESSAGES,
+	AILMENT_LOSS,
+	AILMENT_CRASH_LOOP,
+	AILMENT_HUNG_DISK,
+	AILMENT_SLOW_DISK,
+	AILMENTS
+};
+#define SMALL_MESSAGE_BYTES 1500u
+#define LOSS_PERCENT	    35u
+
 struct cluster_node {
 	struct cluster *cluster;
 	uint32_t index;
@@ -54,6 +67,8 @@ struct cluster_node {
 	uint32_t refuses_one_in; /* of control operations (cluster_refuse.c); 0: none */
 	struct pool *pool;	 /* NULL: not opened (yet) */
 	struct replica_door *door;
+	enum ailment ailment;
+	uint64_t ailing_until_ns;
 	uint64_t restart_ns; /* when to start again; 0: nothing planned */
 };
 

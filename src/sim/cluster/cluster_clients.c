@@ -35,7 +35,11 @@ static struct engine *doing_begin(struct run *r, struct doing *d, struct cluster
 				  uint64_t value, bool as_holder)
 {
 	struct cluster_volume *v = e->volume;
-	*d = (struct doing){.engine = e, .fiber = fiber_current(), .is_write = true};
+	*d = (struct doing){.engine = e,
+			    .fiber = fiber_current(),
+			    .is_write = true,
+			    .begin_ns = now_ns(r),
+			    .len_bytes = at.count * HISTORY_SECTOR_BYTES};
 	struct engine *handle = host_request_begin(r, e, d, as_holder);
 	bool may_happen = !d->is_superseded && !d->must_be_refused; /* V13 */
 	history_write_begin(v->history, &d->write, at.first, may_happen ? at.count : 0, value,
@@ -72,7 +76,7 @@ static void doing_end(struct run *r, struct doing *d, int err, unsigned flags)
 
 static void looking_begin(struct run *r, struct doing *d, struct cluster_engine *e)
 {
-	*d = (struct doing){.engine = e};
+	*d = (struct doing){.engine = e, .begin_ns = now_ns(r)};
 	history_reader_begin(e->volume->history, &d->reader);
 	list_add_tail(&r->doing, &d->link);
 }
@@ -369,7 +373,7 @@ static void client_revert(struct run *r, struct cluster_engine *e)
 {
 	struct cluster_volume *v = e->volume;
 	struct replica_layer last = {0};
-	struct doing d = {.engine = e, .is_write = true};
+	struct doing d = {.engine = e, .is_write = true, .begin_ns = now_ns(r)};
 	struct uuid head_id;
 	mirror_snapshot_walk(e->mirror, layer_is_last, &last);
 	struct snapshot *s = NULL;

@@ -526,7 +526,7 @@ void director(void *arg)
 		return;
 	if (r->rolls_back && r->actions_left && !r->rollback.is_under_way)
 		rollback_act(r);
-	if (r->rollback.is_under_way) {
+	if (r->rollback.is_under_way || (r->actions_left == 0 && any_ails(r))) {
 		net_follow(r);
 		sim_at(r->cluster.sim, now_ns(r) + 100 * NS_PER_MS, director, r);
 		return;
@@ -551,6 +551,16 @@ void director(void *arg)
 	}
 	struct cluster_volume *v = &r->volumes[chance(r, r->volume_count)]; /* whose engines are aimed at */
 	r->actions_left--;
+	/* Mostly an ailment has a sound cluster to itself, so that the Progress invariant applies. Else other faults join it. */
+	if (r->has_ailments && chance(r, 8) == 0) {
+		uint64_t ns = ailment_begin(r, v);
+		if (chance(r, 4) > 0) {
+			heal_all(r);
+			net_follow(r);
+			sim_at(r->cluster.sim, now_ns(r) + (chance(r, 4) ? ns : 0), director, r);
+			return;
+		}
+	}
 	if (chance(r, 3) == 0)
 		disk_act(r);
 	if (r->refuses && chance(r, 2) == 0)

@@ -67,6 +67,7 @@ struct call {
 	uint64_t there_incarnation;
 	int result;
 	bool is_answered;
+	uint64_t packets_left; /* to be sent again; 0: it was not lost yet */
 	uint32_t holders;
 };
 
@@ -245,6 +246,20 @@ static bool there_find(struct call *c)
 	return true;
 }
 
+/* By a half-dead link: it has to be sent again. Under loss, what is left of a long message gets shorter with each try. */
+static bool is_dropped(struct call *c)
+{
+	bool carries_data = c->kind == CALL_WRITE || c->kind == CALL_FILL || c->kind == CALL_INTENTS ||
+			    c->kind == CALL_KEEP;
+	uint64_t packets = 1 + (carries_data ? c->data_bytes / SMALL_MESSAGE_BYTES : 0), left = 0;
+	if (c->to->ailment != AILMENT_LOSS)
+		return c->to->ailment == AILMENT_SMALL_MESSAGES && packets > 1;
+	for (uint64_t i = c->packets_left ? c->packets_left : u64_min(packets, 64); i > 0; i--)
+		left += prng_below(c->to->cluster->rng, 100) < LOSS_PERCENT;
+	c->packets_left = left;
+	return left > 0;
+}
+
 static void call_arrives(void *arg)
 {
 	struct call *c = arg;
@@ -256,6 +271,13 @@ static void call_arrives(void *arg)
 	}
 	if (cl->cut[c->from->index][c->to->index] || (nobody_waits && prng_one_in(cl->rng, 2))) {
 		call_release(c);
+		return;
+	}
+	if (is_dropped(c)) {
+		if (nobody_waits)
+			call_release(c);
+		else
+			later(c, 200 * NS_PER_MS, call_arrives);
 		return;
 	}
 	if (!there_find(c)) {

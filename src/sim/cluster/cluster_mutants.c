@@ -132,5 +132,9 @@ const struct pool_mutant cluster_mutants[] = {
 	{MUTANT_INTENT_OF_FIRST_REGION_ONLY,
 	 "V6: the write intent is checked for a request's first region only"},
 	{MUTANT_REBUILD_OFFSET_32_BITS, "V8: a rebuild's offset is cut to 32 bits"},
+	{MUTANT_STALLED_REPLICA_KEPT,
+	 "Progress: a replica that is connected is waited for, whatever it completes"},
+	{MUTANT_STALLED_REPLICA_NOT_BACKED_OFF, "Progress: a replica that keeps stalling rejoins at once",
+	 .rare = true},
 	{0},
 };

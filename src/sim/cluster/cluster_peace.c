@@ -421,7 +421,8 @@ static void inspector(void *arg)
  * Clients touch some 30 regions, each a 16,384th of the volume or more, and a rebuild beside clients is promised 8 MiB a second. */
 uint64_t well_within_ns(const struct run *r)
 {
-	uint64_t ns = WELL_WITHIN_NS;
+	uint64_t ns =
+		WELL_WITHIN_NS + (r->has_ailed ? 200 * NS_PER_S : 0); /* its rejoin may be put off so long */
 	for (uint32_t i = 0; i < r->volume_count; i++)
 		ns += shape_size_max(&r->volumes[i].shape) / GiB * 300 * NS_PER_MS;
 	return r->damage_count ? 5 * ns : ns;

@@ -32,6 +32,7 @@ static void faults_draw(struct run *r)
 	r->rolls_back = chance(r, 2) && (r->climate == FAIR || r->climate == DISK_ERRORS) &&
 			!r->loses_machines && !r->has_old;
 	r->revokes_hosts = chance(r, 3) == 0;
+	r->has_ailments = chance(r, r->climate == FAIR ? 2 : 6) == 0 && !r->rolls_back;
 	r->refuses = chance(r, 4) == 0;
 	r->call_max_ns = chance(r, 4) ? 2 * NS_PER_MS : 200 * NS_PER_US;
 	r->cluster.call_begins = r->ambushes ? ambush_lay : NULL;

@@ -83,6 +83,14 @@ struct cluster_volume {
 	bool is_inspected;	     /* it has been judged, and its engine fenced by that */
 };
 
+/* A replica as the Progress checker sees it (cluster_progress.c). */
+struct replica_progress {
+	uint64_t good_since_ns, incarnation;
+	bool is_in;	  /* the view, at the last look */
+	uint32_t stalls;  /* in this ailment, */
+	uint64_t left_ns; /* and when it left the view for the last one */
+};
+
 struct cluster_engine {
 	struct cluster_volume *volume;
 	struct mirror *mirror;
@@ -108,6 +116,8 @@ struct cluster_engine {
 	/* Its status (cluster_status.c): at the last look, and at the last `changed` callback. */
 	struct mirror_status seen, announced;
 	uint64_t scrubs_begun, scrubs_seen;
+
+	struct replica_progress progress[CLUSTER_NODES];
 };
 
 /* Between an engine and one of its replicas (cluster_probe.c). */
@@ -138,6 +148,7 @@ struct doing {
 	struct history_write write;
 	struct history_reader reader; /* if it is no write */
 	bool is_write;
+	uint64_t begin_ns, len_bytes; /* the length of a change */
 
 	/* V13 (cluster_hosts.c). */
 	struct connection *connection; /* NULL: it goes to the mirror directly */
@@ -187,6 +198,8 @@ struct run {
 	bool serves_remotely; /* engines start where the volume has no replica, if they can */
 	bool revokes_hosts;   /* the lease goes from host to host */
 	bool refuses;	      /* replicas refuse control operations */
+
+	bool has_ailments, has_ailed; /* nodes fall half dead; one has */
 
 	bool was_short_of_space; /* some pool was nearly full at some time */
 	uint64_t minder_rounds;
@@ -274,6 +287,16 @@ struct replica *probe_attach(struct cluster_engine *e, const struct cluster_node
 
 /* The node's process in which the engine opened its replica last; 0: it never has. */
 uint64_t probe_incarnation(const struct cluster_engine *e, const struct cluster_node *n);
+
+/* ---- cluster_progress.c ---- */
+
+/* A node falls ill, mostly one with a replica of this volume. Returns for how long. */
+uint64_t ailment_begin(struct run *r, struct cluster_volume *v);
+bool any_ails(const struct run *r);
+/* The engine sends a write to that node. */
+void ailment_write(struct cluster_engine *e, uint32_t node);
+/* From the minder. */
+void progress_look(struct run *r);
 
 /* ---- cluster_refuse.c ---- */
 

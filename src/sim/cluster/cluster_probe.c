@@ -119,6 +119,7 @@ static int probe_write(struct replica *r, const void *data, uint64_t offset_byte
 		       unsigned vol_flags)
 {
 	change_check(r, offset_bytes, len_bytes);
+	ailment_write(probe_of(r)->engine, probe_of(r)->node->index);
 	bool was_over = session_is_over(r);
 	return fence_check(r, was_over,
 			   probe_of(r)->real->write(r, data, offset_bytes, len_bytes, vol_flags));

@@ -350,6 +350,7 @@ void minder(void *arg)
 	}
 	if (r->minder_rounds++ % 4 == 0)
 		engines_look(r);
+	progress_look(r);
 	repair_look(r);
 	rollback_look(r);
 	if (r->faults_are_over)

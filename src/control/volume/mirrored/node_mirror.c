@@ -247,6 +247,7 @@ int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f, struct 
 					       .flatten = f->is_flat,
 					       .estimates_fills = true,
 					       .grace_ns = n->options.copy_grace_ns,
+					       .ping_timeout_ns = n->options.copy_timeout_ns,
 					       .fill_bytes_per_s = n->pools->background_bytes_per_s};
 	memcpy(v->name, f->name, sizeof(v->name));
 	*out = (struct engine_mirror_options){

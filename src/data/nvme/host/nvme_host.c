@@ -522,6 +522,12 @@ void nvme_host_lose_because(struct nvme_host *h, int err, const char *because)
 	h->status.last_error = err;
 }
 
+void nvme_host_drop(struct nvme_host *h, const char *why)
+{
+	if (!h->is_spent)
+		nvme_host_lose(h, OXE_TIMEOUT, "%s", why);
+}
+
 static void grace_over(struct rt_timer *timer)
 {
 	shut_all(container_of(timer, struct nvme_host, grace));

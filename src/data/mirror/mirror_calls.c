@@ -1,0 +1,543 @@
+/* mirror_calls.c: see mirror_calls.h. */
+#include "data/mirror/mirror_calls.h"
+
+#include <stdio.h>
+
+#define BUFFERS_BYTES (32 * MiB) /* kept for reuse; more is allocated for the one call */
+
+enum verb {
+	VERB_OPEN,
+	VERB_PING,
+	VERB_CREATE,
+	VERB_CLONE,
+	VERB_FLATTEN,
+	VERB_ERASE,
+	VERB_READ,
+	VERB_WRITE,
+	VERB_ZERO,
+	VERB_TRIM,
+	VERB_FLUSH,
+	VERB_LOSE,
+	VERB_INTENTS_SET,
+	VERB_MADE_GOOD,
+	VERB_KEEP,
+	VERB_SEAL,
+	VERB_LAYER_DELETE,
+	VERB_LAYER_RENAME,
+	VERB_REVERT,
+	VERB_GROW,
+	VERB_LAYERS,
+	VERB_LAYER_READ,
+	VERB_LAYER_EXTENTS,
+	VERB_LAYER_CHECKSUMS,
+	VERB_LAYER_USAGE,
+	VERB_JOIN_BEGIN,
+	VERB_FILL,
+	VERB_FILL_GROW,
+	VERB_FILL_SEAL,
+	VERB_JOIN_END,
+};
+
+/* The arguments of any verb. */
+struct args {
+	enum verb verb;
+	unsigned flags;
+	uint64_t offset_bytes, len_bytes, epoch, created_wall_ns;
+	const struct uuid *id, *other_id;
+	const char *name;
+	const void *in; /* a verb has data in at most one direction */
+	void *out;
+	size_t data_bytes;
+	size_t item_bytes; /* not 0: `out` is a list, of which *count items are filled */
+	size_t *count, *filled_count;
+};
+
+/* On the caller's stack. */
+struct call {
+	struct list link;
+	uint64_t begin_ns;
+	struct fiber *caller;
+	struct detached *detached; /* NULL: it is not, or it was aborted */
+};
+
+/* Freed by the caller, or by its own fiber after an abort. */
+struct detached {
+	struct calls *calls;
+	struct call *call; /* NULL: aborted */
+	struct args args;  /* they point into this struct and to `data` */
+	struct uuid id, other_id;
+	char name[POOL_NAME_MAX + 2]; /* a name that is too long stays too long */
+	size_t count, filled_count;
+	void *data;
+	bool is_pooled, is_done;
+	int result;
+};
+
+static struct calls *calls_of(struct replica *r)
+{
+	return container_of(r, struct calls, base);
+}
+
+static int verb_run(struct replica *r, const struct args *a)
+{
+	const struct replica_ops *ops = r->ops;
+	switch (a->verb) {
+	case VERB_OPEN:
+		return ops->open(r, a->epoch, a->id, a->out);
+	case VERB_PING:
+		return ops->ping(r);
+	case VERB_CREATE:
+		return ops->create(r, a->in);
+	case VERB_CLONE:
+		return ops->clone(r, a->in, a->id);
+	case VERB_FLATTEN:
+		return ops->flatten(r, a->flags);
+	case VERB_ERASE:
+		return ops->erase(r);
+	case VERB_READ:
+		return ops->read(r, a->out, a->offset_bytes, a->len_bytes);
+	case VERB_WRITE:
+		return ops->write(r, a->in, a->offset_bytes, a->len_bytes, a->flags);
+	case VERB_ZERO:
+		return ops->zero(r, a->offset_bytes, a->len_bytes, a->flags);
+	case VERB_TRIM:
+		return ops->trim(r, a->offset_bytes, a->len_bytes);
+	case VERB_FLUSH:
+		return ops->flush(r);
+	case VERB_LOSE:
+		return ops->lose(r, a->offset_bytes, a->len_bytes, a->flags);
+	case VERB_INTENTS_SET:
+		return ops->intents_set(r, a->in);
+	case VERB_MADE_GOOD:
+		return ops->made_good(r);
+	case VERB_KEEP:
+		return ops->keep(r, (enum pool_note_kind)a->flags, a->in, (uint32_t)a->data_bytes);
+	case VERB_SEAL:
+		return ops->seal(r, a->epoch, a->id, a->name, a->created_wall_ns);
+	case VERB_LAYER_DELETE:
+		return ops->layer_delete(r, a->id);
+	case VERB_LAYER_RENAME:
+		return ops->layer_rename(r, a->id, a->name);
+	case VERB_REVERT:
+		return ops->revert(r, a->id, a->other_id);
+	case VERB_GROW:
+		return ops->grow(r, a->len_bytes);
+	case VERB_LAYERS:
+		return ops->layers(r, a->out, a->data_bytes / sizeof(struct replica_layer), a->count,
+				   a->filled_count);
+	case VERB_LAYER_READ:
+		return ops->layer_read(r, a->id, a->out, a->offset_bytes, a->len_bytes);
+	case VERB_LAYER_EXTENTS:
+		return ops->layer_extents(r, a->id, a->other_id, a->offset_bytes, a->len_bytes, a->out,
+					  a->data_bytes / sizeof(struct vol_extent), a->count);
+	case VERB_LAYER_CHECKSUMS:
+		return ops->layer_checksums(r, a->id, a->offset_bytes, a->len_bytes, a->out);
+	case VERB_LAYER_USAGE:
+		return ops->layer_usage(r, a->id, a->out);
+	case VERB_JOIN_BEGIN:
+		return ops->join_begin(r, a->id, a->len_bytes);
+	case VERB_FILL:
+		return ops->fill(r, a->in, a->offset_bytes, a->len_bytes);
+	case VERB_FILL_GROW:
+		return ops->fill_grow(r, a->len_bytes);
+	case VERB_FILL_SEAL:
+		return ops->fill_seal(r, a->id, a->name, a->created_wall_ns);
+	case VERB_JOIN_END:
+		return ops->join_end(r);
+	}
+	return OXE_INVAL;
+}
+
+static void calls_free(struct calls *calls)
+{
+	assert(list_empty(&calls->in_flight) && !calls->orphans);
+	calls->real->ops->close(calls->real);
+	if (calls->buffers)
+		rt_bufpool_free(calls->buffers);
+	free(calls);
+}
+
+/* ---- detached calls ---- */
+
+/* Never waits for the pool: its buffers may be with a hung disk. */
+static void *data_get(struct calls *calls, const struct args *a, bool *is_pooled)
+{
+	bool is_payload = a->len_bytes && a->data_bytes == a->len_bytes;
+	if (!is_payload)
+		return mem_alloc(a->data_bytes + 1);
+	if (!calls->buffers)
+		calls->buffers = rt_bufpool_new(calls->rt, BUFFERS_BYTES);
+	void *data = a->data_bytes <= BUFFERS_BYTES ? rt_buf_try(calls->buffers, a->data_bytes) : NULL;
+	*is_pooled = data != NULL;
+	return data ? data : aligned_alloc(RT_IO_ALIGN, u64_align_up(a->data_bytes, RT_IO_ALIGN));
+}
+
+static void detached_free(struct detached *d)
+{
+	if (d->is_pooled)
+		rt_buf_put(d->calls->buffers, d->data, d->args.data_bytes);
+	else
+		free(d->data);
+	free(d);
+}
+
+/* NULL: out of memory. */
+static struct detached *detached_new(struct calls *calls, struct call *call, const struct args *a)
+{
+	struct detached *d = mem_alloc(sizeof(*d));
+	*d = (struct detached){.calls = calls, .call = call, .args = *a};
+	if ((a->in || a->out) && !(d->data = data_get(calls, a, &d->is_pooled))) {
+		free(d);
+		return NULL;
+	}
+	if (a->in)
+		d->args.in = memcpy(d->data, a->in, a->data_bytes);
+	if (a->out)
+		d->args.out = d->data;
+	if (a->id)
+		d->args.id = memcpy(&d->id, a->id, sizeof(d->id));
+	if (a->other_id)
+		d->args.other_id = memcpy(&d->other_id, a->other_id, sizeof(d->other_id));
+	if (a->name) {
+		snprintf(d->name, sizeof(d->name), "%s", a->name);
+		d->args.name = d->name;
+	}
+	d->args.count = &d->count;
+	d->args.filled_count = a->filled_count ? &d->filled_count : NULL;
+	return d;
+}
+
+static void detached_fiber(void *arg)
+{
+	struct detached *d = arg;
+	struct calls *calls = d->calls;
+	if (d->call)
+		d->result = verb_run(calls->real, &d->args);
+	if (d->call) {
+		d->is_done = true;
+		fiber_ready(d->call->caller);
+		return;
+	}
+	detached_free(d);
+	waitq_wake_all(&calls->orphans_ended);
+	if (--calls->orphans == 0 && calls->is_closed)
+		calls_free(calls);
+}
+
+static int call_detached(struct calls *calls, struct call *call, const struct args *a)
+{
+	struct detached *d = call->detached = detached_new(calls, call, a);
+	if (!d)
+		return OXE_NOMEM;
+	fiber_spawn(calls->rt, "mirror-call", detached_fiber, d);
+	fiber_park();
+	if (!call->detached)
+		return OXE_INDOUBT;
+	int err = d->result;
+	if (a->count)
+		*a->count = d->count;
+	if (a->filled_count)
+		*a->filled_count = d->filled_count;
+	if (a->out && a->item_bytes)
+		memcpy(a->out, d->data, u64_min(d->count * a->item_bytes, a->data_bytes));
+	else if (a->out && !err)
+		memcpy(a->out, d->data, a->data_bytes);
+	call->detached = NULL;
+	detached_free(d);
+	return err;
+}
+
+/* ---- any call ---- */
+
+/* Whether a replica is local is known only once it was opened, so every open is detached. */
+static int call_run(struct replica *r, const struct args *a)
+{
+	struct calls *calls = calls_of(r);
+	if (calls->is_aborted && a->verb != VERB_OPEN)
+		return OXE_CLOSED;
+	struct call call = {.begin_ns = rt_now_ns(calls->rt), .caller = fiber_current()};
+	bool may_abort = a->verb == VERB_PING || calls->begins(calls->ctx);
+	bool detaches = may_abort && (r->is_local || a->verb == VERB_OPEN);
+	list_add_tail(&calls->in_flight, &call.link);
+	int err = detaches ? call_detached(calls, &call, a) : verb_run(calls->real, a);
+	list_del(&call.link);
+	if (a->verb != VERB_PING)
+		calls->answered_ns = rt_now_ns(calls->rt);
+	return err;
+}
+
+#define CALL(r, ...) call_run(r, &(const struct args){.verb = __VA_ARGS__})
+
+uint64_t mirror_calls_age_ns(const struct calls *calls)
+{
+	if (list_empty(&calls->in_flight))
+		return 0;
+	uint64_t begin_ns = list_first(&calls->in_flight, struct call, link)->begin_ns;
+	return u64_max(rt_now_ns(calls->rt) - begin_ns, 1);
+}
+
+void mirror_calls_abort(struct calls *calls)
+{
+	struct call *call;
+	calls->is_aborted = true;
+	calls->aborts++;
+	list_for_each (call, &calls->in_flight, link) {
+		if (!call->detached || call->detached->is_done)
+			continue;
+		call->detached->call = NULL;
+		call->detached = NULL;
+		calls->orphans++;
+		fiber_ready(call->caller);
+	}
+	if (calls->real->ops->abort)
+		calls->real->ops->abort(calls->real);
+}
+
+/* ---- the verbs ---- */
+
+static int calls_open(struct replica *r, uint64_t epoch, const struct uuid *engine_id,
+		      struct replica_state *out)
+{
+	struct calls *calls = calls_of(r);
+	uint64_t aborts = calls->aborts;
+	*out = (struct replica_state){0};
+	if (calls->orphans)
+		return OXE_TIMEOUT;
+	int err = CALL(r, VERB_OPEN, .epoch = epoch, .id = engine_id, .out = out, .data_bytes = sizeof(*out));
+	r->is_local = calls->real->is_local;
+	if (!err && aborts != calls->aborts)
+		return OXE_INDOUBT;
+	calls->is_aborted &= err != 0;
+	return err;
+}
+
+static int calls_ping(struct replica *r)
+{
+	return CALL(r, VERB_PING);
+}
+
+static int calls_create(struct replica *r, const struct volume_spec *spec)
+{
+	return CALL(r, VERB_CREATE, .in = spec, .data_bytes = sizeof(*spec));
+}
+
+static int calls_clone(struct replica *r, const struct volume_spec *spec, const struct uuid *layer_id)
+{
+	return CALL(r, VERB_CLONE, .in = spec, .data_bytes = sizeof(*spec), .id = layer_id);
+}
+
+static int calls_flatten(struct replica *r, bool start)
+{
+	return CALL(r, VERB_FLATTEN, .flags = start);
+}
+
+static int calls_erase(struct replica *r)
+{
+	return CALL(r, VERB_ERASE);
+}
+
+static int calls_read(struct replica *r, void *data, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	return CALL(r, VERB_READ, .out = data, .data_bytes = len_bytes, .offset_bytes = offset_bytes,
+		    .len_bytes = len_bytes);
+}
+
+static int calls_write(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
+		       unsigned vol_flags)
+{
+	return CALL(r, VERB_WRITE, .in = data, .data_bytes = len_bytes, .offset_bytes = offset_bytes,
+		    .len_bytes = len_bytes, .flags = vol_flags);
+}
+
+static int calls_zero(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, unsigned vol_flags)
+{
+	return CALL(r, VERB_ZERO, .offset_bytes = offset_bytes, .len_bytes = len_bytes, .flags = vol_flags);
+}
+
+static int calls_trim(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	return CALL(r, VERB_TRIM, .offset_bytes = offset_bytes, .len_bytes = len_bytes);
+}
+
+static int calls_flush(struct replica *r)
+{
+	return CALL(r, VERB_FLUSH);
+}
+
+static int calls_lose(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, bool is_fill)
+{
+	return CALL(r, VERB_LOSE, .offset_bytes = offset_bytes, .len_bytes = len_bytes, .flags = is_fill);
+}
+
+static int calls_intents_set(struct replica *r, const struct replica_regions *regions)
+{
+	return CALL(r, VERB_INTENTS_SET, .in = regions, .data_bytes = sizeof(*regions));
+}
+
+static int calls_made_good(struct replica *r)
+{
+	return CALL(r, VERB_MADE_GOOD);
+}
+
+static int calls_keep(struct replica *r, enum pool_note_kind kind, const void *data, uint32_t len_bytes)
+{
+	return CALL(r, VERB_KEEP, .flags = kind, .in = data, .data_bytes = len_bytes);
+}
+
+static int calls_seal(struct replica *r, uint64_t epoch, const struct uuid *layer_id, const char *name,
+		      uint64_t created_wall_ns)
+{
+	return CALL(r, VERB_SEAL, .epoch = epoch, .id = layer_id, .name = name,
+		    .created_wall_ns = created_wall_ns);
+}
+
+static int calls_layer_delete(struct replica *r, const struct uuid *layer_id)
+{
+	return CALL(r, VERB_LAYER_DELETE, .id = layer_id);
+}
+
+static int calls_layer_rename(struct replica *r, const struct uuid *layer_id, const char *name)
+{
+	return CALL(r, VERB_LAYER_RENAME, .id = layer_id, .name = name);
+}
+
+static int calls_revert(struct replica *r, const struct uuid *layer_id, const struct uuid *head_id)
+{
+	return CALL(r, VERB_REVERT, .id = layer_id, .other_id = head_id);
+}
+
+static int calls_grow(struct replica *r, uint64_t size_bytes)
+{
+	return CALL(r, VERB_GROW, .len_bytes = size_bytes);
+}
+
+static int calls_layers(struct replica *r, struct replica_layer *layers, size_t max, size_t *count,
+			size_t *filled_count)
+{
+	return CALL(r, VERB_LAYERS, .out = layers, .data_bytes = max * sizeof(*layers),
+		    .item_bytes = sizeof(*layers), .count = count, .filled_count = filled_count);
+}
+
+static int calls_layer_read(struct replica *r, const struct uuid *layer_id, void *data, uint64_t offset_bytes,
+			    uint64_t len_bytes)
+{
+	return CALL(r, VERB_LAYER_READ, .id = layer_id, .out = data, .data_bytes = len_bytes,
+		    .offset_bytes = offset_bytes, .len_bytes = len_bytes);
+}
+
+static int calls_layer_extents(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
+			       uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
+			       size_t max_extents, size_t *extent_count)
+{
+	return CALL(r, VERB_LAYER_EXTENTS, .id = layer_id, .other_id = since_id, .offset_bytes = offset_bytes,
+		    .len_bytes = len_bytes, .out = extents, .data_bytes = max_extents * sizeof(*extents),
+		    .item_bytes = sizeof(*extents), .count = extent_count);
+}
+
+static int calls_layer_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
+				 uint64_t len_bytes, uint32_t *crcs)
+{
+	return CALL(r, VERB_LAYER_CHECKSUMS, .id = layer_id, .offset_bytes = offset_bytes,
+		    .len_bytes = len_bytes, .out = crcs,
+		    .data_bytes = u64_div_up(len_bytes, REPLICA_CHECKSUM_BYTES) * sizeof(*crcs));
+}
+
+static int calls_layer_usage(struct replica *r, const struct uuid *layer_id, struct snapshot_usage *out)
+{
+	return CALL(r, VERB_LAYER_USAGE, .id = layer_id, .out = out, .data_bytes = sizeof(*out));
+}
+
+static int calls_join_begin(struct replica *r, const struct uuid *join_id, uint64_t size_bytes)
+{
+	return CALL(r, VERB_JOIN_BEGIN, .id = join_id, .len_bytes = size_bytes);
+}
+
+static int calls_fill(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	return CALL(r, VERB_FILL, .in = data, .data_bytes = data ? len_bytes : 0,
+		    .offset_bytes = offset_bytes, .len_bytes = len_bytes);
+}
+
+static int calls_fill_grow(struct replica *r, uint64_t size_bytes)
+{
+	return CALL(r, VERB_FILL_GROW, .len_bytes = size_bytes);
+}
+
+static int calls_fill_seal(struct replica *r, const struct uuid *layer_id, const char *name,
+			   uint64_t created_wall_ns)
+{
+	return CALL(r, VERB_FILL_SEAL, .id = layer_id, .name = name, .created_wall_ns = created_wall_ns);
+}
+
+static int calls_join_end(struct replica *r)
+{
+	return CALL(r, VERB_JOIN_END);
+}
+
+static void calls_close(struct replica *r)
+{
+	struct calls *calls = calls_of(r);
+	r->on_lost = NULL;
+	while (calls->orphans && !calls->real->is_local) /* their connection is ending */
+		waitq_wait(&calls->orphans_ended);
+	calls->is_closed = true;
+	if (!calls->orphans)
+		calls_free(calls);
+}
+
+static const struct replica_ops calls_ops = {
+	.open = calls_open,
+	.ping = calls_ping,
+	.create = calls_create,
+	.clone = calls_clone,
+	.flatten = calls_flatten,
+	.erase = calls_erase,
+	.read = calls_read,
+	.write = calls_write,
+	.zero = calls_zero,
+	.trim = calls_trim,
+	.flush = calls_flush,
+	.lose = calls_lose,
+	.intents_set = calls_intents_set,
+	.made_good = calls_made_good,
+	.keep = calls_keep,
+	.seal = calls_seal,
+	.layer_delete = calls_layer_delete,
+	.layer_rename = calls_layer_rename,
+	.revert = calls_revert,
+	.grow = calls_grow,
+	.layers = calls_layers,
+	.layer_read = calls_layer_read,
+	.layer_extents = calls_layer_extents,
+	.layer_checksums = calls_layer_checksums,
+	.layer_usage = calls_layer_usage,
+	.join_begin = calls_join_begin,
+	.fill = calls_fill,
+	.fill_grow = calls_fill_grow,
+	.fill_seal = calls_fill_seal,
+	.join_end = calls_join_end,
+	.close = calls_close,
+};
+
+static void real_lost(void *ctx)
+{
+	replica_tell_lost(&((struct calls *)ctx)->base);
+}
+
+struct calls *mirror_calls_new(struct rt *rt, struct replica *real, bool (*begins)(void *ctx), void *ctx)
+{
+	struct calls *calls = mem_alloc(sizeof(*calls));
+	*calls = (struct calls){.base = {.ops = &calls_ops,
+					 .pool_id = real->pool_id,
+					 .volume_id = real->volume_id,
+					 .is_local = real->is_local},
+				.real = real,
+				.rt = rt,
+				.begins = begins,
+				.ctx = ctx};
+	list_init(&calls->in_flight);
+	waitq_init(&calls->orphans_ended);
+	real->on_lost = real_lost;
+	real->on_lost_ctx = calls;
+	return calls;
+}

@@ -1,0 +1,265 @@
+/*
+ * mirror_stall.c: replicas are judged by the requests that they complete (the Progress invariant, V12).
+ *
+ * A replica can answer pings and accept connections, and still never finish a write. So while anything is in flight, a timer samples every replica
+ * in the view. One is *behind* if it has no session, or if its oldest call is much older than that of a *fallback*: another in-sync replica that
+ * is connected and has every write. Replicas that are all slow together are not behind, and neither is the last one.
+ *
+ *     a request has waited for stall_ns, and the replica was behind for much of that time    stalled
+ *     no request waits, and one of its calls is BACKGROUND_STALLS times as old                stalled
+ *
+ * A stalled replica's calls are aborted, and it is not opened again for the moment. To the plan it is then an unreachable replica whose grace is
+ * over, and it leaves the view by the same steps: the fallback is flushed first (V11), and nothing is acknowledged before the swap (V2).
+ */
+#include "base/log.h"
+#include "data/mirror/mirror_impl.h"
+
+#define TICKS		  20u /* samples in stall_ns */
+#define BEHIND_TICKS	  8u  /* of the last 32 at most */
+#define BEHIND_FACTOR	  4u
+#define BEHIND_MIN_NS	  (20 * NS_PER_MS)
+#define BACKGROUND_STALLS 12u
+
+#define SLOW_FACTOR    5u
+#define SLOW_MIN_NS    (50 * NS_PER_MS)
+#define SLOW_VOTES     8u /* so many more slow requests than others make it slow, and the reverse ends that */
+#define SLOW_FORGET_NS (60 * NS_PER_S)
+
+#define PROBATION_STALLS 12u /* a replica that stays in sync for so long starts afresh */
+#define REJOIN_STALLS	 36u /* the longest wait after a stall: 3 minutes */
+#define FREE_FLAPS	 3u  /* departures that are not yet flapping */
+#define REJOIN_GRACES	 8u  /* the longest wait after flapping: 16 s */
+
+const char *mirror_trouble_name(enum mirror_trouble trouble)
+{
+	static const char *const names[] = {[MIRROR_TROUBLE_NONE] = "",
+					    [MIRROR_TROUBLE_SLOW] = "slow",
+					    [MIRROR_TROUBLE_HUNG] = "hung",
+					    [MIRROR_TROUBLE_FLAPPING] = "flapping"};
+	return names[trouble];
+}
+
+static uint64_t call_age_ns(const struct copy *c)
+{
+	return c->calls ? mirror_calls_age_ns(c->calls) : 0;
+}
+
+/* Of the oldest request; 0: none waits. */
+static uint64_t waited_ns(const struct mirror *m)
+{
+	return list_empty(&m->waits)
+		       ? 0
+		       : rt_now_ns(m->rt) - list_first(&m->waits, struct client_wait, link)->since_ns;
+}
+
+/* The age of the oldest call on the quickest fallback. UINT64_MAX: there is none. After a metastore restore every member is needed (V14). */
+static uint64_t fallback_age_ns(const struct copy *c)
+{
+	const struct mirror *m = c->m;
+	uint32_t others = mirror_members_with_all(m) & ~mirror_copy_bit(c);
+	uint64_t age_ns = UINT64_MAX;
+	for (uint32_t i = 0; !m->view.progress.restored_epoch && i < m->view.replica_count; i++)
+		if ((others >> i & 1) && !m->copies[i]->failed)
+			age_ns = u64_min(age_ns, call_age_ns(m->copies[i]));
+	return age_ns;
+}
+
+/* Why a replica holds requests up. NONE: it is simply unreachable, or holds nothing up. */
+static enum mirror_trouble trouble_of(const struct copy *c)
+{
+	uint64_t now_ns = rt_now_ns(c->m->rt), stall_ns = c->m->stall_ns, age_ns = call_age_ns(c);
+	if (c->stall.lost_ns[1] && now_ns - c->stall.lost_ns[1] < 2 * stall_ns)
+		return MIRROR_TROUBLE_FLAPPING;
+	if (c->session != MIRROR_OPEN)
+		return c->calls && c->calls->real->is_local && age_ns >= stall_ns / 2 ? MIRROR_TROUBLE_HUNG
+										      : MIRROR_TROUBLE_NONE;
+	if (age_ns >= stall_ns / 2 && now_ns - c->calls->answered_ns >= stall_ns / 2)
+		return MIRROR_TROUBLE_HUNG;
+	if (c->stall.lost_ns[0] && now_ns - c->stall.lost_ns[0] < stall_ns)
+		return MIRROR_TROUBLE_FLAPPING;
+	return age_ns >= BEHIND_MIN_NS ? MIRROR_TROUBLE_SLOW : MIRROR_TROUBLE_NONE;
+}
+
+/* ---- sampling ---- */
+
+static void stall_declare(struct copy *c)
+{
+	struct mirror *m = c->m;
+	assert(fallback_age_ns(c) != UINT64_MAX); /* V12 */
+	c->stall.trouble = trouble_of(c);
+	c->stall.until_ns = rt_now_ns(m->rt) + m->stall_ns;
+	if (c->stall.trouble)
+		LOG_WARN("copy.stalled", "a replica holds up requests that the others have completed",
+			 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id),
+			 F_STR("trouble", mirror_trouble_name(c->stall.trouble)),
+			 F_U64("waited_ms", u64_max(waited_ns(m), call_age_ns(c)) / NS_PER_MS));
+	(void)mirror_copy_answered(c, c->session_number, OXE_TIMEOUT);
+	if (c->calls)
+		mirror_calls_abort(c->calls);
+	mirror_kick(m);
+}
+
+/* Takes one sample. Returns in how many the replica was behind while the overdue request waited; 0 if it is not behind now, or nothing is overdue. */
+static uint32_t sample(struct copy *c)
+{
+	struct mirror *m = c->m;
+	uint64_t other_ns = fallback_age_ns(c), age_ns = call_age_ns(c), wait_ns = waited_ns(m);
+	/* It is still in the view: the metastore is away, or the fallback has failed as well. It may be needed after all. */
+	if (c->stall.until_ns && (other_ns == UINT64_MAX || rt_now_ns(m->rt) >= c->stall.until_ns)) {
+		c->stall.until_ns = 0;
+		c->stall.trouble = MIRROR_TROUBLE_NONE;
+		mirror_kick(m);
+	}
+	bool is_judged = view_role_is_in(mirror_copy_entry(c)->role) && other_ns != UINT64_MAX &&
+			 !c->stall.until_ns && c->session != MIRROR_STALE;
+	bool is_behind =
+		is_judged && (c->session != MIRROR_OPEN || age_ns > BEHIND_FACTOR * other_ns + BEHIND_MIN_NS);
+	c->stall.behind = c->stall.behind << 1 | is_behind;
+	if (age_ns >= BACKGROUND_STALLS * m->stall_ns)
+		wait_ns = age_ns;
+	if (!is_behind || wait_ns < m->stall_ns)
+		return 0;
+	uint64_t ticks = u64_min(wait_ns * TICKS / u64_max(m->stall_ns, 1), 32);
+	return (uint32_t)__builtin_popcountll(c->stall.behind & ((1ull << ticks) - 1));
+}
+
+/* Samples are counted, not timed, so a process that was stopped for a while blames nobody when it continues. */
+static void judge(struct mirror *m)
+{
+	uint32_t behind[VIEW_REPLICAS_MAX] = {0}, worst = 0;
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		behind[i] = sample(m->copies[i]);
+		worst = (uint32_t)u64_max(worst, behind[i]);
+	}
+	if (worst < BEHIND_TICKS || MUTANT(MUTANT_STALLED_REPLICA_KEPT))
+		return;
+	/* The request may wait for the worst alone: the others get a new count. */
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		struct copy *c = m->copies[i];
+		if (behind[i] + 2 >= worst && fallback_age_ns(c) != UINT64_MAX)
+			stall_declare(c);
+		c->stall.behind = 0;
+	}
+}
+
+static void tick(struct rt_timer *timer)
+{
+	struct mirror *m = container_of(timer, struct mirror, stall_timer);
+	bool is_busy = !list_empty(&m->waits);
+	if (m->claimed && !mirror_over(m))
+		judge(m);
+	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX && m->copies[i]; i++) {
+		struct copy *c = m->copies[i];
+		/* Nothing waits for the plan here, but a hung call would keep its fiber, and the engine could not close. */
+		bool is_unwanted =
+			mirror_over(m) || (mirror_copy_entry(c)->role == VIEW_ABSENT && c->is_filling);
+		if (is_unwanted && call_age_ns(c) >= m->stall_ns) {
+			(void)mirror_copy_answered(c, c->session_number, OXE_TIMEOUT);
+			mirror_calls_abort(c->calls);
+		}
+		is_busy |= call_age_ns(c) || c->stall.until_ns;
+	}
+	m->is_sampling = false;
+	if (is_busy)
+		mirror_stall_watch(m);
+}
+
+void mirror_stall_init(struct mirror *m)
+{
+	m->stall_ns = m->options.ping_timeout_ns + m->options.grace_ns;
+	list_init(&m->waits);
+	timer_init(&m->stall_timer, tick);
+}
+
+void mirror_stall_watch(struct mirror *m)
+{
+	if (likely(m->is_sampling))
+		return;
+	m->is_sampling = true;
+	timer_arm(m->rt, &m->stall_timer, rt_now_ns(m->rt) + m->stall_ns / TICKS);
+}
+
+void mirror_wait_begin(struct mirror *m, struct client_wait *w)
+{
+	w->since_ns = rt_now_ns(m->rt);
+	list_add_tail(&m->waits, &w->link);
+	mirror_stall_watch(m);
+}
+
+/* ---- backing off ---- */
+
+void mirror_stall_left(struct copy *c)
+{
+	struct mirror *m = c->m;
+	struct copy_stall *s = &c->stall;
+	uint64_t now_ns = rt_now_ns(m->rt), stall_ns = m->stall_ns, grace_ns = m->options.grace_ns;
+	uint64_t pause_ns = 0;
+	if (s->admitted_ns && now_ns - s->admitted_ns >= PROBATION_STALLS * stall_ns)
+		s->stalls = s->departures = 0;
+	s->admitted_ns = 0;
+	if (!s->until_ns)
+		s->trouble = MIRROR_TROUBLE_NONE;
+	/* Each try of a replica that stalls costs clients stall_ns. The first follows at once: it may have been a hiccup. */
+	if (s->trouble && s->stalls++ > 0) {
+		pause_ns = rt_backoff_ns(m->rt, 4 * stall_ns, REJOIN_STALLS * stall_ns, s->stalls - 2);
+	} else if (!s->trouble && c->session == MIRROR_LOST && ++s->departures > FREE_FLAPS) {
+		pause_ns = rt_backoff_ns(m->rt, grace_ns, REJOIN_GRACES * grace_ns,
+					 s->departures - FREE_FLAPS - 1);
+		s->trouble = MIRROR_TROUBLE_FLAPPING;
+	}
+	if (pause_ns && !MUTANT(MUTANT_STALLED_REPLICA_NOT_BACKED_OFF))
+		c->join_not_before_ns = u64_max(c->join_not_before_ns, now_ns + pause_ns);
+	s->until_ns = 0;
+	s->slow_votes = 0;
+	s->is_slow = false;
+}
+
+void mirror_stall_admitted(struct copy *c)
+{
+	c->stall.admitted_ns = rt_now_ns(c->m->rt);
+	c->stall.trouble = MIRROR_TROUBLE_NONE;
+	c->stall.lost_ns[0] = c->stall.lost_ns[1] = 0;
+}
+
+/* ---- naming ---- */
+
+void mirror_stall_compare(struct copy *c, uint64_t took_ns, uint64_t fastest_ns)
+{
+	struct copy_stall *s = &c->stall;
+	if (likely(took_ns < SLOW_MIN_NS || took_ns < SLOW_FACTOR * fastest_ns)) {
+		s->slow_votes -= s->slow_votes > 0;
+		s->is_slow &= s->slow_votes > 0;
+		return;
+	}
+	s->slow_votes += s->slow_votes < SLOW_VOTES;
+	s->slow_at_ns = rt_now_ns(c->m->rt);
+	s->took_ns = took_ns;
+	s->fastest_ns = fastest_ns;
+	if (s->is_slow || s->slow_votes < SLOW_VOTES)
+		return;
+	s->is_slow = true;
+	LOG_WARN("copy.slow", "a replica is much slower than the others, and every write waits for it",
+		 F_UUID("volume", &c->m->options.volume_id), F_UUID("pool", &c->pool_id),
+		 F_U64("took_ms", took_ns / NS_PER_MS), F_U64("fastest_ms", fastest_ns / NS_PER_MS));
+}
+
+void mirror_stall_status(const struct copy *c, struct mirror_copy_status *out)
+{
+	const struct mirror *m = c->m;
+	const struct copy_stall *s = &c->stall;
+	uint64_t now_ns = rt_now_ns(m->rt);
+	if (out->role == VIEW_ABSENT || s->until_ns) {
+		out->trouble = s->trouble;
+		out->rejoin_in_ns = u64_max(c->join_not_before_ns, now_ns) - now_ns;
+		return;
+	}
+	enum mirror_trouble trouble = waited_ns(m) >= m->stall_ns ? trouble_of(c) : MIRROR_TROUBLE_NONE;
+	if (trouble) {
+		out->trouble = trouble;
+		out->blocked_ns = waited_ns(m);
+	} else if (s->is_slow && now_ns - s->slow_at_ns < SLOW_FORGET_NS) {
+		out->trouble = MIRROR_TROUBLE_SLOW;
+		out->took_ns = s->took_ns;
+		out->fastest_ns = s->fastest_ns;
+	}
+}
