@@ -186,6 +186,23 @@ groups:
           action: "It resyncs automatically when its node and pool return. If they will not return, run 'oxbow replica remove {{ $labels.volume }} {{ $labels.node }}/{{ $labels.pool }}'."
           runbook: "troubleshooting.md#oxbowcopyaway"
 
+      - alert: OxbowReplicaStalled
+        expr: oxbow_replica_trouble{trouble!="slow"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "The replica of {{ $labels.volume }} in pool {{ $labels.pool }} on {{ $labels.node }} is {{ $labels.trouble }}"
+          action: "Check that disk and the node's network. 'oxbow volume why {{ $labels.volume }}' shows whether requests wait for it."
+          runbook: "troubleshooting.md#oxbowreplicastalled"
+
+      - alert: OxbowReplicaSlow
+        expr: oxbow_replica_trouble{trouble="slow"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The replica of {{ $labels.volume }} in pool {{ $labels.pool }} on {{ $labels.node }} is much slower than the others"
+          action: "Check that disk and the node's network, or run 'oxbow replica remove {{ $labels.volume }} {{ $labels.node }}/{{ $labels.pool }}'."
+          runbook: "troubleshooting.md#oxbowreplicaslow"
+
       - alert: OxbowFillingStands
         expr: (oxbow_copy_role{role="joining"} == 1) and on (volume, pool, node) (changes(oxbow_copy_fill_done_bytes[15m]) == 0) unless on (volume, pool, node) (changes(oxbow_copy_compared_bytes[15m]) > 0)
         for: 15m

@@ -220,6 +220,24 @@ tests:
         eval_time: 29m
         exp_samples:
           - {labels: '{alertname="OxbowCopyAway"}', value: 1}
+  - name: a replica is hung
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_replica_trouble{volume="db",pool="slow",node="b",trouble="hung"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{alertname="OxbowReplicaStalled"}', value: 1}
+  - name: a replica is slow
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_replica_trouble{volume="db",pool="slow",node="b",trouble="slow"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowReplicaSlow"}', value: 1}
   - name: a copy is filled
     interval: 1m
     input_series:

@@ -34,6 +34,7 @@ const char *health_cause_name(enum health_cause cause)
 					    [WHY_METASTORE] = "MetastoreUnreachable",
 					    [WHY_CONFIRMATION] = "MetastoreRestored",
 					    [WHY_REPLICAS_OFFLINE] = "ReplicasOffline",
+					    [WHY_REPLICA_STALLED] = "ReplicaStalled",
 					    [WHY_STARTING] = "Starting",
 					    [WHY_TOO_FEW_REPLICAS] = "TooFewReplicas",
 					    [WHY_POOL_FULL] = "PoolFull",
@@ -99,6 +100,10 @@ uint32_t health_percent(uint64_t done_bytes, uint64_t total_bytes)
 
 static enum replica_health health_of_replica(const struct replica_health_facts *r)
 {
+	bool has_stalled = r->has_trouble && r->role == ROLE_OUT_OF_SET &&
+			   r->contact != CONTACT_UNREACHABLE && r->pool_is_open;
+	if (has_stalled && (r->link == LINK_OPEN || r->link == LINK_LOST || r->link == LINK_NOT_REPORTED))
+		return REPLICA_FAILED;
 	switch (r->link) {
 	case LINK_LOST:
 		return REPLICA_OFFLINE;
@@ -125,7 +130,7 @@ static enum replica_health health_of_replica(const struct replica_health_facts *
 
 /* What the replicas amount to. */
 struct tally {
-	uint32_t offline_in_set, damaged_in_set, stale, ahead, needed, full;
+	uint32_t offline_in_set, damaged_in_set, stale, ahead, needed, full, blocking;
 };
 
 static void decide(struct volume_health *h, enum health health, enum health_cause cause)
@@ -167,6 +172,7 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 		t.ahead += r->link == LINK_AHEAD;
 		t.full += h.states[i] == REPLICA_IN_SYNC && r->pool_is_full;
 		t.needed += r->is_needed;
+		t.blocking += r->blocks_requests && r->contact != CONTACT_UNREACHABLE;
 		if (h.states[i] == REPLICA_REBUILDING) {
 			h.is_rebuilding = true;
 			done_bytes += r->done_bytes;
@@ -189,6 +195,8 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 		decide(&h, HEALTH_UNAVAILABLE, f->is_creating ? WHY_CREATING : WHY_DELETING);
 	else if (f->is_damaged || t.needed || (t.damaged_in_set && !h.in_sync && !t.offline_in_set))
 		decide(&h, HEALTH_FAULTED, WHY_DATA_LOST);
+	else if (t.blocking && f->wait != WAIT_METASTORE)
+		decide(&h, HEALTH_UNAVAILABLE, WHY_REPLICA_STALLED);
 	else if (f->is_replicated && (!serves || (!h.in_sync && t.offline_in_set)))
 		decide_not_serving(f, &t, &h);
 	else if (h.in_sync < h.wanted || !h.in_sync)

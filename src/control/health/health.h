@@ -8,7 +8,7 @@
  *     its primary is unreachable, or its only pool is not open              unavailable
  *     its primary cannot be asked, and may be serving                       unknown
  *     data is lost, or only a salvage can bring it back                     faulted
- *     it does not serve                                                     unavailable
+ *     it does not serve, or requests wait for a replica that stalls         unavailable
  *     too few replicas are in sync, and one is being rebuilt                rebuilding
  *     too few are in sync, one's pool is full, or a scrub left differences  degraded
  *     otherwise                                                             healthy
@@ -100,7 +100,9 @@ struct replica_health_facts {
 	enum contact contact;
 	bool in_maintenance; /* its node is */
 	bool pool_is_open, pool_is_full;
-	bool is_needed; /* damaged, and kept because the others cannot read everything either */
+	bool has_trouble;     /* it is slow, hung or flapping, as `error` says */
+	bool blocks_requests; /* and requests have waited too long for it */
+	bool is_needed;	      /* damaged, and kept because the others cannot read everything either */
 	uint64_t since_ns, done_bytes, total_bytes;
 };
 
@@ -153,6 +155,7 @@ enum health_cause {
 	WHY_METASTORE,
 	WHY_CONFIRMATION,
 	WHY_REPLICAS_OFFLINE,
+	WHY_REPLICA_STALLED,
 	WHY_STARTING,
 	WHY_TOO_FEW_REPLICAS,
 	WHY_POOL_FULL,
@@ -185,7 +188,7 @@ struct health_explanation {
 /* `next_node`: the new primary of NEXT_FAIL_OVER. */
 void health_explain(const struct volume_health_facts *f, const struct volume_health *h, enum health_next next,
 		    const char *next_node, struct health_explanation *out);
-/* Why a replica is not in sync; "" if it is, or is being rebuilt. Static, or one of the facts' strings. */
+/* Why a replica is not in sync; "" if it is, or is being rebuilt, and has no trouble. Static, or one of the facts' strings. */
 const char *health_replica_reason(const struct replica_health_facts *r, enum replica_health state);
 
 #endif

@@ -10,7 +10,7 @@ const char *health_replica_reason(const struct replica_health_facts *r, enum rep
 	switch (state) {
 	case REPLICA_IN_SYNC:
 	case REPLICA_REBUILDING:
-		return "";
+		return r->has_trouble ? r->error : "";
 	case REPLICA_WAITING:
 		return r->link == LINK_AHEAD ? "has writes that the other replicas lack" : "out of date";
 	case REPLICA_STALE:
@@ -166,6 +166,40 @@ static void explain_too_few(const struct volume_health_facts *f, const struct vo
 	}
 }
 
+/* A replica in the set that holds requests up, or one that is only slow. */
+static void explain_trouble(const struct volume_health_facts *f, const struct volume_health *h,
+			    struct health_explanation *out)
+{
+	for (const struct replica_health_facts *r = f->replicas; r < f->replicas + f->replica_count; r++) {
+		if (h->cause == WHY_REPLICA_STALLED ? !r->blocks_requests
+						    : !r->has_trouble || r->role != ROLE_IN_SET)
+			continue;
+		out->needs_attention = true;
+		if (h->cause == WHY_REPLICA_STALLED) {
+			PUT(out->message,
+			    "requests wait for %s/%s (%.150s), and no other replica can take over", r->node,
+			    r->pool, r->error);
+			PUT(out->advice,
+			    "Check that disk and the network of %s. Requests resume when it responds. To see "
+			    "the pool",
+			    r->node);
+			PUT(out->command, "oxbow pool show %s", r->pool_ref);
+		} else {
+			size_t used = strlen(out->message);
+			snprintf(out->message + used, sizeof(out->message) - used,
+				 ", but %s/%s is slow: %.150s", r->node, r->pool, r->error);
+			if (*out->command)
+				return;
+			PUT(out->advice,
+			    "Every write waits for it. Check that disk and the network of %s. To remove the "
+			    "replica",
+			    r->node);
+			PUT(out->command, "oxbow replica remove %s %s", f->ref, r->pool_ref);
+		}
+		return;
+	}
+}
+
 void health_explain(const struct volume_health_facts *f, const struct volume_health *h, enum health_next next,
 		    const char *next_node, struct health_explanation *out)
 {
@@ -234,6 +268,8 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 					     : "every in-sync replica is offline");
 		advise_salvage(f, h, out);
 		break;
+	case WHY_REPLICA_STALLED:
+		break;
 	case WHY_STARTING:
 		if (*f->error)
 			PUT(out->message, "its primary, %s, cannot start it: %.150s", f->primary, f->error);
@@ -262,6 +298,8 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		PUT(out->command, "oxbow events --about %s", f->ref);
 		break;
 	}
+	if (h->cause == WHY_NONE || h->cause == WHY_TOO_FEW_REPLICAS || h->cause == WHY_REPLICA_STALLED)
+		explain_trouble(f, h, out);
 	/* Every repair is a change in the metastore, so no other command would work. */
 	if (next == NEXT_NEEDS_METASTORE && out->needs_attention) {
 		PUT(out->advice,

@@ -61,6 +61,25 @@ static bool advises(const struct volume_health_facts *f, enum health_next next, 
 	return strcmp(e.command, command) == 0;
 }
 
+TEST(a_replica_that_is_slow_or_stalls_is_named)
+{
+	struct volume_health_facts f = whole();
+	f.replicas[2].has_trouble = true;
+	f.replicas[2].error = "its writes take 400 ms";
+	CHECK(is(&f, HEALTH_HEALTHY, WHY_NONE) && explained(&f, NEXT_NOTHING).needs_attention);
+	CHECK(strstr(explained(&f, NEXT_NOTHING).message, "n2/p2 is slow: its writes take 400 ms"));
+	CHECK(advises(&f, NEXT_NOTHING, "oxbow replica remove db p2"));
+	f.replicas[2].blocks_requests = true;
+	CHECK(is(&f, HEALTH_UNAVAILABLE, WHY_REPLICA_STALLED) &&
+	      advises(&f, NEXT_NOTHING, "oxbow pool show p2"));
+	f.replicas[2].blocks_requests = false;
+	f.replicas[2].role = ROLE_OUT_OF_SET;
+	CHECK(is(&f, HEALTH_DEGRADED, WHY_TOO_FEW_REPLICAS));
+	CHECK_EQ(health_of_volume(&f).states[2], REPLICA_FAILED);
+	lose(&f, 2, ROLE_OUT_OF_SET); /* a dead node is the better explanation */
+	CHECK_EQ(health_of_volume(&f).states[2], REPLICA_OFFLINE);
+}
+
 TEST(a_volume_degrades_rebuilds_and_heals)
 {
 	struct volume_health_facts f = whole();

@@ -23,7 +23,8 @@ static bool is_whole(const struct node_volume *v)
 	bool whole = m->serves && !m->has_condition && !m->scrub.differed_bytes && !v->info.is_damaged;
 	for (uint32_t i = 0; i < m->copy_count; i++)
 		whole &= strcmp(m->copies[i].role, "member") == 0 &&
-			 strcmp(m->copies[i].session, "open") == 0 && !m->copies[i].last_err;
+			 strcmp(m->copies[i].session, "open") == 0 && !m->copies[i].last_err &&
+			 !*m->copies[i].trouble;
 	return whole;
 }
 
@@ -153,6 +154,8 @@ static void replicas_from_primary(const struct survey *s, struct subject *v, con
 			replica_add(s, v, &pool_id, role_named(member_text(copy, "role")));
 		r->link = link_of(copy, r->role == ROLE_IN_SET && set_size == 1);
 		r->error = member_text(copy, "why");
+		r->has_trouble = *member_text(copy, "trouble");
+		r->blocks_requests = js_true(js_get(copy, "blocks_requests"));
 		r->is_needed = js_true(js_get(copy, "is_needed"));
 		r->done_bytes = member_u64(copy, "fill_done_bytes");
 		r->total_bytes = member_u64(copy, "fill_total_bytes");

@@ -99,6 +99,7 @@
 	X(COPY_ROLE, "oxbow_copy_role", GAUGE, "Always 1; the label is the replica's role: member (in sync), joining (rebuilding) or absent (offline).") \
 	X(COPY_MEMBER, "oxbow_copy_member", GAUGE, "1 if the replica is in sync.") \
 	X(COPY_ANSWERS, "oxbow_copy_answers", GAUGE, "1 if the replica is reachable.") \
+	X(COPY_TROUBLE, "oxbow_replica_trouble", GAUGE, "Always 1; the label says that the replica is slow, hung or flapping.") \
 	X(COPY_FILL_DONE, "oxbow_copy_fill_done_bytes", GAUGE, "Bytes that the rebuild has copied.") \
 	X(COPY_FILL_SIZE, "oxbow_copy_fill_size_bytes", GAUGE, "Total bytes that the rebuild will copy: an estimate, which falls as blocks are found equal.") \
 	X(COPY_FILLED, "oxbow_copy_filled_bytes", GAUGE, "Bytes copied by the last rebuild.") \

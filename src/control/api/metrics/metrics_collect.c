@@ -194,6 +194,9 @@ static void copy_add(struct metrics *m, const char *volume, const struct node_co
 	metric_add(m, METRIC_COPY_COMPARED, labels, (double)c->compared_bytes);
 	FLAG(m, METRIC_COPY_ROLE, {"volume", volume}, {"pool", c->pool_name}, {"node", c->node_name},
 	     {"role", c->role});
+	if (*c->trouble)
+		FLAG(m, METRIC_COPY_TROUBLE, {"volume", volume}, {"pool", c->pool_name},
+		     {"node", c->node_name}, {"trouble", c->trouble});
 	attempts_add(m, "copy", volume, c->joins_failed);
 }
 

@@ -22,6 +22,8 @@ struct node_copy_info {
 	/* It answers, and cannot be used: last_err says why; 0: it is not so. is_needed as in struct mirror_copy_status. */
 	uint64_t refused_since_wall_ns;
 	bool is_needed;
+	const char *trouble;	 /* "slow", "hung", "flapping" or ""; `why` then has it in words. Static */
+	bool blocks_requests;	 /* and a request has waited too long for it */
 	bool is_stale, is_ahead; /* V14: it went back in time; it has writes that the members lack */
 };
 

@@ -18,7 +18,7 @@ static void copy_describe(const struct node *n, const struct uuid *volume_id, co
 	const struct node_pool *here = pool_by_id(n, pool_id);
 	const struct fact_pool *p = facts_pool(&n->meta->facts, pool_id);
 	struct way_status way;
-	*out = (struct node_copy_info){.pool_id = *pool_id, .session = ""};
+	*out = (struct node_copy_info){.pool_id = *pool_id, .session = "", .trouble = ""};
 	snprintf(out->pool_name, sizeof(out->pool_name), "%s", here ? here->name : p ? p->name : "");
 	if (here)
 		node_call(n, &n->id, out->node_name);
@@ -38,6 +38,26 @@ static const char *session_name(enum mirror_session session)
 	return names[session];
 }
 
+static void trouble_describe(const struct mirror_copy_status *s, struct node_copy_info *out)
+{
+	static const char *const texts[] = {
+		[MIRROR_TROUBLE_SLOW] = "it is too slow",
+		[MIRROR_TROUBLE_HUNG] = "it completes no requests: its disk or link hangs",
+		[MIRROR_TROUBLE_FLAPPING] = "it keeps reconnecting: a bad link, or a daemon that restarts"};
+	out->trouble = mirror_trouble_name(s->trouble);
+	out->blocks_requests = s->blocked_ns > 0;
+	if (s->took_ns)
+		snprintf(out->why, sizeof(out->why),
+			 "its writes take %llu ms, and %llu ms on the fastest replica",
+			 (unsigned long long)(s->took_ns / NS_PER_MS),
+			 (unsigned long long)u64_div_up(s->fastest_ns, NS_PER_MS));
+	else if (s->rejoin_in_ns)
+		snprintf(out->why, sizeof(out->why), "%s; next try in %llu s", texts[s->trouble],
+			 (unsigned long long)u64_div_up(s->rejoin_in_ns, NS_PER_S));
+	else
+		snprintf(out->why, sizeof(out->why), "%s", texts[s->trouble]);
+}
+
 static void copy_from_engine(const struct mirror_copy_status *s, struct node_copy_info *out)
 {
 	out->role = view_role_name(s->role);
@@ -55,6 +75,8 @@ static void copy_from_engine(const struct mirror_copy_status *s, struct node_cop
 		out->refused_since_wall_ns = s->refused_since_wall_ns;
 		out->is_needed = s->is_needed;
 	}
+	if (s->trouble)
+		trouble_describe(s, out);
 	if (s->session == MIRROR_STALE)
 		snprintf(out->why, sizeof(out->why), "it was rolled back (restored from an older image?)");
 	if (out->last_err && !*out->why)
@@ -125,7 +147,9 @@ static size_t missing_copies(const struct node_mirror_info *i, bool refused, cha
 	char time[JS_TIME_MAX];
 	for (uint32_t k = 0; k < i->copy_count; k++) {
 		const struct node_copy_info *c = &i->copies[k];
-		if (strcmp(c->session, "open") == 0 && !(refused && c->refused_since_wall_ns))
+		bool is_backed_off = *c->trouble && strcmp(c->role, view_role_name(VIEW_ABSENT)) == 0;
+		if (strcmp(c->session, "open") == 0 &&
+		    !(refused && (c->refused_since_wall_ns || is_backed_off)))
 			continue;
 		used = add(text, size_bytes, used, "%spool %s on node %s", used ? "; " : "",
 			   *c->pool_name ? c->pool_name : "(unknown)",
@@ -281,6 +305,24 @@ static void degraded_describe(const struct mirrored *v, struct node_mirror_info 
 	degraded_hint(v->name, refused, out);
 }
 
+/* A replica that the volume cannot do without holds its requests up. False: none does. */
+static bool stalled_describe(const struct mirrored *v, struct node_mirror_info *out)
+{
+	for (const struct node_copy_info *c = out->copies; c < out->copies + out->copy_count; c++) {
+		if (!c->blocks_requests)
+			continue;
+		out->has_condition = true;
+		out->condition = (struct node_condition){.reason = "ReplicaStalled"};
+		snprintf(out->condition.message, sizeof(out->condition.message),
+			 "is unavailable: requests wait for pool %.63s on node %.63s: %.120s", c->pool_name,
+			 c->node_name, c->why);
+		snprintf(out->condition.hint, sizeof(out->condition.hint),
+			 "check that disk and its node's network; see 'oxbow volume why %s'", v->name);
+		return true;
+	}
+	return false;
+}
+
 /* ---- the whole ---------------------------------------------------------------------------------------------------------------- */
 
 static void info_here(struct node *n, const struct mirrored *v, struct node_mirror_info *out)
@@ -291,6 +333,8 @@ static void info_here(struct node *n, const struct mirrored *v, struct node_mirr
 	if (v->has_condition) {
 		out->has_condition = true;
 		out->condition = v->condition;
+	} else if ((out->serves || node_meta_answers(n)) && stalled_describe(v, out)) {
+		return;
 	} else if (!v->mirror || !out->serves) {
 		waiting_describe(n, v, out);
 	} else {
