@@ -205,8 +205,9 @@ def creation_leaves_nothing_or_a_degraded_volume_once_the_node_is_known_to_be_do
 def the_id_of_another_nodes_local_volume_is_refused_and_that_volume_survives():
     with manager_test.cluster() as (_, nodes):
         local = nodes[2].api.call("POST", "/v1/volumes", {"name": "db2", "size_bytes": 8 * MIB, "pool": "p2"})
-        said = oxbow(nodes[0], "volume", "create", "db", "--size", "4M", "--replicas", "3", "--id", local["id"], status=1)
-        expect("this id belongs to a volume in pool p2" in said, said)
+        for placement in (("--replicas", "3"), ("--pools", "p0,p2")):
+            said = oxbow(nodes[0], "volume", "create", "db", "--size", "4M", *placement, "--id", local["id"], status=1)
+            expect("this id belongs to a volume in pool p2" in said, said)
         expect(nodes[0].api.volumes() == [], f"left behind: {nodes[0].api.volumes()}")
         expect(nodes[2].api.volume("db2")["id"] == local["id"], "the local volume")
 

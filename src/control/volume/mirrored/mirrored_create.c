@@ -123,6 +123,11 @@ static int create_anew(struct node *n, const char *pools, const struct volume_wi
 	int err = pools_resolve(n, pools, view, why);
 	if (!err && wish)
 		place(&f, wish, view);
+	/* Deleting this volume would delete a local one with its id. The manager has probed the pools that it chose. */
+	for (uint32_t i = 0; !err && !wish && i < view->replica_count; i++)
+		if (mirrored_pool_probe(n, &view->replicas[i].pool_id, &f.id) == PROBE_LOCAL_VOLUME)
+			err = why_set(why, OXE_EXISTS, "this id belongs to a volume in pool %s",
+				      node_pool_name(n, &view->replicas[i].pool_id));
 	if (!err)
 		err = mirrored_name_is_free(n, f.name, NULL, why);
 	if (!err)
