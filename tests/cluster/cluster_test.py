@@ -137,7 +137,7 @@ def a_replica_that_is_away_for_long_is_left_behind_and_brought_up_to_date_when_i
         message = mirror_test.mirror_of(home)["conditions"][0]["message"]
         expect("p2 on node n2" in message, f"without n2 it says: {message}")
         status = subprocess.run([harness.OXBOW, "-s", home.socket, "status"], capture_output=True, text=True, check=True).stdout
-        for wanted in (r"^volume db is degraded: 2 of 3 .* n2/p2 offline since", r"^n1 +healthy +serves +1 +0 ", r"^p2 +n2 +unavailable +1 GiB "):
+        for wanted in (r"^volume db is degraded: 2 of 3 .* n2/p2 offline since", r"^n1 +healthy +allowed +1 +0 ", r"^p2 +n2 +unavailable +1 GiB "):
             expect(re.search(wanted, status, re.M), f"{wanted} is not in the status of the cluster:\n{status}")
         verifier.load_stop()
         verifier.check("db")
