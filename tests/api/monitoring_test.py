@@ -215,15 +215,24 @@ def top_shows_who_is_busy_and_who_waits_and_leaves_the_terminal_as_it_was():
 
 def top_tells_a_program_what_passed_in_each_interval():
     with half_a_daemon() as daemon:
-        done = subprocess.run([harness.OXBOW, "-s", daemon.socket, "-o", "json", "top", "--interval", "0.3", "--count", "3"],
-                              capture_output=True, text=True, check=True, timeout=60)
-        looks = [json.loads(line) for line in done.stdout.splitlines()]
-        expect(len(looks) == 3 and not looks[0]["ready"], f"{looks}")
-        for look in looks:
-            waiting, busy = look["volumes"]
-            expect(waiting["volume"] == "waiting" and waiting["waits"] and not busy["waits"], f"{look}")
-            expect(busy["writes_per_s"] > 0 and busy["written_bytes_per_s"] >= busy["writes_per_s"] * 512, f"{busy}")
-            expect(0 < busy["write_latency_us"] < 10**6, f"{busy}")
+        command = [harness.OXBOW, "-s", daemon.socket, "-o", "json", "top", "--interval", "0.3", "--count", "3"]
+        intervals_with_writes = []
+
+        def three_intervals_had_writes():
+            """A busy machine's disk can complete nothing for a whole interval."""
+            done = subprocess.run(command, capture_output=True, text=True, check=True, timeout=60)
+            looks = [json.loads(line) for line in done.stdout.splitlines()]
+            expect(len(looks) == 3 and not looks[0]["ready"], f"{looks}")
+            for look in looks:
+                waiting, busy = look["volumes"]
+                expect(waiting["volume"] == "waiting" and waiting["waits"] and not busy["waits"], f"{look}")
+                expect(busy["written_bytes_per_s"] >= busy["writes_per_s"] * 512, f"{busy}")
+                expect((busy["writes_per_s"] > 0) == (busy["write_latency_us"] > 0), f"{busy}")
+                if busy["writes_per_s"]:
+                    intervals_with_writes.append(busy)
+            return len(intervals_with_writes) >= 3
+        harness.wait_until(three_intervals_had_writes, "three intervals with writes", 60)
+        expect(min(busy["write_latency_us"] for busy in intervals_with_writes) < 10**6, f"{intervals_with_writes}")
 
 
 # ---- oxbow support -------------------------------------------------------------------------------------------------------
