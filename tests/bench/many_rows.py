@@ -17,7 +17,7 @@ import harness  # noqa: E402
 import measure  # noqa: E402
 from harness import GIB, MIB  # noqa: E402
 
-COUNTS = (10, 100, 1000)
+COUNTS = (10, 100, 500, 1000)
 VOLUME_BYTES = 64 * MIB
 POOL_BYTES = 8 * GIB
 CALLERS = 8  # at once
@@ -131,7 +131,17 @@ def resident(nodes):
     return sum(measure.resident_mib(node.process.pid) for node in nodes) / len(nodes)
 
 
+def held(nodes):
+    """Descriptors and mappings of a daemon, the mean of all."""
+    def lines_of(path):
+        with open(path, encoding="utf-8") as file:
+            return sum(1 for _ in file)
+    return (statistics.mean(len(os.listdir(f"/proc/{node.process.pid}/fd")) for node in nodes),
+            statistics.mean(lines_of(f"/proc/{node.process.pid}/maps") for node in nodes))
+
+
 def line(nodes, before, count, empty_mib):
+    """A row of the table of speeds, and one of the table of sizes."""
     began = time.monotonic()
     make(nodes, before, count)
     made_s = time.monotonic() - began
@@ -140,9 +150,10 @@ def line(nodes, before, count, empty_mib):
     attach(nodes, count)
     attached_s = time.monotonic() - began
     (idle_percent, written, looks), mib = idle(nodes), resident(nodes)
+    descriptors, mappings = held(nodes)
     first_s, all_s = back_after_kill(nodes, count)
-    return [f"{count:,}", f"{(count - before) / made_s:,.0f} a second", f"{count / attached_s:,.0f} a second", f"{idle_percent:.2f} %", f"{written:.0f}, {looks:.0f}", f"{(mib - empty_mib) * 1024 / count:,.0f} KiB",
-            f"{first_s:.2f} s", f"{all_s:.2f} s"]
+    return [f"{count:,}", f"{(count - before) / made_s:,.0f} a second", f"{count / attached_s:,.0f} a second", f"{idle_percent:.2f} %", f"{written:.0f}, {looks:.0f}",
+            f"{first_s:.2f} s", f"{all_s:.2f} s"], [f"{count:,}", f"{(mib - empty_mib) * 1024 / count:,.0f} KiB", f"{descriptors:,.0f}", f"{mappings:,.0f}"]
 
 
 def lines(counts):
@@ -180,12 +191,17 @@ def change_lines():
 
 def text(short, table):
     etcd_percent, etcd_written, _ = idle_over_etcd()
+    speeds, sizes = zip(*lines(COUNTS[:2] if short else COUNTS))
     return f"""## Many volumes
 
 Three daemons share a metastore. {CALLERS} callers create and attach the volumes, which then sit idle. Finally all daemons are killed and restarted.
 
-{table(["volumes of 3 replicas", "created", "attached", "idle CPU per daemon", "idle metastore writes, manager passes per minute", "memory per daemon and volume", "first healthy after the kill", "all healthy"],
-       lines(COUNTS[:2] if short else COUNTS))}
+{table(["volumes of 3 replicas", "created", "attached", "idle CPU per daemon", "idle metastore writes, manager passes per minute", "first healthy after the kill", "all healthy"],
+       speeds)}
+
+What each daemon holds while they are idle:
+
+{table(["volumes of 3 replicas", "memory per volume", "descriptors", "mappings"], sizes)}
 
 With etcd and {ETCD_VOLUMES} idle volumes, a daemon uses {etcd_percent:.2f} % of a core, and the cluster writes {etcd_written:.0f} records a minute.
 

@@ -120,3 +120,101 @@ WITH_OPTIONS(hosts_get_fewer_queues_and_are_then_refused_as_connections_run_out,
 	CHECK_EQ(stats().client_connections, 0);
 	CHECK_EQ(connect_status(target.nqn), 0);
 }
+
+/* ---- another node, whose commands wait until the test lets them end ---- */
+
+#define NODE_NQN "nqn.2026-11.test:replica"
+
+static struct {
+	uint32_t running;
+	bool is_held;
+} node;
+
+static bool node_knows(void *ctx, const char *subnqn)
+{
+	(void)ctx;
+	return strcmp(subnqn, NODE_NQN) == 0;
+}
+
+static void *node_attach(void *ctx, const char *subnqn, struct uuid *id)
+{
+	(void)ctx;
+	(void)subnqn;
+	*id = (struct uuid){{1}};
+	return &node;
+}
+
+static void node_detach(void *session)
+{
+	(void)session;
+}
+
+static uint16_t node_run(void *session, const struct nvme_sqe *sqe, void *data, uint32_t data_bytes,
+			 uint32_t *answer_bytes, uint64_t *result)
+{
+	(void)session;
+	(void)sqe;
+	(void)data;
+	(void)data_bytes;
+	*answer_bytes = 0;
+	*result = 0;
+	node.running++;
+	while (node.is_held)
+		fiber_sleep(NS_PER_MS);
+	node.running--;
+	return 0;
+}
+
+static uint64_t node_size_bytes(const void *session)
+{
+	(void)session;
+	return SIZE;
+}
+
+static const struct nvmf_foreign nodes = {.model = "test",
+					  .insecure = true,
+					  .knows = node_knows,
+					  .attach = node_attach,
+					  .detach = node_detach,
+					  .run = node_run,
+					  .size_bytes = node_size_bytes};
+
+/* Of 1 MiB each. The data of writes is never sent. */
+static void large_commands_send(struct host *h, uint8_t opcode, unsigned count)
+{
+	uint64_t before = stats().commands;
+	for (unsigned n = 0; n < count; n++) {
+		struct nvme_sqe sqe = {.opcode = opcode, .nsid = le32_of(1)};
+		nvme_rw_set(&sqe, 0, MiB / 512, 0);
+		host_command(h, &sqe, NULL, MiB, false);
+	}
+	commands_await(before + count);
+}
+
+WITH_OPTIONS(another_node_has_connections_commands_and_memory_that_hosts_cannot_take, .foreign = &nodes,
+	     .connections_max = 26, .requests_max = 1, .buffer_budget_bytes = 16 * MiB)
+{
+	struct pair hosts[12], others[3];
+	for (size_t i = 0; i < ARRAY_COUNT(hosts); i++) {
+		hosts[i] = pair_new();
+		large_commands_send(&hosts[i].io, NVME_IO_WRITE, 2);
+	}
+	for (size_t i = 0; i < ARRAY_COUNT(others); i++) {
+		others[i] = (struct pair){.admin = host_open(ADDRESS, 0, 0)};
+		others[i].admin.hostid = (uint8_t)(10 + i);
+		CHECK_EQ(host_connect(&others[i].admin, NVME_ADMIN_QUEUE, NVME_CNTLID_ANY, NODE_NQN, 32), 0);
+		CHECK_EQ(host_property_set(&others[i].admin, NVME_PROPERTY_CC, 0x460001), 0);
+		others[i].io = host_open(ADDRESS, 0, 0);
+		others[i].io.hostid = others[i].admin.hostid;
+		CHECK_EQ(host_connect(&others[i].io, 1, others[i].admin.cntlid, NODE_NQN, 128), 0);
+	}
+	CHECK_EQ(stats().connections, 30);
+	node.is_held = true;
+	large_commands_send(&others[0].io, NVME_IO_READ, 8);
+	CHECK_EQ(node.running, 4); /* half of the 4 MiB that the hosts left, and of the reserve of 4 MiB */
+	node.is_held = false;
+	for (size_t i = 0; i < ARRAY_COUNT(hosts); i++)
+		detach(&hosts[i]);
+	for (size_t i = 0; i < ARRAY_COUNT(others); i++)
+		detach(&others[i]);
+}
