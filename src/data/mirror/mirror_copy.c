@@ -99,7 +99,7 @@ static bool way_is_broken(int err)
 
 bool mirror_copy_answered(struct copy *c, uint64_t session_number, int err)
 {
-	if (err == OXE_FENCED && session_number == c->session_number)
+	if (err == OXE_FENCED && session_number == c->session_number && !c->is_forgotten)
 		mirror_fenced(c->m, "a replica");
 	if (err == OXE_FENCED || c->session == MIRROR_STALE)
 		return false;
@@ -348,7 +348,8 @@ static void copy_open(struct copy *c)
 	int err = copy_reach(c);
 	if (!err)
 		err = copy_find_or_make(c, state);
-	if (err == OXE_FENCED) {
+	/* A removed replica's open can be overtaken by this engine's own, if its pool was added again. */
+	if (err == OXE_FENCED && !c->is_forgotten) {
 		mirror_fenced(c->m, "a replica");
 		mirror_rollback_fenced(c);
 	}
