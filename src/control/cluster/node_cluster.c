@@ -46,7 +46,8 @@ static int join_wait(struct node *n, const struct uuid *id, struct node_why *why
 	uint64_t end_ns = rt_now_ns(n->options.rt) + JOIN_NS;
 	for (;;) {
 		node_cluster_look(n, &now);
-		if (*now.refusal)
+		/* The node's own metastore opens again after a refusal, and the caller's next request needs it. */
+		if (*now.refusal && (is_settled(n) || rt_now_ns(n->options.rt) > end_ns))
 			return failed(why, OXE_EXISTS, "cannot join the cluster", now.refusal);
 		if (now.has_etcd && uuid_equal(&now.id, id) && is_settled(n))
 			return 0;
