@@ -71,6 +71,7 @@ struct cluster_volume {
 
 	/* For rollbacks (cluster_rollback.c). */
 	struct view old_view;
+	struct view image_view; /* when the last image of a disk was taken */
 	uint64_t epoch_before_rollback;
 	uint64_t mark_seen; /* the last progress mark seen since the image of a disk was taken */
 	uint32_t marks_seen;

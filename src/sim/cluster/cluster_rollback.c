@@ -9,7 +9,8 @@
  *     of a disk      progress marks have been written since, and each volume has a witness: another in-sync replica that has everything and stays
  *                    reachable. Or the disk's replica is the last in sync and the engine, on another node, is the witness: then the volume has to
  *                    wait, and the image was a clone, which gives way to the original again
- *     of the store   a replica that is in sync in the old view is in sync still, and stays reachable
+ *     of the store   a replica that is in sync in the old view is in sync still, and stays reachable. If a disk goes back with it, to a
+ *                    later view, the replica was in sync in that view too: otherwise it counts as ahead, and the volume waits for a salvage
  *
  * A restored disk comes up under a new boot id, under that of the image (a VM with its memory), or under the present one (a data directory).
  * The engines go on, or are killed at the same moment.
@@ -27,8 +28,10 @@ static void disk_image_take(struct run *r)
 	b->node = &r->cluster.nodes[chance(r, CLUSTER_NODES)];
 	b->image = sim_disk_freeze(disk_of_node(b->node));
 	b->boot_id = b->node->boot_id;
-	volumes_for_each (v, r)
+	volumes_for_each (v, r) {
 		v->marks_seen = 0;
+		v->image_view = v->view;
+	}
 	LOG_INFO("world.image", "an image of a disk is taken", F_STR("node", b->node->name));
 }
 
@@ -135,6 +138,10 @@ static bool views_have_evidence(struct run *r, const struct cluster_node *restor
 		for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
 			const struct cluster_node *n = &r->cluster.nodes[i];
 			const struct view_replica *then = view_find(&v->old_view, &n->pool_id);
+			const struct view_replica *in_image = view_find(&v->image_view, &n->pool_id);
+			if (restored && v->image_view.epoch > v->old_view.epoch &&
+			    !(in_image && in_image->role == VIEW_MEMBER))
+				continue;
 			has_witness |= n != restored && then && then->role == VIEW_MEMBER && is_witness(v, n);
 		}
 		if (!has_witness || !only_engine(r, v, &status) || status.waits || v->view.seal_count)
