@@ -21,7 +21,7 @@ run:                ## build, start three nodes in ./var with a replicated volum
 check: deps         ## run the quick part of `make test`, for the edit loop: under 3 minutes on 2 cores
 	@tests/run --quick
 
-test: deps          ## run everything that CI runs: about 15 minutes on 2 cores
+test: deps          ## run everything that CI runs: about 19 minutes on 2 cores
 	@tests/run
 
 asan: deps          ## run the unit tests, including the long ones, under gcc's ASan and UBSan (`make test` uses clang's)
