@@ -23,6 +23,13 @@ void *csi_memory(struct csi_call *c, size_t size_bytes)
 	return piece->data;
 }
 
+void *csi_message(struct csi_call *c, const ProtobufCMessageDescriptor *type)
+{
+	ProtobufCMessage *message = csi_memory(c, type->sizeof_message);
+	type->message_init(message);
+	return message;
+}
+
 static struct js *js_keep(struct csi_call *c, struct js *js)
 {
 	struct piece *piece = mem_zalloc(sizeof(*piece));
@@ -301,24 +308,23 @@ CSI_VERB(plugin_info)
 CSI_VERB(plugin_capabilities)
 {
 	(void)in;
+	static const Csi__PluginCapability__Service__Type services[] = {
+		CSI__PLUGIN_CAPABILITY__SERVICE__TYPE__CONTROLLER_SERVICE,
+	};
+	const size_t count = ARRAY_COUNT(services);
 	Csi__GetPluginCapabilitiesResponse *r = out;
-	Csi__PluginCapability *can = csi_memory(c, 2 * sizeof(*can));
-	Csi__PluginCapability__Service *service = csi_memory(c, sizeof(*service));
-	Csi__PluginCapability__VolumeExpansion *expansion = csi_memory(c, sizeof(*expansion));
-	csi__plugin_capability__service__init(service);
-	csi__plugin_capability__volume_expansion__init(expansion);
-	service->type = CSI__PLUGIN_CAPABILITY__SERVICE__TYPE__CONTROLLER_SERVICE;
-	expansion->type = CSI__PLUGIN_CAPABILITY__VOLUME_EXPANSION__TYPE__ONLINE;
-	r->n_capabilities = 2;
-	r->capabilities = csi_memory(c, 2 * sizeof(*r->capabilities));
-	for (unsigned i = 0; i < 2; i++) {
-		csi__plugin_capability__init(&can[i]);
-		r->capabilities[i] = &can[i];
+	r->n_capabilities = count + 1;
+	r->capabilities = csi_memory(c, (count + 1) * sizeof(*r->capabilities));
+	for (size_t i = 0; i < count; i++) {
+		Csi__PluginCapability *can = r->capabilities[i] = CSI_NEW(c, plugin_capability);
+		can->type_case = CSI__PLUGIN_CAPABILITY__TYPE_SERVICE;
+		can->service = CSI_NEW(c, plugin_capability__service);
+		can->service->type = services[i];
 	}
-	can[0].type_case = CSI__PLUGIN_CAPABILITY__TYPE_SERVICE;
-	can[0].service = service;
-	can[1].type_case = CSI__PLUGIN_CAPABILITY__TYPE_VOLUME_EXPANSION;
-	can[1].volume_expansion = expansion;
+	Csi__PluginCapability *can = r->capabilities[count] = CSI_NEW(c, plugin_capability);
+	can->type_case = CSI__PLUGIN_CAPABILITY__TYPE_VOLUME_EXPANSION;
+	can->volume_expansion = CSI_NEW(c, plugin_capability__volume_expansion);
+	can->volume_expansion->type = CSI__PLUGIN_CAPABILITY__VOLUME_EXPANSION__TYPE__ONLINE;
 }
 
 CSI_VERB(probe)

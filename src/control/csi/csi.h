@@ -82,6 +82,9 @@ void csi_call_free(struct csi_call *c);
 
 /* Zeroed. */
 void *csi_memory(struct csi_call *c, size_t size_bytes);
+/* An empty message: CSI_NEW(c, volume_status). */
+void *csi_message(struct csi_call *c, const ProtobufCMessageDescriptor *type);
+#define CSI_NEW(c, type) csi_message(c, &csi__##type##__descriptor)
 OX_PRINTF(2, 3) char *csi_text(struct csi_call *c, const char *format, ...);
 /* The first error stays. Returns false. */
 OX_PRINTF(3, 4) bool csi_fail(struct csi_call *c, enum csi_code code, const char *format, ...);
@@ -164,6 +167,8 @@ const struct js *csi_snapshot_find(struct csi_call *c, const char *snapshot_id);
 /* The driver's own snapshots. Deleting one that is not there succeeds. */
 const struct js *csi_snapshot_take(struct csi_call *c, const char *volume_id, const char *name);
 void csi_snapshot_drop(struct csi_call *c, const char *volume_id, const char *name);
+/* A snapshot, as the daemon shows it, for an answer. */
+struct Csi__Snapshot *csi_snapshot_describe(struct csi_call *c, const struct js *snapshot);
 /* How many of them are not the driver's own. */
 size_t csi_snapshots_of_users(const struct js *snapshots);
 /* Removes the volume if it is deleted and has no user's snapshot left. */

@@ -115,6 +115,21 @@ static const struct js *snapshot_create(struct csi_call *c, const char *volume_i
 	return NULL;
 }
 
+Csi__Snapshot *csi_snapshot_describe(struct csi_call *c, const struct js *snapshot)
+{
+	Csi__Snapshot *out = CSI_NEW(c, snapshot);
+	uint64_t wall_ns = 0; /* 1970 if it is not known: the field is required */
+	js_time(js_get(snapshot, "created"), &wall_ns);
+	out->source_volume_id = csi_text(c, "%s", csi_field(snapshot, "volume_id"));
+	out->snapshot_id = csi_text(c, "%s@%s", out->source_volume_id, csi_field(snapshot, "id"));
+	out->size_bytes = (int64_t)csi_number(snapshot, "size_bytes");
+	out->ready_to_use = true;
+	out->creation_time = CSI_NEW(c, moment);
+	out->creation_time->seconds = (int64_t)(wall_ns / NS_PER_S);
+	out->creation_time->nanos = (int32_t)(wall_ns % NS_PER_S);
+	return out;
+}
+
 CSI_VERB(create_snapshot)
 {
 	const Csi__CreateSnapshotRequest *q = in;
@@ -128,20 +143,8 @@ CSI_VERB(create_snapshot)
 			csi_fail(c, CSI_INVALID, "unknown parameter \"%s\": snapshots take no parameters",
 				 q->parameters[i]->key);
 	const char *volume_id = csi_field(csi_volume(c, q->source_volume_id), "id");
-	const struct js *snapshot = snapshot_create(c, volume_id, q->name);
-
-	uint64_t wall_ns = 0; /* 1970 if it is not known: the field is required */
-	js_time(js_get(snapshot, "created"), &wall_ns);
-	r->snapshot = csi_memory(c, sizeof(*r->snapshot));
-	csi__snapshot__init(r->snapshot);
-	r->snapshot->snapshot_id = csi_text(c, "%s@%s", volume_id, csi_field(snapshot, "id"));
+	r->snapshot = csi_snapshot_describe(c, snapshot_create(c, volume_id, q->name));
 	r->snapshot->source_volume_id = q->source_volume_id;
-	r->snapshot->size_bytes = (int64_t)csi_number(snapshot, "size_bytes");
-	r->snapshot->ready_to_use = true;
-	r->snapshot->creation_time = csi_memory(c, sizeof(*r->snapshot->creation_time));
-	csi__moment__init(r->snapshot->creation_time);
-	r->snapshot->creation_time->seconds = (int64_t)(wall_ns / NS_PER_S);
-	r->snapshot->creation_time->nanos = (int32_t)(wall_ns % NS_PER_S);
 }
 
 CSI_VERB(delete_snapshot)
