@@ -260,6 +260,11 @@ bool js_whole_number(const struct js *value, uint64_t *number)
 	return (double)*number == real;
 }
 
+bool js_equal(const struct js *a, const struct js *b)
+{
+	return json_equal(unwrap(a), unwrap(b));
+}
+
 bool js_true(const struct js *value)
 {
 	return json_is_true(unwrap(value));

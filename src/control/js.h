@@ -59,6 +59,8 @@ const char *js_text(const struct js *value);
 bool js_u64(const struct js *value, uint64_t *number);
 /* The same, or a number like 4096.0 or 1e9 that is whole and small enough for a double to hold exactly. */
 bool js_whole_number(const struct js *value, uint64_t *number);
+/* Whatever the order of an object's members. False if either is NULL. */
+bool js_equal(const struct js *a, const struct js *b);
 bool js_true(const struct js *value);
 /* Elements of an array or members of an object; 0 for anything else. */
 size_t js_length(const struct js *value);
