@@ -387,6 +387,7 @@ static void rows_add(struct js *rows, const struct js *volume, const char *only_
 			continue;
 		struct js *row = js_object();
 		js_set_text(row, "volume", js_path_text(volume, "name"));
+		js_set_text(row, "claim", js_text(js_get(volume, "claim")));
 		js_set_text(row, "node", js_path_text(r, "node"));
 		js_set_text(row, "pool", js_path_text(r, "pool"));
 		js_set_text(row, "pool_id", pool.id);
@@ -402,11 +403,10 @@ static void rows_add(struct js *rows, const struct js *volume, const char *only_
 
 int replica_list(struct cli *cli)
 {
-	static const struct column columns[] = {{"VOLUME", "volume", COLUMN_TEXT},
-						{"REPLICA", "ref", COLUMN_TEXT},
-						{"STATE", "state", COLUMN_TEXT},
-						{"REBUILT %", "rebuild_percent", COLUMN_COUNT},
-						{"REASON", "reason", COLUMN_TEXT}};
+	static const struct column columns[] = {
+		{"VOLUME", "volume", COLUMN_TEXT}, {"REPLICA", "ref", COLUMN_TEXT},
+		{"STATE", "state", COLUMN_TEXT},   {"REBUILT %", "rebuild_percent", COLUMN_COUNT},
+		{"REASON", "reason", COLUMN_TEXT}, {"CLAIM", "claim", COLUMN_TEXT}};
 	struct pool_choice pool = {0};
 	struct js *rows = js_array();
 	char *target =
@@ -432,8 +432,11 @@ int replica_list(struct cli *cli)
 	char *json = js_print(a.body, false);
 	text_add(&a.raw, json);
 	free(json);
+	bool has_claims = false;
+	for (size_t i = 0; i < js_length(rows); i++)
+		has_claims |= js_text(js_get(js_at(rows, i), "claim")) != NULL;
 	if (cli->json || !cli->quiet)
-		show_list(cli, &a, "replicas", columns, ARRAY_COUNT(columns));
+		show_list(cli, &a, "replicas", columns, ARRAY_COUNT(columns) - !has_claims);
 	/* -q prints the arguments of `oxbow replica remove`, for xargs. */
 	for (size_t i = 0; cli->quiet && !cli->json && i < js_length(rows); i++)
 		printf("%s %s\n", js_path_text(js_at(rows, i), "volume"),

@@ -96,7 +96,8 @@ int volume_list(struct cli *cli)
 		{"NAME", "label", COLUMN_TEXT},		  {"SIZE", "size_bytes", COLUMN_SIZE},
 		{"USED", "own_bytes", COLUMN_SIZE},	  {"HEALTH", "health", COLUMN_TEXT},
 		{"REPLICAS", "replicas", COLUMN_TEXT},	  {"PRIMARY", "node", COLUMN_TEXT},
-		{"ATTACHED TO", "attached", COLUMN_TEXT}, {"LIMITS", "limits_text", COLUMN_TEXT}};
+		{"ATTACHED TO", "attached", COLUMN_TEXT}, {"CLAIM", "claim", COLUMN_TEXT},
+		{"LIMITS", "limits_text", COLUMN_TEXT}};
 	const char *pool = cli->values[OPT_POOL];
 	struct answer a;
 	if (lists_whole_cluster(cli))
@@ -107,7 +108,7 @@ int volume_list(struct cli *cli)
 	if (!cli->quiet)
 		list_sort(a.body, "volumes", "name", "node");
 	struct js *volumes = js_get(a.body, "volumes");
-	bool has_limits = false;
+	bool has_claims = false, has_limits = false;
 	for (size_t i = 0; !cli->json && i < js_length(volumes); i++) {
 		struct js *v = js_at(volumes, i);
 		js_set_also(v, "label", js_get(v, "name"));
@@ -118,9 +119,16 @@ int volume_list(struct cli *cli)
 		cell_set(v, "replicas", replicas_add);
 		cell_set(v, "attached", attached_add);
 		volume_add_limits(v);
+		has_claims |= *js_path_text(v, "claim") != '\0';
 		has_limits |= *js_path_text(v, "limits_text") != '\0';
 	}
-	show_list(cli, &a, "volumes", columns, ARRAY_COUNT(columns) - !has_limits);
+	struct column shown[ARRAY_COUNT(columns)];
+	size_t count = 0;
+	for (size_t i = 0; i < ARRAY_COUNT(columns); i++)
+		if ((has_claims || strcmp(columns[i].title, "CLAIM") != 0) &&
+		    (has_limits || strcmp(columns[i].title, "LIMITS") != 0))
+			shown[count++] = columns[i];
+	show_list(cli, &a, "volumes", shown, count);
 	left_out_remark(cli, a.body);
 	return answer_done(&a);
 }
@@ -145,6 +153,7 @@ int volume_clients(struct cli *cli)
 static const struct column volume_details[] = {
 	{"Name", "name", COLUMN_TEXT},
 	{"UUID", "id", COLUMN_TEXT},
+	{"Claim", "claim", COLUMN_TEXT},
 	{"Health", "health_text", COLUMN_TEXT},
 	{"Replicas", "replica_lines", COLUMN_LIST},
 	{"Next", "outlook", COLUMN_LIST},

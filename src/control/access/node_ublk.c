@@ -61,7 +61,9 @@ static int not_serving(struct node_why *why)
 /* Among what is attached, also when its volume cannot be seen. OXE_NOENT: none; `why` is not filled then. */
 static int attached_find(struct node *n, const char *ref, struct ublk_info *out, struct node_why *why)
 {
-	struct ublk_search s = {.ref = ref, .out = out};
+	char id[UUID_TEXT_LEN + 1];
+	const struct fact_volume *claimed = mirrored_by_claim(n, ref);
+	struct ublk_search s = {.ref = claimed ? uuid_format(&claimed->id, id) : ref, .out = out};
 	ublk_server_walk(n->access->ublk, search_one, &s);
 	if (s.count > 1) {
 		why_set(why, OXE_INVAL, "%u devices match \"%s\"", s.count, ref);

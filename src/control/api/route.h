@@ -211,6 +211,7 @@ int volumes_create(struct call *c);
 int snapshot_clone(struct call *c);
 int volume_patch(struct call *c);
 int volume_limits_put(struct call *c);
+int volume_claim_put(struct call *c);
 int volume_delete_call(struct call *c);
 int volume_flatten_post(struct call *c);
 int volume_flatten_delete(struct call *c);

@@ -379,6 +379,7 @@ const struct route api_routes[] = {
 	{"PATCH",  "/v1/volumes/{volume}", volume_patch, API_OPERATE, ANY_NODE, .body = {{"name", FIELD_NAME, false}, SIZE},
 	 .statuses = "200 404 409 507"},
 	{"PATCH",  "/v1/volumes/{volume}/wish", volume_wish_patch, API_OPERATE, ANY_NODE, .body = {WISH}, .statuses = "200 404"},
+	{"PUT",    "/v1/volumes/{volume}/claim", volume_claim_put, API_OPERATE, .body = {{"claim", FIELD_TEXT, true}}, .statuses = "200 404"},
 	{"GET",    "/v1/volumes/{volume}/why", volume_why_get, API_READ, .query = {ALL}, .statuses = "200 404"},
 	{"DELETE", "/v1/volumes/{volume}", volume_delete_call, API_OPERATE, ANY_NODE, .statuses = "204 404 409"},
 	{"POST",   "/v1/volumes/{volume}/flatten", volume_flatten_post, API_OPERATE, ANY_NODE, .statuses = "200 404"},

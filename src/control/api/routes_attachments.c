@@ -80,8 +80,11 @@ int attachments_list(struct call *c)
 	for (uint32_t i = 0; i < others->count; i++)
 		js_push_all(list, js_get(others->of[i].answer, "attachments"));
 	elsewhere_free(others);
+	char id[UUID_TEXT_LEN + 1];
+	const struct fact_volume *claimed = mirrored_by_claim(c->api->node, arg_text(c, "volume"));
 	if (arg_is_set(c, "volume"))
-		list = attachments_called(list, arg_text(c, "volume"));
+		list = attachments_called(list,
+					  claimed ? uuid_format(&claimed->id, id) : arg_text(c, "volume"));
 	result_list(c, "attachments", list);
 	return 0;
 }

@@ -143,6 +143,13 @@ int volume_limits_put(struct call *c)
 	return volume_result(c, err, &v);
 }
 
+int volume_claim_put(struct call *c)
+{
+	struct node_volume v;
+	int err = node_volume_claim_set(c->api->node, param(c, 0), arg_text(c, "claim"), &v, &c->why);
+	return volume_result(c, err, &v);
+}
+
 int volume_delete_call(struct call *c)
 {
 	return result_none(c, node_volume_delete(c->api->node, param(c, 0), &c->why));

@@ -283,6 +283,8 @@ struct js *show_volume_bare(struct api *api, const struct node_volume *v)
 		snprintf(export_name, sizeof(export_name), "%s/%s", v->pool_name, v->info.name);
 	js_set_uuid(o, "id", &v->info.id);
 	js_set_text(o, "name", v->info.name);
+	const struct fact_volume *record = node_facts(n) ? facts_volume(node_facts(n), &v->info.id) : NULL;
+	js_set_text(o, "claim", record && *record->claim ? record->claim : NULL);
 	js_set_text(o, "pool", v->pool_name);
 	js_set_uuid(o, "pool_id", &v->pool_id);
 	js_set_u64(o, "size_bytes", v->info.size_bytes);

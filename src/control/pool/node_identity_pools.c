@@ -21,6 +21,8 @@
 #define GENERATION_NS (60 * NS_PER_S) /* a busy pool rewrites pools.json this often at most */
 #define SAMPLE_MAX    16u /* every replica is told of a move to etcd, so a few are evidence enough */
 
+#define CLUSTER_MARK_BYTES (sizeof(",\"cluster\":\"\"") + UUID_TEXT_LEN)
+
 /* ---- a metastore file from before the cluster ------------------------------------------------------------------------ */
 
 char *kept_record_encode(const struct node *n, const struct fact_volume *volume)
@@ -30,6 +32,12 @@ char *kept_record_encode(const struct node *n, const struct fact_volume *volume)
 	lasting.used_bytes = 0;
 	lasting.full_pool_id = (struct uuid){0};
 	char *text = fact_volume_value(&lasting);
+	if (strlen(text) >
+	    KEEPSAKE_RECORD_MAX - CLUSTER_MARK_BYTES) { /* a long claim: the history gives way */
+		free(text);
+		lasting.deed_count = 0;
+		text = fact_volume_value(&lasting);
+	}
 	if (!node_cluster_look(n, &cluster) || !cluster.has_etcd || uuid_is_nil(&cluster.id))
 		return text;
 	struct js *record = js_load(text, strlen(text));

@@ -14,7 +14,7 @@
  *                             "replicas", "spread", "locality", "tags", "placed", "deeds",
  *                             "homes_lost", "leaving", "used_bytes", "full_pool";
  *                             of clones "origin", "origin_snapshot", "is_flat";
- *                             of adopted ones "first_pool"}
+ *                             of adopted ones "first_pool"; in Kubernetes "claim"}
  *     name/NAME              {"format", "volume"}                                          with the volume, in one transaction
  *     view/VOLUME            as view.h says, in bytes                                      the volume's engine
  *     note/VOLUME/KIND       bytes (pool_note_kind by number)                              its frontends
@@ -121,6 +121,9 @@ struct fact_deed {
 };
 #define FACT_DEEDS_MAX 6u /* the newest last; the oldest goes */
 
+#define CLAIM_SIZE (63 + 1 + 253 + 1) /* a Kubernetes namespace, a slash, an object's name, the NUL */
+bool claim_is_valid(const char *claim);
+
 struct fact_volume {
 	struct list link;
 	struct hnode by_id;
@@ -136,6 +139,7 @@ struct fact_volume {
 	enum fact_state state;
 	char name[POOL_NAME_MAX + 1];
 	char first_pool[POOL_NAME_MAX + 1]; /* it was a volume of that pool alone; "": it never was */
+	char claim[CLAIM_SIZE];		    /* its PersistentVolumeClaim, as NAMESPACE/NAME; "": none */
 	struct uuid origin_volume_id, origin_layer_id; /* of a clone: the snapshot it began as; else nil */
 	bool is_flat;				       /* it is to need nothing of its origin */
 	uint64_t

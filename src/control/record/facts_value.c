@@ -122,6 +122,8 @@ char *fact_volume_value(const struct fact_volume *v)
 		js_set_uuid(o, "full_pool", &v->full_pool_id);
 	if (*v->first_pool)
 		js_set_text(o, "first_pool", v->first_pool);
+	if (*v->claim)
+		js_set_text(o, "claim", v->claim);
 	if (!uuid_is_nil(&v->origin_layer_id)) {
 		js_set_uuid(o, "origin", &v->origin_volume_id);
 		js_set_uuid(o, "origin_snapshot", &v->origin_layer_id);
@@ -400,6 +402,16 @@ static int origin_decode(const struct js *o, struct fact_volume *v)
 	return err;
 }
 
+bool claim_is_valid(const char *claim)
+{
+	size_t namespace_bytes = strspn(claim, "abcdefghijklmnopqrstuvwxyz0123456789-");
+	if (namespace_bytes < 1 || namespace_bytes > 63 || claim[namespace_bytes] != '/')
+		return false;
+	const char *name = claim + namespace_bytes + 1;
+	size_t name_bytes = strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789-.");
+	return name_bytes >= 1 && name_bytes <= 253 && !name[name_bytes];
+}
+
 int fact_volume_decode(const struct js *o, struct fact_volume *v)
 {
 	uint64_t lba_bytes, homes_lost = 0;
@@ -429,6 +441,8 @@ int fact_volume_decode(const struct js *o, struct fact_volume *v)
 	(void)!js_u64(js_get(o, "used_bytes"), &v->used_bytes);
 	v->used_bytes = u64_min(v->used_bytes, 1024 * VOLUME_SIZE_MAX); /* sums of these must not overflow */
 	(void)!uuid_member(o, "full_pool", &v->full_pool_id);
+	if (text_member(o, "claim", v->claim, sizeof(v->claim)) || !claim_is_valid(v->claim))
+		v->claim[0] = '\0'; /* only another name, and no reason to stop serving the volume */
 	deeds_decode(o, v);
 	return limits_read(js_get(o, "limits"), &v->limits);
 }

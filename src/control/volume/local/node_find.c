@@ -106,7 +106,7 @@ static int not_found(struct node *n, const struct ref *ref, const char *text, st
 			       text);
 	if (!pool_known && *ref->pool) {
 		why_set(why, OXE_NOENT, "pool \"%s\" not found", ref->pool);
-		why_hint(why, "see 'oxbow pool list'");
+		why_hint(why, "see 'oxbow pool list'; for NAMESPACE/CLAIM, see 'oxbow volume list'");
 		return OXE_NOENT;
 	}
 	list_for_each (p, &n->pools->list, link) {

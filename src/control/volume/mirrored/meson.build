@@ -2,6 +2,7 @@ volume_mirrored_deps = [volume_local_dep, nvmf_dep]
 volume_mirrored_sources = files(
   'mirrored_adopt.c',
   'mirrored_change.c',
+  'mirrored_claim.c',
   'mirrored_clone.c',
   'mirrored_copies.c',
   'mirrored_create.c',

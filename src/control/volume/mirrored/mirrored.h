@@ -64,6 +64,9 @@ OX_CHECKED int node_copy_forget(struct node *n, const char *ref, const char *poo
  * stop. */
 OX_CHECKED int node_volume_scrub(struct node *n, const char *ref, bool start, uint64_t bytes_per_s,
 				 struct node_volume *out, struct node_why *why);
+/* Records its Kubernetes claim ("": none), and takes that from the volume that had it before. */
+OX_CHECKED int node_volume_claim_set(struct node *n, const char *ref, const char *claim,
+				     struct node_volume *out, struct node_why *why);
 /* Another node is its home from now on: an engine starts there, and the one before is fenced. */
 OX_CHECKED int node_volume_move(struct node *n, const char *ref, const char *node_ref,
 				struct node_volume *out, struct node_why *why);
@@ -143,8 +146,10 @@ void mirrored_notes_changed(struct mirrored *v);
 
 /* ---- node_mirrored.c, mirrored_*.c: as volume.h has them, of mirrored volumes ---------------------------------------------------------------- */
 
-/* By name or uuid; NULL: there is none. Does not suspend. */
+/* By name, uuid or claim; NULL: there is none. Does not suspend. */
 const struct fact_volume *mirrored_by_ref(const struct node *n, const char *ref);
+/* By NAMESPACE/CLAIM alone. */
+const struct fact_volume *mirrored_by_claim(const struct node *n, const char *ref);
 /* A mirrored volume. OXE_NOENT: it is none, and `why` says nothing; OXE_INVAL: a pool has another of the name. */
 OX_CHECKED int mirrored_find_ref(struct node *n, const char *ref, struct uuid *id, struct node_why *why);
 /* Is it "VOLUME@SNAPSHOT" of one, or the uuid of a snapshot? */

@@ -48,7 +48,7 @@ static bool layer_find(const struct mirrored *v, const char *name, struct replic
 static const struct fact_volume *volume_by_snapshot(const struct node *n, const char *ref,
 						    const char **snapshot)
 {
-	char volume[2 * POOL_NAME_MAX + 2];
+	char volume[CLAIM_SIZE];
 	const char *at = strchr(ref, '@');
 	struct replica_layer layer;
 	struct mirrored *v;

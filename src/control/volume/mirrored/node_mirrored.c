@@ -48,8 +48,10 @@ const struct fact_volume *mirrored_by_ref(const struct node *n, const char *ref)
 {
 	struct uuid id;
 	const char *slash = strchr(ref, '/');
-	if (slash)
-		return by_first_pool(n, ref, slash);
+	if (slash) {
+		const struct fact_volume *adopted = by_first_pool(n, ref, slash);
+		return adopted ? adopted : mirrored_by_claim(n, ref);
+	}
 	const struct fact_volume *f = uuid_parse(ref, &id) == 0 ? facts_volume(&n->meta->facts, &id) : NULL;
 	return f ? f : facts_volume_named(&n->meta->facts, ref);
 }
