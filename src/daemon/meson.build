@@ -12,6 +12,7 @@ daemon_sources = files(
   'oxbowd_nbd.c',
   'oxbowd_nvmf.c',
   'oxbowd_options.c',
+  'oxbowd_pools.c',
   'oxbowd_run.c',
   'oxbowd_ublk.c',
 )

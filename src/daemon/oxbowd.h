@@ -33,6 +33,11 @@
 /* Between nodes: whether it is used to ask others, and whether they must. */
 enum cluster_tls { CLUSTER_TLS_OFF, CLUSTER_TLS_ON, CLUSTER_TLS_REQUIRED };
 
+struct pool_option {
+	const char *name, *path;
+	uint64_t size_bytes; /* of a file that is to be created; 0: the disk or file must exist */
+};
+
 struct daemon_options {
 	const char *data_dir, *socket_path;
 	const char *api[OPTION_LIST_MAX]; /* beside the socket */
@@ -62,8 +67,9 @@ struct daemon_options {
 	uint32_t overcommit_percent;
 	const char *metastore; /* "sqlite:PATH" or "etcd:ENDPOINTS"; NULL: in the data directory */
 	struct etcd_tls metastore_tls;
-	const char *init_pool_path; /* NULL: none */
-	uint64_t init_pool_bytes;
+	struct pool_option init_pool; /* path NULL: none */
+	struct pool_option pools[OPTION_LIST_MAX];
+	size_t pool_count;
 	const char *check_path; /* NULL: run as a daemon */
 	bool print_routes;
 };
@@ -89,6 +95,10 @@ struct node_platform files_platform(const struct daemon_options *options);
 /* A small file in the data directory: OXE_NOENT, or its text, to be free()d; and replaced whole and durably. Suspend. */
 int files_load(const char *name, char **text);
 int files_save(const char *name, const char *text);
+
+/* Keeps the node from being ready until pools_start, called once the node has started, has opened or created the options' pools. */
+void pools_hold(const struct daemon_options *options, struct node *node);
+void pools_start(struct rt *rt);
 
 /* What the target is to serve beside volumes. */
 struct nvmf_foreign copies_start(const struct daemon_options *options, struct node *node, struct api *api);

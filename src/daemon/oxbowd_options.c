@@ -8,14 +8,18 @@
 #include "host/host_secret.h"
 
 #include <arpa/inet.h>
+#include <ctype.h>
+#include <errno.h>
 #include <getopt.h>
 #include <netdb.h>
+#include <openssl/sha.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <strings.h>
 #include <unistd.h>
 
 enum { NVME_USUAL_PORT = 4420, NVME_DISCOVERY_PORT = 8009, NBD_USUAL_PORT = 10809 };
+enum { CLUSTER_KEY_MIN = 32, CLUSTER_KEY_MAX = 4096 };
 
 static const char help[] =
 	"Usage: oxbowd [OPTION]...\n"
@@ -30,6 +34,7 @@ static const char help[] =
 	"                          oxbow-operate or oxbow-admin in their subject\n"
 	"  --api-insecure          allow --api on non-loopback addresses without TLS; exposes tokens\n"
 	"  --init-pool PATH,SIZE   open the pool on PATH, creating a sparse file if PATH does not exist\n"
+	"  --pool NAME=PATH[,SIZE] the same for a named pool, or without SIZE on a blank disk; repeatable\n"
 	"  --scan PATTERN          where to look for moved pools, e.g. '/dev/disk/by-id/*'; repeatable\n"
 	"  --cache-size SIZE       metadata cache size per pool [64M]\n"
 	"  --ublk-links DIR        directory for links to ublk devices [/dev/oxbow]\n"
@@ -37,6 +42,7 @@ static const char help[] =
 	"  --cluster-secret-file FILE\n"
 	"                          secret that authenticates replication ('nvme gen-dhchap-key');\n"
 	"                          without it, replicas are served only to loopback addresses\n"
+	"  --cluster-key-file FILE derive that secret from 32 or more random characters instead\n"
 	"  --cluster-tls off|on|required\n"
 	"                          TLS 1.3 between nodes, keyed from the cluster secret; on: use it;\n"
 	"                          required: also refuse nodes that do not [off]\n"
@@ -207,10 +213,71 @@ static void init_pool_option(const char *value)
 	const char *comma = strrchr(value, ',');
 	if (!comma || comma == value)
 		mistake("--init-pool takes PATH,SIZE, like /var/lib/oxbow/pool,100G, not \"%s\"", value);
-	given.init_pool_bytes = u64_align_up(size_option("init-pool", comma + 1), POOL_BLOCK_BYTES);
+	given.init_pool.size_bytes = u64_align_up(size_option("init-pool", comma + 1), POOL_BLOCK_BYTES);
 	char *path = mem_strdup(value);
 	path[comma - value] = '\0';
-	given.init_pool_path = path;
+	given.init_pool.path = path;
+	given.init_pool.name = "default";
+}
+
+static void pool_option(const char *value)
+{
+	char *name = mem_strdup(value), *path = strchr(name, '=');
+	if (!path || path[1] != '/')
+		mistake("--pool takes NAME=/PATH or NAME=/PATH,SIZE, like ssd=/dev/sdb, not \"%s\"", value);
+	*path++ = '\0';
+	char *comma = strrchr(path, ',');
+	uint64_t size_bytes = 0;
+	if (comma) {
+		*comma = '\0';
+		size_bytes = size_option("pool", comma + 1);
+		if (size_bytes < POOL_SIZE_MIN)
+			mistake("--pool %s: a pool needs at least %u MiB, not %s", name,
+				(unsigned)(POOL_SIZE_MIN / MiB), comma + 1);
+	}
+	if (pool_name_check(name) != 0)
+		mistake("--pool: \"%s\" is not a valid name: use 1 to %u characters from [A-Za-z0-9._-], not "
+			"starting with . or -",
+			name, POOL_NAME_MAX);
+	if (!text_is_utf8(path) || strlen(path) >= NODE_PATH_MAX)
+		mistake("--pool %s: the path must be UTF-8, and at most %d bytes", name, NODE_PATH_MAX - 1);
+	for (size_t i = 0; i < given.pool_count; i++) {
+		if (strcmp(given.pools[i].name, name) == 0 || strcmp(given.pools[i].path, path) == 0)
+			mistake("--pool %s repeats the name or the path of an earlier --pool", value);
+	}
+	if (given.pool_count == OPTION_LIST_MAX)
+		mistake("at most %d --pool options are allowed", OPTION_LIST_MAX);
+	given.pools[given.pool_count++] =
+		(struct pool_option){name, path, u64_align_up(size_bytes, POOL_BLOCK_BYTES)};
+}
+
+/* For tools that can generate random text, but not the checksum of an NVMe secret. White space is no part of the key. */
+static void cluster_key_option(const char *value)
+{
+	static char text[NVME_SECRET_TEXT_SIZE];
+	char key[CLUSTER_KEY_MAX];
+	size_t length = 0;
+	FILE *file = fopen(value, "re");
+	for (int c, count = 0; file && (c = getc(file)) != EOF; count++) {
+		if (count == CLUSTER_KEY_MAX)
+			mistake("--cluster-key-file: %s has more than %d bytes", value, CLUSTER_KEY_MAX);
+		if (!isspace(c))
+			key[length++] = (char)c;
+	}
+	if (!file || ferror(file))
+		mistake("--cluster-key-file: cannot read %s: %s", value, strerror(errno));
+	fclose(file);
+	if (length < CLUSTER_KEY_MIN)
+		mistake("--cluster-key-file: %s has %zu characters, and needs at least %d; 'openssl rand "
+			"-hex "
+			"32' makes a key",
+			value, length, CLUSTER_KEY_MIN);
+	struct nvme_secret secret = {.len_bytes = SHA256_DIGEST_LENGTH};
+	if (!SHA256((const uint8_t *)key, length, secret.key))
+		mistake("--cluster-key-file: OpenSSL cannot compute SHA-256");
+	given.cluster_secret = nvme_secret_format(&secret, text);
+	explicit_bzero(&secret, sizeof(secret));
+	explicit_bzero(key, sizeof(key));
 }
 
 static void cluster_secret_option(const char *value)
@@ -277,10 +344,12 @@ static const struct option_row {
 	{"api-insecure", .flag = &given.api_insecure},
 	{"api-key", .text = &given.api_key},
 	{"init-pool", .take = init_pool_option},
+	{"pool", .take = pool_option},
 	{"scan", .list = given.scan, &given.scan_count},
 	{"cache-size", .take = cache_size_option},
 	{"node", .text = &given.node_name},
 	{"cluster-secret-file", .take = cluster_secret_option},
+	{"cluster-key-file", .take = cluster_key_option},
 	{"cluster-tls", .take = cluster_tls_option},
 	{"copy-grace", .take = copy_grace_option},
 	{"copy-timeout", .take = copy_timeout_option},
@@ -538,13 +607,13 @@ static void options_complete(struct daemon_options *o)
 		advertise_option(o);
 	for (size_t i = 0; i < o->nvme_referral_count; i++)
 		referral_option(&o->nvme_referrals[i]);
-	if (o->init_pool_path)
-		o->init_pool_path = absolute(o->init_pool_path);
+	if (o->init_pool.path)
+		o->init_pool.path = absolute(o->init_pool.path);
 	/* The list of pools is JSON. A pool that 0.1.0 made at such a path is still opened by this option. */
-	if (o->init_pool_path && !text_is_utf8(o->init_pool_path) && access(o->init_pool_path, F_OK) != 0)
+	if (o->init_pool.path && !text_is_utf8(o->init_pool.path) && access(o->init_pool.path, F_OK) != 0)
 		mistake("--init-pool: the path \"%s\" is not valid UTF-8; use another, or a symbolic link to "
 			"its directory",
-			o->init_pool_path);
+			o->init_pool.path);
 }
 
 void options_parse(int argc, char **argv, struct daemon_options *out)

@@ -21,13 +21,11 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#define INIT_POOL_NAME	  "default"
-#define INIT_RETRY_MAX_NS (60 * NS_PER_S)
-#define ANNOUNCE_NS	  NS_PER_S
-#define TRIM_NS		  (10 * NS_PER_S)
-#define BOOT_WAIT_NS	  (10 * NS_PER_S) /* for which a node that is not ready delays the machine's boot */
-#define SHUTDOWN_NS	  (5 * NS_PER_S)  /* less than the unit's TimeoutStopSec */
-#define DAEMON_WORKERS	  4
+#define ANNOUNCE_NS    NS_PER_S
+#define TRIM_NS	       (10 * NS_PER_S)
+#define BOOT_WAIT_NS   (10 * NS_PER_S) /* for which a node that is not ready delays the machine's boot */
+#define SHUTDOWN_NS    (5 * NS_PER_S)  /* less than the unit's TimeoutStopSec */
+#define DAEMON_WORKERS 4
 
 struct daemon {
 	struct daemon_options options;
@@ -99,22 +97,6 @@ static void ready_main(void *arg)
 
 /* ---- start ------------------------------------------------------------------------------------------------------------- */
 
-static void init_pool_main(void *arg)
-{
-	struct daemon *d = arg;
-	struct node_why why;
-	uint64_t wait_ns = NS_PER_S;
-	const char *path = d->options.init_pool_path;
-	while (node_pool_ensure(d->node, path, d->options.init_pool_bytes, INIT_POOL_NAME, &why) != 0) {
-		if (wait_ns == NS_PER_S)
-			LOG_ERROR("daemon.init_pool_failed", why.message, F_STR("path", path));
-		node_hold(d->node, "init-pool", "InitPoolFailed", why.message, why.hint);
-		fiber_sleep(wait_ns);
-		wait_ns = u64_min(2 * wait_ns, INIT_RETRY_MAX_NS);
-	}
-	node_release(d->node, "init-pool");
-}
-
 static void trim_main(void *arg)
 {
 	for (;;) {
@@ -138,8 +120,7 @@ static void start_main(void *arg)
 	fiber_spawn(d->rt, "trim", trim_main, d->rt);
 	node_start(d->node);
 	manager_start(d->manager);
-	if (d->options.init_pool_path)
-		fiber_spawn(d->rt, "init-pool", init_pool_main, d);
+	pools_start(d->rt);
 	const struct etcd_tls *etcd = &d->options.metastore_tls;
 	certificates_watch(&(struct certificate_files){"etcd-client", "etcd-ca", etcd->cert_file,
 						       etcd->key_file, etcd->ca_file});
@@ -234,8 +215,7 @@ static void rooms_make(struct daemon *d)
 	node.platform.access_changed = nvmf_access_changed;
 	d->node = node_new(&node);
 	node_hold(d->node, "start", "Starting", "the daemon is starting", "");
-	if (d->options.init_pool_path)
-		node_hold(d->node, "init-pool", "Starting", "the initial pool is being opened", "");
+	pools_hold(&d->options, d->node);
 	d->manager =
 		manager_new(&(struct manager_options){.node = d->node,
 						      .replace_ns = d->options.replace_ns,
