@@ -97,7 +97,7 @@ _oxbow_options() {
 	"support") echo "--help" ;;
 	"metrics") echo "--help --http" ;;
 	"status") echo "--help --all --check" ;;
-	"ready") echo "--help --wait" ;;
+	"ready") echo "--help --wait --in-sync" ;;
 	"version") echo "--help" ;;
 	"generate") echo "--help" ;;
 	esac

@@ -106,6 +106,7 @@ const struct option_text option_texts[OPT_COUNT] = {
 		{"all", NULL,
 		 "with -o json or -q, include other nodes' pools and local volumes, as tables do"},
 	[OPT_CHECK] = {"check", NULL, "exit with status 1 if anything in the cluster needs attention"},
+	[OPT_IN_SYNC] = {"in-sync", NULL, "also require that this node's replicas are in sync"},
 	[OPT_DEFAULT_REPLICAS] = {"default-replicas", "N",
 				  "replicas of a volume created without --replicas or a pool; 0: local"},
 	[OPT_ALL_NODES] = {"all", NULL, "list requested and actual attachments on all nodes"},
@@ -289,7 +290,9 @@ const struct verb verbs[] = {
 	{"status", NULL, "", "show the health of the cluster, its nodes and pools, and every problem",
 	 "Exits with status 1 if this node is not ready. With --check, also if anything needs attention; a rebuild in progress does not.",
 	 OPTIONS(OPT_CHECK, OPT_WHOLE_CLUSTER), 0, 0, 0, status_run},
-	{"ready", NULL, "", "check that every known pool is open, and list any problems", NULL, OPTIONS(OPT_WAIT_S), 0, 0, 0, ready_run},
+	{"ready", NULL, "", "check that every known pool is open, and list any problems",
+	 "After a restart, --in-sync tells when the next node may follow: this node serves its volumes, its replicas are in sync, and none of their volumes is rebuilding.",
+	 OPTIONS(OPT_WAIT_S, OPT_IN_SYNC), 0, 0, 0, ready_run},
 	{"version", NULL, "", "print the versions of this command and the daemon", NULL, 0, 0, 0, 0, version_run},
 	{"generate", NULL, "man|bash|markdown", "print the man page, the bash completion script or the CLI reference", NULL, 0, 0, 1, 1, generate_run},
 };
