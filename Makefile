@@ -1,6 +1,6 @@
 # The thin way in: everything here is one call to meson, ninja or a script that says what it does.
 .DEFAULT_GOAL := build
-.PHONY: help build deps run check test asan tsan fuzz bench field kubernetes cover soak mutate sim guest kill50 stability crowd compat arm64 lint format docs deb debtest install uninstall clean
+.PHONY: help build deps run check test asan tsan fuzz bench field kubernetes cover soak mutate sim guest kill50 stability crowd compat arm64 lint format docs deb image debtest install uninstall clean
 
 help:               ## list the targets
 	@sed -n 's/^\([a-z0-9]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -122,6 +122,11 @@ docs:               ## regenerate docs/cli.md, the man page and the bash complet
 deb:                ## build Debian packages in build/deb: daemon, client, CSI driver and tools
 	@scripts/deps build deb
 	@scripts/deb
+
+image:              ## build the container image build/image/oxbow.tar, without a container engine; IMAGE: its NAME:TAG
+	@scripts/deps build image
+	@scripts/build release --quiet cmd/oxbowd cmd/oxbow cmd/oxbow-csi
+	@scripts/image $(IMAGE)
 
 debtest: deb        ## install, upgrade, remove and purge the packages in a clean Debian with systemd; needs root
 	@scripts/deps test debtest

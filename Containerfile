@@ -1,0 +1,19 @@
+# The image of `make image`, for Docker and Podman:  docker build -f Containerfile -t oxbow:0.1.0 .
+ARG BASE=docker.io/library/debian:bookworm-slim
+
+FROM $BASE AS build
+WORKDIR /oxbow
+COPY scripts/deps scripts/
+RUN scripts/deps build
+COPY . .
+RUN scripts/build release cmd/oxbowd cmd/oxbow cmd/oxbow-csi && deploy/image/install build/release/cmd /programs
+
+FROM $BASE
+COPY deploy/image/packages /tmp/
+RUN apt-get update && \
+    grep '^[a-z]' /tmp/packages | DEBIAN_FRONTEND=noninteractive xargs apt-get install -y --no-install-recommends && \
+    rm -rf /tmp/packages /var/lib/apt/lists/*
+COPY --from=build /programs /
+ENV PATH=/usr/sbin:/usr/bin:/sbin:/bin
+LABEL org.opencontainers.image.title=Oxbow org.opencontainers.image.licenses=Apache-2.0
+CMD ["oxbowd"]
