@@ -5,6 +5,7 @@
 
 The kernel that the preflight sees is a folder of files.
 """
+
 import contextlib
 import json
 import os
@@ -20,8 +21,13 @@ from cluster import cluster_test, mirror_test  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 
 POD = os.path.join(harness.ROOT, "deploy/image/oxbow-pod")
-KERNEL = {"proc/sys/kernel/osrelease": "6.8.0-41-generic", "proc/sys/kernel/io_uring_disabled": "1", "dev/nvme-fabrics": "",
-          "sys/module/nvme_tcp/refcnt": "0", "sys/module/nvme_core/parameters/multipath": "Y"}
+KERNEL = {
+    "proc/sys/kernel/osrelease": "6.8.0-41-generic",
+    "proc/sys/kernel/io_uring_disabled": "1",
+    "dev/nvme-fabrics": "",
+    "sys/module/nvme_tcp/refcnt": "0",
+    "sys/module/nvme_core/parameters/multipath": "Y",
+}
 
 
 def write(path, text):
@@ -36,15 +42,23 @@ def environment(directory, kernel=None, **variables):
     for path, text in {**KERNEL, **(kernel or {})}.items():
         if text is not None:
             write(f"{directory}/kernel/{path}", text)
-    os.chmod(write(f"{directory}/bin/modprobe", "#!/bin/sh\necho \"Module $1 not found\" >&2; exit 1"), 0o755)
-    return {"PATH": f"{directory}/bin:{os.path.dirname(harness.OXBOWD)}:{os.environ['PATH']}:/usr/sbin", "OXBOW_KERNEL_ROOT": f"{directory}/kernel",
-            "NODE_NAME": "node-a", "NODE_IP": "127.0.0.1", "OXBOW_PORT": str(harness.free_port()), **variables}
+    os.chmod(write(f"{directory}/bin/modprobe", '#!/bin/sh\necho "Module $1 not found" >&2; exit 1'), 0o755)
+    return {
+        "PATH": f"{directory}/bin:{os.path.dirname(harness.OXBOWD)}:{os.environ['PATH']}:/usr/sbin",
+        "OXBOW_KERNEL_ROOT": f"{directory}/kernel",
+        "NODE_NAME": "node-a",
+        "NODE_IP": "127.0.0.1",
+        "OXBOW_PORT": str(harness.free_port()),
+        **variables,
+    }
 
 
 def finished(words, kernel=None, **variables):
     with harness.scratch_dir() as directory:
         words = [*words, "--data-dir", directory] if words[0] == "daemon" else words
-        return subprocess.run([POD, *words], env=environment(directory, kernel, **variables), capture_output=True, text=True, timeout=60, check=False)
+        return subprocess.run(
+            [POD, *words], env=environment(directory, kernel, **variables), capture_output=True, text=True, timeout=60, check=False
+        )
 
 
 def expect_refusal(done, *parts, status=1):
@@ -58,7 +72,9 @@ class Container(harness.Daemon):
 
     def spawn(self):
         with open(self.log, "ab") as log:
-            return subprocess.Popen([POD, "daemon", "--data-dir", self.data_dir], env=self.environment, stdout=log, stderr=log, start_new_session=True)
+            return subprocess.Popen(
+                [POD, "daemon", "--data-dir", self.data_dir], env=self.environment, stdout=log, stderr=log, start_new_session=True
+            )
 
     def kill(self):
         os.killpg(self.process.pid, signal.SIGKILL)
@@ -72,11 +88,16 @@ class Container(harness.Daemon):
 def the_preflight_names_what_a_node_lacks_and_how_to_get_it():
     multipath = "sys/module/nvme_core/parameters/multipath"
     expect_refusal(finished(["daemon"], {"proc/sys/kernel/osrelease": "5.4.0-200-generic"}), "node-a runs Linux 5.4.0", "5.11 or later")
-    expect_refusal(finished(["daemon"], {"proc/sys/kernel/io_uring_disabled": "2"}), "node-a forbids io_uring", "sysctl kernel.io_uring_disabled=1")
+    expect_refusal(
+        finished(["daemon"], {"proc/sys/kernel/io_uring_disabled": "2"}), "node-a forbids io_uring", "sysctl kernel.io_uring_disabled=1"
+    )
     expect_refusal(finished(["daemon"], OXBOW_NETWORK="192.0.2.128/31"), "node-a has no address in the storage network 192.0.2.128/31")
     driver = ["driver", "--version"]
-    expect_refusal(finished(driver, {"sys/module/nvme_tcp/refcnt": None}), "node-a lacks the kernel module nvme-tcp (Module nvme-tcp not found)",
-                   "apt install linux-modules-extra-6.8.0-41-generic")
+    expect_refusal(
+        finished(driver, {"sys/module/nvme_tcp/refcnt": None}),
+        "node-a lacks the kernel module nvme-tcp (Module nvme-tcp not found)",
+        "apt install linux-modules-extra-6.8.0-41-generic",
+    )
     expect_refusal(finished(driver, {multipath: "N"}), "multipath is off on node node-a", "nvme_core.multipath=Y")
     expect_refusal(finished(driver, {multipath: None}), "CONFIG_NVME_MULTIPATH")
     done = finished(driver, {"dev/nvme-fabrics": None}, OXBOW_REQUIRE_NVME="false")
@@ -90,19 +111,35 @@ def the_preflight_names_what_a_node_lacks_and_how_to_get_it():
 def a_node_gets_its_own_pools_its_zone_and_its_address_in_the_storage_network():
     with harness.scratch_dir() as directory:
         pools = f"all {directory}/all.pool 64Mi \nshare {directory}/share.pool 1% node-b,node-a\nother {directory}/other.pool 64Mi node-aa,node-b\n"
-        container = Container(directory, OXBOW_POOLS=pools, OXBOW_ZONES="rack-1 node-b\nrack-2 node-c,node-a\n", NODE_IP="127.0.0.9", OXBOW_NETWORK="127.0.0.0/8")
+        container = Container(
+            directory,
+            OXBOW_POOLS=pools,
+            OXBOW_ZONES="rack-1 node-b\nrack-2 node-c,node-a\n",
+            NODE_IP="127.0.0.9",
+            OXBOW_NETWORK="127.0.0.0/8",
+        )
         with harness.running(container):
             ids = {pool["name"]: pool["id"] for pool in container.api.pools()}
             expect(sorted(ids) == ["all", "share"] and not os.path.exists(f"{directory}/other.pool"), f"the pools of node-a: {ids}")
             space = os.statvfs(directory)
-            expect(os.path.getsize(f"{directory}/share.pool") == space.f_blocks * space.f_frsize // 100 // MIB * MIB, "1% of the file system")
+            expect(
+                os.path.getsize(f"{directory}/share.pool") == space.f_blocks * space.f_frsize // 100 // MIB * MIB, "1% of the file system"
+            )
             wanted = [("node-a", "rack-2", f"127.0.0.1:{container.environment['OXBOW_PORT']}")]
-            wait_until(lambda: [(n["name"], n["zone"], n["address"].removeprefix("tcp:")) for n in container.api.call("GET", "/v1/nodes")["nodes"]] == wanted,
-                       f"the node {wanted}")
+            wait_until(
+                lambda: (
+                    [(n["name"], n["zone"], n["address"].removeprefix("tcp:")) for n in container.api.call("GET", "/v1/nodes")["nodes"]]
+                    == wanted
+                ),
+                f"the node {wanted}",
+            )
             expect(container.stop() == 0, "SIGTERM is status 0")
             os.remove(f"{container.data_dir}/pools.json")
             container.start()
-            expect({pool["name"]: pool["id"] for pool in container.api.pools()} == ids, "without their list, the pools are imported and not created again")
+            expect(
+                {pool["name"]: pool["id"] for pool in container.api.pools()} == ids,
+                "without their list, the pools are imported and not created again",
+            )
 
 
 def a_killed_daemon_is_restarted_in_its_container_and_a_wrong_option_ends_the_container():
@@ -130,14 +167,21 @@ def a_disk_that_holds_something_is_named_by_the_probe_and_left_alone():
             return subprocess.check_output(["cksum", f"{directory}/ext4", f"{directory}/raw"])
 
         before = contents()
-        container = Container(directory, OXBOW_POOLS="".join(f"{name} {directory}/{name} - \n" for name in ("ext4", "raw", "blank", "missing")))
+        container = Container(
+            directory, OXBOW_POOLS="".join(f"{name} {directory}/{name} - \n" for name in ("ext4", "raw", "blank", "missing"))
+        )
         container.process = container.spawn()
         try:
+
             def probe():
-                return subprocess.run([harness.OXBOW, "-s", container.socket, "ready", "--in-sync"], capture_output=True, text=True, check=False)
+                return subprocess.run(
+                    [harness.OXBOW, "-s", container.socket, "ready", "--in-sync"], capture_output=True, text=True, check=False
+                )
 
             said = (f"{directory}/ext4 contains", f"{directory}/raw contains", f"{directory}/missing does not exist", "--name raw --force")
-            wait_until(lambda: (done := probe()).returncode == 1 and all(part in done.stdout for part in said), f"the probe's {said}", every_s=0.1)
+            wait_until(
+                lambda: (done := probe()).returncode == 1 and all(part in done.stdout for part in said), f"the probe's {said}", every_s=0.1
+            )
             wait_until(lambda: [pool["name"] for pool in container.api.pools()] == ["blank"], "a pool on the blank disk alone")
             expect(contents() == before and not os.path.exists(f"{directory}/missing"), "nothing else was written")
         finally:
@@ -147,13 +191,24 @@ def a_disk_that_holds_something_is_named_by_the_probe_and_left_alone():
 def wrong_pools_and_keys_are_refused_with_their_cause():
     with harness.scratch_dir() as directory:
         short, long = write(f"{directory}/short", "x" * 31 + "  "), write(f"{directory}/long", "x" * 5000)
-        for options, said in ((["--pool=/dev/sdb"], "NAME=/PATH"), (["--pool=a=sdb"], "NAME=/PATH"), (["--pool=a b=/x"], "not a valid name"),
-                              (["--pool=a=/x,much"], "much"), (["--pool=a=/x,1M"], "16 MiB"), (["--pool=a=/" + "x" * 300], "at most 255 bytes"),
-                              (["--pool=a=/x", "--pool=a=/y"], "repeats"), (["--pool=a=/x", "--pool=b=/x"], "repeats"),
-                              ([f"--pool=p{i}=/{i}" for i in range(17)], "at most 16"),
-                              ([f"--cluster-key-file={short}"], "has 31 characters"), ([f"--cluster-key-file={long}"], "more than 4096"),
-                              ([f"--cluster-key-file={directory}"], "Is a directory"), ([f"--cluster-key-file={directory}/none"], "No such file")):
-            expect_refusal(subprocess.run([harness.OXBOWD, *options, "--version"], capture_output=True, text=True, check=False), said, status=2)
+        for options, said in (
+            (["--pool=/dev/sdb"], "NAME=/PATH"),
+            (["--pool=a=sdb"], "NAME=/PATH"),
+            (["--pool=a b=/x"], "not a valid name"),
+            (["--pool=a=/x,much"], "much"),
+            (["--pool=a=/x,1M"], "16 MiB"),
+            (["--pool=a=/" + "x" * 300], "at most 255 bytes"),
+            (["--pool=a=/x", "--pool=a=/y"], "repeats"),
+            (["--pool=a=/x", "--pool=b=/x"], "repeats"),
+            ([f"--pool=p{i}=/{i}" for i in range(17)], "at most 16"),
+            ([f"--cluster-key-file={short}"], "has 31 characters"),
+            ([f"--cluster-key-file={long}"], "more than 4096"),
+            ([f"--cluster-key-file={directory}"], "Is a directory"),
+            ([f"--cluster-key-file={directory}/none"], "No such file"),
+        ):
+            expect_refusal(
+                subprocess.run([harness.OXBOWD, *options, "--version"], capture_output=True, text=True, check=False), said, status=2
+            )
 
 
 @contextlib.contextmanager
@@ -190,7 +245,10 @@ def the_probe_passes_only_once_the_nodes_replicas_are_in_sync_and_another_key_ne
         nodes[2].stop()
         write(f"{directory}/key-2", key)
         nodes[2].start()
-        expect(probe(nodes[2], "--wait", "60") == [] and mirror_test.is_whole(nodes[0], "db"), "when the probe passes, the primary has all three in sync")
+        expect(
+            probe(nodes[2], "--wait", "60") == [] and mirror_test.is_whole(nodes[0], "db"),
+            "when the probe passes, the primary has all three in sync",
+        )
 
 
 def metrics_are_served_on_the_pods_address():
@@ -199,7 +257,10 @@ def metrics_are_served_on_the_pods_address():
         server = subprocess.Popen([POD, "metrics"], env=environment(directory, POD_IP=address, OXBOW_SOCKET=daemon.socket))
 
         def scrape():
-            with contextlib.suppress(OSError), urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{address}:9467/metrics") as reply:
+            with (
+                contextlib.suppress(OSError),
+                urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{address}:9467/metrics") as reply,
+            ):
                 return b"\noxbow_ready 1" in reply.read()
             return False
 
@@ -211,13 +272,15 @@ def metrics_are_served_on_the_pods_address():
             server.wait()
 
 
-TESTS = (the_preflight_names_what_a_node_lacks_and_how_to_get_it,
-         a_node_gets_its_own_pools_its_zone_and_its_address_in_the_storage_network,
-         a_killed_daemon_is_restarted_in_its_container_and_a_wrong_option_ends_the_container,
-         a_disk_that_holds_something_is_named_by_the_probe_and_left_alone,
-         wrong_pools_and_keys_are_refused_with_their_cause,
-         the_probe_passes_only_once_the_nodes_replicas_are_in_sync_and_another_key_never_does,
-         metrics_are_served_on_the_pods_address)
+TESTS = (
+    the_preflight_names_what_a_node_lacks_and_how_to_get_it,
+    a_node_gets_its_own_pools_its_zone_and_its_address_in_the_storage_network,
+    a_killed_daemon_is_restarted_in_its_container_and_a_wrong_option_ends_the_container,
+    a_disk_that_holds_something_is_named_by_the_probe_and_left_alone,
+    wrong_pools_and_keys_are_refused_with_their_cause,
+    the_probe_passes_only_once_the_nodes_replicas_are_in_sync_and_another_key_never_does,
+    metrics_are_served_on_the_pods_address,
+)
 
 if __name__ == "__main__":
     sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
