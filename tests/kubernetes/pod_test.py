@@ -110,7 +110,8 @@ def the_preflight_names_what_a_node_lacks_and_how_to_get_it():
 
 def a_node_gets_its_own_pools_its_zone_and_its_address_in_the_storage_network():
     with harness.scratch_dir() as directory:
-        pools = f"all {directory}/all.pool 64Mi \nshare {directory}/share.pool 1% node-b,node-a\nother {directory}/other.pool 64Mi node-aa,node-b\n"
+        pools = f"all {directory}/all.pool 64Mi \nshare {directory}/share.pool 1% node-b,node-a\n"
+        pools += f"other {directory}/other.pool 64Mi node-aa,node-b\n"
         container = Container(
             directory,
             OXBOW_POOLS=pools,
