@@ -1,0 +1,65 @@
+{{/* What the chart learns from the cluster. Without one, as under `helm template`, every lookup is empty. */}}
+
+{{/* How many nodes will run the daemon, by nodeSelector and taints. Node affinity is not evaluated. */}}
+{{- define "oxbow.nodeCount" -}}
+{{- $count := 0 }}
+{{- range $node := (lookup "v1" "Node" "" "").items }}
+  {{- $fits := true }}
+  {{- range $key, $value := include "oxbow.strings" $.Values.nodeSelector | fromJson }}
+    {{- $labels := $node.metadata.labels | default dict }}
+    {{- $fits = and $fits (hasKey $labels $key) (eq (get $labels $key) $value) }}
+  {{- end }}
+  {{- range $taint := dig "spec" "taints" list $node }}
+    {{- /* Kubernetes' own taints, such as not-ready, pass. */}}
+    {{- $passes := or (eq $taint.effect "PreferNoSchedule") (regexMatch "^(node\\.(cloudprovider\\.)?kubernetes\\.io|oxbow\\.storage)/" $taint.key) }}
+    {{- range $.Values.tolerations }}
+      {{- $matches := and (has (.key | default "") (list "" $taint.key)) (has (.effect | default "") (list "" $taint.effect)) }}
+      {{- $passes = or $passes (and $matches (or (eq (.operator | default "") "Exists") (eq (.value | default "") ($taint.value | default "")))) }}
+    {{- end }}
+    {{- $fits = and $fits $passes }}
+  {{- end }}
+  {{- if $fits }}{{ $count = add1 $count }}{{ end }}
+{{- end }}
+{{- $count }}
+{{- end }}
+
+{{/* The StorageClass's replica count. Its parameters cannot change, so `auto` keeps what an existing class has. */}}
+{{- define "oxbow.replicas" -}}
+{{- $class := .Values.storageClass }}
+{{- if ne (toString $class.replicas) "auto" }}
+{{- $class.replicas }}
+{{- else }}
+{{- $nodes := include "oxbow.nodeCount" . | int | default 3 }}
+{{- dig "parameters" "replicas" (min 3 $nodes) (lookup "storage.k8s.io/v1" "StorageClass" "" $class.name) }}
+{{- end }}
+{{- end }}
+
+{{/* Takes (list $ PLURAL GROUP/VERSION). "true" if the chart provides this CRD: the cluster lacks it, or has the chart's own. */}}
+{{- define "oxbow.providesDefinition" -}}
+{{- $name := printf "%s.%s" (index . 1) (dir (last .)) }}
+{{- $found := lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" $name }}
+{{- if $found }}
+{{- if eq (dig "metadata" "labels" "app.kubernetes.io/name" "" $found) "oxbow" }}true{{ end }}
+{{- else if not ((first .).Capabilities.APIVersions.Has (last .)) }}true{{ end }}
+{{- end }}
+
+{{- define "oxbow.providesSnapshotApi" -}}
+{{- if and .Values.snapshots.enabled (ne (toString .Values.snapshots.controller) "false") }}
+{{- include "oxbow.providesDefinition" (list . "volumesnapshots" "snapshot.storage.k8s.io/v1") }}
+{{- end }}
+{{- end }}
+
+{{- define "oxbow.runsSnapshotController" -}}
+{{- if or (include "oxbow.providesSnapshotApi" .) (and .Values.snapshots.enabled (eq (toString .Values.snapshots.controller) "true")) }}true{{ end }}
+{{- end }}
+
+{{/* Group snapshots need a controller that knows them, so their CRDs come only with the chart's own. */}}
+{{- define "oxbow.providesGroupApi" -}}
+{{- if include "oxbow.runsSnapshotController" . }}
+{{- include "oxbow.providesDefinition" (list . "volumegroupsnapshots" "groupsnapshot.storage.k8s.io/v1") }}
+{{- end }}
+{{- end }}
+
+{{- define "oxbow.hasGroupSnapshots" -}}
+{{- if and .Values.snapshots.enabled (or (include "oxbow.providesGroupApi" .) (.Capabilities.APIVersions.Has "groupsnapshot.storage.k8s.io/v1")) }}true{{ end }}
+{{- end }}

@@ -1,0 +1,66 @@
+{{- /* Refuses values that the schema cannot judge, before anything in the cluster changes. */}}
+{{- $nodes := list }}
+{{- range (lookup "v1" "Node" "" "").items }}{{ $nodes = append $nodes .metadata.name }}{{ end }}
+{{- if and $nodes (eq (include "oxbow.nodeCount" .) "0") }}
+  {{- fail (printf "None of the %d nodes matches nodeSelector %s and has only tolerated taints. See `kubectl describe nodes`, and set nodeSelector or tolerations." (len $nodes) (toJson .Values.nodeSelector)) }}
+{{- end }}
+
+{{- range $i, $pool := .Values.pools }}
+  {{- if and .disk (or .folder .size) }}
+    {{- fail (printf "Pool %s: a disk is used whole, so it takes neither folder nor size." .name) }}
+  {{- end }}
+  {{- if regexMatch "^/(dev|proc|sys|etc|usr|bin|sbin|lib|lib64)(/|$)" (.folder | default "" | clean) }}
+    {{- fail (printf "Pool %s: the folder %s belongs to the system. For a disk, write `disk:` instead of `folder:`." .name .folder) }}
+  {{- end }}
+  {{- if and (hasPrefix "/var/lib/oxbow/" (printf "%s/" (.folder | default "" | clean))) (ne (clean $.Values.dataDir) "/var/lib/oxbow") }}
+    {{- fail (printf "Pool %s: the containers see dataDir at /var/lib/oxbow, so choose another folder than %s." .name .folder) }}
+  {{- end }}
+  {{- /* A node may be deleted later, and that must not block upgrades. NOTES.txt warns then. */}}
+  {{- range .nodes }}
+    {{- if and $.Release.IsInstall $nodes (not (has . $nodes)) }}
+      {{- fail (printf "Pool %s: there is no node %s. See `kubectl get nodes`." $pool.name .) }}
+    {{- end }}
+  {{- end }}
+  {{- range $other := slice $.Values.pools 0 $i }}
+    {{- $shared := or (not $pool.nodes) (not $other.nodes) }}
+    {{- range $pool.nodes }}{{ $shared = or $shared (has . ($other.nodes | default list)) }}{{ end }}
+    {{- if and $shared (eq $pool.name $other.name) }}
+      {{- fail (printf "Two pools named %s are on one node. Rename one, or give each its own nodes." $pool.name) }}
+    {{- else if and $shared $pool.disk (eq $pool.disk ($other.disk | default "")) }}
+      {{- fail (printf "Pools %s and %s use the same disk, %s." $other.name $pool.name $pool.disk) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- $zoned := list }}
+{{- range .Values.zones }}
+  {{- range . }}
+    {{- if has . $zoned }}{{ fail (printf "zones: node %s is listed twice." .) }}{{ end }}
+    {{- $zoned = append $zoned . }}
+  {{- end }}
+{{- end }}
+
+{{- range dig "spec" "template" "spec" "volumes" list (lookup "apps/v1" "DaemonSet" .Release.Namespace "oxbow-node") }}
+  {{- if and (eq .name "data") (ne .hostPath.path (clean $.Values.dataDir)) }}
+    {{- fail (printf "dataDir cannot change from %s: the nodes' identities and pools are there." .hostPath.path) }}
+  {{- end }}
+{{- end }}
+
+{{- with .Values.network.existingSecret }}
+  {{- if and $nodes (lt (dig "data" "secret" "" (lookup "v1" "Secret" $.Release.Namespace .) | b64dec | trim | len) 32) }}
+    {{- fail (printf "network.existingSecret: no Secret %s has a key `secret` of 32 or more characters. Create it: kubectl -n %s create secret generic %s --from-literal=secret=$(openssl rand -hex 32)" . $.Release.Namespace .) }}
+  {{- end }}
+{{- end }}
+
+{{- if hasKey (.Values.storageClass.parameters | default dict) "replicas" }}
+  {{- fail "Set storageClass.replicas, not storageClass.parameters.replicas." }}
+{{- end }}
+{{- if and .Values.snapshots.metadata (not .Values.snapshots.enabled) }}
+  {{- fail "snapshots.metadata needs snapshots.enabled." }}
+{{- end }}
+{{- if and $nodes .Values.snapshots.enabled (not (include "oxbow.providesSnapshotApi" .)) (not (.Capabilities.APIVersions.Has "snapshot.storage.k8s.io/v1")) }}
+  {{- fail "The cluster has no snapshot.storage.k8s.io/v1. Set snapshots.controller=auto to install it, or snapshots.enabled=false." }}
+{{- end }}
+{{- if and $nodes .Values.monitoring.enabled (not (.Capabilities.APIVersions.Has "monitoring.coreos.com/v1")) }}
+  {{- fail "monitoring.enabled needs the Prometheus operator, and the cluster has no monitoring.coreos.com/v1." }}
+{{- end }}

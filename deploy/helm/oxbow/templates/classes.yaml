@@ -1,0 +1,53 @@
+apiVersion: storage.k8s.io/v1
+kind: CSIDriver
+metadata: {name: csi.oxbow.storage}
+spec:
+  attachRequired: true
+  podInfoOnMount: false
+  fsGroupPolicy: File
+  storageCapacity: true
+  volumeLifecycleModes: [Persistent]
+{{- $class := .Values.storageClass }}
+{{- if $class.create }}
+{{- /* allow_degraded: a claim does not wait for a node that is down. Its replica is built when the node returns. */}}
+{{- $parameters := merge (include "oxbow.strings" $class.parameters | fromJson) (dict "replicas" (include "oxbow.replicas" .) "allow_degraded" "true") }}
+{{- with lookup "storage.k8s.io/v1" "StorageClass" "" $class.name }}
+  {{- if or (ne (toJson .parameters) (toJson $parameters)) (ne .reclaimPolicy $class.reclaimPolicy) }}
+    {{- fail (printf "StorageClass %s has the parameters %s and reclaimPolicy %s, and Kubernetes does not let them change. Run `kubectl delete storageclass %s`, which leaves volumes alone, and repeat this command." $class.name (toJson .parameters) .reclaimPolicy $class.name) }}
+  {{- end }}
+{{- end }}
+---
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata:
+  name: {{ quote $class.name }}
+  {{- if $class.isDefault }}
+  annotations: {storageclass.kubernetes.io/is-default-class: "true"}
+  {{- end }}
+provisioner: csi.oxbow.storage
+allowVolumeExpansion: true
+reclaimPolicy: {{ $class.reclaimPolicy }}
+volumeBindingMode: WaitForFirstConsumer
+parameters: {{ toJson $parameters }}
+{{- end }}
+{{- /* These are hooks because Helm refuses a release with an object whose CRD comes in the same release. */}}
+{{- if .Values.snapshots.enabled }}
+---
+apiVersion: snapshot.storage.k8s.io/v1
+kind: VolumeSnapshotClass
+metadata:
+  name: {{ quote .Values.snapshots.className }}
+  annotations: {helm.sh/hook: "post-install,post-upgrade", snapshot.storage.kubernetes.io/is-default-class: "true"}
+driver: csi.oxbow.storage
+deletionPolicy: {{ .Values.snapshots.deletionPolicy }}
+{{- end }}
+{{- if include "oxbow.hasGroupSnapshots" . }}
+---
+apiVersion: groupsnapshot.storage.k8s.io/v1
+kind: VolumeGroupSnapshotClass
+metadata:
+  name: {{ quote .Values.snapshots.className }}
+  annotations: {helm.sh/hook: "post-install,post-upgrade", groupsnapshot.storage.kubernetes.io/is-default-class: "true"}
+driver: csi.oxbow.storage
+deletionPolicy: {{ .Values.snapshots.deletionPolicy }}
+{{- end }}

@@ -1,0 +1,118 @@
+{{- $groups := ternary "--feature-gates=CSIVolumeGroupSnapshot=true" "--feature-gates=CSIVolumeGroupSnapshot=false" (not (empty (include "oxbow.hasGroupSnapshots" .))) -}}
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: oxbow-controller
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{ include "oxbow.labels" "controller" }}
+spec:
+  replicas: {{ .Values.controller.replicas }}
+  selector:
+    matchLabels: {{ include "oxbow.labels" "controller" }}
+  template:
+    metadata:
+      labels: {{ include "oxbow.labels" "controller" }}
+      annotations: {kubectl.kubernetes.io/default-container: driver}
+    spec:
+      serviceAccountName: oxbow-controller
+      priorityClassName: {{ .Values.priorityClassName | default "" | quote }}
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 10
+      {{- include "oxbow.placement" (list . .Values.controller.nodeSelector) | nindent 6 }}
+      # The operator ends a drain, so it must keep running when every node is cordoned.
+      tolerations: {{ append (.Values.tolerations | default list) (dict "key" "node.kubernetes.io/unschedulable" "operator" "Exists") | toJson }}
+      affinity: {{ .Values.affinity | default dict | toJson }}
+      # One must survive the node that dies, to detach its volumes. Only the pods of one revision count, or an update could leave both on one node.
+      topologySpreadConstraints:
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor
+          matchLabelKeys: [pod-template-hash]
+          labelSelector:
+            matchLabels: {{ include "oxbow.labels" "controller" }}
+      {{- include "oxbow.hostSockets" . | nindent 6 }}
+      containers:
+        # The sidecars exit when their driver does. With one of their own, a restart of the storage pod does not send them into back-off.
+        - name: driver
+          {{- include "oxbow.image" . | nindent 10 }}
+          command: [oxbow-csi, --endpoint=unix:///csi/csi.sock, --topology]
+          {{- include "oxbow.confined" (list . "driver") | nindent 10 }}
+          volumeMounts:
+            - {name: socket, mountPath: /csi}
+            - {name: data, mountPath: /var/lib/oxbow, readOnly: true}
+        - name: operator
+          {{- include "oxbow.image" . | nindent 10 }}
+          command: [oxbow-csi, --operator]
+          args:
+            - --pod-fail-over={{ include "oxbow.onOff" .Values.podFailOver }}
+            - --remove-nodes-after={{ include "oxbow.onOff" .Values.removeNodesAfter }}
+            {{- if .Values.drainProtection }}
+            - --guard-template=oxbow-guard
+            {{- end }}
+          env:
+            {{- include "oxbow.identity" . | nindent 12 }}
+          resources: {{ dig "resources" "driver" dict .Values.AsMap | toJson }}
+          terminationMessagePolicy: FallbackToLogsOnError
+          # The default seccomp profiles deny io_uring.
+          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}, seccompProfile: {type: Unconfined}}
+          volumeMounts: [{name: data, mountPath: /var/lib/oxbow, readOnly: true}]
+        - {{ include "oxbow.sidecar" (list . "provisioner") | indent 10 | trim }}
+          args: [--csi-address=/csi/csi.sock, --leader-election, --timeout=120s, --retry-interval-max=30s, --kube-api-qps=50, --kube-api-burst=100,
+                 --default-fstype=ext4, --extra-create-metadata, --strict-topology, --immediate-topology=false,
+                 --enable-capacity, --capacity-poll-interval=10s, --capacity-ownerref-level=2]
+          env:
+            {{- include "oxbow.identity" . | nindent 12 }}
+          volumeMounts: [{name: socket, mountPath: /csi}]
+        - {{ include "oxbow.sidecar" (list . "attacher") | indent 10 | trim }}
+          args: [--csi-address=/csi/csi.sock, --leader-election, --timeout=120s, --retry-interval-max=5s, --kube-api-qps=50, --kube-api-burst=100]
+          volumeMounts: [{name: socket, mountPath: /csi}]
+        - {{ include "oxbow.sidecar" (list . "resizer") | indent 10 | trim }}
+          args: [--csi-address=/csi/csi.sock, --leader-election, --timeout=120s, --retry-interval-max=30s, --handle-volume-inuse-error=false]
+          volumeMounts: [{name: socket, mountPath: /csi}]
+        {{- if .Values.snapshots.enabled }}
+        - {{ include "oxbow.sidecar" (list . "snapshotter") | indent 10 | trim }}
+          args: [--csi-address=/csi/csi.sock, --leader-election, --timeout=60s, --retry-interval-max=30s, {{ $groups }}]
+          volumeMounts: [{name: socket, mountPath: /csi}]
+        {{- end }}
+        {{- if include "oxbow.runsSnapshotController" . }}
+        - {{ include "oxbow.sidecar" (list . "snapshotController") | indent 10 | trim }}
+          args: [--leader-election, {{ $groups }}]
+        {{- end }}
+        {{- if .Values.snapshots.metadata }}
+        - {{ include "oxbow.sidecar" (list . "snapshotMetadata") | indent 10 | trim }}
+          args: [--csi-address=/csi/csi.sock, --port=50051, --tls-cert=/tls/tls.crt, --tls-key=/tls/tls.key]
+          ports: [{name: metadata, containerPort: 50051}]
+          volumeMounts:
+            - {name: socket, mountPath: /csi}
+            - {name: tls, mountPath: /tls, readOnly: true}
+        {{- end }}
+      volumes:
+        - {name: socket, emptyDir: {}}
+        - {name: data, hostPath: {path: {{ clean .Values.dataDir | quote }}, type: DirectoryOrCreate}}
+        {{- if .Values.snapshots.metadata }}
+        - {name: tls, secret: {secretName: oxbow-snapshot-metadata, defaultMode: 0400}}
+        {{- end }}
+{{- if .Values.drainProtection }}
+---
+# The operator runs one such pod on each node. `kubectl drain` ignores a DaemonSet's pods, but must evict this one.
+apiVersion: v1
+kind: PodTemplate
+metadata: {name: oxbow-guard, namespace: {{ .Release.Namespace | quote }}}
+template:
+  metadata:
+    labels: {{ include "oxbow.labels" "guard" }}
+  spec:
+    priorityClassName: {{ .Values.priorityClassName | default "" | quote }}
+    imagePullSecrets: {{ .Values.imagePullSecrets | default list | toJson }}
+    tolerations: [{operator: Exists}]
+    enableServiceLinks: false
+    terminationGracePeriodSeconds: 1
+    {{- include "oxbow.nobody" . | nindent 4 }}
+    containers:
+      - name: guard
+        {{- include "oxbow.image" . | nindent 8 }}
+        command: [oxbow-csi, --guard]
+        resources: {requests: {cpu: 1m, memory: 8Mi}}
+        securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+{{- end }}

@@ -1,0 +1,128 @@
+{{- $kubelet := clean .Values.kubeletDir }}
+{{- $folders := list }}
+{{- range .Values.pools }}
+  {{- if and .folder (not (hasPrefix "/var/lib/oxbow/" (printf "%s/" (clean .folder)))) }}{{ $folders = append $folders (clean .folder) | uniq }}{{ end }}
+{{- end -}}
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: oxbow-node
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{ include "oxbow.labels" "node" }}
+spec:
+  selector:
+    matchLabels: {{ include "oxbow.labels" "node" }}
+  # The startup probe holds each step until the node's replicas are in sync again.
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {maxUnavailable: 1, maxSurge: 0}}
+  template:
+    metadata:
+      labels: {{ include "oxbow.labels" "node" }}
+      annotations: {kubectl.kubernetes.io/default-container: daemon}
+    spec:
+      serviceAccountName: oxbow-node
+      priorityClassName: {{ .Values.priorityClassName | default "" | quote }}
+      # The kernel reconnects to the address that it was given, from the network namespace in which the driver attached the volume.
+      # Both must outlive the pod.
+      hostNetwork: true
+      dnsPolicy: Default
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 10
+      {{- include "oxbow.placement" (list . dict) | nindent 6 }}
+      affinity: {{ .Values.affinity | default dict | toJson }}
+      tolerations: {{ append (.Values.tolerations | default list) (dict "key" "oxbow.storage/unreachable" "operator" "Exists") | toJson }}
+      securityContext: {runAsUser: 0, seLinuxOptions: {type: spc_t}}
+      # Volumes pause until the daemon runs, so it starts first, and there is no init container.
+      containers:
+        - name: daemon
+          {{- include "oxbow.image" . | nindent 10 }}
+          command: [oxbow-pod, daemon]
+          args:
+            {{- include "oxbow.daemonArgs" . | nindent 12 }}
+          env:
+            {{- include "oxbow.identity" . | nindent 12 }}
+            - {name: NODE_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
+            - {name: OXBOW_NETWORK, value: {{ .Values.network.cidr | default "" | quote }}}
+            - {name: OXBOW_PORT, value: {{ quote .Values.network.port }}}
+            - name: OXBOW_POOLS
+              value: |
+                {{- range .Values.pools }}
+                {{ .name }} {{ .disk | default (printf "%s/%s.pool" (.folder | default "/var/lib/oxbow" | clean) .name) }} {{ if .disk }}-{{ else }}{{ .size | default "50%" | nospace }}{{ end }} {{ .nodes | default list | join "," }}
+                {{- end }}
+            - name: OXBOW_ZONES
+              value: |
+                {{- range $zone, $nodes := .Values.zones }}
+                {{ $zone }} {{ join "," $nodes }}
+                {{- end }}
+          ports: [{name: nvme, containerPort: {{ .Values.network.port }}}]
+          # Not a readiness probe: a rolling update replaces all pods that are not ready at once, so a fault that every node sees,
+          # such as a slow API server, must not make them so. A rebuild takes as long as it takes, and a restart would not help it.
+          startupProbe:
+            exec: {command: [oxbow, ready, --in-sync, --wait, "15"]}
+            periodSeconds: 1
+            timeoutSeconds: 120
+            failureThreshold: 1000000000
+          # Only a daemon that has not responded for minutes is restarted.
+          livenessProbe:
+            exec: {command: [oxbow, version]}
+            periodSeconds: 60
+            timeoutSeconds: 45
+            failureThreshold: 3
+          resources: {{ dig "resources" "daemon" dict .Values.AsMap | toJson }}
+          terminationMessagePolicy: FallbackToLogsOnError
+          # It opens disks, and the default seccomp profiles deny io_uring.
+          securityContext: {privileged: true}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/oxbow}
+            - {name: dev, mountPath: /dev}
+            - {name: secret, mountPath: /etc/oxbow, readOnly: true}
+            {{- range $i, $folder := $folders }}
+            - {name: folder-{{ $i }}, mountPath: {{ quote $folder }}}
+            {{- end }}
+        - name: driver
+          {{- include "oxbow.image" . | nindent 10 }}
+          command: [oxbow-pod, driver]
+          args: [--endpoint=unix:///csi/csi.sock, --topology, --keep-attachments]
+          env:
+            {{- include "oxbow.identity" . | nindent 12 }}
+            - {name: OXBOW_REQUIRE_NVME, value: {{ quote .Values.preflight.requireNvme }}}
+          resources: {{ dig "resources" "driver" dict .Values.AsMap | toJson }}
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext: {privileged: true}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/oxbow}
+            - {name: dev, mountPath: /dev}
+            - {name: socket, mountPath: /csi}
+            - {name: kubelet, mountPath: {{ quote $kubelet }}, mountPropagation: Bidirectional}
+            {{- if .Values.modulesDir }}
+            - {name: modules, mountPath: /lib/modules, readOnly: true}
+            {{- end }}
+        - {{ include "oxbow.sidecar" (list . "registrar") | indent 10 | trim }}
+          args: [--csi-address=/csi/csi.sock, {{ printf "--kubelet-registration-path=%s/plugins/csi.oxbow.storage/csi.sock" $kubelet | quote }}]
+          volumeMounts:
+            - {name: socket, mountPath: /csi}
+            - {name: registration, mountPath: /registration}
+      volumes:
+        - {name: data, hostPath: {path: {{ clean .Values.dataDir | quote }}, type: DirectoryOrCreate}}
+        - {name: dev, hostPath: {path: /dev, type: Directory}}
+        - {name: secret, secret: {secretName: {{ .Values.network.existingSecret | default "oxbow-cluster-secret" | quote }}, defaultMode: 0400}}
+        - {name: kubelet, hostPath: {path: {{ quote $kubelet }}, type: Directory}}
+        # The kubelet makes this folder, so a wrong kubeletDir fails here, with an event on the pod.
+        - {name: registration, hostPath: {path: {{ printf "%s/plugins_registry" $kubelet | quote }}, type: Directory}}
+        - {name: socket, hostPath: {path: {{ printf "%s/plugins/csi.oxbow.storage" $kubelet | quote }}, type: DirectoryOrCreate}}
+        {{- with .Values.modulesDir }}
+        - {name: modules, hostPath: {path: {{ quote . }}}}
+        {{- end }}
+        {{- range $i, $folder := $folders }}
+        - {name: folder-{{ $i }}, hostPath: {path: {{ quote $folder }}, type: DirectoryOrCreate}}
+        {{- end }}
+{{- if and (hasPrefix "system-" (.Values.priorityClassName | default "")) (contains "gke" .Capabilities.KubeVersion.Version) }}
+---
+# GKE admits system priorities outside kube-system only under a quota.
+apiVersion: v1
+kind: ResourceQuota
+metadata: {name: oxbow, namespace: {{ .Release.Namespace | quote }}}
+spec:
+  hard: {pods: "1000"}
+  scopeSelector:
+    matchExpressions: [{scopeName: PriorityClass, operator: In, values: [{{ .Values.priorityClassName }}]}]
+{{- end }}

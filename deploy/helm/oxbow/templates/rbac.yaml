@@ -1,0 +1,84 @@
+{{- /* The storage pods have rights in their own namespace only. All that concerns the whole cluster is the controller's. */}}
+
+{{- define "oxbow.rules.node" -}}
+# The metastore, and the nodes' heartbeats.
+- {apiGroups: [""], resources: [secrets], verbs: [get, list, watch, create, update, delete]}
+- {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [list, create, patch, delete]}
+{{- end }}
+
+{{- define "oxbow.rules.controller" -}}
+# Leader elections.
+- {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [get, create, update]}
+# The provisioner publishes free space, in objects that its Deployment owns.
+- {apiGroups: [storage.k8s.io], resources: [csistoragecapacities], verbs: [get, list, watch, create, update, patch, delete]}
+- {apiGroups: [""], resources: [pods], verbs: [get]}
+- {apiGroups: [apps], resources: [replicasets], verbs: [get]}
+# The operator's guard pods. It also removes them once drainProtection is off.
+- {apiGroups: [""], resources: [podtemplates], verbs: [list, watch]}
+{{- if .Values.drainProtection }}
+- {apiGroups: [""], resources: [pods], verbs: [list, watch, create, delete]}
+- {apiGroups: [policy], resources: [poddisruptionbudgets], verbs: [list, watch, create, delete]}
+{{- end }}
+{{- end }}
+
+{{- define "oxbow.rules.cluster" -}}
+# The provisioner, the attacher and the resizer.
+- {apiGroups: [""], resources: [persistentvolumes], verbs: [get, list, watch, create, patch, delete]}
+- {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get, list, watch, update]}
+- {apiGroups: [""], resources: [persistentvolumeclaims/status], verbs: [patch]}
+- {apiGroups: [""], resources: [nodes], verbs: [get, list, watch]}
+- {apiGroups: [""], resources: [events], verbs: [create, patch]}
+- {apiGroups: [storage.k8s.io], resources: [storageclasses, csinodes, volumeattributesclasses], verbs: [get, list, watch]}
+- {apiGroups: [storage.k8s.io], resources: [volumeattachments], verbs: [get, list, watch, patch]}
+- {apiGroups: [storage.k8s.io], resources: [volumeattachments/status], verbs: [patch]}
+- {apiGroups: [snapshot.storage.k8s.io], resources: [volumesnapshots], verbs: [get, list, watch, update]}
+- {apiGroups: [snapshot.storage.k8s.io], resources: [volumesnapshotcontents], verbs: [get, list]}
+# The operator.
+- {apiGroups: [oxbow.storage], resources: [oxbowvolumes, oxbowreplicas, oxbownodes, oxbowpools], verbs: [list, watch, create, update, delete]}
+{{- if ne (include "oxbow.onOff" .Values.podFailOver) "off" }}
+# It taints a dead node, and deletes its pods.
+- {apiGroups: [""], resources: [nodes, nodes/status], verbs: [patch]}
+- {apiGroups: [""], resources: [pods], verbs: [list, delete]}
+- {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [list]}
+{{- end }}
+{{- if .Values.snapshots.enabled }}
+# The snapshotter.
+- apiGroups: [snapshot.storage.k8s.io, groupsnapshot.storage.k8s.io]
+  resources: [volumesnapshotclasses, volumegroupsnapshotclasses]
+  verbs: [get, list, watch]
+- apiGroups: [snapshot.storage.k8s.io, groupsnapshot.storage.k8s.io]
+  resources: [volumesnapshotcontents, volumegroupsnapshotcontents]
+  verbs: [get, list, watch, update, patch]
+- apiGroups: [snapshot.storage.k8s.io, groupsnapshot.storage.k8s.io]
+  resources: [volumesnapshotcontents/status, volumegroupsnapshotcontents/status]
+  verbs: [update, patch]
+{{- end }}
+{{- if include "oxbow.runsSnapshotController" . }}
+# The snapshot controller.
+- {apiGroups: [snapshot.storage.k8s.io], resources: [volumesnapshots], verbs: [create, patch, delete]}
+- {apiGroups: [groupsnapshot.storage.k8s.io], resources: [volumegroupsnapshots], verbs: [get, list, watch, update, patch]}
+- apiGroups: [snapshot.storage.k8s.io, groupsnapshot.storage.k8s.io]
+  resources: [volumesnapshotcontents, volumegroupsnapshotcontents]
+  verbs: [create, delete]
+- apiGroups: [snapshot.storage.k8s.io, groupsnapshot.storage.k8s.io]
+  resources: [volumesnapshots/status, volumegroupsnapshots/status]
+  verbs: [update, patch]
+{{- end }}
+{{- if .Values.snapshots.metadata }}
+# The SnapshotMetadata service checks who calls it.
+- {apiGroups: [cbt.storage.k8s.io], resources: [snapshotmetadataservices], verbs: [get, list]}
+- {apiGroups: [authentication.k8s.io], resources: [tokenreviews], verbs: [create]}
+- {apiGroups: [authorization.k8s.io], resources: [subjectaccessreviews], verbs: [create]}
+{{- end }}
+{{- end -}}
+
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: oxbow-node, namespace: {{ .Release.Namespace | quote }}}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: oxbow-controller, namespace: {{ .Release.Namespace | quote }}}
+{{- include "oxbow.role" (list . "oxbow-node" "Role" "oxbow.rules.node") }}
+{{- include "oxbow.role" (list . "oxbow-controller" "Role" "oxbow.rules.controller") }}
+{{- include "oxbow.role" (list . "oxbow-controller" "ClusterRole" "oxbow.rules.cluster") }}

@@ -1,0 +1,107 @@
+# docs/kubernetes.md explains the setup. values.schema.json refuses unknown keys and wrong types.
+
+image:
+  # Required: where you pushed the image of `make image`, such as registry.example.com/oxbow.
+  repository: ""
+  # The default is the chart's appVersion. A tag or digest in `repository` works too.
+  tag: ""
+  pullPolicy: IfNotPresent
+# As in a pod: [{name: SECRET}]
+imagePullSecrets: []
+
+# Where the data goes. Each pool is on every node, or on those that it names.
+#   - {name: ssd, disk: /dev/disk/by-id/nvme-EXAMPLE, nodes: [node-a]}
+#   - {name: bulk, folder: /mnt/bulk, size: 500Gi}
+# A disk must be blank or hold an Oxbow pool. A folder (by default dataDir) gets the sparse file NAME.pool.
+# Its size counts when it is created, and may be a share of the file system; the default is 50%.
+pools:
+  - name: default
+
+# Host folders. dataDir keeps each node's identity and its list of pools: never change it after the first install.
+dataDir: /var/lib/oxbow
+# k0s: /var/lib/k0s/kubelet. MicroK8s: /var/snap/microk8s/common/var/lib/kubelet.
+kubeletDir: /var/lib/kubelet
+# For loading nvme-tcp. "" if the hosts have no such folder.
+modulesDir: /lib/modules
+
+# The nodes that run Oxbow. Pods can use volumes only on these.
+nodeSelector: {}
+tolerations: []
+affinity: {}
+# Replicas spread across zones: {rack-1: [node-a, node-b], rack-2: [node-c]}. Other nodes are each a zone of their own.
+zones: {}
+
+network:
+  # The storage network, such as 10.1.0.0/24. The default is each node's address in Kubernetes.
+  cidr: ""
+  port: 4420
+  # Encrypts replication: off, on or required. In a running cluster, go through "on" first.
+  tls: "off"
+  # A Secret with the key `secret`, of at least 32 random characters, with which nodes authenticate each other.
+  # By default one is generated and kept. Name your own if you deploy with `helm template` or Argo CD.
+  existingSecret: ""
+
+preflight:
+  # false lets pods use volumes on nodes without NVMe/TCP or multipath, where a restart or fail-over can be an I/O error.
+  requireNvme: true
+
+storageClass:
+  create: true
+  name: oxbow
+  isDefault: false
+  # auto: 3, or the number of nodes at the first install if that is less.
+  replicas: auto
+  reclaimPolicy: Delete
+  # More parameters (docs/csi.md).
+  parameters: {}
+
+snapshots:
+  enabled: true
+  className: oxbow
+  deletionPolicy: Delete
+  # Runs Kubernetes' snapshot controller. auto: if the cluster had no snapshot CRDs, which the chart then installs too.
+  controller: auto
+  # Serves changed blocks to backup programs (the SnapshotMetadata service).
+  metadata: false
+
+# Holds back `kubectl drain` while a node has the last in-sync replica of a volume.
+drainProtection: true
+# When the pods of a dead node are started elsewhere, and when a deleted node is removed from Oxbow. Both may be "off".
+podFailOver: 25s
+removeNodesAfter: 5m
+
+monitoring:
+  # A ServiceMonitor, a PrometheusRule with the alerts, and the Grafana dashboard. Needs the Prometheus operator.
+  enabled: false
+  # What your Prometheus selects by, such as {release: kube-prometheus-stack}.
+  labels: {}
+  dashboardLabels: {grafana_dashboard: "1"}
+  interval: 30s
+
+daemon:
+  # More options for oxbowd, such as ["--reactors=2"].
+  extraArgs: []
+
+# Provisioning, attaching, resizing and snapshots. These pods call the daemon of their node, so they run on Oxbow's nodes.
+controller:
+  replicas: 2
+  # Narrows nodeSelector.
+  nodeSelector: {}
+
+priorityClassName: system-node-critical
+
+# A CPU limit on the daemon delays I/O, and exceeding a memory limit pauses the node's volumes.
+resources:
+  daemon: {requests: {cpu: 100m, memory: 128Mi}}
+  driver: {requests: {cpu: 10m, memory: 32Mi}}
+  sidecars: {requests: {cpu: 5m, memory: 24Mi}}
+
+sidecars:
+  registry: registry.k8s.io/sig-storage
+  registrar: csi-node-driver-registrar:v2.17.0
+  provisioner: csi-provisioner:v6.3.0
+  attacher: csi-attacher:v4.12.0
+  resizer: csi-resizer:v2.2.1
+  snapshotter: csi-snapshotter:v8.6.0
+  snapshotController: snapshot-controller:v8.6.0
+  snapshotMetadata: csi-snapshot-metadata:v1.1.0
