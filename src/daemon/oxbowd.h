@@ -13,6 +13,7 @@
  *     oxbowd_nvmf.c     those of NVMe over TCP
  *     oxbowd_ublk.c     block devices of this host: record, links, readiness
  *     oxbowd_meta.c     where the metastore is (oxbowd_meta.h)
+ *     oxbowd_kube.c     how the Kubernetes API server is reached
  *     oxbowd_cluster.c  the cluster that this node is one of: coming, going, who answers
  *     oxbowd_certificates.c  reloading TLS files; when certificates expire
  *     oxbowd_copies.c   copies in this node's pools, for engines of others
@@ -23,6 +24,7 @@
 
 #include "control/api/api.h"
 #include "control/meta/etcd/meta_etcd_http.h"
+#include "control/meta/kubernetes/kube_client.h"
 #include "control/node/node.h"
 #include "data/frontend/nbd/nbd.h"
 #include "data/frontend/nvmf/nvmf.h"
@@ -65,8 +67,10 @@ struct daemon_options {
 	const char *zone;			 /* of this node; NULL: one of its own */
 	uint64_t fail_over_ns, replace_ns;	 /* 0: the usual */
 	uint32_t overcommit_percent;
-	const char *metastore; /* "sqlite:PATH" or "etcd:ENDPOINTS"; NULL: in the data directory */
+	const char
+		*metastore; /* "sqlite:PATH", "etcd:ENDPOINTS" or "kubernetes"; NULL: in the data directory */
 	struct etcd_tls metastore_tls;
+	struct kube_config kube;      /* server NULL: the metastore is not in Kubernetes */
 	struct pool_option init_pool; /* path NULL: none */
 	struct pool_option pools[OPTION_LIST_MAX];
 	size_t pool_count;
@@ -76,6 +80,9 @@ struct daemon_options {
 
 /* Fills everything, with defaults. Ends the process after --help, --version (0) or a mistake (2). */
 void options_parse(int argc, char **argv, struct daemon_options *out);
+
+/* Fills what no option gave from the service account. Returns NULL, or what is wrong. Blocks. */
+char *kube_config_complete(struct kube_config *config);
 
 /* Is one of them on another host, and spoken to without TLS? Among the records are secrets of hosts. */
 #define ETCD_IN_THE_CLEAR "an etcd on another host requires TLS: use https://"

@@ -60,6 +60,10 @@ static int ticket_parse(const char *text, struct ticket *out, char *words)
 static int cluster_join(struct meta *m, const char *text, bool is_new, struct uuid *id, char *words)
 {
 	struct ticket ticket;
+	if (metastore.options->kube.server)
+		return refused(words, OXE_EXISTS,
+			       "this node is in the cluster of its Kubernetes namespace, which needs no init "
+			       "or join");
 	int err = ticket_parse(text, &ticket, words);
 	if (err)
 		return err;

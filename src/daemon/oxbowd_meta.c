@@ -1,6 +1,6 @@
 /*
  * oxbowd_meta.c: where the metastore is: an SQLite file of this daemon's own in the data directory, or where --metastore says: a file that daemons of
- * this machine share, or an etcd that daemons of many do.
+ * this machine share, or an etcd or Kubernetes namespace that daemons of many do.
  *
  * A file may say that its records went to a cluster's etcd (control/meta/meta_move.h), and how that is reached: then they are looked for there. If they are
  * still on their way, this daemon brings them there itself, whoever began.
@@ -8,6 +8,7 @@
 #include "oxbowd_meta.h"
 
 #include "base/log.h"
+#include "control/meta/kubernetes/meta_kube.h"
 #include "control/meta/meta_guard.h"
 #include "control/meta/meta_move.h"
 
@@ -198,6 +199,13 @@ static int meta_start(void *ctx, struct meta **out, char *words)
 	struct rt *rt = rt_current();
 	const char *endpoints = place_of("etcd:");
 	(void)ctx;
+	if (metastore.options->kube.server) {
+		const struct meta_kube_options kube = {.config = metastore.options->kube,
+						       .holder = metastore.options->node_name};
+		shift = told; /* it may have been restored or deleted since it was last open */
+		*out = meta_guard_new(meta_kube_open(&kube), shift, &told);
+		return 0;
+	}
 	if (!endpoints) {
 		fmutex_lock(&metastore.file_turn);
 		int err = start_from_file(rt, out, words);
@@ -216,7 +224,7 @@ static int meta_start(void *ctx, struct meta **out, char *words)
 static void meta_end(void *ctx, struct meta *m)
 {
 	(void)ctx;
-	bool is_file = !metastore.etcd;
+	bool is_file = !metastore.etcd && !metastore.options->kube.server;
 	metastore.etcd = NULL; /* before closing suspends */
 	if (is_file)
 		metastore_file_close(m);
@@ -227,8 +235,10 @@ static void meta_end(void *ctx, struct meta *m)
 static void meta_say(void *ctx, const struct meta *m, char *words)
 {
 	(void)ctx;
-	(void)m;
+	struct meta_fault fault;
 	words[0] = '\0';
+	if (metastore.options->kube.server && meta_fault_get(m, &fault))
+		snprintf(words, NODE_WORDS_SIZE, "%s", fault.message);
 	if (metastore.etcd)
 		metastore_say(metastore.etcd, words);
 }

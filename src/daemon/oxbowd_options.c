@@ -53,11 +53,13 @@ static const char help[] =
 	"                          the same on all nodes [20]\n"
 	"  --replace-after SECONDS time until an offline replica is replaced; the same on all nodes [600]\n"
 	"  --overcommit PERCENT    how much of a pool's size automatic placement may provision [200]\n"
-	"  --metastore sqlite:PATH|etcd:https://HOST:PORT,...\n"
+	"  --metastore sqlite:PATH|etcd:https://HOST:PORT,...|kubernetes\n"
 	"                          where cluster records are stored: a file shared by the daemons of\n"
-	"                          one host, or etcd for several hosts [DIR/metastore.db]\n"
+	"                          one host, etcd, or the Kubernetes API [DIR/metastore.db]\n"
 	"  --metastore-ca FILE, --metastore-cert FILE, --metastore-key FILE\n"
 	"                          PEM files: etcd's CA, and this daemon's client certificate and key\n"
+	"  --kube-server URL, --kube-ca FILE, --kube-token-file FILE, --kube-namespace NAME\n"
+	"                          for --metastore kubernetes [the pod's service account]\n"
 	"  --reactors N            I/O threads, 1 to 8; the others help when the first is busy [1]\n"
 	"  --no-discard            do not discard (TRIM) freed space\n"
 	"  --nbd ADDRESS           serve NBD on unix:PATH or tcp:HOST:PORT; repeatable [unix:DIR/nbd.sock]\n"
@@ -354,6 +356,10 @@ static const struct option_row {
 	{"copy-grace", .take = copy_grace_option},
 	{"copy-timeout", .take = copy_timeout_option},
 	{"fail-over", .take = fail_over_option},
+	{"kube-ca", .text = &given.kube.ca_file},
+	{"kube-namespace", .text = &given.kube.namespace},
+	{"kube-server", .text = &given.kube.server},
+	{"kube-token-file", .text = &given.kube.token_file},
 	{"metastore", .text = &given.metastore},
 	{"metastore-ca", .text = &given.metastore_tls.ca_file},
 	{"metastore-cert", .text = &given.metastore_tls.cert_file},
@@ -536,6 +542,8 @@ bool etcd_is_in_the_clear(const char *endpoints)
 static const char *metastore_option(const char *place, bool has_tls)
 {
 	struct text urls = {0};
+	if (strcasecmp(place, "kubernetes") == 0 || strcasecmp(place, "k8s") == 0)
+		return "kubernetes";
 	if (*place == '/')
 		return mem_printf("sqlite:%s", place);
 	if (strncmp(place, "etcd:", 5) != 0 && !text_has_prefix_any_case(place, "http"))
@@ -550,12 +558,20 @@ static const char *metastore_option(const char *place, bool has_tls)
 	return place;
 }
 
-static void metastore_check(const struct daemon_options *o)
+static void metastore_check(struct daemon_options *o)
 {
 	const char *place = o->metastore;
 	bool is_etcd = place && strncmp(place, "etcd:", 5) == 0;
-	if (place && !is_etcd && strncmp(place, "sqlite:/", 8) != 0)
-		mistake("--metastore takes sqlite:/PATH or etcd:https://HOST:PORT,..., not \"%s\"", place);
+	bool is_kube = place && strcmp(place, "kubernetes") == 0;
+	if (place && !is_etcd && !is_kube && strncmp(place, "sqlite:/", 8) != 0)
+		mistake("--metastore takes sqlite:/PATH or etcd:https://HOST:PORT,... or kubernetes, not "
+			"\"%s\"",
+			place);
+	if (!is_kube && (o->kube.server || o->kube.ca_file || o->kube.token_file || o->kube.namespace))
+		mistake("the --kube options require --metastore kubernetes");
+	const char *problem = is_kube ? kube_config_complete(&o->kube) : NULL;
+	if (problem)
+		mistake("%s", problem);
 	if (is_etcd && etcd_is_in_the_clear(place))
 		mistake("%s: " ETCD_IN_THE_CLEAR, place);
 	if (!is_etcd && (o->metastore_tls.ca_file || o->metastore_tls.cert_file || o->metastore_tls.key_file))

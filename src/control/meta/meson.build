@@ -3,7 +3,8 @@ sqlite_dep = dependency('sqlite3')
 meta_sources = files('meta.c', 'etcd/meta_etcd.c', 'etcd/meta_etcd_codec.c', 'etcd/meta_etcd_http.c',
   'etcd/meta_etcd_resolver.c', 'meta_fault.c', 'meta_guard.c', 'sqlite/meta_sqlite_lock.c',
   'meta_memory.c', 'meta_move.c', 'sqlite/meta_sqlite.c', 'sqlite/meta_sqlite_db.c',
-  'meta_state.c')
+  'meta_state.c', 'kubernetes/kube_client.c', 'kubernetes/meta_kube.c', 'log/meta_log.c', 'log/meta_log_format.c',
+  'log/meta_log_leases.c', 'log/meta_log_sync.c', 'log/meta_log_upkeep.c')
 meta_needs = [rt_dep, js_dep, sqlite_dep, dependency('libcurl'), dependency('threads')]
 meta_lib = static_library('meta', meta_sources, include_directories: inc, dependencies: meta_needs)
 meta_dep = declare_dependency(link_with: meta_lib, dependencies: meta_needs)
@@ -38,6 +39,9 @@ if products
   executable('meta_etcd_test', 'etcd/meta_etcd_test.c', dependencies: [meta_contract_dep, host_dep])
   executable('meta_etcd_mutants_test', 'etcd/meta_etcd_test.c', meta_sources, meta_contract_sources,
     c_args: '-DOXBOW_MUTANTS', dependencies: [meta_needs, sim_dep, host_dep, test_dep])
+
+  # Against kube-apiserver, which tests/kubernetes/metastore_test.py starts.
+  executable('meta_kube_test', 'kubernetes/meta_kube_test.c', dependencies: [meta_contract_dep, host_dep])
 
   # The same with bugs to plant: never part of a product.
   test('meta_mutants', executable('meta_mutants_test', 'meta_mutants_test.c', meta_sources, meta_contract_sources,

@@ -92,7 +92,7 @@ static int write_check(const struct meta_write *write, size_t *len_bytes)
 	return err;
 }
 
-static int txn_check(const struct meta_txn *txn)
+int meta_txn_check(const struct meta_txn *txn)
 {
 	size_t len_bytes = 0;
 	int err = 0;
@@ -145,7 +145,7 @@ int meta_range(struct meta *m, const struct meta_range *range, struct meta_list 
 
 int meta_commit(struct meta *m, const struct meta_txn *txn, uint64_t *revision)
 {
-	int err = txn_check(txn);
+	int err = meta_txn_check(txn);
 	return err ? err : m->ops->commit(m, txn, revision);
 }
 
@@ -254,7 +254,7 @@ static void settle_wait(struct meta *m, unsigned tries, uint64_t deadline_ns)
 int meta_commit_settled(struct meta *m, const struct meta_txn *txn, uint64_t deadline_ns, uint64_t *revision)
 {
 	bool in_doubt = false;
-	int err = txn_check(txn);
+	int err = meta_txn_check(txn);
 	if (err || !txn_can_settle(txn))
 		return err ? err : OXE_INVAL;
 	for (unsigned tries = 0;; tries++) {

@@ -49,6 +49,8 @@ struct meta_watch {
 	struct meta *meta;
 };
 
+/* Does it keep the rules and bounds of meta.h? */
+OX_CHECKED int meta_txn_check(const struct meta_txn *txn);
 /* Copies an entry onto the end. */
 void meta_list_add(struct meta_list *list, const struct meta_entry *entry);
 size_t meta_entry_size_bytes(const struct meta_entry *entry);

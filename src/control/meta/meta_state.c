@@ -140,7 +140,7 @@ static void version_compact(struct meta_state *s, struct version *v)
 
 static void state_compact(struct meta_state *s)
 {
-	if (s->revision <= s->keep_revisions)
+	if (s->revision - s->compacted <= s->keep_revisions)
 		return;
 	s->compacted = s->revision - s->keep_revisions;
 	while (!list_empty(&s->log)) {
@@ -149,6 +149,13 @@ static void state_compact(struct meta_state *s)
 			break;
 		version_compact(s, v);
 	}
+}
+
+void meta_state_load(struct meta_state *s, const struct meta_write *write, uint64_t mod_revision)
+{
+	assert(!write->is_delete && mod_revision <= s->compacted && !item_find(s, write->key));
+	version_add(s, write, mod_revision);
+	list_del(s->log.prev);
 }
 
 void meta_state_free(struct meta_state *s)

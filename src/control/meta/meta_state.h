@@ -21,6 +21,8 @@ struct meta_state {
 
 void meta_state_init(struct meta_state *s, uint64_t keep_revisions);
 void meta_state_free(struct meta_state *s);
+/* Adds a key without history, to a state whose `revision` and `compacted` were set to those of a snapshot. */
+void meta_state_load(struct meta_state *s, const struct meta_write *write, uint64_t mod_revision);
 
 OX_CHECKED int meta_state_read(struct meta_state *s, const struct meta_query *query, struct meta_list *out);
 OX_CHECKED int meta_state_commit(struct meta_state *s, const struct meta_txn *txn, uint64_t *revision);

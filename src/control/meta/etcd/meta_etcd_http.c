@@ -108,8 +108,13 @@ static CURL *easy_new(const struct etcd_http *http, struct etcd_call *call)
 	curl_easy_setopt(easy, CURLOPT_CERTINFO, (long)!call->line);
 	curl_easy_setopt(easy, CURLOPT_MAXLIFETIME_CONN, CONNECTION_LIFE_S);
 	curl_easy_setopt(easy, CURLOPT_URL, call->url);
-	curl_easy_setopt(easy, CURLOPT_POSTFIELDS, call->body);
-	curl_easy_setopt(easy, CURLOPT_HTTPHEADER, http->headers);
+	if (call->body)
+		curl_easy_setopt(easy, CURLOPT_POSTFIELDS, call->body);
+	curl_easy_setopt(easy, CURLOPT_CUSTOMREQUEST, call->method);
+	call->header_list = call->headers ? curl_slist_append(NULL, "Expect:") : NULL;
+	for (char *const *header = call->headers; header && *header; header++)
+		call->header_list = curl_slist_append(call->header_list, *header);
+	curl_easy_setopt(easy, CURLOPT_HTTPHEADER, call->headers ? call->header_list : http->headers);
 	curl_easy_setopt(easy, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
 	curl_easy_setopt(easy, CURLOPT_NOSIGNAL, 1L);
 	curl_easy_setopt(easy, CURLOPT_NOPROXY, "*");
@@ -201,7 +206,10 @@ static char *server_certificate(CURL *easy)
 static void call_end(struct etcd_http *http, struct etcd_call *call, CURLcode code)
 {
 	long status = 0;
+	curl_off_t retry_after_s = 0;
 	curl_easy_getinfo(call->easy, CURLINFO_RESPONSE_CODE, &status);
+	curl_easy_getinfo(call->easy, CURLINFO_RETRY_AFTER, &retry_after_s);
+	call->retry_after_s = retry_after_s > 0 ? (uint32_t)u64_min((uint64_t)retry_after_s, 3600) : 0;
 	call->outcome = code == CURLE_OK ? ETCD_ANSWERED : call->begun ? ETCD_LOST : ETCD_UNSENT;
 	call->server_certificate = call->line ? NULL : server_certificate(call->easy);
 	call->is_tls_failure = is_tls_failure(code, call->error);
@@ -215,6 +223,7 @@ static void call_end(struct etcd_http *http, struct etcd_call *call, CURLcode co
 	curl_multi_remove_handle(http->multi, call->easy);
 	curl_easy_cleanup(call->easy);
 	curl_slist_free_all(call->addresses);
+	curl_slist_free_all(call->header_list);
 	free(call->error);
 	text_free(&call->answer);
 	rt_post(call->rt, call_over, call);
@@ -278,7 +287,7 @@ static void call_give(struct etcd_http *http, struct etcd_call *call)
 	call->rt = rt_current();
 	call->begun = 0;
 	call->addresses = call->server_certificate = NULL;
-	call->resolve_until_ms = 0;
+	call->resolve_until_ms = call->retry_after_s = 0;
 	call->is_tls_failure = false;
 	call->answer = (struct text){0};
 	atomic_init(&call->is_stopped, false);

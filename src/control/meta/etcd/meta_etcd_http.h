@@ -39,8 +39,10 @@ enum etcd_outcome {
 
 struct etcd_call {
 	const char *url, *body;
-	uint32_t limit_ms;  /* of all of it; 0, for a stream: of connecting alone */
-	bool may_be_resent; /* asking twice is as good as once */
+	const char *method;   /* NULL: POST */
+	char *const *headers; /* ends with NULL; NULL: those for etcd */
+	uint32_t limit_ms;    /* of all of it; 0, for a stream: of connecting alone */
+	bool may_be_resent;   /* asking twice is as good as once */
 	void (*read)(void *ctx, long status, const char *text, size_t len_bytes);
 	void (*line)(void *ctx, const char *text,
 		     size_t len_bytes); /* of a stream: each line as it comes, in place of `read` */
@@ -51,13 +53,14 @@ struct etcd_call {
 	enum etcd_outcome outcome;
 	char words[ETCD_HTTP_WORDS_SIZE]; /* why it was not answered */
 	char *server_certificate; /* PEM, to be free()d, if the call is no stream and made a new TLS connection; else NULL */
-	bool is_tls_failure; /* a certificate, ours or the server's, is the reason */
+	bool is_tls_failure;	/* a certificate, ours or the server's, is the reason */
+	uint32_t retry_after_s; /* the answer's Retry-After; 0: none */
 
 	/* Private. */
 	struct list link;
 	struct rt *rt;
 	struct fiber *fiber;
-	void *easy, *addresses;
+	void *easy, *addresses, *header_list;
 	char *error;
 	uint64_t resolve_until_ms;
 	struct text answer;
