@@ -9,6 +9,8 @@ The kernel that the preflight sees is a folder of files.
 import contextlib
 import json
 import os
+import pathlib
+import re
 import signal
 import subprocess
 import sys
@@ -46,6 +48,7 @@ def environment(directory, kernel=None, **variables):
     return {
         "PATH": f"{directory}/bin:{os.path.dirname(harness.OXBOWD)}:{os.environ['PATH']}:/usr/sbin",
         "OXBOW_KERNEL_ROOT": f"{directory}/kernel",
+        "OXBOW_SOCKET": f"{directory}/data/oxbow.sock",
         "NODE_NAME": "node-a",
         "NODE_IP": "127.0.0.1",
         "OXBOW_PORT": str(harness.free_port()),
@@ -156,6 +159,19 @@ def a_killed_daemon_is_restarted_in_its_container_and_a_wrong_option_ends_the_co
     expect_refusal(finished(["daemon", "--reactors=99"]), "--reactors", status=2)
 
 
+def a_container_waits_for_the_daemon_of_the_pod_that_it_replaces():
+    with harness.scratch_dir() as directory, harness.running(Container(directory)) as old:
+        waiter = re.compile(rf"-> FLOCK .*:{os.stat(f'{old.data_dir}/lock').st_ino} ")
+        new = Container(directory)
+        new.process = new.spawn()
+        try:
+            wait_until(lambda: waiter.search(pathlib.Path("/proc/locks").read_text(encoding="ascii")), "a wait for the lock")
+            old.stop()
+            new.wait_ready()
+        finally:
+            new.kill()
+
+
 def a_disk_that_holds_something_is_named_by_the_probe_and_left_alone():
     with harness.scratch_dir() as directory:
         for name in ("ext4", "raw", "blank"):
@@ -253,9 +269,9 @@ def the_probe_passes_only_once_the_nodes_replicas_are_in_sync_and_another_key_ne
 
 
 def metrics_are_served_on_the_pods_address():
-    with harness.scratch_dir() as directory, harness.running_daemon(directory) as daemon:
+    with harness.scratch_dir() as directory, harness.running_daemon(directory):
         address = f"127.94.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
-        server = subprocess.Popen([POD, "metrics"], env=environment(directory, POD_IP=address, OXBOW_SOCKET=daemon.socket))
+        server = subprocess.Popen([POD, "metrics"], env=environment(directory, POD_IP=address))
 
         def scrape():
             with (
@@ -277,6 +293,7 @@ TESTS = (
     the_preflight_names_what_a_node_lacks_and_how_to_get_it,
     a_node_gets_its_own_pools_its_zone_and_its_address_in_the_storage_network,
     a_killed_daemon_is_restarted_in_its_container_and_a_wrong_option_ends_the_container,
+    a_container_waits_for_the_daemon_of_the_pod_that_it_replaces,
     a_disk_that_holds_something_is_named_by_the_probe_and_left_alone,
     wrong_pools_and_keys_are_refused_with_their_cause,
     the_probe_passes_only_once_the_nodes_replicas_are_in_sync_and_another_key_never_does,
