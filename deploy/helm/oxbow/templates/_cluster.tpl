@@ -39,7 +39,8 @@
 {{- $name := printf "%s.%s" (index . 1) (dir (last .)) }}
 {{- $found := lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" $name }}
 {{- if $found }}
-{{- if eq (dig "metadata" "labels" "app.kubernetes.io/name" "" $found) "oxbow" }}true{{ end }}
+{{- /* Applying the original over the chart's own replaces this annotation, and hands the CRD over. */}}
+{{- if contains "Oxbow" (dig "metadata" "annotations" "api-approved.kubernetes.io" "" $found) }}true{{ end }}
 {{- else if not ((first .).Capabilities.APIVersions.Has (last .)) }}true{{ end }}
 {{- end }}
 

@@ -20,10 +20,9 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   name: {{ $plural }}.{{ .group }}
-  labels: {app.kubernetes.io/name: oxbow}
   annotations:
     helm.sh/resource-policy: keep
-    api-approved.kubernetes.io: "unapproved, a short form of the Kubernetes CSI project's definition"
+    api-approved.kubernetes.io: "unapproved, Oxbow's short form of the Kubernetes CSI project's definition"
 spec:
   group: {{ .group }}
   scope: {{ .scope }}

@@ -69,6 +69,7 @@ spec:
             failureThreshold: 3
           resources: {{ dig "resources" "daemon" dict .Values.AsMap | toJson }}
           terminationMessagePolicy: FallbackToLogsOnError
+          terminationMessagePath: /run/termination-log # the default is in the host's /dev
           # It opens disks, and the default seccomp profiles deny io_uring.
           securityContext: {privileged: true}
           volumeMounts:
@@ -87,6 +88,7 @@ spec:
             - {name: OXBOW_REQUIRE_NVME, value: {{ quote .Values.preflight.requireNvme }}}
           resources: {{ dig "resources" "driver" dict .Values.AsMap | toJson }}
           terminationMessagePolicy: FallbackToLogsOnError
+          terminationMessagePath: /run/termination-log # the default is in the host's /dev
           securityContext: {privileged: true}
           volumeMounts:
             - {name: data, mountPath: /var/lib/oxbow}

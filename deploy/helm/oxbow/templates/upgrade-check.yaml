@@ -29,6 +29,8 @@ metadata:
 spec:
   completions: {{ len $nodes }}
   parallelism: {{ len $nodes }}
+  activeDeadlineSeconds: 1800
+  ttlSecondsAfterFinished: 3600
   # Keeps every pod, so that the one that failed can be read.
   completionMode: Indexed
   backoffLimitPerIndex: 0
