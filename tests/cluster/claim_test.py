@@ -24,7 +24,8 @@ def id_of(node, ref):
 
 def claim_set(nodes, volume_id, claim):
     nodes[0].api.call("PUT", f"/v1/volumes/{volume_id}/claim", {"claim": claim})
-    harness.wait_until(lambda: all(any(v["id"] == volume_id and v["claim"] == claim for v in n.api.volumes()) for n in nodes), "the claim on every node")
+    harness.wait_until(lambda: all(any(v["id"] == volume_id and v["claim"] == claim for v in n.api.volumes()) for n in nodes),
+                       "the claim on every node")
 
 
 def table(node, *words):
@@ -43,12 +44,13 @@ def every_verb_takes_a_claim_on_a_node_that_is_not_the_primary():
 
         node.api.call("PUT", f"/v1/attachments/shop%2Fdata/{node.name}")
         expect(len(node.api.call("GET", "/v1/attachments?volume=shop%2Fdata")["attachments"]) == 1, "the request is not found by the claim")
-        for words in (f"detach V --on {node.name}", "volume show V", "volume why V", "volume grow V --size 64M", "volume limit V --iops 500", "volume extents V",
-                      "volume clients V", f"volume allow V {HOST}", f"volume disallow V {HOST} --yes", "volume scrub V", "nvme list V", "lease show V",
-                      "lease revoke V --yes", "snapshot create V one", "snapshot list V", "snapshot show V@one", "snapshot usage V@one", "snapshot rename V@one two",
-                      "volume revert V@two --yes", "volume clone V@two twin", "volume delete twin --yes", "snapshot delete V@two", "replica list V",
-                      f"replica remove V {node.pool} --yes", f"replica add V {node.pool} --wait", "volume set V --replicas 3", f"volume move V --to {node.name}",
-                      "volume rename V other"):
+        for words in (f"detach V --on {node.name}", "volume show V", "volume why V", "volume grow V --size 64M",
+                      "volume limit V --iops 500", "volume extents V", "volume clients V", f"volume allow V {HOST}",
+                      f"volume disallow V {HOST} --yes", "volume scrub V", "nvme list V", "lease show V", "lease revoke V --yes",
+                      "snapshot create V one", "snapshot list V", "snapshot show V@one", "snapshot usage V@one",
+                      "snapshot rename V@one two", "volume revert V@two --yes", "volume clone V@two twin", "volume delete twin --yes",
+                      "snapshot delete V@two", "replica list V", f"replica remove V {node.pool} --yes", f"replica add V {node.pool} --wait",
+                      "volume set V --replicas 3", f"volume move V --to {node.name}", "volume rename V other"):
             node.oxbow(*words.replace("V", "shop/data").split())
         expect(id_of(node, "shop/data") == volume_id, "renaming lost the claim")
         node.oxbow("volume", "delete", "shop/data", "--yes")
@@ -82,8 +84,11 @@ def the_longest_claim_survives_the_loss_of_the_metastore():
                 os.remove(os.path.join(directory, name))
         for node in nodes:
             node.process = node.spawn()
-        harness.wait_until(lambda: nodes[0].oxbow("cluster", "rebuild-meta", "--yes", check=False) and id_of(nodes[0], LONGEST) == volume_id,
-                           "the volume by its claim", every_s=0.2)
+
+        def is_rebuilt():
+            nodes[0].oxbow("cluster", "rebuild-meta", "--yes", check=False)
+            return id_of(nodes[0], LONGEST) == volume_id
+        harness.wait_until(is_rebuilt, "the volume by its claim", every_s=0.2)
 
 
 TESTS = [every_verb_takes_a_claim_on_a_node_that_is_not_the_primary, a_claim_names_one_volume_and_never_hides_a_local_one,
