@@ -22,8 +22,8 @@ executable('oxbow-bench', 'oxbow-bench.c', bench_sources, client_sources,
   install: true)
 
 if products
-  executable('oxbow-csi', 'oxbow-csi.c', csi_server_sources, client_sources, include_directories: inc,
-    dependencies: [csi_dep, host_text_dep, dependency('libcurl'), dependency('threads'), cc.find_library('grpc'), cc.find_library('gpr')],
+  executable('oxbow-csi', 'oxbow-csi.c', csi_server_sources, operator_sources, client_sources, include_directories: inc,
+    dependencies: [csi_dep, meta_dep, host_dep, host_text_dep, dependency('libcurl'), dependency('threads'), cc.find_library('grpc'), cc.find_library('gpr')],
     install: true)
 endif
 

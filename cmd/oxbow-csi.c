@@ -3,6 +3,7 @@
 #include "base/log.h"
 #include "base/text.h"
 #include "csi_server/csi_server.h"
+#include "operator/operator.h"
 
 #include <getopt.h>
 #include <signal.h>
@@ -82,6 +83,10 @@ static void on_signal(int number)
 
 int main(int argc, char **argv)
 {
+	if (operator_is_asked_for(argc, argv)) {
+		log_sink_set(line_print, NULL, LOG_LEVEL_INFO);
+		return operator_command(argc, argv);
+	}
 	const char *endpoint = options_parse(argc, argv);
 	log_sink_set(line_print, NULL, LOG_LEVEL_INFO);
 	signal(SIGTERM, on_signal);

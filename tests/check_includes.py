@@ -49,9 +49,10 @@ ROOMS = {
     "cli": ("base", "client", "control", "control/cluster", "data/nvme", "host", "host/attach"),
     "bench": BELOW + ("client", "control", "data/nvme", "data/nvme/host", "host"),
     "csi_server": ("base", "client", "control/csi"),
+    "operator": BELOW + ("client", "control", "control/meta", "host"),
     "daemon": BELOW + ("control", "control/api", "control/cluster", "control/context", "control/meta", "control/node", "control/peer",
                        "data/frontend", "data/nvme", "data/replica/service", "host"),
-    "cmd": ("base", "bench", "cli", "csi_server", "daemon", "host", "sim/run"),
+    "cmd": ("base", "bench", "cli", "csi_server", "daemon", "host", "operator", "sim/run"),
 }
 
 # Tests stand outside the house: they choose the world (host, sim or a double of their own) the rest runs in.
@@ -85,7 +86,7 @@ PURE_HEADERS = {
     "sanitizer/common_interface_defs.h",
     "valgrind/valgrind.h", "valgrind/memcheck.h",
 }
-REAL_ROOMS = ("host", "host/attach", "sim/run", "client", "cli", "bench", "csi_server", "daemon", "cmd")
+REAL_ROOMS = ("host", "host/attach", "sim/run", "client", "cli", "bench", "csi_server", "operator", "daemon", "cmd")
 
 class Foreign(NamedTuple):
     headers: str  # regular expressions

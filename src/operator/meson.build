@@ -1,0 +1,14 @@
+operator_sources = files(
+  'cache.c',
+  'calls.c',
+  'facts.c',
+  'fail_over.c',
+  'leader.c',
+  'nodes.c',
+  'objects.c',
+  'operator.c',
+  'options.c',
+  'plan.c',
+  'status.c',
+)
+test('operator_plan', executable('operator_plan_test', 'plan_test.c', 'plan.c', dependencies: test_dep), suite: 'unit')

@@ -1,0 +1,183 @@
+/*
+ * operator_impl.h: what the operator's files share.
+ *
+ * Two fibers on one reactor. leader.c keeps the Lease and observes the kubelets. operator.c makes passes: it reads the daemon and the
+ * cached Kubernetes objects, asks plan.h, and carries the answer out. A step that fails is logged and left to the next pass.
+ */
+#ifndef OXBOW_OPERATOR_OPERATOR_IMPL_H
+#define OXBOW_OPERATOR_OPERATOR_IMPL_H
+
+#include "control/meta/kubernetes/kube_client.h"
+#include "operator/operator.h"
+#include "operator/plan.h"
+#include "rt/rt.h"
+
+#define GROUP	    "oxbow.storage"
+#define DRIVER	    "csi." GROUP
+#define GUARD_LABEL GROUP "/guard"
+#define TICK_NS	    (2 * NS_PER_S)
+
+struct operator_options {
+	struct kube_config kube;
+	const char *socket;	    /* the daemon's */
+	const char *name;	    /* only to tell people who leads */
+	const char *guard_template; /* a PodTemplate in the namespace; NULL: drains are not held back */
+	uint64_t fail_over_ns;	    /* 0: the pods of dead nodes are left to Kubernetes */
+	uint64_t remove_after_ns;   /* 0: deleted nodes are kept */
+};
+
+int operator_run(const struct operator_options *options);
+
+enum kind {
+	KIND_NODE,
+	KIND_PV,
+	KIND_OXBOW_NODE,
+	KIND_OXBOW_POOL,
+	KIND_OXBOW_VOLUME,
+	KIND_OXBOW_REPLICA,
+	KIND_GUARD_TEMPLATE, /* from here on, only with options.guard_template */
+	KIND_GUARD_POD,
+	KIND_GUARD_BUDGET,
+	KINDS
+};
+
+/* The objects of one kind, kept current by a watch. */
+struct cache {
+	struct kube_operator *op;
+	char *path, *selector;
+	bool wakes;	    /* a change starts a pass */
+	struct js *objects; /* by name; null for one that was deleted */
+	struct kube_watch *watch;
+	bool is_current;
+};
+
+struct kube_operator {
+	struct operator_options options;
+	struct rt *rt;
+	struct kube_client *kube;
+	struct client *daemon;
+	struct cache caches[KINDS];
+	struct waitq wake;
+	bool has_news, is_stopping;
+	struct js *complaints; /* message: when it was last logged */
+
+	/* leader.c */
+	char *identity;
+	uint64_t leads_until_ns;
+	uint64_t term;		     /* counts the times that this process became the leader */
+	uint64_t daemon_answered_ns; /* a process whose daemon is down must not lead */
+	struct js *kubelets;	     /* by node name; NULL while they are not observed */
+	uint64_t kubelets_read_ns;
+
+	/* Kept between the passes of one term. */
+	struct js *node_states; /* by node id */
+	struct js *notices;	/* the last event of each subject */
+};
+
+/* What one pass knows. It owns all of it, so nothing changes while it is suspended. */
+struct pass {
+	struct kube_operator *op;
+	struct js *kube[KINDS];					/* by name */
+	const struct js *nodes, *pools, *volumes, *attachments; /* arrays, from the daemon */
+	struct js *bound_pvs;					/* by volume id */
+	struct js *volume_of_claim;				/* NAMESPACE/NAME: an index */
+	struct plan_facts facts;				/* indexed like `nodes` and `volumes` */
+	struct node_plan *plans;
+	struct js *names[KINDS]; /* of the status objects that should exist */
+	struct js *notices;
+	struct js *garbage;
+	uint64_t
+		publish_until_ns; /* then the pass ends, so that thousands of writes cannot delay a fail-over */
+	bool is_unfinished;
+};
+
+/* ---- calls.c ---- */
+
+/* By a path such as "status.phase". A value that is missing is NULL, "", 0 or false. */
+struct js *field(const struct js *object, const char *path);
+const char *field_text(const struct js *object, const char *path);
+uint64_t field_u64(const struct js *object, const char *path);
+bool field_is(const struct js *object, const char *path, const char *text);
+/* A new object under `key`, which belongs to `object`. */
+struct js *child_add(struct js *object, const char *key);
+/* The values of an object, as an array. */
+struct js *values_of(const struct js *object);
+/* Both are freed when the pass ends. */
+struct js *pass_keep(struct pass *p, struct js *value);
+const char *pass_text(struct pass *p, const char *format, ...) OX_PRINTF(2, 3);
+
+/* Logs a failure, the same one at most once a minute. */
+void complain(struct kube_operator *op, const char *what, const char *why);
+/* The caller frees the result. NULL: it failed. These suspend. */
+struct js *daemon_read(struct kube_operator *op, const char *target);
+struct js *kube_read_list(struct kube_operator *op, const char *path);
+/* These take `body`, which may be NULL, and do nothing unless this process leads. They suspend. */
+bool daemon_write(struct kube_operator *op, const char *method, const char *target, struct js *body);
+bool kube_write(struct kube_operator *op, const char *method, const char *path, struct js *body);
+/* Without a grace period, and never a newer object of the same name. `collection` is a path. */
+bool kube_delete(struct pass *p, const char *collection, const struct js *object);
+
+/* ---- cache.c ---- */
+
+void caches_init(struct kube_operator *op);
+/* The objects by name, for the caller to free; lists them again if the watch has ended. NULL: that failed. Suspends. */
+struct js *cache_snapshot(struct cache *c);
+void cache_drop(struct cache *c);
+
+/* ---- leader.c ---- */
+
+/* A fiber. It gives the Lease up and stops the reactor once is_stopping is set. */
+void leader_main(void *op);
+bool leader_is_here(const struct kube_operator *op);
+/* Fills in the kubelet's part of the facts. */
+void kubelet_facts(const struct kube_operator *op, struct plan_node *node);
+/* A kubelet fell silent a short while ago. */
+bool kubelets_are_in_doubt(const struct kube_operator *op);
+
+/* ---- facts.c ---- */
+
+/* False: the daemon or the API server did not answer, and nothing may be decided. Suspends. */
+bool facts_gather(struct pass *p);
+void facts_free(struct pass *p);
+/* The node's memory as it is stored in the status of its OxbowNode. */
+struct js *memory_encode(const struct plan_memory *memory);
+const char *duty_name(enum plan_duty duty);
+/* Its claim if it has one, else its name. */
+const char *volume_label(const struct pass *p, uint32_t volume);
+
+/* ---- objects.c ---- */
+
+/* Reserves a valid name, which is `wanted` if that is valid and free. `id` tells namesakes apart. */
+const char *object_name(struct pass *p, enum kind kind, const char *wanted, const char *id);
+void condition_add(struct js *status, const char *type, const char *value, const char *reason,
+		   const char *message);
+/* Takes `status`, and writes it if it differs. True if the object has it now. */
+bool object_put(struct pass *p, enum kind kind, const char *name, struct js *status);
+/* Deletes those whose names were not reserved in this pass. */
+void objects_prune(struct pass *p, enum kind kind);
+bool pass_has_time(struct pass *p);
+
+struct notice {
+	const char *subject;	/* events of one subject replace each other */
+	const struct js *about; /* an ObjectReference */
+	bool is_warning;
+	bool is_news; /* send it even if it is the subject's first, and no warning */
+	const char *reason, *cause, *message;
+};
+/* Sends an event if the reason or cause has changed, and repeats a warning before Kubernetes expires it. */
+void notice_send(struct pass *p, const struct notice *n);
+const struct js *node_reference(struct pass *p, const char *name);
+
+/* ---- the steps of a pass, in order ---- */
+
+void nodes_reconcile(struct pass *p);  /* nodes.c */
+void pods_fail_over(struct pass *p);   /* fail_over.c */
+void nodes_remove(struct pass *p);     /* nodes.c */
+void claims_record(struct pass *p);    /* status.c */
+void statuses_publish(struct pass *p); /* status.c */
+
+/* status.c: adds "health" and the condition Healthy, and sends the event. `noun` starts the event's reason. */
+void health_publish(struct pass *p, enum kind kind, const char *name, struct js *status, const char *noun,
+		    const char *health, struct notice notice);
+
+#endif

@@ -1,0 +1,276 @@
+/* plan.c: see plan.h. */
+#include "operator/plan.h"
+
+/* What the node's duty would be without the operator. A person who sets another one takes it over. */
+static enum plan_duty own_duty(const struct plan_node *n)
+{
+	return n->memory.duty_set != PLAN_SERVES && n->duty == n->memory.duty_set ? n->memory.duty_before
+										  : n->duty;
+}
+
+static bool is_offline(const struct plan_node *n)
+{
+	return !n->has_heartbeat && !n->is_reachable;
+}
+
+static bool has_replica_on(const struct plan_volume *v, uint32_t node, bool in_sync_only)
+{
+	for (uint32_t i = 0; i < v->replica_count; i++)
+		if (v->replicas[i].node == node && (v->replicas[i].is_in_sync || !in_sync_only))
+			return true;
+	return false;
+}
+
+static bool is_leaving(const struct node_plan *p)
+{
+	return p->state != PLAN_IN_SERVICE && p->state != PLAN_LAST_REPLICA;
+}
+
+/* An in-sync replica on a node other than `node` that is up, and that nobody has been told may go down. */
+static bool is_safe_without(const struct plan_facts *f, const struct node_plan *plans,
+			    const struct plan_volume *v, uint32_t node)
+{
+	for (uint32_t i = 0; i < v->replica_count; i++) {
+		uint32_t other = v->replicas[i].node;
+		if (!v->replicas[i].is_in_sync || other == node || other == PLAN_NONE)
+			continue;
+		const struct plan_node *n = &f->nodes[other];
+		if (n->is_reachable && !plans[other].is_gone && !is_leaving(&plans[other]) &&
+		    (own_duty(n) == PLAN_SERVES || own_duty(n) == PLAN_CORDONED))
+			return true;
+	}
+	return false;
+}
+
+/* While no replica is seen in sync, as during a restart of the only one's daemon, any may be the one that the volume waits for. */
+static bool is_needed_by(const struct plan_volume *v, uint32_t node)
+{
+	bool any_in_sync = false;
+	for (uint32_t i = 0; i < v->replica_count; i++)
+		any_in_sync |= v->replicas[i].is_in_sync;
+	return has_replica_on(v, node, any_in_sync);
+}
+
+static uint32_t last_replica_find(const struct plan_facts *f, const struct node_plan *plans, uint32_t node)
+{
+	for (uint32_t i = 0; i < f->volume_count; i++)
+		if (is_needed_by(&f->volumes[i], node) && !is_safe_without(f, plans, &f->volumes[i], node))
+			return i;
+	return PLAN_NONE;
+}
+
+/* ---- deleted and replaced nodes ---- */
+
+static bool is_replaced(const struct plan_facts *f, uint32_t node)
+{
+	const struct plan_node *n = &f->nodes[node];
+	for (uint32_t i = 0; is_offline(n) && i < f->node_count; i++) {
+		const struct plan_node *other = &f->nodes[i];
+		/* It stays replaced while its successor restarts. */
+		if (i != node && strcmp(other->name, n->name) == 0 &&
+		    (other->has_heartbeat || n->memory.is_replaced))
+			return true;
+	}
+	return false;
+}
+
+static void removal_plan(const struct plan_facts *f, uint32_t node, struct node_plan *p)
+{
+	const struct plan_node *n = &f->nodes[node];
+	p->memory.is_replaced = is_replaced(f, node);
+	p->memory.was_in_kubernetes |= n->is_in_kubernetes;
+	p->is_gone = p->memory.was_in_kubernetes && (!n->is_in_kubernetes || p->memory.is_replaced);
+	bool has_begun = n->memory.duty_set == PLAN_DRAINING;
+	if (!p->is_gone || !f->remove_after_ns || (n->gone_ns < f->remove_after_ns && !has_begun))
+		return;
+	for (uint32_t i = 0; i < f->volume_count && p->volume == PLAN_NONE; i++)
+		if (f->volumes[i].primary == node || has_replica_on(&f->volumes[i], node, false))
+			p->volume = i;
+	bool is_empty = p->volume == PLAN_NONE && !n->has_local_volumes;
+	p->state = is_empty && is_offline(n) ? PLAN_REMOVABLE : PLAN_REMOVING;
+}
+
+bool plan_discards_replica(const struct plan_facts *f, const struct node_plan *plans, uint32_t volume,
+			   uint32_t replica)
+{
+	const struct plan_volume *v = &f->volumes[volume];
+	uint32_t node = v->replicas[replica].node;
+	return node != PLAN_NONE && plans[node].state == PLAN_REMOVING && is_offline(&f->nodes[node]) &&
+	       !v->replicas[replica].is_in_sync && v->is_served && is_safe_without(f, plans, v, node);
+}
+
+/* ---- drains ---- */
+
+/* Of nodes that cannot all go, the one that is furthest along goes first. */
+enum { RANK_ALLOWED, RANK_DRAINED, RANK_IN_MAINTENANCE, RANK_NEW, RANKS };
+
+static unsigned drain_rank(const struct plan_node *n)
+{
+	if (n->allows_outage)
+		return RANK_ALLOWED;
+	if (n->memory.is_drained)
+		return RANK_DRAINED;
+	return n->duty == PLAN_MAINTENANCE ? RANK_IN_MAINTENANCE : RANK_NEW;
+}
+
+static void leaving_plan(const struct plan_facts *f, struct node_plan *plans, uint32_t node)
+{
+	const struct plan_node *n = &f->nodes[node];
+	struct node_plan *p = &plans[node];
+	p->volume = PLAN_NONE;
+	for (uint32_t i = 0; i < f->volume_count && p->volume == PLAN_NONE && !n->memory.is_drained; i++) {
+		const struct plan_volume *v = &f->volumes[i];
+		bool is_moving = v->primary == node || (!v->is_served && has_replica_on(v, node, true));
+		if (is_moving && is_safe_without(f, plans, v, node))
+			p->volume = i;
+	}
+	if (n->has_fixed_device && n->duty != PLAN_MAINTENANCE)
+		p->state = PLAN_DEVICE_ATTACHED;
+	else if (p->volume == PLAN_NONE && (n->duty == PLAN_MAINTENANCE || n->duty == PLAN_DRAINING))
+		p->state = PLAN_DRAINED;
+}
+
+/* Maintenance would keep the primaries of a node that leaves from moving here. */
+static bool takes_primaries(const struct plan_facts *f, const struct node_plan *plans, uint32_t node)
+{
+	for (uint32_t i = 0; i < f->volume_count; i++) {
+		const struct plan_volume *v = &f->volumes[i];
+		for (uint32_t k = 0; k < v->replica_count; k++) {
+			uint32_t other = v->replicas[k].node;
+			if (other != PLAN_NONE && is_leaving(&plans[other]) && has_replica_on(v, node, true))
+				return true;
+		}
+	}
+	return false;
+}
+
+static void duty_plan(const struct plan_facts *f, struct node_plan *plans, uint32_t node)
+{
+	const struct plan_node *n = &f->nodes[node];
+	struct node_plan *p = &plans[node];
+	enum plan_duty own = own_duty(n);
+	bool is_held = p->state == PLAN_LAST_REPLICA;
+	bool wants_maintenance = p->state == PLAN_MOVING || p->state == PLAN_DRAINED ||
+				 (is_held && !n->has_fixed_device && !takes_primaries(f, plans, node));
+	p->duty = own;
+	if (p->state == PLAN_REMOVING || p->state == PLAN_REMOVABLE)
+		p->duty = PLAN_DRAINING;
+	else if (p->is_gone) /* it may register again in a moment */
+		p->duty = n->duty;
+	else if (wants_maintenance && own != PLAN_DRAINING)
+		p->duty = PLAN_MAINTENANCE;
+
+	/* The memory holds one duty, so it must describe the node whether or not this change arrives. */
+	if (n->duty != own && n->duty != p->duty) {
+		p->duty = own;
+		return;
+	}
+	p->memory.duty_set = p->duty == own ? PLAN_SERVES : p->duty;
+	p->memory.duty_before = p->duty == own ? PLAN_SERVES : own;
+}
+
+/* ---- dead nodes ---- */
+
+static bool kubelet_is_heard(const struct plan_facts *f, const struct plan_node *n)
+{
+	return n->kubelet_renewed && n->kubelet_silent_ns <= f->fail_over_ns / 2;
+}
+
+/* Two independent witnesses, the daemon's peers and the kubelet's Lease, and only while at least half of the kubelets get through. */
+static void liveness_plan(const struct plan_facts *f, struct node_plan *plans)
+{
+	uint32_t members = 0, heard = 0;
+	for (uint32_t i = 0; i < f->node_count; i++) {
+		bool is_member = f->nodes[i].is_in_kubernetes && !plans[i].is_gone;
+		members += is_member;
+		heard += is_member && kubelet_is_heard(f, &f->nodes[i]);
+	}
+	for (uint32_t i = 0; i < f->node_count; i++) {
+		const struct plan_node *n = &f->nodes[i];
+		plans[i].is_alive = !f->fail_over_ns || kubelet_is_heard(f, n);
+		plans[i].is_dead = f->fail_over_ns && n->is_in_kubernetes && !plans[i].is_gone &&
+				   is_offline(n) && n->kubelet_silent_ns >= f->fail_over_ns &&
+				   2 * heard >= members;
+		assert(!plans[i].is_alive || !plans[i].is_dead);
+	}
+}
+
+void plan_nodes(const struct plan_facts *f, struct node_plan *plans)
+{
+	for (uint32_t i = 0; i < f->node_count; i++) {
+		plans[i] = (struct node_plan){.volume = PLAN_NONE, .memory = f->nodes[i].memory};
+		removal_plan(f, i, &plans[i]);
+	}
+
+	/* One at a time, so that two nodes never count on each other. */
+	for (unsigned rank = 0; rank < RANKS; rank++) {
+		for (uint32_t i = 0; i < f->node_count; i++) {
+			const struct plan_node *n = &f->nodes[i];
+			if (!n->is_cordoned || plans[i].is_gone || drain_rank(n) != rank)
+				continue;
+			plans[i].volume = n->allows_outage ? PLAN_NONE : last_replica_find(f, plans, i);
+			plans[i].state = plans[i].volume == PLAN_NONE ? PLAN_MOVING : PLAN_LAST_REPLICA;
+		}
+	}
+	for (uint32_t i = 0; i < f->node_count; i++)
+		if (plans[i].state == PLAN_MOVING)
+			leaving_plan(f, plans, i);
+	for (uint32_t i = 0; i < f->node_count; i++) {
+		duty_plan(f, plans, i);
+		plans[i].memory.is_drained = plans[i].state == PLAN_DRAINED;
+	}
+	liveness_plan(f, plans);
+}
+
+/* ---- pods ---- */
+
+static bool is_served_elsewhere(const struct plan_volume *v, uint32_t node)
+{
+	return v->is_served && v->primary != node;
+}
+
+static enum pod_verdict pod_judge(const struct plan_facts *f, uint32_t node, const struct plan_pod *pod)
+{
+	if (!pod->volume_count)
+		return POD_IGNORED;
+	if (pod->opts_out)
+		return POD_OPTED_OUT;
+	if (!pod->is_replaced_if_deleted)
+		return POD_NOT_REPLACED;
+	if (pod->has_other_storage)
+		return POD_OTHER_STORAGE;
+	for (uint32_t i = 0; i < pod->volume_count; i++) {
+		const struct plan_volume *v = &f->volumes[pod->volumes[i]];
+		if (!v->enforces_lease || (pod->has_started && !v->was_leased))
+			return POD_UNFENCED;
+		if (!is_served_elsewhere(v, node))
+			return POD_UNAVAILABLE;
+	}
+	return POD_MOVES;
+}
+
+void plan_pods(const struct plan_facts *f, uint32_t node, struct plan_pod *pods, uint32_t pod_count,
+	       bool *may_detach)
+{
+	for (uint32_t i = 0; i < f->volume_count; i++)
+		may_detach[i] = f->volumes[i].enforces_lease && is_served_elsewhere(&f->volumes[i], node);
+	for (uint32_t i = 0; i < pod_count; i++)
+		pods[i].verdict = pod_judge(f, node, &pods[i]);
+
+	/* Fencing cuts off the whole node, so a pod that stays keeps its volumes, and they keep their other pods. */
+	for (bool has_changed = true; has_changed;) {
+		has_changed = false;
+		for (struct plan_pod *pod = pods; pod < pods + pod_count; pod++) {
+			for (uint32_t k = 0; k < pod->volume_count; k++) {
+				bool *is_free = &may_detach[pod->volumes[k]];
+				if (*is_free == (pod->verdict == POD_MOVES))
+					continue;
+				if (*is_free)
+					*is_free = false;
+				else
+					pod->verdict = POD_SHARES_VOLUME;
+				has_changed = true;
+			}
+		}
+	}
+}

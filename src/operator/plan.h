@@ -1,0 +1,124 @@
+/*
+ * plan.h: the operator's decisions about nodes and pods. Pure functions: no I/O and no clock. They are asked again in every pass, so a
+ * step that failed or was interrupted is simply decided again.
+ *
+ *     facts, in this order                                               state            Oxbow's node
+ *     its Kubernetes node has been deleted or replaced for long enough   REMOVING         is drained
+ *       and it is offline, and no volume needs it                        REMOVABLE        is forgotten
+ *     it is not cordoned                                                 IN_SERVICE       is left as people set it
+ *     a volume would have no in-sync replica on a node that stays        LAST_REPLICA     is in maintenance, unless primaries must move to it
+ *     it has a device that cannot follow its primary                     DEVICE_ATTACHED  is left as people set it
+ *     it is a primary, or a volume on it is not served yet               MOVING           is in maintenance
+ *     otherwise                                                          DRAINED          is in maintenance; only now may `kubectl drain` end
+ */
+#ifndef OXBOW_OPERATOR_PLAN_H
+#define OXBOW_OPERATOR_PLAN_H
+
+#include "base/base.h"
+
+#define PLAN_NONE	  UINT32_MAX
+#define PLAN_REPLICAS_MAX 8u
+
+enum plan_duty { PLAN_SERVES, PLAN_CORDONED, PLAN_DRAINING, PLAN_MAINTENANCE, PLAN_DUTIES };
+
+enum plan_state {
+	PLAN_IN_SERVICE,
+	PLAN_LAST_REPLICA,
+	PLAN_DEVICE_ATTACHED,
+	PLAN_MOVING,
+	PLAN_DRAINED,
+	PLAN_REMOVING,
+	PLAN_REMOVABLE,
+	PLAN_STATES
+};
+
+/* What the facts do not show. It is stored before the plan is carried out, and comes back with the next facts. All zero at first. */
+struct plan_memory {
+	bool was_in_kubernetes; /* a host outside Kubernetes is never removed */
+	bool is_replaced;
+	bool is_drained;
+	enum plan_duty duty_set;    /* by the operator; PLAN_SERVES: none */
+	enum plan_duty duty_before; /* and what it restores */
+};
+
+struct plan_node {
+	const char *name; /* the same in Oxbow and Kubernetes; not unique while a node is being replaced */
+	enum plan_duty duty;
+	bool has_heartbeat, is_reachable;
+	bool has_local_volumes;
+	bool has_fixed_device; /* ublk or NBD, which needs the primary on its host */
+
+	bool is_in_kubernetes, is_cordoned;
+	bool allows_outage; /* a person accepts that draining it makes volumes unavailable */
+	uint64_t gone_ns;   /* for how long the plan has said is_gone */
+
+	uint64_t
+		kubelet_silent_ns; /* without a renewal of its Lease, while the API server answered throughout */
+	bool kubelet_renewed; /* that silence began with a renewal, not with the start of the observation */
+
+	struct plan_memory memory;
+};
+
+struct plan_replica {
+	uint32_t node; /* an index, or PLAN_NONE */
+	bool is_in_sync;
+};
+
+struct plan_volume {
+	uint32_t primary; /* an index, or PLAN_NONE */
+	bool is_served;
+	bool enforces_lease; /* on every node that could become its primary */
+	bool was_leased;     /* ever; a host that attached it without a lease cannot be fenced */
+	uint32_t replica_count;
+	struct plan_replica replicas[PLAN_REPLICAS_MAX];
+};
+
+struct plan_facts {
+	uint64_t fail_over_ns, remove_after_ns; /* 0: never */
+	uint32_t node_count, volume_count;
+	const struct plan_node *nodes;
+	const struct plan_volume *volumes;
+};
+
+struct node_plan {
+	enum plan_state state;
+	uint32_t volume; /* one that it waits for, or PLAN_NONE */
+	enum plan_duty duty;
+	bool is_gone;  /* its Kubernetes node was deleted, or is another Oxbow node now */
+	bool is_dead;  /* its pods are to run elsewhere */
+	bool is_alive; /* certainly: pods may be scheduled there again */
+	struct plan_memory memory;
+};
+
+/* Fills one plan for each node. */
+void plan_nodes(const struct plan_facts *f, struct node_plan *plans);
+/* May this replica be removed without waiting for its replacement? */
+bool plan_discards_replica(const struct plan_facts *f, const struct node_plan *plans, uint32_t volume,
+			   uint32_t replica);
+
+/* ---- the pods of a dead node ---- */
+
+enum pod_verdict {
+	POD_IGNORED, /* it has no Oxbow volume */
+	POD_MOVES,
+	POD_OPTED_OUT,
+	POD_NOT_REPLACED,  /* no controller would start it elsewhere */
+	POD_OTHER_STORAGE, /* which Oxbow cannot fence */
+	POD_UNFENCED,
+	POD_UNAVAILABLE,   /* one of its volumes is not served by another node */
+	POD_SHARES_VOLUME, /* with a pod that stays */
+	POD_VERDICTS
+};
+
+struct plan_pod {
+	bool is_replaced_if_deleted, has_started, has_other_storage, opts_out;
+	uint32_t volume_count;
+	uint32_t *volumes;
+	enum pod_verdict verdict; /* the result */
+};
+
+/* `may_detach` has one entry for each volume: it is served elsewhere, and no pod that stays on `node` uses it. */
+void plan_pods(const struct plan_facts *f, uint32_t node, struct plan_pod *pods, uint32_t pod_count,
+	       bool *may_detach);
+
+#endif

@@ -1,0 +1,265 @@
+#!/usr/bin/python3
+"""The operator against a real API server: status objects, events, drains, and nodes that die or are deleted.
+
+    tests/kubernetes/operator_test.py [NAME ...]
+"""
+import os
+import subprocess
+import sys
+import time
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import harness  # noqa: E402
+from harness import GIB, MIB, expect, new_id  # noqa: E402
+from kubernetes import operator_world  # noqa: E402
+from kubernetes.operator_world import CONTAINERS, DRIVER, FAIL_OVER_S, GROUP, LIMIT_S, wait, world  # noqa: E402
+
+SERVER = None
+
+
+def renewals_pass(w, count):
+    """The leader renews its Lease every 2 s. Returns its other writes meanwhile."""
+    start = len(w.writes())
+    wait(lambda: w.writes()[start:].count("leases") >= count, f"{count} renewals")
+    return [resource for resource in w.writes()[start:] if resource != "leases"]
+
+
+def duties(node):
+    return [n["duty"] for n in sorted(node.api.call("GET", "/v1/nodes")["nodes"], key=lambda n: n["name"])]
+
+
+def pod_make(w, name, node, claims, is_controlled=True, volumes=()):
+    """As its kubelet and the driver leave it: running, with its volumes leased, attached and in use."""
+    owner = w.server.call("POST", f"/api/v1/namespaces/{w.namespace}/configmaps", {"metadata": {"name": name}})["metadata"]
+    owners = [{"apiVersion": "v1", "kind": "ConfigMap", "name": name, "uid": owner["uid"], "controller": is_controlled}]
+    mounts = [{"name": claim, "persistentVolumeClaim": {"claimName": claim}} for claim in claims] + list(volumes)
+    container = {**CONTAINERS[0], "volumeMounts": [{"name": m["name"], "mountPath": "/" + m["name"]} for m in mounts]}
+    w.server.call("POST", f"/api/v1/namespaces/{w.namespace}/pods", {
+        "metadata": {"name": name, "ownerReferences": owners},
+        "spec": {"nodeName": node.name, "containers": [container], "volumes": mounts}})
+    tokens = []
+    for claim in claims:
+        volume_id = w.volume(claim)["id"]
+        tokens.append(node.api.call("POST", f"/v1/volumes/{volume_id}/lease", {"node": node.name, "claim": new_id()})["token"])
+        status = {"volumesInUse": [*in_use(w, node), f"kubernetes.io/csi/{DRIVER}^{volume_id}"]}
+        w.patch(f"/api/v1/nodes/{node.name}/status", {"status": status})
+    wait(lambda: pods(w).get(name) == "Running", f"pod {name} running")
+    return tokens
+
+
+def pods(w):
+    return {p["metadata"]["name"]: p["status"]["phase"] for p in w.items(f"/api/v1/namespaces/{w.namespace}/pods")}
+
+
+def in_use(w, node):
+    return w.server.call("GET", f"/api/v1/nodes/{node.name}")["status"].get("volumesInUse", [])
+
+
+def taints(w, node):
+    return [t["key"] for t in w.server.call("GET", f"/api/v1/nodes/{node.name}")["spec"].get("taints", []) if "oxbow" in t["key"]]
+
+
+def attached(w):
+    return sorted(a["spec"]["source"]["persistentVolumeName"].split("-")[-1] for a in w.items("/apis/storage.k8s.io/v1/volumeattachments"))
+
+
+def qemu_io(node, export, command):
+    return subprocess.run(["qemu-io", "-f", "raw", "-c", command, node.uri(export)], capture_output=True, check=False).returncode == 0
+
+
+def kubectl_shows_health_and_events_and_an_idle_operator_writes_only_its_lease():
+    with world(SERVER, "shop") as w:
+        n0, _, n2 = w.nodes
+        volume_id = w.claim_make("data", "p0,p1,p2")
+        wait(lambda: n2.oxbow("volume", "show", "shop/data", check=False).returncode == 0, "the volume by its claim")
+        for name in ("Odd_Name.", "odd-namex"):
+            n0.api.call("POST", "/v1/volumes", {"name": name, "pool": "p0", "size_bytes": MIB})
+        wait(lambda: len(w.items(f"{GROUP}/oxbowreplicas")) == 5, "an object for each replica")
+        SERVER.kubectl("api-resources")  # kubectl looks categories up in its cache only
+        rows = [line.split() for line in SERVER.kubectl("get", "oxbow").splitlines()]
+        for row in ("oxbowvolume.oxbow.storage/pvc-shop-data shop/data 32 MiB 0 B healthy 3/3 n0",
+                    "oxbowreplica.oxbow.storage/pvc-shop-data.n1.p1 shop/data n1 p1 in-sync",
+                    "oxbownode.oxbow.storage/n0 healthy InService 1 1", "oxbowpool.oxbow.storage/n2.p2 n2 healthy"):
+            expect(row.split() in (r[:len(row.split())] for r in rows), f"no row {row!r} in {rows}")
+        renewals_pass(w, 3)
+        idle = renewals_pass(w, 6)
+        expect(not idle and not w.events("data"), f"writes while idle: {idle}; events: {w.events('data')}")
+
+        n2.stop()
+        wait(lambda: "VolumeDegraded" in w.events("data") and "OxbowNodeUnavailable" in w.events("n2"), "events of the outage")
+        expect("shop/data is degraded" in SERVER.kubectl("describe", "pvc", "-n", "shop", "data"), "the claim does not show its event")
+        SERVER.kubectl("wait", "--for=condition=Healthy=false", "oxbowvolume/pvc-shop-data", f"--timeout={LIMIT_S}s")
+        os.rename(n2.pool_path(), n2.pool_path() + ".away")
+        n2.process = n2.spawn()
+        wait(lambda: "OxbowPoolUnavailable" in w.events("n2"), "an event of the missing disk")
+        expect("Pool p2 on n2 is unavailable" in SERVER.kubectl("describe", "node", "n2"), "the node does not show its event")
+        os.rename(n2.pool_path() + ".away", n2.pool_path())
+        wait(lambda: "VolumeHealthy" in w.events("data") and "OxbowPoolHealthy" in w.events("n2"), "events of the recovery")
+
+        SERVER.kubectl("delete", "oxbowvolumes", "--all", "--wait=false")
+        wait(lambda: w.volume("data").get("id") == volume_id, "the deleted object, written again")
+        n0.api.volume_delete(volume_id)
+        wait(lambda: not w.volume("data") and len(w.items(f"{GROUP}/oxbowreplicas")) == 2, "no object of the deleted volume")
+        SERVER.kubectl("delete", "podtemplate", "-n", "oxbow", "guard")
+        wait(lambda: not w.items("/api/v1/namespaces/oxbow/pods") and not w.items("/apis/policy/v1/namespaces/oxbow/poddisruptionbudgets"),
+             "no guard after uninstalling")
+
+
+def a_drain_moves_primaries_and_waits_for_a_second_replica_and_the_next_leader_undoes_it():
+    with world(SERVER, "drain") as w:
+        n0, n1, n2 = w.nodes
+        w.claim_make("three", "p2,p0,p1")
+        w.claim_make("one", "p2")
+        drain = w.drain("n2")
+        w.wait_node("n2", state="DrainBlocked", duty="maintenance", primaries=1)
+        wait(lambda: "disruption budget" in w.log("drain-n2"), "a refused eviction")
+        expect(drain.poll() is None and "drain/one has no in-sync replica" in SERVER.kubectl("describe", "node", "n2"), "not held")
+        n0.oxbow("volume", "set", "drain/one", "--replicas", "2")
+        expect(drain.wait(LIMIT_S) == 0, w.log("drain-n2"))
+        n2.kill()
+        for volume in n0.api.volumes():
+            expect(volume["node"] != "n2" and volume["health"] != "unavailable", f"it needed the drained node: {volume}")
+
+        w.operators["n0"].terminate()
+        expect(w.operators["n0"].wait(LIMIT_S) == 0 and w.leader() != "n0", "the leader kept its Lease when it was stopped")
+        n2.start()
+        SERVER.kubectl("uncordon", "n2")
+        wait(lambda: duties(n1) == ["serves"] * 3 and len(w.guards()) == 3, "n2 back in service")
+
+
+def of_two_nodes_drained_at_once_that_share_a_volume_one_waits():
+    with world(SERVER, "two") as w:
+        w.claim_make("a", "p1,p2")
+        w.claim_make("b", "p2,p1")
+        drains = {name: w.drain(name) for name in ("n1", "n2")}
+        first = wait(lambda: next((name for name, drain in drains.items() if drain.poll() == 0), None), "one finished drain")
+        second = "n1" if first == "n2" else "n2"
+        w.wait_node(second, state="DrainBlocked", primaries=2)
+        renewals_pass(w, 4)
+        expect(drains[second].poll() is None, "both were drained")
+        SERVER.kubectl("uncordon", first)
+        expect(drains[second].wait(LIMIT_S) == 0, w.log(f"drain-{second}"))
+
+        wait(lambda: first in w.guards(), "its guard")
+        drain = w.drain(first)
+        w.wait_node(first, state="DrainBlocked")
+        SERVER.kubectl("annotate", "node", first, "oxbow.storage/allow-outage=true")
+        expect(drain.wait(LIMIT_S) == 0, w.log(f"drain-{first}"))
+
+
+def the_pods_of_a_dead_node_are_fenced_and_deleted_although_the_leader_died_with_it():
+    with world(SERVER, "dead") as w:
+        n0, n1, _ = w.nodes
+        ids = {claim: w.claim_make(claim, "p0" if claim == "solo" else "p0,p1,p2") for claim in ("db", "solo", "bare", "mixed")}
+        token, = pod_make(w, "db-0", n0, ["db"])
+        pod_make(w, "solo-0", n0, ["solo"])
+        pod_make(w, "bare-0", n0, ["bare"], is_controlled=False)
+        deep = {"spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}
+        pod_make(w, "mixed-0", n0, ["mixed"], volumes=[{"name": "other", "ephemeral": {"volumeClaimTemplate": deep}}])
+        wait(lambda: "db" in attached(w), "a VolumeAttachment")
+        expect(qemu_io(n0, f"pvc-dead-db:lease:{token}", "write -P 7 0 1M"), "the holder cannot write")
+
+        began = time.monotonic()
+        w.kubelets.remove("n0")
+        w.operators["n0"].kill()
+        n0.kill()
+        wait(lambda: "db-0" not in pods(w) and "db" not in attached(w), "the pod deleted and its volume detached")
+        print(f"   detached {time.monotonic() - began:.0f} s after the node died")
+        expect(taints(w, n0) == ["oxbow.storage/unreachable"], "the scheduler may choose the dead node")
+        expect(sorted(pods(w)) == ["bare-0", "mixed-0", "solo-0"] and len(in_use(w, n0)) == 3, f"{pods(w)}, {in_use(w, n0)}")
+        wait(lambda: all(w.events(pod).count("OxbowNoFailOver") == 1 for pod in pods(w)), "an event on each pod that stays")
+        holders = {claim: len(n1.api.volume(volume_id)["lease"]["holders"]) for claim, volume_id in ids.items()}
+        expect(holders == {"db": 0, "solo": 1, "bare": 1, "mixed": 1}, f"{holders}")
+        primary = next(n for n in w.nodes if n.name == n1.api.volume(ids["db"])["node"])
+        expect(not qemu_io(primary, f"pvc-dead-db:lease:{token}", "write -P 9 0 1M"), "the old host can still write")
+        expect(qemu_io(primary, "pvc-dead-db", "read -P 7 0 1M"), "acknowledged data is missing")
+
+        n0.start()
+        w.kubelets.add("n0")
+        wait(lambda: not taints(w, n0), "no taint on the node that is back")
+
+
+def neither_a_stopped_storage_pod_nor_an_outage_of_the_api_server_moves_a_pod():
+    with world(SERVER, "calm") as w:
+        n2 = w.nodes[2]
+        w.claim_make("db", "p2,p0,p1")
+        pod_make(w, "db-0", n2, ["db"])
+        n2.kill()
+        wait(lambda: w.volume("db")["primary"] != "n2", "another primary")
+        renewals_pass(w, FAIL_OVER_S // 2 + 2)
+        expect(pods(w) == {"db-0": "Running"}, "a pod was moved while its kubelet ran")
+
+        # Its kubelet is the last to notice that the outage is over.
+        w.kubelets.remove("n2")
+        SERVER.freeze()
+        time.sleep(FAIL_OVER_S + 2)  # the outage
+        SERVER.thaw()
+        renewals_pass(w, 4)
+        w.kubelets.add("n2")
+        renewals_pass(w, 2)
+        expect(pods(w) == {"db-0": "Running"} and not taints(w, n2), "the outage counted as the kubelet's silence")
+
+        w.kubelets.remove("n2")
+        wait(lambda: not pods(w), "the fail-over, once the node is really dead")
+
+
+def a_deleted_node_is_removed_only_when_no_volume_needs_it():
+    with world(SERVER, "gone") as w:
+        n0, _, n2 = w.nodes
+        w.claim_make("three", "p2,p0,p1")
+        w.claim_make("one", "p2")
+        n0.oxbow("volume", "set", "gone/one", "--replicas", "1")
+        expect(qemu_io(n2, "pvc-gone-one", "write -P 5 0 1M"), "cannot write")
+        n2.kill()
+        w.kubelets.remove("n2")
+        SERVER.kubectl("delete", "node", "n2")
+        wait(lambda: w.volume("three")["replicas"] == "2/2", "its replica of the other volume removed")
+        w.wait_node("n2", state="Removing")
+        renewals_pass(w, 3)
+        expect("gone/one" in w.oxbow_nodes()["n2"]["reason"] and w.guards() == ["n0", "n1"], f"{w.oxbow_nodes()}, {w.guards()}")
+
+        n2.start()
+        wait(lambda: w.volume("one")["primary"] != "n2" and
+             all(r["status"]["node"] != "n2" for r in w.items(f"{GROUP}/oxbowreplicas")), "the last replica moved away")
+        n2.kill()
+        wait(lambda: sorted(w.oxbow_nodes()) == ["n0", "n1"] and len(w.items(f"{GROUP}/oxbowpools")) == 2, "the node removed")
+        primary = next(n for n in w.nodes if n.name == w.volume("one")["primary"])
+        expect(qemu_io(primary, "pvc-gone-one", "read -P 5 0 1M"), "its data is lost")
+
+
+def a_machine_that_replaces_a_node_under_its_name_takes_over_its_replicas():
+    with world(SERVER, "swap") as w:
+        n0, _, n2 = w.nodes
+        volume_id = w.claim_make("db", "p0,p1,p2")
+        n0.oxbow("volume", "set", "swap/db", "--replicas", "3")
+        old_id = w.oxbow_nodes()["n2"]["id"]
+        n2.kill()
+        harness.remove_tree(n2.directory)
+        with harness.running(operator_world.Node(w.directory, 2)) as new:
+            new.pool_make(GIB)
+            wait(lambda: len(n0.api.call("GET", "/v1/nodes")["nodes"]) == 3 and
+                 old_id not in [n["id"] for n in n0.api.call("GET", "/v1/nodes")["nodes"]], "the old node removed")
+            wait(lambda: n0.api.volume(volume_id)["status"]["in_sync"] == 3, "a replica on the new machine")
+            wait(lambda: sorted(w.oxbow_nodes()) == w.guards() == ["n0", "n1", "n2"], "an object and a guard for each node")
+            expect(duties(n0) == ["serves"] * 3, f"{duties(n0)}")
+
+
+def wrong_options_are_named():
+    for option, words in (("--pod-fail-over=5s", "--pod-fail-over"), ("--remove-nodes-after=soon", "soon"),
+                          ("--guard-template=a/b", "--guard-template"), ("--kube-server=http://127.0.0.1:1", "https://")):
+        done = subprocess.run([operator_world.OXBOW_CSI, "--operator", option], capture_output=True, text=True, check=False, env={})
+        expect(done.returncode == 2 and words in done.stderr, f"{option}: {done.returncode}, {done.stderr}")
+
+
+TESTS = [wrong_options_are_named, kubectl_shows_health_and_events_and_an_idle_operator_writes_only_its_lease,
+         a_drain_moves_primaries_and_waits_for_a_second_replica_and_the_next_leader_undoes_it,
+         of_two_nodes_drained_at_once_that_share_a_volume_one_waits,
+         the_pods_of_a_dead_node_are_fenced_and_deleted_although_the_leader_died_with_it,
+         neither_a_stopped_storage_pod_nor_an_outage_of_the_api_server_moves_a_pod,
+         a_deleted_node_is_removed_only_when_no_volume_needs_it, a_machine_that_replaces_a_node_under_its_name_takes_over_its_replicas]
+
+if __name__ == "__main__":
+    with operator_world.control_plane() as SERVER:
+        status = harness.run_tests(TESTS, sys.argv[1:])
+    sys.exit(status)
