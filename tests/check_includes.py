@@ -102,6 +102,8 @@ FOREIGN_FILES = {
     "src/data/nvme/nvme_auth_crypto.c": Foreign(
         r"openssl/\w+\.h", r"(BN|EVP|OSSL_PARAM)_\w+", "hashes and modular exponentiation: numbers in, numbers out"),
     "src/control/js.c": Foreign(r"jansson\.h|time\.h", r"json_\w+|strftime", "JSON text and times given to it as text: it reads no clock"),
+    "src/control/meta/kubernetes/kube_client.c": Foreign(
+        r"", r"fopen(64)?|fread|__fread_chk|fclose", "reads the token on a worker thread; it never runs in the simulator"),
     "src/control/meta/sqlite/meta_sqlite_db.c": Foreign(
         r"sqlite3\.h", r"sqlite3_\w+|strerror", "the metastore of one machine; it runs on worker threads and never in the simulator"),
     "src/control/meta/etcd/meta_etcd_http.c": Foreign(
