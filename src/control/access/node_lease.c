@@ -289,6 +289,33 @@ static int acquire_once(struct node *n, const struct uuid *volume_id, const stru
 	return 0;
 }
 
+/* A machine that replaces a lost one has its name, until the lost one is forgotten. The name then means the one that holds `lease`
+ * (NULL: none is being released), else the one that is online. */
+static int holder_resolve(const struct node *n, const char *ref, const struct lease *lease, struct uuid *id,
+			  struct node_why *why)
+{
+	const struct fact_node *node;
+	unsigned online = 0;
+	int err = node_resolve(n, ref, id, why);
+	if (err != OXE_INVAL)
+		return err;
+	list_for_each (node, &n->meta->facts.nodes, link) {
+		if (strcmp(node->name, ref) != 0)
+			continue;
+		for (uint32_t i = 0; lease && i < lease->count; i++) {
+			if (uuid_equal(&lease->holders[i].node_id, &node->id)) {
+				*id = node->id;
+				return 0;
+			}
+		}
+		if (node_is_alive(n, &node->id)) {
+			*id = node->id;
+			online++;
+		}
+	}
+	return online == 1 ? 0 : err;
+}
+
 int node_lease_acquire(struct node *n, const struct uuid *volume_id, const char *node_ref, bool until_reboot,
 		       const struct lease_request *request, struct lease_holder *out, struct node_why *why)
 {
@@ -296,7 +323,7 @@ int node_lease_acquire(struct node *n, const struct uuid *volume_id, const char 
 	struct lease_request filled = *request;
 	int err = n->meta->is_known ? 0 : node_meta_away(n, why);
 	if (!err && node_ref)
-		err = node_resolve(n, node_ref, &filled.holder.node_id, why);
+		err = holder_resolve(n, node_ref, NULL, &filled.holder.node_id, why);
 	if (err)
 		return err;
 	const struct fact_node *node = facts_node(&n->meta->facts, &filled.holder.node_id);
@@ -342,7 +369,7 @@ int node_lease_release(struct node *n, const struct uuid *volume_id, enum lease_
 	struct uuid id = {0};
 	int err = n->meta->is_known ? 0 : node_meta_away(n, why);
 	if (!err && ref && uuid_parse(ref, &id)) /* by its id also a node that was forgotten */
-		err = node_resolve(n, ref, &id, why);
+		err = holder_resolve(n, ref, node_lease(n, volume_id), &id, why);
 	if (!err && ref && uuid_is_nil(&id))
 		err = why_set(why, OXE_INVAL, "%s is not a lease holder", ref);
 	if (err)
