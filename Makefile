@@ -55,6 +55,7 @@ kubernetes: deps    ## test the CSI driver on a real Kubernetes: ten minutes; ne
 	@scripts/deps kubernetes
 	@scripts/build release
 	@tests/guest.py || tests/uml/build
+	@tests/kubernetes/operator_test.py
 	@tests/kubernetes/kubernetes_test.py
 
 cover:              ## report line and branch coverage of the unit tests, in build/cover/report

@@ -91,6 +91,11 @@ void complain(struct kube_operator *op, const char *what, const char *why)
 	LOG_WARN("operator.failed", why, F_STR("request", what));
 }
 
+static bool may_write(const struct kube_operator *op)
+{
+	return leader_is_here(op) && op->term == op->pass_term;
+}
+
 /* ---- the daemon ---- */
 
 struct daemon_request {
@@ -128,7 +133,7 @@ struct js *daemon_read(struct kube_operator *op, const char *target)
 
 bool daemon_write(struct kube_operator *op, const char *method, const char *target, struct js *body)
 {
-	struct js *result = leader_is_here(op) ? daemon_call(op, method, target, body) : NULL;
+	struct js *result = may_write(op) ? daemon_call(op, method, target, body) : NULL;
 	bool is_done = result != NULL;
 	js_free(result);
 	js_free(body);
@@ -153,16 +158,19 @@ bool kube_write(struct kube_operator *op, const char *method, const char *path, 
 					     .content_type =
 						     strcmp(method, "PATCH") == 0 ? KUBE_MERGE_PATCH : NULL};
 	struct kube_reply reply = {0};
-	bool leads = leader_is_here(op);
+	bool leads = may_write(op);
 	int err = leads ? kube_call(op->kube, &request, &reply) : OXE_NOTREADY;
 	js_free(reply.body);
 	js_free(body);
+	op->failure[0] = '\0';
 	if (err == OXE_NOENT && strcmp(method, "DELETE") == 0)
 		return true;
-	if (err == OXE_DIFFERS || err == OXE_EXISTS) /* the cache was behind */
+	if (err == OXE_DIFFERS || err == OXE_EXISTS) { /* the cache was behind */
 		op->has_news = true;
-	else if (err && leads)
+	} else if (err && leads) {
 		complain(op, path, reply.message);
+		memcpy(op->failure, reply.message, sizeof(op->failure));
+	}
 	return !err;
 }
 

@@ -82,6 +82,7 @@ static struct plan_volume volume_facts(const struct js *volume, const struct js 
 				.is_served = field_is(volume, "health", "healthy") ||
 					     field_is(volume, "health", "degraded") ||
 					     field_is(volume, "health", "rebuilding"),
+				.is_being_deleted = field_is(volume, "mirror.state", "deleting"),
 				.enforces_lease = js_is_object(js_get(volume, "lease")) &&
 						  !js_length(field(volume, "lease.warnings")),
 				.was_leased = field_u64(volume, "lease.generation") > 0,
@@ -98,15 +99,19 @@ static void claims_index(struct pass *p)
 	struct js *volumes = pass_keep(p, js_object());
 	const struct js *pvs = pass_keep(p, values_of(p->kube[KIND_PV]));
 	p->bound_pvs = pass_keep(p, js_object());
+	p->orphaned_pvs = pass_keep(p, js_array());
 	p->volume_of_claim = pass_keep(p, js_object());
 	for (size_t i = 0; i < js_length(p->volumes); i++)
 		js_set_u64(volumes, field_text(js_at(p->volumes, i), "id"), i);
 	for (size_t i = 0; i < js_length(pvs); i++) {
 		struct js *pv = js_at(pvs, i);
 		const char *id = field_text(pv, "spec.csi.volumeHandle");
-		if (!field_is(pv, "spec.csi.driver", DRIVER) || !field_is(pv, "status.phase", "Bound") ||
-		    !js_get(volumes, id))
+		if (!field_is(pv, "spec.csi.driver", DRIVER) || !field_is(pv, "status.phase", "Bound"))
 			continue;
+		if (!js_get(volumes, id)) {
+			js_push_also(p->orphaned_pvs, pv);
+			continue;
+		}
 		js_set_also(p->bound_pvs, id, pv);
 		js_set_also(p->volume_of_claim,
 			    pass_text(p, "%s/%s", field_text(pv, "spec.claimRef.namespace"),

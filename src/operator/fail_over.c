@@ -16,7 +16,7 @@
 #define IN_USE_PREFIX "kubernetes.io/csi/" DRIVER "^"
 
 static const char *const why_it_stays[POD_VERDICTS] = {
-	[POD_OPTED_OUT] = "it has the annotation " GROUP "/fail-over=false",
+	[POD_OPTED_OUT] = "it has the annotation oxbow.storage/fail-over=false",
 	[POD_NOT_REPLACED] = "no controller would start it on another node",
 	[POD_OTHER_STORAGE] = "it also uses storage that Oxbow cannot fence",
 	[POD_UNFENCED] = "one of its volumes is attached without an enforced lease",

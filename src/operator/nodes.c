@@ -8,6 +8,8 @@
 
 #include "base/log.h"
 
+#define IMAGE_NOTE GROUP "/guard-image" /* the template's, because admission may rewrite the pod's */
+
 static const char *const state_reasons[PLAN_STATES] = {[PLAN_IN_SERVICE] = "InService",
 						       [PLAN_LAST_REPLICA] = "DrainBlocked",
 						       [PLAN_DEVICE_ATTACHED] = "WaitingForDetach",
@@ -128,6 +130,21 @@ static bool guards_node(const struct js *object, const char *node_id)
 	return label && strcmp(label, node_id) == 0;
 }
 
+/* An admission policy or a quota may refuse it, and the node's drain would then not be held back. */
+static void guard_create(struct pass *p, uint32_t node, enum kind kind, struct js *object)
+{
+	const char *id = field_text(js_at(p->nodes, node), "id");
+	if (kube_write(p->op, "POST", p->op->caches[kind].path, object) || !*p->op->failure)
+		return;
+	notice_send(
+		p, &(struct notice){.subject = pass_text(p, "%s guard %d", id, (int)kind),
+				    .about = node_reference(p, p->facts.nodes[node].name),
+				    .is_warning = true,
+				    .reason = "OxbowGuardFailed",
+				    .message = pass_text(p, "Oxbow cannot hold back a drain of this node: %s",
+							 p->op->failure)});
+}
+
 /* What is not reserved in p->names is deleted by the pruning, and created anew in the next pass. */
 static void guard_keep(struct pass *p, uint32_t node, const char *name, const struct js *template)
 {
@@ -140,13 +157,14 @@ static void guard_keep(struct pass *p, uint32_t node, const char *name, const st
 		struct js *object = guard_object(template, name, id), *spec = child_add(object, "spec");
 		js_set_u64(spec, "minAvailable", 1);
 		js_set_text(child_add(child_add(spec, "selector"), "matchLabels"), GUARD_LABEL, id);
-		kube_write(p->op, "POST", p->op->caches[KIND_GUARD_BUDGET].path, object);
+		guard_create(p, node, KIND_GUARD_BUDGET, object);
 	}
 
-	/* A pod that has ended or is ending can be evicted whatever its budget says. One that is pending too, but it may still start. */
+	/* A pod that has ended or is ending can be evicted whatever its budget says. So can a pending one, which may still start,
+	 * unless its image was wrong and has been corrected since. */
 	const char *image = field_text(js_at(field(template, "template.spec.containers"), 0), "image");
-	bool is_stuck = field_is(pod, "status.phase", "Pending") &&
-			!field_is(pod, "metadata.annotations.guard-image", image);
+	const char *had = js_text(js_get(field(pod, "metadata.annotations"), IMAGE_NOTE));
+	bool is_stuck = field_is(pod, "status.phase", "Pending") && had && strcmp(had, image) != 0;
 	bool has_ended = field_is(pod, "status.phase", "Failed") ||
 			 field_is(pod, "status.phase", "Succeeded") ||
 			 *kube_metadata(pod, "deletionTimestamp");
@@ -157,12 +175,11 @@ static void guard_keep(struct pass *p, uint32_t node, const char *name, const st
 			  *spec = js_copy(field(template, "template.spec"));
 		struct js *metadata = js_get(object, "metadata"), *given = js_get(metadata, "annotations");
 		struct js *annotations = given ? js_copy(given) : js_object();
-		js_set_text(annotations, "guard-image",
-			    image); /* admission may rewrite the one in the spec */
+		js_set_text(annotations, IMAGE_NOTE, image);
 		js_set(metadata, "annotations", annotations);
 		js_set_text(spec, "nodeName", p->facts.nodes[node].name);
 		js_set(object, "spec", spec);
-		kube_write(p->op, "POST", p->op->caches[KIND_GUARD_POD].path, object);
+		guard_create(p, node, KIND_GUARD_POD, object);
 	}
 }
 

@@ -24,6 +24,7 @@ static uint32_t pass_run(struct kube_operator *op)
 {
 	struct pass p = {.op = op, .garbage = js_array(), .publish_until_ns = UINT64_MAX};
 	if (facts_gather(&p)) {
+		op->daemon_answered_ns = rt_now_exact_ns(op->rt);
 		for (enum kind kind = 0; kind < KINDS; kind++)
 			p.names[kind] = pass_keep(&p, js_object());
 		p.notices = js_object();
@@ -66,7 +67,7 @@ static void daemon_probe(struct kube_operator *op)
 static void operator_main(void *arg)
 {
 	struct kube_operator *op = arg;
-	uint64_t term = 0, passed_ns = 0, probed_ns, volumes = 0;
+	uint64_t passed_ns = 0, probed_ns, volumes = 0;
 	op->kube = kube_client_new(&op->options.kube);
 	daemon_probe(op);
 	probed_ns = rt_now_exact_ns(op->rt);
@@ -76,8 +77,8 @@ static void operator_main(void *arg)
 			daemon_probe(op);
 			probed_ns = rt_now_exact_ns(op->rt);
 		}
-		if (!leader_is_here(op) || term != op->term) {
-			term = op->term;
+		if (!leader_is_here(op) || op->pass_term != op->term) {
+			op->pass_term = op->term;
 			term_end(op);
 		}
 		bool is_busy = op->has_news || kubelets_are_in_doubt(op);
@@ -125,8 +126,9 @@ int operator_run(const struct operator_options *options)
 	caches_init(&op);
 
 	signalled_rt = op.rt;
-	signal(SIGTERM, on_signal);
-	signal(SIGINT, on_signal);
+	const struct sigaction stop = {.sa_handler = on_signal};
+	sigaction(SIGTERM, &stop, NULL);
+	sigaction(SIGINT, &stop, NULL);
 	signal(SIGPIPE, SIG_IGN);
 	fiber_spawn_big(op.rt, "operator", operator_main, &op);
 	host_rt_run(op.rt);

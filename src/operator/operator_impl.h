@@ -59,7 +59,9 @@ struct kube_operator {
 	struct cache caches[KINDS];
 	struct waitq wake;
 	bool has_news, is_stopping;
-	struct js *complaints; /* message: when it was last logged */
+	char failure
+		[KUBE_MESSAGE_SIZE]; /* of the last kube_write; "" if there was none, or only a conflict */
+	struct js *complaints;	     /* message: when it was last logged */
 
 	/* leader.c */
 	char *identity;
@@ -70,6 +72,7 @@ struct kube_operator {
 	uint64_t kubelets_read_ns;
 
 	/* Kept between the passes of one term. */
+	uint64_t pass_term;
 	struct js *node_states; /* by node id */
 	struct js *notices;	/* the last event of each subject */
 };
@@ -80,8 +83,9 @@ struct pass {
 	struct js *kube[KINDS];					/* by name */
 	const struct js *nodes, *pools, *volumes, *attachments; /* arrays, from the daemon */
 	struct js *bound_pvs;					/* by volume id */
-	struct js *volume_of_claim;				/* NAMESPACE/NAME: an index */
-	struct plan_facts facts;				/* indexed like `nodes` and `volumes` */
+	struct js *orphaned_pvs;    /* an array: bound, but the daemon does not know their volumes */
+	struct js *volume_of_claim; /* NAMESPACE/NAME: an index */
+	struct plan_facts facts;    /* indexed like `nodes` and `volumes` */
 	struct node_plan *plans;
 	struct js *names[KINDS]; /* of the status objects that should exist */
 	struct js *notices;
@@ -111,7 +115,7 @@ void complain(struct kube_operator *op, const char *what, const char *why);
 /* The caller frees the result. NULL: it failed. These suspend. */
 struct js *daemon_read(struct kube_operator *op, const char *target);
 struct js *kube_read_list(struct kube_operator *op, const char *path);
-/* These take `body`, which may be NULL, and do nothing unless this process leads. They suspend. */
+/* These take `body`, which may be NULL, and do nothing unless this process has led since the pass began. They suspend. */
 bool daemon_write(struct kube_operator *op, const char *method, const char *target, struct js *body);
 bool kube_write(struct kube_operator *op, const char *method, const char *path, struct js *body);
 /* Without a grace period, and never a newer object of the same name. `collection` is a path. */
@@ -127,7 +131,7 @@ void cache_drop(struct cache *c);
 /* ---- leader.c ---- */
 
 /* A fiber. It gives the Lease up and stops the reactor once is_stopping is set. */
-void leader_main(void *op);
+void leader_main(void *arg);
 bool leader_is_here(const struct kube_operator *op);
 /* Fills in the kubelet's part of the facts. */
 void kubelet_facts(const struct kube_operator *op, struct plan_node *node);

@@ -48,7 +48,7 @@ static bool is_needed_by(const struct plan_volume *v, uint32_t node)
 	bool any_in_sync = false;
 	for (uint32_t i = 0; i < v->replica_count; i++)
 		any_in_sync |= v->replicas[i].is_in_sync;
-	return has_replica_on(v, node, any_in_sync);
+	return !v->is_being_deleted && has_replica_on(v, node, any_in_sync);
 }
 
 static uint32_t last_replica_find(const struct plan_facts *f, const struct node_plan *plans, uint32_t node)
@@ -121,7 +121,7 @@ static void leaving_plan(const struct plan_facts *f, struct node_plan *plans, ui
 	for (uint32_t i = 0; i < f->volume_count && p->volume == PLAN_NONE && !n->memory.is_drained; i++) {
 		const struct plan_volume *v = &f->volumes[i];
 		bool is_moving = v->primary == node || (!v->is_served && has_replica_on(v, node, true));
-		if (is_moving && is_safe_without(f, plans, v, node))
+		if (is_moving && !v->is_being_deleted && is_safe_without(f, plans, v, node))
 			p->volume = i;
 	}
 	if (n->has_fixed_device && n->duty != PLAN_MAINTENANCE)

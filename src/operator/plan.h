@@ -66,7 +66,7 @@ struct plan_replica {
 
 struct plan_volume {
 	uint32_t primary; /* an index, or PLAN_NONE */
-	bool is_served;
+	bool is_served, is_being_deleted;
 	bool enforces_lease; /* on every node that could become its primary */
 	bool was_leased;     /* ever; a host that attached it without a lease cannot be fenced */
 	uint32_t replica_count;

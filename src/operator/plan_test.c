@@ -139,6 +139,14 @@ TEST(a_drained_node_is_held_again_when_it_becomes_the_last)
 	CHECK_EQ(w.plans[0].state, PLAN_LAST_REPLICA);
 }
 
+TEST(a_volume_that_is_being_deleted_holds_no_drain)
+{
+	world_start(3, "Po-");
+	w.nodes[0].is_cordoned = w.volumes[0].is_being_deleted = true;
+	settle();
+	CHECK_EQ(w.plans[0].state, PLAN_DRAINED);
+}
+
 TEST(a_ublk_or_nbd_device_keeps_its_primary_until_it_is_detached)
 {
 	world_start(3, "Pss");

@@ -199,6 +199,22 @@ static void volume_publish(struct pass *p, uint32_t index)
 		replica_publish(p, volume, name, js_at(replicas, i));
 }
 
+static void orphan_publish(struct pass *p, const struct js *pv)
+{
+	const char *id = field_text(pv, "spec.csi.volumeHandle");
+	const struct js *claim = field(pv, "spec.claimRef");
+	notice_send(p, &(struct notice){
+			       .subject = pass_text(p, "%s %s", id, field_text(claim, "uid")),
+			       .about = claim,
+			       .is_warning = true,
+			       .reason = "VolumeMissing",
+			       .message = pass_text(
+				       p,
+				       "Oxbow has no record of volume %s. If the metastore was lost, start "
+				       "every node that has a replica of it. See: oxbow cluster rebuild-meta",
+				       id)});
+}
+
 void statuses_publish(struct pass *p)
 {
 	for (size_t i = 0; i < js_length(p->pools); i++)
@@ -206,6 +222,8 @@ void statuses_publish(struct pass *p)
 	for (uint32_t i = 0; i < p->facts.volume_count; i++)
 		if (!text_has_prefix_any_case(field_text(js_at(p->volumes, i), "name"), "csi-creating-"))
 			volume_publish(p, i);
+	for (size_t i = 0; i < js_length(p->orphaned_pvs); i++)
+		orphan_publish(p, js_at(p->orphaned_pvs, i));
 	objects_prune(p, KIND_OXBOW_POOL);
 	objects_prune(p, KIND_OXBOW_VOLUME);
 	objects_prune(p, KIND_OXBOW_REPLICA);

@@ -101,7 +101,16 @@ def kubectl_shows_health_and_events_and_an_idle_operator_writes_only_its_lease()
         wait(lambda: w.volume("data").get("id") == volume_id, "the deleted object, written again")
         n0.api.volume_delete(volume_id)
         wait(lambda: not w.volume("data") and len(w.items(f"{GROUP}/oxbowreplicas")) == 2, "no object of the deleted volume")
-        SERVER.kubectl("delete", "podtemplate", "-n", "oxbow", "guard")
+        wait(lambda: "VolumeMissing" in w.events("data"), "an event on the claim that lost its volume")
+
+        quota = "/api/v1/namespaces/oxbow/resourcequotas"
+        SERVER.call("POST", quota, {"metadata": {"name": "none"}, "spec": {"hard": {"pods": "0"}}})
+        w.patch(f"{quota}/none/status", {"status": {"hard": {"pods": "0"}, "used": {"pods": "3"}}})
+        SERVER.kubectl("delete", "pod", "-n", "oxbow", "oxbow-guard-n1", "--wait=false")
+        wait(lambda: "OxbowGuardFailed" in w.events("n1"), "an event of the refused guard")
+        SERVER.call("DELETE", f"{quota}/none")
+        wait(lambda: len(w.guards()) == 3, "the guard, created again")
+        SERVER.kubectl("delete", "podtemplate", "-n", "oxbow", "oxbow-guard")
         wait(lambda: not w.items("/api/v1/namespaces/oxbow/pods") and not w.items("/apis/policy/v1/namespaces/oxbow/poddisruptionbudgets"),
              "no guard after uninstalling")
 
@@ -234,10 +243,20 @@ def a_machine_that_replaces_a_node_under_its_name_takes_over_its_replicas():
         volume_id = w.claim_make("db", "p0,p1,p2")
         n0.oxbow("volume", "set", "swap/db", "--replicas", "3")
         old_id = w.oxbow_nodes()["n2"]["id"]
+        n0.api.call("POST", f"/v1/volumes/{volume_id}/lease", {"node": "n2", "assign": True})
+        for operator in w.operators.values():  # so that both machines stay listed for now
+            operator.kill()
         n2.kill()
         harness.remove_tree(n2.directory)
-        with harness.running(operator_world.Node(w.directory, 2)) as new:
+        wait(lambda: not any(n["is_alive"] for n in n0.api.call("GET", "/v1/nodes")["nodes"] if n["id"] == old_id), "no heartbeat of n2")
+        with harness.running(operator_world.node_make(SERVER, w.namespace, w.directory, 2)) as new:
             new.pool_make(GIB)
+            wait(lambda: sum(n["is_alive"] for n in n0.api.call("GET", "/v1/nodes")["nodes"]) == 3, "the new machine")
+            n0.api.call("DELETE", f"/v1/volumes/{volume_id}/lease?node=n2")
+            expect(not n0.api.volume(volume_id)["lease"]["holders"], "the old machine's lease was not revoked by its name")
+            lease = n0.api.call("POST", f"/v1/volumes/{volume_id}/lease", {"node": "n2", "assign": True})
+            expect(lease["holders"][0]["node_id"] != old_id, "the name meant the old machine")
+            w.operator_start(n0)
             wait(lambda: len(n0.api.call("GET", "/v1/nodes")["nodes"]) == 3 and
                  old_id not in [n["id"] for n in n0.api.call("GET", "/v1/nodes")["nodes"]], "the old node removed")
             wait(lambda: n0.api.volume(volume_id)["status"]["in_sync"] == 3, "a replica on the new machine")

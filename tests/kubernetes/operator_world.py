@@ -1,9 +1,11 @@
 """What the operator's tests run in: a real API server, controller manager and kubectl, three daemons and two operators.
+The operators have the definitions, the rights and the guard of the Helm chart.
 
 A thread stands in for the kubelets and the attacher. It renews node Leases and reports pods as running, and starts nothing.
 """
 import contextlib
 import datetime
+import functools
 import json
 import os
 import subprocess
@@ -19,21 +21,10 @@ DRIVER = "csi.oxbow.storage"
 GROUP = "/apis/oxbow.storage/v1alpha1"
 MERGE = "application/merge-patch+json"
 NODE_LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
-USER = "system:serviceaccount:oxbow:operator"
+USER = "system:serviceaccount:oxbow:oxbow-controller"
 FAIL_OVER_S = 20
 LIMIT_S = 120
 CONTAINERS = [{"name": "main", "image": "none"}]
-
-
-def rule(group, resources, verbs):
-    return {"apiGroups": [group], "resources": resources.split(), "verbs": verbs.split()}
-
-
-CLUSTER_RULES = [rule("oxbow.storage", "oxbownodes oxbowpools oxbowvolumes oxbowreplicas", "list watch create update delete"),
-                 rule("", "nodes", "list watch patch"), rule("", "nodes/status", "patch"), rule("", "persistentvolumes", "list watch"),
-                 rule("", "pods", "list delete"), rule("", "events", "create"), rule("coordination.k8s.io", "leases", "list")]
-NAMESPACE_RULES = [rule("coordination.k8s.io", "leases", "get create update"), rule("", "podtemplates", "list watch"),
-                   rule("", "pods", "list watch create delete"), rule("policy", "poddisruptionbudgets", "list watch create delete")]
 
 
 def wait(condition, what):
@@ -61,21 +52,27 @@ def control_plane():
                        "rules": [{"level": "Metadata", "users": [USER], "verbs": ["create", "update", "patch", "delete"]}]}, file)
         with apiserver.apiserver_running([f"--audit-policy-file={policy}", f"--audit-log-path={audit_log}"]) as server:
             server.audit_log = audit_log
-            server.kubectl("apply", "--validate=strict", "-f", f"{ROOT}/deploy/helm/oxbow/definitions/status.yaml")
-            rbac, metadata = "/apis/rbac.authorization.k8s.io/v1", {"metadata": {"name": "operator"}}
-            server.call("POST", f"{rbac}/clusterroles", {**metadata, "rules": CLUSTER_RULES})
-            server.call("POST", f"{rbac}/clusterrolebindings", {**metadata, "roleRef": {"kind": "ClusterRole", "name": "operator"},
-                                                                "subjects": [{"kind": "User", "name": USER}]})
-            server.token_file = server.account("oxbow", "operator", NAMESPACE_RULES)
+            server.namespace("oxbow")
+            chart = subprocess.run([f"{apiserver.PROGRAMS}/helm", "template", "oxbow", f"{ROOT}/deploy/helm/oxbow", "--namespace=oxbow",
+                                    "--set=image.repository=oxbow", "--set=snapshots.enabled=false", "--kube-version=1.34.0"],
+                                   capture_output=True, text=True, check=True).stdout.split("\n---\n")
+            server.guard = next(part for part in chart if "\nkind: PodTemplate" in part)
+            wanted = ("CustomResourceDefinition", "ServiceAccount", "Role", "ClusterRole")
+            server.kubectl("apply", "--validate=strict", "-f-",
+                           stdin="\n---\n".join(part for part in chart if any(f"\nkind: {kind}" in part for kind in wanted)))
+            server.token_file = server.token("oxbow", "oxbow-controller")
             with process(f"{directory}/controllers.log", f"{apiserver.PROGRAMS}/kube-controller-manager",
                          f"--kubeconfig={server.kubeconfig}", "--leader-elect=false", "--secure-port=0",
                          "--controllers=disruption,garbagecollector,attachdetach,pvc-protection,pv-protection"):
                 yield server
 
 
-class Node(cluster_test.Node):
-    def __init__(self, directory, index, options=()):
-        super().__init__(directory, index, options=("--fail-over", "6", "--copy-grace", "0.5", *options))
+def node_make(server, namespace, directory, index):
+    """Its metastore is in the API server too, so an outage of that hits both."""
+    node = cluster_test.Node(directory, index, options=("--fail-over", "8", "--copy-grace", "0.5", *server.flags(namespace),
+                                                        "--cluster-key-file", server.write("cluster-key", "k" * 48)))
+    node.arguments[node.arguments.index("--metastore") + 1] = "kubernetes"
+    return node
 
 
 class World:
@@ -124,8 +121,9 @@ class World:
 
     def operator_start(self, node):
         self.operators[node.name] = self.stack.enter_context(process(
-            f"{self.directory}/operator-{node.name}.log", OXBOW_CSI, "--operator", f"--socket={node.socket}", "--guard-template=guard",
-            f"--pod-fail-over={FAIL_OVER_S}s", "--remove-nodes-after=3s", *self.server.flags("oxbow", self.server.token_file),
+            f"{self.directory}/operator-{node.name}.log", OXBOW_CSI, "--operator", f"--socket={node.socket}",
+            "--guard-template=oxbow-guard", f"--pod-fail-over={FAIL_OVER_S}s", "--remove-nodes-after=3s",
+            *self.server.flags("oxbow", self.server.token_file),
             env={**os.environ, "POD_NAME": node.name}))
 
     def leader(self):
@@ -197,12 +195,11 @@ class World:
 @contextlib.contextmanager
 def world(server, namespace):
     """The operator beside n0 leads, and the one beside n1 stands by."""
-    with cluster_test.cluster(Node) as (directory, nodes):
+    server.namespace(namespace)
+    with cluster_test.cluster(functools.partial(node_make, server, namespace)) as (directory, nodes):
         wait(lambda: manager_test.all_are_alive(nodes), "heartbeats of all nodes")
         w = World(server, directory, nodes, namespace)
-        server.namespace(namespace)
-        server.call("POST", "/api/v1/namespaces/oxbow/podtemplates", {"metadata": {"name": "guard"},
-                                                                      "template": {"spec": {"containers": CONTAINERS}}})
+        server.kubectl("create", "-f-", stdin=server.guard)
         for node in nodes:
             w.node_register(node.name)
         kubelets = threading.Thread(target=w.kubelets_main)
