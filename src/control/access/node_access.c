@@ -10,23 +10,26 @@
 
 #include <stdio.h>
 
+#define SWAP_TRIES 8u
+
 /* A volume's list, entered. */
 struct access {
 	struct volume_ref volume;
 	struct nvmf_access list;
+	bool is_read;
+	uint32_t note_bytes;
+	uint8_t note[POOL_NOTE_BYTES_MAX]; /* as it was read */
 };
 
 static int list_read(struct access *a, struct node_why *why)
 {
-	uint8_t note[POOL_NOTE_BYTES_MAX];
-	uint32_t len_bytes;
 	static_assert(NVMF_ACCESS_NOTE_MAX <= POOL_NOTE_BYTES_MAX, "it is one note");
-	int err = a->volume.ops->note_get(&a->volume, POOL_NOTE_ACCESS, note, &len_bytes);
+	int err = a->volume.ops->note_get(&a->volume, POOL_NOTE_ACCESS, a->note, &a->note_bytes);
 	if (err == 0)
-		err = nvmf_access_decode(note, len_bytes, &a->list);
+		err = nvmf_access_decode(a->note, a->note_bytes, &a->list);
 	else if (err == OXE_NOENT)
 		err = 0; /* the empty list */
-	explicit_bzero(note, sizeof(note));
+	a->is_read = !err;
 	return why_failed(why, err, "cannot read the access list of \"%s\"", a->volume.name);
 }
 
@@ -34,7 +37,12 @@ static int list_write(struct access *a, struct node_why *why)
 {
 	uint8_t note[NVMF_ACCESS_NOTE_MAX];
 	uint32_t len_bytes = nvmf_access_encode(&a->list, note);
-	int err = a->volume.ops->note_set(&a->volume, POOL_NOTE_ACCESS, note, len_bytes);
+	const struct volume_ops *ops = a->volume.ops;
+	/* Another node may have changed the list since it was read. */
+	int err = a->is_read && ops->note_replace
+			  ? ops->note_replace(&a->volume, POOL_NOTE_ACCESS, a->note, a->note_bytes, note,
+					      len_bytes)
+			  : ops->note_set(&a->volume, POOL_NOTE_ACCESS, note, len_bytes);
 	explicit_bzero(note, sizeof(note));
 	return why_failed(why, err, "cannot change the access list of \"%s\"", a->volume.name);
 }
@@ -43,6 +51,7 @@ static void access_leave(struct access *a, int err)
 {
 	a->volume.ops->notes_leave(&a->volume, err);
 	nvmf_access_wipe(&a->list);
+	explicit_bzero(a->note, sizeof(a->note));
 	free(a);
 }
 
@@ -128,7 +137,9 @@ int node_volume_allow(struct node *n, const char *ref, const char *nqn,
 		return why_set(why, err, "%s", because);
 	*out = host_out(&host);
 	fmutex_lock(&n->pools->notes_lock);
-	err = allow(n, ref, &host, created, why);
+	err = OXE_DIFFERS;
+	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++)
+		err = allow(n, ref, &host, created, why);
 	fmutex_unlock(&n->pools->notes_lock);
 	explicit_bzero(&host, sizeof(host));
 	return err;
@@ -170,7 +181,9 @@ int node_volume_disallow(struct node *n, const char *ref, const char *nqn, bool 
 			 struct node_why *why)
 {
 	fmutex_lock(&n->pools->notes_lock);
-	int err = disallow(n, ref, nqn, to_anyone, why);
+	int err = OXE_DIFFERS;
+	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++)
+		err = disallow(n, ref, nqn, to_anyone, why);
 	fmutex_unlock(&n->pools->notes_lock);
 	return err;
 }

@@ -146,6 +146,9 @@ struct volume_ops {
 			uint32_t *len_bytes);
 	int (*note_set)(const struct volume_ref *v, enum pool_note_kind kind, const void *data,
 			uint32_t len_bytes);
+	/* As note_set, but OXE_DIFFERS unless the note still holds `was`. NULL where only this node changes notes. */
+	int (*note_replace)(const struct volume_ref *v, enum pool_note_kind kind, const void *was,
+			    uint32_t was_bytes, const void *data, uint32_t len_bytes);
 };
 
 /* ---- volume_check.c: is it a name and a size that a volume can have? --------------------------------------------------------- */

@@ -312,6 +312,9 @@ void mirrored_place(struct mirrored *v, const struct fact_volume *f, const struc
 /* Its copies are to keep its notes, as they are now; later changes they are told by whoever makes them. With v->lock, and an engine. False: they cannot be
  * read now. Suspends. */
 bool mirrored_notes_keep(struct mirrored *v);
+/* As note_replace in volume_ops.h. */
+OX_CHECKED int mirrored_note_replace(const struct volume_ref *v, enum pool_note_kind kind, const void *was,
+				     uint32_t was_bytes, const void *data, uint32_t len_bytes);
 /* As node_note_set, into the metastore and nowhere else. */
 OX_CHECKED int mirrored_note_put(struct node *n, const struct uuid *volume_id, enum pool_note_kind kind,
 				 const void *data, uint32_t len_bytes);

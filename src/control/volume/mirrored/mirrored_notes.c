@@ -53,9 +53,9 @@ int node_note_get(struct node *n, const struct uuid *volume_id, enum pool_note_k
 	return err;
 }
 
-/* Compared with what was there when it was asked: of two who write at once one does, and the other says so. */
-int mirrored_note_put(struct node *n, const struct uuid *volume_id, enum pool_note_kind kind,
-		      const void *data, uint32_t len_bytes)
+/* Compared with what was there when it was asked: of two who write at once one does, and the other says so. `was` NULL: whatever that is. */
+static int note_write(struct node *n, const struct uuid *volume_id, enum pool_note_kind kind, const void *was,
+		      uint32_t was_bytes, const void *data, uint32_t len_bytes)
 {
 	struct note note;
 	struct node_why why;
@@ -70,22 +70,44 @@ int mirrored_note_put(struct node *n, const struct uuid *volume_id, enum pool_no
 		.key = note.key, .value = data, .value_len_bytes = len_bytes, .is_delete = len_bytes == 0};
 	const struct meta_txn txn = {
 		.compares = &compare, .compare_count = 1, .writes = &write, .write_count = 1};
-	if (len_bytes || note.found.count)
+	size_t found_bytes = note.found.count ? note.found.entries[0].value_len_bytes : 0;
+	if (was && (found_bytes != was_bytes ||
+		    (was_bytes && memcmp(note.found.entries[0].value, was, was_bytes) != 0)))
+		err = OXE_DIFFERS;
+	else if (len_bytes || note.found.count)
 		err = node_meta_commit(n, &txn, "the volume's settings", &why);
 	meta_list_free(&note.found);
+	return err;
+}
+
+int mirrored_note_put(struct node *n, const struct uuid *volume_id, enum pool_note_kind kind,
+		      const void *data, uint32_t len_bytes)
+{
+	return note_write(n, volume_id, kind, NULL, 0, data, len_bytes);
+}
+
+static int note_change(struct node *n, const struct uuid *volume_id, enum pool_note_kind kind,
+		       const void *was, uint32_t was_bytes, const void *data, uint32_t len_bytes)
+{
+	int err = facts_is_adopting(&n->meta->facts, volume_id)
+			  ? OXE_NOTREADY
+			  : note_write(n, volume_id, kind, was, was_bytes, data, len_bytes);
+	struct mirrored *v = mirrored_find(n, volume_id);
+	if (!err && v && v->mirror && kind < KEEPSAKE_NOTE)
+		mirror_keep(v->mirror, kind, data, len_bytes);
 	return err;
 }
 
 int node_note_set(struct node *n, const struct uuid *volume_id, enum pool_note_kind kind, const void *data,
 		  uint32_t len_bytes)
 {
-	int err = facts_is_adopting(&n->meta->facts, volume_id)
-			  ? OXE_NOTREADY
-			  : mirrored_note_put(n, volume_id, kind, data, len_bytes);
-	struct mirrored *v = mirrored_find(n, volume_id);
-	if (!err && v && v->mirror && kind < KEEPSAKE_NOTE)
-		mirror_keep(v->mirror, kind, data, len_bytes);
-	return err;
+	return note_change(n, volume_id, kind, NULL, 0, data, len_bytes);
+}
+
+int mirrored_note_replace(const struct volume_ref *v, enum pool_note_kind kind, const void *was,
+			  uint32_t was_bytes, const void *data, uint32_t len_bytes)
+{
+	return note_change(v->node, &v->id, kind, was, was_bytes, data, len_bytes);
 }
 
 static int note_keep(struct mirrored *v, enum pool_note_kind kind)

@@ -153,4 +153,5 @@ const struct volume_ops mirrored_volume_ops = {
 	.notes_leave = op_notes_leave,
 	.note_get = op_note_get,
 	.note_set = op_note_set,
+	.note_replace = mirrored_note_replace,
 };
