@@ -75,6 +75,7 @@ void nvmf_start(const struct daemon_options *o, struct node *node, struct engine
 		.boot_id =
 			host_boot_id(), /* what is not to persist through power loss lasts as long as this; if it is nil, it lasts */
 		.authenticated_only = o->nvme_authenticated,
+		.listed_only = o->nvme_listed_hosts,
 		.tls = o->nvme_tls,
 		.auth_group = o->nvme_dh_group,
 		.discovers_snapshots = o->nvme_discover_snapshots,

@@ -76,6 +76,8 @@ static const char help[] =
 	"                          ffdhe6144 or ffdhe8192 [ffdhe2048, or null if a host has no other]\n"
 	"  --nvme-discover-snapshots  include snapshots in discovery; otherwise hosts need their NQN\n"
 	"  --nvme-referral tcp:IP:PORT  refer hosts to another discovery service; repeatable\n"
+	"  --nvme-listed-hosts     serve a volume only to hosts on its access list, with or without a\n"
+	"                          secret; permits a non-loopback --nvme address\n"
 	"  --nvme-insecure         allow --nvme on non-loopback addresses without TLS or authentication\n"
 	"  --tls off|optional|required   TLS for NBD [off, or required if --tls-cert is given]\n"
 	"  --tls-cert FILE, --tls-key FILE, --tls-ca FILE\n"
@@ -374,6 +376,7 @@ static const struct option_row {
 	{"nvme-authenticated", .flag = &given.nvme_authenticated},
 	{"nvme-dh-group", .take = dh_group_option},
 	{"nvme-discover-snapshots", .flag = &given.nvme_discover_snapshots},
+	{"nvme-listed-hosts", .flag = &given.nvme_listed_hosts},
 	{"nvme-insecure", .flag = &given.nvme_insecure},
 	{"nvme-referral", .list = given.nvme_referrals, &given.nvme_referral_count},
 	{"nvme-tls", .take = nvme_tls_option},
@@ -464,9 +467,10 @@ static void api_address_check(const struct daemon_options *o, const char *addres
 static void nvme_address_check(const struct daemon_options *o, const char *address)
 {
 	if (!is_loopback(address + 4) && o->nvme_tls != NVMF_TLS_REQUIRED && !o->nvme_authenticated &&
-	    !o->nvme_insecure)
+	    !o->nvme_listed_hosts && !o->nvme_insecure)
 		mistake("%s is reachable from other hosts, and a volume without an access list is open to "
-			"all: add --nvme-tls required, --nvme-authenticated or --nvme-insecure",
+			"all: add --nvme-tls required, --nvme-authenticated, --nvme-listed-hosts or "
+			"--nvme-insecure",
 			address);
 }
 

@@ -87,6 +87,7 @@ struct nvmf_options {			 /* 0 means the default in brackets */
 	size_t referral_count;
 	bool discovers_snapshots; /* hosts that ask are told of them, too: they may be many */
 	bool authenticated_only; /* a volume is only for hosts that its list has a secret or, through TLS, a key for */
+	bool listed_only;		    /* an empty list admits nobody */
 	enum nvmf_tls_mode tls;		    /* [off] but for what is foreign */
 	const struct nvmf_foreign *foreign; /* [none] copied */
 	const struct nvmf_paths *paths;	    /* [none] copied */
@@ -120,6 +121,7 @@ struct nvmf_stats {
 	uint64_t connections_dropped;			    /* for breaking the protocol, or its pace */
 	uint64_t commands, errors;			    /* errors: commands answered with a status */
 	uint64_t hosts_refused;				    /* by a volume's list */
+	bool requires_listing;				    /* an empty list admits nobody */
 	uint64_t hosts_proved, proofs_failed;		    /* authentications, a queue each */
 	uint32_t connections, controllers;
 	uint32_t client_connections; /* to volumes */

@@ -57,7 +57,7 @@ static struct admission admission_of(const struct nvmf_server *server, const str
 	else if (server->options.authenticated_only)
 		a.is_admitted = a.must_prove || a.by_tls;
 	else
-		a.is_admitted = host || access->count == 0;
+		a.is_admitted = host || (access->count == 0 && !server->options.listed_only);
 	return a;
 }
 

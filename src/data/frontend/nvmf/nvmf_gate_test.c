@@ -145,6 +145,13 @@ WITH_TARGET(a_list_that_cannot_be_read_lets_nobody_in)
 	host_close(&seeker);
 }
 
+WITH_OPTIONS(where_hosts_must_be_listed_a_name_is_enough_and_an_empty_list_admits_nobody, .listed_only = true)
+{
+	expect_connect(HOST_NQN, REFUSED);
+	allow_only(HOST_NQN);
+	expect_connect(HOST_NQN, 0);
+}
+
 WITH_OPTIONS(where_all_must_prove_themselves_an_empty_list_lets_nobody_in, .authenticated_only = true)
 {
 	expect_connect(HOST_NQN, REFUSED);

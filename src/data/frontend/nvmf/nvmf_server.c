@@ -155,6 +155,7 @@ static struct nvmf_options with_defaults(const struct nvmf_options *given)
 		.auth_group = o->auth_group,
 		.discovers_snapshots = o->discovers_snapshots,
 		.authenticated_only = o->authenticated_only,
+		.listed_only = o->listed_only,
 		.tls = o->tls,
 		.boot_id = o->boot_id,
 		.referral_count = o->referral_count,

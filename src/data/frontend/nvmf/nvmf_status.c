@@ -9,6 +9,7 @@ void nvmf_server_stats(const struct nvmf_server *server, struct nvmf_stats *out)
 {
 	*out = server->stats;
 	out->connections = server->listeners.connections + server->node_connections;
+	out->requires_listing = server->options.listed_only || server->options.authenticated_only;
 	out->is_full = nvmf_is_full(server);
 	out->connections_accepted = server->listeners.accepted;
 	out->connections_refused = server->listeners.refused + server->stats.clients_refused;
