@@ -77,7 +77,7 @@ _oxbow_options() {
 	"ublk attach") echo "--help" ;;
 	"ublk detach") echo "--help --force" ;;
 	"ublk list") echo "--help" ;;
-	"attach") echo "--help --by --as --owner --until-reboot --at --secret-file --controller-secret-file --tls-key-file --state-dir --links --on --exclusive --shared" ;;
+	"attach") echo "--help --by --as --owner --until-reboot --at --host-nqn --secret-file --controller-secret-file --tls-key-file --state-dir --links --on --exclusive --shared" ;;
 	"detach") echo "--help --force --owner --state-dir --links --on" ;;
 	"attachment list") echo "--help --state-dir --links --all" ;;
 	"attachment keep") echo "--help --state-dir --links" ;;

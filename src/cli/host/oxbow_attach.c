@@ -767,6 +767,10 @@ int attach_run(struct cli *cli)
 	if (cli->values[OPT_AT] && !cli->values[OPT_BY])
 		cli->values[OPT_BY] = "nvme";
 	work_begin(&w, cli);
+	/* The kernel ties each host id to one NQN, and only a lease gives an attachment an id of its own. */
+	if (cli->values[OPT_HOST_NQN] && !lease_of(cli))
+		fail(EXIT_USAGE, "", "--host-nqn needs --exclusive or --shared");
+	w.attach.host_nqn = cli->values[OPT_HOST_NQN];
 	w.attach.until_reboot = cli->values[OPT_UNTIL_REBOOT] != NULL;
 	int err = is_foreign(cli, &r) ? foreign_make(&w, &r, owner) : volume_make(&w, &r, owner);
 	if (err)
@@ -781,6 +785,8 @@ int attach_run(struct cli *cli)
 static void record_collect(void *ctx, const struct attach_record *r, int err)
 {
 	struct work *w = ctx;
+	if (w->cli->arg_count && !is_meant(w, r, w->cli->args[0]))
+		return;
 	struct js *o = record_js(w, r, err ? "unreadable" : attach_state(&w->attach, r));
 	if (err)
 		on_note(&w->attach, w->attach.why);
@@ -809,6 +815,8 @@ int attachment_list(struct cli *cli)
 		{"OWNERS", "owned_by", COLUMN_TEXT}, {"LEASE", "lease", COLUMN_TEXT}};
 	struct work w;
 	struct answer a = {.body = js_object()};
+	if (cli->values[OPT_ALL_NODES] && cli->arg_count)
+		fail(EXIT_USAGE, "see 'oxbow volume clients'", "--all cannot be combined with a volume");
 	if (cli->values[OPT_ALL_NODES])
 		return attachment_list_all(cli);
 	work_begin(&w, cli);

@@ -71,6 +71,7 @@ struct attach {
 	const char *state_dir, *links_dir;
 	const char *boot_id; /* of this machine since it was switched on; "": not known */
 	bool until_reboot; /* attach_make: attachments end with it, unless somebody else wants them to stay */
+	const char *host_nqn;		    /* attach_make: of a new attachment; NULL: the host's own */
 	const char *sys, *dev, *etc;	    /* "/sys", "/dev", "/etc", but for tests */
 	const struct attach_way *ublk;	    /* NULL: cannot be done here */
 	const struct attach_leases *leases; /* needed for records that have a lease */

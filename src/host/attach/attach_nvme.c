@@ -204,6 +204,13 @@ int nvme_identity(struct attach *a, struct attach_record *r)
 		snprintf(r->host_nqn, sizeof(r->host_nqn), "%s%s", prefix, r->host_id);
 		err = state_text_save(a, "hostnqn", r->host_nqn);
 	}
+	if (!err && a->host_nqn &&
+	    (!nqn_is_sane(a->host_nqn) || strlen(a->host_nqn) + LEASE_SUFFIX_LEN > NVME_NQN_MAX))
+		return attach_why(a, OXE_INVAL, "",
+				  "--host-nqn: \"%s\" is not a valid NQN of at most %zu bytes", a->host_nqn,
+				  NVME_NQN_MAX - LEASE_SUFFIX_LEN);
+	if (a->host_nqn)
+		snprintf(r->host_nqn, sizeof(r->host_nqn), "%s", a->host_nqn);
 	if (!err && !nqn_is_sane(r->host_nqn))
 		err = attach_why(a, OXE_INVAL, "see /etc/nvme/hostnqn", "\"%s\" is not a valid host NQN",
 				 r->host_nqn);
