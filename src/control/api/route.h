@@ -34,7 +34,7 @@ struct field {
 	bool required;
 };
 
-#define ROUTE_FIELDS_MAX 18
+#define ROUTE_FIELDS_MAX 20
 #define ROUTE_PARAMS_MAX 2
 #define REF_TEXT_MAX	 320
 
@@ -258,7 +258,10 @@ int volume_snapshots_list(struct call *c);
 /* routes_wish.c */
 OX_CHECKED int wish_take(struct call *c, struct volume_wish *wish);
 int volume_wish_patch(struct call *c);
+/* The node that the argument "node" names, or this one. */
+OX_CHECKED int node_argument(struct call *c, struct uuid *out);
 int placement_get(struct call *c);
+int capacity_get(struct call *c);
 int node_patch(struct call *c);
 int node_delete(struct call *c);
 int pool_wish_patch(struct call *c);

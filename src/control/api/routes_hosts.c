@@ -90,6 +90,7 @@ int nvme_get(struct call *c)
 	node_nvme_walk(c->api->node, is_one ? &id : NULL, push_association, list);
 	result_list(c, "associations", list);
 	js_set_bool(c->result, "is_served", is_served);
+	js_set_bool(c->result, "requires_listing", stats.requires_listing);
 	js_set(c->result, "stats", show_nvme_stats(&stats));
 	return 0;
 }

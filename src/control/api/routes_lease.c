@@ -15,6 +15,7 @@ static struct js *show_holder(const struct node *n, const struct lease_holder *h
 	js_set_uuid(o, "claim", &h->claim);
 	js_set_uuid(o, "token", &h->token);
 	js_set_bool(o, "is_assigned", h->is_assigned);
+	js_set_bool(o, "is_read_only", h->is_read_only);
 	js_set_time(o, "since", h->since_wall_ns);
 	return o;
 }
@@ -62,11 +63,14 @@ int volume_lease_post(struct call *c)
 	struct lease_holder granted;
 	struct lease_request request = {.holder = {.token = arg(c, "token")->uuid,
 						   .claim = arg(c, "claim")->uuid,
-						   .is_assigned = arg_bool(c, "assign")},
+						   .is_assigned = arg_bool(c, "assign"),
+						   .is_read_only = arg_bool(c, "read_only")},
 					.is_shared = arg_bool(c, "shared")};
 	bool has_claim = !uuid_is_nil(&request.holder.claim);
 	if (!arg_is_set(c, "node") && (!has_claim || request.holder.is_assigned))
 		return why_set(&c->why, OXE_INVAL, "\"node\" is required unless a host sends its \"claim\"");
+	if (request.holder.is_read_only && !request.holder.is_assigned)
+		return why_set(&c->why, OXE_INVAL, "\"read_only\" requires \"assign\"");
 	if (arg_is_set(c, "token") && !has_claim)
 		return why_set(&c->why, OXE_INVAL, "\"token\" requires \"claim\"");
 	if (strlen(arg_text(c, "host")) >= LEASE_HOST_SIZE)

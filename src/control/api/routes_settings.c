@@ -35,7 +35,7 @@ int settings_patch(struct call *c)
 	struct node_why why;
 	if (!err && replicas &&
 	    manager_placement_check(c->api->manager, &(struct volume_wish){.replicas = next.default_replicas},
-				    0, &why) != 0) {
+				    node_id(c->api->node), 0, &why) != 0) {
 		struct js *warnings = js_array();
 		js_push_text(warnings, why.message);
 		js_set(c->result, "warnings", warnings);

@@ -83,7 +83,16 @@ int volumes_create(struct call *c)
 			(struct node_why){"a degraded creation requires a replica count", "set \"replicas\""};
 		return OXE_INVAL;
 	}
-	int err = volume_create_somewhere(c, &spec, &created, &v);
+	/* A volume's first primary is the node that creates it, so the request is passed on. */
+	struct uuid primary;
+	int err = node_argument(c, &primary);
+	if (!err && !uuid_equal(&primary, node_id(c->api->node))) {
+		err = why_set(&c->why, OXE_NOTREADY, "the volume must be created by node %s",
+			      arg_text(c, "node"));
+		c->why.elsewhere_id = primary;
+	}
+	if (!err)
+		err = volume_create_somewhere(c, &spec, &created, &v);
 	if (!err && limits_of(c, &limits)) /* again with the same id if this is all that fails */
 		err = node_volume_limit(c->api->node, uuid_format(&v.info.id, id), &limits, &v, &c->why);
 	if (err)

@@ -3,6 +3,7 @@
  * something is not so, in routes_why.c.
  */
 #include "control/api/route.h"
+#include "control/record/record.h"
 
 #include <stdio.h>
 
@@ -43,14 +44,41 @@ int volume_wish_patch(struct call *c)
 	return err;
 }
 
+int node_argument(struct call *c, struct uuid *out)
+{
+	*out = *node_id(c->api->node);
+	return arg_is_set(c, "node") ? node_resolve(c->api->node, arg_text(c, "node"), out, &c->why) : 0;
+}
+
 int placement_get(struct call *c)
 {
 	struct volume_wish wish = {.replicas = 1};
+	struct uuid primary;
 	int err = wish_take(c, &wish);
 	if (!err)
-		err = manager_placement_check(c->api->manager, &wish, arg_number(c, "size_bytes", 0),
-					      &c->why);
+		err = node_argument(c, &primary);
+	if (!err)
+		err = manager_placement_check(c->api->manager, &wish, &primary,
+					      arg_number(c, "size_bytes", 0), &c->why);
 	return result_none(c, err);
+}
+
+int capacity_get(struct call *c)
+{
+	struct volume_wish wish = {.replicas = 1};
+	struct manager_capacity capacity;
+	struct uuid primary;
+	int err = wish_take(c, &wish);
+	if (!err)
+		err = node_argument(c, &primary);
+	if (!err)
+		err = manager_capacity(c->api->manager, &wish, &primary, &capacity, &c->why);
+	if (err)
+		return err;
+	c->result = js_object();
+	js_set_u64(c->result, "available_bytes", capacity.available_bytes);
+	js_set_u64(c->result, "largest_volume_bytes", capacity.largest_volume_bytes);
+	return 0;
 }
 
 int node_patch(struct call *c)

@@ -44,7 +44,17 @@ OX_CHECKED int manager_volume_create_degraded(struct manager *m, const struct vo
 
 /* Could a new volume of this size be placed under this policy now? Changes nothing. Errors as manager_volume_create. Does not suspend. */
 OX_CHECKED int manager_placement_check(const struct manager *m, const struct volume_wish *wish,
-				       uint64_t size_bytes, struct node_why *why);
+				       const struct uuid *primary_id, uint64_t size_bytes,
+				       struct node_why *why);
+
+/* What can still be created under this policy, within the overcommit limit. Does not suspend. */
+struct manager_capacity {
+	uint64_t available_bytes; /* the sizes of many volumes together */
+	uint64_t largest_volume_bytes;
+};
+OX_CHECKED int manager_capacity(const struct manager *m, const struct volume_wish *wish,
+				const struct uuid *primary_id, struct manager_capacity *out,
+				struct node_why *why);
 
 /* OXE_NOSPC: at that size more would be promised of a pool than may be. 0 for whatever is no volume with replicas. Suspends. */
 OX_CHECKED int manager_growth_check(const struct manager *m, const char *volume_ref, uint64_t size_bytes,

@@ -14,6 +14,7 @@
 #define SILENT_MAX   16u
 
 struct choice {
+	const struct uuid *primary_id; /* NULL: this node */
 	bool allows_degraded;
 	bool may_hold_data; /* a pool may have something under the volume's id, which must not be deleted */
 	uint32_t count, silent_count;
@@ -44,7 +45,7 @@ static int pools_choose(const struct picture *p, const struct volume_wish *wish,
 			const struct volume_spec *spec, struct choice *choice, struct node_why *why)
 {
 	struct fact_volume v = {.id = spec->id,
-				.home_id = p->self_id,
+				.home_id = choice->primary_id ? *choice->primary_id : p->self_id,
 				.size_bytes = spec->size_bytes,
 				.state = FACT_LIVE,
 				.wish = *wish};
@@ -153,13 +154,81 @@ int manager_volume_create_degraded(struct manager *m, const struct volume_wish *
 	return create(m, wish, spec, true, created, out, why);
 }
 
-int manager_placement_check(const struct manager *m, const struct volume_wish *wish, uint64_t size_bytes,
-			    struct node_why *why)
+int manager_placement_check(const struct manager *m, const struct volume_wish *wish,
+			    const struct uuid *primary_id, uint64_t size_bytes, struct node_why *why)
 {
-	struct choice choice = {0};
+	struct choice choice = {.primary_id = primary_id};
 	const struct volume_spec spec = {.size_bytes = size_bytes};
 	int err = node_wish_check(wish, why);
 	return err ? err : pools_choose_now(m, wish, &spec, &choice, why);
+}
+
+/* The size of the largest empty replica that placement would put into this pool. */
+static uint64_t pool_capacity(const struct picture *p, const struct placement_pool *pool,
+			      const struct volume_wish *wish)
+{
+	struct placement_need need = {.wish = wish, .overcommit_percent = p->options->overcommit_percent};
+	uint64_t fits_bytes = 0;
+	for (uint64_t step = 1ull << 54; step >= 4 * KiB; step /= 2) {
+		need.size_bytes = fits_bytes + step;
+		if (placement_pick(pool, 1, &need, NULL))
+			fits_bytes += step;
+	}
+	return fits_bytes;
+}
+
+/* A failure domain holds at most one replica of each volume. */
+struct domain {
+	const struct placement_pool *pool; /* any of its pools */
+	uint64_t total_bytes, largest_bytes;
+};
+
+int manager_capacity(const struct manager *m, const struct volume_wish *wish, const struct uuid *primary_id,
+		     struct manager_capacity *out, struct node_why *why)
+{
+	struct picture p;
+	const struct facts *facts = node_facts(m->node);
+	int err = facts ? node_wish_check(wish, why)
+			: why_set(why, OXE_NOTREADY, "the metastore has not been read yet");
+	if (!err && !wish->replicas)
+		err = why_set(why, OXE_INVAL, "\"replicas\" must be 1 or more");
+	if (err)
+		return err;
+	picture_make(&p, &m->options, facts, node_id(m->node), rt_now_exact_ns(node_rt(m->node)));
+	struct domain *domains = mem_zalloc((p.pool_count + 1) * sizeof(*domains)), local = {0};
+	size_t count = 0;
+	for (const struct placement_pool *pool = p.pools; pool < p.pools + p.pool_count; pool++) {
+		uint64_t bytes = pool_capacity(&p, pool, wish);
+		struct domain *d = domains;
+		while (d < domains + count && !placement_is_near(wish->spread, d->pool, pool))
+			d++;
+		count += d == domains + count;
+		*d = (struct domain){pool, d->total_bytes + bytes, u64_max(d->largest_bytes, bytes)};
+		if (uuid_equal(&pool->node_id, primary_id))
+			local = (struct domain){pool, local.total_bytes + bytes,
+						u64_max(local.largest_bytes, bytes)};
+	}
+
+	/* Volumes of N bytes in all fit if the domains, counting at most N each, have N for every replica. */
+	*out = (struct manager_capacity){0};
+	for (uint64_t step = 1ull << 54; step >= 4 * KiB; step /= 2) {
+		uint64_t total_bytes = 0, large_enough = 0;
+		for (const struct domain *d = domains; d < domains + count; d++) {
+			total_bytes += u64_min(d->total_bytes, out->available_bytes + step);
+			large_enough += d->largest_bytes >= out->largest_volume_bytes + step;
+		}
+		if (total_bytes >= wish->replicas * (out->available_bytes + step))
+			out->available_bytes += step;
+		if (large_enough >= wish->replicas)
+			out->largest_volume_bytes += step;
+	}
+	if (wish->locality == LOCALITY_STRICT) {
+		out->available_bytes = u64_min(out->available_bytes, local.total_bytes);
+		out->largest_volume_bytes = u64_min(out->largest_volume_bytes, local.largest_bytes);
+	}
+	free(domains);
+	picture_free(&p);
+	return 0;
 }
 
 static int room_check(const struct manager *m, const struct fact_volume *v, uint64_t more_bytes,

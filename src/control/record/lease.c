@@ -69,11 +69,13 @@ static void own_holder_update(struct lease *l, struct lease_holder *h, const str
 		struct lease_holder attached = *asks;
 		attached.token = h->token;
 		attached.is_assigned = h->is_assigned;
+		attached.is_read_only = h->is_read_only;
 		*h = attached;
 		l->serial++;
 	}
 	if (asks->is_assigned && !h->is_assigned) {
 		h->is_assigned = true;
+		h->is_read_only = asks->is_read_only;
 		l->serial++;
 	}
 }
@@ -113,10 +115,13 @@ int lease_acquire(struct lease *l, const struct lease_request *request, uint32_t
 			*index = i;
 			return OXE_BUSY;
 		}
-		if (!is_stale || (!conflicts && l->count < LEASE_HOLDERS_MAX))
+		if (!is_stale || (!conflicts && l->count < LEASE_HOLDERS_MAX)) {
 			next.holders[next.count++] = *h;
-		else if (uuid_equal(&h->node_id, &granted.node_id))
-			granted.is_assigned |= h->is_assigned;
+		} else if (uuid_equal(&h->node_id, &granted.node_id) && h->is_assigned &&
+			   !granted.is_assigned) {
+			granted.is_assigned = true;
+			granted.is_read_only = h->is_read_only;
+		}
 	}
 	if (next.count == LEASE_HOLDERS_MAX)
 		return OXE_TOOBIG;
@@ -142,13 +147,15 @@ void lease_release(struct lease *l, enum lease_end how, const struct uuid *id, s
 				.token = lease_token_make(++l->generation, is_shared(&h), random),
 				.node_id = h.node_id,
 				.since_wall_ns = h.since_wall_ns,
-				.is_assigned = true};
+				.is_assigned = true,
+				.is_read_only = h.is_read_only};
 			is_changed = true;
 		} else if (is_meant && (how == LEASE_DETACHED || how == LEASE_REVOKED)) {
 			stays = false;
 		} else if (is_meant) {
 			is_changed |= how == LEASE_UNASSIGNED && h.is_assigned;
 			h.is_assigned &= how != LEASE_UNASSIGNED;
+			h.is_read_only &= h.is_assigned;
 			stays = h.is_assigned || !uuid_is_nil(&h.claim);
 		}
 		if (stays)
@@ -173,6 +180,8 @@ void lease_encode(const struct lease *l, struct js *object)
 		js_set_uuid(o, "boot", &h->boot_id);
 		js_set_u64(o, "since_wall_ns", h->since_wall_ns);
 		js_set_bool(o, "is_assigned", h->is_assigned);
+		if (h->is_read_only)
+			js_set_bool(o, "is_read_only", true);
 		js_set_text(o, "host", h->host);
 		js_push(holders, o);
 	}
@@ -208,6 +217,7 @@ int lease_decode(const struct js *object, struct lease *out)
 			return OXE_CORRUPT;
 		memcpy(h->host, host, strlen(host) + 1);
 		h->is_assigned = js_true(js_get(o, "is_assigned"));
+		h->is_read_only = js_true(js_get(o, "is_read_only"));
 	}
 	return is_consistent(out) ? 0 : OXE_CORRUPT;
 }

@@ -29,6 +29,7 @@ struct lease_holder {
 	struct uuid boot_id; /* the attachment ends with this boot of the node; nil: it outlives reboots */
 	uint64_t since_wall_ns;
 	bool is_assigned;	    /* the node keeps it between attachments */
+	bool is_read_only;	    /* the assignment asks the node not to write; the node enforces that */
 	char host[LEASE_HOST_SIZE]; /* for people */
 };
 
