@@ -23,7 +23,7 @@ executable('oxbow-bench', 'oxbow-bench.c', bench_sources, client_sources,
 
 if products
   executable('oxbow-csi', 'oxbow-csi.c', csi_server_sources, operator_sources, client_sources, include_directories: inc,
-    dependencies: [csi_dep, meta_dep, host_dep, host_text_dep, dependency('libcurl'), dependency('threads'), cc.find_library('grpc'), cc.find_library('gpr')],
+    dependencies: [csi_dep, nvme_dep, meta_dep, host_dep, host_text_dep, dependency('libcurl'), dependency('threads'), cc.find_library('grpc'), cc.find_library('gpr')],
     install: true)
 endif
 

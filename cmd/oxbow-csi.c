@@ -1,7 +1,10 @@
 /* oxbow-csi.c: the driver that Kubernetes talks to; see src/csi_server. */
 #include "base/address.h"
 #include "base/log.h"
+#include "base/quantity.h"
 #include "base/text.h"
+#include "control/csi/csi.h"
+#include "csi_server/csi_process.h"
 #include "csi_server/csi_server.h"
 #include "operator/operator.h"
 
@@ -14,14 +17,19 @@
 #define DEFAULT_SOCKET	 "/var/lib/oxbow/oxbow.sock"
 
 static const char *daemon_socket;
+static bool keeps_attachments;
 
 static void usage(FILE *out)
 {
-	fprintf(out, "usage: oxbow-csi [--endpoint unix:///PATH] [--socket PATH]\n"
-		     "Oxbow's CSI driver for Kubernetes. Run it next to oxbowd on each node.\n\n"
-		     "  --endpoint ADDRESS  the socket to listen on [$CSI_ENDPOINT, or " DEFAULT_ENDPOINT
-		     "]\n  --socket PATH       oxbowd's socket [$OXBOW_SOCKET, or " DEFAULT_SOCKET "]\n"
-		     "  --version, --help\n");
+	fprintf(out,
+		"usage: oxbow-csi [--endpoint unix:///PATH] [--socket PATH] [OPTION...]\n"
+		"Oxbow's CSI driver for Kubernetes. Run it next to oxbowd on each node.\n\n"
+		"  --endpoint ADDRESS  the socket to listen on [$CSI_ENDPOINT, or " DEFAULT_ENDPOINT
+		"]\n  --socket PATH       oxbowd's socket [$OXBOW_SOCKET, or " DEFAULT_SOCKET "]\n"
+		"  --topology          create volumes on their pod's node, and keep a replica there\n"
+		"  --max-volumes N     how many volumes a node can attach [no limit]\n"
+		"  --keep-attachments  also run 'oxbow attachment keep', as a container's first process\n"
+		"  --version, --help\n");
 }
 
 static const char *or_else(const char *a, const char *b)
@@ -29,10 +37,22 @@ static const char *or_else(const char *a, const char *b)
 	return a && *a ? a : b;
 }
 
+static uint32_t max_volumes_parse(const char *text)
+{
+	struct quantity q;
+	if (quantity_parse(text, (struct quantity_form){QUANTITY_COUNT, 0, INT32_MAX, 0}, &q) == 0)
+		return (uint32_t)q.value;
+	fprintf(stderr, "oxbow-csi: --max-volumes: %s\nhint: oxbow-csi --help\n", q.message);
+	exit(2);
+}
+
 static const char *options_parse(int argc, char **argv)
 {
 	static const struct option table[] = {{"endpoint", required_argument, NULL, 'e'},
 					      {"socket", required_argument, NULL, 's'},
+					      {"topology", no_argument, NULL, 't'},
+					      {"max-volumes", required_argument, NULL, 'm'},
+					      {"keep-attachments", no_argument, NULL, 'k'},
 					      {"version", no_argument, NULL, 'v'},
 					      {"help", no_argument, NULL, 'h'},
 					      {0}};
@@ -43,6 +63,12 @@ static const char *options_parse(int argc, char **argv)
 			endpoint = optarg;
 		else if (option == 's')
 			daemon_socket = optarg;
+		else if (option == 't')
+			csi_settings.has_topology = true;
+		else if (option == 'm')
+			csi_settings.max_volumes = max_volumes_parse(optarg);
+		else if (option == 'k')
+			keeps_attachments = true;
 		else if (option == 'v' || option == 'h') {
 			option == 'v' ? (void)printf("oxbow-csi " OXBOW_VERSION "\n") : usage(stdout);
 			exit(0);
@@ -91,5 +117,8 @@ int main(int argc, char **argv)
 	log_sink_set(line_print, NULL, LOG_LEVEL_INFO);
 	signal(SIGTERM, on_signal);
 	signal(SIGINT, on_signal);
+	csi_identity_load(endpoint + strlen("unix:"));
+	if (keeps_attachments)
+		csi_supervise();
 	return csi_serve(endpoint, daemon_socket);
 }

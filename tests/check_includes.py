@@ -48,11 +48,11 @@ ROOMS = {
     "client": ("base", "control", "host"),
     "cli": ("base", "client", "control", "control/cluster", "data/nvme", "host", "host/attach"),
     "bench": BELOW + ("client", "control", "data/nvme", "data/nvme/host", "host"),
-    "csi_server": ("base", "client", "control/csi"),
+    "csi_server": ("base", "client", "control/csi", "data/nvme", "host"),
     "operator": BELOW + ("client", "control", "control/meta", "host"),
     "daemon": BELOW + ("control", "control/api", "control/cluster", "control/context", "control/meta", "control/node", "control/peer",
                        "data/frontend", "data/nvme", "data/replica/service", "host"),
-    "cmd": ("base", "bench", "cli", "csi_server", "daemon", "host", "operator", "sim/run"),
+    "cmd": ("base", "bench", "cli", "control/csi", "csi_server", "daemon", "host", "operator", "sim/run"),
 }
 
 # Tests stand outside the house: they choose the world (host, sim or a double of their own) the rest runs in.

@@ -1,3 +1,4 @@
 csi_server_sources = files(
+  'csi_process.c',
   'csi_server.c',
 )

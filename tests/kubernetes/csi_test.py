@@ -37,8 +37,8 @@ def messages(proto=PROTO):
 class Driver:
     """oxbow-csi, killed and started as often as one likes."""
 
-    def __init__(self, directory, daemon, host):
-        self.directory, self.daemon, self.host = directory, daemon, host
+    def __init__(self, directory, daemon, host, options=()):
+        self.directory, self.daemon, self.host, self.options = directory, daemon, host, options
         self.socket, self.process = os.path.join(directory, "csi.sock"), None
         self.types = messages()
         # The driver runs `oxbow`, which is to keep its records here and not where this host has its own.
@@ -51,7 +51,7 @@ class Driver:
     def start(self, program=CSI):
         environment = {**os.environ, "PATH": f"{self.directory}/bin:{os.environ['PATH']}", "OXBOW_SOCKET": self.daemon.socket}
         with open(os.path.join(self.directory, "csi.log"), "ab") as log:
-            self.process = subprocess.Popen([program, "--endpoint", f"unix://{self.socket}"], env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = subprocess.Popen([program, "--endpoint", f"unix://{self.socket}", *self.options], env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         harness.wait_until(lambda: self.ask("Identity/Probe", "Nothing", "ProbeResponse").ready.value, "the driver")
 
     def kill(self):
@@ -149,11 +149,11 @@ def the_driver_says_who_it_is_and_what_it_can_do():
         expect(info.name == "csi.oxbow.storage" and info.vendor_version, f"{info}")
         expect(len(it.ask("Identity/GetPluginCapabilities", "Nothing", "GetPluginCapabilitiesResponse").capabilities) == 2, "capabilities")
         can = [c.rpc.type for c in it.ask("Controller/ControllerGetCapabilities", "Nothing", "GetCapabilitiesResponse").capabilities]
-        expect(can == [1, 2, 5, 7, 9, 13], f"the controller can {can}")
+        expect(can == list(range(1, 16)), f"the controller can {can}")
         can = [c.rpc.type for c in it.ask("Node/NodeGetCapabilities", "Nothing", "GetCapabilitiesResponse").capabilities]
-        expect(can == [1, 2, 3, 5], f"the node can {can}")
+        expect(can == [1, 2, 3, 4, 5], f"the node can {can}")
         expect(it.ask("Node/NodeGetInfo", "Nothing", "NodeGetInfoResponse").node_id, "a node has a name")
-        code, _ = it.refused(lambda name: it.ask(f"Controller/{name}", "Nothing", "Nothing"), "ListVolumes")
+        code, _ = it.refused(lambda name: it.ask(f"Controller/{name}", "Nothing", "Nothing"), "Defragment")
         expect(code == "UNIMPLEMENTED", f"what it does not do: {code}")
 
 

@@ -8,6 +8,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+struct csi_settings csi_settings;
+
 /* ---- memory of a call -------------------------------------------------------------------------------------------------------- */
 
 struct piece {
@@ -178,6 +180,13 @@ uint64_t csi_number(const struct js *object, const char *key)
 	return js_u64(js_get(object, key), &number) ? number : 0;
 }
 
+bool csi_volume_is_visible(const struct js *volume)
+{
+	const char *name = csi_field(volume, "name");
+	return !csi_has_prefix(name, CSI_DELETED) && !csi_has_prefix(name, CSI_UNFINISHED) &&
+	       strcmp(csi_field(js_get(volume, "mirror"), "state"), "deleting") != 0;
+}
+
 const struct js *csi_volume(struct csi_call *c, const char *volume_id)
 {
 	struct uuid id;
@@ -187,9 +196,7 @@ const struct js *csi_volume(struct csi_call *c, const char *volume_id)
 	/* This node may not have heard yet that another one has finished it. */
 	if (csi_has_prefix(csi_field(volume, "name"), CSI_UNFINISHED))
 		volume = csi_find(c, csi_text(c, "/v1/volumes/%s?home=true", volume_id));
-	const char *name = csi_field(volume, "name");
-	if (volume && !csi_has_prefix(name, CSI_DELETED) && !csi_has_prefix(name, CSI_UNFINISHED) &&
-	    strcmp(csi_field(js_get(volume, "mirror"), "state"), "deleting") != 0)
+	if (volume && csi_volume_is_visible(volume))
 		return volume;
 	csi_fail(c, CSI_NOT_FOUND, "volume %s does not exist", volume_id);
 	return NULL;
@@ -310,8 +317,10 @@ CSI_VERB(plugin_capabilities)
 	(void)in;
 	static const Csi__PluginCapability__Service__Type services[] = {
 		CSI__PLUGIN_CAPABILITY__SERVICE__TYPE__CONTROLLER_SERVICE,
+		CSI__PLUGIN_CAPABILITY__SERVICE__TYPE__VOLUME_ACCESSIBILITY_CONSTRAINTS, /* must be last */
 	};
-	const size_t count = ARRAY_COUNT(services);
+	/* A provisioner that hears of topology stops working until every kubelet has registered the driver again, so it takes an option. */
+	const size_t count = ARRAY_COUNT(services) - !csi_settings.has_topology;
 	Csi__GetPluginCapabilitiesResponse *r = out;
 	r->n_capabilities = count + 1;
 	r->capabilities = csi_memory(c, (count + 1) * sizeof(*r->capabilities));
@@ -342,15 +351,25 @@ CSI_VERB(probe)
 enum {
 	CREATE_DELETE_VOLUME = 1,
 	PUBLISH_UNPUBLISH_VOLUME = 2,
+	LIST_VOLUMES = 3,
+	GET_CAPACITY = 4,
 	CREATE_DELETE_SNAPSHOT = 5,
+	LIST_SNAPSHOTS = 6,
 	CLONE_VOLUME = 7,
+	PUBLISH_READONLY = 8,
 	EXPAND_VOLUME = 9,
-	SINGLE_NODE_MULTI_WRITER = 13
+	LIST_VOLUMES_PUBLISHED_NODES = 10,
+	VOLUME_CONDITION = 11,
+	GET_VOLUME = 12,
+	SINGLE_NODE_MULTI_WRITER = 13,
+	MODIFY_VOLUME = 14,
+	GET_SNAPSHOT = 15,
 };
 enum {
 	STAGE_UNSTAGE_VOLUME = 1,
 	GET_VOLUME_STATS = 2,
 	NODE_EXPAND_VOLUME = 3,
+	NODE_VOLUME_CONDITION = 4,
 	NODE_SINGLE_NODE_MULTI_WRITER = 5
 };
 
@@ -373,9 +392,21 @@ static void abilities_tell(struct csi_call *c, Csi__GetCapabilitiesResponse *r, 
 
 CSI_VERB(controller_capabilities)
 {
-	static const int types[] = {CREATE_DELETE_VOLUME,   PUBLISH_UNPUBLISH_VOLUME,
-				    CREATE_DELETE_SNAPSHOT, CLONE_VOLUME,
-				    EXPAND_VOLUME,	    SINGLE_NODE_MULTI_WRITER};
+	static const int types[] = {CREATE_DELETE_VOLUME,
+				    PUBLISH_UNPUBLISH_VOLUME,
+				    LIST_VOLUMES,
+				    GET_CAPACITY,
+				    CREATE_DELETE_SNAPSHOT,
+				    LIST_SNAPSHOTS,
+				    CLONE_VOLUME,
+				    PUBLISH_READONLY,
+				    EXPAND_VOLUME,
+				    LIST_VOLUMES_PUBLISHED_NODES,
+				    VOLUME_CONDITION,
+				    GET_VOLUME,
+				    SINGLE_NODE_MULTI_WRITER,
+				    MODIFY_VOLUME,
+				    GET_SNAPSHOT};
 	(void)in;
 	abilities_tell(c, out, types, ARRAY_COUNT(types));
 }
@@ -383,7 +414,7 @@ CSI_VERB(controller_capabilities)
 CSI_VERB(node_capabilities)
 {
 	static const int types[] = {STAGE_UNSTAGE_VOLUME, GET_VOLUME_STATS, NODE_EXPAND_VOLUME,
-				    NODE_SINGLE_NODE_MULTI_WRITER};
+				    NODE_VOLUME_CONDITION, NODE_SINGLE_NODE_MULTI_WRITER};
 	(void)in;
 	abilities_tell(c, out, types, ARRAY_COUNT(types));
 }
@@ -422,10 +453,19 @@ static const struct csi_verb verbs[] = {
 	     node_stats, false),
 	VERB("Node", "NodeExpandVolume", node_expand_volume_request, node_expand_volume_response, node_expand,
 	     true),
-	VERB("Controller", "ControllerPublishVolume", controller_publish_volume_request, nothing,
-	     controller_publish, true),
+	VERB("Controller", "ControllerPublishVolume", controller_publish_volume_request,
+	     controller_publish_volume_response, controller_publish, true),
 	VERB("Controller", "ControllerUnpublishVolume", controller_unpublish_volume_request, nothing,
 	     controller_unpublish, true),
+	VERB("Controller", "ControllerModifyVolume", controller_modify_volume_request, nothing,
+	     controller_modify, true),
+	VERB("Controller", "ListVolumes", list_volumes_request, list_volumes_response, list_volumes, false),
+	VERB("Controller", "ControllerGetVolume", controller_get_volume_request,
+	     controller_get_volume_response, get_volume, false),
+	VERB("Controller", "ListSnapshots", list_snapshots_request, list_snapshots_response, list_snapshots,
+	     false),
+	VERB("Controller", "GetSnapshot", get_snapshot_request, get_snapshot_response, get_snapshot, false),
+	VERB("Controller", "GetCapacity", get_capacity_request, get_capacity_response, get_capacity, false),
 };
 
 const struct csi_verb *csi_verb_at(size_t index)

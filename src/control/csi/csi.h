@@ -3,9 +3,11 @@
  * the host.
  *
  *     csi_create.c       CreateVolume                                        controller: any node's daemon will do
- *     csi_controller.c   volumes validated, expanded and deleted
+ *     csi_controller.c   volumes validated, expanded, modified and deleted
  *     csi_snapshot.c     snapshots, and the deleted volumes that hold them
  *     csi_lease.c        which node may use a volume
+ *     csi_list.c         lists, health and capacity
+ *     csi_admit.c        a volume's list of allowed NVMe hosts
  *     csi_request.c      capabilities, sizes and parameters, checked
  *     csi_node.c         stage, publish, expand, statistics                  node: on the node where the pod is
  *     csi_host.c         a volume's device and mounts on this host
@@ -57,6 +59,14 @@ struct csi_outside {
 	void *ctx;
 };
 
+/* Set before the first call, and constant from then on. */
+extern struct csi_settings {
+	bool has_topology;
+	uint32_t max_volumes; /* of one node; 0: no limit */
+	/* This node as an NVMe host: the random part of its NQN, and its DH-HMAC-CHAP secret. All NULL if they could not be stored. */
+	const char *host_tag, *host_secret, *host_secret_file;
+} csi_settings;
+
 struct csi_call {
 	const struct csi_outside *outside;
 	struct list memory; /* initialised by csi_call_run */
@@ -103,6 +113,8 @@ const char *csi_field(const struct js *object, const char *key);
 uint64_t csi_number(const struct js *object, const char *key);
 /* The volume with this id. NULL: there is none, or it is deleted or unfinished (CSI_NOT_FOUND), or another error, and the call has failed. */
 const struct js *csi_volume(struct csi_call *c, const char *volume_id);
+/* False if it is deleted or unfinished. */
+bool csi_volume_is_visible(const struct js *volume);
 /* What it wrote, without the newline at the end. NULL: it failed, and the call with it. */
 const char *csi_run(struct csi_call *c, const char *const *words);
 /* The same, but any exit status is an answer. */
@@ -150,14 +162,25 @@ const char *csi_name_of(struct csi_call *c, const char *name, const struct uuid 
 const struct js *csi_node_here(struct csi_call *c);
 /* False: the daemon that showed this volume is 0.1.0. */
 bool csi_leases_exist(const struct js *volume);
-/* Reserves the lease for this node, displacing a dead holder, and returns it. NULL: the call has failed (CSI_PRECONDITION: the volume is in use).
+/* Reserves the lease for this node (csi_node_here), displacing a dead holder, and returns it. NULL: the call has failed (CSI_PRECONDITION: the volume is in use).
  * A reservation that is not used lapses after the fail-over time. */
-const struct js *csi_lease_reserve(struct csi_call *c, const char *volume_id);
+const struct js *csi_lease_reserve(struct csi_call *c, const char *volume_id, const struct js *node,
+				   bool is_shared);
 /* Leaves an assignment, and the lease of an attached host, as they are. */
 void csi_lease_unreserve(struct csi_call *c, const char *volume_id);
 
+/* ---- csi_admit.c ---- */
+
+/* Takes a node off the volume's list of allowed hosts: the one of this name, with "" all, with NULL this one. */
+void csi_admission_end(struct csi_call *c, const char *volume_id, const char *node);
+
 /* ---- csi_snapshot.c ---- */
 
+/* The two halves of a snapshot id, in lower case; false if it is none of ours. */
+bool csi_snapshot_id_split(struct csi_call *c, const char *snapshot_id, const char **volume,
+			   const char **snapshot);
+/* False for those that hold the driver's own state. */
+bool csi_snapshot_is_of_user(const struct js *snapshot);
 /* The array of a volume's snapshots, oldest first. NULL: there is no such volume, or the call has failed. */
 const struct js *csi_snapshots(struct csi_call *c, const char *volume_id);
 /* The element of `list` whose member `key` is `value`, or NULL. */
@@ -187,6 +210,12 @@ CSI_VERB(validate_capabilities);
 CSI_VERB(create_snapshot);
 CSI_VERB(delete_snapshot);
 CSI_VERB(controller_expand);
+CSI_VERB(controller_modify);
+CSI_VERB(list_volumes);
+CSI_VERB(get_volume);
+CSI_VERB(list_snapshots);
+CSI_VERB(get_snapshot);
+CSI_VERB(get_capacity);
 CSI_VERB(node_capabilities);
 CSI_VERB(node_stage);
 CSI_VERB(node_unstage);

@@ -1,4 +1,4 @@
-/* csi_controller.c: volumes validated, expanded and deleted, for whoever provides them to a cluster of Kubernetes. */
+/* csi_controller.c: volumes validated, expanded, modified and deleted, for whoever provides them to a cluster of Kubernetes. */
 #include "control/csi/csi_request.h"
 
 CSI_VERB(validate_capabilities)
@@ -15,7 +15,9 @@ CSI_VERB(validate_capabilities)
 	for (size_t i = 0; !objection && i < q->n_volume_capabilities; i++)
 		if (csi_capability_is_whole(c, q->volume_capabilities[i]))
 			objection = csi_capability_objection(c, q->volume_capabilities[i]);
-	if (!objection && q->n_parameters && csi_class_parse(c, q->parameters, q->n_parameters, &class)) {
+	class = csi_class_of(volume);
+	if (!objection && (!q->n_parameters || csi_class_parse(c, q->parameters, q->n_parameters, &class)) &&
+	    csi_class_modify(c, q->mutable_parameters, q->n_mutable_parameters, &class)) {
 		const char *difference = csi_class_difference(&class, volume);
 		objection = difference ? csi_text(c, "the volume differs in: %s", difference) : NULL;
 	}
@@ -31,6 +33,8 @@ CSI_VERB(validate_capabilities)
 	r->confirmed->volume_capabilities = q->volume_capabilities;
 	r->confirmed->n_parameters = q->n_parameters;
 	r->confirmed->parameters = q->parameters;
+	r->confirmed->n_mutable_parameters = q->n_mutable_parameters;
+	r->confirmed->mutable_parameters = q->mutable_parameters;
 }
 
 /* The daemon refuses to delete a volume that is in use, but not to rename it. */
@@ -41,7 +45,8 @@ static void unused_check(struct csi_call *c, const char *volume_id, const struct
 	bool is_used = csi_number(volume, "open_count") || js_length(js_get(answer, "attachments"));
 	/* Asking for the lease displaces a dead holder, and is refused by a live one unless that is this node. */
 	if (!is_used && js_length(js_get(js_get(volume, "lease"), "holders"))) {
-		const struct js *holder = js_at(js_get(csi_lease_reserve(c, volume_id), "holders"), 0);
+		const struct js *holder =
+			js_at(js_get(csi_lease_reserve(c, volume_id, csi_node_here(c), false), "holders"), 0);
 		is_used = *csi_field(holder, "claim") || js_true(js_get(holder, "is_assigned"));
 		csi_lease_unreserve(c, volume_id);
 	}
@@ -107,4 +112,40 @@ CSI_VERB(controller_expand)
 	}
 	r->capacity_bytes = (int64_t)size_bytes;
 	r->node_expansion_required = true;
+}
+
+/* Replicas are added and removed in the background, while the volume is in use. */
+CSI_VERB(controller_modify)
+{
+	const Csi__ControllerModifyVolumeRequest *q = in;
+	(void)out;
+	if (!*q->volume_id)
+		csi_fail(c, CSI_INVALID, "a volume id is required");
+	const struct js *volume = csi_volume(c, q->volume_id);
+	const struct csi_class was = csi_class_of(volume);
+	struct csi_class class = was;
+	if (!volume || !csi_class_modify(c, q->mutable_parameters, q->n_mutable_parameters, &class))
+		return;
+
+	const char *target = csi_text(c, "/v1/volumes/%s", q->volume_id);
+	bool needs_other_pools = class.replicas > was.replicas || strcmp(class.spread, was.spread) != 0 ||
+				 strcmp(class.tags, was.tags) != 0;
+	if (needs_other_pools) {
+		/* The daemon would accept a policy that it cannot meet. No size is given, because the present replicas would count twice. */
+		const char *primary = js_text(js_get(js_get(volume, "mirror"), "home_id"));
+		csi_find(c,
+			 csi_text(c, "/v1/placement?%s",
+				  csi_class_query(c, &class,
+						  strcmp(class.locality, "strict") == 0 ? primary : NULL)));
+	}
+	if (needs_other_pools || class.replicas != was.replicas ||
+	    strcmp(class.locality, was.locality) != 0) {
+		struct js *body = js_object();
+		csi_class_policy(&class, body);
+		csi_ask(c, "PATCH", csi_text(c, "%s/wish", target), body);
+	}
+	if (memcmp(class.limits, was.limits, sizeof(class.limits)) != 0) {
+		struct js *limits = csi_class_limits(&class);
+		csi_ask(c, "PUT", csi_text(c, "%s/limits", target), limits ? limits : js_object());
+	}
 }

@@ -19,6 +19,7 @@ struct creation {
 	const char *temporary;	 /* until it is complete */
 	const char *snapshot_id; /* the source, or */
 	const char *volume_id;	 /* the source; both NULL: none */
+	const char *node;	 /* that is to be its primary; NULL: this one */
 };
 
 static bool request_read(struct csi_call *c, const Csi__CreateVolumeRequest *q, struct creation *out)
@@ -31,10 +32,11 @@ static bool request_read(struct csi_call *c, const Csi__CreateVolumeRequest *q, 
 	for (size_t i = 0; i < q->n_volume_capabilities; i++)
 		if (!csi_capability_check(c, q->volume_capabilities[i], CSI_INVALID))
 			return false;
-	if (q->accessibility_requirements || q->n_mutable_parameters)
-		return csi_fail(c, CSI_INVALID, "topology and mutable parameters are not supported");
+	if (q->accessibility_requirements && !csi_settings.has_topology)
+		return csi_fail(c, CSI_INVALID, "topology requirements need 'oxbow-csi --topology'");
 	if (!csi_range_check(c, q->capacity_range) ||
-	    !csi_class_parse(c, q->parameters, q->n_parameters, &out->class))
+	    !csi_class_parse(c, q->parameters, q->n_parameters, &out->class) ||
+	    !csi_class_modify(c, q->mutable_parameters, q->n_mutable_parameters, &out->class))
 		return false;
 
 	out->id = out->name_id = csi_id_of("volume", q->name);
@@ -81,15 +83,47 @@ static void existing_check(struct csi_call *c, const struct creation *w, const s
 		csi_fail(c, CSI_ABORTED, "volume \"%s\" is still being deleted", w->name);
 }
 
-/* A clone starts in its origin's pools, so nothing else would refuse a class that cannot be met. A 0.1.0 daemon cannot be asked (404). */
-static void placement_check(struct csi_call *c, const struct csi_class *class, uint64_t size_bytes)
+/* Where the pod will run: the first node of the preferred topologies, then of the required ones, that can be a primary. A replicated volume is
+ * accessible from every node, so only strict locality, and a local volume, can make the requirements impossible to meet. */
+static const char *primary_choose(struct csi_call *c, const struct creation *w)
 {
-	if (class->replicas)
-		csi_find(c,
-			 csi_text(c, "/v1/placement?size_bytes=%llu&replicas=%llu&spread=%s&locality=%s%s%s",
-				  (unsigned long long)size_bytes, (unsigned long long)class->replicas,
-				  csi_escape(c, class->spread), csi_escape(c, class->locality),
-				  *class->tags ? "&tags=" : "", csi_escape(c, class->tags)));
+	const Csi__TopologyRequirement *wanted = w->request->accessibility_requirements;
+	if (!wanted)
+		return NULL;
+	const struct js *nodes = js_get(csi_ask(c, "GET", "/v1/nodes", NULL), "nodes");
+	const char *first = NULL;
+	for (size_t i = 0; i < wanted->n_preferred + wanted->n_requisite; i++) {
+		const char *name = csi_topology_node(i < wanted->n_preferred
+							     ? wanted->preferred[i]
+							     : wanted->requisite[i - wanted->n_preferred]);
+		first = first ? first : name;
+		for (size_t k = 0; name && k < js_length(nodes); k++) {
+			const struct js *node = js_at(nodes, k);
+			if (strcmp(csi_field(node, "name"), name) != 0)
+				continue;
+			if (js_true(js_get(node, "is_this")))
+				return NULL;
+			if (w->class.replicas && js_true(js_get(node, "is_alive")) &&
+			    strcmp(csi_field(node, "duty"), "serves") == 0)
+				return csi_field(node, "id");
+		}
+	}
+	if (first && wanted->n_requisite && !w->class.replicas)
+		csi_fail(c, CSI_NO_ROOM,
+			 "a local volume (replicas: 0) cannot be created on node %s from here: use replicas: "
+			 "1",
+			 first);
+	else if (first && wanted->n_requisite && strcmp(w->class.locality, "strict") == 0)
+		csi_fail(c, CSI_NO_ROOM, "node %s cannot take a replica now: see 'oxbow node list'", first);
+	return NULL;
+}
+
+/* A clone starts in its origin's pools, so nothing else would refuse a class that cannot be met. A 0.1.0 daemon cannot be asked (404). */
+static void placement_check(struct csi_call *c, const struct creation *w, uint64_t size_bytes)
+{
+	if (w->class.replicas)
+		csi_find(c, csi_text(c, "/v1/placement?size_bytes=%llu&%s", (unsigned long long)size_bytes,
+				     csi_class_query(c, &w->class, w->node)));
 }
 
 /* Posts to `target` under the temporary name and the first id that is free. */
@@ -106,6 +140,8 @@ static const struct js *unfinished_make(struct csi_call *c, const struct creatio
 		js_set_u64(body, "size_bytes", size_bytes);
 		if (!is_clone)
 			csi_class_policy(&w->class, body);
+		if (!is_clone && w->node)
+			js_set_text(body, "node", w->node);
 		if (!is_clone && w->class.replicas && w->class.allows_degraded)
 			js_set_bool(body, "allow_degraded", true);
 		const struct js *volume =
@@ -148,7 +184,7 @@ static const struct js *clone_make(struct csi_call *c, const struct creation *w)
 	}
 	uint64_t size_bytes =
 		csi_size_choose(c, w->request->capacity_range, csi_number(source, "size_bytes"));
-	placement_check(c, &w->class, size_bytes);
+	placement_check(c, w, size_bytes);
 	if (w->volume_id)
 		source = csi_snapshot_take(c, w->volume_id, cloning_name(c, w));
 	const char *target = csi_text(c, "/v1/snapshots/%s@%s/clone", csi_field(source, "volume_id"),
@@ -178,8 +214,9 @@ static void leftovers_remove(struct csi_call *c, const struct creation *w)
 	cloning_snapshot_remove(c, w);
 }
 
-static const struct js *create(struct csi_call *c, const struct creation *w)
+static const struct js *create(struct csi_call *c, struct creation *w)
 {
+	w->node = primary_choose(c, w);
 	leftovers_remove(c, w);
 	if (c->code)
 		return NULL;
@@ -207,6 +244,20 @@ static const struct js *create(struct csi_call *c, const struct creation *w)
 	return NULL;
 }
 
+Csi__Volume *csi_volume_describe(struct csi_call *c, const struct js *volume)
+{
+	Csi__Volume *out = CSI_NEW(c, volume);
+	out->volume_id = csi_text(c, "%s", csi_field(volume, "id"));
+	out->capacity_bytes = (int64_t)csi_number(volume, "size_bytes");
+	/* Without a topology, a volume counts as accessible from everywhere. */
+	if (csi_settings.has_topology && volume && !js_is_object(js_get(volume, "mirror"))) {
+		out->n_accessible_topology = 1;
+		out->accessible_topology = csi_memory(c, sizeof(*out->accessible_topology));
+		out->accessible_topology[0] = csi_topology_of(c, csi_field(csi_node_here(c), "name"));
+	}
+	return out;
+}
+
 CSI_VERB(create_volume)
 {
 	const Csi__CreateVolumeRequest *q = in;
@@ -219,9 +270,6 @@ CSI_VERB(create_volume)
 		existing_check(c, &w, volume);
 	else
 		volume = create(c, &w);
-	r->volume = csi_memory(c, sizeof(*r->volume));
-	csi__volume__init(r->volume);
-	r->volume->volume_id = csi_text(c, "%s", csi_field(volume, "id"));
-	r->volume->capacity_bytes = (int64_t)csi_number(volume, "size_bytes");
+	r->volume = csi_volume_describe(c, volume);
 	r->volume->content_source = q->volume_content_source;
 }

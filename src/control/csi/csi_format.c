@@ -145,16 +145,44 @@ static void format(struct csi_call *c, const struct csi_host *host, const char *
 	csi_cleanup_end(c, failure);
 }
 
+/* Of the nodes that share a volume, only the one that has held its lease longest may repair it. It stays that until it is cut off. */
+static bool first_holder_check(struct csi_call *c, const struct csi_host *host, const char *task)
+{
+	if (strcmp(csi_field(host->attachment, "lease"), "shared") != 0)
+		return true;
+	const struct js *lease =
+		csi_ask(c, "GET", csi_text(c, "/v1/volumes/%s/lease", host->volume_id), NULL);
+	const struct js *first = js_at(js_get(lease, "holders"), 0);
+	return strcmp(csi_field(first, "node_id"), csi_field(csi_node_here(c), "id")) == 0 ||
+	       csi_fail(c, CSI_UNAVAILABLE, "volume %s waits for node %s to %s; see 'oxbow lease show %s'",
+			host->volume_id, csi_field(first, "node"), task, host->volume_id);
+}
+
 void csi_format_abandon(struct csi_call *c, const struct csi_host *host)
 {
 	struct content content;
-	if (!format_is_recorded(c, host))
+	if (!format_is_recorded(c, host) || !first_holder_check(c, host, "undo an interrupted format"))
 		return;
 	content_read(c, host->device, &content);
 	if (looks_interrupted(&content))
 		format_undo(c, host);
 	else
 		record_remove(c, host);
+}
+
+static void file_system_check(struct csi_call *c, const struct csi_host *host, const char *wanted,
+			      const struct content *content)
+{
+	if (!content->is_readable)
+		csi_fail(c, CSI_INTERNAL, "volume %s cannot be read and was left unchanged", host->volume_id);
+	else if (content->has_no_signature)
+		csi_fail(c, CSI_PRECONDITION,
+			 "volume %s contains data but no readable file system, and was left unchanged",
+			 host->volume_id);
+	else if (!*content->fs_type || (*wanted && strcmp(wanted, content->fs_type) != 0))
+		csi_fail(c, CSI_PRECONDITION,
+			 "the volume contains something other than %s, and was left unchanged: %s",
+			 *wanted ? wanted : "ext4 or xfs", content->signature);
 }
 
 /* On success the volume has a file system of the type that is wanted ("": either), and *content describes it. */
@@ -173,16 +201,7 @@ static void file_system_ensure(struct csi_call *c, const struct csi_host *host, 
 		record_remove(c, host);
 	}
 
-	if (!content->is_readable)
-		csi_fail(c, CSI_INTERNAL, "volume %s cannot be read and was left unchanged", host->volume_id);
-	else if (content->has_no_signature)
-		csi_fail(c, CSI_PRECONDITION,
-			 "volume %s contains data but no readable file system, and was left unchanged",
-			 host->volume_id);
-	else if (!*content->fs_type || (*wanted && strcmp(wanted, content->fs_type) != 0))
-		csi_fail(c, CSI_PRECONDITION,
-			 "the volume contains something other than %s, and was left unchanged: %s",
-			 *wanted ? wanted : "ext4 or xfs", content->signature);
+	file_system_check(c, host, wanted, content);
 }
 
 /* ---- mounting ---- */
@@ -252,4 +271,34 @@ void csi_file_system_mount(struct csi_call *c, const struct csi_host *host, cons
 	ext4_check(c, host->device);
 	csi_run(c, CSI_WORDS("resize2fs", host->device));
 	csi_run(c, mount);
+}
+
+/* The kernel refuses a read-only device whose journal needs replaying. So no node has the file system mounted while it is replayed, and none
+ * sees it without the writes that are only in the journal. */
+void csi_file_system_mount_read_only(struct csi_call *c, struct csi_host *host, const Csi__MountVolume *how,
+				     const char *path)
+{
+	struct content content;
+	const char *said = "";
+	content_read(c, host->device, &content);
+	if (content.has_no_signature && holds_no_data(c, host->volume_id))
+		csi_fail(c, CSI_PRECONDITION,
+			 "volume %s is empty and read-only, so it has no file system: give the claim a "
+			 "dataSource",
+			 host->volume_id);
+	file_system_check(c, host, how->fs_type, &content);
+	const char *loop = csi_loop_make(c, host), *type = content.fs_type;
+	const char *own_flags = strcmp(type, "xfs") == 0 ? "nouuid,ro" : "ro";
+	const char *flags = csi_text(c, "%s,ro", flags_join(c, how, own_flags));
+	csi_run(c, CSI_WORDS("mkdir", "-p", path));
+	if (csi_try(c, CSI_WORDS("mount", "-t", type, "-o", flags, loop, path), &said) == 0)
+		return;
+
+	/* If it mounts without the caller's flags, they were the cause. */
+	if (csi_try(c, CSI_WORDS("mount", "-t", type, "-o", own_flags, loop, path), &said) != 0 &&
+	    first_holder_check(c, host, "replay its file system's journal"))
+		csi_run(c, CSI_WORDS("mount", "-t", type, "-o", own_flags, host->device, path));
+	csi_run(c, CSI_WORDS("umount", path));
+	csi_run(c, CSI_WORDS("blockdev", "--flushbufs", loop));
+	csi_run(c, CSI_WORDS("mount", "-t", type, "-o", flags, loop, path));
 }

@@ -37,6 +37,8 @@ static struct csi_mount mount_parse(struct csi_call *c, char *line)
 		continue;
 	mount.fs_type = word_take(&line, ' ');
 	mount.device = unescape(word_take(&line, ' '));
+	const char *options = csi_text(c, ",%s,", line);
+	mount.has_read_only_fs = strstr(options, ",ro,") || strstr(options, ",emergency_ro,");
 	mount.is_block = strcmp(mount.fs_type, "devtmpfs") == 0 || strcmp(mount.fs_type, "tmpfs") == 0;
 	char *deleted = strstr(root, "//deleted");
 	if (deleted)
@@ -46,7 +48,7 @@ static struct csi_mount mount_parse(struct csi_call *c, char *line)
 	return mount;
 }
 
-static void mounts_read(struct csi_call *c, struct csi_host *host)
+void csi_mounts_read(struct csi_call *c, struct csi_host *host)
 {
 	const char *table = csi_run(c, CSI_WORDS("cat", "/proc/self/mountinfo"));
 	char *rest = csi_text(c, "%s", table ? table : "");
@@ -54,6 +56,7 @@ static void mounts_read(struct csi_call *c, struct csi_host *host)
 	for (const char *at = rest; *at; at++)
 		lines += *at == '\n';
 	host->mounts = csi_memory(c, lines * sizeof(*host->mounts));
+	host->mount_count = 0;
 	while (*rest)
 		host->mounts[host->mount_count++] = mount_parse(c, word_take(&rest, '\n'));
 }
@@ -80,11 +83,22 @@ static bool is_attached(const struct js *attachment)
 	return strcmp(csi_field(attachment, "state"), "attached") == 0;
 }
 
-static bool is_of_another(const struct csi_host *host, const char *device)
+/* Those of one volume, or with NULL all. Listing all asks the kernel and the daemon about each, which is slow on a node with many. */
+static const struct js *attachments_list(struct csi_call *c, const char *volume_id)
 {
-	for (size_t i = 0; i < js_length(host->attachments); i++) {
-		const struct js *other = js_at(host->attachments, i);
-		if (other != host->attachment && is_attached(other) &&
+	const char *text = csi_run(c, CSI_WORDS("oxbow", "-o", "json", "attachment", "list", volume_id));
+	const struct js *list = js_get(csi_parse(c, text), "attachments");
+	if (!js_is_array(list))
+		csi_fail(c, CSI_INTERNAL, "'oxbow attachment list' did not print a list");
+	return list;
+}
+
+static bool is_of_another(struct csi_call *c, const struct csi_host *host, const char *device)
+{
+	const struct js *all = *device ? attachments_list(c, NULL) : NULL;
+	for (size_t i = 0; i < js_length(all); i++) {
+		const struct js *other = js_at(all, i);
+		if (strcmp(csi_field(other, "id"), host->volume_id) != 0 && is_attached(other) &&
 		    strcmp(csi_field(other, "device"), device) == 0)
 			return true;
 	}
@@ -94,15 +108,13 @@ static bool is_of_another(const struct csi_host *host, const char *device)
 bool csi_host_read(struct csi_call *c, const char *volume_id, struct csi_host *out)
 {
 	*out = (struct csi_host){.volume_id = volume_id, .device = "", .loop = ""};
-	const char *list = csi_run(c, CSI_WORDS("oxbow", "-o", "json", "attachment", "list"));
-	out->attachments = js_get(csi_parse(c, list), "attachments");
-	if (!js_is_array(out->attachments))
-		return csi_fail(c, CSI_INTERNAL, "'oxbow attachment list' did not print a list");
-	out->attachment = csi_element(out->attachments, "id", volume_id);
+	out->attachment = csi_element(attachments_list(c, volume_id), "id", volume_id);
+	if (c->code)
+		return false;
 	out->is_attached = is_attached(out->attachment);
 	out->is_revoked = strcmp(csi_field(out->attachment, "state"), "revoked") == 0;
 	/* The name of a device that is gone may have been given to another volume since. */
-	if (out->is_attached || !is_of_another(out, csi_field(out->attachment, "device")))
+	if (out->is_attached || !is_of_another(c, out, csi_field(out->attachment, "device")))
 		out->device = csi_field(out->attachment, "device");
 	const struct js *owners = js_get(out->attachment, "owners");
 	for (size_t i = 0; i < js_length(owners); i++) {
@@ -111,7 +123,7 @@ bool csi_host_read(struct csi_call *c, const char *volume_id, struct csi_host *o
 	}
 	if (*out->device)
 		loop_find(c, out);
-	mounts_read(c, out);
+	csi_mounts_read(c, out);
 	return !c->code;
 }
 
@@ -135,9 +147,9 @@ bool csi_mount_is_of(const struct csi_host *host, const struct csi_mount *mount)
 	       (strcmp(mount->device, host->device) == 0 || strcmp(mount->device, host->loop) == 0);
 }
 
-bool csi_mount_is_foreign(const struct csi_host *host, const struct csi_mount *mount)
+bool csi_mount_is_foreign(struct csi_call *c, const struct csi_host *host, const struct csi_mount *mount)
 {
-	return !csi_mount_is_of(host, mount) && is_of_another(host, mount->device);
+	return !csi_mount_is_of(host, mount) && is_of_another(c, host, mount->device);
 }
 
 const char *csi_loop_make(struct csi_call *c, struct csi_host *host)

@@ -15,17 +15,18 @@ struct csi_mount {
 	const char *target, *fs_type;
 	const char *device; /* that holds the file system, or whose node is bound to the target */
 	bool is_block, is_read_only;
+	bool has_read_only_fs; /* the file system itself, under every mount of it */
 };
 
 struct csi_host {
 	const char *volume_id;
-	const struct js *attachments, *attachment; /* all of this host; the volume's, or NULL */
-	const char *device;			   /* "": it has none */
-	bool is_attached;			   /* and the device works */
-	bool is_revoked;			   /* it is not, because its lease was taken away */
-	bool is_ours;				   /* CSI_OWNER is among its owners */
-	const char *loop;			   /* the read-only loop device on it, or "" */
-	struct csi_mount *mounts;		   /* all of this host */
+	const struct js *attachment; /* NULL: none */
+	const char *device;	     /* "": it has none */
+	bool is_attached;	     /* and the device works */
+	bool is_revoked;	     /* it is not, because its lease was taken away */
+	bool is_ours;		     /* CSI_OWNER is among its owners */
+	const char *loop;	     /* the read-only loop device on it, or "" */
+	struct csi_mount *mounts;    /* all of this host */
 	size_t mount_count;
 };
 
@@ -33,6 +34,8 @@ struct csi_host {
 
 /* False: the call has failed, and *out has no device and no mounts. */
 bool csi_host_read(struct csi_call *c, const char *volume_id, struct csi_host *out);
+/* Reads only the mounts again. */
+void csi_mounts_read(struct csi_call *c, struct csi_host *host);
 /* The path as the mount table has it. */
 const char *csi_path_resolve(struct csi_call *c, const char *path);
 /* The topmost mount at a resolved path, or NULL. */
@@ -40,18 +43,31 @@ const struct csi_mount *csi_mount_at(const struct csi_host *host, const char *pa
 /* Is it a mount of this volume? False for NULL. */
 bool csi_mount_is_of(const struct csi_host *host, const struct csi_mount *mount);
 /* Is it one of another volume? */
-bool csi_mount_is_foreign(const struct csi_host *host, const struct csi_mount *mount);
+bool csi_mount_is_foreign(struct csi_call *c, const struct csi_host *host, const struct csi_mount *mount);
 /* The read-only loop device, made if there is none. A read-only bind mount does not stop writes to a device node. */
 const char *csi_loop_make(struct csi_call *c, struct csi_host *host);
 /* Removes it unless a mount uses it. */
 void csi_loop_release(struct csi_call *c, struct csi_host *host);
 uint64_t csi_device_bytes(struct csi_call *c, const char *device);
 
+/* ---- csi_admit.c ---- */
+
+/* How to connect; NULL: the host's own NQN, and no secret. */
+struct csi_admission {
+	const char *host_nqn, *secret_file;
+};
+/* Puts this node, which holds a lease, on the volume's list of allowed hosts, unless the volume admits anybody. */
+struct csi_admission csi_admit(struct csi_call *c, const char *volume_id, const char *node_id,
+			       bool is_shared);
+
 /* ---- csi_format.c ---- */
 
 /* Mounts the volume's file system, which is made first if that destroys nothing, and grows it to the size of the device. */
 void csi_file_system_mount(struct csi_call *c, const struct csi_host *host, const Csi__MountVolume *how,
 			   const char *path);
+/* Mounts it through the read-only loop device. Nothing is written, except that a journal which needs it is replayed. */
+void csi_file_system_mount_read_only(struct csi_call *c, struct csi_host *host, const Csi__MountVolume *how,
+				     const char *path);
 /* Before a volume is handed out as a block device: an interrupted format is undone and forgotten. */
 void csi_format_abandon(struct csi_call *c, const struct csi_host *host);
 /* A file system that is mounted read-write at `path`. */

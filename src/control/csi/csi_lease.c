@@ -3,6 +3,8 @@
  *
  *     ControllerPublishVolume     assigns the lease to a node, until ControllerUnpublishVolume revokes it
  *     NodeStageVolume             reserves it for this node, which changes nothing if it is assigned here; attaching then makes it this host's
+ *
+ * ReadOnlyMany and ReadWriteMany take shared leases, one for each node, so each node can be cut off alone.
  */
 #include "control/csi/csi_request.h"
 
@@ -23,13 +25,16 @@ bool csi_leases_exist(const struct js *volume)
 	return js_is_object(js_get(volume, "lease"));
 }
 
-static const struct js *lease_take(struct csi_call *c, const char *volume_id, const char *node, bool assign)
+/* Takes the body, which has the other members of the request. */
+static const struct js *lease_take(struct csi_call *c, const char *volume_id, const char *node,
+				   bool is_shared, struct js *body)
 {
-	if (c->code)
+	if (c->code) {
+		js_free(body);
 		return NULL;
-	struct js *body = js_object();
+	}
 	js_set_text(body, "node", node);
-	js_set_bool(body, "assign", assign);
+	js_set_bool(body, "shared", is_shared);
 	const struct js *lease = csi_ask(c, "POST", csi_text(c, "/v1/volumes/%s/lease", volume_id), body);
 	if (c->code == CSI_PRECONDITION) {
 		const struct csi_failure refusal = csi_cleanup_begin(c);
@@ -41,9 +46,10 @@ static const struct js *lease_take(struct csi_call *c, const char *volume_id, co
 	return lease;
 }
 
-const struct js *csi_lease_reserve(struct csi_call *c, const char *volume_id)
+const struct js *csi_lease_reserve(struct csi_call *c, const char *volume_id, const struct js *node,
+				   bool is_shared)
 {
-	return lease_take(c, volume_id, csi_field(csi_node_here(c), "id"), false);
+	return lease_take(c, volume_id, csi_field(node, "id"), is_shared, js_object());
 }
 
 void csi_lease_unreserve(struct csi_call *c, const char *volume_id)
@@ -53,20 +59,62 @@ void csi_lease_unreserve(struct csi_call *c, const char *volume_id)
 	csi_ask_or(c, "POST", csi_text(c, "/v1/volumes/%s/lease/release", volume_id), body, 404);
 }
 
+/* The holder that ControllerPublishVolume made for this node, or NULL. */
+static const struct js *assignment_of(const struct js *volume, const char *node)
+{
+	const struct js *holders = js_get(js_get(volume, "lease"), "holders");
+	for (size_t i = 0; i < js_length(holders); i++)
+		if (js_true(js_get(js_at(holders, i), "is_assigned")) &&
+		    strcmp(csi_field(js_at(holders, i), "node"), node) == 0)
+			return js_at(holders, i);
+	return NULL;
+}
+
+/* The scheduler keeps to the limit by itself, so calls that pass this check at the same time are no concern. */
+static void volume_count_check(struct csi_call *c, const char *node)
+{
+	const struct js *volumes = js_get(csi_ask(c, "GET", "/v1/volumes", NULL), "volumes");
+	uint32_t count = 0;
+	for (size_t i = 0; i < js_length(volumes); i++)
+		count += assignment_of(js_at(volumes, i), node) != NULL;
+	if (count >= csi_settings.max_volumes)
+		csi_fail(c, CSI_NO_ROOM, "node %s already has %u volumes, which is the limit (--max-volumes)",
+			 node, count);
+}
+
 CSI_VERB(controller_publish)
 {
 	const Csi__ControllerPublishVolumeRequest *q = in;
-	(void)out;
+	Csi__ControllerPublishVolumeResponse *r = out;
 	if (!*q->volume_id || !*q->node_id)
 		csi_fail(c, CSI_INVALID, "a volume id and a node id are required");
-	if (q->readonly)
-		csi_fail(c, CSI_INVALID,
-			 "read-only is set in NodePublishVolume, not in ControllerPublishVolume");
 	csi_capability_check(c, q->volume_capability, CSI_INVALID);
 	const struct js *volume = csi_volume(c, q->volume_id);
-	if (volume && !csi_leases_exist(volume))
+	if (!volume)
+		return;
+	if (!csi_leases_exist(volume))
 		csi_fail(c, CSI_UNAVAILABLE, "this node's oxbowd is 0.1.0, which has no leases: restart it");
-	lease_take(c, q->volume_id, q->node_id, true);
+
+	bool is_shared = csi_is_shared(q->volume_capability);
+	bool was_shared = strcmp(csi_field(js_get(volume, "lease"), "mode"), "shared") == 0;
+	const struct js *assignment = assignment_of(volume, q->node_id);
+	if (assignment &&
+	    (was_shared != is_shared || js_true(js_get(assignment, "is_read_only")) != !!q->readonly))
+		csi_fail(c, CSI_EXISTS,
+			 "volume %s is already published to node %s with a different access mode or "
+			 "read-only flag",
+			 q->volume_id, q->node_id);
+	if (!assignment && csi_settings.max_volumes)
+		volume_count_check(c, q->node_id);
+
+	struct js *body = js_object();
+	js_set_bool(body, "assign", true);
+	if (q->readonly) {
+		js_set_bool(body, "read_only", true);
+		r->n_publish_context = 1;
+		r->publish_context = csi_pair_list(c, CSI_READ_ONLY_KEY, "true");
+	}
+	lease_take(c, q->volume_id, q->node_id, is_shared, body);
 }
 
 /* The node is cut off even if it still has the volume mounted: Kubernetes asks for this when it has given the node up. */
@@ -84,4 +132,5 @@ CSI_VERB(controller_unpublish)
 		csi_fail(c, CSI_UNAVAILABLE, "this node's oxbowd is 0.1.0, which has no leases: restart it");
 	const char *query = *q->node_id ? csi_text(c, "?node=%s", csi_escape(c, q->node_id)) : "";
 	csi_ask_or(c, "DELETE", csi_text(c, "/v1/volumes/%s/lease%s", id, query), NULL, 404);
+	csi_admission_end(c, id, q->node_id);
 }

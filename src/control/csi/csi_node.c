@@ -19,10 +19,24 @@
 #include "base/log.h"
 #include "base/prng.h"
 
+#define NOTE_READ_ONLY ",read-only"
+
 static bool is_named(struct csi_call *c, const char *volume_id, const char *path)
 {
 	return (*volume_id && *path == '/') ||
 	       csi_fail(c, CSI_INVALID, "a volume id and an absolute path are required");
+}
+
+/* What a call asks for. */
+struct use {
+	const Csi__VolumeCapability *how;
+	bool is_read_only; /* on this whole node, not just for one pod */
+};
+
+static struct use use_of(const Csi__VolumeCapability *how, Csi__Pair *const *publish_context, size_t count)
+{
+	return (struct use){how, how->access_mode->mode == CSI__ACCESS_MODE__MODE__MULTI_NODE_READER_ONLY ||
+					 csi_pair_find(publish_context, count, CSI_READ_ONLY_KEY)};
 }
 
 /* ---- notes ---- */
@@ -48,12 +62,16 @@ static const char *hash_text(struct csi_call *c, const char *text)
 }
 
 /* Mount flags may hold secrets, so only their hash is kept. A kubelet that is upgraded repeats SINGLE_NODE_WRITER as SINGLE_NODE_MULTI_WRITER. */
-static const char *capability_text(struct csi_call *c, const Csi__VolumeCapability *how)
+static const char *capability_text(struct csi_call *c, struct use use)
 {
+	const Csi__VolumeCapability *how = use.how;
 	Csi__AccessMode__Mode mode = how->access_mode->mode;
 	const char *users = mode == CSI__ACCESS_MODE__MODE__SINGLE_NODE_SINGLE_WRITER ? "single-writer"
 			    : mode == CSI__ACCESS_MODE__MODE__SINGLE_NODE_READER_ONLY ? "single-reader"
+			    : csi_is_shared(how)				      ? "multi-node"
 										      : "shared";
+	if (use.is_read_only)
+		users = csi_text(c, "%s" NOTE_READ_ONLY, users);
 	if (csi_is_block(how))
 		return csi_text(c, "block,%s", users);
 	const char *flags = "";
@@ -106,45 +124,86 @@ static void unopened_check(struct csi_call *c, const char *volume_id)
 			 "volume %s is in use elsewhere: it can be used here once it is released", volume_id);
 }
 
-/* What a pod writes takes one way less. */
-static void home_take(struct csi_call *c, const char *volume_id)
+static void primary_move(struct csi_call *c, const char *volume_id, const char *node_id)
+{
+	struct js *body = js_object();
+	js_set_text(body, "node", node_id);
+	csi_ask(c, "POST", csi_text(c, "/v1/volumes/%s/move", volume_id), body);
+}
+
+/* What a pod writes takes one way less. A primary that another user of the volume runs on stays there. */
+static void home_take(struct csi_call *c, const char *volume_id, const struct js *node,
+		      const struct js *lease)
 {
 	const struct js *mirror = js_get(csi_volume(c, volume_id), "mirror");
-	if (!js_is_object(mirror) || js_true(js_get(mirror, "is_here")))
+	if (!js_is_object(mirror) || js_true(js_get(mirror, "is_here")) ||
+	    strcmp(csi_field(node, "duty"), "draining") == 0 ||
+	    csi_element(js_get(lease, "holders"), "node_id", csi_field(mirror, "home_id")))
 		return;
-	const struct js *node = csi_node_here(c);
-	if (strcmp(csi_field(node, "duty"), "draining") == 0)
-		return;
-	struct js *body = js_object();
-	js_set_text(body, "node", csi_field(node, "id"));
-	csi_ask(c, "POST", csi_text(c, "/v1/volumes/%s/move", volume_id), body);
+	primary_move(c, volume_id, csi_field(node, "id"));
 	/* NBD and ublk need the engine to run. This request waits a few seconds for it; NVMe would wait longer by itself. */
 	csi_ask_or(c, "GET", csi_text(c, "/v1/volumes/%s/extents?length_bytes=0", volume_id), NULL, 503);
 }
 
+/* After a live migration the primary follows the virtual machine. The volume works wherever its primary is, so a failure is no error. */
+static void primary_hand_over(struct csi_call *c, const char *volume_id)
+{
+	if (c->code)
+		return;
+	const struct js *volume = csi_volume(c, volume_id), *mirror = js_get(volume, "mirror");
+	const struct js *holders = js_get(js_get(volume, "lease"), "holders");
+	for (size_t i = 0; js_true(js_get(mirror, "is_here")) && i < js_length(holders); i++) {
+		const char *node_id = csi_field(js_at(holders, i), "node_id");
+		if (*node_id && *csi_field(js_at(holders, i), "claim")) {
+			primary_move(c, volume_id, node_id);
+			break;
+		}
+	}
+	c->code = CSI_OK;
+}
+
 /* Where several nodes answer for the volume it has to be NVMe: by that a disk stays when the volume is served by another. After a
  * reboot the pod may be somewhere else, and must not find the volume in use here. */
-static void disk_attach(struct csi_call *c, struct csi_host *host)
+static void disk_attach(struct csi_call *c, struct csi_host *host, bool is_shared)
 {
-	const char *id = host->volume_id;
+	const char *id = host->volume_id, *held = csi_field(host->attachment, "lease");
+	if (host->is_attached && strcmp(held, is_shared ? "exclusive" : "shared") == 0)
+		csi_fail(c, CSI_PRECONDITION,
+			 "volume %s is attached to this node with a lease of another kind (%s)", id, held);
 	if (host->is_attached && host->is_ours)
 		return;
-	const char *words[12] = {"oxbow", "-o", "json", "attach", id, "--owner", CSI_OWNER, "--until-reboot"};
+	const char *words[16] = {"oxbow", "-o", "json", "attach", id, "--owner", CSI_OWNER, "--until-reboot"};
 	size_t count = 8;
 	if (!host->is_attached) { /* else the driver only joins the owners of an administrator's device */
-		const struct js *volume = csi_volume(c, id);
+		const struct js *volume = csi_volume(c, id), *node = csi_node_here(c);
 		/* The lease comes first: a node that is refused must not have moved the primary away from the holder. */
-		const struct js *lease = csi_leases_exist(volume) ? csi_lease_reserve(c, id) : NULL;
+		const struct js *lease =
+			csi_leases_exist(volume) ? csi_lease_reserve(c, id, node, is_shared) : NULL;
 		if (lease)
-			words[count++] = "--exclusive";
+			words[count++] = is_shared ? "--shared" : "--exclusive";
+		else if (is_shared)
+			csi_fail(c, CSI_UNAVAILABLE,
+				 "this node's oxbowd is 0.1.0, which has no leases: restart it");
 		else if (!c->code)
 			LOG_WARN("csi.unfenced",
 				 "this node's oxbowd is 0.1.0, so the volume is staged without a lease",
 				 F_STR("of", id));
-		if (!lease || js_length(js_get(lease, "warnings")))
+		if (!lease ||
+		    (js_length(js_get(lease, "warnings")) && js_length(js_get(lease, "holders")) == 1))
 			unopened_check(c, id);
-		home_take(c, id);
-		if (js_length(js_get(js_get(csi_volume(c, id), "mirror"), "paths")) > 1) {
+		home_take(c, id, node, lease);
+		const struct csi_admission admission =
+			lease ? csi_admit(c, id, csi_field(node, "id"), is_shared)
+			      : (struct csi_admission){0};
+		if (admission.host_nqn) {
+			words[count++] = "--host-nqn";
+			words[count++] = admission.host_nqn;
+		}
+		if (admission.secret_file) {
+			words[count++] = "--secret-file";
+			words[count++] = admission.secret_file;
+		}
+		if (js_length(js_get(js_get(volume, "mirror"), "paths")) > 1) {
 			words[count++] = "--by";
 			words[count++] = "nvme";
 		}
@@ -161,6 +220,12 @@ static void disk_attach(struct csi_call *c, struct csi_host *host)
 	}
 	if (csi_host_read(c, id, host) && !host->is_attached)
 		csi_fail(c, CSI_INTERNAL, "volume %s was attached, but no block device appeared", id);
+	if (strcmp(csi_field(host->attachment, "by"), "nbd") == 0)
+		LOG_WARN("csi.weak_transport",
+			 "this node has neither NVMe/TCP nor ublk, so a restart of oxbowd or of the driver's "
+			 "container "
+			 "gives the pod I/O errors: load the module nvme-tcp",
+			 F_STR("of", id));
 }
 
 /* ---- stage ---- */
@@ -178,12 +243,24 @@ static void unstage(struct csi_call *c, struct csi_host *host, const char *path)
 	/* A revoked device may queue I/O for ever, and umount would wait for it. Nothing that it still holds may be written anyway. */
 	if (host->is_revoked)
 		csi_run(c, CSI_WORDS("oxbow", "detach", host->volume_id, "--owner", CSI_OWNER, "--force"));
-	if (staged && !csi_mount_is_foreign(host, staged))
+	if (staged && !csi_mount_is_foreign(c, host, staged))
 		csi_run(c, CSI_WORDS("umount", path, host->is_revoked ? "--lazy" : NULL));
+	if (staged && *host->loop && !c->code)
+		csi_mounts_read(c, host);
 	csi_loop_release(c, host);
 	if (!host->is_revoked)
 		csi_run(c, CSI_WORDS("oxbow", "detach", host->volume_id, "--owner", CSI_OWNER));
 	note_set(c, host->volume_id, NULL);
+	if (c->code)
+		return;
+
+	/* The rest is tidying up, which must not keep a pod from ending: the lease keeps this node out, and the next user removes its entry. */
+	const struct js *owners = js_get(host->attachment, "owners");
+	if (js_length(owners) <= host->is_ours)
+		csi_admission_end(c, host->volume_id, NULL);
+	if (strcmp(csi_field(host->attachment, "lease"), "shared") == 0)
+		primary_hand_over(c, host->volume_id);
+	c->code = CSI_OK;
 }
 
 static void stage_undo(struct csi_call *c, const char *volume_id, const char *path)
@@ -204,22 +281,26 @@ static bool has_fs_type(const struct csi_mount *mount, const Csi__VolumeCapabili
 
 /* Stages the volume unless it is staged. Returns true if this call did; a call that fails leaves the volume as it found it. For a publish
  * only the access type has to agree with how it is staged. */
-static bool stage(struct csi_call *c, struct csi_host *host, const Csi__VolumeCapability *how,
-		  const char *path, bool is_for_publish)
+static bool stage(struct csi_call *c, struct csi_host *host, struct use use, const char *path,
+		  bool is_for_publish)
 {
+	const Csi__VolumeCapability *how = use.how;
 	const char *id = host->volume_id;
 	const struct csi_mount *mount = csi_mount_at(host, path);
 	/* The device has failed or was revoked; or it was removed since, and only the note says whose mount that is. */
 	bool is_stale = mount && !host->is_attached &&
 			(csi_mount_is_of(host, mount) ||
-			 (note_has_path(c, note_get(c, id), path) && !csi_mount_is_foreign(host, mount)));
+			 (note_has_path(c, note_get(c, id), path) && !csi_mount_is_foreign(c, host, mount)));
+	/* A driver was killed while it replayed the journal. */
+	is_stale |= use.is_read_only && csi_mount_is_of(host, mount) &&
+		    strcmp(mount->device, host->loop) != 0 && strstr(note_get(c, id), NOTE_READ_ONLY);
 	if (is_stale || host->is_revoked) {
 		unstage(c, host, path);
 		csi_host_read(c, id, host);
 		mount = csi_mount_at(host, path);
 	}
 	const char *note = stage_note(c, host);
-	const char *wanted = csi_text(c, "%s %s", capability_text(c, how), hash_text(c, path));
+	const char *wanted = csi_text(c, "%s %s", capability_text(c, use), hash_text(c, path));
 	enum csi_code conflict = is_for_publish ? CSI_PRECONDITION : CSI_EXISTS;
 	bool is_block = csi_has_prefix(note, "block");
 	if (mount && !csi_mount_is_of(host, mount))
@@ -228,6 +309,7 @@ static bool stage(struct csi_call *c, struct csi_host *host, const Csi__VolumeCa
 		return csi_fail(c, CSI_PRECONDITION, "volume %s is staged at another path", id);
 	if (mount || is_block) {
 		if (!(mount ? has_fs_type(mount, how) : csi_is_block(how)) ||
+		    (strstr(note, NOTE_READ_ONLY) && !use.is_read_only) ||
 		    (*note && !is_for_publish && strcmp(note, wanted) != 0))
 			csi_fail(c, conflict, "volume %s is staged at %s with a different capability (%s)",
 				 id, path, mount ? mount->fs_type : "block");
@@ -249,11 +331,13 @@ static bool stage(struct csi_call *c, struct csi_host *host, const Csi__VolumeCa
 					id, m->target);
 	}
 	note_set(c, id, NULL);
-	disk_attach(c, host);
-	if (csi_is_block(how))
+	disk_attach(c, host, csi_is_shared(how));
+	if (csi_is_block(how) && !use.is_read_only)
 		csi_format_abandon(c, host);
 	note_set(c, id, wanted);
-	if (!csi_is_block(how) && !c->code)
+	if (!csi_is_block(how) && !c->code && use.is_read_only)
+		csi_file_system_mount_read_only(c, host, how->mount, path);
+	else if (!csi_is_block(how) && !c->code)
 		csi_file_system_mount(c, host, how->mount, path);
 	if (c->code && !is_in_use)
 		stage_undo(c, id, path);
@@ -269,7 +353,8 @@ CSI_VERB(node_stage)
 	    !csi_capability_check(c, q->volume_capability, CSI_PRECONDITION))
 		return;
 	if (csi_volume(c, q->volume_id) && csi_host_read(c, csi_uuid_canonical(c, q->volume_id), &host))
-		stage(c, &host, q->volume_capability, csi_path_resolve(c, q->staging_target_path), false);
+		stage(c, &host, use_of(q->volume_capability, q->publish_context, q->n_publish_context),
+		      csi_path_resolve(c, q->staging_target_path), false);
 }
 
 /* Unstaging and unpublishing do not ask whether the volume exists: a node has to be able to clean up after one that is gone. */
@@ -291,7 +376,8 @@ CSI_VERB(node_unstage)
 static bool is_read_only(struct csi_call *c, const Csi__NodePublishVolumeRequest *q)
 {
 	const Csi__VolumeCapability *how = q->volume_capability;
-	return q->readonly || how->access_mode->mode == CSI__ACCESS_MODE__MODE__SINGLE_NODE_READER_ONLY ||
+	return q->readonly || use_of(how, q->publish_context, q->n_publish_context).is_read_only ||
+	       how->access_mode->mode == CSI__ACCESS_MODE__MODE__SINGLE_NODE_READER_ONLY ||
 	       (!csi_is_block(how) && csi_mount_has_flag(c, how->mount, "ro"));
 }
 
@@ -315,7 +401,7 @@ static void unpublish(struct csi_call *c, const char *volume_id, const char *tar
 		return;
 	const struct csi_mount *mount = csi_mount_at(&host, target);
 	const char *key = hash_text(c, target), *note = note_get(c, key);
-	if (mount && (*note ? !csi_has_prefix(note, volume_id) : csi_mount_is_foreign(&host, mount)))
+	if (mount && (*note ? !csi_has_prefix(note, volume_id) : csi_mount_is_foreign(c, &host, mount)))
 		return; /* another volume is published there */
 	if (mount && csi_run(c, CSI_WORDS("umount", target)) && *host.loop)
 		csi_host_read(c, volume_id, &host);
@@ -377,14 +463,15 @@ CSI_VERB(node_publish)
 		return;
 	const char *staging_path = csi_path_resolve(c, q->staging_target_path);
 	const char *target = csi_path_resolve(c, q->target_path);
+	const struct use use = use_of(how, q->publish_context, q->n_publish_context);
 	const char *wanted =
-		csi_text(c, "%s %s %s", id, capability_text(c, how), is_read_only(c, q) ? "ro" : "rw");
+		csi_text(c, "%s %s %s", id, capability_text(c, use), is_read_only(c, q) ? "ro" : "rw");
 	const struct csi_mount *mount = csi_mount_at(&host, target);
 	if (mount && publish_repeat(c, q, &host, mount, wanted))
 		return;
 	single_user_check(c, &host, wanted, staging_path, target);
 	/* A kubelet that heard of an error while it unstaged takes the volume for staged still, and for the next pod asks for this at once. */
-	bool has_staged = !c->code && stage(c, &host, how, staging_path, true);
+	bool has_staged = !c->code && stage(c, &host, use, staging_path, true);
 	if (c->code)
 		return;
 
@@ -465,7 +552,7 @@ CSI_VERB(node_expand)
 	for (const struct csi_mount *m = host.mounts; mount && m < host.mounts + host.mount_count; m++)
 		if (mount->is_read_only && !m->is_read_only && csi_mount_is_of(&host, m))
 			mount = m;
-	if (mount && !mount->is_block)
+	if (mount && !mount->is_block && strcmp(mount->device, host.loop) != 0)
 		csi_file_system_grow(c, host.device, mount->fs_type, mount->target);
 }
 
@@ -490,15 +577,41 @@ static const char *second_line(const char *text)
 	return line ? line + 1 : "";
 }
 
+/* What this host knows comes first: the daemon's view of the volume does not show it. */
+static Csi__VolumeCondition *condition_here(struct csi_call *c, const struct js *volume,
+					    const struct csi_host *host, const struct csi_mount *mount)
+{
+	Csi__VolumeCondition *condition = csi_volume_condition(c, volume);
+	const char *trouble = NULL;
+	if (host->is_revoked)
+		trouble = "this node's lease on the volume was revoked";
+	else if (!host->is_attached)
+		trouble = "the volume's block device has failed";
+	else if (mount && !mount->is_block && mount->has_read_only_fs && !mount->is_read_only)
+		trouble = "the file system became read-only after an error";
+	if (trouble) {
+		condition->abnormal = true;
+		condition->message = csi_text(c, "%s: restart the pod", trouble);
+	}
+	return condition;
+}
+
 CSI_VERB(node_stats)
 {
 	const Csi__NodeGetVolumeStatsRequest *q = in;
 	Csi__NodeGetVolumeStatsResponse *r = out;
 	const struct csi_mount *mount;
 	struct csi_host host;
-	if (!volume_at(c, q->volume_id, q->volume_path, &host, &mount))
+	const struct js *volume = volume_at(c, q->volume_id, q->volume_path, &host, &mount);
+	if (!volume)
 		return;
+	r->volume_condition = condition_here(c, volume, &host, mount);
 	r->usage = csi_memory(c, 2 * sizeof(*r->usage));
+	if (!host.is_attached) { /* its device may hang, and the kubelet drops an answer without a usage */
+		usage_add(c, r, csi_text(c, "%llu", (unsigned long long)csi_number(volume, "size_bytes")),
+			  CSI__VOLUME_USAGE__UNIT__BYTES);
+		return;
+	}
 	if (!mount || mount->is_block) {
 		const char *total = csi_text(c, "%llu", (unsigned long long)csi_device_bytes(c, host.device));
 		usage_add(c, r, total, CSI__VOLUME_USAGE__UNIT__BYTES);
@@ -515,4 +628,7 @@ CSI_VERB(node_info)
 	Csi__NodeGetInfoResponse *r = out;
 	(void)in;
 	r->node_id = csi_text(c, "%s", csi_field(csi_node_here(c), "name"));
+	r->max_volumes_per_node = csi_settings.max_volumes;
+	if (csi_settings.has_topology)
+		r->accessible_topology = csi_topology_of(c, r->node_id);
 }

@@ -8,7 +8,6 @@
 
 #define SIZE_DEFAULT_BYTES (1 * GiB)
 #define SIZE_UNIT_BYTES	   4096u
-#define SIZE_MAX_BYTES	   (128ull << 40)
 #define BURST_DEFAULT_MS   1000u
 
 /* ---- capabilities ---- */
@@ -16,6 +15,12 @@
 bool csi_is_block(const Csi__VolumeCapability *how)
 {
 	return how->access_type_case == CSI__VOLUME_CAPABILITY__ACCESS_TYPE_BLOCK;
+}
+
+bool csi_is_shared(const Csi__VolumeCapability *how)
+{
+	return how->access_mode->mode == CSI__ACCESS_MODE__MODE__MULTI_NODE_READER_ONLY ||
+	       how->access_mode->mode == CSI__ACCESS_MODE__MODE__MULTI_NODE_MULTI_WRITER;
 }
 
 bool csi_capability_is_whole(struct csi_call *c, const Csi__VolumeCapability *how)
@@ -44,9 +49,17 @@ const char *csi_capability_objection(struct csi_call *c, const Csi__VolumeCapabi
 	case CSI__ACCESS_MODE__MODE__SINGLE_NODE_READER_ONLY:
 	case CSI__ACCESS_MODE__MODE__SINGLE_NODE_SINGLE_WRITER:
 	case CSI__ACCESS_MODE__MODE__SINGLE_NODE_MULTI_WRITER:
+	case CSI__ACCESS_MODE__MODE__MULTI_NODE_READER_ONLY:
 		return fs_type_objection(c, how);
+	case CSI__ACCESS_MODE__MODE__MULTI_NODE_MULTI_WRITER:
+		return csi_is_block(how)
+			       ? NULL
+			       : "ReadWriteMany needs volumeMode: Block, because ext4 and XFS can be "
+				 "written by only one node at a time";
 	default:
-		return "a volume can be used on only one node at a time";
+		return "this access mode is not supported: use ReadWriteOnce, ReadWriteOncePod, "
+		       "ReadOnlyMany, "
+		       "or ReadWriteMany with volumeMode: Block";
 	}
 }
 
@@ -57,6 +70,40 @@ bool csi_capability_check(struct csi_call *c, const Csi__VolumeCapability *how, 
 	const char *objection = csi_capability_objection(c, how);
 	return !objection ||
 	       csi_fail(c, fs_type_objection(c, how) ? CSI_INVALID : unsupported, "%s", objection);
+}
+
+/* ---- maps and topologies ---- */
+
+const char *csi_pair_find(Csi__Pair *const *pairs, size_t count, const char *key)
+{
+	for (size_t i = 0; i < count; i++)
+		if (strcmp(pairs[i]->key, key) == 0)
+			return pairs[i]->value;
+	return NULL;
+}
+
+Csi__Pair **csi_pair_list(struct csi_call *c, const char *key, const char *value)
+{
+	Csi__Pair **list = csi_memory(c, sizeof(*list));
+	list[0] = CSI_NEW(c, pair);
+	list[0]->key = csi_text(c, "%s", key);
+	list[0]->value = csi_text(c, "%s", value);
+	return list;
+}
+
+const char *csi_topology_node(const Csi__Topology *topology)
+{
+	const char *node =
+		topology ? csi_pair_find(topology->segments, topology->n_segments, CSI_TOPOLOGY_KEY) : NULL;
+	return node && *node ? node : NULL;
+}
+
+Csi__Topology *csi_topology_of(struct csi_call *c, const char *node)
+{
+	Csi__Topology *topology = CSI_NEW(c, topology);
+	topology->n_segments = 1;
+	topology->segments = csi_pair_list(c, CSI_TOPOLOGY_KEY, node);
+	return topology;
 }
 
 /* ---- sizes ---- */
@@ -78,8 +125,8 @@ uint64_t csi_size_choose(struct csi_call *c, const Csi__CapacityRange *range, ui
 	if (!csi_range_check(c, range))
 		return 0;
 	uint64_t required = range ? (uint64_t)range->required_bytes : 0;
-	uint64_t limit = range && range->limit_bytes ? (uint64_t)range->limit_bytes : SIZE_MAX_BYTES;
-	limit = u64_min(limit, SIZE_MAX_BYTES);
+	uint64_t limit = range && range->limit_bytes ? (uint64_t)range->limit_bytes : CSI_SIZE_MAX_BYTES;
+	limit = u64_min(limit, CSI_SIZE_MAX_BYTES);
 	if (!required && !least_bytes)
 		required = u64_max(u64_min(limit, SIZE_DEFAULT_BYTES) / SIZE_UNIT_BYTES, 1) * SIZE_UNIT_BYTES;
 	uint64_t size_bytes = u64_align_up(u64_max(required, least_bytes), SIZE_UNIT_BYTES);
@@ -147,22 +194,74 @@ static bool parameter_parse(struct csi_call *c, const Csi__Pair *p, struct csi_c
 						       : NULL;
 	if (text) {
 		class->has_policy = true;
+		class->has_locality |= text == class->locality;
 		return word_parse(c, p, text);
 	}
 	/* The provisioner leaves some of its own among them. */
 	return csi_has_prefix(p->key, "csi.storage.k8s.io/") ||
-	       csi_fail(c, CSI_INVALID, "unknown parameter \"%s\": see docs/kubernetes.md", p->key);
+	       csi_fail(c, CSI_INVALID, "unknown parameter \"%s\": see docs/csi.md", p->key);
+}
+
+static struct csi_class class_default(void)
+{
+	struct csi_class class = {.replicas = 1, .spread = "node", .locality = "none", .tags = ""};
+	class.limits[BURST] = BURST_DEFAULT_MS;
+	if (csi_settings.has_topology)
+		snprintf(class.locality, sizeof(class.locality), "best-effort");
+	return class;
+}
+
+static bool parameters_parse(struct csi_call *c, Csi__Pair *const *parameters, size_t count,
+			     struct csi_class *class)
+{
+	for (size_t i = 0; i < count; i++)
+		if (!parameter_parse(c, parameters[i], class))
+			return false;
+	return class->replicas || !class->has_policy ||
+	       csi_fail(c, CSI_INVALID, "spread, locality and tags require replicas to be 1 or more");
 }
 
 bool csi_class_parse(struct csi_call *c, Csi__Pair *const *parameters, size_t count, struct csi_class *out)
 {
-	*out = (struct csi_class){.replicas = 1, .spread = "node", .locality = "none", .tags = ""};
-	out->limits[BURST] = BURST_DEFAULT_MS;
-	for (size_t i = 0; i < count; i++)
-		if (!parameter_parse(c, parameters[i], out))
-			return false;
-	return out->replicas || !out->has_policy ||
-	       csi_fail(c, CSI_INVALID, "spread, locality and tags require replicas to be 1 or more");
+	*out = class_default();
+	return parameters_parse(c, parameters, count, out);
+}
+
+struct csi_class csi_class_of(const struct js *volume)
+{
+	struct csi_class class = class_default();
+	const struct js *policy = js_get(js_get(volume, "mirror"), "wish"),
+			*limits = js_get(volume, "limits");
+	class.replicas = csi_number(policy, "replicas");
+	class.has_locality = true;
+	if (class.replicas) {
+		snprintf(class.spread, sizeof(class.spread), "%s", csi_field(policy, "spread"));
+		snprintf(class.locality, sizeof(class.locality), "%s", csi_field(policy, "locality"));
+		snprintf(class.tags, sizeof(class.tags), "%s", csi_field(policy, "tags"));
+	}
+	for (size_t i = 0; i < CSI_LIMITS; i++)
+		if (csi_number(limits, limit_names[i]))
+			class.limits[i] = csi_number(limits, limit_names[i]);
+	return class;
+}
+
+bool csi_class_modify(struct csi_call *c, Csi__Pair *const *parameters, size_t count, struct csi_class *class)
+{
+	if (csi_pair_find(parameters, count, "allow_degraded"))
+		return csi_fail(
+			c, CSI_INVALID,
+			"parameter \"allow_degraded\" applies only to creation: set it in the StorageClass");
+	return parameters_parse(c, parameters, count, class) &&
+	       (class->replicas || !csi_pair_find(parameters, count, "replicas") ||
+		csi_fail(c, CSI_INVALID, "parameter replicas of a VolumeAttributesClass must be 1 or more"));
+}
+
+const char *csi_class_query(struct csi_call *c, const struct csi_class *class, const char *node)
+{
+	return csi_text(c, "replicas=%llu&spread=%s&locality=%s%s%s%s%s", (unsigned long long)class->replicas,
+			csi_escape(c, class->spread), csi_escape(c, class->locality),
+			*class->tags ? "&tags=" : "", csi_escape(c, class->tags), node ? "&node=" : "",
+			csi_escape(c, node ? node : ""));
 }
 
 void csi_class_policy(const struct csi_class *class, struct js *body)
@@ -198,7 +297,10 @@ const char *csi_class_difference(const struct csi_class *class, const struct js 
 		return "replicas";
 	if (class->replicas && strcmp(csi_field(policy, "spread"), class->spread) != 0)
 		return "spread";
-	if (class->replicas && strcmp(csi_field(policy, "locality"), class->locality) != 0)
+	/* The default depends on the options of the driver that created the volume. */
+	if (class->replicas &&
+	    (class->has_locality || strcmp(csi_field(policy, "locality"), "strict") == 0) &&
+	    strcmp(csi_field(policy, "locality"), class->locality) != 0)
 		return "locality";
 	if (strcmp(csi_field(policy, "tags"), class->tags) != 0)
 		return "tags";

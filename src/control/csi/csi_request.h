@@ -12,6 +12,22 @@ const char *csi_capability_objection(struct csi_call *c, const Csi__VolumeCapabi
 /* Both checks. `unsupported` is the code that this call has for a capability that is whole and not supported. */
 bool csi_capability_check(struct csi_call *c, const Csi__VolumeCapability *how, enum csi_code unsupported);
 bool csi_is_block(const Csi__VolumeCapability *how);
+/* Several nodes may use the volume at once. */
+bool csi_is_shared(const Csi__VolumeCapability *how);
+
+/* The key of the publish context that ControllerPublishVolume sets to "true" for a read-only attachment. */
+#define CSI_READ_ONLY_KEY "readonly"
+/* NULL: it is not among them. */
+const char *csi_pair_find(Csi__Pair *const *pairs, size_t count, const char *key);
+Csi__Pair **csi_pair_list(struct csi_call *c, const char *key, const char *value);
+
+/* A node's only topology segment, whose value is its name. */
+#define CSI_TOPOLOGY_KEY "topology." CSI_DRIVER_NAME "/node"
+/* The node that a topology (which may be NULL) names, or NULL. */
+const char *csi_topology_node(const Csi__Topology *topology);
+Csi__Topology *csi_topology_of(struct csi_call *c, const char *node);
+
+#define CSI_SIZE_MAX_BYTES (128ull << 40)
 
 /* Fails the call if the range (which may be NULL) is negative or empty. */
 bool csi_range_check(struct csi_call *c, const Csi__CapacityRange *range);
@@ -25,17 +41,29 @@ struct csi_class {
 	uint64_t replicas; /* 0: a local volume */
 	char spread[CSI_WORD_SIZE], locality[CSI_WORD_SIZE], tags[CSI_WORD_SIZE];
 	bool has_policy; /* one of the three is given */
+	bool has_locality;
 	bool allows_degraded;
 	uint64_t limits[CSI_LIMITS];
 };
 
 /* What is not given has its default. */
 bool csi_class_parse(struct csi_call *c, Csi__Pair *const *parameters, size_t count, struct csi_class *out);
+/* The class that an existing volume has now. */
+struct csi_class csi_class_of(const struct js *volume);
+/* Applies the parameters of a VolumeAttributesClass. What is not given stays as it is. */
+bool csi_class_modify(struct csi_call *c, Csi__Pair *const *parameters, size_t count,
+		      struct csi_class *class);
+/* The placement policy as the query of a request, for a volume whose primary is `node` (NULL: this one). */
+const char *csi_class_query(struct csi_call *c, const struct csi_class *class, const char *node);
 /* Adds the placement policy to the body of a request. */
 void csi_class_policy(const struct csi_class *class, struct js *body);
 /* The body that sets its limits; NULL: it has none. */
 struct js *csi_class_limits(const struct csi_class *class);
 /* The name of a parameter in which the volume differs from the class; NULL: none. */
 const char *csi_class_difference(const struct csi_class *class, const struct js *volume);
+
+/* A volume, as the daemon shows it, for an answer (csi_create.c); and its health (csi_list.c). */
+Csi__Volume *csi_volume_describe(struct csi_call *c, const struct js *volume);
+Csi__VolumeCondition *csi_volume_condition(struct csi_call *c, const struct js *volume);
 
 #endif

@@ -23,18 +23,22 @@ const struct js *csi_snapshots(struct csi_call *c, const char *volume_id)
 	return js_get(answer, "snapshots");
 }
 
+bool csi_snapshot_is_of_user(const struct js *snapshot)
+{
+	const char *name = csi_field(snapshot, "name");
+	return !csi_has_prefix(name, CSI_CLONING) && !csi_has_prefix(name, CSI_FORMATTING);
+}
+
 size_t csi_snapshots_of_users(const struct js *snapshots)
 {
 	size_t count = 0;
-	for (size_t i = 0; i < js_length(snapshots); i++) {
-		const char *name = csi_field(js_at(snapshots, i), "name");
-		count += !csi_has_prefix(name, CSI_CLONING) && !csi_has_prefix(name, CSI_FORMATTING);
-	}
+	for (size_t i = 0; i < js_length(snapshots); i++)
+		count += csi_snapshot_is_of_user(js_at(snapshots, i));
 	return count;
 }
 
-/* The two halves of a snapshot id; false if it is none of ours. */
-static bool id_split(struct csi_call *c, const char *snapshot_id, const char **volume, const char **snapshot)
+bool csi_snapshot_id_split(struct csi_call *c, const char *snapshot_id, const char **volume,
+			   const char **snapshot)
 {
 	if (strlen(snapshot_id) != 2 * UUID_TEXT_LEN + 1 || snapshot_id[UUID_TEXT_LEN] != '@')
 		return false;
@@ -46,7 +50,7 @@ static bool id_split(struct csi_call *c, const char *snapshot_id, const char **v
 const struct js *csi_snapshot_find(struct csi_call *c, const char *snapshot_id)
 {
 	const char *volume, *snapshot;
-	return id_split(c, snapshot_id, &volume, &snapshot)
+	return csi_snapshot_id_split(c, snapshot_id, &volume, &snapshot)
 		       ? csi_element(csi_snapshots(c, volume), "id", snapshot)
 		       : NULL;
 }
@@ -156,7 +160,7 @@ CSI_VERB(delete_snapshot)
 		csi_fail(c, CSI_INVALID, "a snapshot id is required");
 		return;
 	}
-	if (!id_split(c, q->snapshot_id, &volume_id, &snapshot_id))
+	if (!csi_snapshot_id_split(c, q->snapshot_id, &volume_id, &snapshot_id))
 		return;
 	const struct js *snapshots = csi_snapshots(c, volume_id);
 	const struct js *snapshot = csi_element(snapshots, "id", snapshot_id);

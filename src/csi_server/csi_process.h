@@ -1,0 +1,14 @@
+/* csi_process.h: what the driver sets up before it serves: its NVMe identity, and the processes beside it. Call both before any thread starts. */
+#ifndef OXBOW_CSI_SERVER_CSI_PROCESS_H
+#define OXBOW_CSI_SERVER_CSI_PROCESS_H
+
+#include <stdbool.h>
+
+/* Fills in csi_settings' host_ members from files beside the socket, which it creates the first time. A failure is logged, and leaves them NULL. */
+void csi_identity_load(const char *socket_path);
+
+/* Returns in a child process, which is to serve. The parent stays as a container's init: it collects orphans, keeps `oxbow attachment keep`
+ * running, and exits with the child. */
+void csi_supervise(void);
+
+#endif
