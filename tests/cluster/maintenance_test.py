@@ -212,6 +212,19 @@ def the_id_of_another_nodes_local_volume_is_refused_and_that_volume_survives():
         expect(nodes[2].api.volume("db2")["id"] == local["id"], "the local volume")
 
 
+def a_local_volume_whose_id_was_reused_while_its_node_was_down_survives():
+    with manager_test.cluster() as (_, nodes):
+        local = nodes[2].api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": 8 * MIB, "pool": "p2"})
+        mirror_test.qemu_io(nodes[2], "write -P 7 0 1M", "flush")
+        nodes[2].kill()
+        with contextlib.suppress(harness.Refused):  # it is on record all the same
+            nodes[0].api.call("POST", "/v1/volumes", {"name": "twin", "size_bytes": 8 * MIB, "copies": "p0,p2", "id": local["id"]})
+        nodes[0].api.call("DELETE", "/v1/volumes/twin")
+        nodes[2].start()
+        wait_until(lambda: manager_test.events_of(nodes[2], "copy.reaped"), "the end of the deletion order", 60, 0.05)
+        mirror_test.qemu_io(nodes[2], "read -P 7 0 1M")
+
+
 def a_volume_whose_replica_cannot_be_created_is_deleted_again():
     """A locked metastore holds the creation up after the pools were asked, and n2 dies. If it had not answered yet, try again."""
     def connections(node):
@@ -240,6 +253,7 @@ def a_volume_whose_replica_cannot_be_created_is_deleted_again():
 
 TESTS = [
     the_id_of_another_nodes_local_volume_is_refused_and_that_volume_survives,
+    a_local_volume_whose_id_was_reused_while_its_node_was_down_survives,
     a_volume_whose_replica_cannot_be_created_is_deleted_again,
     two_of_three_nodes_serve_after_all_were_shut_down_at_once,
     one_clean_shutdown_is_enough_even_if_the_primary_crashed,

@@ -35,7 +35,16 @@ static int copy_delete(struct node *n, const struct fact_reap *r)
 	int err = p ? pool_enter(p, &why) : OXE_NOTREADY;
 	if (err)
 		return err;
-	err = p->door ? replica_local_delete(p->door, &r->volume_id) : OXE_NOTREADY;
+	struct volume_info info;
+	if (volume_get_any(p->pool, &r->volume_id, &info) == 0 && !info.is_damaged &&
+	    !way_name_is_copy(info.name))
+		LOG_WARN("replica.is_local_volume",
+			 "A replica was to be deleted, but the pool has a local volume with that id instead. "
+			 "It was kept.",
+			 F_UUID("volume", &r->volume_id), F_STR("volume_name", info.name),
+			 F_UUID("pool", &r->pool_id));
+	else
+		err = p->door ? replica_local_delete(p->door, &r->volume_id) : OXE_NOTREADY;
 	return pool_leave(p, err);
 }
 

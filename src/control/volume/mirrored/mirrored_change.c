@@ -148,6 +148,13 @@ int mirrored_delete_check(struct node *n, const struct uuid *id, bool *has_begun
 	int err = mirrored_clones_check(n, id, NULL, f->name, why);
 	if (!err && !uuid_equal(&f->home_id, &n->id))
 		err = mirrored_elsewhere(n, f, why);
+	/* Its pool may still have it as a local volume, which the reaper would keep. */
+	const struct fact_view *view = facts_view(&n->meta->facts, id);
+	const struct node_pool *pool = view ? pool_by_id(n, &view->pools[0]) : NULL;
+	if (!err && f->state == FACT_ADOPTING && pool && pool_is_open(pool)) {
+		err = why_set(why, OXE_BUSY, "volume \"%s\" is being converted to a replicated one", f->name);
+		why_hint(why, "try again in a few seconds");
+	}
 	return err;
 }
 
