@@ -116,6 +116,14 @@ groups:
           action: "Writes that need new space fail with ENOSPC, although the pool shows free space. Free space in that file system."
           runbook: "troubleshooting.md#oxbowpoolfilesystemfull"
 
+      - alert: OxbowDiskStalled
+        expr: oxbow_pool_disk_stalled_seconds >= 8
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of pool {{ $labels.pool }} on {{ $labels.instance }} completes no requests"
+          action: "Its local volumes wait; replicated ones continue on their other replicas. Check the disk and the kernel log."
+          runbook: "troubleshooting.md#oxbowdiskstalled"
+
       - alert: OxbowMetadataDamaged
         expr: oxbow_pool_list_damaged == 1 or oxbow_pool_metadata_pages_lost > 0
         labels: {severity: critical}

@@ -101,7 +101,7 @@ static void io_end(struct rt_io *io)
 	struct host_disk *d = disk_of(io->disk);
 	d->in_flight--;
 	host_of(d->disk.rt)->disk_in_flight--;
-	io->done(io);
+	rt_io_complete(io);
 }
 
 static void io_return(struct host_msg *msg)

@@ -393,7 +393,7 @@ static void done_ios_run(struct host *h)
 	list_init(&batch);
 	list_splice_tail(&batch, &h->done_ios);
 	while ((io = list_pop(&batch, struct rt_io, link)))
-		io->done(io);
+		rt_io_complete(io);
 }
 
 static bool nothing_to_run(struct host *h)

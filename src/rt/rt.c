@@ -141,7 +141,29 @@ void rt_io_submit(struct rt_io *io)
 {
 	io_check(io);
 	assert(io->done);
+	struct rt_disk_queue *queue = &io->disk->queues[io->op];
+	if (queue->pending++ == 0)
+		queue->since_ns = rt_now_ns(io->disk->rt);
 	io->disk->rt->ops->io_submit(io);
+}
+
+void rt_io_complete(struct rt_io *io)
+{
+	struct rt_disk_queue *queue = &io->disk->queues[io->op];
+	assert(queue->pending > 0);
+	queue->pending--;
+	queue->since_ns = rt_now_ns(io->disk->rt);
+	io->done(io);
+}
+
+/* Each kind by itself, because a frozen file system still reads. Discards may take long on a healthy disk. */
+uint64_t rt_disk_stalled_ns(const struct rt_disk *disk)
+{
+	uint64_t now_ns = rt_now_ns(disk->rt), since_ns = now_ns;
+	for (unsigned op = 0; op < ARRAY_COUNT(disk->queues); op++)
+		if (op != RT_IO_DISCARD && disk->queues[op].pending)
+			since_ns = u64_min(since_ns, disk->queues[op].since_ns);
+	return now_ns - since_ns;
 }
 
 bool rt_io_try(struct rt_io *io)

@@ -97,6 +97,10 @@ struct rt {
 struct rt_disk {
 	struct rt *rt;
 	struct rt_disk_info info;
+	struct rt_disk_queue {
+		uint32_t pending;
+		uint64_t since_ns; /* the last completion, or the submission that found it empty */
+	} queues[RT_IO_DISCARD + 1];
 };
 struct rt_conn {
 	struct rt *rt;
@@ -108,6 +112,9 @@ struct rt_blk {
 	struct rt *rt;
 	struct rt_blk_spec spec;
 };
+
+/* Ends a submitted request whose result is set. */
+void rt_io_complete(struct rt_io *io);
 
 void rt_core_init(struct rt *rt, const struct rt_ops *ops);
 /* Frees pooled stacks. Fibers still alive are a bug in the caller's shutdown: asserts fibers_live == 0, except that a

@@ -92,7 +92,7 @@ static void fake_io_finish(struct rt_io *io)
 		memcpy(d->bytes + io->offset_bytes, io->data, io->len_bytes);
 	else if (io->op == RT_IO_DISCARD)
 		io->result = OXE_UNSUPPORTED;
-	io->done(io);
+	rt_io_complete(io);
 }
 
 /* One turn; false when nothing can ever happen again. */

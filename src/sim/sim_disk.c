@@ -552,7 +552,7 @@ static void request_tell(struct request *r)
 	io->result = r->result;
 	request_free(r);
 	node_enter(disk->node);
-	io->done(io);
+	rt_io_complete(io);
 	node_leave();
 }
 

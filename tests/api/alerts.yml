@@ -171,6 +171,16 @@ tests:
         eval_time: 29m
         exp_samples:
           - {labels: '{alertname="OxbowPoolFileSystemFull"}', value: 1}
+  - name: a disk completes no requests
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_pool_disk_stalled_seconds{pool="fast"}', values: '0+60x30'}
+      - {series: 'oxbow_pool_disk_stalled_seconds{pool="busy"}', values: '2x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowDiskStalled"}', value: 1}
   - name: metadata is lost
     interval: 1m
     input_series:

@@ -92,7 +92,21 @@ def the_last_replica_is_waited_for_and_named():
         mirror_test.qemu_io(nodes[0], "read -P 2 0 64k")
 
 
+def a_hung_disk_under_a_local_volume_is_named():
+    with cluster(0) as (nodes, hung):
+        nodes[0].api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": 8 * MIB, "pool": "p0"})
+        expect_everywhere(nodes[:2], "db", "healthy")
+        with hung():
+            writer = subprocess.Popen(["qemu-io", "-f", "raw", "-c", "write -P 2 0 64k", nodes[0].uri("db")], stdout=subprocess.DEVNULL)
+            says(expect_everywhere(nodes[:2], "db", "unavailable"), r"requests wait for n0/p0 \(its disk completes no requests")
+            says(run(nodes[1], "status").stdout, "its disk completes no requests")
+            says(run(nodes[0], "metrics").stdout, r'^oxbow_pool_disk_stalled_seconds{pool="p0"} ([89]|\d\d)')
+        expect(writer.wait(60) == 0, "the write that waited has failed")
+        expect_everywhere(nodes[:2], "db", "healthy")
+
+
 TESTS = [
+    a_hung_disk_under_a_local_volume_is_named,
     a_hung_disk_under_the_primary_is_done_without,
     a_hung_disk_on_another_node_is_done_without,
     the_last_replica_is_waited_for_and_named,

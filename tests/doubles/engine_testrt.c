@@ -300,7 +300,7 @@ static void io_finish(struct rt_io *io)
 	else if (io->op == RT_IO_WRITE)
 		memcpy(d->bytes + io->offset_bytes, io->data, io->len_bytes);
 	rt_core_enter(&the.rt);
-	io->done(io);
+	rt_io_complete(io);
 	rt_core_enter(NULL);
 }
 

@@ -80,6 +80,8 @@ struct health_summary health_of_pool(const struct pool_health_facts *f)
 					       "neither its node nor the metastore can be reached"};
 	if (!f->is_open)
 		return (struct health_summary){HEALTH_UNAVAILABLE, "it is not open"};
+	if (f->disk_is_stalled)
+		return (struct health_summary){HEALTH_UNAVAILABLE, "its disk completes no requests"};
 	if (f->lost_volumes)
 		return (struct health_summary){HEALTH_FAULTED, "part of its volume catalog is lost"};
 	if (f->lost_pages)

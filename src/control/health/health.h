@@ -66,9 +66,11 @@ struct health_summary health_of_node(const struct node_health_facts *f);
 
 /* ---- pools ---- */
 
+#define HEALTH_DISK_STALL_MS 8000u /* without a completion; just inside the time limit for a request */
+
 struct pool_health_facts {
 	enum contact contact; /* with its node */
-	bool is_open;
+	bool is_open, disk_is_stalled;
 	bool lost_volumes, lost_pages; /* part of its volume list; other metadata */
 	bool is_full, file_system_is_full;
 };

@@ -14,15 +14,17 @@ static void reported_pool_assess(const struct node *n, const struct uuid *node, 
 	const struct js *space = js_get(pool, "space"), *damage = js_get(pool, "damage");
 	js_set_text(pool, "node", node_call(n, node, name));
 	js_set_uuid(pool, "node_id", node);
-	summary_set(pool, health_of_pool(&(struct pool_health_facts){
-				  .contact = CONTACT_RESPONDS,
-				  .is_open = member_is(pool, "state", "open"),
-				  .lost_volumes = js_true(js_get(damage, "is_list_damaged")),
-				  .lost_pages = member_u64(damage, "metadata_pages_lost") > 0,
-				  .file_system_is_full = js_true(js_get(space, "is_file_system_full")),
-				  .is_full = pool_space_is_full(member_u64(space, "total_bytes"),
-								member_u64(space, "free_bytes"),
-								member_u64(space, "reserve_bytes"))}));
+	summary_set(pool,
+		    health_of_pool(&(struct pool_health_facts){
+			    .contact = CONTACT_RESPONDS,
+			    .is_open = member_is(pool, "state", "open"),
+			    .disk_is_stalled = member_u64(pool, "disk_stalled_ms") >= HEALTH_DISK_STALL_MS,
+			    .lost_volumes = js_true(js_get(damage, "is_list_damaged")),
+			    .lost_pages = member_u64(damage, "metadata_pages_lost") > 0,
+			    .file_system_is_full = js_true(js_get(space, "is_file_system_full")),
+			    .is_full = pool_space_is_full(member_u64(space, "total_bytes"),
+							  member_u64(space, "free_bytes"),
+							  member_u64(space, "reserve_bytes"))}));
 }
 
 struct js *show_pool(const struct node *n, const struct node_pool_info *info)
@@ -84,7 +86,8 @@ static bool record_join(void *ctx, const struct node_pool_record *p)
 	js_set_text(record, "health", member_text(pool, "health"));
 	js_set_text(record, "health_message", member_text(pool, "health_message"));
 	/* A node that dies cannot record that its pools are closed. */
-	if (member_is(pool, "health", health_name(HEALTH_UNAVAILABLE)))
+	if (member_is(pool, "health", health_name(HEALTH_UNAVAILABLE)) &&
+	    !member_u64(pool, "disk_stalled_ms"))
 		js_set_bool(record, "is_open", false);
 	js_set(pool, "record", record);
 	return true;

@@ -256,6 +256,10 @@ static void local_facts(const struct survey *s, const struct js *volume, struct 
 	struct replica_health_facts *r = replica_add(s, v, &pool_id, ROLE_IN_SET);
 	if (account && uuid_equal(&account->node_id, &v->primary_id))
 		r->link = LINK_OPEN;
+	if (survey_disk_is_stalled(s, &pool_id)) {
+		r->has_trouble = r->blocks_requests = true;
+		r->error = "its disk completes no requests";
+	}
 	/* A node that responds without this volume does not serve it, even if the pool's record still says open. */
 	bool is_elsewhere = !uuid_equal(&v->primary_id, node_id(s->api->node));
 	if (is_elsewhere && !account && v->facts.contact == CONTACT_RESPONDS && !v->facts.is_damaged)

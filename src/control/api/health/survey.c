@@ -161,6 +161,18 @@ uint64_t survey_unreachable_since(const struct survey *s, const struct uuid *id)
 	return since_ns == UINT64_MAX ? 0 : rt_wall_ns(rt) - (u64_max(rt_now_ns(rt), since_ns) - since_ns);
 }
 
+/* NULL if its node did not report it. */
+static const struct js *pool_report(const struct survey *s, const struct fact_pool *record)
+{
+	const struct js *reported = js_get(elsewhere_answer(s->nodes, &record->node_id), "pools");
+	for (size_t i = 0; i < js_length(reported); i++) {
+		struct uuid id = member_uuid(js_at(reported, i), "id");
+		if (uuid_equal(&id, &record->id))
+			return js_at(reported, i);
+	}
+	return NULL;
+}
+
 bool survey_pool_is_open(const struct survey *s, const struct uuid *pool_id)
 {
 	const struct node *n = s->api->node;
@@ -170,13 +182,21 @@ bool survey_pool_is_open(const struct survey *s, const struct uuid *pool_id)
 		return true;
 	if (!record || uuid_equal(&record->node_id, node_id(n)))
 		return false;
-	const struct js *reported = js_get(elsewhere_answer(s->nodes, &record->node_id), "pools");
-	for (size_t i = 0; i < js_length(reported); i++) {
-		struct uuid id = member_uuid(js_at(reported, i), "id");
-		if (uuid_equal(&id, pool_id))
-			return member_is(js_at(reported, i), "state", "open");
+	const struct js *report = pool_report(s, record);
+	return report ? member_is(report, "state", "open") : record->is_open;
+}
+
+bool survey_disk_is_stalled(const struct survey *s, const struct uuid *pool_id)
+{
+	const struct node *n = s->api->node;
+	const struct node_pool *own = pool_by_id(n, pool_id);
+	const struct fact_pool *record = node_facts(n) ? facts_pool(node_facts(n), pool_id) : NULL;
+	if (own && pool_is_open(own)) {
+		struct pool_stats stats;
+		pool_stats(own->pool, &stats);
+		return stats.disk_stalled_ns / NS_PER_MS >= HEALTH_DISK_STALL_MS;
 	}
-	return record->is_open;
+	return record && member_u64(pool_report(s, record), "disk_stalled_ms") >= HEALTH_DISK_STALL_MS;
 }
 
 const struct account *survey_account(const struct survey *s, const struct uuid *volume_id)

@@ -44,6 +44,7 @@ enum contact survey_contact(const struct survey *s, const struct uuid *id);
 /* Wall-clock time of the first sign that a node was unreachable; 0: there is none. */
 uint64_t survey_unreachable_since(const struct survey *s, const struct uuid *id);
 bool survey_pool_is_open(const struct survey *s, const struct uuid *pool_id);
+bool survey_disk_is_stalled(const struct survey *s, const struct uuid *pool_id);
 /* The first account of a volume; NULL: there is none. Further ones follow it in s->accounts. */
 const struct account *survey_account(const struct survey *s, const struct uuid *volume_id);
 

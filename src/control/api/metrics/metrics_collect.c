@@ -148,6 +148,7 @@ static void pool_stats_add(struct metrics *m, size_t labels, const struct pool_s
 	metric_add(m, METRIC_POOL_VOLUMES, labels, s->volume_count);
 	metric_add(m, METRIC_POOL_SNAPSHOTS, labels, s->snapshot_count);
 	metric_add(m, METRIC_POOL_LAYERS, labels, s->layer_count);
+	metric_add(m, METRIC_POOL_DISK_STALLED, labels, (double)s->disk_stalled_ns / 1e9);
 	metric_add(m, METRIC_POOL_FILE_SYSTEM_FULL, labels, s->disk_is_full);
 	metric_add(m, METRIC_POOL_LIST_DAMAGED, labels, s->catalog_damaged);
 	metric_add(m, METRIC_POOL_DAMAGED_VOLUMES, labels, s->damaged_volume_count);
