@@ -67,10 +67,10 @@ def wait_members(node, pools, name="db"):
         raise harness.Broken(f"{late}: {node.api.call('GET', f'/v1/volumes/{name}/why')}") from None
 
 
-def wait_home(nodes, but, name="db"):
+def wait_home(nodes, but, name="db", limit_s=SLACK_S):
     """The node that serves the volume, being another one."""
     return harness.wait_until(lambda: next((n for n in nodes if n is not but and n.process.poll() is None and mirror_test.serves(n, name)), None),
-                              f"service by another node than {but.name}", SLACK_S, every_s=0.02)
+                              f"service by another node than {but.name}", limit_s, every_s=0.02)
 
 
 def copies_are_the_same(nodes, volume_id):

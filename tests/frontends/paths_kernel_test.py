@@ -25,6 +25,7 @@ import harness  # noqa: E402
 from attach.attach_test import call, mounted  # noqa: E402
 from cluster.cluster_test import cluster, volume_make, wait_healthy  # noqa: E402
 from cluster.field_test import copies_are_the_same, scrub_finds_nothing  # noqa: E402
+from cluster.manager_test import wait_home  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 
 MOVES = int(os.environ.get("OXBOW_MOVES", "10"))
@@ -351,7 +352,27 @@ def a_ublk_device_whose_primary_has_left_is_named_on_every_node_and_resumes():
         host.detach("db")
 
 
+def a_primary_that_is_killed_or_frozen_fails_over_at_the_defaults_and_that_is_a_pause():
+    """The host and its daemon are on node 1, which is never the one that fails."""
+    with load_on_a_volume_of_three_nodes(attached, GENTLE) as (nodes, nqn, pulse):
+        for how in (signal.SIGKILL, signal.SIGSTOP):
+            times = []
+            for _ in range(DEATHS):
+                def fail(how=how):
+                    nodes[0].process.send_signal(how)
+                    wait_home(nodes, nodes[0], limit_s=120)
+                times.append(pulse.pause_over(fail))
+                nodes[0].kill()
+                nodes[0].start()
+                wait_healthy(wait_home(nodes, nodes[0]), 200)
+                move(nodes[0])
+                wait_paths(nqn, nodes[0])
+                wait_healthy(nodes[0], 200)
+            summary(f"fail-over after {how.name}", times)
+
+
 TESTS = [
+    a_primary_that_is_killed_or_frozen_fails_over_at_the_defaults_and_that_is_a_pause,
     an_attached_snapshot_follows_the_primary_and_keeps_the_access_list,
     a_ublk_device_whose_primary_has_left_is_named_on_every_node_and_resumes,
     a_host_that_follows_connects_only_to_nodes_that_can_serve_and_a_move_to_another_is_a_pause,

@@ -2,7 +2,7 @@
  * node_alive.c: a node that shares its metastore shows the others that it lives, by a key under a lease that vanishes with it; and the first to put
  * its name down, under the same lease, leads: its manager is the one that acts (control/manager).
  *
- * The lease ends after half the time for which a node may be silent (fail_over_ns), and the other half is waited for by whoever would
+ * The lease ends after part of the time for which a node may be silent (fail_over_ns), and the rest is waited for by whoever would
  * act on it. So a store that was away, after which every lease begins anew, makes no node look dead; and when nothing happens the store
  * hears of leases alone.
  */

@@ -9,7 +9,8 @@ struct node *node_context_new(const struct node_options *options)
 {
 	struct node *n = mem_zalloc(sizeof(*n));
 	n->options = *options;
-	if (!n->options.fail_over_ns)
+	n->fails_over_early = !n->options.fail_over_ns;
+	if (n->fails_over_early)
 		n->options.fail_over_ns = FAIL_OVER_NS;
 	group_init(&n->keepers);
 	n->signals = mem_zalloc(sizeof(*n->signals));

@@ -9,6 +9,7 @@
 
 struct node {
 	struct node_options options;
+	bool fails_over_early; /* see record.h */
 	struct uuid id;
 	char name[NODE_NAME_SIZE];
 	struct rt_group keepers; /* the fibers of all folders */

@@ -6,6 +6,7 @@
 #define REPLACE_NS     (600 * NS_PER_S)
 #define OVERCOMMIT     200u
 #define FILLS_MAX      8u
+#define START_GRACE_NS (6 * NS_PER_S) /* for nodes that start together with this one */
 #define ORDERS_AT_ONCE 16u
 #define REST_PER_LOOK  9 /* at most a tenth of the time is spent looking */
 
@@ -99,11 +100,15 @@ struct manager *manager_new(const struct manager_options *o)
 	m->next_ns = UINT64_MAX;
 	group_init(&m->fibers);
 	group_init(&m->main);
+	probes_init(&m->probes, m->node, &m->main);
+	if (node_fails_over_early(m->node))
+		m->options.probes = &m->probes;
 	return m;
 }
 
 void manager_start(struct manager *m)
 {
+	m->options.probes_count_from_ns = rt_now_ns(node_rt(m->node)) + START_GRACE_NS;
 	group_add(&m->main, 1);
 	fiber_spawn(node_rt(m->node), "manager", manager_main, m);
 }

@@ -3,18 +3,22 @@
 
 #include "control/manager/manager_impl.h"
 
-static struct forecast fail_over(struct manager_facts *f, const struct forecast_faults *faults)
+static struct forecast fail_over(const struct manager *m, struct manager_facts *f,
+				 const struct forecast_faults *faults)
 {
-	/* A heartbeat outlives its node by up to the same time that the manager waits afterwards. */
+	/* A heartbeat outlives its node. */
 	if (f->home_lives)
-		f->home_silent_ns = u64_max(f->now_ns, faults->primary_since_ns + f->fail_over_ns);
+		f->home_silent_ns = u64_max(f->now_ns, faults->primary_since_ns +
+							       node_heartbeat_ttl_s(m->node) * NS_PER_S);
 	f->home_lives = false;
+	if (m->options.probes)
+		f->home_probe = PROBE_UNANSWERED;
 	struct manager_step step = manager_plan(f);
 	if (step.cause != CAUSE_HOME_SILENT)
 		return (struct forecast){.next = NEXT_NOTHING};
 	return (struct forecast){.next = NEXT_FAIL_OVER,
 				 .target_id = f->copies[step.copy].node_id,
-				 .wait_ns = step.todo == MANAGER_WAIT ? step.until_ns - f->now_ns : 0};
+				 .wait_ns = step.todo == MANAGER_WAIT ? step.fail_over_at_ns - f->now_ns : 0};
 }
 
 static struct forecast rebuild(const struct picture *p, const struct fact_volume *v, struct manager_facts *f)
@@ -70,7 +74,7 @@ struct forecast manager_forecast(const struct manager *m, const struct uuid *vol
 		}
 	}
 	if (faults->primary_is_unreachable)
-		out = fail_over(&f, faults);
+		out = fail_over(m, &f, faults);
 	else if (f.wanted)
 		out = rebuild(&p, v, &f);
 	picture_free(&p);

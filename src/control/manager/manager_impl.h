@@ -37,6 +37,7 @@ struct manager {
 	struct node *node;
 	struct picture_options options;
 	struct rt_group main, fibers;
+	struct probes probes;
 	struct list managed, queue; /* queue: those that wait for their turn, the first is next */
 	struct htab by_id;	    /* of both */
 	struct manager_stats stats;

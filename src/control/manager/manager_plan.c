@@ -1,8 +1,11 @@
 /* manager_plan.c: see manager_plan.h. */
 #include "control/manager/manager_plan.h"
 
-#define NONE	       UINT32_MAX
-#define HOMES_LOST_MAX 6u /* that make the wait longer */
+#define NONE		  UINT32_MAX
+#define HOMES_LOST_MAX	  6u /* that make the wait longer */
+#define PROMPT_FAIL_OVERS 3u /* in a row, before an unanswered probe is no longer enough */
+#define BACK_OFF_NS	  (4 * NS_PER_S)
+#define PROBE_POLL_NS	  (200 * NS_PER_MS)
 
 static struct manager_step step(enum manager_todo todo, enum manager_cause cause, uint32_t copy)
 {
@@ -69,9 +72,19 @@ static struct manager_step step_silent(const struct manager_facts *f)
 	uint64_t until_ns = f->home_silent_ns + (f->fail_over_ns << u64_min(f->homes_lost, HOMES_LOST_MAX));
 	if (copy == NONE)
 		return wait(CAUSE_HOME_ALONE, 0, UINT64_MAX);
-	if (f->now_ns < until_ns)
-		return wait(CAUSE_HOME_SILENT, copy, until_ns);
-	return step(MANAGER_HOME, CAUSE_HOME_SILENT, copy);
+	if (f->home_probe == PROBE_UNANSWERED) {
+		uint64_t early_ns = u64_max(f->home_silent_ns, f->probes_count_from_ns);
+		if (f->homes_lost >= PROMPT_FAIL_OVERS)
+			early_ns += BACK_OFF_NS << u64_min(f->homes_lost - PROMPT_FAIL_OVERS, HOMES_LOST_MAX);
+		until_ns = u64_min(until_ns, early_ns);
+	}
+	if (f->now_ns >= until_ns)
+		return step(MANAGER_HOME, CAUSE_HOME_SILENT, copy);
+	struct manager_step waiting = wait(CAUSE_HOME_SILENT, copy, until_ns);
+	waiting.fail_over_at_ns = until_ns;
+	if (f->home_probe != PROBE_NONE)
+		waiting.until_ns = u64_min(until_ns, f->now_ns + PROBE_POLL_NS);
+	return waiting;
 }
 
 /* ---- copies ------------------------------------------------------------------------------------------------------------- */

@@ -8,7 +8,7 @@
  *     it is being created or deleted                                    -> REST
  *     its home gives no sign of life, and no living node has a member     -> WAIT   HOME_ALONE: for that home, or its pools
  *                                     not yet for fail_over_ns            -> WAIT   HOME_SILENT
- *                                     for longer                          -> HOME   a living node with a member; epochs fence the old one (V3, V5)
+ *                                     for longer, or a probe is unanswered -> HOME   a living node with a member; epochs fence the old one (V3, V5)
  *     its home is to be left alone, and another node has a member         -> HOME   HOME_DRAINED
  *     its copies are placed by hand                                     -> REST   BY_HAND, if one of them is to leave its pool
  *     a copy is on its way                                              -> WAIT   FILLING
@@ -19,7 +19,7 @@
  *     else                                                              -> REST   NOT_LOCAL, if that is wanted strictly
  *
  * How long a silent home is waited for doubles with each home that was lost lately: nodes that are only so busy that they give no sign of life
- * must not be made busier by volumes that are handed to and fro.
+ * must not be made busier by volumes that are handed to and fro. For a primary that answers no probe, that begins with the fourth.
  *
  * A copy will stay unless its pool is evacuated or damaged, its node drained, it lacks a tag, it is too near one that stays, or it has been
  * absent for replace_ns. Until then an absent one is waited for, which costs least; on a node in maintenance, without a limit.
@@ -50,14 +50,19 @@ struct managed_copy {
 	uint64_t room_bytes; /* where it is */
 };
 
+/* Of a node without a heartbeat (manager_probe.h). */
+enum probe_result { PROBE_NONE, PROBE_PENDING, PROBE_ANSWERED, PROBE_UNANSWERED };
+
 struct manager_facts {
 	uint64_t now_ns, fail_over_ns, replace_ns;
 	enum fact_state state;
 	struct uuid home_id;
 	bool home_lives, home_must_go;
 	uint64_t home_silent_ns; /* since then, if it does not live */
-	uint32_t homes_lost;	 /* in a row, and not long ago */
-	uint32_t wanted;	 /* 0: by hand */
+	enum probe_result home_probe;
+	uint64_t probes_count_from_ns; /* before, other nodes may be starting with this one */
+	uint32_t homes_lost;	       /* in a row, and not long ago */
+	uint32_t wanted;	       /* 0: by hand */
 	enum wish_locality locality;
 	bool home_may_take; /* a pool there could take a copy; asked only if one is wanted there */
 	bool may_fill;	    /* not enough is being filled in the cluster */
@@ -89,7 +94,8 @@ struct manager_step {
 	uint32_t copy; /* HOME: on whose node; DROP: which; MOVED: in whose place; BY_HAND, FILLING: which */
 	uint64_t
 		until_ns; /* ask again then at the latest; UINT64_MAX: when something of its own happens, or to a node or pool */
-	bool wants_room; /* ask again, too, when there is more room in a pool */
+	uint64_t fail_over_at_ns; /* WAIT for HOME_SILENT: unless the probe's result changes */
+	bool wants_room;	  /* ask again, too, when there is more room in a pool */
 };
 
 struct manager_step manager_plan(const struct manager_facts *f);

@@ -89,6 +89,30 @@ TEST(what_is_as_it_was_asked_is_left_alone)
 	check_step(&f, MANAGER_REST, CAUSE_NONE);
 }
 
+TEST(a_primary_that_answers_no_probe_is_replaced_at_once_and_one_that_answers_is_not)
+{
+	struct manager_facts f = healthy();
+	home_dies(&f, 0);
+	for (f.home_probe = PROBE_PENDING; f.home_probe <= PROBE_ANSWERED; f.home_probe++) {
+		check_step(&f, MANAGER_WAIT, CAUSE_HOME_SILENT);
+		CHECK_EQ(manager_plan(&f).fail_over_at_ns, NOW_NS + FAIL_NS);
+		CHECK(manager_plan(&f).until_ns < NOW_NS + NS_PER_S); /* the result may change */
+	}
+	f.home_probe = PROBE_UNANSWERED;
+	for (f.homes_lost = 0; f.homes_lost < 3; f.homes_lost++)
+		check_step(&f, MANAGER_HOME, CAUSE_HOME_SILENT);
+	CHECK_EQ(manager_plan(&f).fail_over_at_ns, NOW_NS + 4 * NS_PER_S);
+	f.homes_lost = 5;
+	CHECK_EQ(manager_plan(&f).fail_over_at_ns, NOW_NS + 16 * NS_PER_S);
+
+	f.homes_lost = 0;
+	f.probes_count_from_ns = NOW_NS + NS_PER_S;
+	CHECK_EQ(manager_plan(&f).fail_over_at_ns, NOW_NS + NS_PER_S);
+	f.home_probe = PROBE_ANSWERED;
+	home_dies(&f, FAIL_NS);
+	check_step(&f, MANAGER_HOME, CAUSE_HOME_SILENT);
+}
+
 TEST(a_silent_home_is_waited_for_and_then_the_node_with_the_fewest_homes_has_the_volume)
 {
 	struct manager_facts f = healthy();

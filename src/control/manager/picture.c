@@ -280,6 +280,9 @@ void picture_ask(const struct picture *p, const struct fact_volume *v, struct ma
 		.locality = v->wish.locality,
 		.may_fill = p->filling < p->options->fills_max};
 	out->home_lives = node_lives(p, &v->home_id, &out->home_silent_ns);
+	if (!out->home_lives && p->options->probes)
+		out->home_probe = probes_result(p->options->probes, &v->home_id);
+	out->probes_count_from_ns = p->options->probes_count_from_ns;
 	if (p->now_ns - v->home_ns < STEADY_TIMES * p->options->fail_over_ns)
 		out->homes_lost = v->homes_lost;
 	copies_ask(p, v, out);

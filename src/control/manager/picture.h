@@ -9,10 +9,13 @@
 #define OXBOW_CONTROL_MANAGER_PICTURE_H
 
 #include "control/manager/manager_plan.h"
+#include "control/manager/manager_probe.h"
 #include "control/manager/placement.h"
 
 struct picture_options {
 	uint64_t fail_over_ns, replace_ns;
+	struct probes *probes; /* NULL: heartbeats alone decide */
+	uint64_t probes_count_from_ns;
 	uint32_t overcommit_percent,
 		fills_max; /* fills: volumes in the cluster that have a copy on its way */
 };

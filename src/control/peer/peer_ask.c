@@ -58,13 +58,9 @@ static int question_put(struct nvme_host *h, const struct peer_options *o, const
 	return answer_take(h, (uint32_t)io.value, answer) ? OXE_INDOUBT : 0;
 }
 
-int peer_ask(struct rt *rt, const struct peer_options *o, const char *question, size_t len_bytes,
-	     struct text *answer, uint32_t *status, char why[static 160])
+static int host_new(struct rt *rt, const struct peer_options *o, uint64_t connect_ns, struct nvme_host **out)
 {
 	char name[NVME_NQN_FIELD];
-	struct nvme_host_status said;
-	struct nvme_host *h;
-	uint64_t connect_ns = o->connect_ns ? o->connect_ns : CONNECT_NS;
 	const struct nvme_host_options options = {.address = o->address,
 						  .subsystem_nqn = nvme_nqn_of_node(&o->node_id, name),
 						  .secret = o->secret,
@@ -73,7 +69,26 @@ int peer_ask(struct rt *rt, const struct peer_options *o, const char *question, 
 						  .lost = NVME_HOST_REPORT,
 						  .is_copy = true,
 						  .connect_timeout_ns = connect_ns};
-	int err = len_bytes > PEER_QUESTION_MAX_BYTES ? OXE_TOOBIG : nvme_host_new(rt, &options, &h);
+	return nvme_host_new(rt, &options, out);
+}
+
+bool peer_answers(struct rt *rt, const struct peer_options *o)
+{
+	struct nvme_host *h;
+	if (host_new(rt, o, o->connect_ns, &h) != 0)
+		return false;
+	int err = nvme_host_wait(h, rt_now_exact_ns(rt) + o->connect_ns);
+	nvme_host_close(h);
+	return err == 0;
+}
+
+int peer_ask(struct rt *rt, const struct peer_options *o, const char *question, size_t len_bytes,
+	     struct text *answer, uint32_t *status, char why[static 160])
+{
+	struct nvme_host_status said;
+	struct nvme_host *h;
+	uint64_t connect_ns = o->connect_ns ? o->connect_ns : CONNECT_NS;
+	int err = len_bytes > PEER_QUESTION_MAX_BYTES ? OXE_TOOBIG : host_new(rt, o, connect_ns, &h);
 	if (err) {
 		snprintf(why, 160, "cannot connect: %s", err_text(err));
 		return OXE_CLOSED;

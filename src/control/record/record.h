@@ -104,7 +104,9 @@ const char *node_pool_name(const struct node *n, const struct uuid *id);
 bool mirrored_has_copy(const struct node *n, const struct uuid *volume_id, const struct uuid *pool_id);
 /* Is that other node registered under a wildcard address, which from here leads to this machine or this daemon and not to it? */
 bool node_lacks_address(const struct node *n, const struct fact_node *other);
-/* The lifetime of a heartbeat: half of the fail-over time. */
+/* Unless a fail-over time was given, a node that has no heartbeat and does not answer is not waited for. */
+bool node_fails_over_early(const struct node *n);
+/* The lifetime of a heartbeat: 3 s, or half of a given fail-over time. */
 uint32_t node_heartbeat_ttl_s(const struct node *n);
 
 #endif

@@ -5,6 +5,8 @@
 
 #include <stdio.h>
 
+#define SHORT_HEARTBEAT_TTL_S 3u
+
 const char *node_call(const struct node *n, const struct uuid *id, char out[NODE_NAME_SIZE])
 {
 	char text[UUID_TEXT_LEN + 1];
@@ -48,8 +50,15 @@ bool node_is_alive(const struct node *n, const struct uuid *id)
 	return uuid_equal(id, &n->id) || !facts_is_silent(&n->meta->facts, id, &since_ns);
 }
 
+bool node_fails_over_early(const struct node *n)
+{
+	return n->fails_over_early;
+}
+
 uint32_t node_heartbeat_ttl_s(const struct node *n)
 {
+	if (n->fails_over_early)
+		return SHORT_HEARTBEAT_TTL_S;
 	return (uint32_t)u64_max(n->options.fail_over_ns / 2 / NS_PER_S, 1);
 }
 

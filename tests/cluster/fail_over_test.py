@@ -1,0 +1,69 @@
+#!/usr/bin/python3
+"""Fail-over at the default settings, over etcd: a primary that is gone is replaced early, and one that only misses heartbeats is not.
+
+    tests/cluster/fail_over_test.py [NAME ...]
+
+The simulator checks the time limit, and `make bench` measures the pause.
+"""
+import os
+import signal
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from cluster import cluster_test, manager_test, mirror_test  # noqa: E402
+from cluster.etcd_test import options_of  # noqa: E402
+from etcd import etcd_running  # noqa: E402
+from harness import expect, run_tests, wait_until  # noqa: E402
+
+
+def logged(nodes, event):
+    return [e for node in nodes for e in manager_test.events_of(node, event)]
+
+
+def primary_is_replaced_because_it_does_not_answer(how):
+    with cluster_test.cluster() as (_, nodes):
+        wait_until(lambda: manager_test.all_are_alive(nodes), "heartbeat of all nodes")
+        cluster_test.volume_make(nodes[0])
+        mirror_test.qemu_io(nodes[0], "write -P 1 0 1M", "flush")
+        nodes[0].process.send_signal(how)
+        try:
+            successor = manager_test.wait_home(nodes, nodes[0])
+            mirror_test.qemu_io(successor, "read -P 1 0 1M")
+            expect(logged(nodes[1:], "node.probe_unanswered"), "the whole fail-over time was waited")
+        finally:
+            nodes[0].kill()
+
+
+def a_killed_primary_is_replaced_early():
+    primary_is_replaced_because_it_does_not_answer(signal.SIGKILL)
+
+
+def a_frozen_primary_is_replaced_early():
+    primary_is_replaced_because_it_does_not_answer(signal.SIGSTOP)
+
+
+def a_primary_that_lacks_only_etcd_is_named_and_waited_for():
+    def node_with_a_member_of_its_own(directory, index):
+        options = ("--metastore", f"etcd:{etcd.members[index].client}", *options_of(etcd)[2:])
+        return cluster_test.Node(directory, index, options=options)
+
+    with etcd_running(3) as etcd, cluster_test.cluster(node_with_a_member_of_its_own) as (_, nodes):
+        wait_until(lambda: manager_test.all_are_alive(nodes), "heartbeat of all nodes")
+        cluster_test.volume_make(nodes[0])
+        etcd.members[0].kill()
+        late = wait_until(lambda: [e for e in logged(nodes[1:], "node.heartbeat_late") if "n0" in str(e)], "a probe that was answered", 60)
+        mirror_test.qemu_io(nodes[0], "write -P 1 0 1M", "flush")
+        successor = manager_test.wait_home(nodes, nodes[0], limit_s=90)
+        expect(not logged(nodes[1:], "node.probe_unanswered"), f"the node was taken for dead after {late}")
+        mirror_test.qemu_io(successor, "read -P 1 0 1M")
+
+
+TESTS = [
+    a_killed_primary_is_replaced_early,
+    a_frozen_primary_is_replaced_early,
+    a_primary_that_lacks_only_etcd_is_named_and_waited_for,
+]
+
+if __name__ == "__main__":
+    sys.exit(run_tests(TESTS, sys.argv[1:]))
