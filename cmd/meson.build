@@ -37,8 +37,8 @@ foreach unit : ['oxbowd.service', 'oxbow-attach.service', 'oxbow-attachments.ser
     configuration: {'bindir': get_option('prefix') / get_option('bindir')},
     install: true, install_dir: get_option('prefix') / 'lib' / 'systemd' / 'system')
 endforeach
-install_data('../dist/oxbow-alerts.yml', '../dist/kubernetes.yaml', '../dist/oxbow-grafana.json', install_dir:
-  get_option('datadir') / 'oxbow')
+install_data('../dist/kubernetes.yaml', '../deploy/helm/oxbow/files/oxbow-alerts.yml', '../deploy/helm/oxbow/files/oxbow-grafana.json',
+  install_dir: get_option('datadir') / 'oxbow')
 configure_file(input: '../dist/60-oxbow.rules', output: '60-oxbow.rules',
   configuration: {'bindir': get_option('prefix') / get_option('bindir')},
   install: true, install_dir: get_option('prefix') / 'lib' / 'udev' / 'rules.d')

@@ -14,7 +14,7 @@ import sys
 from collections.abc import Iterator
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-SEARCHED = ("src", "cmd", "dist", "docs", "scripts", "README.md", "CONTRIBUTING.md")
+SEARCHED = ("src", "cmd", "dist", "deploy", "docs", "scripts", "README.md", "CONTRIBUTING.md")
 GENERATED = ("dist/oxbow.1", "dist/oxbow.bash", "docs/cli.md")  # from the same tables as --help
 C_STRINGS = re.compile(r'"(?:[^"\\\n]|\\.)*"(?:\s*"(?:[^"\\\n]|\\.)*")*')
 QUOTED = re.compile(r"'oxbow ([^'\n]+)'|`oxbow ([^`\n]+)`")

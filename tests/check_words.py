@@ -4,7 +4,7 @@
     tests/check_words.py               check the tree
     tests/check_words.py --self-test   plant each term in each kind of text and see that it is reported
 
-It reads the C string literals that contain a space, the files in dist/, the Debian package descriptions, the
+It reads the C string literals that contain a space, the files in dist/ and deploy/, the Debian package descriptions, the
 descriptions in docs/openapi.json and the help lines of the Makefile. Identifiers, comments and single words such
 as JSON field names keep the old terms, because programs depend on them.
 """
@@ -77,7 +77,7 @@ def texts_of(name: str, source: str) -> Iterator[tuple[int, str]]:
 
 
 def check(root: Path) -> list[str]:
-    globs = ("src/**/*.[ch]", "cmd/*.c", "dist/*", "debian/control", "docs/openapi.json", "Makefile")
+    globs = ("src/**/*.[ch]", "cmd/*.c", "dist/*", "deploy/**/*", "debian/control", "docs/openapi.json", "Makefile")
     complaints = []
     for path in sorted(path for pattern in globs for path in root.glob(pattern)):
         name = str(path.relative_to(root))

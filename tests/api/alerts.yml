@@ -1,5 +1,5 @@
-# Examples for dist/oxbow-alerts.yml, for `promtool test rules`: what a node says for half an hour, and which alerts fire then.
-rule_files: [../../dist/oxbow-alerts.yml]
+# Examples for deploy/helm/oxbow/files/oxbow-alerts.yml, for `promtool test rules`: what a node says for half an hour, and which alerts fire then.
+rule_files: [../../deploy/helm/oxbow/files/oxbow-alerts.yml]
 evaluation_interval: 1m
 tests:
   - name: peace

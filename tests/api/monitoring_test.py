@@ -25,9 +25,9 @@ import harness  # noqa: E402
 from cluster import mirror_test  # noqa: E402
 from harness import MIB, ROOT, expect  # noqa: E402
 
-ALERTS = os.path.join(ROOT, "dist", "oxbow-alerts.yml")
+ALERTS = os.path.join(ROOT, "deploy/helm/oxbow/files/oxbow-alerts.yml")
 EXAMPLES = os.path.join(ROOT, "tests", "api", "alerts.yml")
-DASHBOARD = os.path.join(ROOT, "dist", "oxbow-grafana.json")
+DASHBOARD = os.path.join(ROOT, "deploy/helm/oxbow/files/oxbow-grafana.json")
 DOCUMENT = os.path.join(ROOT, "docs", "monitoring.md")
 NAME = re.compile(r"\b(?:oxbow|process)_[a-z_]+\b")
 SUFFIX = re.compile(r"_(?:bucket|sum|count)$")
