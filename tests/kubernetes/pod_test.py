@@ -47,7 +47,7 @@ def environment(directory, kernel=None, **variables):
     os.chmod(write(f"{directory}/bin/modprobe", '#!/bin/sh\necho "Module $1 not found" >&2; exit 1'), 0o755)
     return {
         "PATH": f"{directory}/bin:{os.path.dirname(harness.OXBOWD)}:{os.environ['PATH']}:/usr/sbin",
-        "OXBOW_KERNEL_ROOT": f"{directory}/kernel",
+        "OXBOW_ROOT": f"{directory}/kernel",
         "OXBOW_SOCKET": f"{directory}/data/oxbow.sock",
         "NODE_NAME": "node-a",
         "NODE_IP": "127.0.0.1",

@@ -30,24 +30,3 @@ reclaimPolicy: {{ $class.reclaimPolicy }}
 volumeBindingMode: WaitForFirstConsumer
 parameters: {{ toJson $parameters }}
 {{- end }}
-{{- /* These are hooks because Helm refuses a release with an object whose CRD comes in the same release. */}}
-{{- if .Values.snapshots.enabled }}
----
-apiVersion: snapshot.storage.k8s.io/v1
-kind: VolumeSnapshotClass
-metadata:
-  name: {{ quote .Values.snapshots.className }}
-  annotations: {helm.sh/hook: "post-install,post-upgrade", snapshot.storage.kubernetes.io/is-default-class: "true"}
-driver: csi.oxbow.storage
-deletionPolicy: {{ .Values.snapshots.deletionPolicy }}
-{{- end }}
-{{- if include "oxbow.hasGroupSnapshots" . }}
----
-apiVersion: groupsnapshot.storage.k8s.io/v1
-kind: VolumeGroupSnapshotClass
-metadata:
-  name: {{ quote .Values.snapshots.className }}
-  annotations: {helm.sh/hook: "post-install,post-upgrade", groupsnapshot.storage.kubernetes.io/is-default-class: "true"}
-driver: csi.oxbow.storage
-deletionPolicy: {{ .Values.snapshots.deletionPolicy }}
-{{- end }}

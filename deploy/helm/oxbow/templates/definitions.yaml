@@ -1,9 +1,10 @@
 {{- /* CRDs are templates, because Helm never upgrades those in crds/. Deleting one deletes its objects, so all are kept. */}}
+{{- $keep := dict "helm.sh/resource-policy" "keep" "argocd.argoproj.io/sync-options" "Prune=false,Delete=false" }}
 {{- range $path, $_ := .Files.Glob "definitions/*.yaml" }}
   {{- range regexSplit "(?m)^---$" ($.Files.Get $path) -1 }}
     {{- with fromYaml . }}
 ---
-{{ merge . (dict "metadata" (dict "annotations" (dict "helm.sh/resource-policy" "keep"))) | toYaml }}
+{{ merge . (dict "metadata" (dict "annotations" $keep)) | toYaml }}
     {{- end }}
   {{- end }}
 {{- end }}
@@ -21,7 +22,7 @@ kind: CustomResourceDefinition
 metadata:
   name: {{ $plural }}.{{ .group }}
   annotations:
-    helm.sh/resource-policy: keep
+    {{- toYaml $keep | nindent 4 }}
     api-approved.kubernetes.io: "unapproved, Oxbow's short form of the Kubernetes CSI project's definition"
 spec:
   group: {{ .group }}

@@ -1,0 +1,91 @@
+{{- /* The snapshot classes, and the SnapshotMetadata service. */}}
+{{- $snapshots := .Values.snapshots }}
+{{- $objects := dict }}
+{{- $class := dict "driver" "csi.oxbow.storage" "deletionPolicy" $snapshots.deletionPolicy }}
+{{- if $snapshots.enabled }}
+  {{- $metadata := dict "name" $snapshots.className "annotations" (dict "snapshot.storage.kubernetes.io/is-default-class" "true") }}
+  {{- $_ := set $objects "volumesnapshotclasses" (merge (dict "apiVersion" "snapshot.storage.k8s.io/v1" "kind" "VolumeSnapshotClass" "metadata" $metadata) $class) }}
+{{- end }}
+{{- if include "oxbow.hasGroupSnapshots" . }}
+  {{- $metadata := dict "name" $snapshots.className "annotations" (dict "groupsnapshot.storage.kubernetes.io/is-default-class" "true") }}
+  {{- $_ := set $objects "volumegroupsnapshotclasses" (merge (dict "apiVersion" "groupsnapshot.storage.k8s.io/v1" "kind" "VolumeGroupSnapshotClass" "metadata" $metadata) $class) }}
+{{- end }}
+
+{{- if $snapshots.metadata }}
+{{- $host := printf "oxbow-snapshot-metadata.%s.svc" .Release.Namespace }}
+{{- $tls := (lookup "v1" "Secret" .Release.Namespace "oxbow-snapshot-metadata").data }}
+{{- if not $tls }}
+  {{- $ca := genCA "oxbow-snapshot-metadata" 3650 }}
+  {{- $certificate := genSignedCert $host nil (list $host) 3650 $ca }}
+  {{- $tls = dict "ca.crt" (b64enc $ca.Cert) "tls.crt" (b64enc $certificate.Cert) "tls.key" (b64enc $certificate.Key) }}
+{{- end }}
+{{- $spec := dict "address" (printf "%s:6443" $host) "audience" $host "caCert" (get $tls "ca.crt") }}
+{{- $_ := set $objects "snapshotmetadataservices" (dict "apiVersion" "cbt.storage.k8s.io/v1beta1" "kind" "SnapshotMetadataService" "metadata" (dict "name" "csi.oxbow.storage") "spec" $spec) }}
+---
+apiVersion: v1
+kind: Secret
+metadata: {name: oxbow-snapshot-metadata, namespace: {{ .Release.Namespace | quote }}}
+type: kubernetes.io/tls
+data: {{ toJson $tls }}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: oxbow-snapshot-metadata, namespace: {{ .Release.Namespace | quote }}}
+spec:
+  selector: {{ include "oxbow.labels" "controller" }}
+  ports: [{name: grpc, port: 6443, targetPort: metadata}]
+{{- end }}
+
+{{- /*
+Helm cannot wait for a CRD of the same release, not even in a hook. So a Job creates the objects of kinds that the cluster
+does not have yet. It marks them as Helm's, and the next upgrade takes them over.
+*/}}
+{{- $arguments := list }}
+{{- $owner := dict "meta.helm.sh/release-name" .Release.Name "meta.helm.sh/release-namespace" .Release.Namespace }}
+{{- range $plural, $object := $objects }}
+{{- if $.Capabilities.APIVersions.Has .apiVersion }}
+---
+{{ toYaml $object }}
+{{- else }}
+  {{- $_ := merge .metadata (dict "labels" (dict "app.kubernetes.io/managed-by" "Helm") "annotations" $owner) }}
+  {{- $arguments = concat $arguments (list (printf "/apis/%s/%s/%s" .apiVersion $plural .metadata.name) (toJson $object)) }}
+{{- end }}
+{{- end }}
+
+{{- define "oxbow.rules.classes" -}}
+- apiGroups: [snapshot.storage.k8s.io, groupsnapshot.storage.k8s.io, cbt.storage.k8s.io]
+  resources: [volumesnapshotclasses, volumegroupsnapshotclasses, snapshotmetadataservices]
+  resourceNames: [{{ quote .Values.snapshots.className }}, csi.oxbow.storage]
+  verbs: [create, patch]
+{{- end }}
+
+{{- if $arguments }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: oxbow-classes, namespace: {{ .Release.Namespace | quote }}}
+{{- include "oxbow.role" (list . "oxbow-classes" "ClusterRole" "oxbow.rules.classes") }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  # A Job cannot change.
+  name: oxbow-classes-{{ toJson (list $arguments .Values .Chart.Version) | sha256sum | trunc 8 }}
+  namespace: {{ .Release.Namespace | quote }}
+spec:
+  template:
+    metadata:
+      labels: {{ include "oxbow.labels" "classes" }}
+    spec:
+      restartPolicy: OnFailure
+      serviceAccountName: oxbow-classes
+      {{- include "oxbow.placement" (list . .Values.controller.nodeSelector) | nindent 6 }}
+      tolerations: {{ .Values.tolerations | default list | toJson }}
+      securityContext: {runAsNonRoot: true, runAsUser: 65534, seccompProfile: {type: RuntimeDefault}}
+      containers:
+        - name: apply
+          {{- include "oxbow.image" . | nindent 10 }}
+          command: [oxbow-pod, apply]
+          args: {{ toJson $arguments }}
+          {{- include "oxbow.confined" (list . "sidecars") | nindent 10 }}
+{{- end }}
