@@ -22,6 +22,7 @@ check: deps         ## run the quick part of `make test`, for the edit loop: und
 	@tests/run --quick
 
 test: deps          ## run everything that CI runs: about 19 minutes on 2 cores
+	@[ -n "$$OXBOW_KUBERNETES" ] || ! command -v micromamba >/dev/null || tests/kubernetes/install
 	@tests/run
 
 asan: deps          ## run the unit tests, including the long ones, under gcc's ASan and UBSan (`make test` uses clang's)
