@@ -99,7 +99,7 @@ spec:
             - {name: modules, mountPath: /lib/modules, readOnly: true}
             {{- end }}
         - {{ include "oxbow.sidecar" (list . "registrar") | indent 10 | trim }}
-          args: [--csi-address=/csi/csi.sock, {{ printf "--kubelet-registration-path=%s/plugins/csi.oxbow.storage/csi.sock" $kubelet | quote }}]
+          args: [--csi-address=/csi/csi.sock, --timeout=30s, {{ printf "--kubelet-registration-path=%s/plugins/csi.oxbow.storage/csi.sock" $kubelet | quote }}]
           volumeMounts:
             - {name: socket, mountPath: /csi}
             - {name: registration, mountPath: /registration}
