@@ -66,7 +66,7 @@ _oxbow_options() {
 	"cluster settings") echo "--help" ;;
 	"cluster set") echo "--help --default-replicas" ;;
 	"cluster ticket") echo "--help" ;;
-	"cluster rebuild-meta") echo "--help --yes" ;;
+	"cluster rebuild-meta") echo "--help --incomplete --yes" ;;
 	"snapshot create") echo "--help --id" ;;
 	"snapshot list") echo "--help --all" ;;
 	"snapshot show") echo "--help" ;;

@@ -51,6 +51,7 @@ enum verb_option {
 	OPT_NAME,
 	OPT_SIZE,
 	OPT_FORCE,
+	OPT_INCOMPLETE,
 	OPT_POOL,
 	OPT_BLOCK_SIZE,
 	OPT_IOPS,

@@ -137,8 +137,12 @@ int cluster_status(struct cli *cli)
 						{"REASON", "message", COLUMN_TEXT}};
 	struct answer a = daemon_get(cli, "/v1/cluster", "", "");
 	const char *name = js_path_text(a.body, "name");
+	bool is_kubernetes = strcmp(js_path_text(a.body, "metastore"), "kubernetes") == 0;
 	if (!cli->json && !cli->quiet && strcmp(js_path_text(a.body, "metastore"), "file") == 0)
 		file_metastore_print(cli);
+	else if (!cli->json && !cli->quiet && is_kubernetes)
+		printf("the metastore is in the Kubernetes API; the daemons of one namespace form the "
+		       "cluster\n");
 	else if (!cli->json && !cli->quiet)
 		printf("cluster %s%s%s\n", *name ? name : "configured with --metastore", *name ? ", " : "",
 		       js_path_text(a.body, "id"));
@@ -146,7 +150,7 @@ int cluster_status(struct cli *cli)
 		show_list(cli, &a, "members", columns, ARRAY_COUNT(columns));
 	const struct js *fault = js_get(a.body, "fault");
 	if (!cli->json && !cli->quiet && js_is_object(fault) &&
-	    strcmp(js_path_text(fault, "reason"), "MetastoreAway") != 0)
+	    (is_kubernetes || strcmp(js_path_text(fault, "reason"), "MetastoreAway") != 0))
 		printf("the metastore is unusable: %s\n  hint: %s\n", js_path_text(fault, "message"),
 		       js_path_text(fault, "hint"));
 	return answer_done(&a);

@@ -89,6 +89,8 @@ static struct answer rebuild_ask(struct cli *cli, bool accept)
 						{"UUID", "id", COLUMN_TEXT}};
 	struct js *body = js_object();
 	js_set_bool(body, "accept", accept);
+	if (cli->values[OPT_INCOMPLETE])
+		js_set_bool(body, "incomplete", true);
 	struct answer a = daemon_ask(cli, "POST", mem_strdup("/v1/metastore/rebuild"), body);
 	show_list(cli, &a, "volumes", columns, ARRAY_COUNT(columns));
 	return a;

@@ -45,7 +45,9 @@ static void daemon_print(const struct answer *ready, const struct answer *all)
 	       (unsigned long long)up_s / 60 % 60, (unsigned long long)up_s % 60,
 	       answer_size(stats, "process.resident_bytes"), jobs, jobs == 1 ? "" : "s");
 	const struct js *fault = js_get(stats->body, "metastore_fault");
-	if (js_is_object(fault) && strcmp(js_path_text(fault, "reason"), "MetastoreAway") != 0)
+	/* For an etcd that is away, 'oxbow cluster status' says more than the fault does. */
+	if (js_is_object(fault) &&
+	    !text_has_prefix_any_case(js_path_text(fault, "message"), "the metastore is unreachable"))
 		printf("the metastore is unusable, so no fail-over, rebuild or other change can start: %s\n  "
 		       "hint: %s\n",
 		       js_path_text(fault, "message"), js_path_text(fault, "hint"));

@@ -200,7 +200,8 @@ static void cluster_look(struct node_cluster *out)
 	*out = (struct node_cluster){.id = metastore.ticket.id,
 				     .name = metastore.ticket.name ? metastore.ticket.name : "",
 				     .refusal = metastore.refusal,
-				     .has_etcd = metastore.etcd || metastore.ticket.name};
+				     .has_etcd = metastore.etcd || metastore.ticket.name,
+				     .is_kubernetes = metastore.options->kube.server != NULL};
 	if (!metastore.etcd)
 		return;
 	out->member_count = meta_etcd_members(metastore.etcd, members);

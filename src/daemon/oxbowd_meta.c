@@ -202,8 +202,10 @@ static int meta_start(void *ctx, struct meta **out, char *words)
 	if (metastore.options->kube.server) {
 		const struct meta_kube_options kube = {.config = metastore.options->kube,
 						       .holder = metastore.options->node_name};
-		shift = told; /* it may have been restored or deleted since it was last open */
-		*out = meta_guard_new(meta_kube_open(&kube), shift, &told);
+		struct meta *m = meta_kube_open(&kube);
+		(void)!meta_log_load(m); /* if it fails, the node's first read finds out why */
+		shift = told;		 /* it may have been restored or deleted since it was last open */
+		*out = meta_guard_new(m, shift, &told);
 		return 0;
 	}
 	if (!endpoints) {

@@ -120,6 +120,8 @@ static void start_main(void *arg)
 	fiber_spawn(d->rt, "trim", trim_main, d->rt);
 	node_start(d->node);
 	manager_start(d->manager);
+	if (d->options.kube.server)
+		node_recovery_start(d->node);
 	pools_start(d->rt);
 	const struct etcd_tls *etcd = &d->options.metastore_tls;
 	certificates_watch(&(struct certificate_files){"etcd-client", "etcd-ca", etcd->cert_file,

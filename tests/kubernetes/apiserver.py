@@ -65,19 +65,21 @@ class ApiServer:
 
     def spawn(self, *command):
         with open(f"{self.folder}/{os.path.basename(command[0])}.log", "ab") as log:
-            return subprocess.Popen(command, stdout=log, stderr=subprocess.STDOUT, env={"PATH": os.environ["PATH"], "ETCD_UNSUPPORTED_ARCH": "arm64"})
+            return subprocess.Popen(command, stdout=log, stderr=subprocess.STDOUT,
+                                    env={"PATH": os.environ["PATH"], "ETCD_UNSUPPORTED_ARCH": "arm64"})
 
     def start(self):
         """Also after kill(): the objects are still there."""
         if not self.etcd:
-            self.etcd = self.spawn("etcd", f"--data-dir={self.folder}/etcd", f"--listen-client-urls={self.etcd_url}", f"--advertise-client-urls={self.etcd_url}",
-                                   f"--listen-peer-urls=http://127.0.0.1:{free_port()}")
+            self.etcd = self.spawn("etcd", f"--data-dir={self.folder}/etcd", f"--listen-client-urls={self.etcd_url}",
+                                   f"--advertise-client-urls={self.etcd_url}", f"--listen-peer-urls=http://127.0.0.1:{free_port()}")
         self.process = self.spawn(
-            f"{PROGRAMS}/kube-apiserver", f"--etcd-servers={self.etcd_url}", "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", f"--secure-port={self.port}",
-            "--endpoint-reconciler-type=none", f"--tls-cert-file={self.ca_file}", f"--tls-private-key-file={self.key_file}",
-            "--service-account-issuer=https://kubernetes.default", f"--service-account-key-file={self.ca_file}", f"--service-account-signing-key-file={self.key_file}",
-            f"--token-auth-file={self.folder}/tokens", "--authorization-mode=RBAC", "--service-cluster-ip-range=10.78.0.0/24", "--allow-privileged=true",
-            "--disable-admission-plugins=ServiceAccount", "--profiling=false", *self.options)
+            f"{PROGRAMS}/kube-apiserver", f"--etcd-servers={self.etcd_url}", "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1",
+            f"--secure-port={self.port}", "--endpoint-reconciler-type=none", f"--tls-cert-file={self.ca_file}",
+            f"--tls-private-key-file={self.key_file}", "--service-account-issuer=https://kubernetes.default",
+            f"--service-account-key-file={self.ca_file}", f"--service-account-signing-key-file={self.key_file}",
+            f"--token-auth-file={self.folder}/tokens", "--authorization-mode=RBAC", "--service-cluster-ip-range=10.78.0.0/24",
+            "--allow-privileged=true", "--disable-admission-plugins=ServiceAccount", "--profiling=false", *self.options)
         wait_until(self.is_ready, f"ready kube-apiserver, see {self.folder}", 240, 0.25)
 
     def is_ready(self):
@@ -129,7 +131,8 @@ class ApiServer:
     def token(self, namespace, name, bound_to=None):
         """A new token of a service account, in the file that is returned. `bound_to`: a Secret whose deletion ends it."""
         spec = {"boundObjectRef": {"apiVersion": "v1", "kind": "Secret", "name": bound_to}} if bound_to else {}
-        reply = self.call("POST", f"/api/v1/namespaces/{namespace}/serviceaccounts/{name}/token", {"spec": {"expirationSeconds": 86400, **spec}})
+        reply = self.call("POST", f"/api/v1/namespaces/{namespace}/serviceaccounts/{name}/token",
+                          {"spec": {"expirationSeconds": 86400, **spec}})
         return self.write(f"{namespace}.{name}.token", reply["status"]["token"])
 
     def account(self, namespace, name, rules):
@@ -143,12 +146,14 @@ class ApiServer:
         first = rules[0]
         review = {"spec": {"user": f"system:serviceaccount:{namespace}:{name}", "resourceAttributes": {
             "namespace": namespace, "group": first["apiGroups"][0], "resource": first["resources"][0], "verb": first["verbs"][0]}}}
-        wait_until(lambda: self.call("POST", "/apis/authorization.k8s.io/v1/subjectaccessreviews", review)["status"]["allowed"], "rights of the account", 60, 0.05)
+        wait_until(lambda: self.call("POST", "/apis/authorization.k8s.io/v1/subjectaccessreviews", review)["status"]["allowed"],
+                   "rights of the account", 60, 0.05)
         return self.token(namespace, name)
 
     def flags(self, namespace, token_file=None):
         """For oxbowd, in place of a pod's service account. Without a token file it is the administrator."""
-        return [f"--kube-server={self.url}", f"--kube-ca={self.ca_file}", f"--kube-token-file={token_file or self.admin_token_file}", f"--kube-namespace={namespace}"]
+        return [f"--kube-server={self.url}", f"--kube-ca={self.ca_file}",
+                f"--kube-token-file={token_file or self.admin_token_file}", f"--kube-namespace={namespace}"]
 
 
 @contextlib.contextmanager
@@ -158,7 +163,8 @@ def apiserver_running(options=()):
         if not shutil.which(tool):
             skip(f"{tool} is not installed (make deps)")
     if not os.access(f"{PROGRAMS}/kube-apiserver", os.X_OK):
-        skip(f"there is no kube-apiserver in {PROGRAMS}: run tests/kubernetes/install (it needs micromamba), or name its folder in OXBOW_KUBERNETES")
+        skip(f"there is no kube-apiserver in {PROGRAMS}: run tests/kubernetes/install (it needs micromamba), "
+             "or name its folder in OXBOW_KUBERNETES")
     folder = tempfile.mkdtemp(prefix="oxbow-apiserver.", dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None)
     server = ApiServer(folder, options)
     try:

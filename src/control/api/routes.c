@@ -180,7 +180,9 @@ static void push_rebuilt(void *ctx, const struct node_rebuilt *v)
 static int metastore_rebuild_post(struct call *c)
 {
 	struct js *list = js_array();
-	int err = node_rebuild(c->api->node, arg_bool(c, "accept"), push_rebuilt, list, &c->why);
+	unsigned flags = (arg_bool(c, "accept") ? NODE_REBUILD_ACCEPT : 0) |
+			 (arg_bool(c, "incomplete") ? NODE_REBUILD_INCOMPLETE : 0);
+	int err = node_rebuild(c->api->node, flags, push_rebuilt, list, &c->why);
 	if (err)
 		js_free(list);
 	else
@@ -474,7 +476,7 @@ const struct route api_routes[] = {
 	{"PATCH",  "/v1/cluster/settings", settings_patch, API_ADMIN, .body = {{"default_replicas", FIELD_BYTES, false}}, .statuses = "200"},
 	{"GET",    "/v1/cluster/ticket", cluster_ticket_get, API_ADMIN, .statuses = "200 404"},
 
-	{"POST",   "/v1/metastore/rebuild", metastore_rebuild_post, API_ADMIN, .body = {{"accept", FIELD_BOOL, false}},
+	{"POST",   "/v1/metastore/rebuild", metastore_rebuild_post, API_ADMIN, .body = {{"accept", FIELD_BOOL, false}, {"incomplete", FIELD_BOOL, false}},
 	 .statuses = "200"},
 
 	{"GET",    "/v1/tokens", tokens_list, API_ADMIN, .statuses = "200"},

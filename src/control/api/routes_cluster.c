@@ -57,7 +57,10 @@ int cluster_get(struct call *c)
 	c->result = js_object();
 	js_set_uuid(c->result, "id", &now.id);
 	js_set_text(c->result, "name", now.name);
-	js_set_text(c->result, "metastore", now.has_etcd ? "etcd" : "file");
+	js_set_text(c->result, "metastore",
+		    now.is_kubernetes ? "kubernetes"
+		    : now.has_etcd    ? "etcd"
+				      : "file");
 	js_set(c->result, "members", members);
 	js_set(c->result, "fault", show_metastore_fault(c->api->node));
 	return 0;

@@ -92,9 +92,22 @@ struct node_rebuilt {
 	char message[300];		   /* why not; else "" */
 };
 
-/* Says of each what would be done; with `accept` it is. What would be a guess is never done. `fn` does not suspend. OXE_NOTREADY. */
-OX_CHECKED int node_rebuild(struct node *n, bool accept, void (*fn)(void *ctx, const struct node_rebuilt *v),
-			    void *ctx, struct node_why *why);
+enum {
+	NODE_REBUILD_ACCEPT = 1, /* do it; without this it is only a plan */
+	NODE_REBUILD_WAIT =
+		2, /* each volume serves only once all its in-sync replicas have answered its primary */
+	NODE_REBUILD_INCOMPLETE =
+		4, /* also volumes of which in-sync replicas are missing; these always wait */
+	NODE_REBUILD_AUTOMATIC = NODE_REBUILD_ACCEPT | NODE_REBUILD_WAIT,
+};
+
+/* From now on, volumes that the pools have and the metastore lacks are recovered automatically. */
+void node_recovery_start(struct node *n);
+
+/* Says of each what would be done, or was. What would be a guess is never done. `fn` does not suspend. OXE_NOTREADY. */
+OX_CHECKED int node_rebuild(struct node *n, unsigned flags,
+			    void (*fn)(void *ctx, const struct node_rebuilt *v), void *ctx,
+			    struct node_why *why);
 
 /* ---- state --------------------------------------------------------------------------------------------- */
 

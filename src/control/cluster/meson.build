@@ -10,6 +10,7 @@ cluster_sources = files(
   'node_meta.c',
   'node_nodes.c',
   'node_rebuild.c',
+  'node_recovery.c',
   'rebuild.c',
 )
 cluster_dep = declare_dependency(dependencies: cluster_deps,

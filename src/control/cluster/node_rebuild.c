@@ -12,8 +12,11 @@
 #include "base/log.h"
 #include "control/cluster/rebuild.h"
 #include "control/context/node_impl.h"
+#include "control/volume/mirrored/mirrored.h"
 
 #include <stdio.h>
+
+#define CATCH_UP_NS (5 * NS_PER_S)
 
 /* ---- what all nodes have found, read ------------------------------------------------------------------------------------------ */
 
@@ -89,7 +92,10 @@ static int findings_read(struct node *n, struct findings *f, struct node_why *wh
 		after = more ? page->entries[page->count - 1].key : NULL;
 		revision = page->revision;
 	}
-	return err;
+	/* A volume that this node has not heard of yet would look lost, and get its replicas' older notes. */
+	if (f->count)
+		node_facts_wait(n, revision - 1, rt_now_ns(n->options.rt) + CATCH_UP_NS);
+	return f->count && n->meta->revision < revision ? node_meta_away(n, why) : 0;
 }
 
 static const struct meta_entry *entry_of(const struct findings *f, const char *key)
@@ -143,8 +149,10 @@ static void missing_tell(struct node *n, const struct rebuild_plan *plan, struct
 }
 
 static void describe(struct node *n, const struct rebuild_claim *claim, const struct rebuild_plan *plan,
-		     struct fact_volume *record, struct node_rebuilt *out)
+		     unsigned flags, struct fact_volume *record, struct node_rebuilt *out)
 {
+	struct node_why why;
+	bool is_allowed = plan->verdict == REBUILD_MISSING && flags & NODE_REBUILD_INCOMPLETE;
 	*out = (struct node_rebuilt){.id = claim->volume_id, .copy_count = plan->copies_found};
 	int err = plan->newest ? record_of(n, plan->newest->keepsake, record) : OXE_NOENT;
 	if (!err) {
@@ -153,15 +161,20 @@ static void describe(struct node *n, const struct rebuild_claim *claim, const st
 	}
 	out->epoch = plan->view.epoch;
 	out->member_count = view_count(&plan->view, VIEW_MEMBER);
-	out->can = plan->verdict == REBUILD_CAN && !err;
-	if (plan->verdict == REBUILD_MISSING)
+	out->can = (plan->verdict == REBUILD_CAN || is_allowed) && !err;
+	if (plan->verdict == REBUILD_MISSING && !is_allowed)
 		missing_tell(n, plan, out);
 	else if (!out->can)
 		snprintf(out->message, sizeof(out->message),
 			 "its replicas do not show which of them is in sync");
 	else if (facts_volume_named(&n->meta->facts, record->name))
 		snprintf(out->message, sizeof(out->message), "another volume has this name");
+	else if (mirrored_reaps_are_over(n, &claim->volume_id, &why) != 0)
+		snprintf(out->message, sizeof(out->message),
+			 "it was deleted, and its replicas are being removed");
 	out->can &= !*out->message;
+	if (out->can && is_allowed)
+		missing_tell(n, plan, out);
 }
 
 /* Who may connect, and reservations, as the newest has them. Not there: then there was no such note. */
@@ -179,22 +192,28 @@ static int notes_restore(struct node *n, const struct findings *f, const struct 
 	return err;
 }
 
-static void found_forget(struct node *n, const struct findings *f, const struct uuid *volume_id)
+/* What stayed would bring the volume back after its deletion. One transaction for each replica. */
+static int found_forget(struct node *n, const struct findings *f, const struct uuid *volume_id)
 {
-	struct uuid pool_id, id;
-	uint64_t revision;
-	unsigned kind;
-	for (size_t i = 0; i < f->page_count; i++)
-		for (size_t j = 0; j < f->pages[i].count; j++) {
-			const char *key = f->pages[i].entries[j].key;
-			struct meta *m = node_meta_enter(n);
-			if (!m)
-				return;
-			int err = key_parse(key, &pool_id, &id, &kind) && uuid_equal(&id, volume_id)
-					  ? meta_delete(m, key, META_ANY, &revision)
-					  : 0;
-			node_meta_leave(n, err);
+	int err = 0;
+	for (size_t i = 0; i < f->count && !err; i++) {
+		char keys[POOL_NOTE_REPLICA][FACT_KEY_SIZE];
+		struct meta_write writes[POOL_NOTE_REPLICA];
+		uint64_t revision;
+		if (!uuid_equal(&f->claims[i].volume_id, volume_id))
+			continue;
+		for (unsigned kind = 0; kind < POOL_NOTE_REPLICA; kind++) {
+			found_key(keys[kind], &f->claims[i].pool_id, volume_id, kind);
+			writes[kind] = (struct meta_write){.key = keys[kind], .is_delete = true};
 		}
+		struct meta *m = node_meta_enter(n);
+		if (!m)
+			return OXE_NOTREADY;
+		err = meta_commit(m, &(struct meta_txn){.writes = writes, .write_count = POOL_NOTE_REPLICA},
+				  &revision);
+		node_meta_leave(n, err);
+	}
+	return err;
 }
 
 /* The notes come first: a volume that only some hosts may connect to is never there for all. */
@@ -214,7 +233,7 @@ static int volume_restore(struct node *n, const struct findings *f, const struct
 	LOG_WARN("volume.rebuilt", "rebuilt the volume's metastore records from its replicas",
 		 F_UUID("volume", &record->id), F_STR("volume_name", record->name),
 		 F_U64("epoch", plan->view.epoch), F_U64("members", view_count(&plan->view, VIEW_MEMBER)));
-	found_forget(n, f, &record->id);
+	(void)found_forget(n, f, &record->id);
 	return 0;
 }
 
@@ -228,8 +247,8 @@ static bool is_first(const struct findings *f, size_t i)
 	return true;
 }
 
-int node_rebuild(struct node *n, bool accept, void (*fn)(void *ctx, const struct node_rebuilt *v), void *ctx,
-		 struct node_why *why)
+int node_rebuild(struct node *n, unsigned flags, void (*fn)(void *ctx, const struct node_rebuilt *v),
+		 void *ctx, struct node_why *why)
 {
 	if (!n->meta->is_known)
 		return node_meta_away(n, why);
@@ -240,11 +259,19 @@ int node_rebuild(struct node *n, bool accept, void (*fn)(void *ctx, const struct
 		const struct rebuild_claim *claim = &f->claims[i];
 		struct fact_volume record = {.name = ""};
 		struct node_rebuilt out;
-		if (!is_first(f, i) || facts_volume(&n->meta->facts, &claim->volume_id))
+		fiber_yield(); /* with thousands of volumes, this loop is long */
+		if (!is_first(f, i))
 			continue;
+		if (facts_volume(&n->meta->facts, &claim->volume_id)) {
+			if (flags & NODE_REBUILD_ACCEPT && found_forget(n, f, &claim->volume_id) != 0)
+				err = node_meta_away(n, why);
+			continue;
+		}
 		rebuild_plan(f->claims, f->count, &claim->volume_id, plan);
-		describe(n, claim, plan, &record, &out);
-		if (accept && out.can)
+		if (plan->newest && (flags & NODE_REBUILD_WAIT || plan->verdict == REBUILD_MISSING))
+			plan->view.progress.restored_epoch = plan->newest->keepsake->view.epoch; /* V14 */
+		describe(n, claim, plan, flags, &record, &out);
+		if (flags & NODE_REBUILD_ACCEPT && out.can)
 			(void)volume_restore(n, f, plan, &record, &out);
 		fn(ctx, &out);
 	}

@@ -149,7 +149,7 @@ struct node_cluster {
 	struct uuid id;	     /* nil: none, or an etcd that --metastore names */
 	const char *name;    /* "" */
 	const char *refusal; /* why it did not come to the last one it was told to; "" */
-	bool has_etcd;
+	bool has_etcd, is_kubernetes;
 	struct node_cluster_member members[NODE_CLUSTER_MEMBERS_MAX];
 	size_t member_count;
 };

@@ -23,6 +23,10 @@ test('meta_memory', executable('meta_memory_test', 'meta_memory_test.c', depende
 test('meta_move', executable('meta_move_test', 'meta_move_test.c', dependencies: meta_contract_dep),
   suite: ['unit', 'solo'], timeout: 120)
 
+test('meta_log', executable('meta_log_test', 'log/meta_log_test.c', '../../../tests/doubles/log_objects_double.c',
+    dependencies: meta_contract_dep),
+  suite: ['unit', 'solo'], timeout: 120)
+
 sqlite_contract_sources = files('../../../tests/meta/meta_sqlite_contract.c', '../../../tests/doubles/sqlite_disk_double.c')
 test('meta_sqlite_db', executable('meta_sqlite_db_test', 'sqlite/meta_sqlite_db_test.c', sqlite_contract_sources,
     dependencies: [meta_contract_dep, host_dep]),
@@ -51,6 +55,7 @@ if products
 endif
 
 if fuzzing
+  executable('meta_log_fuzz', 'log/meta_log_fuzz.c', dependencies: meta_dep, link_args: '-fsanitize=fuzzer')
   executable('meta_etcd_fuzz', 'etcd/meta_etcd_fuzz.c', dependencies: meta_dep, link_args: '-fsanitize=fuzzer')
   executable('meta_sqlite_fuzz', 'sqlite/meta_sqlite_fuzz.c', dependencies: meta_dep, link_args: '-fsanitize=fuzzer')
 endif

@@ -75,7 +75,7 @@ static char *object_name(const struct kube_store *s, const struct log_object *ob
 
 /* Frees `body`. Reads the reply into `result`, unless that is NULL. */
 static int object_call(struct kube_store *s, const char *method, const struct log_object *object,
-		       struct js *body, struct log_object *result)
+		       struct js *body, uint32_t limit_ms, struct log_object *result)
 {
 	struct kube_reply reply;
 	bool is_read = strcmp(method, "GET") == 0, creates = strcmp(method, "POST") == 0;
@@ -88,7 +88,7 @@ static int object_call(struct kube_store *s, const char *method, const struct lo
 					     .content_type =
 						     strcmp(method, "PATCH") == 0 ? KUBE_MERGE_PATCH : NULL,
 					     .metadata_only = result && !is_read,
-					     .limit_ms = LOG_REQUEST_LIMIT_MS};
+					     .limit_ms = limit_ms};
 	int err = kube_call(s->client, &request, &reply);
 	if (creates && err == OXE_NOENT) /* the namespace */
 		err = OXE_INVAL;
@@ -150,7 +150,7 @@ static struct js *lease_spec(const struct kube_store *s)
 
 static int kube_get(void *ctx, struct log_object *object)
 {
-	return object_call(ctx, "GET", object, NULL, object);
+	return object_call(ctx, "GET", object, NULL, LOG_REQUEST_LIMIT_MS, object);
 }
 
 static int kube_put(void *ctx, struct log_object *object)
@@ -176,7 +176,8 @@ static int kube_put(void *ctx, struct log_object *object)
 		free(text);
 	}
 	struct log_object result = {0};
-	int err = object_call(s, *object->version ? "PUT" : "POST", object, body, &result);
+	int err = object_call(s, *object->version ? "PUT" : "POST", object, body, LOG_REQUEST_LIMIT_MS,
+			      &result);
 	if (!err)
 		memcpy(object->version, result.version, sizeof(object->version));
 	free(result.data);
@@ -184,7 +185,7 @@ static int kube_put(void *ctx, struct log_object *object)
 }
 
 /* A PUT would create a Lease that is gone. The annotation makes each patch a change, even if the clock stands still. */
-static int kube_renew(void *ctx, const struct log_object *lease)
+static int kube_renew(void *ctx, const struct log_object *lease, uint32_t limit_ms)
 {
 	struct kube_store *s = ctx;
 	struct js *body = js_object(), *metadata = js_object();
@@ -193,7 +194,7 @@ static int kube_renew(void *ctx, const struct log_object *lease)
 	js_set(metadata, "annotations", one_text("oxbow.storage/renewal", nonce));
 	js_set(body, "metadata", metadata);
 	js_set(body, "spec", lease_spec(s));
-	return object_call(s, "PATCH", lease, body, NULL);
+	return object_call(s, "PATCH", lease, body, limit_ms, NULL);
 }
 
 static int kube_remove(void *ctx, const struct log_object *object)
@@ -201,7 +202,7 @@ static int kube_remove(void *ctx, const struct log_object *object)
 	struct js *body = js_object();
 	if (*object->version)
 		js_set(body, "preconditions", one_text("resourceVersion", object->version));
-	return object_call(ctx, "DELETE", object, body, NULL);
+	return object_call(ctx, "DELETE", object, body, LOG_REQUEST_LIMIT_MS, NULL);
 }
 
 static int kube_objects_list(void *ctx, enum log_object_kind kind, struct log_object **out, size_t *count)

@@ -132,6 +132,11 @@ static const struct meta_ops log_ops = {
 	.fault = log_fault,
 };
 
+int meta_log_load(struct meta *m)
+{
+	return log_sync(log_client_of(m), UINT64_MAX);
+}
+
 struct meta *meta_log_open(struct rt *rt, const struct log_objects_ops *ops, void *ctx,
 			   const struct meta_log_options *options)
 {

@@ -47,7 +47,7 @@ struct log_objects_ops {
 	/* Creates it if its version is "" (OXE_EXISTS), else swaps that version (OXE_DIFFERS, OXE_NOENT). Fills the new version. */
 	int (*put)(void *ctx, struct log_object *object);
 	/* Gives a lease a new version. OXE_NOENT. */
-	int (*renew)(void *ctx, const struct log_object *lease);
+	int (*renew)(void *ctx, const struct log_object *lease, uint32_t limit_ms);
 	/* Only that version (OXE_DIFFERS), unless it is "". OXE_NOENT. */
 	int (*remove)(void *ctx, const struct log_object *object);
 	/* All parts or leases, without data. The caller frees the array. */
@@ -67,6 +67,8 @@ struct meta_log_options { /* 0: the default. Clients of one store may differ */
 /* Takes `ctx`, which is closed with the client. Does not wait for the store. */
 struct meta *meta_log_open(struct rt *rt, const struct log_objects_ops *ops, void *ctx,
 			   const struct meta_log_options *options);
+/* The first read of a large store can take longer than a call may. Waits for it, unless requests fail (OXE_NOTREADY). Suspends. */
+OX_CHECKED int meta_log_load(struct meta *m);
 /* The head has had this version; NULL: the watch has ended. Does not suspend. */
 void meta_log_hear(struct meta *m, const char *version);
 

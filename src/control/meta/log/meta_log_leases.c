@@ -48,7 +48,13 @@ static int renew(struct log_client *c, uint64_t id, uint32_t wanted_ttl_s, uint3
 			return OXE_EXISTS;
 		if (!has_time(c, deadline_ns))
 			return OXE_NOTREADY;
-		err = log_count(c, c->ops->renew(c->ctx, &object));
+		/* A request that hangs on a dead connection must not use up a short lease. */
+		uint32_t first_ms = (uint32_t)u64_min(lease.ttl_s * UINT64_C(1000) / 3, LOG_REQUEST_LIMIT_MS);
+		err = log_count(c, c->ops->renew(c->ctx, &object, first_ms));
+		if (err == OXE_INDOUBT && has_time(c, deadline_ns)) {
+			int again = log_count(c, c->ops->renew(c->ctx, &object, LOG_REQUEST_LIMIT_MS));
+			err = !again || again == OXE_NOENT ? again : err;
+		}
 		if (!err) {
 			*ttl_s = lease.ttl_s;
 			c->own_incarnation = lease.incarnation;

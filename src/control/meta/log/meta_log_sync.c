@@ -89,6 +89,8 @@ static int part_read(struct log_client *c, const struct log_head *head, const st
 {
 	*object = log_part_object(head->store_id, part);
 	int err = c->is_closing ? OXE_NOTREADY : log_count(c, c->ops->get(c->ctx, object));
+	if (err == OXE_NOTREADY && !c->is_closing) /* giving up would waste the parts before it */
+		err = log_count(c, c->ops->get(c->ctx, object));
 	if (err)
 		return err;
 	if (object->len_bytes != part->len_bytes || crc32c(0, object->data, object->len_bytes) != part->crc)

@@ -1,0 +1,403 @@
+#!/usr/bin/python3
+"""The metastore in a real kube-apiserver: its contract, three daemons on it, and what goes wrong with an API server.
+
+    tests/kubernetes/metastore_test.py [NAME ...]
+
+Each test has a namespace of its own, and a service account with only the rights of apiserver.METASTORE_RULES.
+"""
+import base64
+import contextlib
+import http.client
+import http.server
+import itertools
+import json
+import os
+import random
+import ssl
+import subprocess
+import sys
+import threading
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from cluster import cluster_test, manager_test, mirror_test  # noqa: E402
+from cluster.metastore_faults_test import fault_of, log_of, said  # noqa: E402
+import harness  # noqa: E402
+from harness import expect, wait_until  # noqa: E402
+from kubernetes.apiserver import METASTORE_RULES, apiserver_running  # noqa: E402
+
+CONTRACT = os.path.join(harness.BUILD, "src/control/meta/meta_kube_test")
+HOST = "nqn.2014-08.org.nvmexpress:uuid:11111111-2222-4333-8444-555555555555"
+OURS = "?labelSelector=oxbow.storage/metastore"
+LIMIT_S = 60
+
+server = None
+numbers = itertools.count()
+
+
+class Space:
+    def __init__(self):
+        self.name = f"test-{next(numbers)}"
+        self.token_file = server.account(self.name, "oxbowd", METASTORE_RULES)
+        self.secrets = f"/api/v1/namespaces/{self.name}/secrets"
+        self.leases = f"/apis/coordination.k8s.io/v1/namespaces/{self.name}/leases"
+
+    def items(self, collection):
+        return server.call("GET", collection + OURS)["items"]
+
+    def wipe(self):
+        for collection in (self.secrets, self.leases):
+            server.call("DELETE", collection + OURS)
+
+    def program_run(self, test, url=None):
+        done = subprocess.run([CONTRACT, test], capture_output=True, text=True, timeout=900, check=False, env={
+            **os.environ, "OXBOW_KUBE_SERVER": url or server.url, "OXBOW_KUBE_CA": server.ca_file, "OXBOW_KUBE_TOKEN_FILE": self.token_file,
+            "OXBOW_KUBE_NAMESPACE": self.name})
+        expect(done.returncode == 0 and test in done.stdout + done.stderr, f"status {done.returncode}: {done.stdout}{done.stderr[-2000:]}")
+        return done.stdout
+
+
+class Node(harness.Daemon):
+    pool_path, pool_make = cluster_test.Node.pool_path, cluster_test.Node.pool_make
+
+    def __init__(self, directory, index, space, url=None):
+        self.index, self.name, self.pool = index, f"n{index}", f"p{index}"
+        host = f"127.0.0.{index + 2}"
+        self.address = f"{host}:{harness.free_port(host)}"
+        super().__init__(os.path.join(directory, self.name), "--metastore=kubernetes", *server.flags(space.name, space.token_file),
+                         f"--kube-server={url or server.url}", "--node", self.name, "--nvme", "tcp:" + self.address, "--fail-over", "8")
+
+
+@contextlib.contextmanager
+def cluster(space, url=None):
+    with cluster_test.cluster(lambda directory, index: Node(directory, index, space, url)) as (directory, nodes):
+        wait_until(lambda: manager_test.all_are_alive(nodes), "heartbeats of all nodes", LIMIT_S, 0.1)
+        yield directory, nodes
+
+
+def written(node, directory, name="db", seed=1):
+    verifier = harness.Verifier(node, directory, 4096, cluster_test.VOLUME_BYTES)
+    write(verifier, name, seed)
+    return verifier
+
+
+def write(verifier, name, seed):
+    verifier.load_start(name, seed=seed, depth=8, commands=300)
+    verifier.load_end(may_be_lost=False, limit_s=LIMIT_S)
+
+
+def primary_of(nodes, name="db"):
+    running = [node for node in nodes if node.process.poll() is None]
+    return wait_until(lambda: next((node for node in running if mirror_test.serves(node, name)), None),
+                      f"a primary of {name}", LIMIT_S, 0.1)
+
+
+# ---- a proxy with faults ---------------------------------------------------------------------------------------------------------
+
+class Faulty(http.server.BaseHTTPRequestHandler):
+    """Each request meets the fault that server.choose(method, is_watch) names, or none."""
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def log_message(self, *_):
+        pass
+
+    def answer(self, status, body, *headers):
+        self.send_response(status)
+        for header in (("Content-Length", len(body)), *headers):
+            self.send_header(*header)
+        self.end_headers()
+        self.wfile.write(body)
+
+    def forward(self, body):
+        upstream = http.client.HTTPSConnection("127.0.0.1", server.port, context=server.tls)
+        upstream.request(self.command, self.path, body or None,
+                         {key: self.headers[key] for key in ("Authorization", "Accept", "Content-Type")})
+        return upstream, upstream.getresponse()
+
+    def serve(self):
+        body, is_watch = self.rfile.read(int(self.headers.get("Content-Length", 0))), "watch=true" in self.path
+        fault = self.server.choose(self.command, is_watch)
+        self.server.met.add(fault)
+        if fault == "throttled":
+            return self.answer(429, b"Too many requests, please try again later.\n", ("Retry-After", "1"))
+        if fault == "expired":
+            status = {"kind": "Status", "status": "Failure", "reason": "Expired", "code": 410, "message": "too old resource version"}
+            return self.answer(200, json.dumps({"type": "ERROR", "object": status}).encode() + b"\n")
+        if fault == "sent twice":
+            self.forward(body)[0].close()
+        upstream, reply = self.forward(body)
+        with contextlib.closing(upstream), contextlib.suppress(OSError, http.client.HTTPException):
+            self.close_connection = is_watch or fault == "reply lost"
+            if is_watch:
+                self.send_response(reply.status)
+                self.end_headers()
+                for line in reply:
+                    self.wfile.write(b"" if fault == "silent" else line)
+            elif fault == "504 after all":
+                self.answer(504, b'{"kind":"Status","reason":"Timeout","code":504}')
+            elif fault != "reply lost":
+                self.answer(reply.status, reply.read())
+        return None
+
+    do_GET = do_PUT = do_POST = do_PATCH = do_DELETE = serve
+
+
+@contextlib.contextmanager
+def proxy_running(choose):
+    proxy = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Faulty)
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(server.ca_file, server.key_file)
+    proxy.socket = tls.wrap_socket(proxy.socket, server_side=True, do_handshake_on_connect=False)
+    proxy.socket.listen(128)
+    proxy.choose, proxy.met, proxy.url = choose, set(), f"https://127.0.0.1:{proxy.server_port}"
+    proxy.handle_error = lambda *_: None  # clients that go away
+    threading.Thread(target=proxy.serve_forever, daemon=True).start()
+    try:
+        yield proxy
+    finally:
+        proxy.shutdown()
+        proxy.server_close()
+
+
+# ---- the client ------------------------------------------------------------------------------------------------------------------
+
+def the_contract_is_kept():
+    Space().program_run("the_contract_is_kept")
+
+
+def each_key_is_one_register_although_requests_are_throttled_repeated_or_not_answered():
+    faults = itertools.cycle(["reply lost", None, "sent twice", None, "504 after all", None, "throttled", None, None])
+
+    def choose(method, is_watch):
+        return random.choice(["expired", "silent"]) if is_watch else next(faults) if method == "PUT" else None
+    with proxy_running(choose) as proxy:
+        Space().program_run("each_key_is_one_register", proxy.url)
+        expect(proxy.met >= {"reply lost", "sent twice", "504 after all", "throttled"}, f"faults met: {proxy.met}")
+
+
+def thousands_of_volumes_take_few_objects():
+    space = Space()
+    print(next(line for line in space.program_run("a_new_client_reads_thousands").splitlines() if "volumes written" in line))
+    count = len(space.items(space.secrets))
+    expect(1 < count < 300, f"{count} Secrets")
+
+
+def a_list_has_all_pages():
+    space = Space()
+    connection = http.client.HTTPSConnection("127.0.0.1", server.port, context=server.tls)
+    with contextlib.closing(connection):
+        for number in range(450):
+            connection.request("POST", space.leases, json.dumps({"metadata": {"name": f"l{number}", "labels": {"paged": "yes"}}}),
+                               {"Authorization": f"Bearer {server.admin_token}", "Content-Type": "application/json"})
+            connection.getresponse().read()
+    space.program_run("a_list_has_all_pages")
+
+
+# ---- daemons ---------------------------------------------------------------------------------------------------------------------
+
+def renewals_wait(space, count):
+    """Until every Lease has been renewed so often: the cluster's own measure of time."""
+    seen = {}
+
+    def is_over():
+        names = []
+        for lease in space.items(space.leases):
+            names.append(lease["metadata"]["name"])
+            seen.setdefault(names[-1], set()).add(lease["metadata"]["resourceVersion"])
+        return len(names) == cluster_test.NODES and all(len(seen[name]) > count for name in names)
+    wait_until(is_over, f"{count} renewals of each node's Lease", LIMIT_S, 0.3)
+
+
+def daemons_form_a_cluster_write_only_leases_when_idle_and_fail_over():
+    space = Space()
+    with cluster(space) as (directory, nodes):
+        cluster_test.volume_make(nodes[0])
+        verifier = written(nodes[0], directory)
+        expect(nodes[1].oxbow("cluster", "status")["metastore"] == "kubernetes", "the kind of metastore")
+        expect("needs no init or join" in said(nodes[1], "cluster", "init", "http://127.0.0.1:1"), "cluster init")
+
+        def is_idle():
+            before = space.items(space.secrets)
+            renewals_wait(space, 5)
+            return space.items(space.secrets) == before
+        wait_until(is_idle, "five renewals without another write", LIMIT_S)
+        expect(sorted(lease["spec"]["holderIdentity"] for lease in space.items(space.leases)) == ["n0", "n1", "n2"], "holders")
+        nodes[0].kill()
+        verifier.daemon = primary_of(nodes)
+        verifier.check("db")
+        expect(sorted(lease["spec"]["holderIdentity"] for lease in space.items(space.leases)) == ["n1", "n2"], "a dead node's Lease")
+
+
+def a_token_is_replaced_and_a_refusal_is_named():
+    space = Space()
+    with harness.scratch_dir() as directory, harness.running(Node(directory, 0, space)) as node:
+        accounts = f"/api/v1/namespaces/{space.name}/serviceaccounts"
+        server.call("DELETE", f"{accounts}/oxbowd")
+        server.call("POST", accounts, {"metadata": {"name": "oxbowd"}})  # the old token names the old account's uid
+        wait_until(lambda: fault_of(node) == "MetastoreDenied", "refusal of the old token", LIMIT_S, 0.2)
+        expect("HTTP 401" in said(node, "status"), said(node, "status"))
+        server.token(space.name, "oxbowd")
+        wait_until(lambda: fault_of(node) is None, "use of the new token", LIMIT_S, 0.2)
+        node.pool_make(harness.GIB)
+        wait_until(lambda: cluster_test.pools_known(node) == 1, "the pool's record", LIMIT_S, 0.1)
+
+
+def outage_check(space, nodes, verifier, words, end):
+    """Writes go on and every node names the cause, for longer than a fail-over takes. Afterwards nothing has moved."""
+    before = mirror_test.mirror_of(nodes[0])
+    try:
+        for node in nodes:
+            wait_until(lambda node=node: fault_of(node) == "MetastoreAway" and words in said(node, "status"),
+                       f"'{words}' on {node.name}", LIMIT_S, 0.3)
+        refusal = said(nodes[1], "volume", "create", "more", "--size", "16M", "--replicas", "2")  # it tries for 10 s
+        expect("Kubernetes API server" in refusal, refusal)
+        write(verifier, "db", 2)
+    finally:
+        end()
+    wait_until(lambda: not any(map(fault_of, nodes)) and manager_test.all_are_alive(nodes), "end of the outage", LIMIT_S, 0.2)
+    renewals_wait(space, 10)
+    after = mirror_test.mirror_of(nodes[0])
+    expect((after["home"], after["epoch"]) == (before["home"], before["epoch"]), f"{before} became {after}")
+    verifier.check("db")
+
+
+def volumes_serve_while_the_api_server_is_frozen_and_nothing_fails_over_afterwards():
+    space = Space()
+    with cluster(space) as (directory, nodes):
+        cluster_test.volume_make(nodes[0])
+        verifier = written(nodes[0], directory)
+        server.freeze()
+        outage_check(space, nodes, verifier, "the Kubernetes API server is unreachable", server.thaw)
+
+
+def volumes_serve_while_the_api_server_is_dead_and_nothing_fails_over_afterwards():
+    space = Space()
+    with cluster(space) as (directory, nodes):
+        cluster_test.volume_make(nodes[0])
+        verifier = written(nodes[0], directory)
+        server.kill()
+        outage_check(space, nodes, verifier, "the Kubernetes API server is unreachable", server.start)
+
+
+def changes_arrive_although_watches_expire_and_throttling_is_named():
+    space, throttling = Space(), threading.Event()
+
+    def choose(_, is_watch):
+        return "throttled" if throttling.is_set() else "expired" if is_watch else None
+    with proxy_running(choose) as proxy, cluster(space, proxy.url) as (directory, nodes):
+        cluster_test.volume_make(nodes[0])
+        cluster_test.wait_known(nodes[2])
+        verifier = written(nodes[0], directory)
+        throttling.set()
+        outage_check(space, nodes, verifier, "throttles this node", throttling.clear)
+
+
+def volumes_are_recovered_when_the_objects_are_deleted_under_running_daemons():
+    space = Space()
+    with cluster(space) as (directory, nodes):
+        volume_id = cluster_test.volume_make(nodes[0])
+        cluster_test.volume_make(nodes[1], "p1", "solo")
+        verifier = written(nodes[0], directory)
+        nodes[0].api.snapshot_create("db", "s")
+        nodes[1].oxbow("volume", "allow", "solo", HOST)
+        renewals_wait(space, 1)
+        verifier.load_start("db", seed=2, depth=8)
+        space.wipe()
+        verifier.load_end(may_be_lost=True, limit_s=LIMIT_S)  # NBD does not reconnect
+        wait_until(lambda: sum(log_of(node).count("volume.rebuilt") for node in nodes) == 2, "recovery of both volumes", LIMIT_S, 0.1)
+        verifier.daemon = primary_of(nodes)
+        verifier.check("db")
+        cluster_test.wait_healthy(verifier.daemon)
+        expect([s["name"] for s in verifier.daemon.api.snapshots("db")] == ["s"], "the snapshot")
+        solo = primary_of(nodes, "solo")
+        expect([host["nqn"] for host in solo.api.call("GET", "/v1/volumes/solo/hosts")["hosts"]] == [HOST], "the allowed hosts")
+        solo.api.volume_delete("solo")
+        renewals_wait(space, 5)
+        expect([v["name"] for v in nodes[2].api.volumes()] == ["db"], "a deleted volume came back")
+        cluster_test.copies_are_the_same(nodes, volume_id)
+
+
+def after_a_reinstall_a_volume_waits_for_all_replicas_that_were_in_sync():
+    space = Space()
+    with cluster(space) as (directory, nodes):
+        volume_id = cluster_test.volume_make(nodes[0])
+        verifier = written(nodes[0], directory)
+        nodes[2].kill()  # it misses what follows, and its own copy of the metadata calls it in sync
+        write(verifier, "db", 2)
+        wait_until(lambda: cluster_test.role_of(nodes[0], "p2") == "absent", "a set without p2", LIMIT_S)
+        for node in nodes[:2]:
+            node.stop()
+        space.wipe()
+        for node in (nodes[2], nodes[0]):
+            node.start()
+        p1 = wait_until(lambda: next((e for node in (nodes[2], nodes[0]) for e in manager_test.events_of(node, "volume.recovery_waits")
+                                      if "2 replicas" in e["message"]), None), "word that the volume waits", LIMIT_S, 0.2)
+        expect("db" in p1["message"] and "may have newer data" in p1["message"], p1)
+        expect(nodes[0].api.volumes() == [] and "rebuild-meta" in said(nodes[0], "status"), said(nodes[0], "status"))
+        nodes[1].start()
+        verifier.daemon = primary_of(nodes)
+        verifier.check("db")
+        cluster_test.wait_healthy(verifier.daemon)
+        cluster_test.copies_are_the_same(nodes, volume_id)
+
+
+def a_person_can_salvage_a_volume_whose_in_sync_replica_is_gone_for_good():
+    space = Space()
+    with cluster(space) as (directory, nodes):
+        cluster_test.volume_make(nodes[0], "p0,p1")
+        verifier = written(nodes[0], directory)
+        for node in nodes:
+            node.kill()
+        space.wipe()
+        nodes[0].start()
+        wait_until(lambda: manager_test.events_of(nodes[0], "volume.recovery_waits"), "word that the volume waits", LIMIT_S, 0.2)
+        expect(nodes[0].oxbow("cluster", "rebuild-meta", "--yes", check=False).returncode == 1, "recorded without --incomplete")
+        nodes[0].oxbow("cluster", "rebuild-meta", "--yes", "--incomplete")
+        wait_until(lambda: "salvage" in said(nodes[0], "volume", "why", "db"), "advice to salvage", LIMIT_S, 0.2)
+        expect(not mirror_test.serves(nodes[0], "db"), "it serves without p1")
+        nodes[0].oxbow("volume", "salvage", "db", "--pool", "p0", "--accept-loss")
+        primary_of(nodes)
+        verifier.check("db")
+
+
+def a_damaged_head_is_named_and_not_overwritten():
+    space = Space()
+    data = {"log": base64.b64encode(b"something else").decode()}
+    server.call("POST", space.secrets, {"metadata": {"name": "oxbow-meta"}, "data": data})
+    with harness.scratch_dir() as directory:
+        node = Node(directory, 0, space)
+        node.process = node.spawn()
+        try:
+            wait_until(lambda: "the head cannot be decoded" in said(node, "ready"), "word of the damage", LIMIT_S, 0.2)
+            expect(server.call("GET", f"{space.secrets}/oxbow-meta")["data"] == data, "it was overwritten")
+            server.call("DELETE", f"{space.secrets}/oxbow-meta")
+            node.wait_ready(LIMIT_S)
+        finally:
+            node.kill()
+
+
+def wrong_options_are_named():
+    good = ["--metastore=kubernetes", *server.flags("default")]
+    environment = {key: value for key, value in os.environ.items() if not key.startswith("KUBERNETES_")}
+    for options, words in ((good[:1], "needs --kube-server"), (good[1:], "require --metastore kubernetes"),
+                           ([*good, "--kube-server=http://127.0.0.1:1"], "requires https://"),
+                           ([*good, "--kube-namespace=a/b"], "lower-case letters"),
+                           ([*good, "--kube-token-file=/nonexistent"], "cannot read the token"),
+                           ([*good, "--kube-ca=/nonexistent"], "--kube-ca: cannot read")):
+        done = subprocess.run([harness.OXBOWD, *options], capture_output=True, text=True, timeout=LIMIT_S, env=environment, check=False)
+        expect(done.returncode == 2 and words in done.stderr, f"{options}: {done.stderr}")
+
+
+TESTS = [wrong_options_are_named, the_contract_is_kept, each_key_is_one_register_although_requests_are_throttled_repeated_or_not_answered,
+         thousands_of_volumes_take_few_objects, a_list_has_all_pages, daemons_form_a_cluster_write_only_leases_when_idle_and_fail_over,
+         a_token_is_replaced_and_a_refusal_is_named, volumes_serve_while_the_api_server_is_frozen_and_nothing_fails_over_afterwards,
+         changes_arrive_although_watches_expire_and_throttling_is_named,
+         volumes_are_recovered_when_the_objects_are_deleted_under_running_daemons,
+         after_a_reinstall_a_volume_waits_for_all_replicas_that_were_in_sync,
+         a_person_can_salvage_a_volume_whose_in_sync_replica_is_gone_for_good, a_damaged_head_is_named_and_not_overwritten,
+         volumes_serve_while_the_api_server_is_dead_and_nothing_fails_over_afterwards]
+
+if __name__ == "__main__":
+    with apiserver_running() as server:
+        sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
