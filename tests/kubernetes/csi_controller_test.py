@@ -5,6 +5,7 @@
 
 Needs what tests/kubernetes/csi_test.py needs.
 """
+
 import concurrent.futures
 import contextlib
 import hashlib
@@ -39,8 +40,10 @@ def on(node):
 @contextlib.contextmanager
 def three_nodes(*options, pool_bytes=(GIB,) * 3):
     """And a driver on n0."""
+
     def node(directory, index):
         return cluster_test.Node(directory, index, options=("--fail-over", "3", "--copy-grace", "0.5"))
+
     with cluster_test.cluster(node, pool_bytes) as (_, nodes):
         it = Driver(nodes[0].directory, nodes[0], attach_test.Host(nodes[0].directory, nodes[0].socket), options)
         it.start()
@@ -71,7 +74,9 @@ def pages(it, call, id_of, between=lambda: None, **fields):
 
 def a_volume_is_created_on_its_pods_node():
     with three_nodes("--topology") as (it, nodes):
-        services = [c.service.type for c in it.ask("Identity/GetPluginCapabilities", "Nothing", "GetPluginCapabilitiesResponse").capabilities]
+        services = [
+            c.service.type for c in it.ask("Identity/GetPluginCapabilities", "Nothing", "GetPluginCapabilitiesResponse").capabilities
+        ]
         here = it.ask("Node/NodeGetInfo", "Nothing", "NodeGetInfoResponse").accessible_topology
         expect(2 in services and here == it.types["Topology"](**at("n0")), f"{services} {here}")
         for node in ("n2", "n1", "n0"):
@@ -92,9 +97,13 @@ def a_volume_is_created_on_its_pods_node():
 
 def capacity_is_what_can_be_created():
     with three_nodes("--topology", pool_bytes=(GIB, 256 * MIB, 128 * MIB)) as (it, _):
+
         def capacity(node="n0", how=None, **parameters):
-            answer = it.controller("GetCapacity", accessible_topology=at(node), parameters=pairs(**parameters), volume_capabilities=[how or {"mount": {}}])
+            answer = it.controller(
+                "GetCapacity", accessible_topology=at(node), parameters=pairs(**parameters), volume_capabilities=[how or {"mount": {}}]
+            )
             return answer.available_capacity, answer.maximum_volume_size.value
+
         large, medium, small = (capacity(node, locality="strict")[1] for node in ("n0", "n1", "n2"))
         expect(2 * GIB >= large > GIB > medium > small > 128 * MIB, f"{large} {medium} {small}")
         expect(capacity() == (large + medium + small, large), f"one replica: {capacity()}")
@@ -104,8 +113,16 @@ def capacity_is_what_can_be_created():
             expect(none == (0, 0), f"{none}")
         expect(capacity(replicas=4, allow_degraded="true")[1] == large, "a degraded volume")
         expect_code(it, "INVALID_ARGUMENT", it.controller, "GetCapacity", parameters=pairs(replicas="many"))
-        expect_code(it, "RESOURCE_EXHAUSTED", it.controller, "CreateVolume", name="more", capacity_range={"required_bytes": small + 4096},
-                    volume_capabilities=[FILES], parameters=pairs(replicas=3))
+        expect_code(
+            it,
+            "RESOURCE_EXHAUSTED",
+            it.controller,
+            "CreateVolume",
+            name="more",
+            capacity_range={"required_bytes": small + 4096},
+            volume_capabilities=[FILES],
+            parameters=pairs(replicas=3),
+        )
         create(it, "all", small, parameters=pairs(replicas=3))
         expect(max(capacity(replicas=3)) < 8 * MIB, f"afterwards: {capacity(replicas=3)}")
 
@@ -119,12 +136,17 @@ def lists_have_each_entry_once_and_none_of_the_drivers_own():
 
         def snapshot_ids(**fields):
             return pages(it, "ListSnapshots", lambda entry: entry.snapshot.snapshot_id, **fields)
+
         first, source = snapshots[0], volumes[0].volume_id
         expect(snapshot_ids() == sorted(s.snapshot_id for s in snapshots), f"{snapshot_ids()}")
         expect(snapshot_ids(source_volume_id=source) == sorted(s.snapshot_id for s in snapshots[::2]), "by volume")
         expect(snapshot_ids(snapshot_id=first.snapshot_id) == [first.snapshot_id], "by id")
-        for fields in ({"snapshot_id": "x"}, {"source_volume_id": "x"}, {"source_volume_id": harness.new_id()},
-                       {"snapshot_id": first.snapshot_id, "source_volume_id": volumes[1].volume_id}):
+        for fields in (
+            {"snapshot_id": "x"},
+            {"source_volume_id": "x"},
+            {"source_volume_id": harness.new_id()},
+            {"snapshot_id": first.snapshot_id, "source_volume_id": volumes[1].volume_id},
+        ):
             expect(snapshot_ids(**fields) == [], f"{fields}")
         for snapshot in snapshots[:2]:
             expect(it.controller("GetSnapshot", snapshot_id=snapshot.snapshot_id).snapshot == snapshot, "GetSnapshot")
@@ -133,7 +155,9 @@ def lists_have_each_entry_once_and_none_of_the_drivers_own():
 
         ids = sorted(v.volume_id for v in volumes)
         doomed = iter(ids)
-        listed = pages(it, "ListVolumes", lambda entry: entry.volume.volume_id, lambda: it.controller("DeleteVolume", volume_id=next(doomed)))
+        listed = pages(
+            it, "ListVolumes", lambda entry: entry.volume.volume_id, lambda: it.controller("DeleteVolume", volume_id=next(doomed))
+        )
         expect(listed == ids, f"while those already listed were deleted: {listed}")
         for call in ("ListVolumes", "ListSnapshots"):
             expect_code(it, "ABORTED", it.controller, call, starting_token="7")
@@ -149,14 +173,21 @@ def publishing_is_reported_and_keeps_modes_apart():
             entry = next(e for e in it.controller("ListVolumes").entries if e.volume.volume_id == volume.volume_id)
             expect(entry == it.controller("ControllerGetVolume", **one), "the list and the Get call differ")
             return sorted(entry.status.published_node_ids)
+
         for node in ("n1", "n2", "n1"):
             it.controller("ControllerPublishVolume", **one, node_id=node, volume_capability=how)
         expect(published() == ["n1", "n2"], f"{published()}")
-        for wanted, fields in (("FAILED_PRECONDITION", {"node_id": "n0", "volume_capability": DISK}), ("ALREADY_EXISTS", {"volume_capability": DISK}),
-                               ("ALREADY_EXISTS", {"readonly": True}), ("RESOURCE_EXHAUSTED", {"volume_id": create(it, "other", SIZE).volume_id}),
-                               ("INVALID_ARGUMENT", {"volume_capability": mode(FILES, READ_WRITE_MANY)}),
-                               ("INVALID_ARGUMENT", {"volume_capability": mode(DISK, SINGLE_WRITER_MANY)})):
-            expect_code(it, wanted, it.controller, "ControllerPublishVolume", **{**one, "node_id": "n1", "volume_capability": how, **fields})
+        for wanted, fields in (
+            ("FAILED_PRECONDITION", {"node_id": "n0", "volume_capability": DISK}),
+            ("ALREADY_EXISTS", {"volume_capability": DISK}),
+            ("ALREADY_EXISTS", {"readonly": True}),
+            ("RESOURCE_EXHAUSTED", {"volume_id": create(it, "other", SIZE).volume_id}),
+            ("INVALID_ARGUMENT", {"volume_capability": mode(FILES, READ_WRITE_MANY)}),
+            ("INVALID_ARGUMENT", {"volume_capability": mode(DISK, SINGLE_WRITER_MANY)}),
+        ):
+            expect_code(
+                it, wanted, it.controller, "ControllerPublishVolume", **{**one, "node_id": "n1", "volume_capability": how, **fields}
+            )
         it.controller("ControllerUnpublishVolume", **one, node_id="n1")
         expect(published() == ["n2"], f"{published()}")
         it.controller("ControllerUnpublishVolume", **one)
@@ -174,17 +205,24 @@ def a_volume_is_modified_and_reports_its_health():
 
         def condition():
             return it.controller("ControllerGetVolume", **one).status.volume_condition
+
         expect(settings() == (1, 900, 10 * MIB), f"{settings()}")
-        for wanted, parameters in (("INVALID_ARGUMENT", pairs(iops=5, replicas=0)), ("INVALID_ARGUMENT", pairs(iops=5, colour="red")),
-                                   ("INVALID_ARGUMENT", pairs(allow_degraded="true")), ("INVALID_ARGUMENT", pairs(iops=5, spread="rack")),
-                                   ("RESOURCE_EXHAUSTED", pairs(iops=5, replicas=4))):
+        for wanted, parameters in (
+            ("INVALID_ARGUMENT", pairs(iops=5, replicas=0)),
+            ("INVALID_ARGUMENT", pairs(iops=5, colour="red")),
+            ("INVALID_ARGUMENT", pairs(allow_degraded="true")),
+            ("INVALID_ARGUMENT", pairs(iops=5, spread="rack")),
+            ("RESOURCE_EXHAUSTED", pairs(iops=5, replicas=4)),
+        ):
             expect_code(it, wanted, it.controller, "ControllerModifyVolume", **one, mutable_parameters=parameters)
         expect(settings() == (1, 900, 10 * MIB), f"after refusals: {settings()}")
         for _ in range(2):
             it.controller("ControllerModifyVolume", **one, mutable_parameters=pairs(replicas=3, iops=0))
         expect(settings() == (3, 0, 10 * MIB), f"{settings()}")
         for replicas, is_confirmed in ((3, True), (2, False)):
-            answer = it.controller("ValidateVolumeCapabilities", **one, volume_capabilities=[FILES], mutable_parameters=pairs(replicas=replicas))
+            answer = it.controller(
+                "ValidateVolumeCapabilities", **one, volume_capabilities=[FILES], mutable_parameters=pairs(replicas=replicas)
+            )
             expect(answer.HasField("confirmed") == is_confirmed, f"{answer}")
         wait_until(lambda: len(replicas_of(it, volume)) == 3 and not condition().abnormal, "three healthy replicas")
         create(it, "on-n0", SIZE)
@@ -203,6 +241,7 @@ def a_node_reports_that_it_was_cut_off():
 
         def stats():
             return it.node("NodeGetVolumeStats", volume_id=pod.stage["volume_id"], volume_path=pod.path)
+
         expect(not stats().volume_condition.abnormal and stats().volume_condition.message, f"{stats()}")
         subprocess.run(["mount", "-o", "remount,ro", pod.stage["staging_target_path"]], check=True)
         expect(stats().volume_condition.abnormal and "read-only" in stats().volume_condition.message, f"{stats()}")
@@ -234,7 +273,10 @@ def a_read_only_volume_shows_what_was_only_in_its_journal_and_is_never_written_a
             for _ in range(2):
                 reader.begin()
                 expect(reader.read() == "only in the journal", f"{name} holds {reader.read()!r}")
-                expect(subprocess.run(["mount", "-o", "remount,rw", reader.path], capture_output=True, check=False).returncode, "it became writable")
+                expect(
+                    subprocess.run(["mount", "-o", "remount,rw", reader.path], capture_output=True, check=False).returncode,
+                    "it became writable",
+                )
                 reader.end()
                 sums.append(checksum(it, name, SIZE))
             expect(sums[0] != sums[1] == sums[2], f"{name} must be replayed once, and then stay as it is")
@@ -265,6 +307,7 @@ def nodes_that_change_a_list_of_hosts_at_once_lose_no_entry():
         def allow(node):
             for i in range(8):
                 node.api.call("PUT", f"/v1/volumes/db/hosts/nqn.2014-08.org.example:{node.name}-{i}", {})
+
         list(threads.map(allow, nodes))
         hosts = nodes[0].api.call("GET", "/v1/volumes/db/hosts")["hosts"]
         expect(len(hosts) == 24, f"{len(hosts)} of 24 are on the list")
@@ -277,8 +320,11 @@ def as_a_containers_first_process_it_keeps_the_attachment_service_running():
         it.start()
 
         def children():
-            found = subprocess.run(["ps", "-o", "pid=,args=", "--ppid", str(it.process.pid)], capture_output=True, text=True, check=False).stdout
+            found = subprocess.run(
+                ["ps", "-o", "pid=,args=", "--ppid", str(it.process.pid)], capture_output=True, text=True, check=False
+            ).stdout
             return {"keeper" if "attachment keep" in line else "driver": int(line.split()[0]) for line in found.splitlines()[:2]}
+
         wait_until(lambda: len(children()) == 2, "the driver and the service")
         first = children()
         os.kill(first["keeper"], signal.SIGKILL)
@@ -304,5 +350,6 @@ if __name__ == "__main__":
     if reason := csi_test.why_not():
         harness.skip(reason)
     from attach import filesystem_test
+
     filesystem_test.keep_mounts_to_ourselves()
     sys.exit(harness.run_tests(TESTS, sys.argv[1:]))

@@ -1,10 +1,11 @@
 #!/usr/bin/python3
-"""Kubernetes' own conformance suite for CSI drivers, csi-sanity, against oxbow-csi as the Helm chart runs it, by NVMe/TCP in the guest kernel.
+"""The CSI conformance suite, csi-sanity, against oxbow-csi as the Helm chart runs it, by NVMe/TCP in the guest kernel.
 
     OXBOW_SIDECARS=FOLDER tests/kubernetes/csi_sanity_test.py [mount] [block]
 
 csi-sanity is not packaged: build it from github.com/kubernetes-csi/csi-test into that folder. No case may fail, and none may be skipped.
 """
+
 import json
 import os
 import shutil
@@ -35,18 +36,35 @@ def sanity(access_type):
         it.start()
         try:
             done = subprocess.run(
-                [f"{os.environ['OUT']}/csi-sanity", f"--csi.endpoint={it.socket}", f"--csi.testvolumeaccesstype={access_type}", f"--csi.testvolumesize={32 * MIB}",
-                 f"--csi.testvolumeexpandsize={64 * MIB}", f"--csi.mountdir={directory}/target", f"--csi.stagingdir={directory}/staging",
-                 f"--csi.checkpathcmd={directory}/check", f"--csi.testvolumemutableparameters={directory}/mutable.yaml",
-                 "--csi.testnodevolumeattachlimit", "--ginkgo.no-color", f"--ginkgo.json-report={directory}/report.json"],
-                capture_output=True, text=True, check=False)
+                [
+                    f"{os.environ['OUT']}/csi-sanity",
+                    f"--csi.endpoint={it.socket}",
+                    f"--csi.testvolumeaccesstype={access_type}",
+                    f"--csi.testvolumesize={32 * MIB}",
+                    f"--csi.testvolumeexpandsize={64 * MIB}",
+                    f"--csi.mountdir={directory}/target",
+                    f"--csi.stagingdir={directory}/staging",
+                    f"--csi.checkpathcmd={directory}/check",
+                    f"--csi.testvolumemutableparameters={directory}/mutable.yaml",
+                    "--csi.testnodevolumeattachlimit",
+                    "--ginkgo.no-color",
+                    f"--ginkgo.json-report={directory}/report.json",
+                ],
+                capture_output=True,
+                text=True,
+                check=False,
+            )
         finally:
             it.kill()
         expect(done.returncode == 0, f"{done.stdout[-8000:]}{done.stderr[-2000:]}")
         with open(f"{directory}/report.json", encoding="utf-8") as file:
             cases = [case for case in json.load(file)[0]["SpecReports"] if case["LeafNodeType"] == "It"]
         # "pending" marks a case that the suite's authors have switched off.
-        skipped = [f"{case['LeafNodeText']}: {case.get('Failure', {}).get('Message')}" for case in cases if case["State"] not in ("passed", "pending")]
+        skipped = [
+            f"{case['LeafNodeText']}: {case.get('Failure', {}).get('Message')}"
+            for case in cases
+            if case["State"] not in ("passed", "pending")
+        ]
         passed = sum(case["State"] == "passed" for case in cases)
         expect(passed and not skipped, f"{passed} passed, but not these:\n" + "\n".join(skipped))
         expect(not daemon.api.volumes(), f"volumes are left: {[v['name'] for v in daemon.api.volumes()]}")
@@ -58,6 +76,7 @@ def in_guest(access_type):
         KEPT.begin()
         shutil.copy(SANITY, KEPT.directory)  # the guest has a /tmp of its own
         KEPT.run(access_type)
+
     test.__name__ = f"csi_sanity_passes_in_{access_type}_mode"
     return test
 

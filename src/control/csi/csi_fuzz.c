@@ -28,6 +28,10 @@ static int ask(void *ctx, const char *method, const char *target, const struct j
 		"{\"snapshots\":[{\"id\":\"" ID "\",\"name\":\"csi-formatting-" ID "\"},{\"name\":\"s\"}]}",
 		"{\"id\":\"" ID "\",\"name\":\"csi-deleted-" ID "\",\"snapshots\":[]}",
 		"{\"extents\":[{\"offset_bytes\":0,\"length_bytes\":1048576,\"hole\":true}]}",
+		"{\"volumes\":[{\"id\":\"b\",\"health\":\"rebuilding\",\"lease\":{\"holders\":[{\"is_"
+		"assigned\":true}]}},{\"id\":\"a\"},7]}",
+		"{\"is_served\":true,\"requires_listing\":true,\"hosts\":[{\"nqn\":\"nqn.2026-11.dev.oxbow:"
+		"csi:\"},{}],\"left_out\":[\"v\"]}",
 	};
 	uint8_t n = (uint8_t)take(&in, 1);
 	(void)ctx, (void)body;
@@ -107,6 +111,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size_bytes)
 {
 	in = (struct input){data, data + size_bytes};
 	const struct csi_verb *verb = csi_verb_at((size_t)take(&in, 1));
+	csi_settings = (struct csi_settings){.has_topology = size_bytes % 2,
+					     .max_volumes = size_bytes % 3,
+					     .host_tag = "0",
+					     .host_secret = "s",
+					     .host_secret_file = "/s"};
 	size_t len_bytes = u64_min(take(&in, 1), (uint64_t)(in.end - in.at));
 	ProtobufCMessage *question =
 		verb ? protobuf_c_message_unpack(verb->in, NULL, len_bytes, in.at) : NULL;

@@ -135,6 +135,25 @@ TEST(an_assigned_node_keeps_the_lease_between_attachments_under_a_new_generation
 	CHECK_EQ(l.count, 0);
 }
 
+TEST(a_read_only_assignment_stays_so_through_attachments_and_reboots)
+{
+	struct lease l = {0}, stored;
+	int err;
+	ask(&l, (struct lease_request){.holder = {.is_assigned = true, .is_read_only = true}}, 1, 0,
+	    NONE_STALE, &err);
+	take(&l, 1, 11, NONE_STALE);
+	release(&l, LEASE_DETACHED, 11);
+	take(&l, 1, 12, NONE_STALE);
+	take(&l, 1, 13, ALL_STALE);
+	struct js *object = js_object();
+	lease_encode(&l, object);
+	CHECK_OK(lease_decode(object, &stored));
+	js_free(object);
+	CHECK(stored.count == 1 && stored.holders[0].is_read_only);
+	release(&l, LEASE_UNASSIGNED, 1);
+	CHECK(l.count == 1 && !l.holders[0].is_read_only);
+}
+
 TEST(a_token_that_is_newer_than_the_record_waits_until_its_host_confirms_it)
 {
 	struct lease l = {0};
