@@ -104,6 +104,12 @@ def what_was_wanted_before_anybody_attaches_is_said_so_and_done_later():
         keeper.kill()
 
 
+def a_new_daemon_gives_a_revision_to_wait_on():
+    """With 0 the service would ask again at once, for ever."""
+    with host_and_daemon(options=("--node", NODE)) as (_, daemon):
+        expect(daemon.api.call("GET", "/v1/host/attachments")["revision"] > 0, "the revision is 0")
+
+
 def a_disk_that_is_in_use_stays_when_it_is_not_wanted_any_more():
     with kept("disk") as (host, daemon, _):
         link = attached_on(daemon)
@@ -194,6 +200,7 @@ def condition_on(daemon, node):
 TESTS = [
     a_host_has_the_disks_that_are_wanted_for_it_until_they_are_not,
     what_was_wanted_before_anybody_attaches_is_said_so_and_done_later,
+    a_new_daemon_gives_a_revision_to_wait_on,
     a_disk_that_is_in_use_stays_when_it_is_not_wanted_any_more,
     a_disk_is_there_again_after_its_daemon_or_its_server_was_killed,
     a_daemon_that_is_away_takes_nothing_and_is_told_again,

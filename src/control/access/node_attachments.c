@@ -277,7 +277,8 @@ void attachments_init(struct node *n)
 
 void attachments_hear(struct node *n, uint64_t revision)
 {
-	n->access->attachments.revision = revision;
+	n->access->attachments.revision =
+		revision + 1; /* an empty metastore's is 0, which means "do not wait" */
 }
 
 static void told_drop(struct node *n, struct told *t)
