@@ -1,6 +1,6 @@
 /*
  * meta_sqlite.c: fibers in front of meta_sqlite_db.c: every call goes to the store's reactor, takes its turn there, and does its SQL on a
- * worker thread.
+ * worker thread. Reads and commits that wait share one turn and one fsync, so that a heartbeat or a watch is never behind more than one batch of them.
  *
  * The database knows that a lease is there; when it ends is known here, on a clock that does not outlive the process, so that after a
  * start each has its whole time again. Lease verbs take their turn like all others: a lease is never kept alive while it is being ended.
@@ -15,6 +15,7 @@
 
 static_assert(META_SQLITE_WHY_BYTES == META_WHY_BYTES, "one text is handed through");
 
+#define BATCH_MAX      128u
 #define LEASES_LOOK_NS (500 * NS_PER_MS)
 #define FAULT_NS       (30 * NS_PER_S) /* a fault that no write has met again for so long is forgotten */
 
@@ -30,6 +31,8 @@ struct meta_sqlite {
 	struct rt *rt;
 	struct meta_db *db; /* used on worker threads, by whose turn it is */
 	struct fmutex turn;
+	struct list
+		queue; /* reads and commits that are not done; the fiber of the first runs the next batch */
 	struct waitq changed; /* watches that have heard everything so far */
 	struct list leases;
 	struct rt_timer expiry;
@@ -56,7 +59,7 @@ static struct meta_sqlite *store_of(struct meta *m)
 
 /* ---- on a worker thread ---------------------------------------------------------------------------------------------------- */
 
-enum call_kind { OPEN, CREATE, CLOSE, READ, COMMIT, EVENTS, LEASES, LEASE_ADD, LEASE_KEEP, LEASE_END };
+enum call_kind { OPEN, CREATE, CLOSE, READ, COMMIT, BATCH, EVENTS, LEASES, LEASE_ADD, LEASE_KEEP, LEASE_END };
 
 struct call {
 	enum call_kind kind;
@@ -71,7 +74,17 @@ struct call {
 	struct meta_list *list;
 	const struct uuid *id;
 	char *why;
-	char holder[64]; /* after OXE_BUSY: who has the lock */
+	char holder[64];  /* after OXE_BUSY: who has the lock */
+	struct list link; /* READ, COMMIT: in store->queue */
+	struct fiber *fiber;
+	bool is_done;
+	struct batch *batch;
+};
+
+struct batch {
+	struct call *reads[BATCH_MAX], *commits[BATCH_MAX];
+	struct meta_db_txn txns[BATCH_MAX];
+	size_t read_count, commit_count;
 };
 
 static struct lease *lease_find(struct meta_sqlite *store, uint64_t id)
@@ -119,6 +132,21 @@ static int work_open(struct call *c)
 	return err;
 }
 
+/* Returns the file's error of the commits; OXE_DIFFERS if all were refused, so that nothing was written. */
+static int work_batch(struct meta_db *db, struct batch *b)
+{
+	int err = b->commit_count ? meta_db_commit_group(db, b->txns, b->commit_count) : 0;
+	bool has_written = false;
+	for (size_t i = 0; i < b->commit_count; i++) {
+		has_written |= b->txns[i].err == 0;
+		b->commits[i]->err = b->txns[i].err;
+		b->commits[i]->number = b->txns[i].revision;
+	}
+	for (size_t i = 0; i < b->read_count; i++)
+		b->reads[i]->err = meta_db_read(db, b->reads[i]->query, b->reads[i]->list);
+	return err || has_written ? err : OXE_DIFFERS;
+}
+
 static int work_do(struct call *c)
 {
 	struct meta_db *db = c->store ? c->store->db : NULL;
@@ -131,9 +159,10 @@ static int work_do(struct call *c)
 		meta_db_close(db);
 		return 0;
 	case READ:
-		return meta_db_read(db, c->query, c->list);
 	case COMMIT:
-		return meta_db_commit(db, c->txn, &c->number);
+		break; /* only in a batch */
+	case BATCH:
+		return work_batch(db, c->batch);
 	case EVENTS:
 		return meta_db_events(db, c->text, c->number, c->list);
 	case LEASES:
@@ -180,23 +209,58 @@ static struct meta_fault sqlite_fault(const struct meta *m)
 	return has_fault ? store->fault : meta_fault_of(META_FAULT_NONE, "");
 }
 
-/* One request in its turn. */
-static void call_take_turn(void *arg)
+/* In the caller's turn: the first calls of the queue. Their fibers go on, and that of the next one runs the next batch. */
+static void batch_run(struct meta_sqlite *store)
+{
+	struct batch *b = mem_alloc(sizeof(*b));
+	struct call all = {.kind = BATCH, .store = store, .batch = b}, *c;
+	b->read_count = b->commit_count = 0;
+	list_for_each (c, &store->queue, link) {
+		if (c->kind == COMMIT) {
+			b->txns[b->commit_count].txn = c->txn;
+			b->commits[b->commit_count++] = c;
+		} else {
+			b->reads[b->read_count++] = c;
+		}
+		if (b->read_count + b->commit_count == BATCH_MAX)
+			break;
+	}
+	if (b->commit_count)
+		write_run(&all);
+	else
+		rt_offload(work, &all);
+	if (b->commit_count && !all.err)
+		waitq_wake_all(&store->changed);
+	for (size_t i = 0; i < b->read_count + b->commit_count; i++) {
+		c = list_pop(&store->queue, struct call, link);
+		c->is_done = true;
+		if (i > 0)
+			fiber_ready(c->fiber);
+	}
+	if (!list_empty(&store->queue))
+		fiber_ready(list_first(&store->queue, struct call, link)->fiber);
+	free(b);
+}
+
+static void call_queue(void *arg)
 {
 	struct call *c = arg;
-	fmutex_lock(&c->store->turn);
-	if (c->kind == COMMIT)
-		write_run(c);
-	else
-		rt_offload(work, c);
-	if (c->kind == COMMIT && !c->err)
-		waitq_wake_all(&c->store->changed);
-	fmutex_unlock(&c->store->turn);
+	struct meta_sqlite *store = c->store;
+	bool is_first = list_empty(&store->queue);
+	c->fiber = fiber_current();
+	list_add_tail(&store->queue, &c->link);
+	if (!is_first)
+		fiber_park();
+	if (c->is_done)
+		return;
+	fmutex_lock(&store->turn);
+	batch_run(store);
+	fmutex_unlock(&store->turn);
 }
 
 static int call_run(struct call *c)
 {
-	rt_call(c->store->rt, call_take_turn, c);
+	rt_call(c->store->rt, call_queue, c);
 	return c->err;
 }
 
@@ -460,7 +524,9 @@ static void next_take_turns(void *arg)
 				 .number = w->next_revision,
 				 .list = n->list};
 		uint64_t stamp = meta_db_stamp(w->store->db);
-		call_take_turn(&c);
+		fmutex_lock(&w->store->turn);
+		rt_offload(work, &c);
+		fmutex_unlock(&w->store->turn);
 		n->err = c.err;
 		if (!n->err) /* also past what others changed: it is no reason to look there again */
 			w->next_revision = n->list->revision + 1;
@@ -572,6 +638,7 @@ static struct meta_sqlite *store_new(struct rt *rt)
 	struct meta_sqlite *store = mem_zalloc(sizeof(*store));
 	store->rt = rt;
 	fmutex_init(&store->turn);
+	list_init(&store->queue);
 	waitq_init(&store->changed);
 	list_init(&store->leases);
 	group_init(&store->expirers);

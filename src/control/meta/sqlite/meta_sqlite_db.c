@@ -121,7 +121,8 @@ struct meta_db {
 	sqlite3_stmt *prepared[SQL_COUNT];
 	struct uuid id;
 	uint64_t revision, compacted, keep_revisions;
-	int wal_pages; /* after the last commit */
+	uint64_t begun_revision, begun_compacted; /* when the transaction began */
+	int wal_pages;				  /* after the last commit */
 	bool failed, is_shared;
 	/* The beginning of the WAL's index, in memory that all processes share: https://sqlite.org/walformat.html, 2.1. NULL: there is none. */
 	const volatile uint32_t *wal_index;
@@ -517,18 +518,23 @@ static int forget(struct meta_db *db, enum statement which, uint64_t compacted)
 	return sql_run(db, which);
 }
 
-/* The revision that is being made, and what is compacted with it. */
-static int advance(struct meta_db *db, uint64_t compacted)
+/* Completes the revision that is being made, and compacts with it. `db` has it from now on, unless db_finish() fails. */
+static int advance(struct meta_db *db)
 {
+	uint64_t next = db->revision + 1;
+	uint64_t compacted =
+		u64_max(next > db->keep_revisions ? next - db->keep_revisions : 0, db->compacted);
 	sqlite3_stmt *s = sql_take(db, SQL_ADVANCE);
-	bind_number(s, 1, db->revision + 1);
+	bind_number(s, 1, next);
 	bind_number(s, 2, compacted);
-	bind_number(s, 3, store_crc(&db->id, db->revision + 1, compacted));
+	bind_number(s, 3, store_crc(&db->id, next, compacted));
 	int err = sql_run(db, SQL_ADVANCE);
 	if (!err && compacted > db->compacted)
 		err = forget(db, SQL_FORGET_OLDER, compacted);
 	if (!err && compacted > db->compacted)
 		err = forget(db, SQL_FORGET_DELETED, compacted);
+	db->revision = next;
+	db->compacted = compacted;
 	return err;
 }
 
@@ -560,22 +566,15 @@ static void checkpoint(struct meta_db *db)
 }
 
 /* The end of what began with SQL_BEGIN: all of it or, after an error, nothing. */
-static int db_finish(struct meta_db *db, int err, bool changed)
+static int db_finish(struct meta_db *db, int err)
 {
-	uint64_t next = db->revision + 1;
-	uint64_t compacted = next > db->keep_revisions ? next - db->keep_revisions : 0;
-	compacted = u64_max(compacted, db->compacted);
-	if (!err && changed)
-		err = advance(db, compacted);
 	if (!err)
 		err = commit_end(db);
 	if (err) {
 		roll_back(db);
+		db->revision = db->begun_revision;
+		db->compacted = db->begun_compacted;
 		return err;
-	}
-	if (changed) {
-		db->revision = next;
-		db->compacted = compacted;
 	}
 	checkpoint(db);
 	return 0;
@@ -584,26 +583,48 @@ static int db_finish(struct meta_db *db, int err, bool changed)
 static int db_begin(struct meta_db *db)
 {
 	int err = db->failed ? OXE_FAILED : sql_run(db, SQL_BEGIN);
-	if (err || !db->is_shared)
-		return err;
-	err = store_look(db);
-	if (err)
+	if (!err && db->is_shared && (err = store_look(db)) != 0)
 		roll_back(db);
+	db->begun_revision = db->revision;
+	db->begun_compacted = db->compacted;
+	return err;
+}
+
+/* A refusal has written nothing, and is left in t->err. Returns an error of the file. */
+static int txn_apply(struct meta_db *db, struct meta_db_txn *t)
+{
+	bool changed = false;
+	int err = t->err = txn_decide(db, t->txn);
+	for (size_t i = 0; i < t->txn->write_count && !err; i++)
+		err = write_apply(db, &t->txn->writes[i], &changed);
+	if (!err && changed)
+		err = advance(db);
+	t->revision = db->revision;
+	return t->err == OXE_DIFFERS || t->err == OXE_NOENT ? 0 : err;
+}
+
+int meta_db_commit_group(struct meta_db *db, struct meta_db_txn *txns, size_t count)
+{
+	int err = db_begin(db);
+	if (!err) {
+		for (size_t i = 0; i < count && !err; i++)
+			err = txn_apply(db, &txns[i]);
+		err = db_finish(db, err);
+	}
+	/* A refusal too: it may have been for a change that was not made after all. */
+	for (size_t i = 0; err && i < count; i++) {
+		txns[i].err = err;
+		txns[i].revision = db->revision;
+	}
 	return err;
 }
 
 int meta_db_commit(struct meta_db *db, const struct meta_txn *txn, uint64_t *revision)
 {
-	bool changed = false;
-	int err = db_begin(db);
-	if (err)
-		return err;
-	err = txn_decide(db, txn);
-	for (size_t i = 0; i < txn->write_count && !err; i++)
-		err = write_apply(db, &txn->writes[i], &changed);
-	err = db_finish(db, err, changed);
-	*revision = db->revision;
-	return err;
+	struct meta_db_txn one = {.txn = txn};
+	meta_db_commit_group(db, &one, 1);
+	*revision = one.revision;
+	return one.err;
 }
 
 /* ---- leases --------------------------------------------------------------------------------------------------------------- */
@@ -633,7 +654,7 @@ int meta_db_lease_add(struct meta_db *db, uint64_t lease, uint32_t ttl_s)
 	bind_number(s, 1, lease);
 	bind_number(s, 2, ttl_s);
 	bind_number(s, 3, numbers_crc(0, lease, ttl_s));
-	return db_finish(db, sql_run(db, SQL_LEASE_ADD), false);
+	return db_finish(db, sql_run(db, SQL_LEASE_ADD));
 }
 
 int meta_db_lease_keep(struct meta_db *db, uint64_t lease)
@@ -645,7 +666,7 @@ int meta_db_lease_keep(struct meta_db *db, uint64_t lease)
 	err = sql_run(db, SQL_LEASE_KEEP);
 	if (!err && sqlite3_changes(db->sql) == 0)
 		err = OXE_NOENT;
-	return db_finish(db, err, false);
+	return db_finish(db, err);
 }
 
 /* OXE_DIFFERS: it was kept alive since. One that is gone is as it was. */
@@ -688,7 +709,9 @@ int meta_db_lease_end(struct meta_db *db, uint64_t lease, uint64_t kept)
 		bind_number(sql_take(db, SQL_LEASE_DROP), 1, lease);
 		err = sql_run(db, SQL_LEASE_DROP);
 	}
-	return db_finish(db, err, changed);
+	if (!err && changed)
+		err = advance(db);
+	return db_finish(db, err);
 }
 
 /* ---- opening ---------------------------------------------------------------------------------------------------------------- */

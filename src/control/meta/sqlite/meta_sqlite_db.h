@@ -35,6 +35,13 @@ uint64_t meta_db_stamp(const struct meta_db *db);
 
 OX_CHECKED int meta_db_read(struct meta_db *db, const struct meta_query *query, struct meta_list *out);
 OX_CHECKED int meta_db_commit(struct meta_db *db, const struct meta_txn *txn, uint64_t *revision);
+struct meta_db_txn {
+	const struct meta_txn *txn;
+	uint64_t revision; /* out */
+	int err;	   /* out */
+};
+/* One after the other, each with a revision of its own, for the price of one fsync. An error of the file is returned, and is that of them all. */
+int meta_db_commit_group(struct meta_db *db, struct meta_db_txn *txns, size_t count);
 /* As meta_state_events(). */
 OX_CHECKED int meta_db_events(struct meta_db *db, const char *prefix, uint64_t from_revision,
 			      struct meta_list *out);

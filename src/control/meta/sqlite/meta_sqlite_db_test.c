@@ -111,6 +111,40 @@ TEST(a_full_disk_refuses_and_goes_on)
 
 /* ---- creating and opening ------------------------------------------------------------------------------------------------------- */
 
+TEST(a_group_of_commits_is_decided_in_order_with_one_sync_and_fails_as_a_whole)
+{
+	struct meta_db *db;
+	const struct meta_compare absent = {.key = "a"};
+	const struct meta_write a = {.key = "a", .value = "1", .value_len_bytes = 1},
+				b = {.key = "b", .value = "2", .value_len_bytes = 1};
+	const struct meta_txn create_a = {&absent, 1, &a, 1}, put_b = {NULL, 0, &b, 1};
+	struct meta_db_txn group[] = {{.txn = &create_a}, {.txn = &create_a}, {.txn = &put_b}};
+	folder_begin();
+	sqlite_disk_install(folder);
+	CHECK_OK(meta_db_create(path, &id_1, why));
+	CHECK_OK(meta_db_open(path, 100, &db, why));
+	put_u64(db, "first", 1);
+	sqlite_disk_fail(DISK_WRITE, 1, true);
+	CHECK_EQ(meta_db_commit_group(db, group, 3), OXE_NOSPC);
+	CHECK(group[0].err == OXE_NOSPC && group[1].err == OXE_NOSPC && group[2].err == OXE_NOSPC);
+	uint64_t syncs = sqlite_disk_count(DISK_SYNC);
+	CHECK_OK(meta_db_commit_group(db, group, 3));
+	CHECK_EQ(sqlite_disk_count(DISK_SYNC), syncs + 1);
+	CHECK(!group[0].err && group[1].err == OXE_DIFFERS && !group[2].err);
+	CHECK(group[0].revision == 2 && group[2].revision == 3);
+	meta_db_close(db);
+
+	struct meta_list events = {0};
+	CHECK_OK(meta_db_open(path, 100, &db, why));
+	CHECK_OK(meta_db_events(db, "", 2, &events));
+	CHECK(events.count == 2 && events.entries[0].mod_revision == 2 &&
+	      events.entries[1].mod_revision == 3);
+	meta_list_free(&events);
+	meta_db_close(db);
+	sqlite_disk_install("");
+	folder_end();
+}
+
 TEST(creating_twice_is_creating_once)
 {
 	struct meta_db *db;
