@@ -70,6 +70,7 @@ struct host {
 	uint32_t open_objects;		       /* disks and connections */
 	uint32_t connections, connections_max; /* also those that are being made */
 	uint64_t connections_refused, refusing_until_ns, full_quiet_until_ns;
+	uint32_t connections_at_trim;
 	struct host_ublk *ublk; /* the way to the ublk driver; NULL until asked for */
 
 	struct bet spin[2];	 /* [1]: while the disk is at work */

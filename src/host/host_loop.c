@@ -13,6 +13,7 @@
 #include "base/log.h"
 #include "host/host_stacks.h"
 
+#include <malloc.h>
 #include <poll.h>
 #include <stdio.h>
 #include <sys/eventfd.h>
@@ -632,6 +633,11 @@ void host_rt_trim(struct rt *rt)
 		if (left)
 			fiber_sleep(NS_PER_MS);
 	}
+	/* Volumes that start or stop leave holes between what others keep. Steady I/O leaves none, and would only fault the pages in again. */
+	struct host *h = host_of(rt);
+	if (h->connections != h->connections_at_trim)
+		malloc_trim(0);
+	h->connections_at_trim = h->connections;
 }
 
 struct host_usage host_rt_usage(struct rt *rt)

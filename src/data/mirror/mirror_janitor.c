@@ -14,6 +14,7 @@
 #include "data/mirror/mirror_impl.h"
 
 #define LOOK_AGAIN_NS (NS_PER_S)
+#define LAYERS_FEW    32u /* every volume that starts is cleaned, and a list of REPLICA_LAYERS_MAX has 400 KiB */
 
 static bool layer_is_needed(const struct mirror *m, const struct uuid *id)
 {
@@ -105,8 +106,8 @@ static bool layer_drop(struct mirror *m, const struct uuid *id)
 	return !err;
 }
 
-/* Inside the gate. SIZE_MAX: nobody said. */
-static size_t layers_not_needed(struct mirror *m, uint32_t index, struct replica_layer *layers)
+/* Inside the gate. SIZE_MAX: nobody said. *list is replaced, and the caller's to free. */
+static size_t layers_not_needed(struct mirror *m, uint32_t index, struct replica_layer **list)
 {
 	size_t count = 0, kept = 0;
 	if (!(mirror_copies_members(m) >> index & 1))
@@ -115,7 +116,12 @@ static size_t layers_not_needed(struct mirror *m, uint32_t index, struct replica
 	if (c->session != MIRROR_OPEN)
 		return SIZE_MAX;
 	uint64_t session = c->session_number;
-	int err = c->replica->ops->layers(c->replica, layers, REPLICA_LAYERS_MAX, &count, NULL);
+	struct replica_layer *layers = *list = mem_realloc(*list, LAYERS_FEW * sizeof(*layers));
+	int err = c->replica->ops->layers(c->replica, layers, LAYERS_FEW, &count, NULL);
+	if (err == OXE_TOOBIG) {
+		layers = *list = mem_realloc(*list, REPLICA_LAYERS_MAX * sizeof(*layers));
+		err = c->replica->ops->layers(c->replica, layers, REPLICA_LAYERS_MAX, &count, NULL);
+	}
 	if (!mirror_copy_answered(c, session, err) || err)
 		return SIZE_MAX;
 	for (size_t i = 0; i < count; i++)
@@ -127,12 +133,12 @@ static size_t layers_not_needed(struct mirror *m, uint32_t index, struct replica
 /* Every member is asked: a deletion that a crash cut short leaves the layer in only some. False: there is something left to do, later. */
 static bool clean(struct mirror *m)
 {
-	struct replica_layer *layers = mem_zalloc(REPLICA_LAYERS_MAX * sizeof(*layers));
+	struct replica_layer *layers = NULL;
 	bool done = true;
 	for (uint32_t index = 0; done && index < m->view.replica_count; index++) {
 		size_t count = SIZE_MAX;
 		if (mirror_gate_enter(m) == 0) {
-			count = layers_not_needed(m, index, layers);
+			count = layers_not_needed(m, index, &layers);
 			mirror_gate_leave(m);
 		}
 		done = count != SIZE_MAX;

@@ -12,7 +12,8 @@
 #include "base/log.h"
 #include "data/nvme/nvme_status.h"
 
-#define RECEIVE_SOME_BYTES (16 * KiB)  /* once it has sent data */
+#define OPENING_COMMANDS   64u	      /* that do not grow the buffer: most associations are idle after them */
+#define RECEIVE_SOME_BYTES (16 * KiB) /* once it has sent data */
 #define RECEIVE_BYTES	   (256 * KiB) /* once a host has shown that it sends that much at a time */
 #define PDU_MIN_BYTES	   24	       /* no PDU is shorter */
 
@@ -288,7 +289,8 @@ static int receive_pdu(struct nvmf_conn *c)
 	int err = link_fill(&c->link, PDU_MIN_BYTES, exactly);
 	if (err)
 		return err;
-	if (link_buffered(&c->link) == c->link.capacity && c->link.capacity < RECEIVE_BYTES)
+	if (link_buffered(&c->link) == c->link.capacity && c->link.capacity < RECEIVE_BYTES &&
+	    c->controller && c->controller->command_count > OPENING_COMMANDS)
 		link_resize(&c->link,
 			    c->link.capacity == NVMF_RECEIVE_MIN ? RECEIVE_SOME_BYTES : RECEIVE_BYTES);
 	err = check_ch(c, &in);

@@ -412,7 +412,7 @@ static uint64_t queue_check(struct nvme_host *h, struct nvme_queue *q, uint64_t 
 {
 	uint64_t next_ns = UINT64_MAX;
 	for (uint32_t i = 0; q->in_flight > 0 && i < q->command_count; i++) {
-		struct nvme_command *c = &q->commands[i];
+		struct nvme_command *c = q->commands[i];
 		if (!(c->io || c->call) || c->is_answered)
 			continue;
 		if (c->deadline_ns <= now_ns && !h->is_lost)

@@ -87,8 +87,8 @@ struct nvme_queue {
 	uint32_t data_pdu_bytes;	     /* the most data in one H2CData */
 	uint32_t capsule_bytes;		     /* the most data inside a capsule */
 	uint32_t depth, in_flight;	     /* as agreed */
-	uint32_t command_count, command_max; /* ever used; as allocated. The others are untouched memory */
-	struct nvme_command *commands;
+	uint32_t command_count, command_max; /* ever used; at most */
+	struct nvme_command **commands;	     /* each is allocated when it is first needed */
 	struct list free, to_send;
 	uint8_t *buffer;
 	size_t buffer_bytes; /* doubles whenever a receive fills it, so that an idle queue has little */

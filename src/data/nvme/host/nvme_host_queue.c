@@ -17,7 +17,7 @@
 void nvme_queue_init(struct nvme_queue *q, struct nvme_host *h, uint16_t qid, uint32_t depth)
 {
 	*q = (struct nvme_queue){.host = h, .qid = qid, .command_max = depth, .is_ended = true};
-	q->commands = mem_alloc(depth * sizeof(*q->commands));
+	q->commands = mem_alloc(depth * sizeof(struct nvme_command *));
 	q->buffer_bytes = NVME_HOST_RECEIVE_MIN;
 	q->buffer = mem_alloc(q->buffer_bytes);
 	list_init(&q->free);
@@ -27,6 +27,8 @@ void nvme_queue_init(struct nvme_queue *q, struct nvme_host *h, uint16_t qid, ui
 void nvme_queue_free(struct nvme_queue *q)
 {
 	assert(!q->conn && q->in_flight == 0);
+	for (uint32_t i = 0; i < q->command_count; i++)
+		free(q->commands[i]);
 	free(q->commands);
 	free(q->buffer);
 }
@@ -39,7 +41,7 @@ static bool command_is_busy(const struct nvme_command *c)
 struct nvme_command *nvme_queue_find(struct nvme_queue *q, uint16_t cid)
 {
 	uint32_t index = cid & ((1u << NVME_HOST_INDEX_BITS) - 1);
-	struct nvme_command *c = index < q->command_count ? &q->commands[index] : NULL;
+	struct nvme_command *c = index < q->command_count ? q->commands[index] : NULL;
 	return c && c->cid == cid && command_is_busy(c) && !c->is_answered ? c : NULL;
 }
 
@@ -50,7 +52,7 @@ static struct nvme_command *command_take(struct nvme_queue *q, uint64_t timeout_
 	struct nvme_command *c = list_pop(&q->free, struct nvme_command, link);
 	assert((c || q->command_count < q->command_max) && !q->is_ended);
 	if (!c) {
-		c = &q->commands[q->command_count];
+		c = q->commands[q->command_count] = mem_alloc(sizeof(*c));
 		*c = (struct nvme_command){.cid = (uint16_t)q->command_count++};
 		list_init(&c->link);
 	}
@@ -113,7 +115,7 @@ void nvme_queue_end(struct nvme_queue *q, bool is_buried)
 	q->is_ended = true;
 	q->is_buried = is_buried;
 	for (uint32_t i = 0; i < q->command_count; i++) {
-		struct nvme_command *c = &q->commands[i];
+		struct nvme_command *c = q->commands[i];
 		if (!command_is_busy(c) || c->is_answered)
 			continue;
 		c->is_lost = true;

@@ -10,6 +10,7 @@
 #include "data/nvme/host/nvme_host_impl.h"
 
 #define DIRECT_MIN_BYTES (16 * KiB) /* less than this is worth a copy: other PDUs come with it */
+#define OPENING_COMMANDS 32u
 
 /* ---- what an answer means ------------------------------------------------------------------------------------------------- */
 
@@ -65,10 +66,16 @@ static size_t buffered(const struct nvme_queue *q)
 	return q->end - q->start;
 }
 
+/* The few long answers with which a replica is opened do not grow the buffer: most replicas are idle from then on. */
+static bool is_in_use(const struct nvme_queue *q)
+{
+	return q->host->status.commands > OPENING_COMMANDS;
+}
+
 static int fill_slowly(struct nvme_queue *q, size_t need)
 {
 	int err = 0;
-	if ((q->end == q->buffer_bytes && q->buffer_bytes < NVME_HOST_RECEIVE_BYTES) ||
+	if ((q->end == q->buffer_bytes && q->buffer_bytes < NVME_HOST_RECEIVE_BYTES && is_in_use(q)) ||
 	    need > q->buffer_bytes) {
 		do
 			q->buffer_bytes *= 2;
@@ -111,7 +118,7 @@ static int read_into(struct nvme_queue *q, uint8_t *data, size_t len_bytes)
 		if (got > 0) {
 			memcpy(data, q->buffer + q->start, got);
 			q->start += got;
-		} else if (len_bytes >= DIRECT_MIN_BYTES) {
+		} else if (len_bytes >= DIRECT_MIN_BYTES || (len_bytes > q->buffer_bytes && !is_in_use(q))) {
 			err = nvme_queue_get(q, data, len_bytes, &got);
 		} else {
 			err = fill_slowly(q, len_bytes);
