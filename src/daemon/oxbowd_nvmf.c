@@ -6,6 +6,8 @@
 #include "daemon/oxbowd_limits.h"
 #include "host/host_text.h"
 
+#define CHANGES_LATE_NS (100 * NS_PER_MS)
+
 static struct nvmf_server *server; /* NULL: not asked for, or not started yet */
 
 void nvmf_pool_evict(const char *pool_name)
@@ -20,11 +22,29 @@ void nvmf_volume_evict(const struct uuid *volume_id)
 		nvmf_server_evict_volume(server, volume_id);
 }
 
+/* Telling the target walks all its controllers. While thousands of volumes start, it is told of many at once, in a twentieth of the time. */
+static struct {
+	struct rt *rt;
+	struct rt_timer timer;
+	uint64_t not_before_ns;
+} changes;
+
+static void changes_tell(struct rt_timer *timer)
+{
+	uint64_t began_ns = rt_now_exact_ns(changes.rt);
+	timer_cancel(changes.rt, timer);
+	nvmf_server_changed(server);
+	changes.not_before_ns =
+		began_ns + u64_min(20 * (rt_now_exact_ns(changes.rt) - began_ns), CHANGES_LATE_NS);
+}
+
 void nvmf_volumes_changed(void *ctx)
 {
 	(void)ctx;
-	if (server)
-		nvmf_server_changed(server);
+	if (server && rt_now_exact_ns(changes.rt) >= changes.not_before_ns)
+		changes_tell(&changes.timer);
+	else if (server)
+		timer_arm(changes.rt, &changes.timer, changes.not_before_ns);
 }
 
 /* Of copies: this node came to a cluster. */
@@ -83,6 +103,8 @@ void nvmf_start(const struct daemon_options *o, struct node *node, struct engine
 	};
 	static_assert(OPTION_LIST_MAX <= NVMF_REFERRALS_MAX, "as many as can be given");
 	memcpy(options.referrals, o->nvme_referrals, sizeof(o->nvme_referrals));
+	changes.rt = node_rt(node);
+	timer_init(&changes.timer, changes_tell);
 	if (o->nvme_count > 0)
 		server = nvmf_server_new(engines, &options);
 	node_nvme_set(node, server);
