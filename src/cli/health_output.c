@@ -2,6 +2,7 @@
 #include "health_output.h"
 
 #include <ctype.h>
+#include <stdio.h>
 #include <time.h>
 
 #define SAME_DAY_S (INT64_C(12) * 3600)
@@ -161,4 +162,18 @@ struct js *outlook_lines(const struct js *volume)
 		text_printf(&line, "%s.", js_path_text(status, "advice"));
 	line_push(lines, &line);
 	return lines;
+}
+
+void delays_print(const struct js *delays)
+{
+	for (size_t i = 0; i < js_length(delays); i++) {
+		const struct js *d = js_at(delays, i);
+		struct text since = {0};
+		clock_add(&since, js_get(d, "since"));
+		printf("node %s delays requests since %s: it has reached its limit on %s\n"
+		       "  hint: 'oxbow top' shows the busy volumes; lower their clients' queue depth, or "
+		       "move some with 'oxbow volume move'\n",
+		       js_path_text(d, "node"), text_get(&since), js_path_text(d, "limit"));
+		text_free(&since);
+	}
 }

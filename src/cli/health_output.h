@@ -27,5 +27,7 @@ void cause_add(struct text *out, const struct js *volume);
 void replica_state_add(struct text *out, const struct js *replica);
 /* What Oxbow will do and what the user can do, a sentence a line; the caller frees the array. */
 struct js *outlook_lines(const struct js *volume);
+/* A line and a hint for each limit at which requests wait. */
+void delays_print(const struct js *delays);
 
 #endif

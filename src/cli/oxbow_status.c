@@ -91,6 +91,7 @@ static void nodes_problems_print(const struct js *nodes)
 		else if (*js_path_text(n, "health_message") && !js_true(js_get(n, "is_this")))
 			printf("node %s is %s: %s\n", js_path_text(n, "name"), health_of(n),
 			       js_path_text(n, "health_message"));
+		delays_print(js_get(n, "delays"));
 		if (js_true(js_get(n, "lacks_address")))
 			printf("node %s has the address %s, which other nodes cannot reach\n"
 			       "  hint: start its oxbowd with --advertise IP, or with its own address in "

@@ -100,6 +100,7 @@ int volume_why(struct cli *cli)
 	}
 	health_print(js_get(a.body, "volume"));
 	devices_print(js_get(a.body, "waiting_devices"), js_get(a.body, "volume"));
+	delays_print(js_get(a.body, "delays"));
 	lease_print(js_path(a.body, "volume.lease"), "Lease: ");
 	struct event_names names = {.cli = cli};
 	history_print(&names, js_get(a.body, "decisions"), "text", "what was decided:");

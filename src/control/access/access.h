@@ -63,6 +63,16 @@ void node_nbd_set(struct node *n, const struct nbd_server *server);
 /* False: NBD is not served. */
 bool node_nbd_stats(const struct node *n, struct nbd_stats *out);
 
+/* A limit at which requests have been waiting for some seconds (delay.h). */
+struct node_delay {
+	const char *limit; /* static: "nvme_requests", "nbd_payload_bytes" ... */
+	uint64_t since_wall_ns;
+};
+#define NODE_DELAYS_MAX (2 * DELAY_LIMITS)
+/* Those of one volume, or with NULL of any. Returns how many. Does not suspend. */
+size_t node_delays(const struct node *n, const struct uuid *volume_id,
+		   struct node_delay out[NODE_DELAYS_MAX]);
+
 /* ---- who is connected over NVMe (node_nvme.c) ------------------------------------------------------------------------ */
 
 /* What the target is to know of volumes that other nodes serve; good as long as the node. Does not suspend. */

@@ -72,3 +72,37 @@ bool node_nbd_stats(const struct node *n, struct nbd_stats *out)
 		nbd_server_stats(n->access->nbd, out);
 	return n->access->nbd;
 }
+
+struct delay_search {
+	const struct uuid *volume_id;
+	uint64_t longest_ns[DELAY_LIMITS], now_ns;
+};
+
+static void delay_note(void *ctx, enum delay_limit limit, const struct uuid *volume_id, uint64_t since_ns)
+{
+	struct delay_search *s = ctx;
+	if (!s->volume_id || uuid_equal(s->volume_id, volume_id))
+		s->longest_ns[limit] = u64_max(s->longest_ns[limit], s->now_ns - since_ns);
+}
+
+size_t node_delays(const struct node *n, const struct uuid *volume_id, struct node_delay out[NODE_DELAYS_MAX])
+{
+	static const char *const names[][DELAY_LIMITS] = {{"nvme_requests", "nvme_payload_bytes"},
+							  {"nbd_requests", "nbd_payload_bytes"}};
+	struct delay_search none = {.volume_id = volume_id, .now_ns = rt_now_ns(n->options.rt)},
+			    found[] = {none, none};
+	size_t count = 0;
+	if (n->access->nvmf)
+		nvmf_server_delays_walk(n->access->nvmf, delay_note, &found[0]);
+	if (n->access->nbd)
+		nbd_server_delays_walk(n->access->nbd, delay_note, &found[1]);
+	for (size_t i = 0; i < ARRAY_COUNT(found); i++) {
+		for (enum delay_limit limit = 0; limit < DELAY_LIMITS; limit++) {
+			if (found[i].longest_ns[limit])
+				out[count++] = (struct node_delay){names[i][limit],
+								   rt_wall_ns(n->options.rt) -
+									   found[i].longest_ns[limit]};
+		}
+	}
+	return count;
+}

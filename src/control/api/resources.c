@@ -22,3 +22,19 @@ const char *api_limit_reached(const struct api *api)
 			return all[i].name;
 	return "";
 }
+
+struct js *api_delays(const struct api *api, const struct uuid *volume_id)
+{
+	char name[NODE_NAME_SIZE];
+	struct node_delay delays[NODE_DELAYS_MAX];
+	size_t count = node_delays(api->node, volume_id, delays);
+	struct js *list = js_array();
+	for (size_t i = 0; i < count; i++) {
+		struct js *o = js_object();
+		js_set_text(o, "node", node_call(api->node, node_id(api->node), name));
+		js_set_text(o, "limit", delays[i].limit);
+		js_set_time(o, "since", delays[i].since_wall_ns);
+		js_push(list, o);
+	}
+	return list;
+}

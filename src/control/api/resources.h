@@ -5,9 +5,11 @@
 #include "base/base.h"
 
 struct api;
+struct js;
 struct node;
+struct uuid;
 
-#define API_RESOURCES_MAX 8
+#define API_RESOURCES_MAX 12
 
 struct api_resource {
 	const char *name; /* static */
@@ -21,5 +23,7 @@ void api_resources_set(struct api *api, size_t (*fill)(struct node *n, struct ap
 size_t api_resources(const struct api *api, struct api_resource out[API_RESOURCES_MAX]);
 /* The name of the first that is refusing; "" if none is. */
 const char *api_limit_reached(const struct api *api);
+/* The limits of this node at which requests wait, as a JSON array: those of one volume, or with NULL of any. */
+struct js *api_delays(const struct api *api, const struct uuid *volume_id);
 
 #endif

@@ -162,6 +162,10 @@ int volume_why_get(struct call *c)
 	for (uint32_t i = 0; i < others->count; i++)
 		js_push_all(devices.list, js_get(others->of[i].answer, "waiting_devices"));
 	js_set(c->result, "waiting_devices", devices.list);
+	struct js *delays = api_delays(c->api, &id);
+	for (uint32_t i = 0; i < others->count; i++)
+		js_push_all(delays, js_get(others->of[i].answer, "delays"));
+	js_set(c->result, "delays", delays);
 	elsewhere_free(others);
 	return 0;
 }

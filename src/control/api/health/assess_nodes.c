@@ -132,6 +132,9 @@ void node_assess(const struct survey *s, const struct js *pools, struct js *node
 	f.lacks_address = js_true(js_get(node, "lacks_address"));
 	f.refuses_connections = *limit;
 	js_set_text(node, "limit_reached", limit);
+	struct js *delays = uuid_equal(&id, node_id(s->api->node)) ? api_delays(s->api, NULL) : js_array();
+	js_push_all(delays, js_get(report, "delays"));
+	js_set(node, "delays", delays);
 	summary_set(node, health_of_node(&f));
 	js_set_time(node, "unreachable_since",
 		    f.contact == CONTACT_UNREACHABLE ? survey_unreachable_since(s, &id) : 0);

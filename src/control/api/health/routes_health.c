@@ -42,6 +42,7 @@ int health_report_get(struct call *c)
 	js_set_bool(c->result, "is_ready", node_is_ready(c->api->node));
 	js_set_bool(c->result, "has_metastore", s.metastore_reachable);
 	js_set_text(c->result, "limit_reached", api_limit_reached(c->api));
+	js_set(c->result, "delays", api_delays(c->api, NULL));
 	js_set(c->result, "pools", pools_assess(&s, false));
 	survey_free(&s);
 	if (strcmp(detail, "none") == 0)
@@ -282,6 +283,8 @@ int health_cluster_get(struct call *c)
 	struct js *counts = js_object(), *problems = js_array();
 	bool lacks_metastore = node_meta_look(c->api->node, &meta) && !meta.answers;
 	bool has_fault = lacks_metastore || any_is_unhealthy(pools) || any_is_unhealthy(nodes);
+	for (size_t i = 0; i < js_length(nodes); i++)
+		census.needs_attention |= js_length(js_get(js_at(nodes, i), "delays")) > 0;
 	enum health worst = has_fault ? HEALTH_DEGRADED : HEALTH_HEALTHY;
 	for (int h = HEALTH_COUNT - 1; h >= 0; h--) {
 		if (census.counts[h] && h > (int)worst)

@@ -127,9 +127,10 @@
 	X(NBD_REFUSED, "oxbow_nbd_refused_total", COUNTER, "Connections refused because of the connection limit.") \
 	X(NBD_DROPPED, "oxbow_nbd_dropped_total", COUNTER, "Connections dropped for a protocol violation or a timeout.") \
 	X(NBD_REQUESTS, "oxbow_nbd_requests_total", COUNTER, "Requests received.") \
-	X(RESOURCE_USED, "oxbow_resource_used", GAUGE, "Connections or running requests of this kind.") \
+	X(RESOURCE_USED, "oxbow_resource_used", GAUGE, "Connections, running requests, bytes of payload, volumes or replicas of this kind.") \
 	X(RESOURCE_LIMIT, "oxbow_resource_limit", GAUGE, "Their limit, fitted at start to the descriptors and memory of the process.") \
 	X(RESOURCE_HITS, "oxbow_resource_limit_hits_total", COUNTER, "Connections refused, or requests delayed, by that limit.") \
+	X(RESOURCE_DELAY, "oxbow_resource_delay_seconds", GAUGE, "For how long requests have been waiting at that limit; absent below 3 s.") \
 	X(PROCESS_RESIDENT, "process_resident_memory_bytes", GAUGE, "Resident memory.") \
 	X(PROCESS_VIRTUAL, "process_virtual_memory_bytes", GAUGE, "Virtual memory.") \
 	X(PROCESS_CPU, "process_cpu_seconds_total", COUNTER, "User and system CPU time.") \

@@ -93,6 +93,11 @@ static void resources_add(const struct api *api, struct metrics *m)
 		metric_add(m, METRIC_RESOURCE_LIMIT, LABELS(m, {"resource", r->name}), (double)r->limit);
 		metric_add(m, METRIC_RESOURCE_HITS, LABELS(m, {"resource", r->name}), (double)r->hits);
 	}
+	struct node_delay delays[NODE_DELAYS_MAX];
+	count = node_delays(api->node, NULL, delays);
+	for (const struct node_delay *d = delays; d < delays + count; d++)
+		metric_add(m, METRIC_RESOURCE_DELAY, LABELS(m, {"resource", d->limit}),
+			   (double)(rt_wall_ns(node_rt(api->node)) - d->since_wall_ns) / NS_PER_S);
 }
 
 static void process_add(struct node *n, struct metrics *m)

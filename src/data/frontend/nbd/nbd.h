@@ -32,6 +32,7 @@
 #define OXBOW_DATA_FRONTEND_NBD_NBD_H
 
 #include "data/export/engine.h"
+#include "data/frontend/delay.h"
 
 struct nbd_server;
 
@@ -80,6 +81,8 @@ struct nbd_stats {
 	uint64_t requests;
 	uint64_t lingers;	   /* times that requests were left to gather (nbd_linger.c) */
 	uint64_t requests_delayed; /* ever, by all_requests_max */
+	uint64_t payloads_delayed; /* ever, by buffer_budget_bytes */
+	uint64_t payload_bytes, payload_bytes_max;
 	uint32_t connections, requests_running;
 };
 /* A connection that has its export. Pointers are good for the call. */
@@ -93,5 +96,6 @@ void nbd_server_walk(const struct nbd_server *server, void (*fn)(void *ctx, cons
 		     void *ctx);
 /* Does not suspend. */
 void nbd_server_stats(const struct nbd_server *server, struct nbd_stats *out);
+void nbd_server_delays_walk(const struct nbd_server *server, delay_fn fn, void *ctx);
 
 #endif

@@ -87,6 +87,7 @@ struct nbd_conn {
 	uint32_t in_flight; /* requests taken and not yet answered */
 	uint64_t in_flight_bytes;
 	struct waitq room; /* the receiver, while requests_max are in flight */
+	struct delay delays[DELAY_LIMITS];
 	struct list replies, free_requests;
 	bool is_sending, is_broken; /* broken: nothing can be sent any more */
 	struct nbd_linger linger;

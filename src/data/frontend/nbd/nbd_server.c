@@ -244,4 +244,15 @@ void nbd_server_stats(const struct nbd_server *server, struct nbd_stats *out)
 	out->connections = server->listeners.connections;
 	out->connections_accepted = server->listeners.accepted;
 	out->connections_refused = server->listeners.refused;
+	out->payload_bytes = server->lent_bytes;
+	out->payload_bytes_max = server->options.buffer_budget_bytes;
+}
+
+void nbd_server_delays_walk(const struct nbd_server *server, delay_fn fn, void *ctx)
+{
+	const struct nbd_conn *c;
+	list_for_each (c, &server->connections, link_in_server) {
+		if (c->engine)
+			delays_report(c->delays, rt_now_ns(server->rt), engine_volume_id(c->engine), fn, ctx);
+	}
 }

@@ -218,6 +218,11 @@ static uint64_t buffer_bytes(uint64_t need_bytes)
 	return pages <= 1 ? pages * RT_IO_ALIGN : (uint64_t)RT_IO_ALIGN << (64 - __builtin_clzll(pages - 1));
 }
 
+static bool has_own_share(const struct nbd_conn *c, uint64_t bytes)
+{
+	return c->in_flight_bytes > 0 && c->in_flight_bytes + bytes > c->server->options.connection_bytes_max;
+}
+
 /* A connection may hold as much as it leaves for all others together. So a few that take and never read cannot hold
  * everything: each newcomer finds something left, and small requests find a way past large ones. All connections to an export may hold
  * three times what they leave: one that waits for its copies keeps what was asked of it, also when those who asked are gone. */
@@ -227,7 +232,7 @@ static bool has_memory(const struct nbd_conn *c, uint64_t bytes)
 	uint64_t mine = c->in_flight_bytes + bytes, lent = c->server->lent_bytes + bytes;
 	if (bytes == 0)
 		return true;
-	if (c->in_flight_bytes > 0 && mine > o->connection_bytes_max)
+	if (has_own_share(c, bytes))
 		return false;
 	if (lent > o->buffer_budget_bytes)
 		return false;
@@ -242,16 +247,29 @@ static bool has_capacity(const struct nbd_conn *c)
 	       c->server->stats.requests_running + c->in_flight < c->server->options.all_requests_max;
 }
 
+static void wait_delayed(struct nbd_conn *c, struct waitq *q, enum delay_limit limit)
+{
+	delay_begin(&c->delays[limit], rt_now_ns(c->server->rt));
+	waitq_wait(q);
+	delay_end(&c->delays[limit], rt_now_ns(c->server->rt));
+}
+
+/* The limits of a single connection are only its queue depth, and no delay. */
 static void wait_for_room(struct nbd_conn *c, uint64_t bytes)
 {
 	c->server->stats.requests_delayed += !has_capacity(c);
+	c->server->stats.payloads_delayed += !has_memory(c, bytes) && !has_own_share(c, bytes);
 	for (;;) {
-		if (c->in_flight >= c->server->options.requests_max || !has_capacity(c))
+		if (c->in_flight >= c->server->options.requests_max)
 			waitq_wait(&c->room);
-		else if (!has_memory(c, bytes))
+		else if (!has_capacity(c))
+			wait_delayed(c, &c->room, DELAY_REQUESTS);
+		else if (has_memory(c, bytes))
+			return;
+		else if (has_own_share(c, bytes))
 			waitq_wait(&c->server->memory);
 		else
-			return;
+			wait_delayed(c, &c->server->memory, DELAY_PAYLOAD);
 	}
 }
 

@@ -49,6 +49,7 @@
 #define OXBOW_DATA_FRONTEND_NVMF_NVMF_H
 
 #include "data/export/engine.h"
+#include "data/frontend/delay.h"
 #include "data/frontend/nvmf/nvmf_foreign.h"
 #include "data/frontend/nvmf/nvmf_paths.h"
 #include "data/frontend/nvmf/nvmf_reservation.h"
@@ -129,9 +130,12 @@ struct nvmf_stats {
 	bool is_full;		     /* the next host would be */
 	uint32_t requests_running;   /* of hosts */
 	uint64_t requests_delayed;   /* ever, by requests_max */
+	uint64_t payloads_delayed;   /* ever, by buffer_budget_bytes */
+	uint64_t payload_bytes, payload_bytes_max;
 };
 /* Does not suspend. */
 void nvmf_server_stats(const struct nvmf_server *server, struct nvmf_stats *out);
+void nvmf_server_delays_walk(const struct nvmf_server *server, delay_fn fn, void *ctx);
 
 /* One host's association with one volume, or with discovery. */
 struct nvmf_association {

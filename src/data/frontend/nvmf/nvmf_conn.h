@@ -252,6 +252,7 @@ struct nvmf_conn {
 	uint32_t awaiting_large; /* of these, so large that it should land where it is wanted */
 	struct nvmf_request *fused_first;
 	struct fmutex memory_turn;
+	struct delay delays[DELAY_LIMITS];
 	struct list free_requests, out;
 	struct list waiting;	    /* commands that have no fiber yet, oldest first */
 	uint32_t running;	    /* commands that have one */

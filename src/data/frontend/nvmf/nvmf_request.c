@@ -99,15 +99,19 @@ static struct nvmf_subsystem *subsystem_of(const struct nvmf_conn *c)
 	return c->controller ? c->controller->subsystem : NULL;
 }
 
+static bool has_own_share(const struct nvmf_conn *c, uint64_t bytes)
+{
+	return c->in_flight_bytes > 0 && c->in_flight_bytes + bytes > c->server->options.connection_bytes_max;
+}
+
 /* A connection may hold as much as it leaves for all others together. So a few that take and never read cannot hold
  * everything: each newcomer finds something left, and small commands find a way past large ones. All connections of a volume may hold
  * three times what they leave: one that waits for its copies keeps what was asked of it, also when those who asked are gone. */
 static bool has_memory(const struct nvmf_conn *c, uint64_t bytes)
 {
-	const struct nvmf_options *o = &c->server->options;
 	const struct nvmf_subsystem *s = subsystem_of(c);
 	uint64_t mine = c->in_flight_bytes + bytes, lent = c->server->lent_bytes + bytes;
-	if (c->in_flight_bytes > 0 && mine > o->connection_bytes_max)
+	if (has_own_share(c, bytes))
 		return false;
 	uint64_t budget_bytes = nvmf_payload_budget(c);
 	if (lent > budget_bytes)
@@ -134,8 +138,15 @@ int nvmf_payload_get(struct nvmf_request *r, uint64_t bytes)
 	struct nvmf_conn *c = r->conn;
 	bytes = buffer_bytes(bytes);
 	fmutex_lock(&c->memory_turn);
-	while (!c->is_broken && !has_memory(c, bytes))
+	for (bool is_first = true; !c->is_broken && !has_memory(c, bytes); is_first = false) {
+		bool is_delay = !has_own_share(c, bytes); /* else it only has a deep queue */
+		c->server->stats.payloads_delayed += is_delay && is_first;
+		if (is_delay)
+			delay_begin(&c->delays[DELAY_PAYLOAD], rt_now_ns(c->server->rt));
 		waitq_wait(&c->server->memory);
+		if (is_delay)
+			delay_end(&c->delays[DELAY_PAYLOAD], rt_now_ns(c->server->rt));
+	}
 	fmutex_unlock(&c->memory_turn);
 	if (c->is_broken)
 		return OXE_CLOSED;
@@ -298,6 +309,7 @@ static void waiting_advance(struct nvmf_conn *c)
 {
 	while (!list_empty(&c->waiting) && (c->is_broken || nvmf_command_fits(c))) {
 		struct nvmf_request *r = list_pop(&c->waiting, struct nvmf_request, link);
+		delay_end(&c->delays[DELAY_REQUESTS], rt_now_ns(c->server->rt));
 		if (!c->is_broken) {
 			fiber_start(r, false);
 			continue;
@@ -316,6 +328,7 @@ void nvmf_request_start(struct nvmf_request *r)
 		return;
 	}
 	c->server->stats.requests_delayed++;
+	delay_begin(&c->delays[DELAY_REQUESTS], rt_now_ns(c->server->rt));
 	list_add_tail(&c->waiting, &r->link);
 	waiting_advance(c);
 }

@@ -13,6 +13,20 @@ void nvmf_server_stats(const struct nvmf_server *server, struct nvmf_stats *out)
 	out->is_full = nvmf_is_full(server);
 	out->connections_accepted = server->listeners.accepted;
 	out->connections_refused = server->listeners.refused + server->stats.clients_refused;
+	out->payload_bytes = server->lent_bytes;
+	out->payload_bytes_max = server->options.buffer_budget_bytes;
+}
+
+void nvmf_server_delays_walk(const struct nvmf_server *server, delay_fn fn, void *ctx)
+{
+	const struct nvmf_conn *c;
+	list_for_each (c, &server->connections, link_in_server) {
+		const struct nvmf_controller *ctrl = c->controller;
+		if (ctrl)
+			delays_report(c->delays, rt_now_ns(server->rt),
+				      ctrl->subsystem ? &ctrl->subsystem->volume_id : &ctrl->foreign_id, fn,
+				      ctx);
+	}
 }
 
 static uint32_t io_queues_of(const struct nvmf_controller *ctrl)
