@@ -19,6 +19,7 @@
 /* What one is expected to keep resident: a fiber and a receive buffer; a fiber for each of three replicas. */
 #define CONNECTION_BYTES (128 * KiB)
 #define REQUEST_BYTES	 (32 * KiB)
+#define VOLUME_BYTES	 (256 * KiB) /* a replication engine that is written to */
 /* Stacks and buffers take about this many times more address space than memory. */
 #define ADDRESSES_PER_BYTE 8
 
@@ -90,6 +91,8 @@ void limits_init(void)
 		.nvme_clients = connections / 2,
 		.nvme_handshakes = connections / 8,
 		.nbd_connections = (uint32_t)u64_min(connections / 8, NBD_CONNECTIONS),
+		.volumes = (uint32_t)u64_min(u64_max(memory / 2 / VOLUME_BYTES, 1), UINT32_MAX),
+		.replicas = connections * 3 / 4 / 2,
 		.requests =
 			(uint32_t)u64_min(u64_max(memory / 16 / REQUEST_BYTES, REQUESTS_MIN), REQUESTS_MAX),
 		.buffer_bytes = u64_min(u64_align_up(memory / 16, MiB), BUFFER_MAX_BYTES),
@@ -109,6 +112,7 @@ size_t limits_usage(struct node *n, struct api_resource *out)
 	struct nbd_stats nbd = {0};
 	(void)node_nvme_stats(n, &nvme);
 	(void)node_nbd_stats(n, &nbd);
+	const struct fact_load *load = node_facts(n) ? facts_load(node_facts(n), node_id(n)) : NULL;
 	const struct api_resource all[] = {
 		{"connections", host.connections, limits.connections, host.connections_refused,
 		 host.is_refusing},
@@ -118,6 +122,12 @@ size_t limits_usage(struct node *n, struct api_resource *out)
 		 nbd.connections >= limits.nbd_connections},
 		{"nvme_requests", nvme.requests_running, limits.requests, nvme.requests_delayed, false},
 		{"nbd_requests", nbd.requests_running, limits.requests, nbd.requests_delayed, false},
+		{"nvme_payload_bytes", nvme.payload_bytes,
+		 u64_or(nvme.payload_bytes_max, limits.buffer_bytes), nvme.payloads_delayed, false},
+		{"nbd_payload_bytes", nbd.payload_bytes, u64_or(nbd.payload_bytes_max, limits.buffer_bytes),
+		 nbd.payloads_delayed, false},
+		{"volumes", load ? load->homes : 0, limits.volumes, 0, false},
+		{"replicas", load ? load->remote_replicas : 0, limits.replicas, 0, false},
 	};
 	static_assert(ARRAY_COUNT(all) <= API_RESOURCES_MAX, "they fit");
 	memcpy(out, all, sizeof(all));

@@ -3,6 +3,8 @@
  *
  *     descriptors   a reserve for the API, the metastore and disks; the rest are connections
  *     connections   NVMe hosts may have half of them, and NBD clients an eighth. Replication may have all
+ *     replicas      on or for other nodes: no more are placed than need three quarters of the connections
+ *     volumes       replicated ones whose primary is this node: by memory alone
  */
 #ifndef OXBOW_DAEMON_OXBOWD_LIMITS_H
 #define OXBOW_DAEMON_OXBOWD_LIMITS_H
@@ -12,6 +14,7 @@
 struct daemon_limits {
 	uint64_t descriptors, memory_bytes; /* of the process */
 	uint32_t connections, nvme_clients, nvme_handshakes, nbd_connections;
+	uint32_t volumes, replicas;
 	uint32_t requests;     /* being run, for each of NVMe and NBD */
 	uint64_t buffer_bytes; /* likewise; a frontend takes more if it cannot work with so little */
 };

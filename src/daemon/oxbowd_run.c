@@ -115,7 +115,8 @@ static void start_main(void *arg)
 	LOG_INFO("daemon.limits", "limits were fitted to the descriptors and memory of the process",
 		 F_U64("descriptors", limits->descriptors), F_U64("memory_bytes", limits->memory_bytes),
 		 F_U64("connections", limits->connections), F_U64("nvme_connections", limits->nvme_clients),
-		 F_U64("nbd_connections", limits->nbd_connections), F_U64("requests", limits->requests));
+		 F_U64("nbd_connections", limits->nbd_connections), F_U64("requests", limits->requests),
+		 F_U64("volumes", limits->volumes), F_U64("replicas", limits->replicas));
 	fiber_spawn(d->rt, "ready", ready_main, d);
 	fiber_spawn(d->rt, "trim", trim_main, d->rt);
 	node_start(d->node);
@@ -210,6 +211,8 @@ static void rooms_make(struct daemon *d)
 	node.advertised_address = d->options.advertise;
 	node.platform.certificates = certificates_list;
 	node.zone = d->options.zone;
+	node.volumes_max = limits_get()->volumes;
+	node.replicas_max = limits_get()->replicas;
 	node.fail_over_ns = d->options.fail_over_ns;
 	node.platform.pool_evict = pool_evict;
 	node.platform.volume_evict = volume_evict;

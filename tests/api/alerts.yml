@@ -365,6 +365,28 @@ tests:
         eval_time: 29m
         exp_samples:
           - {labels: '{alertname="OxbowConnectionLimit"}', value: 2}
+  - name: one node is near its limit on replicas, and one has volumes to spare
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_resource_used{resource="replicas",instance="a"}', values: '95x30'}
+      - {series: 'oxbow_resource_limit{resource="replicas",instance="a"}', values: '100x30'}
+      - {series: 'oxbow_resource_used{resource="volumes",instance="b"}', values: '80x30'}
+      - {series: 'oxbow_resource_limit{resource="volumes",instance="b"}', values: '100x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowVolumeLimit"}', value: 1}
+  - name: requests have long been waiting at a limit on one node, and briefly on another
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_resource_delay_seconds{resource="nvme_payload_bytes",instance="a"}', values: '6+60x30'}
+      - {series: 'oxbow_resource_delay_seconds{resource="nbd_requests",instance="b"}', values: '4x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowRequestsDelayed"}', value: 1}
   - name: two nodes report that a volume is unavailable
     interval: 1m
     input_series:

@@ -1,8 +1,9 @@
 #!/usr/bin/python3
-"""Real daemons at their limits on connections and requests: they refuse or delay, say which limit it is, and keep replicating.
+"""Real daemons at their limits: they refuse or delay, say which limit it is, and keep replicating.
 
     tests/cluster/bounds_test.py [NAME ...]      only the tests whose names contain NAME
 """
+import concurrent.futures
 import contextlib
 import os
 import re
@@ -89,6 +90,87 @@ def a_node_with_more_replicas_than_connections_starts_and_names_the_limit():
             wait_healthy(nodes[0], name=f"v{i}")
 
 
+def expect_refusal(node, words, *arguments):
+    done = node.oxbow(*arguments, check=False)
+    expect(done.returncode != 0 and words in done.stdout + done.stderr, f"oxbow {' '.join(arguments)}: {done.stdout}{done.stderr}")
+
+
+def a_node_at_its_limit_on_replicas_gets_no_more_and_the_refusal_names_the_limit():
+    with cluster(Small) as (_, nodes):
+        expect(resource(nodes[0], "limit", "replicas") == 36, "the limit was not fitted to the descriptors")
+        for i in range(18):
+            volume_make(nodes[0], name=f"v{i}", size_bytes=4 * MIB)
+        wait_until(lambda: all(len(node.api.volumes()) == 18 for node in nodes), "the volumes on every node")
+        expect(resource(nodes[0], "used", "replicas") == 36, "the replicas are miscounted")
+        limit = "node n0 has reached its limit on replicas"
+        expect_refusal(nodes[0], limit, "volume", "create", "more", "--size", "4M", "--pools", "p0,p1")
+        expect_refusal(nodes[1], limit, "volume", "create", "more", "--size", "4M", "--pools", "p0,p1")
+        expect_refusal(nodes[1], "1 is on a node that has reached its limit on replicas",
+                       "volume", "create", "more", "--size", "4M", "--replicas", "3")
+        nodes[1].oxbow("volume", "create", "two", "--size", "4M", "--replicas", "2")
+        expect_refusal(nodes[1], limit, "replica", "add", "two", "p0")
+        nodes[1].oxbow("volume", "set", "two", "--replicas", "3")
+        wait_until(lambda: "limit on replicas" in nodes[1].api.volume("two")["status"]["note"], "the limit in its status", every_s=0.05)
+        nodes[0].api.volume_delete("v0")
+        wait_until(lambda: nodes[1].api.volume("two")["status"]["in_sync"] == 3, "the third replica", every_s=0.05)
+
+
+def a_node_with_more_volumes_than_its_limit_serves_as_many_and_names_the_limit():
+    def waiting():
+        return [v for v in daemon.api.volumes() if v["health"] != "healthy"]
+
+    limit = "has reached its limit on volumes: it can be the primary of 256"
+    with harness.scratch_dir() as directory, harness.running(harness.Daemon(directory)) as daemon:
+        daemon.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/pool", "size_bytes": 256 * MIB})
+        with concurrent.futures.ThreadPoolExecutor(16) as pool:
+            list(pool.map(lambda i: volume_make(daemon, "p", f"v{i}", MIB), range(258)))
+        daemon.kill()
+        daemon.wrapper = lambda: ["prlimit", f"--as={1024 * MIB}"]
+        daemon.process = daemon.spawn()
+        wait_until(lambda: limit in status_of(daemon) and [limit in v["status"]["message"] for v in waiting()] == [True, True],
+                   "two volumes that wait at the limit", 60, every_s=0.2)
+        expect_refusal(daemon, limit, "volume", "create", "more", "--size", "1M", "--pools", "p")
+        first = waiting()[0]["name"]
+        daemon.api.volume_delete(first)
+        daemon.api.volume_delete(next(v["name"] for v in daemon.api.volumes() if v["health"] == "healthy"))
+        daemon.wait_ready()
+        expect(len(daemon.api.volumes()) == 256, "volumes are missing")
+
+
+def expect_delay_named(nodes, limit):
+    line = re.compile(rf"^node \S+ delays requests since .*: it has reached its limit on {limit}$", re.M)
+    for node in nodes:
+        wait_until(lambda node=node: line.search(status_of(node)), f"{limit} in the status", every_s=0.2)
+        wait_until(lambda node=node: line.search(why_of(node, "db")), f"{limit} in 'volume why'", every_s=0.2)
+    metric = f'oxbow_resource_delay_seconds{{resource="{limit}"}}'
+    wait_until(lambda: metric in nodes[0].api.call("GET", "/metrics")["text"], "the metric", every_s=0.2)
+
+
+def why_of(node, volume):
+    return subprocess.run([harness.OXBOW, "-s", node.socket, "volume", "why", volume], capture_output=True, text=True, check=True).stdout
+
+
+class LittleMemory(cluster_test.Node):
+    """The first node has 512 requests and 16 MiB of payload for NVMe."""
+
+    def wrapper(self):
+        return ["prlimit", f"--as={2048 * MIB}"] if self.index == 0 else []
+
+
+def nvme_requests_that_wait_at_a_limit_are_named_on_every_node():
+    with cluster(LittleMemory) as (_, nodes):
+        volume_make(nodes[0])
+        volume_make(nodes[0], name="other")
+        nodes[0].oxbow("volume", "limit", "db", "--iops", "20")
+        with bench(nodes[0], "--queues", "8", "--depth", "1000"):
+            expect_delay_named(nodes[:2], "nvme_requests")
+            expect("delays" not in why_of(nodes[1], "other"), "an idle volume is said to be delayed")
+        with bench(nodes[0], "--queues", "1", "--depth", "64", "--block", "512K"):
+            expect_delay_named(nodes[:2], "nvme_payload_bytes")
+        nodes[0].oxbow("volume", "limit", "db", "--none")
+        wait_until(lambda: "delays" not in status_of(nodes[1]), "status without a delay", every_s=0.1)
+
+
 def nbd_requests_beyond_the_limit_wait_and_are_all_answered():
     with harness.scratch_dir() as directory:
         daemon = harness.Daemon(directory)
@@ -104,6 +186,7 @@ def nbd_requests_beyond_the_limit_wait_and_are_all_answered():
                 requests += [(client, client.aio_trim(4096, 4096 * i)) for i in range(200)]
             wait_until(lambda: resource(daemon, "limit_hits_total", "nbd_requests"), "delayed request", every_s=0.05)
             expect(resource(daemon, "used", "nbd_requests") <= 512 + len(clients), "more requests run than the limit")
+            expect_delay_named([daemon], "nbd_requests")
             daemon.oxbow("volume", "limit", "db", "--none")
             for client, cookie in requests:
                 while not client.aio_command_completed(cookie):
@@ -113,6 +196,9 @@ def nbd_requests_beyond_the_limit_wait_and_are_all_answered():
 TESTS = [
     hosts_that_take_all_their_connections_leave_replication_and_the_api_working,
     a_node_with_more_replicas_than_connections_starts_and_names_the_limit,
+    a_node_at_its_limit_on_replicas_gets_no_more_and_the_refusal_names_the_limit,
+    a_node_with_more_volumes_than_its_limit_serves_as_many_and_names_the_limit,
+    nvme_requests_that_wait_at_a_limit_are_named_on_every_node,
     nbd_requests_beyond_the_limit_wait_and_are_all_answered,
 ]
 

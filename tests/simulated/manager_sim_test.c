@@ -2,12 +2,13 @@
  * manager_sim_test.c: a whole node, simulated, whose manager leads a cluster that is only on record: nodes, pools and volumes that others would serve. So
  * there may be ten thousand, and each step of those others is the test's.
  *
- * OXBOW_VOLUMES=N: what a change costs among so many.
+ * OXBOW_NODES=N OXBOW_VOLUMES=N: what a change costs among so many.
  */
 #include "base/test.h"
 #include "doubles/facts_double.h"
 #include "doubles/nodes_double.h"
 
+#include <malloc.h>
 #include <stdio.h>
 #include <time.h>
 
@@ -197,15 +198,12 @@ TEST(a_copy_that_was_given_up_is_not_placed_again_while_it_lingers_in_the_view)
 
 /* ---- what a change costs ---------------------------------------------------------------------------------------------------------------- */
 
-#define CHANGES 200u
+#define CHANGES	    200u
+#define LARGE_NODES 1000000u /* the number of the first; its pool's is twice that */
 
-/* Volumes whose every copy is well. */
-static struct cost {
-	uint32_t volumes;
-	uint64_t looked_at;
-	double one_us,
-		all_us; /* of CPU, of the simulator's whole process, for a change of one volume, and for one that concerns all */
-} cost;
+static struct {
+	uint32_t nodes, volumes;
+} large;
 
 static double cpu_us(void)
 {
@@ -214,54 +212,95 @@ static double cpu_us(void)
 	return (double)t.tv_sec * 1e6 + (double)t.tv_nsec / 1e3;
 }
 
-static uint64_t looked_at(void)
+static struct manager_stats stats_now(void)
 {
 	struct manager_stats s;
 	manager_stats(w.machines[0].manager, &s);
-	CHECK(s.leads && s.changes == 0);
-	return s.volumes;
+	CHECK(s.leads);
+	return s;
 }
 
-static void change_a_volume(uint32_t i)
+/* Every node is the primary of as many, and shares them with all the others. */
+static void large_volume_put(uint32_t number)
 {
-	volume_put(i * 7919 % cost.volumes, 3);
+	uint32_t first = number % large.nodes, step = 1 + number / large.nodes % ((large.nodes - 1) / 2);
+	struct facts_double_volume v = {.number = FIRST_VOLUME + number,
+					.home = LARGE_NODES + first,
+					.size_bytes = 4 * KiB,
+					.wish = {.replicas = 3, .tags = "ssd"},
+					.placed_count = 3,
+					.roles = {VIEW_MEMBER, VIEW_MEMBER, VIEW_MEMBER}};
+	for (uint32_t i = 0; i < 3; i++)
+		v.placed[i] = 2 * LARGE_NODES + (first + i * step) % large.nodes;
+	facts_double_volume(&records, &v);
 }
 
-static void change_a_node(uint32_t i)
+/* What a node does at every start. */
+static void table_measure(void)
 {
-	facts_double_node(&records, NODE, i % 2 ? DUTY_SERVES : DUTY_CORDONED);
-}
-
-/* CPU for each of so many changes, once the node has seen it. */
-static double change_us(void (*change)(uint32_t i), uint32_t count)
-{
+	struct facts table;
+	uint64_t read_revision;
+	size_t before_bytes = mallinfo2().uordblks;
 	double began_us = cpu_us();
-	for (uint32_t i = 0; i < count; i++) {
-		change(i);
+	facts_init(&table);
+	CHECK_OK(node_facts_read(w.machines[0].node, meta, &table, &read_revision));
+	printf("   table = %.1f MiB\n", (double)(mallinfo2().uordblks - before_bytes) / MiB);
+	printf("   reading it = %.0f ms\n", (cpu_us() - began_us) / 1000);
+	facts_clear(&table);
+}
+
+static void large_main(void *rt)
+{
+	const struct uuid node_id = facts_double_id(LARGE_NODES);
+	cluster_begin(rt);
+	for (uint32_t i = 0; i < large.nodes; i++) {
+		facts_double_node(&records, LARGE_NODES + i, DUTY_SERVES);
+		facts_double_pool(&records, 2 * LARGE_NODES + i, LARGE_NODES + i, "ssd", false, false);
+	}
+	for (uint32_t i = 0; i < large.volumes; i++)
+		large_volume_put(i);
+	catch_up();
+	table_measure();
+
+	uint64_t before = stats_now().volumes;
+	double began_us = cpu_us();
+	for (uint32_t i = 0; i < CHANGES; i++) {
+		large_volume_put(i * 7919 % large.volumes);
 		catch_up();
 	}
-	return (cpu_us() - began_us) / count;
-}
+	printf("   a change of a volume = %.0f us\n", (cpu_us() - began_us) / CHANGES);
+	uint64_t examined = stats_now().volumes - before;
+	CHECK(examined >= CHANGES && examined <= 2 * CHANGES); /* its record, and its view */
 
-static void cost_main(void *rt)
-{
-	cluster_begin(rt);
-	for (uint32_t i = 0; i < cost.volumes; i++)
-		volume_put(i, 3);
-	catch_up();
-	uint64_t before = looked_at();
-	cost.one_us = change_us(change_a_volume, CHANGES);
-	cost.looked_at = looked_at() - before;
-	cost.all_us = change_us(change_a_node, CHANGES / 10);
+	const struct fact_load load = *facts_load(node_facts(w.machines[0].node), &node_id);
+	CHECK(load.use_count <= 4 * large.volumes / large.nodes);
+	before = stats_now().volumes;
+	began_us = cpu_us();
+	for (uint32_t i = 0; i < CHANGES; i++) {
+		facts_double_node(&records, LARGE_NODES, i % 2 ? DUTY_SERVES : DUTY_CORDONED);
+		catch_up();
+	}
+	printf("   a change of a node = %.0f us\n", (cpu_us() - began_us) / CHANGES);
+	printf("   it concerns = %u volumes\n", load.use_count);
+	CHECK_EQ(stats_now().volumes - before, CHANGES * load.use_count);
+	CHECK_EQ(stats_now().changes, 0);
+
+	char key[FACT_KEY_SIZE];
+	fact_key(key, "alive", &node_id);
+	began_us = cpu_us();
+	record_put(NULL, key, NULL, 0);
+	fiber_sleep(2 * FAIL_OVER_NS);
+	printf("   its death = %.0f ms\n", (cpu_us() - began_us) / 1000);
+	CHECK_EQ(stats_now().changes, load.homes);
+	CHECK_EQ(facts_load(node_facts(w.machines[0].node), &node_id)->homes, 0);
 	w.is_done = true;
 }
 
-TEST(a_change_of_one_volume_is_looked_at_for_that_volume_however_many_there_are)
+TEST(in_a_large_cluster_only_the_volumes_that_a_change_concerns_are_examined)
 {
-	const char *volumes = getenv("OXBOW_VOLUMES");
-	cost.volumes = volumes ? (uint32_t)strtoul(volumes, NULL, 10) : 1000;
-	run(cost_main);
-	printf("   %u volumes: %.1f us of CPU for a change of one, %.0f us for one of a node\n", cost.volumes,
-	       cost.one_us, cost.all_us);
-	CHECK(cost.looked_at >= CHANGES && cost.looked_at <= 2 * CHANGES); /* its record, and its view */
+	const char *nodes = getenv("OXBOW_NODES"), *volumes = getenv("OXBOW_VOLUMES");
+	large.nodes = nodes ? (uint32_t)strtoul(nodes, NULL, 10) : 20;
+	large.volumes = volumes ? (uint32_t)strtoul(volumes, NULL, 10) : 1000;
+	CHECK(large.nodes >= 3 && large.volumes >= large.nodes && large.volumes < LARGE_NODES - FIRST_VOLUME);
+	run(large_main);
 }

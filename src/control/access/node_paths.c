@@ -197,6 +197,14 @@ static int path_note_get(void *ctx, const struct uuid *volume_id, enum pool_note
 	return node_note_get(ctx, volume_id, kind, data, len_bytes);
 }
 
+/* An admin queue and an I/O queue each. */
+static uint32_t path_replication_connections(void *ctx)
+{
+	const struct node *n = ctx;
+	const struct fact_load *load = facts_load(&n->meta->facts, &n->id);
+	return load ? 2 * load->remote_replicas : 0;
+}
+
 struct nvmf_paths node_nvme_paths(struct node *n)
 {
 	return (struct nvmf_paths){.ctx = n,
@@ -205,6 +213,7 @@ struct nvmf_paths node_nvme_paths(struct node *n)
 				   .find_snapshot = path_find_snapshot,
 				   .volumes_walk = path_volumes_walk,
 				   .addresses_walk = path_addresses_walk,
+				   .replication_connections = path_replication_connections,
 				   .note_get = path_note_get};
 }
 

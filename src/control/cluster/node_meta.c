@@ -238,7 +238,8 @@ static bool node_differs(const struct fact_node *was, const struct fact_node *is
 	return !was || uuid_is_nil(&was->ask_key) || strcmp(was->name, is->name) != 0 ||
 	       strcmp(was->zone, is->zone) != 0 || was->address_count != is->address_count ||
 	       !uuid_equal(&was->boot_id, &is->boot_id) || !was->enforces_leases ||
-	       was->is_restarting != is->is_restarting ||
+	       was->is_restarting != is->is_restarting || was->volumes_max != is->volumes_max ||
+	       was->replicas_max != is->replicas_max ||
 	       memcmp(was->addresses, is->addresses, sizeof(is->addresses)) != 0;
 }
 
@@ -248,6 +249,8 @@ static void node_describe(const struct node *n, struct fact_node *out)
 	*out = (struct fact_node){.id = n->id,
 				  .boot_id = n->options.boot_id,
 				  .enforces_leases = true,
+				  .volumes_max = n->options.volumes_max,
+				  .replicas_max = n->options.replicas_max,
 				  .is_restarting = n->access->leases.is_restarting};
 	snprintf(out->name, sizeof(out->name), "%s", n->name);
 	snprintf(out->zone, sizeof(out->zone), "%s", n->options.zone ? n->options.zone : "");

@@ -13,7 +13,7 @@
 static void node_describe(const struct node *n, const struct fact_node *f, struct node_info *out)
 {
 	const struct fact_pool *p;
-	const struct fact_volume *v;
+	const struct fact_load *load = facts_load(&n->meta->facts, &f->id);
 	*out = (struct node_info){.id = f->id, .is_this = uuid_equal(&f->id, &n->id)};
 	snprintf(out->name, sizeof(out->name), "%s", f->name);
 	out->lacks_address = node_lacks_address(n, f);
@@ -24,8 +24,7 @@ static void node_describe(const struct node *n, const struct fact_node *f, struc
 	out->is_alive = node_is_alive(n, &f->id);
 	list_for_each (p, &n->meta->facts.pools, link)
 		out->pool_count += uuid_equal(&p->node_id, &f->id);
-	list_for_each (v, &n->meta->facts.volumes, link)
-		out->volume_count += uuid_equal(&v->home_id, &f->id);
+	out->volume_count = load ? load->homes : 0;
 }
 
 void node_walk(const struct node *n, bool (*fn)(void *ctx, const struct node_info *i), void *ctx)
@@ -80,7 +79,8 @@ static bool has_volumes(const struct node *n, const struct fact_pool *f)
 
 static void pool_describe(const struct node *n, const struct fact_pool *f, struct node_pool_record *out)
 {
-	const struct fact_view *view;
+	const struct fact_load *load = facts_load(&n->meta->facts, &f->id);
+	const struct fact_use *use;
 	*out = (struct node_pool_record){.id = f->id,
 					 .node_id = f->node_id,
 					 .is_open = f->is_open,
@@ -92,8 +92,10 @@ static void pool_describe(const struct node *n, const struct fact_pool *f, struc
 	memcpy(out->name, f->name, sizeof(out->name));
 	memcpy(out->tags, f->tags, sizeof(out->tags));
 	node_call(n, &f->node_id, out->node_name);
-	list_for_each (view, &n->meta->facts.views, link)
-		out->copy_count += mirrored_has_copy(n, &view->volume_id, &f->id);
+	if (!load)
+		return;
+	list_for_each (use, &load->uses, link)
+		out->copy_count += mirrored_has_copy(n, &use->volume->id, &f->id);
 }
 
 static int pool_record(struct node *n, const struct uuid *id, const char *tags, const bool *is_evacuating,

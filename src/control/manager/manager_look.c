@@ -4,7 +4,8 @@
  * A look does not suspend: it sees one moment. What it costs grows with what has changed, and not with what there is:
  *
  *     since the last look                                   it decides for
- *     a node or a pool came, went or changed; who leads       every volume
+ *     all records were read again; it leads, or no longer      every volume
+ *     a node or a pool came, went or changed                   the volumes that use it, and those that wait for something
  *     a volume's own record or view                            that volume
  *     a pool has more room                                     those that found none
  *     fewer volumes are being given a copy                     the next in the queue
@@ -16,6 +17,7 @@
 #include "control/manager/manager_impl.h"
 
 #include "base/log.h"
+#include "control/record/node_bounds.h"
 
 #define RETRY_MIN_NS (100 * NS_PER_MS)
 #define RETRY_MAX_NS (30 * NS_PER_S)
@@ -201,7 +203,7 @@ static void decide_add(struct manager *m, struct picture *p, const struct fact_v
 	if (!pool || f->placed_count == VIEW_REPLICAS_MAX) {
 		manager_say_nowhere(m->node, f, facts, &tally, &out->condition);
 		out->wait = WAITS_FOR_ROOM;
-		if (tally.full && p->filling)
+		if ((tally.full && p->filling) || tally.limited)
 			out->until_ns = p->now_ns + INCOMING_NS;
 		return;
 	}
@@ -275,6 +277,11 @@ static void decide(struct manager *m, struct picture *p, const struct fact_volum
 		 : step.wants_room	    ? WAITS_FOR_ROOM
 					    : WAITS_FOR_ITSELF;
 	d.until_ns = step.until_ns;
+	/* Nothing tells when a node that is at its limit could take the primary again. */
+	for (uint32_t i = 0; facts.home_must_go && i < facts.copy_count; i++) {
+		if (!bounds_volumes_left(p->facts, &facts.copies[i].node_id))
+			d.until_ns = u64_min(d.until_ns, p->now_ns + INCOMING_NS);
+	}
 	m->stats.volumes++;
 	if (!manager_say(m->node, p, f, &facts, &step, &d.condition))
 		d.condition.reason = NULL;
@@ -305,7 +312,7 @@ static void see_again(struct manager *m, struct picture *p, struct managed *v)
 		managed_free(m, v);
 }
 
-/* Those of a list whose time has come, who wait for room if there is more of it, or who are none any more. */
+/* Those of a list whose time has come, who wait for room if there is more of it, or who are none any more; all after a change of a node or pool. */
 static void see_waiting(struct manager *m, struct picture *p, struct list *from, bool has_room)
 {
 	struct list waiting;
@@ -313,7 +320,8 @@ static void see_waiting(struct manager *m, struct picture *p, struct list *from,
 	list_init(&waiting);
 	list_splice_tail(&waiting, from);
 	while ((v = list_pop(&waiting, struct managed, link))) {
-		bool is_due = v->until_ns <= p->now_ns || (has_room && v->wait == WAITS_FOR_ROOM);
+		bool is_due = v->until_ns <= p->now_ns || (has_room && v->wait == WAITS_FOR_ROOM) ||
+			      p->facts->change_of_all > m->seen;
 		list_add_tail(from, &v->link);
 		if ((is_due && v->look != m->stats.looks) || !facts_volume(p->facts, &v->id))
 			see_again(m, p, v);
@@ -332,7 +340,7 @@ static void see(struct manager *m, struct picture *p, bool is_all)
 {
 	bool has_room = p->facts->change_of_room > m->seen;
 	see_changed(m, p, is_all ? 0 : m->seen);
-	if (is_all || has_room || p->now_ns >= m->next_ns) {
+	if (is_all || has_room || p->facts->change_of_all > m->seen || p->now_ns >= m->next_ns) {
 		m->next_ns = UINT64_MAX;
 		see_waiting(m, p, &m->managed, has_room);
 		see_waiting(m, p, &m->queue, has_room);
@@ -352,7 +360,7 @@ uint64_t manager_look(struct manager *m)
 	if (!facts)
 		return rt_now_ns(rt) + AWAY_NS;
 	picture_make(&p, &m->options, facts, node_id(m->node), rt_now_exact_ns(rt));
-	see(m, &p, is_all || facts->change_of_all > m->seen);
+	see(m, &p, is_all || facts->change_of_table > m->seen);
 	m->seen = facts->changes;
 	uint64_t until_ns = list_empty(&m->queue) ? m->next_ns : u64_min(m->next_ns, p.filling_until_ns);
 	if (!leads && uuid_equal(&facts->leader_id, node_id(m->node))) /* its lease is being renewed */

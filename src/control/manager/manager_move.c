@@ -3,6 +3,7 @@
  * primary builds the new replica, and removes the one it replaces once every placed replica is in sync (volume/mirrored/mirrored_place.c).
  */
 #include "control/manager/manager_impl.h"
+#include "control/record/node_bounds.h"
 #include "control/record/pool_ref.h"
 
 #define RECORD_TRIES 5u
@@ -47,7 +48,7 @@ static int suits(const struct manager *m, const struct fact_volume *next, const 
 		why_hint(why, "choose a larger one; 'oxbow node pools' lists them");
 		return OXE_NOSPC;
 	}
-	return 0;
+	return bounds_replicas_check(node_facts(m->node), &next->home_id, pool_id, 1, why);
 }
 
 /* The record with a replica in d->id, in place of the one in d->from_id unless that is nil. */

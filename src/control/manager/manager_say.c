@@ -136,6 +136,8 @@ void placement_tally_text(const struct placement_tally *t, const struct volume_w
 		   "already has a replica or shares a failure domain with one",
 		   "already have a replica or share a failure domain with one");
 	used = add(text, size_bytes, used, t->full, "is too full", "are too full");
+	used = add(text, size_bytes, used, t->limited, "is on a node that has reached its limit on replicas",
+		   "are on nodes that have reached their limit on replicas");
 	used = add(text, size_bytes, used, t->untagged, lacks, lack);
 	used = add(text, size_bytes, used, t->closed_for[CLOSED_CORDONED], "is on a cordoned node",
 		   "are on cordoned nodes");

@@ -1,6 +1,8 @@
 /* picture.c: see picture.h. */
 #include "control/manager/picture.h"
 
+#include "control/record/node_bounds.h"
+
 #define STEADY_TIMES 60u /* the time for which a home may be silent: then what was before does not count */
 
 struct picture_node {
@@ -9,7 +11,7 @@ struct picture_node {
 	const char *zone;
 	bool lives;
 	enum node_duty duty;
-	uint32_t homes;
+	uint32_t homes, homes_max; /* homes_max 0: no bound */
 };
 
 static struct placement_pool *pool_find(const struct picture *p, const struct uuid *id)
@@ -58,7 +60,8 @@ static void nodes_make(struct picture *p)
 		*n = (struct picture_node){.id = f->id,
 					   .zone = f->zone,
 					   .lives = node_lives(p, &f->id, &since_ns),
-					   .duty = f->duty};
+					   .duty = f->duty,
+					   .homes_max = f->volumes_max};
 		const struct fact_load *load = facts_load(p->facts, &n->id);
 		n->homes = load ? load->homes : 0;
 		htab_insert(&p->nodes_by_id, &n->by_id, uuid_hash(&n->id));
@@ -87,6 +90,7 @@ static void pools_make(struct picture *p)
 						.is_away = !f->is_open || !node || !node->lives,
 						.is_closed = is_to_be_emptied(f) || !node ||
 							     node->duty != DUTY_SERVES,
+						.is_limited = !bounds_replicas_left(p->facts, &f->node_id),
 						.size_bytes = f->size_bytes,
 						.free_bytes = f->is_full ? 0 : f->free_bytes,
 						.promised_bytes = load ? load->promised_bytes : 0};
@@ -209,7 +213,8 @@ static struct managed_copy *copy_add(const struct picture *p, struct manager_fac
 	c->room_bytes = most - u64_min(most, pool->promised_bytes);
 	const struct fact_pool *f = facts_pool(p->facts, pool_id);
 	c->must_go = is_to_be_emptied(f) || (node && node->duty == DUTY_DRAINING);
-	c->may_serve = node && node->lives && node->duty == DUTY_SERVES;
+	c->may_serve = node && node->lives && node->duty == DUTY_SERVES &&
+		       (!node->homes_max || node->homes < node->homes_max);
 	c->in_maintenance = node && node->duty == DUTY_MAINTENANCE;
 	c->homes = node ? node->homes : 0;
 	return c;
@@ -318,6 +323,7 @@ static const struct placement_pool *place(const struct picture *p, const struct 
 		origin_pools[VIEW_REPLICAS_MAX];
 	struct placement_need need = {.wish = &v->wish,
 				      .size_bytes = v->size_bytes,
+				      .primary_id = v->home_id,
 				      .only_node_id = only_node_id,
 				      .copies = copies,
 				      .held = held,

@@ -64,10 +64,12 @@ static bool fits(const struct placement_pool *p, const struct placement_need *ne
 static bool may_take(const struct placement_pool *p, const struct placement_need *need,
 		     struct placement_tally *tally)
 {
+	bool is_limited = p->is_limited && !uuid_equal(&p->node_id, &need->primary_id);
 	uint32_t *const why_not = p->is_away				   ? &tally->away
 				  : p->is_closed			   ? &tally->closed
 				  : !tags_cover(p->tags, need->wish->tags) ? &tally->untagged
 				  : is_near_a_copy(p, need)		   ? &tally->near
+				  : is_limited				   ? &tally->limited
 				  : !fits(p, need)			   ? &tally->full
 									   : NULL;
 	if (why_not)

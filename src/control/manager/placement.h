@@ -6,6 +6,7 @@
  *     it is evacuated or damaged, or its node takes nothing new   closed
  *     it has not all the tags that are wanted                     untagged
  *     the volume has a copy in it, or one that stays too near      near
+ *     its node, unless it is the primary, has all its replicas    limited
  *     what was promised there would be more than may be           full
  *     the volume's data does not fit into its free space          full
  *
@@ -33,6 +34,7 @@ struct placement_pool {
 	const char *zone; /* of its node; "" is one of its own */
 	const char *tags;
 	bool is_away, is_closed;
+	bool is_limited; /* its node takes no more replicas of other primaries (node_bounds.h) */
 	enum placement_closure closure; /* if is_closed */
 	uint64_t size_bytes, free_bytes,
 		promised_bytes;	 /* promised: the sizes of all volumes with a copy there */
@@ -43,6 +45,7 @@ struct placement_pool {
 struct placement_need {
 	const struct volume_wish *wish;
 	uint64_t size_bytes;
+	struct uuid primary_id;
 	const struct uuid *only_node_id;      /* NULL: on any */
 	const struct placement_pool **copies; /* that stay: the next one is to be apart from them */
 	const struct uuid *held,
@@ -58,7 +61,7 @@ struct placement_need {
 };
 
 struct placement_tally {
-	uint32_t pools, away, closed, untagged, near, full;
+	uint32_t pools, away, closed, untagged, near, limited, full;
 	uint32_t closed_for[CLOSED_KINDS]; /* they add up to `closed` */
 };
 

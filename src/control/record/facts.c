@@ -6,7 +6,7 @@
 
 /* ---- the table ----------------------------------------------------------------------------------------------------------- */
 
-/* What every fact begins with, but for reaps, which only have the link. */
+/* What every fact begins with. */
 struct fact {
 	struct list link;
 	struct hnode by_id;
@@ -24,9 +24,10 @@ IS_FACT(fact_view, volume_id);
 IS_FACT(fact_load, id);
 IS_FACT(fact_lease, volume_id);
 IS_FACT(fact_local, volume_id);
+IS_FACT(fact_reap, volume_id);
 IS_FACT(fact_attachment, volume_id); /* of which there may be several of one id */
 
-enum fact_kind { NODE, SIGN, POOL, VOLUME, VIEW, LOAD, ATTACHMENT, LEASE, LOCAL, FACT_KINDS };
+enum fact_kind { NODE, SIGN, POOL, VOLUME, VIEW, LOAD, ATTACHMENT, LEASE, LOCAL, REAP, FACT_KINDS };
 
 void facts_init(struct facts *f)
 {
@@ -46,9 +47,9 @@ void facts_init(struct facts *f)
 
 static struct list *list_of(struct facts *f, enum fact_kind kind)
 {
-	struct list *const lists[FACT_KINDS] = {&f->nodes,	 &f->signs,  &f->pools,
-						&f->volumes,	 &f->views,  &f->loads,
-						&f->attachments, &f->leases, &f->locals};
+	struct list *const lists[FACT_KINDS] = {&f->nodes,  &f->signs, &f->pools,	&f->volumes,
+						&f->views,  &f->loads, &f->attachments, &f->leases,
+						&f->locals, &f->reaps};
 	return lists[kind];
 }
 
@@ -88,17 +89,16 @@ static void *fact_take(struct facts *f, struct fact *fact)
 
 void facts_clear(struct facts *f)
 {
-	struct fact_reap *reap;
 	struct fact_volume *volume;
-	list_for_each (volume, &f->volumes, link)
+	list_for_each (volume, &f->volumes, link) {
 		htab_remove(&f->volumes_by_name, &volume->by_name);
+		free(volume->uses);
+	}
 	for (enum fact_kind kind = NODE; kind < FACT_KINDS; kind++) {
 		struct list *list = list_of(f, kind);
 		while (!list_empty(list))
 			free(fact_take(f, list_first(list, struct fact, link)));
 	}
-	while ((reap = list_pop(&f->reaps, struct fact_reap, link)))
-		free(reap);
 	htab_free(&f->by_id);
 	htab_free(&f->volumes_by_name);
 	facts_init(f);
@@ -192,9 +192,9 @@ const struct fact_volume *facts_volume_named(const struct facts *f, const char *
 const struct fact_reap *facts_reap(const struct facts *f, const struct uuid *pool_id,
 				   const struct uuid *volume_id)
 {
-	const struct fact_reap *r;
-	list_for_each (r, &f->reaps, link) {
-		if (uuid_equal(&r->pool_id, pool_id) && uuid_equal(&r->volume_id, volume_id))
+	for (struct hnode *n = htab_first(&f->by_id, hash_of(REAP, volume_id)); n; n = htab_next(n)) {
+		const struct fact_reap *r = container_of(n, struct fact_reap, by_id);
+		if (uuid_equal(&r->volume_id, volume_id) && (!pool_id || uuid_equal(&r->pool_id, pool_id)))
 			return r;
 	}
 	return NULL;
@@ -270,7 +270,6 @@ void fact_unplace(struct fact_volume *v, const struct uuid *pool_id)
 /* Of what there is of it: record, view, both or neither. */
 struct share {
 	struct uuid home_id, pools[2 * VIEW_REPLICAS_MAX];
-	uint64_t size_bytes;
 	uint32_t count;
 	bool is_arriving;
 };
@@ -287,7 +286,6 @@ static bool share_has(const struct share *s, const struct uuid *pool_id)
 static void share_of(const struct fact_volume *v, const struct fact_view *view, struct share *out)
 {
 	out->home_id = v->home_id;
-	out->size_bytes = v->size_bytes;
 	out->count = 0;
 	out->is_arriving = false;
 	for (uint32_t i = 0; view && i < view->count; i++) {
@@ -303,27 +301,98 @@ static void share_of(const struct fact_volume *v, const struct fact_view *view, 
 	}
 }
 
-/* One without a load is made when it gets one, and goes with it. */
-static void load_change(struct facts *f, const struct uuid *id, uint64_t promised_bytes, uint32_t homes,
-			bool more)
+/* The volume's use of that pool or node. A load is made with its first use, and freed with its last. */
+static struct fact_use *use_get(struct facts *f, struct fact_volume *v, const struct uuid *id)
 {
+	for (uint32_t i = 0; i < v->use_count; i++) {
+		if (uuid_equal(&v->uses[i].load->id, id))
+			return &v->uses[i];
+	}
 	struct fact_load *load = fact_find(f, LOAD, id);
 	if (!load) {
 		load = mem_zalloc(sizeof(*load));
 		load->id = *id;
+		list_init(&load->uses);
 		fact_insert(f, LOAD, load);
 	}
-	load->promised_bytes += more ? promised_bytes : -promised_bytes;
-	load->homes += more ? homes : -homes;
-	if (!load->promised_bytes && !load->homes)
-		free(fact_take(f, (struct fact *)load));
+	struct fact_use *use = &v->uses[v->use_count++];
+	*use = (struct fact_use){.load = load, .volume = v};
+	list_add_tail(&load->uses, &use->link);
+	load->use_count++;
+	return use;
 }
 
-static void share_count(struct facts *f, const struct share *s, bool more)
+static void uses_add(struct facts *f, struct fact_volume *v, const struct share *s)
 {
-	load_change(f, &s->home_id, 0, 1, more);
-	for (uint32_t i = 0; i < s->count; i++)
-		load_change(f, &s->pools[i], s->size_bytes, 0, more);
+	assert(!v->uses && !v->use_count);
+	v->uses = mem_alloc((1 + 2 * s->count) * sizeof(*v->uses)); /* the primary; each pool and its node */
+	struct fact_use *home = use_get(f, v, &s->home_id);
+	home->is_home = true;
+	for (uint32_t i = 0; i < s->count; i++) {
+		const struct fact_pool *pool = facts_pool(f, &s->pools[i]);
+		use_get(f, v, &s->pools[i])->is_pool = true;
+		if (!pool || uuid_equal(&pool->node_id, &s->home_id))
+			continue;
+		use_get(f, v, &pool->node_id)->remote_replicas++;
+		home->remote_replicas++;
+	}
+	for (const struct fact_use *use = v->uses; use < v->uses + v->use_count; use++) {
+		use->load->promised_bytes += use->is_pool ? v->size_bytes : 0;
+		use->load->homes += use->is_home;
+		use->load->remote_replicas += use->remote_replicas;
+	}
+}
+
+static void uses_remove(struct facts *f, struct fact_volume *v)
+{
+	for (uint32_t i = 0; i < v->use_count; i++) {
+		struct fact_use *use = &v->uses[i];
+		struct fact_load *load = use->load;
+		load->promised_bytes -= use->is_pool ? v->size_bytes : 0;
+		load->homes -= use->is_home;
+		load->remote_replicas -= use->remote_replicas;
+		list_del(&use->link);
+		if (--load->use_count > 0)
+			continue;
+		assert(!load->promised_bytes && !load->homes && !load->remote_replicas);
+		free(fact_take(f, (struct fact *)load));
+	}
+	free(v->uses);
+	v->uses = NULL;
+	v->use_count = 0;
+}
+
+static void volume_changed(struct facts *f, struct fact_volume *v)
+{
+	v->change = f->changes;
+	list_del(&v->link);
+	list_add_tail(&f->volumes, &v->link);
+}
+
+/* A node or pool came, went or changed, which is a change of the volumes that use it. */
+static void users_changed(struct facts *f, const struct uuid *id)
+{
+	const struct fact_load *load = facts_load(f, id);
+	const struct fact_use *use;
+	f->change_of_all = ++f->changes;
+	if (!load)
+		return;
+	list_for_each (use, &load->uses, link)
+		volume_changed(f, use->volume);
+}
+
+/* The pool has another node now, or none. Each volume that is counted again moves to the end of the pool's list. */
+static void users_count_again(struct facts *f, const struct uuid *pool_id)
+{
+	const struct fact_load *load = facts_load(f, pool_id);
+	for (uint32_t left = load ? load->use_count : 0; left > 0; left--) {
+		struct share share;
+		load = facts_load(f, pool_id);
+		struct fact_volume *v = list_first(&load->uses, struct fact_use, link)->volume;
+		share_of(v, facts_view(f, &v->id), &share);
+		uses_remove(f, v);
+		uses_add(f, v, &share);
+	}
 }
 
 static void share_take(struct facts *f, const struct uuid *volume_id, struct share *was)
@@ -333,7 +402,7 @@ static void share_take(struct facts *f, const struct uuid *volume_id, struct sha
 	if (!v)
 		return;
 	share_of(v, facts_view(f, volume_id), was);
-	share_count(f, was, false);
+	uses_remove(f, v);
 	list_del(&v->arriving);
 }
 
@@ -345,12 +414,10 @@ static void share_give(struct facts *f, const struct uuid *volume_id, const stru
 	f->changes++;
 	if (v) {
 		share_of(v, facts_view(f, volume_id), &is);
-		share_count(f, &is, true);
+		uses_add(f, v, &is);
 		if (is.is_arriving)
 			list_add_tail(&f->arriving, &v->arriving);
-		v->change = f->changes;
-		list_del(&v->link);
-		list_add_tail(&f->volumes, &v->link);
+		volume_changed(f, v);
 	}
 	for (uint32_t i = 0; i < was->count; i++) {
 		if (!share_has(&is, &was->pools[i]))
@@ -437,11 +504,10 @@ void facts_take(struct facts *f, struct facts *from, uint64_t now_ns)
 	from->known_ns = f->known_ns ? f->known_ns : now_ns;
 	uint64_t changes = f->changes + from->changes + 1;
 	facts_clear(f);
-	f->changes = f->change_of_all = f->change_of_room = changes;
+	f->changes = f->change_of_table = f->change_of_all = f->change_of_room = changes;
 	for (enum fact_kind kind = NODE; kind < FACT_KINDS; kind++)
 		list_splice_tail(list_of(f, kind), list_of(from, kind));
 	list_splice_tail(&f->arriving, &from->arriving);
-	list_splice_tail(&f->reaps, &from->reaps);
 	f->by_id = from->by_id;
 	f->volumes_by_name = from->volumes_by_name;
 	f->leader_id = from->leader_id;
@@ -524,16 +590,11 @@ static int volume_apply(struct facts *f, const struct meta_entry *e, const struc
 	return err;
 }
 
-static void all_changed(struct facts *f)
-{
-	f->change_of_all = ++f->changes;
-}
-
 static int node_apply(struct facts *f, const struct meta_entry *e, const struct uuid *id, const struct js *o,
 		      uint64_t now_ns)
 {
 	uint64_t ended_ns = maintenance_end_ns(facts_node(f, id), now_ns);
-	all_changed(f);
+	users_changed(f, id);
 	free(fact_take(f, fact_find(f, NODE, id)));
 	if (!o)
 		return 0;
@@ -570,12 +631,15 @@ static int pool_apply(struct facts *f, const struct meta_entry *e, const struct 
 	if (!err && was && is && is_same_but_fuller(was, is))
 		f->change_of_room = ++f->changes;
 	else
-		all_changed(f);
+		users_changed(f, id);
+	bool has_same_node = !err && was && is && uuid_equal(&was->node_id, &is->node_id);
 	free(was);
 	if (err)
 		free(is);
 	else if (is)
 		fact_insert(f, POOL, is);
+	if (!has_same_node)
+		users_count_again(f, id);
 	return err;
 }
 
@@ -592,7 +656,7 @@ static void sign_apply(struct facts *f, const struct meta_entry *e, const struct
 	}
 	if (sign->is_there == e->deleted) {
 		sign->since_ns = now_ns;
-		all_changed(f);
+		users_changed(f, id);
 	}
 	sign->is_there = !e->deleted;
 	sign->revision = e->deleted ? 0 : e->mod_revision;
@@ -601,7 +665,7 @@ static void sign_apply(struct facts *f, const struct meta_entry *e, const struct
 
 static int leader_apply(struct facts *f, const struct meta_entry *e, const struct js *o)
 {
-	all_changed(f);
+	f->change_of_all = ++f->changes;
 	f->leader_id = (struct uuid){0};
 	f->leader_revision = o ? e->mod_revision : 0;
 	f->leader_lease = o ? e->lease : 0;
@@ -613,19 +677,15 @@ static int reap_apply(struct facts *f, const struct meta_entry *e, const char *r
 	struct uuid pool_id, volume_id;
 	if (fact_pair_parse(rest, &pool_id, &volume_id))
 		return OXE_CORRUPT;
-	struct fact_reap *r = (struct fact_reap *)(uintptr_t)facts_reap(f, &pool_id, &volume_id);
-	if (r)
-		list_del(&r->link);
-	free(r);
+	free(fact_take(f, (struct fact *)(uintptr_t)facts_reap(f, &pool_id, &volume_id)));
 	if (!o)
 		return 0;
-	r = mem_zalloc(sizeof(*r));
-	list_init(&r->link);
+	struct fact_reap *r = mem_zalloc(sizeof(*r));
 	r->pool_id = pool_id;
 	r->volume_id = volume_id;
 	r->revision = e->mod_revision;
 	r->begun = js_true(js_get(o, "begun"));
-	list_add_tail(&f->reaps, &r->link);
+	fact_insert(f, REAP, r);
 	return 0;
 }
 

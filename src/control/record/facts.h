@@ -3,7 +3,8 @@
  *
  *     key                    value                                                         written by
  *     format                 {"format": 1}                                                 whoever comes first
- *     node/NODE              {"format", "name", "addresses": [...], "zone", "duty", "ask_key"}  that node, when they change; duty: people
+ *     node/NODE              {"format", "name", "addresses": [...], "zone", "duty", "ask_key",  that node, when they change; duty: people
+ *                             "volumes_max", "replicas_max"}
  *     alive/NODE             {"format", "node", "lease"}, under that lease                 that node: it lives
  *     leader                 the same                                                      whose manager acts (control/manager)
  *     pool/POOL              {"format", "name", "node", "is_open", "size_bytes",           the node that has it; tags, evacuating: people
@@ -70,6 +71,8 @@ struct fact_node {
 	struct uuid boot_id;
 	bool enforces_leases; /* 0.1.0 does not */
 	bool is_restarting;   /* it stopped on request, and has not started again */
+	uint32_t volumes_max,
+		replicas_max; /* bounds on fact_load's homes and remote_replicas; 0: it has none */
 };
 
 /* Of a node: that it lives, or lived. */
@@ -129,8 +132,10 @@ struct fact_volume {
 	struct hnode by_id;
 	struct uuid id, home_id;
 	struct hnode by_name;
-	struct list arriving;	/* on facts.arriving */
-	uint64_t change;	/* of its record or its view (facts.changes) */
+	struct list arriving;  /* on facts.arriving */
+	uint64_t change;       /* of its record, its view, or one of its nodes or pools (facts.changes) */
+	struct fact_use *uses; /* the table's */
+	uint32_t use_count;
 	struct uuid leaving_id; /* the home before, until it has let go; nil: there is none */
 	uint64_t revision, size_bytes, created_wall_ns;
 	uint32_t lba_bytes;
@@ -175,11 +180,25 @@ struct fact_load {
 	uint64_t
 		promised_bytes; /* of a pool: the sizes of those that have a copy there, or are to have one */
 	uint32_t homes;		/* of a node */
+	uint32_t
+		remote_replicas; /* of a node: those it holds for other primaries, and its volumes' on other nodes */
+	struct list uses;	 /* struct fact_use: one for each of those volumes */
+	uint32_t use_count;
+};
+
+/* One volume's part of a load. */
+struct fact_use {
+	struct list link;
+	struct fact_load *load;
+	struct fact_volume *volume;
+	bool is_pool, is_home;
+	uint32_t remote_replicas;
 };
 
 struct fact_reap {
 	struct list link;
-	struct uuid pool_id, volume_id;
+	struct hnode by_id;
+	struct uuid volume_id, pool_id;
 	uint64_t revision;
 	bool begun; /* the copy may be gone already */
 };
@@ -222,11 +241,13 @@ struct facts {
 		attachments; /* volumes: what changed last is last */
 	struct list
 		arriving; /* volumes that are to have a copy somewhere, and have none there that is up to date */
-	struct htab by_id; /* of all but reaps */
+	struct htab by_id;
 	struct htab volumes_by_name;
-	/* Changes are counted, so that who has seen the table need not look at all of it again: a volume has its last one in `change`, and those
-	 * below concern every volume, and whoever found no room in a pool. */
-	uint64_t changes, change_of_all, change_of_room;
+	/* Changes are counted, so that who has seen the table need not look at all of it again: a volume has its last one in `change`. */
+	uint64_t changes;
+	uint64_t change_of_table;     /* all records were read again */
+	uint64_t change_of_all;	      /* any node or pool came, went or changed */
+	uint64_t change_of_room;      /* a pool may have more free space */
 	uint64_t change_of_placement; /* a volume got another primary, or replicas in other pools */
 	struct uuid leader_id;	      /* nil: there is none */
 	uint64_t leader_revision, leader_lease, known_ns; /* known: since when there is a table at all */
@@ -250,6 +271,7 @@ const struct fact_volume *facts_volume(const struct facts *f, const struct uuid 
 const struct fact_volume *facts_volume_named(const struct facts *f, const char *name);
 const struct fact_view *facts_view(const struct facts *f, const struct uuid *volume_id);
 const struct fact_load *facts_load(const struct facts *f, const struct uuid *pool_or_node_id);
+/* pool_id NULL: in any pool. */
 const struct fact_reap *facts_reap(const struct facts *f, const struct uuid *pool_id,
 				   const struct uuid *volume_id);
 const struct fact_lease *facts_lease(const struct facts *f, const struct uuid *volume_id);

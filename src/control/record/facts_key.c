@@ -74,6 +74,10 @@ enum fact_scope fact_scope(const char *key, struct uuid *volume_id)
 	    fact_key_after(key, "lease/") || fact_key_after(key, "local/") || strcmp(key, "leader") == 0 ||
 	    strcmp(key, "settings") == 0)
 		return FACT_OF_NOBODY;
+	struct uuid pool_id;
+	const char *pair = fact_key_after(key, "reap/");
+	if (pair && fact_pair_parse(pair, &pool_id, volume_id) == 0)
+		return FACT_OF_VOLUME;
 	for (size_t i = 0; i < ARRAY_COUNT(of_volumes); i++) {
 		const char *id = fact_key_after(key, of_volumes[i]);
 		if (!id)

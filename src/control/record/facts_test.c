@@ -315,6 +315,8 @@ TEST(a_record_is_the_affair_of_one_volume_of_all_or_of_nobody)
 	}
 	fact_note_key(key, &id, POOL_NOTE_ACCESS);
 	CHECK(fact_scope(key, &said) == FACT_OF_VOLUME && uuid_equal(&said, &id));
+	fact_reap_key(key, &(struct uuid){{9}}, &id);
+	CHECK(fact_scope(key, &said) == FACT_OF_VOLUME && uuid_equal(&said, &id));
 	fact_key(key, "pool", &id);
 	CHECK_EQ(fact_scope(key, &said), FACT_OF_ALL);
 	fact_key(key, "alive", &id);
@@ -458,5 +460,46 @@ TEST(who_has_seen_the_table_finds_the_volumes_that_changed_since_and_whether_all
 	seen = f.changes;
 	facts_take(&f, &anew, now_ns);
 	CHECK(f.change_of_all > seen && f.changes > seen);
+	facts_clear(&f);
+}
+
+static uint32_t remote_replicas(const struct facts *f, uint32_t node)
+{
+	const struct uuid id = facts_double_id(node);
+	const struct fact_load *load = facts_load(f, &id);
+	return load ? load->remote_replicas : 0;
+}
+
+TEST(a_change_of_a_node_or_pool_is_one_of_the_volumes_that_use_it_and_of_no_others)
+{
+	struct facts f;
+	const struct facts_double d = {.put = put, .ctx = &f};
+	struct facts_double_volume v = {
+		.home = 1, .placed = {21}, .placed_count = 2, .roles = {VIEW_MEMBER, VIEW_MEMBER}};
+	facts_init(&f);
+	for (v.number = 100; v.number < 110; v.number++) {
+		v.placed[1] = v.number < 103 ? 22 : 23;
+		facts_double_volume(&d, &v);
+	}
+	for (uint32_t node = 1; node <= 4; node++) /* pools may be heard of after their volumes */
+		facts_double_pool(&d, 20 + node, node, "", false, false);
+	const uint32_t users[] = {0, 10, 3, 7, 0};
+	for (uint32_t node = 1; node <= 4; node++) {
+		uint64_t seen = f.changes;
+		facts_double_node(&d, node, DUTY_DRAINING);
+		CHECK_EQ(changed_count(&f, seen), users[node]);
+		seen = f.changes;
+		facts_double_pool(&d, 20 + node, node, "ssd", false, false);
+		CHECK_EQ(changed_count(&f, seen), users[node]);
+		CHECK_EQ(remote_replicas(&f, node), users[node]);
+	}
+	facts_double_pool(&d, 22, 4, "", false, false); /* its disk was moved */
+	uint64_t seen = f.changes;
+	facts_double_node(&d, 2, DUTY_SERVES);
+	CHECK_EQ(changed_count(&f, seen), 0);
+	facts_double_node(&d, 4, DUTY_SERVES);
+	CHECK_EQ(changed_count(&f, seen), 3);
+	facts_double_pool(&d, 23, 1, "", false, false);
+	CHECK(remote_replicas(&f, 1) == 3 && remote_replicas(&f, 3) == 0 && remote_replicas(&f, 4) == 3);
 	facts_clear(&f);
 }

@@ -40,6 +40,8 @@ char *fact_node_value(const struct fact_node *node)
 	js_set_uuid(o, "boot", &node->boot_id);
 	js_set_bool(o, "enforces_leases", node->enforces_leases);
 	js_set_bool(o, "is_restarting", node->is_restarting);
+	js_set_u64(o, "volumes_max", node->volumes_max);
+	js_set_u64(o, "replicas_max", node->replicas_max);
 	return record_end(o);
 }
 
@@ -257,6 +259,13 @@ int fact_number_decode(const struct meta_entry *e, uint32_t *number, struct uuid
 	return err;
 }
 
+/* 0, for no limit, if it is missing as in 0.1.0's records. */
+static uint32_t limit_member(const struct js *o, const char *key)
+{
+	uint64_t value;
+	return js_u64(js_get(o, key), &value) ? (uint32_t)u64_min(value, UINT32_MAX) : 0;
+}
+
 int fact_node_decode(const struct js *o, struct fact_node *n)
 {
 	const struct js *addresses = js_get(o, "addresses");
@@ -272,6 +281,8 @@ int fact_node_decode(const struct js *o, struct fact_node *n)
 		n->duty = DUTY_MAINTENANCE;
 	n->enforces_leases = js_true(js_get(o, "enforces_leases"));
 	n->is_restarting = js_true(js_get(o, "is_restarting"));
+	n->volumes_max = limit_member(o, "volumes_max");
+	n->replicas_max = limit_member(o, "replicas_max");
 	for (size_t i = 0; i < js_length(addresses) && n->address_count < FACT_ADDRESSES_MAX; i++) {
 		const char *text = js_text(js_at(addresses, i));
 		if (!text || strlen(text) >= FACT_TEXT_MAX)

@@ -5,7 +5,7 @@ record_sources = files(
   'facts_value.c',
   'lease.c',
   'limits.c',
-  'pool_ref.c',
+  'node_bounds.c', 'pool_ref.c',
   'record_client.c',
   'record_lookup.c',
   'views.c',

@@ -279,6 +279,22 @@ groups:
           action: "Raise LimitNOFILE or the memory of its oxbowd, or add nodes."
           runbook: "troubleshooting.md#oxbowconnectionlimit"
 
+      - alert: OxbowVolumeLimit
+        expr: oxbow_resource_used{resource=~"volumes|replicas"} > 0.9 * oxbow_resource_limit
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is at or near its limit on {{ $labels.resource }}"
+          action: "Add nodes, move volumes away, or raise LimitNOFILE or the memory of its oxbowd."
+          runbook: "troubleshooting.md#oxbowvolumelimit"
+
+      - alert: OxbowRequestsDelayed
+        expr: oxbow_resource_delay_seconds > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "Requests on {{ $labels.instance }} have been waiting at its limit on {{ $labels.resource }} for {{ $value | humanizeDuration }}"
+          action: "'oxbow top' shows the busy volumes. Lower their clients' queue depth, or move some with 'oxbow volume move'."
+          runbook: "troubleshooting.md#oxbowrequestsdelayed"
+
       - alert: OxbowSecretsGuessed
         expr: increase(oxbow_nvme_authentications_failed_total[10m]) > 20
         labels: {severity: warning}

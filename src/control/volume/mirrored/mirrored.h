@@ -116,9 +116,10 @@ struct mirrored {
 	int errand_err; /* of the last one */
 	uint32_t errand_failures;
 	uint64_t errand_retry_ns,
-		errand_seen;	 /* not before, unless something has changed since (facts.changes) */
-	struct list start_link;	 /* in line for a place to start (mirrored_start.c); */
-	uint64_t start_until_ns; /* it has one until then, at most; 0: it has none */
+		errand_seen;	/* not before, unless something has changed since (facts.changes) */
+	struct list start_link; /* in line for a place to start (mirrored_start.c); */
+	uint64_t start_ns,
+		start_until_ns; /* it has had one since then, which is reviewed then; 0: it has none */
 };
 
 struct node_mirrors {
@@ -126,6 +127,8 @@ struct node_mirrors {
 	struct htab by_id;
 	struct list start_line;
 	uint32_t starts; /* of engines, under way */
+	uint32_t engine_count;
+	uint64_t changes_seen; /* facts.changes, when keepers were last told */
 };
 
 /* ---- node_mirror.c ---------------------------------------------------------------------------------------------------- */

@@ -15,6 +15,7 @@
 
 #include "base/log.h"
 #include "control/context/node_impl.h"
+#include "control/record/node_bounds.h"
 #include "data/frontend/nvmf/nvmf_reservation.h"
 
 #define START_NS (3 * NS_PER_S) /* for a mirror to serve. Clients go on meanwhile */
@@ -124,7 +125,9 @@ static int record_write(struct node *n, const struct found *from, const struct v
 	struct view *view = mem_zalloc(sizeof(*view));
 	*view = (struct view){.volume_id = f.id, .epoch = 1, .replica_count = 1};
 	view->replicas[0] = (struct view_replica){.pool_id = from->p->id, .role = VIEW_MEMBER};
-	int err = mirrored_record_create(n, &f, view, NULL, why);
+	int err = bounds_volume_check(&n->meta->facts, &n->id, view, why);
+	if (!err)
+		err = mirrored_record_create(n, &f, view, NULL, why);
 	free(view);
 	if (!err)
 		LOG_INFO("volume.adopting", "converting a local volume to a replicated volume",

@@ -8,6 +8,7 @@
 #include "base/log.h"
 #include "base/size.h"
 #include "control/context/node_impl.h"
+#include "control/record/node_bounds.h"
 
 #include <stdio.h>
 
@@ -198,7 +199,7 @@ static int home_check(struct node *n, const struct uuid *id, const char *name, s
 	}
 	const struct fact_node *node = facts_node(&n->meta->facts, id);
 	if (!node || (node->duty != DUTY_DRAINING && node->duty != DUTY_MAINTENANCE))
-		return 0;
+		return bounds_primary_check(&n->meta->facts, id, why);
 	why_set(why, OXE_BUSY, "node %s is %s", name,
 		node->duty == DUTY_DRAINING ? "being drained" : "in maintenance");
 	why_hint(why, "choose another node, or run 'oxbow node uncordon %s'", name);

@@ -15,6 +15,7 @@
 #include "base/log.h"
 #include "base/size.h"
 #include "control/context/node_impl.h"
+#include "control/record/node_bounds.h"
 
 #define RECORD_TRIES 5u
 #define ORIGIN_TRIES 2u /* before a snapshot that no replica's pool has is believed to be gone */
@@ -73,6 +74,8 @@ static int clone_record(struct node *n, const struct mirrored *origin, struct fa
 		if (!err && (!from || from->state != FACT_LIVE || !uuid_equal(&from->home_id, &n->id)))
 			err = why_set(why, OXE_NOTREADY, "volume \"%s\" was changed concurrently",
 				      origin->name);
+		if (!err)
+			err = bounds_volume_check(&n->meta->facts, &n->id, view, why);
 		if (!err)
 			err = mirrored_record_create(n, f, view, from, why);
 	}

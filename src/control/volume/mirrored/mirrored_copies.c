@@ -7,6 +7,7 @@
 
 #include "base/log.h"
 #include "control/context/node_impl.h"
+#include "control/record/node_bounds.h"
 #include "control/record/pool_ref.h"
 
 #define ERRAND_WAIT_NS (3 * NS_PER_S)
@@ -154,7 +155,10 @@ static int copy_add_by_hand(struct node *n, const char *ref, const char *pool_re
 	if (f->wish.replicas) /* manager_copy_add is for those */
 		return why_set(why, OXE_NOTREADY, "the placement policy of %s has just been changed",
 			       f->name);
-	err = mirrored_engine_enter(n, &f->id, &v, why);
+	if (!mirrored_has_copy(n, &f->id, &pool_id))
+		err = bounds_replicas_check(&n->meta->facts, &f->home_id, &pool_id, 1, why);
+	if (!err)
+		err = mirrored_engine_enter(n, &f->id, &v, why);
 	return err ? err : copy_verb_leave(n, v, mirrored_copy_add(v, &pool_id, why), out, why);
 }
 

@@ -8,6 +8,7 @@
 #include "base/log.h"
 #include "base/size.h"
 #include "control/context/node_impl.h"
+#include "control/record/node_bounds.h"
 
 #include <stdio.h>
 
@@ -63,13 +64,9 @@ int mirrored_name_is_free(struct node *n, const char *name, const struct uuid *e
 
 int mirrored_reaps_are_over(struct node *n, const struct uuid *id, struct node_why *why)
 {
-	const struct fact_reap *r;
-	list_for_each (r, &n->meta->facts.reaps, link) {
-		if (uuid_equal(&r->volume_id, id))
-			return why_set(
-				why, OXE_BUSY,
-				"the replicas of a deleted volume with this id are still being removed");
-	}
+	if (facts_reap(&n->meta->facts, NULL, id))
+		return why_set(why, OXE_BUSY,
+			       "the replicas of a deleted volume with this id are still being removed");
 	return 0;
 }
 
@@ -132,6 +129,8 @@ static int create_anew(struct node *n, const char *pools, const struct volume_wi
 		err = mirrored_name_is_free(n, f.name, NULL, why);
 	if (!err)
 		err = mirrored_reaps_are_over(n, &f.id, why);
+	if (!err)
+		err = bounds_volume_check(&n->meta->facts, &n->id, view, why);
 	if (!err)
 		err = mirrored_record_create(n, &f, view, NULL, why);
 	if (err == OXE_DIFFERS)

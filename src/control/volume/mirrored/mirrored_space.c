@@ -27,10 +27,14 @@ void mirrored_pool_space(void *node, const struct uuid *pool_id, struct mirror_p
 bool mirrored_others_recover_in(void *node, const struct uuid *pool_id, const struct uuid *volume_id)
 {
 	const struct node *n = node;
-	const struct fact_view *view;
-	list_for_each (view, &n->meta->facts.views, link) {
+	const struct fact_load *load = facts_load(&n->meta->facts, pool_id);
+	const struct fact_use *use;
+	if (!load)
+		return false;
+	list_for_each (use, &load->uses, link) {
+		const struct fact_view *view = facts_view(&n->meta->facts, &use->volume->id);
 		bool is_there = false, recovers = false;
-		for (uint32_t i = 0; i < view->count; i++) {
+		for (uint32_t i = 0; view && i < view->count; i++) {
 			is_there |= uuid_equal(&view->pools[i], pool_id);
 			recovers |= view->roles[i] != VIEW_MEMBER;
 		}

@@ -4,8 +4,10 @@
  *
  *     take      a place is free                        the engine may start
  *               none is                                its keeper waits in line, and is woken when it is its turn
- *     review    the engine serves, ended, or START_NS  the place goes to the next in line. Who waits for a copy that is away is in nobody's way
- *               are over
+ *     review    the engine serves, or ended            the place goes to the next in line
+ *               it waits for a replica that is away    the same after START_NS: it is in nobody's way
+ *               it is only slow                        the same after SLOW_NS. More starts would make a busy node slower still, until
+ *                                                      connections time out and replicas are marked failed
  */
 #include "control/volume/mirrored/mirrored.h"
 
@@ -13,6 +15,7 @@
 
 #define STARTS_MAX 64u
 #define START_NS   (100 * NS_PER_MS)
+#define SLOW_NS	   (2 * NS_PER_S)
 
 /* Whose turn it is looks by itself. If it has nothing to start any more, the others look again in a second anyway (node_mirror.c, LOOK_NS). */
 static void place_pass_on(struct node *n)
@@ -33,14 +36,34 @@ bool mirrored_start_take(struct mirrored *v)
 		return false;
 	}
 	n->mirrors->starts++;
-	v->start_until_ns = rt_now_ns(n->options.rt) + START_NS;
+	v->start_ns = rt_now_ns(n->options.rt);
+	v->start_until_ns = v->start_ns + START_NS;
+	return true;
+}
+
+/* The metastore has yet to answer, or replicas that are not known to be away. */
+static bool is_only_slow(const struct mirrored *v)
+{
+	struct mirror_status s;
+	mirror_status(v->mirror, &s);
+	for (const struct mirror_copy_status *c = s.copies; c < s.copies + s.copy_count; c++) {
+		const struct fact_pool *pool = facts_pool(&v->node->meta->facts, &c->pool_id);
+		if (c->session != MIRROR_OPEN &&
+		    (c->last_err || c->role == VIEW_ABSENT || !pool || !pool_is_served(v->node, pool)))
+			return false;
+	}
 	return true;
 }
 
 void mirrored_start_review(struct mirrored *v, bool is_over)
 {
-	if (!v->start_until_ns || (!is_over && rt_now_ns(v->node->options.rt) < v->start_until_ns))
+	uint64_t now_ns = rt_now_ns(v->node->options.rt);
+	if (!v->start_until_ns || (!is_over && now_ns < v->start_until_ns))
 		return;
+	if (!is_over && now_ns < v->start_ns + SLOW_NS && is_only_slow(v)) {
+		v->start_until_ns = now_ns + START_NS;
+		return;
+	}
 	v->start_until_ns = 0;
 	place_pass_on(v->node);
 }

@@ -263,6 +263,7 @@ int mirrored_engine_keep(struct mirrored *v, const struct fact_volume *f, struct
 	if (err)
 		return err;
 	v->mirror = m;
+	n->mirrors->engine_count++;
 	v->hand_over_until_ns = 0;
 	v->kept_revision = 0;
 	v->are_notes_kept = false;
@@ -285,6 +286,22 @@ static void step_start(struct mirrored *v, const struct fact_volume *f)
 		return;
 	condition(v, "NotServed", "", "the volume cannot be served: %s", err_text(err));
 	retry_later(v);
+}
+
+/* A node can be the primary of more than its bound after a fail-over, or a start with less memory. Those wait, so that the others are served. */
+static bool is_beyond_bound(struct mirrored *v)
+{
+	const struct node *n = v->node;
+	char hint[POOL_NAME_MAX + 120];
+	if (!n->options.volumes_max || n->mirrors->engine_count < n->options.volumes_max)
+		return false;
+	snprintf(hint, sizeof(hint),
+		 "give its oxbowd more memory, or move the volume: oxbow volume move %s --to NODE", v->name);
+	condition(v, "NotServed", hint,
+		  "node %s has reached its limit on volumes: it can be the primary of %u", n->name,
+		  n->options.volumes_max);
+	retry_later(v);
+	return true;
 }
 
 static void step_adopt(struct mirrored *v, const struct fact_volume *f)
@@ -320,6 +337,7 @@ int mirrored_engine_stop(struct mirrored *v, bool by_force)
 		return err;
 	struct mirror *m = v->mirror;
 	v->mirror = NULL;
+	n->mirrors->engine_count--;
 	mirror_close(m);
 	LOG_INFO("volume.engine_stopped", "this node stopped serving the volume", F_UUID("volume", &v->id),
 		 F_STR("volume_name", v->name));
@@ -505,7 +523,7 @@ static bool step(struct mirrored *v)
 		step_create(v, f);
 	else if (f->state == FACT_ADOPTING)
 		step_adopt(v, f);
-	else if (!v->mirror && (must_wait(v, f) || !mirrored_start_take(v)))
+	else if (!v->mirror && (must_wait(v, f) || is_beyond_bound(v) || !mirrored_start_take(v)))
 		return true;
 	else if (!v->mirror)
 		step_start(v, f);
@@ -640,9 +658,21 @@ static void keepers_poke(struct node *n)
 		mirrored_poke(v);
 }
 
+static void changed_keepers_poke(struct node *n, uint64_t since)
+{
+	const struct fact_volume *first = facts_volume_changed(&n->meta->facts, since);
+	const struct list *end = &n->meta->facts.volumes;
+	for (const struct list *l = first ? &first->link : end; l != end; l = l->next) {
+		struct mirrored *v = mirrored_find(n, &list_entry(l, struct fact_volume, link)->id);
+		if (v)
+			mirrored_poke(v);
+	}
+}
+
 void mirrored_look(struct node *n)
 {
 	const struct fact_volume *f;
+	n->mirrors->changes_seen = n->meta->facts.changes;
 	keepers_poke(n);
 	list_for_each (f, &n->meta->facts.volumes, link)
 		mirrored_meet(n, f);
@@ -653,14 +683,16 @@ void mirrored_hear(struct node *n, const char *key)
 {
 	struct uuid id;
 	enum fact_scope scope = fact_scope(key, &id);
+	uint64_t seen = n->mirrors->changes_seen;
+	n->mirrors->changes_seen = n->meta->facts.changes;
 	if (scope == FACT_OF_NOBODY)
 		return;
 	if (scope == FACT_OF_ALL) {
-		/* A pool's free space changes often, and concerns only the manager, and the pool's own node, which records its volumes' usage. */
-		const struct facts *facts = &n->meta->facts;
-		if (strncmp(key, "pool/", 5) != 0 || facts->change_of_room != facts->changes ||
-		    (uuid_parse(key + 5, &id) == 0 && pool_by_id(n, &id)))
+		/* A pool's node records the usage of its volumes when the pool's free space changes. */
+		if (strncmp(key, "pool/", 5) == 0 && uuid_parse(key + 5, &id) == 0 && pool_by_id(n, &id))
 			keepers_poke(n);
+		else
+			changed_keepers_poke(n, seen);
 		reaper_kick(n);
 		return;
 	}

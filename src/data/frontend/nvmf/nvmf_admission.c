@@ -15,7 +15,10 @@
 /* Only two values, because Linux before 6.1 cannot reconnect to a controller whose number of queues has changed. */
 uint16_t nvmf_queues_to_grant(const struct nvmf_server *server)
 {
-	bool is_short = server->stats.client_connections >= server->options.client_connections_max / 4;
+	const struct nvmf_paths *p = &server->paths;
+	uint64_t needed = p->replication_connections ? p->replication_connections(p->ctx) : 0;
+	bool is_short =
+		server->stats.client_connections + needed >= server->options.client_connections_max / 4;
 	return is_short ? NVMF_QUEUES_FEW : NVMF_QUEUES_MAX;
 }
 

@@ -30,6 +30,8 @@ struct nvmf_paths {
 	void (*volumes_walk)(void *ctx, void (*fn)(void *fn_ctx, const struct uuid *volume_id), void *fn_ctx);
 	/* Where other nodes that are alive serve NVMe: tcp:HOST:PORT. */
 	void (*addresses_walk)(void *ctx, void (*fn)(void *fn_ctx, const char *address), void *fn_ctx);
+	/* How many connections this node's replicas need once all are connected. May be NULL. */
+	uint32_t (*replication_connections)(void *ctx);
 	/* As engine_note_get, of a volume that is served elsewhere. */
 	int (*note_get)(void *ctx, const struct uuid *volume_id, enum pool_note_kind kind, void *data,
 			uint32_t *len_bytes);
