@@ -3,6 +3,7 @@ import concurrent.futures
 import datetime
 import os
 import re
+import resource
 import statistics
 import subprocess
 import sys
@@ -14,19 +15,27 @@ import etcd  # noqa: E402
 from cluster import etcd_test  # noqa: E402
 from cluster import field_test  # noqa: E402
 import harness  # noqa: E402
+import idle_hosts  # noqa: E402
 import measure  # noqa: E402
 from harness import GIB, MIB  # noqa: E402
 
-COUNTS = (10, 100, 500, 1000)
+COUNTS = (500, 1000, 2500, 5000)
+SHORT_COUNTS = (100,)
+ATTACHED_PARTS = 5  # one in so many is attached
+DESCRIPTORS = 20000
 VOLUME_BYTES = 64 * MIB
 POOL_BYTES = 8 * GIB
 CALLERS = 8  # at once
-SETTLED_S = 15  # after the last change, until everything that still had to be done is done
-IDLE_S = 30
-CHANGE_COUNTS = (10, 100, 1000, 10000)
-CHANGE_ROUNDS = 3
+SETTLED_S = 12  # after the last change, until everything that still had to be done is done
+IDLE_S = 10
+SIMULATED = ((10, 5000), (100, 5000), (100, 50000))  # nodes, volumes
 ETCD_VOLUMES = 30
 LIMIT_S = 300
+
+
+class Node(cluster_test.Node):
+    def wrapper(self):
+        return ["prlimit", f"--nofile={min(DESCRIPTORS, resource.getrlimit(resource.RLIMIT_NOFILE)[1])}"]
 
 
 def is_well(volume):
@@ -56,24 +65,11 @@ def until_well(nodes, count):
 
 
 def make(nodes, before, count):
-    """From so many volumes to so many; each asks the node that is to be its home."""
+    """From so many volumes to so many; each asks the node that is to be its home. Their ids."""
     def one(number):
-        cluster_test.volume_make(nodes[number % cluster_test.NODES], name=f"v{number}", size_bytes=VOLUME_BYTES)
+        return cluster_test.volume_make(nodes[number % cluster_test.NODES], name=f"v{number}", size_bytes=VOLUME_BYTES)
     with concurrent.futures.ThreadPoolExecutor(CALLERS) as pool:
-        list(pool.map(one, range(before, count)))
-
-
-def attach(nodes, count):
-    """Each volume at its home, by NBD: from the connection until its first block is read."""
-    import nbd  # python3-libnbd
-
-    def one(number):
-        client = nbd.NBD()
-        client.connect_uri(nodes[number % cluster_test.NODES].uri(f"v{number}"))
-        client.pread(4096, 0)
-        client.shutdown()
-    with concurrent.futures.ThreadPoolExecutor(CALLERS) as pool:
-        list(pool.map(one, range(count)))
+        return list(pool.map(one, range(before, count)))
 
 
 def kill_and_start(nodes):
@@ -92,21 +88,30 @@ def logged(node, since_bytes, events):
             yield found[2], datetime.datetime.fromisoformat(found[1] + "+00:00").timestamp()
 
 
-def back_after_kill(nodes, count):
-    """Seconds until the first volume was healthy, and until all were. The daemons' logs tell, and nobody who asks keeps them from their work."""
+def back_after_kill(nodes, count, attached):
+    """Seconds until the first volume was healthy, and until all were; CPU seconds of a daemon; replicas marked failed; fail-overs.
+    The daemons' logs tell, and nobody who asks keeps them from their work. The hosts reconnect meanwhile."""
     ends = [os.path.getsize(node.log) for node in nodes]
     began = time.time()
     kill_and_start(nodes)
-    for node in nodes:
-        harness.wait_until(node.is_ready, "ready daemon", LIMIT_S, every_s=0.05)
+    with idle_hosts.Hosts([node.address for node in nodes], attached) as hosts:
+        for node in nodes:
+            harness.wait_until(node.is_ready, "ready daemon", LIMIT_S, every_s=0.2)
+        hosts.wait_connected()
+        cpu_s = statistics.mean(measure.cpu_seconds(node.process.pid) for node in nodes)
     until_well(nodes, count)
-    steps = {}
-    for node, end in zip(nodes, ends):
-        for volume, at in logged(node, end, ("engine.claimed", "copy.open")):
-            steps.setdefault(volume, []).append(at - began)
-    healthy = [sorted(times)[cluster_test.NODES] for times in steps.values()]  # its engine, and a copy in each node
+
+    def times(*events):
+        found = {}
+        for node, end in zip(nodes, ends):
+            for volume, at in logged(node, end, events):
+                found.setdefault(volume, []).append(at - began)
+        return found
+
+    # Its engine, a copy in each node, and the return of any that was marked failed.
+    healthy = [max(steps) for steps in times("engine.claimed", "copy.open", "view.admitted").values()]
     harness.expect(len(healthy) == count, f"the logs tell of {len(healthy)} of {count} volumes")
-    return min(healthy), max(healthy)
+    return min(healthy), max(healthy), cpu_s, *(sum(map(len, times(event).values())) for event in ("copy.out", "volume.home_changed"))
 
 
 def metric(node, name):
@@ -118,12 +123,16 @@ def done(node):
     return metric(node, "oxbow_metastore_revision"), metric(node, "oxbow_manager_looks_total")
 
 
+def cpu_percent(nodes):
+    with concurrent.futures.ThreadPoolExecutor(len(nodes)) as pool:
+        return statistics.mean(pool.map(lambda node: measure.idle_cpu_percent(node.process.pid, IDLE_S), nodes))
+
+
 def idle(nodes):
     """% of a core that a daemon takes, the mean of all; and how often a minute the record changed, and a manager looked at something."""
     time.sleep(SETTLED_S)
     before = done(nodes[0])
-    with concurrent.futures.ThreadPoolExecutor(len(nodes)) as pool:
-        percent = statistics.mean(pool.map(lambda node: measure.idle_cpu_percent(node.process.pid, IDLE_S), nodes))
+    percent = cpu_percent(nodes)
     return percent, *((now - then) * 60 / IDLE_S for now, then in zip(done(nodes[0]), before))
 
 
@@ -140,30 +149,30 @@ def held(nodes):
             statistics.mean(lines_of(f"/proc/{node.process.pid}/maps") for node in nodes))
 
 
-def line(nodes, before, count, empty_mib):
-    """A row of the table of speeds, and one of the table of sizes."""
-    began = time.monotonic()
-    make(nodes, before, count)
+def line(nodes, ids, count, empty_mib):
+    """A row of the table of costs, and one of the table of restarts. `ids` grows to `count` volumes."""
+    began, before = time.monotonic(), len(ids)
+    ids += make(nodes, before, count)
     made_s = time.monotonic() - began
-    until_well(nodes, count)
-    began = time.monotonic()
-    attach(nodes, count)
-    attached_s = time.monotonic() - began
-    (idle_percent, written, looks), mib = idle(nodes), resident(nodes)
-    descriptors, mappings = held(nodes)
-    first_s, all_s = back_after_kill(nodes, count)
-    return [f"{count:,}", f"{(count - before) / made_s:,.0f} a second", f"{count / attached_s:,.0f} a second", f"{idle_percent:.2f} %", f"{written:.0f}, {looks:.0f}",
-            f"{first_s:.2f} s", f"{all_s:.2f} s"], [f"{count:,}", f"{(mib - empty_mib) * 1024 / count:,.0f} KiB", f"{descriptors:,.0f}", f"{mappings:,.0f}"]
+    (idle_percent, written, _), idle_mib = idle(nodes), resident(nodes)
+    attached = ids[:count // ATTACHED_PARTS]
+    with idle_hosts.Hosts([node.address for node in nodes], attached) as hosts:
+        hosts.wait_connected()
+        attached_percent, attached_mib, (descriptors, mappings) = cpu_percent(nodes), resident(nodes), held(nodes)
+        hosts.check_connected()
+        first_s, all_s, cpu_s, failed, moved = back_after_kill(nodes, count, attached)
+    return ([f"{count:,}", f"{(count - before) / made_s:,.0f} a second", f"{(idle_mib - empty_mib) * 1024 / count:,.0f} KiB", f"{idle_percent:.2f} %", f"{written:.0f}",
+             f"{attached_mib:,.0f} MiB", f"{attached_percent:.1f} %", f"{descriptors:,.0f}", f"{mappings:,.0f}"],
+            [f"{count:,}", f"{first_s:.2f} s", f"{all_s:.1f} s", f"{cpu_s:.1f} s", f"{failed:,}", f"{moved:,}"])
 
 
 def lines(counts):
-    with cluster_test.cluster(pool_bytes=(POOL_BYTES,) * cluster_test.NODES) as (_, nodes):
-        before, found, empty_mib = 0, [], resident(nodes)
+    with cluster_test.cluster(Node, pool_bytes=(POOL_BYTES,) * cluster_test.NODES) as (_, nodes):
+        ids, found, empty_mib = [], [], resident(nodes)
         for count in counts:
             began = time.monotonic()
-            found.append(line(nodes, before, count, empty_mib))
-            before = count
-            print(f"many: {count} volumes ({time.monotonic() - began:.0f} s)", file=sys.stderr)
+            found.append(line(nodes, ids, count, empty_mib))
+            print(f"many: {found[-1]} ({time.monotonic() - began:.0f} s)", file=sys.stderr)
         return found
 
 
@@ -175,37 +184,32 @@ def idle_over_etcd():
         return idle(nodes)
 
 
-def change_us(count):
-    """What a change of one volume, and of a node, costs another node among so many: microseconds of CPU in the simulator."""
+def simulated_line(node_count, volume_count):
     program = os.path.join(harness.ROOT, "build", "release", "tests", "manager_sim_test")
-    ran = subprocess.run([program, "a_change_of_one_volume"], env={**os.environ, "OXBOW_VOLUMES": str(count)}, check=True, capture_output=True, text=True)
-    return [float(us) for us in re.findall(r"([\d.]+) us", ran.stdout)]
-
-
-def change_lines():
-    runs = [[change_us(count) for count in CHANGE_COUNTS] for _ in range(CHANGE_ROUNDS)]
-    for place, count in enumerate(CHANGE_COUNTS):
-        one, node = (statistics.median(run[place][which] for run in runs) for which in (0, 1))
-        yield [f"{count:,}", f"{one:.0f} µs", f"{node:,.0f} µs"]
+    ran = subprocess.run([program, "in_a_large_cluster"], env={**os.environ, "OXBOW_NODES": str(node_count), "OXBOW_VOLUMES": str(volume_count)},
+                         check=True, capture_output=True, text=True)
+    return [f"{node_count:,}", f"{volume_count:,}", *re.findall(r"= ([\d.]+ \w+)", ran.stdout.replace(" us", " µs"))]
 
 
 def text(short, table):
+    costs, restarts = zip(*lines(SHORT_COUNTS if short else COUNTS))
     etcd_percent, etcd_written, _ = idle_over_etcd()
-    speeds, sizes = zip(*lines(COUNTS[:2] if short else COUNTS))
     return f"""## Many volumes
 
-Three daemons share a metastore. {CALLERS} callers create and attach the volumes, which then sit idle. Finally all daemons are killed and restarted.
+Three daemons with at most {DESCRIPTORS:,} descriptors each share a metastore file. {CALLERS} callers create volumes of 3 replicas, which then sit idle.
+Then one in {ATTACHED_PARTS} is attached as Linux would: a host with {idle_hosts.HOST_CPUS} CPUs connects to every node, takes the queues it is granted, and sends keep-alives. Figures are per daemon.
 
-{table(["volumes of 3 replicas", "created", "attached", "idle CPU per daemon", "idle metastore writes, manager passes per minute", "first healthy after the kill", "all healthy"],
-       speeds)}
+{table(["volumes", "created", "memory per idle volume", "idle CPU", "idle metastore writes per minute", "memory when attached", "CPU when attached", "descriptors", "mappings"], costs)}
 
-What each daemon holds while they are idle:
+All daemons are then killed and started again, while the hosts reconnect:
 
-{table(["volumes of 3 replicas", "memory per volume", "descriptors", "mappings"], sizes)}
+{table(["volumes", "first healthy", "all healthy", "CPU time per daemon", "replicas marked failed", "fail-overs"], restarts)}
 
 With etcd and {ETCD_VOLUMES} idle volumes, a daemon uses {etcd_percent:.2f} % of a core, and the cluster writes {etcd_written:.0f} records a minute.
 
-CPU time for a node to handle a change, in the simulator (`OXBOW_VOLUMES=N build/release/tests/manager_sim_test a_change_of_one_volume`):
+Larger clusters are simulated: one whole node leads, and the others are only records. These are its memory and CPU time, the simulated metastore's CPU time included
+(`OXBOW_NODES=100 OXBOW_VOLUMES=50000 build/release/tests/manager_sim_test in_a_large_cluster`):
 
-{table(["volumes", "one volume changes", "a node changes"], change_lines())}
+{table(["nodes", "volumes", "memory for the records", "reading them", "one volume changes", "a node changes", "which concerns", "failing over a node's volumes"],
+       [simulated_line(*size) for size in SIMULATED[:1 if short else None]])}
 """
