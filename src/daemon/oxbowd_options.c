@@ -50,7 +50,7 @@ static const char help[] =
 	"  --copy-grace SECONDS    time to wait for an unreachable replica before continuing without it [2]\n"
 	"  --zone NAME             this node's failure zone, such as a rack; replicas spread across zones\n"
 	"  --fail-over SECONDS     time without heartbeats until a node's volumes fail over; at least 2,\n"
-	"                          the same on all nodes [3 if it does not answer other nodes either, else "
+	"                          the same on all nodes [3 if it is also unreachable, else "
 	"20]\n"
 	"  --replace-after SECONDS time until an offline replica is replaced; the same on all nodes [600]\n"
 	"  --overcommit PERCENT    how much of a pool's size automatic placement may provision [200]\n"

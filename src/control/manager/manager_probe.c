@@ -39,12 +39,12 @@ static void probe_main(void *arg)
 		const char *name = node_call(p->node, &probe->node_id, (char[NODE_NAME_SIZE]){0});
 		if (result != probe->result && result == PROBE_ANSWERED)
 			LOG_WARN("node.heartbeat_late",
-				 "a node misses its heartbeats but still answers, so its volumes do not fail "
+				 "a node misses its heartbeats but is reachable, so its volumes do not fail "
 				 "over yet",
 				 F_UUID("node", &probe->node_id), F_STR("node_name", name));
 		if (result != probe->result && result == PROBE_UNANSWERED)
 			LOG_WARN("node.probe_unanswered",
-				 "a node misses its heartbeats and does not answer, so its volumes can fail "
+				 "a node misses its heartbeats and is unreachable, so its volumes can fail "
 				 "over",
 				 F_UUID("node", &probe->node_id), F_STR("node_name", name));
 		probe->result = result;
