@@ -165,9 +165,11 @@ int manager_placement_check(const struct manager *m, const struct volume_wish *w
 
 /* The size of the largest empty replica that placement would put into this pool. */
 static uint64_t pool_capacity(const struct picture *p, const struct placement_pool *pool,
-			      const struct volume_wish *wish)
+			      const struct volume_wish *wish, const struct uuid *primary_id)
 {
-	struct placement_need need = {.wish = wish, .overcommit_percent = p->options->overcommit_percent};
+	struct placement_need need = {.wish = wish,
+				      .primary_id = *primary_id,
+				      .overcommit_percent = p->options->overcommit_percent};
 	uint64_t fits_bytes = 0;
 	for (uint64_t step = 1ull << 54; step >= 4 * KiB; step /= 2) {
 		need.size_bytes = fits_bytes + step;
@@ -198,7 +200,7 @@ int manager_capacity(const struct manager *m, const struct volume_wish *wish, co
 	struct domain *domains = mem_zalloc((p.pool_count + 1) * sizeof(*domains)), local = {0};
 	size_t count = 0;
 	for (const struct placement_pool *pool = p.pools; pool < p.pools + p.pool_count; pool++) {
-		uint64_t bytes = pool_capacity(&p, pool, wish);
+		uint64_t bytes = pool_capacity(&p, pool, wish, primary_id);
 		struct domain *d = domains;
 		while (d < domains + count && !placement_is_near(wish->spread, d->pool, pool))
 			d++;
