@@ -57,6 +57,7 @@ kubernetes: deps    ## test the CSI driver on a real Kubernetes: ten minutes; ne
 	@scripts/build release
 	@tests/guest.py || tests/uml/build
 	@tests/kubernetes/csi_shared_test.py
+	@tests/kubernetes/csi_many_test.py
 	@tests/kubernetes/csi_sanity_test.py || [ $$? = 77 ]
 	@tests/kubernetes/csi_sidecars_test.py || [ $$? = 77 ]
 	@tests/kubernetes/operator_test.py

@@ -226,6 +226,8 @@ def it_stays_until_its_last_owner_has_gone():
         table = [word for word in host.command("attachment", "list") if word not in ("-o", "json")]
         said = subprocess.run(table, capture_output=True, text=True, check=True).stdout
         expect("csi:1, csi:2" in said and len(said.splitlines()) == 2, said)
+        counts = [len(host.oxbow("attachment", "list", name)["attachments"]) for name in ("disk", one["id"], "other")]
+        expect(counts == [1, 1, 0], f"the lists of one volume have {counts}")
         expect(host.detach("disk", "--owner", "csi:1")["owners"] == ["csi:2"], "one is left")
         expect(host.detach("disk", "--owner", "csi:1")["state"] == "attached", "again")
         expect(host.detach("disk")["state"] == "attached", "it is not admin's")

@@ -36,6 +36,11 @@ def driver_end(it):
         it.host.run("detach", attached["id"], "--force", "--owner", "csi")
 
 
+def by_nbd(it):
+    with open(f"{it.directory}/bin/oxbow", "w", encoding="utf-8") as file:
+        file.write(f'#!/bin/bash\nexec {harness.OXBOW} "${{@/#nvme/nbd}}" --state-dir {it.host.state} --links {it.host.links}\n')
+
+
 @contextlib.contextmanager
 def two_drivers():
     """And a volume of three replicas. This kernel may lack NVMe/TCP, so the drivers are kept from insisting on it."""
@@ -44,8 +49,7 @@ def two_drivers():
     with cluster_test.cluster(node) as (_, nodes), contextlib.ExitStack() as stack:
         drivers = [Driver(n.directory, n, attach_test.Host(n.directory, n.socket)) for n in nodes[:2]]
         for it in drivers:
-            with open(f"{it.directory}/bin/oxbow", "w", encoding="utf-8") as file:
-                file.write(f'#!/bin/bash\nexec {harness.OXBOW} "${{@/#nvme/nbd}}" --state-dir {it.host.state} --links {it.host.links}\n')
+            by_nbd(it)
             it.start()
             stack.callback(driver_end, it)
         volume = create(drivers[0], "pvc", SIZE, parameters=pairs(replicas=3))

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Two nodes with kernels of their own use volumes by NVMe/TCP: ReadWriteMany, ReadOnlyMany, fencing, admission; and 100 claims at once.
+"""Two nodes with kernels of their own use volumes by NVMe/TCP: ReadWriteMany, ReadOnlyMany, fencing, and which hosts a volume admits.
 
     tests/kubernetes/csi_shared_test.py [NAME ...]       only the tests whose names contain NAME
 
@@ -17,7 +17,6 @@ import socket
 import subprocess
 import sys
 import threading
-import time
 import types
 import zlib
 
@@ -27,8 +26,7 @@ from cluster import cluster_test  # noqa: E402
 from kubernetes import csi_test  # noqa: E402
 import guest  # noqa: E402
 import harness  # noqa: E402
-from harness import MIB, expect, wait_until  # noqa: E402
-from kubernetes.csi_controller_test import on  # noqa: E402
+from harness import expect, wait_until  # noqa: E402
 from kubernetes.csi_safety_test import SIZE, expect_code, mode, of_snapshot, pairs  # noqa: E402
 from kubernetes.csi_test import DISK, FILES, Driver, Pod, create  # noqa: E402
 
@@ -232,43 +230,11 @@ def two_nodes_read_a_file_system_whose_journal_one_of_them_replays(a, b):
         expect(not node.sh("losetup --list"), "a loop device is left")
 
 
-def patiently(step):
-    """As the kubelet and the sidecars do, a call is repeated if it timed out or is still running."""
-    import grpc
-
-    while True:
-        try:
-            return step()
-        except grpc.RpcError as why:
-            if why.code().name not in ("DEADLINE_EXCEEDED", "ABORTED"):
-                raise
-
-
-def a_hundred_claims_at_once_are_mounted(a, b):
-    def mounted(index):
-        node = (a, b)[index % 2]
-        volume = patiently(lambda: create(a, f"claim-{index}", 8 * MIB, parameters=pairs(replicas=3), **on(node.name)))
-        pod = patiently(lambda: node.pod(volume, FILES))
-        patiently(lambda: node.node("NodeStageVolume", **pod.stage, volume_capability=FILES))
-        patiently(lambda: node.node("NodePublishVolume", **pod.stage, target_path=pod.path, volume_capability=FILES))
-
-    began = time.monotonic()
-    mounted(100)
-    alone_s, began = time.monotonic() - began, time.monotonic()
-    with concurrent.futures.ThreadPoolExecutor(100) as threads:
-        list(threads.map(mounted, range(100)))
-    print(f"    from CreateVolume to mounted: {alone_s:.1f} s for one claim, {time.monotonic() - began:.0f} s for 100 at once")
-    script = "for v in /tmp/node/pods/*/volume; do echo $v >$v/name; done; sync; cat /tmp/node/pods/*/volume/name | sort -u | wc -l"
-    counts = [(node.sh("grep -c '^/dev/nvme.*/volume ext4' /proc/mounts"), node.sh(script)) for node in (a, b)]
-    expect(counts == [("51", "51"), ("50", "50")], f"{counts}")
-
-
 TESTS = [
     a_volume_admits_only_the_node_that_has_it_staged,
     a_restart_of_the_driver_or_the_daemon_is_no_error_for_a_pod,
     a_virtual_machines_disk_migrates_and_each_node_can_be_cut_off,
     two_nodes_read_a_file_system_whose_journal_one_of_them_replays,
-    a_hundred_claims_at_once_are_mounted,
 ]
 
 
