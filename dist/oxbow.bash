@@ -7,7 +7,7 @@ _oxbow_verbs() {
 	replica) echo "list add remove replace" ;;
 	node) echo "list pools cordon drain maintenance uncordon forget" ;;
 	cluster) echo "init join leave status settings set ticket rebuild-meta" ;;
-	snapshot) echo "create list show delete rename usage" ;;
+	snapshot) echo "create list show delete rename usage create-group list-groups delete-group" ;;
 	nvme) echo "list" ;;
 	ublk) echo "attach detach list" ;;
 	attachment) echo "list keep reap link" ;;
@@ -73,6 +73,9 @@ _oxbow_options() {
 	"snapshot delete") echo "--help --wait" ;;
 	"snapshot rename") echo "--help" ;;
 	"snapshot usage") echo "--help" ;;
+	"snapshot create-group") echo "--help --id" ;;
+	"snapshot list-groups") echo "--help" ;;
+	"snapshot delete-group") echo "--help" ;;
 	"nvme list") echo "--help" ;;
 	"ublk attach") echo "--help" ;;
 	"ublk detach") echo "--help --force" ;;

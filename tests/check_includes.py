@@ -38,8 +38,9 @@ ROOMS = {
     **{room: UNDER_NODE + NODE[:i] for i, room in enumerate(NODE) if i},
     "control/peer": BELOW + ("control/context", "control/record", "data/frontend", "data/nvme", "data/nvme/host", "data/replica"),
     "control/manager": BELOW + ("control", "control/health", "control/meta") + NODE,
+    "control/group": BELOW + ("control", "control/meta", "data/export") + NODE,
     "control/csi": BELOW + ("control",),
-    "control/api": BELOW + ("control", "control/events", "control/health", "control/manager") + NODE,
+    "control/api": BELOW + ("control", "control/events", "control/group", "control/health", "control/manager") + NODE,
     "host": BELOW,
     "host/attach": BELOW + ("data/nvme", "host"),  # volumes as block devices of a client: for commands, not for reactors
     "sim": BELOW + ("data/store", "data/replica", "data/mirror", "data/export"),  # its model of a pool and its workload speak the store's interface
@@ -72,6 +73,7 @@ OFFERED_HEADERS = {
     "control/volume/mirrored": ("mirrored.h",),
     "control/volume": ("volume.h",),
     "control/access": ("access.h",),
+    "control/group": ("group.h",),
     "control/cluster": ("cluster.h", "ticket.h"),
 }
 

@@ -34,6 +34,7 @@ cli_sources = files(
   'oxbow_volume_show.c',
   'oxbow_wish.c',
   'remarks.c',
+  'snapshot_groups.c',
   'terminal.c',
   'top/oxbow_top.c',
   'top/oxbow_top_draw.c',

@@ -119,17 +119,13 @@ int snapshot_list(struct cli *cli)
 int snapshot_show(struct cli *cli)
 {
 	reach_other_nodes(cli);
-	static const struct column columns[] = {{"Name", "name", COLUMN_TEXT},
-						{"UUID", "id", COLUMN_TEXT},
-						{"Volume", "volume", COLUMN_TEXT},
-						{"Pool", "pool", COLUMN_TEXT},
-						{"Size", "size_bytes", COLUMN_SIZE},
-						{"Used", "own_bytes", COLUMN_SIZE},
-						{"Created", "created", COLUMN_TIME},
-						{"Parent", "parent_id", COLUMN_TEXT},
-						{"Layers based on it", "child_count", COLUMN_COUNT},
-						{"Clients", "open_count", COLUMN_COUNT},
-						{"NVMe subsystem", "nqn", COLUMN_TEXT}};
+	static const struct column columns[] = {
+		{"Name", "name", COLUMN_TEXT},		 {"UUID", "id", COLUMN_TEXT},
+		{"Volume", "volume", COLUMN_TEXT},	 {"Pool", "pool", COLUMN_TEXT},
+		{"Size", "size_bytes", COLUMN_SIZE},	 {"Used", "own_bytes", COLUMN_SIZE},
+		{"Created", "created", COLUMN_TIME},	 {"Group", "group.name", COLUMN_TEXT},
+		{"Parent", "parent_id", COLUMN_TEXT},	 {"Layers based on it", "child_count", COLUMN_COUNT},
+		{"Clients", "open_count", COLUMN_COUNT}, {"NVMe subsystem", "nqn", COLUMN_TEXT}};
 	struct answer a = daemon_get(cli, "/v1/snapshots/", cli->args[0], "");
 	show_details(cli, &a, columns, ARRAY_COUNT(columns));
 	return answer_done(&a);

@@ -4,6 +4,8 @@
  */
 #include "oxbow_verbs.h"
 
+#include <limits.h>
+
 const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_COPIES] = {"pools", "POOL,POOL",
 			"replicate the volume, with one replica in each of these pools (POOL or NODE/POOL)",
@@ -238,6 +240,11 @@ const struct verb verbs[] = {
 	 OPTIONS(OPT_WAIT), 0, 1, 1, snapshot_delete},
 	{"snapshot", "rename", "VOLUME@SNAPSHOT NEW", "rename a snapshot", NULL, 0, 0, 2, 2, snapshot_rename},
 	{"snapshot", "usage", "VOLUME@SNAPSHOT", "show a snapshot's exclusive and shared space", NULL, 0, 0, 1, 1, snapshot_usage},
+	{"snapshot", "create-group", "NAME VOLUME...", "take snapshots of several volumes at one instant",
+	 "Each volume gets a snapshot called NAME. Writes pause briefly, and for 3 s at most. If the snapshots cannot be taken at one instant, none is kept. "
+	 "Name another node's local volume as POOL/VOLUME or by its UUID.", OPTIONS(OPT_ID), 0, 2, INT_MAX, snapshot_create_group},
+	{"snapshot", "list-groups", "", "list the group snapshots of the cluster", NULL, 0, 0, 0, 0, snapshot_list_groups},
+	{"snapshot", "delete-group", "NAME", "delete a group snapshot, with the snapshot of each of its volumes", NULL, 0, 0, 1, 1, snapshot_delete_group},
 
 	{"nvme", "list", "[VOLUME]", "list the hosts that are connected over NVMe", NULL, 0, 0, 0, 1, nvme_list},
 

@@ -108,6 +108,12 @@ int snapshot_delete(struct cli *cli);
 int snapshot_rename(struct cli *cli);
 int snapshot_usage(struct cli *cli);
 
+/* ---- snapshot_groups.c -------------------------------------------------------------------------------------------- */
+
+int snapshot_create_group(struct cli *cli);
+int snapshot_list_groups(struct cli *cli);
+int snapshot_delete_group(struct cli *cli);
+
 /* ---- oxbow_replica.c ---------------------------------------------------------------------------------------------- */
 
 int replica_list(struct cli *cli);

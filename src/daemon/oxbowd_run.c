@@ -124,6 +124,7 @@ static void start_main(void *arg)
 	if (d->options.kube.server)
 		node_recovery_start(d->node);
 	pools_start(d->rt);
+	api_cleanup_start(d->api);
 	const struct etcd_tls *etcd = &d->options.metastore_tls;
 	certificates_watch(&(struct certificate_files){"etcd-client", "etcd-ca", etcd->cert_file,
 						       etcd->key_file, etcd->ca_file});

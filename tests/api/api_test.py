@@ -47,6 +47,7 @@ TYPE_SCHEMAS = {
     "wait": lambda s: s["type"] == "integer" and (s["minimum"], s["maximum"]) == (0, 300),
     "bool": lambda s: s["type"] == "boolean",
     "text": lambda s: s["type"] == "string" and "minLength" not in s,
+    "references": lambda s: s["type"] == "array" and (s["minItems"], s["maxItems"]) == (1, 100),
     "ticket": lambda s: s["type"] == "string" and s["maxLength"] == 32768,
 }
 
@@ -519,6 +520,40 @@ def walk_snapshots(check):
     check.call("DELETE", "/v1/snapshots/v@r", status=404)
 
 
+def walk_groups(check, daemon):
+    groups, volume_id = "/v1/snapshot-groups", daemon.api.volume_create("member", MIB)["id"]
+    group = {"name": "g", "volumes": ["member"], "id": new_id()}
+    check.call("POST", groups, group, status=201)
+    check.call("POST", groups, group)
+    check.call("POST", groups, {**group, "id": new_id()}, status=409)
+    check.call("POST", groups, {"name": "h", "volumes": ["nowhere"]}, status=404)
+    for volumes in ([], "member", [1], [""], {"member": 1}):
+        check.call("POST", groups, {"name": "h", "volumes": volumes}, status=400)
+    check.call("GET", groups)
+    check.call("GET", f"{groups}/g")
+    check.call("GET", f"{groups}/h", status=404)
+    check.call("GET", "/v1/snapshots/member@g")
+    check.call("POST", "/v1/snapshot-group-orders", {"step": "discard", "name": "g", "attempt": new_id()}, status=403)
+    reader = write(daemon, "member@g", 0)
+    check.call("DELETE", f"{groups}/g", status=409)
+    reader.shutdown()
+    daemon.api.close_wait("snapshot", "member@g")
+    check.call("DELETE", f"{groups}/{group['id']}", status=204)
+    check.call("DELETE", f"{groups}/g", status=404)
+
+    freeze, serial = f"/v1/freezes/{new_id()}", check.call("GET", "/v1/host/freezes")["serial"]
+    with concurrent.futures.ThreadPoolExecutor(2) as threads:
+        waiting = threads.submit(check.call, "GET", f"/v1/host/freezes?after={serial}&wait=30")
+        caller = threads.submit(check.call, "PUT", freeze, {"volumes": [volume_id]})
+        (wanted,) = waiting.result()["freezes"]
+        host = threads.submit(check.call, "POST", "/v1/host/freezes", {"serial": wanted["serial"], "state": "frozen"}, status=204)
+        expect(caller.result()["freezes"][0]["state"] == "frozen" and not host.done(), "the host was told to thaw too early")
+        check.call("DELETE", freeze, status=204)
+    check.call("PUT", freeze, {"volumes": ["member"]}, status=400)
+    host.result()
+    daemon.api.volume_delete("member")
+
+
 def walk_jobs(check):
     check.call("PUT", "/v1/jobs/rate", {"bytes_per_s": 0})
     check.call("GET", f"/v1/jobs/{new_id()}", status=404)
@@ -706,6 +741,7 @@ def walk_full_pool(check):
         make_until_refused(check, "/v1/volumes", ({"name": f"n{i}", "size_bytes": MIB} for i in range(10**6)))
         check.call("POST", "/v1/snapshots/v@s/clone", {"name": "one-more"}, status=507)
         check.call("POST", "/v1/volumes/n0/snapshots", {"name": "s"}, status=507)
+        check.call("POST", "/v1/snapshot-groups", {"name": "g", "volumes": ["n0", "n1"]}, status=507)
         check.call("PUT", f"/v1/volumes/n0/hosts/{HOST}", status=507)
         check.call("PUT", "/v1/volumes/n0/limits", {"iops": 100}, status=507)
         daemon.api.close_wait("volume", "v")
@@ -764,6 +800,7 @@ NEVER_HERE = {
     ("put", "/v1/volumes/{volume}/copies/{pool}", "507"): "needs a pool that is smaller than those that have the volume",
     ("post", "/v1/volumes/{volume}/copies/{pool}/move", "507"): "needs a pool that is smaller than those that have the volume",
     ("put", "/v1/tokens/{token}", "409"): "needs a thousand tokens, each made durable",
+    ("post", "/v1/snapshot-group-orders", "204"): "needs another node, which tests/cluster/group_test.py has",
     ("post", "/v1/ublk", "403"): "needs a driver, and no right to use it",
     **{key: "needs an etcd, which tests/cluster/etcd_test.py has" for key in (
         ("put", "/v1/cluster", "200"), ("put", "/v1/cluster", "404"), ("put", "/v1/cluster", "409"), ("get", "/v1/cluster/ticket", "200"),
@@ -804,6 +841,7 @@ def every_answer_has_the_form_the_file_gives_it_and_every_status_of_every_route_
             walk_jobs(check)
             walk_running_jobs(check, daemon)
             walk_connected(check, daemon)
+            walk_groups(check, daemon)
             walk_ublk(check)
             walk_attachments(check)
             walk_leases(check)
@@ -850,7 +888,7 @@ def an_independent_validator_finds_the_files_schemas_right_and_kept_by_the_daemo
         resolver = jsonschema.RefResolver("", document)
         for path, item in document["paths"].items():
             answers = item.get("get", {}).get("responses", {}).get("200", {}).get("content", {})
-            if "application/json" in answers and not any(word in path for word in ("{job}", "ublk/", "/ticket")):
+            if "application/json" in answers and not any(word in path for word in ("{job}", "{group}", "ublk/", "/ticket")):
                 target = re.sub("{(volume|pool|snapshot|node)}", lambda m: {"volume": "v", "pool": "default", "snapshot": "v@s"}.get(m[1], "x"), path)
                 validator = jsonschema.Draft4Validator(answers["application/json"]["schema"], resolver=resolver)
                 wrong = [f"{'.'.join(map(str, e.path))}: {e.message}" for e in validator.iter_errors(daemon.api.call("GET", target))]

@@ -246,7 +246,23 @@ def health_covers_the_volumes_of_an_old_node():
         health_test.says(health_test.run(new, "volume list").stderr, "n0/p0 is unavailable, and its local volumes cannot be listed")
 
 
+def a_group_snapshot_refuses_an_old_primary_and_takes_old_replicas():
+    with mixed((OLD, NEW, NEW)) as c:
+        old, new, _ = c.nodes
+        cluster_test.volume_make(new, name="wal")
+        said = new.oxbow("snapshot", "create-group", "g", "db", "wal", check=False)
+        expect(said.returncode == 1 and "node n0, which runs Oxbow 0.1.0" in said.stdout + said.stderr, f"{said}")
+        expect(not new.api.snapshots("db") and not new.api.snapshots("wal"), "the refusal left a snapshot")
+        c.move(new)
+        new.oxbow("snapshot", "create-group", "g", "db", "wal")
+        expect([s["name"] for s in old.api.snapshots("db")] == ["g"], "the old node does not show the snapshot")
+        c.move(old)
+        extents = new.api.call("GET", "/v1/volumes/db@g/extents?limit=1&all=true")["extents"]
+        expect(len(extents) == 1, f"the extents of an old primary: {extents}")
+
+
 TESTS = [
+    a_group_snapshot_refuses_an_old_primary_and_takes_old_replicas,
     health_covers_the_volumes_of_an_old_node,
     a_lease_names_the_nodes_that_cannot_enforce_it,
     *both_ways(a_killed_replica_is_resynced),

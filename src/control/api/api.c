@@ -4,6 +4,8 @@
  */
 #include "control/api/route.h"
 #include "base/secret_text.h"
+#include "control/api/routes_freezes.h"
+#include "control/api/routes_groups.h"
 #include "control/cluster/ticket.h"
 
 #include <stdarg.h>
@@ -16,6 +18,8 @@ struct api *api_new(struct node *node, struct manager *manager, struct events *e
 	struct api *api = mem_zalloc(sizeof(*api));
 	api->node = node;
 	api->manager = manager;
+	api->groups = groups_new(node, &(struct group_transport){api, group_order_send});
+	api->freezes = freezes_new(node_rt(node));
 	api->events = events;
 	api->started_ns = rt_now_ns(node_rt(node));
 	api->started_wall_ns = rt_wall_ns(node_rt(node));
@@ -29,7 +33,14 @@ void api_free(struct api *api)
 {
 	tokens_free(&api->tokens);
 	repeats_free(&api->repeats);
+	groups_free(api->groups);
+	freezes_free(api->freezes);
 	free(api);
+}
+
+void api_cleanup_start(struct api *api)
+{
+	groups_start(api->groups);
 }
 
 struct pace *api_pace(struct api *api)
@@ -179,6 +190,21 @@ static bool is_text_type(enum field_type type)
 	       type == FIELD_TEXT;
 }
 
+static int refs_value(struct call *c, const struct field *f, const struct js *value, struct field_value *out)
+{
+	size_t count = js_is_array(value) ? js_length(value) : 0;
+	if (count < 1 || count > FIELD_REFS_MAX)
+		return refuse(c, "\"%s\" must be a list of 1 to %u strings", f->name, FIELD_REFS_MAX);
+	for (size_t i = 0; i < count; i++) {
+		const char *text = js_text(js_at(value, i));
+		if (!text || !*text || strlen(text) >= REF_TEXT_MAX)
+			return refuse(c, "element %zu of \"%s\" must be a name or a UUID", i + 1, f->name);
+	}
+	c->refs = js_copy(value);
+	out->set = true;
+	return 0;
+}
+
 static int json_value(struct call *c, const struct field *f, const struct js *value, struct field_value *out)
 {
 	uint64_t number;
@@ -186,6 +212,8 @@ static int json_value(struct call *c, const struct field *f, const struct js *va
 		const char *text = js_text(value);
 		return text ? text_value(c, f, text, out) : refuse(c, "\"%s\" must be a string", f->name);
 	}
+	if (f->type == FIELD_REFS)
+		return refs_value(c, f, value, out);
 	if (f->type == FIELD_TICKET) {
 		const char *text = js_text(value);
 		c->ticket = text ? tidy_field(c->route, f, text) : NULL;
@@ -280,7 +308,7 @@ static bool body_member(void *ctx, const char *key, struct js *value)
 		return w->err == 0;
 	if (is_text_type(f->type))
 		js_set_text(w->tidy, key, w->c->body[index].text);
-	else if (f->type == FIELD_BOOL || f->type == FIELD_TICKET)
+	else if (f->type == FIELD_BOOL || f->type == FIELD_TICKET || f->type == FIELD_REFS)
 		js_set_also(w->tidy, key, value);
 	else
 		js_set_u64(w->tidy, key, w->c->body[index].number);
@@ -409,6 +437,8 @@ static bool path_matches(const char *pattern, const char *path, size_t len_bytes
 			else if (strncmp(pattern, "{volume}", want) == 0 ||
 				 strncmp(pattern, "{snapshot}", want) == 0)
 				tidy_reference(v->text);
+			else if (strncmp(pattern, "{group}", want) == 0)
+				snapshot_name_tidy(v->text);
 		} else if (have != want || memcmp(pattern, path, want) != 0) {
 			return false;
 		}
@@ -586,6 +616,7 @@ void api_handle(struct api *api, const struct api_request *request, struct api_r
 	if (reply->body != c->text.data)
 		text_free(&c->text);
 	ticket_text_free(c->ticket);
+	js_free(c->refs);
 	secret_text_free(c->tidy_body);
 	free(c);
 }
@@ -648,8 +679,8 @@ uint64_t arg_deadline_ns(const struct call *c)
 
 static const char *field_type_name(enum field_type type)
 {
-	static const char *const names[] = {"name",  "reference", "path", "uuid", "bytes", "block_size",
-					    "count", "wait",	  "bool", "text", "ticket"};
+	static const char *const names[] = {"name",  "reference", "path", "uuid", "bytes",  "block_size",
+					    "count", "wait",	  "bool", "text", "ticket", "references"};
 	return names[type];
 }
 

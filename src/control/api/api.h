@@ -29,6 +29,8 @@ struct api;
 
 struct api *api_new(struct node *node, struct manager *manager, struct events *events);
 void api_free(struct api *api);
+/* Starts removing, in the background, what failed group snapshots leave. Does not suspend. */
+void api_cleanup_start(struct api *api);
 
 /* By which requests are begun (api_pace.h). */
 struct pace *api_pace(struct api *api);

@@ -82,6 +82,16 @@ static int ask(struct api *api, const struct uuid *node_id, const struct api_req
 	return err;
 }
 
+static void query_all_remove(char *target)
+{
+	char *all = strstr(target, "?all=") ? strstr(target, "?all=") : strstr(target, "&all=");
+	const char *next = all ? strchr(all + 1, '&') : NULL;
+	if (next)
+		memmove(all + 1, next + 1, strlen(next + 1) + 1);
+	else if (all)
+		*all = '\0';
+}
+
 int elsewhere_ask(struct call *c, struct api_reply *reply)
 {
 	const struct uuid node_id = c->why.elsewhere_id;
@@ -91,12 +101,33 @@ int elsewhere_ask(struct call *c, struct api_reply *reply)
 	/* The other node has the volume itself, and may be too old to know "all". */
 	char *target = mem_strdup(request.target);
 	if (c->route->reaches_other_nodes)
-		target[strcspn(target, "?")] = '\0';
+		query_all_remove(target);
 	request.target = target;
 	int err = ask(c->api, &node_id, &request, &(struct patience){0, ANSWER_NS, CATCH_UP_NS}, reply,
 		      &c->why);
 	free(target);
 	return err;
+}
+
+int elsewhere_send(struct api *api, const struct uuid *node_id, const char *method, const char *target,
+		   struct js *body, uint64_t timeout_ns, struct js **answer, struct node_why *why)
+{
+	static const struct api_caller caller = {API_OPERATE, "oxbowd"};
+	char *text = body ? js_print(body, false) : NULL, node[NODE_NAME_SIZE];
+	const struct api_request request = {.caller = &caller,
+					    .method = method,
+					    .target = target,
+					    .body = text,
+					    .body_len_bytes = text ? strlen(text) : 0};
+	struct api_reply reply = {0};
+	js_free(body);
+	why_set(why, OXE_NOTREADY, "node %s has no address yet", node_call(api->node, node_id, node));
+	int err = ask(api, node_id, &request, &(struct patience){0, timeout_ns, 0}, &reply, why);
+	int status = err ? 0 : reply.status;
+	*answer = reply.body ? js_load(reply.body, reply.body_len_bytes) : NULL;
+	api_reply_free(&reply);
+	free(text);
+	return status;
 }
 
 /* ---- what several nodes know a part of ------------------------------------------------------------------------------------------ */

@@ -13,7 +13,7 @@ static bool is_named(const struct field *f, const char *names)
 }
 
 /* Snapshots are often named after a time, but the pool format, which 0.1.0 nodes read too, has no ':' or '+' in names. */
-static void snapshot_name_tidy(char *name)
+void snapshot_name_tidy(char *name)
 {
 	for (; name && *name; name++) {
 		if (*name == ':')
@@ -48,7 +48,7 @@ char *tidy_field(const struct route *route, const struct field *f, const char *t
 		text_value_trim(tidy, strlen(text) + 1, text);
 		text_keyword_tidy(tidy);
 	} else if (f->type == FIELD_NAME) {
-		if (strstr(route->path, "/snapshots") && !strstr(route->path, "/clone"))
+		if (strstr(route->path, "/snapshot") && !strstr(route->path, "/clone"))
 			snapshot_name_tidy(tidy);
 	} else if (is_named(f, " snapshot since ") && !strchr(tidy, '@')) {
 		snapshot_name_tidy(tidy);

@@ -26,6 +26,7 @@ enum field_type {
 	FIELD_BOOL,
 	FIELD_TEXT,   /* may be empty */
 	FIELD_TICKET, /* of a cluster; only in a body, one at most */
+	FIELD_REFS,   /* an array of 1 to FIELD_REFS_MAX references; only in a body, one at most */
 };
 
 struct field {
@@ -37,6 +38,7 @@ struct field {
 #define ROUTE_FIELDS_MAX 20
 #define ROUTE_PARAMS_MAX 2
 #define REF_TEXT_MAX	 320
+#define FIELD_REFS_MAX	 100u
 
 struct field_value {
 	bool set;
@@ -52,7 +54,7 @@ struct route {
 	int (*fn)(struct call *c);
 	enum api_role role; /* that it needs. Not said: API_ADMIN */
 	struct field query[ROUTE_FIELDS_MAX + 1], body[ROUTE_FIELDS_MAX + 1];
-	bool reaches_other_nodes; /* with all=true, its only query, the path may name another node's local volume */
+	bool reaches_other_nodes; /* with all=true, the path may name another node's local volume */
 	bool is_report;		  /* it tells what is so, and asks for nothing: no event */
 	bool takes_no_body;	  /* a PUT that may come without one, because that clears nothing */
 	const char *statuses; /* "200 404"; what every route may answer is not repeated: 400, 413, 500, 503 */
@@ -72,6 +74,8 @@ struct api {
 	struct node *node;
 	size_t (*resources_fill)(struct node *n, struct api_resource *out); /* or NULL */
 	struct manager *manager;
+	struct groups *groups;
+	struct freezes *freezes;
 	struct events *events;
 	struct tokens tokens;
 	const struct api_token_store *token_store; /* NULL: tokens cannot be made */
@@ -100,6 +104,7 @@ struct call {
 	struct node_why why;
 	char *tidy_body; /* the body as plain JSON, for another node of any version; NULL if there is none */
 	char *ticket;	 /* of FIELD_TICKET: a secret, and longer than a value; wiped with the call */
+	struct js *refs; /* of FIELD_REFS */
 };
 
 extern const struct route api_routes[];
@@ -121,6 +126,7 @@ uint64_t arg_deadline_ns(const struct call *c);		 /* now + "wait" */
 char *tidy_field(const struct route *route, const struct field *f,
 		 const char *text);   /* for secret_text_free */
 void tidy_reference(char *reference); /* VOLUME@SNAPSHOT */
+void snapshot_name_tidy(char *name);
 
 /* api_turns.c: lists of thousands. After API_TURN_OBJECTS objects the requests of clients have their turn (api_pace.h). */
 #define API_TURN_OBJECTS 16u
@@ -144,7 +150,7 @@ struct js *show_host(const struct node_host *host);
 struct js *show_reservation(const struct node_reservation *reservation);
 struct js *show_association(const struct nvmf_association *association);
 struct js *show_nvme_stats(const struct nvmf_stats *stats);
-struct js *show_snapshot(const struct node_snapshot *snapshot);
+struct js *show_snapshot(const struct node *n, const struct node_snapshot *snapshot);
 struct js *show_ublk(const struct ublk_info *device);
 struct js *show_job(const struct node_job *job, const char *state);
 struct js *show_engine_stats(struct api *api, unsigned *shown); /* In turns */
@@ -152,6 +158,11 @@ struct js *show_process(struct node *n);
 
 /* api_elsewhere.c: ask the node that c->why names. On an error c->why says why it did not answer. Suspends. */
 OX_CHECKED int elsewhere_ask(struct call *c, struct api_reply *reply);
+
+/* A request of this node's own. Takes `body`, which may be NULL. Returns the HTTP status and the answer, for js_free(); or 0, and `why` says why
+ * there is none. Suspends. */
+int elsewhere_send(struct api *api, const struct uuid *node_id, const char *method, const char *target,
+		   struct js *body, uint64_t timeout_ns, struct js **answer, struct node_why *why);
 
 /* Other nodes, all asked the same at once: what several of them know a part of. Zeroed memory is empty, and freed with elsewhere_free. */
 struct elsewhere {

@@ -3,6 +3,8 @@
  * routes_*.c. A function takes decoded arguments (route.h), asks the node, and shows what came of it; it holds no policy of its own.
  */
 #include "control/api/route.h"
+#include "control/api/routes_freezes.h"
+#include "control/api/routes_groups.h"
 
 void result_created(struct call *c, bool created, struct js *value)
 {
@@ -389,9 +391,9 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/volumes/{volume}/revert", volume_revert_post, API_OPERATE, ANY_NODE,
 	 .body = {{"snapshot", FIELD_REF, true}, {"head_id", FIELD_UUID, false}},
 	 .statuses = "200 404 409"},
-	{"GET",    "/v1/volumes/{volume}/extents", extents_get, API_READ,
+	{"GET",    "/v1/volumes/{volume}/extents", extents_get, API_READ, .reaches_other_nodes = true,
 	 .query = {{"since", FIELD_REF, false}, {"offset_bytes", FIELD_BYTES, false},
-		   {"length_bytes", FIELD_BYTES, false}, {"limit", FIELD_COUNT, false}},
+		   {"length_bytes", FIELD_BYTES, false}, {"limit", FIELD_COUNT, false}, ALL},
 	 .statuses = "200 404"},
 	{"PUT",    "/v1/volumes/{volume}/copies/{pool}", volume_copy_put, API_OPERATE, .statuses = "200 404 409 507"},
 	{"DELETE", "/v1/volumes/{volume}/copies/{pool}", volume_copy_delete, API_OPERATE, .statuses = "200 404 409"},
@@ -434,6 +436,21 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/snapshots/{snapshot}/usage", snapshot_usage_get, API_READ, ANY_NODE, .statuses = "200 404"},
 	{"POST",   "/v1/snapshots/{snapshot}/clone", snapshot_clone, API_OPERATE, ANY_NODE,
 	 .body = {NAME, ID, SIZE, {"full_copy", FIELD_BOOL, false}}, .statuses = "200 201 404 409 507"},
+
+	{"GET",    "/v1/snapshot-groups", groups_list, API_READ, .statuses = "200"},
+	{"POST",   "/v1/snapshot-groups", groups_create, API_OPERATE, .body = {NAME, {"volumes", FIELD_REFS, true}, ID},
+	 .statuses = "200 201 404 409 507"},
+	{"GET",    "/v1/snapshot-groups/{group}", group_show, API_READ, .statuses = "200 404"},
+	{"DELETE", "/v1/snapshot-groups/{group}", group_delete_call, API_OPERATE, .statuses = "204 404 409"},
+	{"POST",   "/v1/snapshot-group-orders", group_order_post, API_OPERATE, .is_report = true,
+	 .body = {{"step", FIELD_REF, true}, NAME, {"attempt", FIELD_UUID, true}, {"volume", FIELD_UUID, false}},
+	 .statuses = "204 403"},
+
+	{"PUT",    "/v1/freezes/{freeze}", freeze_put, API_OPERATE, .body = {{"volumes", FIELD_REFS, true}}, .statuses = "200"},
+	{"DELETE", "/v1/freezes/{freeze}", freeze_delete, API_OPERATE, .is_report = true, .statuses = "204"},
+	{"GET",    "/v1/host/freezes", host_freezes_get, API_OPERATE, .query = {{"after", FIELD_BYTES, false}, WAIT}, .statuses = "200"},
+	{"POST",   "/v1/host/freezes", host_freeze_post, API_OPERATE, .is_report = true,
+	 .body = {{"serial", FIELD_BYTES, true}, {"state", FIELD_REF, true}, {"message", FIELD_TEXT, false}}, .statuses = "204"},
 
 	{"GET",    "/v1/clients", clients_list, API_READ, .query = {{"volume", FIELD_REF, false}}, .statuses = "200 404"},
 

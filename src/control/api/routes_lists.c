@@ -6,12 +6,6 @@
 
 /* ---- snapshots -------------------------------------------------------------------------------------------------------------- */
 
-static bool push_snapshot(void *ctx, const struct node_snapshot *s)
-{
-	js_push(ctx, show_snapshot(s));
-	return true;
-}
-
 /* A mirrored volume's snapshots are known to its home. */
 struct left_out {
 	struct uuid home_id;
@@ -24,6 +18,13 @@ struct snapshot_list {
 	struct left_out *left;
 	size_t left_count, left_room;
 };
+
+static bool push_snapshot(void *ctx, const struct node_snapshot *s)
+{
+	struct snapshot_list *l = ctx;
+	js_push(l->list, show_snapshot(l->c->api->node, s));
+	return true;
+}
 
 static void left_out_add(struct snapshot_list *l, const struct node_volume *v)
 {
@@ -48,8 +49,8 @@ static void push_snapshots(void *ctx, const struct node_volume *v)
 		left_out_add(l, v);
 	if (!v->info.snapshot_count)
 		return;
-	int err = node_snapshot_walk(l->c->api->node, uuid_format(&v->info.id, text), push_snapshot, l->list,
-				     &gone);
+	int err =
+		node_snapshot_walk(l->c->api->node, uuid_format(&v->info.id, text), push_snapshot, l, &gone);
 	turn_take(l->c->api, &l->c->shown, err ? 0 : v->info.snapshot_count);
 }
 
@@ -87,8 +88,8 @@ int snapshots_list(struct call *c)
 
 int volume_snapshots_list(struct call *c)
 {
-	struct js *list = js_array();
-	int err = node_snapshot_walk(c->api->node, param(c, 0), push_snapshot, list, &c->why);
-	result_list(c, "snapshots", list);
+	struct snapshot_list l = {.c = c, .list = js_array()};
+	int err = node_snapshot_walk(c->api->node, param(c, 0), push_snapshot, &l, &c->why);
+	result_list(c, "snapshots", l.list);
 	return err;
 }

@@ -1,5 +1,6 @@
 /* routes_volumes.c: volumes and snapshots one by one, made, changed and deleted; and of mirrored volumes their copies and homes. */
 #include "control/api/route.h"
+#include "control/api/routes_groups.h"
 #include "control/record/limits.h"
 #include "control/record/record.h"
 
@@ -292,7 +293,7 @@ int volume_snapshots_create(struct call *c)
 				       &pause_ns, &s, &c->why);
 	if (err)
 		return err;
-	result_created(c, created, show_snapshot(&s));
+	result_created(c, created, show_snapshot(c->api->node, &s));
 	js_set_u64(c->result, "pause_us", pause_ns / NS_PER_US);
 	return 0;
 }
@@ -300,7 +301,7 @@ int volume_snapshots_create(struct call *c)
 static int snapshot_result(struct call *c, int err, const struct node_snapshot *s)
 {
 	if (!err)
-		c->result = show_snapshot(s);
+		c->result = show_snapshot(c->api->node, s);
 	return err;
 }
 
@@ -320,7 +321,8 @@ int snapshot_patch(struct call *c)
 
 int snapshot_delete_call(struct call *c)
 {
-	return result_none(c, node_snapshot_delete(c->api->node, param(c, 0), &c->why));
+	int err = group_member_refuse(c, param(c, 0));
+	return result_none(c, err ? err : node_snapshot_delete(c->api->node, param(c, 0), &c->why));
 }
 
 int snapshot_usage_get(struct call *c)

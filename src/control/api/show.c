@@ -1,5 +1,6 @@
 /* show.c: things as JSON. One function a kind, so that lists, replies to changes and single lookups all say the same. */
 #include "control/api/route.h"
+#include "control/api/routes_groups.h"
 #include "control/record/limits.h"
 
 #include <stdio.h>
@@ -400,7 +401,7 @@ struct js *show_nvme_stats(const struct nvmf_stats *s)
 	return o;
 }
 
-struct js *show_snapshot(const struct node_snapshot *s)
+struct js *show_snapshot(const struct node *n, const struct node_snapshot *s)
 {
 	struct js *o = js_object();
 	char nqn[NODE_NQN_SIZE];
@@ -417,6 +418,7 @@ struct js *show_snapshot(const struct node_snapshot *s)
 	js_set_uuid(o, "parent_id", &s->info.parent_id);
 	set_known_u64(o, "child_count", !s->lacks_usage, s->info.child_count);
 	js_set_u64(o, "open_count", s->info.open_count);
+	js_set(o, "group", show_group_of(n, &s->info.id));
 	js_set_text(o, "nqn", nqn);
 	return o;
 }

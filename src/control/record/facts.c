@@ -3,6 +3,7 @@
 
 #include "base/prng.h"
 #include "control/record/facts_value.h"
+#include "control/record/group_record.h"
 
 /* ---- the table ----------------------------------------------------------------------------------------------------------- */
 
@@ -25,9 +26,10 @@ IS_FACT(fact_load, id);
 IS_FACT(fact_lease, volume_id);
 IS_FACT(fact_local, volume_id);
 IS_FACT(fact_reap, volume_id);
+IS_FACT(fact_group, attempt);
 IS_FACT(fact_attachment, volume_id); /* of which there may be several of one id */
 
-enum fact_kind { NODE, SIGN, POOL, VOLUME, VIEW, LOAD, ATTACHMENT, LEASE, LOCAL, REAP, FACT_KINDS };
+enum fact_kind { NODE, SIGN, POOL, VOLUME, VIEW, LOAD, ATTACHMENT, LEASE, LOCAL, REAP, GROUP, FACT_KINDS };
 
 void facts_init(struct facts *f)
 {
@@ -41,6 +43,7 @@ void facts_init(struct facts *f)
 	list_init(&f->attachments);
 	list_init(&f->leases);
 	list_init(&f->locals);
+	list_init(&f->groups);
 	list_init(&f->arriving);
 	list_init(&f->reaps);
 }
@@ -49,7 +52,7 @@ static struct list *list_of(struct facts *f, enum fact_kind kind)
 {
 	struct list *const lists[FACT_KINDS] = {&f->nodes,  &f->signs, &f->pools,	&f->volumes,
 						&f->views,  &f->loads, &f->attachments, &f->leases,
-						&f->locals, &f->reaps};
+						&f->locals, &f->reaps, &f->groups};
 	return lists[kind];
 }
 
@@ -107,6 +110,11 @@ void facts_clear(struct facts *f)
 const struct fact_node *facts_node(const struct facts *f, const struct uuid *id)
 {
 	return fact_find(f, NODE, id);
+}
+
+const struct fact_group *facts_group(const struct facts *f, const struct uuid *attempt)
+{
+	return fact_find(f, GROUP, attempt);
 }
 
 const struct fact_sign *facts_sign(const struct facts *f, const struct uuid *node_id)
@@ -729,6 +737,20 @@ static int local_apply(struct facts *f, const struct meta_entry *e, const char *
 	return err;
 }
 
+static int group_apply(struct facts *f, const struct meta_entry *e, const char *name)
+{
+	free(fact_take(f, (struct fact *)(uintptr_t)facts_group_named(f, name)));
+	if (e->deleted)
+		return 0;
+	struct fact_group *is = mem_zalloc(sizeof(*is));
+	int err = group_decode(e, is);
+	if (err)
+		free(is);
+	else
+		fact_insert(f, GROUP, is);
+	return err;
+}
+
 /* The revision is kept even if the value is not understood, so that it can be replaced. */
 static int settings_apply(struct facts *f, const struct meta_entry *e, const struct js *o)
 {
@@ -807,6 +829,9 @@ int facts_apply(struct facts *f, const struct meta_entry *e, uint64_t now_ns)
 	const char *volume = fact_key_after(e->key, "view/");
 	if (volume)
 		return uuid_parse(volume, &id) == 0 ? view_apply(f, e, &id, now_ns) : 0;
+	const char *group = fact_key_after(e->key, GROUP_KEY_PREFIX);
+	if (group)
+		return group_apply(f, e, group);
 	if (!is_record(e->key))
 		return 0;
 	int err = e->deleted ? 0 : fact_record_parse(e, &o), err_applied = record_apply(f, e, o, now_ns);

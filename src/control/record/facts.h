@@ -241,6 +241,7 @@ struct facts {
 		attachments; /* volumes: what changed last is last */
 	struct list
 		arriving; /* volumes that are to have a copy somewhere, and have none there that is up to date */
+	struct list groups; /* group_record.h */
 	struct htab by_id;
 	struct htab volumes_by_name;
 	/* Changes are counted, so that who has seen the table need not look at all of it again: a volume has its last one in `change`. */

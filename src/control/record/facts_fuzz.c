@@ -1,5 +1,5 @@
 /* facts_fuzz.c: any bytes as the key and value of a record: refused, or a fact whose own value says the same again. */
-#include "control/record/facts.h"
+#include "control/record/group_record.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -47,6 +47,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 			again(key, fact_lease_value(&list_first(&f.leases, struct fact_lease, link)->lease));
 		if (!list_empty(&f.locals))
 			again(key, fact_local_value(list_first(&f.locals, struct fact_local, link)));
+		if (!list_empty(&f.groups))
+			again(key, group_value(list_first(&f.groups, struct fact_group, link)));
 		if (f.settings.revision)
 			again(key, fact_settings_value(&f.settings));
 		if (!list_empty(&f.attachments))

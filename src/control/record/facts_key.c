@@ -72,7 +72,7 @@ enum fact_scope fact_scope(const char *key, struct uuid *volume_id)
 	char text[UUID_TEXT_LEN + 1];
 	if (fact_key_after(key, "name/") || fact_key_after(key, "alive/") || fact_is_attachment(key) ||
 	    fact_key_after(key, "lease/") || fact_key_after(key, "local/") || strcmp(key, "leader") == 0 ||
-	    strcmp(key, "settings") == 0)
+	    strcmp(key, "settings") == 0 || fact_key_after(key, "group/"))
 		return FACT_OF_NOBODY;
 	struct uuid pool_id;
 	const char *pair = fact_key_after(key, "reap/");

@@ -3,6 +3,7 @@ record_sources = files(
   'facts.c',
   'facts_key.c',
   'facts_value.c',
+  'group_record.c',
   'lease.c',
   'limits.c',
   'node_bounds.c', 'pool_ref.c',
@@ -17,6 +18,7 @@ record_dep = declare_dependency(dependencies: record_deps,
 facts_double_dep = declare_dependency(link_with: static_library('facts_double', '../../../tests/doubles/facts_double.c',
   include_directories: inc, dependencies: record_dep))
 test('facts', executable('facts_test', 'facts_test.c', dependencies: [test_dep, facts_double_dep, record_dep]), suite: 'unit')
+test('group_record', executable('group_record_test', 'group_record_test.c', dependencies: [test_dep, record_dep]), suite: 'unit')
 test('lease', executable('lease_test', 'lease_test.c', dependencies: [test_dep, record_dep]), suite: 'unit')
 test('limits', executable('limits_test', 'limits_test.c', dependencies: [test_dep, record_dep]), suite: 'unit')
 test('views', executable('views_test', 'views_test.c', dependencies: [test_dep, record_dep, sim_dep]), suite: 'unit')

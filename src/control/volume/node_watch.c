@@ -62,3 +62,8 @@ uint64_t node_snapshot_newest_wall_ns(struct node *n, const struct uuid *volume_
 	int err = node_snapshot_walk(n, uuid_format(volume_id, text), newest_of, &newest_ns, &gone);
 	return err ? 0 : newest_ns;
 }
+
+struct engines *node_engines(const struct node *n)
+{
+	return n->options.engines;
+}

@@ -38,6 +38,8 @@ OX_CHECKED int node_volume_revert(struct node *n, const char *ref, const char *s
 OX_CHECKED int node_extents(struct node *n, const char *ref, const char *since, uint64_t offset_bytes,
 			    uint64_t len_bytes, struct vol_extent *extents, size_t max_extents,
 			    size_t *extent_count, uint64_t *end_bytes, struct node_why *why);
+/* What serves the volumes of this node. */
+struct engines *node_engines(const struct node *n);
 /* The id of a volume or snapshot. */
 int export_id_find(struct node *n, const char *ref, struct uuid *id, struct node_why *why);
 /* By which NVMe hosts know a volume, and a snapshot. */

@@ -25,6 +25,8 @@ struct engines *engines_new(struct rt *rt)
 	list_init(&set->limits);
 	fmutex_init(&set->opening);
 	waitq_init(&set->drained);
+	list_init(&set->holds);
+	waitq_init(&set->hold_ended);
 	return set;
 }
 
@@ -68,6 +70,7 @@ int engines_remove_pool(struct engines *set, struct pool *pool)
 	/* The mutex's holder may be about to open one. */
 	if (set->opening.holder || pool_is_open(set, pool))
 		return OXE_BUSY;
+	engine_holds_break(set, pool, NULL);
 	engine_limits_forget(set, pool, NULL);
 	engine_records_forget(set, pool, NULL);
 	struct engine_pool *p, *tmp;
@@ -254,6 +257,8 @@ bool engine_is_of_volume(const struct engine *e, const struct uuid *volume_id)
 
 static void held_back(struct engine *e, struct limit_flow *flow, uint64_t len_bytes)
 {
+	if (unlikely(!list_empty(&e->set->holds)) && flow == &e->writes)
+		engine_holds_pass(e);
 	if (unlikely(e->limit != NULL))
 		engine_limit_wait(e, flow, len_bytes);
 }

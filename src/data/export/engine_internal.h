@@ -3,6 +3,7 @@
  *
  *     engine.c         engines, opened and closed; what passes through them
  *     engine_lease.c   which clients may write
+ *     engine_hold.c    writes held back for a group snapshot
  *     engine_limit.c   how much may pass
  *     engine_store.c   what is served of a pool
  *     engine_mirror.c  what is served of a mirror; which mirrors there are
@@ -41,6 +42,9 @@ struct engines {
 	void *heard_ctx;
 	struct engine_lease_policy lease;
 	struct waitq drained; /* a revoked handle's write ended, or a handle was revoked */
+	struct list holds;
+	uint64_t holds_started;
+	struct waitq hold_ended;
 };
 
 /* What an export name stands for: of a pool, or of a mirror. */
@@ -110,6 +114,13 @@ static inline bool engine_target_equal(const struct engine_target *a, const stru
 /* For a request that finds the gate not open: 0 once it may go on, or the refusal. Suspends. */
 OX_CHECKED int engine_gate_wait(struct engine *e, bool is_write);
 void engine_gate_close(struct engine *e);
+
+/* ---- engine_hold.c ---- */
+
+/* For a write that has just arrived: waits for the holds of its volume. Suspends. */
+void engine_holds_pass(struct engine *e);
+/* The volumes of this pool, or (NULL) this one, may be written elsewhere from now on. */
+void engine_holds_break(struct engines *set, const struct pool *pool, const struct uuid *volume_id);
 
 /* ---- engine_names.c ---- */
 

@@ -96,6 +96,7 @@ int engines_remove_mirror(struct engines *set, const struct uuid *volume_id)
 	/* The mutex's holder may be about to open it. */
 	if (set->opening.holder || is_in_use(set, m))
 		return OXE_BUSY;
+	engine_holds_break(set, NULL, volume_id);
 	engine_limits_forget(set, NULL, m);
 	engine_records_forget(set, NULL, m);
 	htab_remove(&set->mirrors_by_id, &m->by_id);

@@ -240,8 +240,9 @@ static bool is_known_here(struct call *c, bool is_snapshot)
 
 int other_volume_route(struct call *c)
 {
-	bool is_snapshot = strstr(c->route->path, "/{snapshot}");
 	const char *ref = param(c, 0);
+	bool is_snapshot = strstr(c->route->path, "/{snapshot}") ||
+			   (strstr(c->route->path, "/extents") && strchr(ref, '@'));
 	char node[NODE_NAME_SIZE];
 	struct js *found;
 	if (!arg_bool(c, "all") || c->request->is_passed_on || is_known_here(c, is_snapshot) ||

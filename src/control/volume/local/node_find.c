@@ -64,7 +64,12 @@ static bool found_in_pool(struct node_pool *p, const struct ref *ref, struct fou
 	if (!ref->has_snapshot)
 		return true;
 	out->is_snapshot = true;
-	return snapshot_find(p->pool, &out->volume.id, ref->snapshot, &out->snapshot) == 0;
+	if (snapshot_find(p->pool, &out->volume.id, ref->snapshot, &out->snapshot) == 0)
+		return true;
+	struct uuid snapshot_id;
+	return uuid_parse(ref->snapshot, &snapshot_id) == 0 &&
+	       snapshot_get(p->pool, &snapshot_id, &out->snapshot) == 0 &&
+	       uuid_equal(&out->snapshot.volume_id, &out->volume.id);
 }
 
 /* With part of the list of volumes lost nobody knows that something is not there: it is not "deleted already", and a controller

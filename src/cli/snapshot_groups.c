@@ -1,0 +1,56 @@
+/* snapshot_groups.c: group snapshots taken, listed and deleted. */
+#include "oxbow_verbs.h"
+
+int snapshot_create_group(struct cli *cli)
+{
+	struct js *body = js_object(), *volumes = js_array();
+	require_utf8(cli->args[0], "the name");
+	js_set_text(body, "name", cli->args[0]);
+	body_set_id(cli, body, "id");
+	for (int i = 1; i < cli->arg_count; i++) {
+		char *list = mem_strdup(cli->args[i]), *rest;
+		for (char *ref = strtok_r(list, ", ", &rest); ref; ref = strtok_r(NULL, ", ", &rest))
+			js_push_text(volumes, ref);
+		free(list);
+	}
+	js_set(body, "volumes", volumes);
+	struct answer a = daemon_ask(cli, "POST", mem_strdup("/v1/snapshot-groups"), body);
+	size_t count = js_length(js_get(a.body, "snapshots"));
+	show_done(cli, &a, "group snapshot %s of %zu volume%s created, writes paused for at most %llu us",
+		  js_path_text(a.body, "name"), count, count == 1 ? "" : "s",
+		  (unsigned long long)js_path_u64(a.body, "pause_us"));
+	return answer_done(&a);
+}
+
+int snapshot_list_groups(struct cli *cli)
+{
+	static const struct column columns[] = {{"NAME", "name", COLUMN_TEXT},
+						{"STATE", "state", COLUMN_TEXT},
+						{"CREATED", "created", COLUMN_TIME},
+						{"VOLUMES", "label", COLUMN_TEXT}};
+	struct answer a = daemon_get(cli, "/v1/snapshot-groups", "", "");
+	const struct js *groups = js_get(a.body, "groups");
+	for (size_t i = 0; i < js_length(groups); i++) {
+		const struct js *snapshots = js_get(js_at(groups, i), "snapshots");
+		struct text label = {0};
+		for (size_t k = 0; k < js_length(snapshots); k++) {
+			const char *volume = js_text(js_get(js_at(snapshots, k), "volume"));
+			text_printf(&label, "%s%s", k ? "," : "", volume ? volume : "(gone)");
+		}
+		js_set_text(js_at(groups, i), "label", text_get(&label));
+		text_free(&label);
+	}
+	show_list(cli, &a, "groups", columns, ARRAY_COUNT(columns));
+	return answer_done(&a);
+}
+
+int snapshot_delete_group(struct cli *cli)
+{
+	char id[UUID_TEXT_LEN + 1];
+	struct answer found;
+	daemon_resolve(cli, "/v1/snapshot-groups/", cli->args[0], id, &found);
+	struct answer a = daemon_ask(cli, "DELETE", target_of("/v1/snapshot-groups/", id, ""), NULL);
+	show_done(cli, &a, "group snapshot %s deleted", js_path_text(found.body, "name"));
+	answer_free(&found);
+	return answer_done(&a);
+}

@@ -1,0 +1,108 @@
+/* engine_hold.c: see engine_hold.h. */
+#include "data/export/engine_hold.h"
+
+#include "base/mutant.h"
+#include "data/export/engine_internal.h"
+
+struct engine_hold {
+	struct list link;
+	struct engines *set;
+	struct uuid volume_id;
+	const struct pool *pool; /* of a local volume; only compared */
+	uint64_t number;	 /* in the order of starting; 0: not started */
+	uint64_t until_ns;
+	bool is_broken;
+};
+
+int engine_hold_new(struct engines *set, const struct uuid *volume_id, uint64_t deadline_ns,
+		    struct engine_hold **out)
+{
+	struct engine_target target;
+	int err = engine_resolve_volume(set, volume_id, &target);
+	/* Until a mirror serves, its predecessor on another node may still accept writes (V3). */
+	if (!err && target.mirror) {
+		target.mirror->users++;
+		err = mirror_wait(target.mirror->mirror, deadline_ns);
+		target.mirror->users--;
+	}
+	if (err)
+		return err;
+	struct engine_hold *h = mem_zalloc(sizeof(*h));
+	*h = (struct engine_hold){.set = set, .volume_id = *volume_id, .pool = target.pool};
+	list_add_tail(&set->holds, &h->link);
+	*out = h;
+	return 0;
+}
+
+void engine_hold_start(struct engine_hold *h)
+{
+	assert(h->number == 0);
+	h->number = ++h->set->holds_started;
+	h->until_ns = rt_now_ns(h->set->rt) + ENGINE_HOLD_NS;
+	if (MUTANT(HOLD_MUTANT_NEVER_ENDS))
+		h->until_ns += 3600 * NS_PER_S;
+}
+
+bool engine_hold_is_intact(const struct engine_hold *h)
+{
+	return h->number && !h->is_broken;
+}
+
+void engine_hold_end(struct engine_hold *h)
+{
+	h->is_broken = true;
+	if (MUTANT(HOLD_MUTANT_ENDS_ALL)) {
+		struct engine_hold *other;
+		list_for_each (other, &h->set->holds, link)
+			if (uuid_equal(&other->volume_id, &h->volume_id))
+				other->number = other->number ? UINT64_MAX : 0;
+	}
+	waitq_wake_all(&h->set->hold_ended);
+}
+
+void engine_hold_free(struct engine_hold *h)
+{
+	if (!h)
+		return;
+	engine_hold_end(h);
+	list_del(&h->link);
+	free(h);
+}
+
+void engine_holds_break(struct engines *set, const struct pool *pool, const struct uuid *volume_id)
+{
+	struct engine_hold *h;
+	if (MUTANT(HOLD_MUTANT_SURVIVES_MOVE))
+		return;
+	list_for_each (h, &set->holds, link)
+		if (pool ? h->pool == pool : uuid_equal(&h->volume_id, volume_id))
+			engine_hold_end(h);
+}
+
+static bool stops(const struct engine_hold *h, const struct engine *e, uint64_t latest)
+{
+	return engine_hold_is_intact(h) && h->number <= latest &&
+	       uuid_equal(&h->volume_id, &e->target.volume_id);
+}
+
+void engine_holds_pass(struct engine *e)
+{
+	struct engines *set = e->set;
+	struct engine_hold *h;
+	uint64_t latest = set->holds_started;
+	for (;;) {
+		uint64_t until_ns = 0;
+		if (MUTANT(HOLD_MUTANT_WAITS_FOR_LATER))
+			latest = set->holds_started;
+		list_for_each (h, &set->holds, link)
+			if (stops(h, e, latest))
+				until_ns = u64_max(until_ns, h->until_ns);
+		if (until_ns <= rt_now_ns(set->rt))
+			break;
+		waitq_wait_until(&set->hold_ended, until_ns);
+	}
+	if (MUTANT(HOLD_MUTANT_EXPIRY_UNNOTICED))
+		return;
+	list_for_each (h, &set->holds, link)
+		h->is_broken |= stops(h, e, latest);
+}
