@@ -131,14 +131,32 @@ int snapshot_show(struct cli *cli)
 	return answer_done(&a);
 }
 
+/* Only its primary knows a replicated volume's snapshot by its id alone. With the volume's id, every node passes the request on. Frees `found`. */
+static char *snapshot_target(struct answer *found, const char *id)
+{
+	char ref[2 * UUID_TEXT_LEN + 2];
+	bool is_local = *js_path_text(found->body, "pool");
+	snprintf(ref, sizeof(ref), "%.36s@%.36s", js_path_text(found->body, "volume_id"), id);
+	answer_free(found);
+	return target_of("/v1/snapshots/", is_local ? id : ref, "");
+}
+
 int snapshot_delete(struct cli *cli)
 {
 	reach_other_nodes(cli);
 	char id[UUID_TEXT_LEN + 1];
 	struct answer found;
 	daemon_resolve(cli, "/v1/snapshots/", cli->args[0], id, &found);
-	answer_free(&found);
-	struct answer a = daemon_ask(cli, "DELETE", target_of("/v1/snapshots/", id, ""), NULL);
+	struct answer a;
+	char *target = snapshot_target(&found, id);
+	/* A request that was sent twice finds the snapshot gone. */
+	if (cli->reaches_other_nodes)
+		daemon_call_all(cli, "DELETE", target, NULL, &a);
+	else
+		client_call(cli->client, "DELETE", target, NULL, CLIENT_RESEND, &a);
+	if (a.status != 204 && a.status != 404)
+		fail_answer(cli, &a);
+	free(target);
 	if (cli->values[OPT_WAIT])
 		job_follow(cli, id, cli->args[0]);
 	show_done(cli, &a, "snapshot %s deleted", cli->args[0]);
@@ -152,9 +170,8 @@ int snapshot_rename(struct cli *cli)
 	struct answer found;
 	struct js *body = js_object();
 	daemon_resolve(cli, "/v1/snapshots/", cli->args[0], id, &found);
-	answer_free(&found);
 	js_set_text(body, "name", cli->args[1]);
-	struct answer a = daemon_ask(cli, "PATCH", target_of("/v1/snapshots/", id, ""), body);
+	struct answer a = daemon_ask(cli, "PATCH", snapshot_target(&found, id), body);
 	name_change_tell(cli, cli->args[1], &a);
 	show_done(cli, &a, "snapshot %s renamed to %s", cli->args[0], js_path_text(a.body, "name"));
 	return answer_done(&a);

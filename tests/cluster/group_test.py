@@ -124,6 +124,19 @@ def a_group_is_repeated_listed_and_deleted_as_a_whole_and_mistakes_leave_nothing
         expect("not found" in refusal(a, "delete-group", time), "deleting by name what is not there")
 
 
+def a_single_snapshot_is_renamed_and_deleted_through_a_node_that_is_not_its_primary():
+    with cluster_test.cluster() as (_, (primary, other, _c)):
+        cluster_test.volume_make(primary)
+        primary.api.snapshot_create("db", "one")
+        by_id = primary.api.snapshot_create("db", "two")["id"]
+        cluster_test.wait_known(other)
+        other.oxbow("snapshot", "rename", "db@one", "first")
+        other.oxbow("snapshot", "delete", "db@first", "--wait")
+        for _ in range(2):
+            other.api.snapshot_delete(by_id)
+        expect(not names(primary, "db"), f"{names(primary, 'db')} are left")
+
+
 def a_group_with_a_dead_node_is_refused_and_its_deletion_ends_when_the_node_returns():
     with cluster_test.cluster() as (_, (a, _b, c)):
         a.api.volume_create("here", MIB)
@@ -179,6 +192,7 @@ def a_group_takes_a_hundred_volumes():
 TESTS = [
     no_dependent_write_is_split_across_primaries_and_local_volumes,
     a_group_is_repeated_listed_and_deleted_as_a_whole_and_mistakes_leave_nothing,
+    a_single_snapshot_is_renamed_and_deleted_through_a_node_that_is_not_its_primary,
     a_group_with_a_dead_node_is_refused_and_its_deletion_ends_when_the_node_returns,
     a_coordinator_that_is_killed_leaves_whole_groups_or_nothing_and_writes_go_on,
     a_group_takes_a_hundred_volumes,

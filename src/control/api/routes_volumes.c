@@ -4,6 +4,8 @@
 #include "control/record/limits.h"
 #include "control/record/record.h"
 
+#include <stdio.h>
+
 /* ---- volumes --------------------------------------------------------------------------------------------------------- */
 
 static struct volume_spec volume_spec_of(struct call *c)
@@ -319,9 +321,34 @@ int snapshot_patch(struct call *c)
 	return snapshot_result(c, err, &s);
 }
 
+/* An id that this node does not know counts as deleted only if no other primary has it. OXE_NOTREADY: pass the request on. */
+static int snapshot_primary_find(struct call *c, const char *ref)
+{
+	char here[NODE_NAME_SIZE], target[64];
+	struct node_snapshot s;
+	struct node_why why;
+	struct uuid id;
+	int err = 0;
+	if (uuid_parse(ref, &id) != 0 || node_snapshot_get(c->api->node, ref, &s, &why) != OXE_NOENT)
+		return 0;
+	struct elsewhere *others = elsewhere_all(c->api->node, here);
+	snprintf(target, sizeof(target), "/v1/snapshots/%.36s", ref);
+	elsewhere_get(c, others, target);
+	for (uint32_t i = 0; i < others->count; i++) {
+		if (!others->of[i].answer || !js_is_null(js_get(others->of[i].answer, "pool_id")))
+			continue;
+		err = why_set(&c->why, OXE_NOTREADY, "the primary of snapshot %.36s is another node", ref);
+		c->why.elsewhere_id = others->of[i].id;
+	}
+	elsewhere_free(others);
+	return err;
+}
+
 int snapshot_delete_call(struct call *c)
 {
-	int err = group_member_refuse(c, param(c, 0));
+	int err = snapshot_primary_find(c, param(c, 0));
+	if (!err)
+		err = group_member_refuse(c, param(c, 0));
 	return result_none(c, err ? err : node_snapshot_delete(c->api->node, param(c, 0), &c->why));
 }
 
