@@ -6,6 +6,7 @@
 #include "control/csi/csi.h"
 #include "csi_server/csi_process.h"
 #include "csi_server/csi_server.h"
+#include "csi_server/freezer.h"
 #include "operator/operator.h"
 
 #include <getopt.h>
@@ -104,6 +105,7 @@ static void line_print(void *ctx, const struct log_event *event)
 static void on_signal(int number)
 {
 	(void)number;
+	freezer_stop();
 	_exit(0);
 }
 

@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "control/csi/csi.h"
 #include "client/oxbow_client.h"
+#include "csi_server/freezer.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -19,14 +20,17 @@
 #include <limits.h>
 #include <pthread.h>
 #include <spawn.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <sys/mman.h>
+#include <sys/random.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
 #define THREADS		 16
+#define STREAMS_MAX	 8	    /* a stream keeps its thread for as long as its reader likes */
 #define OUTPUT_MAX_BYTES (64 * MiB) /* the mount table of a large node has several MiB */
 #define NOTE_MAX_BYTES	 256
 
@@ -112,7 +116,8 @@ static struct busy {
 /* What the question is about, by the first of these that it has. */
 static const char *subject_of(const struct csi_verb *verb, const ProtobufCMessage *in)
 {
-	static const char *const names[] = {"volume_id", "source_volume_id", "snapshot_id", "name"};
+	static const char *const names[] = {"volume_id", "source_volume_id", "snapshot_id",
+					    "group_snapshot_id", "name"};
 	for (size_t i = 0; verb->is_of_volume && i < ARRAY_COUNT(names); i++) {
 		const ProtobufCFieldDescriptor *field =
 			protobuf_c_message_descriptor_get_field_by_name(verb->in, names[i]);
@@ -146,6 +151,8 @@ struct worker {
 	unsigned index;
 	grpc_completion_queue *queue;
 	struct csi_outside outside;
+	grpc_call *call;
+	bool has_sent; /* a message of this call, and so its initial metadata */
 };
 
 static bool wait_done(struct worker *w)
@@ -178,6 +185,28 @@ static ProtobufCMessage *question_read(struct worker *w, grpc_call *call, const 
 	return in;
 }
 
+static grpc_byte_buffer *buffer_of(const ProtobufCMessage *message)
+{
+	grpc_slice slice = grpc_slice_malloc(protobuf_c_message_get_packed_size(message));
+	protobuf_c_message_pack(message, GRPC_SLICE_START_PTR(slice));
+	grpc_byte_buffer *buffer = grpc_raw_byte_buffer_create(&slice, 1);
+	grpc_slice_unref(slice);
+	return buffer;
+}
+
+/* Blocks while the reader's window is full. */
+static bool stream_send(struct csi_call *c, const ProtobufCMessage *message)
+{
+	struct worker *w = container_of(c->outside, struct worker, outside);
+	grpc_byte_buffer *buffer = buffer_of(message);
+	grpc_op ops[2] = {{.op = GRPC_OP_SEND_MESSAGE, .data.send_message.send_message = buffer},
+			  {.op = GRPC_OP_SEND_INITIAL_METADATA}};
+	bool is_sent = batch_run(w, w->call, ops, w->has_sent ? 1 : 2);
+	w->has_sent = true;
+	grpc_byte_buffer_destroy(buffer);
+	return is_sent;
+}
+
 static void answer_send(struct worker *w, grpc_call *call, const ProtobufCMessage *out, int code,
 			const char *message)
 {
@@ -191,13 +220,10 @@ static void answer_send(struct worker *w, grpc_call *call, const ProtobufCMessag
 		 .data.send_status_from_server = {.status = (grpc_status_code)code,
 						  .status_details = &text}}};
 	if (!code) {
-		grpc_slice slice = grpc_slice_malloc(protobuf_c_message_get_packed_size(out));
-		protobuf_c_message_pack(out, GRPC_SLICE_START_PTR(slice));
-		buffer = grpc_raw_byte_buffer_create(&slice, 1);
-		grpc_slice_unref(slice);
+		buffer = buffer_of(out);
 		ops[3] = (grpc_op){.op = GRPC_OP_SEND_MESSAGE, .data.send_message.send_message = buffer};
 	}
-	(void)batch_run(w, call, ops, code ? 3 : 4);
+	(void)batch_run(w, call, ops + w->has_sent, (code ? 3u : 4u) - w->has_sent);
 	grpc_byte_buffer_destroy(buffer);
 	grpc_slice_unref(text);
 }
@@ -206,7 +232,10 @@ static void verb_run(struct worker *w, grpc_call *call, const struct csi_verb *v
 		     const ProtobufCMessage *in)
 {
 	const char *subject = subject_of(verb, in);
-	struct csi_call c = {.outside = &w->outside};
+	struct csi_call c = {.outside = &w->outside, .send = stream_send};
+	uint8_t random[sizeof(c.id)] = {0};
+	(void)!getrandom(random, sizeof(random), 0);
+	c.id = uuid_from_random(random);
 	ProtobufCMessage *out = mem_zalloc(verb->out->sizeof_message);
 	verb->out->message_init(out);
 	if (!busy_begin(w->index, subject)) {
@@ -228,12 +257,23 @@ static void verb_run(struct worker *w, grpc_call *call, const struct csi_verb *v
 static void call_serve(struct worker *w, grpc_call *call, const char *path)
 {
 	const struct csi_verb *verb = csi_verb_find(path);
+	static atomic_uint streams;
+	bool is_stream = csi_has_prefix(path, "/csi.v1.SnapshotMetadata/");
+	w->call = call;
+	w->has_sent = false;
+	if (csi_has_prefix(path, "/csi.v1.Node/"))
+		freezer_serve();
 	ProtobufCMessage *in = question_read(w, call, verb);
-	if (in)
+	if (is_stream && ++streams > STREAMS_MAX)
+		answer_send(w, call, NULL, CSI_NO_ROOM,
+			    "too many metadata streams are open: retry when one has ended");
+	else if (in)
 		verb_run(w, call, verb, in);
 	else
 		answer_send(w, call, NULL, verb ? CSI_INVALID : CSI_UNIMPLEMENTED,
 			    verb ? "the request is malformed" : "this driver does not implement that call");
+	if (is_stream)
+		streams--;
 	if (in)
 		protobuf_c_message_free_unpacked(in, NULL);
 }
@@ -285,6 +325,12 @@ int csi_serve(const char *endpoint, const char *socket_path)
 		grpc_server_register_completion_queue(server, workers[i].queue, NULL);
 	}
 	snprintf(notes_dir, sizeof(notes_dir), "%s.mounts", path_of(endpoint));
+	static char frozen_dir[PATH_MAX];
+	static const struct csi_outside programs = {.run = outside_run};
+	snprintf(frozen_dir, sizeof(frozen_dir), "%s.frozen", path_of(endpoint));
+	freezer_start(frozen_dir, daemon_socket, &programs);
+	if (access(notes_dir, F_OK) == 0) /* it has staged volumes before */
+		freezer_serve();
 	unlink(path_of(endpoint));
 	if (!grpc_server_add_http2_port(server, endpoint, grpc_insecure_server_credentials_create())) {
 		fprintf(stderr,

@@ -147,7 +147,7 @@ def the_driver_says_who_it_is_and_what_it_can_do():
     with driver() as it:
         info = it.ask("Identity/GetPluginInfo", "Nothing", "GetPluginInfoResponse")
         expect(info.name == "csi.oxbow.storage" and info.vendor_version, f"{info}")
-        expect(len(it.ask("Identity/GetPluginCapabilities", "Nothing", "GetPluginCapabilitiesResponse").capabilities) == 2, "capabilities")
+        expect(len(it.ask("Identity/GetPluginCapabilities", "Nothing", "GetPluginCapabilitiesResponse").capabilities) == 4, "capabilities")
         can = [c.rpc.type for c in it.ask("Controller/ControllerGetCapabilities", "Nothing", "GetCapabilitiesResponse").capabilities]
         expect(can == list(range(1, 16)), f"the controller can {can}")
         can = [c.rpc.type for c in it.ask("Node/NodeGetCapabilities", "Nothing", "GetCapabilitiesResponse").capabilities]

@@ -53,13 +53,25 @@ char *csi_text(struct csi_call *c, const char *format, ...)
 	return text;
 }
 
-void csi_call_free(struct csi_call *c)
+const struct list *csi_memory_mark(const struct csi_call *c)
 {
-	struct piece *piece;
-	while ((piece = list_pop(&c->memory, struct piece, link))) {
+	return c->memory.prev;
+}
+
+void csi_memory_release(struct csi_call *c, const struct list *mark)
+{
+	for (struct list *link = mark->next, *next; link != &c->memory; link = next) {
+		struct piece *piece = container_of(link, struct piece, link);
+		next = link->next;
+		list_del(link);
 		js_free(piece->js);
 		free(piece);
 	}
+}
+
+void csi_call_free(struct csi_call *c)
+{
+	csi_memory_release(c, &c->memory);
 }
 
 bool csi_fail(struct csi_call *c, enum csi_code code, const char *format, ...)
@@ -317,6 +329,8 @@ CSI_VERB(plugin_capabilities)
 	(void)in;
 	static const Csi__PluginCapability__Service__Type services[] = {
 		CSI__PLUGIN_CAPABILITY__SERVICE__TYPE__CONTROLLER_SERVICE,
+		CSI__PLUGIN_CAPABILITY__SERVICE__TYPE__GROUP_CONTROLLER_SERVICE,
+		CSI__PLUGIN_CAPABILITY__SERVICE__TYPE__SNAPSHOT_METADATA_SERVICE,
 		CSI__PLUGIN_CAPABILITY__SERVICE__TYPE__VOLUME_ACCESSIBILITY_CONSTRAINTS, /* must be last */
 	};
 	/* A provisioner that hears of topology stops working until every kubelet has registered the driver again, so it takes an option. */
@@ -411,6 +425,13 @@ CSI_VERB(controller_capabilities)
 	abilities_tell(c, out, types, ARRAY_COUNT(types));
 }
 
+CSI_VERB(group_capabilities)
+{
+	static const int types[] = {1}; /* CREATE_DELETE_GET_VOLUME_GROUP_SNAPSHOT */
+	(void)in;
+	abilities_tell(c, out, types, ARRAY_COUNT(types));
+}
+
 CSI_VERB(node_capabilities)
 {
 	static const int types[] = {STAGE_UNSTAGE_VOLUME, GET_VOLUME_STATS, NODE_EXPAND_VOLUME,
@@ -466,6 +487,18 @@ static const struct csi_verb verbs[] = {
 	     false),
 	VERB("Controller", "GetSnapshot", get_snapshot_request, get_snapshot_response, get_snapshot, false),
 	VERB("Controller", "GetCapacity", get_capacity_request, get_capacity_response, get_capacity, false),
+	VERB("GroupController", "GroupControllerGetCapabilities", nothing, get_capabilities_response,
+	     group_capabilities, false),
+	VERB("GroupController", "CreateVolumeGroupSnapshot", create_volume_group_snapshot_request,
+	     create_volume_group_snapshot_response, create_group_snapshot, true),
+	VERB("GroupController", "GetVolumeGroupSnapshot", get_volume_group_snapshot_request,
+	     get_volume_group_snapshot_response, get_group_snapshot, false),
+	VERB("GroupController", "DeleteVolumeGroupSnapshot", delete_volume_group_snapshot_request, nothing,
+	     delete_group_snapshot, true),
+	VERB("SnapshotMetadata", "GetMetadataAllocated", get_metadata_allocated_request,
+	     get_metadata_response, metadata_allocated, false),
+	VERB("SnapshotMetadata", "GetMetadataDelta", get_metadata_delta_request, get_metadata_response,
+	     metadata_delta, false),
 };
 
 const struct csi_verb *csi_verb_at(size_t index)

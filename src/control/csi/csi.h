@@ -5,6 +5,9 @@
  *     csi_create.c       CreateVolume                                        controller: any node's daemon will do
  *     csi_controller.c   volumes validated, expanded, modified and deleted
  *     csi_snapshot.c     snapshots, and the deleted volumes that hold them
+ *     csi_group.c        group snapshots
+ *     csi_metadata.c     allocated and changed ranges of snapshots
+ *     csi_freeze.c       file systems frozen around a snapshot
  *     csi_lease.c        which node may use a volume
  *     csi_list.c         lists, health and capacity
  *     csi_admit.c        a volume's list of allowed NVMe hosts
@@ -33,6 +36,7 @@
 /* Of gRPC. */
 enum csi_code {
 	CSI_OK = 0,
+	CSI_CANCELLED = 1,
 	CSI_INVALID = 3,
 	CSI_NOT_FOUND = 5,
 	CSI_EXISTS = 6,
@@ -69,6 +73,9 @@ extern struct csi_settings {
 
 struct csi_call {
 	const struct csi_outside *outside;
+	struct uuid id; /* random */
+	/* Sends one message of a streamed answer, ahead of the last. False: the caller is gone. NULL: they are dropped. */
+	bool (*send)(struct csi_call *c, const ProtobufCMessage *message);
 	struct list memory; /* initialised by csi_call_run */
 	enum csi_code code;
 	char message[800];
@@ -92,6 +99,9 @@ void csi_call_free(struct csi_call *c);
 
 /* Zeroed. */
 void *csi_memory(struct csi_call *c, size_t size_bytes);
+/* A long call frees all that it has allocated since a mark. */
+const struct list *csi_memory_mark(const struct csi_call *c);
+void csi_memory_release(struct csi_call *c, const struct list *mark);
 /* An empty message: CSI_NEW(c, volume_status). */
 void *csi_message(struct csi_call *c, const ProtobufCMessageDescriptor *type);
 #define CSI_NEW(c, type) csi_message(c, &csi__##type##__descriptor)
@@ -187,6 +197,11 @@ const struct js *csi_snapshots(struct csi_call *c, const char *volume_id);
 const struct js *csi_element(const struct js *list, const char *key, const char *value);
 /* By the id that CreateSnapshot gave. NULL: there is none, and the call has not failed; or it has. */
 const struct js *csi_snapshot_find(struct csi_call *c, const char *snapshot_id);
+/* The same, also of another node's local volume; it needs a daemon newer than 0.1.0. */
+const struct js *csi_snapshot_reach(struct csi_call *c, const char *snapshot_id);
+/* Snapshots take none of their own. */
+struct Csi__Pair;
+void csi_snapshot_parameters_check(struct csi_call *c, struct Csi__Pair *const *parameters, size_t count);
 /* The driver's own snapshots. Deleting one that is not there succeeds. */
 const struct js *csi_snapshot_take(struct csi_call *c, const char *volume_id, const char *name);
 void csi_snapshot_drop(struct csi_call *c, const char *volume_id, const char *name);
@@ -196,6 +211,15 @@ struct Csi__Snapshot *csi_snapshot_describe(struct csi_call *c, const struct js 
 size_t csi_snapshots_of_users(const struct js *snapshots);
 /* Removes the volume if it is deleted and has no user's snapshot left. */
 void csi_deleted_collect(struct csi_call *c, const char *volume_id);
+
+/* ---- csi_freeze.c ---- */
+
+/* Has the volumes' file systems frozen, wherever they are mounted. Never fails the call. Returns what csi_thaw takes. */
+const char *csi_freeze(struct csi_call *c, const char *const *volume_ids, size_t count);
+/* Also for a call that has failed. NULL is harmless. */
+void csi_thaw(struct csi_call *c, const char *freeze);
+/* Where the driver has mounted the volume for writing on this host. NULL: nowhere, or the call has failed. */
+const char *csi_freezable_mount(struct csi_call *c, const char *volume_id);
 
 #define CSI_VERB(name) void csi_##name(struct csi_call *c, const void *in, void *out)
 CSI_VERB(plugin_info);
@@ -209,6 +233,12 @@ CSI_VERB(controller_unpublish);
 CSI_VERB(validate_capabilities);
 CSI_VERB(create_snapshot);
 CSI_VERB(delete_snapshot);
+CSI_VERB(group_capabilities);
+CSI_VERB(create_group_snapshot);
+CSI_VERB(get_group_snapshot);
+CSI_VERB(delete_group_snapshot);
+CSI_VERB(metadata_allocated);
+CSI_VERB(metadata_delta);
 CSI_VERB(controller_expand);
 CSI_VERB(controller_modify);
 CSI_VERB(list_volumes);

@@ -26,7 +26,8 @@ const struct js *csi_snapshots(struct csi_call *c, const char *volume_id)
 bool csi_snapshot_is_of_user(const struct js *snapshot)
 {
 	const char *name = csi_field(snapshot, "name");
-	return !csi_has_prefix(name, CSI_CLONING) && !csi_has_prefix(name, CSI_FORMATTING);
+	return !csi_has_prefix(name, CSI_CLONING) && !csi_has_prefix(name, CSI_FORMATTING) &&
+	       strcmp(csi_field(js_get(snapshot, "group"), "state"), "deleting") != 0;
 }
 
 size_t csi_snapshots_of_users(const struct js *snapshots)
@@ -53,6 +54,22 @@ const struct js *csi_snapshot_find(struct csi_call *c, const char *snapshot_id)
 	return csi_snapshot_id_split(c, snapshot_id, &volume, &snapshot)
 		       ? csi_element(csi_snapshots(c, volume), "id", snapshot)
 		       : NULL;
+}
+
+const struct js *csi_snapshot_reach(struct csi_call *c, const char *snapshot_id)
+{
+	const char *volume, *snapshot;
+	return csi_snapshot_id_split(c, snapshot_id, &volume, &snapshot)
+		       ? csi_find(c, csi_text(c, "/v1/snapshots/%s@%s?all=true", volume, snapshot))
+		       : NULL;
+}
+
+void csi_snapshot_parameters_check(struct csi_call *c, Csi__Pair *const *parameters, size_t count)
+{
+	for (size_t i = 0; i < count; i++)
+		if (!csi_has_prefix(parameters[i]->key, "csi.storage.k8s.io/"))
+			csi_fail(c, CSI_INVALID, "unknown parameter \"%s\": snapshots take no parameters",
+				 parameters[i]->key);
 }
 
 const struct js *csi_snapshot_take(struct csi_call *c, const char *volume_id, const char *name)
@@ -106,17 +123,17 @@ static const struct js *snapshot_create(struct csi_call *c, const char *volume_i
 	if (csi_element(own, "name", name))
 		csi_fail(c, CSI_EXISTS, "snapshot \"%s\" already exists and was not created by this driver",
 			 name);
-	for (unsigned i = 0; !c->code && i < CSI_ID_VARIANTS; i++) {
+	const char *freeze = csi_freeze(c, &volume_id, 1);
+	for (unsigned i = 0; !c->code && !snapshot && i < CSI_ID_VARIANTS; i++) {
 		const struct uuid id = csi_id_variant(first_id, i);
 		struct js *body = js_object();
 		js_set_text(body, "name", name);
 		js_set_uuid(body, "id", &id);
 		snapshot = csi_ask_or(c, "POST", csi_text(c, "/v1/volumes/%s/snapshots", volume_id), body,
 				      i + 1 < CSI_ID_VARIANTS ? 409 : -1);
-		if (snapshot)
-			return snapshot;
 	}
-	return NULL;
+	csi_thaw(c, freeze);
+	return snapshot;
 }
 
 Csi__Snapshot *csi_snapshot_describe(struct csi_call *c, const struct js *snapshot)
@@ -127,7 +144,8 @@ Csi__Snapshot *csi_snapshot_describe(struct csi_call *c, const struct js *snapsh
 	out->source_volume_id = csi_text(c, "%s", csi_field(snapshot, "volume_id"));
 	out->snapshot_id = csi_text(c, "%s@%s", out->source_volume_id, csi_field(snapshot, "id"));
 	out->size_bytes = (int64_t)csi_number(snapshot, "size_bytes");
-	out->ready_to_use = true;
+	out->ready_to_use = strcmp(csi_field(js_get(snapshot, "group"), "state"), "creating") != 0;
+	out->group_snapshot_id = csi_text(c, "%s", csi_field(js_get(snapshot, "group"), "id"));
 	out->creation_time = CSI_NEW(c, moment);
 	out->creation_time->seconds = (int64_t)(wall_ns / NS_PER_S);
 	out->creation_time->nanos = (int32_t)(wall_ns % NS_PER_S);
@@ -142,10 +160,7 @@ CSI_VERB(create_snapshot)
 		return;
 	if (!*q->source_volume_id)
 		csi_fail(c, CSI_INVALID, "a source volume id is required");
-	for (size_t i = 0; i < q->n_parameters; i++)
-		if (!csi_has_prefix(q->parameters[i]->key, "csi.storage.k8s.io/"))
-			csi_fail(c, CSI_INVALID, "unknown parameter \"%s\": snapshots take no parameters",
-				 q->parameters[i]->key);
+	csi_snapshot_parameters_check(c, q->parameters, q->n_parameters);
 	const char *volume_id = csi_field(csi_volume(c, q->source_volume_id), "id");
 	r->snapshot = csi_snapshot_describe(c, snapshot_create(c, volume_id, q->name));
 	r->snapshot->source_volume_id = q->source_volume_id;
@@ -164,6 +179,11 @@ CSI_VERB(delete_snapshot)
 		return;
 	const struct js *snapshots = csi_snapshots(c, volume_id);
 	const struct js *snapshot = csi_element(snapshots, "id", snapshot_id);
+	const struct js *group = js_get(snapshot, "group");
+	if (js_is_object(group) && strcmp(csi_field(group, "state"), "deleting") != 0)
+		csi_fail(c, CSI_INVALID,
+			 "the snapshot is part of group snapshot %s: use DeleteVolumeGroupSnapshot",
+			 csi_field(group, "id"));
 	if (snapshot)
 		csi_snapshot_drop(c, volume_id, csi_field(snapshot, "name"));
 	/* Also when the snapshot was gone already: an earlier call may have been killed between the two. */
