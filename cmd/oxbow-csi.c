@@ -30,6 +30,7 @@ static void usage(FILE *out)
 		"  --topology          create volumes on their pod's node, and keep a replica there\n"
 		"  --max-volumes N     how many volumes a node can attach [no limit]\n"
 		"  --keep-attachments  also run 'oxbow attachment keep', as a container's first process\n"
+		"  --operator          be the Kubernetes operator instead, which has its own --help\n"
 		"  --version, --help\n");
 }
 

@@ -69,7 +69,7 @@ def control_plane():
 
 def node_make(server, namespace, directory, index):
     """Its metastore is in the API server too, so an outage of that hits both."""
-    node = cluster_test.Node(directory, index, options=("--fail-over", "8", "--copy-grace", "0.5", *server.flags(namespace),
+    node = cluster_test.Node(directory, index, options=("--copy-grace", "0.5", *server.flags(namespace),
                                                         "--cluster-key-file", server.write("cluster-key", "k" * 48)))
     node.arguments[node.arguments.index("--metastore") + 1] = "kubernetes"
     return node
