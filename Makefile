@@ -60,6 +60,7 @@ kubernetes: deps    ## test the CSI driver on a real Kubernetes: ten minutes; ne
 	@tests/kubernetes/csi_many_test.py
 	@tests/kubernetes/csi_sanity_test.py || [ $$? = 77 ]
 	@tests/kubernetes/csi_sidecars_test.py || [ $$? = 77 ]
+	@tests/kubernetes/metastore_test.py thousands
 	@tests/kubernetes/operator_test.py
 	@tests/kubernetes/kubernetes_test.py
 

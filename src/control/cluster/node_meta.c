@@ -201,8 +201,9 @@ static void metastore_main(void *arg)
 		if (n->meta->leaving)
 			break;
 		if (err == OXE_RANGE)
-			LOG_WARN("metastore.restored", "the metastore went back in time: it was restored "
-						       "from a backup. Reading all records again");
+			LOG_WARN("metastore.restored",
+				 "the metastore went back in time: it was restored "
+				 "from a backup, or deleted. Reading all records again");
 		else if (err && err != OXE_COMPACTED && err != OXE_CANCELLED)
 			trouble(n, err, words);
 		if (rt_now_ns(n->options.rt) - began_ns > RETRY_MAX_NS)
