@@ -118,11 +118,28 @@ static bool has_source(const struct manager_facts *f)
 	return false;
 }
 
+/* When the next absent copy is given up. */
+static uint64_t next_ns(const struct manager_facts *f)
+{
+	uint64_t next = UINT64_MAX;
+	for (uint32_t i = 0; i < f->copy_count; i++) {
+		const struct managed_copy *c = &f->copies[i];
+		if (c->is_placed && is_awaited_for_a_time(c) && !is_given_up(f, c))
+			next = u64_min(next, c->since_ns + f->replace_ns);
+	}
+	return next;
+}
+
 static struct manager_step step_add(const struct manager_facts *f, enum manager_cause cause, uint32_t copy)
 {
 	if (!has_source(f))
 		return wait(CAUSE_NO_SOURCE, copy, UINT64_MAX);
-	return f->may_fill ? step(MANAGER_ADD, cause, copy) : wait(CAUSE_QUEUED, copy, UINT64_MAX);
+	if (!f->may_fill)
+		return wait(CAUSE_QUEUED, copy, UINT64_MAX);
+	/* If it cannot be placed now, it may be once an offline replica is given up. */
+	struct manager_step add = step(MANAGER_ADD, cause, copy);
+	add.until_ns = next_ns(f);
+	return add;
 }
 
 static struct manager_step step_more(const struct manager_facts *f)
@@ -187,18 +204,6 @@ static uint32_t surplus_find(const struct manager_facts *f)
 		return worst; /* or there is no place for the one that replaces it */
 	members -= f->copies[worst].role == COPY_MEMBER && f->copies[worst].lives;
 	return members >= f->wanted ? worst : NONE;
-}
-
-/* When the next absent copy is given up. */
-static uint64_t next_ns(const struct manager_facts *f)
-{
-	uint64_t next = UINT64_MAX;
-	for (uint32_t i = 0; i < f->copy_count; i++) {
-		const struct managed_copy *c = &f->copies[i];
-		if (c->is_placed && is_awaited_for_a_time(c) && !is_given_up(f, c))
-			next = u64_min(next, c->since_ns + f->replace_ns);
-	}
-	return next;
 }
 
 static struct manager_step step_copies(const struct manager_facts *f)
