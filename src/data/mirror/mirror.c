@@ -204,6 +204,7 @@ static void step_take(struct mirror *m, const struct mirror_step *step)
 		mirror_step_join(m, step->copies);
 		break;
 	case MIRROR_WAIT:
+		m->asking_since_ns = 0;
 		mirror_fill_start(m);
 		mirror_pause(m, step->until_ns);
 		break;
@@ -213,11 +214,21 @@ static void step_take(struct mirror *m, const struct mirror_step *step)
 	}
 }
 
+static bool can_be_asked(const struct mirror *m)
+{
+	return m->serves && (mirror_copies_members(m) & mirror_copies_open(m));
+}
+
 static void life_fiber(void *arg)
 {
 	struct mirror *m = arg;
 	while (!m->closing) {
 		struct mirror_facts facts;
+		if (m->wanted_since_ns && can_be_asked(m)) {
+			m->connect_began_ns = m->wanted_since_ns;
+			m->connect_ended_ns = rt_now_ns(m->rt);
+			m->wanted_since_ns = 0;
+		}
 		mirror_facts_gather(m, &facts);
 		others_tell(m, &facts);
 		struct mirror_step step = mirror_plan(&facts);
@@ -290,13 +301,13 @@ int mirror_new(struct rt *rt, const struct mirror_options *options, struct mirro
 	return 0;
 }
 
-static bool can_be_asked(const struct mirror *m)
-{
-	return m->serves && (mirror_copies_members(m) & mirror_copies_open(m));
-}
-
 int mirror_wait(struct mirror *m, uint64_t deadline_ns)
 {
+	/* Progress: a host holds its requests back while it connects, so this counts as one. */
+	if (!m->wanted_since_ns && !can_be_asked(m) && !mirror_over(m) && deadline_ns > rt_now_ns(m->rt)) {
+		m->wanted_since_ns = rt_now_ns(m->rt);
+		mirror_stall_watch(m);
+	}
 	while (!can_be_asked(m) && !mirror_over(m))
 		if (!waitq_wait_until(&m->changed, deadline_ns))
 			return OXE_TIMEOUT;
@@ -369,6 +380,7 @@ static void copy_status(const struct mirror *m, uint32_t index, struct mirror_co
 					   .role = m->view.replicas[index].role,
 					   .session = c->session,
 					   .may_lack = mirror_copy_may_lack(c),
+					   .is_empty = c->session == MIRROR_OPEN && !c->state.exists,
 					   .is_ahead = c->is_ahead,
 					   .boot_id = c->state.boot_id,
 					   .last_err = c->last_err,
@@ -403,6 +415,8 @@ void mirror_status(const struct mirror *m, struct mirror_status *out)
 				      .was_fenced = m->was_fenced,
 				      .doing = m->doing,
 				      .awaited = m->awaited,
+				      .metastore_wait_ns =
+					      m->asking_since_ns ? rt_now_ns(m->rt) - m->asking_since_ns : 0,
 				      .epoch = m->view.epoch,
 				      .progress = m->progress.floor,
 				      .is_marked = m->progress.changes_marked == m->progress.changes,

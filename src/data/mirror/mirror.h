@@ -194,6 +194,7 @@ struct mirror_copy_status {
 	enum view_role role;
 	enum mirror_session session;
 	bool may_lack;	     /* its machine was off, and it has not been made good (V3) */
+	bool is_empty;	     /* it answers, and its pool does not have the volume */
 	bool is_ahead;	     /* it is out of the view, and has writes that the members do not know of (V14) */
 	struct uuid boot_id; /* of its machine, when it was opened last */
 	int last_err;	     /* what it, or the way to it, said last; 0: nothing bad */
@@ -215,7 +216,8 @@ struct mirror_status {
 	bool serves, was_fenced; /* serves: requests are let in */
 	bool waits; /* they are not; or they are, and members are away that it cannot go on without (V9) */
 	enum mirror_todo doing;
-	uint32_t awaited; /* copies it waits for, by bit */
+	uint32_t awaited;	    /* copies it waits for, by bit */
+	uint64_t metastore_wait_ns; /* for how long it has tried in vain to read or change the view */
 	uint64_t epoch, size_bytes;
 	uint64_t progress; /* V14: a replica in the view whose mark is lower has gone back in time */
 	bool is_marked;	   /* no change was made since the last mark */

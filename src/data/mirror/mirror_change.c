@@ -135,6 +135,7 @@ static void view_follow(struct mirror *m, struct view *before)
 		roles_compare(m, before);
 	m->claimed = true;
 	m->retries = 0;
+	m->asking_since_ns = 0;
 	last_one_forgiven(m);
 }
 
@@ -217,6 +218,7 @@ static int view_swap(struct mirror *m, const struct view *next)
 	if (next != &m->swap_view)
 		m->swap_view = *next;
 	m->swap_revision = m->revision;
+	m->asking_since_ns = m->asking_since_ns ? m->asking_since_ns : rt_now_ns(m->rt);
 	m->view_is_known = false;
 	m->swap_in_doubt = true;
 	int err = m->options.views->swap(m->options.views, &m->swap_view, m->swap_revision, &revision);
@@ -245,6 +247,7 @@ static int swap_again(struct mirror *m)
 
 void mirror_step_ask(struct mirror *m)
 {
+	m->asking_since_ns = m->asking_since_ns ? m->asking_since_ns : rt_now_ns(m->rt);
 	int err = m->swap_in_doubt ? swap_again(m) : view_read(m);
 	if (err)
 		mirror_retry_later(m);

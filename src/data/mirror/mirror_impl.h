@@ -197,8 +197,13 @@ struct mirror {
 	uint64_t hold_since_ns, holds, hold_ns_max;
 	struct waitq gate, room, left;
 
+	uint64_t asking_since_ns; /* for a read or change of the view that has not succeeded yet; 0: none */
+
 	struct list waits; /* struct client_wait, the oldest first */
-	uint64_t stall_ns; /* how long one may wait for a replica that is behind */
+	uint64_t
+		wanted_since_ns; /* a client has been trying to connect, and the volume has not served since; 0: none */
+	uint64_t connect_began_ns, connect_ended_ns; /* the last such wait */
+	uint64_t stall_ns;			     /* how long one may wait for a replica that is behind */
 	struct rt_timer stall_timer;
 	bool is_sampling; /* it is armed */
 
@@ -425,6 +430,8 @@ uint32_t mirror_copy_bit(const struct copy *c);
 void mirror_stall_init(struct mirror *m);
 /* Something is in flight: replicas are sampled until nothing is. */
 void mirror_stall_watch(struct mirror *m);
+/* How long a client may have waited by now, including a wait to connect that has just ended. */
+uint64_t mirror_stall_waited_ns(const struct mirror *m);
 void mirror_wait_begin(struct mirror *m, struct client_wait *w);
 static inline int mirror_wait_end(struct client_wait *w, int err)
 {

@@ -17,6 +17,7 @@
 #include "data/mirror/mirror_impl.h"
 
 #define WAIT_NS		  (8 * NS_PER_S) /* of one write, for space to come back */
+#define WAIT_MIN_NS	  NS_PER_S
 #define RETRY_MAX_NS	  (200 * NS_PER_MS)
 #define KNOWN_FULL_NS	  (60 * NS_PER_S) /* after a client's write failed there */
 #define MERGE_BYTES_PER_S (256 * MiB)	  /* replicas do not report when a merge ends, so assume a slow one */
@@ -113,8 +114,10 @@ bool mirror_space_may_return(struct mirror *m, struct request *q)
 		if (!was_full && !expects_space && !q->space_until_ns && o->others_recover_in)
 			expects_space = o->others_recover_in(o->ctx, &c->pool_id, &o->volume_id);
 	}
+	/* Progress: what the client has waited for already, such as a stalled replica, counts. */
 	if (!q->space_until_ns && expects_space && (gives_back || !was_full))
-		q->space_until_ns = now_ns + WAIT_NS;
+		q->space_until_ns =
+			now_ns + WAIT_NS - u64_min(mirror_stall_waited_ns(m), WAIT_NS - WAIT_MIN_NS);
 	if (now_ns < q->space_until_ns)
 		return true;
 

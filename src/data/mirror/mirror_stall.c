@@ -19,6 +19,8 @@
 #define BEHIND_FACTOR	  4u
 #define BEHIND_MIN_NS	  (20 * NS_PER_MS)
 #define BACKGROUND_STALLS 12u
+#define START_NS	  NS_PER_S /* a starting volume gets so much longer, because thousands may start at once */
+#define RECONNECT_NS	  (2 * NS_PER_S) /* within which a host that waited to connect sends its requests */
 
 #define SLOW_FACTOR    5u
 #define SLOW_MIN_NS    (50 * NS_PER_MS)
@@ -44,12 +46,21 @@ static uint64_t call_age_ns(const struct copy *c)
 	return c->calls ? mirror_calls_age_ns(c->calls) : 0;
 }
 
-/* Of the oldest request; 0: none waits. */
+/* Of the oldest request, or of a client that cannot connect; 0: none waits. */
 static uint64_t waited_ns(const struct mirror *m)
 {
-	return list_empty(&m->waits)
-		       ? 0
-		       : rt_now_ns(m->rt) - list_first(&m->waits, struct client_wait, link)->since_ns;
+	uint64_t now_ns = rt_now_ns(m->rt);
+	uint64_t since_ns = m->wanted_since_ns ? u64_min(m->wanted_since_ns + START_NS, now_ns) : now_ns;
+	if (!list_empty(&m->waits))
+		since_ns = u64_min(since_ns, list_first(&m->waits, struct client_wait, link)->since_ns);
+	return now_ns - since_ns;
+}
+
+uint64_t mirror_stall_waited_ns(const struct mirror *m)
+{
+	uint64_t now_ns = rt_now_ns(m->rt), wait_ns = waited_ns(m);
+	bool follows_connect = m->connect_ended_ns && now_ns - wait_ns < m->connect_ended_ns + RECONNECT_NS;
+	return follows_connect ? u64_max(wait_ns, now_ns - m->connect_began_ns) : wait_ns;
 }
 
 /* The age of the oldest call on the quickest fallback. UINT64_MAX: there is none. After a metastore restore every member is needed (V14). */
@@ -145,7 +156,7 @@ static void judge(struct mirror *m)
 static void tick(struct rt_timer *timer)
 {
 	struct mirror *m = container_of(timer, struct mirror, stall_timer);
-	bool is_busy = !list_empty(&m->waits);
+	bool is_busy = !list_empty(&m->waits) || (m->wanted_since_ns && !mirror_over(m));
 	if (m->claimed && !mirror_over(m))
 		judge(m);
 	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX && m->copies[i]; i++) {
@@ -254,6 +265,11 @@ void mirror_stall_status(const struct copy *c, struct mirror_copy_status *out)
 		return;
 	}
 	enum mirror_trouble trouble = waited_ns(m) >= m->stall_ns ? trouble_of(c) : MIRROR_TROUBLE_NONE;
+	/* A node that is down would have failed the first open by now. */
+	bool open_hangs =
+		c->session == MIRROR_NEVER && !c->last_err && call_age_ns(c) >= m->stall_ns + m->stall_ns / 4;
+	if (!trouble && open_hangs && waited_ns(m) >= m->stall_ns)
+		trouble = MIRROR_TROUBLE_HUNG;
 	if (trouble) {
 		out->trouble = trouble;
 		out->blocked_ns = waited_ns(m);

@@ -1164,8 +1164,21 @@ MIRROR_TEST(2, a_copy_that_never_answers_is_not_waited_for_for_ever)
 {
 	w->places[1].open_ns = 100 * NS_PER_S;
 	w->places[1].heard_ns = ALWAYS_NS;
-	uint64_t waited_ns = again_ns(w);
+	uint64_t begin_ns = rt_now_ns(rt_current());
+	mirror_close(w->m);
+	mirror_up(w);
+	while (mirror_wait(w->m, 0) != 0) /* no client waits */
+		fiber_sleep(100 * NS_PER_MS);
+	uint64_t waited_ns = rt_now_ns(rt_current()) - begin_ns;
 	CHECK(waited_ns > 20 * NS_PER_S && waited_ns < 25 * NS_PER_S);
+}
+
+MIRROR_TEST(2, a_late_replica_keeps_a_connecting_client_waiting_for_less_than_ten_seconds)
+{
+	w->places[1].open_ns = 100 * NS_PER_S;
+	w->places[1].heard_ns = ALWAYS_NS;
+	CHECK(again_ns(w) < 10 * NS_PER_S);
+	CHECK(w->view.replicas[1].role == VIEW_ABSENT);
 }
 
 MIRROR_TEST(2, a_copy_whose_node_answers_about_others_is_asked_once_a_minute_while_nobody_uses_its_volume)
