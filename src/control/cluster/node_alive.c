@@ -10,8 +10,9 @@
 
 #include "control/context/node_impl.h"
 
-#define RETRY_NS (200 * NS_PER_MS)
-#define KEEPS	 4 /* times in the life of a lease */
+#define RETRY_NS     (200 * NS_PER_MS)
+#define LAPSE_MIN_NS (2 * NS_PER_S)
+#define KEEPS	     4 /* times in the life of a lease */
 
 bool node_has_lease(const struct node *n)
 {
@@ -67,16 +68,34 @@ static int signs_put(struct node *n)
 	return err;
 }
 
+struct lapse {
+	struct rt_timer timer;
+	struct node *node;
+};
+
+static void lapse_note(struct rt_timer *timer)
+{
+	container_of(timer, struct lapse, timer)->node->meta->is_silent = true;
+}
+
 static void alive_step(struct node *n)
 {
 	struct meta *m = n->meta->is_known ? node_meta_enter(n) : NULL;
 	if (!m)
 		return;
+	/* A lost call takes longer to fail than the lease lasts, and status must not wait for that. */
+	struct lapse lapse = {.node = n};
+	timer_init(&lapse.timer, lapse_note);
+	timer_arm(n->options.rt, &lapse.timer,
+		  u64_max(n->cluster->lease_until_ns, rt_now_ns(n->options.rt) + LAPSE_MIN_NS));
 	int err = lease_keep(n, m);
 	node_meta_leave(n, err);
 	n->meta->is_silent = err && !node_has_lease(n);
+	if (!err)
+		timer_arm(n->options.rt, &lapse.timer, n->cluster->lease_until_ns);
 	if (!err && identity_is_held(n))
 		(void)!signs_put(n);
+	timer_cancel(n->options.rt, &lapse.timer);
 }
 
 /* Is there something to be put on record? */

@@ -60,7 +60,7 @@ bool node_meta_fault(const struct node *n, struct meta_fault *out)
 
 bool node_meta_is_usable(const struct node *n)
 {
-	return node_meta_answers(n) && client_fault(n).kind == META_FAULT_NONE;
+	return n->meta->is_known && node_meta_answers(n) && client_fault(n).kind == META_FAULT_NONE;
 }
 
 /* The client itself logs members that do not respond. */
@@ -208,7 +208,7 @@ bool node_facts_catch_up(struct node *n)
 {
 	struct meta_list list;
 	uint64_t before = n->meta->revision;
-	struct meta *m = n->meta->is_known && node_meta_is_usable(n) ? node_meta_enter(n) : NULL;
+	struct meta *m = node_meta_is_usable(n) ? node_meta_enter(n) : NULL;
 	if (!m)
 		return false;
 	int err = meta_get(m, "format", &list); /* any key: the answer has the store's revision */
