@@ -153,7 +153,21 @@ void rt_io_complete(struct rt_io *io)
 	assert(queue->pending > 0);
 	queue->pending--;
 	queue->since_ns = rt_now_ns(io->disk->rt);
+	queue->errors = io->result == OXE_IO ? queue->errors + 1 : 0;
+	if (queue->errors)
+		queue->error_ns = queue->since_ns;
 	io->done(io);
+}
+
+bool rt_disk_is_failing(const struct rt_disk *disk)
+{
+	const uint32_t errors_min = 3; /* fewer may be one bad sector */
+	const uint64_t recent_ns = 10 * NS_PER_S;
+	for (unsigned op = 0; op < ARRAY_COUNT(disk->queues); op++)
+		if (op != RT_IO_DISCARD && disk->queues[op].errors >= errors_min &&
+		    rt_now_ns(disk->rt) - disk->queues[op].error_ns < recent_ns)
+			return true;
+	return false;
 }
 
 /* Each kind by itself, because a frozen file system still reads. Discards may take long on a healthy disk. */

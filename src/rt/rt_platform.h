@@ -99,6 +99,8 @@ struct rt_disk {
 	struct rt_disk_info info;
 	struct rt_disk_queue {
 		uint32_t pending;
+		uint32_t errors;   /* in a row */
+		uint64_t error_ns; /* the last one */
 		uint64_t since_ns; /* the last completion, or the submission that found it empty */
 	} queues[RT_IO_DISCARD + 1];
 };

@@ -141,6 +141,9 @@ int volume_why_get(struct call *c)
 		survey_free(&s);
 		return err;
 	}
+	/* Only a replica's own node knows that its disk fails. */
+	survey_add_pools(&s);
+	volume_assess(&s, volume);
 	struct uuid id = member_uuid(volume, "id");
 	struct elsewhere *others = mem_zalloc(sizeof(*others));
 	for (uint32_t i = 0; i < s.nodes->count; i++)

@@ -74,6 +74,7 @@ struct js *show_pool_bare(const struct node_pool_info *pool)
 		return o;
 	js_set(o, "space", show_pool_space(&pool->stats));
 	js_set_u64(o, "disk_stalled_ms", pool->stats.disk_stalled_ns / NS_PER_MS);
+	js_set_bool(o, "disk_is_failing", pool->stats.disk_is_failing);
 	js_set(o, "recovery", show_recovery(pool));
 	js_set(o, "damage", show_damage(&pool->stats));
 	js_set_u64(o, "volume_count", pool->stats.volume_count);

@@ -31,10 +31,12 @@ const char *health_cause_name(enum health_cause cause)
 					    [WHY_DATA_LOST] = "DataLost",
 					    [WHY_DIVERGED] = "ReplicasDiverged",
 					    [WHY_STALE] = "ReplicasStale",
+					    [WHY_REPLICAS_MISSING] = "ReplicasMissing",
 					    [WHY_METASTORE] = "MetastoreUnreachable",
 					    [WHY_CONFIRMATION] = "MetastoreRestored",
 					    [WHY_REPLICAS_OFFLINE] = "ReplicasOffline",
 					    [WHY_REPLICA_STALLED] = "ReplicaStalled",
+					    [WHY_DISK_FAILING] = "DiskFailing",
 					    [WHY_STARTING] = "Starting",
 					    [WHY_TOO_FEW_REPLICAS] = "TooFewReplicas",
 					    [WHY_POOL_FULL] = "PoolFull",
@@ -82,6 +84,8 @@ struct health_summary health_of_pool(const struct pool_health_facts *f)
 		return (struct health_summary){HEALTH_UNAVAILABLE, "it is not open"};
 	if (f->disk_is_stalled)
 		return (struct health_summary){HEALTH_UNAVAILABLE, "its disk completes no requests"};
+	if (f->disk_is_failing)
+		return (struct health_summary){HEALTH_DEGRADED, "its disk returns I/O errors"};
 	if (f->lost_volumes)
 		return (struct health_summary){HEALTH_FAULTED, "part of its volume catalog is lost"};
 	if (f->lost_pages)
@@ -132,7 +136,7 @@ static enum replica_health health_of_replica(const struct replica_health_facts *
 
 /* What the replicas amount to. */
 struct tally {
-	uint32_t offline_in_set, damaged_in_set, stale, ahead, needed, full, blocking;
+	uint32_t offline_in_set, damaged_in_set, stale, ahead, needed, full, blocking, failing;
 };
 
 static void decide(struct volume_health *h, enum health health, enum health_cause cause)
@@ -146,6 +150,8 @@ static void decide_not_serving(const struct volume_health_facts *f, const struct
 {
 	if (t->stale && t->ahead)
 		decide(h, HEALTH_FAULTED, WHY_DIVERGED);
+	else if (f->wait == WAIT_REPLICA_DATA)
+		decide(h, HEALTH_FAULTED, WHY_REPLICAS_MISSING);
 	else if (f->wait == WAIT_METASTORE)
 		decide(h, HEALTH_UNAVAILABLE, WHY_METASTORE);
 	else if (t->stale && !h->in_sync) /* an offline replica may still have the latest writes */
@@ -170,9 +176,10 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 		h.in_sync += h.states[i] == REPLICA_IN_SYNC;
 		t.offline_in_set += r->role == ROLE_IN_SET && h.states[i] == REPLICA_OFFLINE;
 		t.damaged_in_set += r->role == ROLE_IN_SET && r->link == LINK_DAMAGED;
-		t.stale += r->link == LINK_STALE;
+		t.stale += r->link == LINK_STALE && r->role != ROLE_JOINING;
 		t.ahead += r->link == LINK_AHEAD;
 		t.full += h.states[i] == REPLICA_IN_SYNC && r->pool_is_full;
+		t.failing += h.states[i] == REPLICA_IN_SYNC && r->disk_is_failing;
 		t.needed += r->is_needed;
 		t.blocking += r->blocks_requests && r->contact != CONTACT_UNREACHABLE;
 		if (h.states[i] == REPLICA_REBUILDING) {
@@ -199,6 +206,8 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 		decide(&h, HEALTH_FAULTED, WHY_DATA_LOST);
 	else if (t.blocking && f->wait != WAIT_METASTORE)
 		decide(&h, HEALTH_UNAVAILABLE, WHY_REPLICA_STALLED);
+	else if (t.failing && t.failing == h.in_sync)
+		decide(&h, HEALTH_UNAVAILABLE, WHY_DISK_FAILING);
 	else if (f->is_replicated && (!serves || (!h.in_sync && t.offline_in_set)))
 		decide_not_serving(f, &t, &h);
 	else if (h.in_sync < h.wanted || !h.in_sync)

@@ -9,6 +9,7 @@
  *     its primary cannot be asked, and may be serving                       unknown
  *     data is lost, or only a salvage can bring it back                     faulted
  *     it does not serve, or requests wait for a replica that stalls         unavailable
+ *     the disk of every in-sync replica fails its requests                  unavailable
  *     too few replicas are in sync, and one is being rebuilt                rebuilding
  *     too few are in sync, one's pool is full, or a scrub left differences  degraded
  *     otherwise                                                             healthy
@@ -70,7 +71,7 @@ struct health_summary health_of_node(const struct node_health_facts *f);
 
 struct pool_health_facts {
 	enum contact contact; /* with its node */
-	bool is_open, disk_is_stalled;
+	bool is_open, disk_is_stalled, disk_is_failing;
 	bool lost_volumes, lost_pages; /* part of its volume list; other metadata */
 	bool is_full, file_system_is_full;
 };
@@ -101,7 +102,7 @@ struct replica_health_facts {
 	enum replica_link link;
 	enum contact contact;
 	bool in_maintenance; /* its node is */
-	bool pool_is_open, pool_is_full;
+	bool pool_is_open, pool_is_full, disk_is_failing;
 	bool has_trouble;     /* it is slow, hung or flapping, as `error` says */
 	bool blocks_requests; /* and requests have waited too long for it */
 	bool is_needed;	      /* damaged, and kept because the others cannot read everything either */
@@ -114,6 +115,7 @@ enum volume_wait {
 	WAIT_CHANGE, /* a pause for a snapshot or a change of the replica set, which does not count as an outage */
 	WAIT_POWER_LOSS, /* the replicas that it reaches lost power, and an offline one may not have */
 	WAIT_METASTORE,
+	WAIT_REPLICA_DATA, /* no pool of the in-sync set has the volume */
 	WAIT_CONFIRMATION, /* of the replica set, after the metastore was restored from a backup */
 };
 
@@ -154,10 +156,12 @@ enum health_cause {
 	WHY_DATA_LOST,
 	WHY_DIVERGED,
 	WHY_STALE,
+	WHY_REPLICAS_MISSING,
 	WHY_METASTORE,
 	WHY_CONFIRMATION,
 	WHY_REPLICAS_OFFLINE,
 	WHY_REPLICA_STALLED,
+	WHY_DISK_FAILING,
 	WHY_STARTING,
 	WHY_TOO_FEW_REPLICAS,
 	WHY_POOL_FULL,

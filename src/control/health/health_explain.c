@@ -250,6 +250,14 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		PUT(out->message, "no reachable replica has its latest writes");
 		advise_salvage(f, h, out);
 		break;
+	case WHY_REPLICAS_MISSING:
+		PUT(out->message, "its in-sync replicas are no longer in their pools: the metastore or a "
+				  "disk was restored from a backup");
+		PUT(out->advice, "Do not delete it. If its replicas moved after the metastore's backup, "
+				 "start all nodes with an empty metastore and run 'oxbow cluster "
+				 "rebuild-meta'. To look for orphaned replicas");
+		PUT(out->command, "oxbow pool list");
+		break;
 	case WHY_METASTORE:
 		PUT(out->message, "its primary, %s, needs the metastore and cannot %s it", f->primary,
 		    f->metastore_fault ? "use" : "reach");
@@ -270,6 +278,14 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		break;
 	case WHY_REPLICA_STALLED:
 		break;
+	case WHY_DISK_FAILING: {
+		const struct replica_health_facts *r = first(f, h, REPLICA_IN_SYNC);
+		PUT(out->message, "requests fail because the disk of %s/%s returns I/O errors", r->node,
+		    r->pool);
+		PUT(out->advice, "Check that disk and the kernel log of %s. To see the pool", r->node);
+		PUT(out->command, "oxbow pool show %s", r->pool_ref);
+		break;
+	}
 	case WHY_STARTING:
 		if (*f->error)
 			PUT(out->message, "its primary, %s, cannot start it: %.150s", f->primary, f->error);

@@ -442,6 +442,7 @@ void pool_stats(const struct pool *pool, struct pool_stats *out)
 		.catalog_damaged = catalog_is_damaged(pool->catalog),
 		.failed = pool->failed,
 		.disk_stalled_ns = rt_disk_stalled_ns(pool->disk),
+		.disk_is_failing = rt_disk_is_failing(pool->disk),
 		.disk_is_full =
 			pool->disk_full_ns && rt_now_ns(pool->rt) - pool->disk_full_ns < 60 * NS_PER_S,
 		.check_pages_read = pool->check_pages_read,

@@ -106,6 +106,7 @@ struct pool_stats { /* bytes unless named otherwise; total = data + metadata + j
 	uint32_t metadata_pages_lost, damaged_volume_count;
 	bool catalog_damaged, failed;
 	uint64_t disk_stalled_ns; /* see rt_disk_stalled_ns() */
+	bool disk_is_failing;	  /* see rt_disk_is_failing() */
 	bool disk_is_full; /* the file system under the pool's file refused a write within the last minute, and took none since */
 	uint64_t check_pages_read,
 		check_pages_total; /* how far a pool_check under way is; 0: there is none */

@@ -7,6 +7,8 @@
 #include <ctype.h>
 #include <stdio.h>
 
+#define NEWS_NS (3 * NS_PER_S) /* within which every node hears of a change in the metastore */
+
 static_assert(HEALTH_REPLICAS_MAX == VIEW_REPLICAS_MAX, "every replica has a health");
 
 /* The facts, and the strings that they point to. Good until the next suspension. */
@@ -91,6 +93,7 @@ static struct replica_health_facts *replica_add(const struct survey *s, struct s
 	const struct uuid *node = own && (!pool || pool_is_open(own)) ? node_id(n)
 				  : pool			      ? &pool->node_id
 								      : NULL;
+	struct pool_trouble reported = survey_pool_trouble(s, pool_id);
 	uint32_t i = v->facts.replica_count++;
 	assert(i < HEALTH_REPLICAS_MAX);
 	v->pool_ids[i] = *pool_id;
@@ -104,7 +107,8 @@ static struct replica_health_facts *replica_add(const struct survey *s, struct s
 					   .role = role,
 					   .contact = node ? survey_contact(s, node) : CONTACT_HEARTBEAT,
 					   .pool_is_open = survey_pool_is_open(s, pool_id),
-					   .pool_is_full = pool && pool->is_full};
+					   .disk_is_failing = reported.disk_is_failing,
+					   .pool_is_full = reported.is_full || (pool && pool->is_full)};
 	const struct fact_node *record = facts && node ? facts_node(facts, node) : NULL;
 	r->in_maintenance = record && record->duty == DUTY_MAINTENANCE;
 	if (node && r->contact == CONTACT_UNREACHABLE)
@@ -154,6 +158,10 @@ static void replicas_from_primary(const struct survey *s, struct subject *v, con
 			replica_add(s, v, &pool_id, role_named(member_text(copy, "role")));
 		r->link = link_of(copy, r->role == ROLE_IN_SET && set_size == 1);
 		r->error = member_text(copy, "why");
+		if (v->facts.wait == WAIT_REPLICA_DATA && r->role == ROLE_IN_SET) {
+			r->link = LINK_FAILED;
+			r->error = "its pool does not have it";
+		}
 		r->has_trouble = *member_text(copy, "trouble");
 		r->blocks_requests = js_true(js_get(copy, "blocks_requests"));
 		r->is_needed = js_true(js_get(copy, "is_needed"));
@@ -190,6 +198,8 @@ static enum volume_wait wait_of(const struct js *mirror)
 		return WAIT_METASTORE;
 	if (member_is(mirror, "waits_for", "confirmation"))
 		return WAIT_CONFIRMATION;
+	if (member_is(mirror, "waits_for", "replica-data"))
+		return WAIT_REPLICA_DATA;
 	if (member_is(mirror, "waits_for", "later-writes"))
 		return WAIT_POWER_LOSS;
 	for (size_t i = 0; i < ARRAY_COUNT(changes); i++)
@@ -235,6 +245,14 @@ static void replicated_facts(const struct survey *s, const struct js *volume, st
 		primary_take(&v->facts, told);
 		replicas_from_primary(s, v, js_get(told, "mirror"));
 	}
+	/* A primary that responds, and still does not know that it is one, gets no news from the metastore. */
+	const struct elsewhere_node *primary = elsewhere_find(s->nodes, &v->primary_id);
+	/* One that has no records refuses the question. With a heartbeat, it has only just started. */
+	bool is_starting = primary && primary->status == 403 && s->metastore_reachable &&
+			   node_is_alive(s->api->node, &v->primary_id);
+	if (!told && record && primary && primary->status && !is_starting &&
+	    rt_now_ns(node_rt(s->api->node)) > record->home_ns + NEWS_NS)
+		v->facts.wait = WAIT_METASTORE;
 	for (uint32_t i = 0; !told && view && i < view->count; i++)
 		replica_add(s, v, &view->pools[i], roles[view->roles[i]]);
 	for (uint32_t i = 0; record && i < v->facts.replica_count; i++)
@@ -256,7 +274,11 @@ static void local_facts(const struct survey *s, const struct js *volume, struct 
 	struct replica_health_facts *r = replica_add(s, v, &pool_id, ROLE_IN_SET);
 	if (account && uuid_equal(&account->node_id, &v->primary_id))
 		r->link = LINK_OPEN;
-	if (survey_disk_is_stalled(s, &pool_id)) {
+	/* A node that was asked about this volume alone has not reported its pools, but has assessed the volume. */
+	const struct js *status = account ? js_get(account->volume, "status") : NULL;
+	r->disk_is_failing |= member_is(status, "reason", health_cause_name(WHY_DISK_FAILING));
+	if (survey_disk_is_stalled(s, &pool_id) ||
+	    member_is(status, "reason", health_cause_name(WHY_REPLICA_STALLED))) {
 		r->has_trouble = r->blocks_requests = true;
 		r->error = "its disk completes no requests";
 	}

@@ -3,6 +3,8 @@
 
 #define CONNECT_NS (2 * NS_PER_S)
 
+static const struct api_caller caller = {API_READ, "a health check"};
+
 const char *member_text(const struct js *object, const char *key)
 {
 	const char *text = js_text(js_get(object, key));
@@ -66,7 +68,6 @@ void survey_include_all(struct survey *s)
 
 static void fetch(struct survey *s, const char *target)
 {
-	static const struct api_caller caller = {API_READ, "a health check"};
 	/* Without the metastore the records may name the wrong primary. */
 	if (!s->metastore_reachable)
 		survey_include_all(s);
@@ -138,6 +139,21 @@ void survey_ask_about(struct survey *s, const char *collection, const char *ref)
 	accounts_index(s);
 }
 
+void survey_add_pools(struct survey *s)
+{
+	struct survey reports = survey_new(s->api);
+	for (uint32_t i = 0; i < s->nodes->count; i++)
+		if (s->nodes->of[i].answer)
+			survey_include(&reports, &s->nodes->of[i].id);
+	elsewhere_fetch(s->api, &caller, reports.nodes, "/v1/health/report?volumes=none", CONNECT_NS);
+	for (uint32_t i = 0; i < s->nodes->count; i++) {
+		struct js *pools = js_get(elsewhere_answer(reports.nodes, &s->nodes->of[i].id), "pools");
+		if (pools)
+			js_set_also(s->nodes->of[i].answer, "pools", pools);
+	}
+	survey_free(&reports);
+}
+
 /* ---- what it found ---- */
 
 enum contact survey_contact(const struct survey *s, const struct uuid *id)
@@ -197,6 +213,25 @@ bool survey_disk_is_stalled(const struct survey *s, const struct uuid *pool_id)
 		return stats.disk_stalled_ns / NS_PER_MS >= HEALTH_DISK_STALL_MS;
 	}
 	return record && member_u64(pool_report(s, record), "disk_stalled_ms") >= HEALTH_DISK_STALL_MS;
+}
+
+struct pool_trouble survey_pool_trouble(const struct survey *s, const struct uuid *pool_id)
+{
+	const struct node *n = s->api->node;
+	const struct node_pool *own = pool_by_id(n, pool_id);
+	const struct fact_pool *record = node_facts(n) ? facts_pool(node_facts(n), pool_id) : NULL;
+	if (own && pool_is_open(own)) {
+		struct pool_stats stats;
+		pool_stats(own->pool, &stats);
+		return (struct pool_trouble){
+			stats.disk_is_failing,
+			pool_space_is_full(stats.total_bytes, stats.free_bytes, stats.reserve_bytes)};
+	}
+	const struct js *report = record ? pool_report(s, record) : NULL, *space = js_get(report, "space");
+	return (struct pool_trouble){js_true(js_get(report, "disk_is_failing")),
+				     space && pool_space_is_full(member_u64(space, "total_bytes"),
+								 member_u64(space, "free_bytes"),
+								 member_u64(space, "reserve_bytes"))};
 }
 
 const struct account *survey_account(const struct survey *s, const struct uuid *volume_id)

@@ -39,11 +39,18 @@ void survey_include_all(struct survey *s);
 void survey_ask(struct survey *s, enum report_detail detail);
 /* For one object: `collection` is "/v1/volumes/" or "/v1/snapshots/". */
 void survey_ask_about(struct survey *s, const char *collection, const char *ref);
+/* After that: also asks the nodes that answered for the state of their pools. Suspends. */
+void survey_add_pools(struct survey *s);
 
 enum contact survey_contact(const struct survey *s, const struct uuid *id);
 /* Wall-clock time of the first sign that a node was unreachable; 0: there is none. */
 uint64_t survey_unreachable_since(const struct survey *s, const struct uuid *id);
 bool survey_pool_is_open(const struct survey *s, const struct uuid *pool_id);
+/* What a pool's own node says of it now, which needs no metastore. */
+struct pool_trouble {
+	bool disk_is_failing, is_full;
+};
+struct pool_trouble survey_pool_trouble(const struct survey *s, const struct uuid *pool_id);
 bool survey_disk_is_stalled(const struct survey *s, const struct uuid *pool_id);
 /* The first account of a volume; NULL: there is none. Further ones follow it in s->accounts. */
 const struct account *survey_account(const struct survey *s, const struct uuid *volume_id);

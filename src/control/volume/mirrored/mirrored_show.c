@@ -224,6 +224,16 @@ static bool reachable_members_lost_power(const struct mirrored *v)
 	return lacking && lacking == reachable;
 }
 
+static bool members_are_empty(const struct mirror_status *s)
+{
+	for (uint32_t i = 0; i < s->copy_count; i++)
+		if (s->copies[i].role == VIEW_MEMBER && !s->copies[i].is_empty)
+			return false;
+	return s->copy_count > 0;
+}
+
+#define METASTORE_SLOW_NS (2 * NS_PER_S)
+
 /* V9: for whom. */
 static void waiting_describe(const struct node *n, const struct mirrored *v, struct node_mirror_info *out)
 {
@@ -232,7 +242,11 @@ static void waiting_describe(const struct node *n, const struct mirrored *v, str
 	*c = (struct node_condition){.reason = "VolumeWaits", .since_wall_ns = v->waits_since_wall_ns};
 	out->has_condition = true;
 	struct meta_fault fault;
-	if (node_meta_fault(n, &fault)) {
+	struct mirror_status s = {0};
+	if (v->mirror)
+		mirror_status(v->mirror, &s);
+	/* The heartbeat may get through while the engine's own calls are lost. */
+	if (node_meta_fault(n, &fault) || s.metastore_wait_ns >= METASTORE_SLOW_NS) {
 		out->waits_for = "metastore";
 		snprintf(c->message, sizeof(c->message), "is unavailable: it needs the metastore: %.200s",
 			 meta_fault_is_specific(&fault) ? fault.message
@@ -240,6 +254,11 @@ static void waiting_describe(const struct node *n, const struct mirrored *v, str
 							: "unreachable");
 		snprintf(c->hint, sizeof(c->hint),
 			 "bring the metastore back, and the volume resumes; see 'oxbow cluster status'");
+	} else if (members_are_empty(&s)) {
+		out->waits_for = "replica-data";
+		snprintf(c->message, sizeof(c->message),
+			 "is unavailable: its in-sync replicas are no longer in their pools");
+		snprintf(c->hint, sizeof(c->hint), "see 'oxbow volume why %s'", v->name);
 	} else if (rollback_describe(v, out)) {
 		return;
 	} else if (missing_copies(out, false, names, sizeof(names))) {
