@@ -101,9 +101,9 @@ mutate: deps        ## measure how many mutations of the replication code the te
 	@scripts/mutate.py $(MUTATE)
 
 SIM_FOR ?= 1h
-sim: deps           ## run the simulator on random seeds for SIM_FOR (1h)
+sim: deps           ## run the simulator on random seeds for SIM_FOR (1h); SIM_MODE=--cluster or --nodes
 	@scripts/build release
-	@build/release/cmd/oxbow-sim --for $(SIM_FOR)
+	@build/release/cmd/oxbow-sim $(SIM_MODE) --for $(SIM_FOR)
 
 guest:              ## build the guest kernel for the tests that use kernel clients: ten minutes, once
 	@tests/uml/build

@@ -44,8 +44,9 @@ ROOMS = {
     "host": BELOW,
     "host/attach": BELOW + ("data/nvme", "host"),  # volumes as block devices of a client: for commands, not for reactors
     "sim": BELOW + ("data/store", "data/replica", "data/mirror", "data/export"),  # its model of a pool and its workload speak the store's interface
+    "sim/nodes": UNDER_NODE + NODE + ("control/api", "control/events", "control/manager", "data/nvme/host", "data/replica/service", "sim"),
     # The programs. They run on a real machine only.
-    "sim/run": BELOW + ("sim", "data/export", "data/replica", "data/replica/service"),
+    "sim/run": BELOW + ("sim", "sim/nodes", "data/export", "data/replica", "data/replica/service"),
     "client": ("base", "control", "host"),
     "cli": ("base", "client", "control", "control/cluster", "data/nvme", "host", "host/attach"),
     "bench": BELOW + ("client", "control", "data/nvme", "data/nvme/host", "host"),
@@ -62,7 +63,7 @@ OUTSIDE = re.compile(r"^tests/|_(test|fuzz|bench|testrt|testclient|double|contra
 # header -> the only rooms that may include it, whatever ROOMS says.
 PRIVATE_HEADERS = {
     "rt/rt_platform.h": ("rt", "host", "sim"),
-    "control/context/node_impl.h": NODE,
+    "control/context/node_impl.h": NODE + ("sim/nodes",),
 }
 
 # room -> the only headers of it that other rooms may include.

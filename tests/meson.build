@@ -36,10 +36,9 @@ test('replica_wire', executable('replica_wire_test', 'simulated/replica_wire_tes
   env: killed_processes)
 
 # Whole nodes with their managers, on simulated machines; and one among many that are only on record.
-nodes_double_dep = declare_dependency(dependencies: [manager_dep, facts_double_dep, replica_service_dep, sim_dep, test_dep],
+nodes_double_dep = declare_dependency(dependencies: [sim_nodes_dep, facts_double_dep, test_dep],
   link_with: static_library('nodes_double', 'doubles/nodes_double.c',
-    dependencies: [replica_service_dep, manager_dep, sim_dep, test_dep]))
-test('nodes_sim', executable('nodes_sim_test', 'simulated/nodes_sim_test.c', 'simulated/nodes_clients.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 240, env: killed_processes)
+    dependencies: [sim_nodes_dep, test_dep]))
 test('attached_sim', executable('attached_sim_test', 'simulated/attached_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', env: killed_processes)
 test('lease_sim', executable('lease_sim_test', 'simulated/lease_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 240, env: killed_processes)
 test('adopt_sim', executable('adopt_sim_test', 'simulated/adopt_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 120, env: killed_processes)

@@ -115,6 +115,11 @@ void sim_net_degrade(struct sim_node *to, size_t segment_bytes_max, uint32_t los
 	to->loss_percent = loss_percent;
 }
 
+void sim_net_spare(struct sim_node *from)
+{
+	from->is_spared = true;
+}
+
 static bool is_dropped(const struct sim_node *to, size_t len_bytes)
 {
 	return (to->segment_bytes_max && len_bytes > to->segment_bytes_max) ||
@@ -287,7 +292,8 @@ static void pump(void *arg)
 			break;
 		}
 		const struct sim_node *to = peer_of(e)->node;
-		if ((!way_is_open(sim, e->node, to) || is_dropped(to, s->len_bytes)) &&
+		if ((!way_is_open(sim, e->node, to) ||
+		     (!e->node->is_spared && is_dropped(to, s->len_bytes))) &&
 		    ++s->tries < GIVE_UP_TRIES) {
 			pump_arm(e, sim->now_ns + sim->net_faults.retransmit_ns + 1);
 			break;

@@ -54,6 +54,7 @@ struct sim_node {
 	uint32_t clock_permille;
 	size_t segment_bytes_max; /* as in sim_net_degrade */
 	uint32_t loss_percent;
+	bool is_spared;
 };
 
 static inline struct sim_node *node_of(struct rt *rt)

@@ -1,6 +1,8 @@
 /* health.c: see health.h. */
 #include "control/health/health.h"
 
+#include "control/health/health_mutants.h"
+
 const char *health_name(enum health health)
 {
 	static const char *const names[HEALTH_COUNT] = {
@@ -189,6 +191,10 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 		}
 	}
 	h.rebuild_percent = health_percent(done_bytes, total_bytes);
+	if (MUTANT(MUTANT_STALL_NOT_REPORTED))
+		t.blocking = 0;
+	if (MUTANT(MUTANT_FULL_POOL_NOT_REPORTED))
+		t.full = 0;
 
 	/* A local volume is served whenever its pool is open, so a heartbeat is evidence enough. A replicated one may be waiting. */
 	bool is_known =
@@ -216,6 +222,8 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 		decide(&h, HEALTH_DEGRADED, WHY_POOL_FULL);
 	else if (f->replicas_differ)
 		decide(&h, HEALTH_DEGRADED, WHY_REPLICAS_DIFFER);
+	if (MUTANT(MUTANT_METASTORE_BLAMED) && h.cause == WHY_REPLICAS_OFFLINE)
+		h.cause = WHY_METASTORE;
 	assert(h.health != HEALTH_HEALTHY || (is_known && h.in_sync && h.in_sync >= h.wanted));
 	return h;
 }

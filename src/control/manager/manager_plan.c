@@ -1,6 +1,8 @@
 /* manager_plan.c: see manager_plan.h. */
 #include "control/manager/manager_plan.h"
 
+#include "control/manager/manager_mutants.h"
+
 #define NONE		  UINT32_MAX
 #define HOMES_LOST_MAX	  6u /* that make the wait longer */
 #define PROMPT_FAIL_OVERS 3u /* in a row, before an unanswered probe is no longer enough */
@@ -235,9 +237,15 @@ struct manager_step manager_plan(const struct manager_facts *f)
 {
 	if (f->state != FACT_LIVE)
 		return step(MANAGER_REST, CAUSE_NONE, NONE);
+	if (MUTANT(MUTANT_NO_FAIL_OVER) && !f->home_lives)
+		return wait(CAUSE_HOME_ALONE, 0, UINT64_MAX);
 	if (!f->home_lives)
 		return step_silent(f);
 	uint32_t copy = f->home_must_go ? home_find(f, true) : NONE;
+	if (MUTANT(MUTANT_PRIMARY_KEEPS_MOVING) && f->homes_lost)
+		copy = home_find(f, true);
+	if (MUTANT(MUTANT_DRAIN_IGNORED))
+		copy = NONE;
 	if (copy != NONE)
 		return step(MANAGER_HOME, CAUSE_HOME_DRAINED, copy);
 	if (f->wanted)

@@ -23,11 +23,13 @@
 #define WATCH_QUIET_NS (5 * NS_PER_S)
 #define WATCH_LIMIT_NS (10 * NS_PER_S)
 
+#define RESTORED_LEASE_S 5u
+
 struct meta_memory {
 	struct rt *rt;
 	struct prng rng;
 	struct meta_state state;
-	uint64_t away_until_ns;
+	uint64_t away_until_ns, restores;
 	struct rt_timer expiry;
 	struct waitq changed;	       /* requests of watches, waiting at the store */
 	struct list requests, clients; /* all there are */
@@ -38,6 +40,7 @@ struct client {
 	struct list link;
 	struct meta_memory *store;
 	struct meta_memory_faults faults;
+	uint64_t restores; /* of the store, when it was opened */
 	bool dropped;
 };
 
@@ -166,6 +169,18 @@ void meta_memory_outage(struct meta_memory *store, uint64_t for_ns)
 	meta_state_leases_renew(&store->state, store->away_until_ns);
 }
 
+void meta_memory_restore(struct meta_memory *store, uint64_t revision)
+{
+	assert(store_is_away(store));
+	meta_state_rewind(&store->state, revision, RESTORED_LEASE_S, store->away_until_ns);
+	store->restores++;
+}
+
+bool meta_memory_is_outdated(struct meta *m)
+{
+	return client_of(m)->restores != client_of(m)->store->restores;
+}
+
 static void request_perform(struct meta_memory *store, struct request *r)
 {
 	struct meta_state *s = &store->state;
@@ -178,7 +193,9 @@ static void request_perform(struct meta_memory *store, struct request *r)
 		r->err = meta_state_commit(s, &r->txn, &r->revision);
 		break;
 	case EVENTS:
-		r->err = meta_state_events(s, r->query.prefix, r->query.revision, &r->list);
+		r->err = meta_memory_is_outdated(&r->client->meta)
+				 ? OXE_RANGE
+				 : meta_state_events(s, r->query.prefix, r->query.revision, &r->list);
 		break;
 	case LEASE_GRANT:
 		r->err = meta_state_lease_grant(s, r->lease, r->ttl_s, now_ns);
@@ -517,6 +534,7 @@ struct meta *meta_memory_client(struct meta_memory *store, struct rt *rt)
 	struct client *c = mem_zalloc(sizeof(*c));
 	c->meta = (struct meta){.ops = &memory_ops, .rt = rt};
 	c->store = store;
+	c->restores = store->restores;
 	list_add_tail(&store->clients, &c->link);
 	return &c->meta;
 }

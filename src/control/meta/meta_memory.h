@@ -48,6 +48,10 @@ struct meta_memory_faults *meta_memory_faults(struct meta *m);
 
 /* The store is away from now on: requests that arrive are lost. No lease ends meanwhile, and all start anew after it. */
 void meta_memory_outage(struct meta_memory *store, uint64_t for_ns);
+/* During an outage: it comes back as it was at that revision. The watches of clients that are open now end with OXE_RANGE, as with etcd. */
+void meta_memory_restore(struct meta_memory *store, uint64_t revision);
+/* Was the store restored since this client was opened? */
+bool meta_memory_is_outdated(struct meta *m);
 uint64_t meta_memory_revision(const struct meta_memory *store);
 
 #endif

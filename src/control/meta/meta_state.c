@@ -401,3 +401,26 @@ uint64_t meta_state_next_expiry_ns(const struct meta_state *s)
 		next_ns = u64_min(next_ns, lease->deadline_ns);
 	return next_ns;
 }
+
+void meta_state_rewind(struct meta_state *s, uint64_t revision, uint32_t ttl_s, uint64_t now_ns)
+{
+	assert(revision >= s->compacted && revision <= s->revision);
+	while (!list_empty(&s->log)) {
+		struct version *v = list_entry(s->log.prev, struct version, log_link);
+		struct meta_item *item = v->item;
+		if (v->entry.mod_revision <= revision)
+			break;
+		version_free(v);
+		if (list_empty(&item->versions))
+			item_drop(s, item);
+	}
+	s->revision = revision;
+	struct lease *lease;
+	while ((lease = list_pop(&s->leases, struct lease, link)))
+		free(lease);
+	for (size_t i = 0; i < s->item_count; i++) {
+		const struct version *v = item_at(s->items[i], revision);
+		int err = v && v->entry.lease ? meta_state_lease_grant(s, v->entry.lease, ttl_s, now_ns) : 0;
+		assert(!err);
+	}
+}

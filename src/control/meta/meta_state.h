@@ -30,6 +30,9 @@ OX_CHECKED int meta_state_commit(struct meta_state *s, const struct meta_txn *tx
 OX_CHECKED int meta_state_events(struct meta_state *s, const char *prefix, uint64_t from_revision,
 				 struct meta_list *out);
 
+/* Back to a revision that is not compacted, as from a backup. The keys of that time that had a lease get it again, for `ttl_s`. */
+void meta_state_rewind(struct meta_state *s, uint64_t revision, uint32_t ttl_s, uint64_t now_ns);
+
 OX_CHECKED int meta_state_lease_grant(struct meta_state *s, uint64_t lease, uint32_t ttl_s, uint64_t now_ns);
 OX_CHECKED int meta_state_lease_keep(struct meta_state *s, uint64_t lease, uint64_t now_ns, uint32_t *ttl_s);
 void meta_state_lease_revoke(struct meta_state *s, uint64_t lease);

@@ -28,8 +28,8 @@ enum {
 
 struct options {
 	uint64_t first_seed, last_seed, only_state, for_s;
-	uint32_t states, workers, mutant;
-	bool mutants, rare, keep_going, print_hash, cluster, wire, tell, learn;
+	uint32_t states, workers, mutant, node_count, volume_count;
+	bool mutants, rare, keep_going, print_hash, cluster, wire, nodes, twice, tell, learn;
 	const char *hints; /* file; NULL: none */
 	const char *by;	   /* programs, with commas between them; NULL: none */
 };
@@ -46,6 +46,7 @@ struct worker {
 struct shared {
 	_Atomic uint64_t next_seed, seeds, states, points, writes, steps, failures, failed_seed;
 	_Atomic uint64_t requests, kills, engines, rollbacks, grants, virtual_ms; /* of clusters */
+	_Atomic uint64_t api_calls, faults, causes_named;			  /* of whole nodes */
 	_Atomic bool stop;
 	char failure[400];
 	struct worker workers[WORKERS_MAX];

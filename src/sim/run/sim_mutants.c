@@ -3,6 +3,7 @@
 
 #include "base/narrow.h"
 #include "sim/cluster/cluster_mutants.h"
+#include "sim/nodes/nodes_run.h"
 #include "sim/pool/pool_mutants.h"
 #include "sim/pool/pool_run.h"
 #include "sim_hints.h"
@@ -23,10 +24,11 @@ static const struct {
 } mutant_passes[] = {{300, 100}, {1500, 3}, {150, 800}};
 
 #define CLUSTER_MUTANT_SEEDS 300u
+#define NODES_MUTANT_SEEDS   2000u
 
 static const struct pool_mutant *mutant_list(void)
 {
-	return options.cluster ? cluster_mutants : pool_mutants;
+	return options.nodes ? nodes_mutants : options.cluster ? cluster_mutants : pool_mutants;
 }
 
 /* ---- by a test ------------------------------------------------------------------------------------------------------------ */
@@ -90,8 +92,9 @@ static bool hint_holds(uint32_t mutant)
 
 static bool search_finds(void)
 {
-	if (options.cluster) {
-		options.last_seed = options.first_seed + CLUSTER_MUTANT_SEEDS - 1;
+	if (options.cluster || options.nodes) {
+		options.last_seed =
+			options.first_seed + (options.nodes ? NODES_MUTANT_SEEDS : CLUSTER_MUTANT_SEEDS) - 1;
 		return !seeds_run(false);
 	}
 	for (size_t i = 0; i < ARRAY_COUNT(mutant_passes); i++) {

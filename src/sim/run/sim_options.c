@@ -3,6 +3,7 @@
 #include "sim/run/oxbow-sim.h"
 
 #include "base/narrow.h"
+#include "sim/nodes/nodes_run.h"
 #include "sim/pool/pool_mutants.h"
 #include "sim/pool/pool_run.h"
 #include "sim/sim.h"
@@ -27,9 +28,13 @@ static void usage(FILE *out)
 		"  --cluster       simulate a cluster with replicas instead of one pool\n"
 		"  --wire          with --cluster: use the real replication protocol, over a network with\n"
 		"                  delays, resets and partitions\n"
+		"  --nodes         simulate whole nodes: API, manager, frontends, replication and pools\n"
+		"  --node-count N  with --nodes: this many nodes (3 to 5, by the seed)\n"
+		"  --volumes N     with --nodes: this many volumes with clients (2 or 3, by the seed)\n"
+		"  --twice         with --nodes: run each seed twice, and fail if the runs differ\n"
 		"  --narrow        use tiny pages and a tiny cache, so that a small pool has the deep trees\n"
 		"                  and evictions of a large one (oxbow-sim-mutants only)\n"
-		"  --tell          with --cluster: print the log\n"
+		"  --tell          with --cluster or --nodes: print the log\n"
 		"  --state S       try only this crash state of the seed, and those nested in it\n"
 		"  -j N            number of processes (1)\n"
 		"  --keep-going    continue after a seed fails\n"
@@ -92,6 +97,16 @@ static void for_option(const char *text)
 	options.last_seed = UINT64_MAX - 1;
 }
 
+static void node_count_option(const char *text)
+{
+	options.node_count = (uint32_t)quantity(text, QUANTITY_COUNT, NODES_COUNT_MIN, NODES_COUNT_MAX);
+}
+
+static void volumes_option(const char *text)
+{
+	options.volume_count = (uint32_t)quantity(text, QUANTITY_COUNT, 1, NODES_VOLUMES_MAX);
+}
+
 static void mutant_option(const char *text)
 {
 	mutant_active = options.mutant = (uint32_t)number(text);
@@ -136,6 +151,10 @@ static const struct option_row {
 	{"state", .number64 = &options.only_state},
 	{"cluster", .flag = &options.cluster},
 	{"wire", .flag = &options.wire},
+	{"nodes", .flag = &options.nodes},
+	{"node-count", .take = node_count_option},
+	{"volumes", .take = volumes_option},
+	{"twice", .flag = &options.twice},
 	{"narrow", .flag = &narrow_active},
 	{"tell", .flag = &options.tell},
 	{"keep-going", .flag = &options.keep_going},
@@ -188,6 +207,10 @@ void options_parse(int argc, char **argv)
 		mistake("unexpected argument \"%s\"", argv[optind]);
 	if (options.workers == 0 || options.workers > WORKERS_MAX)
 		mistake("-j takes 1 to %u", WORKERS_MAX);
+	if (options.nodes && (options.cluster || options.wire))
+		mistake("--nodes cannot be combined with --cluster or --wire");
+	if (!options.nodes && (options.node_count || options.volume_count || options.twice))
+		mistake("--node-count, --volumes and --twice need --nodes");
 	if ((options.mutants || options.mutant || narrow_active) && !mutants_are_built)
 		mistake("built without mutants: use oxbow-sim-mutants");
 }

@@ -8,6 +8,7 @@
 
 #include "base/narrow.h"
 #include "sim/cluster/cluster_run.h"
+#include "sim/nodes/nodes_run.h"
 #include "sim/pool/pool_run.h"
 #include "sim/sim.h"
 #include "sim_heap.h"
@@ -57,7 +58,13 @@ static void print_replay(FILE *out, uint64_t seed, uint64_t state_id)
 {
 	fprintf(out, "replay: oxbow-sim%s%s --seed %llu", mutants_are_built ? "-mutants" : "",
 		narrow_active ? " --narrow" : "", (unsigned long long)seed);
-	if (options.cluster)
+	if (options.node_count)
+		fprintf(out, " --node-count %u", options.node_count);
+	if (options.volume_count)
+		fprintf(out, " --volumes %u", options.volume_count);
+	if (options.nodes)
+		fprintf(out, " --nodes%s --tell", options.twice ? " --twice" : "");
+	else if (options.cluster)
 		fprintf(out, " --cluster%s --tell", options.wire ? " --wire" : "");
 	else
 		fprintf(out, " --states %u", options.states);
@@ -84,6 +91,7 @@ static void dying(int signo)
 	char where[200];
 	void *frames[40];
 	signal(signo, SIG_DFL);
+	fflush(stdout);
 	if (!run_is_quiet)
 		backtrace_symbols_fd(frames, backtrace(frames, (int)ARRAY_COUNT(frames)), 2);
 	run_dying(where, sizeof(where));
@@ -128,6 +136,7 @@ static void print_hash(uint64_t seed, uint64_t hash)
 static void seed_failed(uint64_t seed, const char *what, const char *where, uint64_t state_id)
 {
 	snprintf(shared->failure, sizeof(shared->failure), "%.300s", what);
+	fflush(stdout);
 	if (!run_is_quiet) {
 		fprintf(stderr, "FAILED seed %llu: %s\n", (unsigned long long)seed, what);
 		if (where)
@@ -163,6 +172,33 @@ static bool cluster_seed_run(uint64_t seed)
 	return ok;
 }
 
+static bool nodes_seed_run(uint64_t seed)
+{
+	struct nodes_report report, again;
+	const struct nodes_spec spec = {.seed = seed,
+					.node_count = options.node_count,
+					.volume_count = options.volume_count,
+					.tell = options.tell ? tell : NULL};
+	note_progress(seed, 0);
+	limit_set(options.node_count || options.volume_count ? 0 : CLUSTER_LIMIT_S);
+	bool ok = nodes_run(&spec, &report);
+	if (ok && options.twice && (!nodes_run(&spec, &again) || again.hash != report.hash)) {
+		snprintf(report.what, sizeof(report.what), "a second run of the seed differs from the first");
+		ok = false;
+	}
+	limit_set(0);
+	shared->seeds++;
+	shared->requests += report.requests;
+	shared->api_calls += report.api_calls;
+	shared->faults += report.faults;
+	shared->causes_named += report.causes_named;
+	shared->virtual_ms += report.virtual_ns / NS_PER_MS;
+	print_hash(seed, report.hash);
+	if (!ok)
+		seed_failed(seed, report.what, NULL, 0);
+	return ok;
+}
+
 static bool pool_seed_run(uint64_t seed)
 {
 	struct run_report report;
@@ -178,6 +214,8 @@ static bool pool_seed_run(uint64_t seed)
 
 static bool seed_run(uint64_t seed)
 {
+	if (options.nodes)
+		return nodes_seed_run(seed);
 	return options.cluster ? cluster_seed_run(seed) : pool_seed_run(seed);
 }
 
@@ -242,11 +280,23 @@ static void cluster_progress_print(uint64_t elapsed_s, bool final)
 	fflush(stdout);
 }
 
+static void nodes_progress_print(uint64_t elapsed_s, bool final)
+{
+	fprintf(stdout,
+		"%s%llu seeds, %llu requests, %llu API calls, %llu faults, %llu causes named, "
+		"%llu simulated s, %llu failures, %llu s%s",
+		final ? "" : "\r", (unsigned long long)shared->seeds, (unsigned long long)shared->requests,
+		(unsigned long long)shared->api_calls, (unsigned long long)shared->faults,
+		(unsigned long long)shared->causes_named, (unsigned long long)shared->virtual_ms / 1000,
+		(unsigned long long)shared->failures, (unsigned long long)elapsed_s, final ? "\n" : "");
+	fflush(stdout);
+}
+
 static void progress_print(uint64_t start_s, bool final)
 {
 	uint64_t elapsed = clock_s() - start_s;
-	if (options.cluster) {
-		cluster_progress_print(elapsed, final);
+	if (options.cluster || options.nodes) {
+		(options.nodes ? nodes_progress_print : cluster_progress_print)(elapsed, final);
 		return;
 	}
 	fprintf(stdout,

@@ -1,6 +1,7 @@
 /* metrics_health.c: the health of every volume, pool and node of the cluster. Each node exports all of them, so a dead node's are not missing. */
 #include "control/api/health/assess.h"
 #include "control/api/metrics/metrics.h"
+#include "control/health/health_mutants.h"
 
 #include <stdio.h>
 
@@ -16,6 +17,8 @@ static void volume_add(void *ctx, struct js *volume)
 	char node[NODE_NAME_SIZE], name[2 * POOL_NAME_MAX + 2];
 	const char *pool = member_text(volume, "pool"),
 		   *health = health_name(volume_health(c->s, volume, node));
+	if (MUTANT(MUTANT_METRIC_ALWAYS_HEALTHY))
+		health = health_name(HEALTH_HEALTHY);
 	snprintf(name, sizeof(name), "%s%s%s", pool, *pool ? "/" : "", member_text(volume, "name"));
 	metric_add(c->m, METRIC_VOLUME_HEALTH,
 		   LABELS(c->m, {"volume", name}, {"node", node}, {"health", health}), 1);

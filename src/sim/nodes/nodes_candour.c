@@ -1,0 +1,295 @@
+/*
+ * nodes_candour.c: the Candour invariant.
+ *
+ * When a request has waited for PROGRESS_NS or has failed, a node without a fault is asked what `oxbow status`, `oxbow volume why` and Prometheus ask.
+ * If its answers do not name a true cause, it is asked again CANDOUR_NS later. The seed fails if they still do not, although the request has not
+ * succeeded and no fault has begun or ended. A cause is true if the machine, link or metastore that it blames has a fault of a fitting kind.
+ */
+#include "sim/nodes/nodes_private.h"
+
+#include <stdarg.h>
+
+#define AFTERMATH_NS (12 * NS_PER_S) /* for which a fault that has ended may still be named */
+#define REPEAT_NS    (15 * NS_PER_S)
+
+struct probe {
+	const struct client *client; /* NULL: it is about the metastore */
+	struct machine *observer;
+	struct js *status, *why;
+	char *metrics;
+	char complaint[700];
+};
+
+OX_PRINTF(2, 3) static bool complain(struct probe *p, const char *format, ...)
+{
+	va_list args;
+	va_start(args, format);
+	vsnprintf(p->complaint, sizeof(p->complaint), format, args);
+	va_end(args);
+	return false;
+}
+
+/* ---- the truth ---- */
+
+static bool has_had_fault(const struct machine *m)
+{
+	const struct fault *f = fault_of(m);
+	return f->kind || (f->sound_since_ns && now_ns() < f->sound_since_ns + AFTERMATH_NS);
+}
+
+/* Could `from` rightly fail to get something done on `m`? */
+static bool is_to_blame(const struct machine *m, const struct machine *from)
+{
+	return m && (has_had_fault(m) || (from && from != m && has_had_fault(from)));
+}
+
+static bool lacks_metastore(const struct machine *m)
+{
+	return now_ns() < run.metastore_since_ns || m->is_cut_from_metastore ||
+	       now_ns() < fault_of(m)->metastore_since_ns;
+}
+
+/* The machine whose "NODE/POOL" the message has. */
+static const struct machine *machine_in(const char *message)
+{
+	machines_for_each (m) {
+		char name[2 * sizeof(m->name) + 2];
+		snprintf(name, sizeof(name), " %.11s/%.11s ", m->name, m->name);
+		if (strstr(message, name))
+			return m;
+	}
+	return NULL;
+}
+
+/* A replica is shown as offline, and with cause. */
+static bool replicas_are_to_blame(const struct js *status, const struct machine *primary)
+{
+	const struct js *replicas = js_get(status, "replicas");
+	bool any = false;
+	for (size_t i = 0; i < js_length(replicas); i++) {
+		const struct js *replica = js_at(replicas, i);
+		if (strcmp(json_text(replica, "state"), "offline") == 0)
+			any |= is_to_blame(machine_named(json_text(replica, "node")), primary);
+	}
+	return any;
+}
+
+static bool is_true_cause(const struct probe *p, const struct js *volume)
+{
+	const struct js *status = js_get(volume, "status");
+	const char *reason = json_text(status, "reason"), *message = json_text(status, "message");
+	const struct machine *primary = machine_named(json_text(volume, "node")),
+			     *named = machine_in(message);
+	if (!primary)
+		return false;
+	if (strstr(message, " is full"))
+		return named && fault_of(named)->has_filler && p->client->err == OXE_NOSPC;
+	if (strcmp(reason, "PrimaryUnreachable") == 0 || strcmp(reason, "NotKnown") == 0)
+		return has_had_fault(primary) || link_is_impaired(primary, p->observer);
+	if (strcmp(reason, "Starting") == 0) /* and OxbowRestartsOften fires */
+		return fault_of(primary)->kind == FAULT_CRASH_LOOP;
+	if (strcmp(reason, "PoolNotOpen") == 0)
+		return has_had_fault(primary);
+	if (strcmp(reason, "MetastoreUnreachable") == 0)
+		return lacks_metastore(primary);
+	if (strcmp(reason, "MetastoreRestored") == 0 || strcmp(reason, "ReplicasMissing") == 0)
+		return run.was_restored;
+	if (strcmp(reason, "ReplicasOffline") == 0)
+		return replicas_are_to_blame(status, primary);
+	if (strcmp(reason, "DiskFailing") == 0)
+		return named && has_had_fault(named) && run.has_failed_disk;
+	if (strcmp(reason, "ReplicaStalled") == 0)
+		return is_to_blame(named, primary);
+	return false;
+}
+
+/* ---- the answers ---- */
+
+/* Is there a sample that begins and ends so? */
+static bool metrics_have(const char *metrics, const char *begin, const char *end)
+{
+	for (const char *at = strstr(metrics, begin); at; at = strstr(at + 1, begin)) {
+		size_t len = strcspn(at, "\n");
+		if (len >= strlen(end) && memcmp(at + len - strlen(end), end, strlen(end)) == 0)
+			return true;
+	}
+	return false;
+}
+
+static bool answer_is_true(struct probe *p, const char *command, const struct js *volume)
+{
+	const struct js *status = js_get(volume, "status");
+	return is_true_cause(p, volume) ||
+	       complain(p, "%s says: %s (%s): %s", command, json_text(volume, "health"),
+			json_text(status, "reason"), json_text(status, "message"));
+}
+
+static bool volume_is_explained(struct probe *p)
+{
+	const struct volume *v = p->client->v;
+	const struct js *problems = js_get(p->status, "problems"), *problem = NULL;
+	for (size_t i = 0; i < js_length(problems); i++)
+		if (strcmp(json_text(js_at(problems, i), "name"), v->name) == 0)
+			problem = js_at(problems, i);
+	if (!answer_is_true(p, "why", js_get(p->why, "volume")))
+		return false;
+	/* Status lists only the first few volumes of each health. */
+	uint64_t problem_count = 0;
+	js_u64(js_get(p->status, "problem_count"), &problem_count);
+	if (!problem && problem_count == js_length(problems))
+		return complain(p, "status does not list it");
+	if (problem && !answer_is_true(p, "status", problem))
+		return false;
+
+	/* What the alerts OxbowVolumeUnavailable, OxbowVolumeFaulted and OxbowVolumeDegraded test. A local volume's label begins with its pool. */
+	char replicated[80], local[80];
+	snprintf(replicated, sizeof(replicated), "oxbow_volume_health{volume=\"%s\"", v->name);
+	snprintf(local, sizeof(local), "oxbow_volume_health{volume=\"%.11s/%s\"",
+		 v->birthplace ? v->birthplace->name : "", v->name);
+	const char *sample = strstr(p->metrics, replicated) ? replicated : local;
+	if (metrics_have(p->metrics, sample, "health=\"unavailable\"} 1") ||
+	    metrics_have(p->metrics, sample, "health=\"faulted\"} 1") ||
+	    metrics_have(p->metrics, sample, "health=\"unknown\"} 1"))
+		return true;
+	if (p->client->err == OXE_NOSPC &&
+	    metrics_have(p->metrics, "oxbow_pool_health{", "\"degraded\"} 1") &&
+	    !metrics_have(p->metrics, sample, "health=\"healthy\"} 1"))
+		return true;
+	return complain(p, "no alert fires on oxbow_volume_health");
+}
+
+static bool outage_is_explained(struct probe *p)
+{
+	if (js_true(js_get(p->status, "has_metastore")))
+		return complain(p, "status says that the metastore is reachable");
+	return metrics_have(p->metrics, "\noxbow_metastore_up 0", "") ||
+	       complain(p, "oxbow_metastore_up is not 0");
+}
+
+/* A restored metastore does not know volumes that became replicated after its backup. Their pools report that. */
+static bool loss_of_record_is_explained(struct probe *p)
+{
+	char *pools = js_print(js_get(p->status, "pools"), false);
+	bool is_named = strstr(pools, "CopiesUnknown") && run.was_restored;
+	free(pools);
+	return is_named || complain(p, "why fails: %s", json_text(p->why, "message"));
+}
+
+static struct js *json_take(struct world_call *call, uint64_t deadline_ns)
+{
+	char *text;
+	world_call_end(call, deadline_ns, &text);
+	struct js *value = js_load(text, strlen(text));
+	free(text);
+	return value;
+}
+
+static bool is_explained(struct probe *p)
+{
+	char target[80];
+	uint64_t deadline_ns = now_ns() + CANDOUR_NS;
+	if (!p->observer->rt)
+		return complain(p, "it has stopped");
+	snprintf(target, sizeof(target), "/v1/volumes/%s/why?all=true", p->client ? p->client->v->name : "");
+	struct world_call *status = world_call_begin(p->observer, "GET", "/v1/health/cluster", NULL);
+	struct world_call *metrics = world_call_begin(p->observer, "GET", "/metrics", NULL);
+	p->why =
+		p->client ? json_take(world_call_begin(p->observer, "GET", target, NULL), deadline_ns) : NULL;
+	p->status = json_take(status, deadline_ns);
+	world_call_end(metrics, deadline_ns, &p->metrics);
+	bool is_right;
+	if (!p->status || !*p->metrics || (p->client && !p->why))
+		is_right = complain(p, "%s has not answered after 5 s",
+				    !p->status	   ? "status"
+				    : !*p->metrics ? "/metrics"
+						   : "why");
+	else if (strstr(json_text(p->why, "message"), "metastore") && lacks_metastore(p->observer))
+		is_right = outage_is_explained(p); /* it has started without the records */
+	else if (*json_text(p->why, "error"))
+		is_right = loss_of_record_is_explained(p);
+	else
+		is_right = p->client ? volume_is_explained(p) : outage_is_explained(p);
+	LOG_INFO("world.candour", is_right ? "the cause is named" : p->complaint,
+		 F_STR("asked", p->observer->name), F_STR("volume", p->client ? p->client->v->name : ""));
+	js_free(p->status);
+	js_free(p->why);
+	free(p->metrics);
+	run.report->causes_named += is_right;
+	return is_right;
+}
+
+/* ---- when to ask ---- */
+
+/* NULL: every machine has a fault, or has just had one. */
+static struct machine *observer_choose(void)
+{
+	uint64_t first = world_chance(w.machine_count);
+	for (uint32_t i = 0; i < w.machine_count; i++) {
+		struct machine *m = &w.machines[(first + i) % w.machine_count];
+		if (!has_had_fault(m) && m->is_ready)
+			return m;
+	}
+	return NULL;
+}
+
+static const char *faults_describe(struct text *out)
+{
+	machines_for_each (m)
+		if (fault_of(m)->kind)
+			text_printf(out, " %s: %s;", m->name, fault_name(fault_of(m)->kind));
+	text_add(out, run.outage_until_ns ? " metastore outage;" : w.has_faults ? " flaky metastore;" : "");
+	return out->len_bytes ? text_get(out) : " none;";
+}
+
+static void volume_probe_main(void *arg)
+{
+	const struct client *c = arg;
+	struct probe p = {.client = c, .observer = observer_choose()};
+	uint64_t began_ns = c->began_ns, changes = run.fault_changes, again_ns = now_ns() + CANDOUR_NS;
+	bool is_right = p.observer && is_explained(&p);
+	if (p.observer && !is_right) {
+		fiber_sleep(u64_max(again_ns, now_ns()) - now_ns());
+		bool goes_on = c->began_ns == began_ns && run.fault_changes == changes;
+		is_right = goes_on && is_explained(&p);
+		/* An answer may have been overtaken by the request's end. */
+		fiber_sleep(NS_PER_S);
+		struct text faults = {0};
+		if (!is_right && c->began_ns == began_ns && run.fault_changes == changes)
+			nodes_fail("Candour: a request to %s %s (faults:%s asked: %s), and %s", c->v->name,
+				   c->err ? "fails" : "waits", faults_describe(&faults), p.observer->name,
+				   p.complaint);
+	}
+	fiber_sleep(is_right ? REPEAT_NS : NS_PER_S);
+	c->v->is_probed = false;
+}
+
+void candour_check(struct volume *v)
+{
+	for (struct client *c = v->clients; c < v->clients + CLIENTS && !v->is_probed; c++) {
+		v->is_probed = c->began_ns && (c->failed_ns || now_ns() >= c->began_ns + PROGRESS_NS);
+		if (v->is_probed)
+			fiber_spawn_big(rt_current(), "candour", volume_probe_main, c);
+	}
+}
+
+static void metastore_probe_main(void *arg)
+{
+	struct probe p = {.observer = arg};
+	struct text faults = {0};
+	uint64_t changes = run.fault_changes;
+	if (!is_explained(&p) && run.fault_changes == changes)
+		nodes_fail("Candour: the metastore has been down for 5 s (faults:%s asked: %s), and %s",
+			   faults_describe(&faults), p.observer->name, p.complaint);
+}
+
+/* Without the metastore the cluster cannot recover from anything, even if no request waits yet. */
+void candour_check_metastore(void)
+{
+	run.is_metastore_probed &= run.outage_until_ns != 0;
+	if (!run.outage_until_ns || run.is_metastore_probed || now_ns() < run.outage_since_ns + CANDOUR_NS)
+		return;
+	struct machine *observer = observer_choose();
+	run.is_metastore_probed = observer != NULL;
+	if (observer)
+		fiber_spawn_big(rt_current(), "candour", metastore_probe_main, observer);
+}

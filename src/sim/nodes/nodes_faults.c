@@ -1,0 +1,330 @@
+/* nodes_faults.c: faults of machines, links, disks and the metastore. Each lasts for a time that is drawn when it begins. */
+#include "sim/nodes/nodes_private.h"
+
+#define SMALL_MESSAGE_BYTES 1500u
+#define LOSS_PERCENT	    35u
+#define SLOW_REQUEST_NS	    (3 * NS_PER_S)  /* the longest that a slow disk takes */
+#define LOST_CALL_NS	    (10 * NS_PER_S) /* until a lost call or watch of the metastore is repeated */
+#define FILLER_BYTES	    GiB
+#define CLUSTER_BYTES	    (64 * KiB)
+
+const char *fault_name(enum fault_kind kind)
+{
+	static const char *const names[FAULT_KINDS] = {[FAULT_NONE] = "none",
+						       [FAULT_KILL] = "kill",
+						       [FAULT_POWER_LOSS] = "power loss",
+						       [FAULT_SHUTDOWN] = "orderly shutdown",
+						       [FAULT_PAUSE] = "stopped process",
+						       [FAULT_CRASH_LOOP] = "crash loop",
+						       [FAULT_CUT] = "cut link",
+						       [FAULT_ISOLATION] = "isolation",
+						       [FAULT_METASTORE_CUT] = "no metastore",
+						       [FAULT_SMALL_MESSAGES] = "large packets dropped",
+						       [FAULT_PACKET_LOSS] = "packet loss",
+						       [FAULT_HUNG_DISK] = "hung disk",
+						       [FAULT_SLOW_DISK] = "slow disk",
+						       [FAULT_FAILING_DISK] = "failing disk",
+						       [FAULT_FULL_POOL] = "full pool"};
+	return names[kind];
+}
+
+static struct sim_disk_faults *disk_of(const struct machine *m)
+{
+	return sim_disk_faults(sim_disk_find(m->sim_node, WORLD_DISK_PATH));
+}
+
+static bool impairs_link_to(const struct fault *f, const struct machine *other)
+{
+	return f->kind == FAULT_ISOLATION || f->kind == FAULT_SMALL_MESSAGES ||
+	       f->kind == FAULT_PACKET_LOSS || (f->kind == FAULT_CUT && f->other == other);
+}
+
+bool link_is_impaired(const struct machine *a, const struct machine *b)
+{
+	return a != b && (impairs_link_to(fault_of(a), b) || impairs_link_to(fault_of(b), a));
+}
+
+uint64_t fault_duration_ns(void)
+{
+	switch (world_chance(4)) {
+	case 0:
+		return world_chance(2 * NS_PER_S);
+	case 1:
+		return world_chance(12 * NS_PER_S);
+	default:
+		return 16 * NS_PER_S + world_chance(16 * NS_PER_S);
+	}
+}
+
+/* ---- a full pool: a local volume takes all free space, and whatever is freed ---- */
+
+static struct uuid filler_id(const struct machine *m)
+{
+	uint8_t number = (uint8_t)fault_of(m)->fillers;
+	return (struct uuid){{3, (uint8_t)(m - w.machines), number, 0, 0, 0, 0x40, 0, 0x80}};
+}
+
+/* On the machine itself: one block claims a whole cluster. */
+static void filler_write_main(void *arg)
+{
+	struct machine *m = arg;
+	const struct uuid id = filler_id(m);
+	struct engine *e;
+	if (engine_open_volume(m->engines, &id, &e) != 0)
+		return;
+	uint8_t *block = memset(mem_alloc_aligned(RT_IO_ALIGN, CELL_BYTES), 1, CELL_BYTES);
+	for (uint64_t at = 0; fault_of(m)->kind == FAULT_FULL_POOL && at < FILLER_BYTES;) {
+		if (engine_write(e, block, at, CELL_BYTES, 0) == 0)
+			at += CLUSTER_BYTES;
+		else
+			fiber_sleep(NS_PER_S);
+	}
+	engine_close(e);
+	free(block);
+}
+
+static void filler_main(void *arg)
+{
+	struct machine *m = arg;
+	struct fault *f = fault_of(m);
+	const struct uuid id = filler_id(m);
+	char body[200], target[80], text[UUID_TEXT_LEN + 1];
+	snprintf(body, sizeof(body),
+		 "{\"name\":\"filler\",\"id\":\"%s\",\"size_bytes\":%llu,\"pool\":\"%.11s\"}",
+		 uuid_format(&id, text), (unsigned long long)FILLER_BYTES, m->name);
+	snprintf(target, sizeof(target), "/v1/volumes/%s", text);
+	if (api_on(m, NULL, "POST", body, "/v1/volumes") == 201 && m->rt)
+		fiber_spawn_big(m->rt, "filler", filler_write_main, m);
+	while (f->kind == FAULT_FULL_POOL)
+		fiber_sleep(TICK_NS);
+	for (int status = 0; status != 204 && status != 404; fiber_sleep(NS_PER_S))
+		status = api_on(m, NULL, "DELETE", NULL, target);
+	f->has_filler = false;
+	run.fault_changes++;
+}
+
+/* ---- one machine ---- */
+
+static void links_set(struct machine *m, void (*set)(struct sim *, struct sim_node *, struct sim_node *))
+{
+	const struct fault *f = fault_of(m);
+	machines_for_each (other) {
+		if (other == m || (f->kind == FAULT_CUT && other != f->other))
+			continue;
+		set(w.sim, m->sim_node, other->sim_node);
+		if (f->kind == FAULT_ISOLATION || f->until_ns % 2) /* else in one direction only */
+			set(w.sim, other->sim_node, m->sim_node);
+	}
+}
+
+static bool cuts_metastore(enum fault_kind kind)
+{
+	return kind == FAULT_ISOLATION || kind == FAULT_METASTORE_CUT;
+}
+
+void fault_begin(struct machine *m, enum fault_kind kind, uint64_t for_ns)
+{
+	struct fault *f = fault_of(m);
+	struct sim_disk_faults *disk = disk_of(m);
+	if (f->kind || run.is_calm || (kind == FAULT_FULL_POOL && f->has_filler))
+		return;
+	f->kind = kind;
+	f->since_ns = f->next_ns = now_ns();
+	f->until_ns = now_ns() + for_ns;
+	f->other = &w.machines[(size_t)(m - w.machines + 1 + (long)world_chance(w.machine_count - 1)) %
+			       w.machine_count];
+	run.fault_changes++;
+	run.disturbances++;
+	run.report->faults++;
+	LOG_INFO("world.fault", fault_name(kind), F_STR("node", m->name), F_U64("ms", for_ns / NS_PER_MS),
+		 F_STR("other", kind == FAULT_CUT ? f->other->name : ""));
+	m->is_cut_from_metastore = cuts_metastore(kind);
+	machine_faults_set(m);
+	switch (kind) {
+	case FAULT_KILL:
+		machine_kill(m, for_ns);
+		break;
+	case FAULT_POWER_LOSS:
+		machine_power_cut(m, for_ns);
+		f->has_lost_cache = true;
+		break;
+	case FAULT_SHUTDOWN:
+		f->has_lost_cache |= !m->is_ready || now_ns() < f->sound_since_ns + NS_PER_S;
+		machine_shut_down(m);
+		break;
+	case FAULT_PAUSE:
+		sim_node_pause(m->sim_node);
+		break;
+	case FAULT_CUT:
+	case FAULT_ISOLATION:
+		links_set(m, sim_net_cut);
+		break;
+	case FAULT_SMALL_MESSAGES:
+		sim_net_degrade(m->sim_node, SMALL_MESSAGE_BYTES, 0);
+		break;
+	case FAULT_PACKET_LOSS:
+		sim_net_degrade(m->sim_node, 0, LOSS_PERCENT);
+		break;
+	case FAULT_HUNG_DISK:
+	case FAULT_SLOW_DISK:
+		disk->stall_one_in = 1;
+		disk->stall_ns = kind == FAULT_HUNG_DISK ? for_ns : SLOW_REQUEST_NS / (1 + world_chance(8));
+		break;
+	case FAULT_FAILING_DISK:
+		disk->read_error_one_in = disk->write_error_one_in = disk->flush_error_one_in = 1;
+		f->has_lost_cache = f->awaits_pool = run.has_failed_disk = true;
+		break;
+	case FAULT_FULL_POOL:
+		f->has_filler = run.has_filled_pool = true;
+		f->fillers++;
+		fiber_spawn_big(rt_current(), "filler", filler_main, m);
+		break;
+	default:
+		break;
+	}
+}
+
+static void resume(void *machine)
+{
+	struct machine *m = machine;
+	if (fault_of(m)->kind != FAULT_PAUSE)
+		sim_node_resume(m->sim_node);
+}
+
+static void fault_end(struct machine *m)
+{
+	struct fault *f = fault_of(m);
+	struct sim_disk_faults *disk = disk_of(m);
+	LOG_INFO("world.fault_ended", fault_name(f->kind), F_STR("node", m->name));
+	f->sound_since_ns = now_ns() + (disk->stall_one_in ? SLOW_REQUEST_NS : 0);
+	if (cuts_metastore(f->kind))
+		f->metastore_since_ns = now_ns() + LOST_CALL_NS;
+	if (f->kind == FAULT_CUT || f->kind == FAULT_ISOLATION)
+		links_set(m, sim_net_heal);
+	f->has_lost_cache |= f->kind == FAULT_SHUTDOWN && !m->was_shut_down;
+	f->kind = FAULT_NONE;
+	run.fault_changes++;
+	disk->stall_one_in = disk->read_error_one_in = disk->write_error_one_in = disk->flush_error_one_in =
+		0;
+	sim_net_degrade(m->sim_node, 0, 0);
+	sim_at(w.sim, now_ns(), resume, m);
+	m->is_cut_from_metastore = false;
+	machine_faults_set(m);
+	if (!m->rt)
+		machine_start(m);
+}
+
+static void crash_loop_step(struct machine *m)
+{
+	run.disturbances++;
+	fault_of(m)->next_ns = now_ns() + world_chance(m->rt ? NS_PER_S : 2 * NS_PER_S);
+	if (m->rt)
+		machine_kill(m, 0);
+	else
+		machine_start(m);
+}
+
+/* ---- the metastore ---- */
+
+static void metastore_flaky_set(bool is_flaky)
+{
+	w.has_faults = is_flaky;
+	machines_for_each (m)
+		machine_faults_set(m);
+	run.fault_changes++;
+}
+
+static void metastore_fault_begin(const char *what, uint64_t for_ns)
+{
+	LOG_INFO("world.fault", what, F_U64("ms", for_ns / NS_PER_MS));
+	run.metastore_since_ns = u64_max(run.metastore_since_ns, now_ns() + for_ns + LOST_CALL_NS);
+	run.fault_changes++;
+	run.disturbances++;
+	run.report->faults++;
+}
+
+static void metastore_outage(const char *what, uint64_t for_ns)
+{
+	metastore_fault_begin(what, for_ns);
+	if (!run.outage_until_ns)
+		run.outage_since_ns = now_ns();
+	run.outage_until_ns = u64_max(run.outage_until_ns, now_ns() + for_ns);
+	meta_memory_outage(w.store, for_ns);
+}
+
+/* ---- all of them ---- */
+
+void faults_tick(void)
+{
+	machines_for_each (m) {
+		struct fault *f = fault_of(m);
+		bool is_shutting_down = f->kind == FAULT_SHUTDOWN && m->rt;
+		/* The daemon retries a failed disk at growing intervals. Until then its replicas do not work. */
+		f->awaits_pool &= f->kind || !pool_works(m);
+		if (f->awaits_pool)
+			f->sound_since_ns = now_ns() + 2 * TICK_NS;
+		if (f->kind && now_ns() >= f->until_ns && !is_shutting_down)
+			fault_end(m);
+		else if (f->kind == FAULT_HUNG_DISK)
+			disk_of(m)->stall_ns = f->until_ns - now_ns();
+		else if (f->kind == FAULT_CRASH_LOOP && now_ns() >= f->next_ns)
+			crash_loop_step(m);
+	}
+	if (w.has_faults && now_ns() >= run.flaky_until_ns)
+		metastore_flaky_set(false);
+	if (run.outage_until_ns && now_ns() >= run.outage_until_ns) {
+		LOG_INFO("world.fault_ended", "metastore outage");
+		run.outage_until_ns = 0;
+		run.fault_changes++;
+	}
+}
+
+bool faults_are_over(void)
+{
+	machines_for_each (m)
+		if (fault_of(m)->kind || fault_of(m)->has_filler || !m->is_ready || !pool_works(m))
+			return false;
+	return !w.has_faults && !run.outage_until_ns;
+}
+
+/* All at once, and one of them stays off for longer. */
+static void all_machines_stop(enum fault_kind kind)
+{
+	const struct machine *last = machine_random();
+	machines_for_each (m)
+		fault_begin(m, kind, m == last ? fault_duration_ns() : world_chance(3 * NS_PER_S));
+}
+
+void fault_inject(void)
+{
+	uint64_t for_ns = fault_duration_ns();
+	switch (world_chance(24)) {
+	case 0 ... 1:
+		metastore_outage("metastore outage", for_ns);
+		break;
+	case 2 ... 3:
+		metastore_fault_begin("metastore calls are lost or late", for_ns);
+		run.flaky_until_ns = u64_max(run.flaky_until_ns, now_ns() + for_ns);
+		metastore_flaky_set(true);
+		break;
+	case 4:
+		if (run.was_restored)
+			break;
+		metastore_outage("metastore restore", NS_PER_S + for_ns / 4);
+		meta_memory_restore(w.store,
+				    run.backup_revision + world_chance(meta_memory_revision(w.store) -
+								       run.backup_revision + 1));
+		run.was_restored = true;
+		break;
+	case 5:
+		all_machines_stop(world_chance(2) ? FAULT_SHUTDOWN : FAULT_POWER_LOSS);
+		break;
+	default: {
+		/* Half of them hit a primary. */
+		struct machine *m =
+			world_chance(2) ? primary_of(&run.volumes[world_chance(run.volume_count)]) : NULL;
+		m = m ? m : machine_random();
+		fault_begin(m, (enum fault_kind)(1 + world_chance(FAULT_KINDS - 1)), for_ns);
+	}
+	}
+}

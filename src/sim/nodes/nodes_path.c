@@ -1,0 +1,179 @@
+/*
+ * nodes_path.c: a client's connection to a volume or snapshot on one machine, by NBD or NVMe/TCP as the seed chooses.
+ *
+ * Like a multipath host, it waits without a limit for the primary, and gives a request up once the volume is served elsewhere.
+ */
+#include "data/frontend/nbd/nbd_format.h"
+#include "data/nvme/host/nvme_host.h"
+#include "sim/nodes/nodes_private.h"
+
+#define CONNECT_NS NS_PER_S
+#define LOOK_NS	   (500 * NS_PER_MS)
+
+/* An old primary goes on serving until the new one has claimed the volume. */
+static bool is_served_elsewhere(const struct path *p)
+{
+	struct mirror_status s;
+	if (primary_of(p->follows) != p->m)
+		return true;
+	if (engine_status(p->m, &p->follows->id, &s) && s.copy_count)
+		return false;
+	machines_for_each (m)
+		if (engine_status(m, &p->follows->id, &s) && s.serves && !sim_node_is_paused(m->sim_node))
+			return true;
+	return false;
+}
+
+static void path_look(struct rt_timer *timer)
+{
+	struct path *p = container_of(timer, struct path, timer);
+	bool is_over = p->follows ? is_served_elsewhere(p) : now_ns() >= p->deadline_ns;
+	if (!is_over && p->m->rt && p->m->starts == p->starts)
+		timer_arm(sim_node_rt(w.host), timer, now_ns() + LOOK_NS);
+	else if (p->nbd)
+		rt_conn_shutdown(p->nbd);
+	else
+		nvme_host_drop(p->nvme, "the volume is served elsewhere");
+}
+
+/* ---- NBD ---- */
+
+static int nbd_receive(struct path *p, void *data, size_t len_bytes)
+{
+	for (size_t at = 0, got_bytes; at < len_bytes; at += got_bytes)
+		if (rt_recv(p->nbd, (char *)data + at, len_bytes - at, &got_bytes) != 0 || !got_bytes)
+			return OXE_CLOSED;
+	return 0;
+}
+
+static int nbd_open(struct path *p, const char *export_name)
+{
+	char address[64];
+	struct nbd_greeting_wire greeting;
+	struct nbd_export_name_reply_wire reply;
+	size_t name_bytes = strlen(export_name);
+	struct {
+		be32 flags;
+		struct nbd_option_wire option;
+	} hello = {be32_of(NBD_FLAG_C_FIXED_NEWSTYLE | NBD_FLAG_C_NO_ZEROES),
+		   {be64_of(NBD_OPTS_MAGIC), be32_of(NBD_OPT_EXPORT_NAME), be32_of((uint32_t)name_bytes)}};
+	const struct rt_iovec parts[] = {{&hello, sizeof(hello)},
+					 {(void *)(uintptr_t)export_name, name_bytes}};
+	snprintf(address, sizeof(address), "tcp:%s:%d", sim_node_address(p->m->sim_node), WORLD_NBD_PORT);
+	int err = rt_connect(rt_current(), address, now_ns() + CONNECT_NS, &p->nbd);
+	if (err)
+		return err;
+	timer_arm(rt_current(), &p->timer, now_ns() + LOOK_NS);
+	err = nbd_receive(p, &greeting, sizeof(greeting));
+	if (!err)
+		err = rt_send(p->nbd, parts, ARRAY_COUNT(parts));
+	if (!err)
+		err = nbd_receive(p, &reply, sizeof(reply));
+	timer_cancel(rt_current(), &p->timer);
+	p->size_bytes = err ? 0 : be64_get(reply.size);
+	return err;
+}
+
+static int nbd_io(struct path *p, enum path_op op, uint64_t offset_bytes, void *block)
+{
+	bool writes = op == PATH_WRITE || op == PATH_WRITE_FUA;
+	struct nbd_simple_reply_wire reply;
+	struct nbd_request_wire request = {.magic = be32_of(NBD_REQUEST_MAGIC),
+					   .flags = be16_of(op == PATH_WRITE_FUA ? NBD_CMD_FLAG_FUA : 0),
+					   .type = be16_of(writes	     ? NBD_CMD_WRITE
+							   : op == PATH_READ ? NBD_CMD_READ
+									     : NBD_CMD_FLUSH),
+					   .offset = be64_of(offset_bytes),
+					   .length = be32_of(op == PATH_FLUSH ? 0 : CELL_BYTES)};
+	const struct rt_iovec parts[] = {{&request, sizeof(request)}, {block, CELL_BYTES}};
+	if (rt_send(p->nbd, parts, writes ? 2 : 1) != 0 || nbd_receive(p, &reply, sizeof(reply)) != 0)
+		return OXE_CLOSED;
+	switch (be32_get(reply.error)) {
+	case 0:
+		return op == PATH_READ ? nbd_receive(p, block, CELL_BYTES) : 0;
+	case NBD_ESHUTDOWN:
+		return OXE_CLOSED;
+	case NBD_ENOSPC:
+		return OXE_NOSPC;
+	case NBD_EIO:
+		return OXE_IO;
+	default:
+		return OXE_INVAL;
+	}
+}
+
+/* ---- NVMe/TCP ---- */
+
+static int nvme_open(struct path *p, const struct uuid *id, bool is_snapshot)
+{
+	char nqn[NVMF_NQN_SIZE];
+	(is_snapshot ? nvmf_snapshot_nqn : nvmf_volume_nqn)(id, nqn);
+	const struct nvme_host_options options = {.address = p->m->address,
+						  .subsystem_nqn = nqn,
+						  .queue_depth = 4,
+						  .lost = NVME_HOST_REPORT,
+						  .connect_timeout_ns = CONNECT_NS,
+						  .command_timeout_ns = 3600 * NS_PER_S,
+						  .keep_alive_ns = 120 * NS_PER_S,
+						  .reconnect_min_ns = 2 * CONNECT_NS};
+	int err = nvme_host_new(rt_current(), &options, &p->nvme);
+	assert(!err);
+	err = nvme_host_wait(p->nvme, now_ns() + CONNECT_NS);
+	p->size_bytes = nvme_host_info(p->nvme)->size_bytes;
+	return err;
+}
+
+static int nvme_io(struct path *p, enum path_op op, uint64_t offset_bytes, void *block)
+{
+	int err = op == PATH_READ    ? nvme_host_read(p->nvme, block, offset_bytes, CELL_BYTES)
+		  : op == PATH_FLUSH ? nvme_host_flush(p->nvme)
+				     : nvme_host_write(p->nvme, block, offset_bytes, CELL_BYTES,
+						       op == PATH_WRITE_FUA ? NVME_HOST_FUA : 0);
+	bool is_path_error = err == OXE_INDOUBT || err == OXE_NOTREADY || err == OXE_TIMEOUT;
+	return is_path_error ? OXE_CLOSED : err;
+}
+
+static void nvme_close_main(void *host)
+{
+	nvme_host_close(host);
+}
+
+/* ---- either ---- */
+
+bool path_open(struct path *p, struct machine *m, const struct uuid *id, const char *export_name)
+{
+	assert(!p->m);
+	if (!m || !m->rt)
+		return false;
+	p->m = m;
+	p->starts = m->starts;
+	timer_init(&p->timer, path_look);
+	int err = export_name && world_chance(2) ? nbd_open(p, export_name)
+						 : nvme_open(p, id, export_name && strchr(export_name, '@'));
+	if (err)
+		path_close(p);
+	return p->m != NULL;
+}
+
+int path_io(struct path *p, enum path_op op, uint32_t cell, void *block)
+{
+	uint64_t offset_bytes = op == PATH_FLUSH ? 0 : cell * CELL_STRIDE;
+	run.report->requests++;
+	timer_arm(rt_current(), &p->timer, now_ns() + LOOK_NS);
+	int err = p->nbd ? nbd_io(p, op, offset_bytes, block) : nvme_io(p, op, offset_bytes, block);
+	timer_cancel(rt_current(), &p->timer);
+	if (err == OXE_CLOSED)
+		path_close(p);
+	return err;
+}
+
+void path_close(struct path *p)
+{
+	if (p->nbd)
+		rt_conn_close(p->nbd);
+	if (p->nvme) /* closing may take a while, which must not count against the volume */
+		fiber_spawn(rt_current(), "nvme-close", nvme_close_main, p->nvme);
+	p->nbd = NULL;
+	p->nvme = NULL;
+	p->m = NULL;
+}

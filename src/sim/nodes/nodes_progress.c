@@ -1,0 +1,107 @@
+/*
+ * nodes_progress.c: the Progress invariant, as a remote client sees it.
+ *
+ * A volume is *servable* while the metastore works and one in-sync replica does: its machine has no fault, and the primary can reach it. No request
+ * may go unanswered for PROGRESS_NS of that time. If the primary is dead, the same bound holds for the fail-over, and then again for the new primary.
+ */
+#include "sim/nodes/nodes_private.h"
+
+#define PROMPT_FAIL_OVERS 3u /* of one volume in a row; after them the manager backs off */
+
+static bool is_sound(const struct machine *m)
+{
+	const struct fault *f = fault_of(m);
+	bool is_fine = f->kind == FAULT_NONE || f->kind == FAULT_CUT || f->kind == FAULT_FULL_POOL;
+	return is_fine && now_ns() >= f->sound_since_ns;
+}
+
+static bool has_metastore(const struct machine *m)
+{
+	return !m->is_cut_from_metastore && now_ns() >= fault_of(m)->metastore_since_ns;
+}
+
+/* It has no heartbeat and does not answer, so the manager must replace it. */
+static bool is_dead(const struct machine *m)
+{
+	enum fault_kind kind = fault_of(m)->kind;
+	return kind != FAULT_CRASH_LOOP && (!m->rt || kind == FAULT_PAUSE || kind == FAULT_ISOLATION);
+}
+
+/* V3: a replica that lost its cache is not known to hold every write. That is believed only of a machine that did.
+ * V14: a restored metastore may name a replica that has been deleted. */
+static bool may_lack_writes(const struct mirror_status *s, const struct uuid *pool_id,
+			    const struct machine *m)
+{
+	for (uint32_t i = 0; i < s->copy_count; i++)
+		if (uuid_equal(&s->copies[i].pool_id, pool_id))
+			return (s->copies[i].may_lack && fault_of(m)->has_lost_cache) ||
+			       (s->copies[i].is_empty && run.was_restored);
+	return false;
+}
+
+static bool is_servable(const struct volume *v, const struct machine *primary)
+{
+	struct mirror_status s = {0};
+	const struct facts *f = records();
+	if (!f)
+		return false;
+	const struct fact_volume *record = facts_volume(f, &v->id);
+	const struct fact_view *view = facts_view(f, &v->id);
+	if (now_ns() < run.metastore_since_ns)
+		return false;
+	if (!record && v->was_replicated) /* a restore lost its record, and a person has to rebuild that */
+		return false;
+	if (!record || !view || record->state != FACT_LIVE)
+		return is_sound(primary) && has_metastore(primary);
+	if (v->is_failing_over) {
+		/* The manager may be on a node that keeps restarting, or on one without a metastore. */
+		machines_for_each (m)
+			if (m != primary && (!has_metastore(m) || fault_of(m)->kind == FAULT_CRASH_LOOP))
+				return false;
+		if (record->homes_lost >= PROMPT_FAIL_OVERS)
+			return false;
+	} else {
+		if (!has_metastore(primary) || !primary->rt || fault_of(primary)->kind == FAULT_SHUTDOWN)
+			return false;
+		engine_status(primary, &v->id, &s);
+		if (s.view_was_restored || (s.unsettled_count && run.is_rate_limited)) /* V14, V6 */
+			return false;
+	}
+	for (uint32_t i = 0; i < view->count; i++) {
+		const struct machine *m = machine_of_pool(&view->pools[i]);
+		if (view->roles[i] != VIEW_MEMBER || !m || !is_sound(m))
+			continue;
+		if (v->is_failing_over ||
+		    (!link_is_impaired(primary, m) && !may_lack_writes(&s, &view->pools[i], m)))
+			return true;
+	}
+	return false;
+}
+
+void progress_check(struct volume *v)
+{
+	uint64_t waiting_ns = UINT64_MAX;
+	for (const struct client *c = v->clients; c < v->clients + CLIENTS; c++)
+		if (c->began_ns)
+			waiting_ns = u64_min(waiting_ns, c->waiting_ns);
+	const struct machine *primary = waiting_ns == UINT64_MAX ? NULL : primary_of(v);
+	bool is_same = primary && primary == v->primary && primary->starts == v->primary_starts &&
+		       is_dead(primary) == v->is_failing_over;
+	v->primary = primary;
+	v->primary_starts = primary ? primary->starts : 0;
+	v->is_failing_over = primary && is_dead(primary);
+	if (!is_same || !is_servable(v, primary)) {
+		v->servable_since_ns = now_ns();
+		return;
+	}
+	if (now_ns() <= u64_max(waiting_ns, v->servable_since_ns) + PROGRESS_NS)
+		return;
+	struct mirror_status s;
+	if (v->is_failing_over)
+		nodes_fail("Progress: %s has not failed over from node %s (%s) after 10 s", v->name,
+			   primary->name, fault_name(fault_of(primary)->kind));
+	nodes_fail("Progress: a request to %s on node %s has waited for 10 s while an in-sync replica works "
+		   "(next step: %s)",
+		   v->name, primary->name,
+		   engine_status(primary, &v->id, &s) ? mirror_todo_name(s.doing) : "no engine");
+}

@@ -1,0 +1,294 @@
+/*
+ * nodes_recovery.c: the end of a seed. The faults run out, the operator sets a final policy, and then
+ *
+ *     every volume gets the replicas that are wanted, only where they are allowed, and status says that all is healthy
+ *     every node has the same records
+ *     heads and snapshots hold what was written, and the pools pass their check
+ *     the records have not changed more often than there were reasons, and stop changing: the crash-loop detector
+ *     with every volume deleted, nothing is left in a pool or in the metastore
+ */
+#include "control/context/node_impl.h"
+#include "sim/nodes/nodes_private.h"
+
+#define RECOVERY_NS (330 * NS_PER_S) /* a replica that kept stalling is left alone for up to 3 minutes */
+#define QUIET_NS    (12 * NS_PER_S)
+#define CHANGES_MAX 4u /* of one volume, for each disturbance */
+
+/* Returns when `complaint` finds nothing. */
+static void await(const char *(*complaint)(void))
+{
+	uint64_t began_ns = now_ns();
+	for (const char *text; (text = complaint()) != NULL;
+	     fiber_sleep(u64_min(TICK_NS + (now_ns() - began_ns) / 4, 5 * NS_PER_S)))
+		if (now_ns() > began_ns + RECOVERY_NS)
+			nodes_fail("recovery: %llu s after the last fault, %s",
+				   (unsigned long long)(RECOVERY_NS / NS_PER_S), text);
+}
+
+static char message[600];
+#define COMPLAINT(...) (snprintf(message, sizeof(message), __VA_ARGS__), message)
+
+static const char *faults_remain(void)
+{
+	return faults_are_over() && !run.orders.pending ? NULL
+							: "a node, an order or a filler has not finished";
+}
+
+/* What `why` advises if a restored metastore names only replicas that have been deleted. */
+static void metastore_empty_if_advised(void)
+{
+	bool is_advised = false;
+	volumes_for_each (v) {
+		struct js *volume;
+		api(&volume, "GET", NULL, "/v1/volumes/%s", v->name);
+		is_advised |= strcmp(json_text(js_get(volume, "status"), "reason"), "ReplicasMissing") == 0;
+		js_free(volume);
+	}
+	if (!is_advised)
+		return;
+	LOG_INFO("world.fault", "all nodes start with an empty metastore");
+	run.fault_changes++;
+	run.disturbances += w.machine_count;
+	run.metastore_since_ns = now_ns() + PROGRESS_NS;
+	meta_memory_outage(w.store, NS_PER_MS);
+	meta_memory_restore(w.store, 0);
+	machines_for_each (m) {
+		machine_kill(m, 0);
+		machine_start(m);
+	}
+	fiber_sleep(PROGRESS_NS);
+}
+
+/* What the manual prescribes for a metastore that lacks newer volumes. */
+static const char *records_are_lost(void)
+{
+	volumes_for_each (v) {
+		if (!run.was_restored || !v->was_replicated || facts_volume(records(), &v->id))
+			continue;
+		/* Its primary may not have renamed the replica yet, and then it is still a local volume. */
+		char target[60];
+		snprintf(target, sizeof(target), "/v1/volumes/%s", v->name);
+		if (api_on(v->birthplace, NULL, "GET", NULL, target) == 200)
+			continue;
+		api(NULL, "POST", "{\"accept\":true}", "/v1/metastore/rebuild");
+		return COMPLAINT("rebuilding the metastore does not bring %s back", v->name);
+	}
+	return NULL;
+}
+
+/* With machines to spare, one may stay drained and one pool evacuated. */
+static void policy_set(void)
+{
+	bool is_tight = w.machine_count >= 5 && world_chance(2);
+	machines_for_each (m) {
+		bool drains = is_tight && m == &w.machines[0], evacuates = is_tight && m == &w.machines[1];
+		const struct facts *f = node_facts(m->node);
+		const struct node_pool *own = list_first(&m->node->pools->list, struct node_pool, link);
+		const struct fact_node *node = facts_node(f, node_id(m->node));
+		bool sets_duty = drains || node->duty != DUTY_SERVES;
+		bool sets_pool = evacuates || facts_pool(f, &own->id)->is_evacuating;
+		if (sets_duty)
+			api_insist("PATCH", drains ? "{\"duty\":\"draining\"}" : "{\"duty\":\"serves\"}",
+				   "/v1/nodes/%s", m->name);
+		if (sets_pool)
+			api_insist("PATCH",
+				   evacuates ? "{\"is_evacuating\":true}" : "{\"is_evacuating\":false}",
+				   "/v1/pool-records/%s", m->name);
+		if (run.is_rate_limited)
+			api_on(m, NULL, "PUT", "{\"bytes_per_s\":0}", "/v1/jobs/rate");
+	}
+	volumes_for_each (v) {
+		char body[60];
+		v->wanted = v->wanted && world_chance(2) ? v->wanted : 1 + (uint32_t)world_chance(3);
+		snprintf(body, sizeof(body), "{\"replicas\":%u,\"locality\":\"none\"}", v->wanted);
+		api_insist("PATCH", body, "/v1/volumes/%s/wish?all=true", v->name);
+	}
+	run.disturbances += 3;
+}
+
+/* ---- the crash-loop detector ---- */
+
+static void changes_check(void)
+{
+	uint64_t changes = 0, volumes = 3 * run.volume_count; /* with clones and extra ones */
+	machines_for_each (m) {
+		struct manager_stats stats;
+		manager_stats(m->manager, &stats);
+		changes += m->changes + stats.changes;
+	}
+	if (changes > CHANGES_MAX * run.volume_count * run.disturbances ||
+	    run.engine_starts > volumes * (1 + run.disturbances))
+		nodes_fail("crash loop: %llu decisions and %llu engine starts after only %llu disturbances",
+			   (unsigned long long)changes, (unsigned long long)run.engine_starts,
+			   (unsigned long long)run.disturbances);
+}
+
+/* A decision that is taken twice in a row had no effect. */
+static void decisions_check(const struct volume *v)
+{
+	const struct fact_volume *record = facts_volume(records(), &v->id);
+	for (uint32_t i = 1; i < record->deed_count; i++) {
+		const struct fact_deed *a = &record->deeds[i - 1], *b = &record->deeds[i];
+		bool is_by_user = a->kind == DEED_HOME_ASKED || a->kind == DEED_COPY_ADDED ||
+				  a->kind == DEED_COPY_REMOVED;
+		if (!is_by_user && a->kind == b->kind && uuid_equal(&a->id, &b->id))
+			nodes_fail("crash loop: the manager took decision %d twice in a row for %s", a->kind,
+				   v->name);
+	}
+}
+
+/* A few last records may follow, such as a pool's free space. */
+static void quiet_check(void)
+{
+	for (uint32_t tries = 0; tries < 4; tries++) {
+		uint64_t revision = meta_memory_revision(w.store);
+		fiber_sleep(QUIET_NS);
+		if (meta_memory_revision(w.store) == revision)
+			return;
+	}
+	nodes_fail("crash loop: the records keep changing while nothing is asked");
+}
+
+/* ---- what must become true ---- */
+
+static const char *records_differ(void)
+{
+	const struct facts *latest = records();
+	machines_for_each (m) {
+		const struct facts *f = node_facts(m->node);
+		if (!f || !m->meta || meta_memory_is_outdated(m->meta) ||
+		    node_store_revision(m->node) != meta_memory_revision(w.store))
+			return COMPLAINT("node %s does not follow the metastore", m->name);
+		volumes_for_each (v) {
+			const struct fact_view *a = facts_view(f, &v->id), *b = facts_view(latest, &v->id);
+			if (!a != !b || (a && a->epoch != b->epoch))
+				return COMPLAINT("node %s has another replica set for %s", m->name, v->name);
+		}
+	}
+	return NULL;
+}
+
+static const char *placement_is_wrong(const struct volume *v)
+{
+	const struct facts *f = records();
+	const struct fact_volume *record = facts_volume(f, &v->id);
+	const struct fact_view *view = facts_view(f, &v->id);
+	if (!record || !view)
+		return "is not in the metastore";
+	const struct fact_node *primary = facts_node(f, &record->home_id);
+	if (!primary || primary->duty == DUTY_DRAINING)
+		return "is served by a node that is being drained";
+	if (view->count != v->wanted)
+		return "has another number of replicas than wanted";
+	for (uint32_t i = 0; i < view->count; i++) {
+		const struct fact_pool *pool = facts_pool(f, &view->pools[i]);
+		const struct fact_node *node = pool ? facts_node(f, &pool->node_id) : NULL;
+		if (view->roles[i] != VIEW_MEMBER)
+			return "has a replica that is not in sync";
+		if (!node || node->duty == DUTY_DRAINING || pool->is_evacuating)
+			return "has a replica where none should be";
+	}
+	return NULL;
+}
+
+static const char *cluster_is_unsettled(void)
+{
+	changes_check();
+	const char *text = records_differ();
+	if (text)
+		return text;
+	volumes_for_each (v)
+		if ((text = placement_is_wrong(v)) != NULL)
+			return COMPLAINT("%s %s", v->name, text);
+	struct js *status;
+	api(&status, "GET", NULL, "/v1/health/cluster");
+	const struct js *problem = js_at(js_get(status, "problems"), 0);
+	if (strcmp(json_text(status, "health"), "healthy") != 0)
+		text = COMPLAINT("status says that the cluster is %s: %s %s", json_text(status, "health"),
+				 json_text(problem, "name"), json_text(js_get(problem, "status"), "message"));
+	js_free(status);
+	return text;
+}
+
+static const char *clients_wait(void)
+{
+	return run.clients.pending ? "a client still waits" : NULL;
+}
+
+static const char *data_is_unreadable(void)
+{
+	volumes_for_each (v) {
+		if (!image_check(v, "head", &v->id, &v->head, 1))
+			return COMPLAINT("%s cannot be read", v->name);
+		if (!uuid_is_nil(&v->snapshot_id) &&
+		    !image_check(v, "snapshot", &v->snapshot_id, &v->snapshot, 1))
+			return COMPLAINT("the snapshot of %s cannot be read", v->name);
+	}
+	return NULL;
+}
+
+static void pool_verify(struct machine *m)
+{
+	char target[60];
+	struct js *reply;
+	uint64_t problems = 1;
+	snprintf(target, sizeof(target), "/v1/pools/%.11s/check", m->name);
+	int status = api_on(m, &reply, "POST", NULL, target);
+	if (!js_u64(js_get(reply, "problem_count"), &problems) || problems)
+		nodes_fail("recovery: pool %s fails its check (status %d): %s", m->name, status,
+			   json_text(js_at(js_get(reply, "problems"), 0), "text"));
+	js_free(reply);
+}
+
+/* A restored metastore does not know the replicas that were made after its backup, and those are kept on purpose. */
+static const char *something_is_left(void)
+{
+	const struct facts *f = records();
+	struct id_list ids = {0};
+	const struct fact_volume *record;
+	const struct fact_local *local;
+	char text[UUID_TEXT_LEN + 1];
+	list_for_each (record, &f->volumes, link)
+		id_push(&ids, &record->id);
+	list_for_each (local, &f->locals, link)
+		id_push(&ids, &local->volume_id);
+	bool has_records = ids.count || !list_empty(&f->views) || !list_empty(&f->reaps);
+	for (size_t i = 0; i < ids.count; i++)
+		api(NULL, "DELETE", NULL, "/v1/volumes/%s?all=true", uuid_format(&ids.ids[i], text));
+	free(ids.ids);
+	if (has_records)
+		return "the deleted volumes still have records";
+	machines_for_each (m) {
+		struct pool_stats stats;
+		const struct node_pool *own = list_first(&m->node->pools->list, struct node_pool, link);
+		pool_stats(own->pool, &stats);
+		if ((stats.layer_count || stats.data_bytes) && !run.was_restored)
+			return COMPLAINT("every volume is deleted, and pool %s is not empty", m->name);
+	}
+	return NULL;
+}
+
+void recovery_check(void)
+{
+	run.is_calm = true;
+	await(faults_remain);
+	if (run.was_restored || now_ns() < run.metastore_since_ns) /* calls in doubt may still arrive */
+		fiber_sleep(u64_max(run.metastore_since_ns, now_ns()) - now_ns());
+	await(records_differ);
+	if (run.was_restored)
+		metastore_empty_if_advised();
+	await(records_are_lost);
+	LOG_INFO("world.calm", "the faults have stopped");
+	policy_set();
+	await(cluster_is_unsettled);
+	run.clients_stop = true;
+	await(clients_wait);
+	await(data_is_unreadable);
+	quiet_check();
+	changes_check();
+	volumes_for_each (v)
+		decisions_check(v);
+	machines_for_each (m)
+		pool_verify(m);
+	await(something_is_left);
+}

@@ -1,0 +1,211 @@
+/* nodes_run.c: one seed from beginning to end, and what the checkers know of the cluster. See nodes_run.h. */
+#include "control/context/node_impl.h"
+#include "control/volume/mirrored/mirrored.h"
+#include "sim/nodes/nodes_private.h"
+
+#include <stdarg.h>
+
+#define REPLACE_NS    (20 * NS_PER_S)
+#define POOL_BYTES    (32 * MiB)
+#define SEED_LIMIT_NS (3600 * NS_PER_S)
+
+struct nodes_state run;
+
+void nodes_fail(const char *format, ...)
+{
+	va_list args;
+	va_start(args, format);
+	if (!run.has_failed)
+		vsnprintf(run.report->what, sizeof(run.report->what), format, args);
+	va_end(args);
+	LOG_ERROR("world.failed", run.report->what);
+	run.has_failed = w.is_done = true;
+	for (;;)
+		fiber_park();
+}
+
+/* ---- the cluster, seen from outside ---- */
+
+const struct facts *records(void)
+{
+	const struct node *best = NULL;
+	machines_for_each (m) {
+		/* After a restore, a node may know revisions that the metastore has forgotten. */
+		if (!m->rt || !node_facts(m->node) || !m->meta || meta_memory_is_outdated(m->meta))
+			continue;
+		if (!best || node_store_revision(m->node) > node_store_revision(best))
+			best = m->node;
+	}
+	return best ? node_facts(best) : NULL;
+}
+
+struct machine *machine_named(const char *name)
+{
+	machines_for_each (m)
+		if (strcmp(m->name, name) == 0)
+			return m;
+	return NULL;
+}
+
+struct machine *machine_of_pool(const struct uuid *pool_id)
+{
+	const struct facts *f = records();
+	const struct fact_pool *pool = f ? facts_pool(f, pool_id) : NULL;
+	return pool ? machine_named(pool->name) : NULL;
+}
+
+struct machine *primary_of(const struct volume *v)
+{
+	const struct facts *f = records();
+	const struct fact_volume *record = f ? facts_volume(f, &v->id) : NULL;
+	const struct fact_node *node = record ? facts_node(f, &record->home_id) : NULL;
+	if (node) {
+		run.volumes[v->index].last_primary = machine_named(node->name);
+		run.volumes[v->index].was_replicated = true;
+	}
+	return v->last_primary;
+}
+
+bool pool_works(const struct machine *m)
+{
+	return m->rt && !list_empty(&m->node->pools->list) &&
+	       pool_is_open(list_first(&m->node->pools->list, struct node_pool, link));
+}
+
+bool engine_status(const struct machine *m, const struct uuid *volume_id, struct mirror_status *out)
+{
+	const struct mirrored *keeper = m->rt ? mirrored_find(m->node, volume_id) : NULL;
+	if (!keeper || !keeper->mirror)
+		return false;
+	mirror_status(keeper->mirror, out);
+	return true;
+}
+
+/* ---- the log ---- */
+
+static void log_take(void *ctx, const struct log_event *event)
+{
+	struct machine *speaker = NULL;
+	char text[700], line[760];
+	(void)ctx;
+	machines_for_each (m)
+		if (m->rt && m->rt == rt_current())
+			speaker = m;
+	sim_trace(w.sim, event->event, 0, 0, 0);
+	run.engine_starts += strcmp(event->event, "volume.engine_started") == 0;
+	/* Only warnings and errors, because formatting every event would be a large part of a seed's cost. */
+	if (speaker && event->level >= LOG_LEVEL_WARN)
+		events_add(speaker->events, rt_wall_ns(speaker->rt), event);
+	if (!run.spec->tell)
+		return;
+	log_format_text(event, text, sizeof(text));
+	snprintf(line, sizeof(line), "%10.3f  %-3s %s", (double)now_ns() / NS_PER_S,
+		 speaker ? speaker->name : "-", text);
+	run.spec->tell(line);
+}
+
+/* ---- the director ---- */
+
+static void volume_make(struct volume *v)
+{
+	char body[200], id[UUID_TEXT_LEN + 1];
+	v->index = (uint32_t)(v - run.volumes);
+	v->id = rt_random_uuid(rt_current());
+	v->size_bytes = VOLUME_BYTES;
+	v->wanted = (uint32_t[]){0, 1, 2, 2, 3, 3, 3, 3}[world_chance(8)];
+	snprintf(v->name, sizeof(v->name), "v%u", v->index);
+	snprintf(
+		body, sizeof(body),
+		"{\"name\":\"%s\",\"id\":\"%s\",\"size_bytes\":%llu,\"block_size_bytes\":%u,\"replicas\":%u}",
+		v->name, uuid_format(&v->id, id), (unsigned long long)v->size_bytes, CELL_BYTES, v->wanted);
+	struct machine *m = machine_random();
+	v->last_primary = v->birthplace = v->wanted ? NULL : m;
+	int status = api_on(m, NULL, "POST", body, "/v1/volumes");
+	if (status != 201)
+		nodes_fail("creating volume %s in a healthy cluster gives status %d", v->name, status);
+}
+
+static void watcher_main(void *arg)
+{
+	(void)arg;
+	for (;; fiber_sleep(TICK_NS)) {
+		faults_tick();
+		candour_check_metastore();
+		volumes_for_each (v) {
+			primary_of(v); /* notes it */
+			progress_check(v);
+			candour_check(v);
+		}
+	}
+}
+
+/* Little happens most of the time, so half of the faults wait for a change in the metastore, and hit the work that it began. */
+static void change_await(void)
+{
+	uint64_t revision = meta_memory_revision(w.store), until_ns = now_ns() + 2 * NS_PER_S;
+	while (meta_memory_revision(w.store) == revision && now_ns() < until_ns)
+		fiber_sleep(10 * NS_PER_MS);
+	fiber_sleep(world_chance(30 * NS_PER_MS));
+}
+
+static void director_main(void *arg)
+{
+	static const uint64_t pauses_ns[] = {50 * NS_PER_MS, NS_PER_S, 6 * NS_PER_S, 24 * NS_PER_S};
+	(void)arg;
+	fiber_sleep(NS_PER_S);
+	volumes_for_each (v)
+		volume_make(v);
+	volumes_for_each (v)
+		clients_start(v);
+	fiber_sleep(NS_PER_S);
+	run.backup_revision = meta_memory_revision(w.store);
+	fiber_spawn_big(rt_current(), "watcher", watcher_main, NULL);
+	for (uint64_t steps = 4 + world_chance(12); steps > 0; steps--) {
+		if (world_chance(2)) {
+			order_give();
+		} else {
+			if (world_chance(2))
+				change_await();
+			fault_inject();
+		}
+		fiber_sleep(world_chance(pauses_ns[world_chance(ARRAY_COUNT(pauses_ns))]));
+	}
+	recovery_check();
+	w.is_done = true;
+}
+
+bool nodes_run(const struct nodes_spec *spec, struct nodes_report *report)
+{
+	uint32_t nodes = spec->node_count ? spec->node_count : 3 + (uint32_t)(hash_u64(spec->seed) % 3);
+	uint32_t volumes = spec->volume_count ? spec->volume_count : 2 + (uint32_t)(spec->seed % 2);
+	*report = (struct nodes_report){0};
+	run = (struct nodes_state){.spec = spec,
+				   .report = report,
+				   .volumes = mem_zalloc(volumes * sizeof(*run.volumes)),
+				   .volume_count = volumes,
+				   .faults = mem_zalloc(nodes * sizeof(*run.faults))};
+	group_init(&run.orders);
+	group_init(&run.clients);
+	world_new(&(struct world_options){.seed = spec->seed,
+					  .machine_count = nodes,
+					  .disk_bytes = POOL_BYTES * (1 + volumes / nodes),
+					  .replace_ns = REPLACE_NS});
+	log_sink_set(log_take, NULL, LOG_LEVEL_INFO);
+	sim_shuffle(w.sim, spec->seed % 4 == 0);
+	sim_net_spare(w.host);
+	sim_net_faults(w.sim)->split_one_in = spec->seed % 8 == 1 ? 4 : 0;
+	machines_for_each (m)
+		sim_disk_faults(sim_disk_find(m->sim_node, WORLD_DISK_PATH))->torn_bytes = CELL_BYTES;
+	fiber_spawn_big(sim_node_rt(w.host), "director", director_main, NULL);
+	if (sim_run(w.sim, &w.is_done, SEED_LIMIT_NS) != SIM_DONE) {
+		snprintf(report->what, sizeof(report->what), "the seed has not ended after an hour");
+		run.has_failed = true;
+	}
+	report->virtual_ns = now_ns();
+	report->hash = sim_trace_hash(w.sim);
+	log_sink_set(NULL, NULL, LOG_LEVEL_ERROR);
+	world_free();
+	free(run.volumes);
+	free(run.faults);
+	return !run.has_failed;
+}
