@@ -10,7 +10,7 @@
 
 #include <stdio.h>
 
-#define SWAP_TRIES 8u
+#define SWAP_TRIES NVMF_ACCESS_HOSTS_MAX /* each lost race is another host's change */
 
 /* A volume's list, entered. */
 struct access {
