@@ -42,7 +42,7 @@ network:
   existingSecret: ""
 
 preflight:
-  # false lets pods use volumes on nodes without NVMe/TCP or multipath, where a restart or fail-over can be an I/O error.
+  # false lets a node without NVMe/TCP or multipath become ready, to store replicas. Keep pods that use volumes off it.
   requireNvme: true
 
 storageClass:
