@@ -3,7 +3,7 @@
 #include "control/cluster/cluster.h"
 #include "control/cluster/ticket.h"
 
-#define EXPIRING_NS (NS_PER_S * 14 * 86400) /* as in dist/oxbow-alerts.yml */
+#define EXPIRING_NS (NS_PER_S * 14 * 86400) /* as in oxbow-alerts.yml */
 
 static struct js *show_member(const struct node_cluster_member *member)
 {
