@@ -443,9 +443,9 @@ static void reap_main(void *arg)
 	meta = meta_memory_client(w.store, w.machines[0].rt);
 	waits_for(is_created_in_one);
 	CHECK_OK(engine_open_volume(w.machines[0].engines, &spec.id, &holds_it));
-	CHECK_OK(volume_rename(
-		pool_by_id(n, &volume.pool_id)->pool, &spec.id,
-		way_copy_name(&spec.id, (char[POOL_NAME_MAX + 1]){0}))); /* only replicas are reaped */
+	char name[POOL_NAME_MAX + 1]; /* only replicas are reaped */
+	CHECK_OK(volume_rename_any(pool_by_id(n, &volume.pool_id)->pool, &spec.id,
+				   way_copy_name(&spec.id, name)));
 	fiber_sleep(60 * NS_PER_S);
 	reap_put(&volume.pool_id, &spec.id, true);
 	fiber_sleep(100 * NS_PER_S);

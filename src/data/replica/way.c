@@ -11,6 +11,16 @@ struct way_peer {
 	char address[WAY_ADDRESS_SIZE];
 };
 
+/* The opens of replicas in one pool of another node. By pool, so that a hung disk holds up no other. */
+struct open_queue {
+	struct list link;
+	struct uuid pool_id;
+	uint32_t users, running;
+	struct waitq turn;
+};
+
+#define OPEN_WAIT_NS (1500 * NS_PER_MS) /* for a turn; the caller tries again, unless it is being closed */
+
 struct way {
 	struct replica base;
 	struct list link;
@@ -337,6 +347,38 @@ static int way_find(struct way *w)
 	return 0;
 }
 
+/* Thousands of handshakes at once would all time out on a busy node, and be tried again for ever. */
+static int open_in_turn(struct way *w, uint64_t epoch, const struct uuid *engine_id,
+			struct replica_state *out)
+{
+	struct open_queue *q = NULL, *other;
+	list_for_each (other, &w->ways->open_queues, link)
+		if (uuid_equal(&other->pool_id, &w->base.pool_id))
+			q = other;
+	if (!q) {
+		q = mem_zalloc(sizeof(*q));
+		q->pool_id = w->base.pool_id;
+		waitq_init(&q->turn);
+		list_add_tail(&w->ways->open_queues, &q->link);
+	}
+	q->users++;
+	uint64_t deadline_ns = rt_now_ns(w->ways->rt) + OPEN_WAIT_NS;
+	while (q->running == WAY_OPENS_MAX && waitq_wait_until(&q->turn, deadline_ns))
+		continue;
+	int err = OXE_NOTREADY;
+	if (q->running < WAY_OPENS_MAX) {
+		q->running++;
+		err = THROUGH(&w->base, open, epoch, engine_id, out);
+		q->running--;
+		waitq_wake_one(&q->turn);
+	}
+	if (--q->users == 0) {
+		list_del(&q->link);
+		free(q);
+	}
+	return err;
+}
+
 static int way_open(struct replica *r, uint64_t epoch, const struct uuid *engine_id,
 		    struct replica_state *out)
 {
@@ -344,7 +386,8 @@ static int way_open(struct replica *r, uint64_t epoch, const struct uuid *engine
 	*out = (struct replica_state){0};
 	int err = way_find(w);
 	if (!err)
-		err = THROUGH(r, open, epoch, engine_id, out);
+		err = w->peer ? open_in_turn(w, epoch, engine_id, out)
+			      : THROUGH(r, open, epoch, engine_id, out);
 	if (!err)
 		w->lost_since_wall_ns = 0;
 	else if (!w->lost_since_wall_ns)
@@ -413,6 +456,7 @@ void ways_init(struct ways *w, struct rt *rt)
 	*w = (struct ways){.rt = rt};
 	list_init(&w->all);
 	list_init(&w->peers);
+	list_init(&w->open_queues);
 }
 
 void ways_fini(struct ways *w)

@@ -21,6 +21,7 @@
 #include "data/replica/replica.h"
 #include "rt/rt.h"
 
+#define WAY_OPENS_MAX	 32u /* at once, in one pool of another node */
 #define WAY_ADDRESS_SIZE 128
 #define WAY_WHY_SIZE	 200
 
@@ -33,7 +34,7 @@ struct way_place {
 };
 
 struct ways {
-	struct list all, peers;
+	struct list all, peers, open_queues;
 	struct htab by_volume;
 	struct rt *rt;
 	/* Neither suspends. */

@@ -16,7 +16,8 @@ struct far {
 static struct {
 	struct ways ways;
 	struct way_place place;
-	uint32_t made, left, calls;
+	uint32_t made, left, calls, running, most_running, opened, refused;
+	uint64_t extra_ns;
 	int answer;
 	char name[POOL_NAME_MAX + 1];
 	bool done;
@@ -25,7 +26,9 @@ static struct {
 static int far_call(void)
 {
 	w.calls++;
-	fiber_sleep(10 * NS_PER_MS);
+	w.most_running = (uint32_t)u64_max(w.most_running, ++w.running);
+	fiber_sleep(10 * NS_PER_MS + w.extra_ns);
+	w.running--;
 	return w.answer;
 }
 
@@ -149,6 +152,43 @@ static void moves(struct replica *r)
 TEST(a_copy_that_moved_is_opened_where_it_is_now_and_let_go_of_where_it_was)
 {
 	tell(moves);
+}
+
+static void open_main(void *group)
+{
+	struct replica *r = way_new(&w.ways, &pool_id, &volume_id);
+	int err = open_it(r);
+	w.opened += err == 0;
+	w.refused += err == OXE_NOTREADY;
+	r->ops->close(r);
+	group_done(group);
+}
+
+static void open_many(uint32_t count)
+{
+	struct rt_group group;
+	group_init(&group);
+	group_add(&group, count);
+	w.opened = w.refused = 0;
+	for (uint32_t i = 0; i < count; i++)
+		fiber_spawn(rt_current(), "open", open_main, &group);
+	group_wait(&group);
+}
+
+static void takes_turns(struct replica *r)
+{
+	(void)r;
+	snprintf(w.place.address, sizeof(w.place.address), "tcp:b:1");
+	open_many(200);
+	CHECK(w.opened == 200 && w.most_running == WAY_OPENS_MAX);
+	w.extra_ns = 10 * NS_PER_S;
+	open_many(200);
+	CHECK(w.opened == WAY_OPENS_MAX && w.refused == 200 - WAY_OPENS_MAX);
+}
+
+TEST(opens_in_one_remote_pool_take_turns_and_do_not_wait_behind_ones_that_hang)
+{
+	tell(takes_turns);
 }
 
 static int under_way_err = -1;
