@@ -384,7 +384,7 @@ uint16_t nvmf_controller_new(struct nvmf_conn *c, const struct nvme_connect *sqe
 		return status;
 	queue_add(ctrl, c, sqe);
 	nvmf_keep_alive_set(ctrl, kato_of(ctrl, le32_get(sqe->kato_ms)));
-	if (subject.is_away)
+	if (subject.is_away && !ctrl->engine) /* the volume may have arrived meanwhile */
 		nvmf_path_look(ctrl);
 	*result = ctrl->cntlid;
 	return 0;
