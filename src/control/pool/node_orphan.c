@@ -109,9 +109,17 @@ static int found_put(struct node *n, const char *key, const uint8_t *data, uint3
 {
 	uint64_t revision;
 	struct meta *m = node_meta_enter(n);
-	int err = m ? meta_put(m, key, data, len_bytes, META_ANY, 0, &revision) : OXE_NOTREADY;
-	if (m)
-		node_meta_leave(n, err);
+	if (!m)
+		return OXE_NOTREADY;
+	/* A write may make the pools be reviewed and published again, so an unchanged record must be left alone. */
+	struct meta_list stored = {0};
+	int err = meta_get(m, key, &stored);
+	bool is_same = !err && stored.count && stored.entries[0].value_len_bytes == len_bytes &&
+		       memcmp(stored.entries[0].value, data, len_bytes) == 0;
+	meta_list_free(&stored);
+	if (!err && !is_same)
+		err = meta_put(m, key, data, len_bytes, META_ANY, 0, &revision);
+	node_meta_leave(n, err);
 	return err;
 }
 
