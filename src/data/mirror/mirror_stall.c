@@ -264,15 +264,16 @@ void mirror_stall_status(const struct copy *c, struct mirror_copy_status *out)
 		out->rejoin_in_ns = u64_max(c->join_not_before_ns, now_ns) - now_ns;
 		return;
 	}
-	enum mirror_trouble trouble = waited_ns(m) >= m->stall_ns ? trouble_of(c) : MIRROR_TROUBLE_NONE;
+	uint64_t wait_ns = waited_ns(m) ? mirror_stall_waited_ns(m) : 0;
+	enum mirror_trouble trouble = wait_ns >= m->stall_ns ? trouble_of(c) : MIRROR_TROUBLE_NONE;
 	/* A node that is down would have failed the first open by now. */
 	bool open_hangs =
 		c->session == MIRROR_NEVER && !c->last_err && call_age_ns(c) >= m->stall_ns + m->stall_ns / 4;
-	if (!trouble && open_hangs && waited_ns(m) >= m->stall_ns)
+	if (!trouble && open_hangs && wait_ns >= m->stall_ns)
 		trouble = MIRROR_TROUBLE_HUNG;
 	if (trouble) {
 		out->trouble = trouble;
-		out->blocked_ns = waited_ns(m);
+		out->blocked_ns = wait_ns;
 	} else if (s->is_slow && now_ns - s->slow_at_ns < SLOW_FORGET_NS) {
 		out->trouble = MIRROR_TROUBLE_SLOW;
 		out->took_ns = s->took_ns;
