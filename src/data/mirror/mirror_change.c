@@ -245,6 +245,14 @@ static int swap_again(struct mirror *m)
 	return err;
 }
 
+void mirror_stored_epoch_seen(struct mirror *m, uint64_t epoch)
+{
+	if (!m->claimed || epoch >= m->view.epoch)
+		return;
+	m->view_is_known = false;
+	mirror_kick(m);
+}
+
 void mirror_step_ask(struct mirror *m)
 {
 	m->asking_since_ns = m->asking_since_ns ? m->asking_since_ns : rt_now_ns(m->rt);

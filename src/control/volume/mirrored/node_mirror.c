@@ -669,11 +669,23 @@ static void changed_keepers_poke(struct node *n, uint64_t since)
 	}
 }
 
+/* After a restore, a successor would otherwise start from a set that names stale replicas as in sync. */
+static void views_rewrite(struct node *n)
+{
+	struct mirrored *v;
+	list_for_each (v, &n->mirrors->list, link) {
+		const struct fact_view *view = facts_view(&n->meta->facts, &v->id);
+		if (view && v->mirror && !n->meta->leaving)
+			mirror_stored_epoch_seen(v->mirror, view->epoch);
+	}
+}
+
 void mirrored_look(struct node *n)
 {
 	const struct fact_volume *f;
 	n->mirrors->changes_seen = n->meta->facts.changes;
 	keepers_poke(n);
+	views_rewrite(n);
 	list_for_each (f, &n->meta->facts.volumes, link)
 		mirrored_meet(n, f);
 	reaper_kick(n);
