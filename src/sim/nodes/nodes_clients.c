@@ -10,30 +10,39 @@
  */
 #include "sim/nodes/nodes_private.h"
 
-#define WORDS	 (CELL_BYTES / sizeof(uint64_t))
-#define RETRY_NS (250 * NS_PER_MS)
-#define IMAGE_NS (5 * NS_PER_S)
+#define WORDS	     (CELL_BYTES / sizeof(uint64_t))
+#define SECTOR_WORDS (512 / sizeof(uint64_t))
+#define RETRY_NS     (250 * NS_PER_MS)
+#define IMAGE_NS     (5 * NS_PER_S)
+
+static void sector_fill(uint64_t *sector, const struct volume *v, uint32_t cell, size_t at, uint32_t version)
+{
+	uint64_t stamp = hash_u64((uint64_t)v->index << 40 | (uint64_t)cell << 32 | version) + at;
+	for (size_t i = 0; i < SECTOR_WORDS; i++)
+		sector[i] = version ? stamp + i : 0;
+	sector[0] = version;
+}
 
 static void block_fill(uint64_t *block, const struct volume *v, uint32_t cell, uint32_t version)
 {
-	uint64_t stamp = hash_u64((uint64_t)v->index << 40 | (uint64_t)cell << 32 | version);
-	for (size_t i = 0; i < WORDS; i++)
-		block[i] = version ? stamp + i : 0;
-	block[0] = version;
+	for (size_t at = 0; at < WORDS; at += SECTOR_WORDS)
+		sector_fill(block + at, v, cell, at, version);
 }
 
-/* Returns the version that it holds. */
+/* By sector, because a read that overlaps a write may see part of it. Returns the version of the first. */
 static uint32_t block_check(const uint64_t *block, const struct volume *v, const char *what, uint32_t cell,
 			    uint32_t least, uint32_t most)
 {
-	uint64_t right[WORDS];
-	if (block[0] < least || block[0] > most)
-		nodes_fail("data: cell %u of the %s of %s has version %llu, and not %u to %u", cell, what,
-			   v->name, (unsigned long long)block[0], least, most);
-	block_fill(right, v, cell, (uint32_t)block[0]);
-	if (memcmp(block, right, CELL_BYTES) != 0)
-		nodes_fail("data: cell %u of the %s of %s has bytes that nobody wrote there", cell, what,
-			   v->name);
+	uint64_t right[SECTOR_WORDS];
+	for (size_t at = 0; at < WORDS; at += SECTOR_WORDS) {
+		if (block[at] < least || block[at] > most)
+			nodes_fail("data: cell %u of the %s of %s has version %llu, and not %u to %u", cell,
+				   what, v->name, (unsigned long long)block[at], least, most);
+		sector_fill(right, v, cell, at, (uint32_t)block[at]);
+		if (memcmp(block + at, right, sizeof(right)) != 0)
+			nodes_fail("data: cell %u of the %s of %s has bytes that nobody wrote there", cell,
+				   what, v->name);
+	}
 	return (uint32_t)block[0];
 }
 

@@ -38,12 +38,13 @@ static const char *faults_remain(void)
 static void metastore_empty_if_advised(void)
 {
 	bool is_advised = false;
-	volumes_for_each (v) {
-		struct js *volume;
-		api(&volume, "GET", NULL, "/v1/volumes/%s", v->name);
-		is_advised |= strcmp(json_text(js_get(volume, "status"), "reason"), "ReplicasMissing") == 0;
-		js_free(volume);
-	}
+	struct js *status;
+	api(&status, "GET", NULL, "/v1/health/cluster");
+	const struct js *problems = js_get(status, "problems");
+	for (size_t i = 0; i < js_length(problems); i++)
+		is_advised |= strcmp(json_text(js_get(js_at(problems, i), "status"), "reason"),
+				     "ReplicasMissing") == 0;
+	js_free(status);
 	if (!is_advised)
 		return;
 	LOG_INFO("world.fault", "all nodes start with an empty metastore");
