@@ -59,7 +59,8 @@ static uint64_t waited_ns(const struct mirror *m)
 uint64_t mirror_stall_waited_ns(const struct mirror *m)
 {
 	uint64_t now_ns = rt_now_ns(m->rt), wait_ns = waited_ns(m);
-	bool follows_connect = m->connect_ended_ns && now_ns - wait_ns < m->connect_ended_ns + RECONNECT_NS;
+	bool follows_connect = (m->wanted_since_ns || !list_empty(&m->waits)) && m->connect_ended_ns &&
+			       now_ns - wait_ns < m->connect_ended_ns + RECONNECT_NS;
 	return follows_connect ? u64_max(wait_ns, now_ns - m->connect_began_ns) : wait_ns;
 }
 
@@ -114,7 +115,7 @@ static void stall_declare(struct copy *c)
 static uint32_t sample(struct copy *c)
 {
 	struct mirror *m = c->m;
-	uint64_t other_ns = fallback_age_ns(c), age_ns = call_age_ns(c), wait_ns = waited_ns(m);
+	uint64_t other_ns = fallback_age_ns(c), age_ns = call_age_ns(c), wait_ns = mirror_stall_waited_ns(m);
 	/* It is still in the view: the metastore is away, or the fallback has failed as well. It may be needed after all. */
 	if (c->stall.until_ns && (other_ns == UINT64_MAX || rt_now_ns(m->rt) >= c->stall.until_ns)) {
 		c->stall.until_ns = 0;
@@ -264,7 +265,7 @@ void mirror_stall_status(const struct copy *c, struct mirror_copy_status *out)
 		out->rejoin_in_ns = u64_max(c->join_not_before_ns, now_ns) - now_ns;
 		return;
 	}
-	uint64_t wait_ns = waited_ns(m) ? mirror_stall_waited_ns(m) : 0;
+	uint64_t wait_ns = mirror_stall_waited_ns(m);
 	enum mirror_trouble trouble = wait_ns >= m->stall_ns ? trouble_of(c) : MIRROR_TROUBLE_NONE;
 	/* A node that is down would have failed the first open by now. */
 	bool open_hangs =
