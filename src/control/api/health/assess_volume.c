@@ -257,6 +257,16 @@ static void replicated_facts(const struct survey *s, const struct js *volume, st
 		replica_add(s, v, &view->pools[i], roles[view->roles[i]]);
 	for (uint32_t i = 0; record && i < v->facts.replica_count; i++)
 		v->facts.replicas[i].pool_is_full |= uuid_equal(&v->pool_ids[i], &record->full_pool_id);
+	/* A primary that has just taken over has not waited long enough to blame a replica itself. */
+	for (uint32_t i = 0;
+	     told && !v->facts.serves && v->facts.wait == WAIT_OTHER && i < v->facts.replica_count; i++) {
+		struct replica_health_facts *r = &v->facts.replicas[i];
+		if (r->role == ROLE_IN_SET && !r->blocks_requests &&
+		    survey_disk_is_stalled(s, &v->pool_ids[i])) {
+			r->has_trouble = r->blocks_requests = true;
+			r->error = "its disk completes no requests";
+		}
+	}
 	if (view)
 		replicas_date(s, v, view);
 }
