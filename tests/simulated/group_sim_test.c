@@ -173,8 +173,7 @@ static void cut_now(void *arg)
 {
 	struct machine *m = arg;
 	story.cut_until_ns[index_of(m)] = now_ns() + world_chance(3 * FAIL_OVER_NS);
-	machines_for_each(other)
-	{
+	machines_for_each (other) {
 		if (other == m)
 			continue;
 		sim_net_cut(w.sim, m->sim_node, other->sim_node);
@@ -286,8 +285,7 @@ static void repair_main(void *arg)
 {
 	(void)arg;
 	for (;; fiber_sleep(NS_PER_S / 4)) {
-		machines_for_each(m)
-		{
+		machines_for_each (m) {
 			uint32_t i = index_of(m);
 			if (!m->rt && m->restart_ns <= now_ns()) {
 				machine_start(m);
@@ -297,9 +295,10 @@ static void repair_main(void *arg)
 				sim_at(w.sim, now_ns(), resume_now, m->sim_node);
 			m->is_cut_from_metastore = story.cut_until_ns[i] > now_ns();
 			machine_faults_set(m);
-			machines_for_each(other) if (other != m && !m->is_cut_from_metastore &&
-						     story.cut_until_ns[index_of(other)] <= now_ns())
-				sim_net_heal(w.sim, m->sim_node, other->sim_node);
+			machines_for_each (other)
+				if (other != m && !m->is_cut_from_metastore &&
+				    story.cut_until_ns[index_of(other)] <= now_ns())
+					sim_net_heal(w.sim, m->sim_node, other->sim_node);
 		}
 	}
 }
@@ -495,8 +494,7 @@ static void director_main(void *arg)
 	volumes_create();
 	chains_draw();
 	sim_net_faults(w.sim)->latency_max_ns = between(1, 4) * NS_PER_MS;
-	machines_for_each(m)
-	{
+	machines_for_each (m) {
 		sim_disk_faults(sim_disk_find(m->sim_node, WORLD_DISK_PATH))->latency_max_ns = 2 * NS_PER_MS;
 		fiber_spawn_big(m->rt, "join", process_join_main, m);
 	}

@@ -1,11 +1,13 @@
-/* nodes_mutants.c: planted bugs, at least one for each checker of whole nodes. */
+/* nodes_mutants.c: planted bugs, at least one for each checker of whole nodes. A text begins with the checker that must catch it. */
 #include "control/health/health_mutants.h"
 #include "control/manager/manager_mutants.h"
 #include "data/mirror/mirror_mutants.h"
 #include "sim/nodes/nodes_run.h"
 
+enum { MUTANT_FIRST_TOUCH_NOT_FLUSHED = 29 }; /* in the store (sim/pool/pool_mutants.c) */
+
 const struct pool_mutant nodes_mutants[] = {
-	{205, "data: a replica that is being rebuilt is read"},
+	{MUTANT_FIRST_TOUCH_NOT_FLUSHED, "data: a durable write to a new block is not flushed"},
 	{MUTANT_STALLED_REPLICA_KEPT, "Progress: a replica that completes nothing stays in sync"},
 	{MUTANT_NO_FAIL_OVER, "Progress: a dead primary is waited for"},
 	{MUTANT_STALL_NOT_REPORTED, "Candour: a volume that waits for a hung replica is reported healthy"},

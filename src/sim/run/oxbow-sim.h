@@ -30,6 +30,8 @@ struct options {
 	uint64_t first_seed, last_seed, only_state, for_s;
 	uint32_t states, workers, mutant, node_count, volume_count;
 	bool mutants, rare, keep_going, print_hash, cluster, wire, nodes, twice, tell, learn;
+	const char *
+		checker; /* of whole nodes: only failures that begin like this, up to its colon, count; NULL: all */
 	const char *hints; /* file; NULL: none */
 	const char *by;	   /* programs, with commas between them; NULL: none */
 };

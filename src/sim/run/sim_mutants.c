@@ -112,6 +112,7 @@ static bool mutant_try(const struct pool_mutant *m, bool may_search)
 	uint64_t start_s = clock_s();
 	mutant_active = m->number;
 	narrow_active = m->narrow;
+	options.checker = options.nodes ? m->text : NULL;
 	bool caught = hint_holds(m->number);
 	if (!caught && test_notices(m->number))
 		return true;

@@ -186,6 +186,8 @@ static bool nodes_seed_run(uint64_t seed)
 		snprintf(report.what, sizeof(report.what), "a second run of the seed differs from the first");
 		ok = false;
 	}
+	if (options.checker && strncmp(report.what, options.checker, strcspn(options.checker, ":")) != 0)
+		ok = true;
 	limit_set(0);
 	shared->seeds++;
 	shared->requests += report.requests;
