@@ -104,7 +104,7 @@ static void request(struct client *c, enum path_op op, uint32_t cell, uint64_t *
 	c->err = 0;
 }
 
-static void client_main(void *arg)
+static void client_loop(void *arg)
 {
 	struct client *c = arg;
 	struct volume *v = c->v;
@@ -135,7 +135,7 @@ void clients_start(struct volume *v)
 	for (struct client *c = v->clients; c < v->clients + CLIENTS; c++) {
 		*c = (struct client){.v = v, .path.follows = v};
 		group_add(&run.clients, 1);
-		fiber_spawn_big(rt_current(), "client", client_main, c);
+		fiber_spawn_big(rt_current(), "client", client_loop, c);
 	}
 }
 
