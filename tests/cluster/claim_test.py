@@ -42,6 +42,8 @@ def every_verb_takes_a_claim_on_a_node_that_is_not_the_primary():
         for words in ("volume list", "replica list", "volume show db"):
             expect("shop/data" in table(node, *words.split()), f"{words} does not show the claim")
 
+        refusal = node.oxbow("volume", "unreserve", "shop/data", "--yes", check=False).stderr
+        expect("the primary of volume" in refusal, refusal)
         node.api.call("PUT", f"/v1/attachments/shop%2Fdata/{node.name}")
         expect(len(node.api.call("GET", "/v1/attachments?volume=shop%2Fdata")["attachments"]) == 1, "the request is not found by the claim")
         for words in (f"detach V --on {node.name}", "volume show V", "volume why V", "volume grow V --size 64M",

@@ -92,13 +92,23 @@ static int notes_enter(struct node *n, const char *ref, struct volume_ref *v, st
 	return err ? err : v->ops->notes_enter(v, why);
 }
 
+/* The primary's target has the reservation in memory, so the request goes there. */
+static int reservation_enter(struct node *n, const char *ref, struct volume_ref *v, struct node_why *why)
+{
+	int err = notes_enter(n, ref, v, why);
+	const struct fact_volume *f = err ? NULL : facts_volume(&n->meta->facts, &v->id);
+	if (f && !uuid_equal(&f->home_id, &n->id))
+		return v->ops->notes_leave(v, mirrored_elsewhere(n, f, why));
+	return err;
+}
+
 int node_volume_reservation(struct node *n, const char *ref, struct node_reservation *out,
 			    struct node_why *why)
 {
 	struct nvmf_reservation *r = mem_zalloc(sizeof(*r));
 	struct volume_ref v;
 	memset(out, 0, sizeof(*out));
-	int err = notes_enter(n, ref, &v, why);
+	int err = reservation_enter(n, ref, &v, why);
 	if (!err) {
 		err = n->access->nvmf ? nvmf_server_reservation(n->access->nvmf, &v.id, r)
 				      : reservation_noted(&v, r);
@@ -126,7 +136,7 @@ int node_volume_unreserve(struct node *n, const char *ref, struct node_why *why)
 {
 	struct volume_ref v;
 	bool was_there;
-	int err = notes_enter(n, ref, &v, why);
+	int err = reservation_enter(n, ref, &v, why);
 	if (err)
 		return err;
 	err = n->access->nvmf ? nvmf_server_reservation_clear(n->access->nvmf, &v.id, &was_there)
