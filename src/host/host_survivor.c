@@ -21,6 +21,7 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/epoll.h>
 #include <sys/prctl.h>
@@ -28,8 +29,11 @@
 #include <time.h>
 #include <unistd.h>
 
-#define EVENTS	   64
-#define GOODBYE_MS 200 /* for all of them; systemd starts no other daemon before this process is gone */
+#define EVENTS		 64
+#define GOODBYE_MS	 200 /* for all of them; systemd starts no other daemon before this process is gone */
+#define PARENT_CHECK_MS	 1000
+#define STAT_FLAGS_FIELD 7			/* after the name, in /proc/PID/stat */
+#define TASK_ENDING	 (0x4u | 0x8u | 0x400u) /* the kernel's PF_EXITING, PF_POSTCOREDUMP and PF_SIGNALED */
 
 static int survivor_fd = -1; /* of this process, for all its threads */
 
@@ -135,6 +139,21 @@ static void end_all(const struct held *h)
 	}
 }
 
+/* A process with a write stuck in a hung disk begins to exit, but keeps its files until that write ends. */
+static bool parent_is_exiting(void)
+{
+	char path[32], line[512] = "";
+	snprintf(path, sizeof(path), "/proc/%d/stat", (int)getppid());
+	int fd = open(path, O_RDONLY | O_CLOEXEC);
+	if (fd < 0)
+		return false;
+	const char *field = read(fd, line, sizeof(line) - 1) > 0 ? strrchr(line, ')') : NULL;
+	close(fd);
+	for (unsigned i = 0; field && i < STAT_FLAGS_FIELD; i++)
+		field = strchr(field + 1, ' ');
+	return field && (strtoul(field, NULL, 10) & TASK_ENDING);
+}
+
 _Noreturn static void survive(int from)
 {
 	struct epoll_event events[EVENTS];
@@ -143,9 +162,10 @@ _Noreturn static void survive(int from)
 	int epoll = epoll_create1(EPOLL_CLOEXEC);
 	watch(epoll, from, EPOLLIN);
 	while (!is_over) {
-		int n = epoll_wait(epoll, events, EVENTS, -1);
+		int n = epoll_wait(epoll, events, EVENTS, PARENT_CHECK_MS);
 		if (n < 0 && errno != EINTR)
 			break;
+		is_over = n == 0 && parent_is_exiting();
 		for (int i = 0; i < n; i++)
 			is_over = event_take(&held, epoll, from, &events[i]) || is_over;
 	}

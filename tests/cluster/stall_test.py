@@ -7,6 +7,7 @@ Needs root and loop devices; without them it is skipped. The simulator has the o
 """
 import contextlib
 import os
+import signal
 import subprocess
 import sys
 
@@ -105,7 +106,24 @@ def a_hung_disk_under_a_local_volume_is_named():
         expect_everywhere(nodes[:2], "db", "healthy")
 
 
+def a_daemon_that_cannot_finish_exiting_closes_its_connections():
+    for how in (signal.SIGTERM, signal.SIGKILL):
+        with cluster(0) as (nodes, hung):
+            cluster_test.volume_make(nodes[0])
+            with hung():
+                reader = subprocess.Popen(["qemu-io", "-f", "raw", nodes[0].uri("db")], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+                reader.stdin.write("write 0 64k\n")
+                reader.stdin.flush()
+                expect("wrote" in reader.stdout.readline(), "the write was not acknowledged without the hung disk")
+                nodes[0].process.send_signal(how)
+                wait_until(lambda how=how: how == signal.SIGKILL or "daemon.stopped" in nodes[0].log_tail(), "the daemon's end", 60, 0.1)
+                expect("failed" in reader.communicate("write 0 64k\n", timeout=60)[0], "a stopped daemon took a write")
+                expect(nodes[0].process.poll() is None, "the frozen file system did not hold the process")
+            nodes[0].process.wait()
+
+
 TESTS = [
+    a_daemon_that_cannot_finish_exiting_closes_its_connections,
     a_hung_disk_under_a_local_volume_is_named,
     a_hung_disk_under_the_primary_is_done_without,
     a_hung_disk_on_another_node_is_done_without,
