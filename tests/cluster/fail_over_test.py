@@ -21,7 +21,7 @@ def logged(nodes, event):
     return [e for node in nodes for e in manager_test.events_of(node, event)]
 
 
-def primary_is_replaced_because_it_does_not_answer(how):
+def primary_is_replaced_because_it_does_not_answer(how, outcome):
     with cluster_test.cluster() as (_, nodes):
         wait_until(lambda: manager_test.all_are_alive(nodes), "heartbeat of all nodes")
         cluster_test.volume_make(nodes[0])
@@ -30,17 +30,18 @@ def primary_is_replaced_because_it_does_not_answer(how):
         try:
             successor = manager_test.wait_home(nodes, nodes[0])
             mirror_test.qemu_io(successor, "read -P 1 0 1M")
-            expect(logged(nodes[1:], "node.probe_unanswered"), "the whole fail-over time was waited")
+            probes = logged(nodes[1:], "node.probe_unanswered")
+            expect(any(f"'{outcome}'" in str(event) for event in probes), f"no probe was {outcome}: {probes}")
         finally:
             nodes[0].kill()
 
 
 def a_killed_primary_is_replaced_early():
-    primary_is_replaced_because_it_does_not_answer(signal.SIGKILL)
+    primary_is_replaced_because_it_does_not_answer(signal.SIGKILL, "refused")
 
 
 def a_frozen_primary_is_replaced_early():
-    primary_is_replaced_because_it_does_not_answer(signal.SIGSTOP)
+    primary_is_replaced_because_it_does_not_answer(signal.SIGSTOP, "unanswered")
 
 
 def a_primary_that_lacks_only_etcd_is_named_and_waited_for():

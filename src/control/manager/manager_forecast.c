@@ -11,8 +11,8 @@ static struct forecast fail_over(const struct manager *m, struct manager_facts *
 		f->home_silent_ns = u64_max(f->now_ns, faults->primary_since_ns +
 							       node_heartbeat_ttl_s(m->node) * NS_PER_S);
 	f->home_lives = false;
-	if (m->options.probes)
-		f->home_probe = PROBE_UNANSWERED;
+	if (m->options.probes && f->home_probe != PROBE_UNANSWERED)
+		f->home_probe = PROBE_REFUSED; /* the usual outcome; only the leader knows */
 	struct manager_step step = manager_plan(f);
 	if (step.cause != CAUSE_HOME_SILENT)
 		return (struct forecast){.next = NEXT_NOTHING};

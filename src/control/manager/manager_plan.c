@@ -74,9 +74,9 @@ static struct manager_step step_silent(const struct manager_facts *f)
 	uint64_t until_ns = f->home_silent_ns + (f->fail_over_ns << u64_min(f->homes_lost, HOMES_LOST_MAX));
 	if (copy == NONE)
 		return wait(CAUSE_HOME_ALONE, 0, UINT64_MAX);
-	if (f->home_probe == PROBE_UNANSWERED) {
+	if (f->home_probe == PROBE_UNANSWERED || f->home_probe == PROBE_REFUSED) {
 		uint64_t early_ns = u64_max(f->home_silent_ns, f->probes_count_from_ns);
-		if (f->homes_lost >= PROMPT_FAIL_OVERS)
+		if (f->home_probe == PROBE_UNANSWERED && f->homes_lost >= PROMPT_FAIL_OVERS)
 			early_ns += BACK_OFF_NS << u64_min(f->homes_lost - PROMPT_FAIL_OVERS, HOMES_LOST_MAX);
 		until_ns = u64_min(until_ns, early_ns);
 	}

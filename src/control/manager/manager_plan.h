@@ -19,7 +19,8 @@
  *     else                                                              -> REST   NOT_LOCAL, if that is wanted strictly
  *
  * How long a silent home is waited for doubles with each home that was lost lately: nodes that are only so busy that they give no sign of life
- * must not be made busier by volumes that are handed to and fro. For a primary that answers no probe, that begins with the fourth.
+ * must not be made busier by volumes that are handed to and fro. For a primary whose probe times out, that begins with the fourth.
+ * One that refuses connections is not busy but dead, and is never waited for.
  *
  * A copy will stay unless its pool is evacuated or damaged, its node drained, it lacks a tag, it is too near one that stays, or it has been
  * absent for replace_ns. Until then an absent one is waited for, which costs least; on a node in maintenance, without a limit.
@@ -51,7 +52,7 @@ struct managed_copy {
 };
 
 /* Of a node without a heartbeat (manager_probe.h). */
-enum probe_result { PROBE_NONE, PROBE_PENDING, PROBE_ANSWERED, PROBE_UNANSWERED };
+enum probe_result { PROBE_NONE, PROBE_PENDING, PROBE_ANSWERED, PROBE_UNANSWERED, PROBE_REFUSED };
 
 struct manager_facts {
 	uint64_t now_ns, fail_over_ns, replace_ns;

@@ -104,6 +104,8 @@ TEST(a_primary_that_answers_no_probe_is_replaced_at_once_and_one_that_answers_is
 	CHECK_EQ(manager_plan(&f).fail_over_at_ns, NOW_NS + 4 * NS_PER_S);
 	f.homes_lost = 5;
 	CHECK_EQ(manager_plan(&f).fail_over_at_ns, NOW_NS + 16 * NS_PER_S);
+	f.home_probe = PROBE_REFUSED;
+	check_step(&f, MANAGER_HOME, CAUSE_HOME_SILENT);
 
 	f.homes_lost = 0;
 	f.probes_count_from_ns = NOW_NS + NS_PER_S;

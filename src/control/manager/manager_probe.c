@@ -30,23 +30,25 @@ static void probe_main(void *arg)
 	struct rt *rt = node_rt(p->node);
 	while (is_wanted(probe)) {
 		uint64_t began_ns = rt_now_exact_ns(rt);
-		bool answers = node_answers(p->node, &probe->node_id, PROBE_TIMEOUT_NS);
-		/* A timeout proves nothing if this node was the one that stood still. */
-		bool was_stalled = rt_now_exact_ns(rt) - began_ns > PROBE_TIMEOUT_NS + INTERVAL_NS;
-		enum probe_result result = answers	 ? PROBE_ANSWERED
-					   : was_stalled ? PROBE_PENDING
-							 : PROBE_UNANSWERED;
+		int err = node_probe(p->node, &probe->node_id, PROBE_TIMEOUT_NS);
+		uint64_t took_ns = rt_now_exact_ns(rt) - began_ns;
+		enum probe_result result = PROBE_ANSWERED;
+		if (err == OXE_CLOSED && took_ns < PROBE_TIMEOUT_NS)
+			result = PROBE_REFUSED;
+		else if (err) /* a timeout proves nothing if this node was the one that stood still */
+			result = took_ns > PROBE_TIMEOUT_NS + INTERVAL_NS ? PROBE_PENDING : PROBE_UNANSWERED;
 		const char *name = node_call(p->node, &probe->node_id, (char[NODE_NAME_SIZE]){0});
 		if (result != probe->result && result == PROBE_ANSWERED)
 			LOG_WARN("node.heartbeat_late",
 				 "a node misses its heartbeats but is reachable, so its volumes do not fail "
 				 "over yet",
 				 F_UUID("node", &probe->node_id), F_STR("node_name", name));
-		if (result != probe->result && result == PROBE_UNANSWERED)
+		if (result != probe->result && (result == PROBE_UNANSWERED || result == PROBE_REFUSED))
 			LOG_WARN("node.probe_unanswered",
 				 "a node misses its heartbeats and is unreachable, so its volumes can fail "
 				 "over",
-				 F_UUID("node", &probe->node_id), F_STR("node_name", name));
+				 F_UUID("node", &probe->node_id), F_STR("node_name", name),
+				 F_STR("probe", result == PROBE_REFUSED ? "refused" : "unanswered"));
 		probe->result = result;
 		fiber_sleep(INTERVAL_NS);
 	}

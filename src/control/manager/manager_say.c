@@ -58,11 +58,14 @@ static bool say_home(const struct node *n, const struct picture *p, const struct
 	}
 	node_call(n, &f->copies[step->copy].node_id, next);
 	snprintf(hint, sizeof(hint), "to fail over now: oxbow volume move %s --to %s", v->name, next);
-	return say(out, "HomeSilent", hint, "its primary, %s, %s; %s takes over %s %llu s%s", home,
+	if (f->home_probe == PROBE_PENDING)
+		return say(out, "HomeSilent", hint,
+			   "its primary, %s, misses its heartbeats; %s takes over if it is unreachable", home,
+			   next);
+	return say(out, "HomeSilent", hint, "its primary, %s, %s; %s takes over in %llu s%s", home,
 		   f->home_probe == PROBE_ANSWERED ? "is reachable but misses its heartbeats"
 						   : "is unreachable",
-		   next, f->home_probe == PROBE_PENDING ? "within" : "in",
-		   (unsigned long long)((step->fail_over_at_ns - f->now_ns) / NS_PER_S + 1),
+		   next, (unsigned long long)((step->fail_over_at_ns - f->now_ns) / NS_PER_S + 1),
 		   f->homes_lost ? " (later than usual, because the volume failed over recently)" : "");
 }
 

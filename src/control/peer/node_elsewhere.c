@@ -122,17 +122,17 @@ int node_ask(struct node *n, const struct uuid *node_id, const char *question, u
 	return err ? OXE_NOTREADY : 0;
 }
 
-bool node_answers(struct node *n, const struct uuid *node_id, uint64_t timeout_ns)
+int node_probe(struct node *n, const struct uuid *node_id, uint64_t timeout_ns)
 {
 	char address[FACT_TEXT_MAX];
 	const struct fact_node *f = facts_node(&n->meta->facts, node_id);
 	if (!f || !f->address_count || node_lacks_address(n, f))
-		return true;
+		return 0;
 	memcpy(address, f->addresses[0], sizeof(address));
 	const struct peer_options options = {.address = address,
 					     .node_id = *node_id,
 					     .secret = node_cluster_secret(n),
 					     .tls = node_cluster_tls(n),
 					     .connect_ns = timeout_ns};
-	return peer_answers(n->options.rt, &options);
+	return peer_probe(n->options.rt, &options);
 }

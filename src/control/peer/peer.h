@@ -39,8 +39,8 @@ struct peer_options {
 OX_CHECKED int peer_ask(struct rt *rt, const struct peer_options *options, const char *question,
 			size_t len_bytes, struct text *answer, uint32_t *status, char why[static 160]);
 
-/* Does the node complete a handshake within connect_ns? A refused connection ends the wait. */
-bool peer_answers(struct rt *rt, const struct peer_options *options);
+/* 0: the node completed a handshake within connect_ns. OXE_CLOSED: it refused the connection. */
+OX_CHECKED int peer_probe(struct rt *rt, const struct peer_options *options);
 
 struct nvme_sqe;
 struct peer_session;
@@ -70,8 +70,8 @@ void peers_free(struct node *n);
  * asked at all. Suspends. */
 OX_CHECKED int node_ask(struct node *n, const struct uuid *node_id, const char *question, uint64_t connect_ns,
 			uint64_t timeout_ns, struct text *answer, uint32_t *status, struct node_why *why);
-/* peer_answers() for a node of the cluster. Without a usable address nothing is known against it: true. Suspends. */
-bool node_answers(struct node *n, const struct uuid *node_id, uint64_t timeout_ns);
+/* peer_probe() for a node of the cluster. Without a usable address nothing is known against it: 0. Suspends. */
+OX_CHECKED int node_probe(struct node *n, const struct uuid *node_id, uint64_t timeout_ns);
 /* What a node that asks us wants, inside `text`; NULL: it is none of ours. Does not suspend. */
 const char *node_question(const struct node *n, const char *text, size_t len_bytes);
 

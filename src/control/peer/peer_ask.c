@@ -72,14 +72,15 @@ static int host_new(struct rt *rt, const struct peer_options *o, uint64_t connec
 	return nvme_host_new(rt, &options, out);
 }
 
-bool peer_answers(struct rt *rt, const struct peer_options *o)
+int peer_probe(struct rt *rt, const struct peer_options *o)
 {
 	struct nvme_host *h;
-	if (host_new(rt, o, o->connect_ns, &h) != 0)
-		return false;
-	int err = nvme_host_wait(h, rt_now_exact_ns(rt) + o->connect_ns);
+	int err = host_new(rt, o, o->connect_ns, &h);
+	if (err)
+		return err;
+	err = nvme_host_wait(h, rt_now_exact_ns(rt) + o->connect_ns);
 	nvme_host_close(h);
-	return err == 0;
+	return err;
 }
 
 int peer_ask(struct rt *rt, const struct peer_options *o, const char *question, size_t len_bytes,
