@@ -181,6 +181,15 @@ tests:
         eval_time: 29m
         exp_samples:
           - {labels: '{alertname="OxbowDiskStalled"}', value: 1}
+  - name: the metastore lacks a pool's replicas
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_condition{kind="pool",name="fast",reason="CopiesUnknown"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowOrphanedReplicas"}', value: 1}
   - name: metadata is lost
     interval: 1m
     input_series:

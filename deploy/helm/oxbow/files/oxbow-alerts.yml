@@ -124,6 +124,14 @@ groups:
           action: "Its local volumes wait; replicated ones continue on their other replicas. Check the disk and the kernel log."
           runbook: "troubleshooting.md#oxbowdiskstalled"
 
+      - alert: OxbowOrphanedReplicas
+        expr: oxbow_condition{kind="pool",reason="CopiesUnknown"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "Pool {{ $labels.name }} on {{ $labels.instance }} has replicas that the metastore lacks"
+          action: "Their volumes cannot be served. 'oxbow cluster rebuild-meta' shows what can be recovered."
+          runbook: "troubleshooting.md#oxboworphanedreplicas"
+
       - alert: OxbowMetadataDamaged
         expr: oxbow_pool_list_damaged == 1 or oxbow_pool_metadata_pages_lost > 0
         labels: {severity: critical}
