@@ -38,7 +38,7 @@ ROOMS = {
     **{room: UNDER_NODE + NODE[:i] for i, room in enumerate(NODE) if i},
     "control/peer": BELOW + ("control/context", "control/record", "data/frontend", "data/nvme", "data/nvme/host", "data/replica"),
     "control/manager": BELOW + ("control", "control/health", "control/meta") + NODE,
-    "control/group": BELOW + ("control", "control/meta", "data/export") + NODE,
+    "control/group": BELOW + ("control", "control/meta", "data/export", "data/mirror", "data/store") + NODE,
     "control/csi": BELOW + ("control",),
     "control/api": BELOW + ("control", "control/events", "control/group", "control/health", "control/manager") + NODE,
     "host": BELOW,

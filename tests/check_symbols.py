@@ -98,7 +98,7 @@ def archives_in(build_dir):
 def definitions(archives):
     """symbol -> the room that defines it."""
     return {symbol: room_of(folder, os.path.basename(member)) for path, folder in archives
-            for member, _, symbol in nm(path, "--defined-only")}
+            for member, _, symbol in nm(path, "--defined-only", "--extern-only")}
 
 def source_of(room, member):
     """The exception's file for an object: nbd_nbd_server.c.o of data/frontend is data/frontend/nbd/nbd_server.c."""

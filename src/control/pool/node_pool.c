@@ -687,3 +687,12 @@ struct replica_door *node_door_find(void *ctx, const struct uuid *pool_id)
 	const struct node_pool *p = pool_by_id(ctx, pool_id);
 	return p && !p->closing ? p->door : NULL;
 }
+
+bool node_pool_stats(const struct node *n, const struct uuid *pool_id, struct pool_stats *out)
+{
+	const struct node_pool *p = pool_by_id(n, pool_id);
+	if (!p || !pool_is_open(p))
+		return false;
+	pool_stats(p->pool, out);
+	return true;
+}

@@ -60,6 +60,8 @@ OX_CHECKED int node_pool_check(struct node *n, const char *ref,
 /* Do not suspend. */
 OX_CHECKED int node_pool_get(const struct node *n, const char *ref, struct node_pool_info *out,
 			     struct node_why *why);
+/* False unless the pool is open on this node. */
+bool node_pool_stats(const struct node *n, const struct uuid *pool_id, struct pool_stats *out);
 void node_pool_walk(const struct node *n, bool (*fn)(void *ctx, const struct node_pool_info *p), void *ctx);
 
 /* A pool of any node, by name, NODE/POOL or uuid; a bare name means this node's pool if it has one. OXE_NOENT, OXE_INVAL: several are called

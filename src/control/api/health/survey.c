@@ -205,24 +205,19 @@ bool survey_pool_is_open(const struct survey *s, const struct uuid *pool_id)
 bool survey_disk_is_stalled(const struct survey *s, const struct uuid *pool_id)
 {
 	const struct node *n = s->api->node;
-	const struct node_pool *own = pool_by_id(n, pool_id);
 	const struct fact_pool *record = node_facts(n) ? facts_pool(node_facts(n), pool_id) : NULL;
-	if (own && pool_is_open(own)) {
-		struct pool_stats stats;
-		pool_stats(own->pool, &stats);
+	struct pool_stats stats;
+	if (node_pool_stats(n, pool_id, &stats))
 		return stats.disk_stalled_ns / NS_PER_MS >= HEALTH_DISK_STALL_MS;
-	}
 	return record && member_u64(pool_report(s, record), "disk_stalled_ms") >= HEALTH_DISK_STALL_MS;
 }
 
 struct pool_trouble survey_pool_trouble(const struct survey *s, const struct uuid *pool_id)
 {
 	const struct node *n = s->api->node;
-	const struct node_pool *own = pool_by_id(n, pool_id);
 	const struct fact_pool *record = node_facts(n) ? facts_pool(node_facts(n), pool_id) : NULL;
-	if (own && pool_is_open(own)) {
-		struct pool_stats stats;
-		pool_stats(own->pool, &stats);
+	struct pool_stats stats;
+	if (node_pool_stats(n, pool_id, &stats)) {
 		return (struct pool_trouble){
 			stats.disk_is_failing,
 			pool_space_is_full(stats.total_bytes, stats.free_bytes, stats.reserve_bytes)};
