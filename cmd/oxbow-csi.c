@@ -106,6 +106,7 @@ static void line_print(void *ctx, const struct log_event *event)
 static void on_signal(int number)
 {
 	(void)number;
+	/* NOLINTNEXTLINE(bugprone-signal-handler,cert-sig30-c): it calls only shutdown, poll and clock_gettime */
 	freezer_stop();
 	_exit(0);
 }

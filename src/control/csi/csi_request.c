@@ -178,6 +178,7 @@ static bool word_parse(struct csi_call *c, const Csi__Pair *p, char out[CSI_WORD
 
 static bool parameter_parse(struct csi_call *c, const Csi__Pair *p, struct csi_class *class)
 {
+	assert(p->value); /* protobuf-c gives "" for a missing one */
 	if (strcmp(p->key, "replicas") == 0)
 		return number_parse(c, p, QUANTITY_COUNT, &class->replicas);
 	if (strcmp(p->key, "allow_degraded") == 0) {
