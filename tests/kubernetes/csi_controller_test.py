@@ -112,7 +112,10 @@ def capacity_is_what_can_be_created():
         for none in (capacity(replicas=4), capacity(tags="absent"), capacity("absent"), capacity(how=mode(FILES, READ_WRITE_MANY))):
             expect(none == (0, 0), f"{none}")
         expect(capacity(replicas=4, allow_degraded="true")[1] == large, "a degraded volume")
-        expect_code(it, "INVALID_ARGUMENT", it.controller, "GetCapacity", parameters=pairs(replicas="many"))
+        for wrong in ({"replicas": "many"}, {"locality": "off"}, {"replica": "3"}):
+            expect(capacity(**wrong) == capacity(), f"a claim with {wrong} would never get to CreateVolume's error")
+            expect_code(it, "INVALID_ARGUMENT", it.controller, "CreateVolume", name="wrong", volume_capabilities=[FILES],
+                        parameters=pairs(**wrong))
         expect_code(
             it,
             "RESOURCE_EXHAUSTED",

@@ -165,12 +165,11 @@ CSI_VERB(list_snapshots)
 
 /* ---- capacity ---- */
 
-CSI_VERB(get_capacity)
+static void capacity_report(struct csi_call *c, const Csi__GetCapacityRequest *q, size_t parameter_count,
+			    Csi__GetCapacityResponse *r)
 {
-	const Csi__GetCapacityRequest *q = in;
-	Csi__GetCapacityResponse *r = out;
 	struct csi_class class;
-	if (!csi_class_parse(c, q->parameters, q->n_parameters, &class))
+	if (!csi_class_parse(c, q->parameters, parameter_count, &class))
 		return;
 	r->maximum_volume_size = CSI_NEW(c, amount);
 	/* The provisioner sends a capability without an access mode. */
@@ -196,4 +195,17 @@ CSI_VERB(get_capacity)
 	r->available_capacity = (int64_t)u64_min(csi_number(capacity, "available_bytes"), INT64_MAX);
 	r->maximum_volume_size->value =
 		(int64_t)u64_min(csi_number(capacity, "largest_volume_bytes"), CSI_SIZE_MAX_BYTES);
+}
+
+CSI_VERB(get_capacity)
+{
+	const Csi__GetCapacityRequest *q = in;
+	capacity_report(c, q, q->n_parameters, out);
+	/* Kubernetes shows this call's errors to nobody, and tells the pod that no node has enough space. With the
+	 * default class's capacity it goes on to CreateVolume, whose error is an event on the claim. */
+	if (c->code == CSI_INVALID) {
+		c->code = CSI_OK;
+		c->message[0] = '\0';
+		capacity_report(c, q, 0, out);
+	}
 }
