@@ -151,9 +151,14 @@ static const char *volume_message(struct pass *p, uint32_t index)
 	const char *why = field_text(volume, "status.message"), *advice = field_text(volume, "status.advice");
 	const char *command = field_text(volume, "status.command"), *note = field_text(volume, "status.note");
 	bool has_stop = *why && why[strlen(why) - 1] == '.';
-	return pass_text(p, "%s is %s%s%s%s%s%s%s%s%s%s", volume_label(p, index),
-			 field_text(volume, "health"), *why ? ": " : "", why, has_stop ? "" : ".",
-			 *note ? " " : "", note, *advice ? " " : "", advice, *command ? " " : "", command);
+	const char *message =
+		pass_text(p, "%s is %s%s%s%s", volume_label(p, index), field_text(volume, "health"),
+			  *why ? ": " : "", why, has_stop ? "" : ".");
+	if (*note)
+		message = pass_text(p, "%s %c%s.", message, toupper((unsigned char)*note), note + 1);
+	if (*advice)
+		message = pass_text(p, "%s %s%s%s", message, advice, *command ? ": " : ".", command);
+	return message;
 }
 
 static void volume_publish(struct pass *p, uint32_t index)
