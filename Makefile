@@ -1,6 +1,6 @@
 # The thin way in: everything here is one call to meson, ninja or a script that says what it does.
 .DEFAULT_GOAL := build
-.PHONY: help build deps run check test asan tsan fuzz bench field kubernetes cover soak mutate sim guest kill50 stability crowd compat arm64 lint format docs deb image debtest install uninstall clean
+.PHONY: help build deps run check test asan tsan fuzz bench field lab-parts kubernetes delete50 lab cover soak mutate sim guest kill50 stability crowd compat arm64 lint format docs deb image debtest install uninstall clean
 
 help:               ## list the targets
 	@sed -n 's/^\([a-z0-9]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -51,11 +51,23 @@ field: deps         ## test with failing daemons, networks, disks, metastores an
 	@tests/attach/attach_kernel_test.py killed
 	@tests/daemon/memory_test.py
 
-kubernetes: deps    ## test the CSI driver on a real Kubernetes: ten minutes; needs root and micromamba
+# What the targets with a Kubernetes cluster need.
+lab-parts: deps image
 	@[ -n "$$OXBOW_KUBERNETES" ] || tests/kubernetes/install
 	@scripts/deps kubernetes
+	@scripts/build release --quiet tests/libxstate.so
+	@[ -n "$$OXBOW_GUEST_KERNEL" ] || tests/uml/build
+
+lab: lab-parts      ## start a Kubernetes of three nodes on this machine, to try the Helm chart in; needs root and micromamba
+	@tests/kubernetes/lab up
+
+DELETIONS ?= 50
+delete50: lab-parts ## in such a cluster, delete the storage pod DELETIONS (50) times under a writing pod, with 1 replica and with 3
+	@tests/kubernetes/delete50 --deletions $(DELETIONS)
+
+kubernetes: lab-parts ## in such a cluster, test the Helm chart end to end; then the driver and the host packages: an hour
 	@scripts/build release
-	@tests/guest.py || tests/uml/build
+	@tests/kubernetes/three_nodes_test.py
 	@tests/kubernetes/csi_shared_test.py
 	@tests/kubernetes/csi_many_test.py
 	@tests/kubernetes/csi_sanity_test.py || [ $$? = 77 ]
