@@ -193,7 +193,6 @@ def an_old_deletion_spares_a_new_volume_with_the_same_id():
         start_all(machines)
         other.wait_logged("copy.reap_refused")
         expect("CopiesUnknown" in other.conditions(), "nothing says that the volume is there")
-        expect("degraded" in [p["health"] for p in other.api.call("GET", "/v1/pools")["pools"]], "a pool with orphans is healthy")
         rebuild_meta(other, "db")
         other.io("db", "read -P 2 0 1M")
 

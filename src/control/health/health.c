@@ -96,8 +96,6 @@ struct health_summary health_of_pool(const struct pool_health_facts *f)
 		return (struct health_summary){HEALTH_DEGRADED, "the file system that holds it is full"};
 	if (f->is_full)
 		return (struct health_summary){HEALTH_DEGRADED, "it is full"};
-	if (f->has_orphans)
-		return (struct health_summary){HEALTH_DEGRADED, "it has replicas that the metastore lacks"};
 	return (struct health_summary){HEALTH_HEALTHY, ""};
 }
 

@@ -74,7 +74,6 @@ struct pool_health_facts {
 	bool is_open, disk_is_stalled, disk_is_failing;
 	bool lost_volumes, lost_pages; /* part of its volume list; other metadata */
 	bool is_full, file_system_is_full;
-	bool has_orphans; /* replicas that the metastore lacks, whose clients may be waiting */
 };
 struct health_summary health_of_pool(const struct pool_health_facts *f);
 
