@@ -1,9 +1,10 @@
 #!/usr/bin/python3
-"""A VolumeGroupSnapshot and its changed blocks, through a real kube-apiserver, snapshot-controller, csi-snapshotter and csi-snapshot-metadata.
+"""A VolumeGroupSnapshot and its changed blocks, through a real kube-apiserver, snapshot controller and sidecars.
 
     OXBOW_SIDECARS=FOLDER tests/kubernetes/snapshot_sidecars_test.py
 
-The sidecars are not packaged: build them from github.com/kubernetes-csi into that folder. The CRDs are the Helm chart's, and the daemon keeps its
+The sidecars are not packaged: build them from github.com/kubernetes-csi into that folder.
+The CRDs are the Helm chart's, and the daemon keeps its
 metastore in the API server. No kubelet runs, so the test binds the claims itself.
 """
 import base64
@@ -111,7 +112,8 @@ def a_volume_group_snapshot_is_taken_compared_and_deleted():
         tuesday = group_take(server, "tuesday")
         expect([g["state"] for g in daemon.api.call("GET", "/v1/snapshot-groups")["groups"]] == ["ready"] * 2, "the daemon's groups")
 
-        server.account("default", "backup", [{"apiGroups": ["snapshot.storage.k8s.io"], "resources": ["volumesnapshots"], "verbs": ["get"]}])
+        server.account("default", "backup",
+                       [{"apiGroups": ["snapshot.storage.k8s.io"], "resources": ["volumesnapshots"], "verbs": ["get"]}])
         token = server.kubectl("create", "token", "backup", "--audience=backup").strip()
         base = get(server, "volumesnapshotcontent", monday["db"]["status"]["boundVolumeSnapshotContentName"])["status"]["snapshotHandle"]
         found = backup_ranges(server, it, port, "GetMetadataAllocated", token, "default", monday["db"]["metadata"]["name"])

@@ -131,6 +131,7 @@ struct nodes_state {
 };
 extern struct nodes_state run;
 
+/* NOLINTNEXTLINE(bugprone-macro-parentheses): the argument is a name to declare */
 #define volumes_for_each(v) for (struct volume *v = run.volumes; v < run.volumes + run.volume_count; v++)
 
 static inline uint64_t now_ns(void)

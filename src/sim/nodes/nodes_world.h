@@ -74,6 +74,7 @@ struct world {
 };
 extern struct world w;
 
+/* NOLINTNEXTLINE(bugprone-macro-parentheses): the argument is a name to declare */
 #define machines_for_each(m) for (struct machine *m = w.machines; m < w.machines + w.machine_count; m++)
 
 /* Starts every machine. */
