@@ -127,7 +127,7 @@ kill50: deps        ## kill the daemon KILLS (50) times under a mounted file sys
 	@tests/kill50 --kills $(KILLS)
 
 lint: deps          ## check formatting, includes, symbols and doc links, and run clang-tidy, ruff, mypy and shellcheck
-	@tests/run format 'lint*' includes 'symbols*' docs
+	@OXBOW_LINT_NODES=225000 tests/run format 'lint*' includes 'symbols*' docs
 
 format:             ## format every C file with clang-format-14
 	@tests/check_format --fix
