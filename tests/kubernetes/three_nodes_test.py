@@ -111,7 +111,7 @@ def a_disk_that_holds_something_is_refused_and_a_blank_one_becomes_a_pool(it):
         return SPARE_DISK in said and "ext4" in said
     it.wait(is_reported, "message about the file system on the storage pod", 900, 1)
     expect(it.lab.shell("node-1", f"head -c 8M {SPARE_DISK} | sha256sum") == before, "the disk was written to")
-    it.lab.shell("node-1", f"blkdiscard --force --zeroout {SPARE_DISK}")
+    it.lab.shell("node-1", f"/sbin/blkdiscard --force --zeroout {SPARE_DISK}")
     it.wait(lambda: [p for p in shown(it, "oxbowpools") if p["path"] == SPARE_DISK and p["health"] == "healthy"], "new pool", 900, 1)
 
 
@@ -273,7 +273,9 @@ def volumes_keep_serving_while_the_api_server_is_down(it):
     writer = it.writer("unmanaged", "node-1", it.claim("unmanaged")).writes()
     before, since = it.wait_healthy("unmanaged", 3), len(writer.read().times_ms)
     it.lab.stop("kube-apiserver")
-    writer.writes(600)  # over a minute, in which every lease ends
+    until = time.monotonic() + 60  # every lease ends in that time
+    while time.monotonic() < until:
+        writer.writes()
     it.lab.start("kube-apiserver")
     it.lab.wait_for_api()
     it.writer("later", "node-2", it.claim("later")).writes(limit_s=600)
