@@ -257,9 +257,10 @@ static void replicated_facts(const struct survey *s, const struct js *volume, st
 		replica_add(s, v, &view->pools[i], roles[view->roles[i]]);
 	for (uint32_t i = 0; record && i < v->facts.replica_count; i++)
 		v->facts.replicas[i].pool_is_full |= uuid_equal(&v->pool_ids[i], &record->full_pool_id);
+	bool is_unwatched = told && ((!v->facts.serves && v->facts.wait == WAIT_OTHER) ||
+				     (record && record->state == FACT_ADOPTING));
 	/* A primary that has just taken over has not waited long enough to blame a replica itself. */
-	for (uint32_t i = 0;
-	     told && !v->facts.serves && v->facts.wait == WAIT_OTHER && i < v->facts.replica_count; i++) {
+	for (uint32_t i = 0; is_unwatched && i < v->facts.replica_count; i++) {
 		struct replica_health_facts *r = &v->facts.replicas[i];
 		if (r->role == ROLE_IN_SET && !r->blocks_requests &&
 		    survey_disk_is_stalled(s, &v->pool_ids[i])) {
