@@ -295,6 +295,15 @@ static void all_machines_stop(enum fault_kind kind)
 		fault_begin(m, kind, m == last ? fault_duration_ns() : world_chance(3 * NS_PER_S));
 }
 
+/* A restore that no node witnesses cannot be detected (docs/limits.md). */
+static bool any_machine_is_sound(void)
+{
+	machines_for_each (m)
+		if (m->rt && fault_of(m)->kind == FAULT_NONE)
+			return true;
+	return false;
+}
+
 void fault_inject(void)
 {
 	uint64_t for_ns = fault_duration_ns();
@@ -308,7 +317,7 @@ void fault_inject(void)
 		metastore_flaky_set(true);
 		break;
 	case 4:
-		if (run.was_restored)
+		if (run.was_restored || !any_machine_is_sound())
 			break;
 		metastore_outage("metastore restore", NS_PER_S + for_ns / 4);
 		meta_memory_restore(w.store,
