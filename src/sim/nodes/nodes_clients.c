@@ -56,15 +56,16 @@ static void error_check(const struct volume *v, int err)
 
 /* ---- clients ---- */
 
-/* Mostly to the primary, and sometimes to another node that believes it is. */
+/* Mostly to the primary, and sometimes to another node that believes it is. Never twice in a row: a multipath host tries all its paths. */
 static bool client_connect(struct client *c)
 {
 	struct volume *v = c->v;
 	struct mirror_status status;
 	struct machine *other = machine_random();
 	uint64_t size_bytes = v->size_bytes;
-	if (!path_open(&c->path, engine_status(other, &v->id, &status) ? other : primary_of(v), &v->id,
-		       v->name))
+	struct machine *primary = primary_of(v);
+	c->has_tried_other = !c->has_tried_other && other != primary && engine_status(other, &v->id, &status);
+	if (!path_open(&c->path, c->has_tried_other ? other : primary, &v->id, v->name))
 		return false;
 	/* A deposed primary may tell an old size, but serves no read. */
 	_Alignas(RT_IO_ALIGN) uint64_t block[WORDS];

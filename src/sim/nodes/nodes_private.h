@@ -76,10 +76,11 @@ struct path {
 struct client {
 	struct volume *v;
 	struct path path;
-	uint64_t began_ns;   /* the request that has not succeeded yet; 0: there is none */
-	uint64_t waiting_ns; /* since then it has had no answer at all */
-	uint64_t failed_ns;  /* its first error; 0: none */
-	int err;	     /* its last answer */
+	uint64_t began_ns;    /* the request that has not succeeded yet; 0: there is none */
+	uint64_t waiting_ns;  /* since then it has had no answer at all */
+	uint64_t failed_ns;   /* its first error; 0: none */
+	int err;	      /* its last answer */
+	bool has_tried_other; /* its last connection was to a node that is not the primary */
 };
 
 /* The version of each cell lies between these. */
