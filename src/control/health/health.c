@@ -183,6 +183,7 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 		t.full += h.states[i] == REPLICA_IN_SYNC && r->pool_is_full;
 		t.failing += h.states[i] == REPLICA_IN_SYNC && r->disk_is_failing;
 		t.needed += r->is_needed;
+		/* A replica on a dead node is reported as offline instead, but only once its session has ended. */
 		t.blocking +=
 			r->blocks_requests && (r->contact != CONTACT_UNREACHABLE || r->link == LINK_OPEN);
 		if (h.states[i] == REPLICA_REBUILDING) {

@@ -200,6 +200,26 @@ static void explain_trouble(const struct volume_health_facts *f, const struct vo
 	}
 }
 
+static void explain_starting(const struct volume_health_facts *f, struct health_explanation *out)
+{
+	/* A replica that is silent is named before one that failed, which shows as offline anyway. */
+	const struct replica_health_facts *awaited = NULL;
+	bool has_asked = false;
+	for (const struct replica_health_facts *r = f->replicas; r < f->replicas + f->replica_count; r++) {
+		has_asked |= r->link != LINK_NOT_REPORTED;
+		if (r->role == ROLE_IN_SET &&
+		    (r->link == LINK_NOT_REPORTED || (r->link == LINK_LOST && !awaited)))
+			awaited = r;
+	}
+	if (*f->error)
+		PUT(out->message, "its primary, %s, cannot start it: %.150s", f->primary, f->error);
+	else if (has_asked && awaited)
+		PUT(out->message, "its primary, %s, is starting it, and %s/%s has not answered yet",
+		    f->primary, awaited->node, awaited->pool);
+	else
+		PUT(out->message, "its primary, %s, is starting it", f->primary);
+}
+
 void health_explain(const struct volume_health_facts *f, const struct volume_health *h, enum health_next next,
 		    const char *next_node, struct health_explanation *out)
 {
@@ -287,10 +307,7 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		break;
 	}
 	case WHY_STARTING:
-		if (*f->error)
-			PUT(out->message, "its primary, %s, cannot start it: %.150s", f->primary, f->error);
-		else
-			PUT(out->message, "its primary, %s, is starting it", f->primary);
+		explain_starting(f, out);
 		break;
 	case WHY_TOO_FEW_REPLICAS:
 		explain_too_few(f, h, next, out);

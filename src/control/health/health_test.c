@@ -72,6 +72,9 @@ TEST(a_replica_that_is_slow_or_stalls_is_named)
 	f.replicas[2].blocks_requests = true;
 	CHECK(is(&f, HEALTH_UNAVAILABLE, WHY_REPLICA_STALLED) &&
 	      advises(&f, NEXT_NOTHING, "oxbow pool show p2"));
+	f.replicas[2].contact = CONTACT_UNREACHABLE; /* and the primary still has a session with it */
+	CHECK(is(&f, HEALTH_UNAVAILABLE, WHY_REPLICA_STALLED));
+	f.replicas[2].contact = CONTACT_RESPONDS;
 	f.replicas[2].blocks_requests = false;
 	f.replicas[2].role = ROLE_OUT_OF_SET;
 	CHECK(is(&f, HEALTH_DEGRADED, WHY_TOO_FEW_REPLICAS));
@@ -143,8 +146,14 @@ TEST(old_data_is_unavailable_while_a_replica_may_return_and_faulted_otherwise)
 	f.serves = false;
 	f.replica_count = 2;
 	CHECK(is(&f, HEALTH_UNAVAILABLE, WHY_STARTING));
+	f.replicas[1].link = LINK_NOT_REPORTED;
+	CHECK(strstr(explained(&f, NEXT_NOTHING).message, "n1/p1 has not answered yet"));
+	f.replicas[0].link = LINK_NOT_REPORTED; /* the primary may not have asked any */
+	CHECK(!strstr(explained(&f, NEXT_NOTHING).message, "answered"));
+	f.replicas[0].link = LINK_OPEN;
 	lose(&f, 1, ROLE_IN_SET);
 	CHECK(is(&f, HEALTH_UNAVAILABLE, WHY_STARTING) && advises(&f, NEXT_NOTHING, ""));
+	CHECK(strstr(explained(&f, NEXT_NOTHING).message, "n1/p1 has not answered yet"));
 	f.wait = WAIT_CHANGE;
 	CHECK(is(&f, HEALTH_DEGRADED, WHY_TOO_FEW_REPLICAS));
 	f.wait = WAIT_POWER_LOSS;

@@ -74,6 +74,25 @@ static bool replicas_are_to_blame(const struct js *status, const struct machine 
 	return any;
 }
 
+/* The request was refused for lack of space, or its primary holds it back until a merge frees some and has nothing else to wait for. */
+static bool lacks_space(const struct client *c)
+{
+	struct mirror_status s;
+	if (c->err)
+		return c->err == OXE_NOSPC;
+	if (!c->path.m || !engine_status(c->path.m, &c->v->id, &s) || s.waits || s.doing != MIRROR_WAIT ||
+	    s.awaited)
+		return false;
+	for (uint32_t i = 0; i < s.copy_count; i++) {
+		const struct machine *m = machine_of_pool(&s.copies[i].pool_id);
+		if (s.copies[i].role != VIEW_ABSENT &&
+		    (!m || link_is_impaired(c->path.m, m) ||
+		     (fault_of(m)->kind && fault_of(m)->kind != FAULT_FULL_POOL)))
+			return false;
+	}
+	return true;
+}
+
 static bool is_true_cause(const struct probe *p, const struct js *volume)
 {
 	const struct js *status = js_get(volume, "status");
@@ -83,11 +102,11 @@ static bool is_true_cause(const struct probe *p, const struct js *volume)
 	if (!primary)
 		return false;
 	if (strstr(message, " is full"))
-		return named && fault_of(named)->has_filler && p->client->err == OXE_NOSPC;
+		return named && fault_of(named)->has_filler && lacks_space(p->client);
 	if (strcmp(reason, "PrimaryUnreachable") == 0 || strcmp(reason, "NotKnown") == 0)
 		return has_had_fault(primary) || link_is_impaired(primary, p->observer);
-	if (strcmp(reason, "Starting") == 0) /* and OxbowRestartsOften fires */
-		return fault_of(primary)->kind == FAULT_CRASH_LOOP;
+	if (strcmp(reason, "Starting") == 0) /* for a crash loop, OxbowRestartsOften fires */
+		return fault_of(primary)->kind == FAULT_CRASH_LOOP || is_to_blame(named, primary);
 	if (strcmp(reason, "PoolNotOpen") == 0)
 		return has_had_fault(primary);
 	if (strcmp(reason, "MetastoreUnreachable") == 0)
@@ -151,8 +170,7 @@ static bool volume_is_explained(struct probe *p)
 	    metrics_have(p->metrics, sample, "health=\"faulted\"} 1") ||
 	    metrics_have(p->metrics, sample, "health=\"unknown\"} 1"))
 		return true;
-	if (p->client->err == OXE_NOSPC &&
-	    metrics_have(p->metrics, "oxbow_pool_health{", "\"degraded\"} 1") &&
+	if (lacks_space(p->client) && metrics_have(p->metrics, "oxbow_pool_health{", "\"degraded\"} 1") &&
 	    !metrics_have(p->metrics, sample, "health=\"healthy\"} 1"))
 		return true;
 	return complain(p, "no alert fires on oxbow_volume_health");
