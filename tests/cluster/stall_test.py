@@ -111,7 +111,8 @@ def a_daemon_that_cannot_finish_exiting_closes_its_connections():
         with cluster(0) as (nodes, hung):
             cluster_test.volume_make(nodes[0])
             with hung():
-                reader = subprocess.Popen(["qemu-io", "-f", "raw", nodes[0].uri("db")], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+                reader = subprocess.Popen(["qemu-io", "-f", "raw", nodes[0].uri("db")],
+                                          stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
                 reader.stdin.write("write 0 64k\n")
                 reader.stdin.flush()
                 expect("wrote" in reader.stdout.readline(), "the write was not acknowledged without the hung disk")
