@@ -105,6 +105,8 @@ def wrong_values_are_refused_by_name():
     for values, said in (
         ({"kubeletdir": "/x"}, "kubeletdir"),
         ({"dataDir": "oxbow"}, "dataDir"),
+        ({"podFailOver": "5s"}, "podFailOver"),
+        ({"storageClass": {"parameters": {"numberOfReplicas": 2}}}, "numberOfReplicas"),
         ({"network": {"cidr": "10.1.0.0"}}, "cidr"),
         ({"storageClass": {"replicas": 0}}, "replicas"),
         ({"pools": [{"name": "a", "disk": "sdb"}]}, "disk"),
