@@ -185,7 +185,7 @@ static const struct column volume_details[] = {
 };
 
 /* A line a host, never its secret. */
-static struct js *hosts_as_text(const struct js *hosts)
+static struct js *hosts_as_text(const struct js *hosts, bool requires_listing)
 {
 	struct js *lines = js_array();
 	for (size_t i = 0; i < js_length(hosts); i++) {
@@ -199,7 +199,7 @@ static struct js *hosts_as_text(const struct js *hosts)
 		text_free(&line);
 	}
 	if (js_length(hosts) == 0)
-		js_push_text(lines, "any");
+		js_push_text(lines, requires_listing ? "none" : "any");
 	return lines;
 }
 
@@ -256,6 +256,7 @@ static void volume_add_nvme(struct cli *cli, struct js *volume)
 	    (strcmp(health, "unavailable") == 0 || strcmp(health, "unknown") == 0))
 		return;
 	struct answer a = get_or_not(cli, "/v1/nvme?volume=", id, "");
+	bool requires_listing = a.status == 200 && js_true(js_get(a.body, "requires_listing"));
 	if (a.status == 200)
 		js_set(volume, "connected", connected_as_text(js_get(a.body, "associations")));
 	answer_free(&a);
@@ -274,7 +275,8 @@ static void volume_add_nvme(struct cli *cli, struct js *volume)
 	if (is_unreachable)
 		return;
 	a = get_or_not(cli, "/v1/volumes/", id, "/hosts");
-	struct js *lines = a.status == 200 ? hosts_as_text(js_get(a.body, "hosts")) : js_array();
+	struct js *lines =
+		a.status == 200 ? hosts_as_text(js_get(a.body, "hosts"), requires_listing) : js_array();
 	if (a.status != 200 && a.status != 503)
 		js_push_text(
 			lines,
