@@ -409,10 +409,7 @@ static bool lacks_members(const struct mirror *m)
 void mirror_status(const struct mirror *m, struct mirror_status *out)
 {
 	struct replica_regions noted = mirror_regions_at_risk(m);
-	/* While one change of the view is in doubt, a replica that holds requests up cannot be removed. */
-	bool needs_metastore = m->asking_since_ns && mirror_stall_waited_ns(m) >= m->stall_ns &&
-			       rt_now_ns(m->rt) - m->asking_since_ns >= m->stall_ns / 2;
-	bool waits = !m->serves || lacks_members(m) || needs_metastore;
+	bool waits = !m->serves || lacks_members(m);
 	*out = (struct mirror_status){.serves = m->serves,
 				      .waits = waits,
 				      .was_fenced = m->was_fenced,

@@ -96,11 +96,22 @@ static void scrub_from_engine(const struct mirror *m, struct node_scrub_info *ou
 	free(s);
 }
 
+#define METASTORE_SLOW_NS (2 * NS_PER_S)
+
+/* While one change of the replica set is in doubt, a replica that holds requests up cannot be removed. */
+static bool removal_is_held_up(const struct mirror_status *s)
+{
+	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++)
+		if (c->role != VIEW_ABSENT && (c->session != MIRROR_OPEN || c->blocked_ns))
+			return s->metastore_wait_ns >= METASTORE_SLOW_NS;
+	return false;
+}
+
 static void info_from_engine(struct node *n, const struct mirrored *v, struct node_mirror_info *out)
 {
 	struct mirror_status s;
 	mirror_status(v->mirror, &s);
-	out->serves = !s.waits;
+	out->serves = !s.waits && !removal_is_held_up(&s);
 	out->doing = mirror_todo_name(s.doing);
 	out->epoch = s.epoch;
 	out->intent_count = s.intent_count;
@@ -231,8 +242,6 @@ static bool members_are_empty(const struct mirror_status *s)
 			return false;
 	return s->copy_count > 0;
 }
-
-#define METASTORE_SLOW_NS (2 * NS_PER_S)
 
 /* V9: for whom. */
 static void waiting_describe(const struct node *n, const struct mirrored *v, struct node_mirror_info *out)
