@@ -5,16 +5,21 @@
 
 The simulator checks the time limit, and `make bench` measures the pause.
 """
+import contextlib
 import os
 import signal
+import sqlite3
 import sys
+import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import cluster_test, manager_test, mirror_test  # noqa: E402
-from cluster.etcd_test import options_of  # noqa: E402
+from cluster.etcd_test import cluster_init, options_of  # noqa: E402
 from etcd import etcd_running  # noqa: E402
 from harness import expect, run_tests, wait_until  # noqa: E402
+
+SILENCE_S = 17  # the default fail-over time, less the heartbeat's
 
 
 def logged(nodes, event):
@@ -60,10 +65,30 @@ def a_primary_that_lacks_only_etcd_is_named_and_waited_for():
         mirror_test.qemu_io(successor, "read -P 1 0 1M")
 
 
+def a_node_that_is_slow_to_follow_the_move_to_etcd_gets_the_full_wait():
+    with etcd_running() as etcd, cluster_test.cluster() as (directory, nodes):
+        wait_until(lambda: manager_test.all_are_alive(nodes), "heartbeat of all nodes")
+        cluster_test.volume_make(nodes[0])
+        cluster_test.wait_healthy(nodes[0])
+        with contextlib.closing(sqlite3.connect(f"{directory}/metastore.db", timeout=30)) as metastore:
+            metastore.execute("BEGIN IMMEDIATE")  # frozen with the file's lock, the node would block the move
+            nodes[0].process.send_signal(signal.SIGSTOP)
+            os.waitpid(nodes[0].process.pid, os.WUNTRACED)
+        try:
+            began = time.monotonic()
+            cluster_init(nodes[1], etcd)
+            wait_until(lambda: logged(nodes[1:], "node.probe_unanswered"), "an unanswered probe", 60)
+            manager_test.wait_home(nodes, nodes[0], limit_s=90)
+            expect(time.monotonic() - began > SILENCE_S, "the probe ended the wait for a node that could not yet answer it")
+        finally:
+            nodes[0].kill()
+
+
 TESTS = [
     a_killed_primary_is_replaced_early,
     a_frozen_primary_is_replaced_early,
     a_primary_that_lacks_only_etcd_is_named_and_waited_for,
+    a_node_that_is_slow_to_follow_the_move_to_etcd_gets_the_full_wait,
 ]
 
 if __name__ == "__main__":

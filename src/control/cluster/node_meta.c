@@ -163,6 +163,15 @@ static void share_begin(struct node *n)
 	node_alive_start(n);
 }
 
+static void move_note(struct node *n)
+{
+	struct node_cluster now;
+	node_cluster_look(n, &now);
+	if (n->meta->is_known && !uuid_equal(&now.id, &n->meta->cluster_id))
+		n->meta->moved_ns = rt_now_ns(n->options.rt);
+	n->meta->cluster_id = now.id;
+}
+
 static int metastore_use(struct node *n, char words[NODE_META_WHY])
 {
 	struct meta *m;
@@ -172,6 +181,7 @@ static int metastore_use(struct node *n, char words[NODE_META_WHY])
 		return err;
 	n->meta->client = m;
 	n->meta->opens++;
+	move_note(n);
 	share_begin(n);
 	err = follow(n, m);
 	node_meta_words(n, words);

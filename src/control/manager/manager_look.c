@@ -385,6 +385,10 @@ uint64_t manager_look(struct manager *m)
 	m->stats.looks++;
 	if (!facts)
 		return rt_now_ns(rt) + AWAY_NS;
+	/* A node that has not yet followed a move to etcd has no heartbeat there, and lacks the secret with which it is probed. */
+	uint64_t moved_ns = node_meta_moved_ns(m->node);
+	if (moved_ns)
+		m->options.probes_count_from_ns = moved_ns + m->options.fail_over_ns;
 	picture_make(&p, &m->options, facts, node_id(m->node), rt_now_exact_ns(rt));
 	see(m, &p, is_all || facts->change_of_table > m->seen);
 	m->seen = facts->changes;

@@ -65,8 +65,9 @@ struct manager_facts {
 	bool home_lives, home_must_go;
 	uint64_t home_silent_ns; /* since then, if it does not live */
 	enum probe_result home_probe;
-	uint64_t probes_count_from_ns; /* before, other nodes may be starting with this one */
-	uint32_t homes_lost;	       /* in a row, and not long ago */
+	uint64_t
+		probes_count_from_ns; /* before, other nodes may be starting, or moving to etcd, with this one */
+	uint32_t homes_lost;	      /* in a row, and not long ago */
 	uint32_t home_starts,
 		starts_max;   /* of a primary that keeps restarting, else 0; and at how many it is replaced */
 	uint32_t crash_loops; /* that it was moved out of lately */

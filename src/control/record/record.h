@@ -23,6 +23,8 @@ struct node_meta {
 	uint64_t revision, opens; /* of the facts; how often it was opened */
 	uint64_t shift;		  /* by which `revision` exceeds the store's own (meta_guard.h) */
 	uint64_t rewinds;	  /* how often `revision` went back */
+	struct uuid cluster_id;	  /* whose store was opened last; nil: a file, or what --metastore names */
+	uint64_t moved_ns;	  /* when it last became another cluster's; 0: never */
 	struct meta_fault fault;  /* the last that was logged; it outlives a client */
 	uint32_t failures;	  /* in a row */
 	struct waitq changed, facts_changed;
@@ -106,6 +108,8 @@ bool mirrored_has_copy(const struct node *n, const struct uuid *volume_id, const
 bool node_lacks_address(const struct node *n, const struct fact_node *other);
 /* Unless a fail-over time was given, a node that has no heartbeat and does not answer is not waited for. */
 bool node_fails_over_early(const struct node *n);
+/* When this node followed its records to a cluster's etcd; 0: not since it started. */
+uint64_t node_meta_moved_ns(const struct node *n);
 /* The lifetime of a heartbeat: 3 s, or half of a given fail-over time. */
 uint32_t node_heartbeat_ttl_s(const struct node *n);
 

@@ -55,6 +55,11 @@ bool node_fails_over_early(const struct node *n)
 	return n->fails_over_early;
 }
 
+uint64_t node_meta_moved_ns(const struct node *n)
+{
+	return n->meta->moved_ns;
+}
+
 uint32_t node_heartbeat_ttl_s(const struct node *n)
 {
 	if (n->fails_over_early)
