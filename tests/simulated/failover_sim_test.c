@@ -316,6 +316,24 @@ TEST(a_volume_whose_replicas_all_moved_after_the_backup_finds_them)
 	story_run(moved_replicas_story, 2);
 }
 
+static void deleted_volume_story(void)
+{
+	uint64_t backup = volume_make("a,b,c");
+	machine_kill(c, 0);
+	CHECK_EQ(world_call_end(world_call_begin(a, "DELETE", "/v1/volumes/v", NULL), UINT64_MAX, NULL), 204);
+	AWAIT(SETTLE_NS, !has_replica(a) && !has_replica(b));
+	restore(backup);
+	AWAIT(SETTLE_NS, status_on(a).copy_count && status_on(a).copies[1].is_empty);
+	machine_start(c);
+	AWAIT(SETTLE_NS, in_sync_on(a) == 3);
+	CHECK_EQ(io_within(SETTLE_NS, 0), 1);
+}
+
+TEST(in_sync_replicas_that_are_gone_from_their_pools_are_rebuilt_from_the_one_that_is_left)
+{
+	story_run(deleted_volume_story, 1);
+}
+
 /* The backup has b as offline. a is then deleted, or its disk goes back to before the backup. */
 static void rejoined_replica_story(void)
 {

@@ -26,7 +26,8 @@ static void copy_left(struct mirror *m, struct copy *c, enum view_role role_befo
 	mirror_stall_left(c);
 	c->failed = 0;
 	c->has_chain = c->was_grafted = false;
-	if (c->session == MIRROR_STALE)
+	/* A replica that is gone from its pool is created by an open, and only once it is out of the set. */
+	if (c->session == MIRROR_STALE || (c->session == MIRROR_OPEN && !c->state.exists))
 		mirror_copy_open_again(c);
 	mirror_absence_begin(c);
 }
