@@ -246,11 +246,8 @@ static void life_fiber(void *arg)
 	struct mirror *m = arg;
 	while (!m->closing) {
 		struct mirror_facts facts;
-		if (m->wanted_since_ns && can_be_asked(m)) {
-			m->connect_began_ns = m->wanted_since_ns;
-			m->connect_ended_ns = rt_now_ns(m->rt);
-			m->wanted_since_ns = 0;
-		}
+		if (m->wanted_since_ns && can_be_asked(m))
+			mirror_stall_connected(m);
 		uint64_t review_ns = mirror_witnesses_review(m);
 		mirror_facts_gather(m, &facts);
 		others_tell(m, &facts);

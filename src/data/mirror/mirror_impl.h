@@ -451,6 +451,8 @@ void mirror_stall_init(struct mirror *m);
 void mirror_stall_watch(struct mirror *m);
 /* How long a client may have waited by now, including a wait to connect that has just ended. */
 uint64_t mirror_stall_waited_ns(const struct mirror *m);
+/* Ends the wait of the clients that could not connect. */
+void mirror_stall_connected(struct mirror *m);
 void mirror_wait_begin(struct mirror *m, struct client_wait *w);
 static inline int mirror_wait_end(struct client_wait *w, int err)
 {

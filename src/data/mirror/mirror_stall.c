@@ -58,6 +58,18 @@ static uint64_t waited_ns(const struct mirror *m)
 	return now_ns - since_ns;
 }
 
+void mirror_stall_connected(struct mirror *m)
+{
+	uint64_t now_ns = rt_now_ns(m->rt);
+	/* A host connects several queues. A short wait for the second must not hide a long one for the first. */
+	if (now_ns >= m->connect_ended_ns + RECONNECT_NS ||
+	    now_ns - m->wanted_since_ns >= m->connect_ended_ns - m->connect_began_ns) {
+		m->connect_began_ns = m->wanted_since_ns;
+		m->connect_ended_ns = now_ns;
+	}
+	m->wanted_since_ns = 0;
+}
+
 uint64_t mirror_stall_waited_ns(const struct mirror *m)
 {
 	uint64_t now_ns = rt_now_ns(m->rt), wait_ns = waited_ns(m);
