@@ -243,6 +243,26 @@ TEST(volume_show_names_a_full_pool_at_once)
 	scenario_run(full_pool_main);
 }
 
+static void full_pool_in_outage_main(void *arg)
+{
+	(void)arg;
+	volume_create_on_a("\"copies\":\"b\"");
+	fiber_sleep(NS_PER_S);
+	meta_memory_outage(w.store, 600 * NS_PER_S);
+	machine_kill(b, 0);
+	machine_start(b); /* without the records, it answers no question about its pool */
+	writer_start(a, 0);
+	writer_await_error();
+	CHECK_EQ(writer.err, OXE_NOSPC);
+	CHECK(says(c, WHY, "pool b/b is full"));
+	w.is_done = true;
+}
+
+TEST(a_full_pool_is_named_although_its_node_started_without_the_metastore)
+{
+	scenario_run(full_pool_in_outage_main);
+}
+
 static void disk_returns_main(void *arg)
 {
 	(void)arg;

@@ -173,6 +173,7 @@ static struct js *show_copy(const struct node_copy_info *c)
 	js_set_u64(o, "joins_failed", c->joins_failed);
 	js_set_text(o, "trouble", c->trouble);
 	js_set_bool(o, "blocks_requests", c->blocks_requests);
+	js_set_bool(o, "is_full", c->is_full);
 	js_set_bool(o, "is_stale", c->is_stale);
 	js_set_bool(o, "is_ahead", c->is_ahead);
 	js_set_bool(o, "is_needed", c->is_needed);

@@ -27,7 +27,7 @@ static bool is_whole(const struct node_volume *v)
 	for (uint32_t i = 0; i < m->copy_count; i++)
 		whole &= strcmp(m->copies[i].role, "member") == 0 &&
 			 strcmp(m->copies[i].session, "open") == 0 && !m->copies[i].last_err &&
-			 !*m->copies[i].trouble;
+			 !*m->copies[i].trouble && !m->copies[i].is_full;
 	return whole;
 }
 
@@ -172,6 +172,7 @@ static void replicas_from_primary(const struct survey *s, struct subject *v, con
 		}
 		r->has_trouble = *member_text(copy, "trouble");
 		r->blocks_requests = js_true(js_get(copy, "blocks_requests"));
+		r->pool_is_full |= js_true(js_get(copy, "is_full"));
 		r->is_needed = js_true(js_get(copy, "is_needed"));
 		r->done_bytes = member_u64(copy, "fill_done_bytes");
 		r->total_bytes = member_u64(copy, "fill_total_bytes");

@@ -312,6 +312,8 @@ OX_CHECKED int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_
 /* For struct mirror_options. */
 void mirrored_pool_space(void *node, const struct uuid *pool_id, struct mirror_pool_space *out);
 bool mirrored_others_recover_in(void *node, const struct uuid *pool_id, const struct uuid *volume_id);
+/* Has this in-sync replica refused a client's write for lack of space in the last seconds? */
+bool mirrored_has_just_refused(const struct node *n, const struct mirror_copy_status *c);
 /* Updates used_bytes and full_pool_id in the record. False: there was no need, and it did not suspend. */
 bool mirrored_usage_record(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s);
 

@@ -174,6 +174,7 @@ static void info_from_engine(struct node *n, const struct mirrored *v, struct no
 	for (uint32_t i = 0; i < s.copy_count; i++) {
 		copy_describe(n, &v->id, &s.copies[i].pool_id, &out->copies[i]);
 		copy_from_engine(&s.copies[i], &out->copies[i]);
+		out->copies[i].is_full = mirrored_has_just_refused(n, &s.copies[i]);
 	}
 	out->copy_count = s.copy_count;
 	scrub_from_engine(v->mirror, &out->scrub);

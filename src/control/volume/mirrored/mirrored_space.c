@@ -44,6 +44,11 @@ bool mirrored_others_recover_in(void *node, const struct uuid *pool_id, const st
 	return false;
 }
 
+bool mirrored_has_just_refused(const struct node *n, const struct mirror_copy_status *c)
+{
+	return c->role == VIEW_MEMBER && c->full_ns && rt_now_ns(n->options.rt) - c->full_ns < FULL_NS;
+}
+
 struct usage {
 	uint64_t used_bytes;
 	struct uuid full_pool_id;
@@ -60,7 +65,7 @@ static struct usage usage_of(const struct mirrored *v, const struct fact_volume 
 		if (c->role != VIEW_MEMBER || !c->full_ns)
 			continue;
 		const struct fact_pool *p = facts_pool(&n->meta->facts, &c->pool_id);
-		bool is_full = rt_now_ns(n->options.rt) - c->full_ns < FULL_NS ||
+		bool is_full = mirrored_has_just_refused(n, c) ||
 			       (p && p->is_full && uuid_equal(&f->full_pool_id, &c->pool_id));
 		/* One that is no longer placed is being replaced already. */
 		if (is_full && (uuid_is_nil(&u.full_pool_id) || !fact_is_placed(f, &u.full_pool_id)))
