@@ -169,6 +169,21 @@ static bool answer_is_true(struct probe *p, const char *command, const struct js
 			json_text(status, "reason"), json_text(status, "message"));
 }
 
+/* Prometheus scrapes every node. One that started without the metastore tells only its own scrape about its pool. */
+static bool pool_alert_fires(const struct probe *p)
+{
+	bool fires = metrics_have(p->metrics, "oxbow_pool_health{", "\"degraded\"} 1");
+	machines_for_each (m) {
+		char *metrics;
+		if (fires || !m->rt || !fault_of(m)->has_filler || node_facts(m->node))
+			continue;
+		world_call_end(world_call_begin(m, "GET", "/metrics", NULL), now_ns() + CANDOUR_NS, &metrics);
+		fires = metrics_have(metrics, "oxbow_pool_health{", "\"degraded\"} 1");
+		free(metrics);
+	}
+	return fires;
+}
+
 static bool volume_is_explained(struct probe *p)
 {
 	const struct volume *v = p->client->v;
@@ -196,8 +211,8 @@ static bool volume_is_explained(struct probe *p)
 	    metrics_have(p->metrics, sample, "health=\"faulted\"} 1") ||
 	    metrics_have(p->metrics, sample, "health=\"unknown\"} 1"))
 		return true;
-	if (lacks_space(p->client) && metrics_have(p->metrics, "oxbow_pool_health{", "\"degraded\"} 1") &&
-	    !metrics_have(p->metrics, sample, "health=\"healthy\"} 1"))
+	if (lacks_space(p->client) && !metrics_have(p->metrics, sample, "health=\"healthy\"} 1") &&
+	    pool_alert_fires(p))
 		return true;
 	return complain(p, "no alert fires on oxbow_volume_health");
 }

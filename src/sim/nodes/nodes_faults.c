@@ -146,10 +146,11 @@ void fault_begin(struct machine *m, enum fault_kind kind, uint64_t for_ns)
 		break;
 	case FAULT_POWER_LOSS:
 		machine_power_cut(m, for_ns);
-		f->has_lost_cache = true;
+		f->cache_lost_ns = now_ns();
 		break;
 	case FAULT_SHUTDOWN:
-		f->has_lost_cache |= !m->is_ready || now_ns() < f->sound_since_ns + NS_PER_S;
+		if (!m->is_ready || now_ns() < f->sound_since_ns + NS_PER_S)
+			f->cache_lost_ns = now_ns();
 		machine_shut_down(m);
 		break;
 	case FAULT_PAUSE:
@@ -172,7 +173,8 @@ void fault_begin(struct machine *m, enum fault_kind kind, uint64_t for_ns)
 		break;
 	case FAULT_FAILING_DISK:
 		disk->read_error_one_in = disk->write_error_one_in = disk->flush_error_one_in = 1;
-		f->has_lost_cache = f->awaits_pool = run.has_failed_disk = true;
+		f->cache_lost_ns = now_ns();
+		f->awaits_pool = run.has_failed_disk = true;
 		break;
 	case FAULT_FULL_POOL:
 		f->has_filler = run.has_filled_pool = true;
@@ -205,8 +207,12 @@ static void fault_end(struct machine *m)
 		f->metastore_since_ns = now_ns() + LOST_CALL_NS;
 	if (f->kind == FAULT_CUT || f->kind == FAULT_ISOLATION)
 		links_set(m, sim_net_heal);
-	f->has_lost_cache |= f->kind == FAULT_SHUTDOWN && !m->was_shut_down;
+	if (f->kind == FAULT_SHUTDOWN && !m->was_shut_down)
+		f->cache_lost_ns = now_ns();
 	f->kind = FAULT_NONE;
+	machines_for_each (other) /* two faults may have cut the same link */
+		if (fault_of(other)->kind == FAULT_CUT || fault_of(other)->kind == FAULT_ISOLATION)
+			links_set(other, sim_net_cut);
 	run.fault_changes++;
 	disk->stall_one_in = disk->read_error_one_in = disk->write_error_one_in = disk->flush_error_one_in =
 		0;

@@ -60,7 +60,7 @@ struct fault {
 	uint64_t metastore_since_ns; /* the same for its link to the metastore */
 	uint64_t reachable_since_ns; /* the same for those that keep other nodes from its pool, */
 	uint64_t links_since_ns;     /* and those that impair its links and leave it the metastore */
-	bool has_lost_cache;	     /* ever: its replicas may rightly be thought to lack writes */
+	uint64_t cache_lost_ns;	     /* last; 0: never. Its replicas may rightly be thought to lack writes */
 	bool awaits_pool;	     /* its disk failed, and the pool has not been open since */
 	bool has_filler;	     /* its pool may be full */
 	uint32_t fillers;	     /* created so far */
@@ -120,6 +120,7 @@ struct volume {
 	/* nodes_progress.c */
 	const struct machine *primary;
 	uint64_t primary_starts, servable_since_ns;
+	uint64_t served_ns; /* when a primary last served with no replica that may lack writes */
 	bool is_failing_over;
 
 	bool is_probed; /* nodes_candour.c */

@@ -27,14 +27,30 @@ static bool is_dead(const struct machine *m)
 
 /* V3: a replica that lost its cache is not known to hold every write. That is believed only of a machine that did.
  * V14: a restored metastore may name a replica that has been deleted. */
-static bool may_lack_writes(const struct mirror_status *s, const struct uuid *pool_id,
+static bool may_lack_writes(const struct volume *v, const struct mirror_status *s, const struct uuid *pool_id,
 			    const struct machine *m)
 {
-	for (uint32_t i = 0; i < s->copy_count; i++)
-		if (uuid_equal(&s->copies[i].pool_id, pool_id))
-			return (s->copies[i].may_lack && fault_of(m)->has_lost_cache) ||
-			       (s->copies[i].is_empty && run.was_restored);
+	uint64_t lost_ns = fault_of(m)->cache_lost_ns;
+	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++) {
+		if (!uuid_equal(&c->pool_id, pool_id))
+			continue;
+		/* A primary that has never reached it cannot tell, and nobody has resynced it since. */
+		bool is_unseen = c->session == MIRROR_NEVER && lost_ns > v->served_ns;
+		return (c->may_lack && lost_ns) || is_unseen || (c->is_empty && run.was_restored);
+	}
 	return false;
+}
+
+static void served_note(struct volume *v)
+{
+	struct mirror_status s;
+	const struct machine *primary = primary_of(v);
+	bool is_whole = primary && engine_status(primary, &v->id, &s) && s.serves;
+	for (uint32_t i = 0; is_whole && i < s.copy_count; i++)
+		is_whole = s.copies[i].role != VIEW_MEMBER ||
+			   (s.copies[i].session == MIRROR_OPEN && !s.copies[i].may_lack);
+	if (is_whole)
+		v->served_ns = now_ns();
 }
 
 static bool is_servable(const struct volume *v, const struct machine *primary)
@@ -63,7 +79,7 @@ static bool is_servable(const struct volume *v, const struct machine *primary)
 		if (view->roles[i] != VIEW_MEMBER || !m || !is_sound(m))
 			continue;
 		bool must_take_over = v->is_failing_over || link_is_impaired(primary, m);
-		if ((!must_take_over || has_metastore(m)) && !may_lack_writes(&s, &view->pools[i], m))
+		if ((!must_take_over || has_metastore(m)) && !may_lack_writes(v, &s, &view->pools[i], m))
 			return true;
 	}
 	return false;
@@ -72,6 +88,7 @@ static bool is_servable(const struct volume *v, const struct machine *primary)
 void progress_check(struct volume *v)
 {
 	uint64_t waiting_ns = UINT64_MAX;
+	served_note(v);
 	for (const struct client *c = v->clients; c < v->clients + CLIENTS; c++)
 		if (c->began_ns)
 			waiting_ns = u64_min(waiting_ns, c->waiting_ns);

@@ -122,6 +122,10 @@ static void log_take(void *ctx, const struct log_event *event)
 	run.engine_starts += strcmp(event->event, "volume.engine_started") == 0;
 	if (speaker)
 		set_change_take(speaker, event);
+	/* A restore can remove a record that was too short-lived for primary_of() to see. */
+	if (strcmp(event->event, "volume.engine_started") == 0)
+		volumes_for_each (v)
+			v->was_replicated |= uuid_equal(&v->id, event_id(event, "volume"));
 	/* Only warnings and errors, because formatting every event would be a large part of a seed's cost. */
 	if (speaker && event->level >= LOG_LEVEL_WARN)
 		events_add(speaker->events, rt_wall_ns(speaker->rt), event);
