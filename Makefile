@@ -1,6 +1,6 @@
 # The thin way in: everything here is one call to meson, ninja or a script that says what it does.
 .DEFAULT_GOAL := build
-.PHONY: help build deps run check test asan tsan fuzz bench field lab-parts kubernetes delete50 lab cover soak mutate sim guest kill50 stability crowd compat backups arm64 lint format docs deb image debtest install uninstall clean
+.PHONY: help build deps run check test test-all asan tsan fuzz bench field lab-parts kubernetes delete50 lab cover soak mutate sim guest kill50 stability crowd compat backups arm64 lint format docs deb image debtest install uninstall clean
 
 help:               ## list the targets
 	@sed -n 's/^\([a-z0-9]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -21,9 +21,13 @@ run:                ## build, start three nodes in ./var with a replicated volum
 check: deps         ## run the quick part of `make test`, for the edit loop: under 3 minutes on 2 cores
 	@tests/run --quick
 
-test: deps          ## run everything that CI runs: about 19 minutes on 2 cores
+test: deps          ## run everything that CI runs: under 25 minutes on 2 cores
 	@[ -n "$$OXBOW_KUBERNETES" ] || ! command -v micromamba >/dev/null || tests/kubernetes/install
 	@tests/run
+
+test-all: deps      ## run `make test` with its extra parts, and with full runs where it takes a sample: under an hour
+	@[ -n "$$OXBOW_KUBERNETES" ] || ! command -v micromamba >/dev/null || tests/kubernetes/install
+	@tests/run --all
 
 asan: deps          ## run the unit tests, including the long ones, under gcc's ASan and UBSan (`make test` uses clang's)
 	@scripts/build asan-gcc

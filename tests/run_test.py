@@ -23,10 +23,10 @@ class RunnerTest(unittest.TestCase):
         old, runner.LOGS = runner.LOGS, scratch.name
         self.addCleanup(setattr, runner, "LOGS", old)
 
-    def run_parts(self, *parts):
+    def run_parts(self, *parts, arguments=()):
         output = io.StringIO()
         with contextlib.redirect_stdout(output):
-            status = runner.main([], parts)
+            status = runner.main(list(arguments), parts)
         return status, output.getvalue()
 
     @staticmethod
@@ -45,6 +45,12 @@ class RunnerTest(unittest.TestCase):
         self.assertIn("| broken", output)
         self.assertIn("run it again:     echo broken; exit 3", output)
         self.assertEqual(output.splitlines()[-1], "1 passed, 1 failed, 0 skipped")
+
+    def test_extra_parts_and_whole_commands_run_only_when_asked_for(self):
+        parts = self.part("sampled", "true", whole="false"), self.part("long", "false", extra=True)
+        for arguments, counts in (((), "1 passed, 0 failed"), (("long",), "0 passed, 1 failed"), (("--all",), "0 passed, 2 failed")):
+            _, output = self.run_parts(*parts, arguments=arguments)
+            self.assertEqual(output.splitlines()[-1], counts + ", 0 skipped")
 
     def test_a_hang_is_a_failure_that_names_the_limit(self):
         result = runner.run_part(self.part("hang", "sleep 1000 & sleep 1000", limit_s=1))
