@@ -4,6 +4,7 @@
  *     checksum_io.c      reads and writes of data                checksum_cache.c   the table's pages in memory
  *     checksum_log.c     the log in scratch memory               checksum_sync.c    the header, and writing pages back
  *     checksum_scan.c    summing data that is on the disk        checksum_table.c   the table's space; opening and closing
+ *     checksum_repair.c  finding and repairing damaged blocks
  */
 #ifndef OXBOW_DATA_STORE_CHECKSUM_IMPL_H
 #define OXBOW_DATA_STORE_CHECKSUM_IMPL_H

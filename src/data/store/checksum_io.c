@@ -144,6 +144,8 @@ int checksum_verify(struct pool *pool, uint64_t offset_bytes, uint8_t *data, uin
 	uint64_t end =
 		cs ? u64_min((offset_bytes + len_bytes) / POOL_BLOCK_BYTES, cs->page_count * page_blocks) : 0;
 	int err = 0;
+	if (MUTANT(CHECKSUM_MUTANT_READ_UNVERIFIED))
+		return 0;
 	while (!err && block < end) {
 		struct checksum_page *p = checksum_page_get(cs, (uint32_t)(block / page_blocks));
 		for (uint64_t page_end = u64_min(end, (p->index + 1) * page_blocks); !err && block < page_end;

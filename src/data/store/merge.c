@@ -45,7 +45,7 @@ static int copy_blocks(struct merge *m, uint32_t from, uint32_t to, uint16_t mas
 		uint64_t from_bytes = (uint64_t)from * POOL_CLUSTER_BYTES + offset_bytes;
 		struct checksum_write sum = {0};
 		err = rt_disk_read(pool->disk, m->buffer, len_bytes, from_bytes);
-		if (!err)
+		if (!err && !MUTANT(CHECKSUM_MUTANT_MERGE_UNVERIFIED))
 			err = checksum_verify(pool, from_bytes, m->buffer, len_bytes);
 		if (!err)
 			err = checksum_write_prepare(pool, &sum, to, block_mask(first, first + count - 1));

@@ -15,6 +15,29 @@ OX_CHECKED int pool_checksums_enable(struct pool *pool);
 /* Stores all checksums, so that a power cut leaves nothing unprotected but what is written after this call began. */
 OX_CHECKED int pool_checksums_settle(struct pool *pool);
 
+/* Rewrites the damaged blocks of a volume or snapshot where they lie, so everything that shares them is repaired too. A block of `data` is taken
+ * only if it matches the stored checksum, so this never changes what was written. 0: the range now reads as `data`, durably. Otherwise the
+ * first error, after all blocks were tried. OXE_DIFFERS: another block belongs there. OXE_UNSUPPORTED: it has no checksum.
+ *
+ * With `data` NULL it gives up instead: whatever the disk holds gets a new checksum, and can be read. OXE_IO: the disk returns nothing. */
+OX_CHECKED int vol_repair(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t len_bytes);
+
+#define POOL_VERIFY_BLOCKS 64u
+
+/* One step of reading a volume or snapshot through. */
+struct pool_verify {
+	uint64_t offset_bytes;
+	const struct uuid
+		*since_id;   /* a snapshot that was found whole: what is shared with it is skipped. Or NULL */
+	bool accepts_damage; /* as vol_repair without data */
+
+	uint64_t len_bytes; /* that the step has covered; 0: offset_bytes is at the end */
+	uint64_t read_bytes, accepted_bytes;
+	uint64_t damaged; /* bit n: the nth block from offset_bytes cannot be read */
+};
+/* Opens no handle, so it makes no deletion fail. OXE_NOENT. */
+OX_CHECKED int pool_verify_step(struct pool *pool, const struct uuid *id, struct pool_verify *v);
+
 struct pool_checksum_stats {
 	bool is_enabled;
 	bool survives_kill; /* else a kill leaves as much unprotected as a power cut: there is no rt_scratch.h */

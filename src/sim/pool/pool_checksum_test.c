@@ -208,6 +208,53 @@ TEST(a_merge_gives_damaged_data_no_valid_checksum)
 	live(merge_story, sim_node_kill);
 }
 
+static void flatten_story(void)
+{
+	const struct volume_spec clone = {.id = {{0x0b, 0x10, 3, 0, 0, 0, 0x40, 0, 0x80}}, .name = "c"};
+	struct vol *vol;
+	overwrite_some();
+	CHECK_OK(snapshot_create(w.pool, &volume_id, &snapshot_id, "s", NULL));
+	block_rot(7, 2);
+	CHECK_OK(volume_clone(w.pool, &clone, &snapshot_id, true));
+	fiber_sleep(10 * NS_PER_S);
+	CHECK_OK(vol_open(w.pool, &clone.id, &vol));
+	CHECK_EQ(block_read_from(vol, 7, 2), OXE_IO);
+	CHECK_OK(block_read_from(vol, 8, 2));
+}
+
+TEST(a_flatten_gives_damaged_data_no_valid_checksum)
+{
+	world_new(1);
+	live(flatten_story, sim_node_kill);
+}
+
+static void repair_story(void)
+{
+	static uint8_t data[BLOCK];
+	struct vol *snapshot;
+	overwrite_some();
+	CHECK_OK(snapshot_create(w.pool, &volume_id, &snapshot_id, "s", NULL));
+	CHECK_OK(vol_open(w.pool, &snapshot_id, &snapshot));
+	block_rot(7, 2);
+	block_fill(data, 7, 1);
+	w.errors += vol_repair(snapshot, data, 7 * BLOCK, BLOCK) != OXE_DIFFERS;
+	block_fill(data, 7, 2);
+	CHECK_OK(vol_repair(snapshot, data, 7 * BLOCK, BLOCK));
+	CHECK_OK(block_read_from(snapshot, 7, 2));
+	CHECK_OK(block_read(7, 2));
+}
+
+TEST(a_repair_takes_only_the_data_that_was_written)
+{
+	for (unsigned is_planted = 0; is_planted < 2; is_planted++) {
+		mutant_active = is_planted ? CHECKSUM_MUTANT_REPAIR_UNCHECKED : 0;
+		world_new(1);
+		live(repair_story, sim_node_kill);
+		CHECK_EQ(w.errors, is_planted);
+	}
+	mutant_active = 0;
+}
+
 /* ---- across crashes ---- */
 
 static void nothing(void)

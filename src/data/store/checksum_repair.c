@@ -1,0 +1,177 @@
+/* checksum_repair.c: finds the damaged blocks of a volume or snapshot, and repairs or accepts them where they lie. See pool_checksums.h. */
+#include "data/store/checksum_impl.h"
+#include "data/store/pool_checksums.h"
+#include "data/store/vol.h"
+
+#define SKIP_BYTES GiB /* of the map, looked through in one step */
+
+/* The checksum stays as it is, so the region does not become dirty: after a torn repair the block is still known to be damaged. */
+static int block_rewrite(struct checksums *cs, uint32_t cluster, unsigned block, const uint8_t *data,
+			 uint8_t *buffer)
+{
+	const uint64_t number = (uint64_t)cluster * CHECKSUM_BLOCKS + block;
+	struct rt_disk *disk = cs->pool->disk;
+	struct checksum_page *p = checksum_page_get(cs, cluster / CHECKSUM_PAGE_CLUSTERS);
+	checksum_blocks_lock(p, cluster, block_mask(block, block));
+	uint32_t expected = le32_get(p->image->sums[cluster % CHECKSUM_PAGE_CLUSTERS][block]), offered;
+	uint32_t found = CHECKSUM_UNKNOWN;
+	checksums_compute(data, 1, &offered);
+	if (MUTANT(CHECKSUM_MUTANT_REPAIR_UNCHECKED))
+		offered = expected;
+	int err = expected == CHECKSUM_UNKNOWN || regions_have(&cs->suspect, region_of_page(cs, p->index))
+			  ? OXE_UNSUPPORTED
+		  : offered != expected ? OXE_DIFFERS
+					: 0;
+	if (!err && rt_disk_read(disk, buffer, POOL_BLOCK_BYTES, number * POOL_BLOCK_BYTES) == 0)
+		checksums_compute(buffer, 1, &found);
+	if (!err && found != expected) {
+		memcpy(buffer, data, POOL_BLOCK_BYTES);
+		err = rt_disk_write(disk, buffer, POOL_BLOCK_BYTES, number * POOL_BLOCK_BYTES, RT_IO_FUA);
+	}
+	for (unsigned i = 0; !err && i < CHECKSUM_ERRORS_REMEMBERED; i++)
+		if (cs->error_blocks[i] == number)
+			cs->error_blocks[i] = 0; /* if it goes bad again, that is another error */
+	checksum_blocks_unlock(p, cluster, block_mask(block, block));
+	checksum_page_unpin(p);
+	return err;
+}
+
+/* To the table this is a write of what the disk holds already. */
+static int block_accept(struct pool *pool, uint32_t cluster, unsigned block, uint8_t *buffer)
+{
+	const uint64_t offset_bytes = (uint64_t)cluster * POOL_CLUSTER_BYTES + block * POOL_BLOCK_BYTES;
+	struct checksum_write w = {0};
+	int err = checksum_write_prepare(pool, &w, cluster, block_mask(block, block));
+	if (!err)
+		err = rt_disk_read(pool->disk, buffer, POOL_BLOCK_BYTES, offset_bytes);
+	if (!err)
+		checksum_write_begin(pool, &w, buffer);
+	checksum_write_end(pool, &w, err);
+	return err;
+}
+
+static int block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, uint8_t *buffer)
+{
+	struct pool *pool = vol->pool;
+	const struct cut c = cut_at(offset_bytes, POOL_BLOCK_BYTES);
+	const unsigned block = c.offset_bytes / POOL_BLOCK_BYTES;
+	struct resolved r;
+	uint32_t ticket = space_read_enter(pool->space);
+	int err = resolve_blocks(pool, vol_top, vol, c.index, c.mask, &r);
+	if (!err && r.lost)
+		err = OXE_IO;
+	else if (!err && !r.part_count)
+		err = !data || bytes_are_zero(data, POOL_BLOCK_BYTES) ? 0 : OXE_DIFFERS;
+	else if (!err && r.clusters[0] / CHECKSUM_PAGE_CLUSTERS >= pool->checksums->page_count)
+		err = OXE_UNSUPPORTED;
+	else if (!err)
+		err = data ? block_rewrite(pool->checksums, r.clusters[0], block, data, buffer)
+			   : block_accept(pool, r.clusters[0], block, buffer);
+	space_read_leave(pool->space, ticket);
+	return err;
+}
+
+int vol_repair(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	int err = vol_check(vol, offset_bytes, len_bytes, false);
+	if (err)
+		return err;
+	if (!u64_is_aligned(offset_bytes | len_bytes, POOL_BLOCK_BYTES))
+		return OXE_ALIGN;
+	if (!vol->pool->checksums || vol->pool->options.read_only)
+		return OXE_UNSUPPORTED;
+	uint8_t *buffer = io_alloc(POOL_BLOCK_BYTES);
+	if (!buffer)
+		return OXE_NOMEM;
+	group_add(&vol->calls, 1);
+	for (uint64_t at = 0; at < len_bytes && !vol->pool->failed; at += POOL_BLOCK_BYTES) {
+		int one = block_repair(vol, data ? (const uint8_t *)data + at : NULL, offset_bytes + at,
+				       buffer);
+		err = err ? err : one;
+	}
+	group_done(&vol->calls);
+	free(buffer);
+	return vol->pool->failed ? OXE_FAILED : err;
+}
+
+/* ---- finding damage ---- */
+
+static bool is_damage(int err)
+{
+	return err == OXE_IO || err == OXE_CORRUPT;
+}
+
+static int extent_verify(struct vol *vol, struct pool_verify *v, uint64_t offset_bytes, uint64_t len_bytes,
+			 uint8_t *buffer)
+{
+	int err = vol_read_stored(vol, buffer, offset_bytes, len_bytes);
+	v->read_bytes += len_bytes;
+	if (!is_damage(err))
+		return err;
+	for (uint64_t at = offset_bytes; at < offset_bytes + len_bytes; at += POOL_BLOCK_BYTES) {
+		err = vol_read_stored(vol, buffer, at, POOL_BLOCK_BYTES);
+		if (is_damage(err) && v->accepts_damage && vol_repair(vol, NULL, at, POOL_BLOCK_BYTES) == 0)
+			v->accepted_bytes += POOL_BLOCK_BYTES;
+		else if (is_damage(err))
+			v->damaged |= (uint64_t)1 << (at - v->offset_bytes) / POOL_BLOCK_BYTES;
+		else if (err)
+			return err;
+	}
+	return v->damaged ? pool_disk_check(vol->pool) : 0;
+}
+
+static bool extent_is_read(const struct vol_extent *e, const struct uuid *since_id)
+{
+	return !(e->flags & VOL_EXTENT_HOLE) && (!since_id || e->flags & VOL_EXTENT_CHANGED);
+}
+
+static int window_verify(struct vol *vol, struct pool_verify *v, uint8_t *buffer)
+{
+	struct vol_extent extents[POOL_VERIFY_BLOCKS];
+	size_t count;
+	const struct uuid *since_id = v->since_id;
+	const uint64_t left_bytes = vol->info.size_bytes - v->offset_bytes;
+	uint64_t len_bytes = u64_min(left_bytes, POOL_VERIFY_BLOCKS * POOL_BLOCK_BYTES);
+	int err = vol_extents(vol, since_id, v->offset_bytes, len_bytes, extents, POOL_VERIFY_BLOCKS, &count);
+	if (err == OXE_NOENT) { /* it was deleted, or is on another branch since a revert */
+		since_id = NULL;
+		err = vol_extents(vol, NULL, v->offset_bytes, len_bytes, extents, POOL_VERIFY_BLOCKS, &count);
+	}
+	v->len_bytes = len_bytes;
+	if (is_damage(err)) /* a layer cannot say what it has, but those above it may have some blocks */
+		return extent_verify(vol, v, v->offset_bytes, len_bytes, buffer);
+	for (size_t i = 0; !err && i < count; i++)
+		if (extent_is_read(&extents[i], since_id))
+			err = extent_verify(vol, v, extents[i].offset_bytes, extents[i].len_bytes, buffer);
+	if (!err && !v->read_bytes &&
+	    vol_extents(vol, since_id, v->offset_bytes, u64_min(left_bytes, SKIP_BYTES), extents, 1,
+			&count) == 0 &&
+	    !extent_is_read(&extents[0], since_id))
+		v->len_bytes = u64_max(len_bytes, extents[0].len_bytes);
+	return err;
+}
+
+/* A counted handle would make deletions and reverts fail meanwhile. With pool->control they wait for this step instead. */
+int pool_verify_step(struct pool *pool, const struct uuid *id, struct pool_verify *v)
+{
+	uint8_t *buffer = io_alloc(POOL_VERIFY_BLOCKS * POOL_BLOCK_BYTES);
+	if (!buffer)
+		return OXE_NOMEM;
+	v->len_bytes = v->read_bytes = v->accepted_bytes = v->damaged = 0;
+	fmutex_lock(&pool->control);
+	struct vol *counted;
+	int err = vol_open(pool, id, &counted);
+	if (!err) {
+		struct vol vol = {.pool = pool,
+				  .volume = counted->volume,
+				  .layer = counted->layer,
+				  .info = counted->info};
+		vol_close(counted);
+		group_init(&vol.calls);
+		if (v->offset_bytes < vol.info.size_bytes)
+			err = window_verify(&vol, v, buffer);
+	}
+	fmutex_unlock(&pool->control);
+	free(buffer);
+	return err;
+}
