@@ -95,6 +95,7 @@ struct replica_state {
 	struct replica_regions may_lack; /* some of the intents: what was acknowledged there may be gone */
 	/* And its machine was off since the epoch before this one: what that acknowledged in the end may be gone, too. */
 	bool lacks_the_last;
+	bool has_checksums; /* its pool verifies all of its data, and has none left to sum */
 	/* Its REPLICA_KEEPSAKE_NOTE, 0 bytes if it has none. Not known if the note cannot be read, or the replica's node runs release 0.1.0. */
 	bool keepsake_is_known;
 	uint32_t keepsake_bytes;
@@ -176,6 +177,10 @@ struct replica_ops {
 	int (*layer_checksums)(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
 			       uint64_t len_bytes, uint32_t *crcs);
 
+	/* As vol_repair, of a layer or (NULL) the head. Optional: NULL is OXE_UNSUPPORTED, as from an older program. */
+	int (*repair)(struct replica *r, const struct uuid *layer_id, const void *data, uint64_t offset_bytes,
+		      uint64_t len_bytes);
+
 	/* What the layer takes in this copy's pool. Takes time in proportion to what is allocated (pool.h). OXE_UNSUPPORTED as above. */
 	int (*layer_usage)(struct replica *r, const struct uuid *layer_id, struct snapshot_usage *out);
 
@@ -242,6 +247,12 @@ void replica_door_free(struct replica_door *door);
 OX_CHECKED int replica_local_delete(struct replica_door *door, const struct uuid *volume_id);
 /* Does not suspend. Not opened yet. */
 struct replica *replica_local_new(struct replica_door *door, const struct uuid *volume_id);
+
+static inline int replica_repair(struct replica *r, const struct uuid *layer_id, const void *data,
+				 uint64_t offset_bytes, uint64_t len_bytes)
+{
+	return r->ops->repair ? r->ops->repair(r, layer_id, data, offset_bytes, len_bytes) : OXE_UNSUPPORTED;
+}
 
 static inline int replica_unchanged_skip(struct replica *r, const struct uuid *layer_id,
 					 const struct uuid *since_id, uint64_t offset_bytes,

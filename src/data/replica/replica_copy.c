@@ -1,5 +1,6 @@
 /* replica_copy.c: doors, copies, sessions, the fence and the note. See replica_copy.h. */
 #include "data/replica/replica_copy.h"
+#include "data/store/pool_checksums.h"
 
 #include "base/log.h"
 #include "base/mutant.h"
@@ -349,6 +350,9 @@ static void state_tell(const struct copy *c, struct replica_state *out)
 	out->intents = c->note.intents;
 	out->may_lack = c->note.may_lack;
 	out->lacks_the_last = c->off_epoch == c->note.epoch;
+	struct pool_checksum_stats sums;
+	pool_checksum_stats(c->pool, &sums);
+	out->has_checksums = sums.is_enabled && !sums.unverified_bytes && !sums.uncovered_bytes;
 }
 
 /* A note that is damaged is no reason to refuse the open: it is only not known. */

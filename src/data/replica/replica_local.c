@@ -5,6 +5,7 @@
 #include "base/crc32c.h"
 #include "base/mutant.h"
 #include "data/replica/replica_copy.h"
+#include "data/store/pool_checksums.h"
 #include "data/store/vol_changes.h"
 
 #define PIECE_BYTES  (128 * KiB) /* read and summed at a time: some 10 us of the reactor */
@@ -320,6 +321,15 @@ static int local_layer_read(struct replica *r, const struct uuid *layer_id, void
 	return err ? err : layer_leave(l, vol, vol_read(vol, data, offset_bytes, len_bytes));
 }
 
+static int local_repair(struct replica *r, const struct uuid *layer_id, const void *data,
+			uint64_t offset_bytes, uint64_t len_bytes)
+{
+	struct local *l = local_of(r);
+	struct vol *vol;
+	int err = layer_enter(l, layer_id, &vol);
+	return err ? err : layer_leave(l, vol, vol_repair(vol, data, offset_bytes, len_bytes));
+}
+
 static int local_layer_extents(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
 			       uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
 			       size_t max_extents, size_t *extent_count)
@@ -461,6 +471,7 @@ const struct replica_ops replica_local_ops = {
 	.layer_extents = local_layer_extents,
 	.unchanged_skip = local_unchanged_skip,
 	.layer_checksums = local_layer_checksums,
+	.repair = local_repair,
 	.layer_usage = local_layer_usage,
 	.join_begin = local_join_begin,
 	.fill = local_fill,

@@ -516,6 +516,22 @@ static int remote_fill(struct replica *r, const void *data, uint64_t offset_byte
 	return do_control(remote_of(r), &w, NULL, 0);
 }
 
+static int remote_repair(struct replica *r, const struct uuid *layer_id, const void *data,
+			 uint64_t offset_bytes, uint64_t len_bytes)
+{
+	struct ranged c = {.op = NVME_HOST_OTHER,
+			   .entry = entry_of(REPLICA_WIRE_REPAIR, layer_id, 0),
+			   .data = (uint8_t *)data,
+			   .offset_bytes = offset_bytes,
+			   .len_bytes = len_bytes,
+			   .changes = true};
+	if (data)
+		return do_ranged(remote_of(r), &c);
+	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_ACCEPT, layer_id, offset_bytes);
+	w.len_bytes = le64_of(len_bytes);
+	return do_control(remote_of(r), &w, NULL, 0);
+}
+
 static int remote_fill_grow(struct replica *r, uint64_t size_bytes)
 {
 	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_FILL_GROW, NULL, size_bytes);
@@ -641,6 +657,7 @@ static bool state_take(const struct replica_wire_state *w, struct replica_state 
 		.is_joining = w->flags & REPLICA_WIRE_JOINING,
 		.fill_begun = w->flags & REPLICA_WIRE_FILL_BEGUN,
 		.lacks_the_last = w->flags & REPLICA_WIRE_LACKS_THE_LAST,
+		.has_checksums = w->flags & REPLICA_WIRE_HAS_CHECKSUMS,
 		.intents = w->intents,
 		.may_lack = w->may_lack,
 	};
@@ -798,6 +815,7 @@ static const struct replica_ops remote_ops = {
 	.layer_read = remote_layer_read,
 	.layer_extents = remote_layer_extents,
 	.layer_checksums = remote_layer_checksums,
+	.repair = remote_repair,
 	.layer_usage = remote_layer_usage,
 	.join_begin = remote_join_begin,
 	.fill = remote_fill,

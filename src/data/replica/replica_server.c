@@ -188,6 +188,7 @@ static void state_put(const struct replica_state *state, struct replica_wire_sta
 		.flags = (uint8_t)((state->exists ? REPLICA_WIRE_EXISTS : 0) |
 				   (state->is_joining ? REPLICA_WIRE_JOINING : 0) |
 				   (state->fill_begun ? REPLICA_WIRE_FILL_BEGUN : 0) |
+				   (state->has_checksums ? REPLICA_WIRE_HAS_CHECKSUMS : 0) |
 				   (state->lacks_the_last ? REPLICA_WIRE_LACKS_THE_LAST : 0)),
 		.epoch_before = le64_of(state->epoch_before),
 		.size_bytes = le64_of(state->size_bytes),
@@ -417,6 +418,22 @@ static int verb_lose(struct asked *a)
 				     !uuid_is_nil(&is_fill));
 }
 
+static int verb_repair(struct asked *a)
+{
+	struct uuid id;
+	return replica_repair(a->replica, layer_or_head(a->wire->id, &id), a->data, value_of(a),
+			      a->data_bytes);
+}
+
+static int verb_accept(struct asked *a)
+{
+	struct uuid id;
+	if (le64_get(a->wire->len_bytes) > REPLICA_WIRE_CHECKED_MAX)
+		return malformed(a);
+	return replica_repair(a->replica, layer_or_head(a->wire->id, &id), NULL, value_of(a),
+			      le64_get(a->wire->len_bytes));
+}
+
 static int verb_fill_grow(struct asked *a)
 {
 	return a->replica->ops->fill_grow(a->replica, value_of(a));
@@ -476,6 +493,8 @@ static const struct verb {
 	[REPLICA_WIRE_FLATTEN] = {verb_flatten, ANY, 0},
 	[REPLICA_WIRE_ERASE] = {verb_erase, ANY, 0},
 	[REPLICA_WIRE_LOSE] = {verb_lose, ANY, 0},
+	[REPLICA_WIRE_REPAIR] = {verb_repair, AT_LEAST, 1},
+	[REPLICA_WIRE_ACCEPT] = {verb_accept, ANY, 0},
 };
 
 static uint16_t check(const struct asked *a, const struct verb *v)

@@ -16,7 +16,7 @@
 
 /* Another major is refused by open. A higher minor has more verbs, or fields in what was reserved. */
 #define REPLICA_WIRE_MAJOR 1u
-#define REPLICA_WIRE_MINOR 5u
+#define REPLICA_WIRE_MINOR 6u
 
 /* What each takes and answers is a table of docs/internals/protocol.md. */
 enum replica_wire_opcode {
@@ -44,8 +44,10 @@ enum replica_wire_opcode {
 	REPLICA_WIRE_KEEP = 0xa1,
 	REPLICA_WIRE_USAGE = 0xa2,
 	REPLICA_WIRE_FLATTEN = 0xa4,
+	REPLICA_WIRE_REPAIR = 0xa5,
 	REPLICA_WIRE_ERASE = 0xa8,
 	REPLICA_WIRE_LOSE = 0xac,
+	REPLICA_WIRE_ACCEPT = 0xb0,
 };
 
 struct replica_wire_version {
@@ -95,6 +97,7 @@ enum {
 	REPLICA_WIRE_JOINING = 0x02,
 	REPLICA_WIRE_FILL_BEGUN = 0x04,
 	REPLICA_WIRE_LACKS_THE_LAST = 0x08,
+	REPLICA_WIRE_HAS_CHECKSUMS = 0x10,
 };
 
 struct replica_wire_state {

@@ -157,6 +157,12 @@ static int way_lose(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes
 	return THROUGH(r, lose, offset_bytes, len_bytes, is_fill);
 }
 
+static int way_repair(struct replica *r, const struct uuid *layer_id, const void *data, uint64_t offset_bytes,
+		      uint64_t len_bytes)
+{
+	return THROUGH(r, repair, layer_id, data, offset_bytes, len_bytes);
+}
+
 static int way_intents_set(struct replica *r, const struct replica_regions *regions)
 {
 	return THROUGH(r, intents_set, regions);
@@ -437,6 +443,7 @@ static const struct replica_ops way_ops = {
 	.trim = way_trim,
 	.flush = way_flush,
 	.lose = way_lose,
+	.repair = way_repair,
 	.intents_set = way_intents_set,
 	.made_good = way_made_good,
 	.keep = way_keep,
