@@ -62,7 +62,7 @@ _oxbow_options() {
 	"node list") echo "--help" ;;
 	"node pools") echo "--help" ;;
 	"node cordon") echo "--help" ;;
-	"node drain") echo "--help --wait" ;;
+	"node drain") echo "--help --dry-run --wait" ;;
 	"node maintenance") echo "--help --cancel --wait" ;;
 	"node uncordon") echo "--help" ;;
 	"node forget") echo "--help" ;;
@@ -128,6 +128,7 @@ _oxbow_options() {
 	"job throttle") echo "--help" ;;
 	"events") echo "--help --follow --since --about --all" ;;
 	"top") echo "--help --interval --count --sort --all" ;;
+	"ui") echo "--help --role" ;;
 	"support") echo "--help" ;;
 	"metrics") echo "--help --http" ;;
 	"status") echo "--help --all --check" ;;
@@ -137,7 +138,7 @@ _oxbow_options() {
 	esac
 }
 
-_oxbow_nouns="help pool volume replica node cluster snapshot target backup schedule nvme ublk attach detach attachment lease token job events top support metrics status ready version generate"
+_oxbow_nouns="help pool volume replica node cluster snapshot target backup schedule nvme ublk attach detach attachment lease token job events top ui support metrics status ready version generate"
 
 _oxbow_objects() {
 	case "$1" in

@@ -4,6 +4,7 @@ cli_sources = files(
   'cluster_settings.c',
   'command_line.c',
   'command_names.c',
+  'console.c',
   'event_output.c',
   'health_output.c',
   'host/oxbow_archive.c',

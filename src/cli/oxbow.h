@@ -24,6 +24,7 @@
  *     oxbow_nvme.c          who may connect over NVMe, and who is
  *     oxbow_lease.c         which hosts may write to a volume
  *     oxbow_ublk.c          block devices of the daemon's host
+ *     console.c             the link to the web console, and what a drain would do
  *     oxbow_job.c           background work
  *     oxbow_token.c         who may use the API from elsewhere
  *     oxbow_daemon.c        events, readiness
@@ -66,6 +67,7 @@ enum verb_option {
 	OPT_NONE,
 	OPT_ROLE,
 	OPT_EXPIRES,
+	OPT_DRY_RUN,
 	OPT_ID,
 	OPT_YES,
 	OPT_FULL,

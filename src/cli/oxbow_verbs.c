@@ -105,6 +105,8 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_BURST] = {"burst", "SECONDS", "how much unused allowance can accumulate for a burst [1]"},
 	[OPT_ROLE] = {"role", "ROLE",
 		      "read; operate (also change volumes, snapshots and jobs); or admin (everything)"},
+	[OPT_DRY_RUN] = {"dry-run", NULL,
+			 "change nothing; show what would happen if the node were drained, or lost"},
 	[OPT_EXPIRES] = {"expires", "DAYS",
 			 "the token's lifetime, like 90 or 12h; by default it is valid until revoked"},
 	[OPT_NONE] = {"none", NULL, "remove all limits"},
@@ -293,7 +295,7 @@ const struct verb verbs[] = {
 	{"node", "cordon", "NODE", "place no new volumes or replicas on a node; existing ones stay", NULL, 0, 0, 1, 1, node_cordon},
 	{"node", "drain", "NODE", "move a node's primaries and replicas to other nodes, so that it can be removed",
 	 "Local volumes and manually placed replicas are not moved; they are listed. With --wait, anything left behind is an error.",
-	 OPTIONS(OPT_WAIT), 0, 1, 1, node_drain},
+	 OPTIONS(OPT_WAIT, OPT_DRY_RUN), 0, 1, 1, node_drain},
 	{"node", "maintenance", "NODE", "prepare a node for a reboot: its primaries move away, and its replicas stay",
 	 "Its replicas are not rebuilt elsewhere, however long it is down. With --wait, a volume that would be unavailable meanwhile is an error. "
 	 "'oxbow node uncordon' or --cancel ends the maintenance.", OPTIONS(OPT_WAIT, OPT_CANCEL), 0, 1, 1, node_maintenance},
@@ -438,6 +440,9 @@ const struct verb verbs[] = {
 	 "The daemon keeps the last 10,000 events. With -o json, it prints all of them, one per line.", OPTIONS(OPT_FOLLOW, OPT_AFTER, OPT_ABOUT, OPT_ALL_EVENTS), 0, 0, 0, events_run},
 	{"top", NULL, "", "show live I/O statistics for each volume",
 	 "In a pipe, or with -o json, it prints one sample after another.", OPTIONS(OPT_INTERVAL, OPT_COUNT_OF, OPT_SORT, OPT_WHOLE_CLUSTER), 0, 0, 0, top_run},
+	{"ui", NULL, "[URL]", "print a link that logs in to the web console once",
+	 "The daemon needs an --api address. URL is where your browser reaches it, if that is through a proxy or a forwarded port. "
+	 "The role is admin unless --role says otherwise.", OPTIONS(OPT_ROLE), 0, 0, 1, ui_run},
 	{"support", NULL, "[FILE]", "write a support bundle (secrets removed)",
 	 "The bundle contains state, configuration, events, metrics, logs and host information. It also works while the daemon is down. '-' writes to standard output.",
 	 0, 0, 0, 1, support_run},

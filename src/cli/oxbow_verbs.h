@@ -101,6 +101,8 @@ int volume_label(struct cli *cli);
 
 /* ---- oxbow_token.c ------------------------------------------------------------------------------------------------ */
 
+int ui_run(struct cli *cli);
+int node_drain_dry_run(struct cli *cli);
 int token_create(struct cli *cli);
 int token_list(struct cli *cli);
 int token_revoke(struct cli *cli);

@@ -230,6 +230,8 @@ int node_forget(struct cli *cli)
 
 int node_drain(struct cli *cli)
 {
+	if (cli->values[OPT_DRY_RUN])
+		return node_drain_dry_run(cli);
 	return node_duty(cli, "draining", "is being drained");
 }
 

@@ -83,6 +83,11 @@ void js_set_text(struct js *object, const char *key, const char *text)
 	set(object, key, text ? text_value(text) : json_null());
 }
 
+struct js *js_number(uint64_t number)
+{
+	return wrap(json_integer((json_int_t)u64_min(number, INT64_MAX)));
+}
+
 void js_set_u64(struct js *object, const char *key, uint64_t number)
 {
 	set(object, key, json_integer((json_int_t)u64_min(number, INT64_MAX)));

@@ -20,6 +20,7 @@ struct js; /* a value; never defined: it is jansson's */
 struct js *js_object(void);
 struct js *js_array(void);
 struct js *js_null(void);
+struct js *js_number(uint64_t number);
 /* A new object or array with the same members, which it shares with `value`. */
 struct js *js_copy(const struct js *value);
 void js_free(struct js *value); /* NULL is harmless */

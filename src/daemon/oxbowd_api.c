@@ -11,6 +11,7 @@
 #include <stdio.h>
 
 static struct http_server *server;
+static struct api *served_api;
 static struct http_tls_files tls;
 
 static int store_load(void *ctx, char **text)
@@ -53,9 +54,13 @@ static int api_listen(const char *address, const char **bound)
 	struct work w = {.address = address};
 	rt_offload(listen_work, &w);
 	*bound = w.bound;
-	if (!w.err)
-		LOG_INFO("api.listening", "listening for API requests", F_STR("address", w.bound));
-	return w.err;
+	if (w.err)
+		return w.err;
+	char url[200];
+	snprintf(url, sizeof(url), "http%s://%s/", tls.certificate ? "s" : "", w.bound + strlen("tcp:"));
+	api_url_add(served_api, url);
+	LOG_INFO("api.listening", "listening for API requests", F_STR("address", w.bound));
+	return 0;
 }
 
 static const struct address_kind kind = {
@@ -99,6 +104,7 @@ void api_start(const struct daemon_options *o, struct node *node, struct api *ap
 	tls = (struct http_tls_files){o->api_certificate, o->api_key, o->api_client_ca};
 	const char *file;
 	server = http;
+	served_api = api;
 	api_jobs_fit(api, limits_get()->memory_bytes);
 	(void)api_tokens_open(api, &store); /* it has said why */
 	if (!o->api_count)

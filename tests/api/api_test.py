@@ -50,6 +50,7 @@ TYPE_SCHEMAS = {
     "references": lambda s: s["type"] == "array" and (s["minItems"], s["maxItems"]) == (1, 100),
     "labels": lambda s: s["type"] == "object" and s["additionalProperties"]["type"] == "string",
     "long_text": lambda s: s["type"] == "string" and s["maxLength"] == 32768,
+    "uuids": lambda s: s["type"] == "string" and (s["minLength"], s["maxLength"]) == (36, 100 * 37 - 1),
     "ticket": lambda s: s["type"] == "string" and s["maxLength"] == 32768,
 }
 
@@ -216,6 +217,21 @@ def walk_daemon(check):
         expect(next(lines).startswith("retry: "), "what a stream begins with")
         check.seen.add(("get", "/v1/events/stream", "200"))
     expect("oxbow_ready 1" in check.call("GET", "/metrics")["text"], "no oxbow_ready in /metrics")
+
+
+def walk_console(check):
+    session = check.call("GET", "/v1/session")
+    volumes = check.call("GET", "/v1/volumes?sort=protection&limit=100")["volumes"]
+    for target in ("/v1/health/cluster?cached=true", "/v1/history", "/v1/support", f"/v1/nodes/{session['node']}/what-if",
+                   f"/v1/events?last=3&node={session['node']}", f"/v1/health/report?ids={volumes[0]['id']},{new_id()}"):
+        check.call("GET", target)
+    for target in ("/v1/nodes/none/what-if", "/v1/events?node=none"):
+        check.call("GET", target, status=404)
+    for target in ("/v1/health/report?ids=", f"/v1/health/report?ids={new_id()},", "/v1/volumes?sort=colour", "/v1/volumes?limit=101"):
+        check.call("GET", target, status=400)
+    check.call("POST", "/v1/login-links", {"role": "read"}, status=201)
+    check.call("DELETE", "/v1/tokens/" + check.call("POST", "/v1/session", status=201)["name"], status=204)
+    check.call("DELETE", "/v1/session", status=204)
 
 
 def walk_pools(check, directory):
@@ -1011,6 +1027,7 @@ def every_answer_has_the_form_the_file_gives_it_and_every_status_of_every_route_
             walk_running_jobs(check, daemon)
             walk_connected(check, daemon)
             walk_labels(check)
+            walk_console(check)
             walk_schedules(check, daemon)
             walk_groups(check, daemon)
             walk_backups(check, daemon, directory)

@@ -9,32 +9,13 @@
 
 #include "base/redact.h"
 #include "base/size.h"
+#include "control/support_files.h"
 
 #include <stdio.h>
 #include <time.h>
 #include <unistd.h>
 
 #define FILE_MAX_BYTES (64 * MiB)
-
-static const struct {
-	const char *name, *target;
-} answers[] = {
-	{"daemon/version.json", "/v1/version"},
-	{"daemon/ready.json", "/v1/ready"},
-	{"daemon/stats.json", "/v1/stats"},
-	{"daemon/nodes.json", "/v1/nodes"},
-	{"daemon/pools.json", "/v1/pools"},
-	{"daemon/volumes.json", "/v1/volumes"},
-	{"daemon/snapshots.json", "/v1/snapshots"},
-	{"daemon/jobs.json", "/v1/jobs"},
-	{"daemon/ended-jobs.json", "/v1/jobs?ended=true"},
-	{"daemon/targets.json", "/v1/targets"},
-	{"daemon/nvme.json", "/v1/nvme"},
-	{"daemon/ublk.json", "/v1/ublk"},
-	{"daemon/attachments.json", "/v1/attachments"},
-	{"daemon/events.json", "/v1/events?limit=10000"},
-	{"daemon/metrics.txt", "/metrics"},
-};
 
 /* Each ends by itself; what is not there says so in its file. $DATA is the daemon's data directory. */
 static const struct {
@@ -144,8 +125,8 @@ int support_run(struct cli *cli)
 		fail(EXIT_USAGE, "give a file name, or redirect the output",
 		     "refusing to write an archive to a terminal");
 	struct archive *a = archive_new(path, top);
-	for (size_t i = 0; i < ARRAY_COUNT(answers); i++)
-		is_there &= answer_put(cli, a, answers[i].name, answers[i].target);
+	for (size_t i = 0; i < ARRAY_COUNT(support_files); i++)
+		is_there &= answer_put(cli, a, support_files[i].name, support_files[i].target);
 	data_dir_set(cli);
 	for (size_t i = 0; i < ARRAY_COUNT(commands); i++)
 		output_put(a, commands[i].name, commands[i].command);

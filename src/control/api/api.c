@@ -4,6 +4,7 @@
  */
 #include "control/api/route.h"
 #include "base/secret_text.h"
+#include "control/api/health/census.h"
 #include "control/api/routes_backups.h"
 #include "control/api/routes_restore.h"
 #include "control/api/routes_freezes.h"
@@ -40,6 +41,8 @@ void api_free(struct api *api)
 {
 	tokens_free(&api->tokens);
 	repeats_free(&api->repeats);
+	census_cache_free(api->census);
+	js_free(api->urls);
 	schedules_free(api->schedules);
 	groups_free(api->groups);
 	backups_free(api->backups);
@@ -257,11 +260,30 @@ static int json_value(struct call *c, const struct field *f, const struct js *va
 	return OXE_INVAL;
 }
 
+static int ids_value(struct call *c, const struct field *f, const char *text, struct field_value *out)
+{
+	do {
+		char one[UUID_TEXT_LEN + 1];
+		struct uuid id;
+		snprintf(one, sizeof(one), "%.36s", text);
+		if (strcspn(text, ",") != UUID_TEXT_LEN || uuid_parse(one, &id) != 0 ||
+		    c->ids.count == FIELD_IDS_MAX)
+			return refuse(c, "\"%s\" must be 1 to %u UUIDs, separated by commas", f->name,
+				      FIELD_IDS_MAX);
+		id_push(&c->ids, &id);
+		text += UUID_TEXT_LEN;
+	} while (*text++ == ',');
+	out->set = true;
+	return 0;
+}
+
 static int query_value(struct call *c, const struct field *f, const char *text, struct field_value *out)
 {
 	uint64_t number = 0;
 	if (is_text_type(f->type))
 		return text_value(c, f, text, out);
+	if (f->type == FIELD_IDS)
+		return ids_value(c, f, text, out);
 	if (f->type == FIELD_BOOL) {
 		bool is_true = strcmp(text, "true") == 0;
 		if (!is_true && strcmp(text, "false") != 0)
@@ -410,7 +432,7 @@ static bool percent_decode(const char *from, size_t len_bytes, char *to, size_t 
 
 static int query_decode_one(struct call *c, const char *pair, size_t len_bytes)
 {
-	char key[64], text[REF_TEXT_MAX];
+	char key[64], text[API_TARGET_MAX_BYTES];
 	const char *equals = memchr(pair, '=', len_bytes);
 	size_t key_len = equals ? (size_t)(equals - pair) : len_bytes, index;
 	size_t rest = equals ? len_bytes - key_len - 1 : 0;
@@ -604,7 +626,7 @@ static void call_answer_once(struct call *c, struct api_reply *reply)
 static void call_permitted(struct call *c, struct api_reply *reply)
 {
 	bool is_change = strcmp(c->route->method, "GET") != 0;
-	if (api_permit(c->route, c->request, &c->why) != 0) {
+	if (api_permit(c->api, c->route, c->request, &c->why) != 0) {
 		api_audit_forbidden(c);
 		reply_why(reply, OXE_PERM, &c->why);
 		return;
@@ -638,6 +660,7 @@ void api_handle(struct api *api, const struct api_request *request, struct api_r
 	ticket_text_free(c->ticket);
 	js_free(c->refs);
 	js_free(c->labels);
+	free(c->ids.ids);
 	secret_text_free(c->tidy_body);
 	free(c);
 }
@@ -700,9 +723,9 @@ uint64_t arg_deadline_ns(const struct call *c)
 
 static const char *field_type_name(enum field_type type)
 {
-	static const char *const names[] = {"name",	  "reference",	"path",	  "uuid",     "bytes",
-					    "block_size", "count",	"wait",	  "bool",     "text",
-					    "ticket",	  "references", "labels", "long_text"};
+	static const char *const names[] = {"name",	  "reference",	"path",	  "uuid",      "bytes",
+					    "block_size", "count",	"wait",	  "bool",      "text",
+					    "ticket",	  "references", "labels", "long_text", "uuids"};
 	return names[type];
 }
 

@@ -39,6 +39,11 @@ void api_jobs_fit(struct api *api, uint64_t memory_bytes);
 /* Starts running schedules, after api_backups_start. `zone_read` is as in control/schedule/schedule.h, or NULL. Does not suspend. */
 void api_schedules_start(struct api *api, int (*zone_read)(char *name, void **data, size_t *len_bytes));
 
+/* Starts sampling I/O and pool usage for GET /v1/history, until the process ends. Does not suspend. */
+void api_history_start(struct api *api);
+/* The API and the console are served at this URL too. For login links. */
+void api_url_add(struct api *api, const char *url);
+
 /* By which requests are begun (api_pace.h). */
 struct pace *api_pace(struct api *api);
 
@@ -61,6 +66,7 @@ OX_CHECKED int api_role_parse(const char *name, enum api_role *out);
 struct api_caller {
 	enum api_role role;
 	char name[160]; /* "uid 0, process 4711", "token ci", "certificate CN=ops,OU=oxbow-admin" */
+	char token[POOL_NAME_MAX + 1]; /* the name of the token that it showed, or "" */
 };
 
 struct api_request {

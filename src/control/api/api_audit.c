@@ -27,11 +27,12 @@ int api_role_parse(const char *name, enum api_role *out)
 	return OXE_INVAL;
 }
 
-int api_permit(const struct route *route, const struct api_request *request, struct node_why *why)
+int api_permit(const struct api *api, const struct route *route, const struct api_request *request,
+	       struct node_why *why)
 {
 	const struct api_caller *caller = request->caller;
 	enum api_role needs = route->role ? route->role : API_ADMIN, has = caller ? caller->role : API_NOBODY;
-	if (has >= needs)
+	if (has >= needs || (caller && route->also_permits && route->also_permits(api, caller)))
 		return 0;
 	snprintf(why->message, sizeof(why->message), "%s %s requires the role \"%s\", but %s has \"%s\"",
 		 route->method, route->path, api_role_name(needs), caller ? caller->name : "the caller",

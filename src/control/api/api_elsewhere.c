@@ -326,7 +326,7 @@ static const char *text_of(const struct js *q, const char *key)
 
 static void question_run(struct api *api, const struct js *q, struct api_reply *reply)
 {
-	struct api_caller caller;
+	struct api_caller caller = {0};
 	const char *body = text_of(q, "body");
 	const struct api_request request = {.caller = &caller,
 					    .method = text_of(q, "method"),

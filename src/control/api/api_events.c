@@ -131,11 +131,41 @@ static void page_print(struct text *out, const struct event *event, const char *
 		    event->json);
 }
 
+struct tail {
+	uint64_t *ids, seen, size;
+};
+
+static void tail_note(void *ctx, const struct event *event)
+{
+	struct tail *t = ctx;
+	t->ids[t->seen++ % t->size] = event->id;
+}
+
+/* The id after which only the last `count` events follow. Ids are consecutive only within one run of the daemon. */
+static uint64_t before_last(struct events *ring, uint64_t after, uint64_t count)
+{
+	struct tail t = {mem_alloc((count + 1) * sizeof(uint64_t)), 0, count + 1};
+	events_walk(ring, after, UINT32_MAX, tail_note, &t);
+	after = t.seen > count ? t.ids[t.seen % t.size] : after;
+	free(t.ids);
+	return after;
+}
+
 int events_get(struct call *c)
 {
+	struct uuid asked_id;
+	int err = node_argument(c, &asked_id);
+	if (!err && !uuid_equal(&asked_id, node_id(c->api->node))) {
+		err = why_set(&c->why, OXE_NOTREADY, "node %s keeps its own events", arg_text(c, "node"));
+		c->why.elsewhere_id = asked_id;
+	}
+	if (err)
+		return err;
 	struct reader r = {
 		.print = page_print, .out = &c->text, .limit = (uint32_t)arg_number(c, "limit", 1000)};
 	reader_init(&r, c, arg_number(c, "after", 0));
+	if (arg_is_set(c, "last"))
+		r.after = before_last(r.ring, r.after, arg_number(c, "last", 0));
 	c->content_type = "application/json";
 	text_add(&c->text, "{\"events\":[");
 	reader_wait(&r, arg_deadline_ns(c));

@@ -56,6 +56,24 @@ static int cannot(struct call *c, int err, const char *message, const char *hint
 	return err;
 }
 
+int tokens_usable(struct call *c)
+{
+	return c->api->token_store
+		       ? 0
+		       : cannot(c, OXE_NOTREADY, "the token list could not be read", "see the daemon's log");
+}
+
+void tokens_publish(struct api *api)
+{
+	struct tokens all;
+	tokens_copy(&api->tokens, &all);
+	for (size_t i = 0; i < LOGIN_LINKS_MAX; i++)
+		if (*api->links[i].code.name && tokens_put(&all, &api->links[i].code) != 0)
+			break; /* no session could be stored either */
+	api->token_store->changed(api->token_store->ctx, &all);
+	tokens_free(&all);
+}
+
 /* Takes `next`, which is `now` with a change. */
 static int tokens_become(struct call *c, struct tokens *next)
 {
@@ -71,7 +89,7 @@ static int tokens_become(struct call *c, struct tokens *next)
 	}
 	tokens_free(&api->tokens);
 	api->tokens = *next;
-	store->changed(store->ctx, &api->tokens);
+	tokens_publish(api);
 	return 0;
 }
 
@@ -92,7 +110,7 @@ static int token_from(struct call *c, struct token *out)
 	return 0;
 }
 
-static int token_add(struct call *c, struct token *token)
+int token_add(struct call *c, struct token *token)
 {
 	uint8_t secret[TOKEN_SECRET_BYTES];
 	char text[TOKEN_TEXT_SIZE];
@@ -123,9 +141,9 @@ static int token_add(struct call *c, struct token *token)
 int token_put(struct call *c)
 {
 	struct token token = {0};
-	if (!c->api->token_store)
-		return cannot(c, OXE_NOTREADY, "the token list could not be read", "see the daemon's log");
-	int err = token_from(c, &token);
+	int err = tokens_usable(c);
+	if (!err)
+		err = token_from(c, &token);
 	if (err)
 		return err;
 	fmutex_lock(&c->api->tokens_change);
@@ -134,23 +152,25 @@ int token_put(struct call *c)
 	return err;
 }
 
-static int token_take(struct call *c)
+int token_remove(struct call *c, const char *name)
 {
 	struct tokens next;
+	int err = tokens_usable(c);
+	if (err)
+		return err;
+	fmutex_lock(&c->api->tokens_change);
 	tokens_copy(&c->api->tokens, &next);
-	if (tokens_remove(&next, param(c, 0)))
-		return tokens_become(c, &next);
-	tokens_free(&next);
-	return cannot(c, OXE_NOENT, "no such token", "see 'oxbow token list'");
+	if (tokens_remove(&next, name)) {
+		err = tokens_become(c, &next);
+	} else {
+		tokens_free(&next);
+		err = cannot(c, OXE_NOENT, "no such token", "see 'oxbow token list'");
+	}
+	fmutex_unlock(&c->api->tokens_change);
+	return err;
 }
 
 int token_delete(struct call *c)
 {
-	c->status = 204;
-	if (!c->api->token_store)
-		return cannot(c, OXE_NOTREADY, "the token list could not be read", "see the daemon's log");
-	fmutex_lock(&c->api->tokens_change);
-	int err = token_take(c);
-	fmutex_unlock(&c->api->tokens_change);
-	return err;
+	return result_none(c, token_remove(c, param(c, 0)));
 }

@@ -5,6 +5,8 @@ api_lib = static_library('api', openapi,
   'api.c', 'api_audit.c', 'api_elsewhere.c', 'api_events.c', 'api_pace.c', 'api_repeat.c', 'api_tidy.c', 'api_tokens.c', 'api_turns.c',
   'health/assess_nodes.c', 'health/assess_volume.c', 'health/backup_problems.c',
   'health/other_volumes.c', 'health/routes_health.c', 'health/survey.c',
+  'health/census.c', 'health/volume_entries.c', 'health/volume_pages.c',
+  'console/history.c', 'console/sessions.c', 'console/support.c', 'console/what_if.c',
   'metrics/metrics_health.c', 'routes_settings.c',
   'digest.c', 'guard.c', 'metrics/metrics.c', 'metrics/metrics_collect.c', 'resources.c', 'routes.c', 'routes_attachments.c', 'routes_cluster.c',
   'routes_backups.c', 'routes_durable_jobs.c', 'routes_restore.c', 'routes_targets.c', 'routes_transfer.c',
@@ -12,9 +14,13 @@ api_lib = static_library('api', openapi,
   'routes_hosts.c', 'routes_lease.c', 'routes_lists.c', 'routes_volumes.c', 'routes_why.c', 'routes_wish.c', 'show.c', 'tokens.c',
   include_directories: inc, dependencies: [manager_dep, group_dep, schedule_dep, control_backup_dep, restore_dep, ticket_dep, openssl_dep])
 api_dep = declare_dependency(link_with: api_lib, dependencies: [manager_dep, group_dep, schedule_dep, control_backup_dep, restore_dep, ticket_dep])
+# Only the daemon has the web console.
+console_files = custom_target('console', output: 'console_files.c', depfile: 'console_files.d', build_by_default: false,
+  command: [find_program('../../../scripts/console'), 'embed', '@OUTPUT@', '@DEPFILE@'])
 microhttpd_dep = dependency('libmicrohttpd')
 http_dep = declare_dependency(
-  link_with: static_library('http', 'http/http_server.c', 'http/http_socket.c', 'http/http_tls.c', include_directories: inc,
+  link_with: static_library('http', console_files, 'http/http_server.c', 'http/http_socket.c', 'http/http_tls.c', include_directories: inc,
+    build_by_default: products,
     dependencies: [api_dep, microhttpd_dep, gnutls_dep, dependency('threads')]),
   dependencies: [api_dep, microhttpd_dep, gnutls_dep, dependency('threads')])
 

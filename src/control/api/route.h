@@ -29,6 +29,7 @@ enum field_type {
 	FIELD_REFS,   /* an array of 1 to FIELD_REFS_MAX references; only in a body, one at most */
 	FIELD_LABELS, /* changes of labels, as in labels.h; only in a body, one at most */
 	FIELD_LONG_TEXT, /* up to LONG_TEXT_MAX_BYTES, and may be secret; only in a body, and read from tidy_body */
+	FIELD_IDS,	 /* 1 to FIELD_IDS_MAX UUIDs between commas; only in a query, one at most */
 };
 
 struct field {
@@ -41,6 +42,7 @@ struct field {
 #define ROUTE_PARAMS_MAX    2
 #define REF_TEXT_MAX	    320
 #define LONG_TEXT_MAX_BYTES (32 * KiB)
+#define FIELD_IDS_MAX	    100u /* they fit into a request line */
 #define FIELD_REFS_MAX	    100u
 
 struct field_value {
@@ -56,6 +58,8 @@ struct route {
 	const char *method, *path; /* "/v1/volumes/{volume}" */
 	int (*fn)(struct call *c);
 	enum api_role role; /* that it needs. Not said: API_ADMIN */
+	bool (*also_permits)(const struct api *api,
+			     const struct api_caller *caller); /* whatever its role; or NULL */
 	struct field query[ROUTE_FIELDS_MAX + 1], body[ROUTE_FIELDS_MAX + 1];
 	bool reaches_other_nodes; /* with all=true, the path may name another node's local volume */
 	bool is_report;		  /* it tells what is so, and asks for nothing: no event */
@@ -73,6 +77,13 @@ struct unreachable {
 	uint64_t since_ns, last_ns;
 };
 
+#define LOGIN_LINKS_MAX 32u /* unused ones; a further one takes the place of the oldest */
+
+struct login_link {
+	struct token code;  /* without a role; without a name: the slot is free */
+	enum api_role role; /* of the session that it starts */
+};
+
 struct api {
 	struct unreachable unreachable[ELSEWHERE_MAX];
 	struct node *node;
@@ -87,6 +98,11 @@ struct api {
 	struct tokens tokens;
 	const struct api_token_store *token_store; /* NULL: tokens cannot be made */
 	struct fmutex tokens_change;
+	struct login_link links[LOGIN_LINKS_MAX];
+	uint64_t links_made;
+	struct js *urls;	     /* api_url_add; NULL: none */
+	struct history *history;     /* NULL: it was not started */
+	struct census_cache *census; /* NULL until it is first needed */
 	struct repeats repeats;
 	struct pace pace;
 	uint64_t forbidden_due_ns; /* when the next refusal is logged */
@@ -112,7 +128,8 @@ struct call {
 	char *tidy_body; /* the body as plain JSON, for another node of any version; NULL if there is none */
 	char *ticket;	 /* of FIELD_TICKET: a secret, and longer than a value; wiped with the call */
 	struct js *refs; /* of FIELD_REFS */
-	struct js *labels; /* of FIELD_LABELS */
+	struct js *labels;  /* of FIELD_LABELS */
+	struct id_list ids; /* of FIELD_IDS */
 };
 
 extern const struct route api_routes[];
@@ -210,9 +227,16 @@ extern const char api_openapi[];
 int tokens_list(struct call *c);
 int token_put(struct call *c);
 int token_delete(struct call *c);
+OX_CHECKED int tokens_usable(struct call *c);
+/* Tells the store's `changed` of the tokens and the login links. */
+void tokens_publish(struct api *api);
+/* Gives the token a secret, stores it, and makes it the call's result. With tokens_change held. Suspends. */
+OX_CHECKED int token_add(struct call *c, struct token *token);
+OX_CHECKED int token_remove(struct call *c, const char *name); /* Suspends. */
 
 /* api_audit.c: may the caller do this? If not `why` says so. */
-OX_CHECKED int api_permit(const struct route *route, const struct api_request *request, struct node_why *why);
+OX_CHECKED int api_permit(const struct api *api, const struct route *route, const struct api_request *request,
+			  struct node_why *why);
 /* What was asked, if it is a change, and what came of it. */
 void api_audit(const struct call *c, int status);
 /* It was not permitted. */
@@ -294,6 +318,8 @@ int health_cluster_get(struct call *c);
 int health_report_get(struct call *c);
 int volume_show(struct call *c);
 int volumes_list(struct call *c);
+bool volumes_are_paged(const struct call *c);
+int volumes_page(struct call *c);
 int pools_list(struct call *c);
 int pool_records_list(struct call *c);
 int nodes_list(struct call *c);

@@ -3,6 +3,7 @@
  * routes_*.c. A function takes decoded arguments (route.h), asks the node, and shows what came of it; it holds no policy of its own.
  */
 #include "control/api/route.h"
+#include "control/api/console/routes_console.h"
 #include "control/api/routes_backups.h"
 #include "control/api/routes_freezes.h"
 #include "control/api/routes_groups.h"
@@ -371,13 +372,16 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/version", version_get, API_READ, .statuses = "200"},
 	{"GET",    "/v1/openapi.json", openapi_get, API_READ, .statuses = "200"},
 	{"GET",    "/v1/health", health_get, API_READ, .statuses = "200"},
-	{"GET",    "/v1/health/cluster", health_cluster_get, API_READ, .statuses = "200"},
-	{"GET",    "/v1/health/report", health_report_get, API_READ, .query = {{"volumes", FIELD_REF, false}}, .statuses = "200"},
+	{"GET",    "/v1/health/cluster", health_cluster_get, API_READ, .query = {{"cached", FIELD_BOOL, false}}, .statuses = "200"},
+	{"GET",    "/v1/health/report", health_report_get, API_READ, .query = {{"volumes", FIELD_REF, false}, {"ids", FIELD_IDS, false}}, .statuses = "200"},
 	{"GET",    "/v1/ready", ready_get, API_READ, .query = {WAIT}, .statuses = "200 503"},
 	{"GET",    "/v1/stats", stats_get, API_READ, .statuses = "200"},
 	{"GET",    "/metrics", metrics_get, API_READ, .statuses = "200"},
 	{"GET",    "/v1/events", events_get, API_READ,
-	 .query = {{"after", FIELD_BYTES, false}, {"limit", FIELD_COUNT, false}, WAIT, {"about", FIELD_REF, false}}, .statuses = "200"},
+	 .query = {{"after", FIELD_BYTES, false}, {"limit", FIELD_COUNT, false}, WAIT, {"about", FIELD_REF, false},
+		   {"last", FIELD_COUNT, false}, {"node", FIELD_REF, false}}, .statuses = "200 404"},
+	{"GET",    "/v1/history", history_get, API_READ, .query = {{"volume", FIELD_UUID, false}, {"since_s", FIELD_BYTES, false}}, .statuses = "200"},
+	{"GET",    "/v1/support", support_get, API_READ, .statuses = "200"},
 	{"GET",    "/v1/events/stream", events_stream_get, API_READ,
 	 .query = {{"after", FIELD_BYTES, false}, {"about", FIELD_REF, false}}, .statuses = "200"},
 
@@ -392,7 +396,9 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/pools/{pool}/grow", pool_grow_post, API_ADMIN, .body = {SIZE}, .statuses = "200 404 507"},
 	{"POST",   "/v1/pools/{pool}/check", pool_check_post, API_OPERATE, .statuses = "200 404"},
 
-	{"GET",    "/v1/volumes", volumes_list, API_READ, .query = {{"pool", FIELD_REF, false}, {"home", FIELD_BOOL, false}, {"selector", FIELD_REF, false}, ALL}, .statuses = "200 404"},
+	{"GET",    "/v1/volumes", volumes_list, API_READ, .query = {{"pool", FIELD_REF, false}, {"home", FIELD_BOOL, false}, {"selector", FIELD_REF, false}, ALL,
+		{"search", FIELD_TEXT, false}, {"health", FIELD_REF, false}, {"sort", FIELD_REF, false}, {"offset", FIELD_BYTES, false}, {"limit", FIELD_COUNT, false}},
+	 .statuses = "200 404"},
 	{"POST",   "/v1/volumes", volumes_create, API_OPERATE, .query = {ALL},
 	 .body = {NAME, {"size_bytes", FIELD_BYTES, true}, ID, {"pool", FIELD_REF, false},
 		  {"block_size_bytes", FIELD_BLOCK_SIZE, false}, {"copies", FIELD_REF, false}, WISH, LIMITS,
@@ -512,6 +518,7 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/nodes", nodes_list, API_READ, .statuses = "200"},
 	{"PATCH",  "/v1/nodes/{node}", node_patch, API_ADMIN, .body = {{"duty", FIELD_REF, true}}, .statuses = "200 404"},
 	{"DELETE", "/v1/nodes/{node}", node_delete, API_ADMIN, .statuses = "204 404 409"},
+	{"GET",    "/v1/nodes/{node}/what-if", node_what_if_get, API_READ, .query = {{"limit", FIELD_COUNT, false}}, .statuses = "200 404"},
 	{"GET",    "/v1/placement", placement_get, API_READ, .query = {SIZE, WISH, {"node", FIELD_REF, false}}, .statuses = "204 404 507"},
 	{"GET",    "/v1/capacity", capacity_get, API_READ, .query = {WISH, {"node", FIELD_REF, false}}, .statuses = "200 404"},
 	{"GET",    "/v1/pool-records", pool_records_list, API_READ, .statuses = "200"},
@@ -532,6 +539,10 @@ const struct route api_routes[] = {
 	{"PUT",    "/v1/tokens/{token}", token_put, API_ADMIN,
 	 .body = {{"role", FIELD_REF, true}, {"expires_s", FIELD_BYTES, false}}, .statuses = "200 201 409 507"},
 	{"DELETE", "/v1/tokens/{token}", token_delete, API_ADMIN, .statuses = "204 404 507"},
+	{"POST",   "/v1/login-links", login_links_create, API_ADMIN, .body = {{"role", FIELD_REF, false}}, .statuses = "201"},
+	{"GET",    "/v1/session", session_get, API_READ, .statuses = "200"},
+	{"POST",   "/v1/session", session_create, API_ADMIN, .also_permits = caller_has_login_link, .statuses = "201"},
+	{"DELETE", "/v1/session", session_delete, API_ADMIN, .also_permits = caller_has_session, .statuses = "204"},
 
 #define TARGET {"target", FIELD_REF, false}
 #define RATE_LIMIT {"limit_bytes_per_s", FIELD_BYTES, false}

@@ -33,6 +33,8 @@ void node_assess(const struct survey *s, const struct js *pools, struct js *node
 void other_volumes_walk(const struct survey *s, void (*fn)(void *ctx, struct js *volume), void *ctx);
 /* The same for every volume of the cluster; those that this node knows itself are brief. */
 void all_volumes_walk(const struct survey *s, void (*fn)(void *ctx, struct js *volume), void *ctx);
+/* One of them, for the caller to free; NULL: there is none. */
+struct js *other_volume_by_id(const struct survey *s, const struct uuid *id);
 /* "NODE/POOL" of each pool whose local volumes these walks cannot list. */
 struct js *other_volumes_left_out(const struct survey *s);
 /* The one that `ref` means. `s` has asked nobody yet. The caller frees *out. On OXE_NOENT c->why is unchanged. Suspends. */

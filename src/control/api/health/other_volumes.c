@@ -96,6 +96,25 @@ void other_volumes_walk(const struct survey *s, void (*fn)(void *ctx, struct js 
 	walk(s, NULL, fn, ctx);
 }
 
+struct js *other_volume_by_id(const struct survey *s, const struct uuid *id)
+{
+	const struct facts *facts = node_facts(s->api->node);
+	const struct account *account = survey_account(s, id);
+	const struct fact_pool *pool;
+	if (account) {
+		js_set_uuid(account->volume, "node_id", &account->node_id);
+		return js_copy(account->volume);
+	}
+	if (!facts)
+		return NULL;
+	list_for_each (pool, &facts->pools, link) {
+		const struct fact_local *entry = facts_local(facts, &pool->id, id);
+		if (entry && pool_of_unlisted(s, entry))
+			return volume_from_inventory(s, entry, pool);
+	}
+	return NULL;
+}
+
 struct js *other_volumes_left_out(const struct survey *s)
 {
 	const struct facts *facts = node_facts(s->api->node);

@@ -1,6 +1,7 @@
 /* routes_health.c: the routes that show health: of the cluster, and of its volumes, pools and nodes. */
 #include "control/api/health/assess.h"
 #include "control/api/health/backup_problems.h"
+#include "control/api/health/census.h"
 #include "control/api/routes_schedules.h"
 #include "control/record/labels.h"
 
@@ -57,7 +58,18 @@ int health_report_get(struct call *c)
 		return 0;
 	r.volumes = js_array();
 	js_set(c->result, "volumes", r.volumes);
-	return volumes_in_turns(c->api, "", &c->shown, report_push, &r, &c->why);
+	if (!arg_is_set(c, "ids"))
+		return volumes_in_turns(c->api, "", &c->shown, report_push, &r, &c->why);
+	struct node_volume *v = mem_zalloc(sizeof(*v));
+	for (size_t i = 0; i < c->ids.count; i++) {
+		char id[UUID_TEXT_LEN + 1];
+		struct node_why gone;
+		if (node_volume_get(c->api->node, uuid_format(&c->ids.ids[i], id), v, &gone) == 0)
+			report_push(&r, v);
+		turn_take(c->api, &c->shown, 1);
+	}
+	free(v);
+	return 0;
 }
 
 /* ---- one volume ---- */
@@ -168,6 +180,8 @@ static bool is_in_pool(const struct js *volume, const char *pool_id)
 
 int volumes_list(struct call *c)
 {
+	if (volumes_are_paged(c))
+		return volumes_page(c);
 	bool may_ask = !c->request->is_passed_on, all = arg_bool(c, "all") && may_ask;
 	bool prefer_primary = all || arg_bool(c, "home");
 	char pool_id[UUID_TEXT_LEN + 1] = "", selector[LABEL_SELECTOR_SIZE] = "";
@@ -265,6 +279,7 @@ struct census {
 	uint64_t counts[HEALTH_COUNT], problem_count;
 	struct js *problems[HEALTH_COUNT];
 	struct backup_problems backups;
+	struct census_cache *entries_to; /* or NULL */
 	bool needs_attention;
 };
 
@@ -275,6 +290,10 @@ static void census_add(void *ctx, struct js *volume)
 	enum health health = volume_assess(census->s, volume);
 	bool needs_attention = js_true(js_get(js_get(volume, "status"), "needs_attention"));
 	census->counts[health]++;
+	if (census->entries_to) {
+		struct uuid id = member_uuid(volume, "id");
+		census_entry_add(census->entries_to, &id, health);
+	}
 	backup_problems_add_volume(&census->backups, census->s, volume);
 	census->needs_attention |= needs_attention;
 	if (health == HEALTH_HEALTHY && !needs_attention)
@@ -298,11 +317,11 @@ static bool any_is_unhealthy(const struct js *list)
 	return false;
 }
 
-int health_cluster_get(struct call *c)
+struct js *census_take(struct call *c, struct census_cache *entries_to)
 {
 	struct node_meta_info meta;
 	struct survey s = survey_of_all(c, REPORT_BRIEF);
-	struct census census = {.s = &s, .backups.list = js_array()};
+	struct census census = {.s = &s, .entries_to = entries_to, .backups.list = js_array()};
 	for (int h = 0; h < HEALTH_COUNT; h++)
 		census.problems[h] = js_array();
 	all_volumes_walk(&s, census_add, &census);
@@ -324,19 +343,28 @@ int health_cluster_get(struct call *c)
 	struct js *schedules = show_failing_schedules(c->api);
 	backup_problems_find(&census.backups, c->api);
 	census.needs_attention |= js_length(schedules) > 0 || census.backups.count > 0;
-	c->result = js_object();
-	js_set_text(c->result, "health", health_name(worst));
-	js_set_bool(c->result, "needs_attention", has_fault || census.needs_attention);
-	js_set_bool(c->result, "has_metastore", !lacks_metastore);
-	js_set(c->result, "volume_counts", counts);
-	js_set_u64(c->result, "problem_count", census.problem_count);
-	js_set(c->result, "problems", problems);
-	js_set(c->result, "failing_schedules", schedules);
-	js_set_u64(c->result, "backup_problem_count", census.backups.count);
-	js_set(c->result, "backup_problems", census.backups.list);
-	js_set(c->result, "left_out", other_volumes_left_out(&s));
-	js_set(c->result, "nodes", nodes);
-	js_set(c->result, "pools", pools);
+	struct js *o = js_object();
+	js_set_text(o, "health", health_name(worst));
+	js_set_bool(o, "needs_attention", has_fault || census.needs_attention);
+	js_set_bool(o, "has_metastore", !lacks_metastore);
+	js_set(o, "volume_counts", counts);
+	js_set_u64(o, "problem_count", census.problem_count);
+	js_set(o, "problems", problems);
+	js_set(o, "failing_schedules", schedules);
+	js_set_u64(o, "backup_problem_count", census.backups.count);
+	js_set(o, "backup_problems", census.backups.list);
+	js_set(o, "left_out", other_volumes_left_out(&s));
+	js_set(o, "nodes", nodes);
+	js_set(o, "pools", pools);
 	survey_free(&s);
+	return o;
+}
+
+int health_cluster_get(struct call *c)
+{
+	bool may_be_cached = arg_bool(c, "cached") && !c->request->is_passed_on;
+	c->result = may_be_cached ? js_copy(census_recent(c)->result) : census_take(c, NULL);
+	if (may_be_cached)
+		js_set_u64(c->result, "revision", node_facts_revision(c->api->node));
 	return 0;
 }

@@ -120,6 +120,20 @@ void survey_ask(struct survey *s, enum report_detail detail)
 	accounts_index(s);
 }
 
+void survey_ask_for(struct survey *s, const struct uuid *volume_ids, size_t count)
+{
+	char id[UUID_TEXT_LEN + 1];
+	struct text target = {0};
+	assert(count >= 1 && count <= FIELD_IDS_MAX);
+	text_add(&target, "/v1/health/report?volumes=full&ids=");
+	for (size_t i = 0; i < count; i++)
+		text_printf(&target, "%s%s", i ? "," : "", uuid_format(&volume_ids[i], id));
+	fetch(s, text_get(&target));
+	text_free(&target);
+	fetch(s, "/v1/volumes"); /* only the nodes that responded without a report */
+	accounts_index(s);
+}
+
 void survey_ask_about(struct survey *s, const char *collection, const char *ref)
 {
 	struct text target = {0};

@@ -40,6 +40,8 @@ void survey_limit(struct survey *s, uint64_t within_ns);
 void survey_include(struct survey *s, const struct uuid *id);
 void survey_include_all(struct survey *s);
 void survey_ask(struct survey *s, enum report_detail detail);
+/* REPORT_FULL, but only of these volumes: at most FIELD_IDS_MAX. */
+void survey_ask_for(struct survey *s, const struct uuid *volume_ids, size_t count);
 /* For one object: `collection` is "/v1/volumes/" or "/v1/snapshots/". */
 void survey_ask_about(struct survey *s, const char *collection, const char *ref);
 /* After that: also asks the nodes that answered for the state of their pools, until that monotonic time. Suspends. */

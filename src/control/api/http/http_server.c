@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "control/api/api_pace.h"
 #include "control/api/guard.h"
+#include "control/api/http/console_files.h"
 #include "control/api/http/http_socket.h"
 
 #include <errno.h>
@@ -35,6 +36,11 @@
 #define STREAM_BLOCK_BYTES   (16 * 1024)
 #define THREADS_NICE	     10 /* the reactor has nine times as much of a processor they both want */
 #define BODY_TOO_LARGE_TEXT  "the body is larger than 1 MiB"
+
+#define CONSOLE_POLICY                                                                                       \
+	"default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; "      \
+	"base-uri 'none'; form-action 'none'; "                                                              \
+	"frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
 /* A server thread. */
 struct http_daemon {
@@ -80,6 +86,7 @@ struct http_request {
 	struct api_caller caller;
 	char *target;
 	char method[16];
+	const struct console_file *file;	/* that is asked for; NULL: it is a request of the API */
 	const char *request_id, *last_event_id; /* the library's */
 	struct text body;
 	size_t discarded_bytes;
@@ -329,6 +336,10 @@ static enum MHD_Result reply_send(struct http_request *r)
 	deadline_set(r->server, r->connection, r->stream ? 0 : SEND_MAX_NS);
 	if (reply->status != 204 && reply->content_type)
 		MHD_add_response_header(response, "Content-Type", reply->content_type);
+	if (r->daemon->is_remote) {
+		MHD_add_response_header(response, "Cache-Control", "no-store");
+		MHD_add_response_header(response, "X-Content-Type-Options", "nosniff");
+	}
 	if (*reply->allow)
 		MHD_add_response_header(response, "Allow", reply->allow);
 	if (reply->status == 401)
@@ -346,6 +357,62 @@ static enum MHD_Result refuse(struct http_request *r, int status, int err, const
 	r->state = REQUEST_DONE;
 	api_reply_error(&r->reply, status, err, message, hint);
 	return reply_send(r);
+}
+
+/* ---- the web console ------------------------------------------------------------------------------------------------- */
+
+static const struct console_file *console_file_find(const char *target)
+{
+	size_t len_bytes = strcspn(target, "?");
+	for (const struct console_file *f = console_files; f->path; f++)
+		if (strlen(f->path) == len_bytes && memcmp(f->path, target, len_bytes) == 0)
+			return f;
+	return NULL;
+}
+
+/* The files are the same for everybody and hold no data, so they need no token, and the reactor never hears of them. */
+static enum MHD_Result console_file_send(struct http_request *r)
+{
+	const struct console_file *f = r->file;
+	const char *encodings = header(r, "Accept-Encoding"), *cached = header(r, "If-None-Match");
+	bool is_gzipped = encodings && strstr(encodings, "gzip"),
+	     is_cached = cached && strstr(cached, f->etag);
+	const char *const headers[][2] = {{"Content-Type", f->content_type},
+					  {"ETag", f->etag},
+					  {"Cache-Control", "no-cache"},
+					  {"Vary", "Accept-Encoding"},
+					  {"Content-Security-Policy", CONSOLE_POLICY},
+					  {"Cross-Origin-Opener-Policy", "same-origin"},
+					  {"Referrer-Policy", "same-origin"},
+					  {"X-Content-Type-Options", "nosniff"}};
+	struct MHD_Response *response = MHD_create_response_from_buffer(
+		is_gzipped ? f->gzipped_bytes : f->plain_bytes,
+		(void *)(uintptr_t)(is_gzipped ? f->gzipped : f->plain), MHD_RESPMEM_PERSISTENT);
+	if (!response)
+		return MHD_NO;
+	for (size_t i = 0; i < ARRAY_COUNT(headers); i++)
+		MHD_add_response_header(response, headers[i][0], headers[i][1]);
+	if (is_gzipped)
+		MHD_add_response_header(response, "Content-Encoding", "gzip");
+	deadline_set(r->server, r->connection, READ_MAX_NS);
+	enum MHD_Result result = MHD_queue_response(r->connection, is_cached ? 304 : 200, response);
+	MHD_destroy_response(response);
+	return result;
+}
+
+/* A browser presents a client certificate for any page, so only the console's own requests may pass. Another page cannot set these headers.
+ * Sec-Fetch-Site holds through every proxy, but browsers send it only over HTTPS and to localhost. */
+static bool is_from_other_origin(const struct http_request *r)
+{
+	const char *site = header(r, "Sec-Fetch-Site"), *origin = header(r, "Origin");
+	if (site)
+		return strcmp(site, "same-origin") != 0 && strcmp(site, "none") != 0;
+	if (!origin)
+		return false;
+	const char *scheme_end = strstr(origin, "://"), *host = header(r, "Host"),
+		   *forwarded = header(r, "X-Forwarded-Host");
+	return !scheme_end || !((host && strcasecmp(scheme_end + 3, host) == 0) ||
+				(forwarded && strcasecmp(scheme_end + 3, forwarded) == 0));
 }
 
 /* ---- requests -------------------------------------------------------------------------------------------------------- */
@@ -427,6 +494,11 @@ static enum MHD_Result request_begin(struct http_request *r, const char *method)
 	enum guard_answer answer = GUARD_PASSES;
 	snprintf(r->method, sizeof(r->method), "%s", strcmp(method, "HEAD") == 0 ? "GET" : method);
 	MHD_get_connection_values(r->connection, MHD_HEADER_KIND, framing_look, &f);
+	if (r->daemon->is_remote && strcmp(r->method, "GET") == 0 && !f.is_odd && !f.body_bytes &&
+	    !f.encodings && f.lengths <= 1)
+		r->file = console_file_find(r->target);
+	if (r->file)
+		return MHD_YES;
 	if (r->daemon->is_remote)
 		answer = caller_remote(r);
 	else
@@ -436,9 +508,10 @@ static enum MHD_Result request_begin(struct http_request *r, const char *method)
 	if (f.is_odd || f.lengths + f.encodings > 1)
 		return refuse(r, 400, OXE_INVAL, "the length of the body is ambiguous",
 			      "send one Content-Length header, or Transfer-Encoding: chunked");
-	if (r->daemon->is_remote && header(r, "Origin"))
-		return refuse(r, 403, OXE_PERM, "browser requests (with an Origin header) are not allowed",
-			      "");
+	if (r->daemon->is_remote && is_from_other_origin(r))
+		return refuse(r, 403, OXE_PERM, "requests from pages of another origin are not allowed",
+			      "a proxy in front of the console must pass on the Host header, or set "
+			      "X-Forwarded-Host");
 	if (strlen(r->target) > API_TARGET_MAX_BYTES)
 		return refuse(r, 414, OXE_INVAL, "the request line is longer than 4 KiB", "");
 	if (f.body_bytes > DISCARD_MAX_BYTES)
@@ -490,7 +563,7 @@ static enum MHD_Result on_request(void *ctx, struct MHD_Connection *connection, 
 		return request_body(r, data, len_bytes);
 	if (r->state == REQUEST_TOO_LARGE)
 		return refuse(r, 413, OXE_TOOBIG, BODY_TOO_LARGE_TEXT, "");
-	return request_post(r);
+	return r->file ? console_file_send(r) : request_post(r);
 }
 
 /* ---- accepting ------------------------------------------------------------------------------------------------------- */

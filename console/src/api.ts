@@ -1,0 +1,102 @@
+// The daemon's API, typed by docs/openapi.json. URLs are relative to the page, so that it works under any path prefix.
+import type { components, paths } from "./api.gen";
+
+export type Schemas = components["schemas"];
+export type Volume = Schemas["Volume"];
+export type Pool = Schemas["Pool"];
+export type Node = Schemas["Node"];
+export type Health = Schemas["ClusterHealth"]["health"];
+export type Role = Schemas["Session"]["role"];
+
+type Method = "get" | "post" | "put" | "patch" | "delete";
+type PathWith<M extends Method> = { [P in keyof paths]: paths[P][M] extends { responses: unknown } ? P : never }[keyof paths];
+type Json<T> = T extends { content: { "application/json": infer Body } } ? Body : undefined;
+type Answer<Operation> = Operation extends { responses: infer R } ? Json<R[keyof R & (200 | 201 | 202 | 204)]> : never;
+type Input<Operation> = (Operation extends { parameters: { path: infer P } } ? { path: P } : { path?: never }) & {
+  query?: Operation extends { parameters: { query?: infer Q } } ? Q : never;
+  body?: Operation extends { requestBody?: infer B } ? Json<NonNullable<B>> : never;
+};
+
+/** A URL that remembers the type of its answer. */
+export type Source<T> = string & { readonly answer?: T };
+
+const TIMEOUT_MS = { read: 10_000, change: 360_000 };
+
+export class ApiError extends Error {
+  /** `status` is 0 if the daemon was not reached. */
+  constructor(
+    message: string,
+    readonly hint = "",
+    readonly status = 0,
+  ) {
+    super(message);
+  }
+}
+
+export function asApiError(error: unknown): ApiError {
+  return error instanceof ApiError ? error : new ApiError(error instanceof Error ? error.message : String(error), "", 500);
+}
+
+// Clusters behind one proxy share an origin, and so their storage.
+const TOKEN_KEY = `oxbow-token:${location.pathname}`;
+
+export const token = {
+  get: () => sessionStorage.getItem(TOKEN_KEY) ?? localStorage.getItem(TOKEN_KEY),
+  set(text: string, forAllTabs: boolean) {
+    token.clear();
+    (forAllTabs ? localStorage : sessionStorage).setItem(TOKEN_KEY, text);
+  },
+  clear() {
+    sessionStorage.removeItem(TOKEN_KEY);
+    localStorage.removeItem(TOKEN_KEY);
+  },
+  onRefused: () => {},
+};
+
+function urlOf(path: string, input: { path?: unknown; query?: unknown }): string {
+  const values = input.path as Record<string, string>;
+  const query = Object.entries(input.query ?? {})
+    .filter(([, value]) => value !== undefined && value !== "")
+    .map(([key, value]) => `${key}=${encodeURIComponent(String(value))}`);
+  return path.slice(1).replace(/{(\w+)}/g, (_, key: string) => encodeURIComponent(values[key] ?? "")) + (query.length ? `?${query.join("&")}` : "");
+}
+
+async function request(method: Method, url: string, body: unknown, bearer: string | null, timeoutMs: number): Promise<unknown> {
+  let response: Response;
+  let text: string;
+  try {
+    response = await fetch(url, {
+      method: method.toUpperCase(),
+      headers: { ...(bearer && { Authorization: `Bearer ${bearer}` }), ...(body !== undefined && { "Content-Type": "application/json" }) },
+      body: body === undefined ? undefined : JSON.stringify(body),
+      signal: AbortSignal.timeout(timeoutMs),
+    });
+    text = await response.text();
+  } catch {
+    const doubt = method === "get" ? "" : " The change may or may not have been made.";
+    throw new ApiError(`The daemon does not answer.${doubt}`, "Check that oxbowd is running, or open the console of another node.");
+  }
+  let answer: unknown;
+  try {
+    answer = text ? JSON.parse(text) : undefined;
+  } catch {
+    throw new ApiError(`A proxy answered in place of the daemon, with status ${response.status}.`, "Check that oxbowd is running.");
+  }
+  if (response.ok) return answer;
+  if (response.status === 401 && bearer === token.get()) token.onRefused();
+  const error = answer as Schemas["Error"] | undefined;
+  if (!error?.message) throw new ApiError(`A proxy answered in place of the daemon, with status ${response.status}.`, "Check that oxbowd is running.");
+  throw new ApiError(error.message, error.hint, response.status);
+}
+
+export function source<P extends PathWith<"get">>(path: P, input: Input<paths[P]["get"]>): Source<Answer<paths[P]["get"]>> {
+  return urlOf(path, input);
+}
+
+export function read<T>(url: Source<T>, { bearer = token.get(), isSlow = false } = {}): Promise<T> {
+  return request("get", url, undefined, bearer, isSlow ? TIMEOUT_MS.change : TIMEOUT_MS.read) as Promise<T>;
+}
+
+export function change<M extends Exclude<Method, "get">, P extends PathWith<M>>(method: M, path: P, input: Input<paths[P][M]>, bearer = token.get()) {
+  return request(method, urlOf(path, input), input.body, bearer, TIMEOUT_MS.change) as Promise<Answer<paths[P][M]>>;
+}

@@ -1,0 +1,32 @@
+// An event as a person reads it: with names in place of UUIDs.
+import type { Schemas } from "./api";
+import { useCluster } from "./cluster";
+
+export type LoggedEvent = Schemas["Event"] & Record<string, unknown>;
+
+const UUID = /[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/g;
+const NOT_DETAILS = /^(id|time|level|event|message|on_node|engine|epoch|epoch_before|joining|members|request_id|who|method|what)$/;
+
+/** Connections and the replication engine's own steps, which `oxbow events` hides too. */
+export function isInternal({ event, level }: LoggedEvent): boolean {
+  return (
+    /^(copy\.open|nbd\.(at|de)tached|nvme\.host_(live|lost|waits)|nvmf\.(arrived|authenticated|connected|left)|replica\.(reached|remote_lost))$/.test(event) ||
+    (level === "info" && /^(engine\.(claimed|settled)|view\.(copy_added|copy_forgotten|settled))$/.test(event))
+  );
+}
+
+export function useNames(): (text: string) => string {
+  const { nodes = [], pools = [] } = useCluster().health ?? {};
+  const names = new Map([...nodes.map((node) => [node.id, node.name] as const), ...pools.map((pool) => [pool.id, `${pool.node}/${pool.name}`] as const)]);
+  return (text) => text.replace(UUID, (id) => names.get(id) ?? id);
+}
+
+/** A field KEY with a UUID often has KEY_name beside it. */
+export function detailsOf(event: LoggedEvent, named: (text: string) => string): [string, string][] {
+  return Object.entries(event)
+    .filter(([key, value]) => !NOT_DETAILS.test(key) && value !== "" && value !== "OK" && !(key.endsWith("_name") && key.slice(0, -5) in event))
+    .map(([key, value]) => {
+      const known = named(String(value));
+      return [key, known === String(value) ? String(event[`${key}_name`] ?? value) : known];
+    });
+}

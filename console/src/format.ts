@@ -1,0 +1,82 @@
+// Numbers, times and command lines as text, and sizes as people type them.
+
+const UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+const BLOCK_BYTES = 4096;
+
+function rounded(value: number): string {
+  return String(Number(value.toFixed(value < 10 ? 1 : 0)));
+}
+
+export function size(bytes: number | null | undefined): string {
+  if (bytes === null || bytes === undefined) return "–";
+  const power = Math.min(UNITS.length - 1, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
+  return `${rounded(bytes / 1024 ** power)} ${UNITS[power]}`;
+}
+
+export function count(value: number): string {
+  return value >= 1e6 ? `${rounded(value / 1e6)}M` : value >= 1e3 ? `${rounded(value / 1e3)}k` : rounded(value);
+}
+
+export function latency(us: number): string {
+  return us >= 1e6 ? `${rounded(us / 1e6)} s` : us >= 1e3 ? `${rounded(us / 1e3)} ms` : `${rounded(us)} µs`;
+}
+
+export function plural(amount: number, noun: string): string {
+  return `${amount.toLocaleString("en")} ${noun}${amount === 1 ? "" : "s"}`;
+}
+
+export function duration(seconds: number): string {
+  if (seconds < 90) return `${Math.round(seconds)} s`;
+  if (seconds < 90 * 60) return `${Math.round(seconds / 60)} min`;
+  return seconds < 48 * 3600 ? `${Math.round(seconds / 3600)} h` : plural(Math.round(seconds / 86400), "day");
+}
+
+export function relative(time: string): string {
+  const seconds = (Date.now() - Date.parse(time)) / 1000;
+  return Math.abs(seconds) < 2 ? "now" : seconds > 0 ? `${duration(seconds)} ago` : `in ${duration(-seconds)}`;
+}
+
+const TIME = new Intl.DateTimeFormat(undefined, { timeStyle: "medium", hourCycle: "h23" });
+const DAY = new Intl.DateTimeFormat(undefined, { month: "short", day: "numeric" });
+
+/** With the day unless that is today. */
+export function clock(time: string | number): string {
+  const date = new Date(time);
+  return `${date.toDateString() === new Date().toDateString() ? "" : `${DAY.format(date)}, `}${TIME.format(date)}`;
+}
+
+export function sentence(text: string): string {
+  return text && `${text[0]?.toUpperCase()}${text.slice(1)}${/[.!?]$/.test(text) ? "" : "."}`;
+}
+
+/** As the oxbow command reads it: powers of 1024, rounded up to a block. Undefined if it is no size. */
+export function parseSize(text: string): number | undefined {
+  const [, digits, unit] = /^(\d+(?:\.\d+)?|\.\d+)\s*(?:([kmgtp])i?)?b?(?:\/s)?$/i.exec(text.trim()) ?? [];
+  const bytes = Math.ceil((Number(digits) * 1024 ** (unit ? "kmgtp".indexOf(unit.toLowerCase()) + 1 : 0)) / BLOCK_BYTES) * BLOCK_BYTES;
+  return bytes > 0 && Number.isSafeInteger(bytes) ? bytes : undefined;
+}
+
+/** Exact, for a command line: 10G. */
+export function sizeWord(bytes: number): string {
+  let power = 0;
+  while (power < 5 && bytes > 0 && bytes % 1024 ** (power + 1) === 0) power++;
+  return `${bytes / 1024 ** power}${["", "K", "M", "G", "T", "P"][power]}`;
+}
+
+type Word = string | false | undefined | Word[];
+
+/** A command line that is safe to paste into a shell. */
+export function oxbow(...words: Word[]): string {
+  const flat = (word: Word): string[] => (Array.isArray(word) ? word.flatMap(flat) : typeof word === "string" ? [word] : []);
+  return ["oxbow", ...flat(words).map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`))].join(" ");
+}
+
+/** Nothing if the value is empty. */
+export function option(name: string, value: string | undefined): Word {
+  return !!value && [`--${name}`, value];
+}
+
+/** For the name of a snapshot or a backup: 20260314-092653. */
+export function stamp(): string {
+  return new Date().toISOString().replace(/[-:]/g, "").replace("T", "-").slice(0, 15);
+}

@@ -1,0 +1,77 @@
+// Logging in: with a link, a stored or pasted token, or a client certificate.
+import { useState } from "preact/hooks";
+import { ApiError, type Schemas, asApiError, change, read, source, token } from "../api";
+import { oxbow } from "../format";
+import { Command, Failure } from "../parts/basics";
+
+type Session = Schemas["Session"];
+
+const SESSION = source("/v1/session", {});
+
+/** Undefined: the user has to log in. */
+export async function resumeSession(): Promise<Session | undefined> {
+  const code = /^#login=([\w.-]+)/.exec(location.hash)?.[1];
+  let linkError: ApiError | undefined;
+  if (code) {
+    history.replaceState(null, "", "#/");
+    try {
+      token.set((await change("post", "/v1/session", {}, code)).token ?? "", true);
+    } catch (thrown) {
+      linkError = asApiError(thrown);
+      if (linkError.status === 401 || linkError.status === 403) linkError = new ApiError("This link has been used, or has expired.", "Run 'oxbow ui' for a new one.", 401);
+    }
+  }
+  try {
+    return await read(SESSION);
+  } catch (thrown) {
+    if (linkError || asApiError(thrown).status !== 401) throw linkError ?? thrown;
+    return undefined;
+  }
+}
+
+export function Login({ error: earlier, onLogin }: { error?: ApiError; onLogin: (session: Session) => void }) {
+  const [text, setText] = useState("");
+  const [isKept, setKept] = useState(false);
+  const [error, setError] = useState<ApiError>();
+  const submit = async (event: Event) => {
+    event.preventDefault();
+    // As it may have been copied: from a header, a quoted string, or a file with a byte-order mark.
+    const bearer = text.trim().replace(/^(authorization:\s*)?bearer\s+/i, "").replace(/^["']|["']$/g, "");
+    const refused = new ApiError("This node does not know that token.", "Tokens belong to the node that made them, and may have expired.", 401);
+    try {
+      if (!/^[\w.-]+$/.test(bearer)) throw refused;
+      const session = await read(SESSION, { bearer });
+      token.set(bearer, isKept);
+      onLogin(session);
+    } catch (thrown) {
+      setError(asApiError(thrown).status === 401 ? refused : asApiError(thrown));
+    }
+  };
+  const shown = error ?? earlier;
+  return (
+    <main class="login">
+      <form class="card" onSubmit={(event) => void submit(event)}>
+        <div class="brand">
+          <img src="icon.svg" alt="" />
+          <h1>Log in to Oxbow</h1>
+        </div>
+        {shown && <Failure error={shown} />}
+        <div>
+          <p>For a link that logs you in, run this on the node:</p>
+          <Command text={oxbow("ui")} />
+        </div>
+        <div class="field">
+          <label for="token">Or paste an API token</label>
+          <input id="token" type="password" autocomplete="current-password" required value={text} onInput={(event) => setText(event.currentTarget.value)} />
+        </div>
+        <div class="field check">
+          <label for="kept">Remember it in this browser</label>
+          <input id="kept" type="checkbox" checked={isKept} onChange={(event) => setKept(event.currentTarget.checked)} />
+        </div>
+        <button class="primary" type="submit">
+          Log in
+        </button>
+      </form>
+    </main>
+  );
+}

@@ -1,0 +1,178 @@
+// "Is my data safe?": the answer, what needs a person, and then capacity and performance.
+import type { ComponentChildren } from "preact";
+import { type Health, type Schemas, source } from "../api";
+import { spaceOf, useCluster } from "../cluster";
+import { oxbow, plural, sentence, size } from "../format";
+import { useLive } from "../live";
+import type { Place } from "../location";
+import { Advice, Badge, Card, Command, HEALTH_TONES, SpaceMeter, type Tone } from "../parts/basics";
+import { Graphs } from "../parts/graphs";
+import { Icon } from "../parts/icon";
+import { Jobs } from "../parts/jobs";
+
+type ClusterHealth = Schemas["ClusterHealth"];
+
+const VOLUMES_SHOWN = 5;
+const are = (amount: number) => `${plural(amount, "volume")} ${amount === 1 ? "is" : "are"}`;
+
+function verdictOf(health: ClusterHealth, total: number, unprotected?: number): [Tone, string, string] {
+  const { faulted, unavailable, unknown, degraded, rebuilding } = health.volume_counts;
+  if (faulted) return ["bad", "Data may be lost", `${are(faulted)} faulted.`];
+  if (unavailable) return ["bad", "Some data is unavailable", `${are(unavailable)} not being served.`];
+  if (unknown || health.left_out.length) return ["unknown", "Some volumes cannot be checked", "Their nodes or pools do not answer."];
+  if (degraded) return ["warn", "Your data is available, with less redundancy", `${are(degraded)} degraded. Reads and writes are being served.`];
+  if (rebuilding) return ["busy", "Your data is available, and being rebuilt", `${are(rebuilding)} rebuilding. Reads and writes are being served.`];
+  if (!health.pools.length) return ["info", "Welcome to Oxbow", "Add a pool on the Nodes page, and then create a volume."];
+  if (health.needs_attention) return ["warn", "Your volumes are healthy, but something needs attention", "The list below says what to do."];
+  if (!total) return ["info", "There are no volumes yet", "Create one on the Volumes page."];
+  if (unprotected === undefined) return ["good", "Every volume is healthy", `${are(total)} being served.`];
+  if (unprotected) return ["warn", "Every volume is healthy, but not all are protected", `${are(unprotected)} on one disk only.`];
+  return ["good", "Your data is safe", `${are(total)} healthy, with replicas or a backup.`];
+}
+
+function Problem({ tone, title, href, children }: { tone: Tone; title: string; href?: string; children: ComponentChildren }) {
+  return (
+    <li class={`problem ${tone}`}>
+      <Icon name={tone} />
+      <div>
+        <h3>{href ? <a href={href}>{title}</a> : title}</h3>
+        {children}
+      </div>
+    </li>
+  );
+}
+
+/** Causes come before their effects: the metastore, nodes and pools, and then volumes. */
+function problemsOf(health: ClusterHealth, unprotected = 0): ComponentChildren[] {
+  const unreachable = new Set(health.nodes.filter((node) => node.health === "unavailable").map((node) => node.id));
+  const unlisted = health.problem_count - Math.min(VOLUMES_SHOWN, health.problems.length);
+  return [
+    !health.has_metastore && (
+      <Problem tone="bad" title="The metastore is unreachable">
+        <p>Volumes keep serving, but nothing can fail over or be changed. To see which member is down:</p>
+        <Command text={oxbow("cluster", "status")} />
+      </Problem>
+    ),
+    ...health.nodes.map(
+      (node) =>
+        (node.health !== "healthy" || !!node.delays?.length) && (
+          <Problem tone={node.health === "healthy" ? "warn" : HEALTH_TONES[node.health ?? "unknown"]} title={`Node ${node.name} is ${node.health === "healthy" ? "at a limit" : node.health}`} href="#/nodes">
+            <p>
+              {sentence(node.health_message || node.delays?.map((delay) => delay.limit).join(", ") || "")}
+              {unreachable.has(node.id) && " Check that it is running, and that the other nodes can reach it. If it is gone for good, drain it and then remove it."}
+            </p>
+          </Problem>
+        ),
+    ),
+    ...health.pools.map(
+      (pool) =>
+        pool.health !== "healthy" &&
+        !unreachable.has(pool.node_id ?? "") && (
+          <Problem tone={HEALTH_TONES[pool.health ?? "unknown"]} title={`Pool ${pool.node}/${pool.name} is ${pool.health}`} href="#/nodes">
+            <p>
+              {sentence(pool.health_message ?? "")} {sentence(pool.conditions[0]?.hint ?? "Free some space or add a pool if it is full. Replace its disk if that is failing")}
+            </p>
+          </Problem>
+        ),
+    ),
+    ...health.problems.slice(0, VOLUMES_SHOWN).map((volume) => (
+      <Problem tone={volume.health === "healthy" ? "warn" : HEALTH_TONES[volume.health]} title={`${volume.name} ${volume.health === "healthy" ? "needs attention" : `is ${volume.health}`}`} href={`#/volumes/${volume.id}`}>
+        {volume.status.message && <p>{volume.status.message}</p>}
+        <Advice status={volume.status} />
+      </Problem>
+    )),
+    unlisted > 0 && (
+      <Problem tone="info" title={`${plural(unlisted, "more volume")} with problems`} href="#/volumes?sort=health">
+        <p>The list of volumes shows the worst first.</p>
+      </Problem>
+    ),
+    ...(health.failing_schedules ?? []).map((schedule) => (
+      <Problem tone="warn" title={`Schedule ${schedule.name} is failing`} href="#/protection">
+        <p>
+          {schedule.problem?.volume}: {schedule.problem?.message}
+        </p>
+        <Command text={oxbow("schedule", "show", schedule.name)} />
+      </Problem>
+    )),
+    ...(health.backup_problems ?? []).map((problem) => (
+      <Problem tone={problem.kind === "damaged" ? "bad" : "warn"} title={problem.message} href="#/protection">
+        <p>{sentence(problem.hint)}</p>
+      </Problem>
+    )),
+    unprotected > 0 && (
+      <Problem tone="warn" title={`${are(unprotected)} on one disk, without a backup`} href="#/protection">
+        <p>If that disk fails, the data is lost. Add a replica or make a backup.</p>
+      </Problem>
+    ),
+  ].filter(Boolean);
+}
+
+export function Overview({ place }: { place: Place }) {
+  const { health } = useCluster();
+  const unprotected = useLive(source("/v1/volumes", { query: { sort: "protection", limit: 1 } }), 60_000).data?.unprotected;
+  const jobs = useLive(source("/v1/jobs", {}), 5000).data?.jobs ?? [];
+  if (!health) return <p class="loading">Checking every volume…</p>;
+
+  const counts = Object.entries(health.volume_counts).filter(([, amount]) => amount) as [Health, number][];
+  const total = counts.reduce((sum, [, amount]) => sum + amount, 0);
+  const [tone, verdict, reason] = verdictOf(health, total, unprotected);
+  const problems = problemsOf(health, unprotected);
+  const space = health.pools.map(spaceOf).reduce((a, b) => ({ total: a.total + b.total, used: a.used + b.used, free: a.free + b.free }), { total: 0, used: 0, free: 0 });
+  const down = health.nodes.filter((node) => node.health === "unavailable").length;
+  return (
+    <>
+      <div class={`verdict ${tone}`} aria-live="polite">
+        <Icon name={tone} />
+        <div>
+          <h1>{verdict}</h1>
+          <p>{reason}</p>
+        </div>
+      </div>
+      {problems.length > 0 && (
+        <Card title="Needs attention">
+          <ul class="rows">{problems}</ul>
+        </Card>
+      )}
+      <div class="tiles">
+        <Card title="Volumes">
+          <a class="figure" href="#/volumes">
+            {total.toLocaleString("en")}
+          </a>
+          <div class="badges">
+            {counts.map(([name, amount]) => (
+              <a href={`#/volumes?health=${name}`}>
+                <Badge tone={HEALTH_TONES[name]}>
+                  {amount.toLocaleString("en")} {name}
+                </Badge>
+              </a>
+            ))}
+          </div>
+        </Card>
+        <Card title="Nodes">
+          <a class="figure" href="#/nodes">
+            {health.nodes.length}
+          </a>
+          <div class="badges">
+            <Badge tone="good">{health.nodes.length - down} reachable</Badge>
+            {down > 0 && <Badge tone="bad">{down} unreachable</Badge>}
+          </div>
+        </Card>
+        <Card title="Capacity">
+          <p class="figure">
+            {size(space.used)} <span class="muted">used of {size(space.total)}</span>
+          </p>
+          <SpaceMeter label="Space used in all pools" {...space} />
+          <small>
+            {size(space.free)} free in {plural(health.pools.length, "pool")}
+          </small>
+        </Card>
+      </div>
+      {jobs.length > 0 && (
+        <Card title="In progress">
+          <Jobs jobs={jobs} />
+        </Card>
+      )}
+      <Graphs query={place.query} />
+    </>
+  );
+}

@@ -1,0 +1,242 @@
+// How each volume is protected, the least protected first; and the schedules and targets that do it.
+import { useState } from "preact/hooks";
+import { addTarget, backUp, createSchedule, deleteSchedule, pauseSchedule, removeTarget, runSchedule } from "../actions/protection";
+import { type Schemas, type Volume, read, source } from "../api";
+import { plural, size } from "../format";
+import { useLive, useLoad } from "../live";
+import { type Place, setQuery } from "../location";
+import { Badge, Card, Empty, Loaded, Notice, PAGE_SIZE, PageHead, Pager, Search, Table, Time, type Tone, VolumeLink, offsetOf, replicasText } from "../parts/basics";
+import { ActionButton, Menu } from "../parts/dialog";
+import { BackupEntry, hasEnded, useBackups, useJobs } from "../parts/timeline";
+
+type Job = Schemas["Job"];
+
+const SCHEDULE_TONES: Record<Schemas["Schedule"]["state"], Tone> = { new: "info", ok: "good", running: "busy", failing: "bad", paused: "warn" };
+const BACKUPS_STEP = 20;
+
+export function LastScrub({ volume }: { volume: Volume }) {
+  const scrub = volume.mirror?.scrub;
+  if (!scrub) return <span class="muted">–</span>;
+  if (scrub.is_running) return <Badge tone="busy">running</Badge>;
+  if (scrub.differed_bytes > scrub.repaired_bytes) return <Badge tone="bad">{size(scrub.differed_bytes - scrub.repaired_bytes)} differ</Badge>;
+  return scrub.runs_done ? <>clean</> : <span class="muted">never</span>;
+}
+
+/** Only the targets know when a backup was verified. They are asked about one volume at a time, which leaves the browser's other connections free. */
+function useVerified(volumes: Volume[], endedJobs: Job[]): Map<string, string | undefined> | undefined {
+  const ids = volumes.filter((volume) => volume.last_backup).map(({ id }) => id);
+  const load = async () => {
+    const times = new Map<string, string | undefined>();
+    for (const id of ids) {
+      const list = await read(source("/v1/backups", { query: { volume: id } })).catch(() => undefined);
+      if (list) times.set(id, list.backups.flatMap((backup) => backup.verified ?? []).sort().at(-1));
+    }
+    return times;
+  };
+  return useLoad(`verified ${ids.join()} ${endedJobs.filter((job) => job.kind === "verify").map((job) => job.id).join()}`, load, 300_000, { ignoreNews: true, keepPrevious: true }).data;
+}
+
+function VolumeProtection({ query, endedJobs }: { query: URLSearchParams; endedJobs: Job[] }) {
+  const [search, offset] = [query.get("search") ?? "", offsetOf(query)];
+  const list = useLive(source("/v1/volumes", { query: { sort: "protection", search, offset, limit: PAGE_SIZE } }), 30_000, { keepPrevious: true });
+  const verified = useVerified(list.data?.volumes ?? [], endedJobs);
+  const row = (volume: Volume) => {
+    const isReplicated = (volume.status?.in_sync ?? 0) > 1;
+    const [tone, text]: [Tone, string] = volume.last_backup ? (isReplicated ? ["good", "replicas and backup"] : ["info", "backup only"]) : isReplicated ? ["info", "replicas only"] : ["bad", "unprotected"];
+    return (
+      <tr key={volume.id}>
+        <td class="lead">
+          <VolumeLink volume={volume} />
+        </td>
+        <td data-label="Protection">
+          <Badge tone={tone}>{text}</Badge>
+        </td>
+        <td data-label="Replicas">{replicasText(volume)}</td>
+        <td data-label="Last scrub">
+          <LastScrub volume={volume} />
+        </td>
+        <td data-label="Last backup">
+          <Time at={volume.last_backup} />
+        </td>
+        <td data-label="Last verified">
+          <Time at={verified?.get(volume.id)} otherwise={!volume.last_backup ? "–" : verified?.has(volume.id) ? "never" : "unknown"} />
+        </td>
+        <td class="actions">
+          <div class="buttons">
+            <ActionButton label={`Back up ${volume.name}`} opens={() => backUp([volume])}>
+              Back up
+            </ActionButton>
+          </div>
+        </td>
+      </tr>
+    );
+  };
+  return (
+    <Card title="Volumes" tools={<Search label="Search volumes" hint="Search" query={query} />}>
+      <Loaded from={list}>
+        {({ volumes, total = 0 }) => (
+          <>
+            {volumes.length ? (
+              <Table label="Protection of volumes" head={["Volume", "Protection", "Replicas", "Last scrub", "Last backup", "Last verified", "Actions"]}>
+                {volumes.map(row)}
+              </Table>
+            ) : (
+              <Empty icon="volume" title={search ? "No volume matches" : "There are no volumes yet"}>
+                <a href="#/volumes">Go to the volumes</a>
+              </Empty>
+            )}
+            {!list.isPrevious && <Pager offset={offset} total={total} />}
+          </>
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
+function Schedules() {
+  const list = useLive(source("/v1/schedules", {}), 30_000);
+  const row = (schedule: Schemas["Schedule"]) => (
+    <tr key={schedule.id}>
+      <td class="lead">
+        <strong>{schedule.name}</strong>
+        <small>{schedule.action === "backup" ? `backup to ${schedule.target}` : schedule.action}</small>
+      </td>
+      <td data-label="State">
+        <Badge tone={SCHEDULE_TONES[schedule.state]}>{schedule.state}</Badge>
+        {schedule.problem && <small>{schedule.problem.message}</small>}
+      </td>
+      <td data-label="When">
+        <code>{schedule.cron}</code>
+        <small>{schedule.time_zone}</small>
+      </td>
+      <td data-label="Covers">
+        {plural(schedule.volume_count, "volume")}
+        <small>{schedule.all_volumes ? "all" : schedule.selector}</small>
+      </td>
+      <td data-label="Last run">
+        <Time at={schedule.last_run} />
+      </td>
+      <td data-label="Next run">
+        <Time at={schedule.is_paused ? null : schedule.next_runs[0]?.time} otherwise="–" />
+      </td>
+      <td class="actions">
+        <div class="buttons">
+          <Menu label={`More for ${schedule.name}`}>
+            <ActionButton opens={() => runSchedule(schedule)}>Run now</ActionButton>
+            <ActionButton opens={() => pauseSchedule(schedule)}>{schedule.is_paused ? "Resume" : "Pause"}</ActionButton>
+            <ActionButton look="risky" opens={() => deleteSchedule(schedule)}>
+              Delete schedule
+            </ActionButton>
+          </Menu>
+        </div>
+      </td>
+    </tr>
+  );
+  return (
+    <Card title="Schedules" tools={<ActionButton opens={() => createSchedule()}>Create schedule</ActionButton>}>
+      <Loaded from={list}>
+        {({ schedules }) =>
+          schedules.length ? (
+            <Table label="Schedules" head={["Schedule", "State", "When", "Covers", "Last run", "Next run", "Actions"]}>
+              {schedules.map(row)}
+            </Table>
+          ) : (
+            <Empty icon="events" title="There are no schedules">
+              Create one to take snapshots, make backups or scrub at set times.
+            </Empty>
+          )
+        }
+      </Loaded>
+    </Card>
+  );
+}
+
+/** Also those of volumes that are gone, or that belong to another cluster. */
+function TargetBackups({ target, endedJobs }: { target: string; endedJobs: Job[] }) {
+  const [shown, setShown] = useState(BACKUPS_STEP);
+  const [filter, setFilter] = useState("");
+  return (
+    <Card title={`Backups in ${target}`} tools={<input type="search" aria-label="Search backups" placeholder="Search" value={filter} onInput={(event) => setFilter(event.currentTarget.value)} />}>
+      <Loaded from={useBackups({ target }, endedJobs)}>
+        {({ backups, warnings }) => {
+          const found = backups.filter((backup) => `${backup.reference} ${backup.claim ?? ""}`.toLowerCase().includes(filter.trim().toLowerCase())).sort((a, b) => (b.created ?? "").localeCompare(a.created ?? ""));
+          return (
+            <>
+              {warnings.map((warning) => (
+                <Notice tone="warn">{warning}</Notice>
+              ))}
+              {!found.length && <Empty icon="backup" title={backups.length ? "No backup matches" : "This target has no backups yet"} />}
+              <ol class="timeline">
+                {found.slice(0, shown).map((backup) => (
+                  <BackupEntry key={backup.id} backup={backup} />
+                ))}
+              </ol>
+              {found.length > shown && <button onClick={() => setShown(shown + BACKUPS_STEP)}>Show older ({found.length - shown})</button>}
+            </>
+          );
+        }}
+      </Loaded>
+    </Card>
+  );
+}
+
+function Targets({ opened }: { opened: string | null }) {
+  const list = useLive(source("/v1/targets", {}), 30_000);
+  const row = (target: Schemas["Target"]) => (
+    <tr key={target.id}>
+      <td class="lead">
+        <strong>{target.name}</strong>
+      </td>
+      <td data-label="URL" class="long">
+        <code>{target.url}</code>
+      </td>
+      <td data-label="Access">{[target.is_read_only ? "read-only" : "read and write", target.is_encrypted ? "encrypted" : "not encrypted"].join(", ")}</td>
+      <td class="actions">
+        <div class="buttons">
+          <button aria-expanded={opened === target.name} aria-label={`Backups in ${target.name}`} onClick={() => setQuery({ target: opened === target.name ? "" : target.name })}>
+            Backups
+          </button>
+          <ActionButton role="admin" look="risky" label={`Remove ${target.name}`} opens={() => removeTarget(target)}>
+            Remove
+          </ActionButton>
+        </div>
+      </td>
+    </tr>
+  );
+  const add = (
+    <ActionButton role="admin" opens={addTarget}>
+      Add target
+    </ActionButton>
+  );
+  return (
+    <Card title="Backup targets" tools={add}>
+      <Loaded from={list}>
+        {({ targets }) =>
+          targets.length ? (
+            <Table label="Backup targets" head={["Target", "URL", "Access", "Actions"]}>
+              {targets.map(row)}
+            </Table>
+          ) : (
+            <Empty icon="backup" title="There is no backup target">
+              Replicas do not survive the loss of the cluster. Add an S3 bucket or a shared folder.
+            </Empty>
+          )
+        }
+      </Loaded>
+    </Card>
+  );
+}
+
+export function Protection({ place: { query } }: { place: Place }) {
+  const endedJobs = useJobs().filter(hasEnded);
+  const target = query.get("target");
+  return (
+    <>
+      <PageHead title="Protection" about="The least protected volumes come first." />
+      <VolumeProtection query={query} endedJobs={endedJobs} />
+      <Schedules />
+      <Targets opened={target} />
+      {target && <TargetBackups key={target} target={target} endedJobs={endedJobs} />}
+    </>
+  );
+}

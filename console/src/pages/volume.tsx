@@ -1,0 +1,190 @@
+// One volume: its health and data path, its performance, its snapshots and backups, and its history.
+import { useEffect } from "preact/hooks";
+import { backUp, createSchedule } from "../actions/protection";
+import { ANY_NODE, attachVolume, deleteVolumes, detachVolume, growVolume, scrubVolume, setLabels, setLimits, setReplicas, takeSnapshots } from "../actions/volumes";
+import { type Volume, source } from "../api";
+import { useCluster } from "../cluster";
+import { type LoggedEvent, isInternal, useNames } from "../event_text";
+import { clock, count, sentence, size } from "../format";
+import { useLive } from "../live";
+import type { Place } from "../location";
+import { Advice, Badge, Card, Empty, HEALTH_TONES, HealthBadge, Loaded, Meter, Notice, PageHead, Time } from "../parts/basics";
+import { ActionButton, Menu } from "../parts/dialog";
+import { Drawing } from "../parts/drawing";
+import { Graphs } from "../parts/graphs";
+import { Icon } from "../parts/icon";
+import { Timeline } from "../parts/timeline";
+import { LastScrub } from "./protection";
+
+const HISTORY_SHOWN = 15;
+
+function History({ id }: { id: string }) {
+  const why = useLive(source("/v1/volumes/{volume}/why", { path: { volume: id }, query: ANY_NODE }), 30_000);
+  const named = useNames();
+  return (
+    <Loaded from={why}>
+      {({ decisions, events }) => {
+        const entries = [
+          ...decisions.map(({ time, text }) => ({ time, text, where: "manager", level: "info" })),
+          ...(events as LoggedEvent[])
+            .filter((event) => !isInternal(event))
+            .map((event) => ({ time: event.time ?? "", text: named(`${event.message}${typeof event.pool === "string" ? ` (${event.pool})` : ""}`), where: String(event.on_node), level: event.level })),
+        ].sort((a, b) => b.time.localeCompare(a.time));
+        if (!entries.length) return <Empty icon="events" title="Nothing has happened lately" />;
+        return (
+          <ol class="history">
+            {entries.slice(0, HISTORY_SHOWN).map(({ time, text, where, level }) => (
+              <li>
+                <time dateTime={time}>{clock(time)}</time>
+                <span class="muted">{where}</span>
+                <span>
+                  {level !== "info" && <Badge tone={level === "warn" ? "warn" : "bad"}>{level === "warn" ? "warning" : level}</Badge>} {text}
+                </span>
+              </li>
+            ))}
+          </ol>
+        );
+      }}
+    </Loaded>
+  );
+}
+
+function limitsText({ limits }: Volume): string {
+  const iops = (value: number | undefined, kind: string) => value && `${count(value)} ${kind}IOPS`;
+  const bytes = (value: number | undefined, kind: string) => value && `${size(value)}/s${kind}`;
+  const all = [iops(limits?.iops, ""), iops(limits?.read_iops, "read "), iops(limits?.write_iops, "write "), bytes(limits?.bytes_per_s, ""), bytes(limits?.read_bytes_per_s, " read"), bytes(limits?.write_bytes_per_s, " write")];
+  return all.filter(Boolean).join(", ") || "none";
+}
+
+function Details({ volume }: { volume: Volume }) {
+  const attachments = useLive(source("/v1/attachments", { query: { volume: volume.id } }), 15_000).data?.attachments ?? [];
+  const wish = volume.mirror?.wish;
+  const labels = Object.entries(volume.labels ?? {});
+  return (
+    <dl>
+      <dt>Size</dt>
+      <dd>
+        {size(volume.size_bytes)}
+        {volume.own_bytes !== null && `, ${size(volume.own_bytes)} used`}
+      </dd>
+      <dt>Placement</dt>
+      <dd>{wish ? `one replica per ${wish.spread}${wish.tags && `, in pools tagged ${wish.tags}`}` : volume.mirror ? "manual" : "local, not replicated"}</dd>
+      <dt>Attached to</dt>
+      <dd>
+        {!attachments.length && "no node"}
+        {attachments.map((attachment) => (
+          <div class="spread">
+            <span>
+              {attachment.node}
+              <small>{attachment.conditions[0]?.message ?? (attachment.is_attached ? attachment.link || attachment.device : "waiting for the host")}</small>
+            </span>
+            {attachment.is_wanted && <ActionButton opens={() => detachVolume(volume, attachment)}>Detach</ActionButton>}
+          </div>
+        ))}
+      </dd>
+      <dt>Limits</dt>
+      <dd>{limitsText(volume)}</dd>
+      <dt>Labels</dt>
+      <dd>
+        {!labels.length && "none"}
+        {labels.map(([key, value]) => (
+          <span class="tag">
+            {key}={String(value)}
+          </span>
+        ))}
+      </dd>
+      <dt>Last scrub</dt>
+      <dd>
+        <LastScrub volume={volume} />
+      </dd>
+      <dt>Created</dt>
+      <dd>
+        <Time at={volume.created} otherwise="unknown" />
+      </dd>
+      <dt>UUID</dt>
+      <dd>
+        <code>{volume.id}</code>
+      </dd>
+    </dl>
+  );
+}
+
+function Found({ volume, place }: { volume: Volume; place: Place }) {
+  const cluster = useCluster();
+  const clients = useLive(source("/v1/clients", { query: { volume: volume.id } }), 5000);
+  const { status, restore, health = "unknown" } = volume;
+  useEffect(() => void (document.title = `${volume.name} · ${document.title.split(" · ").slice(-2).join(" · ")}`), [volume.name]);
+  return (
+    <>
+      <PageHead title={volume.name} badge={<HealthBadge health={health} percent={status?.rebuild_percent} />} about={[size(volume.size_bytes), volume.claim && `claim ${volume.claim}`].filter(Boolean).join(" · ")}>
+        <ActionButton look="primary" opens={() => takeSnapshots([volume])}>
+          Snapshot
+        </ActionButton>
+        <ActionButton opens={() => backUp([volume])}>Back up</ActionButton>
+        <ActionButton opens={() => growVolume(volume)}>Grow</ActionButton>
+        <Menu label="More actions">
+          <ActionButton opens={() => attachVolume(volume, cluster)}>Attach</ActionButton>
+          <ActionButton opens={() => setReplicas([volume])}>Set replicas</ActionButton>
+          <ActionButton opens={() => setLimits(volume)}>Set limits</ActionButton>
+          <ActionButton opens={() => setLabels(volume)}>Set labels</ActionButton>
+          <ActionButton opens={() => createSchedule([volume])}>Schedule</ActionButton>
+          {volume.mirror && <ActionButton opens={() => scrubVolume(volume)}>Scrub</ActionButton>}
+          <ActionButton look="risky" opens={() => deleteVolumes([volume])}>
+            Delete volume
+          </ActionButton>
+        </Menu>
+      </PageHead>
+      {status && (health !== "healthy" || status.needs_attention) && (
+        <Notice tone={health === "healthy" ? "warn" : HEALTH_TONES[health]}>
+          <strong>{status.message}</strong>
+          <Advice status={status} />
+        </Notice>
+      )}
+      {restore && (
+        <Notice tone="busy">
+          <strong>
+            {sentence(`${restore.kind} ${restore.state}`)} {restore.source}
+          </strong>
+          {restore.message && <p>{restore.message}</p>}
+          {restore.hint && <p>{sentence(restore.hint)}</p>}
+          {restore.total_bytes > 0 && <Meter label="Restore" percent={(100 * restore.done_bytes) / restore.total_bytes} tone="busy" />}
+        </Notice>
+      )}
+      <Card title="Data path">
+        <Drawing volume={volume} clients={clients.data?.clients} />
+      </Card>
+      <Graphs volume={volume.id} query={place.query} />
+      <div class="columns wide-left">
+        <Card title="Snapshots and backups">
+          <Timeline volume={volume} />
+        </Card>
+        <Card title="Details">
+          <Details volume={volume} />
+        </Card>
+      </div>
+      <Card title="History">
+        <History id={volume.id} />
+      </Card>
+    </>
+  );
+}
+
+export function VolumePage({ place, id }: { place: Place; id: string }) {
+  const volume = useLive(source("/v1/volumes/{volume}", { path: { volume: id }, query: ANY_NODE }), 1000, { ignoreNews: true });
+  return (
+    <>
+      <a class="back" href="#/volumes">
+        <Icon name="down" />
+        Volumes
+      </a>
+      {volume.error?.status === 404 ? (
+        <>
+          <PageHead title="No such volume" />
+          <p>It may have been deleted. If it had backups, they are listed under their target on the Protection page.</p>
+        </>
+      ) : (
+        <Loaded from={volume}>{(found) => <Found volume={found} place={place} />}</Loaded>
+      )}
+    </>
+  );
+}

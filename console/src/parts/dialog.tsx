@@ -1,0 +1,222 @@
+// Actions. Each is data: its fields, its command line and its request. One dialog shows them all.
+import type { ComponentChildren } from "preact";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { type ApiError, type Role, asApiError } from "../api";
+import { useMay } from "../cluster";
+import { parseSize } from "../format";
+import { refresh } from "../live";
+import { Command, Failure, Notice } from "./basics";
+import { Icon } from "./icon";
+
+export interface Field {
+  label: string;
+  kind?: "size" | "number" | "secret" | "checkbox";
+  /** Values and their labels. */
+  options?: [string, string][];
+  initial?: string;
+  isOptional?: boolean;
+  help?: string;
+  shownIf?: (values: Record<string, string>) => boolean;
+}
+
+export interface Action<Key extends string = string> {
+  title: string;
+  /** On the button that carries it out. */
+  verb: string;
+  about?: ComponentChildren;
+  fields?: Record<Key, Field>;
+  /** What would be lost, and the name that has to be typed. */
+  loss?(values: Record<Key, string>): { what: string; name: string } | undefined;
+  commands(values: Record<Key, string>): string[];
+  /** Resolves to the sentence that reports success. Without it, the dialog only explains. */
+  run?(values: Record<Key, string>): Promise<string>;
+}
+
+/** Infers the names of the fields. */
+export function action<Key extends string = never>(definition: Action<Key>): Action {
+  return definition as Action;
+}
+
+type Opener = () => Action | Promise<Action>;
+
+let open: (opener: Opener) => void = () => {};
+
+export function ActionButton({ role = "operate", look, label, opens, children }: { role?: Role; look?: string; label?: string; opens: Opener; children: string }) {
+  if (!useMay(role)) return null;
+  return (
+    <button type="button" class={look} aria-label={label} onClick={() => open(opens)}>
+      {children}
+    </button>
+  );
+}
+
+export function Menu({ role = "operate", label, children }: { role?: Role; label: string; children: ComponentChildren }) {
+  const menu = useRef<HTMLDetailsElement>(null);
+  const close = (refocus: boolean) => {
+    if (!menu.current?.open) return;
+    menu.current.open = false;
+    if (refocus) menu.current.querySelector("summary")?.focus();
+  };
+  useEffect(() => {
+    const onElsewhere = (event: Event) => menu.current?.contains(event.target as Node) || close(false);
+    addEventListener("pointerdown", onElsewhere);
+    addEventListener("focusin", onElsewhere);
+    return () => {
+      removeEventListener("pointerdown", onElsewhere);
+      removeEventListener("focusin", onElsewhere);
+    };
+  }, []);
+  if (!useMay(role)) return null;
+  return (
+    <details class="menu" ref={menu} onKeyDown={(event) => event.key === "Escape" && close(true)}>
+      <summary aria-label={label}>
+        More <Icon name="down" />
+      </summary>
+      <div onClickCapture={() => close(true)}>{children}</div>
+    </details>
+  );
+}
+
+function mistakeIn(field: Field, value: string): string {
+  if (!value) return field.isOptional || field.options || field.kind === "checkbox" ? "" : "This is required.";
+  if (field.kind === "size" && !parseSize(value)) return "Write a size like 512M, 10G or 1.5T.";
+  return field.kind === "number" && !/^\d{1,15}$/.test(value) ? "Write a whole number." : "";
+}
+
+function FieldInput({ name, field, value, mistake, set }: { name: string; field: Field; value: string; mistake: string; set: (value: string) => void }) {
+  const common = { id: `field-${name}`, "aria-describedby": `help-${name}`, "aria-invalid": !!mistake };
+  return (
+    <div class={field.kind === "checkbox" ? "field check" : "field"}>
+      <label for={common.id}>
+        {field.label}
+        {field.isOptional && <span class="muted"> (optional)</span>}
+      </label>
+      {field.options ? (
+        <select {...common} value={value} onChange={(event) => set(event.currentTarget.value)}>
+          {field.options.map(([option, text]) => (
+            <option value={option}>{text}</option>
+          ))}
+        </select>
+      ) : field.kind === "checkbox" ? (
+        <input {...common} type="checkbox" checked={!!value} onChange={(event) => set(event.currentTarget.checked ? "yes" : "")} />
+      ) : (
+        <input
+          {...common}
+          type={field.kind === "secret" ? "password" : "text"}
+          inputMode={field.kind === "number" ? "numeric" : undefined}
+          autocomplete={field.kind === "secret" ? "new-password" : "off"}
+          autocapitalize="off"
+          spellcheck={false}
+          value={value}
+          onInput={(event) => set(event.currentTarget.value)}
+        />
+      )}
+      <small id={`help-${name}`} class={mistake && "mistake"}>
+        {mistake || field.help}
+      </small>
+    </div>
+  );
+}
+
+function ActionDialog({ action, onClose }: { action: Action; onClose: (result?: string) => void }) {
+  const dialog = useRef<HTMLDialogElement>(null);
+  const fields = Object.entries(action.fields ?? {});
+  const [typed, setTyped] = useState(() => Object.fromEntries(fields.map(([name, field]) => [name, field.initial ?? field.options?.[0]?.[0] ?? ""])));
+  const [confirmation, setConfirmation] = useState("");
+  const [wasTried, setTried] = useState(false);
+  const [isBusy, setBusy] = useState(false);
+  const [error, setError] = useState<ApiError>();
+  useLayoutEffect(() => {
+    dialog.current?.showModal();
+    dialog.current?.querySelector<HTMLElement>("input, select, .dialog-foot button")?.focus();
+  }, []);
+
+  const shown = fields.filter(([, field]) => field.shownIf?.(typed) ?? true);
+  const values = Object.fromEntries(fields.map(([name]) => [name, ""]));
+  for (const [name, field] of shown) values[name] = (field.kind === "secret" ? typed[name] : typed[name]?.trim()) ?? "";
+  const loss = action.loss?.(values);
+  const isConfirmed = !loss || confirmation.trim() === loss.name;
+  const submit = async (event: Event) => {
+    event.preventDefault();
+    setTried(true);
+    const wrong = shown.find(([name, field]) => mistakeIn(field, values[name] ?? ""));
+    if (wrong) document.getElementById(`field-${wrong[0]}`)?.focus();
+    if (wrong || isBusy || !isConfirmed || !action.run) return;
+    setBusy(true);
+    setError(undefined);
+    try {
+      const result = await action.run(values);
+      dialog.current?.close();
+      onClose(result);
+    } catch (thrown) {
+      setError(asApiError(thrown));
+    }
+    setBusy(false);
+    refresh();
+  };
+
+  return (
+    <dialog ref={dialog} aria-labelledby="dialog-title" onClose={() => onClose()} onCancel={(event) => isBusy && event.preventDefault()}>
+      <form onSubmit={(event) => void submit(event)} noValidate>
+        <h2 id="dialog-title">{action.title}</h2>
+        {action.about && <div class="about">{action.about}</div>}
+        <div class="fields">
+          {shown.map(([name, field]) => (
+            <FieldInput key={name} name={name} field={field} value={typed[name] ?? ""} mistake={wasTried ? mistakeIn(field, values[name] ?? "") : ""} set={(value) => setTyped((old) => ({ ...old, [name]: value }))} />
+          ))}
+        </div>
+        {loss && (
+          <>
+            <Notice tone="warn">{loss.what}</Notice>
+            <FieldInput name="confirmation" field={{ label: `Type ${loss.name} to confirm` }} value={confirmation} mistake="" set={setConfirmation} />
+          </>
+        )}
+        <div>
+          <small>{action.run ? "The same on the command line" : "On the command line"}</small>
+          <Command text={action.commands(values).join("\n")} />
+        </div>
+        {error && <Failure error={error} />}
+        <div class="dialog-foot">
+          <button type="button" disabled={isBusy} onClick={() => dialog.current?.close()}>
+            {action.run ? "Cancel" : "Close"}
+          </button>
+          {action.run && (
+            <button type="submit" class={loss ? "danger" : "primary"} disabled={!isConfirmed} aria-busy={isBusy}>
+              {isBusy ? "Working…" : action.verb}
+            </button>
+          )}
+        </div>
+      </form>
+    </dialog>
+  );
+}
+
+const TOAST_MS = 8000;
+
+/** Shows the open action, and then its result. */
+export function Actions() {
+  const [current, setCurrent] = useState<{ action: Action; serial: number }>();
+  const [toast, setToast] = useState<{ text: string; error?: ApiError }>();
+  open = (opener) => {
+    Promise.resolve(opener()).then(
+      (action) => setCurrent((old) => ({ action, serial: (old?.serial ?? 0) + 1 })),
+      (thrown) => setToast({ text: "", error: asApiError(thrown) }),
+    );
+  };
+  useEffect(() => {
+    const timer = setTimeout(() => setToast(undefined), TOAST_MS);
+    return () => clearTimeout(timer);
+  }, [toast]);
+  const onClose = (text?: string) => {
+    setCurrent(undefined);
+    if (text) setToast({ text });
+  };
+  return (
+    <>
+      {current && <ActionDialog key={current.serial} action={current.action} onClose={onClose} />}
+      <div class="toast" role="status">
+        {toast && (toast.error ? <Failure error={toast.error} /> : <Notice tone="good">{toast.text}</Notice>)}
+      </div>
+    </>
+  );
+}

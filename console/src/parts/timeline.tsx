@@ -1,0 +1,122 @@
+// A volume's snapshots and backups, the latest first.
+import { useState } from "preact/hooks";
+import { deleteBackup, restoreBackup, verifyBackup } from "../actions/protection";
+import { ANY_NODE, cloneSnapshot, deleteSnapshot, revertVolume, snapshotPath } from "../actions/volumes";
+import { type Schemas, type Volume, read, source } from "../api";
+import { useCluster } from "../cluster";
+import { clock, relative, size } from "../format";
+import { useLive, useLoad } from "../live";
+import { Badge, Empty, Failure, Loaded, Notice } from "./basics";
+import { ActionButton, Menu } from "./dialog";
+import { Icon } from "./icon";
+import { Jobs } from "./jobs";
+
+const STEP = 8;
+
+function SnapshotEntry({ volume, snapshot, neighbours }: { volume: Volume; snapshot: Schemas["Snapshot"]; neighbours: number }) {
+  // The daemon walks the snapshot's maps for this, so it is asked again only when the chain has changed.
+  const url = source("/v1/snapshots/{snapshot}/usage", { path: snapshotPath(snapshot), query: ANY_NODE });
+  const usage = useLoad(`${url} ${neighbours}`, () => read(url, { isSlow: true }), 300_000, { ignoreNews: true, keepPrevious: true });
+  return (
+    <li>
+      <Icon name="snapshot" />
+      <div>
+        <strong>{snapshot.name}</strong>
+        <small>
+          Snapshot{snapshot.schedule && ` by ${snapshot.schedule}`} · {snapshot.created && clock(snapshot.created)}
+          {usage.data && ` · deleting frees ${size(usage.data.exclusive_bytes)}`}
+        </small>
+      </div>
+      <div class="buttons">
+        <ActionButton label={`Clone ${snapshot.name}`} opens={() => cloneSnapshot(volume, snapshot)}>
+          Clone
+        </ActionButton>
+        <Menu label={`More for ${snapshot.name}`}>
+          <ActionButton opens={() => revertVolume(volume, snapshot)}>Revert to this</ActionButton>
+          <ActionButton look="risky" opens={() => deleteSnapshot(volume, snapshot)}>
+            Delete snapshot
+          </ActionButton>
+        </Menu>
+      </div>
+    </li>
+  );
+}
+
+export function BackupEntry({ backup, volume }: { backup: Schemas["Backup"]; volume?: Volume }) {
+  const cluster = useCluster();
+  const name = volume ? backup.name : backup.reference;
+  return (
+    <li>
+      <Icon name="backup" />
+      <div>
+        <strong>{name}</strong> {backup.state !== "complete" && <Badge tone={backup.state === "damaged" ? "bad" : "warn"}>{backup.state}</Badge>}
+        <small>
+          Backup in {backup.target} · {backup.created && clock(backup.created)} · {backup.verified ? `verified ${relative(backup.verified)}` : "not verified"} · added {size(backup.sent_bytes)} to the target
+        </small>
+      </div>
+      <div class="buttons">
+        <ActionButton label={`Restore ${name}`} opens={() => restoreBackup(backup, cluster, volume)}>
+          Restore
+        </ActionButton>
+        <Menu label={`More for ${name}`}>
+          <ActionButton opens={() => verifyBackup(backup)}>Verify</ActionButton>
+          <ActionButton look="risky" opens={() => deleteBackup(backup)}>
+            Delete backup
+          </ActionButton>
+        </Menu>
+      </div>
+    </li>
+  );
+}
+
+const NO_BACKUPS: Schemas["BackupList"] = { backups: [], jobs: [], is_partial: false, warnings: [] };
+
+/** Of one volume or one target. Each request lists objects in the targets, so it is repeated when a job starts or ends, and otherwise seldom. */
+export function useBackups(query: { volume?: string; target?: string }, jobs: Schemas["Job"][]) {
+  const url = source("/v1/backups", { query });
+  const load = async () => ((await read(source("/v1/targets", {}))).targets.length ? read(url, { isSlow: true }) : NO_BACKUPS);
+  return useLoad(`${url} ${jobs.map((job) => job.id).join()}`, load, 120_000, { ignoreNews: true, keepPrevious: true });
+}
+
+/** Those that ended are included, so that a job too short to be seen running is noticed too. */
+export function useJobs(): Schemas["Job"][] {
+  return useLive(source("/v1/jobs", { query: { ended: true } }), 5000).data?.jobs ?? [];
+}
+
+export const hasEnded = (job: Schemas["Job"]) => ["done", "cancelled", "failed"].includes(job.state);
+
+export function Timeline({ volume }: { volume: Volume }) {
+  const [shown, setShown] = useState(STEP);
+  const jobs = useJobs().filter((job) => job.volume_id === volume.id || job.kind === "verify");
+  const own = jobs.filter((job) => job.volume_id === volume.id);
+  const snapshots = useLive(source("/v1/volumes/{volume}/snapshots", { path: { volume: volume.id }, query: ANY_NODE }), 15_000);
+  const backups = useBackups({ volume: volume.id }, jobs.filter(hasEnded));
+  const latest = own.toSorted((a, b) => (b.created ?? "").localeCompare(a.created ?? ""))[0];
+  const entries = [
+    ...(snapshots.data?.snapshots ?? []).map((snapshot, _, all) => ({ time: snapshot.created, view: <SnapshotEntry key={snapshot.id} volume={volume} snapshot={snapshot} neighbours={all.length} /> })),
+    ...(backups.data?.backups ?? []).map((backup) => ({ time: backup.created, view: <BackupEntry key={backup.id} volume={volume} backup={backup} /> })),
+  ].sort((a, b) => (b.time ?? "").localeCompare(a.time ?? ""));
+  return (
+    <>
+      {own.some((job) => !hasEnded(job)) && <Jobs jobs={own.filter((job) => !hasEnded(job))} />}
+      {latest?.state === "failed" && (
+        <Notice tone="warn">
+          The last {latest.kind} failed: {latest.message}
+        </Notice>
+      )}
+      {!!backups.error?.status && backups.error.status !== 404 && <Failure error={backups.error} />}
+      {backups.data?.warnings.map((warning) => <Notice tone="warn">{warning}</Notice>)}
+      <Loaded from={snapshots}>
+        {() =>
+          !entries.length && (
+            <Empty icon="snapshot" title="No snapshots or backups yet">
+              A snapshot undoes a mistake. A backup survives the loss of the cluster.
+            </Empty>
+          )
+        }
+      </Loaded>
+      {entries.length > 0 && <ol class="timeline">{entries.slice(0, shown).map((entry) => entry.view)}</ol>}
+      {entries.length > shown && <button onClick={() => setShown(shown + STEP)}>Show older ({entries.length - shown})</button>}
+    </>
+  );
+}

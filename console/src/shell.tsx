@@ -1,0 +1,104 @@
+// What surrounds every page: which cluster this is, the navigation, and whether the data is current.
+import { useEffect, useRef } from "preact/hooks";
+import { type Schemas, source } from "./api";
+import { ClusterContext } from "./cluster";
+import { clock } from "./format";
+import { refresh, useLive } from "./live";
+import { type Place, usePlace } from "./location";
+import { Events } from "./pages/events";
+import { Nodes } from "./pages/nodes";
+import { Overview } from "./pages/overview";
+import { Protection } from "./pages/protection";
+import { VolumePage } from "./pages/volume";
+import { Volumes } from "./pages/volumes";
+import { HealthBadge, Notice, PageHead } from "./parts/basics";
+import { Actions } from "./parts/dialog";
+import { Icon } from "./parts/icon";
+import { toggleTheme } from "./theme";
+
+const PAGES = [
+  { path: "", title: "Overview", icon: "overview", View: Overview },
+  { path: "volumes", title: "Volumes", icon: "volume", View: Volumes },
+  { path: "nodes", title: "Nodes", icon: "node", View: Nodes },
+  { path: "protection", title: "Protection", icon: "shield", View: Protection },
+  { path: "events", title: "Events", icon: "events", View: Events },
+] as const;
+
+function Page({ place }: { place: Place }) {
+  const View = PAGES.find(({ path }) => path === place.page)?.View;
+  if (place.page === "volumes" && place.id) return <VolumePage key={place.id} place={place} id={place.id} />;
+  return View ? <View place={place} /> : <PageHead title="No such page" about={<a href="#/">Go to the overview</a>} />;
+}
+
+export function Shell({ session, onLogout }: { session: Schemas["Session"]; onLogout: () => void }) {
+  const place = usePlace();
+  const main = useRef<HTMLElement>(null);
+  const { data: health, error, updated } = useLive(source("/v1/health/cluster", { query: { cached: true } }), 2000, { ignoreNews: true });
+  const name = useLive(source("/v1/cluster", {}), 600_000, { ignoreNews: true }).data?.name || session.node;
+
+  const news = health && JSON.stringify([health.revision, health.volume_counts, health.problems.map(({ status }) => status.rebuild_percent), !error]);
+  const seen = useRef(news);
+  useEffect(() => {
+    if (seen.current) refresh(false);
+    seen.current = news;
+  }, [news]);
+  useEffect(() => {
+    document.title = [PAGES.find(({ path }) => path === place.page)?.title, name, "Oxbow"].filter(Boolean).join(" · ");
+  }, [place.page, place.id, name]);
+  // A new page starts at its top, for the keyboard and screen readers too.
+  const isFirst = useRef(true);
+  useEffect(() => {
+    if (!isFirst.current) main.current?.focus({ preventScroll: true });
+    isFirst.current = false;
+    scrollTo(0, 0);
+  }, [place.page, place.id]);
+
+  return (
+    <ClusterContext.Provider value={{ session, health }}>
+      <div class="shell">
+        <header>
+          <button class="skip" onClick={() => main.current?.focus()}>
+            Skip to content
+          </button>
+          <a class="brand" href="#/">
+            <img src="icon.svg" alt="" />
+            <span>
+              <strong>Oxbow</strong>
+              <small>{name}</small>
+            </span>
+          </a>
+          <nav aria-label="Main">
+            {PAGES.map(({ path, title, icon }) => (
+              <a href={`#/${path}`} aria-current={path === place.page ? "page" : undefined}>
+                <Icon name={icon} />
+                {title}
+              </a>
+            ))}
+          </nav>
+          <div class="account">
+            {health && <HealthBadge health={error ? "unknown" : health.health} />}
+            <small title={session.caller}>
+              {session.role === "read" ? "read-only" : session.role} on {session.node}
+            </small>
+            <button class="plain" aria-label="Switch between light and dark" onClick={toggleTheme}>
+              <Icon name="theme" />
+            </button>
+            {!session.caller.startsWith("certificate") && <button onClick={onLogout}>Log out</button>}
+          </div>
+        </header>
+        <main ref={main} tabIndex={-1} class={error ? "stale" : undefined}>
+          {error && (
+            <div class="banner" role="alert">
+              <Notice tone="warn">
+                <strong>{updated ? `Stale: this is how things were at ${clock(updated)}.` : "There is no data yet."}</strong>{" "}
+                {error.status ? error.message : `${session.node}, which serves this page, does not answer.`} Trying again; the console of any other node shows the same cluster.
+              </Notice>
+            </div>
+          )}
+          <Page place={place} />
+        </main>
+        <Actions />
+      </div>
+    </ClusterContext.Provider>
+  );
+}

@@ -1,0 +1,276 @@
+/*
+ * history.c: the recent past of this node's I/O and pool usage, in memory, so that graphs need no Prometheus.
+ *
+ * Time is cut into slots of the wall clock, and a slot holds sums. So the history of the cluster, or of a volume whose primary has moved, is
+ * the sum of the nodes' slots.
+ */
+#include "control/api/console/routes_console.h"
+#include "control/api/health/survey.h"
+
+#include <stdio.h>
+
+#define SLOT_S	     5u
+#define SLOTS	     (3600 / SLOT_S)
+#define VOLUMES_MAX  512u /* with a ring of 17 KiB; further ones count only in the node's total */
+#define POOL_STEP_NS (300 * NS_PER_S)
+#define POOL_SAMPLES 288u  /* a day */
+#define WALK_EXPORTS 1024u /* in one turn of the reactor */
+
+enum series { READ_OPS, WRITE_OPS, READ_BYTES, WRITE_BYTES, READ_US, WRITE_US, SERIES };
+static const char *const series_names[SERIES] = {"read_ops",	"write_ops", "read_bytes",
+						 "write_bytes", "read_us",   "write_us"};
+
+struct ring {
+	uint64_t last_slot; /* that was written; the SLOTS up to it are valid */
+	float sums[SLOTS][SERIES];
+};
+
+/* An export that has served requests. */
+struct watched {
+	struct list link;
+	struct hnode by_id;
+	struct uuid id;
+	uint64_t counters[SERIES], seen_slot;
+	struct ring *ring; /* NULL: it was idle for an hour, or there are VOLUMES_MAX */
+};
+
+struct pool_usage {
+	struct list link;
+	struct uuid id;
+	uint64_t seen_slot, sample_count;
+	struct {
+		uint64_t ns, used_bytes;
+	} samples[POOL_SAMPLES], latest;
+};
+
+struct history {
+	struct api *api;
+	uint64_t slot; /* the latest that was sampled */
+	struct ring total;
+	struct list watched, pools;
+	struct htab by_id;
+	uint32_t ring_count, walked;
+};
+
+static void ring_add(struct ring *r, uint64_t slot, const uint64_t amounts[SERIES])
+{
+	if (slot < r->last_slot || slot - r->last_slot >= SLOTS) /* also when the clock was set back */
+		memset(r->sums, 0, sizeof(r->sums));
+	else
+		for (uint64_t s = r->last_slot + 1; s <= slot; s++)
+			memset(r->sums[s % SLOTS], 0, sizeof(r->sums[0]));
+	r->last_slot = slot;
+	for (int i = 0; i < SERIES; i++)
+		r->sums[slot % SLOTS][i] += (float)amounts[i];
+}
+
+static uint64_t ring_get(const struct ring *r, uint64_t slot, enum series series)
+{
+	return r && slot <= r->last_slot && r->last_slot - slot < SLOTS
+		       ? (uint64_t)r->sums[slot % SLOTS][series]
+		       : 0;
+}
+
+static struct watched *watched_find(const struct history *h, const struct uuid *id)
+{
+	for (struct hnode *n = htab_first(&h->by_id, uuid_hash(id)); n; n = htab_next(n)) {
+		struct watched *w = container_of(n, struct watched, by_id);
+		if (uuid_equal(&w->id, id))
+			return w;
+	}
+	return NULL;
+}
+
+/* ---- sampling ---- */
+
+static bool export_sample(void *ctx, const char *name, const struct engine_stats *s)
+{
+	struct history *h = ctx;
+	struct node_why gone;
+	struct uuid id;
+	bool goes_on = ++h->walked % WALK_EXPORTS != 0;
+	const uint64_t counters[SERIES] = {s->ops[ENGINE_READ],
+					   s->ops[ENGINE_WRITE],
+					   s->bytes[ENGINE_READ],
+					   s->bytes[ENGINE_WRITE],
+					   s->latency_ns[ENGINE_READ].sum / NS_PER_US,
+					   s->latency_ns[ENGINE_WRITE].sum / NS_PER_US};
+	if (!(counters[READ_OPS] | counters[WRITE_OPS]) || strchr(name, '@') ||
+	    node_export_id(h->api->node, name, &id, &gone) != 0)
+		return goes_on;
+	struct watched *w = watched_find(h, &id);
+	if (!w) {
+		w = mem_zalloc(sizeof(*w));
+		w->id = id;
+		list_add_tail(&h->watched, &w->link);
+		htab_insert(&h->by_id, &w->by_id, uuid_hash(&id));
+	}
+	uint64_t amounts[SERIES];
+	bool were_reset = false; /* when the volume left this node and came back */
+	for (int i = 0; i < SERIES; i++)
+		were_reset |= counters[i] < w->counters[i];
+	for (int i = 0; i < SERIES; i++)
+		amounts[i] = counters[i] - (were_reset ? 0 : w->counters[i]);
+	memcpy(w->counters, counters, sizeof(counters));
+	w->seen_slot = h->slot;
+	if (!(amounts[READ_OPS] | amounts[WRITE_OPS]))
+		return goes_on;
+	if (!w->ring && h->ring_count < VOLUMES_MAX) {
+		w->ring = mem_zalloc(sizeof(*w->ring));
+		h->ring_count++;
+	}
+	if (w->ring)
+		ring_add(w->ring, h->slot, amounts);
+	ring_add(&h->total, h->slot, amounts);
+	return goes_on;
+}
+
+static bool pool_sample(void *ctx, const struct node_pool_info *info)
+{
+	struct history *h = ctx;
+	struct pool_usage *p, *found = NULL;
+	if (!info->has_stats)
+		return true;
+	list_for_each (p, &h->pools, link)
+		if (uuid_equal(&p->id, &info->id))
+			found = p;
+	if (!found) {
+		found = mem_zalloc(sizeof(*found));
+		found->id = info->id;
+		list_add_tail(&h->pools, &found->link);
+	}
+	p = found;
+	p->seen_slot = h->slot;
+	p->latest.ns = rt_now_ns(node_rt(h->api->node));
+	p->latest.used_bytes =
+		info->stats.total_bytes - u64_min(info->stats.total_bytes, info->stats.free_bytes);
+	if (!p->sample_count ||
+	    p->latest.ns >= p->samples[(p->sample_count - 1) % POOL_SAMPLES].ns + POOL_STEP_NS)
+		p->samples[p->sample_count++ % POOL_SAMPLES] = p->latest;
+	return true;
+}
+
+static void history_prune(struct history *h)
+{
+	struct watched *w, *next;
+	struct pool_usage *p, *next_pool;
+	list_for_each_safe (w, next, &h->watched, link) {
+		if (w->ring && h->slot - w->ring->last_slot >= SLOTS) {
+			free(w->ring);
+			w->ring = NULL;
+			h->ring_count--;
+		}
+		if (w->seen_slot == h->slot)
+			continue;
+		memset(w->counters, 0, sizeof(w->counters));
+		if (w->ring)
+			continue;
+		list_del(&w->link);
+		htab_remove(&h->by_id, &w->by_id);
+		free(w);
+	}
+	list_for_each_safe (p, next_pool, &h->pools, link) {
+		if (p->seen_slot == h->slot)
+			continue;
+		list_del(&p->link);
+		free(p);
+	}
+}
+
+static void history_main(void *arg)
+{
+	struct history *h = arg;
+	struct node *n = h->api->node;
+	const uint64_t slot_ns = SLOT_S * NS_PER_S;
+	for (;;) {
+		fiber_sleep(slot_ns - rt_wall_ns(node_rt(n)) % slot_ns + 10 * NS_PER_MS);
+		h->slot = rt_wall_ns(node_rt(n)) / slot_ns - 1;
+		uint64_t place = 0;
+		while (node_exports_go_on(n, &place, export_sample, h))
+			fiber_yield();
+		node_pool_walk(n, pool_sample, h);
+		history_prune(h);
+	}
+}
+
+void api_history_start(struct api *api)
+{
+	struct history *h = api->history = mem_zalloc(sizeof(*h));
+	h->api = api;
+	list_init(&h->watched);
+	list_init(&h->pools);
+	fiber_spawn_big(node_rt(api->node), "history", history_main, h);
+}
+
+/* ---- GET /v1/history ---- */
+
+static struct js *show_pools(const struct history *h)
+{
+	struct js *list = js_array();
+	const struct pool_usage *p;
+	if (!h)
+		return list;
+	list_for_each (p, &h->pools, link) {
+		size_t oldest = p->sample_count > POOL_SAMPLES ? p->sample_count % POOL_SAMPLES : 0;
+		uint64_t before_bytes = p->samples[oldest].used_bytes;
+		struct js *o = js_object();
+		js_set_uuid(o, "id", &p->id);
+		js_set_u64(o, "window_s", (p->latest.ns - p->samples[oldest].ns) / NS_PER_S);
+		js_set_u64(o, "grown_bytes", u64_max(p->latest.used_bytes, before_bytes) - before_bytes);
+		js_push(list, o);
+	}
+	return list;
+}
+
+int history_get(struct call *c)
+{
+	const struct history *h = c->api->history;
+	const struct ring *ring = h ? &h->total : NULL;
+	char here[NODE_NAME_SIZE], id[UUID_TEXT_LEN + 1], target[128];
+	/* The slot that has just ended is left out until every node has had a second to sample it. */
+	uint64_t end = (rt_wall_ns(node_rt(c->api->node)) / NS_PER_S - !c->request->is_passed_on) / SLOT_S;
+	uint64_t start =
+		u64_min(end, u64_max(arg_number(c, "since_s", 0) / SLOT_S, end - u64_min(end, SLOTS)));
+	size_t used = (size_t)snprintf(target, sizeof(target), "/v1/history?since_s=%llu",
+				       (unsigned long long)start * SLOT_S);
+	if (arg_is_set(c, "volume"))
+		snprintf(target + used, sizeof(target) - used, "&volume=%s",
+			 uuid_format(&arg(c, "volume")->uuid, id));
+	struct elsewhere *others = elsewhere_all(c->api->node, here);
+	others->deadline_ns = rt_now_ns(node_rt(c->api->node)) + SURVEY_PROMPT_NS;
+	elsewhere_get(c, others, target);
+	if (h && arg_is_set(c, "volume")) {
+		const struct watched *w = watched_find(h, &arg(c, "volume")->uuid);
+		ring = w ? w->ring : NULL;
+	}
+
+	struct js *pools = show_pools(h), *left_out = js_array();
+	c->result = js_object();
+	js_set_u64(c->result, "start_s", start * SLOT_S);
+	js_set_u64(c->result, "interval_s", SLOT_S);
+	for (enum series series = 0; series < SERIES; series++) {
+		struct js *values = js_array();
+		for (uint64_t slot = start; slot < end; slot++) {
+			uint64_t sum = ring_get(ring, slot, series), theirs;
+			for (uint32_t i = 0; i < others->count; i++) {
+				const struct js *answer = others->of[i].answer;
+				uint64_t first = member_u64(answer, "start_s") / SLOT_S;
+				if (slot >= first &&
+				    js_u64(js_at(js_get(answer, series_names[series]), slot - first),
+					   &theirs))
+					sum += theirs;
+			}
+			js_push(values, js_number(sum));
+		}
+		js_set(c->result, series_names[series], values);
+	}
+	for (uint32_t i = 0; i < others->count; i++) {
+		js_push_all(pools, js_get(others->of[i].answer, "pools"));
+		if (!others->of[i].answer)
+			js_push_text(left_out, node_call(c->api->node, &others->of[i].id, here));
+	}
+	js_set(c->result, "pools", pools);
+	js_set(c->result, "left_out", left_out);
+	elsewhere_free(others);
+	return 0;
+}

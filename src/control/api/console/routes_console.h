@@ -1,0 +1,24 @@
+/* routes_console.h: the routes that were made for the web console. Any other client may use them too. */
+#ifndef OXBOW_CONTROL_API_CONSOLE_ROUTES_CONSOLE_H
+#define OXBOW_CONTROL_API_CONSOLE_ROUTES_CONSOLE_H
+
+#include "control/api/route.h"
+
+/* sessions.c */
+int login_links_create(struct call *c);
+int session_get(struct call *c);
+int session_create(struct call *c);
+int session_delete(struct call *c);
+bool caller_has_login_link(const struct api *api, const struct api_caller *caller);
+bool caller_has_session(const struct api *api, const struct api_caller *caller);
+
+/* history.c */
+int history_get(struct call *c);
+
+/* what_if.c */
+int node_what_if_get(struct call *c);
+
+/* support.c */
+int support_get(struct call *c);
+
+#endif

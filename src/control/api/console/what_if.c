@@ -1,0 +1,91 @@
+/* what_if.c: GET /v1/nodes/{node}/what-if: the manager's prediction for replicated volumes, and the node's local volumes, which nothing moves. */
+#include "control/api/console/routes_console.h"
+#include "control/manager/manager_what_if.h"
+#include "control/record/pool_ref.h"
+#include "control/record/record.h"
+#include "control/api/health/volume_entries.h"
+
+static const char *const outcome_names[OUTCOME_COUNT] = {[OUTCOME_UNAVAILABLE] = "unavailable",
+							 [OUTCOME_DEGRADED] = "degraded",
+							 [OUTCOME_STAYS] = "stays",
+							 [OUTCOME_REBUILT] = "rebuilt",
+							 [OUTCOME_MOVED] = "moved"};
+
+struct scenario {
+	const struct node *node;
+	uint64_t limit, moved_bytes, counts[OUTCOME_COUNT];
+	struct js *volumes[OUTCOME_COUNT];
+};
+
+static void scenario_add(struct scenario *s, const struct uuid *id, const char *name,
+			 const struct what_if *result)
+{
+	char node[NODE_NAME_SIZE], pool[POOL_REF_SIZE];
+	s->moved_bytes += result->moved_bytes;
+	if (s->counts[result->outcome]++ >= s->limit)
+		return;
+	struct js *o = js_object(), *pools = js_array();
+	js_set_uuid(o, "id", id);
+	js_set_text(o, "name", name);
+	js_set_text(o, "outcome", outcome_names[result->outcome]);
+	js_set_text(o, "new_primary",
+		    uuid_is_nil(&result->primary_id) ? NULL : node_call(s->node, &result->primary_id, node));
+	for (uint32_t i = 0; i < result->pool_count; i++)
+		js_push_text(pools, facts_pool_ref(node_facts(s->node), &result->pools[i], pool));
+	js_set(o, "new_replicas", pools);
+	js_set_u64(o, "moved_bytes", result->moved_bytes);
+	js_set_text(o, "reason", result->reason);
+	js_push(s->volumes[result->outcome], o);
+}
+
+static void replicated_add(void *ctx, const struct fact_volume *v, const struct what_if *result)
+{
+	scenario_add(ctx, &v->id, v->name, result);
+}
+
+static struct js *show_scenario(struct call *c, const struct uuid *subject_id, enum what_if_event event)
+{
+	struct scenario s = {.node = c->api->node, .limit = arg_number(c, "limit", 1000)};
+	const struct what_if local = {.outcome = event == WHAT_IF_LOST ? OUTCOME_UNAVAILABLE : OUTCOME_STAYS,
+				      .reason = "it is a local volume, without replicas"};
+	size_t count;
+	for (int i = 0; i < OUTCOME_COUNT; i++)
+		s.volumes[i] = js_array();
+	struct volume_entry *all = volume_entries(c->api->node, &count);
+	for (size_t i = 0; i < count; i++)
+		if (!all[i].is_replicated && uuid_equal(&all[i].node_id, subject_id))
+			scenario_add(&s, &all[i].id, all[i].name, &local);
+	free(all);
+	manager_what_if(c->api->manager, subject_id, event, replicated_add, &s);
+
+	struct js *o = js_object(), *counts = js_object(), *volumes = js_array();
+	for (int i = 0; i < OUTCOME_COUNT; i++) {
+		js_set_u64(counts, outcome_names[i], s.counts[i]);
+		js_push_all(volumes, s.volumes[i]);
+		js_free(s.volumes[i]);
+	}
+	c->shown += (unsigned)js_length(volumes);
+	js_set(o, "counts", counts);
+	js_set_u64(o, "moved_bytes", s.moved_bytes);
+	js_set(o, "volumes", volumes);
+	return o;
+}
+
+int node_what_if_get(struct call *c)
+{
+	struct node *n = c->api->node;
+	char name[NODE_NAME_SIZE];
+	struct uuid id;
+	if (node_meta_is_usable(n))
+		node_facts_catch_up(n);
+	if (!node_facts(n))
+		return node_meta_away(n, &c->why);
+	int err = node_resolve(n, param(c, 0), &id, &c->why);
+	if (err)
+		return err;
+	c->result = js_object();
+	js_set_text(c->result, "node", node_call(n, &id, name));
+	js_set(c->result, "lost", show_scenario(c, &id, WHAT_IF_LOST));
+	js_set(c->result, "drained", show_scenario(c, &id, WHAT_IF_DRAINED));
+	return 0;
+}
