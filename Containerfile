@@ -4,9 +4,9 @@ ARG BASE=docker.io/library/debian:bookworm-slim
 FROM $BASE AS build
 WORKDIR /oxbow
 COPY scripts/deps scripts/
-RUN scripts/deps build
+RUN scripts/deps build console
 COPY . .
-RUN scripts/build release cmd/oxbowd cmd/oxbow cmd/oxbow-csi && deploy/image/install build/release/cmd /programs
+RUN OXBOW_CONSOLE=required scripts/build release cmd/oxbowd cmd/oxbow cmd/oxbow-csi && deploy/image/install build/release/cmd /programs
 
 FROM $BASE
 COPY deploy/image/packages /tmp/

@@ -7,13 +7,15 @@ help:               ## list the targets
 
 build:              ## make a release build in build/release
 	@scripts/deps build
+	@scripts/deps console || true # the daemon builds without its web console, and says so
 	@scripts/build release
 
 deps:               ## install the Debian packages needed to build and test
-	@scripts/deps build test
+	@scripts/deps build console test
 
 run:                ## build, start three nodes in ./var with a replicated volume, print what to try; Ctrl-C stops them
 	@scripts/deps build run
+	@scripts/deps console || true
 	@[ -e build/release/cmd/oxbowd ] || echo "Building. This takes about a minute the first time."
 	@scripts/build release --quiet cmd/oxbowd cmd/oxbow
 	@OXBOW_MAKE_PID=$$PPID exec scripts/demo up
@@ -43,7 +45,7 @@ fuzz: deps          ## run each fuzz target for FUZZ_SECONDS (60)
 	@tests/fuzz --seconds $(FUZZ_SECONDS) build/asan
 
 bench:              ## benchmark against other servers and update docs/performance.md; QUICK=1: short run, no update; ONLY=many, store ...: one part
-	@scripts/deps build test bench
+	@scripts/deps build console test bench
 	@scripts/build release
 	@tests/bench/run $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY))
 
@@ -156,12 +158,12 @@ docs:               ## regenerate docs/cli.md, the man page and the bash complet
 	@build/release/cmd/oxbow generate bash >dist/oxbow.bash
 
 deb:                ## build Debian packages in build/deb: daemon, client, CSI driver and tools
-	@scripts/deps build deb
+	@scripts/deps build console deb
 	@scripts/deb
 
 image:              ## build the container image build/image/oxbow.tar, without a container engine; IMAGE: its NAME:TAG
-	@scripts/deps build image
-	@scripts/build release --quiet cmd/oxbowd cmd/oxbow cmd/oxbow-csi
+	@scripts/deps build console image
+	@OXBOW_CONSOLE=$${OXBOW_CONSOLE:-required} scripts/build release --quiet cmd/oxbowd cmd/oxbow cmd/oxbow-csi
 	@scripts/image $(IMAGE)
 
 debtest: deb        ## install, upgrade, remove and purge the packages in a clean Debian with systemd; needs root
@@ -177,4 +179,4 @@ uninstall:          ## undo `make install`
 	@ninja -C build/release uninstall
 
 clean:              ## remove build output; the data of `make run` in ./var is kept
-	@rm -rf build
+	@rm -rf build console/node_modules

@@ -26,6 +26,7 @@ STOP_LIMIT_S = 5
 LOG_MAX_BYTES = 8 << 20
 POOL_PATH_MAX = 255  # NODE_PATH_MAX
 PR_SET_PDEATHSIG = 1
+CONSOLE_PORT_OFFSET = 100
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
@@ -76,12 +77,12 @@ def take_lock() -> None:
     os.write(lock, b"%d\n" % os.getpid())
 
 
-def choose_port(node: Node) -> int:
+def choose_port(node: Node, offset: int = 0) -> int:
     """NVMe's usual port for the first node and the next two for the others. The nodes learn each other's from the metastore."""
     first = os.environ.get("OXBOW_DEMO_PORT") or "4420"
     if not (first.isascii() and first.isdigit() and 1 <= int(first) <= 65000):
         raise Problem(f"OXBOW_DEMO_PORT must be a number from 1 to 65000, not {first!r}.")
-    usual = int(first) + node.number - 1
+    usual = int(first) + offset + node.number - 1
     for port in range(usual, usual + 100 * len(NODES), len(NODES)):
         with socket.socket() as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -96,11 +97,12 @@ def choose_port(node: Node) -> int:
     raise Problem(f"{node.name} cannot listen on 127.0.0.1, port {usual} or above: {reason}. Set OXBOW_DEMO_PORT to another port.")
 
 
-def oxbow(node: Node, *words: str) -> None:
+def oxbow(node: Node, *words: str) -> str:
     done = subprocess.run([OXBOW, "-q", "-s", socket_path(node.api_socket), *words], stdin=subprocess.DEVNULL, capture_output=True,
                           errors="replace", check=False)
     if done.returncode != 0:
         raise Problem(f"`oxbow {' '.join(words[:2])}` failed on {node.name}:\n{done.stderr.strip()}")
+    return done.stdout
 
 
 class Supervisor:
@@ -130,6 +132,7 @@ class Supervisor:
         command = [OXBOWD, "--data-dir", node.directory, "--node", node.name, "--metastore", f"sqlite:{VAR}/metastore.db",
                    "--socket", socket_path(node.api_socket), "--nbd", f"unix:{nbd_socket}",
                    "--nvme", f"tcp:127.0.0.1:{choose_port(node)}", "--scan", node.directory, "--copy-timeout", "2", "--copy-grace", "1",
+                   "--api", f"tcp:127.0.0.1:{choose_port(node, CONSOLE_PORT_OFFSET)}",
                    "--fail-over", str(FAIL_OVER_S), "--replace-after", str(REPLACE_AFTER_S)]
         if os.path.exists(node.first_disk):
             command += ["--init-pool", f"{node.first_disk},{POOL_SIZE}"]
@@ -260,6 +263,9 @@ def welcome(volume: str) -> None:
     say(f'\nThree Oxbow nodes are running. Volume "{volume}" has a replica on each.')
     if volume != "hello" and any(other["name"] == "hello" for other in NODES["node-1"].volumes()):
         say('Your earlier volume "hello" is unchanged, on node-1.')
+    watcher = NODES["node-3"]  # which none of the steps kills
+    say(f"\nWatch it in the web console:\n\n  {oxbow(watcher, 'ui').strip()}\n\n"
+        f"That link logs in once. For another: scripts/demo oxbow -s {shlex.quote(short(watcher.api_socket))} ui\n")
     say(f"In another terminal, in {ROOT}:\n")
     if os.environ.get("OXBOW_VAR"):
         say(f"  export OXBOW_VAR={shlex.quote(VAR)}")

@@ -87,6 +87,10 @@ drainProtection: true
 podFailOver: 25s
 removeNodesAfter: 5m
 
+console:
+  # The web console, on each node's loopback address, for `kubectl port-forward`. 0 turns it off.
+  port: 9468
+
 monitoring:
   # A ServiceMonitor, a PrometheusRule with the alerts, and the Grafana dashboard. Needs the Prometheus operator.
   enabled: false

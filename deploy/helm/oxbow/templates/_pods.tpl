@@ -59,6 +59,9 @@ imagePullSecrets: {{ $values.imagePullSecrets | default list | toJson }}
 - --cluster-key-file=/etc/oxbow/secret
 - --cluster-tls={{ include "oxbow.onOff" .Values.network.tls }}
 - --nvme-listed-hosts
+{{- with dig "console" "port" 0 .Values.AsMap }}
+- --api=tcp:127.0.0.1:{{ . }}
+{{- end }}
 {{- range .Values.daemon.extraArgs }}
 - {{ quote . }}
 {{- end }}
