@@ -31,9 +31,13 @@ test('nvme_mirror', executable('nvme_mirror_test', 'simulated/nvme_mirror_test.c
 killed_processes = environment({'ASAN_OPTIONS': 'detect_leaks=0'}, method: 'append', separator: ':')
 
 # A copy on another node: client, network, target, server, pool.
-test('replica_wire', executable('replica_wire_test', 'simulated/replica_wire_test.c',
-  dependencies: [replica_service_dep, replica_remote_dep, store_dep, sim_dep, test_dep]), suite: 'unit', timeout: 240,
-  env: killed_processes)
+replica_wire_deps = [replica_service_dep, replica_remote_dep, store_dep, sim_dep, test_dep]
+test('replica_wire', executable('replica_wire_test', 'simulated/replica_wire_test.c', dependencies: replica_wire_deps),
+  suite: 'unit', timeout: 240, env: killed_processes)
+test('replica_wire_shared', executable('replica_wire_shared_test', 'simulated/replica_wire_test.c', c_args: '-DSHARES_CONNECTIONS=1',
+  dependencies: replica_wire_deps), suite: 'unit', timeout: 240, env: killed_processes)
+test('channel', executable('channel_test', 'simulated/channel_test.c', 'doubles/replica_double.c', dependencies: replica_wire_deps),
+  suite: 'unit', timeout: 120)
 
 # Whole nodes with their managers, on simulated machines; and one among many that are only on record.
 nodes_double_dep = declare_dependency(dependencies: [sim_nodes_dep, facts_double_dep, test_dep],
@@ -55,6 +59,8 @@ test('manager_sim', executable('manager_sim_test', 'simulated/manager_sim_test.c
 if fuzzing
   executable('replica_remote_fuzz', '../src/data/replica/replica_remote_fuzz.c',
     dependencies: [nvmf_dep, replica_remote_dep, engine_test_dep], link_args: '-fsanitize=fuzzer')
+  executable('channel_fuzz', '../src/data/replica/service/channel_fuzz.c', 'doubles/replica_double.c', 'doubles/engine_testrt.c',
+    dependencies: [replica_service_dep, replica_remote_dep, store_dep], link_args: '-fsanitize=fuzzer')
 endif
 
 # Holds a disk through the same door as the daemon, to be killed at it.

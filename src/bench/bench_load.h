@@ -14,7 +14,7 @@
 #include "base/hist.h"
 #include "data/nvme/host/nvme_host.h"
 
-#define LOAD_TARGETS_MAX 64
+#define LOAD_TARGETS_MAX 128
 
 enum load_kind { LOAD_RANDREAD, LOAD_RANDWRITE, LOAD_READ, LOAD_WRITE, LOAD_MIXED, LOAD_KINDS };
 extern const char *const load_kind_names[LOAD_KINDS];

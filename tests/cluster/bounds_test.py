@@ -73,10 +73,21 @@ def hosts_that_take_all_their_connections_leave_replication_and_the_api_working(
         wait_until(lambda: "refuses" not in status_of(nodes[0]), "status without the limit", every_s=0.1)
 
 
+def add_pools(nodes, count):
+    """So many more on each node but the first: p1-0, p1-1 ..."""
+    for node in nodes[1:]:
+        for i in range(count):
+            name = f"{node.pool}-{i}"
+            node.api.call("POST", "/v1/pools", {"name": name, "path": os.path.join(node.directory, name), "size_bytes": 64 * MIB})
+    total = len(nodes) + count * len(nodes[1:])
+    wait_until(lambda: all(cluster_test.pools_known(node) == total for node in nodes), "the pools on every node")
+
+
 def a_node_with_more_replicas_than_connections_starts_and_names_the_limit():
     with cluster() as (_, nodes):
-        for i in range(12):  # four connections each
-            volume_make(nodes[0], name=f"v{i}", size_bytes=4 * MIB)
+        add_pools(nodes, 12)
+        for i in range(12):  # four connections each, because no two share a remote pool
+            volume_make(nodes[0], f"p0,p1-{i},p2-{i}", name=f"v{i}", size_bytes=4 * MIB)
         nodes[0].kill()
         nodes[0].wrapper = lambda: ["prlimit", "--nofile=106"]
         nodes[0].process = nodes[0].spawn()

@@ -14,12 +14,18 @@
 #include "base/prng.h"
 #include "data/nvme/nvme_nqn.h"
 #include "data/nvme/host/nvme_host.h"
+#include "data/replica/channel_peers.h"
 #include "data/replica/replica_remote.h"
 #include "data/replica/replica_wire.h"
 #include "sim/sim.h"
 
 #include <stdarg.h>
 #include <stdio.h>
+
+/* Built twice: with an association for each replica, as 0.1.0 has, and with channels. */
+#ifndef SHARES_CONNECTIONS
+#define SHARES_CONNECTIONS 0
+#endif
 
 #define DISK	     "/dev/sda"
 #define DISK_BYTES   (64 * MiB)
@@ -41,6 +47,7 @@ static struct world {
 	bool is_up, is_done, is_down;
 	void (*body)(void);
 	struct replica_remote_options options;
+	struct channel_peers channels;
 	char *story; /* what was answered, line by line */
 	size_t told_bytes;
 } w;
@@ -140,7 +147,9 @@ static void world_start(uint64_t seed, const char *secret, bool tls)
 						    .volume_id = an_id(VOLUME_ID),
 						    .host_id = an_id(4),
 						    .secret = secret,
-						    .tls = tls};
+						    .tls = tls,
+						    .channels = SHARES_CONNECTIONS ? &w.channels : NULL};
+	channel_peers_init(&w.channels);
 	fiber_spawn_big(sim_node_start(w.there), "serve", serve, NULL);
 	CHECK_EQ(sim_run(w.sim, &w.is_up, UINT64_MAX), SIM_DONE);
 	sim_node_start(w.here);
@@ -743,7 +752,7 @@ TEST(a_connection_that_breaks_at_any_message_of_any_verb_loses_nothing_and_does_
 	char *whole, *story;
 	uint64_t nth = 1;
 	CHECK(!cut_at(0, &whole));
-	for (; cut_at(nth, &story); nth += test_sweep_step()) {
+	for (; cut_at(nth, &story); nth += test_sweep_step() * (SHARES_CONNECTIONS ? 5 : 1)) {
 		check_same(whole, story);
 		free(story);
 	}

@@ -56,6 +56,7 @@ static struct replica *remote_new(void *ctx, const char *address, const struct u
 						       .host_id = n->id,
 						       .secret = node_cluster_secret(n),
 						       .tls = node_cluster_tls(n),
+						       .channels = &n->pools->ways.channels,
 						       .ping_timeout_ns = n->options.copy_timeout_ns};
 	return replica_remote_new(n->options.rt, &options);
 }

@@ -1,5 +1,5 @@
 # What the network frontends share.
-frontend_lib = static_library('frontend', 'link.c', 'listener.c', 'where.c', include_directories: inc, dependencies: [engine_dep,
+frontend_lib = static_library('frontend', 'listener.c', 'where.c', include_directories: inc, dependencies: [engine_dep,
   tls_dep])
 frontend_dep = declare_dependency(link_with: frontend_lib, dependencies: [engine_dep, tls_dep])
 

@@ -7,6 +7,9 @@
 
 #define REPLICA_WIRE_LBA 512u
 
+/* A command without data, on any queue. Once it is answered, the connection carries another protocol (docs/internals/protocol.md). */
+#define NVME_VENDOR_UPGRADE 0xc4u
+
 #define REPLICA_WIRE_STATUS                                                                                  \
 	0x700u /* status code type 7h; the low byte is the number in err.h's list, from 1 */
 #define REPLICA_WIRE_STATUS_TYPE 0x700u

@@ -14,11 +14,14 @@ if fuzzing
 endif
 
 # Replicas on other nodes, and the server that answers for them.
-replica_remote_lib = static_library('replica_remote', 'replica_remote.c', 'way.c', include_directories: inc, dependencies: nvme_dep)
-replica_remote_dep = declare_dependency(link_with: replica_remote_lib, dependencies: [nvme_host_dep])
-replica_server_lib = static_library('replica_server', 'replica_server.c',
+channel_dep = declare_dependency(dependencies: nvme_dep,
+  link_with: static_library('channel', 'channel_sender.c', include_directories: inc, dependencies: nvme_dep))
+replica_remote_lib = static_library('replica_remote', 'channel_client.c', 'replica_remote.c', 'way.c', include_directories: inc,
+  dependencies: nvme_dep)
+replica_remote_dep = declare_dependency(link_with: replica_remote_lib, dependencies: [channel_dep, nvme_host_dep])
+replica_server_lib = static_library('replica_server', 'channel_server.c', 'replica_server.c',
   include_directories: inc, dependencies: nvme_dep)
-replica_server_dep = declare_dependency(link_with: replica_server_lib, dependencies: [replica_dep, nvme_dep])
+replica_server_dep = declare_dependency(link_with: replica_server_lib, dependencies: [channel_dep, replica_dep, nvme_dep])
 
 test('regions', executable('regions_test', 'regions_test.c', dependencies: [rt_dep, test_dep]), suite: 'unit')
 

@@ -1,5 +1,5 @@
 /*
- * replica_remote.c: the verbs of replica.h as commands of an NVMe host, one host a session.
+ * replica_remote.c: the verbs of replica.h as NVMe commands. A session is on a shared channel or, with a 0.1.0 node, an NVMe host of its own.
  *
  *     open ---> the host before is closed ---> a new one, live ---> OPEN ---> is_open
  *                 what was in flight ends                                        |
@@ -15,6 +15,7 @@
 #include "data/nvme/nvme_nqn.h"
 #include "data/nvme/nvme_secret.h"
 #include "data/nvme/host/nvme_host.h"
+#include "data/replica/channel_client.h"
 #include "data/replica/replica_wire.h"
 
 #include <stdarg.h>
@@ -31,8 +32,10 @@ struct remote {
 	struct replica_remote_options options; /* defaults filled in; texts owned */
 	char *address, *secret;
 	char hostnqn[NVME_NQN_FIELD], subnqn[NVME_NQN_FIELD];
-	struct uuid user_id;	/* of this struct, as the target knows it */
-	struct nvme_host *host; /* NULL: none */
+	struct uuid user_id;		/* of this struct, as the target knows it */
+	struct channel_peer *peer;	/* NULL: it shares no connections */
+	struct channel_session *shared; /* the session is this, */
+	struct nvme_host *host;		/* or this; both NULL: none */
 	struct fmutex opening;
 	uint64_t session; /* its number */
 	bool is_open;
@@ -60,11 +63,15 @@ OX_PRINTF(2, 3) static void say_why(struct remote *m, const char *format, ...)
 static void note_why(struct remote *m, int err)
 {
 	struct nvme_host_status status;
-	nvme_host_status(m->host, &status);
-	if (status.state == NVME_HOST_LIVE && !status.last_error)
-		say_why(m, "the replica reported: %s", err_text(err));
+	const char *why = m->shared ? channel_why(m->shared) : NULL;
+	if (m->host) {
+		nvme_host_status(m->host, &status);
+		why = status.state == NVME_HOST_LIVE && !status.last_error ? NULL : status.why;
+	}
+	if (why)
+		say_why(m, "%s", why);
 	else
-		say_why(m, "%s", status.why);
+		say_why(m, "the replica reported: %s", err_text(err));
 }
 
 static void session_over(struct remote *m, int err)
@@ -89,12 +96,54 @@ static int said(struct remote *m, uint64_t session, int err, bool changes)
 
 /* ---- commands ---------------------------------------------------------------------------------------------------------------- */
 
+/* False: it has its result already, and `done` will not be called. */
+static bool io_submit(struct remote *m, struct nvme_host_io *io)
+{
+	if (m->host) {
+		nvme_host_submit(m->host, io);
+		return true;
+	}
+	io->result = channel_submit(m->shared, io);
+	return io->result == 0;
+}
+
+struct awaited {
+	struct nvme_host_io io;
+	struct waitq done;
+	bool is_done;
+};
+
+static void awaited_done(struct nvme_host_io *io)
+{
+	struct awaited *a = container_of(io, struct awaited, io);
+	a->is_done = true;
+	waitq_wake_all(&a->done);
+}
+
+static void awaited_start(struct remote *m, struct awaited *a, const struct nvme_host_io *io)
+{
+	*a = (struct awaited){.io = *io};
+	a->io.done = awaited_done;
+	waitq_init(&a->done);
+	a->is_done = !io_submit(m, &a->io);
+}
+
+static int io_run(struct remote *m, struct nvme_host_io *io)
+{
+	struct awaited a;
+	awaited_start(m, &a, io);
+	while (!a.is_done)
+		waitq_wait(&a.done);
+	*io = a.io;
+	return io->result;
+}
+
 static int do_io(struct remote *m, struct nvme_host_io *io, bool changes)
 {
 	uint64_t session = m->session;
 	if (!m->is_open)
 		return OXE_CLOSED;
-	return said(m, session, nvme_host_do(m->host, io), changes);
+	return said(m, session, io_run(m, io), changes);
 }
 
 static struct replica_wire_sqe entry_of(enum replica_wire_opcode opcode, const struct uuid *id,
@@ -179,21 +228,21 @@ static void piece_start(struct remote *m, struct pieces *all, struct piece *p, c
 		.len_bytes = len_bytes,
 		.done = piece_done,
 	};
-	nvme_host_submit(m->host, &p->io);
+	all->pending += io_submit(m, &p->io); /* none is done before the submit returns */
 }
 
 /* From *at_bytes of the call on, and it is moved. */
 static int pieces_run(struct remote *m, const struct ranged *c, uint64_t *at_bytes)
 {
 	struct pieces all; /* large: each piece is filled in when it is used */
-	uint64_t session = m->session, max_bytes = nvme_host_max_bytes(m->host, c->op);
+	uint64_t session = m->session;
+	uint64_t max_bytes = m->host ? nvme_host_max_bytes(m->host, c->op) : channel_max_bytes(c->op);
 	uint32_t count = 0;
 	int err = 0;
 	all.fiber = fiber_current();
 	all.pending = 0;
 	for (; count < PIECES && *at_bytes < c->len_bytes; count++) {
 		uint64_t n = u64_min(c->len_bytes - *at_bytes, max_bytes);
-		all.pending++; /* none is done before the submit returns */
 		piece_start(m, &all, &all.each[count], c, *at_bytes, n);
 		*at_bytes += n;
 	}
@@ -604,6 +653,9 @@ static void host_end(struct remote *m)
 	m->is_open = false;
 	m->session++;
 	m->host = NULL;
+	if (m->shared)
+		channel_detach(m->shared);
+	m->shared = NULL;
 	if (h)
 		nvme_host_close(h);
 }
@@ -611,13 +663,15 @@ static void host_end(struct remote *m)
 static void association_lost(void *ctx)
 {
 	const struct remote *m = ctx;
+	if (m->host && m->peer)
+		channel_peer_recheck(m->peer);
 	replica_tell_lost(&m->base);
 }
 
-static int host_start(struct remote *m)
+static struct nvme_host_options host_options(struct remote *m)
 {
 	const struct replica_remote_options *o = &m->options;
-	struct nvme_host_options options = {
+	return (struct nvme_host_options){
 		.address = m->address,
 		.subsystem_nqn = m->subnqn,
 		.host_nqn = m->hostnqn,
@@ -635,6 +689,12 @@ static int host_start(struct remote *m)
 		.on_lost = association_lost,
 		.ctx = m,
 	};
+}
+
+static int host_start(struct remote *m)
+{
+	const struct replica_remote_options *o = &m->options;
+	struct nvme_host_options options = host_options(m);
 	int err = nvme_host_new(m->rt, &options, &m->host);
 	if (err) {
 		m->host = NULL;
@@ -645,6 +705,26 @@ static int host_start(struct remote *m)
 	if (err)
 		note_why(m, err);
 	return err ? OXE_CLOSED : 0;
+}
+
+static int session_start(struct remote *m)
+{
+	if (!m->peer)
+		return host_start(m);
+	struct channel_user user = {.volume_id = m->base.volume_id,
+				    .client_id = m->user_id,
+				    .on_lost = association_lost,
+				    .ctx = m};
+	char why[CHANNEL_WHY_SIZE];
+	int err = channel_attach(m->peer, &user, &m->shared, why);
+	if (err == OXE_UNSUPPORTED) {
+		err = host_start(m);
+		if (err)
+			channel_peer_recheck(m->peer);
+	} else if (err) {
+		say_why(m, "%s", why);
+	}
+	return err;
 }
 
 static bool state_take(const struct replica_wire_state *w, struct replica_state *out)
@@ -680,27 +760,14 @@ static bool answer_take(const struct replica_wire_open *w, uint64_t got_bytes, s
 	return true;
 }
 
-struct opening {
-	struct nvme_host_io io;
-	struct waitq done;
-	bool is_done;
-};
-
-static void opening_done(struct nvme_host_io *io)
-{
-	struct opening *o = container_of(io, struct opening, io);
-	o->is_done = true;
-	waitq_wake_all(&o->done);
-}
-
 /* An open may wait long for the disk, and the engine sends no pings before it has a session. A ping that is refused shows that the connection
  * works; one that is late ends the association, and the open with it. */
 static int open_await(struct remote *m, struct nvme_host_io *io)
 {
-	struct opening o = {.io = *io};
-	o.io.done = opening_done;
-	waitq_init(&o.done);
-	nvme_host_submit(m->host, &o.io);
+	struct awaited o;
+	if (m->shared) /* a channel watches its connections itself */
+		return io_run(m, io);
+	awaited_start(m, &o, io);
 	while (!o.is_done) {
 		if (waitq_wait_until(&o.done, rt_now_ns(m->rt) + OPEN_PING_NS) || o.is_done)
 			continue;
@@ -758,7 +825,7 @@ static int remote_open(struct replica *r, uint64_t epoch, const struct uuid *eng
 	*out = (struct replica_state){0};
 	fmutex_lock(&m->opening);
 	host_end(m);
-	int err = host_start(m);
+	int err = session_start(m);
 	if (!err)
 		err = ask_open(m, epoch, engine_id, out);
 	tell(m, err);
@@ -775,14 +842,19 @@ static int remote_open(struct replica *r, uint64_t epoch, const struct uuid *eng
 static void remote_abort(struct replica *r)
 {
 	struct remote *m = remote_of(r);
+	const char *why = "the replica did not complete its requests in time";
+	if (m->shared)
+		channel_abort(m->shared, why);
 	if (m->host)
-		nvme_host_drop(m->host, "the replica did not complete its requests in time");
+		nvme_host_drop(m->host, why);
 }
 
 static void remote_close(struct replica *r)
 {
 	struct remote *m = remote_of(r);
 	host_end(m);
+	if (m->peer)
+		channel_peer_put(m->peer);
 	if (m->secret)
 		explicit_bzero(m->secret, strlen(m->secret));
 	free(m->secret);
@@ -864,6 +936,11 @@ struct replica *replica_remote_new(struct rt *rt, const struct replica_remote_op
 	m->user_id = rt_random_uuid(rt);
 	fmutex_init(&m->opening);
 	names_put(m, &options->host_id);
+	if (options->channels) {
+		struct nvme_host_options host = host_options(m);
+		m->peer = channel_peer_get(options->channels, rt, &options->pool_id, &host,
+					   m->options.ping_timeout_ns);
+	}
 	return &m->base;
 }
 

@@ -640,12 +640,21 @@ struct replica_server *replica_server_new(struct replica_door *(*door_find)(void
 	server->ctx = ctx;
 	server->replica_new = local_new;
 	list_init(&server->sessions);
+	server->payload_budget_bytes = 256 * MiB;
+	waitq_init(&server->drained);
 	return server;
+}
+
+void replica_server_set_payload_budget(struct replica_server *server, uint64_t bytes)
+{
+	assert(server->channel_count == 0);
+	server->payload_budget_bytes = bytes;
 }
 
 void replica_server_free(struct replica_server *server)
 {
 	assert(list_empty(&server->sessions));
+	htab_free(&server->sessions_by_client);
 	free(server);
 }
 

@@ -23,6 +23,8 @@ struct replica_session;
 struct replica_server *replica_server_new(struct replica_door *(*door_find)(void *ctx,
 									    const struct uuid *pool_id),
 					  void *ctx);
+/* The memory for payloads that its channels divide among them; 256 MiB unless this is called, before the first one. */
+void replica_server_set_payload_budget(struct replica_server *server, uint64_t bytes);
 void replica_server_free(struct replica_server *server);
 /* Ends what every association has of this pool, and waits for what is under way: when it returns no replica of the pool's door is
  * left here, and none will be made while door_find says NULL. Commands that come are OXE_CLOSED, and an open is OXE_NOTREADY. */

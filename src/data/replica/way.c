@@ -475,6 +475,7 @@ void ways_init(struct ways *w, struct rt *rt)
 	list_init(&w->all);
 	list_init(&w->peers);
 	list_init(&w->open_queues);
+	channel_peers_init(&w->channels);
 }
 
 void ways_fini(struct ways *w)

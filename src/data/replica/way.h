@@ -18,6 +18,7 @@
 
 #include "base/htab.h"
 #include "base/list.h"
+#include "data/replica/channel_peers.h"
 #include "data/replica/replica.h"
 #include "rt/rt.h"
 
@@ -36,6 +37,7 @@ struct way_place {
 struct ways {
 	struct list all, peers, open_queues;
 	struct htab by_volume;
+	struct channel_peers channels; /* for remote_new to use */
 	struct rt *rt;
 	/* Neither suspends. */
 	void (*look)(void *ctx, const struct uuid *pool_id, struct way_place *out);

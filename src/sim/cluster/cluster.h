@@ -12,6 +12,7 @@
 #ifndef OXBOW_SIM_CLUSTER_H
 #define OXBOW_SIM_CLUSTER_H
 
+#include "data/replica/channel_peers.h"
 #include "data/mirror/mirror.h"
 #include "data/replica/replica.h"
 #include "sim/sim.h"
@@ -67,6 +68,7 @@ struct cluster_node {
 	uint32_t refuses_one_in; /* of control operations (cluster_refuse.c); 0: none */
 	struct pool *pool;	 /* NULL: not opened (yet) */
 	struct replica_door *door;
+	struct channel_peers channels; /* of the process, with the real protocol */
 	enum ailment ailment;
 	uint64_t ailing_until_ns;
 	uint64_t restart_ns; /* when to start again; 0: nothing planned */

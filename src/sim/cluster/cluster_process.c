@@ -57,6 +57,7 @@ void process_start(struct cluster_node *n)
 	if (uuid_is_nil(&n->boot_id))
 		prng_fill(n->cluster->rng, &n->boot_id, sizeof(n->boot_id));
 	struct rt *rt = sim_node_start(n->machine);
+	channel_peers_init(&n->channels);
 	n->incarnation++;
 	n->is_up = true;
 	n->is_dead = false;

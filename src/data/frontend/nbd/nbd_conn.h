@@ -14,7 +14,7 @@
 #include "base/bet.h"
 #include "data/frontend/nbd/nbd.h"
 #include "data/frontend/nbd/nbd_command.h"
-#include "data/frontend/link.h"
+#include "data/tls/link.h"
 #include "data/frontend/listener.h"
 
 #define NBD_CONTEXTS_MAX 8

@@ -2,7 +2,7 @@
 #ifndef OXBOW_DATA_FRONTEND_NBD_NBD_TLS_H
 #define OXBOW_DATA_FRONTEND_NBD_NBD_TLS_H
 
-#include "data/frontend/link.h"
+#include "data/tls/link.h"
 #include "data/frontend/nbd/nbd.h"
 
 /* OXE_INVAL if a file cannot be used (logged). */

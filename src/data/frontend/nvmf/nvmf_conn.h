@@ -29,7 +29,7 @@
 #define OXBOW_DATA_FRONTEND_NVMF_NVMF_CONN_H
 
 #include "base/htab.h"
-#include "data/frontend/link.h"
+#include "data/tls/link.h"
 #include "data/frontend/listener.h"
 #include "data/frontend/where.h"
 #include "data/frontend/nvmf/nvmf.h"
@@ -161,6 +161,7 @@ struct nvmf_controller {
 	uint32_t parting_count;	 /* of these, closed, with commands that may not have ended */
 	uint16_t queues_granted; /* I/O queues that Set Features offers */
 	bool is_ending;
+	bool is_upgraded; /* a connection of it has left NVMe */
 	uint32_t cc, csts;
 
 	uint32_t kato_ms; /* 0: none */
@@ -418,6 +419,9 @@ OX_CHECKED uint16_t nvmf_foreign_check(struct nvmf_controller *ctrl, const char 
 /* Identify; an I/O command. They suspend. */
 OX_CHECKED uint16_t nvmf_foreign_identify(struct nvmf_request *r);
 OX_CHECKED uint16_t nvmf_foreign_run(struct nvmf_request *r);
+/* Is it an upgrade that can be granted? Then the receiver answers it, and serves the connection to its end, by nvmf_foreign_upgrade. */
+bool nvmf_foreign_is_upgrade(const struct nvmf_request *r);
+void nvmf_foreign_upgrade(struct nvmf_request *r);
 
 /* ---- nvmf_gate.c ----------------------------------------------------------------------------------------------------------- */
 

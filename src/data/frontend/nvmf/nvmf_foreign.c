@@ -6,16 +6,26 @@
 
 #include "base/log.h"
 #include "data/nvme/nvme_psk.h"
+#include "data/nvme/nvme_vendor.h"
 
 #define REFUSED(status) ((uint16_t)((status) | NVME_STATUS_DNR))
 
 void nvmf_server_foreign_secret(struct nvmf_server *server, const char *secret)
 {
+	struct nvme_secret before = server->foreign_secret;
+	struct nvmf_controller *ctrl;
 	server->foreign_secret = server->foreign_tls_key = (struct nvme_secret){0};
 	int err = secret ? nvme_secret_parse(secret, &server->foreign_secret) : 0;
 	if (secret && !err)
 		err = nvme_psk_of_cluster(&server->foreign_secret, &server->foreign_tls_key);
 	assert(!err);
+	bool has_changed = memcmp(&before, &server->foreign_secret, sizeof(before)) != 0;
+	explicit_bzero(&before, sizeof(before));
+	if (!has_changed || server->stats.controllers == 0)
+		return;
+	list_for_each (ctrl, &server->controllers, link_in_server)
+		if (ctrl->is_upgraded)
+			nvmf_controller_end(ctrl, "the cluster secret changed");
 }
 
 void nvmf_foreign_init(struct nvmf_server *server, const struct nvmf_foreign *foreign)
@@ -158,4 +168,24 @@ uint16_t nvmf_foreign_run(struct nvmf_request *r)
 	assert(answer_bytes <= r->command.data_bytes);
 	r->answer_bytes = r->command.data == NVMF_DATA_TO_HOST && !status ? answer_bytes : 0;
 	return status;
+}
+
+bool nvmf_foreign_is_upgrade(const struct nvmf_request *r)
+{
+	const struct nvmf_conn *c = r->conn;
+	const struct nvmf_foreign *f = &c->server->foreign;
+	return r->sqe.opcode == NVME_VENDOR_UPGRADE && nvmf_is_of_node(c) && c->outstanding == 1 &&
+	       f->can_upgrade && f->can_upgrade(c->controller->foreign, c->qid);
+}
+
+void nvmf_foreign_upgrade(struct nvmf_request *r)
+{
+	struct nvmf_conn *c = r->conn;
+	c->controller->is_upgraded = true;
+	if (c->qid == NVME_ADMIN_QUEUE)
+		nvmf_keep_alive_set(c->controller, 0);
+	nvmf_answer(r, 0);
+	group_wait(&c->requests);
+	if (!c->is_broken)
+		c->server->foreign.serve_upgraded(c->controller->foreign, c->qid, &c->link);
 }

@@ -18,6 +18,7 @@
 
 #define NVMF_FOREIGN_LBA 512u
 
+struct link;
 struct nvme_sqe;
 
 struct nvmf_foreign {
@@ -39,11 +40,15 @@ struct nvmf_foreign {
 			uint32_t *answer_bytes, uint64_t *result);
 	/* Of the namespace; 0: there is none now. Does not suspend. */
 	uint64_t (*size_bytes)(const void *session);
+	/* May this queue's connection leave NVMe, by NVME_VENDOR_UPGRADE? NULL: none may. Does not suspend. */
+	bool (*can_upgrade)(const void *session, uint16_t qid);
+	/* It has, after authentication. The connection ends when this returns, which it must do once the link is shut down. Suspends. */
+	void (*serve_upgraded)(void *session, uint16_t qid, struct link *link);
 };
 
 struct nvmf_server;
 
-/* Another secret, or NULL for none, for whoever connects from now on. */
+/* Another secret, or NULL for none, for whoever connects from now on. Upgraded connections are ended, because new sessions could begin on them. */
 void nvmf_server_foreign_secret(struct nvmf_server *server, const char *secret);
 
 #endif

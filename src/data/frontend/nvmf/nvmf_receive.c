@@ -168,6 +168,10 @@ static int take_command(struct nvmf_conn *c, const struct received *in)
 		c->controller->command_count++;
 	}
 	r->status = check_order(c, sqe);
+	if (unlikely(r->status == 0 && in->pdu.data_bytes == 0 && nvmf_foreign_is_upgrade(r))) {
+		nvmf_foreign_upgrade(r);
+		return OXE_CLOSED;
+	}
 	if (r->status == 0)
 		r->status = decode(c, sqe, in->pdu.data_bytes, &r->command);
 	int err = take_capsule_data(r, &in->pdu);

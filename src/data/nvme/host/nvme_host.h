@@ -117,6 +117,14 @@ void nvme_host_drop(struct nvme_host *h, const char *why);
  * No other fiber may be inside a call of it but those whose requests this ends. Suspends, connect_timeout_ns at most. */
 void nvme_host_close(struct nvme_host *h);
 
+struct nvme_host_stream {
+	struct rt_conn *conn;
+	struct tls *tls; /* NULL: in the clear */
+};
+/* Takes the connections of a live association with one I/O queue and no requests out of NVMe (NVME_VENDOR_UPGRADE). They are then the caller's,
+ * by queue id. OXE_UNSUPPORTED: the target does not know how. Either way the host can only be closed. Suspends; each of its two commands has connect_timeout_ns. */
+OX_CHECKED int nvme_host_upgrade(struct nvme_host *h, struct nvme_host_stream streams[2]);
+
 /* ---- requests ------------------------------------------------------------------------------------------------------ */
 
 enum nvme_host_op {
@@ -158,6 +166,11 @@ struct nvme_host_io {
 
 /* Does not suspend. */
 void nvme_host_submit(struct nvme_host *h, struct nvme_host_io *io);
+/* For another transport: the request as a command of namespace 1, without a command id or an SGL. `range` gets the data of a TRIM. */
+void nvme_host_encode(const struct nvme_host_io *io, uint32_t lba_bytes, struct nvme_sqe *sqe,
+		      struct nvme_dsm_range *range);
+/* What an answer's status means to the caller. */
+int nvme_host_error(uint16_t status);
 /* The longest request of this kind that one struct nvme_host_io may be; 0 until it was live once. */
 uint64_t nvme_host_max_bytes(const struct nvme_host *h, enum nvme_host_op op);
 

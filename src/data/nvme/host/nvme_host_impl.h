@@ -83,6 +83,7 @@ struct nvme_queue {
 	bool is_buried;	      /* the target ended it */
 	bool is_ended;	      /* its receiver has left: nothing more can start */
 	bool has_sender;
+	bool is_upgrading; /* its receiver leaves after the next PDU, and the connection stays */
 	struct nvmetcp_terms terms;
 	uint32_t data_pdu_bytes;	     /* the most data in one H2CData */
 	uint32_t capsule_bytes;		     /* the most data inside a capsule */
@@ -209,9 +210,7 @@ void nvme_queue_receive(void *arg);
 /* Every command in flight is lost; the receiver's last act. */
 void nvme_queue_end(struct nvme_queue *q, bool is_buried);
 
-/* What an answer's status means to the caller. */
-int nvme_host_error(uint16_t status);
-/* It asks for another try, and one may help. */
+/* The status asks for another try, and one may help. */
 bool nvme_host_is_retryable(uint16_t status);
 
 #endif

@@ -384,3 +384,32 @@ int nvme_host_make(struct nvme_host *h)
 		err = ask_for_events(h);
 	return err;
 }
+
+/* ---- leaving NVMe ---- */
+
+/* The I/O queue is asked first: there a target without upgrades answers Invalid Command Opcode. */
+int nvme_host_upgrade(struct nvme_host *h, struct nvme_host_stream streams[2])
+{
+	assert(h->options.queues == 1 && h->status.commands == 0);
+	struct nvme_queue *queues[] = {&h->admin, &h->queues[0]};
+	int err = h->is_lost ? OXE_CLOSED : 0;
+	for (size_t qid = ARRAY_COUNT(queues); !err && qid-- > 0;) {
+		struct nvme_call call = {.sqe = {.opcode = NVME_VENDOR_UPGRADE, .nsid = le32_of(1)},
+					 .timeout_ns = h->options.connect_timeout_ns};
+		queues[qid]->is_upgrading = true;
+		err = nvme_queue_call(queues[qid], &call);
+		if (err && err != OXE_UNSUPPORTED)
+			(void)refused(h, &call, "to share the connection");
+	}
+	if (err)
+		return err;
+	group_wait(&h->streams);
+	if (h->is_lost)
+		return OXE_CLOSED;
+	for (size_t qid = 0; qid < ARRAY_COUNT(queues); qid++) {
+		streams[qid] = (struct nvme_host_stream){queues[qid]->conn, queues[qid]->tls};
+		queues[qid]->conn = NULL;
+		queues[qid]->tls = NULL;
+	}
+	return 0;
+}

@@ -353,16 +353,32 @@ static void sqe_other(struct nvme_command *c, struct nvme_sqe *sqe, const struct
 	c->len_bytes = (uint32_t)io->len_bytes;
 }
 
+static void io_encode(struct nvme_command *c, struct nvme_sqe *sqe, const struct nvme_host_io *io,
+		      uint32_t namespace_id, uint32_t lba_bytes)
+{
+	*sqe = (struct nvme_sqe){.opcode = opcode_of(io->op), .nsid = le32_of(namespace_id)};
+	if (io->op == NVME_HOST_OTHER)
+		sqe_other(c, sqe, io);
+	else
+		sqe_range(c, sqe, io, lba_bytes);
+}
+
+void nvme_host_encode(const struct nvme_host_io *io, uint32_t lba_bytes, struct nvme_sqe *sqe,
+		      struct nvme_dsm_range *range)
+{
+	struct nvme_command c;
+	c.range = (struct nvme_dsm_range){0};
+	io_encode(&c, sqe, io, 1, lba_bytes);
+	*range = c.range;
+}
+
 void nvme_queue_start_io(struct nvme_queue *q, struct nvme_host_io *io)
 {
 	uint64_t timeout_ns = io->timeout_ns ? io->timeout_ns : q->host->options.command_timeout_ns;
 	struct nvme_command *c = command_take(q, timeout_ns);
-	struct nvme_sqe sqe = {.opcode = opcode_of(io->op), .nsid = le32_of(q->host->options.namespace_id)};
+	struct nvme_sqe sqe;
 	c->io = io;
-	if (io->op == NVME_HOST_OTHER)
-		sqe_other(c, &sqe, io);
-	else
-		sqe_range(c, &sqe, io, q->host->info.lba_bytes);
+	io_encode(c, &sqe, io, q->host->options.namespace_id, q->host->info.lba_bytes);
 	command_start(q, c, &sqe);
 }
 

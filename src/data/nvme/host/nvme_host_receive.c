@@ -276,10 +276,12 @@ void nvme_queue_receive(void *arg)
 	struct nvme_queue *q = arg;
 	struct nvme_host *h = q->host;
 	int err = 0;
-	while (!err)
+	do
 		err = receive_pdu(q);
+	while (!err && !q->is_upgrading);
 	bool is_buried = err == OXE_CLOSED && !h->is_shut;
-	nvme_host_lose(h, err, "queue %u: connection lost: %s", q->qid, err_text(err));
+	if (err)
+		nvme_host_lose(h, err, "queue %u: connection lost: %s", q->qid, err_text(err));
 	nvme_queue_end(q, is_buried);
 	group_done(&h->streams);
 }

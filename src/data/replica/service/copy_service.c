@@ -2,9 +2,16 @@
 #include "copy_service.h"
 
 #include "data/nvme/nvme_nqn.h"
-#include "data/replica/replica_wire.h"
+#include "data/replica/channel_server.h"
+#include "data/replica/channel_wire.h"
 
 static_assert(NVMF_FOREIGN_LBA == REPLICA_WIRE_LBA, "both speak of the same blocks");
+
+/* An association is for one replica or, if it names no volume, becomes a channel. */
+struct association {
+	struct replica_session *replica;
+	struct channel_server *channel;
+};
 
 static bool knows(void *ctx, const char *subnqn)
 {
@@ -18,23 +25,49 @@ static void *attach(void *ctx, const char *subnqn, struct uuid *id)
 	struct uuid pool_id;
 	int err = nvme_nqn_to_copy(subnqn, &pool_id, id);
 	assert(err == 0);
-	return replica_session_new(ctx, subnqn);
+	struct association *a = mem_zalloc(sizeof(*a));
+	if (uuid_is_nil(id))
+		a->channel = channel_server_new(ctx, &pool_id);
+	else
+		a->replica = replica_session_new(ctx, subnqn);
+	return a;
 }
 
 static void detach(void *session)
 {
-	replica_session_end(session);
+	struct association *a = session;
+	if (a->channel)
+		channel_server_free(a->channel);
+	else
+		replica_session_end(a->replica);
+	free(a);
 }
 
 static uint16_t run(void *session, const struct nvme_sqe *sqe, void *data, uint32_t data_bytes,
 		    uint32_t *answer_bytes, uint64_t *result)
 {
-	return replica_session_command(session, sqe, data, data_bytes, answer_bytes, result);
+	const struct association *a = session;
+	if (!a->replica)
+		return NVME_STATUS_INVALID_OPCODE | NVME_STATUS_DNR;
+	return replica_session_command(a->replica, sqe, data, data_bytes, answer_bytes, result);
 }
 
 static uint64_t size_bytes(const void *session)
 {
-	return replica_session_size(session);
+	const struct association *a = session;
+	return a->replica ? replica_session_size(a->replica) : 0;
+}
+
+static bool can_upgrade(const void *session, uint16_t qid)
+{
+	const struct association *a = session;
+	return a->channel && qid < CHANNEL_LANES;
+}
+
+static void serve_upgraded(void *session, uint16_t qid, struct link *link)
+{
+	const struct association *a = session;
+	channel_server_serve(a->channel, qid, link);
 }
 
 struct nvmf_foreign copy_service(struct replica_server *server)
@@ -47,5 +80,7 @@ struct nvmf_foreign copy_service(struct replica_server *server)
 		.detach = detach,
 		.run = run,
 		.size_bytes = size_bytes,
+		.can_upgrade = can_upgrade,
+		.serve_upgraded = serve_upgraded,
 	};
 }

@@ -41,6 +41,18 @@ static uint64_t size_bytes(const void *session)
 	return s->service->size_bytes(s->inner);
 }
 
+static bool can_upgrade(const void *session, uint16_t qid)
+{
+	const struct pair_session *s = session;
+	return s->service->can_upgrade && s->service->can_upgrade(s->inner, qid);
+}
+
+static void serve_upgraded(void *session, uint16_t qid, struct link *link)
+{
+	const struct pair_session *s = session;
+	s->service->serve_upgraded(s->inner, qid, link);
+}
+
 struct nvmf_foreign service_pair(struct service_pair *pair)
 {
 	return (struct nvmf_foreign){.model = pair->first.model,
@@ -49,5 +61,7 @@ struct nvmf_foreign service_pair(struct service_pair *pair)
 				     .attach = attach,
 				     .detach = detach,
 				     .run = run,
-				     .size_bytes = size_bytes};
+				     .size_bytes = size_bytes,
+				     .can_upgrade = can_upgrade,
+				     .serve_upgraded = serve_upgraded};
 }

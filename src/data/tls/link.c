@@ -5,7 +5,7 @@
  * looks at them. It is armed when a wait with a deadline begins and finds it idle; when it fires early (the wait it was armed
  * for is long over), it goes to the earliest deadline there is now, or rests.
  */
-#include "data/frontend/link.h"
+#include "data/tls/link.h"
 
 #define SLOWEST_BYTES_PER_S 17476ull   /* a MiB a minute: slower peers hold memory others wait for */
 #define DIRECT_MIN_BYTES    (16 * KiB) /* a rest of a payload worth a receive of its own */

@@ -4,8 +4,8 @@
  * Small messages are decoded out of a large buffer, many to one receive; a large payload goes around it, straight to where
  * it is wanted. One fiber receives, one may send besides.
  */
-#ifndef OXBOW_DATA_FRONTEND_LINK_H
-#define OXBOW_DATA_FRONTEND_LINK_H
+#ifndef OXBOW_DATA_TLS_LINK_H
+#define OXBOW_DATA_TLS_LINK_H
 
 #include "data/tls/tls.h"
 

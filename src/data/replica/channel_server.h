@@ -1,0 +1,20 @@
+/*
+ * channel_server.h: the replica's side of a channel (docs/internals/protocol.md): frames from two authenticated connections become the sessions
+ * and commands of replica_server.h. Each command runs in its own fiber, and the receivers wait for nothing but their sockets.
+ */
+#ifndef OXBOW_DATA_REPLICA_CHANNEL_SERVER_H
+#define OXBOW_DATA_REPLICA_CHANNEL_SERVER_H
+
+#include "data/replica/replica_server.h"
+
+struct channel_server;
+struct link;
+
+/* Does not suspend. */
+struct channel_server *channel_server_new(struct replica_server *server, const struct uuid *pool_id);
+/* Serves one of its connections, until either ends. Each lane (enum channel_lane) is served at most once. Suspends. */
+void channel_server_serve(struct channel_server *ch, unsigned lane, struct link *link);
+/* No lane is being served. Waits for the commands that are still running. */
+void channel_server_free(struct channel_server *ch);
+
+#endif
