@@ -57,7 +57,7 @@ function urlOf(path: string, input: { path?: unknown; query?: unknown }): string
   const values = input.path as Record<string, string>;
   const query = Object.entries(input.query ?? {})
     .filter(([, value]) => value !== undefined && value !== "")
-    .map(([key, value]) => `${key}=${encodeURIComponent(String(value))}`);
+    .map(([key, value]) => `${key}=${encodeURIComponent(String(value)).replaceAll("%2C", ",")}`);
   return path.slice(1).replace(/{(\w+)}/g, (_, key: string) => encodeURIComponent(values[key] ?? "")) + (query.length ? `?${query.join("&")}` : "");
 }
 

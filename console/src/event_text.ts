@@ -1,5 +1,5 @@
 // An event as a person reads it: with names in place of UUIDs.
-import type { Schemas } from "./api";
+import { type Schemas, read, source } from "./api";
 import { useCluster } from "./cluster";
 
 export type LoggedEvent = Schemas["Event"] & Record<string, unknown>;
@@ -15,10 +15,30 @@ export function isInternal({ event, level }: LoggedEvent): boolean {
   );
 }
 
+const IDS_AT_ONCE = 100;
+const VOLUME_NAMES_MAX = 20_000;
+/** By UUID. A volume that is gone, and that no event names, keeps its UUID. */
+const volumeNames = new Map<string, string>();
+
+/** Many events know their volume only by its UUID. Each call looks up some more of those, the latest first. */
+export async function learnVolumeNames(events: LoggedEvent[]): Promise<void> {
+  if (volumeNames.size > VOLUME_NAMES_MAX) volumeNames.clear();
+  const unknown = new Set<string>();
+  for (const { volume, volume_name } of events.toSorted((a, b) => b.id - a.id)) {
+    if (typeof volume !== "string" || volume.match(UUID)?.[0] !== volume || volumeNames.has(volume)) continue;
+    if (typeof volume_name === "string") volumeNames.set(volume, volume_name);
+    else unknown.add(volume);
+  }
+  const ids = [...unknown].filter((id) => !volumeNames.has(id)).slice(0, IDS_AT_ONCE);
+  if (!ids.length) return;
+  const { volumes } = await read(source("/v1/volumes", { query: { ids: ids.join(), limit: IDS_AT_ONCE } }));
+  for (const id of ids) volumeNames.set(id, volumes.find((volume) => volume.id === id)?.name ?? id);
+}
+
 export function useNames(): (text: string) => string {
   const { nodes = [], pools = [] } = useCluster().health ?? {};
   const names = new Map([...nodes.map((node) => [node.id, node.name] as const), ...pools.map((pool) => [pool.id, `${pool.node}/${pool.name}`] as const)]);
-  return (text) => text.replace(UUID, (id) => names.get(id) ?? id);
+  return (text) => text.replace(UUID, (id) => names.get(id) ?? volumeNames.get(id) ?? id);
 }
 
 /** A field KEY with a UUID often has KEY_name beside it. */

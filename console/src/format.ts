@@ -45,8 +45,9 @@ export function clock(time: string | number): string {
   return `${date.toDateString() === new Date().toDateString() ? "" : `${DAY.format(date)}, `}${TIME.format(date)}`;
 }
 
+/** A first word that may be a name, such as node-a, keeps its case. */
 export function sentence(text: string): string {
-  return text && `${text[0]?.toUpperCase()}${text.slice(1)}${/[.!?]$/.test(text) ? "" : "."}`;
+  return text && `${text.replace(/^[a-z](?=[a-z]*(?:[ ,:]|$))/, (letter) => letter.toUpperCase())}${/[.!?]$/.test(text) ? "" : "."}`;
 }
 
 /** As the oxbow command reads it: powers of 1024, rounded up to a block. Undefined if it is no size. */

@@ -11,7 +11,7 @@ import { Overview } from "./pages/overview";
 import { Protection } from "./pages/protection";
 import { VolumePage } from "./pages/volume";
 import { Volumes } from "./pages/volumes";
-import { HealthBadge, Notice, PageHead } from "./parts/basics";
+import { Badge, HEALTH_TONES, HealthBadge, Notice, PageHead } from "./parts/basics";
 import { Actions } from "./parts/dialog";
 import { Icon } from "./parts/icon";
 import { toggleTheme } from "./theme";
@@ -76,7 +76,11 @@ export function Shell({ session, onLogout }: { session: Schemas["Session"]; onLo
             ))}
           </nav>
           <div class="account">
-            {health && <HealthBadge health={error ? "unknown" : health.health} />}
+            {health && (
+              <a href="#/">
+                {error ? <Badge tone="unknown">stale</Badge> : health.needs_attention ? <Badge tone={HEALTH_TONES[health.health] === "bad" ? "bad" : "warn"}>needs attention</Badge> : <HealthBadge health={health.health} />}
+              </a>
+            )}
             <small title={session.caller}>
               {session.role === "read" ? "read-only" : session.role} on {session.node}
             </small>

@@ -65,7 +65,7 @@ static void scenario_print(const char *node, const char *event, const struct js 
 {
 	static const char *const outcomes[][2] = {{"unavailable", "unavailable"},
 						  {"degraded", "degraded, and not rebuilt"},
-						  {"stays", "cannot move"},
+						  {"stays", "cannot leave"},
 						  {"rebuilt", "degraded until rebuilt"},
 						  {"moved", "moved without loss of redundancy"}};
 	const struct js *volumes = js_get(scenario, "volumes");

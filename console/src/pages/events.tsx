@@ -2,7 +2,7 @@
 import { useState } from "preact/hooks";
 import { read, source } from "../api";
 import { useCluster } from "../cluster";
-import { type LoggedEvent, detailsOf, isInternal, useNames } from "../event_text";
+import { type LoggedEvent, detailsOf, isInternal, learnVolumeNames, useNames } from "../event_text";
 import { clock } from "../format";
 import { useLoad } from "../live";
 import type { Place } from "../location";
@@ -35,7 +35,9 @@ async function follow(nodes: { name: string; is_this: boolean; is_alive: boolean
     }
     return [name, { events, next, isUnreachable: true }];
   };
-  return Object.fromEntries(await Promise.all(nodes.map(one)));
+  const logs = await Promise.all(nodes.map(one));
+  await learnVolumeNames(logs.flatMap(([, log]) => log.events));
+  return Object.fromEntries(logs);
 }
 
 export function Events({ place: { query } }: { place: Place }) {

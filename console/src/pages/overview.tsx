@@ -76,8 +76,7 @@ function problemsOf(health: ClusterHealth, unprotected = 0): ComponentChildren[]
         ),
     ),
     ...health.problems.slice(0, VOLUMES_SHOWN).map((volume) => (
-      <Problem tone={volume.health === "healthy" ? "warn" : HEALTH_TONES[volume.health]} title={`${volume.name} ${volume.health === "healthy" ? "needs attention" : `is ${volume.health}`}`} href={`#/volumes/${volume.id}`}>
-        {volume.status.message && <p>{volume.status.message}</p>}
+      <Problem tone={volume.health === "healthy" ? "warn" : HEALTH_TONES[volume.health]} title={`${volume.name} ${volume.health === "healthy" ? "needs attention" : `is ${volume.health}`}${volume.status.message && `: ${volume.status.message}`}`} href={`#/volumes/${volume.id}`}>
         <Advice status={volume.status} />
       </Problem>
     )),

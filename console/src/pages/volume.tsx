@@ -136,7 +136,7 @@ function Found({ volume, place }: { volume: Volume; place: Place }) {
       </PageHead>
       {status && (health !== "healthy" || status.needs_attention) && (
         <Notice tone={health === "healthy" ? "warn" : HEALTH_TONES[health]}>
-          <strong>{status.message}</strong>
+          <strong>{sentence(status.message)}</strong>
           <Advice status={status} />
         </Notice>
       )}

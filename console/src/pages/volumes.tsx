@@ -59,7 +59,7 @@ export function Volumes({ place: { query } }: { place: Place }) {
       <td data-label="Size">{size(volume.size_bytes)}</td>
       <td data-label="Used">{size(volume.own_bytes)}</td>
       <td data-label="Primary">{volume.node}</td>
-      <td data-label="Labels" class="optional">
+      <td class="optional">
         {Object.entries(volume.labels ?? {}).map(([key, value]) => (
           <span class="tag">
             {key}={String(value)}

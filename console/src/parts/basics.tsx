@@ -73,7 +73,7 @@ export function Command({ text }: { text: string }) {
   };
   return (
     <div class="command">
-      <code ref={code}>{text}</code>
+      <code ref={code}>{text.split(/(--[\w-]+)/).map((part, i) => (i % 2 ? <span class="nowrap">{part}</span> : part))}</code>
       <button type="button" class="plain" onClick={copy} aria-label={copied === text ? "Copied" : "Copy the command"}>
         <Icon name={copied === text ? "good" : "copy"} />
       </button>
@@ -220,17 +220,10 @@ export function replicasText(volume: Volume): string {
 export function Advice({ status }: { status: Schemas["VolumeStatus"] }) {
   const { next, note, advice, command } = status;
   const when = next?.at && Date.parse(next.at) > Date.now() ? ` at ${clock(next.at)}` : "";
+  const plan = next && `Oxbow will ${next.action === "fail-over" ? "fail over to" : "rebuild on"} ${next.target}${when}${next.unless && ` unless ${next.unless} returns`}.`;
   return (
     <>
-      {next && (
-        <p>
-          Oxbow will {next.action === "fail-over" ? "fail over to" : "rebuild on"} {next.target}
-          {when}
-          {next.unless && ` unless ${next.unless} returns`}.
-        </p>
-      )}
-      {note && <p>{sentence(note)}</p>}
-      {advice && <p>{command ? `${advice}:` : sentence(advice)}</p>}
+      <p>{[plan, sentence(note), advice && command ? `${advice}:` : sentence(advice)].filter(Boolean).join(" ")}</p>
       {command && <Command text={command} />}
     </>
   );

@@ -22,6 +22,7 @@ export function Drawing({ volume, clients }: { volume: Volume; clients?: Schemas
   const isServed = health === "healthy" || health === "rebuilding" || health === "degraded";
   const isUnreachable = status?.replicas.some((replica) => replica.node === volume.node && replica.state === "offline") && !isServed;
   const primary = useCluster().health?.nodes.find((node) => node.id === volume.node_id);
+  const replicas = status?.replicas.toSorted((a, b) => a.node.localeCompare(b.node, "en", { numeric: true })) ?? [];
   const tone = isServed ? "good" : health === "unknown" ? "unknown" : "bad";
   return (
     <div class="drawing">
@@ -57,7 +58,7 @@ export function Drawing({ volume, clients }: { volume: Volume; clients?: Schemas
       <div class="stage replicas">
         <h3>{volume.mirror ? "Replicas" : "Pool"}</h3>
         <ul aria-label="Replicas">
-          {status?.replicas.map((replica) => (
+          {replicas.map((replica) => (
             <li key={replica.pool_id} class={`box ${REPLICA_TONES[replica.state]}`}>
               <strong>
                 <Icon name="volume" />

@@ -9,9 +9,9 @@ type Scenario = Schemas["Scenario"];
 const OUTCOMES: Record<Schemas["Prediction"]["outcome"], [Tone, string]> = {
   unavailable: ["bad", "unavailable"],
   degraded: ["warn", "degraded, not rebuilt"],
-  stays: ["warn", "cannot move"],
+  stays: ["warn", "cannot leave"],
   rebuilt: ["busy", "degraded until rebuilt"],
-  moved: ["good", "moved"],
+  moved: ["good", "moved safely"],
 };
 const SHOWN = 10;
 

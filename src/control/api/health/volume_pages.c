@@ -1,5 +1,5 @@
 /*
- * volume_pages.c: GET /v1/volumes with search, health, sort, offset or limit: one page of the cluster's volumes.
+ * volume_pages.c: GET /v1/volumes with search, ids, health, sort, offset or limit: one page of the cluster's volumes.
  *
  * Volumes are chosen and ordered by this node's copy of the metastore's records, and by the shared census where health matters. Only those on the
  * page are then described, by their primaries. So a page costs little more with thousands of volumes than with ten.
@@ -22,7 +22,8 @@ struct query {
 	char text[REF_TEXT_MAX], selector[LABEL_SELECTOR_SIZE];
 	const char *words[WORDS_MAX];
 	size_t word_count;
-	enum health health; /* HEALTH_COUNT: any */
+	const struct id_list *ids; /* empty: any */
+	enum health health;	   /* HEALTH_COUNT: any */
 	enum sort_key sort;
 	bool is_descending, needs_census;
 };
@@ -45,7 +46,8 @@ static enum health health_named(const char *name)
 static int query_parse(struct call *c, struct query *q)
 {
 	const char *sort = arg_is_set(c, "sort") ? arg_text(c, "sort") : "name";
-	*q = (struct query){.health = health_named(arg_text(c, "health")), .is_descending = *sort == '-'};
+	*q = (struct query){
+		.ids = &c->ids, .health = health_named(arg_text(c, "health")), .is_descending = *sort == '-'};
 	while (q->sort < SORT_KEYS && strcasecmp(sort + q->is_descending, sort_names[q->sort]) != 0)
 		q->sort++;
 	if (q->sort == SORT_KEYS)
@@ -60,7 +62,7 @@ static int query_parse(struct call *c, struct query *q)
 		return why_set(&c->why, OXE_INVAL, "\"limit\" must be between 1 and %u", FIELD_IDS_MAX);
 	if (arg_is_set(c, "pool"))
 		return why_set(&c->why, OXE_INVAL,
-			       "\"pool\" cannot be combined with search, health, sort, offset or limit");
+			       "\"pool\" cannot be combined with search, ids, health, sort, offset or limit");
 	q->needs_census = q->health != HEALTH_COUNT || q->sort == SORT_HEALTH;
 	memcpy(q->text, arg_text(c, "search"), sizeof(q->text));
 	for (char *word = q->text; *(word += strspn(word, " \t\r\n"));) {
@@ -108,6 +110,14 @@ static bool word_matches(const struct node *n, const struct row *r, const char *
 	return labels.is_found;
 }
 
+static bool is_among(const struct id_list *list, const struct uuid *id)
+{
+	for (size_t i = 0; i < list->count; i++)
+		if (uuid_equal(&list->ids[i], id))
+			return true;
+	return false;
+}
+
 static uint32_t in_sync_count(const struct facts *facts, const struct uuid *volume_id)
 {
 	const struct fact_view *view = facts_view(facts, volume_id);
@@ -133,7 +143,7 @@ static size_t rows_choose(const struct node *n, const struct query *q, const str
 			       (!*q->selector || label_selector_matches(q->selector, labels_of(n, &v->id)));
 		for (size_t i = 0; matches && i < q->word_count; i++)
 			matches = word_matches(n, &r, record ? record->claim : "", health, q->words[i]);
-		if (!matches)
+		if (!matches || (q->ids->count && !is_among(q->ids, &v->id)))
 			continue;
 		if (q->sort != SORT_NODE)
 			r.node = NULL;
@@ -226,8 +236,8 @@ static void page_describe(struct call *c, struct page *page)
 
 bool volumes_are_paged(const struct call *c)
 {
-	return arg_is_set(c, "search") || arg_is_set(c, "health") || arg_is_set(c, "sort") ||
-	       arg_is_set(c, "offset") || arg_is_set(c, "limit");
+	return arg_is_set(c, "ids") || arg_is_set(c, "search") || arg_is_set(c, "health") ||
+	       arg_is_set(c, "sort") || arg_is_set(c, "offset") || arg_is_set(c, "limit");
 }
 
 int volumes_page(struct call *c)
