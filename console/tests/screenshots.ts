@@ -30,7 +30,7 @@ await withCluster(({ nodes: [a, b, c], folder: top }) =>
     await c.shell("oxbow volume create build-cache --size 16G");
     await a.io("orders-db", "write -P 1 0 400M");
     await a.shell(`oxbow snapshot create orders-db before-upgrade; oxbow backup create orders-db first --wait; oxbow backup verify orders-db
-      oxbow schedule create nightly --cron '0 3 * * *' --backup nas --label tier=db --keep-last 14; oxbow job throttle 8M`);
+      oxbow schedule create nightly --cron '0 3 * * *' --backup nas --label tier=db --keep-last 14; oxbow job throttle 20M`);
     const { id } = await a.volume("orders-db");
     const fio = ["--name=load", "--ioengine=nbd", `--uri=${a.nbd("orders-db")}`, "--rw=randrw", "--bs=16k", "--size=400M", "--iodepth=4", "--rate_iops=300,120", "--rate_process=poisson", "--time_based", "--runtime=900", "--thread"];
     const load = background("fio", fio);

@@ -1,0 +1,218 @@
+#!/usr/bin/python3
+"""The daemon's side of the web console, without a browser: files, origins, login links, pages of volumes, history and the what-if.
+
+    tests/api/console_api_test.py [NAME ...]      tests whose name contains one of these
+"""
+import concurrent.futures
+import contextlib
+import gzip
+import http.client
+import json
+import os
+import pathlib
+import shutil
+import subprocess
+import sys
+import urllib.parse
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import harness
+from cluster import manager_test
+from harness import MIB, Refused, expect, wait_until
+
+
+@contextlib.contextmanager
+def served():
+    """A daemon, and a function that asks it over TCP and returns the status, the headers and the body."""
+    port = harness.free_port()
+
+    def ask(method, target, token=None, headers=()):
+        connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
+        try:
+            connection.request(method, target, None, {**dict(headers), **({"Authorization": f"Bearer {token}"} if token else {})})
+            response = connection.getresponse()
+            return response.status, response.headers, response.read()
+        finally:
+            connection.close()
+
+    with harness.scratch_dir() as directory:
+        with harness.running_daemon(directory, "--init-pool", f"{directory}/pool,{256 * MIB}", "--api", f"tcp:127.0.0.1:{port}") as daemon:
+            yield daemon, ask, port
+
+
+def write(node, volume, size_bytes):
+    subprocess.run(["qemu-io", "-f", "raw", "-c", f"write -P 1 0 {size_bytes}", node.uri(volume)], check=True, capture_output=True)
+
+
+def the_files_need_no_token_and_come_with_a_strict_policy():
+    with served() as (_, ask, _):
+        status, headers, page = ask("GET", "/?from=somewhere")
+        policy = headers["Content-Security-Policy"]
+        expect(status == 200 and page.startswith(b"<!doctype html>"), f"{status} {page}")
+        expect("default-src 'none'" in policy and "frame-ancestors 'none'" in policy and "unsafe" not in policy, policy)
+        _, packed_headers, packed = ask("GET", "/", headers={"Accept-Encoding": "br, gzip"})
+        expect(packed_headers["Content-Encoding"] == "gzip" and gzip.decompress(packed) == page, "the compressed page")
+        expect(ask("GET", "/", headers={"If-None-Match": headers["ETag"]})[::2] == (304, b""), "a page that the browser has")
+        for method, target in (("POST", "/"), ("GET", "/../tokens"), ("GET", "/console.js/../v1/volumes"), ("GET", "/v1/session")):
+            expect(ask(method, target)[0] == 401, f"{method} {target} without a token")
+
+
+def only_requests_of_the_consoles_own_origin_pass():
+    with served() as (daemon, ask, port):
+        token, own = daemon.oxbow("token", "create", "t", "--role", "read")["token"], f"http://127.0.0.1:{port}"
+        for status, headers in ((200, {}), (200, {"Origin": own}),
+                                (200, {"Origin": "https://proxy.test", "X-Forwarded-Host": "proxy.test"}),
+                                (200, {"Origin": "https://proxy.test", "Sec-Fetch-Site": "same-origin"}),
+                                (403, {"Origin": "https://proxy.test"}), (403, {"Origin": "null"}), (403, {"Origin": own + "0"}),
+                                (403, {"Origin": "http://127.0.0.1"}), (403, {"Sec-Fetch-Site": "cross-site"}),
+                                (403, {"Origin": own, "Sec-Fetch-Site": "same-site"})):
+            expect(ask("GET", "/v1/volumes", token, headers)[0] == status, f"{headers} did not get {status}")
+
+
+def a_link_logs_in_once_and_can_do_nothing_else():
+    with served() as (daemon, ask, port):
+        url, _, code = daemon.oxbow("ui", "--role", "read")["link"].partition("#login=")
+        expect(url == f"http://127.0.0.1:{port}/", url)
+        expect(ask("GET", "/v1/volumes", code)[0] == 403, "the code alone reads")
+        with concurrent.futures.ThreadPoolExecutor(4) as pool:
+            answers = list(pool.map(lambda _: ask("POST", "/v1/session", code), range(4)))
+        tokens = [json.loads(body)["token"] for status, _, body in answers if status == 201]
+        expect(len(tokens) == 1, f"four at once: {answers}")
+        expect(ask("POST", "/v1/session", code)[0] == 401, "the link again")
+
+        daemon.kill()
+        daemon.start()
+        expect(json.loads(ask("GET", "/v1/session", tokens[0])[2])["role"] == "read", "the session after a restart")
+        for target in ("/v1/session", "/v1/login-links"):
+            expect(ask("POST", target, tokens[0])[0] == 403, f"a read-only session renews itself through {target}")
+        expect((ask("DELETE", "/v1/session", tokens[0])[0], ask("GET", "/v1/session", tokens[0])[0]) == (204, 401), "logging out")
+
+        admin = daemon.oxbow("token", "create", "console-mine", "--role", "admin")["token"]
+        expect((ask("DELETE", "/v1/session", admin)[0], ask("GET", "/v1/session", admin)[0]) == (204, 200), "an ordinary token was revoked")
+        expect(daemon.oxbow("ui", "https://proxy.test/oxbow")["link"].startswith("https://proxy.test/oxbow/#login="), "a proxy's URL")
+        expect(daemon.oxbow("ui", "proxy.test", check=False).returncode == 2, "a URL without a scheme")
+
+
+def the_history_adds_up_to_what_was_written():
+    with served() as (daemon, _, _):
+        busy, quiet = (daemon.api.volume_create(name, 64 * MIB)["id"] for name in ("busy", "quiet"))
+
+        def written(query=""):
+            return sum(daemon.api.call("GET", "/v1/history" + query)["write_bytes"])
+        write(daemon, "busy", 3 * MIB)
+        write(daemon, "quiet", MIB)
+        wait_until(lambda: written() == 4 * MIB, "history of both writes", every_s=0.2)
+        write(daemon, "busy", 2 * MIB)
+        wait_until(lambda: written() == 6 * MIB, "history of the third write", every_s=0.2)
+        expect((written(f"?volume={busy}"), written(f"?volume={quiet}")) == (5 * MIB, MIB), "each volume's own")
+        history = daemon.api.call("GET", "/v1/history")
+        expect(len(history["read_ops"]) * history["interval_s"] == 3600 and len(history["pools"]) == 1, "an hour, and one pool")
+
+
+def without_a_tcp_address_or_node_js_that_is_said():
+    with harness.scratch_dir() as directory:
+        with harness.running_daemon(directory) as daemon:
+            done = daemon.oxbow("ui", check=False)
+            expect(done.returncode == 1 and "--api tcp:" in done.stderr, f"{done}")
+        tree = pathlib.Path(directory, "tree")
+        shutil.copytree(os.path.join(harness.ROOT, "console"), tree / "console", ignore=shutil.ignore_patterns("node_modules"))
+        (tree / "scripts").mkdir()
+        shutil.copy(os.path.join(harness.ROOT, "scripts", "console"), tree / "scripts")
+
+        def embed(**environment):
+            return subprocess.run([sys.executable, "scripts/console", "embed", "out.c", "out.d"], cwd=tree, env=environment,
+                                  capture_output=True, text=True, check=False)
+        done = embed(PATH="/nowhere")
+        expect(done.returncode == 0 and "without the web console: Node.js" in done.stderr, f"{done}")
+        subprocess.run(["gcc", "-fsyntax-only", "-I", os.path.join(harness.ROOT, "src"), tree / "out.c"], check=True)
+        expect(embed(PATH="/nowhere", OXBOW_CONSOLE="required").returncode == 1, "a package was built without it")
+        if shutil.which("npm"):
+            done = embed(PATH=os.environ["PATH"], HOME=directory, npm_config_offline="true", npm_config_cache=f"{directory}/empty")
+            expect(done.returncode == 0 and "npm could not install" in done.stderr, f"{done}")
+
+
+def pages_are_searched_and_sorted_over_all_nodes():
+    with manager_test.cluster() as (_, nodes):
+        first, _, last = nodes
+        for i in range(7):
+            nodes[i % 3].api.call("POST", "/v1/volumes", {"name": f"v{i}", "size_bytes": (8 - i) * MIB, "replicas": 2,
+                                                          "labels": {"tier": "db" if i < 2 else "web"}})
+        solo = last.api.volume_create("Solo", 64 * MIB)["id"]
+        first.api.call("PUT", "/v1/volumes/v3/claim", {"claim": "shop/orders"})
+
+        def page(**query):
+            return first.api.call("GET", "/v1/volumes?" + urllib.parse.urlencode(query, quote_via=urllib.parse.quote))
+
+        def names(**query):
+            return " ".join(volume["name"] for volume in page(**query)["volumes"])
+        wait_until(lambda: page(health="healthy")["total"] == 8, "eight healthy volumes", every_s=0.1)
+        for wanted, query in (("Solo v0 v1", {"limit": 3}), ("v5 v6", {"offset": 6}), ("", {"offset": 2 ** 62}),
+                              ("v6 v5", {"sort": "-name", "limit": 2}), ("Solo v0", {"sort": "-size", "limit": 2}),
+                              ("v0 v3 v6 v1", {"sort": "node", "limit": 4}), ("Solo", {"search": "sOLO"}), ("v3", {"search": "shop/"}),
+                              ("v1 v4", {"search": "n1"}), ("v1", {"search": " tier=db  n1\r\n"}), ("", {"search": "<b>%"}),
+                              ("Solo", {"search": solo.upper()}), ("Solo", {"ids": f"{solo},{harness.new_id()}"}),
+                              ("v0", {"selector": "tier=db", "limit": 1}), ("Solo", {"sort": "protection", "limit": 1})):
+            expect(names(**query) == wanted, f"{query}: {names(**query)}")
+        expect((page(limit=3)["total"], page(sort="protection")["unprotected"]) == (8, 1), "the counts")
+        expect(all(v["mirror"]["serves"] for v in page(search="v")["volumes"]), "a volume was not described by its primary")
+        plain = first.api.call("GET", "/v1/volumes")
+        expect(list(plain) == ["volumes"] and len(plain["volumes"]) == 7, f"without parameters: {plain}")
+
+        last.kill()
+        wait_until(lambda: names(search="unavailable") == "Solo" == names(sort="health", limit=1), "the dead node's volume", every_s=0.1)
+        expect(page(search="Solo")["volumes"][0]["health"] == "unavailable", "its health on the page")
+
+
+def the_what_if_changes_nothing_and_comes_true():
+    for event in ("drained", "lost"):
+        with manager_test.cluster() as (_, nodes):
+            first, _, last = nodes
+            for name, replicas in (("one", 1), ("two", 2), ("three", 3)):
+                manager_test.volume_make(last, replicas, name, locality="best-effort")
+            last.api.volume_create("local", MIB)
+            write(last, "two", 16 * MIB)
+
+            def what_if(node=first):
+                return node.oxbow("node", "drain", "n2", "--dry-run")
+
+            def replicas_of(name, node=first):
+                with contextlib.suppress(Refused):
+                    volume = node.api.call("GET", f"/v1/volumes/{name}?all=true")
+                    return volume["node"], {r["pool"] for r in volume["status"]["replicas"] if r["state"] == "in-sync"}
+                return None, set()
+            wait_until(lambda: what_if()["lost"]["moved_bytes"] == 16 * MIB and len(what_if()["lost"]["volumes"]) == 4,
+                       "usage and the local volume in the records", every_s=0.2)
+            predicted = {volume["name"]: volume for volume in what_if()[event]["volumes"]}
+            outcomes = {"drained": ["stays", "moved", "moved", "stays"], "lost": ["unavailable", "unavailable", "rebuilt", "degraded"]}
+            expect([predicted[name]["outcome"] for name in ("local", "one", "two", "three")] == outcomes[event], f"{predicted}")
+            text = subprocess.run([harness.OXBOW, "-s", first.socket, "node", "drain", "n2", "--dry-run"], capture_output=True, text=True,
+                                  check=True).stdout
+            expect("If n2 is lost, about 16 MiB would be copied." in text and "cannot leave (2):" in text, text)
+            expect(all(node["duty"] == "serves" for node in first.api.call("GET", "/v1/nodes")["nodes"]), "the dry run drained it")
+            new_pools = {pool.rpartition("/")[2] for pool in predicted["two"]["new_replicas"]}
+            expect(new_pools == {"p0", "p1"} - replicas_of("two")[1], f"the new replica of {predicted['two']}")
+
+            if event == "drained":
+                first.oxbow("node", "drain", "n2")
+            else:
+                last.kill()
+            wait_until(lambda: replicas_of("two")[1] == {"p0", "p1"}, "the predicted replicas", 60, every_s=0.1)
+            expect(replicas_of("two")[0] == predicted["two"]["new_primary"], f"the primary of {predicted['two']}")
+            expect(("p2" in replicas_of("three")[1]) == (event == "drained"), f"three has {replicas_of('three')}")
+            if event == "drained":
+                wait_until(lambda: replicas_of("one")[1] in ({"p0"}, {"p1"}), "the only replica's move", 60, every_s=0.1)
+
+
+TESTS = [
+    the_files_need_no_token_and_come_with_a_strict_policy,
+    only_requests_of_the_consoles_own_origin_pass,
+    a_link_logs_in_once_and_can_do_nothing_else,
+    the_history_adds_up_to_what_was_written,
+    without_a_tcp_address_or_node_js_that_is_said,
+    pages_are_searched_and_sorted_over_all_nodes,
+    the_what_if_changes_nothing_and_comes_true,
+]
+
+if __name__ == "__main__":
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
