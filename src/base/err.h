@@ -46,7 +46,8 @@
 	X(DIFFERS, EILSEQ, "the data does not match")                                                        \
 	X(COMPACTED, ESTALE, "the requested history is no longer available")                                 \
 	X(FENCED, ESTALE, "a newer primary has taken over the volume")                                       \
-	X(REVOKED, EIO, "the lease on the volume was revoked")
+	X(REVOKED, EIO, "the lease on the volume was revoked")                                               \
+	X(NOKEY, EACCES, "this node lacks the master key of the encrypted volume")
 
 enum ox_err {
 	OX_OK = 0,

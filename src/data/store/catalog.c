@@ -696,6 +696,7 @@ static void volume_encode(const struct volume *v, struct catalog_entry_disk *e)
 {
 	e->kind = CATALOG_VOLUME;
 	e->flags = (uint8_t)v->flags;
+	e->key = v->key;
 	e->lba_bytes = le32_of(v->lba_bytes);
 	e->number = le64_of(v->number);
 	memcpy(e->id, v->id.b, sizeof(e->id));
@@ -794,6 +795,7 @@ static int volume_decode(struct catalog *c, const struct loaded *at)
 		return OXE_CORRUPT;
 	struct volume *v = catalog_volume_add(c, le64_get(e->number), at->slot, &id, (const char *)e->name);
 	v->flags = e->flags;
+	v->key = e->key;
 	v->lba_bytes = le32_get(e->lba_bytes);
 	v->size_bytes = le64_get(e->size_bytes);
 	v->created_wall_ns = le64_get(e->created_wall_ns);

@@ -47,6 +47,7 @@ struct volume {
 	char name[POOL_NAME_MAX + 1];
 	uint64_t size_bytes, created_wall_ns;
 	uint32_t lba_bytes, flags, open_count;
+	struct volume_key_disk key;
 	bool lost;
 	struct layer *head;	/* NULL if the volume is lost */
 	struct list layers;	/* head and sealed ones that belong to it, by age: they stand on the first */

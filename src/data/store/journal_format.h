@@ -137,6 +137,7 @@ struct record_drop {
 };
 static_assert(sizeof(struct record_drop) == 20, "layout");
 
+/* A struct volume_key_disk follows this if the volume is encrypted, and the next record if it replaces the key. */
 struct record_volume_create {
 	struct record_head head;
 	struct number_disk number, head_number, parent;

@@ -85,6 +85,13 @@ enum catalog_kind { CATALOG_FREE = 0, CATALOG_VOLUME = 1, CATALOG_LAYER = 2 };
 enum { LAYER_SEALED = 1, LAYER_NAMED = 2 };
 enum { VOLUME_FLATTEN = 1, VOLUME_FRESH = 2 }; /* FRESH: it is to be grafted upon something (pool.h) */
 
+/* struct volume_key. All zero: the volume is not encrypted. */
+struct volume_key_disk {
+	be64 master_id;
+	uint8_t wrapped[72];
+};
+static_assert(sizeof(struct volume_key_disk) == 80, "layout");
+
 /* A volume or a layer. Fields that a kind does not use are zero. */
 struct catalog_entry_disk {
 	uint8_t kind, flags;
@@ -92,14 +99,15 @@ struct catalog_entry_disk {
 	le32 lba_bytes; /* volume */
 	le64 number;	/* never used twice in a pool */
 	uint8_t id[16];
-	uint8_t name[64];     /* NUL-padded; a layer's only if LAYER_NAMED */
-	le64 size_bytes;      /* volume: now; layer: of the volume when sealed */
-	le64 created_wall_ns; /* a layer's: when it was sealed */
-	le64 volume;	      /* layer: the volume number it belongs to, 0 if none */
-	le64 link;	      /* volume: head layer number; layer: parent layer number, 0 if none */
-	struct root_disk map; /* layer; volume: its notes */
-	le64 cluster_count;   /* layer: clusters its map names */
-	uint8_t pad1[CATALOG_ENTRY_BYTES - 152];
+	uint8_t name[64];	    /* NUL-padded; a layer's only if LAYER_NAMED */
+	le64 size_bytes;	    /* volume: now; layer: of the volume when sealed */
+	le64 created_wall_ns;	    /* a layer's: when it was sealed */
+	le64 volume;		    /* layer: the volume number it belongs to, 0 if none */
+	le64 link;		    /* volume: head layer number; layer: parent layer number, 0 if none */
+	struct root_disk map;	    /* layer; volume: its notes */
+	le64 cluster_count;	    /* layer: clusters its map names */
+	struct volume_key_disk key; /* volume */
+	uint8_t pad1[CATALOG_ENTRY_BYTES - 232];
 };
 static_assert(sizeof(struct catalog_entry_disk) == CATALOG_ENTRY_BYTES, "layout");
 static_assert(CATALOG_ENTRIES * CATALOG_ENTRY_BYTES <= PAGE_PAYLOAD_BYTES, "layout");

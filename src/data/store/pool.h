@@ -121,6 +121,16 @@ bool pool_has_failed(const struct pool *pool);			  /* the same as in there */
 
 /* ---- volumes and snapshots ------------------------------------------------------------------------------------------ */
 
+/* An encrypted volume's data key, wrapped by a master key (data/export/keyring.h). The pool stores it, and encrypts nothing itself. */
+struct volume_key {
+	uint64_t master_id; /* 0: the volume is not encrypted */
+	uint8_t wrapped[72];
+};
+static inline bool volume_key_is_set(const struct volume_key *key)
+{
+	return key->master_id != 0;
+}
+
 struct volume_spec {
 	struct uuid id;
 	char name[POOL_NAME_MAX + 1];
@@ -128,6 +138,8 @@ struct volume_spec {
 		size_bytes; /* multiple of 4 KiB; for a clone, 0 means the snapshot's size, smaller is OXE_INVAL */
 	uint32_t
 		lba_bytes; /* 512 or 4096: the logical block size clients see; 0: 512 (a clone: the snapshot's) */
+	struct volume_key
+		key; /* a clone takes its origin's; of a repeated call it counts only whether there is one */
 };
 
 struct volume_info {
@@ -141,6 +153,7 @@ struct volume_info {
 	struct uuid origin_id; /* the snapshot layer cloned from, if is_clone */
 	bool is_flattening;
 	bool is_damaged; /* a layer of its chain is lost */
+	struct volume_key key;
 };
 
 struct snapshot_info {
@@ -165,6 +178,9 @@ OX_CHECKED int volume_delete(struct pool *pool, const struct uuid *volume_id);
 /* Larger only; a smaller size is OXE_INVAL, the same size 0. */
 OX_CHECKED int volume_grow(struct pool *pool, const struct uuid *volume_id, uint64_t size_bytes);
 OX_CHECKED int volume_rename(struct pool *pool, const struct uuid *volume_id, const char *name);
+/* Also of a system's volume. OXE_DIFFERS: its key is not `was`. */
+OX_CHECKED int volume_key_replace(struct pool *pool, const struct uuid *volume_id,
+				  const struct volume_key *was, const struct volume_key *key);
 
 /* Seal the head under a name and go on in a new one (S6). Every write acknowledged before the call is in it; writes pause
  * for as long as those in flight take. `pause_ns` (may be NULL) is how long that was. */

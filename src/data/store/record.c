@@ -294,6 +294,14 @@ static int prepare_volume_create(struct pool *pool, const void *record, struct p
 	return err ? err : catalog_slot_prepare(pool->catalog, r->head_slot);
 }
 
+static void key_apply(struct pool *pool, struct volume *v, const struct record_head *head, size_t bare_bytes)
+{
+	if (head->len_bytes == bare_bytes)
+		return;
+	memcpy(&v->key, (const char *)head + bare_bytes, sizeof(v->key));
+	pool->features |= SUPER_HAS_KEYS;
+}
+
 static int apply_volume_create(struct pool *pool, uint64_t seq, const void *record)
 {
 	(void)seq;
@@ -313,6 +321,7 @@ static int apply_volume_create(struct pool *pool, uint64_t seq, const void *reco
 	v->created_wall_ns = number_get(r->created_wall_ns);
 	v->lba_bytes = r->lba_bytes;
 	v->flags = r->flags;
+	key_apply(pool, v, &r->head, sizeof(*r));
 	v->head = catalog_layer_add(pool->catalog, number_get(r->head_number), r->head_slot, &head_id, v,
 				    parent);
 	v->head->size_bytes = v->size_bytes;
@@ -342,6 +351,7 @@ static int apply_volume_set(struct pool *pool, uint64_t seq, const void *record)
 	v->size_bytes = number_get(r->size_bytes);
 	v->head->size_bytes = v->size_bytes;
 	v->flags = r->flags;
+	key_apply(pool, v, &r->head, sizeof(*r));
 	catalog_volume_touch(pool->catalog, v);
 	catalog_layer_touch(v->head);
 	return 0;

@@ -59,17 +59,25 @@ static bool drop_is_sane(const void *record)
 	return range_is_sane(r->index, r->count);
 }
 
+static bool key_is_whole(const struct record_head *head, size_t bare_bytes)
+{
+	const struct volume_key_disk *key = (const void *)((const char *)head + bare_bytes);
+	return head->len_bytes == bare_bytes ||
+	       (head->len_bytes == bare_bytes + sizeof(*key) && be64_get(key->master_id) != 0);
+}
+
 static bool volume_create_is_sane(const void *record)
 {
 	const struct record_volume_create *r = record;
 	return name_is_sane(r->name) && size_is_sane(r->size_bytes) &&
-	       (r->lba_bytes == 512 || r->lba_bytes == 4096) && r->slot != r->head_slot;
+	       (r->lba_bytes == 512 || r->lba_bytes == 4096) && r->slot != r->head_slot &&
+	       key_is_whole(&r->head, sizeof(*r));
 }
 
 static bool volume_set_is_sane(const void *record)
 {
 	const struct record_volume_set *r = record;
-	return name_is_sane(r->name) && size_is_sane(r->size_bytes);
+	return name_is_sane(r->name) && size_is_sane(r->size_bytes) && key_is_whole(&r->head, sizeof(*r));
 }
 
 static bool snapshot_is_sane(const void *record)
@@ -110,8 +118,10 @@ static const struct shape {
 	[RECORD_ZERO] = {sizeof(struct record_zero), 0, zero_is_sane},
 	[RECORD_MERGE] = {sizeof(struct record_merge), 0, merge_is_sane},
 	[RECORD_DROP] = {sizeof(struct record_drop), 0, drop_is_sane},
-	[RECORD_VOLUME_CREATE] = {sizeof(struct record_volume_create), 0, volume_create_is_sane},
-	[RECORD_VOLUME_SET] = {sizeof(struct record_volume_set), 0, volume_set_is_sane},
+	[RECORD_VOLUME_CREATE] = {sizeof(struct record_volume_create), sizeof(struct volume_key_disk),
+				  volume_create_is_sane},
+	[RECORD_VOLUME_SET] = {sizeof(struct record_volume_set), sizeof(struct volume_key_disk),
+			       volume_set_is_sane},
 	[RECORD_VOLUME_DELETE] = {sizeof(struct record_volume_delete)},
 	[RECORD_SNAPSHOT] = {offsetof(struct record_snapshot, size_bytes), sizeof(struct number_disk),
 			     snapshot_is_sane},

@@ -92,7 +92,7 @@ int super_decode(const uint8_t *image, uint64_t disk_bytes, struct super *s)
 		return OXE_CORRUPT;
 	uint32_t version = le32_get(d->version);
 	if (version < SUPER_FORMAT_OLDEST || version > SUPER_FORMAT_VERSION ||
-	    (le64_get(d->features) & ~(uint64_t)(SUPER_HAS_LOST | SUPER_HAS_CHECKSUMS)))
+	    (le64_get(d->features) & ~(uint64_t)(SUPER_HAS_LOST | SUPER_HAS_CHECKSUMS | SUPER_HAS_KEYS)))
 		return OXE_VERSION;
 	*s = (struct super){
 		.version = version,
@@ -108,7 +108,7 @@ int super_decode(const uint8_t *image, uint64_t disk_bytes, struct super *s)
 		.free_clusters = le64_get(d->free_clusters),
 		.bitmap = root_decode(&d->bitmap),
 		.catalog = root_decode(&d->catalog),
-		.features = le64_get(d->features) & SUPER_HAS_LOST,
+		.features = le64_get(d->features) & (SUPER_HAS_LOST | SUPER_HAS_KEYS),
 		.overrules = le64_get(d->flags) & SUPER_OVERRULES,
 	};
 	memcpy(s->pool_id.b, d->pool_id, sizeof(s->pool_id.b));

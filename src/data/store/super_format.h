@@ -72,6 +72,8 @@ static_assert(sizeof(struct super_disk) + SUPER_RUNS_MAX * sizeof(struct table_r
 #define SUPER_HAS_LOST 1u
 /* Data has checksums: a program that does not know of them would write without updating them. */
 #define SUPER_HAS_CHECKSUMS 2u
+/* Some volume has, or had, a key: a program that does not know of it would serve ciphertext, and store plaintext. */
+#define SUPER_HAS_KEYS 16u
 
 /* Recovery had rejected records when it wrote this: they may still be in the journal after the superblock before, and no flush mark may
  * vouch for them. Until that superblock is overwritten no mark is written. */

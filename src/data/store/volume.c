@@ -61,6 +61,20 @@ static bool any_open(const struct volume *v)
 	return open;
 }
 
+static struct volume_key key_from_disk(const struct volume_key_disk *disk)
+{
+	struct volume_key key = {.master_id = be64_get(disk->master_id)};
+	memcpy(key.wrapped, disk->wrapped, sizeof(key.wrapped));
+	return key;
+}
+
+static struct volume_key_disk key_to_disk(const struct volume_key *key)
+{
+	struct volume_key_disk disk = {.master_id = be64_of(key->master_id)};
+	memcpy(disk.wrapped, key->wrapped, sizeof(disk.wrapped));
+	return disk;
+}
+
 /* ---- create and clone ----------------------------------------------------------------------------------------------------------- */
 
 static int spec_check(const struct volume_spec *spec)
@@ -79,7 +93,8 @@ static int created_before(struct pool *pool, const struct volume_spec *spec, con
 	struct volume *v = catalog_volume_by_id(pool->catalog, &spec->id);
 	if (v) {
 		bool same = strcmp(v->name, spec->name) == 0 && v->size_bytes == spec->size_bytes &&
-			    v->lba_bytes == spec->lba_bytes;
+			    v->lba_bytes == spec->lba_bytes &&
+			    (be64_get(v->key.master_id) != 0) == volume_key_is_set(&spec->key);
 		const struct layer *l = v->head;
 		while (same && parent && l && l != parent)
 			l = l->parent;
@@ -108,7 +123,13 @@ static int create_with_slots(struct pool *pool, const struct volume_spec *spec, 
 	memcpy(r.id, spec->id.b, sizeof(r.id));
 	memcpy(r.head_id, head_id.b, sizeof(r.head_id));
 	name_put(r.name, spec->name);
-	return record_do(pool, &r.head, true);
+	struct {
+		struct record_volume_create r;
+		struct volume_key_disk key;
+	} keyed = {r, key_to_disk(&spec->key)};
+	if (volume_key_is_set(&spec->key))
+		keyed.r.head.len_bytes = sizeof(keyed);
+	return record_do(pool, &keyed.r.head, true);
 }
 
 static int create(struct pool *pool, const struct volume_spec *spec, const struct layer *parent,
@@ -116,6 +137,10 @@ static int create(struct pool *pool, const struct volume_spec *spec, const struc
 {
 	uint32_t slot, head_slot;
 	int err = space_admit_metadata(pool->space);
+	if (!err && volume_key_is_set(&spec->key) && !(pool->features & SUPER_HAS_KEYS)) {
+		pool->features |= SUPER_HAS_KEYS; /* V18: older programs are locked out first */
+		err = checkpoint_wait(pool);
+	}
 	if (!err)
 		err = catalog_slot_take(pool->catalog, &slot);
 	if (err)
@@ -173,6 +198,7 @@ static int clone_locked(struct pool *pool, struct volume_spec *spec, const struc
 		return OXE_NOENT;
 	spec->size_bytes = spec->size_bytes ? spec->size_bytes : parent->size_bytes;
 	spec->lba_bytes = spec->lba_bytes ? spec->lba_bytes : parent->volume->lba_bytes;
+	spec->key = key_from_disk(&parent->volume->key);
 	int err = spec->size_bytes < parent->size_bytes ? OXE_INVAL : spec_check(spec);
 	if (err)
 		return err;
@@ -219,6 +245,43 @@ static int volume_set(struct pool *pool, const struct volume *v, const char *nam
 		return err;
 	r.flags = (v->flags | more_flags) & ~less_flags;
 	return record_end(pool, &r.head, &t, !MUTANT(37));
+}
+
+static int key_store(struct pool *pool, const struct volume *v, const struct volume_key *key)
+{
+	struct {
+		struct record_volume_set r;
+		struct volume_key_disk key;
+	} keyed = {{.head = {.type = RECORD_VOLUME_SET, .len_bytes = sizeof(keyed)},
+		    .number = number_of(v->number),
+		    .size_bytes = number_of(v->size_bytes)},
+		   key_to_disk(key)};
+	struct record_try t;
+	name_put(keyed.r.name, v->name);
+	int err = record_begin(pool, &keyed.r.head, &t);
+	if (err)
+		return err;
+	keyed.r.flags = v->flags; /* a job may have changed them meanwhile */
+	return record_end(pool, &keyed.r.head, &t, true);
+}
+
+int volume_key_replace(struct pool *pool, const struct uuid *volume_id, const struct volume_key *was,
+		       const struct volume_key *key)
+{
+	assert(volume_key_is_set(was) && volume_key_is_set(key));
+	int err = control_enter(pool);
+	if (err)
+		return err;
+	const struct volume *v = catalog_volume_by_id(pool->catalog, volume_id);
+	const struct volume_key_disk expected = key_to_disk(was);
+	if (!v)
+		err = catalog_absent(pool->catalog);
+	else if (v->head->map.lost)
+		err = OXE_CORRUPT;
+	else
+		err = memcmp(&v->key, &expected, sizeof(expected)) != 0 ? OXE_DIFFERS
+									: key_store(pool, v, key);
+	return control_leave(pool, err);
 }
 
 int volume_flatten(struct pool *pool, const struct uuid *volume_id, bool start)
@@ -764,7 +827,8 @@ static void volume_describe(const struct volume *v, struct volume_info *out)
 				    .snapshot_count = v->snapshot_count,
 				    .own_bytes = v->cluster_count * POOL_CLUSTER_BYTES,
 				    .head_bytes = v->head->cluster_count * POOL_CLUSTER_BYTES,
-				    .is_flattening = v->flags & VOLUME_FLATTEN};
+				    .is_flattening = v->flags & VOLUME_FLATTEN,
+				    .key = key_from_disk(&v->key)};
 	memcpy(out->name, v->name, sizeof(out->name));
 	out->is_clone = origin && !origin->map.lost;
 	if (out->is_clone)
