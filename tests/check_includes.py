@@ -62,7 +62,7 @@ ROOMS = {
     "csi_server": ("base", "client", "control/csi", "data/nvme", "host"),
     "operator": BELOW + ("client", "control", "control/meta", "host"),
     "daemon": BELOW + ("control", "control/api", "control/cluster", "control/context", "control/meta", "control/node", "control/peer",
-                       "data/frontend", "data/nvme", "data/replica/service", "host", "host/objects"),
+                       "data/export", "data/frontend", "data/nvme", "data/replica/service", "host", "host/objects"),
     "cmd": ("base", "bench", "cli", "control/csi", "csi_server", "daemon", "host", "operator", "sim/run"),
 }
 
@@ -81,7 +81,7 @@ OFFERED_HEADERS = {
     "control/volume/common": ("volume_ops.h",),
     "control/volume/local": ("local.h",),
     "control/volume/mirrored": ("mirrored.h",),
-    "control/volume": ("volume.h", "volume_io.h"),
+    "control/volume": ("volume.h", "volume_io.h", "master_keys.h"),
     "control/access": ("access.h",),
     "control/group": ("group.h",),
     "control/cluster": ("cluster.h", "ticket.h"),
@@ -110,6 +110,8 @@ FOREIGN_FILES = {
     "src/base/crc32c.c": Foreign(r"sys/auxv\.h", r"getauxval", "asks whether an arm64 CPU has CRC instructions; the result is the same without"),
     "src/data/tls/tls.c": Foreign(
         r"openssl/\w+\.h", r"(SSL|TLS|BIO|ERR|EVP|X509|OPENSSL)_\w+", "TLS; its bytes come and go through callbacks, so it touches no socket"),
+    "src/data/export/keyring.c": Foreign(r"openssl/\w+\.h", r"EVP_\w+|HMAC|ERR_clear_error", "key wrapping: bytes in, bytes out"),
+    "src/data/export/volume_cipher.c": Foreign(r"openssl/evp\.h", r"EVP_\w+", "AES-XTS: bytes in, bytes out"),
     "src/data/tls/tls_hmac.c": Foreign(r"openssl/hmac\.h", r"EVP_\w+|HMAC", "hashes: bytes in, bytes out"),
     "src/data/nvme/nvme_auth_crypto.c": Foreign(
         r"openssl/\w+\.h", r"(BN|EVP|OSSL_PARAM)_\w+", "hashes and modular exponentiation: numbers in, numbers out"),

@@ -43,10 +43,12 @@ void engines_free(struct engines *set)
 	while ((m = list_pop(&set->mirrors, struct engine_mirror, link))) {
 		htab_remove(&set->mirrors_by_id, &m->by_id);
 		htab_remove(&set->mirrors_by_name, &m->by_name);
+		volume_cipher_put(m->cipher);
 		free(m);
 	}
 	htab_free(&set->mirrors_by_id);
 	htab_free(&set->mirrors_by_name);
+	explicit_bzero(&set->keyring, sizeof(set->keyring));
 	free(set);
 }
 
@@ -95,11 +97,16 @@ static struct engine *find_open(struct engines *set, const struct engine_target 
 	return NULL;
 }
 
-const struct engine_ops *engine_ops_of(const struct engine_target *target)
+const struct engine_ops *engine_target_ops(const struct engine_target *target)
 {
 	if (!target->mirror)
 		return &engine_store_ops;
 	return engine_target_is_snapshot(target) ? &engine_layer_ops : &engine_mirror_ops;
+}
+
+const struct engine_ops *engine_ops_of(const struct engine *e)
+{
+	return e->cipher ? &engine_encrypted_ops : engine_target_ops(&e->target);
 }
 
 static void tell(const struct engines *set, const struct uuid *volume_id)
@@ -119,7 +126,6 @@ static int open_new(struct engines *set, const struct engine_target *target, boo
 	struct engine *e = mem_zalloc(sizeof(*e)), *other = find_open(set, target);
 	e->set = set;
 	e->rt = set->rt;
-	e->ops = engine_ops_of(target);
 	e->target = *target;
 	e->is_job = is_job;
 	list_init(&e->calls);
@@ -127,8 +133,12 @@ static int open_new(struct engines *set, const struct engine_target *target, boo
 		e->vol = other->vol;
 		e->info = other->info;
 	}
-	int err = other ? 0 : e->ops->open(e);
+	int err = engine_cipher_get(set, target, &e->cipher);
+	e->ops = engine_ops_of(e);
+	if (!err && !other)
+		err = e->ops->open(e);
 	if (err) {
+		volume_cipher_put(e->cipher);
 		free(e);
 		return err;
 	}
@@ -227,6 +237,7 @@ void engine_close(struct engine *e)
 	}
 	list_del(&e->link);
 	engine_instant_detach(e);
+	volume_cipher_put(e->cipher);
 	if (!e->is_job)
 		tell(set, &e->target.volume_id);
 	free(e);

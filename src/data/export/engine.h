@@ -48,6 +48,7 @@ struct engine_mirror_options {
 	/* The caller's, until the volume is removed here. */
 	struct mirror *mirror;
 	struct engine_notes *notes;
+	struct volume_key key; /* if it is encrypted (engine_encryption.h) */
 };
 /* Served from now on, once the mirror serves. OXE_INVAL: no volume can have such a name. OXE_EXISTS: another mirrored volume is
  * called so, or anything here has that id. Does not suspend. */

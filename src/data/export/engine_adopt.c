@@ -16,7 +16,8 @@ static void clients_lead_over(struct engines *set, const struct pool *pool, stru
 	list_for_each (e, &set->open, link) {
 		e->info = *engine_info(e);
 		engine_target_adopt(&e->target, pool, m);
-		e->ops = engine_ops_of(&e->target);
+		if (e->target.mirror == m) /* another volume may be under an instant restore */
+			e->ops = engine_ops_of(e);
 	}
 	engine_records_adopt(set, pool, m);
 	engine_limits_adopt(set, pool, m);

@@ -48,10 +48,10 @@ struct engine_instant {
 	uint64_t noted_at_flush_failures;
 };
 
-/* The volume as it is stored. */
+/* The volume as it is stored, but decrypted. */
 static inline const struct engine_ops *instant_stored(const struct engine *e)
 {
-	return engine_ops_of(&e->target);
+	return engine_ops_of(e);
 }
 
 static inline uint64_t instant_region_bytes(const struct engine_instant *in)

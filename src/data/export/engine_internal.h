@@ -2,6 +2,7 @@
  * engine_internal.h: what the files of this room share.
  *
  *     engine.c         engines, opened and closed; what passes through them
+ *     engine_encryption.c  reads and writes of an encrypted volume
  *     engine_lease.c   which clients may write
  *     engine_hold.c    writes held back for a group snapshot
  *     engine_instant.c a volume that is served while it is fetched from a backup
@@ -18,6 +19,7 @@
 
 #include "base/htab.h"
 #include "data/export/engine_limit.h"
+#include "data/export/volume_cipher.h"
 
 struct engine_pool {
 	struct list link;
@@ -29,6 +31,7 @@ struct engine_mirror {
 	struct hnode by_id, by_name;
 	struct mirror *mirror;
 	struct engine_notes *notes;
+	struct volume_cipher *cipher; /* NULL: it is not encrypted */
 	char name[POOL_NAME_MAX + 1], first_pool[POOL_NAME_MAX + 1];
 	uint32_t users; /* calls that hold on to it beside the open engines */
 };
@@ -49,6 +52,7 @@ struct engines {
 	struct list holds, reservations;
 	uint64_t holds_started;
 	struct waitq hold_ended;
+	struct keyring keyring;
 };
 
 /* What an export name stands for: of a pool, or of a mirror. */
@@ -77,8 +81,10 @@ struct engine_ops {
 		       size_t *extent_count);
 	void (*snapshot_walk)(const struct engine *e, bool (*fn)(void *ctx, const char *snapshot), void *ctx);
 };
-extern const struct engine_ops engine_store_ops, engine_mirror_ops, engine_layer_ops;
-const struct engine_ops *engine_ops_of(const struct engine_target *target);
+extern const struct engine_ops engine_store_ops, engine_mirror_ops, engine_layer_ops, engine_encrypted_ops;
+/* Of what is stored, which may be ciphertext; and of what the handle's client sees, apart from an instant restore. */
+const struct engine_ops *engine_target_ops(const struct engine_target *target);
+const struct engine_ops *engine_ops_of(const struct engine *e);
 
 enum engine_gate { ENGINE_GATE_OPEN, ENGINE_GATE_UNCHECKED, ENGINE_GATE_DRAINING, ENGINE_GATE_REFUSED };
 
@@ -98,9 +104,10 @@ struct engine {
 	struct vol *vol;      /* of a pool's; shared by those who have the same open */
 	struct vol_info info; /* of a mirror's */
 	bool read_only;
-	struct engine_stats *stats; /* shared; counts opens and calls in flight, too */
-	struct waitq *room;	    /* shared */
-	struct engine_limit *limit; /* the volume's; NULL: none */
+	struct volume_cipher *cipher; /* NULL: it is not encrypted */
+	struct engine_stats *stats;   /* shared; counts opens and calls in flight, too */
+	struct waitq *room;	      /* shared */
+	struct engine_limit *limit;   /* the volume's; NULL: none */
 	struct limit_flow reads, writes;
 	enum engine_gate gate;
 	uint32_t writes_in_flight;
@@ -126,6 +133,12 @@ static inline bool engine_target_equal(const struct engine_target *a, const stru
 /* ---- engine.c ---- */
 
 OX_CHECKED int engine_open_for_job(struct engines *set, const struct uuid *volume_id, struct engine **out);
+
+/* ---- engine_encryption.c ---- */
+
+/* As engines_cipher_get. */
+OX_CHECKED int engine_cipher_get(struct engines *set, const struct engine_target *t,
+				 struct volume_cipher **out);
 
 /* ---- engine_lease.c ---- */
 

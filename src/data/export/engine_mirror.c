@@ -49,7 +49,12 @@ int engines_add_mirror(struct engines *set, const struct engine_mirror_options *
 	if (engine_mirror_named(set, o->name) ||
 	    engine_resolve_volume(set, mirror_volume_id(o->mirror), &found) != OXE_NOENT)
 		return OXE_EXISTS;
+	struct volume_cipher *cipher;
+	int err = volume_cipher_new(set->rt, &set->keyring, &o->key, &cipher);
+	if (err)
+		return err;
 	struct engine_mirror *m = mem_zalloc(sizeof(*m));
+	m->cipher = cipher;
 	m->mirror = o->mirror;
 	m->notes = o->notes;
 	name_set(set, m, o->name);
@@ -102,6 +107,7 @@ int engines_remove_mirror(struct engines *set, const struct uuid *volume_id)
 	htab_remove(&set->mirrors_by_id, &m->by_id);
 	htab_remove(&set->mirrors_by_name, &m->by_name);
 	list_del(&m->link);
+	volume_cipher_put(m->cipher);
 	free(m);
 	return 0;
 }

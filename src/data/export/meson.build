@@ -1,10 +1,11 @@
 # What frontends open: names, limits, leases and statistics.
 engine_sources = files('engine.c', 'engine_adopt.c', 'engine_hold.c', 'engine_incomplete.c', 'engine_instant.c',
   'engine_instant_fetch.c', 'engine_lease.c', 'engine_limit.c', 'engine_mirror.c', 'engine_names.c',
-  'engine_stats.c', 'engine_store.c', 'engine_waits.c')
+  'engine_stats.c', 'engine_store.c', 'engine_waits.c', 'engine_encryption.c', 'keyring.c', 'volume_cipher.c')
+crypto_dep = dependency('libcrypto', version: '>=3.0')
 engine_lib = static_library('engine', engine_sources,
-  include_directories: inc, dependencies: mirror_dep)
-engine_dep = declare_dependency(link_with: engine_lib, dependencies: mirror_dep)
+  include_directories: inc, dependencies: [mirror_dep, crypto_dep])
+engine_dep = declare_dependency(link_with: engine_lib, dependencies: [mirror_dep, crypto_dep])
 
 # For tests here and above: arrays behind the store's interface, and a reactor of virtual time.
 engine_test_dep = declare_dependency(
@@ -17,3 +18,8 @@ test('engine', executable('engine_test', 'engine_test.c',
 
 test('engine_limit', executable('engine_limit_test', 'engine_limit_test.c',
   dependencies: [engine_dep, engine_test_dep, test_dep]), suite: 'unit', timeout: 60)
+
+test('keyring', executable('keyring_test', 'keyring_test.c', dependencies: [engine_dep, test_dep]), suite: 'unit')
+if fuzzing
+  executable('keyring_fuzz', 'keyring_fuzz.c', dependencies: engine_dep, link_args: '-fsanitize=fuzzer')
+endif

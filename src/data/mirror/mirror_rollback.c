@@ -332,7 +332,12 @@ bool mirror_rollback_check(struct copy *c, const struct replica_state *state)
 		return true; /* it has failed, or is about to be made */
 	struct keepsake *k = mem_alloc(sizeof(*k));
 	bool is_known = kept_view(c->m, state, k);
-	bool is_usable = copy_judge(c, state, &k->view, is_known);
+	const struct mirror_options *o = &c->m->options;
+	bool is_refused = o->accepts_keepsake && k->record_bytes && !c->m->has_served &&
+			  mirror_copy_entry(c)->role == VIEW_MEMBER && !o->accepts_keepsake(o->ctx, k);
+	if (is_refused)
+		mirror_stop(c->m);
+	bool is_usable = !is_refused && copy_judge(c, state, &k->view, is_known);
 	free(k);
 	return is_usable;
 }
