@@ -15,6 +15,7 @@ _oxbow_verbs() {
 	ublk) echo "attach detach list" ;;
 	attachment) echo "list keep reap link" ;;
 	lease) echo "show revoke" ;;
+	key) echo "list rotate" ;;
 	token) echo "create list revoke" ;;
 	job) echo "list watch cancel throttle" ;;
 	esac
@@ -31,7 +32,7 @@ _oxbow_options() {
 	"pool tag") echo "--help" ;;
 	"pool evacuate") echo "--help --cancel --wait" ;;
 	"pool check") echo "--help" ;;
-	"volume create") echo "--help --size --pool --block-size --iops --read-iops --write-iops --bandwidth --read-bandwidth --write-bandwidth --burst --id --pools --replicas --allow-degraded --spread --locality --tags --label" ;;
+	"volume create") echo "--help --size --pool --block-size --iops --read-iops --write-iops --bandwidth --read-bandwidth --write-bandwidth --burst --id --pools --replicas --allow-degraded --spread --locality --tags --label --encrypt --master-key" ;;
 	"volume list") echo "--help --pool --all --label" ;;
 	"volume show") echo "--help --all" ;;
 	"volume delete") echo "--help --yes --wait" ;;
@@ -42,7 +43,7 @@ _oxbow_options() {
 	"volume clone") echo "--help --size --id --full --wait" ;;
 	"volume flatten") echo "--help --cancel --wait" ;;
 	"volume revert") echo "--help --id --yes" ;;
-	"volume import") echo "--help --size --pool --block-size --id --pools --replicas --spread --locality --tags --image-format" ;;
+	"volume import") echo "--help --size --pool --block-size --id --pools --replicas --spread --locality --tags --image-format --encrypt --master-key" ;;
 	"volume export") echo "--help --image-format --force" ;;
 	"volume promote") echo "--help" ;;
 	"volume allow") echo "--help --secret-file --generate-secret --controller-secret-file --tls-key-file --generate-tls-key" ;;
@@ -92,7 +93,7 @@ _oxbow_options() {
 	"backup create") echo "--help --id --wait --target --limit --snapshot --no-keep-snapshot" ;;
 	"backup list") echo "--help --target --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --from" ;;
 	"backup show") echo "--help --target" ;;
-	"backup restore") echo "--help --size --pool --id --yes --wait --pools --replicas --allow-degraded --spread --locality --tags --target --into --standby --interval --skip-damaged --instant --limit" ;;
+	"backup restore") echo "--help --size --pool --id --yes --wait --pools --replicas --allow-degraded --spread --locality --tags --target --into --standby --interval --skip-damaged --instant --limit --encrypt --no-encrypt --master-key" ;;
 	"backup verify") echo "--help --id --target --limit --quick" ;;
 	"backup delete") echo "--help --yes --target" ;;
 	"backup export") echo "--help --force --skip-damaged --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --from --backing-image" ;;
@@ -119,6 +120,8 @@ _oxbow_options() {
 	"attachment link") echo "--help --state-dir" ;;
 	"lease show") echo "--help" ;;
 	"lease revoke") echo "--help --yes --node" ;;
+	"key list") echo "--help" ;;
+	"key rotate") echo "--help --timeout" ;;
 	"token create") echo "--help --role --expires" ;;
 	"token list") echo "--help" ;;
 	"token revoke") echo "--help" ;;
@@ -138,7 +141,7 @@ _oxbow_options() {
 	esac
 }
 
-_oxbow_nouns="help pool volume replica node cluster snapshot target backup schedule nvme ublk attach detach attachment lease token job events top ui support metrics status ready version generate"
+_oxbow_nouns="help pool volume replica node cluster snapshot target backup schedule nvme ublk attach detach attachment lease key token job events top ui support metrics status ready version generate"
 
 _oxbow_objects() {
 	case "$1" in

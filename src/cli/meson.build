@@ -18,7 +18,7 @@ cli_sources = files(
   'image/image_file.c',
   'image/image_format.c',
   'image/volume_image.c',
-  'node_maintenance.c',
+  'master_keys.c', 'node_maintenance.c',
   'offline/backup_export.c',
   'offline/backup_serve.c',
   'offline/image_nbd.c',

@@ -170,6 +170,10 @@ enum verb_option {
 	OPT_KEEP_WITHIN,
 	OPT_PARALLEL,
 	OPT_RUN_LIMIT,
+	OPT_ENCRYPT,
+	OPT_NO_ENCRYPT,
+	OPT_MASTER_KEY,
+	OPT_ROTATE_WAIT,
 	OPT_COUNT
 };
 /* A list of options for the table of verbs. NULL is the empty list. */

@@ -99,6 +99,13 @@ void body_set_labels(struct cli *cli, struct js *body);
 void labels_add(struct text *t, const struct js *volume);
 int volume_label(struct cli *cli);
 
+/* ---- master_keys.c ------------------------------------------------------------------------------------------------ */
+
+/* --encrypt, --no-encrypt and --master-key, as far as they are given. */
+void body_set_encryption(struct cli *cli, struct js *body);
+int key_list(struct cli *cli);
+int key_rotate(struct cli *cli);
+
 /* ---- oxbow_token.c ------------------------------------------------------------------------------------------------ */
 
 int ui_run(struct cli *cli);

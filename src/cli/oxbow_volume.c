@@ -72,6 +72,7 @@ int volume_create(struct cli *cli)
 	if (cli->values[OPT_COPIES])
 		js_set_text(body, "copies", cli->values[OPT_COPIES]);
 	body_set_wish(cli, body);
+	body_set_encryption(cli, body);
 	body_set_labels(cli, body);
 	if (cli->values[OPT_ALLOW_DEGRADED])
 		js_set_bool(body, "allow_degraded", true);

@@ -189,6 +189,8 @@ static const struct column volume_details[] = {
 	{"Clone", "is_clone", COLUMN_YES},
 	{"Cloned from", "origin_id", COLUMN_TEXT},
 	{"Being flattened", "is_flattening", COLUMN_YES},
+	{"Encryption", "encryption.cipher", COLUMN_TEXT},
+	{"  master key", "encryption.master_key_id", COLUMN_TEXT},
 	{"Limits", "limits_text", COLUMN_TEXT},
 	{"Replica count", "mirror.wish.replicas", COLUMN_COUNT},
 	{"  spread", "mirror.wish.spread", COLUMN_TEXT},

@@ -16,8 +16,9 @@
 static void options_check(const struct cli *cli)
 {
 	static const enum verb_option only_new[] = {
-		OPT_STANDBY, OPT_INSTANT,	 OPT_SIZE,     OPT_POOL, OPT_COPIES,	      OPT_REPLICAS,
-		OPT_SPREAD,  OPT_ALLOW_DEGRADED, OPT_LOCALITY, OPT_TAGS, OPT_STANDBY_INTERVAL};
+		OPT_STANDBY,	      OPT_INSTANT, OPT_SIZE,	       OPT_POOL,      OPT_COPIES,
+		OPT_REPLICAS,	      OPT_SPREAD,  OPT_ALLOW_DEGRADED, OPT_LOCALITY,  OPT_TAGS,
+		OPT_STANDBY_INTERVAL, OPT_ENCRYPT, OPT_NO_ENCRYPT,     OPT_MASTER_KEY};
 	const char *into = cli->values[OPT_INTO];
 	if ((cli->arg_count == 2) == (into != NULL))
 		fail(EXIT_USAGE,
@@ -63,6 +64,7 @@ static struct answer new_ask(struct cli *cli, struct js *body)
 	js_set_text(body, "job_id", new_id(id));
 	body_set_size(cli, body);
 	body_set_wish(cli, body);
+	body_set_encryption(cli, body);
 	if (cli->values[OPT_POOL])
 		js_set_text(body, "pool", cli->values[OPT_POOL]);
 	if (cli->values[OPT_COPIES])

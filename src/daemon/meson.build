@@ -6,6 +6,7 @@ daemon_sources = files(
   'oxbowd_copies.c',
   'oxbowd_events.c',
   'oxbowd_files.c',
+  'oxbowd_keys.c',
   'oxbowd_kube.c',
   'oxbowd_limits.c', 'oxbowd_listen.c',
   'oxbowd_log.c',

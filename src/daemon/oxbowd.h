@@ -13,6 +13,7 @@
  *     oxbowd_nvmf.c     those of NVMe over TCP
  *     oxbowd_ublk.c     block devices of this host: record, links, readiness
  *     oxbowd_meta.c     where the metastore is (oxbowd_meta.h)
+ *     oxbowd_keys.c     where master keys come from
  *     oxbowd_kube.c     how the Kubernetes API server is reached
  *     oxbowd_cluster.c  the cluster that this node is one of: coming, going, who answers
  *     oxbowd_certificates.c  reloading TLS files; when certificates expire
@@ -74,7 +75,11 @@ struct daemon_options {
 	struct pool_option init_pool; /* path NULL: none */
 	struct pool_option pools[OPTION_LIST_MAX];
 	size_t pool_count;
-	const char *check_path; /* NULL: run as a daemon */
+	const char *master_key_files[OPTION_LIST_MAX], *master_key_command;
+	size_t master_key_file_count;
+	bool master_key_secrets;
+	struct kube_config master_key_kube; /* where those are */
+	const char *check_path;		    /* NULL: run as a daemon */
 	bool print_routes;
 };
 
@@ -116,6 +121,9 @@ const char *cluster_secret(void);
 
 /* For struct node_platform. */
 void meta_platform(const struct daemon_options *options, struct node_platform *platform);
+
+/* The same for master keys. If there is a source of them, the process dumps no core from then on. */
+void keys_platform(const struct daemon_options *options, struct rt *rt, struct node_platform *platform);
 
 struct certificate_files {
 	const char *use, *ca_use;	    /* as in struct node_certificate */

@@ -3,6 +3,7 @@
 
 #include "base/address.h"
 #include "base/quantity.h"
+#include "data/export/keyring.h"
 #include "data/nvme/nvme_auth_proof.h"
 #include "data/nvme/nvme_secret.h"
 #include "host/host_secret.h"
@@ -61,6 +62,11 @@ static const char help[] =
 	"                          PEM files: etcd's CA, and this daemon's client certificate and key\n"
 	"  --kube-server URL, --kube-ca FILE, --kube-token-file FILE, --kube-namespace NAME\n"
 	"                          for --metastore kubernetes [the pod's service account]\n"
+	"  --master-key-file FILE  master keys for encrypted volumes: 32 bytes, raw or in hex ('openssl "
+	"rand\n"
+	"                          -hex 32'). The first key is the current one; repeatable\n"
+	"  --master-key-command COMMAND  a shell command that prints them instead\n"
+	"  --master-key-secrets    also read the Kubernetes Secrets labelled oxbow.storage/master-key\n"
 	"  --reactors N            I/O threads, 1 to 8; the others help when the first is busy [1]\n"
 	"  --no-checksums          create pools without data checksums\n"
 	"  --no-discard            do not discard (TRIM) freed space\n"
@@ -300,6 +306,18 @@ static void cluster_secret_option(const char *value)
 	explicit_bzero(&secret, sizeof(secret));
 }
 
+/* The file is read later, and again and again. A key in place of its name must not reach the log. */
+static void master_key_file_option(const char *value)
+{
+	struct keyring pasted = {0};
+	if (strlen(value) > MASTER_KEY_BYTES + 2 && access(value, F_OK) != 0 &&
+	    !keyring_parse(&pasted, "", value, strlen(value)))
+		mistake("--master-key-file takes the name of a file, not the key itself");
+	if (strcmp(value, "-") == 0)
+		mistake("--master-key-file cannot be standard input, because it is read again for rotation");
+	list_add(given.master_key_files, &given.master_key_file_count, value, "master-key-file");
+}
+
 static void cluster_tls_option(const char *value)
 {
 	static const char *const modes[] = {"off", "on", "required", NULL};
@@ -364,6 +382,9 @@ static const struct option_row {
 	{"kube-namespace", .text = &given.kube.namespace},
 	{"kube-server", .text = &given.kube.server},
 	{"kube-token-file", .text = &given.kube.token_file},
+	{"master-key-command", .text = &given.master_key_command},
+	{"master-key-file", .take = master_key_file_option},
+	{"master-key-secrets", .flag = &given.master_key_secrets},
 	{"metastore", .text = &given.metastore},
 	{"metastore-ca", .text = &given.metastore_tls.ca_file},
 	{"metastore-cert", .text = &given.metastore_tls.cert_file},
@@ -574,9 +595,13 @@ static void metastore_check(struct daemon_options *o)
 		mistake("--metastore takes sqlite:/PATH or etcd:https://HOST:PORT,... or kubernetes, not "
 			"\"%s\"",
 			place);
-	if (!is_kube && (o->kube.server || o->kube.ca_file || o->kube.token_file || o->kube.namespace))
-		mistake("the --kube options require --metastore kubernetes");
-	const char *problem = is_kube ? kube_config_complete(&o->kube) : NULL;
+	bool uses_kube = is_kube || o->master_key_secrets;
+	if (!uses_kube && (o->kube.server || o->kube.ca_file || o->kube.token_file || o->kube.namespace))
+		mistake("the --kube options require --metastore kubernetes or --master-key-secrets");
+	const char *problem = uses_kube ? kube_config_complete(&o->kube) : NULL;
+	o->master_key_kube = o->kube;
+	if (!is_kube)
+		o->kube = (struct kube_config){0};
 	if (problem)
 		mistake("%s", problem);
 	if (is_etcd && etcd_is_in_the_clear(place))

@@ -484,6 +484,26 @@ tests:
         eval_time: 29m
         exp_samples:
           - {labels: '{alertname="OxbowVolumeFaulted"}', value: 1}
+  - name: a node lacks a volume's master key
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_volume_master_key_missing{volume="db",node="c",instance="a"}', values: '1x30'}
+      - {series: 'oxbow_volume_master_key_missing{volume="db",node="c",instance="b"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowMasterKeyMissing"}', value: 1}
+  - name: one of two nodes cannot read its master keys
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_master_key_load_failed{instance="a"}', values: '1x30'}
+      - {series: 'oxbow_master_key_load_failed{instance="b"}', values: '0x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowMasterKeyUnreadable"}', value: 1}
   - name: two nodes report that a volume is degraded
     interval: 1m
     input_series:

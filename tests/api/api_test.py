@@ -206,6 +206,17 @@ def events_in(lines, count):
     return found
 
 
+def walk_master_keys(check, directory):
+    secret = {"name": "secret", "size_bytes": MIB, "encrypted": True}
+    check.call("POST", "/v1/master-keys/rotate", status=409)
+    check.call("POST", "/v1/volumes", secret, status=409)
+    pathlib.Path(directory, "master.key").write_text("5a" * 32, encoding="ascii")
+    check.call("POST", "/v1/master-keys/rotate?wait=1")
+    check.call("POST", "/v1/volumes", secret, status=201)
+    check.call("GET", "/v1/master-keys")
+    check.call("DELETE", "/v1/volumes/secret", status=204)
+
+
 def walk_daemon(check):
     for target in ("/v1/version", "/v1/health", "/v1/ready?wait=5", "/v1/stats", "/v1/events?limit=5", "/v1/pools",
                    "/v1/volumes", "/v1/snapshots", "/v1/jobs", "/v1/health/cluster", "/v1/health/report", "/v1/cluster/settings"):
@@ -1012,10 +1023,11 @@ def without_root(directory):
 
 def every_answer_has_the_form_the_file_gives_it_and_every_status_of_every_route_is_seen():
     with harness.scratch_dir() as directory:
-        daemon = harness.Daemon(directory, *pool_option(directory), program=without_root(directory))
+        daemon = harness.Daemon(directory, *pool_option(directory), "--master-key-file", f"{directory}/master.key", program=without_root(directory))
         with harness.running(daemon):
             check = Checker(daemon.api)
             walk_daemon(check)
+            walk_master_keys(check, directory)
             walk_pools(check, directory)
             walk_strange_disks(check, directory)
             walk_volumes(check)

@@ -188,6 +188,7 @@ static struct js *import_request(struct cli *cli, const char *name, const struct
 	if (cli->values[OPT_COPIES])
 		js_set_text(body, "copies", cli->values[OPT_COPIES]);
 	body_set_wish(cli, body);
+	body_set_encryption(cli, body);
 	if (cli->values[OPT_BLOCK_SIZE])
 		js_set_u64(body, "block_size_bytes",
 			   quantity_value(NULL, cli->values[OPT_BLOCK_SIZE], "--block-size",

@@ -85,6 +85,7 @@ static int status_of(int err)
 	case OXE_UNSUPPORTED:
 	case OXE_DIFFERS:
 	case OXE_REVOKED:
+	case OXE_NOKEY:
 		return 409;
 	case OXE_TOOBIG:
 		return 413;

@@ -9,6 +9,7 @@
 #include "control/api/routes_groups.h"
 #include "control/api/routes_restore.h"
 #include "control/api/routes_transfer.h"
+#include "control/api/routes_keys.h"
 #include "control/api/routes_labels.h"
 #include "control/api/routes_schedules.h"
 
@@ -402,7 +403,7 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/volumes", volumes_create, API_OPERATE, .query = {ALL},
 	 .body = {NAME, {"size_bytes", FIELD_BYTES, true}, ID, {"pool", FIELD_REF, false},
 		  {"block_size_bytes", FIELD_BLOCK_SIZE, false}, {"copies", FIELD_REF, false}, WISH, LIMITS,
-		  {"allow_degraded", FIELD_BOOL, false}, {"node", FIELD_REF, false}, {"labels", FIELD_LABELS, false}},
+		  {"allow_degraded", FIELD_BOOL, false}, {"node", FIELD_REF, false}, {"labels", FIELD_LABELS, false}, ENCRYPTION_FIELDS},
 	 .statuses = "200 201 404 409 507"},
 	{"GET",    "/v1/volumes/{volume}", volume_show, API_READ, .query = {{"home", FIELD_BOOL, false}, ALL}, .statuses = "200 404"},
 	{"PUT",    "/v1/volumes/{volume}/limits", volume_limits_put, API_OPERATE, ANY_NODE, .body = {LIMITS}, .statuses = "200 404 507"},
@@ -532,6 +533,9 @@ const struct route api_routes[] = {
 	{"PATCH",  "/v1/cluster/settings", settings_patch, API_ADMIN, .body = {{"default_replicas", FIELD_BYTES, false}}, .statuses = "200"},
 	{"GET",    "/v1/cluster/ticket", cluster_ticket_get, API_ADMIN, .statuses = "200 404"},
 
+	{"GET",    "/v1/master-keys", master_keys_get, API_READ, .statuses = "200"},
+	{"POST",   "/v1/master-keys/rotate", master_keys_rotate_post, API_ADMIN, .query = {{"wait", FIELD_WAIT, false}}, .statuses = "200 409"},
+
 	{"POST",   "/v1/metastore/rebuild", metastore_rebuild_post, API_ADMIN, .body = {{"accept", FIELD_BOOL, false}, {"incomplete", FIELD_BOOL, false}},
 	 .statuses = "200"},
 
@@ -565,7 +569,7 @@ const struct route api_routes[] = {
 #define RESTORE {"job_id", FIELD_UUID, false}, TARGET, {"skip_damaged", FIELD_BOOL, false}, RATE_LIMIT
 	{"POST",   "/v1/backups/{backup}/restore", backup_restore_post, API_OPERATE,
 	 .body = {NAME, ID, SIZE, {"pool", FIELD_REF, false}, {"copies", FIELD_REF, false}, WISH, {"allow_degraded", FIELD_BOOL, false},
-		  {"node", FIELD_REF, false}, RESTORE, {"standby", FIELD_BOOL, false}, {"instant", FIELD_BOOL, false}, {"interval_s", FIELD_BYTES, false}},
+		  {"node", FIELD_REF, false}, RESTORE, {"standby", FIELD_BOOL, false}, {"instant", FIELD_BOOL, false}, {"interval_s", FIELD_BYTES, false}, ENCRYPTION_FIELDS},
 	 .statuses = "200 201 404 409 507"},
 	{"POST",   "/v1/volumes/{volume}/restore", volume_restore_post, API_OPERATE, ANY_NODE, .body = {{"backup", FIELD_REF, true}, RESTORE},
 	 .statuses = "200 201 404 409 507"},
@@ -575,7 +579,7 @@ const struct route api_routes[] = {
 
 	{"POST",   "/v1/imports", imports_create, API_OPERATE,
 	 .body = {NAME, ID, {"size_bytes", FIELD_BYTES, true}, {"block_size_bytes", FIELD_BLOCK_SIZE, false}, {"pool", FIELD_REF, false},
-		  {"copies", FIELD_REF, false}, WISH, {"allow_degraded", FIELD_BOOL, false}, {"node", FIELD_REF, false}},
+		  {"copies", FIELD_REF, false}, WISH, {"allow_degraded", FIELD_BOOL, false}, {"node", FIELD_REF, false}, ENCRYPTION_FIELDS},
 	 .statuses = "200 201 404 409 507"},
 	{"PUT",    "/v1/imports/{import}/data", import_data_put, API_OPERATE, .query = {{"offset_bytes", FIELD_BYTES, true}}, .takes_bytes = true,
 	 .is_report = true, .statuses = "204 404 409 507"},

@@ -23,13 +23,14 @@ static int job_answer(struct call *c, int err, bool created, struct job *job)
 	return 0;
 }
 
-int restore_volume_make(void *call, const struct volume_spec *spec, struct node_why *why)
+int restore_volume_make(void *call, const struct volume_spec *spec, const char *master_key,
+			struct node_why *why)
 {
 	struct call *c = call;
 	struct node_volume *v = mem_alloc(sizeof(*v));
 	bool created;
 	assert(why == &c->why);
-	int err = volume_create_somewhere(c, spec, &created, v);
+	int err = volume_create_somewhere(c, spec, master_key, &created, v);
 	free(v);
 	return err;
 }

@@ -6,7 +6,8 @@
 #include "control/restore/restore.h"
 
 /* As restore_volume's `create`, by the placement arguments of `call`. */
-OX_CHECKED int restore_volume_make(void *call, const struct volume_spec *spec, struct node_why *why);
+OX_CHECKED int restore_volume_make(void *call, const struct volume_spec *spec, const char *master_key,
+				   struct node_why *why);
 
 int backup_restore_post(struct call *c);
 int volume_restore_post(struct call *c);
@@ -16,7 +17,8 @@ int volume_promote_post(struct call *c);
 
 /* Checks those fields. OXE_NOTREADY: the node that "node" names must create the volume. */
 OX_CHECKED int volume_placement_check(struct call *c, const struct volume_spec *spec);
-OX_CHECKED int volume_create_somewhere(struct call *c, const struct volume_spec *spec, bool *created,
-				       struct node_volume *v);
+/* `master_key` as `inherited` of encryption_take. */
+OX_CHECKED int volume_create_somewhere(struct call *c, const struct volume_spec *asked,
+				       const char *master_key, bool *created, struct node_volume *v);
 
 #endif

@@ -2,6 +2,7 @@
 #include "control/api/route.h"
 #include "control/api/routes_backups.h"
 #include "control/api/routes_groups.h"
+#include "control/api/routes_keys.h"
 #include "control/api/routes_restore.h"
 #include "control/record/labels.h"
 #include "control/record/limits.h"
@@ -47,11 +48,15 @@ static uint32_t replicas_wanted(struct call *c, const struct volume_spec *spec)
 }
 
 /* In one pool, in those that are named, or where the manager places it. */
-int volume_create_somewhere(struct call *c, const struct volume_spec *spec, bool *created,
-			    struct node_volume *v)
+int volume_create_somewhere(struct call *c, const struct volume_spec *asked, const char *master_key,
+			    bool *created, struct node_volume *v)
 {
-	struct volume_wish wish = {.replicas = replicas_wanted(c, spec)};
+	struct volume_wish wish = {.replicas = replicas_wanted(c, asked)};
+	struct volume_spec keyed = *asked;
+	const struct volume_spec *spec = &keyed;
 	int err = wish_take(c, &wish);
+	if (!err)
+		err = encryption_take(c, master_key, wish.replicas || arg_is_set(c, "copies"), &keyed);
 	if (err)
 		return err;
 	if (wish.replicas && arg_bool(c, "allow_degraded"))
@@ -104,7 +109,7 @@ int volumes_create(struct call *c)
 	spec.lba_bytes = (uint32_t)arg_number(c, "block_size_bytes", 512);
 	int err = volume_placement_check(c, &spec);
 	if (!err)
-		err = volume_create_somewhere(c, &spec, &created, &v);
+		err = volume_create_somewhere(c, &spec, "", &created, &v);
 	if (!err && limits_of(c, &limits)) /* again with the same id if this is all that fails */
 		err = node_volume_limit(c->api->node, uuid_format(&v.info.id, id), &limits, &v, &c->why);
 	if (!err && js_length(c->labels))

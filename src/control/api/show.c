@@ -1,5 +1,6 @@
 /* show.c: things as JSON. One function a kind, so that lists, replies to changes and single lookups all say the same. */
 #include "control/api/route.h"
+#include "control/api/routes_keys.h"
 #include "control/restore/restore.h"
 #include "control/api/routes_groups.h"
 #include "control/api/routes_labels.h"
@@ -321,6 +322,7 @@ struct js *show_volume_bare(struct api *api, const struct node_volume *v)
 	js_set_uuid(o, "origin_id", &v->info.origin_id);
 	js_set_bool(o, "is_flattening", v->info.is_flattening);
 	js_set_bool(o, "is_damaged", v->info.is_damaged);
+	encryption_show(n, v, o);
 	js_set(o, "restore", restore_show(api->restores, &v->info.id, v->info.name));
 	js_set(o, "limits", limits_show(&v->limits));
 	js_set(o, "lease", show_lease(n, &v->info.id));

@@ -10,6 +10,7 @@
 
 #include "base/mutant.h"
 #include "control/record/labels.h"
+#include "control/volume/master_keys.h"
 
 #include <stdio.h>
 
@@ -45,6 +46,23 @@ static bool rival_count(void *ctx, const struct job *other)
 		why_hint(r->why, "see what they wait for with 'oxbow job list'");
 	}
 	return !r->err;
+}
+
+/* A backup holds the volume's plaintext under the target's own key, so the target must have one. */
+static int encryption_check(struct node *n, const struct job *job, struct node_why *why)
+{
+	char id[UUID_TEXT_LEN + 1];
+	struct node_volume *v = mem_alloc(sizeof(*v));
+	int err = node_volume_get(n, uuid_format(&job->volume_id, id), v, why);
+	const struct document *target = document_find(node_facts(n), DOCUMENT_TARGET, job->target);
+	if (!err && volume_key_is_set(&v->info.key) && target &&
+	    !js_true(js_get(target->value, "is_encrypted"))) {
+		err = why_set(why, OXE_INVAL, "volume \"%s\" is encrypted, and target %s is not",
+			      v->info.name, job->target);
+		why_hint(why, "use a target that was added with --passphrase-file");
+	}
+	free(v);
+	return err;
 }
 
 /* Fills in the job's volume and subject. */
@@ -122,6 +140,8 @@ int backup_create(struct backups *b, const struct backup_request *request, bool 
 		err = target_writable_check(b, job.target, why);
 	if (!err)
 		err = request_resolve(n, request, &job, why);
+	if (!err)
+		err = encryption_check(n, &job, why);
 	bool is_repeated = document_find_id(node_facts(n), DOCUMENT_JOB, &job.id) != NULL;
 	if (!err && request->snapshot && !is_repeated)
 		err = snapshot_find_named(n, &job.volume_id, request->snapshot, &snapshot_id, why);
@@ -266,7 +286,9 @@ static int info_fill(struct node *n, const struct job *job, struct backup_info *
 {
 	char id[UUID_TEXT_LEN + 1];
 	struct node_volume *v = mem_alloc(sizeof(*v));
-	int err = node_volume_get(n, uuid_format(&job->volume_id, id), v, why);
+	int err = encryption_check(n, job, why);
+	if (!err)
+		err = node_volume_get(n, uuid_format(&job->volume_id, id), v, why);
 	if (!err) {
 		*info = (struct backup_info){.id = job->id,
 					     .volume_id = job->volume_id,
@@ -286,6 +308,11 @@ static int info_fill(struct node *n, const struct job *job, struct backup_info *
 			snprintf(info->options, sizeof(info->options), "replicas=%u\n",
 				 f->wish.replicas ? f->wish.replicas : v->mirror.copy_count);
 		}
+		const struct master_key *master = keyring_find(master_keys(n), v->info.key.master_id);
+		size_t used = strlen(info->options);
+		if (volume_key_is_set(&v->info.key))
+			snprintf(info->options + used, sizeof(info->options) - used, "master_key=%s\n",
+				 master ? master->name : MASTER_KEY_DEFAULT_NAME);
 	}
 	free(v);
 	return err;

@@ -10,6 +10,7 @@
 #include "control/backup/backup_impl.h"
 
 #include "base/mutant.h"
+#include "data/export/engine_encryption.h"
 #include "data/mirror/mirror_changes.h"
 #include "data/store/vol_changes.h"
 
@@ -137,23 +138,29 @@ static int snapshot_read(struct backup_source *s, void *data, uint64_t offset_by
 				   why);
 	if (err)
 		return err;
+	struct volume_cipher *cipher = NULL;
 	if (v.ops->is_cluster_wide) {
 		struct replica_layer layer;
 		struct mirrored *replicated;
 		if ((err = mirrored_snapshot_enter(s->node, ref, &replicated, &layer, why)) != 0)
 			return err;
-		err = mirror_layer_read(replicated->mirror, &layer.id, data, offset_bytes, len_bytes);
+		if ((err = engines_cipher_get(node_engines(s->node), &s->volume_id, &cipher)) == 0)
+			err = mirror_layer_read(replicated->mirror, &layer.id, data, offset_bytes, len_bytes);
 		mirrored_engine_leave(replicated, 0);
 	} else {
 		struct vol *vol;
 		if ((err = pool_enter(v.local.p, why)) != 0)
 			return err;
-		if ((err = vol_open(v.local.p->pool, &s->snapshot_id, &vol)) == 0) {
+		err = engines_cipher_get(node_engines(s->node), &s->volume_id, &cipher);
+		if (!err && (err = vol_open(v.local.p->pool, &s->snapshot_id, &vol)) == 0) {
 			err = vol_read(vol, data, offset_bytes, len_bytes);
 			vol_close(vol);
 		}
 		err = pool_leave(v.local.p, err);
 	}
+	if (!err && cipher)
+		volume_cipher_decrypt(cipher, data, offset_bytes, len_bytes);
+	volume_cipher_put(cipher);
 	return why_failed(why, err, "cannot read %llu bytes of the volume at offset %llu",
 			  (unsigned long long)len_bytes, (unsigned long long)offset_bytes);
 }

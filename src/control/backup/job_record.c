@@ -23,7 +23,7 @@ const char *job_kind_noun(const char *kind)
 bool job_error_is_temporary(int err)
 {
 	return err == OXE_NOTREADY || err == OXE_TIMEOUT || err == OXE_CLOSED || err == OXE_INDOUBT ||
-	       err == OXE_FENCED || err == OXE_SHUTDOWN || err == OXE_FAILED;
+	       err == OXE_FENCED || err == OXE_SHUTDOWN || err == OXE_FAILED || err == OXE_NOKEY;
 }
 
 void job_clear(struct job *job)

@@ -1,8 +1,8 @@
 /*
  * inventory.c: a node that shares its metastore lists its local volumes there, so that the others can show them while it or their pool is down.
  *
- * The pool stays the only truth: the inventory follows it in the background, is written only when a volume comes, goes, or changes its name or
- * size, and is used for nothing but showing.
+ * The pool stays the only truth: the inventory follows it in the background, is written only when a volume comes, goes, or changes its name,
+ * size or master key, and is used for nothing but showing.
  */
 #include "control/cluster/cluster.h"
 #include "control/context/node_impl.h"
@@ -39,13 +39,15 @@ static bool volume_compare(void *ctx, const struct volume_info *v)
 {
 	struct batch *b = ctx;
 	const struct fact_local *was = facts_local(b->facts, &b->pool->id, &v->id);
-	if (was && was->size_bytes == v->size_bytes && strcmp(was->name, v->name) == 0)
+	if (was && was->size_bytes == v->size_bytes && strcmp(was->name, v->name) == 0 &&
+	    was->master_key_id == v->key.master_id)
 		return true;
 	struct fact_local is = {.volume_id = v->id,
 				.pool_id = b->pool->id,
 				.revision = was ? was->revision : 0,
 				.size_bytes = v->size_bytes,
 				.lba_bytes = v->lba_bytes,
+				.master_key_id = v->key.master_id,
 				.created_wall_ns = v->created_wall_ns};
 	memcpy(is.name, v->name, sizeof(is.name));
 	batch_add(b, &is, fact_local_value(&is));

@@ -14,6 +14,7 @@
 #include "base/log.h"
 #include "control/context/node_impl.h"
 #include "control/meta/meta_guard.h"
+#include "control/volume/master_keys.h"
 
 #include <stdio.h>
 
@@ -251,6 +252,7 @@ static bool node_differs(const struct fact_node *was, const struct fact_node *is
 	       !uuid_equal(&was->boot_id, &is->boot_id) || !was->enforces_leases ||
 	       was->is_restarting != is->is_restarting || was->volumes_max != is->volumes_max ||
 	       was->replicas_max != is->replicas_max ||
+	       memcmp(was->master_key_ids, is->master_key_ids, sizeof(is->master_key_ids)) != 0 ||
 	       memcmp(was->addresses, is->addresses, sizeof(is->addresses)) != 0;
 }
 
@@ -263,6 +265,8 @@ static void node_describe(const struct node *n, struct fact_node *out)
 				  .volumes_max = n->options.volumes_max,
 				  .replicas_max = n->options.replicas_max,
 				  .is_restarting = n->access->leases.is_restarting};
+	for (uint32_t i = 0; i < master_keys(n)->count; i++)
+		out->master_key_ids[i] = master_keys(n)->keys[i].id;
 	snprintf(out->name, sizeof(out->name), "%s", n->name);
 	snprintf(out->zone, sizeof(out->zone), "%s", n->options.zone ? n->options.zone : "");
 	for (size_t i = 0; i < n->cluster->address_count && out->address_count < FACT_ADDRESSES_MAX; i++) {

@@ -15,6 +15,7 @@
 #define NODE_NAME_SIZE 128
 
 struct engines;
+struct keyring;
 struct meta;
 struct node_cluster_platform;
 struct node;
@@ -76,6 +77,9 @@ struct node_platform {
 	int (*leases_save)(void *ctx, const char *text);
 	/* Returns how many. NULL: there are none. Does not suspend, and needs a big stack. */
 	size_t (*certificates)(struct node_certificate out[NODE_CERTIFICATES_MAX]);
+	/* Adds the master keys to `out`; `words`, of NODE_WORDS_SIZE bytes, say which source cannot be read. Unless it is urgent, slow sources need not
+	 * be asked each time. NULL: there are none. */
+	void (*master_keys_load)(void *ctx, bool is_urgent, struct keyring *out, char *words);
 	const struct node_cluster_platform *cluster; /* NULL: there is none to be in */
 	/* Names the lock that this process holds on its data directory, uniquely within one boot. NULL: unknown. */
 	const char *data_dir_lock;

@@ -20,6 +20,7 @@ static const struct {
 	{OXE_CORRUPT, "check the disk with 'oxbowd --check PATH', and do not write to it"},
 	{OXE_VERSION, "upgrade oxbowd on this host"},
 	{OXE_NOTPOOL, "create a pool on it with 'oxbow pool create PATH --name NAME'"},
+	{OXE_NOKEY, "give that key to its oxbowd; see 'oxbow key list'"},
 	{OXE_PERM, "oxbowd needs read and write permission on the disk"},
 	{OXE_IO, "check 'dmesg' for device errors"},
 	{OXE_CHILDREN, "make the clones independent with 'oxbow volume flatten', or delete them"},

@@ -46,6 +46,7 @@ const char *health_cause_name(enum health_cause cause)
 					    [WHY_REQUESTS_WAIT] = "RequestsWait",
 					    [WHY_TOO_FEW_REPLICAS] = "TooFewReplicas",
 					    [WHY_POOL_FULL] = "PoolFull",
+					    [WHY_KEY_MISSING] = "MasterKeyMissing",
 					    [WHY_REPLICAS_DIFFER] = "ReplicasDiffer"};
 	return names[cause];
 }
@@ -216,6 +217,8 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 		decide(&h, HEALTH_UNAVAILABLE, WHY_POOL_NOT_OPEN);
 	else if (f->is_creating || f->is_deleting)
 		decide(&h, HEALTH_UNAVAILABLE, f->is_creating ? WHY_CREATING : WHY_DELETING);
+	else if (f->missing_key && !(f->is_replicated ? serves : f->is_open))
+		decide(&h, HEALTH_UNAVAILABLE, WHY_KEY_MISSING);
 	else if (f->is_damaged || t.needed || (t.damaged_in_set && !h.in_sync && !t.offline_in_set))
 		decide(&h, HEALTH_FAULTED, WHY_DATA_LOST);
 	else if (f->restore.waiting_ms >= HEALTH_TARGET_WAIT_MS && (!f->is_replicated || serves))
@@ -233,6 +236,8 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 		decide(&h, HEALTH_UNAVAILABLE, WHY_METASTORE);
 	else if (f->waited_ms >= HEALTH_WAIT_MS)
 		decide(&h, HEALTH_UNAVAILABLE, t.full ? WHY_POOL_FULL : WHY_REQUESTS_WAIT);
+	else if (f->missing_key)
+		decide(&h, HEALTH_DEGRADED, WHY_KEY_MISSING);
 	else if (h.in_sync < h.wanted || !h.in_sync)
 		decide(&h, h.is_rebuilding ? HEALTH_REBUILDING : HEALTH_DEGRADED, WHY_TOO_FEW_REPLICAS);
 	else if (t.full)

@@ -7,6 +7,7 @@
  *     facts, in this order                                                  health
  *     its primary is unreachable, or its only pool is not open              unavailable
  *     its primary cannot be asked, and may be serving                       unknown
+ *     it is encrypted, its primary lacks the master key, and does not serve  unavailable
  *     data is lost, or only a salvage can bring it back                     faulted
  *     its primary keeps restarting                                          unavailable
  *     requests wait for the backup that it is being restored from           unavailable
@@ -17,6 +18,7 @@
  *     too few replicas are in sync, and one is being rebuilt                rebuilding
  *     too few are in sync, one's pool is full, or a scrub left differences  degraded
  *     its instant restore is not proceeding                                 degraded
+ *     it serves, but its primary no longer has the master key               degraded
  *     otherwise                                                             healthy
  *
  * Strings in the facts belong to the caller and are never NULL. Times are wall-clock times; 0 means not known.
@@ -151,6 +153,8 @@ struct volume_health_facts {
 	bool is_replicated, is_creating, is_deleting;
 	bool keeps_restarting; /* the primary's daemon */
 	bool serves, is_damaged, replicas_differ;
+	bool is_open;		 /* a local volume, by a client */
+	const char *missing_key; /* the id of the master key that its primary lacks; may be NULL */
 	enum volume_wait wait;
 	struct restore_health_facts restore;
 	const char
@@ -196,6 +200,7 @@ enum health_cause {
 	WHY_REQUESTS_WAIT,
 	WHY_TOO_FEW_REPLICAS,
 	WHY_POOL_FULL,
+	WHY_KEY_MISSING,
 	WHY_REPLICAS_DIFFER
 };
 const char *health_cause_name(enum health_cause cause); /* CamelCase, for programs */

@@ -362,6 +362,14 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 	case WHY_RESTORE_STALLED:
 		explain_restore(f, h, out);
 		break;
+	case WHY_KEY_MISSING:
+		PUT(out->message, "it is encrypted, and %s lacks its master key, %s%s", f->primary,
+		    f->missing_key,
+		    h->health == HEALTH_DEGRADED ? ", so it could not be opened there again" : "");
+		PUT(out->advice, "Give that key to oxbowd on %s. To see which keys each node has",
+		    f->primary);
+		PUT(out->command, "oxbow key list");
+		break;
 	case WHY_STARTING:
 		explain_starting(f, out);
 		break;

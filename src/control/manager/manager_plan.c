@@ -45,6 +45,8 @@ bool manager_copy_stays(const struct manager_facts *f, const struct managed_copy
 
 static bool is_better_home(const struct managed_copy *a, const struct managed_copy *b)
 {
+	if (a->lacks_key != b->lacks_key)
+		return b->lacks_key;
 	if (a->may_serve != b->may_serve)
 		return a->may_serve;
 	if (a->keeps_restarting != b->keeps_restarting)
@@ -62,7 +64,8 @@ static uint32_t home_find(const struct manager_facts *f, bool at_will)
 	uint32_t best = NONE;
 	for (uint32_t i = 0; i < f->copy_count; i++) {
 		const struct managed_copy *c = &f->copies[i];
-		if (c->role != COPY_MEMBER || !c->lives || is_home(f, c) || (at_will && !c->may_serve))
+		if (c->role != COPY_MEMBER || !c->lives || is_home(f, c) ||
+		    (at_will && (!c->may_serve || c->lacks_key)))
 			continue;
 		if (best == NONE || is_better_home(c, &f->copies[best]))
 			best = i;
@@ -86,7 +89,7 @@ static uint32_t crash_loop_successor(const struct manager_facts *f)
 	if (!f->home_starts || f->home_starts >> doublings < f->starts_max)
 		return NONE;
 	uint32_t copy = home_find(f, false);
-	return copy == NONE || f->copies[copy].keeps_restarting ? NONE : copy;
+	return copy == NONE || f->copies[copy].keeps_restarting || f->copies[copy].lacks_key ? NONE : copy;
 }
 
 static struct manager_step step_silent(const struct manager_facts *f)

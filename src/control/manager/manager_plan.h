@@ -49,6 +49,7 @@ struct managed_copy {
 	bool lives;	       /* its pool is open on a node that lives */
 	bool must_go;	       /* from where it is */
 	bool may_serve;	       /* its node takes homes */
+	bool lacks_key;	       /* its node could not decrypt the volume */
 	bool in_maintenance;   /* its node is */
 	bool keeps_restarting; /* its node does */
 	uint32_t homes;	       /* that its node has */

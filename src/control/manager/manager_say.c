@@ -221,6 +221,7 @@ static const struct deed_words {
 	[DEED_HOME_CUT_OFF] = {"Failed over to ", ": the primary, ", ", could use no in-sync replica."},
 	[DEED_HOME_DRAINED] = {"Made ", " the primary in place of ", ", which is being drained."},
 	[DEED_HOME_MAINTENANCE] = {"Made ", " the primary in place of ", ", which entered maintenance."},
+	[DEED_HOME_LACKS_KEY] = {"Made ", " the primary in place of ", ", which lacks the master key."},
 	[DEED_COPY_MISSING] = {"Placed a replica in ", ": there were too few.", NULL},
 	[DEED_COPY_MOVED] = {"Placed a replica in ", " to replace the one in ", "."},
 	[DEED_COPY_LOCAL] = {"Placed a replica in ", ", on the primary.", NULL},

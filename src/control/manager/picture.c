@@ -1,6 +1,8 @@
 /* picture.c: see picture.h. */
 #include "control/manager/picture.h"
 
+#include "control/record/key_record.h"
+
 #include "control/record/node_bounds.h"
 
 #define STEADY_TIMES 60u /* the time for which a home may be silent: then what was before does not count */
@@ -295,6 +297,9 @@ void picture_ask(const struct picture *p, const struct fact_volume *v, struct ma
 	for (uint32_t i = 0; out->homes_lost && i < v->deed_count; i++)
 		out->crash_loops += v->deeds[i].kind == DEED_HOME_RESTARTING;
 	copies_ask(p, v, out);
+	for (struct managed_copy *c = out->copies;
+	     volume_key_is_set(&v->key) && c < out->copies + out->copy_count; c++)
+		c->lacks_key = fact_node_lacks_key(facts_node(p->facts, &c->node_id), &v->key);
 	if (!out->home_lives && p->options->probes)
 		out->home_probe = probes_result(p->options->probes, &v->home_id,
 						manager_member_on(out, &p->self_id) != NULL);

@@ -3,6 +3,7 @@
 
 #include "base/log.h"
 #include "control/context/node_impl.h"
+#include "control/volume/master_keys.h"
 
 #include <stdio.h>
 
@@ -13,6 +14,7 @@ struct node *node_new(const struct node_options *options)
 	pools_init(n);
 	peers_init(n);
 	mirrored_init(n);
+	master_keys_init(n);
 	access_init(n);
 	membership_init(n);
 	return n;
@@ -22,6 +24,7 @@ void node_free(struct node *n)
 {
 	membership_free(n);
 	access_free(n);
+	master_keys_free(n);
 	mirrored_fini(n);
 	peers_free(n);
 	pools_free(n);
@@ -57,6 +60,7 @@ void node_start(struct node *n)
 {
 	struct node_why why;
 	struct node_pool *p;
+	master_keys_start(n);
 	node_attached_start(n);
 	leases_start(n);
 	int err = node_state_load(n, &why);
@@ -76,6 +80,7 @@ void node_stop(struct node *n)
 {
 	struct node_pool *p, *next;
 	node_meta_stop(n);
+	master_keys_stop(n);
 	node_attached_stop(n);
 	engines_lease_policy_set(n->options.engines, NULL);
 	while (!list_empty(&n->mirrors->list)) /* they let go of the pools first */

@@ -4,7 +4,7 @@
  *     key                    value                                                         written by
  *     format                 {"format": 1}                                                 whoever comes first
  *     node/NODE              {"format", "name", "addresses": [...], "zone", "duty", "ask_key",  that node, when they change; duty: people
- *                             "volumes_max", "replicas_max"}
+ *                             "volumes_max", "replicas_max", "master_keys"}
  *     alive/NODE             {"format", "node", "lease", "starts", "first_wall_ns"},       that node: it lives
  *                            under that lease
  *     leader                 the same                                                      whose manager acts (control/manager)
@@ -16,7 +16,8 @@
  *                             "replicas", "spread", "locality", "tags", "placed", "deeds",
  *                             "homes_lost", "leaving", "used_bytes", "full_pool";
  *                             of clones "origin", "origin_snapshot", "is_flat";
- *                             of adopted ones "first_pool"; in Kubernetes "claim"}
+ *                             of adopted ones "first_pool"; in Kubernetes "claim";
+ *                             of encrypted ones "encryption" (key_record.h)}
  *     name/NAME              {"format", "volume"}                                          with the volume, in one transaction
  *     view/VOLUME            as view.h says, in bytes                                      the volume's engine
  *     note/VOLUME/KIND       bytes (pool_note_kind by number)                              its frontends
@@ -26,7 +27,7 @@
  *     attachment/VOLUME/NODE {"format", "volume", "is_exclusive"}                          people: that host is to have it as a disk
  *     lease/VOLUME           {"format", "serial", "generation", "holders"}                 node_lease.c: which hosts may write
  *     local/POOL/VOLUME      {"format", "name", "size_bytes", "block_size_bytes",          the pool's node (cluster/inventory.c); only for
- *                             "created_wall_ns"}                                           showing a local volume on other nodes
+ *                             "created_wall_ns", "master_key"}                             showing a local volume on other nodes
  *     settings               {"format", "default_replicas"}                                people
  *
  * NODE, POOL and VOLUME are uuids. A record of another format is refused: what it is of is not served, and not changed, by this program.
@@ -48,6 +49,7 @@
 #include "base/list.h"
 #include "control/meta/meta.h"
 #include "data/export/engine.h"
+#include "data/export/keyring.h"
 #include "control/record/lease.h"
 #include "control/record/wish.h"
 #include "data/mirror/view.h"
@@ -74,6 +76,7 @@ struct fact_node {
 	bool is_restarting;   /* it stopped on request, and has not started again */
 	uint32_t volumes_max,
 		replicas_max; /* bounds on fact_load's homes and remote_replicas; 0: it has none */
+	uint64_t master_key_ids[KEYRING_KEYS_MAX]; /* that it has; the rest is 0 */
 };
 
 /* Of a node: that it lives, or lived. */
@@ -113,6 +116,7 @@ enum fact_deed_kind {
 	DEED_HOME_CUT_OFF,     /* the one before could use no in-sync replica */
 	DEED_HOME_DRAINED,     /* and this one was to be left alone */
 	DEED_HOME_MAINTENANCE, /* the one before is in maintenance */
+	DEED_HOME_LACKS_KEY,   /* the one before lacks the master key */
 	DEED_COPY_MISSING,     /* a copy more: there were fewer than wanted */
 	DEED_COPY_MOVED,       /* in place of one that is to leave its pool */
 	DEED_COPY_LOCAL,       /* on the home */
@@ -158,6 +162,7 @@ struct fact_volume {
 	uint64_t
 		used_bytes; /* roughly what one replica holds, without a clone's origin; 0: little, or not known */
 	struct uuid full_pool_id; /* of an in-sync replica that refuses writes for lack of space; else nil */
+	struct volume_key key;
 	struct engine_limits limits;
 	struct volume_wish wish;
 	uint32_t placed_count, deed_count;
@@ -235,6 +240,7 @@ struct fact_local {
 	struct hnode by_id;
 	struct uuid volume_id, pool_id;
 	uint64_t revision, size_bytes, created_wall_ns;
+	uint64_t master_key_id; /* 0: it is not encrypted */
 	uint32_t lba_bytes;
 	char name[POOL_NAME_MAX + 1];
 };

@@ -1,7 +1,13 @@
 /* facts_value.c: records of the metastore, to and from JSON. See facts.h. */
 #include "control/record/facts_value.h"
 
+#include "control/record/key_record.h"
 #include "control/record/limits.h"
+
+#include <stdio.h>
+
+/* Before the state of an encrypted volume, so that release 0.1.0 leaves it alone (V18). */
+#define ENCRYPTED_PREFIX "encrypted-"
 
 /* ---- out ------------------------------------------------------------------------------------------------------------ */
 
@@ -42,6 +48,13 @@ char *fact_node_value(const struct fact_node *node)
 	js_set_bool(o, "is_restarting", node->is_restarting);
 	js_set_u64(o, "volumes_max", node->volumes_max);
 	js_set_u64(o, "replicas_max", node->replicas_max);
+	if (node->master_key_ids[0]) {
+		char id[MASTER_KEY_ID_TEXT_SIZE];
+		struct js *keys = js_array();
+		for (uint32_t i = 0; i < KEYRING_KEYS_MAX && node->master_key_ids[i]; i++)
+			js_push_text(keys, master_key_id_format(node->master_key_ids[i], id));
+		js_set(o, "master_keys", keys);
+	}
 	return record_end(o);
 }
 
@@ -81,9 +94,9 @@ const char *fact_state_name(enum fact_state state)
 }
 
 static const char *const deed_names[DEED_KINDS] = {
-	"home-asked",	    "home-silent",  "home-restarting", "home-cut-off", "home-drained",
-	"home-maintenance", "copy-missing", "copy-moved",      "copy-local",   "copy-surplus",
-	"copy-asked",	    "copy-added",   "copy-removed",    "copy-full"};
+	"home-asked",	    "home-silent",    "home-restarting", "home-cut-off", "home-drained",
+	"home-maintenance", "home-lacks-key", "copy-missing",	 "copy-moved",	 "copy-local",
+	"copy-surplus",	    "copy-asked",     "copy-added",	 "copy-removed", "copy-full"};
 
 static struct js *deed_value(const struct fact_deed *d)
 {
@@ -118,8 +131,11 @@ char *fact_volume_value(const struct fact_volume *v)
 	if (!uuid_is_nil(&v->leaving_id))
 		js_set_uuid(o, "leaving", &v->leaving_id);
 	/* Release 0.1.0 neither serves nor changes a volume whose state it does not know (V16). */
-	js_set_text(o, "state",
-		    v->is_incomplete && v->state == FACT_LIVE ? "incomplete" : fact_state_name(v->state));
+	char state[32];
+	snprintf(state, sizeof(state), "%s%s", volume_key_is_set(&v->key) ? ENCRYPTED_PREFIX : "",
+		 v->is_incomplete && v->state == FACT_LIVE ? "incomplete" : fact_state_name(v->state));
+	js_set_text(o, "state", state);
+	key_record_encode(o, &v->key);
 	js_set_u64(o, "created_wall_ns", v->created_wall_ns);
 	if (engine_limits_any(&v->limits))
 		js_set(o, "limits", limits_show(&v->limits));
@@ -174,6 +190,9 @@ char *fact_local_value(const struct fact_local *local)
 	js_set_u64(o, "size_bytes", local->size_bytes);
 	js_set_u64(o, "block_size_bytes", local->lba_bytes);
 	js_set_u64(o, "created_wall_ns", local->created_wall_ns);
+	char id[MASTER_KEY_ID_TEXT_SIZE];
+	if (local->master_key_id)
+		js_set_text(o, "master_key", master_key_id_format(local->master_key_id, id));
 	return record_end(o);
 }
 
@@ -290,6 +309,8 @@ int fact_node_decode(const struct js *o, struct fact_node *n)
 	n->is_restarting = js_true(js_get(o, "is_restarting"));
 	n->volumes_max = limit_member(o, "volumes_max");
 	n->replicas_max = limit_member(o, "replicas_max");
+	for (uint32_t i = 0; i < KEYRING_KEYS_MAX && (i == 0 || n->master_key_ids[i - 1]); i++)
+		n->master_key_ids[i] = master_key_id_parse(js_text(js_at(js_get(o, "master_keys"), i)));
 	for (size_t i = 0; i < js_length(addresses) && n->address_count < FACT_ADDRESSES_MAX; i++) {
 		const char *text = js_text(js_at(addresses, i));
 		if (!text || strlen(text) >= FACT_TEXT_MAX)
@@ -307,6 +328,7 @@ int fact_local_decode(const struct js *o, struct fact_local *local)
 	    !js_u64(js_get(o, "created_wall_ns"), &local->created_wall_ns))
 		return OXE_CORRUPT;
 	local->lba_bytes = (uint32_t)lba_bytes;
+	local->master_key_id = master_key_id_parse(js_text(js_get(o, "master_key")));
 	return name_member(o, local->name);
 }
 
@@ -349,9 +371,8 @@ int fact_pool_decode(const struct js *o, struct fact_pool *p)
 	return 0;
 }
 
-static int state_member(const struct js *o, enum fact_state *out)
+static int state_parse(const char *text, enum fact_state *out)
 {
-	const char *text = js_text(js_get(o, "state"));
 	for (unsigned i = 0; text && i < ARRAY_COUNT(state_names); i++) {
 		if (strcmp(text, state_names[i]) == 0) {
 			*out = (enum fact_state)i;
@@ -438,12 +459,16 @@ int fact_volume_decode(const struct js *o, struct fact_volume *v)
 		err = uuid_member(o, "home", &v->home_id);
 	if (!err && js_get(o, "leaving"))
 		err = uuid_member(o, "leaving", &v->leaving_id);
+	if (!err)
+		err = key_record_decode(o, &v->key);
 	const char *state = js_text(js_get(o, "state"));
+	if (state && volume_key_is_set(&v->key))
+		state = fact_key_after(state, ENCRYPTED_PREFIX);
 	v->is_incomplete = state && strcmp(state, "incomplete") == 0;
 	if (v->is_incomplete)
 		v->state = FACT_LIVE;
 	else if (!err)
-		err = state_member(o, &v->state);
+		err = state_parse(state, &v->state);
 	if (!err)
 		err = wish_decode(o, v);
 	if (!err)

@@ -5,6 +5,7 @@ record_sources = files(
   'facts_key.c',
   'facts_value.c',
   'group_record.c',
+  'key_record.c',
   'labels.c',
   'lease.c',
   'limits.c',

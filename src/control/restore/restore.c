@@ -212,7 +212,7 @@ static int empty_volume_open(struct restores *r, const struct restore_volume *vo
 	if (!err)
 		err = node_volume_delete(r->node, spec.name, why);
 	if (!err || err == OXE_NOENT)
-		err = volume->create(volume->ctx, &spec, why);
+		err = volume->create(volume->ctx, &spec, volume->master_key, why);
 	if (err == OXE_EXISTS) { /* an earlier attempt's creation may have been stored only now */
 		char id[UUID_TEXT_LEN + 1];
 		struct node_why ignored;
@@ -265,6 +265,9 @@ static int volume_create_marked(struct restores *r, const struct restore_request
 	char size[SIZE_TEXT_MAX];
 	sized.spec.size_bytes = u64_or(volume->spec.size_bytes, source->info.size_bytes);
 	sized.spec.lba_bytes = source->info.block_bytes;
+	if (!backup_option_get(&source->info, "master_key", sized.master_key, sizeof(sized.master_key)) ||
+	    pool_name_check(sized.master_key))
+		sized.master_key[0] = '\0';
 	if (sized.spec.size_bytes < source->info.size_bytes)
 		return why_set(why, OXE_INVAL,
 			       "the volume must be at least as large as the backup, which is %s",

@@ -46,7 +46,9 @@ struct restore_request {
 struct restore_volume {
 	struct volume_spec spec; /* size_bytes 0: the backup's. lba_bytes is always the backup's */
 	/* Creates an empty volume whose primary is this node, wherever the user wants it. Repeating it is harmless. */
-	int (*create)(void *ctx, const struct volume_spec *spec, struct node_why *why);
+	int (*create)(void *ctx, const struct volume_spec *spec, const char *master_key,
+		      struct node_why *why);
+	char master_key[POOL_NAME_MAX + 1]; /* that the backup's volume had; "": it was not encrypted */
 	void *ctx;
 };
 

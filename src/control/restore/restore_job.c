@@ -24,6 +24,8 @@ int restore_target_failed(struct job_run *run, int err, const struct objects_why
 
 int restore_volume_failed(const struct volume_io *io, int err, struct node_why *why)
 {
+	if (err == OXE_NOKEY)
+		return why_failed(why, err, "cannot use volume \"%s\"", io->name);
 	if (job_error_is_temporary(err))
 		return why_set(why, OXE_NOTREADY,
 			       "volume \"%s\" was interrupted by a change of its primary or its pool",

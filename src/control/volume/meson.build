@@ -4,6 +4,7 @@ subdir('mirrored')
 
 volume_deps = [volume_mirrored_dep]
 volume_sources = files(
+  'master_keys.c',
   'node_job.c',
   'node_limits.c',
   'node_snapshot.c',

@@ -2,17 +2,21 @@
 #include "control/volume/volume_io.h"
 
 #include "control/context/node_impl.h"
+#include "data/export/engine_encryption.h"
 
 /* The volume for the length of one call: its engine, or its pool and a handle. */
 struct entered {
 	struct mirrored *keeper;
 	struct mirror *mirror;
+	uint64_t history; /* of that */
 	struct node_pool *pool;
 	struct vol *vol;
+	struct volume_cipher *cipher; /* only for reads and writes */
 };
 
 static int leave(struct entered *e, int err)
 {
+	volume_cipher_put(e->cipher);
 	if (e->vol)
 		vol_close(e->vol);
 	return e->keeper ? mirrored_engine_leave(e->keeper, err) : pool_leave(e->pool, err);
@@ -33,7 +37,7 @@ static int enter(const struct volume_io *io, const struct uuid *snapshot_id, str
 		if (!v || !v->mirror || mirror_history(v->mirror) != io->history)
 			return OXE_FENCED;
 		v->users++;
-		*e = (struct entered){.keeper = v, .mirror = v->mirror};
+		*e = (struct entered){.keeper = v, .mirror = v->mirror, .history = io->history};
 		return 0;
 	}
 	e->pool = pool_by_id(io->node, &io->pool_id);
@@ -239,10 +243,14 @@ int volume_io_read(const struct volume_io *io, const struct uuid *snapshot_id, v
 	int err = enter(io, snapshot_id, &e);
 	if (err)
 		return err;
-	if (!e.mirror)
-		return leave(&e, vol_read(e.vol, data, offset_bytes, len_bytes));
-	return leave(&e, snapshot_id ? mirror_layer_read(e.mirror, snapshot_id, data, offset_bytes, len_bytes)
-				     : mirror_read(e.mirror, data, offset_bytes, len_bytes));
+	err = engines_cipher_get(io->node->options.engines, &io->id, &e.cipher);
+	if (!err)
+		err = !e.mirror	    ? vol_read(e.vol, data, offset_bytes, len_bytes)
+		      : snapshot_id ? mirror_layer_read(e.mirror, snapshot_id, data, offset_bytes, len_bytes)
+				    : mirror_read(e.mirror, data, offset_bytes, len_bytes);
+	if (!err && e.cipher)
+		volume_cipher_decrypt(e.cipher, data, offset_bytes, len_bytes);
+	return leave(&e, err);
 }
 
 int volume_io_extents(const struct volume_io *io, const struct uuid *snapshot_id, const struct uuid *since_id,
@@ -265,14 +273,27 @@ static int change_enter(const struct volume_io *io, struct entered *e)
 	return enter(io, NULL, e);
 }
 
+static int store(void *entered, const void *data, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	const struct entered *e = entered;
+	/* An encrypted write suspends before it gets here, and its engine may have ended meanwhile. */
+	if (e->keeper && (!e->keeper->mirror || mirror_history(e->keeper->mirror) != e->history))
+		return OXE_FENCED;
+	return e->mirror ? mirror_write(e->mirror, data, offset_bytes, len_bytes, 0)
+			 : vol_write(e->vol, data, offset_bytes, len_bytes, 0);
+}
+
 int volume_io_write(const struct volume_io *io, const void *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	struct entered e;
 	int err = change_enter(io, &e);
 	if (err)
 		return err;
-	return leave(&e, e.mirror ? mirror_write(e.mirror, data, offset_bytes, len_bytes, 0)
-				  : vol_write(e.vol, data, offset_bytes, len_bytes, 0));
+	err = engines_cipher_get(io->node->options.engines, &io->id, &e.cipher);
+	if (!err)
+		err = e.cipher ? volume_cipher_write(e.cipher, data, offset_bytes, len_bytes, store, &e)
+			       : store(&e, data, offset_bytes, len_bytes);
+	return leave(&e, err);
 }
 
 int volume_io_zero(const struct volume_io *io, uint64_t offset_bytes, uint64_t len_bytes)

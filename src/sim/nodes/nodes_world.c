@@ -189,6 +189,7 @@ void machine_start(struct machine *m)
 							  .volumes_changed = volumes_changed,
 							  .access_changed = access_changed,
 							  .copies_evict = copies_evict,
+							  .master_keys_load = w.options.master_keys_load,
 							  .meta_open = meta_start,
 							  .meta_close = meta_end}};
 	m->node = node_new(&options);

@@ -29,6 +29,8 @@ struct world_options { /* 0 means the product's default */
 	uint32_t machine_count;
 	uint64_t disk_bytes; /* [96 MiB] */
 	uint64_t fail_over_ns, replace_ns;
+	/* As in struct node_platform; `ctx` is the machine. */
+	void (*master_keys_load)(void *ctx, bool is_urgent, struct keyring *out, char *words);
 };
 
 struct machine {

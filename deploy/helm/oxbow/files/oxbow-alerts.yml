@@ -157,6 +157,24 @@ groups:
           action: "'oxbow volume why {{ $labels.volume }}' on any node shows the cause and what to do."
           runbook: "troubleshooting.md#oxbowvolumeunavailable"
 
+      - alert: OxbowMasterKeyMissing
+        expr: max by (volume, node) (oxbow_volume_master_key_missing) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.node }} lacks the master key of the encrypted volume {{ $labels.volume }}"
+          action: "'oxbow key list' shows the key's id and which nodes have it. Give it to this node."
+          runbook: "troubleshooting.md#oxbowmasterkeymissing"
+
+      - alert: OxbowMasterKeyUnreadable
+        expr: oxbow_master_key_load_failed == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot read its master keys, and may lack them after a restart"
+          action: "'oxbow key list' on that node shows the error."
+          runbook: "troubleshooting.md#oxbowmasterkeyunreadable"
+
       - alert: OxbowVolumeFaulted
         expr: max by (volume) (oxbow_volume_health{health="faulted"}) == 1
         labels: {severity: critical}

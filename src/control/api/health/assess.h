@@ -15,6 +15,8 @@
 struct js *volume_brief(struct api *api, const struct node_volume *v);
 /* A replicated volume as another node that serves it describes it; NULL: this node is its primary, or none has said. The survey's. */
 struct js *volume_by_primary(const struct survey *s, const struct js *volume);
+/* The id of the master key that the node which should serve it lacks; else NULL. */
+const char *volume_missing_key(const struct survey *s, const struct js *volume);
 /* Only the health, and the name of the node that serves it. */
 enum health volume_health(const struct survey *s, const struct js *volume, char node[NODE_NAME_SIZE]);
 /* Adds "health", "status", "node" and "node_id" to the volume. */

@@ -4,6 +4,7 @@
 #include "control/manager/manager_forecast.h"
 #include "control/record/pool_ref.h"
 #include "control/restore/restore.h"
+#include "control/volume/master_keys.h"
 
 #include <ctype.h>
 #include <stdio.h>
@@ -35,6 +36,8 @@ struct js *volume_brief(struct api *api, const struct node_volume *v)
 {
 	char text[UUID_TEXT_LEN + 1];
 	uint64_t waited_ms = node_waited_ns(api->node, &v->info.id) / NS_PER_MS;
+	if ((!v->is_mirrored || v->mirror.is_here) && node_volume_lacks_key(api->node, v))
+		return show_volume_bare(api, v);
 	if (v->is_mirrored && v->mirror.is_here && (!is_whole(v) || waited_ms >= HEALTH_WAIT_MS))
 		return show_volume_bare(api, v);
 	struct js *o = js_object(), *restore = restore_show(api->restores, &v->info.id, v->info.name);
@@ -324,6 +327,7 @@ static void local_facts(const struct survey *s, const struct js *volume, struct 
 	const struct js *status = account ? js_get(account->volume, "status") : NULL;
 	r->disk_is_failing |= member_is(status, "reason", health_cause_name(WHY_DISK_FAILING));
 	v->facts.waited_ms = member_u64(account ? account->volume : volume, "waited_ms");
+	v->facts.is_open = member_u64(account ? account->volume : volume, "open_count") > 0;
 	restore_facts(s, volume, v);
 	bool is_slow =
 		v->facts.waited_ms >= HEALTH_WAIT_MS && v->facts.restore.waiting_ms < HEALTH_TARGET_WAIT_MS;
@@ -338,6 +342,16 @@ static void local_facts(const struct survey *s, const struct js *volume, struct 
 		r->pool_is_open = false;
 }
 
+const char *volume_missing_key(const struct survey *s, const struct js *volume)
+{
+	const struct uuid id = member_uuid(volume, "id");
+	const struct account *local = js_is_object(js_get(volume, "mirror")) ? NULL : survey_account(s, &id);
+	const struct js *told = local ? local->volume : volume_by_primary(s, volume);
+	const struct js *encryption = js_get(told ? told : volume, "encryption");
+	return js_true(js_get(encryption, "is_key_missing")) ? member_text(encryption, "master_key_id")
+							     : NULL;
+}
+
 static struct subject *subject_new(const struct survey *s, const struct js *volume)
 {
 	struct subject *v = mem_zalloc(sizeof(*v));
@@ -348,6 +362,7 @@ static struct subject *subject_new(const struct survey *s, const struct js *volu
 	else
 		local_facts(s, volume, v);
 	const struct facts *facts = node_facts(s->api->node);
+	v->facts.missing_key = volume_missing_key(s, volume);
 	v->facts.keeps_restarting = facts && facts_keeps_restarting(facts, &v->primary_id);
 	v->facts.primary = node_call(s->api->node, &v->primary_id, v->primary);
 	if (v->facts.contact == CONTACT_UNREACHABLE)

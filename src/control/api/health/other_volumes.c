@@ -25,6 +25,7 @@ static struct js *volume_from_inventory(const struct survey *s, const struct fac
 	v->info = (struct volume_info){.id = entry->volume_id,
 				       .size_bytes = entry->size_bytes,
 				       .lba_bytes = entry->lba_bytes,
+				       .key.master_id = entry->master_key_id,
 				       .created_wall_ns = entry->created_wall_ns,
 				       .is_damaged = pool->is_damaged};
 	v->pool_id = pool->id;

@@ -32,6 +32,8 @@
 	X(METASTORE_OPENS, "oxbow_metastore_opens_total", COUNTER, "Times the metastore was opened.") \
 	X(METASTORE_REVISION, "oxbow_metastore_revision", GAUGE, "Latest known metastore revision; it increases with every change.") \
 	X(METASTORE_FAULT, "oxbow_metastore_fault", GAUGE, "Always 1; present while the metastore is unusable, labelled with the reason.") \
+	X(VOLUME_KEY_MISSING, "oxbow_volume_master_key_missing", GAUGE, "1 if the node that should serve an encrypted volume lacks its master key; otherwise absent.") \
+	X(MASTER_KEY_LOAD_FAILED, "oxbow_master_key_load_failed", GAUGE, "1 if a source of master keys cannot be read; the keys that it gave before stay in use.") \
 	X(CERTIFICATE_EXPIRY, "oxbow_certificate_expiry_time_seconds", GAUGE, "When a certificate in use expires, in seconds since 1970.") \
 	X(CERTIFICATE_RELOAD_FAILED, "oxbow_certificate_reload_failed", GAUGE, "1 if changed TLS files are unusable, so that the old certificate is still in use.") \
 	X(MANAGER_LEADS, "oxbow_manager_leads", GAUGE, "1 if this node's manager is the leader.") \

@@ -2,6 +2,7 @@
 #include "control/api/health/assess.h"
 #include "control/api/metrics/metrics.h"
 #include "control/health/health_mutants.h"
+#include "control/volume/master_keys.h"
 
 #include <stdio.h>
 
@@ -22,6 +23,9 @@ static void volume_add(void *ctx, struct js *volume)
 	snprintf(name, sizeof(name), "%s%s%s", pool, *pool ? "/" : "", member_text(volume, "name"));
 	metric_add(c->m, METRIC_VOLUME_HEALTH,
 		   LABELS(c->m, {"volume", name}, {"node", node}, {"health", health}), 1);
+	if (volume_missing_key(c->s, volume))
+		metric_add(c->m, METRIC_VOLUME_KEY_MISSING, LABELS(c->m, {"volume", name}, {"node", node}),
+			   1);
 }
 
 static bool node_add(void *ctx, const struct node_info *info)
@@ -52,6 +56,7 @@ void metrics_collect_health(struct api *api, struct metrics *m)
 	}
 	node_walk(api->node, node_add, &c);
 	all_volumes_walk(&s, volume_add, &c);
+	metric_add(m, METRIC_MASTER_KEY_LOAD_FAILED, NO_LABELS, *master_keys_error(api->node) != '\0');
 	js_free(pools);
 	survey_free(&s);
 }

@@ -2,6 +2,7 @@
 #include "control/volume/common/volume_ops.h"
 
 #include "control/context/node_impl.h"
+#include "data/export/engine_encryption.h"
 #include "data/export/engine_incomplete.h"
 
 int volume_complete_check(struct node *n, const struct uuid *volume_id, const char *name, const char *action,
@@ -33,6 +34,11 @@ int volume_complete_check(struct node *n, const struct uuid *volume_id, const ch
 
 int volume_attach_check(struct node *n, const struct uuid *volume_id, const char *name, struct node_why *why)
 {
+	struct volume_cipher *cipher;
+	int err = engines_cipher_get(n->options.engines, volume_id, &cipher);
+	volume_cipher_put(cipher);
+	if (err == OXE_NOKEY)
+		return why_failed(why, err, "cannot attach volume \"%s\"", name);
 	struct incomplete marker;
 	if (!engines_incomplete_get(n->options.engines, volume_id, &marker) ||
 	    incomplete_is_instant(marker.kind))

@@ -11,6 +11,7 @@
  *     mirrored_place.c      the same, as the manager has placed them
  *     mirrored_space.c      how full its pools are, and how much it holds
  *     mirrored_wish.c       what is wanted of its copies
+ *     mirrored_key.c        the data key of an encrypted one
  *     mirrored_notes.c      notes, for whoever serves
  *     mirrored_snapshot.c   snapshots, extents, ids
  *     mirrored_erase.c      the record of a deleted one, for its keeper (node_mirror.c)
@@ -85,6 +86,13 @@ struct mirrored_errand {
 	struct uuid pool_id;
 };
 
+/* The data key that an engine was started with, and of which volume: an id can be used again. */
+struct mirrored_key {
+	struct volume_key key;
+	uint64_t created_wall_ns;
+	bool needs_new_engine; /* the engine has another key, and was stopped before it served */
+};
+
 /* A mirrored volume whose home is this node, or was a moment ago. */
 struct mirrored {
 	struct list link;
@@ -117,6 +125,7 @@ struct mirrored {
 	bool are_notes_kept;
 	uint64_t usage_retry_ns;     /* its usage is not recorded before */
 	struct engine_limits limits; /* that its engine has */
+	struct mirrored_key key;
 	struct mirrored_errand errand;
 	bool is_on_errand;
 	int errand_err; /* of the last one */
@@ -321,6 +330,18 @@ bool mirrored_usage_record(struct mirrored *v, const struct fact_volume *f, cons
 
 size_t mirrored_pools_list(void *node, struct uuid **out);
 bool mirrored_is_own_keepsake(void *node, const struct keepsake *kept);
+
+/* ---- mirrored_key.c. The steps need v->lock, and only they suspend ---------------------------------------------------- */
+
+/* No engine can start here. The step returns 0 if it has changed the record; OXE_NOKEY if it can do nothing. */
+bool mirrored_key_is_missing(const struct node *n, const struct fact_volume *f);
+OX_CHECKED int mirrored_key_seek(struct mirrored *v, const struct fact_volume *f);
+/* With an engine. */
+bool mirrored_key_is_recorded(const struct mirrored *v, const struct fact_volume *f);
+bool mirrored_key_step_is_due(const struct mirrored *v, const struct fact_volume *f);
+OX_CHECKED int mirrored_key_step(struct mirrored *v, const struct fact_volume *f);
+/* For struct mirror_options. */
+bool mirrored_accepts_keepsake(void *node, const struct keepsake *kept);
 
 /* ---- mirrored_cut_off.c ---------------------------------------------------------------------------------------------- */
 

@@ -101,6 +101,7 @@ static struct fact_volume record_of(struct node *n, const struct found *from, co
 				.size_bytes = from->volume.size_bytes,
 				.lba_bytes = from->volume.lba_bytes,
 				.state = FACT_ADOPTING,
+				.key = from->volume.key,
 				.created_wall_ns = from->volume.created_wall_ns,
 				.wish = *wish,
 				.placed = {from->p->id},
@@ -122,6 +123,8 @@ static int record_write(struct node *n, const struct found *from, const struct v
 		return OXE_BUSY;
 	}
 	const struct fact_volume f = record_of(n, from, wish);
+	if (mirrored_key_is_missing(n, &f))
+		return why_failed(why, OXE_NOKEY, "cannot replicate \"%s\"", f.name);
 	struct view *view = mem_zalloc(sizeof(*view));
 	*view = (struct view){.volume_id = f.id, .epoch = 1, .replica_count = 1};
 	view->replicas[0] = (struct view_replica){.pool_id = from->p->id, .role = VIEW_MEMBER};

@@ -8,6 +8,7 @@
 #include "base/log.h"
 #include "base/size.h"
 #include "control/context/node_impl.h"
+#include "control/record/key_record.h"
 #include "control/record/node_bounds.h"
 #include "data/mirror/incomplete.h"
 
@@ -256,6 +257,11 @@ int node_volume_move(struct node *n, const char *ref, const char *node_ref, stru
 				       .id = home,
 				       .from_id = f->home_id};
 	bool is_another = !err && !uuid_equal(&home, &f->home_id);
+	if (is_another && fact_node_lacks_key(facts_node(&n->meta->facts, &home), &f->key)) {
+		why_set(why, OXE_NOKEY, "node %s lacks the master key of volume \"%s\"", node_ref, f->name);
+		why_hint(why, "'oxbow key list' shows which nodes have it");
+		return OXE_NOKEY;
+	}
 	if (is_another)
 		err = home_check(n, &home, node_ref, why);
 	if (is_another && !err)

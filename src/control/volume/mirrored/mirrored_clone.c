@@ -93,6 +93,7 @@ static int clone_anew(struct node *n, struct mirrored *origin, const struct repl
 				.size_bytes = spec->size_bytes ? spec->size_bytes : layer->size_bytes,
 				.lba_bytes = s.lba_bytes,
 				.state = FACT_CREATING,
+				.key = origin->key.key,
 				.created_wall_ns = rt_wall_ns(n->options.rt),
 				.origin_volume_id = origin->id,
 				.origin_layer_id = layer->id,

@@ -113,6 +113,7 @@ static int create_anew(struct node *n, const char *pools, const struct volume_wi
 				.size_bytes = spec->size_bytes,
 				.lba_bytes = spec->lba_bytes,
 				.state = FACT_CREATING,
+				.key = spec->key,
 				.created_wall_ns = rt_wall_ns(n->options.rt)};
 	struct view *view = mem_zalloc(sizeof(*view));
 	*view = (struct view){.volume_id = spec->id, .epoch = 1};
@@ -147,7 +148,8 @@ static int create_anew(struct node *n, const char *pools, const struct volume_wi
 static int same_check(const struct fact_volume *f, const struct volume_spec *spec, struct node_why *why)
 {
 	if (strcmp(f->name, spec->name) == 0 && f->size_bytes == spec->size_bytes &&
-	    f->lba_bytes == spec->lba_bytes && f->state != FACT_DELETING)
+	    f->lba_bytes == spec->lba_bytes && volume_key_is_set(&f->key) == volume_key_is_set(&spec->key) &&
+	    f->state != FACT_DELETING)
 		return 0;
 	return why_set(why, OXE_EXISTS, "this id belongs to volume \"%s\" (%s)", f->name,
 		       size_format(f->size_bytes, (char[SIZE_TEXT_MAX]){0}));

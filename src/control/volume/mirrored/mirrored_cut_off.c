@@ -8,6 +8,7 @@
 
 #include "base/log.h"
 #include "control/context/node_impl.h"
+#include "control/record/key_record.h"
 #include "control/record/node_bounds.h"
 
 #define RETURN_NS (8 * NS_PER_S)
@@ -32,7 +33,7 @@ static const struct fact_node *successor_find(const struct mirrored *v, const st
 		if (!(s->cut_off_from >> i & 1) || !pool || !pool_is_served(n, pool))
 			continue;
 		const struct fact_node *node = facts_node(facts, &pool->node_id);
-		if (!node || facts_keeps_restarting(facts, &node->id) ||
+		if (!node || fact_node_lacks_key(node, &f->key) || facts_keeps_restarting(facts, &node->id) ||
 		    !bounds_volumes_left(facts, &node->id))
 			continue;
 		bool would_be_moved_back = (node->duty == DUTY_DRAINING || node->duty == DUTY_MAINTENANCE) &&

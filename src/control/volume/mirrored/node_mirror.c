@@ -8,6 +8,7 @@
  *                                        fenced                      stop it; after a pause start another
  *                                        under another name          rename it
  *                                        of another size             record that: the copies know, and a growth or revert was cut short
+ *                                        without its master key      look for it, or for a node that has it (mirrored_key.c)
  *                                        with other limits           set them
  *                                        copies elsewhere than placed  add or give up one (mirrored_place.c)
  *     the same, and the home before          no engine                   wait for that one to let go, for HAND_OVER_NS if it is alive
@@ -209,7 +210,7 @@ static void step_create(struct mirrored *v, const struct fact_volume *known)
 /* Copies keep what is on record, for the day on which that is lost (node_rebuild.c). */
 static void record_keep(struct mirrored *v, const struct fact_volume *f)
 {
-	if (v->kept_revision == f->revision)
+	if (v->kept_revision == f->revision || !mirrored_key_is_recorded(v, f))
 		return;
 	char *value = kept_record_encode(v->node, f);
 	mirror_keep(v->mirror, KEEPSAKE_NOTE, value, (uint32_t)strlen(value));
@@ -256,6 +257,7 @@ int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f, struct 
 					       .resyncs = &n->mirrors->resyncs,
 					       .pools_list = mirrored_pools_list,
 					       .is_own_keepsake = mirrored_is_own_keepsake,
+					       .accepts_keepsake = mirrored_accepts_keepsake,
 					       .origin_layer_id = f->origin_layer_id,
 					       .flatten = f->is_flat,
 					       .estimates_fills = true,
@@ -263,8 +265,9 @@ int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f, struct 
 					       .ping_timeout_ns = n->options.copy_timeout_ns,
 					       .fill_bytes_per_s = n->pools->background_bytes_per_s};
 	memcpy(v->name, f->name, sizeof(v->name));
+	v->key = (struct mirrored_key){.key = f->key, .created_wall_ns = f->created_wall_ns};
 	*out = (struct engine_mirror_options){
-		.name = v->name, .first_pool = f->first_pool, .notes = &v->notes};
+		.name = v->name, .first_pool = f->first_pool, .notes = &v->notes, .key = f->key};
 	return mirror_new(n->options.rt, &options, &out->mirror);
 }
 
@@ -298,6 +301,8 @@ static void step_start(struct mirrored *v, const struct fact_volume *f)
 	int err = mirrored_engine_new(v, f, &served);
 	if (!err)
 		err = engines_add_mirror(v->node->options.engines, &served);
+	if (!err && v->has_condition && strcmp(v->condition.reason, "MasterKeyMissing") == 0)
+		went_well(v);
 	if (mirrored_engine_keep(v, f, served.mirror, err) == 0)
 		return;
 	condition(v, "NotServed", "", "the volume cannot be served: %s", err_text(err));
@@ -318,6 +323,29 @@ static bool is_beyond_bound(struct mirrored *v)
 		  n->options.volumes_max);
 	retry_later(v);
 	return true;
+}
+
+static void step_key_seek(struct mirrored *v, const struct fact_volume *f)
+{
+	char id[MASTER_KEY_ID_TEXT_SIZE];
+	master_key_id_format(f->key.master_id, id);
+	int err = mirrored_key_seek(v, f);
+	if (err == OXE_NOKEY)
+		condition(v, "MasterKeyMissing", "give that key to its oxbowd; see 'oxbow key list'",
+			  "is unavailable: it is encrypted, and node %s lacks its master key, %s",
+			  v->node->name, id);
+	if (err)
+		retry_later(v);
+	else
+		mirrored_poke(v);
+}
+
+static void step_key(struct mirrored *v, const struct fact_volume *f)
+{
+	if (mirrored_key_step(v, f))
+		retry_later(v);
+	else
+		mirrored_poke(v);
 }
 
 static void step_adopt(struct mirrored *v, const struct fact_volume *f)
@@ -560,10 +588,14 @@ static bool step(struct mirrored *v)
 		step_create(v, f);
 	else if (f->state == FACT_ADOPTING)
 		step_adopt(v, f);
+	else if (!v->mirror && mirrored_key_is_missing(n, f))
+		step_key_seek(v, f);
 	else if (!v->mirror && (must_wait(v, f) || is_beyond_bound(v) || !mirrored_start_take(v)))
 		return true;
 	else if (!v->mirror)
 		step_start(v, f);
+	else if (mirrored_key_step_is_due(v, f))
+		step_key(v, f);
 	else if (!uuid_is_nil(&f->leaving_id))
 		(void)!let_go(v, &f->leaving_id); /* it did not, and is fenced */
 	else if (strcmp(v->name, f->name) != 0)
@@ -592,7 +624,8 @@ static uint64_t look_next_ns(const struct mirrored *v, uint64_t now_ns)
 	if (!is_at_rest(v))
 		return v->retry_ns > now_ns ? v->retry_ns : now_ns + LOOK_NS;
 	bool is_done = uuid_is_nil(&f->leaving_id) && has_limits(v, f) && has_size(v, f) &&
-		       v->are_notes_kept && mirrored_incomplete_is_recorded(v, f);
+		       v->are_notes_kept && mirrored_incomplete_is_recorded(v, f) &&
+		       mirrored_key_is_recorded(v, f);
 	if (!is_done || !uuid_is_nil(&f->full_pool_id) || v->usage_retry_ns > now_ns)
 		return now_ns + LOOK_NS;
 	return v->errand_retry_ns > now_ns ? v->errand_retry_ns : now_ns + LOOK_REST_NS;

@@ -1,0 +1,64 @@
+/* master_keys.c: `oxbow key`, and the options that encrypt a new volume. */
+#include "oxbow_verbs.h"
+
+#define ROTATE_WAIT_S 60u /* twice the time in which every node reads its keys again */
+#define CALL_WAIT_S   5u
+
+void body_set_encryption(struct cli *cli, struct js *body)
+{
+	if (cli->values[OPT_NO_ENCRYPT] && (cli->values[OPT_ENCRYPT] || cli->values[OPT_MASTER_KEY]))
+		fail(EXIT_USAGE, "", "--no-encrypt cannot be combined with --encrypt or --master-key");
+	if (cli->values[OPT_ENCRYPT] || cli->values[OPT_NO_ENCRYPT])
+		js_set_bool(body, "encrypted", cli->values[OPT_ENCRYPT] != NULL);
+	if (cli->values[OPT_MASTER_KEY])
+		js_set_text(body, "master_key", cli->values[OPT_MASTER_KEY]);
+}
+
+static void keys_table(const struct cli *cli, const struct answer *a)
+{
+	static const struct column columns[] = {
+		{"ID", "id", COLUMN_TEXT},	 {"NAME", "name", COLUMN_TEXT},
+		{"STATE", "state", COLUMN_TEXT}, {"VOLUMES", "volume_count", COLUMN_COUNT},
+		{"NODES", "nodes", COLUMN_LIST}, {"MISSING ON", "missing_on", COLUMN_LIST}};
+	if (*js_path_text(a->body, "error"))
+		show_warning(cli, "%s", js_path_text(a->body, "error"));
+	show_list(cli, a, "keys", columns, ARRAY_COUNT(columns));
+}
+
+int key_list(struct cli *cli)
+{
+	struct answer a = daemon_get(cli, "/v1/master-keys", "", "");
+	keys_table(cli, &a);
+	return answer_done(&a);
+}
+
+int key_rotate(struct cli *cli)
+{
+	const char *given = cli->values[OPT_ROTATE_WAIT];
+	uint64_t left_s = given ? duration_value(given, "--timeout", 86400, NS_PER_S) : ROTATE_WAIT_S;
+	struct answer a;
+	for (;;) {
+		uint64_t wait_s = u64_min(left_s, CALL_WAIT_S);
+		a = daemon_ask(cli, "POST",
+			       mem_printf("/v1/master-keys/rotate?wait=%llu", (unsigned long long)wait_s),
+			       NULL);
+		left_s -= wait_s;
+		if (!left_s || !js_path_u64(a.body, "pending_volume_count"))
+			break;
+		answer_free(&a);
+	}
+	keys_table(cli, &a);
+	const struct js *keys = js_get(a.body, "keys");
+	for (size_t i = 0; i < js_length(keys); i++) {
+		const struct js *key = js_at(keys, i);
+		uint64_t count = js_path_u64(key, "volume_count");
+		if (count && strcmp(js_path_text(key, "state"), "current") != 0)
+			fail(EXIT_FAILED,
+			     "keep that key. Give every running node both keys, and bring back the nodes of "
+			     "these volumes; the rotation then continues by itself",
+			     "master key %s is still used by %s%s", js_path_text(key, "id"),
+			     js_path_text(key, "volumes.0"), count > 1 ? " and other volumes" : "");
+	}
+	show_remark(cli, "Every encrypted volume uses a current key. Previous keys can be removed.");
+	return answer_done(&a);
+}

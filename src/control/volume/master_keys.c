@@ -1,0 +1,266 @@
+/* master_keys.c: see master_keys.h. */
+#include "control/volume/master_keys.h"
+
+#include "base/log.h"
+#include "control/context/node_impl.h"
+#include "data/export/engine_encryption.h"
+
+#include <stdio.h>
+
+#define POLL_NS	      (2 * NS_PER_S)
+#define START_WAIT_NS (2 * NS_PER_S) /* a slow source must not keep other volumes from being served */
+
+struct node_keys {
+	struct fmutex lock;
+	struct waitq changed;
+	bool was_loaded;
+	char error[NODE_WORDS_SIZE];
+};
+
+const struct keyring *master_keys(const struct node *n)
+{
+	return engines_keyring(n->options.engines);
+}
+
+const char *master_keys_error(const struct node *n)
+{
+	return n->keys->error;
+}
+
+/* ---- rotation ---- */
+
+struct outdated {
+	const struct keyring *ring;
+	struct id_list volumes;
+};
+
+static bool outdated_add(void *ctx, const struct volume_info *v)
+{
+	struct outdated *o = ctx;
+	if (keyring_successor(o->ring, v->key.master_id))
+		id_push(&o->volumes, &v->id);
+	return true;
+}
+
+/* Replicas too: one that was a local volume still has the key from then, which the old master key must no longer open. */
+static void pool_rotate(struct node *n, struct pool *pool)
+{
+	struct outdated o = {.ring = master_keys(n)};
+	char id[MASTER_KEY_ID_TEXT_SIZE];
+	volume_walk_any(pool, outdated_add, &o);
+	for (size_t i = 0; i < o.volumes.count; i++) {
+		struct volume_info v;
+		if (volume_get_any(pool, &o.volumes.ids[i], &v))
+			continue;
+		struct volume_key key = v.key;
+		const struct master_key *next = keyring_successor(o.ring, key.master_id);
+		if (!next || keyring_rewrap(o.ring, next, &key) ||
+		    volume_key_replace(pool, &v.id, &v.key, &key))
+			continue;
+		LOG_INFO("volume.key_stored", "the volume's data key was stored under this master key",
+			 F_UUID("volume", &v.id), F_STR("volume_name", v.name),
+			 F_STR("master_key_id", master_key_id_format(key.master_id, id)));
+	}
+	if (o.volumes.count)
+		node_register_kick(n);
+	free(o.volumes.ids);
+}
+
+static void rotate(struct node *n)
+{
+	const struct keyring *ring = master_keys(n);
+	struct id_list pools = {0};
+	struct node_pool *p;
+	struct mirrored *v;
+	struct node_why why;
+	bool has_old_key = false;
+	for (uint32_t i = 0; i < ring->count; i++)
+		has_old_key |= keyring_successor(ring, ring->keys[i].id) != NULL;
+	if (!has_old_key)
+		return;
+	list_for_each (v, &n->mirrors->list, link)
+		if (v->mirror && keyring_successor(ring, v->key.key.master_id))
+			mirrored_poke(v);
+	list_for_each (p, &n->pools->list, link)
+		id_push(&pools, &p->id);
+	for (size_t i = 0; i < pools.count; i++) {
+		p = pool_by_id(n, &pools.ids[i]);
+		if (!p || pool_enter(p, &why))
+			continue;
+		pool_rotate(n, p->pool);
+		pool_leave(p, 0);
+	}
+	free(pools.ids);
+}
+
+/* ---- loading ---- */
+
+static void keys_take(struct node *n, const struct keyring *ring)
+{
+	char id[MASTER_KEY_ID_TEXT_SIZE];
+	struct mirrored *v;
+	for (const struct master_key *k = ring->keys; k < ring->keys + ring->count; k++)
+		if (!keyring_find(master_keys(n), k->id))
+			LOG_INFO("master_key.loaded", "a master key was loaded", F_STR("name", k->name),
+				 F_STR("master_key_id", master_key_id_format(k->id, id)));
+	const struct keyring *old = master_keys(n);
+	for (const struct master_key *k = old->keys; k < old->keys + old->count; k++)
+		if (!keyring_find(ring, k->id))
+			LOG_INFO("master_key.removed", "a master key was removed", F_STR("name", k->name),
+				 F_STR("master_key_id", master_key_id_format(k->id, id)));
+	engines_keyring_set(n->options.engines, ring);
+	list_for_each (v, &n->mirrors->list, link) {
+		if (v->mirror)
+			continue;
+		v->retry_ns = 0;
+		mirrored_poke(v);
+	}
+	node_register_kick(n);
+	node_volumes_changed(n);
+}
+
+static void load(struct node *n, bool is_urgent)
+{
+	const struct node_platform *platform = &n->options.platform;
+	struct node_keys *keys = n->keys;
+	struct keyring *ring = mem_zalloc(sizeof(*ring));
+	char error[NODE_WORDS_SIZE] = "";
+	fmutex_lock(&keys->lock);
+	platform->master_keys_load(platform->ctx, is_urgent, ring, error);
+	if (*error && strcmp(error, keys->error) != 0)
+		LOG_ERROR("master_key.unreadable", error);
+	memcpy(keys->error, error, sizeof(error));
+	const struct keyring *old = master_keys(n);
+	bool has_changed = ring->count != old->count;
+	for (uint32_t i = 0; i < ring->count && !has_changed; i++)
+		has_changed = ring->keys[i].id != old->keys[i].id ||
+			      strcmp(ring->keys[i].name, old->keys[i].name) != 0;
+	if (has_changed)
+		keys_take(n, ring);
+	explicit_bzero(ring, sizeof(*ring));
+	free(ring);
+	fmutex_unlock(&keys->lock);
+}
+
+void master_keys_reload(struct node *n)
+{
+	if (!n->options.platform.master_keys_load)
+		return;
+	load(n, true);
+	rotate(n);
+}
+
+static void poll_main(void *arg)
+{
+	struct node *n = arg;
+	while (!node_is_stopping(n)) {
+		load(n, false);
+		n->keys->was_loaded = true;
+		waitq_wake_all(&n->keys->changed);
+		rotate(n);
+		if (!node_is_stopping(n))
+			waitq_wait_until(&n->keys->changed, rt_now_ns(n->options.rt) + POLL_NS);
+	}
+	group_done(&n->keepers);
+}
+
+void master_keys_init(struct node *n)
+{
+	n->keys = mem_zalloc(sizeof(*n->keys));
+	fmutex_init(&n->keys->lock);
+	waitq_init(&n->keys->changed);
+}
+
+void master_keys_start(struct node *n)
+{
+	uint64_t deadline_ns = rt_now_ns(n->options.rt) + START_WAIT_NS;
+	if (!n->options.platform.master_keys_load)
+		return;
+	group_add(&n->keepers, 1);
+	fiber_spawn_big(n->options.rt, "master-keys", poll_main, n);
+	while (!n->keys->was_loaded && waitq_wait_until(&n->keys->changed, deadline_ns))
+		continue;
+}
+
+void master_keys_stop(struct node *n)
+{
+	waitq_wake_all(&n->keys->changed);
+}
+
+void master_keys_free(struct node *n)
+{
+	free(n->keys);
+}
+
+/* ---- volumes ---- */
+
+int master_keys_data_key_create(struct node *n, const char *name, struct volume_key *out,
+				struct node_why *why)
+{
+	bool is_default = !*name || strcmp(name, MASTER_KEY_DEFAULT_NAME) == 0;
+	name = is_default ? MASTER_KEY_DEFAULT_NAME : name;
+	if (!keyring_current(master_keys(n), name) && n->options.platform.master_keys_load)
+		load(n, true);
+	const struct master_key *master = keyring_current(master_keys(n), name);
+	if (master) {
+		*out = volume_key_generate(n->options.rt, master);
+		return 0;
+	}
+	why_set(why, OXE_NOKEY, "cannot encrypt the volume: node %s has no master key named \"%s\"%s%s",
+		n->name, name, *n->keys->error ? ": " : "", n->keys->error);
+	if (is_default)
+		why_hint(why, "start oxbowd with --master-key-file FILE; 'oxbow key list' shows the keys");
+	else
+		why_hint(why, "it needs a Secret of that name in Oxbow's namespace, with the label "
+			      "oxbow.storage/master-key, and oxbowd --master-key-secrets (Helm: "
+			      "encryption.enabled)");
+	return OXE_NOKEY;
+}
+
+bool node_volume_lacks_key(const struct node *n, const struct node_volume *v)
+{
+	const struct facts *facts = &n->meta->facts;
+	if (!volume_key_is_set(&v->info.key))
+		return false;
+	const struct node_pool *own = v->is_mirrored ? NULL : pool_by_id(n, &v->pool_id);
+	if (v->is_mirrored ? v->mirror.is_here : own && pool_is_open(own))
+		return !keyring_can_unwrap(master_keys(n), &v->info.key);
+	const struct fact_pool *pool = v->is_mirrored ? NULL : facts_pool(facts, &v->pool_id);
+	return fact_node_lacks_key(facts_node(facts, pool ? &pool->node_id : &v->mirror.home_id),
+				   &v->info.key);
+}
+
+struct use_walk {
+	const struct facts *facts;
+	void (*fn)(void *ctx, uint64_t master_id, const char *volume);
+	void *ctx;
+};
+
+static bool local_use_pass(void *ctx, const struct volume_info *v)
+{
+	const struct use_walk *w = ctx;
+	if (volume_key_is_set(&v->key) && !facts_volume(w->facts, &v->id))
+		w->fn(w->ctx, v->key.master_id, v->name);
+	return true;
+}
+
+void master_keys_use_walk(const struct node *n, void (*fn)(void *ctx, uint64_t master_id, const char *volume),
+			  void *ctx)
+{
+	struct use_walk w = {&n->meta->facts, fn, ctx};
+	const struct fact_volume *f;
+	const struct fact_local *local;
+	const struct node_pool *p;
+	list_for_each (f, &w.facts->volumes, link)
+		if (volume_key_is_set(&f->key) && f->state != FACT_DELETING)
+			fn(ctx, f->key.master_id, f->name);
+	list_for_each (p, &n->pools->list, link)
+		if (pool_is_open(p))
+			volume_walk(p->pool, local_use_pass, &w);
+	list_for_each (local, &w.facts->locals, link) {
+		p = pool_by_id(n, &local->pool_id);
+		if (local->master_key_id && !(p && pool_is_open(p)) &&
+		    !facts_volume(w.facts, &local->volume_id))
+			fn(ctx, local->master_key_id, local->name);
+	}
+}

@@ -1,0 +1,35 @@
+/*
+ * master_keys.h: this node's master keys: it reads them again every few seconds, makes data keys, and rotates those of its local volumes.
+ *
+ * Rotation follows from the keys alone. A data key under a master key that has a successor (keyring.h) is wrapped again, by one atomic change
+ * for each volume. So a crash or a restored metastore only leaves work for the next pass. Primaries do the same for replicated volumes.
+ */
+#ifndef OXBOW_CONTROL_VOLUME_MASTER_KEYS_H
+#define OXBOW_CONTROL_VOLUME_MASTER_KEYS_H
+
+#include "control/record/key_record.h"
+#include "control/volume/volume.h"
+
+/* The start waits a moment for the first keys. The stop follows node_meta_stop, and does not suspend. */
+void master_keys_init(struct node *n);
+void master_keys_start(struct node *n);
+void master_keys_stop(struct node *n);
+void master_keys_free(struct node *n);
+
+/* Reads every source now, and rotates the local volumes. Suspends, and needs a big stack. */
+void master_keys_reload(struct node *n);
+/* Valid until the caller suspends. */
+const struct keyring *master_keys(const struct node *n);
+/* Why a source could not be read the last time; "" if all could. */
+const char *master_keys_error(const struct node *n);
+
+/* A data key for a new volume, under the current master key of that name ("": the default one). OXE_NOKEY. May reload. */
+OX_CHECKED int master_keys_data_key_create(struct node *n, const char *name, struct volume_key *out,
+					   struct node_why *why);
+/* The volume is encrypted, and its node or primary lacks the master key. Does not suspend. */
+bool node_volume_lacks_key(const struct node *n, const struct node_volume *v);
+/* The master key of each encrypted volume of the cluster. Does not suspend, nor may `fn`. */
+void master_keys_use_walk(const struct node *n, void (*fn)(void *ctx, uint64_t master_id, const char *volume),
+			  void *ctx);
+
+#endif

@@ -1,0 +1,197 @@
+/*
+ * mirrored_key.c: the keeper's steps for an encrypted volume's data key (V18).
+ *
+ * The wrapped key is in the volume's record, and so in every replica's copy of that. A restored metastore may have an outdated one. So no engine
+ * starts without a key that it can unwrap, and from then on the engine's key is the right one.
+ *
+ *     engine   facts                                                        to do
+ *     none     the record's key cannot be unwrapped, and a replica's can    record that one: the restore undid a rotation
+ *              nor can any replica's, and a live node has the master key    make that node the primary
+ *     runs     an in-sync replica is of a later volume with this id         record its key, or that it has none, and start again
+ *              the record has another key                                   record the engine's
+ *              the master key has a successor, which all live nodes have    wrap the data key with that
+ */
+#include "control/volume/mirrored/mirrored.h"
+
+#include "base/log.h"
+#include "control/context/node_impl.h"
+#include "control/record/document.h"
+#include "control/record/key_record.h"
+#include "control/record/node_bounds.h"
+#include "data/export/engine_encryption.h"
+
+static int kept_key_decode(const struct keepsake *kept, struct mirrored_key *out)
+{
+	struct js *record = js_load((const char *)kept->record, kept->record_bytes);
+	*out = (struct mirrored_key){.created_wall_ns = document_u64(record, "created_wall_ns")};
+	int err = record ? key_record_decode(record, &out->key) : OXE_CORRUPT;
+	js_free(record);
+	return err;
+}
+
+static int key_record(struct mirrored *v, const struct fact_volume *f, const struct mirrored_key *key)
+{
+	struct node_why why;
+	struct fact_volume next = *f;
+	next.key = key->key;
+	next.created_wall_ns = key->created_wall_ns;
+	return node_volume_record_swap(v->node, &next, &why);
+}
+
+/* ---- without an engine ---- */
+
+/* Opening a replica with epoch 0 changes nothing in it. */
+static bool replica_key_find(struct mirrored *v, const struct fact_volume *f, struct mirrored_key *out)
+{
+	struct node *n = v->node;
+	const struct fact_view *known = facts_view(&n->meta->facts, &v->id);
+	if (!known || !engines_keyring(n->options.engines)->count)
+		return false;
+	const struct fact_view view = *known; /* the table may change while we wait */
+	struct replica_state *state = mem_zalloc(sizeof(*state));
+	struct keepsake *kept = mem_alloc(sizeof(*kept));
+	bool is_found = false;
+	for (uint32_t i = 0; i < view.count && !is_found; i++) {
+		struct replica *r = way_new(&n->pools->ways, &view.pools[i], &v->id);
+		int err = r->ops->open(r, 0, &(struct uuid){0}, state);
+		r->ops->close(r);
+		if (err || keepsake_decode(state->keepsake, state->keepsake_bytes, kept) ||
+		    !uuid_equal(&kept->view.volume_id, &v->id) || kept_key_decode(kept, out))
+			continue;
+		is_found =
+			volume_key_is_set(&out->key)
+				? out->created_wall_ns >= f->created_wall_ns &&
+					  keyring_can_unwrap(engines_keyring(n->options.engines), &out->key)
+				: out->created_wall_ns > f->created_wall_ns;
+	}
+	free(kept);
+	free(state);
+	return is_found;
+}
+
+/* One with an in-sync replica is best, and then one that is not cordoned. NULL: there is none. */
+static const struct fact_node *key_holder_find(const struct node *n, const struct fact_volume *f)
+{
+	const struct facts *facts = &n->meta->facts;
+	const struct fact_view *view = facts_view(facts, &f->id);
+	const struct fact_node *node, *best = NULL;
+	unsigned best_rank = 0;
+	list_for_each (node, &facts->nodes, link) {
+		if (uuid_equal(&node->id, &n->id) || fact_node_lacks_key(node, &f->key) ||
+		    !node_is_alive(n, &node->id) || !bounds_volumes_left(facts, &node->id))
+			continue;
+		unsigned rank = 1 + (node->duty == DUTY_SERVES);
+		for (uint32_t i = 0; view && i < view->count; i++) {
+			const struct fact_pool *pool = facts_pool(facts, &view->pools[i]);
+			if (view->roles[i] == VIEW_MEMBER && pool && uuid_equal(&pool->node_id, &node->id))
+				rank |= 4;
+		}
+		if (rank > best_rank) {
+			best = node;
+			best_rank = rank;
+		}
+	}
+	return best;
+}
+
+int mirrored_key_seek(struct mirrored *v, const struct fact_volume *known)
+{
+	struct node *n = v->node;
+	struct fact_volume f = *known; /* the table may change while we wait */
+	struct mirrored_key kept;
+	struct node_why why;
+	if (replica_key_find(v, &f, &kept)) {
+		int err = key_record(v, &f, &kept);
+		if (!err)
+			LOG_WARN("volume.key_recovered",
+				 "the metastore had an outdated data key; it was taken from a replica",
+				 F_UUID("volume", &f.id), F_STR("volume_name", f.name));
+		return err;
+	}
+	/* If the master key is here, the wrapped key is damaged, and nodes would pass the volume round. */
+	const struct fact_node *holder = key_holder_find(n, &f);
+	if (!holder || keyring_find(engines_keyring(n->options.engines), f.key.master_id))
+		return OXE_NOKEY;
+	const struct fact_deed deed = {.wall_ns = rt_wall_ns(n->options.rt),
+				       .kind = DEED_HOME_LACKS_KEY,
+				       .id = holder->id,
+				       .from_id = n->id};
+	fact_deed_add(&f, &deed);
+	fact_home_set(&f, &deed.id);
+	int err = node_volume_record_swap(n, &f, &why);
+	if (!err)
+		LOG_WARN("volume.home_changed",
+			 "failover: the primary lacks the volume's master key, so a node that has it took "
+			 "over",
+			 F_UUID("volume", &f.id), F_STR("volume_name", f.name), F_UUID("node", &deed.id),
+			 F_UUID("from", &n->id));
+	return err;
+}
+
+bool mirrored_key_is_missing(const struct node *n, const struct fact_volume *f)
+{
+	return volume_key_is_set(&f->key) &&
+	       !keyring_can_unwrap(engines_keyring(n->options.engines), &f->key);
+}
+
+/* ---- with one ---- */
+
+bool mirrored_accepts_keepsake(void *node, const struct keepsake *kept)
+{
+	struct mirrored *v = mirrored_find(node, &kept->view.volume_id);
+	struct mirrored_key later;
+	if (!v || kept_key_decode(kept, &later) || later.created_wall_ns <= v->key.created_wall_ns ||
+	    volume_keys_equal(&later.key, &v->key.key))
+		return true;
+	v->key = later;
+	v->key.needs_new_engine = true;
+	mirrored_poke(v);
+	return false;
+}
+
+bool mirrored_key_is_recorded(const struct mirrored *v, const struct fact_volume *f)
+{
+	return !v->key.needs_new_engine && volume_keys_equal(&v->key.key, &f->key);
+}
+
+/* A live node that has only the old key could no longer take the volume over. One that is down reads its keys again when it starts. */
+static const struct master_key *rotation_target(const struct node *n, uint64_t master_id)
+{
+	const struct master_key *next = keyring_successor(engines_keyring(n->options.engines), master_id);
+	const struct fact_node *node;
+	if (!next)
+		return NULL;
+	list_for_each (node, &n->meta->facts.nodes, link)
+		if (fact_node_has_key(node, master_id) && !fact_node_has_key(node, next->id) &&
+		    node_is_alive(n, &node->id))
+			return NULL;
+	return next;
+}
+
+bool mirrored_key_step_is_due(const struct mirrored *v, const struct fact_volume *f)
+{
+	return !mirrored_key_is_recorded(v, f) || rotation_target(v->node, v->key.key.master_id);
+}
+
+int mirrored_key_step(struct mirrored *v, const struct fact_volume *f)
+{
+	struct node *n = v->node;
+	char id[MASTER_KEY_ID_TEXT_SIZE];
+	/* The volume was deleted and created again while this node was cut off. */
+	if (f->created_wall_ns > v->key.created_wall_ns)
+		return mirrored_engine_stop(v, true);
+	if (mirrored_key_is_recorded(v, f)) {
+		const struct master_key *next = rotation_target(n, v->key.key.master_id);
+		assert(next);
+		int err = keyring_rewrap(engines_keyring(n->options.engines), next, &v->key.key);
+		if (err)
+			return err;
+	}
+	int err = key_record(v, f, &v->key);
+	if (err)
+		return err;
+	LOG_INFO("volume.key_stored", "the volume's data key was stored under this master key",
+		 F_UUID("volume", &v->id), F_STR("volume_name", v->name),
+		 F_STR("master_key_id", master_key_id_format(v->key.key.master_id, id)));
+	return v->key.needs_new_engine ? mirrored_engine_stop(v, true) : 0;
+}

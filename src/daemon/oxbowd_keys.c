@@ -1,0 +1,269 @@
+/*
+ * oxbowd_keys.c: where master keys come from: files, a systemd credential, a command, Kubernetes Secrets.
+ *
+ * A source that cannot be read keeps the keys that it gave last, so an outage of a key service stops no volume.
+ */
+#include "daemon/oxbowd.h"
+
+#include "base/base64.h"
+#include "data/export/keyring.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
+#include <spawn.h>
+#include <stdio.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+
+#define CREDENTIAL_NAME "oxbow-master-key"
+#define SECRET_LABEL	"oxbow.storage%2Fmaster-key"
+#define COMMAND_MS	10000
+#define COMMAND_POLL_MS 10
+#define REMOTE_POLL_NS	(30 * NS_PER_S)
+#define REMOTE_RETRY_NS (4 * NS_PER_S)
+#define READ_MAX_BYTES	(KEYRING_TEXT_MAX_BYTES + 1)
+
+struct source {
+	/* Fills `ring`, or `error`. Suspends. */
+	void (*read)(struct source *s, struct keyring *ring);
+	const char *place; /* a path or a command */
+	bool is_remote;	   /* asking it costs somebody else work */
+	uint64_t due_ns;
+	struct keyring keys;
+	char error[NODE_WORDS_SIZE];
+};
+
+static struct {
+	struct rt *rt;
+	const struct kube_config *kube;
+	struct kube_client *client;
+	struct source sources[OPTION_LIST_MAX + 3];
+	size_t count;
+} all;
+
+/* ---- files and commands, on a worker thread ---- */
+
+struct reading {
+	const char *place;
+	char bytes[READ_MAX_BYTES];
+	size_t len_bytes;
+	char cause[100];
+};
+
+static void file_run(void *arg)
+{
+	struct reading *r = arg;
+	int fd = open(r->place, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+	ssize_t n = fd < 0 ? -1 : 1;
+	while (n > 0 && r->len_bytes < sizeof(r->bytes))
+		if ((n = read(fd, r->bytes + r->len_bytes, sizeof(r->bytes) - r->len_bytes)) > 0)
+			r->len_bytes += (size_t)n;
+	if (n < 0)
+		snprintf(r->cause, sizeof(r->cause), "%m");
+	if (fd >= 0)
+		close(fd);
+}
+
+/* In a process group of its own, so that a pipeline can be killed whole. Its standard error may quote secrets, and is dropped. */
+static int command_spawn(const char *command, int out_fd, pid_t *pid)
+{
+	posix_spawn_file_actions_t actions;
+	posix_spawnattr_t attributes;
+	sigset_t none, every;
+	sigemptyset(&none);
+	sigfillset(&every);
+	posix_spawn_file_actions_init(&actions);
+	posix_spawn_file_actions_adddup2(&actions, out_fd, STDOUT_FILENO);
+	posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
+	posix_spawn_file_actions_addopen(&actions, STDERR_FILENO, "/dev/null", O_WRONLY, 0);
+	posix_spawn_file_actions_addclosefrom_np(&actions, STDERR_FILENO + 1);
+	posix_spawnattr_init(&attributes);
+	posix_spawnattr_setsigmask(&attributes, &none);
+	posix_spawnattr_setsigdefault(&attributes, &every);
+	posix_spawnattr_setflags(&attributes,
+				 POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETPGROUP);
+	char *const argv[] = {(char *)"sh", (char *)"-c", (char *)command, NULL};
+	int err = posix_spawn(pid, "/bin/sh", &actions, &attributes, argv, environ);
+	posix_spawnattr_destroy(&attributes);
+	posix_spawn_file_actions_destroy(&actions);
+	return err;
+}
+
+static int64_t now_ms(void)
+{
+	struct timespec now;
+	clock_gettime(CLOCK_MONOTONIC, &now);
+	return now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
+static void command_run(void *arg)
+{
+	struct reading *r = arg;
+	int fds[2] = {-1, -1}, status = 0;
+	pid_t pid = 0, ended = 0;
+	int err = pipe2(fds, O_CLOEXEC) ? errno : command_spawn(r->place, fds[1], &pid);
+	close(fds[1]);
+	struct pollfd out = {.fd = fds[0], .events = POLLIN};
+	/* The pipe is drained after the exit, but not to its end: a helper that the command left running may hold it. */
+	for (int64_t deadline_ms = now_ms() + COMMAND_MS; !err && now_ms() < deadline_ms;) {
+		if (poll(&out, 1, ended ? 0 : COMMAND_POLL_MS) > 0) {
+			ssize_t n = read(out.fd, r->bytes + r->len_bytes, sizeof(r->bytes) - r->len_bytes);
+			r->len_bytes += n > 0 ? (size_t)n : 0;
+			out.fd = n > 0 ? out.fd : -1;
+		} else if (ended) {
+			break;
+		} else {
+			ended = waitpid(pid, &status, WNOHANG);
+		}
+	}
+	close(fds[0]);
+	if (err || ended < 0) {
+		errno = err ? err : ECHILD;
+		snprintf(r->cause, sizeof(r->cause), "%m");
+	} else if (!ended) {
+		kill(-pid, SIGKILL);
+		waitpid(pid, NULL, 0);
+		snprintf(r->cause, sizeof(r->cause), "it did not finish within %d s", COMMAND_MS / 1000);
+	} else if (status) {
+		snprintf(r->cause, sizeof(r->cause),
+			 WIFEXITED(status) ? "it exited with status %d" : "signal %d ended it",
+			 WIFEXITED(status) ? WEXITSTATUS(status) : WTERMSIG(status));
+	}
+}
+
+static void offloaded_read(struct source *s, void (*run)(void *), const char *shown, struct keyring *ring)
+{
+	struct reading *r = mem_zalloc(sizeof(*r));
+	char name[100];
+	r->place = s->place;
+	rt_offload(run, r);
+	const char *cause =
+		*r->cause ? r->cause : keyring_parse(ring, MASTER_KEY_DEFAULT_NAME, r->bytes, r->len_bytes);
+	if (cause)
+		snprintf(s->error, sizeof(s->error), "cannot read a master key from %s: %s",
+			 text_escape(name, sizeof(name), shown, ""), cause);
+	explicit_bzero(r, sizeof(*r));
+	free(r);
+}
+
+static void file_read(struct source *s, struct keyring *ring)
+{
+	offloaded_read(s, file_run, s->place, ring);
+}
+
+/* The command's text may hold a token. */
+static void command_read(struct source *s, struct keyring *ring)
+{
+	offloaded_read(s, command_run, "--master-key-command", ring);
+}
+
+/* ---- Kubernetes ---- */
+
+static const char *secret_field_parse(const char *base64, const char *name, struct keyring *ring)
+{
+	size_t length = strlen(base64), len_bytes;
+	uint8_t *bytes = mem_zalloc(BASE64_BYTES_MAX(length) + 1);
+	const char *cause = base64_decode(base64, length, bytes, &len_bytes)
+				    ? "it is not base64"
+				    : keyring_parse(ring, name, bytes, len_bytes);
+	explicit_bzero(bytes, BASE64_BYTES_MAX(length));
+	free(bytes);
+	return cause;
+}
+
+static const char *secret_parse(const struct js *secret, struct keyring *ring)
+{
+	const char *name = kube_metadata(secret, "name"),
+		   *key = js_text(js_get(js_get(secret, "data"), "key"));
+	const char *previous = js_text(js_get(js_get(secret, "data"), "previous-key"));
+	if (pool_name_check(name))
+		return "its name is longer than 63 characters";
+	const char *cause = key ? secret_field_parse(key, name, ring) : "it has no entry \"key\"";
+	return !cause && previous && *previous ? secret_field_parse(previous, name, ring) : cause;
+}
+
+/* Each Secret counts as a source: one that is malformed keeps its keys, and does not hold the others back. */
+static void secrets_read(struct source *s, struct keyring *ring)
+{
+	struct kube_reply reply;
+	char *path = mem_printf("/api/v1/namespaces/%s/secrets?labelSelector=%s", all.kube->namespace,
+				SECRET_LABEL);
+	if (!all.client)
+		all.client = kube_client_new(all.kube);
+	int err = kube_list(all.client, &(struct kube_request){.method = "GET", .path = path}, &reply);
+	free(path);
+	if (err) {
+		snprintf(s->error, sizeof(s->error), "cannot list the Secrets with master keys: %.200s",
+			 reply.message);
+		return;
+	}
+	const struct js *items = js_get(reply.body, "items");
+	for (size_t i = 0; i < js_length(items); i++) {
+		uint32_t count = ring->count;
+		const char *name = kube_metadata(js_at(items, i), "name"),
+			   *cause = secret_parse(js_at(items, i), ring);
+		if (!cause)
+			continue;
+		snprintf(s->error, sizeof(s->error), "cannot read a master key from Secret %.63s: %s", name,
+			 cause);
+		ring->count = count;
+		for (uint32_t k = 0; k < s->keys.count && ring->count < KEYRING_KEYS_MAX; k++)
+			if (strcmp(s->keys.keys[k].name, name) == 0)
+				ring->keys[ring->count++] = s->keys.keys[k];
+	}
+	s->keys = *ring;
+	js_free(reply.body);
+}
+
+/* ---- all of them ---- */
+
+static void keys_load(void *ctx, bool is_urgent, struct keyring *out, char *words)
+{
+	(void)ctx;
+	for (struct source *s = all.sources; s < all.sources + all.count; s++) {
+		if (is_urgent || rt_now_ns(all.rt) >= s->due_ns) {
+			struct keyring fresh = {0};
+			s->error[0] = '\0';
+			s->read(s, &fresh);
+			if (!*s->error)
+				s->keys = fresh;
+			explicit_bzero(&fresh, sizeof(fresh));
+			if (s->is_remote)
+				s->due_ns =
+					rt_now_ns(all.rt) + (*s->error ? REMOTE_RETRY_NS : REMOTE_POLL_NS);
+		}
+		if (!keyring_append(out, &s->keys))
+			snprintf(words, NODE_WORDS_SIZE, "a node can have at most %u master keys",
+				 KEYRING_KEYS_MAX);
+		if (*s->error && !*words)
+			memcpy(words, s->error, NODE_WORDS_SIZE);
+	}
+}
+
+void keys_platform(const struct daemon_options *options, struct rt *rt, struct node_platform *platform)
+{
+	const char *credentials = getenv("CREDENTIALS_DIRECTORY");
+	char *credential = credentials ? mem_printf("%s/" CREDENTIAL_NAME, credentials) : NULL;
+	all.rt = rt;
+	all.kube = &options->master_key_kube;
+	for (size_t i = 0; i < options->master_key_file_count; i++)
+		all.sources[all.count++] = (struct source){file_read, options->master_key_files[i]};
+	if (credential && access(credential, F_OK) == 0)
+		all.sources[all.count++] = (struct source){file_read, credential};
+	else
+		free(credential);
+	if (options->master_key_command)
+		all.sources[all.count++] = (struct source){command_read, options->master_key_command, true};
+	if (options->master_key_secrets)
+		all.sources[all.count++] = (struct source){secrets_read, "", true};
+	if (!all.count)
+		return;
+	/* Keys are in OpenSSL's memory, on stacks and in registers, so no dump could leave them out. Unlike RLIMIT_CORE, this also holds where
+	 * dumps go to a program. */
+	prctl(PR_SET_DUMPABLE, 0);
+	platform->master_keys_load = keys_load;
+}
