@@ -23,6 +23,7 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <sys/mman.h>
+#include <sys/prctl.h>
 #include <sys/random.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -63,14 +64,18 @@ static char *file_read(int fd)
 }
 
 /* What a program says goes to memory: nobody has to read while it runs. */
-static int outside_run(void *ctx, const char *const *words, char **output)
+static int outside_run(void *ctx, const char *const *words, const char *input, char **output)
 {
 	posix_spawn_file_actions_t actions;
 	int files[2] = {memfd_create("out", MFD_CLOEXEC), memfd_create("err", MFD_CLOEXEC)}, status = -1;
 	pid_t pid;
 	(void)ctx;
 	posix_spawn_file_actions_init(&actions);
-	posix_spawn_file_actions_addopen(&actions, 0, "/dev/null", O_RDONLY, 0);
+	int in = input ? memfd_create("in", MFD_CLOEXEC) : -1;
+	if (input && pwrite(in, input, strlen(input), 0) == (ssize_t)strlen(input))
+		posix_spawn_file_actions_adddup2(&actions, in, 0);
+	else
+		posix_spawn_file_actions_addopen(&actions, 0, "/dev/null", O_RDONLY, 0);
 	posix_spawn_file_actions_adddup2(&actions, files[0], 1);
 	posix_spawn_file_actions_adddup2(&actions, files[1], 2);
 	int err = posix_spawnp(&pid, words[0], &actions, NULL, (char *const *)words, environ);
@@ -80,6 +85,8 @@ static int outside_run(void *ctx, const char *const *words, char **output)
 			continue;
 	status = err ? 127 : WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
 	*output = err ? mem_strdup(strerror(err)) : file_read(files[status ? 1 : 0]);
+	if (in >= 0)
+		close(in);
 	close(files[0]);
 	close(files[1]);
 	return status;
@@ -327,6 +334,7 @@ int csi_serve(const char *endpoint, const char *socket_path)
 	snprintf(notes_dir, sizeof(notes_dir), "%s.mounts", path_of(endpoint));
 	static char frozen_dir[PATH_MAX];
 	static const struct csi_outside programs = {.run = outside_run};
+	prctl(PR_SET_DUMPABLE, 0); /* calls carry passphrases */
 	snprintf(frozen_dir, sizeof(frozen_dir), "%s.frozen", path_of(endpoint));
 	freezer_start(frozen_dir, daemon_socket, &programs);
 	if (access(notes_dir, F_OK) == 0) /* it has staged volumes before */

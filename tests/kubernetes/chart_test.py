@@ -126,6 +126,21 @@ def wrong_values_are_refused_by_name():
         helm("template", CHART, IMAGE, values=values, refusal=said)
 
 
+def a_node_with_the_charts_rights_reads_master_keys_from_labelled_secrets_alone():
+    def has_option(objects):
+        return "--master-key-secrets" in containers(objects["DaemonSet", "oxbow-node"])["daemon"]["args"]
+
+    objects, api = rendered(values={"storageClass": {"parameters": {"master_key_secret": "shop"}}}), server()
+    expect(has_option(objects) and has_option(rendered("--set=encryption.enabled=true")) and not has_option(rendered()), "the option is wrong")
+    api.namespace("keys")
+    for name, labels in (("shop", {"oxbow.storage/master-key": "true"}), ("other", {})):
+        api.call("POST", "/api/v1/namespaces/keys/secrets", {"metadata": {"name": name, "labels": labels}, "stringData": {"key": "5a" * 32}})
+    flags = api.flags("keys", api.account("keys", "node", objects["Role", "oxbow-node"]["rules"]))
+    with harness.scratch_dir() as directory, harness.running_daemon(directory, "--init-pool", f"{directory}/pool,16M", "--master-key-secrets", *flags) as daemon:
+        volume = daemon.oxbow("volume", "create", "db", "--size", "1M", "--master-key", objects["StorageClass", "oxbow"]["parameters"]["master_key_secret"])
+        expect(volume["encrypted"] and [key["name"] for key in daemon.oxbow("key", "list")["keys"]] == ["shop"], "the wrong Secrets were read")
+
+
 def values_reach_the_containers_as_people_write_them():
     objects = rendered("--set=image.tag=20260101", values=EVERYTHING)
     node = objects["DaemonSet", "oxbow-node"]
@@ -366,6 +381,7 @@ TESTS = (
     the_chart_passes_lint_and_has_the_projects_version,
     wrong_values_are_refused_by_name,
     values_reach_the_containers_as_people_write_them,
+    a_node_with_the_charts_rights_reads_master_keys_from_labelled_secrets_alone,
     the_programs_know_every_option_that_the_chart_gives_them,
     a_bare_cluster_of_two_nodes_gets_working_classes_and_keeps_its_secret_over_upgrade_and_reinstall,
     a_clusters_own_snapshot_api_is_left_alone_and_every_object_passes_strict_validation,

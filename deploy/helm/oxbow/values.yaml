@@ -55,6 +55,11 @@ storageClass:
   # More parameters (docs/csi.md).
   parameters: {}
 
+encryption:
+  # Nodes read master keys from the Secrets in this namespace that have the label oxbow.storage/master-key (docs/encryption.md).
+  # A StorageClass names one in master_key_secret. It is on if the chart's own class does.
+  enabled: false
+
 snapshots:
   enabled: true
   className: oxbow

@@ -168,7 +168,10 @@ const struct js *csi_ask_or(struct csi_call *c, const char *method, const char *
 {
 	int status = 0;
 	const struct js *answer = ask(c, method, target, body, &status);
-	return status == tolerated ? NULL : asked(c, status, answer);
+	/* Callers take a conflict for an id that is taken, and try others. */
+	return status == tolerated && strcmp(csi_field(answer, "error"), "NOKEY") != 0
+		       ? NULL
+		       : asked(c, status, answer);
 }
 
 const struct js *csi_find(struct csi_call *c, const char *target)
@@ -218,10 +221,15 @@ const struct js *csi_volume(struct csi_call *c, const char *volume_id)
 
 int csi_try(struct csi_call *c, const char *const *words, const char **output)
 {
+	return csi_try_with_input(c, words, NULL, output);
+}
+
+int csi_try_with_input(struct csi_call *c, const char *const *words, const char *input, const char **output)
+{
 	char *text = NULL;
 	if (c->code)
 		return -1;
-	int status = c->outside->run(c->outside->ctx, words, &text);
+	int status = c->outside->run(c->outside->ctx, words, input, &text);
 	size_t len = text ? strlen(text) : 0;
 	while (len > 0 && text[len - 1] == '\n')
 		text[--len] = '\0';

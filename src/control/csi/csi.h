@@ -15,6 +15,7 @@
  *     csi_request.c      capabilities, sizes and parameters, checked
  *     csi_node.c         stage, publish, expand, statistics                  node: on the node where the pod is
  *     csi_host.c         a volume's device and mounts on this host
+ *     csi_luks.c         LUKS containers, opened and closed
  *     csi_format.c       when a volume may be formatted; mounting
  *
  * Every verb may come again, after a time-out as well as after a success, and then does what is left to do. A verb that fails undoes what it did. A mirrored volume is
@@ -55,8 +56,9 @@ struct csi_outside {
 	/* The daemon's API. Returns the HTTP status, 0 if it was not reached, and in *answer what it said: to be js_free()d, NULL if that is no JSON. */
 	int (*ask)(void *ctx, const char *method, const char *target, const struct js *body,
 		   struct js **answer);
-	/* A program, with a NULL after its last word. Returns its exit status, and in *output what it wrote, on stdout if that is 0 and else on stderr: to be free()d. */
-	int (*run)(void *ctx, const char *const *words, char **output);
+	/* A program, with a NULL after its last word. Returns its exit status, and in *output what it wrote, on stdout if that is 0 and else on stderr: to be free()d.
+	 * `input` is its standard input, and may be secret; NULL: none. */
+	int (*run)(void *ctx, const char *const *words, const char *input, char **output);
 	/* Short texts that outlive the driver but need not outlive a reboot: the arguments that a mount was made with. note_get returns NULL or a
 	 * text to be free()d. note_set with NULL removes the note, and returns NULL or a static text that says why it failed. */
 	char *(*note_get)(void *ctx, const char *key);
@@ -130,6 +132,7 @@ bool csi_volume_is_visible(const struct js *volume);
 const char *csi_run(struct csi_call *c, const char *const *words);
 /* The same, but any exit status is an answer. */
 int csi_try(struct csi_call *c, const char *const *words, const char **output);
+int csi_try_with_input(struct csi_call *c, const char *const *words, const char *input, const char **output);
 
 #define CSI_WORDS(...) ((const char *const[]){__VA_ARGS__, NULL})
 

@@ -140,8 +140,10 @@ static const struct js *unfinished_make(struct csi_call *c, const struct creatio
 		js_set_text(body, "name", w->temporary);
 		js_set_uuid(body, "id", &id);
 		js_set_u64(body, "size_bytes", size_bytes);
-		if (!is_clone)
+		if (!is_clone) {
 			csi_class_policy(&w->class, body);
+			csi_class_encryption(&w->class, body);
+		}
 		if (!is_clone && w->node)
 			js_set_text(body, "node", w->node);
 		if (!is_clone && w->class.replicas && w->class.allows_degraded)
@@ -192,6 +194,12 @@ static const struct js *clone_make(struct csi_call *c, const struct creation *w)
 	const char *target = csi_text(c, "/v1/snapshots/%s@%s/clone", csi_field(source, "volume_id"),
 				      csi_field(source, "name"));
 	const struct js *volume = unfinished_make(c, w, target, size_bytes, true);
+	const char *difference = volume ? csi_class_encryption_difference(&w->class, volume) : NULL;
+	if (difference)
+		csi_fail(c, CSI_INVALID,
+			 "a clone shares the encryption of its source, which differs from the StorageClass "
+			 "in %s. To change it, restore a backup",
+			 difference);
 
 	/* It has inherited the placement policy of its source, and no limits. */
 	if (w->class.replicas || js_is_object(js_get(volume, "mirror"))) {
@@ -247,6 +255,7 @@ static const struct js *restore_begin(struct csi_call *c, const struct creation 
 		js_set_text(body, "target", csi_field(backup, "target"));
 		js_set_u64(body, "size_bytes", size_bytes);
 		csi_class_policy(&w->class, body);
+		csi_class_encryption(&w->class, body);
 		if (w->node)
 			js_set_text(body, "node", w->node);
 		if (w->class.replicas && w->class.allows_degraded)

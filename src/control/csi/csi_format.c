@@ -179,6 +179,11 @@ static void file_system_check(struct csi_call *c, const struct csi_host *host, c
 		csi_fail(c, CSI_PRECONDITION,
 			 "volume %s contains data but no readable file system, and was left unchanged",
 			 host->volume_id);
+	else if (strstr(content->signature, "TYPE=crypto_LUKS"))
+		csi_fail(c, CSI_PRECONDITION,
+			 "volume %s is a LUKS container, and was left unchanged: it needs a "
+			 "nodeStageSecretRef with CRYPTO_KEY_VALUE",
+			 host->volume_id);
 	else if (!*content->fs_type || (*wanted && strcmp(wanted, content->fs_type) != 0))
 		csi_fail(c, CSI_PRECONDITION,
 			 "the volume contains something other than %s, and was left unchanged: %s",

@@ -42,8 +42,9 @@ static int ask(void *ctx, const char *method, const char *target, const struct j
 	return statuses[n % 16 % ARRAY_COUNT(statuses)];
 }
 
-static int run(void *ctx, const char *const *words, char **output)
+static int run(void *ctx, const char *const *words, const char *input, char **output)
 {
+	(void)input;
 	static const char *const outputs[] = {
 		"",
 		"{\"attachments\":[{\"id\":\"" ID "\",\"device\":\"/dev/x\",\"state\":\"attached\"}]}",

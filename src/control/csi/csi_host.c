@@ -57,8 +57,12 @@ void csi_mounts_read(struct csi_call *c, struct csi_host *host)
 		lines += *at == '\n';
 	host->mounts = csi_memory(c, lines * sizeof(*host->mounts));
 	host->mount_count = 0;
-	while (*rest)
-		host->mounts[host->mount_count++] = mount_parse(c, word_take(&rest, '\n'));
+	while (*rest) {
+		struct csi_mount mount = mount_parse(c, word_take(&rest, '\n'));
+		if (*host->mapping && strcmp(mount.device, host->mapping) == 0)
+			mount.device = host->device;
+		host->mounts[host->mount_count++] = mount;
+	}
 }
 
 static void loop_find(struct csi_call *c, struct csi_host *host)
@@ -73,7 +77,8 @@ static void loop_find(struct csi_call *c, struct csi_host *host)
 		char *deleted = strstr(line, "\\x20(deleted)");
 		if (deleted)
 			*deleted = '\0';
-		if (strcmp(read_only, "1") == 0 && strcmp(line, host->device) == 0)
+		if (strcmp(read_only, "1") == 0 && *line &&
+		    (strcmp(line, host->device) == 0 || strcmp(line, host->mapping) == 0))
 			host->loop = name;
 	}
 }
@@ -107,7 +112,7 @@ static bool is_of_another(struct csi_call *c, const struct csi_host *host, const
 
 bool csi_host_read(struct csi_call *c, const char *volume_id, struct csi_host *out)
 {
-	*out = (struct csi_host){.volume_id = volume_id, .device = "", .loop = ""};
+	*out = (struct csi_host){.volume_id = volume_id, .disk = "", .device = "", .mapping = "", .loop = ""};
 	out->attachment = csi_element(attachments_list(c, volume_id), "id", volume_id);
 	if (c->code)
 		return false;
@@ -115,7 +120,8 @@ bool csi_host_read(struct csi_call *c, const char *volume_id, struct csi_host *o
 	out->is_revoked = strcmp(csi_field(out->attachment, "state"), "revoked") == 0;
 	/* The name of a device that is gone may have been given to another volume since. */
 	if (out->is_attached || !is_of_another(c, out, csi_field(out->attachment, "device")))
-		out->device = csi_field(out->attachment, "device");
+		out->device = out->disk = csi_field(out->attachment, "device");
+	csi_luks_find(c, out);
 	const struct js *owners = js_get(out->attachment, "owners");
 	for (size_t i = 0; i < js_length(owners); i++) {
 		const char *owner = js_text(js_at(owners, i));
@@ -149,7 +155,8 @@ bool csi_mount_is_of(const struct csi_host *host, const struct csi_mount *mount)
 
 bool csi_mount_is_foreign(struct csi_call *c, const struct csi_host *host, const struct csi_mount *mount)
 {
-	return !csi_mount_is_of(host, mount) && is_of_another(c, host, mount->device);
+	return !csi_mount_is_of(host, mount) &&
+	       (csi_has_prefix(mount->device, "/dev/mapper/oxbow-") || is_of_another(c, host, mount->device));
 }
 
 const char *csi_loop_make(struct csi_call *c, struct csi_host *host)

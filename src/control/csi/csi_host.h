@@ -21,7 +21,9 @@ struct csi_mount {
 struct csi_host {
 	const char *volume_id;
 	const struct js *attachment; /* NULL: none */
-	const char *device;	     /* "": it has none */
+	const char *disk;	     /* the volume's block device; "": it has none */
+	const char *device;	     /* what pods use: the disk, or its open LUKS container */
+	const char *mapping;	     /* the container's other name, in /dev/mapper; "": none is open */
 	bool is_attached;	     /* and the device works */
 	bool is_revoked;	     /* it is not, because its lease was taken away */
 	bool is_ours;		     /* CSI_OWNER is among its owners */
@@ -59,6 +61,18 @@ struct csi_admission {
 /* Puts this node, which holds a lease, on the volume's list of allowed hosts, unless the volume admits anybody. */
 struct csi_admission csi_admit(struct csi_call *c, const char *volume_id, const char *node_id,
 			       bool is_shared);
+
+/* ---- csi_luks.c ---- */
+
+/* For csi_host_read. A mapping whose disk is gone counts as a device that has failed. */
+void csi_luks_find(struct csi_call *c, struct csi_host *host);
+/* NULL: the call's secrets have none. */
+const char *csi_luks_passphrase(struct csi_call *c, Csi__Pair *const *secrets, size_t count);
+/* Fails the call if the volume is neither a container nor encrypted by Oxbow. */
+void csi_luks_open(struct csi_call *c, struct csi_host *host, const char *passphrase);
+/* These do nothing unless a container is open. */
+void csi_luks_grow(struct csi_call *c, const struct csi_host *host);
+void csi_luks_close(struct csi_call *c, const struct csi_host *host);
 
 /* ---- csi_format.c ---- */
 

@@ -10,6 +10,7 @@
  *
  *     key             text
  *     VOLUME          CAPABILITY PATH-HASH        where and how the volume is staged; counts only while it is attached
+ *     VOLUME.luks     open                        it was last staged as a LUKS container
  *     PATH-HASH       VOLUME CAPABILITY ro|rw     what is published there; counts only while something is mounted there
  *
  * A mount without a note (version 0.1.0 kept none) is compared as far as the mount table allows.
@@ -30,7 +31,8 @@ static bool is_named(struct csi_call *c, const char *volume_id, const char *path
 /* What a call asks for. */
 struct use {
 	const Csi__VolumeCapability *how;
-	bool is_read_only; /* on this whole node, not just for one pod */
+	bool is_read_only;	/* on this whole node, not just for one pod */
+	const char *passphrase; /* of a LUKS container; NULL: none was given */
 };
 
 static struct use use_of(const Csi__VolumeCapability *how, Csi__Pair *const *publish_context, size_t count)
@@ -248,6 +250,7 @@ static void unstage(struct csi_call *c, struct csi_host *host, const char *path)
 	if (staged && *host->loop && !c->code)
 		csi_mounts_read(c, host);
 	csi_loop_release(c, host);
+	csi_luks_close(c, host);
 	if (!host->is_revoked)
 		csi_run(c, CSI_WORDS("oxbow", "detach", host->volume_id, "--owner", CSI_OWNER));
 	note_set(c, host->volume_id, NULL);
@@ -294,11 +297,14 @@ static bool stage(struct csi_call *c, struct csi_host *host, struct use use, con
 	/* A driver was killed while it replayed the journal. */
 	is_stale |= use.is_read_only && csi_mount_is_of(host, mount) &&
 		    strcmp(mount->device, host->loop) != 0 && strstr(note_get(c, id), NOTE_READ_ONLY);
+	is_stale |= *host->mapping && !host->is_attached;
 	if (is_stale || host->is_revoked) {
 		unstage(c, host, path);
 		csi_host_read(c, id, host);
 		mount = csi_mount_at(host, path);
 	}
+	if (*host->mapping && !host->is_attached)
+		return csi_fail(c, CSI_UNAVAILABLE, "the failed device of volume %s is still in use", id);
 	const char *note = stage_note(c, host);
 	const char *wanted = csi_text(c, "%s %s", capability_text(c, use), hash_text(c, path));
 	enum csi_code conflict = is_for_publish ? CSI_PRECONDITION : CSI_EXISTS;
@@ -330,8 +336,18 @@ static bool stage(struct csi_call *c, struct csi_host *host, struct use use, con
 			return csi_fail(c, conflict, "volume %s is in use with a different access type at %s",
 					id, m->target);
 	}
+	/* A publish that has to stage may come without the stage's Secret. The pod would get the container itself as its disk. */
+	const char *luks_key = csi_text(c, "%s.luks", id);
+	if (is_for_publish && !use.passphrase && !*host->mapping && *note_get(c, luks_key))
+		return csi_fail(c, CSI_PRECONDITION,
+				"volume %s is a LUKS container and is not staged: it needs a "
+				"nodePublishSecretRef too",
+				id);
 	note_set(c, id, NULL);
 	disk_attach(c, host, csi_is_shared(how));
+	if (use.passphrase)
+		csi_luks_open(c, host, use.passphrase);
+	note_set(c, luks_key, *host->mapping ? "open" : NULL);
 	if (csi_is_block(how) && !use.is_read_only)
 		csi_format_abandon(c, host);
 	note_set(c, id, wanted);
@@ -352,9 +368,10 @@ CSI_VERB(node_stage)
 	if (!is_named(c, q->volume_id, q->staging_target_path) ||
 	    !csi_capability_check(c, q->volume_capability, CSI_PRECONDITION))
 		return;
+	struct use use = use_of(q->volume_capability, q->publish_context, q->n_publish_context);
+	use.passphrase = csi_luks_passphrase(c, q->secrets, q->n_secrets);
 	if (csi_volume(c, q->volume_id) && csi_host_read(c, csi_uuid_canonical(c, q->volume_id), &host))
-		stage(c, &host, use_of(q->volume_capability, q->publish_context, q->n_publish_context),
-		      csi_path_resolve(c, q->staging_target_path), false);
+		stage(c, &host, use, csi_path_resolve(c, q->staging_target_path), false);
 }
 
 /* Unstaging and unpublishing do not ask whether the volume exists: a node has to be able to clean up after one that is gone. */
@@ -463,7 +480,8 @@ CSI_VERB(node_publish)
 		return;
 	const char *staging_path = csi_path_resolve(c, q->staging_target_path);
 	const char *target = csi_path_resolve(c, q->target_path);
-	const struct use use = use_of(how, q->publish_context, q->n_publish_context);
+	struct use use = use_of(how, q->publish_context, q->n_publish_context);
+	use.passphrase = csi_luks_passphrase(c, q->secrets, q->n_secrets);
 	const char *wanted =
 		csi_text(c, "%s %s %s", id, capability_text(c, use), is_read_only(c, q) ? "ro" : "rw");
 	const struct csi_mount *mount = csi_mount_at(&host, target);
@@ -536,7 +554,7 @@ CSI_VERB(node_expand)
 	    (q->volume_capability && !csi_capability_check(c, q->volume_capability, CSI_INVALID)))
 		return;
 	uint64_t required_bytes = q->capacity_range ? (uint64_t)q->capacity_range->required_bytes : 0;
-	uint64_t device_bytes = csi_device_bytes(c, host.device);
+	uint64_t device_bytes = csi_device_bytes(c, host.disk);
 	if (required_bytes > u64_max(device_bytes, csi_number(volume, "size_bytes")))
 		csi_fail(c, CSI_OUT_OF_RANGE, "volume %s has %llu bytes: call ControllerExpandVolume first",
 			 q->volume_id, (unsigned long long)csi_number(volume, "size_bytes"));
@@ -544,8 +562,9 @@ CSI_VERB(node_expand)
 		csi_fail(c, CSI_PRECONDITION,
 			 "device %s cannot grow while it is attached: it gets the new size when it is staged "
 			 "again",
-			 host.device);
+			 host.disk);
 	r->capacity_bytes = (int64_t)device_bytes;
+	csi_luks_grow(c, &host);
 	if (*host.loop)
 		csi_run(c, CSI_WORDS("losetup", "--set-capacity", host.loop));
 	/* The path that was given may be read-only where the staging mount is not. */

@@ -194,6 +194,17 @@ static bool parameter_parse(struct csi_call *c, const Csi__Pair *p, struct csi_c
 		return class->restores_instantly || strcmp(p->value, "false") == 0 ||
 		       csi_fail(c, CSI_INVALID, "parameter \"instant_restore\" must be true or false");
 	}
+	if (strcmp(p->key, "encrypted") == 0) {
+		char word[CSI_WORD_SIZE];
+		class->has_encryption = true;
+		class->encrypts = word_parse(c, p, word) && strcmp(word, "true") == 0;
+		return class->encrypts || strcmp(word, "false") == 0 ||
+		       csi_fail(c, CSI_INVALID, "parameter \"encrypted\" must be true or false");
+	}
+	if (strcmp(p->key, "master_key_secret") == 0)
+		return (text_value_trim(class->master_key, CSI_WORD_SIZE, p->value) && *class->master_key) ||
+		       csi_fail(c, CSI_INVALID,
+				"parameter \"master_key_secret\" must be the name of a Secret");
 	if (strcmp(p->key, "labels") == 0 || strcmp(p->key, "schedules") == 0) {
 		*(strcmp(p->key, "labels") == 0 ? &class->labels : &class->schedules) = p->value;
 		return true;
@@ -230,6 +241,10 @@ static bool parameters_parse(struct csi_call *c, Csi__Pair *const *parameters, s
 	for (size_t i = 0; i < count; i++)
 		if (!parameter_parse(c, parameters[i], class))
 			return false;
+	if (*class->master_key && class->has_encryption && !class->encrypts)
+		return csi_fail(c, CSI_INVALID, "master_key_secret contradicts encrypted: false");
+	if (*class->master_key)
+		class->encrypts = class->has_encryption = true;
 	return class->replicas || !class->has_policy ||
 	       csi_fail(c, CSI_INVALID, "spread, locality and tags require replicas to be 1 or more");
 }
@@ -260,10 +275,13 @@ struct csi_class csi_class_of(const struct js *volume)
 
 bool csi_class_modify(struct csi_call *c, Csi__Pair *const *parameters, size_t count, struct csi_class *class)
 {
-	if (csi_pair_find(parameters, count, "allow_degraded"))
-		return csi_fail(
-			c, CSI_INVALID,
-			"parameter \"allow_degraded\" applies only to creation: set it in the StorageClass");
+	static const char *const fixed[] = {"allow_degraded", "encrypted", "master_key_secret"};
+	for (size_t i = 0; i < ARRAY_COUNT(fixed); i++)
+		if (csi_pair_find(parameters, count, fixed[i]))
+			return csi_fail(
+				c, CSI_INVALID,
+				"parameter \"%s\" applies only to creation: set it in the StorageClass",
+				fixed[i]);
 	return parameters_parse(c, parameters, count, class) &&
 	       (class->replicas || !csi_pair_find(parameters, count, "replicas") ||
 		csi_fail(c, CSI_INVALID, "parameter replicas of a VolumeAttributesClass must be 1 or more"));
@@ -338,6 +356,24 @@ void csi_class_label(struct csi_call *c, const struct csi_class *class, const st
 	csi_ask(c, "PATCH", csi_text(c, "/v1/volumes/%s/labels", csi_field(volume, "id")), body);
 }
 
+void csi_class_encryption(const struct csi_class *class, struct js *body)
+{
+	if (class->has_encryption)
+		js_set_bool(body, "encrypted", class->encrypts);
+	if (*class->master_key)
+		js_set_text(body, "master_key", class->master_key);
+}
+
+const char *csi_class_encryption_difference(const struct csi_class *class, const struct js *volume)
+{
+	const char *master_key = csi_field(js_get(volume, "encryption"), "master_key");
+	if (class->has_encryption && class->encrypts != js_true(js_get(volume, "encrypted")))
+		return "encrypted";
+	return *class->master_key && *master_key && strcmp(class->master_key, master_key) != 0
+		       ? "master_key_secret"
+		       : NULL;
+}
+
 const char *csi_class_difference(const struct csi_class *class, const struct js *volume)
 {
 	const struct js *policy = js_get(js_get(volume, "mirror"), "wish");
@@ -355,5 +391,5 @@ const char *csi_class_difference(const struct csi_class *class, const struct js 
 	for (size_t i = 0; i < (has_limits(class) ? CSI_LIMITS : BURST); i++)
 		if (csi_number(js_get(volume, "limits"), limit_names[i]) != class->limits[i])
 			return limit_names[i];
-	return NULL;
+	return csi_class_encryption_difference(class, volume);
 }

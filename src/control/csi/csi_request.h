@@ -44,6 +44,8 @@ struct csi_class {
 	bool has_locality;
 	bool allows_degraded;
 	bool restores_instantly;
+	bool encrypts, has_encryption;	/* the latter: the class says whether */
+	char master_key[CSI_WORD_SIZE]; /* the name of a Secret; "": the default key */
 	const char *labels, *schedules; /* as the request has them; NULL: not given */
 	uint64_t limits[CSI_LIMITS];
 };
@@ -59,6 +61,10 @@ bool csi_class_modify(struct csi_call *c, Csi__Pair *const *parameters, size_t c
 const char *csi_class_query(struct csi_call *c, const struct csi_class *class, const char *node);
 /* Adds the placement policy to the body of a request. */
 void csi_class_policy(const struct csi_class *class, struct js *body);
+/* The same for its encryption. */
+void csi_class_encryption(const struct csi_class *class, struct js *body);
+/* The parameter about encryption in which the volume differs from the class; NULL: none. A class that says nothing takes any. */
+const char *csi_class_encryption_difference(const struct csi_class *class, const struct js *volume);
 /* The body that sets its limits; NULL: it has none. */
 struct js *csi_class_limits(const struct csi_class *class);
 /* Gives the volume the labels and the schedules of the class, if it names any. Other labels stay; other schedules end. */

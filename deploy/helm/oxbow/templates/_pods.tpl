@@ -62,6 +62,9 @@ imagePullSecrets: {{ $values.imagePullSecrets | default list | toJson }}
 {{- with dig "console" "port" 0 .Values.AsMap }}
 - --api=tcp:127.0.0.1:{{ . }}
 {{- end }}
+{{- if or (dig "encryption" "enabled" false .Values.AsMap) (.Values.storageClass.parameters | default dict).master_key_secret }}
+- --master-key-secrets
+{{- end }}
 {{- range .Values.daemon.extraArgs }}
 - {{ quote . }}
 {{- end }}
