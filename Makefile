@@ -110,6 +110,8 @@ compat: deps        ## test replication between this tree and 0.1.0, built from 
 	@tests/cluster/mixed_versions_test.py
 	@OXBOW_OLD_BIN=$${OXBOW_OLD_BIN:-$$(tests/released/build 0.1.0)} tests/kubernetes/csi_safety_test.py released_driver
 	@OXBOW_OLD_BIN=$${OXBOW_OLD_BIN:-$$(tests/released/build 0.1.0)} tests/cluster/demo_test.py single_node_demo
+	@OXBOW_OLD_BIN=$${OXBOW_OLD_BIN:-$$(tests/released/build 0.1.0)} tests/daemon/encryption_test.py release_0_1_0
+	@OXBOW_OLD_BIN=$${OXBOW_OLD_BIN:-$$(tests/released/build 0.1.0)} tests/cluster/encryption_cluster_test.py release_0_1_0
 
 backups: deps       ## run all tests of backups, with the long ones: large volumes, a thousand backups, a hanging target, 0.1.0
 	@scripts/build release

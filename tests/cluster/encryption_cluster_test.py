@@ -1,0 +1,332 @@
+#!/usr/bin/python3
+"""Encrypted volumes on three real daemons: nothing but ciphertext leaves the primary, and no metastore mishap loses a key.
+
+    tests/cluster/encryption_cluster_test.py [NAME ...]
+
+With $OXBOW_OLD_BIN, a directory with the programs of 0.1.0, it also takes nodes back to that version.
+"""
+import contextlib
+import glob
+import os
+import pathlib
+import shutil
+import socket
+import sys
+import tarfile
+import threading
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import harness  # noqa: E402
+from backup.backup_site import file_with, refused, text_of  # noqa: E402
+from cluster import cluster_test, field_test, manager_test, mirror_test, rebuild_test  # noqa: E402
+from encryption import (BLOCK, NEW, OLD, OTHER, data_key_in, encrypt, is_refused, key_id, keys_of, keys_put, keys_reload, marked,  # noqa: E402
+                        metrics_of, read, spellings, wait_health, write)
+from harness import MIB, expect, wait_until  # noqa: E402
+
+CONTENT = marked(b"top-secret", MIB)
+
+
+class Node(cluster_test.Node):
+    def __init__(self, directory, index, address=None, options=()):
+        self.key_file = f"{directory}/n{index}.key"
+        keys_put(self.key_file, OLD)
+        super().__init__(directory, index, address,
+                         ("--master-key-file", self.key_file, "--fail-over", "2", "--copy-grace", "0.5", *options))
+
+    def keys_set(self, *keys):
+        keys_put(self.key_file, *keys)
+        keys_reload(self)
+
+    def stored(self):
+        return pathlib.Path(self.pool_path()).read_bytes()
+
+
+class TappedNode(Node):
+    """Other nodes reach it through a relay, which keeps all that passes."""
+
+    def __init__(self, directory, index):
+        self.host, self.streams = f"127.0.0.{index + 2}", []
+        self.port, self.listener = harness.free_port(self.host), socket.create_server((self.host, 0))
+        super().__init__(directory, index, f"{self.host}:{self.port}",
+                         ("--advertise", f"{self.host}:{self.listener.getsockname()[1]}", "--log-level", "debug"))
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self):
+        while True:
+            client, _ = self.listener.accept()
+            with contextlib.suppress(OSError):
+                server = socket.create_connection((self.host, self.port))
+                for ends in ((client, server), (server, client)):
+                    threading.Thread(target=self.relay, args=ends, daemon=True).start()
+
+    def relay(self, source, sink):
+        self.streams.append(seen := bytearray())
+        with contextlib.suppress(OSError):
+            while data := source.recv(MIB):
+                seen += data
+                sink.sendall(data)
+            sink.shutdown(socket.SHUT_WR)
+
+
+@contextlib.contextmanager
+def cluster(make=Node):
+    with cluster_test.cluster(make, (16 * MIB,) * 3) as (directory, nodes):
+        wait_until(lambda: manager_test.all_are_alive(nodes), "the heartbeats")
+        yield directory, nodes
+
+
+def create(node, name="db", **more):
+    volume = node.api.call("POST", "/v1/volumes", {"name": name, "size_bytes": MIB, "encrypted": True, **(more or {"replicas": 3})})
+    write(node, name, CONTENT)
+    return volume["id"]
+
+
+def primary(nodes, name="db"):
+    return wait_until(lambda: next((n for n in nodes if n.process.poll() is None and mirror_test.serves(n, name)), None),
+                      f"a primary of {name}", 60, 0.02)
+
+
+def wait_holders(node, key, names):
+    wait_until(lambda: sorted(keys_of(node).get(key_id(key), {"nodes": []})["nodes"]) == names, f"the key on {names} alone", every_s=0.05)
+
+
+def start_all(nodes):
+    for node in nodes:
+        node.process = node.spawn()
+
+
+def metastore_back_up(directory, nodes):
+    """Returns what restores it. Both restart the nodes."""
+    def copy(source, target):
+        field_test.kill_all(nodes)
+        for path in glob.glob(f"{directory}/{target}.db*"):
+            os.unlink(path)
+        for path in glob.glob(f"{directory}/{source}.db*"):
+            shutil.copy(path, path.replace(f"/{source}.db", f"/{target}.db"))
+        start_all(nodes)
+    copy("metastore", "saved")
+    for node in nodes:
+        node.wait_ready()
+    return lambda: copy("saved", "metastore")
+
+
+# ---- the tests ----
+
+
+def plaintext_and_keys_are_in_no_pool_stream_log_or_bundle():
+    with cluster(TappedNode) as (directory, nodes):
+        home = nodes[0]
+        volume_id = create(home, pool="p0")
+        home.api.snapshot_create("db", "s")
+        client = harness.Verifier(home, directory, BLOCK, MIB)
+        home.api.call("POST", "/v1/volumes", {"name": "busy", "size_bytes": MIB, "encrypted": True, "pool": "p0"})
+        client.load_start("busy", seed=1, depth=2)
+        for name in ("db", "busy"):  # converted, and rebuilt on the others
+            home.oxbow("volume", "set", name, "--replicas", "3")
+            manager_test.wait_members(home, ["p0", "p1", "p2"], name)
+        client.load_stop()
+        client.check("busy")
+        write(home, "db", CONTENT)
+        home.api.clone("db@s", "clone")
+        home.api.volume_grow("clone", 2 * MIB)
+        home.oxbow("volume", "scrub", "db")
+        wait_until(lambda: mirror_test.mirror_of(home)["scrub"]["runs_done"], "the end of the scrub")
+        expect(not mirror_test.mirror_of(home)["scrub"]["differed_bytes"], "the replicas differ")
+        home.oxbow("volume", "move", "db", "--to", "n1")
+        expect(read(primary(nodes[1:]), "db") == CONTENT and read(home, "clone") == CONTENT + bytes(MIB), "the data differs")
+
+        def places():
+            bundle = f"{directory}/bundle-{harness.new_id()}.tar.gz"
+            text_of(home, "support", bundle)
+            with tarfile.open(bundle) as archive:
+                members = [archive.extractfile(member).read() for member in archive if member.isfile()]
+            files = [*glob.glob(f"{directory}/metastore.db*"), *glob.glob(f"{directory}/n?/data/*"), *(node.log for node in nodes)]
+            return {**{node.pool: node.stored() for node in nodes},
+                    "traffic": b"".join(bytes(stream) for node in nodes for stream in node.streams), "bundle": b"".join(members),
+                    "logs and records": b"".join(pathlib.Path(path).read_bytes() for path in files if os.path.isfile(path))}
+
+        found = places()
+        kept = next(part for part in found["p2"].split(b'{"format":1,"name":"db"')[1:])
+        data_key = data_key_in(kept[:2000], OLD)
+        for place in ("p0", "p1", "p2", "traffic"):
+            expect(encrypt(data_key, 7, CONTENT[7 * BLOCK:8 * BLOCK]) in found[place], f"{place} lacks the ciphertext")
+        secrets = [b"top-secret", *spellings(OLD), *spellings(data_key[:32]), *spellings(data_key[32:])]
+        leaks = [(place, secret) for place, content in found.items() for secret in secrets if secret in content]
+        expect(not leaks, f"{leaks}")
+
+        # The control: the same search finds an unencrypted volume's data and its name.
+        home.api.call("POST", "/v1/volumes", {"name": "top-secret-plain", "size_bytes": MIB, "replicas": 3})
+        write(home, "top-secret-plain", CONTENT)
+        write(home, "top-secret-plain", OLD * 16)
+        for place, content in places().items():
+            wanted = (b"top-secret",) if place in ("bundle", "logs and records") else (CONTENT[BLOCK:2 * BLOCK], OLD)
+            expect(all(secret in content for secret in wanted), f"the search of {place} finds nothing")
+        cluster_test.copies_are_the_same(nodes, volume_id)
+
+
+def the_primary_is_a_node_that_has_the_key_and_replicas_need_none():
+    with cluster() as (_, nodes):
+        first, keyless, third = nodes
+        keyless.keys_set(OTHER)
+        wait_holders(first, OLD, ["n0", "n2"])
+        for name in ("db", "db2", "db3"):  # by load alone, the manager would spread them
+            create(first, name)
+        create(first, "pair", copies="p0,p1")
+        refused(first, "lacks the master key", "volume", "move", "db", "--to", "n1")
+        first.kill()
+        for name in ("db", "db2", "db3", "pair"):  # the last has no replica there
+            expect(primary(nodes, name) is third and read(third, name) == CONTENT, f"{name} is not served by the node with the key")
+        detours = [e for e in manager_test.events_of(keyless, "volume.home_changed") if "master key" in e["message"]]
+        expect(len(detours) == 1, f"the node without the key was chosen: {detours}")
+
+        third.kill()
+        volume = wait_health(keyless, "db", "unavailable", "MasterKeyMissing")
+        expect(key_id(OLD).hex() in volume["status"]["message"] and is_refused(keyless, "db"), f"{volume['status']}")
+        keys_put(third.key_file, OTHER)
+        third.process = third.spawn()
+        wait_until(lambda: os.path.exists(third.socket) and not is_refused_api(third), "n2's API")
+        wait_health(third, "db", "unavailable", "MasterKeyMissing")
+        expect('oxbow_volume_master_key_missing{volume="db",node="n1"} 1' in metrics_of(third), "another node has no metric")
+        keyless.keys_set(OLD)
+        expect(read(primary(nodes), "db") == CONTENT, "it differs")
+
+
+def is_refused_api(node):
+    try:
+        node.api.volume("db")
+    except (harness.Gone, harness.Refused):
+        return True
+    return False
+
+
+def a_rotation_waits_for_live_nodes_names_what_a_dead_one_holds_back_and_reaches_the_replicas():
+    with cluster() as (directory, nodes):
+        first, second, third = nodes
+        create(first)
+        create(third, "solo", pool="p2")
+        wait_until(lambda: keys_of(first)[key_id(OLD)]["volume_count"] == 2, "both volumes in the list")
+        third.kill()
+        first.keys_set(NEW, OLD)
+        refused(first, "still used by", "key", "rotate", "--timeout", "1")
+        expect(keys_of(first)[key_id(NEW)]["volume_count"] == 0, "a live node could no longer take the volume over")
+        second.keys_set(NEW, OLD)
+        wait_until(lambda: keys_of(first)[key_id(NEW)]["volume_count"] == 1, "the rotation without the dead node")
+        refused(first, "still used by solo", "key", "rotate", "--timeout", "0")
+        keys_put(third.key_file, NEW, OLD)
+        third.start()
+        first.oxbow("key", "rotate")
+        cluster_test.wait_healthy(first)
+        write(first, "db", CONTENT)
+
+        for node in nodes:
+            keys_put(node.key_file, NEW)
+        rebuild_test.metastore_lose(directory, nodes)
+        for node in nodes:
+            node.start()
+        wait_until(lambda: rebuild_test.copies_found(first, "db") == 3, "the replicas")
+        first.oxbow("cluster", "rebuild-meta", "--yes")
+        home = primary(nodes)
+        expect(home.api.volume("db")["encrypted"] and read(home, "db") == CONTENT and read(third, "solo") == CONTENT, "the data differs")
+
+
+def a_metastore_from_before_a_rotation_gets_the_key_from_the_replicas():
+    with cluster() as (directory, nodes):
+        create(nodes[0])
+        restore = metastore_back_up(directory, nodes)
+        for node in nodes:
+            node.keys_set(NEW, OLD)
+        nodes[0].oxbow("key", "rotate")
+        write(primary(nodes), "db", CONTENT)
+        for node in nodes:
+            keys_put(node.key_file, NEW)
+        restore()
+        expect(read(primary(nodes), "db") == CONTENT, "it differs")
+        expect(any(manager_test.events_of(node, "volume.key_recovered") for node in nodes), "the metastore had the key")
+
+
+def a_metastore_that_knows_an_earlier_volume_of_that_id_does_not_decide_whether_it_is_encrypted():
+    for before, after in ((False, True), (True, False)):
+        with cluster() as (directory, nodes):
+            first = {"name": "db", "size_bytes": MIB, "replicas": 3, "encrypted": before}
+            volume_id = nodes[0].api.call("POST", "/v1/volumes", first)["id"]
+            restore = metastore_back_up(directory, nodes)
+            primary(nodes).api.volume_delete("db")
+
+            def is_created():
+                with contextlib.suppress(harness.Refused):  # until the old replicas are gone
+                    return create(nodes[0], replicas=3, id=volume_id, encrypted=after)
+                return None
+            wait_until(is_created, "the second volume", every_s=0.1)
+            restore()
+            home = primary(nodes)
+            expect(read(home, "db") == CONTENT and home.api.volume("db")["encrypted"] == after, f"encrypted is not {after}")
+
+
+def a_replicated_volume_is_backed_up_restored_and_reverted():
+    with cluster() as (directory, nodes):
+        home = nodes[0]
+        create(home)
+        home.oxbow("target", "add", "safe", f"file://{directory}/safe",
+                   "--passphrase-file", file_with(home, "passphrase", "a passphrase"))
+        for name in ("one", "two"):
+            home.api.snapshot_create("db", name)
+            write(home, "db", marked(name.encode(), 3 * 512), 512)
+        changed = read(home, "db")
+        home.oxbow("backup", "create", "db", "b", "--wait")
+        for name, *more in (("full",), ("instant", "--instant")):
+            home.oxbow("backup", "restore", "db@b", name, "--replicas", "2", "--wait", *more)
+            expect(home.api.volume(name)["encrypted"] and read(home, name) == changed, f"{name} is wrong")
+        home.api.close_wait("volume", "db")
+        home.oxbow("volume", "revert", "db@one", "--yes")
+        wait_until(lambda: not home.api.volume("db")["restore"], "the end of the revert")
+        expect(read(home, "db") == CONTENT, "the reverted volume differs")
+        expect(not any(b"top-secret" in node.stored() for node in nodes), "plaintext was stored")
+
+
+def release_0_1_0_keeps_a_replica_and_never_serves_it():
+    class Downgraded(Node):
+        def __init__(self, directory, index):
+            super().__init__(directory, index, options=("--no-checksums",))  # or 0.1.0 would not open the pool at all
+
+        def downgrade(self):
+            self.kill()
+            self.program = os.path.join(os.environ["OXBOW_OLD_BIN"], "oxbowd")
+            self.arguments = [word for word in self.arguments if word not in ("--master-key-file", self.key_file, "--no-checksums")]
+            self.arguments += ["--zone", "old"]  # so that it rewrites its record
+            self.start()
+
+    with cluster(Downgraded) as (directory, nodes):
+        first, second, old = nodes
+        create(first, copies="p0,p2")
+        create(first, "plain", copies="p0,p2", encrypted=False)
+        old.downgrade()
+        for name in ("db", "plain"):
+            cluster_test.wait_healthy(first, name=name)
+        refused(first, "runs Oxbow 0.1.0", "volume", "create", "new", "--size", "1M", "--encrypt", "--replicas", "2")
+        field_test.kill_all([first, second])
+        primary([old], "plain")
+        expect(is_refused(old, "db") and old.oxbow("volume", "move", "db", "--to", "n2", check=False).returncode, "0.1.0 took the volume")
+        first.start()
+        expect(read(primary([first]), "db") == CONTENT, "it differs")
+
+        rebuild_test.metastore_lose(directory, nodes)
+        first.start()
+        old.start()
+        wait_until(lambda: rebuild_test.copies_found(old, "plain") == 2, "the replicas")
+        rebuild_test.rebuilt(old, accept=True)
+        expect([v["name"] for v in old.api.volumes()] == ["plain"], "0.1.0 made an unencrypted volume of it")
+
+
+TESTS = [
+    plaintext_and_keys_are_in_no_pool_stream_log_or_bundle,
+    the_primary_is_a_node_that_has_the_key_and_replicas_need_none,
+    a_rotation_waits_for_live_nodes_names_what_a_dead_one_holds_back_and_reaches_the_replicas,
+    a_metastore_from_before_a_rotation_gets_the_key_from_the_replicas,
+    a_metastore_that_knows_an_earlier_volume_of_that_id_does_not_decide_whether_it_is_encrypted,
+    a_replicated_volume_is_backed_up_restored_and_reverted,
+    *([release_0_1_0_keeps_a_replica_and_never_serves_it] if os.environ.get("OXBOW_OLD_BIN") else []),
+]
+
+if __name__ == "__main__":
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
