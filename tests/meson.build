@@ -11,7 +11,7 @@ verify_client = executable('verify_client',
 executable('engine_cost', 'bench/engine_cost.c', dependencies: [engine_dep, replica_dep, store_dep, host_dep], build_by_default: products)
 # What intents cost it: the same with a bug planted that does without.
 executable('intents_cost', 'bench/engine_cost.c', engine_sources, c_args: '-DOXBOW_MUTANTS', build_by_default: false,
-  include_directories: inc, dependencies: [mirror_mutants_dep, replica_dep, store_dep, host_dep])
+  include_directories: inc, dependencies: [mirror_mutants_dep, crypto_dep, replica_dep, store_dep, host_dep])
 # And the way to a copy in another process.
 executable('copy_cost', 'bench/copy_cost.c',
   dependencies: [replica_service_dep, replica_remote_dep, store_dep, host_dep], build_by_default: products)
@@ -49,6 +49,7 @@ test('lease_sim', executable('lease_sim_test', 'simulated/lease_sim_test.c', dep
 test('group_sim', executable('group_sim_test', 'simulated/group_sim_test.c', '../src/sim/mutant_choice.c', '../src/data/export/engine_hold.c',
   group_sources, c_args: '-DOXBOW_MUTANTS', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 600, env: killed_processes)
 test('adopt_sim', executable('adopt_sim_test', 'simulated/adopt_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 120, env: killed_processes)
+test('encryption_sim', executable('encryption_sim_test', 'simulated/encryption_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 120, env: killed_processes)
 test('candour_sim', executable('candour_sim_test', 'simulated/candour_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', env: killed_processes)
 test('nodes_story', executable('nodes_story_test', 'simulated/nodes_story_test.c', dependencies: [nodes_double_dep, api_dep]), suite: 'unit', env: killed_processes)
 test('failover_sim', executable('failover_sim_test', 'simulated/failover_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 120, env: killed_processes)
