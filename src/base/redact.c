@@ -170,6 +170,23 @@ static size_t token_secret_at(const char *name, size_t length)
 	return at && name[at - 1] == '.' && strspn(name + at, hex) >= TOKEN_DIGITS ? at : 0;
 }
 
+/* A shell command may hold a key or a token in any form, and `ps` does not show where it ends. */
+static bool key_command_take(struct scan *s)
+{
+	static const char option[] = "--master-key-c"; /* as far as oxbowd lets it be shortened */
+	if (!begins_with(s->at, option))
+		return false;
+	keep(s, name_length(s->at));
+	if (*s->at != ' ' && *s->at != '=') /* a message that names the option */
+		return true;
+	size_t length = strcspn(s->at, "\n");
+	while (length && s->at[length - 1] == '\\' && s->at[length])
+		length += 1 + strcspn(s->at + length + 1, "\n");
+	text_add(s->out, length ? " " REDACTED : "");
+	s->at += length;
+	return true;
+}
+
 static void name_take(struct scan *s)
 {
 	size_t length = name_length(s->at), token = token_secret_at(s->at, length);
@@ -192,7 +209,7 @@ void redact(const char *text, struct text *out)
 {
 	struct scan s = {.at = text, .out = out};
 	while (*s.at) {
-		if (pem_take(&s) || mark_take(&s) || address_take(&s))
+		if (pem_take(&s) || mark_take(&s) || address_take(&s) || key_command_take(&s))
 			continue;
 		if (is_name_char(*s.at))
 			name_take(&s);

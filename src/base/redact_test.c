@@ -40,6 +40,8 @@ TEST(what_is_called_a_secret_is_taken_out_in_every_way_to_write_it)
 	becomes("Password : abc", "Password : [removed]");
 	becomes("oxbow cluster join --token abc host", "oxbow cluster join --token [removed] host");
 	becomes("--token=abc", "--token=[removed]");
+	becomes("oxbowd --master-key-command echo a b\nnext", "oxbowd --master-key-command [removed]\nnext");
+	becomes("--master-key-command='echo \\\n a'\nnext", "--master-key-command [removed]\nnext");
 	becomes("{\"tls_key\":\"a\\\"b c\",\"x\":1}", "{\"tls_key\":\"[removed]\",\"x\":1}");
 	becomes("{\"message\":\"token: a b\",\"x\":1}", "{\"message\":\"token: [removed]\",\"x\":1}");
 	becomes("Environment=\"JOIN_TOKEN=a b\" X=1", "Environment=\"JOIN_TOKEN=[removed]\" X=1");
@@ -53,6 +55,7 @@ TEST(what_only_speaks_of_secrets_stays)
 		"--cluster-secret-file /etc/oxbow/secret --tls-key-file /k",
 		"{\"has_secret\":true,\"is_token\":false,\"secret\":null}",
 		"proofs of a secret that were wrong",
+		"cannot read a master key from --master-key-command: it exited with status 1",
 		"oxbow_nvme_authentications_failed_total 3\n",
 		"secret=\n",
 		"nqn.2014-08.org.nvmexpress:uuid:00000000-0000-4000-8000-000000000001",
