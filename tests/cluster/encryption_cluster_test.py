@@ -188,6 +188,8 @@ def the_primary_is_a_node_that_has_the_key_and_replicas_need_none():
         wait_until(lambda: os.path.exists(third.socket) and not is_refused_api(third), "n2's API")
         wait_health(third, "db", "unavailable", "MasterKeyMissing")
         expect('oxbow_volume_master_key_missing{volume="db",node="n1"} 1' in metrics_of(third), "another node has no metric")
+        locked = wait_health(keyless, "db2", "unavailable", "MasterKeyMissing")
+        keyless.api.volume_delete(locked["id"])
         keyless.keys_set(OLD)
         expect(read(primary(nodes), "db") == CONTENT, "it differs")
 

@@ -8,6 +8,7 @@ With $OXBOW_OLD_BIN, a directory with the programs of 0.1.0, it also gives that 
 import base64
 import contextlib
 import glob
+import gzip
 import http.server
 import json
 import lzma
@@ -243,6 +244,9 @@ def keys_come_from_a_raw_file_a_systemd_credential_or_a_command():
         refused(node, "--master-key-command: it exited with status 1", "key", "rotate")
         expect(read(node, "db") == marked(b"x", MIB), "a failing command took the key away")
         expect(OTHER.hex() not in node.log_tail(10000), "what the command said is in the log")
+        text_of(node, "support", f"{node.directory}/bundle.tar.gz")
+        bundle = gzip.decompress(pathlib.Path(node.directory, "bundle.tar.gz").read_bytes())
+        expect(b"--master-key-command [removed]" in bundle and OTHER.hex().encode() not in bundle, "the command is in the support bundle")
 
 
 @contextlib.contextmanager
@@ -327,6 +331,21 @@ def a_rotation_under_load_survives_a_kill_half_way():
             expect(read(node, f"v{i}")[:BLOCK] == marked(b"v%d" % i, BLOCK), f"v{i} differs")
 
 
+def a_rotation_is_not_called_complete_while_a_pool_is_missing():
+    with node_running() as node:
+        node.create("db")
+        node.kill()
+        away = node.pool_file.rename(f"{node.directory}/away")
+        keys_put(node.key_file, NEW, OLD)
+        node.arguments = node.arguments[2:]
+        node.process = node.spawn()
+        wait_until(lambda: "is not open" in node.oxbow("key", "rotate", check=False).stderr, "the refusal", every_s=0.05)
+        away.rename(node.pool_file)
+        node.wait_ready()
+        node.oxbow("key", "rotate")
+        expect(volumes_under(node) == {key_id(NEW): 1}, f"{keys_of(node)}")
+
+
 def a_daemon_with_keys_dumps_no_core():
     if pathlib.Path("/proc/sys/kernel/core_pattern").read_text(encoding="ascii")[0] in "|/@":
         return "this machine keeps core dumps elsewhere"
@@ -362,13 +381,17 @@ def backups_need_an_encrypted_target_and_every_kind_of_restore_encrypts_again():
         disk.back_up("two")
 
         node.oxbow("backup", "restore", "db@two", "full", "--wait")
-        node.oxbow("backup", "restore", "db@two", "instant", "--instant", "--limit", "1M")
+        job = node.oxbow("backup", "restore", "db@two", "instant", "--instant", "--limit", "64K")
         client, changed = connect(node, "instant"), bytearray(content)
         client.zero(BLOCK + SECTOR, 900 * KIB)
         client.pwrite(marked(b"secret", SECTOR), 800 * KIB + SECTOR)
         changed[900 * KIB:900 * KIB + BLOCK + SECTOR] = bytes(BLOCK + SECTOR)
         changed[800 * KIB + SECTOR:801 * KIB] = marked(b"secret", SECTOR)
+        node.api.volume_create("other", MIB)
+        node.oxbow("volume", "set", "other", "--replicas", "1")  # which leads its own clients over, and no others
+        expect(node.api.volume("instant")["restore"], "the instant restore has ended too early for this test")
         expect(client.pread(2 * MIB, 0) == changed, "an instant restore reads wrongly")
+        node.oxbow("job", "throttle", "none", job["id"])
         wait_until(lambda: not node.api.volume("instant")["restore"], "the end of the instant restore", 60, 0.05)
         node.api.close_wait("volume", "db")
         node.oxbow("backup", "restore", "db@one", "--into", "db", "--wait", "--yes")
@@ -397,6 +420,7 @@ TESTS = [
     keys_come_from_a_raw_file_a_systemd_credential_or_a_command,
     each_kubernetes_secret_is_a_named_key_that_rotates_by_itself,
     a_rotation_under_load_survives_a_kill_half_way,
+    a_rotation_is_not_called_complete_while_a_pool_is_missing,
     a_daemon_with_keys_dumps_no_core,
     backups_need_an_encrypted_target_and_every_kind_of_restore_encrypts_again,
 ]

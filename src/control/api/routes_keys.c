@@ -148,6 +148,16 @@ int master_keys_get(struct call *c)
 	return 0;
 }
 
+static bool closed_pool_find(void *why, const struct node_pool_info *pool)
+{
+	if (pool->state == NODE_POOL_OPEN)
+		return true;
+	why_set(why, OXE_BUSY, "pool \"%s\" is not open, and its volumes may still need a previous key",
+		pool->name);
+	why_hint(why, "keep all keys until it opens; see 'oxbow pool show %s'", pool->name);
+	return false;
+}
+
 int master_keys_rotate_post(struct call *c)
 {
 	struct node *n = c->api->node;
@@ -155,7 +165,10 @@ int master_keys_rotate_post(struct call *c)
 	master_keys_reload(n);
 	if (*master_keys_error(n))
 		return why_set(&c->why, OXE_NOKEY, "%s", master_keys_error(n));
-	/* An old key may be destroyed on the strength of this answer, so it must not come from stale records. */
+	/* An old key may be destroyed on the strength of this answer, so it must neither miss volumes nor come from stale records. */
+	node_pool_walk(n, closed_pool_find, &c->why);
+	if (*c->why.message)
+		return OXE_BUSY;
 	node_facts_catch_up(n);
 	for (;;) {
 		int err = node_meta_is_usable(n) ? master_keys_get(c) : node_meta_away(n, &c->why);
