@@ -71,6 +71,8 @@ struct mirror_options { /* 0 means the default in brackets */
 	bool (*others_recover_in)(void *ctx, const struct uuid *pool_id, const struct uuid *volume_id);
 	/* Was this pool's node shut down on request, and has not started again? Does not suspend. [no] */
 	bool (*is_shut_down)(void *ctx, const struct uuid *pool_id);
+	/* Did a scrub by an earlier engine leave differences between the replicas? Does not suspend. [no] */
+	bool (*is_known_to_differ)(void *ctx, const struct uuid *volume_id);
 	struct mirror_resyncs *resyncs; /* [no limit] */
 	/* For replicas that a restored store of views does not name (V14): all pools, to be free()d; and whether a keepsake is of this volume, and not of
 	 * an earlier one with its id. Both or neither; they do not suspend. [none is looked for] */
@@ -271,10 +273,28 @@ struct mirror_finding {
 	uint64_t offset_bytes, len_bytes; /* in whole REPLICA_CHECKSUM_BYTES */
 	bool is_unreadable; /* it is not that they say something else: one of them could not read it */
 	bool is_lost;	    /* nor could any other */
-	bool is_repaired;   /* of a snapshot: copies are filled anew for it, from the end of the run on */
+	bool is_repaired;   /* of a snapshot: copies are filled anew for it, from the end of the run on, */
+	bool is_rewritten;  /* unless the block could be repaired where it lies */
 	uint32_t
 		pool_count; /* who was not what more than half were; all members, if nobody knows who is right */
 	struct uuid pool_ids[VIEW_REPLICAS_MAX];
+};
+
+/* All before this place is right on every replica. All zero: the beginning. */
+struct scrub_position {
+	struct uuid done_id;  /* the last snapshot that is done; nil: none */
+	struct uuid layer_id; /* the one after it; nil: the volume as it is */
+	uint64_t offset_bytes;
+};
+
+/* Where to go on among these snapshots, the oldest first: returns the offset in snapshots[*index], or with *index == count in the head. */
+uint64_t scrub_position_find(const struct scrub_position *at, const struct replica_layer *snapshots,
+			     size_t count, size_t *index);
+
+struct scrub_options {
+	uint64_t bytes_per_s; /* 0: no limit */
+	struct scrub_position from;
+	bool accepts_damage; /* a block that fails its checksum on every replica is taken as it is */
 };
 
 /* Of the present run, or the last. */
@@ -284,15 +304,20 @@ struct mirror_scrub_status {
 	uint64_t done_bytes, todo_bytes;
 	uint64_t differed_bytes,
 		repaired_bytes; /* in snapshots not before the copies that are filled anew are members again */
-	uint32_t finding_count; /* the first ones; all are logged */
+	uint64_t left_bytes;	/* of those that differed: no repair was made, or is under way */
+	uint64_t lost_bytes;	/* of those left: no member can read them */
+	uint64_t accepted_bytes; /* see scrub_options */
+	struct scrub_position position;
+	uint32_t finding_count; /* the first ones, and those that are left before others; all are logged */
 	struct mirror_finding findings[MIRROR_FINDINGS_MAX];
 };
 
 /* Compare all members once, snapshots and the volume as it is, at most so many bytes a second (0: no limit), yielding to clients. What differs
  * in the volume is repaired where more than half agree, or where some cannot read it and all others agree; a copy that is wrong in a snapshot,
- * or cannot read it, is then put out and filled anew from there, if another was right everywhere; where nobody knows who is right it is
- * reported and left. While a run is under way only its limit is changed. None suspends. */
+ * or cannot read it and has no checksum to be repaired by, is then put out and filled anew from there, if another was right everywhere; where nobody
+ * knows who is right it is reported and left. A single member is read through. While a run is under way only its limit is changed. None suspends. */
 void mirror_scrub_start(struct mirror *m, uint64_t bytes_per_s);
+void mirror_scrub_start_with(struct mirror *m, const struct scrub_options *options);
 void mirror_scrub_stop(struct mirror *m);
 void mirror_scrub_status(const struct mirror *m, struct mirror_scrub_status *out);
 

@@ -18,6 +18,7 @@ enum verb {
 	VERB_TRIM,
 	VERB_FLUSH,
 	VERB_LOSE,
+	VERB_REPAIR,
 	VERB_INTENTS_SET,
 	VERB_MADE_GOOD,
 	VERB_KEEP,
@@ -107,6 +108,8 @@ static int verb_run(struct replica *r, const struct args *a)
 		return ops->flush(r);
 	case VERB_LOSE:
 		return ops->lose(r, a->offset_bytes, a->len_bytes, a->flags);
+	case VERB_REPAIR:
+		return replica_repair(r, a->id, a->in, a->offset_bytes, a->len_bytes);
 	case VERB_INTENTS_SET:
 		return ops->intents_set(r, a->in);
 	case VERB_MADE_GOOD:
@@ -372,6 +375,13 @@ static int calls_lose(struct replica *r, uint64_t offset_bytes, uint64_t len_byt
 	return CALL(r, VERB_LOSE, .offset_bytes = offset_bytes, .len_bytes = len_bytes, .flags = is_fill);
 }
 
+static int calls_repair(struct replica *r, const struct uuid *layer_id, const void *data,
+			uint64_t offset_bytes, uint64_t len_bytes)
+{
+	return CALL(r, VERB_REPAIR, .id = layer_id, .in = data, .data_bytes = data ? len_bytes : 0,
+		    .offset_bytes = offset_bytes, .len_bytes = len_bytes);
+}
+
 static int calls_intents_set(struct replica *r, const struct replica_regions *regions)
 {
 	return CALL(r, VERB_INTENTS_SET, .in = regions, .data_bytes = sizeof(*regions));
@@ -508,6 +518,7 @@ static const struct replica_ops calls_ops = {
 	.trim = calls_trim,
 	.flush = calls_flush,
 	.lose = calls_lose,
+	.repair = calls_repair,
 	.intents_set = calls_intents_set,
 	.made_good = calls_made_good,
 	.keep = calls_keep,

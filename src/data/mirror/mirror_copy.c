@@ -496,6 +496,8 @@ static bool is_nearer(const struct copy *c, const struct copy *than, bool by_loa
 {
 	if (!c->failed != !than->failed)
 		return !c->failed;
+	if (!by_load && c->state.has_checksums != than->state.has_checksums)
+		return c->state.has_checksums; /* what is read here is written to other replicas */
 	if (c->replica->is_local != than->replica->is_local)
 		return c->replica->is_local;
 	return by_load && c->reads < than->reads;

@@ -14,6 +14,7 @@
  * What is compared: the blocks that the copy's old head says something of. Of others it has nothing of its own, and they are just copied.
  *
  * What no member can read is lost there, too, rather than a reason to wait for ever: a copy can be moved off a disk that fails.
+ * So is what the members are known to differ in, unless most of them agree: a guess would give one version a majority.
  *
  * The member it is copied from may change at any time; its layers are the same in each. A layer that is deleted meanwhile is not there any
  * more, and the one above it has what it had.
@@ -21,6 +22,7 @@
 #include "base/bytes.h"
 #include "base/log.h"
 #include "data/mirror/mirror_fill.h"
+#include "data/mirror/mirror_repair.h"
 
 #define EXTENTS_MAX 128
 
@@ -127,6 +129,31 @@ static int layer_choose(struct filling *f, const struct uuid *join_id)
 
 /* ---- a window ------------------------------------------------------------------------------------------------------------------ */
 
+static bool members_may_differ(const struct mirror *m)
+{
+	const struct mirror_options *o = &m->options;
+	return !copies_at_most_one(mirror_copies_members(m)) &&
+	       (m->scrub.status.left_bytes ||
+		(o->is_known_to_differ && o->is_known_to_differ(o->ctx, &o->volume_id)));
+}
+
+static int undecided_lose(struct filling *f, const struct vote *vote)
+{
+	struct replica *to = f->to->replica;
+	int said = FILL_OK;
+	for (uint64_t b = 0, run;
+	     said == FILL_OK && (run = mirror_run_next(vote->is_undecided, WINDOW_BLOCKS, &b)); b += run) {
+		uint64_t offset_bytes = vote->offset_bytes + b * REPLICA_CHECKSUM_BYTES;
+		LOG_WARN("block.undecided",
+			 "the in-sync replicas differ in these blocks, so the rebuilding replica gets "
+			 "neither version",
+			 F_UUID("volume", &f->m->options.volume_id), F_UUID("pool", &f->to->pool_id),
+			 F_U64("offset", offset_bytes), F_U64("blocks", run));
+		said = fill_to_said(f, to->ops->lose(to, offset_bytes, run * REPLICA_CHECKSUM_BYTES, true));
+	}
+	return said;
+}
+
 static int run_copy(struct filling *f, struct fill_window *w, uint64_t first, uint64_t count)
 {
 	uint64_t at = first * REPLICA_CHECKSUM_BYTES,
@@ -134,12 +161,18 @@ static int run_copy(struct filling *f, struct fill_window *w, uint64_t first, ui
 	struct replica *from = f->from->replica, *to = f->to->replica;
 	/* A trim or a resync can mark gigabytes as changed and empty. Reading them would send all those zeroes over the network. */
 	bool is_hole = !memchr(&w->is_hole[first], false, count);
+	struct vote vote = {.layer_id = &f->next->id,
+			    .offset_bytes = w->offset_bytes + at,
+			    .len_bytes = len_bytes,
+			    .data = f->data};
 	int said = FILL_OK;
 	if (!is_hole) {
 		int err = from->ops->layer_read(from, &f->next->id, f->data, w->offset_bytes + at, len_bytes);
 		said = fill_read_said(f, f->next, w->offset_bytes + at, len_bytes, err);
 		if (said != FILL_OK)
 			return said;
+		if (members_may_differ(f->m) && !mirror_vote(f->m, mirror_copies_members(f->m), &vote))
+			return FILL_AGAIN;
 		f->to->filled_bytes += len_bytes;
 		w->copied_bytes += len_bytes;
 		/* In the same step, or the reported total would be too large until the window ends. */
@@ -153,7 +186,7 @@ static int run_copy(struct filling *f, struct fill_window *w, uint64_t first, ui
 		offset_bytes = (uint32_t)offset_bytes;
 	if (!zero || !MUTANT(213))
 		said = fill_to_said(f, to->ops->fill(to, zero ? NULL : f->data, offset_bytes, len_bytes));
-	return said;
+	return said == FILL_OK ? undecided_lose(f, &vote) : said;
 }
 
 /* Checksums of both: what the copy has, and has right, is not touched any more. */

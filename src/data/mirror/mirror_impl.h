@@ -15,6 +15,7 @@
  *     mirror_anew.c    a damaged copy made anew                   mirror_skip.c     what nobody has written, passed over
  *     mirror_space.c   recovery gives way on a full pool           mirror_witness.c  replicas asked for a later engine
  *     mirror_calls.c   calls in flight, and their abort           mirror_stall.c    replicas that hold requests up
+ *     mirror_repair.c  majorities, and repair in place
  *
  * The gate. Whatever touches copies on behalf of somebody passes it, and is inside for as long as calls of copies are under way, never while
  * it waits for a copy to come back. Closing it and waiting for those inside makes all copies stand still: that is a hold.
@@ -247,7 +248,7 @@ struct mirror {
 	struct {
 		bool wanted;
 		uint64_t runs; /* that were begun */
-		uint64_t bytes_per_s;
+		struct scrub_options options;
 		struct mirror_scrub_status status;
 	} scrub;
 	enum mirror_flatten flatten; /* what a person wants */

@@ -7,8 +7,9 @@
  * While a copy is joining, its new head has nothing below it yet, so it gets whole blocks: a write that begins or ends inside one
  * is filled up from a member first.
  */
+#include "base/log.h"
 #include "data/mirror/incomplete.h"
-#include "data/mirror/mirror_impl.h"
+#include "data/mirror/mirror_repair.h"
 
 #include <stdalign.h>
 
@@ -171,15 +172,21 @@ static void read_once(struct mirror *m, struct reading *r)
 	r->is_done = r->could_not && !(mirror_copies_members(m) & ~r->could_not);
 }
 
-/* V10: another had it. Where it could not be read it is written again; not in a layer, which is never written: mirror_scrub.c has the copy
- * filled anew. */
+/* V10: another had it. A replica with checksums is repaired where the block lies. In others the head is resynced, and a snapshot waits for a scrub. */
 static void read_repair(struct mirror *m, const struct reading *r)
 {
-	if (!r->could_not || r->err || r->ask != read_ask)
+	if (!r->could_not || r->err || !r->data)
 		return;
-	struct copy *good = mirror_copy_to_read(m, r->could_not);
-	if (good)
-		mirror_settle_mark(m, r->offset_bytes, r->len_bytes, good);
+	if (u64_is_aligned(r->offset_bytes | r->len_bytes, POOL_BLOCK_BYTES) &&
+	    mirror_repair(m, r->could_not, r->layer_id, r->data, r->offset_bytes, r->len_bytes) ==
+		    r->could_not) {
+		LOG_INFO("block.repaired", "repaired unreadable data from another replica",
+			 F_UUID("volume", &m->options.volume_id), F_U64("offset", r->offset_bytes),
+			 F_U64("bytes", r->len_bytes));
+		return;
+	}
+	if (r->ask == read_ask && mirror_copy_to_read(m, r->could_not))
+		mirror_settle_mark(m, r->offset_bytes, r->len_bytes, NULL);
 }
 
 int mirror_reading_run(struct mirror *m, struct reading *r)

@@ -7,11 +7,11 @@
  *     a block that differs       in the volume                              in a snapshot
  *     more than half agree       the others get it from one of these        the others are put out, and filled anew from the lowest
  *                                                                           snapshot in which they differ
- *     one cannot read it, and    it is written again (V10); who cannot do   the same, but one copy a run
- *     all who can agree          that, either, is made anew
+ *     one cannot read it, and    it is written again (V10); who cannot do   it is repaired where it lies. Without checksums,
+ *     all who can agree          that, either, is made anew                 as above, but one copy a run
  *     else                       reported, and left                         reported, and left
  *
- * Never a guess: of two members nobody knows which is right. What differs is looked at again with the window to ourselves before anything is
+ * Never a guess: of two members that can both read a block nobody knows which is right. What differs is looked at again with the window to ourselves before anything is
  * written, so that nothing is repaired that was merely on its way.
  *
  * A copy that is filled anew loses all that it had from there on. So this is decided when all has been compared, and only if a member was
@@ -22,6 +22,7 @@
  */
 #include "base/crc32c.h"
 #include "base/log.h"
+#include "data/mirror/mirror_repair.h"
 #include "data/mirror/mirror_skip.h"
 
 struct scrub {
@@ -72,7 +73,7 @@ static void not_whole(struct mirror *m, uint32_t copies)
 			m->copies[i]->is_whole = false;
 }
 
-/* OXE_BUSY: somebody did not answer, or there is nobody to compare with. Another error is what a member says that neither has it nor lacks
+/* OXE_BUSY: somebody did not answer. Another error is what a member says that neither has it nor lacks
  * it by damage: it is just being deleted. If it is not, that member lacks it. */
 static int sums_said(const struct scrub *s)
 {
@@ -97,7 +98,7 @@ static int window_ask(struct scrub *s)
 	struct rt_group group;
 	s->members = mirror_copies_members(m);
 	not_whole(m, copies_at_most_one(s->members) ? UINT32_MAX : ~s->members); /* nobody looks at those */
-	if (copies_at_most_one(s->members) || (s->members & ~mirror_copies_open(m)))
+	if (s->members & ~mirror_copies_open(m))
 		return OXE_BUSY;
 	group_init(&group);
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
@@ -118,31 +119,24 @@ static bool cannot_read(const struct scrub *s, uint32_t i, uint64_t block)
 	return s->sums[i].unread[block];
 }
 
-/* Members that can read the block and say the same as member i. */
-static uint32_t same_as(const struct scrub *s, uint32_t i, uint64_t block)
+static uint32_t unreaders(const struct scrub *s, uint64_t block)
 {
 	uint32_t set = 0;
-	for (uint32_t j = 0; j < VIEW_REPLICAS_MAX; j++)
-		if ((s->members >> j & 1) && !cannot_read(s, j, block) &&
-		    s->sums[j].crcs[block] == s->sums[i].crcs[block])
-			set |= 1u << j;
+	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++)
+		if ((s->members >> i & 1) && cannot_read(s, i, block))
+			set |= 1u << i;
 	return set;
 }
 
-/* Who is right: more than half of all members, or all that can read it if somebody cannot. 0: nobody knows. */
+/* 0: nobody knows. */
 static uint32_t right_ones(const struct scrub *s, uint64_t block)
 {
-	uint32_t best = 0, readers = 0;
-	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++) {
-		if (!(s->members >> i & 1) || cannot_read(s, i, block))
-			continue;
-		uint32_t same = same_as(s, i, block);
-		readers |= 1u << i;
-		if (__builtin_popcount(same) > __builtin_popcount(best))
-			best = same;
-	}
-	bool most = 2 * __builtin_popcount(best) > __builtin_popcount(s->members) || MUTANT(281);
-	return most || best == readers ? best : 0;
+	struct ballot b = {.voters = s->members,
+			   .readers = s->members & ~unreaders(s, block),
+			   .verifiers = mirror_copies_verifying(s->m)};
+	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++)
+		b.crcs[i] = s->sums[i].crcs[block];
+	return ballot_winners(&b);
 }
 
 /* Who differs from those; all members, if nobody knows. */
@@ -161,20 +155,11 @@ static bool window_differs(const struct scrub *s)
 
 /* ---- telling --------------------------------------------------------------------------------------------------------------- */
 
-static uint32_t unreaders(const struct scrub *s, uint64_t block)
-{
-	uint32_t set = 0;
-	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++)
-		if ((s->members >> i & 1) && cannot_read(s, i, block))
-			set |= 1u << i;
-	return set;
-}
-
 /* Once a range, when its end is known. */
 static void told_log(struct scrub *s)
 {
 	const struct mirror_finding *f = &s->told;
-	bool is_repaired = f->is_repaired && uuid_is_nil(&f->layer_id);
+	bool is_repaired = f->is_repaired && (f->is_rewritten || uuid_is_nil(&f->layer_id));
 	if (f->pool_count && f->is_lost)
 		LOG_WARN("scrub.lost",
 			 "no in-sync replica can read these blocks; they return errors until rewritten",
@@ -194,7 +179,8 @@ static bool goes_on(const struct mirror_finding *f, const struct mirror_finding 
 {
 	return f->offset_bytes + f->len_bytes == next->offset_bytes && f->pool_count == next->pool_count &&
 	       f->is_repaired == next->is_repaired && f->is_unreadable == next->is_unreadable &&
-	       f->is_lost == next->is_lost && uuid_equal(&f->layer_id, &next->layer_id) &&
+	       f->is_rewritten == next->is_rewritten && f->is_lost == next->is_lost &&
+	       uuid_equal(&f->layer_id, &next->layer_id) &&
 	       memcmp(f->pool_ids, next->pool_ids, sizeof(f->pool_ids)) == 0;
 }
 
@@ -212,18 +198,34 @@ static struct mirror_finding finding_of(const struct scrub *s, uint64_t block, u
 	return f;
 }
 
+/* NULL: there is no room. */
+static struct mirror_finding *slot_take(struct mirror_scrub_status *st, const struct mirror_finding *f)
+{
+	if (st->finding_count < MIRROR_FINDINGS_MAX)
+		return &st->findings[st->finding_count++];
+	for (uint32_t i = 0; !f->is_repaired && i < MIRROR_FINDINGS_MAX; i++)
+		if (st->findings[i].is_repaired)
+			return &st->findings[i];
+	return NULL;
+}
+
 static void tell(struct scrub *s, const struct mirror_finding *f)
 {
 	struct mirror_scrub_status *st = &s->m->scrub.status;
 	st->differed_bytes += f->len_bytes;
-	*(s->layer ? &s->refill_bytes : &st->repaired_bytes) += f->is_repaired ? f->len_bytes : 0;
+	st->lost_bytes += f->is_lost ? f->len_bytes : 0;
+	if (!f->is_repaired)
+		st->left_bytes += f->len_bytes;
+	else if (s->layer && !f->is_rewritten)
+		s->refill_bytes += f->len_bytes;
+	else
+		st->repaired_bytes += f->len_bytes;
 	if (goes_on(&s->told, f)) {
 		s->told.len_bytes += f->len_bytes;
 	} else {
 		told_log(s);
 		s->told = *f;
-		s->told_slot =
-			st->finding_count < MIRROR_FINDINGS_MAX ? &st->findings[st->finding_count++] : NULL;
+		s->told_slot = slot_take(st, f);
 	}
 	if (s->told_slot)
 		*s->told_slot = s->told;
@@ -243,21 +245,30 @@ static bool block_write(struct scrub *s, uint32_t i, uint64_t offset_bytes, uint
 	return !err;
 }
 
-/* Inside the gate, with the window to ourselves. What is read is what was summed, or it is left for another time. */
+/* Into s->data. What is read is what was summed, or it is left for another time. */
+static bool block_fetch(struct scrub *s, uint64_t block, uint32_t right)
+{
+	struct copy *good = s->m->copies[__builtin_ctz(right)];
+	struct replica *r = good->replica;
+	uint64_t offset_bytes = s->offset_bytes + block * REPLICA_CHECKSUM_BYTES,
+		 session = good->session_number;
+	int err =
+		s->layer ? r->ops->layer_read(r, &s->layer->id, s->data, offset_bytes, REPLICA_CHECKSUM_BYTES)
+			 : r->ops->read(r, s->data, offset_bytes, REPLICA_CHECKSUM_BYTES);
+	return mirror_copy_answered(good, session, err) && !err &&
+	       crc32c(0, s->data, REPLICA_CHECKSUM_BYTES) == s->sums[__builtin_ctz(right)].crcs[block];
+}
+
+/* Inside the gate, with the window to ourselves. */
 static bool block_repair(struct scrub *s, uint64_t block, uint32_t right)
 {
 	struct mirror *m = s->m;
-	struct copy *good = m->copies[__builtin_ctz(right)];
-	uint64_t at = block * REPLICA_CHECKSUM_BYTES, offset_bytes = s->offset_bytes + at,
-		 len_bytes = u64_min(REPLICA_CHECKSUM_BYTES, s->len_bytes - at),
-		 session = good->session_number;
+	uint64_t offset_bytes = s->offset_bytes + block * REPLICA_CHECKSUM_BYTES;
 	uint32_t odd = s->members & ~right;
-	int err = good->replica->ops->read(good->replica, s->data, offset_bytes, len_bytes);
-	bool done = mirror_copy_answered(good, session, err) && !err &&
-		    crc32c(0, s->data, len_bytes) == s->sums[__builtin_ctz(right)].crcs[block];
+	bool done = block_fetch(s, block, right);
 	for (uint32_t i = 0; done && i < m->view.replica_count; i++)
 		if (odd >> i & 1)
-			done = MUTANT(282) || block_write(s, i, offset_bytes, len_bytes);
+			done = MUTANT(282) || block_write(s, i, offset_bytes, REPLICA_CHECKSUM_BYTES);
 	return done;
 }
 
@@ -283,6 +294,27 @@ static int window_compare(struct scrub *s)
 	return err == OXE_BUSY ? AGAIN : !err && window_differs(s) ? DIFFERS : SAME;
 }
 
+/* Inside the gate, after window_compare. One member accepts what none can read, and the others are then repaired from it. An offline replica may
+ * still have the block. */
+static int window_accept(struct scrub *s)
+{
+	struct mirror *m = s->m;
+	const uint64_t before_bytes = m->scrub.status.accepted_bytes;
+	if (!m->scrub.options.accepts_damage || s->members != (1u << m->view.replica_count) - 1)
+		return DIFFERS;
+	for (uint64_t b = 0; b < block_count(s); b++) {
+		uint64_t offset_bytes = s->offset_bytes + b * REPLICA_CHECKSUM_BYTES;
+		for (uint32_t left = unreaders(s, b) == s->members ? s->members : 0; left; left &= left - 1) {
+			if (!mirror_repair(m, left & -left, s->layer ? &s->layer->id : NULL, NULL,
+					   offset_bytes, REPLICA_CHECKSUM_BYTES))
+				continue;
+			m->scrub.status.accepted_bytes += REPLICA_CHECKSUM_BYTES;
+			break;
+		}
+	}
+	return m->scrub.status.accepted_bytes == before_bytes ? DIFFERS : window_compare(s);
+}
+
 static int head_look(struct scrub *s, bool repair)
 {
 	struct mirror *m = s->m;
@@ -293,6 +325,8 @@ static int head_look(struct scrub *s, bool repair)
 	if (mirror_gate_enter(m) == 0) {
 		if (s->offset_bytes + s->len_bytes <= m->size_bytes)
 			said = window_compare(s);
+		if (said == DIFFERS && repair)
+			said = window_accept(s);
 		if (lacks_seen != m->lacks_seen) /* V3: two whose machines were off would outvote the third */
 			said = AGAIN;
 		if (said == DIFFERS && repair)
@@ -326,16 +360,22 @@ static void layer_block(struct scrub *s, uint64_t block)
 {
 	uint32_t right = right_ones(s, block), odd = odd_ones(s, right);
 	bool refilled = right != 0;
+	uint32_t rewritten = 0;
 	if (!odd)
 		return;
+	if (right && unreaders(s, block) && block_fetch(s, block, right))
+		rewritten = mirror_repair(s->m, unreaders(s, block), &s->layer->id, s->data,
+					  s->offset_bytes + block * REPLICA_CHECKSUM_BYTES,
+					  REPLICA_CHECKSUM_BYTES);
 	for (uint32_t i = 0; right && i < s->m->view.replica_count; i++) {
-		if (!(odd >> i & 1))
+		if (!((odd & ~rewritten) >> i & 1))
 			continue;
 		suspect(s, i, block);
 		refilled &= !uuid_is_nil(&s->m->copies[i]->odd_id);
 	}
-	not_whole(s->m, odd);
+	not_whole(s->m, odd & ~rewritten);
 	struct mirror_finding f = finding_of(s, block, odd, refilled);
+	f.is_rewritten = rewritten == odd;
 	tell(s, &f);
 }
 
@@ -345,6 +385,8 @@ static int layer_window(struct scrub *s)
 	if (mirror_gate_enter(m))
 		return SAME;
 	int said = window_compare(s);
+	if (said == DIFFERS)
+		said = window_accept(s);
 	for (uint64_t b = 0; said == DIFFERS && b < block_count(s); b++)
 		layer_block(s, b);
 	mirror_gate_leave(m);
@@ -358,26 +400,30 @@ static void window_look(struct scrub *s)
 	mirror_work_begin(m, &s->work);
 	for (uint32_t tries = 0; !mirror_over(m) && m->scrub.wanted; tries++) {
 		int said = s->layer ? layer_window(s) : head_window(s);
-		if (said != AGAIN || copies_at_most_one(mirror_copies_members(m)))
+		if (said != AGAIN)
 			break;
 		mirror_pause(m, rt_now_ns(m->rt) + mirror_backoff_ns(m, tries));
 	}
 	m->scrub.status.done_bytes += s->len_bytes;
 	mirror_work_end(m, &s->work);
-	while (m->scrub.wanted && mirror_work_waits(m, &s->work, s->len_bytes, m->scrub.bytes_per_s))
+	while (m->scrub.wanted && mirror_work_waits(m, &s->work, s->len_bytes, m->scrub.options.bytes_per_s))
 		continue;
 }
 
 /* ---- a run ----------------------------------------------------------------------------------------------------------------- */
 
-/* What it shares with the snapshot below has been compared there. Once anything has differed, all is looked at: it is wrong in each layer that shows it. */
+static bool is_right_so_far(const struct scrub *s)
+{
+	return !s->m->scrub.status.left_bytes && !s->refill_bytes;
+}
+
+/* What it shares with the snapshot below has been compared there. While anything is still wrong, all is looked at: it is wrong in each layer that shows it. */
 static uint64_t windows_skip(struct scrub *s, struct skip *skip)
 {
 	struct mirror *m = s->m;
 	if (mirror_gate_enter(m))
 		return 0;
-	bool is_below_right =
-		s->below && !m->scrub.status.differed_bytes && mirror_snapshot_find(m, &s->below->id);
+	bool is_below_right = s->below && is_right_so_far(s) && mirror_snapshot_find(m, &s->below->id);
 	bool is_gone = s->layer ? !mirror_snapshot_find(m, &s->layer->id) : s->offset_bytes >= m->size_bytes;
 	skip->since_id = is_below_right ? &s->below->id : NULL;
 	uint64_t len_bytes =
@@ -388,12 +434,17 @@ static uint64_t windows_skip(struct scrub *s, struct skip *skip)
 	return len_bytes;
 }
 
-static void layer_scrub(struct scrub *s, uint64_t size_bytes)
+static void layer_scrub(struct scrub *s, uint64_t from_bytes, uint64_t size_bytes)
 {
 	struct mirror *m = s->m;
 	struct skip skip = {.end_bytes = size_bytes};
-	for (s->offset_bytes = 0; s->offset_bytes < size_bytes && m->scrub.wanted && !mirror_over(m);
+	m->scrub.status.done_bytes += u64_min(from_bytes, size_bytes);
+	for (s->offset_bytes = from_bytes; s->offset_bytes < size_bytes && m->scrub.wanted && !mirror_over(m);
 	     s->offset_bytes += s->len_bytes) {
+		if (is_right_so_far(s))
+			m->scrub.status.position = (struct scrub_position){
+				s->below ? s->below->id : (struct uuid){{0}},
+				s->layer ? s->layer->id : (struct uuid){{0}}, s->offset_bytes};
 		s->len_bytes = windows_skip(s, &skip);
 		if (s->len_bytes > 0)
 			continue;
@@ -455,9 +506,11 @@ static void snapshots_repair(struct scrub *s)
 			 "be complete",
 			 F_UUID("volume", &m->options.volume_id));
 	bool done = is_whole && !is_over && odd_refill(m);
+	st->left_bytes += done ? 0 : s->refill_bytes;
 	s->refill_bytes = done ? s->refill_bytes : 0;
 	for (uint32_t i = 0; i < st->finding_count; i++)
-		st->findings[i].is_repaired &= done || uuid_is_nil(&st->findings[i].layer_id);
+		st->findings[i].is_repaired &=
+			done || st->findings[i].is_rewritten || uuid_is_nil(&st->findings[i].layer_id);
 }
 
 static bool is_refilled(const struct mirror *m)
@@ -481,6 +534,19 @@ static void refill_count(struct scrub *s, uint64_t run_number)
 		m->scrub.status.repaired_bytes += s->refill_bytes;
 }
 
+uint64_t scrub_position_find(const struct scrub_position *at, const struct replica_layer *snapshots,
+			     size_t count, size_t *index)
+{
+	size_t done = mirror_layer_index(snapshots, count, &at->done_id);
+	*index = done < count ? done + 1 : 0;
+	if (done == count && !uuid_is_nil(&at->done_id))
+		return 0;
+	/* What was the head may have become a snapshot since. A deleted snapshot was merged into a layer that is still to be read. */
+	bool is_same = uuid_is_nil(&at->layer_id) ||
+		       (*index < count && uuid_equal(&snapshots[*index].id, &at->layer_id));
+	return is_same ? u64_align_down(at->offset_bytes, WINDOW_BYTES) : 0;
+}
+
 static void run(struct scrub *s)
 {
 	struct mirror *m = s->m;
@@ -494,12 +560,13 @@ static void run(struct scrub *s)
 	st->todo_bytes = size_bytes;
 	for (size_t i = 0; i < count; i++)
 		st->todo_bytes += layers[i].size_bytes;
-	for (size_t i = 0; i < count; i++) {
-		s->layer = &layers[i];
-		layer_scrub(s, layers[i].size_bytes);
+	layers[count].size_bytes = size_bytes;
+	size_t first;
+	const uint64_t from_bytes = scrub_position_find(&m->scrub.options.from, layers, count, &first);
+	for (size_t i = 0; i <= count; i++) {
+		s->layer = i < count ? &layers[i] : NULL;
+		layer_scrub(s, i < first ? UINT64_MAX : i == first ? from_bytes : 0, layers[i].size_bytes);
 	}
-	s->layer = NULL;
-	layer_scrub(s, size_bytes);
 	free(layers);
 	snapshots_repair(s);
 }
@@ -529,13 +596,20 @@ static void scrub_fiber(void *arg)
 
 void mirror_scrub_start(struct mirror *m, uint64_t bytes_per_s)
 {
+	mirror_scrub_start_with(m, &(struct scrub_options){.bytes_per_s = bytes_per_s});
+}
+
+void mirror_scrub_start_with(struct mirror *m, const struct scrub_options *options)
+{
 	struct mirror_scrub_status *st = &m->scrub.status;
-	m->scrub.bytes_per_s = bytes_per_s;
+	m->scrub.options.bytes_per_s = options->bytes_per_s;
 	m->scrub.wanted = true;
 	mirror_kick(m); /* it may rest for the limit before */
 	if (st->is_running || mirror_over(m))
 		return;
-	*st = (struct mirror_scrub_status){.is_running = true, .runs_done = st->runs_done};
+	m->scrub.options = *options;
+	*st = (struct mirror_scrub_status){
+		.is_running = true, .runs_done = st->runs_done, .position = options->from};
 	m->scrub.runs++;
 	group_add(&m->fibers, 1);
 	fiber_spawn(m->rt, "mirror-scrub", scrub_fiber, m);

@@ -3,7 +3,8 @@
  * copies refused, after a read that one could not answer.
  *
  * Region by region, window by window. A window is read from one member, whole; the others are asked for checksums, and what differs
- * anywhere is written everywhere; a joining copy, which has no checksums worth asking for, gets all of it. Whoever wants to read or write in
+ * anywhere is written everywhere; a joining copy, which has no checksums worth asking for, gets all of it. If most members agree
+ * against the one that was read, their version is taken. Whoever wants to read or write in
  * such a region waits, and its region comes first.
  *
  * A block that nobody can read who surely has what was acknowledged there is lost: an error to whoever reads it, until it is written. It stays as it is
@@ -16,6 +17,7 @@
 #include "base/bytes.h"
 #include "base/crc32c.h"
 #include "base/log.h"
+#include "data/mirror/mirror_repair.h"
 #include "data/mirror/mirror_skip.h"
 
 #define QUEUE_LOOK_NS (500 * NS_PER_MS)
@@ -318,6 +320,37 @@ static bool copies_even(const struct window *w, uint32_t region, uint32_t set)
 	return true;
 }
 
+static bool members_compare(struct window *w)
+{
+	struct mirror *m = w->m;
+	uint32_t members = mirror_copies_members(m);
+	bool answered = true;
+	memset(w->differs, 0, sizeof(w->differs));
+	w->differing = 0;
+	for (uint32_t i = 0; answered && i < m->view.replica_count; i++)
+		if ((members >> i & 1) && m->copies[i] != w->source)
+			answered = member_compare(w, m->copies[i]);
+	return answered;
+}
+
+/* Replicas that have every acknowledged write are equally good sources, unless a disk has changed the data unnoticed. */
+static bool majority_take(struct window *w, uint32_t region)
+{
+	struct mirror *m = w->m;
+	uint32_t voters = members_that_have(m, region);
+	bool is_named = m->settle_from && m->settle_from[region];
+	if (!w->differing || is_named || __builtin_popcount(voters) < 3 ||
+	    MUTANT(MUTANT_RESYNC_WITHOUT_MAJORITY))
+		return true;
+	struct vote vote = {.offset_bytes = w->offset_bytes, .len_bytes = w->len_bytes, .data = w->data};
+	if (!mirror_vote(m, voters, &vote))
+		return false;
+	if (!vote.has_changed)
+		return true;
+	w->source = NULL;
+	return members_compare(w);
+}
+
 /* Inside the gate. False: not all of them answered, or nobody can read it. */
 static bool window_even(struct window *w, uint32_t region)
 {
@@ -329,13 +362,8 @@ static bool window_even(struct window *w, uint32_t region)
 		return true;
 	if (!window_read(w, region))
 		return false;
-	memset(w->differs, 0, sizeof(w->differs));
-	w->differing = 0;
-	bool even = true;
 	uint32_t members = mirror_copies_members(m);
-	for (uint32_t i = 0; even && i < m->view.replica_count; i++)
-		if ((members >> i & 1) && m->copies[i] != w->source)
-			even = member_compare(w, m->copies[i]);
+	bool even = members_compare(w) && majority_take(w, region);
 	w->needs_flush |= w->differing != 0;
 	return even && (MUTANT(227) || copies_even(w, region, members & ~w->differing)) &&
 	       copies_even(w, region, w->differing) && copies_even(w, region, in_view & ~members);

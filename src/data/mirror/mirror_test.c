@@ -4,6 +4,7 @@
  */
 #include "base/test.h"
 #include "data/mirror/mirror.h"
+#include "data/store/pool_checksums.h"
 #include "sim/sim.h"
 
 #include <stdio.h>
@@ -4356,4 +4357,155 @@ MIRROR_TEST(2, a_growth_that_makes_regions_larger_leaves_no_write_intent_of_the_
 	CHECK_OK(mirror_grow(w->m, 64 * GiB));
 	mirror_status(w->m, &status);
 	CHECK_EQ(status.intent_count, 0);
+}
+
+/* ---- pools with checksums ------------------------------------------------------------------------------------------------------ */
+
+/* Pools from `first` on get them, and the next engine hears of it. */
+static void checksums_enable(struct world *w, uint32_t first)
+{
+	for (uint32_t i = first; i < PLACES; i++)
+		CHECK_OK(pool_checksums_enable(w->places[i].pool));
+	fiber_sleep(NS_PER_S);
+	mirror_again(w);
+}
+
+static bool nothing_is_unsettled(struct world *w)
+{
+	struct mirror_status status;
+	mirror_status(w->m, &status);
+	return status.serves && status.unsettled_count == 0;
+}
+
+/* The region has an intent, so the next engine resyncs it. The first replica is the nearest. */
+static void a_resync_keeps_the_right_data(struct world *w)
+{
+	writes_two_marked(w);
+	disk_rots(w, 0, 0xa7);
+	mirror_again(w);
+	waits_for(w, nothing_is_unsettled);
+	for (uint32_t i = 0; i < w->copies; i++)
+		CHECK(copy_reads_as(w, i, 0, 0xa7));
+}
+
+MIRROR_TEST(2, a_resync_repairs_the_replica_that_fails_its_checksum)
+{
+	checksums_enable(w, 0);
+	a_resync_keeps_the_right_data(w);
+}
+
+MIRROR_TEST(2, a_resync_reads_from_the_pool_that_has_checksums)
+{
+	checksums_enable(w, 1);
+	a_resync_keeps_the_right_data(w);
+}
+
+MIRROR_TEST(3, a_resync_without_checksums_follows_the_majority)
+{
+	a_resync_keeps_the_right_data(w);
+}
+
+MIRROR_TEST(2, a_read_of_a_snapshot_repairs_it_in_place)
+{
+	checksums_enable(w, 0);
+	snapshot_of_two_marked(w);
+	disk_rots(w, 0, 0xa7);
+	uint64_t epoch = w->view.epoch;
+	for (uint32_t i = 0; i < 2; i++)
+		CHECK(snapshot_reads_as(w, LAYER, 0, 0xa7));
+	CHECK(copy_snapshot_reads_as(w, 0, LAYER, 0, 0xa7));
+	CHECK_EQ(w->view.epoch, epoch);
+}
+
+MIRROR_TEST(2, two_replicas_with_different_damage_in_a_snapshot_repair_each_other_without_a_rebuild)
+{
+	checksums_enable(w, 0);
+	snapshot_of_two_marked(w);
+	disk_rots(w, 0, 0xa7);
+	disk_rots(w, 1, 0xa8);
+	uint64_t epoch = w->view.epoch;
+	scrubs(w);
+	CHECK(scrubbed.repaired_bytes == 2 * BLOCK && scrubbed.left_bytes == 0);
+	CHECK(copy_snapshot_reads_as(w, 0, LAYER, 0, 0xa7) &&
+	      copy_snapshot_reads_as(w, 1, LAYER, 5 * BLOCK, 0xa8));
+	CHECK_EQ(w->view.epoch, epoch);
+}
+
+MIRROR_TEST(2, a_rebuild_takes_each_block_from_the_replica_that_verifies)
+{
+	checksums_enable(w, 0);
+	snapshot_of_two_marked(w);
+	disk_rots(w, 0, 0xa7);
+	disk_rots(w, 1, 0xa8);
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	waits_for(w, all_are_members);
+	CHECK(copy_snapshot_reads_as(w, 2, LAYER, 0, 0xa7) &&
+	      copy_snapshot_reads_as(w, 2, LAYER, 5 * BLOCK, 0xa8));
+}
+
+MIRROR_TEST(2, a_rebuild_gives_no_majority_to_one_of_two_versions)
+{
+	writes_two_marked(w);
+	fiber_sleep(20 * NS_PER_S);
+	disk_rots(w, 0, 0xa7);
+	scrubs(w);
+	CHECK_EQ(scrubbed.left_bytes, BLOCK);
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	waits_for(w, all_are_members);
+	scrubs(w);
+	CHECK(scrubbed.left_bytes == BLOCK && scrubbed.repaired_bytes == 0);
+	CHECK(copy_reads_as(w, 1, 0, 0xa7) && copy_reads_as(w, 2, 5 * BLOCK, 0xa8));
+}
+
+MIRROR_TEST(3, replicas_without_checksums_do_not_outvote_one_that_has_them)
+{
+	checksums_enable(w, 2);
+	writes_two_marked(w);
+	disk_rots(w, 0, 0xa7);
+	disk_rots(w, 1, 0xa7);
+	scrubs(w);
+	CHECK_EQ(scrubbed.left_bytes, BLOCK);
+	CHECK(copy_reads_as(w, 2, 0, 0xa7));
+}
+
+MIRROR_TEST(1, a_scrub_of_one_replica_finds_its_damage)
+{
+	checksums_enable(w, 0);
+	writes_two_marked(w);
+	disk_rots(w, 0, 0xa8);
+	scrubs(w);
+	CHECK(scrubbed.lost_bytes == BLOCK && scrubbed.findings[0].offset_bytes == 5 * BLOCK);
+}
+
+MIRROR_TEST(2, damage_is_accepted_only_where_no_replica_has_the_block)
+{
+	checksums_enable(w, 0);
+	writes_two_marked(w);
+	disk_rots(w, 0, 0xa7);
+	disk_rots(w, 0, 0xa8);
+	disk_rots(w, 1, 0xa8);
+	CHECK_ERR(read_err(w, 5 * BLOCK), OXE_IO);
+	mirror_scrub_start_with(w->m, &(struct scrub_options){.accepts_damage = true});
+	waits_for(w, scrub_is_over);
+	CHECK(scrubbed.accepted_bytes == BLOCK && scrubbed.left_bytes == 0);
+	CHECK(copy_reads_as(w, 0, 0, 0xa7));
+	CHECK(!copy_reads_as(w, 0, 5 * BLOCK, 0xa8) && !copy_reads_as(w, 1, 5 * BLOCK, 0xa8));
+}
+
+MIRROR_TEST(2, another_engine_resumes_a_scrub_where_it_was)
+{
+	writes(w, 0, VOLUME_BYTES, 1);
+	writes(w, VOLUME_BYTES - BLOCK, BLOCK, 0xa7);
+	fiber_sleep(20 * NS_PER_S);
+	disk_is_hurt(w, 1, 0xa7, block_is_lost);
+	mirror_scrub_start(w->m, MiB);
+	fiber_sleep(3 * NS_PER_S);
+	CHECK(!scrub_is_over(w));
+	const struct scrub_options rest = {.from = scrubbed.position};
+	mirror_again(w);
+	uint64_t before = w->places[0].calls[SUMS];
+	mirror_scrub_start_with(w->m, &rest);
+	waits_for(w, scrub_is_over);
+	CHECK(scrubbed.repaired_bytes == BLOCK && scrubbed.done_bytes == VOLUME_BYTES);
+	CHECK(w->places[0].calls[SUMS] - before <= 7); /* of 16 windows */
 }

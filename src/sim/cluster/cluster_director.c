@@ -168,7 +168,9 @@ static void disk_act(struct run *r)
 		LOG_INFO("world.disk_errors", "requests to a disk fail now and then", F_STR("node", n->name));
 		break;
 	case LOST_SECTORS:
-		if (another_has_all(r, &r->cluster.nodes[0]))
+		if (run_has_checksums)
+			decay_begin(&r->cluster.nodes[0]);
+		else if (another_has_all(r, &r->cluster.nodes[0]))
 			sectors_lose(r, &r->cluster.nodes[0]);
 		break;
 	case NO_SPACE_BELOW:
@@ -535,6 +537,7 @@ void director(void *arg)
 		heal_all(r);
 		net_follow(r);
 		sectors_heal(r);
+		decay_heal(r);
 		pages_heal(r);
 		upgrade_end(r);
 		if (narrow_active) /* a walk of its maps can take seconds, which the real protocol allows */

@@ -9,7 +9,7 @@
  *
  * A call that was given up is still carried out when it arrives: a ghost, which the fence has to keep out (V4).
  */
-#include "sim/cluster/cluster.h"
+#include "sim/cluster/cluster_private.h"
 
 enum call_kind {
 	CALL_OPEN,
@@ -39,6 +39,7 @@ enum call_kind {
 	CALL_JOIN_BEGIN,
 	CALL_FILL,
 	CALL_LOSE,
+	CALL_REPAIR,
 	CALL_FILL_GROW,
 	CALL_FILL_SEAL,
 	CALL_JOIN_END,
@@ -108,6 +109,8 @@ static int call_layer(struct replica *r, struct call *c)
 	const struct uuid *id = c->has_id ? &c->id : NULL, *since = c->has_other_id ? &c->other_id : NULL;
 	if (c->kind == CALL_LAYER_READ)
 		return r->ops->layer_read(r, id, c->data, c->offset_bytes, c->len_bytes);
+	if (c->kind == CALL_REPAIR)
+		return replica_repair(r, id, c->data, c->offset_bytes, c->len_bytes);
 	if (c->kind == CALL_LAYER_EXTENTS)
 		return r->ops->layer_extents(r, id, since, c->offset_bytes, c->len_bytes,
 					     (struct vol_extent *)c->data, c->max, &c->count);
@@ -167,6 +170,7 @@ static int call_run(struct replica *r, struct call *c)
 		return r->ops->grow(r, c->len_bytes);
 	case CALL_LAYERS:
 		return call_layers(r, c);
+	case CALL_REPAIR:
 	case CALL_LAYER_READ:
 	case CALL_LAYER_EXTENTS:
 	case CALL_LAYER_CHECKSUMS:
@@ -249,8 +253,8 @@ static bool there_find(struct call *c)
 /* By a half-dead link: it has to be sent again. Under loss, what is left of a long message gets shorter with each try. */
 static bool is_dropped(struct call *c)
 {
-	bool carries_data = c->kind == CALL_WRITE || c->kind == CALL_FILL || c->kind == CALL_INTENTS ||
-			    c->kind == CALL_KEEP;
+	bool carries_data = c->kind == CALL_WRITE || c->kind == CALL_FILL || c->kind == CALL_REPAIR ||
+			    c->kind == CALL_INTENTS || c->kind == CALL_KEEP;
 	uint64_t packets = 1 + (carries_data ? c->data_bytes / SMALL_MESSAGE_BYTES : 0), left = 0;
 	if (c->to->ailment != AILMENT_LOSS)
 		return c->to->ailment == AILMENT_SMALL_MESSAGES && packets > 1;
@@ -335,6 +339,7 @@ static int call_finish(struct call *c)
 void link_node_gone(struct cluster_node *node, bool power_too)
 {
 	struct call *c, *tmp;
+	decay_before_crash(the_run, node, power_too);
 	list_for_each_safe (c, tmp, &node->cluster->calls, link) {
 		if (c->from == node && c->from_incarnation == node->incarnation)
 			c->waiter = NULL;
@@ -669,6 +674,19 @@ static int link_lose(struct replica *r, uint64_t offset_bytes, uint64_t len_byte
 	return call_finish(c);
 }
 
+static int link_repair(struct replica *r, const struct uuid *layer_id, const void *data,
+		       uint64_t offset_bytes, uint64_t len_bytes)
+{
+	if (is_old(r))
+		return OXE_UNSUPPORTED;
+	struct call *c = call_new(r, CALL_REPAIR);
+	id_put(c, layer_id);
+	range_put(c, offset_bytes, len_bytes, 0);
+	if (data)
+		room(c, data, len_bytes);
+	return call_finish(c);
+}
+
 static int link_keep(struct replica *r, enum pool_note_kind kind, const void *data, uint32_t len_bytes)
 {
 	struct call *c = call_new(r, CALL_KEEP);
@@ -691,6 +709,7 @@ static const struct replica_ops link_ops = {
 	.trim = link_trim,
 	.flush = link_flush,
 	.lose = link_lose,
+	.repair = link_repair,
 	.intents_set = link_intents_set,
 	.made_good = link_made_good,
 	.seal = link_seal,

@@ -115,6 +115,8 @@ const struct pool_mutant cluster_mutants[] = {
 	 .rare = true},
 	{303, "a snapshot that is asked for again is sealed anew by a copy that joins", .rare = true},
 	{304, "a copy that was given up and removed is made again, by a view that is past", .rare = true},
+	{MUTANT_RESYNC_WITHOUT_MAJORITY, "V10: a resync copies one replica over two that agree (mirror_test)",
+	 .rare = true},
 	{MUTANT_CACHE_WITHOUT_LOCAL_REPLICA,
 	 "V11: writes stay in volatile caches though no in-sync replica is on the engine's machine",
 	 .rare = true},

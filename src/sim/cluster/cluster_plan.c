@@ -16,6 +16,8 @@ static void faults_draw(struct run *r)
 		LOST_SECTORS, NO_SPACE_BELOW, NO_SPACE_BELOW, DAMAGED_PAGES, /* the rest is FAIR */
 	};
 	r->climate = climates[chance(r, ARRAY_COUNT(climates))];
+	if (run_has_checksums && chance(r, 2))
+		r->climate = LOST_SECTORS;
 	bool may_lose_data = r->climate == LOST_SECTORS || r->climate == DAMAGED_PAGES;
 	r->actions_left = 10 + (uint32_t)chance(r, 30);
 	r->pauses = chance(r, 4) == 0;

@@ -14,6 +14,7 @@
 #include "sim/cluster/cluster_run.h"
 #include "sim/cluster/cluster_shape.h"
 #include "sim/pool/pool_damage.h"
+#include "sim/pool/pool_run.h"
 
 #define SNAPSHOTS_MAX  12u
 #define ENGINES_MAX    1000u
@@ -21,6 +22,7 @@
 #define KEPT_RECORD    "volume" /* what engines are told to keep with each replica */
 #define RECENT_MAX     16u
 #define LOST_MAX       64u
+#define DECAYED_MAX    32u
 #define DAMAGES_MAX    4u
 #define LOST_POOLS_MAX 4u
 #define MACHINES_LOST  2u /* at most */
@@ -213,6 +215,12 @@ struct run {
 		uint64_t offset_bytes;
 	} lost[LOST_MAX]; /* of node 0, and the same blocks on other nodes */
 	uint32_t lost_count;
+	struct decayed_block {
+		uint64_t offset_bytes;
+		uint8_t right[POOL_BLOCK_BYTES], wrong[POOL_BLOCK_BYTES];
+	} decayed[DECAYED_MAX]; /* of node 0 */
+	uint32_t decayed_count;
+	bool has_rotted;		    /* rot_one has damaged a block that has a checksum */
 	struct damage damages[DAMAGES_MAX]; /* to pages of node 0 */
 	uint32_t damage_count;
 	struct rollback rollback;
@@ -256,7 +264,8 @@ static inline bool is_owner(const struct cluster_engine *e)
 
 static inline bool may_fail_reads(const struct run *r)
 {
-	return r->climate == DISK_ERRORS || r->climate == LOST_SECTORS || r->climate == DAMAGED_PAGES;
+	return r->climate == DISK_ERRORS || r->climate == LOST_SECTORS || r->climate == DAMAGED_PAGES ||
+	       r->has_rotted;
 }
 
 /* What a write puts into its sectors. No two writes of a run have the same value, and a value says whose volume it is. */
@@ -463,5 +472,13 @@ void scrub_end(struct cluster_engine *e);
 OX_CHECKED int rot_one(struct run *r, struct cluster_engine *e, uint32_t members);
 /* The same, of pages that were damaged before: what nobody had read yet is found, and its copy made anew. */
 OX_CHECKED int damage_seek(struct run *r, struct cluster_engine *e);
+
+/* ---- cluster_decay.c ---- */
+
+/* Soon some data blocks of this node's disk go wrong. */
+void decay_begin(struct cluster_node *n);
+/* Those that are still wrong are right again: all, or those that this crash leaves unprotected. */
+void decay_heal(struct run *r);
+void decay_before_crash(struct run *r, const struct cluster_node *n, bool power_too);
 
 #endif

@@ -3,7 +3,9 @@
  *
  * Comparing the members must find it. Of three and more that one is repaired; of two nobody knows which is right, so that it is reported
  * and left, and healed by hand for what is looked at next.
+ * With checksums it is repaired of two as well.
  */
+#include "data/store/pool_checksums.h"
 #include "sim/cluster/cluster_private.h"
 
 /* What a pool has read ahead is gone by then, and the disk is asked (src/data/store/readahead.c). */
@@ -30,8 +32,9 @@ static void sector_flip_back(struct sim_disk *disk, uint8_t *sector)
 	sector_flip(disk, sector);
 }
 
-static bool is_rotten(const struct cluster_volume *v, const struct cluster_node *n, uint64_t number,
-		      const uint8_t *wanted)
+/* 0, OXE_DIFFERS, or what the pool says. */
+static int sector_check(const struct cluster_volume *v, const struct cluster_node *n, uint64_t number,
+			const uint8_t *wanted)
 {
 	uint8_t *found = cluster_buffer(v->shape.lba_bytes);
 	struct vol *vol;
@@ -40,9 +43,10 @@ static bool is_rotten(const struct cluster_volume *v, const struct cluster_node 
 		err = vol_read(vol, found, number * HISTORY_SECTOR_BYTES, v->shape.lba_bytes);
 		vol_close(vol);
 	}
-	bool rotten = !err && memcmp(found, wanted, HISTORY_SECTOR_BYTES) != 0;
+	if (!err && memcmp(found, wanted, HISTORY_SECTOR_BYTES) != 0)
+		err = OXE_DIFFERS;
 	free(found);
-	return rotten;
+	return err;
 }
 
 static void scrub_judge(struct run *r, const struct mirror_scrub_status *s, const struct cluster_node *n,
@@ -138,6 +142,33 @@ int damage_seek(struct run *r, struct cluster_engine *e)
 	return 0;
 }
 
+/* With checksums: the pool sees it, and a scrub repairs it from any other member. */
+static int rot_one_verified(struct run *r, struct cluster_engine *e, struct cluster_node *n, uint64_t number,
+			    uint8_t *sector)
+{
+	struct cluster_volume *v = e->volume;
+	struct mirror_scrub_status status;
+	struct pool_checksum_stats stats;
+	scrub_begin(e, 0); /* what a crash left without a checksum gets one when it is read */
+	scrub_wait(e, &status);
+	fiber_sleep(READ_AHEAD_GONE_NS);
+	pool_checksum_stats(n->pool, &stats);
+	if (was_fenced(e) || !stats.is_enabled || stats.unverified_bytes || status.differed_bytes ||
+	    v->lost_block_count)
+		return was_fenced(e) ? OXE_FENCED : 0;
+	r->has_rotted = true;
+	sector_flip(disk_of_node(n), sector);
+	if (sector_check(v, n, number, sector) != OXE_IO)
+		cluster_fail(&r->cluster, "node %u reads a rotten block without an error", n->index);
+	scrub_begin(e, 0);
+	scrub_wait(e, &status);
+	if (!was_fenced(e) && (status.left_bytes || sector_check(v, n, number, sector) != 0))
+		cluster_fail(&r->cluster, "a scrub did not repair a rotten block on node %u", n->index);
+	even_wait(r, v);
+	sector_flip_back(disk_of_node(n), sector); /* where no snapshot shows it */
+	return was_fenced(e) ? OXE_FENCED : 0;
+}
+
 /* A bit rots in one member. Of three and more that one is repaired; of two nobody knows, and it is healed by hand. */
 int rot_one(struct run *r, struct cluster_engine *e, uint32_t members)
 {
@@ -152,11 +183,15 @@ int rot_one(struct run *r, struct cluster_engine *e, uint32_t members)
 	mirror_scrub_status(e->mirror, &status);
 	uint64_t runs_before = status.runs_done;
 	fiber_sleep(READ_AHEAD_GONE_NS);
-	if (members > 1 && view_find(&v->view, &n->pool_id) &&
-	    mirror_read(e->mirror, sector, number * HISTORY_SECTOR_BYTES, v->shape.lba_bytes) == 0 &&
-	    memcmp(sector, &(uint64_t){0}, 8) != 0) {
+	bool can_rot =
+		members > 1 && view_find(&v->view, &n->pool_id) &&
+		mirror_read(e->mirror, sector, number * HISTORY_SECTOR_BYTES, v->shape.lba_bytes) == 0 &&
+		memcmp(sector, &(uint64_t){0}, 8) != 0;
+	if (can_rot && run_has_checksums) {
+		fenced = rot_one_verified(r, e, n, number, sector) != 0;
+	} else if (can_rot) {
 		sector_flip(disk, sector);
-		bool rotten = is_rotten(v, n, number, sector);
+		bool rotten = sector_check(v, n, number, sector) == OXE_DIFFERS;
 		scrub_begin(e, 0);
 		scrub_wait(e, &status);
 		fenced = was_fenced(e);

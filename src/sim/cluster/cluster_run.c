@@ -8,6 +8,7 @@
  */
 #include "sim/cluster/cluster_run.h"
 
+#include "data/store/pool_checksums.h"
 #include "sim/cluster/cluster_private.h"
 
 #include <stdarg.h>
@@ -51,6 +52,8 @@ static void pool_make(void *arg)
 		err = pool_format(disk, &spec, false);
 	if (!err)
 		err = pool_open(disk, NULL, &pool);
+	if (!err && run_has_checksums)
+		err = pool_checksums_enable(pool);
 	volumes_for_each (v, the_run)
 		err = err ? err : replica_make(v, n, pool);
 	if (!err && the_run->climate == SMALL_POOLS && chance(the_run, 2))

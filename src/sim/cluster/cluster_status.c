@@ -144,6 +144,7 @@ void status_event_check(struct run *r, const struct log_event *event)
 		{"block.lost", may_fail_reads(r)},
 		{"scrub.lost", may_fail_reads(r)},
 		{"copy.damaged", r->damage_count},
+		{"pool.checksum_error", r->decayed_count || r->damage_count || r->report->rollbacks},
 		{"replica.note_lost", may_fail_reads(r)},
 	};
 	for (size_t i = 0; i < ARRAY_COUNT(troubles); i++)

@@ -334,6 +334,31 @@ bool damage_do(struct damage *d, struct sim_disk *disk, struct prng *rng, bool a
 	return done;
 }
 
+bool damage_data_silently(struct damage *d, struct sim_disk *disk, struct prng *rng)
+{
+	static const enum damage_kind kinds[] = {DAMAGE_BIT, DAMAGE_MISDIRECTED, DAMAGE_STALE};
+	struct survey *s = mem_zalloc(sizeof(*s));
+	s->disk = disk;
+	s->rng = rng;
+	survey_disk(s);
+	*d = (struct damage){.target = DAMAGE_DATA,
+			     .kind = kinds[prng_below(rng, ARRAY_COUNT(kinds))],
+			     .at_rest = true,
+			     .page = s->data_page,
+			     .bad_block = UINT64_MAX};
+	page_peek_at(disk, d->page, d->before);
+	if (d->kind == DAMAGE_MISDIRECTED)
+		page_peek_at(disk, d->page ^ 1, d->after);
+	else if (d->kind == DAMAGE_BIT)
+		image_damage(s, d);
+	/* Else its first write was lost, and left zeroes. */
+	bool done = s->data_pages_seen > 0 && memcmp(d->before, d->after, PAGE_BYTES) != 0;
+	if (done)
+		sim_disk_poke(disk, d->after, PAGE_BYTES, d->page * PAGE_BYTES);
+	free(s);
+	return done;
+}
+
 void damage_heal(const struct damage *d, struct sim_disk *disk)
 {
 	uint8_t now[PAGE_BYTES];
@@ -347,6 +372,8 @@ void damage_heal(const struct damage *d, struct sim_disk *disk)
 /* A metadata page that could not be read when the pool was opened is as one that cannot be believed from then on. */
 static bool error_fits(const struct damage *d, int err)
 {
+	if (d->target == DAMAGE_DATA)
+		return err == OXE_IO;
 	return d->kind != DAMAGE_UNREADABLE ? err == OXE_CORRUPT
 					    : err == OXE_IO || (err == OXE_CORRUPT && is_page_of_tree(d));
 }

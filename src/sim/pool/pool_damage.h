@@ -12,8 +12,8 @@
  *                                            checkpoint before may have all of it
  *     bitmap                                 nothing: it is made anew, at the latest by the start after a check has named it
  *     usage                                  nothing, if the superblock before is there; else the pool does not open
- *     data          only unreadable: it      reads of that one block may fail, whoever sees it
- *                   has no checksum yet
+ *     data          unreadable; or wrong,    reads of that one block may fail, whoever sees it
+ *                   if it has a checksum
  *
  * A page that cannot be read is as one that cannot be believed.
  *
@@ -66,6 +66,8 @@ struct damage {
 
 /* Draw a target and damage it. False: this disk has no such target now, and is as it was. */
 bool damage_do(struct damage *d, struct sim_disk *disk, struct prng *rng, bool at_rest);
+/* The same of a closed pool whose data has checksums: a block of it is wrong, and the disk reports no error. */
+bool damage_data_silently(struct damage *d, struct sim_disk *disk, struct prng *rng);
 /* Undo it, unless the page has been written since. */
 void damage_heal(const struct damage *d, struct sim_disk *disk);
 

@@ -273,6 +273,7 @@ struct damaged {
 	struct damage damage;
 	struct model *model; /* what the pool holds */
 	bool power_cut;	     /* of what `model` lists, anything not struck out may be there */
+	bool is_summed;	     /* all its data has checksums */
 };
 
 static void damaged_check(struct damaged *x, struct pool *pool, bool healed)
@@ -292,6 +293,20 @@ static void damaged_says(struct damaged *x, const char *what, int err)
 		snprintf(l->why, sizeof(l->why), "%s returned %s though %s", what, err_name(err), l->damage);
 }
 
+/* After a crash, and a read of everything. False: the pool has none. */
+static bool checksums_wait(struct pool *pool)
+{
+	struct pool_checksum_stats stats;
+	pool_checksum_stats(pool, &stats);
+	if (!stats.is_enabled || stats.uncovered_bytes)
+		return false;
+	do {
+		fiber_sleep(30 * NS_PER_S); /* also for the blocks that were being written */
+		pool_checksum_stats(pool, &stats);
+	} while (stats.unverified_bytes);
+	return true;
+}
+
 /* The pool in a known state, and closed: what is not crashed any more has one value for each sector. */
 static void settle_and_close(struct damaged *x)
 {
@@ -301,6 +316,7 @@ static void settle_and_close(struct damaged *x)
 	model_init(learned);
 	if (pool) {
 		life_check(l, pool, learned);
+		x->is_summed = checksums_wait(pool);
 		life_says(l, "pool_close", pool_close(pool));
 	}
 	model_free(x->model);
@@ -419,7 +435,9 @@ static void damaged_main(void *arg)
 	bool at_rest = prng_one_in(&l->rng, 2);
 	if (at_rest)
 		settle_and_close(x);
-	if (!l->why[0] && damage_do(&x->damage, l->disk, &l->rng, at_rest)) {
+	bool is_silent = x->is_summed && !prng_one_in(&l->rng, 4);
+	if (!l->why[0] && (is_silent ? damage_data_silently(&x->damage, l->disk, &l->rng)
+				     : damage_do(&x->damage, l->disk, &l->rng, at_rest))) {
 		damage_text(&x->damage, l->damage, sizeof(l->damage));
 		damaged_life(x);
 		if (!l->why[0])
@@ -876,7 +894,7 @@ static void draw_fault(struct run *run, struct prng *rng)
 		draw_errors(run, rng);
 	else if (kind == 2)
 		draw_full(run, rng);
-	else if (kind < 5)
+	else if (kind < (run_has_checksums ? 8 : 5))
 		run->damages = true;
 }
 

@@ -1,0 +1,112 @@
+/* mirror_repair.c: see mirror_repair.h. */
+#include "data/mirror/mirror_repair.h"
+
+#include "base/crc32c.h"
+
+uint32_t ballot_winners(const struct ballot *b)
+{
+	uint32_t best = 0;
+	for (uint32_t left = b->readers; left; left &= left - 1) {
+		uint32_t same = 0;
+		for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++)
+			if ((b->readers >> i & 1) && b->crcs[i] == b->crcs[__builtin_ctz(left)])
+				same |= 1u << i;
+		if (__builtin_popcount(same) > __builtin_popcount(best))
+			best = same;
+	}
+	if (best == b->readers || MUTANT(281))
+		return best;
+	bool overrules_checksums = !(best & b->verifiers) && (b->readers & b->verifiers);
+	return 2 * __builtin_popcount(best) > __builtin_popcount(b->voters) && !overrules_checksums ? best
+												    : 0;
+}
+
+uint32_t mirror_copies_verifying(const struct mirror *m)
+{
+	uint32_t set = 0;
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		set |= (uint32_t)m->copies[i]->state.has_checksums << i;
+	return set;
+}
+
+struct voter {
+	struct copy *copy;
+	uint64_t session;
+	uint32_t crcs[WINDOW_BLOCKS];
+	bool unread[WINDOW_BLOCKS];
+};
+
+static bool voter_answered(const struct voter *who, int err)
+{
+	return mirror_copy_answered(who->copy, who->session, err) &&
+	       who->session == who->copy->session_number;
+}
+
+static bool block_decide(struct vote *v, const struct voter *voters, struct ballot ballot, uint64_t block)
+{
+	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++) {
+		ballot.readers |= (uint32_t)(voters[i].copy && !voters[i].unread[block]) << i;
+		ballot.crcs[i] = voters[i].crcs[block];
+	}
+	const uint32_t winners = ballot_winners(&ballot);
+	const uint64_t offset_bytes = v->offset_bytes + block * REPLICA_CHECKSUM_BYTES;
+	uint8_t *data = v->data + block * REPLICA_CHECKSUM_BYTES;
+	v->is_undecided[block] = ballot.readers && !winners;
+	if (!winners || crc32c(0, data, REPLICA_CHECKSUM_BYTES) == ballot.crcs[__builtin_ctz(winners)])
+		return true;
+	const struct voter *who = &voters[__builtin_ctz(winners)];
+	struct replica *r = who->copy->replica;
+	int err = r->ops->layer_read(r, v->layer_id, data, offset_bytes, REPLICA_CHECKSUM_BYTES);
+	v->has_changed = true;
+	return voter_answered(who, err) && !err &&
+	       crc32c(0, data, REPLICA_CHECKSUM_BYTES) == who->crcs[block];
+}
+
+bool mirror_vote(struct mirror *m, uint32_t set, struct vote *v)
+{
+	assert(v->len_bytes <= WINDOW_BYTES && u64_is_aligned(v->len_bytes, REPLICA_CHECKSUM_BYTES));
+	if (set & ~mirror_copies_open(m))
+		return false;
+	const struct ballot ballot = {.voters = set, .verifiers = mirror_copies_verifying(m)};
+	struct voter *voters = mem_zalloc(VIEW_REPLICAS_MAX * sizeof(*voters));
+	bool ok = true;
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		if (!(set >> i & 1))
+			continue;
+		voters[i].copy = mirror_copy_hold(m->copies[i]);
+		voters[i].session = m->copies[i]->session_number;
+	}
+	for (struct voter *who = voters; ok && who < voters + VIEW_REPLICAS_MAX; who++) {
+		if (!who->copy)
+			continue;
+		int err = mirror_sums(who->copy, v->layer_id, v->offset_bytes, v->len_bytes, who->crcs,
+				      who->unread);
+		ok = voter_answered(who, err);
+		if (err) /* it has merged the layer away already */
+			memset(who->unread, true, sizeof(who->unread));
+	}
+	for (uint64_t block = 0; ok && block < v->len_bytes / REPLICA_CHECKSUM_BYTES; block++)
+		ok = block_decide(v, voters, ballot, block);
+	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++)
+		if (voters[i].copy)
+			mirror_copy_release(voters[i].copy);
+	free(voters);
+	return ok;
+}
+
+uint32_t mirror_repair(struct mirror *m, uint32_t set, const struct uuid *layer_id, const void *data,
+		       uint64_t offset_bytes, uint64_t len_bytes)
+{
+	uint32_t repaired = 0;
+	assert(m->inside > 0);
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		struct copy *c = m->copies[i];
+		if (!((set & mirror_copies_members(m)) >> i & 1) || c->session != MIRROR_OPEN)
+			continue;
+		uint64_t session = c->session_number;
+		int err = replica_repair(c->replica, layer_id, data, offset_bytes, len_bytes);
+		if (mirror_copy_answered(c, session, err) && !err)
+			repaired |= 1u << i;
+	}
+	return repaired;
+}

@@ -1,0 +1,36 @@
+/*
+ * mirror_repair.h: deciding which replicas have the right data, and repairing a damaged block where it lies (V10). Private to the mirror.
+ */
+#ifndef OXBOW_DATA_MIRROR_MIRROR_REPAIR_H
+#define OXBOW_DATA_MIRROR_MIRROR_REPAIR_H
+
+#include "data/mirror/mirror_impl.h"
+
+/* What the replicas hold in one block. Sets have a bit for each replica. */
+struct ballot {
+	uint32_t voters, readers; /* that were asked; of these, that can read it */
+	uint32_t verifiers;	  /* whose pools have checksums */
+	uint32_t crcs[VIEW_REPLICAS_MAX];
+};
+
+/* The replicas that are right: all readers if they agree, or else more than half of the voters. Replicas without checksums never outvote one
+ * that has them. 0: nobody knows. Does not suspend. */
+uint32_t ballot_winners(const struct ballot *b);
+uint32_t mirror_copies_verifying(const struct mirror *m);
+
+struct vote {
+	const struct uuid *layer_id;	  /* NULL: the head */
+	uint64_t offset_bytes, len_bytes; /* at most a window */
+	uint8_t *data;			  /* as one replica has it; blocks that are outvoted are replaced */
+	bool has_changed;
+	bool is_undecided[WINDOW_BLOCKS]; /* the replicas differ, and nobody knows which is right */
+};
+/* Compares the in-sync replicas of `voters`. False: one did not answer, or changed its answer. Suspends, and may be called outside the gate. */
+bool mirror_vote(struct mirror *m, uint32_t voters, struct vote *v);
+
+/* Offers whole blocks to the in-sync replicas of `set`, which take them only if they match their own checksums. With NULL, they accept what their
+ * disks hold. Returns those that can read the range now. Inside the gate. */
+uint32_t mirror_repair(struct mirror *m, uint32_t set, const struct uuid *layer_id, const void *data,
+		       uint64_t offset_bytes, uint64_t len_bytes);
+
+#endif
