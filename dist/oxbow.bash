@@ -2,8 +2,8 @@
 
 _oxbow_verbs() {
 	case "$1" in
-	pool) echo "create import export list show grow tag evacuate check" ;;
-	volume) echo "create list show delete grow limit label rename clone flatten revert import export promote allow disallow unreserve extents set clients why move salvage scrub" ;;
+	pool) echo "create import export list show grow tag evacuate clear-errors check" ;;
+	volume) echo "create list show delete grow limit label rename clone flatten revert import export promote allow disallow unreserve extents set clients why move salvage scrub accept-damage" ;;
 	replica) echo "list add remove replace" ;;
 	node) echo "list pools cordon drain maintenance uncordon forget" ;;
 	cluster) echo "init join leave status settings set ticket rebuild-meta" ;;
@@ -31,6 +31,7 @@ _oxbow_options() {
 	"pool grow") echo "--help --size" ;;
 	"pool tag") echo "--help" ;;
 	"pool evacuate") echo "--help --cancel --wait" ;;
+	"pool clear-errors") echo "--help" ;;
 	"pool check") echo "--help" ;;
 	"volume create") echo "--help --size --pool --block-size --iops --read-iops --write-iops --bandwidth --read-bandwidth --write-bandwidth --burst --id --pools --replicas --allow-degraded --spread --locality --tags --label --encrypt --master-key" ;;
 	"volume list") echo "--help --pool --all --label" ;;
@@ -55,7 +56,8 @@ _oxbow_options() {
 	"volume why") echo "--help" ;;
 	"volume move") echo "--help --to" ;;
 	"volume salvage") echo "--help --pool --accept-loss" ;;
-	"volume scrub") echo "--help --cancel" ;;
+	"volume scrub") echo "--help --cancel --limit" ;;
+	"volume accept-damage") echo "--help --yes" ;;
 	"replica list") echo "--help --pool" ;;
 	"replica add") echo "--help --wait" ;;
 	"replica remove") echo "--help --yes --wait" ;;
@@ -72,7 +74,7 @@ _oxbow_options() {
 	"cluster leave") echo "--help --yes" ;;
 	"cluster status") echo "--help" ;;
 	"cluster settings") echo "--help" ;;
-	"cluster set") echo "--help --default-replicas" ;;
+	"cluster set") echo "--help --default-replicas --scrub-every --scrub-limit --add-checksums-after" ;;
 	"cluster ticket") echo "--help" ;;
 	"cluster rebuild-meta") echo "--help --incomplete --yes" ;;
 	"snapshot create") echo "--help --id" ;;

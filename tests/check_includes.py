@@ -42,10 +42,11 @@ ROOMS = {
     "control/group": BELOW + ("control", "control/meta", "data/export", "data/mirror", "data/store") + NODE,
     "control/backup": UNDER_BACKUP,
     "control/restore": UNDER_BACKUP + ("control/backup", "control/manager"),
-    "control/schedule": UNDER_BACKUP + ("control/backup", "control/group", "control/manager", "control/restore"),
+    "control/scrub": UNDER_NODE + NODE,
+    "control/schedule": UNDER_BACKUP + ("control/backup", "control/group", "control/manager", "control/restore", "control/scrub"),
     "control/csi": BELOW + ("control",),
     "control/api": BELOW + ("control", "control/events", "control/group", "control/health", "control/manager") + NODE +
-                   ("backup", "backup/objects", "control/backup", "control/restore", "control/schedule"),
+                   ("backup", "backup/objects", "control/backup", "control/restore", "control/schedule", "control/scrub"),
     "backup/objects": BELOW,
     "backup": BELOW + ("backup/objects",),  # with its formats, repo/ and longhorn/
     "host": BELOW,
@@ -72,7 +73,7 @@ OUTSIDE = re.compile(r"^tests/|_(test|fuzz|bench|testrt|testclient|double|contra
 # header -> the only rooms that may include it, whatever ROOMS says.
 PRIVATE_HEADERS = {
     "rt/rt_platform.h": ("rt", "host", "sim"),
-    "control/context/node_impl.h": NODE + ("sim/nodes",),
+    "control/context/node_impl.h": NODE + ("control/scrub", "sim/nodes"),
 }
 
 # room -> the only headers of it that other rooms may include.

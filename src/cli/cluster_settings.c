@@ -1,28 +1,113 @@
 /* cluster_settings.c: `oxbow cluster settings` and `oxbow cluster set`. */
 #include "oxbow_verbs.h"
 
-static const char *default_text(const struct answer *a)
+#include "base/size.h"
+
+#include <strings.h>
+
+#define DURATION_MAX_S (UINT64_C(3650) * 86400)
+
+static void duration_add(struct text *t, uint64_t seconds)
 {
-	return js_path_u64(a->body, "default_replicas")
-		       ? ""
-		       : " (new volumes are local unless --replicas is given)";
+	static const struct {
+		uint64_t seconds;
+		char name;
+	} units[] = {{86400, 'd'}, {3600, 'h'}, {60, 'm'}, {1, 's'}};
+	size_t i = seconds ? 0 : ARRAY_COUNT(units) - 1;
+	while (seconds % units[i].seconds)
+		i++;
+	text_printf(t, "%llu%c", (unsigned long long)(seconds / units[i].seconds), units[i].name);
+}
+
+static void replicas_add(struct text *t, const struct js *settings)
+{
+	uint64_t count = js_path_u64(settings, "default_replicas");
+	text_printf(t, "%llu%s", (unsigned long long)count,
+		    count ? "" : " (new volumes are local unless --replicas is given)");
+}
+
+static void scrubs_add(struct text *t, const struct js *settings)
+{
+	char rate[SIZE_TEXT_MAX];
+	if (!js_path_u64(settings, "scrub_interval_s")) {
+		text_add(t, "automatic scrubs: never");
+		return;
+	}
+	text_add(t, "automatic scrubs: every ");
+	duration_add(t, js_path_u64(settings, "scrub_interval_s"));
+	if (js_path_u64(settings, "scrub_bytes_per_s"))
+		text_printf(t, ", at most %s/s",
+			    size_format(js_path_u64(settings, "scrub_bytes_per_s"), rate));
+}
+
+static void checksums_add(struct text *t, const struct js *settings)
+{
+	text_add(t, "pools without checksums get them: ");
+	if (!js_true(js_get(settings, "add_checksums"))) {
+		text_add(t, "never");
+		return;
+	}
+	duration_add(t, js_path_u64(settings, "add_checksums_after_s"));
+	text_add(t, " after every node is upgraded");
 }
 
 int cluster_settings(struct cli *cli)
 {
 	struct answer a = daemon_get(cli, "/v1/cluster/settings", "", "");
-	show_done(cli, &a, "default replicas: %llu%s",
-		  (unsigned long long)js_path_u64(a.body, "default_replicas"), default_text(&a));
+	struct text t = {0};
+	text_add(&t, "default replicas: ");
+	replicas_add(&t, a.body);
+	text_add(&t, "\n");
+	scrubs_add(&t, a.body);
+	text_add(&t, "\n");
+	checksums_add(&t, a.body);
+	show_done(cli, &a, "%s", text_get(&t));
+	text_free(&t);
 	return answer_done(&a);
+}
+
+static bool is_never(const char *text)
+{
+	return strcasecmp(text, "never") == 0 || strcasecmp(text, "off") == 0;
 }
 
 int cluster_set(struct cli *cli)
 {
+	const char *replicas = cli->values[OPT_DEFAULT_REPLICAS], *every = cli->values[OPT_SCRUB_EVERY],
+		   *limit = cli->values[OPT_SCRUB_LIMIT], *after = cli->values[OPT_ADD_CHECKSUMS_AFTER];
+	if (!replicas && !every && !limit && !after)
+		fail(EXIT_USAGE, "'oxbow cluster settings' shows the present values",
+		     "give --default-replicas, --scrub-every, --scrub-limit or --add-checksums-after");
 	struct js *body = js_object();
-	js_set_u64(body, "default_replicas",
-		   number_value(cli->values[OPT_DEFAULT_REPLICAS], "--default-replicas", 1000));
+	if (replicas)
+		js_set_u64(body, "default_replicas", number_value(replicas, "--default-replicas", 1000));
+	if (every)
+		js_set_u64(body, "scrub_interval_s",
+			   is_never(every)
+				   ? 0
+				   : duration_value(every, "--scrub-every", DURATION_MAX_S, NS_PER_S));
+	if (limit)
+		js_set_u64(body, "scrub_bytes_per_s", rate_value(cli, limit, "--scrub-limit"));
+	if (after)
+		js_set_bool(body, "add_checksums", !is_never(after));
+	if (after && !is_never(after))
+		js_set_u64(body, "add_checksums_after_s",
+			   duration_value(after, "--add-checksums-after", DURATION_MAX_S, NS_PER_S));
 	struct answer a = daemon_ask(cli, "PATCH", mem_strdup("/v1/cluster/settings"), body);
-	show_done(cli, &a, "default replicas set to %llu%s",
-		  (unsigned long long)js_path_u64(a.body, "default_replicas"), default_text(&a));
+	struct text t = {0};
+	if (replicas) {
+		text_add(&t, "default replicas set to ");
+		replicas_add(&t, a.body);
+	}
+	if (every || limit) {
+		text_add(&t, t.len_bytes ? "\n" : "");
+		scrubs_add(&t, a.body);
+	}
+	if (after) {
+		text_add(&t, t.len_bytes ? "\n" : "");
+		checksums_add(&t, a.body);
+	}
+	show_done(cli, &a, "%s", text_get(&t));
+	text_free(&t);
 	return answer_done(&a);
 }

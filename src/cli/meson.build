@@ -46,7 +46,7 @@ cli_sources = files(
   'oxbow_wish.c',
   'remarks.c',
   'restore.c',
-  'schedules.c',
+  'schedules.c', 'scrubs.c',
   'snapshot_groups.c',
   'terminal.c',
   'top/oxbow_top.c',

@@ -1,4 +1,4 @@
-/* oxbow_mirror.c: mirrored volumes: copies compared, another home, one salvaged; and the nodes there are. */
+/* oxbow_mirror.c: mirrored volumes: another home, one salvaged; and the nodes there are. */
 #include "oxbow_verbs.h"
 
 #include <stdio.h>
@@ -35,23 +35,6 @@ int volume_salvage(struct cli *cli)
 	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", id, "/salvage"), body);
 	show_done(cli, &a, "volume %s: salvaged from the replica in %s; check the data in it", cli->args[0],
 		  cli->values[OPT_POOL]);
-	return answer_done(&a);
-}
-
-int volume_scrub(struct cli *cli)
-{
-	char id[UUID_TEXT_LEN + 1];
-	struct answer found;
-	const char *method = cli->values[OPT_CANCEL] ? "DELETE" : "POST";
-	daemon_resolve(cli, "/v1/volumes/", cli->args[0], id, &found);
-	answer_free(&found);
-	struct answer a = daemon_ask(cli, method, target_of("/v1/volumes/", id, "/scrub"), NULL);
-	if (cli->values[OPT_CANCEL])
-		show_done(cli, &a, "volume %s: scrub stopped", cli->args[0]);
-	else
-		show_done(cli, &a, "volume %s: scrub started", cli->args[0]);
-	if (!cli->values[OPT_CANCEL])
-		show_remark(cli, "hint: 'oxbow volume show %s' shows the progress", cli->args[0]);
 	return answer_done(&a);
 }
 

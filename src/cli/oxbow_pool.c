@@ -121,6 +121,10 @@ static const struct column pool_details[] = {
 	{"Layers", "layer_count", COLUMN_COUNT},
 	{"Damaged volumes", "damage.damaged_volume_count", COLUMN_COUNT},
 	{"Metadata pages lost", "damage.metadata_pages_lost", COLUMN_COUNT},
+	{"Checksums", "checksums.is_enabled", COLUMN_YES},
+	{"  because", "checksums.note", COLUMN_TEXT},
+	{"  errors", "checksums.uncleared_errors", COLUMN_COUNT},
+	{"  left to sum", "checksums.unverified_bytes", COLUMN_SIZE},
 	{"Opened in (us)", "recovery.open_us", COLUMN_COUNT},
 };
 

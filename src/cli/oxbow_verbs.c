@@ -8,6 +8,7 @@
 #include "image/volume_image.h"
 #include "restore.h"
 #include "schedules.h"
+#include "scrubs.h"
 
 #include <limits.h>
 
@@ -194,6 +195,12 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_IN_SYNC] = {"in-sync", NULL, "also require that this node's replicas are in sync"},
 	[OPT_DEFAULT_REPLICAS] = {"default-replicas", "N",
 				  "replicas of a volume created without --replicas or a pool; 0: local"},
+	[OPT_SCRUB_EVERY] = {"scrub-every", "DURATION", "how often each volume is scrubbed, or never [30d]"},
+	[OPT_SCRUB_LIMIT] = {"scrub-limit", "RATE",
+			     "bytes per second for automatic scrubs; 0: no limit [64M]"},
+	[OPT_ADD_CHECKSUMS_AFTER] =
+		{"add-checksums-after", "DURATION",
+		 "when pools of 0.1.0 gain checksums, once every node is upgraded; or never [1d]"},
 	[OPT_ALL_NODES] = {"all", NULL, "list requested and actual attachments on all nodes"},
 	[OPT_LINKS] = {"links", "DIR", "where device links are created [/dev/oxbow]"},
 };
@@ -221,6 +228,7 @@ const struct verb verbs[] = {
 	{"pool", "tag", "POOL [TAG,TAG]", "set a pool's tags, which volumes select with --tags; without tags, clear them", NULL, 0, 0, 1, 2, pool_tag},
 	{"pool", "evacuate", "POOL", "move a pool's replicas to other pools, so that it can be removed",
 	 "Local volumes and manually placed replicas are not moved; they are listed. With --wait, anything left behind is an error.", OPTIONS(OPT_WAIT, OPT_CANCEL), 0, 1, 1, pool_evacuate},
+	{"pool", "clear-errors", "POOL", "forget a pool's checksum errors, so that it gets new replicas again", NULL, 0, 0, 1, 1, pool_clear_errors},
 	{"pool", "check", "POOL", "verify all metadata of an open pool",
 	 "The pool stays in service: the check reads a checkpoint that it takes first. To check a pool that is not open, see --check in oxbowd(8).", 0, 0, 1, 1, pool_check},
 
@@ -280,8 +288,10 @@ const struct verb verbs[] = {
 	{"volume", "salvage", "VOLUME --pool POOL", "recover a replicated volume from one replica when the others are permanently lost",
 	 "Writes that only the other replicas have are lost. Their nodes must be permanently off, because they are not fenced. If one does return, it is compared in full and resynced.", OPTIONS(OPT_POOL, OPT_ACCEPT_LOSS), OPTIONS(OPT_POOL), 1, 1, volume_salvage},
 
-	{"volume", "scrub", "VOLUME", "compare a volume's replicas and repair blocks on which a majority agrees",
-	 "Runs in the background. Differences without a majority are reported and left unchanged. --cancel stops the scrub.", OPTIONS(OPT_CANCEL), 0, 1, 1, volume_scrub},
+	{"volume", "scrub", "VOLUME", "verify a volume and its snapshots, and repair damage from other replicas",
+	 "Runs in the background. What cannot be repaired is left unchanged, and 'oxbow volume why' lists it. --cancel stops the scrub.", OPTIONS(OPT_CANCEL, OPT_RUN_LIMIT), 0, 1, 1, volume_scrub},
+	{"volume", "accept-damage", "VOLUME", "make blocks that fail their checksum on every replica readable, as they are",
+	 "Runs a scrub that gives such blocks new checksums, in snapshots too. Their data is wrong, and may be another volume's. This cannot be undone.", OPTIONS(OPT_YES), 0, 1, 1, volume_accept_damage},
 
 	{"replica", "list", "[VOLUME]", "list replicas and their state",
 	 "With -q it prints VOLUME NODE/POOL on each line, which are the arguments of 'oxbow replica remove'.", OPTIONS(OPT_IN_POOL), 0, 0, 1, replica_list},
@@ -321,7 +331,8 @@ const struct verb verbs[] = {
 	 cluster_leave},
 	{"cluster", "status", "", "show the cluster and which etcd members are reachable", NULL, 0, 0, 0, 0, cluster_status},
 	{"cluster", "settings", "", "show the cluster's settings", NULL, 0, 0, 0, 0, cluster_settings},
-	{"cluster", "set", "--default-replicas N", "change the cluster's settings", NULL, OPTIONS(OPT_DEFAULT_REPLICAS), OPTIONS(OPT_DEFAULT_REPLICAS),
+	{"cluster", "set", "", "change the cluster's settings", "0.1.0 cannot open a pool that has gained checksums.",
+	 OPTIONS(OPT_DEFAULT_REPLICAS, OPT_SCRUB_EVERY, OPT_SCRUB_LIMIT, OPT_ADD_CHECKSUMS_AFTER), 0,
 	 0, 0, cluster_set},
 	{"cluster", "ticket", "", "print the cluster's join token, which is a secret", NULL, 0, 0, 0, 0, cluster_ticket},
 	{"cluster", "rebuild-meta", "", "rebuild a lost metastore from the replicas",

@@ -4,6 +4,7 @@
  */
 #include "health_output.h"
 #include "restore.h"
+#include "scrubs.h"
 
 #include <stdio.h>
 
@@ -197,7 +198,9 @@ static const struct column volume_details[] = {
 	{"  locality", "mirror.wish.locality", COLUMN_TEXT},
 	{"  pool tags", "mirror.wish.tags", COLUMN_TEXT},
 	{"Epoch", "mirror.epoch", COLUMN_COUNT},
-	{"Last scrub", "scrub", COLUMN_TEXT},
+	{"Scrub", "scrub_progress", COLUMN_TEXT},
+	{"Last scrub", "scrub_result", COLUMN_TEXT},
+	{"Next scrub", "scrub.next_due", COLUMN_TIME},
 	{"Lease", "lease", COLUMN_LIST},
 	{"NVMe subsystem", "nqn", COLUMN_TEXT},
 	{"Connect", "uris", COLUMN_LIST},
@@ -305,22 +308,6 @@ static void volume_add_nvme(struct cli *cli, struct js *volume)
 			"none, because the list is unreadable; remove it with 'oxbow volume disallow --all'");
 	js_set(volume, "hosts", lines);
 	answer_free(&a);
-}
-
-/* "3 G of 10 G, 0 B differed, 0 B repaired"; nothing if its copies were never compared. */
-static void volume_add_scrub(struct js *volume)
-{
-	const struct js *s = js_get(js_get(volume, "mirror"), "scrub");
-	char texts[4][SIZE_TEXT_MAX];
-	struct text t = {0};
-	if (js_path_u64(s, "todo_bytes"))
-		text_printf(&t, "%s of %s, %s differed, %s repaired",
-			    size_format(js_path_u64(s, "done_bytes"), texts[0]),
-			    size_format(js_path_u64(s, "todo_bytes"), texts[1]),
-			    size_format(js_path_u64(s, "differed_bytes"), texts[2]),
-			    size_format(js_path_u64(s, "repaired_bytes"), texts[3]));
-	js_set_text(volume, "scrub", text_get(&t));
-	text_free(&t);
 }
 
 /* ", 3 GiB of 10 GiB" while it is rebuilt; afterwards what that moved. */

@@ -2,6 +2,7 @@
 #include "event_output.h"
 #include "health_output.h"
 #include "restore.h"
+#include "scrubs.h"
 
 #include <stdio.h>
 
@@ -104,6 +105,7 @@ int volume_why(struct cli *cli)
 		return answer_done(&a);
 	}
 	health_print(js_get(a.body, "volume"));
+	damage_print(js_get(a.body, "volume"));
 	devices_print(js_get(a.body, "waiting_devices"), js_get(a.body, "volume"));
 	delays_print(js_get(a.body, "delays"));
 	lease_print(js_path(a.body, "volume.lease"), "Lease: ");

@@ -203,13 +203,23 @@ tests:
   - name: a disk returns wrong data
     interval: 1m
     input_series:
-      - {series: 'oxbow_pool_checksum_errors_total{pool="fast"}', values: '3x30'}
-      - {series: 'oxbow_pool_checksum_errors_total{pool="slow"}', values: '0x30'}
+      - {series: 'oxbow_pool_uncleared_errors{pool="fast"}', values: '3x30'}
+      - {series: 'oxbow_pool_uncleared_errors{pool="slow"}', values: '0x30'}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 29m
         exp_samples:
           - {labels: '{alertname="OxbowChecksumErrors"}', value: 1}
+  - name: a scrub finds blocks that no replica can read
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_scrub_unreadable_bytes{volume="db"}', values: '4096x30'}
+      - {series: 'oxbow_scrub_unreadable_bytes{volume="logs"}', values: '0x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowBlocksDamaged"}', value: 1}
   - name: a volume waits
     interval: 1m
     input_series:

@@ -17,6 +17,7 @@ from cluster import cluster_test, health_test  # noqa: E402
 import harness  # noqa: E402
 from cluster import mirror_test  # noqa: E402
 from cluster.cluster_test import VOLUME_BYTES, wait_healthy  # noqa: E402
+from daemon import checksum_test  # noqa: E402
 from harness import expect, wait_until  # noqa: E402
 
 OLD, NEW = "old", "new"
@@ -211,6 +212,54 @@ def a_rolling_upgrade_and_its_rollback_keep_the_data():
         c.finish()
 
 
+def old_pools_gain_checksums_once_every_node_is_upgraded_and_the_replicas_are_compared():
+    def make(directory, index):
+        node = cluster_test.Node(directory, index)
+        node.program = program_of(OLD)
+        return node
+
+    def upgrade(node):
+        expect(node.stop() == 0, f"{node.name} did not stop cleanly")
+        node.program = program_of(NEW)
+        node.start()
+        wait_healthy(nodes[0])
+
+    def wait_note(node, words):
+        wait_until(lambda: words in checksum_test.checksums(node, node.pool)["note"], f'"{words}" of {node.pool}', every_s=0.1)
+        expect(not checksum_test.checksums(node, node.pool)["is_enabled"], f"{node.pool} has checksums too early")
+
+    def wait_summed(node):
+        wait_until(lambda: (s := checksum_test.checksums(node, node.pool))["is_enabled"] and not s["unverified_bytes"],
+                   f"checksums in {node.pool}", every_s=0.1)
+
+    with cluster_test.cluster(make, (32 * harness.MIB,) * 3) as (_, nodes):
+        cluster_test.volume_make(nodes[0], size_bytes=harness.MIB)
+        wait_healthy(nodes[0])
+        checksum_test.fill(nodes[0])
+        nodes[2].api.volume_create("filler", harness.GIB)
+        upgrade(nodes[0])
+        upgrade(nodes[1])
+        nodes[0].oxbow("cluster", "set", "--add-checksums-after", "0")
+        wait_note(nodes[0], "n2 still runs Oxbow 0.1.0")
+        nodes[0].oxbow("cluster", "set", "--add-checksums-after", "never")
+        wait_note(nodes[1], "turned off")
+        upgrade(nodes[2])
+        wait_note(nodes[2], "turned off")
+
+        with checksum_test.connected(nodes[2], "filler") as handle, contextlib.suppress(checksum_test.nbd.Error):
+            for offset in range(0, harness.GIB, 65536):
+                handle.pwrite(b"x" * 4096, offset)
+        checksum_test.flip(nodes[0].pool_path(), 7)
+        nodes[0].oxbow("cluster", "set", "--add-checksums-after", "0")
+        wait_summed(nodes[0])
+        wait_summed(nodes[1])
+        expect(checksum_test.unreadable(nodes[0]) == [], "the flipped bit was not repaired first")
+        wait_note(nodes[2], "too full")
+        checksum_test.fill(nodes[0])
+        nodes[2].api.call("DELETE", "/v1/volumes/filler")
+        wait_summed(nodes[2])
+
+
 def a_lease_names_the_nodes_that_cannot_enforce_it():
     with mixed((OLD, NEW, NEW)) as c:
         old, new = c.nodes[0], c.nodes[1]
@@ -272,6 +321,7 @@ TESTS = [
     *both_ways(the_other_version_takes_over_from_a_dead_primary),
     *both_ways(a_deleted_volume_is_freed_on_every_node),
     a_rolling_upgrade_and_its_rollback_keep_the_data,
+    old_pools_gain_checksums_once_every_node_is_upgraded_and_the_replicas_are_compared,
 ]
 
 if __name__ == "__main__":

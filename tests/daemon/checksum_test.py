@@ -4,8 +4,11 @@
     tests/daemon/checksum_test.py [NAME ...]      only the tests whose names contain NAME
 """
 import contextlib
+import json
 import lzma
 import os
+import re
+import subprocess
 import sys
 
 import nbd
@@ -27,9 +30,9 @@ def block(number):
 
 
 @contextlib.contextmanager
-def connected(daemon):
+def connected(daemon, export="db"):
     handle = nbd.NBD()
-    handle.connect_uri(daemon.uri("db"))
+    handle.connect_uri(daemon.uri(export))
     try:
         yield handle
     finally:
@@ -50,9 +53,9 @@ def flip(path, number):
         os.fsync(file.fileno())
 
 
-def unreadable(daemon):
+def unreadable(daemon, export="db"):
     found = []
-    with connected(daemon) as handle:
+    with connected(daemon, export) as handle:
         for number in range(BLOCKS):
             try:
                 expect(handle.pread(BLOCK, number * BLOCK) == block(number), f"block {number} is wrong, without an error")
@@ -109,11 +112,116 @@ def pools_can_be_created_without_checksums():
         expect(not checksums(daemon, "p")["is_enabled"], "it has checksums")
 
 
+def said(daemon, *arguments):
+    return subprocess.run([harness.OXBOW, "-s", daemon.socket, *arguments], capture_output=True, text=True, check=False, timeout=60).stdout
+
+
+def scrub_of(daemon):
+    return daemon.api.call("GET", "/v1/volumes/db")["scrub"]
+
+
+def next_scrub(daemon, last=None):
+    def finished():
+        scrub = scrub_of(daemon)
+        return scrub if scrub["last_finished"] != (last and last["last_finished"]) and not scrub["is_running"] else None
+    return harness.wait_until(finished, "a finished scrub", every_s=0.05)
+
+
+def events(daemon, message):
+    return [event for event in daemon.api.call("GET", "/v1/events")["events"] if event["message"] == message]
+
+
+@contextlib.contextmanager
+def local_volume(size_bytes=MIB):
+    with harness.scratch_dir() as directory, harness.running(harness.Daemon(directory)) as daemon:
+        daemon.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/pool", "size_bytes": 64 * MIB})
+        daemon.api.volume_create("db", size_bytes)
+        fill(daemon)
+        yield daemon, f"{directory}/pool"
+
+
+def a_local_volume_is_scrubbed_by_itself_and_its_damage_is_listed_and_can_be_accepted():
+    with local_volume() as (daemon, pool):
+        daemon.api.snapshot_create("db", "old")
+        flip(pool, 7)
+        expect(scrub_of(daemon)["last_result"] is None and scrub_of(daemon)["next_due"], "a new volume is not waiting for its first scrub")
+        daemon.oxbow("cluster", "set", "--scrub-every", "1s")
+        next_scrub(daemon)
+        daemon.oxbow("cluster", "set", "--scrub-every", "Never")
+        scrub = next_scrub(daemon)
+        ranges = [{"snapshot": name, "offset_bytes": 7 * BLOCK, "length_bytes": BLOCK, "kind": "unreadable"} for name in ("old", None)]
+        expect(scrub["last_result"] == "damaged" and scrub["damaged_ranges"] == ranges, f"the scrub found {scrub}")
+        why = said(daemon, "volume", "why", "db")
+        expect("db is degraded" in why and f"db@old: 4 KiB at offset {7 * BLOCK}, unreadable" in why, f"why says {why}")
+        expect(re.search(r"Last scrub.*8 KiB unreadable", said(daemon, "volume", "show", "db")), "show lacks the result")
+        expect(re.search(r"oxbow_scrub_unreadable_bytes{.*} 8192", daemon.api.call("GET", "/metrics")["text"]), "no metric has it")
+
+        expect(daemon.oxbow("volume", "accept-damage", "db", check=False).returncode != 0, "damage was accepted without --yes")
+        harness.wait_until(lambda: daemon.oxbow("volume", "accept-damage", "db", "--yes", check=False).returncode == 0, "the start of the accepting scrub")
+        harness.wait_until(lambda: not scrub_of(daemon)["unreadable_bytes"], "the end of the damage")
+        daemon.kill()
+        daemon.start()
+        for export in ("db", "db@old"):
+            with connected(daemon, export) as handle:
+                expect(handle.pread(BLOCK, 7 * BLOCK) == block(7)[:1600] + b"B" + block(7)[1601:], f"{export} is not as the disk has it")
+        expect(daemon.api.call("GET", "/v1/volumes/db")["health"] == "healthy", "it stays degraded")
+
+
+def a_scrub_goes_on_after_a_kill_and_stays_cancelled():
+    with local_volume(32 * MIB) as (daemon, _):
+        with connected(daemon) as handle:
+            handle.pwrite(b"x" * 31 * MIB, MIB)
+        daemon.oxbow("volume", "scrub", "db", "--limit", "512K")
+        harness.wait_until(lambda: scrub_of(daemon)["done_bytes"] >= 3.5 * MIB, "the time of a checkpoint", every_s=0.2)
+        daemon.api.snapshot_create("db", "s")
+        daemon.api.call("DELETE", "/v1/snapshots/db@s")
+        daemon.kill()
+        daemon.start()
+        resumed = harness.wait_until(lambda: events(daemon, "scrub resumed"), "the scrub to go on", every_s=0.1)[0]
+        expect(resumed["offset"] > 0 and resumed["bytes_per_s"] == 512 * 1024, f"it went on as {resumed}")
+        daemon.oxbow("volume", "scrub", "db", "--cancel")
+        harness.wait_until(lambda: not scrub_of(daemon)["is_running"], "the scrub to stop")
+        daemon.kill()
+        daemon.start()
+        harness.wait_until(lambda: not scrub_of(daemon)["is_running"], "the stored state")
+        expect(scrub_of(daemon)["last_result"] is None, "a cancelled scrub has a result")
+
+
+def a_failing_pool_is_scrubbed_and_gets_no_replicas_until_its_errors_are_cleared():
+    with cluster_test.cluster(pool_bytes=(16 * MIB,) * 3) as (_, nodes):
+        cluster_test.volume_make(nodes[0], "p0,p1", size_bytes=MIB)
+        cluster_test.wait_healthy(nodes[0])
+        fill(nodes[0])
+        nodes[0].api.snapshot_create("db", "old")
+        for number in range(10, 30):
+            flip(nodes[1].pool_path(), number)
+        flip(nodes[0].pool_path(), 7)
+        expect(unreadable(nodes[0], "db@old") == [], "the snapshot is not read from the other replica")
+        expect(next_scrub(nodes[2])["unreadable_bytes"] == 0, "damage is left")  # the one error in p0 has asked for it
+        harness.wait_until(lambda: checksums(nodes[1], "p1")["is_failing"], "the pool to count as failing", every_s=0.05)
+        with open(nodes[1].pool_path(), "rb") as file:
+            image = file.read()
+        expect(all(block(number) in image for number in range(10, 30)), "the remote replica was not repaired")
+        nodes[1].kill()
+        nodes[1].start()
+        pool = harness.wait_until(lambda: (p := nodes[1].api.call("GET", "/v1/pools/p1"))["conditions"] and p, "the condition")
+        expect((pool["health"], pool["conditions"][0]["reason"], pool["checksums"]["uncleared_errors"]) == ("degraded", "ChecksumErrors", 20),
+               f"after a restart the pool is {json.dumps(pool)}")
+        create = ("volume", "create", "new", "--size", "1M", "--replicas", "3")
+        refused = nodes[1].oxbow(*create, check=False)
+        expect(refused.returncode != 0 and "checksum errors" in refused.stdout + refused.stderr, f"the failing pool got a replica: {refused}")
+        nodes[2].oxbow("pool", "clear-errors", "p1")
+        nodes[2].oxbow(*create)
+
+
 TESTS = [
     a_bit_that_flips_after_a_kill_is_an_error_for_its_block,
     of_two_replicas_the_wrong_one_is_known_and_repaired,
     the_stored_format_opens_and_its_checksums_count,
     pools_can_be_created_without_checksums,
+    a_local_volume_is_scrubbed_by_itself_and_its_damage_is_listed_and_can_be_accepted,
+    a_scrub_goes_on_after_a_kill_and_stays_cancelled,
+    a_failing_pool_is_scrubbed_and_gets_no_replicas_until_its_errors_are_cleared,
 ]
 
 if __name__ == "__main__":

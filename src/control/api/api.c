@@ -12,6 +12,7 @@
 #include "control/api/routes_schedules.h"
 #include "control/cluster/ticket.h"
 #include "control/record/labels.h"
+#include "control/scrub/scrub.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -26,7 +27,8 @@ struct api *api_new(struct node *node, struct manager *manager, struct events *e
 	api->groups = groups_new(node, &(struct group_transport){api, group_order_send});
 	api->backups = backups_new(node);
 	api->restores = restores_new(api->backups);
-	api->schedules = schedules_new(api->backups);
+	api->scrubs = scrubs_new(node);
+	api->schedules = schedules_new(api->backups, api->scrubs);
 	api->freezes = freezes_new(node_rt(node));
 	api->events = events;
 	api->started_ns = rt_now_ns(node_rt(node));
@@ -44,6 +46,7 @@ void api_free(struct api *api)
 	census_cache_free(api->census);
 	js_free(api->urls);
 	schedules_free(api->schedules);
+	scrubs_free(api->scrubs);
 	groups_free(api->groups);
 	backups_free(api->backups);
 	restores_free(api->restores);
@@ -54,6 +57,11 @@ void api_free(struct api *api)
 void api_cleanup_start(struct api *api)
 {
 	groups_start(api->groups);
+}
+
+void api_scrubs_start(struct api *api)
+{
+	scrubs_start(api->scrubs);
 }
 
 struct pace *api_pace(struct api *api)

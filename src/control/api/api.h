@@ -38,6 +38,8 @@ void api_backups_start(struct api *api, struct objects_factory *factory);
 void api_jobs_fit(struct api *api, uint64_t memory_bytes);
 /* Starts running schedules, after api_backups_start. `zone_read` is as in control/schedule/schedule.h, or NULL. Does not suspend. */
 void api_schedules_start(struct api *api, int (*zone_read)(char *name, void **data, size_t *len_bytes));
+/* From now on scrubs start by themselves. Does not suspend. */
+void api_scrubs_start(struct api *api);
 
 /* Starts sampling I/O and pool usage for GET /v1/history, until the process ends. Does not suspend. */
 void api_history_start(struct api *api);

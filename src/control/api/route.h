@@ -93,6 +93,7 @@ struct api {
 	struct backups *backups;
 	struct restores *restores;
 	struct schedules *schedules;
+	struct scrubs *scrubs;
 	struct freezes *freezes;
 	struct events *events;
 	struct tokens tokens;
@@ -266,6 +267,8 @@ int volume_copy_delete(struct call *c);
 int volume_copy_move_post(struct call *c);
 int volume_scrub_post(struct call *c);
 int volume_scrub_delete(struct call *c);
+int volume_accept_damage_post(struct call *c);
+int pool_errors_delete(struct call *c);
 int volume_move_post(struct call *c);
 int volume_salvage_post(struct call *c);
 int extents_get(struct call *c);
@@ -311,7 +314,7 @@ int node_patch(struct call *c);
 int node_delete(struct call *c);
 int pool_wish_patch(struct call *c);
 /* health/ */
-struct js *show_pool(const struct node *n, const struct node_pool_info *info);
+struct js *show_pool(const struct api *api, const struct node_pool_info *info);
 struct js *show_volume(struct api *api,
 		       const struct node_volume *v); /* Suspends if another node is its primary. */
 int health_cluster_get(struct call *c);

@@ -110,7 +110,7 @@ static int pools_create(struct call *c)
 	memcpy(spec.force, arg_text(c, "force"), sizeof(spec.force));
 	int err = node_pool_create(c->api->node, &spec, &created, &pool, &c->why);
 	if (!err)
-		result_created(c, created, show_pool(c->api->node, &pool));
+		result_created(c, created, show_pool(c->api, &pool));
 	return err;
 }
 
@@ -120,7 +120,7 @@ static int pools_import(struct call *c)
 	bool created;
 	int err = node_pool_import(c->api->node, arg_text(c, "path"), &created, &pool, &c->why);
 	if (!err)
-		result_created(c, created, show_pool(c->api->node, &pool));
+		result_created(c, created, show_pool(c->api, &pool));
 	return err;
 }
 
@@ -129,7 +129,7 @@ static int pool_show(struct call *c)
 	struct node_pool_info pool;
 	int err = node_pool_get(c->api->node, param(c, 0), &pool, &c->why);
 	if (!err)
-		c->result = show_pool(c->api->node, &pool);
+		c->result = show_pool(c->api, &pool);
 	return err;
 }
 
@@ -144,7 +144,7 @@ static int pool_grow_post(struct call *c)
 	uint64_t size_bytes = arg_number(c, "size_bytes", 0);
 	int err = node_pool_grow(c->api->node, param(c, 0), size_bytes, &pool, &c->why);
 	if (!err)
-		c->result = show_pool(c->api->node, &pool);
+		c->result = show_pool(c->api, &pool);
 	return err;
 }
 
@@ -427,9 +427,10 @@ const struct route api_routes[] = {
 	{"DELETE", "/v1/volumes/{volume}/copies/{pool}", volume_copy_delete, API_OPERATE, .statuses = "200 404 409"},
 	{"POST",   "/v1/volumes/{volume}/copies/{pool}/move", volume_copy_move_post, API_OPERATE, .body = {{"to", FIELD_REF, false}},
 	 .statuses = "200 404 507"},
-	{"POST",   "/v1/volumes/{volume}/scrub", volume_scrub_post, API_OPERATE, .body = {{"bytes_per_s", FIELD_BYTES, false}},
+	{"POST",   "/v1/volumes/{volume}/scrub", volume_scrub_post, API_OPERATE, ANY_NODE, .body = {{"bytes_per_s", FIELD_BYTES, false}},
 	 .statuses = "200 404"},
-	{"DELETE", "/v1/volumes/{volume}/scrub", volume_scrub_delete, API_OPERATE, .statuses = "200 404"},
+	{"DELETE", "/v1/volumes/{volume}/scrub", volume_scrub_delete, API_OPERATE, ANY_NODE, .statuses = "200 404"},
+	{"POST",   "/v1/volumes/{volume}/accept-damage", volume_accept_damage_post, API_ADMIN, ANY_NODE, .statuses = "200 404 409"},
 	{"POST",   "/v1/volumes/{volume}/salvage", volume_salvage_post, API_ADMIN,
 	 .body = {{"pool", FIELD_REF, true}, {"accept_loss", FIELD_BOOL, false}}, .statuses = "200 404 409"},
 	{"POST",   "/v1/volumes/{volume}/move", volume_move_post, API_OPERATE, .body = {{"node", FIELD_REF, true}},
@@ -525,12 +526,15 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/pool-records", pool_records_list, API_READ, .statuses = "200"},
 	{"PATCH",  "/v1/pool-records/{pool}", pool_wish_patch, API_ADMIN,
 	 .body = {{"tags", FIELD_TEXT, false}, {"is_evacuating", FIELD_BOOL, false}}, .statuses = "200 404"},
+	{"DELETE", "/v1/pool-records/{pool}/errors", pool_errors_delete, API_ADMIN, .statuses = "204 404"},
 	{"GET",    "/v1/cluster", cluster_get, API_READ, .statuses = "200"},
 	{"PUT",    "/v1/cluster", cluster_put, API_ADMIN,
 		.body = {{"ticket", FIELD_TICKET, true}, {"create", FIELD_BOOL}}, .statuses = "200 404 409"},
 	{"DELETE", "/v1/cluster", cluster_delete, API_ADMIN, .statuses = "204 404 409"},
 	{"GET",    "/v1/cluster/settings", settings_get, API_READ, .statuses = "200"},
-	{"PATCH",  "/v1/cluster/settings", settings_patch, API_ADMIN, .body = {{"default_replicas", FIELD_BYTES, false}}, .statuses = "200"},
+	{"PATCH",  "/v1/cluster/settings", settings_patch, API_ADMIN,
+	 .body = {{"default_replicas", FIELD_BYTES, false}, {"scrub_interval_s", FIELD_BYTES, false}, {"scrub_bytes_per_s", FIELD_BYTES, false},
+		  {"add_checksums", FIELD_BOOL, false}, {"add_checksums_after_s", FIELD_BYTES, false}}, .statuses = "200"},
 	{"GET",    "/v1/cluster/ticket", cluster_ticket_get, API_ADMIN, .statuses = "200 404"},
 
 	{"GET",    "/v1/master-keys", master_keys_get, API_READ, .statuses = "200"},

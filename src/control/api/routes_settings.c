@@ -1,6 +1,7 @@
-/* routes_settings.c: settings that hold for the whole cluster. They are one record in the metastore. */
+/* routes_settings.c: settings that hold for the whole cluster. Those of scrubs have a record of their own. */
 #include "control/api/route.h"
 #include "control/record/record.h"
+#include "control/scrub/scrub_record.h"
 
 int settings_get(struct call *c)
 {
@@ -11,10 +12,31 @@ int settings_get(struct call *c)
 		return node_meta_away(c->api->node, &c->why);
 	list_for_each (node, &facts->nodes, link)
 		node_count++;
-	c->result = js_object();
+	const struct scrub_settings scrubs = scrub_settings_load(c->api->node);
+	c->result = scrub_settings_encode(&scrubs);
 	js_set_u64(c->result, "default_replicas", facts->settings.default_replicas);
 	js_set_u64(c->result, "node_count", node_count);
 	return 0;
+}
+
+static int scrub_settings_patch(struct call *c)
+{
+	struct scrub_settings s = scrub_settings_load(c->api->node);
+	if (!arg_is_set(c, "scrub_interval_s") && !arg_is_set(c, "scrub_bytes_per_s") &&
+	    !arg_is_set(c, "add_checksums") && !arg_is_set(c, "add_checksums_after_s"))
+		return 0;
+	s.interval_s = arg_number(c, "scrub_interval_s", s.interval_s);
+	s.bytes_per_s = arg_number(c, "scrub_bytes_per_s", s.bytes_per_s);
+	s.add_after_s = arg_number(c, "add_checksums_after_s", s.add_after_s);
+	if (arg_is_set(c, "add_checksums"))
+		s.adds_checksums = arg_bool(c, "add_checksums");
+	if (s.interval_s > SCRUB_DURATION_MAX_S || s.add_after_s > SCRUB_DURATION_MAX_S)
+		return why_set(&c->why, OXE_INVAL, "%s must be at most %llu (10 years)",
+			       s.interval_s > SCRUB_DURATION_MAX_S ? "scrub_interval_s"
+								   : "add_checksums_after_s",
+			       (unsigned long long)SCRUB_DURATION_MAX_S);
+	return document_put(c->api->node, DOCUMENT_SCRUB_SETTINGS, SCRUB_SETTINGS_NAME,
+			    scrub_settings_encode(&s), s.revision, &c->why);
 }
 
 int settings_patch(struct call *c)
@@ -28,8 +50,10 @@ int settings_patch(struct call *c)
 		return why_set(&c->why, OXE_INVAL, "the default replica count must be 0 to %u, not %llu",
 			       VOLUME_REPLICAS_MAX, (unsigned long long)replicas);
 	next.default_replicas = (uint32_t)replicas;
-	int err = node_meta_put(c->api->node, "settings", fact_settings_value(&next), next.revision,
-				"the cluster settings", &c->why);
+	int err = scrub_settings_patch(c);
+	if (!err && arg_is_set(c, "default_replicas"))
+		err = node_meta_put(c->api->node, "settings", fact_settings_value(&next), next.revision,
+				    "the cluster settings", &c->why);
 	if (!err)
 		err = settings_get(c);
 	struct node_why why;

@@ -7,6 +7,7 @@
 #include "control/record/labels.h"
 #include "control/record/limits.h"
 #include "control/record/record.h"
+#include "control/scrub/scrub.h"
 
 #include <stdio.h>
 
@@ -227,16 +228,21 @@ int volume_copy_move_post(struct call *c)
 int volume_scrub_post(struct call *c)
 {
 	struct node_volume v;
-	int err = node_volume_scrub(c->api->node, param(c, 0), true, arg_number(c, "bytes_per_s", 0), &v,
-				    &c->why);
-	return volume_result(c, err, &v);
+	const struct scrub_options options = {.bytes_per_s = arg_number(c, "bytes_per_s", 0)};
+	return volume_result(c, scrub_start(c->api->scrubs, param(c, 0), &options, &v, &c->why), &v);
 }
 
 int volume_scrub_delete(struct call *c)
 {
 	struct node_volume v;
-	int err = node_volume_scrub(c->api->node, param(c, 0), false, 0, &v, &c->why);
-	return volume_result(c, err, &v);
+	return volume_result(c, scrub_cancel(c->api->scrubs, param(c, 0), &v, &c->why), &v);
+}
+
+int volume_accept_damage_post(struct call *c)
+{
+	struct node_volume v;
+	const struct scrub_options options = {.accepts_damage = true};
+	return volume_result(c, scrub_start(c->api->scrubs, param(c, 0), &options, &v, &c->why), &v);
 }
 
 int volume_move_post(struct call *c)

@@ -3,6 +3,7 @@
  * something is not so, in routes_why.c.
  */
 #include "control/api/route.h"
+#include "control/scrub/scrub.h"
 #include "control/record/record.h"
 
 #include <stdio.h>
@@ -96,6 +97,11 @@ int node_patch(struct call *c)
 int node_delete(struct call *c)
 {
 	return result_none(c, node_gone_forget(c->api->node, param(c, 0), &c->why));
+}
+
+int pool_errors_delete(struct call *c)
+{
+	return result_none(c, pool_errors_clear(c->api->node, param(c, 0), &c->why));
 }
 
 int pool_wish_patch(struct call *c)

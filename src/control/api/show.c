@@ -6,6 +6,7 @@
 #include "control/api/routes_labels.h"
 #include "control/api/routes_schedules.h"
 #include "control/record/limits.h"
+#include "control/scrub/scrub.h"
 
 #include <stdio.h>
 
@@ -324,6 +325,7 @@ struct js *show_volume_bare(struct api *api, const struct node_volume *v)
 	js_set_bool(o, "is_damaged", v->info.is_damaged);
 	encryption_show(n, v, o);
 	js_set(o, "restore", restore_show(api->restores, &v->info.id, v->info.name));
+	js_set(o, "scrub", scrub_show(api->scrubs, v));
 	js_set(o, "limits", limits_show(&v->limits));
 	js_set(o, "lease", show_lease(n, &v->info.id));
 	js_set_text(o, "nqn", nqn);

@@ -47,7 +47,8 @@ const char *health_cause_name(enum health_cause cause)
 					    [WHY_TOO_FEW_REPLICAS] = "TooFewReplicas",
 					    [WHY_POOL_FULL] = "PoolFull",
 					    [WHY_KEY_MISSING] = "MasterKeyMissing",
-					    [WHY_REPLICAS_DIFFER] = "ReplicasDiffer"};
+					    [WHY_REPLICAS_DIFFER] = "ReplicasDiffer",
+					    [WHY_BLOCKS_DAMAGED] = "BlocksDamaged"};
 	return names[cause];
 }
 
@@ -95,6 +96,8 @@ struct health_summary health_of_pool(const struct pool_health_facts *f)
 		return (struct health_summary){HEALTH_DEGRADED, "its disk returns I/O errors"};
 	if (f->lost_volumes)
 		return (struct health_summary){HEALTH_FAULTED, "part of its volume catalog is lost"};
+	if (f->has_many_errors)
+		return (struct health_summary){HEALTH_DEGRADED, "its disk keeps returning wrong data"};
 	if (f->lost_pages)
 		return (struct health_summary){HEALTH_DEGRADED, "some of its metadata is damaged"};
 	if (f->file_system_is_full)
@@ -242,6 +245,8 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 		decide(&h, h.is_rebuilding ? HEALTH_REBUILDING : HEALTH_DEGRADED, WHY_TOO_FEW_REPLICAS);
 	else if (t.full)
 		decide(&h, HEALTH_DEGRADED, WHY_POOL_FULL);
+	else if (f->has_unreadable_blocks)
+		decide(&h, HEALTH_DEGRADED, WHY_BLOCKS_DAMAGED);
 	else if (f->replicas_differ)
 		decide(&h, HEALTH_DEGRADED, WHY_REPLICAS_DIFFER);
 	else if (f->restore.is_stalled || f->restore.is_stopped)

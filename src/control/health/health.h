@@ -16,7 +16,7 @@
  *     hosts that connect wait for the metastore                             unavailable
  *     requests have waited too long, for whatever reason                    unavailable
  *     too few replicas are in sync, and one is being rebuilt                rebuilding
- *     too few are in sync, one's pool is full, or a scrub left differences  degraded
+ *     too few are in sync, one's pool is full, or a scrub left damage       degraded
  *     its instant restore is not proceeding                                 degraded
  *     it serves, but its primary no longer has the master key               degraded
  *     otherwise                                                             healthy
@@ -79,6 +79,7 @@ struct health_summary health_of_node(const struct node_health_facts *f);
 struct pool_health_facts {
 	enum contact contact; /* with its node */
 	bool is_open, disk_is_stalled, disk_is_failing;
+	bool has_many_errors;	       /* of checksums */
 	bool lost_volumes, lost_pages; /* part of its volume list; other metadata */
 	bool is_full, file_system_is_full;
 };
@@ -153,8 +154,9 @@ struct volume_health_facts {
 	bool is_replicated, is_creating, is_deleting;
 	bool keeps_restarting; /* the primary's daemon */
 	bool serves, is_damaged, replicas_differ;
-	bool is_open;		 /* a local volume, by a client */
-	const char *missing_key; /* the id of the master key that its primary lacks; may be NULL */
+	bool has_unreadable_blocks; /* as its last scrub found */
+	bool is_open;		    /* a local volume, by a client */
+	const char *missing_key;    /* the id of the master key that its primary lacks; may be NULL */
 	enum volume_wait wait;
 	struct restore_health_facts restore;
 	const char
@@ -201,7 +203,8 @@ enum health_cause {
 	WHY_TOO_FEW_REPLICAS,
 	WHY_POOL_FULL,
 	WHY_KEY_MISSING,
-	WHY_REPLICAS_DIFFER
+	WHY_REPLICAS_DIFFER,
+	WHY_BLOCKS_DAMAGED
 };
 const char *health_cause_name(enum health_cause cause); /* CamelCase, for programs */
 

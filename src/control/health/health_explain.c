@@ -394,6 +394,11 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 				PUT(out->command, "oxbow volume list --pool %s", r->pool_ref);
 			}
 		break;
+	case WHY_BLOCKS_DAMAGED:
+		PUT(out->message, "the last scrub found damaged blocks, which return I/O errors");
+		PUT(out->advice, "Overwrite them, or restore a backup. To read them as they are");
+		PUT(out->command, "oxbow volume accept-damage %s", f->ref);
+		break;
 	case WHY_REPLICAS_DIFFER:
 		PUT(out->message,
 		    "the last scrub found blocks that differ, and no majority to repair them from");

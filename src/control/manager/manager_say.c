@@ -150,6 +150,8 @@ void placement_tally_text(const struct placement_tally *t, const struct volume_w
 	used = add(text, size_bytes, used, t->closed_for[CLOSED_EVACUATING], "is being evacuated",
 		   "are being evacuated");
 	used = add(text, size_bytes, used, t->closed_for[CLOSED_DAMAGED], "is damaged", "are damaged");
+	used = add(text, size_bytes, used, t->closed_for[CLOSED_FAILING], "has checksum errors",
+		   "have checksum errors");
 	add(text, size_bytes, used, t->away, "is offline", "are offline");
 }
 

@@ -90,14 +90,15 @@ static void pools_make(struct picture *p)
 						.zone = node ? node->zone : "",
 						.tags = f->tags,
 						.is_away = !f->is_open || !node || !node->lives,
-						.is_closed = is_to_be_emptied(f) || !node ||
-							     node->duty != DUTY_SERVES,
+						.is_closed = is_to_be_emptied(f) || fact_pool_is_failing(f) ||
+							     !node || node->duty != DUTY_SERVES,
 						.is_limited = !bounds_replicas_left(p->facts, &f->node_id),
 						.size_bytes = f->size_bytes,
 						.free_bytes = f->is_full ? 0 : f->free_bytes,
 						.promised_bytes = load ? load->promised_bytes : 0};
 		pool->closure = f->is_damaged			      ? CLOSED_DAMAGED
 				: f->is_evacuating		      ? CLOSED_EVACUATING
+				: fact_pool_is_failing(f)	      ? CLOSED_FAILING
 				: node && node->duty == DUTY_DRAINING ? CLOSED_DRAINING
 								      : CLOSED_CORDONED;
 		htab_insert(&p->pools_by_id, &p->pool_links[p->pool_count++], uuid_hash(&f->id));

@@ -27,7 +27,14 @@
 #define PLACEMENT_FULL_PARTS 16 /* a pool with less than this part of it free takes no copy more */
 
 /* Why a pool is closed to new replicas. */
-enum placement_closure { CLOSED_CORDONED, CLOSED_DRAINING, CLOSED_EVACUATING, CLOSED_DAMAGED, CLOSED_KINDS };
+enum placement_closure {
+	CLOSED_CORDONED,
+	CLOSED_DRAINING,
+	CLOSED_EVACUATING,
+	CLOSED_DAMAGED,
+	CLOSED_FAILING,
+	CLOSED_KINDS
+};
 
 struct placement_pool {
 	struct uuid id, node_id;

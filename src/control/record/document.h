@@ -24,7 +24,9 @@
 	X(REVERT, "revert/")                                                                                 \
 	X(SCHEDULE, "schedule/")                                                                             \
 	X(SCHEDULE_RUN, "schedule-run/")                                                                     \
-	X(LABELS, "labels/")
+	X(LABELS, "labels/")                                                                                 \
+	X(SCRUB, "scrub/")                                                                                   \
+	X(SCRUB_SETTINGS, "scrub-settings/")
 
 enum document_kind {
 #define DOCUMENT_ENUM(name, prefix) DOCUMENT_##name,

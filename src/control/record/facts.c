@@ -632,7 +632,9 @@ static bool is_same_but_fuller(const struct fact_pool *was, const struct fact_po
 {
 	return uuid_equal(&was->node_id, &is->node_id) && was->is_open == is->is_open &&
 	       was->is_evacuating == is->is_evacuating && was->is_damaged == is->is_damaged &&
-	       was->size_bytes == is->size_bytes && strcmp(was->tags, is->tags) == 0;
+	       fact_pool_is_failing(was) == fact_pool_is_failing(is) &&
+	       was->scrub_request_ms == is->scrub_request_ms && was->size_bytes == is->size_bytes &&
+	       strcmp(was->tags, is->tags) == 0;
 }
 
 static int pool_apply(struct facts *f, const struct meta_entry *e, const struct uuid *id, const struct js *o)

@@ -10,7 +10,8 @@
  *     leader                 the same                                                      whose manager acts (control/manager)
  *     pool/POOL              {"format", "name", "node", "is_open", "size_bytes",           the node that has it; tags, evacuating: people
  *                             "free_bytes", "has_volumes", "is_damaged", "tags",
- *                             "is_evacuating", "is_full"}
+ *                             "is_evacuating", "is_full", "checksum_errors",
+ *                             "scrub_request_ms"}
  *     volume/VOLUME          {"format", "name", "size_bytes", "block_size_bytes",          create, rename, grow, move, delete;
  *                             "home", "state", "created_wall_ns", "limits",                home, placed, deeds: also the manager
  *                             "replicas", "spread", "locality", "tags", "placed", "deeds",
@@ -102,8 +103,19 @@ struct fact_pool {
 	bool is_damaged;  /* part of its list of volumes is lost: nothing new can be made in it */
 	bool has_volumes; /* that are in it alone; true as long as nobody knows */
 	uint64_t size_bytes, free_bytes; /* as they were when it mattered last */
+	uint64_t checksum_errors;	 /* since a person last cleared them */
+	uint64_t
+		scrub_request_ms; /* when it last asked for a scrub of its volumes (control/scrub); 0: never */
 	char name[POOL_NAME_MAX + 1], tags[TAGS_SIZE];
 };
+
+#define FACT_FAILING_ERRORS 16u
+
+/* It gets no new replicas. */
+static inline bool fact_pool_is_failing(const struct fact_pool *p)
+{
+	return p->checksum_errors >= FACT_FAILING_ERRORS;
+}
 
 enum fact_state { FACT_CREATING, FACT_LIVE, FACT_DELETING, FACT_ADOPTING };
 const char *fact_state_name(enum fact_state state); /* "creating" ... */

@@ -83,6 +83,10 @@ char *fact_pool_value(const struct fact_pool *pool)
 	js_set_bool(o, "is_full", pool->is_full);
 	js_set_text(o, "tags", pool->tags);
 	js_set_bool(o, "is_evacuating", pool->is_evacuating);
+	if (pool->checksum_errors)
+		js_set_u64(o, "checksum_errors", pool->checksum_errors);
+	if (pool->scrub_request_ms)
+		js_set_u64(o, "scrub_request_ms", pool->scrub_request_ms);
 	return record_end(o);
 }
 
@@ -368,6 +372,8 @@ int fact_pool_decode(const struct js *o, struct fact_pool *p)
 	p->is_damaged = js_true(js_get(o, "is_damaged"));
 	p->is_full = js_true(js_get(o, "is_full"));
 	p->is_evacuating = js_true(js_get(o, "is_evacuating"));
+	js_u64(js_get(o, "checksum_errors"), &p->checksum_errors);
+	js_u64(js_get(o, "scrub_request_ms"), &p->scrub_request_ms);
 	return 0;
 }
 

@@ -32,7 +32,8 @@ typedef int zone_read_fn(char *name, void **data, size_t *len_bytes);
 struct schedules;
 
 /* These do not suspend. The loop ends when the node stops. Without a zone reader, the only zone that can be chosen here is UTC. */
-struct schedules *schedules_new(struct backups *backups);
+struct scrubs;
+struct schedules *schedules_new(struct backups *backups, struct scrubs *scrubs);
 void schedules_zones_set(struct schedules *ss, zone_read_fn *read);
 void schedules_start(struct schedules *ss);
 void schedules_free(struct schedules *ss); /* nothing may be under way */

@@ -2,6 +2,7 @@
 #include "control/schedule/schedule_impl.h"
 
 #include "base/log.h"
+#include "control/scrub/scrub.h"
 
 #include <stdio.h>
 
@@ -161,7 +162,8 @@ static int scrub_run(struct attempt *a)
 {
 	struct node_volume v;
 	const struct node_scrub_info *scrub = &v.mirror.scrub;
-	int err = node_volume_scrub(a->node, a->volume_ref, true, a->s->bytes_per_s, &v, &a->why);
+	int err = scrub_start(a->ss->scrubs, a->volume_ref,
+			      &(struct scrub_options){.bytes_per_s = a->s->bytes_per_s}, &v, &a->why);
 	if (err)
 		return err;
 	uint64_t runs_before = scrub->runs_done;

@@ -9,6 +9,7 @@
 struct schedules {
 	struct node *node;
 	struct backups *backups;
+	struct scrubs *scrubs;
 	zone_read_fn *zone_read;
 	struct list runners; /* scheduler.c: one for each schedule */
 	uint32_t workers[SCHEDULE_ACTIONS];

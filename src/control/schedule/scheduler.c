@@ -44,11 +44,12 @@ struct runner {
 	} workers[SCHEDULE_PARALLEL_MAX];
 };
 
-struct schedules *schedules_new(struct backups *backups)
+struct schedules *schedules_new(struct backups *backups, struct scrubs *scrubs)
 {
 	struct schedules *ss = mem_zalloc(sizeof(*ss));
 	ss->node = backups_node(backups);
 	ss->backups = backups;
+	ss->scrubs = scrubs;
 	list_init(&ss->runners);
 	return ss;
 }

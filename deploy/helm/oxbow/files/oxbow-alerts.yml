@@ -141,12 +141,20 @@ groups:
           runbook: "troubleshooting.md#oxbowmetadatadamaged"
 
       - alert: OxbowChecksumErrors
-        expr: oxbow_pool_checksum_errors_total > 0
+        expr: oxbow_pool_uncleared_errors > 0
         labels: {severity: warning}
         annotations:
           summary: "The disk of pool {{ $labels.pool }} on {{ $labels.instance }} returned wrong data"
-          action: "Scrub the volumes in that pool, and replace the disk if the errors go on."
+          action: "Replace the disk if the errors go on. To keep it, run 'oxbow pool clear-errors {{ $labels.pool }}'."
           runbook: "troubleshooting.md#oxbowchecksumerrors"
+
+      - alert: OxbowBlocksDamaged
+        expr: oxbow_scrub_unreadable_bytes > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Volume {{ $labels.volume }} has blocks that no replica can read"
+          action: "'oxbow volume why {{ $labels.volume }}' lists them. Overwrite them, or restore a backup."
+          runbook: "troubleshooting.md#oxbowblocksdamaged"
 
       - alert: OxbowVolumeUnavailable
         expr: max by (volume) (oxbow_volume_health{health=~"unavailable|unknown"}) == 1

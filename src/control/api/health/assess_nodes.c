@@ -2,6 +2,7 @@
 #include "control/api/health/assess.h"
 
 #include "control/record/node_bounds.h"
+#include "control/scrub/scrub.h"
 
 static void summary_set(struct js *o, struct health_summary summary)
 {
@@ -22,6 +23,7 @@ static void reported_pool_assess(const struct node *n, const struct uuid *node, 
 			    .is_open = member_is(pool, "state", "open"),
 			    .disk_is_stalled = member_u64(pool, "disk_stalled_ms") >= HEALTH_DISK_STALL_MS,
 			    .disk_is_failing = js_true(js_get(pool, "disk_is_failing")),
+			    .has_many_errors = js_true(js_get(js_get(pool, "checksums"), "is_failing")),
 			    .lost_volumes = js_true(js_get(damage, "is_list_damaged")),
 			    .lost_pages = member_u64(damage, "metadata_pages_lost") > 0,
 			    .file_system_is_full = js_true(js_get(space, "is_file_system_full")),
@@ -30,10 +32,11 @@ static void reported_pool_assess(const struct node *n, const struct uuid *node, 
 							  member_u64(space, "reserve_bytes"))}));
 }
 
-struct js *show_pool(const struct node *n, const struct node_pool_info *info)
+struct js *show_pool(const struct api *api, const struct node_pool_info *info)
 {
 	struct js *pool = show_pool_bare(info);
-	reported_pool_assess(n, node_id(n), pool);
+	scrub_pool_show(api->scrubs, info, pool);
+	reported_pool_assess(api->node, node_id(api->node), pool);
 	return pool;
 }
 
@@ -55,6 +58,8 @@ static struct js *pool_from_record(const struct survey *s, const struct node_poo
 	summary_set(o, health_of_pool(&(struct pool_health_facts){
 			       .contact = contact,
 			       .is_open = survey_pool_is_open(s, &p->id),
+			       .has_many_errors =
+				       fact_pool_is_failing(facts_pool(node_facts(s->api->node), &p->id)),
 			       .lost_volumes = p->is_damaged,
 			       .is_full = facts_pool(node_facts(s->api->node), &p->id)->is_full}));
 	return o;
@@ -68,7 +73,7 @@ struct pool_list {
 static bool own_pool_push(void *ctx, const struct node_pool_info *info)
 {
 	struct pool_list *l = ctx;
-	js_push(l->list, show_pool(l->s->api->node, info));
+	js_push(l->list, show_pool(l->s->api, info));
 	return true;
 }
 

@@ -4,6 +4,7 @@
 #include "control/manager/manager_forecast.h"
 #include "control/record/pool_ref.h"
 #include "control/restore/restore.h"
+#include "control/scrub/scrub_record.h"
 #include "control/volume/master_keys.h"
 
 #include <ctype.h>
@@ -363,6 +364,10 @@ static struct subject *subject_new(const struct survey *s, const struct js *volu
 		local_facts(s, volume, v);
 	const struct facts *facts = node_facts(s->api->node);
 	v->facts.missing_key = volume_missing_key(s, volume);
+	struct scrub_record scrub;
+	scrub_record_load(s->api->node, &v->id, &scrub);
+	v->facts.has_unreadable_blocks = scrub.last.unreadable_bytes;
+	v->facts.replicas_differ |= scrub.last.differing_bytes != 0;
 	v->facts.keeps_restarting = facts && facts_keeps_restarting(facts, &v->primary_id);
 	v->facts.primary = node_call(s->api->node, &v->primary_id, v->primary);
 	if (v->facts.contact == CONTACT_UNREACHABLE)

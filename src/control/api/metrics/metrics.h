@@ -74,6 +74,7 @@
 	X(POOL_DAMAGED_VOLUMES, "oxbow_pool_damaged_volumes", GAUGE, "Volumes that are known to have lost data.") \
 	X(POOL_PAGES_LOST, "oxbow_pool_metadata_pages_lost", GAUGE, "Damaged metadata pages, excluding those of volume maps.") \
 	X(POOL_CHECKSUMS, "oxbow_pool_checksums_enabled", GAUGE, "1 if the pool's data has checksums.") \
+	X(POOL_UNCLEARED_ERRORS, "oxbow_pool_uncleared_errors", GAUGE, "Checksum errors since they were last cleared. From 16 on, the pool gets no new replicas.") \
 	X(POOL_CHECKSUM_ERRORS, "oxbow_pool_checksum_errors_total", COUNTER, "Data blocks that did not match their checksum since the pool was opened.") \
 	X(VOLUME_HEALTH, "oxbow_volume_health", GAUGE, "Always 1; the label is the volume's health: healthy, rebuilding, degraded, unavailable, faulted or unknown. Every node exports all volumes.") \
 	X(VOLUME_SIZE, "oxbow_volume_size_bytes", GAUGE, "Size of the volume, as clients see it.") \
@@ -97,6 +98,8 @@
 	X(MIRROR_UNSETTLED, "oxbow_mirror_unsettled_regions", GAUGE, "Regions that must be resynced before they are read.") \
 	X(MIRROR_HELD, "oxbow_mirror_held_requests", GAUGE, "Requests waiting because the volume is unavailable.") \
 	X(MIRROR_HOLDS, "oxbow_mirror_holds_total", COUNTER, "Times that I/O was paused.") \
+	X(SCRUB_FINISHED, "oxbow_scrub_finished_timestamp_seconds", GAUGE, "When the last scrub finished.") \
+	X(SCRUB_UNREADABLE, "oxbow_scrub_unreadable_bytes", GAUGE, "Bytes that the last scrub could read from no replica.") \
 	X(SCRUB_DONE, "oxbow_scrub_done_bytes", GAUGE, "Bytes compared by the current or last scrub.") \
 	X(SCRUB_SIZE, "oxbow_scrub_size_bytes", GAUGE, "Total bytes that the scrub must compare.") \
 	X(SCRUB_DIFFERED, "oxbow_scrub_differed_bytes", GAUGE, "Bytes that the scrub found to differ between replicas.") \

@@ -1,5 +1,6 @@
 /* metrics_collect.c: where the numbers of GET /metrics come from; see metrics.h. */
 #include "control/api/metrics/metrics.h"
+#include "control/scrub/scrub.h"
 #include "control/api/resources.h"
 #include "control/api/route.h"
 #include "control/record/record.h"
@@ -160,6 +161,14 @@ static void pool_stats_add(struct metrics *m, size_t labels, const struct pool_s
 	metric_add(m, METRIC_POOL_PAGES_LOST, labels, s->metadata_pages_lost);
 }
 
+static bool pool_errors_add(void *ctx, const struct node_pool_info *p)
+{
+	const struct collect *c = ctx;
+	metric_add(c->m, METRIC_POOL_UNCLEARED_ERRORS, LABELS(c->m, {"pool", p->name}),
+		   (double)pool_uncleared_errors(c->node, &p->id));
+	return true;
+}
+
 static bool pool_add(void *ctx, const struct node_pool_info *p)
 {
 	struct metrics *m = ctx;
@@ -260,6 +269,12 @@ static void volume_add(struct collect *c, const struct node_volume *v)
 		metric_add(m, METRIC_VOLUME_USED, labels, (double)v->info.own_bytes);
 		metric_add(m, METRIC_VOLUME_SNAPSHOT_BYTES, labels,
 			   (double)(v->info.own_bytes - v->info.head_bytes));
+	}
+	struct scrub_record scrub;
+	scrub_record_load(c->node, &v->info.id, &scrub);
+	if (scrub.finished_ms) {
+		metric_add(m, METRIC_SCRUB_FINISHED, labels, (double)scrub.finished_ms / 1e3);
+		metric_add(m, METRIC_SCRUB_UNREADABLE, labels, (double)scrub.last.unreadable_bytes);
 	}
 	if (v->is_mirrored) {
 		mirror_add(m, labels, text_get(&name), &v->mirror);
@@ -421,6 +436,7 @@ void metrics_collect(struct api *api, struct metrics *m)
 	metrics_collect_backups(api, m);
 	daemon_add(api, m);
 	node_pool_walk(api->node, pool_add, m);
+	node_pool_walk(api->node, pool_errors_add, &c);
 	node_job_walk(api->node, job_add, m);
 	volumes_add(&c);
 	exports_add(&c);

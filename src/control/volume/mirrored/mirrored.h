@@ -61,10 +61,6 @@ OX_CHECKED int node_copy_add(struct node *n, const char *ref, const char *pool_r
 			     struct node_why *why);
 OX_CHECKED int node_copy_forget(struct node *n, const char *ref, const char *pool_ref,
 				struct node_volume *out, struct node_why *why);
-/* Compare its members once, in the background, at most so many bytes a second (0: no limit), and repair what more than half agree on; or
- * stop. */
-OX_CHECKED int node_volume_scrub(struct node *n, const char *ref, bool start, uint64_t bytes_per_s,
-				 struct node_volume *out, struct node_why *why);
 /* Records its Kubernetes claim ("": none), and takes that from the volume that had it before. */
 OX_CHECKED int node_volume_claim_set(struct node *n, const char *ref, const char *claim,
 				     struct node_volume *out, struct node_why *why);

@@ -1,5 +1,5 @@
 /*
- * mirrored_copies.c: a mirrored volume is given a copy more, or gives one up; its copies are compared. All of it is the engine's work, in the
+ * mirrored_copies.c: a mirrored volume is given a copy more, or gives one up. All of it is the engine's work, in the
  * background; here it is ordered. What a copy that was given up leaves in its pool is on record to be freed (node_reap.c) before the engine
  * lets go of it, and is taken off the record again before a new copy is made there.
  */
@@ -18,26 +18,6 @@ static int copy_verb_leave(struct node *n, struct mirrored *v, int err, struct n
 	struct uuid id = v->id;
 	mirrored_engine_leave(v, err);
 	return err ? err : mirrored_get(n, &id, out, why);
-}
-
-int node_volume_scrub(struct node *n, const char *ref, bool start, uint64_t bytes_per_s,
-		      struct node_volume *out, struct node_why *why)
-{
-	const struct fact_volume *f = mirrored_by_ref(n, ref);
-	struct mirrored *v;
-	if (!f)
-		return mirrored_missing(n, ref, why);
-	struct uuid id = f->id;
-	int err = mirrored_engine_enter(n, &id, &v, why);
-	if (err)
-		return err;
-	if (start)
-		mirror_scrub_start(v->mirror, bytes_per_s);
-	else
-		mirror_scrub_stop(v->mirror);
-	LOG_INFO("volume.scrub", start ? "scrub started" : "scrub stopped", F_UUID("volume", &id),
-		 F_STR("volume_name", v->name), F_U64("bytes_per_s", bytes_per_s));
-	return copy_verb_leave(n, v, 0, out, why);
 }
 
 /* What a copy that was forgotten left there must not be removed under the new one. */

@@ -25,6 +25,7 @@
 
 #include "base/log.h"
 #include "control/context/node_impl.h"
+#include "control/record/document.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -242,6 +243,13 @@ static bool is_shut_down(void *ctx, const struct uuid *pool_id)
 	return node && node->is_restarting && !n->options.replaces_soon;
 }
 
+/* The record is that of control/scrub. */
+static bool is_known_to_differ(void *ctx, const struct uuid *volume_id)
+{
+	const struct document *d = document_find_id(node_facts(ctx), DOCUMENT_SCRUB, volume_id);
+	return d && document_u64(d->value, "differing_bytes");
+}
+
 int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f, struct engine_mirror_options *out)
 {
 	struct node *n = v->node;
@@ -254,6 +262,7 @@ int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f, struct 
 					       .pool_space = mirrored_pool_space,
 					       .others_recover_in = mirrored_others_recover_in,
 					       .is_shut_down = is_shut_down,
+					       .is_known_to_differ = is_known_to_differ,
 					       .resyncs = &n->mirrors->resyncs,
 					       .pools_list = mirrored_pools_list,
 					       .is_own_keepsake = mirrored_is_own_keepsake,

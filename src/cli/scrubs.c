@@ -1,0 +1,107 @@
+/* scrubs.c: see scrubs.h. */
+#include "scrubs.h"
+
+#include "base/size.h"
+#include "health_output.h"
+
+#include <stdio.h>
+
+int volume_scrub(struct cli *cli)
+{
+	char id[UUID_TEXT_LEN + 1];
+	struct answer found;
+	const bool is_cancelled = cli->values[OPT_CANCEL];
+	struct js *body = NULL;
+	if (cli->values[OPT_RUN_LIMIT] && !is_cancelled) {
+		body = js_object();
+		js_set_u64(body, "bytes_per_s", rate_value(cli, cli->values[OPT_RUN_LIMIT], "--limit"));
+	}
+	reach_other_nodes(cli);
+	daemon_resolve(cli, "/v1/volumes/", cli->args[0], id, &found);
+	answer_free(&found);
+	struct answer a = daemon_ask(cli, is_cancelled ? "DELETE" : "POST",
+				     target_of("/v1/volumes/", id, "/scrub"), body);
+	show_done(cli, &a, "volume %s: scrub %s", cli->args[0], is_cancelled ? "stopped" : "started");
+	if (!is_cancelled)
+		show_remark(cli, "hint: 'oxbow volume show %s' shows the progress", cli->args[0]);
+	return answer_done(&a);
+}
+
+int volume_accept_damage(struct cli *cli)
+{
+	char id[UUID_TEXT_LEN + 1];
+	struct answer found;
+	reach_other_nodes(cli);
+	daemon_resolve(cli, "/v1/volumes/", cli->args[0], id, &found);
+	answer_free(&found);
+	if (!confirm(cli, "Serve the damaged blocks of %s and its snapshots, although their data is wrong?",
+		     cli->args[0]))
+		return EXIT_FAILED;
+	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", id, "/accept-damage"), NULL);
+	show_done(cli, &a, "volume %s: started a scrub that accepts damaged blocks as they are",
+		  cli->args[0]);
+	show_remark(cli, "hint: 'oxbow volume show %s' shows the progress", cli->args[0]);
+	return answer_done(&a);
+}
+
+int pool_clear_errors(struct cli *cli)
+{
+	struct answer a =
+		daemon_ask(cli, "DELETE", target_of("/v1/pool-records/", cli->args[0], "/errors"), NULL);
+	show_done(cli, &a, "pool %s: checksum errors cleared", cli->args[0]);
+	return answer_done(&a);
+}
+
+void volume_add_scrub(struct js *volume)
+{
+	static const char *const counts[][2] = {{"repaired_bytes", "repaired"},
+						{"accepted_bytes", "accepted as it is"},
+						{"differing_bytes", "differ between replicas"},
+						{"unreadable_bytes", "unreadable"}};
+	const struct js *s = js_get(volume, "scrub");
+	char sizes[2][SIZE_TEXT_MAX];
+	struct text progress = {0}, result = {0};
+	if (js_true(js_get(s, "is_running")))
+		text_printf(&progress, "running, %s of %s",
+			    size_format(js_path_u64(s, "done_bytes"), sizes[0]),
+			    size_format(js_path_u64(s, "total_bytes"), sizes[1]));
+	if (*js_path_text(s, "last_result")) {
+		clock_add(&result, js_get(s, "last_finished"));
+		if (strcmp(js_path_text(s, "last_result"), "clean") == 0)
+			text_add(&result, ", no errors");
+	} else if (s) {
+		text_add(&result, "never");
+	}
+	for (size_t i = 0; i < ARRAY_COUNT(counts); i++)
+		if (js_path_u64(s, counts[i][0]))
+			text_printf(&result, ", %s %s", size_format(js_path_u64(s, counts[i][0]), sizes[0]),
+				    counts[i][1]);
+	js_set_text(volume, "scrub_progress", text_get(&progress));
+	js_set_text(volume, "scrub_result", text_get(&result));
+	text_free(&progress);
+	text_free(&result);
+}
+
+void damage_print(const struct js *volume)
+{
+	const struct js *s = js_get(volume, "scrub"), *ranges = js_get(s, "damaged_ranges");
+	uint64_t left_bytes = js_path_u64(s, "unreadable_bytes") + js_path_u64(s, "differing_bytes");
+	char size[SIZE_TEXT_MAX];
+	struct text time = {0};
+	if (!js_length(ranges))
+		return;
+	clock_add(&time, js_get(s, "last_finished"));
+	printf("Damaged ranges, as of the scrub at %s:\n", text_get(&time));
+	text_free(&time);
+	for (size_t i = 0; i < js_length(ranges); i++) {
+		const struct js *r = js_at(ranges, i);
+		const char *snapshot = js_path_text(r, "snapshot");
+		printf("  %s%s%s: %s at offset %llu, %s\n", js_path_text(volume, "name"),
+		       *snapshot ? "@" : "", snapshot, size_format(js_path_u64(r, "length_bytes"), size),
+		       (unsigned long long)js_path_u64(r, "offset_bytes"),
+		       strcmp(js_path_text(r, "kind"), "unreadable") == 0 ? "unreadable" : "replicas differ");
+		left_bytes -= u64_min(left_bytes, js_path_u64(r, "length_bytes"));
+	}
+	if (left_bytes)
+		printf("  and %s more\n", size_format(left_bytes, size));
+}

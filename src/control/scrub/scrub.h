@@ -1,0 +1,42 @@
+/*
+ * scrub.h: scrubs of local and replicated volumes, on request and by themselves; and what follows from them for pools.
+ *
+ * The node that serves a volume scrubs it, and keeps the position and the result in the metastore (scrub_record.h). So a scrub goes on after a
+ * restart or a fail-over, and every node can show it. Of the scrubs that start by themselves, each node runs one at a time.
+ *
+ * A pool asks for a scrub of all its volumes through its own record: when it has found checksum errors, and before it gains checksums.
+ *
+ * Everything runs on the node's reactor. Its fibers end with node_stop.
+ */
+#ifndef OXBOW_CONTROL_SCRUB_SCRUB_H
+#define OXBOW_CONTROL_SCRUB_SCRUB_H
+
+#include "control/scrub/scrub_record.h"
+#include "control/volume/volume.h"
+
+struct scrubs;
+
+struct scrubs *scrubs_new(struct node *n);
+/* After node_stop. */
+void scrubs_free(struct scrubs *ss);
+/* From now on scrubs start and resume by themselves, and pools are looked after. Does not suspend. */
+void scrubs_start(struct scrubs *ss);
+
+/* Of one that runs already, only the limit changes; or it is OXE_BUSY if damage is to be accepted. OXE_NOTREADY: the volume is unavailable, or
+ * another node serves it. */
+OX_CHECKED int scrub_start(struct scrubs *ss, const char *ref, const struct scrub_options *options,
+			   struct node_volume *out, struct node_why *why);
+/* None starts by itself for a day then. */
+OX_CHECKED int scrub_cancel(struct scrubs *ss, const char *ref, struct node_volume *out,
+			    struct node_why *why);
+/* The "scrub" member of a volume in the API. Does not suspend. */
+struct js *scrub_show(const struct scrubs *ss, const struct node_volume *v);
+
+/* Adds to one of this node's pools in the API: its errors and their condition, or why it has no checksums. Does not suspend. */
+void scrub_pool_show(const struct scrubs *ss, const struct node_pool_info *info, struct js *pool);
+/* Checksum errors since they were last cleared. Does not suspend. */
+uint64_t pool_uncleared_errors(const struct node *n, const struct uuid *pool_id);
+/* Forgets the checksum errors of a pool on any node, so that it gets replicas again. */
+OX_CHECKED int pool_errors_clear(struct node *n, const char *pool_ref, struct node_why *why);
+
+#endif

@@ -1,0 +1,144 @@
+/* scrub_local.c: reads a local volume and its snapshots through. There is nothing to repair from, so damage is only reported. */
+#include "control/scrub/scrub_impl.h"
+
+#include "base/log.h"
+#include "data/export/engine_activity.h"
+
+#define NAP_NS	    (100 * NS_PER_MS) /* a cancellation or a new limit is noticed so soon */
+#define REST_FACTOR 3		      /* while clients are active, it takes a quarter of the time, */
+#define REST_MAX_NS (30 * NS_PER_MS)  /* but reads 8 MiB/s if the disk allows */
+
+struct layers {
+	struct replica_layer *all;
+	size_t count;
+};
+
+static bool layer_add(void *ctx, const struct snapshot_info *s)
+{
+	struct layers *l = ctx;
+	l->all[l->count] = (struct replica_layer){.id = s->id, .size_bytes = s->size_bytes};
+	memcpy(l->all[l->count++].name, s->name, sizeof(s->name));
+	return true;
+}
+
+static struct node_pool *pool_get(const struct scrub_run *run)
+{
+	struct node_why why;
+	struct node_pool *p = pool_by_id(run->ss->node, &run->pool_id);
+	return p && p->opens == run->history && pool_enter(p, &why) == 0 ? p : NULL;
+}
+
+static void damage_add(struct scrub_run *run, const char *snapshot, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	struct scrub_result *r = &run->result;
+	struct scrub_range *last = r->range_count ? &r->ranges[r->range_count - 1] : NULL;
+	r->unreadable_bytes += len_bytes;
+	if (last && strcmp(last->snapshot, snapshot) == 0 &&
+	    last->offset_bytes + last->len_bytes == offset_bytes) {
+		last->len_bytes += len_bytes;
+	} else if (r->range_count < ARRAY_COUNT(r->ranges)) {
+		last = &r->ranges[r->range_count++];
+		*last = (struct scrub_range){
+			.offset_bytes = offset_bytes, .len_bytes = len_bytes, .is_unreadable = true};
+		memcpy(last->snapshot, snapshot, sizeof(last->snapshot));
+	}
+}
+
+static bool goes_on(const struct scrub_run *run)
+{
+	return !run->is_cancelled && !node_is_stopping(run->ss->node);
+}
+
+static void rest(struct scrub_run *run, uint64_t begin_ns, uint64_t read_bytes, bool has_clients)
+{
+	struct rt *rt = node_rt(run->ss->node);
+	const uint64_t end_ns = rt_now_exact_ns(rt);
+	const uint64_t fair_ns =
+		has_clients ? end_ns + u64_min((end_ns - begin_ns) * REST_FACTOR, REST_MAX_NS) : 0;
+	fiber_yield();
+	while (goes_on(run)) {
+		const uint64_t rate = run->progress.bytes_per_s, now_ns = rt_now_exact_ns(rt);
+		const uint64_t until_ns =
+			u64_max(fair_ns, rate ? begin_ns + read_bytes * NS_PER_S / rate : 0);
+		if (now_ns >= until_ns)
+			return;
+		fiber_sleep(u64_min(until_ns - now_ns, NAP_NS));
+	}
+}
+
+/* `layer` has a nil id if it is the head. */
+static int layer_scrub(struct scrub_run *run, const struct replica_layer *layer, const struct uuid *below_id,
+		       uint64_t from_bytes)
+{
+	struct node *n = run->ss->node;
+	const bool is_head = uuid_is_nil(&layer->id);
+	const uint64_t before_bytes = run->progress.done_bytes;
+	struct pool_verify step = {.offset_bytes = from_bytes, .accepts_damage = run->accepts_damage};
+	for (; step.offset_bytes < layer->size_bytes; step.offset_bytes += step.len_bytes) {
+		/* Damage shows in every later snapshot that shares the block, and a resumed scrub has to find it again. */
+		step.since_id = run->result.unreadable_bytes ? NULL : below_id;
+		if (!run->result.unreadable_bytes)
+			run->progress.position = (struct scrub_position){
+				below_id ? *below_id : (struct uuid){{0}}, layer->id, step.offset_bytes};
+		run->progress.done_bytes = before_bytes + step.offset_bytes;
+		scrub_run_checkpoint(run);
+		struct node_pool *p = goes_on(run) ? pool_get(run) : NULL;
+		if (!p)
+			return OXE_CANCELLED;
+		const uint64_t requests = engines_client_requests(node_engines(n));
+		run->advanced_ns = rt_now_exact_ns(node_rt(n));
+		int err = pool_leave(
+			p, pool_verify_step(p->pool, is_head ? &run->volume_id : &layer->id, &step));
+		if (err == OXE_CORRUPT) /* the layer itself is lost */
+			damage_add(run, layer->name, step.offset_bytes,
+				   layer->size_bytes - step.offset_bytes);
+		else if (err && (is_head || err != OXE_NOENT))
+			return err;
+		if (!step.len_bytes)
+			break;
+		run->result.accepted_bytes += step.accepted_bytes;
+		for (uint64_t left = step.damaged; left; left &= left - 1)
+			damage_add(run, layer->name,
+				   step.offset_bytes + (uint64_t)__builtin_ctzll(left) * POOL_BLOCK_BYTES,
+				   POOL_BLOCK_BYTES);
+		rest(run, run->advanced_ns, step.read_bytes,
+		     requests != engines_client_requests(node_engines(n)));
+	}
+	run->progress.done_bytes = before_bytes + layer->size_bytes;
+	return 0;
+}
+
+int scrub_local(struct scrub_run *run)
+{
+	struct volume_info info;
+	struct node_pool *p = pool_get(run);
+	if (!p)
+		return OXE_NOTREADY;
+	int err = volume_get(p->pool, &run->volume_id, &info);
+	if (err)
+		return pool_leave(p, err);
+	struct layers l = {.all = mem_zalloc((info.snapshot_count + 1) * sizeof(*l.all))};
+	snapshot_walk(p->pool, &run->volume_id, layer_add, &l);
+	assert(l.count <= info.snapshot_count);
+	pool_leave(p, 0);
+	l.all[l.count].size_bytes = info.size_bytes;
+
+	size_t first;
+	const uint64_t from_bytes = scrub_position_find(&run->progress.position, l.all, l.count, &first);
+	run->progress.done_bytes = run->progress.total_bytes = 0;
+	for (size_t i = 0; i <= l.count; i++) {
+		run->progress.total_bytes += l.all[i].size_bytes;
+		run->progress.done_bytes += i < first ? l.all[i].size_bytes : 0;
+	}
+	for (size_t i = first; !err && i <= l.count; i++)
+		err = layer_scrub(run, &l.all[i], i ? &l.all[i - 1].id : NULL, i == first ? from_bytes : 0);
+	free(l.all);
+	if (!err && run->result.unreadable_bytes)
+		LOG_WARN("scrub.lost", "some blocks cannot be read; they return errors until rewritten",
+			 F_UUID("volume", &run->volume_id),
+			 F_U64("offset", run->result.ranges[0].offset_bytes),
+			 F_U64("bytes", run->result.unreadable_bytes));
+	LOG_INFO("scrub.done", err ? "scrub stopped" : "scrub finished", F_UUID("volume", &run->volume_id),
+		 F_U64("bytes", run->progress.done_bytes));
+	return err;
+}

@@ -1,0 +1,157 @@
+/* scrub_record.c: see scrub_record.h. */
+#include "control/scrub/scrub_record.h"
+
+#include <stdio.h>
+
+#define DAY_MS	    (SCRUB_DAY_S * 1000)
+#define TIME_MAX_MS (UINT64_MAX / 2 / NS_PER_MS) /* so that sums of times fit in nanoseconds */
+
+struct scrub_settings scrub_settings_decode(const struct js *value)
+{
+	struct scrub_settings s = {.interval_s = 30 * SCRUB_DAY_S,
+				   .bytes_per_s = 64 * MiB,
+				   .adds_checksums = !js_get(value, "add_checksums") ||
+						     js_true(js_get(value, "add_checksums")),
+				   .add_after_s = SCRUB_DAY_S};
+	uint64_t number;
+	if (js_u64(js_get(value, "scrub_interval_s"), &number))
+		s.interval_s = u64_min(number, SCRUB_DURATION_MAX_S);
+	if (js_u64(js_get(value, "scrub_bytes_per_s"), &number))
+		s.bytes_per_s = number;
+	if (js_u64(js_get(value, "add_checksums_after_s"), &number))
+		s.add_after_s = u64_min(number, SCRUB_DURATION_MAX_S);
+	return s;
+}
+
+struct js *scrub_settings_encode(const struct scrub_settings *s)
+{
+	struct js *o = js_object();
+	js_set_u64(o, "scrub_interval_s", s->interval_s);
+	js_set_u64(o, "scrub_bytes_per_s", s->bytes_per_s);
+	js_set_bool(o, "add_checksums", s->adds_checksums);
+	js_set_u64(o, "add_checksums_after_s", s->add_after_s);
+	return o;
+}
+
+struct scrub_settings scrub_settings_load(const struct node *n)
+{
+	const struct document *d = document_find(node_facts(n), DOCUMENT_SCRUB_SETTINGS, SCRUB_SETTINGS_NAME);
+	struct scrub_settings s = scrub_settings_decode(d ? d->value : NULL);
+	s.revision = d ? d->revision : 0;
+	return s;
+}
+
+void scrub_record_decode(const struct js *value, struct scrub_record *out)
+{
+	const struct js *ranges = js_get(value, "ranges"), *run = js_get(value, "run");
+	*out = (struct scrub_record){
+		.finished_ms = u64_min(document_u64(value, "finished_ms"), TIME_MAX_MS),
+		.cancelled_ms = u64_min(document_u64(value, "cancelled_ms"), TIME_MAX_MS),
+		.last = {.repaired_bytes = document_u64(value, "repaired_bytes"),
+			 .accepted_bytes = document_u64(value, "accepted_bytes"),
+			 .unreadable_bytes = document_u64(value, "unreadable_bytes"),
+			 .differing_bytes = document_u64(value, "differing_bytes"),
+			 .request_ms = document_u64(value, "request_ms"),
+			 .replicas = document_u64(value, "replicas")},
+		.progress = {.is_running = js_is_object(run),
+			     .position = {document_uuid(run, "done"), document_uuid(run, "layer"),
+					  document_u64(run, "offset_bytes")},
+			     .bytes_per_s = document_u64(run, "bytes_per_s"),
+			     .done_bytes = document_u64(run, "done_bytes"),
+			     .total_bytes = document_u64(run, "total_bytes"),
+			     .repaired_bytes = document_u64(run, "repaired_bytes"),
+			     .request_ms = document_u64(run, "request_ms")}};
+	for (size_t i = 0; js_is_array(ranges) && i < u64_min(js_length(ranges), MIRROR_FINDINGS_MAX); i++) {
+		const struct js *one = js_at(ranges, i);
+		struct scrub_range *range = &out->last.ranges[out->last.range_count++];
+		if (pool_name_check(document_text(one, "snapshot")) == 0)
+			snprintf(range->snapshot, sizeof(range->snapshot), "%s",
+				 document_text(one, "snapshot"));
+		range->offset_bytes = document_u64(one, "offset_bytes");
+		range->len_bytes = document_u64(one, "length_bytes");
+		range->is_unreadable = strcmp(document_text(one, "kind"), "unreadable") == 0;
+	}
+}
+
+struct js *scrub_ranges_encode(const struct scrub_result *r)
+{
+	struct js *list = js_array();
+	for (const struct scrub_range *range = r->ranges; range < r->ranges + r->range_count; range++) {
+		struct js *o = js_object();
+		js_set_text(o, "snapshot", *range->snapshot ? range->snapshot : NULL);
+		js_set_u64(o, "offset_bytes", range->offset_bytes);
+		js_set_u64(o, "length_bytes", range->len_bytes);
+		js_set_text(o, "kind", range->is_unreadable ? "unreadable" : "differs");
+		js_push(list, o);
+	}
+	return list;
+}
+
+struct js *scrub_record_encode(const struct scrub_record *r)
+{
+	struct js *o = js_object();
+	js_set_u64(o, "finished_ms", r->finished_ms);
+	js_set_u64(o, "cancelled_ms", r->cancelled_ms);
+	js_set_u64(o, "repaired_bytes", r->last.repaired_bytes);
+	js_set_u64(o, "accepted_bytes", r->last.accepted_bytes);
+	js_set_u64(o, "unreadable_bytes", r->last.unreadable_bytes);
+	js_set_u64(o, "differing_bytes", r->last.differing_bytes);
+	js_set_u64(o, "request_ms", r->last.request_ms);
+	js_set_u64(o, "replicas", r->last.replicas);
+	js_set(o, "ranges", scrub_ranges_encode(&r->last));
+	if (!r->progress.is_running)
+		return o;
+	struct js *run = js_object();
+	js_set_uuid(run, "done", &r->progress.position.done_id);
+	js_set_uuid(run, "layer", &r->progress.position.layer_id);
+	js_set_u64(run, "offset_bytes", r->progress.position.offset_bytes);
+	js_set_u64(run, "bytes_per_s", r->progress.bytes_per_s);
+	js_set_u64(run, "done_bytes", r->progress.done_bytes);
+	js_set_u64(run, "total_bytes", r->progress.total_bytes);
+	js_set_u64(run, "repaired_bytes", r->progress.repaired_bytes);
+	js_set_u64(run, "request_ms", r->progress.request_ms);
+	js_set(o, "run", run);
+	return o;
+}
+
+void scrub_record_load(const struct node *n, const struct uuid *volume_id, struct scrub_record *out)
+{
+	const struct document *d = document_find_id(node_facts(n), DOCUMENT_SCRUB, volume_id);
+	const struct fact_volume *v = d ? facts_volume(node_facts(n), volume_id) : NULL;
+	scrub_record_decode(d ? d->value : NULL, out);
+	if (v && out->finished_ms && out->finished_ms < v->created_wall_ns / NS_PER_MS)
+		*out = (struct scrub_record){0}; /* of a deleted volume that had the same id */
+}
+
+const char *scrub_result_name(const struct scrub_record *r)
+{
+	if (!r->finished_ms)
+		return NULL;
+	if (r->last.unreadable_bytes)
+		return "damaged";
+	if (r->last.differing_bytes)
+		return "differs";
+	return r->last.repaired_bytes || r->last.accepted_bytes ? "repaired" : "clean";
+}
+
+enum scrub_reason scrub_due(const struct scrub_settings *s, const struct scrub_subject *v,
+			    const struct scrub_record *r, uint64_t now_ms, uint64_t *due_ms)
+{
+	const bool has_damage = r->last.unreadable_bytes || r->last.differing_bytes;
+	uint64_t last_ms = r->finished_ms ? r->finished_ms : v->created_ms;
+	enum scrub_reason reason = SCRUB_REQUESTED;
+	*due_ms = now_ms;
+	if (r->progress.is_running)
+		return SCRUB_INTERRUPTED;
+	if (v->request_ms <= r->last.request_ms && !(has_damage && v->replicas != r->last.replicas)) {
+		/* Damage goes away when it is overwritten, and only a scrub notices. */
+		uint64_t interval_ms = u64_min(s->interval_s * 1000, has_damage ? DAY_MS : UINT64_MAX);
+		if (last_ms > now_ms + DAY_MS) /* by a clock that was far ahead */
+			last_ms = 0;
+		*due_ms = interval_ms ? last_ms + interval_ms : 0;
+		reason = SCRUB_PERIODIC;
+	}
+	if (*due_ms && r->cancelled_ms && r->cancelled_ms <= now_ms + DAY_MS)
+		*due_ms = u64_max(*due_ms, r->cancelled_ms + DAY_MS);
+	return *due_ms && *due_ms <= now_ms ? reason : SCRUB_NOT_DUE;
+}

@@ -1,0 +1,82 @@
+/*
+ * scrub_record.h: what the metastore keeps of scrubs. Times are milliseconds since 1970; 0 is never.
+ *
+ *     scrub/VOLUME              the result of its last scrub, and how far the present one has got. Written by the node that serves the volume
+ *     scrub-settings/cluster    set by people
+ *
+ * Nothing here suspends.
+ */
+#ifndef OXBOW_CONTROL_SCRUB_SCRUB_RECORD_H
+#define OXBOW_CONTROL_SCRUB_SCRUB_RECORD_H
+
+#include "control/record/document.h"
+#include "data/mirror/mirror.h"
+
+#define SCRUB_DAY_S	     UINT64_C(86400)
+#define SCRUB_DURATION_MAX_S (3650 * SCRUB_DAY_S)
+#define SCRUB_SETTINGS_NAME  "cluster"
+
+struct scrub_settings {
+	uint64_t revision;
+	uint64_t interval_s;  /* 0: no scrub starts by itself, except for adding checksums */
+	uint64_t bytes_per_s; /* of those that do; 0: no limit */
+	bool adds_checksums;  /* to pools that have none, */
+	uint64_t add_after_s; /* when no node has run 0.1.0 for so long */
+};
+
+/* `value` NULL: the defaults. */
+struct scrub_settings scrub_settings_decode(const struct js *value);
+struct js *scrub_settings_encode(const struct scrub_settings *s);
+struct scrub_settings scrub_settings_load(const struct node *n);
+
+struct scrub_range {
+	char snapshot[POOL_NAME_MAX + 1]; /* "": the volume itself */
+	uint64_t offset_bytes, len_bytes;
+	bool is_unreadable; /* on every replica; else the replicas differ */
+};
+
+/* A block that several snapshots share counts once for each. */
+struct scrub_result {
+	uint64_t repaired_bytes, accepted_bytes, unreadable_bytes, differing_bytes;
+	uint64_t request_ms; /* the latest request of a pool that it answers (struct fact_pool) */
+	uint64_t replicas;   /* a hash of the pools that it compared */
+	uint32_t range_count;
+	struct scrub_range ranges[MIRROR_FINDINGS_MAX]; /* the first that are unreadable or differ */
+};
+
+struct scrub_progress {
+	bool is_running;
+	struct scrub_position position;
+	uint64_t bytes_per_s, done_bytes, total_bytes;
+	uint64_t repaired_bytes, request_ms; /* so far, and as in the result */
+};
+
+struct scrub_record {
+	uint64_t finished_ms, cancelled_ms;
+	struct scrub_result last;
+	struct scrub_progress progress;
+};
+
+/* Whatever is missing or malformed reads as zero, so a bad record costs one more scrub. */
+void scrub_record_decode(const struct js *value, struct scrub_record *out);
+struct js *scrub_record_encode(const struct scrub_record *r);
+void scrub_record_load(const struct node *n, const struct uuid *volume_id, struct scrub_record *out);
+/* "clean", "repaired", "differs" or "damaged"; NULL: it was never scrubbed. */
+const char *scrub_result_name(const struct scrub_record *r);
+struct js *scrub_ranges_encode(const struct scrub_result *r);
+
+/* What decides when a volume is scrubbed. */
+struct scrub_subject {
+	uint64_t created_ms;
+	uint64_t
+		request_ms; /* the latest of its pools' requests since then; 0 while a replica is not in sync */
+	uint64_t replicas; /* as in struct scrub_result */
+};
+
+enum scrub_reason { SCRUB_NOT_DUE, SCRUB_INTERRUPTED, SCRUB_REQUESTED, SCRUB_PERIODIC };
+
+/* Why it is due now, if it is. *due_ms is when it is or was; 0: never. */
+enum scrub_reason scrub_due(const struct scrub_settings *s, const struct scrub_subject *v,
+			    const struct scrub_record *r, uint64_t now_ms, uint64_t *due_ms);
+
+#endif
