@@ -553,6 +553,28 @@ TEST(a_volume_whose_primaries_keep_freezing_fails_over_in_time_every_time)
 	story_run(freezes_story, 1);
 }
 
+static void move(const char *body)
+{
+	CHECK_EQ(world_call_end(world_call_begin(c, "POST", "/v1/volumes/v/move", body), UINT64_MAX, NULL),
+		 200);
+}
+
+static void unanswered_call_story(void)
+{
+	volume_make("a,b,c");
+	link_set(a, b, false);
+	CHECK_EQ(io_on(a, 2, now_ns() + POLL_NS), NO_ANSWER);
+	uint64_t began_ns = now_ns();
+	move("{\"node\":\"c\"}");
+	AWAIT(SETTLE_NS, !mirrored_find(a->node, &spec.id) || !mirrored_find(a->node, &spec.id)->mirror);
+	CHECK(now_ns() - began_ns < 2 * NS_PER_S);
+}
+
+TEST(a_former_primary_does_not_wait_for_a_silent_replica_before_it_can_serve_again)
+{
+	story_run(unanswered_call_story, 1);
+}
+
 /* The open waits for b's disk, and its answer is lost. */
 static void lost_open_story(void)
 {

@@ -366,8 +366,25 @@ int mirror_drain(struct mirror *m, uint64_t deadline_ns)
 	return mirror_over(m);
 }
 
+#define STOP_WAIT_NS (500 * NS_PER_MS)
+
+/* Progress: this node cannot be the volume's primary again until the old engine is closed. The next epoch fences what was aborted (V4). */
+static void remote_calls_abort(struct rt_timer *timer)
+{
+	const struct mirror *m = container_of(timer, struct mirror, stop_timer);
+	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++) {
+		const struct copy *c = m->copies[i];
+		if (c && c->calls && !c->replica->is_local)
+			mirror_calls_abort(c->calls);
+	}
+}
+
 void mirror_stop(struct mirror *m)
 {
+	if (!m->closing) {
+		timer_init(&m->stop_timer, remote_calls_abort);
+		timer_arm(m->rt, &m->stop_timer, rt_now_ns(m->rt) + STOP_WAIT_NS);
+	}
 	m->closing = true;
 	m->serves = false;
 	waitq_wake_all(&m->gate);
@@ -384,6 +401,7 @@ void mirror_close(struct mirror *m)
 	while (m->requests > 0 || m->waiting > 0)
 		waitq_wait(&m->room);
 	timer_cancel(m->rt, &m->stall_timer);
+	timer_cancel(m->rt, &m->stop_timer);
 	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++) {
 		struct copy *c = m->copies[i];
 		if (c && c->replica)

@@ -208,9 +208,10 @@ struct mirror {
 	uint64_t connect_began_ns, connect_ended_ns; /* the last such wait */
 	uint64_t stall_ns;			     /* how long one may wait for a replica that is behind */
 	struct rt_timer stall_timer;
-	bool is_sampling;	  /* it is armed */
-	uint32_t cut_off_samples; /* a bit for each, the latest lowest */
-	uint32_t cut_off_from;	  /* see mirror_status */
+	struct rt_timer stop_timer; /* from mirror_stop on */
+	bool is_sampling;	    /* it is armed */
+	uint32_t cut_off_samples;   /* a bit for each, the latest lowest */
+	uint32_t cut_off_from;	    /* see mirror_status */
 
 	bool is_dormant;			 /* see mirror_status */
 	uint64_t awake_until_ns;		 /* after mirror_wake */
