@@ -235,7 +235,7 @@ struct mirror_step mirror_plan(const struct mirror_facts *f)
 		 failed = copies_failed(f) & in_view;
 	if (MUTANT(276) && silent)
 		return step_of(MIRROR_PUT_OUT, silent);
-	if (!(members & open))
+	if (!(members & open) || !(members & ~copies_empty(f))) /* V9 */
 		return wait_for(members, UINT64_MAX);
 	uint32_t have_all = members & open & ~copies_that_may_lack(f);
 	uint32_t stale = copies_stale(f) & in_view;

@@ -387,6 +387,15 @@ TEST(salvage_goes_on_with_a_copy_that_is_no_member_when_no_member_answers)
 	CHECK_ERR(mirror_salvage_check(&facts), OXE_NOENT);
 }
 
+TEST(a_volume_whose_in_sync_replicas_are_all_gone_from_their_pools_is_not_served)
+{
+	all_is_well();
+	facts.serves = false;
+	for (uint32_t i = 0; i < view.replica_count; i++)
+		facts.copies[i].is_empty = facts.copies[i].may_lack = true;
+	wants(MIRROR_WAIT, 0);
+}
+
 TEST(salvage_waits_for_a_member_that_has_just_fallen_silent_until_its_grace_ends)
 {
 	all_is_well();
