@@ -202,7 +202,7 @@ static bool is_cut_off(const struct mirror *m, uint64_t wait_ns, uint32_t *candi
 		enum mirror_trouble trouble = trouble_of(c);
 		bool is_connected = c->session == MIRROR_OPEN && trouble != MIRROR_TROUBLE_FLAPPING;
 		bool is_local = c->calls && c->calls->real->is_local;
-		has_local |= is_local;
+		has_local |= is_local && !mirror_copy_may_lack(c); /* else every request needs the network */
 		pings_are_late |=
 			is_connected && rt_now_ns(m->rt) - c->heard_ns > m->options.lease_ns * 3 / 10;
 		if (is_queued(c) ||
