@@ -10,7 +10,8 @@ static bool is_sound(const struct machine *m)
 {
 	const struct fault *f = fault_of(m);
 	bool is_fine = f->kind == FAULT_NONE || f->kind == FAULT_CUT || f->kind == FAULT_FULL_POOL;
-	return is_fine && now_ns() >= f->sound_since_ns;
+	/* A fault that is shorter than a tick must be seen too. */
+	return is_fine && now_ns() >= f->sound_since_ns + TICK_NS;
 }
 
 static bool has_metastore(const struct machine *m)
