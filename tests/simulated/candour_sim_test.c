@@ -166,6 +166,28 @@ TEST(a_metastore_that_fails_while_a_node_reconnects_to_it_is_reported)
 	scenario_run(outage_after_restore_main);
 }
 
+static void deleted_volume_main(void *arg)
+{
+	(void)arg;
+	volume_create_on_a("\"copies\":\"b\"");
+	fiber_sleep(NS_PER_S);
+	const uint64_t revision = meta_memory_revision(w.store);
+	CHECK_EQ(world_call_end(world_call_begin(a, "DELETE", "/v1/volumes/v", NULL), UINT64_MAX, NULL), 204);
+	/* Its engine holds the name for a moment after the restore, so the first start of the old volume fails. */
+	const char *namesake = "{\"name\":\"v\",\"size_bytes\":1048576,\"copies\":\"b\"}";
+	CHECK_EQ(world_call_end(world_call_begin(a, "POST", "/v1/volumes", namesake), UINT64_MAX, NULL), 201);
+	fiber_sleep(NS_PER_S);
+	meta_memory_outage(w.store, NS_PER_MS);
+	meta_memory_restore(w.store, revision);
+	says_within(4 * CANDOUR_NS, WHY, "ReplicasMissing");
+	w.is_done = true;
+}
+
+TEST(a_deleted_volume_that_a_restore_brings_back_says_that_its_replicas_are_missing)
+{
+	scenario_run(deleted_volume_main);
+}
+
 static void fail_over_main(void *arg)
 {
 	(void)arg;

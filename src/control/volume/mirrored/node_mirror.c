@@ -111,13 +111,18 @@ static void retry_later(struct mirrored *v)
 	v->retry_ns = rt_now_ns(rt) + rt_backoff_ns(rt, RETRY_MIN_NS, RETRY_MAX_NS, v->failures++);
 }
 
-static void went_well(struct mirrored *v)
+static void condition_clear(struct mirrored *v)
 {
 	if (v->has_condition)
 		LOG_INFO("volume.condition_cleared", "the volume's problem is resolved",
 			 F_UUID("volume", &v->id), F_STR("volume_name", v->name),
 			 F_STR("reason", v->condition.reason));
 	v->has_condition = false;
+}
+
+static void went_well(struct mirrored *v)
+{
+	condition_clear(v);
 	v->failures = 0;
 	v->retry_ns = 0;
 }
@@ -310,8 +315,8 @@ static void step_start(struct mirrored *v, const struct fact_volume *f)
 	int err = mirrored_engine_new(v, f, &served);
 	if (!err)
 		err = engines_add_mirror(v->node->options.engines, &served);
-	if (!err && v->has_condition && strcmp(v->condition.reason, "MasterKeyMissing") == 0)
-		went_well(v);
+	if (!err)
+		condition_clear(v); /* it would hide what the engine waits for */
 	if (mirrored_engine_keep(v, f, served.mirror, err) == 0)
 		return;
 	condition(v, "NotServed", "", "the volume cannot be served: %s", err_text(err));
