@@ -46,14 +46,13 @@ int encryption_take(struct call *c, const char *inherited, bool is_replicated, s
 
 void encryption_show(const struct node *n, const struct node_volume *v, struct js *volume)
 {
-	char id[MASTER_KEY_ID_TEXT_SIZE];
 	bool is_encrypted = volume_key_is_set(&v->info.key);
 	struct js *o = is_encrypted ? js_object() : js_null();
 	if (is_encrypted) {
-		const struct master_key *master = keyring_find(master_keys(n), v->info.key.master_id);
+		struct master_key_info master = master_keys_describe(n, v->info.key.master_id);
 		js_set_text(o, "cipher", VOLUME_CIPHER_NAME);
-		js_set_text(o, "master_key", master ? master->name : NULL);
-		js_set_text(o, "master_key_id", master_key_id_format(v->info.key.master_id, id));
+		js_set_text(o, "master_key", master.name);
+		js_set_text(o, "master_key_id", master.id);
 		js_set_bool(o, "is_key_missing", node_volume_lacks_key(n, v));
 	}
 	js_set_bool(volume, "encrypted", is_encrypted);
@@ -68,7 +67,7 @@ struct key_use {
 };
 
 struct key_uses {
-	const struct keyring *ring;
+	const struct node *node;
 	size_t count;
 	uint64_t pending_count;
 	struct key_use keys[KEYS_SHOWN_MAX];
@@ -85,37 +84,28 @@ static struct key_use *use_of(struct key_uses *uses, uint64_t id)
 	return &uses->keys[uses->count++];
 }
 
-static bool is_current(const struct keyring *ring, uint64_t id)
-{
-	return keyring_find(ring, id) && !keyring_successor(ring, id);
-}
-
 static void use_count(void *ctx, uint64_t master_id, const char *volume)
 {
 	struct key_uses *uses = ctx;
 	struct key_use *use = use_of(uses, master_id);
-	uses->pending_count += !is_current(uses->ring, master_id);
+	uses->pending_count += !master_keys_describe(uses->node, master_id).is_current;
 	if (use && use->volume_count++ < VOLUMES_NAMED_MAX)
 		js_push_text(use->volumes, volume);
 }
 
 static struct js *key_show(const struct node *n, const struct key_use *use)
 {
-	const struct master_key *master = keyring_find(master_keys(n), use->id);
+	struct master_key_info master = master_keys_describe(n, use->id);
 	struct js *o = js_object(), *having = js_array(), *lacking = js_array();
-	char id[MASTER_KEY_ID_TEXT_SIZE];
 	const struct fact_node *node;
 	list_for_each (node, &node_facts(n)->nodes, link) {
-		bool has_it =
-			uuid_equal(&node->id, node_id(n)) ? master != NULL : fact_node_has_key(node, use->id);
+		bool has_it = uuid_equal(&node->id, node_id(n)) ? master.name != NULL
+								: fact_node_has_key(node, use->id);
 		js_push_text(has_it ? having : lacking, node->name);
 	}
-	js_set_text(o, "id", master_key_id_format(use->id, id));
-	js_set_text(o, "name", master ? master->name : NULL);
-	js_set_text(o, "state",
-		    !master				  ? "missing"
-		    : is_current(master_keys(n), use->id) ? "current"
-							  : "previous");
+	js_set_text(o, "id", master.id);
+	js_set_text(o, "name", master.name);
+	js_set_text(o, "state", !master.name ? "missing" : master.is_current ? "current" : "previous");
 	js_set_u64(o, "volume_count", use->volume_count);
 	js_set(o, "volumes", use->volumes);
 	js_set(o, "nodes", having);
@@ -131,9 +121,10 @@ int master_keys_get(struct call *c)
 		return node_meta_away(c->api->node, &c->why);
 	struct key_uses *uses = mem_zalloc(sizeof(*uses));
 	struct js *keys = js_array();
-	uses->ring = master_keys(n);
-	for (uint32_t i = 0; i < uses->ring->count; i++)
-		use_of(uses, uses->ring->keys[i].id);
+	const struct keyring *ring = master_keys(n);
+	uses->node = n;
+	for (uint32_t i = 0; i < ring->count; i++)
+		use_of(uses, ring->keys[i].id);
 	master_keys_use_walk(n, use_count, uses);
 	list_for_each (node, &node_facts(n)->nodes, link)
 		for (uint32_t i = 0; i < KEYRING_KEYS_MAX && node->master_key_ids[i]; i++)

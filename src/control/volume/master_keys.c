@@ -22,6 +22,17 @@ const struct keyring *master_keys(const struct node *n)
 	return engines_keyring(n->options.engines);
 }
 
+struct master_key_info master_keys_describe(const struct node *n, uint64_t id)
+{
+	const struct master_key *master = keyring_find(master_keys(n), id);
+	struct master_key_info info = {
+		.name = master ? master->name : NULL,
+		.is_current = master && !keyring_successor(master_keys(n), id),
+	};
+	master_key_id_format(id, info.id);
+	return info;
+}
+
 const char *master_keys_error(const struct node *n)
 {
 	return n->keys->error;

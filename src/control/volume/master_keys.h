@@ -20,6 +20,13 @@ void master_keys_free(struct node *n);
 void master_keys_reload(struct node *n);
 /* Valid until the caller suspends. */
 const struct keyring *master_keys(const struct node *n);
+/* What this node knows of one master key, without the key itself. */
+struct master_key_info {
+	const char *name; /* NULL: this node lacks it. Valid until the caller suspends. */
+	bool is_current;
+	char id[MASTER_KEY_ID_TEXT_SIZE];
+};
+struct master_key_info master_keys_describe(const struct node *n, uint64_t id);
 /* Why a source could not be read the last time; "" if all could. */
 const char *master_keys_error(const struct node *n);
 
