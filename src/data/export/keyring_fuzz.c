@@ -2,6 +2,8 @@
 #include "base/fuzz.h"
 #include "data/export/keyring.h"
 
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	static struct keyring ring;
