@@ -20,7 +20,9 @@ type Input<Operation> = (Operation extends { parameters: { path: infer P } } ? {
 /** A URL that remembers the type of its answer. */
 export type Source<T> = string & { readonly answer?: T };
 
-const TIMEOUT_MS = { read: 10_000, change: 360_000 };
+const READ_MS = 10_000;
+/** For changes, and for reads that reach a backup target or walk a volume. */
+export const SLOW_MS = 360_000;
 
 export class ApiError extends Error {
   /** `status` is 0 if the daemon was not reached. */
@@ -93,10 +95,10 @@ export function source<P extends PathWith<"get">>(path: P, input: Input<paths[P]
   return urlOf(path, input);
 }
 
-export function read<T>(url: Source<T>, { bearer = token.get(), isSlow = false } = {}): Promise<T> {
-  return request("get", url, undefined, bearer, isSlow ? TIMEOUT_MS.change : TIMEOUT_MS.read) as Promise<T>;
+export function read<T>(url: Source<T>, { bearer = token.get(), timeoutMs = READ_MS } = {}): Promise<T> {
+  return request("get", url, undefined, bearer, timeoutMs) as Promise<T>;
 }
 
 export function change<M extends Exclude<Method, "get">, P extends PathWith<M>>(method: M, path: P, input: Input<paths[P][M]>, bearer = token.get()) {
-  return request(method, urlOf(path, input), input.body, bearer, TIMEOUT_MS.change) as Promise<Answer<paths[P][M]>>;
+  return request(method, urlOf(path, input), input.body, bearer, SLOW_MS) as Promise<Answer<paths[P][M]>>;
 }

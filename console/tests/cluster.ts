@@ -1,6 +1,7 @@
 // Three real daemons and a real browser, for the tests, the screenshots and the benchmark.
 import { type ChildProcess, execFile, spawn } from "node:child_process";
-import { existsSync, mkdirSync, mkdtempSync, openSync, rmSync } from "node:fs";
+import { randomBytes } from "node:crypto";
+import { existsSync, mkdirSync, mkdtempSync, openSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { delimiter, join, resolve } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
@@ -99,10 +100,11 @@ export interface Cluster {
 export async function withCluster(use: (cluster: Cluster) => Promise<void>, { poolSize = "16G", zone = "rack-" } = {}): Promise<void> {
   const folder = mkdtempSync(join(process.env.OXBOW_SCRATCH ?? "/var/tmp", "oxbow-console."));
   const nodes: Daemon[] = [];
+  writeFileSync(join(folder, "master.key"), randomBytes(32).toString("hex"), { mode: 0o600 });
   try {
     for (const letter of "abc") {
       const options = ["--metastore", `sqlite:${folder}/metastore.db`, "--nvme", `tcp:127.0.0.1:${await freePort()}`, "--zone", zone + letter, "--fail-over", "6", "--copy-timeout", "5", "--copy-grace", "1"];
-      const node = new Daemon(`node-${letter}`, folder, await freePort(), options);
+      const node = new Daemon(`node-${letter}`, folder, await freePort(), [...options, "--master-key-file", join(folder, "master.key")]);
       nodes.push(node);
       await node.start();
       await node.oxbow("pool", "create", join(node.folder, "ssd1"), "--name", "ssd1", "--size", poolSize);

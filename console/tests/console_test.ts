@@ -206,6 +206,7 @@ const LONG: typeof QUICK = {
       await act(page, ["Detach"]);
       assert.deepEqual(await wanted(), []);
       await act(page, ["More actions", "Scrub"]);
+      await page.locator("dt:text('Last scrub') + dd time").waitFor();
     }
     await go(page, "nodes", "node-a");
     assert.equal(await page.getByText("Replace disk").count(), 0, "an operator sees an administrator's action");
@@ -215,6 +216,10 @@ const LONG: typeof QUICK = {
     assert.equal(await act(page, ["Snapshot"], { Name: "both" }), "oxbow snapshot create db both\noxbow snapshot create solo both");
     await act(page, ["Delete"], {}, "2 volumes");
     await page.getByText("There are no volumes yet").waitFor();
+
+    await act(page, ["Create volume"], { Name: "secret", Encryption: "With master key default" });
+    await page.getByText("with master key default").waitFor();
+    assert((await a.volume("secret")).encrypted);
   },
 
   async "backups are made, verified, restored and scheduled"({ nodes: [a, b], folder, visit }) {

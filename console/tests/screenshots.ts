@@ -7,11 +7,11 @@ import { LIMIT_MS, background, stop, until, withBrowser, withCluster } from "./c
 
 const folder = process.argv[2];
 const LOOKS = {
-  light: { viewport: { width: 1360, height: 860 }, colorScheme: "light" },
+  light: { viewport: { width: 1360, height: 840 }, colorScheme: "light" },
   dark: { viewport: { width: 1360, height: 860 }, colorScheme: "dark" },
   phone: { viewport: { width: 390, height: 844 }, colorScheme: "light", isMobile: true },
 } as const;
-const GRAPH_MS = folder ? 30_000 : 290_000; // of load, so that the graphs have something to show
+const GRAPH_MS = folder ? 30_000 : 270_000; // of load, so that the graphs have something to show
 
 async function shoot(page: Page, path: string, fullPage = true): Promise<void> {
   await page.locator("h1").waitFor();
@@ -29,13 +29,13 @@ await withCluster(({ nodes: [a, b, c], folder: top }) =>
     await b.shell("oxbow volume create media --size 40G --replicas 2; oxbow volume create metrics --size 10G --replicas 3 --label team=ops");
     await c.shell("oxbow volume create build-cache --size 16G");
     await a.io("orders-db", "write -P 1 0 400M");
-    await a.shell(`oxbow snapshot create orders-db before-upgrade; oxbow backup create orders-db first --wait; oxbow backup verify orders-db
-      oxbow schedule create nightly --cron '0 3 * * *' --backup nas --label tier=db --keep-last 14; oxbow job throttle 20M`);
+    await a.shell(`oxbow snapshot create orders-db before-upgrade; oxbow backup create orders-db first --wait; oxbow backup verify orders-db; oxbow volume scrub orders-db
+      oxbow schedule create nightly --cron '0 3 * * *' --backup nas --label tier=db --keep-last 14; oxbow job throttle 6M`);
     const { id } = await a.volume("orders-db");
-    const fio = ["--name=load", "--ioengine=nbd", `--uri=${a.nbd("orders-db")}`, "--rw=randrw", "--bs=16k", "--size=400M", "--iodepth=4", "--rate_iops=300,120", "--rate_process=poisson", "--time_based", "--runtime=900", "--thread"];
+    const fio = ["--name=load", "--ioengine=nbd", `--uri=${a.nbd("orders-db")}`, "--rw=randrw", "--bs=16k", "--size=48M", "--iodepth=4", "--rate_iops=300,120", "--rate_process=poisson", "--time_based", "--runtime=900", "--thread"];
     const load = background("fio", fio);
     const pages: Record<string, Page> = {};
-    for (const [look, options] of Object.entries(LOOKS)) {
+    for (const [look, options] of Object.entries(LOOKS).slice(0, folder ? undefined : 1)) {
       const page = (pages[look] = await (await browser.newContext({ ...options, locale: "en-GB" })).newPage());
       page.setDefaultTimeout(LIMIT_MS);
       await page.goto(a.url);
@@ -59,7 +59,7 @@ await withCluster(({ nodes: [a, b, c], folder: top }) =>
     await tour("healthy");
     await c.kill();
     await until("a degraded volume", async () => (await a.volume("orders-db")).status?.replicas.some((replica) => replica.state === "offline"));
-    await a.io("orders-db", "write -P 2 400M 200M");
+    await pause(folder ? 0 : 30_000); // for writes that the replica misses
     await tour("degraded");
     await c.start();
     await page.goto(`${a.url}#/volumes/${id}`);

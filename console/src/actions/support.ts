@@ -1,5 +1,5 @@
 // The support bundle: the daemon collects and redacts the files, and the browser packs them.
-import { read, source } from "../api";
+import { SLOW_MS, read, source } from "../api";
 import { oxbow, stamp } from "../format";
 import { action } from "../parts/dialog";
 
@@ -29,7 +29,7 @@ export const downloadSupport = (node: string) =>
     commands: () => [oxbow("support")],
     async run() {
       const top = `oxbow-support-${node.replace(/[^\w-]/g, "_").slice(0, 30)}-${stamp()}`;
-      const { files } = await read(source("/v1/support", {}), { isSlow: true });
+      const { files } = await read(source("/v1/support", {}), { timeoutMs: SLOW_MS });
       const archive = tar(files.map(({ name, text }) => ({ name: `${top}/${name}`, text })));
       const packed = await new Response(archive.stream().pipeThrough(new CompressionStream("gzip"))).blob();
       const link = Object.assign(document.createElement("a"), { href: URL.createObjectURL(packed), download: `${top}.tar.gz` });

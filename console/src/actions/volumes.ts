@@ -50,6 +50,13 @@ function labelChanges(text: string, before: Volume["labels"] = {}): Record<strin
 
 const labelWords = (changes: Record<string, string | null>) => Object.entries(changes).map(([key, value]) => (value === null ? `${key}-` : `${key}=${value}`));
 
+/** Offered only where a node has a master key. */
+async function encryptionField(): Promise<Field> {
+  const { keys } = await read(source("/v1/master-keys", {}));
+  const names = new Set(keys.flatMap((key) => (key.state === "current" && key.name) || []));
+  return { label: "Encryption", options: [["", "None"], ...[...names].map((name): [string, string] => [name, `With master key ${name}`])], shownIf: () => names.size > 0 };
+}
+
 export const createVolume = async (cluster: Cluster) =>
   action({
     title: "Create a volume",
@@ -59,10 +66,14 @@ export const createVolume = async (cluster: Cluster) =>
       size: { label: "Size", kind: "size", initial: "10G", help: "It takes space only as it is written." },
       replicas: await replicasField(cluster),
       labels: { label: "Labels", isOptional: true, help: "Like tier=db, team=shop" },
+      key: await encryptionField(),
     },
-    commands: (v) => [oxbow("volume", "create", v.name || "NAME", sizeOption("size", v.size), option("replicas", v.replicas), labelWords(labelChanges(v.labels)).map((label) => option("label", label)))],
+    commands(v) {
+      const labels = labelWords(labelChanges(v.labels)).map((label) => option("label", label));
+      return [oxbow("volume", "create", v.name || "NAME", sizeOption("size", v.size), option("replicas", v.replicas), labels, option("master-key", v.key))];
+    },
     async run(v) {
-      const body = { name: v.name, size_bytes: parseSize(v.size) ?? 0, replicas: Number(v.replicas), labels: v.labels ? labelChanges(v.labels) : undefined };
+      const body = { name: v.name, size_bytes: parseSize(v.size) ?? 0, replicas: Number(v.replicas), labels: v.labels ? labelChanges(v.labels) : undefined, master_key: v.key || undefined };
       const made = await change("post", "/v1/volumes", { query: ANY_NODE, body });
       location.hash = `#/volumes/${made.id}`;
       return [`Created ${made.name}.`, ...(made.warnings ?? [])].join(" ");
@@ -171,10 +182,10 @@ export const scrubVolume = (volume: Volume) =>
   action({
     title: `Scrub ${volume.name}`,
     verb: "Scrub",
-    about: "Compares the replicas in the background, and repairs what differs.",
+    about: "Verifies the volume and its snapshots in the background, and repairs damage from other replicas.",
     commands: () => [oxbow("volume", "scrub", refOf(volume))],
     async run() {
-      await change("post", "/v1/volumes/{volume}/scrub", { path: { volume: volume.id } });
+      await change("post", "/v1/volumes/{volume}/scrub", { path: { volume: volume.id }, query: ANY_NODE });
       return `Scrubbing ${volume.name}.`;
     },
   });

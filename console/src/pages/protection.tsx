@@ -14,12 +14,16 @@ type Job = Schemas["Job"];
 const SCHEDULE_TONES: Record<Schemas["Schedule"]["state"], Tone> = { new: "info", ok: "good", running: "busy", failing: "bad", paused: "warn" };
 const BACKUPS_STEP = 20;
 
-export function LastScrub({ volume }: { volume: Volume }) {
-  const scrub = volume.mirror?.scrub;
-  if (!scrub) return <span class="muted">–</span>;
-  if (scrub.is_running) return <Badge tone="busy">running</Badge>;
-  if (scrub.differed_bytes > scrub.repaired_bytes) return <Badge tone="bad">{size(scrub.differed_bytes - scrub.repaired_bytes)} differ</Badge>;
-  return scrub.runs_done ? <>clean</> : <span class="muted">never</span>;
+export function LastScrub({ volume: { scrub } }: { volume: Volume }) {
+  if (!scrub) return <span class="muted">unknown</span>;
+  if (scrub.is_running) return <Badge tone="busy">running {scrub.total_bytes > 0 && `${Math.floor((100 * scrub.done_bytes) / scrub.total_bytes)}%`}</Badge>;
+  return (
+    <>
+      <Time at={scrub.last_finished} /> {scrub.last_result === "repaired" && <Badge tone="info">repaired {size(scrub.repaired_bytes)}</Badge>}
+      {scrub.last_result === "differs" && <Badge tone="bad">replicas differ</Badge>}
+      {scrub.last_result === "damaged" && <Badge tone="bad">damaged</Badge>}
+    </>
+  );
 }
 
 /** Only the targets know when a backup was verified. They are asked about one volume at a time, which leaves the browser's other connections free. */

@@ -1,12 +1,12 @@
 // One volume: its health and data path, its performance, its snapshots and backups, and its history.
-import { useEffect } from "preact/hooks";
+import { useEffect, useRef } from "preact/hooks";
 import { backUp, createSchedule } from "../actions/protection";
 import { ANY_NODE, attachVolume, deleteVolumes, detachVolume, growVolume, scrubVolume, setLabels, setLimits, setReplicas, takeSnapshots } from "../actions/volumes";
-import { type Volume, source } from "../api";
+import { type Volume, read, source } from "../api";
 import { useCluster } from "../cluster";
 import { type LoggedEvent, isInternal, useNames } from "../event_text";
 import { clock, count, sentence, size } from "../format";
-import { useLive } from "../live";
+import { useLive, useLoad } from "../live";
 import type { Place } from "../location";
 import { Advice, Badge, Card, Empty, HEALTH_TONES, HealthBadge, Loaded, Meter, Notice, PageHead, Time } from "../parts/basics";
 import { ActionButton, Menu } from "../parts/dialog";
@@ -17,6 +17,7 @@ import { Timeline } from "../parts/timeline";
 import { LastScrub } from "./protection";
 
 const HISTORY_SHOWN = 15;
+const DIAGNOSIS_MS = 15_000;
 
 function History({ id }: { id: string }) {
   const why = useLive(source("/v1/volumes/{volume}/why", { path: { volume: id }, query: ANY_NODE }), 30_000);
@@ -82,6 +83,8 @@ function Details({ volume }: { volume: Volume }) {
           </div>
         ))}
       </dd>
+      <dt>Encryption</dt>
+      <dd>{!volume.encrypted ? "none" : volume.encryption?.is_key_missing ? <Badge tone="bad">master key missing</Badge> : `with master key ${volume.encryption?.master_key ?? ""}`}</dd>
       <dt>Limits</dt>
       <dd>{limitsText(volume)}</dd>
       <dt>Labels</dt>
@@ -128,7 +131,7 @@ function Found({ volume, place }: { volume: Volume; place: Place }) {
           <ActionButton opens={() => setLimits(volume)}>Set limits</ActionButton>
           <ActionButton opens={() => setLabels(volume)}>Set labels</ActionButton>
           <ActionButton opens={() => createSchedule([volume])}>Schedule</ActionButton>
-          {volume.mirror && <ActionButton opens={() => scrubVolume(volume)}>Scrub</ActionButton>}
+          <ActionButton opens={() => scrubVolume(volume)}>Scrub</ActionButton>
           <ActionButton look="risky" opens={() => deleteVolumes([volume])}>
             Delete volume
           </ActionButton>
@@ -169,8 +172,23 @@ function Found({ volume, place }: { volume: Volume; place: Place }) {
   );
 }
 
+/** Every second. While all is well it asks only the primary, which costs the daemon a fraction of a diagnosis by all nodes. */
+function useVolume(id: string) {
+  const diagnosed = useRef(0);
+  const load = async (last?: Volume) => {
+    const path = { volume: id };
+    if (last?.mirror && last.health === "healthy" && performance.now() < diagnosed.current + DIAGNOSIS_MS) {
+      const told = await read(source("/v1/volumes/{volume}", { path, query: { home: true } }), { timeoutMs: 1000 }).catch(() => undefined);
+      if (told?.health === "healthy") return told;
+    }
+    diagnosed.current = performance.now();
+    return read(source("/v1/volumes/{volume}", { path, query: ANY_NODE }));
+  };
+  return useLoad(`volume ${id}`, load, 1000, { ignoreNews: true });
+}
+
 export function VolumePage({ place, id }: { place: Place; id: string }) {
-  const volume = useLive(source("/v1/volumes/{volume}", { path: { volume: id }, query: ANY_NODE }), 1000, { ignoreNews: true });
+  const volume = useVolume(id);
   return (
     <>
       <a class="back" href="#/volumes">

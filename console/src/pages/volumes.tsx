@@ -60,6 +60,7 @@ export function Volumes({ place: { query } }: { place: Place }) {
       <td data-label="Used">{size(volume.own_bytes)}</td>
       <td data-label="Primary">{volume.node}</td>
       <td class="optional">
+        {volume.encrypted && <span class="tag">encrypted</span>}
         {Object.entries(volume.labels ?? {}).map(([key, value]) => (
           <span class="tag">
             {key}={String(value)}

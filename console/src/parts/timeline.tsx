@@ -2,7 +2,7 @@
 import { useState } from "preact/hooks";
 import { deleteBackup, restoreBackup, verifyBackup } from "../actions/protection";
 import { ANY_NODE, cloneSnapshot, deleteSnapshot, revertVolume, snapshotPath } from "../actions/volumes";
-import { type Schemas, type Volume, read, source } from "../api";
+import { SLOW_MS, type Schemas, type Volume, read, source } from "../api";
 import { useCluster } from "../cluster";
 import { clock, relative, size } from "../format";
 import { useLive, useLoad } from "../live";
@@ -16,7 +16,7 @@ const STEP = 8;
 function SnapshotEntry({ volume, snapshot, neighbours }: { volume: Volume; snapshot: Schemas["Snapshot"]; neighbours: number }) {
   // The daemon walks the snapshot's maps for this, so it is asked again only when the chain has changed.
   const url = source("/v1/snapshots/{snapshot}/usage", { path: snapshotPath(snapshot), query: ANY_NODE });
-  const usage = useLoad(`${url} ${neighbours}`, () => read(url, { isSlow: true }), 300_000, { ignoreNews: true, keepPrevious: true });
+  const usage = useLoad(`${url} ${neighbours}`, () => read(url, { timeoutMs: SLOW_MS }), 300_000, { ignoreNews: true, keepPrevious: true });
   return (
     <li>
       <Icon name="snapshot" />
@@ -74,13 +74,13 @@ const NO_BACKUPS: Schemas["BackupList"] = { backups: [], jobs: [], is_partial: f
 /** Of one volume or one target. Each request lists objects in the targets, so it is repeated when a job starts or ends, and otherwise seldom. */
 export function useBackups(query: { volume?: string; target?: string }, jobs: Schemas["Job"][]) {
   const url = source("/v1/backups", { query });
-  const load = async () => ((await read(source("/v1/targets", {}))).targets.length ? read(url, { isSlow: true }) : NO_BACKUPS);
+  const load = async () => ((await read(source("/v1/targets", {}))).targets.length ? read(url, { timeoutMs: SLOW_MS }) : NO_BACKUPS);
   return useLoad(`${url} ${jobs.map((job) => job.id).join()}`, load, 120_000, { ignoreNews: true, keepPrevious: true });
 }
 
-/** Those that ended are included, so that a job too short to be seen running is noticed too. */
+/** Those that ended are included, so that a job too short to be seen running is noticed too. Jobs are in the metastore, so news tells when to ask. */
 export function useJobs(): Schemas["Job"][] {
-  return useLive(source("/v1/jobs", { query: { ended: true } }), 5000).data?.jobs ?? [];
+  return useLive(source("/v1/jobs", { query: { ended: true } }), 120_000).data?.jobs ?? [];
 }
 
 export const hasEnded = (job: Schemas["Job"]) => ["done", "cancelled", "failed"].includes(job.state);

@@ -1,7 +1,7 @@
 /* census.c: see census.h. */
 #include "control/api/health/census.h"
 
-#define AGE_NS		  NS_PER_S
+#define AGE_NS		  (3 * NS_PER_S)
 #define AGE_PER_VOLUME_NS (6 * NS_PER_MS)
 #define CHANGED_DIVISOR	  10
 
