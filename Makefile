@@ -1,6 +1,6 @@
 # The thin way in: everything here is one call to meson, ninja or a script that says what it does.
 .DEFAULT_GOAL := build
-.PHONY: help build deps run check test test-all asan tsan fuzz bench field lab-parts kubernetes delete50 lab cover soak mutate sim guest kill50 stability crowd compat backups arm64 lint format docs deb image debtest install uninstall clean
+.PHONY: help build deps run check test test-all asan tsan fuzz bench field lab-parts kubernetes delete50 lab cover soak mutate sim guest kill50 stability crowd compat backups console arm64 lint format docs deb image debtest install uninstall clean
 
 help:               ## list the targets
 	@sed -n 's/^\([a-z0-9]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -125,6 +125,12 @@ backups: deps       ## run all tests of backups, with the long ones: large volum
 	@OXBOW_SEEDS=200 build/release/tests/backup/backup_sim_test
 	@OXBOW_SEEDS=200 build/release/tests/backup/restore_sim_test
 	@OXBOW_SEEDS=200 build/release/tests/backup/schedule_sim_test
+
+console: deps       ## check the web console's types, and run all its tests in Chromium
+	@OXBOW_CONSOLE=required scripts/build release cmd/oxbowd cmd/oxbow
+	@scripts/console check
+	@tests/api/console_api_test.py
+	@scripts/console run console_test
 
 arm64:              ## cross-compile for arm64 and run the unit tests under qemu-user
 	@scripts/deps build arm64

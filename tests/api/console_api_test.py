@@ -17,9 +17,9 @@ import urllib.parse
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-import harness
-from cluster import manager_test
-from harness import MIB, Refused, expect, wait_until
+import harness  # noqa: E402
+from cluster import manager_test  # noqa: E402
+from harness import MIB, Refused, expect, wait_until  # noqa: E402
 
 
 @contextlib.contextmanager

@@ -60,7 +60,7 @@ def io_thread_percent(node, seconds):
 
 def text(short, table):
     # The window covers the time for which the cluster's health is shared, so that it includes one census.
-    count, window_s, runs = (100, 4, 1) if short else (5000, 32, 4)
+    count, window_s, runs = (100, 4, 1) if short else (5000, 35, 4)
     with cluster_test.cluster(Node, (many_rows.POOL_BYTES,) * cluster_test.NODES) as (_, nodes):
         first = nodes[0]
         ids = many_rows.make(nodes, 0, count)
