@@ -157,7 +157,8 @@ def a_local_volume_is_scrubbed_by_itself_and_its_damage_is_listed_and_can_be_acc
         expect(re.search(r"oxbow_scrub_unreadable_bytes{.*} 8192", daemon.api.call("GET", "/metrics")["text"]), "no metric has it")
 
         expect(daemon.oxbow("volume", "accept-damage", "db", check=False).returncode != 0, "damage was accepted without --yes")
-        harness.wait_until(lambda: daemon.oxbow("volume", "accept-damage", "db", "--yes", check=False).returncode == 0, "the start of the accepting scrub")
+        harness.wait_until(lambda: daemon.oxbow("volume", "accept-damage", "db", "--yes", check=False).returncode == 0,
+                           "the start of the accepting scrub")
         harness.wait_until(lambda: not scrub_of(daemon)["unreadable_bytes"], "the end of the damage")
         daemon.kill()
         daemon.start()
@@ -165,6 +166,18 @@ def a_local_volume_is_scrubbed_by_itself_and_its_damage_is_listed_and_can_be_acc
             with connected(daemon, export) as handle:
                 expect(handle.pread(BLOCK, 7 * BLOCK) == block(7)[:1600] + b"B" + block(7)[1601:], f"{export} is not as the disk has it")
         expect(daemon.api.call("GET", "/v1/volumes/db")["health"] == "healthy", "it stays degraded")
+
+
+def a_backup_stores_no_damaged_block():
+    with local_volume() as (daemon, pool):
+        daemon.oxbow("target", "add", "x", f"{daemon.directory}/backups")
+        daemon.oxbow("backup", "create", "db", "whole", "--wait")
+        with connected(daemon) as handle:
+            handle.pwrite(block(99), 7 * BLOCK)
+        flip(pool, 99)
+        failed = daemon.oxbow("backup", "create", "db", "damaged", "--wait", check=False)
+        expect(failed.returncode != 0, f"the damaged block was backed up: {failed}")
+        expect(checksums(daemon, "p")["errors"] == 1, f"it failed for another reason: {failed}")
 
 
 def a_scrub_goes_on_after_a_kill_and_stays_cancelled():
@@ -205,11 +218,11 @@ def a_failing_pool_is_scrubbed_and_gets_no_replicas_until_its_errors_are_cleared
         nodes[1].kill()
         nodes[1].start()
         pool = harness.wait_until(lambda: (p := nodes[1].api.call("GET", "/v1/pools/p1"))["conditions"] and p, "the condition")
-        expect((pool["health"], pool["conditions"][0]["reason"], pool["checksums"]["uncleared_errors"]) == ("degraded", "ChecksumErrors", 20),
-               f"after a restart the pool is {json.dumps(pool)}")
+        found = pool["health"], pool["conditions"][0]["reason"], pool["checksums"]["uncleared_errors"]
+        expect(found == ("degraded", "ChecksumErrors", 20), f"after a restart the pool is {json.dumps(pool)}")
         create = ("volume", "create", "new", "--size", "1M", "--replicas", "3")
         refused = nodes[1].oxbow(*create, check=False)
-        expect(refused.returncode != 0 and "checksum errors" in refused.stdout + refused.stderr, f"the failing pool got a replica: {refused}")
+        expect(refused.returncode != 0 and "checksum errors" in refused.stdout + refused.stderr, f"p1 got a replica: {refused}")
         nodes[2].oxbow("pool", "clear-errors", "p1")
         nodes[2].oxbow(*create)
 
@@ -220,6 +233,7 @@ TESTS = [
     the_stored_format_opens_and_its_checksums_count,
     pools_can_be_created_without_checksums,
     a_local_volume_is_scrubbed_by_itself_and_its_damage_is_listed_and_can_be_accepted,
+    a_backup_stores_no_damaged_block,
     a_scrub_goes_on_after_a_kill_and_stays_cancelled,
     a_failing_pool_is_scrubbed_and_gets_no_replicas_until_its_errors_are_cleared,
 ]

@@ -28,8 +28,8 @@ struct scrubs *scrubs_new(struct node *n)
 
 void scrubs_free(struct scrubs *ss)
 {
-	struct scrub_pool *p;
-	while ((p = list_pop(&ss->pools, struct scrub_pool, link)))
+	struct scrub_pool *p, *next;
+	list_for_each_safe (p, next, &ss->pools, link)
 		free(p);
 	free(ss);
 }

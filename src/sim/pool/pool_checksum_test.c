@@ -220,6 +220,14 @@ static void flatten_story(void)
 	CHECK_OK(vol_open(w.pool, &clone.id, &vol));
 	CHECK_EQ(block_read_from(vol, 7, 2), OXE_IO);
 	CHECK_OK(block_read_from(vol, 8, 2));
+	static uint8_t data[BLOCK];
+	struct volume_info info;
+	block_fill(data, 7, 2);
+	CHECK_OK(vol_repair(vol, data, 7 * BLOCK, BLOCK));
+	fiber_sleep(600 * NS_PER_S);
+	CHECK_OK(volume_get(w.pool, &clone.id, &info));
+	CHECK(!info.is_clone);
+	CHECK_OK(block_read_from(vol, 7, 2));
 }
 
 TEST(a_flatten_gives_damaged_data_no_valid_checksum)
