@@ -75,7 +75,7 @@ await withCluster(({ nodes: [a, b, c], folder: top }) =>
     }
     await page.keyboard.press("Escape");
     await a.kill();
-    await page.getByText("Stale").waitFor();
+    await page.getByRole("alert").getByText("Stale").waitFor();
     await shoot(page, join(folder, "stale.png"), false);
   }),
   { poolSize: "64G" },
