@@ -30,6 +30,8 @@ test('nvme_mirror', executable('nvme_mirror_test', 'simulated/nvme_mirror_test.c
 # A process that is killed in the simulator leaves its memory behind.
 killed_processes = environment({'ASAN_OPTIONS': 'detect_leaks=0'}, method: 'append', separator: ':')
 
+test('large_volume', executable('large_volume_test', 'simulated/large_volume_test.c', dependencies: mirror_double_dep), suite: 'unit', timeout: 60)
+
 # A copy on another node: client, network, target, server, pool.
 replica_wire_deps = [replica_service_dep, replica_remote_dep, store_dep, sim_dep, test_dep]
 test('replica_wire', executable('replica_wire_test', 'simulated/replica_wire_test.c', dependencies: replica_wire_deps),

@@ -9,13 +9,14 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#define DESCRIPTORS_WANTED (1u << 20)
-#define RESERVE_MIN	   64u /* descriptors */
-#define RESERVE_MAX	   1024u
-#define NBD_CONNECTIONS	   512u
-#define REQUESTS_MIN	   256u
-#define REQUESTS_MAX	   16384u
-#define BUFFER_MAX_BYTES   (256 * MiB)
+#define DESCRIPTORS_WANTED	(1u << 20)
+#define RESERVE_MIN		64u /* descriptors */
+#define RESERVE_MAX		1024u
+#define NBD_CONNECTIONS		512u
+#define REQUESTS_MIN		256u
+#define REQUESTS_MAX		16384u
+#define BUFFER_MAX_BYTES	(256 * MiB)
+#define CACHE_RESERVE_MAX_BYTES (8 * GiB) /* the maps of 32 TiB */
 /* What one is expected to keep resident: a fiber and a receive buffer; a fiber for each of three replicas. */
 #define CONNECTION_BYTES (128 * KiB)
 #define REQUEST_BYTES	 (32 * KiB)
@@ -93,6 +94,7 @@ void limits_init(void)
 		.nbd_connections = (uint32_t)u64_min(connections / 8, NBD_CONNECTIONS),
 		.volumes = (uint32_t)u64_min(u64_max(memory / 2 / VOLUME_BYTES, 1), UINT32_MAX),
 		.replicas = connections * 3 / 4 / 2,
+		.cache_reserve_bytes = u64_min(memory / 16, CACHE_RESERVE_MAX_BYTES),
 		.requests =
 			(uint32_t)u64_min(u64_max(memory / 16 / REQUEST_BYTES, REQUESTS_MIN), REQUESTS_MAX),
 		.buffer_bytes = u64_min(u64_align_up(memory / 16, MiB), BUFFER_MAX_BYTES),

@@ -15,8 +15,9 @@ struct daemon_limits {
 	uint64_t descriptors, memory_bytes; /* of the process */
 	uint32_t connections, nvme_clients, nvme_handshakes, nbd_connections;
 	uint32_t volumes, replicas;
-	uint32_t requests;     /* being run, for each of NVMe and NBD */
-	uint64_t buffer_bytes; /* likewise; a frontend takes more if it cannot work with so little */
+	uint64_t cache_reserve_bytes; /* for metadata, shared by all pools */
+	uint32_t requests;	      /* being run, for each of NVMe and NBD */
+	uint64_t buffer_bytes;	      /* likewise; a frontend takes more if it cannot work with so little */
 };
 
 /* Raises the soft limit on descriptors, and fits the bounds. Before a thread or the survivor is started. */

@@ -37,7 +37,7 @@ static const char help[] =
 	"  --init-pool PATH,SIZE   open the pool on PATH, creating a sparse file if PATH does not exist\n"
 	"  --pool NAME=PATH[,SIZE] the same for a named pool, or without SIZE on a blank disk; repeatable\n"
 	"  --scan PATTERN          where to look for moved pools, e.g. '/dev/disk/by-id/*'; repeatable\n"
-	"  --cache-size SIZE       metadata cache size per pool [64M]\n"
+	"  --cache-size SIZE       metadata cache size per pool [64M, and a share of 1/16 of memory]\n"
 	"  --ublk-links DIR        directory for links to ublk devices [/dev/oxbow]\n"
 	"  --node NAME             this node's name in the cluster [the host name]\n"
 	"  --cluster-secret-file FILE\n"

@@ -94,9 +94,10 @@ struct node_options {
 	struct rt *rt;
 	struct engines *engines;
 	struct node_platform platform;
-	uint64_t cache_bytes; /* for each pool's metadata; 0: the store's default */
-	bool no_discard;      /* as in struct pool_options */
-	bool no_checksums;    /* for new pools */
+	uint64_t cache_bytes;	      /* for each pool's metadata; 0: the store's default */
+	uint64_t cache_reserve_bytes; /* that all pools share beyond it (pool_cache.h) */
+	bool no_discard;	      /* as in struct pool_options */
+	bool no_checksums;	      /* for new pools */
 	/* The wait for a replacement is short. It begins when a replica leaves the set, so no dormant engine may put that off. */
 	bool replaces_soon;
 	const char *name;    /* of this node, for people; NULL: its id */

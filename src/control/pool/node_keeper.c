@@ -212,6 +212,7 @@ void pool_opened(struct node_pool *p, struct rt_disk *disk, struct pool *pool, u
 	snprintf(p->name, sizeof(p->name), "%s", pool_ident(pool)->name);
 	keeper_step(&p->keeper, KEEPER_OPENED, rt_now_ns(n->options.rt), 0);
 	pool_set_background_rate(pool, n->pools->background_bytes_per_s);
+	pool_cache_share(pool, &n->pools->cache_reserve);
 	pool_stats(pool, &stats);
 	damage_look(p, &stats);
 	engines_add_pool(n->options.engines, pool);

@@ -14,6 +14,7 @@ void pools_init(struct node *n)
 	fmutex_init(&n->pools->search);
 	fmutex_init(&n->pools->notes_lock);
 	fmutex_init(&n->pools->review_lock);
+	cache_reserve_init(&n->pools->cache_reserve, n->options.cache_reserve_bytes);
 	pool_ways_init(n);
 }
 

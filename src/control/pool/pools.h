@@ -13,6 +13,7 @@
 #include "control/record/record.h"
 #include "data/mirror/keepsake.h"
 #include "data/replica/way.h"
+#include "data/store/pool_cache.h"
 #include "data/store/pool_checksums.h"
 
 /* ---- pools --------------------------------------------------------------------------------------------------------- */
@@ -141,6 +142,7 @@ struct node_pools {
 	struct fmutex membership; /* create, import, export, and writing the list */
 	struct fmutex search;	  /* looking for a pool on all disks */
 	struct fmutex notes_lock; /* changing a volume's notes: they are read, changed and written whole */
+	struct cache_reserve cache_reserve;
 	struct ways ways;
 	uint32_t reap_failures;	  /* in a row */
 	uint64_t published_kicks; /* register_kicks, when orphans were published last */

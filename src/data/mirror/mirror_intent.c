@@ -8,6 +8,9 @@
  *
  *     drained          the same at once, with whatever is active
  *
+ * Each update of the bitmap costs every replica a flush. When scattered writes keep it busy, it marks the area that they cover, ahead of them
+ * (wanted_widen). Marking more is always safe, and costs only a longer resync after a crash.
+ *
  * With one copy in the view nothing can differ, and nothing is noted.
  */
 #include "data/mirror/mirror_impl.h"
@@ -151,12 +154,70 @@ static int intents_note(struct mirror *m, struct replica_regions *set)
 	return err;
 }
 
-static int add_wanted(struct mirror *m)
+/* ---- marking ahead ---- */
+
+#define BURST_UPDATES	  32u /* before anything is marked ahead */
+#define BURST_BUSY_ONE_IN 10u /* a burst lasts while the bitmap is being updated for this share of the time */
+#define AREA_PARTS	  16u
+
+/* The updates of the bitmap since it last had a rest, or idle regions were last cleared. */
+struct burst {
+	uint64_t until_ns;
+	uint32_t updates;
+	struct replica_regions *missed; /* what writes waited for; NULL: there is no burst */
+};
+
+static void burst_end(struct burst *b)
 {
+	free(b->missed);
+	*b = (struct burst){0};
+}
+
+/* Did writes wait in three quarters of the parts of this area? One that the volume's end cuts to less than half is not judged. */
+static bool area_is_scattered(const struct burst *b, uint32_t first, uint32_t end, uint32_t part_regions)
+{
+	uint32_t parts = 0, hit = 0;
+	for (uint32_t at = first; at < end; at += part_regions, parts++)
+		hit += regions_any(b->missed, at, (uint32_t)u64_min(at + part_regions, end) - 1);
+	return parts >= AREA_PARTS / 2 && 4 * hit >= 3 * parts;
+}
+
+/* Adds, for each wanted region, the largest aligned area around it over which the burst is scattered. So a workload that keeps to a part of the volume,
+ * or writes sequentially, marks little beyond what it would have reached. */
+static void wanted_widen(struct mirror *m, const struct burst *b)
+{
+	uint32_t count = region_of(m, m->size_bytes - 1) + 1;
+	for (uint32_t r = regions_next(&m->wanted, 0), next; r < count; r = regions_next(&m->wanted, next)) {
+		next = r + 1;
+		for (uint32_t span = REPLICA_REGIONS; span >= AREA_PARTS; span /= 2) {
+			uint32_t first = r / span * span, end = (uint32_t)u64_min(first + span, count);
+			if (!area_is_scattered(b, first, end, span / AREA_PARTS))
+				continue;
+			for (next = first; next < end; next++)
+				regions_add(&m->wanted, next);
+			break;
+		}
+	}
+}
+
+/* ---- marking and clearing ---- */
+
+static int add_wanted(struct mirror *m, struct burst *b)
+{
+	uint64_t began_ns = rt_now_ns(m->rt);
+	if (began_ns > b->until_ns || !b->missed) {
+		burst_end(b);
+		*b = (struct burst){.until_ns = began_ns, .missed = mem_zalloc(sizeof(*b->missed))};
+	}
+	regions_or(b->missed, &m->wanted);
+	if (++b->updates > BURST_UPDATES)
+		wanted_widen(m, b);
+
 	struct replica_regions set = mirror_regions_at_risk(m);
 	regions_or(&set, &m->wanted);
 	memset(&m->wanted, 0, sizeof(m->wanted));
 	int err = intents_note(m, &set);
+	b->until_ns += BURST_BUSY_ONE_IN * (rt_now_ns(m->rt) - began_ns);
 	if (!err) {
 		m->active = set;
 	} else if (err != OXE_BUSY) { /* they ask again */
@@ -239,18 +300,21 @@ static void wait_for_work(struct mirror *m, uint64_t until_ns)
 void mirror_intents_fiber(void *arg)
 {
 	struct mirror *m = arg;
+	struct burst burst = {0};
 	uint64_t next_ns = rt_now_ns(m->rt) + m->options.intent_idle_ns;
 	while (!mirror_over(m)) {
 		wait_for_work(m, next_ns);
 		if (!regions_empty(&m->wanted))
-			(void)add_wanted(m);
+			(void)add_wanted(m, &burst);
 		if (must_drain(m))
 			drain(m);
 		if (rt_now_ns(m->rt) < next_ns)
 			continue;
+		burst_end(&burst);
 		(void)forget_idle(m);
 		next_ns = rt_now_ns(m->rt) + m->options.intent_idle_ns;
 	}
+	burst_end(&burst);
 	waitq_wake_all(&m->intents_changed);
 	group_done(&m->fibers);
 }

@@ -11,6 +11,7 @@
 #include "base/prng.h"
 #include "data/store/space.h"
 #include "data/store/metapage.h"
+#include "data/store/pool_cache.h"
 #include "data/store/store.h"
 
 #define CACHE_PAGES_MIN 256
@@ -20,6 +21,8 @@ struct cache {
 	struct page **buckets;
 	size_t bucket_count; /* power of two */
 	uint64_t page_count, limit_pages, dirty_count, misses;
+	struct cache_reserve *reserve; /* NULL: limit_pages is all it gets */
+	struct list reserve_link;
 	struct list lru;		    /* unpinned, clean; least recent first */
 	struct list dirty[PAGE_LEVELS_MAX]; /* by level: freeze goes bottom up */
 };
@@ -56,10 +59,35 @@ struct cache *cache_new(struct pool *pool, uint64_t limit_bytes)
 	for (c->bucket_count = 1024; c->bucket_count < c->limit_pages; c->bucket_count *= 2)
 		;
 	c->buckets = mem_zalloc(c->bucket_count * sizeof(*c->buckets));
+	list_init(&c->reserve_link);
 	list_init(&c->lru);
 	for (unsigned i = 0; i < PAGE_LEVELS_MAX; i++)
 		list_init(&c->dirty[i]);
 	return c;
+}
+
+void pool_cache_share(struct pool *pool, struct cache_reserve *reserve)
+{
+	assert(!pool->cache->reserve);
+	pool->cache->reserve = reserve;
+	list_add_tail(&reserve->caches, &pool->cache->reserve_link);
+}
+
+static void buckets_double(struct cache *c)
+{
+	struct page **old = c->buckets;
+	size_t old_count = c->bucket_count;
+	c->bucket_count *= 2;
+	c->buckets = mem_zalloc(c->bucket_count * sizeof(*c->buckets));
+	for (size_t i = 0; i < old_count; i++) {
+		for (struct page *p = old[i], *next; p; p = next) {
+			size_t bucket = bucket_of(c, p->tree, p->level, p->index);
+			next = p->hash_next;
+			p->hash_next = c->buckets[bucket];
+			c->buckets[bucket] = p;
+		}
+	}
+	free(old);
 }
 
 uint64_t cache_dirty_count(const struct cache *c)
@@ -103,9 +131,32 @@ static void page_destroy(struct cache *c, struct page *p)
 	free(p);
 }
 
-static void evict_over_limit(struct cache *c)
+static uint64_t borrowed_pages(const struct cache *c)
 {
-	while (c->page_count >= c->limit_pages && !list_empty(&c->lru)) {
+	return c->page_count - u64_min(c->page_count, c->limit_pages);
+}
+
+/* Which cache has to give up a page before `c` gets another. NULL: none. */
+static struct cache *cache_to_shrink(struct cache *c)
+{
+	struct cache *other, *most = c;
+	uint64_t borrowed = 0;
+	if (c->page_count < c->limit_pages)
+		return NULL;
+	if (!c->reserve)
+		return c;
+	list_for_each (other, &c->reserve->caches, reserve_link) {
+		borrowed += borrowed_pages(other);
+		if (borrowed_pages(other) > borrowed_pages(most) && !list_empty(&other->lru))
+			most = other;
+	}
+	return borrowed < c->reserve->limit_bytes / PAGE_BYTES ? NULL : most;
+}
+
+static void evict_over_limit(struct cache *growing)
+{
+	struct cache *c;
+	while ((c = cache_to_shrink(growing)) && !list_empty(&c->lru)) {
 		struct page *p = list_pop(&c->lru, struct page, lru_link);
 		if (p->referenced) { /* a second chance */
 			p->referenced = false;
@@ -120,6 +171,8 @@ static struct page *page_new(struct cache *c, struct tree *t, unsigned level, ui
 			     struct page *parent)
 {
 	evict_over_limit(c);
+	if (c->page_count >= 2 * c->bucket_count)
+		buckets_double(c);
 	struct page *p = mem_zalloc(sizeof(*p));
 	size_t bucket = bucket_of(c, t, level, index);
 	p->tree = t;
@@ -171,6 +224,7 @@ void cache_free(struct cache *c)
 			free(p);
 		}
 	}
+	list_del(&c->reserve_link);
 	free(c->buckets);
 	free(c);
 }

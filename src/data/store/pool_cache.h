@@ -1,0 +1,28 @@
+/*
+ * pool_cache.h: memory that the metadata caches of a node's pools share, beyond the cache_bytes that each has for itself.
+ *
+ * A pool takes from it as it reads pages. Once it is used up, the pool that has taken most gives pages back, so an idle pool cannot keep a busy one
+ * from an equal share. All the pools belong to one reactor.
+ */
+#ifndef OXBOW_DATA_STORE_POOL_CACHE_H
+#define OXBOW_DATA_STORE_POOL_CACHE_H
+
+#include "base/list.h"
+
+struct pool;
+
+struct cache_reserve {
+	uint64_t limit_bytes;
+	struct list caches;
+};
+
+static inline void cache_reserve_init(struct cache_reserve *reserve, uint64_t limit_bytes)
+{
+	reserve->limit_bytes = limit_bytes;
+	list_init(&reserve->caches);
+}
+
+/* Once for an open pool, which uses the reserve until it is closed. Does not suspend. */
+void pool_cache_share(struct pool *pool, struct cache_reserve *reserve);
+
+#endif

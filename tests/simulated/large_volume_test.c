@@ -1,0 +1,167 @@
+/* large_volume_test.c: the write-intent bitmap and the metadata cache adapt to large volumes, and only as far as a workload needs. */
+#include "data/store/page_format.h"
+#include "data/store/pool_cache.h"
+#include "doubles/mirror_double.h"
+#include "sim/machine.h"
+
+#define BLOCK_BYTES  4096u
+#define VOLUME_BYTES (200 * GiB)
+#define REGION_BYTES (16 * MiB)
+#define WRITES	     500u
+
+/* ---- the bitmap ---- */
+
+static struct engine *large_volume(void)
+{
+	struct engine *e;
+	CHECK_OK(engine_open(mirrored.engines, "disk", &e));
+	CHECK_OK(engine_wait(e, UINT64_MAX / 2));
+	CHECK_OK(mirror_grow(mirrored.mirror, VOLUME_BYTES));
+	return e;
+}
+
+static uint32_t marked_regions(void)
+{
+	static struct mirror_status status;
+	mirror_status(mirrored.mirror, &status);
+	return status.intent_count;
+}
+
+static uint64_t device_flushes(void)
+{
+	struct pool_stats stats;
+	pool_stats(mirrored.pools[0], &stats);
+	return stats.device_flushes;
+}
+
+/* Zeroes, which need an intent like any write, and no space. Returns the flushes that they cost one replica. */
+static uint64_t scatter(struct engine *e, uint64_t first_bytes, uint64_t len_bytes, uint64_t pause_ns)
+{
+	uint64_t before = device_flushes();
+	for (unsigned i = 0; i < WRITES; i++) {
+		uint64_t block = rt_random_u64(mirrored.rt) % (len_bytes / BLOCK_BYTES);
+		CHECK_OK(engine_zero(e, first_bytes + block * BLOCK_BYTES, BLOCK_BYTES, 0));
+		if (pause_ns)
+			fiber_sleep(pause_ns);
+	}
+	return device_flushes() - before;
+}
+
+static void rest(void)
+{
+	fiber_sleep(16 * NS_PER_S);
+	CHECK_EQ(marked_regions(), 0);
+}
+
+WITH_COPIES(a_burst_of_scattered_writes_marks_the_area_that_it_covers_and_no_other, 3)
+{
+	struct engine *e = large_volume();
+	rest();
+	CHECK(scatter(e, 0, VOLUME_BYTES, 0) < WRITES / 4);
+	CHECK_EQ(marked_regions(), VOLUME_BYTES / REGION_BYTES);
+	rest();
+	CHECK(scatter(e, 64 * GiB, 32 * GiB, 0) < WRITES / 4);
+	CHECK_EQ(marked_regions(), 32 * GiB / REGION_BYTES);
+	rest();
+	engine_close(e);
+}
+
+WITH_COPIES(a_trickle_of_scattered_writes_and_a_sequential_writer_mark_little_more_than_they_write, 3)
+{
+	struct engine *e = large_volume();
+	rest();
+	(void)scatter(e, 0, VOLUME_BYTES, 50 * NS_PER_MS);
+	CHECK(marked_regions() <= WRITES);
+	rest();
+	for (uint32_t i = 0; i < WRITES; i++)
+		CHECK_OK(engine_zero(e, i * REGION_BYTES, BLOCK_BYTES, 0));
+	CHECK(marked_regions() <= WRITES * 4 / 3 + 16);
+	engine_close(e);
+}
+
+/* ---- the cache ---- */
+
+#define OWN_BYTES     (4 * MiB)
+#define RESERVE_BYTES (8 * MiB)
+#define LEAVES	      2500u /* more than a pool's own cache and half the reserve hold, fewer than with all of it */
+#define LEAF_BYTES    ((uint64_t)PAGE_FANOUT * POOL_CLUSTER_BYTES)
+
+static const char *const disks[] = {"/dev/sda", "/dev/sdb"};
+static const struct uuid volume_id = {{1, 0, 0, 0, 0, 0, 0x40, 0, 0x80}};
+static _Alignas(RT_IO_ALIGN) uint8_t block[BLOCK_BYTES];
+
+static struct pool *pool_with_a_large_map(unsigned index, struct cache_reserve *reserve)
+{
+	struct pool_format_spec spec = {.id = {{2, (uint8_t)index, 0, 0, 0, 0, 0x40, 0, 0x80}}, .name = "p"};
+	struct pool_options options = {.cache_bytes = OWN_BYTES};
+	struct rt_disk *disk;
+	struct pool *pool;
+	struct vol *vol;
+	CHECK_OK(rt_disk_open(rt_current(), disks[index], 0, 0, &disk));
+	CHECK_OK(pool_format(disk, &spec, false));
+	CHECK_OK(pool_open(disk, &options, &pool));
+	CHECK_OK(volume_create(
+		pool, &(struct volume_spec){.id = volume_id, .name = "v", .size_bytes = VOLUME_BYTES}));
+	CHECK_OK(vol_open(pool, &volume_id, &vol));
+	for (uint32_t leaf = 0; leaf < LEAVES; leaf++) {
+		memcpy(block, &(uint32_t){leaf + 1}, sizeof(uint32_t));
+		CHECK_OK(vol_write(vol, block, leaf * LEAF_BYTES, sizeof(block), 0));
+	}
+	vol_close(vol);
+	CHECK_OK(pool_checkpoint(pool));
+	pool_cache_share(pool, reserve);
+	return pool;
+}
+
+static struct pool_stats stats_of(struct pool *pool)
+{
+	struct pool_stats stats;
+	pool_stats(pool, &stats);
+	return stats;
+}
+
+/* Returns the cache misses. */
+static uint64_t read_all(struct pool *pool)
+{
+	uint64_t before = stats_of(pool).cache_misses;
+	struct vol *vol;
+	CHECK_OK(vol_open(pool, &volume_id, &vol));
+	for (uint32_t leaf = 0; leaf < LEAVES; leaf++) {
+		CHECK_OK(vol_read(vol, block, leaf * LEAF_BYTES, sizeof(block)));
+		CHECK(memcmp(block, &(uint32_t){leaf + 1}, sizeof(uint32_t)) == 0);
+	}
+	vol_close(vol);
+	return stats_of(pool).cache_misses - before;
+}
+
+static void two_pools(void *arg)
+{
+	struct cache_reserve reserve;
+	(void)arg;
+	cache_reserve_init(&reserve, RESERVE_BYTES);
+	struct pool *first = pool_with_a_large_map(0, &reserve), *second = pool_with_a_large_map(1, &reserve);
+	CHECK(read_all(first) > 0);
+	CHECK_EQ(read_all(first), 0);
+
+	CHECK(read_all(second) > 0);
+	uint64_t first_bytes = stats_of(first).cache_used_bytes,
+		 second_bytes = stats_of(second).cache_used_bytes;
+	CHECK(first_bytes + second_bytes <= 2 * OWN_BYTES + RESERVE_BYTES);
+	CHECK(second_bytes + PAGE_BYTES >= OWN_BYTES + RESERVE_BYTES / 2);
+	CHECK(read_all(first) > 0);
+
+	CHECK_OK(pool_close(first));
+	CHECK(read_all(second) > 0);
+	CHECK_EQ(read_all(second), 0);
+	CHECK_OK(pool_close(second));
+	CHECK(list_empty(&reserve.caches));
+}
+
+TEST(a_pool_may_use_the_whole_cache_reserve_until_another_needs_its_half)
+{
+	struct machine m = machine_begin(1);
+	for (size_t i = 0; i < ARRAY_COUNT(disks); i++)
+		sim_disk_new(m.node, disks[i], 256 * MiB, 4096);
+	machine_run(&m, two_pools, NULL);
+	machine_end(&m);
+}
