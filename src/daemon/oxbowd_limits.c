@@ -2,6 +2,7 @@
 #include "daemon/oxbowd_limits.h"
 
 #include "control/node/node.h"
+#include "control/record/node_bounds.h"
 #include "host/host.h"
 
 #include <limits.h>
@@ -21,6 +22,7 @@
 #define CONNECTION_BYTES (128 * KiB)
 #define REQUEST_BYTES	 (32 * KiB)
 #define VOLUME_BYTES	 (256 * KiB) /* a replication engine that is written to */
+#define REPLICA_BYTES	 (64 * KiB)  /* a session, and on its own node the open volume */
 /* Stacks and buffers take about this many times more address space than memory. */
 #define ADDRESSES_PER_BYTE 8
 
@@ -93,7 +95,7 @@ void limits_init(void)
 		.nvme_handshakes = connections / 8,
 		.nbd_connections = (uint32_t)u64_min(connections / 8, NBD_CONNECTIONS),
 		.volumes = (uint32_t)u64_min(u64_max(memory / 2 / VOLUME_BYTES, 1), UINT32_MAX),
-		.replicas = connections * 3 / 4 / 2,
+		.replicas = (uint32_t)u64_min(u64_max(memory / 2 / REPLICA_BYTES, 1), UINT32_MAX),
 		.cache_reserve_bytes = u64_min(memory / 16, CACHE_RESERVE_MAX_BYTES),
 		.requests =
 			(uint32_t)u64_min(u64_max(memory / 16 / REQUEST_BYTES, REQUESTS_MIN), REQUESTS_MAX),
@@ -115,6 +117,7 @@ size_t limits_usage(struct node *n, struct api_resource *out)
 	(void)node_nvme_stats(n, &nvme);
 	(void)node_nbd_stats(n, &nbd);
 	const struct fact_load *load = node_facts(n) ? facts_load(node_facts(n), node_id(n)) : NULL;
+	uint32_t replicas_max = node_facts(n) ? bounds_replicas_max(node_facts(n), node_id(n)) : 0;
 	const struct api_resource all[] = {
 		{"connections", host.connections, limits.connections, host.connections_refused,
 		 host.is_refusing},
@@ -129,7 +132,8 @@ size_t limits_usage(struct node *n, struct api_resource *out)
 		{"nbd_payload_bytes", nbd.payload_bytes, u64_or(nbd.payload_bytes_max, limits.buffer_bytes),
 		 nbd.payloads_delayed, false},
 		{"volumes", load ? load->homes : 0, limits.volumes, 0, false},
-		{"replicas", load ? load->remote_replicas : 0, limits.replicas, 0, false},
+		{"replicas", load ? load->remote_replicas : 0, u64_or(replicas_max, limits.replicas), 0,
+		 false},
 	};
 	static_assert(ARRAY_COUNT(all) <= API_RESOURCES_MAX, "they fit");
 	memcpy(out, all, sizeof(all));

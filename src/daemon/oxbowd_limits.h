@@ -3,7 +3,7 @@
  *
  *     descriptors   a reserve for the API, the metastore and disks; the rest are connections
  *     connections   NVMe hosts may have half of them, and NBD clients an eighth. Replication may have all
- *     replicas      on or for other nodes: no more are placed than need three quarters of the connections
+ *     replicas      on or for other nodes: by memory. They share connections; where that is not enough, see record/node_bounds.h
  *     volumes       replicated ones whose primary is this node: by memory alone
  */
 #ifndef OXBOW_DAEMON_OXBOWD_LIMITS_H

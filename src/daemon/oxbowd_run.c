@@ -223,6 +223,7 @@ static void rooms_make(struct daemon *d)
 	node.zone = d->options.zone;
 	node.volumes_max = limits_get()->volumes;
 	node.cache_reserve_bytes = d->options.cache_bytes ? 0 : limits_get()->cache_reserve_bytes;
+	node.connections_max = limits_get()->connections;
 	node.replicas_max = limits_get()->replicas;
 	node.fail_over_ns = d->options.fail_over_ns;
 	node.platform.pool_evict = pool_evict;

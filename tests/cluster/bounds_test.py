@@ -107,8 +107,18 @@ def expect_refusal(node, words, *arguments):
     expect(done.returncode != 0 and words in done.stdout + done.stderr, f"oxbow {' '.join(arguments)}: {done.stdout}{done.stderr}")
 
 
+def replicas_in_few_pools_need_few_connections():
+    with cluster(Small) as (_, nodes):
+        for i in range(60):
+            volume_make(nodes[0], name=f"v{i}", size_bytes=MIB)
+        for i in range(60):
+            wait_healthy(nodes[0], name=f"v{i}")
+        wait_until(lambda: resource(nodes[0], "used", "connections") == 4, "two connections to each other node", every_s=0.05)
+
+
 def a_node_at_its_limit_on_replicas_gets_no_more_and_the_refusal_names_the_limit():
     with cluster(Small) as (_, nodes):
+        add_pools(nodes, 17)  # connections to all of them would be more than three quarters of 96
         expect(resource(nodes[0], "limit", "replicas") == 36, "the limit was not fitted to the descriptors")
         for i in range(18):
             volume_make(nodes[0], name=f"v{i}", size_bytes=4 * MIB)
@@ -208,6 +218,7 @@ def nbd_requests_beyond_the_limit_wait_and_are_all_answered():
 TESTS = [
     hosts_that_take_all_their_connections_leave_replication_and_the_api_working,
     a_node_with_more_replicas_than_connections_starts_and_names_the_limit,
+    replicas_in_few_pools_need_few_connections,
     a_node_at_its_limit_on_replicas_gets_no_more_and_the_refusal_names_the_limit,
     a_node_with_more_volumes_than_its_limit_serves_as_many_and_names_the_limit,
     nvme_requests_that_wait_at_a_limit_are_named_on_every_node,

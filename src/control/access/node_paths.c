@@ -12,6 +12,7 @@
 #include "base/log.h"
 #include "base/prng.h"
 #include "control/context/node_impl.h"
+#include "control/record/node_bounds.h"
 #include "data/frontend/where.h"
 
 #include <stdio.h>
@@ -200,12 +201,10 @@ static int path_note_get(void *ctx, const struct uuid *volume_id, enum pool_note
 	return mirrored_host_note_get(ctx, volume_id, kind, data, len_bytes);
 }
 
-/* An admin queue and an I/O queue each. */
 static uint32_t path_replication_connections(void *ctx)
 {
 	const struct node *n = ctx;
-	const struct fact_load *load = facts_load(&n->meta->facts, &n->id);
-	return load ? 2 * load->remote_replicas : 0;
+	return bounds_replica_connections(&n->meta->facts, &n->id);
 }
 
 struct nvmf_paths node_nvme_paths(struct node *n)

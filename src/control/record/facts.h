@@ -4,7 +4,7 @@
  *     key                    value                                                         written by
  *     format                 {"format": 1}                                                 whoever comes first
  *     node/NODE              {"format", "name", "addresses": [...], "zone", "duty", "ask_key",  that node, when they change; duty: people
- *                             "volumes_max", "replicas_max", "master_keys"}
+ *                             "volumes_max", "replicas_max", "connections_max", "master_keys"}
  *     alive/NODE             {"format", "node", "lease", "starts", "first_wall_ns"},       that node: it lives
  *                            under that lease
  *     leader                 the same                                                      whose manager acts (control/manager)
@@ -76,7 +76,8 @@ struct fact_node {
 	bool enforces_leases; /* 0.1.0 does not */
 	bool is_restarting;   /* it stopped on request, and has not started again */
 	uint32_t volumes_max,
-		replicas_max; /* bounds on fact_load's homes and remote_replicas; 0: it has none */
+		replicas_max;	  /* bounds on fact_load's homes and remote_replicas; 0: it has none */
+	uint32_t connections_max; /* the same, on its sockets */
 	uint64_t master_key_ids[KEYRING_KEYS_MAX]; /* that it has; the rest is 0 */
 };
 

@@ -1,6 +1,8 @@
 /* node_bounds.c: see node_bounds.h. */
 #include "control/record/node_bounds.h"
 
+#define CHANNEL_CONNECTIONS 2u /* which is also what a replica has that shares none */
+
 static uint32_t left(uint32_t max, uint32_t used)
 {
 	return max ? max - (uint32_t)u64_min(used, max) : UINT32_MAX;
@@ -13,20 +15,60 @@ uint32_t bounds_volumes_left(const struct facts *f, const struct uuid *node_id)
 	return left(node ? node->volumes_max : 0, load ? load->homes : 0);
 }
 
+/* One to each pool of another node, and one from each other node to each of its own. With a 0.1.0 node, replicas share none. */
+static uint64_t channels_max(const struct facts *f, const struct uuid *node_id)
+{
+	const struct fact_node *node;
+	const struct fact_pool *pool;
+	uint64_t other_nodes = 0, channels = 0;
+	list_for_each (node, &f->nodes, link) {
+		if (!node->enforces_leases)
+			return UINT32_MAX;
+		other_nodes += !uuid_equal(&node->id, node_id);
+	}
+	list_for_each (pool, &f->pools, link)
+		channels += uuid_equal(&pool->node_id, node_id) ? other_nodes : 1;
+	return channels;
+}
+
+static uint32_t channels_allowed(const struct fact_node *node)
+{
+	return node->connections_max ? node->connections_max / 4 * 3 / CHANNEL_CONNECTIONS : UINT32_MAX;
+}
+
+uint32_t bounds_replicas_max(const struct facts *f, const struct uuid *node_id)
+{
+	const struct fact_node *node = facts_node(f, node_id);
+	if (!node)
+		return 0;
+	if (channels_max(f, node_id) <= channels_allowed(node))
+		return node->replicas_max;
+	return (uint32_t)u64_min(node->replicas_max, channels_allowed(node));
+}
+
 uint32_t bounds_replicas_left(const struct facts *f, const struct uuid *node_id)
 {
 	const struct fact_node *node = facts_node(f, node_id);
 	const struct fact_load *load = facts_load(f, node_id);
-	return left(node ? node->replicas_max : 0, load ? load->remote_replicas : 0);
+	uint32_t used = load ? load->remote_replicas : 0;
+	/* Placement asks this for every pool, so the table is walked only for a node that is near the lower bound. */
+	uint32_t at_least =
+		left(node ? (uint32_t)u64_min(node->replicas_max, channels_allowed(node)) : 0, used);
+	return at_least >= VIEW_REPLICAS_MAX ? at_least : left(bounds_replicas_max(f, node_id), used);
+}
+
+uint32_t bounds_replica_connections(const struct facts *f, const struct uuid *node_id)
+{
+	const struct fact_load *load = facts_load(f, node_id);
+	return load ? CHANNEL_CONNECTIONS * (uint32_t)u64_min(load->remote_replicas, channels_max(f, node_id))
+		    : 0;
 }
 
 bool bounds_connections_exceeded(const struct facts *f, const struct uuid *node_id)
 {
 	const struct fact_node *node = facts_node(f, node_id);
-	const struct fact_load *load = facts_load(f, node_id);
-	/* The bound gives replicas three quarters of the connections. */
-	return node && node->replicas_max && load &&
-	       load->remote_replicas * 3ull >= node->replicas_max * 4ull;
+	return node && node->connections_max &&
+	       bounds_replica_connections(f, node_id) >= node->connections_max;
 }
 
 int bounds_primary_check(const struct facts *f, const struct uuid *node_id, struct node_why *why)
@@ -41,11 +83,11 @@ int bounds_primary_check(const struct facts *f, const struct uuid *node_id, stru
 	return OXE_NOSPC;
 }
 
-static int replicas_refuse(const struct fact_node *node, struct node_why *why)
+static int replicas_refuse(const struct facts *f, const struct uuid *node_id, struct node_why *why)
 {
 	why_set(why, OXE_NOSPC,
 		"node %s has reached its limit on replicas: it can reach or serve %u over the network",
-		node->name, node->replicas_max);
+		facts_node(f, node_id)->name, bounds_replicas_max(f, node_id));
 	why_hint(why, "use another node, or raise LimitNOFILE or the memory of its oxbowd");
 	return OXE_NOSPC;
 }
@@ -59,11 +101,10 @@ int bounds_replicas_check(const struct facts *f, const struct uuid *primary_id, 
 		if (!pool || uuid_equal(&pool->node_id, primary_id))
 			continue;
 		if (!bounds_replicas_left(f, &pool->node_id))
-			return replicas_refuse(facts_node(f, &pool->node_id), why);
+			return replicas_refuse(f, &pool->node_id, why);
 		remote++;
 	}
-	return remote > bounds_replicas_left(f, primary_id) ? replicas_refuse(facts_node(f, primary_id), why)
-							    : 0;
+	return remote > bounds_replicas_left(f, primary_id) ? replicas_refuse(f, primary_id, why) : 0;
 }
 
 int bounds_volume_check(const struct facts *f, const struct uuid *primary_id, const struct view *view,
