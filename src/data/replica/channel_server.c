@@ -37,7 +37,7 @@ struct session {
 	struct hnode by_number, by_client;
 	struct channel_server *channel;
 	struct replica_session *replica;
-	struct uuid client_id;
+	struct channel_session_info info;
 	uint64_t number;
 	uint32_t running; /* commands */
 	bool is_ended;
@@ -104,7 +104,7 @@ static int session_attach(struct channel_server *ch, uint64_t number, const stru
 	for (struct hnode *n = htab_first(&server->sessions_by_client, uuid_hash(&client_id)); n;
 	     n = htab_next(n)) {
 		struct session *other = container_of(n, struct session, by_client);
-		if (!uuid_equal(&other->client_id, &client_id))
+		if (!uuid_equal(&other->info.client_id, &client_id))
 			continue;
 		if (other->number >= number)
 			return 0; /* it comes late, by a channel that the client has given up */
@@ -114,7 +114,8 @@ static int session_attach(struct channel_server *ch, uint64_t number, const stru
 
 	struct session *s = mem_zalloc(sizeof(*s));
 	s->channel = ch;
-	s->client_id = client_id;
+	s->info = (struct channel_session_info){
+		.volume_id = volume_id, .client_id = client_id, .since_wall_ns = rt_wall_ns(rt_current())};
 	s->number = number;
 	s->replica = replica_session_new(server, nvme_nqn_of_copy(&ch->pool_id, &volume_id, nqn));
 	assert(s->replica);
@@ -130,9 +131,9 @@ static int session_attach(struct channel_server *ch, uint64_t number, const stru
 static bool has_older_commands(const struct session *s)
 {
 	const struct htab *by_client = &s->channel->server->sessions_by_client;
-	for (struct hnode *n = htab_first(by_client, uuid_hash(&s->client_id)); n; n = htab_next(n)) {
+	for (struct hnode *n = htab_first(by_client, uuid_hash(&s->info.client_id)); n; n = htab_next(n)) {
 		const struct session *other = container_of(n, struct session, by_client);
-		if (uuid_equal(&other->client_id, &s->client_id) && other->number < s->number &&
+		if (uuid_equal(&other->info.client_id, &s->info.client_id) && other->number < s->number &&
 		    other->running > 0)
 			return true;
 	}
@@ -147,6 +148,13 @@ static bool older_commands_wait(struct session *s)
 		if (!waitq_wait_until(&s->channel->server->drained, deadline_ns))
 			return false;
 	return !s->is_ended;
+}
+
+const struct channel_session_info *channel_server_next(const struct channel_server *ch,
+						       const struct channel_session_info *s)
+{
+	const struct list *next = s ? container_of(s, struct session, info)->link.next : ch->sessions.next;
+	return next == &ch->sessions ? NULL : &list_entry(next, struct session, link)->info;
 }
 
 /* ---- commands ---- */
@@ -218,6 +226,8 @@ static void command_main(void *arg)
 	else if (!s->is_ended)
 		status = replica_session_command(s->replica, &c->sqe, c->data, c->data_bytes, &answer_bytes,
 						 &result);
+	s->info.commands++;
+	s->info.errors += status != 0;
 	command_reply(c, status, answer_bytes, result);
 	if (--s->running == 0 && s->is_ended)
 		session_free(s);

@@ -10,10 +10,18 @@
 struct channel_server;
 struct link;
 
+struct channel_session_info {
+	struct uuid volume_id, client_id;
+	uint64_t since_wall_ns, commands, errors;
+};
+
 /* Does not suspend. */
 struct channel_server *channel_server_new(struct replica_server *server, const struct uuid *pool_id);
 /* Serves one of its connections, until either ends. Each lane (enum channel_lane) is served at most once. Suspends. */
 void channel_server_serve(struct channel_server *ch, unsigned lane, struct link *link);
+/* The session after `s`, or the first; NULL at the end. Valid until the caller suspends. */
+const struct channel_session_info *channel_server_next(const struct channel_server *ch,
+						       const struct channel_session_info *s);
 /* No lane is being served. Waits for the commands that are still running. */
 void channel_server_free(struct channel_server *ch);
 

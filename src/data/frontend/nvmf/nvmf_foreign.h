@@ -21,6 +21,14 @@
 struct link;
 struct nvme_sqe;
 
+/* A subsystem that an upgraded association carries, in place of an association of its own. */
+struct nvmf_carried {
+	const char *subnqn;
+	struct uuid id, host_id;
+	uint64_t since_wall_ns, commands, errors;
+};
+typedef void (*nvmf_carried_fn)(void *ctx, const struct nvmf_carried *carried);
+
 struct nvmf_foreign {
 	const char *model; /* of Identify */
 	const char *
@@ -44,6 +52,8 @@ struct nvmf_foreign {
 	bool (*can_upgrade)(const void *session, uint16_t qid);
 	/* It has, after authentication. The connection ends when this returns, which it must do once the link is shut down. Suspends. */
 	void (*serve_upgraded)(void *session, uint16_t qid, struct link *link);
+	/* Does not suspend, nor may `fn`. NULL if can_upgrade is. */
+	void (*carried_walk)(const void *session, nvmf_carried_fn fn, void *ctx);
 };
 
 struct nvmf_server;

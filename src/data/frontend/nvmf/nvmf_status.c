@@ -51,12 +51,11 @@ static void describe_volume(const struct nvmf_controller *ctrl, struct nvmf_asso
 }
 
 /* By what its name ends with. */
-static void describe_foreign(const struct nvmf_controller *ctrl, struct nvmf_association *out)
+static void describe_foreign(const char *subnqn, const struct uuid *id, struct nvmf_association *out)
 {
-	const char *colon = strchr(ctrl->subnqn, ':');
-	out->id = ctrl->foreign_id;
-	snprintf(out->name, sizeof(out->name), "%.*s", ENGINE_EXPORT_NAME_MAX,
-		 colon ? colon + 1 : ctrl->subnqn);
+	const char *colon = strchr(subnqn, ':');
+	out->id = *id;
+	snprintf(out->name, sizeof(out->name), "%.*s", ENGINE_EXPORT_NAME_MAX, colon ? colon + 1 : subnqn);
 }
 
 static void describe(const struct nvmf_controller *ctrl, const struct nvmf_conn *admin,
@@ -82,20 +81,46 @@ static void describe(const struct nvmf_controller *ctrl, const struct nvmf_conn 
 	if (nvmf_is_volume(ctrl))
 		describe_volume(ctrl, out);
 	else if (ctrl->foreign)
-		describe_foreign(ctrl, out);
+		describe_foreign(ctrl->subnqn, &ctrl->foreign_id, out);
+}
+
+struct carried_walk {
+	struct nvmf_association a; /* of the connections */
+	bool (*fn)(void *ctx, const struct nvmf_association *a);
+	void *ctx;
+	bool goes_on;
+};
+
+/* Programs find a replica's primary in this list, so each replica is listed as if it had an association. */
+static void carried_tell(void *ctx, const struct nvmf_carried *carried)
+{
+	struct carried_walk *w = ctx;
+	snprintf(w->a.subnqn, sizeof(w->a.subnqn), "%s", carried->subnqn);
+	describe_foreign(carried->subnqn, &carried->id, &w->a);
+	w->a.host_id = carried->host_id;
+	w->a.since_wall_ns = carried->since_wall_ns;
+	w->a.commands = carried->commands;
+	w->a.errors = carried->errors;
+	w->goes_on = w->goes_on && w->fn(w->ctx, &w->a);
 }
 
 void nvmf_server_walk(const struct nvmf_server *server,
 		      bool (*fn)(void *ctx, const struct nvmf_association *a), void *ctx)
 {
 	const struct nvmf_controller *ctrl;
-	struct nvmf_association a;
+	struct carried_walk w = {.fn = fn, .ctx = ctx, .goes_on = true};
 	list_for_each (ctrl, &server->controllers, link_in_server) {
 		const struct nvmf_conn *admin = ctrl->queues[NVME_ADMIN_QUEUE];
 		if (ctrl->is_ending || !admin)
 			continue;
-		describe(ctrl, admin, &a);
-		if (!fn(ctx, &a))
+		describe(ctrl, admin, &w.a);
+		const struct nvmf_foreign *foreign = &server->foreign;
+		if (ctrl->foreign && foreign->can_upgrade &&
+		    foreign->can_upgrade(ctrl->foreign, NVME_ADMIN_QUEUE))
+			foreign->carried_walk(ctrl->foreign, carried_tell, &w);
+		else
+			w.goes_on = fn(ctx, &w.a);
+		if (!w.goes_on)
 			break;
 	}
 }

@@ -11,6 +11,7 @@ static_assert(NVMF_FOREIGN_LBA == REPLICA_WIRE_LBA, "both speak of the same bloc
 struct association {
 	struct replica_session *replica;
 	struct channel_server *channel;
+	struct uuid pool_id;
 };
 
 static bool knows(void *ctx, const char *subnqn)
@@ -26,6 +27,7 @@ static void *attach(void *ctx, const char *subnqn, struct uuid *id)
 	int err = nvme_nqn_to_copy(subnqn, &pool_id, id);
 	assert(err == 0);
 	struct association *a = mem_zalloc(sizeof(*a));
+	a->pool_id = pool_id;
 	if (uuid_is_nil(id))
 		a->channel = channel_server_new(ctx, &pool_id);
 	else
@@ -70,6 +72,20 @@ static void serve_upgraded(void *session, uint16_t qid, struct link *link)
 	channel_server_serve(a->channel, qid, link);
 }
 
+static void carried_walk(const void *session, nvmf_carried_fn fn, void *ctx)
+{
+	const struct association *a = session;
+	char nqn[NVME_NQN_FIELD];
+	for (const struct channel_session_info *s = channel_server_next(a->channel, NULL); s;
+	     s = channel_server_next(a->channel, s))
+		fn(ctx, &(struct nvmf_carried){.subnqn = nvme_nqn_of_copy(&a->pool_id, &s->volume_id, nqn),
+					       .id = s->volume_id,
+					       .host_id = s->client_id,
+					       .since_wall_ns = s->since_wall_ns,
+					       .commands = s->commands,
+					       .errors = s->errors});
+}
+
 struct nvmf_foreign copy_service(struct replica_server *server)
 {
 	return (struct nvmf_foreign){
@@ -82,5 +98,6 @@ struct nvmf_foreign copy_service(struct replica_server *server)
 		.size_bytes = size_bytes,
 		.can_upgrade = can_upgrade,
 		.serve_upgraded = serve_upgraded,
+		.carried_walk = carried_walk,
 	};
 }

@@ -53,6 +53,12 @@ static void serve_upgraded(void *session, uint16_t qid, struct link *link)
 	s->service->serve_upgraded(s->inner, qid, link);
 }
 
+static void carried_walk(const void *session, nvmf_carried_fn fn, void *ctx)
+{
+	const struct pair_session *s = session;
+	s->service->carried_walk(s->inner, fn, ctx);
+}
+
 struct nvmf_foreign service_pair(struct service_pair *pair)
 {
 	return (struct nvmf_foreign){.model = pair->first.model,
@@ -63,5 +69,6 @@ struct nvmf_foreign service_pair(struct service_pair *pair)
 				     .run = run,
 				     .size_bytes = size_bytes,
 				     .can_upgrade = can_upgrade,
-				     .serve_upgraded = serve_upgraded};
+				     .serve_upgraded = serve_upgraded,
+				     .carried_walk = carried_walk};
 }
