@@ -242,8 +242,13 @@ static void decide_add(struct manager *m, struct picture *p, const struct fact_v
 								 : DEED_COPY_MISSING);
 	o->deed.id = pool->id;
 	fact_place(&o->next, &pool->id, p->now_ns);
-	if (step->cause == CAUSE_MOVED)
-		o->deed.from_id = facts->copies[step->copy].pool_id;
+	if (step->cause != CAUSE_MOVED)
+		return;
+	/* Of several that must move, it replaces the one on its own node. */
+	o->deed.from_id = facts->copies[step->copy].pool_id;
+	for (const struct managed_copy *c = facts->copies; c < facts->copies + facts->copy_count; c++)
+		if (c->is_placed && !manager_copy_stays(facts, c) && uuid_equal(&c->node_id, &pool->node_id))
+			o->deed.from_id = c->pool_id;
 }
 
 /* The full replica stays in sync until its replacement is (mirrored_place.c). */

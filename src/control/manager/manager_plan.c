@@ -197,8 +197,8 @@ bool manager_lacks_local(const struct manager_facts *f)
 /* The larger the less is lost with it. One that is wanted on the home counts before it is a member: it would be made again at once. */
 static unsigned uselessness(const struct manager_facts *f, const struct managed_copy *c)
 {
-	return !manager_copy_stays(f, c) * 8u + !manager_copy_is_local(f, c) * 4u +
-	       (c->role != COPY_MEMBER) * 2u + !c->lives;
+	return !manager_copy_stays(f, c) * 16u + !manager_copy_is_local(f, c) * 8u +
+	       (c->role != COPY_MEMBER) * 4u + !c->lives * 2u + c->shares_domain;
 }
 
 static bool is_less_useful(const struct manager_facts *f, const struct managed_copy *a,

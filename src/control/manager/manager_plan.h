@@ -48,6 +48,7 @@ struct managed_copy {
 	bool is_placed;
 	bool lives;	       /* its pool is open on a node that lives */
 	bool must_go;	       /* from where it is */
+	bool shares_domain;    /* with another placed replica, whether or not either will stay */
 	bool may_serve;	       /* its node takes homes */
 	bool lacks_key;	       /* its node could not decrypt the volume */
 	bool in_maintenance;   /* its node is */

@@ -242,6 +242,17 @@ static bool is_too_near(const struct picture *p, const struct fact_volume *v, co
 	return false;
 }
 
+static bool shares_domain(const struct picture *p, const struct fact_volume *v, uint32_t index)
+{
+	const struct placement_pool *pool = pool_find(p, &v->placed[index]);
+	for (uint32_t i = 0; pool && i < v->placed_count; i++) {
+		const struct placement_pool *other = pool_find(p, &v->placed[i]);
+		if (i != index && other && placement_is_near(v->wish.spread, other, pool))
+			return true;
+	}
+	return false;
+}
+
 static bool lacks_a_tag(const struct picture *p, const struct fact_volume *v, const struct managed_copy *c)
 {
 	const struct placement_pool *pool = pool_find(p, &c->pool_id);
@@ -263,6 +274,7 @@ static void copies_ask(const struct picture *p, const struct fact_volume *v, str
 		if (node)
 			c->since_ns = u64_max(c->since_ns, u64_min(node->maintenance_ended_ns, p->now_ns));
 		c->must_go |= lacks_a_tag(p, v, c);
+		c->shares_domain = shares_domain(p, v, i);
 	}
 	for (uint32_t i = 0; i < v->placed_count; i++)
 		out->copies[i].must_go |= is_too_near(p, v, out, &out->copies[i]);

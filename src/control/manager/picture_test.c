@@ -124,6 +124,22 @@ TEST(a_node_that_is_drained_has_to_lose_its_home_and_its_copies)
 	end();
 }
 
+TEST(of_two_replicas_that_must_go_the_one_beside_its_replacement_goes_first)
+{
+	struct manager_facts f;
+	const struct volume_wish wish = {.replicas = 2};
+	const struct uuid evacuated = facts_double_id(11);
+	begin(&wish);
+	facts_double_pool(&records, 11, 1, "", true, false);
+	facts_double_node(&records, 2, DUTY_DRAINING);
+	put_volume(&wish, 11, 3);
+	look(&f);
+	struct manager_step step = manager_plan(&f);
+	CHECK_EQ(step.todo, MANAGER_DROP);
+	CHECK(uuid_equal(&f.copies[step.copy].pool_id, &evacuated));
+	end();
+}
+
 TEST(a_volume_that_is_given_a_copy_keeps_the_next_one_waiting_and_one_that_does_not_get_on_none)
 {
 	struct manager_facts f;
