@@ -22,6 +22,7 @@ def key_id(master):
 
 def keys_put(path, *keys):
     pathlib.Path(f"{path}.new").write_text("".join(key.hex() + "\n" for key in keys), encoding="ascii")
+    os.chmod(f"{path}.new", 0o600)
     os.rename(f"{path}.new", path)
 
 

@@ -14,12 +14,40 @@ void body_set_encryption(struct cli *cli, struct js *body)
 		js_set_text(body, "master_key", cli->values[OPT_MASTER_KEY]);
 }
 
+static void names_join(struct text *out, const struct js *names)
+{
+	for (size_t i = 0; i < js_length(names); i++)
+		text_printf(out, "%s%s", i ? "," : "",
+			    js_text(js_at(names, i)) ? js_text(js_at(names, i)) : "?");
+}
+
+static void cell_set(struct js *key, const char *cell, const char *list)
+{
+	struct text text = {0};
+	names_join(&text, js_get(key, list));
+	js_set_text(key, cell, text.len_bytes ? text_get(&text) : NULL);
+	text_free(&text);
+}
+
 static void keys_table(const struct cli *cli, const struct answer *a)
 {
-	static const struct column columns[] = {
-		{"ID", "id", COLUMN_TEXT},	 {"NAME", "name", COLUMN_TEXT},
-		{"STATE", "state", COLUMN_TEXT}, {"VOLUMES", "volume_count", COLUMN_COUNT},
-		{"NODES", "nodes", COLUMN_LIST}, {"MISSING ON", "missing_on", COLUMN_LIST}};
+	static const struct column columns[] = {{"ID", "id", COLUMN_TEXT},
+						{"NAME", "name", COLUMN_TEXT},
+						{"STATE", "state", COLUMN_TEXT},
+						{"VOLUMES", "volume_count", COLUMN_COUNT},
+						{"NODES", "nodes_text", COLUMN_TEXT},
+						{"MISSING ON", "missing_text", COLUMN_TEXT}};
+	const struct js *keys = js_get(a->body, "keys");
+	struct text silent = {0};
+	for (size_t i = 0; i < js_length(keys); i++) {
+		cell_set(js_at(keys, i), "nodes_text", "nodes");
+		cell_set(js_at(keys, i), "missing_text", "missing_on");
+	}
+	names_join(&silent, js_get(a->body, "silent_nodes"));
+	if (silent.len_bytes)
+		show_warning(cli, "no answer from %s, whose keys and pools were not checked",
+			     text_get(&silent));
+	text_free(&silent);
 	if (*js_path_text(a->body, "error"))
 		show_warning(cli, "%s", js_path_text(a->body, "error"));
 	show_list(cli, a, "keys", columns, ARRAY_COUNT(columns));
@@ -43,12 +71,16 @@ int key_rotate(struct cli *cli)
 			       mem_printf("/v1/master-keys/rotate?wait=%llu", (unsigned long long)wait_s),
 			       NULL);
 		left_s -= wait_s;
-		if (!left_s || !js_path_u64(a.body, "pending_volume_count"))
+		if (!left_s || js_true(js_get(a.body, "is_complete")))
 			break;
 		answer_free(&a);
 	}
 	keys_table(cli, &a);
+	if (*js_path_text(a.body, "disagreement"))
+		fail(EXIT_FAILED, "keep all keys. Put the same key first on every node, and run this again",
+		     "%s", js_path_text(a.body, "disagreement"));
 	const struct js *keys = js_get(a.body, "keys");
+	struct text unused = {0};
 	for (size_t i = 0; i < js_length(keys); i++) {
 		const struct js *key = js_at(keys, i);
 		uint64_t count = js_path_u64(key, "volume_count");
@@ -58,7 +90,14 @@ int key_rotate(struct cli *cli)
 			     "these volumes; the rotation then continues by itself",
 			     "master key %s is still used by %s%s", js_path_text(key, "id"),
 			     js_path_text(key, "volumes.0"), count > 1 ? " and other volumes" : "");
+		if (strcmp(js_path_text(key, "state"), "previous") == 0)
+			text_printf(&unused, "%s%s", unused.len_bytes ? ", " : "", js_path_text(key, "id"));
 	}
-	show_remark(cli, "Every encrypted volume uses a current key. Previous keys can be removed.");
+	if (!js_true(js_get(a.body, "is_complete")))
+		fail(EXIT_FAILED, "keep all keys", "some volumes do not use a current master key yet");
+	show_remark(cli, "Every encrypted volume uses a current key. %s%s",
+		    unused.len_bytes ? "These keys can be removed: " : "There is no previous key to remove.",
+		    text_get(&unused));
+	text_free(&unused);
 	return answer_done(&a);
 }

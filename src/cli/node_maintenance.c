@@ -16,6 +16,7 @@ struct names {
 struct outlook {
 	struct names dependent; /* volumes that have no in-sync replica elsewhere */
 	struct names moving;	/* volumes that no other node serves yet */
+	struct names keyless;	/* volumes whose master key the other nodes lack, each with that cause */
 };
 
 static void name_add(struct names *names, const char *name)
@@ -31,6 +32,7 @@ static void outlook_free(struct outlook *o)
 {
 	text_free(&o->dependent.text);
 	text_free(&o->moving.text);
+	text_free(&o->keyless.text);
 }
 
 static bool is_in_maintenance(const struct js *nodes, const char *name)
@@ -63,10 +65,17 @@ static struct outlook outlook_get(struct cli *cli, const char *node)
 		}
 		const char *health = health_of(volume);
 		bool is_served = strcmp(health, "unavailable") != 0 && strcmp(health, "unknown") != 0;
-		if (is_here && !is_elsewhere)
-			name_add(&o.dependent, js_path_text(volume, "name"));
-		else if (is_primary || (is_here && !is_served))
-			name_add(&o.moving, js_path_text(volume, "name"));
+		const char *name = js_path_text(volume, "name"),
+			   *obstacle = js_path_text(volume, "status.move_obstacle");
+		if (is_here && !is_elsewhere) {
+			name_add(&o.dependent, name);
+		} else if (is_primary && *obstacle) {
+			char *entry = mem_printf("%s (%s)", name, obstacle);
+			name_add(&o.keyless, entry);
+			free(entry);
+		} else if (is_primary || (is_here && !is_served)) {
+			name_add(&o.moving, name);
+		}
 	}
 	answer_free(&n);
 	answer_free(&v);
@@ -102,6 +111,10 @@ int node_maintenance(struct cli *cli)
 		fail(EXIT_FAILED, hint,
 		     "node %s is in maintenance, but these volumes are unavailable while it is down: %s",
 		     node, text_get(&o.dependent.text));
+	if (waits && o.keyless.count)
+		fail(EXIT_FAILED, "give the other nodes that key; 'oxbow key list' shows which keys each has",
+		     "node %s is in maintenance, but stays the primary of %s", node,
+		     text_get(&o.keyless.text));
 	if (waits && o.moving.count)
 		fail(EXIT_FAILED,
 		     "a new primary needs an in-sync replica and must not be cordoned; see 'oxbow volume why "
@@ -111,6 +124,8 @@ int node_maintenance(struct cli *cli)
 	show_done(cli, &a, "node %s is in maintenance: %s", node,
 		  waits ? "it is no volume's primary, and can be rebooted"
 			: "its primaries are moving away, and its replicas stay");
+	if (o.keyless.count)
+		show_warning(cli, "it stays the primary of %s", text_get(&o.keyless.text));
 	if (o.dependent.count) {
 		show_warning(cli, "these volumes are unavailable while it is down: %s",
 			     text_get(&o.dependent.text));

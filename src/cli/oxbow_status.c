@@ -94,6 +94,11 @@ static void nodes_problems_print(const struct js *nodes)
 			printf("node %s is %s: %s\n", js_path_text(n, "name"), health_of(n),
 			       js_path_text(n, "health_message"));
 		delays_print(js_get(n, "delays"));
+		if (*js_path_text(n, "master_key_error"))
+			printf("node %s: %s\n"
+			       "  hint: repair that now; the keys that oxbowd read before last only until it "
+			       "restarts\n",
+			       js_path_text(n, "name"), terminal_line(js_path_text(n, "master_key_error")));
 		if (js_true(js_get(n, "lacks_address")))
 			printf("node %s has the address %s, which other nodes cannot reach\n"
 			       "  hint: start its oxbowd with --advertise IP, or with its own address in "

@@ -6,6 +6,7 @@
 #include "daemon/oxbowd.h"
 
 #include "base/base64.h"
+#include "base/log.h"
 #include "data/export/keyring.h"
 
 #include <errno.h>
@@ -15,6 +16,7 @@
 #include <spawn.h>
 #include <stdio.h>
 #include <sys/prctl.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -25,13 +27,16 @@
 #define COMMAND_POLL_MS 10
 #define REMOTE_POLL_NS	(30 * NS_PER_S)
 #define REMOTE_RETRY_NS (4 * NS_PER_S)
+#define CAUSE_SIZE	200
 #define READ_MAX_BYTES	(KEYRING_TEXT_MAX_BYTES + 1)
 
 struct source {
 	/* Fills `ring`, or `error`. Suspends. */
 	void (*read)(struct source *s, struct keyring *ring);
-	const char *place; /* a path or a command */
-	bool is_remote;	   /* asking it costs somebody else work */
+	const char *place;  /* a path or a command */
+	bool is_remote;	    /* asking it costs somebody else work */
+	bool is_credential; /* systemd guards it, whatever its mode */
+	bool was_exposed;
 	uint64_t due_ns;
 	struct keyring keys;
 	char error[NODE_WORDS_SIZE];
@@ -51,6 +56,7 @@ struct reading {
 	const char *place;
 	char bytes[READ_MAX_BYTES];
 	size_t len_bytes;
+	bool is_exposed; /* a file that every user may read or write */
 	char cause[100];
 };
 
@@ -59,6 +65,9 @@ static void file_run(void *arg)
 	struct reading *r = arg;
 	int fd = open(r->place, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
 	ssize_t n = fd < 0 ? -1 : 1;
+	struct stat st;
+	r->is_exposed =
+		fd >= 0 && fstat(fd, &st) == 0 && S_ISREG(st.st_mode) && (st.st_mode & (S_IROTH | S_IWOTH));
 	while (n > 0 && r->len_bytes < sizeof(r->bytes))
 		if ((n = read(fd, r->bytes + r->len_bytes, sizeof(r->bytes) - r->len_bytes)) > 0)
 			r->len_bytes += (size_t)n;
@@ -135,14 +144,32 @@ static void command_run(void *arg)
 	}
 }
 
+/* As keyring_parse. A cause that names its line is put in `room`. */
+static const char *keys_parse(struct keyring *ring, const char *name, const void *bytes, size_t len_bytes,
+			      char room[CAUSE_SIZE])
+{
+	uint32_t line;
+	const char *cause = keyring_parse_located(ring, name, bytes, len_bytes, &line);
+	if (!line)
+		return cause;
+	snprintf(room, CAUSE_SIZE, "line %u: %s", line, cause);
+	return room;
+}
+
 static void offloaded_read(struct source *s, void (*run)(void *), const char *shown, struct keyring *ring)
 {
 	struct reading *r = mem_zalloc(sizeof(*r));
-	char name[100];
+	char name[100], room[CAUSE_SIZE];
 	r->place = s->place;
 	rt_offload(run, r);
-	const char *cause =
-		*r->cause ? r->cause : keyring_parse(ring, MASTER_KEY_DEFAULT_NAME, r->bytes, r->len_bytes);
+	const char *cause = *r->cause
+				    ? r->cause
+				    : keys_parse(ring, MASTER_KEY_DEFAULT_NAME, r->bytes, r->len_bytes, room);
+	if (r->is_exposed && !s->was_exposed && !s->is_credential)
+		LOG_WARN("master_key.exposed",
+			 "other users can read or write a master key file; run 'chmod o-rw' on it",
+			 F_STR("path", s->place));
+	s->was_exposed = r->is_exposed;
 	if (cause)
 		snprintf(s->error, sizeof(s->error), "cannot read a master key from %s: %s",
 			 text_escape(name, sizeof(name), shown, ""), cause);
@@ -163,27 +190,28 @@ static void command_read(struct source *s, struct keyring *ring)
 
 /* ---- Kubernetes ---- */
 
-static const char *secret_field_parse(const char *base64, const char *name, struct keyring *ring)
+static const char *secret_field_parse(const char *base64, const char *name, struct keyring *ring,
+				      char room[CAUSE_SIZE])
 {
 	size_t length = strlen(base64), len_bytes;
 	uint8_t *bytes = mem_zalloc(BASE64_BYTES_MAX(length) + 1);
 	const char *cause = base64_decode(base64, length, bytes, &len_bytes)
 				    ? "it is not base64"
-				    : keyring_parse(ring, name, bytes, len_bytes);
+				    : keys_parse(ring, name, bytes, len_bytes, room);
 	explicit_bzero(bytes, BASE64_BYTES_MAX(length));
 	free(bytes);
 	return cause;
 }
 
-static const char *secret_parse(const struct js *secret, struct keyring *ring)
+static const char *secret_parse(const struct js *secret, struct keyring *ring, char room[CAUSE_SIZE])
 {
 	const char *name = kube_metadata(secret, "name"),
 		   *key = js_text(js_get(js_get(secret, "data"), "key"));
 	const char *previous = js_text(js_get(js_get(secret, "data"), "previous-key"));
 	if (pool_name_check(name))
 		return "its name is longer than 63 characters";
-	const char *cause = key ? secret_field_parse(key, name, ring) : "it has no entry \"key\"";
-	return !cause && previous && *previous ? secret_field_parse(previous, name, ring) : cause;
+	const char *cause = key ? secret_field_parse(key, name, ring, room) : "it has no entry \"key\"";
+	return !cause && previous && *previous ? secret_field_parse(previous, name, ring, room) : cause;
 }
 
 /* Each Secret counts as a source: one that is malformed keeps its keys, and does not hold the others back. */
@@ -204,8 +232,9 @@ static void secrets_read(struct source *s, struct keyring *ring)
 	const struct js *items = js_get(reply.body, "items");
 	for (size_t i = 0; i < js_length(items); i++) {
 		uint32_t count = ring->count;
+		char room[CAUSE_SIZE];
 		const char *name = kube_metadata(js_at(items, i), "name"),
-			   *cause = secret_parse(js_at(items, i), ring);
+			   *cause = secret_parse(js_at(items, i), ring, room);
 		if (!cause)
 			continue;
 		snprintf(s->error, sizeof(s->error), "cannot read a master key from Secret %.63s: %s", name,
@@ -253,7 +282,7 @@ void keys_platform(const struct daemon_options *options, struct rt *rt, struct n
 	for (size_t i = 0; i < options->master_key_file_count; i++)
 		all.sources[all.count++] = (struct source){file_read, options->master_key_files[i]};
 	if (credential && access(credential, F_OK) == 0)
-		all.sources[all.count++] = (struct source){file_read, credential};
+		all.sources[all.count++] = (struct source){file_read, credential, .is_credential = true};
 	else
 		free(credential);
 	if (options->master_key_command)

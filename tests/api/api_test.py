@@ -210,7 +210,7 @@ def walk_master_keys(check, directory):
     secret = {"name": "secret", "size_bytes": MIB, "encrypted": True}
     check.call("POST", "/v1/master-keys/rotate", status=409)
     check.call("POST", "/v1/volumes", secret, status=409)
-    pathlib.Path(directory, "master.key").write_text("5a" * 32, encoding="ascii")
+    pathlib.Path(directory, "master.key").write_text(bytes(range(32)).hex(), encoding="ascii")
     check.call("POST", "/v1/master-keys/rotate?wait=1")
     check.call("POST", "/v1/volumes", secret, status=201)
     check.call("GET", "/v1/master-keys")

@@ -17,7 +17,7 @@ def text(quick, table):
     size, rounds, runs = frontend_rows.Size(quick, ROUNDS), 1 if quick else ROUNDS, {row: [] for row in ROWS}
     with harness.bench_dir() as directory, contextlib.ExitStack() as stack:
         with open(f"{directory}/key", "w", encoding="ascii") as key:
-            key.write("5a" * 32)
+            key.write(bytes(range(32)).hex())
         options = ("--master-key-file", key.name)
         servers = [frontend_rows.Served(name, directory, None, size, options=options) for name in ("plain", "encrypted")]
         for server in servers:

@@ -194,6 +194,33 @@ def the_primary_is_a_node_that_has_the_key_and_replicas_need_none():
         expect(read(primary(nodes), "db") == CONTENT, "it differs")
 
 
+def a_primary_whose_key_no_other_node_has_is_named_everywhere():
+    with cluster() as (_, nodes):
+        first, _, third = nodes
+        third.keys_set(OTHER)
+        third.kill()  # it has its key on record once it is ready again
+        third.start()
+        wait_until(lambda: manager_test.all_are_alive(nodes), "the heartbeats")
+        cause = f"cannot move or fail over, because no other node has master key {key_id(OTHER).hex()}"
+        said = text_of(third, "volume", "create", "w", "--size", "1M", "--replicas", "3", "--encrypt")
+        expect(f"warning: volume w: its primary {cause}" in said, said)
+        cluster_test.wait_healthy(third, name="w")
+        expect(cause in text_of(first, "status"), "the status does not say it")
+        refused(first, cause, "node", "maintenance", "n2", "--wait")
+        said = first.oxbow("volume", "why", "w", check=False).stdout
+        status = first.api.volume("w")["status"]
+        expect(cause in said and "n2 is in maintenance" in status["note"] and status["command"] == "oxbow key list", f"{status}")
+
+        # Whatever else holds a primary on a node in maintenance, the note about it has no advice.
+        for name in ("n0", "n1"):
+            first.oxbow("node", "cordon", name)
+        for node in nodes[:2]:
+            node.keys_set(OLD, OTHER)
+        wait_until(lambda: "move_obstacle" not in first.api.volume("w")["status"], "the key on the others")
+        status = first.api.volume("w")["status"]
+        expect("n2 is in maintenance" in status["note"] and not status["advice"] and not status["command"], f"{status}")
+
+
 def is_refused_api(node):
     try:
         node.api.volume("db")
@@ -210,14 +237,19 @@ def a_rotation_waits_for_live_nodes_names_what_a_dead_one_holds_back_and_reaches
         wait_until(lambda: keys_of(first)[key_id(OLD)]["volume_count"] == 2, "both volumes in the list")
         third.kill()
         first.keys_set(NEW, OLD)
-        refused(first, "still used by", "key", "rotate", "--timeout", "1")
+        for node in (first, second):
+            said = refused(node, 'nodes disagree about the current master key "default"', "key", "rotate", "--timeout", "0")
+            expect(f"{key_id(NEW).hex()} on n0" in said and f"{key_id(OLD).hex()} on n1" in said, said)
+            expect([key["state"] for key in keys_of(node).values()] == ["conflicting"] * 2, f"{keys_of(node)}")
+        refused(first, "nodes disagree", "key", "rotate", "--timeout", "1")
         expect(keys_of(first)[key_id(NEW)]["volume_count"] == 0, "a live node could no longer take the volume over")
         second.keys_set(NEW, OLD)
         wait_until(lambda: keys_of(first)[key_id(NEW)]["volume_count"] == 1, "the rotation without the dead node")
         refused(first, "still used by solo", "key", "rotate", "--timeout", "0")
         keys_put(third.key_file, NEW, OLD)
         third.start()
-        first.oxbow("key", "rotate")
+        said = text_of(first, "key", "rotate")
+        expect(f"can be removed: {key_id(OLD).hex()}\n" in said and said.count(" n0,n1,n2 ") == 2, said)
         cluster_test.wait_healthy(first)
         write(first, "db", CONTENT)
 
@@ -227,6 +259,7 @@ def a_rotation_waits_for_live_nodes_names_what_a_dead_one_holds_back_and_reaches
         for node in nodes:
             node.start()
         wait_until(lambda: rebuild_test.copies_found(first, "db") == 3, "the replicas")
+        refused(first, "has orphaned replicas", "key", "rotate")
         first.oxbow("cluster", "rebuild-meta", "--yes")
         home = primary(nodes)
         expect(home.api.volume("db")["encrypted"] and read(home, "db") == CONTENT and read(third, "solo") == CONTENT, "the data differs")
@@ -323,6 +356,7 @@ def release_0_1_0_keeps_a_replica_and_never_serves_it():
 TESTS = [
     plaintext_and_keys_are_in_no_pool_stream_log_or_bundle,
     the_primary_is_a_node_that_has_the_key_and_replicas_need_none,
+    a_primary_whose_key_no_other_node_has_is_named_everywhere,
     a_rotation_waits_for_live_nodes_names_what_a_dead_one_holds_back_and_reaches_the_replicas,
     a_metastore_from_before_a_rotation_gets_the_key_from_the_replicas,
     a_metastore_that_knows_an_earlier_volume_of_that_id_does_not_decide_whether_it_is_encrypted,

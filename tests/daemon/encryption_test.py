@@ -193,6 +193,7 @@ def a_missing_or_wrong_key_is_named_and_nothing_is_served_until_the_right_one_is
         client = connect(node, "db")
         keys_put(node.key_file, OTHER)
         wait_health(node, "db", "degraded", "MasterKeyMissing")
+        expect(f"{key_id(OLD).hex()} is gone from this node, but 1 volume still uses it" in node.log_tail(100), node.log_tail())
         expect(client.pread(BLOCK, 0) == marked(b"x", BLOCK), "a client lost the volume")
         for is_readable in (True, False):
             if not is_readable:
@@ -223,16 +224,22 @@ def a_repeated_creation_keeps_its_key_and_mistakes_are_refused():
         node.restart()
         expect(read(node, "db") == marked(b"x", MIB), "the repeat changed the key")
         refused(node, "already", "volume", "create", "db", "--size", "1M", "--id", volume_id)
-        refused(node, 'no master key named "team"', "volume", "create", "b", "--size", "1M", "--master-key", "team")
+        said = refused(node, 'no master key named "team"', "volume", "create", "b", "--size", "1M", "--master-key", "team")
+        expect('only the key named "default"' in said and "encryption.enabled)" in said, said)
+        pathlib.Path(node.key_file).write_text(f"{OLD.hex()}\n{NEW.hex()[:-1]}\n", encoding="ascii")
+        refused(node, "master.key: line 2: ", "key", "rotate")
         done = subprocess.run([harness.OXBOWD, "--master-key-file", OLD.hex()], capture_output=True, text=True, timeout=30, check=False)
         expect(done.returncode == 2 and "not the key itself" in done.stderr and OLD.hex() not in done.stderr, done.stderr)
 
 
 def keys_come_from_a_raw_file_a_systemd_credential_or_a_command():
     with node_running() as node:
+        keys_put(node.key_file, NEW)  # OLD is printable, so it is no raw key
+        keys_reload(node)
         node.create("db")
         write(node, "db", marked(b"x", MIB))
-        pool, raw = node.arguments[:2], file_with(node, "oxbow-master-key", OLD)
+        pool, raw = node.arguments[:2], file_with(node, "oxbow-master-key", NEW)
+        os.chmod(raw, 0o644)
         command = f"echo {OTHER.hex()} >&2; base64 {raw}"
         for before, options in (([], ["--master-key-file", raw]), (["env", f"CREDENTIALS_DIRECTORY={node.directory}"], []),
                                 ([], ["--master-key-command", command])):
@@ -240,13 +247,29 @@ def keys_come_from_a_raw_file_a_systemd_credential_or_a_command():
             node.restart()
             wait_health(node, "db", "healthy")
             expect(read(node, "db") == marked(b"x", MIB), f"{before} {options}")
+            expect(node.log_tail(10000).count("master_key.exposed") == 1, "the file, and only it, must be warned of once")
         os.unlink(raw)
         refused(node, "--master-key-command: it exited with status 1", "key", "rotate")
+        said = text_of(node, "status")
+        expect("it exited with status 1" in said and "needs attention" in said, said)
         expect(read(node, "db") == marked(b"x", MIB), "a failing command took the key away")
         expect(OTHER.hex() not in node.log_tail(10000), "what the command said is in the log")
         text_of(node, "support", f"{node.directory}/bundle.tar.gz")
         bundle = gzip.decompress(pathlib.Path(node.directory, "bundle.tar.gz").read_bytes())
         expect(b"--master-key-command [removed]" in bundle and OTHER.hex().encode() not in bundle, "the command is in the support bundle")
+
+
+def a_slow_key_command_is_not_taken_for_a_lost_metastore():
+    with harness.scratch_dir() as directory:
+        os.mkfifo(gate := f"{directory}/gate")
+        node = Node(directory, "--master-key-command", f"cat {gate}")
+        node.process = node.spawn()
+        try:
+            wait_until(lambda: "still reading its master keys" in node.oxbow("key", "list", check=False).stderr, "the cause", 8, 0.05)
+            pathlib.Path(gate).write_text(OLD.hex(), encoding="ascii")
+            wait_until(lambda: key_id(OLD).hex() in node.oxbow("key", "list", check=False).stdout, "the key", every_s=0.05)
+        finally:
+            node.kill()
 
 
 @contextlib.contextmanager
@@ -289,7 +312,7 @@ def each_kubernetes_secret_is_a_named_key_that_rotates_by_itself():
         secrets["shop"] = {"key": b"oops"}
         refused(node, "Secret shop", "key", "rotate")
         expect(not is_refused(node, "shop"), "a malformed Secret took the key away")
-        secrets["shop"] = {"key": NEW, "previous-key": OLD}
+        secrets["shop"] = {"key": NEW, "previous-key": OLD.hex().encode()}
         node.oxbow("key", "rotate")
         expect(volumes_under(node) == {key_id(NEW): 1, key_id(OTHER): 1}, f"{keys_of(node)}")
         del secrets["shop"]["previous-key"], secrets["bank"]
@@ -372,6 +395,10 @@ def backups_need_an_encrypted_target_and_every_kind_of_restore_encrypts_again():
         write(node, "db", content[:MIB])
         node.oxbow("target", "add", "open", f"file://{node.directory}/open")
         refused(node, "target open is not", "backup", "create", "db", "one")
+        nightly = ("schedule", "create", "nightly", "--cron", "0 2 * * *", "--backup", "open")
+        refused(node, "target open is not", *nightly, "--volume", "db")
+        expect("target open has no passphrase" in text_of(node, *nightly, "--all-volumes"), "no warning")
+        node.oxbow("schedule", "delete", "nightly")
         node.oxbow("target", "remove", "open")
         node.oxbow("target", "add", "safe", f"file://{node.directory}/safe",
                    "--passphrase-file", file_with(node, "passphrase", "a passphrase"))
@@ -418,6 +445,7 @@ TESTS = [
     a_missing_or_wrong_key_is_named_and_nothing_is_served_until_the_right_one_is_back,
     a_repeated_creation_keeps_its_key_and_mistakes_are_refused,
     keys_come_from_a_raw_file_a_systemd_credential_or_a_command,
+    a_slow_key_command_is_not_taken_for_a_lost_metastore,
     each_kubernetes_secret_is_a_named_key_that_rotates_by_itself,
     a_rotation_under_load_survives_a_kill_half_way,
     a_rotation_is_not_called_complete_while_a_pool_is_missing,

@@ -134,7 +134,7 @@ def a_node_with_the_charts_rights_reads_master_keys_from_labelled_secrets_alone(
     expect(has_option(objects) and has_option(rendered("--set=encryption.enabled=true")) and not has_option(rendered()), "the option is wrong")
     api.namespace("keys")
     for name, labels in (("shop", {"oxbow.storage/master-key": "true"}), ("other", {})):
-        api.call("POST", "/api/v1/namespaces/keys/secrets", {"metadata": {"name": name, "labels": labels}, "stringData": {"key": "5a" * 32}})
+        api.call("POST", "/api/v1/namespaces/keys/secrets", {"metadata": {"name": name, "labels": labels}, "stringData": {"key": bytes(range(32)).hex()}})
     flags = api.flags("keys", api.account("keys", "node", objects["Role", "oxbow-node"]["rules"]))
     with harness.scratch_dir() as directory, harness.running_daemon(directory, "--init-pool", f"{directory}/pool,16M", "--master-key-secrets", *flags) as daemon:
         volume = daemon.oxbow("volume", "create", "db", "--size", "1M", "--master-key", objects["StorageClass", "oxbow"]["parameters"]["master_key_secret"])

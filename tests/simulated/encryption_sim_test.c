@@ -34,12 +34,13 @@ static struct story {
 static void keys_load(void *machine, bool is_urgent, struct keyring *out, char *words)
 {
 	size_t i = (size_t)((struct machine *)machine - w.machines);
-	uint8_t key[MASTER_KEY_BYTES];
+	uint8_t key[MASTER_KEY_BYTES] = {0xff};
 	(void)is_urgent;
 	words[0] = '\0';
-	for (int number = story.files[i].newest; number >= story.files[i].oldest; number--)
-		CHECK(!keyring_parse(out, MASTER_KEY_DEFAULT_NAME, memset(key, number, sizeof(key)),
-				     sizeof(key)));
+	for (int number = story.files[i].newest; number >= story.files[i].oldest; number--) {
+		key[1] = (uint8_t)number;
+		CHECK(!keyring_parse(out, MASTER_KEY_DEFAULT_NAME, key, sizeof(key)));
+	}
 }
 
 static bool reply_has(struct machine *m, const char *method, const char *target, const char *body,

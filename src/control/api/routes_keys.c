@@ -1,11 +1,13 @@
 /* routes_keys.c: see routes_keys.h. */
 #include "control/api/routes_keys.h"
 
+#include "base/text.h"
+#include "control/api/health/survey.h"
 #include "control/record/record.h"
 
 #define VOLUMES_NAMED_MAX 10u
 #define KEYS_SHOWN_MAX	  256u
-#define LOOK_NS		  (100 * NS_PER_MS)
+#define LOOK_NS		  (250 * NS_PER_MS)
 
 /* ---- volumes ---- */
 
@@ -59,111 +61,325 @@ void encryption_show(const struct node *n, const struct node_volume *v, struct j
 	js_set(volume, "encryption", o);
 }
 
-/* ---- master keys ---- */
+/* ---- what one node reports ---- */
+
+struct pool_check {
+	const struct node *node;
+	struct js *report;
+};
+
+/* The keys of volumes that cannot be seen are not counted, and not rotated. */
+static bool hidden_volumes_find(void *ctx, const struct node_pool_info *pool)
+{
+	struct pool_check *check = ctx;
+	struct node_condition orphans;
+	bool is_open = pool->state == NODE_POOL_OPEN;
+	const struct node_pool *p = pool_by_id(check->node, &pool->id);
+	if (is_open && !(p && pool_is_open(p) && orphans_condition(p, &orphans)))
+		return true;
+	js_set_text(check->report, is_open ? "pool_with_orphans" : "closed_pool", pool->name);
+	return false;
+}
+
+struct js *master_keys_report(const struct node *n)
+{
+	char id[MASTER_KEY_ID_TEXT_SIZE];
+	const struct keyring *ring = master_keys(n);
+	struct js *report = js_object(), *keys = js_array();
+	for (const struct master_key *k = ring->keys; k < ring->keys + ring->count; k++) {
+		struct js *key = js_object();
+		js_set_text(key, "id", master_key_id_format(k->id, id));
+		js_set_text(key, "name", k->name);
+		js_set_bool(key, "is_current", keyring_current(ring, k->name) == k);
+		js_push(keys, key);
+	}
+	js_set(report, "keys", keys);
+	js_set_text(report, "error", master_keys_error(n));
+	js_set_bool(report, "is_loading", master_keys_are_loading(n));
+	node_pool_walk(n, hidden_volumes_find, &(struct pool_check){n, report});
+	return report;
+}
+
+/* ---- the keys of the cluster ---- */
+
+/* In the order of the list. Where nodes differ, the earliest counts. */
+enum key_state { KEY_CONFLICTING, KEY_CURRENT, KEY_PREVIOUS, KEY_MISSING };
 
 struct key_use {
 	uint64_t id, volume_count;
+	const char *name; /* NULL: no node that answered has it */
+	enum key_state state;
 	struct js *volumes;
 };
 
-struct key_uses {
+struct key_holder {
+	const struct fact_node *node;
+	const struct js *report; /* NULL: it did not answer, or runs 0.1.0 */
+	bool has_answered;
+};
+
+/* Good until the next suspension. */
+struct cluster_keys {
 	const struct node *node;
-	size_t count;
+	struct survey survey;
+	struct js *own_report;
+	struct key_holder *holders; /* every node, by name */
+	size_t holder_count, count;
 	uint64_t pending_count;
 	struct key_use keys[KEYS_SHOWN_MAX];
 };
 
-static struct key_use *use_of(struct key_uses *uses, uint64_t id)
+static struct key_use *use_of(struct cluster_keys *all, uint64_t id)
 {
-	for (size_t i = 0; i < uses->count; i++)
-		if (uses->keys[i].id == id)
-			return &uses->keys[i];
-	if (uses->count == KEYS_SHOWN_MAX)
+	for (size_t i = 0; i < all->count; i++)
+		if (all->keys[i].id == id)
+			return &all->keys[i];
+	if (!id || all->count == KEYS_SHOWN_MAX)
 		return NULL;
-	uses->keys[uses->count] = (struct key_use){.id = id, .volumes = js_array()};
-	return &uses->keys[uses->count++];
+	all->keys[all->count] = (struct key_use){.id = id, .state = KEY_MISSING, .volumes = js_array()};
+	return &all->keys[all->count++];
 }
 
 static void use_count(void *ctx, uint64_t master_id, const char *volume)
 {
-	struct key_uses *uses = ctx;
-	struct key_use *use = use_of(uses, master_id);
-	uses->pending_count += !master_keys_describe(uses->node, master_id).is_current;
+	struct cluster_keys *all = ctx;
+	struct key_use *use = use_of(all, master_id);
+	all->pending_count += !use || use->state != KEY_CURRENT;
 	if (use && use->volume_count++ < VOLUMES_NAMED_MAX)
 		js_push_text(use->volumes, volume);
 }
 
-static struct js *key_show(const struct node *n, const struct key_use *use)
+static uint64_t reported_id(const struct js *key)
 {
-	struct master_key_info master = master_keys_describe(n, use->id);
-	struct js *o = js_object(), *having = js_array(), *lacking = js_array();
-	const struct fact_node *node;
-	list_for_each (node, &node_facts(n)->nodes, link) {
-		bool has_it = uuid_equal(&node->id, node_id(n)) ? master.name != NULL
-								: fact_node_has_key(node, use->id);
-		js_push_text(has_it ? having : lacking, node->name);
+	return master_key_id_parse(member_text(key, "id"));
+}
+
+/* 0: the node reported no key of that name. */
+static uint64_t current_id(const struct key_holder *h, const char *name)
+{
+	const struct js *keys = js_get(h->report, "keys");
+	for (size_t i = 0; i < js_length(keys); i++)
+		if (member_is(js_at(keys, i), "name", name) && js_true(js_get(js_at(keys, i), "is_current")))
+			return reported_id(js_at(keys, i));
+	return 0;
+}
+
+static bool holder_has(const struct key_holder *h, uint64_t id)
+{
+	const struct js *keys = js_get(h->report, "keys");
+	for (size_t i = 0; i < js_length(keys); i++)
+		if (reported_id(js_at(keys, i)) == id)
+			return true;
+	return !h->report && fact_node_has_key(h->node, id);
+}
+
+static void reported_key_add(struct cluster_keys *all, const struct js *key)
+{
+	const char *name = member_text(key, "name");
+	struct key_use *use = use_of(all, reported_id(key));
+	if (!use)
+		return;
+	enum key_state state = js_true(js_get(key, "is_current")) ? KEY_CURRENT : KEY_PREVIOUS;
+	for (size_t i = 0; i < all->holder_count && state == KEY_CURRENT; i++) {
+		uint64_t theirs = current_id(&all->holders[i], name);
+		if (theirs && theirs != use->id)
+			state = KEY_CONFLICTING;
 	}
-	js_set_text(o, "id", master.id);
-	js_set_text(o, "name", master.name);
-	js_set_text(o, "state", !master.name ? "missing" : master.is_current ? "current" : "previous");
+	if (state < use->state) {
+		use->state = state;
+		use->name = name;
+	}
+}
+
+static int by_node_name(const void *a, const void *b)
+{
+	const struct key_holder *x = a, *y = b;
+	return strcmp(x->node->name, y->node->name);
+}
+
+static int by_name_and_state(const void *a, const void *b)
+{
+	const struct key_use *x = a, *y = b;
+	int order = x->name && y->name ? strcmp(x->name, y->name) : 0;
+	if (!order)
+		order = (int)x->state - (int)y->state;
+	return order ? order : (x->id > y->id) - (x->id < y->id);
+}
+
+static void cluster_keys_free(struct cluster_keys *all)
+{
+	for (size_t i = 0; i < all->count; i++)
+		js_free(all->keys[i].volumes);
+	survey_free(&all->survey);
+	js_free(all->own_report);
+	free(all->holders);
+	free(all);
+}
+
+/* Asks every node, so that the result does not depend on which one is asked. NULL: the metastore has not been read. Suspends. */
+static struct cluster_keys *cluster_keys_gather(struct api *api)
+{
+	const struct node *n = api->node;
+	const struct fact_node *node;
+	struct cluster_keys *all = mem_zalloc(sizeof(*all));
+	all->node = n;
+	all->survey = survey_new(api);
+	survey_limit(&all->survey, SURVEY_PROMPT_NS);
+	survey_include_all(&all->survey);
+	survey_ask(&all->survey, REPORT_NO_VOLUMES);
+	if (!node_facts(n)) {
+		cluster_keys_free(all);
+		return NULL;
+	}
+	all->own_report = master_keys_report(n);
+	size_t most = 1;
+	list_for_each (node, &node_facts(n)->nodes, link)
+		most++;
+	all->holders = mem_alloc(most * sizeof(*all->holders));
+	list_for_each (node, &node_facts(n)->nodes, link) {
+		bool is_this = uuid_equal(&node->id, node_id(n));
+		const struct js *report =
+			is_this ? all->own_report
+				: js_get(elsewhere_answer(all->survey.nodes, &node->id), "master_keys");
+		if (js_true(js_get(report, "is_loading")))
+			report = NULL;
+		all->holders[all->holder_count++] =
+			(struct key_holder){node, report, report || !node->enforces_leases};
+	}
+	qsort(all->holders, all->holder_count, sizeof(*all->holders), by_node_name);
+	for (const struct key_holder *h = all->holders; h < all->holders + all->holder_count; h++) {
+		const struct js *keys = js_get(h->report, "keys");
+		for (size_t i = 0; i < js_length(keys); i++)
+			reported_key_add(all, js_at(keys, i));
+		for (uint32_t i = 0; !h->report && i < KEYRING_KEYS_MAX; i++)
+			use_of(all, h->node->master_key_ids[i]);
+	}
+	master_keys_use_walk(n, use_count, all);
+	qsort(all->keys, all->count, sizeof(*all->keys), by_name_and_state);
+	return all;
+}
+
+static struct js *key_show(const struct cluster_keys *all, const struct key_use *use)
+{
+	static const char *const states[] = {"conflicting", "current", "previous", "missing"};
+	char id[MASTER_KEY_ID_TEXT_SIZE];
+	struct js *o = js_object(), *having = js_array(), *lacking = js_array();
+	for (const struct key_holder *h = all->holders; h < all->holders + all->holder_count; h++)
+		js_push_text(holder_has(h, use->id) ? having : lacking, h->node->name);
+	js_set_text(o, "id", master_key_id_format(use->id, id));
+	js_set_text(o, "name", use->name);
+	js_set_text(o, "state", states[use->state]);
 	js_set_u64(o, "volume_count", use->volume_count);
-	js_set(o, "volumes", use->volumes);
+	js_set_also(o, "volumes", use->volumes);
 	js_set(o, "nodes", having);
 	js_set(o, "missing_on", lacking);
 	return o;
 }
 
+/* Adds nothing if every running node has answered, and they agree. */
+static void disagreement_describe(const struct cluster_keys *all, struct text *out)
+{
+	char id[MASTER_KEY_ID_TEXT_SIZE];
+	const struct key_holder *end = all->holders + all->holder_count;
+	const char *name = NULL;
+	for (const struct key_use *use = all->keys; use < all->keys + all->count; use++) {
+		if (use->state != KEY_CONFLICTING || (name && strcmp(name, use->name) != 0))
+			continue;
+		if (!name)
+			text_printf(out, "nodes disagree about the current master key \"%s\"", use->name);
+		text_printf(out, "%s %s on", name ? ";" : ":", master_key_id_format(use->id, id));
+		name = use->name;
+		size_t named = 0;
+		for (const struct key_holder *h = all->holders; h < end; h++)
+			if (current_id(h, name) == use->id)
+				text_printf(out, "%s %s", named++ ? "," : "", h->node->name);
+	}
+	for (const struct key_holder *h = all->holders; h < end && !out->len_bytes; h++)
+		if (!h->has_answered && node_is_alive(all->node, &h->node->id))
+			text_printf(out, "node %s is running, but has not said which master keys it has",
+				    h->node->name);
+}
+
+static struct js *cluster_keys_show(const struct cluster_keys *all)
+{
+	struct js *o = js_object(), *keys = js_array(), *silent = js_array();
+	struct text disagreement = {0};
+	const char *error = master_keys_error(all->node);
+	for (size_t i = 0; i < all->count; i++)
+		js_push(keys, key_show(all, &all->keys[i]));
+	for (size_t i = 0; i < all->holder_count; i++)
+		if (!all->holders[i].has_answered)
+			js_push_text(silent, all->holders[i].node->name);
+	disagreement_describe(all, &disagreement);
+	js_set(o, "keys", keys);
+	js_set_u64(o, "pending_volume_count", all->pending_count);
+	js_set_text(o, "disagreement", disagreement.len_bytes ? text_get(&disagreement) : NULL);
+	js_set_bool(o, "is_complete", !all->pending_count && !disagreement.len_bytes);
+	js_set(o, "silent_nodes", silent);
+	js_set_text(o, "error", *error ? error : NULL);
+	text_free(&disagreement);
+	return o;
+}
+
 int master_keys_get(struct call *c)
 {
-	const struct node *n = c->api->node;
-	const struct fact_node *node;
-	if (!node_facts(n))
+	if (master_keys_are_loading(c->api->node)) {
+		why_set(&c->why, OXE_NOTREADY,
+			"oxbowd has just started, and is still reading its master keys");
+		why_hint(&c->why, "try again in a few seconds");
+		return OXE_NOTREADY;
+	}
+	struct cluster_keys *all = cluster_keys_gather(c->api);
+	if (!all)
 		return node_meta_away(c->api->node, &c->why);
-	struct key_uses *uses = mem_zalloc(sizeof(*uses));
-	struct js *keys = js_array();
-	const struct keyring *ring = master_keys(n);
-	uses->node = n;
-	for (uint32_t i = 0; i < ring->count; i++)
-		use_of(uses, ring->keys[i].id);
-	master_keys_use_walk(n, use_count, uses);
-	list_for_each (node, &node_facts(n)->nodes, link)
-		for (uint32_t i = 0; i < KEYRING_KEYS_MAX && node->master_key_ids[i]; i++)
-			if (!uuid_equal(&node->id, node_id(n)))
-				use_of(uses, node->master_key_ids[i]);
-	for (size_t i = 0; i < uses->count; i++)
-		js_push(keys, key_show(n, &uses->keys[i]));
-	result_list(c, "keys", keys);
-	js_set_u64(c->result, "pending_volume_count", uses->pending_count);
-	js_set_text(c->result, "error", *master_keys_error(n) ? master_keys_error(n) : NULL);
-	free(uses);
+	c->result = cluster_keys_show(all);
+	cluster_keys_free(all);
 	return 0;
 }
 
-static bool closed_pool_find(void *why, const struct node_pool_info *pool)
+/* ---- rotation ---- */
+
+static int report_check(const char *node, const struct js *report, struct node_why *why)
 {
-	if (pool->state == NODE_POOL_OPEN)
-		return true;
-	why_set(why, OXE_BUSY, "pool \"%s\" is not open, and its volumes may still need a previous key",
-		pool->name);
-	why_hint(why, "keep all keys until it opens; see 'oxbow pool show %s'", pool->name);
-	return false;
+	const char *closed = member_text(report, "closed_pool"),
+		   *orphaned = member_text(report, "pool_with_orphans");
+	if (*member_text(report, "error"))
+		return why_set(why, OXE_NOKEY, "node %s: %s", node, member_text(report, "error"));
+	if (*closed) {
+		why_set(why, OXE_BUSY,
+			"pool \"%s\" of node %s is not open, and its volumes may still need a previous key",
+			closed, node);
+		why_hint(why, "keep all keys until it opens; see 'oxbow pool show %s' on that node", closed);
+		return OXE_BUSY;
+	}
+	if (*orphaned) {
+		why_set(why, OXE_BUSY,
+			"pool \"%s\" of node %s has orphaned replicas, which may still need a previous key",
+			orphaned, node);
+		why_hint(why, "keep all keys until they are recovered; see 'oxbow cluster rebuild-meta'");
+		return OXE_BUSY;
+	}
+	return 0;
 }
 
 int master_keys_rotate_post(struct call *c)
 {
 	struct node *n = c->api->node;
-	uint64_t deadline_ns = arg_deadline_ns(c), pending = 0;
+	uint64_t deadline_ns = arg_deadline_ns(c);
 	master_keys_reload(n);
-	if (*master_keys_error(n))
-		return why_set(&c->why, OXE_NOKEY, "%s", master_keys_error(n));
 	/* An old key may be destroyed on the strength of this answer, so it must neither miss volumes nor come from stale records. */
-	node_pool_walk(n, closed_pool_find, &c->why);
-	if (*c->why.message)
-		return OXE_BUSY;
 	node_facts_catch_up(n);
 	for (;;) {
-		int err = node_meta_is_usable(n) ? master_keys_get(c) : node_meta_away(n, &c->why);
-		if (err || !js_u64(js_get(c->result, "pending_volume_count"), &pending) || !pending ||
+		struct cluster_keys *all = node_meta_is_usable(n) ? cluster_keys_gather(c->api) : NULL;
+		if (!all)
+			return node_meta_away(n, &c->why);
+		char name[NODE_NAME_SIZE];
+		int err = report_check(node_call(n, node_id(n), name), all->own_report, &c->why);
+		for (size_t i = 0; i < all->holder_count && !err; i++)
+			err = report_check(all->holders[i].node->name, all->holders[i].report, &c->why);
+		c->result = err ? NULL : cluster_keys_show(all);
+		cluster_keys_free(all);
+		if (err || js_true(js_get(c->result, "is_complete")) ||
 		    rt_now_ns(node_rt(n)) >= deadline_ns || node_is_stopping(n))
 			return err;
 		js_free(c->result);

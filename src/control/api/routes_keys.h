@@ -13,6 +13,8 @@
 
 int master_keys_get(struct call *c);
 int master_keys_rotate_post(struct call *c);
+/* For this node's health report: the ids and names of its keys, and what forbids removing any. Does not suspend. */
+struct js *master_keys_report(const struct node *n);
 
 /* Gives a new volume its data key if the call's ENCRYPTION_FIELDS ask for one. A call that says nothing gets the master key named `inherited`,
  * unless that is "". May suspend. */

@@ -269,6 +269,11 @@ static void result_schedule(struct call *c, const struct schedule *s, bool has_r
 		warning_add(warnings,
 			    mem_printf("schedule %s keeps every %s: set a limit such as --keep-daily 7",
 				       s->name, schedule_action_name(s->action)));
+	struct scheduled_volume refused;
+	if (schedule_finds_refused_volume(c->api->node, s, false, &refused))
+		warning_add(warnings, mem_printf("backups of encrypted volumes such as %s fail, because "
+						 "target %s has no passphrase",
+						 refused.name, s->target));
 	if (schedule_zone_is_outdated(c->api->schedules, s))
 		warning_add(warnings,
 			    mem_printf("this node has other rules for %s than schedule %s; to use them, run "

@@ -100,6 +100,23 @@ int volume_placement_check(struct call *c, const struct volume_spec *spec)
 	return err;
 }
 
+static void warning_add(struct call *c, const char *text)
+{
+	if (!js_get(c->result, "warnings"))
+		js_set(c->result, "warnings", js_array());
+	js_push_text(js_get(c->result, "warnings"), text);
+}
+
+static void move_obstacle_warn(struct call *c, const struct node_volume *v)
+{
+	char obstacle[MOVE_OBSTACLE_SIZE];
+	if (!master_keys_move_obstacle(c->api->node, &v->info.id, obstacle))
+		return;
+	char *text = mem_printf("volume %s: %s", v->info.name, obstacle);
+	warning_add(c, text);
+	free(text);
+}
+
 int volumes_create(struct call *c)
 {
 	struct volume_spec spec = volume_spec_of(c);
@@ -119,6 +136,7 @@ int volumes_create(struct call *c)
 		return err;
 	result_created(c, created, show_volume(c->api, &v));
 	namesakes_warn(c, arg_bool(c, "all"));
+	move_obstacle_warn(c, &v);
 	return 0;
 }
 
@@ -134,11 +152,9 @@ int snapshot_clone(struct call *c)
 	result_created(c, created, show_volume(c->api, &v));
 	namesakes_warn(c, false);
 	char warning[400];
-	if (manager_overcommit_warning(c->api->manager, &v.info.id, warning, sizeof(warning))) {
-		if (!js_get(c->result, "warnings"))
-			js_set(c->result, "warnings", js_array());
-		js_push_text(js_get(c->result, "warnings"), warning);
-	}
+	if (manager_overcommit_warning(c->api->manager, &v.info.id, warning, sizeof(warning)))
+		warning_add(c, warning);
+	move_obstacle_warn(c, &v);
 	return 0;
 }
 

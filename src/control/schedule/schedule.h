@@ -82,11 +82,14 @@ struct scheduled_volume {
 	struct uuid node_id;		  /* that serves it */
 	char name[2 * POOL_NAME_MAX + 2]; /* POOL/NAME of a local one */
 	int64_t created_ms;
-	bool is_replicated;
+	bool is_replicated, is_encrypted;
 	bool is_served; /* false: its pool is not open */
 };
 /* The cluster's volumes, or with `only_here` those that this node serves; to be free()d. */
 struct scheduled_volume *scheduled_volumes(struct node *n, bool only_here, size_t *count);
+/* Finds an encrypted volume that the schedule would back up to a target without a passphrase. `only_listed`: of those that it names. */
+bool schedule_finds_refused_volume(struct node *n, const struct schedule *s, bool only_listed,
+				   struct scheduled_volume *out);
 /* Since when the schedule covers the volume; -1: it does not. */
 int64_t schedule_selected_ms(const struct node *n, const struct schedule *s,
 			     const struct scheduled_volume *v);

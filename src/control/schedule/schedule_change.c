@@ -226,6 +226,26 @@ static const struct schedule_volume *listed(const struct schedule *s, const stru
 	return NULL;
 }
 
+bool schedule_finds_refused_volume(struct node *n, const struct schedule *s, bool only_listed,
+				   struct scheduled_volume *out)
+{
+	const struct document *target = s->action == SCHEDULE_BACKUP
+						? document_find(node_facts(n), DOCUMENT_TARGET, s->target)
+						: NULL;
+	if (!target || js_true(js_get(target->value, "is_encrypted")))
+		return false;
+	size_t count;
+	bool is_found = false;
+	struct scheduled_volume *all = scheduled_volumes(n, false, &count);
+	for (size_t i = 0; i < count && !is_found; i++) {
+		*out = all[i];
+		is_found = out->is_encrypted &&
+			   (only_listed ? listed(s, &out->id) != NULL : schedule_selected_ms(n, s, out) >= 0);
+	}
+	free(all);
+	return is_found;
+}
+
 static int selection_apply(struct node *n, const struct schedule_spec *spec, const struct schedule *was,
 			   struct schedule *s, struct node_why *why)
 {
@@ -310,6 +330,13 @@ static int change_store(struct schedules *ss, const struct schedule *was, enum s
 		err = selection_apply(n, spec, was, s, why);
 	if (err)
 		return err;
+	struct scheduled_volume refused;
+	if ((spec->volumes || spec->target) && schedule_finds_refused_volume(n, s, true, &refused)) {
+		why_set(why, OXE_INVAL, "volume \"%s\" is encrypted, and target %s is not", refused.name,
+			s->target);
+		why_hint(why, "use a target that was added with --passphrase-file");
+		return OXE_INVAL;
+	}
 	s->since_s =
 		has_same_times(s, was) && s->is_paused == was->is_paused ? was->since_s : schedule_now_s(n);
 	if (was->revision && is_same_record(s, was))

@@ -23,6 +23,7 @@ static bool replicated_describe(const struct fact_volume *f, struct scheduled_vo
 					 .node_id = f->home_id,
 					 .created_ms = (int64_t)(f->created_wall_ns / NS_PER_MS),
 					 .is_replicated = true,
+					 .is_encrypted = volume_key_is_set(&f->key),
 					 .is_served = true};
 	snprintf(out->name, sizeof(out->name), "%s", f->name);
 	return f->state != FACT_DELETING && !f->is_incomplete && !is_hidden(f->name);
@@ -44,6 +45,7 @@ bool scheduled_volume_here(struct node *n, const struct uuid *id, struct schedul
 	*out = (struct scheduled_volume){.id = *id,
 					 .node_id = *node_id(n),
 					 .created_ms = (int64_t)(v.local.volume.created_wall_ns / NS_PER_MS),
+					 .is_encrypted = volume_key_is_set(&v.local.volume.key),
 					 .is_served = true};
 	snprintf(out->name, sizeof(out->name), "%s", v.full_name);
 	return !is_hidden(v.name) && !engines_incomplete_get(node_engines(n), id, &marker);
@@ -60,6 +62,7 @@ static bool listed_describe(struct node *n, const struct fact_local *local, stru
 	*out = (struct scheduled_volume){.id = local->volume_id,
 					 .node_id = pool->node_id,
 					 .created_ms = (int64_t)(local->created_wall_ns / NS_PER_MS),
+					 .is_encrypted = local->master_key_id != 0,
 					 .is_served = pool->is_open};
 	snprintf(out->name, sizeof(out->name), "%s/%s", pool->name, local->name);
 	return true;

@@ -38,6 +38,11 @@ const char *master_keys_error(const struct node *n)
 	return n->keys->error;
 }
 
+bool master_keys_are_loading(const struct node *n)
+{
+	return n->options.platform.master_keys_load && !n->keys->was_loaded;
+}
+
 /* ---- rotation ---- */
 
 struct outdated {
@@ -106,6 +111,36 @@ static void rotate(struct node *n)
 
 /* ---- loading ---- */
 
+struct key_users {
+	uint64_t master_id, count;
+};
+
+static void user_count(void *ctx, uint64_t master_id, const char *volume)
+{
+	struct key_users *users = ctx;
+	(void)volume;
+	users->count += master_id == users->master_id;
+}
+
+static void removal_log(const struct node *n, const struct master_key *key)
+{
+	char id[MASTER_KEY_ID_TEXT_SIZE], message[200];
+	struct key_users users = {.master_id = key->id};
+	master_keys_use_walk(n, user_count, &users);
+	master_key_id_format(key->id, id);
+	if (!users.count) {
+		LOG_INFO("master_key.removed", "a master key was removed", F_STR("name", key->name),
+			 F_STR("master_key_id", id));
+		return;
+	}
+	snprintf(message, sizeof(message),
+		 "master key %s is gone from this node, but %llu %s it; put it back", id,
+		 (unsigned long long)users.count,
+		 users.count == 1 ? "volume still uses" : "volumes still use");
+	LOG_ERROR("master_key.lost", message, F_STR("name", key->name), F_STR("master_key_id", id),
+		  F_U64("volume_count", users.count));
+}
+
 static void keys_take(struct node *n, const struct keyring *ring)
 {
 	char id[MASTER_KEY_ID_TEXT_SIZE];
@@ -117,8 +152,7 @@ static void keys_take(struct node *n, const struct keyring *ring)
 	const struct keyring *old = master_keys(n);
 	for (const struct master_key *k = old->keys; k < old->keys + old->count; k++)
 		if (!keyring_find(ring, k->id))
-			LOG_INFO("master_key.removed", "a master key was removed", F_STR("name", k->name),
-				 F_STR("master_key_id", master_key_id_format(k->id, id)));
+			removal_log(n, k);
 	engines_keyring_set(n->options.engines, ring);
 	list_for_each (v, &n->mirrors->list, link) {
 		if (v->mirror)
@@ -222,9 +256,10 @@ int master_keys_data_key_create(struct node *n, const char *name, struct volume_
 	if (is_default)
 		why_hint(why, "start oxbowd with --master-key-file FILE; 'oxbow key list' shows the keys");
 	else
-		why_hint(why, "it needs a Secret of that name in Oxbow's namespace, with the label "
-			      "oxbow.storage/master-key, and oxbowd --master-key-secrets (Helm: "
-			      "encryption.enabled)");
+		why_hint(why, "key files and commands supply only the key named \"default\". Another name "
+			      "needs a Secret in Oxbow's "
+			      "namespace with the label oxbow.storage/master-key, and oxbowd "
+			      "--master-key-secrets (Helm: encryption.enabled)");
 	return OXE_NOKEY;
 }
 
@@ -239,6 +274,38 @@ bool node_volume_lacks_key(const struct node *n, const struct node_volume *v)
 	const struct fact_pool *pool = v->is_mirrored ? NULL : facts_pool(facts, &v->pool_id);
 	return fact_node_lacks_key(facts_node(facts, pool ? &pool->node_id : &v->mirror.home_id),
 				   &v->info.key);
+}
+
+bool master_keys_move_obstacle(const struct node *n, const struct uuid *volume_id,
+			       char text[MOVE_OBSTACLE_SIZE])
+{
+	char id[MASTER_KEY_ID_TEXT_SIZE];
+	const struct facts *facts = node_facts(n);
+	const struct fact_volume *f = facts ? facts_volume(facts, volume_id) : NULL;
+	const struct fact_node *node;
+	bool has_other_replica = false, has_other_holder = false;
+	text[0] = '\0';
+	if (!f || !volume_key_is_set(&f->key) || fact_node_lacks_key(facts_node(facts, &f->home_id), &f->key))
+		return false;
+	for (uint32_t i = 0; i < f->placed_count; i++) {
+		const struct fact_pool *pool = facts_pool(facts, &f->placed[i]);
+		if (!pool || uuid_equal(&pool->node_id, &f->home_id))
+			continue;
+		if (!fact_node_lacks_key(facts_node(facts, &pool->node_id), &f->key))
+			return false;
+		has_other_replica = true;
+	}
+	if (!has_other_replica)
+		return false;
+	/* After a failure, though not for maintenance, a node without a replica takes over too (mirrored_key.c). */
+	list_for_each (node, &facts->nodes, link)
+		has_other_holder |=
+			!uuid_equal(&node->id, &f->home_id) && fact_node_has_key(node, f->key.master_id);
+	snprintf(text, MOVE_OBSTACLE_SIZE, "its primary cannot %s has master key %s",
+		 has_other_holder ? "move to a replica, because no other node with a replica"
+				  : "move or fail over, because no other node",
+		 master_key_id_format(f->key.master_id, id));
+	return true;
 }
 
 struct use_walk {

@@ -29,12 +29,18 @@ struct master_key_info {
 struct master_key_info master_keys_describe(const struct node *n, uint64_t id);
 /* Why a source could not be read the last time; "" if all could. */
 const char *master_keys_error(const struct node *n);
+/* The first reading of the sources has not ended. */
+bool master_keys_are_loading(const struct node *n);
 
 /* A data key for a new volume, under the current master key of that name ("": the default one). OXE_NOKEY. May reload. */
 OX_CHECKED int master_keys_data_key_create(struct node *n, const char *name, struct volume_key *out,
 					   struct node_why *why);
 /* The volume is encrypted, and its node or primary lacks the master key. Does not suspend. */
 bool node_volume_lacks_key(const struct node *n, const struct node_volume *v);
+/* Whether the primary of a replicated volume has its master key, and the other nodes with replicas all lack it. `text` says so, or is "". */
+#define MOVE_OBSTACLE_SIZE 128
+bool master_keys_move_obstacle(const struct node *n, const struct uuid *volume_id,
+			       char text[MOVE_OBSTACLE_SIZE]);
 /* The master key of each encrypted volume of the cluster. Does not suspend, nor may `fn`. */
 void master_keys_use_walk(const struct node *n, void (*fn)(void *ctx, uint64_t master_id, const char *volume),
 			  void *ctx);

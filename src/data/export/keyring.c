@@ -18,8 +18,8 @@
 
 static const char too_many[] = "a node can have at most 32 master keys";
 static const char not_a_key[] =
-	"a master key is 32 raw bytes, 64 hex digits or 44 characters of base64; 'openssl rand -hex 32' "
-	"makes one";
+	"a master key is 32 random bytes (not a passphrase): raw, or as 64 hex digits or 44 characters of "
+	"base64; 'openssl rand -hex 32' makes one";
 static_assert(KEYRING_KEYS_MAX == 32, "as the message says");
 static_assert(sizeof(((struct volume_key *)0)->wrapped) == DATA_KEY_BYTES + 8, "RFC 3394 adds 8 bytes");
 
@@ -31,6 +31,8 @@ static const char *key_add(struct keyring *ring, const char *name, const uint8_t
 	be64 id;
 	if (ring->count == KEYRING_KEYS_MAX)
 		return too_many;
+	if (memcmp(bytes, bytes + 1, MASTER_KEY_BYTES - 1) == 0)
+		return "a key of one repeated byte is no secret; 'openssl rand -hex 32' makes a random one";
 	if (!HMAC(EVP_sha256(), bytes, MASTER_KEY_BYTES, (const uint8_t *)ID_LABEL, strlen(ID_LABEL), mac,
 		  NULL))
 		mem_exhausted("a key's id");
@@ -67,13 +69,16 @@ static char *line_value(char *line)
 }
 
 /* A key in hex may go on over several lines, as xxd and od print it, but it ends with a line. */
-static const char *lines_parse(struct keyring *ring, const char *name, char *text)
+static const char *lines_parse(struct keyring *ring, const char *name, char *text, uint32_t *key_line)
 {
 	uint8_t key[BASE64_BYTES_MAX(BASE64_LENGTH)] = {0};
 	size_t digits = 0, len_bytes;
 	const char *cause = NULL;
-	for (char *rest = text; rest && !cause;) {
+	char *rest = text;
+	for (uint32_t number = 1; rest && !cause; number++) {
 		char *line = rest;
+		if (!digits)
+			*key_line = number;
 		if ((rest = strchr(line, '\n')) != NULL)
 			*rest++ = '\0';
 		line = line_value(line);
@@ -102,21 +107,34 @@ static const char *lines_parse(struct keyring *ring, const char *name, char *tex
 	return cause ? cause : digits ? not_a_key : NULL;
 }
 
-/* With or without a line end. 32 hex digits are a key of half the size, and a mistake. */
-static bool is_raw(const char *bytes, size_t len_bytes)
+/* Printable UTF-8 and line ends, which fewer than one in 10^10 random keys are. */
+static bool looks_typed(const uint8_t bytes[MASTER_KEY_BYTES])
 {
-	size_t digits = 0;
+	unsigned owed = 0; /* continuation bytes */
+	for (const uint8_t *b = bytes; b < bytes + MASTER_KEY_BYTES; b++) {
+		if (((*b & 0xc0) == 0x80) != (owed > 0) || *b > 0xf4 ||
+		    (*b < ' ' && *b != '\t' && *b != '\r' && *b != '\n'))
+			return false;
+		owed = owed ? owed - 1 : (unsigned)((*b >= 0xc0) + (*b >= 0xe0) + (*b >= 0xf0));
+	}
+	return true;
+}
+
+/* With or without a line end. Text of that length is a passphrase or a part of a key, and a mistake. */
+static bool is_raw(const uint8_t *bytes, size_t len_bytes)
+{
 	if (len_bytes < MASTER_KEY_BYTES || len_bytes > MASTER_KEY_BYTES + 2)
 		return false;
 	size_t end_bytes = len_bytes - MASTER_KEY_BYTES;
-	while (digits < MASTER_KEY_BYTES && is_hex_digit(bytes[digits]))
-		digits++;
-	return digits < MASTER_KEY_BYTES &&
+	return !looks_typed(bytes) &&
 	       memcmp(bytes + MASTER_KEY_BYTES, &"\r\n"[2 - end_bytes], end_bytes) == 0;
 }
 
-const char *keyring_parse(struct keyring *ring, const char *name, const void *bytes, size_t len_bytes)
+const char *keyring_parse_located(struct keyring *ring, const char *name, const void *bytes, size_t len_bytes,
+				  uint32_t *bad_line)
 {
+	uint32_t line = 0;
+	*bad_line = 0;
 	if (is_raw(bytes, len_bytes))
 		return key_add(ring, name, bytes);
 	if (len_bytes > KEYRING_TEXT_MAX_BYTES)
@@ -124,7 +142,7 @@ const char *keyring_parse(struct keyring *ring, const char *name, const void *by
 	uint32_t count = ring->count;
 	struct text text = {0};
 	const char *cause =
-		text_decode(&text, bytes, len_bytes) ? lines_parse(ring, name, text.data) : not_a_key;
+		text_decode(&text, bytes, len_bytes) ? lines_parse(ring, name, text.data, &line) : not_a_key;
 	if (text.data)
 		explicit_bzero(text.data, text.len_bytes);
 	text_free(&text);
@@ -132,7 +150,14 @@ const char *keyring_parse(struct keyring *ring, const char *name, const void *by
 		return ring->count > count ? NULL : "it holds no key";
 	explicit_bzero(ring->keys + count, (ring->count - count) * sizeof(*ring->keys));
 	ring->count = count;
+	*bad_line = line;
 	return cause;
+}
+
+const char *keyring_parse(struct keyring *ring, const char *name, const void *bytes, size_t len_bytes)
+{
+	uint32_t bad_line;
+	return keyring_parse_located(ring, name, bytes, len_bytes, &bad_line);
 }
 
 bool keyring_append(struct keyring *ring, const struct keyring *more)

@@ -31,6 +31,9 @@ struct keyring {
 /* Adds the keys of a file: 32 raw bytes, or text with any number of keys in hex or base64. Returns NULL, or else a constant text that never quotes
  * the input, and then nothing was added. */
 const char *keyring_parse(struct keyring *ring, const char *name, const void *bytes, size_t len_bytes);
+/* The same, and tells the line on which the bad key starts, counted from 1; 0: no line is to blame. */
+const char *keyring_parse_located(struct keyring *ring, const char *name, const void *bytes, size_t len_bytes,
+				  uint32_t *bad_line);
 /* False if not all of them fit. */
 bool keyring_append(struct keyring *ring, const struct keyring *more);
 

@@ -67,6 +67,34 @@ TEST(what_is_no_key_adds_none)
 	}
 }
 
+TEST(text_of_a_raw_keys_length_and_one_repeated_byte_are_no_keys)
+{
+	static const struct file files[] = {
+		FILE_OF("correct horse battery staple 12\n"),
+		FILE_OF("correct horse battery staple 123"),
+		FILE_OF("correct horse b\xc3\xa4ttery staple 12\r\n"),
+		FILE_OF("f0f1f2f3f4f5f6f7f8f9fafbfcfdfef\n"),
+		FILE_OF("5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a"),
+		FILE_OF("AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="),
+	};
+	static const uint8_t zeroes[MASTER_KEY_BYTES];
+	struct keyring ring = {0};
+	for (size_t i = 0; i < ARRAY_COUNT(files); i++)
+		CHECK(keyring_parse(&ring, "k", files[i].bytes, files[i].len_bytes));
+	CHECK(keyring_parse(&ring, "k", zeroes, sizeof(zeroes)));
+}
+
+TEST(the_line_on_which_a_bad_key_starts_is_told)
+{
+	static const char cut_off[] = "# keys\r\n" HEX "\r\n\r\n" HALF_1 "\r\n" HEX "\r\n";
+	struct keyring ring = {0};
+	uint32_t line;
+	CHECK(keyring_parse_located(&ring, "k", cut_off, strlen(cut_off), &line));
+	CHECK_EQ(line, 4);
+	CHECK(keyring_parse_located(&ring, "k", "# none\n", 7, &line));
+	CHECK_EQ(line, 0);
+}
+
 TEST(the_first_key_of_a_name_is_current_and_the_ring_is_bounded)
 {
 	static const char two[] = HEX "\n" HALF_2 HALF_1 "\n";

@@ -1,6 +1,7 @@
 /* assess_nodes.c: the health of pools and nodes. See assess.h. */
 #include "control/api/health/assess.h"
 
+#include "control/volume/master_keys.h"
 #include "control/record/node_bounds.h"
 #include "control/scrub/scrub.h"
 
@@ -146,6 +147,10 @@ void node_assess(const struct survey *s, const struct js *pools, struct js *node
 	struct js *delays = uuid_equal(&id, node_id(s->api->node)) ? api_delays(s->api, NULL) : js_array();
 	js_push_all(delays, js_get(report, "delays"));
 	js_set(node, "delays", delays);
+	js_set_text(node, "master_key_error",
+		    uuid_equal(&id, node_id(s->api->node))
+			    ? master_keys_error(s->api->node)
+			    : member_text(js_get(report, "master_keys"), "error"));
 	summary_set(node, health_of_node(&f));
 	js_set_time(node, "unreachable_since",
 		    f.contact == CONTACT_UNREACHABLE ? survey_unreachable_since(s, &id) : 0);

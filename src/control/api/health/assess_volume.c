@@ -462,6 +462,7 @@ static const char *placement_note(const struct survey *s, const struct subject *
 	for (uint32_t i = 0; v->facts.is_replicated && i < v->facts.replica_count; i++) {
 		if (!v->facts.replicas[i].in_maintenance)
 			continue;
+		*c = (struct node_condition){0};
 		snprintf(c->message, sizeof(c->message),
 			 "node %s is in maintenance: its replica stays, and is not rebuilt elsewhere",
 			 v->facts.replicas[i].node);
@@ -487,7 +488,7 @@ enum health volume_assess(const struct survey *s, struct js *volume)
 	struct volume_health h = health_of_volume(&v->facts);
 	struct forecast forecast = forecast_of(s, v, &h);
 	struct health_explanation e;
-	struct node_condition unmet;
+	struct node_condition unmet = {0};
 	char node[NODE_NAME_SIZE], pool[POOL_REF_SIZE];
 	const char *target = "";
 	if (forecast.next == NEXT_FAIL_OVER)
@@ -515,7 +516,19 @@ enum health volume_assess(const struct survey *s, struct js *volume)
 	const char *note = placement_note(s, v, forecast.next, &unmet, &e.needs_attention);
 	if (note == unmet.message && h.health == HEALTH_HEALTHY)
 		advice_from_hint(unmet.hint, &e);
-	js_set_text(status, "note", note);
+	char obstacle[MOVE_OBSTACLE_SIZE];
+	if (master_keys_move_obstacle(s->api->node, &v->id, obstacle)) {
+		e.needs_attention = true;
+		if (h.health == HEALTH_HEALTHY && !*e.advice)
+			advice_from_hint("give that key to the other nodes. To see which keys each node has: "
+					 "oxbow key list",
+					 &e);
+	}
+	char *notes = mem_printf("%s%s%s", note, *note && *obstacle ? "; " : "", obstacle);
+	js_set_text(status, "note", notes);
+	free(notes);
+	if (*obstacle)
+		js_set_text(status, "move_obstacle", obstacle);
 	js_set_text(status, "advice", e.advice);
 	js_set_text(status, "command", e.command);
 	js_set_bool(status, "needs_attention", e.needs_attention);

@@ -2,6 +2,7 @@
 #include "control/api/health/assess.h"
 #include "control/api/health/backup_problems.h"
 #include "control/api/health/census.h"
+#include "control/api/routes_keys.h"
 #include "control/api/routes_schedules.h"
 #include "control/record/labels.h"
 
@@ -53,6 +54,7 @@ int health_report_get(struct call *c)
 	js_set_text(c->result, "limit_reached", api_limit_reached(c->api));
 	js_set(c->result, "delays", api_delays(c->api, NULL));
 	js_set(c->result, "pools", pools_assess(&s, false));
+	js_set(c->result, "master_keys", master_keys_report(c->api->node));
 	survey_free(&s);
 	if (strcmp(detail, "none") == 0)
 		return 0;
@@ -331,7 +333,8 @@ struct js *census_take(struct call *c, struct census_cache *entries_to)
 	bool lacks_metastore = node_meta_look(c->api->node, &meta) && !meta.answers;
 	bool has_fault = lacks_metastore || any_is_unhealthy(pools) || any_is_unhealthy(nodes);
 	for (size_t i = 0; i < js_length(nodes); i++)
-		census.needs_attention |= js_length(js_get(js_at(nodes, i), "delays")) > 0;
+		census.needs_attention |= js_length(js_get(js_at(nodes, i), "delays")) > 0 ||
+					  *member_text(js_at(nodes, i), "master_key_error");
 	enum health worst = has_fault ? HEALTH_DEGRADED : HEALTH_HEALTHY;
 	for (int h = HEALTH_COUNT - 1; h >= 0; h--) {
 		if (census.counts[h] && h > (int)worst)
