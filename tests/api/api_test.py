@@ -1103,7 +1103,8 @@ def an_independent_validator_finds_the_files_schemas_right_and_kept_by_the_daemo
         for path, item in document["paths"].items():
             answers = item.get("get", {}).get("responses", {}).get("200", {}).get("content", {})
             if "application/json" in answers and not any(word in path for word in ("{job}", "{group}", "{schedule}", "ublk/", "/ticket")):
-                names = {"volume": "v", "pool": "default", "snapshot": "v@s", "backup": "v@b"}
+                names = {"volume": "v", "pool": "default", "snapshot": "v@s", "backup": "v@b",
+                         "node": daemon.api.call("GET", "/v1/nodes")["nodes"][0]["id"]}
                 target = re.sub(r"{(\w+)}", lambda m, names=names: names.get(m[1], "x"), path)
                 validator = jsonschema.Draft4Validator(answers["application/json"]["schema"], resolver=resolver)
                 wrong = [f"{'.'.join(map(str, e.path))}: {e.message}" for e in validator.iter_errors(daemon.api.call("GET", target))]

@@ -43,6 +43,11 @@ class Node(harness.Daemon):
         self.api.call("POST", "/v1/pools", {"name": self.pool, "path": self.pool_path(), "size_bytes": size_bytes})
 
 
+def patient_node(directory, index):
+    """With the default fail-over time, a primary that a test kills again and again loses its volumes as one in a crash loop."""
+    return Node(directory, index, options=("--fail-over", "600"))
+
+
 def pools_known(node):
     """A node hears of what another has put on record a tenth of a second later."""
     return sum(n["pool_count"] for n in node.api.call("GET", "/v1/nodes")["nodes"])
@@ -149,8 +154,7 @@ def a_replica_that_is_away_for_long_is_left_behind_and_brought_up_to_date_when_i
 
 def the_home_killed_under_load_loses_nothing():
     rng = random.Random(8)
-    # With the default time, a primary that is killed this often can lose its volume as one in a crash loop.
-    with cluster(lambda directory, index: Node(directory, index, options=("--fail-over", "600"))) as (directory, nodes):
+    with cluster(patient_node) as (directory, nodes):
         home = nodes[0]
         volume_id = volume_make(home)
         verifier = harness.Verifier(home, directory, 4096, VOLUME_BYTES)
@@ -167,7 +171,7 @@ def the_home_killed_under_load_loses_nothing():
 
 def all_killed_at_once_come_back_and_nothing_is_lost():
     rng = random.Random(4)
-    with cluster() as (directory, nodes):
+    with cluster(patient_node) as (directory, nodes):
         home = nodes[0]
         volume_id = volume_make(home)
         verifier = harness.Verifier(home, directory, 4096, VOLUME_BYTES)

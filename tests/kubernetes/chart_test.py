@@ -131,14 +131,18 @@ def a_node_with_the_charts_rights_reads_master_keys_from_labelled_secrets_alone(
         return "--master-key-secrets" in containers(objects["DaemonSet", "oxbow-node"])["daemon"]["args"]
 
     objects, api = rendered(values={"storageClass": {"parameters": {"master_key_secret": "shop"}}}), server()
-    expect(has_option(objects) and has_option(rendered("--set=encryption.enabled=true")) and not has_option(rendered()), "the option is wrong")
+    expect(has_option(objects) and has_option(rendered("--set=encryption.enabled=true")), "the option is missing")
+    expect(not has_option(rendered()), "the option is on by default")
     api.namespace("keys")
     for name, labels in (("shop", {"oxbow.storage/master-key": "true"}), ("other", {})):
-        api.call("POST", "/api/v1/namespaces/keys/secrets", {"metadata": {"name": name, "labels": labels}, "stringData": {"key": bytes(range(32)).hex()}})
+        api.call("POST", "/api/v1/namespaces/keys/secrets",
+                 {"metadata": {"name": name, "labels": labels}, "stringData": {"key": bytes(range(32)).hex()}})
     flags = api.flags("keys", api.account("keys", "node", objects["Role", "oxbow-node"]["rules"]))
-    with harness.scratch_dir() as directory, harness.running_daemon(directory, "--init-pool", f"{directory}/pool,16M", "--master-key-secrets", *flags) as daemon:
-        volume = daemon.oxbow("volume", "create", "db", "--size", "1M", "--master-key", objects["StorageClass", "oxbow"]["parameters"]["master_key_secret"])
-        expect(volume["encrypted"] and [key["name"] for key in daemon.oxbow("key", "list")["keys"]] == ["shop"], "the wrong Secrets were read")
+    secret = objects["StorageClass", "oxbow"]["parameters"]["master_key_secret"]
+    with harness.scratch_dir() as directory, \
+            harness.running_daemon(directory, "--init-pool", f"{directory}/pool,16M", "--master-key-secrets", *flags) as daemon:
+        expect(daemon.oxbow("volume", "create", "db", "--size", "1M", "--master-key", secret)["encrypted"], "it is not encrypted")
+        expect([key["name"] for key in daemon.oxbow("key", "list")["keys"]] == ["shop"], "the wrong Secrets were read")
 
 
 def values_reach_the_containers_as_people_write_them():
