@@ -10,7 +10,7 @@ function rounded(value: number): string {
 export function size(bytes: number | null | undefined): string {
   if (bytes === null || bytes === undefined) return "–";
   const power = Math.min(UNITS.length - 1, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
-  return `${rounded(bytes / 1024 ** power)} ${UNITS[power]}`;
+  return `${rounded(bytes / 1024 ** power)}\u00a0${UNITS[power]}`;
 }
 
 export function count(value: number): string {
@@ -56,6 +56,14 @@ export function parseSize(text: string): number | undefined {
   const bytes = Math.ceil((Number(digits) * 1024 ** (unit ? "kmgtp".indexOf(unit.toLowerCase()) + 1 : 0)) / BLOCK_BYTES) * BLOCK_BYTES;
   return bytes > 0 && Number.isSafeInteger(bytes) ? bytes : undefined;
 }
+
+/** For a command line. What is no size, or lacks its unit, becomes a placeholder. */
+export function sizeOption(name: string, text: string): Word {
+  const bytes = hasUnit(text) ? parseSize(text) : undefined;
+  return option(name, text && (bytes ? sizeWord(bytes) : "SIZE"));
+}
+
+export const hasUnit = (text: string) => /[kmgtpb]/i.test(text);
 
 /** Exact, for a command line: 10G. */
 export function sizeWord(bytes: number): string {

@@ -15,9 +15,22 @@ export interface Live<T> {
 const RETRY_MS = 2000;
 const NEWS_GAP_MS = 3000;
 const REMEMBERED = 50;
+/** An older answer would be taken for the current state by somebody who returns to a page. */
+const RECENT_MS = 5000;
+/** What is asked less often changes seldom, and does not date a page. */
+const DATING_MS = 30_000;
 
 const wakers = new Set<(isUrgent: boolean) => void>();
 const remembered = new Map<string, { data: unknown; updated: number }>();
+/** When each part of the page on the screen was answered. */
+const shownTimes = new Map<object, number>();
+
+function recent<T>(key: string): Live<T> | undefined {
+  const answer = remembered.get(key);
+  return answer && Date.now() - answer.updated < RECENT_MS ? (answer as Live<T>) : undefined;
+}
+
+export const pageTimes = () => [...shownTimes.values()];
 
 /** Asks everything again: at once after the user's own change, and within seconds after news of somebody else's. */
 export function refresh(isUrgent = true): void {
@@ -35,6 +48,8 @@ interface Options {
   keepPrevious?: boolean;
   /** It is expensive, or polled often anyway, so news does not repeat it. */
   ignoreNews?: boolean;
+  /** It belongs to no one page. */
+  isShared?: boolean;
 }
 
 /** Calls `load` with its own last result, every `everyMs`. `key` names the question; null: there is none. */
@@ -44,7 +59,9 @@ export function useLoad<T>(key: string | null, load: (last?: T) => Promise<T>, e
   latestLoad.current = load;
   useLayoutEffect(() => {
     if (key === null) return;
-    let last = remembered.get(key) as Live<T> | undefined;
+    let last = recent<T>(key);
+    const dateShown = () => last?.updated && everyMs <= DATING_MS && !options.isShared && shownTimes.set(latestLoad, last.updated);
+    dateShown();
     let timer: number | undefined;
     let [isStopped, isBusy, began, due] = [false, false, 0, 0];
     const schedule = (at: number) => {
@@ -60,6 +77,7 @@ export function useLoad<T>(key: string | null, load: (last?: T) => Promise<T>, e
         const answer = { data: await latestLoad.current(last?.data), updated: Date.now() };
         if (isStopped) return;
         last = answer;
+        dateShown();
         remembered.delete(key);
         remembered.set(key, answer);
         if (remembered.size > REMEMBERED) remembered.delete(remembered.keys().next().value as string);
@@ -83,12 +101,13 @@ export function useLoad<T>(key: string | null, load: (last?: T) => Promise<T>, e
       isStopped = true;
       clearTimeout(timer);
       wakers.delete(wake);
+      shownTimes.delete(latestLoad);
     };
   }, [key, everyMs]);
 
   if (key === null) return {};
   if (state.key === key) return state;
-  return (remembered.get(key) as Live<T> | undefined) ?? (options.keepPrevious ? { data: state.data, isPrevious: true } : {});
+  return recent<T>(key) ?? (options.keepPrevious ? { data: state.data, isPrevious: true } : {});
 }
 
 export function useLive<T>(url: Source<T> | null, everyMs: number, options?: Options): Live<T> {

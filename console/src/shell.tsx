@@ -1,9 +1,9 @@
 // What surrounds every page: which cluster this is, the navigation, and whether the data is current.
-import { useEffect, useRef } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import { type Schemas, source } from "./api";
 import { ClusterContext } from "./cluster";
 import { clock } from "./format";
-import { refresh, useLive } from "./live";
+import { pageTimes, refresh, useLive } from "./live";
 import { type Place, usePlace } from "./location";
 import { Events } from "./pages/events";
 import { Nodes } from "./pages/nodes";
@@ -33,7 +33,7 @@ function Page({ place }: { place: Place }) {
 export function Shell({ session, onLogout }: { session: Schemas["Session"]; onLogout: () => void }) {
   const place = usePlace();
   const main = useRef<HTMLElement>(null);
-  const { data: health, error, updated } = useLive(source("/v1/health/cluster", { query: { cached: true } }), 2000, { ignoreNews: true });
+  const { data: health, error, updated } = useLive(source("/v1/health/cluster", { query: { cached: true } }), 2000, { ignoreNews: true, isShared: true });
   const name = useLive(source("/v1/cluster", {}), 600_000, { ignoreNews: true }).data?.name || session.node;
 
   const news = health && JSON.stringify([health.revision, health.volume_counts, health.problems.map(({ status }) => status.rebuild_percent), !error]);
@@ -45,6 +45,12 @@ export function Shell({ session, onLogout }: { session: Schemas["Session"]; onLo
   useEffect(() => {
     document.title = [PAGES.find(({ path }) => path === place.page)?.title, name, "Oxbow"].filter(Boolean).join(" · ");
   }, [place.page, place.id, name]);
+  // The page's oldest part. Two pages are drawn from the cluster's health.
+  const [shownAt, setShownAt] = useState<number>();
+  useEffect(() => {
+    const times = [...pageTimes(), ...(updated && ["", "nodes"].includes(place.page) ? [updated] : [])];
+    setShownAt(error && times.length ? Math.min(...times) : undefined);
+  }, [error, updated, place.page, place.id]);
   // A new page starts at its top, for the keyboard and screen readers too.
   const isFirst = useRef(true);
   useEffect(() => {
@@ -94,7 +100,7 @@ export function Shell({ session, onLogout }: { session: Schemas["Session"]; onLo
           {error && (
             <div class="banner" role="alert">
               <Notice tone="warn">
-                <strong>{updated ? `Stale: this is how things were at ${clock(updated)}.` : "There is no data yet."}</strong>{" "}
+                <strong>{shownAt ? `Stale: this is how things were at ${clock(shownAt)}.` : "This page has no current data."}</strong>{" "}
                 {error.status ? error.message : `${session.node}, which serves this page, does not answer.`} Trying again; the console of any other node shows the same cluster.
               </Notice>
             </div>

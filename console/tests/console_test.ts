@@ -3,11 +3,12 @@
 //     scripts/console run console_test [--quick] [NAME ...]     tests whose name contains one of these; --quick: those of `make test`
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { mkdirSync, readFileSync } from "node:fs";
+import { mkdirSync, readFileSync, readdirSync, renameSync, statSync, writeFileSync } from "node:fs";
 import { createServer, request } from "node:http";
 import { type AddressInfo, connect, createServer as createTcpServer } from "node:net";
 import { join } from "node:path";
 import { pipeline } from "node:stream";
+import { text } from "node:stream/consumers";
 import type { AxeResults } from "axe-core";
 import type { Browser, BrowserContextOptions, Locator, Page } from "playwright-core";
 import type { Schemas } from "../src/api";
@@ -256,6 +257,111 @@ const LONG: typeof QUICK = {
     await page.getByText("db@first").waitFor({ state: "detached" });
   },
 
+  async "only a backup that can be restored counts as protection"({ nodes: [a, b], folder, visit }) {
+    const share = join(folder, "share");
+    mkdirSync(share);
+    await a.shell(`oxbow volume create solo --size 64M --replicas 1; oxbow target add nas file://${share}`);
+    await a.io("solo", "write -P 1 0 4M");
+    const page = await visit(await b.link());
+    const row = page.getByRole("row", { name: /^solo / });
+    const isSafe = () => go(page, "", "Your data is safe");
+    const isUnprotected = async (mark: string) => {
+      await go(page, "", "without a usable backup: solo");
+      assert.match(await page.locator("h1").innerText(), /not all are protected/);
+      await go(page, "protection?target=nas", "unprotected");
+      await row.getByText(mark, { exact: true }).waitFor();
+    };
+    const { id, status } = await a.volume("solo");
+    const node = status?.replicas[0]?.node;
+    const losing = async () => (await a.shell(`oxbow node drain ${node} --dry-run`)).stdout;
+    const lastSuccess = async () => {
+      const [answer] = (await once(request({ socketPath: a.socket, path: "/metrics" }).end(), "response")) as [NodeJS.ReadableStream];
+      return Number(/^oxbow_backup_last_success_timestamp_seconds\S* (\S+)/m.exec(await text(answer))?.[1]);
+    };
+
+    await a.shell("oxbow backup create solo first --wait; oxbow backup create solo second --wait; oxbow backup delete solo@second --yes");
+    await isSafe();
+    assert((await lastSuccess()) > 0);
+    assert.match(await losing(), /solo +if the node never returns, all that was written since the last backup is lost/);
+    await go(page, `volumes/${id}`, "first");
+    await page.getByLabel("More for first").click();
+    await button(page, "Delete backup").click();
+    await page.getByText("This is the last backup of solo").waitFor();
+    await page.keyboard.press("Escape");
+    await a.shell("oxbow backup delete solo@first --yes");
+    await isUnprotected("none");
+    assert.equal(await lastSuccess(), 0);
+    assert.match(await losing(), /solo +if the node never returns, all its data is lost/);
+    await go(page, `nodes?what-if=${node}`, "data lost");
+
+    await a.shell("oxbow backup create solo third --wait");
+    await isSafe();
+    await until("the collections to end", async () => !(await a.oxbow<Schemas["JobList"]>("job", "list")).jobs.some((job) => job.state !== "done"));
+    renameSync(share, `${share}.away`);
+    mkdirSync(share);
+    await isUnprotected("backup target failing");
+    await page.getByRole("row", { name: /^nas / }).getByText("failing", { exact: true }).waitFor();
+    renameSync(`${share}.away`, share);
+    await isSafe();
+
+    const filesIn = (path: string): string[] => (statSync(path).isDirectory() ? readdirSync(path).flatMap((name) => filesIn(join(path, name))) : [path]);
+    for (const pack of filesIn(share).filter((path) => path.slice(share.length).includes("pack"))) writeFileSync(pack, Buffer.alloc(statSync(pack).size));
+    await assert.rejects(a.shell("oxbow backup verify solo"));
+    await isUnprotected("backup damaged");
+    assert.equal(await row.locator("time").count(), 0);
+  },
+
+  async "an unavailable volume comes first, and an old page is not shown as current"({ nodes: [a, b, c], folder, visit }) {
+    mkdirSync(join(folder, "share"));
+    await c.shell(`oxbow volume create zed --size 1M; oxbow target add nas file://${folder}/share; oxbow backup create zed first --wait`);
+    await a.shell("oxbow volume create bare --size 1M; oxbow volume create db --size 1M --replicas 3");
+    const { id } = await a.volume("db");
+    const page = await visit(await b.link());
+    await c.kill();
+    await go(page, "protection", "bare");
+    await page.getByRole("table", { name: "Protection of volumes" }).getByRole("row").nth(1).filter({ hasText: /zed\s*unavailable/ }).waitFor();
+    await go(page, "", "not counting 1 unavailable");
+    await go(page, "nodes", "node-a");
+    await page.getByLabel("More for node-a").click();
+    await button(page, "Start maintenance").click();
+    await page.getByText("1 volume will run on only one replica").waitFor();
+    await page.keyboard.press("Escape");
+
+    await go(page, `volumes/${id}`, "Data path");
+    await go(page, "volumes", "bare");
+    await b.kill();
+    await page.getByText("Stale: this is how things were at").waitFor();
+    await page.clock.setFixedTime(Date.now() + 300_000);
+    await go(page, `volumes/${id}`, "This page has no current data");
+    assert.equal(await page.getByText("Data path").count(), 0);
+  },
+
+  async "mistakes in a dialog are named, and an attachment that waits says so"({ nodes: [a], visit }) {
+    const page = await visit(await a.link());
+    const dialog = page.getByRole("dialog");
+    const refuses = async (label: RegExp, value: string, message: string) => {
+      await dialog.getByLabel(label).fill(value);
+      await dialog.locator("[type=submit]").click();
+      await dialog.getByText(message).waitFor();
+    };
+    await go(page, "volumes", "There are no volumes yet");
+    await button(page, "Create volume").click();
+    await refuses(/^Size/, "10", "Add a unit");
+    assert.match(await dialog.locator("code").innerText(), /--size SIZE/);
+    await refuses(/^Labels/, "owner=Jane Doe", "A label cannot contain a space");
+    await dialog.getByLabel(/^Replicas/).selectOption("5");
+    await dialog.getByText("room for only 3").waitFor();
+    await page.keyboard.press("Escape");
+    await act(page, ["Create volume"], { Name: "db", Size: "1M", Labels: "a=1 b=2, c=3", "No two replicas in one": "Pool" });
+    await page.getByText("one replica per pool").waitFor();
+    await act(page, ["More actions", "Attach"]);
+    await page.getByText(/requested on node-., waiting/).waitFor();
+    await page.getByText("systemctl enable --now oxbow-attachments").waitFor();
+    await page.getByLabel("More actions").click();
+    await button(page, "Set limits").click();
+    await refuses(/^Bandwidth/, "200", "at least 1 MiB/s");
+  },
+
   async "nodes are drained and maintained, a disk is replaced, and a support bundle is saved"(world) {
     const [a, b] = world.nodes;
     await populate(world);
@@ -401,7 +507,7 @@ const LONG: typeof QUICK = {
     await press(page.getByLabel("More actions"));
     await press(button(page, "Set labels"));
     await page.getByRole("dialog").waitFor();
-    await page.keyboard.type(`${MARKUP}\n`);
+    await page.keyboard.type(`${MARKUP.replaceAll(" ", "")}\n`);
     await page.getByRole("dialog").getByRole("alert").getByText("<img").waitFor();
     await page.keyboard.press("Escape");
     await until("the focus to return", () => page.getByLabel("More actions").evaluate((element) => element === document.activeElement));

@@ -1,7 +1,8 @@
 // What can be done to nodes and pools.
 import { type Node, type Pool, change, read, source } from "../api";
 import type { Cluster } from "../cluster";
-import { option, oxbow, parseSize, plural, sizeWord } from "../format";
+import { option, oxbow, parseSize, plural, sizeOption } from "../format";
+import { Notice } from "../parts/basics";
 import { type Action, type Field, action } from "../parts/dialog";
 import { Consequences } from "../parts/what_if";
 
@@ -26,14 +27,15 @@ export const drainNode = async (node: Node) =>
   });
 
 export async function maintainNode(node: Node) {
-  const { unavailable } = (await whatIf(node)).lost.counts;
+  const { counts, single_replica_count: single = 0 } = (await whatIf(node)).lost;
   return action({
     title: `Start maintenance of ${node.name}`,
     verb: "Start maintenance",
     about: (
       <>
         <p>For a reboot: its primaries move away, and its replicas stay. They are not rebuilt elsewhere, however long it is down.</p>
-        {unavailable > 0 && <strong>While it is down, {plural(unavailable, "volume")} will be unavailable.</strong>}
+        {counts.unavailable > 0 && <Notice tone="warn">While it is down, {plural(counts.unavailable, "volume")} will be unavailable.</Notice>}
+        {single > 0 && <Notice tone="warn">While it is down, {plural(single, "volume")} will run on only one replica.</Notice>}
       </>
     ),
     commands: () => [oxbow("node", "maintenance", node.name)],
@@ -76,7 +78,7 @@ const diskFields = (isOptional: boolean, shownIf?: Field["shownIf"]): Record<key
   name: { label: "Name of the new pool", shownIf },
   size: { label: "Size", kind: "size", isOptional: true, help: "Only for a new file.", shownIf },
 });
-const poolCommand = (v: Disk) => oxbow("pool", "create", v.path || "PATH", option("name", v.name || "NAME"), option("size", v.size && sizeWord(parseSize(v.size) ?? 0)));
+const poolCommand = (v: Disk) => oxbow("pool", "create", v.path || "PATH", option("name", v.name || "NAME"), sizeOption("size", v.size));
 const poolCreate = (v: Disk) => change("post", "/v1/pools", { body: { path: v.path, name: v.name, size_bytes: parseSize(v.size) } });
 
 // Nodes never pass an administrator's request on to each other, so only a node's own console can open its disks.

@@ -77,17 +77,23 @@ export const verifyBackup = (backup: Backup) =>
     },
   });
 
-export const deleteBackup = (backup: Backup) =>
-  action({
+/** `listed` are the backups on the screen, in all targets or in this one's. */
+export function deleteBackup(backup: Backup, listed: Backup[]) {
+  const others = listed.filter((other) => other.volume_id === backup.volume_id && other.target === backup.target && other.id !== backup.id);
+  const rest = others.some((other) => other.state === "complete")
+    ? "Its other backups are not affected."
+    : `This is the last backup of ${backup.volume} there${others.length ? ", apart from damaged or unfinished ones" : ""}.`;
+  return action({
     title: `Delete backup ${backup.name}`,
     verb: "Delete",
-    loss: () => ({ what: `This state of ${backup.volume} can then no longer be restored from ${backup.target}. Its other backups stay complete.`, name: backup.name }),
+    loss: () => ({ what: `This state of ${backup.volume} can then no longer be restored from ${backup.target}. ${rest}`, name: backup.name }),
     commands: () => [oxbow("backup", "delete", backup.reference, option("target", backup.target))],
     async run() {
       await change("delete", "/v1/backups/{backup}", { path: { backup: backupRef(backup) }, query: { target: backup.target } });
       return `Deleted backup ${backup.name}.`;
     },
   });
+}
 
 export function addTarget() {
   const s3 = (label: string, more: Partial<Field> = {}): Field => ({ label, isOptional: true, shownIf: (v) => /^\s*s3:/i.test(v.url ?? ""), ...more });

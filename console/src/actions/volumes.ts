@@ -1,7 +1,7 @@
 // What can be done to volumes and their snapshots.
 import { ApiError, type Schemas, type Volume, asApiError, change, read, source } from "../api";
 import type { Cluster } from "../cluster";
-import { clock, option, oxbow, parseSize, plural, size, sizeWord, stamp } from "../format";
+import { clock, option, oxbow, parseSize, plural, size, sizeOption, sizeWord, stamp } from "../format";
 import { type Field, action } from "../parts/dialog";
 
 type Snapshot = Schemas["Snapshot"];
@@ -9,11 +9,11 @@ type Snapshot = Schemas["Snapshot"];
 /** Reaches a local volume of another node too. */
 export const ANY_NODE = { all: true };
 const REPLICAS_MAX = 7;
+const BANDWIDTH_MIN = 1 << 20;
 
 /** On a command line. A local volume's name means something only on its own node. */
 export const refOf = (volume: Volume) => (volume.mirror ? volume.name : volume.id);
 export const nameOf = (volumes: Volume[]) => (volumes.length === 1 && volumes[0] ? volumes[0].name : plural(volumes.length, "volume"));
-const sizeOption = (name: string, text: string) => option(name, text && sizeWord(parseSize(text) ?? 0));
 
 /** Returns a function that tries each volume, whatever happens to the others. Called again after a failure, it tries only those that failed. */
 export function forEach(volumes: Volume[]): (run: (volume: Volume) => Promise<unknown>) => Promise<void> {
@@ -35,17 +35,34 @@ function replicaOptions(): [string, string][] {
   return Array.from({ length: REPLICAS_MAX }, (_, i) => [String(i + 1), plural(i + 1, "replica")]);
 }
 
+/** How many replicas the cluster has room for, if no two may share one of these. */
+function domainCount({ health }: Cluster, spread: string): number {
+  const zoneOf = (nodeId?: string | null) => health?.nodes.find(({ id }) => id === nodeId)?.zone || nodeId;
+  return new Set(health?.pools.map((pool) => (spread === "pool" ? pool.id : spread === "zone" ? zoneOf(pool.node_id) : pool.node_id))).size;
+}
+
+function replicasWarning(cluster: Cluster, replicas: string, spread = "node"): string | undefined {
+  const most = domainCount(cluster, spread);
+  if (!cluster.health || Number(replicas) <= most) return undefined;
+  return `Each replica needs a ${spread} of its own, and the cluster has room for only ${most}. The others cannot be built until you add more.`;
+}
+
 /** As many as the cluster's default, or else as it has nodes for, up to three. */
-export async function replicasField({ health }: Cluster): Promise<Field> {
+export async function replicasField(cluster: Cluster): Promise<Field> {
   const { default_replicas } = await read(source("/v1/cluster/settings", {}));
-  const nodes = new Set(health?.pools.map((pool) => pool.node_id)).size;
-  return { label: "Replicas", options: replicaOptions(), initial: String(default_replicas || Math.max(1, Math.min(3, nodes))), help: "Each is on a node of its own." };
+  const nodes = domainCount(cluster, "node");
+  return { label: "Replicas", options: replicaOptions(), initial: String(default_replicas || Math.max(1, Math.min(3, nodes))) };
 }
 
 /** "a=1, b=2". A key that `before` has and the text lacks is removed. */
 function labelChanges(text: string, before: Volume["labels"] = {}): Record<string, string | null> {
   const pairs = text.split(/[\s,]+/).filter(Boolean).map((pair) => /^([^=]*)=?(.*)$/.exec(pair)?.slice(1) as [string, string]);
   return Object.fromEntries([...Object.keys(before ?? {}).map((key) => [key, null] as const), ...pairs]);
+}
+
+function labelsMistake(text: string): string | undefined {
+  const wrong = text.split(",").find((part) => /\S\s+[^\s=]+(\s|$)|\s=/.test(part));
+  return wrong && `A label cannot contain a space: ${wrong.trim()}. Separate labels with commas.`;
 }
 
 const labelWords = (changes: Record<string, string | null>) => Object.entries(changes).map(([key, value]) => (value === null ? `${key}-` : `${key}=${value}`));
@@ -65,15 +82,17 @@ export const createVolume = async (cluster: Cluster) =>
       name: { label: "Name" },
       size: { label: "Size", kind: "size", initial: "10G", help: "It takes space only as it is written." },
       replicas: await replicasField(cluster),
-      labels: { label: "Labels", isOptional: true, help: "Like tier=db, team=shop" },
+      spread: { label: "No two replicas in one", options: [["", "Node"], ["zone", "Zone"], ["pool", "Pool"]], shownIf: (v) => v.replicas !== "1" },
+      labels: { label: "Labels", isOptional: true, check: labelsMistake, help: "Like tier=db, team=shop" },
       key: await encryptionField(),
     },
+    warning: (v) => replicasWarning(cluster, v.replicas, v.spread || undefined),
     commands(v) {
       const labels = labelWords(labelChanges(v.labels)).map((label) => option("label", label));
-      return [oxbow("volume", "create", v.name || "NAME", sizeOption("size", v.size), option("replicas", v.replicas), labels, option("master-key", v.key))];
+      return [oxbow("volume", "create", v.name || "NAME", sizeOption("size", v.size), option("replicas", v.replicas), option("spread", v.spread), labels, option("master-key", v.key))];
     },
     async run(v) {
-      const body = { name: v.name, size_bytes: parseSize(v.size) ?? 0, replicas: Number(v.replicas), labels: v.labels ? labelChanges(v.labels) : undefined, master_key: v.key || undefined };
+      const body = { name: v.name, size_bytes: parseSize(v.size) ?? 0, replicas: Number(v.replicas), spread: v.spread || undefined, labels: v.labels ? labelChanges(v.labels) : undefined, master_key: v.key || undefined };
       const made = await change("post", "/v1/volumes", { query: ANY_NODE, body });
       location.hash = `#/volumes/${made.id}`;
       return [`Created ${made.name}.`, ...(made.warnings ?? [])].join(" ");
@@ -93,7 +112,7 @@ export const growVolume = (volume: Volume) =>
     },
   });
 
-export function setReplicas(volumes: Volume[]) {
+export function setReplicas(volumes: Volume[], cluster: Cluster) {
   const each = forEach(volumes);
   const most = Math.max(...volumes.map((volume) => volume.status?.wanted ?? 1));
   return action({
@@ -101,6 +120,7 @@ export function setReplicas(volumes: Volume[]) {
     verb: "Set replicas",
     about: "Oxbow builds new replicas while the volume is in use. It removes one only when enough others are in sync.",
     fields: { replicas: { label: "Replicas", options: replicaOptions(), initial: String(most) } },
+    warning: (v) => volumes.map((volume) => replicasWarning(cluster, v.replicas, volume.mirror?.wish?.spread)).find(Boolean),
     loss: (v) => (v.replicas === "1" && most > 1 ? { what: "All other replicas will be deleted. One failed disk can then lose the data.", name: nameOf(volumes) } : undefined),
     commands: (v) => volumes.map((volume) => oxbow("volume", "set", refOf(volume), option("replicas", v.replicas))),
     async run(v) {
@@ -113,7 +133,8 @@ export function setReplicas(volumes: Volume[]) {
 export function setLimits(volume: Volume) {
   const now = volume.limits;
   const iops = (label: string, value?: number): Field => ({ label, kind: "number", isOptional: true, initial: value ? String(value) : "" });
-  const bytes = (label: string, value?: number): Field => ({ label, kind: "size", isOptional: true, initial: value ? sizeWord(value) : "" });
+  const check = (text: string) => ((parseSize(text) ?? 0) < BANDWIDTH_MIN ? "Write at least 1 MiB/s, with its unit, like 200M." : undefined);
+  const bytes = (label: string, value?: number): Field => ({ label, kind: "size", isOptional: true, check, initial: value ? sizeWord(value).replace(/\d$/, "$&B") : "" });
   return action({
     title: `Limit ${volume.name}`,
     verb: "Set limits",
@@ -152,7 +173,7 @@ export const setLabels = (volume: Volume) =>
     title: `Label ${volume.name}`,
     verb: "Set labels",
     about: "Schedules select volumes by their labels.",
-    fields: { labels: { label: "Labels", isOptional: true, initial: labelWords((volume.labels ?? {}) as Record<string, string>).join(", "), help: "Like tier=db, team=shop" } },
+    fields: { labels: { label: "Labels", isOptional: true, check: labelsMistake, initial: labelWords((volume.labels ?? {}) as Record<string, string>).join(", "), help: "Like tier=db, team=shop" } },
     commands: (v) => [oxbow("volume", "label", refOf(volume), labelWords(labelChanges(v.labels, volume.labels)))],
     async run(v) {
       await change("patch", "/v1/volumes/{volume}/labels", { path: { volume: volume.id }, query: ANY_NODE, body: { labels: labelChanges(v.labels, volume.labels) } });

@@ -13,7 +13,8 @@ import { WhatIf } from "../parts/what_if";
 type Growth = Schemas["History"]["pools"][number];
 
 const DUTIES = { cordoned: "cordoned", draining: "draining", maintenance: "in maintenance" };
-const MEASURE_S = 600;
+/** Long enough that one rebuild or restore does not pass for a trend. */
+const MEASURE_S = 12 * 3600;
 const YEAR_S = 365 * 86400;
 
 function fullIn(pool: Pool, growth?: Growth) {

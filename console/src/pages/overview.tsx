@@ -5,17 +5,19 @@ import { spaceOf, useCluster } from "../cluster";
 import { oxbow, plural, sentence, size } from "../format";
 import { useLive } from "../live";
 import type { Place } from "../location";
-import { Advice, Badge, Card, Command, HEALTH_TONES, SpaceMeter, type Tone } from "../parts/basics";
+import { Advice, Badge, Card, Command, HEALTH_TONES, SpaceMeter, type Tone, isUnprotected } from "../parts/basics";
 import { Graphs } from "../parts/graphs";
 import { Icon } from "../parts/icon";
 import { Jobs } from "../parts/jobs";
 
 type ClusterHealth = Schemas["ClusterHealth"];
+type Protection = Schemas["VolumeList"];
 
 const VOLUMES_SHOWN = 5;
 const are = (amount: number) => `${plural(amount, "volume")} ${amount === 1 ? "is" : "are"}`;
 
-function verdictOf(health: ClusterHealth, total: number, unprotected?: number): [Tone, string, string] {
+function verdictOf(health: ClusterHealth, total: number, protection?: Protection): [Tone, string, string] {
+  const unprotected = protection?.unprotected;
   const { faulted, unavailable, unknown, degraded, rebuilding } = health.volume_counts;
   if (faulted) return ["bad", "Data may be lost", `${are(faulted)} faulted.`];
   if (unavailable) return ["bad", "Some data is unavailable", `${are(unavailable)} not being served.`];
@@ -23,10 +25,10 @@ function verdictOf(health: ClusterHealth, total: number, unprotected?: number): 
   if (degraded) return ["warn", "Your data is available, with less redundancy", `${are(degraded)} degraded. Reads and writes are being served.`];
   if (rebuilding) return ["busy", "Your data is available, and being rebuilt", `${are(rebuilding)} rebuilding. Reads and writes are being served.`];
   if (!health.pools.length) return ["info", "Welcome to Oxbow", "Add a pool on the Nodes page, and then create a volume."];
-  if (health.needs_attention) return ["warn", "Your volumes are healthy, but something needs attention", "The list below says what to do."];
+  if (!unprotected && (health.needs_attention || protection?.failing_targets?.length)) return ["warn", "Your volumes are healthy, but something needs attention", "The list below says what to do."];
   if (!total) return ["info", "There are no volumes yet", "Create one on the Volumes page."];
   if (unprotected === undefined) return ["good", "Every volume is healthy", `${are(total)} being served.`];
-  if (unprotected) return ["warn", "Every volume is healthy, but not all are protected", `${are(unprotected)} on one disk only.`];
+  if (unprotected) return ["warn", "Every volume is healthy, but not all are protected", `${are(unprotected)} on one disk only, without a usable backup.`];
   return ["good", "Your data is safe", `${are(total)} healthy, with replicas or a backup.`];
 }
 
@@ -43,7 +45,10 @@ function Problem({ tone, title, href, children }: { tone: Tone; title: string; h
 }
 
 /** Causes come before their effects: the metastore, nodes and pools, and then volumes. */
-function problemsOf(health: ClusterHealth, unprotected = 0): ComponentChildren[] {
+function problemsOf(health: ClusterHealth, protection?: Protection): ComponentChildren[] {
+  const unprotected = protection?.unprotected ?? 0;
+  const names = protection?.volumes.filter(isUnprotected).slice(0, unprotected).map(({ name }) => name) ?? [];
+  const which = names.length ? `: ${names.join(", ")}${unprotected > names.length ? ` and ${(unprotected - names.length).toLocaleString("en")} more` : ""}` : "";
   const unreachable = new Set(health.nodes.filter((node) => node.health === "unavailable").map((node) => node.id));
   const unlisted = health.problem_count - Math.min(VOLUMES_SHOWN, health.problems.length);
   return [
@@ -98,8 +103,15 @@ function problemsOf(health: ClusterHealth, unprotected = 0): ComponentChildren[]
         <p>{sentence(problem.hint)}</p>
       </Problem>
     )),
+    ...(protection?.failing_targets ?? []).map((target) => (
+      <Problem tone="bad" title={`Backup target ${target.name} is failing`} href="#/protection">
+        <p>
+          {sentence(target.message)} Its backups do not count as protection. {sentence(target.hint)}
+        </p>
+      </Problem>
+    )),
     unprotected > 0 && (
-      <Problem tone="warn" title={`${are(unprotected)} on one disk, without a backup`} href="#/protection">
+      <Problem tone="warn" title={`${are(unprotected)} on one disk, without a usable backup${which}`} href="#/protection">
         <p>If that disk fails, the data is lost. Add a replica or make a backup.</p>
       </Problem>
     ),
@@ -108,15 +120,16 @@ function problemsOf(health: ClusterHealth, unprotected = 0): ComponentChildren[]
 
 export function Overview({ place }: { place: Place }) {
   const { health } = useCluster();
-  const unprotected = useLive(source("/v1/volumes", { query: { sort: "protection", limit: 1 } }), 60_000).data?.unprotected;
+  const protection = useLive(source("/v1/volumes", { query: { sort: "protection", limit: VOLUMES_SHOWN } }), 15_000).data;
   const jobs = useLive(source("/v1/jobs", {}), 5000).data?.jobs ?? [];
   if (!health) return <p class="loading">Checking every volume…</p>;
 
   const counts = Object.entries(health.volume_counts).filter(([, amount]) => amount) as [Health, number][];
   const total = counts.reduce((sum, [, amount]) => sum + amount, 0);
-  const [tone, verdict, reason] = verdictOf(health, total, unprotected);
-  const problems = problemsOf(health, unprotected);
-  const space = health.pools.map(spaceOf).reduce((a, b) => ({ total: a.total + b.total, used: a.used + b.used, free: a.free + b.free }), { total: 0, used: 0, free: 0 });
+  const [tone, verdict, reason] = verdictOf(health, total, protection);
+  const problems = problemsOf(health, protection);
+  const usable = health.pools.filter((pool) => pool.space && pool.health !== "unavailable" && pool.health !== "faulted");
+  const space = usable.map(spaceOf).reduce((a, b) => ({ total: a.total + b.total, used: a.used + b.used, free: a.free + b.free }), { total: 0, used: 0, free: 0 });
   const down = health.nodes.filter((node) => node.health === "unavailable").length;
   return (
     <>
@@ -162,7 +175,8 @@ export function Overview({ place }: { place: Place }) {
           </p>
           <SpaceMeter label="Space used in all pools" {...space} />
           <small>
-            {size(space.free)} free in {plural(health.pools.length, "pool")}
+            {size(space.free)} free in {plural(usable.length, "pool")}
+            {usable.length < health.pools.length && `, not counting ${health.pools.length - usable.length} unavailable`}
           </small>
         </Card>
       </div>

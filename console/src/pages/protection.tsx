@@ -2,10 +2,10 @@
 import { useState } from "preact/hooks";
 import { addTarget, backUp, createSchedule, deleteSchedule, pauseSchedule, removeTarget, runSchedule } from "../actions/protection";
 import { type Schemas, type Volume, read, source } from "../api";
-import { plural, size } from "../format";
+import { plural, sentence, size } from "../format";
 import { useLive, useLoad } from "../live";
 import { type Place, setQuery } from "../location";
-import { Badge, Card, Empty, Loaded, Notice, PAGE_SIZE, PageHead, Pager, Search, Table, Time, type Tone, VolumeLink, offsetOf, replicasText } from "../parts/basics";
+import { Badge, Card, Empty, HealthBadge, Loaded, Notice, PAGE_SIZE, PageHead, Pager, Search, Table, Time, type Tone, VolumeLink, isUnprotected, offsetOf, replicasText } from "../parts/basics";
 import { ActionButton, Menu } from "../parts/dialog";
 import { BackupEntry, hasEnded, useBackups, useJobs } from "../parts/timeline";
 
@@ -33,7 +33,7 @@ function useVerified(volumes: Volume[], endedJobs: Job[]): Map<string, string | 
     const times = new Map<string, string | undefined>();
     for (const id of ids) {
       const list = await read(source("/v1/backups", { query: { volume: id } })).catch(() => undefined);
-      if (list) times.set(id, list.backups.flatMap((backup) => backup.verified ?? []).sort().at(-1));
+      if (list) times.set(id, list.backups.flatMap((backup) => (backup.state === "complete" && backup.verified) || []).sort().at(-1));
     }
     return times;
   };
@@ -42,25 +42,30 @@ function useVerified(volumes: Volume[], endedJobs: Job[]): Map<string, string | 
 
 function VolumeProtection({ query, endedJobs }: { query: URLSearchParams; endedJobs: Job[] }) {
   const [search, offset] = [query.get("search") ?? "", offsetOf(query)];
-  const list = useLive(source("/v1/volumes", { query: { sort: "protection", search, offset, limit: PAGE_SIZE } }), 30_000, { keepPrevious: true });
+  const list = useLive(source("/v1/volumes", { query: { sort: "protection", search, offset, limit: PAGE_SIZE } }), 15_000, { keepPrevious: true });
   const verified = useVerified(list.data?.volumes ?? [], endedJobs);
   const row = (volume: Volume) => {
     const isReplicated = (volume.status?.in_sync ?? 0) > 1;
-    const [tone, text]: [Tone, string] = volume.last_backup ? (isReplicated ? ["good", "replicas and backup"] : ["info", "backup only"]) : isReplicated ? ["info", "replicas only"] : ["bad", "unprotected"];
+    const [tone, text]: [Tone, string] = isUnprotected(volume) ? ["bad", "unprotected"] : !isReplicated ? ["info", "backup only"] : volume.last_backup ? ["good", "replicas and backup"] : ["info", "replicas only"];
     return (
       <tr key={volume.id}>
         <td class="lead">
           <VolumeLink volume={volume} />
         </td>
         <td data-label="Protection">
-          <Badge tone={tone}>{text}</Badge>
+          <div class="badges">
+            {(volume.health === "unavailable" || volume.health === "faulted") && <HealthBadge health={volume.health} />}
+            <Badge tone={tone}>{text}</Badge>
+            {volume.has_damaged_backup && <Badge tone="bad">backup damaged</Badge>}
+            {volume.has_unreadable_backup && <Badge tone="bad">backup target failing</Badge>}
+          </div>
         </td>
         <td data-label="Replicas">{replicasText(volume)}</td>
         <td data-label="Last scrub">
           <LastScrub volume={volume} />
         </td>
         <td data-label="Last backup">
-          <Time at={volume.last_backup} />
+          <Time at={volume.last_backup} otherwise={volume.has_damaged_backup || volume.has_unreadable_backup ? "none usable" : "none"} />
         </td>
         <td data-label="Last verified">
           <Time at={verified?.get(volume.id)} otherwise={!volume.last_backup ? "–" : verified?.has(volume.id) ? "never" : "unknown"} />
@@ -172,7 +177,7 @@ function TargetBackups({ target, endedJobs }: { target: string; endedJobs: Job[]
               {!found.length && <Empty icon="backup" title={backups.length ? "No backup matches" : "This target has no backups yet"} />}
               <ol class="timeline">
                 {found.slice(0, shown).map((backup) => (
-                  <BackupEntry key={backup.id} backup={backup} />
+                  <BackupEntry key={backup.id} backup={backup} listed={backups} />
                 ))}
               </ol>
               {found.length > shown && <button onClick={() => setShown(shown + BACKUPS_STEP)}>Show older ({found.length - shown})</button>}
@@ -186,6 +191,19 @@ function TargetBackups({ target, endedJobs }: { target: string; endedJobs: Job[]
 
 function Targets({ opened }: { opened: string | null }) {
   const list = useLive(source("/v1/targets", {}), 30_000);
+  const failing = useLive(source("/v1/volumes", { query: { sort: "protection", limit: 1 } }), 15_000).data?.failing_targets;
+  const access = (target: Schemas["Target"]) => {
+    const failure = failing?.find(({ name }) => name === target.name);
+    if (!failure) return [target.is_read_only ? "read-only" : "read and write", target.is_encrypted ? "encrypted" : "not encrypted"].join(", ");
+    return (
+      <>
+        <Badge tone="bad">failing</Badge>
+        <small>
+          {sentence(failure.message)} {sentence(failure.hint)}
+        </small>
+      </>
+    );
+  };
   const row = (target: Schemas["Target"]) => (
     <tr key={target.id}>
       <td class="lead">
@@ -194,7 +212,7 @@ function Targets({ opened }: { opened: string | null }) {
       <td data-label="URL" class="long">
         <code>{target.url}</code>
       </td>
-      <td data-label="Access">{[target.is_read_only ? "read-only" : "read and write", target.is_encrypted ? "encrypted" : "not encrypted"].join(", ")}</td>
+      <td data-label="Access">{access(target)}</td>
       <td class="actions">
         <div class="buttons">
           <button aria-expanded={opened === target.name} aria-label={`Backups in ${target.name}`} onClick={() => setQuery({ target: opened === target.name ? "" : target.name })}>

@@ -58,7 +58,7 @@ function limitsText({ limits }: Volume): string {
 }
 
 function Details({ volume }: { volume: Volume }) {
-  const attachments = useLive(source("/v1/attachments", { query: { volume: volume.id } }), 15_000).data?.attachments ?? [];
+  const attachments = useLive(source("/v1/attachments", { query: { volume: volume.id } }), 5000).data?.attachments ?? [];
   const wish = volume.mirror?.wish;
   const labels = Object.entries(volume.labels ?? {});
   return (
@@ -72,12 +72,13 @@ function Details({ volume }: { volume: Volume }) {
       <dd>{wish ? `one replica per ${wish.spread}${wish.tags && `, in pools tagged ${wish.tags}`}` : volume.mirror ? "manual" : "local, not replicated"}</dd>
       <dt>Attached to</dt>
       <dd>
-        {!attachments.length && "no node"}
+        {!attachments.some((attachment) => attachment.is_attached) && (attachments.length ? "no node yet" : "no node")}
         {attachments.map((attachment) => (
           <div class="spread">
             <span>
-              {attachment.node}
-              <small>{attachment.conditions[0]?.message ?? (attachment.is_attached ? attachment.link || attachment.device : "waiting for the host")}</small>
+              {attachment.is_wanted && !attachment.is_attached ? <Badge tone="warn">requested on {attachment.node}, waiting</Badge> : attachment.node}
+              <small>{attachment.conditions[0] ? sentence(attachment.conditions[0].message) : attachment.is_attached && (attachment.link || attachment.device)}</small>
+              {attachment.conditions[0]?.hint && <small>{sentence(attachment.conditions[0].hint)}</small>}
             </span>
             {attachment.is_wanted && <ActionButton opens={() => detachVolume(volume, attachment)}>Detach</ActionButton>}
           </div>
@@ -127,7 +128,7 @@ function Found({ volume, place }: { volume: Volume; place: Place }) {
         <ActionButton opens={() => growVolume(volume)}>Grow</ActionButton>
         <Menu label="More actions">
           <ActionButton opens={() => attachVolume(volume, cluster)}>Attach</ActionButton>
-          <ActionButton opens={() => setReplicas([volume])}>Set replicas</ActionButton>
+          <ActionButton opens={() => setReplicas([volume], cluster)}>Set replicas</ActionButton>
           <ActionButton opens={() => setLimits(volume)}>Set limits</ActionButton>
           <ActionButton opens={() => setLabels(volume)}>Set labels</ActionButton>
           <ActionButton opens={() => createSchedule([volume])}>Schedule</ActionButton>

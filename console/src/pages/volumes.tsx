@@ -103,7 +103,7 @@ export function Volumes({ place: { query } }: { place: Place }) {
             <ActionButton opens={() => takeSnapshots(selected)}>Snapshot</ActionButton>
             <ActionButton opens={() => backUp(selected)}>Back up</ActionButton>
             <ActionButton opens={() => createSchedule(selected)}>Schedule</ActionButton>
-            <ActionButton opens={() => setReplicas(selected)}>Set replicas</ActionButton>
+            <ActionButton opens={() => setReplicas(selected, cluster)}>Set replicas</ActionButton>
             <ActionButton look="risky" opens={() => deleteVolumes(selected)}>
               Delete
             </ActionButton>

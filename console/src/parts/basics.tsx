@@ -134,10 +134,11 @@ export function Failure({ error }: { error: ApiError }) {
 
 /** The data; with it an error of the daemon's, but not a lost connection, which the whole page reports once. */
 export function Loaded<T>({ from, children }: { from: Live<T>; children: (data: T) => ComponentChildren }) {
-  const { data, error } = from;
+  const { data, error, updated } = from;
   return (
     <>
       {error && (error.status > 0 || data === undefined) && <Failure error={error} />}
+      {!!error?.status && updated && <p class="muted">This is how things were at {clock(updated)}.</p>}
       {data !== undefined ? children(data) : !error && <p class="loading">Loading…</p>}
     </>
   );
@@ -215,6 +216,9 @@ export function VolumeLink({ volume }: { volume: Pick<Volume, "id" | "name" | "c
 export function replicasText(volume: Volume): string {
   return !volume.mirror ? "local" : volume.status ? `${volume.status.in_sync} of ${volume.status.wanted}` : "–";
 }
+
+/** Of a volume on a page that is sorted by protection. */
+export const isUnprotected = (volume: Volume) => !volume.last_backup && (volume.status?.in_sync ?? 0) < 2;
 
 /** What Oxbow will do by itself, and what a person can do. */
 export function Advice({ status }: { status: Schemas["VolumeStatus"] }) {

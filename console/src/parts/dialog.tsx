@@ -3,7 +3,7 @@ import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { type ApiError, type Role, asApiError } from "../api";
 import { useMay } from "../cluster";
-import { parseSize } from "../format";
+import { hasUnit, parseSize } from "../format";
 import { refresh } from "../live";
 import { Command, Failure, Notice } from "./basics";
 import { Icon } from "./icon";
@@ -16,6 +16,8 @@ export interface Field {
   initial?: string;
   isOptional?: boolean;
   help?: string;
+  /** What is wrong with a value that is not empty, if anything. */
+  check?: (value: string) => string | undefined;
   shownIf?: (values: Record<string, string>) => boolean;
 }
 
@@ -27,6 +29,7 @@ export interface Action<Key extends string = string> {
   fields?: Record<Key, Field>;
   /** What would be lost, and the name that has to be typed. */
   loss?(values: Record<Key, string>): { what: string; name: string } | undefined;
+  warning?(values: Record<Key, string>): string | undefined;
   commands(values: Record<Key, string>): string[];
   /** Resolves to the sentence that reports success. Without it, the dialog only explains. */
   run?(values: Record<Key, string>): Promise<string>;
@@ -80,6 +83,9 @@ export function Menu({ role = "operate", label, children }: { role?: Role; label
 function mistakeIn(field: Field, value: string): string {
   if (!value) return field.isOptional || field.options || field.kind === "checkbox" ? "" : "This is required.";
   if (field.kind === "size" && !parseSize(value)) return "Write a size like 512M, 10G or 1.5T.";
+  const mistake = field.check?.(value);
+  if (mistake) return mistake;
+  if (field.kind === "size" && !hasUnit(value)) return `Add a unit, like ${value}M or ${value}G.`;
   return field.kind === "number" && !/^\d{1,15}$/.test(value) ? "Write a whole number." : "";
 }
 
@@ -135,6 +141,7 @@ function ActionDialog({ action, onClose }: { action: Action; onClose: (result?: 
   const values = Object.fromEntries(fields.map(([name]) => [name, ""]));
   for (const [name, field] of shown) values[name] = (field.kind === "secret" ? typed[name] : typed[name]?.trim()) ?? "";
   const loss = action.loss?.(values);
+  const warning = action.warning?.(values);
   const isConfirmed = !loss || confirmation.trim() === loss.name;
   const submit = async (event: Event) => {
     event.preventDefault();
@@ -165,6 +172,7 @@ function ActionDialog({ action, onClose }: { action: Action; onClose: (result?: 
             <FieldInput key={name} name={name} field={field} value={typed[name] ?? ""} mistake={wasTried ? mistakeIn(field, values[name] ?? "") : ""} set={(value) => setTyped((old) => ({ ...old, [name]: value }))} />
           ))}
         </div>
+        {warning && <Notice tone="warn">{warning}</Notice>}
         {loss && (
           <>
             <Notice tone="warn">{loss.what}</Notice>

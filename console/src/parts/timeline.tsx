@@ -17,13 +17,15 @@ function SnapshotEntry({ volume, snapshot, neighbours }: { volume: Volume; snaps
   // The daemon walks the snapshot's maps for this, so it is asked again only when the chain has changed.
   const url = source("/v1/snapshots/{snapshot}/usage", { path: snapshotPath(snapshot), query: ANY_NODE });
   const usage = useLoad(`${url} ${neighbours}`, () => read(url, { timeoutMs: SLOW_MS }), 300_000, { ignoreNews: true, keepPrevious: true });
+  const isForBackups = snapshot.name.startsWith("backup-") && snapshot.name.endsWith(`-${snapshot.id.slice(0, 8)}`);
   return (
     <li>
       <Icon name="snapshot" />
       <div>
         <strong>{snapshot.name}</strong>
         <small>
-          Snapshot{snapshot.schedule && ` by ${snapshot.schedule}`} · {snapshot.created && clock(snapshot.created)}
+          Snapshot{snapshot.schedule && ` by ${snapshot.schedule}`}
+          {isForBackups && " that Oxbow keeps, so that the next backup reads only what changed"} · {snapshot.created && clock(snapshot.created)}
           {usage.data && ` · deleting frees ${size(usage.data.exclusive_bytes)}`}
         </small>
       </div>
@@ -42,7 +44,7 @@ function SnapshotEntry({ volume, snapshot, neighbours }: { volume: Volume; snaps
   );
 }
 
-export function BackupEntry({ backup, volume }: { backup: Schemas["Backup"]; volume?: Volume }) {
+export function BackupEntry({ backup, listed, volume }: { backup: Schemas["Backup"]; listed: Schemas["Backup"][]; volume?: Volume }) {
   const cluster = useCluster();
   const name = volume ? backup.name : backup.reference;
   return (
@@ -60,7 +62,7 @@ export function BackupEntry({ backup, volume }: { backup: Schemas["Backup"]; vol
         </ActionButton>
         <Menu label={`More for ${name}`}>
           <ActionButton opens={() => verifyBackup(backup)}>Verify</ActionButton>
-          <ActionButton look="risky" opens={() => deleteBackup(backup)}>
+          <ActionButton look="risky" opens={() => deleteBackup(backup, listed)}>
             Delete backup
           </ActionButton>
         </Menu>
@@ -94,7 +96,7 @@ export function Timeline({ volume }: { volume: Volume }) {
   const latest = own.toSorted((a, b) => (b.created ?? "").localeCompare(a.created ?? ""))[0];
   const entries = [
     ...(snapshots.data?.snapshots ?? []).map((snapshot, _, all) => ({ time: snapshot.created, view: <SnapshotEntry key={snapshot.id} volume={volume} snapshot={snapshot} neighbours={all.length} /> })),
-    ...(backups.data?.backups ?? []).map((backup) => ({ time: backup.created, view: <BackupEntry key={backup.id} volume={volume} backup={backup} /> })),
+    ...(backups.data?.backups ?? []).map((backup, _, all) => ({ time: backup.created, view: <BackupEntry key={backup.id} volume={volume} backup={backup} listed={all} /> })),
   ].sort((a, b) => (b.time ?? "").localeCompare(a.time ?? ""));
   return (
     <>

@@ -1,6 +1,6 @@
 // What losing or draining a node would do, as the manager's planner predicts it.
 import { type Node, type Schemas, source } from "../api";
-import { oxbow, plural, sentence, size } from "../format";
+import { clock, oxbow, plural, sentence, size } from "../format";
 import { useLive } from "../live";
 import { Badge, Command, Loaded, type Tone, VolumeLink } from "./basics";
 
@@ -42,6 +42,7 @@ function Prediction({ title, scenario }: { title: string; scenario: Scenario }) 
             <div class="title">
               <VolumeLink volume={volume} />
               <Badge tone={OUTCOMES[volume.outcome][0]}>{OUTCOMES[volume.outcome][1]}</Badge>
+              {volume.loses_data && <Badge tone="bad">{volume.last_backup ? `lost back to ${clock(volume.last_backup)}` : "data lost"}</Badge>}
             </div>
             <small>
               {volume.new_primary && `${volume.new_primary} becomes the primary. `}

@@ -125,7 +125,8 @@ OX_CHECKED int backup_verify(struct backups *b, const struct uuid *id, const cha
 /* On any node. A "collect" job then frees the space. OXE_NOENT, but VOLUME_ID@BACKUP_ID that names none counts as deleted. */
 OX_CHECKED int backup_delete(struct backups *b, const char *target, const char *ref, struct node_why *why);
 
-/* What this cluster last did for a volume in a target. It is written when a backup job ends, and removed with the volume or the target. */
+/* What this cluster last did for a volume in a target. It is written when a backup job ends, corrected after deletions and
+ * verifications, and removed with the volume or the target. */
 struct backup_last {
 	struct uuid volume_id;
 	char target[POOL_NAME_MAX + 1];
@@ -133,6 +134,7 @@ struct backup_last {
 	char name[POOL_NAME_MAX + 1];
 	struct uuid kept_snapshot_id;	       /* for the next backup; nil: none */
 	uint64_t good_wall_ns, failed_wall_ns; /* of its snapshot, and of the last failure; 0: never */
+	uint64_t usable_wall_ns; /* of the newest that is neither deleted nor damaged; 0: none */
 	uint64_t good_count, failed_count, sent_bytes; /* totals */
 	char error[480];			       /* of the last failure */
 };

@@ -195,8 +195,10 @@ int backup_delete(struct backups *b, const char *target, const char *ref, struct
 			 F_STR("backup_name", info.name), F_UUID("volume", &info.volume_id),
 			 F_STR("volume_name", info.volume_name), F_STR("target", t->public.name));
 	struct node_why cause;
-	if (!err) /* if this fails, the collection does it */
+	if (!err) { /* if these fail, the collection does them */
 		(void)!damage_recount(t, &info.volume_id, &cause);
+		(void)!last_recount(t, &info.volume_id, NULL, &cause);
+	}
 	if (!err && collect_request(b, t->public.name, &info.volume_id,
 				    is_repeated ? volume : info.volume_name, NULL, &cause) != 0) {
 		err = why_set(why, OXE_NOTREADY,

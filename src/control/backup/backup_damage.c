@@ -35,6 +35,15 @@ static bool is_of_volume(const struct js *entry, const struct uuid *volume_id)
 	return uuid_equal(&id, volume_id);
 }
 
+bool damage_is_noted(const struct document *target, const struct uuid *volume_id)
+{
+	const struct js *entries = target ? js_get(target->value, "damaged") : NULL;
+	for (size_t i = 0; i < js_length(entries); i++)
+		if (is_of_volume(js_at(entries, i), volume_id))
+			return true;
+	return false;
+}
+
 /* Takes `entries`. The caller has not suspended since it read the old ones. */
 static int entries_store(struct open_target *t, struct js *entries, struct node_why *why)
 {
@@ -79,10 +88,7 @@ int damage_recount(struct open_target *t, const struct uuid *volume_id, struct n
 	char id[UUID_TEXT_LEN + 1];
 	struct backup_list list;
 	struct node_why ignored;
-	const struct js *entries = entries_of(t);
-	bool is_noted = false;
-	for (size_t i = 0; i < js_length(entries); i++)
-		is_noted |= is_of_volume(js_at(entries, i), volume_id);
+	bool is_noted = damage_is_noted(record_of(t), volume_id);
 	/* The listing of a read-only target may lack what a verification has found. */
 	if (!is_noted || target_writable_check(t->backups, t->public.name, &ignored) != 0)
 		return 0;

@@ -15,12 +15,22 @@
 #include "backup/repo/repo.h"
 #include "control/backup/backup.h"
 
+/* This node's last attempt to read a target, for backup_protection.c. */
+struct target_check {
+	struct backups *backups;
+	char name[POOL_NAME_MAX + 1];
+	uint64_t revision, began_ns; /* revision: of the target's record */
+	bool is_running, has_failed;
+	struct node_why why;
+};
+
 struct backups {
 	struct node *node;
 	struct jobs *jobs;
 	struct objects_factory *factory; /* NULL until started */
 	struct target_key_cache *keys;
 	uint32_t visits; /* API requests that have a target open */
+	struct target_check checks[BACKUP_TARGETS_MAX];
 };
 
 /* ---- backup_target.c ---- */
@@ -81,6 +91,9 @@ OX_CHECKED int own_snapshots_sweep(struct backups *b, const struct uuid *volume_
 const struct document *last_document(const struct node *n, const struct uuid *volume_id, const char *target);
 /* Counts the outcome of a backup's job, once. */
 OX_CHECKED int last_record(struct backups *b, const struct job *job, struct node_why *why);
+/* Asks the target for the volume's newest usable backup, and records it. `verified` may be NULL: findings that the target may not have stored. */
+OX_CHECKED int last_recount(struct open_target *t, const struct uuid *volume_id,
+			    const struct backup_list *verified, struct node_why *why);
 /* Removes what is left of deleted volumes and removed targets, until the node stops. */
 void last_cleanup_main(void *backups);
 
@@ -93,6 +106,8 @@ OX_CHECKED int catalog_find(struct open_target *t, const char *ref, struct backu
 
 /* ---- backup_damage.c ---- */
 
+/* Does not suspend. */
+bool damage_is_noted(const struct document *target, const struct uuid *volume_id);
 /* `backups` are all of that volume's. */
 OX_CHECKED int damage_note(struct open_target *t, const struct uuid *volume_id,
 			   const struct backup_list *backups, struct node_why *why);

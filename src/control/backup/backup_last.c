@@ -67,6 +67,12 @@ const struct document *last_document(const struct node *n, const struct uuid *vo
 	return document_find(node_facts(n), DOCUMENT_LAST_BACKUP, last_name(volume_id, target, name));
 }
 
+/* The field is absent until a deletion or damage first makes the two differ. */
+static uint64_t usable_of(const struct js *record)
+{
+	return document_u64(record, js_get(record, "usable_wall_ns") ? "usable_wall_ns" : "good_wall_ns");
+}
+
 static bool last_decode(const struct document *d, struct backup_last *out)
 {
 	const struct js *o = d ? d->value : NULL;
@@ -74,6 +80,7 @@ static bool last_decode(const struct document *d, struct backup_last *out)
 				    .backup_id = document_uuid(o, "backup"),
 				    .kept_snapshot_id = document_uuid(o, "kept_snapshot"),
 				    .good_wall_ns = document_u64(o, "good_wall_ns"),
+				    .usable_wall_ns = usable_of(o),
 				    .failed_wall_ns = document_u64(o, "failed_wall_ns"),
 				    .good_count = document_u64(o, "good_count"),
 				    .failed_count = document_u64(o, "failed_count"),
@@ -147,6 +154,8 @@ int last_record(struct backups *b, const struct job *job, struct node_why *why)
 			js_set_uuid(record, "kept_snapshot", &snapshot_id);
 		/* A backup of an old snapshot leaves the newest backed-up data as new as it was. */
 		uint64_t taken_ns = document_u64(job->checkpoint, "created_wall_ns");
+		if (js_get(record, "usable_wall_ns"))
+			js_set_u64(record, "usable_wall_ns", u64_max(usable_of(record), taken_ns));
 		if (js_true(js_get(job->spec, "takes_snapshot")) ||
 		    taken_ns > document_u64(record, "good_wall_ns"))
 			js_set_u64(record, "good_wall_ns", taken_ns);
@@ -155,6 +164,42 @@ int last_record(struct backups *b, const struct job *job, struct node_why *why)
 	}
 	int err = document_put(n, DOCUMENT_LAST_BACKUP, last_name(&job->volume_id, job->target, name), record,
 			       d ? d->revision : 0, why);
+	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
+}
+
+static bool is_usable(const struct backup_info *info, const struct backup_list *verified)
+{
+	for (size_t i = 0; verified && i < verified->count; i++)
+		if (uuid_equal(&verified->backups[i].id, &info->id) && verified->backups[i].damaged_bytes)
+			return false;
+	return info->is_complete && !info->damaged_bytes;
+}
+
+int last_recount(struct open_target *t, const struct uuid *volume_id, const struct backup_list *verified,
+		 struct node_why *why)
+{
+	struct node *n = t->backups->node;
+	char id[UUID_TEXT_LEN + 1], name[LAST_NAME_SIZE];
+	struct backup_list list;
+	node_facts_catch_up(n);
+	const struct document *d = last_document(n, volume_id, t->public.name);
+	if (!d)
+		return 0;
+	/* Read before the listing, so that a backup that ends meanwhile is not overwritten. */
+	struct js *record = js_copy(d->value);
+	uint64_t revision = d->revision, usable_ns = 0;
+	int err = catalog_list(t, uuid_format(volume_id, id), &list, why);
+	for (size_t i = 0; !err && i < list.count; i++)
+		if (is_usable(&list.backups[i], verified))
+			usable_ns = u64_max(usable_ns, list.backups[i].created_wall_ns);
+	backup_list_free(&list);
+	if (err || usable_ns == usable_of(record)) {
+		js_free(record);
+		return err;
+	}
+	js_set_u64(record, "usable_wall_ns", usable_ns);
+	err = document_put(n, DOCUMENT_LAST_BACKUP, last_name(volume_id, t->public.name, name), record,
+			   revision, why);
 	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
 }
 

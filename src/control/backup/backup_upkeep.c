@@ -166,6 +166,8 @@ int verify_job_run(void *backups, struct job_run *run, struct node_why *why)
 				      ? damage_note(t, &next, &found.backups, why)
 				      : damage_recount(t, &next, why);
 		if (!err)
+			err = last_recount(t, &next, &found.backups, why);
+		if (!err)
 			err = job_checkpoint(run, findings_add(job, &next, &found), why);
 		backup_list_free(&found.backups);
 	}
@@ -243,6 +245,8 @@ int collect_job_run(void *backups, struct job_run *run, struct node_why *why)
 		err = job_checkpoint(run, js_object(), why);
 	if (!err)
 		err = damage_recount(t, &volume_id, why);
+	if (!err)
+		err = last_recount(t, &volume_id, NULL, why);
 	if (!err) {
 		if (!uuid_is_nil(&abandoned_id))
 			err = abandoned_delete(t, &volume_id, &abandoned_id, &said);

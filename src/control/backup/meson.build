@@ -1,6 +1,6 @@
 # Backup targets, backups, and the durable jobs that restores use too.
 control_backup_sources = files(
-  'backup.c', 'backup_catalog.c', 'backup_create.c', 'backup_damage.c', 'backup_last.c', 'backup_source.c', 'backup_target.c',
+  'backup.c', 'backup_catalog.c', 'backup_create.c', 'backup_damage.c', 'backup_last.c', 'backup_protection.c', 'backup_source.c', 'backup_target.c',
   'backup_upkeep.c', 'job_pace.c', 'job_record.c', 'job_run.c',
 )
 control_backup_dep = declare_dependency(dependencies: [node_dep, backup_dep],

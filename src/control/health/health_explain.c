@@ -150,7 +150,7 @@ static void explain_too_few(const struct volume_health_facts *f, const struct vo
 			PUT(out->advice, "Add a node or pool. To run with fewer replicas instead");
 		PUT(out->command, "oxbow volume set %s --replicas %u", f->ref, possible ? possible : 1);
 	} else if (bad && !bad->in_maintenance && next == NEXT_REBUILD) {
-		PUT(out->advice, "To rebuild now");
+		PUT(out->advice, "To delete the replica in %s/%s and rebuild now", bad->node, bad->pool);
 		PUT(out->command, "oxbow replica remove %s %s", f->ref, bad->pool_ref);
 	} else if (bad && bad->in_maintenance && f->wanted) {
 		PUT(out->advice,

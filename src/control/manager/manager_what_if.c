@@ -92,14 +92,16 @@ static void volume_predict(struct picture *p, const struct fact_volume *record, 
 			   const struct uuid *id, enum what_if_event event, struct what_if *out)
 {
 	struct fact_volume v = *record;
-	bool has_source = false, loses_replica = false;
+	bool has_other = false, loses_replica = false;
 	*out = (struct what_if){0};
 	event_apply(f, id, event);
 	for (const struct managed_copy *c = f->copies; c < f->copies + f->copy_count; c++) {
-		has_source |= c->role == COPY_MEMBER && c->lives;
+		out->sources_left += c->role == COPY_MEMBER && c->lives;
+		has_other |= c->role == COPY_MEMBER;
 		loses_replica |= uuid_equal(&c->node_id, id);
 	}
-	if (event == WHAT_IF_LOST && !has_source) {
+	if (event == WHAT_IF_LOST && !out->sources_left) {
+		out->loses_data = loses_replica && !has_other;
 		out->outcome = OUTCOME_UNAVAILABLE;
 		snprintf(out->reason, sizeof(out->reason), "no other reachable node has an in-sync replica");
 		return;

@@ -26,8 +26,10 @@ struct what_if {
 	struct uuid primary_id;		      /* the new primary; nil: it stays */
 	struct uuid pools[VIEW_REPLICAS_MAX]; /* that get a new replica */
 	uint32_t pool_count;
-	uint64_t moved_bytes; /* as rough as the usage in the volume's record */
-	char reason[400];     /* of the first three outcomes */
+	uint64_t moved_bytes;  /* as rough as the usage in the volume's record */
+	uint32_t sources_left; /* lost: in-sync replicas on other reachable nodes */
+	bool loses_data;       /* lost: no other node, reachable or not, has an in-sync replica */
+	char reason[400];      /* of the first three outcomes */
 };
 
 /* Calls `fn` for each volume that has its primary or a replica on the node. The facts must be known. Does not suspend, nor may fn. */

@@ -1,5 +1,6 @@
 /* what_if.c: GET /v1/nodes/{node}/what-if: the manager's prediction for replicated volumes, and the node's local volumes, which nothing moves. */
 #include "control/api/console/routes_console.h"
+#include "control/backup/backup_protection.h"
 #include "control/manager/manager_what_if.h"
 #include "control/record/pool_ref.h"
 #include "control/record/record.h"
@@ -13,7 +14,8 @@ static const char *const outcome_names[OUTCOME_COUNT] = {[OUTCOME_UNAVAILABLE] =
 
 struct scenario {
 	const struct node *node;
-	uint64_t limit, moved_bytes, counts[OUTCOME_COUNT];
+	const struct backups *backups; /* or NULL */
+	uint64_t limit, moved_bytes, single_replica_count, counts[OUTCOME_COUNT];
 	struct js *volumes[OUTCOME_COUNT];
 };
 
@@ -22,6 +24,7 @@ static void scenario_add(struct scenario *s, const struct uuid *id, const char *
 {
 	char node[NODE_NAME_SIZE], pool[POOL_REF_SIZE];
 	s->moved_bytes += result->moved_bytes;
+	s->single_replica_count += result->sources_left == 1;
 	if (s->counts[result->outcome]++ >= s->limit)
 		return;
 	struct js *o = js_object(), *pools = js_array();
@@ -34,7 +37,16 @@ static void scenario_add(struct scenario *s, const struct uuid *id, const char *
 		js_push_text(pools, facts_pool_ref(node_facts(s->node), &result->pools[i], pool));
 	js_set(o, "new_replicas", pools);
 	js_set_u64(o, "moved_bytes", result->moved_bytes);
-	js_set_text(o, "reason", result->reason);
+	js_set_bool(o, "loses_data", result->loses_data);
+	uint64_t backup_wall_ns =
+		result->loses_data && s->backups ? backup_protection_of(s->backups, id).wall_ns : 0;
+	js_set_time(o, "last_backup", backup_wall_ns);
+	js_set_text(o, "reason",
+		    !result->loses_data ? result->reason
+		    : backup_wall_ns
+			    ? "if the node never returns, all that was written since the last backup is lost"
+			    : "if the node never returns, all its data is lost: it has no other in-sync "
+			      "replica and no usable backup");
 	js_push(s->volumes[result->outcome], o);
 }
 
@@ -45,8 +57,10 @@ static void replicated_add(void *ctx, const struct fact_volume *v, const struct 
 
 static struct js *show_scenario(struct call *c, const struct uuid *subject_id, enum what_if_event event)
 {
-	struct scenario s = {.node = c->api->node, .limit = arg_number(c, "limit", 1000)};
+	struct scenario s = {
+		.node = c->api->node, .backups = c->api->backups, .limit = arg_number(c, "limit", 1000)};
 	const struct what_if local = {.outcome = event == WHAT_IF_LOST ? OUTCOME_UNAVAILABLE : OUTCOME_STAYS,
+				      .loses_data = event == WHAT_IF_LOST,
 				      .reason = "it is a local volume, without replicas"};
 	size_t count;
 	for (int i = 0; i < OUTCOME_COUNT; i++)
@@ -67,6 +81,8 @@ static struct js *show_scenario(struct call *c, const struct uuid *subject_id, e
 	c->shown += (unsigned)js_length(volumes);
 	js_set(o, "counts", counts);
 	js_set_u64(o, "moved_bytes", s.moved_bytes);
+	if (event == WHAT_IF_LOST)
+		js_set_u64(o, "single_replica_count", s.single_replica_count);
 	js_set(o, "volumes", volumes);
 	return o;
 }
@@ -76,6 +92,8 @@ int node_what_if_get(struct call *c)
 	struct node *n = c->api->node;
 	char name[NODE_NAME_SIZE];
 	struct uuid id;
+	if (c->api->backups)
+		backup_targets_check(c->api->backups);
 	if (node_meta_is_usable(n))
 		node_facts_catch_up(n);
 	if (!node_facts(n))

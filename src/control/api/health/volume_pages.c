@@ -5,7 +5,7 @@
  * page are then described, by their primaries. So a page costs little more with thousands of volumes than with ten.
  */
 #include "control/api/health/census.h"
-#include "control/backup/backup.h"
+#include "control/backup/backup_protection.h"
 #include "control/record/labels.h"
 #include "control/api/health/volume_entries.h"
 
@@ -32,8 +32,11 @@ struct row {
 	const struct volume_entry *volume;
 	const char *node; /* NULL unless it is the key */
 	uint64_t rank;	  /* the first key */
-	uint64_t backup_wall_ns;
+	struct backup_protection backup;
 };
+
+/* Bits of the rank by protection. A backup counts for more than replicas do, and among volumes with one, the oldest backup comes first. */
+enum { HAS_REPLICAS = 1, HAS_BACKUP = 2, IS_AVAILABLE = 4 };
 
 static enum health health_named(const char *name)
 {
@@ -63,7 +66,7 @@ static int query_parse(struct call *c, struct query *q)
 	if (arg_is_set(c, "pool"))
 		return why_set(&c->why, OXE_INVAL,
 			       "\"pool\" cannot be combined with search, ids, health, sort, offset or limit");
-	q->needs_census = q->health != HEALTH_COUNT || q->sort == SORT_HEALTH;
+	q->needs_census = q->health != HEALTH_COUNT || q->sort == SORT_HEALTH || q->sort == SORT_PROTECTION;
 	memcpy(q->text, arg_text(c, "search"), sizeof(q->text));
 	for (char *word = q->text; *(word += strspn(word, " \t\r\n"));) {
 		if (q->word_count == WORDS_MAX)
@@ -128,9 +131,10 @@ static uint32_t in_sync_count(const struct facts *facts, const struct uuid *volu
 }
 
 /* Returns how many of `all` the query matches. Does not suspend. */
-static size_t rows_choose(const struct node *n, const struct query *q, const struct census_cache *census,
+static size_t rows_choose(const struct api *api, const struct query *q, const struct census_cache *census,
 			  const struct volume_entry *all, size_t count, struct row *rows)
 {
+	const struct node *n = api->node;
 	const struct facts *facts = node_facts(n);
 	size_t chosen = 0;
 	for (const struct volume_entry *v = all; v < all + count; v++) {
@@ -147,12 +151,17 @@ static size_t rows_choose(const struct node *n, const struct query *q, const str
 			continue;
 		if (q->sort != SORT_NODE)
 			r.node = NULL;
+		if (q->sort == SORT_PROTECTION && api->backups)
+			r.backup = backup_protection_of(api->backups, &v->id);
 		if (q->sort == SORT_SIZE)
 			r.rank = v->size_bytes;
 		else if (q->sort == SORT_HEALTH)
 			r.rank = HEALTH_COUNT - health;
 		else if (q->sort == SORT_PROTECTION)
-			r.rank = facts && in_sync_count(facts, &v->id) > 1;
+			r.rank =
+				(facts && in_sync_count(facts, &v->id) > 1 ? HAS_REPLICAS : 0) |
+				(r.backup.wall_ns ? HAS_BACKUP : 0) |
+				(health == HEALTH_UNAVAILABLE || health == HEALTH_FAULTED ? 0 : IS_AVAILABLE);
 		rows[chosen++] = r;
 	}
 	return chosen;
@@ -169,26 +178,13 @@ static int by_id(const void *a, const void *b)
 	return memcmp(&x->volume->id, &y->volume->id, sizeof(struct uuid));
 }
 
-/* A backup counts for more than replicas do, and among volumes with one, the oldest backup comes first. */
-static bool backup_rank(void *ctx, const struct backup_last *last)
-{
-	const struct rows *all = ctx;
-	const struct row key = {.volume = &(struct volume_entry){.id = last->volume_id}};
-	struct row *r = bsearch(&key, all->rows, all->count, sizeof(key), by_id);
-	if (r && last->good_wall_ns) {
-		r->rank |= 2;
-		r->backup_wall_ns = u64_max(r->backup_wall_ns, last->good_wall_ns);
-	}
-	return true;
-}
-
 static int by_keys(const void *a, const void *b)
 {
 	const struct row *x = a, *y = b;
 	if (x->rank != y->rank)
 		return x->rank < y->rank ? -1 : 1;
-	if (x->backup_wall_ns != y->backup_wall_ns)
-		return x->backup_wall_ns < y->backup_wall_ns ? -1 : 1;
+	if (x->backup.wall_ns != y->backup.wall_ns)
+		return x->backup.wall_ns < y->backup.wall_ns ? -1 : 1;
 	int order = x->node ? strcmp(x->node, y->node) : 0;
 	order = order ? order : strcasecmp(x->volume->name, y->volume->name);
 	return order ? order : by_id(a, b);
@@ -199,7 +195,7 @@ static int by_keys(const void *a, const void *b)
 struct page {
 	size_t count;
 	struct uuid ids[FIELD_IDS_MAX];
-	uint64_t backup_wall_ns[FIELD_IDS_MAX];
+	struct backup_protection backups[FIELD_IDS_MAX];
 	struct js *volumes[FIELD_IDS_MAX]; /* NULL: it was deleted meanwhile */
 };
 
@@ -234,6 +230,23 @@ static void page_describe(struct call *c, struct page *page)
 	survey_free(&s);
 }
 
+static struct js *show_failing_targets(struct backups *b)
+{
+	struct js *list = js_array();
+	for (const char *name = b ? backup_target_next(b, "") : NULL; name;
+	     name = backup_target_next(b, name)) {
+		const struct node_why *why = backup_target_failure(b, name);
+		if (!why)
+			continue;
+		struct js *o = js_object();
+		js_set_text(o, "name", name);
+		js_set_text(o, "message", why->message);
+		js_set_text(o, "hint", why->hint);
+		js_push(list, o);
+	}
+	return list;
+}
+
 bool volumes_are_paged(const struct call *c)
 {
 	return arg_is_set(c, "ids") || arg_is_set(c, "search") || arg_is_set(c, "health") ||
@@ -248,6 +261,8 @@ int volumes_page(struct call *c)
 	int err = query_parse(c, &q);
 	if (err)
 		return err;
+	if (q.sort == SORT_PROTECTION && c->api->backups)
+		backup_targets_check(c->api->backups);
 	const struct census_cache *census =
 		q.needs_census && !c->request->is_passed_on ? census_recent(c) : NULL;
 	if (!node_facts(n) && (*q.selector || q.sort == SORT_PROTECTION))
@@ -255,20 +270,16 @@ int volumes_page(struct call *c)
 
 	struct volume_entry *all = volume_entries(n, &count);
 	struct rows chosen = {mem_alloc((count + 1) * sizeof(struct row))};
-	chosen.count = rows_choose(n, &q, census, all, count, chosen.rows);
-	if (q.sort == SORT_PROTECTION) {
-		qsort(chosen.rows, chosen.count, sizeof(struct row), by_id);
-		backup_last_walk(n, backup_rank, &chosen);
-	}
+	chosen.count = rows_choose(c->api, &q, census, all, count, chosen.rows);
 	qsort(chosen.rows, chosen.count, sizeof(struct row), by_keys);
 	size_t unprotected = 0;
-	while (unprotected < chosen.count && chosen.rows[unprotected].rank == 0)
-		unprotected++;
+	for (size_t i = 0; i < chosen.count; i++)
+		unprotected += !(chosen.rows[i].rank & (HAS_REPLICAS | HAS_BACKUP));
 	struct page *page = mem_zalloc(sizeof(*page));
 	for (uint64_t i = arg_number(c, "offset", 0);
 	     i < chosen.count && page->count < arg_number(c, "limit", PAGE_DEFAULT); i++) {
 		const struct row *r = &chosen.rows[q.is_descending ? chosen.count - 1 - i : i];
-		page->backup_wall_ns[page->count] = r->backup_wall_ns;
+		page->backups[page->count] = r->backup;
 		page->ids[page->count++] = r->volume->id;
 	}
 	free(chosen.rows);
@@ -277,8 +288,12 @@ int volumes_page(struct call *c)
 	page_describe(c, page);
 	struct js *volumes = js_array();
 	for (size_t i = 0; i < page->count; i++) {
-		if (page->volumes[i] && q.sort == SORT_PROTECTION)
-			js_set_time(page->volumes[i], "last_backup", page->backup_wall_ns[i]);
+		if (page->volumes[i] && q.sort == SORT_PROTECTION) {
+			js_set_time(page->volumes[i], "last_backup", page->backups[i].wall_ns);
+			js_set_bool(page->volumes[i], "has_damaged_backup", page->backups[i].is_damaged);
+			js_set_bool(page->volumes[i], "has_unreadable_backup",
+				    page->backups[i].is_unreadable);
+		}
 		if (page->volumes[i])
 			js_push(volumes, page->volumes[i]);
 	}
@@ -286,8 +301,10 @@ int volumes_page(struct call *c)
 	struct survey unasked = survey_new(c->api);
 	result_list(c, "volumes", volumes);
 	js_set_u64(c->result, "total", chosen.count);
-	if (q.sort == SORT_PROTECTION)
+	if (q.sort == SORT_PROTECTION) {
 		js_set_u64(c->result, "unprotected", unprotected);
+		js_set(c->result, "failing_targets", show_failing_targets(c->api->backups));
+	}
 	js_set(c->result, "left_out", other_volumes_left_out(&unasked));
 	survey_free(&unasked);
 	return 0;

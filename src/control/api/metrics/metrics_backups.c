@@ -41,7 +41,7 @@ static bool backup_add(void *ctx, const struct backup_last *last)
 	if (!v)
 		return true;
 	size_t labels = backup_labels(c, v, last->target);
-	uint64_t good_s = last->good_wall_ns / NS_PER_S;
+	uint64_t good_s = last->usable_wall_ns / NS_PER_S;
 	metric_add(c->m, METRIC_BACKUP_LAST_SUCCESS, labels, (double)good_s);
 	metric_add(c->m, METRIC_BACKUP_LAST_FAILED, labels, last->failed_wall_ns > last->good_wall_ns);
 	metric_add(c->m, METRIC_BACKUP_SUCCESSES, labels, (double)last->good_count);
