@@ -375,11 +375,12 @@ def a_daemon_with_keys_dumps_no_core():
     for options, dumps in ((("--no-discard",), True), ((), False)):
         with harness.scratch_dir() as directory:
             node = Node(directory, *options)
-            node.before = ["prlimit", f"--core={MIB}", "env", "-C", directory]
+            # A shell starts background jobs with SIGQUIT ignored.
+            node.before = ["prlimit", f"--core={MIB}", "env", "--default-signal=QUIT", "-C", directory]
             with harness.running(node):
                 before = set(glob.glob(f"{directory}/*"))
                 node.process.send_signal(signal.SIGQUIT)
-                node.process.wait()
+                node.process.wait(timeout=60)
                 made = set(glob.glob(f"{directory}/*")) - before
                 expect(bool(made) == dumps, f"with {options or 'keys'} it left {made}")
     return None
