@@ -21,7 +21,7 @@ executable('pingpong', 'bench/pingpong.c', dependencies: [base_dep, dependency('
 
 # The NVMe/TCP host and target against each other, on a simulated network.
 test('nvme_sim', executable('nvme_sim_test', 'simulated/nvme_sim_test.c', '../src/bench/bench_load.c',
-  dependencies: [nvmf_dep, nvme_host_dep, engine_dep, engine_test_dep, sim_dep, test_dep]), suite: 'unit', timeout: 240)
+  dependencies: [nvmf_dep, nvme_host_dep, engine_dep, engine_test_dep, sim_dep, test_dep]), suite: ['unit', 'heavy'], timeout: 240)
 
 # The same over a mirror.
 test('nvme_mirror', executable('nvme_mirror_test', 'simulated/nvme_mirror_test.c', '../src/bench/bench_load.c',
@@ -35,7 +35,7 @@ test('large_volume', executable('large_volume_test', 'simulated/large_volume_tes
 # A copy on another node: client, network, target, server, pool.
 replica_wire_deps = [replica_service_dep, replica_remote_dep, store_dep, sim_dep, test_dep]
 test('replica_wire', executable('replica_wire_test', 'simulated/replica_wire_test.c', dependencies: replica_wire_deps),
-  suite: 'unit', timeout: 240, env: killed_processes)
+  suite: ['unit', 'heavy'], timeout: 240, env: killed_processes)
 test('replica_wire_shared', executable('replica_wire_shared_test', 'simulated/replica_wire_test.c', c_args: '-DSHARES_CONNECTIONS=1',
   dependencies: replica_wire_deps), suite: 'unit', timeout: 240, env: killed_processes)
 test('channel', executable('channel_test', 'simulated/channel_test.c', 'doubles/replica_double.c', dependencies: replica_wire_deps),
@@ -50,12 +50,12 @@ test('lease_sim', executable('lease_sim_test', 'simulated/lease_sim_test.c', dep
 # Its own copies of these sources have the planted bugs.
 test('group_sim', executable('group_sim_test', 'simulated/group_sim_test.c', '../src/sim/mutant_choice.c', '../src/data/export/engine_hold.c',
   group_sources, c_args: '-DOXBOW_MUTANTS', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 600, env: killed_processes)
-test('adopt_sim', executable('adopt_sim_test', 'simulated/adopt_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 120, env: killed_processes)
-test('encryption_sim', executable('encryption_sim_test', 'simulated/encryption_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 120, env: killed_processes)
+test('adopt_sim', executable('adopt_sim_test', 'simulated/adopt_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
+test('encryption_sim', executable('encryption_sim_test', 'simulated/encryption_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('candour_sim', executable('candour_sim_test', 'simulated/candour_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', env: killed_processes)
-test('nodes_story', executable('nodes_story_test', 'simulated/nodes_story_test.c', dependencies: [nodes_double_dep, api_dep]), suite: 'unit', env: killed_processes)
-test('failover_sim', executable('failover_sim_test', 'simulated/failover_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 120, env: killed_processes)
-test('wishes_sim', executable('wishes_sim_test', 'simulated/wishes_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 120, env: killed_processes)
+test('nodes_story', executable('nodes_story_test', 'simulated/nodes_story_test.c', dependencies: [nodes_double_dep, api_dep]), suite: ['unit', 'heavy'], env: killed_processes)
+test('failover_sim', executable('failover_sim_test', 'simulated/failover_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
+test('wishes_sim', executable('wishes_sim_test', 'simulated/wishes_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('manager_sim', executable('manager_sim_test', 'simulated/manager_sim_test.c', dependencies: nodes_double_dep),
   suite: 'unit', timeout: 240, env: killed_processes)
 
