@@ -626,7 +626,8 @@ TEST(each_planted_bug_is_caught_by_the_check_that_is_there_for_it)
 	for (size_t i = 0; i < ARRAY_COUNT(bugs); i += test_sweep_step()) {
 		uint64_t seed = 1;
 		mutant_active = bugs[i].mutant;
-		while (seed < 40 && !seed_run(seed))
+		/* In some seeds another check meets the bug first. */
+		while (seed < 40 && !(seed_run(seed) && strcmp(story.violation, bugs[i].check) == 0))
 			seed++;
 		mutant_active = 0;
 		if (!story.violation || strcmp(story.violation, bugs[i].check) != 0)
