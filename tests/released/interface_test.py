@@ -182,6 +182,13 @@ def record(folder, now):
             file.writelines(fact + "\n" for fact in sorted(facts))
 
 
+def is_of_passing_condition(fact, facts):
+    """Just after its replicas change, a volume holds requests for a moment, and an answer may or may not catch that as a condition.
+    If it does, the condition's fields are compared."""
+    answer, found, _ = fact.partition(".mirror.conditions[]")
+    return bool(found) and answer.startswith(("copy add ", "copy forget ")) and answer + found not in facts
+
+
 def compare(surface, now):
     broken, count = [], 0
     for part, facts in now.items():
@@ -189,7 +196,8 @@ def compare(surface, now):
             then = set(file.read().splitlines())
         count += len(then)
         broken += [f"gone ({part}): {fact}" for fact in sorted(then - facts)
-                   if not fact.endswith("MUST be given") and not (part == "commands" and is_still_understood(fact))]
+                   if not fact.endswith("MUST be given") and not (part == "commands" and is_still_understood(fact))
+                   and not is_of_passing_condition(fact, facts)]
         for fact in sorted(facts - then):
             if fact.endswith("MUST be given"):
                 method, path, field = fact.split()[:3]
