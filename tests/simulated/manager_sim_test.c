@@ -249,6 +249,16 @@ static void table_measure(void)
 	facts_clear(&table);
 }
 
+/* A manager that is behind examines several changes at once, and the counts below are for one at a time. */
+static void examination_await(uint64_t volumes_before)
+{
+	catch_up();
+	for (unsigned ms = 0; stats_now().volumes == volumes_before; ms++) {
+		CHECK(ms < 5000);
+		fiber_sleep(NS_PER_MS);
+	}
+}
+
 static void large_main(void *rt)
 {
 	const struct uuid node_id = facts_double_id(LARGE_NODES);
@@ -265,8 +275,9 @@ static void large_main(void *rt)
 	uint64_t before = stats_now().volumes;
 	double began_us = cpu_us();
 	for (uint32_t i = 0; i < CHANGES; i++) {
+		uint64_t volumes = stats_now().volumes;
 		large_volume_put(i * 7919 % large.volumes);
-		catch_up();
+		examination_await(volumes);
 	}
 	printf("   a change of a volume = %.0f us\n", (cpu_us() - began_us) / CHANGES);
 	uint64_t examined = stats_now().volumes - before;
@@ -277,8 +288,9 @@ static void large_main(void *rt)
 	before = stats_now().volumes;
 	began_us = cpu_us();
 	for (uint32_t i = 0; i < CHANGES; i++) {
+		uint64_t volumes = stats_now().volumes;
 		facts_double_node(&records, LARGE_NODES, i % 2 ? DUTY_SERVES : DUTY_CORDONED);
-		catch_up();
+		examination_await(volumes);
 	}
 	printf("   a change of a node = %.0f us\n", (cpu_us() - began_us) / CHANGES);
 	printf("   it concerns = %u volumes\n", load.use_count);
