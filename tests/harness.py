@@ -16,6 +16,7 @@ import shlex
 import shutil
 import signal
 import socket
+import sqlite3
 import statistics
 import subprocess
 import sys
@@ -355,6 +356,17 @@ class Daemon:
         """kill -9, and wait until it is gone."""
         self.process.kill()
         self.process.wait()
+
+    def freeze(self):
+        """SIGSTOP, and wait until it has stopped; SIGCONT ends it. Never inside a transaction on a shared metastore file: the file's
+        write lock would stop the other nodes too (MetastoreLocked), which is another fault than the one that the test means."""
+        metastores = [value for option, value in zip(self.process.args, self.process.args[1:]) if option == "--metastore"]
+        with contextlib.ExitStack() as stack:
+            if metastores and metastores[-1].startswith("sqlite:"):
+                file = stack.enter_context(contextlib.closing(sqlite3.connect(metastores[-1].removeprefix("sqlite:"), timeout=30)))
+                file.execute("BEGIN IMMEDIATE")
+            self.process.send_signal(signal.SIGSTOP)
+            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WNOWAIT)
 
     def stop(self, limit_s=30):
         """The polite way: SIGTERM. Returns its exit status."""

@@ -321,7 +321,7 @@ def lost_member(nodes, size):
 def gap_without(home, victim, is_kill, detection_s):
     load = bench_start(home, "db", "randwrite", 4096, 32, detection_s + 1.2)
     load_is_on(home, "db")
-    victim.process.send_signal(signal.SIGKILL if is_kill else signal.SIGSTOP)
+    victim.process.kill() if is_kill else victim.freeze()
     try:
         harness.wait_until(lambda: mirror_test.copy_of(home, victim.pool)["role"] != "member", f"a view without {victim.pool}", 30)
         gap_ms = bench_end(load)["pause_ms"]

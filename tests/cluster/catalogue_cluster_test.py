@@ -43,7 +43,7 @@ def cluster():
 @contextlib.contextmanager
 def frozen(node):
     """It answers nothing, and no connection of its breaks."""
-    node.process.send_signal(signal.SIGSTOP)
+    node.freeze()
     try:
         yield
     finally:

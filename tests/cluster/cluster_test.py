@@ -197,7 +197,7 @@ def a_replica_that_is_frozen_is_done_without_and_comes_back():
         verifier = harness.Verifier(home, directory, 4096, VOLUME_BYTES)
         verifier.load_start("db", seed=1, depth=8)
         began = time.monotonic()
-        victim.process.send_signal(signal.SIGSTOP)
+        victim.freeze()
         try:
             harness.wait_until(lambda: role_of(home, "p1") == "absent", "a view without p1", 30)
             print(f"   out of the view after {time.monotonic() - began:.1f} s")
@@ -276,7 +276,7 @@ def any_node_tells_who_has_a_volume_open_wherever_that_is_served():
         client.connect_uri(nodes[0].uri("db"))
         for node in nodes:  # which hear of each other by and by
             harness.wait_until(lambda: clients(node) == ([("nbd", "n0")], []), "the client, told by every node")  # pylint: disable=cell-var-from-loop
-        nodes[0].process.send_signal(signal.SIGSTOP)
+        nodes[0].freeze()
         try:
             expect(clients(nodes[2]) == ([], ["n0"]), "who does not answer is not named")
         finally:

@@ -5,10 +5,7 @@
 
 The simulator checks the time limit, and `make bench` measures the pause.
 """
-import contextlib
 import os
-import signal
-import sqlite3
 import sys
 import time
 
@@ -26,12 +23,12 @@ def logged(nodes, event):
     return [e for node in nodes for e in manager_test.events_of(node, event)]
 
 
-def primary_is_replaced_because_it_does_not_answer(how, outcome):
+def primary_is_replaced_because_it_does_not_answer(fail, outcome):
     with cluster_test.cluster() as (_, nodes):
         wait_until(lambda: manager_test.all_are_alive(nodes), "heartbeat of all nodes")
         cluster_test.volume_make(nodes[0])
         mirror_test.qemu_io(nodes[0], "write -P 1 0 1M", "flush")
-        nodes[0].process.send_signal(how)
+        fail(nodes[0])
         try:
             successor = manager_test.wait_home(nodes, nodes[0])
             mirror_test.qemu_io(successor, "read -P 1 0 1M")
@@ -42,11 +39,11 @@ def primary_is_replaced_because_it_does_not_answer(how, outcome):
 
 
 def a_killed_primary_is_replaced_early():
-    primary_is_replaced_because_it_does_not_answer(signal.SIGKILL, "refused")
+    primary_is_replaced_because_it_does_not_answer(cluster_test.Node.kill, "refused")
 
 
 def a_frozen_primary_is_replaced_early():
-    primary_is_replaced_because_it_does_not_answer(signal.SIGSTOP, "unanswered")
+    primary_is_replaced_because_it_does_not_answer(cluster_test.Node.freeze, "unanswered")
 
 
 def a_primary_that_lacks_only_etcd_is_named_and_waited_for():
@@ -66,14 +63,11 @@ def a_primary_that_lacks_only_etcd_is_named_and_waited_for():
 
 
 def a_node_that_is_slow_to_follow_the_move_to_etcd_gets_the_full_wait():
-    with etcd_running() as etcd, cluster_test.cluster() as (directory, nodes):
+    with etcd_running() as etcd, cluster_test.cluster() as (_, nodes):
         wait_until(lambda: manager_test.all_are_alive(nodes), "heartbeat of all nodes")
         cluster_test.volume_make(nodes[0])
         cluster_test.wait_healthy(nodes[0])
-        with contextlib.closing(sqlite3.connect(f"{directory}/metastore.db", timeout=30)) as metastore:
-            metastore.execute("BEGIN IMMEDIATE")  # frozen with the file's lock, the node would block the move
-            nodes[0].process.send_signal(signal.SIGSTOP)
-            os.waitpid(nodes[0].process.pid, os.WUNTRACED)
+        nodes[0].freeze()
         try:
             began = time.monotonic()
             cluster_init(nodes[1], etcd)

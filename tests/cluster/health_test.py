@@ -169,7 +169,7 @@ def a_frozen_primary_is_unavailable_and_does_not_hold_up_the_answer():
     with cluster() as nodes:
         run(nodes[0], "volume create db --size 8M --replicas 3")
         wait_health(nodes, "db", "healthy")
-        nodes[0].process.send_signal(signal.SIGSTOP)
+        nodes[0].freeze()
         try:
             expect(listed(nodes[1])["db"]["health"] == "unavailable", "a frozen primary, at the first look")
             expect_everywhere(nodes[1:2], "db", "unavailable")

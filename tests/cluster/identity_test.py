@@ -36,7 +36,7 @@ def are_separate_nodes(s, machines, pools):
 
 
 def clone_make(s, original, **more):
-    original.process.send_signal(signal.SIGSTOP)
+    original.freeze()
     try:
         return s.machine(original.name, **more).clone_of(original)
     finally:
@@ -167,7 +167,7 @@ def a_clone_waits_for_a_frozen_node():
     with site() as s:
         observer, original = s.cluster(2)
         node_id, clone = original.node_id(), clone_make(s, original)
-        original.process.send_signal(signal.SIGSTOP)
+        original.freeze()
         try:
             clone.process = clone.spawn()
             clone.wait_logged("node.id_contested")
@@ -183,7 +183,7 @@ def a_node_that_was_taken_for_dead_takes_its_id_back():
     with site() as s:
         observer, original = s.cluster(2, listens=False)
         node_id, clone = original.node_id(), clone_make(s, original, listens=False)
-        original.process.send_signal(signal.SIGSTOP)
+        original.freeze()
         try:
             clone.start()
             expect(clone.node_id() == node_id, "the clone knew better than it can")
@@ -199,7 +199,7 @@ def a_node_that_was_replaced_while_it_was_frozen_gives_way():
         observer, original = s.cluster(2, fail_over_s=4)
         node_id, clone = original.node_id(), clone_make(s, original, fail_over_s=4)
         clone.pool = original.pool
-        original.process.send_signal(signal.SIGSTOP)
+        original.freeze()
         try:
             wait_until(lambda: not next(n for n in observer.nodes() if n["id"] == node_id)["is_alive"], "the end of the heartbeat")
             clone.start()

@@ -45,8 +45,7 @@ class Node(cluster_test.Node):
 
     def image_take(self):
         """As a hypervisor does it: while the daemon stands still."""
-        self.process.send_signal(signal.SIGSTOP)
-        wait_until(lambda: ": state T" in harness.threads_of(self.process.pid), f"the stop of {self.name}")
+        self.freeze()
         subprocess.run(["cp", "--sparse=always", self.pool_path(), self.pool_path() + ".image"], check=True)
         self.process.send_signal(signal.SIGCONT)
 

@@ -227,7 +227,7 @@ def a_home_that_stands_still_as_a_dead_machine_does_and_is_given_up_for_another_
             home, to = nodes[turn % 3], nodes[(turn + 1) % 3]
 
             def freeze_and_move(home=home, to=to):
-                home.process.send_signal(signal.SIGSTOP)
+                home.freeze()
                 move(to)
             times.append(pulse.pause_over(freeze_and_move))
             home.process.send_signal(signal.SIGCONT)
@@ -359,7 +359,7 @@ def a_primary_that_is_killed_or_frozen_fails_over_at_the_defaults_and_that_is_a_
             times = []
             for _ in range(DEATHS):
                 def fail(how=how):
-                    nodes[0].process.send_signal(how)
+                    nodes[0].freeze() if how == signal.SIGSTOP else nodes[0].process.send_signal(how)
                     wait_home(nodes, nodes[0], limit_s=120)
                 times.append(pulse.pause_over(fail))
                 nodes[0].kill()

@@ -9,7 +9,6 @@ import concurrent.futures
 import contextlib
 import os
 import signal
-import sqlite3
 import subprocess
 import sys
 
@@ -82,14 +81,6 @@ def expect_no_write(directory):
     raise harness.Broken("a revoked node has flushed a file")
 
 
-def freeze(node):
-    """Not inside a transaction: the nodes share one SQLite file, and its write lock would stop the others too."""
-    with contextlib.closing(sqlite3.connect(f"{os.path.dirname(node.directory)}/metastore.db", timeout=30)) as metastore:
-        metastore.execute("BEGIN IMMEDIATE")
-        node.process.send_signal(signal.SIGSTOP)
-        os.waitid(os.P_PID, node.process.pid, os.WSTOPPED | os.WNOWAIT)
-
-
 def of_two_nodes_that_stage_at_once_exactly_one_succeeds():
     with two_drivers() as (a, b, _), concurrent.futures.ThreadPoolExecutor(2) as threads:
         for _ in range(3):
@@ -119,7 +110,7 @@ def a_silent_node_loses_its_volume_and_stages_anew_only_on_a_new_device():
     with two_drivers() as (a, b, _):
         a.begin()
         a.write("first")
-        freeze(a.it.daemon)
+        a.it.daemon.freeze()
         try:
             wait_until(lambda: b.it.daemon.api.volume("pvc")["mirror"]["home"] != "n0", "the fail-over")
             wait_until(lambda: try_stage(b) == "OK", "the volume on the second node", 60, 0.5)
