@@ -24,7 +24,8 @@
 #include "data/mirror/mirror_fill.h"
 #include "data/mirror/mirror_repair.h"
 
-#define EXTENTS_MAX 128
+#define EXTENTS_MAX	  128
+#define WRITES_BEHIND_MAX 4u
 
 /* ---- who says what --------------------------------------------------------------------------------------------------------- */
 
@@ -127,6 +128,50 @@ static int layer_choose(struct filling *f, const struct uuid *join_id)
 	return f->next ? 0 : OXE_NOENT;
 }
 
+/* ---- writes that overlap the reading of later windows ---- */
+
+struct write_behind {
+	struct filling *f;
+	uint8_t *data; /* a window of m->buffers */
+	uint64_t offset_bytes, len_bytes;
+};
+
+static void write_behind_run(void *arg)
+{
+	struct write_behind *w = arg;
+	struct filling *f = w->f;
+	struct replica *to = f->to->replica;
+	int err = to->ops->fill(to, w->data, w->offset_bytes, w->len_bytes);
+	f->has_failed_write |= fill_to_said(f, err) != FILL_OK;
+	rt_buf_put(f->m->buffers, w->data, WINDOW_BYTES);
+	free(w);
+	f->writes_behind--;
+	waitq_wake_all(&f->write_done);
+}
+
+/* Waits until at most `count` are under way. FILL_OVER if any has failed. */
+static int writes_behind_wait(struct filling *f, uint32_t count)
+{
+	while (f->writes_behind > count)
+		waitq_wait(&f->write_done);
+	return f->has_failed_write ? FILL_OVER : FILL_OK;
+}
+
+/* Starts to write f->data, and replaces that buffer. Not while clients are active: the rebuild's share of the time is measured window by window. */
+static bool write_behind_start(struct filling *f, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	struct mirror *m = f->m;
+	uint8_t *next = mirror_work_met_clients(m, &f->work) ? NULL : rt_buf_try(m->buffers, WINDOW_BYTES);
+	if (!next)
+		return false;
+	struct write_behind *w = mem_alloc(sizeof(*w));
+	*w = (struct write_behind){f, f->data, offset_bytes, len_bytes};
+	f->data = next;
+	f->writes_behind++;
+	fiber_begin("mirror-fill-write", write_behind_run, w);
+	return true;
+}
+
 /* ---- a window ------------------------------------------------------------------------------------------------------------------ */
 
 static bool members_may_differ(const struct mirror *m)
@@ -184,6 +229,9 @@ static int run_copy(struct filling *f, struct fill_window *w, uint64_t first, ui
 	uint64_t offset_bytes = w->offset_bytes + at;
 	if (MUTANT(MUTANT_REBUILD_OFFSET_32_BITS))
 		offset_bytes = (uint32_t)offset_bytes;
+	bool is_decided = !memchr(vote.is_undecided, true, WINDOW_BLOCKS);
+	if (!zero && is_decided && write_behind_start(f, offset_bytes, len_bytes))
+		return writes_behind_wait(f, WRITES_BEHIND_MAX - 1);
 	if (!zero || !MUTANT(213))
 		said = fill_to_said(f, to->ops->fill(to, zero ? NULL : f->data, offset_bytes, len_bytes));
 	return said == FILL_OK ? undecided_lose(f, &vote) : said;
@@ -329,6 +377,8 @@ static int window_fill(struct filling *f, struct fill_window *w)
 	int said = goes_by_regions(f) ? window_missed(w, e, &any) : window_touched(f, w, &any);
 	if (said == FILL_OK && any)
 		said = window_even(f, w);
+	if (said != FILL_OK && writes_behind_wait(f, 0) != FILL_OK) /* a retry compares what they wrote */
+		said = FILL_OVER;
 	if (said == FILL_OK)
 		f->to->fill_left_bytes -= u64_min(f->to->fill_left_bytes, w->estimated_bytes);
 	mirror_work_end(f->m, &f->work);
@@ -441,6 +491,8 @@ static int layer_fill(struct filling *f)
 		if (said == FILL_AGAIN && fill_nobody_can(f) && !MUTANT(274))
 			said = fill_by_block(f, &w, window_from_any, run_lose, f);
 	}
+	if (writes_behind_wait(f, 0) != FILL_OK)
+		said = FILL_OVER;
 	f->is_estimated &= said == FILL_OK; /* the layer is begun again */
 	if (said == FILL_OK && !fill_goes_on(f))
 		return FILL_OVER;
@@ -599,6 +651,7 @@ static void fill_fiber(void *arg)
 				  : "the rebuild was interrupted",
 		 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &f->to->pool_id),
 		 F_U64("copied_bytes", f->to->filled_bytes), F_U64("compared_bytes", f->to->compared_bytes));
+	assert(f->writes_behind == 0);
 	f->to->is_filling = false;
 	if (f->to->has_chain)
 		f->to->fill_left_bytes = 0;
@@ -646,6 +699,7 @@ void mirror_fill_start(struct mirror *m)
 			continue;
 		struct filling *f = mem_zalloc(sizeof(*f));
 		*f = (struct filling){.m = m, .to = mirror_copy_hold(c), .to_session = c->session_number};
+		waitq_init(&f->write_done);
 		c->is_filling = true;
 		c->filled_bytes = c->compared_bytes = c->fill_left_bytes = 0;
 		group_add(&m->fibers, 1);

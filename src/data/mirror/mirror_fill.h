@@ -24,6 +24,9 @@ struct filling {
 	bool is_estimated;
 	uint8_t *data;
 	struct work work;
+	uint32_t writes_behind; /* to the rebuilding replica, while later windows are read */
+	bool has_failed_write;
+	struct waitq write_done;
 };
 
 /* A part of a layer, by blocks of REPLICA_CHECKSUM_BYTES. */

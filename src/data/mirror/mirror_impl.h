@@ -623,6 +623,8 @@ struct work {
 	uint64_t begin_ns, calls; /* of clients, before it */
 };
 void mirror_work_begin(struct mirror *m, struct work *w);
+/* Has a client asked for anything since? */
+bool mirror_work_met_clients(const struct mirror *m, const struct work *w);
 /* Rests for clients. */
 void mirror_work_end(struct mirror *m, const struct work *w);
 /* After it: did the limit (0: none) on what was done since mirror_work_begin make us wait? Then ask again, with what the limit is by now. */

@@ -22,13 +22,17 @@ void mirror_rest(struct mirror *m, uint64_t until_ns)
 		mirror_pause(m, until_ns);
 }
 
+bool mirror_work_met_clients(const struct mirror *m, const struct work *w)
+{
+	return m->calls != w->calls || m->requests > 0;
+}
+
 /* Rests of several such works add up: each rests for what others took, too. */
 void mirror_work_end(struct mirror *m, const struct work *w)
 {
 	uint64_t now_ns = rt_now_exact_ns(m->rt), share = m->options.background_share;
 	uint64_t latest_ns = w->begin_ns + WINDOW_BYTES * NS_PER_S / m->options.background_least_bytes_per_s;
-	bool asked = m->calls != w->calls || m->requests > 0;
-	if (!asked || share >= 100 || MUTANT(284))
+	if (!mirror_work_met_clients(m, w) || share >= 100 || MUTANT(284))
 		return;
 	uint64_t fair_ns = u64_max(m->rest_until_ns, now_ns) + (now_ns - w->begin_ns) * (100 - share) / share;
 	m->rest_until_ns = u64_min(fair_ns, latest_ns);
