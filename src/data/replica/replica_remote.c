@@ -550,35 +550,35 @@ static int remote_join_begin(struct replica *r, const struct uuid *join_id, uint
 	return do_control(remote_of(r), &w, NULL, 0);
 }
 
-static int remote_fill(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes)
+/* With data it is sent in pieces under `opcode`; without, the whole range is one command, `bare_opcode`. */
+static int do_range_change(struct replica *r, uint8_t opcode, uint8_t bare_opcode,
+			   const struct uuid *layer_id, const void *data, uint64_t offset_bytes,
+			   uint64_t len_bytes)
 {
 	struct ranged c = {.op = NVME_HOST_OTHER,
-			   .entry = entry_of(REPLICA_WIRE_FILL, NULL, 0),
+			   .entry = entry_of(opcode, layer_id, 0),
 			   .data = (uint8_t *)data,
 			   .offset_bytes = offset_bytes,
 			   .len_bytes = len_bytes,
 			   .changes = true};
 	if (data)
 		return do_ranged(remote_of(r), &c);
-	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_FILL_ZEROES, NULL, offset_bytes);
+	struct replica_wire_sqe w = entry_of(bare_opcode, layer_id, offset_bytes);
 	w.len_bytes = le64_of(len_bytes);
 	return do_control(remote_of(r), &w, NULL, 0);
+}
+
+static int remote_fill(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	return do_range_change(r, REPLICA_WIRE_FILL, REPLICA_WIRE_FILL_ZEROES, NULL, data, offset_bytes,
+			       len_bytes);
 }
 
 static int remote_repair(struct replica *r, const struct uuid *layer_id, const void *data,
 			 uint64_t offset_bytes, uint64_t len_bytes)
 {
-	struct ranged c = {.op = NVME_HOST_OTHER,
-			   .entry = entry_of(REPLICA_WIRE_REPAIR, layer_id, 0),
-			   .data = (uint8_t *)data,
-			   .offset_bytes = offset_bytes,
-			   .len_bytes = len_bytes,
-			   .changes = true};
-	if (data)
-		return do_ranged(remote_of(r), &c);
-	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_ACCEPT, layer_id, offset_bytes);
-	w.len_bytes = le64_of(len_bytes);
-	return do_control(remote_of(r), &w, NULL, 0);
+	return do_range_change(r, REPLICA_WIRE_REPAIR, REPLICA_WIRE_ACCEPT, layer_id, data, offset_bytes,
+			       len_bytes);
 }
 
 static int remote_fill_grow(struct replica *r, uint64_t size_bytes)
