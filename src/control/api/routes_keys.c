@@ -88,7 +88,7 @@ struct js *master_keys_report(const struct node *n)
 	struct js *report = js_object(), *keys = js_array();
 	for (const struct master_key *k = ring->keys; k < ring->keys + ring->count; k++) {
 		struct js *key = js_object();
-		js_set_text(key, "id", master_keys_id_format(k->id, id));
+		js_set_text(key, "id", master_key_id_format(k->id, id));
 		js_set_text(key, "name", k->name);
 		js_set_bool(key, "is_current", master_keys_is_first(n, k));
 		js_push(keys, key);
@@ -151,7 +151,7 @@ static void use_count(void *ctx, uint64_t master_id, const char *volume)
 
 static uint64_t reported_id(const struct js *key)
 {
-	return master_keys_id_parse(member_text(key, "id"));
+	return master_key_id_parse(member_text(key, "id"));
 }
 
 /* 0: the node reported no key of that name. */
@@ -266,7 +266,7 @@ static struct js *key_show(const struct cluster_keys *all, const struct key_use 
 	struct js *o = js_object(), *having = js_array(), *lacking = js_array();
 	for (const struct key_holder *h = all->holders; h < all->holders + all->holder_count; h++)
 		js_push_text(holder_has(h, use->id) ? having : lacking, h->node->name);
-	js_set_text(o, "id", master_keys_id_format(use->id, id));
+	js_set_text(o, "id", master_key_id_format(use->id, id));
 	js_set_text(o, "name", use->name);
 	js_set_text(o, "state", states[use->state]);
 	js_set_u64(o, "volume_count", use->volume_count);
@@ -287,7 +287,7 @@ static void disagreement_describe(const struct cluster_keys *all, struct text *o
 			continue;
 		if (!name)
 			text_printf(out, "nodes disagree about the current master key \"%s\"", use->name);
-		text_printf(out, "%s %s on", name ? ";" : ":", master_keys_id_format(use->id, id));
+		text_printf(out, "%s %s on", name ? ";" : ":", master_key_id_format(use->id, id));
 		name = use->name;
 		size_t named = 0;
 		for (const struct key_holder *h = all->holders; h < end; h++)

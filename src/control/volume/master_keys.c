@@ -27,16 +27,6 @@ bool master_keys_is_first(const struct node *n, const struct master_key *key)
 	return keyring_current(master_keys(n), key->name) == key;
 }
 
-char *master_keys_id_format(uint64_t id, char text[MASTER_KEY_ID_TEXT_SIZE])
-{
-	return master_key_id_format(id, text);
-}
-
-uint64_t master_keys_id_parse(const char *text)
-{
-	return master_key_id_parse(text);
-}
-
 struct master_key_info master_keys_describe(const struct node *n, uint64_t id)
 {
 	const struct master_key *master = keyring_find(master_keys(n), id);

@@ -29,9 +29,6 @@ struct master_key_info {
 struct master_key_info master_keys_describe(const struct node *n, uint64_t id);
 /* Is this one of master_keys() the current key of its name? */
 bool master_keys_is_first(const struct node *n, const struct master_key *key);
-/* As in keyring.h, for the API, which may not call into the data path. */
-char *master_keys_id_format(uint64_t id, char text[MASTER_KEY_ID_TEXT_SIZE]);
-uint64_t master_keys_id_parse(const char *text);
 /* Why a source could not be read the last time; "" if all could. */
 const char *master_keys_error(const struct node *n);
 /* The first reading of the sources has not ended. */

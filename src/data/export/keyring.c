@@ -198,23 +198,6 @@ const struct master_key *keyring_successor(const struct keyring *ring, uint64_t 
 	return successor;
 }
 
-char *master_key_id_format(uint64_t id, char text[MASTER_KEY_ID_TEXT_SIZE])
-{
-	snprintf(text, MASTER_KEY_ID_TEXT_SIZE, "%016llx", (unsigned long long)id);
-	return text;
-}
-
-uint64_t master_key_id_parse(const char *text)
-{
-	uint64_t id = 0;
-	if (!text || strspn(text, HEX_DIGITS) != MASTER_KEY_ID_TEXT_SIZE - 1 ||
-	    text[MASTER_KEY_ID_TEXT_SIZE - 1])
-		return 0;
-	for (; *text; text++)
-		id = id << 4 | hex_value(*text);
-	return id;
-}
-
 /* ---- data keys ---- */
 
 /* False: the integrity check of unwrapping failed. */

@@ -6,13 +6,13 @@
 #ifndef OXBOW_DATA_EXPORT_KEYRING_H
 #define OXBOW_DATA_EXPORT_KEYRING_H
 
+#include "base/master_key_id.h"
 #include "data/store/pool.h"
 
 #define MASTER_KEY_BYTES	32u
 #define DATA_KEY_BYTES		64u /* the two AES-256 keys of XTS */
 #define KEYRING_KEYS_MAX	32u
 #define KEYRING_TEXT_MAX_BYTES	(16 * KiB)
-#define MASTER_KEY_ID_TEXT_SIZE 17 /* with the NUL */
 #define MASTER_KEY_DEFAULT_NAME "default"
 #define VOLUME_CIPHER_NAME	"aes-256-xts"
 
@@ -52,9 +52,5 @@ OX_CHECKED int keyring_rewrap(const struct keyring *ring, const struct master_ke
 			      struct volume_key *key);
 /* A random data key. */
 struct volume_key volume_key_generate(struct rt *rt, const struct master_key *master);
-
-char *master_key_id_format(uint64_t id, char text[MASTER_KEY_ID_TEXT_SIZE]);
-/* 0: `text` is NULL, or no id. */
-uint64_t master_key_id_parse(const char *text);
 
 #endif
