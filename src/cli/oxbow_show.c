@@ -293,13 +293,19 @@ void job_follow(const struct cli *cli, const char *job_id, const char *label)
 	text_add(&target, "/v1/jobs/");
 	target_add(&target, job_id);
 	text_add(&target, "?wait=1");
-	for (bool running = true; running;) {
+	for (bool running = true, was_blocked = false; running;) {
 		struct answer answer;
 		client_call(cli->client, "GET", text_get(&target), NULL, CLIENT_PATIENT, &answer);
 		/* 503: the daemon was restarted and its pools are not open yet; the job goes on by itself. */
 		if (answer.status != 200 && answer.status != 404 && answer.status != 503)
 			fail_answer(cli, &answer);
 		running = answer.status == 503 || strcmp(js_path_text(answer.body, "state"), "running") == 0;
+		if (answer.status == 200 && *js_path_text(answer.body, "message") && !was_blocked) {
+			bar_clear(cli);
+			show_remark(cli, "%s of %s: %s", js_path_text(answer.body, "kind"), label,
+				    js_path_text(answer.body, "message"));
+			was_blocked = true;
+		}
 		if (answer.status == 200)
 			bar_draw(cli, label, js_path_u64(answer.body, "done_bytes"),
 				 js_path_u64(answer.body, "total_bytes"));

@@ -476,6 +476,14 @@ struct js *show_job(const struct node_job *job, const char *state)
 	js_set_u64(o, "done_bytes", job->done_bytes);
 	js_set_u64(o, "total_bytes", job->total_bytes);
 	js_set_bool(o, "is_cancellable", job->is_cancellable);
+	if (job->blocked_err && strcmp(state, "running") == 0) {
+		char message[200];
+		snprintf(message, sizeof(message), "blocked: %s",
+			 job->blocked_err == OXE_IO ? "a block cannot be read or written; 'oxbow volume "
+						      "scrub' repairs or lists damaged blocks"
+						    : err_text(job->blocked_err));
+		js_set_text(o, "message", message);
+	}
 	return o;
 }
 

@@ -22,7 +22,7 @@ static const struct {
 	{OXE_NOTPOOL, "create a pool on it with 'oxbow pool create PATH --name NAME'"},
 	{OXE_NOKEY, "give that key to its oxbowd; see 'oxbow key list'"},
 	{OXE_PERM, "oxbowd needs read and write permission on the disk"},
-	{OXE_IO, "check 'dmesg' for device errors"},
+	{OXE_IO, "check 'oxbow status' for checksum errors, and 'dmesg' for device errors"},
 	{OXE_CHILDREN, "make the clones independent with 'oxbow volume flatten', or delete them"},
 };
 

@@ -22,6 +22,7 @@ static bool job_walked(void *ctx, const struct pool_job *info)
 			       .done_bytes = info->done_clusters * POOL_CLUSTER_BYTES,
 			       .total_bytes = info->total_clusters * POOL_CLUSTER_BYTES,
 			       .is_cancellable = info->is_cancellable,
+			       .blocked_err = info->blocked_err,
 			       .pool_id = w->p->id};
 	memcpy(job.subject, info->subject, sizeof(job.subject));
 	memcpy(job.pool_name, w->p->name, sizeof(job.pool_name));

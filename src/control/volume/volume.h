@@ -73,6 +73,7 @@ struct node_job {
 	char subject[2 * POOL_NAME_MAX + 2]; /* volume or layer, for people */
 	uint64_t done_bytes, total_bytes;
 	bool is_cancellable;
+	int blocked_err;       /* as in struct pool_job */
 	struct uuid volume_id; /* of a fill */
 	struct uuid pool_id;
 	char pool_name[POOL_NAME_MAX + 1];

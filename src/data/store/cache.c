@@ -9,9 +9,10 @@
 #include "base/crc32c.h"
 #include "base/log.h"
 #include "base/prng.h"
+#include "data/store/cache_quota.h"
+#include "data/store/checksum.h"
 #include "data/store/space.h"
 #include "data/store/metapage.h"
-#include "data/store/pool_cache.h"
 #include "data/store/store.h"
 
 #define CACHE_PAGES_MIN 256
@@ -20,9 +21,8 @@ struct cache {
 	struct pool *pool;
 	struct page **buckets;
 	size_t bucket_count; /* power of two */
-	uint64_t page_count, limit_pages, dirty_count, misses;
-	struct cache_reserve *reserve; /* NULL: limit_pages is all it gets */
-	struct list reserve_link;
+	struct cache_quota quota;
+	uint64_t dirty_count, misses;
 	struct list lru;		    /* unpinned, clean; least recent first */
 	struct list dirty[PAGE_LEVELS_MAX]; /* by level: freeze goes bottom up */
 };
@@ -51,15 +51,18 @@ static void unhash(struct cache *c, struct page *p)
 	*link = p->hash_next;
 }
 
+static void lru_evict(struct cache_quota *q);
+
 struct cache *cache_new(struct pool *pool, uint64_t limit_bytes)
 {
 	struct cache *c = mem_zalloc(sizeof(*c));
 	c->pool = pool;
-	c->limit_pages = NARROW(u64_max(limit_bytes / PAGE_BYTES, CACHE_PAGES_MIN), limit_bytes / MiB);
-	for (c->bucket_count = 1024; c->bucket_count < c->limit_pages; c->bucket_count *= 2)
+	c->quota.limit_pages = NARROW(u64_max(limit_bytes / PAGE_BYTES, CACHE_PAGES_MIN), limit_bytes / MiB);
+	for (c->bucket_count = 1024; c->bucket_count < c->quota.limit_pages; c->bucket_count *= 2)
 		;
 	c->buckets = mem_zalloc(c->bucket_count * sizeof(*c->buckets));
-	list_init(&c->reserve_link);
+	c->quota.idle = &c->lru;
+	c->quota.evict = lru_evict;
 	list_init(&c->lru);
 	for (unsigned i = 0; i < PAGE_LEVELS_MAX; i++)
 		list_init(&c->dirty[i]);
@@ -68,9 +71,13 @@ struct cache *cache_new(struct pool *pool, uint64_t limit_bytes)
 
 void pool_cache_share(struct pool *pool, struct cache_reserve *reserve)
 {
-	assert(!pool->cache->reserve);
-	pool->cache->reserve = reserve;
-	list_add_tail(&reserve->caches, &pool->cache->reserve_link);
+	cache_quota_join(&pool->cache->quota, reserve);
+	checksums_cache_share(pool, reserve);
+}
+
+struct cache_reserve *cache_reserve_of(const struct cache *c)
+{
+	return c->quota.reserve;
 }
 
 static void buckets_double(struct cache *c)
@@ -97,7 +104,7 @@ uint64_t cache_dirty_count(const struct cache *c)
 
 uint64_t cache_page_count(const struct cache *c)
 {
-	return c->page_count;
+	return c->quota.page_count;
 }
 
 uint64_t cache_miss_count(const struct cache *c)
@@ -127,51 +134,27 @@ static void page_destroy(struct cache *c, struct page *p)
 		free(p->data);
 	if (p->parent)
 		page_unpin(p->parent);
-	c->page_count--;
+	c->quota.page_count--;
 	free(p);
 }
 
-static uint64_t borrowed_pages(const struct cache *c)
+static void lru_evict(struct cache_quota *q)
 {
-	return c->page_count - u64_min(c->page_count, c->limit_pages);
-}
-
-/* Which cache has to give up a page before `c` gets another. NULL: none. */
-static struct cache *cache_to_shrink(struct cache *c)
-{
-	struct cache *other, *most = c;
-	uint64_t borrowed = 0;
-	if (c->page_count < c->limit_pages)
-		return NULL;
-	if (!c->reserve)
-		return c;
-	list_for_each (other, &c->reserve->caches, reserve_link) {
-		borrowed += borrowed_pages(other);
-		if (borrowed_pages(other) > borrowed_pages(most) && !list_empty(&other->lru))
-			most = other;
-	}
-	return borrowed < c->reserve->limit_bytes / PAGE_BYTES ? NULL : most;
-}
-
-static void evict_over_limit(struct cache *growing)
-{
-	struct cache *c;
-	while ((c = cache_to_shrink(growing)) && !list_empty(&c->lru)) {
-		struct page *p = list_pop(&c->lru, struct page, lru_link);
-		if (p->referenced) { /* a second chance */
-			p->referenced = false;
-			list_add_tail(&c->lru, &p->lru_link);
-		} else {
-			page_destroy(c, p);
-		}
+	struct cache *c = container_of(q, struct cache, quota);
+	struct page *p = list_pop(&c->lru, struct page, lru_link);
+	if (p->referenced) { /* a second chance */
+		p->referenced = false;
+		list_add_tail(&c->lru, &p->lru_link);
+	} else {
+		page_destroy(c, p);
 	}
 }
 
 static struct page *page_new(struct cache *c, struct tree *t, unsigned level, uint64_t index,
 			     struct page *parent)
 {
-	evict_over_limit(c);
-	if (c->page_count >= 2 * c->bucket_count)
+	cache_quota_take(&c->quota);
+	if (c->quota.page_count > 2 * c->bucket_count)
 		buckets_double(c);
 	struct page *p = mem_zalloc(sizeof(*p));
 	size_t bucket = bucket_of(c, t, level, index);
@@ -183,7 +166,6 @@ static struct page *page_new(struct cache *c, struct tree *t, unsigned level, ui
 	p->data = page_image_alloc();
 	p->hash_next = c->buckets[bucket];
 	c->buckets[bucket] = p;
-	c->page_count++;
 	list_add_tail(&t->pages, &p->tree_link);
 	list_init(&p->lru_link);
 	list_init(&p->dirty_link);
@@ -224,7 +206,7 @@ void cache_free(struct cache *c)
 			free(p);
 		}
 	}
-	list_del(&c->reserve_link);
+	cache_quota_leave(&c->quota);
 	free(c->buckets);
 	free(c);
 }

@@ -21,6 +21,7 @@
 #include "data/store/checksum_format.h"
 #include "data/store/store.h"
 
+struct cache_reserve;
 struct checksum_page;
 
 /* One write inside one physical cluster: prepare, begin, the device write, end. Zero-fill is one that is not prepared. */
@@ -53,6 +54,8 @@ OX_CHECKED int checksum_verify(struct pool *pool, uint64_t offset_bytes, uint8_t
 OX_CHECKED int checksums_open(struct pool *pool);
 /* Makes the table reach the end of the pool, if there is a table and space for it. With pool->control. Suspends. */
 OX_CHECKED int checksums_extend(struct pool *pool);
+/* Lets the cached pages borrow from the reserve (pool_cache.h), if there is one. Does not suspend. */
+void checksums_cache_share(struct pool *pool, struct cache_reserve *reserve);
 /* The pool has failed, and its disk may have lost its cache. Does not suspend. */
 void checksums_fail(struct pool *pool);
 /* No data is read or written any more; flushes still work. Suspends. */

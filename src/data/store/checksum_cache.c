@@ -13,8 +13,32 @@ static void page_free(struct checksum_page *p)
 	assert(!p->pins);
 	list_del(&p->link);
 	htab_remove(&p->cs->pages, &p->node);
+	p->cs->quota.page_count--;
 	free(p->image);
 	free(p);
+}
+
+static void idle_evict(struct cache_quota *q)
+{
+	page_free(list_first(q->idle, struct checksum_page, link));
+}
+
+void checksum_pages_init(struct checksums *cs)
+{
+	const uint64_t pages = NARROW(cs->pool->options.cache_bytes / CHECKSUM_SLOT_BYTES, 3u);
+	list_init(&cs->idle_pages);
+	list_init(&cs->dirty_pages);
+	list_init(&cs->to_fill);
+	waitq_init(&cs->pages_written);
+	cs->dirty_max = (uint32_t)u64_min(pages, UINT32_MAX);
+	cs->quota = (struct cache_quota){.limit_pages = pages, .idle = &cs->idle_pages, .evict = idle_evict};
+	cache_quota_join(&cs->quota, cache_reserve_of(cs->pool->cache));
+}
+
+void checksums_cache_share(struct pool *pool, struct cache_reserve *reserve)
+{
+	if (pool->checksums)
+		cache_quota_join(&pool->checksums->quota, reserve);
 }
 
 static void page_loaded(struct rt_io *io)
@@ -47,12 +71,7 @@ struct checksum_page *checksum_page_pin(struct checksums *cs, uint32_t index)
 			list_del(&p->link);
 		return p;
 	}
-	struct checksum_page *idle, *next;
-	list_for_each_safe (idle, next, &cs->idle_pages, link) {
-		if (cs->pages.count < cs->pages_max)
-			break;
-		page_free(idle);
-	}
+	cache_quota_take(&cs->quota);
 
 	uint64_t nonce;
 	struct checksum_page *p = mem_alloc(sizeof(*p));
@@ -119,7 +138,7 @@ void checksum_blocks_unlock(struct checksum_page *p, uint32_t cluster, uint16_t 
 
 int checksum_pages_throttle(struct checksums *cs)
 {
-	while (cs->dirty_count >= cs->pages_max && !cs->pool->failed && !cs->is_stopping) {
+	while (cs->dirty_count >= cs->dirty_max && !cs->pool->failed && !cs->is_stopping) {
 		checksum_sync_poll(cs);
 		waitq_wait(&cs->pages_written);
 	}
@@ -207,4 +226,5 @@ void checksum_pages_free(struct checksums *cs)
 		page_free(p);
 	assert(cs->pages.count == 0);
 	htab_free(&cs->pages);
+	cache_quota_leave(&cs->quota);
 }

@@ -9,6 +9,7 @@
 #ifndef OXBOW_DATA_STORE_CHECKSUM_IMPL_H
 #define OXBOW_DATA_STORE_CHECKSUM_IMPL_H
 
+#include "data/store/cache_quota.h"
 #include "data/store/checksum.h"
 
 #define CHECKSUM_ERRORS_REMEMBERED 64u
@@ -48,7 +49,9 @@ struct checksums {
 	struct htab pages;
 	struct list idle_pages, dirty_pages; /* the least recently used first */
 	struct list to_fill;
-	uint32_t pages_max, dirty_count, fill_count;
+	struct cache_quota quota;
+	uint32_t dirty_max; /* it borrows nothing, because a start after a kill reads every dirty page */
+	uint32_t dirty_count, fill_count;
 	struct waitq pages_written;
 
 	struct checksum_log *log;
@@ -105,6 +108,7 @@ void checksums_compute(const uint8_t *data, unsigned count, uint32_t *sums);
 
 /* ---- checksum_cache.c ---- */
 
+void checksum_pages_init(struct checksums *cs);
 /* Pinned, and perhaps still loading. Does not suspend. */
 struct checksum_page *checksum_page_pin(struct checksums *cs, uint32_t index);
 /* Pinned and loaded; one that cannot be read has only unknown checksums. Suspends. */

@@ -1,5 +1,6 @@
 /* checksum_repair.c: finds the damaged blocks of a volume or snapshot, and repairs or accepts them where they lie. See pool_checksums.h. */
 #include "data/store/checksum_impl.h"
+#include "data/store/job.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/vol.h"
 
@@ -89,6 +90,8 @@ int vol_repair(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_
 				       buffer);
 		err = err ? err : one;
 	}
+	if (!err && vol->pool->jobs->stuck_err) /* a merge or flatten may have stopped at this block */
+		jobs_kick(vol->pool->jobs);
 	group_done(&vol->calls);
 	free(buffer);
 	return vol->pool->failed ? OXE_FAILED : err;

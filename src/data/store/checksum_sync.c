@@ -121,7 +121,7 @@ int checksum_sync(struct checksums *cs, uint64_t idle_ns)
 
 static bool is_pressed(const struct checksums *cs)
 {
-	return cs->dirty_count > cs->pages_max / 2 || checksum_log_is_filling(cs);
+	return cs->dirty_count > cs->dirty_max / 2 || checksum_log_is_filling(cs);
 }
 
 void checksum_sync_poll(struct checksums *cs)

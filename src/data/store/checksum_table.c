@@ -43,15 +43,10 @@ static void checksums_start(struct pool *pool, bool is_empty)
 	struct checksums *cs = mem_zalloc(sizeof(*cs));
 	cs->pool = pool;
 	cs->page_count = table_pages(pool);
-	cs->pages_max =
-		NARROW((uint32_t)u64_min(pool->options.cache_bytes / CHECKSUM_SLOT_BYTES, UINT32_MAX), 3u);
+	checksum_pages_init(cs);
 	fmutex_init(&cs->header_lock);
 	fmutex_init(&cs->sync_lock);
-	list_init(&cs->idle_pages);
-	list_init(&cs->dirty_pages);
-	list_init(&cs->to_fill);
 	list_init(&cs->logged_writes);
-	waitq_init(&cs->pages_written);
 	waitq_init(&cs->sync_work);
 	waitq_init(&cs->scan_work);
 	group_init(&cs->fibers);

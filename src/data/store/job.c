@@ -365,6 +365,7 @@ const char *pool_job_kind_name(enum pool_job_kind kind)
 static void progress_of(const struct jobs *j, uint64_t number, uint64_t total, struct pool_job *out)
 {
 	out->total_clusters = total;
+	out->blocked_err = j->idle && !j->kicked ? j->stuck_err : 0;
 	if (j->number == number) {
 		out->done_clusters = j->done_clusters;
 		out->total_clusters = u64_max(j->total_clusters, j->done_clusters);

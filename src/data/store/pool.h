@@ -299,6 +299,7 @@ struct pool_job {
 	enum pool_job_kind kind;
 	uint64_t done_clusters,
 		total_clusters; /* total may shrink; both restart from what is left after a restart */
+	int blocked_err;	/* what stopped it, until it is tried again; else 0 */
 	bool is_cancellable;	/* only flatten is: a deleted snapshot's data may be moved already */
 	char subject[2 * POOL_NAME_MAX + 2]; /* volume or layer, for people */
 };

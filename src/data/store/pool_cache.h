@@ -1,7 +1,7 @@
 /*
- * pool_cache.h: memory that the metadata caches of a node's pools share, beyond the cache_bytes that each has for itself.
+ * pool_cache.h: memory that the caches of metadata and of data checksums in a node's pools share, beyond the cache_bytes that each has for itself.
  *
- * A pool takes from it as it reads pages. Once it is used up, the pool that has taken most gives pages back, so an idle pool cannot keep a busy one
+ * A cache takes from it as it reads pages. Once it is used up, the cache that has taken most gives pages back, so an idle one cannot keep a busy one
  * from an equal share. All the pools belong to one reactor.
  */
 #ifndef OXBOW_DATA_STORE_POOL_CACHE_H

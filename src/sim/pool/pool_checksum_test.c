@@ -2,6 +2,7 @@
 #include "base/mutant.h"
 #include "base/test.h"
 #include "data/store/checksum.h"
+#include "data/store/pool_cache.h"
 #include "data/store/pool_checksums.h"
 #include "sim/sim.h"
 
@@ -208,6 +209,12 @@ TEST(a_merge_gives_damaged_data_no_valid_checksum)
 	live(merge_story, sim_node_kill);
 }
 
+static bool job_take(void *ctx, const struct pool_job *job)
+{
+	*(struct pool_job *)ctx = *job;
+	return false;
+}
+
 static void flatten_story(void)
 {
 	const struct volume_spec clone = {.id = {{0x0b, 0x10, 3, 0, 0, 0, 0x40, 0, 0x80}}, .name = "c"};
@@ -222,9 +229,12 @@ static void flatten_story(void)
 	CHECK_OK(block_read_from(vol, 8, 2));
 	static uint8_t data[BLOCK];
 	struct volume_info info;
+	struct pool_job job = {0};
+	pool_job_walk(w.pool, job_take, &job);
+	CHECK_EQ(job.blocked_err, OXE_IO);
 	block_fill(data, 7, 2);
 	CHECK_OK(vol_repair(vol, data, 7 * BLOCK, BLOCK));
-	fiber_sleep(600 * NS_PER_S);
+	CHECK_OK(pool_jobs_wait(w.pool));
 	CHECK_OK(volume_get(w.pool, &clone.id, &info));
 	CHECK(!info.is_clone);
 	CHECK_OK(block_read_from(vol, 7, 2));
@@ -486,4 +496,55 @@ TEST(each_rule_against_false_alarms_after_a_crash_is_needed)
 		CHECK_EQ(errors > 0, i % 2);
 	}
 	mutant_active = 0;
+}
+
+/* ---- the cache ---- */
+
+#define OWN_PAGES     1024u /* the least that a pool takes */
+#define RESERVE_PAGES 512u
+
+/* Returns the cache misses. */
+static uint64_t pages_load(uint64_t count)
+{
+	const uint64_t before = stats().cache_misses;
+	for (uint64_t page = 0; page < count; page++) {
+		checksum_prefetch(w.pool, page * CHECKSUM_PAGE_CLUSTERS * POOL_CLUSTER_BYTES, BLOCK);
+		fiber_sleep(NS_PER_S);
+	}
+	return stats().cache_misses - before;
+}
+
+static void reserve_main(void *arg)
+{
+	const struct pool_format_spec format = {.id = {{0x0b, 0x10}}, .name = "p"};
+	const struct pool_options options = {.cache_bytes = OWN_PAGES * CHECKSUM_SLOT_BYTES};
+	struct cache_reserve reserve;
+	struct rt_disk *disk;
+	(void)arg;
+	cache_reserve_init(&reserve, RESERVE_PAGES * CHECKSUM_SLOT_BYTES);
+	/* A new pool gains checksums after it has joined the reserve, and any other has them before. */
+	for (int is_new = 1; is_new >= 0; is_new--) {
+		CHECK_OK(rt_disk_open(rt_current(), "/dev/sdb", 0, 0, &disk));
+		if (is_new)
+			CHECK_OK(pool_format(disk, &format, false));
+		CHECK_OK(pool_open(disk, &options, &w.pool));
+		pool_cache_share(w.pool, &reserve);
+		CHECK_OK(pool_checksums_enable(w.pool));
+		CHECK(pages_load(OWN_PAGES + RESERVE_PAGES) > 0);
+		CHECK_EQ(pages_load(OWN_PAGES + RESERVE_PAGES), 0);
+		CHECK_EQ(pages_load(OWN_PAGES + RESERVE_PAGES + 10), 10);
+		CHECK_EQ(stats().cache_bytes, (OWN_PAGES + RESERVE_PAGES) * CHECKSUM_SLOT_BYTES);
+		CHECK_OK(pool_close(w.pool));
+		CHECK(list_empty(&reserve.caches));
+	}
+	w.is_done = true;
+}
+
+TEST(cached_checksums_borrow_from_the_reserve_and_no_more)
+{
+	world_new(1);
+	sim_disk_new(w.node, "/dev/sdb", 7 * GiB, 512);
+	fiber_spawn_big(sim_node_start(w.node), "life", reserve_main, NULL);
+	CHECK_EQ(sim_run(w.sim, &w.is_done, 10 * LIMIT_NS), SIM_DONE);
+	sim_node_kill(w.node);
 }

@@ -1,0 +1,31 @@
+/*
+ * cache_quota.h: how many pages a cache may hold: its own limit, and its share of the node's reserve (pool_cache.h).
+ *
+ * A pool has one for its metadata and one for its data checksums. Nothing here suspends.
+ */
+#ifndef OXBOW_DATA_STORE_CACHE_QUOTA_H
+#define OXBOW_DATA_STORE_CACHE_QUOTA_H
+
+#include "data/store/pool_cache.h"
+
+struct cache;
+
+struct cache_quota {
+	uint64_t page_count, limit_pages;
+	struct list *idle; /* the pages that may be evicted */
+	/* Takes one page off the front of `idle`. It may put that at the end once, instead of freeing it. */
+	void (*evict)(struct cache_quota *q);
+	struct cache_reserve *reserve; /* NULL: limit_pages is all it gets */
+	struct list reserve_link;
+};
+
+/* NULL changes nothing. */
+void cache_quota_join(struct cache_quota *q, struct cache_reserve *reserve);
+void cache_quota_leave(struct cache_quota *q);
+/* Counts one more page, after evicting from this cache or from one that has borrowed more. Without idle pages it goes over the limit. */
+void cache_quota_take(struct cache_quota *q);
+
+/* That of a pool's metadata cache, or NULL. */
+struct cache_reserve *cache_reserve_of(const struct cache *c);
+
+#endif
