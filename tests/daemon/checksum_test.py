@@ -227,6 +227,35 @@ def a_failing_pool_is_scrubbed_and_gets_no_replicas_until_its_errors_are_cleared
         nodes[2].oxbow(*create)
 
 
+def a_scrub_that_a_pool_asks_for_starts_when_all_replicas_are_back():
+    with cluster_test.cluster(pool_bytes=(16 * MIB,) * 3) as (_, nodes):
+        cluster_test.volume_make(nodes[0], size_bytes=MIB)
+        cluster_test.wait_healthy(nodes[0])
+        fill(nodes[0])
+        nodes[2].kill()
+        fill(nodes[0])  # without the third replica
+        flip(nodes[0].pool_path(), 7)
+        expect(unreadable(nodes[0]) == [], "the other replica was not asked")
+        harness.wait_until(lambda: checksums(nodes[0], "p0")["uncleared_errors"], "the pool's request", every_s=0.05)
+        nodes[2].start()
+        cluster_test.wait_healthy(nodes[0])
+        next_scrub(nodes[0])
+
+
+def a_flatten_says_that_damage_blocks_it_and_goes_on_once_that_is_accepted():
+    with local_volume() as (daemon, pool):
+        daemon.oxbow("cluster", "set", "--scrub-every", "never")
+        daemon.api.snapshot_create("db", "old")
+        daemon.oxbow("volume", "clone", "db@old", "clone")
+        flip(pool, 7)
+        command = ["timeout", "30", harness.OXBOW, "-s", daemon.socket, "volume", "flatten", "clone", "--wait"]
+        with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as waiting:
+            expect(waiting.stderr and "flatten of clone: blocked" in waiting.stderr.readline(), "it waits without a word")
+            expect("blocked" in daemon.oxbow("job", "list")["jobs"][0]["message"], "the list of jobs does not say so")
+            daemon.oxbow("volume", "accept-damage", "clone", "--yes")
+        expect(waiting.returncode == 0, "it did not go on")
+
+
 TESTS = [
     a_bit_that_flips_after_a_kill_is_an_error_for_its_block,
     of_two_replicas_the_wrong_one_is_known_and_repaired,
@@ -236,6 +265,8 @@ TESTS = [
     a_backup_stores_no_damaged_block,
     a_scrub_goes_on_after_a_kill_and_stays_cancelled,
     a_failing_pool_is_scrubbed_and_gets_no_replicas_until_its_errors_are_cleared,
+    a_scrub_that_a_pool_asks_for_starts_when_all_replicas_are_back,
+    a_flatten_says_that_damage_blocks_it_and_goes_on_once_that_is_accepted,
 ]
 
 if __name__ == "__main__":

@@ -138,12 +138,13 @@ enum scrub_reason scrub_due(const struct scrub_settings *s, const struct scrub_s
 			    const struct scrub_record *r, uint64_t now_ms, uint64_t *due_ms)
 {
 	const bool has_damage = r->last.unreadable_bytes || r->last.differing_bytes;
+	const bool is_requested = v->request_ms > r->last.request_ms && !v->is_out_of_sync;
 	uint64_t last_ms = r->finished_ms ? r->finished_ms : v->created_ms;
 	enum scrub_reason reason = SCRUB_REQUESTED;
 	*due_ms = now_ms;
 	if (r->progress.is_running)
 		return SCRUB_INTERRUPTED;
-	if (v->request_ms <= r->last.request_ms && !(has_damage && v->replicas != r->last.replicas)) {
+	if (!is_requested && !(has_damage && v->replicas != r->last.replicas)) {
 		/* Damage goes away when it is overwritten, and only a scrub notices. */
 		uint64_t interval_ms = u64_min(s->interval_s * 1000, has_damage ? DAY_MS : UINT64_MAX);
 		if (last_ms > now_ms + DAY_MS) /* by a clock that was far ahead */

@@ -68,9 +68,9 @@ struct js *scrub_ranges_encode(const struct scrub_result *r);
 /* What decides when a volume is scrubbed. */
 struct scrub_subject {
 	uint64_t created_ms;
-	uint64_t
-		request_ms; /* the latest of its pools' requests since then; 0 while a replica is not in sync */
-	uint64_t replicas; /* as in struct scrub_result */
+	uint64_t request_ms; /* the latest of its pools' requests since then */
+	bool is_out_of_sync; /* a replica is, so a scrub would not answer the request */
+	uint64_t replicas;   /* as in struct scrub_result */
 };
 
 enum scrub_reason { SCRUB_NOT_DUE, SCRUB_INTERRUPTED, SCRUB_REQUESTED, SCRUB_PERIODIC };

@@ -25,17 +25,21 @@ static struct scrub_subject subject_of(const struct facts *facts, const struct u
 {
 	struct scrub_subject s = {.created_ms = created_wall_ns / NS_PER_MS};
 	const struct fact_view *view = facts && uuid_is_nil(pool_id) ? facts_view(facts, volume_id) : NULL;
-	bool is_in_sync = true;
 	for (uint32_t i = 0; facts && i < (view ? view->count : 1); i++) {
 		const struct fact_pool *pool = facts_pool(facts, view ? &view->pools[i] : pool_id);
 		if (pool && pool->scrub_request_ms >= s.created_ms)
 			s.request_ms = u64_max(s.request_ms, pool->scrub_request_ms);
 		if (view && view->roles[i] == VIEW_MEMBER)
 			s.replicas ^= (uint32_t)uuid_hash(&view->pools[i]);
-		is_in_sync &= !view || view->roles[i] == VIEW_MEMBER;
+		s.is_out_of_sync |= view && view->roles[i] != VIEW_MEMBER;
 	}
-	s.request_ms = is_in_sync ? s.request_ms : 0;
 	return s;
+}
+
+/* With a replica out of sync, a scrub does not compare all that a pool asked for. */
+static uint64_t request_answered_ms(const struct scrub_subject *s)
+{
+	return s->is_out_of_sync ? 0 : s->request_ms;
 }
 
 bool scrub_subject_here(struct node *n, const struct uuid *volume_id, struct scrub_subject *out)
@@ -79,9 +83,8 @@ static int run_store(struct scrub_run *run, enum outcome outcome)
 	if (outcome == CANCELLED)
 		record.cancelled_ms = scrub_now_ms(n);
 	if (outcome == FINISHED) {
-		/* With a replica out of sync it has not compared all that the pool asked for. */
-		uint64_t request_ms = u64_max(record.last.request_ms,
-					      u64_min(run->progress.request_ms, subject.request_ms));
+		uint64_t request_ms = u64_max(record.last.request_ms, u64_min(run->progress.request_ms,
+									      request_answered_ms(&subject)));
 		record = (struct scrub_record){.finished_ms = scrub_now_ms(n), .last = run->result};
 		record.last.request_ms = request_ms;
 		record.last.repaired_bytes = run->progress.repaired_bytes;
@@ -218,8 +221,9 @@ static struct scrub_run *run_begin(struct scrubs *ss, const struct uuid *volume_
 		run->accepts_damage = options->accepts_damage;
 		run->stored_ns = 0;
 		run->advanced_ns = rt_now_ns(node_rt(n));
-		run->progress = (struct scrub_progress){
-			.is_running = true, .position = options->from, .request_ms = subject.request_ms};
+		run->progress = (struct scrub_progress){.is_running = true,
+							.position = options->from,
+							.request_ms = request_answered_ms(&subject)};
 		run->result = (struct scrub_result){.replicas = subject.replicas};
 	}
 	run->is_cancelled = false;

@@ -10,6 +10,7 @@
 
 #define TICK_NS		  NS_PER_S
 #define SCAN_MAX_NS	  (600 * NS_PER_S)
+#define SCAN_DEFERRED_NS  (2 * NS_PER_S)
 #define SCAN_VOLUME_NS	  (10 * NS_PER_MS) /* the least time between two scans, for each volume */
 #define SCAN_TURN_VOLUMES 32u		   /* then the requests of clients have their turn */
 #define WARM_UP_NS	  (600 * NS_PER_S) /* after a start the disks are left to resyncs */
@@ -74,6 +75,9 @@ static enum scrub_reason volume_due(struct scrubber *s, const struct uuid *id)
 	enum scrub_reason reason = scrub_due(&s->settings, &subject, &record, now_ms, &due_ms);
 	if (reason == SCRUB_NOT_DUE && due_ms)
 		s->scan_latest_ns = u64_min(s->scan_latest_ns, now_ns + (due_ms - now_ms) * NS_PER_MS);
+	if (subject.is_out_of_sync &&
+	    subject.request_ms > record.last.request_ms) /* the end of a rebuild is no news */
+		s->scan_latest_ns = u64_min(s->scan_latest_ns, now_ns + SCAN_DEFERRED_NS);
 	if (reason == SCRUB_PERIODIC && now_ns < warm_ns) {
 		s->scan_latest_ns = u64_min(s->scan_latest_ns, warm_ns);
 		return SCRUB_NOT_DUE;
