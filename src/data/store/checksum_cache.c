@@ -14,7 +14,8 @@ static void page_free(struct checksum_page *p)
 	list_del(&p->link);
 	htab_remove(&p->cs->pages, &p->node);
 	p->cs->quota.page_count--;
-	free(p->image);
+	free(p->cs->spare_image);
+	p->cs->spare_image = p->image;
 	free(p);
 }
 
@@ -76,7 +77,8 @@ struct checksum_page *checksum_page_pin(struct checksums *cs, uint32_t index)
 	uint64_t nonce;
 	struct checksum_page *p = mem_alloc(sizeof(*p));
 	*p = (struct checksum_page){.cs = cs, .index = index, .pins = 2, .is_loading = true};
-	p->image = (struct checksum_page_disk *)page_image_alloc();
+	p->image = cs->spare_image ? cs->spare_image : (struct checksum_page_disk *)page_image_alloc();
+	cs->spare_image = NULL;
 	p->io = (struct rt_io){.disk = cs->pool->disk,
 			       .op = RT_IO_READ,
 			       .data = p->image,
@@ -225,6 +227,7 @@ void checksum_pages_free(struct checksums *cs)
 	list_for_each_safe (p, next, &cs->dirty_pages, link)
 		page_free(p);
 	assert(cs->pages.count == 0);
+	free(cs->spare_image);
 	htab_free(&cs->pages);
 	cache_quota_leave(&cs->quota);
 }

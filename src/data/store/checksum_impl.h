@@ -50,6 +50,7 @@ struct checksums {
 	struct list idle_pages, dirty_pages; /* the least recently used first */
 	struct list to_fill;
 	struct cache_quota quota;
+	struct checksum_page_disk *spare_image; /* of the last evicted page: aligned memory is slow to get */
 	uint32_t dirty_max; /* it borrows nothing, because a start after a kill reads every dirty page */
 	uint32_t dirty_count, fill_count;
 	struct waitq pages_written;

@@ -9,10 +9,10 @@ static_assert(CHECKSUM_BLOCKS * POOL_BLOCK_BYTES == POOL_CLUSTER_BYTES, "a check
 
 void checksums_compute(const uint8_t *data, unsigned count, uint32_t *sums)
 {
-	for (unsigned i = 0; i < count; i++) {
-		uint32_t crc = crc32c(0, data + (size_t)i * POOL_BLOCK_BYTES, POOL_BLOCK_BYTES);
-		sums[i] = crc == CHECKSUM_UNKNOWN ? 1 : crc;
-	}
+	crc32c_each(data, POOL_BLOCK_BYTES, count, sums);
+	for (unsigned i = 0; i < count; i++)
+		if (sums[i] == CHECKSUM_UNKNOWN)
+			sums[i] = 1;
 }
 
 /* ---- writing ---- */
@@ -88,9 +88,9 @@ void checksum_prefetch(struct pool *pool, uint64_t offset_bytes, uint64_t len_by
 		checksum_page_unpin(checksum_page_pin(cs, (uint32_t)i));
 }
 
-static bool block_is_accepted(struct checksum_page *p, uint64_t block, const uint8_t *data)
+static bool block_is_accepted(struct checksum_page *p, uint64_t block, uint32_t found)
 {
-	uint32_t slot = block / CHECKSUM_BLOCKS % CHECKSUM_PAGE_CLUSTERS, found;
+	uint32_t slot = block / CHECKSUM_BLOCKS % CHECKSUM_PAGE_CLUSTERS;
 	uint32_t expected = le32_get(p->image->sums[slot][block % CHECKSUM_BLOCKS]);
 	if (regions_have(&p->cs->suspect, region_of_page(p->cs, p->index))) /* C5 */
 		return true;
@@ -99,7 +99,6 @@ static bool block_is_accepted(struct checksum_page *p, uint64_t block, const uin
 			checksum_scan_fill(p);
 		return true;
 	}
-	checksums_compute(data, 1, &found);
 	return found == expected;
 }
 
@@ -122,13 +121,15 @@ static void damage_note(struct checksums *cs, uint64_t block)
 /* C6 */
 static int block_read_again(struct checksum_page *p, uint64_t block, uint8_t *data)
 {
-	uint32_t cluster = (uint32_t)(block / CHECKSUM_BLOCKS);
+	uint32_t cluster = (uint32_t)(block / CHECKSUM_BLOCKS), found = CHECKSUM_UNKNOWN;
 	uint16_t mask = (uint16_t)(1u << block % CHECKSUM_BLOCKS);
 	if (MUTANT(CHECKSUM_MUTANT_NO_SECOND_READ))
 		return OXE_IO;
 	checksum_blocks_lock(p, cluster, mask);
 	int err = rt_disk_read(p->cs->pool->disk, data, POOL_BLOCK_BYTES, block * POOL_BLOCK_BYTES);
-	if (!err && !block_is_accepted(p, block, data)) {
+	if (!err)
+		checksums_compute(data, 1, &found);
+	if (!err && !block_is_accepted(p, block, found)) {
 		damage_note(p->cs, block);
 		err = OXE_IO;
 	}
@@ -148,12 +149,15 @@ int checksum_verify(struct pool *pool, uint64_t offset_bytes, uint8_t *data, uin
 		return 0;
 	while (!err && block < end) {
 		struct checksum_page *p = checksum_page_get(cs, (uint32_t)(block / page_blocks));
-		for (uint64_t page_end = u64_min(end, (p->index + 1) * page_blocks); !err && block < page_end;
-		     block++) {
-			uint8_t *at = data + (block * POOL_BLOCK_BYTES - offset_bytes);
-			if (!block_is_accepted(p, block, at))
-				err = block_read_again(p, block, at);
-		}
+		/* Several at a time: what the disk has just delivered is in no CPU cache, and is fetched twice as fast so. */
+		const unsigned count = (unsigned)u64_min(u64_min(end, (p->index + 1) * page_blocks) - block,
+							 CHECKSUM_BLOCKS);
+		uint8_t *first = data + (block * POOL_BLOCK_BYTES - offset_bytes);
+		uint32_t found[CHECKSUM_BLOCKS];
+		checksums_compute(first, count, found);
+		for (unsigned i = 0; !err && i < count; i++, block++)
+			if (!block_is_accepted(p, block, found[i]))
+				err = block_read_again(p, block, first + (size_t)i * POOL_BLOCK_BYTES);
 		checksum_page_unpin(p);
 	}
 	return err;
