@@ -35,11 +35,17 @@ test('large_volume', executable('large_volume_test', 'simulated/large_volume_tes
 # A copy on another node: client, network, target, server, pool.
 replica_wire_deps = [replica_service_dep, replica_remote_dep, store_dep, sim_dep, test_dep]
 test('replica_wire', executable('replica_wire_test', 'simulated/replica_wire_test.c', dependencies: replica_wire_deps),
-  suite: ['unit', 'heavy'], timeout: 240, env: killed_processes)
+  suite: ['unit', 'heavy', 'sweep'], timeout: 240, env: killed_processes)
 test('replica_wire_shared', executable('replica_wire_shared_test', 'simulated/replica_wire_test.c', c_args: '-DSHARES_CONNECTIONS=1',
   dependencies: replica_wire_deps), suite: 'unit', timeout: 240, env: killed_processes)
 test('channel', executable('channel_test', 'simulated/channel_test.c', 'doubles/replica_double.c', dependencies: replica_wire_deps),
   suite: 'unit', timeout: 120)
+
+# Two of these with bugs to plant, which they must notice (oxbow-sim-mutants --by).
+executable('channel_mutants_test', 'simulated/channel_test.c', 'doubles/replica_double.c', '../src/data/replica/channel_server.c',
+  '../src/sim/mutant_choice.c', c_args: '-DOXBOW_MUTANTS', build_by_default: false, dependencies: replica_wire_deps)
+executable('large_volume_mutants_test', 'simulated/large_volume_test.c', '../src/data/mirror/mirror_intent.c',
+  '../src/sim/mutant_choice.c', c_args: '-DOXBOW_MUTANTS', build_by_default: false, dependencies: mirror_double_dep)
 
 # Whole nodes with their managers, on simulated machines; and one among many that are only on record.
 nodes_double_dep = declare_dependency(dependencies: [sim_nodes_dep, facts_double_dep, test_dep],
@@ -47,15 +53,17 @@ nodes_double_dep = declare_dependency(dependencies: [sim_nodes_dep, facts_double
     dependencies: [sim_nodes_dep, test_dep]))
 test('attached_sim', executable('attached_sim_test', 'simulated/attached_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', env: killed_processes)
 test('lease_sim', executable('lease_sim_test', 'simulated/lease_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 240, env: killed_processes)
-# Its own copies of these sources have the planted bugs.
-test('group_sim', executable('group_sim_test', 'simulated/group_sim_test.c', '../src/sim/mutant_choice.c', '../src/data/export/engine_hold.c',
-  group_sources, c_args: '-DOXBOW_MUTANTS', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 600, env: killed_processes)
+if products
+  # Its own copies of these sources have the planted bugs.
+  test('group_sim', executable('group_sim_test', 'simulated/group_sim_test.c', '../src/sim/mutant_choice.c', '../src/data/export/engine_hold.c',
+    group_sources, c_args: '-DOXBOW_MUTANTS', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 600, env: killed_processes)
+endif
 test('adopt_sim', executable('adopt_sim_test', 'simulated/adopt_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('encryption_sim', executable('encryption_sim_test', 'simulated/encryption_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('candour_sim', executable('candour_sim_test', 'simulated/candour_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', env: killed_processes)
 test('nodes_story', executable('nodes_story_test', 'simulated/nodes_story_test.c', dependencies: [nodes_double_dep, api_dep]), suite: ['unit', 'heavy'], env: killed_processes)
 test('failover_sim', executable('failover_sim_test', 'simulated/failover_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
-test('wishes_sim', executable('wishes_sim_test', 'simulated/wishes_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
+test('wishes_sim', executable('wishes_sim_test', 'simulated/wishes_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy', 'sweep'], timeout: 120, env: killed_processes)
 test('manager_sim', executable('manager_sim_test', 'simulated/manager_sim_test.c', dependencies: nodes_double_dep),
   suite: 'unit', timeout: 240, env: killed_processes)
 

@@ -34,16 +34,19 @@ static uint64_t device_flushes(void)
 	return stats.device_flushes;
 }
 
-/* Zeroes, which need an intent like any write, and no space. Returns the flushes that they cost one replica. */
-static uint64_t scatter(struct engine *e, uint64_t first_bytes, uint64_t len_bytes, uint64_t pause_ns)
+/* Zeroes need an intent like any write, and no space. */
+static void zero_somewhere(struct engine *e, uint64_t first_bytes, uint64_t len_bytes)
+{
+	uint64_t block = rt_random_u64(mirrored.rt) % (len_bytes / BLOCK_BYTES);
+	CHECK_OK(engine_zero(e, first_bytes + block * BLOCK_BYTES, BLOCK_BYTES, 0));
+}
+
+/* Returns the flushes that the writes cost one replica. */
+static uint64_t scatter(struct engine *e, uint64_t first_bytes, uint64_t len_bytes)
 {
 	uint64_t before = device_flushes();
-	for (unsigned i = 0; i < WRITES; i++) {
-		uint64_t block = rt_random_u64(mirrored.rt) % (len_bytes / BLOCK_BYTES);
-		CHECK_OK(engine_zero(e, first_bytes + block * BLOCK_BYTES, BLOCK_BYTES, 0));
-		if (pause_ns)
-			fiber_sleep(pause_ns);
-	}
+	for (unsigned i = 0; i < WRITES; i++)
+		zero_somewhere(e, first_bytes, len_bytes);
 	return device_flushes() - before;
 }
 
@@ -57,10 +60,10 @@ WITH_COPIES(a_burst_of_scattered_writes_marks_the_area_that_it_covers_and_no_oth
 {
 	struct engine *e = large_volume();
 	rest();
-	CHECK(scatter(e, 0, VOLUME_BYTES, 0) < WRITES / 4);
+	CHECK(scatter(e, 0, VOLUME_BYTES) < WRITES / 4);
 	CHECK_EQ(marked_regions(), VOLUME_BYTES / REGION_BYTES);
 	rest();
-	CHECK(scatter(e, 64 * GiB, 32 * GiB, 0) < WRITES / 4);
+	CHECK(scatter(e, 64 * GiB, 32 * GiB) < WRITES / 4);
 	CHECK_EQ(marked_regions(), 32 * GiB / REGION_BYTES);
 	rest();
 	engine_close(e);
@@ -70,8 +73,11 @@ WITH_COPIES(a_trickle_of_scattered_writes_and_a_sequential_writer_mark_little_mo
 {
 	struct engine *e = large_volume();
 	rest();
-	(void)scatter(e, 0, VOLUME_BYTES, 50 * NS_PER_MS);
-	CHECK(marked_regions() <= WRITES);
+	for (unsigned i = 0; i < WRITES; i++) {
+		zero_somewhere(e, 0, VOLUME_BYTES);
+		CHECK(marked_regions() <= i + 1); /* each time: what is marked ahead is soon cleared again */
+		fiber_sleep(50 * NS_PER_MS);
+	}
 	rest();
 	for (uint32_t i = 0; i < WRITES; i++)
 		CHECK_OK(engine_zero(e, i * REGION_BYTES, BLOCK_BYTES, 0));

@@ -177,6 +177,8 @@ static void burst_end(struct burst *b)
 static bool area_is_scattered(const struct burst *b, uint32_t first, uint32_t end, uint32_t part_regions)
 {
 	uint32_t parts = 0, hit = 0;
+	if (MUTANT(MUTANT_ANY_BURST_MARKS_AHEAD))
+		return true;
 	for (uint32_t at = first; at < end; at += part_regions, parts++)
 		hit += regions_any(b->missed, at, (uint32_t)u64_min(at + part_regions, end) - 1);
 	return parts >= AREA_PARTS / 2 && 4 * hit >= 3 * parts;
@@ -205,6 +207,8 @@ static void wanted_widen(struct mirror *m, const struct burst *b)
 static int add_wanted(struct mirror *m, struct burst *b)
 {
 	uint64_t began_ns = rt_now_ns(m->rt);
+	if (MUTANT(MUTANT_BURST_OUTLASTS_PAUSES))
+		b->until_ns = began_ns;
 	if (began_ns > b->until_ns || !b->missed) {
 		burst_end(b);
 		*b = (struct burst){.until_ns = began_ns, .missed = mem_zalloc(sizeof(*b->missed))};

@@ -2,6 +2,7 @@
 #include "sim/cluster/cluster_mutants.h"
 
 #include "data/mirror/mirror_mutants.h"
+#include "data/replica/channel_mutants.h"
 
 const struct pool_mutant cluster_mutants[] = {
 	{201, "V1: a write is acknowledged when one copy has it"},
@@ -137,6 +138,16 @@ const struct pool_mutant cluster_mutants[] = {
 	{MUTANT_STALLED_REPLICA_KEPT,
 	 "Progress: a replica that is connected is waited for, whatever it completes"},
 	{MUTANT_STALLED_REPLICA_NOT_BACKED_OFF, "Progress: a replica that keeps stalling rejoins at once",
+	 .rare = true},
+	{MUTANT_ANY_BURST_MARKS_AHEAD,
+	 "a burst of writes marks the whole volume, scattered or not (large_volume_test)", .rare = true},
+	{MUTANT_BURST_OUTLASTS_PAUSES,
+	 "a trickle of writes counts as a burst, and marks ahead (large_volume_test)", .rare = true},
+	{MUTANT_OPEN_OVERTAKES_OLDER_COMMANDS,
+	 "an open on a shared connection does not wait for its client's older commands (channel_test)",
+	 .rare = true},
+	{MUTANT_LATE_ATTACH_ACCEPTED,
+	 "an attach that comes late, by an old shared connection, begins a session (channel_test)",
 	 .rare = true},
 	{0},
 };
