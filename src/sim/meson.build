@@ -32,13 +32,13 @@ test('pool_nth',
   executable('pool_nth_test', 'pool/pool_nth_test.c', dependencies: [sim_pool_dep, store_dep, test_dep],
     link_args: ['-Wl,--wrap=aligned_alloc', '-Wl,--wrap=mem_try_realloc']),
   suite: ['unit', 'solo'])
-# heavy: minutes under ASan, where it is left to `make asan`.
+# heavy: minutes under ASan, where it is left to `make asan`. sweep: `make test` runs a sample of its cases (OXBOW_SWEEP_STEP).
 test('pool_rot',
   executable('pool_rot_test', 'pool/pool_rot_test.c', dependencies: [sim_pool_dep, store_dep, test_dep]),
-  suite: ['unit', 'solo', 'heavy'], timeout: 120)
+  suite: ['unit', 'solo', 'heavy', 'sweep'], timeout: 120)
 test('pool_forge',
   executable('pool_forge_test', 'pool/pool_forge_test.c', 'pool/pool_forge.c', dependencies: [sim_dep, store_dep, test_dep]),
-  suite: ['unit', 'solo', 'heavy'], timeout: 120)
+  suite: ['unit', 'solo', 'heavy', 'sweep'], timeout: 120)
 if fuzzing
   executable('pool_fuzz', 'pool/pool_fuzz.c', 'pool/pool_forge.c', dependencies: [sim_dep, store_dep], link_args: '-fsanitize=fuzzer')
 endif

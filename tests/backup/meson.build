@@ -1,3 +1,7 @@
+if not products
+  subdir_done()
+endif
+
 # Its own copies of these sources have the planted bugs.
 test('backup_sim', executable('backup_sim_test', '../simulated/backup_sim_test.c', '../../src/sim/mutant_choice.c', control_backup_sources,
   c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),

@@ -64,9 +64,10 @@ class ApiServer:
         return path
 
     def spawn(self, *command):
+        """GOGC: fewer garbage collections, for more memory."""
         with open(f"{self.folder}/{os.path.basename(command[0])}.log", "ab") as log:
             return subprocess.Popen(command, stdout=log, stderr=subprocess.STDOUT,
-                                    env={"PATH": os.environ["PATH"], "ETCD_UNSUPPORTED_ARCH": "arm64"})
+                                    env={"PATH": os.environ["PATH"], "ETCD_UNSUPPORTED_ARCH": "arm64", "GOGC": "400"})
 
     def start(self):
         """Also after kill(): the objects are still there."""

@@ -79,7 +79,7 @@ test('nvmf_tls', executable('nvmf_tls_test', 'nvmf/nvmf_tls_test.c',
   dependencies: [nvmf_test_dep, nvme_host_dep]), suite: 'unit', timeout: 120)
 
 test('nvmf_reservation', executable('nvmf_reservation_test', 'nvmf/nvmf_reservation_test.c',
-  dependencies: [nvmf_dep, test_dep]), suite: 'unit', timeout: 120)
+  dependencies: [nvmf_dep, test_dep]), suite: ['unit', 'heavy'], timeout: 120)
 
 test('nvmf_hostile', executable('nvmf_hostile_test', 'nvmf/nvmf_hostile_test.c',
   dependencies: [nvmf_dep, nvmf_test_dep, engine_test_dep]), suite: 'unit', timeout: 120)

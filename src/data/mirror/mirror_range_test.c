@@ -92,7 +92,7 @@ static uint64_t cost_ns(uint32_t held, uint64_t stride, uint64_t len)
 {
 	static struct range all[MANY];
 	struct range r;
-	uint64_t times = 200000, begin_ns;
+	uint64_t times = 200000 / test_sweep_step(), begin_ns;
 	mirror_ranges_init(&ranges);
 	for (uint32_t i = 0; i < held; i++)
 		mirror_range_lock(&ranges, &all[i], i * stride, i * stride + len, true);

@@ -528,10 +528,7 @@ static void writes(struct world *w, uint64_t offset_bytes, uint64_t len_bytes, i
 
 static bool all_are(const uint8_t *data, uint64_t len_bytes, int value)
 {
-	for (uint64_t i = 0; i < len_bytes; i++)
-		if (data[i] != (uint8_t)value)
-			return false;
-	return true;
+	return len_bytes == 0 || (data[0] == (uint8_t)value && memcmp(data, data + 1, len_bytes - 1) == 0);
 }
 
 static bool reads_as(struct world *w, uint64_t offset_bytes, uint64_t len_bytes, int value)

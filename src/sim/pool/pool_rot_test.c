@@ -535,6 +535,7 @@ static void page_try(const struct sim_frozen *frozen, uint64_t page)
 static void sweep(enum moment moment, bool unreadable)
 {
 	struct life l;
+	unsigned numerous = 0;
 	now.moment = moment;
 	now.unreadable = unreadable;
 	signal(SIGABRT, say_where);
@@ -543,7 +544,10 @@ static void sweep(enum moment moment, bool unreadable)
 	l = (struct life){.m = machine_begin(1)}; /* to look at the pages */
 	l.disk = sim_disk_fork_power_cut(l.m.node, DISK, frozen, NULL);
 	for (now.page = 0; now.page < DISK_BYTES / PAGE_BYTES; now.page++) {
-		if (page_is_metadata(l.disk, now.page) || page_is_superblock(now.page))
+		if (!page_is_metadata(l.disk, now.page) && !page_is_superblock(now.page))
+			continue;
+		bool is_numerous = now.kind == PAGE_MAP || now.kind == PAGE_NOTE;
+		if (!is_numerous || numerous++ % test_sweep_step() == 0)
 			page_try(frozen, now.page);
 	}
 	machine_end(&l.m);

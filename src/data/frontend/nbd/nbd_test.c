@@ -154,18 +154,18 @@ WITH_SERVER(the_empty_name_is_the_only_volume_until_there_are_two)
 
 WITH_SERVER(list_names_every_volume_and_its_snapshots_however_many)
 {
-	enum { COUNT = 2000 }; /* more than one batch */
-	char wanted[32];
+	enum { COUNT = 800 }; /* with the longest names, more than one batch */
+	char wanted[POOL_NAME_MAX + 1];
 	struct option_reply r;
 	for (int i = 0; i < COUNT; i++) {
-		snprintf(wanted, sizeof(wanted), "volume-%04d", i);
+		snprintf(wanted, sizeof(wanted), "volume-%056d", i);
 		pool_double_volume(frame.pool, wanted, 4096, 512);
 	}
 	pool_double_snapshot(frame.pool, &frame.volume, "mon");
 	struct client c = greeted();
 	client_option(&c, NBD_OPT_LIST, NULL, 0);
 	for (int i = -2; i < COUNT; i++) {
-		snprintf(wanted, sizeof(wanted), "volume-%04d", i);
+		snprintf(wanted, sizeof(wanted), "volume-%056d", i);
 		client_option_reply(&c, &r);
 		CHECK_EQ(r.type, NBD_REP_SERVER);
 		CHECK_STR((char *)r.data + 4, i == -2 ? "disk" : i == -1 ? "disk@mon" : wanted);
