@@ -27,19 +27,26 @@ def text(quick, table):
             measure.fio(daemon.uri("vol"), "write", "1M", 4, 0, size.volume_bytes)
         for number in range(rounds):
             for row in ROWS:  # each goes first in every other round
-                runs[row].append({server.name: server.run(row, 1) for server in servers[::1 if number % 2 else -1]})
+                runs[row].append({})
+                for server in servers[::1 if number % 2 else -1]:
+                    runs[row][-1][server.name] = server.run(row, 1)
+                    measure.flush(server.daemon.uri("vol"))  # or the next run pays for these writes
 
     lines = []
     for row, pairs in runs.items():
         key, unit = ("mib_s", "MiB/s") if row.is_sequential else ("iops", "IOPS")
         ratios = [pair["encrypted"][key] / pair["plain"][key] for pair in pairs]
         rates = [f"{statistics.median(pair[server.name][key] for pair in pairs):,.0f}" for server in servers]
+        cpu_us = [f"{statistics.median(pair[server.name]['server_us'] for pair in pairs):.1f}" for server in servers]
         lines.append([f"{row.title}, {unit}", *rates,
-                      f"{statistics.median(ratios):.2f}x", f"{min(ratios):.2f} to {max(ratios):.2f}"])
+                      f"{statistics.median(ratios):.2f}x", f"{min(ratios):.2f} to {max(ratios):.2f}", " to ".join(cpu_us)])
     return f"""## Encryption
 
 A local volume of {size.volume_bytes // harness.MIB} MiB in a pool file on disk, under `oxbow-bench` over NVMe/TCP.
 Each ratio is the median of {rounds} pairs of 1 s runs. The goal is {GOAL}x.
 
-{table(["", "plain", "encrypted", "ratio", "range"], lines)}
+{table(["", "plain", "encrypted", "ratio", "range", "daemon's CPU µs a request"], lines)}
+
+The added CPU time is OpenSSL's AES-XTS. It runs on the thread that serves the volume,
+so large requests lose most, and the CPU's AES instructions set the limit.
 """
