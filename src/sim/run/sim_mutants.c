@@ -33,7 +33,8 @@ static const struct pool_mutant *mutant_list(void)
 
 /* ---- by a test ------------------------------------------------------------------------------------------------------------ */
 
-#define TEST_LIMIT_S 20 /* a bug may make it wait for ever, which is noticed, too */
+/* A bug may make a test run for ever, which is noticed, too. In CPU time: a busy machine must neither fail a test nor catch a bug. */
+#define TEST_LIMIT_S 20
 
 /* Does a test fail, of those whose names have `only` in them? `name` is "" if the program ended without saying which. */
 static bool program_fails(const char *program, int len, uint32_t mutant, const char *only,
@@ -41,8 +42,8 @@ static bool program_fails(const char *program, int len, uint32_t mutant, const c
 {
 	char command[600], line[400];
 	bool is_named = false;
-	snprintf(command, sizeof(command), "OXBOW_MUTANT=%u timeout %u '%.*s' %s 2>&1", mutant, TEST_LIMIT_S,
-		 len, program, only);
+	snprintf(command, sizeof(command), "exec 2>&1; ulimit -t %u; OXBOW_MUTANT=%u '%.*s' %s", TEST_LIMIT_S,
+		 mutant, len, program, only);
 	FILE *out = popen(command, "r");
 	while (out && fgets(line, sizeof(line), out))
 		is_named = is_named || sscanf(line, "FAILED " SIM_TEST_NAME_SCAN, name) == 1;
