@@ -56,6 +56,7 @@ struct volume {
 	struct tree notes;
 	/* Writers pass the gate; sealing the head waits until none is inside (write.c). */
 	uint32_t writers;
+	uint64_t changes; /* writers that have left the gate */
 	bool gate_closed;
 	struct waitq gate;
 	struct hnode number_node, id_node, name_node;

@@ -260,9 +260,18 @@ bool flush_moves_are_durable(const struct flush *f)
 	return f->moved_seq <= f->durable_seq || MUTANT(16);
 }
 
+uint64_t flush_next(const struct flush *f)
+{
+	return f->begun + (MUTANT(27) && f->running ? 0 : 1);
+}
+
 int flush_wait(struct flush *f)
 {
-	uint64_t wanted = f->begun + (MUTANT(27) && f->running ? 0 : 1);
+	return flush_wait_for(f, flush_next(f));
+}
+
+int flush_wait_for(struct flush *f, uint64_t wanted)
+{
 	while (f->finished < wanted && !f->pool->failed) {
 		if (f->running || f->closing)
 			waitq_wait(&f->done);

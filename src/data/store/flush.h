@@ -31,6 +31,9 @@ void flush_fail(struct flush *f); /* the pool has failed: wake everybody who wai
 
 /* Everything that had completed when this was called is on stable storage when it returns 0. Suspends. */
 OX_CHECKED int flush_wait(struct flush *f);
+/* The same in two steps: the number of a flush that covers what has completed by now, and the wait for it, which suspends. */
+uint64_t flush_next(const struct flush *f);
+OX_CHECKED int flush_wait_for(struct flush *f, uint64_t wanted);
 /* Every record up to `seq` is on stable storage when it returns 0; no flush if one has covered it already. Suspends. */
 OX_CHECKED int flush_records(struct flush *f, uint64_t seq);
 /* Have the background do a flush soon (quarantine is filling up). Does not suspend. */

@@ -97,6 +97,7 @@ void gate_enter(struct volume *v)
 void gate_leave(struct volume *v)
 {
 	assert(v->writers > 0);
+	v->changes++;
 	if (--v->writers == 0 && v->gate_closed)
 		waitq_wake_all(&v->gate);
 }
@@ -367,7 +368,7 @@ int vol_flush(struct vol *vol)
 	if (vol_info(vol)->read_only)
 		return 0;
 	group_add(&vol->calls, 1);
-	int err = flush_wait(vol->pool->flush);
+	int err = flush_wait_for(vol->pool->flush, flush_early_take(vol));
 	group_done(&vol->calls);
 	return err;
 }

@@ -2,6 +2,7 @@
 #ifndef OXBOW_DATA_STORE_VOL_H
 #define OXBOW_DATA_STORE_VOL_H
 
+#include "data/store/flush_early.h"
 #include "data/store/readahead.h"
 #include "data/store/resolve.h"
 #include "data/store/store.h"
@@ -16,6 +17,7 @@ struct vol {
 	struct readahead_stream streams[READAHEAD_STREAMS];
 	uint32_t stream_clock;
 	uint32_t reading; /* reads of the handle's user under way */
+	struct flush_early early;
 };
 
 /* Checks every door: range, alignment, failed pool. 0 or OXE_RANGE, OXE_ALIGN, OXE_FAILED, OXE_ROFS. */

@@ -619,6 +619,8 @@ int vol_write(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t
 	readahead_changing(vol, offset_bytes, len_bytes);
 	err = write_all(vol, data, offset_bytes, len_bytes, flags);
 	gate_leave(vol->volume);
+	if (!err && !(flags & VOL_FUA))
+		flush_early_written(vol);
 	group_done(&vol->calls);
 	return err;
 }

@@ -470,3 +470,45 @@ TEST(the_loss_is_seen_when_a_merge_does_not_wait_for_the_deletion_to_be_durable)
 {
 	CHECK(snapshots_with_other_content(14) > 0);
 }
+
+/* ---- a flush that is started before it is asked for (flush_early.h) ---- */
+
+static void written_after_a_habit_of_flushing(struct life *l, struct vol *vol, struct pool *pool)
+{
+	(void)pool;
+	block_write(vol, 0, BELOW);
+	fiber_sleep(3 * NS_PER_S); /* settled: the overwrites leave no record */
+	for (unsigned i = 0; i < 20; i++) {
+		block_write(vol, 0, BELOW);
+		CHECK_OK(vol_flush(vol));
+	}
+	l->watching = true;
+	block_write(vol, 0, FLUSHED);
+	fiber_sleep(100 * NS_PER_MS);
+}
+
+static void written_again_and_flushed(struct life *l, struct vol *vol, struct pool *pool)
+{
+	written_after_a_habit_of_flushing(l, vol, pool);
+	block_write(vol, 0, OVER);
+	CHECK_OK(vol_flush(vol));
+}
+
+static uint64_t tag_after_power_cut(void (*story)(struct life *, struct vol *, struct pool *))
+{
+	struct life l, after;
+	story_tell(&l, 1, story);
+	look_after(&after, l.moments[l.moment_count - 1], 0);
+	life_end(&l);
+	return after.found[0];
+}
+
+TEST(a_handle_that_flushes_after_every_write_has_the_next_flush_started_for_it)
+{
+	CHECK_EQ(tag_after_power_cut(written_after_a_habit_of_flushing), FLUSHED);
+}
+
+TEST(an_early_flush_does_not_stand_for_one_that_follows_a_later_write)
+{
+	CHECK_EQ(tag_after_power_cut(written_again_and_flushed), OVER);
+}
