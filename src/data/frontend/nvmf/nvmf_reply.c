@@ -9,7 +9,8 @@
 
 #include "base/crc32c.h"
 
-#define BATCH_BYTES    (1 * MiB) /* then send: buffers are returned when their batch is out */
+/* Then send. Buffers are returned when their batch is out, and few of them stay in the processor's cache for the next reads. */
+#define BATCH_BYTES    (256 * KiB)
 #define HEAD_MAX_BYTES 160
 #define HEADS_BYTES    (8 * KiB)
 
