@@ -248,7 +248,6 @@ int daemon_run(const struct daemon_options *options)
 	static char stopping[] = "STOPPING=1";
 	d->options = *options;
 	d->rt = host_rt_new(&(struct host_options){.worker_threads = DAEMON_WORKERS,
-						   .helpers = d->options.reactors - 1,
 						   .connections_max = limits_get()->connections});
 	if (!d->rt)
 		return failed("cannot start", OXE_SYS,

@@ -5,7 +5,7 @@
  *     fiber_spawn(rt, "main", main_fiber, NULL);
  *     host_rt_run(rt);                             until somebody calls host_rt_stop()
  *
- * One thread runs one reactor. A process may have several; they talk through rt_post() and rt_call(). An idle reactor
+ * One thread runs one reactor. It may have data reactors (rt/reactors.h), each with a thread of its own. An idle reactor
  * sleeps in the kernel. Whatever queues up during a turn of the loop goes to the kernel in one system call at its end.
  */
 #ifndef OXBOW_HOST_HOST_H
@@ -17,11 +17,9 @@ struct host_options {
 	unsigned
 		ring_entries; /* submissions queued between two system calls; 0: 1024. More are sent on at once. */
 	unsigned worker_threads; /* for rt_offload; 0: 2 */
-	unsigned
-		helpers; /* threads more, which take over copies to sockets and files while the reactor is busy */
+	unsigned data_reactors;	 /* beside this one, which is then their control reactor. They run only while it does */
 	/* Accepted and made together; 0: no limit. Beyond it a new one is closed at once, and rt_connect returns OXE_TOOBIG. */
 	uint32_t connections_max;
-	bool helpers_always; /* for tests: also while it is not */
 	bool plain_ring_fd;  /* do not register the ring's own descriptor (it saves a lookup on each call) */
 };
 
@@ -34,14 +32,20 @@ struct rt *host_rt_new(const struct host_options *options);
 void host_rt_run(struct rt *rt);
 /* Make host_rt_run() return at the end of its turn. From any thread, and from a signal handler. */
 void host_rt_stop(struct rt *rt);
-/* From a fiber, every few seconds: frees the stack memory that waiting fibers once used. Suspends. */
+/* From a fiber of the control reactor, every few seconds: frees the stack memory that waiting fibers once used. Suspends. */
 void host_rt_trim(struct rt *rt);
 struct host_usage {
 	uint64_t connections, connections_refused;
 	bool is_refusing; /* it is full, or refused one in the last seconds: attempts that fail halfway keep the count below the limit */
 };
-/* On the reactor's thread. */
+/* Of the whole node; on its control reactor. */
 struct host_usage host_rt_usage(struct rt *rt);
+struct host_reactor_times {
+	uint64_t cpu_ns;    /* of its thread */
+	uint64_t paused_ns; /* it had work, and waited for the control reactor */
+};
+/* Of one reactor; on the control reactor. */
+struct host_reactor_times host_reactor_times(struct rt *rt);
 /* After host_rt_run() has returned. Every fiber must have ended and every disk and connection be closed (asserted): a
  * daemon that stops just exits (design idea 2), this is for tests and tools. */
 void host_rt_free(struct rt *rt);

@@ -48,7 +48,7 @@
 struct io_state {
 	struct host_op op;
 	uint64_t moved_bytes;
-	struct host_msg msg; /* to a helper, and back */
+	struct host_msg msg; /* from the control reactor to the disk's */
 };
 static_assert(sizeof(struct io_state) <= sizeof(((struct rt_io *)0)->private),
 	      "state fits the private words");
@@ -96,35 +96,16 @@ void host_io_finish_later(struct host *h, struct rt_io *io, int result)
 	list_add_tail(&h->done_ios, &io->link);
 }
 
-static void io_end(struct rt_io *io)
+static void io_finish(struct rt_io *io, int result)
 {
 	struct host_disk *d = disk_of(io->disk);
+	io->result = result;
 	d->in_flight--;
 	host_of(d->disk.rt)->disk_in_flight--;
 	rt_io_complete(io);
 }
 
-static void io_return(struct host_msg *msg)
-{
-	struct rt_io *io = io_of(container_of(msg, struct io_state, msg));
-	host_of(io->disk->rt)->copies -= disk_of(io->disk)->is_memory_file;
-	io_end(io);
-}
-
-/* Where the disk is at home, or by a helper. */
-static void io_finish(struct rt_io *io, int result)
-{
-	struct io_state *s = io_state(io);
-	io->result = result;
-	if (io->disk->rt == rt_current()) {
-		io_end(io);
-		return;
-	}
-	host_of(rt_current())->disk_in_flight--;
-	s->msg.run = io_return;
-	host_errand_return(host_of(io->disk->rt), &s->msg);
-}
-
+static void slot_take(struct host *h, struct host_disk *d);
 static void io_issue(struct rt_io *io);
 
 /* A discard is advice: a disk that takes none has nothing to report. */
@@ -185,12 +166,14 @@ static void io_prep(struct io_uring_sqe *sqe, struct rt_io *io, int fd)
 		transfer_prep(sqe, io, fd);
 }
 
-/* To the ring of whoever runs this: the disk has its slot only at home. */
 static void io_issue(struct rt_io *io)
 {
 	struct host_disk *d = disk_of(io->disk);
-	struct io_uring_sqe *sqe = host_sqe(host_of(rt_current()));
-	bool has_slot = d->slot >= 0 && d->disk.rt == rt_current();
+	struct host *h = host_of(d->disk.rt);
+	if (unlikely(!d->was_slot_sought))
+		slot_take(h, d);
+	struct io_uring_sqe *sqe = host_sqe(h);
+	bool has_slot = d->slot >= 0;
 	io_prep(sqe, io, has_slot ? d->slot : d->fd);
 	if (has_slot)
 		io_uring_sqe_set_flags(sqe, IOSQE_FIXED_FILE);
@@ -246,48 +229,24 @@ static int memory_file_io(struct host_disk *d, struct rt_io *io)
 	return 0;
 }
 
-/* By a helper. */
-static void io_take(struct host_msg *msg)
+static void io_arrive(struct host_msg *msg)
 {
-	struct rt_io *io = io_of(container_of(msg, struct io_state, msg));
-	struct host_disk *d = disk_of(io->disk);
-	host_errand_taken(io->len_bytes);
-	host_of(rt_current())->disk_in_flight++;
-	if (d->is_memory_file)
-		io_finish(io, memory_file_io(d, io));
-	else
-		io_issue(io);
-}
-
-/* A file in memory is written by one at a time: two would wait for each other, spinning. */
-static bool can_be_given(const struct host_disk *d, const struct rt_io *io)
-{
-	return io->op == RT_IO_READ || (io->op == RT_IO_WRITE && !d->is_memory_file);
-}
-
-static void io_give(struct host *helper, struct rt_io *io)
-{
-	struct io_state *s = io_state(io);
-	*s = (struct io_state){.op = {io_complete}, .msg = {.run = io_take}};
-	host_of(io->disk->rt)->copies += disk_of(io->disk)->is_memory_file;
-	host_msg_send(helper, &s->msg);
+	host_io_submit(io_of(container_of(msg, struct io_state, msg)));
 }
 
 void host_io_submit(struct rt_io *io)
 {
 	struct host_disk *d = disk_of(io->disk);
-	struct host *h = host_of(d->disk.rt), *helper;
+	struct host *h = host_of(d->disk.rt);
 	bool changes = io->op == RT_IO_WRITE || io->op == RT_IO_DISCARD;
 	bool transfers = io->op == RT_IO_READ || io->op == RT_IO_WRITE;
-	h->trial.bytes += transfers ? io->len_bytes : 0;
-	if (d->read_only && changes) {
+	if (unlikely(d->disk.rt != rt_current())) { /* its ring is not paused with it */
+		*io_state(io) = (struct io_state){.msg = {.run = io_arrive}};
+		host_msg_send(h, &io_state(io)->msg);
+	} else if (d->read_only && changes) {
 		host_io_finish_later(h, io, OXE_ROFS);
 	} else if (d->mem) {
 		host_io_finish_later(h, io, mem_disk_io(d, io));
-	} else if (can_be_given(d, io) && (helper = host_helper_find(h, io->len_bytes))) {
-		d->in_flight++;
-		h->disk_in_flight++;
-		io_give(helper, io);
 	} else if (d->is_memory_file && transfers) {
 		host_io_finish_later(h, io, memory_file_io(d, io));
 	} else if (io->op == RT_IO_DISCARD && (d->disk.info.refuses_discards || io->len_bytes == 0)) {
@@ -303,16 +262,12 @@ void host_io_submit(struct rt_io *io)
 	}
 }
 
-/* Not what is to be refused, nor what a helper might do. */
+/* Not what is to be refused. */
 bool host_io_try(struct rt_io *io)
 {
 	struct host_disk *d = disk_of(io->disk);
-	struct host *h = host_of(d->disk.rt);
 	if (!d->disk.info.never_waits || (d->read_only && io->op == RT_IO_WRITE))
 		return false;
-	if (!d->mem && can_be_given(d, io) && host_may_give(h))
-		return false;
-	h->trial.bytes += io->len_bytes;
 	io->result = d->mem ? mem_disk_io(d, io) : memory_file_io(d, io);
 	return true;
 }
@@ -581,7 +536,7 @@ static void disk_open_work(void *arg)
  * disks asks for them: to get them liburing may raise the limit of descriptors, for the whole process. */
 static void slot_take(struct host *h, struct host_disk *d)
 {
-	d->slot = -1;
+	d->was_slot_sought = true;
 	if (!h->has_file_slots)
 		h->has_file_slots = io_uring_register_files_sparse(&h->ring, HOST_FILE_SLOTS) == 0;
 	if (!h->has_file_slots || h->file_slots_used == UINT64_MAX)
@@ -593,13 +548,39 @@ static void slot_take(struct host *h, struct host_disk *d)
 	d->slot = slot;
 }
 
-static void slot_return(struct host *h, struct host_disk *d)
+/* Only a ring's own thread may change its table. */
+static void slot_return(struct host *h, int slot)
 {
 	int none = -1;
-	if (d->slot < 0)
-		return;
-	io_uring_register_files_update(&h->ring, (unsigned)d->slot, &none, 1);
-	h->file_slots_used &= ~((uint64_t)1 << d->slot);
+	io_uring_register_files_update(&h->ring, (unsigned)slot, &none, 1);
+	h->file_slots_used &= ~((uint64_t)1 << slot);
+}
+
+struct slot_note {
+	struct host_msg msg;
+	int slot;
+};
+
+static void slot_note_arrive(struct host_msg *msg)
+{
+	struct slot_note *note = container_of(msg, struct slot_note, msg);
+	if (rt_current()) /* else the ring is being closed */
+		slot_return(host_of(rt_current()), note->slot);
+	free(note);
+}
+
+void host_disk_leave(struct rt_disk *disk)
+{
+	struct host_disk *d = disk_of(disk);
+	if (d->slot >= 0 && disk->rt == rt_current()) {
+		slot_return(host_of(disk->rt), d->slot);
+	} else if (d->slot >= 0) {
+		struct slot_note *note = mem_alloc(sizeof(*note));
+		*note = (struct slot_note){.msg = {.run = slot_note_arrive}, .slot = d->slot};
+		host_msg_send(host_of(disk->rt), &note->msg);
+	}
+	d->slot = -1;
+	d->was_slot_sought = false;
 }
 
 static int kernel_disk_open(struct host_disk *d, const char *path, unsigned flags, uint64_t size_bytes)
@@ -626,7 +607,6 @@ static int kernel_disk_open(struct host_disk *d, const char *path, unsigned flag
 	d->fd = t.fd;
 	d->is_memory_file = d->disk.info.never_waits = t.fs_type == TMPFS_MAGIC;
 	d->hold_fd = t.hold_fd;
-	slot_take(host_of(d->disk.rt), d);
 	return 0;
 }
 
@@ -645,7 +625,7 @@ int host_disk_open(struct rt *rt, const char *path, unsigned flags, uint64_t siz
 		return result;
 	}
 	snprintf(d->disk.info.path, sizeof(d->disk.info.path), "%s", path);
-	host_of(rt)->open_objects++;
+	host_control(rt)->open_objects++;
 	*out = &d->disk;
 	return 0;
 }
@@ -654,17 +634,16 @@ int host_disk_open(struct rt *rt, const char *path, unsigned flags, uint64_t siz
 void host_disk_close(struct rt_disk *disk)
 {
 	struct host_disk *d = disk_of(disk);
-	struct host *h = host_of(disk->rt);
 	assert(d->in_flight == 0);
 	if (d->mem) {
 		mem_disk_close(d);
 	} else {
-		slot_return(h, d);
+		host_disk_leave(disk);
 		if (!disk->info.is_block_device)
 			flock(d->hold_fd, LOCK_UN);
 		fds_close(d->fd, d->hold_fd);
 	}
-	h->open_objects--;
+	host_control(disk->rt)->open_objects--;
 	free(d);
 }
 

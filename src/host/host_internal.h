@@ -5,7 +5,6 @@
 #include "base/bet.h"
 #include "host/host.h"
 #include "host/host_pages.h"
-#include "host/host_share.h"
 #include "rt/rt_platform.h"
 
 #include <liburing.h>
@@ -38,13 +37,6 @@ struct host_msg {
 
 struct host_workers;
 
-/* Another reactor's thread that does errands for this one: see host_share.c. */
-struct host_helper {
-	struct host *host;
-	pthread_t thread;
-	uint64_t given_bytes, taken_bytes; /* so far; taken: when it was last looked */
-};
-
 #define CACHE_LINE 64
 
 struct host {
@@ -61,16 +53,19 @@ struct host {
 	_Alignas(CACHE_LINE) _Atomic(struct host_msg *) inbox; /* newest first */
 	atomic_bool asleep; /* set around a blocking wait: a poster then must ring */
 	atomic_bool stopping;
+	_Atomic uint32_t gate; /* of a data reactor: host_reactors.c */
 	_Alignas(CACHE_LINE) int wake_fd; /* eventfd, watched by a multishot poll */
 	bool wake_armed;
 	struct host_op wake_op;
 
+	/* The node's, kept by its control reactor. */
 	struct host_workers *workers;
-	struct host_workers *bulk_workers;     /* started at their first use */
-	struct list listeners;		       /* all, so that ones nobody asks again are freed in the end */
-	uint32_t open_objects;		       /* disks and connections */
-	uint32_t connections, connections_max; /* also those that are being made */
-	uint64_t connections_refused, refusing_until_ns, full_quiet_until_ns;
+	struct host_workers *bulk_workers; /* started at their first use */
+	struct list listeners;		   /* all, so that ones nobody asks again are freed in the end */
+	_Atomic uint32_t open_objects;	   /* disks and connections */
+	_Atomic uint32_t connections;	   /* also those that are being made */
+	uint32_t connections_max;
+	_Atomic uint64_t connections_refused, refusing_until_ns, full_quiet_until_ns;
 	uint32_t connections_at_trim;
 	struct host_ublk *ublk; /* the way to the ublk driver; NULL until asked for */
 
@@ -79,24 +74,32 @@ struct host {
 	uint32_t last_reaped;	 /* completions of the last turn */
 
 	struct host *to_wake; /* at the end of the turn */
-	struct host_helper *helpers;
-	unsigned helper_count;
-	bool gives_always;
-	uint32_t copies; /* that helpers are to make: errands that wait for nobody but them */
-	struct host_load load;
-	struct host_trial trial;
-	/* Of a helper: errands that are done and not told yet; and the bytes of all that it has begun. */
-	struct {
-		struct host *home;
-		struct host_msg *newest, *oldest;
-		unsigned turns;
-	} returns;
-	_Alignas(CACHE_LINE) _Atomic uint64_t taken_bytes;
+	uint64_t deadline_ns; /* of the next timer, as of the end of the last turn: the heap is behind the gate */
+
+	/* Of a data reactor. */
+	pthread_t thread;
+	bool has_thread, is_nudged;
+	struct host_msg nudge;
+	uint64_t paused_ns;
 };
 
 static inline struct host *host_of(struct rt *rt)
 {
 	return container_of(rt, struct host, rt);
+}
+
+static inline struct host *host_control(struct rt *rt)
+{
+	return host_of(rt->control);
+}
+
+static inline void host_cpu_relax(void)
+{
+#if defined(__x86_64__)
+	__builtin_ia32_pause();
+#elif defined(__aarch64__)
+	__asm__ volatile("yield");
+#endif
 }
 
 /* ---- host_loop.c ---- */
@@ -115,29 +118,20 @@ int host_await(struct io_uring_sqe *sqe, struct host_wait *wait);
 /* Ask the kernel to give up what `op` waits for; it completes with -ECANCELED, or as it would have. */
 void host_cancel(struct host *h, struct host_op *op);
 
-/* Beside what runs now. */
-bool host_has_more_to_do(struct host *h);
-
 /* From any thread. */
 void host_msg_send(struct host *h, struct host_msg *msg);
-/* The same by a helper, of an errand of `home`. */
-void host_errand_return(struct host *home, struct host_msg *msg);
 
-/* As host_rt_new(), without workers of its own. */
-struct rt *host_helper_new(void);
+/* ---- host_reactors.c ---- */
 
-/* ---- host_share.c ---- */
-
-OX_CHECKED int host_helpers_start(struct host *h, unsigned count);
-void host_helpers_stop(struct host *h);
-/* Would a helper be given something now, if it had room? */
-bool host_may_give(struct host *h);
-/* Somebody to copy so many bytes for us, who must then be given that errand; NULL: do it yourself. */
-struct host *host_helper_find(struct host *h, uint64_t len_bytes);
-/* By a helper: it is at it. */
-void host_errand_taken(uint64_t len_bytes);
-/* The same as host_await() of an entry of the helper's ring, which is prepared but for its user_data. */
-int host_errand_await(struct host *helper, const struct io_uring_sqe *sqe, uint64_t len_bytes);
+/* Makes `h` a data reactor of `control`, with a thread that begins paused. */
+OX_CHECKED int host_reactor_start(struct host *control, struct host *h);
+/* They are paused. Waits for their threads. */
+void host_reactors_stop(struct host *control);
+void host_reactors_pause(struct host *control);
+void host_reactors_resume(struct host *control);
+/* Around a data reactor's turn. */
+void host_gate_enter(struct host *h);
+void host_gate_leave(struct host *h);
 
 /* ---- host_worker.c ---- */
 
@@ -164,7 +158,7 @@ struct host_disk {
 	struct rt_disk disk;
 	int fd, slot; /* slot: index among the ring's registered files, or -1 */
 	int hold_fd;  /* what holds the file for us: a descriptor of its own, or fd (see host_disk.c) */
-	bool read_only, is_memory_file;
+	bool read_only, is_memory_file, was_slot_sought;
 	uint32_t in_flight;
 	struct mem_disk *mem;
 	struct host_scratch *scratch; /* or NULL */
@@ -173,6 +167,7 @@ struct host_disk {
 int host_disk_open(struct rt *rt, const char *path, unsigned flags, uint64_t size_bytes,
 		   struct rt_disk **out);
 void host_disk_close(struct rt_disk *disk);
+void host_disk_leave(struct rt_disk *disk);
 int host_disk_grow(struct rt_disk *disk, uint64_t size_bytes);
 void host_disk_expect(struct rt_disk *disk, uint64_t len_bytes, uint64_t offset_bytes);
 void *host_scratch_attach(struct rt_disk *disk, size_t *len_bytes);

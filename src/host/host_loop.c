@@ -24,9 +24,6 @@
 /* Fibers run in one turn before the kernel is asked for news, so that busy fibers cannot keep completions waiting. */
 #define TURN_SWITCHES 1024
 
-/* For so many turns at most a helper keeps back what is done. */
-#define RETURN_TURNS 16
-
 /*
  * To sleep and be woken costs 10 to 25 µs on a virtual machine (the processor halts and is kicked awake); a client that sends its next request at
  * once is often back sooner. Looking again before sleeping costs SPIN_NS in vain, and saves half of that in time: it is a bet (base/bet.h). The
@@ -120,41 +117,14 @@ static void bell_ring_ordered(struct host *h)
 	h->to_wake = NULL;
 }
 
-/* A chain of them, the newest first. Both sides order their store before their load (push, then asleep; asleep, then inbox), so one of them
- * sees the other. */
-static void inbox_push(struct host *h, struct host_msg *newest, struct host_msg *oldest)
+/* Both sides order their store before their load (push, then asleep; asleep, then inbox), so one of them sees the other. */
+void host_msg_send(struct host *h, struct host_msg *msg)
 {
-	oldest->next = atomic_load_explicit(&h->inbox, memory_order_relaxed);
-	while (!atomic_compare_exchange_weak(&h->inbox, &oldest->next, newest))
+	msg->next = atomic_load_explicit(&h->inbox, memory_order_relaxed);
+	while (!atomic_compare_exchange_weak(&h->inbox, &msg->next, msg))
 		;
 	if (atomic_load(&h->asleep) && atomic_exchange(&h->asleep, false))
 		bell_order(h);
-}
-
-void host_msg_send(struct host *h, struct host_msg *msg)
-{
-	inbox_push(h, msg, msg);
-}
-
-/* As long as there is more to do for the same reactor, what is done waits: it then has answers to send together, and not one by one. */
-void host_errand_return(struct host *home, struct host_msg *msg)
-{
-	struct host *h = host_of(rt_current());
-	assert(!h->returns.home || h->returns.home == home);
-	msg->next = h->returns.newest;
-	h->returns.newest = msg;
-	if (!h->returns.oldest)
-		h->returns.oldest = msg;
-	h->returns.home = home;
-}
-
-static void errands_return(struct host *h)
-{
-	if (!h->returns.newest || (atomic_load(&h->inbox) && ++h->returns.turns < RETURN_TURNS))
-		return;
-	inbox_push(h->returns.home, h->returns.newest, h->returns.oldest);
-	h->returns.newest = h->returns.oldest = NULL;
-	h->returns.turns = 0;
 }
 
 static struct host_msg *inbox_take(struct host *h)
@@ -173,9 +143,9 @@ static struct host_msg *inbox_take(struct host *h)
 	return oldest;
 }
 
-static void inbox_open(struct host *h)
+static void msgs_run(struct host_msg *oldest)
 {
-	for (struct host_msg *m = inbox_take(h), *next; m; m = next) {
+	for (struct host_msg *m = oldest, *next; m; m = next) {
 		next = m->next;
 		m->run(m);
 	}
@@ -204,6 +174,20 @@ static void host_post(struct rt *target, void (*fn)(void *arg), void *arg)
 	struct post *p = mem_alloc(sizeof(*p));
 	*p = (struct post){.msg = {.run = post_run}, .target = target, .fn = fn, .arg = arg};
 	host_msg_send(host_of(target), &p->msg);
+}
+
+static_assert(sizeof(struct host_msg) <= sizeof(struct rt_transfer), "a transfer has room for its note");
+
+static void transfer_arrive(struct host_msg *msg)
+{
+	rt_core_receive((struct rt_transfer *)msg);
+}
+
+static void host_transfer(struct rt *target, struct rt_transfer *transfer)
+{
+	struct host_msg *msg = (struct host_msg *)transfer;
+	msg->run = transfer_arrive;
+	host_msg_send(host_of(target), msg);
 }
 
 /* ---- the ring ------------------------------------------------------------------------------------------------------ */
@@ -247,15 +231,6 @@ static void ring_enable(struct host *h)
 	}
 	if (!h->plain_ring_fd)
 		io_uring_register_ring_fd(&h->ring); /* if refused, the plain one is used */
-}
-
-static inline void cpu_relax(void)
-{
-#if defined(__x86_64__)
-	__builtin_ia32_pause();
-#elif defined(__aarch64__)
-	__asm__ volatile("yield");
-#endif
 }
 
 static bool ring_has_news(struct host *h)
@@ -406,7 +381,7 @@ static bool nothing_to_run(struct host *h)
 static int ring_wait(struct host *h)
 {
 	struct io_uring_cqe *cqe;
-	uint64_t deadline_ns = rt_core_next_deadline_ns(&h->rt);
+	uint64_t deadline_ns = h->deadline_ns;
 	if (deadline_ns == UINT64_MAX)
 		return io_uring_submit_and_wait(&h->ring, 1);
 	uint64_t now_ns = clock_ns(CLOCK_MONOTONIC);
@@ -420,22 +395,17 @@ static bool ring_is_quiet(struct host *h)
 	return !ring_has_news(h) && !io_uring_cq_ready(&h->ring) && nothing_to_run(h);
 }
 
-bool host_has_more_to_do(struct host *h)
-{
-	return !list_empty(&h->rt.run_queue) || !ring_is_quiet(h);
-}
-
 /* Look for so long, or until the next timer, whether something comes. Reads memory only: whoever brings news to a reactor that
  * is awake just leaves it there. */
 static bool spin(struct host *h, uint64_t limit_ns)
 {
 	uint64_t now_ns = clock_ns(CLOCK_MONOTONIC);
-	uint64_t end_ns = u64_min(now_ns + limit_ns, rt_core_next_deadline_ns(&h->rt));
+	uint64_t end_ns = u64_min(now_ns + limit_ns, h->deadline_ns);
 	while (now_ns < end_ns) {
 		for (int i = 0; i < 16; i++) {
 			if (!ring_is_quiet(h))
 				return true;
-			cpu_relax();
+			host_cpu_relax();
 		}
 		now_ns = clock_ns(CLOCK_MONOTONIC);
 	}
@@ -469,34 +439,13 @@ static int ring_poll(struct host *h)
 	return ring_has_news(h) ? io_uring_get_events(&h->ring) : 0;
 }
 
-/* Of a reactor with helpers: has it nothing to do from now on? What is queued the kernel does first: that is work, and none of the rest. */
-static bool rest_begin(struct host *h)
-{
-	int ret = ring_poll(h);
-	if (ring_result_is_fatal(ret))
-		host_die("io_uring_enter", -ret);
-	load_work(&h->load, clock_ns(CLOCK_MONOTONIC));
-	return ring_is_quiet(h);
-}
-
-static void rest_end(struct host *h)
-{
-	uint64_t now_ns = clock_ns(CLOCK_MONOTONIC);
-	if (h->copies > 0)
-		load_wait(&h->load, now_ns);
-	else
-		load_rest(&h->load, now_ns);
-}
-
 static void ring_turn(struct host *h, bool busy)
 {
 	int ret;
-	errands_return(h);
 	bell_ring_ordered(h);
 	if (!h->wake_armed)
 		wake_arm(h);
-	bool rests = !busy && (h->helper_count == 0 || rest_begin(h));
-	busy = !rests || spin_pays(h);
+	busy = busy || spin_pays(h);
 	if (!busy)
 		atomic_store(&h->asleep, true);
 	if (busy || !nothing_to_run(h))
@@ -506,8 +455,20 @@ static void ring_turn(struct host *h, bool busy)
 	atomic_store_explicit(&h->asleep, false, memory_order_relaxed);
 	if (ring_result_is_fatal(ret))
 		host_die("io_uring_enter", -ret);
-	if (rests && h->helper_count > 0)
-		rest_end(h);
+}
+
+/* True if there is more to run. */
+static bool turn_run(struct host *h)
+{
+	/* Before the clock is read, so that it does not go back for a fiber that comes from another reactor. */
+	struct host_msg *mail = inbox_take(h);
+	h->rt.now_ns = clock_ns(CLOCK_MONOTONIC);
+	cqes_reap(h);
+	msgs_run(mail);
+	done_ios_run(h);
+	bool busy = rt_core_run(&h->rt, TURN_SWITCHES);
+	h->deadline_ns = rt_core_next_deadline_ns(&h->rt);
+	return busy;
 }
 
 void host_rt_run(struct rt *rt)
@@ -516,16 +477,17 @@ void host_rt_run(struct rt *rt)
 	ring_enable(h);
 	rt_core_enter(rt);
 	while (!atomic_load_explicit(&h->stopping, memory_order_relaxed)) {
-		rt->now_ns = clock_ns(CLOCK_MONOTONIC);
-		if (h->helper_count > 0) {
-			load_work(&h->load, rt->now_ns);
-			trial_tick(&h->trial, rt->now_ns);
+		if (rt == rt->control) {
+			bool busy = turn_run(h);
+			host_reactors_resume(h);
+			ring_turn(h, busy);
+			host_reactors_pause(h);
+		} else {
+			host_gate_enter(h);
+			bool busy = turn_run(h);
+			host_gate_leave(h);
+			ring_turn(h, busy);
 		}
-		cqes_reap(h);
-		inbox_open(h);
-		done_ios_run(h);
-		bool busy = rt_core_run(rt, TURN_SWITCHES);
-		ring_turn(h, busy);
 	}
 	rt_core_enter(NULL);
 	atomic_store(&h->stopping, false);
@@ -551,10 +513,12 @@ static const struct rt_ops host_ops = {
 	.stack_unguarded_bytes = host_stack_unguarded_bytes,
 	.memory_unneeded = host_memory_unneeded,
 	.post = host_post,
+	.transfer = host_transfer,
 	.offload = host_offload,
 	.offload_bulk = host_offload_bulk,
 	.disk_open = host_disk_open,
 	.disk_close = host_disk_close,
+	.disk_leave = host_disk_leave,
 	.disk_grow = host_disk_grow,
 	.disk_expect = host_disk_expect,
 	.scratch_attach = host_scratch_attach,
@@ -606,21 +570,18 @@ static struct rt *reactor_new(const struct host_options *options)
 	return &h->rt;
 }
 
-struct rt *host_helper_new(void)
-{
-	return reactor_new(&(struct host_options){0});
-}
-
 struct rt *host_rt_new(const struct host_options *options)
 {
 	struct rt *rt = reactor_new(options);
 	if (!rt)
 		return NULL;
 	host_of(rt)->workers = host_workers_start(options->worker_threads ? options->worker_threads : 2);
-	host_of(rt)->gives_always = options->helpers_always;
-	if (host_helpers_start(host_of(rt), options->helpers)) {
-		host_rt_free(rt);
-		return NULL;
+	for (unsigned i = 0; i < options->data_reactors; i++) {
+		struct rt *data = reactor_new(options);
+		if (!data || host_reactor_start(host_of(rt), host_of(data))) {
+			host_rt_free(rt);
+			return NULL;
+		}
 	}
 	return rt;
 }
@@ -629,12 +590,14 @@ struct rt *host_rt_new(const struct host_options *options)
 
 void host_rt_trim(struct rt *rt)
 {
-	for (uint64_t left = rt->fibers_live; left > 0;) {
-		uint64_t count = u64_min(left, TRIM_BATCH);
-		rt_core_trim(rt, count);
-		left -= count;
-		if (left)
-			fiber_sleep(NS_PER_MS);
+	for (unsigned i = 0; i < rt_reactor_count(rt); i++) {
+		for (uint64_t left = rt_reactor(rt, i)->fibers_live; left > 0;) {
+			uint64_t count = u64_min(left, TRIM_BATCH);
+			rt_core_trim(rt_reactor(rt, i), count);
+			left -= count;
+			if (left)
+				fiber_sleep(NS_PER_MS);
+		}
 	}
 	/* Volumes that start or stop leave holes between what others keep. Steady I/O leaves none, and would only fault the pages in again. */
 	struct host *h = host_of(rt);
@@ -650,15 +613,20 @@ struct host_usage host_rt_usage(struct rt *rt)
 	return (struct host_usage){h->connections, h->connections_refused, is_refusing};
 }
 
-void host_rt_free(struct rt *rt)
+struct host_reactor_times host_reactor_times(struct rt *rt)
 {
-	struct host *h = host_of(rt);
-	assert(rt->fibers_live == 0 && h->open_objects == 0 && list_empty(&h->done_ios));
-	host_helpers_stop(h);
-	if (h->workers)
-		host_workers_stop(h->workers);
-	if (h->bulk_workers)
-		host_workers_stop(h->bulk_workers);
+	const struct host *h = host_of(rt);
+	clockid_t clock = CLOCK_THREAD_CPUTIME_ID;
+	assert(rt_current() == rt->control);
+	if (h->has_thread && pthread_getcpuclockid(h->thread, &clock))
+		return (struct host_reactor_times){.paused_ns = h->paused_ns};
+	return (struct host_reactor_times){.cpu_ns = clock_ns(clock), .paused_ns = h->paused_ns};
+}
+
+static void reactor_free(struct host *h)
+{
+	struct rt *rt = &h->rt;
+	assert(rt->fibers_live == 0 && list_empty(&h->done_ios));
 	for (struct host_msg *m = inbox_take(h), *next; m; m = next) {
 		next = m->next;
 		if (m->run == post_run)
@@ -673,4 +641,16 @@ void host_rt_free(struct rt *rt)
 	free(h->stash);
 	rt_core_fini(rt);
 	free(h);
+}
+
+void host_rt_free(struct rt *rt)
+{
+	struct host *h = host_of(rt);
+	assert(h->open_objects == 0);
+	host_reactors_stop(h);
+	host_workers_stop(h->workers);
+	if (h->bulk_workers)
+		host_workers_stop(h->bulk_workers);
+	for (unsigned i = rt_reactor_count(rt); i-- > 0;)
+		reactor_free(host_of(rt_reactor(rt, i)));
 }

@@ -5,6 +5,8 @@
  * directly first was measured (host_bench, one and 32 connections): it never won beyond the noise, and with many
  * connections it lost. Sockets stay in blocking mode, because the ring waits for those and returns EAGAIN for others.
  *
+ * A connection has nothing in a ring between two calls, so each call uses the ring of the reactor that makes it.
+ *
  * Accepting is one at a time, when rt_accept() asks: connections nobody asked for yet wait in the kernel's backlog, which is
  * bounded and pushes back, rather than in a queue of ours.
  *
@@ -100,15 +102,17 @@ static void send_buffer_widen(int fd)
 #define FULL_QUIET_NS (10 * NS_PER_S)
 
 /* The descriptors beyond the limit are for what is not a connection of ours: the API, the metastore, disks. */
-static bool connection_fits(struct host *h)
+static bool connection_fits(struct rt *rt)
 {
+	struct host *h = host_control(rt);
+	uint64_t now_ns = rt_now_ns(rt);
 	if (h->connections < h->connections_max)
 		return true;
 	h->connections_refused++;
-	h->refusing_until_ns = h->rt.now_ns + FULL_QUIET_NS;
-	if (h->rt.now_ns < h->full_quiet_until_ns)
+	h->refusing_until_ns = now_ns + FULL_QUIET_NS;
+	if (now_ns < h->full_quiet_until_ns)
 		return false;
-	h->full_quiet_until_ns = h->rt.now_ns + FULL_QUIET_NS;
+	h->full_quiet_until_ns = now_ns + FULL_QUIET_NS;
 	LOG_WARN("daemon.connections_full",
 		 "refused a connection: the node's connection limit is reached; raise the daemon's "
 		 "LimitNOFILE "
@@ -128,8 +132,8 @@ static struct rt_conn *conn_new(struct rt *rt, int fd)
 		setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
 	peer_describe(fd, c->peer);
 	local_describe(fd, c->local);
-	host_of(rt)->open_objects++;
-	host_of(rt)->connections++;
+	host_control(rt)->open_objects++;
+	host_control(rt)->connections++;
 	return &c->conn;
 }
 
@@ -148,7 +152,7 @@ static int net_error(int os_errno)
 static int recv_once(struct host_conn *c, void *data, size_t len_bytes)
 {
 	struct host_wait wait;
-	struct io_uring_sqe *sqe = host_sqe(host_of(c->conn.rt));
+	struct io_uring_sqe *sqe = host_sqe(host_of(rt_current()));
 	io_uring_prep_recv(sqe, c->fd, data, u64_min(len_bytes, PART_MAX_BYTES), 0);
 	return host_await(sqe, &wait);
 }
@@ -176,14 +180,11 @@ struct send_cursor {
 	size_t count, skip_bytes;
 };
 
-static size_t cursor_window(const struct send_cursor *at, struct iovec *window, uint64_t *len_bytes)
+static size_t cursor_window(const struct send_cursor *at, struct iovec *window)
 {
 	size_t n = u64_min(at->count, SEND_PARTS);
-	*len_bytes = 0;
-	for (size_t i = 0; i < n; i++) {
+	for (size_t i = 0; i < n; i++)
 		window[i] = (struct iovec){at->parts[i].data, at->parts[i].len_bytes};
-		*len_bytes += at->parts[i].len_bytes;
-	}
 	window[0].iov_base = (char *)window[0].iov_base + at->skip_bytes;
 	window[0].iov_len = u64_min(window[0].iov_len - at->skip_bytes, PART_MAX_BYTES);
 	return window[0].iov_len == PART_MAX_BYTES ? 1 : n;
@@ -204,18 +205,15 @@ static void cursor_advance(struct send_cursor *at, size_t sent_bytes)
 static int send_once(struct host_conn *c, const struct send_cursor *at)
 {
 	struct iovec window[SEND_PARTS];
-	uint64_t len_bytes;
-	struct msghdr msg = {.msg_iov = window, .msg_iovlen = cursor_window(at, window, &len_bytes)};
+	struct msghdr msg = {.msg_iov = window, .msg_iovlen = cursor_window(at, window)};
 	struct host_wait wait;
-	struct host *h = host_of(c->conn.rt), *helper = host_helper_find(h, len_bytes);
-	struct io_uring_sqe errand = {0}, *sqe = helper ? &errand : host_sqe(h);
-	h->trial.bytes += len_bytes;
+	struct io_uring_sqe *sqe = host_sqe(host_of(rt_current()));
 	if (msg.msg_iovlen == 1)
 		io_uring_prep_send(sqe, c->fd, window[0].iov_base, window[0].iov_len,
 				   MSG_NOSIGNAL | MSG_WAITALL);
 	else
 		io_uring_prep_sendmsg(sqe, c->fd, &msg, MSG_NOSIGNAL | MSG_WAITALL);
-	return helper ? host_errand_await(helper, sqe, len_bytes) : host_await(sqe, &wait);
+	return host_await(sqe, &wait);
 }
 
 int host_send(struct rt_conn *conn, const struct rt_iovec *parts, size_t part_count)
@@ -261,8 +259,8 @@ void host_conn_close(struct rt_conn *conn)
 	if (c->is_shared)
 		shutdown(c->fd, SHUT_RDWR);
 	close(c->fd);
-	host_of(conn->rt)->open_objects--;
-	host_of(conn->rt)->connections--;
+	host_control(conn->rt)->open_objects--;
+	host_control(conn->rt)->connections--;
 	free(c);
 }
 
@@ -315,14 +313,14 @@ int host_connect(struct rt *rt, const char *address, uint64_t deadline_ns, struc
 	int result = addr_parse(address, &addr);
 	if (result)
 		return result;
-	if (!connection_fits(host_of(rt)))
+	if (!connection_fits(rt))
 		return OXE_TOOBIG;
 	int fd = socket(addr.any.sa_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
 	if (fd < 0)
 		return err_from_errno(errno);
-	host_of(rt)->connections++;
-	result = connect_wait(host_of(rt), fd, &addr, deadline_ns);
-	host_of(rt)->connections--;
+	host_control(rt)->connections++;
+	result = connect_wait(host_of(rt_current()), fd, &addr, deadline_ns);
+	host_control(rt)->connections--;
 	if (result) {
 		close(fd);
 		return result;
@@ -540,7 +538,7 @@ int host_accept(struct rt_listener *listener, struct rt_conn **out)
 		if (l->closed)
 			break;
 		int fd = accept4(l->fd, NULL, NULL, SOCK_CLOEXEC);
-		if (fd >= 0 && !connection_fits(host_of(listener->rt))) {
+		if (fd >= 0 && !connection_fits(listener->rt)) {
 			close(fd);
 			continue;
 		}

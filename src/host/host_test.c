@@ -2,7 +2,6 @@
 #include "base/bytes.h"
 #include "base/test.h"
 #include "host/host.h"
-#include "host/host_share.h"
 #include "rt/rt_sanitize.h"
 
 #include <fcntl.h>
@@ -68,17 +67,10 @@ static void main_fiber_run(void *arg)
 	host_rt_stop(rt_current());
 }
 
-/* Run `fn` as the first fiber of a reactor of its own, until it returns. With HOST_TEST_HELPERS=N in the environment N helpers do all
- * they can be given. */
+/* Run `fn` as the first fiber of a reactor of its own, until it returns. */
 static void run_with(const struct host_options *options, void (*fn)(void))
 {
-	const char *helpers = getenv("HOST_TEST_HELPERS");
-	struct host_options o = *options;
-	if (helpers) {
-		o.helpers = (unsigned)atoi(helpers);
-		o.helpers_always = true;
-	}
-	struct rt *rt = host_rt_new(&o);
+	struct rt *rt = host_rt_new(options);
 	struct main_fiber m = {fn};
 	CHECK(rt);
 	fiber_spawn(rt, "main", main_fiber_run, &m);
@@ -1077,196 +1069,6 @@ static void expected_space(void)
 TEST(a_sparse_file_takes_the_space_that_is_about_to_be_written)
 {
 	run(expected_space);
-}
-
-/* ---- helpers --------------------------------------------------------------------------------------------------------- */
-
-/* So much work and rest, in turn, many times over: does the reactor share in the end? */
-static bool shares_after(uint64_t work_ns, uint64_t rest_ns, uint64_t wait_ns, unsigned times)
-{
-	struct host_load l = {0};
-	uint64_t now_ns = 0;
-	for (unsigned i = 0; i < times; i++) {
-		load_work(&l, now_ns += work_ns);
-		load_rest(&l, now_ns += rest_ns);
-		load_wait(&l, now_ns += wait_ns);
-	}
-	return load_is_high(&l);
-}
-
-TEST(a_reactor_shares_when_it_has_been_busy_for_a_while_and_not_with_one_request_after_another)
-{
-	static const struct {
-		uint64_t work_ns, rest_ns, wait_ns;
-		unsigned times;
-		bool shares;
-	} rows[] = {
-		{8000, 12000, 0, 100000, false}, /* a client that sends the next request when it has the last answer */
-		{50000, 0, 0, 1, false}, /* one large request */
-		{5000, 0, 0, 19, false},	  {5000, 0, 0, 20, true},
-		{20000, 10000, 0, 100000, false}, /* two thirds of the time */
-		{20000, 5000, 0, 100000, true},	  /* four fifths */
-		{8000, 0, 20000, 100000, true},	  /* it stood still because a helper was not done */
-		{NS_PER_S, 100000, 0, 1, false},  /* what was long ago is soon forgotten */
-	};
-	for (size_t i = 0; i < ARRAY_COUNT(rows); i++)
-		CHECK_EQ(shares_after(rows[i].work_ns, rows[i].rest_ns, rows[i].wait_ns, rows[i].times),
-			 rows[i].shares);
-}
-
-/* Of 1,000 windows, in how many is there help, if so much gets done with it for 100 without? */
-static unsigned windows_helped(struct host_trial *t, uint64_t helped_bytes)
-{
-	unsigned helped = 0;
-	for (unsigned i = 0; i < 1000; i++) {
-		helped += trial_wants_help(t);
-		t->bytes = trial_wants_help(t) ? helped_bytes : 100;
-		trial_tick(t, t->began_ns + SHARE_WINDOW_NS);
-	}
-	return helped;
-}
-
-TEST(a_reactor_takes_help_for_as_long_as_more_gets_done_with_it)
-{
-	struct host_trial t = {0};
-	CHECK(windows_helped(&t, 150) > 950);
-	CHECK(windows_helped(&t, 0) < 70); /* the helper gets no processor */
-	CHECK(windows_helped(&t, 70) < 40);
-	CHECK(windows_helped(&t, 100) < 40); /* the clients ask for no more */
-	CHECK(windows_helped(&t, 110) > 930);
-}
-
-#define SHARED_FIBERS 32u
-#define SHARED_BYTES  (64 * KiB)
-#define SHARED_SENDS  50u
-
-struct shared {
-	struct rt_disk *disk;
-	struct rt_conn *near, *far;
-	struct rt_group group;
-};
-
-/* Each has its place on the disk, and finds there what it wrote. */
-static void write_and_read(void *arg)
-{
-	struct shared *s = arg;
-	static uint8_t next;
-	uint8_t mark = next++ % SHARED_FIBERS;
-	uint8_t *out = pages(SHARED_BYTES, 0), *in = pages(SHARED_BYTES, 0);
-	for (unsigned round = 0; round < 10; round++) {
-		memset(out, (int)(mark + round), SHARED_BYTES);
-		CHECK_OK(rt_disk_write(s->disk, out, SHARED_BYTES, mark * SHARED_BYTES, 0));
-		CHECK_OK(rt_disk_read(s->disk, in, SHARED_BYTES, mark * SHARED_BYTES));
-		CHECK(memcmp(in, out, SHARED_BYTES) == 0);
-	}
-	free(out);
-	free(in);
-	group_done(&s->group);
-}
-
-static void send_much(void *arg)
-{
-	struct shared *s = arg;
-	uint8_t *data = pages(SHARED_BYTES, 0);
-	for (unsigned i = 0; i < SHARED_SENDS; i++) {
-		memset(data, (int)i, SHARED_BYTES);
-		CHECK_OK(rt_send(s->near, &(struct rt_iovec){data, SHARED_BYTES}, 1));
-	}
-	free(data);
-	group_done(&s->group);
-}
-
-static void receive_all(struct shared *s)
-{
-	uint8_t *data = pages(SHARED_BYTES, 0);
-	size_t got, want = SHARED_SENDS * SHARED_BYTES;
-	for (size_t at = 0; at < want; at += got) {
-		CHECK_OK(rt_recv(s->far, data, SHARED_BYTES, &got));
-		CHECK(data[0] == (uint8_t)(at / SHARED_BYTES));
-		CHECK(data[got - 1] == (uint8_t)((at + got - 1) / SHARED_BYTES));
-	}
-	free(data);
-}
-
-static char shared_path[160];
-
-static void busy(void)
-{
-	struct shared s = {0};
-	struct rt_listener *listener;
-	struct rt *rt = rt_current();
-	CHECK_OK(rt_disk_open(rt, shared_path, RT_DISK_CREATE, SHARED_FIBERS * SHARED_BYTES, &s.disk));
-	CHECK(unlink(shared_path) == 0);
-	CHECK_OK(rt_listen(rt, "tcp:127.0.0.1:0", &listener));
-	CHECK_OK(rt_connect(rt, rt_listener_address(listener), UINT64_MAX, &s.near));
-	CHECK_OK(rt_accept(listener, &s.far));
-	group_init(&s.group);
-	group_add(&s.group, SHARED_FIBERS + 1);
-	for (unsigned i = 0; i < SHARED_FIBERS; i++)
-		fiber_spawn(rt, "disk", write_and_read, &s);
-	fiber_spawn(rt, "send", send_much, &s);
-	receive_all(&s);
-	group_wait(&s.group);
-	rt_conn_close(s.near);
-	rt_conn_close(s.far);
-	rt_listener_close(listener);
-	CHECK_ERR(rt_accept(listener, &s.far), OXE_SHUTDOWN);
-	rt_disk_close(s.disk);
-}
-
-static void be_busy_on(const char *path)
-{
-	snprintf(shared_path, sizeof(shared_path), "%s", path);
-	for (unsigned helpers = 1; helpers <= 2; helpers++) {
-		run_with(&(struct host_options){.helpers = helpers}, busy);
-		run_with(&(struct host_options){.helpers = helpers, .helpers_always = true}, busy);
-	}
-}
-
-TEST(helpers_move_the_same_bytes_to_the_same_places)
-{
-	char in_memory[64];
-	snprintf(in_memory, sizeof(in_memory), "/dev/shm/oxbow-host-test.%d", getpid());
-	be_busy_on(scratch_path("shared"));
-	if (access("/dev/shm", W_OK) == 0)
-		be_busy_on(in_memory);
-}
-
-static void send_for_ever(void *arg)
-{
-	struct shared *s = arg;
-	uint8_t *data = pages(SHARED_BYTES, 7);
-	int err = 0;
-	while (!err)
-		err = rt_send(s->near, &(struct rt_iovec){data, SHARED_BYTES}, 1);
-	free(data);
-	group_done(&s->group);
-}
-
-/* The peer does not receive: the helper's send stands still, and ends with the connection. */
-static void cut_while_sending(void)
-{
-	struct shared s = {0};
-	struct rt_listener *listener;
-	struct rt *rt = rt_current();
-	CHECK_OK(rt_listen(rt, "tcp:127.0.0.1:0", &listener));
-	CHECK_OK(rt_connect(rt, rt_listener_address(listener), UINT64_MAX, &s.near));
-	CHECK_OK(rt_accept(listener, &s.far));
-	group_init(&s.group);
-	group_add(&s.group, 1);
-	fiber_spawn(rt, "send", send_for_ever, &s);
-	fiber_sleep(20 * NS_PER_MS); /* whatever fits into the sockets is in them, or soon */
-	rt_conn_shutdown(s.near);
-	group_wait(&s.group);
-	rt_conn_close(s.near);
-	rt_conn_close(s.far);
-	rt_listener_close(listener);
-	CHECK_ERR(rt_accept(listener, &s.far), OXE_SHUTDOWN);
-}
-
-TEST(a_connection_ends_while_a_helper_sends_on_it)
-{
-	run_with(&(struct host_options){.helpers = 1, .helpers_always = true}, cut_while_sending);
 }
 
 /* ---- a killed process ------------------------------------------------------------------------------------------------ */

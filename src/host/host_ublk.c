@@ -185,7 +185,7 @@ static struct host_blk *blk_new(struct rt *rt, struct host_ublk *u, const struct
 		b->tags[i] = (struct blk_tag){.op = {tag_complete}, .owner = b, .number = i};
 		list_init(&b->tags[i].link);
 	}
-	host_of(rt)->open_objects++;
+	host_control(rt)->open_objects++;
 	return b;
 }
 
@@ -197,7 +197,7 @@ static void blk_close(struct rt_blk *blk)
 		munmap((void *)(uintptr_t)b->requests, b->requests_bytes);
 	if (b->fd >= 0)
 		close(b->fd);
-	host_of_blk(b)->open_objects--;
+	host_control(blk->rt)->open_objects--;
 	free(b);
 }
 
@@ -533,7 +533,7 @@ static void timeout_lower(struct host_blk *b)
 static int fetched_check(struct host_blk *b)
 {
 	struct rt_blk_info info;
-	int res = info_get(b->ublk, b->blk.spec.number, &info); /* a turn of the loop, at least */
+	int res = info_get(b->ublk, b->blk.spec.number, &info);
 	if (res < 0)
 		return err_from_errno(-res);
 	return b->with_kernel + b->with_us == RT_BLK_DEPTH ? 0 : OXE_SYS;
@@ -543,9 +543,12 @@ static int blk_start(struct rt_blk *blk)
 {
 	struct host_blk *b = blk_of(blk);
 	uint32_t op = b->recovering ? UBLK_RECOVERY_END : UBLK_START;
+	struct rt *caller = fiber_move(blk->rt); /* the thread that fetches is the one that has to answer */
 	int res, err = fetch_all(b);
 	if (!err)
 		err = requests_map(b);
+	fiber_sleep(0); /* into its next turn, for fetched_check */
+	fiber_move(caller);
 	if (!err)
 		err = fetched_check(b);
 	if (err)

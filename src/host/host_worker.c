@@ -109,7 +109,7 @@ static void job_start(struct host *h, struct host_workers *w, struct host_job *j
 
 void host_job_start(struct host *h, struct host_job *job)
 {
-	job_start(h, h->workers, job);
+	job_start(h, host_control(&h->rt)->workers, job);
 }
 
 struct offload {
@@ -142,12 +142,13 @@ static void offload_to(struct host *h, struct host_workers *w, void (*fn)(void *
 
 void host_offload(struct rt *rt, void (*fn)(void *arg), void *arg)
 {
-	offload_to(host_of(rt), host_of(rt)->workers, fn, arg);
+	offload_to(host_of(rt_current()), host_control(rt)->workers, fn, arg);
 }
 
 void host_offload_bulk(struct rt *rt, void (*fn)(void *arg), void *arg)
 {
 	struct host *h = host_of(rt);
+	assert(rt == rt->control);
 	if (!h->bulk_workers) {
 		cpu_set_t cpus;
 		int count = sched_getaffinity(0, sizeof(cpus), &cpus) ? BULK_THREADS_MAX : CPU_COUNT(&cpus);

@@ -214,7 +214,7 @@ void rt_buf_put(struct rt_bufpool *p, void *buf, size_t len_bytes)
 {
 	uint64_t bytes = charge_bytes(p, len_bytes);
 	unsigned class = class_of(len_bytes);
-	assert(p->lent_bytes >= bytes);
+	assert(p->lent_bytes >= bytes && rt_may_change(p->rt));
 	p->lent_bytes -= bytes;
 	if (bytes == class_bytes(class)) {
 		kept_add(p, class, buf);

@@ -44,6 +44,7 @@ static void fiber_to_loop(struct fiber *f)
 	san_switch_start(&f->asan_state, loop[LOOP_STACK_LOW], (size_t)loop[LOOP_STACK_BYTES]);
 	san_thread_enter(loop[LOOP_TSAN_THREAD]);
 	fiber_switch(&f->sp, loop[LOOP_SP]);
+	loop = f->rt->loop_context; /* it may have moved */
 	san_switch_finish(f->asan_state, &loop[LOOP_STACK_LOW], &loop[LOOP_STACK_BYTES]);
 }
 
@@ -143,6 +144,7 @@ static void fiber_recycle(struct rt *rt, struct fiber *f)
 static struct fiber *fiber_new(struct rt *rt, unsigned kind, const char *name, void (*fn)(void *arg),
 			       void *arg)
 {
+	assert(rt_may_change(rt));
 	struct fiber *f = fiber_take(rt, kind);
 	f->name = name;
 	f->fn = fn;
@@ -192,7 +194,27 @@ void fiber_ready(struct fiber *f)
 		rt_panic(
 			"fiber_ready() of a fiber that is not parked: it was made ready twice, or has ended");
 	f->state = FIBER_READY;
-	list_add_tail(&f->rt->run_queue, &f->link);
+	if (likely(f->rt == current_rt) || rt_may_change(f->rt)) {
+		list_add_tail(&f->rt->run_queue, &f->link);
+		return;
+	}
+	/* Several data reactors may wake fibers of the control reactor at once. Another data reactor's fiber may be running. */
+	if (f->rt != f->rt->control)
+		rt_panic("a data reactor woke a fiber of another");
+	f->rt->ops->transfer(f->rt, &f->transfer);
+}
+
+struct rt *fiber_move(struct rt *to)
+{
+	struct rt *from = current_rt;
+	if (likely(from == to))
+		return from;
+	struct fiber *f = fiber_current();
+	assert(f && from->control == to->control);
+	f->state = FIBER_MOVING;
+	f->destination = to;
+	fiber_to_loop(f);
+	return from;
 }
 
 void fiber_yield(void)
@@ -209,11 +231,22 @@ void fiber_yield(void)
 
 void rt_core_init(struct rt *rt, const struct rt_ops *ops)
 {
-	*rt = (struct rt){.ops = ops};
+	*rt = (struct rt){.ops = ops, .control = rt, .reactor_count = 1, .reactors = {rt}};
 	list_init(&rt->run_queue);
 	list_init(&rt->fibers);
 	list_init(&rt->free_stacks[0]);
 	list_init(&rt->free_stacks[1]);
+}
+
+void rt_core_receive(struct rt_transfer *transfer)
+{
+	struct fiber *f = container_of(transfer, struct fiber, transfer);
+	if (f->state == FIBER_MOVING) {
+		f->state = FIBER_READY;
+		f->rt->fibers_live++;
+		list_add_tail(&f->rt->fibers, &f->alive);
+	}
+	list_add_tail(&f->rt->run_queue, &f->link);
 }
 
 void rt_core_fini(struct rt *rt)
@@ -284,8 +317,14 @@ static void fiber_run(struct rt *rt, struct fiber *f)
 	rt->current = NULL;
 	if (unlikely(f->unguarded_bytes))
 		stack_check(f);
-	if (f->state == FIBER_IDLE)
+	if (f->state == FIBER_IDLE) {
 		fiber_recycle(rt, f);
+	} else if (unlikely(f->state == FIBER_MOVING)) { /* only now is its stack not in use */
+		list_del(&f->alive);
+		rt->fibers_live--;
+		f->rt = f->destination;
+		rt->ops->transfer(f->rt, &f->transfer);
+	}
 }
 
 bool rt_core_run(struct rt *rt, uint64_t max_switches)

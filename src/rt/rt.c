@@ -3,9 +3,11 @@
 #include "rt/rt_internal.h"
 #include "rt/rt_scratch.h"
 
+/* Another reactor of the node may have slept for long. */
 uint64_t rt_now_ns(struct rt *rt)
 {
-	return rt->now_ns;
+	const struct rt *here = rt_current();
+	return here && here->control == rt->control ? here->now_ns : rt->now_ns;
 }
 
 uint64_t rt_now_exact_ns(struct rt *rt)
@@ -159,7 +161,7 @@ static void io_check(const struct rt_io *io)
 void rt_io_submit(struct rt_io *io)
 {
 	io_check(io);
-	assert(io->done);
+	assert(io->done && rt_may_change(io->disk->rt));
 	struct rt_disk_queue *queue = &io->disk->queues[io->op];
 	if (queue->pending++ == 0)
 		queue->since_ns = rt_now_ns(io->disk->rt);
@@ -203,7 +205,7 @@ bool rt_io_try(struct rt_io *io)
 {
 	struct rt *rt = io->disk->rt;
 	assert(fiber_current() && (io->op == RT_IO_READ || io->op == RT_IO_WRITE));
-	if (!rt->ops->io_try || rt->tried_switches == rt->switches)
+	if (!rt->ops->io_try || rt != rt_current() || rt->tried_switches == rt->switches)
 		return false;
 	io_check(io);
 	rt->tried_switches = rt->switches;

@@ -8,7 +8,8 @@
  *   who owns memory   objects handed out are owned by the caller until closed; buffers passed in stay the caller's and must
  *                     not move until the call returns (or `done` runs)
  *   which reactor     every object belongs to the reactor that made it and is touched by its fibers alone, so nothing here
- *                     locks. rt_post() and rt_call() are the only ways across, and the only calls safe from other threads
+ *                     locks. rt_post() and rt_call() are the only calls safe from other threads. reactors.h has the rules for
+ *                     the reactors of one node
  *   units             times in nanoseconds, sizes and offsets in bytes
  *   errors            0 or an OXE_ code (base/err.h)
  *

@@ -4,7 +4,7 @@
 
 #include "rt/rt_platform.h"
 
-enum fiber_state { FIBER_IDLE, FIBER_READY, FIBER_RUNNING, FIBER_PARKED };
+enum fiber_state { FIBER_IDLE, FIBER_READY, FIBER_RUNNING, FIBER_PARKED, FIBER_MOVING };
 
 /*
  * A fiber lives at the high end of its own stack and stays there when its function has returned: the pool keeps whole
@@ -14,6 +14,8 @@ struct fiber {
 	struct list link;  /* run queue, a waitq, or the pool */
 	struct list alive; /* rt->fibers */
 	struct rt *rt;
+	struct rt *destination; /* while it is moving */
+	struct rt_transfer transfer;
 	void *sp; /* while not running */
 	void (*fn)(void *arg);
 	void *arg;

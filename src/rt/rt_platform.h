@@ -12,7 +12,7 @@
 #ifndef OXBOW_RT_RT_PLATFORM_H
 #define OXBOW_RT_RT_PLATFORM_H
 
-#include "rt/rt.h"
+#include "rt/reactors.h"
 
 /* Block devices that we serve; see rt.h. */
 struct rt_blk_ops {
@@ -32,6 +32,11 @@ struct rt_blk_ops {
 	int (*remove)(struct rt *rt, uint32_t number);
 };
 
+/* A fiber on its way to a reactor. */
+struct rt_transfer {
+	void *platform[2];
+};
+
 struct rt_ops {
 	uint64_t (*now_exact_ns)(struct rt *rt);
 	uint64_t (*wall_ns)(struct rt *rt);
@@ -46,12 +51,15 @@ struct rt_ops {
 	void (*memory_unneeded)(struct rt *rt, void *low, size_t size_bytes);
 
 	void (*post)(struct rt *target, void (*fn)(void *arg), void *arg);
+	/* Has rt_core_receive() called on `target`, in order with posts. May be NULL where no node has several reactors. */
+	void (*transfer)(struct rt *target, struct rt_transfer *transfer);
 	void (*offload)(struct rt *rt, void (*fn)(void *arg), void *arg);
 	void (*offload_bulk)(struct rt *rt, void (*fn)(void *arg), void *arg); /* NULL: offload */
 
 	int (*disk_open)(struct rt *rt, const char *path, unsigned flags, uint64_t size_bytes,
 			 struct rt_disk **out);
 	void (*disk_close)(struct rt_disk *disk);
+	void (*disk_leave)(struct rt_disk *disk); /* before it moves to another reactor; or NULL */
 	int (*disk_grow)(struct rt_disk *disk, uint64_t size_bytes);
 	void (*disk_expect)(struct rt_disk *disk, uint64_t len_bytes, uint64_t offset_bytes); /* or NULL */
 	void *(*scratch_attach)(struct rt_disk *disk, size_t *len_bytes);		      /* or NULL */
@@ -94,6 +102,11 @@ struct rt {
 	uint64_t fibers_live, switches; /* for metrics and leak checks */
 	uint64_t tried_switches;	/* at the last rt_io_try() */
 	void *loop_context[8];		/* where the loop's own registers rest, and sanitizer handles */
+
+	struct rt *control; /* of its node; may be itself */
+	unsigned index;
+	unsigned reactor_count; /* this and the next only in the control reactor */
+	struct rt *reactors[RT_REACTORS_MAX];
 };
 
 /* Common heads, embedded first by the platform's own structs. */
@@ -122,6 +135,10 @@ struct rt_blk {
 void rt_io_complete(struct rt_io *io);
 
 void rt_core_init(struct rt *rt, const struct rt_ops *ops);
+/* Before either runs: `data` becomes a data reactor of `control`. The platform never runs the two at the same time. */
+void rt_core_join(struct rt *control, struct rt *data);
+/* On the reactor that a fiber was sent to: makes it ready. */
+void rt_core_receive(struct rt_transfer *transfer);
 /* Frees pooled stacks. Fibers still alive are a bug in the caller's shutdown: asserts fibers_live == 0, except that a
  * simulated crash first calls rt_core_abandon. */
 void rt_core_fini(struct rt *rt);

@@ -48,6 +48,7 @@ void timer_init(struct rt_timer *t, void (*fn)(struct rt_timer *timer))
 
 void timer_arm(struct rt *rt, struct rt_timer *t, uint64_t deadline_ns)
 {
+	assert(rt_may_change(rt));
 	timer_cancel(rt, t);
 	heap_reserve(rt);
 	t->deadline_ns = deadline_ns;
@@ -60,7 +61,7 @@ void timer_cancel(struct rt *rt, struct rt_timer *t)
 	size_t hole = t->heap_index;
 	if (!hole)
 		return;
-	assert(hole <= rt->timer_count && rt->timers[hole] == t);
+	assert(hole <= rt->timer_count && rt->timers[hole] == t && rt_may_change(rt));
 	t->heap_index = 0;
 	struct rt_timer *last = rt->timers[rt->timer_count--];
 	if (last == t)

@@ -580,11 +580,10 @@ static void request_free(struct request *r)
 
 static void request_tell(struct request *r)
 {
-	struct sim_disk *disk = r->disk;
 	struct rt_io *io = r->io;
 	io->result = r->result;
 	request_free(r);
-	node_enter(disk->node);
+	node_enter(io->disk->rt);
 	rt_io_complete(io);
 	node_leave();
 }

@@ -124,29 +124,6 @@ static void op_stack_unmap(struct rt *rt, void *low, size_t size_bytes)
 	*spares = spare;
 }
 
-struct posted {
-	struct sim_node *target;
-	uint64_t incarnation;
-	void (*fn)(void *arg);
-	void *arg;
-};
-
-static void posted_arrive(void *arg)
-{
-	struct posted *p = arg;
-	if (p->target->runs && p->target->incarnation == p->incarnation)
-		fiber_spawn(&p->target->rt, "posted", p->fn, p->arg);
-	free(p);
-}
-
-static void op_post(struct rt *target, void (*fn)(void *arg), void *arg)
-{
-	struct sim_node *node = node_of(target);
-	struct posted *p = mem_alloc(sizeof(*p));
-	*p = (struct posted){node, node->incarnation, fn, arg};
-	sim_after(node->sim, NS_PER_US, posted_arrive, p);
-}
-
 static void op_offload(struct rt *rt, void (*fn)(void *arg), void *arg)
 {
 	fiber_sleep(node_of(rt)->sim->offload_ns);
@@ -159,7 +136,8 @@ static const struct rt_ops sim_ops = {
 	.random = op_random,
 	.stack_map = op_stack_map,
 	.stack_unmap = op_stack_unmap,
-	.post = op_post,
+	.post = reactors_op_post,
+	.transfer = reactors_op_transfer,
 	.offload = op_offload,
 	.disk_open = disk_op_open,
 	.disk_close = disk_op_close,
@@ -300,6 +278,7 @@ struct rt *sim_node_start(struct sim_node *node)
 	memset(&node->rt, 0, sizeof(node->rt));
 	rt_core_init(&node->rt, &sim_ops);
 	node->rt.now_ns = node_clock_ns(node);
+	node_reactors_start(node);
 	node->runs = node->has_power = true;
 	node->incarnation++;
 	sim_trace(node->sim, "node.start", node->index, node->incarnation, 0);
@@ -323,6 +302,7 @@ void sim_node_stop(struct sim_node *node)
 	assert(!node->paused);
 	net_node_gone(node, false);
 	node_disks_crash(node, false);
+	node_reactors_end(node, false);
 	rt_core_fini(&node->rt);
 	node->runs = false;
 }
@@ -331,7 +311,7 @@ static void node_crash(struct sim_node *node, bool power_cut)
 {
 	if (node->runs) {
 		assert(!node->rt.current);
-		rt_core_abandon(&node->rt);
+		node_reactors_end(node, true);
 		rt_core_fini(&node->rt);
 		node->runs = false;
 	}
@@ -378,10 +358,10 @@ bool sim_node_is_paused(const struct sim_node *node)
 	return node->paused;
 }
 
-void node_enter(struct sim_node *node)
+void node_enter(struct rt *rt)
 {
-	node->rt.now_ns = node_clock_ns(node);
-	rt_core_enter(&node->rt);
+	rt->now_ns = node_clock_ns(node_of(rt));
+	rt_core_enter(rt);
 }
 
 void node_leave(void)
@@ -406,20 +386,29 @@ static void run_queue_shuffle(struct sim *sim, struct list *queue)
 	list_add_head(queue, item);
 }
 
+static void reactor_run(struct sim *sim, struct rt *rt)
+{
+	if (!sim->shuffle) {
+		rt_core_run(rt, 0);
+		return;
+	}
+	do
+		run_queue_shuffle(sim, &rt->run_queue);
+	while (rt_core_run(rt, 1));
+}
+
 static void node_run(struct sim_node *node)
 {
 	struct sim *sim = node->sim;
 	if (!node->runs || node->paused)
 		return;
-	node->rt.now_ns = node->paused_clock_ns ? node->paused_clock_ns : node_clock_ns(node);
+	uint64_t now_ns = node->paused_clock_ns ? node->paused_clock_ns : node_clock_ns(node);
 	node->paused_clock_ns = 0;
-	if (!sim->shuffle) {
-		rt_core_run(&node->rt, 0);
-		return;
-	}
-	do
-		run_queue_shuffle(sim, &node->rt.run_queue);
-	while (rt_core_run(&node->rt, 1));
+	unsigned count = node->rt.reactor_count, first = count > 1 ? (unsigned)prng_below(&sim->rng, count) : 0;
+	for (unsigned i = 0; i < count; i++)
+		node->rt.reactors[i]->now_ns = now_ns;
+	for (unsigned i = 0; i < count; i++)
+		reactor_run(sim, node->rt.reactors[(first + i) % count]);
 }
 
 /* Every node once, the first chosen by the seed. */
@@ -444,8 +433,8 @@ static uint64_t next_moment(struct sim *sim)
 	uint64_t next = sim->event_count ? sim->events[1].when_ns : UINT64_MAX;
 	struct sim_node *node;
 	list_for_each (node, &sim->nodes, link) {
-		if (node->runs && !node->paused)
-			next = u64_min(next, node_moment_ns(node, rt_core_next_deadline_ns(&node->rt)));
+		for (unsigned i = 0; node->runs && !node->paused && i < node->rt.reactor_count; i++)
+			next = u64_min(next, node_moment_ns(node, rt_core_next_deadline_ns(node->rt.reactors[i])));
 	}
 	return next == UINT64_MAX ? next : u64_max(next, sim->now_ns);
 }
@@ -454,8 +443,9 @@ static bool fibers_ready(struct sim *sim)
 {
 	struct sim_node *node;
 	list_for_each (node, &sim->nodes, link) {
-		if (node->runs && !node->paused && !list_empty(&node->rt.run_queue))
-			return true;
+		for (unsigned i = 0; node->runs && !node->paused && i < node->rt.reactor_count; i++)
+			if (!list_empty(&node->rt.reactors[i]->run_queue))
+				return true;
 	}
 	return false;
 }

@@ -56,11 +56,13 @@ struct sim_node {
 	size_t segment_bytes_max; /* as in sim_net_degrade */
 	uint32_t loss_percent;
 	bool is_spared;
+	unsigned data_reactors; /* from its next start on; 0: `rt` is alone */
+	struct list mail[RT_REACTORS_MAX]; /* on its way to each reactor, the oldest first */
 };
 
 static inline struct sim_node *node_of(struct rt *rt)
 {
-	return container_of(rt, struct sim_node, rt);
+	return container_of(rt->control, struct sim_node, rt);
 }
 
 /* ---- sim_loop.c ---- */
@@ -69,10 +71,17 @@ void sim_after(struct sim *sim, uint64_t delay_ns, void (*fn)(void *arg), void *
 uint64_t node_clock_ns(const struct sim_node *node);
 uint64_t node_moment_ns(const struct sim_node *node, uint64_t clock_ns);
 /* Around a completion that runs code of the node. */
-void node_enter(struct sim_node *node);
+void node_enter(struct rt *rt);
 void node_leave(void);
 uint64_t sim_between(struct sim *sim, uint64_t low, uint64_t high); /* inclusive */
 bool sim_chance(struct sim *sim, uint32_t one_in);		    /* 0: never */
+
+/* ---- sim_reactors.c ---- */
+void node_reactors_start(struct sim_node *node);
+/* Frees its data reactors. A crash abandons the fibers of all its reactors first. */
+void node_reactors_end(struct sim_node *node, bool is_crash);
+void reactors_op_post(struct rt *target, void (*fn)(void *arg), void *arg);
+void reactors_op_transfer(struct rt *target, struct rt_transfer *transfer);
 
 /* ---- sim_disk.c ---- */
 int disk_op_open(struct rt *rt, const char *path, unsigned flags, uint64_t size_bytes, struct rt_disk **out);

@@ -2,7 +2,7 @@
  * engine_cost.c: what a mirror costs: an engine over a volume of a pool, over a mirror of one copy, and over one of two copies in two
  * pools, side by side in one process, 4 KiB overwrites and reads of a warm set.
  *
- *     engine_cost DIRECTORY [ROUNDS [MILLISECONDS [REACTORS]]]
+ *     engine_cost DIRECTORY [ROUNDS [MILLISECONDS]]
  *
  * One row an operation and depth: operations a second and microseconds of CPU an operation, medians of the rounds, which are
  * interleaved. DIRECTORY on tmpfs shows our own cost; on a disk, what is left of it there.
@@ -268,15 +268,14 @@ static void bench_main(void *arg)
 int main(int argc, char **argv)
 {
 	if (argc < 2) {
-		fprintf(stderr, "usage: engine_cost DIRECTORY [ROUNDS [MILLISECONDS [REACTORS]]]\n");
+		fprintf(stderr, "usage: engine_cost DIRECTORY [ROUNDS [MILLISECONDS]]\n");
 		return 2;
 	}
 	w.directory = argv[1];
 	w.rounds = argc > 2 ? (unsigned)atoi(argv[2]) : 9;
 	w.round_ns = (argc > 3 ? (uint64_t)atoi(argv[3]) : 300) * NS_PER_MS;
 	w.rounds = w.rounds < 1 ? 1 : w.rounds > ROUNDS_MAX ? ROUNDS_MAX : w.rounds;
-	unsigned reactors = argc > 4 ? (unsigned)atoi(argv[4]) : 1;
-	w.rt = host_rt_new(&(struct host_options){.helpers = reactors > 1 ? reactors - 1 : 0});
+	w.rt = host_rt_new(&(struct host_options){0});
 	if (!w.rt)
 		return 1;
 	fiber_spawn_big(w.rt, "bench", bench_main, NULL);

@@ -17,7 +17,6 @@ from harness import GIB, MIB  # noqa: E402
 
 BENCH = os.path.join(harness.BUILD, "cmd", "oxbow-bench")
 PINGPONG = os.path.join(harness.BUILD, "tests", "pingpong")
-ENGINE_COST = os.path.join(harness.BUILD, "tests", "engine_cost")
 PEER = {("read", 32): 600000, ("read", 128): 600000, ("write", 32): 600000, ("write", 128): 800000}  # SPDK, a memory disk, two cores of this class
 CONGESTION = "/proc/sys/net/ipv4/tcp_congestion_control"
 CAPSULE, RESPONSE = 72, 24  # bytes of a command and of a response on the wire, beside the data
@@ -47,9 +46,6 @@ ROWS = (*(Row(f"4 KiB random {rw[4:]}, depth {depth}, {queues} queue{'s' if queu
         Row("128 KiB sequential write, depth 8", "write", 131072, 8))
 
 
-REACTOR_ROWS = (*(Row(f"4 KiB random read, depth {depth}, {queues} queue{'s' if queues > 1 else ''}", "randread", 4096, depth, queues)
-                  for depth, queues in ((1, 1), (32, 1), (127, 1), (32, 4))),
-                Row("128 KiB random read, depth 8", "randread", 131072, 8))
 
 
 class Size:
@@ -90,23 +86,6 @@ class Served:
         return {"iops": side["iops"], "mib_s": side["bytes_per_s"] / MIB, "p50_us": side["p50_ns"] / 1000,
                 "p99_us": side["p99_ns"] / 1000, "server_us": spent * 1e6 / side["operations"],
                 "host_us": found["cpu_ms_per_million"] / 1000}
-
-
-class Reactors(Served):
-    """A daemon with so many of them, read from by a host that leaves it the machine."""
-
-    def __init__(self, count, directory, size):
-        super().__init__(f"{count} reactors", directory, None, size, options=("--reactors", str(count)))
-
-    def run(self, row, seconds):
-        pid, volume = self.daemon.process.pid, self.daemon.api.volume("vol")
-        uri = next(uri for uri in volume["uris"] if uri.startswith("nvme+tcp://"))
-        host, port = uri.split("/")[2].rsplit(":", 1)
-        before = measure.thread_cpu_seconds(pid)
-        done = deaf_host.run((host, int(port)), volume["nqn"], volume["size_bytes"], row.block_bytes, row.depth, row.queues, seconds)
-        after = measure.thread_cpu_seconds(pid)
-        return {"iops": done / seconds, **{name: (after.get(name, 0) - before.get(name, 0)) * 1e6 / done
-                                           for name in (measure.FIRST_THREAD, measure.HELPER_THREAD)}}
 
 
 class Pingpong:
@@ -222,44 +201,6 @@ def goal_lines(found, names):
     return lines
 
 
-def hostless_reads(reactors):
-    """(reads a second, µs of CPU for each) of an engine at depth 32 in one process: there a second reactor has a core to itself."""
-    with harness.bench_dir("/dev/shm") as directory:
-        out = subprocess.run([ENGINE_COST, directory, "1", "300", str(reactors)], capture_output=True, text=True, check=True).stdout
-    return [float(text) for text in re.search(r"read  depth 32  store +([\d.]+) a second +([\d.]+) us", out).groups()]
-
-
-def hostless_line(size):
-    rounds = [(*hostless_reads(1), *hostless_reads(2)) for _ in range(size.rounds)]
-    one, one_us, two, two_us = (statistics.median(column) for column in zip(*rounds))
-    return ["4 KiB random read, depth 32, no host (`tests/bench/engine_cost.c`)", f"{one:,.0f}/s", f"{two:,.0f}/s ({two / one:.2f}x)", f"{one_us:.2f}", f"{two_us:.2f}"]
-
-
-def reactors_text(size, table):
-    """One reactor beside two, on a file in memory, so that no disk is waited for."""
-    with harness.bench_dir("/dev/shm") as directory, cubic():
-        servers = [Reactors(count, directory, size) for count in (1, 2)]
-        try:
-            for server in servers:
-                server.start()
-            found = measured(servers, size, REACTOR_ROWS)
-        finally:
-            for server in servers:
-                if server.daemon.process:
-                    server.daemon.kill()
-    cells = [hostless_line(size)]
-    for row in REACTOR_ROWS:
-        one, two = (found[row.title, server.name] for server in servers)
-        cells.append([row.title, f"{one['iops']:,.0f}/s", f"{two['iops']:,.0f}/s ({two['iops'] / one['iops']:.2f}x)",
-                      f"{one[measure.FIRST_THREAD]:.2f}", f"{two[measure.FIRST_THREAD]:.2f} + {two[measure.HELPER_THREAD]:.2f}"])
-    return f"""### A second reactor
-
-{table(["", "one", "two", "one: µs of CPU per I/O", "two: first + second"], cells)}
-
-`oxbowd --reactors 1` and `2`, with a pool on tmpfs. The second thread is used only while it raises throughput; where it has almost no CPU time, the difference is noise.
-"""
-
-
 def text(quick, rounds, table):
     size = Size(quick, rounds)
     with harness.bench_dir() as directory, cubic():
@@ -296,7 +237,7 @@ A local volume of {size.volume_bytes // MIB} MiB, with `oxbow-bench` as the clie
 
 The SPDK rates are for a memory disk, and come from a separate run on another day.
 
-{reactors_text(size, table)}{measure.DETAILS}
+{measure.DETAILS}
 {table(["", *names], [line for line, row in zip(speed, ROWS) if row.queues > 1])}
 
 {table(["CPU, µs per I/O: server / client", *names[:-1]], cost)}

@@ -11,7 +11,6 @@ DETAILS = "\n### Details\n"  # the rest of a part is printed, but left out of do
 CPU_CLOCK = 2  # of a process, as the scheduler counts
 FLUSH_SAMPLES = 21
 FIRST_THREAD = "first"
-HELPER_THREAD = "oxbow-helper"  # of a second reactor
 
 
 def cpu_seconds(pid):

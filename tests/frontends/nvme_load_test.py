@@ -12,9 +12,7 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-sys.path.insert(1, os.path.join(sys.path[1], "bench"))
 import harness  # noqa: E402
-import measure  # noqa: E402
 from harness import MIB, expect, running_daemon, scratch_dir  # noqa: E402
 
 BENCH = os.path.join(harness.BUILD, "cmd", "oxbow-bench")
@@ -86,22 +84,6 @@ def a_killed_daemon_is_a_pause_and_nothing_answered_is_lost():
         expect(report["replayed"] > 0, "nothing was in flight at any kill")
         expect(report["longest_pause_ms"] < 10000, "a dead daemon's connections took a time-out to be given up")
         daemon.pool_check()
-
-
-def a_second_reactor_helps_when_there_is_much_to_do_and_sleeps_when_there_is_not():
-    """It is woken for nothing else, so any time it has spent is help. How much it is depends on who else needs the processors."""
-    with harness.bench_dir("/dev/shm") as directory, served(directory, "--reactors", "2") as daemon:
-        def spent():
-            return measure.thread_cpu_seconds(daemon.process.pid)[measure.HELPER_THREAD]
-
-        daemon.api.volume_create("one", 32 * MIB)
-        fine(bench(daemon, "--volume", "one", "--rw", "write", "--time", "0.3", "--verify"))
-        before = spent()
-        fine(bench(daemon, "--volume", "one", "--rw", "mixed", "--time", "1", "--depth", "256", "--queues", "4"))
-        busy = spent()
-        expect(busy > before, "the second reactor did nothing")
-        time.sleep(0.5)  # idle is what is looked at
-        expect(spent() - busy < 0.001, f"the second reactor is busy with nothing: {spent() - busy} s")
 
 
 def what_somebody_else_writes_under_it_is_noticed():
@@ -176,7 +158,6 @@ def mistakes_and_absent_targets_have_a_status_of_their_own():
 if __name__ == "__main__":
     sys.exit(harness.run_tests((every_kind_of_load_is_counted_and_verified,
                                 a_killed_daemon_is_a_pause_and_nothing_answered_is_lost,
-                                a_second_reactor_helps_when_there_is_much_to_do_and_sleeps_when_there_is_not,
                                 what_somebody_else_writes_under_it_is_noticed,
                                 a_load_proves_its_secret_and_has_the_target_prove_its_own,
                                 a_snapshot_is_read_under_load_and_refuses_writes_at_once,

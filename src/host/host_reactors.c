@@ -1,0 +1,136 @@
+/*
+ * host_reactors.c: the threads of a node's data reactors, and how the control reactor pauses them (rt/reactors.h).
+ *
+ * Each data reactor has a gate, a word that it passes before and after a turn. It costs one uncontended atomic operation each way. Its ring is
+ * not behind the gate, so a reactor that sleeps or is in the kernel needs no pausing, and the kernel's work goes on during a pause.
+ *
+ *     data reactor                            control reactor
+ *     enter: set RUNNING, unless PAUSED       pause: set PAUSED in every gate, then wait until none is RUNNING
+ *            else set WAITING, and sleep      resume: clear PAUSED, and turn WAITING into RUNNING
+ *     leave: clear RUNNING
+ *
+ * Since resume hands the turn to a reactor that waits, a busy control reactor cannot starve it, nor the other way round.
+ */
+#include "host/host_internal.h"
+
+#include <linux/futex.h>
+#include <signal.h>
+#include <stdio.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+enum { GATE_RUNNING = 1, GATE_PAUSED = 2, GATE_WAITING = 4 };
+
+/* Most turns end sooner than a thread can sleep and be woken. */
+#define GATE_SPINS 200
+
+static void gate_wait(struct host *h, uint32_t mask, uint32_t wanted)
+{
+	uint32_t gate;
+	for (unsigned spins = 0; ((gate = atomic_load(&h->gate)) & mask) != wanted; spins++) {
+		if (spins < GATE_SPINS)
+			host_cpu_relax();
+		else
+			syscall(SYS_futex, &h->gate, FUTEX_WAIT_PRIVATE, gate, NULL, NULL, 0);
+	}
+}
+
+static void gate_wake(struct host *h)
+{
+	syscall(SYS_futex, &h->gate, FUTEX_WAKE_PRIVATE, 2, NULL, NULL, 0);
+}
+
+void host_gate_enter(struct host *h)
+{
+	uint32_t gate = 0;
+	while (!atomic_compare_exchange_weak(&h->gate, &gate, gate ? gate | GATE_WAITING : GATE_RUNNING))
+		;
+	if (!gate)
+		return;
+	uint64_t since_ns = rt_now_exact_ns(&h->rt);
+	gate_wait(h, GATE_RUNNING, GATE_RUNNING);
+	h->paused_ns += rt_now_exact_ns(&h->rt) - since_ns;
+}
+
+void host_gate_leave(struct host *h)
+{
+	if (atomic_fetch_and(&h->gate, ~(uint32_t)GATE_RUNNING) & GATE_PAUSED)
+		gate_wake(h);
+}
+
+static struct host *data_host(struct host *control, unsigned index)
+{
+	return host_of(rt_reactor(&control->rt, index));
+}
+
+void host_reactors_pause(struct host *control)
+{
+	unsigned count = rt_reactor_count(&control->rt);
+	for (unsigned i = 1; i < count; i++)
+		atomic_fetch_or(&data_host(control, i)->gate, GATE_PAUSED);
+	for (unsigned i = 1; i < count; i++)
+		gate_wait(data_host(control, i), GATE_RUNNING, 0);
+}
+
+static void nudge_arrive(struct host_msg *msg)
+{
+	container_of(msg, struct host, nudge)->is_nudged = false;
+}
+
+void host_reactors_resume(struct host *control)
+{
+	for (unsigned i = 1; i < rt_reactor_count(&control->rt); i++) {
+		struct host *h = data_host(control, i);
+		/* It may be asleep, and the control reactor has made a fiber of it ready or armed an earlier timer. */
+		bool nudges = !h->is_nudged && (!list_empty(&h->rt.run_queue) ||
+						rt_core_next_deadline_ns(&h->rt) < h->deadline_ns);
+		if (nudges)
+			h->is_nudged = true;
+		uint32_t gate = GATE_PAUSED;
+		while (!atomic_compare_exchange_weak(&h->gate, &gate, gate & GATE_WAITING ? GATE_RUNNING : 0))
+			;
+		if (gate & GATE_WAITING)
+			gate_wake(h);
+		if (nudges)
+			host_msg_send(h, &h->nudge);
+	}
+}
+
+static void *reactor_main(void *rt)
+{
+	host_rt_run(rt);
+	return NULL;
+}
+
+int host_reactor_start(struct host *control, struct host *h)
+{
+	char name[16];
+	sigset_t blocked, before;
+	h->nudge.run = nudge_arrive;
+	atomic_store(&h->gate, GATE_PAUSED);
+	rt_core_join(&control->rt, &h->rt);
+
+	/* Signals that ask for something are for the control reactor. Those of a fault stay with the thread that has it. */
+	sigfillset(&blocked);
+	sigdelset(&blocked, SIGSEGV);
+	sigdelset(&blocked, SIGBUS);
+	pthread_sigmask(SIG_SETMASK, &blocked, &before);
+	h->has_thread = pthread_create(&h->thread, NULL, reactor_main, &h->rt) == 0;
+	pthread_sigmask(SIG_SETMASK, &before, NULL);
+	if (!h->has_thread)
+		return OXE_SYS;
+	snprintf(name, sizeof(name), "oxbow-data-%u", rt_index(&h->rt) % 100);
+	pthread_setname_np(h->thread, name);
+	return 0;
+}
+
+void host_reactors_stop(struct host *control)
+{
+	unsigned count = rt_reactor_count(&control->rt);
+	for (unsigned i = 1; i < count; i++)
+		host_rt_stop(rt_reactor(&control->rt, i));
+	host_reactors_resume(control);
+	for (unsigned i = 1; i < count; i++)
+		if (data_host(control, i)->has_thread)
+			pthread_join(data_host(control, i)->thread, NULL);
+}

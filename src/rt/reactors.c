@@ -1,0 +1,74 @@
+/* reactors.c: see reactors.h. Fibers move in fiber.c, and the platform pauses the data reactors. */
+#include "rt/rt_internal.h"
+
+void rt_core_join(struct rt *control, struct rt *data)
+{
+	assert(control->index == 0 && control->reactor_count < RT_REACTORS_MAX);
+	data->control = control;
+	data->index = control->reactor_count++;
+	control->reactors[data->index] = data;
+}
+
+unsigned rt_reactor_count(const struct rt *rt)
+{
+	return rt->control->reactor_count;
+}
+
+struct rt *rt_reactor(const struct rt *rt, unsigned index)
+{
+	assert(index < rt->control->reactor_count);
+	return rt->control->reactors[index];
+}
+
+unsigned rt_index(const struct rt *rt)
+{
+	return rt->index;
+}
+
+uint64_t rt_share(const struct rt *rt, uint64_t total, uint64_t least)
+{
+	unsigned data_count = rt_reactor_count(rt) - 1;
+	return data_count > 1 ? u64_max(total / data_count, u64_min(least, total)) : total;
+}
+
+struct rt *rt_first_data(const struct rt *rt)
+{
+	return rt_reactor(rt, rt_reactor_count(rt) > 1);
+}
+
+struct rt *rt_least_loaded(const struct rt *rt, const uint32_t loads[RT_REACTORS_MAX])
+{
+	unsigned best = rt_first_data(rt)->index;
+	for (unsigned i = best + 1; i < rt_reactor_count(rt); i++)
+		if (loads[i] < loads[best])
+			best = i;
+	return rt_reactor(rt, best);
+}
+
+/* A simulator's events and other nodes stand outside the node, and never run beside it. */
+bool rt_may_change(const struct rt *rt)
+{
+	const struct rt *here = rt_current();
+	return here == rt || !here || here == rt->control || here->control != rt->control;
+}
+
+void rt_disk_move(struct rt_disk *disk, struct rt *to)
+{
+	assert(rt_current() == to->control && disk->rt->control == to->control);
+	for (unsigned op = 0; op < ARRAY_COUNT(disk->queues); op++)
+		assert(disk->queues[op].pending == 0);
+	if (disk->rt != to && disk->rt->ops->disk_leave)
+		disk->rt->ops->disk_leave(disk);
+	disk->rt = to;
+}
+
+struct rt *rt_disk_reactor(const struct rt_disk *disk)
+{
+	return disk->rt;
+}
+
+void rt_blk_move(struct rt_blk *blk, struct rt *to)
+{
+	assert(rt_current() == to->control);
+	blk->rt = to;
+}
