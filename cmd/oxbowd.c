@@ -25,7 +25,7 @@ int main(int argc, char **argv)
 		return routes_print();
 	if (options.check_path)
 		return check_run(&options);
-	limits_init();
+	limits_init(options.reactors);
 	if (host_survivor_start())
 		fprintf(stderr, "oxbowd: cannot start oxbow-survivor: connections may close late if this "
 				"process is killed\n");

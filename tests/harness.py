@@ -26,7 +26,7 @@ import uuid
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 BUILD = os.environ.get("OXBOW_BUILD", os.path.join(ROOT, "build", "release"))
-OXBOWD = os.path.join(BUILD, "cmd", "oxbowd")
+OXBOWD = os.environ.get("OXBOW_DAEMON", os.path.join(BUILD, "cmd", "oxbowd"))
 OXBOW = os.path.join(BUILD, "cmd", "oxbow")
 VERIFY = os.path.join(BUILD, "tests", "verify_client")
 DISK_HOLDER = os.path.join(BUILD, "tests", "disk_holder")

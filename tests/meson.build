@@ -9,6 +9,7 @@ verify_client = executable('verify_client',
 
 # What a mirror costs beside the store alone.
 executable('engine_cost', 'bench/engine_cost.c', dependencies: [engine_dep, replica_dep, store_dep, host_dep], build_by_default: products)
+executable('reactor_cost', 'bench/reactor_cost.c', dependencies: [engine_dep, replica_dep, store_dep, host_dep], build_by_default: products)
 # What intents cost it: the same with a bug planted that does without.
 executable('intents_cost', 'bench/engine_cost.c', engine_sources, c_args: '-DOXBOW_MUTANTS', build_by_default: false,
   include_directories: inc, dependencies: [mirror_mutants_dep, crypto_dep, replica_dep, store_dep, host_dep])

@@ -1,7 +1,7 @@
 daemon_sources = files(
   'oxbowd_api.c',
   'oxbowd_certificates.c',
-  'oxbowd_check.c',
+  'oxbowd_cgroup.c', 'oxbowd_check.c',
   'oxbowd_cluster.c',
   'oxbowd_copies.c',
   'oxbowd_events.c',

@@ -4,6 +4,7 @@
  *     oxbowd_run.c      wires reactor, node, API, NBD; readiness to systemd; the end
  *     oxbowd_options.c  the command line
  *     oxbowd_limits.c   bounds on connections, requests and buffers (oxbowd_limits.h)
+ *     oxbowd_cgroup.c   the memory and CPUs that the process's cgroup allows (oxbowd_cgroup.h)
  *     oxbowd_log.c      events as lines on stderr and into the ring
  *     oxbowd_events.c   events that outlive the process
  *     oxbowd_files.c    the data directory: lock, list of pools, the look around; what /proc says about us
@@ -31,7 +32,6 @@
 #include "data/frontend/nvmf/nvmf.h"
 
 #define OPTION_LIST_MAX 16
-#define REACTORS_MAX	8
 
 /* Between nodes: whether it is used to ask others, and whether they must. */
 enum cluster_tls { CLUSTER_TLS_OFF, CLUSTER_TLS_ON, CLUSTER_TLS_REQUIRED };
@@ -57,7 +57,7 @@ struct daemon_options {
 	bool log_json;
 	enum log_level log_level;
 	uint64_t cache_bytes;
-	unsigned reactors;
+	unsigned reactors;	/* 0: fitted to the process */
 	const char *ublk_links; /* directory */
 	bool no_discard, no_checksums;
 	const char *node_name;	    /* NULL: the host's */

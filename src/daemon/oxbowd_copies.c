@@ -18,6 +18,7 @@ struct nvmf_foreign copies_start(const struct daemon_options *o, struct node *no
 	static struct peer_server of_node = {.answer = api_answer};
 	static struct service_pair services;
 	copies = replica_server_new(node_door_find, node);
+	replica_server_set_reactors(copies, node_pool_reactor_find);
 	replica_server_set_payload_budget(copies, limits_get()->buffer_bytes);
 	of_node.ctx = api;
 	services = (struct service_pair){copy_service(copies), peer_service(&of_node)};

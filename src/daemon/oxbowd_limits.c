@@ -3,10 +3,10 @@
 
 #include "control/node/node.h"
 #include "control/record/node_bounds.h"
+#include "daemon/oxbowd_cgroup.h"
 #include "host/host.h"
 
-#include <limits.h>
-#include <stdio.h>
+#include <sched.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -18,6 +18,8 @@
 #define REQUESTS_MAX		16384u
 #define BUFFER_MAX_BYTES	(256 * MiB)
 #define CACHE_RESERVE_MAX_BYTES (8 * GiB) /* the maps of 32 TiB */
+#define REACTORS_DEFAULT_MAX	16u
+#define REACTOR_BYTES		(512 * MiB) /* of which its least buffers, of all frontends, are about a quarter */
 /* What one is expected to keep resident: a fiber and a receive buffer; a fiber for each of three replicas. */
 #define CONNECTION_BYTES (128 * KiB)
 #define REQUEST_BYTES	 (32 * KiB)
@@ -38,37 +40,14 @@ static uint64_t descriptors_raise(void)
 						 : raised.rlim_cur;
 }
 
-/* UINT64_MAX if the file is missing, or says "max". */
-static uint64_t cgroup_memory_max(const char *group)
+static unsigned reactors_fit(uint64_t memory)
 {
-	char path[PATH_MAX + 32], text[32];
-	snprintf(path, sizeof(path), "/sys/fs/cgroup%s/memory.max", group);
-	FILE *file = fopen(path, "re");
-	uint64_t bytes = file && fgets(text, sizeof(text), file) ? strtoull(text, NULL, 10) : 0;
-	if (file)
-		fclose(file);
-	return bytes ? bytes : UINT64_MAX;
-}
-
-/* The least limit of this process's cgroup (version 2) and its ancestors. */
-static uint64_t cgroup_memory_bytes(void)
-{
-	char line[PATH_MAX];
-	uint64_t bytes = UINT64_MAX;
-	FILE *file = fopen("/proc/self/cgroup", "re");
-	if (!file)
-		return bytes;
-	while (fgets(line, sizeof(line), file)) {
-		if (strncmp(line, "0::", 3) != 0)
-			continue;
-		char *group = line + 3;
-		for (char *end = group + strcspn(group, "\n"); end; end = strrchr(group, '/')) {
-			*end = '\0';
-			bytes = u64_min(bytes, cgroup_memory_max(group));
-		}
-	}
-	fclose(file);
-	return bytes;
+	cpu_set_t allowed;
+	/* The call fails only on a machine with more CPUs than the set holds. */
+	uint64_t cpus =
+		sched_getaffinity(0, sizeof(allowed), &allowed) ? CPU_SETSIZE : (uint64_t)CPU_COUNT(&allowed);
+	uint64_t count = u64_min(u64_min(cpus, cgroup_cpus()), memory / REACTOR_BYTES);
+	return (unsigned)u64_max(u64_min(count, REACTORS_DEFAULT_MAX), 1);
 }
 
 static uint64_t memory_bytes(void)
@@ -80,7 +59,7 @@ static uint64_t memory_bytes(void)
 	return u64_min(bytes, cgroup_memory_bytes());
 }
 
-void limits_init(void)
+void limits_init(unsigned reactors)
 {
 	uint64_t descriptors = descriptors_raise(), memory = memory_bytes();
 	uint64_t reserve = u64_min(u64_max(descriptors / 4, RESERVE_MIN), RESERVE_MAX);
@@ -90,6 +69,7 @@ void limits_init(void)
 	limits = (struct daemon_limits){
 		.descriptors = descriptors,
 		.memory_bytes = memory,
+		.reactors = reactors ? reactors : reactors_fit(memory),
 		.connections = connections,
 		.nvme_clients = connections / 2,
 		.nvme_handshakes = connections / 8,

@@ -66,7 +66,7 @@ static const char help[] =
 	"                          ('openssl rand -hex 32'). The first key is the current one; repeatable\n"
 	"  --master-key-command COMMAND  a shell command that prints them instead\n"
 	"  --master-key-secrets    also read the Kubernetes Secrets labelled oxbow.storage/master-key\n"
-	"  --reactors N            I/O threads, 1 to 8; the others help when the first is busy [1]\n"
+	"  --reactors N            I/O threads, 1 to 32 [one for each CPU that it may use, up to 16]\n"
 	"  --no-checksums          create pools without data checksums\n"
 	"  --no-discard            do not discard (TRIM) freed space\n"
 	"  --nbd ADDRESS           serve NBD on unix:PATH or tcp:HOST:PORT; repeatable [unix:DIR/nbd.sock]\n"
@@ -191,7 +191,8 @@ static void cache_size_option(const char *value)
 
 static void reactors_option(const char *value)
 {
-	given.reactors = (unsigned)quantity_option("reactors", value, QUANTITY_COUNT, 1, REACTORS_MAX);
+	given.reactors =
+		(unsigned)quantity_option("reactors", value, QUANTITY_COUNT, 1, RT_DATA_REACTORS_MAX);
 }
 
 static void copy_timeout_option(const char *value)
@@ -673,10 +674,8 @@ void options_parse(int argc, char **argv, struct daemon_options *out)
 				   : rows[i].is_bare ? no_argument
 						     : required_argument;
 	}
-	given = (struct daemon_options){.reactors = 1,
-					.data_dir = "/var/lib/oxbow",
-					.ublk_links = "/dev/oxbow",
-					.log_level = LOG_LEVEL_INFO};
+	given = (struct daemon_options){
+		.data_dir = "/var/lib/oxbow", .ublk_links = "/dev/oxbow", .log_level = LOG_LEVEL_INFO};
 	while ((answer = getopt_long(argc, argv, "hV", forms, &index)) == 0)
 		option_take(&rows[index], optarg);
 	if (answer == 'h' || (answer == -1 && optind < argc && strcmp(argv[optind], "help") == 0))

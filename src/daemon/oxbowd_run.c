@@ -117,7 +117,8 @@ static void start_main(void *arg)
 		 F_U64("descriptors", limits->descriptors), F_U64("memory_bytes", limits->memory_bytes),
 		 F_U64("connections", limits->connections), F_U64("nvme_connections", limits->nvme_clients),
 		 F_U64("nbd_connections", limits->nbd_connections), F_U64("requests", limits->requests),
-		 F_U64("volumes", limits->volumes), F_U64("replicas", limits->replicas));
+		 F_U64("volumes", limits->volumes), F_U64("replicas", limits->replicas),
+		 F_U64("reactors", limits->reactors));
 	fiber_spawn(d->rt, "ready", ready_main, d);
 	fiber_spawn(d->rt, "trim", trim_main, d->rt);
 	node_start(d->node);
@@ -247,7 +248,9 @@ int daemon_run(const struct daemon_options *options)
 	struct daemon *d = &daemon;
 	static char stopping[] = "STOPPING=1";
 	d->options = *options;
+	unsigned reactors = limits_get()->reactors;
 	d->rt = host_rt_new(&(struct host_options){.worker_threads = DAEMON_WORKERS,
+						   .data_reactors = reactors > 1 ? reactors : 0,
 						   .connections_max = limits_get()->connections});
 	if (!d->rt)
 		return failed("cannot start", OXE_SYS,

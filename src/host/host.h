@@ -17,10 +17,11 @@ struct host_options {
 	unsigned
 		ring_entries; /* submissions queued between two system calls; 0: 1024. More are sent on at once. */
 	unsigned worker_threads; /* for rt_offload; 0: 2 */
-	unsigned data_reactors;	 /* beside this one, which is then their control reactor. They run only while it does */
+	unsigned
+		data_reactors; /* beside this one, which is then their control reactor. They run only while it does */
 	/* Accepted and made together; 0: no limit. Beyond it a new one is closed at once, and rt_connect returns OXE_TOOBIG. */
 	uint32_t connections_max;
-	bool plain_ring_fd;  /* do not register the ring's own descriptor (it saves a lookup on each call) */
+	bool plain_ring_fd; /* do not register the ring's own descriptor (it saves a lookup on each call) */
 };
 
 /* From then on there is a second process, which ends connections that were accepted here as soon as this process is gone, however that
@@ -40,12 +41,6 @@ struct host_usage {
 };
 /* Of the whole node; on its control reactor. */
 struct host_usage host_rt_usage(struct rt *rt);
-struct host_reactor_times {
-	uint64_t cpu_ns;    /* of its thread */
-	uint64_t paused_ns; /* it had work, and waited for the control reactor */
-};
-/* Of one reactor; on the control reactor. */
-struct host_reactor_times host_reactor_times(struct rt *rt);
 /* After host_rt_run() has returned. Every fiber must have ended and every disk and connection be closed (asserted): a
  * daemon that stops just exits (design idea 2), this is for tests and tools. */
 void host_rt_free(struct rt *rt);

@@ -53,7 +53,7 @@ struct host {
 	_Alignas(CACHE_LINE) _Atomic(struct host_msg *) inbox; /* newest first */
 	atomic_bool asleep; /* set around a blocking wait: a poster then must ring */
 	atomic_bool stopping;
-	_Atomic uint32_t gate; /* of a data reactor: host_reactors.c */
+	_Atomic uint32_t gate;		  /* of a data reactor: host_reactors.c */
 	_Alignas(CACHE_LINE) int wake_fd; /* eventfd, watched by a multishot poll */
 	bool wake_armed;
 	struct host_op wake_op;
@@ -74,13 +74,14 @@ struct host {
 	uint32_t last_reaped;	 /* completions of the last turn */
 
 	struct host *to_wake; /* at the end of the turn */
-	uint64_t deadline_ns; /* of the next timer, as of the end of the last turn: the heap is behind the gate */
+	uint64_t
+		deadline_ns; /* of the next timer, as of the end of the last turn: the heap is behind the gate */
+	struct rt_reactor_stats stats; /* but cpu_ns */
 
 	/* Of a data reactor. */
 	pthread_t thread;
 	bool has_thread, is_nudged;
 	struct host_msg nudge;
-	uint64_t paused_ns;
 };
 
 static inline struct host *host_of(struct rt *rt)
@@ -129,6 +130,7 @@ OX_CHECKED int host_reactor_start(struct host *control, struct host *h);
 void host_reactors_stop(struct host *control);
 void host_reactors_pause(struct host *control);
 void host_reactors_resume(struct host *control);
+struct rt_reactor_stats host_reactor_stats(struct rt *rt);
 /* Around a data reactor's turn. */
 void host_gate_enter(struct host *h);
 void host_gate_leave(struct host *h);

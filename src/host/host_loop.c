@@ -463,6 +463,7 @@ static bool turn_run(struct host *h)
 	/* Before the clock is read, so that it does not go back for a fiber that comes from another reactor. */
 	struct host_msg *mail = inbox_take(h);
 	h->rt.now_ns = clock_ns(CLOCK_MONOTONIC);
+	h->stats.turns++;
 	cqes_reap(h);
 	msgs_run(mail);
 	done_ios_run(h);
@@ -514,6 +515,7 @@ static const struct rt_ops host_ops = {
 	.memory_unneeded = host_memory_unneeded,
 	.post = host_post,
 	.transfer = host_transfer,
+	.stats = host_reactor_stats,
 	.offload = host_offload,
 	.offload_bulk = host_offload_bulk,
 	.disk_open = host_disk_open,
@@ -611,16 +613,6 @@ struct host_usage host_rt_usage(struct rt *rt)
 	const struct host *h = host_of(rt);
 	bool is_refusing = h->connections >= h->connections_max || rt->now_ns < h->refusing_until_ns;
 	return (struct host_usage){h->connections, h->connections_refused, is_refusing};
-}
-
-struct host_reactor_times host_reactor_times(struct rt *rt)
-{
-	const struct host *h = host_of(rt);
-	clockid_t clock = CLOCK_THREAD_CPUTIME_ID;
-	assert(rt_current() == rt->control);
-	if (h->has_thread && pthread_getcpuclockid(h->thread, &clock))
-		return (struct host_reactor_times){.paused_ns = h->paused_ns};
-	return (struct host_reactor_times){.cpu_ns = clock_ns(clock), .paused_ns = h->paused_ns};
 }
 
 static void reactor_free(struct host *h)

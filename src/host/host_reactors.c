@@ -49,7 +49,7 @@ void host_gate_enter(struct host *h)
 		return;
 	uint64_t since_ns = rt_now_exact_ns(&h->rt);
 	gate_wait(h, GATE_RUNNING, GATE_RUNNING);
-	h->paused_ns += rt_now_exact_ns(&h->rt) - since_ns;
+	h->stats.paused_ns += rt_now_exact_ns(&h->rt) - since_ns;
 }
 
 void host_gate_leave(struct host *h)
@@ -94,6 +94,18 @@ void host_reactors_resume(struct host *control)
 		if (nudges)
 			host_msg_send(h, &h->nudge);
 	}
+}
+
+struct rt_reactor_stats host_reactor_stats(struct rt *rt)
+{
+	const struct host *h = host_of(rt);
+	struct rt_reactor_stats stats = h->stats;
+	struct timespec spent;
+	clockid_t clock;
+	if (!pthread_getcpuclockid(h->has_thread ? h->thread : pthread_self(), &clock) &&
+	    !clock_gettime(clock, &spent))
+		stats.cpu_ns = (uint64_t)spent.tv_sec * NS_PER_S + (uint64_t)spent.tv_nsec;
+	return stats;
 }
 
 static void *reactor_main(void *rt)

@@ -88,7 +88,8 @@ static void step_until_over(void *arg)
 static void watch_steps(struct rt *control)
 {
 	workers_run(control, step_until_over);
-	for (unsigned round = 0; round < 100 || !steps[1].ended || !steps[2].ended || !steps[3].ended; round++) {
+	for (unsigned round = 0; round < 100 || !steps[1].ended || !steps[2].ended || !steps[3].ended;
+	     round++) {
 		for (unsigned i = 1; i <= DATA_REACTORS; i++) {
 			uint64_t before = steps[i].begun;
 			sched_yield();

@@ -27,8 +27,7 @@ unsigned rt_index(const struct rt *rt)
 
 uint64_t rt_share(const struct rt *rt, uint64_t total, uint64_t least)
 {
-	unsigned data_count = rt_reactor_count(rt) - 1;
-	return data_count > 1 ? u64_max(total / data_count, u64_min(least, total)) : total;
+	return u64_max(total / rt_data_count(rt), u64_min(least, total));
 }
 
 struct rt *rt_first_data(const struct rt *rt)
@@ -43,6 +42,12 @@ struct rt *rt_least_loaded(const struct rt *rt, const uint32_t loads[RT_REACTORS
 		if (loads[i] < loads[best])
 			best = i;
 	return rt_reactor(rt, best);
+}
+
+struct rt_reactor_stats rt_reactor_stats(struct rt *rt)
+{
+	assert(rt_may_change(rt->control));
+	return rt->ops->stats ? rt->ops->stats(rt) : (struct rt_reactor_stats){0};
 }
 
 /* A simulator's events and other nodes stand outside the node, and never run beside it. */

@@ -31,11 +31,25 @@ static inline struct rt *rt_control(const struct rt *rt)
 	return rt_reactor(rt, 0);
 }
 
+/* How many carry data: 1 if the control reactor is alone. */
+static inline unsigned rt_data_count(const struct rt *rt)
+{
+	return (unsigned)u64_max(rt_reactor_count(rt) - 1, 1);
+}
+
 /* One data reactor's part of a budget of the node. */
 uint64_t rt_share(const struct rt *rt, uint64_t total, uint64_t least);
 /* The first of the data reactors with the least load. `loads` is by index. */
 struct rt *rt_least_loaded(const struct rt *rt, const uint32_t loads[RT_REACTORS_MAX]);
 struct rt *rt_first_data(const struct rt *rt);
+
+struct rt_reactor_stats {
+	uint64_t cpu_ns;    /* of its thread */
+	uint64_t paused_ns; /* it had work, and waited for the control reactor */
+	uint64_t turns;	    /* of its loop */
+};
+/* From the control reactor. All zero in the simulator. */
+struct rt_reactor_stats rt_reactor_stats(struct rt *rt);
 
 /* May the caller change what belongs to `rt`? */
 bool rt_may_change(const struct rt *rt);

@@ -53,6 +53,7 @@ struct rt_ops {
 	void (*post)(struct rt *target, void (*fn)(void *arg), void *arg);
 	/* Has rt_core_receive() called on `target`, in order with posts. May be NULL where no node has several reactors. */
 	void (*transfer)(struct rt *target, struct rt_transfer *transfer);
+	struct rt_reactor_stats (*stats)(struct rt *rt); /* or NULL */
 	void (*offload)(struct rt *rt, void (*fn)(void *arg), void *arg);
 	void (*offload_bulk)(struct rt *rt, void (*fn)(void *arg), void *arg); /* NULL: offload */
 

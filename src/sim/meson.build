@@ -1,9 +1,10 @@
 sim_lib = static_library('sim',
-  'sim_disk.c', 'sim_image.c', 'sim_loop.c', 'sim_reactors.c', 'sim_medium.c', 'sim_net.c', 'sim_trace.c',
+  'sim_disk.c', 'sim_image.c', 'sim_loop.c', 'sim_medium.c', 'sim_net.c', 'sim_reactors.c', 'sim_trace.c',
   include_directories: inc, dependencies: rt_dep, override_options: busy)
 sim_dep = declare_dependency(link_with: sim_lib, dependencies: rt_dep, include_directories: inc)
 
 test('sim', executable('sim_test', 'sim_test.c', dependencies: [sim_dep, test_dep]), suite: 'unit')
+test('sim_reactors', executable('sim_reactors_test', 'sim_reactors_test.c', dependencies: [sim_dep, test_dep]), suite: ['unit', 'solo'])
 
 # The pool checker: clients, model, crash states. Linked with the store, or with the store that has bugs planted.
 sim_pool_lib = static_library('sim_pool',

@@ -404,7 +404,8 @@ static void node_run(struct sim_node *node)
 		return;
 	uint64_t now_ns = node->paused_clock_ns ? node->paused_clock_ns : node_clock_ns(node);
 	node->paused_clock_ns = 0;
-	unsigned count = node->rt.reactor_count, first = count > 1 ? (unsigned)prng_below(&sim->rng, count) : 0;
+	unsigned count = node->rt.reactor_count,
+		 first = count > 1 ? (unsigned)prng_below(&sim->rng, count) : 0;
 	for (unsigned i = 0; i < count; i++)
 		node->rt.reactors[i]->now_ns = now_ns;
 	for (unsigned i = 0; i < count; i++)
@@ -434,7 +435,8 @@ static uint64_t next_moment(struct sim *sim)
 	struct sim_node *node;
 	list_for_each (node, &sim->nodes, link) {
 		for (unsigned i = 0; node->runs && !node->paused && i < node->rt.reactor_count; i++)
-			next = u64_min(next, node_moment_ns(node, rt_core_next_deadline_ns(node->rt.reactors[i])));
+			next = u64_min(next,
+				       node_moment_ns(node, rt_core_next_deadline_ns(node->rt.reactors[i])));
 	}
 	return next == UINT64_MAX ? next : u64_max(next, sim->now_ns);
 }

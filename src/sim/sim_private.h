@@ -56,7 +56,7 @@ struct sim_node {
 	size_t segment_bytes_max; /* as in sim_net_degrade */
 	uint32_t loss_percent;
 	bool is_spared;
-	unsigned data_reactors; /* from its next start on; 0: `rt` is alone */
+	unsigned data_reactors;		   /* from its next start on; 0: `rt` is alone */
 	struct list mail[RT_REACTORS_MAX]; /* on its way to each reactor, the oldest first */
 };
 

@@ -89,7 +89,8 @@ static void message_send(struct rt *target, struct message message)
 	list_add_tail(&node->mail[target->index], &m->link);
 	uint64_t delay_ns = NS_PER_US;
 	if (node->rt.reactor_count > 1)
-		delay_ns = sim_between(sim, 1, sim_chance(sim, LONG_DELAY_ONE_IN) ? LONG_DELAY_MAX_NS : DELAY_MAX_NS);
+		delay_ns = sim_between(sim, 1,
+				       sim_chance(sim, LONG_DELAY_ONE_IN) ? LONG_DELAY_MAX_NS : DELAY_MAX_NS);
 	sim_after(sim, delay_ns, deliver, d);
 }
 

@@ -154,6 +154,12 @@ bool pool_has_failed(const struct pool *p)
 	return false;
 }
 
+struct rt *pool_reactor(const struct pool *p)
+{
+	(void)p;
+	return rt_current();
+}
+
 const struct pool_ident *pool_ident(const struct pool *p)
 {
 	return &p->ident;

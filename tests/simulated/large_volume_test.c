@@ -105,6 +105,7 @@ static struct pool *pool_with_a_large_map(unsigned index, struct cache_reserve *
 	struct vol *vol;
 	CHECK_OK(rt_disk_open(rt_current(), disks[index], 0, 0, &disk));
 	CHECK_OK(pool_format(disk, &spec, false));
+	rt_disk_move(disk, rt_reactor(rt_current(), rt_reactor_count(rt_current()) > 1 ? index + 1 : 0));
 	CHECK_OK(pool_open(disk, &options, &pool));
 	CHECK_OK(volume_create(
 		pool, &(struct volume_spec){.id = volume_id, .name = "v", .size_bytes = VOLUME_BYTES}));
@@ -132,10 +133,12 @@ static uint64_t read_all(struct pool *pool)
 	uint64_t before = stats_of(pool).cache_misses;
 	struct vol *vol;
 	CHECK_OK(vol_open(pool, &volume_id, &vol));
+	struct rt *caller = fiber_move(pool_reactor(pool));
 	for (uint32_t leaf = 0; leaf < LEAVES; leaf++) {
 		CHECK_OK(vol_read(vol, block, leaf * LEAF_BYTES, sizeof(block)));
 		CHECK(memcmp(block, &(uint32_t){leaf + 1}, sizeof(uint32_t)) == 0);
 	}
+	fiber_move(caller);
 	vol_close(vol);
 	return stats_of(pool).cache_misses - before;
 }
@@ -143,7 +146,7 @@ static uint64_t read_all(struct pool *pool)
 static void two_pools(void *arg)
 {
 	struct cache_reserve reserve;
-	(void)arg;
+	const uint64_t *short_bytes = arg; /* of its half */
 	cache_reserve_init(&reserve, RESERVE_BYTES);
 	struct pool *first = pool_with_a_large_map(0, &reserve), *second = pool_with_a_large_map(1, &reserve);
 	CHECK(read_all(first) > 0);
@@ -153,7 +156,7 @@ static void two_pools(void *arg)
 	uint64_t first_bytes = stats_of(first).cache_used_bytes,
 		 second_bytes = stats_of(second).cache_used_bytes;
 	CHECK(first_bytes + second_bytes <= 2 * OWN_BYTES + RESERVE_BYTES);
-	CHECK(second_bytes + PAGE_BYTES >= OWN_BYTES + RESERVE_BYTES / 2);
+	CHECK(second_bytes + *short_bytes >= OWN_BYTES + RESERVE_BYTES / 2);
 	CHECK(read_all(first) > 0);
 
 	CHECK_OK(pool_close(first));
@@ -168,6 +171,18 @@ TEST(a_pool_may_use_the_whole_cache_reserve_until_another_needs_its_half)
 	struct machine m = machine_begin(1);
 	for (size_t i = 0; i < ARRAY_COUNT(disks); i++)
 		sim_disk_new(m.node, disks[i], 256 * MiB, 4096);
-	machine_run(&m, two_pools, NULL);
+	machine_run(&m, two_pools, &(uint64_t){PAGE_BYTES});
+	machine_end(&m);
+}
+
+TEST(a_pool_of_another_reactor_gets_its_half_too_but_for_a_batch)
+{
+	struct machine m = machine_begin(1);
+	sim_node_stop(m.node);
+	sim_node_set_reactors(m.node, 2);
+	sim_node_start(m.node);
+	for (size_t i = 0; i < ARRAY_COUNT(disks); i++)
+		sim_disk_new(m.node, disks[i], 256 * MiB, 4096);
+	machine_run(&m, two_pools, &(uint64_t){MiB + PAGE_BYTES});
 	machine_end(&m);
 }

@@ -105,7 +105,7 @@ monitoring:
   interval: 30s
 
 daemon:
-  # More options for oxbowd, such as ["--reactors=2"].
+  # More options for oxbowd, such as ["--reactors=4"].
   extraArgs: []
 
 # Provisioning, attaching, resizing and snapshots. These pods call the daemon of their node, so they run on Oxbow's nodes.

@@ -101,6 +101,11 @@ int engine_open(struct engines *set, const char *export_name, struct engine **ou
 	return 0;
 }
 
+struct rt *engine_reactor(const struct engine *e)
+{
+	return rt_current();
+}
+
 const struct vol_info *engine_info(const struct engine *e)
 {
 	return &e->info;

@@ -252,6 +252,7 @@ static bool node_differs(const struct fact_node *was, const struct fact_node *is
 	       !uuid_equal(&was->boot_id, &is->boot_id) || !was->enforces_leases ||
 	       was->is_restarting != is->is_restarting || was->volumes_max != is->volumes_max ||
 	       was->replicas_max != is->replicas_max || was->connections_max != is->connections_max ||
+	       was->reactors != is->reactors ||
 	       memcmp(was->master_key_ids, is->master_key_ids, sizeof(is->master_key_ids)) != 0 ||
 	       memcmp(was->addresses, is->addresses, sizeof(is->addresses)) != 0;
 }
@@ -265,6 +266,7 @@ static void node_describe(const struct node *n, struct fact_node *out)
 				  .volumes_max = n->options.volumes_max,
 				  .replicas_max = n->options.replicas_max,
 				  .connections_max = n->options.connections_max,
+				  .reactors = rt_data_count(n->options.rt),
 				  .is_restarting = n->access->leases.is_restarting};
 	for (uint32_t i = 0; i < master_keys(n)->count; i++)
 		out->master_key_ids[i] = master_keys(n)->keys[i].id;

@@ -247,6 +247,7 @@ static int pool_attempt(struct node_pool *p, bool may_search, struct node_why *w
 		err = disk_elsewhere(p, err, &disk, why);
 	if (err)
 		return err;
+	rt_disk_move(disk, p->rt);
 	err = pool_open(disk, &options, &pool);
 	if (err)
 		return recovery_failed(p, err, why);
@@ -287,7 +288,8 @@ void pool_door_shut(struct node_pool *p)
 	p->door = NULL; /* nobody finds it from here on */
 	if (n->options.platform.copies_evict)
 		n->options.platform.copies_evict(n->options.platform.ctx, &p->id);
-	ways_let_go(&n->pools->ways, door);
+	for (unsigned i = 0; i < rt_reactor_count(n->options.rt); i++)
+		ways_let_go(&n->pools->ways[i], door);
 	replica_door_free(door);
 }
 

@@ -227,6 +227,7 @@ static int pool_adopt(struct node *n, struct rt_disk *disk, const char *path, bo
 				       .no_discard = n->options.no_discard};
 	struct pool *pool;
 	uint64_t start_ns = rt_now_exact_ns(n->options.rt);
+	rt_disk_move(disk, pool_reactor_choose(n));
 	int err = pool_open(disk, &options, &pool);
 	if (err)
 		return why_failed(why, err, "cannot open the pool on %s", path);
@@ -238,6 +239,7 @@ static int pool_adopt(struct node *n, struct rt_disk *disk, const char *path, bo
 		return why_file_failed(why, err, "cannot create the checksum table of the pool on %s", path);
 	}
 	struct node_pool *p = node_pool_new(n, &pool_ident(pool)->id, pool_ident(pool)->name, path);
+	p->rt = pool_reactor(pool);
 	p->keeper.state = KEEPER_OPENING;
 	p->identity.generation = pool_ident(pool)->generation;
 	list_add_tail(&n->pools->list, &p->link);

@@ -23,8 +23,25 @@ void pools_free(struct node *n)
 	assert(list_empty(&n->pools->list));
 	for (size_t i = 0; i < n->pools->place_count; i++)
 		free(n->pools->places[i]);
-	ways_fini(&n->pools->ways);
+	for (unsigned i = 0; i < rt_reactor_count(n->options.rt); i++)
+		ways_fini(&n->pools->ways[i]);
 	free(n->pools);
+}
+
+struct rt *pool_reactor_choose(const struct node *n)
+{
+	uint32_t pools[RT_REACTORS_MAX] = {0};
+	const struct node_pool *p;
+	list_for_each (p, &n->pools->list, link)
+		pools[rt_index(p->rt)]++;
+	return rt_least_loaded(n->options.rt, pools);
+}
+
+struct rt *node_pool_reactor_find(void *ctx, const struct uuid *pool_id)
+{
+	const struct node *n = ctx;
+	const struct node_pool *p = pool_by_id(n, pool_id);
+	return p ? p->rt : rt_first_data(n->options.rt);
 }
 
 struct node_pool *node_pool_new(struct node *n, const struct uuid *id, const char *name, const char *path)
@@ -33,6 +50,7 @@ struct node_pool *node_pool_new(struct node *n, const struct uuid *id, const cha
 	list_init(&p->link);
 	waitq_init(&p->changed);
 	p->node = n;
+	p->rt = pool_reactor_choose(n);
 	p->id = *id;
 	snprintf(p->name, sizeof(p->name), "%s", name);
 	snprintf(p->path, sizeof(p->path), "%s", path);

@@ -46,8 +46,8 @@ static void place_look(void *ctx, const struct uuid *pool_id, struct way_place *
 		place_far(n, pool_id, out);
 }
 
-static struct replica *remote_new(void *ctx, const char *address, const struct uuid *pool_id,
-				  const struct uuid *volume_id)
+static struct replica *remote_new(void *ctx, struct ways *ways, const char *address,
+				  const struct uuid *pool_id, const struct uuid *volume_id)
 {
 	struct node *n = ctx;
 	const struct replica_remote_options options = {.address = address,
@@ -56,16 +56,29 @@ static struct replica *remote_new(void *ctx, const char *address, const struct u
 						       .host_id = n->id,
 						       .secret = node_cluster_secret(n),
 						       .tls = node_cluster_tls(n),
-						       .channels = &n->pools->ways.channels,
+						       .channels = &ways->channels,
 						       .ping_timeout_ns = n->options.copy_timeout_ns};
-	return replica_remote_new(n->options.rt, &options);
+	return replica_remote_new(ways->rt, &options);
 }
 
 void pool_ways_init(struct node *n)
 {
-	ways_init(&n->pools->ways, n->options.rt);
-	n->pools->ways.look = place_look;
-	n->pools->ways.remote_new = remote_new;
-	n->pools->ways.remote_why = replica_remote_why;
-	n->pools->ways.ctx = n;
+	for (unsigned i = 0; i < rt_reactor_count(n->options.rt); i++) {
+		struct ways *ways = &n->pools->ways[i];
+		ways_init(ways, rt_reactor(n->options.rt, i));
+		ways->look = place_look;
+		ways->remote_new = remote_new;
+		ways->remote_why = replica_remote_why;
+		ways->ctx = n;
+	}
+}
+
+struct replica *pool_way_new(struct node *n, struct rt *rt, const struct uuid *pool_id,
+			     const struct uuid *volume_id)
+{
+	/* The control reactor borrows the connections of a data reactor, which most likely exist already. */
+	if (rt == n->options.rt)
+		rt = rt_first_data(rt);
+	assert(rt_may_change(rt));
+	return way_new(&n->pools->ways[rt_index(rt)], pool_id, volume_id);
 }

@@ -76,6 +76,8 @@ OX_CHECKED int node_replica_resolve(struct node *n, const struct uuid *volume_id
 /* The door of an open pool, for copies of engines elsewhere; NULL: it is not open, or about to be closed. `ctx` is the node. Does not
  * suspend. */
 struct replica_door *node_door_find(void *ctx, const struct uuid *pool_id);
+/* For replica_server_set_reactors. */
+struct rt *node_pool_reactor_find(void *ctx, const struct uuid *pool_id);
 
 /* ---- state --------------------------------------------------------------------------------------------- */
 
@@ -102,6 +104,7 @@ struct pool_identity {
 struct node_pool {
 	struct list link;
 	struct node *node;
+	struct rt *rt; /* that it is opened on, always */
 	struct uuid id;
 	char name[POOL_NAME_MAX + 1], path[NODE_PATH_MAX];
 
@@ -143,9 +146,9 @@ struct node_pools {
 	struct fmutex search;	  /* looking for a pool on all disks */
 	struct fmutex notes_lock; /* changing a volume's notes: they are read, changed and written whole */
 	struct cache_reserve cache_reserve;
-	struct ways ways;
-	uint32_t reap_failures;	  /* in a row */
-	uint64_t published_kicks; /* register_kicks, when orphans were published last */
+	struct ways ways[RT_REACTORS_MAX]; /* by reactor */
+	uint32_t reap_failures;		   /* in a row */
+	uint64_t published_kicks;	   /* register_kicks, when orphans were published last */
 
 	/* In pools.json. */
 	char *places[NODE_PLACES_MAX];
@@ -165,6 +168,8 @@ struct node_pools {
 
 void pools_init(struct node *n);
 void pools_free(struct node *n);
+/* The data reactor with the fewest pools. */
+struct rt *pool_reactor_choose(const struct node *n);
 struct node_pool *node_pool_new(struct node *n, const struct uuid *id, const char *name, const char *path);
 void node_pool_free(struct node_pool *p);
 void pool_condition_set(struct node_pool *p, const char *reason, const char *message, const char *hint);
@@ -258,5 +263,8 @@ void reaper_start(struct node *n);
 /* ---- pool_ways.c --------------------------------------------------------------------------------------- */
 
 void pool_ways_init(struct node *n);
+/* A replica to be used on that reactor, or on the control reactor. */
+struct replica *pool_way_new(struct node *n, struct rt *rt, const struct uuid *pool_id,
+			     const struct uuid *volume_id);
 
 #endif

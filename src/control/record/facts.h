@@ -4,7 +4,7 @@
  *     key                    value                                                         written by
  *     format                 {"format": 1}                                                 whoever comes first
  *     node/NODE              {"format", "name", "addresses": [...], "zone", "duty", "ask_key",  that node, when they change; duty: people
- *                             "volumes_max", "replicas_max", "connections_max", "master_keys"}
+ *                             "volumes_max", "replicas_max", "connections_max", "reactors", "master_keys"}
  *     alive/NODE             {"format", "node", "lease", "starts", "first_wall_ns"},       that node: it lives
  *                            under that lease
  *     leader                 the same                                                      whose manager acts (control/manager)
@@ -78,6 +78,7 @@ struct fact_node {
 	uint32_t volumes_max,
 		replicas_max;	  /* bounds on fact_load's homes and remote_replicas; 0: it has none */
 	uint32_t connections_max; /* the same, on its sockets */
+	uint32_t reactors;	  /* for data, each with connections of its own; 0: one */
 	uint64_t master_key_ids[KEYRING_KEYS_MAX]; /* that it has; the rest is 0 */
 };
 

@@ -49,6 +49,7 @@ char *fact_node_value(const struct fact_node *node)
 	js_set_u64(o, "volumes_max", node->volumes_max);
 	js_set_u64(o, "replicas_max", node->replicas_max);
 	js_set_u64(o, "connections_max", node->connections_max);
+	js_set_u64(o, "reactors", node->reactors);
 	if (node->master_key_ids[0]) {
 		char id[MASTER_KEY_ID_TEXT_SIZE];
 		struct js *keys = js_array();
@@ -315,6 +316,7 @@ int fact_node_decode(const struct js *o, struct fact_node *n)
 	n->volumes_max = limit_member(o, "volumes_max");
 	n->replicas_max = limit_member(o, "replicas_max");
 	n->connections_max = limit_member(o, "connections_max");
+	n->reactors = limit_member(o, "reactors");
 	for (uint32_t i = 0; i < KEYRING_KEYS_MAX && (i == 0 || n->master_key_ids[i - 1]); i++)
 		n->master_key_ids[i] = master_key_id_parse(js_text(js_at(js_get(o, "master_keys"), i)));
 	for (size_t i = 0; i < js_length(addresses) && n->address_count < FACT_ADDRESSES_MAX; i++) {

@@ -15,19 +15,23 @@ uint32_t bounds_volumes_left(const struct facts *f, const struct uuid *node_id)
 	return left(node ? node->volumes_max : 0, load ? load->homes : 0);
 }
 
-/* One to each pool of another node, and one from each other node to each of its own. With a 0.1.0 node, replicas share none. */
+/* One from each of its reactors to each pool of another node, and one from each other node's reactor to each of its own.
+ * With a 0.1.0 node, replicas share none. */
 static uint64_t channels_max(const struct facts *f, const struct uuid *node_id)
 {
 	const struct fact_node *node;
 	const struct fact_pool *pool;
-	uint64_t other_nodes = 0, channels = 0;
+	uint64_t own_reactors = 1, other_reactors = 0, channels = 0;
 	list_for_each (node, &f->nodes, link) {
 		if (!node->enforces_leases)
 			return UINT32_MAX;
-		other_nodes += !uuid_equal(&node->id, node_id);
+		if (uuid_equal(&node->id, node_id))
+			own_reactors = u64_or(node->reactors, 1);
+		else
+			other_reactors += u64_or(node->reactors, 1);
 	}
 	list_for_each (pool, &f->pools, link)
-		channels += uuid_equal(&pool->node_id, node_id) ? other_nodes : 1;
+		channels += uuid_equal(&pool->node_id, node_id) ? other_reactors : own_reactors;
 	return channels;
 }
 

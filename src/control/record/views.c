@@ -3,7 +3,7 @@
 
 #include "control/record/facts.h"
 
-#include "rt/rt.h"
+#include "rt/reactors.h"
 
 #define SETTLE_NS (2 * NS_PER_S)
 
@@ -41,7 +41,7 @@ static int entry_decode(const struct meta_list *found, const struct uuid *volume
 	return err;
 }
 
-static int views_get(struct view_store *s, const struct uuid *volume_id, struct view *out, uint64_t *revision)
+static int view_read(struct view_store *s, const struct uuid *volume_id, struct view *out, uint64_t *revision)
 {
 	struct views *v = views_of(s);
 	char key[FACT_KEY_SIZE];
@@ -88,8 +88,8 @@ static int swap_bytes(struct meta *m, const struct uuid *volume_id, const void *
 	return err == OXE_DIFFERS ? found_again(m, key, bytes, len_bytes, new_revision) : err;
 }
 
-static int views_swap(struct view_store *s, const struct view *view, uint64_t revision,
-		      uint64_t *new_revision)
+static int view_replace(struct view_store *s, const struct view *view, uint64_t revision,
+			uint64_t *new_revision)
 {
 	struct views *v = views_of(s);
 	struct meta *m = v->enter(v->ctx);
@@ -101,6 +101,27 @@ static int views_swap(struct view_store *s, const struct view *view, uint64_t re
 	v->leave(v->ctx, err);
 	free(bytes);
 	return answer(err);
+}
+
+/* The metastore is the control reactor's, and an engine calls from its own. */
+static int views_get(struct view_store *s, const struct uuid *volume_id, struct view *out, uint64_t *revision)
+{
+	struct rt *caller = fiber_move(rt_control(rt_current()));
+	int err = view_read(s, volume_id, out, revision);
+	fiber_move(caller);
+	return err;
+}
+
+static int views_swap(struct view_store *s, const struct view *view, uint64_t revision,
+		      uint64_t *new_revision)
+{
+	struct view *asked = mem_alloc(sizeof(*asked));
+	*asked = *view; /* the engine goes on while this fiber moves */
+	struct rt *caller = fiber_move(rt_control(rt_current()));
+	int err = view_replace(s, asked, revision, new_revision);
+	fiber_move(caller);
+	free(asked);
+	return err;
 }
 
 void views_init(struct views *v, struct meta *(*enter)(void *ctx), void (*leave)(void *ctx, int err),

@@ -27,7 +27,6 @@ struct engines *engines_new(struct rt *rt)
 	waitq_init(&set->drained);
 	list_init(&set->holds);
 	list_init(&set->reservations);
-	waitq_init(&set->hold_ended);
 	return set;
 }
 
@@ -125,7 +124,7 @@ static int open_new(struct engines *set, const struct engine_target *target, boo
 {
 	struct engine *e = mem_zalloc(sizeof(*e)), *other = find_open(set, target);
 	e->set = set;
-	e->rt = set->rt;
+	e->rt = engine_target_reactor(target);
 	e->target = *target;
 	e->is_job = is_job;
 	list_init(&e->calls);
@@ -195,6 +194,7 @@ static int open_ref(struct engines *set, struct target_ref ref, bool is_job, str
 {
 	struct engine_target target;
 	bool is_locked;
+	assert(rt_may_change(set->rt));
 	int err = resolve_locking(set, ref, &target, &is_locked);
 	if (!err)
 		err = open_locked(set, &target, is_job, out);
@@ -226,6 +226,7 @@ int engine_open_id(struct engines *set, const struct uuid *id, struct engine **o
 void engine_close(struct engine *e)
 {
 	struct engines *set = e->set;
+	assert(rt_may_change(set->rt));
 	engine_gate_close(e);
 	bool is_locked = set->is_adopting || !e->target.mirror;
 	if (is_locked)
@@ -280,6 +281,11 @@ int engine_wait(struct engine *e, uint64_t deadline_ns)
 	return err ? err : engine_incomplete_check(e->set, &e->target);
 }
 
+struct rt *engine_reactor(const struct engine *e)
+{
+	return e->rt;
+}
+
 const struct vol_info *engine_info(const struct engine *e)
 {
 	return e->ops->info((struct engine *)e);
@@ -307,20 +313,19 @@ bool engine_is_of_volume(const struct engine *e, const struct uuid *volume_id)
 
 /* ---- what passes ------------------------------------------------------------------------------------------------------- */
 
-static void held_back(struct engine *e, struct limit_flow *flow, uint64_t len_bytes)
+/* Moves to the engine's reactor, and op_end back. `flow` NULL: it is never held. */
+static void op_begin(struct engine *e, struct engine_call *call, struct limit_flow *flow,
+		     uint64_t limited_bytes, uint64_t len_bytes)
 {
+	call->caller = fiber_move(e->rt);
 	if (unlikely(!list_empty(&e->set->holds)) && flow == &e->writes)
 		engine_holds_pass(e);
-	if (unlikely(e->limit != NULL))
-		engine_limit_wait(e, flow, len_bytes);
-}
-
-static void op_begin(struct engine *e, struct engine_call *call, uint64_t len_bytes)
-{
+	if (unlikely(e->limit != NULL) && flow)
+		engine_limit_wait(e, flow, limited_bytes);
 	while (unlikely(e->stats->in_flight >= IN_FLIGHT_MAX))
 		waitq_wait(e->room);
 	e->stats->in_flight++;
-	e->set->client_requests++;
+	e->set->client_requests[rt_index(e->rt)].count++;
 	call->begin_ns = rt_now_exact_ns(e->rt);
 	if (likely(len_bytes <= GiB))
 		list_add_tail(&e->calls, &call->link);
@@ -342,6 +347,7 @@ static int op_end(struct engine *e, enum engine_op op, struct engine_call *call,
 	s->in_flight--;
 	if (unlikely(!waitq_empty(e->room)))
 		waitq_wake_one(e->room);
+	fiber_move(call->caller);
 	return err;
 }
 
@@ -362,15 +368,14 @@ static int write_end(struct engine *e, enum engine_op op, struct engine_call *ca
 		     int err)
 {
 	if (--e->writes_in_flight == 0 && unlikely(e->gate == ENGINE_GATE_REFUSED))
-		waitq_wake_all(&e->set->drained);
+		engine_gate_drained(e);
 	return op_end(e, op, call, len_bytes, err);
 }
 
 int engine_read(struct engine *e, void *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
-	held_back(e, &e->reads, len_bytes);
 	struct engine_call call;
-	op_begin(e, &call, len_bytes);
+	op_begin(e, &call, &e->reads, len_bytes, len_bytes);
 	int err = gate_pass(e, false);
 	if (!err)
 		err = e->ops->read(e, data, offset_bytes, len_bytes);
@@ -382,9 +387,8 @@ int engine_write(struct engine *e, const void *data, uint64_t offset_bytes, uint
 {
 	if (e->read_only)
 		return OXE_ROFS;
-	held_back(e, &e->writes, len_bytes);
 	struct engine_call call;
-	op_begin(e, &call, len_bytes);
+	op_begin(e, &call, &e->writes, len_bytes, len_bytes);
 	int err = write_begin(e);
 	if (!err)
 		err = e->ops->write(e, data, offset_bytes, len_bytes, vol_flags);
@@ -395,9 +399,8 @@ int engine_zero(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes, uns
 {
 	if (e->read_only)
 		return OXE_ROFS;
-	held_back(e, &e->writes, 0);
 	struct engine_call call;
-	op_begin(e, &call, len_bytes);
+	op_begin(e, &call, &e->writes, 0, len_bytes);
 	int err = write_begin(e);
 	if (!err)
 		err = e->ops->zero(e, offset_bytes, len_bytes, vol_flags);
@@ -408,9 +411,8 @@ int engine_trim(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	if (e->read_only)
 		return OXE_ROFS;
-	held_back(e, &e->writes, 0);
 	struct engine_call call;
-	op_begin(e, &call, len_bytes);
+	op_begin(e, &call, &e->writes, 0, len_bytes);
 	int err = write_begin(e);
 	if (!err)
 		err = e->ops->trim(e, offset_bytes, len_bytes);
@@ -420,7 +422,7 @@ int engine_trim(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes)
 int engine_flush(struct engine *e)
 {
 	struct engine_call call;
-	op_begin(e, &call, 0);
+	op_begin(e, &call, NULL, 0, 0);
 	int err = gate_pass(e, false);
 	if (!err)
 		err = e->ops->flush(e);

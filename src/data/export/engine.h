@@ -7,7 +7,8 @@
  *   names             of a pool's: "VOLUME", "VOLUME@SNAPSHOT", either with "POOL/" in front; without it the name must be unique.
  *                     Of a mirrored one: "VOLUME", "VOLUME@SNAPSHOT", and that must be unique, too. A copy in a pool, whose name
  *                     is a system's (pool.h), is not to be had by name, by id, or by listing
- *   which reactor     all calls from fibers of the pool's, or the mirror's, reactor; calls Suspend unless they say otherwise
+ *   which reactor     the control reactor. Reads, writes, zeroes, trims and flushes come from any, and are cheapest on engine_reactor, where
+ *                     engine_extents and the calls that only look work too. Calls Suspend unless they say otherwise
  *   errors            those of data/store/pool.h, and of a mirrored volume OXE_FENCED; see engine_is_lost
  *   waiting           a call on a mirrored volume waits for as long as no copy answers (V9): it never fails for that
  */
@@ -165,6 +166,8 @@ static inline bool engine_is_lost(int err)
 }
 
 /* Do not suspend; valid until the caller does. */
+struct rt *engine_reactor(
+	const struct engine *e); /* always the same, and the same for all engines of a volume */
 const struct vol_info *engine_info(const struct engine *e);
 const char *engine_name(
 	const struct engine *e); /* "POOL/VOLUME[@SNAPSHOT]"; of a mirrored volume without "POOL/" */

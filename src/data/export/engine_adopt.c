@@ -38,6 +38,7 @@ static int adopt_locked(struct engines *set, const struct engine_mirror_options 
 {
 	const struct uuid *volume_id = mirror_volume_id(o->mirror);
 	struct engine *e;
+	assert(mirror_reactor(o->mirror) == pool_reactor(pool));
 	int err = volume_rename_any(pool, volume_id, copy_name);
 	if (!err)
 		err = engines_add_mirror(set, o);

@@ -32,7 +32,7 @@ int engine_cipher_get(struct engines *set, const struct engine_target *t, struct
 			return 0;
 		}
 	}
-	return volume_cipher_new(set->rt, &set->keyring, &info.key, out);
+	return volume_cipher_new(pool_reactor(t->pool), &set->keyring, &info.key, out);
 }
 
 int engines_cipher_get(struct engines *set, const struct uuid *volume_id, struct volume_cipher **out)

@@ -12,6 +12,7 @@ struct engine_hold {
 	uint64_t number;	 /* in the order of starting; 0: not started */
 	uint64_t until_ns;
 	bool is_broken;
+	struct waitq ended;
 };
 
 int engine_hold_new(struct engines *set, const struct uuid *volume_id, uint64_t deadline_ns,
@@ -29,6 +30,7 @@ int engine_hold_new(struct engines *set, const struct uuid *volume_id, uint64_t 
 		return err;
 	struct engine_hold *h = mem_zalloc(sizeof(*h));
 	*h = (struct engine_hold){.set = set, .volume_id = *volume_id, .pool = target.pool};
+	waitq_init(&h->ended);
 	list_add_tail(&set->holds, &h->link);
 	*out = h;
 	return 0;
@@ -53,11 +55,13 @@ void engine_hold_end(struct engine_hold *h)
 	h->is_broken = true;
 	if (MUTANT(HOLD_MUTANT_ENDS_ALL)) {
 		struct engine_hold *other;
-		list_for_each (other, &h->set->holds, link)
+		list_for_each (other, &h->set->holds, link) {
 			if (uuid_equal(&other->volume_id, &h->volume_id))
 				other->number = other->number ? UINT64_MAX : 0;
+			waitq_wake_all(&other->ended);
+		}
 	}
-	waitq_wake_all(&h->set->hold_ended);
+	waitq_wake_all(&h->ended);
 }
 
 void engine_hold_free(struct engine_hold *h)
@@ -79,10 +83,11 @@ void engine_holds_break(struct engines *set, const struct pool *pool, const stru
 			engine_hold_end(h);
 }
 
+/* The volume comes first: the state of another's hold belongs to another reactor. */
 static bool stops(const struct engine_hold *h, const struct engine *e, uint64_t latest)
 {
-	return engine_hold_is_intact(h) && h->number <= latest &&
-	       uuid_equal(&h->volume_id, &e->target.volume_id);
+	return uuid_equal(&h->volume_id, &e->target.volume_id) && engine_hold_is_intact(h) &&
+	       h->number <= latest;
 }
 
 void engine_holds_pass(struct engine *e)
@@ -91,18 +96,19 @@ void engine_holds_pass(struct engine *e)
 	struct engine_hold *h;
 	uint64_t latest = set->holds_started;
 	for (;;) {
-		uint64_t until_ns = 0;
+		struct engine_hold *last = NULL;
 		if (MUTANT(HOLD_MUTANT_WAITS_FOR_LATER))
 			latest = set->holds_started;
 		list_for_each (h, &set->holds, link)
-			if (stops(h, e, latest))
-				until_ns = u64_max(until_ns, h->until_ns);
-		if (until_ns <= rt_now_ns(set->rt))
+			if (stops(h, e, latest) && (!last || h->until_ns > last->until_ns))
+				last = h;
+		if (!last || last->until_ns <= rt_now_ns(set->rt))
 			break;
-		waitq_wait_until(&set->hold_ended, until_ns);
+		waitq_wait_until(&last->ended, last->until_ns);
 	}
 	if (MUTANT(HOLD_MUTANT_EXPIRY_UNNOTICED))
 		return;
 	list_for_each (h, &set->holds, link)
-		h->is_broken |= stops(h, e, latest);
+		if (stops(h, e, latest))
+			h->is_broken = true;
 }

@@ -151,6 +151,7 @@ static void source_call_main(void *arg)
 {
 	struct source_call *c = arg;
 	struct engine_instant *in = c->in;
+	fiber_move(rt_control(rt_current())); /* which has the backup's target */
 	const struct instant_source *s = in->source;
 	if (!s)
 		c->err = OXE_NOTREADY;

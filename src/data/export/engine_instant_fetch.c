@@ -318,7 +318,7 @@ static int pass_run(struct engine *e, struct instant_fetch *fetch, bool is_first
 		p.round_end_ns = rt_now_ns(e->rt) + u64_or(fetch->checkpoint_ns, 3 * NS_PER_S);
 		group_add(&p.workers, WORKERS);
 		for (uint32_t i = 0; i < WORKERS; i++)
-			fiber_spawn_big(e->rt, "instant-fetch", worker_main, &p);
+			fiber_spawn_big(e->set->rt, "instant-fetch", worker_main, &p);
 		group_wait(&p.workers);
 		uint64_t position_bytes =
 			p.stuck_bytes < in->size_bytes ? u64_align_down(p.stuck_bytes, MiB) : p.next_bytes;

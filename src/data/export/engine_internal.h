@@ -40,7 +40,11 @@ struct engines {
 	struct rt *rt;
 	struct list pools, mirrors, open, records, limits;
 	struct htab mirrors_by_id, mirrors_by_name;
-	uint64_t records_made, client_requests;
+	uint64_t records_made;
+	struct {
+		uint64_t count;
+		char apart[RT_CACHE_LINE_BYTES - sizeof(uint64_t)];
+	} client_requests[RT_REACTORS_MAX];
 	struct fmutex
 		opening; /* held while a pool is waited for; replicated volumes need it only during an adoption */
 	bool is_adopting;
@@ -51,7 +55,6 @@ struct engines {
 	struct waitq drained; /* a revoked handle's write ended, or a handle was revoked */
 	struct list holds, reservations;
 	uint64_t holds_started;
-	struct waitq hold_ended;
 	struct keyring keyring;
 };
 
@@ -92,6 +95,7 @@ enum engine_gate { ENGINE_GATE_OPEN, ENGINE_GATE_UNCHECKED, ENGINE_GATE_DRAINING
 struct engine_call {
 	struct list link;
 	uint64_t begin_ns;
+	struct rt *caller;
 };
 
 /* One a client. */
@@ -125,6 +129,11 @@ static inline bool engine_target_is_snapshot(const struct engine_target *t)
 	return !uuid_equal(&t->id, &t->volume_id);
 }
 
+static inline struct rt *engine_target_reactor(const struct engine_target *t)
+{
+	return t->mirror ? mirror_reactor(t->mirror->mirror) : pool_reactor(t->pool);
+}
+
 static inline bool engine_target_equal(const struct engine_target *a, const struct engine_target *b)
 {
 	return a->pool == b->pool && a->mirror == b->mirror && uuid_equal(&a->id, &b->id);
@@ -144,6 +153,8 @@ OX_CHECKED int engine_cipher_get(struct engines *set, const struct engine_target
 
 /* For a request that finds the gate not open: 0 once it may go on, or the refusal. Suspends. */
 OX_CHECKED int engine_gate_wait(struct engine *e, bool is_write);
+/* A refused handle's last write has ended. Suspends. */
+void engine_gate_drained(struct engine *e);
 void engine_gate_close(struct engine *e);
 
 /* ---- engine_hold.c ---- */

@@ -99,20 +99,31 @@ int engines_lease_drain(struct engines *set, const struct uuid *volume_id, uint6
 	return 0;
 }
 
+/* Admission looks at other handles, so it runs on the control reactor. What counts is the gate as it is after the way back. */
 int engine_gate_wait(struct engine *e, bool is_write)
 {
 	if (e->gate == ENGINE_GATE_UNCHECKED && !is_write)
 		return 0;
-	if (e->gate == ENGINE_GATE_UNCHECKED && engine_admit(e, &(struct engine_client){0}))
-		return e->refusal;
-	while (e->gate == ENGINE_GATE_DRAINING) {
-		if (has_refused_writes(e->set, &e->target.volume_id))
-			waitq_wait(&e->set->drained);
-		else
-			e->gate = ENGINE_GATE_OPEN;
+	if (e->gate != ENGINE_GATE_REFUSED) {
+		struct rt *caller = fiber_move(e->set->rt);
+		int err = e->gate == ENGINE_GATE_UNCHECKED ? engine_admit(e, &(struct engine_client){0}) : 0;
+		while (!err && e->gate == ENGINE_GATE_DRAINING) {
+			if (has_refused_writes(e->set, &e->target.volume_id))
+				waitq_wait(&e->set->drained);
+			else
+				e->gate = ENGINE_GATE_OPEN;
+		}
+		fiber_move(caller);
 	}
 	assert((e->gate == ENGINE_GATE_REFUSED) == (e->refusal != 0));
 	return e->refusal;
+}
+
+void engine_gate_drained(struct engine *e)
+{
+	struct rt *caller = fiber_move(e->set->rt);
+	waitq_wake_all(&e->set->drained);
+	fiber_move(caller);
 }
 
 void engine_gate_close(struct engine *e)

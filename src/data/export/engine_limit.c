@@ -199,7 +199,7 @@ static struct engine_limit *limit_new(struct engines *set, const struct engine_t
 {
 	forget_the_gone(set);
 	struct engine_limit *l = mem_zalloc(sizeof(*l));
-	l->rt = set->rt;
+	l->rt = engine_target_reactor(target);
 	l->target = *target;
 	list_init(&l->flows);
 	timer_init(&l->timer, on_timer);

@@ -50,7 +50,7 @@ int engines_add_mirror(struct engines *set, const struct engine_mirror_options *
 	    engine_resolve_volume(set, mirror_volume_id(o->mirror), &found) != OXE_NOENT)
 		return OXE_EXISTS;
 	struct volume_cipher *cipher;
-	int err = volume_cipher_new(set->rt, &set->keyring, &o->key, &cipher);
+	int err = volume_cipher_new(mirror_reactor(o->mirror), &set->keyring, &o->key, &cipher);
 	if (err)
 		return err;
 	struct engine_mirror *m = mem_zalloc(sizeof(*m));

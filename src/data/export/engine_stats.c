@@ -119,7 +119,10 @@ bool engines_stats_go_on(struct engines *set, uint64_t *place,
 
 uint64_t engines_client_requests(const struct engines *set)
 {
-	return set->client_requests;
+	uint64_t sum = 0;
+	for (unsigned i = 0; i < rt_reactor_count(set->rt); i++)
+		sum += set->client_requests[i].count;
+	return sum;
 }
 
 const char *engine_op_name(enum engine_op op)

@@ -1,5 +1,5 @@
 # What the network frontends share.
-frontend_lib = static_library('frontend', 'listener.c', 'where.c', include_directories: inc, dependencies: [engine_dep,
+frontend_lib = static_library('frontend', 'listener.c', 'shard.c', 'where.c', include_directories: inc, dependencies: [engine_dep,
   tls_dep])
 frontend_dep = declare_dependency(link_with: frontend_lib, dependencies: [engine_dep, tls_dep])
 
@@ -100,8 +100,8 @@ endif
 
 ublk_lib = static_library('ublk',
   'ublk/ublk_device.c', 'ublk/ublk_record.c', 'ublk/ublk_server.c',
-  include_directories: inc, dependencies: engine_dep)
-ublk_dep = declare_dependency(link_with: ublk_lib, dependencies: engine_dep)
+  include_directories: inc, dependencies: frontend_dep)
+ublk_dep = declare_dependency(link_with: ublk_lib, dependencies: frontend_dep)
 
 test('ublk', executable('ublk_test', 'ublk/ublk_test.c', '../../../tests/doubles/ublk_blk_double.c',
   dependencies: [ublk_dep, engine_test_dep, test_dep]), suite: 'unit', timeout: 60)

@@ -487,6 +487,11 @@ void mirror_status(const struct mirror *m, struct mirror_status *out)
 		copy_status(m, i, &out->copies[i]);
 }
 
+struct rt *mirror_reactor(const struct mirror *m)
+{
+	return m->rt;
+}
+
 const struct uuid *mirror_volume_id(const struct mirror *m)
 {
 	return &m->options.volume_id;

@@ -47,7 +47,7 @@ struct mirror_pool_space {
 	bool is_low, is_full;
 };
 
-/* Shared by a node's engines: each resync takes memory, and after a crash thousands may be due. One that a client waits for never queues. */
+/* Shared by the engines of one reactor: each resync takes memory, and after a crash thousands may be due. One that a client waits for never queues. */
 struct mirror_resyncs {
 	uint32_t running, max;
 };
@@ -259,6 +259,7 @@ void mirror_status(const struct mirror *m, struct mirror_status *out);
 void mirror_stored_epoch_seen(struct mirror *m, uint64_t epoch);
 
 /* Of the same, what is asked for with every request. Sizes are 0 until a copy has said them. */
+struct rt *mirror_reactor(const struct mirror *m);
 const struct uuid *mirror_volume_id(const struct mirror *m);
 uint64_t mirror_size_bytes(const struct mirror *m);
 uint32_t mirror_lba_bytes(const struct mirror *m);

@@ -23,6 +23,7 @@ struct lane {
 
 struct channel_server {
 	struct replica_server *server;
+	struct replica_shard *shard;
 	struct uuid pool_id;
 	struct lane lanes[CHANNEL_LANES];
 	bool is_broken;
@@ -69,8 +70,8 @@ static void session_free(void *arg)
 	struct session *s = arg;
 	struct channel_server *ch = s->channel;
 	assert(s->is_ended && s->running == 0);
-	htab_remove(&ch->server->sessions_by_client, &s->by_client);
-	waitq_wake_all(&ch->server->drained);
+	htab_remove(&ch->shard->sessions_by_client, &s->by_client);
+	waitq_wake_all(&ch->shard->drained);
 	replica_session_end(s->replica);
 	free(s);
 	group_done(&ch->unfreed);
@@ -86,7 +87,7 @@ static void session_end(struct session *s)
 	if (s->running == 0)
 		fiber_begin("channel-detach", session_free, s);
 	else
-		waitq_wake_all(&s->channel->server->drained); /* it may be waiting in an open */
+		waitq_wake_all(&s->channel->shard->drained); /* it may be waiting in an open */
 }
 
 /* An attach that is not honoured leaves the session unknown, and its open fails. Suspends. */
@@ -100,9 +101,11 @@ static int session_attach(struct channel_server *ch, uint64_t number, const stru
 	memcpy(client_id.b, attach->client_id, sizeof(client_id.b));
 	if (session_find(ch, number))
 		return OXE_PROTO;
+	if (replica_server_reactor(server, &ch->pool_id) != ch->shard->rt)
+		return OXE_CLOSED; /* the pool came after the channel, and the next channel will be beside it */
 	if (ch->unfreed.pending >= CHANNEL_SESSIONS_MAX)
 		return 0;
-	for (struct hnode *n = htab_first(&server->sessions_by_client, uuid_hash(&client_id)); n;
+	for (struct hnode *n = htab_first(&ch->shard->sessions_by_client, uuid_hash(&client_id)); n;
 	     n = htab_next(n)) {
 		struct session *other = container_of(n, struct session, by_client);
 		if (!uuid_equal(&other->info.client_id, &client_id))
@@ -124,7 +127,7 @@ static int session_attach(struct channel_server *ch, uint64_t number, const stru
 	assert(s->replica);
 	list_add_tail(&ch->sessions, &s->link);
 	htab_insert(&ch->by_number, &s->by_number, number);
-	htab_insert(&server->sessions_by_client, &s->by_client, uuid_hash(&client_id));
+	htab_insert(&ch->shard->sessions_by_client, &s->by_client, uuid_hash(&client_id));
 	group_add(&ch->unfreed, 1);
 	if (older)
 		session_end(older);
@@ -133,7 +136,7 @@ static int session_attach(struct channel_server *ch, uint64_t number, const stru
 
 static bool has_older_commands(const struct session *s)
 {
-	const struct htab *by_client = &s->channel->server->sessions_by_client;
+	const struct htab *by_client = &s->channel->shard->sessions_by_client;
 	for (struct hnode *n = htab_first(by_client, uuid_hash(&s->info.client_id)); n; n = htab_next(n)) {
 		const struct session *other = container_of(n, struct session, by_client);
 		if (uuid_equal(&other->info.client_id, &s->info.client_id) && other->number < s->number &&
@@ -150,7 +153,7 @@ static bool older_commands_wait(struct session *s)
 	if (MUTANT(MUTANT_OPEN_OVERTAKES_OLDER_COMMANDS))
 		return true;
 	while (!s->is_ended && has_older_commands(s))
-		if (!waitq_wait_until(&s->channel->server->drained, deadline_ns))
+		if (!waitq_wait_until(&s->channel->shard->drained, deadline_ns))
 			return false;
 	return !s->is_ended;
 }
@@ -164,10 +167,15 @@ const struct channel_session_info *channel_server_next(const struct channel_serv
 
 /* ---- commands ---- */
 
+static uint64_t budget_bytes(const struct channel_server *ch)
+{
+	return rt_share(ch->shard->rt, ch->server->payload_budget_bytes, CHANNEL_WINDOW_MAX_BYTES);
+}
+
 static void reply_prepare(const struct channel_server *ch, struct channel_frame *frame,
 			  struct channel_reply *reply)
 {
-	uint64_t share_bytes = ch->server->payload_budget_bytes / ch->server->channel_count;
+	uint64_t share_bytes = budget_bytes(ch) / ch->shard->channel_count;
 	reply->window_bytes = le32_of(
 		(uint32_t)u64_min(u64_max(share_bytes, CHANNEL_WINDOW_MIN_BYTES), CHANNEL_WINDOW_MAX_BYTES));
 	memcpy(frame->head, reply, sizeof(*reply));
@@ -178,7 +186,7 @@ static void payload_put(struct command *c)
 {
 	struct channel_server *ch = c->lane->channel;
 	if (c->is_pooled)
-		rt_buf_put(ch->server->payloads, c->data, c->data_bytes);
+		rt_buf_put(ch->shard->payloads, c->data, c->data_bytes);
 	else
 		free(c->data);
 	ch->cost_bytes -= channel_cost_bytes(c->data_bytes);
@@ -260,7 +268,7 @@ static int command_receive(struct lane *lane, const struct channel_request *requ
 	ch->commands++;
 	ch->cost_bytes += channel_cost_bytes(data_bytes);
 	if (data_bytes > 0) {
-		c->data = rt_buf_try(ch->server->payloads, data_bytes);
+		c->data = rt_buf_try(ch->shard->payloads, data_bytes);
 		c->is_pooled = c->data != NULL;
 		if (!c->is_pooled) /* windows shrink only as replies are sent, and have a minimum */
 			c->data = mem_alloc_aligned(RT_IO_ALIGN, channel_cost_bytes(data_bytes));
@@ -370,6 +378,7 @@ struct channel_server *channel_server_new(struct replica_server *server, const s
 {
 	struct channel_server *ch = mem_zalloc(sizeof(*ch));
 	ch->server = server;
+	ch->shard = replica_server_shard(server, pool_id);
 	ch->pool_id = *pool_id;
 	list_init(&ch->sessions);
 	group_init(&ch->unfreed);
@@ -378,17 +387,22 @@ struct channel_server *channel_server_new(struct replica_server *server, const s
 		ch->lanes[i].echo.done = echo_sent;
 		group_init(&ch->lanes[i].sending);
 	}
-	if (server->channel_count++ == 0)
-		server->payloads = rt_bufpool_new(rt_current(), server->payload_budget_bytes);
+	if (ch->shard->channel_count++ == 0)
+		ch->shard->payloads = rt_bufpool_new(ch->shard->rt, budget_bytes(ch));
 	return ch;
+}
+
+struct rt *channel_server_reactor(const struct channel_server *ch)
+{
+	return ch->shard->rt;
 }
 
 void channel_server_free(struct channel_server *ch)
 {
 	group_wait(&ch->unfreed);
 	assert(ch->commands == 0 && ch->cost_bytes == 0);
-	if (--ch->server->channel_count == 0)
-		rt_bufpool_free(ch->server->payloads);
+	if (--ch->shard->channel_count == 0)
+		rt_bufpool_free(ch->shard->payloads);
 	htab_free(&ch->by_number);
 	free(ch);
 }

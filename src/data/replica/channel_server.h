@@ -17,6 +17,8 @@ struct channel_session_info {
 
 /* Does not suspend. */
 struct channel_server *channel_server_new(struct replica_server *server, const struct uuid *pool_id);
+/* Where its lanes are to be served. */
+struct rt *channel_server_reactor(const struct channel_server *ch);
 /* Serves one of its connections, until either ends. Each lane (enum channel_lane) is served at most once. Suspends. */
 void channel_server_serve(struct channel_server *ch, unsigned lane, struct link *link);
 /* The session after `s`, or the first; NULL at the end. Valid until the caller suspends. */

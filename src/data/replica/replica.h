@@ -240,6 +240,8 @@ static inline void replica_tell_lost(const struct replica *r)
  * it is left; create writes it down. A death in the middle of create leaves an empty volume that may be opened by any epoch. */
 struct replica_door;
 struct replica_door *replica_door_new(struct pool *pool, const struct uuid *boot_id);
+/* Its pool's: where its replicas are made, called and closed. */
+struct rt *replica_door_reactor(const struct replica_door *door);
 /* No replica may be left. */
 void replica_door_free(struct replica_door *door);
 /* What is in the pool of a copy that is none any more goes, a new head that it had begun included. OXE_BUSY while it has a session. 0 if

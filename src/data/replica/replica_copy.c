@@ -19,6 +19,11 @@ struct replica_door *replica_door_new(struct pool *pool, const struct uuid *boot
 	return d;
 }
 
+struct rt *replica_door_reactor(const struct replica_door *door)
+{
+	return pool_reactor(door->pool);
+}
+
 void replica_door_free(struct replica_door *d)
 {
 	assert(d->copies.count == 0);

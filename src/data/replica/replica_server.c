@@ -14,6 +14,7 @@
 
 struct replica_session {
 	struct replica_server *server;
+	struct replica_shard *shard;
 	struct list link;
 	struct uuid pool_id, volume_id;
 	struct replica *replica; /* NULL: never opened, or evicted */
@@ -556,7 +557,8 @@ static uint16_t open(struct asked *a, const struct verb *v)
 	fmutex_lock(&s->opening);
 	while (s->is_closing)
 		waitq_wait(&s->closed);
-	if (!s->replica)
+	/* A pool that came after the session may be on another reactor. The primary then connects anew. */
+	if (!s->replica && replica_server_reactor(s->server, &s->pool_id) == s->shard->rt)
 		s->replica = s->server->replica_new(s->server, &s->pool_id, &s->volume_id);
 	uint16_t status = s->replica ? run(a, v) : replica_wire_status_of(OXE_NOTREADY);
 	fmutex_unlock(&s->opening);
@@ -589,7 +591,8 @@ struct replica_session *replica_session_new(struct replica_server *server, const
 	fmutex_init(&s->opening);
 	group_init(&s->under_way);
 	waitq_init(&s->closed);
-	list_add_tail(&server->sessions, &s->link);
+	s->shard = replica_server_shard(server, &pool_id);
+	list_add_tail(&s->shard->sessions, &s->link);
 	return s;
 }
 
@@ -617,6 +620,11 @@ void replica_session_end(struct replica_session *s)
 	free(s);
 }
 
+struct rt *replica_session_reactor(const struct replica_session *s)
+{
+	return s->shard->rt;
+}
+
 uint64_t replica_session_size(const struct replica_session *s)
 {
 	return s->size_bytes;
@@ -635,36 +643,60 @@ struct replica_server *replica_server_new(struct replica_door *(*door_find)(void
 									    const struct uuid *pool_id),
 					  void *ctx)
 {
-	struct replica_server *server = mem_zalloc(sizeof(*server));
-	server->door_find = door_find;
-	server->ctx = ctx;
-	server->replica_new = local_new;
-	list_init(&server->sessions);
-	server->payload_budget_bytes = 256 * MiB;
-	waitq_init(&server->drained);
+	struct replica_server *server = mem_alloc_aligned(RT_CACHE_LINE_BYTES, sizeof(*server));
+	*server = (struct replica_server){.door_find = door_find,
+					  .ctx = ctx,
+					  .replica_new = local_new,
+					  .payload_budget_bytes = 256 * MiB};
+	for (size_t i = 0; i < RT_REACTORS_MAX; i++) {
+		list_init(&server->shards[i].sessions);
+		waitq_init(&server->shards[i].drained);
+	}
 	return server;
+}
+
+void replica_server_set_reactors(struct replica_server *server,
+				 struct rt *(*reactor_find)(void *ctx, const struct uuid *pool_id))
+{
+	server->reactor_find = reactor_find;
 }
 
 void replica_server_set_payload_budget(struct replica_server *server, uint64_t bytes)
 {
-	assert(server->channel_count == 0);
 	server->payload_budget_bytes = bytes;
 }
 
 void replica_server_free(struct replica_server *server)
 {
-	assert(list_empty(&server->sessions));
-	htab_free(&server->sessions_by_client);
+	for (size_t i = 0; i < RT_REACTORS_MAX; i++) {
+		assert(list_empty(&server->shards[i].sessions));
+		htab_free(&server->shards[i].sessions_by_client);
+	}
 	free(server);
+}
+
+struct rt *replica_server_reactor(const struct replica_server *server, const struct uuid *pool_id)
+{
+	return server->reactor_find ? server->reactor_find(server->ctx, pool_id) : rt_current();
+}
+
+struct replica_shard *replica_server_shard(struct replica_server *server, const struct uuid *pool_id)
+{
+	struct rt *rt = replica_server_reactor(server, pool_id);
+	assert(rt_may_change(rt));
+	server->shards[rt_index(rt)].rt = rt;
+	return &server->shards[rt_index(rt)];
 }
 
 /* One that holds a replica of the pool, or is just giving it back. */
 static struct replica_session *session_of_pool(struct replica_server *server, const struct uuid *pool_id)
 {
 	struct replica_session *s;
-	list_for_each (s, &server->sessions, link)
-		if (uuid_equal(&s->pool_id, pool_id) && (s->replica || s->is_closing))
-			return s;
+	for (size_t i = 0; i < RT_REACTORS_MAX; i++) {
+		list_for_each (s, &server->shards[i].sessions, link)
+			if (uuid_equal(&s->pool_id, pool_id) && (s->replica || s->is_closing))
+				return s;
+	}
 	return NULL;
 }
 

@@ -7,7 +7,7 @@
  *     session    one association with one copy. A local replica, from the first open on
  *
  *   who owns memory   the caller ends every session before it frees the server
- *   which reactor     one; calls suspend unless they say otherwise
+ *   which reactor     a session's commands run on its pool's. Calls suspend unless they say otherwise
  *   errors            statuses of NVMe: 0, REPLICA_WIRE_STATUS, or one of NVMe's own for what cannot be understood
  */
 #ifndef OXBOW_DATA_REPLICA_REPLICA_SERVER_H
@@ -23,6 +23,9 @@ struct replica_session;
 struct replica_server *replica_server_new(struct replica_door *(*door_find)(void *ctx,
 									    const struct uuid *pool_id),
 					  void *ctx);
+/* The reactor of a pool, open or not; for one that is unknown, any. Does not suspend. Without this, a session stays where it was made. */
+void replica_server_set_reactors(struct replica_server *server,
+				 struct rt *(*reactor_find)(void *ctx, const struct uuid *pool_id));
 /* The memory for payloads that its channels divide among them; 256 MiB unless this is called, before the first one. */
 void replica_server_set_payload_budget(struct replica_server *server, uint64_t bytes);
 void replica_server_free(struct replica_server *server);
@@ -39,6 +42,7 @@ void replica_session_end(struct replica_session *s);
  * of them are its answer. Returns a status. */
 OX_CHECKED uint16_t replica_session_command(struct replica_session *s, const struct nvme_sqe *sqe, void *data,
 					    uint32_t data_bytes, uint32_t *answer_bytes, uint64_t *result);
+struct rt *replica_session_reactor(const struct replica_session *s);
 /* Of the head, as far as is known; 0: nothing is open. Does not suspend. */
 uint64_t replica_session_size(const struct replica_session *s);
 

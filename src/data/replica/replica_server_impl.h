@@ -6,20 +6,31 @@
 #include "base/list.h"
 #include "data/replica/replica_server.h"
 
-struct replica_server {
-	struct replica_door *(*door_find)(void *ctx, const struct uuid *pool_id);
-	void *ctx;
-	/* A copy that is here, not opened yet; NULL: its pool is not open. */
-	struct replica *(*replica_new)(struct replica_server *server, const struct uuid *pool_id,
-				       const struct uuid *volume_id);
+/* What belongs to one reactor: the sessions and channels of its pools. */
+struct replica_shard {
+	_Alignas(RT_CACHE_LINE_BYTES) struct rt *rt; /* NULL until it is first used */
 	struct list sessions;
 
 	/* What its channels share (channel_server.c). */
 	uint32_t channel_count;
-	uint64_t payload_budget_bytes;
 	struct rt_bufpool *payloads; /* while there are channels */
 	struct htab sessions_by_client;
 	struct waitq drained; /* opens, until older sessions have no commands */
 };
+
+struct replica_server {
+	struct replica_door *(*door_find)(void *ctx, const struct uuid *pool_id);
+	struct rt *(*reactor_find)(void *ctx, const struct uuid *pool_id); /* NULL: the caller's */
+	void *ctx;
+	/* A copy that is here, not opened yet; NULL: its pool is not open. */
+	struct replica *(*replica_new)(struct replica_server *server, const struct uuid *pool_id,
+				       const struct uuid *volume_id);
+	uint64_t payload_budget_bytes;
+	struct replica_shard shards[RT_REACTORS_MAX];
+};
+
+/* Of the reactor that has this pool now. */
+struct rt *replica_server_reactor(const struct replica_server *server, const struct uuid *pool_id);
+struct replica_shard *replica_server_shard(struct replica_server *server, const struct uuid *pool_id);
 
 #endif

@@ -29,6 +29,7 @@ struct way {
 	struct replica *behind; /* NULL: nothing */
 	struct way_place place; /* where `behind` is, or why there is none */
 	struct way_peer *peer;	/* NULL: it is here, or nowhere */
+	struct rt *pool_rt;	/* NULL unless `behind` is in a pool of another reactor */
 	uint32_t users;		/* calls that went through */
 	uint32_t holders;	/* fibers that let it go: it is not freed under them */
 	bool is_closed;		/* by who had it */
@@ -82,15 +83,35 @@ static int way_leave(struct way *w, int err)
 	return err;
 }
 
-/* A verb with its arguments, carried to what is behind. */
-#define THROUGH(r, verb, ...)                                                                                \
+/* Callers on the control reactor go too, though they need not: they would overtake calls that are on their way. */
+static struct rt *behind_visit(const struct way *w)
+{
+	return w->pool_rt ? fiber_move(w->pool_rt) : NULL;
+}
+
+static void behind_return(struct rt *caller)
+{
+	if (caller)
+		fiber_move(caller);
+}
+
+/* A call of what is behind, which it names as `behind_`. */
+#define THROUGH_CALL(r, call)                                                                                \
 	({                                                                                                   \
 		struct way *way_ = way_of(r);                                                                \
 		int err_ = way_enter(way_);                                                                  \
-		if (!err_)                                                                                   \
-			err_ = way_leave(way_, way_->behind->ops->verb(way_->behind, ##__VA_ARGS__));        \
+		if (!err_) {                                                                                 \
+			struct replica *behind_ = way_->behind;                                              \
+			struct rt *caller_ = behind_visit(way_);                                             \
+			err_ = call;                                                                         \
+			behind_return(caller_);                                                              \
+			err_ = way_leave(way_, err_);                                                        \
+		}                                                                                            \
 		err_;                                                                                        \
 	})
+
+/* A verb with its arguments, carried to what is behind. */
+#define THROUGH(r, verb, ...) THROUGH_CALL(r, behind_->ops->verb(behind_, ##__VA_ARGS__))
 
 static int way_ping(struct replica *r)
 {
@@ -165,7 +186,8 @@ static int way_repair(struct replica *r, const struct uuid *layer_id, const void
 
 static int way_intents_set(struct replica *r, const struct replica_regions *regions)
 {
-	return THROUGH(r, intents_set, regions);
+	const struct replica_regions asked = *regions; /* the caller's reactor may go on changing them */
+	return THROUGH(r, intents_set, &asked);
 }
 
 static int way_made_good(struct replica *r)
@@ -233,11 +255,7 @@ static int way_layer_checksums(struct replica *r, const struct uuid *layer_id, u
 static int way_unchanged_skip(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
 			      uint64_t offset_bytes, uint64_t *next_bytes)
 {
-	struct way *way = way_of(r);
-	int err = way_enter(way);
-	return err ? err
-		   : way_leave(way, replica_unchanged_skip(way->behind, layer_id, since_id, offset_bytes,
-							   next_bytes));
+	return THROUGH_CALL(r, replica_unchanged_skip(behind_, layer_id, since_id, offset_bytes, next_bytes));
 }
 
 static int way_layer_usage(struct replica *r, const struct uuid *layer_id, struct snapshot_usage *out)
@@ -284,7 +302,9 @@ static void behind_close(struct way *w)
 	while (w->users > 0)
 		waitq_wait(&w->changed);
 	w->behind->on_lost = NULL;
+	struct rt *caller = behind_visit(w);
 	w->behind->ops->close(w->behind);
+	behind_return(caller);
 	w->behind = NULL;
 	w->is_let_go = false;
 	waitq_wake_all(&w->changed);
@@ -307,7 +327,7 @@ static struct replica *behind_make(struct way *w)
 	if (w->place.door)
 		return replica_local_new(w->place.door, &w->base.volume_id);
 	if (*w->place.address && all->remote_new)
-		return all->remote_new(all->ctx, w->place.address, &w->base.pool_id, &w->base.volume_id);
+		return all->remote_new(all->ctx, all, w->place.address, &w->base.pool_id, &w->base.volume_id);
 	return NULL;
 }
 
@@ -348,11 +368,17 @@ static int way_find(struct way *w)
 		w->ways->look(w->ways->ctx, &w->base.pool_id, &place);
 		if (w->behind && !w->is_let_go && place_equal(&place, &w->place))
 			return 0;
-		if (!w->behind && !w->is_let_go)
+		if (w->behind || w->is_let_go)
+			behind_close(w);
+		else if (place.door && !rt_may_change(replica_door_reactor(place.door)))
+			fiber_move(rt_control(w->ways->rt)); /* the only one that may change both */
+		else
 			break;
-		behind_close(w);
 	}
 	w->place = place;
+	w->pool_rt = place.door ? replica_door_reactor(place.door) : NULL;
+	if (w->pool_rt == w->ways->rt)
+		w->pool_rt = NULL;
 	peer_change(w, place.address);
 	w->behind = behind_make(w);
 	if (!w->behind)
@@ -400,7 +426,9 @@ static int way_open(struct replica *r, uint64_t epoch, const struct uuid *engine
 {
 	struct way *w = way_of(r);
 	*out = (struct replica_state){0};
+	struct rt *caller = rt_current();
 	int err = way_find(w);
+	fiber_move(caller);
 	if (!err)
 		err = w->peer ? open_in_turn(w, epoch, engine_id, out)
 			      : THROUGH(r, open, epoch, engine_id, out);
@@ -414,7 +442,7 @@ static int way_open(struct replica *r, uint64_t epoch, const struct uuid *engine
 static void way_abort(struct replica *r)
 {
 	struct way *w = way_of(r);
-	if (w->users > 0 && w->behind->ops->abort)
+	if (w->users > 0 && !w->pool_rt && w->behind->ops->abort)
 		w->behind->ops->abort(w->behind);
 }
 

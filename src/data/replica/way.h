@@ -10,7 +10,7 @@
  * Also what a copy is called in its pool is decided here: "~copy-VOLUME", a system's name, which nobody is served.
  *
  *   who owns memory   struct ways is the caller's and outlives its replicas; those are freed by their close
- *   which reactor     one. ways_let_go and the verbs suspend
+ *   which reactor     that of the struct ways. Calls to a pool of another reactor move there and back. ways_let_go and the verbs suspend
  *   errors            those of replica.h; OXE_NOTREADY of open: nobody knows where the pool is (way_status says it in words)
  */
 #ifndef OXBOW_CONTROL_NODE_WAY_H
@@ -42,8 +42,8 @@ struct ways {
 	/* Neither suspends. */
 	void (*look)(void *ctx, const struct uuid *pool_id, struct way_place *out);
 	/* A copy behind an address; NULL: there can be none. */
-	struct replica *(*remote_new)(void *ctx, const char *address, const struct uuid *pool_id,
-				      const struct uuid *volume_id);
+	struct replica *(*remote_new)(void *ctx, struct ways *ways, const char *address,
+				      const struct uuid *pool_id, const struct uuid *volume_id);
 	/* What a remote one says of why it is not open; "" if nothing. */
 	const char *(*remote_why)(const struct replica *r);
 	void *ctx;

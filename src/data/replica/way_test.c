@@ -61,11 +61,12 @@ static void far_close(struct replica *r)
 static const struct replica_ops far_ops = {
 	.open = far_open, .ping = far_ping, .create = far_create, .close = far_close};
 
-static struct replica *far_new(void *ctx, const char *address, const struct uuid *pool,
+static struct replica *far_new(void *ctx, struct ways *ways, const char *address, const struct uuid *pool,
 			       const struct uuid *volume)
 {
 	struct far *f = mem_zalloc(sizeof(*f));
 	(void)ctx;
+	(void)ways;
 	f->base = (struct replica){.ops = &far_ops, .pool_id = *pool, .volume_id = *volume};
 	snprintf(f->address, sizeof(f->address), "%s", address);
 	w.made++;

@@ -9,18 +9,21 @@
 #include "data/store/pool_cache.h"
 
 struct cache;
+struct rt;
 
 struct cache_quota {
-	uint64_t page_count, limit_pages;
+	_Atomic uint64_t page_count; /* the other caches of its reserve read it */
+	uint64_t limit_pages;
 	struct list *idle; /* the pages that may be evicted */
 	/* Takes one page off the front of `idle`. It may put that at the end once, instead of freeing it. */
 	void (*evict)(struct cache_quota *q);
 	struct cache_reserve *reserve; /* NULL: limit_pages is all it gets */
 	struct list reserve_link;
+	struct rt *rt; /* its pool's; set with the reserve */
 };
 
-/* NULL changes nothing. */
-void cache_quota_join(struct cache_quota *q, struct cache_reserve *reserve);
+/* Both on the control reactor, if there is a reserve. NULL changes nothing. */
+void cache_quota_join(struct cache_quota *q, struct rt *rt, struct cache_reserve *reserve);
 void cache_quota_leave(struct cache_quota *q);
 /* Counts one more page, after evicting from this cache or from one that has borrowed more. Without idle pages it goes over the limit. */
 void cache_quota_take(struct cache_quota *q);

@@ -33,13 +33,13 @@ void checksum_pages_init(struct checksums *cs)
 	waitq_init(&cs->pages_written);
 	cs->dirty_max = (uint32_t)u64_min(pages, UINT32_MAX);
 	cs->quota = (struct cache_quota){.limit_pages = pages, .idle = &cs->idle_pages, .evict = idle_evict};
-	cache_quota_join(&cs->quota, cache_reserve_of(cs->pool->cache));
+	cache_quota_join(&cs->quota, cs->pool->rt, cache_reserve_of(cs->pool->cache));
 }
 
 void checksums_cache_share(struct pool *pool, struct cache_reserve *reserve)
 {
 	if (pool->checksums)
-		cache_quota_join(&pool->checksums->quota, reserve);
+		cache_quota_join(&pool->checksums->quota, pool->rt, reserve);
 }
 
 static void page_loaded(struct rt_io *io)

@@ -190,7 +190,7 @@ static void state_free(struct pool *pool)
 static struct pool *pool_new(struct rt_disk *disk, const struct pool_options *options)
 {
 	struct pool *pool = mem_zalloc(sizeof(*pool));
-	pool->rt = rt_current();
+	pool->rt = rt_disk_reactor(disk);
 	pool->disk = disk;
 	if (options)
 		pool->options = *options;
@@ -253,13 +253,15 @@ static void log_opened(const struct pool *pool)
 		 F_U64("records_replayed", pool->recovery_records),
 		 F_U64("blocks_verified", pool->recovery_blocks_verified),
 		 F_U64("blocks_rejected", pool->recovery_blocks_rejected),
-		 F_U64("recovery_us", pool->recovery_ns / NS_PER_US));
+		 F_U64("recovery_us", pool->recovery_ns / NS_PER_US), F_U64("reactor", rt_index(pool->rt)));
 }
 
 int pool_open(struct rt_disk *disk, const struct pool_options *options, struct pool **out)
 {
 	struct pool *pool = pool_new(disk, options);
+	struct rt *caller = fiber_move(pool->rt); /* so that recovery pauses no other reactor */
 	int err = pool_recover(pool);
+	fiber_move(caller);
 	if (err) {
 		LOG_ERROR("pool.open_failed", "cannot open the pool", F_STR("path", rt_disk_info(disk)->path),
 			  F_ERR(err));
@@ -270,6 +272,11 @@ int pool_open(struct rt_disk *disk, const struct pool_options *options, struct p
 	log_opened(pool);
 	*out = pool;
 	return 0;
+}
+
+struct rt *pool_reactor(const struct pool *pool)
+{
+	return pool->rt;
 }
 
 int pool_close(struct pool *pool)

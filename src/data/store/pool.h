@@ -8,7 +8,7 @@
  *         layer       a sealed layer without one: waiting to be merged into its only child, or kept because it has several
  *
  *   who owns memory   the pool owns everything it hands out pointers to; `struct vol` is a counted handle (vol_close)
- *   which reactor     a pool and its handles belong to the reactor that opened it; calls are made from its fibers, and every
+ *   which reactor     a pool and its handles belong to its disk's reactor (rt/reactors.h); every
  *                     call here Suspends unless it says otherwise
  *   what is durable   a control call (create, delete, snapshot ...) that returned 0 survives power loss. Data: see vol_write
  *   idempotence       the caller chooses the id of what it makes. The same call again with the same id and the same facts is
@@ -25,7 +25,7 @@
 #ifndef OXBOW_DATA_STORE_POOL_H
 #define OXBOW_DATA_STORE_POOL_H
 
-#include "rt/rt.h"
+#include "rt/reactors.h"
 
 #define POOL_BLOCK_BYTES   4096u  /* the unit of copy-on-write */
 #define POOL_CLUSTER_BYTES 65536u /* the unit of allocation */
@@ -92,6 +92,7 @@ OX_CHECKED int pool_grow(struct pool *pool);
 OX_CHECKED int pool_checkpoint(struct pool *pool);
 /* Do not suspend. */
 const struct pool_ident *pool_ident(const struct pool *pool);
+struct rt *pool_reactor(const struct pool *pool);
 void pool_set_background_rate(struct pool *pool, uint64_t bytes_per_s);
 
 struct pool_stats { /* bytes unless named otherwise; total = data + metadata + journal + free */

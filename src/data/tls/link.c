@@ -68,6 +68,13 @@ void link_fini(struct link *l)
 	free(l->buffer);
 }
 
+void link_move(struct link *l, struct rt *to)
+{
+	timer_cancel(l->rt, &l->timer);
+	l->rt = to;
+	link_deadline(l, l->overall_deadline_ns);
+}
+
 void link_resize(struct link *l, size_t capacity)
 {
 	uint8_t *larger = mem_alloc(capacity);

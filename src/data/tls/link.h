@@ -25,6 +25,8 @@ struct link {
 void link_init(struct link *l, struct rt *rt, struct rt_conn *conn, size_t capacity, uint64_t stall_ns);
 /* Nobody may be receiving or sending. */
 void link_fini(struct link *l);
+/* From the control reactor, while nobody receives or sends: it is used on `to` from now on. */
+void link_move(struct link *l, struct rt *to);
 /* A larger buffer; keeps what is in it. */
 void link_resize(struct link *l, size_t capacity);
 /* The deadline for everything (the handshake's); 0: none. */

@@ -116,7 +116,7 @@ static void log_take(void *ctx, const struct log_event *event)
 	char text[700], line[760];
 	(void)ctx;
 	machines_for_each (m)
-		if (m->rt && m->rt == rt_current())
+		if (m->rt && rt_current() && m->rt == rt_control(rt_current()))
 			speaker = m;
 	sim_trace(w.sim, event->event, 0, 0, 0);
 	run.engine_starts += strcmp(event->event, "volume.engine_started") == 0;

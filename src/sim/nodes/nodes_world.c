@@ -6,9 +6,10 @@
 #include "data/frontend/nbd/nbd.h"
 #include "data/replica/service/copy_service.h"
 
-#define EVENTS_KEPT 256u
-#define ANNOUNCE_NS NS_PER_S
-#define SHUTDOWN_NS (5 * NS_PER_S)
+#define WORLD_REACTORS_MAX 4
+#define EVENTS_KEPT	   256u
+#define ANNOUNCE_NS	   NS_PER_S
+#define SHUTDOWN_NS	   (5 * NS_PER_S)
 
 struct world w;
 
@@ -131,6 +132,7 @@ static void frontends_start(struct machine *m)
 {
 	char nbd_address[32];
 	m->copies = replica_server_new(node_door_find, m->node);
+	replica_server_set_reactors(m->copies, node_pool_reactor_find);
 	m->peers = (struct peer_server){.ctx = m->api, .answer = api_answer};
 	m->services = (struct service_pair){copy_service(m->copies), peer_service(&m->peers)};
 	struct nvmf_foreign foreign = service_pair(&m->services);
@@ -165,6 +167,7 @@ static void process_main(void *arg)
 
 void machine_start(struct machine *m)
 {
+	sim_node_set_reactors(m->sim_node, 1 + world_chance(WORLD_REACTORS_MAX));
 	m->rt = sim_node_start(m->sim_node);
 	m->starts++;
 	m->restart_ns = m->revision_told = 0;

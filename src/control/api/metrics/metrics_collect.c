@@ -5,6 +5,8 @@
 #include "control/api/route.h"
 #include "control/record/record.h"
 
+#include <stdio.h>
+
 struct collect {
 	struct api *api;
 	struct node *node;
@@ -99,6 +101,20 @@ static void resources_add(const struct api *api, struct metrics *m)
 	for (const struct node_delay *d = delays; d < delays + count; d++)
 		metric_add(m, METRIC_RESOURCE_DELAY, LABELS(m, {"resource", d->limit}),
 			   (double)(rt_wall_ns(node_rt(api->node)) - d->since_wall_ns) / NS_PER_S);
+}
+
+static void reactors_add(struct node *n, struct metrics *m)
+{
+	for (unsigned i = 0; i < rt_reactor_count(node_rt(n)); i++) {
+		char number[12];
+		snprintf(number, sizeof(number), "%u", i);
+		const struct rt_reactor_stats s = rt_reactor_stats(rt_reactor(node_rt(n), i));
+		metric_add(m, METRIC_REACTOR_CPU, LABELS(m, {"reactor", number}),
+			   (double)s.cpu_ns / NS_PER_S);
+		metric_add(m, METRIC_REACTOR_PAUSED, LABELS(m, {"reactor", number}),
+			   (double)s.paused_ns / NS_PER_S);
+		metric_add(m, METRIC_REACTOR_TURNS, LABELS(m, {"reactor", number}), (double)s.turns);
+	}
 }
 
 static void process_add(struct node *n, struct metrics *m)
@@ -426,6 +442,7 @@ static void daemon_add(struct api *api, struct metrics *m)
 	certificates_add(api->node, m);
 	manager_add(api->manager, m);
 	resources_add(api, m);
+	reactors_add(api->node, m);
 	process_add(api->node, m);
 }
 

@@ -97,6 +97,7 @@ struct mirrored {
 	struct uuid id;
 	char name[POOL_NAME_MAX + 1]; /* under which it is served */
 	struct mirror *mirror;	      /* NULL: no engine runs here */
+	struct rt *rt;		      /* of that engine, or of the last; NULL: there never was one */
 	bool was_served;	      /* by any engine since the daemon started */
 	bool had_engine;	      /* somewhere, before the present one */
 	bool was_fenced;	      /* its last engine, and no other has started yet */
@@ -139,7 +140,8 @@ struct node_mirrors {
 	struct list start_line;
 	uint32_t starts; /* of engines, under way */
 	uint32_t engine_count;
-	struct mirror_resyncs resyncs;
+	struct mirror_resyncs resyncs[RT_REACTORS_MAX]; /* by reactor */
+	uint32_t engines_on[RT_REACTORS_MAX];
 	uint64_t changes_seen; /* facts.changes, when keepers were last told */
 };
 

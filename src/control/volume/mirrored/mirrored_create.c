@@ -178,7 +178,7 @@ enum pool_probe mirrored_pool_probe(struct node *n, const struct uuid *pool_id, 
 	uint64_t deadline_ns = rt_now_ns(n->options.rt) + PROBE_NS;
 	enum pool_probe found = PROBE_SILENT;
 	for (;;) {
-		struct replica *r = way_new(&n->pools->ways, pool_id, volume_id);
+		struct replica *r = pool_way_new(n, n->options.rt, pool_id, volume_id);
 		int err = r->ops->open(r, 0, &(struct uuid){0}, state);
 		r->ops->close(r);
 		if (!err && !state->exists)

@@ -52,7 +52,7 @@ static bool replica_key_find(struct mirrored *v, const struct fact_volume *f, st
 	struct keepsake *kept = mem_alloc(sizeof(*kept));
 	bool is_found = false;
 	for (uint32_t i = 0; i < view.count && !is_found; i++) {
-		struct replica *r = way_new(&n->pools->ways, &view.pools[i], &v->id);
+		struct replica *r = pool_way_new(n, n->options.rt, &view.pools[i], &v->id);
 		int err = r->ops->open(r, 0, &(struct uuid){0}, state);
 		r->ops->close(r);
 		if (err || keepsake_decode(state->keepsake, state->keepsake_bytes, kept) ||

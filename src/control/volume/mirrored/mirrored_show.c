@@ -26,7 +26,8 @@ static void copy_describe(const struct node *n, const struct uuid *volume_id, co
 		node_call(n, &n->id, out->node_name);
 	else if (p)
 		node_call(n, &p->node_id, out->node_name);
-	way_status(&n->pools->ways, pool_id, volume_id, &way);
+	const struct mirrored *v = mirrored_find(n, volume_id);
+	way_status(&n->pools->ways[rt_index(v && v->rt ? v->rt : n->options.rt)], pool_id, volume_id, &way);
 	snprintf(out->why, sizeof(out->why), "%s", way.why);
 	out->lost_since_wall_ns = way.lost_since_wall_ns;
 }

@@ -30,14 +30,15 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#define LOOK_NS	     NS_PER_S	     /* while something is still to be done */
-#define LOOK_REST_NS (60 * NS_PER_S) /* nothing is: whatever changes wakes the keeper */
-#define RETRY_MIN_NS (50 * NS_PER_MS)
-#define RETRY_MAX_NS (5 * NS_PER_S)
-#define EVICT_NS     (20 * NS_PER_MS)
-#define HAND_OVER_NS NS_PER_S
-#define RESYNCS_MAX  64u
-#define CREATE_EPOCH 1u /* of the first view: an engine's is higher */
+#define LOOK_NS		 NS_PER_S	 /* while something is still to be done */
+#define LOOK_REST_NS	 (60 * NS_PER_S) /* nothing is: whatever changes wakes the keeper */
+#define RETRY_MIN_NS	 (50 * NS_PER_MS)
+#define RETRY_MAX_NS	 (5 * NS_PER_S)
+#define EVICT_NS	 (20 * NS_PER_MS)
+#define HAND_OVER_NS	 NS_PER_S
+#define RESYNCS_MAX	 64u
+#define ENGINES_SKEW_MAX 2u
+#define CREATE_EPOCH	 1u /* of the first view: an engine's is higher */
 
 /* ---- names for people -------------------------------------------------------------------------------------------------- */
 
@@ -62,7 +63,7 @@ static const char *pool_call(const struct node *n, const struct uuid *pool_id, c
 static struct replica *copy_find(void *ctx, const struct uuid *pool_id, const struct uuid *volume_id)
 {
 	struct node *n = ctx;
-	return way_new(&n->pools->ways, pool_id, volume_id);
+	return pool_way_new(n, mirrored_find(n, volume_id)->rt, pool_id, volume_id);
 }
 
 /* ---- the engine's notes ------------------------------------------------------------------------------------------------- */
@@ -133,7 +134,7 @@ static void went_well(struct mirrored *v)
  * engine the volume gets is newer. */
 int mirrored_copy_make(struct mirrored *v, const struct fact_volume *f, const struct uuid *pool_id)
 {
-	struct replica *r = way_new(&v->node->pools->ways, pool_id, &v->id);
+	struct replica *r = pool_way_new(v->node, v->node->options.rt, pool_id, &v->id);
 	struct replica_state *state = mem_zalloc(sizeof(*state));
 	struct volume_spec spec = {.id = v->id, .size_bytes = f->size_bytes, .lba_bytes = f->lba_bytes};
 	memcpy(spec.name, f->name, sizeof(spec.name));
@@ -255,9 +256,27 @@ static bool is_known_to_differ(void *ctx, const struct uuid *volume_id)
 	return d && document_u64(d->value, "differing_bytes");
 }
 
+/* Beside its local replica's pool, where calls cost least, unless that reactor has many more engines than another. */
+static struct rt *engine_reactor_choose(const struct mirrored *v, const struct fact_volume *f)
+{
+	const struct node *n = v->node;
+	const uint32_t *engines = n->mirrors->engines_on;
+	const struct fact_view *view = facts_view(&n->meta->facts, &v->id);
+	struct rt *emptiest = rt_least_loaded(n->options.rt, engines);
+	for (uint32_t i = 0; view && i < view->count; i++) {
+		const struct node_pool *p = pool_by_id(n, &view->pools[i]);
+		/* The clients of a volume that is being adopted are on its pool's reactor already. */
+		if (p && (f->state == FACT_ADOPTING ||
+			  engines[rt_index(p->rt)] < engines[rt_index(emptiest)] + ENGINES_SKEW_MAX))
+			return p->rt;
+	}
+	return emptiest;
+}
+
 int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f, struct engine_mirror_options *out)
 {
 	struct node *n = v->node;
+	v->rt = engine_reactor_choose(v, f);
 	const struct mirror_options options = {.volume_id = v->id,
 					       .views = &n->meta->views.store,
 					       .replica_new = copy_find,
@@ -268,7 +287,7 @@ int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f, struct 
 					       .others_recover_in = mirrored_others_recover_in,
 					       .is_shut_down = is_shut_down,
 					       .is_known_to_differ = is_known_to_differ,
-					       .resyncs = &n->mirrors->resyncs,
+					       .resyncs = &n->mirrors->resyncs[rt_index(v->rt)],
 					       .pools_list = mirrored_pools_list,
 					       .is_own_keepsake = mirrored_is_own_keepsake,
 					       .accepts_keepsake = mirrored_accepts_keepsake,
@@ -282,7 +301,7 @@ int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f, struct 
 	v->key = (struct mirrored_key){.key = f->key, .created_wall_ns = f->created_wall_ns};
 	*out = (struct engine_mirror_options){
 		.name = v->name, .first_pool = f->first_pool, .notes = &v->notes, .key = f->key};
-	return mirror_new(n->options.rt, &options, &out->mirror);
+	return mirror_new(v->rt, &options, &out->mirror);
 }
 
 int mirrored_engine_keep(struct mirrored *v, const struct fact_volume *f, struct mirror *m, int err)
@@ -297,6 +316,7 @@ int mirrored_engine_keep(struct mirrored *v, const struct fact_volume *f, struct
 	v->mirror = m;
 	v->was_fenced = false;
 	n->mirrors->engine_count++;
+	n->mirrors->engines_on[rt_index(v->rt)]++;
 	v->hand_over_until_ns = 0;
 	v->kept_revision = 0;
 	v->are_notes_kept = false;
@@ -304,7 +324,7 @@ int mirrored_engine_keep(struct mirrored *v, const struct fact_volume *f, struct
 	v->limits = (struct engine_limits){0}; /* the next step sets them */
 	v->waits_since_wall_ns = rt_wall_ns(n->options.rt);
 	LOG_INFO("volume.engine_started", "this node is now the volume's primary", F_UUID("volume", &v->id),
-		 F_STR("volume_name", v->name));
+		 F_STR("volume_name", v->name), F_U64("reactor", rt_index(v->rt)));
 	node_volumes_changed(n);
 	return 0;
 }
@@ -396,6 +416,7 @@ int mirrored_engine_stop(struct mirrored *v, bool by_force)
 	struct mirror *m = v->mirror;
 	v->mirror = NULL;
 	n->mirrors->engine_count--;
+	n->mirrors->engines_on[rt_index(v->rt)]--;
 	mirror_close(m);
 	LOG_INFO("volume.engine_stopped", "this node stopped serving the volume", F_UUID("volume", &v->id),
 		 F_STR("volume_name", v->name));
@@ -809,7 +830,8 @@ void mirrored_init(struct node *n)
 	n->mirrors = mem_zalloc(sizeof(*n->mirrors));
 	list_init(&n->mirrors->list);
 	list_init(&n->mirrors->start_line);
-	n->mirrors->resyncs.max = RESYNCS_MAX;
+	for (unsigned i = 0; i < rt_reactor_count(n->options.rt); i++)
+		n->mirrors->resyncs[i].max = (uint32_t)rt_share(n->options.rt, RESYNCS_MAX, 1);
 }
 
 void mirrored_fini(struct node *n)

@@ -16,6 +16,7 @@
 #include "data/frontend/nbd/nbd_command.h"
 #include "data/tls/link.h"
 #include "data/frontend/listener.h"
+#include "data/frontend/shard.h"
 
 #define NBD_CONTEXTS_MAX 8
 #define NBD_CONTEXT_MAX                                                                                      \
@@ -32,13 +33,11 @@ struct nbd_server {
 	struct engines *engines;
 	struct nbd_options options; /* defaults filled in; the file names are not kept */
 	struct tls_context *tls;
-	struct rt_bufpool *payloads;
-	uint64_t lent_bytes; /* of it */
-	struct waitq memory; /* receivers, until some of it is returned */
+	struct shard *shards;
 	struct list connections, shares;
 	struct listeners listeners;
 	struct rt_group fibers;
-	struct nbd_stats stats; /* but what the listeners count */
+	struct nbd_stats stats; /* but what the listeners and the shards count */
 };
 
 /* What the connections to one export hold together. */
@@ -66,6 +65,7 @@ struct nbd_linger {
 
 struct nbd_conn {
 	struct nbd_server *server;
+	struct shard *shard; /* of its volume's reactor; NULL before transmission */
 	struct list link_in_server;
 	struct listener_guest guest; /* until it has an export */
 	struct link link;

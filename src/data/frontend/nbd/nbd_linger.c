@@ -42,7 +42,7 @@ void nbd_linger(struct nbd_conn *c)
 		return;
 	}
 	l->is_open = true;
-	c->server->stats.lingers++;
+	c->shard->counts.lingers++;
 	fiber_sleep(LINGER_NS);
 }
 

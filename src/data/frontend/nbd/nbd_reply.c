@@ -27,19 +27,19 @@ struct nbd_request *nbd_request_new(struct nbd_conn *c, const struct nbd_command
 	r->parts = r->own_parts;
 	r->part_count = 0;
 	c->in_flight++;
-	c->server->stats.requests_running++;
+	c->shard->counts.requests_running++;
 	group_add(&c->requests, 1);
 	return r;
 }
 
 static void payload_return(struct nbd_conn *c, struct nbd_request *r)
 {
-	rt_buf_put(c->server->payloads, r->payload, r->payload_bytes);
+	rt_buf_put(c->shard->payloads, r->payload, r->payload_bytes);
 	c->in_flight_bytes -= r->payload_bytes;
-	c->server->lent_bytes -= r->payload_bytes;
+	c->shard->counts.lent_bytes -= r->payload_bytes;
 	c->share->lent_bytes -= r->payload_bytes;
-	if (!waitq_empty(&c->server->memory))
-		waitq_wake_all(&c->server->memory);
+	if (!waitq_empty(&c->shard->memory))
+		waitq_wake_all(&c->shard->memory);
 }
 
 void nbd_request_free(struct nbd_request *r)
@@ -49,7 +49,7 @@ void nbd_request_free(struct nbd_request *r)
 		payload_return(c, r);
 	free(r->extra);
 	c->in_flight--;
-	c->server->stats.requests_running--;
+	c->shard->counts.requests_running--;
 	list_add_head(&c->free_requests, &r->link);
 	if (!waitq_empty(&c->room))
 		waitq_wake_all(&c->room);
@@ -115,9 +115,9 @@ static void sender_start(struct nbd_conn *c)
 	c->is_sending = true;
 	group_add(&c->requests, 1);
 	if (c->link.tls)
-		fiber_spawn_big(c->server->rt, "nbd-send", sender_run, c);
+		fiber_spawn_big(c->shard->rt, "nbd-send", sender_run, c);
 	else
-		fiber_spawn(c->server->rt, "nbd-send", sender_run, c);
+		fiber_spawn(c->shard->rt, "nbd-send", sender_run, c);
 }
 
 void nbd_reply_parts(struct nbd_request *r)

@@ -97,7 +97,11 @@ static void conn_run(void *arg)
 		listener_guest_leave(&c->guest);
 		LOG_INFO("nbd.attached", "client connected", F_STR("peer", rt_conn_peer(c->link.conn)),
 			 F_STR("export", engine_name(c->engine)), F_U64("tls", c->link.tls != NULL));
+		c->shard = &server->shards[rt_index(engine_reactor(c->engine))];
+		link_move(&c->link, c->shard->rt);
+		fiber_move(c->shard->rt);
 		nbd_transmission(c);
+		fiber_move(server->rt);
 	}
 	conn_free(c);
 	group_done(&server->fibers);
@@ -182,8 +186,10 @@ int nbd_server_new(struct engines *engines, const struct nbd_options *options, s
 	server->engines = engines;
 	server->options = with_defaults(options);
 	server->tls = tls;
-	server->payloads = rt_bufpool_new(server->rt, server->options.buffer_budget_bytes);
-	waitq_init(&server->memory);
+	server->shards =
+		shards_new(server->rt, &(struct shard_budget){.bytes = server->options.buffer_budget_bytes,
+							      .least_bytes = BUDGET_MIN_BYTES,
+							      .requests = server->options.all_requests_max});
 	list_init(&server->connections);
 	list_init(&server->shares);
 	listeners_init(&server->listeners, server->rt, &listening, server, server->options.connections_max);
@@ -221,7 +227,7 @@ void nbd_server_close(struct nbd_server *server)
 	cut_connections(server);
 	group_wait(&server->fibers);
 	listeners_fini(&server->listeners);
-	rt_bufpool_free(server->payloads);
+	shards_free(server->shards);
 	if (server->tls)
 		tls_context_free(server->tls);
 	free(server);
@@ -246,8 +252,14 @@ void nbd_server_stats(const struct nbd_server *server, struct nbd_stats *out)
 	out->connections = server->listeners.connections;
 	out->connections_accepted = server->listeners.accepted;
 	out->connections_refused = server->listeners.refused;
-	out->payload_bytes = server->lent_bytes;
-	out->payload_bytes_max = server->options.buffer_budget_bytes;
+	const struct shard_counts counts = shards_count(server->shards);
+	out->requests = counts.requests;
+	out->lingers = counts.lingers;
+	out->requests_running = counts.requests_running;
+	out->requests_delayed = counts.requests_delayed;
+	out->payloads_delayed = counts.payloads_delayed;
+	out->payload_bytes = counts.lent_bytes;
+	out->payload_bytes_max = shards_budget_bytes(server->shards);
 }
 
 void nbd_server_delays_walk(const struct nbd_server *server, delay_fn fn, void *ctx)

@@ -228,23 +228,21 @@ static bool has_own_share(const struct nbd_conn *c, uint64_t bytes)
  * three times what they leave: one that waits for its copies keeps what was asked of it, also when those who asked are gone. */
 static bool has_memory(const struct nbd_conn *c, uint64_t bytes)
 {
-	const struct nbd_options *o = &c->server->options;
-	uint64_t mine = c->in_flight_bytes + bytes, lent = c->server->lent_bytes + bytes;
+	uint64_t mine = c->in_flight_bytes + bytes, lent = c->shard->counts.lent_bytes + bytes;
 	if (bytes == 0)
 		return true;
 	if (has_own_share(c, bytes))
 		return false;
-	if (lent > o->buffer_budget_bytes)
+	if (lent > c->shard->budget_bytes)
 		return false;
-	uint64_t left = o->buffer_budget_bytes - lent;
+	uint64_t left = c->shard->budget_bytes - lent;
 	return mine <= left && c->share->lent_bytes + bytes <= 3 * left;
 }
 
 /* A connection may have as many requests as it leaves for all others, and always one: so it waits only for its own. */
 static bool has_capacity(const struct nbd_conn *c)
 {
-	return c->in_flight == 0 ||
-	       c->server->stats.requests_running + c->in_flight < c->server->options.all_requests_max;
+	return c->in_flight == 0 || c->shard->counts.requests_running + c->in_flight < c->shard->requests_max;
 }
 
 static void wait_delayed(struct nbd_conn *c, struct waitq *q, enum delay_limit limit)
@@ -257,8 +255,8 @@ static void wait_delayed(struct nbd_conn *c, struct waitq *q, enum delay_limit l
 /* The limits of a single connection are only its queue depth, and no delay. */
 static void wait_for_room(struct nbd_conn *c, uint64_t bytes)
 {
-	c->server->stats.requests_delayed += !has_capacity(c);
-	c->server->stats.payloads_delayed += !has_memory(c, bytes) && !has_own_share(c, bytes);
+	c->shard->counts.requests_delayed += !has_capacity(c);
+	c->shard->counts.payloads_delayed += !has_memory(c, bytes) && !has_own_share(c, bytes);
 	for (;;) {
 		if (c->in_flight >= c->server->options.requests_max)
 			waitq_wait(&c->room);
@@ -267,9 +265,9 @@ static void wait_for_room(struct nbd_conn *c, uint64_t bytes)
 		else if (has_memory(c, bytes))
 			return;
 		else if (has_own_share(c, bytes))
-			waitq_wait(&c->server->memory);
+			waitq_wait(&c->shard->memory);
 		else
-			wait_delayed(c, &c->server->memory, DELAY_PAYLOAD);
+			wait_delayed(c, &c->shard->memory, DELAY_PAYLOAD);
 	}
 }
 
@@ -280,9 +278,9 @@ static struct nbd_request *request_admit(struct nbd_conn *c, const struct nbd_co
 	struct nbd_request *r = nbd_request_new(c, command);
 	r->payload_bytes = bytes;
 	c->in_flight_bytes += bytes;
-	c->server->lent_bytes += bytes;
+	c->shard->counts.lent_bytes += bytes;
 	c->share->lent_bytes += bytes;
-	r->payload = bytes ? rt_buf_get(c->server->payloads, bytes) : NULL;
+	r->payload = bytes ? rt_buf_get(c->shard->payloads, bytes) : NULL;
 	return r;
 }
 
@@ -394,7 +392,7 @@ static int receive_request(struct nbd_conn *c, bool *after_large, bool *is_disco
 	link_take(&c->link, header_bytes);
 	if (!has_magic)
 		return nbd_drop(c, "bad request magic number");
-	c->server->stats.requests++;
+	c->shard->counts.requests++;
 	nbd_linger_count(c, &command);
 	*is_disconnect = command.type == NBD_CMD_DISC;
 	if (*is_disconnect)

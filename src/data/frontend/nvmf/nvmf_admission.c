@@ -81,26 +81,19 @@ void nvmf_connection_release(struct nvmf_conn *c)
 /* A connection's waiting commands are started when one of its own ends. So it never depends on another volume's progress. */
 bool nvmf_command_fits(const struct nvmf_conn *c)
 {
-	const struct nvmf_server *server = c->server;
 	if (c->running < (c->qid == NVME_ADMIN_QUEUE ? ADMIN_COMMANDS_MIN : IO_COMMANDS_MIN))
 		return true;
-	return nvmf_is_of_node(c) ||
-	       server->stats.requests_running + c->running < server->options.requests_max;
+	return nvmf_is_of_node(c) || c->shard->counts.requests_running + c->running < c->shard->requests_max;
 }
 
 /* ---- payload memory ---- */
 
-uint64_t nvmf_payload_budget_max(const struct nvmf_options *o)
-{
-	return o->buffer_budget_bytes + o->buffer_budget_bytes / 4;
-}
-
 /* Admin queues get half of the reserve: a host that cannot read a log page cannot connect, or follow a fail-over. */
 uint64_t nvmf_payload_budget(const struct nvmf_conn *c)
 {
-	const struct nvmf_options *o = &c->server->options;
+	uint64_t bytes = c->shard->budget_bytes, reserve_bytes = bytes / NVMF_RESERVE_PARTS;
 	if (nvmf_is_of_node(c))
-		return nvmf_payload_budget_max(o);
+		return bytes + reserve_bytes;
 	bool is_admin = c->is_admitted && c->qid == NVME_ADMIN_QUEUE;
-	return o->buffer_budget_bytes + (is_admin ? o->buffer_budget_bytes / 8 : 0);
+	return bytes + (is_admin ? reserve_bytes / 2 : 0);
 }

@@ -31,6 +31,7 @@
 #include "base/htab.h"
 #include "data/tls/link.h"
 #include "data/frontend/listener.h"
+#include "data/frontend/shard.h"
 #include "data/frontend/where.h"
 #include "data/frontend/nvmf/nvmf.h"
 #include "data/frontend/nvmf/nvmf_access.h"
@@ -50,6 +51,7 @@
 #define NVMF_NOTICES_KEPT   16
 #define NVMF_KATO_UNIT_MS   100	      /* KAS: keep alive time-outs are rounded up to it */
 #define NVMF_RECEIVE_MIN    (2 * KiB) /* of a connection's buffer; it grows for hosts that send much */
+#define NVMF_RESERVE_PARTS  4 /* so much more payload memory than the budget is there for other nodes */
 #define NVMF_MODEL	    "Oxbow volume"
 #define NVMF_MODEL_SNAPSHOT "Oxbow snapshot"
 
@@ -73,10 +75,7 @@ struct nvmf_server {
 	struct rt *rt;
 	struct engines *engines;
 	struct nvmf_options options; /* defaults filled in */
-	struct rt_bufpool *payloads;
-	uint64_t lent_bytes;	 /* of it */
-	uint64_t extra_bytes;	 /* beyond it, for data in capsules; of connections that are not broken */
-	struct waitq memory;	 /* commands, until some of it is returned */
+	struct shard *shards;	 /* their extra_bytes: data in capsules, of connections that are not broken */
 	struct waitq changes;	 /* of volumes */
 	struct waitq departures; /* hosts that connect anew, until what they left has ended */
 	struct list connections, subsystems, controllers;
@@ -93,7 +92,7 @@ struct nvmf_server {
 	struct nvmf_paths paths; /* find is NULL: there are none */
 	uint64_t access_changes; /* of all lists: what hosts discover may be another */
 	struct rt_group fibers;
-	struct nvmf_stats stats; /* but what the listeners count */
+	struct nvmf_stats stats; /* but what the listeners and the shards count */
 };
 
 /* Reservations of a volume. */
@@ -230,6 +229,7 @@ struct nvmf_tls_peer {
 
 struct nvmf_conn {
 	struct nvmf_server *server;
+	struct shard *shard; /* of the reactor that it runs on */
 	struct list link_in_server;
 	struct listener_guest
 		guest; /* until it has a volume, or a copy: who only asks for the list stays one */
@@ -270,6 +270,8 @@ struct nvmf_conn {
 int nvmf_drop(struct nvmf_conn *c, const char *because);
 /* End the connection: nothing more is sent, what waits for the host gives up. Does not suspend; a timer may call it. */
 void nvmf_conn_break(struct nvmf_conn *c);
+/* By the receiver, between two commands: goes to the reactor of the volume or pool, if it is not there yet and can. Suspends. */
+void nvmf_conn_hand_over(struct nvmf_conn *c);
 
 /* ---- nvmf_admission.c: nothing here suspends ---- */
 
@@ -292,7 +294,6 @@ void nvmf_connection_release(struct nvmf_conn *c);
 bool nvmf_command_fits(const struct nvmf_conn *c);
 /* How far the payload memory that is lent in all may rise for this connection. */
 uint64_t nvmf_payload_budget(const struct nvmf_conn *c);
-uint64_t nvmf_payload_budget_max(const struct nvmf_options *o);
 
 /* ---- nvmf_receive.c ------------------------------------------------------------------------------------------------------ */
 

@@ -568,7 +568,7 @@ void nvmf_error_note(struct nvmf_request *r, uint16_t status)
 	struct nvmf_controller *ctrl = c->controller;
 	LOG_DEBUG("nvmf.command_failed", nvme_status_text(status), F_STR("peer", rt_conn_peer(c->link.conn)),
 		  F_U64("queue", c->qid), F_U64("opcode", r->sqe.opcode), F_U64("status", status));
-	c->server->stats.errors++;
+	c->shard->counts.errors++;
 	if (!ctrl)
 		return;
 	ctrl->error_count++;

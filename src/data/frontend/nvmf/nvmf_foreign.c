@@ -186,6 +186,7 @@ void nvmf_foreign_upgrade(struct nvmf_request *r)
 		nvmf_keep_alive_set(c->controller, 0);
 	nvmf_answer(r, 0);
 	group_wait(&c->requests);
+	nvmf_conn_hand_over(c);
 	if (!c->is_broken)
 		c->server->foreign.serve_upgraded(c->controller->foreign, c->qid, &c->link);
 }

@@ -20,6 +20,7 @@
 
 struct link;
 struct nvme_sqe;
+struct rt;
 
 /* A subsystem that an upgraded association carries, in place of an association of its own. */
 struct nvmf_carried {
@@ -48,6 +49,8 @@ struct nvmf_foreign {
 			uint32_t *answer_bytes, uint64_t *result);
 	/* Of the namespace; 0: there is none now. Does not suspend. */
 	uint64_t (*size_bytes)(const void *session);
+	/* Where `run` and `serve_upgraded` are best called; always the same for a session. NULL, or a NULL result: on the control reactor. */
+	struct rt *(*reactor)(const void *session);
 	/* May this queue's connection leave NVMe, by NVME_VENDOR_UPGRADE? NULL: none may. Does not suspend. */
 	bool (*can_upgrade)(const void *session, uint16_t qid);
 	/* It has, after authentication. The connection ends when this returns, which it must do once the link is shut down. Suspends. */

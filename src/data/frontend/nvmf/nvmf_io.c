@@ -207,8 +207,12 @@ static bool is_about_reservations(const struct nvmf_request *r)
 static int run_command(struct nvmf_request *r, uint16_t *status)
 {
 	int err = 0;
-	if (unlikely(is_about_reservations(r)))
-		return nvmf_fence_run(r, status);
+	if (unlikely(is_about_reservations(r))) {
+		struct rt *caller = fiber_move(r->conn->server->rt); /* for the note, and the admin queues */
+		err = nvmf_fence_run(r, status);
+		fiber_move(caller);
+		return err;
+	}
 	if (r->sqe.opcode == NVME_IO_VERIFY) /* what is inside waits for no memory that hosts hold */
 		err = nvmf_payload_get(r, u64_min(r->command.len_bytes, VERIFY_STEP_BYTES));
 	if (err)
@@ -238,8 +242,11 @@ static const char *why_lost(int err)
  * host waits, connects, and sends it again. An error would be the end of its file system. */
 static uint16_t status_of(struct nvmf_request *r, int err)
 {
-	if (engine_is_lost(err))
+	if (engine_is_lost(err)) {
+		struct rt *caller = fiber_move(r->conn->server->rt);
 		nvmf_controller_end(r->conn->controller, why_lost(err));
+		fiber_move(caller);
+	}
 	return nvmf_status_of(err, r->sqe.opcode == NVME_IO_READ || r->sqe.opcode == NVME_IO_COMPARE ||
 					   r->sqe.opcode == NVME_IO_VERIFY);
 }

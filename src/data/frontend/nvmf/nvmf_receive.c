@@ -160,8 +160,14 @@ static int take_command(struct nvmf_conn *c, const struct received *in)
 	const struct nvme_sqe *sqe = &((const struct nvmetcp_command *)in->head)->sqe;
 	if (c->outstanding >= c->entries)
 		return nvmf_drop(c, "more commands than the queue has entries");
+	if (unlikely(c->shard->rt == c->server->rt) && c->is_admitted && c->qid != NVME_ADMIN_QUEUE &&
+	    sqe->opcode != NVME_FABRICS) {
+		nvmf_conn_hand_over(c);
+		if (c->is_broken)
+			return OXE_CLOSED;
+	}
 	struct nvmf_request *r = nvmf_request_new(c, sqe);
-	c->server->stats.commands++;
+	c->shard->counts.requests++;
 	c->sq_head = (uint16_t)((c->sq_head + 1) % c->entries);
 	if (c->controller) {
 		c->controller->was_heard = true;

@@ -60,15 +60,15 @@ static void payload_return(struct nvmf_request *r)
 	if (r->payload_is_extra) {
 		free(r->payload);
 		c->extra_bytes -= r->payload_bytes;
-		c->server->extra_bytes -= c->is_broken ? 0 : r->payload_bytes;
+		c->shard->extra_bytes -= c->is_broken ? 0 : r->payload_bytes;
 	} else {
-		rt_buf_put(c->server->payloads, r->payload, r->payload_bytes);
+		rt_buf_put(c->shard->payloads, r->payload, r->payload_bytes);
 		c->in_flight_bytes -= r->payload_bytes;
-		c->server->lent_bytes -= r->payload_bytes;
+		c->shard->counts.lent_bytes -= r->payload_bytes;
 		if (r->payload_of)
 			r->payload_of->lent_bytes -= r->payload_bytes;
-		if (!waitq_empty(&c->server->memory))
-			waitq_wake_all(&c->server->memory);
+		if (!waitq_empty(&c->shard->memory))
+			waitq_wake_all(&c->shard->memory);
 	}
 	r->payload = NULL;
 	r->payload_is_extra = false;
@@ -110,7 +110,7 @@ static bool has_own_share(const struct nvmf_conn *c, uint64_t bytes)
 static bool has_memory(const struct nvmf_conn *c, uint64_t bytes)
 {
 	const struct nvmf_subsystem *s = subsystem_of(c);
-	uint64_t mine = c->in_flight_bytes + bytes, lent = c->server->lent_bytes + bytes;
+	uint64_t mine = c->in_flight_bytes + bytes, lent = c->shard->counts.lent_bytes + bytes;
 	if (has_own_share(c, bytes))
 		return false;
 	uint64_t budget_bytes = nvmf_payload_budget(c);
@@ -123,11 +123,11 @@ static bool has_memory(const struct nvmf_conn *c, uint64_t bytes)
 static void payload_take(struct nvmf_request *r, uint64_t bytes)
 {
 	struct nvmf_conn *c = r->conn;
-	r->payload = rt_buf_try(c->server->payloads, bytes);
+	r->payload = rt_buf_try(c->shard->payloads, bytes);
 	assert(r->payload); /* the accounts say so */
 	r->payload_bytes = bytes;
 	c->in_flight_bytes += bytes;
-	c->server->lent_bytes += bytes;
+	c->shard->counts.lent_bytes += bytes;
 	r->payload_of = subsystem_of(c);
 	if (r->payload_of)
 		r->payload_of->lent_bytes += bytes;
@@ -140,10 +140,10 @@ int nvmf_payload_get(struct nvmf_request *r, uint64_t bytes)
 	fmutex_lock(&c->memory_turn);
 	for (bool is_first = true; !c->is_broken && !has_memory(c, bytes); is_first = false) {
 		bool is_delay = !has_own_share(c, bytes); /* else it only has a deep queue */
-		c->server->stats.payloads_delayed += is_delay && is_first;
+		c->shard->counts.payloads_delayed += is_delay && is_first;
 		if (is_delay)
 			delay_begin(&c->delays[DELAY_PAYLOAD], rt_now_ns(c->server->rt));
-		waitq_wait(&c->server->memory);
+		waitq_wait(&c->shard->memory);
 		if (is_delay)
 			delay_end(&c->delays[DELAY_PAYLOAD], rt_now_ns(c->server->rt));
 	}
@@ -161,11 +161,11 @@ static void extra_take(struct nvmf_conn *c, uint64_t bytes)
 	struct nvmf_server *server = c->server;
 	struct nvmf_conn *other, *most = c;
 	c->extra_bytes += bytes;
-	server->extra_bytes += bytes;
-	if (server->extra_bytes <= server->options.buffer_budget_bytes)
+	c->shard->extra_bytes += bytes;
+	if (c->shard->extra_bytes <= c->shard->budget_bytes)
 		return;
 	list_for_each (other, &server->connections, link_in_server)
-		if (!other->is_broken && !nvmf_is_of_node(other) &&
+		if (other->shard == c->shard && !other->is_broken && !nvmf_is_of_node(other) &&
 		    other->extra_bytes > (nvmf_is_of_node(most) ? 0 : most->extra_bytes))
 			most = other;
 	nvmf_drop(most, "buffer memory ran out and this host held the most");
@@ -232,7 +232,7 @@ void nvmf_requests_give_up(struct nvmf_conn *c)
 	for (uint32_t i = 0; i < c->slot_count; i++)
 		if (c->slots[i]->state == NVMF_AWAITING_DATA)
 			nvmf_request_data_done(c->slots[i]);
-	waitq_wake_all(&c->server->memory);
+	waitq_wake_all(&c->shard->memory);
 }
 
 uint64_t nvmf_payload_need(const struct nvmf_request *r)
@@ -260,8 +260,12 @@ static uint16_t carry_out(struct nvmf_request *r)
 {
 	if (r->data_is_bad)
 		return NVME_STATUS_TRANSIENT_TRANSPORT;
-	if (r->sqe.opcode == NVME_FABRICS)
-		return nvmf_fabrics_run(r);
+	if (r->sqe.opcode == NVME_FABRICS) {
+		struct rt *caller = fiber_move(r->conn->server->rt); /* an I/O queue may authenticate again */
+		uint16_t status = nvmf_fabrics_run(r);
+		fiber_move(caller);
+		return status;
+	}
 	if (r->conn->qid == NVME_ADMIN_QUEUE)
 		return nvmf_admin_run(r);
 	return r->conn->controller->foreign ? nvmf_foreign_run(r) : nvmf_io_run(r);
@@ -279,7 +283,7 @@ static void request_run(void *arg)
 		nvmf_answer(r, carry_out(r));
 	/* Nothing has suspended since the request was handed on, so the connection is still there. */
 	c->running--;
-	c->server->stats.requests_running -= !c->controller->foreign;
+	c->shard->counts.requests_running -= !c->controller->foreign;
 	if (unlikely(!list_empty(&c->waiting)))
 		waiting_advance(c);
 }
@@ -288,12 +292,12 @@ static void request_run(void *arg)
 static void fiber_start(struct nvmf_request *r, bool runs_first)
 {
 	struct nvmf_conn *c = r->conn;
-	struct rt *rt = c->server->rt;
+	struct rt *rt = c->shard->rt;
 	uint8_t fctype = ((const struct nvme_connect *)&r->sqe)->fctype;
 	bool is_auth = r->sqe.opcode == NVME_FABRICS &&
 		       (fctype == NVME_FABRICS_AUTH_SEND || fctype == NVME_FABRICS_AUTH_RECEIVE);
 	c->running++;
-	c->server->stats.requests_running += !c->controller->foreign;
+	c->shard->counts.requests_running += !c->controller->foreign;
 	if (is_auth) /* foreign libraries, where offloading is a plain call */
 		fiber_spawn_big(rt, "nvmf-auth", request_run, r);
 	else if (c->qid == NVME_ADMIN_QUEUE)
@@ -327,7 +331,7 @@ void nvmf_request_start(struct nvmf_request *r)
 		fiber_start(r, true);
 		return;
 	}
-	c->server->stats.requests_delayed++;
+	c->shard->counts.requests_delayed++;
 	delay_begin(&c->delays[DELAY_REQUESTS], rt_now_ns(c->server->rt));
 	list_add_tail(&c->waiting, &r->link);
 	waiting_advance(c);

@@ -25,9 +25,29 @@ void nvmf_conn_break(struct nvmf_conn *c)
 	if (c->is_broken)
 		return;
 	c->is_broken = true;
-	c->server->extra_bytes -= c->extra_bytes;
+	c->shard->extra_bytes -= c->extra_bytes;
 	link_shutdown(&c->link); /* the receiver ends */
 	nvmf_requests_give_up(c);
+}
+
+void nvmf_conn_hand_over(struct nvmf_conn *c)
+{
+	const struct nvmf_controller *ctrl = c->controller;
+	const struct nvmf_foreign *foreign = &c->server->foreign;
+	struct rt *to = NULL;
+	if (ctrl->engine)
+		to = engine_reactor(ctrl->engine);
+	else if (ctrl->foreign && foreign->reactor)
+		to = foreign->reactor(ctrl->foreign);
+	/* A command that has not been answered may wait for the receiver. The next one tries again. */
+	if (!to || to == c->shard->rt || c->running || c->fused_first || !list_empty(&c->waiting))
+		return;
+	assert(c->shard->rt == c->server->rt);
+	group_wait(&c->requests);
+	assert(c->in_flight_bytes == 0 && c->extra_bytes == 0);
+	c->shard = &c->server->shards[rt_index(to)];
+	link_move(&c->link, to);
+	fiber_move(to);
 }
 
 static void log_end(struct nvmf_conn *c)
@@ -67,6 +87,7 @@ static void conn_run(void *arg)
 	struct nvmf_server *server = c->server;
 	nvmf_receive(c);
 	nvmf_conn_break(c);
+	fiber_move(server->rt);
 	if (c->controller)
 		nvmf_controller_part(c);
 	if (c->fused_first)
@@ -90,6 +111,7 @@ static void conn_start(struct listener *l, struct rt_conn *conn)
 	struct nvmf_server *server = l->set->server;
 	struct nvmf_conn *c = mem_zalloc(sizeof(*c));
 	c->server = server;
+	c->shard = &server->shards[rt_index(server->rt)];
 	c->terms = terms_at_first();
 	c->tls_required = nvmf_tls_is_required(server, l->address);
 	c->entries = 1;
@@ -174,9 +196,12 @@ struct nvmf_server *nvmf_server_new(struct engines *engines, const struct nvmf_o
 	nvmf_foreign_init(server, options ? options->foreign : NULL);
 	if (options && options->paths)
 		server->paths = *options->paths;
-	server->payloads = rt_bufpool_new(server->rt, nvmf_payload_budget_max(&server->options));
+	server->shards =
+		shards_new(server->rt, &(struct shard_budget){.bytes = server->options.buffer_budget_bytes,
+							      .least_bytes = BUDGET_MIN_BYTES,
+							      .reserve_parts = NVMF_RESERVE_PARTS,
+							      .requests = server->options.requests_max});
 	server->last_cntlid = (uint16_t)rt_random_u64(server->rt);
-	waitq_init(&server->memory);
 	waitq_init(&server->changes);
 	waitq_init(&server->departures);
 	list_init(&server->connections);
@@ -246,7 +271,7 @@ void nvmf_server_close(struct nvmf_server *server)
 		nvmf_conn_break(c);
 	group_wait(&server->fibers);
 	listeners_fini(&server->listeners);
-	rt_bufpool_free(server->payloads);
+	shards_free(server->shards);
 	htab_free(&server->controllers_by_name);
 	explicit_bzero(server, sizeof(*server));
 	free(server);

@@ -13,8 +13,14 @@ void nvmf_server_stats(const struct nvmf_server *server, struct nvmf_stats *out)
 	out->is_full = nvmf_is_full(server);
 	out->connections_accepted = server->listeners.accepted;
 	out->connections_refused = server->listeners.refused + server->stats.clients_refused;
-	out->payload_bytes = server->lent_bytes;
-	out->payload_bytes_max = server->options.buffer_budget_bytes;
+	const struct shard_counts counts = shards_count(server->shards);
+	out->commands = counts.requests;
+	out->errors = counts.errors;
+	out->requests_running = counts.requests_running;
+	out->requests_delayed = counts.requests_delayed;
+	out->payloads_delayed = counts.payloads_delayed;
+	out->payload_bytes = counts.lent_bytes;
+	out->payload_bytes_max = shards_budget_bytes(server->shards);
 }
 
 void nvmf_server_delays_walk(const struct nvmf_server *server, delay_fn fn, void *ctx)

@@ -78,33 +78,34 @@ static uint64_t buffer_bytes(uint64_t need_bytes)
 /* A device may hold three times what it leaves for all others: what waits inside a volume whose copies do not answer keeps its buffers. */
 static bool has_memory(const struct ublk_device *d, uint64_t bytes)
 {
-	const struct ublk_memory *m = d->memory;
-	if (m->lent_bytes + bytes > m->budget_bytes)
+	const struct shard *s = d->shard;
+	if (s->counts.lent_bytes + bytes > s->budget_bytes)
 		return false;
-	return d->lent_bytes == 0 || d->lent_bytes + bytes <= 3 * (m->budget_bytes - m->lent_bytes - bytes);
+	return d->lent_bytes == 0 ||
+	       d->lent_bytes + bytes <= 3 * (s->budget_bytes - s->counts.lent_bytes - bytes);
 }
 
 static void *payload_take(struct ublk_device *d, uint64_t len_bytes)
 {
 	uint64_t bytes = buffer_bytes(len_bytes);
 	while (!has_memory(d, bytes)) {
-		delay_begin(&d->delays[DELAY_PAYLOAD], rt_now_ns(d->rt));
-		waitq_wait(&d->memory->room);
-		delay_end(&d->delays[DELAY_PAYLOAD], rt_now_ns(d->rt));
+		delay_begin(&d->delays[DELAY_PAYLOAD], rt_now_ns(d->shard->rt));
+		waitq_wait(&d->shard->memory);
+		delay_end(&d->delays[DELAY_PAYLOAD], rt_now_ns(d->shard->rt));
 	}
 	d->lent_bytes += bytes;
-	d->memory->lent_bytes += bytes;
-	return rt_buf_get(d->memory->buffers, bytes);
+	d->shard->counts.lent_bytes += bytes;
+	return rt_buf_get(d->shard->payloads, bytes);
 }
 
 static void payload_return(struct ublk_device *d, void *data, uint64_t len_bytes)
 {
 	uint64_t bytes = buffer_bytes(len_bytes);
-	rt_buf_put(d->memory->buffers, data, bytes);
+	rt_buf_put(d->shard->payloads, data, bytes);
 	d->lent_bytes -= bytes;
-	d->memory->lent_bytes -= bytes;
-	if (unlikely(!waitq_empty(&d->memory->room)))
-		waitq_wake_all(&d->memory->room);
+	d->shard->counts.lent_bytes -= bytes;
+	if (unlikely(!waitq_empty(&d->shard->memory)))
+		waitq_wake_all(&d->shard->memory);
 }
 
 static int payload_call(struct ublk_device *d, struct engine *e, const struct rt_blk_request *r)
@@ -135,7 +136,7 @@ static void engine_leave(struct ublk_device *d, int err)
 	d->engine_users--;
 	if (engine_is_lost(err))
 		d->engine_lost = true;
-	if (d->engine_lost || d->engine_users == 0)
+	if (d->engine_lost || (!d->engine && d->engine_users == 0))
 		waitq_wake_all(d->changed);
 }
 
@@ -173,7 +174,7 @@ static void request_start(struct ublk_device *d, const struct rt_blk_request *r)
 	struct request *q = mem_alloc(sizeof(*q));
 	*q = (struct request){.device = d, .r = *r};
 	group_add(&d->requests, 1);
-	fiber_spawn(d->rt, "ublk-request", request_main, q);
+	fiber_spawn(d->shard->rt, "ublk-request", request_main, q);
 }
 
 static void taker_main(void *arg)
@@ -187,18 +188,20 @@ static void taker_main(void *arg)
 	waitq_wake_all(d->changed);
 }
 
-void ublk_device_init(struct ublk_device *d, struct rt *rt, struct ublk_memory *memory, struct waitq *changed)
+void ublk_device_init(struct ublk_device *d, struct waitq *changed)
 {
-	*d = (struct ublk_device){.rt = rt, .memory = memory, .changed = changed};
+	*d = (struct ublk_device){.changed = changed};
 	waitq_init(&d->engine_came);
 	group_init(&d->requests);
 }
 
-void ublk_device_serve(struct ublk_device *d, struct rt_blk *blk)
+void ublk_device_serve(struct ublk_device *d, struct rt_blk *blk, struct shard *shard)
 {
+	rt_blk_move(blk, shard->rt);
+	d->shard = shard;
 	d->blk = blk;
 	d->ended = false;
-	fiber_spawn(d->rt, "ublk-taker", taker_main, d);
+	fiber_spawn(d->shard->rt, "ublk-taker", taker_main, d);
 }
 
 void ublk_device_engine_set(struct ublk_device *d, struct engine *e)

@@ -6,18 +6,11 @@
 
 #include "data/export/engine.h"
 #include "data/frontend/delay.h"
-
-/* Payload memory, of all devices. */
-struct ublk_memory {
-	struct rt_bufpool *buffers;
-	uint64_t budget_bytes, lent_bytes;
-	struct waitq room; /* requests, until some of it is returned */
-};
+#include "data/frontend/shard.h"
 
 struct ublk_device {
-	struct rt *rt;
-	struct ublk_memory *memory;	   /* the server's */
-	uint64_t lent_bytes;		   /* of it */
+	struct shard *shard;		   /* of the reactor that serves blk */
+	uint64_t lent_bytes;		   /* of its payloads */
 	struct rt_blk *blk;		   /* NULL: none */
 	struct engine *engine;		   /* NULL: requests wait for one */
 	bool engine_lost;		   /* what it answered, or who evicts, says that it is gone */
@@ -26,14 +19,14 @@ struct ublk_device {
 	uint32_t engine_users;		   /* requests inside the engine */
 	struct delay delays[DELAY_LIMITS]; /* only payload memory is a limit of ours */
 	struct waitq engine_came;
-	struct waitq *changed; /* its keeper's: woken when engine_lost, ended or engine_users does change */
+	struct waitq *
+		changed; /* its keeper's: woken by engine_lost and ended, and when an engine that was taken has no users */
 	struct rt_group requests;
 };
 
-void ublk_device_init(struct ublk_device *d, struct rt *rt, struct ublk_memory *memory,
-		      struct waitq *changed);
-/* Serve blk from a fiber of its own, until it is stopped: then `ended`. */
-void ublk_device_serve(struct ublk_device *d, struct rt_blk *blk);
+void ublk_device_init(struct ublk_device *d, struct waitq *changed);
+/* Serve blk on the shard's reactor, until it is stopped: then `ended`. Requests for an engine of another reactor go there and back. */
+void ublk_device_serve(struct ublk_device *d, struct rt_blk *blk, struct shard *shard);
 void ublk_device_engine_set(struct ublk_device *d, struct engine *e);
 /* Take the engine away and wait for those inside it. Returns it. Suspends. */
 struct engine *ublk_device_engine_take(struct ublk_device *d);

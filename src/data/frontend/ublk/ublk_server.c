@@ -17,12 +17,13 @@
 
 #include <stdio.h>
 
-#define BUDGET_BYTES   (64 * MiB)
-#define RETRY_MIN_NS   (2 * NS_PER_MS)
-#define RETRY_MAX_NS   NS_PER_S
-#define RECOVER_MAX_NS (10 * NS_PER_S) /* in one try; the next follows */
-#define SAY_AFTER_NS   (5 * NS_PER_S)  /* pools take their time to open */
-#define DEVICES_MAX    1024
+#define BUDGET_BYTES	  (64 * MiB)
+#define SHARD_LEAST_BYTES (16 * MiB)
+#define RETRY_MIN_NS	  (2 * NS_PER_MS)
+#define RETRY_MAX_NS	  NS_PER_S
+#define RECOVER_MAX_NS	  (10 * NS_PER_S) /* in one try; the next follows */
+#define SAY_AFTER_NS	  (5 * NS_PER_S)  /* pools take their time to open */
+#define DEVICES_MAX	  1024
 /* Of a mirror that serves nothing yet: in one try; and how soon the end of the attachment is noticed meanwhile. */
 #define SERVED_WITHIN_NS (5 * NS_PER_S)
 #define SERVED_STEP_NS	 (NS_PER_S / 10)
@@ -31,7 +32,7 @@ struct ublk_server {
 	struct rt *rt;
 	struct engines *engines;
 	struct ublk_options options;
-	struct ublk_memory memory;
+	struct shard *shards;
 	struct list attachments;
 	struct rt_group keepers;
 	struct fmutex saving;
@@ -106,7 +107,7 @@ static struct attachment *attachment_new(struct ublk_server *s, const struct ubl
 	a->leaving = line->leaving;
 	a->said = "";
 	waitq_init(&a->changed);
-	ublk_device_init(&a->device, s->rt, &s->memory, &a->changed);
+	ublk_device_init(&a->device, &a->changed);
 	list_add_tail(&s->attachments, &a->link);
 	return a;
 }
@@ -362,7 +363,8 @@ static int come_up(struct attachment *a)
 		return err;
 	err = device_get(a, &blk, &recovered);
 	if (!err) {
-		ublk_device_serve(&a->device, blk);
+		ublk_device_serve(&a->device, blk,
+				  &a->server->shards[rt_index(engine_reactor(a->device.engine))]);
 		err = rt_blk_start(blk);
 	}
 	if (!err) {
@@ -630,10 +632,10 @@ struct ublk_server *ublk_server_new(struct engines *engines, const struct ublk_o
 	s->engines = engines;
 	s->options = *options;
 	s->options.identity = mem_strdup(options->identity);
-	s->memory.budget_bytes = u64_max(
+	const uint64_t budget_bytes = u64_max(
 		options->buffer_budget_bytes ? options->buffer_budget_bytes : BUDGET_BYTES, RT_BLK_IO_BYTES);
-	s->memory.buffers = rt_bufpool_new(s->rt, s->memory.budget_bytes);
-	waitq_init(&s->memory.room);
+	s->shards = shards_new(
+		s->rt, &(struct shard_budget){.bytes = budget_bytes, .least_bytes = SHARD_LEAST_BYTES});
 	s->start_err = OXE_NOTREADY;
 	list_init(&s->attachments);
 	group_init(&s->keepers);
@@ -724,7 +726,7 @@ void ublk_server_stop(struct ublk_server *s)
 void ublk_server_free(struct ublk_server *s)
 {
 	assert(list_empty(&s->attachments));
-	rt_bufpool_free(s->memory.buffers);
+	shards_free(s->shards);
 	free((char *)(uintptr_t)s->options.identity);
 	free(s);
 }

@@ -60,6 +60,12 @@ static uint64_t size_bytes(const void *session)
 	return a->replica ? replica_session_size(a->replica) : 0;
 }
 
+static struct rt *reactor(const void *session)
+{
+	const struct association *a = session;
+	return a->channel ? channel_server_reactor(a->channel) : replica_session_reactor(a->replica);
+}
+
 static bool can_upgrade(const void *session, uint16_t qid)
 {
 	const struct association *a = session;
@@ -96,6 +102,7 @@ struct nvmf_foreign copy_service(struct replica_server *server)
 		.detach = detach,
 		.run = run,
 		.size_bytes = size_bytes,
+		.reactor = reactor,
 		.can_upgrade = can_upgrade,
 		.serve_upgraded = serve_upgraded,
 		.carried_walk = carried_walk,

@@ -41,6 +41,12 @@ static uint64_t size_bytes(const void *session)
 	return s->service->size_bytes(s->inner);
 }
 
+static struct rt *reactor(const void *session)
+{
+	const struct pair_session *s = session;
+	return s->service->reactor ? s->service->reactor(s->inner) : NULL;
+}
+
 static bool can_upgrade(const void *session, uint16_t qid)
 {
 	const struct pair_session *s = session;
@@ -68,6 +74,7 @@ struct nvmf_foreign service_pair(struct service_pair *pair)
 				     .detach = detach,
 				     .run = run,
 				     .size_bytes = size_bytes,
+				     .reactor = reactor,
 				     .can_upgrade = can_upgrade,
 				     .serve_upgraded = serve_upgraded,
 				     .carried_walk = carried_walk};

@@ -1,0 +1,41 @@
+/*
+ * shard.h: the part of a frontend's memory and request budget that belongs to one reactor, so that reactors share no accounts.
+ *
+ * A connection begins on the control reactor, and is handed to its volume's once the volume is known.
+ */
+#ifndef OXBOW_DATA_FRONTEND_SHARD_H
+#define OXBOW_DATA_FRONTEND_SHARD_H
+
+#include "rt/reactors.h"
+
+struct shard_counts {
+	uint64_t requests, errors, lingers, requests_delayed, payloads_delayed; /* ever */
+	uint64_t lent_bytes;							/* of `payloads` */
+	uint32_t requests_running;
+};
+
+struct shard {
+	_Alignas(RT_CACHE_LINE_BYTES) struct rt *rt;
+	struct rt_bufpool *payloads;
+	uint64_t budget_bytes;
+	uint64_t extra_bytes; /* allocated beyond `payloads` */
+	uint32_t requests_max;
+	struct waitq memory; /* until some is returned */
+	struct shard_counts counts;
+};
+
+struct shard_budget {
+	uint64_t bytes, least_bytes; /* of the node; and what one reactor cannot work without */
+	uint32_t
+		reserve_parts; /* not 0: `payloads` holds that fraction more, for whom the frontend prefers */
+	uint32_t requests;
+};
+
+/* One for each reactor of the node, by index. */
+struct shard *shards_new(struct rt *rt, const struct shard_budget *budget);
+void shards_free(struct shard *shards);
+struct shard_counts shards_count(const struct shard *shards);
+/* What the data reactors may lend together. */
+uint64_t shards_budget_bytes(const struct shard *shards);
+
+#endif

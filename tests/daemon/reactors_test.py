@@ -1,0 +1,162 @@
+#!/usr/bin/python3
+"""A daemon with several reactors: how many it starts, which of them does the work, and that they sleep when there is none.
+
+Work is counted in turns of each reactor's loop, which do not depend on how busy the machine is.
+"""
+import contextlib
+import json
+import os
+import pathlib
+import re
+import sys
+import time
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import harness  # noqa: E402
+from cluster import cluster_test  # noqa: E402
+from frontends.nvme_load_test import end, fine, start  # noqa: E402
+from harness import GIB, MIB, Verifier, expect, running, scratch_dir, wait_until  # noqa: E402
+
+REQUESTS = 2000
+
+
+def turns(daemon):
+    """By reactor; the control reactor is the first."""
+    text = daemon.api.call("GET", "/metrics")["text"]
+    found = dict(re.findall(r'^oxbow_reactor_turns_total\{reactor="(\d+)"\} (\S+)$', text, re.M))
+    return [float(found[str(index)]) for index in range(len(found))]
+
+
+def turns_during(daemon, work):
+    before = turns(daemon)
+    work()
+    return [now - then for now, then in zip(turns(daemon), before, strict=True)]
+
+
+def logged_reactor(daemon, event, name):
+    lines = [line for line in daemon.log_tail(10000).splitlines() if event in line and re.search(rf"name={name}\b", line)]
+    return int(re.search(r"reactor=(\d+)", lines[-1])[1])
+
+
+class Wrapped(harness.Daemon):
+    def __init__(self, directory, wrapper, *arguments):
+        super().__init__(directory, *arguments)
+        self.wrapper = lambda: wrapper
+
+
+def data_threads(wrapper, *arguments):
+    with scratch_dir() as directory, running(Wrapped(directory, wrapper, *arguments)) as daemon:
+        names = [task.read_text() for task in pathlib.Path(f"/proc/{daemon.process.pid}/task").glob("*/comm")]
+        count = sum(name.startswith("oxbow-data-") for name in names)
+        expect(len(turns(daemon)) == count + 1, f"the metrics list other reactors than the threads {names}")
+        return count
+
+
+def the_default_follows_the_cpus_that_the_process_may_use():
+    cpus = sorted(os.sched_getaffinity(0))
+    if len(cpus) < 2 or harness.OPTIONS:
+        return "needs two CPUs, and the default options"
+    expect(data_threads(["taskset", "-c", str(cpus[0])]) == 0, "on one CPU, one thread should do everything")
+    expect(data_threads(["taskset", "-c", f"{cpus[0]},{cpus[1]}"]) == 2, "two CPUs did not give two data reactors")
+    expect(data_threads(["taskset", "-c", str(cpus[0])], "--reactors", "5") == 5, "--reactors did not count")
+    return None
+
+
+def the_default_follows_a_quota_of_the_cgroup_or_its_parent():
+    """The daemon gets a mount namespace in which /sys/fs/cgroup is made up, for each version that this machine has."""
+    if os.geteuid() != 0 or len(os.sched_getaffinity(0)) < 2 or harness.OPTIONS:
+        return "needs root, two CPUs, and the default options"
+    groups = pathlib.Path("/proc/self/cgroup").read_text()
+    quotas = {r"^0::": ("echo {} 100000 >cpu.max", "max"),
+              r"[:,]cpu[,:]": ("mkdir cpu; echo {} >cpu/cpu.cfs_quota_us; echo 100000 >cpu/cpu.cfs_period_us", "-1")}
+    tried = [quota for line, quota in quotas.items() if re.search(line, groups, re.M)]
+    for files, unlimited in tried:
+        for quota, wanted in (("50000", 0), ("100000", 0), ("150000", 2), (unlimited, 2)):
+            script = f'mount -t tmpfs none /sys/fs/cgroup && (cd /sys/fs/cgroup; {files.format(quota)}) && exec "$@"'
+            two = ",".join(map(str, sorted(os.sched_getaffinity(0))[:2]))
+            found = data_threads(["taskset", "-c", two, "unshare", "-m", "sh", "-c", script, "-"])
+            expect(found == wanted, f"{found} data reactors after {files.format(quota)}")
+    return None if tried else "this machine has no cgroups"
+
+
+def each_volume_is_served_by_its_pools_reactor_alone_and_idle_reactors_sleep():
+    with scratch_dir() as directory, harness.running_daemon(directory, "--reactors", "3", "--nvme", f"tcp:127.0.0.1:{harness.free_port()}") as daemon:
+        for name in "ab":
+            daemon.api.call("POST", "/v1/pools", {"name": name, "path": f"{directory}/{name}", "size_bytes": GIB})
+            daemon.api.call("POST", "/v1/volumes", {"name": f"v{name}", "size_bytes": 16 * MIB, "pool": name})
+        reactors = {name: logged_reactor(daemon, "pool.opened", name) for name in "ab"}
+        expect(sorted(reactors.values()) == [1, 2], f"the pools are on {reactors}")
+
+        for name, reactor in reactors.items():
+            verifier = Verifier(daemon, directory, 4096, 16 * MIB)
+
+            def by_nbd(verifier=verifier, name=name):
+                verifier.load_start(f"v{name}", 1, 1, REQUESTS)
+                verifier.load_end(False, 120)
+                verifier.check(f"v{name}")
+
+            def by_nvme(name=name):
+                done = 0
+                while done < REQUESTS:
+                    done += fine(end(start(daemon, "--volume", f"v{name}", "--rw", "randread", "--depth", "1", "--time", "1")))["read"]["operations"]
+
+            for load in (by_nbd, by_nvme):
+                taken = turns_during(daemon, load)
+                others = sum(taken) - taken[reactor]
+                expect(taken[reactor] >= REQUESTS / 2 and others < taken[reactor] / 2, f"{load.__name__} of v{name} took these turns: {taken}")
+
+        wait_until(lambda: sum(turns_during(daemon, lambda: time.sleep(1))[1:]) == 0, "second in which no data reactor woke", 60)
+
+
+def a_pool_that_is_imported_after_its_primary_has_connected_rejoins():
+    """Connections for an unknown pool go to the first data reactor, and this pool then opens on the second."""
+    with cluster_test.cluster(lambda *a: cluster_test.Node(*a, options=("--reactors", "3", "--fail-over", "600"))) as (_, nodes):
+        home, other = nodes[:2]
+        cluster_test.volume_make(home, "p0,p1")
+        cluster_test.wait_healthy(home)
+        other.stop()
+        listed = pathlib.Path(other.data_dir, "pools.json")
+        listed.write_text(json.dumps({**json.loads(listed.read_text()), "pools": []}))
+        other.start()
+        other.api.call("POST", "/v1/pools", {"name": "extra", "path": other.pool_path() + "2", "size_bytes": 64 * MIB})
+        wait_until(lambda: "copy:" in json.dumps(other.api.call("GET", "/v1/nvme")), "connection of the primary", 60)
+        other.api.call("POST", "/v1/pools/import", {"path": other.pool_path()})
+        expect(logged_reactor(other, "pool.opened", "p1") == 2, "the pool is not on the second data reactor")
+        verifier = Verifier(home, home.directory, 4096, 16 * MIB)
+        verifier.load_start("db", 1, 8, 200)
+        verifier.load_end(False, 120)
+        cluster_test.wait_healthy(home)
+        verifier.check("db")
+
+
+def volumes_of_one_pool_spread_over_the_reactors_and_keep_their_data_through_a_kill():
+    names = [f"v{i}" for i in range(7)]
+    with cluster_test.cluster(lambda *a: cluster_test.Node(*a, options=("--reactors", "3", "--fail-over", "600"))) as (_, nodes), contextlib.ExitStack() as loads:
+        home = nodes[0]
+        for index, name in enumerate(names):
+            cluster_test.volume_make(home, "p0" if index == 6 else "p0,p1,p2", name, 8 * MIB)
+            cluster_test.wait_healthy(home, name=name)
+        used = {logged_reactor(home, "volume.engine_started", name) for name in names}
+        expect(used == {1, 2, 3}, f"seven volumes are on the reactors {used}")
+        verifiers = {name: Verifier(home, home.directory, 4096, 8 * MIB) for name in names}
+        for seed, (name, verifier) in enumerate(verifiers.items()):
+            verifier.load_start(name, seed, 4)
+            loads.callback(verifier.load_stop, True)
+        wait_until(lambda: min(turns(home)[1:]) > REQUESTS / 4, "work for every reactor", 60)
+        for name in names:
+            home.api.snapshot_create(name, "busy")
+        home.kill()
+        loads.close()
+        home.start()
+        for name, verifier in verifiers.items():
+            cluster_test.wait_healthy(home, name=name)
+            verifier.check(name)
+
+
+if __name__ == "__main__":
+    sys.exit(harness.run_tests((the_default_follows_the_cpus_that_the_process_may_use,
+                                the_default_follows_a_quota_of_the_cgroup_or_its_parent,
+                                each_volume_is_served_by_its_pools_reactor_alone_and_idle_reactors_sleep,
+                                a_pool_that_is_imported_after_its_primary_has_connected_rejoins,
+                                volumes_of_one_pool_spread_over_the_reactors_and_keep_their_data_through_a_kill), sys.argv[1:]))
