@@ -47,6 +47,6 @@ Each ratio is the median of {rounds} pairs of 1 s runs. The goal is {GOAL}x.
 
 {table(["", "plain", "encrypted", "ratio", "range", "daemon's CPU µs a request"], lines)}
 
-The added CPU time is OpenSSL's AES-XTS. It runs on the thread that serves the volume,
+Most of the added CPU time is OpenSSL's AES-XTS. It runs on the thread that serves the volume,
 so large requests lose most, and the CPU's AES instructions set the limit.
 """
