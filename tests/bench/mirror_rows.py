@@ -27,12 +27,6 @@ ALL_COPIES = "p0,p1,p2"
 IN_MEMORY = "NVMe/TCP: 3 replicas, memory pools"
 MEMORY_POOLS = ("m0", "m1", "m2")
 
-# Another program on another machine, in a run of its own: SPDK's raid1 of three over NVMe/TCP, all in one process, on memory disks.
-SPDK = {"4 KiB random write, depth 1": "p50 57 µs", "4 KiB random write, depth 32": "115,000/s",
-        "4 KiB random write, depth 128": "100,000/s", "4 KiB random read, depth 128": "210,000 to 260,000/s",
-        "128 KiB sequential write, depth 8": "7,600/s"}
-SPDK_GOALS = {"4 KiB random write, depth 32": 1.5 * 115000, "4 KiB random write, depth 128": 1.5 * 100000}
-
 ROWS = (*(frontend_rows.Row(f"4 KiB random {rw[4:]}, depth {depth}", rw, 4096, depth)
           for rw in ("randwrite", "randread") for depth in (1, 32, 128)),
         frontend_rows.Row("128 KiB sequential write, depth 8", "write", 131072, 8))
@@ -155,19 +149,18 @@ def one_daemon(place, size, table):
             nbd.append(OverNbd(f"NBD: {title}", daemon.uri(name), groups, size.volume_bytes))
             nvme.append(OverNvme(f"NVMe/TCP: {title}", daemon, name, groups))
         if place != MEMORY:
-            return tables(table, (nvme,), [row for row in size.rows if row.depth < 100], size, "one daemon, disk")[0], []
+            return tables(table, (nvme,), [row for row in size.rows if row.depth < 100], size, "one daemon, disk")
         for name in MEMORY_POOLS:
             pool_make(daemon, name, f"mem:{GIB}:{name}")
         volume_make(daemon, "memory", size.volume_bytes, copies=",".join(MEMORY_POOLS))
         nvme.append(OverNvme(IN_MEMORY, daemon, "memory", groups))
-        text, found = tables(table, (nbd, nvme), size.rows, size, "one daemon, tmpfs")
-        return text, spdk_lines("one daemon", found)
+        return tables(table, (nbd, nvme), size.rows, size, "one daemon, tmpfs")
 
 
 def tables(table, lists, rows, size, what):
-    """((speed tables, CPU tables), figures)"""
+    """(speed tables, CPU tables)"""
     found = measured([s for subjects in lists for s in subjects], rows, size, what)
-    return ["\n\n".join(make(table, subjects, rows, found) for subjects in lists) for make in (speed_table, cost_table)], found
+    return ["\n\n".join(make(table, subjects, rows, found) for subjects in lists) for make in (speed_table, cost_table)]
 
 
 # ---- three daemons -----------------------------------------------------------------------------------------------------------
@@ -286,16 +279,7 @@ def three_daemons(size, table):
         nbd += quorums(stack, size)
         volume_make(home, "memory", size.volume_bytes, copies=",".join(MEMORY_POOLS))
         nvme.append(OverNvme(IN_MEMORY, home, "memory", groups))
-        text, found = tables(table, (nbd, nvme), size.rows, size, "three daemons")
-    return text, spdk_lines("three daemons", found)
-
-
-def spdk_lines(where, found):
-    """The goal is for what is alike: all in one process."""
-    goals = SPDK_GOALS if where == "one daemon" else {}
-    ours = {title: figures for (title, name), figures in found.items() if name == IN_MEMORY}
-    return [[f"{where}, {IN_MEMORY}: {title}", f"{ours[title]['iops']:,.0f}/s, p50 {ours[title]['p50_us']:.0f} µs",
-             f"SPDK: {theirs}", f"{goals[title]:,.0f}/s" if title in goals else ""] for title, theirs in SPDK.items() if title in ours]
+        return tables(table, (nbd, nvme), size.rows, size, "three daemons")
 
 
 # ---- pauses: lines [what, figure, beside, goal] ------------------------------------------------------------------------------
@@ -436,7 +420,7 @@ def recovery_text(short, rounds, table):
     """Normal performance with and without what recovery rests on."""
     size = Size(short, rounds)
     with frontend_rows.cubic():
-        (memory, memory_costs), _ = one_daemon(MEMORY, size, table)
+        memory, memory_costs = one_daemon(MEMORY, size, table)
     return f"""## Cost of crash recovery
 
 A local volume has no epochs, leases or write-intent bitmap; a volume with 1 replica has them all. Medians of {size.rounds} rounds of {size.seconds} s,
@@ -452,14 +436,17 @@ These rows compare with a build that has no write-intent bitmap.
 """
 
 
+def pauses_text(short, rounds, table):
+    with frontend_rows.cubic():
+        return table(["", "measured", "compared with", "goal"], pauses(Size(short, rounds))) + "\n"
+
+
 def text(short, rounds, table):
     size = Size(short, rounds)
     with frontend_rows.cubic():
-        (memory, memory_costs), spdk = one_daemon(MEMORY, size, table)
-        (disk, disk_costs), _ = one_daemon(harness.SCRATCH, size, table)
-        (spread, spread_costs), more_spdk = three_daemons(size, table)
-        lines = pauses(size)
-    lines += intents(size)
+        memory, memory_costs = one_daemon(MEMORY, size, table)
+        disk, disk_costs = one_daemon(harness.SCRATCH, size, table)
+        spread, spread_costs = three_daemons(size, table)
     return f"""## Replicated volumes
 
 Rounds of {size.seconds} s on {size.volume_bytes // MIB} MiB volumes. In parentheses: the share of a local volume.
@@ -473,12 +460,6 @@ All daemons and the client share {os.cpu_count()} cores. The comparison is qemu-
 ### One daemon, pools on disk
 
 {disk}
-
-### Pauses and rebuilds
-
-Three daemons with pools on tmpfs, under writes at depth 32 unless stated. The last two rows compare with a build that has no write-intent bitmap.
-
-{table(["", "measured", "compared with", "goal"], lines)}
 {measure.DETAILS}
 Three daemons; CPU is the primary's + the other replicas':
 
@@ -493,8 +474,4 @@ One daemon, pools on tmpfs:
 {memory}
 
 {memory_costs}
-
-SPDK is its raid1 of three memory disks in one process, measured on another machine:
-
-{table(["", "measured", "compared with", "goal"], spdk + more_spdk)}
 """

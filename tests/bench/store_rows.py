@@ -237,18 +237,6 @@ ROWS = (first_write_after_snapshot, reads_through_a_chain, snapshot_create_at_ma
         pause_at_snapshot, start_after_kill)
 
 
-def text(quick, rounds, table, only=None):
-    size, lines, moods = Size(quick, rounds), [], []
-    for row in ROWS:
-        if only and only not in row.__name__:
-            continue
-        began = time.monotonic()
-        moods.append(measure.flush_us(harness.SCRATCH))
-        lines += row(size)
-        print(f"store: {row.__name__} ({time.monotonic() - began:.0f} s)", file=sys.stderr)
-    return f"""## Snapshots and crash recovery
-
-{table(["", "measured", "compared with", "goal"], lines)}
-
-Local volumes of {size.volume_bytes // MIB} MiB. A flush took {min(moods):.0f} to {max(moods):.0f} µs. First writes include a flush every 32 MiB; overwrites do not.
-"""
+def text(quick, rounds, table, row):
+    print(f"store: {row.__name__}; a flush takes {measure.flush_us(harness.SCRATCH):.0f} µs", file=sys.stderr)
+    return table(["", "measured", "compared with", "goal"], row(Size(quick, rounds))) + "\n"
