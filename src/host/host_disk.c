@@ -96,12 +96,18 @@ void host_io_finish_later(struct host *h, struct rt_io *io, int result)
 	list_add_tail(&h->done_ios, &io->link);
 }
 
+static bool needs_flush(const struct rt_io *io)
+{
+	return io->op == RT_IO_FLUSH || (io->flags & RT_IO_FUA);
+}
+
 static void io_finish(struct rt_io *io, int result)
 {
 	struct host_disk *d = disk_of(io->disk);
 	io->result = result;
 	d->in_flight--;
 	host_of(d->disk.rt)->disk_in_flight--;
+	host_of(d->disk.rt)->flushes_in_flight -= needs_flush(io);
 	rt_io_complete(io);
 }
 
@@ -254,6 +260,7 @@ void host_io_submit(struct rt_io *io)
 	} else {
 		d->in_flight++;
 		h->disk_in_flight++;
+		h->flushes_in_flight += needs_flush(io);
 		*io_state(io) = (struct io_state){.op = {io_complete}};
 		if (io->op == RT_IO_DISCARD && d->disk.info.is_block_device)
 			device_discard_start(h, io);

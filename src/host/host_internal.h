@@ -69,9 +69,10 @@ struct host {
 	uint32_t connections_at_trim;
 	struct host_ublk *ublk; /* the way to the ublk driver; NULL until asked for */
 
-	struct bet spin[2];	 /* [1]: while the disk is at work */
-	uint32_t disk_in_flight; /* requests the kernel has */
-	uint32_t last_reaped;	 /* completions of the last turn */
+	struct bet spin[3];	    /* [1]: while the disk is at work; [2]: while it flushes */
+	uint32_t flushes_in_flight; /* and writes that are to be durable */
+	uint32_t disk_in_flight;    /* requests the kernel has */
+	uint32_t last_reaped;	    /* completions of the last turn */
 
 	struct host *to_wake; /* at the end of the turn */
 	uint64_t

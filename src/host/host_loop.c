@@ -11,6 +11,7 @@
 #include "host/host_internal.h"
 
 #include "base/log.h"
+#include "host/host_buffers.h"
 #include "host/host_stacks.h"
 
 #include <malloc.h>
@@ -28,11 +29,12 @@
  * To sleep and be woken costs 10 to 25 µs on a virtual machine (the processor halts and is kicked awake); a client that sends its next request at
  * once is often back sooner. Looking again before sleeping costs SPIN_NS in vain, and saves half of that in time: it is a bet (base/bet.h). The
  * disk and everything else are remembered apart, because a wait with disk I/O under way ends on the disk's time. A disk is looked for no longer
- * than it takes to be woken: one that answers within 40 µs made a 4 KiB read at depth 1 no faster, and a quarter dearer.
+ * than it takes to be woken, unless the client came back at once the last time: it then waits for each request, and gains what the wake-up costs.
  */
-#define SPIN_NS		40000ull /* twice what a client on the same machine takes to come back */
-#define SPIN_DISK_NS	12000ull /* with disk I/O under way */
-#define SPIN_REAPED_MAX 2	 /* more completions than this in one turn: see spin_pays() */
+#define SPIN_NS		  40000ull  /* twice what a client on the same machine takes to come back */
+#define SPIN_DISK_NS	  12000ull  /* with disk I/O under way */
+#define SPIN_DISK_LONG_NS 100000ull /* what a flash disk takes for a read */
+#define SPIN_REAPED_MAX	  2	    /* more completions than this in one turn: see spin_pays() */
 
 _Noreturn static void host_die(const char *what, int os_errno)
 {
@@ -417,7 +419,7 @@ static bool spin(struct host *h, uint64_t limit_ns)
 static bool spin_pays(struct host *h)
 {
 	bool for_disk = h->disk_in_flight > 0;
-	struct bet *s = &h->spin[for_disk];
+	struct bet *s = &h->spin[!for_disk ? 0 : h->flushes_in_flight ? 2 : 1];
 	if (h->last_reaped > SPIN_REAPED_MAX || !ring_is_quiet(h) || !bet_wanted(s))
 		return false;
 	if (io_uring_sq_ready(&h->ring)) {
@@ -427,7 +429,9 @@ static bool spin_pays(struct host *h)
 		if (!ring_is_quiet(h)) /* it was done at once, which says nothing about waiting */
 			return true;
 	}
-	bool came = spin(h, for_disk ? SPIN_DISK_NS : SPIN_NS);
+	/* A flush needs a thread of the kernel, which is often woken on this very processor. */
+	bool is_awaited = h->spin[0].wins > 0 && h->flushes_in_flight == 0;
+	bool came = spin(h, !for_disk ? SPIN_NS : is_awaited ? SPIN_DISK_LONG_NS : SPIN_DISK_NS);
 	bet_learn(s, came);
 	return came;
 }
@@ -513,6 +517,8 @@ static const struct rt_ops host_ops = {
 	.stack_unmap = host_stack_unmap,
 	.stack_unguarded_bytes = host_stack_unguarded_bytes,
 	.memory_unneeded = host_memory_unneeded,
+	.large_buffer_new = host_buffer_new,
+	.large_buffer_free = host_buffer_free,
 	.post = host_post,
 	.transfer = host_transfer,
 	.stats = host_reactor_stats,

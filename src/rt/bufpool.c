@@ -61,6 +61,21 @@ static uint64_t charge_bytes(const struct rt_bufpool *p, size_t len_bytes)
 	return bytes <= p->budget_bytes ? bytes : u64_align_up(len_bytes, RT_IO_ALIGN);
 }
 
+static bool is_large(const struct rt_bufpool *p, uint64_t bytes)
+{
+	return p->rt->ops->large_buffer_new && bytes >= RT_LARGE_BUFFER_MIN && bytes <= RT_LARGE_BUFFER_MAX &&
+	       bytes == class_bytes(class_of(bytes));
+}
+
+static void buf_free(struct rt_bufpool *p, void *buf, uint64_t bytes)
+{
+	p->held_bytes -= bytes;
+	if (is_large(p, bytes))
+		p->rt->ops->large_buffer_free(buf, bytes);
+	else
+		free(buf);
+}
+
 /* ---- keeping --------------------------------------------------------------------------------------------------------- */
 
 static void *kept_take(struct rt_bufpool *p, unsigned class)
@@ -98,6 +113,14 @@ static void kept_add(struct rt_bufpool *p, unsigned class, void *buf)
 static bool shelf_cool(struct rt_bufpool *p, unsigned class, uint64_t *bytes)
 {
 	struct shelf *s = &p->shelves[class];
+	/* Releasing only the memory behind a large buffer would break up its huge page for good. */
+	while (is_large(p, class_bytes(class)) && s->least > 0 && *bytes > 0) {
+		san_unpoison(s->bufs[0], class_bytes(class));
+		buf_free(p, s->bufs[0], class_bytes(class));
+		memmove(s->bufs, s->bufs + 1, --s->count * sizeof(*s->bufs));
+		s->least--;
+		*bytes -= u64_min(*bytes, class_bytes(class));
+	}
 	for (; s->cold<s->least && * bytes> 0; s->cold++) {
 		p->rt->ops->memory_unneeded(p->rt, s->bufs[s->cold], class_bytes(class));
 		*bytes -= u64_min(*bytes, class_bytes(class));
@@ -129,17 +152,16 @@ static void kept_release(struct rt_bufpool *p, uint64_t bytes)
 {
 	for (unsigned class = CLASS_COUNT; class -- > 0 && p->held_bytes + bytes > p->budget_bytes;) {
 		void *buf;
-		while (p->held_bytes + bytes > p->budget_bytes && (buf = kept_take(p, class))) {
-			p->held_bytes -= class_bytes(class);
-			free(buf);
-		}
+		while (p->held_bytes + bytes > p->budget_bytes && (buf = kept_take(p, class)))
+			buf_free(p, buf, class_bytes(class));
 	}
 }
 
 static void *buf_alloc(struct rt_bufpool *p, uint64_t bytes)
 {
 	kept_release(p, bytes);
-	void *buf = mem_alloc_aligned(RT_IO_ALIGN, bytes);
+	void *buf = is_large(p, bytes) ? p->rt->ops->large_buffer_new(bytes)
+				       : mem_alloc_aligned(RT_IO_ALIGN, bytes);
 	p->held_bytes += bytes;
 	return buf;
 }
@@ -216,11 +238,9 @@ void rt_buf_put(struct rt_bufpool *p, void *buf, size_t len_bytes)
 	unsigned class = class_of(len_bytes);
 	assert(p->lent_bytes >= bytes && rt_may_change(p->rt));
 	p->lent_bytes -= bytes;
-	if (bytes == class_bytes(class)) {
+	if (bytes == class_bytes(class))
 		kept_add(p, class, buf);
-	} else {
-		p->held_bytes -= bytes;
-		free(buf);
-	}
+	else
+		buf_free(p, buf, bytes);
 	waiters_serve(p);
 }

@@ -37,6 +37,9 @@ struct rt_transfer {
 	void *platform[2];
 };
 
+#define RT_LARGE_BUFFER_MIN (64 * KiB)
+#define RT_LARGE_BUFFER_MAX (1 * MiB)
+
 struct rt_ops {
 	uint64_t (*now_exact_ns)(struct rt *rt);
 	uint64_t (*wall_ns)(struct rt *rt);
@@ -49,6 +52,9 @@ struct rt_ops {
 	size_t (*stack_unguarded_bytes)(const void *low);
 	/* A range of any alignment whose content nobody needs: free the whole pages inside it, which stay mapped. Or NULL. */
 	void (*memory_unneeded)(struct rt *rt, void *low, size_t size_bytes);
+	/* Memory that suits a disk better than the heap's, for powers of two between the RT_LARGE_BUFFER limits. Never fails. Or both NULL. */
+	void *(*large_buffer_new)(size_t size_bytes);
+	void (*large_buffer_free)(void *buffer, size_t size_bytes);
 
 	void (*post)(struct rt *target, void (*fn)(void *arg), void *arg);
 	/* Has rt_core_receive() called on `target`, in order with posts. May be NULL where no node has several reactors. */
