@@ -17,7 +17,6 @@ from harness import GIB, MIB  # noqa: E402
 
 BENCH = os.path.join(harness.BUILD, "cmd", "oxbow-bench")
 PINGPONG = os.path.join(harness.BUILD, "tests", "pingpong")
-PEER = {("read", 32): 600000, ("read", 128): 600000, ("write", 32): 600000, ("write", 128): 800000}  # SPDK, a memory disk, two cores of this class
 CONGESTION = "/proc/sys/net/ipv4/tcp_congestion_control"
 CAPSULE, RESPONSE = 72, 24  # bytes of a command and of a response on the wire, beside the data
 
@@ -183,24 +182,6 @@ def speed_cell(row, found, ceiling):
     return f"{figure}{share}, p50 {found['p50_us']:.0f}, p99 {found['p99_us']:.0f} µs"
 
 
-def goal_line(title, value, wanted, text, more_is_better=True):
-    is_met = value >= wanted if more_is_better else value <= wanted
-    return [title, text.format(value), text.format(wanted), "met" if is_met else "**missed**"]
-
-
-def goal_lines(found, names):
-    bare, copying, memory, _, disk, raw = names
-    lines = []
-    for kind in ("read", "write"):
-        rate = {(depth, name): found[f"4 KiB random {kind}, depth {depth}, 1 queue", name]["iops"] for depth in (1, 32, 128) for name in names}
-        lines += [goal_line(f"4 KiB {kind}, depth {depth}, memory pool: rate of SPDK", rate[depth, memory], PEER[kind, depth], "{:,.0f}/s") for depth in (32, 128)]
-        lines.append(goal_line(f"4 KiB {kind}, depth 128, memory pool: share of TCP alone (with one memcpy: {rate[128, copying] / rate[128, bare]:.2f})",
-                               rate[128, memory] / rate[128, bare], 0.8, "{:.2f}"))
-        lines.append(goal_line(f"4 KiB {kind}, depth 1, on the disk: latency relative to TCP plus raw file",
-                               (1 / rate[1, disk]) / (1 / rate[1, bare] + 1 / rate[1, raw]), 1.25, "{:.2f}x", more_is_better=False))
-    return lines
-
-
 def text(quick, rounds, table):
     size = Size(quick, rounds)
     with harness.bench_dir() as directory, cubic():
@@ -232,10 +213,6 @@ def text(quick, rounds, table):
 A local volume of {size.volume_bytes // MIB} MiB, with `oxbow-bench` as the client on loopback. In parentheses: the share of what TCP alone moves in the same pattern (`tests/bench/pingpong.c`).
 
 {table(["", *names], [line for line, row in zip(speed, ROWS) if row.queues == 1])}
-
-{table(["goal", "measured", "wanted", ""], goal_lines(found, names))}
-
-The SPDK rates are for a memory disk, and come from a separate run on another day.
 
 {measure.DETAILS}
 {table(["", *names], [line for line, row in zip(speed, ROWS) if row.queues > 1])}

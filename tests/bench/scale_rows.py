@@ -1,4 +1,4 @@
-"""What many volumes and large volumes cost, as ratios to one small volume in the same run."""
+"""How Oxbow scales with reactors, and with the number and size of volumes, as ratios in one run."""
 import functools
 import json
 import os
@@ -40,6 +40,16 @@ def fill(daemon: harness.Daemon, name: str) -> None:
         client.pwrite(b"x" * MIB, offset)
     client.flush()
     client.shutdown()
+
+
+def reactor_rows(rounds: int) -> list[list[str]]:
+    command = [os.path.join(harness.BUILD, "tests", "reactor_cost"), str(rounds), str(SECONDS * 500)]
+    lines = [line.split() for line in subprocess.run(command, check=True, capture_output=True, text=True).stdout.splitlines()]
+    rows = []
+    for kind in ("read", "write"):
+        one, two = ([float(line[column]) for line in lines if line[0] == kind] for column in (1, 2))
+        rows.append(headline.row(f"2 reactors: 4 KiB {kind}", two, "1 reactor", one, "/s", headline.Goal(1.8)))
+    return rows
 
 
 def write_cpu_us(nodes: Sequence[cluster_test.Node], names: Sequence[str]) -> float:
