@@ -44,7 +44,7 @@ fuzz: deps          ## run each fuzz target for FUZZ_SECONDS (60)
 	@scripts/build asan
 	@tests/fuzz --seconds $(FUZZ_SECONDS) build/asan
 
-bench:              ## benchmark against other servers and update docs/performance.md; QUICK=1: short run, no update; ONLY=many, store ...: one part
+bench:              ## benchmark against other servers and update docs/performance.md; QUICK=1: short run, no update; ONLY=headline, many ...: some parts; SPDK_DIR=PATH: beside SPDK
 	@scripts/deps build console test bench
 	@scripts/build release
 	@tests/bench/run $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY))
