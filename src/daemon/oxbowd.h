@@ -46,7 +46,7 @@ struct daemon_options {
 	const char *api[OPTION_LIST_MAX]; /* beside the socket */
 	size_t api_count;
 	const char *api_certificate, *api_key, *api_client_ca;
-	bool api_insecure;
+	bool api_insecure, api_optional;
 	const char *nbd[OPTION_LIST_MAX], *nvme[OPTION_LIST_MAX], *scan[OPTION_LIST_MAX];
 	const char *nvme_referrals[OPTION_LIST_MAX];
 	size_t nbd_count, nvme_count, scan_count, nvme_referral_count;
@@ -147,6 +147,7 @@ struct address {
 	struct node *node;
 	const char *text; /* as it was asked for */
 	char hold[32];
+	bool is_optional; /* only the first attempt holds back readiness */
 };
 
 /* The index is that among its kind. Does not suspend. */

@@ -82,6 +82,7 @@ static void listeners_start(const struct daemon_options *o, struct node *node)
 	static struct address addresses[OPTION_LIST_MAX];
 	for (size_t i = 0; i < o->api_count; i++) {
 		address_init(&addresses[i], &kind, node, o->api[i], i);
+		addresses[i].is_optional = o->api_optional;
 		fiber_spawn(node_rt(node), "api-listener", listener_main, &addresses[i]);
 	}
 }

@@ -1,6 +1,6 @@
 /*
  * oxbowd_listen.c: an address that is to be served, whatever over: brought up with patience if it is taken. Until it stands the
- * daemon is not ready.
+ * daemon is not ready, unless the address is optional.
  */
 #include "oxbowd.h"
 
@@ -25,7 +25,9 @@ static int listen_once(struct address *a, const char **bound)
 {
 	char message[400];
 	int err = a->kind->listen(a->text, bound);
-	if (err) {
+	if (err && a->is_optional) {
+		node_release(a->node, a->hold);
+	} else if (err) {
 		snprintf(message, sizeof(message), "cannot serve %s on %s: %s", a->kind->name, a->text,
 			 err_text(err));
 		node_hold(a->node, a->hold, a->kind->reason, message,
@@ -38,7 +40,10 @@ static void complain(const struct address *a, int err)
 {
 	char message[100];
 	snprintf(message, sizeof(message), "cannot serve %s on this address; retrying", a->kind->name);
-	LOG_ERROR(a->kind->failed_event, message, F_STR("address", a->text), F_ERR(err));
+	if (a->is_optional)
+		LOG_WARN(a->kind->failed_event, message, F_STR("address", a->text), F_ERR(err));
+	else
+		LOG_ERROR(a->kind->failed_event, message, F_STR("address", a->text), F_ERR(err));
 }
 
 /* A process that is being killed may hold the address a little longer. So the first tries follow quickly, and only one who

@@ -34,6 +34,8 @@ static const char help[] =
 	"  --api-ca FILE           accept client certificates signed by this CA, with OU=oxbow-read,\n"
 	"                          oxbow-operate or oxbow-admin in their subject\n"
 	"  --api-insecure          allow --api on non-loopback addresses without TLS; exposes tokens\n"
+	"  --api-optional          become ready even while an --api address is taken; log a warning and "
+	"retry\n"
 	"  --init-pool PATH,SIZE   open the pool on PATH, creating a sparse file if PATH does not exist\n"
 	"  --pool NAME=PATH[,SIZE] the same for a named pool, or without SIZE on a blank disk; repeatable\n"
 	"  --scan PATTERN          where to look for moved pools, e.g. '/dev/disk/by-id/*'; repeatable\n"
@@ -367,6 +369,7 @@ static const struct option_row {
 	{"api-cert", .text = &given.api_certificate},
 	{"api-insecure", .flag = &given.api_insecure},
 	{"api-key", .text = &given.api_key},
+	{"api-optional", .flag = &given.api_optional},
 	{"init-pool", .take = init_pool_option},
 	{"pool", .take = pool_option},
 	{"scan", .list = given.scan, &given.scan_count},

@@ -61,6 +61,7 @@ imagePullSecrets: {{ $values.imagePullSecrets | default list | toJson }}
 - --nvme-listed-hosts
 {{- with dig "console" "port" 0 .Values.AsMap }}
 - --api=tcp:127.0.0.1:{{ . }}
+- --api-optional
 {{- end }}
 {{- if or (dig "encryption" "enabled" false .Values.AsMap) (.Values.storageClass.parameters | default dict).master_key_secret }}
 - --master-key-secrets
