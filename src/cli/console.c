@@ -39,8 +39,8 @@ int ui_run(struct cli *cli)
 	if (!listener)
 		fail(EXIT_FAILED,
 		     "add '--api tcp:127.0.0.1:9468' to the daemon's options (/etc/default/oxbowd), and "
-		     "restart it",
-		     "the daemon serves no console, because its API has no TCP address");
+		     "restart it. If it has that option, 'oxbow events' says why it cannot listen",
+		     "the daemon serves no console, because its API listens on no TCP address");
 	if (is_url(base))
 		text_add(&link, base);
 	else
@@ -73,11 +73,18 @@ static void scenario_print(const char *node, const char *event, const struct js 
 	int width = 0;
 	for (size_t i = 0; i < js_length(volumes); i++)
 		width = (int)u64_max((uint64_t)width, strlen(js_path_text(js_at(volumes, i), "name")));
+	uint64_t moved_bytes = js_path_u64(scenario, "moved_bytes"),
+		 unmeasured = js_path_u64(scenario, "unmeasured_count");
+	printf("If %s is %s, ", node, event);
+	if (moved_bytes)
+		printf("about %s%s", size_format(moved_bytes, size), unmeasured ? " and " : "");
+	if (unmeasured)
+		printf("%llu volume%s of unknown usage", (unsigned long long)unmeasured,
+		       unmeasured == 1 ? "" : "s");
 	if (!js_length(volumes))
-		printf("If %s is %s, no volume is affected.\n", node, event);
+		printf("no volume is affected.\n");
 	else
-		printf("If %s is %s, about %s would be copied.\n", node, event,
-		       size_format(js_path_u64(scenario, "moved_bytes"), size));
+		printf("%s would be copied.\n", moved_bytes || unmeasured ? "" : "little or nothing");
 	for (size_t k = 0; k < ARRAY_COUNT(outcomes); k++) {
 		uint64_t count = js_path_u64(js_get(scenario, "counts"), outcomes[k][0]), shown = 0;
 		if (count)
@@ -94,7 +101,10 @@ static void scenario_print(const char *node, const char *event, const struct js 
 			}
 			for (size_t p = 0; p < js_length(pools); p++, separator = "; ")
 				printf("%s%s to %s", separator,
-				       size_format(js_path_u64(v, "moved_bytes") / js_length(pools), size),
+				       js_true(js_get(v, "is_unmeasured"))
+					       ? "an unknown amount"
+					       : size_format(js_path_u64(v, "moved_bytes") / js_length(pools),
+							     size),
 				       js_text(js_at(pools, p)));
 			printf("%s%s\n", *js_path_text(v, "reason") ? separator : "",
 			       js_path_text(v, "reason"));

@@ -11,6 +11,7 @@ import json
 import os
 import pathlib
 import shutil
+import socket
 import subprocess
 import sys
 import urllib.parse
@@ -18,7 +19,7 @@ import urllib.parse
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
-from cluster import manager_test  # noqa: E402
+from cluster import cluster_test, manager_test  # noqa: E402
 from harness import MIB, Refused, expect, wait_until  # noqa: E402
 
 
@@ -132,6 +133,17 @@ def without_a_tcp_address_or_node_js_that_is_said():
             expect(done.returncode == 0 and "npm could not install" in done.stderr, f"{done}")
 
 
+def a_taken_port_does_not_keep_a_node_from_storing():
+    with harness.scratch_dir() as directory, socket.create_server(("127.0.0.1", harness.free_port())) as other:
+        with harness.running_daemon(directory, "--api", f"tcp:127.0.0.1:{other.getsockname()[1]}", "--api-optional") as daemon:
+            def warnings():
+                return [e for e in daemon.api.call("GET", "/v1/events")["events"] if e["event"] == "api.listen_failed" and e["level"] == "warn"]
+            expect(daemon.is_ready() and daemon.oxbow("ui", check=False).returncode == 1, "ready, without a console")
+            wait_until(warnings, "the warning", every_s=0.2)
+            other.close()
+            wait_until(lambda: daemon.oxbow("ui", check=False).returncode == 0, "the console", every_s=0.2)
+
+
 def pages_are_searched_and_sorted_over_all_nodes():
     with manager_test.cluster() as (_, nodes):
         first, _, last = nodes
@@ -204,14 +216,49 @@ def the_what_if_changes_nothing_and_comes_true():
                 wait_until(lambda: replicas_of("one")[1] in ({"p0"}, {"p1"}), "the only replica's move", 60, every_s=0.1)
 
 
+def the_what_if_knows_of_missing_keys_and_unknown_usage():
+    with harness.scratch_dir() as keys:
+        key = pathlib.Path(keys, "master.key")
+        key.touch(0o600)
+        key.write_text(os.urandom(32).hex())
+
+        def only_n2_has_the_key(directory, index):
+            return manager_test.Node(directory, index, ("--master-key-file", str(key)) if index == 2 else ())
+        with cluster_test.cluster(only_n2_has_the_key) as (_, nodes):
+            first, _, last = nodes
+            wait_until(lambda: manager_test.all_are_alive(nodes), "three nodes")
+            manager_test.volume_make(last, 2, "secret", master_key="default", locality="best-effort")
+            manager_test.volume_make(first, 1, "far", locality="best-effort")
+            first.api.call("PATCH", "/v1/volumes/far/wish", {"locality": "none"})
+            first.oxbow("volume", "move", "far", "--to", "n1")
+
+            def predicted(node, event, name):
+                volumes = first.api.call("GET", f"/v1/nodes/{node}/what-if")[event]["volumes"]
+                return next((volume for volume in volumes if volume["name"] == name), {})
+            wait_until(lambda: manager_test.members_of(last, "secret") in (["p0", "p2"], ["p1", "p2"]), "two replicas", every_s=0.1)
+            for event, outcome in (("lost", "unavailable"), ("drained", "stays")):
+                wait_until(lambda: "master key" in predicted("n2", event, "secret").get("reason", ""), f"the key's mention if {event}", every_s=0.1)
+                expect(predicted("n2", event, "secret")["outcome"] == outcome, f"{predicted('n2', event, 'secret')}")
+            expect(predicted("n0", "drained", "far")["is_unmeasured"] and not predicted("n2", "drained", "secret")["is_unmeasured"], "the usage")
+            text = subprocess.run([harness.OXBOW, "-s", first.socket, "node", "drain", "n0", "--dry-run"], capture_output=True, text=True,
+                                  check=True).stdout
+            expect("If n0 is drained, 1 volume of unknown usage would be copied." in text, text)
+
+            last.kill()
+            wait_until(lambda: (volume := first.api.call("GET", "/v1/volumes/secret?all=true"))["node"] != "n2" and
+                       volume["health"] == "unavailable", "a new primary that cannot serve", every_s=0.1)
+
+
 TESTS = [
     the_files_need_no_token_and_come_with_a_strict_policy,
     only_requests_of_the_consoles_own_origin_pass,
     a_link_logs_in_once_and_can_do_nothing_else,
     the_history_adds_up_to_what_was_written,
     without_a_tcp_address_or_node_js_that_is_said,
+    a_taken_port_does_not_keep_a_node_from_storing,
     pages_are_searched_and_sorted_over_all_nodes,
     the_what_if_changes_nothing_and_comes_true,
+    the_what_if_knows_of_missing_keys_and_unknown_usage,
 ]
 
 if __name__ == "__main__":

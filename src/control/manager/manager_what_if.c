@@ -2,10 +2,12 @@
 #include "control/manager/manager_what_if.h"
 
 #include "control/manager/manager_impl.h"
+#include "control/record/key_record.h"
 
 #include <stdio.h>
 
 #define STEPS_MAX (4 * VIEW_REPLICAS_MAX) /* every replica is added and dropped, with steps to spare */
+#define NO_KEY	  "no other node with an in-sync replica has its master key"
 
 static bool uses_node(const struct manager_facts *f, const struct uuid *id)
 {
@@ -13,6 +15,11 @@ static bool uses_node(const struct manager_facts *f, const struct uuid *id)
 		if (uuid_equal(&f->copies[i].node_id, id))
 			return true;
 	return uuid_equal(&f->home_id, id);
+}
+
+static bool lacks_key(const struct picture *p, const struct fact_volume *v, const struct uuid *node_id)
+{
+	return fact_node_lacks_key(facts_node(p->facts, node_id), &v->key);
 }
 
 /* The facts once the event has happened and every wait has passed. The pools are already marked in the picture. */
@@ -72,6 +79,7 @@ static bool plan_follow(struct picture *p, struct fact_volume *v, struct manager
 									   .is_placed = true,
 									   .lives = true,
 									   .may_serve = true};
+			f->copies[f->copy_count - 1].lacks_key = lacks_key(p, v, &pool->node_id);
 			out->pools[out->pool_count++] = pool->id;
 			out->moved_bytes += v->used_bytes;
 		} else if (step.cause == CAUSE_BY_HAND) {
@@ -88,12 +96,23 @@ static bool plan_follow(struct picture *p, struct fact_volume *v, struct manager
 	return true;
 }
 
+/* Also true of a volume that needs no key, if another reachable node has an in-sync replica. */
+static bool is_key_elsewhere(const struct manager_facts *f, const struct uuid *id)
+{
+	for (const struct managed_copy *c = f->copies; c < f->copies + f->copy_count; c++)
+		if (c->role == COPY_MEMBER && c->lives && !c->lacks_key && !uuid_equal(&c->node_id, id))
+			return true;
+	return false;
+}
+
 static void volume_predict(struct picture *p, const struct fact_volume *record, struct manager_facts *f,
 			   const struct uuid *id, enum what_if_event event, struct what_if *out)
 {
 	struct fact_volume v = *record;
-	bool has_other = false, loses_replica = false;
+	bool has_other = false, loses_replica = false, is_measured = false;
 	*out = (struct what_if){0};
+	for (const struct managed_copy *c = f->copies; c < f->copies + f->copy_count; c++)
+		is_measured |= c->role == COPY_MEMBER && uuid_equal(&c->node_id, &f->home_id);
 	event_apply(f, id, event);
 	for (const struct managed_copy *c = f->copies; c < f->copies + f->copy_count; c++) {
 		out->sources_left += c->role == COPY_MEMBER && c->lives;
@@ -106,7 +125,14 @@ static void volume_predict(struct picture *p, const struct fact_volume *record, 
 		snprintf(out->reason, sizeof(out->reason), "no other reachable node has an in-sync replica");
 		return;
 	}
+	/* The manager would fail over all the same, to a node that cannot serve the volume. */
+	if (event == WHAT_IF_LOST && uuid_equal(&f->home_id, id) && !is_key_elsewhere(f, id)) {
+		out->outcome = OUTCOME_UNAVAILABLE;
+		snprintf(out->reason, sizeof(out->reason), NO_KEY);
+		return;
+	}
 	bool is_at_rest = plan_follow(p, &v, f, out);
+	out->is_unmeasured = out->pool_count && !is_measured;
 	if (event == WHAT_IF_LOST) {
 		out->outcome = !is_at_rest			  ? OUTCOME_DEGRADED
 			       : loses_replica && out->pool_count ? OUTCOME_REBUILT
@@ -116,6 +142,8 @@ static void volume_predict(struct picture *p, const struct fact_volume *record, 
 	out->outcome = uses_node(f, id) ? OUTCOME_STAYS : OUTCOME_MOVED;
 	if (out->outcome == OUTCOME_MOVED)
 		*out->reason = '\0';
+	else if (is_at_rest && volume_key_is_set(&v.key) && !is_key_elsewhere(f, id))
+		snprintf(out->reason, sizeof(out->reason), NO_KEY);
 	else if (is_at_rest)
 		snprintf(out->reason, sizeof(out->reason),
 			 "no other node can take over until its other replicas are in sync");

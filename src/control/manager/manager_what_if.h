@@ -13,7 +13,7 @@ enum what_if_event { WHAT_IF_LOST, WHAT_IF_DRAINED };
 
 /* The worst is first. */
 enum what_if_outcome {
-	OUTCOME_UNAVAILABLE, /* lost: no other node has an in-sync replica */
+	OUTCOME_UNAVAILABLE, /* lost: no other node has an in-sync replica and can serve it */
 	OUTCOME_DEGRADED,    /* lost: it is served, but the replica is not replaced */
 	OUTCOME_STAYS,	     /* drained: its replica or its primary cannot leave */
 	OUTCOME_REBUILT,     /* lost: it is degraded until the replica is rebuilt elsewhere */
@@ -28,8 +28,9 @@ struct what_if {
 	uint32_t pool_count;
 	uint64_t moved_bytes;  /* as rough as the usage in the volume's record */
 	uint32_t sources_left; /* lost: in-sync replicas on other reachable nodes */
-	bool loses_data;       /* lost: no other node, reachable or not, has an in-sync replica */
-	char reason[400];      /* of the first three outcomes */
+	bool is_unmeasured; /* it is copied, but its usage is not recorded: only a primary with a replica does that */
+	bool loses_data;  /* lost: no other node, reachable or not, has an in-sync replica */
+	char reason[400]; /* of the first three outcomes */
 };
 
 /* Calls `fn` for each volume that has its primary or a replica on the node. The facts must be known. Does not suspend, nor may fn. */

@@ -15,7 +15,7 @@ static const char *const outcome_names[OUTCOME_COUNT] = {[OUTCOME_UNAVAILABLE] =
 struct scenario {
 	const struct node *node;
 	const struct backups *backups; /* or NULL */
-	uint64_t limit, moved_bytes, single_replica_count, counts[OUTCOME_COUNT];
+	uint64_t limit, moved_bytes, unmeasured_count, single_replica_count, counts[OUTCOME_COUNT];
 	struct js *volumes[OUTCOME_COUNT];
 };
 
@@ -24,6 +24,7 @@ static void scenario_add(struct scenario *s, const struct uuid *id, const char *
 {
 	char node[NODE_NAME_SIZE], pool[POOL_REF_SIZE];
 	s->moved_bytes += result->moved_bytes;
+	s->unmeasured_count += result->is_unmeasured;
 	s->single_replica_count += result->sources_left == 1;
 	if (s->counts[result->outcome]++ >= s->limit)
 		return;
@@ -37,6 +38,7 @@ static void scenario_add(struct scenario *s, const struct uuid *id, const char *
 		js_push_text(pools, facts_pool_ref(node_facts(s->node), &result->pools[i], pool));
 	js_set(o, "new_replicas", pools);
 	js_set_u64(o, "moved_bytes", result->moved_bytes);
+	js_set_bool(o, "is_unmeasured", result->is_unmeasured);
 	js_set_bool(o, "loses_data", result->loses_data);
 	uint64_t backup_wall_ns =
 		result->loses_data && s->backups ? backup_protection_of(s->backups, id).wall_ns : 0;
@@ -81,6 +83,7 @@ static struct js *show_scenario(struct call *c, const struct uuid *subject_id, e
 	c->shown += (unsigned)js_length(volumes);
 	js_set(o, "counts", counts);
 	js_set_u64(o, "moved_bytes", s.moved_bytes);
+	js_set_u64(o, "unmeasured_count", s.unmeasured_count);
 	if (event == WHAT_IF_LOST)
 		js_set_u64(o, "single_replica_count", s.single_replica_count);
 	js_set(o, "volumes", volumes);
