@@ -12,6 +12,8 @@ export interface Cluster {
 export const ClusterContext = createContext<Cluster>(undefined as never);
 export const useCluster = () => useContext(ClusterContext);
 
+export const byName = (a: { name: string }, b: { name: string }) => a.name.localeCompare(b.name, "en", { numeric: true });
+
 const ROLES: Role[] = ["read", "operate", "admin"];
 
 export function useMay(role: Role): boolean {

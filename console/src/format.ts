@@ -50,6 +50,9 @@ export function sentence(text: string): string {
   return text && `${text.replace(/^[a-z](?=[a-z]*(?:[ ,:]|$))/, (letter) => letter.toUpperCase())}${/[.!?]$/.test(text) ? "" : "."}`;
 }
 
+/** The result of an action, followed by the daemon's warnings. */
+export const withWarnings = (result: string, warnings: string[] = []) => [result, ...warnings.map(sentence)].join(" ");
+
 /** As the oxbow command reads it: powers of 1024, rounded up to a block. Undefined if it is no size. */
 export function parseSize(text: string): number | undefined {
   const [, digits, unit] = /^(\d+(?:\.\d+)?|\.\d+)\s*(?:([kmgtp])i?)?b?(?:\/s)?$/i.exec(text.trim()) ?? [];

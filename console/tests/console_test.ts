@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { pipeline } from "node:stream";
 import { text } from "node:stream/consumers";
 import type { AxeResults } from "axe-core";
-import type { Browser, BrowserContextOptions, Locator, Page } from "playwright-core";
+import type { Browser, BrowserContextOptions, Locator, Page, Route } from "playwright-core";
 import type { Schemas } from "../src/api";
 import { type Cluster, LIMIT_MS, run, until, withBrowser, withCluster } from "./cluster";
 
@@ -350,16 +350,31 @@ const LONG: typeof QUICK = {
     assert.match(await dialog.locator("code").innerText(), /--size SIZE/);
     await refuses(/^Labels/, "owner=Jane Doe", "A label cannot contain a space");
     await dialog.getByLabel(/^Replicas/).selectOption("5");
-    await dialog.getByText("room for only 3").waitFor();
+    await dialog.getByText("room for only 3. Choose fewer replicas.").waitFor();
     await page.keyboard.press("Escape");
     await act(page, ["Create volume"], { Name: "db", Size: "1M", Labels: "a=1 b=2, c=3", "No two replicas in one": "Pool" });
     await page.getByText("one replica per pool").waitFor();
     await act(page, ["More actions", "Attach"]);
     await page.getByText(/requested on node-., waiting/).waitFor();
     await page.getByText("systemctl enable --now oxbow-attachments").waitFor();
+    const [card, detach] = await Promise.all([page.getByRole("region", { name: "Details" }).boundingBox(), button(page, "Detach").boundingBox()]);
+    assert(card && detach && detach.x + detach.width < card.x + card.width, "Detach sticks out of its card");
     await page.getByLabel("More actions").click();
     await button(page, "Set limits").click();
     await refuses(/^Bandwidth/, "200", "at least 1 MiB/s");
+    await page.keyboard.press("Escape");
+    assert.match(await act(page, ["More actions", "Set limits"], { IOPS: "12,345" }), /--iops 12345$/);
+    await page.getByText("12,345 IOPS").waitFor();
+
+    // The answer comes after the user has left the dialog.
+    const held = new Promise<Route>((done) => void page.route("**/v1/volumes/*/snapshots?*", (route) => (route.request().method() === "POST" ? done(route) : route.continue())));
+    await button(page, "Snapshot").click();
+    await dialog.getByLabel("Name").fill("not a name");
+    await dialog.locator("[type=submit]").click();
+    const route = await held;
+    await until("Escape to close the dialog", async () => (await page.keyboard.press("Escape"), !(await dialog.count())));
+    await route.continue();
+    await page.getByRole("status").getByText("not a name").waitFor();
   },
 
   async "nodes are drained and maintained, a disk is replaced, and a support bundle is saved"(world) {
@@ -367,10 +382,13 @@ const LONG: typeof QUICK = {
     await populate(world);
     const page = await world.visit(await b.link());
     const duties = async () => (await a.oxbow<Schemas["NodeList"]>("node", "list")).nodes.map(({ name, duty }) => `${name} ${duty}`);
+    await a.oxbow("volume", "create", "db2", "--size", "1M", "--replicas", "3");
     await go(page, "nodes?what-if=node-a", "1 volume unavailable");
-    for (const [action, duty] of [["Start maintenance", "maintenance"], ["Drain", "draining"]]) {
-      await act(page, ["More for node-c", action as string]);
+    for (const [action, duty, overview] of [["Start maintenance", "maintenance", "1 in maintenance"], ["Drain", "draining", "2 volumes need attention"]] as const) {
+      await act(page, ["More for node-c", action]);
       await until(`node-c ${duty}`, async () => (await duties()).includes(`node-c ${duty}`));
+      await go(page, "", overview);
+      await go(page, "nodes", "node-c");
       await act(page, ["Return to service"]);
       await button(page, "Return to service").waitFor({ state: "detached" });
     }
@@ -382,7 +400,10 @@ const LONG: typeof QUICK = {
 
     const [download] = await Promise.all([page.waitForEvent("download"), act(page, ["Support bundle"])]);
     const { stdout } = await run("tar", ["xzOf", await download.path(), "--wildcards", "*/daemon/volumes.json"]);
-    assert.equal((JSON.parse(stdout) as Schemas["VolumeList"]).volumes[0]?.name, "db");
+    assert.equal((JSON.parse(stdout) as Schemas["VolumeList"]).volumes.filter(({ name }) => name === "db").length, 1);
+
+    writeFileSync(join(world.folder, "master.key"), "no key");
+    await go(page, "", "Node node-a cannot load its master keys");
   },
 
   async "the command lines that actions show do the same"(world) {

@@ -60,7 +60,7 @@ def io_thread_percent(node, seconds):
 
 def text(short, table):
     # The window covers the time for which the cluster's health is shared, so that it includes one census.
-    count, window_s, runs = (100, 4, 1) if short else (5000, 35, 4)
+    count, window_s, runs = (100, 4, 1) if short else (5000, 50, 4)
     with cluster_test.cluster(Node, (many_rows.POOL_BYTES,) * cluster_test.NODES) as (_, nodes):
         first = nodes[0]
         ids = many_rows.make(nodes, 0, count)
@@ -75,7 +75,7 @@ def text(short, table):
         size_bytes = compressed_bytes(link.partition("#")[0])
         with Browser(link) as browser:
             times = browser.ask(f"time {count}")
-            without, idle = iops(), io_thread_percent(first, window_s / 4)
+            without, idle = iops(), io_thread_percent(first, window_s / 5)
             browser.ask(f"open {ids[0]}")
             watched = io_thread_percent(first, window_s)
             beside = iops() + iops()

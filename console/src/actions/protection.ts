@@ -1,7 +1,7 @@
 // Backups, their targets, and schedules.
 import { type Schemas, type Volume, change, read, source } from "../api";
 import type { Cluster } from "../cluster";
-import { option, oxbow, stamp } from "../format";
+import { option, oxbow, stamp, withWarnings } from "../format";
 import { type Action, type Field, action } from "../parts/dialog";
 import { ANY_NODE, forEach, nameOf, refOf, replicasField } from "./volumes";
 
@@ -117,7 +117,7 @@ export function addTarget() {
       const credentials = v.key || v.secret ? `AWS_ACCESS_KEY_ID=${v.key}\nAWS_SECRET_ACCESS_KEY=${v.secret}\n` : undefined;
       const body = { name: v.name, url: v.url, endpoint: v.endpoint || undefined, region: v.region || undefined, credentials, passphrase: v.passphrase || undefined };
       const target = await change("post", "/v1/targets", { body });
-      return [`Added target ${v.name}.`, ...(target.warnings ?? [])].join(" ");
+      return withWarnings(`Added target ${v.name}.`, target.warnings);
     },
   });
 }
@@ -157,7 +157,7 @@ export async function createSchedule(volumes?: Volume[]): Promise<Action> {
     async run(v) {
       const scope = volumes ? { volumes: volumes.map(({ id }) => id) } : v.selector ? { selector: v.selector } : { all_volumes: true };
       const made = await change("post", "/v1/schedules", { body: { name: v.name, cron: v.cron, time_zone: v.zone, keep_last: v.keep ? Number(v.keep) : undefined, ...work(v), ...scope } });
-      return [`Created schedule ${v.name}.`, ...(made.warnings ?? [])].join(" ");
+      return withWarnings(`Created schedule ${v.name}.`, made.warnings);
     },
   });
 }

@@ -1,7 +1,7 @@
 // What can be done to volumes and their snapshots.
 import { ApiError, type Schemas, type Volume, asApiError, change, read, source } from "../api";
-import type { Cluster } from "../cluster";
-import { clock, option, oxbow, parseSize, plural, size, sizeOption, sizeWord, stamp } from "../format";
+import { type Cluster, byName } from "../cluster";
+import { clock, option, oxbow, parseSize, plural, size, sizeOption, sizeWord, stamp, withWarnings } from "../format";
 import { type Field, action } from "../parts/dialog";
 
 type Snapshot = Schemas["Snapshot"];
@@ -41,10 +41,10 @@ function domainCount({ health }: Cluster, spread: string): number {
   return new Set(health?.pools.map((pool) => (spread === "pool" ? pool.id : spread === "zone" ? zoneOf(pool.node_id) : pool.node_id))).size;
 }
 
-function replicasWarning(cluster: Cluster, replicas: string, spread = "node"): string | undefined {
+function replicasWarning(cluster: Cluster, replicas: string, consequence: string, spread = "node"): string | undefined {
   const most = domainCount(cluster, spread);
   if (!cluster.health || Number(replicas) <= most) return undefined;
-  return `Each replica needs a ${spread} of its own, and the cluster has room for only ${most}. The others cannot be built until you add more.`;
+  return `Each replica needs a ${spread} of its own, and the cluster has room for only ${most}. ${consequence}`;
 }
 
 /** As many as the cluster's default, or else as it has nodes for, up to three. */
@@ -86,7 +86,7 @@ export const createVolume = async (cluster: Cluster) =>
       labels: { label: "Labels", isOptional: true, check: labelsMistake, help: "Like tier=db, team=shop" },
       key: await encryptionField(),
     },
-    warning: (v) => replicasWarning(cluster, v.replicas, v.spread || undefined),
+    warning: (v) => replicasWarning(cluster, v.replicas, "Choose fewer replicas.", v.spread || undefined),
     commands(v) {
       const labels = labelWords(labelChanges(v.labels)).map((label) => option("label", label));
       return [oxbow("volume", "create", v.name || "NAME", sizeOption("size", v.size), option("replicas", v.replicas), option("spread", v.spread), labels, option("master-key", v.key))];
@@ -95,7 +95,7 @@ export const createVolume = async (cluster: Cluster) =>
       const body = { name: v.name, size_bytes: parseSize(v.size) ?? 0, replicas: Number(v.replicas), spread: v.spread || undefined, labels: v.labels ? labelChanges(v.labels) : undefined, master_key: v.key || undefined };
       const made = await change("post", "/v1/volumes", { query: ANY_NODE, body });
       location.hash = `#/volumes/${made.id}`;
-      return [`Created ${made.name}.`, ...(made.warnings ?? [])].join(" ");
+      return withWarnings(`Created ${made.name}.`, made.warnings);
     },
   });
 
@@ -120,7 +120,7 @@ export function setReplicas(volumes: Volume[], cluster: Cluster) {
     verb: "Set replicas",
     about: "Oxbow builds new replicas while the volume is in use. It removes one only when enough others are in sync.",
     fields: { replicas: { label: "Replicas", options: replicaOptions(), initial: String(most) } },
-    warning: (v) => volumes.map((volume) => replicasWarning(cluster, v.replicas, volume.mirror?.wish?.spread)).find(Boolean),
+    warning: (v) => volumes.map((volume) => replicasWarning(cluster, v.replicas, "The others cannot be built until you add more.", volume.mirror?.wish?.spread)).find(Boolean),
     loss: (v) => (v.replicas === "1" && most > 1 ? { what: "All other replicas will be deleted. One failed disk can then lose the data.", name: nameOf(volumes) } : undefined),
     commands: (v) => volumes.map((volume) => oxbow("volume", "set", refOf(volume), option("replicas", v.replicas))),
     async run(v) {
@@ -217,7 +217,7 @@ export const attachVolume = (volume: Volume, { health }: Cluster) =>
     verb: "Attach",
     about: "The node's host gets the volume as a block device in /dev/oxbow, and keeps it across reboots. It must run oxbow-attachments.service.",
     fields: {
-      node: { label: "Node", options: health?.nodes.map(({ name }) => [name, name]) ?? [], initial: volume.node },
+      node: { label: "Node", options: health?.nodes.toSorted(byName).map(({ name }) => [name, name]) ?? [], initial: volume.node },
       exclusive: { label: "Only this host may write", kind: "checkbox", initial: "yes" },
     },
     commands: (v) => [oxbow("attach", refOf(volume), option("on", v.node), !!v.exclusive && "--exclusive")],
@@ -282,7 +282,7 @@ export const cloneSnapshot = (volume: Volume, snapshot: Snapshot) =>
     async run(v) {
       const made = await change("post", "/v1/snapshots/{snapshot}/clone", { path: snapshotPath(snapshot), query: ANY_NODE, body: { name: v.name, full_copy: !!v.full } });
       location.hash = `#/volumes/${made.id}`;
-      return [`Created ${made.name}.`, ...(made.warnings ?? [])].join(" ");
+      return withWarnings(`Created ${made.name}.`, made.warnings);
     },
   });
 

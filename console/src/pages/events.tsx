@@ -1,7 +1,7 @@
 // The events of all nodes, as they happen. Each node keeps its own.
 import { useState } from "preact/hooks";
 import { read, source } from "../api";
-import { useCluster } from "../cluster";
+import { byName, useCluster } from "../cluster";
 import { type LoggedEvent, detailsOf, isInternal, learnVolumeNames, useNames } from "../event_text";
 import { clock } from "../format";
 import { useLoad } from "../live";
@@ -45,7 +45,7 @@ export function Events({ place: { query } }: { place: Place }) {
   const named = useNames();
   const [shown, setShown] = useState(STEP);
   const [frozen, setFrozen] = useState<Logs>();
-  const nodes = health?.nodes ?? [];
+  const nodes = health?.nodes.toSorted(byName) ?? [];
   const logs = useLoad<Logs>(health ? "events" : null, (last) => follow(nodes, last), 2000, { ignoreNews: true });
   const [level, node, words] = [query.get("level"), query.get("node"), (query.get("search") ?? "").toLowerCase().split(/\s+/).filter(Boolean)];
 

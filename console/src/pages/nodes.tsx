@@ -2,7 +2,7 @@
 import { addPool, drainNode, forgetNode, keepDisk, maintainNode, removePool, replaceDisk, uncordonNode } from "../actions/nodes";
 import { downloadSupport } from "../actions/support";
 import { type Node, type Pool, type Schemas, source } from "../api";
-import { spaceOf, useCluster } from "../cluster";
+import { byName, spaceOf, useCluster } from "../cluster";
 import { duration, plural, sentence, size } from "../format";
 import { useLive } from "../live";
 import { type Place, setQuery } from "../location";
@@ -138,7 +138,7 @@ export function Nodes({ place }: { place: Place }) {
       </PageHead>
       {!health && <p class="loading">Loading…</p>}
       {health?.nodes
-        .toSorted((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }))
+        .toSorted(byName)
         .map((node) => <NodeCard key={node.id} node={node} pools={health.pools.filter((pool) => pool.node_id === node.id)} growths={growths} isAsked={place.query.get("what-if") === node.name} />)}
     </>
   );

@@ -1,7 +1,7 @@
 // "Is my data safe?": the answer, what needs a person, and then capacity and performance.
 import type { ComponentChildren } from "preact";
 import { type Health, type Schemas, source } from "../api";
-import { spaceOf, useCluster } from "../cluster";
+import { byName, spaceOf, useCluster } from "../cluster";
 import { oxbow, plural, sentence, size } from "../format";
 import { useLive } from "../live";
 import type { Place } from "../location";
@@ -44,13 +44,49 @@ function Problem({ tone, title, href, children }: { tone: Tone; title: string; h
   );
 }
 
+type Troubled = ClusterHealth["problems"][number];
+
+/** Volumes with the same problem and the same fix, such as those that hold up a drain. */
+function alike(volumes: Troubled[]): [Troubled, ...Troubled[]][] {
+  const groups = new Map<string, [Troubled, ...Troubled[]]>();
+  for (const volume of volumes) {
+    const { message, note, advice, command, next } = volume.status;
+    const key = JSON.stringify([volume.health, message, note, advice, command, next]);
+    groups.set(key, [...(groups.get(key) ?? []), volume] as [Troubled, ...Troubled[]]);
+  }
+  return [...groups.values()];
+}
+
+function VolumeProblem({ volumes }: { volumes: [Troubled, ...Troubled[]] }) {
+  const [{ id, name, health, status }] = volumes;
+  const isOne = volumes.length === 1;
+  const state = health === "healthy" ? `${isOne ? "needs" : "need"} attention` : `${isOne ? "is" : "are"} ${health}${status.message && `: ${status.message}`}`;
+  return (
+    <Problem tone={health === "healthy" ? "warn" : HEALTH_TONES[health]} title={`${isOne ? name : plural(volumes.length, "volume")} ${state}`} href={isOne ? `#/volumes/${id}` : undefined}>
+      {!isOne && (
+        <p>
+          {volumes.toSorted(byName).map((volume, i) => (
+            <>
+              {i > 0 && ", "}
+              <a href={`#/volumes/${volume.id}`}>{volume.name}</a>
+            </>
+          ))}
+        </p>
+      )}
+      {health === "healthy" && !status.note && <p>{sentence(status.message)}</p>}
+      <Advice status={status} />
+    </Problem>
+  );
+}
+
 /** Causes come before their effects: the metastore, nodes and pools, and then volumes. */
 function problemsOf(health: ClusterHealth, protection?: Protection): ComponentChildren[] {
   const unprotected = protection?.unprotected ?? 0;
   const names = protection?.volumes.filter(isUnprotected).slice(0, unprotected).map(({ name }) => name) ?? [];
   const which = names.length ? `: ${names.join(", ")}${unprotected > names.length ? ` and ${(unprotected - names.length).toLocaleString("en")} more` : ""}` : "";
   const unreachable = new Set(health.nodes.filter((node) => node.health === "unavailable").map((node) => node.id));
-  const unlisted = health.problem_count - Math.min(VOLUMES_SHOWN, health.problems.length);
+  const groups = alike(health.problems).slice(0, VOLUMES_SHOWN);
+  const unlisted = health.problem_count - groups.flat().length;
   return [
     !health.has_metastore && (
       <Problem tone="bad" title="The metastore is unreachable">
@@ -69,6 +105,14 @@ function problemsOf(health: ClusterHealth, protection?: Protection): ComponentCh
           </Problem>
         ),
     ),
+    ...health.nodes.map(
+      (node) =>
+        node.master_key_error && (
+          <Problem tone="warn" title={`Node ${node.name} cannot load its master keys`}>
+            <p>{sentence(node.master_key_error)} Repair that now: the keys that it read before last only until it restarts.</p>
+          </Problem>
+        ),
+    ),
     ...health.pools.map(
       (pool) =>
         pool.health !== "healthy" &&
@@ -80,11 +124,7 @@ function problemsOf(health: ClusterHealth, protection?: Protection): ComponentCh
           </Problem>
         ),
     ),
-    ...health.problems.slice(0, VOLUMES_SHOWN).map((volume) => (
-      <Problem tone={volume.health === "healthy" ? "warn" : HEALTH_TONES[volume.health]} title={`${volume.name} ${volume.health === "healthy" ? "needs attention" : `is ${volume.health}`}${volume.status.message && `: ${volume.status.message}`}`} href={`#/volumes/${volume.id}`}>
-        <Advice status={volume.status} />
-      </Problem>
-    )),
+    ...groups.map((volumes) => <VolumeProblem volumes={volumes} />),
     unlisted > 0 && (
       <Problem tone="info" title={`${plural(unlisted, "more volume")} with problems`} href="#/volumes?sort=health">
         <p>The list of volumes shows the worst first.</p>
@@ -120,7 +160,7 @@ function problemsOf(health: ClusterHealth, protection?: Protection): ComponentCh
 
 export function Overview({ place }: { place: Place }) {
   const { health } = useCluster();
-  const protection = useLive(source("/v1/volumes", { query: { sort: "protection", limit: VOLUMES_SHOWN } }), 15_000).data;
+  const protection = useLive(source("/v1/volumes", { query: { sort: "protection", limit: VOLUMES_SHOWN } }), 30_000).data;
   const jobs = useLive(source("/v1/jobs", {}), 5000).data?.jobs ?? [];
   if (!health) return <p class="loading">Checking every volume…</p>;
 
@@ -131,6 +171,7 @@ export function Overview({ place }: { place: Place }) {
   const usable = health.pools.filter((pool) => pool.space && pool.health !== "unavailable" && pool.health !== "faulted");
   const space = usable.map(spaceOf).reduce((a, b) => ({ total: a.total + b.total, used: a.used + b.used, free: a.free + b.free }), { total: 0, used: 0, free: 0 });
   const down = health.nodes.filter((node) => node.health === "unavailable").length;
+  const inMaintenance = health.nodes.filter((node) => node.duty === "maintenance").length;
   return (
     <>
       <div class={`verdict ${tone}`} aria-live="polite">
@@ -167,6 +208,7 @@ export function Overview({ place }: { place: Place }) {
           <div class="badges">
             <Badge tone="good">{health.nodes.length - down} reachable</Badge>
             {down > 0 && <Badge tone="bad">{down} unreachable</Badge>}
+            {inMaintenance > 0 && <Badge tone="info">{inMaintenance} in maintenance</Badge>}
           </div>
         </Card>
         <Card title="Capacity">

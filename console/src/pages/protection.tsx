@@ -3,7 +3,7 @@ import { useState } from "preact/hooks";
 import { addTarget, backUp, createSchedule, deleteSchedule, pauseSchedule, removeTarget, runSchedule } from "../actions/protection";
 import { type Schemas, type Volume, read, source } from "../api";
 import { plural, sentence, size } from "../format";
-import { useLive, useLoad } from "../live";
+import { type Live, useLive, useLoad } from "../live";
 import { type Place, setQuery } from "../location";
 import { Badge, Card, Empty, HealthBadge, Loaded, Notice, PAGE_SIZE, PageHead, Pager, Search, Table, Time, type Tone, VolumeLink, isUnprotected, offsetOf, replicasText } from "../parts/basics";
 import { ActionButton, Menu } from "../parts/dialog";
@@ -40,9 +40,8 @@ function useVerified(volumes: Volume[], endedJobs: Job[]): Map<string, string | 
   return useLoad(`verified ${ids.join()} ${endedJobs.filter((job) => job.kind === "verify").map((job) => job.id).join()}`, load, 300_000, { ignoreNews: true, keepPrevious: true }).data;
 }
 
-function VolumeProtection({ query, endedJobs }: { query: URLSearchParams; endedJobs: Job[] }) {
-  const [search, offset] = [query.get("search") ?? "", offsetOf(query)];
-  const list = useLive(source("/v1/volumes", { query: { sort: "protection", search, offset, limit: PAGE_SIZE } }), 15_000, { keepPrevious: true });
+function VolumeProtection({ list, query, endedJobs }: { list: Live<Schemas["VolumeList"]>; query: URLSearchParams; endedJobs: Job[] }) {
+  const [search, offset] = [query.get("search"), offsetOf(query)];
   const verified = useVerified(list.data?.volumes ?? [], endedJobs);
   const row = (volume: Volume) => {
     const isReplicated = (volume.status?.in_sync ?? 0) > 1;
@@ -189,9 +188,8 @@ function TargetBackups({ target, endedJobs }: { target: string; endedJobs: Job[]
   );
 }
 
-function Targets({ opened }: { opened: string | null }) {
+function Targets({ opened, failing }: { opened: string | null; failing: Schemas["VolumeList"]["failing_targets"] }) {
   const list = useLive(source("/v1/targets", {}), 30_000);
-  const failing = useLive(source("/v1/volumes", { query: { sort: "protection", limit: 1 } }), 15_000).data?.failing_targets;
   const access = (target: Schemas["Target"]) => {
     const failure = failing?.find(({ name }) => name === target.name);
     if (!failure) return [target.is_read_only ? "read-only" : "read and write", target.is_encrypted ? "encrypted" : "not encrypted"].join(", ");
@@ -212,7 +210,9 @@ function Targets({ opened }: { opened: string | null }) {
       <td data-label="URL" class="long">
         <code>{target.url}</code>
       </td>
-      <td data-label="Access">{access(target)}</td>
+      <td data-label="Access" class="long">
+        {access(target)}
+      </td>
       <td class="actions">
         <div class="buttons">
           <button aria-expanded={opened === target.name} aria-label={`Backups in ${target.name}`} onClick={() => setQuery({ target: opened === target.name ? "" : target.name })}>
@@ -252,12 +252,13 @@ function Targets({ opened }: { opened: string | null }) {
 export function Protection({ place: { query } }: { place: Place }) {
   const endedJobs = useJobs().filter(hasEnded);
   const target = query.get("target");
+  const list = useLive(source("/v1/volumes", { query: { sort: "protection", search: query.get("search") ?? "", offset: offsetOf(query), limit: PAGE_SIZE } }), 30_000, { keepPrevious: true });
   return (
     <>
       <PageHead title="Protection" about="The least protected volumes come first." />
-      <VolumeProtection query={query} endedJobs={endedJobs} />
+      <VolumeProtection list={list} query={query} endedJobs={endedJobs} />
       <Schedules />
-      <Targets opened={target} />
+      <Targets opened={target} failing={list.data?.failing_targets} />
       {target && <TargetBackups key={target} target={target} endedJobs={endedJobs} />}
     </>
   );

@@ -5,7 +5,7 @@ import { ANY_NODE, attachVolume, deleteVolumes, detachVolume, growVolume, scrubV
 import { type Volume, read, source } from "../api";
 import { useCluster } from "../cluster";
 import { type LoggedEvent, isInternal, useNames } from "../event_text";
-import { clock, count, sentence, size } from "../format";
+import { clock, sentence, size } from "../format";
 import { useLive, useLoad } from "../live";
 import type { Place } from "../location";
 import { Advice, Badge, Card, Empty, HEALTH_TONES, HealthBadge, Loaded, Meter, Notice, PageHead, Time } from "../parts/basics";
@@ -28,7 +28,8 @@ function History({ id }: { id: string }) {
         const entries = [
           ...decisions.map(({ time, text }) => ({ time, text, where: "manager", level: "info" })),
           ...(events as LoggedEvent[])
-            .filter((event) => !isInternal(event))
+            // A request that was passed on is logged by both nodes.
+            .filter((event) => !isInternal(event) && !(event.event === "api.change" && event.message.endsWith(", via another node")))
             .map((event) => ({ time: event.time ?? "", text: named(`${event.message}${typeof event.pool === "string" ? ` (${event.pool})` : ""}`), where: String(event.on_node), level: event.level })),
         ].sort((a, b) => b.time.localeCompare(a.time));
         if (!entries.length) return <Empty icon="events" title="Nothing has happened lately" />;
@@ -51,14 +52,14 @@ function History({ id }: { id: string }) {
 }
 
 function limitsText({ limits }: Volume): string {
-  const iops = (value: number | undefined, kind: string) => value && `${count(value)} ${kind}IOPS`;
+  const iops = (value: number | undefined, kind: string) => value && `${value.toLocaleString("en")} ${kind}IOPS`;
   const bytes = (value: number | undefined, kind: string) => value && `${size(value)}/s${kind}`;
   const all = [iops(limits?.iops, ""), iops(limits?.read_iops, "read "), iops(limits?.write_iops, "write "), bytes(limits?.bytes_per_s, ""), bytes(limits?.read_bytes_per_s, " read"), bytes(limits?.write_bytes_per_s, " write")];
   return all.filter(Boolean).join(", ") || "none";
 }
 
 function Details({ volume }: { volume: Volume }) {
-  const attachments = useLive(source("/v1/attachments", { query: { volume: volume.id } }), 5000).data?.attachments ?? [];
+  const attachments = useLive(source("/v1/attachments", { query: { volume: volume.id } }), 10_000).data?.attachments ?? [];
   const wish = volume.mirror?.wish;
   const labels = Object.entries(volume.labels ?? {});
   return (
@@ -74,7 +75,7 @@ function Details({ volume }: { volume: Volume }) {
       <dd>
         {!attachments.some((attachment) => attachment.is_attached) && (attachments.length ? "no node yet" : "no node")}
         {attachments.map((attachment) => (
-          <div class="spread">
+          <div class="spread attachment">
             <span>
               {attachment.is_wanted && !attachment.is_attached ? <Badge tone="warn">requested on {attachment.node}, waiting</Badge> : attachment.node}
               <small>{attachment.conditions[0] ? sentence(attachment.conditions[0].message) : attachment.is_attached && (attachment.link || attachment.device)}</small>
@@ -115,7 +116,7 @@ function Details({ volume }: { volume: Volume }) {
 
 function Found({ volume, place }: { volume: Volume; place: Place }) {
   const cluster = useCluster();
-  const clients = useLive(source("/v1/clients", { query: { volume: volume.id } }), 5000);
+  const clients = useLive(source("/v1/clients", { query: { volume: volume.id } }), 10_000);
   const { status, restore, health = "unknown" } = volume;
   useEffect(() => void (document.title = `${volume.name} · ${document.title.split(" · ").slice(-2).join(" · ")}`), [volume.name]);
   return (

@@ -35,7 +35,7 @@ export function Volumes({ place: { query } }: { place: Place }) {
   const cluster = useCluster();
   const mayChange = useMay("operate");
   const [search, health, sort, offset] = [query.get("search") ?? "", query.get("health") ?? "", query.get("sort") ?? "name", offsetOf(query)];
-  const list = useLive(source("/v1/volumes", { query: { search, health, sort, offset, limit: PAGE_SIZE } }), 15_000, { keepPrevious: true });
+  const list = useLive(source("/v1/volumes", { query: { search, health, sort, offset, limit: PAGE_SIZE } }), 30_000, { keepPrevious: true });
   // Only what is on the screen can be selected, so that no action reaches a volume that the user does not see.
   const [ids, setIds] = useState<string[]>([]);
   useEffect(() => setIds([]), [search, health, sort, offset]);

@@ -80,6 +80,11 @@ export function Menu({ role = "operate", label, children }: { role?: Role; label
   );
 }
 
+function tidied(field: Field, typed: string): string {
+  const text = field.kind === "secret" ? typed : typed.trim();
+  return field.kind === "number" && /^\d{1,3}([,\s]\d{3})+$/.test(text) ? text.replace(/\D/g, "") : text;
+}
+
 function mistakeIn(field: Field, value: string): string {
   if (!value) return field.isOptional || field.options || field.kind === "checkbox" ? "" : "This is required.";
   if (field.kind === "size" && !parseSize(value)) return "Write a size like 512M, 10G or 1.5T.";
@@ -124,7 +129,9 @@ function FieldInput({ name, field, value, mistake, set }: { name: string; field:
   );
 }
 
-function ActionDialog({ action, onClose }: { action: Action; onClose: (result?: string) => void }) {
+type Result = { text?: string; error?: ApiError };
+
+function ActionDialog({ action, onClose, onResult }: { action: Action; onClose: () => void; onResult: (result: Result) => void }) {
   const dialog = useRef<HTMLDialogElement>(null);
   const fields = Object.entries(action.fields ?? {});
   const [typed, setTyped] = useState(() => Object.fromEntries(fields.map(([name, field]) => [name, field.initial ?? field.options?.[0]?.[0] ?? ""])));
@@ -139,7 +146,7 @@ function ActionDialog({ action, onClose }: { action: Action; onClose: (result?: 
 
   const shown = fields.filter(([, field]) => field.shownIf?.(typed) ?? true);
   const values = Object.fromEntries(fields.map(([name]) => [name, ""]));
-  for (const [name, field] of shown) values[name] = (field.kind === "secret" ? typed[name] : typed[name]?.trim()) ?? "";
+  for (const [name, field] of shown) values[name] = tidied(field, typed[name] ?? "");
   const loss = action.loss?.(values);
   const warning = action.warning?.(values);
   const isConfirmed = !loss || confirmation.trim() === loss.name;
@@ -152,18 +159,19 @@ function ActionDialog({ action, onClose }: { action: Action; onClose: (result?: 
     setBusy(true);
     setError(undefined);
     try {
-      const result = await action.run(values);
+      onResult({ text: await action.run(values) });
       dialog.current?.close();
-      onClose(result);
     } catch (thrown) {
-      setError(asApiError(thrown));
+      // A browser lets a second Escape close even a busy dialog.
+      if (dialog.current?.open) setError(asApiError(thrown));
+      else onResult({ error: asApiError(thrown) });
     }
     setBusy(false);
     refresh();
   };
 
   return (
-    <dialog ref={dialog} aria-labelledby="dialog-title" onClose={() => onClose()} onCancel={(event) => isBusy && event.preventDefault()}>
+    <dialog ref={dialog} aria-labelledby="dialog-title" onClose={onClose} onCancel={(event) => isBusy && event.preventDefault()}>
       <form onSubmit={(event) => void submit(event)} noValidate>
         <h2 id="dialog-title">{action.title}</h2>
         {action.about && <div class="about">{action.about}</div>}
@@ -204,24 +212,20 @@ const TOAST_MS = 8000;
 /** Shows the open action, and then its result. */
 export function Actions() {
   const [current, setCurrent] = useState<{ action: Action; serial: number }>();
-  const [toast, setToast] = useState<{ text: string; error?: ApiError }>();
+  const [toast, setToast] = useState<Result>();
   open = (opener) => {
     Promise.resolve(opener()).then(
       (action) => setCurrent((old) => ({ action, serial: (old?.serial ?? 0) + 1 })),
-      (thrown) => setToast({ text: "", error: asApiError(thrown) }),
+      (thrown) => setToast({ error: asApiError(thrown) }),
     );
   };
   useEffect(() => {
     const timer = setTimeout(() => setToast(undefined), TOAST_MS);
     return () => clearTimeout(timer);
   }, [toast]);
-  const onClose = (text?: string) => {
-    setCurrent(undefined);
-    if (text) setToast({ text });
-  };
   return (
     <>
-      {current && <ActionDialog key={current.serial} action={current.action} onClose={onClose} />}
+      {current && <ActionDialog key={current.serial} action={current.action} onClose={() => setCurrent(undefined)} onResult={setToast} />}
       <div class="toast" role="status">
         {toast && (toast.error ? <Failure error={toast.error} /> : <Notice tone="good">{toast.text}</Notice>)}
       </div>

@@ -37,7 +37,12 @@ function Graph({ title, times, reads, writes, format, steps }: { title: string; 
     const element = box.current as HTMLDivElement;
     const colour = (name: string) => () => getComputedStyle(element).getPropertyValue(name);
     const axis = { stroke: colour("--muted"), font: `11px ${getComputedStyle(element).fontFamily}`, ticks: { show: false } };
-    const points = { show: false };
+    // A value between two gaps has no line.
+    const points: uPlot.Series.Points = {
+      show: false,
+      size: 4,
+      filter: ({ data }, series) => Array.from(data[series] ?? []).flatMap((value, i, all) => (value !== null && (all[i - 1] ?? all[i + 1] ?? null) === null ? [i] : [])),
+    };
     plot.current = new uPlot(
       {
         width: element.clientWidth,
@@ -45,7 +50,7 @@ function Graph({ title, times, reads, writes, format, steps }: { title: string; 
         padding: [8, 14, 0, 0],
         legend: { show: false },
         cursor: { y: false, drag: { x: false, y: false } },
-        scales: { y: { range: (_plot, _least, most) => [0, most > 0 ? most * 1.1 : 1] } },
+        scales: { y: { range: (_plot, _least, most) => [0, Math.max(1, (most || 0) * 1.1)] } },
         axes: [
           { ...axis, size: 24, space: 70, grid: { show: false }, incrs: [60, 120, 300, 600, 900, 1800], values: (_plot, ticks) => ticks.map((s) => new Date(s * 1000).toTimeString().slice(0, 5)) },
           { ...axis, size: 66, space: 32, incrs: steps, grid: { stroke: colour("--line"), width: 1 }, values: (_plot, ticks) => ticks.map((value) => (Number.isInteger(value) ? format(value) : "")) },

@@ -18,6 +18,7 @@ const SHOWN = 10;
 export function Consequences({ scenario }: { scenario: Scenario }) {
   const outcomes = (Object.keys(OUTCOMES) as (keyof typeof OUTCOMES)[]).filter((outcome) => scenario.counts[outcome]);
   if (!outcomes.length) return <Badge tone="good">No volume is affected</Badge>;
+  const amounts = [scenario.moved_bytes && `About ${size(scenario.moved_bytes)}`, scenario.unmeasured_count && `${plural(scenario.unmeasured_count, "volume")} of unknown usage`];
   return (
     <div class="badges">
       {outcomes.map((outcome) => (
@@ -25,7 +26,7 @@ export function Consequences({ scenario }: { scenario: Scenario }) {
           {plural(scenario.counts[outcome], "volume")} {OUTCOMES[outcome][1]}
         </Badge>
       ))}
-      <span>{scenario.moved_bytes ? `About ${size(scenario.moved_bytes)} would be copied.` : scenario.volumes.some((volume) => volume.new_replicas.length) ? "Little would be copied." : "Nothing would be copied."}</span>
+      <span>{amounts.filter(Boolean).join(" and ") || "Little or nothing"} would be copied.</span>
     </div>
   );
 }
@@ -46,7 +47,7 @@ function Prediction({ title, scenario }: { title: string; scenario: Scenario }) 
             </div>
             <small>
               {volume.new_primary && `${volume.new_primary} becomes the primary. `}
-              {volume.new_replicas.length > 0 && `New replica in ${volume.new_replicas.join(", ")}${volume.moved_bytes ? `, about ${size(volume.moved_bytes)}` : ""}. `}
+              {volume.new_replicas.length > 0 && `New replica in ${volume.new_replicas.join(", ")}${volume.is_unmeasured ? ", of unknown usage" : volume.moved_bytes ? `, about ${size(volume.moved_bytes)}` : ""}. `}
               {sentence(volume.reason)}
             </small>
           </li>

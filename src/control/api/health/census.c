@@ -2,8 +2,8 @@
 #include "control/api/health/census.h"
 
 #define AGE_NS		  (3 * NS_PER_S)
-#define AGE_PER_VOLUME_NS (6 * NS_PER_MS)
-#define CHANGED_DIVISOR	  10
+#define AGE_PER_VOLUME_NS (9 * NS_PER_MS)
+#define CHANGED_DIVISOR	  15
 
 static int by_id(const void *a, const void *b)
 {

@@ -1,8 +1,8 @@
 /*
  * census.h: the health of the whole cluster, shared by the clients that poll for it.
  *
- * A census asks every node about every volume, so its cost grows with their number, and so does the time for which it is reused: 3 s plus 6 ms
- * a volume, or a tenth of that once the metastore has changed. However many consoles are open, they then take a small, fixed share of a node.
+ * A census asks every node about every volume, so its cost grows with their number, and so does the time for which it is reused: 3 s plus 9 ms
+ * a volume, or a fifteenth of that once the metastore has changed. However many consoles are open, they then take a small, fixed share of a node.
  */
 #ifndef OXBOW_CONTROL_API_HEALTH_CENSUS_H
 #define OXBOW_CONTROL_API_HEALTH_CENSUS_H
