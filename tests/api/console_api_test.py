@@ -137,7 +137,8 @@ def a_taken_port_does_not_keep_a_node_from_storing():
     with harness.scratch_dir() as directory, socket.create_server(("127.0.0.1", harness.free_port())) as other:
         with harness.running_daemon(directory, "--api", f"tcp:127.0.0.1:{other.getsockname()[1]}", "--api-optional") as daemon:
             def warnings():
-                return [e for e in daemon.api.call("GET", "/v1/events")["events"] if e["event"] == "api.listen_failed" and e["level"] == "warn"]
+                events = daemon.api.call("GET", "/v1/events")["events"]
+                return [e for e in events if e["event"] == "api.listen_failed" and e["level"] == "warn"]
             expect(daemon.is_ready() and daemon.oxbow("ui", check=False).returncode == 1, "ready, without a console")
             wait_until(warnings, "the warning", every_s=0.2)
             other.close()
@@ -237,9 +238,11 @@ def the_what_if_knows_of_missing_keys_and_unknown_usage():
                 return next((volume for volume in volumes if volume["name"] == name), {})
             wait_until(lambda: manager_test.members_of(last, "secret") in (["p0", "p2"], ["p1", "p2"]), "two replicas", every_s=0.1)
             for event, outcome in (("lost", "unavailable"), ("drained", "stays")):
-                wait_until(lambda: "master key" in predicted("n2", event, "secret").get("reason", ""), f"the key's mention if {event}", every_s=0.1)
+                wait_until(lambda: "master key" in predicted("n2", event, "secret").get("reason", ""), f"the key's mention if {event}",
+                           every_s=0.1)
                 expect(predicted("n2", event, "secret")["outcome"] == outcome, f"{predicted('n2', event, 'secret')}")
-            expect(predicted("n0", "drained", "far")["is_unmeasured"] and not predicted("n2", "drained", "secret")["is_unmeasured"], "the usage")
+            expect(predicted("n0", "drained", "far")["is_unmeasured"] and not predicted("n2", "drained", "secret")["is_unmeasured"],
+                   "the usage")
             text = subprocess.run([harness.OXBOW, "-s", first.socket, "node", "drain", "n0", "--dry-run"], capture_output=True, text=True,
                                   check=True).stdout
             expect("If n0 is drained, 1 volume of unknown usage would be copied." in text, text)

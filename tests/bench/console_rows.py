@@ -49,7 +49,7 @@ def compressed_bytes(url):
 
 
 def io_thread_percent(node, seconds):
-    """The first thread of the process is the reactor, which does all I/O."""
+    """The first thread of the process is the control reactor. I/O pauses while it runs."""
     def used_s():
         with open(f"/proc/{node.process.pid}/task/{node.process.pid}/schedstat", encoding="ascii") as stat:
             return int(stat.read().split()[0]) / 1e9
@@ -89,7 +89,7 @@ def text(short, table):
             ["the overview, likewise; the slowest had to ask every node", spread(times["overview"], "ms"), "1 s"],
             ["a search, from typing to the row", spread(times["search"], "ms"), "200 ms"],
             ["size, compressed", f"{size_bytes / 1000:.0f} KB", "200 KB"],
-            ["ten open consoles: their share of the I/O thread's time", f"{watched - idle:.1f} %", "2 %"],
+            ["ten open consoles: their share of the control reactor's time", f"{watched - idle:.1f} %", "2 %"],
             ["4 KiB random reads with them, against without", f"{statistics.median(beside) / statistics.median(without):.2f}x", "0.98x"]]
     return f"""## The web console
 
