@@ -1,5 +1,5 @@
 /*
- * channel_client.h: the primary's side of channels (docs/internals/protocol.md). All replicas that this node opens in one pool of another node
+ * channel_client.h: the primary's side of channels (docs/internals/protocol.md). All replicas that one reactor opens in one pool of another node
  * share two connections. An idle replica has no fiber, timer or buffer of its own.
  *
  *     channel_peer      a pool at an address, reached with one secret. It has at most one live channel, made by the first attach that needs it

@@ -1,5 +1,5 @@
 /*
- * channel_wire.h: the frames of a channel, which carries the sessions of all replicas that one node has open in one pool of another
+ * channel_wire.h: the frames of a channel, which carries the sessions of all replicas that one reactor has open in one pool of another
  * (docs/internals/protocol.md). Little-endian. The commands inside the frames are those of replica_wire.h.
  */
 #ifndef OXBOW_DATA_REPLICA_CHANNEL_WIRE_H
