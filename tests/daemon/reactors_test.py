@@ -120,7 +120,7 @@ def a_pool_that_is_imported_after_its_primary_has_connected_rejoins():
         listed.write_text(json.dumps({**json.loads(listed.read_text()), "pools": []}))
         other.start()
         other.api.call("POST", "/v1/pools", {"name": "extra", "path": other.pool_path() + "2", "size_bytes": 64 * MIB})
-        wait_until(lambda: "copy:" in json.dumps(other.api.call("GET", "/v1/nvme")), "connection of the primary", 60)
+        wait_until(lambda: "queue=1" in other.log_tail(1000).rpartition("daemon.started")[2], "connection of the primary", 60)
         other.api.call("POST", "/v1/pools/import", {"path": other.pool_path()})
         expect(logged_reactor(other, "pool.opened", "p1") == 2, "the pool is not on the second data reactor")
         verifier = Verifier(home, home.directory, 4096, 16 * MIB)
