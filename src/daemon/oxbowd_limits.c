@@ -20,6 +20,7 @@
 #define CACHE_RESERVE_MAX_BYTES (8 * GiB) /* the maps of 32 TiB */
 #define REACTORS_DEFAULT_MAX	16u
 #define REACTOR_BYTES		(512 * MiB) /* of which its least buffers, of all frontends, are about a quarter */
+#define REACTOR_DESCRIPTORS	256u	    /* each has its own connections to other nodes */
 /* What one is expected to keep resident: a fiber and a receive buffer; a fiber for each of three replicas. */
 #define CONNECTION_BYTES (128 * KiB)
 #define REQUEST_BYTES	 (32 * KiB)
@@ -40,13 +41,14 @@ static uint64_t descriptors_raise(void)
 						 : raised.rlim_cur;
 }
 
-static unsigned reactors_fit(uint64_t memory)
+static unsigned reactors_fit(uint64_t memory, uint64_t descriptors)
 {
 	cpu_set_t allowed;
 	/* The call fails only on a machine with more CPUs than the set holds. */
 	uint64_t cpus =
 		sched_getaffinity(0, sizeof(allowed), &allowed) ? CPU_SETSIZE : (uint64_t)CPU_COUNT(&allowed);
-	uint64_t count = u64_min(u64_min(cpus, cgroup_cpus()), memory / REACTOR_BYTES);
+	uint64_t affordable = u64_min(memory / REACTOR_BYTES, descriptors / REACTOR_DESCRIPTORS);
+	uint64_t count = u64_min(u64_min(cpus, cgroup_cpus()), affordable);
 	return (unsigned)u64_max(u64_min(count, REACTORS_DEFAULT_MAX), 1);
 }
 
@@ -69,7 +71,7 @@ void limits_init(unsigned reactors)
 	limits = (struct daemon_limits){
 		.descriptors = descriptors,
 		.memory_bytes = memory,
-		.reactors = reactors ? reactors : reactors_fit(memory),
+		.reactors = reactors ? reactors : reactors_fit(memory, descriptors),
 		.connections = connections,
 		.nvme_clients = connections / 2,
 		.nvme_handshakes = connections / 8,

@@ -5,7 +5,7 @@
  *     connections   NVMe hosts may have half of them, and NBD clients an eighth. Replication may have all
  *     replicas      on or for other nodes: by memory. They share connections; where that is not enough, see record/node_bounds.h
  *     volumes       replicated ones whose primary is this node: by memory alone
- *     reactors      one for each CPU of its affinity mask and its cgroup's quota, as far as there is memory for their buffers
+ *     reactors      one for each CPU of its affinity mask and its cgroup's quota, as far as memory and descriptors allow
  */
 #ifndef OXBOW_DAEMON_OXBOWD_LIMITS_H
 #define OXBOW_DAEMON_OXBOWD_LIMITS_H

@@ -59,6 +59,7 @@ def the_default_follows_the_cpus_that_the_process_may_use():
         return "needs two CPUs, and the default options"
     expect(data_threads(["taskset", "-c", str(cpus[0])]) == 0, "on one CPU, one thread should do everything")
     expect(data_threads(["taskset", "-c", f"{cpus[0]},{cpus[1]}"]) == 2, "two CPUs did not give two data reactors")
+    expect(data_threads(["prlimit", "--nofile=300:300"]) == 0, "300 descriptors should be for one reactor")
     expect(data_threads(["taskset", "-c", str(cpus[0])], "--reactors", "5") == 5, "--reactors did not count")
     return None
 
