@@ -29,8 +29,11 @@ static void summary_print(const struct js *health, bool needs_attention)
 				    (unsigned long long)count, names[i]);
 	}
 	printf("health: %s%s\n", health_of(health), needs_attention ? " (needs attention)" : "");
+	/* A node that started without the metastore knows no replicated volume. */
+	const char *none =
+		js_true(js_get(health, "has_metastore")) ? "none" : "none known without the metastore";
 	if (js_get(health, "health"))
-		printf("volumes: %s\n", counts.len_bytes ? text_get(&counts) : "none");
+		printf("volumes: %s\n", counts.len_bytes ? text_get(&counts) : none);
 	else
 		printf("  hint: oxbowd is older than this command; restart it\n");
 	text_free(&counts);
@@ -76,7 +79,7 @@ static void notices_print(struct cli *cli, const struct answer *stats)
 
 /* ---- problems ------------------------------------------------------------------------------------------------------------ */
 
-static void nodes_problems_print(const struct js *nodes)
+static void nodes_problems_print(const struct js *nodes, bool has_metastore)
 {
 	for (size_t i = 0; i < js_length(nodes); i++) {
 		const struct js *n = js_at(nodes, i);
@@ -85,6 +88,12 @@ static void nodes_problems_print(const struct js *nodes)
 		if (since.len_bytes)
 			printf("node %s is unreachable since %s\n", js_path_text(n, "name"),
 			       text_get(&since));
+		if (since.len_bytes && has_metastore && js_true(js_get(n, "is_alive")) &&
+		    !*js_path_text(n, "limit_reached"))
+			printf("  hint: its heartbeat has not ended. If this lasts, it is running: check "
+			       "that %s leads to it from here (--nvme, --advertise), and firewalls and the "
+			       "MTU\n",
+			       js_path_text(n, "address"));
 		if (*js_path_text(n, "limit_reached"))
 			printf("node %s refuses new connections: it has reached its limit on %s\n"
 			       "  hint: raise LimitNOFILE or the memory of its oxbowd, or add nodes\n",
@@ -236,7 +245,7 @@ static void screen_print(struct cli *cli, const struct answer *ready, struct ans
 		return;
 	list_sort(health, "nodes", "name", "id");
 	nodes_scheduling_set(js_get(health, "nodes"));
-	nodes_problems_print(js_get(health, "nodes"));
+	nodes_problems_print(js_get(health, "nodes"), js_true(js_get(health, "has_metastore")));
 	pools_problems_print(js_get(health, "pools"), js_get(health, "nodes"));
 	volumes_problems_print(health);
 	backup_problems_print(health);

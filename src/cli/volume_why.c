@@ -67,20 +67,42 @@ static void devices_print(const struct js *devices, const struct js *volume)
 	}
 }
 
+static bool is_same_entry(const struct js *a, const struct js *b, const char *key)
+{
+	const char *const keys[] = {key, "pool", "on_node"};
+	for (size_t i = 0; i < ARRAY_COUNT(keys); i++)
+		if (strcmp(js_path_text(a, keys[i]), js_path_text(b, keys[i])) != 0)
+			return false;
+	return true;
+}
+
+/* A step that is retried gets one line, so that it does not push its cause out. */
 static void history_print(struct event_names *names, const struct js *list, const char *key,
 			  const char *title)
 {
-	size_t first = js_length(list), shown = 0;
-	while (first > 0 && shown < EVENTS_SHOWN)
-		shown += !event_is_internal(js_at(list, --first));
-	if (shown)
-		printf("\n%s\n", title);
-	for (size_t i = first; i < js_length(list); i++) {
+	struct {
+		const struct js *first;
+		size_t count;
+	} runs[EVENTS_SHOWN]; /* the latest first */
+	size_t shown = 0;
+	for (size_t i = js_length(list); i-- > 0;) {
 		const struct js *one = js_at(list, i);
-		const char *pool = js_path_text(one, "pool"), *node = js_path_text(one, "on_node");
-		struct text line = {0};
 		if (event_is_internal(one))
 			continue;
+		if (!shown || !is_same_entry(runs[shown - 1].first, one, key)) {
+			if (shown == EVENTS_SHOWN)
+				break;
+			runs[shown++].count = 0;
+		}
+		runs[shown - 1].first = one;
+		runs[shown - 1].count++;
+	}
+	if (shown)
+		printf("\n%s\n", title);
+	while (shown-- > 0) {
+		const struct js *one = runs[shown].first;
+		const char *pool = js_path_text(one, "pool"), *node = js_path_text(one, "on_node");
+		struct text line = {0};
 		clock_add(&line, js_get(one, "time"));
 		text_printf(&line, "  %s%s", node, *node ? ": " : "");
 		event_text_add(names, &line, js_path_text(one, key));
@@ -91,6 +113,8 @@ static void history_print(struct event_names *names, const struct js *list, cons
 				text_printf(&line, " (pool %s)", text_get(&name));
 			text_free(&name);
 		}
+		if (runs[shown].count > 1)
+			text_printf(&line, " (%zu times)", runs[shown].count);
 		printf("  %s\n", text_get(&line));
 		text_free(&line);
 	}

@@ -342,6 +342,17 @@ def a_wildcard_address_is_named_and_an_advertised_one_is_used():
             expect(ran.returncode == 2 and words in ran.stderr, f"--advertise {wrong}: {ran.stderr}")
 
 
+def an_address_that_leads_to_another_node_is_named():
+    """As when machines keep a loopback --nvme, or share a copied --advertise."""
+    with scratch_dir() as directory:
+        address = f"127.0.0.1:{free_port()}"
+        first = cluster_test.Node(directory, 0, address)
+        second = cluster_test.Node(directory, 1, f"127.0.0.1:{free_port()}", ("--advertise", address))
+        with running(first), running(second):
+            wait_until(lambda: f"check that tcp:{address} leads to it" in said(first, "status"), "word of the address", 30, 0.1)
+            expect(first.api.call("GET", "/v1/health/cluster")["needs_attention"], "the cluster counts as healthy")
+
+
 # ---- a shared file --------------------------------------------------------------------------------------------------
 
 WRITER = """import os, signal, sqlite3, sys
@@ -381,6 +392,7 @@ TESTS = [
     init_with_another_etcd_changes_nothing,
     a_silent_name_server_holds_up_no_other_member_and_known_addresses_are_kept,
     a_wildcard_address_is_named_and_an_advertised_one_is_used,
+    an_address_that_leads_to_another_node_is_named,
     a_writer_that_is_frozen_in_the_shared_file_is_named,
 ]
 

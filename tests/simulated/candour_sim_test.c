@@ -306,3 +306,108 @@ TEST(a_disk_that_works_again_after_minutes_serves_within_seconds)
 {
 	scenario_run(disk_returns_main);
 }
+
+/* The reply must come within the Progress bound. */
+static void create_says(struct machine *m, const char *members, int status, const char *text)
+{
+	char body[200], *reply;
+	snprintf(body, sizeof(body), "{\"size_bytes\":1048576,%s}", members);
+	int got = world_call_end(world_call_begin(m, "POST", "/v1/volumes", body),
+				 sim_now_ns(w.sim) + 10 * NS_PER_S, &reply);
+	if (got != status || !strstr(reply, text))
+		test_fail(__FILE__, __LINE__, "%s: %d %s", members, got, got > 0 ? reply : "");
+	free(reply);
+}
+
+/* The disk is idle when it hangs, so only the first creation finds that out. */
+static void hung_disk_check(struct machine *hung)
+{
+	fiber_sleep(NS_PER_S);
+	disk_of(hung)->stall_one_in = 1;
+	disk_of(hung)->stall_ns = 60 * NS_PER_S;
+	create_says(a, "\"name\":\"v\",\"replicas\":3", 503, "its disk completes no requests");
+	CHECK(!says(a, "/v1/volumes", "\"name\":\"v\""));
+	create_says(a, "\"name\":\"v\",\"replicas\":3", 507, "1 is on a disk that completes no requests");
+	create_says(a, "\"name\":\"two\",\"replicas\":2", 201, "");
+	create_says(a, "\"name\":\"v\",\"replicas\":3,\"allow_degraded\":true", 201, "");
+	create_says(hung, hung == a ? "\"name\":\"l\",\"pool\":\"a\"" : "\"name\":\"l\",\"pool\":\"b\"", 503,
+		    "its disk completes no requests");
+	disk_of(hung)->stall_one_in = 0;
+	says_within(90 * NS_PER_S, WHY, "3 of 3 replicas are in sync");
+	fiber_sleep(60 * NS_PER_S);
+	CHECK(!says(hung, "/v1/pools", "CopiesUnknown"));
+	CHECK(says(c, STATUS, "\"needs_attention\":false"));
+	w.is_done = true;
+}
+
+static void hung_local_disk_main(void *arg)
+{
+	(void)arg;
+	hung_disk_check(a);
+}
+
+static void hung_remote_disk_main(void *arg)
+{
+	(void)arg;
+	hung_disk_check(b);
+}
+
+TEST(a_hung_disk_gets_no_new_replica_and_leaves_no_half_made_volume)
+{
+	scenario_run(hung_local_disk_main);
+	scenario_run(hung_remote_disk_main);
+}
+
+static void firewalled_primary_main(void *arg)
+{
+	(void)arg;
+	volume_create_on_a("\"copies\":\"a,b\"");
+	writer_start(a, NS_PER_S);
+	for (struct machine *m = b; m <= c; m++) {
+		sim_net_cut(w.sim, a->sim_node, m->sim_node);
+		sim_net_cut(w.sim, m->sim_node, a->sim_node);
+	}
+	fiber_sleep(30 * NS_PER_S);
+	CHECK(says(c, WHY, "heartbeat has not ended"));
+	CHECK(!says(c, WHY, "salvage"));
+	machine_power_cut(a, 0);
+	says_within(2 * CANDOUR_NS, WHY, "salvage");
+	CHECK(!says(c, WHY, "heartbeat has not ended"));
+	w.is_done = true;
+}
+
+TEST(no_salvage_is_advised_while_an_unreachable_primary_has_a_heartbeat)
+{
+	scenario_run(firewalled_primary_main);
+}
+
+/* Overwrites two thirds of the pool's size, again and again. */
+static void overwriter_main(void *arg)
+{
+	struct engine *e;
+	_Alignas(RT_IO_ALIGN) uint8_t block[BLOCK_BYTES] = {1};
+	(void)arg;
+	CHECK_OK(engine_open(a->engines, "v", &e));
+	for (uint64_t at = 0;; at += CLUSTER_BYTES, fiber_sleep(10 * NS_PER_MS))
+		CHECK_OK(engine_write(e, block, at % (18 * MiB), sizeof(block), 0));
+}
+
+static void rebuild_gives_way_main(void *arg)
+{
+	(void)arg;
+	volume_create_on_a("\"copies\":\"a,b\"");
+	CHECK_EQ(world_call_end(world_call_begin(a, "PUT", "/v1/jobs/rate", "{\"bytes_per_s\":65536}"),
+				UINT64_MAX, NULL),
+		 200);
+	machine_kill(b, 0);
+	fiber_spawn_big(a->rt, "overwriter", overwriter_main, NULL);
+	fiber_sleep(8 * NS_PER_S);
+	machine_start(b);
+	says_within(4 * CANDOUR_NS, WHY, "its rebuild was stopped: an in-sync replica's pool is too full");
+	w.is_done = true;
+}
+
+TEST(a_rebuild_that_gave_way_does_not_blame_its_own_pool)
+{
+	scenario_run(rebuild_gives_way_main);
+}

@@ -536,6 +536,49 @@ TEST(a_volume_that_no_node_can_serve_is_not_passed_back_and_forth)
 	story_run(hopeless_story, 2);
 }
 
+/* The machine was etcd's leader too. Calls are slow during the election, and heartbeats start anew after it. */
+static void election_story(void)
+{
+	const uint64_t heartbeat_ns = 3 * NS_PER_S;
+	volume_make("a,b,c");
+	fiber_sleep(10 * NS_PER_S + variant * 170 * NS_PER_MS);
+	sim_node_pause(a->sim_node);
+	for (struct machine *m = b; m <= c; m++) {
+		struct meta_memory_faults *faults = meta_memory_faults(m->meta);
+		faults->delay_min_ns = faults->delay_max_ns = NS_PER_S / 2;
+	}
+	fiber_sleep(2 * NS_PER_S);
+	meta_memory_outage(w.store, 1);
+	machine_faults_set(b);
+	machine_faults_set(c);
+	AWAIT(heartbeat_ns + NS_PER_S, primary_known_to(c) != a);
+	CHECK_EQ(io_within(3 * NS_PER_S, 2), 2);
+	resume(a);
+}
+
+TEST(a_primary_that_takes_the_metastore_leader_with_it_is_replaced_as_soon_as_its_heartbeat_ends)
+{
+	story_run(election_story, 4);
+}
+
+static void network_outage_story(void)
+{
+	volume_make("a,b,c");
+	fiber_sleep(10 * NS_PER_S);
+	machines_for_each (m)
+		isolate(m, true);
+	fiber_sleep(10 * NS_PER_S + variant * 700 * NS_PER_MS);
+	machines_for_each (m)
+		isolate(m, false);
+	fiber_sleep(30 * NS_PER_S);
+	CHECK_EQ(record_on(c)->deed_count, 0);
+}
+
+TEST(an_outage_of_the_whole_network_causes_no_fail_over)
+{
+	story_run(network_outage_story, 4);
+}
+
 static void freezes_story(void)
 {
 	volume_make("a,b");

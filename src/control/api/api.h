@@ -102,6 +102,8 @@ void api_stream_free(struct api_stream *stream);
 void api_reply_free(struct api_reply *reply);
 /* What another node asks (peer.h): the answer is appended (api_elsewhere.c), and its status returned. `ctx` is the api. Suspends; on a big stack. */
 uint32_t api_answer(void *ctx, const char *question, size_t len_bytes, struct text *answer);
+/* The other half of struct peer_server. */
+bool api_is_node(void *ctx, const struct uuid *id);
 /* A reply made without a route, for the server's own refusals. */
 void api_reply_error(struct api_reply *reply, int status, int err, const char *message, const char *hint);
 

@@ -368,6 +368,12 @@ uint32_t question_answer(struct api *api, const char *question, size_t len_bytes
 	return status;
 }
 
+bool api_is_node(void *ctx, const struct uuid *id)
+{
+	const struct api *api = ctx;
+	return uuid_equal(id, node_id(api->node));
+}
+
 uint32_t api_answer(void *ctx, const char *text, size_t len_bytes, struct text *answer)
 {
 	struct api *api = ctx;

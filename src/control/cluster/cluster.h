@@ -70,6 +70,8 @@ void node_pool_record_walk(const struct node *n, bool (*fn)(void *ctx, const str
 			   void *ctx);
 /* Is it this node whose manager acts? */
 bool node_leads(const struct node *n);
+/* Waits until a renewal of this node's heartbeat has succeeded slowly, or after a failure. False: the node is stopping. */
+bool node_late_renewal_wait(struct node *n);
 
 struct node_meta_info {
 	bool answers;
@@ -114,6 +116,8 @@ OX_CHECKED int node_rebuild(struct node *n, unsigned flags,
 struct node_membership {
 	struct node_identity identity;
 	uint64_t lease, lease_until_ns; /* node_alive.c; 0: none */
+	uint64_t late_renewals;		/* of that lease, as in node_late_renewal_wait() */
+	bool renewal_failed;		/* the last one */
 	uint32_t starts;		/* as in struct fact_sign, once it has been counted */
 	uint64_t first_wall_ns;		/* the same */
 	uint64_t steady_ns;		/* when that goes back to 0; 0: it has not been counted */

@@ -15,10 +15,11 @@
 
 #define RETRY_NS     (200 * NS_PER_MS)
 #define LAPSE_MIN_NS (2 * NS_PER_S)
-#define KEEPS	     4		     /* times in the life of a lease */
-#define SERVED_NS    NS_PER_S	     /* a start has succeeded once all volumes have served for so long, */
-#define STEADY_NS    (10 * NS_PER_S) /* or the daemon has run for so long */
-#define LOOP_NS	     (4 * NS_PER_S)  /* quick restarts that are over sooner are no crash loop */
+#define LATE_NS	     (750 * NS_PER_MS) /* of a renewal; etcd takes longer to elect a leader */
+#define KEEPS	     4		       /* times in the life of a lease */
+#define SERVED_NS    NS_PER_S	       /* a start has succeeded once all volumes have served for so long, */
+#define STEADY_NS    (10 * NS_PER_S)   /* or the daemon has run for so long */
+#define LOOP_NS	     (4 * NS_PER_S)    /* quick restarts that are over sooner are no crash loop */
 
 bool node_has_lease(const struct node *n)
 {
@@ -110,6 +111,16 @@ static void lapse_note(struct rt_timer *timer)
 	container_of(timer, struct lapse, timer)->node->meta->is_silent = true;
 }
 
+static void lateness_note(struct node *n, uint64_t began_ns, int err)
+{
+	struct node_membership *c = n->cluster;
+	if (!err && (c->renewal_failed || rt_now_ns(n->options.rt) - began_ns >= LATE_NS)) {
+		c->late_renewals++;
+		waitq_wake_all(&n->meta->facts_changed);
+	}
+	c->renewal_failed = err != 0;
+}
+
 static void alive_step(struct node *n)
 {
 	struct meta *m = n->meta->is_known ? node_meta_enter(n) : NULL;
@@ -122,8 +133,10 @@ static void alive_step(struct node *n)
 	timer_init(&lapse.timer, lapse_note);
 	timer_arm(n->options.rt, &lapse.timer,
 		  u64_max(n->cluster->lease_until_ns, rt_now_ns(n->options.rt) + LAPSE_MIN_NS));
+	uint64_t began_ns = rt_now_ns(n->options.rt);
 	int err = lease_keep(n, m);
 	node_meta_leave(n, err);
+	lateness_note(n, began_ns, err);
 	n->meta->is_silent = err && !node_has_lease(n);
 	if (!err)
 		timer_arm(n->options.rt, &lapse.timer, n->cluster->lease_until_ns);
@@ -163,6 +176,14 @@ void node_alive_start(struct node *n)
 {
 	group_add(&n->keepers, 1);
 	fiber_spawn(n->options.rt, "alive", alive_main, n);
+}
+
+bool node_late_renewal_wait(struct node *n)
+{
+	uint64_t before = n->cluster->late_renewals;
+	while (!n->meta->leaving && n->cluster->late_renewals == before)
+		waitq_wait(&n->meta->facts_changed);
+	return !n->meta->leaving;
 }
 
 bool node_leads(const struct node *n)

@@ -71,7 +71,7 @@ struct health_summary health_of_node(const struct node_health_facts *f)
 	if (f->lacks_address)
 		return (struct health_summary){HEALTH_DEGRADED, "other nodes cannot reach its address"};
 	if (f->lacks_metastore)
-		return (struct health_summary){HEALTH_DEGRADED, "it cannot reach the metastore"};
+		return (struct health_summary){HEALTH_DEGRADED, "it cannot use the metastore"};
 	if (f->refuses_connections)
 		return (struct health_summary){HEALTH_DEGRADED, "it has reached a connection limit"};
 	if (f->has_unhealthy_pool)

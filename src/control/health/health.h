@@ -153,6 +153,7 @@ struct volume_health_facts {
 	enum contact contact; /* with the primary, or with the node of a local volume */
 	bool is_replicated, is_creating, is_deleting;
 	bool keeps_restarting; /* the primary's daemon */
+	bool has_heartbeat;    /* the primary; so although it is unreachable from here, it may be serving */
 	bool serves, is_damaged, replicas_differ;
 	bool has_unreadable_blocks; /* as its last scrub found */
 	bool is_open;		    /* a local volume, by a client */

@@ -103,6 +103,9 @@ static void explain_primary(const struct volume_health_facts *f, const struct vo
 	if (next == NEXT_FAIL_OVER) {
 		PUT(out->advice, "To fail over now");
 		PUT(out->command, "oxbow volume move %s --to %s", f->ref, next_node);
+	} else if (f->has_heartbeat) { /* a salvage would throw away what it is writing now */
+		PUT(out->advice, "To find out, run on %s", f->primary);
+		PUT(out->command, "oxbow volume why %s", f->ref);
 	} else if (older && !h->in_sync) {
 		PUT(out->advice,
 		    "No in-sync replica is reachable: bring %s back. If it is gone for good, move the "
@@ -142,7 +145,12 @@ static void explain_too_few(const struct volume_health_facts *f, const struct vo
 		uint32_t possible = 0;
 		for (uint32_t i = 0; i < f->replica_count; i++)
 			possible += h->states[i] != REPLICA_OFFLINE && h->states[i] != REPLICA_FAILED;
-		if (bad)
+		if (bad && h->states[bad - f->replicas] == REPLICA_FAILED)
+			PUT(out->advice,
+			    "Oxbow keeps retrying %s/%s. Remove the cause, or add a node or pool. To run "
+			    "with fewer replicas instead",
+			    bad->node, bad->pool);
+		else if (bad)
 			PUT(out->advice,
 			    "Bring %s/%s back, or add a node or pool. To run with fewer replicas instead",
 			    bad->node, bad->pool);

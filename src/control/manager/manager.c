@@ -116,6 +116,8 @@ void manager_start(struct manager *m)
 	m->options.probes_count_from_ns = rt_now_ns(node_rt(m->node)) + START_GRACE_NS;
 	group_add(&m->main, 1);
 	fiber_spawn(node_rt(m->node), "manager", manager_main, m);
+	if (m->options.probes)
+		probes_start(m->options.probes);
 }
 
 void manager_free(struct manager *m)

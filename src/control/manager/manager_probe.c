@@ -7,20 +7,43 @@
 #include "control/record/record.h"
 
 #define INTERVAL_NS (500 * NS_PER_MS)
+#define EARLY_NS    (10 * NS_PER_S) /* after the metastore was late, a dead node's heartbeat ends within this */
 
 struct probe {
 	struct list link;
 	struct probes *probes;
 	struct uuid node_id;
-	enum probe_result result;
-	uint64_t asked_ns; /* when the result was last wanted */
+	enum probe_result result, logged;
+	uint64_t wanted_until_ns; /* while the node has no heartbeat */
+	uint64_t early_until_ns;  /* while it has one, and does not answer */
 };
 
 static bool is_wanted(const struct probe *probe)
 {
 	struct node *n = probe->probes->node;
-	return !node_is_stopping(n) && !node_is_alive(n, &probe->node_id) &&
-	       rt_now_ns(node_rt(n)) - probe->asked_ns < 2 * PROBE_TIMEOUT_NS;
+	uint64_t now_ns = rt_now_ns(node_rt(n));
+	if (node_is_stopping(n))
+		return false;
+	return (now_ns < probe->early_until_ns && probe->result != PROBE_ANSWERED) ||
+	       (now_ns < probe->wanted_until_ns && !node_is_alive(n, &probe->node_id));
+}
+
+static void result_log(struct probe *probe)
+{
+	const struct node *n = probe->probes->node;
+	if (probe->result == probe->logged || node_is_alive(n, &probe->node_id))
+		return;
+	probe->logged = probe->result;
+	const char *name = node_call(n, &probe->node_id, (char[NODE_NAME_SIZE]){0});
+	if (probe->result == PROBE_ANSWERED)
+		LOG_WARN("node.heartbeat_late",
+			 "a node misses its heartbeats but is reachable, so its volumes do not fail over yet",
+			 F_UUID("node", &probe->node_id), F_STR("node_name", name));
+	else if (probe->result != PROBE_PENDING)
+		LOG_WARN("node.probe_unanswered",
+			 "a node misses its heartbeats and is unreachable, so its volumes can fail over",
+			 F_UUID("node", &probe->node_id), F_STR("node_name", name),
+			 F_STR("probe", probe->result == PROBE_REFUSED ? "refused" : "unanswered"));
 }
 
 static void probe_main(void *arg)
@@ -37,23 +60,62 @@ static void probe_main(void *arg)
 			result = PROBE_REFUSED;
 		else if (err) /* a timeout proves nothing if this node was the one that stood still */
 			result = took_ns > PROBE_TIMEOUT_NS + INTERVAL_NS ? PROBE_PENDING : PROBE_UNANSWERED;
-		const char *name = node_call(p->node, &probe->node_id, (char[NODE_NAME_SIZE]){0});
-		if (result != probe->result && result == PROBE_ANSWERED)
-			LOG_WARN("node.heartbeat_late",
-				 "a node misses its heartbeats but is reachable, so its volumes do not fail "
-				 "over yet",
-				 F_UUID("node", &probe->node_id), F_STR("node_name", name));
-		if (result != probe->result && (result == PROBE_UNANSWERED || result == PROBE_REFUSED))
-			LOG_WARN("node.probe_unanswered",
-				 "a node misses its heartbeats and is unreachable, so its volumes can fail "
-				 "over",
-				 F_UUID("node", &probe->node_id), F_STR("node_name", name),
-				 F_STR("probe", result == PROBE_REFUSED ? "refused" : "unanswered"));
+		if (node_is_alive(p->node, &probe->node_id) && !node_has_lease(p->node))
+			result = PROBE_PENDING; /* this node may be the one that is cut off */
 		probe->result = result;
+		result_log(probe);
 		fiber_sleep(INTERVAL_NS);
 	}
 	list_del(&probe->link);
 	free(probe);
+	group_done(p->fibers);
+}
+
+static struct probe *probe_find(const struct probes *p, const struct uuid *node_id)
+{
+	struct probe *probe;
+	list_for_each (probe, &p->running, link)
+		if (uuid_equal(&probe->node_id, node_id))
+			return probe;
+	return NULL;
+}
+
+/* It runs once the caller suspends, so the caller has time to say how long it is wanted. */
+static struct probe *probe_new(struct probes *p, const struct uuid *node_id)
+{
+	struct probe *probe = mem_alloc(sizeof(*probe));
+	*probe = (struct probe){
+		.probes = p, .node_id = *node_id, .result = PROBE_PENDING, .logged = PROBE_PENDING};
+	list_add_tail(&p->running, &probe->link);
+	group_add(p->fibers, 1);
+	fiber_spawn(node_rt(p->node), "manager.probe", probe_main, probe);
+	return probe;
+}
+
+/* A node that answers is asked at most once in EARLY_NS, however long the metastore stays late. */
+static void early_main(void *arg)
+{
+	struct probes *p = arg;
+	uint64_t next_round_ns = 0;
+	while (node_late_renewal_wait(p->node)) {
+		const struct facts *facts = node_facts(p->node);
+		const struct fact_node *node;
+		uint64_t now_ns = rt_now_ns(node_rt(p->node));
+		bool is_round = now_ns >= next_round_ns;
+		if (!facts)
+			continue;
+		if (is_round)
+			next_round_ns = now_ns + EARLY_NS;
+		list_for_each (node, &facts->nodes, link) {
+			const struct fact_load *load = facts_load(facts, &node->id);
+			struct probe *probe = probe_find(p, &node->id);
+			if (!probe && is_round && load && load->homes &&
+			    !uuid_equal(&node->id, node_id(p->node)))
+				probe = probe_new(p, &node->id);
+			if (probe)
+				probe->early_until_ns = now_ns + EARLY_NS;
+		}
+	}
 	group_done(p->fibers);
 }
 
@@ -63,23 +125,20 @@ void probes_init(struct probes *p, struct node *n, struct rt_group *fibers)
 	list_init(&p->running);
 }
 
+void probes_start(struct probes *p)
+{
+	group_add(p->fibers, 1);
+	fiber_spawn(node_rt(p->node), "manager.early", early_main, p);
+}
+
 enum probe_result probes_result(struct probes *p, const struct uuid *node_id, bool could_take_over)
 {
-	struct rt *rt = node_rt(p->node);
-	struct probe *probe;
-	list_for_each (probe, &p->running, link) {
-		if (uuid_equal(&probe->node_id, node_id)) {
-			probe->asked_ns = rt_now_ns(rt);
-			return probe->result;
-		}
-	}
-	if ((!node_leads(p->node) && !could_take_over) || node_is_stopping(p->node))
+	struct probe *probe = probe_find(p, node_id);
+	if (!probe && ((!node_leads(p->node) && !could_take_over) || node_is_stopping(p->node)))
 		return PROBE_PENDING;
-	probe = mem_alloc(sizeof(*probe));
-	*probe = (struct probe){
-		.probes = p, .node_id = *node_id, .result = PROBE_PENDING, .asked_ns = rt_now_ns(rt)};
-	list_add_tail(&p->running, &probe->link);
-	group_add(p->fibers, 1);
-	fiber_spawn(rt, "manager.probe", probe_main, probe);
-	return PROBE_PENDING;
+	if (!probe)
+		probe = probe_new(p, node_id);
+	probe->wanted_until_ns = rt_now_ns(node_rt(p->node)) + 2 * PROBE_TIMEOUT_NS;
+	result_log(probe);
+	return probe->result;
 }

@@ -152,6 +152,8 @@ void placement_tally_text(const struct placement_tally *t, const struct volume_w
 	used = add(text, size_bytes, used, t->closed_for[CLOSED_DAMAGED], "is damaged", "are damaged");
 	used = add(text, size_bytes, used, t->closed_for[CLOSED_FAILING], "has checksum errors",
 		   "have checksum errors");
+	used = add(text, size_bytes, used, t->closed_for[CLOSED_STALLED],
+		   "is on a disk that completes no requests", "are on disks that complete no requests");
 	add(text, size_bytes, used, t->away, "is offline", "are offline");
 }
 

@@ -91,7 +91,8 @@ static void pools_make(struct picture *p)
 						.tags = f->tags,
 						.is_away = !f->is_open || !node || !node->lives,
 						.is_closed = is_to_be_emptied(f) || fact_pool_is_failing(f) ||
-							     !node || node->duty != DUTY_SERVES,
+							     f->is_stalled || !node ||
+							     node->duty != DUTY_SERVES,
 						.is_limited = !bounds_replicas_left(p->facts, &f->node_id),
 						.size_bytes = f->size_bytes,
 						.free_bytes = f->is_full ? 0 : f->free_bytes,
@@ -99,6 +100,7 @@ static void pools_make(struct picture *p)
 		pool->closure = f->is_damaged			      ? CLOSED_DAMAGED
 				: f->is_evacuating		      ? CLOSED_EVACUATING
 				: fact_pool_is_failing(f)	      ? CLOSED_FAILING
+				: f->is_stalled			      ? CLOSED_STALLED
 				: node && node->duty == DUTY_DRAINING ? CLOSED_DRAINING
 								      : CLOSED_CORDONED;
 		htab_insert(&p->pools_by_id, &p->pool_links[p->pool_count++], uuid_hash(&f->id));

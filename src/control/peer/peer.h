@@ -48,6 +48,8 @@ struct peer_session;
 
 struct peer_server {
 	void *ctx;
+	/* A caller that has the wrong address for a node must not take this one for it. */
+	bool (*is_node)(void *ctx, const struct uuid *id);
 	/* Appends the answer, and returns its status. Has a big stack. */
 	uint32_t (*answer)(void *ctx, const char *question, size_t len_bytes, struct text *answer);
 };

@@ -5,9 +5,9 @@
 
 static bool knows(void *ctx, const char *subnqn)
 {
+	const struct peer_server *server = ctx;
 	struct uuid id;
-	(void)ctx;
-	return nvme_nqn_to_node(subnqn, &id) == 0;
+	return nvme_nqn_to_node(subnqn, &id) == 0 && server->is_node(server->ctx, &id);
 }
 
 static void *attach(void *ctx, const char *subnqn, struct uuid *id)

@@ -103,6 +103,25 @@ int pool_enter(struct node_pool *p, struct node_why *why)
 	return OXE_NOTREADY;
 }
 
+bool pool_is_stalled(const struct node_pool *p)
+{
+	const uint64_t limit_ns = 5 * NS_PER_S; /* after which a replica there is marked failed, too */
+	struct pool_stats stats;
+	if (!p->pool || p->closing)
+		return false;
+	pool_stats(p->pool, &stats);
+	return stats.disk_stalled_ns >= limit_ns;
+}
+
+int pool_enter_to_change(struct node_pool *p, struct node_why *why)
+{
+	if (!pool_is_stalled(p))
+		return pool_enter(p, why);
+	why_set(why, OXE_NOTREADY, "pool \"%s\" cannot be changed: its disk completes no requests", p->name);
+	why_hint(why, "check that disk and the kernel log; see 'oxbow pool show %s'", p->name);
+	return OXE_NOTREADY;
+}
+
 int pool_leave(struct node_pool *p, int err)
 {
 	p->users--;

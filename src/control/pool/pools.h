@@ -189,6 +189,10 @@ struct node_pool *pool_by_id(const struct node *n, const struct uuid *id);
 struct node_pool *pool_by_ref(const struct node *n, const char *ref, int *err, struct node_why *why);
 /* Enter an open pool, or say why not. */
 int pool_enter(struct node_pool *p, struct node_why *why);
+/* It is open, and its disk has completed none of its waiting requests for some seconds. */
+bool pool_is_stalled(const struct node_pool *p);
+/* pool_enter() for a change, which is refused if it would only wait for a stalled disk. */
+int pool_enter_to_change(struct node_pool *p, struct node_why *why);
 /* Leave it, with what the call returned: OXE_FAILED wakes the keeper. Returns err. */
 int pool_leave(struct node_pool *p, int err);
 /* OXE_BUSY: a mirrored volume has a copy in it. */

@@ -632,7 +632,7 @@ static bool is_same_but_fuller(const struct fact_pool *was, const struct fact_po
 {
 	return uuid_equal(&was->node_id, &is->node_id) && was->is_open == is->is_open &&
 	       was->is_evacuating == is->is_evacuating && was->is_damaged == is->is_damaged &&
-	       fact_pool_is_failing(was) == fact_pool_is_failing(is) &&
+	       fact_pool_is_failing(was) == fact_pool_is_failing(is) && was->is_stalled == is->is_stalled &&
 	       was->scrub_request_ms == is->scrub_request_ms && was->size_bytes == is->size_bytes &&
 	       strcmp(was->tags, is->tags) == 0;
 }

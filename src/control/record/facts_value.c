@@ -85,6 +85,8 @@ char *fact_pool_value(const struct fact_pool *pool)
 	js_set_bool(o, "is_full", pool->is_full);
 	js_set_text(o, "tags", pool->tags);
 	js_set_bool(o, "is_evacuating", pool->is_evacuating);
+	if (pool->is_stalled)
+		js_set_bool(o, "is_stalled", true);
 	if (pool->checksum_errors)
 		js_set_u64(o, "checksum_errors", pool->checksum_errors);
 	if (pool->scrub_request_ms)
@@ -375,6 +377,7 @@ int fact_pool_decode(const struct js *o, struct fact_pool *p)
 		!js_get(o, "has_volumes") || js_true(js_get(o, "has_volumes")); /* old ones do not say */
 	p->is_damaged = js_true(js_get(o, "is_damaged"));
 	p->is_full = js_true(js_get(o, "is_full"));
+	p->is_stalled = js_true(js_get(o, "is_stalled"));
 	p->is_evacuating = js_true(js_get(o, "is_evacuating"));
 	js_u64(js_get(o, "checksum_errors"), &p->checksum_errors);
 	js_u64(js_get(o, "scrub_request_ms"), &p->scrub_request_ms);

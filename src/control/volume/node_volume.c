@@ -42,8 +42,9 @@ int node_volume_create(struct node *n, const char *pool_ref, const struct volume
 	if (err)
 		return err;
 	struct node_pool *p = pool_for_create(n, pool_ref, &err, why);
-	if (p)
-		err = pool_enter(p, why);
+	if (!p)
+		return err;
+	err = pool_enter_to_change(p, why);
 	if (err)
 		return err;
 	*created = volume_get(p->pool, &spec->id, &before) != 0;

@@ -229,6 +229,7 @@ struct mirror_copy_status {
 	 * own metadata is damaged, and it is deleted there and made anew, if that can be. */
 	int refused_err;
 	uint64_t refused_since_wall_ns;
+	bool gave_way; /* its OXE_NOSPC is that of the in-sync replicas' pools, for which its rebuild was stopped */
 	bool is_needed; /* damaged, and kept: the members cannot read all there is, and it may have that */
 };
 

@@ -133,7 +133,7 @@ static void frontends_start(struct machine *m)
 	char nbd_address[32];
 	m->copies = replica_server_new(node_door_find, m->node);
 	replica_server_set_reactors(m->copies, node_pool_reactor_find);
-	m->peers = (struct peer_server){.ctx = m->api, .answer = api_answer};
+	m->peers = (struct peer_server){.ctx = m->api, .is_node = api_is_node, .answer = api_answer};
 	m->services = (struct service_pair){copy_service(m->copies), peer_service(&m->peers)};
 	struct nvmf_foreign foreign = service_pair(&m->services);
 	struct nvmf_paths paths = node_nvme_paths(m->node);

@@ -369,6 +369,7 @@ static struct subject *subject_new(const struct survey *s, const struct js *volu
 	v->facts.has_unreadable_blocks = scrub.last.unreadable_bytes;
 	v->facts.replicas_differ |= scrub.last.differing_bytes != 0;
 	v->facts.keeps_restarting = facts && facts_keeps_restarting(facts, &v->primary_id);
+	v->facts.has_heartbeat = s->metastore_reachable && node_is_alive(s->api->node, &v->primary_id);
 	v->facts.primary = node_call(s->api->node, &v->primary_id, v->primary);
 	if (v->facts.contact == CONTACT_UNREACHABLE)
 		v->facts.since_ns = survey_unreachable_since(s, &v->primary_id);
@@ -457,8 +458,16 @@ static const char *placement_note(const struct survey *s, const struct subject *
 		*needs_attention |= strcmp(c->reason, "FillQueued") != 0;
 		return c->message;
 	}
+	if (v->facts.contact == CONTACT_UNREACHABLE && v->facts.has_heartbeat) {
+		*c = (struct node_condition){0};
+		snprintf(c->message, sizeof(c->message),
+			 "node %.63s's heartbeat has not ended: if this lasts, it is running and may be "
+			 "serving, and nothing fails over. Check its address, firewalls and the MTU",
+			 v->primary);
+		return c->message;
+	}
 	if (next == NEXT_NO_POOL)
-		return "no other pool can take a replica, so Oxbow cannot rebuild";
+		return "no other pool can take a replica, so Oxbow cannot rebuild elsewhere";
 	for (uint32_t i = 0; v->facts.is_replicated && i < v->facts.replica_count; i++) {
 		if (!v->facts.replicas[i].in_maintenance)
 			continue;

@@ -52,7 +52,7 @@ static int local_change(const struct volume_ref *v, const char *name, uint64_t s
 	if (!err && size_bytes)
 		err = volume_complete_check(v->node, &v->id, v->name, "grow", why);
 	if (!err)
-		err = pool_enter(f->p, why);
+		err = pool_enter_to_change(f->p, why);
 	if (err)
 		return err;
 	err = volume_change(f, name, size_bytes, why);
@@ -66,7 +66,7 @@ static int local_limit(const struct volume_ref *v, const struct engine_limits *l
 	struct node *n = v->node;
 	struct node_pool *p = v->local.p;
 	char *note = engine_limits_any(limits) ? limits_note_encode(limits) : NULL;
-	int err = pool_enter(p, why);
+	int err = pool_enter_to_change(p, why);
 	fmutex_lock(&n->pools->notes_lock); /* note and engine change in one order */
 	if (!err) {
 		err = pool_note_set(p->pool, &v->id, POOL_NOTE_LIMITS, note,
@@ -86,7 +86,7 @@ static int local_flatten(const struct volume_ref *v, bool start, struct node_vol
 			 struct node_why *why)
 {
 	const struct found *f = &v->local;
-	int err = pool_enter(f->p, why);
+	int err = pool_enter_to_change(f->p, why);
 	if (err)
 		return err;
 	err = volume_flatten(f->p->pool, &f->volume.id, start);
@@ -106,7 +106,7 @@ static int local_revert(const struct volume_ref *v, const char *snapshot, const 
 	if (!err)
 		err = volume_complete_check(v->node, &v->id, v->name, "revert", why);
 	if (!err)
-		err = pool_enter(f->p, why);
+		err = pool_enter_to_change(f->p, why);
 	if (err)
 		return err;
 	err = volume_revert(f->p->pool, &f->volume.id, &snapshot_id, head_id);
@@ -129,7 +129,7 @@ static int local_delete_check(const struct volume_ref *v, bool *has_begun, struc
 static int local_destroy(const struct volume_ref *v, struct node_why *why)
 {
 	const struct found *f = &v->local;
-	int err = pool_enter(f->p, why);
+	int err = pool_enter_to_change(f->p, why);
 	if (err)
 		return err;
 	err = volume_delete(f->p->pool, &f->volume.id);
@@ -150,7 +150,7 @@ static int local_snapshot_create(const struct volume_ref *v, const struct uuid *
 	struct snapshot_info before;
 	int err = volume_complete_check(v->node, &v->id, v->name, "take a snapshot of", why);
 	if (!err)
-		err = pool_enter(f->p, why);
+		err = pool_enter_to_change(f->p, why);
 	if (err)
 		return err;
 	*created = snapshot_get(f->p->pool, id, &before) != 0;
@@ -204,7 +204,7 @@ static int local_snapshot_rename(const struct volume_ref *v, const char *name, s
 	const struct found *f = &v->local;
 	int err = snapshot_marker_check(f->volume.name, f->snapshot.name, why);
 	if (!err)
-		err = pool_enter(f->p, why);
+		err = pool_enter_to_change(f->p, why);
 	if (err)
 		return err;
 	err = snapshot_rename(f->p->pool, &f->snapshot.id, name);
@@ -220,7 +220,7 @@ static int local_snapshot_delete(const struct volume_ref *v, struct node_why *wh
 	const struct found *f = &v->local;
 	int err = snapshot_marker_check(f->volume.name, f->snapshot.name, why);
 	if (!err)
-		err = pool_enter(f->p, why);
+		err = pool_enter_to_change(f->p, why);
 	if (err)
 		return err;
 	err = snapshot_delete(f->p->pool, &f->snapshot.id);
@@ -252,7 +252,7 @@ static int local_clone(const struct volume_ref *v, const struct volume_spec *spe
 	if (!err)
 		err = snapshot_marker_check(f->volume.name, f->snapshot.name, why);
 	if (!err)
-		err = pool_enter(f->p, why);
+		err = pool_enter_to_change(f->p, why);
 	if (err)
 		return err;
 	*created = volume_get(f->p->pool, &spec->id, &before) != 0;

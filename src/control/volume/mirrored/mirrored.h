@@ -266,11 +266,16 @@ OX_CHECKED int mirrored_clone_make(struct mirrored *v, const struct fact_volume 
 /* Does not suspend. */
 void mirrored_clone_describe(const struct node *n, const struct fact_volume *f, struct volume_info *out);
 
-/* ---- node_mirror.c ----------------------------------------------------------------------------------------------------- */
+/* ---- mirrored_make.c --------------------------------------------------------------------------------------------------- */
 
-/* One copy of a volume that is being created; of a clone on its origin's layer. */
+#define CREATE_EPOCH 1u /* of the first view: an engine's is higher */
+
+/* One copy of a volume that is being created; of a clone on its origin's layer. OXE_TIMEOUT: the pool's disk is stalled. */
 OX_CHECKED int mirrored_copy_make(struct mirrored *v, const struct fact_volume *f,
 				  const struct uuid *pool_id);
+
+/* ---- node_mirror.c ----------------------------------------------------------------------------------------------------- */
+
 /* An engine starts in two halves, between which it is given to the engines' room as *out says. The second takes what came of all that, and returns
  * it: a mirror that is not served is closed. With v->lock. */
 OX_CHECKED int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f,

@@ -84,6 +84,10 @@ static void copy_from_engine(const struct mirror_copy_status *s, struct node_cop
 		snprintf(out->why, sizeof(out->why),
 			 s->role == VIEW_JOINING ? "its rebuild starts again"
 						 : "it was rolled back (restored from an older image?)");
+	if (out->last_err == OXE_NOSPC && s->gave_way && !*out->why)
+		snprintf(out->why, sizeof(out->why),
+			 "its rebuild was stopped: an in-sync replica's pool is too full for the writes made "
+			 "meanwhile");
 	if (out->last_err && !*out->why)
 		snprintf(out->why, sizeof(out->why), "%s", err_text(out->last_err));
 }

@@ -38,7 +38,6 @@
 #define HAND_OVER_NS	 NS_PER_S
 #define RESYNCS_MAX	 64u
 #define ENGINES_SKEW_MAX 2u
-#define CREATE_EPOCH	 1u /* of the first view: an engine's is higher */
 
 /* ---- names for people -------------------------------------------------------------------------------------------------- */
 
@@ -130,23 +129,6 @@ static void went_well(struct mirrored *v)
 
 /* ---- creating ------------------------------------------------------------------------------------------------------------------- */
 
-/* Under the volume's own id as engine and the first view's epoch: doing it again is the same engine opening again, and whatever
- * engine the volume gets is newer. */
-int mirrored_copy_make(struct mirrored *v, const struct fact_volume *f, const struct uuid *pool_id)
-{
-	struct replica *r = pool_way_new(v->node, v->node->options.rt, pool_id, &v->id);
-	struct replica_state *state = mem_zalloc(sizeof(*state));
-	struct volume_spec spec = {.id = v->id, .size_bytes = f->size_bytes, .lba_bytes = f->lba_bytes};
-	memcpy(spec.name, f->name, sizeof(spec.name));
-	int err = r->ops->open(r, CREATE_EPOCH, &v->id, state);
-	if (!err)
-		err = uuid_is_nil(&f->origin_layer_id) ? r->ops->create(r, &spec)
-						       : r->ops->clone(r, &spec, &f->origin_layer_id);
-	r->ops->close(r);
-	free(state);
-	return err;
-}
-
 static int copies_make(struct mirrored *v, const struct fact_volume *f, const struct view *view,
 		       uint32_t *failed)
 {
@@ -173,7 +155,8 @@ static int copies_make_or_tell(struct mirrored *v, const struct fact_volume *f, 
 	const struct fact_node *node = p ? facts_node(&v->node->meta->facts, &p->node_id) : NULL;
 	condition(v, "CopyNotMade", hint, "cannot create a replica in pool %s: %s",
 		  pool_call(v->node, &view->replicas[failed].pool_id, pool, sizeof(pool)),
-		  node && node_lacks_address(v->node, node)
+		  p && p->is_stalled ? "its disk completes no requests"
+		  : node && node_lacks_address(v->node, node)
 			  ? "other nodes cannot reach its address; start its oxbowd with --advertise IP"
 			  : err_text(err));
 	return err;
