@@ -8,6 +8,7 @@ import json
 import os
 import pathlib
 import re
+import signal
 import sys
 import time
 
@@ -15,10 +16,12 @@ sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
 from cluster import cluster_test  # noqa: E402
+from frontends import nvme_wire  # noqa: E402
 from frontends.nvme_load_test import end, fine, start  # noqa: E402
 from harness import GIB, MIB, Verifier, expect, running, scratch_dir, wait_until  # noqa: E402
 
 REQUESTS = 2000
+WRITE, READ, SET_FEATURES, KEEP_ALIVE_TIMER = 0x01, 0x02, 0x09, 0x0F
 
 
 def turns(daemon):
@@ -155,9 +158,32 @@ def volumes_of_one_pool_spread_over_the_reactors_and_keep_their_data_through_a_k
             verifier.check(name)
 
 
+def a_write_that_waited_in_its_socket_beyond_the_keep_alive_time_is_not_carried_out():
+    """The timer is the control reactor's, and a data reactor may well be the first to run when the process goes on."""
+    port, block = harness.free_port(), {"nsid": 1, "cdw": (0, 0, 7)}
+    with scratch_dir() as directory, harness.running_daemon(directory, "--reactors", "2", "--nvme", f"tcp:127.0.0.1:{port}",
+                                                            "--init-pool", f"mem:{GIB}:pool,{GIB}") as daemon:
+        nqn = daemon.api.volume_create("one", MIB)["nqn"]
+        for _ in range(10):
+            with nvme_wire.Queue(("127.0.0.1", port), 60) as admin, nvme_wire.Queue(("127.0.0.1", port), 60) as queue:
+                controller = admin.connect(nqn).result & 0xFFFF
+                expect(admin.enable().status == 0 and queue.connect(nqn, 1, controller).status == 0, "cannot connect")
+                expect(queue.command(READ, read=4096, **block).data == bytes(4096), "the late write was carried out")
+                expect(admin.command(SET_FEATURES, cdw=(KEEP_ALIVE_TIMER, 100)).status == 0, "cannot set the keep-alive time")
+                daemon.freeze()
+                time.sleep(0.3)  # more than twice that time, after which a host may count on the end of the association
+                with contextlib.suppress(nvme_wire.Closed, ConnectionError):
+                    try:
+                        cid = queue.start(WRITE, write=b"x" * 4096, **block)
+                    finally:
+                        daemon.process.send_signal(signal.SIGCONT)
+                    raise harness.Broken(f"the late write was answered: {queue.end(cid)}")
+
+
 if __name__ == "__main__":
     sys.exit(harness.run_tests((the_default_follows_the_cpus_that_the_process_may_use,
                                 the_default_follows_a_quota_of_the_cgroup_or_its_parent,
                                 each_volume_is_served_by_its_pools_reactor_alone_and_idle_reactors_sleep,
                                 a_pool_that_is_imported_after_its_primary_has_connected_rejoins,
-                                volumes_of_one_pool_spread_over_the_reactors_and_keep_their_data_through_a_kill), sys.argv[1:]))
+                                volumes_of_one_pool_spread_over_the_reactors_and_keep_their_data_through_a_kill,
+                                a_write_that_waited_in_its_socket_beyond_the_keep_alive_time_is_not_carried_out), sys.argv[1:]))

@@ -157,8 +157,7 @@ struct nvmf_controller {
 	char hostnqn[NVME_NQN_FIELD], subnqn[NVME_NQN_FIELD];
 	struct nvmf_conn *queues[NVMF_QUEUES_MAX + 1]; /* by qid; [0] is the admin queue */
 	uint32_t conn_count;			       /* which hold it; the last one frees it */
-	uint32_t parting_count;	 /* of these, closed, with commands that may not have ended */
-	uint16_t queues_granted; /* I/O queues that Set Features offers */
+	uint16_t queues_granted;		       /* I/O queues that Set Features offers */
 	bool is_ending;
 	bool is_upgraded; /* a connection of it has left NVMe */
 	uint32_t cc, csts;
@@ -349,6 +348,8 @@ void nvmf_controller_leave(struct nvmf_conn *c);
 /* End all its connections. Does not suspend. */
 void nvmf_controller_end(struct nvmf_controller *ctrl, const char *because);
 void nvmf_keep_alive_set(struct nvmf_controller *ctrl, uint32_t kato_ms);
+/* Before a PDU is acted on: lets the control reactor run the timer first, if it is due. The connection may be broken afterwards. Suspends then. */
+void nvmf_keep_alive_await(const struct nvmf_conn *c);
 
 /* Something happened that a host may have asked to be told. */
 void nvmf_event_raise(struct nvmf_controller *ctrl, enum nvmf_event event);

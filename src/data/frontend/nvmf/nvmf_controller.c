@@ -65,13 +65,14 @@ bool nvmf_is_of_host(const struct nvmf_controller *ctrl, const struct nvme_conne
 	       strcmp(ctrl->hostnqn, data->hostnqn) == 0 && strcmp(ctrl->subnqn, data->subnqn) == 0;
 }
 
-/* Has the host left commands behind that have not ended? */
+/* Has the host left commands behind that have not ended? A broken queue stays with its controller until they have. */
 static bool has_left_commands(struct nvmf_server *server, const struct nvme_connect_data *data)
 {
 	struct nvmf_controller *ctrl = NULL;
 	while ((ctrl = nvmf_controller_next(server, data->subnqn, ctrl)))
-		if (ctrl->parting_count > 0 && nvmf_is_of_host(ctrl, data))
-			return true;
+		for (size_t qid = 0; qid <= NVMF_QUEUES_MAX; qid++)
+			if (ctrl->queues[qid] && ctrl->queues[qid]->is_broken && nvmf_is_of_host(ctrl, data))
+				return true;
 	return false;
 }
 
@@ -176,6 +177,14 @@ void nvmf_keep_alive_set(struct nvmf_controller *ctrl, uint32_t kato_ms)
 		timer_arm(rt, &ctrl->keep_alive, rt_now_ns(rt) + keep_alive_ns(ctrl));
 	else
 		timer_cancel(rt, &ctrl->keep_alive);
+}
+
+/* A reactor fires its timers before it runs the fibers that have come. */
+void nvmf_keep_alive_await(const struct nvmf_conn *c)
+{
+	const struct rt_timer *timer = &c->controller->keep_alive;
+	if (unlikely(timer->heap_index && timer->deadline_ns <= rt_now_ns(c->shard->rt)))
+		fiber_move(fiber_move(c->server->rt));
 }
 
 /* Who only asks for the list has an end, too, as the specification wants it; so has who reads and writes a copy. */
@@ -458,7 +467,6 @@ void nvmf_events_forget(struct nvmf_controller *ctrl)
 void nvmf_controller_part(struct nvmf_conn *c)
 {
 	struct nvmf_controller *ctrl = c->controller;
-	ctrl->parting_count++;
 	if (c->qid != NVME_ADMIN_QUEUE)
 		return;
 	nvmf_controller_end(ctrl, NULL);
@@ -493,7 +501,6 @@ void nvmf_controller_leave(struct nvmf_conn *c)
 	struct nvmf_controller *ctrl = c->controller;
 	c->controller = NULL;
 	ctrl->queues[c->qid] = NULL;
-	ctrl->parting_count--;
 	waitq_wake_all(&c->server->departures);
 	if (--ctrl->conn_count == 0)
 		controller_free(ctrl);

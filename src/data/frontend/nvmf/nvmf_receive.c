@@ -255,6 +255,8 @@ static int take_term(struct nvmf_conn *c, const struct received *in)
 
 static int take_pdu(struct nvmf_conn *c, const struct received *in)
 {
+	if (c->controller)
+		nvmf_keep_alive_await(c);
 	if (c->is_broken) /* while it came */
 		return OXE_CLOSED;
 	bool is_first = in->pdu.type == NVMETCP_ICREQ;
