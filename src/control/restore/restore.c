@@ -479,7 +479,9 @@ int restore_promote(struct restores *r, const char *volume_ref, struct job *out,
 		return err;
 	fmutex_lock(&r->lock);
 	node_facts_catch_up(r->node);
-	err = promote_locked(r, &v.id, out, why);
+	/* Only its job tells a standby that was just promoted from a volume that never was one. */
+	err = node_facts(r->node) ? promote_locked(r, &v.id, out, why)
+				  : why_set(why, OXE_NOTREADY, "this node has not read the metastore yet");
 	fmutex_unlock(&r->lock);
 	return err;
 }
