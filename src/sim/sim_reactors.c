@@ -46,12 +46,13 @@ void node_reactors_end(struct sim_node *node, bool is_crash)
 {
 	for (unsigned i = node->rt.reactor_count; i-- > 0;) {
 		struct rt *rt = node->rt.reactors[i];
-		struct message *m;
-		while ((m = list_pop(&node->mail[i], struct message, link))) {
+		struct message *m, *next;
+		list_for_each_safe (m, next, &node->mail[i], link) {
 			if (m->transfer) /* so that its stack is reclaimed with the others */
 				rt_core_receive(m->transfer);
 			free(m);
 		}
+		list_init(&node->mail[i]);
 		if (is_crash)
 			rt_core_abandon(rt);
 		if (i > 0) {

@@ -17,7 +17,7 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
 from cluster import cluster_test  # noqa: E402
 from frontends import nvme_wire  # noqa: E402
-from frontends.nvme_load_test import end, fine, start  # noqa: E402
+from frontends.nvme_load_test import bench, fine  # noqa: E402
 from harness import GIB, MIB, Verifier, expect, running, scratch_dir, wait_until  # noqa: E402
 
 REQUESTS = 2000
@@ -46,6 +46,10 @@ class Wrapped(harness.Daemon):
     def __init__(self, directory, wrapper, *arguments):
         super().__init__(directory, *arguments)
         self.wrapper = lambda: wrapper
+
+
+def node_of_three(directory, index):
+    return cluster_test.Node(directory, index, options=("--reactors", "3", "--fail-over", "600"))
 
 
 def data_threads(wrapper, *arguments):
@@ -85,7 +89,8 @@ def the_default_follows_a_quota_of_the_cgroup_or_its_parent():
 
 
 def each_volume_is_served_by_its_pools_reactor_alone_and_idle_reactors_sleep():
-    with scratch_dir() as directory, harness.running_daemon(directory, "--reactors", "3", "--nvme", f"tcp:127.0.0.1:{harness.free_port()}") as daemon:
+    options = ("--reactors", "3", "--nvme", f"tcp:127.0.0.1:{harness.free_port()}")
+    with scratch_dir() as directory, harness.running_daemon(directory, *options) as daemon:
         for name in "ab":
             daemon.api.call("POST", "/v1/pools", {"name": name, "path": f"{directory}/{name}", "size_bytes": GIB})
             daemon.api.call("POST", "/v1/volumes", {"name": f"v{name}", "size_bytes": 16 * MIB, "pool": name})
@@ -103,19 +108,20 @@ def each_volume_is_served_by_its_pools_reactor_alone_and_idle_reactors_sleep():
             def by_nvme(name=name):
                 done = 0
                 while done < REQUESTS:
-                    done += fine(end(start(daemon, "--volume", f"v{name}", "--rw", "randread", "--depth", "1", "--time", "1")))["read"]["operations"]
+                    report = fine(bench(daemon, "--volume", f"v{name}", "--rw", "randread", "--depth", "1", "--time", "1"))
+                    done += report["read"]["operations"]
 
             for load in (by_nbd, by_nvme):
                 taken = turns_during(daemon, load)
                 others = sum(taken) - taken[reactor]
-                expect(taken[reactor] >= REQUESTS / 2 and others < taken[reactor] / 2, f"{load.__name__} of v{name} took these turns: {taken}")
+                expect(taken[reactor] >= REQUESTS / 2 and others < taken[reactor] / 2, f"turns for {load.__name__} of v{name}: {taken}")
 
         wait_until(lambda: sum(turns_during(daemon, lambda: time.sleep(1))[1:]) == 0, "second in which no data reactor woke", 60)
 
 
 def a_pool_that_is_imported_after_its_primary_has_connected_rejoins():
     """Connections for an unknown pool go to the first data reactor, and this pool then opens on the second."""
-    with cluster_test.cluster(lambda *a: cluster_test.Node(*a, options=("--reactors", "3", "--fail-over", "600"))) as (_, nodes):
+    with cluster_test.cluster(node_of_three) as (_, nodes):
         home, other = nodes[:2]
         cluster_test.volume_make(home, "p0,p1")
         cluster_test.wait_healthy(home)
@@ -136,7 +142,7 @@ def a_pool_that_is_imported_after_its_primary_has_connected_rejoins():
 
 def volumes_of_one_pool_spread_over_the_reactors_and_keep_their_data_through_a_kill():
     names = [f"v{i}" for i in range(7)]
-    with cluster_test.cluster(lambda *a: cluster_test.Node(*a, options=("--reactors", "3", "--fail-over", "600"))) as (_, nodes), contextlib.ExitStack() as loads:
+    with cluster_test.cluster(node_of_three) as (_, nodes), contextlib.ExitStack() as loads:
         home = nodes[0]
         for index, name in enumerate(names):
             cluster_test.volume_make(home, "p0" if index == 6 else "p0,p1,p2", name, 8 * MIB)
