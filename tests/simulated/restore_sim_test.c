@@ -439,6 +439,14 @@ static void repair_main(void *arg)
 
 /* ---- the user ---- */
 
+/* A job's end is recorded a moment after its volume is whole. A request must never be refused for its own job. */
+static bool names_an_earlier_job(const char *refusal, const char *body)
+{
+	char id[UUID_TEXT_LEN + 1];
+	const char *hint = strstr(refusal, "oxbow job cancel ");
+	return hint && sscanf(hint, "oxbow job cancel %36s", id) == 1 && !strstr(body, id);
+}
+
 /* Repeats a request until it succeeds, and returns the answer. A client of the test may be in its way for a moment. */
 OX_PRINTF(3, 4) static struct js *ask(const char *method, const char *path, const char *body_format, ...)
 {
@@ -462,7 +470,7 @@ OX_PRINTF(3, 4) static struct js *ask(const char *method, const char *path, cons
 			break;
 		/* A node whose records are behind does not know a new volume, job or node yet. */
 		if (status && status != 503 && status != 403 && status != 404 && !strstr(text, "in use") &&
-		    !strstr(text, "changed concurrently"))
+		    !strstr(text, "changed concurrently") && !names_an_earlier_job(text, body))
 			violated("lied", "%s %s: %d %s", method, path, status, text);
 	}
 	struct js *answer = js_load(text, strlen(text));
