@@ -280,9 +280,12 @@ static bool pass(struct jobs *j)
 	}
 	if (layers.count > 0)
 		qsort(layers.numbers, layers.count, sizeof(*layers.numbers), youngest_first);
-	list_for_each (v, catalog_volumes(j->pool->catalog), age) {
-		if (v->flags & VOLUME_FLATTEN)
-			todo_add(&volumes, v->number);
+	if (j->pool->may_have_flattens) {
+		list_for_each (v, catalog_volumes(j->pool->catalog), age) {
+			if (v->flags & VOLUME_FLATTEN)
+				todo_add(&volumes, v->number);
+		}
+		j->pool->may_have_flattens = volumes.count > 0;
 	}
 	for (size_t i = 0; i < layers.count && !j->stopping; i++)
 		progress = job_ended(j, layers.numbers[i], reap(j, layers.numbers[i])) || progress;
@@ -325,6 +328,7 @@ static void worker(void *arg)
 
 void jobs_start(struct jobs *j)
 {
+	j->pool->may_have_flattens = true;
 	j->started = true;
 	j->stopped = false;
 	j->kicked = true;

@@ -321,6 +321,7 @@ static int apply_volume_create(struct pool *pool, uint64_t seq, const void *reco
 	v->created_wall_ns = number_get(r->created_wall_ns);
 	v->lba_bytes = r->lba_bytes;
 	v->flags = r->flags;
+	pool->may_have_flattens |= v->flags & VOLUME_FLATTEN;
 	key_apply(pool, v, &r->head, sizeof(*r));
 	v->head = catalog_layer_add(pool->catalog, number_get(r->head_number), r->head_slot, &head_id, v,
 				    parent);
@@ -351,6 +352,7 @@ static int apply_volume_set(struct pool *pool, uint64_t seq, const void *record)
 	v->size_bytes = number_get(r->size_bytes);
 	v->head->size_bytes = v->size_bytes;
 	v->flags = r->flags;
+	pool->may_have_flattens |= v->flags & VOLUME_FLATTEN;
 	key_apply(pool, v, &r->head, sizeof(*r));
 	catalog_volume_touch(pool->catalog, v);
 	catalog_layer_touch(v->head);

@@ -69,6 +69,7 @@ struct pool {
 	struct catalog *catalog;
 	struct checkpoint *checkpoint;
 	struct jobs *jobs;
+	bool may_have_flattens; /* if not, the jobs need not look through all volumes after each deletion */
 	struct discard *discard;
 	struct cluster_ops *ops;
 	struct resolve_cache *resolved;
