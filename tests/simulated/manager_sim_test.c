@@ -196,6 +196,43 @@ TEST(a_copy_that_was_given_up_is_not_placed_again_while_it_lingers_in_the_view)
 	run(lingers_main);
 }
 
+static uint64_t volume_revision(uint32_t number)
+{
+	const struct uuid id = facts_double_id(FIRST_VOLUME + number);
+	return facts_volume(node_facts(w.machines[0].node), &id)->revision;
+}
+
+static void recent_first_main(void *rt)
+{
+	enum { COUNT = 200, USED = COUNT / 2 };
+	struct facts_double_volume v = {.home = NODE,
+					.wish = {.replicas = 3, .tags = "ssd"},
+					.placed = {POOL, POOL + 1, POOL + 2},
+					.placed_count = 3,
+					.roles = {VIEW_MEMBER, VIEW_MEMBER, VIEW_MEMBER}};
+	const struct uuid node_id = facts_double_id(NODE);
+	char key[FACT_KEY_SIZE];
+	cluster_begin(rt);
+	for (v.number = FIRST_VOLUME; v.number < FIRST_VOLUME + COUNT; v.number++)
+		facts_double_volume(&records, &v);
+	v.number = FIRST_VOLUME + USED;
+	facts_double_view(&records, &v);
+	fact_key(key, "alive", &node_id);
+	record_put(NULL, key, NULL, 0);
+	fiber_sleep(2 * FAIL_OVER_NS);
+	CHECK_EQ(facts_load(node_facts(w.machines[0].node), &node_id)->homes, 0);
+	uint32_t earlier = 0;
+	for (uint32_t i = 0; i < COUNT; i++)
+		earlier += volume_revision(i) < volume_revision(USED);
+	CHECK(earlier < COUNT / 5); /* several are changed at once */
+	w.is_done = true;
+}
+
+TEST(the_volumes_that_were_written_last_fail_over_first)
+{
+	run(recent_first_main);
+}
+
 /* ---- what a change costs ---------------------------------------------------------------------------------------------------------------- */
 
 #define CHANGES	    200u

@@ -8,7 +8,8 @@
 #define FILLS_MAX      8u
 #define START_GRACE_NS (6 * NS_PER_S) /* for nodes that start together with this one */
 #define ORDERS_AT_ONCE 16u
-#define REST_PER_LOOK  9 /* at most a tenth of the time is spent looking */
+#define REST_PER_LOOK  9		 /* at most a tenth of the time is spent looking, */
+#define URGENT_REST_NS (200 * NS_PER_MS) /* unless a longer rest would delay a fail-over */
 
 void manager_stats(const struct manager *m, struct manager_stats *out)
 {
@@ -59,9 +60,19 @@ static void orders_main(void *arg)
 	group_done(&m->fibers);
 }
 
+static int order_compare(const void *a, const void *b)
+{
+	const struct order *x = a, *y = b;
+	if (x->rank != y->rank)
+		return x->rank > y->rank ? -1 : 1;
+	return (x->number > y->number) - (x->number < y->number);
+}
+
 /* All of them, several at a time. */
 static void orders_run(struct manager *m)
 {
+	if (m->order_count > 1)
+		qsort(m->orders, m->order_count, sizeof(*m->orders), order_compare);
 	uint32_t count = (uint32_t)u64_min(m->order_count, ORDERS_AT_ONCE);
 	group_add(&m->fibers, count);
 	for (uint32_t i = 0; i < count; i++)
@@ -78,6 +89,8 @@ static void manager_main(void *arg)
 		uint64_t until_ns = manager_look(m);
 		uint64_t rest_ns = (rt_now_exact_ns(rt) - began_ns) * REST_PER_LOOK;
 		orders_run(m);
+		if (m->awaits_fail_over)
+			rest_ns = u64_min(rest_ns, URGENT_REST_NS);
 		if (rest_ns > NS_PER_MS)
 			fiber_sleep(rest_ns);
 		node_facts_wait(m->node, revision, u64_min(until_ns, m->next_ns));

@@ -31,6 +31,8 @@ struct order {
 	struct fact_volume next;
 	enum manager_todo todo;
 	struct fact_deed deed;
+	uint64_t rank; /* the highest is carried out first, */
+	size_t number; /* and then the first that was decided */
 };
 
 struct manager {
@@ -45,6 +47,7 @@ struct manager {
 	uint64_t next_ns;     /* no managed volume is to be looked at before */
 	struct order *orders; /* of this look */
 	size_t order_count, order_capacity, order_next;
+	bool awaits_fail_over; /* this look saw a volume whose fail-over is not yet due */
 };
 
 /* Looks at what has changed, and leaves in `orders` what is to be done. Returns when there is something to look at, whatever happens. */

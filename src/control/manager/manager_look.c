@@ -169,8 +169,8 @@ static struct order *order_add(struct manager *m, const struct fact_volume *f, e
 		m->order_capacity = m->order_capacity ? 2 * m->order_capacity : 16;
 		m->orders = mem_realloc(m->orders, m->order_capacity * sizeof(*m->orders));
 	}
-	struct order *o = &m->orders[m->order_count++];
-	*o = (struct order){.next = *f, .todo = todo};
+	struct order *o = &m->orders[m->order_count];
+	*o = (struct order){.next = *f, .todo = todo, .number = m->order_count++};
 	o->deed = (struct fact_deed){.wall_ns = rt_wall_ns(node_rt(m->node)), .kind = kind};
 	return o;
 }
@@ -184,6 +184,9 @@ static void decide_home(struct manager *m, struct picture *p, const struct fact_
 				   : home && home->duty == DUTY_MAINTENANCE ? DEED_HOME_MAINTENANCE
 									    : DEED_HOME_DRAINED;
 	struct order *o = order_add(m, f, MANAGER_HOME, kind);
+	/* Thousands of fail-overs take seconds. Volumes in use go first: their primaries store progress marks in the view at least once a minute. */
+	const struct fact_view *view = facts_view(p->facts, &f->id);
+	o->rank = view ? view->revision : 0;
 	o->next.homes_lost = facts->homes_lost + (step->cause != CAUSE_HOME_DRAINED);
 	o->deed.from_id = f->home_id;
 	o->deed.id = facts->copies[step->copy].node_id;
@@ -314,6 +317,8 @@ static void decide(struct manager *m, struct picture *p, const struct fact_volum
 			d.until_ns = u64_min(d.until_ns, p->now_ns + INCOMING_NS);
 	}
 	m->stats.volumes++;
+	m->awaits_fail_over |=
+		step.todo == MANAGER_WAIT && step.cause == CAUSE_HOME_SILENT && step.until_ns != UINT64_MAX;
 	if (!manager_say(m->node, p, f, &facts, &step, &d.condition))
 		d.condition.reason = NULL;
 	if (step.todo != MANAGER_REST && step.todo != MANAGER_WAIT)
@@ -386,6 +391,7 @@ uint64_t manager_look(struct manager *m)
 	const struct facts *facts = node_facts(m->node);
 	bool leads = node_leads(m->node), is_all = leads != m->stats.leads;
 	m->order_count = m->order_next = 0;
+	m->awaits_fail_over = false;
 	m->stats.leads = leads;
 	m->stats.looks++;
 	if (!facts)
