@@ -1,13 +1,17 @@
-"""Many mirrored volumes on three daemons of this machine: making them, what they cost while nobody uses them, and back after a kill of all."""
+"""Many mirrored volumes on three daemons of this machine: making them, what they cost while nobody uses them, and back after a kill of all or one."""
 import concurrent.futures
 import datetime
+import itertools
 import os
 import re
 import resource
 import statistics
 import subprocess
 import sys
+import threading
 import time
+
+import nbd
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import cluster_test  # noqa: E402
@@ -31,6 +35,8 @@ IDLE_S = 10
 SIMULATED = ((10, 5000), (100, 5000), (100, 50000))  # nodes, volumes
 ETCD_VOLUMES = 30
 LIMIT_S = 300
+WRITERS = 60
+WRITE_EVERY_S = 0.25
 
 
 class Node(cluster_test.Node):
@@ -114,6 +120,57 @@ def back_after_kill(nodes, count, attached):
     return min(healthy), max(healthy), cpu_s, *(sum(map(len, times(event).values())) for event in ("copy.out", "volume.home_changed"))
 
 
+def longest_pause(nodes, name, stop):
+    """Writes until `stop`, through whichever node serves the volume."""
+    longest_s, last = 0.0, time.monotonic()
+    for node in itertools.cycle(nodes):
+        try:
+            handle = nbd.NBD()
+            handle.connect_uri(node.uri(name))
+            while True:
+                handle.pwrite(bytes([1]) * 4096, 0)
+                longest_s = max(longest_s, time.monotonic() - last)
+                if stop.wait(WRITE_EVERY_S):
+                    return longest_s
+                last = time.monotonic()
+        except nbd.Error:
+            if stop.wait(WRITE_EVERY_S):
+                return max(longest_s, time.monotonic() - last)
+    return longest_s
+
+
+def one_node_away(nodes, count):
+    """Kills a node, and starts it again once every volume does without it."""
+    victim, ends = nodes[1], [os.path.getsize(node.log) for node in nodes]
+    stop = threading.Event()
+
+    def events(event):
+        return [found for node, end in zip(nodes, ends) for found in logged(node, end, [event])]
+
+    def wait_for_all(event):
+        harness.wait_until(lambda: len(dict(events(event))) == count, f"{event} for every volume", LIMIT_S, every_s=3)
+        return max(at for _, at in events(event))
+
+    with concurrent.futures.ThreadPoolExecutor(WRITERS) as pool:
+        writers = [pool.submit(longest_pause, nodes, f"v{number}", stop) for number in range(WRITERS)]
+        try:
+            time.sleep(3)
+            killed = time.time()
+            victim.kill()
+            removed = wait_for_all("copy.out")
+            started = time.time()
+            victim.process = victim.spawn()
+            admitted = wait_for_all("view.admitted")
+        finally:
+            stop.set()
+    pauses = [writer.result() for writer in writers]
+    until_well(nodes, count)
+    moved = pauses[victim.index::len(nodes)]
+    del pauses[victim.index::len(nodes)]
+    return [f"{count:,}", f"{max(pauses):.1f} s", f"{max(moved):.1f} s", f"{removed - killed:.1f} s", f"{admitted - started:.1f} s",
+            f"{len(events('copy.out')) - count:,}"]
+
+
 def metric(node, name):
     return float(re.search(rf"^{name} (\S+)$", node.api.call("GET", "/metrics")["text"], re.M)[1])
 
@@ -173,7 +230,7 @@ def lines(counts):
             began = time.monotonic()
             found.append(line(nodes, ids, count, empty_mib))
             print(f"many: {found[-1]} ({time.monotonic() - began:.0f} s)", file=sys.stderr)
-        return found
+        return found, one_node_away(nodes, counts[-1])
 
 
 def idle_over_etcd():
@@ -192,7 +249,8 @@ def simulated_line(node_count, volume_count):
 
 
 def text(short, table):
-    costs, restarts = zip(*lines(SHORT_COUNTS if short else COUNTS))
+    found, outage = lines(SHORT_COUNTS if short else COUNTS)
+    costs, restarts = zip(*found)
     etcd_percent, etcd_written, _ = idle_over_etcd()
     return f"""## Many volumes
 
@@ -204,6 +262,10 @@ Then one in {ATTACHED_PARTS} is attached as Linux would: a host with {idle_hosts
 All daemons are then killed and started again, while the hosts reconnect:
 
 {table(["volumes", "first healthy", "all healthy", "CPU time per daemon", "replicas marked failed", "fail-overs"], restarts)}
+
+Then {WRITERS} volumes are written to, and one daemon is killed. It is started again once its replicas have all been marked failed:
+
+{table(["volumes", "longest pause of a write", "if its primary was killed", "all marked failed", "all rebuilt", "other replicas marked failed"], [outage])}
 
 With etcd and {ETCD_VOLUMES} idle volumes, a daemon uses {etcd_percent:.2f} % of a core, and the cluster writes {etcd_written:.0f} records a minute.
 

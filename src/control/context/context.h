@@ -115,6 +115,7 @@ struct node_options {
 	/* For how long a copy elsewhere may be silent until it counts as lost, and one that is lost is then waited for. 0: as
 	 * replica_remote.h and mirror.h have it. */
 	uint64_t copy_timeout_ns, copy_grace_ns;
+	uint32_t turns_max; /* [64] volumes that run at once in each of the engines' queues (mirror.h) */
 	uint32_t volumes_max, replicas_max, connections_max; /* record/node_bounds.h; 0: no bound */
 };
 

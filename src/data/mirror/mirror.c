@@ -151,12 +151,29 @@ static void doing_note(struct mirror *m, const struct mirror_step *step)
 		  F_U64("awaited", step->awaited));
 }
 
+/* Makes a step that no client waits for into a wait, until the engine has its turn. The turn lasts until the plan has nothing more to do. */
+static void step_queue(struct mirror *m, const struct mirror_facts *f, struct mirror_step *step)
+{
+	struct turn *turn = &m->turns[MIRROR_QUEUE_CHANGES];
+	bool is_idle_removal = step->todo == MIRROR_PUT_OUT && f->is_idle && !mirror_is_used(m);
+	for (uint32_t i = 0; is_idle_removal && i < m->view.replica_count; i++)
+		if (f->copies[i].failed || f->copies[i].session == MIRROR_STALE)
+			is_idle_removal = false; /* it will not come back by itself, and may hold space */
+	if (step->todo == MIRROR_WAIT)
+		mirror_turn_end(turn);
+	else if ((is_idle_removal || step->todo == MIRROR_JOIN) && !mirror_turn_take(turn))
+		*step = (struct mirror_step){.todo = MIRROR_WAIT,
+					     .awaited = is_idle_removal ? step->copies : 0,
+					     .until_ns = UINT64_MAX,
+					     .is_dormant = is_idle_removal};
+}
+
 static void dormancy_note(struct mirror *m, bool is_dormant)
 {
 	if (m->is_dormant == is_dormant)
 		return;
 	m->is_dormant = is_dormant;
-	if (is_dormant)
+	if (is_dormant && !list_linked(&m->turns[MIRROR_QUEUE_CHANGES].link))
 		LOG_INFO("engine.dormant",
 			 "the volume is idle, so a replica that was shut down stays in sync",
 			 F_UUID("volume", &m->options.volume_id), F_U64("epoch", m->view.epoch));
@@ -252,6 +269,7 @@ static void life_fiber(void *arg)
 		mirror_facts_gather(m, &facts);
 		others_tell(m, &facts);
 		struct mirror_step step = mirror_plan(&facts);
+		step_queue(m, &facts, &step);
 		step.until_ns = u64_min(step.until_ns, review_ns);
 		doing_note(m, &step);
 		dormancy_note(m, step.is_dormant);
@@ -259,6 +277,8 @@ static void life_fiber(void *arg)
 			break;
 		step_take(m, &step);
 	}
+	mirror_turn_end(&m->turns[MIRROR_QUEUE_CHANGES]);
+	mirror_turn_end(&m->turns[MIRROR_QUEUE_REBUILDS]);
 	group_done(&m->fibers);
 }
 
@@ -314,6 +334,7 @@ int mirror_new(struct rt *rt, const struct mirror_options *options, struct mirro
 	list_init(&m->pinned);
 	mirror_ranges_init(&m->ranges);
 	mirror_stall_init(m);
+	mirror_turns_init(m);
 	spawn(m, "mirror-life", life_fiber);
 	spawn(m, "mirror-intents", mirror_intents_fiber);
 	spawn(m, "mirror-settle", mirror_settle_fiber);
@@ -340,7 +361,7 @@ int mirror_wait(struct mirror *m, uint64_t deadline_ns)
 void mirror_wake(struct mirror *m)
 {
 	m->awake_until_ns = rt_now_ns(m->rt) + m->options.grace_ns;
-	if (m->is_dormant)
+	if (m->is_dormant || m->resync_is_queued)
 		mirror_kick(m);
 }
 

@@ -47,10 +47,18 @@ struct mirror_pool_space {
 	bool is_low, is_full;
 };
 
-/* Shared by the engines of one reactor: each resync takes memory, and after a crash thousands may be due. One that a client waits for never queues. */
-struct mirror_resyncs {
-	uint32_t running, max;
+/* The engines of one reactor take turns at work that thousands of them may have at once. What a client waits for never queues. */
+enum {
+	MIRROR_QUEUE_CHANGES /* of the in-sync set */,
+	MIRROR_QUEUE_REBUILDS,
+	MIRROR_QUEUE_RESYNCS,
+	MIRROR_QUEUES
 };
+struct mirror_queue {
+	uint32_t running, max;
+	struct list waiting;
+};
+void mirror_queues_init(struct mirror_queue queues[MIRROR_QUEUES], uint32_t max);
 
 struct mirror_options { /* 0 means the default in brackets */
 	struct uuid volume_id;
@@ -73,7 +81,7 @@ struct mirror_options { /* 0 means the default in brackets */
 	bool (*is_shut_down)(void *ctx, const struct uuid *pool_id);
 	/* Did a scrub by an earlier engine leave differences between the replicas? Does not suspend. [no] */
 	bool (*is_known_to_differ)(void *ctx, const struct uuid *volume_id);
-	struct mirror_resyncs *resyncs; /* [no limit] */
+	struct mirror_queue *queues; /* [no limits] MIRROR_QUEUES of them */
 	/* For replicas that a restored store of views does not name (V14): all pools, to be free()d; and whether a keepsake is of this volume, and not of
 	 * an earlier one with its id. Both or neither; they do not suspend. [none is looked for] */
 	size_t (*pools_list)(void *ctx, struct uuid **out);
@@ -236,7 +244,8 @@ struct mirror_copy_status {
 struct mirror_status {
 	bool serves, was_fenced; /* serves: requests are let in */
 	bool waits; /* they are not; or they are, and members are away that it cannot go on without (V9) */
-	/* Nobody uses it, so it keeps replicas whose nodes were shut down in the set. It serves as soon as it is asked to. */
+	/* Nobody uses it, so it keeps an unreachable replica in the set: its node was shut down, or other volumes have their turn. It serves as soon as
+	 * it is asked to. */
 	bool is_dormant;
 	enum mirror_todo doing;
 	uint32_t awaited; /* copies it waits for, by bit */

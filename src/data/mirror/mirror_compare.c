@@ -65,6 +65,7 @@ static int window_look(void *ctx, struct fill_window *w)
 			return FILL_OVER;
 		mirror_work_begin(f->m, &f->work);
 		said = window_compare(c, w);
+		mirror_turn_renew(&f->m->turns[MIRROR_QUEUE_REBUILDS]);
 		mirror_work_end(f->m, &f->work);
 	} while (said == FILL_AGAIN && fill_from_another(f));
 	return said;

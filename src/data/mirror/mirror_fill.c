@@ -381,6 +381,7 @@ static int window_fill(struct filling *f, struct fill_window *w)
 		said = FILL_OVER;
 	if (said == FILL_OK)
 		f->to->fill_left_bytes -= u64_min(f->to->fill_left_bytes, w->estimated_bytes);
+	mirror_turn_renew(&f->m->turns[MIRROR_QUEUE_REBUILDS]);
 	mirror_work_end(f->m, &f->work);
 	while (fill_goes_on(f) &&
 	       mirror_work_waits(f->m, &f->work, w->copied_bytes, f->m->options.fill_bytes_per_s))
@@ -668,8 +669,8 @@ static void fill_fiber(void *arg)
 static void fill_begin(void *arg)
 {
 	struct filling *f = arg;
-	f->there = mem_zalloc(REPLICA_LAYERS_MAX * sizeof(*f->there));
-	f->here = mem_zalloc(REPLICA_LAYERS_MAX * sizeof(*f->here));
+	f->there = mem_alloc(REPLICA_LAYERS_MAX * sizeof(*f->there));
+	f->here = mem_alloc(REPLICA_LAYERS_MAX * sizeof(*f->here));
 	f->data = rt_buf_get(f->m->buffers, WINDOW_BYTES);
 	fill_fiber(f);
 }
@@ -690,6 +691,8 @@ void mirror_fill_limit(struct mirror *m, uint64_t bytes_per_s)
 
 void mirror_fill_start(struct mirror *m)
 {
+	struct turn *turn = &m->turns[MIRROR_QUEUE_REBUILDS];
+	bool needs_turn = false;
 	for (uint32_t i = 0; m->serves && i < m->view.replica_count; i++) {
 		struct copy *c = m->copies[i];
 		if (fillings(m) >= m->options.fills_max)
@@ -697,6 +700,9 @@ void mirror_fill_start(struct mirror *m)
 		if (m->view.replicas[i].role != VIEW_JOINING || c->is_filling || c->has_chain || c->failed ||
 		    c->session != MIRROR_OPEN)
 			continue;
+		needs_turn = true;
+		if (!mirror_turn_take(turn))
+			break;
 		struct filling *f = mem_zalloc(sizeof(*f));
 		*f = (struct filling){.m = m, .to = mirror_copy_hold(c), .to_session = c->session_number};
 		waitq_init(&f->write_done);
@@ -705,4 +711,6 @@ void mirror_fill_start(struct mirror *m)
 		group_add(&m->fibers, 1);
 		fiber_spawn(m->rt, "mirror-fill", fill_begin, f);
 	}
+	if (!needs_turn && fillings(m) == 0)
+		mirror_turn_end(turn);
 }

@@ -15,7 +15,7 @@
  *     mirror_anew.c    a damaged copy made anew                   mirror_skip.c     what nobody has written, passed over
  *     mirror_space.c   recovery gives way on a full pool           mirror_witness.c  replicas asked for a later engine
  *     mirror_calls.c   calls in flight, and their abort           mirror_stall.c    replicas that hold requests up
- *     mirror_repair.c  majorities, and repair in place
+ *     mirror_repair.c  majorities, and repair in place            mirror_turn.c     queues that the engines share
  *
  * The gate. Whatever touches copies on behalf of somebody passes it, and is inside for as long as calls of copies are under way, never while
  * it waits for a copy to come back. Closing it and waiting for those inside makes all copies stand still: that is a hold.
@@ -158,6 +158,16 @@ struct mirror_told {
 	uint8_t roles[VIEW_REPLICAS_MAX], sessions[VIEW_REPLICAS_MAX];
 };
 
+/* An engine's place in one of options.queues. */
+struct turn {
+	struct mirror *m;
+	struct mirror_queue *queue; /* NULL: there is no limit */
+	struct list link;
+	bool is_held;
+	uint64_t progress_ns;
+	struct rt_timer timer;
+};
+
 struct mirror {
 	struct rt *rt;
 	struct mirror_options options;
@@ -213,9 +223,10 @@ struct mirror {
 	uint32_t cut_off_samples;   /* a bit for each, the latest lowest */
 	uint32_t cut_off_from;	    /* see mirror_status */
 
-	bool is_dormant;			 /* see mirror_status */
-	uint64_t awake_until_ns;		 /* after mirror_wake */
-	bool has_resync_place, resync_is_queued; /* among options.resyncs */
+	bool is_dormant;	 /* see mirror_status */
+	uint64_t awake_until_ns; /* after mirror_wake */
+	bool resync_is_queued;
+	struct turn turns[MIRROR_QUEUES];
 
 	struct list orders;
 	const struct order *at_order; /* which the life is carrying out; NULL: none */
@@ -615,6 +626,16 @@ void mirror_settle_lacking(struct mirror *m, const struct copy *c);
 uint32_t mirror_settle_sources(struct mirror *m, uint64_t offset_bytes);
 /* Suspends while any of it is not settled. */
 void mirror_settle_wait(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
+
+/* ---- mirror_turn.c. None suspends ---- */
+
+void mirror_turns_init(struct mirror *m);
+/* False: it is queued, and the engine is kicked when its turn has come. */
+bool mirror_turn_take(struct turn *t);
+/* The work has made progress. */
+void mirror_turn_renew(struct turn *t);
+/* Passes the turn on, or leaves the queue. Idempotent. */
+void mirror_turn_end(struct turn *t);
 
 /* ---- mirror_work.c ---- */
 

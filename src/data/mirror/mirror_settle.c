@@ -20,8 +20,6 @@
 #include "data/mirror/mirror_repair.h"
 #include "data/mirror/mirror_skip.h"
 
-#define QUEUE_LOOK_NS (500 * NS_PER_MS)
-
 /* ---- marks ---------------------------------------------------------------------------------------------------------------- */
 
 static uint8_t source_of(const struct copy *from)
@@ -371,26 +369,6 @@ static bool window_even(struct window *w, uint32_t region)
 
 /* ---- a region ------------------------------------------------------------------------------------------------------------- */
 
-/* False: other volumes have all places, and nobody waits for this one. */
-static bool resync_place_take(struct mirror *m)
-{
-	struct mirror_resyncs *all = m->options.resyncs;
-	if (!all || m->has_resync_place)
-		return true;
-	if (all->running >= all->max)
-		return mirror_is_awaited(m);
-	all->running++;
-	m->has_resync_place = true;
-	return true;
-}
-
-static void resync_place_leave(struct mirror *m)
-{
-	if (m->has_resync_place)
-		m->options.resyncs->running--;
-	m->has_resync_place = false;
-}
-
 /* One try. Then, if need be, another when something has changed, but not at once: no loop without progress. */
 static int window_settle(struct window *w, uint32_t region)
 {
@@ -401,9 +379,11 @@ static int window_settle(struct window *w, uint32_t region)
 			return err;
 		bool even = window_even(w, region);
 		mirror_gate_leave(m);
-		if (even)
+		if (even) {
+			mirror_turn_renew(&m->turns[MIRROR_QUEUE_RESYNCS]);
 			return 0;
-		resync_place_leave(m); /* it may wait for a replica for ever */
+		}
+		mirror_turn_end(&m->turns[MIRROR_QUEUE_RESYNCS]); /* it may wait for a replica for ever */
 		mirror_pause(m, rt_now_ns(m->rt) + mirror_backoff_ns(m, tries));
 	}
 }
@@ -530,23 +510,23 @@ static void settle_next(struct mirror *m, uint32_t region)
 void mirror_settle_fiber(void *arg)
 {
 	struct mirror *m = arg;
+	struct turn *turn = &m->turns[MIRROR_QUEUE_RESYNCS];
 	uint32_t tries = 0;
 	while (!mirror_over(m)) {
 		uint32_t region = MUTANT(239) && m->serves && one_to_make_good(m)
 					  ? REPLICA_REGIONS
 					  : regions_next(&m->unsettled, 0);
 		if (!m->serves || region == REPLICA_REGIONS)
-			resync_place_leave(m);
-		m->resync_is_queued = m->serves && region < REPLICA_REGIONS && !resync_place_take(m);
-		if (!m->serves || (region == REPLICA_REGIONS && !one_to_make_good(m)))
+			mirror_turn_end(turn);
+		m->resync_is_queued = m->serves && region < REPLICA_REGIONS && !mirror_turn_take(turn) &&
+				      !mirror_is_awaited(m);
+		if (!m->serves || m->resync_is_queued || (region == REPLICA_REGIONS && !one_to_make_good(m)))
 			mirror_pause(m, UINT64_MAX);
-		else if (m->resync_is_queued)
-			mirror_pause(m, rt_now_ns(m->rt) + QUEUE_LOOK_NS);
 		else if (region < REPLICA_REGIONS)
 			settle_next(m, region);
 		else
 			make_good(m, &tries);
 	}
-	resync_place_leave(m);
+	mirror_turn_end(turn);
 	group_done(&m->fibers);
 }

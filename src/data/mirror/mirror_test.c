@@ -3,7 +3,7 @@
  * test says so. Whole clusters under a seed are in src/sim/cluster/cluster_run.c; here each story is told once, by name.
  */
 #include "base/test.h"
-#include "data/mirror/mirror.h"
+#include "data/mirror/mirror_impl.h"
 #include "data/store/pool_checksums.h"
 #include "sim/sim.h"
 
@@ -84,7 +84,8 @@ struct world {
 	unsigned power_cuts;	       /* each place has another disk, and another boot, after each */
 	unsigned claims_refused;
 	bool refuses_claims, estimates_fills;
-	bool has_keepsakes; /* the next mirror keeps them, and so gives progress marks */
+	struct mirror_queue *queues; /* of the next mirror */
+	bool has_keepsakes;	     /* the next mirror keeps them, and so gives progress marks */
 	void (*body)(struct world *w);
 	bool done;
 };
@@ -441,6 +442,7 @@ static void mirror_up(struct world *w)
 					 .estimates_fills = w->estimates_fills,
 					 .intent_idle_ns = NS_PER_S,
 					 .grace_ns = w->grace_ns,
+					 .queues = w->queues,
 					 .background_share = w->background_share,
 					 .absent_max_ns = w->absent_max_ns,
 					 .absent_max_bytes = w->absent_max_bytes};
@@ -4505,4 +4507,99 @@ MIRROR_TEST(2, another_engine_resumes_a_scrub_where_it_was)
 	waits_for(w, scrub_is_over);
 	CHECK(scrubbed.repaired_bytes == BLOCK && scrubbed.done_bytes == VOLUME_BYTES);
 	CHECK(w->places[0].calls[SUMS] - before <= 7); /* of 16 windows */
+}
+
+/* ---- taking turns ---- */
+
+static struct mirror_queue queues[MIRROR_QUEUES];
+static struct mirror other; /* only holds turns */
+
+static struct turn *other_takes(struct world *w, unsigned queue)
+{
+	mirror_queues_init(queues, 1);
+	w->queues = queues;
+	mirror_again(w);
+	fiber_sleep(20 * NS_PER_S); /* it is idle */
+	other = (struct mirror){.rt = rt_current(), .options.queues = queues};
+	mirror_turns_init(&other);
+	CHECK(mirror_turn_take(&other.turns[queue]));
+	return &other.turns[queue];
+}
+
+static void other_works(struct turn *turn)
+{
+	for (unsigned s = 0; s < 60; s++) {
+		mirror_turn_renew(turn);
+		fiber_sleep(NS_PER_S);
+	}
+	CHECK(turn->is_held);
+}
+
+MIRROR_TEST(3, an_idle_volume_waits_for_its_turn_to_remove_a_replica_and_a_write_does_not)
+{
+	struct turn *turn = other_takes(w, MIRROR_QUEUE_CHANGES);
+	struct mirror_status s;
+	w->places[2].away = true;
+	other_works(turn);
+	other_works(turn);
+	mirror_status(w->m, &s);
+	CHECK(all_are_members(w) && s.is_dormant && !s.waits);
+	writes(w, 0, BLOCK, 1);
+	CHECK(one_is_out(w) && turn->is_held);
+	mirror_turn_end(turn);
+	CHECK_EQ(queues[MIRROR_QUEUE_CHANGES].running, 0);
+}
+
+MIRROR_TEST(3, a_replica_that_returns_before_its_idle_volume_has_a_turn_stays_in_sync)
+{
+	struct turn *turn = other_takes(w, MIRROR_QUEUE_CHANGES);
+	uint64_t epoch = w->view.epoch;
+	w->places[2].away = true;
+	other_works(turn);
+	other_works(turn);
+	CHECK(w->m->is_dormant);
+	w->places[2].away = false;
+	other_works(turn);
+	CHECK(list_empty(&queues[MIRROR_QUEUE_CHANGES].waiting));
+	mirror_turn_end(turn);
+	fiber_sleep(NS_PER_S);
+	CHECK_EQ(w->view.epoch, epoch);
+}
+
+static void rejoins_in_its_turn(struct world *w, unsigned queue, enum view_role waits_as)
+{
+	struct turn *turn = other_takes(w, queue);
+	w->places[2].away = true;
+	writes(w, 0, BLOCK, 7);
+	w->places[2].away = false;
+	other_works(turn);
+	CHECK_EQ(w->view.replicas[2].role, waits_as);
+	fiber_sleep(11 * NS_PER_S); /* the other volume makes no more progress */
+	CHECK(!turn->is_held && all_are_members(w) && copy_reads_as(w, 2, 0, 7));
+	CHECK_EQ(queues[queue].running, 0);
+}
+
+MIRROR_TEST(3, a_replica_joins_in_its_turn_which_a_stuck_volume_cannot_keep)
+{
+	rejoins_in_its_turn(w, MIRROR_QUEUE_CHANGES, VIEW_ABSENT);
+}
+
+MIRROR_TEST(3, a_replica_is_rebuilt_in_its_turn_which_a_stuck_volume_cannot_keep)
+{
+	rejoins_in_its_turn(w, MIRROR_QUEUE_REBUILDS, VIEW_JOINING);
+}
+
+MIRROR_TEST(3, an_engine_that_is_closed_leaves_the_queue)
+{
+	struct turn *turn = other_takes(w, MIRROR_QUEUE_REBUILDS);
+	w->places[2].away = true;
+	writes(w, 0, BLOCK, 7);
+	w->places[2].away = false;
+	other_works(turn);
+	CHECK(!list_empty(&queues[MIRROR_QUEUE_REBUILDS].waiting));
+	w->queues = NULL;
+	mirror_again(w);
+	CHECK(list_empty(&queues[MIRROR_QUEUE_REBUILDS].waiting));
+	mirror_turn_end(turn);
+	waits_for(w, all_are_members);
 }

@@ -180,6 +180,7 @@ void machine_start(struct machine *m)
 					     .boot_id = m->boot_id,
 					     .meta_is_shared = true,
 					     .fail_over_ns = w.options.fail_over_ns,
+					     .turns_max = m->starts % 2, /* so that a few volumes queue */
 					     .platform = {.ctx = m,
 							  .state_load = state_load,
 							  .state_save = state_save,

@@ -140,7 +140,7 @@ struct node_mirrors {
 	struct list start_line;
 	uint32_t starts; /* of engines, under way */
 	uint32_t engine_count;
-	struct mirror_resyncs resyncs[RT_REACTORS_MAX]; /* by reactor */
+	struct mirror_queue queues[RT_REACTORS_MAX][MIRROR_QUEUES]; /* by reactor */
 	uint32_t engines_on[RT_REACTORS_MAX];
 	uint64_t changes_seen; /* facts.changes, when keepers were last told */
 };

@@ -36,7 +36,7 @@
 #define RETRY_MAX_NS	 (5 * NS_PER_S)
 #define EVICT_NS	 (20 * NS_PER_MS)
 #define HAND_OVER_NS	 NS_PER_S
-#define RESYNCS_MAX	 64u
+#define TURNS_MAX	 64u
 #define ENGINES_SKEW_MAX 2u
 
 /* ---- names for people -------------------------------------------------------------------------------------------------- */
@@ -270,7 +270,7 @@ int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f, struct 
 					       .others_recover_in = mirrored_others_recover_in,
 					       .is_shut_down = is_shut_down,
 					       .is_known_to_differ = is_known_to_differ,
-					       .resyncs = &n->mirrors->resyncs[rt_index(v->rt)],
+					       .queues = n->mirrors->queues[rt_index(v->rt)],
 					       .pools_list = mirrored_pools_list,
 					       .is_own_keepsake = mirrored_is_own_keepsake,
 					       .accepts_keepsake = mirrored_accepts_keepsake,
@@ -813,8 +813,9 @@ void mirrored_init(struct node *n)
 	n->mirrors = mem_zalloc(sizeof(*n->mirrors));
 	list_init(&n->mirrors->list);
 	list_init(&n->mirrors->start_line);
+	uint32_t turns = (uint32_t)rt_share(n->options.rt, u64_or(n->options.turns_max, TURNS_MAX), 1);
 	for (unsigned i = 0; i < rt_reactor_count(n->options.rt); i++)
-		n->mirrors->resyncs[i].max = (uint32_t)rt_share(n->options.rt, RESYNCS_MAX, 1);
+		mirror_queues_init(n->mirrors->queues[i], turns);
 }
 
 void mirrored_fini(struct node *n)

@@ -1,0 +1,82 @@
+/*
+ * mirror_turn.c: the engines of a reactor take turns at work that no client waits for.
+ *
+ * When a node fails or returns, thousands of volumes have the same steps to take. All at once, each of their calls would wait behind all the others
+ * until it timed out. Healthy replicas would be marked failed, and their rebuilds would add to the load.
+ *
+ * A turn lapses if its holder makes no progress, so that volumes that wait for a hung disk, say, cannot stop the queue. The holder is not interrupted.
+ */
+#include "data/mirror/mirror_impl.h"
+
+#define LAPSE_NS (10 * NS_PER_S)
+
+void mirror_queues_init(struct mirror_queue queues[MIRROR_QUEUES], uint32_t max)
+{
+	for (struct mirror_queue *q = queues; q < queues + MIRROR_QUEUES; q++) {
+		*q = (struct mirror_queue){.max = max};
+		list_init(&q->waiting);
+	}
+}
+
+static void grant(struct turn *t)
+{
+	assert(!t->is_held && t->queue->running < t->queue->max);
+	t->queue->running++;
+	t->is_held = true;
+	t->progress_ns = rt_now_ns(t->m->rt);
+	timer_arm(t->m->rt, &t->timer, t->progress_ns + LAPSE_NS);
+}
+
+static void lapse_check(struct rt_timer *timer)
+{
+	struct turn *t = container_of(timer, struct turn, timer);
+	if (rt_now_ns(t->m->rt) < t->progress_ns + LAPSE_NS)
+		timer_arm(t->m->rt, timer, t->progress_ns + LAPSE_NS);
+	else
+		mirror_turn_end(t);
+}
+
+void mirror_turns_init(struct mirror *m)
+{
+	for (unsigned i = 0; i < MIRROR_QUEUES; i++) {
+		struct turn *t = &m->turns[i];
+		*t = (struct turn){.m = m, .queue = m->options.queues ? &m->options.queues[i] : NULL};
+		list_init(&t->link);
+		timer_init(&t->timer, lapse_check);
+	}
+}
+
+bool mirror_turn_take(struct turn *t)
+{
+	if (!t->queue || t->is_held)
+		return true;
+	if (list_linked(&t->link))
+		return false;
+	if (t->queue->running < t->queue->max)
+		grant(t);
+	else if (mirror_is_used(t->m)) /* its replicas drift further apart while it waits */
+		list_add_head(&t->queue->waiting, &t->link);
+	else
+		list_add_tail(&t->queue->waiting, &t->link);
+	return t->is_held;
+}
+
+void mirror_turn_renew(struct turn *t)
+{
+	t->progress_ns = rt_now_ns(t->m->rt);
+}
+
+void mirror_turn_end(struct turn *t)
+{
+	list_del(&t->link);
+	if (!t->is_held)
+		return;
+	t->is_held = false;
+	t->queue->running--;
+	timer_cancel(t->m->rt, &t->timer);
+	struct turn *next = list_pop(&t->queue->waiting, struct turn, link);
+	if (next) {
+		grant(next);
+		mirror_kick(next->m);
+	}
+}
