@@ -289,6 +289,23 @@ TEST(a_primary_that_a_restore_deposes_first_writes_its_replica_set_again)
 	story_run(running_primary_story, 1);
 }
 
+/* The metastore stops answering while the new primary is starting, and returns without the fail-over. */
+static void starting_primary_story(void)
+{
+	uint64_t backup = volume_make("a,b");
+	machine_kill(a, 0);
+	while (!status_on(b).copy_count)
+		fiber_sleep(NS_PER_MS / 10);
+	meta_memory_outage(w.store, (1 + variant) * 100 * NS_PER_MS);
+	meta_memory_restore(w.store, backup);
+	CHECK_EQ(io_within(SETTLE_NS, 2), 2);
+}
+
+TEST(a_primary_that_a_restore_deposes_while_it_starts_does_not_spin)
+{
+	story_run(starting_primary_story, 12);
+}
+
 static void replica_move(struct machine *from, struct machine *to)
 {
 	uint32_t count = in_sync_on(a);
@@ -616,6 +633,27 @@ static void unanswered_call_story(void)
 TEST(a_former_primary_does_not_wait_for_a_silent_replica_before_it_can_serve_again)
 {
 	story_run(unanswered_call_story, 1);
+}
+
+/* The new primary's open holds a's replica, and waits for a's disk. */
+static void hung_close_story(void)
+{
+	volume_make("a,b,c");
+	fiber_sleep(SETTLE_NS); /* nothing is in flight */
+	*sim_disk_faults(disk_of(a)) =
+		(struct sim_disk_faults){.stall_one_in = 1, .stall_ns = 10 * SETTLE_NS};
+	a->is_cut_from_metastore = true;
+	machine_faults_set(a);
+	move("{\"node\":\"c\"}");
+	AWAIT(SETTLE_NS, in_sync_on(c));
+	a->is_cut_from_metastore = false;
+	machine_faults_set(a);
+	AWAIT(SETTLE_NS, !mirrored_find(a->node, &spec.id));
+}
+
+TEST(a_former_primary_does_not_wait_for_its_hung_disk_before_it_can_serve_again)
+{
+	story_run(hung_close_story, 4);
 }
 
 /* The open waits for b's disk, and its answer is lost. */

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #define BUFFERS_BYTES (32 * MiB) /* kept for reuse; more is allocated for the one call */
+#define CLOSE_NS      (500 * NS_PER_MS)
 
 enum verb {
 	VERB_OPEN,
@@ -157,7 +158,8 @@ static int verb_run(struct replica *r, const struct args *a)
 static void calls_free(struct calls *calls)
 {
 	assert(list_empty(&calls->in_flight) && !calls->orphans);
-	calls->real->ops->close(calls->real);
+	if (calls->real)
+		calls->real->ops->close(calls->real);
 	if (calls->buffers)
 		rt_bufpool_free(calls->buffers);
 	free(calls);
@@ -213,6 +215,13 @@ static struct detached *detached_new(struct calls *calls, struct call *call, con
 	return d;
 }
 
+static void orphan_end(struct calls *calls)
+{
+	waitq_wake_all(&calls->orphans_ended);
+	if (--calls->orphans == 0 && calls->is_closed)
+		calls_free(calls);
+}
+
 static void detached_fiber(void *arg)
 {
 	struct detached *d = arg;
@@ -225,9 +234,7 @@ static void detached_fiber(void *arg)
 		return;
 	}
 	detached_free(d);
-	waitq_wake_all(&calls->orphans_ended);
-	if (--calls->orphans == 0 && calls->is_closed)
-		calls_free(calls);
+	orphan_end(calls);
 }
 
 static int call_detached(struct calls *calls, struct call *call, const struct args *a)
@@ -494,12 +501,26 @@ static int calls_join_end(struct replica *r)
 	return CALL(r, VERB_JOIN_END);
 }
 
+static void close_fiber(void *arg)
+{
+	struct calls *calls = arg;
+	calls->real->ops->close(calls->real);
+	calls->real = NULL;
+	orphan_end(calls);
+}
+
 static void calls_close(struct replica *r)
 {
 	struct calls *calls = calls_of(r);
 	r->on_lost = NULL;
 	while (calls->orphans && !calls->real->is_local) /* their connection is ending */
 		waitq_wait(&calls->orphans_ended);
+	/* Progress: the close waits for another primary's open of the replica, and that may wait for a hung disk. */
+	if (!calls->orphans && calls->real->is_local) {
+		calls->orphans++;
+		fiber_spawn(calls->rt, "mirror-close", close_fiber, calls);
+		waitq_wait_until(&calls->orphans_ended, rt_now_ns(calls->rt) + CLOSE_NS);
+	}
 	calls->is_closed = true;
 	if (!calls->orphans)
 		calls_free(calls);

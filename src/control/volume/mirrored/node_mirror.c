@@ -574,6 +574,8 @@ static bool step(struct mirrored *v)
 	const struct fact_volume *f = facts_volume(&n->meta->facts, &v->id);
 	bool is_ours = f && uuid_equal(&f->home_id, &n->id) && !n->meta->leaving;
 	bool is_wanted = is_ours && f->state != FACT_DELETING;
+	if (!is_wanted)
+		mirrored_start_review(v, true);
 	if (f && !is_ours && has_set_to_rewrite(v))
 		return true;
 	if (f && !is_ours && uuid_equal(&f->leaving_id, &n->id) && !n->meta->leaving) {
