@@ -7,7 +7,7 @@
 
 #define LAGGING_SHOWN 5
 
-static time_t clock_s(void)
+time_t clock_s(void)
 {
 	struct timespec ts;
 	clock_gettime(CLOCK_MONOTONIC, &ts);

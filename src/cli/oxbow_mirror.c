@@ -2,6 +2,25 @@
 #include "oxbow_verbs.h"
 
 #include <stdio.h>
+#include <unistd.h>
+
+#define START_S	      3
+#define START_POLL_US 50000u
+
+/* So that the next command can connect to it. The move stands even if the volume does not serve. */
+static void new_primary_await(struct cli *cli, const char *id)
+{
+	char *target = target_of("/v1/volumes/", id, "");
+	for (time_t until_s = clock_s() + START_S; clock_s() < until_s; usleep(START_POLL_US)) {
+		struct answer a;
+		daemon_call_all(cli, "GET", target, NULL, &a);
+		bool is_over = a.status != 200 || js_true(js_path(a.body, "mirror.serves"));
+		answer_free(&a);
+		if (is_over)
+			break;
+	}
+	free(target);
+}
 
 int volume_move(struct cli *cli)
 {
@@ -17,6 +36,7 @@ int volume_move(struct cli *cli)
 	answer_free(&found);
 	js_set_text(body, "node", cli->values[OPT_TO]);
 	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", id, "/move"), body);
+	new_primary_await(cli, id);
 	show_done(cli, &a, "volume %s: its primary is now %s", cli->args[0],
 		  js_path_text(a.body, "mirror.home"));
 	return answer_done(&a);

@@ -73,13 +73,6 @@ static void undo_clear(void)
 	undo.target = NULL;
 }
 
-static time_t clock_s(void)
-{
-	struct timespec now;
-	clock_gettime(CLOCK_MONOTONIC, &now);
-	return now.tv_sec;
-}
-
 /* Repeats a request until its answer is a good one. The routes .../data take and give bytes, and the others JSON. Takes target and body. */
 static struct answer ask(struct cli *cli, const char *method, char *target, struct js *body, const void *data,
 			 size_t len_bytes)
