@@ -371,7 +371,7 @@ def what_cannot_be_is_refused_and_says_why():
     with cluster() as (_, nodes):
         nodes[0].oxbow("pool", "tag", "p1", "ssd")
         for more, words in (({"replicas": 4}, "3 already have a replica or share a failure domain"), ({"replicas": 2, "tags": "ssd"}, "2 lack a required tag (ssd)"),
-                            ({"replicas": 2, "size_bytes": 100 * GIB}, "3 are too full")):
+                            ({"replicas": 2, "size_bytes": 100 * GIB}, "3 would exceed their limit on provisioned size (oxbowd --overcommit)")):
             try:
                 nodes[0].api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": VOLUME_BYTES, **more})
             except Refused as no:

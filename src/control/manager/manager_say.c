@@ -60,12 +60,13 @@ static bool say_home(const struct node *n, const struct picture *p, const struct
 	snprintf(hint, sizeof(hint), "to fail over now: oxbow volume move %s --to %s", v->name, next);
 	if (f->home_probe == PROBE_PENDING)
 		return say(out, "HomeSilent", hint,
-			   "its primary, %s, misses its heartbeats; %s takes over if it is unreachable", home,
-			   next);
-	return say(out, "HomeSilent", hint, "its primary, %s, %s; %s takes over in %llu s%s", home,
+			   "its primary, %s, misses its heartbeats; another node takes over if it is "
+			   "unreachable",
+			   home);
+	return say(out, "HomeSilent", hint, "its primary, %s, %s; another node takes over in %llu s%s", home,
 		   f->home_probe == PROBE_ANSWERED ? "is reachable but misses its heartbeats"
 						   : "is unreachable",
-		   next, (unsigned long long)((step->fail_over_at_ns - f->now_ns) / NS_PER_S + 1),
+		   (unsigned long long)((step->fail_over_at_ns - f->now_ns) / NS_PER_S + 1),
 		   f->homes_lost ? " (later than usual, because the volume failed over recently)" : "");
 }
 
@@ -139,7 +140,10 @@ void placement_tally_text(const struct placement_tally *t, const struct volume_w
 	used = add(text, size_bytes, used, t->near,
 		   "already has a replica or shares a failure domain with one",
 		   "already have a replica or share a failure domain with one");
-	used = add(text, size_bytes, used, t->full, "is too full", "are too full");
+	used = add(text, size_bytes, used, t->full - t->overcommitted, "is too full", "are too full");
+	used = add(text, size_bytes, used, t->overcommitted,
+		   "would exceed its limit on provisioned size (oxbowd --overcommit)",
+		   "would exceed their limit on provisioned size (oxbowd --overcommit)");
 	used = add(text, size_bytes, used, t->limited, "is on a node that has reached its limit on replicas",
 		   "are on nodes that have reached their limit on replicas");
 	used = add(text, size_bytes, used, t->untagged, lacks, lack);

@@ -74,6 +74,12 @@ static bool may_take(const struct placement_pool *p, const struct placement_need
 									   : NULL;
 	if (why_not)
 		++*why_not;
+	if (why_not == &tally->full) {
+		struct placement_need thin = *need;
+		thin.size_bytes = 0;
+		tally->overcommitted +=
+			p->free_bytes >= p->size_bytes / PLACEMENT_FULL_PARTS && fits(p, &thin);
+	}
 	if (why_not == &tally->closed)
 		tally->closed_for[p->closure]++;
 	return !why_not;

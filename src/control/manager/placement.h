@@ -70,6 +70,7 @@ struct placement_need {
 
 struct placement_tally {
 	uint32_t pools, away, closed, untagged, near, limited, full;
+	uint32_t overcommitted;		   /* of the full ones: they have space, but may promise no more */
 	uint32_t closed_for[CLOSED_KINDS]; /* they add up to `closed` */
 };
 
