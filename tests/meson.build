@@ -62,6 +62,7 @@ endif
 test('adopt_sim', executable('adopt_sim_test', 'simulated/adopt_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('encryption_sim', executable('encryption_sim_test', 'simulated/encryption_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('candour_sim', executable('candour_sim_test', 'simulated/candour_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', env: killed_processes)
+test('start_sim', executable('start_sim_test', 'simulated/start_sim_test.c', dependencies: [nodes_double_dep, api_dep]), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('nodes_story', executable('nodes_story_test', 'simulated/nodes_story_test.c', dependencies: [nodes_double_dep, api_dep]), suite: ['unit', 'heavy'], env: killed_processes)
 test('failover_sim', executable('failover_sim_test', 'simulated/failover_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('wishes_sim', executable('wishes_sim_test', 'simulated/wishes_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy', 'sweep'], timeout: 120, env: killed_processes)

@@ -31,6 +31,8 @@ void node_walk(const struct node *n, bool (*fn)(void *ctx, const struct node_inf
 {
 	const struct fact_node *f;
 	struct node_info info;
+	if (!node_facts(n))
+		return;
 	list_for_each (f, &n->meta->facts.nodes, link) {
 		node_describe(n, f, &info);
 		if (!fn(ctx, &info))
@@ -139,6 +141,8 @@ void node_pool_record_walk(const struct node *n, bool (*fn)(void *ctx, const str
 {
 	const struct fact_pool *f;
 	struct node_pool_record record;
+	if (!node_facts(n))
+		return;
 	list_for_each (f, &n->meta->facts.pools, link) {
 		pool_describe(n, f, &record);
 		if (!fn(ctx, &record))

@@ -37,7 +37,8 @@ struct node_meta {
 void node_meta_init(struct node *n);
 void node_meta_free(struct node *n);
 
-/* NULL: nothing is known yet. */
+/* NULL: nothing is known yet. At a start the table is filled before that, while the pools are compared with it, so a walk that calls others
+ * must ask here and not take a row as proof. Once it is not NULL, it stays so. */
 const struct facts *node_facts(const struct node *n);
 /* Of the table: it grows, unless the store is restored from a backup. */
 uint64_t node_facts_revision(const struct node *n);
