@@ -4,6 +4,7 @@
  *     nodes_run.c        the director: sets up, then injects faults and gives orders
  *     nodes_faults.c     what goes wrong, and the truth about it for the checkers
  *     nodes_operator.c   orders through the API
+ *     nodes_viewer.c     requests that only read, at any moment
  *     nodes_path.c       a connection to a volume, by NBD or NVMe/TCP
  *     nodes_clients.c    reads and writes, and the data checker
  *     nodes_progress.c   the Progress checker
@@ -192,6 +193,10 @@ bool faults_are_over(void);
 const char *fault_name(enum fault_kind kind);
 /* Is the network between these two impaired? */
 bool link_is_impaired(const struct machine *a, const struct machine *b);
+
+/* ---- nodes_viewer.c ---- */
+
+void viewer_main(void *arg);
 
 /* ---- nodes_operator.c ---- */
 

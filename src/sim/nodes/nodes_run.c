@@ -195,6 +195,8 @@ static void director_main(void *arg)
 	fiber_sleep(NS_PER_S);
 	run.backup_revision = meta_memory_revision(w.store);
 	fiber_spawn_big(rt_current(), "watcher", watcher_main, NULL);
+	if (run.spec->seed % 8 == 7) /* it makes a seed four times as costly */
+		fiber_spawn_big(rt_current(), "viewer", viewer_main, NULL);
 	for (uint64_t steps = 4 + world_chance(12); steps > 0; steps--) {
 		if (world_chance(2)) {
 			order_give();
