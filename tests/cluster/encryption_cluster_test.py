@@ -336,6 +336,7 @@ def release_0_1_0_keeps_a_replica_and_never_serves_it():
         create(first, copies="p0,p2")
         create(first, "plain", copies="p0,p2", encrypted=False)
         old.downgrade()
+        wait_until(lambda: any(n["zone"] == "old" for n in first.api.call("GET", "/v1/nodes")["nodes"]), "n2's new record on n0")
         for name in ("db", "plain"):
             cluster_test.wait_healthy(first, name=name)
         refused(first, "runs Oxbow 0.1.0", "volume", "create", "new", "--size", "1M", "--encrypt", "--replicas", "2")
