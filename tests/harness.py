@@ -357,6 +357,11 @@ class Daemon:
         self.process.kill()
         self.process.wait()
 
+    def wait_clients_forgotten(self):
+        """After a kill, volumes that had a client cannot be deleted for a minute, and the list of them follows a disconnect with a delay."""
+        attached = pathlib.Path(self.data_dir, "attached")
+        wait_until(lambda: not attached.exists() or not attached.read_text(), "an empty list of volumes in use")
+
     def freeze(self):
         """SIGSTOP, and wait until it has stopped; SIGCONT ends it. Never inside a transaction on a shared metastore file: the file's
         write lock would stop the other nodes too (MetastoreLocked), which is another fault than the one that the test means."""

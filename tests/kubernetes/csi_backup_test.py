@@ -98,6 +98,7 @@ def a_backup_outlives_its_volume_and_its_cluster_and_is_restored_larger_in_anoth
         filled(first, "pvc-1")
         expect_refusal("UNAVAILABLE", it.controller, "CreateVolume", **from_handle(handle))
         expect_refusal("FAILED_PRECONDITION", it.controller, "DeleteVolume", volume_id=volume.volume_id)
+        first.wait_clients_forgotten()
         first.kill()
         first.start()
         first.oxbow("job", "throttle", "0")
