@@ -167,7 +167,7 @@ class Kept:
         put(self.path("run"), "")
         with contextlib.suppress(subprocess.TimeoutExpired):
             self.process.wait(10)
-        self.process.kill()
+        self.process.terminate()  # it is timeout(1), which passes this on; a SIGKILL would leave the guest running
         self.process.wait()
         self.process = None
         self.stack.close()

@@ -23,7 +23,7 @@ from cluster import cluster_test  # noqa: E402
 from cluster.group_test import connect  # noqa: E402
 from frontends.paths_kernel_test import wait_paths  # noqa: E402
 from harness import MIB, expect, new_id, wait_until  # noqa: E402
-from kubernetes import csi_lease_test, csi_test  # noqa: E402
+from kubernetes import csi_test  # noqa: E402
 from kubernetes.csi_snapshots_test import group_call  # noqa: E402
 from kubernetes.csi_test import DISK, FILES, XFS, Driver, Pod, create  # noqa: E402
 
@@ -208,7 +208,7 @@ def a_hung_daemon_and_driver_leave_nothing_frozen():
         other.oxbow("volume", "move", pod.id, "--to", other.name)
         wait_paths(volume["nqn"], other)
         freeze(other, pod)
-        csi_lease_test.freeze(nodes[0])
+        nodes[0].freeze()
         pod.it.process.send_signal(signal.SIGSTOP)
         try:
             wait_thawed(pod, "while the daemon and the driver hang")
