@@ -345,9 +345,11 @@ def a_node_and_a_pool_with_a_volume_that_does_not_move_are_not_called_empty():
     with cluster() as (_, nodes):
         nodes[0].api.call("POST", "/v1/volumes", {"name": "web", "size_bytes": VOLUME_BYTES, "pool": "p0"})
         volume_make(nodes[0], 1)
+        harness.wait_until(lambda: any(p["has_volumes"] for p in nodes[1].api.call("GET", "/v1/pool-records")["pools"]), "web on record")
         for command in (("pool", "evacuate", "p0", "--wait"), ("node", "drain", "n0", "--wait")):
             expect("volume web in pool p0 is a local volume" in refusal_of(nodes[0], *command), "the volume is not named")
-            expect("pool p0 has local volumes" in refusal_of(nodes[1], *command), "another node does not know of it")
+            said = refusal_of(nodes[1], *command)
+            expect("pool p0 has local volumes" in said, f"another node does not know of it: {said}")
         nodes[0].api.volume_delete("web")
         cluster_test.volume_make(nodes[0], copies="p0", name="hand")
         expect("the replica of hand in pool p0 was placed manually" in refusal_of(nodes[0], "node", "drain", "n0", "--wait"), "a copy by hand")

@@ -10,6 +10,9 @@
 
 #include <stdio.h>
 
+/* Each waits a moment for the other change, which a busy node may hear of late. */
+#define RETRIES_MAX 8u
+
 static void node_describe(const struct node *n, const struct fact_node *f, struct node_info *out)
 {
 	const struct fact_pool *p;
@@ -62,7 +65,7 @@ int node_duty_set(struct node *n, const char *ref, enum node_duty duty, struct n
 	int err = n->meta->is_known ? node_resolve(n, ref, &id, why) : node_meta_away(n, why);
 	if (!err)
 		err = duty_record(n, &id, duty, why);
-	if (err == OXE_DIFFERS)
+	for (unsigned i = 0; err == OXE_DIFFERS && i < RETRIES_MAX; i++)
 		err = duty_record(n, &id, duty, why);
 	if (err)
 		return err;
@@ -125,7 +128,7 @@ int node_pool_wish_set(struct node *n, const char *ref, const char *tags, const 
 		err = node_tags_check(tags, why);
 	if (!err)
 		err = pool_record(n, &id, tags, is_evacuating, why);
-	if (err == OXE_DIFFERS)
+	for (unsigned i = 0; err == OXE_DIFFERS && i < RETRIES_MAX; i++)
 		err = pool_record(n, &id, tags, is_evacuating, why);
 	if (err)
 		return err;
