@@ -281,6 +281,7 @@ def progress_counts_the_data_of_a_thin_volume_its_snapshots_and_a_resync():
 
     with cluster() as (_, nodes):
         run(nodes[0], "volume", "create", "db", "--size", "1T", "--pools", "n0/default")
+        cluster_test.wait_known(nodes[2])
         qemu_io(nodes[0], "write -P 1 0 6M", f"write -P 1 {700 * GIB} 2M")
         run(nodes[0], "snapshot", "create", "db", "s")
         qemu_io(nodes[0], "write -P 2 1M 1M", f"write -P 2 {900 * GIB} 4k")

@@ -204,6 +204,7 @@ def a_failing_pool_is_scrubbed_and_gets_no_replicas_until_its_errors_are_cleared
     with cluster_test.cluster(pool_bytes=(16 * MIB,) * 3) as (_, nodes):
         cluster_test.volume_make(nodes[0], "p0,p1", size_bytes=MIB)
         cluster_test.wait_healthy(nodes[0])
+        cluster_test.wait_known(nodes[2])
         fill(nodes[0])
         nodes[0].api.snapshot_create("db", "old")
         for number in range(10, 30):
