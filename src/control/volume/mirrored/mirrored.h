@@ -317,7 +317,9 @@ OX_CHECKED int mirrored_record_create(struct node *n, const struct fact_volume *
 
 /* Of a volume whose engine runs here, and does not end meanwhile. As node_copy_add and node_copy_forget. */
 OX_CHECKED int mirrored_copy_add(struct mirrored *v, const struct uuid *pool_id, struct node_why *why);
-OX_CHECKED int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, struct node_why *why);
+/* `out`, unless NULL, gets the volume as it is at the moment of the removal. */
+OX_CHECKED int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, struct node_volume *out,
+				    struct node_why *why);
 
 /* ---- mirrored_space.c ------------------------------------------------------------------------------------------------ */
 

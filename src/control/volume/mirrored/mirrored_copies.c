@@ -96,7 +96,8 @@ static void reap_date(struct mirrored *v, const struct uuid *pool_id)
 		(void)reap_promise(v->node, pool_id, &v->id, s.epoch, &ignored);
 }
 
-int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, struct node_why *why)
+int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, struct node_volume *out,
+			 struct node_why *why)
 {
 	struct node *n = v->node;
 	struct node_why ignored;
@@ -112,11 +113,13 @@ int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, struct 
 		why_hint(why, "wait until 'oxbow replica list %s' shows another one in sync", v->name);
 		(void)reap_cancel(n, pool_id, &v->id, &ignored);
 	}
-	if (!err)
+	if (!err) {
 		LOG_INFO("copy.forgotten", "replica removed; its data is being deleted",
 			 F_UUID("volume", &v->id), F_UUID("pool", pool_id));
-	if (!err)
+		if (out)
+			err = mirrored_get(n, &v->id, out, why);
 		reap_date(v, pool_id);
+	}
 	reaper_kick(n);
 	return err;
 }
@@ -223,7 +226,7 @@ static int placed_copy_remove(struct mirrored *v, const struct uuid *pool_id, st
 		return OXE_BUSY;
 	}
 	v->is_on_errand = true;
-	int err = mirrored_copy_forget(v, pool_id, why);
+	int err = mirrored_copy_forget(v, pool_id, NULL, why);
 	r.left = (struct mirror_status){0};
 	if (!err && v->mirror)
 		mirror_status(v->mirror, &r.left);
@@ -252,7 +255,7 @@ int node_copy_forget(struct node *n, const char *ref, const char *pool_ref, stru
 	if (err)
 		return err;
 	f = facts_volume(&n->meta->facts, &id);
-	err = f->wish.replicas ? placed_copy_remove(v, &pool_id, why)
-			       : mirrored_copy_forget(v, &pool_id, why);
-	return copy_verb_leave(n, v, err, out, why);
+	if (f->wish.replicas)
+		return copy_verb_leave(n, v, placed_copy_remove(v, &pool_id, why), out, why);
+	return mirrored_engine_leave(v, mirrored_copy_forget(v, &pool_id, out, why));
 }

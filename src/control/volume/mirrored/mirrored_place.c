@@ -92,7 +92,7 @@ static void errand_main(void *arg)
 	struct node *n = v->node;
 	struct node_why why;
 	int err = v->errand.is_add ? mirrored_copy_add(v, &v->errand.pool_id, &why)
-				   : mirrored_copy_forget(v, &v->errand.pool_id, &why);
+				   : mirrored_copy_forget(v, &v->errand.pool_id, NULL, &why);
 	if (err && err != OXE_SHUTDOWN && err != v->errand_err)
 		LOG_WARN("copy.not_placed", why.message, F_UUID("volume", &v->id),
 			 F_UUID("pool", &v->errand.pool_id));
