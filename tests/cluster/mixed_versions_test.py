@@ -1,9 +1,10 @@
 #!/usr/bin/python3
-"""Daemons of 0.1.0 and of this build in one cluster, as during a rolling upgrade: each replicates to the other.
+"""Daemons of a release and of this build in one cluster, as during a rolling upgrade: each replicates to the other.
 
-    tests/cluster/mixed_versions_test.py [NAME ...]
+    tests/cluster/mixed_versions_test.py [0.1.0|0.2.0] [NAME ...]
 
-0.1.0 is built from git history into build/released-0.1.0. OXBOW_OLD_BIN names a folder that has its oxbowd and oxbow already.
+The release (default: 0.1.0) is built from git history into build/released-VERSION. OXBOW_OLD_BIN names a folder that has the programs
+of 0.1.0 already, and OXBOW_0_2_0_BIN one with those of 0.2.0.
 """
 import contextlib
 import functools
@@ -21,13 +22,15 @@ from daemon import checksum_test  # noqa: E402
 from harness import expect, wait_until  # noqa: E402
 
 OLD, NEW = "old", "new"
+FOLDER_VARIABLES = {"0.1.0": "OXBOW_OLD_BIN", "0.2.0": "OXBOW_0_2_0_BIN"}
+RELEASE = next((word for word in sys.argv[1:] if word in FOLDER_VARIABLES), "0.1.0")
 
 
 @functools.cache
-def old_bin():
-    if folder := os.environ.get("OXBOW_OLD_BIN"):
+def old_bin(release=RELEASE):
+    if folder := os.environ.get(FOLDER_VARIABLES[release]):
         return os.path.abspath(folder)
-    done = subprocess.run([os.path.join(harness.ROOT, "tests/released/build"), "0.1.0"], stdout=subprocess.PIPE, text=True, check=False)
+    done = subprocess.run([os.path.join(harness.ROOT, "tests/released/build"), release], stdout=subprocess.PIPE, text=True, check=False)
     if done.returncode != 0:
         sys.exit(done.returncode)
     return done.stdout.strip()
@@ -310,10 +313,20 @@ def a_group_snapshot_refuses_an_old_primary_and_takes_old_replicas():
         expect(len(extents) == 1, f"the extents of an old primary: {extents}")
 
 
+def what_needs_every_node_works_beside_0_2_0():
+    with mixed((OLD, NEW, NEW)) as c:
+        old, new, _ = c.nodes
+        cluster_test.volume_make(new, name="wal")
+        cluster_test.wait_known(new)
+        c.write()
+        new.oxbow("snapshot", "create-group", "g", "db", "wal")
+        expect([s["name"] for s in old.api.snapshots("db")] == ["g"], "the old primary took no snapshot")
+        warnings = new.api.call("POST", "/v1/volumes/wal/lease", {"node": old.name, "assign": True})["warnings"]
+        expect(not warnings, f"{warnings}")
+        c.finish()
+
+
 TESTS = [
-    a_group_snapshot_refuses_an_old_primary_and_takes_old_replicas,
-    health_covers_the_volumes_of_an_old_node,
-    a_lease_names_the_nodes_that_cannot_enforce_it,
     *both_ways(a_killed_replica_is_resynced),
     *both_ways(kills_of_the_primary_and_of_all_nodes_lose_nothing),
     *both_ways(a_new_replica_is_rebuilt_with_its_snapshots_under_load),
@@ -321,9 +334,19 @@ TESTS = [
     *both_ways(the_other_version_takes_over_from_a_dead_primary),
     *both_ways(a_deleted_volume_is_freed_on_every_node),
     a_rolling_upgrade_and_its_rollback_keep_the_data,
-    old_pools_gain_checksums_once_every_node_is_upgraded_and_the_replicas_are_compared,
 ]
+TESTS_OF = {
+    "0.1.0": [
+        a_group_snapshot_refuses_an_old_primary_and_takes_old_replicas,
+        health_covers_the_volumes_of_an_old_node,
+        a_lease_names_the_nodes_that_cannot_enforce_it,
+        old_pools_gain_checksums_once_every_node_is_upgraded_and_the_replicas_are_compared,
+    ],
+    "0.2.0": [
+        what_needs_every_node_works_beside_0_2_0,
+    ],
+}
 
 if __name__ == "__main__":
     old_bin()
-    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
+    sys.exit(harness.run_tests(TESTS_OF[RELEASE] + TESTS, [word for word in sys.argv[1:] if word != RELEASE]))

@@ -48,13 +48,37 @@ def until(condition, what, limit=60):
         time.sleep(0.01)
 
 
+def holds(got, wanted, what):
+    """All that is wanted is in what was got; there may be more fields."""
+    if isinstance(wanted, dict) and isinstance(got, dict):
+        for key, value in wanted.items():
+            need(key in got, f"{what}: no {key}")
+            holds(got[key], value, f"{what}.{key}")
+    elif isinstance(wanted, list) and isinstance(got, list) and len(got) == len(wanted):
+        for i, (one, other) in enumerate(zip(got, wanted)):
+            holds(one, other, f"{what}[{i}]")
+    else:
+        need(got == wanted, f"{what} is {got!r}, was {wanted!r}")
+
+
+def settles(check, what):
+    """Records reach other nodes a moment later."""
+    def passes():
+        try:
+            check()
+        except Wrong as why:
+            raise Refused(str(why)) from None
+        return True
+    until(passes, what, 30)
+
+
 class Node:
     """One daemon: its data in ROOT/nI, its pool in ROOT/pI.img, the metastore shared in ROOT."""
     every = []
 
-    def __init__(self, root, index, *options):
+    def __init__(self, root, index, *options, folder=None):
         self.root, self.name, self.pool = root, f"n{index}", f"p{index}"
-        self.dir, self.image = f"{root}/{self.name}", f"{root}/{self.pool}.img"
+        self.dir, self.image = f"{root}/{folder or self.name}", f"{root}/{self.pool}.img"
         self.socket, self.port, self.options, self.process = f"{self.dir}/oxbow.sock", harness.free_port(), list(options), None
         self.host = "127.0.0.1"
         os.makedirs(self.dir, exist_ok=True)

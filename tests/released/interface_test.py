@@ -127,11 +127,17 @@ snapshot list; snapshot list db; volume extents one; volume extents one@b; volum
 volume flatten twin --wait; volume revert one@b --yes; volume rename twin other; volume allow one {HOST} --generate-secret
 GET /v1/volumes/one/hosts; volume disallow one --all --yes; GET /v1/volumes/one/reservation; volume unreserve one --yes
 volume limit one --none; volume set db --replicas 3 --locality none; copy add two p2; WHOLE two 3; copy forget two p1 --yes
-volume scrub db; volume why db; volume show db; volume list; OPEN; volume clients; volume delete one; volume delete one --yes
+volume scrub db; SCRUBBED; volume why db; volume show db; volume list; OPEN; volume clients; volume delete one; volume delete one --yes
 GET /v1/stats; METRICS; CLOSE; volume move two --to n2; node list; node pools; node cordon n1; node uncordon n1; cluster status
 token create ci --role operate --expires 30; token list; token revoke ci; job throttle 100M; job list; job throttle none; nvme list
 ublk list; pool list; pool show p0; pool check p0; pool export more; pool import ROOT/more.img; snapshot delete one@b
-volume delete other --yes; status; GET /v1/health; EVENTS; GET /v1/attachments; -q volume list; -q pool list"""
+volume delete other --yes; status; GET /v1/health; EVENTS; GET /v1/attachments; -q volume list; -q pool list
+volume label db tier=gold; replica list db; lease show db; cluster settings; cluster set --scrub-every never; key list; FOLDER
+target add shelf file://ROOT/shelf; target list; target show shelf; target check shelf; backup create db first --wait; backup list
+backup show db@first; backup verify db; backup restore db@first back --replicas 2 --wait; backup show db@none-such
+snapshot create-group both db back; snapshot list-groups
+schedule create nightly --cron @yearly --backup shelf --label tier=gold --keep-daily 7; schedule show nightly; schedule list
+schedule pause nightly; schedule delete nightly; snapshot delete-group both; backup delete db@first --yes; target remove shelf --yes"""
 
 
 def session_facts(root):
@@ -149,6 +155,10 @@ def session_facts(root):
             handle = node.open("one")
         elif step == "CLOSE":
             handle.shutdown()
+        elif step == "FOLDER":
+            os.mkdir(f"{root}/shelf")
+        elif step == "SCRUBBED":
+            until(lambda: node.api("GET", "/v1/volumes/db")["scrub"]["last_finished"], "result of the scrub")
         elif step == "METRICS":
             metrics = metric_facts(node.api("GET", "/metrics"))
         elif words[0] == "WHOLE":
@@ -206,7 +216,7 @@ def compare(surface, now):
                     broken.append(f"new ({part}): {fact}")
     for line in broken[:40]:
         print(line)
-    print(f"{len(broken)} of {count} released facts of the interface are broken")
+    print(f"{len(broken)} of {count} facts of the interface of {os.path.basename(os.path.dirname(os.path.abspath(surface)))} are broken")
     return 1 if broken else 0
 
 

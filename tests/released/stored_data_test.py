@@ -16,7 +16,7 @@ import sys
 import nbd
 
 sys.dont_write_bytecode = True
-from daemons import MIB, Node, Refused, Wrong, harness, home_of, kill, need, scratch, start, until  # noqa: E402
+from daemons import MIB, Node, Wrong, harness, holds, home_of, kill, need, scratch, settles, start, until  # noqa: E402
 
 BLOCK, WHOLE_MAX = 4096, 64 * MIB
 
@@ -52,30 +52,6 @@ def sum_of(node, export):
     total = sum_of_blocks((at, handle.pread(BLOCK, at)) for at in sorted(set(stored)))
     handle.shutdown()
     return total
-
-
-def holds(got, wanted, what):
-    """All that is wanted is in what was got; there may be more fields."""
-    if isinstance(wanted, dict) and isinstance(got, dict):
-        for key, value in wanted.items():
-            need(key in got, f"{what}: no {key}")
-            holds(got[key], value, f"{what}.{key}")
-    elif isinstance(wanted, list) and isinstance(got, list) and len(got) == len(wanted):
-        for i, (one, other) in enumerate(zip(got, wanted)):
-            holds(one, other, f"{what}[{i}]")
-    else:
-        need(got == wanted, f"{what} is {got!r}, was {wanted!r}")
-
-
-def settles(check, what):
-    """Records reach other nodes a moment later."""
-    def passes():
-        try:
-            check()
-        except Wrong as why:
-            raise Refused(str(why)) from None
-        return True
-    until(passes, what, 30)
 
 
 def server_of(volume):
