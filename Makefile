@@ -160,7 +160,8 @@ lint: deps          ## check formatting, includes, symbols and doc links, and ru
 format:             ## format every C file with clang-format-14
 	@tests/check_format --fix
 
-docs:               ## regenerate docs/cli.md, the man page and the bash completion from the CLI's table of commands
+docs:               ## regenerate docs/cli.md, the man page and the bash completion from the CLI's table of commands, and copy the version
+	@scripts/version --write
 	@scripts/build release --quiet cmd/oxbow
 	@build/release/cmd/oxbow generate markdown >docs/cli.md
 	@build/release/cmd/oxbow generate man >dist/oxbow.1
