@@ -1,5 +1,6 @@
 /* candour_sim_test.c: what whole nodes report about one fault at a time (the Candour invariant). Node a serves the volume, and node c is asked. */
 #include "base/test.h"
+#include "data/export/engine_waits.h"
 #include "data/nvme/host/nvme_host.h"
 #include "doubles/nodes_double.h"
 
@@ -206,6 +207,36 @@ static void fail_over_main(void *arg)
 TEST(a_new_primary_says_at_once_what_its_clients_wait_for)
 {
 	scenario_run(fail_over_main);
+}
+
+static void many_calls_main(void *arg)
+{
+	struct uuid id;
+	unsigned asked = 0;
+	(void)arg;
+	CHECK_OK(uuid_parse(VOLUME_ID, &id));
+	volume_create_on_a("\"copies\":\"a,b\"");
+	CHECK_EQ(world_call_end(world_call_begin(a, "POST", "/v1/volumes/v/move", "{\"node\":\"b\"}"),
+				UINT64_MAX, NULL),
+		 200);
+	fiber_sleep(NS_PER_S);
+	disk_of(a)->stall_one_in = 1;
+	disk_of(a)->stall_ns = 3 * NS_PER_S / 2;
+	writer_start(b, 0);
+	for (uint64_t until_ns = sim_now_ns(w.sim) + CANDOUR_NS; sim_now_ns(w.sim) < until_ns;
+	     fiber_sleep(10 * NS_PER_MS)) {
+		bool was_overdue = engines_waited_ns(b->engines, &id) >= NS_PER_S;
+		bool is_named = was_overdue && says(c, WHY, "requests wait for a/a");
+		CHECK(is_named || !was_overdue || engines_waited_ns(b->engines, &id) < NS_PER_S);
+		asked += is_named;
+	}
+	CHECK(asked > 0);
+	w.is_done = true;
+}
+
+TEST(a_slow_replica_is_named_also_just_after_one_of_its_calls_has_ended)
+{
+	scenario_run(many_calls_main);
 }
 
 static void crash_loop_main(void *arg)

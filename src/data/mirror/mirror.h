@@ -217,7 +217,7 @@ struct mirror_copy_status {
 	 * blocked_ns, beyond that limit; or else it is slow, and took that long for a write or flush that another replica did in fastest_ns. */
 	enum mirror_trouble trouble;
 	uint64_t rejoin_in_ns, blocked_ns, took_ns, fastest_ns;
-	uint64_t call_age_ns; /* of its oldest call in flight; 0: there is none */
+	uint64_t call_age_ns; /* of its oldest call in flight, or of a slower one that has just ended */
 	struct uuid pool_id;
 	enum view_role role;
 	enum mirror_session session;

@@ -263,6 +263,11 @@ static int call_detached(struct calls *calls, struct call *call, const struct ar
 /* ---- any call ---- */
 
 /* Whether a replica is local is known only once it was opened, so every open is detached. */
+static uint64_t recent_slowest_ns(const struct calls *calls)
+{
+	return rt_now_ns(calls->rt) < calls->slowest_ended_ns + NS_PER_S ? calls->slowest_ns : 0;
+}
+
 static int call_run(struct replica *r, const struct args *a)
 {
 	struct calls *calls = calls_of(r);
@@ -274,8 +279,13 @@ static int call_run(struct replica *r, const struct args *a)
 	list_add_tail(&calls->in_flight, &call.link);
 	int err = detaches ? call_detached(calls, &call, a) : verb_run(calls->real, a);
 	list_del(&call.link);
+	uint64_t now_ns = rt_now_ns(calls->rt);
 	if (a->verb != VERB_PING)
-		calls->answered_ns = rt_now_ns(calls->rt);
+		calls->answered_ns = now_ns;
+	if (now_ns - call.begin_ns >= recent_slowest_ns(calls)) {
+		calls->slowest_ns = now_ns - call.begin_ns;
+		calls->slowest_ended_ns = now_ns;
+	}
 	return err;
 }
 
@@ -287,6 +297,11 @@ uint64_t mirror_calls_age_ns(const struct calls *calls)
 		return 0;
 	uint64_t begin_ns = list_first(&calls->in_flight, struct call, link)->begin_ns;
 	return u64_max(rt_now_ns(calls->rt) - begin_ns, 1);
+}
+
+uint64_t mirror_calls_delay_ns(const struct calls *calls)
+{
+	return u64_max(mirror_calls_age_ns(calls), recent_slowest_ns(calls));
 }
 
 void mirror_calls_abort(struct calls *calls)

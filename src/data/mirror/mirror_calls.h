@@ -25,8 +25,9 @@ struct calls {
 	/* Told of each call but a ping. False: no other replica could take over, so the call need not be detached. Does not suspend. */
 	bool (*begins)(void *ctx);
 	void *ctx;
-	struct list in_flight; /* the oldest first; without aborted detached calls */
-	uint64_t answered_ns;  /* when a call other than a ping last ended */
+	struct list in_flight;		       /* the oldest first; without aborted detached calls */
+	uint64_t answered_ns;		       /* when a call other than a ping last ended */
+	uint64_t slowest_ns, slowest_ended_ns; /* of the calls that ended lately */
 	uint64_t aborts;
 	uint32_t orphans; /* aborted detached calls in flight */
 	struct waitq orphans_ended;
@@ -38,6 +39,8 @@ struct calls {
 struct calls *mirror_calls_new(struct rt *rt, struct replica *real, bool (*begins)(void *ctx), void *ctx);
 /* How long the oldest call has been in flight; 0: there is none. */
 uint64_t mirror_calls_age_ns(const struct calls *calls);
+/* That, or how long the slowest call took that ended in the last second, whichever is more. */
+uint64_t mirror_calls_delay_ns(const struct calls *calls);
 /* Ends the session. Every caller returns soon, unless its call is not detached and the real replica cannot abort. A timer may call it. */
 void mirror_calls_abort(struct calls *calls);
 

@@ -346,7 +346,7 @@ void mirror_stall_status(const struct copy *c, struct mirror_copy_status *out)
 	const struct mirror *m = c->m;
 	const struct copy_stall *s = &c->stall;
 	uint64_t now_ns = rt_now_ns(m->rt);
-	out->call_age_ns = call_age_ns(c);
+	out->call_age_ns = c->calls ? mirror_calls_delay_ns(c->calls) : 0;
 	if (out->role == VIEW_ABSENT || s->until_ns) {
 		out->trouble = s->trouble;
 		out->rejoin_in_ns = u64_max(c->join_not_before_ns, now_ns) - now_ns;
