@@ -94,7 +94,8 @@ static void copy_facts(const struct mirror *m, uint32_t index, struct mirror_cop
 		.has_chain = c->has_chain && regions_empty(&m->unsettled) && !mirror_copy_may_lack(c),
 		.hides_view = c->session == MIRROR_OPEN && c->state.exists && !c->state.keepsake_is_known,
 		.may_join = role == VIEW_ABSENT && c->session == MIRROR_OPEN && c->state.exists &&
-			    !c->is_damaged && !c->is_ahead && !c->rebuild.holds_space,
+			    !c->is_damaged && !c->is_ahead && !c->rebuild.holds_space &&
+			    !mirror_rescue_is_due(c),
 		.must_let_go = c->must_let_go && mirror_holds_layers(&m->view.replicas[index]),
 		.is_shut_down = c->session != MIRROR_OPEN && m->options.is_shut_down &&
 				m->options.is_shut_down(m->options.ctx, &c->pool_id),

@@ -7,7 +7,8 @@
  *
  * Nothing repairs a page of metadata in place, and a copy that has one can neither be filled nor compared: to let it join as it is would be a
  * loop. It is deleted only when nobody can need it: the view believes nothing of what it has, a member that answers has everything, and the members
- * can say of each block of the volume and of its snapshots where it is. Two copies may be damaged in two places.
+ * can say of each block of the volume and of its snapshots where it is. Two copies may be damaged in two places. So before it goes, the members
+ * get from it the data blocks that they cannot read (V20).
  */
 #include "base/log.h"
 #include "data/mirror/mirror_impl.h"
@@ -75,7 +76,7 @@ void mirror_make_anew(struct copy *c)
 {
 	struct mirror *m = c->m;
 	int err = members_look(m);
-	if (!err && !mirror_anew_is_due(c))
+	if (!err && !(mirror_anew_is_due(c) && mirror_rescue_all(c) && mirror_anew_is_due(c)))
 		return;
 	c->is_needed = err != 0;
 	err = err ? err : mirror_copy_erase(c);

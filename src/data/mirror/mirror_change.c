@@ -53,6 +53,7 @@ static void member_became(struct mirror *m, struct copy *c, enum view_role befor
 
 static void role_changed(struct mirror *m, struct copy *c, enum view_role before, enum view_role now)
 {
+	c->is_rescued = false;
 	if (now == VIEW_ABSENT)
 		copy_left(m, c, before);
 	if (now == VIEW_JOINING) {

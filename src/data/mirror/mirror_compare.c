@@ -94,7 +94,7 @@ static int layer_compare(struct comparison *c)
 		w.len_bytes = u64_min(WINDOW_BYTES, c->layer->size_bytes - w.offset_bytes);
 		said = window_look(c, &w);
 		if (said == FILL_AGAIN && fill_nobody_can(c->f))
-			said = fill_by_block(c->f, &w, window_look, block_believe, c);
+			said = fill_by_block(c->f, &c->layer->id, &w, window_look, block_believe, c);
 	}
 	return said;
 }

@@ -412,6 +412,8 @@ static void copy_fiber(void *arg)
 			mirror_pause(c->m, UINT64_MAX);
 		else if (c->session != MIRROR_OPEN)
 			copy_open(c);
+		else if (mirror_rescue_is_due(c) && !c->is_damaged && c->m->serves)
+			mirror_rescue_new_writes(c);
 		else if (mirror_anew_is_due(c))
 			mirror_make_anew(c);
 		else if (mirror_space_release_is_due(c))

@@ -13,7 +13,7 @@
  *
  * What is compared: the blocks that the copy's old head says something of. Of others it has nothing of its own, and they are just copied.
  *
- * What no member can read is lost there, too, rather than a reason to wait for ever: a copy can be moved off a disk that fails.
+ * What no member can read, and no other replica can give them (V20), is lost there, too, rather than a reason to wait for ever: a copy can be moved off a disk that fails.
  * So is what the members are known to differ in, unless most of them agree: a guess would give one version a majority.
  *
  * The member it is copied from may change at any time; its layers are the same in each. A layer that is deleted meanwhile is not there any
@@ -413,14 +413,18 @@ static struct fill_window blocks_of(const struct fill_window *w, uint64_t first,
 }
 
 /* Once at each that is open. FILL_AGAIN: other members have to be asked first. */
-static int blocks_look(struct filling *f, const struct fill_window *w, bool *is_open, bool *is_lost,
-		       bool is_last, int (*look)(void *ctx, struct fill_window *block), void *ctx)
+static int blocks_look(struct filling *f, const struct uuid *layer_id, const struct fill_window *w,
+		       bool *is_open, bool *is_lost, bool is_last,
+		       int (*look)(void *ctx, struct fill_window *block), void *ctx)
 {
 	for (uint64_t b = 0; b < u64_div_up(w->len_bytes, REPLICA_CHECKSUM_BYTES); b++) {
 		struct fill_window block = blocks_of(w, b, 1);
 		if (!is_open[b])
 			continue;
 		int said = look(ctx, &block);
+		if (said == FILL_AGAIN && fill_nobody_can(f) && f->may_read_yet &&
+		    mirror_rescue_for_members(f->m, layer_id, block.offset_bytes))
+			said = look(ctx, &block);
 		if (said == FILL_OVER || (said == FILL_AGAIN && !fill_nobody_can(f)))
 			return said;
 		is_lost[b] = said != FILL_OK && (is_last || !f->may_read_yet);
@@ -429,18 +433,19 @@ static int blocks_look(struct filling *f, const struct fill_window *w, bool *is_
 	return FILL_OK;
 }
 
-int fill_by_block(struct filling *f, const struct fill_window *w,
+int fill_by_block(struct filling *f, const struct uuid *layer_id, const struct fill_window *w,
 		  int (*look)(void *ctx, struct fill_window *block),
 		  int (*lose)(void *ctx, struct fill_window *run), void *ctx)
 {
 	bool is_open[WINDOW_BLOCKS], is_lost[WINDOW_BLOCKS] = {false};
 	uint64_t count = u64_div_up(w->len_bytes, REPLICA_CHECKSUM_BYTES), run;
 	memset(is_open, true, sizeof(is_open));
-	int said = blocks_look(f, w, is_open, is_lost, false, look, ctx);
+	int said = blocks_look(f, layer_id, w, is_open, is_lost, false, look, ctx);
 	for (uint32_t tries = 1; said == FILL_OK && mirror_run_next(is_open, count, &(uint64_t){0});
 	     tries++) {
 		mirror_rest(f->m, rt_now_ns(f->m->rt) + mirror_backoff_ns(f->m, tries));
-		said = blocks_look(f, w, is_open, is_lost, tries + 1 == MIRROR_READ_TRIES, look, ctx);
+		said = blocks_look(f, layer_id, w, is_open, is_lost, tries + 1 == MIRROR_READ_TRIES, look,
+				   ctx);
 	}
 	for (uint64_t b = 0; said == FILL_OK && (run = mirror_run_next(is_lost, count, &b)); b += run) {
 		struct fill_window lost = blocks_of(w, b, run);
@@ -462,9 +467,8 @@ static int window_from_any(void *ctx, struct fill_window *w)
 	return said;
 }
 
-static int run_lose(void *ctx, struct fill_window *w)
+static int run_lose(struct filling *f, const struct fill_window *w)
 {
-	struct filling *f = ctx;
 	struct replica *to = f->to->replica;
 	LOG_WARN("block.lost",
 		 "no in-sync replica can read these blocks; on the rebuilding replica they return errors "
@@ -473,6 +477,23 @@ static int run_lose(void *ctx, struct fill_window *w)
 		 F_UUID("layer", &f->next->id), F_U64("offset", w->offset_bytes),
 		 F_U64("blocks", u64_div_up(w->len_bytes, REPLICA_CHECKSUM_BYTES)));
 	return fill_to_said(f, to->ops->lose(to, w->offset_bytes, w->len_bytes, true));
+}
+
+/* V20: what neither side has changed since the layer that they share is right in the rebuilding replica, and stays. */
+static int changed_lose(void *ctx, struct fill_window *w)
+{
+	struct filling *f = ctx;
+	uint64_t count = u64_div_up(w->len_bytes, REPLICA_CHECKSUM_BYTES), run;
+	bool is_known = f->base && !fill_touched_by(f->from, &f->next->id, f->base, w, w->touched, NULL) &&
+			!fill_touched_by(f->to, NULL, f->base, w, w->touched, NULL);
+	if (!is_known)
+		memset(w->touched, true, sizeof(w->touched));
+	int said = FILL_OK;
+	for (uint64_t b = 0; said == FILL_OK && (run = mirror_run_next(w->touched, count, &b)); b += run) {
+		struct fill_window lost = blocks_of(w, b, run);
+		said = run_lose(f, &lost);
+	}
+	return said;
 }
 
 static int layer_fill(struct filling *f)
@@ -490,7 +511,7 @@ static int layer_fill(struct filling *f)
 		w.len_bytes = u64_min(WINDOW_BYTES, f->next->size_bytes - w.offset_bytes);
 		said = window_from_any(f, &w);
 		if (said == FILL_AGAIN && fill_nobody_can(f) && !MUTANT(274))
-			said = fill_by_block(f, &w, window_from_any, run_lose, f);
+			said = fill_by_block(f, &f->next->id, &w, window_from_any, changed_lose, f);
 	}
 	if (writes_behind_wait(f, 0) != FILL_OK)
 		said = FILL_OVER;
@@ -513,11 +534,20 @@ static int stray_delete(struct replica *to, const struct uuid *id, bool *busy)
 	return err == OXE_BUSY ? 0 : err;
 }
 
+/* V20. Going back to a lower layer writes older data over what the replica has, before the members are asked for the newer. */
+static int rescue_first(struct filling *f)
+{
+	f->to->is_rescued = fill_goes_on(f) && mirror_rescue_all(f->to) && fill_goes_on(f);
+	return FILL_AGAIN; /* the lists of layers are old by now */
+}
+
 static int strays_delete(struct filling *f)
 {
 	struct replica *to = f->to->replica;
 	int said = FILL_OK;
 	bool suspect = false, busy = false;
+	if (fill_copy_has(f, &f->to->suspect_id) && !f->to->is_rescued)
+		return rescue_first(f);
 	for (size_t i = 0; said == FILL_OK && i < f->here_count; i++) {
 		suspect |= uuid_equal(&f->here[i].id, &f->to->suspect_id);
 		if (suspect || twin_index(f, i) == f->there_count)
@@ -620,6 +650,8 @@ static int one_layer(struct filling *f)
 	if (none < 0)
 		return FILL_AGAIN;
 	if (!none && regions_mislead(f)) {
+		if (!f->to->is_rescued)
+			return rescue_first(f);
 		mirror_copy_fail(f->to, OXE_DIFFERS,
 				 "the replica is missing a layer from before it went offline");
 		return FILL_OVER;

@@ -54,8 +54,8 @@ bool fill_from_another(struct filling *f);
 /* All members have said that they cannot. Does not suspend. */
 bool fill_nobody_can(const struct filling *f);
 /* One bad sector says nothing of the blocks beside it: `look` at each by itself, as often as a disk deserves, and then `lose`, in runs, those that
- * no member can read. */
-int fill_by_block(struct filling *f, const struct fill_window *w,
+ * no member can read, and no other replica can give them (V20). */
+int fill_by_block(struct filling *f, const struct uuid *layer_id, const struct fill_window *w,
 		  int (*look)(void *ctx, struct fill_window *block),
 		  int (*lose)(void *ctx, struct fill_window *run), void *ctx);
 /* Which blocks of the window the layer (NULL: the head) of `c` says something of, beyond `base` (NULL: at all): added to `set`.

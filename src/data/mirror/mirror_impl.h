@@ -16,6 +16,7 @@
  *     mirror_space.c   recovery gives way on a full pool           mirror_witness.c  replicas asked for a later engine
  *     mirror_calls.c   calls in flight, and their abort           mirror_stall.c    replicas that hold requests up
  *     mirror_repair.c  majorities, and repair in place            mirror_turn.c     queues that the engines share
+ *     mirror_rescue.c  blocks from replicas that are not in sync
  *
  * The gate. Whatever touches copies on behalf of somebody passes it, and is inside for as long as calls of copies are under way, never while
  * it waits for a copy to come back. Closing it and waiting for those inside makes all copies stand still: that is a hold.
@@ -97,7 +98,8 @@ struct copy {
 	int refused_err;
 	uint64_t refused_since_wall_ns;
 	bool is_damaged; /* its own metadata is: it does not join before it has been made anew (mirror_anew.c) */
-	bool is_needed; /* damaged, and kept: the members cannot read all there is, and it may have that */
+	bool is_needed;	 /* damaged, and kept: the members cannot read all there is, and it may have that */
+	bool is_rescued; /* V20: since its role last changed, the members were given what only it can read */
 
 	uint64_t absent_since_ns, absent_since_bytes; /* of written_bytes */
 	bool must_let_go;			      /* no layers are to be kept for it any more */
@@ -370,6 +372,8 @@ struct request {
 	uint32_t refused_by;		    /* which one that was */
 	uint32_t lacks_space, space_tries;  /* replicas that refused it for now, and are asked again */
 	uint64_t space_until_ns;	    /* for so long; 0: none did */
+	/* A write of part of a block; a replica could not read the rest of that block, and is to get all of it. */
+	bool is_partial, must_widen;
 };
 
 /* Until every copy that is in the view has it. 0, or a copy's own error. */
@@ -479,6 +483,21 @@ void mirror_stall_admitted(struct copy *c);
 void mirror_stall_compare(struct copy *c, uint64_t took_ns, uint64_t fastest_ns);
 /* Adds to a status that has its role. */
 void mirror_stall_status(const struct copy *c, struct mirror_copy_status *out);
+
+/* ---- mirror_rescue.c (V20) ---- */
+
+/* Inside the gate. None of the in-sync replicas `damaged` can read this block of a layer or (NULL) the head. True: another replica had it, and
+ * one of them can now. */
+bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_id, uint64_t offset_bytes);
+/* The same for all in-sync replicas, from outside the gate. */
+bool mirror_rescue_for_members(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes);
+/* Before this replica's layers are deleted: verifies the volume and its snapshots, and rescues what is damaged. Outside the gate. False: the
+ * replica stopped answering, or the mirror is over. */
+OX_CHECKED bool mirror_rescue_all(struct copy *c);
+/* It left in the middle of a rebuild, and the next one discards the writes that it took meanwhile. Does not suspend. */
+bool mirror_rescue_is_due(const struct copy *c);
+/* As mirror_rescue_all, for those writes alone. By the replica's own fiber. */
+void mirror_rescue_new_writes(struct copy *c);
 
 /* ---- mirror_anew.c ---- */
 

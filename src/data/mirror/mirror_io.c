@@ -5,7 +5,7 @@
  *     read      range, settled, gate, lease, one member; another if that one cannot         V5, V10
  *
  * While a copy is joining, its new head has nothing below it yet, so it gets whole blocks: a write that begins or ends inside one
- * is filled up from a member first.
+ * is filled up from a member first. So is one that a replica refuses because it cannot read the rest of the block (V20).
  */
 #include "base/log.h"
 #include "data/mirror/incomplete.h"
@@ -49,6 +49,7 @@ int mirror_call_begin(struct mirror *m, struct client_wait *wait)
 
 int mirror_call_end(struct mirror *m, struct client_wait *wait, int err)
 {
+	assert(m->requests > 0);
 	m->requests--;
 	waitq_wake_all(&m->room);
 	return mirror_wait_end(wait, m->was_fenced ? OXE_FENCED : err);
@@ -207,7 +208,7 @@ int mirror_reading_run(struct mirror *m, struct reading *r)
 	}
 }
 
-/* V10: no member can read all of it, but each block some member may. */
+/* V10: no member can read all of it, but each block some member may, or else another replica (V20). */
 static int read_by_block(struct mirror *m, const struct reading *all)
 {
 	int err = 0;
@@ -220,6 +221,11 @@ static int read_by_block(struct mirror *m, const struct reading *all)
 				    .offset_bytes = offset_bytes,
 				    .len_bytes = u64_min(next - offset_bytes, all->len_bytes - at)};
 		err = mirror_reading_run(m, &r);
+		if (mirror_is_unreadable(err) &&
+		    mirror_rescue_for_members(m, r.layer_id, next - POOL_BLOCK_BYTES)) {
+			r.could_not = 0;
+			err = mirror_reading_run(m, &r);
+		}
 		at += r.len_bytes;
 	}
 	return err;
@@ -228,7 +234,7 @@ static int read_by_block(struct mirror *m, const struct reading *all)
 int mirror_reading_data(struct mirror *m, struct reading *r)
 {
 	int err = mirror_reading_run(m, r);
-	if (mirror_is_unreadable(err) && !copies_at_most_one(r->could_not) && !MUTANT(230))
+	if (mirror_is_unreadable(err) && m->view.replica_count > 1 && !MUTANT(230))
 		err = read_by_block(m, r);
 	return err;
 }
@@ -259,6 +265,7 @@ int mirror_read(struct mirror *m, void *data, uint64_t offset_bytes, uint64_t le
 	struct reading r = {
 		.ask = read_ask, .data = data, .offset_bytes = offset_bytes, .len_bytes = len_bytes};
 	struct client_wait wait;
+	assert(data || len_bytes == 0);
 	int err = mirror_call_begin(m, &wait);
 	if (err)
 		return err;
@@ -295,6 +302,11 @@ static int block_fetch(struct mirror *m, uint8_t *block, uint64_t offset_bytes)
 		return OXE_BUSY;
 	r.could_not = mirror_copies_members(m) & ~sources;
 	read_once(m, &r);
+	if (r.is_done && mirror_is_unreadable(r.err) &&
+	    mirror_rescue(m, sources & mirror_copies_members(m), NULL, offset_bytes)) {
+		r.could_not = mirror_copies_members(m) & ~sources;
+		read_once(m, &r);
+	}
 	return r.is_done && lacks_seen == m->lacks_seen ? r.err : OXE_BUSY;
 }
 
@@ -368,13 +380,15 @@ static int change_inside(struct mirror *m, struct request *q)
 	if (!mirror_intents_cover(m, q->offset_bytes, q->len_bytes))
 		return OXE_BUSY;
 	mirror_intents_assert(m, q->offset_bytes, q->len_bytes);
-	if (q->kind == REQUEST_WRITE && somebody_joins(m) && !is_whole(m, q) && !MUTANT(212)) {
+	if (q->kind == REQUEST_WRITE && (somebody_joins(m) || q->must_widen) && !is_whole(m, q) &&
+	    !MUTANT(212)) {
 		if (!ch->whole)
 			return OXE_BUSY;
 		int err = widen(m, ch);
 		if (err)
 			return err;
 	}
+	q->is_partial = q->kind == REQUEST_WRITE && !is_whole(m, q) && m->view.replica_count > 1;
 	if (must_be_durable(m)) {
 		q->flags |= VOL_FUA;
 		if (q->kind == REQUEST_TRIM && !MUTANT(299))
@@ -417,12 +431,18 @@ static int change_run(struct mirror *m, struct change *ch)
 	uint64_t offset_bytes = ch->q.offset_bytes, len_bytes = ch->q.len_bytes;
 	struct range range;
 	struct intent_pin pin;
+	assert(m->requests > 0 && len_bytes > 0 && offset_bytes + len_bytes > offset_bytes);
+	assert(u64_is_aligned(offset_bytes | len_bytes, m->lba_bytes));
+	assert((ch->q.kind == REQUEST_WRITE) == (ch->q.data != NULL));
+	assert(ch->q.kind == REQUEST_WRITE || u64_is_aligned(offset_bytes, POOL_BLOCK_BYTES)); /* V8 */
 	ch->range = &range;
 	ch->q.inside = change_inside;
 	ch->q.outside = change_outside;
 	mirror_intents_pin(m, &pin, offset_bytes, len_bytes);
 	mirror_blocks_lock(m, &range, offset_bytes, len_bytes, true);
 	int err = mirror_request_run(m, &ch->q);
+	if (err && ch->q.must_widen) /* those that were to be asked again have not done all of it */
+		ch->q.refused |= ch->q.pending;
 	change_failed(m, &ch->q);
 	m->written_bytes += err ? 0 : len_bytes;
 	mirror_range_unlock(&m->ranges, &range);
@@ -488,6 +508,7 @@ int mirror_write(struct mirror *m, const void *data, uint64_t offset_bytes, uint
 		 unsigned vol_flags)
 {
 	struct client_wait wait;
+	assert((data || len_bytes == 0) && !(vol_flags & ~(unsigned)(VOL_FUA | VOL_NO_HOLE)));
 	int err = mirror_call_begin(m, &wait);
 	if (err)
 		return err;
@@ -526,6 +547,7 @@ static int zero_checked(struct mirror *m, struct client_wait *wait, uint64_t beg
 int mirror_zero(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes, unsigned vol_flags)
 {
 	struct client_wait wait;
+	assert(!(vol_flags & ~(VOL_FUA | VOL_NO_HOLE | REQUEST_ZERO_LOSES)));
 	int err = mirror_call_begin(m, &wait);
 	if (err)
 		return err;

@@ -281,6 +281,12 @@ static int ask_all(struct mirror *m, struct request *q, bool *first)
 	mirror_request_ask(m, q, q->pending);
 	if (MUTANT(210) && q->done)
 		q->pending &= mirror_copies_open(m);
+	if (unlikely(q->err == OXE_IO) && q->is_partial && !q->must_widen) { /* V20 */
+		q->must_widen = true;
+		q->pending |= q->refused;
+		q->refused = q->refused_by = 0;
+		q->err = 0;
+	}
 	blame(m, q);
 	q->lacks_space &= q->pending;
 	if (unlikely(q->refused) && mirror_space_may_return(m, q)) {

@@ -294,6 +294,22 @@ static int window_compare(struct scrub *s)
 	return err == OXE_BUSY ? AGAIN : !err && window_differs(s) ? DIFFERS : SAME;
 }
 
+/* Inside the gate, after window_compare. What no member can read another replica may have (V20). */
+static int window_rescue(struct scrub *s)
+{
+	bool any = false;
+	for (uint64_t b = 0; b < block_count(s); b++) {
+		uint64_t offset_bytes = s->offset_bytes + b * REPLICA_CHECKSUM_BYTES;
+		if (unreaders(s, b) != s->members ||
+		    !mirror_rescue(s->m, s->members, s->layer ? &s->layer->id : NULL, offset_bytes))
+			continue;
+		s->m->scrub.status.differed_bytes += REPLICA_CHECKSUM_BYTES;
+		s->m->scrub.status.repaired_bytes += REPLICA_CHECKSUM_BYTES;
+		any = true;
+	}
+	return any ? window_compare(s) : DIFFERS;
+}
+
 /* Inside the gate, after window_compare. One member accepts what none can read, and the others are then repaired from it. An offline replica may
  * still have the block. */
 static int window_accept(struct scrub *s)
@@ -325,6 +341,8 @@ static int head_look(struct scrub *s, bool repair)
 	if (mirror_gate_enter(m) == 0) {
 		if (s->offset_bytes + s->len_bytes <= m->size_bytes)
 			said = window_compare(s);
+		if (said == DIFFERS && repair && lacks_seen == m->lacks_seen)
+			said = window_rescue(s);
 		if (said == DIFFERS && repair)
 			said = window_accept(s);
 		if (lacks_seen != m->lacks_seen) /* V3: two whose machines were off would outvote the third */
@@ -385,6 +403,8 @@ static int layer_window(struct scrub *s)
 	if (mirror_gate_enter(m))
 		return SAME;
 	int said = window_compare(s);
+	if (said == DIFFERS)
+		said = window_rescue(s);
 	if (said == DIFFERS)
 		said = window_accept(s);
 	for (uint64_t b = 0; said == DIFFERS && b < block_count(s); b++)

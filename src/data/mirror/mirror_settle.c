@@ -9,7 +9,7 @@
  *
  * A block that nobody can read who surely has what was acknowledged there is lost: an error to whoever reads it, until it is written. It stays as it is
  * where it cannot be read, for that may pass; a copy that may lack something, or that joins, is told that it is lost, rather than believed. But not for
- * one failure.
+ * one failure, and not before every replica was asked for a block that matches the stored checksum (V20).
  *
  * Everywhere: also where it is right already, and there first. Members may have sealed while they differed. Then their layers differ, and a
  * copy that is filled with one layer from one of them and the next from another must find in some later layer of each what is right.
@@ -284,7 +284,12 @@ static int blocks_read(struct window *w, uint32_t region)
 	int err = 0;
 	for (uint64_t b = 0; (!err || mirror_is_unreadable(err)) && b < block_count(w); b++) {
 		uint64_t at = b * REPLICA_CHECKSUM_BYTES;
-		err = read_from_any(w, region, at, u64_min(REPLICA_CHECKSUM_BYTES, w->len_bytes - at));
+		uint64_t len_bytes = u64_min(REPLICA_CHECKSUM_BYTES, w->len_bytes - at);
+		err = read_from_any(w, region, at, len_bytes);
+		if (err == OXE_IO &&
+		    mirror_rescue(w->m, members_that_have(w->m, region) ?: mirror_copies_members(w->m), NULL,
+				  w->offset_bytes + at))
+			err = read_from_any(w, region, at, len_bytes);
 		unsigned tries = err == OXE_CORRUPT ? MIRROR_READ_TRIES : w->unread[b] + 1u;
 		w->unread[b] = mirror_is_unreadable(err) ? (uint8_t)u64_min(tries, MIRROR_READ_TRIES) : 0;
 	}

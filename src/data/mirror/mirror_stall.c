@@ -247,8 +247,8 @@ static void tick(struct rt_timer *timer)
 	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX && m->copies[i]; i++) {
 		struct copy *c = m->copies[i];
 		/* Nothing waits for the plan here, but a hung call would keep its fiber, and the engine could not close. */
-		bool is_unwanted =
-			mirror_over(m) || (mirror_copy_entry(c)->role == VIEW_ABSENT && c->is_filling);
+		bool is_unwanted = mirror_over(m) ||
+				   (mirror_copy_entry(c)->role == VIEW_ABSENT && (c->is_filling || c->reads));
 		if (is_unwanted && call_age_ns(c) >= m->stall_ns) {
 			(void)mirror_copy_answered(c, c->session_number, OXE_TIMEOUT);
 			mirror_calls_abort(c->calls);

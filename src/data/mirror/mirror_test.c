@@ -4491,6 +4491,192 @@ MIRROR_TEST(2, damage_is_accepted_only_where_no_replica_has_the_block)
 	CHECK(!copy_reads_as(w, 0, 5 * BLOCK, 0xa8) && !copy_reads_as(w, 1, 5 * BLOCK, 0xa8));
 }
 
+/* ---- V20: a good copy is never overwritten or dropped for a bad one ---- */
+
+static void both_have_it(struct world *w, int value)
+{
+	waits_for(w, all_are_members);
+	waits_for(w, nobody_may_lack);
+	CHECK(copy_reads_as(w, 0, 0, value) && copy_reads_as(w, 1, 0, value));
+}
+
+/* The second replica leaves while the region is being written, so all of it is compared when it returns. */
+static void second_leaves_and_first_rots(struct world *w)
+{
+	checksums_enable(w, 0);
+	writes_two_marked(w);
+	w->places[1].away = true;
+	writes(w, 9 * BLOCK, BLOCK, 2);
+	waits_for(w, one_is_out);
+	disk_rots(w, 0, 0xa7);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+}
+
+MIRROR_TEST(2, a_returning_replica_repairs_the_block_that_only_it_has)
+{
+	second_leaves_and_first_rots(w);
+	comes_back(w, 1);
+	both_have_it(w, 0xa7);
+}
+
+MIRROR_TEST(2, a_returning_replica_does_not_pass_an_older_version_off_as_the_block)
+{
+	checksums_enable(w, 0);
+	writes(w, 0, BLOCK, 0xa6);
+	w->places[1].away = true;
+	writes(w, 0, BLOCK, 0xa7);
+	waits_for(w, one_is_out);
+	disk_rots(w, 0, 0xa7);
+	comes_back(w, 1);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+}
+
+MIRROR_TEST(2, a_block_that_was_lost_in_a_rebuild_is_back_when_a_replica_returns_with_it)
+{
+	second_leaves_and_first_rots(w);
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	fiber_sleep(10 * NS_PER_S);
+	CHECK_EQ(view_count(&w->view, VIEW_MEMBER), 2);
+	mirror_scrub_start(w->m, 0);
+	waits_for(w, scrub_is_over);
+	CHECK_EQ(scrubbed.lost_bytes, BLOCK);
+	comes_back(w, 1);
+	scrubs(w);
+	CHECK_EQ(scrubbed.left_bytes, 0);
+	CHECK(copy_reads_as(w, 2, 0, 0xa7));
+}
+
+MIRROR_TEST(2, a_returning_replica_keeps_a_block_of_a_shared_snapshot_that_cannot_be_repaired)
+{
+	writes_two_marked(w);
+	snapshot(w, LAYER, "one");
+	w->places[1].away = true;
+	writes(w, 9 * BLOCK, BLOCK, 2);
+	waits_for(w, one_is_out);
+	disk_is_hurt(w, 0, 0xa7, block_is_lost);
+	comes_back(w, 1);
+	CHECK(reads_as(w, 0, BLOCK, 0xa7));
+}
+
+static void second_answers_and_cannot_join(struct world *w)
+{
+	w->places[1].answer[INTENTS] = OXE_NOSPC;
+	w->places[1].away = false;
+	fiber_sleep(20 * NS_PER_S);
+	CHECK_EQ(view_count(&w->view, VIEW_MEMBER), 1);
+}
+
+MIRROR_TEST(2, a_read_takes_a_block_from_a_replica_that_is_not_in_sync)
+{
+	second_leaves_and_first_rots(w);
+	second_answers_and_cannot_join(w);
+	CHECK(reads_as(w, 0, BLOCK, 0xa7));
+}
+
+MIRROR_TEST(2, a_scrub_takes_a_block_from_a_replica_that_is_not_in_sync)
+{
+	second_leaves_and_first_rots(w);
+	second_answers_and_cannot_join(w);
+	mirror_scrub_start(w->m, 0);
+	waits_for(w, scrub_is_over);
+	CHECK(scrubbed.repaired_bytes == BLOCK && scrubbed.left_bytes == 0);
+	CHECK(copy_reads_as(w, 0, 0, 0xa7));
+}
+
+MIRROR_TEST(2, a_resync_takes_a_block_from_the_replica_that_lost_power)
+{
+	checksums_enable(w, 0);
+	writes_two_marked(w);
+	mirror_close(w->m);
+	loses_power(w, 1, 9 * BLOCK, 0);
+	disk_rots(w, 0, 0xa7);
+	w->places[1].away = false;
+	mirror_up(w);
+	both_have_it(w, 0xa7);
+}
+
+static void first_rots_where_only_a_rebuilding_replica_was_written(struct world *w)
+{
+	checksums_enable(w, 0);
+	writes(w, MiB, BLOCK, 1);
+	second_joins(w);
+	writes(w, 0, BLOCK, 0xa7);
+	disk_rots(w, 0, 0xa7);
+}
+
+MIRROR_TEST(1, a_read_takes_a_block_from_the_new_writes_of_a_rebuilding_replica)
+{
+	first_rots_where_only_a_rebuilding_replica_was_written(w);
+	CHECK(reads_as(w, 0, BLOCK, 0xa7));
+}
+
+MIRROR_TEST(1, a_rebuild_that_starts_again_discards_no_write_that_is_damaged_elsewhere)
+{
+	first_rots_where_only_a_rebuilding_replica_was_written(w);
+	goes_away(w, 1);
+	w->places[0].answer[LAYER_READ] = 0;
+	comes_back(w, 1);
+	both_have_it(w, 0xa7);
+}
+
+MIRROR_TEST(2, a_write_of_part_of_a_damaged_block_repairs_it_and_fails_no_replica)
+{
+	checksums_enable(w, 0);
+	writes_two_marked(w);
+	disk_rots(w, 0, 0xa7);
+	disk_rots(w, 1, 0xa8);
+	uint64_t epoch = w->view.epoch;
+	writes(w, 512, 5 * BLOCK, 0xa7); /* it begins in the first damaged block, and ends in the second */
+	CHECK_OK(mirror_zero(w->m, 5 * BLOCK, 512, 0));
+	writes(w, 5 * BLOCK, 512, 0xa8);
+	CHECK_EQ(w->view.epoch, epoch);
+	for (uint32_t i = 0; i < 2; i++)
+		CHECK(copy_reads_as(w, i, 0, 0xa7) && copy_reads_as(w, i, 5 * BLOCK, 0xa8));
+}
+
+MIRROR_TEST(2, a_write_of_part_of_a_lost_block_fails_and_leaves_the_replicas_equal)
+{
+	static uint8_t data[2 * BLOCK];
+	checksums_enable(w, 0);
+	writes_two_marked(w);
+	disk_rots(w, 0, 0xa7);
+	disk_rots(w, 1, 0xa7);
+	CHECK_ERR(mirror_write(w->m, data, 512, sizeof(data), 0), OXE_IO);
+	waits_for(w, nothing_is_unsettled);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+	scrubs(w);
+	CHECK(scrubbed.left_bytes == BLOCK && all_are_members(w));
+}
+
+MIRROR_TEST(2, a_replica_with_damaged_metadata_gives_its_good_blocks_before_it_is_deleted)
+{
+	checksums_enable(w, 0);
+	snapshot_of_two_marked(w);
+	writes(w, 2 * MiB, BLOCK, 0xa9);
+	disk_rots(w, 0, 0xa7);
+	disk_rots(w, 0, 0xa9);
+	calls_itself_damaged(w, 1);
+	waits_for(w, all_are_members);
+	CHECK_EQ(w->places[1].calls[ERASE], 1);
+	CHECK(snapshot_reads_as(w, LAYER, 0, 0xa7) && reads_as(w, 2 * MiB, BLOCK, 0xa9));
+}
+
+/* The second is rebuilt from its damaged snapshot on, which writes that snapshot's data over its head. */
+MIRROR_TEST(2, a_replica_gives_its_good_blocks_before_it_is_rebuilt_from_a_lower_layer)
+{
+	w->absent_max_ns = NS_PER_S;
+	checksums_enable(w, 0);
+	snapshot_of_two_marked(w);
+	writes(w, 0, BLOCK, 0xa9);
+	goes_away(w, 1);
+	fiber_sleep(10 * NS_PER_S);
+	disk_rots(w, 1, 0xa8);
+	disk_rots(w, 0, 0xa9);
+	comes_back(w, 1);
+	both_have_it(w, 0xa9);
+	CHECK(copy_snapshot_reads_as(w, 1, LAYER, 5 * BLOCK, 0xa8));
+}
+
 MIRROR_TEST(2, another_engine_resumes_a_scrub_where_it_was)
 {
 	writes(w, 0, VOLUME_BYTES, 1);

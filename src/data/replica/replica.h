@@ -164,7 +164,8 @@ struct replica_ops {
 	 * being filled, in `filled_count` (NULL: not wanted): the first filled_count of them. At most REPLICA_LAYERS_MAX. OXE_TOOBIG if there are more than max. */
 	int (*layers)(struct replica *r, struct replica_layer *layers, size_t max, size_t *count,
 		      size_t *filled_count);
-	/* Of a sealed layer, or with NULL of the head (of a joining replica: the one that is filled). */
+	/* Of a sealed layer, or with NULL of the head (of a joining replica: the one that is filled). The volume's own id stands for the new head of a
+	 * joining replica, in which what was not written reads as zeroes; up to release 0.2.0 that is OXE_NOENT. */
 	int (*layer_read)(struct replica *r, const struct uuid *layer_id, void *data, uint64_t offset_bytes,
 			  uint64_t len_bytes);
 	int (*layer_extents)(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,

@@ -292,6 +292,10 @@ static int layer_open(struct copy *c, const struct uuid *layer_id, struct vol **
 		*out = c->vol;
 		return 0;
 	}
+	if (c->fresh && uuid_equal(layer_id, &c->volume_id)) {
+		*out = c->fresh;
+		return 0;
+	}
 	return copy_has_layer(c, layer_id, false) ? vol_open(c->pool, layer_id, out) : OXE_NOENT;
 }
 
@@ -307,7 +311,7 @@ static int layer_enter(struct local *l, const struct uuid *layer_id, struct vol 
 
 static int layer_leave(struct local *l, struct vol *vol, int err)
 {
-	if (vol != l->copy->vol)
+	if (vol != l->copy->vol && vol != l->copy->fresh)
 		vol_close(vol);
 	return call_leave(l, err, false);
 }

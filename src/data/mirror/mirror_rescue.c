@@ -1,0 +1,170 @@
+/*
+ * mirror_rescue.c: blocks that no in-sync replica can read, taken from a replica that is not in sync (V20).
+ *
+ * Such a replica may hold any version of a block, and each matches its own checksums. The proof is the checksum that the damaged in-sync replica
+ * has stored: it is that of the latest write, and `repair` takes no other data. So anything may be offered, from any layer of any replica.
+ *
+ *     a read, a resync, a rebuild or a scrub is about to give a block up      mirror_rescue
+ *     a replica is about to lose layers that nobody has compared with         mirror_rescue_all, mirror_rescue_new_writes
+ */
+#include "base/log.h"
+#include "data/mirror/mirror_repair.h"
+#include "data/mirror/mirror_skip.h"
+
+/* ---- one block ---- */
+
+bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_id, uint64_t offset_bytes)
+{
+	assert(m->inside > 0 && u64_is_aligned(offset_bytes, POOL_BLOCK_BYTES));
+	assert(!(damaged & ~mirror_copies_members(m))); /* V20: only their checksums prove anything */
+	uint8_t *data = mem_alloc(POOL_BLOCK_BYTES);
+	bool is_rescued = false;
+	for (uint32_t i = 0; !is_rescued && i < m->view.replica_count; i++) {
+		struct copy *c = m->copies[i];
+		/* The same layer, the head, and the new head of a rebuild. */
+		const struct uuid *const places[] = {layer_id, NULL, &m->options.volume_id};
+		for (size_t p = !layer_id; !is_rescued && p < ARRAY_COUNT(places); p++) {
+			if ((damaged >> i & 1) || c->session != MIRROR_OPEN)
+				break;
+			uint64_t session = c->session_number;
+			c->reads++;
+			int err = c->replica->ops->layer_read(c->replica, places[p], data, offset_bytes,
+							      POOL_BLOCK_BYTES);
+			c->reads--;
+			is_rescued =
+				mirror_copy_answered(c, session, err) && !err &&
+				mirror_repair(m, damaged, layer_id, data, offset_bytes, POOL_BLOCK_BYTES);
+		}
+		if (is_rescued)
+			LOG_INFO("block.rescued",
+				 "repaired a block that no in-sync replica could read, from another replica",
+				 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id),
+				 F_U64("offset", offset_bytes));
+	}
+	free(data);
+	return is_rescued;
+}
+
+bool mirror_rescue_for_members(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes)
+{
+	if (mirror_gate_enter(m))
+		return false;
+	/* In a region that waits for its resync, the checksum of a replica that lost power may be that of an older write. */
+	uint32_t damaged = layer_id ? mirror_copies_members(m) : mirror_settle_sources(m, offset_bytes);
+	bool is_rescued = mirror_rescue(m, damaged, layer_id, offset_bytes);
+	mirror_gate_leave(m);
+	return is_rescued;
+}
+
+/* ---- all that a replica is about to lose ---- */
+
+static int sums_ask(struct replica *r, struct reading *reading)
+{
+	uint32_t crcs[WINDOW_BLOCKS];
+	return r->ops->layer_checksums(r, reading->layer_id, reading->offset_bytes, reading->len_bytes, crcs);
+}
+
+/* Can an in-sync replica that has every write there read the range? It takes no lock, because a write that waits for space may be waiting for us. */
+static int range_verify(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes,
+			uint64_t len_bytes)
+{
+	struct reading r = {
+		.ask = sums_ask, .layer_id = layer_id, .offset_bytes = offset_bytes, .len_bytes = len_bytes};
+	if (!layer_id)
+		r.could_not = mirror_copies_members(m) & ~mirror_settle_sources(m, offset_bytes);
+	return mirror_reading_run(m, &r);
+}
+
+static void window_rescue(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes,
+			  uint64_t len_bytes)
+{
+	struct work work;
+	mirror_work_begin(m, &work);
+	if (mirror_is_unreadable(range_verify(m, layer_id, offset_bytes, len_bytes)))
+		for (uint64_t at = offset_bytes; at < offset_bytes + len_bytes; at += POOL_BLOCK_BYTES)
+			if (mirror_is_unreadable(range_verify(m, layer_id, at, POOL_BLOCK_BYTES)))
+				(void)mirror_rescue_for_members(m, layer_id, at);
+	mirror_work_end(m, &work);
+}
+
+/* A snapshot or (NULL) the head, where it differs from the snapshot below; with `only`, just where that stores something. False: the replica
+ * stopped answering. */
+static bool layer_rescue(struct copy *c, const struct replica_layer *layer, const struct uuid *below_id,
+			 const struct skip_side *only)
+{
+	struct mirror *m = c->m;
+	const struct uuid *layer_id = layer ? &layer->id : NULL;
+	const uint64_t session = c->session_number;
+	struct skip skip = {.end_bytes = layer ? layer->size_bytes : m->size_bytes};
+	for (uint64_t at = 0, len_bytes; at < skip.end_bytes; at += len_bytes) {
+		if (c->is_forgotten || c->session != MIRROR_OPEN || c->session_number != session ||
+		    mirror_over(m))
+			return false;
+		if (layer ? !mirror_snapshot_find(m, layer_id) : at >= m->size_bytes)
+			break;
+		len_bytes = only ? mirror_skip(&skip, only, 1, at) : 0;
+		if (!only && mirror_gate_enter(m) == 0) {
+			skip.since_id = below_id && mirror_snapshot_find(m, below_id) ? below_id : NULL;
+			len_bytes = mirror_skip_members(&skip, m, layer_id, at);
+			mirror_gate_leave(m);
+		}
+		if (len_bytes > 0)
+			continue;
+		len_bytes = u64_min(WINDOW_BYTES, skip.end_bytes - at);
+		window_rescue(m, layer_id, at, len_bytes);
+	}
+	return true;
+}
+
+/* The head first, because a snapshot that is taken meanwhile keeps what the head had. Then the latest snapshot first, so that one that is deleted
+ * makes none be passed over. */
+bool mirror_rescue_all(struct copy *c)
+{
+	struct mirror *m = c->m;
+	assert(!(mirror_copies_members(m) & mirror_copy_bit(c)));
+	size_t count = m->snapshot_count;
+	struct uuid below_id = count ? m->snapshots[count - 1].id : (struct uuid){{0}};
+	bool goes_on = layer_rescue(c, NULL, count ? &below_id : NULL, NULL);
+	for (size_t i = m->snapshot_count; goes_on && i-- > 0;) {
+		if (i >= m->snapshot_count)
+			continue;
+		struct replica_layer layer = m->snapshots[i];
+		below_id = m->snapshots[i ? i - 1 : 0].id;
+		goes_on = layer_rescue(c, &layer, i ? &below_id : NULL, NULL);
+	}
+	return goes_on;
+}
+
+bool mirror_rescue_is_due(const struct copy *c)
+{
+	return c->state.is_joining && !c->is_rescued && !c->is_forgotten &&
+	       mirror_copy_entry(c)->role == VIEW_ABSENT;
+}
+
+void mirror_rescue_new_writes(struct copy *c)
+{
+	struct mirror *m = c->m;
+	struct replica *r = c->replica;
+	struct replica_layer *layers = mem_alloc(REPLICA_LAYERS_MAX * sizeof(*layers));
+	struct skip_side only = {c, &m->options.volume_id};
+	struct vol_extent extent;
+	size_t count = 0, filled_count = 0;
+	const uint64_t session = c->session_number;
+	/* Up to release 0.2.0 a replica cannot be asked for its new head, and has nothing to offer. */
+	int err = r->ops->layer_extents(r, only.layer_id, NULL, 0, POOL_BLOCK_BYTES, &extent, 1, &count);
+	if (!err)
+		err = r->ops->layers(r, layers, REPLICA_LAYERS_MAX, &count, &filled_count);
+	bool goes_on = mirror_copy_answered(c, session, err) && (err || layer_rescue(c, NULL, NULL, &only));
+	/* The snapshots since the rebuild began: those that it took part in, and those that it missed when it left. */
+	for (size_t i = m->snapshot_count; goes_on && !err && i-- > 0;) {
+		if (i >= m->snapshot_count)
+			continue;
+		struct replica_layer layer = m->snapshots[i];
+		if (mirror_layer_index(layers, filled_count, &layer.id) < filled_count)
+			break;
+		goes_on = layer_rescue(c, &layer, NULL, &only);
+	}
+	free(layers);
+	c->is_rescued = goes_on;
+	mirror_kick(m);
+}
