@@ -318,13 +318,15 @@ int volume_revert(struct cli *cli)
 	struct js *body = js_object();
 	js_set_text(body, "snapshot", snapshot);
 	body_set_id(cli, body, "head_id");
-	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", id, "/revert"), body);
+	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", id, "/revert"), js_copy(body));
 	if (a.status == 202) { /* it is being copied */
 		struct answer job = job_await(cli, js_path_text(a.body, "restore.job_id"), cli->args[0]);
 		answer_free(&job);
 		answer_free(&a);
-		a = daemon_get(cli, "/v1/volumes/", id, "");
+		/* The repeat changes nothing, and its answer has the job's warnings. */
+		a = daemon_ask(cli, "POST", target_of("/v1/volumes/", id, "/revert"), js_copy(body));
 	}
+	js_free(body);
 	size_remark(cli, &a, snapshot);
 	show_done(cli, &a, "volume %s reverted to %s", volume, snapshot);
 	free(volume);

@@ -283,9 +283,8 @@ def damage_names_its_range_and_can_be_left_as_unreadable_blocks():
 
         used = Disk(node, "used", 4 * MIB, pool="p").fill()
         into = ("backup", "restore", "db@one", "--into", "used", "--yes", "--wait")
-        undo, again = (re.search(r"to undo: oxbow ([^;]*)", refused(node, "is damaged", *into))[1] for _ in range(2))
-        expect(undo == again, f"{undo}, then {again}")
-        node.oxbow(*undo.split(), "--yes")
+        expect("used keeps its previous content" in (said := refused(node, "is damaged", *into)), said)
+        expect_content(node, "used", used.content)
         refused(node, "db@one", "backup", "verify")
         refused(node, "Nothing was changed", *into)
         refused(node, "Nothing was changed", "backup", "restore", "db@one", "new", "--pool", "p")
@@ -327,8 +326,8 @@ def into_takes_a_safety_snapshot_and_writes_only_what_differs():
             job_when(node, job["id"], lambda j: j["done_bytes"] > 0, "progress")
             node.oxbow("job", "cancel", job["id"])
             job_end(node, job["id"])
-            expect_closed(node, victim.name)
-            node.oxbow(*re.search(r"to undo: oxbow (.*)", text_of(node, "volume", "why", victim.name))[1].split(), "--yes")
+            expect_content(node, victim.name, before)
+            node.oxbow("volume", "revert", f"{victim.name}@{job['spec']['safety_snapshot']}", "--yes")
             expect_content(node, victim.name, before)
 
 

@@ -1,11 +1,14 @@
 /* routes_backups.c: backups made, listed, verified and deleted (control/backup). */
 #include "control/api/routes_backups.h"
 
+#include "control/restore/restore.h"
+
 #include <stdio.h>
 
 void api_backups_start(struct api *api, struct objects_factory *factory)
 {
 	backups_start(api->backups, factory);
+	restores_start(api->restores);
 }
 
 void api_jobs_fit(struct api *api, uint64_t memory_bytes)

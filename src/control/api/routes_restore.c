@@ -1,6 +1,7 @@
 /* routes_restore.c: see routes_restore.h. */
 #include "control/api/routes_restore.h"
 
+#include "base/size.h"
 #include "control/api/routes_backups.h"
 
 #define REVERT_WAIT_NS (3 * NS_PER_S) /* for which a call waits for a revert that copies */
@@ -92,6 +93,7 @@ int volume_revert_post(struct call *c)
 	const struct uuid head_id = arg_uuid_or_new(c, "head_id");
 	struct node_volume v;
 	struct job job;
+	uint64_t damaged_bytes = 0;
 	int err = restore_revert(c->api->restores, param(c, 0), arg_text(c, "snapshot"), &head_id, &job,
 				 &c->why);
 	if (!err && !uuid_is_nil(&job.id)) {
@@ -105,11 +107,20 @@ int volume_revert_post(struct call *c)
 		else if (job.error)
 			c->why = job.why;
 		err = !job_has_ended(&job) ? 0 : job.error == OXE_CANCELLED ? OXE_BUSY : job.error;
+		damaged_bytes = document_u64(job.checkpoint, "damaged_bytes");
 		job_clear(&job);
 	}
 	if (!err)
 		err = node_volume_get(c->api->node, param(c, 0), &v, &c->why);
-	if (!err)
-		c->result = show_volume(c->api, &v);
-	return err;
+	if (err)
+		return err;
+	c->result = show_volume(c->api, &v);
+	if (damaged_bytes) {
+		char *text =
+			mem_printf("%s of the snapshot is damaged, and reads as errors until it is written",
+				   size_format(damaged_bytes, (char[SIZE_TEXT_MAX]){0}));
+		warning_add(c, text);
+		free(text);
+	}
+	return 0;
 }

@@ -100,7 +100,7 @@ int volume_placement_check(struct call *c, const struct volume_spec *spec)
 	return err;
 }
 
-static void warning_add(struct call *c, const char *text)
+void warning_add(struct call *c, const char *text)
 {
 	if (!js_get(c->result, "warnings"))
 		js_set(c->result, "warnings", js_array());

@@ -20,9 +20,13 @@ struct restores *restores_new(struct backups *b)
 	struct restores *r = mem_alloc(sizeof(*r));
 	*r = (struct restores){.node = backups_node(b), .backups = b, .jobs = backups_jobs(b)};
 	fmutex_init(&r->lock);
-	jobs_kind_add(r->jobs, &(struct job_kind){.name = "restore", .ctx = r, .run = restore_run});
+	jobs_kind_add(r->jobs,
+		      &(struct job_kind){
+			      .name = "restore", .ctx = r, .run = restore_run, .finish = restore_finish});
 	jobs_kind_add(r->jobs, &(struct job_kind){.name = "standby", .ctx = r, .run = standby_run});
-	jobs_kind_add(r->jobs, &(struct job_kind){.name = "revert", .ctx = r, .run = revert_run});
+	jobs_kind_add(
+		r->jobs,
+		&(struct job_kind){.name = "revert", .ctx = r, .run = revert_run, .finish = restore_finish});
 	jobs_kind_add(r->jobs,
 		      &(struct job_kind){.name = "instant-restore", .ctx = r, .run = restore_instant_run});
 	jobs_kind_add(
@@ -384,7 +388,7 @@ static int into_locked(struct restores *r, const struct restore_request *request
 	if (!err && !volume_io_is_marked(&io))
 		err = safety_snapshot_take(r, &io, &request->job_id, safety, why);
 	if (!err)
-		err = volume_io_mark(&io, INCOMPLETE_RESTORE, &source->info.id, why);
+		err = volume_io_mark_undoable(&io, INCOMPLETE_RESTORE, &source->info.id, why);
 	if (err)
 		return err;
 	struct job job = job_for(request, source, &io);
@@ -523,7 +527,7 @@ static int revert_locked(struct restores *r, const struct uuid *volume_id, const
 			err = volume_io_complete(&io);
 		return err ? restore_volume_failed(&io, err, why) : 0;
 	}
-	err = volume_io_mark(&io, INCOMPLETE_REVERT, &s.info.id, why);
+	err = volume_io_mark_undoable(&io, INCOMPLETE_REVERT, &s.info.id, why);
 	if (err)
 		return err;
 	struct job job = {.id = *head_id, .kind = "revert", .volume_id = io.id, .spec = js_object()};

@@ -5,7 +5,8 @@
  * writing on the volume's primary, stores its position in the marker, and deletes the marker at the end. A job never creates a marker, and
  * writes only while the marker names its source. So a job that a restored metastore brings back cannot harm a volume that is in use (V16).
  *
- * A volume whose job failed, was cancelled or was lost stays closed. Any later request takes it over; one for the same source resumes.
+ * If the job fails, is cancelled or is lost, a volume that was complete before gets its previous content back (V21). A new volume has none,
+ * and stays closed. Any later request takes that over; one for the same source resumes.
  *
  *     job kind    spec
  *     restore     {"backup", "backup_id", "source_volume_id", "skip_damaged", "safety_snapshot"}
@@ -26,8 +27,9 @@
 
 struct restores;
 
-/* Registers the kinds of job, so it precedes backups_start. Neither suspends. */
+/* Registers the kinds of job, so it precedes backups_start. None suspends. */
 struct restores *restores_new(struct backups *b);
+void restores_start(struct restores *r);
 void restores_free(struct restores *r); /* nothing may be under way */
 
 enum restore_mode { RESTORE_FULL, RESTORE_STANDBY, RESTORE_INSTANT };

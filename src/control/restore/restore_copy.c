@@ -232,7 +232,8 @@ static bool is_all_zero(const uint8_t *data, size_t len_bytes)
 	return data[0] == 0 && memcmp(data, data + 1, len_bytes - 1) == 0;
 }
 
-/* Writes part of the piece's buffer. Clusters of zeroes stay or become holes. */
+/* Writes part of the piece's buffer. Clusters of zeroes stay or become holes. A copy that can be undone gives up before clients
+ * run out of space. */
 static int piece_write(const struct piece *p, uint64_t begin_bytes, uint64_t end_bytes)
 {
 	struct copy *c = p->copy;
@@ -248,7 +249,9 @@ static int piece_write(const struct piece *p, uint64_t begin_bytes, uint64_t end
 			is_zero = next_is_zero;
 			run_end = next;
 		}
-		if (!is_zero)
+		if (!is_zero && volume_io_can_undo(c->io) && volume_io_would_crowd(c->io))
+			err = OXE_NOSPC;
+		else if (!is_zero)
 			err = volume_io_write(c->io, p->buffer + (at - p->offset_bytes), at, run_end - at);
 		else if (p->overwrites && !MUTANT(RESTORE_MUTANT_SKIPS_ZEROES))
 			err = volume_io_zero(c->io, at, run_end - at);
@@ -322,31 +325,45 @@ static int piece_from_image(const struct piece *p)
 	return err;
 }
 
-/* What is lost in the snapshot becomes lost in the volume. */
+/* A block that no replica can read becomes lost in the volume, unless a replica that is not in sync may still have it. */
+static int block_lose(struct copy *c, uint64_t offset_bytes)
+{
+	struct vol_extent extent;
+	struct node_why why;
+	size_t count;
+	int err = volume_io_extents(c->io, &c->source.snapshot_id, NULL, offset_bytes, POOL_BLOCK_BYTES,
+				    &extent, 1, &count);
+	if (err || extent.flags & VOL_EXTENT_LOST || volume_io_is_in_sync(c->io))
+		return volume_fail(c, err ? err : volume_io_lose(c->io, offset_bytes, POOL_BLOCK_BYTES));
+	why_set(&why, OXE_IO,
+		"the snapshot is damaged at offset %llu on every in-sync replica, and another replica may "
+		"have that block",
+		(unsigned long long)offset_bytes);
+	why_hint(&why,
+		 "bring that replica back or remove it ('oxbow volume why %s'), then repeat the command",
+		 c->io->name);
+	return copy_fail(c, OXE_IO, true, &why);
+}
+
 static int piece_from_snapshot(const struct piece *p)
 {
 	struct copy *c = p->copy;
 	const struct uuid *id = &c->source.snapshot_id;
-	struct vol_extent extents[REVERT_PIECE_BYTES / POOL_BLOCK_BYTES];
-	size_t count = 0;
+	const uint64_t end_bytes = p->offset_bytes + p->len_bytes;
 	int err = pace(c, p->data_bytes);
 	if (err)
 		return err;
 	err = volume_io_read(c->io, id, p->buffer, p->offset_bytes, p->len_bytes);
 	if (err != OXE_IO)
-		return err ? volume_fail(c, err)
-			   : piece_write(p, p->offset_bytes, p->offset_bytes + p->len_bytes);
-	err = volume_io_extents(c->io, id, NULL, p->offset_bytes, p->len_bytes, extents, ARRAY_COUNT(extents),
-				&count);
-	for (const struct vol_extent *e = extents; !err && e < extents + count; e++) {
-		bool is_lost = e->flags & VOL_EXTENT_LOST;
-		err = is_lost ? volume_io_lose(c->io, e->offset_bytes, e->len_bytes)
-			      : volume_io_read(c->io, id, p->buffer + (e->offset_bytes - p->offset_bytes),
-					       e->offset_bytes, e->len_bytes);
-		if (!err && !is_lost)
-			err = piece_write(p, e->offset_bytes, e->offset_bytes + e->len_bytes);
+		return err ? volume_fail(c, err) : piece_write(p, p->offset_bytes, end_bytes);
+	err = 0;
+	for (uint64_t at = p->offset_bytes; !err && at < end_bytes; at += POOL_BLOCK_BYTES) {
+		err = volume_io_read(c->io, id, p->buffer + (at - p->offset_bytes), at, POOL_BLOCK_BYTES);
+		err = err == OXE_IO ? block_lose(c, at)
+		      : err	    ? volume_fail(c, err)
+				    : piece_write(p, at, at + POOL_BLOCK_BYTES);
 	}
-	return volume_fail(c, err);
+	return err;
 }
 
 /* ---- all of them ---- */

@@ -3,6 +3,7 @@
  *
  *     restore.c           the requests
  *     restore_job.c       the jobs that run once: restore and revert
+ *     restore_undo.c      takes back those that cannot finish
  *     restore_standby.c   the job of a standby, and its snapshots
  *     restore_instant.c   the job of an instant restore
  *     transfer.c          imports and exports
@@ -60,6 +61,10 @@ OX_CHECKED int restore_damage_report(const struct volume_io *io, struct js *resu
 /* Stores `result`, which it takes, and lets clients in. */
 OX_CHECKED int restore_volume_complete(struct job_run *run, struct volume_io *io, struct js *result,
 				       struct node_why *why);
+
+/* ---- restore_undo.c ---- */
+
+int restore_finish(void *restores, struct job_run *run, struct node_why *why);
 
 /* ---- restore_standby.c ---- */
 

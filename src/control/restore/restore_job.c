@@ -32,8 +32,8 @@ int restore_volume_failed(const struct volume_io *io, int err, struct node_why *
 			       io->name);
 	why_failed(why, err, "cannot write to volume \"%s\"", io->name);
 	if (err == OXE_NOSPC)
-		why_hint(why, "free some space or grow the pool ('oxbow pool list'), then repeat the command "
-			      "to resume");
+		why_hint(why,
+			 "free some space or grow the pool ('oxbow pool list'), then repeat the command");
 	return err;
 }
 
@@ -114,14 +114,32 @@ int restore_damage_report(const struct volume_io *io, struct js *result, struct 
 	js_set(result, "damaged", ranges);
 	if (!err && lost_bytes)
 		LOG_WARN("restore.damaged",
-			 "part of the backup is damaged, and reads as an error until it is written",
+			 "part of the backup or snapshot is damaged, and reads as an error until it is "
+			 "written",
 			 F_UUID("volume", &io->id), F_STR("volume_name", io->name),
 			 F_U64("damaged_bytes", lost_bytes));
 	return err ? restore_volume_failed(io, err, why) : 0;
 }
 
-static int restore_attempt(struct restores *r, struct job_run *run, struct node_why *why)
+/* Lets clients in, or says what follows from the failure. */
+static int copy_end(struct job_run *run, struct volume_io *io, int err, struct node_why *why)
 {
+	struct js *result = js_object();
+	if (!err)
+		err = restore_damage_report(io, result, why);
+	if (!err)
+		return restore_volume_complete(run, io, result, why);
+	js_free(result);
+	const struct node_why cause = *why; /* its hint comes last, where a long one is cut */
+	if (!job_error_is_temporary(err) && volume_io_can_undo(io))
+		why_hint(why, "%s keeps its previous content%s%s", io->name, *cause.hint ? "; " : "",
+			 cause.hint);
+	return err;
+}
+
+int restore_run(void *restores, struct job_run *run, struct node_why *why)
+{
+	struct restores *r = restores;
 	const struct js *spec = job_of(run)->spec;
 	const struct uuid backup_id = document_uuid(spec, "backup_id"),
 			  volume_id = document_uuid(spec, "source_volume_id");
@@ -144,26 +162,7 @@ static int restore_attempt(struct restores *r, struct job_run *run, struct node_
 		err = restore_copy(run, &io, &source, NULL, why);
 	image_close(source.image);
 	backup_target_close(target);
-	if (err)
-		return err;
-
-	struct js *result = js_object();
-	err = restore_damage_report(&io, result, why);
-	if (err)
-		js_free(result);
-	return err ? err : restore_volume_complete(run, &io, result, why);
-}
-
-int restore_run(void *restores, struct job_run *run, struct node_why *why)
-{
-	int err = restore_attempt(restores, run, why);
-	const char *safety = document_text(job_of(run)->spec, "safety_snapshot");
-	if (!err || job_error_is_temporary(err) || err == OXE_DIFFERS || !*safety)
-		return err;
-	const struct node_why cause = *why; /* its hint comes last, where a long one is cut */
-	why_hint(why, "to undo: oxbow volume revert %s@%s%s%s", job_of(run)->subject, safety,
-		 *cause.hint ? "; otherwise " : "", cause.hint);
-	return err;
+	return copy_end(run, &io, err, why);
 }
 
 /* ---- revert ---- */
@@ -182,12 +181,11 @@ int revert_run(void *restores, struct job_run *run, struct node_why *why)
 			       uuid_format(&source.snapshot_id, id));
 	err = node_snapshot_get(r->node, ref, &snapshot, why);
 	free(ref);
-	if (err)
-		return err;
-	source.snapshot_bytes = snapshot.info.size_bytes;
-	err = restore_copy(run, &io, &source, NULL, why);
-	if (!err)
-		err = restore_volume_complete(run, &io, js_object(), why);
+	if (!err) {
+		source.snapshot_bytes = snapshot.info.size_bytes;
+		err = restore_copy(run, &io, &source, NULL, why);
+	}
+	err = copy_end(run, &io, err, why);
 	if (!err)
 		LOG_INFO("volume.reverted", "volume reverted to a snapshot", F_UUID("volume", &io.id),
 			 F_STR("volume_name", io.name), F_UUID("snapshot", &source.snapshot_id),

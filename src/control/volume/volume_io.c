@@ -4,6 +4,10 @@
 #include "control/context/node_impl.h"
 #include "data/export/engine_encryption.h"
 
+/* Ends the id of a marker that holds a whole content. The marker of a new volume does not, nor one that is taken again after a salvage. */
+static const uint8_t undoable_tag[] = {'u', 'n', 'd', 'o'};
+#define UNDOABLE_TAG_AT (sizeof(struct uuid) - sizeof(undoable_tag))
+
 /* The volume for the length of one call: its engine, or its pool and a handle. */
 struct entered {
 	struct mirrored *keeper;
@@ -171,8 +175,8 @@ static int marker_create(struct volume_io *io, const struct incomplete *next, st
 	return leave(&e, err);
 }
 
-int volume_io_mark(struct volume_io *io, enum incomplete_kind kind, const struct uuid *source_id,
-		   struct node_why *why)
+static int mark(struct volume_io *io, enum incomplete_kind kind, const struct uuid *source_id,
+		bool is_undoable, struct node_why *why)
 {
 	struct incomplete next = {
 		.kind = kind, .source_id = *source_id, .snapshot_id = io->marker.snapshot_id};
@@ -183,7 +187,65 @@ int volume_io_mark(struct volume_io *io, enum incomplete_kind kind, const struct
 		return mirrored_engine_said(why, marker_rename(io, &next), io->name, "rename a snapshot of");
 	int err = uuid_is_nil(&io->pool_id) ? volume_io_versions_check(io->node, why) : 0;
 	next.snapshot_id = rt_random_uuid(io->node->options.rt);
+	if (is_undoable)
+		memcpy(next.snapshot_id.b + UNDOABLE_TAG_AT, undoable_tag, sizeof(undoable_tag));
 	return err ? err : marker_create(io, &next, why);
+}
+
+int volume_io_mark(struct volume_io *io, enum incomplete_kind kind, const struct uuid *source_id,
+		   struct node_why *why)
+{
+	return mark(io, kind, source_id, false, why);
+}
+
+int volume_io_mark_undoable(struct volume_io *io, enum incomplete_kind kind, const struct uuid *source_id,
+			    struct node_why *why)
+{
+	assert(kind == INCOMPLETE_RESTORE || kind == INCOMPLETE_REVERT); /* no client writes meanwhile */
+	return mark(io, kind, source_id, true, why);
+}
+
+static bool marker_is_undoable(const struct incomplete *marker)
+{
+	return (marker->kind == INCOMPLETE_RESTORE || marker->kind == INCOMPLETE_REVERT) &&
+	       memcmp(marker->snapshot_id.b + UNDOABLE_TAG_AT, undoable_tag, sizeof(undoable_tag)) == 0;
+}
+
+bool volume_io_can_undo(const struct volume_io *io)
+{
+	return marker_is_undoable(&io->marker);
+}
+
+struct undoable_search {
+	struct engines *engines;
+	struct id_list *found;
+};
+
+static void undoable_add(const struct undoable_search *s, const struct uuid *volume_id)
+{
+	struct incomplete marker;
+	if (engines_incomplete_get(s->engines, volume_id, &marker) && marker_is_undoable(&marker))
+		id_push(s->found, volume_id);
+}
+
+static bool local_undoable_add(void *search, const struct volume_info *v)
+{
+	if (v->snapshot_count)
+		undoable_add(search, &v->id);
+	return true;
+}
+
+void volume_io_undoable_list(struct node *n, struct id_list *volume_ids)
+{
+	struct undoable_search search = {n->options.engines, volume_ids};
+	const struct mirrored *v;
+	const struct node_pool *p;
+	list_for_each (v, &n->mirrors->list, link)
+		if (v->mirror && mirror_is_incomplete(v->mirror))
+			undoable_add(&search, &v->id);
+	list_for_each (p, &n->pools->list, link)
+		if (pool_is_open(p))
+			volume_walk(p->pool, local_undoable_add, &search);
 }
 
 /* A flush that reports lost writes does so once, so the volume has to be opened again. */
@@ -232,6 +294,43 @@ int volume_io_complete(struct volume_io *io)
 		mirrored_poke(e.keeper); /* it tries again */
 	node_volumes_changed(io->node);
 	return leave(&e, err);
+}
+
+/* ---- its replicas and pools ---- */
+
+bool volume_io_is_in_sync(const struct volume_io *io)
+{
+	const struct mirrored *v = uuid_is_nil(&io->pool_id) ? mirrored_find(io->node, &io->id) : NULL;
+	struct mirror_status s = {0};
+	if (v && v->mirror)
+		mirror_status(v->mirror, &s);
+	for (uint32_t i = 0; i < s.copy_count; i++)
+		if (s.copies[i].role != VIEW_MEMBER)
+			return false;
+	return true;
+}
+
+/* Of another node's pool, only its record is known. */
+static bool pool_is_crowded(const struct node *n, const struct uuid *pool_id)
+{
+	const struct node_pool *p = pool_by_id(n, pool_id);
+	const struct fact_pool *record = facts_pool(&n->meta->facts, pool_id);
+	struct pool_stats stats;
+	if (!p || !pool_is_open(p))
+		return record && record->is_full;
+	pool_stats(p->pool, &stats);
+	return pool_space_is_full(stats.total_bytes, stats.free_bytes, stats.reserve_bytes);
+}
+
+bool volume_io_would_crowd(const struct volume_io *io)
+{
+	if (!uuid_is_nil(&io->pool_id))
+		return pool_is_crowded(io->node, &io->pool_id);
+	const struct fact_view *view = facts_view(&io->node->meta->facts, &io->id);
+	for (uint32_t i = 0; view && i < view->count; i++)
+		if (view->roles[i] == VIEW_MEMBER && pool_is_crowded(io->node, &view->pools[i]))
+			return true;
+	return false;
 }
 
 /* ---- data ---- */

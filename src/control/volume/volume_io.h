@@ -33,12 +33,23 @@ OX_CHECKED int volume_io_open(struct node *n, const struct uuid *volume_id, stru
  * checked that no host is attached. OXE_BUSY: a client has it open. OXE_UNSUPPORTED: it is replicated, and a node runs 0.1.0. */
 OX_CHECKED int volume_io_mark(struct volume_io *io, enum incomplete_kind kind, const struct uuid *source_id,
 			      struct node_why *why);
+/* The same for a volume whose content is worth going back to. If this takes the marker, the marker says so in its id. */
+OX_CHECKED int volume_io_mark_undoable(struct volume_io *io, enum incomplete_kind kind,
+				       const struct uuid *source_id, struct node_why *why);
+/* The marker holds the whole content from before the change (V21). Neither suspends. */
+bool volume_io_can_undo(const struct volume_io *io);
+void volume_io_undoable_list(struct node *n, struct id_list *volume_ids); /* of those served here */
 /* Flushes, then stores in the marker that everything below done_bytes has been written. */
 OX_CHECKED int volume_io_checkpoint(struct volume_io *io, uint64_t done_bytes);
 /* Flushes, then deletes the marker: the volume is served again. */
 OX_CHECKED int volume_io_complete(struct volume_io *io);
 /* OXE_UNSUPPORTED: a node runs 0.1.0, which would serve a replicated volume whatever its marker says. Does not suspend. */
 OX_CHECKED int volume_io_versions_check(const struct node *n, struct node_why *why);
+
+/* Every replica is in sync. Does not suspend. */
+bool volume_io_is_in_sync(const struct volume_io *io);
+/* One of its pools is so full that the rest is for clients. Does not suspend. */
+bool volume_io_would_crowd(const struct volume_io *io);
 
 /* As in pool.h. `snapshot_id` NULL: the volume itself. */
 OX_CHECKED int volume_io_read(const struct volume_io *io, const struct uuid *snapshot_id, void *data,

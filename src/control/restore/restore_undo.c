@@ -1,0 +1,100 @@
+/*
+ * restore_undo.c: gives a volume its previous content back when a revert, or a restore into it, cannot finish (V21).
+ *
+ * The marker is a snapshot from before the first write, so the undo is a revert to the marker, which needs no space and reads no data.
+ * A job that failed or was cancelled does that before it ends. A marker can also be without a job: its request was interrupted, or the
+ * metastore was restored. A fiber looks for those.
+ */
+#include "control/restore/restore_impl.h"
+
+#include "base/log.h"
+
+#define LOOK_NS (30 * NS_PER_S)
+
+/* Each step can be repeated. The first takes the position out of the marker, so that no job resumes from it afterwards. */
+static int undo(struct volume_io *io, struct node_why *why)
+{
+	const struct uuid marker_id = io->marker.snapshot_id;
+	assert(volume_io_can_undo(io));
+	int err = volume_io_mark(io, io->marker.kind, &(struct uuid){0}, why);
+	if (err)
+		return err;
+	err = volume_io_revert(io, &marker_id);
+	if (!err)
+		err = volume_io_complete(io);
+	if (err)
+		return restore_volume_failed(io, err, why);
+	assert(!volume_io_is_marked(io)); /* V21 */
+	LOG_WARN("restore.undone", "a restore or revert did not finish; the volume has its previous content",
+		 F_UUID("volume", &io->id), F_STR("volume_name", io->name));
+	return 0;
+}
+
+int restore_finish(void *restores, struct job_run *run, struct node_why *why)
+{
+	struct restores *r = restores;
+	const struct job *job = job_of(run);
+	const struct uuid source_id =
+		document_uuid(job->spec, strcmp(job->kind, "revert") == 0 ? "snapshot_id" : "backup_id");
+	struct volume_io io;
+	if (!job->error)
+		return 0;
+	int err = volume_io_open(r->node, &job->volume_id, &io, why);
+	if (err)
+		return err == OXE_NOENT ? 0 : err;
+	bool is_ours = uuid_is_nil(&io.marker.source_id) || uuid_equal(&io.marker.source_id, &source_id);
+	return is_ours && volume_io_can_undo(&io) ? undo(&io, why) : 0;
+}
+
+/* ---- markers without a job ---- */
+
+static bool has_job(struct restores *r, const struct uuid *volume_id)
+{
+	struct job job;
+	bool is_active = restore_job_find(r, volume_id, &job) && !job_has_ended(&job);
+	job_clear(&job);
+	return is_active;
+}
+
+static void abandoned_undo(struct restores *r, const struct uuid *volume_id)
+{
+	struct volume_io io;
+	struct node_why why;
+	fmutex_lock(&r->lock);
+	node_facts_catch_up(r->node);
+	if (node_meta_is_usable(r->node) && volume_io_open(r->node, volume_id, &io, &why) == 0 &&
+	    volume_io_can_undo(&io) && !has_job(r, volume_id) && undo(&io, &why))
+		LOG_WARN("restore.undo_failed", why.message, F_UUID("volume", volume_id));
+	fmutex_unlock(&r->lock);
+}
+
+/* A marker has to be without a job at two looks in a row, because a former primary may still be storing its job. */
+static void watch_main(void *arg)
+{
+	struct restores *r = arg;
+	struct node *n = r->node;
+	struct id_list before = {0};
+	while (!node_is_stopping(n)) {
+		struct id_list marked = {0}, jobless = {0};
+		if (node_facts(n))
+			volume_io_undoable_list(n, &marked);
+		for (size_t i = 0; i < marked.count; i++) {
+			if (has_job(r, &marked.ids[i]))
+				continue;
+			id_push(&jobless, &marked.ids[i]);
+			for (size_t k = 0; k < before.count; k++)
+				if (uuid_equal(&before.ids[k], &marked.ids[i]))
+					abandoned_undo(r, &marked.ids[i]);
+		}
+		free(marked.ids);
+		free(before.ids);
+		before = jobless;
+		node_facts_wait(n, UINT64_MAX, rt_now_ns(node_rt(n)) + LOOK_NS);
+	}
+	free(before.ids);
+}
+
+void restores_start(struct restores *r)
+{
+	fiber_spawn_big(node_rt(r->node), "restore-undo", watch_main, r);
+}
