@@ -189,6 +189,20 @@ static struct js *import_request(struct cli *cli, const char *name, const struct
 	return body;
 }
 
+/* An earlier command with this --id has finished the import. *volume is its volume then. */
+static bool import_is_done(struct cli *cli, const struct js *request, struct answer *volume)
+{
+	char *target = target_of("/v1/volumes/", js_path_text(request, "id"), "?all=true");
+	client_call(cli->client, "GET", target, NULL, CLIENT_RESEND, volume);
+	free(target);
+	if (volume->status == 200 && !js_is_object(js_get(volume->body, "restore")) &&
+	    strcmp(js_path_text(volume->body, "name"), js_path_text(request, "name")) == 0 &&
+	    js_path_u64(volume->body, "size_bytes") == js_path_u64(request, "size_bytes"))
+		return true;
+	answer_free(volume);
+	return false;
+}
+
 int volume_import(struct cli *cli)
 {
 	static char otherwise[2 * NAME_MAX_BYTES + 120];
@@ -200,9 +214,16 @@ int volume_import(struct cli *cli)
 		name_from_file(file.path, derived);
 	const char *name = cli->arg_count < 2 ? derived : cli->args[1];
 	struct js *request = import_request(cli, name, &file);
+	struct answer a;
+	if (cli->values[OPT_ID] && import_is_done(cli, request, &a)) {
+		js_free(request);
+		image_file_close(&file);
+		show_done(cli, &a, "volume %s already exists with this id; nothing was copied", name);
+		return answer_done(&a);
+	}
 	image_file_runs(&file, &data);
 
-	struct answer a = daemon_ask(cli, "POST", mem_strdup("/v1/imports"), request);
+	a = daemon_ask(cli, "POST", mem_strdup("/v1/imports"), request);
 	snprintf(id, sizeof(id), "%s", js_path_text(a.body, "id"));
 	answer_free(&a);
 	snprintf(otherwise, sizeof(otherwise),

@@ -89,8 +89,11 @@ int volume_placement_check(struct call *c, const struct volume_spec *spec)
 			(struct node_why){"a degraded creation requires a replica count", "set \"replicas\""};
 		return OXE_INVAL;
 	}
-	/* A volume's first primary is the node that creates it, so the request is passed on. */
+	/* A volume's first primary is the node that creates it, so the request is passed on. A repeat goes to its present primary instead. */
+	const struct facts *facts = node_facts(c->api->node);
 	struct uuid primary;
+	if (facts && facts_volume(facts, &spec->id))
+		return 0;
 	int err = node_argument(c, &primary);
 	if (!err && !uuid_equal(&primary, node_id(c->api->node))) {
 		err = why_set(&c->why, OXE_NOTREADY, "the volume must be created by node %s",
@@ -117,6 +120,39 @@ static void move_obstacle_warn(struct call *c, const struct node_volume *v)
 	free(text);
 }
 
+/* V21: passes a repeat on to the node that has the local volume with this id, instead of making a second one. OXE_NOTREADY. */
+static int local_repeat_route(struct call *c, const struct volume_spec *spec)
+{
+	struct node *n = c->api->node;
+	const struct facts *facts = node_facts(n);
+	const struct fact_pool *pool;
+	char text[NODE_NAME_SIZE];
+	struct volume_ref own;
+	struct node_why why;
+	if (!facts || volume_resolve(n, uuid_format(&spec->id, text), &own, &why) == 0)
+		return 0;
+	list_for_each (pool, &facts->pools, link) {
+		const struct fact_local *local = facts_local(facts, &pool->id, &spec->id);
+		if (!local || uuid_equal(&pool->node_id, node_id(n)) || strcmp(local->name, spec->name) != 0)
+			continue;
+		why_set(&c->why, OXE_NOTREADY, "volume \"%s\" was created with this id on node %s",
+			local->name, node_call(n, &pool->node_id, text));
+		c->why.elsewhere_id = pool->node_id;
+		return OXE_NOTREADY;
+	}
+	return 0;
+}
+
+/* The same for any new volume. This node may lack what the first attempt needed, such as the pool or the master key. */
+static int repeat_route(struct call *c, const struct volume_spec *spec)
+{
+	struct node *n = c->api->node;
+	const struct fact_volume *f = node_facts(n) ? facts_volume(node_facts(n), &spec->id) : NULL;
+	if (f && !uuid_equal(&f->home_id, node_id(n)))
+		return mirrored_elsewhere(n, f, &c->why);
+	return arg_is_set(c, "replicas") || arg_is_set(c, "copies") ? 0 : local_repeat_route(c, spec);
+}
+
 int volumes_create(struct call *c)
 {
 	struct volume_spec spec = volume_spec_of(c);
@@ -126,6 +162,8 @@ int volumes_create(struct call *c)
 	bool created;
 	spec.lba_bytes = (uint32_t)arg_number(c, "block_size_bytes", 512);
 	int err = volume_placement_check(c, &spec);
+	if (!err)
+		err = repeat_route(c, &spec);
 	if (!err)
 		err = volume_create_somewhere(c, &spec, "", &created, &v);
 	if (!err && limits_of(c, &limits)) /* again with the same id if this is all that fails */
@@ -145,8 +183,10 @@ int snapshot_clone(struct call *c)
 	struct volume_spec spec = volume_spec_of(c);
 	struct node_volume v;
 	bool created;
-	int err = node_volume_clone(c->api->node, param(c, 0), &spec, arg_bool(c, "full_copy"), &created, &v,
-				    &c->why);
+	int err = local_repeat_route(c, &spec);
+	if (!err)
+		err = node_volume_clone(c->api->node, param(c, 0), &spec, arg_bool(c, "full_copy"), &created,
+					&v, &c->why);
 	if (err)
 		return err;
 	result_created(c, created, show_volume(c->api, &v));

@@ -5,6 +5,8 @@
 #include "control/context/node_impl.h"
 #include "data/frontend/nvmf/nvmf.h"
 
+#include <stdio.h>
+
 void node_volume_nqn(const struct uuid *volume_id, char nqn[NODE_NQN_SIZE])
 {
 	static_assert(NODE_NQN_SIZE == NVMF_NQN_SIZE, "a name's field");
@@ -57,6 +59,25 @@ int node_volume_create(struct node *n, const char *pool_ref, const struct volume
 	return volume_reread(p, err, &spec->id, out, why);
 }
 
+/* Whether the clone that a request asks for is there, as far as can be told without its snapshot. */
+static bool clone_exists(struct node *n, const char *snapshot_ref, const struct volume_spec *spec,
+			 struct node_volume *out)
+{
+	char id[UUID_TEXT_LEN + 1], origin_ref[CLAIM_SIZE];
+	struct volume_ref origin;
+	struct node_why why;
+	if (node_volume_get(n, uuid_format(&spec->id, id), out, &why) ||
+	    strcmp(out->info.name, spec->name) != 0 ||
+	    (spec->size_bytes && spec->size_bytes != out->info.size_bytes))
+		return false;
+	const struct fact_volume *f = facts_volume(&n->meta->facts, &spec->id);
+	if (!f) /* a pool forgets the origin once the snapshot is deleted */
+		return true;
+	snprintf(origin_ref, sizeof(origin_ref), "%.*s", (int)strcspn(snapshot_ref, "@"), snapshot_ref);
+	return f->state == FACT_LIVE && !uuid_is_nil(&f->origin_volume_id) &&
+	       (volume_resolve(n, origin_ref, &origin, &why) || uuid_equal(&origin.id, &f->origin_volume_id));
+}
+
 int node_volume_clone(struct node *n, const char *snapshot_ref, const struct volume_spec *spec,
 		      bool full_copy, bool *created, struct node_volume *out, struct node_why *why)
 {
@@ -66,7 +87,16 @@ int node_volume_clone(struct node *n, const char *snapshot_ref, const struct vol
 		err = volume_size_check(spec->size_bytes, why);
 	if (!err)
 		err = snapshot_resolve(n, snapshot_ref, &v, why);
-	return err ? err : v.ops->clone(&v, spec, full_copy, created, out, why);
+	if (!err)
+		err = v.ops->clone(&v, spec, full_copy, created, out, why);
+	/* V21: a repeat succeeds although the snapshot has been deleted since, or its volume is unavailable. */
+	bool is_out_of_reach = err == OXE_NOENT ||
+			       (err == OXE_NOTREADY &&
+				(uuid_is_nil(&why->elsewhere_id) || !node_is_alive(n, &why->elsewhere_id)));
+	if (!is_out_of_reach || !clone_exists(n, snapshot_ref, spec, out))
+		return err;
+	*created = false;
+	return 0;
 }
 
 int node_volume_get(struct node *n, const char *ref, struct node_volume *out, struct node_why *why)
@@ -85,7 +115,19 @@ int node_volume_change(struct node *n, const char *ref, const char *name, uint64
 		err = volume_size_check(size_bytes, why);
 	if (!err)
 		err = volume_resolve(n, ref, &v, why);
-	return err ? err : v.ops->change(&v, name, size_bytes, out, why);
+	if (err || !name || !size_bytes)
+		return err ? err : v.ops->change(&v, name, size_bytes, out, why);
+
+	/* V21: growth cannot be taken back, so it comes last, and the rename is taken back if it is refused. */
+	char id[UUID_TEXT_LEN + 1];
+	struct node_why ignored;
+	err = v.ops->change(&v, name, 0, out, why);
+	if (err)
+		return err;
+	err = node_volume_change(n, uuid_format(&v.id, id), NULL, size_bytes, out, why);
+	if (err)
+		(void)!node_volume_change(n, id, v.name, 0, out, &ignored);
+	return err;
 }
 
 int node_volume_flatten(struct node *n, const char *ref, bool start, struct node_volume *out,

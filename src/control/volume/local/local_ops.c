@@ -103,6 +103,8 @@ static int local_revert(const struct volume_ref *v, const char *snapshot, const 
 	const struct found *f = &v->local;
 	struct uuid snapshot_id;
 	int err = find_snapshot_of(v->node, f, snapshot, &snapshot_id, why);
+	if (err == OXE_NOENT && uuid_equal(&f->volume.head_id, head_id))
+		return local_get(v, out, why); /* a repeat, after the snapshot was deleted */
 	if (!err)
 		err = volume_complete_check(v->node, &v->id, v->name, "revert", why);
 	if (!err)
@@ -148,12 +150,12 @@ static int local_snapshot_create(const struct volume_ref *v, const struct uuid *
 {
 	const struct found *f = &v->local;
 	struct snapshot_info before;
-	int err = volume_complete_check(v->node, &v->id, v->name, "take a snapshot of", why);
-	if (!err)
-		err = pool_enter_to_change(f->p, why);
+	int err = pool_enter_to_change(f->p, why);
 	if (err)
 		return err;
 	*created = snapshot_get(f->p->pool, id, &before) != 0;
+	if (*created && volume_complete_check(v->node, &v->id, v->name, "take a snapshot of", why))
+		return pool_leave(f->p, OXE_BUSY);
 	err = snapshot_create(f->p->pool, &f->volume.id, id, name, pause_ns);
 	if (!err && *created)
 		LOG_INFO("snapshot.created", "a snapshot was taken", F_UUID("snapshot", id),

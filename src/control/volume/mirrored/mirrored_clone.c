@@ -157,6 +157,10 @@ int mirrored_clone(struct node *n, const char *snapshot_ref, const struct volume
 	mirrored_engine_leave(origin, err);
 	if (err)
 		return err;
+	/* A repeat was passed on to the origin's primary, and cannot be passed on again to the clone's. */
+	const struct fact_volume *f = facts_volume(&n->meta->facts, &spec->id);
+	if (f && f->state == FACT_LIVE && !uuid_equal(&f->home_id, &n->id))
+		return mirrored_get(n, &spec->id, out, why);
 	err = mirrored_serve_wait(n, &spec->id, why);
 	if (err == OXE_NOENT) {
 		why_set(why, err,

@@ -167,6 +167,12 @@ int node_volume_create_mirrored(struct node *n, const char *pools, const struct 
 	const struct fact_volume *f = facts_volume(&n->meta->facts, &spec->id);
 	*created = !f;
 	err = f ? same_check(f, spec, why) : create_anew(n, pools, wish, spec, why);
+	if (err == OXE_EXISTS && *created) { /* this node may not have heard of the first attempt yet */
+		node_facts_catch_up(n);
+		f = facts_volume(&n->meta->facts, &spec->id);
+		*created = false;
+		err = f ? same_check(f, spec, why) : err;
+	}
 	if (!err)
 		err = mirrored_serve_wait(n, &spec->id, why);
 	return err ? err : mirrored_get(n, &spec->id, out, why);

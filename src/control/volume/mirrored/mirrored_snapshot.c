@@ -131,10 +131,10 @@ int mirrored_snapshot_create(struct node *n, const struct uuid *volume_id, const
 	int err = mirrored_engine_enter(n, volume_id, &v, why);
 	if (err)
 		return err;
-	err = volume_complete_check(n, &v->id, v->name, "take a snapshot of", why);
+	*created = !layer_find(v, uuid_format(id, text), &layer);
+	err = *created ? volume_complete_check(n, &v->id, v->name, "take a snapshot of", why) : 0;
 	if (err)
 		return mirrored_engine_leave(v, err);
-	*created = !layer_find(v, uuid_format(id, text), &layer);
 	err = mirror_snapshot(v->mirror, id, name, pause_ns);
 	err = mirrored_engine_said(why, err, v->name, "take a snapshot of");
 	if (err == OXE_TOOBIG) {
@@ -266,6 +266,8 @@ int mirrored_revert(struct node *n, const struct uuid *volume_id, const char *sn
 	if (err)
 		return err;
 	if (!layer_find(v, at ? at + 1 : snapshot, &layer)) {
+		if (mirror_was_reverted(v->mirror, head_id)) /* a repeat, after the snapshot was deleted */
+			return mirrored_engine_leave(v, 0);
 		why_set(why, OXE_NOENT, "volume \"%s\" has no snapshot \"%.80s\"", v->name, snapshot);
 		why_hint(why, "see 'oxbow snapshot list %s'", v->name);
 		return mirrored_engine_leave(v, OXE_NOENT);
