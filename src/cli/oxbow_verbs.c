@@ -442,8 +442,8 @@ const struct verb verbs[] = {
 	 OPTIONS(OPT_HOLDER, OPT_YES), 0, 1, 1, lease_revoke},
 
 	{"key", "list", "", "list the master keys, the volumes under them, and the nodes that have them", NULL, 0, 0, 0, 0, key_list},
-	{"key", "rotate", "", "wait until every encrypted volume uses a current master key",
-	 "First put the new key above the old one on every node. Nodes then wrap the data keys again by themselves, while the volumes stay in use. Remove the old key only after this command has succeeded.",
+	{"key", "rotate", "", "put every encrypted volume under a current master key",
+	 "First put the new key above the old one on every node. This command then has the data keys wrapped again, while the volumes stay in use. Remove the old key only after this command has succeeded.",
 	 OPTIONS(OPT_ROTATE_WAIT), 0, 0, 0, key_rotate},
 
 	{"token", "create", "NAME --role ROLE", "create a token for remote API access (oxbowd --api)",

@@ -301,7 +301,7 @@ def secrets_server(directory, secrets):
         server.shutdown()
 
 
-def each_kubernetes_secret_is_a_named_key_that_rotates_by_itself():
+def each_kubernetes_secret_is_a_named_key_that_is_rotated_alone():
     secrets = {"shop": {"key": OLD.hex().encode() + b"\n"}}
     with harness.scratch_dir() as directory, secrets_server(directory, secrets) as options, \
             harness.running(Node(directory, *options)) as node:
@@ -332,8 +332,11 @@ def a_rotation_under_load_survives_a_kill_half_way():
         verifier = harness.Verifier(node, node.directory, BLOCK, 4 * MIB)
         verifier.load_start("db", seed=1, depth=4)
         keys_put(node.key_file, NEW, OLD)
+        rotation = threading.Thread(target=lambda: node.oxbow("key", "rotate", check=False))
+        rotation.start()
         wait_until(lambda: "volume.key_stored" in node.log_tail(100), "the first rewrapped key", every_s=0.001)
         node.kill()
+        rotation.join()
         verifier.load_stop(may_be_lost=True)
         keys_put(node.key_file, OLD)
         node.start()
@@ -447,7 +450,7 @@ TESTS = [
     a_repeated_creation_keeps_its_key_and_mistakes_are_refused,
     keys_come_from_a_raw_file_a_systemd_credential_or_a_command,
     a_slow_key_command_is_not_taken_for_a_lost_metastore,
-    each_kubernetes_secret_is_a_named_key_that_rotates_by_itself,
+    each_kubernetes_secret_is_a_named_key_that_is_rotated_alone,
     a_rotation_under_load_survives_a_kill_half_way,
     a_rotation_is_not_called_complete_while_a_pool_is_missing,
     a_daemon_with_keys_dumps_no_core,

@@ -1,6 +1,7 @@
 /*
  * encryption_sim_test.c: an encrypted volume on whole simulated nodes (V18). Its master key is rotated again and again while nodes are killed or
- * lose power, and the metastore is restored to before the old key was destroyed. OXBOW_SEED=N runs one seed.
+ * lose power, and the metastore is restored to before the old key was destroyed. Edits of the key files are undone (V21). OXBOW_SEED=N runs
+ * one seed.
  */
 #include "base/test.h"
 #include "control/context/node_impl.h"
@@ -121,6 +122,8 @@ static void rotate(uint8_t number)
 		fiber_sleep(world_chance(NS_PER_S));
 	}
 	fiber_sleep(world_chance(3 * NS_PER_S));
+	(void)reply_has(&w.machines[world_chance(3)], "POST", "/v1/master-keys/rotate", NULL, "");
+	fiber_sleep(world_chance(100 * NS_PER_MS));
 	(world_chance(2) ? machine_kill : machine_power_cut)(victim, 1);
 	write_and_check();
 	machine_start(victim);
@@ -146,6 +149,31 @@ static void rotate(uint8_t number)
 	health_await();
 }
 
+/* One node gets a new key, and a rotation is refused. Then all get it, and volumes are created. Then the key is taken out again. */
+static void edit_and_undo(uint8_t number)
+{
+	static const char *const bodies[] = {
+		"{\"name\":\"local\",\"size_bytes\":16384,\"encrypted\":true}",
+		"{\"name\":\"second\",\"size_bytes\":16384,\"replicas\":1,\"encrypted\":true}"};
+	struct machine *first = &w.machines[0];
+	story.files[0].newest = number + 1;
+	CHECK(reply_has(first, "POST", "/v1/master-keys/rotate?wait=5", NULL, "nodes disagree"));
+	for (size_t i = 0; i < 3; i++)
+		story.files[i].newest = number + 1;
+	fiber_sleep(10 * NS_PER_S);
+	CHECK(reply_has(first, "POST", "/v1/volumes", bodies[number > 0], "\"encrypted\":true"));
+	fiber_sleep(10 * NS_PER_S);
+	for (size_t i = 0; i < 3; i++)
+		story.files[i].newest = number;
+	machines_for_each (m)
+		machine_kill(m, 1);
+	machines_for_each (m)
+		machine_start(m);
+	write_and_check();
+	health_await();
+	CHECK(reply_has(first, "GET", "/v1/master-keys", NULL, "\"pending_volume_count\":0"));
+}
+
 static void story_main(void *arg)
 {
 	(void)arg;
@@ -154,8 +182,10 @@ static void story_main(void *arg)
 			"\",\"size_bytes\":16384,\"replicas\":3,\"encrypted\":true}",
 			"\"encrypted\":true"));
 	write_and_check();
+	edit_and_undo(0);
 	for (uint8_t number = 1; number <= ROTATIONS; number++)
 		rotate(number);
+	edit_and_undo(ROTATIONS);
 	machines_for_each (m)
 		rt_call(m->rt, replica_check, m);
 	w.is_done = true;

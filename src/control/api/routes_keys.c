@@ -362,6 +362,21 @@ static int report_check(const char *node, const struct js *report, struct node_w
 	return 0;
 }
 
+/* V21: nothing is asked for while the nodes disagree, so that the edit of a rotation that was refused can be undone. */
+static int rotation_request(struct node *n, const struct js *keys, struct node_why *why)
+{
+	int err = 0;
+	for (size_t i = 0; !err && i < js_length(keys); i++) {
+		const struct js *key = js_at(keys, i);
+		const char *name = member_text(key, "name");
+		if (member_is(key, "state", "current") && pool_name_check(name) == 0)
+			err = master_keys_rotation_request(n, name, reported_id(key), why);
+	}
+	if (!err)
+		master_keys_rotate(n);
+	return err;
+}
+
 int master_keys_rotate_post(struct call *c)
 {
 	struct node *n = c->api->node;
@@ -369,7 +384,7 @@ int master_keys_rotate_post(struct call *c)
 	master_keys_reload(n);
 	/* An old key may be destroyed on the strength of this answer, so it must neither miss volumes nor come from stale records. */
 	node_facts_catch_up(n);
-	for (;;) {
+	for (bool is_requested = false;;) {
 		struct cluster_keys *all = node_meta_is_usable(n) ? cluster_keys_gather(c->api) : NULL;
 		if (!all)
 			return node_meta_away(n, &c->why);
@@ -379,6 +394,14 @@ int master_keys_rotate_post(struct call *c)
 			err = report_check(all->holders[i].node->name, all->holders[i].report, &c->why);
 		c->result = err ? NULL : cluster_keys_show(all);
 		cluster_keys_free(all);
+		if (!err && !is_requested && !js_text(js_get(c->result, "disagreement"))) {
+			err = rotation_request(n, js_get(c->result, "keys"), &c->why);
+			js_free(c->result);
+			c->result = NULL;
+			is_requested = !err;
+			if (!err || (err == OXE_DIFFERS && node_facts_catch_up(n)))
+				continue;
+		}
 		if (err || js_true(js_get(c->result, "is_complete")) ||
 		    rt_now_ns(node_rt(n)) >= deadline_ns || node_is_stopping(n))
 			return err;

@@ -25,6 +25,7 @@
 	X(SCHEDULE, "schedule/")                                                                             \
 	X(SCHEDULE_RUN, "schedule-run/")                                                                     \
 	X(LABELS, "labels/")                                                                                 \
+	X(KEY_ROTATION, "key-rotation/")                                                                     \
 	X(SCRUB, "scrub/")                                                                                   \
 	X(SCRUB_SETTINGS, "scrub-settings/")
 

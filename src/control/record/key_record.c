@@ -2,6 +2,7 @@
 #include "control/record/key_record.h"
 
 #include "base/base64.h"
+#include "control/record/document.h"
 
 #define WRAPPED_TEXT_SIZE BASE64_TEXT_SIZE(sizeof(((struct volume_key *)0)->wrapped))
 
@@ -36,6 +37,19 @@ int key_record_decode(const struct js *record, struct volume_key *out)
 		return OXE_CORRUPT;
 	*out = key;
 	return 0;
+}
+
+uint64_t key_rotation_requested(const struct facts *f, const char *name)
+{
+	const struct document *d = document_find(f, DOCUMENT_KEY_ROTATION, name);
+	return d ? master_key_id_parse(document_text(d->value, "master_key")) : 0;
+}
+
+const struct master_key *key_rotation_successor(const struct facts *f, const struct keyring *ring,
+						uint64_t id)
+{
+	const struct master_key *next = keyring_successor(ring, id);
+	return next && key_rotation_requested(f, next->name) == next->id ? next : NULL;
 }
 
 bool fact_node_has_key(const struct fact_node *node, uint64_t master_id)

@@ -3,6 +3,8 @@
  *
  *     "encryption": {"cipher": "aes-256-xts", "master_key": 16 hex digits, "wrapped_key": base64}
  *
+ * The document key-rotation/NAME has the "master_key" that the last rotation of that name asked for.
+ *
  * Nothing here suspends.
  */
 #ifndef OXBOW_CONTROL_RECORD_KEY_RECORD_H
@@ -20,6 +22,12 @@ static inline bool volume_keys_equal(const struct volume_key *a, const struct vo
 {
 	return a->master_id == b->master_id && memcmp(a->wrapped, b->wrapped, sizeof(a->wrapped)) == 0;
 }
+
+/* 0: no rotation of that name was ever requested. `f` may be NULL. */
+uint64_t key_rotation_requested(const struct facts *f, const char *name);
+/* As keyring_successor, but only if a rotation to that key was requested (V21). */
+const struct master_key *key_rotation_successor(const struct facts *f, const struct keyring *ring,
+						uint64_t id);
 
 /* As that node last said. `node` may be NULL. */
 bool fact_node_has_key(const struct fact_node *node, uint64_t master_id);

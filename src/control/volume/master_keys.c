@@ -3,6 +3,7 @@
 
 #include "base/log.h"
 #include "control/context/node_impl.h"
+#include "control/record/document.h"
 #include "data/export/engine_encryption.h"
 
 #include <stdio.h>
@@ -50,15 +51,31 @@ bool master_keys_are_loading(const struct node *n)
 
 /* ---- rotation ---- */
 
+int master_keys_rotation_request(struct node *n, const char *name, uint64_t id, struct node_why *why)
+{
+	char text[MASTER_KEY_ID_TEXT_SIZE];
+	if (key_rotation_requested(node_facts(n), name) == id)
+		return 0;
+	const struct document *d = document_find(node_facts(n), DOCUMENT_KEY_ROTATION, name);
+	struct js *value = js_object();
+	js_set_text(value, "master_key", master_key_id_format(id, text));
+	return document_put(n, DOCUMENT_KEY_ROTATION, name, value, d ? d->revision : 0, why);
+}
+
+static const struct master_key *successor(const struct node *n, uint64_t id)
+{
+	return key_rotation_successor(node_facts(n), master_keys(n), id);
+}
+
 struct outdated {
-	const struct keyring *ring;
+	const struct node *node;
 	struct id_list volumes;
 };
 
 static bool outdated_add(void *ctx, const struct volume_info *v)
 {
 	struct outdated *o = ctx;
-	if (keyring_successor(o->ring, v->key.master_id))
+	if (successor(o->node, v->key.master_id))
 		id_push(&o->volumes, &v->id);
 	return true;
 }
@@ -66,7 +83,7 @@ static bool outdated_add(void *ctx, const struct volume_info *v)
 /* Replicas too: one that was a local volume still has the key from then, which the old master key must no longer open. */
 static void pool_rotate(struct node *n, struct pool *pool)
 {
-	struct outdated o = {.ring = master_keys(n)};
+	struct outdated o = {.node = n};
 	char id[MASTER_KEY_ID_TEXT_SIZE];
 	volume_walk_any(pool, outdated_add, &o);
 	for (size_t i = 0; i < o.volumes.count; i++) {
@@ -74,8 +91,8 @@ static void pool_rotate(struct node *n, struct pool *pool)
 		if (volume_get_any(pool, &o.volumes.ids[i], &v))
 			continue;
 		struct volume_key key = v.key;
-		const struct master_key *next = keyring_successor(o.ring, key.master_id);
-		if (!next || keyring_rewrap(o.ring, next, &key) ||
+		const struct master_key *next = successor(n, key.master_id);
+		if (!next || keyring_rewrap(master_keys(n), next, &key) ||
 		    volume_key_replace(pool, &v.id, &v.key, &key))
 			continue;
 		LOG_INFO("volume.key_stored", "the volume's data key was stored under this master key",
@@ -87,7 +104,7 @@ static void pool_rotate(struct node *n, struct pool *pool)
 	free(o.volumes.ids);
 }
 
-static void rotate(struct node *n)
+void master_keys_rotate(struct node *n)
 {
 	const struct keyring *ring = master_keys(n);
 	struct id_list pools = {0};
@@ -96,11 +113,11 @@ static void rotate(struct node *n)
 	struct node_why why;
 	bool has_old_key = false;
 	for (uint32_t i = 0; i < ring->count; i++)
-		has_old_key |= keyring_successor(ring, ring->keys[i].id) != NULL;
+		has_old_key |= successor(n, ring->keys[i].id) != NULL;
 	if (!has_old_key)
 		return;
 	list_for_each (v, &n->mirrors->list, link)
-		if (v->mirror && keyring_successor(ring, v->key.key.master_id))
+		if (v->mirror && successor(n, v->key.key.master_id))
 			mirrored_poke(v);
 	list_for_each (p, &n->pools->list, link)
 		id_push(&pools, &p->id);
@@ -194,10 +211,8 @@ static void load(struct node *n, bool is_urgent)
 
 void master_keys_reload(struct node *n)
 {
-	if (!n->options.platform.master_keys_load)
-		return;
-	load(n, true);
-	rotate(n);
+	if (n->options.platform.master_keys_load)
+		load(n, true);
 }
 
 static void poll_main(void *arg)
@@ -207,7 +222,7 @@ static void poll_main(void *arg)
 		load(n, false);
 		n->keys->was_loaded = true;
 		waitq_wake_all(&n->keys->changed);
-		rotate(n);
+		master_keys_rotate(n);
 		if (!node_is_stopping(n))
 			waitq_wait_until(&n->keys->changed, rt_now_ns(n->options.rt) + POLL_NS);
 	}
@@ -244,6 +259,27 @@ void master_keys_free(struct node *n)
 
 /* ---- volumes ---- */
 
+/* V21: a key that was only added may be taken out again, so new volumes stay with the one in use until a rotation is requested. */
+static const struct master_key *key_in_use(const struct node *n, const char *name)
+{
+	const struct keyring *ring = master_keys(n);
+	const struct master_key *first = keyring_current(ring, name), *end = ring->keys + ring->count;
+	size_t count = 0;
+	for (const struct master_key *k = ring->keys; k < end; k++)
+		count += strcmp(k->name, name) == 0;
+	for (const struct master_key *k = ring->keys; count > 1 && k < end; k++) {
+		struct key_users users = {.master_id = k->id};
+		if (strcmp(k->name, name) != 0)
+			continue;
+		if (k->id == key_rotation_requested(node_facts(n), name))
+			return k;
+		master_keys_use_walk(n, user_count, &users);
+		if (users.count)
+			return k;
+	}
+	return first;
+}
+
 int master_keys_data_key_create(struct node *n, const char *name, struct volume_key *out,
 				struct node_why *why)
 {
@@ -251,7 +287,7 @@ int master_keys_data_key_create(struct node *n, const char *name, struct volume_
 	name = is_default ? MASTER_KEY_DEFAULT_NAME : name;
 	if (!keyring_current(master_keys(n), name) && n->options.platform.master_keys_load)
 		load(n, true);
-	const struct master_key *master = keyring_current(master_keys(n), name);
+	const struct master_key *master = key_in_use(n, name);
 	if (master) {
 		*out = volume_key_generate(n->options.rt, master);
 		return 0;

@@ -1,8 +1,9 @@
 /*
  * master_keys.h: this node's master keys: it reads them again every few seconds, makes data keys, and rotates those of its local volumes.
  *
- * Rotation follows from the keys alone. A data key under a master key that has a successor (keyring.h) is wrapped again, by one atomic change
- * for each volume. So a crash or a restored metastore only leaves work for the next pass. Primaries do the same for replicated volumes.
+ * A data key is wrapped again only when its master key has a successor (keyring.h), and a rotation to that was requested (key_record.h).
+ * So an edit of the keys alone changes no volume, and can be undone (V21). Each volume takes one atomic change, so a crash only leaves work
+ * for the next pass. Primaries do the same for replicated volumes.
  */
 #ifndef OXBOW_CONTROL_VOLUME_MASTER_KEYS_H
 #define OXBOW_CONTROL_VOLUME_MASTER_KEYS_H
@@ -16,8 +17,13 @@ void master_keys_start(struct node *n);
 void master_keys_stop(struct node *n);
 void master_keys_free(struct node *n);
 
-/* Reads every source now, and rotates the local volumes. Suspends, and needs a big stack. */
+/* Reads every source now. Suspends, and needs a big stack. */
 void master_keys_reload(struct node *n);
+/* Asks all nodes to put the volumes of that name under that key. Suspends. */
+OX_CHECKED int master_keys_rotation_request(struct node *n, const char *name, uint64_t id,
+					    struct node_why *why);
+/* Carries out the requests for the local volumes. Suspends, and needs a big stack. */
+void master_keys_rotate(struct node *n);
 /* Valid until the caller suspends. */
 const struct keyring *master_keys(const struct node *n);
 /* What this node knows of one master key, without the key itself. */
@@ -34,7 +40,7 @@ const char *master_keys_error(const struct node *n);
 /* The first reading of the sources has not ended. */
 bool master_keys_are_loading(const struct node *n);
 
-/* A data key for a new volume, under the current master key of that name ("": the default one). OXE_NOKEY. May reload. */
+/* A data key for a new volume, under a master key of that name ("": the default one). OXE_NOKEY. May reload. */
 OX_CHECKED int master_keys_data_key_create(struct node *n, const char *name, struct volume_key *out,
 					   struct node_why *why);
 /* The volume is encrypted, and its node or primary lacks the master key. Does not suspend. */

@@ -9,7 +9,7 @@
  *              nor can any replica's, and a live node has the master key    make that node the primary
  *     runs     an in-sync replica is of a later volume with this id         record its key, or that it has none, and start again
  *              the record has another key                                   record the engine's
- *              the master key has a successor, which all live nodes have    wrap the data key with that
+ *              a successor was requested, and all live nodes have it        wrap the data key with that
  */
 #include "control/volume/mirrored/mirrored.h"
 
@@ -157,7 +157,8 @@ bool mirrored_key_is_recorded(const struct mirrored *v, const struct fact_volume
 /* A live node that has only the old key could no longer take the volume over. One that is down reads its keys again when it starts. */
 static const struct master_key *rotation_target(const struct node *n, uint64_t master_id)
 {
-	const struct master_key *next = keyring_successor(engines_keyring(n->options.engines), master_id);
+	const struct master_key *next =
+		key_rotation_successor(node_facts(n), engines_keyring(n->options.engines), master_id);
 	const struct fact_node *node;
 	if (!next)
 		return NULL;
