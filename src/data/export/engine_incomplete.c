@@ -31,6 +31,14 @@ bool engines_incomplete_get(struct engines *set, const struct uuid *volume_id, s
 	return engine_resolve_volume(set, volume_id, &target) == 0 && engine_marker_find(&target, out);
 }
 
+/* A restore or an import creates its volume as oxbow.incomplete.NAME.HASH, and renames it once it has its marker. */
+static bool awaits_marker(const struct engine_target *t)
+{
+	const char *slash = strchr(t->name, '/'), *name = slash ? slash + 1 : t->name;
+	const char *hash = strrchr(name, '.');
+	return incomplete_name_is(name) && strlen(hash + 1) == 8 && strspn(hash + 1, "0123456789abcdef") == 8;
+}
+
 int engine_incomplete_check(const struct engines *set, const struct engine_target *t)
 {
 	struct incomplete marker;
@@ -39,7 +47,7 @@ int engine_incomplete_check(const struct engines *set, const struct engine_targe
 	bool has_marker = engine_marker_find(t, &marker);
 	if (engine_target_is_snapshot(t))
 		return has_marker && uuid_equal(&t->id, &marker.snapshot_id) ? OXE_BUSY : 0;
-	bool is_closed = has_marker && !incomplete_is_instant(marker.kind);
+	bool is_closed = has_marker ? !incomplete_is_instant(marker.kind) : awaits_marker(t);
 	return is_closed || engines_is_reserved(set, &t->volume_id) ? OXE_BUSY : 0;
 }
 

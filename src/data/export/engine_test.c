@@ -455,3 +455,12 @@ WITH_POOLS(a_revoked_client_is_refused_for_good_and_one_without_a_token_only_rea
 	engine_close(unannounced);
 	engine_close(reader);
 }
+
+WITH_POOLS(a_volume_that_a_restore_has_created_is_not_served_before_it_has_its_marker)
+{
+	struct engine *e;
+	const struct uuid id = pool_double_volume(t.tank, "oxbow.incomplete.db.42c3a5e1", SIZE, 512);
+	pool_double_volume(t.tank, "oxbow.incomplete.mine", SIZE, 512);
+	CHECK_ERR(engine_open_volume(t.set, &id, &e), OXE_BUSY);
+	expect_name("oxbow.incomplete.mine", "tank/oxbow.incomplete.mine", false);
+}
