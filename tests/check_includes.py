@@ -53,7 +53,7 @@ ROOMS = {
     "host/objects": BELOW + ("backup/objects", "host"),
     "host/attach": BELOW + ("data/nvme", "host"),  # volumes as block devices of a client: for commands, not for reactors
     "sim": BELOW + ("data/store", "data/replica", "data/mirror", "data/export"),  # its model of a pool and its workload speak the store's interface
-    "sim/nodes": UNDER_NODE + NODE + ("control/api", "control/events", "control/manager", "data/nvme/host", "data/replica/service", "sim"),
+    "sim/nodes": UNDER_NODE + NODE + ("backup", "backup/objects", "control/api", "control/events", "control/manager", "data/nvme/host", "data/replica/service", "sim"),
     # The programs. They run on a real machine only.
     "sim/run": BELOW + ("sim", "sim/nodes", "data/export", "data/replica", "data/replica/service"),
     "client": ("base", "control", "host"),

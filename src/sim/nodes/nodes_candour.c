@@ -9,8 +9,7 @@
 
 #include <stdarg.h>
 
-#define AFTERMATH_NS (12 * NS_PER_S) /* for which a fault that has ended may still be named */
-#define REPEAT_NS    (15 * NS_PER_S)
+#define REPEAT_NS (15 * NS_PER_S)
 
 struct probe {
 	const struct client *client; /* NULL: it is about the metastore */
@@ -31,12 +30,6 @@ OX_PRINTF(2, 3) static bool complain(struct probe *p, const char *format, ...)
 }
 
 /* ---- the truth ---- */
-
-static bool has_had_fault(const struct machine *m)
-{
-	const struct fault *f = fault_of(m);
-	return f->kind || (f->sound_since_ns && now_ns() < f->sound_since_ns + AFTERMATH_NS);
-}
 
 /* Could `from` rightly fail to get something done on `m`? */
 static bool is_to_blame(const struct machine *m, const struct machine *from)
@@ -142,7 +135,7 @@ static bool is_true_cause(const struct probe *p, const struct js *volume)
 	if (strcmp(reason, "ReplicasOffline") == 0)
 		return replicas_are_to_blame(status, primary);
 	if (strcmp(reason, "DiskFailing") == 0)
-		return named && has_had_fault(named) && run.has_failed_disk;
+		return named && has_had_fault(named) && fault_of(named)->disk_failed_ns;
 	if (strcmp(reason, "ReplicaStalled") == 0)
 		return is_to_blame(named, primary);
 	return false;
@@ -309,12 +302,13 @@ static void volume_probe_main(void *arg)
 	bool is_right = p.observer && is_explained(&p);
 	if (p.observer && !is_right) {
 		fiber_sleep(u64_max(again_ns, now_ns()) - now_ns());
-		bool goes_on = c->began_ns == began_ns && run.fault_changes == changes;
+		bool goes_on = c->began_ns == began_ns && !c->v->awaits_lease && run.fault_changes == changes;
 		is_right = goes_on && is_explained(&p);
 		/* An answer may have been overtaken by the request's end. */
 		fiber_sleep(NS_PER_S);
 		struct text faults = {0};
-		if (!is_right && c->began_ns == began_ns && run.fault_changes == changes)
+		if (!is_right && c->began_ns == began_ns && !c->v->awaits_lease &&
+		    run.fault_changes == changes)
 			nodes_fail("Candour: a request to %s %s (faults:%s asked: %s), and %s", c->v->name,
 				   c->err ? "fails" : "waits", faults_describe(&faults), p.observer->name,
 				   p.complaint);
@@ -326,7 +320,8 @@ static void volume_probe_main(void *arg)
 void candour_check(struct volume *v)
 {
 	for (struct client *c = v->clients; c < v->clients + CLIENTS && !v->is_probed; c++) {
-		v->is_probed = c->began_ns && (c->failed_ns || now_ns() >= c->began_ns + PROGRESS_NS);
+		v->is_probed = c->began_ns && !v->awaits_lease &&
+			       (c->failed_ns || now_ns() >= c->began_ns + PROGRESS_NS);
 		if (v->is_probed)
 			fiber_spawn_big(rt_current(), "candour", volume_probe_main, c);
 	}

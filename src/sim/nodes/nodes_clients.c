@@ -1,57 +1,22 @@
 /*
- * nodes_clients.c: the clients of a volume, and the data checker.
+ * nodes_clients.c: the clients of a volume. Each cell has one writer, which counts its version upwards and repeats a write until it is durable.
  *
- * Each cell has one writer, which counts its version upwards and repeats a write until it is durable. The seed fails if
- *
- *     a read finds a version below the last one acknowledged before it, or one that was never written, or other bytes
- *     a snapshot or clone lacks what was acknowledged before it was asked for, or reads differently later
- *     a volume is smaller than it was said to have grown
- *     a client gets an error that no fault explains
+ * nodes_model.c judges what they read. The seed also fails if a volume is smaller than it was said to have grown, or a client gets an error that no
+ * fault explains.
  */
 #include "sim/nodes/nodes_private.h"
 
-#define WORDS	     (CELL_BYTES / sizeof(uint64_t))
-#define SECTOR_WORDS (512 / sizeof(uint64_t))
 #define RETRY_NS     (250 * NS_PER_MS)
-#define IMAGE_NS     (5 * NS_PER_S)
+#define CONTENT_NS   (5 * NS_PER_S)
+#define BURST_WRITES 4u
 
-static void sector_fill(uint64_t *sector, const struct volume *v, uint32_t cell, size_t at, uint32_t version)
+static void error_check(const struct volume *v, const char *what, uint32_t cell, int err, uint64_t since_ns)
 {
-	uint64_t stamp = hash_u64((uint64_t)v->index << 40 | (uint64_t)cell << 32 | version) + at;
-	for (size_t i = 0; i < SECTOR_WORDS; i++)
-		sector[i] = version ? stamp + i : 0;
-	sector[0] = version;
-}
-
-static void block_fill(uint64_t *block, const struct volume *v, uint32_t cell, uint32_t version)
-{
-	for (size_t at = 0; at < WORDS; at += SECTOR_WORDS)
-		sector_fill(block + at, v, cell, at, version);
-}
-
-/* By sector, because a read that overlaps a write may see part of it. Returns the version of the first. */
-static uint32_t block_check(const uint64_t *block, const struct volume *v, const char *what, uint32_t cell,
-			    uint32_t least, uint32_t most)
-{
-	uint64_t right[SECTOR_WORDS];
-	for (size_t at = 0; at < WORDS; at += SECTOR_WORDS) {
-		if (block[at] < least || block[at] > most)
-			nodes_fail("data: cell %u of the %s of %s has version %llu, and not %u to %u", cell,
-				   what, v->name, (unsigned long long)block[at], least, most);
-		sector_fill(right, v, cell, at, (uint32_t)block[at]);
-		if (memcmp(block + at, right, sizeof(right)) != 0)
-			nodes_fail("data: cell %u of the %s of %s has bytes that nobody wrote there", cell,
-				   what, v->name);
-	}
-	return (uint32_t)block[0];
-}
-
-static void error_check(const struct volume *v, int err)
-{
-	bool has_cause = !err || err == OXE_CLOSED || (err == OXE_IO && run.has_failed_disk) ||
-			 (err == OXE_NOSPC && run.has_filled_pool);
+	bool has_cause = !err || err == OXE_CLOSED || (err == OXE_IO && disk_has_failed_since(since_ns)) ||
+			 (err == OXE_NOSPC && pool_was_full_since(since_ns));
 	if (!has_cause)
-		nodes_fail("data: a client of %s gets %s, which no fault explains", v->name, err_name(err));
+		nodes_fail("data: a client gets %s for cell %u of the %s of %s, which no fault explains",
+			   err_name(err), cell, what, v->name);
 }
 
 /* ---- clients ---- */
@@ -65,10 +30,11 @@ static bool client_connect(struct client *c)
 	uint64_t size_bytes = v->size_bytes;
 	struct machine *primary = primary_of(v);
 	c->has_tried_other = !c->has_tried_other && other != primary && engine_status(other, &v->id, &status);
+	c->path.token = v->token;
 	if (!path_open(&c->path, c->has_tried_other ? other : primary, &v->id, v->name))
 		return false;
 	/* A deposed primary may tell an old size, but serves no read. */
-	_Alignas(RT_IO_ALIGN) uint64_t block[WORDS];
+	_Alignas(RT_IO_ALIGN) uint64_t block[CELL_WORDS];
 	uint64_t told_bytes = c->path.size_bytes;
 	bool had_engine = engine_status(c->path.m, &v->id, &status);
 	if (told_bytes < size_bytes && path_io(&c->path, PATH_READ, 0, block) == 0 && had_engine &&
@@ -77,23 +43,35 @@ static bool client_connect(struct client *c)
 	return c->path.m != NULL;
 }
 
-/* Until it succeeds. PATH_WRITE is followed by a flush, because machines lose power. */
-static void request(struct client *c, enum path_op op, uint32_t cell, uint64_t *block)
+/* Until it succeeds, or else returns false for a damaged block. PATH_WRITE is followed by a flush, because machines lose power. */
+static bool request(struct client *c, enum path_op op, uint32_t cell, uint64_t *block)
 {
+	struct volume *v = c->v;
+	const uint32_t least = v->head.least[cell];
+	int err;
 	c->began_ns = c->waiting_ns = now_ns();
 	for (;; fiber_sleep(RETRY_NS)) {
 		if (!c->path.m && !client_connect(c))
 			continue;
-		int err = path_io(&c->path, op, cell, block);
+		uint64_t sent_ns = now_ns();
+		err = path_io(&c->path, op, cell, block);
 		if (!err && op == PATH_WRITE) {
 			c->waiting_ns = now_ns(); /* the flush is a request of its own */
 			err = path_io(&c->path, PATH_FLUSH, 0, NULL);
 		}
-		if (!err)
+		if (!err && op != PATH_READ)
+			c->wrote_ns = sent_ns;
+		if (!err || (op == PATH_READ && err == OXE_IO &&
+			     damage_explains_error(v, cell, least, v->head.most[cell], true)))
 			break;
-		error_check(c->v, err);
+		if (v->awaits_lease || !uuid_equal(&c->path.token, &v->token)) {
+			path_close(&c->path);
+			err = OXE_CLOSED;
+		}
+		/* The first flush after a disk has failed reports what its cache lost, however late that is. */
+		error_check(v, "head", cell, err, op == PATH_READ ? sent_ns : c->wrote_ns);
 		if (err == OXE_CLOSED) {
-			c->v->is_frozen[cell] |= op != PATH_READ;
+			v->is_frozen[cell] |= op != PATH_READ;
 			continue;
 		}
 		if (!c->failed_ns)
@@ -105,29 +83,33 @@ static void request(struct client *c, enum path_op op, uint32_t cell, uint64_t *
 	}
 	c->began_ns = c->failed_ns = 0;
 	c->err = 0;
+	return !err;
 }
 
 static void client_loop(void *arg)
 {
 	struct client *c = arg;
 	struct volume *v = c->v;
-	_Alignas(RT_IO_ALIGN) uint64_t block[WORDS];
+	_Alignas(RT_IO_ALIGN) uint64_t block[CELL_WORDS];
 	while (!run.clients_stop) {
 		uint32_t cell =
 			(uint32_t)(world_chance(CELLS / CLIENTS) * CLIENTS) + (uint32_t)(c - v->clients);
-		if (world_chance(2)) {
-			v->head.most[cell] += !v->is_frozen[cell];
-			block_fill(block, v, cell, v->head.most[cell]);
+		if (c->burst || world_chance(2)) {
+			c->burst -= c->burst > 0;
+			write_begin(v, cell, block);
 			request(c, world_chance(2) ? PATH_WRITE : PATH_WRITE_FUA, cell, block);
-			v->head.least[cell] = v->head.most[cell];
+			write_acknowledged(v, cell);
 			v->last_cell = cell;
 		} else {
 			cell = world_chance(2) ? cell : v->last_cell;
 			uint32_t least = v->head.least[cell];
-			request(c, PATH_READ, cell, block);
-			block_check(block, v, "head", cell, least, v->head.most[cell]);
+			if (request(c, PATH_READ, cell, block))
+				head_block_check(block, v, cell, least);
 		}
-		fiber_sleep(world_chance(world_chance(3) ? 6 * NS_PER_S : 20 * NS_PER_MS));
+		if (!c->burst)
+			waitq_wait_until(
+				&v->pausing,
+				now_ns() + world_chance(world_chance(3) ? 6 * NS_PER_S : 20 * NS_PER_MS));
 	}
 	path_close(&c->path);
 	group_done(&run.clients);
@@ -135,6 +117,7 @@ static void client_loop(void *arg)
 
 void clients_start(struct volume *v)
 {
+	waitq_init(&v->pausing);
 	for (struct client *c = v->clients; c < v->clients + CLIENTS; c++) {
 		*c = (struct client){.v = v, .path.follows = v};
 		group_add(&run.clients, 1);
@@ -142,30 +125,48 @@ void clients_start(struct volume *v)
 	}
 }
 
-/* ---- whole images ---- */
-
-bool image_check(const struct volume *v, const char *what, const struct uuid *id, struct versions *expected,
-		 uint32_t stride)
+void clients_hurry(struct volume *v)
 {
-	_Alignas(RT_IO_ALIGN) uint64_t block[WORDS];
-	struct path path = {.deadline_ns = now_ns() + IMAGE_NS};
-	char snapshot[40], text[UUID_TEXT_LEN + 1];
-	snprintf(snapshot, sizeof(snapshot), "%s@s%.8s", v->name, uuid_format(id, text));
-	const char *name = uuid_equal(id, &v->id)	     ? v->name
-			   : uuid_equal(id, &v->snapshot_id) ? snapshot
-							     : NULL;
-	if (!path_open(&path, primary_of(v), id, name))
+	for (struct client *c = v->clients; c < v->clients + CLIENTS; c++)
+		c->burst = BURST_WRITES;
+	waitq_wake_all(&v->pausing);
+}
+
+/* ---- whole volumes and snapshots ---- */
+
+bool content_check(const struct volume *v, const struct content *c, struct versions *expected,
+		   uint32_t stride)
+{
+	_Alignas(RT_IO_ALIGN) uint64_t block[CELL_WORDS];
+	char name[80];
+	const bool is_head = uuid_equal(&c->id, &v->id), is_own = is_head || c->snapshot;
+	struct path path = {.deadline_ns = now_ns() + CONTENT_NS};
+	if (is_head)
+		path.token = v->token;
+	snprintf(name, sizeof(name), "%s%s%s", v->name, c->snapshot ? "@" : "",
+		 c->snapshot ? c->snapshot : "");
+	if (!path_open(&path, is_own ? primary_of(v) : machine_serving(&c->id), &c->id, is_own ? name : NULL))
 		return false;
 	int err = 0;
 	for (uint32_t cell = (uint32_t)world_chance(stride); !err && cell < CELLS; cell += stride) {
 		if (!expected->most[cell] && world_chance(8)) /* never written */
 			continue;
+		uint64_t sent_ns = now_ns();
 		err = path_io(&path, PATH_READ, cell, block);
-		error_check(v, err);
 		if (!err)
-			expected->least[cell] = expected->most[cell] = block_check(
-				block, v, what, cell, expected->least[cell], expected->most[cell]);
+			block_check(block, v, c->what, cell, expected);
+		else if (err == OXE_IO &&
+			 damage_explains_error(v, cell, expected->least[cell], expected->most[cell], is_own))
+			err = 0;
+		error_check(v, c->what, cell, err, sent_ns);
 	}
 	path_close(&path);
 	return !err;
+}
+
+bool snapshot_check(struct volume *v, uint32_t stride)
+{
+	char name[16], text[UUID_TEXT_LEN + 1];
+	snprintf(name, sizeof(name), "s%.8s", uuid_format(&v->snapshot_id, text));
+	return content_check(v, &(struct content){"snapshot", v->snapshot_id, name}, &v->snapshot, stride);
 }

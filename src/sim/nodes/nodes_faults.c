@@ -44,6 +44,28 @@ bool link_is_impaired(const struct machine *a, const struct machine *b)
 	return a != b && (impairs_link_to(fault_of(a), b) || impairs_link_to(fault_of(b), a));
 }
 
+bool has_had_fault(const struct machine *m)
+{
+	const struct fault *f = fault_of(m);
+	return f->kind || (f->sound_since_ns && now_ns() < f->sound_since_ns + AFTERMATH_NS);
+}
+
+bool disk_has_failed_since(uint64_t since_ns)
+{
+	machines_for_each (m)
+		if (fault_of(m)->disk_failed_ns && fault_of(m)->disk_failed_ns + AFTERMATH_NS >= since_ns)
+			return true;
+	return false;
+}
+
+bool pool_was_full_since(uint64_t since_ns)
+{
+	machines_for_each (m)
+		if (fault_of(m)->filled_ns && fault_of(m)->filled_ns + AFTERMATH_NS >= since_ns)
+			return true;
+	return false;
+}
+
 uint64_t fault_duration_ns(void)
 {
 	switch (world_chance(4)) {
@@ -173,11 +195,12 @@ void fault_begin(struct machine *m, enum fault_kind kind, uint64_t for_ns)
 		break;
 	case FAULT_FAILING_DISK:
 		disk->read_error_one_in = disk->write_error_one_in = disk->flush_error_one_in = 1;
-		f->cache_lost_ns = now_ns();
-		f->awaits_pool = run.has_failed_disk = true;
+		f->cache_lost_ns = f->disk_failed_ns = now_ns();
+		f->awaits_pool = true;
 		break;
 	case FAULT_FULL_POOL:
-		f->has_filler = run.has_filled_pool = true;
+		f->has_filler = true;
+		f->filled_ns = now_ns();
 		f->fillers++;
 		fiber_spawn_big(rt_current(), "filler", filler_main, m);
 		break;
@@ -262,6 +285,18 @@ static void metastore_outage(const char *what, uint64_t for_ns)
 	meta_memory_outage(w.store, for_ns);
 }
 
+static void metastore_restore(uint64_t outage_ns)
+{
+	uint64_t revision =
+		run.backup_revision + world_chance(meta_memory_revision(w.store) - run.backup_revision + 1);
+	metastore_outage("metastore restore", outage_ns);
+	meta_memory_restore(w.store, revision);
+	run.was_restored = true;
+	volumes_for_each (v)
+		v->latest.is_forgotten = true;
+	features_for_each(f) if ((*f)->metastore_restored)(*f)->metastore_restored(revision);
+}
+
 /* ---- all of them ---- */
 
 void faults_tick(void)
@@ -272,7 +307,10 @@ void faults_tick(void)
 		/* The daemon retries a failed disk at growing intervals. Until then its replicas do not work. */
 		f->awaits_pool &= f->kind || !pool_works(m);
 		if (f->awaits_pool)
-			f->sound_since_ns = f->reachable_since_ns = now_ns() + 2 * TICK_NS;
+			f->disk_failed_ns = f->sound_since_ns = f->reachable_since_ns =
+				now_ns() + 2 * TICK_NS;
+		if (f->has_filler)
+			f->filled_ns = now_ns();
 		if (f->kind && now_ns() >= f->until_ns && !is_shutting_down)
 			fault_end(m);
 		else if (f->kind == FAULT_HUNG_DISK)
@@ -318,15 +356,8 @@ void fault_inject(void)
 		metastore_flaky_set(true);
 		break;
 	case 4:
-		if (run.was_restored)
-			break;
-		metastore_outage("metastore restore", NS_PER_S + for_ns / 4);
-		meta_memory_restore(w.store,
-				    run.backup_revision + world_chance(meta_memory_revision(w.store) -
-								       run.backup_revision + 1));
-		run.was_restored = true;
-		volumes_for_each (v)
-			v->latest.is_forgotten = true;
+		if (!run.was_restored)
+			metastore_restore(NS_PER_S + for_ns / 4);
 		break;
 	case 5:
 		all_machines_stop(world_chance(2) ? FAULT_SHUTDOWN : FAULT_POWER_LOSS);

@@ -51,6 +51,14 @@ int api(struct js **reply, const char *method, const char *body, const char *tar
 	return api_on(machine_running(), reply, method, body, text);
 }
 
+int api_for(const struct volume *v, struct js **reply, const char *method, const char *body, const char *rest)
+{
+	char target[200], id[UUID_TEXT_LEN + 1];
+	snprintf(target, sizeof(target), "/v1/volumes/%s%s", uuid_format(&v->id, id), rest);
+	bool is_local = !records() || !facts_volume(records(), &v->id);
+	return api_on(is_local ? primary_of(v) : machine_running(), reply, method, body, target);
+}
+
 void api_insist(const char *method, const char *body, const char *target, ...)
 {
 	char text[200];
@@ -172,13 +180,13 @@ static void order_creation(struct volume *v)
 static void snapshot_replace(struct volume *v)
 {
 	char body[120], text[UUID_TEXT_LEN + 1];
-	struct versions versions = v->head;
+	struct versions versions = versions_begin(v);
 	const struct uuid id = rt_random_uuid(rt_current()), old_id = v->snapshot_id;
 	uuid_format(&id, text);
 	snprintf(body, sizeof(body), "{\"name\":\"s%.8s\",\"id\":\"%s\"}", text, text);
 	if (api(NULL, "POST", body, "/v1/volumes/%s/snapshots?all=true", v->name) != 201)
 		return;
-	memcpy(versions.most, v->head.most, sizeof(versions.most));
+	versions_end(v, &versions);
 	v->snapshot = versions;
 	v->snapshot_id = id;
 	if (!uuid_is_nil(&old_id))
@@ -194,7 +202,7 @@ static void clone_replace(struct volume *v)
 	api(NULL, "DELETE", NULL, "/v1/volumes/clone-%s?all=true", v->name);
 	if (api(NULL, "POST", body, "/v1/snapshots/%s/clone?all=true", uuid_format(&v->snapshot_id, text)) ==
 	    201)
-		image_check(v, "clone", &id, &v->snapshot, 2);
+		content_check(v, &(struct content){"clone", id}, &v->snapshot, 2);
 }
 
 static void order_snapshot(struct volume *v)
@@ -205,7 +213,7 @@ static void order_snapshot(struct volume *v)
 	if (uuid_is_nil(&v->snapshot_id) || world_chance(2))
 		snapshot_replace(v);
 	if (!uuid_is_nil(&v->snapshot_id) && world_chance(2))
-		image_check(v, "snapshot", &v->snapshot_id, &v->snapshot, 2);
+		snapshot_check(v, 2);
 	if (!uuid_is_nil(&v->snapshot_id) && world_chance(3) == 0)
 		clone_replace(v);
 	v->is_snapshot_busy = false;
@@ -222,9 +230,27 @@ static void order_main(void *arg)
 	group_done(&run.orders);
 }
 
-void order_give(void)
+static void feature_order_main(void *arg)
+{
+	uint64_t skipped = world_chance((uint64_t)__builtin_popcount(run.features));
+	features_for_each(f) if (skipped-- == 0)(*f)->order(arg);
+	group_done(&run.orders);
+}
+
+static void order_spawn(void (*fn)(void *volume))
 {
 	run.disturbances++;
 	group_add(&run.orders, 1);
-	fiber_spawn_big(rt_current(), "order", order_main, &run.volumes[world_chance(run.volume_count)]);
+	fiber_spawn_big(rt_current(), "order", fn, &run.volumes[world_chance(run.volume_count)]);
+}
+
+void order_give(void)
+{
+	order_spawn(order_main);
+}
+
+void feature_order_give(void)
+{
+	if (run.features)
+		order_spawn(feature_order_main);
 }

@@ -3,6 +3,7 @@
  *
  * Like a multipath host, it waits without a limit for the primary, and gives a request up once the volume is served elsewhere.
  */
+#include "base/lease_token.h"
 #include "data/frontend/nbd/nbd_format.h"
 #include "data/nvme/host/nvme_host.h"
 #include "sim/nodes/nodes_private.h"
@@ -36,6 +37,16 @@ static void path_look(struct rt_timer *timer)
 		nvme_host_drop(p->nvme, "the volume is served elsewhere");
 }
 
+/* The name by which a host shows its lease. */
+static const char *name_with_token(const struct path *p, const char *name, char out[NVMF_NQN_SIZE])
+{
+	char token[UUID_TEXT_LEN + 1];
+	if (uuid_is_nil(&p->token))
+		return name;
+	snprintf(out, NVMF_NQN_SIZE, "%s" LEASE_SUFFIX "%s", name, uuid_format(&p->token, token));
+	return out;
+}
+
 /* ---- NBD ---- */
 
 static int nbd_receive(struct path *p, void *data, size_t len_bytes)
@@ -46,9 +57,10 @@ static int nbd_receive(struct path *p, void *data, size_t len_bytes)
 	return 0;
 }
 
-static int nbd_open(struct path *p, const char *export_name)
+static int nbd_open(struct path *p, const char *name)
 {
-	char address[64];
+	char address[64], text[NVMF_NQN_SIZE];
+	const char *export_name = name_with_token(p, name, text);
 	struct nbd_greeting_wire greeting;
 	struct nbd_export_name_reply_wire reply;
 	size_t name_bytes = strlen(export_name);
@@ -106,16 +118,20 @@ static int nbd_io(struct path *p, enum path_op op, uint64_t offset_bytes, void *
 
 static int nvme_open(struct path *p, const struct uuid *id, bool is_snapshot)
 {
-	char nqn[NVMF_NQN_SIZE];
+	char nqn[NVMF_NQN_SIZE], host[NVMF_NQN_SIZE];
 	(is_snapshot ? nvmf_snapshot_nqn : nvmf_volume_nqn)(id, nqn);
-	const struct nvme_host_options options = {.address = p->m->address,
-						  .subsystem_nqn = nqn,
-						  .queue_depth = 4,
-						  .lost = NVME_HOST_REPORT,
-						  .connect_timeout_ns = CONNECT_NS,
-						  .command_timeout_ns = 3600 * NS_PER_S,
-						  .keep_alive_ns = 120 * NS_PER_S,
-						  .reconnect_min_ns = 2 * CONNECT_NS};
+	const struct nvme_host_options options = {
+		.address = p->m->address,
+		.subsystem_nqn = nqn,
+		.host_nqn = uuid_is_nil(&p->token) ? NULL
+						   : name_with_token(p, "nqn.2026-11.dev.oxbow:host", host),
+		.host_id = p->token,
+		.queue_depth = 4,
+		.lost = NVME_HOST_REPORT,
+		.connect_timeout_ns = CONNECT_NS,
+		.command_timeout_ns = 3600 * NS_PER_S,
+		.keep_alive_ns = 120 * NS_PER_S,
+		.reconnect_min_ns = 2 * CONNECT_NS};
 	int err = nvme_host_new(rt_current(), &options, &p->nvme);
 	assert(!err);
 	err = nvme_host_wait(p->nvme, now_ns() + CONNECT_NS);

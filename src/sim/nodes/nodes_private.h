@@ -6,11 +6,14 @@
  *     nodes_operator.c   orders through the API
  *     nodes_viewer.c     requests that only read, at any moment
  *     nodes_path.c       a connection to a volume, by NBD or NVMe/TCP
- *     nodes_clients.c    reads and writes, and the data checker
+ *     nodes_clients.c    reads and writes
+ *     nodes_model.c      what was written and when: the data checker
  *     nodes_progress.c   the Progress checker
  *     nodes_candour.c    the Candour checker
  *     nodes_witness.c    restores that cannot be detected
  *     nodes_recovery.c   what must hold once the faults have stopped, and the crash-loop detector
+ *
+ * Each other file is a `struct feature`, with its own orders, state and checker.
  */
 #ifndef OXBOW_SIM_NODES_PRIVATE_H
 #define OXBOW_SIM_NODES_PRIVATE_H
@@ -21,15 +24,17 @@
 #include "sim/nodes/nodes_run.h"
 #include "sim/nodes/nodes_world.h"
 
-#define PROGRESS_NS (10 * NS_PER_S)
-#define CANDOUR_NS  (5 * NS_PER_S)
-#define TICK_NS	    (250 * NS_PER_MS)
+#define PROGRESS_NS  (10 * NS_PER_S)
+#define CANDOUR_NS   (5 * NS_PER_S)
+#define AFTERMATH_NS (12 * NS_PER_S) /* for which a fault that has ended may still have effects */
+#define TICK_NS	     (250 * NS_PER_MS)
 
 /* A cell is a block that one client writes. Two share a cluster of the pool. */
 #define CELLS	     64u
 #define CELL_BYTES   4096u
 #define CELL_STRIDE  (32 * KiB)
 #define VOLUME_BYTES (CELLS * CELL_STRIDE)
+#define CELL_WORDS   (CELL_BYTES / sizeof(uint64_t))
 #define CLIENTS	     2u /* of each volume */
 
 enum fault_kind {
@@ -62,9 +67,10 @@ struct fault {
 	uint64_t reachable_since_ns; /* the same for those that keep other nodes from its pool, */
 	uint64_t links_since_ns;     /* and those that impair its links and leave it the metastore */
 	uint64_t cache_lost_ns;	     /* last; 0: never. Its replicas may rightly be thought to lack writes */
-	bool awaits_pool;	     /* its disk failed, and the pool has not been open since */
-	bool has_filler;	     /* its pool may be full */
-	uint32_t fillers;	     /* created so far */
+	uint64_t disk_failed_ns, filled_ns; /* when awaits_pool and has_filler were last true; 0: never */
+	bool awaits_pool;		    /* its disk failed, and the pool has not been open since */
+	bool has_filler;		    /* its pool may be full */
+	uint32_t fillers;		    /* created so far */
 };
 
 struct path {
@@ -74,6 +80,7 @@ struct path {
 	struct nvme_host *nvme;
 	const struct volume *follows; /* a request is given up once that has another primary */
 	uint64_t deadline_ns;	      /* or at this time, if it follows none */
+	struct uuid token;	      /* of the lease that it shows; nil: none */
 	struct rt_timer timer;
 };
 
@@ -83,13 +90,28 @@ struct client {
 	uint64_t began_ns;    /* the request that has not succeeded yet; 0: there is none */
 	uint64_t waiting_ns;  /* since then it has had no answer at all */
 	uint64_t failed_ns;   /* its first error; 0: none */
+	uint64_t wrote_ns;    /* when its last successful write began */
+	uint32_t burst;	      /* so many writes follow without a pause */
 	int err;	      /* its last answer */
 	bool has_tried_other; /* its last connection was to a node that is not the primary */
 };
 
-/* The version of each cell lies between these. */
+/* Moments are counted, not timed. */
+struct period {
+	uint64_t from, to;
+};
+
+/* A state of a volume: the version of each cell lies between these, and all of them are of one moment of the period. */
 struct versions {
 	uint32_t least[CELLS], most[CELLS];
+	struct period period;
+};
+
+/* Something to read that must hold a state of a volume. */
+struct content {
+	const char *what;
+	struct uuid id;
+	const char *snapshot; /* its name, if it is a snapshot of that volume */
 };
 
 /* The in-sync replicas under which a volume last served. */
@@ -109,11 +131,17 @@ struct volume {
 	struct machine *last_primary;
 	bool was_replicated; /* a record of it has been seen */
 	bool is_snapshot_busy;
+	bool is_encrypted;
+	struct uuid token;     /* of the lease that its clients show; nil: none */
+	bool awaits_lease;     /* that token may have been revoked, and their host is asking for a new one */
 	uint64_t size_bytes;   /* at least */
 	struct versions head;  /* acknowledged, and sent */
 	bool is_frozen[CELLS]; /* a write to it may still be under way on an old connection */
+	struct period *writes
+		[CELLS]; /* by version less one: from when it was first sent to when it was acknowledged */
 	uint32_t last_cell;
 	struct client clients[CLIENTS];
+	struct waitq pausing;
 
 	struct uuid snapshot_id; /* nil: none is sure to exist */
 	struct versions snapshot;
@@ -141,12 +169,45 @@ struct nodes_state {
 	uint64_t outage_since_ns, outage_until_ns, flaky_until_ns; /* of the metastore */
 	uint64_t metastore_since_ns; /* it works, and calls that it lost have timed out */
 	uint64_t backup_revision;
-	bool was_restored, has_failed_disk, has_filled_pool, is_rate_limited;
+	uint64_t moment;
+	uint32_t features; /* that the seed has drawn, by bit */
+	struct objects_memory *objects;
+	bool was_restored, is_rate_limited;
 	bool is_calm; /* no more faults or orders */
 	bool clients_stop, is_metastore_probed, has_failed;
 	struct rt_group orders, clients;
 };
 extern struct nodes_state run;
+
+/* NULL if all is well, or else what is not. It is asked again and again, and the seed fails if the answer stays. */
+typedef const char *complaint_fn(void);
+
+/* A part of the product that a seed may use. Add one to `features` in nodes_run.c. Only `order` is required. */
+struct feature {
+	const char *name;
+	/* In every seed, before the nodes start. Resets its state. */
+	void (*reset)(bool is_drawn);
+	/* The volumes exist, and no client or fault has begun. */
+	void (*begin)(void);
+	/* In a fiber of its own, among faults and other orders. */
+	void (*order)(struct volume *v);
+	/* The metastore has gone back to this revision. Does not suspend. */
+	void (*metastore_restored)(uint64_t revision);
+	/* The faults have stopped, and clients go on. Brings its work to an end. */
+	complaint_fn *finish;
+	/* The cluster has settled, and clients have stopped. Checks what it has made, and removes what would keep a volume from being deleted. */
+	complaint_fn *verify;
+};
+extern const struct feature *const features[]; /* ends with NULL */
+extern const struct feature feature_backups, feature_damage, feature_groups, feature_keys, feature_leases,
+	feature_restores;
+
+/* Those that the seed has drawn. */
+/* NOLINTBEGIN(bugprone-macro-parentheses): the argument is a name to declare */
+#define features_for_each(f)                                                                                 \
+	for (const struct feature *const *f = features; *f; f++)                                             \
+		if (run.features >> (f - features) & 1)
+/* NOLINTEND(bugprone-macro-parentheses) */
 
 /* NOLINTNEXTLINE(bugprone-macro-parentheses): the argument is a name to declare */
 #define volumes_for_each(v) for (struct volume *v = run.volumes; v < run.volumes + run.volume_count; v++)
@@ -170,12 +231,16 @@ static inline struct machine *machine_random(void)
 
 /* Ends the seed. The calling fiber never continues. */
 OX_PRINTF(1, 2) _Noreturn void nodes_fail(const char *format, ...);
+/* For a complaint_fn. Valid until the next call. */
+OX_PRINTF(1, 2) const char *complaint(const char *format, ...);
 /* The latest records that a running node has. NULL: none has any. Valid until the caller suspends. */
 const struct facts *records(void);
 struct machine *machine_of_pool(const struct uuid *pool_id);
 struct machine *machine_named(const char *name);
 /* As last recorded; of a local volume, its node. */
 struct machine *primary_of(const struct volume *v);
+/* The same of any volume. NULL: it is not on record. */
+struct machine *machine_serving(const struct uuid *volume_id);
 /* False: it runs no process, or its pool is not open. */
 bool pool_works(const struct machine *m);
 /* False: it runs no engine for that volume. */
@@ -191,6 +256,11 @@ uint64_t fault_duration_ns(void);
 void faults_tick(void);
 bool faults_are_over(void);
 const char *fault_name(enum fault_kind kind);
+/* It has one, or had one within AFTERMATH_NS. */
+bool has_had_fault(const struct machine *m);
+/* Has any disk failed, or any pool been full, since then or shortly before? */
+bool disk_has_failed_since(uint64_t since_ns);
+bool pool_was_full_since(uint64_t since_ns);
 /* Is the network between these two impaired? */
 bool link_is_impaired(const struct machine *a, const struct machine *b);
 
@@ -203,17 +273,22 @@ void viewer_main(void *arg);
 /* On any running node. Returns the HTTP status, or 0. `reply` may be NULL; else it gets JSON to free, or NULL. */
 OX_PRINTF(4, 5) int api(struct js **reply, const char *method, const char *body, const char *target, ...);
 int api_on(struct machine *m, struct js **reply, const char *method, const char *body, const char *target);
+/* The same for a route below the volume's, on its own node if it is local. */
+int api_for(const struct volume *v, struct js **reply, const char *method, const char *body,
+	    const char *rest);
 /* Repeats it until it succeeds. The seed fails if that takes minutes. */
 OX_PRINTF(3, 4) void api_insist(const char *method, const char *body, const char *target, ...);
 const char *json_text(const struct js *object, const char *key); /* "" if it is missing */
 /* One random order, in a fiber of its own. */
 void order_give(void);
+/* The same for one of the seed's features, if it has any. */
+void feature_order_give(void);
 
 /* ---- nodes_path.c ---- */
 
 enum path_op { PATH_READ, PATH_WRITE, PATH_WRITE_FUA, PATH_FLUSH };
 
-/* To a volume or snapshot. Set `follows` or `deadline_ns` first. Without an NBD export name, NVMe is used. False: it stays closed. */
+/* To a volume or snapshot. Set `token`, and `follows` or `deadline_ns`, first. Without an NBD export name, NVMe is used. False: it stays closed. */
 bool path_open(struct path *p, struct machine *m, const struct uuid *id, const char *export_name);
 /* One cell. OXE_CLOSED: the outcome is unknown, and the path is closed. */
 int path_io(struct path *p, enum path_op op, uint32_t cell, void *block);
@@ -222,10 +297,61 @@ void path_close(struct path *p);
 /* ---- nodes_clients.c ---- */
 
 void clients_start(struct volume *v);
-/* Reads the cells of `v`'s head, snapshot or clone on its primary, and checks them against `expected`, which it narrows. One in `stride` cells is
- * read. False: it could not be read. */
-bool image_check(const struct volume *v, const char *what, const struct uuid *id, struct versions *expected,
-		 uint32_t stride);
+/* Each client makes a few writes in quick succession, so that whatever is to capture one moment has writes to tell apart. */
+void clients_hurry(struct volume *v);
+/* Reads one in `stride` cells where `c` is served, and checks them with block_check(). False: it could not be read. */
+bool content_check(const struct volume *v, const struct content *c, struct versions *expected,
+		   uint32_t stride);
+/* That for the volume's own snapshot_id. */
+bool snapshot_check(struct volume *v, uint32_t stride);
+
+/* ---- nodes_model.c: none suspends ---- */
+
+void block_fill(uint64_t *block, const struct volume *v, uint32_t cell, uint32_t version);
+/* The version of that cell whose first sector this is. 0: none. */
+uint32_t sector_version(const uint64_t *sector, const struct volume *v, uint32_t cell);
+/* Fills the block with the cell's next version. */
+void write_begin(struct volume *v, uint32_t cell, uint64_t *block);
+void write_acknowledged(struct volume *v, uint32_t cell);
+/* What a snapshot that is asked for now may hold. It stays open to later writes until versions_end(), which may be repeated. */
+struct versions versions_begin(const struct volume *v);
+void versions_end(const struct volume *v, struct versions *versions);
+/* A block that a client read from the head, having begun when `least` was acknowledged. */
+void head_block_check(const uint64_t *block, const struct volume *v, uint32_t cell, uint32_t least);
+/* A block of something that no longer changes. Narrows `expected` to what was found. */
+void block_check(const uint64_t *block, const struct volume *v, const char *what, uint32_t cell,
+		 struct versions *expected);
+
+/* ---- what features ask of each other ---- */
+
+/* nodes_keys.c: as in struct world_options. */
+void key_file_load(void *machine, bool is_urgent, struct keyring *out, char *words);
+
+/* nodes_damage.c: may a read of that cell fail, in the volume or its snapshots (`is_own`), or in a clone or restore of it? */
+bool damage_explains_error(const struct volume *v, uint32_t cell, uint32_t least, uint32_t most, bool is_own);
+/* Has any block of it been damaged? */
+bool damage_has_hit(const struct volume *v);
+/* An entry of the problems that `oxbow status` lists. */
+bool damage_explains_problem(const struct js *problem);
+
+/* nodes_backups.c */
+struct backup {
+	const struct volume *v;
+	struct uuid id;
+	struct versions versions;
+	uint64_t asked_ns;
+	uint64_t done_moment; /* when its job was seen to be done; 0: it was not */
+};
+/* Makes one, and waits a while for it. NULL: it is not done yet. */
+struct backup *backup_make(struct volume *v);
+/* NULL: there is none. */
+struct backup *backup_by_id(const struct uuid *id);
+struct backup *backup_latest_done(const struct volume *v);
+enum job_state { JOB_IS_UNKNOWN, JOB_IS_ABSENT, JOB_IS_ACTIVE, JOB_IS_DONE, JOB_HAS_FAILED };
+/* Asks until the job has ended, for at most `for_ns`. The seed fails if the job has failed, and no fault since `asked_ns` explains that.
+ * `job` may be NULL; else it gets JSON to free, or NULL. */
+enum job_state job_await(const struct uuid *id, const struct volume *v, uint64_t asked_ns, uint64_t for_ns,
+			 struct js **job);
 
 /* ---- nodes_witness.c: none suspends ---- */
 

@@ -91,7 +91,7 @@ void progress_check(struct volume *v)
 	uint64_t waiting_ns = UINT64_MAX;
 	served_note(v);
 	for (const struct client *c = v->clients; c < v->clients + CLIENTS; c++)
-		if (c->began_ns)
+		if (c->began_ns && !v->awaits_lease)
 			waiting_ns = u64_min(waiting_ns, c->waiting_ns);
 	const struct machine *primary = waiting_ns == UINT64_MAX ? NULL : primary_of(v);
 	bool is_same = primary && primary == v->primary && is_dead(primary) == v->is_failing_over &&

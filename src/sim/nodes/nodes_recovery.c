@@ -14,19 +14,16 @@
 #define QUIET_NS    (12 * NS_PER_S)
 #define CHANGES_MAX 4u /* of one volume, for each disturbance */
 
-/* Returns when `complaint` finds nothing. */
-static void await(const char *(*complaint)(void))
+/* Returns when `check` finds nothing. */
+static void await(complaint_fn *check)
 {
 	uint64_t began_ns = now_ns();
-	for (const char *text; (text = complaint()) != NULL;
+	for (const char *text; (text = check()) != NULL;
 	     fiber_sleep(u64_min(TICK_NS + (now_ns() - began_ns) / 4, 5 * NS_PER_S)))
 		if (now_ns() > began_ns + RECOVERY_NS)
 			nodes_fail("recovery: %llu s after the last fault, %s",
 				   (unsigned long long)(RECOVERY_NS / NS_PER_S), text);
 }
-
-static char message[600];
-#define COMPLAINT(...) (snprintf(message, sizeof(message), __VA_ARGS__), message)
 
 static const char *faults_remain(void)
 {
@@ -46,7 +43,7 @@ static const char *records_are_lost(void)
 		if (api_on(v->birthplace, NULL, "GET", NULL, target) == 200)
 			continue;
 		api(NULL, "POST", "{\"accept\":true}", "/v1/metastore/rebuild");
-		return COMPLAINT("rebuilding the metastore does not bring %s back", v->name);
+		return complaint("rebuilding the metastore does not bring %s back", v->name);
 	}
 	return NULL;
 }
@@ -86,7 +83,7 @@ static void policy_set(void)
 
 static void changes_check(void)
 {
-	uint64_t changes = 0, volumes = 3 * run.volume_count; /* with clones and extra ones */
+	uint64_t changes = 0, volumes = 4 * run.volume_count; /* with clones, extra and restored ones */
 	machines_for_each (m) {
 		struct manager_stats stats;
 		manager_stats(m->manager, &stats);
@@ -134,11 +131,11 @@ static const char *records_differ(void)
 		const struct facts *f = node_facts(m->node);
 		if (!f || !m->meta || meta_memory_is_outdated(m->meta) ||
 		    node_store_revision(m->node) != meta_memory_revision(w.store))
-			return COMPLAINT("node %s does not follow the metastore", m->name);
+			return complaint("node %s does not follow the metastore", m->name);
 		volumes_for_each (v) {
 			const struct fact_view *a = facts_view(f, &v->id), *b = facts_view(latest, &v->id);
 			if (!a != !b || (a && a->epoch != b->epoch))
-				return COMPLAINT("node %s has another replica set for %s", m->name, v->name);
+				return complaint("node %s has another replica set for %s", m->name, v->name);
 		}
 	}
 	return NULL;
@@ -188,13 +185,17 @@ static const char *cluster_is_unsettled(void)
 		return text;
 	volumes_for_each (v)
 		if ((text = placement_is_wrong(v)) != NULL)
-			return COMPLAINT("%s %s", v->name, text);
+			return complaint("%s %s", v->name, text);
 	struct js *status;
 	api(&status, "GET", NULL, "/v1/health/cluster");
-	const struct js *problem = js_at(js_get(status, "problems"), 0);
+	const struct js *problems = js_get(status, "problems");
+	size_t explained = 0;
+	while (explained < js_length(problems) && damage_explains_problem(js_at(problems, explained)))
+		explained++;
+	const struct js *problem = js_at(problems, explained);
 	delete_again_if_restored(problem);
-	if (strcmp(json_text(status, "health"), "healthy") != 0)
-		text = COMPLAINT("status says that the cluster is %s: %s %s", json_text(status, "health"),
+	if (problem || strcmp(json_text(status, "health"), explained ? "degraded" : "healthy") != 0)
+		text = complaint("status says that the cluster is %s: %s %s", json_text(status, "health"),
 				 json_text(problem, "name"), json_text(js_get(problem, "status"), "message"));
 	js_free(status);
 	return text;
@@ -208,11 +209,12 @@ static const char *clients_wait(void)
 static const char *data_is_unreadable(void)
 {
 	volumes_for_each (v) {
-		if (!image_check(v, "head", &v->id, &v->head, 1))
-			return COMPLAINT("%s cannot be read", v->name);
-		if (!uuid_is_nil(&v->snapshot_id) &&
-		    !image_check(v, "snapshot", &v->snapshot_id, &v->snapshot, 1))
-			return COMPLAINT("the snapshot of %s cannot be read", v->name);
+		struct versions head = versions_begin(v);
+		versions_end(v, &head);
+		if (!content_check(v, &(struct content){"head", v->id}, &head, 1))
+			return complaint("%s cannot be read", v->name);
+		if (!uuid_is_nil(&v->snapshot_id) && !snapshot_check(v, 1))
+			return complaint("the snapshot of %s cannot be read", v->name);
 	}
 	return NULL;
 }
@@ -253,7 +255,7 @@ static const char *something_is_left(void)
 		const struct node_pool *own = list_first(&m->node->pools->list, struct node_pool, link);
 		pool_stats(own->pool, &stats);
 		if ((stats.layer_count || stats.data_bytes) && !run.was_restored)
-			return COMPLAINT("every volume is deleted, and pool %s is not empty", m->name);
+			return complaint("every volume is deleted, and pool %s is not empty", m->name);
 	}
 	return NULL;
 }
@@ -268,10 +270,12 @@ void recovery_check(void)
 	await(records_are_lost);
 	LOG_INFO("world.calm", "the faults have stopped");
 	policy_set();
+	features_for_each(f) if ((*f)->finish) await((*f)->finish);
 	await(cluster_is_unsettled);
 	run.clients_stop = true;
 	await(clients_wait);
 	await(data_is_unreadable);
+	features_for_each(f) if ((*f)->verify) await((*f)->verify);
 	quiet_check();
 	changes_check();
 	volumes_for_each (v)

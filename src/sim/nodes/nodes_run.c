@@ -1,4 +1,5 @@
 /* nodes_run.c: one seed from beginning to end, and what the checkers know of the cluster. See nodes_run.h. */
+#include "backup/objects/objects_memory.h"
 #include "control/context/node_impl.h"
 #include "control/volume/mirrored/mirrored.h"
 #include "sim/nodes/nodes_private.h"
@@ -10,6 +11,10 @@
 #define SEED_LIMIT_NS (3600 * NS_PER_S)
 
 struct nodes_state run;
+
+/* Restores need backups, and finish before them. */
+const struct feature *const features[] = {&feature_restores, &feature_backups, &feature_groups,
+					  &feature_keys,     &feature_leases,  NULL};
 
 void nodes_fail(const char *format, ...)
 {
@@ -25,6 +30,16 @@ void nodes_fail(const char *format, ...)
 	run.has_failed = w.is_done = true;
 	for (;;)
 		fiber_park();
+}
+
+const char *complaint(const char *format, ...)
+{
+	static char message[600];
+	va_list args;
+	va_start(args, format);
+	vsnprintf(message, sizeof(message), format, args);
+	va_end(args);
+	return message;
 }
 
 /* ---- the cluster, seen from outside ---- */
@@ -67,6 +82,22 @@ struct machine *primary_of(const struct volume *v)
 		run.volumes[v->index].was_replicated = true;
 	}
 	return v->last_primary;
+}
+
+struct machine *machine_serving(const struct uuid *volume_id)
+{
+	const struct facts *f = records();
+	const struct fact_local *local;
+	if (!f)
+		return NULL;
+	const struct fact_volume *record = facts_volume(f, volume_id);
+	const struct fact_node *node = record ? facts_node(f, &record->home_id) : NULL;
+	if (node)
+		return machine_named(node->name);
+	list_for_each (local, &f->locals, link)
+		if (uuid_equal(&local->volume_id, volume_id))
+			return machine_of_pool(&local->pool_id);
+	return NULL;
 }
 
 bool pool_works(const struct machine *m)
@@ -147,10 +178,11 @@ static void volume_make(struct volume *v)
 	v->size_bytes = VOLUME_BYTES;
 	v->wanted = (uint32_t[]){0, 1, 2, 2, 3, 3, 3, 3}[world_chance(8)];
 	snprintf(v->name, sizeof(v->name), "v%u", v->index);
-	snprintf(
-		body, sizeof(body),
-		"{\"name\":\"%s\",\"id\":\"%s\",\"size_bytes\":%llu,\"block_size_bytes\":%u,\"replicas\":%u}",
-		v->name, uuid_format(&v->id, id), (unsigned long long)v->size_bytes, CELL_BYTES, v->wanted);
+	snprintf(body, sizeof(body),
+		 "{\"name\":\"%s\",\"id\":\"%s\",\"size_bytes\":%llu,\"block_size_bytes\":%u,\"replicas\":%u,"
+		 "\"encrypted\":%s}",
+		 v->name, uuid_format(&v->id, id), (unsigned long long)v->size_bytes, CELL_BYTES, v->wanted,
+		 v->is_encrypted ? "true" : "false");
 	struct machine *m = machine_random();
 	v->last_primary = v->birthplace = v->wanted ? NULL : m;
 	int status = api_on(m, NULL, "POST", body, "/v1/volumes");
@@ -190,6 +222,12 @@ static void director_main(void *arg)
 	fiber_sleep(NS_PER_S);
 	volumes_for_each (v)
 		volume_make(v);
+	features_for_each(f)
+	{
+		LOG_INFO("world.feature", (*f)->name);
+		if ((*f)->begin)
+			(*f)->begin();
+	}
 	volumes_for_each (v)
 		clients_start(v);
 	fiber_sleep(NS_PER_S);
@@ -198,6 +236,8 @@ static void director_main(void *arg)
 	if (run.spec->seed % 8 == 7) /* it makes a seed four times as costly */
 		fiber_spawn_big(rt_current(), "viewer", viewer_main, NULL);
 	for (uint64_t steps = 4 + world_chance(12); steps > 0; steps--) {
+		if (world_chance(3))
+			feature_order_give();
 		if (world_chance(2)) {
 			order_give();
 		} else {
@@ -211,6 +251,20 @@ static void director_main(void *arg)
 	w.is_done = true;
 }
 
+/* Each feature is in half of the seeds, so that some have few and spend their steps on those. One seed in eight has all. */
+static void features_draw(uint64_t seed)
+{
+	uint64_t bits = seed % 8 == 3 ? UINT64_MAX : hash_u64(~seed);
+	bool has_restores = false;
+	for (uint32_t i = 0; features[i]; i++) {
+		bool is_drawn = (bits >> i & 1) || (features[i] == &feature_backups && has_restores);
+		has_restores |= is_drawn && features[i] == &feature_restores;
+		run.features |= (uint32_t)is_drawn << i;
+		if (features[i]->reset)
+			features[i]->reset(is_drawn);
+	}
+}
+
 bool nodes_run(const struct nodes_spec *spec, struct nodes_report *report)
 {
 	uint32_t nodes = spec->node_count ? spec->node_count : 3 + (uint32_t)(hash_u64(spec->seed) % 3);
@@ -220,13 +274,17 @@ bool nodes_run(const struct nodes_spec *spec, struct nodes_report *report)
 				   .report = report,
 				   .volumes = mem_zalloc(volumes * sizeof(*run.volumes)),
 				   .volume_count = volumes,
+				   .objects = objects_memory_new(spec->seed),
 				   .faults = mem_zalloc(nodes * sizeof(*run.faults))};
 	group_init(&run.orders);
 	group_init(&run.clients);
+	features_draw(spec->seed);
 	world_new(&(struct world_options){.seed = spec->seed,
 					  .machine_count = nodes,
 					  .disk_bytes = POOL_BYTES * (1 + volumes / nodes),
-					  .replace_ns = REPLACE_NS});
+					  .replace_ns = REPLACE_NS,
+					  .objects = objects_memory_factory(run.objects),
+					  .master_keys_load = key_file_load});
 	log_sink_set(log_take, NULL, LOG_LEVEL_INFO);
 	sim_shuffle(w.sim, spec->seed % 4 == 0);
 	sim_net_spare(w.host);
@@ -242,6 +300,10 @@ bool nodes_run(const struct nodes_spec *spec, struct nodes_report *report)
 	report->hash = sim_trace_hash(w.sim);
 	log_sink_set(NULL, NULL, LOG_LEVEL_ERROR);
 	world_free();
+	objects_memory_free(run.objects);
+	volumes_for_each (v)
+		for (uint32_t cell = 0; cell < CELLS; cell++)
+			free(v->writes[cell]);
 	free(run.volumes);
 	free(run.faults);
 	return !run.has_failed;

@@ -48,6 +48,16 @@ static int attached_save(void *ctx, const char *text)
 	return save(&((struct machine *)ctx)->attached, text);
 }
 
+static int leases_load(void *ctx, char **text)
+{
+	return load(((struct machine *)ctx)->leases, text);
+}
+
+static int leases_save(void *ctx, const char *text)
+{
+	return save(&((struct machine *)ctx)->leases, text);
+}
+
 static size_t paths_scan(void *ctx, char ***paths)
 {
 	(void)ctx;
@@ -162,6 +172,11 @@ static void process_main(void *arg)
 	manager_start(m->manager);
 	while (node_pool_ensure(m->node, WORLD_DISK_PATH, 0, m->name, &why) != 0)
 		fiber_sleep(NS_PER_S);
+	if (w.options.objects) {
+		api_cleanup_start(m->api);
+		api_backups_start(m->api, w.options.objects);
+		api_scrubs_start(m->api);
+	}
 	m->is_ready = true;
 }
 
@@ -186,6 +201,8 @@ void machine_start(struct machine *m)
 							  .state_save = state_save,
 							  .attached_load = attached_load,
 							  .attached_save = attached_save,
+							  .leases_load = leases_load,
+							  .leases_save = leases_save,
 							  .paths_scan = paths_scan,
 							  .process_stats = process_stats,
 							  .pool_evict = pool_evict,
@@ -378,6 +395,7 @@ void world_free(void)
 		machine_kill(m, 0);
 		free(m->state);
 		free(m->attached);
+		free(m->leases);
 	}
 	sim_node_kill(w.host);
 	sim_node_kill(w.server);

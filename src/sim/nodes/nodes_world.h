@@ -29,6 +29,8 @@ struct world_options { /* 0 means the product's default */
 	uint32_t machine_count;
 	uint64_t disk_bytes; /* [96 MiB] */
 	uint64_t fail_over_ns, replace_ns;
+	/* With it, nodes also run backup jobs, scrubs and the cleanup of group snapshots. */
+	struct objects_factory *objects;
 	/* As in struct node_platform; `ctx` is the machine. */
 	void (*master_keys_load)(void *ctx, bool is_urgent, struct keyring *out, char *words);
 };
@@ -38,11 +40,11 @@ struct machine {
 	char address[64];
 	struct sim_node *sim_node;
 	struct uuid boot_id;
-	char *state, *attached; /* the files in its data directory */
-	uint64_t starts;	/* of its process */
-	uint64_t restart_ns;	/* as given when its process was ended; 0: it runs */
-	uint64_t changes;	/* by the managers of earlier processes */
-	bool was_shut_down;	/* its last process recorded a clean shutdown */
+	char *state, *attached, *leases; /* the files in its data directory */
+	uint64_t starts;		 /* of its process */
+	uint64_t restart_ns;		 /* as given when its process was ended; 0: it runs */
+	uint64_t changes;		 /* by the managers of earlier processes */
+	bool was_shut_down;		 /* its last process recorded a clean shutdown */
 
 	struct rt *rt; /* NULL: no process runs, and what follows is invalid */
 	struct events *events;

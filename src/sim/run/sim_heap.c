@@ -10,6 +10,7 @@
 
 #include <errno.h>
 #include <malloc.h>
+#include <openssl/crypto.h>
 #include <sys/mman.h>
 
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
@@ -223,10 +224,38 @@ size_t malloc_usable_size(void *p)
 	return p ? ((struct head *)p)[-1].len_bytes : 0;
 }
 
+/* ---- OpenSSL caches what a seed has used, so it gets the heap of libc ---- */
+
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp,readability-identifier-naming): glibc's names for its own allocator */
+void *__libc_realloc(void *p, size_t bytes);
+void __libc_free(void *p);
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp,readability-identifier-naming) */
+
+static void *crypto_realloc(void *p, size_t bytes, const char *file, int line)
+{
+	(void)file;
+	(void)line;
+	return __libc_realloc(p, bytes);
+}
+
+static void *crypto_malloc(size_t bytes, const char *file, int line)
+{
+	return crypto_realloc(NULL, bytes, file, line);
+}
+
+static void crypto_free(void *p, const char *file, int line)
+{
+	(void)file;
+	(void)line;
+	__libc_free(p);
+}
+
 /* ---- a seed's life -------------------------------------------------------------------------------------------------------------- */
 
 void sim_heap_keep(void)
 {
+	if (!CRYPTO_set_mem_functions(crypto_malloc, crypto_realloc, crypto_free))
+		abort();
 	while (heap.mappings) {
 		struct mapping *m = heap.mappings;
 		heap.mappings = m->next;

@@ -240,7 +240,8 @@ static void worker_main(void)
 	setvbuf(stdout, lines, _IOFBF, sizeof(lines));
 	sim_heap_keep();
 	for (unsigned i = 0; !shared->stop; i++) {
-		if (options.wire && i == WIRED_A_PROCESS) {
+		/* Killed nodes leave their ciphers in OpenSSL's heap. */
+		if ((options.wire && i == WIRED_A_PROCESS) || (options.nodes && i == 1000)) {
 			fflush(stdout);
 			_exit(EXIT_MORE);
 		}

@@ -1,0 +1,174 @@
+/*
+ * nodes_backups.c: backups to an encrypted target in memory, which is slow and loses requests, while clients write. The seed fails if
+ *
+ *     a backup that the target has is not a state that its volume had while the snapshot was taken
+ *     a job is done and the target lacks its backup
+ *     a job fails without a cause, or does not end after the faults
+ */
+#include "backup/objects/objects_memory.h"
+#include "backup/target.h"
+#include "sim/nodes/nodes_private.h"
+
+#define BACKUPS_MAX 6u
+#define URL	    "s3://bucket/sim"
+#define PASSPHRASE  "simulated passphrase"
+
+static struct {
+	struct backup all[BACKUPS_MAX];
+	uint32_t count, ended;
+	struct objects *store;
+	struct target *target; /* the checker's own handle */
+} backups;
+
+static void backups_reset(bool is_drawn)
+{
+	(void)is_drawn;
+	backups.count = backups.ended = 0;
+}
+
+/* The checker creates the repository, because the product's key derivation takes as long as a whole seed. */
+static void backups_begin(void)
+{
+	const struct target_options options = {
+		.passphrase = PASSPHRASE, .may_create = true, .is_weak_kdf = true};
+	int err = objects_open(objects_memory_factory(run.objects), rt_current(),
+			       &(struct objects_location){.url = URL, .is_new = true}, &backups.store, NULL);
+	if (!err)
+		err = target_open(backups.store, &options, &backups.target, NULL);
+	assert(!err);
+	api_insist("POST", "{\"name\":\"t\",\"url\":\"" URL "\",\"passphrase\":\"" PASSPHRASE "\"}",
+		   "/v1/targets");
+	struct objects_faults *faults = objects_memory_faults(run.objects);
+	faults->latency_max_ns = world_chance(2) ? 20 * NS_PER_MS : 400 * NS_PER_MS;
+	if (world_chance(2))
+		faults->refuse_one_in = faults->lose_reply_one_in = faults->late_one_in = 60;
+}
+
+static void job_failure_check(const struct js *job, const struct volume *v, uint64_t asked_ns)
+{
+	const char *error = json_text(job, "error");
+	bool has_cause = run.was_restored || (strcmp(error, "NOSPC") == 0 && pool_was_full_since(asked_ns)) ||
+			 (strcmp(error, "IO") == 0 && (disk_has_failed_since(asked_ns) || damage_has_hit(v)));
+	if (!has_cause)
+		nodes_fail("backups: the %s job of %s has failed, which no fault explains: %s: %s",
+			   json_text(job, "kind"), json_text(job, "subject"), error,
+			   json_text(job, "message"));
+}
+
+enum job_state job_await(const struct uuid *id, const struct volume *v, uint64_t asked_ns, uint64_t for_ns,
+			 struct js **job)
+{
+	char text[UUID_TEXT_LEN + 1];
+	struct js *shown;
+	int status = api(&shown, "GET", NULL, "/v1/jobs/%s?wait=%u", uuid_format(id, text),
+			 (unsigned)(for_ns / NS_PER_S));
+	enum job_state state = status == 404					? JOB_IS_ABSENT
+			       : status != 200					? JOB_IS_UNKNOWN
+			       : !*json_text(shown, "ended")			? JOB_IS_ACTIVE
+			       : strcmp(json_text(shown, "state"), "done") == 0 ? JOB_IS_DONE
+										: JOB_HAS_FAILED;
+	if (state == JOB_HAS_FAILED)
+		job_failure_check(shown, v, asked_ns);
+	if (job)
+		*job = shown;
+	else
+		js_free(shown);
+	return state;
+}
+
+static enum job_state backup_await(struct backup *b, uint64_t for_ns)
+{
+	enum job_state state = job_await(&b->id, b->v, b->asked_ns, for_ns, NULL);
+	if (state == JOB_IS_DONE && !b->done_moment) {
+		versions_end(b->v, &b->versions);
+		b->done_moment = ++run.moment;
+	}
+	return state;
+}
+
+struct backup *backup_make(struct volume *v)
+{
+	char body[160], text[UUID_TEXT_LEN + 1];
+	if (backups.count == BACKUPS_MAX)
+		return NULL;
+	struct backup *b = &backups.all[backups.count++];
+	*b = (struct backup){.v = v,
+			     .id = rt_random_uuid(rt_current()),
+			     .versions = versions_begin(v),
+			     .asked_ns = now_ns()};
+	snprintf(body, sizeof(body), "{\"name\":\"b%u\",\"id\":\"%s\",\"keep_snapshot\":%s}", backups.count,
+		 uuid_format(&b->id, text), world_chance(4) ? "true" : "false");
+	clients_hurry(v);
+	if (api_for(v, NULL, "POST", body, "/backups") / 100 != 2)
+		return NULL;
+	return backup_await(b, 20 * NS_PER_S) == JOB_IS_DONE ? b : NULL;
+}
+
+struct backup *backup_by_id(const struct uuid *id)
+{
+	for (struct backup *b = backups.all; b < backups.all + backups.count; b++)
+		if (uuid_equal(&b->id, id))
+			return b;
+	return NULL;
+}
+
+struct backup *backup_latest_done(const struct volume *v)
+{
+	for (struct backup *b = backups.all + backups.count; b-- > backups.all;)
+		if (b->v == v && b->done_moment)
+			return b;
+	return NULL;
+}
+
+static void backups_order(struct volume *v)
+{
+	backup_make(v);
+}
+
+static const char *backups_finish(void)
+{
+	for (; backups.ended < backups.count; backups.ended++) {
+		struct backup *b = &backups.all[backups.ended];
+		enum job_state state = b->done_moment ? JOB_IS_DONE : backup_await(b, 0);
+		if (state == JOB_IS_ACTIVE || state == JOB_IS_UNKNOWN)
+			return complaint("backup b%u of %s has not ended", backups.ended + 1, b->v->name);
+	}
+	return NULL;
+}
+
+static void backup_check(struct backup *b)
+{
+	_Alignas(RT_IO_ALIGN) uint64_t block[CELL_WORDS];
+	struct objects_why why = {""};
+	struct image *image;
+	int err = target_image_open(backups.target, &b->v->id, &b->id, &image, &why);
+	if (!b->done_moment && (err == OXE_NOENT || err == OXE_BUSY))
+		return;
+	versions_end(b->v, &b->versions);
+	for (uint32_t cell = 0; !err && cell < CELLS; cell++) {
+		err = image_read(image, block, cell * CELL_STRIDE, sizeof(block), NULL, &why);
+		if (!err)
+			block_check(block, b->v, "backup", cell, &b->versions);
+	}
+	if (err)
+		nodes_fail("backups: a backup of %s cannot be read: %s", b->v->name, why.text);
+	image_close(image);
+}
+
+static const char *backups_verify(void)
+{
+	*objects_memory_faults(run.objects) = (struct objects_faults){0};
+	objects_memory_deliver_late(run.objects);
+	for (struct backup *b = backups.all; b < backups.all + backups.count; b++)
+		backup_check(b);
+	target_close(backups.target);
+	objects_close(backups.store);
+	return NULL;
+}
+
+const struct feature feature_backups = {.name = "backups",
+					.reset = backups_reset,
+					.begin = backups_begin,
+					.order = backups_order,
+					.finish = backups_finish,
+					.verify = backups_verify};

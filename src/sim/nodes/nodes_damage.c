@@ -1,0 +1,157 @@
+/*
+ * nodes_damage.c: flushed blocks rot or become unreadable, on one disk, on all but one, or on all. Power cuts, restarts and changes of replicas follow
+ * as the seed has them, and no damage is undone for their sake.
+ *
+ * The data checker accepts no wrong byte. This file says when an error is right: while no replica that was spared can be reached, and once the faults
+ * have stopped, only if none was spared. So a good copy that is overwritten or dropped fails the seed.
+ */
+#include "data/export/engine_encryption.h"
+#include "sim/nodes/nodes_private.h"
+
+#define HITS_MAX 6u /* a pool with 16 errors takes no new replica */
+
+static struct {
+	/* One version of a cell, wherever a disk has it: in the head, in snapshots and in clones. */
+	struct hit {
+		const struct volume *v;
+		uint32_t cell, version;
+		struct machine *spared[VIEW_REPLICAS_MAX]; /* had an in-sync replica, and keep the block */
+		uint32_t spared_count;
+	} hits[HITS_MAX];
+	uint32_t count;
+} damage;
+
+static void damage_reset(bool is_drawn)
+{
+	(void)is_drawn;
+	damage.count = 0;
+}
+
+static const struct hit *hit_find(const struct volume *v, uint32_t cell, uint32_t version)
+{
+	for (const struct hit *h = damage.hits; h < damage.hits + damage.count; h++)
+		if (h->v == v && h->cell == cell && h->version == version)
+			return h;
+	return NULL;
+}
+
+/* As its primary has it. */
+static bool is_in_sync(const struct volume *v, const struct machine *m)
+{
+	struct mirror_status s;
+	if (!engine_status(primary_of(v), &v->id, &s))
+		return !v->was_replicated && m == v->birthplace;
+	for (const struct mirror_copy_status *c = s.copies; c < s.copies + s.copy_count; c++)
+		if (c->role == VIEW_MEMBER && c->session == MIRROR_OPEN && machine_of_pool(&c->pool_id) == m)
+			return true;
+	return false;
+}
+
+/* Returns how many pages of the disk hold the block. */
+static uint32_t pages_visit(const struct hit *h, struct volume_cipher *cipher, const struct machine *m,
+			    bool damages)
+{
+	struct sim_disk *disk = sim_disk_find(m->sim_node, WORLD_DISK_PATH);
+	uint64_t sector[CIPHER_SECTOR_BYTES / sizeof(uint64_t)];
+	uint32_t count = 0;
+	for (uint64_t at = 0; at < w.options.disk_bytes; at += CELL_BYTES) {
+		if (!sim_disk_was_written(disk, at))
+			continue;
+		sim_disk_peek(disk, sector, sizeof(sector), at);
+		if (cipher)
+			volume_cipher_decrypt(cipher, sector, h->cell * CELL_STRIDE, sizeof(sector));
+		if (sector_version(sector, h->v, h->cell) != h->version)
+			continue;
+		count++;
+		if (!damages)
+			continue;
+		bool rots = world_chance(4);
+		if (rots)
+			sim_disk_flip_bit(disk, at + world_chance(CELL_BYTES), (unsigned)world_chance(8));
+		else
+			sim_disk_make_unreadable(disk, at, CELL_BYTES);
+		LOG_INFO("world.damage", rots ? "a bit rots" : "a block is unreadable",
+			 F_STR("node", m->name), F_STR("volume", h->v->name), F_U64("cell", h->cell),
+			 F_U64("version", h->version), F_U64("offset", at));
+	}
+	return count;
+}
+
+static void block_hit(struct volume *v, struct volume_cipher *cipher)
+{
+	const struct versions *from =
+		!uuid_is_nil(&v->snapshot_id) && world_chance(2) ? &v->snapshot : &v->head;
+	uint32_t cell = (uint32_t)world_chance(CELLS), left = CELLS;
+	for (; left && (!from->least[cell] || from->least[cell] != from->most[cell]); left--)
+		cell = (cell + 1) % CELLS;
+	if (!left || damage.count == HITS_MAX || hit_find(v, cell, from->least[cell]))
+		return;
+	struct hit *h = &damage.hits[damage.count++];
+	*h = (struct hit){.v = v, .cell = cell, .version = from->least[cell]};
+	const uint64_t most_spared = (uint64_t[]){0, 1, 1, 1, 1, 2}[world_chance(6)],
+		       first = world_chance(w.machine_count);
+	for (uint32_t i = 0; i < w.machine_count; i++) {
+		struct machine *m = &w.machines[(first + i) % w.machine_count];
+		bool is_spared = h->spared_count < most_spared && is_in_sync(v, m);
+		if (pages_visit(h, cipher, m, !is_spared) && is_spared)
+			h->spared[h->spared_count++] = m;
+	}
+	if (world_chance(2)) /* clients read that cell more than others */
+		v->last_cell = cell;
+}
+
+static void damage_order(struct volume *v)
+{
+	struct volume_cipher *cipher;
+	const struct machine *primary = primary_of(v);
+	if (!primary->rt || engines_cipher_get(primary->engines, &v->id, &cipher) != 0)
+		return;
+	/* Different blocks may be spared on different disks, and then no replica is good as a whole. */
+	for (uint64_t left = 1 + world_chance(2); left > 0; left--)
+		block_hit(v, cipher);
+	volume_cipher_put(cipher);
+}
+
+static bool good_copy_is_reachable(const struct hit *h)
+{
+	/* Clients stop once the cluster has settled. Whichever replicas the volume has by then must have got the block. */
+	if (run.clients_stop)
+		return h->spared_count > 0;
+	for (uint32_t i = 0; i < h->spared_count; i++)
+		if (is_in_sync(h->v, h->spared[i]) && !has_had_fault(h->spared[i]) &&
+		    !has_had_fault(primary_of(h->v)))
+			return true;
+	return false;
+}
+
+bool damage_explains_error(const struct volume *v, uint32_t cell, uint32_t least, uint32_t most, bool is_own)
+{
+	for (uint32_t version = least; version <= most; version++) {
+		const struct hit *h = hit_find(v, cell, version);
+		if (h && (!is_own || !good_copy_is_reachable(h)))
+			return true;
+	}
+	return false;
+}
+
+bool damage_has_hit(const struct volume *v)
+{
+	for (const struct hit *h = damage.hits; h < damage.hits + damage.count; h++)
+		if (h->v == v)
+			return true;
+	return false;
+}
+
+bool damage_explains_problem(const struct js *problem)
+{
+	if (strcmp(json_text(js_get(problem, "status"), "reason"), "BlocksDamaged") != 0)
+		return false;
+	/* A clone's name ends with that of its origin. */
+	for (const struct hit *h = damage.hits; h < damage.hits + damage.count; h++)
+		if (strstr(json_text(problem, "name"), h->v->name))
+			return true;
+	return false;
+}
+
+const struct feature feature_damage = {
+	.name = "damaged blocks", .reset = damage_reset, .order = damage_order};

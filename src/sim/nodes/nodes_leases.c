@@ -1,0 +1,161 @@
+/*
+ * nodes_leases.c: the clients of the first volume hold an exclusive lease, which passes from host to host through the API (V13).
+ *
+ * The former host keeps its connection, and makes new ones to every node that has an engine. Once its successor has written, it tries to write
+ * bytes that the data checker does not know. The seed fails if that succeeds, or a generation is granted twice.
+ */
+#include "base/lease_token.h"
+#include "sim/nodes/nodes_private.h"
+
+#define TRY_NS (2 * NS_PER_S)
+
+static struct {
+	uint32_t grants;
+	uint64_t revision; /* of the metastore, after the last grant */
+	uint64_t undone;   /* restores that took a grant back */
+} leases;
+
+static void leases_reset(bool is_drawn)
+{
+	(void)is_drawn;
+	memset(&leases, 0, sizeof(leases));
+}
+
+/* It names the holder's node, so that a request that is delayed cannot revoke a later grant. */
+static void holder_revoke(const struct volume *v)
+{
+	char rest[60];
+	struct js *lease;
+	api_for(v, &lease, "GET", NULL, "/lease");
+	const char *node = json_text(js_at(js_get(lease, "holders"), 0), "node_id");
+	snprintf(rest, sizeof(rest), "/lease?node=%s", node);
+	if (*node)
+		api_for(v, NULL, "DELETE", NULL, rest);
+	js_free(lease);
+}
+
+/* For a new host, whoever holds it. Returns once it is granted. */
+static void lease_take(struct volume *v)
+{
+	char body[120], text[UUID_TEXT_LEN + 1];
+	const struct uuid claim = rt_random_uuid(rt_current());
+	struct uuid token;
+	snprintf(body, sizeof(body), "{\"node\":\"%.11s\",\"claim\":\"%s\"}",
+		 w.machines[leases.grants++ % w.machine_count].name, uuid_format(&claim, text));
+	v->awaits_lease = true;
+	for (bool is_granted = false; !is_granted;) {
+		struct js *reply;
+		uint64_t undone = leases.undone;
+		int status = api_for(v, &reply, "POST", body, "/lease");
+		is_granted = uuid_parse(json_text(reply, "token"), &token) == 0 && undone == leases.undone;
+		js_free(reply);
+		if (status == 409)
+			holder_revoke(v);
+		if (!is_granted)
+			fiber_sleep(world_chance(status == 409 ? NS_PER_S : 4 * NS_PER_S));
+	}
+	if (!leases.undone && lease_token_generation(&token) <= lease_token_generation(&v->token))
+		nodes_fail("leases: generation %u of %s is granted after generation %u",
+			   lease_token_generation(&token), v->name, lease_token_generation(&v->token));
+	leases.revision = meta_memory_revision(w.store);
+	v->token = token;
+	v->awaits_lease = false;
+	for (struct client *c = v->clients; c < v->clients + CLIENTS; c++)
+		if (c->began_ns)
+			c->began_ns = c->waiting_ns = now_ns();
+}
+
+static void leases_begin(void)
+{
+	lease_take(&run.volumes[0]);
+}
+
+static bool successor_has_written(const struct volume *v, uint64_t granted_ns)
+{
+	for (const struct client *c = v->clients; c < v->clients + CLIENTS; c++)
+		if (c->wrote_ns > granted_ns && uuid_equal(&c->path.token, &v->token))
+			return true;
+	return false;
+}
+
+static void revoked_write_try(const struct volume *v, struct path *p)
+{
+	_Alignas(RT_IO_ALIGN) uint64_t block[CELL_WORDS];
+	const char *node = p->m->name;
+	memset(block, 0xee, sizeof(block));
+	p->deadline_ns = now_ns() + TRY_NS;
+	if (path_io(p, PATH_WRITE_FUA, (uint32_t)world_chance(CELLS), block) == 0)
+		nodes_fail("leases: generation %u of %s has written through node %s after its successor",
+			   lease_token_generation(&p->token), v->name, node);
+	path_close(p);
+}
+
+static void leases_order(struct volume *any)
+{
+	struct volume *v = &run.volumes[0];
+	struct mirror_status status;
+	struct path former = {.token = v->token, .deadline_ns = now_ns() + TRY_NS};
+	(void)any;
+	path_open(&former, primary_of(v), &v->id, v->name);
+	if (v->awaits_lease) {
+		path_close(&former);
+		return;
+	}
+	const uint64_t undone = leases.undone;
+	clients_hurry(v);
+	lease_take(v);
+	clients_hurry(v);
+	const uint64_t granted_ns = now_ns();
+	while (!successor_has_written(v, granted_ns) && now_ns() < granted_ns + PROGRESS_NS)
+		fiber_sleep(TICK_NS);
+	bool is_fenced = successor_has_written(v, granted_ns);
+	if (former.m && is_fenced && undone == leases.undone)
+		revoked_write_try(v, &former);
+	path_close(&former);
+	/* By then a fault may have given the volume another primary. */
+	fiber_sleep(world_chance(8 * NS_PER_S));
+	machines_for_each (m) {
+		former.deadline_ns = now_ns() + TRY_NS;
+		if (is_fenced && undone == leases.undone &&
+		    (m == primary_of(v) || engine_status(m, &v->id, &status)) &&
+		    path_open(&former, m, &v->id, v->name))
+			revoked_write_try(v, &former);
+	}
+}
+
+static void retake_main(void *volume)
+{
+	lease_take(volume);
+}
+
+/* The manual tells a host whose grant the metastore has forgotten to attach again. */
+static void leases_metastore_restored(uint64_t revision)
+{
+	struct volume *v = &run.volumes[0];
+	if (revision >= leases.revision && !v->awaits_lease)
+		return;
+	leases.undone++;
+	if (!v->awaits_lease)
+		fiber_spawn_big(rt_current(), "lease", retake_main, v);
+	v->awaits_lease = true;
+}
+
+static const char *leases_finish(void)
+{
+	return run.volumes[0].awaits_lease ? "the lease of v0 is not granted" : NULL;
+}
+
+static const char *leases_verify(void)
+{
+	char volume[UUID_TEXT_LEN + 1];
+	api_insist("DELETE", NULL, "/v1/volumes/%s/lease", uuid_format(&run.volumes[0].id, volume));
+	return NULL;
+}
+
+const struct feature feature_leases = {.name = "leases",
+				       .reset = leases_reset,
+				       .begin = leases_begin,
+				       .order = leases_order,
+				       .metastore_restored = leases_metastore_restored,
+				       .finish = leases_finish,
+				       .verify = leases_verify};
