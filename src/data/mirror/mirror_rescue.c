@@ -11,6 +11,8 @@
 #include "data/mirror/mirror_repair.h"
 #include "data/mirror/mirror_skip.h"
 
+#define STRIDE_BYTES (4 * GiB) /* of a replica's map, asked about in one call */
+
 /* ---- one block ---- */
 
 bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_id, uint64_t offset_bytes)
@@ -87,23 +89,44 @@ static void window_rescue(struct mirror *m, const struct uuid *layer_id, uint64_
 	mirror_work_end(m, &work);
 }
 
-/* A snapshot or (NULL) the head, where it differs from the snapshot below; with `only`, just where that stores something. False: the replica
+/* How many bytes from there on the replica's new head stores nothing in. It is smaller than the volume if that has grown since. */
+static uint64_t new_head_skip(struct copy *c, uint64_t offset_bytes, uint64_t left_bytes)
+{
+	struct vol_extent extent;
+	size_t count = 0;
+	const uint64_t session = c->session_number;
+	uint64_t len_bytes = u64_min(left_bytes, STRIDE_BYTES);
+	int err = OXE_RANGE;
+	for (; err == OXE_RANGE && len_bytes > 0; len_bytes = u64_align_down(len_bytes / 2, POOL_BLOCK_BYTES))
+		err = c->replica->ops->layer_extents(c->replica, &c->m->options.volume_id, NULL, offset_bytes,
+						     len_bytes, &extent, 1, &count);
+	/* Up to release 0.2.0 a replica cannot be asked for its new head, and has nothing to offer. */
+	if (!mirror_copy_answered(c, session, err) || err == OXE_RANGE || err == OXE_NOENT)
+		return left_bytes;
+	if (err || count == 0)
+		return u64_min(left_bytes, STRIDE_BYTES);
+	return extent.flags & (VOL_EXTENT_HOLE | VOL_EXTENT_ZERO) ? extent.len_bytes : 0;
+}
+
+/* A snapshot or (NULL) the head: where it differs from the snapshot below, or else only where the replica has new writes. False: the replica
  * stopped answering. */
 static bool layer_rescue(struct copy *c, const struct replica_layer *layer, const struct uuid *below_id,
-			 const struct skip_side *only)
+			 bool only_new)
 {
 	struct mirror *m = c->m;
 	const struct uuid *layer_id = layer ? &layer->id : NULL;
 	const uint64_t session = c->session_number;
 	struct skip skip = {.end_bytes = layer ? layer->size_bytes : m->size_bytes};
-	for (uint64_t at = 0, len_bytes; at < skip.end_bytes; at += len_bytes) {
+	for (uint64_t at = 0, len_bytes;; at += len_bytes) {
 		if (c->is_forgotten || c->session != MIRROR_OPEN || c->session_number != session ||
 		    mirror_over(m))
 			return false;
-		if (layer ? !mirror_snapshot_find(m, layer_id) : at >= m->size_bytes)
-			break;
-		len_bytes = only ? mirror_skip(&skip, only, 1, at) : 0;
-		if (!only && mirror_gate_enter(m) == 0) {
+		if (!layer) /* a revert may make it smaller */
+			skip.end_bytes = u64_min(skip.end_bytes, m->size_bytes);
+		if (at >= skip.end_bytes || (layer && !mirror_snapshot_find(m, layer_id)))
+			return true;
+		len_bytes = only_new ? new_head_skip(c, at, skip.end_bytes - at) : 0;
+		if (!only_new && mirror_gate_enter(m) == 0) {
 			skip.since_id = below_id && mirror_snapshot_find(m, below_id) ? below_id : NULL;
 			len_bytes = mirror_skip_members(&skip, m, layer_id, at);
 			mirror_gate_leave(m);
@@ -113,7 +136,6 @@ static bool layer_rescue(struct copy *c, const struct replica_layer *layer, cons
 		len_bytes = u64_min(WINDOW_BYTES, skip.end_bytes - at);
 		window_rescue(m, layer_id, at, len_bytes);
 	}
-	return true;
 }
 
 /* The head first, because a snapshot that is taken meanwhile keeps what the head had. Then the latest snapshot first, so that one that is deleted
@@ -124,13 +146,13 @@ bool mirror_rescue_all(struct copy *c)
 	assert(!(mirror_copies_members(m) & mirror_copy_bit(c)));
 	size_t count = m->snapshot_count;
 	struct uuid below_id = count ? m->snapshots[count - 1].id : (struct uuid){{0}};
-	bool goes_on = layer_rescue(c, NULL, count ? &below_id : NULL, NULL);
+	bool goes_on = layer_rescue(c, NULL, count ? &below_id : NULL, false);
 	for (size_t i = m->snapshot_count; goes_on && i-- > 0;) {
 		if (i >= m->snapshot_count)
 			continue;
 		struct replica_layer layer = m->snapshots[i];
 		below_id = m->snapshots[i ? i - 1 : 0].id;
-		goes_on = layer_rescue(c, &layer, i ? &below_id : NULL, NULL);
+		goes_on = layer_rescue(c, &layer, i ? &below_id : NULL, false);
 	}
 	return goes_on;
 }
@@ -146,15 +168,10 @@ void mirror_rescue_new_writes(struct copy *c)
 	struct mirror *m = c->m;
 	struct replica *r = c->replica;
 	struct replica_layer *layers = mem_alloc(REPLICA_LAYERS_MAX * sizeof(*layers));
-	struct skip_side only = {c, &m->options.volume_id};
-	struct vol_extent extent;
 	size_t count = 0, filled_count = 0;
 	const uint64_t session = c->session_number;
-	/* Up to release 0.2.0 a replica cannot be asked for its new head, and has nothing to offer. */
-	int err = r->ops->layer_extents(r, only.layer_id, NULL, 0, POOL_BLOCK_BYTES, &extent, 1, &count);
-	if (!err)
-		err = r->ops->layers(r, layers, REPLICA_LAYERS_MAX, &count, &filled_count);
-	bool goes_on = mirror_copy_answered(c, session, err) && (err || layer_rescue(c, NULL, NULL, &only));
+	int err = r->ops->layers(r, layers, REPLICA_LAYERS_MAX, &count, &filled_count);
+	bool goes_on = mirror_copy_answered(c, session, err) && (err || layer_rescue(c, NULL, NULL, true));
 	/* The snapshots since the rebuild began: those that it took part in, and those that it missed when it left. */
 	for (size_t i = m->snapshot_count; goes_on && !err && i-- > 0;) {
 		if (i >= m->snapshot_count)
@@ -162,7 +179,7 @@ void mirror_rescue_new_writes(struct copy *c)
 		struct replica_layer layer = m->snapshots[i];
 		if (mirror_layer_index(layers, filled_count, &layer.id) < filled_count)
 			break;
-		goes_on = layer_rescue(c, &layer, NULL, &only);
+		goes_on = layer_rescue(c, &layer, NULL, true);
 	}
 	free(layers);
 	c->is_rescued = goes_on;

@@ -303,9 +303,10 @@ static int window_rescue(struct scrub *s)
 		if (unreaders(s, b) != s->members ||
 		    !mirror_rescue(s->m, s->members, s->layer ? &s->layer->id : NULL, offset_bytes))
 			continue;
-		s->m->scrub.status.differed_bytes += REPLICA_CHECKSUM_BYTES;
-		s->m->scrub.status.repaired_bytes += REPLICA_CHECKSUM_BYTES;
-		any = true;
+		struct mirror_finding f = finding_of(s, b, s->members, true);
+		f.is_lost = false;
+		f.is_rewritten = any = true;
+		tell(s, &f);
 	}
 	return any ? window_compare(s) : DIFFERS;
 }

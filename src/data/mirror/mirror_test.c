@@ -4614,8 +4614,10 @@ MIRROR_TEST(1, a_rebuild_that_starts_again_discards_no_write_that_is_damaged_els
 {
 	first_rots_where_only_a_rebuilding_replica_was_written(w);
 	goes_away(w, 1);
+	CHECK_OK(mirror_grow(w->m, TiB)); /* what the replica never had is not gone through */
 	w->places[0].answer[LAYER_READ] = 0;
 	comes_back(w, 1);
+	CHECK(w->places[0].calls[SUMS] < 1000);
 	both_have_it(w, 0xa7);
 }
 
