@@ -189,12 +189,16 @@ static const char *cluster_is_unsettled(void)
 	struct js *status;
 	api(&status, "GET", NULL, "/v1/health/cluster");
 	const struct js *problems = js_get(status, "problems");
-	size_t explained = 0;
-	while (explained < js_length(problems) && damage_explains_problem(js_at(problems, explained)))
-		explained++;
-	const struct js *problem = js_at(problems, explained);
+	const struct js *problem = NULL;
+	const char *expected = "healthy";
+	for (size_t i = js_length(problems); i-- > 0;) {
+		if (damage_explains_problem(js_at(problems, i)))
+			expected = "degraded";
+		else if (strcmp(json_text(js_at(problems, i), "health"), "healthy") != 0)
+			problem = js_at(problems, i);
+	}
 	delete_again_if_restored(problem);
-	if (problem || strcmp(json_text(status, "health"), explained ? "degraded" : "healthy") != 0)
+	if (problem || strcmp(json_text(status, "health"), expected) != 0)
 		text = complaint("status says that the cluster is %s: %s %s", json_text(status, "health"),
 				 json_text(problem, "name"), json_text(js_get(problem, "status"), "message"));
 	js_free(status);
