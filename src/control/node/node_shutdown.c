@@ -37,7 +37,7 @@ static void pool_shutdown_main(void *arg)
 	pool_door_shut(p);
 	int err = has_replicas ? replica_shutdown(p->pool, &p->identity.boot_id) : 0;
 	if (!err)
-		err = pool_checksums_settle(p->pool);
+		err = pool_shutdown(p->pool);
 	if (err)
 		LOG_WARN("pool.shutdown_unclean",
 			 "cannot record a clean shutdown: a reboot will count as a power loss",

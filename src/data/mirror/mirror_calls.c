@@ -20,6 +20,7 @@ enum verb {
 	VERB_FLUSH,
 	VERB_LOSE,
 	VERB_REPAIR,
+	VERB_UNVERIFIED,
 	VERB_INTENTS_SET,
 	VERB_MADE_GOOD,
 	VERB_KEEP,
@@ -137,6 +138,8 @@ static int verb_run(struct replica *r, const struct args *a)
 					  a->data_bytes / sizeof(struct vol_extent), a->count);
 	case VERB_LAYER_CHECKSUMS:
 		return ops->layer_checksums(r, a->id, a->offset_bytes, a->len_bytes, a->out);
+	case VERB_UNVERIFIED:
+		return replica_unverified(r, a->id, a->offset_bytes, a->len_bytes, a->out);
 	case VERB_UNCHANGED_SKIP:
 		return replica_unchanged_skip(r, a->id, a->other_id, a->offset_bytes, a->out);
 	case VERB_LAYER_USAGE:
@@ -477,6 +480,13 @@ static int calls_layer_checksums(struct replica *r, const struct uuid *layer_id,
 		    .data_bytes = u64_div_up(len_bytes, REPLICA_CHECKSUM_BYTES) * sizeof(*crcs));
 }
 
+static int calls_unverified(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
+			    uint64_t len_bytes, uint32_t *sums)
+{
+	return CALL(r, VERB_UNVERIFIED, .id = layer_id, .offset_bytes = offset_bytes, .len_bytes = len_bytes,
+		    .out = sums, .data_bytes = len_bytes / REPLICA_CHECKSUM_BYTES * sizeof(*sums));
+}
+
 static int calls_unchanged_skip(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
 				uint64_t offset_bytes, uint64_t *next_bytes)
 {
@@ -555,6 +565,7 @@ static const struct replica_ops calls_ops = {
 	.flush = calls_flush,
 	.lose = calls_lose,
 	.repair = calls_repair,
+	.unverified = calls_unverified,
 	.intents_set = calls_intents_set,
 	.made_good = calls_made_good,
 	.keep = calls_keep,

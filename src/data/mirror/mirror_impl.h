@@ -17,6 +17,7 @@
  *     mirror_calls.c   calls in flight, and their abort           mirror_stall.c    replicas that hold requests up
  *     mirror_repair.c  majorities, and repair in place            mirror_turn.c     queues that the engines share
  *     mirror_rescue.c  blocks from replicas that are not in sync
+ *     mirror_unverified.c  blocks that match no checksum after a crash
  *
  * The gate. Whatever touches copies on behalf of somebody passes it, and is inside for as long as calls of copies are under way, never while
  * it waits for a copy to come back. Closing it and waiting for those inside makes all copies stand still: that is a hold.

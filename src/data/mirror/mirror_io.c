@@ -234,7 +234,7 @@ static int read_by_block(struct mirror *m, const struct reading *all)
 int mirror_reading_data(struct mirror *m, struct reading *r)
 {
 	int err = mirror_reading_run(m, r);
-	if (mirror_is_unreadable(err) && m->view.replica_count > 1 && !MUTANT(230))
+	if (mirror_is_unreadable(err) && !MUTANT(230))
 		err = read_by_block(m, r);
 	return err;
 }
@@ -388,7 +388,7 @@ static int change_inside(struct mirror *m, struct request *q)
 		if (err)
 			return err;
 	}
-	q->is_partial = q->kind == REQUEST_WRITE && !is_whole(m, q) && m->view.replica_count > 1;
+	q->is_partial = q->kind == REQUEST_WRITE && !is_whole(m, q);
 	if (must_be_durable(m)) {
 		q->flags |= VOL_FUA;
 		if (q->kind == REQUEST_TRIM && !MUTANT(299))

@@ -33,4 +33,9 @@ bool mirror_vote(struct mirror *m, uint32_t voters, struct vote *v);
 uint32_t mirror_repair(struct mirror *m, uint32_t set, const struct uuid *layer_id, const void *data,
 		       uint64_t offset_bytes, uint64_t len_bytes);
 
+/* Inside the gate. None of the in-sync replicas `voters` can read this block of a layer or (NULL) the head. True: it was unverified, and one of
+ * them can now. `is_last`: the other replicas have been asked for it in vain (mirror_unverified.c). */
+bool mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uuid *layer_id,
+			      uint64_t offset_bytes, bool is_last);
+
 #endif

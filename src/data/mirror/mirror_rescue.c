@@ -19,6 +19,8 @@ bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_
 {
 	assert(m->inside > 0 && u64_is_aligned(offset_bytes, POOL_BLOCK_BYTES));
 	assert(!(damaged & ~mirror_copies_members(m))); /* V20: only their checksums prove anything */
+	if (mirror_unverified_decide(m, damaged, layer_id, offset_bytes, false))
+		return true;
 	uint8_t *data = mem_alloc(POOL_BLOCK_BYTES);
 	bool is_rescued = false;
 	for (uint32_t i = 0; !is_rescued && i < m->view.replica_count; i++) {
@@ -44,7 +46,7 @@ bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_
 				 F_U64("offset", offset_bytes));
 	}
 	free(data);
-	return is_rescued;
+	return is_rescued || mirror_unverified_decide(m, damaged, layer_id, offset_bytes, true);
 }
 
 bool mirror_rescue_for_members(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes)

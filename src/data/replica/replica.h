@@ -95,7 +95,7 @@ struct replica_state {
 	struct replica_regions may_lack; /* some of the intents: what was acknowledged there may be gone */
 	/* And its machine was off since the epoch before this one: what that acknowledged in the end may be gone, too. */
 	bool lacks_the_last;
-	bool has_checksums; /* its pool verifies all of its data, and has none left to sum */
+	bool has_checksums; /* all data in its pool has had a checksum */
 	/* Its REPLICA_KEEPSAKE_NOTE, 0 bytes if it has none. Not known if the note cannot be read, or the replica's node runs release 0.1.0. */
 	bool keepsake_is_known;
 	uint32_t keepsake_bytes;
@@ -182,6 +182,10 @@ struct replica_ops {
 	int (*repair)(struct replica *r, const struct uuid *layer_id, const void *data, uint64_t offset_bytes,
 		      uint64_t len_bytes);
 
+	/* As vol_unverified, which the replica's reads refuse. Optional, like repair. */
+	int (*unverified)(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
+			  uint64_t len_bytes, uint32_t *sums);
+
 	/* What the layer takes in this copy's pool. Takes time in proportion to what is allocated (pool.h). OXE_UNSUPPORTED as above. */
 	int (*layer_usage)(struct replica *r, const struct uuid *layer_id, struct snapshot_usage *out);
 
@@ -211,6 +215,8 @@ struct replica {
 	const struct replica_ops *ops;
 	struct uuid pool_id, volume_id;
 	bool is_local; /* reading costs no network */
+	/* Who has a local replica may set it, for a primary that cannot decide about unverified blocks: reads accept them. */
+	bool accepts_unverified;
 
 	/* Who has the replica may set it: the session may be over, though nobody has asked; ping tells. Called on its reactor, any number of times; it
 	 * neither suspends nor calls the replica. Not every way to a copy can tell. */
@@ -255,6 +261,13 @@ static inline int replica_repair(struct replica *r, const struct uuid *layer_id,
 				 uint64_t offset_bytes, uint64_t len_bytes)
 {
 	return r->ops->repair ? r->ops->repair(r, layer_id, data, offset_bytes, len_bytes) : OXE_UNSUPPORTED;
+}
+
+static inline int replica_unverified(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
+				     uint64_t len_bytes, uint32_t *sums)
+{
+	return r->ops->unverified ? r->ops->unverified(r, layer_id, offset_bytes, len_bytes, sums)
+				  : OXE_UNSUPPORTED;
 }
 
 static inline int replica_unchanged_skip(struct replica *r, const struct uuid *layer_id,

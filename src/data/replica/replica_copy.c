@@ -282,9 +282,13 @@ int call_enter(struct local *l)
 		err = l->serial == serial ? session_check(l) : OXE_FENCED;
 	}
 	assert(err || c->current == l); /* V4: only the last session is served */
-	if (!err)
-		group_add(&c->calls, 1);
-	return err;
+	if (err)
+		return err;
+	vol_refuse_unverified(c->vol, !l->base.accepts_unverified); /* V19 */
+	if (c->fresh)
+		vol_refuse_unverified(c->fresh, !l->base.accepts_unverified);
+	group_add(&c->calls, 1);
+	return 0;
 }
 
 /* A pool that has failed, or is being closed, answers nothing any more. */
@@ -357,7 +361,7 @@ static void state_tell(const struct copy *c, struct replica_state *out)
 	out->lacks_the_last = c->off_epoch == c->note.epoch;
 	struct pool_checksum_stats sums;
 	pool_checksum_stats(c->pool, &sums);
-	out->has_checksums = sums.is_enabled && !sums.unverified_bytes && !sums.uncovered_bytes;
+	out->has_checksums = sums.is_complete;
 }
 
 /* A note that is damaged is no reason to refuse the open: it is only not known. */

@@ -306,6 +306,8 @@ static int layer_enter(struct local *l, const struct uuid *layer_id, struct vol 
 	if (err)
 		return err;
 	err = layer_open(l->copy, layer_id, out);
+	if (!err)
+		vol_refuse_unverified(*out, !l->base.accepts_unverified);
 	return err ? call_leave(l, err, false) : 0;
 }
 
@@ -332,6 +334,15 @@ static int local_repair(struct replica *r, const struct uuid *layer_id, const vo
 	struct vol *vol;
 	int err = layer_enter(l, layer_id, &vol);
 	return err ? err : layer_leave(l, vol, vol_repair(vol, data, offset_bytes, len_bytes));
+}
+
+static int local_unverified(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
+			    uint64_t len_bytes, uint32_t *sums)
+{
+	struct local *l = local_of(r);
+	struct vol *vol;
+	int err = layer_enter(l, layer_id, &vol);
+	return err ? err : layer_leave(l, vol, vol_unverified(vol, offset_bytes, len_bytes, sums));
 }
 
 static int local_layer_extents(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
@@ -476,6 +487,7 @@ const struct replica_ops replica_local_ops = {
 	.unchanged_skip = local_unchanged_skip,
 	.layer_checksums = local_layer_checksums,
 	.repair = local_repair,
+	.unverified = local_unverified,
 	.layer_usage = local_layer_usage,
 	.join_begin = local_join_begin,
 	.fill = local_fill,

@@ -507,10 +507,10 @@ static int checksums_some(struct remote *m, struct replica_wire_sqe *w, uint64_t
 	return err;
 }
 
-static int remote_layer_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
-				  uint64_t len_bytes, uint32_t *crcs)
+static int checksums_ask(struct replica *r, uint8_t opcode, const struct uuid *layer_id,
+			 uint64_t offset_bytes, uint64_t len_bytes, uint32_t *crcs)
 {
-	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_CHECKSUMS, layer_id, 0);
+	struct replica_wire_sqe w = entry_of(opcode, layer_id, 0);
 	int err = 0;
 	if (!u64_is_aligned(offset_bytes | len_bytes, REPLICA_CHECKSUM_BYTES))
 		return OXE_ALIGN;
@@ -522,6 +522,18 @@ static int remote_layer_checksums(struct replica *r, const struct uuid *layer_id
 		len_bytes -= n;
 	}
 	return err;
+}
+
+static int remote_layer_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
+				  uint64_t len_bytes, uint32_t *crcs)
+{
+	return checksums_ask(r, REPLICA_WIRE_CHECKSUMS, layer_id, offset_bytes, len_bytes, crcs);
+}
+
+static int remote_unverified(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
+			     uint64_t len_bytes, uint32_t *sums)
+{
+	return checksums_ask(r, REPLICA_WIRE_UNVERIFIED, layer_id, offset_bytes, len_bytes, sums);
 }
 
 static int remote_layer_usage(struct replica *r, const struct uuid *layer_id, struct snapshot_usage *out)
@@ -888,6 +900,7 @@ static const struct replica_ops remote_ops = {
 	.layer_extents = remote_layer_extents,
 	.layer_checksums = remote_layer_checksums,
 	.repair = remote_repair,
+	.unverified = remote_unverified,
 	.layer_usage = remote_layer_usage,
 	.join_begin = remote_join_begin,
 	.fill = remote_fill,

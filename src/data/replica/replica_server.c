@@ -206,6 +206,7 @@ static int verb_open(struct asked *a)
 	struct replica_session *s = a->session;
 	struct uuid engine_id = id_of(a->wire->id);
 	struct replica_state state;
+	a->replica->accepts_unverified = le16_get(a->wire->version.minor) < REPLICA_WIRE_MINOR_UNVERIFIED;
 	int err = a->replica->ops->open(a->replica, value_of(a), &engine_id, &state);
 	if (err)
 		return err;
@@ -371,6 +372,9 @@ static int verb_checksums(struct asked *a)
 	if (a->data_bytes % sizeof(uint32_t) || count * REPLICA_CHECKSUM_BYTES > REPLICA_WIRE_CHECKED_MAX)
 		return malformed(a);
 	a->answer_bytes = a->data_bytes;
+	if (a->sqe->opcode == REPLICA_WIRE_UNVERIFIED)
+		return replica_unverified(a->replica, layer_or_head(a->wire->id, &id), value_of(a),
+					  count * REPLICA_CHECKSUM_BYTES, a->data);
 	return a->replica->ops->layer_checksums(a->replica, layer_or_head(a->wire->id, &id), value_of(a),
 						count * REPLICA_CHECKSUM_BYTES, a->data);
 }
@@ -496,6 +500,7 @@ static const struct verb {
 	[REPLICA_WIRE_LOSE] = {verb_lose, ANY, 0},
 	[REPLICA_WIRE_REPAIR] = {verb_repair, AT_LEAST, 1},
 	[REPLICA_WIRE_ACCEPT] = {verb_accept, ANY, 0},
+	[REPLICA_WIRE_UNVERIFIED] = {verb_checksums, AT_LEAST, sizeof(uint32_t)},
 };
 
 static uint16_t check(const struct asked *a, const struct verb *v)

@@ -15,8 +15,9 @@
 #include "data/replica/replica.h"
 
 /* Another major is refused by open. A higher minor has more verbs, or fields in what was reserved. */
-#define REPLICA_WIRE_MAJOR 1u
-#define REPLICA_WIRE_MINOR 6u
+#define REPLICA_WIRE_MAJOR	      1u
+#define REPLICA_WIRE_MINOR	      7u
+#define REPLICA_WIRE_MINOR_UNVERIFIED 7u /* from here on a primary decides about unverified blocks */
 
 /* What each takes and answers is a table of docs/internals/protocol.md. */
 enum replica_wire_opcode {
@@ -48,6 +49,7 @@ enum replica_wire_opcode {
 	REPLICA_WIRE_ERASE = 0xa8,
 	REPLICA_WIRE_LOSE = 0xac,
 	REPLICA_WIRE_ACCEPT = 0xb0,
+	REPLICA_WIRE_UNVERIFIED = 0xb2,
 };
 
 struct replica_wire_version {

@@ -252,6 +252,12 @@ static int way_layer_checksums(struct replica *r, const struct uuid *layer_id, u
 	return THROUGH(r, layer_checksums, layer_id, offset_bytes, len_bytes, crcs);
 }
 
+static int way_unverified(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
+			  uint64_t len_bytes, uint32_t *sums)
+{
+	return THROUGH_CALL(r, replica_unverified(behind_, layer_id, offset_bytes, len_bytes, sums));
+}
+
 static int way_unchanged_skip(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
 			      uint64_t offset_bytes, uint64_t *next_bytes)
 {
@@ -472,6 +478,7 @@ static const struct replica_ops way_ops = {
 	.flush = way_flush,
 	.lose = way_lose,
 	.repair = way_repair,
+	.unverified = way_unverified,
 	.intents_set = way_intents_set,
 	.made_good = way_made_good,
 	.keep = way_keep,

@@ -2,16 +2,20 @@
  * checksum.h: a CRC-32C for each physical data block, as the rest of the store uses it (S10).
  *
  * A checksum describes what lies at a place on the disk, whoever owns it, so snapshots, clones and merges that move pointers leave the table
- * alone. It is updated in memory and written back late. These rules keep a stale checksum from being taken for damage:
+ * alone. It is updated in memory and written back late. These rules keep a stale checksum from being taken for damage, and damage for data:
  *
  *   C1  Before a block is written, its region's dirty bit is durable.
  *   C2  The bit is cleared only when the region's data and pages have been flushed, with no write there since.
- *   C3  A write is in the log before it is submitted, and its checksum is there before it is acknowledged. The log is in memory that outlives the
+ *   C3  A write is in the log before it is submitted, and is marked done there before it is acknowledged. The log is in memory that outlives the
  *       process. An entry leaves it only when its page has been written. A write that does not fit marks its region untrusted there.
  *   C4  A start that finds the log replays it. Otherwise every dirty region is suspect. Untrusted regions are suspect in any case.
- *   C5  In a suspect region a mismatch is no damage. The region is summed again in the background, and then is no longer suspect.
- *   C6  Writes of one block never overlap, and a mismatch is damage only if it is seen again while the block is locked.
- *   C7  After a failed write, and in an invalid page, a checksum is unknown. That is no damage either; a read of it has it summed.
+ *   C5  In a suspect region a block that does not match is *unverified*: an interrupted write, or damage. It keeps its old checksum. A scan
+ *       marks such blocks, and then the region is no longer suspect. So is a block after a failed write. A local volume accepts an unverified
+ *       block when it is read, and reports that. For a replica it is an error, until the replicas have decided together (V19).
+ *   C6  Writes of one block never overlap, and a mismatch is damage only if it is seen again while the block is locked. Damage is marked, and
+ *       stays damage in a suspect region.
+ *   C7  A damaged page costs only the checksums that are wrong in it. A block without a checksum is an error, unless it never had one.
+ *   C8  A flush makes the checksums of what it covers durable, in the checksum journal or in their pages. So flushed data is never unverified.
  *
  * Every call does nothing on a pool without checksums.
  */
@@ -32,6 +36,8 @@ struct checksum_write {
 	bool has_begun, is_logged;
 	struct list link; /* among those in the log, oldest first */
 	uint64_t log_position;
+	uint64_t generation; /* of the journal's batch that has it, */
+	uint32_t batch_end;  /* up to this entry */
 	uint32_t sums[CHECKSUM_BLOCKS];
 };
 
@@ -39,17 +45,39 @@ struct checksum_write {
  * it has begun. Several are prepared in the order of their offsets in the volume. Suspends. */
 OX_CHECKED int checksum_write_prepare(struct pool *pool, struct checksum_write *w, uint32_t cluster,
 				      uint16_t mask);
-/* `data` has the whole blocks of the mask, which is one run. Does not suspend. */
+/* `data` has the whole blocks of the mask, which is one run; NULL: w->sums is filled in already. Does not suspend. */
 void checksum_write_begin(struct pool *pool, struct checksum_write *w, const uint8_t *data);
+/* A flush is about to follow the writes that have begun: stores their checksums while the data is on its way, to spare it that. Suspends. */
+void checksum_writes_hurry(struct pool *pool);
 /* With the device's result; or to give up before the beginning. Harmless if it is not prepared. Does not suspend. */
 void checksum_write_end(struct pool *pool, struct checksum_write *w, int err);
 
 /* Before a read of this part of the disk: its pages are loaded meanwhile. Does not suspend. */
 void checksum_prefetch(struct pool *pool, uint64_t offset_bytes, uint64_t len_bytes);
+/* Whom a read is for: `data` receives the byte at offset_bytes of this handle. */
+struct checksum_reader {
+	const struct vol *vol; /* NULL: background work, which accepts no unverified block */
+	const uint8_t *data;
+	uint64_t offset_bytes;
+};
 /* After it, for the whole blocks in it; those that were being written are read again. The caller holds no prepared write, and keeps the
  * clusters from being reused. OXE_IO. Suspends. */
-OX_CHECKED int checksum_verify(struct pool *pool, uint64_t offset_bytes, uint8_t *data, uint64_t len_bytes);
+OX_CHECKED int checksum_verify(struct pool *pool, uint64_t offset_bytes, uint8_t *data, uint64_t len_bytes,
+			       const struct checksum_reader *reader);
+/* For a copy that must not change what is known of a block: reads one run of blocks, and returns the checksums that they are to have in their
+ * new place, in sums[block]. Damage stays damage that a repair can undo. OXE_IO: the disk returns nothing. Suspends. */
+OX_CHECKED int checksum_copy_read(struct pool *pool, uint32_t cluster, uint16_t mask, uint8_t *data,
+				  uint32_t sums[CHECKSUM_BLOCKS]);
 
+/* C8, for what has been written by now. The caller flushes next. Suspends. */
+void checksums_store(struct pool *pool);
+
+/* In recovery, once the journal is replayed. Writes nothing to the disk. Suspends. */
+void checksums_load(struct pool *pool);
+/* Recovery has found that this block holds what a journal record says. Suspends. */
+void checksum_recovered(struct pool *pool, uint32_t cluster, unsigned block, const uint8_t *data);
+/* The checksum of the last write of this block, if that is known to have reached the disk; else CHECKSUM_UNKNOWN. Suspends. */
+uint32_t checksum_of_last_write(struct pool *pool, uint32_t cluster, unsigned block);
 /* At the end of recovery, before any data is written. Suspends. */
 OX_CHECKED int checksums_open(struct pool *pool);
 /* Makes the table reach the end of the pool, if there is a table and space for it. With pool->control. Suspends. */

@@ -29,7 +29,6 @@ void checksum_pages_init(struct checksums *cs)
 	const uint64_t pages = NARROW(cs->pool->options.cache_bytes / CHECKSUM_SLOT_BYTES, 3u);
 	list_init(&cs->idle_pages);
 	list_init(&cs->dirty_pages);
-	list_init(&cs->to_fill);
 	waitq_init(&cs->pages_written);
 	cs->dirty_max = (uint32_t)u64_min(pages, UINT32_MAX);
 	cs->quota = (struct cache_quota){.limit_pages = pages, .idle = &cs->idle_pages, .evict = idle_evict};
@@ -42,19 +41,29 @@ void checksums_cache_share(struct pool *pool, struct cache_reserve *reserve)
 		cache_quota_join(&pool->checksums->quota, pool->rt, reserve);
 }
 
+/* C7. In a page that is torn or partly damaged, a checksum that its block matches is as good as any. */
+static void image_check(struct checksum_page *p, int err)
+{
+	struct checksum_page_disk *d = p->image;
+	uint64_t nonce;
+	(void)checksum_slot_offset(p->cs->pool, p->index + 1ull, &nonce);
+	const bool is_whole =
+		!err &&
+		le32_get(d->crc) == crc32c_around(d, sizeof(*d), offsetof(struct checksum_page_disk, crc));
+	if (err || le64_get(d->nonce) != nonce || (is_whole && le32_get(d->index) != p->index))
+		memset(d, 0, sizeof(*d));
+	else if (!is_whole && le32_get(d->marks_crc) != crc32c(0, d->marks, sizeof(d->marks)))
+		memset(d->marks, 0, sizeof(d->marks));
+	d->index = le32_of(p->index);
+	d->nonce = le64_of(nonce);
+	p->is_unread = err != 0;
+}
+
 static void page_loaded(struct rt_io *io)
 {
 	struct checksum_page *p = container_of(io, struct checksum_page, io);
 	struct checksums *cs = p->cs;
-	struct checksum_page_disk *d = p->image;
-	uint64_t nonce;
-	(void)checksum_slot_offset(cs->pool, p->index + 1ull, &nonce);
-	if (io->result || le32_get(d->index) != p->index || le64_get(d->nonce) != nonce ||
-	    le32_get(d->crc) != crc32c_around(d, sizeof(*d), offsetof(struct checksum_page_disk, crc))) {
-		memset(d, 0, sizeof(*d)); /* C7 */
-		d->index = le32_of(p->index);
-		d->nonce = le64_of(nonce);
-	}
+	image_check(p, io->result);
 	p->is_loading = false;
 	waitq_wake_all(&p->changed);
 	checksum_page_unpin(p);
@@ -86,7 +95,6 @@ struct checksum_page *checksum_page_pin(struct checksums *cs, uint32_t index)
 			       .len_bytes = CHECKSUM_SLOT_BYTES,
 			       .done = page_loaded};
 	list_init(&p->link);
-	list_init(&p->fill_link);
 	waitq_init(&p->changed);
 	htab_insert(&cs->pages, &p->node, hash_u64(index));
 	cs->misses++;
@@ -95,11 +103,32 @@ struct checksum_page *checksum_page_pin(struct checksums *cs, uint32_t index)
 	return p;
 }
 
+/* The next write would store the page without its other checksums, so a read error that may pass is waited out, as for metadata. */
+static void page_read_again(struct checksum_page *p)
+{
+	struct pool *pool = p->cs->pool;
+	uint8_t *image = page_image_alloc();
+	for (unsigned tries = p->has_waited ? READ_TRIES : 0; p->is_unread && !pool->failed; tries++) {
+		int err = rt_disk_read(pool->disk, image, CHECKSUM_SLOT_BYTES, p->io.offset_bytes);
+		if (!err && p->is_unread) {
+			memcpy(p->image, image, CHECKSUM_SLOT_BYTES);
+			image_check(p, 0);
+		}
+		if (!p->is_unread || (tries >= READ_TRIES && !pool_disk_check(pool)))
+			break;
+		fiber_sleep(tries ? READ_WAIT_NS : 0);
+	}
+	p->has_waited = true;
+	free(image);
+}
+
 struct checksum_page *checksum_page_get(struct checksums *cs, uint32_t index)
 {
 	struct checksum_page *p = checksum_page_pin(cs, index);
 	while (p->is_loading)
 		waitq_wait(&p->changed);
+	if (unlikely(p->is_unread))
+		page_read_again(p);
 	return p;
 }
 
@@ -114,6 +143,14 @@ void checksum_page_set(struct checksum_page *p, uint32_t cluster, unsigned block
 {
 	assert(p->pins && !p->is_loading && cluster / CHECKSUM_PAGE_CLUSTERS == p->index);
 	p->image->sums[cluster % CHECKSUM_PAGE_CLUSTERS][block] = le32_of(sum);
+	checksum_block_unmark(p, cluster, block);
+	checksum_page_dirty(p);
+}
+
+void checksum_page_dirty(struct checksum_page *p)
+{
+	assert(p->pins && !p->is_loading);
+	p->is_unread = false;
 	if (p->is_dirty)
 		return;
 	p->is_dirty = true;
@@ -160,10 +197,12 @@ static void page_write_failed(const struct checksum_page *p, int err)
 	uint32_t region = region_of_page(cs, p->index);
 	if (!regions_have(&cs->suspect, region))
 		LOG_WARN("pool.checksums_unwritten",
-			 "checksums could not be stored; part of the pool is not verified until they are",
+			 "checksums could not be stored; part of the pool will be compared with them again",
 			 F_UUID("pool", &cs->pool->ident.id), F_U64("page", p->index), F_ERR(err));
 	regions_put(&cs->suspect, region, true);
 	checksum_log_distrust(cs, region);
+	cs->summed_pages = p->index < cs->stored_summed_pages ? cs->summed_pages
+							      : (uint32_t)u64_min(cs->summed_pages, p->index);
 	cs->scan_not_before_ns = rt_now_ns(cs->pool->rt) + SCAN_RETRY_NS;
 	cs->scan_is_void = true;
 	waitq_wake_all(&cs->scan_work);
@@ -195,6 +234,7 @@ void checksum_pages_write(struct checksums *cs)
 			p->is_dirty = false;
 			list_del(&p->link);
 			copies[i] = *p->image;
+			copies[i].marks_crc = le32_of(crc32c(0, copies[i].marks, sizeof(copies[i].marks)));
 			copies[i].crc = le32_of(crc32c_around(&copies[i], sizeof(copies[i]),
 							      offsetof(struct checksum_page_disk, crc)));
 			io_batch_add(&batch, cs->pool->disk, RT_IO_WRITE, &copies[i],
@@ -220,8 +260,6 @@ void checksum_pages_free(struct checksums *cs)
 {
 	struct checksum_page *p, *next;
 	group_wait(&cs->loads);
-	while ((p = list_pop(&cs->to_fill, struct checksum_page, fill_link)))
-		checksum_page_unpin(p);
 	list_for_each_safe (p, next, &cs->idle_pages, link)
 		page_free(p);
 	list_for_each_safe (p, next, &cs->dirty_pages, link)

@@ -3,8 +3,9 @@
  *
  *     checksum_io.c      reads and writes of data                checksum_cache.c   the table's pages in memory
  *     checksum_log.c     the log in scratch memory               checksum_sync.c    the header, and writing pages back
- *     checksum_scan.c    summing data that is on the disk        checksum_table.c   the table's space; opening and closing
- *     checksum_repair.c  finding and repairing damaged blocks
+ *     checksum_scan.c    comparing data that is on the disk       checksum_table.c   the table's space; opening and closing
+ *     checksum_repair.c  finding and repairing damaged blocks    checksum_journal.c what a flush stores
+ *     checksum_state.c   whether a block is right, unverified or damaged
  */
 #ifndef OXBOW_DATA_STORE_CHECKSUM_IMPL_H
 #define OXBOW_DATA_STORE_CHECKSUM_IMPL_H
@@ -17,10 +18,11 @@
 struct checksum_page {
 	struct hnode node;
 	struct checksums *cs;
-	struct list link;      /* dirty: in cs->dirty_pages. Clean and not pinned: in cs->idle_pages */
-	struct list fill_link; /* in cs->to_fill, which pins it */
+	struct list link; /* dirty: in cs->dirty_pages. Clean and not pinned: in cs->idle_pages */
 	uint32_t index, pins;
 	bool is_loading, is_dirty;
+	bool is_unread;	 /* the disk returned an error, so it has no checksums until a later read succeeds */
+	bool has_waited; /* for that */
 	uint16_t locked[CHECKSUM_PAGE_CLUSTERS];
 	struct waitq changed; /* it is loaded, or blocks were unlocked */
 	struct rt_io io;
@@ -33,9 +35,25 @@ struct checksum_region {
 	uint64_t written_ns; /* when the last one did */
 };
 
+/* The journal's entries of one generation. needed <= count, and stored <= count. */
+struct checksum_batch {
+	struct checksum_sector_disk *sectors;
+	uint32_t count, stored; /* in memory; on the disk */
+	uint32_t needed;	/* up to the last one whose write has ended */
+	bool is_incomplete;	/* it has overflowed, or could not be written: a flush needs the pages */
+};
+
+/* Unverified blocks of one volume or snapshot that were accepted, and are not logged yet. */
+struct checksum_report {
+	struct uuid volume_id;
+	uint64_t begin_bytes, end_bytes, blocks;
+};
+
 struct checksums {
 	struct pool *pool;
 	uint32_t page_count; /* that are in use: blocks beyond them have no checksums */
+	uint32_t summed_pages,
+		stored_summed_pages; /* as in checksum_header_disk; the second is for the header */
 	uint32_t region_pages;
 	uint64_t session, sequence;
 	struct fmutex header_lock, sync_lock;
@@ -48,11 +66,10 @@ struct checksums {
 
 	struct htab pages;
 	struct list idle_pages, dirty_pages; /* the least recently used first */
-	struct list to_fill;
 	struct cache_quota quota;
 	struct checksum_page_disk *spare_image; /* of the last evicted page: aligned memory is slow to get */
 	uint32_t dirty_max; /* it borrows nothing, because a start after a kill reads every dirty page */
-	uint32_t dirty_count, fill_count;
+	uint32_t dirty_count;
 	struct waitq pages_written;
 
 	struct checksum_log *log;
@@ -63,13 +80,21 @@ struct checksums {
 	uint64_t distrusts,
 		distrust_position; /* how often a region became untrusted; the log's head at the last time */
 
-	struct waitq sync_work, scan_work;
-	bool sync_sleeps, is_stopping;
-	uint64_t scan_not_before_ns;
-	bool scan_is_void; /* a page could not be written since the region under way was begun */
-	struct rt_group fibers, loads;
+	/* A batch may be written only if the header has its generation or the one before: it takes the place of the one before that. */
+	uint64_t generation, header_generation;
+	struct checksum_batch batches[2]; /* by generation % 2 */
+	struct fmutex journal_lock;
 
-	uint64_t errors, adopted_blocks, misses;
+	struct waitq sync_work, scan_work;
+	bool is_open; /* recovery is over, and the pool may be written */
+	bool sync_sleeps, is_stopping;
+	bool has_news; /* a page has changed without a write of data, so no dirty region will cause its sync */
+	uint64_t scan_not_before_ns;
+	bool scan_is_void;	       /* a page could not be written since the region under way was begun */
+	struct rt_group fibers, loads; /* flushes count among the fibers */
+
+	struct checksum_report report;
+	uint64_t errors, unverified_blocks, accepted_blocks, misses;
 	uint64_t error_blocks[CHECKSUM_ERRORS_REMEMBERED], error_logged_ns;
 };
 
@@ -102,8 +127,29 @@ static inline uint32_t region_of_page(const struct checksums *cs, uint32_t page_
 	return page_index / cs->region_pages % CHECKSUM_REGIONS;
 }
 
+static inline uint32_t checksum_page_sum(const struct checksum_page *p, uint32_t cluster, unsigned block)
+{
+	return le32_get(p->image->sums[cluster % CHECKSUM_PAGE_CLUSTERS][block]);
+}
+
+/* ---- checksum_state.c ---- */
+
+enum block_state { BLOCK_RIGHT, BLOCK_UNVERIFIED, BLOCK_DAMAGED };
+
+/* Of a block whose data has the checksum `found`. Only RIGHT is certain unless the block is locked. None of these suspends. */
+enum block_state checksum_block_state(const struct checksum_page *p, uint32_t cluster, unsigned block,
+				      uint32_t found);
+bool checksum_block_is_marked(const struct checksum_page *p, uint32_t cluster, unsigned block,
+			      enum checksum_mark_kind kind);
+/* False: the page has no space for another mark. */
+bool checksum_block_mark(struct checksum_page *p, uint32_t cluster, unsigned block,
+			 enum checksum_mark_kind kind);
+void checksum_block_unmark(struct checksum_page *p, uint32_t cluster, unsigned block);
+
 /* ---- checksum_io.c ---- */
 
+/* Logs the unverified blocks that were accepted since the last time. Does not suspend. */
+void checksum_report_log(struct checksums *cs);
 /* Of `count` consecutive blocks. */
 void checksums_compute(const uint8_t *data, unsigned count, uint32_t *sums);
 
@@ -115,8 +161,9 @@ struct checksum_page *checksum_page_pin(struct checksums *cs, uint32_t index);
 /* Pinned and loaded; one that cannot be read has only unknown checksums. Suspends. */
 struct checksum_page *checksum_page_get(struct checksums *cs, uint32_t index);
 void checksum_page_unpin(struct checksum_page *p);
-/* Of a pinned page. Does not suspend. */
+/* Of a pinned page. The block loses its mark. Neither suspends. */
 void checksum_page_set(struct checksum_page *p, uint32_t cluster, unsigned block, uint32_t sum);
+void checksum_page_dirty(struct checksum_page *p);
 void checksum_blocks_lock(struct checksum_page *p, uint32_t cluster, uint16_t mask); /* Suspends. */
 void checksum_blocks_unlock(struct checksum_page *p, uint32_t cluster, uint16_t mask);
 /* Waits while too many pages are dirty. OXE_FAILED. */
@@ -127,12 +174,13 @@ void checksum_pages_free(struct checksums *cs);
 
 /* ---- checksum_log.c ---- */
 
-/* Attaches the log, and replays it if it continues the header that was read (C4). Suspends. */
+/* Attaches the log, or a new one if it does not continue the header that was read, and decides which regions are suspect (C4). */
 void checksum_log_open(struct checksums *cs, bool has_header);
+void checksum_log_replay(struct checksums *cs); /* Suspends. */
 void checksum_log_close(struct checksums *cs);
 /* None of these suspends. */
 void checksum_log_begin(struct checksums *cs, struct checksum_write *w);
-void checksum_log_end(struct checksums *cs, struct checksum_write *w, int err);
+void checksum_log_end(struct checksums *cs, struct checksum_write *w);
 void checksum_log_distrust(struct checksums *cs, uint32_t region);
 void checksum_log_header_written(struct checksums *cs);
 void checksum_log_void(struct checksums *cs);
@@ -145,13 +193,28 @@ struct checksum_log_cut {
 struct checksum_log_cut checksum_log_cut(const struct checksums *cs);
 void checksum_log_release(struct checksums *cs, const struct checksum_log_cut *cut);
 
+/* ---- checksum_journal.c ---- */
+
+/* Replays what the journal has for suspect regions, and starts a new generation. Suspends. */
+void checksum_journal_open(struct checksums *cs);
+void checksum_journal_close(struct checksums *cs);
+/* None of these suspends. */
+void checksum_journal_begin(struct checksums *cs, struct checksum_write *w);
+void checksum_journal_end(struct checksums *cs, struct checksum_write *w, int err);
+bool checksum_journal_is_filling(const struct checksums *cs);
+/* Before checksum_pages_write: once those pages are flushed, the header may have the generation that this returns. */
+uint64_t checksum_journal_cut(struct checksums *cs);
+
 /* ---- checksum_sync.c ---- */
 
 /* False: there is no valid one, and every region is suspect. Suspends. */
 bool checksum_header_read(struct checksums *cs);
+/* Makes the regions as small as the pool's size allows. Only while none is dirty or suspect. */
+void checksum_regions_fit(struct checksums *cs);
 /* C1. Suspends. */
 OX_CHECKED int checksum_region_dirty(struct checksums *cs, uint32_t region);
-/* Writes the pages back, and clears the bits of regions that have had no write for idle_ns (C2). Suspends. */
+#define CHECKSUM_IDLE_NS NARROW(5 * NS_PER_S, 2 * NS_PER_S)
+/* With sync_lock. Makes the pages durable, and clears the bits of regions that have had no write for idle_ns (C2). Suspends. */
 OX_CHECKED int checksum_sync(struct checksums *cs, uint64_t idle_ns);
 void checksum_sync_fiber(void *arg);
 /* Something has changed. Does not suspend. */
@@ -160,8 +223,6 @@ void checksum_sync_poll(struct checksums *cs);
 /* ---- checksum_scan.c ---- */
 
 void checksum_scan_fiber(void *arg);
-/* A read has met an unknown checksum in this page (C7). Does not suspend. */
-void checksum_scan_fill(struct checksum_page *p);
 
 /* ---- checksum_table.c ---- */
 

@@ -2,8 +2,11 @@
 #include "base/crc32c.h"
 #include "base/log.h"
 #include "data/store/checksum_impl.h"
+#include "data/store/job.h"
+#include "data/store/vol.h"
 
 #define PAGE_COVERS_BYTES ((uint64_t)CHECKSUM_PAGE_CLUSTERS * POOL_CLUSTER_BYTES)
+#define REPORT_GAP_BYTES  MiB
 
 static_assert(CHECKSUM_BLOCKS * POOL_BLOCK_BYTES == POOL_CLUSTER_BYTES, "a checksum for each block");
 
@@ -48,8 +51,11 @@ void checksum_write_begin(struct pool *pool, struct checksum_write *w, const uin
 		return;
 	assert(!w->has_begun);
 	w->has_begun = true;
-	checksums_compute(data, (unsigned)__builtin_popcount(w->mask), &w->sums[__builtin_ctz(w->mask)]);
+	if (data)
+		checksums_compute(data, (unsigned)__builtin_popcount(w->mask),
+				  &w->sums[__builtin_ctz(w->mask)]);
 	checksum_log_begin(pool->checksums, w);
+	checksum_journal_begin(pool->checksums, w);
 }
 
 void checksum_write_end(struct pool *pool, struct checksum_write *w, int err)
@@ -64,9 +70,17 @@ void checksum_write_end(struct pool *pool, struct checksum_write *w, int err)
 	if (w->has_begun) {
 		for (unsigned left = w->mask; left; left &= left - 1) {
 			unsigned block = (unsigned)__builtin_ctz(left);
-			checksum_page_set(p, w->cluster, block, err ? CHECKSUM_UNKNOWN : w->sums[block]);
+			/* A failed write must not turn known damage into something that may be accepted. */
+			if (err && checksum_block_is_marked(p, w->cluster, block, CHECKSUM_MARK_DAMAGED)) {
+				w->sums[block] = checksum_page_sum(p, w->cluster, block);
+				continue;
+			}
+			if (err)
+				w->sums[block] = CHECKSUM_INTERRUPTED;
+			checksum_page_set(p, w->cluster, block, w->sums[block]);
 		}
-		checksum_log_end(cs, w, err);
+		checksum_log_end(cs, w);
+		checksum_journal_end(cs, w, err);
 		cs->writes++;
 	}
 	region->writers--;
@@ -88,20 +102,6 @@ void checksum_prefetch(struct pool *pool, uint64_t offset_bytes, uint64_t len_by
 		checksum_page_unpin(checksum_page_pin(cs, (uint32_t)i));
 }
 
-static bool block_is_accepted(struct checksum_page *p, uint64_t block, uint32_t found)
-{
-	uint32_t slot = block / CHECKSUM_BLOCKS % CHECKSUM_PAGE_CLUSTERS;
-	uint32_t expected = le32_get(p->image->sums[slot][block % CHECKSUM_BLOCKS]);
-	if (regions_have(&p->cs->suspect, region_of_page(p->cs, p->index))) /* C5 */
-		return true;
-	if (expected == CHECKSUM_UNKNOWN) {
-		if (!(p->locked[slot] >> block % CHECKSUM_BLOCKS & 1))
-			checksum_scan_fill(p);
-		return true;
-	}
-	return found == expected;
-}
-
 /* A damaged block is read several times before it is repaired, and a bad disk has thousands. */
 static void damage_note(struct checksums *cs, uint64_t block)
 {
@@ -118,26 +118,104 @@ static void damage_note(struct checksums *cs, uint64_t block)
 		  F_U64("disk_offset", block * POOL_BLOCK_BYTES), F_U64("errors", cs->errors));
 }
 
-/* C6 */
-static int block_read_again(struct checksum_page *p, uint64_t block, uint8_t *data)
+void checksum_report_log(struct checksums *cs)
 {
-	uint32_t cluster = (uint32_t)(block / CHECKSUM_BLOCKS), found = CHECKSUM_UNKNOWN;
-	uint16_t mask = (uint16_t)(1u << block % CHECKSUM_BLOCKS);
+	struct checksum_report *r = &cs->report;
+	if (r->blocks)
+		LOG_WARN("block.unverified",
+			 "accepted blocks that do not match their checksums, because a crash or a failed "
+			 "write may have interrupted them",
+			 F_UUID("volume", &r->volume_id), F_UUID("pool", &cs->pool->ident.id),
+			 F_U64("offset", r->begin_bytes), F_U64("bytes", r->end_bytes - r->begin_bytes),
+			 F_U64("blocks", r->blocks));
+	r->blocks = 0;
+}
+
+/* Blocks near each other share a line of the log. */
+static void report_add(struct checksums *cs, const struct uuid *id, uint64_t offset_bytes)
+{
+	struct checksum_report *r = &cs->report;
+	if (!uuid_equal(&r->volume_id, id) || offset_bytes < r->end_bytes ||
+	    offset_bytes > r->end_bytes + REPORT_GAP_BYTES)
+		checksum_report_log(cs);
+	if (!r->blocks)
+		*r = (struct checksum_report){.volume_id = *id, .begin_bytes = offset_bytes};
+	r->end_bytes = offset_bytes + POOL_BLOCK_BYTES;
+	r->blocks++;
+	cs->accepted_blocks++;
+}
+
+/* C6. The caller has locked the block. */
+static int block_read_again(struct checksum_page *p, uint32_t cluster, unsigned block, uint8_t *data,
+			    uint32_t *found, enum block_state *state)
+{
+	const uint64_t number = (uint64_t)cluster * CHECKSUM_BLOCKS + block;
+	int err = rt_disk_read(p->cs->pool->disk, data, POOL_BLOCK_BYTES, number * POOL_BLOCK_BYTES);
+	if (err)
+		return err;
+	checksums_compute(data, 1, found);
+	*state = checksum_block_state(p, cluster, block, *found);
+	if (*state == BLOCK_DAMAGED)
+		damage_note(p->cs, number);
+	if (*state == BLOCK_DAMAGED && !p->is_unread)
+		(void)checksum_block_mark(p, cluster, block, CHECKSUM_MARK_DAMAGED);
+	return 0;
+}
+
+static int block_decide(struct checksum_page *p, uint32_t cluster, unsigned block, uint8_t *data,
+			const struct checksum_reader *reader)
+{
+	struct checksums *cs = p->cs;
+	const uint16_t mask = (uint16_t)(1u << block);
+	enum block_state state = BLOCK_DAMAGED;
+	uint32_t found;
 	if (MUTANT(CHECKSUM_MUTANT_NO_SECOND_READ))
 		return OXE_IO;
 	checksum_blocks_lock(p, cluster, mask);
-	int err = rt_disk_read(p->cs->pool->disk, data, POOL_BLOCK_BYTES, block * POOL_BLOCK_BYTES);
-	if (!err)
-		checksums_compute(data, 1, &found);
-	if (!err && !block_is_accepted(p, block, found)) {
-		damage_note(p->cs, block);
-		err = OXE_IO;
+	int err = block_read_again(p, cluster, block, data, &found, &state);
+	if (state == BLOCK_UNVERIFIED && reader->vol && !reader->vol->refuses_unverified) { /* C5 */
+		checksum_page_set(p, cluster, block, found);
+		report_add(cs, &reader->vol->info.id, reader->offset_bytes + (uint64_t)(data - reader->data));
+		cs->has_news = true;
+		checksum_sync_poll(cs);
+		if (cs->pool->jobs->stuck_err) /* a flatten may have stopped at this block */
+			jobs_kick(cs->pool->jobs);
+		state = BLOCK_RIGHT;
 	}
 	checksum_blocks_unlock(p, cluster, mask);
+	return err ? err : state == BLOCK_RIGHT ? 0 : OXE_IO;
+}
+
+int checksum_copy_read(struct pool *pool, uint32_t cluster, uint16_t mask, uint8_t *data,
+		       uint32_t sums[CHECKSUM_BLOCKS])
+{
+	struct checksums *cs = pool->checksums;
+	const unsigned first = (unsigned)__builtin_ctz(mask), count = (unsigned)__builtin_popcount(mask);
+	int err = rt_disk_read(pool->disk, data, count * POOL_BLOCK_BYTES,
+			       (uint64_t)cluster * POOL_CLUSTER_BYTES + first * POOL_BLOCK_BYTES);
+	if (err || !cs)
+		return err;
+	checksums_compute(data, count, &sums[first]);
+	if (cluster / CHECKSUM_PAGE_CLUSTERS >= cs->page_count || MUTANT(CHECKSUM_MUTANT_MERGE_UNVERIFIED))
+		return 0;
+	struct checksum_page *p = checksum_page_get(cs, cluster / CHECKSUM_PAGE_CLUSTERS);
+	checksum_blocks_lock(p, cluster, mask);
+	for (unsigned block = first; !err && block < first + count; block++, data += POOL_BLOCK_BYTES) {
+		enum block_state state = checksum_block_state(p, cluster, block, sums[block]);
+		if (state != BLOCK_RIGHT)
+			err = p->is_unread ? OXE_IO
+					   : block_read_again(p, cluster, block, data, &sums[block], &state);
+		if (state != BLOCK_RIGHT)
+			sums[block] = state == BLOCK_UNVERIFIED ? CHECKSUM_INTERRUPTED
+								: checksum_page_sum(p, cluster, block);
+	}
+	checksum_blocks_unlock(p, cluster, mask);
+	checksum_page_unpin(p);
 	return err;
 }
 
-int checksum_verify(struct pool *pool, uint64_t offset_bytes, uint8_t *data, uint64_t len_bytes)
+int checksum_verify(struct pool *pool, uint64_t offset_bytes, uint8_t *data, uint64_t len_bytes,
+		    const struct checksum_reader *reader)
 {
 	struct checksums *cs = pool->checksums;
 	const uint64_t page_blocks = PAGE_COVERS_BYTES / POOL_BLOCK_BYTES;
@@ -155,10 +233,43 @@ int checksum_verify(struct pool *pool, uint64_t offset_bytes, uint8_t *data, uin
 		uint8_t *first = data + (block * POOL_BLOCK_BYTES - offset_bytes);
 		uint32_t found[CHECKSUM_BLOCKS];
 		checksums_compute(first, count, found);
-		for (unsigned i = 0; !err && i < count; i++, block++)
-			if (!block_is_accepted(p, block, found[i]))
-				err = block_read_again(p, block, first + (size_t)i * POOL_BLOCK_BYTES);
+		for (unsigned i = 0; !err && i < count; i++, block++) {
+			const uint32_t cluster = (uint32_t)(block / CHECKSUM_BLOCKS);
+			const unsigned nth = block % CHECKSUM_BLOCKS;
+			if (unlikely(found[i] != checksum_page_sum(p, cluster, nth)) &&
+			    checksum_block_state(p, cluster, nth, found[i]) != BLOCK_RIGHT)
+				err = block_decide(p, cluster, nth, first + (size_t)i * POOL_BLOCK_BYTES,
+						   reader);
+		}
 		checksum_page_unpin(p);
 	}
 	return err;
+}
+
+/* ---- recovery ---- */
+
+void checksum_recovered(struct pool *pool, uint32_t cluster, unsigned block, const uint8_t *data)
+{
+	struct checksums *cs = pool->checksums;
+	uint32_t sum;
+	if (!cs || cluster / CHECKSUM_PAGE_CLUSTERS >= cs->page_count)
+		return;
+	checksums_compute(data, 1, &sum);
+	struct checksum_page *p = checksum_page_get(cs, cluster / CHECKSUM_PAGE_CLUSTERS);
+	if (checksum_page_sum(p, cluster, block) != sum)
+		checksum_page_set(p, cluster, block, sum);
+	checksum_page_unpin(p);
+}
+
+/* Outside suspect regions nothing was lost from the disk's cache, and the log has told which writes had ended. */
+uint32_t checksum_of_last_write(struct pool *pool, uint32_t cluster, unsigned block)
+{
+	struct checksums *cs = pool->checksums;
+	const uint32_t index = cluster / CHECKSUM_PAGE_CLUSTERS;
+	if (!cs || index >= cs->page_count || regions_have(&cs->suspect, region_of_page(cs, index)))
+		return CHECKSUM_UNKNOWN;
+	struct checksum_page *p = checksum_page_get(cs, index);
+	const uint32_t sum = checksum_page_sum(p, cluster, block);
+	checksum_page_unpin(p);
+	return sum;
 }

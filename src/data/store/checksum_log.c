@@ -14,9 +14,12 @@
 #define ENTRIES_MIN NARROW(1024u, 32u)
 #define ENTRIES_MAX NARROW(262144u, 32u)
 
+#define IN_FLIGHT 0x100u
+
 struct log_entry {
-	uint32_t cluster, block;
-	uint32_t sum; /* unknown until the write has succeeded */
+	uint32_t cluster;
+	uint32_t block; /* plus IN_FLIGHT until the write has ended */
+	uint32_t sum;
 };
 
 struct checksum_log {
@@ -46,21 +49,52 @@ static bool log_continues_header(const struct checksums *cs)
 		return false;
 	for (uint64_t at = log->tail; at != log->head; at++)
 		if (entry_at(cs, at)->cluster / CHECKSUM_PAGE_CLUSTERS >= cs->page_count ||
-		    entry_at(cs, at)->block >= CHECKSUM_BLOCKS)
+		    (entry_at(cs, at)->block & ~IN_FLIGHT) >= CHECKSUM_BLOCKS)
 			return false;
 	return true;
 }
 
+static void entry_end(struct log_entry *e, uint32_t sum)
+{
+	e->sum = sum;
+	atomic_signal_fence(memory_order_seq_cst);
+	e->block &= ~IN_FLIGHT;
+}
+
+/* The process died during this write, so the block holds the old data, the new, or some of each. */
+static void entry_decide(const struct checksum_page *p, struct log_entry *e)
+{
+	const unsigned block = e->block & ~IN_FLIGHT;
+	const uint32_t old = checksum_page_sum(p, e->cluster, block);
+	uint8_t *data = page_image_alloc();
+	uint32_t found = CHECKSUM_INTERRUPTED;
+	if (rt_disk_read(p->cs->pool->disk, data, POOL_BLOCK_BYTES,
+			 ((uint64_t)e->cluster * CHECKSUM_BLOCKS + block) * POOL_BLOCK_BYTES) == 0)
+		checksums_compute(data, 1, &found);
+	free(data);
+	if (found == e->sum || found == old)
+		entry_end(e, found);
+	else if (checksum_block_is_marked(p, e->cluster, block, CHECKSUM_MARK_DAMAGED))
+		entry_end(e, old);
+	else
+		entry_end(e, CHECKSUM_INTERRUPTED);
+}
+
 /* Pages are asked for well ahead, or a start after random writes would read thousands of them one by one. */
-static void log_replay(struct checksums *cs)
+void checksum_log_replay(struct checksums *cs)
 {
 	const struct checksum_log *log = cs->log;
+	if (MUTANT(CHECKSUM_MUTANT_LOG_IGNORED))
+		return;
 	for (uint64_t at = log->tail, ahead = at; at != log->head; at++) {
 		for (; ahead != log->head && cs->loads.pending < NARROW(128u, 2u); ahead++)
 			(void)checksum_page_pin(cs, entry_at(cs, ahead)->cluster / CHECKSUM_PAGE_CLUSTERS);
-		const struct log_entry *e = entry_at(cs, at);
+		struct log_entry *e = entry_at(cs, at);
 		struct checksum_page *p = checksum_page_get(cs, e->cluster / CHECKSUM_PAGE_CLUSTERS);
-		checksum_page_set(p, e->cluster, e->block, e->sum);
+		if (e->block & IN_FLIGHT)
+			entry_decide(p, e);
+		if (checksum_page_sum(p, e->cluster, e->block) != e->sum) /* else it keeps a later mark */
+			checksum_page_set(p, e->cluster, e->block, e->sum);
 		checksum_page_unpin(p);
 		if (ahead == at)
 			ahead++;
@@ -92,8 +126,6 @@ void checksum_log_open(struct checksums *cs, bool has_header)
 	if (has_header && log_continues_header(cs)) {
 		cs->suspect = regions_union(&cs->suspect, &log->untrusted);
 		cs->distrust_position = log->head;
-		if (!MUTANT(CHECKSUM_MUTANT_LOG_IGNORED))
-			log_replay(cs);
 		return;
 	}
 	/* The header names the new session from its next write on, which precedes any write of data (C1). */
@@ -143,14 +175,15 @@ void checksum_log_begin(struct checksums *cs, struct checksum_write *w)
 	}
 	w->log_position = at;
 	list_add_tail(&cs->logged_writes, &w->link);
-	for (unsigned left = w->mask; left; left &= left - 1)
-		*entry_at(cs, at++) =
-			(struct log_entry){w->cluster, (uint32_t)__builtin_ctz(left), CHECKSUM_UNKNOWN};
+	for (unsigned left = w->mask; left; left &= left - 1) {
+		const uint32_t block = (uint32_t)__builtin_ctz(left);
+		*entry_at(cs, at++) = (struct log_entry){w->cluster, block | IN_FLIGHT, w->sums[block]};
+	}
 	atomic_signal_fence(memory_order_seq_cst);
 	log->head = at;
 }
 
-void checksum_log_end(struct checksums *cs, struct checksum_write *w, int err)
+void checksum_log_end(struct checksums *cs, struct checksum_write *w)
 {
 	if (!w->is_logged) {
 		cs->unlogged_writes--;
@@ -158,8 +191,8 @@ void checksum_log_end(struct checksums *cs, struct checksum_write *w, int err)
 	}
 	list_del(&w->link);
 	uint64_t at = w->log_position;
-	for (unsigned left = w->mask; left && !err; left &= left - 1)
-		entry_at(cs, at++)->sum = w->sums[__builtin_ctz(left)];
+	for (unsigned left = w->mask; left; left &= left - 1)
+		entry_end(entry_at(cs, at++), w->sums[__builtin_ctz(left)]);
 }
 
 struct checksum_log_cut checksum_log_cut(const struct checksums *cs)

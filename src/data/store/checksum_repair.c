@@ -14,20 +14,29 @@ static int block_rewrite(struct checksums *cs, uint32_t cluster, unsigned block,
 	struct rt_disk *disk = cs->pool->disk;
 	struct checksum_page *p = checksum_page_get(cs, cluster / CHECKSUM_PAGE_CLUSTERS);
 	checksum_blocks_lock(p, cluster, block_mask(block, block));
-	uint32_t expected = le32_get(p->image->sums[cluster % CHECKSUM_PAGE_CLUSTERS][block]), offered;
-	uint32_t found = CHECKSUM_UNKNOWN;
+	uint32_t expected = checksum_page_sum(p, cluster, block), offered, found = CHECKSUM_UNKNOWN;
 	checksums_compute(data, 1, &offered);
 	if (MUTANT(CHECKSUM_MUTANT_REPAIR_UNCHECKED))
 		offered = expected;
-	int err = expected == CHECKSUM_UNKNOWN || regions_have(&cs->suspect, region_of_page(cs, p->index))
-			  ? OXE_UNSUPPORTED
-		  : offered != expected ? OXE_DIFFERS
-					: 0;
-	if (!err && rt_disk_read(disk, buffer, POOL_BLOCK_BYTES, number * POOL_BLOCK_BYTES) == 0)
+	if (rt_disk_read(disk, buffer, POOL_BLOCK_BYTES, number * POOL_BLOCK_BYTES) == 0)
 		checksums_compute(buffer, 1, &found);
-	if (!err && found != expected) {
+	const bool is_unproven = expected == CHECKSUM_UNKNOWN ||
+				 checksum_block_state(p, cluster, block, found) == BLOCK_UNVERIFIED;
+	/* Before C8, as in what release 0.2.0 left, even a flushed block may be newer than its checksum. */
+	if (is_unproven && p->index >= cs->summed_pages)
+		expected = CHECKSUM_UNKNOWN;
+	int err = 0;
+	if (offered != expected && !(is_unproven && offered == found)) {
+		err = expected == CHECKSUM_UNKNOWN || expected == CHECKSUM_INTERRUPTED ? OXE_UNSUPPORTED
+										       : OXE_DIFFERS;
+	} else if (found != offered) {
 		memcpy(buffer, data, POOL_BLOCK_BYTES);
 		err = rt_disk_write(disk, buffer, POOL_BLOCK_BYTES, number * POOL_BLOCK_BYTES, RT_IO_FUA);
+	}
+	if (!err && found != expected) {
+		checksum_page_set(p, cluster, block, offered);
+		cs->has_news = true;
+		checksum_sync_poll(cs);
 	}
 	for (unsigned i = 0; !err && i < CHECKSUM_ERRORS_REMEMBERED; i++)
 		if (cs->error_blocks[i] == number)
@@ -98,6 +107,54 @@ int vol_repair(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_
 }
 
 /* ---- finding damage ---- */
+
+static int block_unverified(struct vol *vol, uint64_t offset_bytes, uint8_t *buffer, uint32_t *sum)
+{
+	struct pool *pool = vol->pool;
+	const struct cut c = cut_at(offset_bytes, POOL_BLOCK_BYTES);
+	const unsigned block = c.offset_bytes / POOL_BLOCK_BYTES;
+	struct resolved r;
+	uint32_t found, ticket = space_read_enter(pool->space);
+	if (resolve_blocks(pool, vol_top, vol, c.index, c.mask, &r) == 0 && r.part_count &&
+	    r.clusters[0] / CHECKSUM_PAGE_CLUSTERS < pool->checksums->page_count) {
+		struct checksum_page *p =
+			checksum_page_get(pool->checksums, r.clusters[0] / CHECKSUM_PAGE_CLUSTERS);
+		checksum_blocks_lock(p, r.clusters[0], c.mask);
+		if (rt_disk_read(pool->disk, buffer, POOL_BLOCK_BYTES,
+				 (uint64_t)r.clusters[0] * POOL_CLUSTER_BYTES + c.offset_bytes) == 0) {
+			checksums_compute(buffer, 1, &found);
+			*sum = checksum_block_state(p, r.clusters[0], block, found) == BLOCK_UNVERIFIED
+				       ? found
+				       : 0;
+		}
+		checksum_blocks_unlock(p, r.clusters[0], c.mask);
+		checksum_page_unpin(p);
+	}
+	space_read_leave(pool->space, ticket);
+	return pool->failed ? OXE_FAILED : 0;
+}
+
+void vol_refuse_unverified(struct vol *vol, bool refuses)
+{
+	vol->refuses_unverified = refuses;
+}
+
+int vol_unverified(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, uint32_t *sums)
+{
+	int err = vol_check(vol, offset_bytes, len_bytes, false);
+	if (err)
+		return err;
+	if (!u64_is_aligned(offset_bytes | len_bytes, POOL_BLOCK_BYTES))
+		return OXE_ALIGN;
+	memset(sums, 0, len_bytes / POOL_BLOCK_BYTES * sizeof(*sums));
+	uint8_t *buffer = page_image_alloc();
+	group_add(&vol->calls, 1);
+	for (uint64_t at = 0; !err && vol->pool->checksums && at < len_bytes; at += POOL_BLOCK_BYTES)
+		err = block_unverified(vol, offset_bytes + at, buffer, sums++);
+	group_done(&vol->calls);
+	free(buffer);
+	return err;
+}
 
 static bool is_damage(int err)
 {

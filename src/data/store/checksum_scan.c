@@ -1,8 +1,6 @@
-/* checksum_scan.c: sums data that is on the disk already: all of a suspect region (C5), and blocks whose checksums are unknown (C7). */
+/* checksum_scan.c: reads data that is on the disk already, to mark what is unverified in a suspect region (C5) and to sum what never was (C7). */
 #include "base/log.h"
 #include "data/store/checksum_impl.h"
-
-#define FILLS_MAX 64u /* pages; the next read of another one asks again */
 
 /* A cluster that was freed counts until that is durable. If the bitmap cannot be read, every cluster counts. */
 static uint64_t clusters_in_use(struct pool *pool, uint32_t page_index)
@@ -28,28 +26,42 @@ static uint64_t clusters_in_use(struct pool *pool, uint32_t page_index)
 static void cluster_sum(struct checksum_page *p, uint32_t cluster, bool only_unknown, uint8_t *buffer)
 {
 	struct checksums *cs = p->cs;
-	const le32 *stored = p->image->sums[cluster % CHECKSUM_PAGE_CLUSTERS];
 	const uint64_t offset_bytes = (uint64_t)cluster * POOL_CLUSTER_BYTES;
 	bool is_needed = !only_unknown;
 	for (unsigned block = 0; block < CHECKSUM_BLOCKS; block++)
-		is_needed |= le32_get(stored[block]) == CHECKSUM_UNKNOWN;
+		is_needed |= checksum_page_sum(p, cluster, block) == CHECKSUM_UNKNOWN;
 	if (!is_needed)
 		return;
 	checksum_blocks_lock(p, cluster, UINT16_MAX);
 	bool is_read = rt_disk_read(cs->pool->disk, buffer, POOL_CLUSTER_BYTES, offset_bytes) == 0;
 	for (unsigned block = 0; block < CHECKSUM_BLOCKS; block++) {
-		uint32_t was = le32_get(stored[block]), sum = CHECKSUM_UNKNOWN;
-		uint64_t at = (uint64_t)block * POOL_BLOCK_BYTES;
+		const uint32_t was = checksum_page_sum(p, cluster, block);
+		const uint64_t at = (uint64_t)block * POOL_BLOCK_BYTES;
+		uint32_t found = CHECKSUM_INTERRUPTED; /* if it can be read later, nothing is known of it */
 		if (only_unknown && was != CHECKSUM_UNKNOWN)
 			continue;
 		if (is_read ||
 		    rt_disk_read(cs->pool->disk, buffer + at, POOL_BLOCK_BYTES, offset_bytes + at) == 0)
-			checksums_compute(buffer + at, 1, &sum);
-		/* Also if it is the same: the page on disk may be the one that could not be written. */
-		checksum_page_set(p, cluster, block, sum);
-		cs->adopted_blocks += was != CHECKSUM_UNKNOWN && sum != CHECKSUM_UNKNOWN && sum != was;
+			checksums_compute(buffer + at, 1, &found);
+		if (was == CHECKSUM_UNKNOWN && p->index >= cs->summed_pages) {
+			checksum_page_set(p, cluster, block, found);
+		} else if (checksum_block_state(p, cluster, block, found) == BLOCK_UNVERIFIED) {
+			/* The old checksum stays for a repair, if it is that of the last flush (C8) and a mark is free. */
+			if (was == CHECKSUM_UNKNOWN || was == CHECKSUM_INTERRUPTED ||
+			    p->index >= cs->summed_pages ||
+			    !checksum_block_mark(p, cluster, block, CHECKSUM_MARK_UNVERIFIED))
+				checksum_page_set(p, cluster, block, CHECKSUM_INTERRUPTED);
+			cs->unverified_blocks += was != CHECKSUM_INTERRUPTED;
+		}
 	}
+	checksum_page_dirty(
+		p); /* also if it is the same: the page on disk may be one that could not be written */
 	checksum_blocks_unlock(p, cluster, UINT16_MAX);
+}
+
+static bool checksums_are_complete(const struct checksums *cs)
+{
+	return regions_are_none(&cs->suspect) && cs->summed_pages == cs->page_count;
 }
 
 static bool scan_goes_on(const struct checksums *cs)
@@ -66,6 +78,8 @@ static void page_sum(struct checksums *cs, uint32_t index, bool only_unknown, ui
 	if (!in_use || checksum_pages_throttle(cs) != 0)
 		return;
 	struct checksum_page *p = checksum_page_get(cs, index);
+	if (p->is_unread && index < cs->summed_pages) /* its checksums may come back */
+		in_use = 0;
 	for (; in_use && scan_goes_on(cs); in_use &= in_use - 1)
 		cluster_sum(p, index * CHECKSUM_PAGE_CLUSTERS + (uint32_t)__builtin_ctzll(in_use),
 			    only_unknown, buffer);
@@ -94,30 +108,17 @@ static void region_sum(struct checksums *cs, uint32_t region, uint8_t *buffer)
 	if (!cs->scan_is_void) {
 		regions_put(&cs->suspect, region, false);
 		regions_put(&cs->summed, region, true);
+		cs->has_news = true;
 	}
 	fmutex_unlock(&cs->sync_lock);
 	checksum_sync_poll(cs);
-	if (regions_are_none(&cs->suspect))
-		LOG_INFO("pool.checksums_complete", "all data in the pool has checksums",
-			 F_UUID("pool", &cs->pool->ident.id), F_U64("changed_blocks", cs->adopted_blocks));
-}
-
-void checksum_scan_fill(struct checksum_page *p)
-{
-	struct checksums *cs = p->cs;
-	if (!list_empty(&p->fill_link) || cs->fill_count == FILLS_MAX || cs->pool->options.read_only)
-		return;
-	p->pins++;
-	cs->fill_count++;
-	list_add_tail(&cs->to_fill, &p->fill_link);
-	waitq_wake_all(&cs->scan_work);
 }
 
 void checksum_scan_fiber(void *arg)
 {
 	struct checksums *cs = arg;
 	for (uint32_t region = 0; scan_goes_on(cs);) {
-		if (list_empty(&cs->to_fill) && regions_are_none(&cs->suspect)) {
+		if (checksums_are_complete(cs)) {
 			waitq_wait(&cs->scan_work);
 			continue;
 		}
@@ -128,12 +129,12 @@ void checksum_scan_fiber(void *arg)
 		uint8_t *buffer = io_alloc(POOL_CLUSTER_BYTES);
 		if (!buffer) {
 			cs->scan_not_before_ns = rt_now_ns(cs->pool->rt) + NS_PER_S;
-		} else if (!list_empty(&cs->to_fill)) {
-			struct checksum_page *p = list_first(&cs->to_fill, struct checksum_page, fill_link);
-			page_sum(cs, p->index, true, buffer);
-			list_del(&p->fill_link);
-			cs->fill_count--;
-			checksum_page_unpin(p);
+		} else if (regions_are_none(&cs->suspect)) {
+			cs->scan_is_void = false;
+			page_sum(cs, cs->summed_pages, true, buffer);
+			cs->summed_pages += scan_goes_on(cs) && !cs->scan_is_void;
+			cs->has_news = true;
+			checksum_sync_poll(cs);
 		} else {
 			while (!regions_have(&cs->suspect, region))
 				region = (region + 1) % CHECKSUM_REGIONS;
@@ -142,6 +143,10 @@ void checksum_scan_fiber(void *arg)
 				 CHECKSUM_REGIONS; /* one that always fails does not hold the others up */
 		}
 		free(buffer);
+		if (checksums_are_complete(cs))
+			LOG_INFO("pool.checksums_complete", "all data in the pool has checksums",
+				 F_UUID("pool", &cs->pool->ident.id),
+				 F_U64("changed_blocks", cs->unverified_blocks));
 		fiber_yield();
 	}
 	group_done(&cs->fibers);

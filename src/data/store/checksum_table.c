@@ -38,7 +38,7 @@ static uint64_t clusters_missing(const struct pool *pool)
 /* ---- opening and closing ---- */
 
 /* Nothing is being written. An empty pool has nothing to sum. */
-static void checksums_start(struct pool *pool, bool is_empty)
+static void checksums_new(struct pool *pool, bool is_empty)
 {
 	struct checksums *cs = mem_zalloc(sizeof(*cs));
 	cs->pool = pool;
@@ -46,6 +46,7 @@ static void checksums_start(struct pool *pool, bool is_empty)
 	checksum_pages_init(cs);
 	fmutex_init(&cs->header_lock);
 	fmutex_init(&cs->sync_lock);
+	fmutex_init(&cs->journal_lock);
 	list_init(&cs->logged_writes);
 	waitq_init(&cs->sync_work);
 	waitq_init(&cs->scan_work);
@@ -53,26 +54,38 @@ static void checksums_start(struct pool *pool, bool is_empty)
 	group_init(&cs->loads);
 	checksum_log_open(cs, checksum_header_read(cs));
 	if (is_empty) {
-		cs->summed = cs->suspect;
 		cs->suspect = (struct checksum_regions){0};
+		cs->summed_pages = cs->stored_summed_pages = cs->page_count;
+		cs->has_news = true;
 	}
+	if (regions_are_none(&cs->dirty) && regions_are_none(&cs->suspect))
+		checksum_regions_fit(cs);
+	checksum_journal_open(cs);
+	checksum_log_replay(cs);
 	pool->checksums = cs;
 	if (pool->failed)
 		checksums_fail(pool);
-	if (pool->options.read_only)
-		return;
+}
+
+static void checksums_start(struct checksums *cs)
+{
+	cs->is_open = true;
 	group_add(&cs->fibers, 2);
-	fiber_spawn(pool->rt, "checksum-sync", checksum_sync_fiber, cs);
-	fiber_spawn(pool->rt, "checksum-scan", checksum_scan_fiber, cs);
+	fiber_spawn(cs->pool->rt, "checksum-sync", checksum_sync_fiber, cs);
+	fiber_spawn(cs->pool->rt, "checksum-scan", checksum_scan_fiber, cs);
+}
+
+void checksums_load(struct pool *pool)
+{
+	if (pool->table.run_count)
+		checksums_new(pool, false);
 }
 
 int checksums_open(struct pool *pool)
 {
-	if (!pool->table.run_count)
+	if (!pool->checksums || pool->options.read_only)
 		return 0;
-	checksums_start(pool, false);
-	if (pool->options.read_only)
-		return 0;
+	checksums_start(pool->checksums);
 	fmutex_lock(&pool->control);
 	int err = checksums_extend(pool);
 	fmutex_unlock(&pool->control);
@@ -101,17 +114,25 @@ void checksums_close(struct pool *pool)
 	waitq_wake_all(&cs->scan_work);
 	group_wait(&cs->fibers);
 	(void)!pool_checksums_settle(pool); /* after an error, the next start finds regions suspect */
-	checksum_pages_free(cs);
-	checksum_log_close(cs);
 	pool->checksums = NULL;
+	group_wait(&cs->fibers);
+	checksum_report_log(cs);
+	checksum_pages_free(cs);
+	checksum_journal_close(cs);
+	checksum_log_close(cs);
 	free(cs);
 }
 
 int pool_checksums_settle(struct pool *pool)
 {
-	if (pool->failed)
-		return OXE_FAILED;
-	return pool->checksums && !pool->options.read_only ? checksum_sync(pool->checksums, 0) : 0;
+	struct checksums *cs = pool->checksums;
+	if (pool->failed || !cs || !cs->is_open)
+		return pool->failed ? OXE_FAILED : 0;
+	checksum_report_log(cs);
+	fmutex_lock(&cs->sync_lock);
+	int err = checksum_sync(cs, 0);
+	fmutex_unlock(&cs->sync_lock);
+	return err;
 }
 
 /* ---- space ---- */
@@ -150,10 +171,13 @@ static int table_grow(struct pool *pool)
 	list_for_each (v, catalog_volumes(pool->catalog), age)
 		gate_close(v);
 	stored = flush_wait(pool->flush);
-	if (!stored && pool->checksums)
+	if (!stored && pool->checksums) {
 		pool->checksums->page_count = table_pages(pool);
-	else if (!stored)
-		checksums_start(pool, is_empty);
+		waitq_wake_all(&pool->checksums->scan_work);
+	} else if (!stored) {
+		checksums_new(pool, is_empty);
+		checksums_start(pool->checksums);
+	}
 	list_for_each (v, catalog_volumes(pool->catalog), age)
 		gate_open(v);
 	jobs_resume(pool->jobs);
@@ -200,11 +224,15 @@ void pool_checksum_stats(const struct pool *pool, struct pool_checksum_stats *ou
 					    .survives_kill = cs->log_is_scratch,
 					    .uncovered_bytes = size_bytes - covered_bytes,
 					    .errors = cs->errors,
-					    .adopted_blocks = cs->adopted_blocks,
+					    .unverified_blocks = cs->unverified_blocks,
+					    .accepted_blocks = cs->accepted_blocks,
 					    .table_bytes = table_clusters(&pool->table) * POOL_CLUSTER_BYTES,
 					    .cache_bytes = cs->pages.count * CHECKSUM_SLOT_BYTES,
 					    .cache_misses = cs->misses};
-	for (uint64_t at = 0; at < covered_bytes && !regions_are_none(&cs->suspect); at += region_bytes)
+	const uint64_t summed_bytes = u64_min(covered_bytes, cs->summed_pages * page_bytes);
+	out->unverified_bytes = covered_bytes - summed_bytes;
+	out->is_complete = summed_bytes == size_bytes;
+	for (uint64_t at = 0; at < summed_bytes && !regions_are_none(&cs->suspect); at += region_bytes)
 		if (regions_have(&cs->suspect, region_of_page(cs, (uint32_t)(at / page_bytes))))
-			out->unverified_bytes += u64_min(region_bytes, covered_bytes - at);
+			out->unverified_bytes += u64_min(region_bytes, summed_bytes - at);
 }

@@ -2,6 +2,7 @@
 #include "data/store/flush.h"
 
 #include "base/prng.h"
+#include "data/store/checksum.h"
 #include "data/store/journal.h"
 #include "data/store/space.h"
 
@@ -29,7 +30,7 @@ struct flush {
 	struct waitq done, ahead_left, defined;
 
 	struct list defines; /* in flight, by seq */
-	uint64_t flushed_seq, settled_seq, moved_seq;
+	uint64_t flushed_seq, settled_seq, moved_seq, changed_seq;
 	uint64_t durable_seq; /* records, whether or not they have their data */
 	struct fmutex settle_lock;
 
@@ -235,6 +236,7 @@ static void flush_run(struct flush *f)
 	f->unflushed_blocks = 0;
 	uint64_t complete = complete_seq(f), written = journal_written_seq(pool->journal);
 	uint64_t mark = journal_written_mark(pool->journal);
+	checksums_store(pool);
 	int err = pool->failed ? OXE_FAILED : rt_disk_flush(pool->disk);
 	f->running = false;
 	if (err) {
@@ -279,6 +281,18 @@ int flush_wait_for(struct flush *f, uint64_t wanted)
 			flush_run(f);
 	}
 	return f->finished >= wanted ? 0 : OXE_FAILED;
+}
+
+void flush_changed(struct flush *f, uint64_t seq)
+{
+	f->changed_seq = seq;
+}
+
+int flush_promise(struct flush *f, uint64_t wanted)
+{
+	const uint64_t seq = u64_min(f->changed_seq, journal_written_seq(f->pool->journal));
+	int err = flush_wait_for(f, wanted);
+	return err || !f->pool->checksums ? err : flush_settle(f, seq);
 }
 
 int flush_records(struct flush *f, uint64_t seq)

@@ -34,6 +34,11 @@ OX_CHECKED int flush_wait(struct flush *f);
 /* The same in two steps: the number of a flush that covers what has completed by now, and the wait for it, which suspends. */
 uint64_t flush_next(const struct flush *f);
 OX_CHECKED int flush_wait_for(struct flush *f, uint64_t wanted);
+/* flush_wait_for, for whoever tells a client that its data is durable. In a pool with checksums it also settles the records so far. Recovery
+ * would else take damage to a first touch, or to the end of the journal, for an interrupted write, and bring older data back (V19). Suspends. */
+OX_CHECKED int flush_promise(struct flush *f, uint64_t wanted);
+/* Record `seq` changes what some volume reads, or where its data lies. Does not suspend. */
+void flush_changed(struct flush *f, uint64_t seq);
 /* Every record up to `seq` is on stable storage when it returns 0; no flush if one has covered it already. Suspends. */
 OX_CHECKED int flush_records(struct flush *f, uint64_t seq);
 /* Have the background do a flush soon (quarantine is filling up). Does not suspend. */

@@ -12,8 +12,13 @@ static void flush_run_early(void *arg)
 {
 	struct vol *vol = arg;
 	/* A failure fails the pool, and the request is told so. */
-	(void)!flush_wait_for(vol->pool->flush, vol->early.number);
+	(void)!flush_promise(vol->pool->flush, vol->early.number);
 	group_done(&vol->calls);
+}
+
+bool flush_early_is_expected(const struct vol *vol)
+{
+	return vol->early.streak >= STREAK_MIN && vol->volume->changes == vol->early.flushed_changes;
 }
 
 void flush_early_written(struct vol *vol)

@@ -42,15 +42,13 @@ static int copy_blocks(struct merge *m, uint32_t from, uint32_t to, uint16_t mas
 		if (!count)
 			continue;
 		uint64_t offset_bytes = first * POOL_BLOCK_BYTES, len_bytes = count * POOL_BLOCK_BYTES;
-		uint64_t from_bytes = (uint64_t)from * POOL_CLUSTER_BYTES + offset_bytes;
+		const uint16_t run = block_mask(first, first + count - 1);
 		struct checksum_write sum = {0};
-		err = rt_disk_read(pool->disk, m->buffer, len_bytes, from_bytes);
-		if (!err && !MUTANT(CHECKSUM_MUTANT_MERGE_UNVERIFIED))
-			err = checksum_verify(pool, from_bytes, m->buffer, len_bytes);
+		err = checksum_copy_read(pool, from, run, m->buffer, sum.sums);
 		if (!err)
-			err = checksum_write_prepare(pool, &sum, to, block_mask(first, first + count - 1));
+			err = checksum_write_prepare(pool, &sum, to, run);
 		if (!err) {
-			checksum_write_begin(pool, &sum, m->buffer);
+			checksum_write_begin(pool, &sum, NULL);
 			err = rt_disk_write(pool->disk, m->buffer, len_bytes,
 					    (uint64_t)to * POOL_CLUSTER_BYTES + offset_bytes, 0);
 			checksum_write_end(pool, &sum, err);

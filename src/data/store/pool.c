@@ -8,6 +8,8 @@
 #include "data/store/readahead.h"
 #include "data/store/resolve.h"
 #include "data/store/super.h"
+#include "data/store/vol.h"
+#include "data/store/pool_checksums.h"
 #include "data/store/super_format.h"
 #include "data/store/metapage.h"
 #include "data/store/store.h"
@@ -294,6 +296,19 @@ int pool_close(struct pool *pool)
 	fmutex_unlock(&pool->control);
 	pool_end(pool);
 	return 0; /* an error cost the checkpoint, not the data: the next start replays */
+}
+
+int pool_shutdown(struct pool *pool)
+{
+	struct volume *v;
+	if (pool->options.read_only)
+		return 0;
+	fmutex_lock(&pool->control);
+	jobs_pause(pool->jobs);
+	list_for_each (v, catalog_volumes(pool->catalog), age)
+		gate_close(v);
+	int err = checkpoint_wait(pool);
+	return err ? err : pool_checksums_settle(pool);
 }
 
 /* Superblocks and the journal's first block, twice each: they are no holes, which a file reads without its disk. */

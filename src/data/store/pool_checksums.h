@@ -2,7 +2,8 @@
  * pool_checksums.h: data checksums of a pool (S10). Threading and errors are as in pool.h.
  *
  * Once they are enabled, every read of a block is verified, and a block that does not match is OXE_IO, like an unreadable sector, until it is
- * written. A write of less than a block reads that block first.
+ * written. A write of less than a block reads that block first. After a crash, a block that may have been written just before it is
+ * *unverified* instead (checksum.h, C5): a read accepts it and logs `block.unverified`, unless the handle refuses that.
  */
 #ifndef OXBOW_DATA_STORE_POOL_CHECKSUMS_H
 #define OXBOW_DATA_STORE_POOL_CHECKSUMS_H
@@ -16,11 +17,17 @@ OX_CHECKED int pool_checksums_enable(struct pool *pool);
 OX_CHECKED int pool_checksums_settle(struct pool *pool);
 
 /* Rewrites the damaged blocks of a volume or snapshot where they lie, so everything that shares them is repaired too. A block of `data` is taken
- * only if it matches the stored checksum, so this never changes what was written. 0: the range now reads as `data`, durably. Otherwise the
+ * only if it matches the stored checksum, so this never changes what was written. A block that is unverified or has lost its checksum gains
+ * one if it equals `data`. 0: the range now reads as `data`, durably. Otherwise the
  * first error, after all blocks were tried. OXE_DIFFERS: another block belongs there. OXE_UNSUPPORTED: it has no checksum.
  *
  * With `data` NULL it gives up instead: whatever the disk holds gets a new checksum, and can be read. OXE_IO: the disk returns nothing. */
 OX_CHECKED int vol_repair(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t len_bytes);
+
+/* For a replica, whose peers may know better: an unverified block is OXE_IO through this handle. Does not suspend. */
+void vol_refuse_unverified(struct vol *vol, bool refuses);
+/* For each whole block of the range: the checksum of what the disk holds if the block is unverified, else 0. */
+OX_CHECKED int vol_unverified(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, uint32_t *sums);
 
 #define POOL_VERIFY_BLOCKS 64u
 
@@ -41,12 +48,15 @@ OX_CHECKED int pool_verify_step(struct pool *pool, const struct uuid *id, struct
 struct pool_checksum_stats {
 	bool is_enabled;
 	bool survives_kill; /* else a kill leaves as much unprotected as a power cut: there is no rt_scratch.h */
-	/* Of the pool's address space, used or not. It is still to be summed, after pool_checksums_enable or a power cut; or the table does not
+	bool is_complete; /* all of its data has had a checksum */
+	/* Of the pool's address space, used or not. It is still to be read, after pool_checksums_enable or a power cut; or the table does not
 	 * reach it, because the pool was too full when it grew. */
 	uint64_t unverified_bytes, uncovered_bytes;
 	uint64_t
 		errors; /* blocks that did not match since the pool was opened; repeated reads of a block mostly count once */
-	uint64_t adopted_blocks; /* that were summed again after a power cut, and had changed */
+	uint64_t
+		unverified_blocks; /* that the scan after a crash has found, whether or not a volume uses them */
+	uint64_t accepted_blocks; /* unverified ones, of local volumes */
 	uint64_t table_bytes, cache_bytes, cache_misses;
 };
 void pool_checksum_stats(const struct pool *pool, struct pool_checksum_stats *out); /* Does not suspend. */

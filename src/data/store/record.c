@@ -727,6 +727,8 @@ uint64_t record_commit(struct pool *pool, const struct record_head *record)
 	uint64_t seq = journal_append(pool->journal, record);
 	int err = record_apply(pool, seq, record);
 	assert(!err); /* the operation that made the record checked what it says */
+	if (record->type != RECORD_NOTE_SET)
+		flush_changed(pool->flush, seq);
 	checkpoint_poll(pool);
 	return seq;
 }
@@ -759,7 +761,7 @@ int record_end(struct pool *pool, const struct record_head *record, struct recor
 	journal_unreserve(pool->journal, (struct journal_room){.blocks = t->reserved_blocks});
 	pins_release(&t->pins);
 	int err = journal_wait(pool->journal, seq);
-	return err || !durable ? err : flush_wait(pool->flush);
+	return err || !durable ? err : flush_promise(pool->flush, flush_next(pool->flush));
 }
 
 int record_do(struct pool *pool, const struct record_head *record, bool durable)

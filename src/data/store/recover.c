@@ -237,6 +237,18 @@ static bool matches(const struct tentative *t, unsigned block, const uint8_t *da
 	return true;
 }
 
+/* After a kill it is known which writes had ended. Their data is damaged, not absent, and must not give way to what was there before. */
+static bool has_arrived(struct pool *pool, const struct tentative *t, unsigned block, uint32_t cluster)
+{
+	uint32_t sum = checksum_of_last_write(pool, cluster, block);
+	for (uint32_t i = 0; sum != CHECKSUM_UNKNOWN && i < t->count; i++) {
+		const struct candidate *c = &t->candidates[i];
+		if (c->block == block && c->sector == WHOLE_BLOCK && c->crc == sum)
+			return true;
+	}
+	return false;
+}
+
 /* A block that cannot be read is not proven to be absent: it stays, and reading it is an error (V10 in miniature). */
 static int verify_block(struct recovery *r, struct tentative *t, unsigned block, uint32_t cluster,
 			uint8_t *buffer)
@@ -244,7 +256,9 @@ static int verify_block(struct recovery *r, struct tentative *t, unsigned block,
 	uint64_t offset_bytes = (uint64_t)cluster * POOL_CLUSTER_BYTES + block * POOL_BLOCK_BYTES;
 	int err = rt_disk_read(r->pool->disk, buffer, POOL_BLOCK_BYTES, offset_bytes);
 	r->pool->recovery_blocks_verified++;
-	if (!err && !matches(t, block, buffer))
+	if (!err && matches(t, block, buffer))
+		checksum_recovered(r->pool, cluster, block, buffer);
+	else if (!err && !has_arrived(r->pool, t, block, cluster))
 		t->rejected |= (uint16_t)(1u << block);
 	return err == OXE_IO ? 0 : err;
 }
@@ -403,7 +417,7 @@ static int start(struct recovery *r, const struct journal_position *at, const st
 	struct pool *pool = r->pool;
 	int err = reject_all(r);
 	if (err || pool->options.read_only)
-		return err ? err : checksums_open(pool);
+		return err;
 	err = space_rebuild_lost(pool->space);
 	pool->recovering = false;
 	if (err)
@@ -497,10 +511,11 @@ static int recover_with(struct recovery *r, struct super *newest, struct super *
 {
 	struct journal_position at;
 	int err = fold_either(r, newest, older, &at);
-	if (!err)
+	if (!err) {
 		damage_log(r->pool);
-	if (!err)
+		checksums_load(r->pool);
 		err = verify(r);
+	}
 	if (!err && unreadable)
 		err = unreadable_super_wipe(r->pool, newest);
 	if (err)

@@ -1,10 +1,11 @@
 /*
- * store_fuzz.c: any bytes where a superblock, a journal block or a metadata page should be.
+ * store_fuzz.c: any bytes where a superblock, a journal block, a sector of the checksum journal or a metadata page should be.
  *
  * The first byte chooses the decoder. Checksums are put right first, or nothing would ever get past them: what is tested is
  * that bytes with a good checksum are still data and not trusted (a bug of ours, or a hostile disk).
  */
 #include "base/crc32c.h"
+#include "data/store/checksum_format.h"
 #include "data/store/journal.h"
 #include "data/store/store.h"
 #include "data/store/super.h"
@@ -51,6 +52,18 @@ static void fuzz_journal(void)
 		abort();
 }
 
+static void fuzz_checksum_sector(void)
+{
+	struct checksum_sector_disk *s = (void *)image;
+	s->crc = le32_of(crc32c_around(s, sizeof(*s), offsetof(struct checksum_sector_disk, crc)));
+	const uint32_t count = checksum_sector_entries(s, le64_get(s->generation), le16_get(s->index));
+	for (uint32_t i = 0; i < count; i++)
+		if (i >= CHECKSUM_SECTOR_ENTRIES || s->blocks[i] >= CHECKSUM_BLOCKS)
+			abort();
+	if (checksum_sector_entries(s, le64_get(s->generation) + 2, le16_get(s->index)))
+		abort(); /* it is not also of the batch that takes its place */
+}
+
 static void fuzz_page(uint8_t kind, uint8_t level)
 {
 	struct pool pool = {.cluster_count = POOL_CLUSTERS};
@@ -74,7 +87,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size_bytes)
 		return 0;
 	memset(image, 0, sizeof(image));
 	memcpy(image, data + 2, u64_min(size_bytes - 2, sizeof(image)));
-	if (data[0] % 3 == 0)
+	if (data[0] >= 0xc0)
+		fuzz_checksum_sector();
+	else if (data[0] % 3 == 0)
 		fuzz_super();
 	else if (data[0] % 3 == 1)
 		fuzz_journal();

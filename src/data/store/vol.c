@@ -232,14 +232,14 @@ static void read_add(struct pool *pool, struct io_batch *b, const struct resolve
 	}
 }
 
-static int reads_run(struct pool *pool, struct io_batch *b)
+static int reads_run(struct pool *pool, struct io_batch *b, struct checksum_reader reader)
 {
 	for (uint32_t i = 0; pool->checksums && i < b->count; i++)
 		checksum_prefetch(pool, b->ios[i].io.offset_bytes, b->ios[i].io.len_bytes);
 	int err = io_batch_run(b);
 	for (uint32_t i = 0; !err && pool->checksums && i < b->count; i++)
 		err = checksum_verify(pool, b->ios[i].io.offset_bytes, b->ios[i].io.data,
-				      b->ios[i].io.len_bytes);
+				      b->ios[i].io.len_bytes, &reader);
 	return err;
 }
 
@@ -258,7 +258,9 @@ int cluster_read(struct pool *pool, resolve_top_fn *top, void *ctx, uint32_t ind
 				 data + block * POOL_BLOCK_BYTES);
 	}
 	if (!err)
-		err = reads_run(pool, &b);
+		err = reads_run(pool, &b,
+				(struct checksum_reader){top == vol_top ? ctx : NULL, data,
+							 (uint64_t)index * POOL_CLUSTER_BYTES});
 	space_read_leave(pool->space, ticket);
 	return err;
 }
@@ -269,6 +271,7 @@ static int read_some(struct vol *vol, uint8_t *data, uint64_t offset_bytes, uint
 	struct batch_io *ios = mem_alloc(READ_CLUSTERS * BLOCKS_PER_CLUSTER * sizeof(*ios));
 	struct io_batch b;
 	int err = 0;
+	const struct checksum_reader reader = {vol, data, offset_bytes};
 	io_batch_init(&b, ios, READ_CLUSTERS * BLOCKS_PER_CLUSTER);
 	while (!err && len_bytes > 0) {
 		struct cut c = cut_at(offset_bytes, len_bytes);
@@ -281,7 +284,7 @@ static int read_some(struct vol *vol, uint8_t *data, uint64_t offset_bytes, uint
 		len_bytes -= c.len_bytes;
 	}
 	if (!err)
-		err = reads_run(vol->pool, &b);
+		err = reads_run(vol->pool, &b, reader);
 	free(ios);
 	return err;
 }
@@ -297,7 +300,9 @@ static int read_small(struct vol *vol, uint8_t *data, const struct cut *c)
 	struct io_batch b;
 	io_batch_init(&b, ios, BLOCKS_PER_CLUSTER);
 	read_add(vol->pool, &b, &r, c->offset_bytes, c->offset_bytes + c->len_bytes, data);
-	return reads_run(vol->pool, &b);
+	return reads_run(vol->pool, &b,
+			 (struct checksum_reader){vol, data,
+						  (uint64_t)c->index * POOL_CLUSTER_BYTES + c->offset_bytes});
 }
 
 int vol_read_stored(struct vol *vol, uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes)
@@ -368,7 +373,7 @@ int vol_flush(struct vol *vol)
 	if (vol_info(vol)->read_only)
 		return 0;
 	group_add(&vol->calls, 1);
-	int err = flush_wait_for(vol->pool->flush, flush_early_take(vol));
+	int err = flush_promise(vol->pool->flush, flush_early_take(vol));
 	group_done(&vol->calls);
 	return err;
 }

@@ -18,6 +18,7 @@ struct vol {
 	uint32_t stream_clock;
 	uint32_t reading; /* reads of the handle's user under way */
 	struct flush_early early;
+	bool refuses_unverified;
 };
 
 /* Checks every door: range, alignment, failed pool. 0 or OXE_RANGE, OXE_ALIGN, OXE_FAILED, OXE_ROFS. */

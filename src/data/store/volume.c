@@ -437,7 +437,7 @@ static int snapshot_with_slot(struct pool *pool, struct volume *v, const struct 
 	uint64_t seq = seal(pool, v, &r, pause_ns);
 	journal_unreserve(pool->journal, (struct journal_room){.blocks = room.blocks});
 	err = journal_wait(pool->journal, seq);
-	return err ? err : flush_wait(pool->flush);
+	return err ? err : flush_promise(pool->flush, flush_next(pool->flush));
 }
 
 static int snapshot_locked(struct pool *pool, const struct uuid *volume_id, const struct uuid *id,

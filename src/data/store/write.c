@@ -49,6 +49,7 @@ struct write {
 	struct pool *pool;
 	struct vol *vol; /* NULL for layer_define: whole blocks, nothing to fill in */
 	struct layer *head;
+	bool precedes_flush;
 	bool only_undefined; /* give up, without harm, on a piece whose blocks the layer defines by now */
 	struct journal_room room;
 	uint32_t count;
@@ -119,14 +120,16 @@ static bool in_place_enter_all(struct pool *pool, struct layer *head, const uint
 
 /* 0 or an error if the request was written in place; 1: it is not that simple. Neighbours on disk go as one request. */
 static int try_in_place(struct pool *pool, struct layer *head, const uint8_t *data, uint64_t offset_bytes,
-			uint64_t len_bytes, unsigned flags)
+			uint64_t len_bytes, unsigned flags, bool precedes_flush)
 {
 	struct batch_io ios[BATCH];
 	struct io_batch b;
 	struct cut cuts[BATCH];
 	struct checksum_write sums[BATCH];
 	uint32_t clusters[BATCH], count, prepared = 0;
-	bool durable = flags & VOL_FUA, by_device = durable && flush_moves_are_durable(pool->flush);
+	/* Checksums become durable only by a flush (C8). */
+	bool durable = flags & VOL_FUA,
+	     by_device = durable && !pool->checksums && flush_moves_are_durable(pool->flush);
 	int err = 1;
 	io_batch_init(&b, ios, BATCH);
 	if (in_place_enter_all(pool, head, data, offset_bytes, len_bytes, cuts, clusters, &count)) {
@@ -139,14 +142,20 @@ static int try_in_place(struct pool *pool, struct layer *head, const uint8_t *da
 				     place_bytes(clusters[i], &cuts[i]), cuts[i].len_bytes,
 				     by_device && !MUTANT(17) ? RT_IO_FUA : 0);
 		}
-		err = err ? err : io_batch_run(&b);
+		if (!err && precedes_flush && pool->checksums) {
+			io_batch_submit(&b);
+			checksum_writes_hurry(pool);
+			err = io_batch_wait(&b);
+		} else if (!err) {
+			err = io_batch_run(&b);
+		}
 	}
 	while (prepared > 0)
 		checksum_write_end(pool, &sums[--prepared], err);
 	while (count > 0)
 		inplace_leave(pool->ops, head, cuts[--count].index);
 	if (err == 0 && durable && !by_device)
-		err = flush_wait(pool->flush);
+		err = flush_promise(pool->flush, flush_next(pool->flush));
 	return err;
 }
 
@@ -527,6 +536,8 @@ static int write_run(struct write *w)
 		for (uint32_t i = 0; i < w->count; i++)
 			piece_commit(w, &w->pieces[i]);
 		committed_unreserve(w);
+		if (w->precedes_flush)
+			checksum_writes_hurry(w->pool);
 	}
 	for (uint32_t i = 0; i < w->count; i++) {
 		struct piece *p = &w->pieces[i];
@@ -554,13 +565,14 @@ static struct write *write_new(struct pool *pool, struct layer *head, uint64_t p
 
 /* Up to BATCH clusters that are not simply in place. Returns the bytes covered in *done_bytes. */
 static int write_batch(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes,
-		       uint64_t *done_bytes)
+		       bool precedes_flush, uint64_t *done_bytes)
 {
 	uint64_t first = offset_bytes / POOL_CLUSTER_BYTES;
 	uint64_t end = u64_div_up(offset_bytes + len_bytes, POOL_CLUSTER_BYTES);
 	uint64_t piece_count = u64_min(end - first, BATCH);
 	struct write *w = write_new(vol->pool, vol->volume->head, piece_count);
 	w->vol = vol;
+	w->precedes_flush = precedes_flush;
 	*done_bytes = 0;
 	while (w->count < piece_count) {
 		struct piece *p = &w->pieces[w->count++];
@@ -594,19 +606,22 @@ int layer_define(struct pool *pool, struct layer *layer, uint32_t index, uint16_
 static int write_all(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes,
 		     unsigned flags)
 {
-	int err = try_in_place(vol->pool, vol->volume->head, data, offset_bytes, len_bytes, flags);
+	const bool precedes_flush = flags & VOL_FUA || flush_early_is_expected(vol);
+	int err = try_in_place(vol->pool, vol->volume->head, data, offset_bytes, len_bytes, flags,
+			       precedes_flush);
 	if (err <= 0)
 		return err;
 	while (len_bytes > 0) {
 		uint64_t done_bytes;
-		err = write_batch(vol, data, offset_bytes, len_bytes, &done_bytes);
+		err = write_batch(vol, data, offset_bytes, len_bytes, precedes_flush, &done_bytes);
 		if (err)
 			return err;
 		data += done_bytes;
 		offset_bytes += done_bytes;
 		len_bytes -= done_bytes;
 	}
-	return flags & VOL_FUA && !MUTANT(29) ? flush_wait(vol->pool->flush) : 0;
+	return flags & VOL_FUA && !MUTANT(29) ? flush_promise(vol->pool->flush, flush_next(vol->pool->flush))
+					      : 0;
 }
 
 int vol_write(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t len_bytes, unsigned flags)

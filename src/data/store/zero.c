@@ -216,7 +216,7 @@ int vol_zero(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, unsigne
 	else
 		err = zero_with_edges(vol, offset_bytes, len_bytes);
 	if (!err && (flags & VOL_FUA))
-		err = flush_wait(vol->pool->flush);
+		err = flush_promise(vol->pool->flush, flush_next(vol->pool->flush));
 	group_done(&vol->calls);
 	return err;
 }

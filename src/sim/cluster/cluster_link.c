@@ -40,6 +40,7 @@ enum call_kind {
 	CALL_FILL,
 	CALL_LOSE,
 	CALL_REPAIR,
+	CALL_UNVERIFIED,
 	CALL_FILL_GROW,
 	CALL_FILL_SEAL,
 	CALL_JOIN_END,
@@ -111,6 +112,8 @@ static int call_layer(struct replica *r, struct call *c)
 		return r->ops->layer_read(r, id, c->data, c->offset_bytes, c->len_bytes);
 	if (c->kind == CALL_REPAIR)
 		return replica_repair(r, id, c->data, c->offset_bytes, c->len_bytes);
+	if (c->kind == CALL_UNVERIFIED)
+		return replica_unverified(r, id, c->offset_bytes, c->len_bytes, (uint32_t *)c->data);
 	if (c->kind == CALL_LAYER_EXTENTS)
 		return r->ops->layer_extents(r, id, since, c->offset_bytes, c->len_bytes,
 					     (struct vol_extent *)c->data, c->max, &c->count);
@@ -171,6 +174,7 @@ static int call_run(struct replica *r, struct call *c)
 	case CALL_LAYERS:
 		return call_layers(r, c);
 	case CALL_REPAIR:
+	case CALL_UNVERIFIED:
 	case CALL_LAYER_READ:
 	case CALL_LAYER_EXTENTS:
 	case CALL_LAYER_CHECKSUMS:
@@ -561,10 +565,9 @@ static int link_layer_extents(struct replica *r, const struct uuid *layer_id, co
 	return err;
 }
 
-static int link_layer_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
-				uint64_t len_bytes, uint32_t *crcs)
+static int sums_call(struct call *c, const struct uuid *layer_id, uint64_t offset_bytes, uint64_t len_bytes,
+		     uint32_t *crcs)
 {
-	struct call *c = call_new(r, CALL_LAYER_CHECKSUMS);
 	size_t answer_bytes = u64_div_up(len_bytes, REPLICA_CHECKSUM_BYTES) * sizeof(*crcs);
 	id_put(c, layer_id);
 	range_put(c, offset_bytes, len_bytes, 0);
@@ -574,6 +577,18 @@ static int link_layer_checksums(struct replica *r, const struct uuid *layer_id, 
 		memcpy(crcs, c->data, answer_bytes);
 	call_release(c);
 	return err;
+}
+
+static int link_layer_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
+				uint64_t len_bytes, uint32_t *crcs)
+{
+	return sums_call(call_new(r, CALL_LAYER_CHECKSUMS), layer_id, offset_bytes, len_bytes, crcs);
+}
+
+static int link_unverified(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
+			   uint64_t len_bytes, uint32_t *sums)
+{
+	return sums_call(call_new(r, CALL_UNVERIFIED), layer_id, offset_bytes, len_bytes, sums);
 }
 
 static int link_join_begin(struct replica *r, const struct uuid *join_id, uint64_t size_bytes)
@@ -710,6 +725,7 @@ static const struct replica_ops link_ops = {
 	.flush = link_flush,
 	.lose = link_lose,
 	.repair = link_repair,
+	.unverified = link_unverified,
 	.intents_set = link_intents_set,
 	.made_good = link_made_good,
 	.seal = link_seal,

@@ -1,0 +1,68 @@
+/*
+ * mirror_unverified.c: the replicas decide together about a block that matches no checksum after a crash (V19).
+ *
+ * One replica alone cannot tell whether a write was interrupted there or its disk is damaged, so it reports an error, and any replica that can
+ * read the block settles the matter (V10). This is for a block that none can read. The first row that applies counts:
+ *
+ *     two replicas hold the same bytes                        they were written, since two disks do not fail alike
+ *     another replica has what the old checksum describes     that is the last flushed data (mirror_rescue.c)
+ *     a write may have been under way there                   one replica's bytes are accepted, and that is reported
+ *     otherwise                                               it is damage
+ */
+#include "base/log.h"
+#include "data/mirror/mirror_repair.h"
+
+/* The only in-sync replica keeps no intents. */
+static bool may_have_been_written(const struct mirror *m, const struct copy *c, const struct uuid *layer_id,
+				  uint64_t offset_bytes)
+{
+	const uint32_t region = region_of(m, offset_bytes);
+	if (copies_at_most_one(mirror_copies_members(m)))
+		return true;
+	if (layer_id)
+		return false; /* a replica flushes before it seals */
+	const bool has_failed_write = m->settle_from && m->settle_from[region];
+	return has_failed_write ||
+	       (offset_bytes < c->state.size_bytes &&
+		regions_has(&c->state.intents,
+			    (uint32_t)(offset_bytes >> replica_region_shift(c->state.size_bytes))));
+}
+
+bool mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uuid *layer_id,
+			      uint64_t offset_bytes, bool is_last)
+{
+	uint32_t sums[VIEW_REPLICAS_MAX] = {0}, agreeing = 0;
+	const struct copy *alone = NULL;
+	assert(m->inside > 0 && !(voters & ~mirror_copies_members(m)));
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		struct copy *c = m->copies[i];
+		const uint64_t session = c->session_number;
+		if (!(voters >> i & 1))
+			continue;
+		if (c->session != MIRROR_OPEN)
+			return false;
+		int err = replica_unverified(c->replica, layer_id, offset_bytes, POOL_BLOCK_BYTES, &sums[i]);
+		if (!mirror_copy_answered(c, session, err))
+			return false;
+		sums[i] = err ? 0 : sums[i];
+		for (uint32_t j = 0; sums[i] && j < i; j++)
+			if (sums[j] == sums[i] && (!agreeing || agreeing >> j & 1))
+				agreeing |= 1u << i | 1u << j;
+		if (sums[i] && !alone && may_have_been_written(m, c, layer_id, offset_bytes))
+			alone = c;
+	}
+	if (agreeing)
+		return mirror_repair(m, agreeing, layer_id, NULL, offset_bytes, POOL_BLOCK_BYTES) != 0;
+
+	/* Without a power cut, an acknowledged write may be newer than the old checksum, and must not give way to what that describes. */
+	if (!alone || (!is_last && alone->state.lacks_the_last))
+		return false;
+	if (!mirror_repair(m, mirror_copy_bit(alone), layer_id, NULL, offset_bytes, POOL_BLOCK_BYTES))
+		return false;
+	LOG_WARN("block.unverified",
+		 "accepted a block that matches its checksum on no replica, because a crash or a failed "
+		 "write may have interrupted it",
+		 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &alone->pool_id),
+		 F_U64("offset", offset_bytes), F_U64("bytes", POOL_BLOCK_BYTES), F_U64("blocks", 1));
+	return true;
+}

@@ -1,0 +1,67 @@
+/* checksum_state.c: whether a block is right, unverified or damaged (C5 to C7), and the marks in its page that remember it. */
+#include "data/store/checksum_impl.h"
+
+static_assert(CHECKSUM_PAGE_CLUSTERS <= 64, "a mark has six bits for its cluster");
+
+static uint8_t place_of(uint32_t cluster, enum checksum_mark_kind kind)
+{
+	return (uint8_t)(cluster % CHECKSUM_PAGE_CLUSTERS + 64 * kind);
+}
+
+bool checksum_block_is_marked(const struct checksum_page *p, uint32_t cluster, unsigned block,
+			      enum checksum_mark_kind kind)
+{
+	for (const struct checksum_mark_disk *m = p->image->marks; m < p->image->marks + CHECKSUM_MARKS; m++)
+		if (m->place == place_of(cluster, kind) && le16_get(m->mask) >> block & 1)
+			return true;
+	return false;
+}
+
+bool checksum_block_mark(struct checksum_page *p, uint32_t cluster, unsigned block,
+			 enum checksum_mark_kind kind)
+{
+	struct checksum_mark_disk *chosen = NULL;
+	assert(kind != CHECKSUM_MARK_FREE);
+	if (checksum_block_is_marked(p, cluster, block, kind))
+		return true;
+	for (struct checksum_mark_disk *m = p->image->marks; m < p->image->marks + CHECKSUM_MARKS; m++)
+		if (m->place == place_of(cluster, kind) || (!chosen && !le16_get(m->mask)))
+			chosen = m;
+	if (!chosen)
+		return false;
+	chosen->place = place_of(cluster, kind);
+	chosen->mask = le16_of((uint16_t)(le16_get(chosen->mask) | 1u << block));
+	checksum_page_dirty(p);
+	p->cs->has_news = true;
+	checksum_sync_poll(p->cs);
+	return true;
+}
+
+void checksum_block_unmark(struct checksum_page *p, uint32_t cluster, unsigned block)
+{
+	static const struct checksum_mark_disk none[CHECKSUM_MARKS];
+	if (likely(memcmp(p->image->marks, none, sizeof(none)) == 0))
+		return;
+	for (struct checksum_mark_disk *m = p->image->marks; m < p->image->marks + CHECKSUM_MARKS; m++) {
+		if (m->place % 64 == cluster % CHECKSUM_PAGE_CLUSTERS)
+			m->mask = le16_of((uint16_t)(le16_get(m->mask) & ~(1u << block)));
+		if (!le16_get(m->mask))
+			m->place = CHECKSUM_MARK_FREE;
+	}
+}
+
+enum block_state checksum_block_state(const struct checksum_page *p, uint32_t cluster, unsigned block,
+				      uint32_t found)
+{
+	const struct checksums *cs = p->cs;
+	const uint32_t expected = checksum_page_sum(p, cluster, block);
+	assert(p->pins && !p->is_loading && cluster / CHECKSUM_PAGE_CLUSTERS == p->index);
+	if (found == expected || (expected == CHECKSUM_UNKNOWN && p->index >= cs->summed_pages))
+		return BLOCK_RIGHT;
+	if (checksum_block_is_marked(p, cluster, block, CHECKSUM_MARK_DAMAGED))
+		return BLOCK_DAMAGED;
+	if (expected == CHECKSUM_INTERRUPTED || regions_have(&cs->suspect, region_of_page(cs, p->index)) ||
+	    checksum_block_is_marked(p, cluster, block, CHECKSUM_MARK_UNVERIFIED))
+		return BLOCK_UNVERIFIED;
+	return BLOCK_DAMAGED;
+}
