@@ -125,6 +125,7 @@ static const struct column pool_details[] = {
 	{"  because", "checksums.note", COLUMN_TEXT},
 	{"  errors", "checksums.uncleared_errors", COLUMN_COUNT},
 	{"  left to sum", "checksums.unverified_bytes", COLUMN_SIZE},
+	{"  accepted unverified", "checksums.accepted_blocks", COLUMN_COUNT},
 	{"Opened in (us)", "recovery.open_us", COLUMN_COUNT},
 };
 

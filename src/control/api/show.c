@@ -62,6 +62,7 @@ static struct js *show_checksums(const struct pool_checksum_stats *s)
 	js_set_bool(o, "survives_kill", s->survives_kill);
 	js_set_u64(o, "errors", s->errors);
 	js_set_u64(o, "unverified_bytes", s->unverified_bytes + s->uncovered_bytes);
+	js_set_u64(o, "accepted_blocks", s->accepted_blocks);
 	js_set_u64(o, "cache_bytes", s->cache_bytes);
 	js_set_u64(o, "cache_misses", s->cache_misses);
 	return o;

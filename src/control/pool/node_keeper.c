@@ -216,6 +216,9 @@ void pool_opened(struct node_pool *p, struct rt_disk *disk, struct pool *pool, u
 	pool_stats(pool, &stats);
 	damage_look(p, &stats);
 	engines_add_pool(n->options.engines, pool);
+	struct pool_checksum_stats checksums;
+	pool_checksum_stats(pool, &checksums);
+	p->identity.has_failed |= checksums.has_lost_writes;
 	/* V11: a disk that failed may have lost its cache, as if its machine had been off. */
 	p->identity.boot_id = p->identity.has_failed ? rt_random_uuid(n->options.rt) : n->options.boot_id;
 	pool_rollback_check(p);

@@ -67,6 +67,15 @@ static void errors_record(struct node_pool *p, struct scrub_pool *state, const s
 			 F_U64("errors", next.checksum_errors));
 }
 
+/* A crash has left unverified blocks. A scrub reads them, so they are decided and reported now, and not whenever a client gets to them. */
+static void unverified_request(struct node_pool *p, struct scrub_pool *state, const struct fact_pool *f)
+{
+	struct node_why why;
+	struct fact_pool next = *f;
+	next.scrub_request_ms = u64_max(scrub_now_ms(p->node), f->scrub_request_ms + 1);
+	state->has_asked_for_unverified = pool_store(p->node, &next, &why) == 0;
+}
+
 /* ---- adding checksums ---- */
 
 #define NOTE(state, ...) snprintf((state)->note, sizeof((state)->note), __VA_ARGS__)
@@ -225,11 +234,15 @@ void scrub_pools_tend(struct scrubs *ss, const struct scrub_settings *settings)
 			state->id = p->id;
 			list_add_tail(&ss->pools, &state->link);
 		}
-		if (state->opens != p->opens)
+		if (state->opens != p->opens) {
 			state->errors_recorded = 0;
+			state->has_asked_for_unverified = false;
+		}
 		state->opens = p->opens;
 		pool_checksum_stats(p->pool, &stats);
-		if (stats.is_enabled)
+		if (stats.unverified_blocks && !state->has_asked_for_unverified && settings->interval_s)
+			unverified_request(p, state, f);
+		else if (stats.is_enabled)
 			errors_record(p, state, f, stats.errors, settings);
 		else
 			checksums_add(ss, p, state, f, settings);

@@ -39,13 +39,15 @@ struct checksum_write {
 	uint64_t generation; /* of the journal's batch that has it, */
 	uint32_t batch_end;  /* up to this entry */
 	uint32_t sums[CHECKSUM_BLOCKS];
+	uint32_t from_cluster; /* of a copy, */
+	uint16_t damaged;      /* and its blocks that do not match their checksums */
 };
 
 /* Locks the blocks, with C1. It waits only for device requests and other locks, and the holder must not wait for space or for a flush until
  * it has begun. Several are prepared in the order of their offsets in the volume. Suspends. */
 OX_CHECKED int checksum_write_prepare(struct pool *pool, struct checksum_write *w, uint32_t cluster,
 				      uint16_t mask);
-/* `data` has the whole blocks of the mask, which is one run; NULL: w->sums is filled in already. Does not suspend. */
+/* `data` has the whole blocks of the mask, which is one run; NULL: it follows checksum_copy_read. Does not suspend. */
 void checksum_write_begin(struct pool *pool, struct checksum_write *w, const uint8_t *data);
 /* A flush is about to follow the writes that have begun: stores their checksums while the data is on its way, to spare it that. Suspends. */
 void checksum_writes_hurry(struct pool *pool);
@@ -64,16 +66,18 @@ struct checksum_reader {
  * clusters from being reused. OXE_IO. Suspends. */
 OX_CHECKED int checksum_verify(struct pool *pool, uint64_t offset_bytes, uint8_t *data, uint64_t len_bytes,
 			       const struct checksum_reader *reader);
-/* For a copy that must not change what is known of a block: reads one run of blocks, and returns the checksums that they are to have in their
- * new place, in sums[block]. Damage stays damage that a repair can undo. OXE_IO: the disk returns nothing. Suspends. */
+/* For a copy that must not change what is known of a block: reads one run of blocks, and gives the write the checksums that they are to have in
+ * their new place. Damage stays damage that a repair can undo. OXE_IO: the disk returns nothing. Suspends. */
 OX_CHECKED int checksum_copy_read(struct pool *pool, uint32_t cluster, uint16_t mask, uint8_t *data,
-				  uint32_t sums[CHECKSUM_BLOCKS]);
+				  struct checksum_write *w);
 
 /* C8, for what has been written by now. The caller flushes next. Suspends. */
 void checksums_store(struct pool *pool);
 
-/* In recovery, once the journal is replayed. Writes nothing to the disk. Suspends. */
-void checksums_load(struct pool *pool);
+/* In recovery, once the journal is replayed up to this block. Writes nothing to the disk. Suspends. */
+void checksums_load(struct pool *pool, uint64_t journal_seq);
+/* So that a start after a kill can tell a damaged end of the journal from one that was never written. Does not suspend. */
+void checksums_journal_written(struct pool *pool, uint64_t seq);
 /* Recovery has found that this block holds what a journal record says. Suspends. */
 void checksum_recovered(struct pool *pool, uint32_t cluster, unsigned block, const uint8_t *data);
 /* The checksum of the last write of this block, if that is known to have reached the disk; else CHECKSUM_UNKNOWN. Suspends. */

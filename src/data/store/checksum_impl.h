@@ -73,7 +73,8 @@ struct checksums {
 	struct waitq pages_written;
 
 	struct checksum_log *log;
-	uint64_t log_capacity; /* a power of two */
+	uint64_t log_capacity;	   /* a power of two */
+	uint64_t *log_journal_seq; /* in the log; NULL: it has no space for that */
 	bool log_is_scratch;
 	struct list logged_writes;
 	uint32_t unlogged_writes; /* in flight */
@@ -175,7 +176,7 @@ void checksum_pages_free(struct checksums *cs);
 /* ---- checksum_log.c ---- */
 
 /* Attaches the log, or a new one if it does not continue the header that was read, and decides which regions are suspect (C4). */
-void checksum_log_open(struct checksums *cs, bool has_header);
+void checksum_log_open(struct checksums *cs, bool has_header, uint64_t journal_seq);
 void checksum_log_replay(struct checksums *cs); /* Suspends. */
 void checksum_log_close(struct checksums *cs);
 /* None of these suspends. */

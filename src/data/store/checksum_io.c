@@ -51,11 +51,23 @@ void checksum_write_begin(struct pool *pool, struct checksum_write *w, const uin
 		return;
 	assert(!w->has_begun);
 	w->has_begun = true;
-	if (data)
+	if (data) {
 		checksums_compute(data, (unsigned)__builtin_popcount(w->mask),
 				  &w->sums[__builtin_ctz(w->mask)]);
+		w->damaged = 0;
+	}
 	checksum_log_begin(pool->checksums, w);
 	checksum_journal_begin(pool->checksums, w);
+}
+
+/* It is known in its new place, and is not counted again there. */
+static void damage_move(const struct checksum_write *w, unsigned block)
+{
+	struct checksums *cs = w->page->cs;
+	(void)checksum_block_mark(w->page, w->cluster, block, CHECKSUM_MARK_DAMAGED);
+	for (unsigned i = 0; i < CHECKSUM_ERRORS_REMEMBERED; i++)
+		if (cs->error_blocks[i] == (uint64_t)w->from_cluster * CHECKSUM_BLOCKS + block)
+			cs->error_blocks[i] = (uint64_t)w->cluster * CHECKSUM_BLOCKS + block;
 }
 
 void checksum_write_end(struct pool *pool, struct checksum_write *w, int err)
@@ -78,6 +90,8 @@ void checksum_write_end(struct pool *pool, struct checksum_write *w, int err)
 			if (err)
 				w->sums[block] = CHECKSUM_INTERRUPTED;
 			checksum_page_set(p, w->cluster, block, w->sums[block]);
+			if (unlikely(w->damaged >> block & 1) && !err)
+				damage_move(w, block);
 		}
 		checksum_log_end(cs, w);
 		checksum_journal_end(cs, w, err);
@@ -187,8 +201,11 @@ static int block_decide(struct checksum_page *p, uint32_t cluster, unsigned bloc
 }
 
 int checksum_copy_read(struct pool *pool, uint32_t cluster, uint16_t mask, uint8_t *data,
-		       uint32_t sums[CHECKSUM_BLOCKS])
+		       struct checksum_write *w)
 {
+	uint32_t *sums = w->sums;
+	w->from_cluster = cluster;
+	w->damaged = 0;
 	struct checksums *cs = pool->checksums;
 	const unsigned first = (unsigned)__builtin_ctz(mask), count = (unsigned)__builtin_popcount(mask);
 	int err = rt_disk_read(pool->disk, data, count * POOL_BLOCK_BYTES,
@@ -208,6 +225,7 @@ int checksum_copy_read(struct pool *pool, uint32_t cluster, uint16_t mask, uint8
 		if (state != BLOCK_RIGHT)
 			sums[block] = state == BLOCK_UNVERIFIED ? CHECKSUM_INTERRUPTED
 								: checksum_page_sum(p, cluster, block);
+		w->damaged |= (uint16_t)((state == BLOCK_DAMAGED) << block);
 	}
 	checksum_blocks_unlock(p, cluster, mask);
 	checksum_page_unpin(p);

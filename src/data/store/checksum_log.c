@@ -6,6 +6,7 @@
  */
 #include "data/store/checksum_impl.h"
 
+#include "base/log.h"
 #include "rt/rt_scratch.h"
 
 #include <stdatomic.h>
@@ -28,7 +29,8 @@ struct checksum_log {
 		sequence; /* of a header that was written: an image of the disk from before then is not this log's */
 	uint64_t tail, head;
 	struct checksum_regions untrusted;
-	struct log_entry entries[];
+	struct log_entry entries
+		[]; /* and behind them, unless release 0.2.0 made it, the last journal block that was written */
 };
 
 static struct log_entry *entry_at(const struct checksums *cs, uint64_t position)
@@ -103,12 +105,12 @@ void checksum_log_replay(struct checksums *cs)
 	}
 }
 
-void checksum_log_open(struct checksums *cs, bool has_header)
+void checksum_log_open(struct checksums *cs, bool has_header, uint64_t journal_seq)
 {
 	struct pool *pool = cs->pool;
 	uint64_t entries =
 		power_of_two_below(u64_min(u64_max(pool->cluster_count, ENTRIES_MIN), ENTRIES_MAX));
-	const size_t wanted_bytes = sizeof(*cs->log) + entries * sizeof(struct log_entry);
+	const size_t wanted_bytes = sizeof(*cs->log) + entries * sizeof(struct log_entry) + sizeof(uint64_t);
 	size_t len_bytes = wanted_bytes;
 	cs->log = pool->options.read_only ? NULL : rt_scratch_attach(pool->disk, &len_bytes);
 	if (cs->log && len_bytes < sizeof(*cs->log) + ENTRIES_MIN * sizeof(struct log_entry)) {
@@ -122,8 +124,18 @@ void checksum_log_open(struct checksums *cs, bool has_header)
 	}
 	struct checksum_log *log = cs->log;
 	cs->log_capacity = power_of_two_below((len_bytes - sizeof(*log)) / sizeof(struct log_entry));
+	const size_t used_bytes = sizeof(*log) + cs->log_capacity * sizeof(struct log_entry);
+	if (len_bytes >= used_bytes + sizeof(uint64_t))
+		cs->log_journal_seq = (uint64_t *)(void *)((uint8_t *)log + used_bytes);
 
-	if (has_header && log_continues_header(cs)) {
+	const bool continues = has_header && log_continues_header(cs);
+	pool->has_lost_writes = continues && cs->log_journal_seq && *cs->log_journal_seq > journal_seq;
+	if (pool->has_lost_writes)
+		LOG_ERROR("pool.journal_short",
+			  "the end of the journal is damaged or was rolled back: writes that were not "
+			  "flushed may be lost, as in a power cut",
+			  F_UUID("pool", &pool->ident.id), F_U64("block", journal_seq + 1));
+	if (continues && !pool->has_lost_writes) {
 		cs->suspect = regions_union(&cs->suspect, &log->untrusted);
 		cs->distrust_position = log->head;
 		return;
@@ -133,6 +145,8 @@ void checksum_log_open(struct checksums *cs, bool has_header)
 	cs->session = rt_random_u64(pool->rt);
 	checksum_log_void(cs);
 	*log = (struct checksum_log){.session = cs->session};
+	if (cs->log_journal_seq)
+		*cs->log_journal_seq = journal_seq;
 	atomic_signal_fence(memory_order_seq_cst);
 	log->magic = LOG_MAGIC;
 }
@@ -149,6 +163,12 @@ void checksum_log_void(struct checksums *cs)
 {
 	cs->log->magic = 0;
 	atomic_signal_fence(memory_order_seq_cst);
+}
+
+void checksums_journal_written(struct pool *pool, uint64_t seq)
+{
+	if (pool->checksums && pool->checksums->log_journal_seq)
+		*pool->checksums->log_journal_seq = seq;
 }
 
 void checksum_log_header_written(struct checksums *cs)

@@ -7,6 +7,7 @@
 #include "base/log.h"
 #include "data/store/checksum_impl.h"
 #include "data/store/flush.h"
+#include "data/store/journal.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/vol.h"
 
@@ -38,7 +39,7 @@ static uint64_t clusters_missing(const struct pool *pool)
 /* ---- opening and closing ---- */
 
 /* Nothing is being written. An empty pool has nothing to sum. */
-static void checksums_new(struct pool *pool, bool is_empty)
+static void checksums_new(struct pool *pool, bool is_empty, uint64_t journal_seq)
 {
 	struct checksums *cs = mem_zalloc(sizeof(*cs));
 	cs->pool = pool;
@@ -52,7 +53,7 @@ static void checksums_new(struct pool *pool, bool is_empty)
 	waitq_init(&cs->scan_work);
 	group_init(&cs->fibers);
 	group_init(&cs->loads);
-	checksum_log_open(cs, checksum_header_read(cs));
+	checksum_log_open(cs, checksum_header_read(cs), journal_seq);
 	if (is_empty) {
 		cs->suspect = (struct checksum_regions){0};
 		cs->summed_pages = cs->stored_summed_pages = cs->page_count;
@@ -75,10 +76,10 @@ static void checksums_start(struct checksums *cs)
 	fiber_spawn(cs->pool->rt, "checksum-scan", checksum_scan_fiber, cs);
 }
 
-void checksums_load(struct pool *pool)
+void checksums_load(struct pool *pool, uint64_t journal_seq)
 {
 	if (pool->table.run_count)
-		checksums_new(pool, false);
+		checksums_new(pool, false, journal_seq);
 }
 
 int checksums_open(struct pool *pool)
@@ -175,7 +176,7 @@ static int table_grow(struct pool *pool)
 		pool->checksums->page_count = table_pages(pool);
 		waitq_wake_all(&pool->checksums->scan_work);
 	} else if (!stored) {
-		checksums_new(pool, is_empty);
+		checksums_new(pool, is_empty, journal_written_seq(pool->journal));
 		checksums_start(pool->checksums);
 	}
 	list_for_each (v, catalog_volumes(pool->catalog), age)
@@ -222,6 +223,7 @@ void pool_checksum_stats(const struct pool *pool, struct pool_checksum_stats *ou
 	const uint64_t region_bytes = cs->region_pages * page_bytes;
 	*out = (struct pool_checksum_stats){.is_enabled = true,
 					    .survives_kill = cs->log_is_scratch,
+					    .has_lost_writes = pool->has_lost_writes,
 					    .uncovered_bytes = size_bytes - covered_bytes,
 					    .errors = cs->errors,
 					    .unverified_blocks = cs->unverified_blocks,

@@ -13,6 +13,7 @@
 
 #include "base/crc32c.h"
 #include "base/log.h"
+#include "data/store/checksum.h"
 #include "data/store/store.h"
 
 #define MEM_BLOCKS_MAX 256u
@@ -258,6 +259,7 @@ static void write_done(struct rt_io *io)
 		pool_fail(j->pool, io->result, "a journal write failed");
 	} else {
 		advance_written(j);
+		checksums_journal_written(j->pool, j->written_seq);
 	}
 	waitq_wake_all(&j->written);
 	waitq_wake_all(&j->room);

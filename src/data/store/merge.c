@@ -44,7 +44,7 @@ static int copy_blocks(struct merge *m, uint32_t from, uint32_t to, uint16_t mas
 		uint64_t offset_bytes = first * POOL_BLOCK_BYTES, len_bytes = count * POOL_BLOCK_BYTES;
 		const uint16_t run = block_mask(first, first + count - 1);
 		struct checksum_write sum = {0};
-		err = checksum_copy_read(pool, from, run, m->buffer, sum.sums);
+		err = checksum_copy_read(pool, from, run, m->buffer, &sum);
 		if (!err)
 			err = checksum_write_prepare(pool, &sum, to, run);
 		if (!err) {

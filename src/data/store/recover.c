@@ -513,7 +513,7 @@ static int recover_with(struct recovery *r, struct super *newest, struct super *
 	int err = fold_either(r, newest, older, &at);
 	if (!err) {
 		damage_log(r->pool);
-		checksums_load(r->pool);
+		checksums_load(r->pool, at.last_seq);
 		err = verify(r);
 	}
 	if (!err && unreadable)

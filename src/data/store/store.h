@@ -50,6 +50,7 @@ struct pool {
 	uint64_t features;    /* of the next superblock */
 	uint64_t dirty_limit; /* pages that may be dirty before writers wait for a checkpoint */
 	bool failed, closing;
+	bool has_lost_writes; /* see pool_checksum_stats */
 	uint64_t
 		disk_full_ns; /* when the file system below last refused a write for lack of space; 0: it has space */
 	bool is_cramped; /* there is no space under the pool's file for more metadata (checkpoint.c) */

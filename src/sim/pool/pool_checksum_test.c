@@ -1,9 +1,11 @@
 /* pool_checksum_test.c: what data checksums find (S10), when they find it, and that they never raise a false alarm. */
 #include "base/mutant.h"
 #include "base/test.h"
-#include "data/store/checksum.h"
+#include "data/store/checksum_impl.h"
+#include "data/store/journal.h"
 #include "data/store/pool_cache.h"
 #include "data/store/pool_checksums.h"
+#include "data/store/super_format.h"
 #include "sim/sim.h"
 
 #define DISK	     "/dev/sda"
@@ -25,6 +27,7 @@ static struct world {
 	bool is_done, starts_without_checksums;
 	struct rt_group clients;
 	uint32_t errors;
+	uint64_t versions, table_at;
 } w;
 
 /* ---- blocks that say which they are ---- */
@@ -203,6 +206,31 @@ static void merge_story(void)
 	only_block_7_is_damaged();
 }
 
+/* Neither side can be copied without its damage. */
+static void merge_both_story(void)
+{
+	static uint8_t data[BLOCK];
+	overwrite_some();
+	CHECK_OK(snapshot_create(w.pool, &volume_id, &snapshot_id, "s", NULL));
+	CHECK_OK(block_write(8, 3));
+	block_rot(7, 2);
+	block_rot(8, 3);
+	CHECK_OK(snapshot_delete(w.pool, &snapshot_id));
+	CHECK_OK(pool_jobs_wait(w.pool));
+	for (uint64_t block = 7; block <= 8; block++) {
+		CHECK_EQ(block_read(block, block - 5), OXE_IO);
+		block_fill(data, block, block - 5);
+		CHECK_OK(vol_repair(w.vol, data, block * BLOCK, BLOCK));
+		CHECK_OK(block_read(block, block - 5));
+	}
+}
+
+TEST(a_merge_carries_damage_along_so_that_it_can_still_be_repaired)
+{
+	world_new(1);
+	live(merge_both_story, sim_node_kill);
+}
+
 TEST(a_merge_gives_damaged_data_no_valid_checksum)
 {
 	world_new(1);
@@ -291,7 +319,7 @@ TEST(a_kill_leaves_nothing_unprotected)
 static void overwrite_and_rest(void)
 {
 	overwrite_some();
-	fiber_sleep(31 * NS_PER_S);
+	fiber_sleep(8 * NS_PER_S);
 }
 
 static void overwrite_and_settle(void)
@@ -300,17 +328,190 @@ static void overwrite_and_settle(void)
 	CHECK_OK(pool_checksums_settle(w.pool));
 }
 
-TEST(a_power_cut_leaves_nothing_unprotected_after_half_a_minute_or_a_shutdown)
+static void overwrite_and_shut_down(void)
 {
-	for (int rests = 0; rests < 2; rests++) {
-		world_new(1);
-		live(rests ? overwrite_and_rest : overwrite_and_settle, sim_node_power_cut);
+	overwrite_some();
+	CHECK_OK(block_write(100, 1)); /* a first touch, and not flushed */
+	CHECK_OK(pool_shutdown(w.pool));
+}
+
+static void nothing_is_in_doubt(void)
+{
+	CHECK_EQ(w.pool->recovery_records, 0);
+	CHECK_EQ(stats().unverified_bytes, 0);
+	CHECK_EQ(block_read(100, 1), OXE_IO);
+}
+
+TEST(a_shutdown_leaves_nothing_to_replay_and_nothing_suspect)
+{
+	world_new(1);
+	live(overwrite_and_shut_down, sim_node_power_cut);
+	block_rot(100, 1);
+	live(nothing_is_in_doubt, sim_node_kill);
+}
+
+TEST(a_power_cut_leaves_nothing_suspect_after_eight_seconds_without_a_write)
+{
+	world_new(1);
+	live(overwrite_and_rest, sim_node_power_cut);
+	block_rot(7, 2);
+	live(only_block_7_is_damaged, sim_node_kill);
+}
+
+static void only_block_7_is_unverified(void)
+{
+	uint32_t sums[40];
+	vol_refuse_unverified(w.vol, true);
+	CHECK_OK(vol_unverified(w.vol, 0, 40 * BLOCK, sums));
+	for (uint64_t block = 0; block < 40; block++) {
+		CHECK_EQ(block_read(block, 2), block == 7 ? OXE_IO : 0);
+		CHECK_EQ(sums[block] != 0, block == 7);
+	}
+	CHECK_EQ(stats().errors + stats().accepted_blocks, 0);
+}
+
+static void scan_and_look(void)
+{
+	scan_wait();
+	only_block_7_is_unverified();
+	CHECK_OK(pool_checksums_settle(w.pool));
+}
+
+static void unverified_repair_story(void)
+{
+	static uint8_t data[BLOCK];
+	only_block_7_is_unverified();
+	block_fill(data, 7, 1);
+	CHECK_EQ(vol_repair(w.vol, data, 7 * BLOCK, BLOCK), OXE_DIFFERS);
+	block_fill(data, 7, 2);
+	CHECK_OK(vol_repair(w.vol, data, 7 * BLOCK, BLOCK));
+	CHECK_OK(block_read(7, 2));
+}
+
+TEST(flushed_checksums_survive_power_cuts_as_evidence_for_a_repair)
+{
+	for (uint64_t seed = 1; seed <= 6; seed++) {
+		world_new(seed);
+		live(overwrite_some, sim_node_power_cut);
 		block_rot(7, 2);
-		live(only_block_7_is_damaged, sim_node_kill);
+		live(only_block_7_is_unverified, seed % 2 ? sim_node_power_cut : sim_node_kill);
+		live(scan_and_look, sim_node_power_cut);
+		live(unverified_repair_story, sim_node_kill);
 	}
 }
 
-static void summed_again_story(void)
+static void accept_story(void)
+{
+	static _Alignas(RT_IO_ALIGN) uint8_t data[40 * BLOCK];
+	CHECK_OK(vol_read(w.vol, data, 0, sizeof(data)));
+	CHECK_EQ(stats().accepted_blocks, 1);
+	CHECK_EQ(w.pool->checksums->report.begin_bytes, 7 * BLOCK);
+	CHECK_EQ(w.pool->checksums->report.end_bytes, 8 * BLOCK);
+}
+
+TEST(a_local_volume_accepts_an_unverified_block_and_reports_its_range)
+{
+	world_new(1);
+	live(overwrite_some, sim_node_power_cut);
+	block_rot(7, 2);
+	live(accept_story, sim_node_kill);
+}
+
+static void damage_then_write(void)
+{
+	overwrite_some();
+	block_rot(7, 2);
+	CHECK_EQ(block_read(7, 2), OXE_IO);
+	fiber_sleep(4 * NS_PER_S);
+	CHECK_OK(block_write(100, 1));
+}
+
+TEST(known_damage_stays_an_error_after_a_power_cut)
+{
+	world_new(1);
+	live(damage_then_write, sim_node_power_cut);
+	live(only_block_7_is_damaged, sim_node_kill);
+}
+
+#define ALL_BLOCKS (VOLUME_BYTES / BLOCK)
+
+/* More than the checksum journal holds: without a flush, and then with many. */
+static void many_overwrites_story(void)
+{
+	for (uint64_t version = 1; version <= w.versions; version++)
+		for (uint64_t block = 0; block < ALL_BLOCKS; block++) {
+			CHECK_OK(block_write(block, version));
+			if (version > 5 && block % 100 == 0)
+				CHECK_OK(vol_flush(w.vol));
+		}
+	CHECK_OK(vol_flush(w.vol));
+}
+
+static void all_are_verified(void)
+{
+	vol_refuse_unverified(w.vol, true);
+	for (uint64_t block = 0; block < ALL_BLOCKS; block++)
+		CHECK_OK(block_read(block, w.versions));
+}
+
+TEST(flushed_data_is_never_unverified_however_much_was_written)
+{
+	for (uint64_t versions = 5; versions <= 13; versions += 4) {
+		world_new(versions);
+		w.versions = versions;
+		live(many_overwrites_story, sim_node_power_cut);
+		live(all_are_verified, sim_node_kill);
+	}
+}
+
+static void write_once(void)
+{
+	for (uint64_t block = 0; block < 40; block++)
+		CHECK_OK(block_write(block, 2));
+}
+
+static void write_once_and_flush(void)
+{
+	write_once();
+	CHECK_OK(vol_flush(w.vol));
+}
+
+TEST(a_damaged_first_write_does_not_give_way_to_what_was_there_before)
+{
+	world_new(1);
+	live(write_once, sim_node_kill);
+	block_rot(7, 2);
+	live(only_block_7_is_damaged, sim_node_kill);
+
+	world_new(1);
+	live(write_once_and_flush, sim_node_power_cut);
+	block_rot(7, 2);
+	live(only_block_7_is_unverified, sim_node_kill);
+}
+
+static void write_and_damage_the_journal(void)
+{
+	write_once();
+	const uint64_t slot = journal_written_seq(w.pool->journal) % w.pool->journal_blocks;
+	sim_disk_flip_bit(w.disk, JOURNAL_FIRST_CLUSTER * POOL_CLUSTER_BYTES + slot * BLOCK + 70, 1);
+}
+
+static void loss_note(void)
+{
+	w.errors = stats().has_lost_writes;
+}
+
+TEST(a_start_after_a_kill_notices_a_damaged_end_of_the_journal)
+{
+	for (unsigned is_damaged = 0; is_damaged < 2; is_damaged++) {
+		world_new(1);
+		live(is_damaged ? write_and_damage_the_journal : write_once, sim_node_kill);
+		live(loss_note, sim_node_kill);
+		CHECK_EQ(w.errors, is_damaged);
+	}
+}
+
+static void summed_story(void)
 {
 	for (uint64_t block = 0; block < 40; block++)
 		CHECK_OK(block_read(block, 2));
@@ -319,37 +520,53 @@ static void summed_again_story(void)
 	only_block_7_is_damaged();
 }
 
-TEST(after_a_power_cut_recent_writes_are_summed_again)
-{
-	world_new(1);
-	live(overwrite_some, sim_node_power_cut);
-	live(summed_again_story, sim_node_kill);
-}
-
 TEST(data_from_before_checksums_gains_them)
 {
 	world_new(1);
 	w.starts_without_checksums = true;
 	live(overwrite_some, sim_node_kill);
 	w.starts_without_checksums = false;
-	live(summed_again_story, sim_node_kill);
+	live(summed_story, sim_node_kill);
 }
 
-static void table_rot_story(void)
+static void overwrite_and_find_the_table(void)
 {
-	uint64_t page_at = (uint64_t)w.pool->table.runs[0].first * POOL_CLUSTER_BYTES + CHECKSUM_SLOT_BYTES;
-	sim_disk_flip_bit(w.disk, page_at + 2000, 1);
-	CHECK_OK(block_read(7, 2));
-	fiber_sleep(NS_PER_S);
-	block_rot(7, 2);
-	only_block_7_is_damaged();
+	overwrite_and_settle();
+	w.table_at = (uint64_t)w.pool->table.runs[0].first * POOL_CLUSTER_BYTES;
 }
 
-TEST(a_damaged_page_of_the_table_is_no_damaged_data_and_is_made_again)
+TEST(a_damaged_page_or_header_of_the_table_makes_no_damage_readable)
 {
+	static const uint64_t places[] = {0, 40, CHECKSUM_SLOT_BYTES, CHECKSUM_SLOT_BYTES + 17,
+					  CHECKSUM_SLOT_BYTES + 4000};
+	for (size_t i = 0; i < ARRAY_COUNT(places); i++) {
+		world_new(1);
+		live(overwrite_and_find_the_table, sim_node_power_cut);
+		sim_disk_flip_bit(w.disk, w.table_at + places[i], 1);
+		block_rot(7, 2);
+		live(only_block_7_is_damaged, sim_node_kill);
+	}
+}
+
+static void lost_page_story(void)
+{
+	static uint8_t data[BLOCK];
+	for (uint64_t block = 0; block < 40; block++) {
+		CHECK_EQ(block_read(block, 2), OXE_IO);
+		block_fill(data, block, 2);
+		CHECK_EQ(vol_repair(w.vol, data, block * BLOCK, BLOCK), block == 7 ? OXE_UNSUPPORTED : 0);
+		CHECK_EQ(block_read(block, 2), block == 7 ? OXE_IO : 0);
+	}
+}
+
+TEST(blocks_whose_checksums_are_lost_are_errors_until_another_replica_confirms_them)
+{
+	static const uint8_t zeroes[CHECKSUM_SLOT_BYTES];
 	world_new(1);
-	live(overwrite_and_settle, sim_node_power_cut);
-	live(table_rot_story, sim_node_kill);
+	live(overwrite_and_find_the_table, sim_node_power_cut);
+	sim_disk_poke(w.disk, zeroes, sizeof(zeroes), w.table_at + CHECKSUM_SLOT_BYTES);
+	block_rot(7, 2);
+	live(lost_page_story, sim_node_kill);
 }
 
 static void growth_story(void)

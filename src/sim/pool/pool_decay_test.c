@@ -1,8 +1,8 @@
 /*
  * pool_decay_test.c: bit rot, lost writes and misdirected writes of data at any moment, with a kill and a power cut before every device write.
  *
- * A read gives the right bytes, or an error for a block that was hit. Wrong bytes are accepted only for such a block, and only in the windows that
- * docs/limits.md names: see is_unprotected.
+ * As a replica reads it, a block is right or an error (V19), and an error only if it was hit or a crash may have interrupted its write. As a local
+ * volume reads it, it is an error only if it was hit, and wrong only if it was also reported as unverified.
  */
 #include "base/mutant.h"
 #include "base/test.h"
@@ -19,7 +19,7 @@
 #define CLIENTS	   3u /* each has every third block */
 #define STEPS	   30u
 #define SEEDS	   6u
-#define DIRTY_NS   (31 * NS_PER_S)
+#define DIRTY_NS   (8 * NS_PER_S)
 #define LIMIT_NS   (3600 * NS_PER_S)
 #define MARK	   UINT64_C(0xdeca7ed0000)
 
@@ -28,10 +28,7 @@ static const struct uuid volume_id = {{0x0b, 0x10, 1, 0, 0, 0, 0x40, 0, 0x80}};
 /* Versions count from 1. */
 struct block {
 	uint64_t issued, acked, flushed;
-	uint64_t hit;	/* the latest version that a fault has damaged */
-	bool is_shared; /* with a snapshot, so its next write goes to a new place */
-	uint64_t
-		moved_at; /* `clock` at its last write while only the journal had its place; 0: none since a checkpoint */
+	uint64_t hit; /* the latest version that a fault has damaged */
 };
 
 static struct world {
@@ -41,14 +38,14 @@ static struct world {
 	struct vol *vol;
 	struct prng rng;
 	struct block blocks[BLOCKS];
-	uint64_t clock, written_ns;
+	uint64_t written_ns;
 	bool is_done, is_controlled;
 	struct rt_group clients;
 	char violation[200];
 } w;
 
 static struct {
-	uint64_t states, errors, unprotected;
+	uint64_t states, errors, unverified;
 } seen;
 
 static bool disk_is_sound;
@@ -63,37 +60,62 @@ static void block_fill(uint8_t *data, uint64_t block, uint64_t version)
 
 enum crash { NO_CRASH, KILL, POWER_CUT };
 
-static bool is_unprotected(const struct block *b, enum crash crash)
+/* `*is_right` only if it returns 0. */
+static int block_read(struct vol *vol, uint64_t block, uint64_t oldest, bool *is_right)
 {
-	bool is_dirty = w.is_controlled || sim_now_ns(w.sim) < w.written_ns + DIRTY_NS;
-	return crash != NO_CRASH && (b->issued > b->acked || b->moved_at || (crash == POWER_CUT && is_dirty));
-}
-
-static void block_check(struct vol *vol, uint64_t block, enum crash crash)
-{
-	static const char *const when[] = {"in service", "after a kill", "after a power cut"};
-	const struct block *b = &w.blocks[block];
-	const uint64_t oldest = crash == POWER_CUT ? b->flushed : b->acked;
 	uint8_t *data = mem_alloc_aligned(RT_IO_ALIGN, 2 * BLOCK), *expected = data + BLOCK;
 	const int err = vol_read(vol, data, block * BLOCK, BLOCK);
-	bool is_right = !err;
-	for (uint64_t at = 0; is_right && at < BLOCK; at += 512) { /* a write may be torn */
+	*is_right = !err;
+	for (uint64_t at = 0; *is_right && at < BLOCK; at += 512) { /* a write may be torn */
 		uint64_t version;
 		memcpy(&version, data + at + 8, sizeof(version));
 		block_fill(expected, block, version);
-		is_right = version >= oldest && version <= b->issued && memcmp(data + at, expected, 512) == 0;
+		*is_right = version >= oldest && version <= w.blocks[block].issued &&
+			    memcmp(data + at, expected, 512) == 0;
 	}
 	free(data);
+	return err;
+}
+
+static uint64_t accepted_blocks(const struct pool *pool)
+{
+	struct pool_checksum_stats stats;
+	pool_checksum_stats(pool, &stats);
+	return stats.accepted_blocks;
+}
+
+static void block_check(struct pool *pool, struct vol *vol, uint64_t block, enum crash crash)
+{
+	static const char *const when[] = {"in service", "after a kill", "after a power cut"};
+	const struct block *b = &w.blocks[block];
+	const uint64_t oldest = crash == POWER_CUT ? b->flushed : b->acked, accepted = accepted_blocks(pool);
+	const bool is_dirty = w.is_controlled || sim_now_ns(w.sim) < w.written_ns + DIRTY_NS;
+	const bool was_interrupted = crash != NO_CRASH && b->issued > oldest;
+	const char *fault = NULL;
+	bool is_right;
+	vol_refuse_unverified(vol, true);
+	int err = block_read(vol, block, oldest, &is_right);
 	if (is_right || *w.violation)
 		return;
-	if (b->hit < oldest || (err && err != OXE_IO))
-		snprintf(w.violation, sizeof(w.violation), "%s, block %llu, which was not hit, %s",
-			 when[crash], (unsigned long long)block, err ? "is a false alarm" : "is wrong");
-	else if (!err && !is_unprotected(b, crash))
-		snprintf(w.violation, sizeof(w.violation), "%s, block %llu is wrong without an error",
-			 when[crash], (unsigned long long)block);
+	if (!err)
+		fault = "is wrong without an error";
+	else if (err != OXE_IO || (b->hit < oldest && !was_interrupted))
+		fault = "is a false alarm";
+	if (!fault && crash != NO_CRASH) {
+		vol_refuse_unverified(vol, false);
+		err = block_read(vol, block, oldest, &is_right);
+		if (!is_right && b->hit < oldest)
+			fault = err ? "is a false alarm for a local volume" : "was not hit, and is wrong";
+		else if (!err && accepted_blocks(pool) != accepted + 1)
+			fault = "was accepted, and not reported";
+		else if (!err && !was_interrupted && !(crash == POWER_CUT && is_dirty))
+			fault = "was accepted, though no write can explain it";
+	}
+	if (fault)
+		snprintf(w.violation, sizeof(w.violation), "%s, block %llu %s", when[crash],
+			 (unsigned long long)block, fault);
 	seen.errors += err != 0;
-	seen.unprotected += err == 0;
+	seen.unverified += !err && !is_right;
 }
 
 /* ---- crash states ---- */
@@ -112,8 +134,8 @@ static void state_main(void *arg)
 	CHECK_OK(rt_disk_open(rt_current(), DISK, 0, 0, &disk));
 	CHECK_OK(pool_open(disk, NULL, &pool));
 	CHECK_OK(vol_open(pool, &volume_id, &vol));
-	for (uint64_t block = 0; block < BLOCKS; block++)
-		block_check(vol, block, s->crash);
+	for (uint64_t block = BLOCKS; block-- > 0;) /* backwards, so that nothing is accepted by read-ahead */
+		block_check(pool, vol, block, s->crash);
 	vol_close(vol);
 	CHECK_OK(pool_close(pool));
 	s->is_done = true;
@@ -186,30 +208,23 @@ static void block_write(uint64_t block)
 	struct block *b = &w.blocks[block];
 	uint8_t *data = mem_alloc_aligned(RT_IO_ALIGN, BLOCK);
 	block_fill(data, block, ++b->issued);
-	if (b->is_shared || b->moved_at)
-		b->moved_at = UINT64_MAX;
-	b->is_shared = false;
 	w.written_ns = UINT64_MAX - DIRTY_NS;
 	CHECK_OK(vol_write(w.vol, data, block * BLOCK, BLOCK, 0));
 	w.written_ns = sim_now_ns(w.sim);
-	b->moved_at = b->moved_at ? ++w.clock : 0;
 	b->acked = b->issued;
 	free(data);
 }
 
 static void flush(bool with_checkpoint)
 {
-	uint64_t acked[BLOCKS], clock = w.clock;
+	uint64_t acked[BLOCKS];
 	for (uint64_t block = 0; block < BLOCKS; block++)
 		acked[block] = w.blocks[block].acked;
 	CHECK_OK(vol_flush(w.vol));
 	for (uint64_t block = 0; block < BLOCKS; block++)
 		w.blocks[block].flushed = u64_max(w.blocks[block].flushed, acked[block]);
-	if (!with_checkpoint)
-		return;
-	CHECK_OK(pool_checkpoint(w.pool));
-	for (struct block *b = w.blocks; b < w.blocks + BLOCKS; b++)
-		b->moved_at = b->moved_at > clock ? b->moved_at : 0;
+	if (with_checkpoint)
+		CHECK_OK(pool_checkpoint(w.pool));
 }
 
 static void client_main(void *arg)
@@ -220,7 +235,7 @@ static void client_main(void *arg)
 		if (prng_one_in(&w.rng, 8))
 			flush(prng_one_in(&w.rng, 2));
 		else if (prng_one_in(&w.rng, 4))
-			block_check(w.vol, block, NO_CRASH);
+			block_check(w.pool, w.vol, block, NO_CRASH);
 		else
 			block_write(block);
 	}
@@ -256,24 +271,22 @@ static void life_main(void *arg)
 
 	clients_run();
 	CHECK_OK(snapshot_create(w.pool, &volume_id, &snapshot_id, "s", NULL));
-	for (struct block *b = w.blocks; b < w.blocks + BLOCKS; b++)
-		b->is_shared = true;
 	clients_run();
 	flush(true);
 	w.is_controlled = true;
 	CHECK_OK(snapshot_delete(w.pool, &snapshot_id));
-	fiber_sleep(NS_PER_S); /* the merge cannot finish if both of its sides are damaged */
+	CHECK_OK(pool_jobs_wait(w.pool));
 	w.is_controlled = false;
 	w.written_ns = sim_now_ns(w.sim);
 	clients_run();
 	flush(true);
 	fiber_sleep(DIRTY_NS + NS_PER_S);
-	for (unsigned i = 0; i < 4; i++) /* now nothing is unprotected */
+	for (unsigned i = 0; i < 4; i++) /* now nothing can be unverified */
 		fault_strike();
 	CHECK_OK(pool_checkpoint(w.pool));
 	CHECK_OK(volume_rename(w.pool, &volume_id, "w"));
 	for (uint64_t block = 0; block < BLOCKS; block++)
-		block_check(w.vol, block, NO_CRASH);
+		block_check(w.pool, w.vol, block, NO_CRASH);
 	w.is_done = true;
 }
 
@@ -303,9 +316,9 @@ static const char *seeds_run(unsigned mutant)
 TEST(a_read_gives_the_right_bytes_or_an_error_whatever_decays_and_whenever_it_crashes)
 {
 	CHECK(!*seeds_run(0));
-	printf("%llu crash states, %llu reads failed, %llu were wrong inside a known window\n",
+	printf("%llu crash states, %llu reads failed, %llu were accepted unverified and wrong\n",
 	       (unsigned long long)seen.states, (unsigned long long)seen.errors,
-	       (unsigned long long)seen.unprotected);
+	       (unsigned long long)seen.unverified);
 	CHECK(seen.errors > 0);
 }
 
