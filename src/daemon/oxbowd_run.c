@@ -127,6 +127,7 @@ static void start_main(void *arg)
 		node_recovery_start(d->node);
 	pools_start(d->rt);
 	api_cleanup_start(d->api);
+	api_releases_start(d->api);
 	api_history_start(d->api);
 	api_backups_start(d->api, host_objects_factory());
 	api_schedules_start(d->api, zone_file_read);

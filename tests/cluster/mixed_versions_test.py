@@ -326,6 +326,22 @@ def what_needs_every_node_works_beside_0_2_0():
         c.finish()
 
 
+def a_node_that_was_put_back_to_0_1_0_counts_as_that_until_it_is_upgraded():
+    """It has no pool, and is killed, so nothing makes 0.1.0 rewrite its record."""
+    def warnings():
+        return "".join(new.api.call("GET", "/v1/volumes/db/lease")["warnings"])
+
+    with mixed((NEW, NEW, NEW)) as c, harness.running(cluster_test.Node(os.path.dirname(c.primary.directory), 3)) as back:
+        new = c.primary
+        new.api.call("POST", "/v1/volumes/db/lease", {"node": new.name, "assign": True})
+        for program, is_old in ((old_bin("0.1.0"), True), (old_bin("0.2.0"), False), (old_bin("0.1.0"), True),
+                                (os.path.dirname(harness.OXBOWD), False)):
+            back.kill()
+            back.program = os.path.join(program, "oxbowd")
+            back.start()
+            wait_until(lambda is_old=is_old: ("Upgrade: n3." in warnings()) == is_old, f"n3 counted as {back.program}")
+
+
 TESTS = [
     *both_ways(a_killed_replica_is_resynced),
     *both_ways(kills_of_the_primary_and_of_all_nodes_lose_nothing),
@@ -344,6 +360,7 @@ TESTS_OF = {
     ],
     "0.2.0": [
         what_needs_every_node_works_beside_0_2_0,
+        a_node_that_was_put_back_to_0_1_0_counts_as_that_until_it_is_upgraded,
     ],
 }
 

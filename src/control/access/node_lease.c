@@ -31,7 +31,7 @@ bool node_lease_warning(const struct node *n, const struct uuid *volume_id, char
 	struct text names = {0};
 	bool is_unenforced = false;
 	list_for_each (node, &n->meta->facts.nodes, link) {
-		if (!f || node->enforces_leases || uuid_equal(&node->id, &n->id))
+		if (!f || node->release >= RELEASE_0_2 || uuid_equal(&node->id, &n->id))
 			continue;
 		text_printf(&names, "%s%s", names.len_bytes ? ", " : "", node->name);
 		is_unenforced |= uuid_equal(&node->id, &f->home_id);
@@ -199,7 +199,7 @@ static int volume_look(struct node *n, const struct uuid *volume_id, char name[P
 static bool primary_enforces(const struct node *n, const struct fact_volume *f)
 {
 	const struct fact_node *primary = facts_node(&n->meta->facts, &f->home_id);
-	return primary && primary->enforces_leases;
+	return primary && primary->release >= RELEASE_0_2;
 }
 
 /* 0 if this node may grant the lease: it serves the volume, or the node that does knows nothing of leases. */

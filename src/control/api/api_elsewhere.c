@@ -113,7 +113,7 @@ int elsewhere_ask(struct call *c, struct api_reply *reply)
 		snprintf(message, sizeof(message),
 			 "node %s has the volume, but runs %s, which cannot do this",
 			 node_call(c->api->node, &node_id, node),
-			 f && !f->enforces_leases ? "Oxbow 0.1.0" : "an older version of Oxbow");
+			 f && f->release < RELEASE_0_2 ? "Oxbow 0.1.0" : "an older version of Oxbow");
 		api_reply_free(reply);
 		api_reply_error(reply, 409, OXE_UNSUPPORTED, message, "upgrade that node");
 	}

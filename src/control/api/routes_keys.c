@@ -18,7 +18,7 @@ static int versions_check(const struct node *n, struct node_why *why)
 	if (!node_facts(n))
 		return 0;
 	list_for_each (node, &node_facts(n)->nodes, link) {
-		if (node->enforces_leases || uuid_equal(&node->id, node_id(n)))
+		if (node->release >= RELEASE_0_2 || uuid_equal(&node->id, node_id(n)))
 			continue;
 		why_set(why, OXE_UNSUPPORTED,
 			"node %s runs Oxbow 0.1.0, which cannot manage encrypted volumes", node->name);
@@ -244,7 +244,7 @@ static struct cluster_keys *cluster_keys_gather(struct api *api)
 		if (js_true(js_get(report, "is_loading")))
 			report = NULL;
 		all->holders[all->holder_count++] =
-			(struct key_holder){node, report, report || !node->enforces_leases};
+			(struct key_holder){node, report, report || node->release < RELEASE_0_2};
 	}
 	qsort(all->holders, all->holder_count, sizeof(*all->holders), by_node_name);
 	for (const struct key_holder *h = all->holders; h < all->holders + all->holder_count; h++) {

@@ -249,7 +249,7 @@ static bool node_differs(const struct fact_node *was, const struct fact_node *is
 {
 	return !was || uuid_is_nil(&was->ask_key) || strcmp(was->name, is->name) != 0 ||
 	       strcmp(was->zone, is->zone) != 0 || was->address_count != is->address_count ||
-	       !uuid_equal(&was->boot_id, &is->boot_id) || !was->enforces_leases ||
+	       !uuid_equal(&was->boot_id, &is->boot_id) || was->release != is->release ||
 	       was->is_restarting != is->is_restarting || was->volumes_max != is->volumes_max ||
 	       was->replicas_max != is->replicas_max || was->connections_max != is->connections_max ||
 	       was->reactors != is->reactors ||
@@ -262,7 +262,7 @@ static void node_describe(const struct node *n, struct fact_node *out)
 	const char *advertised = n->options.advertised_address;
 	*out = (struct fact_node){.id = n->id,
 				  .boot_id = n->options.boot_id,
-				  .enforces_leases = true,
+				  .release = RELEASE_CURRENT,
 				  .volumes_max = n->options.volumes_max,
 				  .replicas_max = n->options.replicas_max,
 				  .connections_max = n->options.connections_max,

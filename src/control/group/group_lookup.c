@@ -166,7 +166,7 @@ int group_nodes_check(struct node *n, const struct fact_group *g, struct node_wh
 			continue;
 		node_call(n, &member->node_id, node);
 		group_volume_name(n, &member->volume_id, volume);
-		if (f && !f->enforces_leases) { /* the mark of every later version */
+		if (f && f->release < RELEASE_0_2) {
 			why_set(why, OXE_UNSUPPORTED,
 				"volume \"%s\" is served by node %s, which runs Oxbow 0.1.0 and cannot take "
 				"part in a group snapshot",

@@ -684,6 +684,9 @@ static void sign_apply(struct facts *f, const struct meta_entry *e, const struct
 	if (starts != sign->starts && u64_max(starts, sign->starts) >= FACT_RESTARTING_STARTS)
 		users_changed(f, id);
 	sign->starts = (uint32_t)starts;
+	uint64_t release = RELEASE_0_1;
+	(void)!js_u64(js_get(o, "release"), &release);
+	sign->release = (enum release)u64_min(release, UINT8_MAX);
 	sign->first_wall_ns = 0;
 	(void)!js_u64(js_get(o, "first_wall_ns"), &sign->first_wall_ns);
 	sign->is_there = !e->deleted;

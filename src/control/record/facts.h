@@ -60,6 +60,9 @@
 #define FACT_ADDRESSES_MAX 4
 #define FACT_FREE_PARTS	   16 /* a pool's free space is recorded when it has changed by this part of its size */
 
+/* What a daemon can do: that of the release, and of all before it. Stored as numbers, so only add to it. */
+enum release { RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, RELEASE_CURRENT = RELEASE_0_3 };
+
 struct fact_node {
 	struct list link;
 	struct hnode by_id;
@@ -73,7 +76,7 @@ struct fact_node {
 	/* Shown to it by whoever asks it (node_elsewhere.c); nil: it cannot be asked yet. */
 	struct uuid ask_key;
 	struct uuid boot_id;
-	bool enforces_leases; /* 0.1.0 does not */
+	enum release release; /* of the daemon that runs there, or ran last (api/api_releases.c) */
 	bool is_restarting;   /* it stopped on request, and has not started again */
 	uint32_t volumes_max,
 		replicas_max;	  /* bounds on fact_load's homes and remote_replicas; 0: it has none */
@@ -89,6 +92,7 @@ struct fact_sign {
 	struct uuid id;
 	uint64_t revision;
 	bool is_there;
+	enum release release; /* of its daemon, at least: 0.2.0 does not say */
 	uint64_t lease, since_ns;
 	uint32_t
 		starts; /* of its daemon in a row, none of which has served for long yet (cluster/node_alive.c) */

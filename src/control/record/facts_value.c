@@ -44,7 +44,9 @@ char *fact_node_value(const struct fact_node *node)
 		js_set_bool(o, "in_maintenance", true);
 	js_set_uuid(o, "ask_key", &node->ask_key);
 	js_set_uuid(o, "boot", &node->boot_id);
-	js_set_bool(o, "enforces_leases", node->enforces_leases);
+	js_set_bool(o, "enforces_leases", node->release >= RELEASE_0_2); /* by which 0.2.0 knows its like */
+	if (node->release > RELEASE_0_2)
+		js_set_u64(o, "release", node->release);
 	js_set_bool(o, "is_restarting", node->is_restarting);
 	js_set_u64(o, "volumes_max", node->volumes_max);
 	js_set_u64(o, "replicas_max", node->replicas_max);
@@ -65,6 +67,7 @@ char *fact_sign_value(const struct uuid *node_id, uint64_t lease, uint32_t start
 	struct js *o = record_begin();
 	js_set_uuid(o, "node", node_id);
 	js_set_u64(o, "lease", lease);
+	js_set_u64(o, "release", RELEASE_CURRENT);
 	if (starts) {
 		js_set_u64(o, "starts", starts);
 		js_set_u64(o, "first_wall_ns", first_wall_ns);
@@ -313,7 +316,9 @@ int fact_node_decode(const struct js *o, struct fact_node *n)
 		return OXE_CORRUPT;
 	if (n->duty == DUTY_CORDONED && js_true(js_get(o, "in_maintenance")))
 		n->duty = DUTY_MAINTENANCE;
-	n->enforces_leases = js_true(js_get(o, "enforces_leases"));
+	if (js_true(js_get(o, "enforces_leases")))
+		n->release =
+			(enum release)u64_max(RELEASE_0_2, u64_min(limit_member(o, "release"), UINT8_MAX));
 	n->is_restarting = js_true(js_get(o, "is_restarting"));
 	n->volumes_max = limit_member(o, "volumes_max");
 	n->replicas_max = limit_member(o, "replicas_max");

@@ -84,7 +84,7 @@ static const struct fact_node *old_node_find(const struct node *n)
 {
 	const struct fact_node *node;
 	list_for_each (node, &node_facts(n)->nodes, link)
-		if (!node->enforces_leases)
+		if (node->release < RELEASE_0_2)
 			return node;
 	return NULL;
 }
