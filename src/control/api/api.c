@@ -18,6 +18,7 @@
 #include <stdio.h>
 
 #define LONG_OBJECTS (4 * API_TURN_OBJECTS)
+#define CONFLICTS_NS (20 * NS_PER_S) /* for so long a call that meets other changes is made again */
 
 struct api *api_new(struct node *node, struct manager *manager, struct events *events)
 {
@@ -581,6 +582,26 @@ static void reply_result(struct api_reply *reply, struct call *c)
 				    .stream = c->stream};
 }
 
+/* A call that lost a compare-and-swap is made again from the start. So it reads the records anew, and checks again whatever its caller made it
+ * depend on. Every route can be repeated, as it is by a client that lost the answer. */
+static int route_run(struct call *c)
+{
+	struct node *n = c->api->node;
+	const uint64_t deadline_ns = rt_now_ns(node_rt(n)) + CONFLICTS_NS;
+	for (unsigned tries = 0;; tries++) {
+		int err = c->route->fn(c);
+		bool is_conflict = (err == OXE_DIFFERS || err == OXE_NOTREADY) && c->why.is_conflict;
+		if (!is_conflict || node_is_stopping(n) || rt_now_ns(node_rt(n)) >= deadline_ns)
+			return err;
+		js_free(c->result);
+		c->result = NULL;
+		c->status = 200;
+		c->why = (struct node_why){0};
+		fiber_sleep(rt_backoff_ns(node_rt(n), NS_PER_MS, 100 * NS_PER_MS, tries));
+		node_facts_catch_up(n);
+	}
+}
+
 static int call_run(struct call *c)
 {
 	const char *target = c->request->target, *mark = strchr(target, '?');
@@ -590,7 +611,7 @@ static int call_run(struct call *c)
 	if (!err && c->route->reaches_other_nodes)
 		err = other_volume_route(c);
 	if (!err)
-		err = c->route->fn(c);
+		err = route_run(c);
 	if (err == OXE_NOENT)
 		other_volume_hint(c);
 	return err;
@@ -711,11 +732,13 @@ bool arg_bool(const struct call *c, const char *name)
 	return arg_number(c, name, 0) != 0;
 }
 
-struct uuid arg_uuid_or_new(const struct call *c, const char *name)
+struct uuid arg_uuid_or_new(struct call *c, const char *name)
 {
-	if (arg_is_set(c, name))
-		return arg(c, name)->uuid;
-	return c->request->request_id ? repeat_id(c->request, name) : rt_random_uuid(node_rt(c->api->node));
+	struct uuid *id = (struct uuid *)(uintptr_t)&arg(c, name)->uuid;
+	if (uuid_is_nil(id))
+		*id = c->request->request_id ? repeat_id(c->request, name)
+					     : rt_random_uuid(node_rt(c->api->node));
+	return *id;
 }
 
 const char *param(const struct call *c, unsigned index)

@@ -143,8 +143,8 @@ const char *arg_text(const struct call *c, const char *name); /* "" if not given
 const char *arg_text_or_null(const struct call *c, const char *name);
 uint64_t arg_number(const struct call *c, const char *name, uint64_t otherwise);
 bool arg_bool(const struct call *c, const char *name); /* false if not given */
-/* Not given: it follows from the Idempotency-Key, or is random. */
-struct uuid arg_uuid_or_new(const struct call *c, const char *name);
+/* Not given: it follows from the Idempotency-Key, or is random. It is the same if the call is made again after a conflict. */
+struct uuid arg_uuid_or_new(struct call *c, const char *name);
 const char *param(const struct call *c, unsigned index); /* from the path */
 uint64_t arg_deadline_ns(const struct call *c);		 /* now + "wait" */
 

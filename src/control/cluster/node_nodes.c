@@ -10,9 +10,6 @@
 
 #include <stdio.h>
 
-/* Each waits a moment for the other change, which a busy node may hear of late. */
-#define RETRIES_MAX 8u
-
 static void node_describe(const struct node *n, const struct fact_node *f, struct node_info *out)
 {
 	const struct fact_pool *p;
@@ -64,8 +61,6 @@ int node_duty_set(struct node *n, const char *ref, enum node_duty duty, struct n
 	struct uuid id;
 	int err = n->meta->is_known ? node_resolve(n, ref, &id, why) : node_meta_away(n, why);
 	if (!err)
-		err = duty_record(n, &id, duty, why);
-	for (unsigned i = 0; err == OXE_DIFFERS && i < RETRIES_MAX; i++)
 		err = duty_record(n, &id, duty, why);
 	if (err)
 		return err;
@@ -127,8 +122,6 @@ int node_pool_wish_set(struct node *n, const char *ref, const char *tags, const 
 	if (!err && tags)
 		err = node_tags_check(tags, why);
 	if (!err)
-		err = pool_record(n, &id, tags, is_evacuating, why);
-	for (unsigned i = 0; err == OXE_DIFFERS && i < RETRIES_MAX; i++)
 		err = pool_record(n, &id, tags, is_evacuating, why);
 	if (err)
 		return err;

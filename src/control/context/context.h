@@ -27,6 +27,7 @@ struct node_why {
 	char message[480];
 	char hint[240];		  /* "" if there is no advice */
 	struct uuid elsewhere_id; /* the node that can do it, if it is another; else nil */
+	bool is_conflict; /* a record was changed between reading and writing it, so the call can be made again */
 };
 
 struct node_process {

@@ -147,6 +147,7 @@ int node_meta_commit(struct node *n, const struct meta_txn *txn, const char *wha
 		if (err == OXE_INDOUBT)
 			why_hint(why, "once the metastore is reachable ('oxbow cluster status'), check "
 				      "whether the change was applied");
+		why->is_conflict = err == OXE_DIFFERS;
 		if (err == OXE_DIFFERS)
 			why_hint(why, "it was changed concurrently: check its state and try again");
 		if (err == OXE_DIFFERS) /* who tries again does so from what is there now */

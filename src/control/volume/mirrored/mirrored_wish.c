@@ -17,6 +17,7 @@ int node_wish_check(const struct volume_wish *w, struct node_why *why)
 struct wish_edit {
 	struct node *n;
 	const struct volume_wish *wish;
+	struct volume_wish was; /* from which the caller made it */
 };
 
 /* Where its copies are now is where they are placed, once somebody else sees to them. */
@@ -25,6 +26,12 @@ static int edit_wish(struct fact_volume *f, const void *arg, struct node_why *wh
 	const struct wish_edit *e = arg;
 	const struct fact_view *view = facts_view(&e->n->meta->facts, &f->id);
 	bool was_by_hand = !f->wish.replicas;
+	if (f->wish.replicas != e->was.replicas || f->wish.spread != e->was.spread ||
+	    f->wish.locality != e->was.locality || strcmp(f->wish.tags, e->was.tags) != 0) {
+		why_set(why, OXE_NOTREADY, "the placement policy of %s has just been changed", f->name);
+		why->is_conflict = true;
+		return OXE_NOTREADY;
+	}
 	f->wish = *e->wish;
 	if (!f->wish.replicas)
 		f->placed_count = 0;
@@ -47,7 +54,7 @@ int node_volume_wish_set(struct node *n, const char *ref, const struct volume_wi
 			 struct node_volume *out, struct node_why *why)
 {
 	const struct fact_volume *f = mirrored_by_ref(n, ref);
-	const struct wish_edit edit = {n, wish};
+	const struct wish_edit edit = {n, wish, f ? f->wish : *wish};
 	if (!f && !wish->replicas)
 		return mirrored_missing(n, ref, why);
 	struct uuid id = f ? f->id : (struct uuid){0};

@@ -1,0 +1,56 @@
+#!/usr/bin/python3
+"""Commands that change one record through different nodes at the same moment all succeed, and none undoes another.
+
+    tests/cluster/conflict_test.py [NAME ...]
+"""
+import concurrent.futures
+import os
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import harness  # noqa: E402
+from cluster import cluster_test  # noqa: E402
+from harness import MIB, wait_until  # noqa: E402
+
+ROUNDS = 4
+
+
+def together(nodes, *calls):
+    """One call through each node. A refusal raises."""
+    with concurrent.futures.ThreadPoolExecutor(len(calls)) as pool:
+        for future in [pool.submit(node.api.call, *call) for node, call in zip(nodes, calls)]:
+            future.result()
+
+
+def settles(node, path, pick, wanted):
+    wait_until(lambda: pick(node.api.call("GET", path)) == wanted, f"{wanted} in {path}", every_s=0.05)
+
+
+def concurrent_changes_of_one_record_all_take_effect():
+    with cluster_test.cluster(pool_bytes=(32 * MIB,) * 3) as (_, nodes):
+        nodes[0].oxbow("volume", "create", "db", "--size", "1M", "--replicas", "3")
+        for node in nodes:
+            cluster_test.wait_known(node)
+        for i in range(1, ROUNDS + 1):
+            path = "/v1/pool-records/p0"
+            together(nodes, ("PATCH", path, {"tags": f"t{i}"}), ("DELETE", f"{path}/errors"), ("DELETE", f"{path}/errors"))
+            settles(nodes[0], "/v1/pool-records", lambda a: [p["tags"] for p in a["pools"] if p["name"] == "p0"], [f"t{i}"])
+
+            path = "/v1/cluster/settings"
+            settings = {"scrub_interval_s": 1000 * i, "scrub_bytes_per_s": i * MIB, "add_checksums_after_s": i}
+            together(nodes, *(("PATCH", path, {key: value, "default_replicas": 2}) for key, value in settings.items()))
+            settles(nodes[0], path, lambda a, keys=settings: {key: a[key] for key in keys}, settings)
+
+            wish = {"spread": ("node", "pool")[i % 2], "locality": ("none", "best-effort")[i % 2]}
+            together(nodes, *(("PATCH", "/v1/volumes/db/wish", {key: value}) for key, value in wish.items()))
+            settles(nodes[0], "/v1/volumes/db", lambda a, keys=wish: {key: a["mirror"]["wish"][key] for key in keys}, wish)
+
+            together(nodes, *(("PATCH", "/v1/volumes/db/labels", {"labels": {f"k{i}-{n}": "v"}}) for n in range(3)))
+            settles(nodes[0], "/v1/volumes/db", lambda a: len(a["labels"]), 3 * i)
+
+            together(nodes, *[("PATCH", "/v1/nodes/n2", {"duty": ("serves", "cordoned")[i % 2]})] * 3)
+
+
+if __name__ == "__main__":
+    sys.exit(harness.run_tests([concurrent_changes_of_one_record_all_take_effect], sys.argv[1:]))
