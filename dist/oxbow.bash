@@ -60,7 +60,7 @@ _oxbow_options() {
 	"volume accept-damage") echo "--help --yes" ;;
 	"replica list") echo "--help --pool" ;;
 	"replica add") echo "--help --wait" ;;
-	"replica remove") echo "--help --yes --wait" ;;
+	"replica remove") echo "--help --yes --wait --force" ;;
 	"replica replace") echo "--help --wait" ;;
 	"node list") echo "--help" ;;
 	"node pools") echo "--help" ;;

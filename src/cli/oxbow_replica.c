@@ -186,7 +186,8 @@ static bool is_in_sync(const struct js *replica)
 /* A condition that does not go away by itself; NULL if there is none. */
 static const struct js *obstacle_of(const struct js *volume)
 {
-	static const char *const reasons[] = {"NoPool", "NoSource", "HomeLost", "VolumeWaits"};
+	static const char *const reasons[] = {"NoPool", "NoSource", "ReplicaNeeded", "HomeLost",
+					      "VolumeWaits"};
 	const struct js *conditions = js_path(volume, "mirror.conditions");
 	for (size_t i = 0; i < js_length(conditions); i++) {
 		for (size_t k = 0; k < ARRAY_COUNT(reasons); k++) {
@@ -288,6 +289,31 @@ int replica_add(struct cli *cli)
 	return answer_done(&a);
 }
 
+/* The daemon answers after a while even if the scrub of the other replicas has not ended, and is then asked again. */
+static struct answer removal_ask(struct cli *cli, const struct js *volume, const struct pool_choice *pool)
+{
+	struct answer a;
+	struct text t = {0};
+	text_printf(&t, "/v1/volumes/%s/copies/", js_path_text(volume, "id"));
+	target_add(&t, pool->id);
+	text_add(&t, cli->values[OPT_UNVERIFIED] ? "?force=true" : "");
+	for (;;) {
+		client_call(cli->client, "DELETE", t.data, NULL, CLIENT_RESEND, &a);
+		if (a.status != 503 || !strstr(js_path_text(a.body, "message"), "until a scrub has verified"))
+			break;
+		answer_free(&a);
+		a = daemon_get(cli, "/v1/volumes/", js_path_text(volume, "id"), "?home=true");
+		bar_draw(cli, "verifying the other replicas", js_path_u64(a.body, "mirror.scrub.done_bytes"),
+			 js_path_u64(a.body, "mirror.scrub.todo_bytes"));
+		answer_free(&a);
+	}
+	bar_clear(cli);
+	text_free(&t);
+	a = answer_checked(cli, a);
+	show_warnings_of(cli, a.body);
+	return a;
+}
+
 int replica_remove(struct cli *cli)
 {
 	const char *name = cli->args[0];
@@ -297,7 +323,7 @@ int replica_remove(struct cli *cli)
 		answer_free(&volume);
 		return EXIT_FAILED;
 	}
-	struct answer a = replica_ask(cli, "DELETE", volume.body, &pool, "", NULL);
+	struct answer a = removal_ask(cli, volume.body, &pool);
 	unsigned long long count = replica_count(a.body);
 	if (cli->values[OPT_WAIT])
 		rebuild_wait(cli, &a, &(struct goal){0});
@@ -328,7 +354,7 @@ static struct answer replace_by_hand(struct cli *cli, const struct js *volume, c
 	*to = pool_look_up(cli, volume, to->id);
 	rebuild_wait(cli, &a, &(struct goal){.added_id = to->id});
 	answer_free(&a);
-	return replica_ask(cli, "DELETE", volume, from, "", NULL);
+	return removal_ask(cli, volume, from);
 }
 
 int replica_replace(struct cli *cli)

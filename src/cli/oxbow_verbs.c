@@ -138,6 +138,9 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_WAIT_S] = {"wait", "SECONDS", "wait up to this long, even if the daemon has not started yet"},
 	[OPT_FOLLOW] = {"follow", NULL, "keep printing new events as they happen", 'f'},
 	[OPT_AFTER] = {"since", "ID|TIME", "only events after an id, a time, or a duration ago, like 1h"},
+	[OPT_UNVERIFIED] =
+		{"force", NULL,
+		 "do not verify the other replicas first; blocks that only this one can read are lost"},
 	[OPT_TAKE_AWAY] = {"force", NULL,
 			   "detach even if the device is mounted or in use; unwritten data is lost"},
 	[OPT_SECRET_FILE] =
@@ -298,10 +301,11 @@ const struct verb verbs[] = {
 	{"replica", "add", "VOLUME POOL", "build a replica in a pool",
 	 "POOL is a name, NODE/POOL or a uuid. A local volume becomes a replicated volume while it is in use. If the volume has a replica count (--replicas),\n"
 	 "the new replica stands in for one that is missing or offline; if none is, the count rises by one.", OPTIONS(OPT_WAIT), 0, 2, 2, replica_add},
-	{"replica", "remove", "VOLUME POOL", "remove a replica now and delete its data",
-	 "POOL is a name, NODE/POOL, a uuid or the node, and may be offline or lost. The last in-sync replica is never removed. If the volume has a replica\n"
+	{"replica", "remove", "VOLUME POOL", "remove a replica and delete its data",
+	 "POOL is a name, NODE/POOL, a uuid or the node, and may be offline or lost. The last in-sync replica is never removed. Before another in-sync replica is,\n"
+	 "a scrub verifies the others and repairs them from it, and the command waits for that. If the volume has a replica\n"
 	 "count (--replicas), Oxbow rebuilds at once: in another pool if one is eligible, else in the same one. To keep fewer, use 'oxbow volume set --replicas N'.",
-	 OPTIONS(OPT_YES, OPT_WAIT), 0, 2, 2, replica_remove},
+	 OPTIONS(OPT_YES, OPT_WAIT, OPT_UNVERIFIED), 0, 2, 2, replica_remove},
 	{"replica", "replace", "VOLUME POOL [NEW]", "build a replica in another pool, then remove this one",
 	 "Without NEW, Oxbow chooses the pool. Manually placed replicas (--pools) need NEW, and the command then waits until both steps are done.",
 	 OPTIONS(OPT_WAIT), 0, 2, 3, replica_replace},

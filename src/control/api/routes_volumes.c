@@ -269,7 +269,8 @@ int volume_copy_put(struct call *c)
 int volume_copy_delete(struct call *c)
 {
 	struct node_volume v;
-	int err = node_copy_forget(c->api->node, param(c, 0), param(c, 1), &v, &c->why);
+	int err = (arg_bool(c, "force") ? node_copy_forget_unverified : node_copy_forget)(
+		c->api->node, param(c, 0), param(c, 1), &v, &c->why);
 	return volume_result(c, err, &v);
 }
 

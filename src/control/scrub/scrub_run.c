@@ -246,6 +246,8 @@ bool scrub_run_automatic(struct scrubs *ss, const struct uuid *volume_id, uint64
 		mirror_status(v->mirror, &status);
 	if (ref.ops->is_cluster_wide && !status.serves)
 		return false;
+	if (v && (v->verify.state == VERIFY_QUEUED || v->verify.state == VERIFY_SCRUBBING))
+		return false; /* it would slow the scrub that a removal waits for */
 	for (uint32_t i = 0; i < status.copy_count; i++)
 		if (status.copies[i].role ==
 		    VIEW_JOINING) /* it would miss that replica, and slow its rebuild */

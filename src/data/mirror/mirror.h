@@ -311,7 +311,8 @@ struct scrub_options {
 /* Of the present run, or the last. */
 struct mirror_scrub_status {
 	bool is_running;
-	uint64_t runs_done; /* to their end, since the engine started */
+	uint64_t run_number; /* differs from that of every other run of this engine */
+	uint64_t runs_done;  /* to their end, since the engine started */
 	uint64_t done_bytes, todo_bytes;
 	uint64_t differed_bytes,
 		repaired_bytes; /* in snapshots not before the copies that are filled anew are members again */

@@ -631,7 +631,7 @@ void mirror_scrub_start_with(struct mirror *m, const struct scrub_options *optio
 	m->scrub.options = *options;
 	*st = (struct mirror_scrub_status){
 		.is_running = true, .runs_done = st->runs_done, .position = options->from};
-	m->scrub.runs++;
+	st->run_number = ++m->scrub.runs;
 	group_add(&m->fibers, 1);
 	fiber_spawn(m->rt, "mirror-scrub", scrub_fiber, m);
 }

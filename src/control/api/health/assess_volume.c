@@ -451,9 +451,20 @@ static struct js *show_replicas(const struct subject *v, const struct volume_hea
 }
 
 /* What keeps the manager from carrying out the placement policy. Its conditions about the primary repeat what the health says. */
-static const char *placement_note(const struct survey *s, const struct subject *v, enum health_next next,
-				  struct node_condition *c, bool *needs_attention)
+static const char *placement_note(const struct survey *s, const struct subject *v, const struct js *volume,
+				  enum health_next next, struct node_condition *c, bool *needs_attention)
 {
+	const struct js *told = v->facts.is_replicated ? volume_by_primary(s, volume) : NULL;
+	const struct js *removal = js_at(js_get(js_get(told ? told : volume, "mirror"), "conditions"), 0);
+	if (member_is(removal, "reason", "VerifyingReplicas") ||
+	    member_is(removal, "reason", "ReplicaNeeded")) {
+		c->reason =
+			member_is(removal, "reason", "ReplicaNeeded") ? "ReplicaNeeded" : "VerifyingReplicas";
+		*needs_attention |= member_is(removal, "reason", "ReplicaNeeded");
+		snprintf(c->message, sizeof(c->message), "%s", member_text(removal, "message"));
+		snprintf(c->hint, sizeof(c->hint), "%s", member_text(removal, "hint"));
+		return c->message;
+	}
 	if (manager_condition(s->api->manager, &v->id, c) && strncmp(c->reason, "Home", 4) != 0) {
 		*needs_attention |= strcmp(c->reason, "FillQueued") != 0;
 		return c->message;
@@ -522,7 +533,7 @@ enum health volume_assess(const struct survey *s, struct js *volume)
 	percent_set(status, h.is_rebuilding, h.rebuild_percent);
 	js_set(status, "replicas", show_replicas(v, &h));
 	js_set(status, "next", show_next(s, v, &forecast, target));
-	const char *note = placement_note(s, v, forecast.next, &unmet, &e.needs_attention);
+	const char *note = placement_note(s, v, volume, forecast.next, &unmet, &e.needs_attention);
 	if (note == unmet.message && h.health == HEALTH_HEALTHY)
 		advice_from_hint(unmet.hint, &e);
 	char obstacle[MOVE_OBSTACLE_SIZE];
@@ -538,6 +549,8 @@ enum health volume_assess(const struct survey *s, struct js *volume)
 	free(notes);
 	if (*obstacle)
 		js_set_text(status, "move_obstacle", obstacle);
+	if (unmet.reason && strcmp(unmet.reason, "VerifyingReplicas") == 0)
+		js_set_bool(status, "is_verifying", true);
 	js_set_text(status, "advice", e.advice);
 	js_set_text(status, "command", e.command);
 	js_set_bool(status, "needs_attention", e.needs_attention);

@@ -298,7 +298,8 @@ static void census_add(void *ctx, struct js *volume)
 	}
 	backup_problems_add_volume(&census->backups, census->s, volume);
 	census->needs_attention |= needs_attention;
-	if (health == HEALTH_HEALTHY && !needs_attention)
+	if (health == HEALTH_HEALTHY && !needs_attention &&
+	    !js_true(js_get(js_get(volume, "status"), "is_verifying")))
 		return;
 	census->problem_count++;
 	if (js_length(census->problems[health]) == PROBLEMS_MAX)

@@ -17,6 +17,7 @@ volume_mirrored_sources = files(
   'mirrored_snapshot.c',
   'mirrored_space.c',
   'mirrored_start.c',
+  'mirrored_verify.c',
   'mirrored_wish.c',
   'mirrored_witness.c',
   'node_mirror.c',
@@ -25,3 +26,5 @@ volume_mirrored_sources = files(
 )
 volume_mirrored_dep = declare_dependency(dependencies: volume_mirrored_deps,
   link_with: static_library('volume_mirrored', volume_mirrored_sources, include_directories: inc, dependencies: volume_mirrored_deps))
+
+test('mirrored_verify', executable('mirrored_verify_test', 'mirrored_verify_test.c', dependencies: [test_dep, volume_mirrored_dep]), suite: 'unit')

@@ -61,6 +61,10 @@ OX_CHECKED int node_copy_add(struct node *n, const char *ref, const char *pool_r
 			     struct node_why *why);
 OX_CHECKED int node_copy_forget(struct node *n, const char *ref, const char *pool_ref,
 				struct node_volume *out, struct node_why *why);
+/* node_copy_forget waits until the other replicas are verified (mirrored_verify.c). OXE_NOTREADY: that takes longer, and goes on; ask again.
+ * OXE_BUSY: they could not be repaired. This one does not wait. */
+OX_CHECKED int node_copy_forget_unverified(struct node *n, const char *ref, const char *pool_ref,
+					   struct node_volume *out, struct node_why *why);
 /* Records its Kubernetes claim ("": none), and takes that from the volume that had it before. */
 OX_CHECKED int node_volume_claim_set(struct node *n, const char *ref, const char *claim,
 				     struct node_volume *out, struct node_why *why);
@@ -79,7 +83,20 @@ OX_CHECKED int node_volume_is_elsewhere(struct node *n, const struct node_volume
 /* Of a volume's keeper: a copy to be added, or given up (mirrored_place.c). */
 struct mirrored_errand {
 	bool is_add;
+	bool is_new; /* the volume has no replica there yet */
 	struct uuid pool_id;
+};
+
+/* What is known of the replicas that stay when an in-sync one is to leave (mirrored_verify.c). It ends with the engine. */
+struct mirrored_verify {
+	enum { VERIFY_NONE, VERIFY_REBUILT, VERIFY_QUEUED, VERIFY_SCRUBBING, VERIFY_SCRUBBED } state;
+	struct uuid leaving_id;		  /* nil: none waits */
+	bool is_requested;		  /* by a user, so the volume's record does not show it */
+	bool has_turn;			  /* it counts in node_mirrors.verifying */
+	uint64_t run_number, runs_before; /* as in struct mirror_scrub_status */
+	uint64_t began_ns, ended_ns;
+	uint32_t pool_count;
+	struct uuid pool_ids[VIEW_REPLICAS_MAX]; /* of the replicas that were verified */
 };
 
 /* The data key that an engine was started with, and of which volume: an id can be used again. */
@@ -123,6 +140,7 @@ struct mirrored {
 	uint64_t usage_retry_ns;     /* its usage is not recorded before */
 	struct engine_limits limits; /* that its engine has */
 	struct mirrored_key key;
+	struct mirrored_verify verify;
 	struct mirrored_errand errand;
 	bool is_on_errand;
 	int errand_err; /* of the last one */
@@ -138,7 +156,8 @@ struct node_mirrors {
 	struct list list; /* of struct mirrored */
 	struct htab by_id;
 	struct list start_line;
-	uint32_t starts; /* of engines, under way */
+	uint32_t starts;    /* of engines, under way */
+	uint32_t verifying; /* scrubs that a removal waits for */
 	uint32_t engine_count;
 	struct mirror_queue queues[RT_REACTORS_MAX][MIRROR_QUEUES]; /* by reactor */
 	uint32_t engines_on[RT_REACTORS_MAX];
@@ -320,6 +339,23 @@ OX_CHECKED int mirrored_copy_add(struct mirrored *v, const struct uuid *pool_id,
 /* `out`, unless NULL, gets the volume as it is at the moment of the removal. */
 OX_CHECKED int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, struct node_volume *out,
 				    struct node_why *why);
+
+/* ---- mirrored_verify.c. For a volume whose engine runs here; none suspends ------------------------------------------- */
+
+/* May the replica in that pool be removed? OXE_NOTREADY: the others are being verified from now on; ask again. OXE_BUSY: they could not be repaired. */
+OX_CHECKED int mirrored_verify_removal(struct mirrored *v, const struct mirror_status *s,
+				       const struct uuid *pool_id);
+/* A replica that the volume did not have was just added in that pool. */
+void mirrored_verify_by_rebuild(struct mirrored *v, const struct uuid *pool_id);
+/* Takes the scrub's result, and forgets what is too old or no longer wanted. Due whenever something has changed, and at mirrored_verify_next_ns. */
+void mirrored_verify_review(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s);
+uint64_t mirrored_verify_next_ns(const struct mirrored *v, uint64_t now_ns);
+void mirrored_verify_end(struct mirrored *v);
+/* Did this finished scrub of so many in-sync replicas leave the one in that pool with everything that any of them can read? */
+bool mirrored_scrub_verifies(const struct mirror_scrub_status *scrub, const struct uuid *pool_id,
+			     uint32_t members);
+/* False: no removal waits. */
+bool mirrored_verify_describe(const struct mirrored *v, struct node_condition *out);
 
 /* ---- mirrored_space.c ------------------------------------------------------------------------------------------------ */
 

@@ -11,6 +11,8 @@
 #include "control/record/pool_ref.h"
 
 #define ERRAND_WAIT_NS (3 * NS_PER_S)
+#define VERIFY_WAIT_NS (20 * NS_PER_S) /* less than clients wait for an answer */
+#define VERIFY_POLL_NS (10 * NS_PER_MS)
 
 static int copy_verb_leave(struct node *n, struct mirrored *v, int err, struct node_volume *out,
 			   struct node_why *why)
@@ -239,8 +241,40 @@ static int placed_copy_remove(struct mirrored *v, const struct uuid *pool_id, st
 	return err;
 }
 
-int node_copy_forget(struct node *n, const char *ref, const char *pool_ref, struct node_volume *out,
-		     struct node_why *why)
+/* If it has to give up, the scrub goes on, and its result is kept for the next request. */
+static int removal_wait(struct mirrored *v, const struct uuid *pool_id, struct node_why *why)
+{
+	struct node *n = v->node;
+	struct node_condition c = {.message = "its replicas are changing"};
+	struct mirror_status s;
+	const uint64_t deadline_ns = rt_now_ns(n->options.rt) + VERIFY_WAIT_NS;
+	int err = OXE_NOTREADY;
+	for (;; fiber_sleep(VERIFY_POLL_NS)) {
+		const struct fact_volume *f = facts_volume(&n->meta->facts, &v->id);
+		if (!f || !v->mirror || node_is_stopping(n))
+			return mirrored_engine_said(why, OXE_FENCED, v->name, "remove a replica of");
+		mirror_status(v->mirror, &s);
+		mirrored_verify_review(v, f, &s);
+		const bool was_requested = v->verify.is_requested;
+		v->verify.is_requested = true;
+		err = mirrored_verify_removal(v, &s, pool_id);
+		v->verify.is_requested = was_requested || (err && v->verify.state != VERIFY_NONE);
+		if (err != OXE_NOTREADY || rt_now_ns(n->options.rt) >= deadline_ns)
+			break;
+	}
+	if (!err)
+		return 0;
+	(void)mirrored_verify_describe(v, &c);
+	why_set(why, err, "%s: %.380s", v->name, c.message);
+	why_hint(why, "%s%.200s", err == OXE_NOTREADY ? "repeat the command to wait for that; " : "", c.hint);
+	if (err == OXE_BUSY) /* the next request tries the repair again */
+		mirrored_verify_end(v);
+	mirrored_poke(v);
+	return err;
+}
+
+static int copy_forget(struct node *n, const char *ref, const char *pool_ref, bool verifies,
+		       struct node_volume *out, struct node_why *why)
 {
 	const struct fact_volume *f = mirrored_by_ref(n, ref);
 	if (!f)
@@ -254,8 +288,23 @@ int node_copy_forget(struct node *n, const char *ref, const char *pool_ref, stru
 		err = mirrored_engine_enter(n, &id, &v, why);
 	if (err)
 		return err;
+	err = verifies ? removal_wait(v, &pool_id, why) : 0;
+	if (err)
+		return mirrored_engine_leave(v, err);
 	f = facts_volume(&n->meta->facts, &id);
 	if (f->wish.replicas)
 		return copy_verb_leave(n, v, placed_copy_remove(v, &pool_id, why), out, why);
 	return mirrored_engine_leave(v, mirrored_copy_forget(v, &pool_id, out, why));
+}
+
+int node_copy_forget(struct node *n, const char *ref, const char *pool_ref, struct node_volume *out,
+		     struct node_why *why)
+{
+	return copy_forget(n, ref, pool_ref, true, out, why);
+}
+
+int node_copy_forget_unverified(struct node *n, const char *ref, const char *pool_ref,
+				struct node_volume *out, struct node_why *why)
+{
+	return copy_forget(n, ref, pool_ref, false, out, why);
 }

@@ -4,7 +4,7 @@
  *
  *     placed     a copy     to do
  *     no         yes        give it up, once as many placed ones as are wanted, or all, are members that answer; an absent one also if the view is full.
- *                           Never a damaged one that may have what the members cannot read
+ *                           Never a damaged one that may have what the members cannot read, and an in-sync one only when another is verified (mirrored_verify.c)
  *     yes        no         add it: it is filled, and becomes a member
  *     yes        yes        if it was about to be given up, add it again: that takes back the order to remove it
  *
@@ -37,6 +37,18 @@ static bool has_enough(const struct fact_volume *f, const struct mirror_status *
 	return members >= u64_min(f->wish.replicas, f->placed_count);
 }
 
+static bool missing_find(const struct fact_volume *f, const struct mirror_status *s,
+			 struct mirrored_errand *out)
+{
+	for (uint32_t i = 0; i < f->placed_count; i++) {
+		if (!mirrored_copy_in(s, &f->placed[i])) {
+			*out = (struct mirrored_errand){.is_add = true, .pool_id = f->placed[i]};
+			return true;
+		}
+	}
+	return false;
+}
+
 bool mirrored_errand_find(const struct fact_volume *f, const struct mirror_status *s,
 			  struct mirrored_errand *out)
 {
@@ -47,13 +59,7 @@ bool mirrored_errand_find(const struct fact_volume *f, const struct mirror_statu
 			return true;
 		}
 	}
-	for (uint32_t i = 0; i < f->placed_count; i++) {
-		if (!mirrored_copy_in(s, &f->placed[i])) {
-			*out = (struct mirrored_errand){.is_add = true, .pool_id = f->placed[i]};
-			return true;
-		}
-	}
-	return false;
+	return missing_find(f, s, out);
 }
 
 static bool recall_find(const struct facts *facts, const struct fact_volume *f, struct mirrored_errand *out)
@@ -96,6 +102,8 @@ static void errand_main(void *arg)
 	if (err && err != OXE_SHUTDOWN && err != v->errand_err)
 		LOG_WARN("copy.not_placed", why.message, F_UUID("volume", &v->id),
 			 F_UUID("pool", &v->errand.pool_id));
+	if (!err && v->errand.is_new && v->mirror)
+		mirrored_verify_by_rebuild(v, &v->errand.pool_id);
 	v->errand_err = err;
 	if (err)
 		errand_retry_later(v);
@@ -114,6 +122,12 @@ void mirrored_place(struct mirrored *v, const struct fact_volume *f, const struc
 		return;
 	if (!mirrored_errand_find(f, s, &v->errand) && !recall_find(&n->meta->facts, f, &v->errand))
 		return;
+	if (!v->errand.is_add && mirrored_verify_removal(v, s, &v->errand.pool_id) != 0) {
+		/* What is missing is built meanwhile: it may be what lets this one go. */
+		if (!missing_find(f, s, &v->errand) || s->copy_count == VIEW_REPLICAS_MAX)
+			return;
+	}
+	v->errand.is_new = v->errand.is_add && !mirrored_copy_in(s, &v->errand.pool_id);
 	v->is_on_errand = true;
 	v->users++;
 	group_add(&n->keepers, 1);

@@ -449,6 +449,8 @@ static void info_here(struct node *n, const struct mirrored *v, struct node_mirr
 			.hint = "bring the metastore back; see 'oxbow cluster status'"};
 	} else {
 		degraded_describe(v, out);
+		if (!out->has_condition)
+			out->has_condition = mirrored_verify_describe(v, &out->condition);
 	}
 }
 

@@ -396,6 +396,7 @@ int mirrored_engine_stop(struct mirrored *v, bool by_force)
 	}
 	if (err)
 		return err;
+	mirrored_verify_end(v);
 	struct mirror *m = v->mirror;
 	v->mirror = NULL;
 	n->mirrors->engine_count--;
@@ -593,6 +594,7 @@ static bool step(struct mirrored *v)
 		mirror_status(v->mirror, &s);
 	if (v->mirror && f->state != FACT_ADOPTING) {
 		serving_note(v, &s);
+		mirrored_verify_review(v, f, &s);
 		record_keep(v, f);
 	}
 	mirrored_start_review(v, !v->mirror || s.serves || s.was_fenced);
@@ -656,6 +658,7 @@ static void rest(struct mirrored *v)
 	uint64_t now_ns = rt_now_ns(v->node->options.rt), until_ns = look_next_ns(v, now_ns);
 	if (v->hand_over_until_ns > now_ns)
 		until_ns = u64_min(until_ns, v->hand_over_until_ns);
+	until_ns = u64_min(until_ns, mirrored_verify_next_ns(v, now_ns));
 	if (v->start_until_ns)
 		until_ns = u64_min(until_ns, v->start_until_ns);
 	if (!v->is_poked)

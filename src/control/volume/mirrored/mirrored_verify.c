@@ -1,0 +1,241 @@
+/*
+ * mirrored_verify.c: an in-sync replica leaves only once another is known to read every block that it can, snapshots included.
+ *
+ *     a replica is verified by                                      unless
+ *     a whole scrub, which repairs it from the one that leaves      the scrub left a block wrong on it that another replica has right
+ *     its own rebuild, as the replacement for another               the volume is a clone: what it shares with its origin was not read
+ *
+ * Either counts only if the replica that leaves was in sync all the while, and only for the removal that was wanted when it began: older results say
+ * nothing of damage since. Nothing is stored. The wait follows from the volume's record, so the next engine takes it up, and scrubs from the start.
+ */
+#include "control/volume/mirrored/mirrored.h"
+
+#include "base/log.h"
+#include "control/context/node_impl.h"
+#include "control/record/pool_ref.h"
+
+#include <stdio.h>
+
+#define SCRUBS_MAX 4u		    /* of this kind that a node runs at once for the manager */
+#define VALID_NS   (600 * NS_PER_S) /* of a result, and so the pause after a scrub that verified no replica */
+#define POLL_NS	   (100 * NS_PER_MS)
+#define QUEUED_NS  (500 * NS_PER_MS)
+
+/* Since when it has been in sync without a break; UINT64_MAX: it is not, or the table has yet to hear of that. */
+static uint64_t in_sync_ns(const struct mirrored *v, const struct mirror_status *s,
+			   const struct uuid *pool_id)
+{
+	const struct fact_view *view = facts_view(&v->node->meta->facts, &v->id);
+	const struct mirror_copy_status *c = mirrored_copy_in(s, pool_id);
+	for (uint32_t i = 0;
+	     c && c->role == VIEW_MEMBER && view && view->epoch == s->epoch && i < view->count; i++)
+		if (uuid_equal(&view->pools[i], pool_id) && view->roles[i] == VIEW_MEMBER)
+			return view->since_ns[i];
+	return UINT64_MAX;
+}
+
+static bool has_surplus(const struct fact_volume *f, const struct mirror_status *s)
+{
+	bool has = f->placed_count > f->wish.replicas;
+	for (uint32_t i = 0; i < s->copy_count; i++)
+		has |= !fact_is_placed(f, &s->copies[i].pool_id);
+	return has && f->wish.replicas;
+}
+
+/* A scrub whose volume is unavailable leaves its turn to another. */
+static void turn_hold(struct mirrored *v, bool holds)
+{
+	assert(v->node->mirrors->verifying >= v->verify.has_turn);
+	v->node->mirrors->verifying += (uint32_t)holds - (uint32_t)v->verify.has_turn;
+	v->verify.has_turn = holds;
+}
+
+void mirrored_verify_end(struct mirrored *v)
+{
+	struct mirror_scrub_status scrub;
+	if (v->verify.state == VERIFY_SCRUBBING) {
+		mirror_scrub_status(v->mirror, &scrub);
+		if (scrub.is_running && scrub.run_number == v->verify.run_number)
+			mirror_scrub_stop(v->mirror);
+	}
+	turn_hold(v, false);
+	v->verify = (struct mirrored_verify){0};
+}
+
+void mirrored_verify_by_rebuild(struct mirrored *v, const struct uuid *pool_id)
+{
+	const struct fact_volume *f = facts_volume(&v->node->meta->facts, &v->id);
+	if (!f || !uuid_is_nil(&f->origin_layer_id) || v->verify.is_requested)
+		return;
+	mirrored_verify_end(v);
+	v->verify = (struct mirrored_verify){.state = VERIFY_REBUILT,
+					     .began_ns = rt_now_exact_ns(v->node->options.rt),
+					     .pool_ids = {*pool_id},
+					     .pool_count = 1};
+}
+
+bool mirrored_scrub_verifies(const struct mirror_scrub_status *scrub, const struct uuid *pool_id,
+			     uint32_t members)
+{
+	uint64_t listed_bytes = 0;
+	for (const struct mirror_finding *f = scrub->findings; f < scrub->findings + scrub->finding_count;
+	     f++) {
+		if (f->is_lost || (f->is_repaired && (f->is_rewritten || uuid_is_nil(&f->layer_id))))
+			continue;
+		listed_bytes += f->len_bytes;
+		bool is_tie =
+			!f->is_unreadable && f->pool_count == members; /* no replica is known to be better */
+		for (uint32_t i = 0; !is_tie && i < f->pool_count; i++)
+			if (uuid_equal(&f->pool_ids[i], pool_id))
+				return false;
+	}
+	return scrub->repaired_bytes + scrub->lost_bytes + listed_bytes >= scrub->differed_bytes;
+}
+
+static void scrub_follow(struct mirrored *v, const struct mirror_status *s)
+{
+	struct mirrored_verify *y = &v->verify;
+	struct mirror_scrub_status scrub;
+	uint32_t members = 0;
+	mirror_scrub_status(v->mirror, &scrub);
+	const bool is_ours = scrub.run_number == y->run_number;
+	turn_hold(v, is_ours && scrub.is_running && !s->waits);
+	if (is_ours && scrub.is_running)
+		return;
+	if (!is_ours || scrub.runs_done == y->runs_before) { /* somebody stopped it */
+		y->state = VERIFY_QUEUED;
+		return;
+	}
+	for (uint32_t i = 0; i < s->copy_count; i++)
+		members += s->copies[i].role == VIEW_MEMBER;
+	y->state = VERIFY_SCRUBBED;
+	y->ended_ns = rt_now_ns(v->node->options.rt);
+	y->pool_count = 0;
+	for (uint32_t i = 0; i < s->copy_count; i++)
+		if (mirrored_scrub_verifies(&scrub, &s->copies[i].pool_id, members))
+			y->pool_ids[y->pool_count++] = s->copies[i].pool_id;
+}
+
+void mirrored_verify_review(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s)
+{
+	struct mirrored_verify *y = &v->verify;
+	if (y->state == VERIFY_SCRUBBING)
+		scrub_follow(v, s);
+	const struct mirror_copy_status *leaving = mirrored_copy_in(s, &y->leaving_id);
+	bool is_old = y->ended_ns && rt_now_ns(v->node->options.rt) >= y->ended_ns + VALID_NS;
+	/* Only a request that still waits starts its scrub again. */
+	bool is_wanted = y->is_requested
+				 ? leaving && leaving->role == VIEW_MEMBER && y->state != VERIFY_QUEUED
+				 : has_surplus(f, s);
+	if (y->state != VERIFY_NONE && (is_old || !is_wanted))
+		mirrored_verify_end(v);
+	else if (!leaving || leaving->role != VIEW_MEMBER)
+		y->leaving_id = (struct uuid){0};
+}
+
+static void scrub_begin(struct mirrored *v)
+{
+	struct mirrored_verify *y = &v->verify;
+	struct mirror_scrub_status scrub;
+	y->state = VERIFY_QUEUED;
+	y->ended_ns = 0;
+	if (!y->is_requested && v->node->mirrors->verifying >= SCRUBS_MAX)
+		return;
+	mirror_scrub_status(v->mirror, &scrub);
+	if (scrub.is_running) { /* it began too early to count. control/scrub resumes it */
+		mirror_scrub_stop(v->mirror);
+		return;
+	}
+	mirror_scrub_start(v->mirror, 0);
+	mirror_scrub_status(v->mirror, &scrub);
+	y->state = VERIFY_SCRUBBING;
+	y->run_number = scrub.run_number;
+	y->runs_before = scrub.runs_done;
+	y->began_ns = rt_now_exact_ns(v->node->options.rt);
+	turn_hold(v, true);
+	LOG_INFO("volume.scrub", "scrub started, to verify the replicas that stay before one is removed",
+		 F_UUID("volume", &v->id), F_STR("volume_name", v->name), F_UUID("pool", &y->leaving_id));
+}
+
+int mirrored_verify_removal(struct mirrored *v, const struct mirror_status *s, const struct uuid *pool_id)
+{
+	struct mirrored_verify *y = &v->verify;
+	const struct mirror_copy_status *leaving = mirrored_copy_in(s, pool_id);
+	const uint64_t now_ns = rt_now_ns(v->node->options.rt), leaving_ns = in_sync_ns(v, s, pool_id);
+	uint32_t members = 0;
+	bool has_changed = leaving_ns > y->began_ns;
+	for (uint32_t i = 0; i < s->copy_count; i++)
+		members += s->copies[i].role == VIEW_MEMBER;
+	if (!leaving || leaving->role != VIEW_MEMBER || members == 1) /* the engine keeps the last one */
+		return 0;
+	y->leaving_id = *pool_id;
+	if (s->is_dormant)
+		mirror_wake(v->mirror);
+	if (leaving_ns == UINT64_MAX || y->state == VERIFY_SCRUBBING)
+		return OXE_NOTREADY;
+
+	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++) {
+		if (c == leaving || c->role != VIEW_MEMBER)
+			continue;
+		const uint64_t since_ns = in_sync_ns(v, s, &c->pool_id);
+		bool is_verified = false;
+		for (uint32_t i = 0; i < y->pool_count; i++)
+			is_verified |= uuid_equal(&y->pool_ids[i], &c->pool_id);
+		if (y->state == VERIFY_REBUILT)
+			is_verified &= since_ns != UINT64_MAX && now_ns < since_ns + VALID_NS;
+		else
+			is_verified &= y->state == VERIFY_SCRUBBED && since_ns <= y->began_ns;
+		if (is_verified && leaving_ns <= y->began_ns)
+			return c->session == MIRROR_OPEN ? 0 : OXE_NOTREADY;
+		has_changed |= since_ns > y->began_ns;
+	}
+	if (y->state == VERIFY_SCRUBBED && !has_changed)
+		return OXE_BUSY;
+	scrub_begin(v);
+	return OXE_NOTREADY;
+}
+
+uint64_t mirrored_verify_next_ns(const struct mirrored *v, uint64_t now_ns)
+{
+	const struct mirrored_verify *y = &v->verify;
+	if (y->state == VERIFY_SCRUBBING)
+		return now_ns + POLL_NS;
+	return y->state == VERIFY_QUEUED ? now_ns + QUEUED_NS : UINT64_MAX;
+}
+
+bool mirrored_verify_describe(const struct mirrored *v, struct node_condition *out)
+{
+	const struct mirrored_verify *y = &v->verify;
+	char pool[POOL_REF_SIZE];
+	struct mirror_scrub_status scrub;
+	if (!v->mirror || uuid_is_nil(&y->leaving_id) || y->state == VERIFY_NONE ||
+	    y->state == VERIFY_REBUILT)
+		return false;
+	mirror_scrub_status(v->mirror, &scrub);
+	facts_pool_ref(&v->node->meta->facts, &y->leaving_id, pool);
+	*out = (struct node_condition){.reason = y->state == VERIFY_SCRUBBED ? "ReplicaNeeded"
+									     : "VerifyingReplicas"};
+	if (y->state == VERIFY_SCRUBBED)
+		snprintf(out->message, sizeof(out->message),
+			 "the replica in %s is kept, because it may have blocks that could not be repaired "
+			 "on the others",
+			 pool);
+	else if (y->state == VERIFY_QUEUED)
+		snprintf(out->message, sizeof(out->message),
+			 "the replica in %s stays until a scrub has verified the others; that scrub waits "
+			 "for its turn",
+			 pool);
+	else
+		snprintf(out->message, sizeof(out->message),
+			 "the replica in %s stays until a scrub has verified the others (%llu%% done)", pool,
+			 (unsigned long long)(scrub.done_bytes /
+					      u64_div_up(u64_or(scrub.todo_bytes, 1), 100)));
+	int len = snprintf(out->hint, sizeof(out->hint), "%s: oxbow replica remove %s %s --force",
+			   y->state == VERIFY_SCRUBBED
+				   ? "check the other pools, or add a replica. To lose those blocks"
+				   : "to remove it now, and risk its blocks",
+			   v->name, pool);
+	if ((size_t)len >= sizeof(out->hint)) /* a command that is cut off could name another pool */
+		out->hint[0] = '\0';
+	return true;
+}

@@ -1,0 +1,113 @@
+#!/usr/bin/python3
+"""An in-sync replica leaves only once the others can read every block that it can.
+
+    tests/cluster/removal_test.py [NAME ...]
+"""
+import contextlib
+import os
+import signal
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import harness  # noqa: E402
+from cluster import cluster_test, mirror_test  # noqa: E402
+from daemon.checksum_test import BLOCK, BLOCKS, block, connected, fill, flip, unreadable  # noqa: E402
+from harness import MIB, expect, wait_until  # noqa: E402
+
+
+@contextlib.contextmanager
+def volume(*placement):
+    """Yields the nodes, and those with a replica of "db". No scrub starts by itself."""
+    with cluster_test.cluster(cluster_test.patient_node, (32 * MIB,) * 3) as (_, nodes):
+        nodes[0].oxbow("cluster", "set", "--scrub-every", "never")
+        nodes[0].oxbow("volume", "create", "db", "--size", "1M", *placement)
+        cluster_test.wait_healthy(nodes[0])
+        fill(nodes[0])
+        yield nodes, [node for node in nodes if node.pool in pools(nodes[0])]
+
+
+def pools(primary):
+    return [replica["pool"] for replica in mirror_test.mirror_of(primary)["copies"]]
+
+
+def scrubs(primary):
+    return mirror_test.mirror_of(primary)["scrub"]["runs_done"]
+
+
+def fewer_replicas_keep_every_block_of_a_snapshot_and_wait_for_none_that_all_have_lost():
+    with volume("--replicas", "3") as (nodes, holders):
+        nodes[0].oxbow("snapshot", "create", "db", "old")
+        with connected(nodes[0]) as handle:
+            handle.pwrite(b"".join(block(500 + i) for i in range(BLOCKS)), 0)
+            handle.flush()
+        for node in holders:  # each has the only good copy of block 10 + its index
+            for number in {10, 11, 12, 20} - {10 + node.index}:
+                flip(node.pool_path(), number)
+            flip(node.pool_path(), 530 + node.index)
+        nodes[0].oxbow("volume", "set", "db", "--replicas", "1")
+        wait_until(lambda: len(pools(nodes[0])) == 1, "removal of two replicas", every_s=0.05)
+        expect(unreadable(nodes[0], "db@old") == [20], f"the snapshot lost {unreadable(nodes[0], 'db@old')}")
+        with connected(nodes[0]) as handle:
+            expect(handle.pread(BLOCKS * BLOCK, 0) == b"".join(block(500 + i) for i in range(BLOCKS)), "the volume has other bytes")
+        expect(scrubs(nodes[0]) == 1, "one scrub serves both removals")
+
+
+def a_removal_by_hand_repairs_the_other_replica_first_unless_it_is_forced():
+    for options, lost in (((), []), (("--force",), [7])):
+        with volume("--pools", "p0,p1") as (nodes, _):
+            flip(nodes[0].pool_path(), 7)
+            nodes[2].oxbow("replica", "remove", "db", "p1", "--yes", *options)
+            expect(pools(nodes[0]) == ["p0"] and unreadable(nodes[0]) == lost, f"with {options}, it lost {unreadable(nodes[0])}")
+
+
+def an_evacuation_reads_the_volume_once():
+    with volume("--replicas", "2") as (nodes, (first, second)):
+        flip(first.pool_path(), 7)
+        flip(second.pool_path(), 9)
+        nodes[0].oxbow("pool", "evacuate", second.pool, "--wait")
+        expect(second.pool not in pools(nodes[0]) and unreadable(nodes[0]) == [], f"it lost {unreadable(nodes[0])}")
+        expect(scrubs(nodes[0]) == 0, "the replica that was just rebuilt was scrubbed")
+
+
+def the_wait_is_named_and_outlasts_its_primary():
+    """A frozen replica holds the scrub up until it has been given a limit, as a user may give any scrub."""
+    def make(directory, index):
+        return cluster_test.Node(directory, index, options=("--fail-over", "600", "--copy-timeout", "60", "--copy-grace", "60"))
+
+    def note(node):
+        return node.oxbow("volume", "why", "db")["volume"]["status"]["note"]
+
+    with cluster_test.cluster(make, (32 * MIB,) * 3) as (_, nodes):
+        nodes[0].oxbow("volume", "create", "db", "--size", "8M", "--replicas", "2")
+        cluster_test.wait_healthy(nodes[0])
+        fill(nodes[0])
+        with connected(nodes[0]) as handle:
+            handle.pwrite(b"x" * 7 * MIB, MIB)
+            handle.flush()
+        first, other = (node for node in nodes if node.pool in pools(nodes[0]))
+        flip(first.pool_path(), 7)
+        flip(other.pool_path(), 9)
+        other.freeze()
+        nodes[0].oxbow("volume", "set", "db", "--replicas", "1")
+        wait_until(lambda: "VerifyingReplicas" in [c["reason"] for c in mirror_test.mirror_of(nodes[0])["conditions"]], "the condition")
+        nodes[0].api.call("POST", "/v1/volumes/db/scrub", {"bytes_per_s": 1})
+        other.process.send_signal(signal.SIGCONT)
+        for node in nodes:
+            wait_until(lambda node=node: "until a scrub has verified the others" in note(node), f"a note on {node.name}", every_s=0.05)
+        expect([v["name"] for v in nodes[2].api.call("GET", "/v1/health/cluster")["problems"]] == ["db"], "the status does not list it")
+        nodes[0].kill()
+        nodes[0].start()
+        wait_until(lambda: len(pools(nodes[0])) == 1, "the removal", every_s=0.05)
+        expect(unreadable(nodes[0]) == [], f"it lost {unreadable(nodes[0])}")
+
+
+TESTS = [
+    fewer_replicas_keep_every_block_of_a_snapshot_and_wait_for_none_that_all_have_lost,
+    a_removal_by_hand_repairs_the_other_replica_first_unless_it_is_forced,
+    an_evacuation_reads_the_volume_once,
+    the_wait_is_named_and_outlasts_its_primary,
+]
+
+if __name__ == "__main__":
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
