@@ -1,4 +1,13 @@
-/* node_lease.c: grants and releases leases, and decides when a holder may be displaced. See node_lease.h. */
+/*
+ * node_lease.c: grants and releases leases, and decides when a holder may be displaced. See node_lease.h.
+ *
+ * Besides the rules of node_lease_table.c, these are asserted (V13):
+ *
+ *   - Only the node that serves a volume grants its lease, unless that node runs 0.1.0.
+ *   - A holder that is connected is displaced only by a token that is later than the lease, as after a restore of the metastore.
+ *   - The requester's token is admitted by the lease that results, and an exclusive holder keeps out hosts without a token.
+ *   - After a revocation, no holder that it named is left.
+ */
 #include "control/access/access.h"
 
 #include "base/log.h"
@@ -245,6 +254,14 @@ static int unleased_users_check(const struct node *n, const struct uuid *volume_
 	return 0;
 }
 
+static bool keeps_connected_holders(const struct lease *next, const struct connections *c)
+{
+	for (uint32_t i = 0; i < c->lease->count; i++)
+		if (c->holders >> i & 1u && !lease_holder_of(next, &c->lease->holders[i].token))
+			return false;
+	return true;
+}
+
 static int acquire_once(struct node *n, const struct uuid *volume_id, const struct lease_request *request,
 			struct lease_holder *out, struct node_why *why)
 {
@@ -278,6 +295,12 @@ static int acquire_once(struct node *n, const struct uuid *volume_id, const stru
 	if (err)
 		return why_set(why, OXE_BUSY, "%s already has %u holders, which is the limit", name,
 			       was.count);
+	assert(next.serial == was.serial || lease_is_served_here(n, volume_id) ||
+	       !primary_enforces(n, facts_volume(&n->meta->facts, volume_id)));
+	assert(keeps_connected_holders(&next, &c) || lease_token_generation(token) > was.generation);
+	assert(index < next.count && lease_check(&next, &next.holders[index].token) == 0);
+	assert(lease_token_is_shared(&next.holders[index].token) ||
+	       lease_check(&next, &(struct uuid){0}) == OXE_BUSY);
 	if (next.generation != was.generation && lease_is_exclusive(&next))
 		err = unleased_users_check(n, volume_id, name, &c, &request->holder.node_id, why);
 	if (!err && next.serial != was.serial)
@@ -356,6 +379,8 @@ static int release_once(struct node *n, const struct uuid *volume_id, enum lease
 	const struct lease was = *node_lease(n, volume_id);
 	struct lease next = was;
 	lease_release(&next, how, id, rt_random_uuid(n->options.rt));
+	for (uint32_t i = 0; how == LEASE_REVOKED && i < next.count; i++)
+		assert(!uuid_is_nil(id) && !uuid_equal(&next.holders[i].node_id, id));
 	if (next.serial != was.serial)
 		err = lease_store(n, volume_id, &next, why);
 	if (!err && how == LEASE_REVOKED)

@@ -4,6 +4,12 @@
  * The metastore has the lease of every volume. The node that serves a volume also keeps a copy, in memory and in its
  * data directory, and enforces whichever of the two has the higher serial. So a local volume is protected before the
  * metastore has been reached, and a metastore that is restored from a backup does not readmit a revoked host.
+ *
+ * V13 rests on these rules for each change, which lease_store asserts:
+ *
+ *   - A node makes one change at a time, and decides it on the lease that it knows at that moment.
+ *   - The serial rises by one. It stays only when a known lease is written back to a restored metastore.
+ *   - The generation never falls, and every new holder has a later one than the lease had, so a revoked token never returns.
  */
 #include "control/access/access.h"
 
@@ -168,9 +174,24 @@ int node_lease_refresh(struct node *n, const struct uuid *volume_id, struct node
 	return n->meta->revision >= revision ? 0 : node_meta_away(n, why);
 }
 
+static bool lease_follows(const struct lease *next, const struct lease *known)
+{
+	bool is_written_back = next->serial == known->serial;
+	if (is_written_back ? next->count != known->count || next->generation != known->generation
+			    : next->serial != known->serial + 1 || next->generation < known->generation)
+		return false;
+	for (const struct lease_holder *h = next->holders; h < next->holders + next->count; h++)
+		if (!lease_holder_of(known, &h->token) &&
+		    (is_written_back || lease_token_generation(&h->token) <= known->generation))
+			return false;
+	return true;
+}
+
 int lease_store(struct node *n, const struct uuid *volume_id, const struct lease *next, struct node_why *why)
 {
 	char lease_key[FACT_KEY_SIZE], volume_key[FACT_KEY_SIZE];
+	assert(n->access->leases.changing.holder);
+	assert(lease_follows(next, node_lease(n, volume_id))); /* V13 */
 	const struct fact_lease *stored = facts_lease(&n->meta->facts, volume_id);
 	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
 	char *value = fact_lease_value(next);

@@ -313,11 +313,18 @@ bool engine_is_of_volume(const struct engine *e, const struct uuid *volume_id)
 
 /* ---- what passes ------------------------------------------------------------------------------------------------------- */
 
+/* Frontends check a range against the size that they know. A revert can make that size outdated, so the layer below still answers OXE_RANGE. */
+static bool range_is_possible(uint64_t offset_bytes, uint64_t len_bytes)
+{
+	return offset_bytes <= VOLUME_SIZE_MAX && len_bytes <= VOLUME_SIZE_MAX - offset_bytes;
+}
+
 /* Moves to the engine's reactor, and op_end back. `flow` NULL: it is never held. */
 static void op_begin(struct engine *e, struct engine_call *call, struct limit_flow *flow,
 		     uint64_t limited_bytes, uint64_t len_bytes)
 {
 	call->caller = fiber_move(e->rt);
+	assert(e->stats->open_count > 0);
 	if (unlikely(!list_empty(&e->set->holds)) && flow == &e->writes)
 		engine_holds_pass(e);
 	if (unlikely(e->limit != NULL) && flow)
@@ -344,6 +351,7 @@ static int op_end(struct engine *e, enum engine_op op, struct engine_call *call,
 	if (unlikely(took_ns >= ENGINE_SLOW_CALL_NS) && len_bytes <= GiB)
 		engine_slow_call_note(e, call->begin_ns, call->begin_ns + took_ns);
 	list_del(&call->link);
+	assert(s->in_flight > 0);
 	s->in_flight--;
 	if (unlikely(!waitq_empty(e->room)))
 		waitq_wake_one(e->room);
@@ -360,6 +368,8 @@ static int gate_pass(struct engine *e, bool is_write)
 static int write_begin(struct engine *e)
 {
 	int err = gate_pass(e, true);
+	assert(err ||
+	       (e->gate == ENGINE_GATE_OPEN && e->is_writer && !engine_target_is_snapshot(&e->target)));
 	e->writes_in_flight++;
 	return err;
 }
@@ -367,6 +377,7 @@ static int write_begin(struct engine *e)
 static int write_end(struct engine *e, enum engine_op op, struct engine_call *call, uint64_t len_bytes,
 		     int err)
 {
+	assert(e->writes_in_flight > 0);
 	if (--e->writes_in_flight == 0 && unlikely(e->gate == ENGINE_GATE_REFUSED))
 		engine_gate_drained(e);
 	return op_end(e, op, call, len_bytes, err);
@@ -375,6 +386,7 @@ static int write_end(struct engine *e, enum engine_op op, struct engine_call *ca
 int engine_read(struct engine *e, void *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	struct engine_call call;
+	assert(range_is_possible(offset_bytes, len_bytes) && (data || !len_bytes));
 	op_begin(e, &call, &e->reads, len_bytes, len_bytes);
 	int err = gate_pass(e, false);
 	if (!err)
@@ -385,6 +397,8 @@ int engine_read(struct engine *e, void *data, uint64_t offset_bytes, uint64_t le
 int engine_write(struct engine *e, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
 		 unsigned vol_flags)
 {
+	assert(range_is_possible(offset_bytes, len_bytes) && (data || !len_bytes));
+	assert(!(vol_flags & ~(unsigned)VOL_FUA));
 	if (e->read_only)
 		return OXE_ROFS;
 	struct engine_call call;
@@ -397,6 +411,8 @@ int engine_write(struct engine *e, const void *data, uint64_t offset_bytes, uint
 
 int engine_zero(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes, unsigned vol_flags)
 {
+	assert(range_is_possible(offset_bytes, len_bytes));
+	assert(!(vol_flags & ~(unsigned)(VOL_FUA | VOL_NO_HOLE)));
 	if (e->read_only)
 		return OXE_ROFS;
 	struct engine_call call;
@@ -409,6 +425,7 @@ int engine_zero(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes, uns
 
 int engine_trim(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes)
 {
+	assert(range_is_possible(offset_bytes, len_bytes));
 	if (e->read_only)
 		return OXE_ROFS;
 	struct engine_call call;
@@ -432,6 +449,7 @@ int engine_flush(struct engine *e)
 int engine_extents(struct engine *e, const char *since_snapshot, uint64_t offset_bytes, uint64_t len_bytes,
 		   struct vol_extent *extents, size_t max_extents, size_t *extent_count)
 {
+	assert(range_is_possible(offset_bytes, len_bytes) && max_extents > 0);
 	return e->ops->extents(e, since_snapshot, offset_bytes, len_bytes, extents, max_extents,
 			       extent_count);
 }
