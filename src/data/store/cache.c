@@ -674,7 +674,9 @@ static int raise_once(struct tree *t)
 	struct page *old_top = NULL, *top;
 	if (old.page || find(t->pool->cache, t, old.height - 1, 0)) {
 		int err = page_get(t, old.height - 1, 0, false, &old_top);
-		if (err && err != OXE_NOENT && err != OXE_CORRUPT)
+		/* The new root needs only the old one's address. Another fiber may be reading that again, though. */
+		bool is_unreadable = err == OXE_IO && !find(t->pool->cache, t, old.height - 1, 0);
+		if (err && err != OXE_NOENT && err != OXE_CORRUPT && !is_unreadable)
 			return err;
 		old_top = err ? NULL : old_top;
 	}

@@ -3,6 +3,9 @@
  *
  * The lowest layer that is the volume's own stands on a foreign one. Block by block, what it sees only below itself is defined
  * in it (what it looks like does not change, so it may be sealed or not). When all is there and settled, it lets go.
+ *
+ * A cluster with a block that cannot be read stays shared, and the rest is copied. Marking the block lost would discard the bytes and
+ * the checksum by which it can be repaired or accepted.
  */
 #include "data/store/flush.h"
 #include "data/store/job.h"
@@ -17,6 +20,25 @@ static struct layer *lowest_own(const struct volume *v)
 	return l;
 }
 
+static uint16_t defined_in(struct layer *l, uint32_t index)
+{
+	struct page *leaf;
+	if (page_get(&l->map, 0, index / PAGE_FANOUT, false, &leaf))
+		return 0;
+	uint16_t defined = map_entry_view(leaf, index)->defined;
+	page_unpin(leaf);
+	return defined;
+}
+
+/* The last of a pool's space is for clients. */
+static bool pool_is_full(const struct pool *pool)
+{
+	struct space_numbers n;
+	space_numbers(pool->space, &n);
+	return pool_space_is_full(pool->ident.size_bytes, n.free_clusters * POOL_CLUSTER_BYTES,
+				  n.reserve_clusters * POOL_CLUSTER_BYTES);
+}
+
 /* Copy the blocks of one cluster that the layer sees only below itself. */
 static int flatten_cluster(struct jobs *j, struct layer *l, uint32_t index, uint8_t *buffer,
 			   uint64_t *last_seq)
@@ -27,15 +49,13 @@ static int flatten_cluster(struct jobs *j, struct layer *l, uint32_t index, uint
 	int err = resolve_blocks(pool, resolve_from, l->parent, index, UINT16_MAX, &r);
 	for (unsigned i = 0; !err && i < r.part_count; i++)
 		wanted |= r.masks[i];
+	wanted &= (uint16_t)~defined_in(l, index); /* damage that was overwritten is no obstacle */
 	if (!err && wanted)
-		err = cluster_read(pool, resolve_from, l->parent, index, wanted, buffer);
+		err = pool_is_full(pool) ? OXE_NOSPC
+					 : cluster_read(pool, resolve_from, l->parent, index, wanted, buffer);
 	for (unsigned block = 0; !err && block < BLOCKS_PER_CLUSTER;) {
-		struct page *leaf;
 		uint64_t seq = 0;
-		int leaf_err = page_get(&l->map, 0, index / PAGE_FANOUT, false, &leaf);
-		uint16_t defined = leaf_err ? 0 : map_entry_view(leaf, index)->defined;
-		if (!leaf_err)
-			page_unpin(leaf);
+		uint16_t defined = defined_in(l, index);
 		if (!((wanted & ~defined) >> block & 1)) {
 			block++;
 			continue;
@@ -91,7 +111,8 @@ static uint64_t everything_so_far(const struct pool *pool)
 	return journal_open_seq(pool->journal) - 1;
 }
 
-static int flatten_step(struct jobs *j, uint64_t number, uint32_t *index, uint8_t *buffer, bool *finished)
+static int flatten_step(struct jobs *j, uint64_t number, uint32_t *index, uint8_t *buffer, bool *has_skipped,
+			bool *finished)
 {
 	struct pool *pool = j->pool;
 	struct volume *v = catalog_volume(pool->catalog, number);
@@ -103,8 +124,11 @@ static int flatten_step(struct jobs *j, uint64_t number, uint32_t *index, uint8_
 	j->total_clusters = u64_div_up(v->size_bytes, POOL_CLUSTER_BYTES);
 	int err = l->parent ? resolve_next(pool, resolve_from, l->parent, NULL, *index, index) : OXE_NOENT;
 	j->done_clusters = *index;
-	if (!err)
+	if (!err) {
 		err = flatten_cluster(j, l, (*index)++, buffer, &last_seq);
+		*has_skipped |= err == OXE_IO;
+		return err == OXE_IO ? 0 : err;
+	}
 	if (err != OXE_NOENT)
 		return err;
 	v = catalog_volume(pool->catalog, number);
@@ -114,14 +138,14 @@ static int flatten_step(struct jobs *j, uint64_t number, uint32_t *index, uint8_
 		*index = 0;
 		return 0;
 	}
-	return flatten_finish(pool, number, l, everything_so_far(pool));
+	return *has_skipped ? OXE_IO : flatten_finish(pool, number, l, everything_so_far(pool));
 }
 
 int flatten(struct jobs *j, uint64_t number)
 {
 	uint8_t *buffer = io_alloc(POOL_CLUSTER_BYTES);
 	uint32_t index = 0;
-	bool finished = false;
+	bool has_skipped = false, finished = false;
 	int err = buffer ? 0 : OXE_NOMEM;
 	uint64_t target = 0; /* the layer copied into: another one has to be looked at from its beginning */
 	j->number = number;
@@ -135,8 +159,9 @@ int flatten(struct jobs *j, uint64_t number)
 		if (v && lowest_own(v)->number != target) {
 			target = lowest_own(v)->number;
 			index = 0;
+			has_skipped = false;
 		}
-		err = flatten_step(j, number, &index, buffer, &finished);
+		err = flatten_step(j, number, &index, buffer, &has_skipped, &finished);
 	}
 	free(buffer);
 	return err;

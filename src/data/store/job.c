@@ -204,6 +204,7 @@ static int reap(struct jobs *j, uint64_t number)
 {
 	struct pool *pool = j->pool;
 	uint32_t index = 0;
+	bool has_skipped = false;
 	int err = name_gone_for_good(pool);
 	j->number = number;
 	j->done_clusters = 0;
@@ -215,7 +216,9 @@ static int reap(struct jobs *j, uint64_t number)
 		if (!l || !may_reap(l))
 			return 0;
 		j->total_clusters = j->done_clusters + l->cluster_count;
-		err = l->child_count ? merge_step(j, l, &index) : drop_step(j, l, &index);
+		err = l->child_count ? merge_step(j, l, &index, &has_skipped) : drop_step(j, l, &index);
+		if (err == OXE_NOENT && has_skipped)
+			return OXE_IO;
 		if (err == OXE_NOENT)
 			return l->cluster_count || l->holds_lost ? reap_dropped(j, l) : layer_remove(pool, l);
 		if (err == OXE_CORRUPT)

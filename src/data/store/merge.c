@@ -6,7 +6,7 @@
  *     nothing above        the child's entry takes over the layer's cluster        a pointer moves
  *     nothing below        the layer's cluster is given back
  *     both                 the smaller side is copied into the larger one's cluster, to places nobody can see; if it cannot be
- *                          read, the larger one into its
+ *                          read, the larger one into its. If neither can, the cluster waits for a repair
  *
  * Both clusters are held alone meanwhile: readers see the old entries until the records are written, writers wait. Copies are
  * flushed before the record that makes them the only ones.
@@ -29,6 +29,7 @@ struct merge {
 	struct page *leaf, *child_leaf;
 	uint8_t *buffer; /* a cluster */
 	uint64_t copied_bytes;
+	uint32_t skipped; /* clusters, by bit */
 };
 
 static int copy_blocks(struct merge *m, uint32_t from, uint32_t to, uint16_t mask)
@@ -117,8 +118,11 @@ static int settle_all(struct merge *m)
 static int merge_copy(struct merge *m)
 {
 	int err = settle_all(m);
-	for (uint32_t i = 0; !err && i < m->count; i++)
+	for (uint32_t i = 0; !err && i < m->count; i++) {
 		err = plan_one(m, m->index + i, &m->records[i]);
+		m->skipped |= (uint32_t)(err == OXE_IO) << i;
+		err = err == OXE_IO ? 0 : err;
+	}
 	if (!err && m->copied_bytes && !MUTANT(12))
 		err = flush_wait(m->jobs->pool->flush);
 	return err;
@@ -145,6 +149,8 @@ static int merge_commit(struct merge *m, struct journal_room *room)
 	uint64_t seq = 0;
 	int err = merge_pin(m, &pins);
 	for (uint32_t i = 0; !err && i < m->count; i++) {
+		if (m->skipped >> i & 1)
+			continue;
 		cluster_hold_changed(&m->from[i], map_entry_view(m->leaf, m->index + i));
 		cluster_hold_changed(&m->to[i], map_entry_view(m->child_leaf, m->index + i));
 		seq = record_commit(pool, &m->records[i].head);
@@ -152,7 +158,7 @@ static int merge_commit(struct merge *m, struct journal_room *room)
 		room->records--;
 	}
 	pins_release(&pins);
-	return err ? err : journal_wait(pool->journal, seq);
+	return err || !seq ? err : journal_wait(pool->journal, seq);
 }
 
 static int merge_held(struct merge *m, struct journal_room *room)
@@ -211,7 +217,7 @@ static int merge_leaves(struct merge *m)
 	return err;
 }
 
-int merge_step(struct jobs *j, struct layer *l, uint32_t *index)
+int merge_step(struct jobs *j, struct layer *l, uint32_t *index, bool *has_skipped)
 {
 	struct merge *m = mem_zalloc(sizeof(*m));
 	m->jobs = j;
@@ -223,7 +229,8 @@ int merge_step(struct jobs *j, struct layer *l, uint32_t *index)
 		m->buffer = io_alloc(POOL_CLUSTER_BYTES);
 		err = m->buffer ? merge_leaves(m) : OXE_NOMEM;
 		*index += err ? 0 : m->count;
-		j->done_clusters += m->count;
+		*has_skipped |= m->skipped != 0;
+		j->done_clusters += m->count - (uint32_t)__builtin_popcount(m->skipped);
 		jobs_spend(j, m->copied_bytes);
 		free(m->buffer);
 	}

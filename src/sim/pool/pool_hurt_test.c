@@ -217,6 +217,132 @@ TEST(it_is_seen_when_such_a_block_is_in_the_way_of_a_merge)
 	CHECK_ERR(merge_beside_a_bad_block(94), OXE_IO);
 }
 
+/* ---- jobs that meet damage, or a full pool (V21) ----------------------------------------------------------------------------- */
+
+#define JOB_CLUSTERS 8u
+
+/* Every cluster has a block in the snapshot. */
+static void clusters_story(void *arg)
+{
+	struct life *l = arg;
+	format();
+	life_open(l);
+	volume_make(l->pool, &old_id, "old");
+	for (unsigned i = 0; i < JOB_CLUSTERS; i++)
+		block_write(l->pool, &old_id, i * PAGES_PER_CLUSTER, OLD);
+	CHECK_OK(snapshot_create(l->pool, &old_id, &layer_id, "s", NULL));
+	for (unsigned i = 0; i < JOB_CLUSTERS; i++)
+		block_write(l->pool, &old_id, i * PAGES_PER_CLUSTER + 1, NEW);
+	settle(l->pool);
+}
+
+static uint64_t own_clusters(const struct pool *pool, const struct uuid *id)
+{
+	struct volume_info info;
+	CHECK_OK(volume_get(pool, id, &info));
+	return info.own_bytes / POOL_CLUSTER_BYTES;
+}
+
+/* The first block stays an error until it is written. The job then finishes by itself. */
+static void overwrite_and_finish(struct life *l, const struct uuid *id)
+{
+	CHECK_EQ(block_is(l->pool, id, 0, OLD), IS_LOST);
+	block_write(l->pool, id, 0, NEW);
+	fiber_sleep(61 * NS_PER_S);
+	CHECK_OK(pool_jobs_wait(l->pool));
+	CHECK_EQ(own_clusters(l->pool, id), JOB_CLUSTERS);
+	for (unsigned i = 0; i < JOB_CLUSTERS; i++)
+		CHECK_EQ(block_is(l->pool, id, i * PAGES_PER_CLUSTER, i ? OLD : NEW), IS_RIGHT);
+	CHECK_OK(pool_close(l->pool));
+}
+
+static void merge_past_damage_main(void *arg)
+{
+	struct life *l = arg;
+	life_open(l);
+	CHECK_OK(snapshot_delete(l->pool, &layer_id));
+	CHECK_ERR(pool_jobs_wait(l->pool), OXE_IO);
+	CHECK_EQ(own_clusters(l->pool, &old_id), JOB_CLUSTERS + 1);
+	overwrite_and_finish(l, &old_id);
+}
+
+static void flatten_past_damage_main(void *arg)
+{
+	struct life *l = arg;
+	life_open(l);
+	CHECK_OK(volume_clone(l->pool, &(struct volume_spec){.id = new_id, .name = "new"}, &layer_id, true));
+	CHECK_ERR(pool_jobs_wait(l->pool), OXE_IO);
+	CHECK_EQ(own_clusters(l->pool, &new_id), JOB_CLUSTERS - 1);
+	overwrite_and_finish(l, &new_id);
+}
+
+TEST(a_merge_and_a_flatten_leave_only_the_damaged_cluster_and_finish_once_it_is_written)
+{
+	for (unsigned i = 0; i < 2; i++) {
+		struct life l = life_after(clusters_story, 0);
+		block_damage(l.disk, 0, OLD);
+		block_damage(l.disk, 1, NEW);
+		machine_run(&l.m, i ? flatten_past_damage_main : merge_past_damage_main, &l);
+		life_end(&l);
+	}
+}
+
+static void flatten_too_large_main(void *arg)
+{
+	struct life *l = arg;
+	const struct volume_spec spec = {.id = old_id, .name = "old", .size_bytes = DISK_BYTES};
+	format();
+	life_open(l);
+	CHECK_OK(volume_create(l->pool, &spec));
+	for (unsigned i = 0; i < DISK_BYTES / POOL_CLUSTER_BYTES / 2; i++)
+		block_write(l->pool, &old_id, i * PAGES_PER_CLUSTER, OLD);
+	CHECK_OK(snapshot_create(l->pool, &old_id, &layer_id, "s", NULL));
+	CHECK_OK(volume_clone(l->pool, &(struct volume_spec){.id = new_id, .name = "new"}, &layer_id, true));
+	CHECK_ERR(pool_jobs_wait(l->pool), OXE_NOSPC);
+	block_write(l->pool, &old_id, 0, NEW);
+	CHECK_EQ(block_is(l->pool, &new_id, 0, OLD), IS_RIGHT);
+	CHECK_OK(pool_close(l->pool));
+}
+
+TEST(a_flatten_that_does_not_fit_leaves_space_for_clients)
+{
+	struct life l = {.m = machine_begin(1)};
+	l.disk = sim_disk_new(l.m.node, DISK, DISK_BYTES, 4096);
+	machine_run(&l.m, flatten_too_large_main, &l);
+	life_end(&l);
+}
+
+/* ---- growth above a map page that cannot be read ------------------------------------------------------------------------------ */
+
+static void grow_look_main(void *arg)
+{
+	struct life *l = arg;
+	const unsigned far = 64 * MiB / POOL_BLOCK_BYTES;
+	struct page_header_disk h;
+	life_open(l);
+	CHECK_OK(pool_close(l->pool));
+	for (uint64_t at = 0; at < DISK_BYTES; at += PAGE_BYTES) {
+		sim_disk_peek(l->disk, &h, sizeof(h), at);
+		if (memcmp(h.pool_id, pool_id.b, sizeof(h.pool_id)) == 0 && h.kind == PAGE_MAP)
+			sim_disk_make_unreadable(l->disk, at, PAGE_BYTES);
+	}
+	for (unsigned start = 0; start < 2; start++) {
+		life_open(l);
+		CHECK_OK(volume_grow(l->pool, &old_id, 128 * MiB));
+		block_write(l->pool, &old_id, far + start, NEW);
+		CHECK_EQ(block_is(l->pool, &old_id, far, NEW), IS_RIGHT);
+		CHECK_EQ(block_is(l->pool, &old_id, 1, NEW), IS_LOST);
+		CHECK_OK(pool_close(l->pool));
+	}
+}
+
+TEST(a_volume_whose_map_cannot_be_read_can_be_written_where_it_has_grown)
+{
+	struct life l = life_after(clusters_story, 0);
+	machine_run(&l.m, grow_look_main, &l);
+	life_end(&l);
+}
+
 /* ---- a graft of what could not be merged ------------------------------------------------------------------------------------ */
 
 static const struct uuid base_id = {{0x0b, 0x10, 5, 0, 0, 0, 0x40, 0, 0x80}};
