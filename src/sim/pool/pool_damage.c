@@ -436,19 +436,14 @@ bool damage_excuses_io(struct damage *d, const struct pool *pool, const struct u
 	return d->bad_block == block;
 }
 
-bool damage_excuses_raise(const struct damage *d, const struct pool *pool, const struct uuid *id, int err)
-{
-	const struct layer *head = top_of(pool, id);
-	return d->target == DAMAGE_MAP && d->kind == DAMAGE_UNREADABLE && err == OXE_IO && head &&
-	       head->number == d->owner && head->map.root.height == d->level + 1;
-}
-
 bool damage_excuses_problem(struct damage *d, const struct pool_problem *p)
 {
 	d->reported += p->kind == POOL_PROBLEM_PAGE;
 	if (d->is_read_late)
 		return p->kind == POOL_PROBLEM_PAGE && !d->reopened;
-	return d->target == DAMAGE_MAP || d->target == DAMAGE_CATALOG;
+	if (p->kind == POOL_PROBLEM_OWNED_TWICE || p->kind == POOL_PROBLEM_UNMARKED)
+		return false; /* a later write would destroy data */
+	return d->target == DAMAGE_CATALOG || (d->target == DAMAGE_MAP && p->kind != POOL_PROBLEM_CHAIN);
 }
 
 bool damage_excuses_object(const struct damage *d, const struct pool *pool, int err)

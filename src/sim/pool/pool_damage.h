@@ -76,8 +76,6 @@ bool damage_forbids_open(const struct damage *d);
 /* A block of the open volume or snapshot `id` that could not be read or written. */
 bool damage_excuses_io(struct damage *d, const struct pool *pool, const struct uuid *id, uint64_t block,
 		       int err);
-/* A write to the open volume `id` that failed because its head's map had to get a level more, above a root page that cannot be read. */
-bool damage_excuses_raise(const struct damage *d, const struct pool *pool, const struct uuid *id, int err);
 /* An object of the open pool that could not be found, or opened. */
 bool damage_excuses_object(const struct damage *d, const struct pool *pool, int err);
 /* A problem of pool_check; counts it. */

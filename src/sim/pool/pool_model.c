@@ -643,14 +643,14 @@ static bool check_counts(struct checking *c)
 {
 	struct pool_stats stats;
 	pool_stats(c->pool, &stats);
-	if (c->check->damage && stats.catalog_damaged)
-		return true;
 	if (stats.total_bytes != c->model->pool_bytes && stats.total_bytes != c->model->new_pool_bytes)
 		return differs(c, "the pool has %llu bytes, wanted %llu",
 			       (unsigned long long)stats.total_bytes,
 			       (unsigned long long)c->model->pool_bytes);
 	if (c->check->learned)
 		c->check->learned->pool_bytes = stats.total_bytes;
+	if (c->check->damage && stats.catalog_damaged) /* what is lost cannot be counted */
+		return true;
 	if (stats.volume_count != c->volumes_found)
 		return differs(c, "the pool has %u volumes, %u of them known", stats.volume_count,
 			       c->volumes_found);

@@ -8,6 +8,7 @@
 
 #include "base/crc32c.h"
 #include "base/log.h"
+#include "data/store/flush.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/super_format.h"
 #include "sim/pool/pool_value.h"
@@ -56,6 +57,7 @@ struct life {
 	struct sim_node *node;
 	struct sim_disk *disk;
 	struct rt_disk *rt_disk;    /* while the pool is open, which owns it */
+	struct pool *pool;	    /* while its clients work */
 	const struct model *before; /* what the disk held when this began */
 	struct model *model;	    /* what it holds now; NULL until recovered */
 	bool power_cut;		    /* a power cut is among the crashes since `before` */
@@ -356,7 +358,7 @@ static bool damaged_write(struct damaged *x, struct pool *pool, struct model_vol
 			  err == 0	     ? ANSWER_DURABLE
 			  : err == OXE_NOSPC ? ANSWER_UNCHANGED
 					     : ANSWER_UNKNOWN);
-	bool excused = err == 0 || err == OXE_NOSPC || damage_excuses_raise(&x->damage, pool, &v->id, err);
+	bool excused = err == 0 || err == OXE_NOSPC;
 	for (uint64_t i = 0; !excused && i < count; i++)
 		excused = damage_excuses_io(&x->damage, pool, &v->id,
 					    (offset_bytes + i * VALUE_BYTES) / POOL_BLOCK_BYTES, err);
@@ -621,6 +623,8 @@ static void life_point(struct life *l, struct sim_disk *disk)
 		l->power_cut && l->points < 60; /* what recovery left behind matters most just after it */
 	if (early)
 		draw /= 4;
+	if (run->profile.merges && l->pool) /* most crashes come just after a merge's record */
+		draw = flush_moves_are_durable(l->pool->flush) ? draw * 4 : draw / 8;
 	if (!exhaustive && draw * 3 >= run->states_aim) /* a burst makes about three, with what is nested */
 		return;
 	if (!exhaustive && run->next_state >= run->life_first_state + 2 * run->states_aim)
@@ -677,7 +681,9 @@ static bool life_work(struct life *l, struct pool *pool)
 	struct work *work = mem_alloc(sizeof(*work));
 	work_init(work, l->sim, l->disk, l->rt_disk, pool, l->model, &l->run->profile);
 	*sim_disk_faults(l->disk) = l->run->faults;
+	l->pool = pool;
 	work_run(work);
+	l->pool = NULL;
 	no_errors(l->disk);
 	l->run->report->steps += l->run->profile.operations - work->steps_left;
 	snprintf(l->why, sizeof(l->why), "%s", work->why);
@@ -718,10 +724,16 @@ static void life_main(void *arg)
 			life_says(l, "pool_checksums_enable", err == OXE_NOSPC ? 0 : err);
 		}
 		bool failed = life_work(l, pool);
-		if (!l->why[0] && !failed && !l->run->profile.errors_expected)
+		if (!l->why[0] && !failed) {
 			life_check_end(l, pool);
+			/* An error that no client met can stop the pool. It is then checked after the reopening. */
+			failed = l->run->profile.errors_expected && pool_has_failed(pool);
+			if (failed)
+				l->why[0] = '\0';
+		}
 		int err = pool_close(pool);
-		if (!failed && !l->run->profile.errors_expected)
+		failed |= l->run->profile.errors_expected && err == OXE_FAILED;
+		if (!failed)
 			life_says(l, "pool_close", err);
 		if (failed && !l->why[0])
 			life_reopen(l);
@@ -869,6 +881,22 @@ static void draw_work(struct run *run, struct prng *rng)
 	draw_theme(run, rng);
 }
 
+/* A merge that copies nothing flushes nothing, so it alone must see to it that the child's new blocks are durable before its record. */
+static void draw_merges(struct run *run)
+{
+	struct work_profile *p = &run->profile;
+	p->merges = true;
+	p->swarm = 0;
+	p->volumes_max = 1;
+	p->volume_bytes_max = 2 * MiB;
+	p->clients = 6;
+	p->operations = 400;
+	p->control_one_in = 8;
+	p->flush_one_in = 400;
+	p->durable_one_in = 60;
+	run->faults.flush_ns = run->faults.latency_max_ns;
+}
+
 /* A few runs have their pool in a sparse file on a file system that is full at times. */
 static void draw_full(struct run *run, struct prng *rng)
 {
@@ -917,6 +945,8 @@ static void run_draw(struct run *run)
 	draw_disk(run, &rng);
 	run->faults.at_once_one_in = sim_at_once_of(run->spec->seed);
 	draw_work(run, &rng);
+	if (run->spec->seed % 10 == 0 && !run->profile.tight)
+		draw_merges(run);
 	prng_fill(&rng, id, sizeof(id));
 	run->format.id = uuid_from_random(id);
 	snprintf(run->format.name, sizeof(run->format.name), "pool-%llu",

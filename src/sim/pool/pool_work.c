@@ -72,10 +72,11 @@ static bool work_over(const struct work *w)
 static bool error_is_expected(struct work *w, const char *call, int err)
 {
 	if (err == OXE_FAILED || err == OXE_IO) {
-		if (!w->profile.errors_expected)
+		bool has_cause = w->profile.errors_expected && sim_disk_counts(w->disk)->errors > 0;
+		if (!has_cause)
 			work_fail(w, "%s returned %s on a disk without errors", call, err_name(err));
 		w->pool_failed |= err == OXE_FAILED;
-		return w->profile.errors_expected;
+		return has_cause;
 	}
 	if (err == OXE_NOSPC && w->profile.room_bytes)
 		return true;
@@ -146,11 +147,9 @@ static void room_change(struct work *w)
 			one_in(w, 3) ? 0 : room_bytes / 2 + below(w, room_bytes);
 }
 
-/* On a tight pool all clients meet at one cluster for a while: it is read, freed and written by several at once. */
-static struct span hot_span(const struct work *w, const struct model_volume *v)
+static struct span cluster_span(const struct model_volume *v, uint64_t cluster)
 {
-	uint64_t cluster = w->steps_left / 16 % content_cluster_count(v->content);
-	uint64_t first = cluster * CONTENT_CLUSTER_SECTORS;
+	uint64_t first = cluster % content_cluster_count(v->content) * CONTENT_CLUSTER_SECTORS;
 	return (struct span){first, u64_min(CONTENT_CLUSTER_SECTORS, v->content->sector_count - first)};
 }
 
@@ -167,8 +166,11 @@ static struct span span_of(const struct work *w, const struct model_volume *v, u
 /* Few places are written often, so that overwrites, overlaps and neighbours meet. */
 static struct span pick_any_span(struct work *w, const struct model_volume *v, uint64_t max_bytes)
 {
+	/* On a tight pool all clients meet at one cluster for a while: it is read, freed and written by several at once. */
 	if (w->profile.tight && one_in(w, 2))
-		return hot_span(w, v);
+		return cluster_span(v, w->steps_left / 16);
+	if (w->profile.merges)
+		return cluster_span(v, below(w, content_cluster_count(v->content)));
 	uint64_t unit = v->lba_bytes / VALUE_BYTES, units = v->content->sector_count / unit;
 	uint64_t max_units = u64_min(units, max_bytes / v->lba_bytes);
 	static const uint32_t sizes[] = {1, 8, 8, 8, 16, 32, 128, 512};
@@ -639,14 +641,6 @@ static bool snapshot_take(struct work *w, struct model_volume *v, struct model_s
 	return s->presence == PRESENT;
 }
 
-static void control_snapshot(struct work *w)
-{
-	struct model_volume *v = pick_volume(w);
-	struct model_snapshot *s = v ? model_snapshot_free_slot(v) : NULL;
-	if (s)
-		snapshot_take(w, v, s, "s");
-}
-
 static void snapshot_drop(struct work *w, struct model_volume *v, struct model_snapshot *s)
 {
 	bool undone;
@@ -656,6 +650,18 @@ static void snapshot_drop(struct work *w, struct model_volume *v, struct model_s
 	int err = snapshot_delete(w->pool, &s->id);
 	if (control_answered(w, "op.snapshot_delete", err, false, &undone))
 		model_snapshot_gone(v, s);
+}
+
+static void control_snapshot(struct work *w)
+{
+	struct model_volume *v = pick_volume(w);
+	struct model_snapshot *s = v ? model_snapshot_free_slot(v) : NULL;
+	bool undone;
+	if (!s || !snapshot_take(w, v, s, "s") || !w->profile.merges || work_over(w))
+		return;
+	snapshot_drop(w, v, s);
+	if (!work_over(w)) /* the next control call would flush */
+		control_answered(w, "op.jobs_wait", pool_jobs_wait(w->pool), true, &undone);
 }
 
 static void control_snapshot_delete(struct work *w)
@@ -1010,6 +1016,8 @@ static const struct {
 static uint32_t control_weight(const struct work *w, size_t kind)
 {
 	uint32_t weight = w->profile.chains ? control_steps[kind].chains_weight : control_steps[kind].weight;
+	if (control_steps[kind].fn == control_snapshot && w->profile.merges)
+		return 8 * weight;
 	if (control_steps[kind].fn == control_fresh || control_steps[kind].fn == control_graft)
 		return w->profile.grafts ? weight : 0;
 	return swarm_weight(w, weight, kind);
@@ -1077,7 +1085,8 @@ static void client_main(void *arg)
 		w->steps_left--;
 		if (one_in(w, 30))
 			room_change(w);
-		if (!pick_volume(w) || one_in(w, w->profile.control_one_in))
+		bool keeps_writing = w->profile.merges && w->control.holder;
+		if (!pick_volume(w) || (!keeps_writing && one_in(w, w->profile.control_one_in)))
 			step_control(w);
 		else if (one_in(w, w->profile.flush_one_in))
 			step_flush(c);

@@ -26,6 +26,7 @@ struct work_profile {
 	bool loses;		 /* blocks that cannot be read any more; then all calls are of whole blocks */
 	bool checks;		 /* nothing is damaged, and pool_check says so, whatever goes on */
 	bool chains;		 /* snapshots, clones, flattening and merges above all */
+	bool merges;		 /* writes of whole clusters, and snapshots that are deleted at once */
 	uint64_t swarm;		 /* which kinds of steps are left out and which are frequent; 0: as usual */
 	bool errors_expected;	 /* the disk fails requests now and then */
 	uint64_t
