@@ -10,8 +10,6 @@
 
 #include <stdio.h>
 
-#define SWAP_TRIES NVMF_ACCESS_HOSTS_MAX /* each lost race is another host's change */
-
 /* A volume's list, entered. */
 struct access {
 	struct volume_ref volume;
@@ -44,7 +42,9 @@ static int list_write(struct access *a, struct node_why *why)
 					      len_bytes)
 			  : ops->note_set(&a->volume, POOL_NOTE_ACCESS, note, len_bytes);
 	explicit_bzero(note, sizeof(note));
-	return why_failed(why, err, "cannot change the access list of \"%s\"", a->volume.name);
+	why_failed(why, err, "cannot change the access list of \"%s\"", a->volume.name);
+	why->is_conflict = err == OXE_DIFFERS;
+	return err;
 }
 
 static void access_leave(struct access *a, int err)
@@ -137,9 +137,7 @@ int node_volume_allow(struct node *n, const char *ref, const char *nqn,
 		return why_set(why, err, "%s", because);
 	*out = host_out(&host);
 	fmutex_lock(&n->pools->notes_lock);
-	err = OXE_DIFFERS;
-	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++)
-		err = allow(n, ref, &host, created, why);
+	err = allow(n, ref, &host, created, why);
 	fmutex_unlock(&n->pools->notes_lock);
 	explicit_bzero(&host, sizeof(host));
 	return err;
@@ -181,9 +179,7 @@ int node_volume_disallow(struct node *n, const char *ref, const char *nqn, bool 
 			 struct node_why *why)
 {
 	fmutex_lock(&n->pools->notes_lock);
-	int err = OXE_DIFFERS;
-	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++)
-		err = disallow(n, ref, nqn, to_anyone, why);
+	int err = disallow(n, ref, nqn, to_anyone, why);
 	fmutex_unlock(&n->pools->notes_lock);
 	return err;
 }

@@ -144,5 +144,7 @@ int node_volume_unreserve(struct node *n, const char *ref, struct node_why *why)
 	why_failed(why, err, "cannot clear the reservation of \"%s\"", v.name);
 	if (err == OXE_CORRUPT)
 		why_hint(why, "the metadata page that stores it is damaged: take a snapshot and clone it");
-	return v.ops->notes_leave(&v, err);
+	err = v.ops->notes_leave(&v, err);
+	why->is_conflict = err == OXE_DIFFERS;
+	return err;
 }

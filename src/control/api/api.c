@@ -590,8 +590,8 @@ static int route_run(struct call *c)
 	const uint64_t deadline_ns = rt_now_ns(node_rt(n)) + CONFLICTS_NS;
 	for (unsigned tries = 0;; tries++) {
 		int err = c->route->fn(c);
-		bool is_conflict = (err == OXE_DIFFERS || err == OXE_NOTREADY) && c->why.is_conflict;
-		if (!is_conflict || node_is_stopping(n) || rt_now_ns(node_rt(n)) >= deadline_ns)
+		if (!err || !c->why.is_conflict || node_is_stopping(n) ||
+		    rt_now_ns(node_rt(n)) >= deadline_ns)
 			return err;
 		js_free(c->result);
 		c->result = NULL;

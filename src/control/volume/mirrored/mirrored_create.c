@@ -134,9 +134,11 @@ static int create_anew(struct node *n, const char *pools, const struct volume_wi
 		err = bounds_volume_check(&n->meta->facts, &n->id, view, why);
 	if (!err)
 		err = mirrored_record_create(n, &f, view, NULL, why);
-	if (err == OXE_DIFFERS)
+	if (err == OXE_DIFFERS) {
 		err = why_set(why, OXE_EXISTS,
 			      "a replicated volume with this name or id was created concurrently");
+		why->is_conflict = true; /* it may be the one that was asked for */
+	}
 	if (!err)
 		LOG_INFO("volume.created", "replicated volume created", F_UUID("volume", &f.id),
 			 F_STR("volume_name", f.name), F_U64("size_bytes", f.size_bytes),
