@@ -127,6 +127,8 @@ void checksum_journal_end(struct checksums *cs, struct checksum_write *w, int er
 		checksum_journal_begin(cs, w);
 	struct checksum_batch *b = &cs->batches[cs->generation % 2];
 	b->needed = (uint32_t)u64_max(b->needed, w->batch_end);
+	/* Only the page says that a copied block is damaged. Without that, a power cut would make it unverified. */
+	b->is_incomplete |= w->damaged != 0;
 }
 
 /* While nobody flushes, a batch may as well overflow. */

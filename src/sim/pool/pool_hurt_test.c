@@ -24,6 +24,7 @@
  * A page with a note of a volume is damaged: the note can be set, and is what it was set to after whatever follows. If the volume is
  * deleted instead, its place is free again.
  */
+#include "data/store/pool_checksums.h"
 #include "sim/machine.h"
 #include "sim/pool/pool_mutants.h"
 #include "sim/pool/pool_story_test.h"
@@ -229,10 +230,10 @@ static void clusters_story(void *arg)
 	life_open(l);
 	volume_make(l->pool, &old_id, "old");
 	for (unsigned i = 0; i < JOB_CLUSTERS; i++)
-		block_write(l->pool, &old_id, i * PAGES_PER_CLUSTER, OLD);
+		block_write(l->pool, &old_id, i * CLUSTER_BLOCKS, OLD);
 	CHECK_OK(snapshot_create(l->pool, &old_id, &layer_id, "s", NULL));
 	for (unsigned i = 0; i < JOB_CLUSTERS; i++)
-		block_write(l->pool, &old_id, i * PAGES_PER_CLUSTER + 1, NEW);
+		block_write(l->pool, &old_id, i * CLUSTER_BLOCKS + 1, NEW);
 	settle(l->pool);
 }
 
@@ -252,7 +253,7 @@ static void overwrite_and_finish(struct life *l, const struct uuid *id)
 	CHECK_OK(pool_jobs_wait(l->pool));
 	CHECK_EQ(own_clusters(l->pool, id), JOB_CLUSTERS);
 	for (unsigned i = 0; i < JOB_CLUSTERS; i++)
-		CHECK_EQ(block_is(l->pool, id, i * PAGES_PER_CLUSTER, i ? OLD : NEW), IS_RIGHT);
+		CHECK_EQ(block_is(l->pool, id, i * CLUSTER_BLOCKS, i ? OLD : NEW), IS_RIGHT);
 	CHECK_OK(pool_close(l->pool));
 }
 
@@ -287,6 +288,92 @@ TEST(a_merge_and_a_flatten_leave_only_the_damaged_cluster_and_finish_once_it_is_
 	}
 }
 
+static struct {
+	int (*job_start)(struct pool *pool); /* harmless if repeated */
+	const struct uuid *volume_id;	     /* that gets the copy */
+	struct sim_frozen *disks[200];
+	size_t count;
+} rot;
+
+static void crash_note(void *ctx, struct sim_disk *disk)
+{
+	(void)ctx;
+	CHECK(rot.count < ARRAY_COUNT(rot.disks));
+	rot.disks[rot.count++] = sim_disk_freeze(disk);
+}
+
+static void rot_copy_main(void *arg)
+{
+	struct life *l = arg;
+	uint8_t data[POOL_BLOCK_BYTES];
+	merged_story(l);
+	CHECK_OK(pool_checksums_enable(l->pool));
+	fiber_sleep(60 * NS_PER_S);
+	for (uint64_t at = 0; at < DISK_BYTES; at += POOL_BLOCK_BYTES) {
+		sim_disk_peek(l->disk, data, sizeof(data), at);
+		if (value_is(data, BAD_BLOCK * BLOCK_SECTORS, OLD))
+			sim_disk_flip_bit(l->disk, at + 100, 0);
+	}
+	CHECK_EQ(block_is(l->pool, &old_id, BAD_BLOCK, OLD), IS_LOST);
+	CHECK_OK(pool_close(l->pool)); /* the damage is now known on the disk */
+	life_open(l);
+	sim_disk_watch(l->disk, crash_note, NULL);
+	CHECK_OK(rot.job_start(l->pool));
+	CHECK_OK(pool_jobs_wait(l->pool));
+	CHECK_OK(pool_close(l->pool));
+}
+
+static void copied_rot_look_main(void *arg)
+{
+	static _Alignas(RT_IO_ALIGN) uint8_t data[POOL_BLOCK_BYTES];
+	struct life *l = arg;
+	struct vol *vol;
+	life_open(l);
+	CHECK_OK(rot.job_start(l->pool));
+	CHECK_OK(pool_jobs_wait(l->pool));
+	for (unsigned i = 0; i < 3; i++)
+		CHECK_EQ(block_is(l->pool, rot.volume_id, i, OLD), i == BAD_BLOCK ? IS_LOST : IS_RIGHT);
+	value_fill(data, BAD_BLOCK * BLOCK_SECTORS, BLOCK_SECTORS, OLD);
+	CHECK_OK(vol_open(l->pool, rot.volume_id, &vol));
+	CHECK_OK(vol_repair(vol, data, BAD_BLOCK * POOL_BLOCK_BYTES, POOL_BLOCK_BYTES));
+	vol_close(vol);
+	CHECK_EQ(block_is(l->pool, rot.volume_id, BAD_BLOCK, OLD), IS_RIGHT);
+	CHECK_OK(pool_close(l->pool));
+}
+
+/* A kill and three power cuts at each write of the job. */
+static void rot_is_copied_as_damage(int (*job_start)(struct pool *pool), const struct uuid *volume_id)
+{
+	struct life l = {.m = machine_begin(1)};
+	rot.job_start = job_start;
+	rot.volume_id = volume_id;
+	rot.count = 0;
+	l.disk = sim_disk_new(l.m.node, DISK, DISK_BYTES, 4096);
+	machine_run(&l.m, rot_copy_main, &l);
+	life_end(&l);
+	CHECK(rot.count > 0);
+	for (size_t i = 0; i < rot.count; i++) {
+		for (uint64_t seed = 0; seed < 4; seed++) {
+			l = (struct life){.m = machine_begin(1 + seed)};
+			l.disk = seed ? sim_disk_fork_power_cut(l.m.node, DISK, rot.disks[i], NULL)
+				      : sim_disk_fork_kill(l.m.node, DISK, rot.disks[i]);
+			machine_run(&l.m, copied_rot_look_main, &l);
+			life_end(&l);
+		}
+		sim_frozen_free(rot.disks[i]);
+	}
+}
+
+static int merge_start(struct pool *pool)
+{
+	return snapshot_delete(pool, &layer_id);
+}
+
+TEST(a_damaged_block_that_a_merge_copies_stays_an_error_and_repairable_after_any_crash)
+{
+	rot_is_copied_as_damage(merge_start, &old_id);
+}
+
 static void flatten_too_large_main(void *arg)
 {
 	struct life *l = arg;
@@ -295,7 +382,7 @@ static void flatten_too_large_main(void *arg)
 	life_open(l);
 	CHECK_OK(volume_create(l->pool, &spec));
 	for (unsigned i = 0; i < DISK_BYTES / POOL_CLUSTER_BYTES / 2; i++)
-		block_write(l->pool, &old_id, i * PAGES_PER_CLUSTER, OLD);
+		block_write(l->pool, &old_id, i * CLUSTER_BLOCKS, OLD);
 	CHECK_OK(snapshot_create(l->pool, &old_id, &layer_id, "s", NULL));
 	CHECK_OK(volume_clone(l->pool, &(struct volume_spec){.id = new_id, .name = "new"}, &layer_id, true));
 	CHECK_ERR(pool_jobs_wait(l->pool), OXE_NOSPC);
