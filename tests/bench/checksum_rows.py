@@ -38,6 +38,8 @@ RANDOM_WRITE = Row("4 KiB random write, depth 32", "randwrite", 4 * KIB, 32)
 READ = Row("128 KiB sequential read, depth 8", "read", PIECE, 8)
 WRITE = Row("128 KiB sequential write, depth 8", "write", PIECE, 8)
 COLD_WRITE = WRITE._replace(title="the same, where nothing was written for 30 s")
+FLUSHED_WRITE = Row("4 KiB overwrite and flush, depth 1", "randwrite", 4 * KIB, 1)
+FLUSHED_FIRST_WRITE = Row("4 KiB first write and flush, depth 1", "write", 4 * KIB, 1)
 ROWS = (RANDOM_READ, READ, RANDOM_WRITE, WRITE)  # the random writes leave every region of the pool dirty for the sequential ones
 
 
@@ -90,6 +92,14 @@ def sparse_run(daemon: harness.Daemon, row: Row, size: Size, turn: int) -> Run:
     return Run(found["iops"], found["ios"], found["max_us"] / 1000)
 
 
+def flushed_run(daemon: harness.Daemon, row: Row, size: Size, turn: int) -> Run:
+    """First writes go to a part of the thin volume that no turn has touched."""
+    volume, offset = ("thin", turn * size.small_bytes) if row == FLUSHED_FIRST_WRITE else ("small", 0)
+    found = measure.fio(daemon.uri(volume), row.rw, row.block, row.depth, f"{SECONDS * 1000:.0f}ms", size.small_bytes,
+                        [f"--offset={offset}", "--fsync=1"])
+    return Run(found["iops"], found["ios"])
+
+
 def disk_bytes(pid: int) -> int:
     with open(f"/proc/{pid}/io", encoding="ascii") as counts:
         return sum(int(line.split()[1]) for line in counts if line.startswith(("read_bytes", "write_bytes")))
@@ -114,6 +124,7 @@ def column(pair: list[harness.Daemon], size: Size, rows: tuple[Row, ...],
 
 def fill(daemon: harness.Daemon, size: Size) -> None:
     daemon.api.volume_create("small", size.small_bytes)
+    daemon.api.volume_create("thin", size.small_bytes * size.rounds)
     daemon.api.volume_create("sparse", size.sparse_bytes)
     measure.fio(daemon.uri("sparse"), f"write:{PIECE * (SPREAD - 1)}", PIECE, 16, 0, size.sparse_bytes, [f"--io_size={size.data_bytes}"])
     measure.fio(daemon.uri("small"), "write", "1M", 4, 0, size.small_bytes)
@@ -147,6 +158,7 @@ def text(quick: bool, table: Callable[[list[str], list[list[str]]], str]) -> str
         resident_bytes = (measure.resident_mib(pair[0].process.pid) - measure.resident_mib(pair[1].process.pid)) * MIB
         print(f"checksums: filled; {cached_bytes / MIB:.1f} MiB cached, {resident_bytes / MIB:.1f} MiB more resident", file=sys.stderr)
         small = column(pair, size, ROWS, small_run)  # which also takes long enough for the sparse volume's regions to become clean
+        small |= column(pair, size, (FLUSHED_WRITE, FLUSHED_FIRST_WRITE), flushed_run)
         sparse = column(pair, size, (COLD_WRITE,), sparse_run) | column(pair, size, ROWS, sparse_run)
         starts = [max(start_after_kill(daemon, size, turn) for turn in range(KILLS)) for daemon in pair]
         print(f"checksums: starts after a kill: {starts}", file=sys.stderr)
@@ -162,7 +174,7 @@ def text(quick: bool, table: Callable[[list[str], list[list[str]]], str]) -> str
 
     def lines(show: Callable[[Cell], str]) -> list[list[str]]:
         return [[row.title, *(show(cells[row]) if row in cells else "" for cells in (small, sparse, beyond))]
-                for row in (RANDOM_READ, RANDOM_WRITE, READ, WRITE, COLD_WRITE)]
+                for row in (RANDOM_READ, RANDOM_WRITE, READ, WRITE, COLD_WRITE, FLUSHED_WRITE, FLUSHED_FIRST_WRITE)]
 
     def cpu_us(cell: Cell) -> str:
         return "{:.1f} / {:.1f}".format(*cell.per_request(lambda run: run.cpu_s * 1e6))
@@ -182,11 +194,14 @@ That holds the checksums of {covered / GIB:.1f} GiB, and also limits the map cac
 
 {table(["with checksums against without", *header], lines(Cell.ratio))}
 
-- **The first write to an idle 252 MiB of the pool** waits for a durable write, which flushes the cache of a disk without FUA.
+- **A flush** also stores the checksums of what it covers, which is one more write. After a first write it is two device flushes instead of one,
+  so that damage to that block cannot pass for an interrupted write. The rows with a flush are driven by fio over NBD.
+- **The first write to an idle 63 MiB of the pool** waits for a durable write, which flushes the cache of a disk without FUA.
   The longest pause in such a run was {pauses[0]:.0f} ms, against {pauses[1]:.0f} ms (medians).
 - **Beyond the cache**, a request also reads a page of checksums, and a write stores it again.
   The disk moved {blocks(RANDOM_READ)} for a read, and {blocks(RANDOM_WRITE)} for a write.
   Pages are stored once half of `--cache-size` has changed.
+  They are also stored when 6,600 blocks have been written since the last time and a flush comes.
   So by default, random writes over more than 32 GiB pay for that even if all are cached.
 - **Memory:** cached checksums take {cached_bytes / stored_bytes * 1024:.2f} GiB for each TiB of data in use,
   up to [the cache's limit](limits.md#connections-and-requests). With the allocator's overhead and the log,

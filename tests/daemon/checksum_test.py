@@ -8,6 +8,7 @@ import json
 import lzma
 import os
 import re
+import shutil
 import subprocess
 import sys
 
@@ -23,6 +24,8 @@ BLOCK = 4096
 BLOCKS = 64
 # A pool of 16 MiB with checksums, closed in order. Its volume "db" holds block(0) to block(63).
 FIXTURE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "fixtures", "pool-checksums.xz")
+# The same volume in a pool whose daemon was killed just after a flush, so that only the checksum journal has its checksums.
+JOURNAL_FIXTURE = os.path.join(os.path.dirname(FIXTURE), "pool-checksum-journal.xz")
 
 
 def block(number):
@@ -47,9 +50,9 @@ def fill(daemon):
             handle.flush()
 
 
-def flip(path, number):
+def flip(path, number, at=1600):
     with open(path, "r+b") as file:
-        os.pwrite(file.fileno(), b"B", file.read().index(block(number)) + 1600)
+        os.pwrite(file.fileno(), b"B", file.read().index(block(number)) + at)
         os.fsync(file.fileno())
 
 
@@ -66,6 +69,13 @@ def unreadable(daemon, export="db"):
 
 def checksums(daemon, pool):
     return daemon.api.call("GET", f"/v1/pools/{pool}")["checksums"]
+
+
+def crash(daemon, path):
+    """Loses the checksums that are only in memory, as a power cut does: their log belongs to the old file."""
+    daemon.kill()
+    shutil.copyfile(path, f"{path}.found")
+    os.rename(f"{path}.found", path)
 
 
 def a_bit_that_flips_after_a_kill_is_an_error_for_its_block():
@@ -106,6 +116,55 @@ def the_stored_format_opens_and_its_checksums_count():
         daemon.api.pool_check()
 
 
+def the_stored_checksum_journal_verifies_what_was_flushed():
+    with harness.scratch_dir() as directory, harness.running(harness.Daemon(directory)) as daemon:
+        with lzma.open(JOURNAL_FIXTURE) as stored, open(f"{directory}/pool", "wb") as pool:
+            pool.write(stored.read())
+        daemon.oxbow("pool", "import", f"{directory}/pool")
+        expect(unreadable(daemon) == [], "a block is an error")
+        expect(checksums(daemon, "p")["accepted_blocks"] == 0, "flushed blocks were unverified")
+
+
+def replicas_decide(is_late):
+    with cluster_test.cluster(cluster_test.patient_node, pool_bytes=(16 * MIB,) * 3) as (_, nodes):
+        pair = nodes[:2]
+        cluster_test.volume_make(nodes[0], "p0,p1", size_bytes=4 * MIB)
+        cluster_test.wait_healthy(nodes[0])
+        fill(nodes[0])
+        nodes[0].stop()  # which clears the write-intent bitmap
+        nodes[0].start()
+        cluster_test.wait_healthy(nodes[0])
+        with connected(nodes[0]) as handle:
+            handle.pwrite(block(500), 3 * MIB)
+            handle.flush()
+            handle.pwrite(block(501), 3 * MIB)
+        for node in pair:
+            crash(node, node.pool_path())
+        for node, own, at in zip(pair, (7, 9), (1600, 3200), strict=True):
+            flip(node.pool_path(), own)
+            flip(node.pool_path(), 11, at)
+        if is_late:
+            nodes[0].start()
+            harness.wait_until(lambda: "copy.out" in nodes[0].log_tail(), "the other replica to be marked failed", every_s=0.05)
+            expect(unreadable(nodes[0]) == [7, 11], "the remaining replica took damage for an interrupted write")
+        nodes[1].start()
+        if not is_late:
+            nodes[0].start()
+        cluster_test.wait_healthy(nodes[0])
+        expect(unreadable(nodes[0]) == [11], "not exactly the block that is damaged on both replicas is an error")
+        with connected(nodes[0]) as handle:
+            expect(handle.pread(BLOCK, 3 * MIB) == block(501), "the write that was not flushed is lost")
+        expect(is_late or "block.unverified" not in nodes[0].log_tail(), "a block was accepted although the replicas could decide")
+
+
+def after_a_crash_the_replicas_decide_together():
+    replicas_decide(is_late=False)
+
+
+def a_replica_that_is_left_alone_after_a_crash_accepts_only_what_may_have_been_written():
+    replicas_decide(is_late=True)
+
+
 def pools_can_be_created_without_checksums():
     with harness.scratch_dir() as directory, harness.running(harness.Daemon(directory, "--no-checksums")) as daemon:
         daemon.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/pool", "size_bytes": 16 * MIB})
@@ -138,6 +197,30 @@ def local_volume(size_bytes=MIB):
         daemon.api.volume_create("db", size_bytes)
         fill(daemon)
         yield daemon, f"{directory}/pool"
+
+
+def a_local_volume_reports_what_it_accepts_unverified_without_being_read():
+    with local_volume() as (daemon, pool):
+        with connected(daemon) as handle:
+            handle.pwrite(block(500), 5 * BLOCK)
+        crash(daemon, pool)
+        daemon.start()
+        reports = harness.wait_until(lambda: re.findall(r"block.unverified: .* offset=(\d+) bytes=(\d+)", daemon.log_tail()), "the report", every_s=0.05)
+        expect(reports == [(str(5 * BLOCK), str(BLOCK))], f"the reports are {reports}")
+
+
+def a_first_write_that_is_damaged_after_an_orderly_stop_is_an_error():
+    with harness.scratch_dir() as directory, harness.running(harness.Daemon(directory)) as daemon:
+        daemon.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/pool", "size_bytes": 16 * MIB})
+        daemon.api.volume_create("db", MIB)
+        with connected(daemon) as handle:
+            handle.pwrite(b"".join(block(i) for i in range(BLOCKS)), 0)
+        daemon.stop()
+        crash(daemon, f"{directory}/pool")
+        flip(f"{directory}/pool", 7)
+        daemon.start()
+        expect(unreadable(daemon) == [7], "not exactly the damaged block is an error")
+        expect(daemon.api.call("GET", "/v1/pools/p")["recovery"]["records"] == 0, "the start replayed the journal")
 
 
 def a_local_volume_is_scrubbed_by_itself_and_its_damage_is_listed_and_can_be_accepted():
@@ -261,7 +344,12 @@ TESTS = [
     a_bit_that_flips_after_a_kill_is_an_error_for_its_block,
     of_two_replicas_the_wrong_one_is_known_and_repaired,
     the_stored_format_opens_and_its_checksums_count,
+    the_stored_checksum_journal_verifies_what_was_flushed,
+    after_a_crash_the_replicas_decide_together,
+    a_replica_that_is_left_alone_after_a_crash_accepts_only_what_may_have_been_written,
     pools_can_be_created_without_checksums,
+    a_local_volume_reports_what_it_accepts_unverified_without_being_read,
+    a_first_write_that_is_damaged_after_an_orderly_stop_is_an_error,
     a_local_volume_is_scrubbed_by_itself_and_its_damage_is_listed_and_can_be_accepted,
     a_backup_stores_no_damaged_block,
     a_scrub_goes_on_after_a_kill_and_stays_cancelled,

@@ -12,20 +12,43 @@
 #include "base/log.h"
 #include "data/mirror/mirror_repair.h"
 
-/* The only in-sync replica keeps no intents. */
-static bool may_have_been_written(const struct mirror *m, const struct copy *c, const struct uuid *layer_id,
+/* The only in-sync replica keeps no intents. But the layer that it sealed when another one left shows what it has not written since. */
+static bool is_untouched_since_a_departure(struct mirror *m, struct copy *c, const struct uuid *layer_id,
+					   uint64_t offset_bytes)
+{
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		const struct view_replica *e = &m->view.replicas[i];
+		const struct uuid seal_id = e->seal_id;
+		struct vol_extent extent;
+		size_t count = 0;
+		if (e->role == VIEW_MEMBER || uuid_is_nil(&seal_id) ||
+		    offset_bytes >> e->missed_shift >= REPLICA_REGIONS ||
+		    regions_has(&e->missed, (uint32_t)(offset_bytes >> e->missed_shift)))
+			continue;
+		int err = c->replica->ops->layer_extents(c->replica, layer_id, &seal_id, offset_bytes,
+							 POOL_BLOCK_BYTES, &extent, 1, &count);
+		if (err == OXE_NOENT &&
+		    !layer_id) /* that layer has been merged. A snapshot may also lie below it */
+			continue;
+		if (err || !count || !(extent.flags & VOL_EXTENT_CHANGED))
+			return true;
+	}
+	return false;
+}
+
+static bool may_have_been_written(struct mirror *m, struct copy *c, const struct uuid *layer_id,
 				  uint64_t offset_bytes)
 {
-	const uint32_t region = region_of(m, offset_bytes);
-	if (copies_at_most_one(mirror_copies_members(m)))
-		return true;
-	if (layer_id)
-		return false; /* a replica flushes before it seals */
-	const bool has_failed_write = m->settle_from && m->settle_from[region];
-	return has_failed_write ||
-	       (offset_bytes < c->state.size_bytes &&
+	const bool is_alone = copies_at_most_one(mirror_copies_members(m));
+	const bool has_failed_write =
+		m->settle_from && offset_bytes < m->size_bytes && m->settle_from[region_of(m, offset_bytes)];
+	const bool has_intent =
+		offset_bytes < c->state.size_bytes &&
 		regions_has(&c->state.intents,
-			    (uint32_t)(offset_bytes >> replica_region_shift(c->state.size_bytes))));
+			    (uint32_t)(offset_bytes >> replica_region_shift(c->state.size_bytes)));
+	if (!layer_id && (has_failed_write || has_intent))
+		return true;
+	return is_alone && !is_untouched_since_a_departure(m, c, layer_id, offset_bytes);
 }
 
 bool mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uuid *layer_id,
