@@ -120,8 +120,9 @@ static int waits(struct node *n, const struct fact_volume *f, struct node_why *w
 	struct node_volume *out = mem_alloc(sizeof(*out));
 	mirrored_info_fill(n, f, out);
 	const struct node_condition *c = &out->mirror.condition;
-	why_set(why, OXE_NOTREADY, "volume \"%s\" is unavailable: %.380s", f->name,
-		out->mirror.has_condition ? c->message : "it is starting");
+	bool says_so = out->mirror.has_condition && strstr(c->message, "is unavailable") == c->message;
+	why_set(why, OXE_NOTREADY, "volume \"%s\" %s%.380s", f->name,
+		says_so ? "" : "is unavailable: ", out->mirror.has_condition ? c->message : "it is starting");
 	if (out->mirror.has_condition && *c->hint)
 		why_hint(why, "%s", c->hint);
 	else
