@@ -167,6 +167,41 @@ TEST(a_metastore_that_fails_while_a_node_reconnects_to_it_is_reported)
 	scenario_run(outage_after_restore_main);
 }
 
+static void scrubs_begin(void *machine)
+{
+	api_scrubs_start(((struct machine *)machine)->api);
+}
+
+static void forgotten_scrub_main(void *arg)
+{
+	struct sim_disk *disk = sim_disk_find(a->sim_node, WORLD_DISK_PATH);
+	uint8_t block[BLOCK_BYTES], written[BLOCK_BYTES] = {1};
+	(void)arg;
+	volume_create_on_a("\"copies\":\"a\"");
+	writer_start(a, 600 * NS_PER_S);
+	fiber_sleep(NS_PER_S);
+	rt_call(a->rt, scrubs_begin, a);
+	const uint64_t revision = meta_memory_revision(w.store);
+	for (uint64_t at = 0; at < w.options.disk_bytes; at += BLOCK_BYTES) {
+		sim_disk_peek(disk, block, sizeof(block), at);
+		if (memcmp(block, written, sizeof(block)) == 0)
+			sim_disk_flip_bit(disk, at, 7);
+	}
+	CHECK_EQ(world_call_end(world_call_begin(a, "POST", "/v1/volumes/v/scrub", "{}"), UINT64_MAX, NULL),
+		 200);
+	says_within(2 * CANDOUR_NS, WHY, "BlocksDamaged");
+	meta_memory_outage(w.store, NS_PER_MS);
+	meta_memory_restore(w.store, revision);
+	fiber_sleep(4 * CANDOUR_NS);
+	CHECK(says(c, WHY, "BlocksDamaged"));
+	w.is_done = true;
+}
+
+TEST(damaged_blocks_are_not_called_differences_when_the_metastore_forgets_the_scrub)
+{
+	scenario_run(forgotten_scrub_main);
+}
+
 static void deleted_volume_main(void *arg)
 {
 	(void)arg;

@@ -192,6 +192,7 @@ static struct js *show_scrub(const struct node_scrub_info *s)
 	js_set_u64(o, "todo_bytes", s->todo_bytes);
 	js_set_u64(o, "differed_bytes", s->differed_bytes);
 	js_set_u64(o, "repaired_bytes", s->repaired_bytes);
+	js_set_u64(o, "unreadable_bytes", s->lost_bytes);
 	return o;
 }
 

@@ -235,6 +235,7 @@ static void primary_take(struct volume_health_facts *f, const struct js *volume)
 	f->is_damaged = js_true(js_get(volume, "is_damaged"));
 	f->replicas_differ = !js_true(js_get(scrub, "is_running")) &&
 			     member_u64(scrub, "differed_bytes") > member_u64(scrub, "repaired_bytes");
+	f->has_unreadable_blocks = f->replicas_differ && member_u64(scrub, "unreadable_bytes");
 	f->wait = wait_of(mirror);
 	f->waited_ms = member_u64(volume, "waited_ms");
 	if (member_is(condition, "reason", "CopyNotMade") || member_is(condition, "reason", "NotServed"))
@@ -366,7 +367,7 @@ static struct subject *subject_new(const struct survey *s, const struct js *volu
 	v->facts.missing_key = volume_missing_key(s, volume);
 	struct scrub_record scrub;
 	scrub_record_load(s->api->node, &v->id, &scrub);
-	v->facts.has_unreadable_blocks = scrub.last.unreadable_bytes;
+	v->facts.has_unreadable_blocks |= scrub.last.unreadable_bytes != 0;
 	v->facts.replicas_differ |= scrub.last.differing_bytes != 0;
 	v->facts.keeps_restarting = facts && facts_keeps_restarting(facts, &v->primary_id);
 	v->facts.has_heartbeat = s->metastore_reachable && node_is_alive(s->api->node, &v->primary_id);

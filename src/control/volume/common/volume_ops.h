@@ -32,7 +32,7 @@ struct node_copy_info {
 struct node_scrub_info {
 	bool is_running;
 	uint64_t runs_done; /* to their end, since its engine started */
-	uint64_t done_bytes, todo_bytes, differed_bytes, repaired_bytes;
+	uint64_t done_bytes, todo_bytes, differed_bytes, repaired_bytes, lost_bytes;
 };
 
 struct node_mirror_info {

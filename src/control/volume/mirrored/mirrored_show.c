@@ -101,7 +101,8 @@ static void scrub_from_engine(const struct mirror *m, struct node_scrub_info *ou
 					.done_bytes = s->done_bytes,
 					.todo_bytes = s->todo_bytes,
 					.differed_bytes = s->differed_bytes,
-					.repaired_bytes = s->repaired_bytes};
+					.repaired_bytes = s->repaired_bytes,
+					.lost_bytes = s->lost_bytes};
 	free(s);
 }
 
