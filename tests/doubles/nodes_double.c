@@ -5,8 +5,14 @@
 
 const char *const machine_names[MACHINES] = {"a", "b", "c", "d", "e"};
 
+static struct {
+	uint64_t paused_until_ns[MACHINES], cut_until_ns[MACHINES];
+	void (*join)(void *machine);
+} faults;
+
 struct sim_node *world_begin(uint64_t seed, uint32_t machines)
 {
+	memset(&faults, 0, sizeof(faults));
 	world_new(&(struct world_options){.seed = seed,
 					  .machine_count = machines,
 					  .disk_bytes = DISK_BYTES,
@@ -21,4 +27,78 @@ void world_end(struct sim_node *director)
 	if (sim_run(w.sim, &w.is_done, 3600 * NS_PER_S) != SIM_DONE)
 		test_fail(__FILE__, __LINE__, "seed %llu: it did not end", (unsigned long long)w.seed);
 	world_free();
+}
+
+/* ---- faults ---- */
+
+void kill_now(void *machine)
+{
+	machine_kill(machine, world_chance(3 * FAIL_OVER_NS));
+}
+
+void power_cut_now(void *machine)
+{
+	machine_power_cut(machine, world_chance(3 * FAIL_OVER_NS));
+}
+
+void crash_now(void *machine)
+{
+	(world_chance(2) ? kill_now : power_cut_now)(machine);
+}
+
+void pause_now(void *machine)
+{
+	struct machine *m = machine;
+	if (m->rt)
+		sim_node_pause(m->sim_node);
+	faults.paused_until_ns[m - w.machines] = sim_now_ns(w.sim) + world_chance(3 * FAIL_OVER_NS);
+}
+
+void cut_now(void *machine)
+{
+	struct machine *m = machine;
+	faults.cut_until_ns[m - w.machines] = sim_now_ns(w.sim) + world_chance(3 * FAIL_OVER_NS);
+	machines_for_each (other) {
+		if (other == m)
+			continue;
+		sim_net_cut(w.sim, m->sim_node, other->sim_node);
+		sim_net_cut(w.sim, other->sim_node, m->sim_node);
+	}
+}
+
+static void resume_now(void *sim_node)
+{
+	sim_node_resume(sim_node);
+}
+
+static void repair_main(void *arg)
+{
+	(void)arg;
+	for (;; fiber_sleep(NS_PER_S / 4)) {
+		const uint64_t now_ns = sim_now_ns(w.sim);
+		machines_for_each (m) {
+			if (!m->rt && m->restart_ns <= now_ns) {
+				machine_start(m);
+				fiber_spawn_big(m->rt, "join", faults.join, m);
+			}
+			if (sim_node_is_paused(m->sim_node) &&
+			    faults.paused_until_ns[m - w.machines] <= now_ns)
+				sim_at(w.sim, now_ns, resume_now, m->sim_node);
+			m->is_cut_from_metastore = faults.cut_until_ns[m - w.machines] > now_ns;
+			machine_faults_set(m);
+			machines_for_each (other)
+				if (other != m && !m->is_cut_from_metastore &&
+				    faults.cut_until_ns[other - w.machines] <= now_ns)
+					sim_net_heal(w.sim, m->sim_node, other->sim_node);
+		}
+	}
+}
+
+void repairs_start(void (*join)(void *machine))
+{
+	assert(w.machine_count <= MACHINES);
+	faults.join = join;
+	machines_for_each (m)
+		fiber_spawn_big(m->rt, "join", join, m);
+	fiber_spawn(rt_current(), "repair", repair_main, NULL);
 }

@@ -22,4 +22,14 @@ struct sim_node *world_begin(uint64_t seed, uint32_t machines);
 /* Runs until w.is_done. */
 void world_end(struct sim_node *director);
 
+/* ---- faults, as functions for sim_at(). Each takes a machine, and lasts for up to three times FAIL_OVER_NS ---- */
+
+void kill_now(void *machine);
+void power_cut_now(void *machine);
+void crash_now(void *machine); /* either of those */
+void pause_now(void *machine);
+void cut_now(void *machine); /* from the other machines and the metastore */
+/* Runs `join` with the machine on every process, present and future, and from now on ends the faults whose time is up. */
+void repairs_start(void (*join)(void *machine));
+
 #endif

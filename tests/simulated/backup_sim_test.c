@@ -51,7 +51,6 @@ static struct story {
 	} volumes[VOLUMES];
 	struct objects_memory *store;
 	uint32_t running;
-	uint64_t paused_until_ns[NODES], cut_until_ns[NODES];
 	bool has_faults;
 	const char *violation; /* the first */
 	char detail[600];
@@ -84,40 +83,7 @@ static uint64_t between(uint64_t least, uint64_t most)
 	return least + world_chance(most - least);
 }
 
-static uint32_t index_of(const struct machine *m)
-{
-	return (uint32_t)(m - w.machines);
-}
-
 /* ---- faults ---- */
-
-static void kill_now(void *arg)
-{
-	if (world_chance(2))
-		machine_kill(arg, world_chance(3 * FAIL_OVER_NS));
-	else
-		machine_power_cut(arg, world_chance(3 * FAIL_OVER_NS));
-}
-
-static void pause_now(void *arg)
-{
-	struct machine *m = arg;
-	if (m->rt)
-		sim_node_pause(m->sim_node);
-	story.paused_until_ns[index_of(m)] = now_ns() + world_chance(3 * FAIL_OVER_NS);
-}
-
-static void cut_now(void *arg)
-{
-	struct machine *m = arg;
-	story.cut_until_ns[index_of(m)] = now_ns() + world_chance(3 * FAIL_OVER_NS);
-	machines_for_each (other) {
-		if (other == m)
-			continue;
-		sim_net_cut(w.sim, m->sim_node, other->sim_node);
-		sim_net_cut(w.sim, other->sim_node, m->sim_node);
-	}
-}
 
 static void move_main(void *arg)
 {
@@ -139,7 +105,7 @@ static void move_now(void *arg)
 /* Faults hit the node that is changing the target, just before or after it does. */
 static enum objects_fate request_seen(void *ctx, enum objects_op op, const char *name)
 {
-	static void (*const faults[])(void *) = {kill_now, kill_now, pause_now, cut_now, move_now};
+	static void (*const faults[])(void *) = {crash_now, crash_now, pause_now, cut_now, move_now};
 	(void)ctx;
 	(void)name;
 	if (!story.has_faults || world_chance(op == OBJECTS_GET || op == OBJECTS_LIST ? 80 : 8) != 0)
@@ -161,34 +127,6 @@ static void join_main(void *arg)
 	while (!m->is_ready)
 		fiber_sleep(10 * NS_PER_MS);
 	api_backups_start(m->api, objects_memory_factory(story.store));
-}
-
-static void resume_now(void *arg)
-{
-	sim_node_resume(arg);
-}
-
-/* Ends the faults whose time is up. */
-static void repair_main(void *arg)
-{
-	(void)arg;
-	for (;; fiber_sleep(NS_PER_S / 4)) {
-		machines_for_each (m) {
-			uint32_t i = index_of(m);
-			if (!m->rt && m->restart_ns <= now_ns()) {
-				machine_start(m);
-				fiber_spawn_big(m->rt, "join", join_main, m);
-			}
-			if (sim_node_is_paused(m->sim_node) && story.paused_until_ns[i] <= now_ns())
-				sim_at(w.sim, now_ns(), resume_now, m->sim_node);
-			m->is_cut_from_metastore = story.cut_until_ns[i] > now_ns();
-			machine_faults_set(m);
-			machines_for_each (other)
-				if (other != m && !m->is_cut_from_metastore &&
-				    story.cut_until_ns[index_of(other)] <= now_ns())
-					sim_net_heal(w.sim, m->sim_node, other->sim_node);
-		}
-	}
 }
 
 /* ---- the user ---- */
@@ -541,9 +479,7 @@ static void director_main(void *arg)
 {
 	(void)arg;
 	fiber_sleep(10 * NS_PER_S);
-	machines_for_each (m)
-		fiber_spawn_big(m->rt, "join", join_main, m);
-	fiber_spawn(rt_current(), "repair", repair_main, NULL);
+	repairs_start(join_main);
 	for (uint32_t i = 0; i < VOLUMES; i++) {
 		struct volume *v = &story.volumes[i];
 		*v = (struct volume){.id = rt_random_uuid(rt_current()),

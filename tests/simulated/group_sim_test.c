@@ -59,7 +59,6 @@ static struct story {
 	struct request requests[REQUESTS_MAX];
 	uint32_t request_count, running;
 	uint64_t busy_until_ns; /* the applications write until then */
-	uint64_t paused_until_ns[NODES], cut_until_ns[NODES];
 	bool has_faults, wants_round_trip;
 	const char *violation; /* the first */
 	char detail[200];
@@ -153,34 +152,6 @@ static void applications_run(uint64_t for_ns)
 
 /* ---- faults ---- */
 
-static void kill_now(void *arg)
-{
-	if (world_chance(2))
-		machine_kill(arg, world_chance(3 * FAIL_OVER_NS));
-	else
-		machine_power_cut(arg, world_chance(3 * FAIL_OVER_NS));
-}
-
-static void pause_now(void *arg)
-{
-	struct machine *m = arg;
-	if (m->rt)
-		sim_node_pause(m->sim_node);
-	story.paused_until_ns[index_of(m)] = now_ns() + world_chance(3 * FAIL_OVER_NS);
-}
-
-static void cut_now(void *arg)
-{
-	struct machine *m = arg;
-	story.cut_until_ns[index_of(m)] = now_ns() + world_chance(3 * FAIL_OVER_NS);
-	machines_for_each (other) {
-		if (other == m)
-			continue;
-		sim_net_cut(w.sim, m->sim_node, other->sim_node);
-		sim_net_cut(w.sim, other->sim_node, m->sim_node);
-	}
-}
-
 static void stall_end(void *arg)
 {
 	((struct sim_disk_faults *)arg)->stall_one_in = 0;
@@ -234,7 +205,7 @@ static void round_trip(struct machine *m)
 
 static uint32_t answer_with_faults(void *api, const char *question, size_t len_bytes, struct text *answer)
 {
-	static void (*const faults[])(void *) = {kill_now, kill_now, pause_now, cut_now, move_now};
+	static void (*const faults[])(void *) = {crash_now, crash_now, pause_now, cut_now, move_now};
 	struct machine *m = w.machines;
 	while (m->api != api || !m->rt)
 		m++;
@@ -273,34 +244,6 @@ static void process_join_main(void *arg)
 		fiber_spawn_big(m->rt, "writer", writer_main, &writers[i]);
 	}
 	fiber_park(); /* the writers use this stack */
-}
-
-static void resume_now(void *arg)
-{
-	sim_node_resume(arg);
-}
-
-/* Ends the faults whose time is up. */
-static void repair_main(void *arg)
-{
-	(void)arg;
-	for (;; fiber_sleep(NS_PER_S / 4)) {
-		machines_for_each (m) {
-			uint32_t i = index_of(m);
-			if (!m->rt && m->restart_ns <= now_ns()) {
-				machine_start(m);
-				fiber_spawn_big(m->rt, "join", process_join_main, m);
-			}
-			if (sim_node_is_paused(m->sim_node) && story.paused_until_ns[i] <= now_ns())
-				sim_at(w.sim, now_ns(), resume_now, m->sim_node);
-			m->is_cut_from_metastore = story.cut_until_ns[i] > now_ns();
-			machine_faults_set(m);
-			machines_for_each (other)
-				if (other != m && !m->is_cut_from_metastore &&
-				    story.cut_until_ns[index_of(other)] <= now_ns())
-					sim_net_heal(w.sim, m->sim_node, other->sim_node);
-		}
-	}
 }
 
 /* ---- requests ---- */
@@ -496,9 +439,8 @@ static void director_main(void *arg)
 	sim_net_faults(w.sim)->latency_max_ns = between(1, 4) * NS_PER_MS;
 	machines_for_each (m) {
 		sim_disk_faults(sim_disk_find(m->sim_node, WORLD_DISK_PATH))->latency_max_ns = 2 * NS_PER_MS;
-		fiber_spawn_big(m->rt, "join", process_join_main, m);
 	}
-	fiber_spawn(rt_current(), "repair", repair_main, NULL);
+	repairs_start(process_join_main);
 	fiber_sleep(5 * NS_PER_S);
 
 	story.has_faults = true;

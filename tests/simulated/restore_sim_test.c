@@ -47,7 +47,6 @@ static struct story {
 	uint32_t faults_left;
 	struct objects_memory *store;
 	struct target *target; /* the other cluster's handle */
-	uint64_t paused_until_ns[NODES], cut_until_ns[NODES];
 	const char *violation; /* the first */
 	char detail[600];
 } story;
@@ -86,11 +85,6 @@ static uint64_t now_ns(void)
 static uint64_t between(uint64_t least, uint64_t most)
 {
 	return least + world_chance(most - least);
-}
-
-static uint32_t index_of(const struct machine *m)
-{
-	return (uint32_t)(m - w.machines);
 }
 
 /* ---- the model ---- */
@@ -319,41 +313,11 @@ static void export_check(const char *export, uint32_t version)
 
 /* ---- faults ---- */
 
-static void kill_now(void *arg)
-{
-	machine_kill(arg, world_chance(3 * FAIL_OVER_NS));
-}
-
-static void power_cut_now(void *arg)
-{
-	machine_power_cut(arg, world_chance(3 * FAIL_OVER_NS));
-}
-
 static void blackout_now(void *arg)
 {
 	(void)arg;
 	machines_for_each (m)
 		power_cut_now(m);
-}
-
-static void pause_now(void *arg)
-{
-	struct machine *m = arg;
-	if (m->rt)
-		sim_node_pause(m->sim_node);
-	story.paused_until_ns[index_of(m)] = now_ns() + world_chance(3 * FAIL_OVER_NS);
-}
-
-static void cut_now(void *arg)
-{
-	struct machine *m = arg;
-	story.cut_until_ns[index_of(m)] = now_ns() + world_chance(3 * FAIL_OVER_NS);
-	machines_for_each (other) {
-		if (other == m)
-			continue;
-		sim_net_cut(w.sim, m->sim_node, other->sim_node);
-		sim_net_cut(w.sim, other->sim_node, m->sim_node);
-	}
 }
 
 static void move_main(void *arg)
@@ -407,34 +371,6 @@ static void join_main(void *arg)
 		fiber_sleep(10 * NS_PER_MS);
 	(void)!node_job_rate_set(m->node, 512 * KiB, &why); /* so that a copy lasts through several faults */
 	api_backups_start(m->api, objects_memory_factory(story.store));
-}
-
-static void resume_now(void *arg)
-{
-	sim_node_resume(arg);
-}
-
-/* Ends the faults whose time is up. */
-static void repair_main(void *arg)
-{
-	(void)arg;
-	for (;; fiber_sleep(NS_PER_S / 4)) {
-		machines_for_each (m) {
-			uint32_t i = index_of(m);
-			if (!m->rt && m->restart_ns <= now_ns()) {
-				machine_start(m);
-				fiber_spawn_big(m->rt, "join", join_main, m);
-			}
-			if (sim_node_is_paused(m->sim_node) && story.paused_until_ns[i] <= now_ns())
-				sim_at(w.sim, now_ns(), resume_now, m->sim_node);
-			m->is_cut_from_metastore = story.cut_until_ns[i] > now_ns();
-			machine_faults_set(m);
-			machines_for_each (other)
-				if (other != m && !m->is_cut_from_metastore &&
-				    story.cut_until_ns[index_of(other)] <= now_ns())
-					sim_net_heal(w.sim, m->sim_node, other->sim_node);
-		}
-	}
 }
 
 /* ---- the user ---- */
@@ -660,9 +596,7 @@ static void director_main(void *arg)
 	struct objects *store;
 	(void)arg;
 	fiber_sleep(10 * NS_PER_S);
-	machines_for_each (m)
-		fiber_spawn_big(m->rt, "join", join_main, m);
-	fiber_spawn(rt_current(), "repair", repair_main, NULL);
+	repairs_start(join_main);
 	fiber_spawn(rt_current(), "faults", faults_main, NULL);
 	CHECK_OK(objects_open(objects_memory_factory(story.store), rt_current(),
 			      &(struct objects_location){.url = URL, .is_new = true}, &store, NULL));

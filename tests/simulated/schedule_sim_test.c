@@ -64,7 +64,6 @@ static struct story {
 	} made[CHECKED];
 	int64_t scrubbed_s; /* at the last check */
 	int64_t skew_ms[NODES];
-	uint64_t paused_until_ns[NODES];
 	const char *violation;
 	char detail[400];
 } story;
@@ -146,29 +145,6 @@ static void clocks_set(int64_t wall_s)
 				  (uint64_t)(wall_s * 1000 + story.skew_ms[i]) * NS_PER_MS);
 }
 
-static void resume_now(void *arg)
-{
-	sim_node_resume(arg);
-}
-
-/* Ends the faults whose time is up. */
-static void repair_main(void *arg)
-{
-	(void)arg;
-	for (;; fiber_sleep(NS_PER_S / 4)) {
-		machines_for_each (m) {
-			if (!m->rt && m->restart_ns <= now_ns()) {
-				machine_start(m);
-				fiber_spawn_big(m->rt, "join", join_main, m);
-			}
-			if (sim_node_is_paused(m->sim_node) &&
-			    story.paused_until_ns[m - w.machines] <= now_ns())
-				sim_at(w.sim, now_ns(), resume_now, m->sim_node);
-			machine_faults_set(m);
-		}
-	}
-}
-
 static void move_main(void *arg)
 {
 	struct machine *m = arg;
@@ -183,21 +159,15 @@ static void move_main(void *arg)
 static void fault_now(void *arg)
 {
 	struct machine *m = arg;
-	uint64_t for_ns = world_chance(3 * FAIL_OVER_NS), kind = world_chance(5);
+	uint64_t kind = world_chance(5);
 	if (!m->rt)
 		return;
 	totals.faults++;
 	totals.interrupted += schedules_stats(m->api->schedules).workers;
-	if (kind < 2) {
-		machine_kill(m, for_ns);
-	} else if (kind == 2) {
-		machine_power_cut(m, for_ns);
-	} else if (kind == 3) {
-		sim_node_pause(m->sim_node);
-		story.paused_until_ns[m - w.machines] = now_ns() + for_ns;
-	} else {
+	if (kind < 4)
+		(kind < 2 ? kill_now : kind == 2 ? power_cut_now : pause_now)(m);
+	else
 		fiber_spawn_big(m->rt, "move", move_main, m);
-	}
 }
 
 static void kill_all_now(void *arg)
@@ -383,9 +353,8 @@ static void director_main(void *arg)
 	objects_memory_faults(story.store)->latency_max_ns = 20 * NS_PER_MS;
 	machines_for_each (m) {
 		sim_disk_faults(sim_disk_find(m->sim_node, WORLD_DISK_PATH))->latency_max_ns = 2 * NS_PER_MS;
-		fiber_spawn_big(m->rt, "join", join_main, m);
 	}
-	fiber_spawn(rt_current(), "repair", repair_main, NULL);
+	repairs_start(join_main);
 	fiber_sleep(10 * NS_PER_S);
 	cluster_prepare();
 
