@@ -98,7 +98,7 @@ struct backup *backup_make(struct volume *v)
 			     .asked_ns = now_ns()};
 	snprintf(body, sizeof(body), "{\"name\":\"b%u\",\"id\":\"%s\",\"keep_snapshot\":%s}", backups.count,
 		 uuid_format(&b->id, text), world_chance(4) ? "true" : "false");
-	clients_hurry(v);
+	clients_hurry(v, 30 * NS_PER_MS);
 	if (api_for(v, NULL, "POST", body, "/backups") / 100 != 2)
 		return NULL;
 	return backup_await(b, 20 * NS_PER_S) == JOB_IS_DONE ? b : NULL;

@@ -6,9 +6,8 @@
  */
 #include "sim/nodes/nodes_private.h"
 
-#define RETRY_NS     (250 * NS_PER_MS)
-#define CONTENT_NS   (5 * NS_PER_S)
-#define BURST_WRITES 4u
+#define RETRY_NS   (250 * NS_PER_MS)
+#define CONTENT_NS (5 * NS_PER_S)
 
 static void error_check(const struct volume *v, const char *what, uint32_t cell, int err, uint64_t since_ns)
 {
@@ -94,8 +93,7 @@ static void client_loop(void *arg)
 	while (!run.clients_stop) {
 		uint32_t cell =
 			(uint32_t)(world_chance(CELLS / CLIENTS) * CLIENTS) + (uint32_t)(c - v->clients);
-		if (c->burst || world_chance(2)) {
-			c->burst -= c->burst > 0;
+		if (now_ns() < v->hurry_until_ns || world_chance(2)) {
 			write_begin(v, cell, block);
 			request(c, world_chance(2) ? PATH_WRITE : PATH_WRITE_FUA, cell, block);
 			write_acknowledged(v, cell);
@@ -106,10 +104,9 @@ static void client_loop(void *arg)
 			if (request(c, PATH_READ, cell, block))
 				head_block_check(block, v, cell, least);
 		}
-		if (!c->burst)
-			waitq_wait_until(
-				&v->pausing,
-				now_ns() + world_chance(world_chance(3) ? 6 * NS_PER_S : 20 * NS_PER_MS));
+		uint64_t pause_ns =
+			now_ns() < v->hurry_until_ns || world_chance(3) == 0 ? 20 * NS_PER_MS : 6 * NS_PER_S;
+		waitq_wait_until(&v->pausing, now_ns() + world_chance(pause_ns));
 	}
 	path_close(&c->path);
 	group_done(&run.clients);
@@ -125,10 +122,9 @@ void clients_start(struct volume *v)
 	}
 }
 
-void clients_hurry(struct volume *v)
+void clients_hurry(struct volume *v, uint64_t for_ns)
 {
-	for (struct client *c = v->clients; c < v->clients + CLIENTS; c++)
-		c->burst = BURST_WRITES;
+	v->hurry_until_ns = u64_max(v->hurry_until_ns, now_ns() + for_ns);
 	waitq_wake_all(&v->pausing);
 }
 

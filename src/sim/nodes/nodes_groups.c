@@ -6,8 +6,9 @@
  */
 #include "sim/nodes/nodes_private.h"
 
-#define GROUPS_MAX  3u
-#define MEMBERS_MAX 3u
+#define GROUPS_MAX     3u
+#define MEMBERS_MAX    3u
+#define ORDER_DELAY_NS (20 * NS_PER_MS)
 
 static struct {
 	struct group {
@@ -50,6 +51,14 @@ static bool group_check(struct group *g, const struct js *shown)
 	return true;
 }
 
+/* Orders reach the nodes at different times, and clients write meanwhile. */
+static uint32_t answer_late(void *api, const char *question, size_t len_bytes, struct text *answer)
+{
+	if (memmem(question, len_bytes, "group-orders", strlen("group-orders")))
+		fiber_sleep(world_chance(ORDER_DELAY_NS));
+	return api_answer(api, question, len_bytes, answer);
+}
+
 static void groups_order(struct volume *v)
 {
 	char text[UUID_TEXT_LEN + 1];
@@ -63,11 +72,13 @@ static void groups_order(struct volume *v)
 	snprintf(g->name, sizeof(g->name), "g%u", (uint8_t)groups.count);
 	text_printf(&body, "{\"name\":\"%s\",\"id\":\"%s\",\"volumes\":[", g->name, uuid_format(&id, text));
 	for (uint32_t i = 0; i < g->count; i++) {
-		clients_hurry(member(g, i));
+		clients_hurry(member(g, i), 4 * ORDER_DELAY_NS);
 		g->versions[i] = versions_begin(member(g, i));
 		text_printf(&body, "\"%s\"%s", uuid_format(&member(g, i)->id, text),
 			    i + 1 < g->count ? "," : "]}");
 	}
+	machines_for_each (m)
+		m->peers.answer = answer_late;
 	g->is_confirmed = api(&reply, "POST", text_get(&body), "/v1/snapshot-groups") / 100 == 2;
 	if (g->is_confirmed)
 		group_check(g, reply);

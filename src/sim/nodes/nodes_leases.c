@@ -102,9 +102,9 @@ static void leases_order(struct volume *any)
 		return;
 	}
 	const uint64_t undone = leases.undone;
-	clients_hurry(v);
+	clients_hurry(v, 30 * NS_PER_MS);
 	lease_take(v);
-	clients_hurry(v);
+	clients_hurry(v, 30 * NS_PER_MS);
 	const uint64_t granted_ns = now_ns();
 	while (!successor_has_written(v, granted_ns) && now_ns() < granted_ns + PROGRESS_NS)
 		fiber_sleep(TICK_NS);

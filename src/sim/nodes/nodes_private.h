@@ -91,7 +91,6 @@ struct client {
 	uint64_t waiting_ns;  /* since then it has had no answer at all */
 	uint64_t failed_ns;   /* its first error; 0: none */
 	uint64_t wrote_ns;    /* when its last successful write began */
-	uint32_t burst;	      /* so many writes follow without a pause */
 	int err;	      /* its last answer */
 	bool has_tried_other; /* its last connection was to a node that is not the primary */
 };
@@ -142,6 +141,7 @@ struct volume {
 	uint32_t last_cell;
 	struct client clients[CLIENTS];
 	struct waitq pausing;
+	uint64_t hurry_until_ns;
 
 	struct uuid snapshot_id; /* nil: none is sure to exist */
 	struct versions snapshot;
@@ -297,8 +297,8 @@ void path_close(struct path *p);
 /* ---- nodes_clients.c ---- */
 
 void clients_start(struct volume *v);
-/* Each client makes a few writes in quick succession, so that whatever is to capture one moment has writes to tell apart. */
-void clients_hurry(struct volume *v);
+/* Its clients write every few milliseconds, so that whatever is to capture one moment has writes to tell apart. */
+void clients_hurry(struct volume *v, uint64_t for_ns);
 /* Reads one in `stride` cells where `c` is served, and checks them with block_check(). False: it could not be read. */
 bool content_check(const struct volume *v, const struct content *c, struct versions *expected,
 		   uint32_t stride);
