@@ -202,6 +202,8 @@ void checksum_journal_close(struct checksums *cs);
 /* None of these suspends. */
 void checksum_journal_begin(struct checksums *cs, struct checksum_write *w);
 void checksum_journal_end(struct checksums *cs, struct checksum_write *w, int err);
+/* A checksum has changed without a write of data, so it is in no batch. */
+void checksum_journal_bypass(struct checksums *cs);
 bool checksum_journal_is_filling(const struct checksums *cs);
 /* Before checksum_pages_write: once those pages are flushed, the header may have the generation that this returns. */
 uint64_t checksum_journal_cut(struct checksums *cs);

@@ -190,8 +190,7 @@ static int block_decide(struct checksum_page *p, uint32_t cluster, unsigned bloc
 	if (state == BLOCK_UNVERIFIED && reader->vol && !reader->vol->refuses_unverified) { /* C5 */
 		checksum_page_set(p, cluster, block, found);
 		report_add(cs, &reader->vol->info.id, reader->offset_bytes + (uint64_t)(data - reader->data));
-		cs->has_news = true;
-		checksum_sync_poll(cs);
+		checksum_journal_bypass(cs);
 		if (cs->pool->jobs->stuck_err) /* a flatten may have stopped at this block */
 			jobs_kick(cs->pool->jobs);
 		state = BLOCK_RIGHT;

@@ -131,6 +131,13 @@ void checksum_journal_end(struct checksums *cs, struct checksum_write *w, int er
 	b->is_incomplete |= w->damaged != 0;
 }
 
+void checksum_journal_bypass(struct checksums *cs)
+{
+	cs->batches[cs->generation % 2].is_incomplete = true;
+	cs->has_news = true;
+	checksum_sync_poll(cs);
+}
+
 /* While nobody flushes, a batch may as well overflow. */
 bool checksum_journal_is_filling(const struct checksums *cs)
 {

@@ -35,8 +35,7 @@ static int block_rewrite(struct checksums *cs, uint32_t cluster, unsigned block,
 	}
 	if (!err && found != expected) {
 		checksum_page_set(p, cluster, block, offered);
-		cs->has_news = true;
-		checksum_sync_poll(cs);
+		checksum_journal_bypass(cs);
 	}
 	for (unsigned i = 0; !err && i < CHECKSUM_ERRORS_REMEMBERED; i++)
 		if (cs->error_blocks[i] == number)

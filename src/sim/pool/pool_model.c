@@ -1,6 +1,7 @@
 /* pool_model.c: see pool_model.h. */
 #include "sim/pool/pool_model.h"
 
+#include "data/store/pool_checksums.h"
 #include "sim/pool/pool_value.h"
 
 #include <stdarg.h>
@@ -347,6 +348,10 @@ static bool check_cluster(struct checking *c, const struct expected *e, struct v
 {
 	uint64_t first = cluster * CONTENT_CLUSTER_SECTORS;
 	uint64_t count = u64_min(CONTENT_CLUSTER_SECTORS, e->content->sector_count - first);
+	bool is_flushed = true;
+	for (uint64_t i = 0; i < count; i++)
+		is_flushed &= !e->content->sets[first + i];
+	vol_refuse_unverified(vol, is_flushed); /* V19: such data has durable checksums */
 	int err = c->check->damage ? vol_read(vol, c->buf, spread_offset(&c->model->spread, first),
 					      count * VALUE_BYTES)
 				   : model_read(c->model, vol, c->buf, first, count);
