@@ -145,7 +145,7 @@ def replicas_decide(is_late):
             flip(node.pool_path(), 11, at)
         if is_late:
             nodes[0].start()
-            harness.wait_until(lambda: "copy.out" in nodes[0].log_tail(), "the other replica to be marked failed", every_s=0.05)
+            harness.wait_until(lambda: "copy.out" in nodes[0].log_tail(10000), "the other replica to be marked failed", every_s=0.05)
             expect(unreadable(nodes[0]) == [7, 11], "the remaining replica took damage for an interrupted write")
         nodes[1].start()
         if not is_late:
@@ -154,7 +154,7 @@ def replicas_decide(is_late):
         expect(unreadable(nodes[0]) == [11], "not exactly the block that is damaged on both replicas is an error")
         with connected(nodes[0]) as handle:
             expect(handle.pread(BLOCK, 3 * MIB) == block(501), "the write that was not flushed is lost")
-        expect(is_late or "block.unverified" not in nodes[0].log_tail(), "a block was accepted although the replicas could decide")
+        expect(is_late or "block.unverified" not in nodes[0].log_tail(10000), "a block was accepted although the replicas could decide")
 
 
 def after_a_crash_the_replicas_decide_together():
