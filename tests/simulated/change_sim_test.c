@@ -228,6 +228,7 @@ static void no_space_plot(void)
 	(void)call(&w.machines[0], "POST", VOLUME "/revert", REVERT);
 	AWAIT(shows(JOB, "\"state\":\"failed\""));
 	CHECK(strstr(story.reply, "v keeps its previous content; free some space"));
+	CHECK(shows(VOLUME, "\"restore\":null"));
 	content_check("v", TUESDAY, false);
 	nothing_is_left_check();
 	fill("neighbour", TODAY);
@@ -266,6 +267,7 @@ static void good_copy_away_plot(void)
 	(void)call(&w.machines[0], "POST", VOLUME "/revert", REVERT);
 	AWAIT(shows(JOB, "\"state\":\"failed\""));
 	CHECK(strstr(story.reply, "another replica may have that block"));
+	CHECK(shows(VOLUME, "\"restore\":null"));
 	content_check("v", TODAY, false);
 }
 
