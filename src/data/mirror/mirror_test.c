@@ -4519,6 +4519,52 @@ MIRROR_TEST(2, a_returning_replica_repairs_the_block_that_only_it_has)
 	both_have_it(w, 0xa7);
 }
 
+static void power_goes_after_the_first_rots(struct world *w)
+{
+	checksums_enable(w, 0);
+	writes_two_marked(w);
+	w->places[1].away = true;
+	writes(w, 9 * BLOCK, BLOCK, 2);
+	waits_for(w, one_is_out);
+	CHECK_OK(mirror_flush(w->m));
+	disk_rots(w, 0, 0xa7);
+	power_goes(w, SIZE_MAX, SIZE_MAX);
+	serves(w);
+}
+
+MIRROR_TEST(2, damage_from_before_a_power_cut_is_not_copied_over_a_returning_replica)
+{
+	power_goes_after_the_first_rots(w);
+	comes_back(w, 1);
+	both_have_it(w, 0xa7);
+}
+
+MIRROR_TEST(2, an_engine_that_knows_of_no_power_cut_asks_a_returning_replica_before_it_accepts_a_block)
+{
+	power_goes_after_the_first_rots(w);
+	mirror_again(w);
+	comes_back(w, 1);
+	both_have_it(w, 0xa7);
+}
+
+MIRROR_TEST(2, a_returning_replica_repairs_stored_zeroes_that_are_damaged)
+{
+	checksums_enable(w, 0);
+	writes(w, 0, BLOCK, 0xa7);
+	uint64_t at = 0;
+	struct sim_disk *disk = sim_disk_find(w->node, "/dev/sda");
+	for (uint8_t found[BLOCK] = {0}; !all_are(found, BLOCK, 0xa7);)
+		sim_disk_peek(disk, found, BLOCK, at += BLOCK);
+	writes(w, 0, BLOCK, 0);
+	w->places[1].away = true;
+	writes(w, 9 * BLOCK, BLOCK, 2);
+	waits_for(w, one_is_out);
+	bit_flips(disk, at);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+	comes_back(w, 1);
+	both_have_it(w, 0);
+}
+
 MIRROR_TEST(2, a_returning_replica_does_not_pass_an_older_version_off_as_the_block)
 {
 	checksums_enable(w, 0);

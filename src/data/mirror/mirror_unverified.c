@@ -51,6 +51,25 @@ static bool may_have_been_written(struct mirror *m, struct copy *c, const struct
 	return is_alone && !is_untouched_since_a_departure(m, c, layer_id, offset_bytes);
 }
 
+/* Has it not been written since some replica left? The others flushed then, so its old checksum is that of the latest write (V20). */
+static bool predates_a_departure(struct mirror *m, const struct copy *c, const struct uuid *layer_id,
+				 uint64_t offset_bytes)
+{
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		const struct uuid seal_id = m->view.replicas[i].seal_id;
+		struct vol_extent extent;
+		size_t count = 0;
+		if (uuid_is_nil(&seal_id))
+			continue;
+		int err = c->replica->ops->layer_extents(c->replica, layer_id, &seal_id, offset_bytes,
+							 POOL_BLOCK_BYTES, &extent, 1, &count);
+		if (err ? layer_id && err == OXE_NOENT /* it lies below that one */
+			: count == 1 && !(extent.flags & VOL_EXTENT_CHANGED))
+			return true;
+	}
+	return false;
+}
+
 bool mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uuid *layer_id,
 			      uint64_t offset_bytes, bool is_last)
 {
@@ -78,7 +97,8 @@ bool mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uu
 		return mirror_repair(m, agreeing, layer_id, NULL, offset_bytes, POOL_BLOCK_BYTES) != 0;
 
 	/* Without a power cut, an acknowledged write may be newer than the old checksum, and must not give way to what that describes. */
-	if (!alone || (!is_last && alone->state.lacks_the_last))
+	if (!alone || (!is_last && (alone->state.lacks_the_last ||
+				    predates_a_departure(m, alone, layer_id, offset_bytes))))
 		return false;
 	if (!mirror_repair(m, mirror_copy_bit(alone), layer_id, NULL, offset_bytes, POOL_BLOCK_BYTES))
 		return false;
