@@ -79,7 +79,8 @@ static inline uint32_t regions_count(const struct replica_regions *r)
 {
 	uint32_t count = 0;
 	for (uint32_t word = 0; word < REPLICA_REGIONS / REGIONS_WORD; word++)
-		count += (uint32_t)__builtin_popcountll(regions_word(r, word));
+		if (regions_word(r, word)) /* nearly all are empty, and counting may be a library call */
+			count += (uint32_t)__builtin_popcountll(regions_word(r, word));
 	return count;
 }
 

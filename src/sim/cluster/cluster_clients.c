@@ -8,7 +8,9 @@
  */
 #include "sim/cluster/cluster_private.h"
 
-#define BLOCK_SECTORS (POOL_BLOCK_BYTES / HISTORY_SECTOR_BYTES)
+#define BLOCK_SECTORS		 (POOL_BLOCK_BYTES / HISTORY_SECTOR_BYTES)
+#define SCATTER_REGIONS		 64u
+#define SCATTER_REGION_BYTES_MAX (8 * MiB) /* a rebuild may have to go through all of each */
 
 /* A payload, or room for one. Mostly it is aligned, as a frontend's is. */
 struct payload {
@@ -128,11 +130,14 @@ int client_write_at(struct run *r, struct cluster_engine *e, struct place at, bo
 	struct doing d;
 	for (uint64_t i = 0; i < at.count; i++)
 		history_fill(p.data + i * HISTORY_SECTOR_BYTES, value, at.first + i);
+	const struct asked asked = asked_now(r, e);
 	struct engine *handle = doing_begin(r, &d, e, at, value, as_holder);
 	int err = engine_write(handle, p.data, at.first * HISTORY_SECTOR_BYTES,
 			       at.count * HISTORY_SECTOR_BYTES, flags);
 	doing_end(r, &d, err, flags);
 	free(p.memory);
+	if (r->climate == LOST_SECTORS)
+		lost_judge(r, e, &asked, at, "a write", err);
 	judge(r, e, "a write", unless_size_differs(e, at, err));
 	return err;
 }
@@ -142,17 +147,19 @@ static void client_zero(struct run *r, struct cluster_engine *e)
 	unsigned flags = fua_choose(r) | (chance(r, 4) ? 0 : VOL_NO_HOLE);
 	struct place at = place_choose(r, e, flags & VOL_NO_HOLE ? SHAPE_WRITE : SHAPE_CLEAR);
 	struct doing d;
+	const struct asked asked = asked_now(r, e);
 	struct engine *handle = doing_begin(r, &d, e, at, 0, false);
 	int err =
 		engine_zero(handle, at.first * HISTORY_SECTOR_BYTES, at.count * HISTORY_SECTOR_BYTES, flags);
 	doing_end(r, &d, err, flags);
+	if (r->climate == LOST_SECTORS)
+		lost_judge(r, e, &asked, at, "a write of zeroes", err);
 	judge(r, e, "a write of zeroes", unless_size_differs(e, at, err));
 }
 
 /* Whole blocks become zeroes; that is what this store does, and says. */
-static void client_trim(struct run *r, struct cluster_engine *e)
+static void client_trim(struct run *r, struct cluster_engine *e, struct place at)
 {
-	struct place at = place_choose(r, e, SHAPE_CLEAR);
 	struct doing d;
 	uint64_t from = u64_align_up(at.first, BLOCK_SECTORS),
 		 to = u64_align_down(at.first + at.count, BLOCK_SECTORS);
@@ -163,8 +170,27 @@ static void client_trim(struct run *r, struct cluster_engine *e)
 	judge(r, e, "a trim", unless_size_differs(e, at, err));
 }
 
+/* One block in each of many regions, without a pause, so that the write-intent bitmap marks the rest of their area ahead (V6). They are trims,
+ * because the history has room for data only in its zones. */
+static void client_scatter(struct run *r, struct cluster_engine *e)
+{
+	const uint64_t size_bytes = e->volume->size_bytes;
+	const uint64_t region_bytes = (uint64_t)1 << replica_region_shift(size_bytes);
+	const uint64_t areas = size_bytes / region_bytes / SCATTER_REGIONS;
+	if (areas == 0 || region_bytes > SCATTER_REGION_BYTES_MAX)
+		return;
+	r->scatters_left--;
+	const uint64_t first = chance(r, areas) * SCATTER_REGIONS;
+	for (uint64_t i = 0; i < SCATTER_REGIONS * 3 / 4 && !e->is_over && !r->clients_stop; i++) {
+		uint64_t region = first + i * 37 % SCATTER_REGIONS;
+		client_trim(r, e,
+			    (struct place){region * region_bytes / HISTORY_SECTOR_BYTES, BLOCK_SECTORS});
+	}
+}
+
 static void client_read(struct run *r, struct cluster_engine *e, struct place at)
 {
+	const struct asked asked = asked_now(r, e);
 	struct payload p = payload_for_read(r, at);
 	struct doing d;
 	char why[700];
@@ -173,9 +199,7 @@ static void client_read(struct run *r, struct cluster_engine *e, struct place at
 	int err = engine_read(host_request_begin(r, e, &d, false), p.data, at.first * HISTORY_SECTOR_BYTES,
 			      at.count * HISTORY_SECTOR_BYTES);
 	host_request_end(r, &d, err);
-	if (err == OXE_IO && !may_be_unreadable(r, e->volume, at))
-		cluster_fail(&r->cluster, "V10: a read at sector %llu failed, where no block was lost",
-			     (unsigned long long)at.first);
+	lost_judge(r, e, &asked, at, "a read", err);
 	if (!err && !history_read_end(e->volume->history, d.reader.asked, at.first, at.count, p.data, why,
 				      sizeof(why)))
 		cluster_fail(&r->cluster, "engine %llu on node %u read what it may not: %s",
@@ -253,16 +277,32 @@ static void client_mistake(struct run *r, struct cluster_engine *e)
 			     err_name(err));
 }
 
+/* Before this time, whatever reached one in-sync replica's disk has reached them all. 0: that is not known. */
+static uint64_t even_before_ns(struct run *r, struct cluster_engine *e)
+{
+	struct mirror_status s;
+	struct doing *d;
+	uint64_t ns = now_ns(r);
+	mirror_status(e->mirror, &s);
+	list_for_each (d, &r->doing, link)
+		if (d->is_write && d->engine->volume == e->volume)
+			ns = u64_min(ns, d->begin_ns);
+	return s.serves && !s.unsettled_count && is_owner(e) ? ns : 0;
+}
+
 static void client_flush(struct run *r, struct cluster_engine *e)
 {
-	uint64_t asked = history_now(e->volume->history);
+	uint64_t asked = history_now(e->volume->history), even_ns = even_before_ns(r, e);
 	struct doing d = {.engine = e};
 	int err = engine_flush(host_request_begin(r, e, &d, false));
 	host_request_end(r, &d, err);
 	if (!err) {
 		history_flush_end(e->volume->history, asked);
+		e->volume->flushed_ns = u64_max(e->volume->flushed_ns, even_ns);
 		promise_test(r, e);
 	}
+	if (err == OXE_IO && r->climate == LOST_SECTORS)
+		cluster_fail(&r->cluster, "a flush failed because a data block is damaged");
 	judge(r, e, "a flush", err);
 }
 
@@ -333,8 +373,10 @@ static void client_snapshot_read(struct run *r, struct cluster_engine *e)
 		return;
 	struct place at = place_choose(r, e, SHAPE_READ);
 	struct payload p = payload_for_read(r, at);
+	const struct asked asked = asked_now(r, e);
 	int err = mirror_layer_read(e->mirror, &s->id, p.data, at.first * HISTORY_SECTOR_BYTES,
 				    at.count * HISTORY_SECTOR_BYTES);
+	lost_judge(r, e, &asked, at, "a read of a snapshot", err);
 	if (!err && !history_image_check(s->image, at.first, at.count, p.data, why, sizeof(why)))
 		cluster_fail(&r->cluster, "engine %llu on node %u read of snapshot %s what it may not: %s",
 			     (unsigned long long)e->number, e->node->index, s->name, why);
@@ -487,7 +529,10 @@ static void client_act(struct run *r, struct cluster_engine *e)
 		client_zero(r, e);
 		break;
 	case 11 ... 12:
-		client_trim(r, e);
+		if (r->scatters_left && chance(r, 4) == 0)
+			client_scatter(r, e);
+		else
+			client_trim(r, e, place_choose(r, e, SHAPE_CLEAR));
 		break;
 	case 13:
 		client_extents(r, e);

@@ -100,7 +100,6 @@ static void sectors_lose(struct run *r, struct cluster_node *n)
 {
 	struct sim_disk *disk = sim_disk_find(n->machine, "/dev/sda");
 	uint8_t page[POOL_BLOCK_BYTES];
-	n->has_lost_sectors = true;
 	for (uint32_t tries = 0, lost = 0; tries < 4000 && lost < 6 && r->lost_count < LOST_MAX; tries++) {
 		uint64_t at = chance(r, r->disk_bytes / sizeof(page)) * sizeof(page);
 		sim_disk_peek(disk, page, sizeof(page), at);
@@ -110,7 +109,7 @@ static void sectors_lose(struct run *r, struct cluster_node *n)
 		if (lost == 0 && !r->has_old &&
 		    chance(r, 2)) /* release 0.1.0 cannot be told of a lost block */
 			twins_lose(r, page);
-		lost_note(r, page);
+		lost_note(r, n, page, UINT64_MAX);
 		lost++;
 	}
 	LOG_INFO("world.sectors", "some pages cannot be read", F_STR("node", n->name));
@@ -125,7 +124,6 @@ static void sectors_heal(struct run *r)
 		sim_disk_poke(r->lost[i].disk, page, sizeof(page), r->lost[i].offset_bytes);
 	}
 	r->lost_count = 0;
-	r->cluster.nodes[0].has_lost_sectors = false;
 }
 
 /* A page of a pool's own is not what was written. Often its process starts again, and looks. */
@@ -141,7 +139,7 @@ static void page_damage(struct run *r, struct cluster_node *n)
 		return;
 	}
 	r->damage_count++;
-	n->has_lost_sectors = true;
+	n->has_damaged_pages = true;
 	LOG_INFO("world.damage", "a page is damaged", F_STR("node", n->name),
 		 F_STR("what", damage_text(d, text, sizeof(text))));
 	if (chance(r, 2))
@@ -154,7 +152,7 @@ static void pages_heal(struct run *r)
 	struct cluster_node *n = &r->cluster.nodes[0];
 	for (uint32_t i = r->damage_count; i-- > 0;)
 		damage_heal(&r->damages[i], sim_disk_find(n->machine, "/dev/sda"));
-	n->has_lost_sectors = false;
+	n->has_damaged_pages = false;
 }
 
 static void disk_act(struct run *r)
@@ -165,12 +163,13 @@ static void disk_act(struct run *r)
 	case DISK_ERRORS:
 		heal_all(r);
 		disk_errors(r, disk);
+		r->disk_errors_ns = now_ns(r);
 		LOG_INFO("world.disk_errors", "requests to a disk fail now and then", F_STR("node", n->name));
 		break;
 	case LOST_SECTORS:
 		if (run_has_checksums)
-			decay_begin(&r->cluster.nodes[0]);
-		else if (another_has_all(r, &r->cluster.nodes[0]))
+			decay_begin(n);
+		else
 			sectors_lose(r, &r->cluster.nodes[0]);
 		break;
 	case NO_SPACE_BELOW:
@@ -498,7 +497,7 @@ static void net_follow(struct run *r)
 /* All run the new program in the end: behind an older one a copy cannot join while members have blocks that nobody can read. */
 static void upgrade_end(struct run *r)
 {
-	for (uint32_t i = 0; r->versions_change && i < CLUSTER_NODES; i++) {
+	for (uint32_t i = 0; (r->versions_change || r->decayed_count) && i < CLUSTER_NODES; i++) {
 		struct cluster_node *n = &r->cluster.nodes[i];
 		if (!n->is_old)
 			continue;
@@ -537,7 +536,6 @@ void director(void *arg)
 		heal_all(r);
 		net_follow(r);
 		sectors_heal(r);
-		decay_heal(r);
 		pages_heal(r);
 		upgrade_end(r);
 		if (narrow_active) /* a walk of its maps can take seconds, which the real protocol allows */

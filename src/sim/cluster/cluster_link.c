@@ -343,7 +343,6 @@ static int call_finish(struct call *c)
 void link_node_gone(struct cluster_node *node, bool power_too)
 {
 	struct call *c, *tmp;
-	decay_before_crash(the_run, node, power_too);
 	list_for_each_safe (c, tmp, &node->cluster->calls, link) {
 		if (c->from == node && c->from_incarnation == node->incarnation)
 			c->waiter = NULL;

@@ -1,36 +1,97 @@
 /*
- * cluster_lost.c: blocks of the volume that may be gone for good.
+ * cluster_lost.c: which blocks of a volume may give an error (V10, V20).
  *
- * Where a disk cannot read a page under data, that block of the volume may come to be lost: if nobody else has it when a copy is filled, or made equal. From
- * then on it is an error, in the volume or in a snapshot, also when the disk can read the page again. So what is judged in the end is read block
- * by block where need be, and an error is believed for such blocks, and for no others.
+ * When a disk loses a block that was flushed, the other in-sync replicas are its *holders*. While an engine reaches one of them the block must be
+ * readable, whether that replica is still in sync or not, and in the end every replica must have it. A node stops being a holder when its own copy is
+ * damaged, or its replica is removed. A block without holders may be lost for good, in the volume or in a snapshot. So what is judged in the end is
+ * read block by block where need be, and an error is believed for such blocks, and for no others.
  */
 #include "sim/cluster/cluster_private.h"
 
-void lost_note(struct run *r, const uint8_t *sector)
+static struct lost_block *block_find(const struct cluster_volume *v, uint64_t number)
+{
+	for (uint32_t i = 0; i < v->lost_block_count; i++)
+		if (v->lost_blocks[i].number == number)
+			return (struct lost_block *)&v->lost_blocks[i];
+	return NULL;
+}
+
+void lost_note(struct run *r, const struct cluster_node *n, const uint8_t *sector, uint64_t since_ns)
 {
 	struct cluster_volume *v = &r->volumes[history_value(sector) % CLUSTER_VOLUMES];
+	uint64_t number = history_number(sector) * HISTORY_SECTOR_BYTES / POOL_BLOCK_BYTES;
+	uint32_t holders = 0;
+	for (uint32_t i = 0; since_ns < v->flushed_ns && i < CLUSTER_NODES; i++)
+		holders |= (uint32_t)(i != n->index && is_member(v, &r->cluster.nodes[i])) << i;
+	struct lost_block *b = block_find(v, number);
+	if (b) {
+		b->holders &= holders;
+		return;
+	}
 	assert(v->lost_block_count < ARRAY_COUNT(v->lost_blocks));
-	v->lost_blocks[v->lost_block_count++] =
-		history_number(sector) * HISTORY_SECTOR_BYTES / POOL_BLOCK_BYTES;
+	v->lost_blocks[v->lost_block_count++] = (struct lost_block){number, holders};
+}
+
+/* The mark has no checksum. If the replica with the mark is the only one in sync when a holder returns, nothing proves the holder's copy. A mark
+ * on a holder itself is no excuse. */
+void lost_marked(struct cluster_volume *v, const struct cluster_node *n, uint64_t offset_bytes,
+		 uint64_t len_bytes)
+{
+	for (struct lost_block *b = v->lost_blocks; b < v->lost_blocks + v->lost_block_count; b++)
+		if (b->number * POOL_BLOCK_BYTES - offset_bytes < len_bytes && !(b->holders >> n->index & 1))
+			b->holders = 0;
+}
+
+void lost_look(struct run *r, struct cluster_volume *v)
+{
+	uint32_t replicas = 0;
+	for (uint32_t i = 0; i < CLUSTER_NODES; i++)
+		replicas |= (uint32_t)(view_find(&v->view, &r->cluster.nodes[i].pool_id) != NULL) << i;
+	for (uint32_t i = 0; i < v->lost_block_count; i++)
+		v->lost_blocks[i].holders &= replicas;
 }
 
 static bool may_be_lost(const struct cluster_volume *v, uint64_t block)
 {
-	for (uint32_t i = 0; i < v->lost_block_count; i++)
-		if (v->lost_blocks[i] == block)
-			return true;
-	return v->any_may_be_lost;
+	const struct lost_block *b = block_find(v, block);
+	return (b && !b->holders) || v->any_may_be_lost;
 }
 
-bool may_be_unreadable(const struct run *r, const struct cluster_volume *v, struct place at)
+struct asked asked_now(struct run *r, const struct cluster_engine *e)
 {
+	return (struct asked){history_now(e->volume->history), now_ns(r), e->volume->view.epoch};
+}
+
+void lost_judge(struct run *r, const struct cluster_engine *e, const struct asked *asked, struct place at,
+		const char *what, int err)
+{
+	struct cluster_volume *v = e->volume;
+	struct mirror_status s;
+	uint32_t members = 0, reached = 0; /* nodes with which the engine has had a session all the while */
+	if (err != OXE_IO && err != OXE_CORRUPT)
+		return;
+	lost_look(r, v);
+	mirror_status(e->mirror, &s);
+	for (const struct mirror_copy_status *c = s.copies; c < s.copies + s.copy_count; c++) {
+		members += c->role == VIEW_MEMBER;
+		for (uint32_t i = 0; c->session == MIRROR_OPEN && i < CLUSTER_NODES; i++)
+			if (uuid_equal(&c->pool_id, &r->cluster.nodes[i].pool_id) &&
+			    e->probes[i]->opened < asked->moment)
+				reached |= 1u << i;
+	}
+	/* These faults strike one disk at a time, anywhere on it. */
+	bool was_alone = members < 2 || v->view.epoch != asked->epoch;
+	if (r->climate == DISK_ERRORS && (was_alone || r->disk_errors_ns >= asked->ns))
+		return;
+	if (r->damage_count && (was_alone || v->any_may_be_lost))
+		return;
 	uint64_t first = at.first * HISTORY_SECTOR_BYTES / POOL_BLOCK_BYTES;
 	uint64_t end = u64_div_up((at.first + at.count) * HISTORY_SECTOR_BYTES, POOL_BLOCK_BYTES);
-	for (uint32_t i = 0; i < v->lost_block_count; i++)
-		if (v->lost_blocks[i] >= first && v->lost_blocks[i] < end)
-			return true;
-	return r->climate == DISK_ERRORS || r->damage_count;
+	for (const struct lost_block *b = v->lost_blocks; b < v->lost_blocks + v->lost_block_count; b++)
+		if (b->number >= first && b->number < end && !(b->holders & reached))
+			return;
+	cluster_fail(&r->cluster, "V20: %s at sector %llu got %s, and a replica within reach has every block",
+		     what, (unsigned long long)at.first, err_name(err));
 }
 
 /* A page under the data that cannot be read, or one of metadata that cannot be believed. */

@@ -147,7 +147,8 @@ static void gaps_check(struct run *r, struct layer_of l, uint64_t size_bytes)
 		uint64_t begin = (shape->zones[i].first + shape->zones[i].count) * HISTORY_SECTOR_BYTES;
 		uint64_t end = u64_min(shape->zones[i + 1].first * HISTORY_SECTOR_BYTES, size_bytes);
 		int err = gap_check(r, &l, begin, end);
-		if (err && !is_over_error(err) && !r->damage_count)
+		bool is_damage = (err == OXE_IO || err == OXE_CORRUPT) && r->damage_count;
+		if (err && !is_over_error(err) && !is_damage)
 			cluster_fail(&r->cluster, "what nobody has written cannot be read in the end: %s",
 				     err_name(err));
 	}
@@ -377,7 +378,7 @@ static int inspect(struct run *r, struct cluster_engine *e, const struct mirror_
 		catalog_list_check(r, e);
 	if (!err && !r->cluster.failed)
 		err = rest_check(r, e);
-	if (!err && !r->cluster.failed && r->damage_count)
+	if (!err && !r->cluster.failed && (r->damage_count || r->decayed_count))
 		err = damage_seek(r, e);
 	if (!err && !r->cluster.failed && chance(r, 2)) {
 		v->is_at_rest = false;
@@ -455,7 +456,8 @@ void explain_stuck(struct run *r, const struct cluster_volume *v)
 		     used ? text : " no engine");
 }
 
-/* The only member is damaged in several places, and has room for nothing. A person has to say which data is given up, and nobody does here. */
+/* The only member is damaged in several places, and has room for nothing. A person has to say which data is given up, and nobody does here.
+ * The engine must name that replica's error. */
 static bool is_beyond_help(const struct run *r, const struct cluster_volume *v)
 {
 	struct mirror_status status;
@@ -463,7 +465,18 @@ static bool is_beyond_help(const struct run *r, const struct cluster_volume *v)
 	for (uint32_t i = 0; i < v->view.replica_count; i++)
 		any |= v->view.replicas[i].role == VIEW_MEMBER &&
 		       !uuid_equal(&v->view.replicas[i].pool_id, &r->cluster.nodes[0].pool_id);
-	return r->damage_count > 1 && !any && !engine_that_serves(v, &status);
+	if (r->damage_count < 2 || any || engine_that_serves(v, &status))
+		return false;
+	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
+		const struct cluster_engine *e = engine_on(v, &r->cluster.nodes[i]);
+		if (!e || !e->mirror || !is_owner(e))
+			continue;
+		mirror_status(e->mirror, &status);
+		for (uint32_t j = 0; j < status.copy_count; j++)
+			if (status.copies[j].role == VIEW_MEMBER && status.copies[j].last_err)
+				return true;
+	}
+	return false;
 }
 
 /* That nothing is done again and again. When clients make the volume go back that is two changes, and two for each other copy, which is filled

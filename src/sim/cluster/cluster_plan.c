@@ -18,24 +18,25 @@ static void faults_draw(struct run *r)
 	r->climate = climates[chance(r, ARRAY_COUNT(climates))];
 	if (run_has_checksums && chance(r, 2))
 		r->climate = LOST_SECTORS;
-	bool may_lose_data = r->climate == LOST_SECTORS || r->climate == DAMAGED_PAGES;
+	bool decays = run_has_checksums && r->climate == LOST_SECTORS;
 	r->actions_left = 10 + (uint32_t)chance(r, 30);
 	r->pauses = chance(r, 4) == 0;
 	r->clocks_differ = chance(r, r->pauses ? 2 : 6) == 0;
 	r->hands_over = chance(r, 4) == 0;
 	r->loses_machines = chance(r, 8) == 0;
-	r->moves_copies = chance(r, 3) == 0 && !may_lose_data && !r->loses_machines;
+	r->moves_copies = chance(r, 3) == 0 && r->climate != DAMAGED_PAGES && !r->loses_machines;
 	r->flickers = chance(r, 6) == 0;
 	r->ambushes = chance(r, 3) == 0;
 	r->orders_often = chance(r, 3) == 0;
 	r->serves_remotely = chance(r, 4) == 0;
 	r->has_old = chance(r, 4) == 0 && r->climate != DAMAGED_PAGES;
-	r->versions_change = r->has_old && chance(r, 2);
+	r->versions_change = r->has_old && chance(r, 2) && !decays; /* 0.1.0 opens no pool with checksums */
 	r->rolls_back = chance(r, 2) && (r->climate == FAIR || r->climate == DISK_ERRORS) &&
 			!r->loses_machines && !r->has_old;
 	r->revokes_hosts = chance(r, 3) == 0;
 	r->has_ailments = chance(r, r->climate == FAIR ? 2 : 6) == 0 && !r->rolls_back;
 	r->refuses = chance(r, 4) == 0;
+	r->scatters_left = chance(r, 8) == 0;
 	r->call_max_ns = chance(r, 4) ? 2 * NS_PER_MS : 200 * NS_PER_US;
 	r->cluster.call_begins = r->ambushes ? ambush_lay : NULL;
 	sim_shuffle(r->cluster.sim, chance(r, 2));

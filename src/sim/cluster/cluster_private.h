@@ -78,8 +78,13 @@ struct cluster_volume {
 	uint64_t mark_seen; /* the last progress mark seen since the image of a disk was taken */
 	uint32_t marks_seen;
 
-	uint64_t lost_blocks[LOST_MAX]; /* they lay on sectors that could not be read (cluster_lost.c) */
+	/* Blocks that were damaged on some disk (cluster_lost.c). */
+	struct lost_block {
+		uint64_t number;
+		uint32_t holders; /* nodes, by bit, that have every version of it for certain */
+	} lost_blocks[LOST_MAX];
 	uint32_t lost_block_count;
+	uint64_t flushed_ns; /* what any disk held before then is durable on every in-sync replica */
 	bool any_may_be_lost;
 	uint64_t repair_ns, move_ns; /* when somebody looks again */
 	bool is_at_rest;	     /* its engine has cleaned up (cluster_rest.c) */
@@ -121,6 +126,7 @@ struct cluster_engine {
 	uint64_t scrubs_begun, scrubs_seen;
 
 	struct replica_progress progress[CLUSTER_NODES];
+	uint64_t cause_ns; /* when its status last named something that requests may wait for */
 };
 
 /* Between an engine and one of its replicas (cluster_probe.c). */
@@ -201,6 +207,8 @@ struct run {
 	bool serves_remotely; /* engines start where the volume has no replica, if they can */
 	bool revokes_hosts;   /* the lease goes from host to host */
 	bool refuses;	      /* replicas refuse control operations */
+	uint32_t
+		scatters_left; /* bursts of changes to many regions, which the write-intent bitmap marks ahead */
 
 	bool has_ailments, has_ailed; /* nodes fall half dead; one has */
 
@@ -216,9 +224,11 @@ struct run {
 	} lost[LOST_MAX]; /* of node 0, and the same blocks on other nodes */
 	uint32_t lost_count;
 	struct decayed_block {
-		uint64_t offset_bytes;
+		const struct cluster_node *node;
+		uint64_t incarnation, offset_bytes;
 		uint8_t right[POOL_BLOCK_BYTES], wrong[POOL_BLOCK_BYTES];
-	} decayed[DECAYED_MAX]; /* of node 0 */
+	} decayed[DECAYED_MAX];
+	uint64_t disk_errors_ns; /* when another disk began to fail requests */
 	uint32_t decayed_count;
 	bool has_rotted;		    /* rot_one has damaged a block that has a checksum */
 	struct damage damages[DAMAGES_MAX]; /* to pages of node 0 */
@@ -435,11 +445,23 @@ void judge_peace(void *arg);
 
 /* ---- cluster_lost.c ---- */
 
-/* The page that begins with it cannot be read any more. */
-void lost_note(struct run *r, const uint8_t *sector);
+/* The page of this node that begins with `sector` cannot be read any more. It has held that since `since_ns`; UINT64_MAX: no other replica's
+ * copy can be proved right, because there are no checksums. */
+void lost_note(struct run *r, const struct cluster_node *n, const uint8_t *sector, uint64_t since_ns);
+/* An engine marks the range as lost on this node. */
+void lost_marked(struct cluster_volume *v, const struct cluster_node *n, uint64_t offset_bytes,
+		 uint64_t len_bytes);
+/* From the minder. */
+void lost_look(struct run *r, struct cluster_volume *v);
 
-/* Does anything account for OXE_IO from a read there? */
-bool may_be_unreadable(const struct run *r, const struct cluster_volume *v, struct place at);
+/* When a request was made, and the epoch of the stored view then. */
+struct asked {
+	uint64_t moment, ns, epoch;
+};
+struct asked asked_now(struct run *r, const struct cluster_engine *e);
+/* V10, V20: fails the seed if the request there got an error for a block that a replica within the engine's reach has right. */
+void lost_judge(struct run *r, const struct cluster_engine *e, const struct asked *asked, struct place at,
+		const char *what, int err);
 
 #define LOST_READ_MAX MiB
 struct lost_range {
@@ -477,8 +499,8 @@ OX_CHECKED int damage_seek(struct run *r, struct cluster_engine *e);
 
 /* Soon some data blocks of this node's disk go wrong. */
 void decay_begin(struct cluster_node *n);
-/* Those that are still wrong are right again: all, or those that this crash leaves unprotected. */
-void decay_heal(struct run *r);
-void decay_before_crash(struct run *r, const struct cluster_node *n, bool power_too);
+/* The engine is about to accept what this node's disk holds in a block of its volume. */
+void decay_accepted(struct run *r, const struct cluster_engine *e, const struct cluster_node *n,
+		    uint64_t offset_bytes);
 
 #endif

@@ -139,6 +139,23 @@ static int probe_trim(struct replica *r, uint64_t offset_bytes, uint64_t len_byt
 	return fence_check(r, was_over, probe_of(r)->real->trim(r, offset_bytes, len_bytes));
 }
 
+static int probe_lose(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, bool is_fill)
+{
+	struct replica_probe *p = probe_of(r);
+	bool was_over = session_is_over(r);
+	lost_marked(p->engine->volume, p->node, offset_bytes, len_bytes);
+	return fence_check(r, was_over, p->real->lose(r, offset_bytes, len_bytes, is_fill));
+}
+
+static int probe_repair(struct replica *r, const struct uuid *layer_id, const void *data,
+			uint64_t offset_bytes, uint64_t len_bytes)
+{
+	struct replica_probe *p = probe_of(r);
+	if (!data)
+		decay_accepted(the_run, p->engine, p->node, offset_bytes);
+	return p->real->repair(r, layer_id, data, offset_bytes, len_bytes);
+}
+
 static int probe_flush(struct replica *r)
 {
 	bool was_over = session_is_over(r);
@@ -236,6 +253,8 @@ struct replica *probe_attach(struct cluster_engine *e, const struct cluster_node
 	p->ops.write = probe_write;
 	p->ops.zero = probe_zero;
 	p->ops.trim = probe_trim;
+	p->ops.lose = probe_lose;
+	p->ops.repair = probe_repair;
 	p->ops.flush = probe_flush;
 	p->ops.keep = probe_keep;
 	p->ops.fill_grow = probe_fill_grow;

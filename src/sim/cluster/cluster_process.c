@@ -263,7 +263,7 @@ static bool another_has_all_of(struct run *r, struct cluster_volume *v, const st
 	who_has_all(r, v);
 	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
 		const struct cluster_node *n = &r->cluster.nodes[i];
-		any |= n != cut && v->has_all[i] && !n->has_lost_sectors && is_member(v, n);
+		any |= n != cut && v->has_all[i] && !n->has_damaged_pages && is_member(v, n);
 	}
 	return any || !is_member(v, cut);
 }
@@ -347,6 +347,7 @@ void minder(void *arg)
 		if (!v->is_inspected)
 			engines_mind(r, v);
 		who_has_all(r, v);
+		lost_look(r, v);
 		v->any_may_be_lost |= r->damage_count && !another_has_all_of(r, v, &r->cluster.nodes[0]);
 	}
 	if (r->minder_rounds++ % 4 == 0)

@@ -3,13 +3,15 @@
  *
  * An ailment leaves a node reachable and nearly useless for a fixed time, whatever else is healed meanwhile. The checker runs in every seed: while
  * one in-sync replica has worked without a break, and the store of views too, no request may take longer than PROGRESS_NS.
+ * And whatever the faults, none may wait that long while the engine's status names no cause.
  */
 #include "sim/cluster/cluster_private.h"
 
 #define PROGRESS_NS	   (10 * NS_PER_S)
 #define SLOW_REQUEST_NS	   (3 * NS_PER_S) /* the longest that a slow disk takes */
 #define REJOIN_AT_LEAST_NS (8 * NS_PER_S) /* after a second stall, by the fastest clock */
-#define TIMED_BYTES_MAX	   (64 * MiB)	  /* a longer trim takes time in proportion */
+#define SLOW_CALL_NS	   (20 * NS_PER_MS)
+#define TIMED_BYTES_MAX	   (64 * MiB) /* a longer trim takes time in proportion */
 
 /* ---- ailments ---- */
 
@@ -99,7 +101,8 @@ static bool is_exempt(const struct run *r, const struct cluster_engine *e, const
 		awaits_resync |= view_role_is_in(s->copies[i].role) && s->copies[i].may_lack;
 	return awaits_resync || !is_owner(e) || sim_node_is_paused(e->node->machine) ||
 	       r->cluster.views_cut[e->node->index] || r->cluster.faults.views_absent_one_in ||
-	       r->climate != FAIR || r->was_short_of_space || r->report->rollbacks;
+	       (r->climate != FAIR && r->climate != LOST_SECTORS) || r->was_short_of_space ||
+	       r->report->rollbacks;
 }
 
 /* Returns since when some replica has worked for the engine; now or later if none does. */
@@ -142,6 +145,15 @@ static void rejoin_check(struct run *r, struct cluster_engine *e, const struct m
 	}
 }
 
+static bool names_a_cause(const struct mirror_status *s)
+{
+	bool any = s->awaited || s->metastore_wait_ns || s->unsettled_count || s->was_fenced;
+	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++)
+		any |= view_role_is_in(c->role) && (c->session != MIRROR_OPEN || c->may_lack || c->last_err ||
+						    c->full_ns || c->call_age_ns >= SLOW_CALL_NS);
+	return any;
+}
+
 static void engine_check(struct run *r, struct cluster_engine *e)
 {
 	struct mirror_status s;
@@ -150,14 +162,20 @@ static void engine_check(struct run *r, struct cluster_engine *e)
 	uint64_t since_ns = good_since_ns(r, e, &s);
 	for (uint32_t i = 0; i < s.copy_count; i++)
 		rejoin_check(r, e, &s.copies[i]);
-	list_for_each (d, &r->doing, link)
-		if (d->engine == e && d->len_bytes <= TIMED_BYTES_MAX &&
-		    now_ns(r) > u64_max(d->begin_ns, since_ns) + PROGRESS_NS)
-			cluster_fail(
-				&r->cluster,
-				"Progress: a request to engine %llu on node %u has waited for 10 s while an "
-				"in-sync replica works (next step: %s)",
-				(unsigned long long)e->number, e->node->index, mirror_todo_name(s.doing));
+	if (names_a_cause(&s) || sim_node_is_paused(e->node->machine))
+		e->cause_ns = now_ns(r);
+	list_for_each (d, &r->doing, link) {
+		if (d->engine != e || d->len_bytes > TIMED_BYTES_MAX ||
+		    now_ns(r) <= u64_max(d->begin_ns, u64_min(since_ns, e->cause_ns)) + PROGRESS_NS)
+			continue;
+		cluster_fail(&r->cluster,
+			     "Progress: a request to engine %llu on node %u has waited for 10 s while %s "
+			     "(next step: %s)",
+			     (unsigned long long)e->number, e->node->index,
+			     since_ns < e->cause_ns ? "an in-sync replica works"
+						    : "its status names no cause",
+			     mirror_todo_name(s.doing));
+	}
 }
 
 void progress_look(struct run *r)

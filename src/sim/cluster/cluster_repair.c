@@ -310,8 +310,7 @@ void keepsakes_check(struct run *r, struct cluster_volume *v)
 		if (!view_find(&v->view, &n->pool_id) || n->is_old)
 			continue;
 		int err = pool_note_get(n->pool, &v->id, KEEPSAKE_NOTE, bytes, &len_bytes);
-		if (err == OXE_NOENT ||
-		    err == OXE_CORRUPT) /* there was no room, or its page is lost: it says nothing */
+		if ((err == OXE_NOENT && space_may_be_short(r)) || (err == OXE_CORRUPT && r->damage_count))
 			continue;
 		if (!err)
 			err = keepsake_decode(bytes, len_bytes, k);
