@@ -216,7 +216,9 @@ def both_work_on_any_node_and_follow_the_primary():
         expect_same(raw, out)
         expect(not nodes[0].api.snapshots("db"), "the snapshot is left")
         small = raw_file(nodes[0], "solo.raw", 2 * MIB, (0, 2 * MIB))
-        nodes[1].oxbow("volume", "import", small)
+        solo_id = harness.new_id()
+        for node in (nodes[1], *nodes):
+            expect(node.oxbow("volume", "import", small, "--id", solo_id)["pool"] == "p1", "a repeat made another volume")
         nodes[1].api.snapshot_create("solo", "s")
         for reference in ("p1/solo", "solo@s"):
             nodes[2].oxbow("volume", "export", reference, out, "--force")
