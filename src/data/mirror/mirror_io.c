@@ -221,8 +221,9 @@ static int read_by_block(struct mirror *m, const struct reading *all)
 				    .offset_bytes = offset_bytes,
 				    .len_bytes = u64_min(next - offset_bytes, all->len_bytes - at)};
 		err = mirror_reading_run(m, &r);
-		if (mirror_is_unreadable(err) &&
-		    mirror_rescue_for_members(m, r.layer_id, next - POOL_BLOCK_BYTES)) {
+		if (mirror_is_unreadable(err)) {
+			/* Whatever this says, another request may have had the block repaired meanwhile. */
+			(void)mirror_rescue_for_members(m, r.layer_id, next - POOL_BLOCK_BYTES);
 			r.could_not = 0;
 			err = mirror_reading_run(m, &r);
 		}
@@ -302,8 +303,8 @@ static int block_fetch(struct mirror *m, uint8_t *block, uint64_t offset_bytes)
 		return OXE_BUSY;
 	r.could_not = mirror_copies_members(m) & ~sources;
 	read_once(m, &r);
-	if (r.is_done && mirror_is_unreadable(r.err) &&
-	    mirror_rescue(m, sources & mirror_copies_members(m), NULL, offset_bytes)) {
+	if (r.is_done && mirror_is_unreadable(r.err)) {
+		(void)mirror_rescue(m, sources & mirror_copies_members(m), NULL, offset_bytes);
 		r.could_not = mirror_copies_members(m) & ~sources;
 		read_once(m, &r);
 	}

@@ -49,15 +49,31 @@ bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_
 	return is_rescued || mirror_unverified_decide(m, damaged, layer_id, offset_bytes, true);
 }
 
+/* Grows whenever one of these replicas is opened again. */
+static uint64_t sessions_sum(const struct mirror *m, uint32_t set)
+{
+	uint64_t sum = 0;
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		sum += set >> i & 1 ? m->copies[i]->session_number : 0;
+	return sum;
+}
+
 bool mirror_rescue_for_members(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes)
 {
-	if (mirror_gate_enter(m))
-		return false;
-	/* In a region that waits for its resync, the checksum of a replica that lost power may be that of an older write. */
-	uint32_t damaged = layer_id ? mirror_copies_members(m) : mirror_settle_sources(m, offset_bytes);
-	bool is_rescued = mirror_rescue(m, damaged, layer_id, offset_bytes);
-	mirror_gate_leave(m);
-	return is_rescued;
+	for (uint32_t tries = 0; mirror_gate_enter(m) == 0; tries++) {
+		/* In a region that waits for its resync, the checksum of a replica that lost power may be that of an older write. */
+		uint32_t damaged =
+			layer_id ? mirror_copies_members(m) : mirror_settle_sources(m, offset_bytes);
+		uint64_t sessions = sessions_sum(m, damaged);
+		bool is_rescued = mirror_rescue(m, damaged, layer_id, offset_bytes);
+		bool all_answered = damaged && !(damaged & ~mirror_copies_open(m)) &&
+				    sessions == sessions_sum(m, damaged);
+		mirror_gate_leave(m);
+		if (is_rescued || all_answered) /* V12: unreachable is not lost */
+			return is_rescued;
+		mirror_pause(m, rt_now_ns(m->rt) + mirror_backoff_ns(m, tries));
+	}
+	return false;
 }
 
 /* ---- all that a replica is about to lose ---- */

@@ -4547,6 +4547,28 @@ MIRROR_TEST(2, an_engine_that_knows_of_no_power_cut_asks_a_returning_replica_bef
 	both_have_it(w, 0xa7);
 }
 
+static void reads_first_block_later(void *arg)
+{
+	fiber_sleep((uintptr_t)arg * 20 * NS_PER_US);
+	CHECK_OK(read_err(the_world, 0));
+	the_world->alone++;
+}
+
+MIRROR_TEST(1, reads_succeed_while_another_has_their_unverified_block_accepted)
+{
+	checksums_enable(w, 0);
+	writes_two_marked(w);
+	CHECK_OK(mirror_flush(w->m));
+	disk_rots(w, 0, 0xa7); /* as an interrupted write would leave it */
+	power_goes(w, SIZE_MAX, SIZE_MAX);
+	serves(w);
+	waits_for(w, nobody_may_lack);
+	for (uintptr_t i = 0; i < 100; i++)
+		fiber_spawn_big(rt_current(), "reader", reads_first_block_later, (void *)i);
+	while (w->alone < 100)
+		fiber_sleep(NS_PER_MS);
+}
+
 MIRROR_TEST(2, a_returning_replica_repairs_stored_zeroes_that_are_damaged)
 {
 	checksums_enable(w, 0);
