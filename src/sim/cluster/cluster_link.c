@@ -233,6 +233,7 @@ static void call_there(void *arg)
 {
 	struct call *c = arg;
 	struct cluster *cl = c->from->cluster;
+	c->there->accepts_unverified = c->to->is_old; /* an older store refuses no such block */
 	c->result = call_run(c->there, c);
 	c->to_incarnation = 0;
 	if (cl->faults.call_lost_one_in && prng_one_in(cl->rng, cl->faults.call_lost_one_in))
