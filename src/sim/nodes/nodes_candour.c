@@ -303,11 +303,15 @@ static void volume_probe_main(void *arg)
 	if (p.observer && !is_right) {
 		fiber_sleep(u64_max(again_ns, now_ns()) - now_ns());
 		bool goes_on = c->began_ns == began_ns && !c->v->awaits_lease && run.fault_changes == changes;
+		/* A request that is repeated after an error has its time again, unless it fails again. */
+		if (c->failed_ns && c->failed_ns + CANDOUR_NS <= again_ns &&
+		    now_ns() < c->failed_ns + PROGRESS_NS)
+			goes_on = false;
 		is_right = goes_on && is_explained(&p);
 		/* An answer may have been overtaken by the request's end. */
 		fiber_sleep(NS_PER_S);
 		struct text faults = {0};
-		if (!is_right && c->began_ns == began_ns && !c->v->awaits_lease &&
+		if (goes_on && !is_right && c->began_ns == began_ns && !c->v->awaits_lease &&
 		    run.fault_changes == changes)
 			nodes_fail("Candour: a request to %s %s (faults:%s asked: %s), and %s", c->v->name,
 				   c->err ? "fails" : "waits", faults_describe(&faults), p.observer->name,

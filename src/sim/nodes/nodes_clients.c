@@ -77,8 +77,7 @@ static bool request(struct client *c, enum path_op op, uint32_t cell, uint64_t *
 			LOG_INFO("world.request_failed", "a client got an error", F_STR("volume", c->v->name),
 				 F_ERR(err));
 		c->err = err;
-		c->waiting_ns = now_ns();
-		c->failed_ns = c->failed_ns ? c->failed_ns : now_ns();
+		c->waiting_ns = c->failed_ns = now_ns();
 	}
 	c->began_ns = c->failed_ns = 0;
 	c->err = 0;
