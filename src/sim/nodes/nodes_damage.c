@@ -2,13 +2,14 @@
  * nodes_damage.c: flushed blocks rot or become unreadable, on one disk, on all but one, or on all. Power cuts, restarts and changes of replicas follow
  * as the seed has them, and no damage is undone for their sake.
  *
- * The data checker accepts no wrong byte. This file says when an error is right: while no replica that was spared can be reached, and once the faults
- * have stopped, only if none was spared. So a good copy that is overwritten or dropped fails the seed.
+ * An error is right while no replica that was spared can be reached, and once the faults have stopped, only if none was spared. So a good copy that
+ * is overwritten or dropped fails the seed. So do wrong bytes, unless none was spared and the product has reported the block as unverified (V19).
  */
 #include "data/export/engine_encryption.h"
 #include "sim/nodes/nodes_private.h"
 
-#define HITS_MAX 6u /* a pool with 16 errors takes no new replica */
+#define REPORT_NS (10 * NS_PER_S)
+#define HITS_MAX  6u /* a pool with 16 errors takes no new replica */
 
 static struct {
 	/* One version of a cell, wherever a disk has it: in the head, in snapshots and in clones. */
@@ -17,6 +18,7 @@ static struct {
 		uint32_t cell, version;
 		struct machine *spared[VIEW_REPLICAS_MAX]; /* had an in-sync replica, and keep the block */
 		uint32_t spared_count;
+		bool is_reported; /* as unverified, by a volume that had no good copy */
 	} hits[HITS_MAX];
 	uint32_t count;
 } damage;
@@ -134,6 +136,29 @@ bool damage_explains_error(const struct volume *v, uint32_t cell, uint32_t least
 	return false;
 }
 
+static void damage_logged(const struct log_event *event)
+{
+	if (strcmp(event->event, "block.unverified") != 0)
+		return;
+	const uint64_t offset_bytes = event_field(event, "offset")->u64,
+		       len_bytes = event_field(event, "bytes")->u64;
+	for (struct hit *h = damage.hits; h < damage.hits + damage.count; h++) {
+		/* A clone or a restored volume may have its replicas on other machines than those that were spared. */
+		bool had_good_copy =
+			h->spared_count && uuid_equal(event_field(event, "volume")->uuid, &h->v->id);
+		h->is_reported |= !had_good_copy && h->cell * CELL_STRIDE - offset_bytes < len_bytes;
+	}
+}
+
+bool damage_was_reported(const struct volume *v, uint32_t cell, uint32_t least, uint32_t most)
+{
+	for (uint64_t until_ns = now_ns() + REPORT_NS; now_ns() < until_ns; fiber_sleep(TICK_NS))
+		for (uint32_t version = least; version <= most; version++)
+			if (hit_find(v, cell, version) && hit_find(v, cell, version)->is_reported)
+				return true;
+	return false;
+}
+
 bool damage_has_hit(const struct volume *v)
 {
 	for (const struct hit *h = damage.hits; h < damage.hits + damage.count; h++)
@@ -154,4 +179,4 @@ bool damage_explains_problem(const struct js *problem)
 }
 
 const struct feature feature_damage = {
-	.name = "damaged blocks", .reset = damage_reset, .order = damage_order};
+	.name = "damaged blocks", .reset = damage_reset, .order = damage_order, .logged = damage_logged};

@@ -69,20 +69,24 @@ void versions_end(const struct volume *v, struct versions *versions)
 
 /* ---- reads ---- */
 
-/* By sector, because a read that overlaps a write may see part of it. */
-static void sectors_check(const uint64_t *block, const struct volume *v, const char *what, uint32_t cell,
+/* By sector, because a read that overlaps a write may see part of it. False: it is damaged, and the product has said so. */
+static bool sectors_check(const uint64_t *block, const struct volume *v, const char *what, uint32_t cell,
 			  uint32_t least, uint32_t most)
 {
 	uint64_t right[SECTOR_WORDS];
 	for (size_t at = 0; at < CELL_WORDS; at += SECTOR_WORDS) {
+		sector_fill(right, v, cell, at, (uint32_t)block[at]);
+		if (memcmp(block + at, right, sizeof(right)) != 0) {
+			if (damage_was_reported(v, cell, least, most))
+				return false;
+			nodes_fail("data: cell %u of the %s of %s has bytes that nobody wrote there", cell,
+				   what, v->name);
+		}
 		if (block[at] < least || block[at] > most)
 			nodes_fail("data: cell %u of the %s of %s has version %llu, and not %u to %u", cell,
 				   what, v->name, (unsigned long long)block[at], least, most);
-		sector_fill(right, v, cell, at, (uint32_t)block[at]);
-		if (memcmp(block + at, right, sizeof(right)) != 0)
-			nodes_fail("data: cell %u of the %s of %s has bytes that nobody wrote there", cell,
-				   what, v->name);
 	}
+	return true;
 }
 
 void head_block_check(const uint64_t *block, const struct volume *v, uint32_t cell, uint32_t least)
@@ -95,7 +99,8 @@ void block_check(const uint64_t *block, const struct volume *v, const char *what
 {
 	struct period *period = &expected->period;
 	assert(period->to != NEVER);
-	sectors_check(block, v, what, cell, expected->least[cell], expected->most[cell]);
+	if (!sectors_check(block, v, what, cell, expected->least[cell], expected->most[cell]))
+		return;
 	const uint32_t version = expected->least[cell] = expected->most[cell] = (uint32_t)block[0];
 	/* The cell can have had this version from when it was sent until the next was acknowledged. */
 	if (version)

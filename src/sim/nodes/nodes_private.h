@@ -89,7 +89,7 @@ struct client {
 	struct path path;
 	uint64_t began_ns;    /* the request that has not succeeded yet; 0: there is none */
 	uint64_t waiting_ns;  /* since then it has had no answer at all */
-	uint64_t failed_ns;   /* its first error; 0: none */
+	uint64_t failed_ns;   /* its last error; 0: none */
 	uint64_t wrote_ns;    /* when its last successful write began */
 	int err;	      /* its last answer */
 	bool has_tried_other; /* its last connection was to a node that is not the primary */
@@ -191,6 +191,8 @@ struct feature {
 	void (*begin)(void);
 	/* In a fiber of its own, among faults and other orders. */
 	void (*order)(struct volume *v);
+	/* A node has logged this. Does not suspend. */
+	void (*logged)(const struct log_event *event);
 	/* The metastore has gone back to this revision. Does not suspend. */
 	void (*metastore_restored)(uint64_t revision);
 	/* The faults have stopped, and clients go on. Brings its work to an end. */
@@ -233,6 +235,8 @@ static inline struct machine *machine_random(void)
 OX_PRINTF(1, 2) _Noreturn void nodes_fail(const char *format, ...);
 /* For a complaint_fn. Valid until the next call. */
 OX_PRINTF(1, 2) const char *complaint(const char *format, ...);
+/* The event must have it. */
+const struct log_field *event_field(const struct log_event *event, const char *key);
 /* The latest records that a running node has. NULL: none has any. Valid until the caller suspends. */
 const struct facts *records(void);
 struct machine *machine_of_pool(const struct uuid *pool_id);
@@ -305,7 +309,7 @@ bool content_check(const struct volume *v, const struct content *c, struct versi
 /* That for the volume's own snapshot_id. */
 bool snapshot_check(struct volume *v, uint32_t stride);
 
-/* ---- nodes_model.c: none suspends ---- */
+/* ---- nodes_model.c ---- */
 
 void block_fill(uint64_t *block, const struct volume *v, uint32_t cell, uint32_t version);
 /* The version of that cell whose first sector this is. 0: none. */
@@ -329,6 +333,8 @@ void key_file_load(void *machine, bool is_urgent, struct keyring *out, char *wor
 
 /* nodes_damage.c: may a read of that cell fail, in the volume or its snapshots (`is_own`), or in a clone or restore of it? */
 bool damage_explains_error(const struct volume *v, uint32_t cell, uint32_t least, uint32_t most, bool is_own);
+/* Did the product report that cell as unverified, when no replica had it right? Waits a moment for that. */
+bool damage_was_reported(const struct volume *v, uint32_t cell, uint32_t least, uint32_t most);
 /* Has any block of it been damaged? */
 bool damage_has_hit(const struct volume *v);
 /* An entry of the problems that `oxbow status` lists. */

@@ -122,12 +122,18 @@ bool engine_status(const struct machine *m, const struct uuid *volume_id, struct
 
 /* ---- the log ---- */
 
+const struct log_field *event_field(const struct log_event *event, const char *key)
+{
+	const struct log_field *f = event->fields;
+	while (f < event->fields + event->field_count && strcmp(f->key, key) != 0)
+		f++;
+	assert(f < event->fields + event->field_count);
+	return f;
+}
+
 static const struct uuid *event_id(const struct log_event *event, const char *key)
 {
-	for (const struct log_field *f = event->fields; f < event->fields + event->field_count; f++)
-		if (strcmp(f->key, key) == 0)
-			return f->uuid;
-	return NULL;
+	return event_field(event, key)->uuid;
 }
 
 /* A removal is logged for each replica, once the set has changed. The heads are sealed next, and then the set is settled. */
@@ -158,6 +164,7 @@ static void log_take(void *ctx, const struct log_event *event)
 	run.engine_starts += strcmp(event->event, "volume.engine_started") == 0;
 	if (speaker)
 		set_change_take(speaker, event);
+	features_for_each(f) if ((*f)->logged)(*f)->logged(event);
 	/* A restore can remove a record that was too short-lived for primary_of() to see. */
 	if (strcmp(event->event, "volume.engine_started") == 0)
 		volumes_for_each (v)
