@@ -3,7 +3,7 @@
  * as the seed has them, and no damage is undone for their sake.
  *
  * An error is right while no replica that was spared can be reached, and once the faults have stopped, only if none was spared. So a good copy that
- * is overwritten or dropped fails the seed. So do wrong bytes, unless none was spared and the product has reported the block as unverified (V19).
+ * is overwritten or dropped fails the seed. So do wrong bytes, unless the product reported the block as unverified while none was connected (V19).
  */
 #include "data/export/engine_encryption.h"
 #include "sim/nodes/nodes_private.h"
@@ -37,14 +37,15 @@ static const struct hit *hit_find(const struct volume *v, uint32_t cell, uint32_
 	return NULL;
 }
 
-/* As its primary has it. */
-static bool is_in_sync(const struct volume *v, const struct machine *m)
+/* As its primary has it. A replica that is not connected counts as none. */
+static bool has_replica(const struct volume *v, const struct machine *m, bool must_be_in_sync)
 {
 	struct mirror_status s;
 	if (!engine_status(primary_of(v), &v->id, &s))
 		return !v->was_replicated && m == v->birthplace;
 	for (const struct mirror_copy_status *c = s.copies; c < s.copies + s.copy_count; c++)
-		if (c->role == VIEW_MEMBER && c->session == MIRROR_OPEN && machine_of_pool(&c->pool_id) == m)
+		if ((c->role == VIEW_MEMBER || !must_be_in_sync) && c->session == MIRROR_OPEN &&
+		    machine_of_pool(&c->pool_id) == m)
 			return true;
 	return false;
 }
@@ -94,7 +95,7 @@ static void block_hit(struct volume *v, struct volume_cipher *cipher)
 		       first = world_chance(w.machine_count);
 	for (uint32_t i = 0; i < w.machine_count; i++) {
 		struct machine *m = &w.machines[(first + i) % w.machine_count];
-		bool is_spared = h->spared_count < most_spared && is_in_sync(v, m);
+		bool is_spared = h->spared_count < most_spared && has_replica(v, m, true);
 		if (pages_visit(h, cipher, m, !is_spared) && is_spared)
 			h->spared[h->spared_count++] = m;
 	}
@@ -120,7 +121,7 @@ static bool good_copy_is_reachable(const struct hit *h)
 	if (run.clients_stop)
 		return h->spared_count > 0;
 	for (uint32_t i = 0; i < h->spared_count; i++)
-		if (is_in_sync(h->v, h->spared[i]) && !has_had_fault(h->spared[i]) &&
+		if (has_replica(h->v, h->spared[i], true) && !has_had_fault(h->spared[i]) &&
 		    !has_had_fault(primary_of(h->v)))
 			return true;
 	return false;
@@ -136,18 +137,39 @@ bool damage_explains_error(const struct volume *v, uint32_t cell, uint32_t least
 	return false;
 }
 
-static void damage_logged(const struct log_event *event)
+/* Nobody could have taken a block from a replica that is removed while it is unreachable. */
+static void removal_note(const struct log_event *event)
 {
-	if (strcmp(event->event, "block.unverified") != 0)
-		return;
+	const struct machine *m = machine_of_pool(event_field(event, "pool")->uuid);
+	for (struct hit *h = damage.hits; m && h < damage.hits + damage.count; h++) {
+		if (!uuid_equal(event_field(event, "volume")->uuid, &h->v->id) ||
+		    !was_unreachable(primary_of(h->v), m))
+			continue;
+		for (uint32_t i = 0; i < h->spared_count; i++)
+			if (h->spared[i] == m)
+				h->spared[i] = h->spared[--h->spared_count];
+	}
+}
+
+static void report_note(const struct log_event *event)
+{
 	const uint64_t offset_bytes = event_field(event, "offset")->u64,
 		       len_bytes = event_field(event, "bytes")->u64;
 	for (struct hit *h = damage.hits; h < damage.hits + damage.count; h++) {
-		/* A clone or a restored volume may have its replicas on other machines than those that were spared. */
-		bool had_good_copy =
-			h->spared_count && uuid_equal(event_field(event, "volume")->uuid, &h->v->id);
+		bool had_good_copy = false;
+		for (uint32_t i = 0;
+		     uuid_equal(event_field(event, "volume")->uuid, &h->v->id) && i < h->spared_count; i++)
+			had_good_copy |= has_replica(h->v, h->spared[i], false);
 		h->is_reported |= !had_good_copy && h->cell * CELL_STRIDE - offset_bytes < len_bytes;
 	}
+}
+
+static void damage_logged(const struct log_event *event)
+{
+	if (strcmp(event->event, "copy.forgotten") == 0)
+		removal_note(event);
+	else if (strcmp(event->event, "block.unverified") == 0)
+		report_note(event);
 }
 
 bool damage_was_reported(const struct volume *v, uint32_t cell, uint32_t least, uint32_t most)

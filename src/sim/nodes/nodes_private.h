@@ -333,7 +333,7 @@ void key_file_load(void *machine, bool is_urgent, struct keyring *out, char *wor
 
 /* nodes_damage.c: may a read of that cell fail, in the volume or its snapshots (`is_own`), or in a clone or restore of it? */
 bool damage_explains_error(const struct volume *v, uint32_t cell, uint32_t least, uint32_t most, bool is_own);
-/* Did the product report that cell as unverified, when no replica had it right? Waits a moment for that. */
+/* Did the product report that cell as unverified, when no connected replica had it right? Waits a moment for that. */
 bool damage_was_reported(const struct volume *v, uint32_t cell, uint32_t least, uint32_t most);
 /* Has any block of it been damaged? */
 bool damage_has_hit(const struct volume *v);
@@ -361,6 +361,8 @@ enum job_state job_await(const struct uuid *id, const struct volume *v, uint64_t
 
 /* ---- nodes_witness.c: none suspends ---- */
 
+/* Could that primary not reach the pool on `m` just now, or not have noticed yet that it can? */
+bool was_unreachable(const struct machine *primary, const struct machine *m);
 /* Whenever the set may have changed. */
 void witnesses_note(struct volume *v);
 /* That primary has removed the replica in this pool from its set. */

@@ -51,7 +51,7 @@ void witnesses_note(struct volume *v)
 			v->latest.pools[v->latest.count++] = c->pool_id;
 }
 
-static bool was_unreachable(const struct machine *primary, const struct machine *m)
+bool was_unreachable(const struct machine *primary, const struct machine *m)
 {
 	const struct fault *f = fault_of(m);
 	bool is_faulty = f->kind && f->kind != FAULT_METASTORE_CUT && f->kind != FAULT_FULL_POOL &&
