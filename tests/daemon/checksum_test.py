@@ -326,18 +326,24 @@ def a_scrub_that_a_pool_asks_for_starts_when_all_replicas_are_back():
         next_scrub(nodes[0])
 
 
-def a_flatten_says_that_damage_blocks_it_and_goes_on_once_that_is_accepted():
+def is_readable(handle, number):
+    with contextlib.suppress(nbd.Error):
+        return bool(handle.pread(BLOCK, number * BLOCK))
+    return False
+
+
+def a_flatten_finishes_with_a_damaged_block_that_can_still_be_accepted():
     with local_volume() as (daemon, pool):
         daemon.oxbow("cluster", "set", "--scrub-every", "never")
         daemon.api.snapshot_create("db", "old")
         daemon.oxbow("volume", "clone", "db@old", "clone")
         flip(pool, 7)
-        command = ["timeout", "30", harness.OXBOW, "-s", daemon.socket, "volume", "flatten", "clone", "--wait"]
-        with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as waiting:
-            expect(waiting.stderr and "flatten of clone: blocked" in waiting.stderr.readline(), "it waits without a word")
-            expect("blocked" in daemon.oxbow("job", "list")["jobs"][0]["message"], "the list of jobs does not say so")
-            daemon.oxbow("volume", "accept-damage", "clone", "--yes")
-        expect(waiting.returncode == 0, "it did not go on")
+        daemon.oxbow("volume", "flatten", "clone", "--wait")
+        expect(daemon.api.volume("clone")["origin_id"] is None, "it is still a clone")
+        expect(unreadable(daemon, "clone") == [7], "not exactly the damaged block is an error")
+        daemon.oxbow("volume", "accept-damage", "clone", "--yes")
+        with connected(daemon, "clone") as handle:
+            harness.wait_until(lambda: is_readable(handle, 7), "the accepted block", every_s=0.05)
 
 
 TESTS = [
@@ -355,7 +361,7 @@ TESTS = [
     a_scrub_goes_on_after_a_kill_and_stays_cancelled,
     a_failing_pool_is_scrubbed_and_gets_no_replicas_until_its_errors_are_cleared,
     a_scrub_that_a_pool_asks_for_starts_when_all_replicas_are_back,
-    a_flatten_says_that_damage_blocks_it_and_goes_on_once_that_is_accepted,
+    a_flatten_finishes_with_a_damaged_block_that_can_still_be_accepted,
 ]
 
 if __name__ == "__main__":

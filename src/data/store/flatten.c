@@ -4,9 +4,10 @@
  * The lowest layer that is the volume's own stands on a foreign one. Block by block, what it sees only below itself is defined
  * in it (what it looks like does not change, so it may be sealed or not). When all is there and settled, it lets go.
  *
- * A cluster with a block that cannot be read stays shared, and the rest is copied. Marking the block lost would discard the bytes and
- * the checksum by which it can be repaired or accepted.
+ * A damaged block is copied with its checksum, so it stays an error that can be repaired or accepted; marking it lost would prevent both.
+ * A block for which the disk returns nothing stays shared, and the rest is copied.
  */
+#include "data/store/checksum.h"
 #include "data/store/flush.h"
 #include "data/store/job.h"
 #include "data/store/journal.h"
@@ -39,6 +40,29 @@ static bool pool_is_full(const struct pool *pool)
 				  n.reserve_clusters * POOL_CLUSTER_BYTES);
 }
 
+/* One block at a time, as it is. Only this fiber moves or frees what lies in a sealed layer, so `r` stays true. */
+static int damaged_cluster_copy(struct jobs *j, struct layer *l, uint32_t index, const struct resolved *r,
+				uint16_t wanted, uint8_t *buffer)
+{
+	int first_err = 0;
+	for (unsigned part = 0; part < r->part_count; part++) {
+		for (unsigned left = r->masks[part] & wanted; left; left &= left - 1) {
+			const unsigned block = (unsigned)__builtin_ctz(left);
+			const uint16_t mask = block_mask(block, block);
+			struct checksum_write copy = {0};
+			uint64_t seq;
+			int err = checksum_copy_read(j->pool, r->clusters[part], mask,
+						     buffer + block * POOL_BLOCK_BYTES, &copy);
+			if (!err)
+				err = layer_define(j->pool, l, index, mask, buffer, &copy, &seq);
+			jobs_spend(j, POOL_BLOCK_BYTES);
+			if (!first_err && err != OXE_EXISTS) /* a client wrote to it meanwhile */
+				first_err = err;
+		}
+	}
+	return first_err;
+}
+
 /* Copy the blocks of one cluster that the layer sees only below itself. */
 static int flatten_cluster(struct jobs *j, struct layer *l, uint32_t index, uint8_t *buffer,
 			   uint64_t *last_seq)
@@ -53,6 +77,10 @@ static int flatten_cluster(struct jobs *j, struct layer *l, uint32_t index, uint
 	if (!err && wanted)
 		err = pool_is_full(pool) ? OXE_NOSPC
 					 : cluster_read(pool, resolve_from, l->parent, index, wanted, buffer);
+	if (err == OXE_IO && wanted) {
+		err = damaged_cluster_copy(j, l, index, &r, wanted, buffer);
+		wanted = 0;
+	}
 	for (unsigned block = 0; !err && block < BLOCKS_PER_CLUSTER;) {
 		uint64_t seq = 0;
 		uint16_t defined = defined_in(l, index);
@@ -63,7 +91,7 @@ static int flatten_cluster(struct jobs *j, struct layer *l, uint32_t index, uint
 		unsigned last = block;
 		while (last + 1 < BLOCKS_PER_CLUSTER && (wanted & ~defined) >> (last + 1) & 1)
 			last++;
-		err = layer_define(pool, l, index, block_mask(block, last), buffer, &seq);
+		err = layer_define(pool, l, index, block_mask(block, last), buffer, NULL, &seq);
 		*last_seq = u64_max(*last_seq, seq);
 		jobs_spend(j, (last - block + 1) * POOL_BLOCK_BYTES);
 		if (err != OXE_EXISTS ||

@@ -214,9 +214,10 @@ const struct super *checkpoint_newest(const struct checkpoint *c);
 /* ---- write.c ---- */
 /* For flatten: define blocks of a layer that it does not define yet, from the right places of `cluster_data` (one cluster).
  * `mask` is one run of neighbours. OXE_EXISTS, and nothing has happened, if the layer defines any of them by now. *seq is the record's block, 0 if
- * none. Suspends. */
+ * none. `copy` is NULL, or what checksum_copy_read gave for blocks that may be damaged. Suspends. */
+struct checksum_write;
 OX_CHECKED int layer_define(struct pool *pool, struct layer *layer, uint32_t index, uint16_t mask,
-			    const uint8_t *cluster_data, uint64_t *seq);
+			    const uint8_t *cluster_data, const struct checksum_write *copy, uint64_t *seq);
 
 /* ---- zero.c ---- */
 /* Blocks of one cluster are lost (page_format.h); with `only_undefined` those that the layer does not define yet. Suspends. */

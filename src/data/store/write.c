@@ -41,6 +41,9 @@ struct piece {
 	struct io_batch batch;
 	uint64_t seq; /* of the last record */
 	bool committed, ahead;
+	/* It keeps the checksums of its source. Recovery sums again what matches a record, so its CRCs are inverted: until the piece is
+	 * settled, a crash takes it back. */
+	bool may_be_damaged;
 	struct checksum_write checksum;
 	struct sector_crcs crcs; /* of the blocks in define */
 };
@@ -300,6 +303,8 @@ static void piece_sum(struct piece *p)
 		if (!(p->define >> block & 1))
 			continue;
 		crc32c_each(block_data(p, block), SECTOR_BYTES, SECTORS_PER_BLOCK, p->crcs.of[block]);
+		for (unsigned i = 0; p->may_be_damaged && i < SECTORS_PER_BLOCK; i++)
+			p->crcs.of[block][i] ^= UINT32_MAX;
 	}
 }
 
@@ -321,7 +326,8 @@ static void piece_define(struct write *w, struct piece *p, uint32_t cluster, uin
 	unsigned count = 0;
 	for (unsigned block = 0; block < BLOCKS_PER_CLUSTER; block++) {
 		if (mask >> block & 1)
-			r->crc[count++] = crc32c(0, block_data(p, block), POOL_BLOCK_BYTES);
+			r->crc[count++] = crc32c(0, block_data(p, block), POOL_BLOCK_BYTES) ^
+					  (p->may_be_damaged ? UINT32_MAX : 0);
 	}
 	r->head = (struct record_head){.type = RECORD_DEFINE,
 				       .len_bytes = (uint16_t)(sizeof(*r) + count * sizeof(uint32_t))};
@@ -398,7 +404,7 @@ static void committed_unreserve(struct write *w)
 static void piece_send(struct write *w, struct piece *p, uint32_t cluster)
 {
 	assert(!p->checksum.page || p->checksum.cluster == cluster);
-	checksum_write_begin(w->pool, &p->checksum, p->data);
+	checksum_write_begin(w->pool, &p->checksum, p->may_be_damaged ? NULL : p->data);
 	io_batch_init(&p->batch, &p->io, 1);
 	io_batch_add(&p->batch, w->pool->disk, RT_IO_WRITE, (void *)(uintptr_t)p->data,
 		     place_bytes(cluster, &p->cut), p->cut.len_bytes, 0);
@@ -586,7 +592,7 @@ static int write_batch(struct vol *vol, const uint8_t *data, uint64_t offset_byt
 }
 
 int layer_define(struct pool *pool, struct layer *layer, uint32_t index, uint16_t mask,
-		 const uint8_t *cluster_data, uint64_t *seq)
+		 const uint8_t *cluster_data, const struct checksum_write *copy, uint64_t *seq)
 {
 	struct write *w = write_new(pool, layer, 1);
 	struct piece *p = &w->pieces[0];
@@ -597,6 +603,9 @@ int layer_define(struct pool *pool, struct layer *layer, uint32_t index, uint16_
 			(uint64_t)__builtin_popcount(mask) * POOL_BLOCK_BYTES);
 	assert(p->cut.mask == mask);
 	p->data = cluster_data + first * POOL_BLOCK_BYTES;
+	p->may_be_damaged = copy != NULL;
+	if (copy)
+		p->checksum = *copy;
 	int err = write_run(w);
 	*seq = p->seq;
 	free(w);

@@ -374,6 +374,17 @@ TEST(a_damaged_block_that_a_merge_copies_stays_an_error_and_repairable_after_any
 	rot_is_copied_as_damage(merge_start, &old_id);
 }
 
+static int flatten_start(struct pool *pool)
+{
+	int err = volume_clone(pool, &(struct volume_spec){.id = new_id, .name = "new"}, &layer_id, true);
+	return err == OXE_EXISTS ? 0 : err; /* it is no clone any more */
+}
+
+TEST(a_damaged_block_that_a_flatten_copies_stays_an_error_and_repairable_after_any_crash)
+{
+	rot_is_copied_as_damage(flatten_start, &new_id);
+}
+
 static void flatten_too_large_main(void *arg)
 {
 	struct life *l = arg;
