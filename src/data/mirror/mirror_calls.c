@@ -265,12 +265,12 @@ static int call_detached(struct calls *calls, struct call *call, const struct ar
 
 /* ---- any call ---- */
 
-/* Whether a replica is local is known only once it was opened, so every open is detached. */
 static uint64_t recent_slowest_ns(const struct calls *calls)
 {
 	return rt_now_ns(calls->rt) < calls->slowest_ended_ns + NS_PER_S ? calls->slowest_ns : 0;
 }
 
+/* Whether a replica is local is known only once it was opened, so every open is detached. */
 static int call_run(struct replica *r, const struct args *a)
 {
 	struct calls *calls = calls_of(r);

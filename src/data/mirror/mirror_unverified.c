@@ -100,12 +100,11 @@ bool mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uu
 	if (!alone || (!is_last && (alone->state.lacks_the_last ||
 				    predates_a_departure(m, alone, layer_id, offset_bytes))))
 		return false;
-	if (!mirror_repair(m, mirror_copy_bit(alone), layer_id, NULL, offset_bytes, POOL_BLOCK_BYTES))
-		return false;
+	/* First, so that no crash leaves a block accepted and unreported. */
 	LOG_WARN("block.unverified",
 		 "accepted a block that matches its checksum on no replica, because a crash or a failed "
 		 "write may have interrupted it",
 		 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &alone->pool_id),
 		 F_U64("offset", offset_bytes), F_U64("bytes", POOL_BLOCK_BYTES), F_U64("blocks", 1));
-	return true;
+	return mirror_repair(m, mirror_copy_bit(alone), layer_id, NULL, offset_bytes, POOL_BLOCK_BYTES) != 0;
 }

@@ -9,7 +9,7 @@
  *   C3  A write is in the log before it is submitted, and is marked done there before it is acknowledged. The log is in memory that outlives the
  *       process. An entry leaves it only when its page has been written. A write that does not fit marks its region untrusted there.
  *   C4  A start that finds the log replays it. Otherwise every dirty region is suspect. Untrusted regions are suspect in any case.
- *   C5  In a suspect region a block that does not match is *unverified*: an interrupted write, or damage. It keeps its old checksum. A scan
+ *   C5  In a suspect region a block that does not match is *unverified*: an interrupted write, or damage. It keeps its checksum where it can. A scan
  *       marks such blocks, and then the region is no longer suspect. So is a block after a failed write. A local volume accepts an unverified
  *       block when it is read, and reports that. For a replica it is an error, until the replicas have decided together (V19).
  *   C6  Writes of one block never overlap, and a mismatch is damage only if it is seen again while the block is locked. Damage is marked, and
@@ -39,8 +39,8 @@ struct checksum_write {
 	uint64_t generation; /* of the journal's batch that has it, */
 	uint32_t batch_end;  /* up to this entry */
 	uint32_t sums[CHECKSUM_BLOCKS];
-	uint32_t from_cluster; /* of a copy, */
-	uint16_t damaged;      /* and its blocks that do not match their checksums */
+	uint32_t from_cluster;	      /* of a copy, */
+	uint16_t damaged, unverified; /* and its blocks that do not match their checksums */
 };
 
 /* Locks the blocks, with C1. It waits only for device requests and other locks, and the holder must not wait for space or for a flush until
@@ -67,7 +67,8 @@ struct checksum_reader {
 OX_CHECKED int checksum_verify(struct pool *pool, uint64_t offset_bytes, uint8_t *data, uint64_t len_bytes,
 			       const struct checksum_reader *reader);
 /* For a copy that must not change what is known of a block: reads one run of blocks, and gives the write the checksums that they are to have in
- * their new place. Damage stays damage that a repair can undo. OXE_IO: the disk returns nothing. Suspends. */
+ * their new place. Damage stays damage that a repair can undo. OXE_IO: the disk returns nothing, or such a block
+ * cannot be moved while the table is incomplete. Suspends. */
 OX_CHECKED int checksum_copy_read(struct pool *pool, uint32_t cluster, uint16_t mask, uint8_t *data,
 				  struct checksum_write *w);
 

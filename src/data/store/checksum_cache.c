@@ -50,7 +50,8 @@ static void image_check(struct checksum_page *p, int err)
 	const bool is_whole =
 		!err &&
 		le32_get(d->crc) == crc32c_around(d, sizeof(*d), offsetof(struct checksum_page_disk, crc));
-	if (err || le64_get(d->nonce) != nonce || (is_whole && le32_get(d->index) != p->index))
+	p->is_unwritten = !err && le64_get(d->nonce) != nonce;
+	if (err || p->is_unwritten || (is_whole && le32_get(d->index) != p->index))
 		memset(d, 0, sizeof(*d));
 	else if (!is_whole && le32_get(d->marks_crc) != crc32c(0, d->marks, sizeof(d->marks)))
 		memset(d->marks, 0, sizeof(d->marks));
@@ -150,7 +151,7 @@ void checksum_page_set(struct checksum_page *p, uint32_t cluster, unsigned block
 void checksum_page_dirty(struct checksum_page *p)
 {
 	assert(p->pins && !p->is_loading);
-	p->is_unread = false;
+	p->is_unread = p->is_unwritten = false;
 	if (p->is_dirty)
 		return;
 	p->is_dirty = true;
@@ -175,6 +176,24 @@ void checksum_blocks_unlock(struct checksum_page *p, uint32_t cluster, uint16_t 
 		waitq_wake_all(&p->changed);
 }
 
+int checksum_page_reserve(struct checksum_page *p)
+{
+	struct pool *pool = p->cs->pool;
+	while (p->is_reserving)
+		waitq_wait(&p->changed);
+	/* Data from before the table must stay writable. */
+	if (likely(!p->is_unwritten) || !pool_is_thin(pool) || p->index >= p->cs->summed_pages)
+		return 0;
+	uint8_t *zeroes = memset(page_image_alloc(), 0, CHECKSUM_SLOT_BYTES);
+	p->is_reserving = true;
+	int err = rt_disk_write(pool->disk, zeroes, CHECKSUM_SLOT_BYTES, p->io.offset_bytes, 0);
+	p->is_reserving = false;
+	p->is_unwritten &= err != 0;
+	waitq_wake_all(&p->changed);
+	free(zeroes);
+	return err;
+}
+
 int checksum_pages_throttle(struct checksums *cs)
 {
 	while (cs->dirty_count >= cs->dirty_max && !cs->pool->failed && !cs->is_stopping) {
@@ -190,11 +209,15 @@ static int page_compare(const void *a, const void *b)
 	return ((*x)->index > (*y)->index) - ((*x)->index < (*y)->index);
 }
 
-/* What lies on the disk may now be an older page that looks valid. */
+/* Where there is no space, the disk has no older page that could pass for this one. */
 static void page_write_failed(const struct checksum_page *p, int err)
 {
 	struct checksums *cs = p->cs;
 	uint32_t region = region_of_page(cs, p->index);
+	if (err != OXE_NOSPC) {
+		pool_fail(cs->pool, err, "checksums could not be written");
+		return;
+	}
 	if (!regions_have(&cs->suspect, region))
 		LOG_WARN("pool.checksums_unwritten",
 			 "checksums could not be stored; part of the pool will be compared with them again",
@@ -230,6 +253,8 @@ void checksum_pages_write(struct checksums *cs)
 		for (size_t i = 0; i < batch_count; i++) {
 			uint64_t nonce;
 			p = pages[first + i];
+			while (p->is_reserving)
+				waitq_wait(&p->changed);
 			p->pins++; /* or it could be evicted, and read again before this write lands */
 			p->is_dirty = false;
 			list_del(&p->link);

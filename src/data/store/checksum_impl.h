@@ -21,8 +21,10 @@ struct checksum_page {
 	struct list link; /* dirty: in cs->dirty_pages. Clean and not pinned: in cs->idle_pages */
 	uint32_t index, pins;
 	bool is_loading, is_dirty;
-	bool is_unread;	 /* the disk returned an error, so it has no checksums until a later read succeeds */
-	bool has_waited; /* for that */
+	bool is_unread; /* the disk returned an error, so it has no checksums until a later read succeeds */
+	bool is_unwritten,
+		is_reserving; /* the disk has no such page, and perhaps no space under it; that is being made */
+	bool has_waited;      /* for that */
 	uint16_t locked[CHECKSUM_PAGE_CLUSTERS];
 	struct waitq changed; /* it is loaded, or blocks were unlocked */
 	struct rt_io io;
@@ -88,6 +90,7 @@ struct checksums {
 
 	struct waitq sync_work, scan_work;
 	bool is_open; /* recovery is over, and the pool may be written */
+	bool has_recovered; /* blocks that recovery is about to settle, so its flush must store their checksums (C8) */
 	bool sync_sleeps, is_stopping;
 	bool has_news; /* a page has changed without a write of data, so no dirty region will cause its sync */
 	uint64_t scan_not_before_ns;
@@ -167,9 +170,11 @@ void checksum_page_set(struct checksum_page *p, uint32_t cluster, unsigned block
 void checksum_page_dirty(struct checksum_page *p);
 void checksum_blocks_lock(struct checksum_page *p, uint32_t cluster, uint16_t mask); /* Suspends. */
 void checksum_blocks_unlock(struct checksum_page *p, uint32_t cluster, uint16_t mask);
+/* Before the first write of data under a pinned page: a full file system must refuse that, and not the page later on. Suspends. */
+OX_CHECKED int checksum_page_reserve(struct checksum_page *p);
 /* Waits while too many pages are dirty. OXE_FAILED. */
 OX_CHECKED int checksum_pages_throttle(struct checksums *cs);
-/* Writes every page that is dirty now. The region of one that cannot be written becomes suspect. Suspends. */
+/* Writes every page that is dirty now. An error fails the pool; without space under it, the page's region becomes suspect. Suspends. */
 void checksum_pages_write(struct checksums *cs);
 void checksum_pages_free(struct checksums *cs);
 
@@ -202,7 +207,7 @@ void checksum_journal_close(struct checksums *cs);
 /* None of these suspends. */
 void checksum_journal_begin(struct checksums *cs, struct checksum_write *w);
 void checksum_journal_end(struct checksums *cs, struct checksum_write *w, int err);
-/* A checksum has changed without a write of data, so it is in no batch. */
+/* A page has changed in a way that no batch records, so the next flush must store it. */
 void checksum_journal_bypass(struct checksums *cs);
 bool checksum_journal_is_filling(const struct checksums *cs);
 /* Before checksum_pages_write: once those pages are flushed, the header may have the generation that this returns. */
@@ -210,6 +215,8 @@ uint64_t checksum_journal_cut(struct checksums *cs);
 
 /* ---- checksum_sync.c ---- */
 
+/* For a new table, before a checkpoint lists it. Without a header, a crash would leave the existing data unverified. Suspends. */
+void checksum_header_create(struct pool *pool);
 /* False: there is no valid one, and every region is suspect. Suspends. */
 bool checksum_header_read(struct checksums *cs);
 /* Makes the regions as small as the pool's size allows. Only while none is dirty or suspect. */

@@ -38,7 +38,9 @@ int checksum_write_prepare(struct pool *pool, struct checksum_write *w, uint32_t
 	w->cluster = cluster;
 	w->mask = mask;
 	w->has_begun = false;
-	err = checksum_region_dirty(cs, region);
+	err = checksum_page_reserve(p);
+	if (!err)
+		err = checksum_region_dirty(cs, region);
 	if (err)
 		checksum_write_end(pool, w, err);
 	return err;
@@ -54,16 +56,22 @@ void checksum_write_begin(struct pool *pool, struct checksum_write *w, const uin
 	if (data) {
 		checksums_compute(data, (unsigned)__builtin_popcount(w->mask),
 				  &w->sums[__builtin_ctz(w->mask)]);
-		w->damaged = 0;
+		w->damaged = w->unverified = 0;
 	}
 	checksum_log_begin(pool->checksums, w);
 	checksum_journal_begin(pool->checksums, w);
 }
 
-/* It is known in its new place, and is not counted again there. */
-static void damage_move(const struct checksum_write *w, unsigned block)
+/* A copied block that does not match is known in its new place, and is not counted again there. */
+static void mark_move(const struct checksum_write *w, unsigned block)
 {
 	struct checksums *cs = w->page->cs;
+	if (w->unverified >> block & 1) {
+		if (!checksum_block_mark(w->page, w->cluster, block, CHECKSUM_MARK_UNVERIFIED))
+			checksum_page_set(w->page, w->cluster, block, CHECKSUM_INTERRUPTED);
+		checksum_journal_bypass(cs);
+		return;
+	}
 	(void)checksum_block_mark(w->page, w->cluster, block, CHECKSUM_MARK_DAMAGED);
 	for (unsigned i = 0; i < CHECKSUM_ERRORS_REMEMBERED; i++)
 		if (cs->error_blocks[i] == (uint64_t)w->from_cluster * CHECKSUM_BLOCKS + block)
@@ -90,8 +98,8 @@ void checksum_write_end(struct pool *pool, struct checksum_write *w, int err)
 			if (err)
 				w->sums[block] = CHECKSUM_INTERRUPTED;
 			checksum_page_set(p, w->cluster, block, w->sums[block]);
-			if (unlikely(w->damaged >> block & 1) && !err)
-				damage_move(w, block);
+			if (unlikely((w->damaged | w->unverified) >> block & 1) && !err)
+				mark_move(w, block);
 		}
 		checksum_log_end(cs, w);
 		checksum_journal_end(cs, w, err);
@@ -202,10 +210,10 @@ static int block_decide(struct checksum_page *p, uint32_t cluster, unsigned bloc
 int checksum_copy_read(struct pool *pool, uint32_t cluster, uint16_t mask, uint8_t *data,
 		       struct checksum_write *w)
 {
+	struct checksums *cs = pool->checksums;
 	uint32_t *sums = w->sums;
 	w->from_cluster = cluster;
-	w->damaged = 0;
-	struct checksums *cs = pool->checksums;
+	w->damaged = w->unverified = 0;
 	const unsigned first = (unsigned)__builtin_ctz(mask), count = (unsigned)__builtin_popcount(mask);
 	int err = rt_disk_read(pool->disk, data, count * POOL_BLOCK_BYTES,
 			       (uint64_t)cluster * POOL_CLUSTER_BYTES + first * POOL_BLOCK_BYTES);
@@ -221,10 +229,18 @@ int checksum_copy_read(struct pool *pool, uint32_t cluster, uint16_t mask, uint8
 		if (state != BLOCK_RIGHT)
 			err = p->is_unread ? OXE_IO
 					   : block_read_again(p, cluster, block, data, &sums[block], &state);
-		if (state != BLOCK_RIGHT)
-			sums[block] = state == BLOCK_UNVERIFIED ? CHECKSUM_INTERRUPTED
-								: checksum_page_sum(p, cluster, block);
-		w->damaged |= (uint16_t)((state == BLOCK_DAMAGED) << block);
+		if (state == BLOCK_RIGHT)
+			continue;
+		sums[block] = checksum_page_sum(p, cluster, block);
+		if (state == BLOCK_DAMAGED)
+			w->damaged |= (uint16_t)(1u << block);
+		else if (sums[block] == CHECKSUM_UNKNOWN)
+			sums[block] = CHECKSUM_INTERRUPTED; /* as in the scan */
+		else
+			w->unverified |= (uint16_t)(1u << block);
+		/* Its new place may be one where the table would not tell. */
+		if ((uint64_t)cs->summed_pages * CHECKSUM_PAGE_CLUSTERS < pool->cluster_count)
+			err = OXE_IO;
 	}
 	checksum_blocks_unlock(p, cluster, mask);
 	checksum_page_unpin(p);
@@ -273,8 +289,11 @@ void checksum_recovered(struct pool *pool, uint32_t cluster, unsigned block, con
 		return;
 	checksums_compute(data, 1, &sum);
 	struct checksum_page *p = checksum_page_get(cs, cluster / CHECKSUM_PAGE_CLUSTERS);
-	if (checksum_page_sum(p, cluster, block) != sum)
+	if (checksum_page_sum(p, cluster, block) != sum) {
 		checksum_page_set(p, cluster, block, sum);
+		checksum_journal_bypass(cs);
+	}
+	cs->has_recovered = true;
 	checksum_page_unpin(p);
 }
 

@@ -56,8 +56,13 @@ static void sector_replay(struct checksums *cs, const struct checksum_sector_dis
 		if (!pages[i])
 			continue;
 		struct checksum_page *p = checksum_page_get(cs, pages[i]->index);
+		/* The write may not have landed, so known damage stays known. */
+		const bool is_damaged =
+			checksum_block_is_marked(p, cluster, s->blocks[i], CHECKSUM_MARK_DAMAGED);
 		if (checksum_page_sum(p, cluster, s->blocks[i]) != sum) /* else it keeps a later mark */
 			checksum_page_set(p, cluster, s->blocks[i], sum);
+		if (is_damaged)
+			(void)checksum_block_mark(p, cluster, s->blocks[i], CHECKSUM_MARK_DAMAGED);
 		checksum_page_unpin(p);
 		checksum_page_unpin(pages[i]);
 	}
@@ -127,8 +132,6 @@ void checksum_journal_end(struct checksums *cs, struct checksum_write *w, int er
 		checksum_journal_begin(cs, w);
 	struct checksum_batch *b = &cs->batches[cs->generation % 2];
 	b->needed = (uint32_t)u64_max(b->needed, w->batch_end);
-	/* Only the page says that a copied block is damaged. Without that, a power cut would make it unverified. */
-	b->is_incomplete |= w->damaged != 0;
 }
 
 void checksum_journal_bypass(struct checksums *cs)
@@ -203,7 +206,7 @@ void checksum_writes_hurry(struct pool *pool)
 void checksums_store(struct pool *pool)
 {
 	struct checksums *cs = pool->checksums;
-	if (!cs || !cs->is_open || pool->failed)
+	if (!cs || !(cs->is_open || cs->has_recovered) || pool->failed)
 		return;
 	const uint64_t generation = cs->generation;
 	const uint32_t needed = cs->batches[generation % 2].needed;
@@ -212,7 +215,7 @@ void checksums_store(struct pool *pool)
 	     !batch_write(cs, generation - 1, cs->batches[(generation - 1) % 2].needed)) ||
 	    !batch_write(cs, generation, needed)) {
 		fmutex_lock(&cs->sync_lock);
-		/* A sync that was under way may have been enough. If this one fails, the data is still durable, only unverified after a power cut. */
+		/* A sync that was under way may have been enough. One that fails has failed the pool, or left regions suspect. */
 		if (batch_matters(cs, generation - 1) || !batch_write(cs, generation, needed))
 			(void)!checksum_sync(cs, CHECKSUM_IDLE_NS);
 		fmutex_unlock(&cs->sync_lock);

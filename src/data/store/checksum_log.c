@@ -7,6 +7,7 @@
 #include "data/store/checksum_impl.h"
 
 #include "base/log.h"
+#include "data/store/super_format.h"
 #include "rt/rt_scratch.h"
 
 #include <stdatomic.h>
@@ -80,6 +81,7 @@ static void entry_decide(const struct checksum_page *p, struct log_entry *e)
 		entry_end(e, old);
 	else
 		entry_end(e, CHECKSUM_INTERRUPTED);
+	p->cs->unverified_blocks += e->sum == CHECKSUM_INTERRUPTED && old != CHECKSUM_UNKNOWN;
 }
 
 /* Pages are asked for well ahead, or a start after random writes would read thousands of them one by one. */
@@ -93,9 +95,12 @@ void checksum_log_replay(struct checksums *cs)
 			(void)checksum_page_pin(cs, entry_at(cs, ahead)->cluster / CHECKSUM_PAGE_CLUSTERS);
 		struct log_entry *e = entry_at(cs, at);
 		struct checksum_page *p = checksum_page_get(cs, e->cluster / CHECKSUM_PAGE_CLUSTERS);
-		if (e->block & IN_FLIGHT)
+		/* Where writes are missing from the log, an entry may be older than what a flush has stored. */
+		const bool is_trusted = !regions_have(&log->untrusted, region_of_page(cs, p->index));
+		if (is_trusted && e->block & IN_FLIGHT)
 			entry_decide(p, e);
-		if (checksum_page_sum(p, e->cluster, e->block) != e->sum) /* else it keeps a later mark */
+		if (is_trusted &&
+		    checksum_page_sum(p, e->cluster, e->block) != e->sum) /* else it keeps a later mark */
 			checksum_page_set(p, e->cluster, e->block, e->sum);
 		checksum_page_unpin(p);
 		if (ahead == at)
@@ -129,7 +134,10 @@ void checksum_log_open(struct checksums *cs, bool has_header, uint64_t journal_s
 		cs->log_journal_seq = (uint64_t *)(void *)((uint8_t *)log + used_bytes);
 
 	const bool continues = has_header && log_continues_header(cs);
-	pool->has_lost_writes = continues && cs->log_journal_seq && *cs->log_journal_seq > journal_seq;
+	/* A loss is remembered for as long as the log is, since some replicas may not be opened before the next kill. */
+	const uint64_t lost = uuid_hash(&pool->ident.id) | NUMBER_END;
+	pool->has_lost_writes = cs->log_journal_seq && (*cs->log_journal_seq == lost ||
+							(continues && *cs->log_journal_seq > journal_seq));
 	if (pool->has_lost_writes)
 		LOG_ERROR("pool.journal_short",
 			  "the end of the journal is damaged or was rolled back: writes that were not "
@@ -146,7 +154,7 @@ void checksum_log_open(struct checksums *cs, bool has_header, uint64_t journal_s
 	checksum_log_void(cs);
 	*log = (struct checksum_log){.session = cs->session};
 	if (cs->log_journal_seq)
-		*cs->log_journal_seq = journal_seq;
+		*cs->log_journal_seq = pool->has_lost_writes ? lost : journal_seq;
 	atomic_signal_fence(memory_order_seq_cst);
 	log->magic = LOG_MAGIC;
 }
@@ -167,7 +175,7 @@ void checksum_log_void(struct checksums *cs)
 
 void checksums_journal_written(struct pool *pool, uint64_t seq)
 {
-	if (pool->checksums && pool->checksums->log_journal_seq)
+	if (pool->checksums && pool->checksums->log_journal_seq && !pool->has_lost_writes)
 		*pool->checksums->log_journal_seq = seq;
 }
 

@@ -43,15 +43,16 @@ static void cluster_sum(struct checksum_page *p, uint32_t cluster, bool only_unk
 		if (is_read ||
 		    rt_disk_read(cs->pool->disk, buffer + at, POOL_BLOCK_BYTES, offset_bytes + at) == 0)
 			checksums_compute(buffer + at, 1, &found);
-		if (was == CHECKSUM_UNKNOWN && p->index >= cs->summed_pages) {
+		const enum block_state state = checksum_block_state(p, cluster, block, found);
+		if (was == CHECKSUM_UNKNOWN && state == BLOCK_RIGHT) {
 			checksum_page_set(p, cluster, block, found);
-		} else if (checksum_block_state(p, cluster, block, found) == BLOCK_UNVERIFIED) {
-			/* The old checksum stays for a repair, if it is that of the last flush (C8) and a mark is free. */
+		} else if (state == BLOCK_UNVERIFIED) {
+			/* The old checksum stays for a repair, if it is no older than the last flush (C8) and a mark is free. */
 			if (was == CHECKSUM_UNKNOWN || was == CHECKSUM_INTERRUPTED ||
 			    p->index >= cs->summed_pages ||
 			    !checksum_block_mark(p, cluster, block, CHECKSUM_MARK_UNVERIFIED))
 				checksum_page_set(p, cluster, block, CHECKSUM_INTERRUPTED);
-			cs->unverified_blocks += was != CHECKSUM_INTERRUPTED;
+			cs->unverified_blocks += was != CHECKSUM_INTERRUPTED && was != CHECKSUM_UNKNOWN;
 		}
 	}
 	checksum_page_dirty(
@@ -78,8 +79,6 @@ static void page_sum(struct checksums *cs, uint32_t index, bool only_unknown, ui
 	if (!in_use || checksum_pages_throttle(cs) != 0)
 		return;
 	struct checksum_page *p = checksum_page_get(cs, index);
-	if (p->is_unread && index < cs->summed_pages) /* its checksums may come back */
-		in_use = 0;
 	for (; in_use && scan_goes_on(cs); in_use &= in_use - 1)
 		cluster_sum(p, index * CHECKSUM_PAGE_CLUSTERS + (uint32_t)__builtin_ctzll(in_use),
 			    only_unknown, buffer);

@@ -32,8 +32,7 @@ bool checksum_block_mark(struct checksum_page *p, uint32_t cluster, unsigned blo
 	chosen->place = place_of(cluster, kind);
 	chosen->mask = le16_of((uint16_t)(le16_get(chosen->mask) | 1u << block));
 	checksum_page_dirty(p);
-	p->cs->has_news = true;
-	checksum_sync_poll(p->cs);
+	checksum_journal_bypass(p->cs);
 	return true;
 }
 
@@ -43,6 +42,8 @@ void checksum_block_unmark(struct checksum_page *p, uint32_t cluster, unsigned b
 	if (likely(memcmp(p->image->marks, none, sizeof(none)) == 0))
 		return;
 	for (struct checksum_mark_disk *m = p->image->marks; m < p->image->marks + CHECKSUM_MARKS; m++) {
+		if (m->place == place_of(cluster, CHECKSUM_MARK_DAMAGED) && le16_get(m->mask) >> block & 1)
+			checksum_journal_bypass(p->cs); /* a replay keeps such a mark */
 		if (m->place % 64 == cluster % CHECKSUM_PAGE_CLUSTERS)
 			m->mask = le16_of((uint16_t)(le16_get(m->mask) & ~(1u << block)));
 		if (!le16_get(m->mask))
@@ -56,10 +57,12 @@ enum block_state checksum_block_state(const struct checksum_page *p, uint32_t cl
 	const struct checksums *cs = p->cs;
 	const uint32_t expected = checksum_page_sum(p, cluster, block);
 	assert(p->pins && !p->is_loading && cluster / CHECKSUM_PAGE_CLUSTERS == p->index);
-	if (found == expected || (expected == CHECKSUM_UNKNOWN && p->index >= cs->summed_pages))
+	if (found == expected)
 		return BLOCK_RIGHT;
 	if (checksum_block_is_marked(p, cluster, block, CHECKSUM_MARK_DAMAGED))
 		return BLOCK_DAMAGED;
+	if (expected == CHECKSUM_UNKNOWN && p->index >= cs->summed_pages)
+		return BLOCK_RIGHT;
 	if (expected == CHECKSUM_INTERRUPTED || regions_have(&cs->suspect, region_of_page(cs, p->index)) ||
 	    checksum_block_is_marked(p, cluster, block, CHECKSUM_MARK_UNVERIFIED))
 		return BLOCK_UNVERIFIED;

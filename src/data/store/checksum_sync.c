@@ -17,6 +17,17 @@ void checksum_regions_fit(struct checksums *cs)
 					     u64_div_up(cs->page_count, CHECKSUM_REGIONS));
 }
 
+void checksum_header_create(struct pool *pool)
+{
+	struct checksum_header_disk *d = memset(page_image_alloc(), 0, CHECKSUM_SLOT_BYTES);
+	uint64_t nonce, offset_bytes = checksum_slot_offset(pool, 0, &nonce);
+	*d = (struct checksum_header_disk){.region_pages = le32_of(1), .nonce = le64_of(nonce)};
+	d->crc = le32_of(crc32c(0, d, sizeof(*d)));
+	(void)!rt_disk_write(pool->disk, d, CHECKSUM_SLOT_BYTES, offset_bytes,
+			     0); /* the first sync tries again */
+	free(d);
+}
+
 bool checksum_header_read(struct checksums *cs)
 {
 	uint8_t *slot = page_image_alloc();
@@ -47,6 +58,7 @@ bool checksum_header_read(struct checksums *cs)
 		cs->suspect = newest->suspect;
 	} else {
 		checksum_regions_fit(cs);
+		cs->summed_pages = cs->stored_summed_pages = cs->page_count;
 		for (uint32_t page = 0; page < cs->page_count; page += cs->region_pages)
 			regions_put(&cs->suspect, region_of_page(cs, page), true);
 	}
@@ -99,6 +111,7 @@ int checksum_region_dirty(struct checksums *cs, uint32_t region)
 static void pages_write_back(struct checksums *cs)
 {
 	struct checksum_log_cut cut = checksum_log_cut(cs);
+	checksum_report_log(cs); /* before the blocks can no longer be told from others */
 	checksum_pages_write(cs);
 	if (!cs->pool->failed)
 		checksum_log_release(cs, &cut);
@@ -145,6 +158,8 @@ int checksum_sync(struct checksums *cs, uint64_t idle_ns)
 	}
 	err = header_write(cs, generation, RT_IO_FUA);
 	fmutex_unlock(&cs->header_lock);
+	if (err && err != OXE_NOSPC)
+		pool_fail(pool, err, "checksums could not be written");
 	cs->has_news |= err != 0;
 	free(writes);
 	return err;

@@ -38,8 +38,10 @@ static uint64_t clusters_missing(const struct pool *pool)
 
 /* ---- opening and closing ---- */
 
-/* Nothing is being written. An empty pool has nothing to sum. */
-static void checksums_new(struct pool *pool, bool is_empty, uint64_t journal_seq)
+enum table_origin { TABLE_FOUND, TABLE_NEW, TABLE_NEW_IN_EMPTY_POOL };
+
+/* Nothing is being written. */
+static void checksums_new(struct pool *pool, enum table_origin origin, uint64_t journal_seq)
 {
 	struct checksums *cs = mem_zalloc(sizeof(*cs));
 	cs->pool = pool;
@@ -54,9 +56,9 @@ static void checksums_new(struct pool *pool, bool is_empty, uint64_t journal_seq
 	group_init(&cs->fibers);
 	group_init(&cs->loads);
 	checksum_log_open(cs, checksum_header_read(cs), journal_seq);
-	if (is_empty) {
+	if (origin != TABLE_FOUND) {
 		cs->suspect = (struct checksum_regions){0};
-		cs->summed_pages = cs->stored_summed_pages = cs->page_count;
+		cs->summed_pages = cs->stored_summed_pages = origin == TABLE_NEW ? 0 : cs->page_count;
 		cs->has_news = true;
 	}
 	if (regions_are_none(&cs->dirty) && regions_are_none(&cs->suspect))
@@ -79,7 +81,7 @@ static void checksums_start(struct checksums *cs)
 void checksums_load(struct pool *pool, uint64_t journal_seq)
 {
 	if (pool->table.run_count)
-		checksums_new(pool, false, journal_seq);
+		checksums_new(pool, TABLE_FOUND, journal_seq);
 }
 
 int checksums_open(struct pool *pool)
@@ -162,6 +164,8 @@ static int table_grow(struct pool *pool)
 	}
 	if (table->run_count == runs_before)
 		return err;
+	if (!runs_before)
+		checksum_header_create(pool);
 	int stored = checkpoint_wait(pool);
 	if (stored)
 		return stored;
@@ -176,7 +180,8 @@ static int table_grow(struct pool *pool)
 		pool->checksums->page_count = table_pages(pool);
 		waitq_wake_all(&pool->checksums->scan_work);
 	} else if (!stored) {
-		checksums_new(pool, is_empty, journal_written_seq(pool->journal));
+		checksums_new(pool, is_empty ? TABLE_NEW_IN_EMPTY_POOL : TABLE_NEW,
+			      journal_written_seq(pool->journal));
 		checksums_start(pool->checksums);
 	}
 	list_for_each (v, catalog_volumes(pool->catalog), age)

@@ -298,15 +298,35 @@ int pool_close(struct pool *pool)
 	return 0; /* an error cost the checkpoint, not the data: the next start replays */
 }
 
+struct write_stop {
+	struct pool *pool;
+	struct rt_group done;
+};
+
+/* It never ends, because it keeps the lock. */
+static void write_stop_main(void *arg)
+{
+	struct write_stop *stop = arg;
+	struct volume *v;
+	struct waitq never;
+	fmutex_lock(&stop->pool->control);
+	jobs_pause(stop->pool->jobs);
+	list_for_each (v, catalog_volumes(stop->pool->catalog), age)
+		gate_close(v);
+	group_done(&stop->done);
+	waitq_init(&never);
+	waitq_wait(&never);
+}
+
 int pool_shutdown(struct pool *pool)
 {
-	struct volume *v;
+	struct write_stop stop = {.pool = pool};
 	if (pool->options.read_only)
 		return 0;
-	fmutex_lock(&pool->control);
-	jobs_pause(pool->jobs);
-	list_for_each (v, catalog_volumes(pool->catalog), age)
-		gate_close(v);
+	group_init(&stop.done);
+	group_add(&stop.done, 1);
+	fiber_spawn(pool->rt, "write-stop", write_stop_main, &stop);
+	group_wait(&stop.done);
 	int err = checkpoint_wait(pool);
 	return err ? err : pool_checksums_settle(pool);
 }

@@ -87,7 +87,7 @@ OX_CHECKED int pool_open(struct rt_disk *disk, const struct pool_options *option
  * open (then nothing has happened). Not needed for safety: kill -9 is as good (design idea 2). */
 OX_CHECKED int pool_close(struct pool *pool);
 /* For a process that is about to exit with handles open. Changes wait for ever from here on, and the next start has nothing to replay and no
- * checksum in doubt. The pool cannot be closed afterwards. */
+ * write in doubt. The pool cannot be closed afterwards. */
 OX_CHECKED int pool_shutdown(struct pool *pool);
 /* Take over new space at the end of the disk, after the disk or file has grown. */
 OX_CHECKED int pool_grow(struct pool *pool);

@@ -18,7 +18,7 @@ OX_CHECKED int pool_checksums_settle(struct pool *pool);
 
 /* Rewrites the damaged blocks of a volume or snapshot where they lie, so everything that shares them is repaired too. A block of `data` is taken
  * only if it matches the stored checksum, so this never changes what was written. A block that is unverified or has lost its checksum gains
- * one if it equals `data`. 0: the range now reads as `data`, durably. Otherwise the
+ * one if it equals `data`. 0: the range now reads as `data`. Otherwise the
  * first error, after all blocks were tried. OXE_DIFFERS: another block belongs there. OXE_UNSUPPORTED: it has no checksum.
  *
  * With `data` NULL it gives up instead: whatever the disk holds gets a new checksum, and can be read. OXE_IO: the disk returns nothing. */

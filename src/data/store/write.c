@@ -403,8 +403,6 @@ static void committed_unreserve(struct write *w)
 
 static void piece_send(struct write *w, struct piece *p, uint32_t cluster)
 {
-	assert(!p->checksum.page || p->checksum.cluster == cluster);
-	checksum_write_begin(w->pool, &p->checksum, p->may_be_damaged ? NULL : p->data);
 	io_batch_init(&p->batch, &p->io, 1);
 	io_batch_add(&p->batch, w->pool->disk, RT_IO_WRITE, (void *)(uintptr_t)p->data,
 		     place_bytes(cluster, &p->cut), p->cut.len_bytes, 0);
@@ -433,6 +431,9 @@ static void piece_commit(struct write *w, struct piece *p)
 	if (p->cluster && p->cluster != cluster)
 		space_untake(pool->space, p->cluster); /* somebody else's piece of this cluster came first */
 	p->cluster = cluster;
+	/* Also if the data follows later: after a kill, the log must know of every record's write. */
+	assert(!p->checksum.page || p->checksum.cluster == cluster);
+	checksum_write_begin(w->pool, &p->checksum, p->may_be_damaged ? NULL : p->data);
 	if (!p->ahead || MUTANT(30))
 		piece_send(w, p, cluster);
 }

@@ -237,12 +237,6 @@ TEST(a_merge_gives_damaged_data_no_valid_checksum)
 	live(merge_story, sim_node_kill);
 }
 
-static bool job_take(void *ctx, const struct pool_job *job)
-{
-	*(struct pool_job *)ctx = *job;
-	return false;
-}
-
 static void flatten_story(void)
 {
 	const struct volume_spec clone = {.id = {{0x0b, 0x10, 3, 0, 0, 0, 0x40, 0, 0x80}}, .name = "c"};
@@ -257,14 +251,10 @@ static void flatten_story(void)
 	CHECK_OK(block_read_from(vol, 8, 2));
 	static uint8_t data[BLOCK];
 	struct volume_info info;
-	struct pool_job job = {0};
-	pool_job_walk(w.pool, job_take, &job);
-	CHECK_EQ(job.blocked_err, OXE_IO);
-	block_fill(data, 7, 2);
-	CHECK_OK(vol_repair(vol, data, 7 * BLOCK, BLOCK));
-	CHECK_OK(pool_jobs_wait(w.pool));
 	CHECK_OK(volume_get(w.pool, &clone.id, &info));
 	CHECK(!info.is_clone);
+	block_fill(data, 7, 2);
+	CHECK_OK(vol_repair(vol, data, 7 * BLOCK, BLOCK));
 	CHECK_OK(block_read_from(vol, 7, 2));
 }
 
@@ -422,8 +412,7 @@ static void damage_then_write(void)
 	overwrite_some();
 	block_rot(7, 2);
 	CHECK_EQ(block_read(7, 2), OXE_IO);
-	fiber_sleep(4 * NS_PER_S);
-	CHECK_OK(block_write(100, 1));
+	CHECK_OK(vol_flush(w.vol));
 }
 
 TEST(known_damage_stays_an_error_after_a_power_cut)
@@ -506,6 +495,7 @@ TEST(a_start_after_a_kill_notices_a_damaged_end_of_the_journal)
 	for (unsigned is_damaged = 0; is_damaged < 2; is_damaged++) {
 		world_new(1);
 		live(is_damaged ? write_and_damage_the_journal : write_once, sim_node_kill);
+		live(nothing, sim_node_kill);
 		live(loss_note, sim_node_kill);
 		CHECK_EQ(w.errors, is_damaged);
 	}
@@ -546,6 +536,49 @@ TEST(a_damaged_page_or_header_of_the_table_makes_no_damage_readable)
 		block_rot(7, 2);
 		live(only_block_7_is_damaged, sim_node_kill);
 	}
+}
+
+static void overwrite_story(void)
+{
+	CHECK_EQ(block_read(7, 2), OXE_IO);
+	CHECK_OK(block_write(7, 3));
+	CHECK_OK(vol_flush(w.vol));
+	CHECK_OK(block_write(7, 4));
+}
+
+static void block_7_is_readable(void)
+{
+	static _Alignas(RT_IO_ALIGN) uint8_t data[BLOCK];
+	CHECK_OK(vol_read(w.vol, data, 7 * BLOCK, BLOCK));
+}
+
+TEST(a_damaged_block_that_was_overwritten_is_like_any_other)
+{
+	for (uint64_t seed = 1; seed <= 8; seed++) {
+		world_new(seed);
+		live(overwrite_and_settle, sim_node_kill);
+		block_rot(7, 2);
+		live(overwrite_story, sim_node_power_cut);
+		live(block_7_is_readable, sim_node_kill);
+	}
+}
+
+static void no_block_is_verified(void)
+{
+	vol_refuse_unverified(w.vol, true);
+	CHECK_EQ(block_read(7, 2), OXE_IO);
+	scan_wait();
+	CHECK_EQ(block_read(7, 2), OXE_IO);
+}
+
+TEST(data_is_not_summed_as_it_is_when_the_start_of_the_table_is_lost)
+{
+	static const uint8_t zeroes[POOL_CLUSTER_BYTES];
+	world_new(1);
+	live(overwrite_and_find_the_table, sim_node_power_cut);
+	sim_disk_poke(w.disk, zeroes, sizeof(zeroes), w.table_at);
+	block_rot(7, 2);
+	live(no_block_is_verified, sim_node_kill);
 }
 
 static void lost_page_story(void)

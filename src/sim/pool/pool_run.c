@@ -717,9 +717,9 @@ static void life_main(void *arg)
 	l->opened = pool != NULL;
 	model_init(learned);
 	if (pool && life_check(l, pool, learned)) {
-		l->model = learned;
 		/* What was learned counts as flushed, also where a read has accepted an unverified block. */
 		life_says(l, "pool_checksums_settle", pool_checksums_settle(pool));
+		l->model = learned;
 		/* Every other seed gets them only in its second life, when the pool has data. */
 		if (run_has_checksums && l->run->report->lives > l->run->spec->seed % 2) {
 			int err = pool_checksums_enable(pool);
