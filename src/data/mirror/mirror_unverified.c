@@ -97,7 +97,7 @@ bool mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uu
 		return mirror_repair(m, agreeing, layer_id, NULL, offset_bytes, POOL_BLOCK_BYTES) != 0;
 
 	/* Without a power cut, an acknowledged write may be newer than the old checksum, and must not give way to what that describes. */
-	if (!alone || (!is_last && (alone->state.lacks_the_last ||
+	if (!alone || (!is_last && (alone->state.lacks_the_last || mirror_copy_may_lack(alone) ||
 				    predates_a_departure(m, alone, layer_id, offset_bytes))))
 		return false;
 	/* First, so that no crash leaves a block accepted and unreported. */
