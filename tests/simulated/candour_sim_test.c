@@ -91,6 +91,17 @@ static void writer_await_error(void)
 		fiber_sleep(NS_PER_MS);
 }
 
+static void written_blocks_damage(struct machine *m)
+{
+	struct sim_disk *disk = sim_disk_find(m->sim_node, WORLD_DISK_PATH);
+	uint8_t block[BLOCK_BYTES], written[BLOCK_BYTES] = {1};
+	for (uint64_t at = 0; at < w.options.disk_bytes; at += BLOCK_BYTES) {
+		sim_disk_peek(disk, block, sizeof(block), at);
+		if (memcmp(block, written, sizeof(block)) == 0)
+			sim_disk_flip_bit(disk, at, 7);
+	}
+}
+
 /* ---- the scenarios ---- */
 
 static void slow_disk_main(void *arg)
@@ -174,19 +185,13 @@ static void scrubs_begin(void *machine)
 
 static void forgotten_scrub_main(void *arg)
 {
-	struct sim_disk *disk = sim_disk_find(a->sim_node, WORLD_DISK_PATH);
-	uint8_t block[BLOCK_BYTES], written[BLOCK_BYTES] = {1};
 	(void)arg;
 	volume_create_on_a("\"copies\":\"a\"");
 	writer_start(a, 600 * NS_PER_S);
 	fiber_sleep(NS_PER_S);
 	rt_call(a->rt, scrubs_begin, a);
 	const uint64_t revision = meta_memory_revision(w.store);
-	for (uint64_t at = 0; at < w.options.disk_bytes; at += BLOCK_BYTES) {
-		sim_disk_peek(disk, block, sizeof(block), at);
-		if (memcmp(block, written, sizeof(block)) == 0)
-			sim_disk_flip_bit(disk, at, 7);
-	}
+	written_blocks_damage(a);
 	CHECK_EQ(world_call_end(world_call_begin(a, "POST", "/v1/volumes/v/scrub", "{}"), UINT64_MAX, NULL),
 		 200);
 	says_within(2 * CANDOUR_NS, WHY, "BlocksDamaged");
@@ -476,4 +481,52 @@ static void rebuild_gives_way_main(void *arg)
 TEST(a_rebuild_that_gave_way_does_not_blame_its_own_pool)
 {
 	scenario_run(rebuild_gives_way_main);
+}
+
+static void much_write(void *arg)
+{
+	struct engine *e;
+	uint8_t *data = memset(mem_alloc_aligned(RT_IO_ALIGN, MiB), 2, MiB);
+	(void)arg;
+	CHECK_OK(engine_open(a->engines, "v", &e));
+	for (uint64_t at = 8 * MiB; at < 12 * MiB; at += MiB)
+		CHECK_OK(engine_write(e, data, at, MiB, VOL_FUA));
+	engine_close(e);
+	free(data);
+}
+
+static void first_block_check(void *arg)
+{
+	struct engine *e;
+	_Alignas(RT_IO_ALIGN) uint8_t block[BLOCK_BYTES];
+	(void)arg;
+	CHECK_OK(engine_open(a->engines, "v", &e));
+	CHECK_OK(engine_read(e, block, 0, sizeof(block)));
+	CHECK_EQ(block[0], 1);
+	engine_close(e);
+}
+
+static void rebuilding_removal_main(void *arg)
+{
+	(void)arg;
+	volume_create_on_a("\"copies\":\"a,b\"");
+	writer_start(a, 600 * NS_PER_S);
+	fiber_sleep(30 * NS_PER_S); /* its write intent is cleared, so the rebuild will not look at it */
+	machine_kill(b, 0);
+	rt_call(a->rt, much_write, NULL);
+	written_blocks_damage(a);
+	disk_of(b)->stall_one_in = 1;
+	disk_of(b)->stall_ns = 300 * NS_PER_MS;
+	machine_start(b);
+	says_within(8 * CANDOUR_NS, WHY, "\"health\":\"rebuilding\"");
+	CHECK_EQ(world_call_end(world_call_begin(a, "DELETE", "/v1/volumes/v/copies/b", NULL), UINT64_MAX,
+				NULL),
+		 200);
+	rt_call(a->rt, first_block_check, NULL);
+	w.is_done = true;
+}
+
+TEST(a_rebuilding_replica_that_is_removed_first_supplies_the_blocks_that_only_it_has)
+{
+	scenario_run(rebuilding_removal_main);
 }

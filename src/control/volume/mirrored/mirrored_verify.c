@@ -7,6 +7,8 @@
  *
  * Either counts only if the replica that leaves was in sync all the while, and only for the removal that was wanted when it began: older results say
  * nothing of damage since. Nothing is stored. The wait follows from the volume's record, so the next engine takes it up, and scrubs from the start.
+ *
+ * A connected replica that is not in sync waits for a scrub or a rebuild too, whatever its result.
  */
 #include "control/volume/mirrored/mirrored.h"
 
@@ -32,6 +34,12 @@ static uint64_t in_sync_ns(const struct mirrored *v, const struct mirror_status 
 		if (uuid_equal(&view->pools[i], pool_id) && view->roles[i] == VIEW_MEMBER)
 			return view->since_ns[i];
 	return UINT64_MAX;
+}
+
+/* One that is not in sync can too, while it is connected: a scrub takes from it what no in-sync replica can read (V20). */
+static bool may_supply_blocks(const struct mirror_copy_status *c)
+{
+	return c && (c->role == VIEW_MEMBER || (c->session == MIRROR_OPEN && !c->is_empty));
 }
 
 static bool has_surplus(const struct fact_volume *f, const struct mirror_status *s)
@@ -124,13 +132,20 @@ void mirrored_verify_review(struct mirrored *v, const struct fact_volume *f, con
 	const struct mirror_copy_status *leaving = mirrored_copy_in(s, &y->leaving_id);
 	bool is_old = y->ended_ns && rt_now_ns(v->node->options.rt) >= y->ended_ns + VALID_NS;
 	/* Only a request that still waits starts its scrub again. */
-	bool is_wanted = y->is_requested
-				 ? leaving && leaving->role == VIEW_MEMBER && y->state != VERIFY_QUEUED
-				 : has_surplus(f, s);
-	if (y->state != VERIFY_NONE && (is_old || !is_wanted))
+	bool is_wanted =
+		y->is_requested ? may_supply_blocks(leaving) && y->state != VERIFY_QUEUED : has_surplus(f, s);
+	if (y->state != VERIFY_NONE && (is_old || !is_wanted)) {
+		struct mirror_scrub_status scrub;
+		mirror_scrub_status(v->mirror, &scrub);
+		const bool has_left_differences =
+			y->state == VERIFY_SCRUBBED && !is_wanted && !scrub.is_running &&
+			scrub.differed_bytes > scrub.repaired_bytes + scrub.lost_bytes;
 		mirrored_verify_end(v);
-	else if (!leaving || leaving->role != VIEW_MEMBER)
+		if (has_left_differences) /* they may have gone with the replica, and only a scrub clears them */
+			mirror_scrub_start(v->mirror, 0);
+	} else if (!may_supply_blocks(leaving)) {
 		y->leaving_id = (struct uuid){0};
+	}
 }
 
 static void scrub_begin(struct mirrored *v)
@@ -166,11 +181,20 @@ int mirrored_verify_removal(struct mirrored *v, const struct mirror_status *s, c
 	bool has_changed = leaving_ns > y->began_ns;
 	for (uint32_t i = 0; i < s->copy_count; i++)
 		members += s->copies[i].role == VIEW_MEMBER;
-	if (!leaving || leaving->role != VIEW_MEMBER || members == 1) /* the engine keeps the last one */
+	if (!may_supply_blocks(leaving) ||
+	    (leaving->role == VIEW_MEMBER && members == 1)) /* the engine keeps the last one */
 		return 0;
 	y->leaving_id = *pool_id;
 	if (s->is_dormant)
 		mirror_wake(v->mirror);
+	if (leaving->role != VIEW_MEMBER) {
+		if (y->state == VERIFY_SCRUBBED ||
+		    (y->state == VERIFY_REBUILT && in_sync_ns(v, s, &y->pool_ids[0]) != UINT64_MAX))
+			return 0;
+		if (y->state != VERIFY_SCRUBBING)
+			scrub_begin(v);
+		return OXE_NOTREADY;
+	}
 	if (leaving_ns == UINT64_MAX || y->state == VERIFY_SCRUBBING)
 		return OXE_NOTREADY;
 
