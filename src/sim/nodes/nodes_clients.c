@@ -103,6 +103,8 @@ static void client_loop(void *arg)
 			if (request(c, PATH_READ, cell, block))
 				head_block_check(block, v, cell, least);
 		}
+		if (v->awaits_lease) /* no lease is granted while a host without one is connected */
+			path_close(&c->path);
 		uint64_t pause_ns =
 			now_ns() < v->hurry_until_ns || world_chance(3) == 0 ? 20 * NS_PER_MS : 6 * NS_PER_S;
 		waitq_wait_until(&v->pausing, now_ns() + world_chance(pause_ns));
