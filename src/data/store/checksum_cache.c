@@ -182,7 +182,7 @@ int checksum_page_reserve(struct checksum_page *p)
 	while (p->is_reserving)
 		waitq_wait(&p->changed);
 	/* Data from before the table must stay writable. */
-	if (likely(!p->is_unwritten) || !pool_is_thin(pool) || p->index >= p->cs->summed_pages)
+	if (likely(!p->is_unwritten) || p->index >= p->cs->summed_pages)
 		return 0;
 	uint8_t *zeroes = memset(page_image_alloc(), 0, CHECKSUM_SLOT_BYTES);
 	p->is_reserving = true;

@@ -170,7 +170,7 @@ void checksum_page_set(struct checksum_page *p, uint32_t cluster, unsigned block
 void checksum_page_dirty(struct checksum_page *p);
 void checksum_blocks_lock(struct checksum_page *p, uint32_t cluster, uint16_t mask); /* Suspends. */
 void checksum_blocks_unlock(struct checksum_page *p, uint32_t cluster, uint16_t mask);
-/* Before the first write of data under a pinned page: a full file system must refuse that, and not the page later on. Suspends. */
+/* Before the first write of data under a pinned page: a full file system or thin disk must refuse that, and not the page later on. Suspends. */
 OX_CHECKED int checksum_page_reserve(struct checksum_page *p);
 /* Waits while too many pages are dirty. OXE_FAILED. */
 OX_CHECKED int checksum_pages_throttle(struct checksums *cs);

@@ -717,7 +717,13 @@ static void life_main(void *arg)
 	l->opened = pool != NULL;
 	model_init(learned);
 	if (pool && life_check(l, pool, learned)) {
-		/* What was learned counts as flushed, also where a read has accepted an unverified block. */
+		/* What was learned counts as flushed, also where a read has accepted an unverified block. A job may have copied one before that. */
+		struct pool_checksum_stats stats;
+		pool_checksum_stats(pool, &stats);
+		if (stats.accepted_blocks) {
+			l->full = true;
+			life_check(l, pool, NULL);
+		}
 		life_says(l, "pool_checksums_settle", pool_checksums_settle(pool));
 		l->model = learned;
 		/* Every other seed gets them only in its second life, when the pool has data. */
