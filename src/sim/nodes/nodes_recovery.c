@@ -164,12 +164,14 @@ static const char *placement_is_wrong(const struct volume *v)
 	return NULL;
 }
 
-/* A restore brings back the records of volumes that were deleted after the backup, but not their replicas. */
+/* A restore brings back the records of volumes that were deleted after the backup, but not their replicas. And nodes_witness.c follows only
+ * volumes with clients, so another may have diverged after a restore that could not be detected. */
 static void delete_again_if_restored(const struct js *problem)
 {
 	const char *name = json_text(problem, "name");
+	const char *reason = json_text(js_get(problem, "status"), "reason");
 	if (!run.was_restored ||
-	    strcmp(json_text(js_get(problem, "status"), "reason"), "ReplicasMissing") != 0)
+	    (strcmp(reason, "ReplicasMissing") != 0 && strcmp(reason, "ReplicasDiverged") != 0))
 		return;
 	volumes_for_each (v)
 		if (strcmp(v->name, name) == 0) /* these are never deleted */
