@@ -12,25 +12,31 @@
 #include "base/log.h"
 #include "data/mirror/mirror_repair.h"
 
-/* The only in-sync replica keeps no intents. But the layer that it sealed when another one left shows what it has not written since. */
-static bool is_untouched_since_a_departure(struct mirror *m, struct copy *c, const struct uuid *layer_id,
-					   uint64_t offset_bytes)
+/*
+ * Has the block not been written since some replica left? The layer that was sealed then shows it. The others flushed then too, so the block's old
+ * checksum is that of the latest write (V20). `rules_out_writes`: the answer stands in for the intents that a single in-sync replica does not keep.
+ * Then regions that were being written at the departure do not count, and a replica that cannot tell is taken to say yes.
+ */
+static bool predates_a_departure(struct mirror *m, const struct copy *c, const struct uuid *layer_id,
+				 uint64_t offset_bytes, bool rules_out_writes)
 {
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		const struct view_replica *e = &m->view.replicas[i];
 		const struct uuid seal_id = e->seal_id;
 		struct vol_extent extent;
 		size_t count = 0;
-		if (e->role == VIEW_MEMBER || uuid_is_nil(&seal_id) ||
-		    offset_bytes >> e->missed_shift >= REPLICA_REGIONS ||
-		    regions_has(&e->missed, (uint32_t)(offset_bytes >> e->missed_shift)))
+		if (uuid_is_nil(&seal_id))
+			continue;
+		if (rules_out_writes &&
+		    (e->role == VIEW_MEMBER || offset_bytes >> e->missed_shift >= REPLICA_REGIONS ||
+		     regions_has(&e->missed, (uint32_t)(offset_bytes >> e->missed_shift))))
 			continue;
 		int err = c->replica->ops->layer_extents(c->replica, layer_id, &seal_id, offset_bytes,
 							 POOL_BLOCK_BYTES, &extent, 1, &count);
-		if (err == OXE_NOENT &&
-		    !layer_id) /* that layer has been merged. A snapshot may also lie below it */
-			continue;
-		if (err || !count || !(extent.flags & VOL_EXTENT_CHANGED))
+		/* OXE_NOENT: a snapshot lies below the sealed layer, or that has been merged. */
+		if (err == OXE_NOENT ? layer_id != NULL
+		    : err || !count  ? rules_out_writes
+				     : !(extent.flags & VOL_EXTENT_CHANGED))
 			return true;
 	}
 	return false;
@@ -48,26 +54,7 @@ static bool may_have_been_written(struct mirror *m, struct copy *c, const struct
 			    (uint32_t)(offset_bytes >> replica_region_shift(c->state.size_bytes)));
 	if (!layer_id && (has_failed_write || has_intent))
 		return true;
-	return is_alone && !is_untouched_since_a_departure(m, c, layer_id, offset_bytes);
-}
-
-/* Has it not been written since some replica left? The others flushed then, so its old checksum is that of the latest write (V20). */
-static bool predates_a_departure(struct mirror *m, const struct copy *c, const struct uuid *layer_id,
-				 uint64_t offset_bytes)
-{
-	for (uint32_t i = 0; i < m->view.replica_count; i++) {
-		const struct uuid seal_id = m->view.replicas[i].seal_id;
-		struct vol_extent extent;
-		size_t count = 0;
-		if (uuid_is_nil(&seal_id))
-			continue;
-		int err = c->replica->ops->layer_extents(c->replica, layer_id, &seal_id, offset_bytes,
-							 POOL_BLOCK_BYTES, &extent, 1, &count);
-		if (err ? layer_id && err == OXE_NOENT /* it lies below that one */
-			: count == 1 && !(extent.flags & VOL_EXTENT_CHANGED))
-			return true;
-	}
-	return false;
+	return is_alone && !predates_a_departure(m, c, layer_id, offset_bytes, true);
 }
 
 bool mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uuid *layer_id,
@@ -98,7 +85,7 @@ bool mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uu
 
 	/* Without a power cut, an acknowledged write may be newer than the old checksum, and must not give way to what that describes. */
 	if (!alone || (!is_last && (alone->state.lacks_the_last || mirror_copy_may_lack(alone) ||
-				    predates_a_departure(m, alone, layer_id, offset_bytes))))
+				    predates_a_departure(m, alone, layer_id, offset_bytes, false))))
 		return false;
 	/* First, so that no crash leaves a block accepted and unreported. */
 	LOG_WARN("block.unverified",
