@@ -102,11 +102,68 @@ def the_wait_is_named_and_outlasts_its_primary():
         expect(unreadable(nodes[0]) == [], f"it lost {unreadable(nodes[0])}")
 
 
+@contextlib.contextmanager
+def block_lost_while_a_replica_is_offline():
+    """Block 7 is damaged on one replica, and only the rebuild of the offline replica's replacement has read it."""
+    def make(directory, index):
+        return cluster_test.Node(directory, index, options=("--fail-over", "600", "--replace-after", "1"))
+
+    with cluster_test.cluster(make, (32 * MIB,) * 3) as (_, nodes):
+        nodes[0].oxbow("cluster", "set", "--scrub-every", "never")
+        nodes[0].oxbow("volume", "create", "db", "--size", "1M", "--replicas", "2")
+        cluster_test.wait_healthy(nodes[0])
+        fill(nodes[0])
+        primary = nodes[0]
+        damaged, offline = (node for node in nodes if node.pool in pools(primary))
+        flip(damaged.pool_path(), 7)
+        offline.kill()
+        wait_until_kept(primary, offline)
+        expect(len(pools(primary)) == 3, f"the replicas are in {pools(primary)}")
+        yield primary, damaged, offline
+
+
+def wait_until_kept(primary, offline):
+    def is_decided():
+        note = primary.oxbow("volume", "why", "db")["volume"]["status"]["note"] or ""
+        return f"{offline.pool} is back in sync" in note or 0 < len(pools(primary)) and offline.pool not in pools(primary)
+
+    wait_until(is_decided, "a note on the offline replica", every_s=0.05)
+    expect(offline.pool in pools(primary), "the offline replica was removed")
+
+
+def an_offline_replica_and_the_damaged_one_stay_until_the_lost_block_is_back():
+    with block_lost_while_a_replica_is_offline() as (primary, damaged, offline):
+        primary.kill()
+        primary.start()
+        wait_until_kept(primary, offline)
+        primary.oxbow("pool", "evacuate", damaged.pool)
+        primary.oxbow("volume", "set", "db", "--replicas", "1")
+        wait_until(lambda: damaged.pool in str(primary.oxbow("volume", "why", "db")["decisions"][-1]), "the manager's decision", every_s=0.05)
+        wait_until_kept(primary, offline)
+        expect(len(pools(primary)) == 3, f"the replicas are in {pools(primary)}")
+        offline.start()
+        wait_until(lambda: len(pools(primary)) == 1, "removal of two replicas", every_s=0.05)
+        expect(unreadable(primary) == [], f"it lost {unreadable(primary)}")
+
+
+def an_offline_replica_goes_once_the_lost_block_is_overwritten_or_a_user_removes_it():
+    for is_overwritten in (True, False):
+        with block_lost_while_a_replica_is_offline() as (primary, _, offline):
+            if is_overwritten:
+                fill(primary)
+                primary.oxbow("volume", "scrub", "db")
+            else:
+                primary.oxbow("replica", "remove", "db", offline.pool, "--yes")
+            wait_until(lambda: offline.pool not in pools(primary), "the removal", every_s=0.05)
+
+
 TESTS = [
     fewer_replicas_keep_every_block_of_a_snapshot_and_wait_for_none_that_all_have_lost,
     a_removal_by_hand_repairs_the_other_replica_first_unless_it_is_forced,
     an_evacuation_reads_the_volume_once,
     the_wait_is_named_and_outlasts_its_primary,
+    an_offline_replica_and_the_damaged_one_stay_until_the_lost_block_is_back,
+    an_offline_replica_goes_once_the_lost_block_is_overwritten_or_a_user_removes_it,
 ]
 
 if __name__ == "__main__":

@@ -47,6 +47,7 @@ void scrub_record_decode(const struct js *value, struct scrub_record *out)
 	*out = (struct scrub_record){
 		.finished_ms = u64_min(document_u64(value, "finished_ms"), TIME_MAX_MS),
 		.cancelled_ms = u64_min(document_u64(value, "cancelled_ms"), TIME_MAX_MS),
+		.has_lost_blocks = js_true(js_get(value, "has_lost_blocks")),
 		.last = {.repaired_bytes = document_u64(value, "repaired_bytes"),
 			 .accepted_bytes = document_u64(value, "accepted_bytes"),
 			 .unreadable_bytes = document_u64(value, "unreadable_bytes"),
@@ -99,6 +100,8 @@ struct js *scrub_record_encode(const struct scrub_record *r)
 	js_set_u64(o, "request_ms", r->last.request_ms);
 	js_set_u64(o, "replicas", r->last.replicas);
 	js_set(o, "ranges", scrub_ranges_encode(&r->last));
+	if (r->has_lost_blocks)
+		js_set_bool(o, "has_lost_blocks", true);
 	if (!r->progress.is_running)
 		return o;
 	struct js *run = js_object();

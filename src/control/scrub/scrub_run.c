@@ -85,7 +85,9 @@ static int run_store(struct scrub_run *run, enum outcome outcome)
 	if (outcome == FINISHED) {
 		uint64_t request_ms = u64_max(record.last.request_ms, u64_min(run->progress.request_ms,
 									      request_answered_ms(&subject)));
-		record = (struct scrub_record){.finished_ms = scrub_now_ms(n), .last = run->result};
+		record = (struct scrub_record){.finished_ms = scrub_now_ms(n),
+					       .has_lost_blocks = record.has_lost_blocks,
+					       .last = run->result};
 		record.last.request_ms = request_ms;
 		record.last.repaired_bytes = run->progress.repaired_bytes;
 	}

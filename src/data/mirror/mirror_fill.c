@@ -470,6 +470,7 @@ static int window_from_any(void *ctx, struct fill_window *w)
 static int run_lose(struct filling *f, const struct fill_window *w)
 {
 	struct replica *to = f->to->replica;
+	mirror_lost_blocks_note(f->m);
 	LOG_WARN("block.lost",
 		 "no in-sync replica can read these blocks; on the rebuilding replica they return errors "
 		 "until rewritten",

@@ -28,6 +28,7 @@
 #include "base/mutant.h"
 #include "data/mirror/mirror.h"
 #include "data/mirror/mirror_calls.h"
+#include "data/mirror/mirror_lost.h"
 #include "data/mirror/mirror_mutants.h"
 #include "data/mirror/mirror_range.h"
 
@@ -265,7 +266,9 @@ struct mirror {
 		uint64_t runs; /* that were begun */
 		struct scrub_options options;
 		struct mirror_scrub_status status;
+		bool rules_out_loss; /* this run leaves nothing out, and no loss was found since it began */
 	} scrub;
+	enum lost_blocks lost_blocks;
 	enum mirror_flatten flatten; /* what a person wants */
 	struct mirror_kept {
 		uint8_t *bytes;

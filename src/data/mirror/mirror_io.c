@@ -229,6 +229,8 @@ static int read_by_block(struct mirror *m, const struct reading *all)
 		}
 		at += r.len_bytes;
 	}
+	if (mirror_is_unreadable(err))
+		mirror_lost_blocks_note(m);
 	return err;
 }
 

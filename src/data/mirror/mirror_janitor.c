@@ -47,8 +47,11 @@ void mirror_absence_begin(struct copy *c)
 static bool is_over_the_limit(const struct mirror *m, const struct copy *c)
 {
 	uint64_t max_bytes = m->options.absent_max_bytes ? m->options.absent_max_bytes : m->size_bytes;
-	return c->is_damaged || rt_now_ns(m->rt) - c->absent_since_ns >= m->options.absent_max_ns ||
-	       m->written_bytes - c->absent_since_bytes >= max_bytes || mirror_space_is_short(c);
+	bool is_long_gone = rt_now_ns(m->rt) - c->absent_since_ns >= m->options.absent_max_ns ||
+			    m->written_bytes - c->absent_since_bytes >= max_bytes;
+	/* V20: the seal may be all that proves this replica's copy of a lost block. */
+	return c->is_damaged || (is_long_gone && m->lost_blocks != LOST_BLOCKS_FOUND) ||
+	       mirror_space_is_short(c);
 }
 
 /* Not an order, because those wait for unfinished writes, and these may be waiting for the space. */

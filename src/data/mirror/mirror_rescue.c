@@ -13,6 +13,20 @@
 
 #define STRIDE_BYTES (4 * GiB) /* of a replica's map, asked about in one call */
 
+enum lost_blocks mirror_lost_blocks(const struct mirror *m)
+{
+	return m->lost_blocks;
+}
+
+void mirror_lost_blocks_note(struct mirror *m)
+{
+	const bool is_news = m->lost_blocks != LOST_BLOCKS_FOUND;
+	m->lost_blocks = LOST_BLOCKS_FOUND;
+	m->scrub.rules_out_loss = false;
+	if (is_news && m->options.changed)
+		m->options.changed(m->options.ctx, &m->options.volume_id);
+}
+
 /* ---- one block ---- */
 
 bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_id, uint64_t offset_bytes)

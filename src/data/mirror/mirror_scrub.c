@@ -214,6 +214,8 @@ static void tell(struct scrub *s, const struct mirror_finding *f)
 	struct mirror_scrub_status *st = &s->m->scrub.status;
 	st->differed_bytes += f->len_bytes;
 	st->lost_bytes += f->is_lost ? f->len_bytes : 0;
+	if (f->is_lost)
+		mirror_lost_blocks_note(s->m);
 	if (!f->is_repaired)
 		st->left_bytes += f->len_bytes;
 	else if (s->layer && !f->is_rewritten)
@@ -607,6 +609,11 @@ static void scrub_fiber(void *arg)
 		 F_U64("differed", m->scrub.status.differed_bytes),
 		 F_U64("repaired", m->scrub.status.repaired_bytes));
 	m->scrub.status.runs_done += m->scrub.wanted && !mirror_over(m);
+	if (m->scrub.rules_out_loss && !mirror_over(m)) {
+		if (m->lost_blocks == LOST_BLOCKS_FOUND && m->options.changed)
+			m->options.changed(m->options.ctx, &m->options.volume_id);
+		m->lost_blocks = LOST_BLOCKS_NONE;
+	}
 	m->scrub.status.is_running = m->scrub.wanted = false;
 	rt_buf_put(m->buffers, s->data, REPLICA_CHECKSUM_BYTES);
 	mirror_kick(m);
@@ -629,6 +636,7 @@ void mirror_scrub_start_with(struct mirror *m, const struct scrub_options *optio
 	if (st->is_running || mirror_over(m))
 		return;
 	m->scrub.options = *options;
+	m->scrub.rules_out_loss = uuid_is_nil(&options->from.done_id) && options->from.offset_bytes == 0;
 	*st = (struct mirror_scrub_status){
 		.is_running = true, .runs_done = st->runs_done, .position = options->from};
 	st->run_number = ++m->scrub.runs;
@@ -638,7 +646,7 @@ void mirror_scrub_start_with(struct mirror *m, const struct scrub_options *optio
 
 void mirror_scrub_stop(struct mirror *m)
 {
-	m->scrub.wanted = false;
+	m->scrub.wanted = m->scrub.rules_out_loss = false;
 	not_whole(m, UINT32_MAX); /* should it be started again at once, it goes on, and has not seen all */
 	mirror_kick(m);
 }

@@ -120,6 +120,7 @@ static int blocks_lose(const struct window *w, struct copy *c, uint64_t first, u
 {
 	struct replica *r = c->replica;
 	uint64_t offset_bytes = w->offset_bytes + first * REPLICA_CHECKSUM_BYTES;
+	mirror_lost_blocks_note(w->m);
 	LOG_WARN("block.lost",
 		 "no up-to-date replica can read these blocks; they return errors until rewritten",
 		 F_UUID("volume", &w->m->options.volume_id), F_UUID("pool", &c->pool_id),

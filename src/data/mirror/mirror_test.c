@@ -4614,6 +4614,28 @@ MIRROR_TEST(2, a_block_that_was_lost_in_a_rebuild_is_back_when_a_replica_returns
 	CHECK(copy_reads_as(w, 2, 0, 0xa7));
 }
 
+MIRROR_TEST(2, the_layer_that_proves_a_lost_block_is_kept_until_its_replica_returns)
+{
+	w->absent_max_ns = 60 * NS_PER_S;
+	mirror_again(w);
+	checksums_enable(w, 0);
+	writes_two_marked(w);
+	CHECK_OK(mirror_flush(w->m));
+	fiber_sleep(60 * NS_PER_S); /* until the region is no longer noted as being written */
+	goes_away(w, 1);
+	disk_rots(w, 0, 0xa7);
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	fiber_sleep(10 * NS_PER_S);
+	CHECK_EQ(mirror_lost_blocks(w->m), LOST_BLOCKS_FOUND);
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[0].pool_id));
+	fiber_sleep(2 * w->absent_max_ns);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+	comes_back(w, 1);
+	scrubs(w);
+	CHECK(copy_reads_as(w, 1, 0, 0xa7) && copy_reads_as(w, 2, 0, 0xa7));
+	CHECK_EQ(mirror_lost_blocks(w->m), LOST_BLOCKS_NONE);
+}
+
 MIRROR_TEST(2, a_returning_replica_keeps_a_block_of_a_shared_snapshot_that_cannot_be_repaired)
 {
 	writes_two_marked(w);

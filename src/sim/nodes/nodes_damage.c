@@ -139,13 +139,15 @@ bool damage_explains_error(const struct volume *v, uint32_t cell, uint32_t least
 	return false;
 }
 
-/* Nobody could have taken a block from a replica that is removed while it is unreachable. */
+/* Nobody could have taken a block from a replica that is removed while it is unreachable. Once the block is known to be lost, only
+ * a user may do that. */
 static void removal_note(const struct log_event *event)
 {
 	const struct machine *m = machine_of_pool(event_field(event, "pool")->uuid);
 	for (struct hit *h = damage.hits; m && h < damage.hits + damage.count; h++) {
 		if (!uuid_equal(event_field(event, "volume")->uuid, &h->v->id) ||
-		    !was_unreachable(primary_of(h->v), m))
+		    !was_unreachable(primary_of(h->v), m) ||
+		    (memchr(h->has_mark, true, sizeof(h->has_mark)) && !h->v->had_user_removal))
 			continue;
 		for (uint32_t i = 0; i < h->spared_count; i++)
 			if (h->spared[i] == m)

@@ -143,6 +143,7 @@ static void order_replica(struct volume *v)
 		api(NULL, "PUT", NULL, "/v1/volumes/%s/copies/%s", v->name, pool);
 		break;
 	case 1:
+		v->had_user_removal = true;
 		api(NULL, "DELETE", NULL, "/v1/volumes/%s/copies/%s", v->name, pool);
 		break;
 	default:

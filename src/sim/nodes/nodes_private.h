@@ -128,7 +128,8 @@ struct volume {
 	char name[16];
 	struct machine *birthplace; /* of one that was created as a local volume */
 	struct machine *last_primary;
-	bool was_replicated; /* a record of it has been seen */
+	bool was_replicated;   /* a record of it has been seen */
+	bool had_user_removal; /* the operator has asked for the removal of a replica */
 	bool is_snapshot_busy;
 	bool is_encrypted;
 	struct uuid token;     /* of the lease that its clients show; nil: none */

@@ -354,6 +354,13 @@ void mirrored_verify_end(struct mirrored *v);
 /* Did this finished scrub of so many in-sync replicas leave the one in that pool with everything that any of them can read? */
 bool mirrored_scrub_verifies(const struct mirror_scrub_status *scrub, const struct uuid *pool_id,
 			     uint32_t members);
+/* Tells a new engine of lost blocks, and stores what the engine knows of them. True: it has suspended. */
+bool mirrored_loss_record(struct mirrored *v);
+/* A replica that is not in sync and may have lost blocks, so that the manager may remove none. NULL: there is none. */
+const struct mirror_copy_status *mirrored_loss_awaits(const struct mirrored *v,
+						      const struct mirror_status *s);
+/* False: no removal waits for that. */
+bool mirrored_loss_describe(const struct mirrored *v, struct node_condition *out);
 /* False: no removal waits. */
 bool mirrored_verify_describe(const struct mirrored *v, struct node_condition *out);
 

@@ -122,7 +122,8 @@ void mirrored_place(struct mirrored *v, const struct fact_volume *f, const struc
 		return;
 	if (!mirrored_errand_find(f, s, &v->errand) && !recall_find(&n->meta->facts, f, &v->errand))
 		return;
-	if (!v->errand.is_add && mirrored_verify_removal(v, s, &v->errand.pool_id) != 0) {
+	if (!v->errand.is_add &&
+	    (mirrored_loss_awaits(v, s) || mirrored_verify_removal(v, s, &v->errand.pool_id) != 0)) {
 		/* What is missing is built meanwhile: it may be what lets this one go. */
 		if (!missing_find(f, s, &v->errand) || s->copy_count == VIEW_REPLICAS_MAX)
 			return;

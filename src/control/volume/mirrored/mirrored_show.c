@@ -448,6 +448,8 @@ static void info_here(struct node *n, const struct mirrored *v, struct node_mirr
 			.message = "is unavailable to NVMe hosts that connect now: admitting them needs the "
 				   "metastore",
 			.hint = "bring the metastore back; see 'oxbow cluster status'"};
+	} else if (mirrored_loss_describe(v, &out->condition)) {
+		out->has_condition = true;
 	} else {
 		degraded_describe(v, out);
 		if (!out->has_condition)

@@ -9,12 +9,17 @@
  * nothing of damage since. Nothing is stored. The wait follows from the volume's record, so the next engine takes it up, and scrubs from the start.
  *
  * A connected replica that is not in sync waits for a scrub or a rebuild too, whatever its result.
+ *
+ * While blocks are lost, a replica that is not in sync may have them, and a damaged one has the checksums that prove it. So the manager then removes
+ * none until all are in sync. That blocks are lost is stored, in the volume's scrub record.
  */
 #include "control/volume/mirrored/mirrored.h"
 
 #include "base/log.h"
 #include "control/context/node_impl.h"
+#include "control/record/document.h"
 #include "control/record/pool_ref.h"
+#include "data/mirror/mirror_lost.h"
 
 #include <stdio.h>
 
@@ -49,6 +54,68 @@ static bool has_surplus(const struct fact_volume *f, const struct mirror_status 
 		has |= !fact_is_placed(f, &s->copies[i].pool_id);
 	return has && f->wish.replicas;
 }
+
+/* ---- lost blocks ---- */
+
+bool mirrored_loss_record(struct mirrored *v)
+{
+	char name[UUID_TEXT_LEN + 1];
+	struct node_why why;
+	const struct document *d = document_find_id(&v->node->meta->facts, DOCUMENT_SCRUB, &v->id);
+	const bool is_stored = d && js_true(js_get(d->value, "has_lost_blocks"));
+	if (mirror_lost_blocks(v->mirror) == LOST_BLOCKS_UNKNOWN &&
+	    (is_stored || (d && document_u64(d->value, "unreadable_bytes"))))
+		mirror_lost_blocks_note(v->mirror);
+	if (is_stored == (mirror_lost_blocks(v->mirror) == LOST_BLOCKS_FOUND) ||
+	    !node_meta_is_usable(v->node))
+		return false;
+	struct js *value = d ? js_copy(d->value) : js_object();
+	js_set_bool(value, "has_lost_blocks", !is_stored);
+	if (document_put(v->node, DOCUMENT_SCRUB, uuid_format(&v->id, name), value, d ? d->revision : 0,
+			 &why))
+		v->errand_retry_ns = rt_now_ns(v->node->options.rt) + QUEUED_NS;
+	else
+		mirrored_poke(v);
+	return true;
+}
+
+const struct mirror_copy_status *mirrored_loss_awaits(const struct mirrored *v, const struct mirror_status *s)
+{
+	/* A full set has no place for a replacement until one leaves. */
+	if (mirror_lost_blocks(v->mirror) != LOST_BLOCKS_FOUND || s->copy_count == VIEW_REPLICAS_MAX)
+		return NULL;
+	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++)
+		if (c->role != VIEW_MEMBER && !c->is_empty && facts_pool(&v->node->meta->facts, &c->pool_id))
+			return c;
+	return NULL;
+}
+
+bool mirrored_loss_describe(const struct mirrored *v, struct node_condition *out)
+{
+	char pool[POOL_REF_SIZE];
+	struct mirror_status s;
+	struct mirrored_errand errand;
+	const struct fact_volume *f = facts_volume(&v->node->meta->facts, &v->id);
+	mirror_status(v->mirror, &s);
+	const struct mirror_copy_status *c = mirrored_loss_awaits(v, &s);
+	if (!c || !f || !f->wish.replicas || !mirrored_errand_find(f, &s, &errand) || errand.is_add)
+		return false;
+	facts_pool_ref(&v->node->meta->facts, &c->pool_id, pool);
+	*out = (struct node_condition){.reason = "ReplicaNeeded"};
+	snprintf(out->message, sizeof(out->message),
+		 "no replica is removed until the one in %s is back in sync, because it may have blocks "
+		 "that the others cannot read",
+		 pool);
+	int len = snprintf(out->hint, sizeof(out->hint),
+			   "bring it back, or overwrite those blocks and scrub. To lose them: oxbow replica "
+			   "remove %s %s",
+			   v->name, pool);
+	if ((size_t)len >= sizeof(out->hint)) /* a command that is cut off could name another pool */
+		out->hint[0] = '\0';
+	return true;
+}
+
+/* ---- verifying ---- */
 
 /* A scrub whose volume is unavailable leaves its turn to another. */
 static void turn_hold(struct mirrored *v, bool holds)
@@ -131,6 +198,8 @@ void mirrored_verify_review(struct mirrored *v, const struct fact_volume *f, con
 		scrub_follow(v, s);
 	const struct mirror_copy_status *leaving = mirrored_copy_in(s, &y->leaving_id);
 	bool is_old = y->ended_ns && rt_now_ns(v->node->options.rt) >= y->ended_ns + VALID_NS;
+	/* A rebuild that met lost blocks has left marks, which only a scrub replaces. */
+	is_old |= y->state == VERIFY_REBUILT && mirror_lost_blocks(v->mirror) == LOST_BLOCKS_FOUND;
 	/* Only a request that still waits starts its scrub again. */
 	bool is_wanted =
 		y->is_requested ? may_supply_blocks(leaving) && y->state != VERIFY_QUEUED : has_surplus(f, s);

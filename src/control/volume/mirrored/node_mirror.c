@@ -628,7 +628,8 @@ static bool step(struct mirrored *v)
 		step_incomplete(v);
 	else if (!v->are_notes_kept)
 		notes_keep(v);
-	else if (!mirrored_cut_off_step(v, f, &s) && !mirrored_usage_record(v, f, &s))
+	else if (!mirrored_cut_off_step(v, f, &s) && !mirrored_loss_record(v) &&
+		 !mirrored_usage_record(v, f, &s))
 		mirrored_place(v, f, &s);
 	return true;
 }
