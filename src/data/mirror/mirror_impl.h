@@ -269,7 +269,8 @@ struct mirror {
 		bool rules_out_loss; /* this run leaves nothing out, and no loss was found since it began */
 	} scrub;
 	enum lost_blocks lost_blocks;
-	enum mirror_flatten flatten; /* what a person wants */
+	uint64_t unverified_accepted; /* blocks */
+	enum mirror_flatten flatten;  /* what a person wants */
 	struct mirror_kept {
 		uint8_t *bytes;
 		uint32_t len_bytes;

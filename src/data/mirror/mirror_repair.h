@@ -34,8 +34,8 @@ uint32_t mirror_repair(struct mirror *m, uint32_t set, const struct uuid *layer_
 		       uint64_t offset_bytes, uint64_t len_bytes);
 
 /* Inside the gate. None of the in-sync replicas `voters` can read this block of a layer or (NULL) the head. True: it was unverified, and one of
- * them can now. `is_last`: the other replicas have been asked for it in vain (mirror_unverified.c). */
+ * them can now. `is_last`: the other replicas have been asked for it in vain. `sums` receives what replica_unverified says, by replica. */
 bool mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uuid *layer_id,
-			      uint64_t offset_bytes, bool is_last);
+			      uint64_t offset_bytes, bool is_last, uint32_t sums[VIEW_REPLICAS_MAX]);
 
 #endif

@@ -7,6 +7,7 @@
  *     a read, a resync, a rebuild or a scrub is about to give a block up      mirror_rescue
  *     a replica is about to lose layers that nobody has compared with         mirror_rescue_all, mirror_rescue_new_writes
  */
+#include "base/crc32c.h"
 #include "base/log.h"
 #include "data/mirror/mirror_repair.h"
 #include "data/mirror/mirror_skip.h"
@@ -29,11 +30,22 @@ void mirror_lost_blocks_note(struct mirror *m)
 
 /* ---- one block ---- */
 
+/* A repair would take these bytes as confirming an unverified block. But a stale replica also has the bytes that a lost write leaves. */
+static uint32_t holders_of(const uint32_t unverified[VIEW_REPLICAS_MAX], const uint8_t *data)
+{
+	const uint32_t crc = crc32c(0, data, POOL_BLOCK_BYTES);
+	uint32_t set = 0;
+	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++)
+		set |= (uint32_t)(unverified[i] && unverified[i] == crc) << i;
+	return set;
+}
+
 bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_id, uint64_t offset_bytes)
 {
 	assert(m->inside > 0 && u64_is_aligned(offset_bytes, POOL_BLOCK_BYTES));
 	assert(!(damaged & ~mirror_copies_members(m))); /* V20: only their checksums prove anything */
-	if (mirror_unverified_decide(m, damaged, layer_id, offset_bytes, false))
+	uint32_t unverified[VIEW_REPLICAS_MAX];
+	if (mirror_unverified_decide(m, damaged, layer_id, offset_bytes, false, unverified))
 		return true;
 	uint8_t *data = mem_alloc(POOL_BLOCK_BYTES);
 	bool is_rescued = false;
@@ -49,9 +61,9 @@ bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_
 			int err = c->replica->ops->layer_read(c->replica, places[p], data, offset_bytes,
 							      POOL_BLOCK_BYTES);
 			c->reads--;
-			is_rescued =
-				mirror_copy_answered(c, session, err) && !err &&
-				mirror_repair(m, damaged, layer_id, data, offset_bytes, POOL_BLOCK_BYTES);
+			is_rescued = mirror_copy_answered(c, session, err) && !err &&
+				     mirror_repair(m, damaged & ~holders_of(unverified, data), layer_id, data,
+						   offset_bytes, POOL_BLOCK_BYTES);
 		}
 		if (is_rescued)
 			LOG_INFO("block.rescued",
@@ -60,7 +72,7 @@ bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_
 				 F_U64("offset", offset_bytes));
 	}
 	free(data);
-	return is_rescued || mirror_unverified_decide(m, damaged, layer_id, offset_bytes, true);
+	return is_rescued || mirror_unverified_decide(m, damaged, layer_id, offset_bytes, true, unverified);
 }
 
 /* Grows whenever one of these replicas is opened again. */

@@ -302,12 +302,16 @@ static int window_rescue(struct scrub *s)
 	bool any = false;
 	for (uint64_t b = 0; b < block_count(s); b++) {
 		uint64_t offset_bytes = s->offset_bytes + b * REPLICA_CHECKSUM_BYTES;
+		const uint64_t accepted = s->m->unverified_accepted;
 		if (unreaders(s, b) != s->members ||
 		    !mirror_rescue(s->m, s->members, s->layer ? &s->layer->id : NULL, offset_bytes))
 			continue;
+		any = true;
+		if (accepted != s->m->unverified_accepted) /* an interrupted write is no fault of a replica */
+			continue;
 		struct mirror_finding f = finding_of(s, b, s->members, true);
 		f.is_lost = false;
-		f.is_rewritten = any = true;
+		f.is_rewritten = true;
 		tell(s, &f);
 	}
 	return any ? window_compare(s) : DIFFERS;

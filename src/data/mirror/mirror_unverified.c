@@ -57,12 +57,20 @@ static bool may_have_been_written(struct mirror *m, struct copy *c, const struct
 	return is_alone && !predates_a_departure(m, c, layer_id, offset_bytes, true);
 }
 
-bool mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uuid *layer_id,
-			      uint64_t offset_bytes, bool is_last)
+static bool block_accept(struct mirror *m, uint32_t set, const struct uuid *layer_id, uint64_t offset_bytes)
 {
-	uint32_t sums[VIEW_REPLICAS_MAX] = {0}, agreeing = 0;
+	const bool is_accepted = mirror_repair(m, set, layer_id, NULL, offset_bytes, POOL_BLOCK_BYTES) != 0;
+	m->unverified_accepted += is_accepted;
+	return is_accepted;
+}
+
+bool mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uuid *layer_id,
+			      uint64_t offset_bytes, bool is_last, uint32_t sums[VIEW_REPLICAS_MAX])
+{
+	uint32_t agreeing = 0;
 	const struct copy *alone = NULL;
 	assert(m->inside > 0 && !(voters & ~mirror_copies_members(m)));
+	memset(sums, 0, VIEW_REPLICAS_MAX * sizeof(*sums));
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		struct copy *c = m->copies[i];
 		const uint64_t session = c->session_number;
@@ -81,7 +89,7 @@ bool mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uu
 			alone = c;
 	}
 	if (agreeing)
-		return mirror_repair(m, agreeing, layer_id, NULL, offset_bytes, POOL_BLOCK_BYTES) != 0;
+		return block_accept(m, agreeing, layer_id, offset_bytes);
 
 	/* Without a power cut, an acknowledged write may be newer than the old checksum, and must not give way to what that describes. */
 	if (!alone || (!is_last && (alone->state.lacks_the_last || mirror_copy_may_lack(alone) ||
@@ -93,5 +101,5 @@ bool mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uu
 		 "write may have interrupted it",
 		 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &alone->pool_id),
 		 F_U64("offset", offset_bytes), F_U64("bytes", POOL_BLOCK_BYTES), F_U64("blocks", 1));
-	return mirror_repair(m, mirror_copy_bit(alone), layer_id, NULL, offset_bytes, POOL_BLOCK_BYTES) != 0;
+	return block_accept(m, mirror_copy_bit(alone), layer_id, offset_bytes);
 }

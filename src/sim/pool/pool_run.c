@@ -225,6 +225,18 @@ static bool life_check(struct life *l, struct pool *pool, struct model *learned)
 	return model_check_pool(l->before, pool, &check, l->why, sizeof(l->why));
 }
 
+/* What is learned counts as flushed, also where a read has accepted an unverified block. A job may have copied one just before that. */
+static bool life_learn(struct life *l, struct pool *pool, struct model *learned)
+{
+	struct pool_checksum_stats stats;
+	if (!life_check(l, pool, learned))
+		return false;
+	pool_checksum_stats(pool, &stats);
+	l->full = true;
+	return (!stats.accepted_blocks || life_check(l, pool, NULL)) &&
+	       life_says(l, "pool_checksums_settle", pool_checksums_settle(pool));
+}
+
 /* ---- crash states ---------------------------------------------------------------------------------------------------------------- */
 
 static void life_watch(void *ctx, struct sim_disk *disk);
@@ -317,7 +329,7 @@ static void settle_and_close(struct damaged *x)
 	struct model *learned = mem_alloc(sizeof(*learned));
 	model_init(learned);
 	if (pool) {
-		life_check(l, pool, learned);
+		life_learn(l, pool, learned);
 		x->is_summed = checksums_wait(pool);
 		life_says(l, "pool_close", pool_close(pool));
 	}
@@ -716,15 +728,7 @@ static void life_main(void *arg)
 	struct model *learned = mem_alloc(sizeof(*learned));
 	l->opened = pool != NULL;
 	model_init(learned);
-	if (pool && life_check(l, pool, learned)) {
-		/* What was learned counts as flushed, also where a read has accepted an unverified block. A job may have copied one before that. */
-		struct pool_checksum_stats stats;
-		pool_checksum_stats(pool, &stats);
-		if (stats.accepted_blocks) {
-			l->full = true;
-			life_check(l, pool, NULL);
-		}
-		life_says(l, "pool_checksums_settle", pool_checksums_settle(pool));
+	if (pool && life_learn(l, pool, learned)) {
 		l->model = learned;
 		/* Every other seed gets them only in its second life, when the pool has data. */
 		if (run_has_checksums && l->run->report->lives > l->run->spec->seed % 2) {
