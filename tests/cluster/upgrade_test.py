@@ -29,7 +29,7 @@ def version_of(node):
 
 def newer_program(directory, version):
     """The same program, built by somebody who called it one version higher."""
-    higher = version[:-1] + str((int(version[-1]) + 1) % 10)
+    higher = str((int(version[0]) + 1) % 10) + version[1:]
     path = os.path.join(directory, "oxbowd-" + higher)
     with open(harness.OXBOWD, "rb") as old, open(path, "wb") as new:
         new.write(old.read().replace(version.encode(), higher.encode()))

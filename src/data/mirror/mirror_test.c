@@ -4547,6 +4547,28 @@ MIRROR_TEST(2, an_engine_that_knows_of_no_power_cut_asks_a_returning_replica_bef
 	both_have_it(w, 0xa7);
 }
 
+MIRROR_TEST(2, a_stale_replica_does_not_confirm_what_a_lost_write_has_left)
+{
+	uint8_t old[BLOCK];
+	uint64_t at = 0;
+	struct sim_disk *disk = sim_disk_find(w->node, "/dev/sda");
+	checksums_enable(w, 0);
+	writes(w, 0, BLOCK, 0xa6);
+	w->places[1].away = true;
+	writes(w, 0, BLOCK, 0xa7);
+	waits_for(w, one_is_out);
+	writes(w, 0, BLOCK, 0xa8);
+	CHECK_OK(mirror_flush(w->m));
+	for (uint8_t found[BLOCK] = {0}; !all_are(found, BLOCK, 0xa8);)
+		sim_disk_peek(disk, found, BLOCK, at += BLOCK);
+	sim_disk_poke(disk, memset(old, 0xa6, BLOCK), BLOCK, at);
+	power_goes(w, SIZE_MAX, SIZE_MAX);
+	serves(w);
+	comes_back(w, 1);
+	waits_for(w, all_are_members);
+	CHECK_EQ(w->m->unverified_accepted, 1); /* so it was reported */
+}
+
 static void reads_first_block_later(void *arg)
 {
 	fiber_sleep((uintptr_t)arg * 20 * NS_PER_US);
