@@ -4561,7 +4561,7 @@ MIRROR_TEST(2, a_stale_replica_does_not_confirm_what_a_lost_write_has_left)
 	CHECK_OK(mirror_flush(w->m));
 	for (uint8_t found[BLOCK] = {0}; !all_are(found, BLOCK, 0xa8);)
 		sim_disk_peek(disk, found, BLOCK, at += BLOCK);
-	sim_disk_poke(disk, memset(old, 0xa6, BLOCK), BLOCK, at);
+	sim_disk_poke(disk, memset(old, 0xa7, BLOCK), BLOCK, at);
 	power_goes(w, SIZE_MAX, SIZE_MAX);
 	serves(w);
 	comes_back(w, 1);
