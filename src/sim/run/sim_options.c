@@ -32,7 +32,7 @@ static void usage(FILE *out)
 		"  --node-count N  with --nodes: this many nodes (3 to 5, by the seed)\n"
 		"  --volumes N     with --nodes: this many volumes with clients (2 or 3, by the seed)\n"
 		"  --twice         with --nodes: run each seed twice, and fail if the runs differ\n"
-		"  --checksums     give pools data checksums; with --cluster, one disk also returns wrong "
+		"  --checksums     give pools data checksums; with --cluster, disks also return wrong "
 		"data.\n"
 		"                  With --nodes, pools always have them\n"
 		"  --narrow        use tiny pages and a tiny cache, so that a small pool has the deep trees\n"
