@@ -361,9 +361,11 @@ static void disk_returns_main(void *arg)
 	(void)arg;
 	volume_create_on_a("\"pool\":\"a\"");
 	for (uint32_t reads_fail = 0; reads_fail <= 1; reads_fail++) {
+		/* The first write to a checksum page would fail before it reaches the journal, and leave the pool open. */
+		writer_start(a, 100 * NS_PER_MS);
+		fiber_sleep((1 + reads_fail) * NS_PER_S);
 		*disk_of(a) = (struct sim_disk_faults){
 			.read_error_one_in = reads_fail, .write_error_one_in = 1, .flush_error_one_in = 1};
-		writer_start(a, 0);
 		writer_await_error();
 		fiber_sleep(200 * NS_PER_S);
 		CHECK(says(c, WHY, "PoolNotOpen"));
