@@ -127,6 +127,49 @@ TEST(a_local_volume_whose_disk_takes_seconds_for_each_request_is_unavailable)
 	scenario_run(slow_disk_main);
 }
 
+/* As a frontend connects a client: it reads which hosts are allowed, and then opens the volume. */
+static void late_client_main(void *has_written)
+{
+	struct uuid id;
+	struct engine *e;
+	uint32_t len_bytes;
+	_Alignas(RT_IO_ALIGN) uint8_t block[BLOCK_BYTES] = {1};
+	CHECK_OK(uuid_parse(VOLUME_ID, &id));
+	CHECK_EQ(engines_note_get(a->engines, &id, POOL_NOTE_ACCESS, block, &len_bytes), OXE_NOENT);
+	CHECK_OK(engine_open(a->engines, "v", &e));
+	CHECK_OK(engine_write(e, block, 0, sizeof(block), VOL_FUA));
+	engine_close(e);
+	*(bool *)has_written = true;
+}
+
+static void slow_connection_main(void *arg)
+{
+	bool has_written = false;
+	(void)arg;
+	volume_create_on_a("\"pool\":\"a\"");
+	writer_start(a, 600 * NS_PER_S);
+	fiber_sleep(NS_PER_S);
+	disk_of(a)->stall_one_in = 1;
+	disk_of(a)->stall_ns = 6 * NS_PER_S;
+	struct world_call *snapshot =
+		world_call_begin(a, "POST", "/v1/volumes/v/snapshots", "{\"name\":\"s\"}");
+	fiber_sleep(100 * NS_PER_MS);
+	fiber_spawn_big(a->rt, "client", late_client_main, &has_written);
+	fiber_sleep(9 * NS_PER_S);
+	CHECK(says(c, WHY, "requests wait for a/a (its disk is too slow)"));
+	CHECK_EQ(world_call_end(snapshot, UINT64_MAX, NULL), 201);
+	fiber_sleep(2 * NS_PER_S);
+	CHECK(!has_written && says(c, WHY, "requests wait for a/a (its disk is too slow)"));
+	while (!has_written)
+		fiber_sleep(NS_PER_S);
+	w.is_done = true;
+}
+
+TEST(the_time_that_a_slow_disk_keeps_a_client_from_connecting_counts_as_its_wait)
+{
+	scenario_run(slow_connection_main);
+}
+
 static void admission_main(void *arg)
 {
 	char nqn[NVMF_NQN_SIZE];

@@ -24,6 +24,7 @@ struct engines *engines_new(struct rt *rt)
 	list_init(&set->records);
 	list_init(&set->limits);
 	fmutex_init(&set->opening);
+	list_init(&set->arrivals);
 	waitq_init(&set->drained);
 	list_init(&set->holds);
 	list_init(&set->reservations);
@@ -149,6 +150,7 @@ static int open_new(struct engines *set, const struct engine_target *target, boo
 	engine_limit_flow_init(&e->reads, ENGINE_READS);
 	engine_limit_flow_init(&e->writes, ENGINE_WRITES);
 	engine_instant_attach(e);
+	engine_arrival_continue(e);
 	list_add_tail(&set->open, &e->link);
 	if (!is_job)
 		tell(set, &target->volume_id);
@@ -186,7 +188,10 @@ static int resolve_locking(struct engines *set, struct target_ref ref, struct en
 	*is_locked = set->is_adopting || (!err && !out->mirror);
 	if (!*is_locked)
 		return err;
+	struct engine_arrival arrival = {.target = err ? NULL : out, .begin_ns = rt_now_ns(set->rt)};
+	list_add_tail(&set->arrivals, &arrival.link);
 	fmutex_lock(&set->opening);
+	list_del(&arrival.link);
 	return ref_resolve(set, ref, out);
 }
 
@@ -498,7 +503,7 @@ int engines_note_get(struct engines *set, const struct uuid *volume_id, enum poo
 	bool is_locked;
 	int err = resolve_locking(set, (struct target_ref){.volume_id = volume_id}, &target, &is_locked);
 	if (err == 0 && !target.mirror)
-		err = note_get(&target, kind, data, len_bytes);
+		err = engine_arrival_note_get(set, &target, kind, data, len_bytes);
 	if (is_locked)
 		fmutex_unlock(&set->opening);
 	if (err || !target.mirror)

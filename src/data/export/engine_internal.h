@@ -24,6 +24,14 @@
 struct engine_pool {
 	struct list link;
 	struct pool *pool;
+	uint64_t slow_since_ns, slow_until_ns; /* the last note that kept new clients waiting; 0: none did */
+};
+
+/* A client that waits to connect to a local volume, on its fiber's stack. */
+struct engine_arrival {
+	struct list link;
+	const struct engine_target *target; /* NULL: it has not been found yet */
+	uint64_t begin_ns;
 };
 
 struct engine_mirror {
@@ -47,6 +55,8 @@ struct engines {
 	} client_requests[RT_REACTORS_MAX];
 	struct fmutex
 		opening; /* held while a pool is waited for; replicated volumes need it only during an adoption */
+	struct list arrivals;		 /* those that wait for it, and its holder while that reads a note */
+	const struct pool *awaited_pool; /* from which the note is read; NULL: none is */
 	bool is_adopting;
 	void (*heard)(void *ctx,
 		      const struct uuid *volume_id); /* of each opening and closing; NULL: nobody */
@@ -169,6 +179,11 @@ void engine_holds_break(struct engines *set, const struct pool *pool, const stru
 #define ENGINE_SLOW_CALL_NS (2 * NS_PER_S)
 /* For a call that has ended after at least that time. */
 void engine_slow_call_note(struct engine *e, uint64_t begin_ns, uint64_t end_ns);
+/* pool_note_get, for the holder of `opening`. Suspends. */
+OX_CHECKED int engine_arrival_note_get(struct engines *set, const struct engine_target *t,
+				       enum pool_note_kind kind, void *data, uint32_t *len_bytes);
+/* For a new handle: its first request continues a long wait to connect. */
+void engine_arrival_continue(struct engine *e);
 
 /* ---- engine_incomplete.c ---- */
 

@@ -12,10 +12,43 @@ void engine_slow_call_note(struct engine *e, uint64_t begin_ns, uint64_t end_ns)
 	e->slow_until_ns = end_ns;
 }
 
+int engine_arrival_note_get(struct engines *set, const struct engine_target *t, enum pool_note_kind kind,
+			    void *data, uint32_t *len_bytes)
+{
+	struct engine_pool *p;
+	struct engine_arrival arrival = {.target = t, .begin_ns = rt_now_ns(set->rt)};
+	assert(t->pool && !set->awaited_pool);
+	list_add_tail(&set->arrivals, &arrival.link);
+	set->awaited_pool = t->pool;
+	int err = pool_note_get(t->pool, &t->volume_id, kind, data, len_bytes);
+	set->awaited_pool = NULL;
+	list_del(&arrival.link);
+	list_for_each (p, &set->pools, link) {
+		if (p->pool == t->pool && rt_now_ns(set->rt) >= arrival.begin_ns + ENGINE_SLOW_CALL_NS) {
+			p->slow_since_ns = arrival.begin_ns;
+			p->slow_until_ns = rt_now_ns(set->rt);
+		}
+	}
+	return err;
+}
+
+void engine_arrival_continue(struct engine *e)
+{
+	const struct engine_pool *p;
+	list_for_each (p, &e->set->pools, link)
+		if (p->pool == e->target.pool && p->slow_until_ns)
+			engine_slow_call_note(e, p->slow_since_ns, p->slow_until_ns);
+}
+
 uint64_t engines_waited_ns(const struct engines *set, const struct uuid *volume_id)
 {
 	const struct engine *e;
+	const struct engine_arrival *a;
 	uint64_t now_ns = rt_now_ns(set->rt), since_ns = now_ns;
+	list_for_each (a, &set->arrivals, link)
+		if (a->target && set->awaited_pool && a->target->pool == set->awaited_pool &&
+		    uuid_equal(&a->target->volume_id, volume_id))
+			since_ns = u64_min(since_ns, a->begin_ns);
 	list_for_each (e, &set->open, link) {
 		if (list_empty(&e->calls) || !uuid_equal(&e->target.volume_id, volume_id))
 			continue;

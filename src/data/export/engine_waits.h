@@ -10,8 +10,9 @@
 
 struct engines;
 
-/* The longest wait that is still going on, of the volume and its snapshots; 0: no request is in flight. A client's requests that take seconds each
- * and follow each other count as one wait, because more are queued behind them. Does not suspend. */
+/* The longest wait that is still going on, of the volume and its snapshots; 0: nobody waits. A client's requests that take seconds each
+ * and follow each other count as one wait, because more are queued behind them. So do the time that it waited for the volume's pool to connect,
+ * and its first request. Does not suspend. */
 uint64_t engines_waited_ns(const struct engines *set, const struct uuid *volume_id);
 
 #endif
