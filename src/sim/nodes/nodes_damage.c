@@ -39,7 +39,7 @@ static const struct hit *hit_find(const struct volume *v, uint32_t cell, uint32_
 	return NULL;
 }
 
-/* As its primary has it. A replica that is not connected counts as none. */
+/* As its primary has it. A replica that is not connected counts as none, and so does one that only a restored metastore still names. */
 static bool has_replica(const struct volume *v, const struct machine *m, bool must_be_in_sync)
 {
 	struct mirror_status s;
@@ -47,7 +47,7 @@ static bool has_replica(const struct volume *v, const struct machine *m, bool mu
 		return !v->was_replicated && m == v->birthplace;
 	for (const struct mirror_copy_status *c = s.copies; c < s.copies + s.copy_count; c++)
 		if ((c->role == VIEW_MEMBER || !must_be_in_sync) && c->session == MIRROR_OPEN &&
-		    machine_of_pool(&c->pool_id) == m)
+		    !c->is_empty && machine_of_pool(&c->pool_id) == m)
 			return true;
 	return false;
 }

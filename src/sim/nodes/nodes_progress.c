@@ -4,6 +4,7 @@
  * A volume is *servable* while the metastore works and one in-sync replica does: its machine has no fault, and reaches the primary or the metastore. No
  * request may go unanswered for PROGRESS_NS of that time. If the volume has to fail over, the bound holds for that, and then again for the new primary.
  */
+#include "control/context/node_impl.h"
 #include "sim/nodes/nodes_private.h"
 
 static bool is_sound(const struct machine *m)
@@ -39,7 +40,12 @@ static bool may_lack_writes(const struct volume *v, const struct mirror_status *
 		bool is_unseen = c->session == MIRROR_NEVER && lost_ns > v->served_ns;
 		return (c->may_lack && lost_ns) || is_unseen || (c->is_empty && run.was_restored);
 	}
-	return false;
+	/* No engine has asked it, for example because only an offline replica has the data key. */
+	struct volume_info info;
+	if (!run.was_restored || !m->is_ready || list_empty(&m->node->pools->list))
+		return false;
+	const struct node_pool *own = list_first(&m->node->pools->list, struct node_pool, link);
+	return own->pool && volume_get_any(own->pool, &v->id, &info) == OXE_NOENT;
 }
 
 static void served_note(struct volume *v)
