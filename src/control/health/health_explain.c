@@ -95,6 +95,30 @@ static void advise_salvage(const struct volume_health_facts *f, const struct vol
 	PUT(out->command, "oxbow volume salvage %s --pool %s --accept-loss", f->ref, keep->pool_ref);
 }
 
+/* V18: a restored metastore may name a key that was rotated out and destroyed. Only replicas then have the current one. */
+static void explain_key(const struct volume_health_facts *f, const struct volume_health *h,
+			struct health_explanation *out)
+{
+	const struct replica_health_facts *offline = first(f, h, REPLICA_OFFLINE);
+	if (offline && f->is_replicated && h->health != HEALTH_DEGRADED) {
+		PUT(out->message,
+		    "it is encrypted, and %s lacks its master key, %s; the replica in %s/%s is offline",
+		    f->primary, f->missing_key, offline->node, offline->pool);
+		PUT(out->advice,
+		    "Give that key to oxbowd on %s. If the metastore was restored to before a key rotation, "
+		    "bring that "
+		    "replica back instead. To see which keys each node has",
+		    f->primary);
+	} else {
+		PUT(out->message, "it is encrypted, and %s lacks its master key, %s%s", f->primary,
+		    f->missing_key,
+		    h->health == HEALTH_DEGRADED ? ", so it could not be opened there again" : "");
+		PUT(out->advice, "Give that key to oxbowd on %s. To see which keys each node has",
+		    f->primary);
+	}
+	PUT(out->command, "oxbow key list");
+}
+
 static void explain_primary(const struct volume_health_facts *f, const struct volume_health *h,
 			    enum health_next next, const char *next_node, struct health_explanation *out)
 {
@@ -371,12 +395,7 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		explain_restore(f, h, out);
 		break;
 	case WHY_KEY_MISSING:
-		PUT(out->message, "it is encrypted, and %s lacks its master key, %s%s", f->primary,
-		    f->missing_key,
-		    h->health == HEALTH_DEGRADED ? ", so it could not be opened there again" : "");
-		PUT(out->advice, "Give that key to oxbowd on %s. To see which keys each node has",
-		    f->primary);
-		PUT(out->command, "oxbow key list");
+		explain_key(f, h, out);
 		break;
 	case WHY_STARTING:
 		explain_starting(f, out);

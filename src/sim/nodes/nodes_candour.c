@@ -134,6 +134,8 @@ static bool is_true_cause(const struct probe *p, const struct js *volume)
 		return run.was_restored;
 	if (strcmp(reason, "ReplicasOffline") == 0)
 		return replicas_are_to_blame(status, primary);
+	if (strcmp(reason, "MasterKeyMissing") == 0) /* no key is withheld, so only a replica can help */
+		return run.was_restored && is_to_blame(named, primary);
 	if (strcmp(reason, "DiskFailing") == 0)
 		return named && has_had_fault(named) && fault_of(named)->disk_failed_ns;
 	if (strcmp(reason, "ReplicaStalled") == 0)
