@@ -235,7 +235,7 @@ static const struct deed_words {
 	[DEED_COPY_LOCAL] = {"Placed a replica in ", ", on the primary.", NULL},
 	[DEED_COPY_ASKED] = {"Placed a replica in ", " to replace the one in ", ", on request."},
 	[DEED_COPY_FULL] = {"Placed a replica in ", " to replace the one in ", ", which is full."},
-	[DEED_COPY_SURPLUS] = {"Removed the replica in ", ": there are enough without it.", NULL},
+	[DEED_COPY_SURPLUS] = {"Decided to remove the replica in ", ": there are enough without it.", NULL},
 	[DEED_COPY_ADDED] = {"Added a replica in ", ", on request.", NULL},
 	[DEED_COPY_REMOVED] = {"Removed the replica in ", ", on request.", NULL},
 };
