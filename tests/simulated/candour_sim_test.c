@@ -575,3 +575,39 @@ TEST(a_rebuilding_replica_that_is_removed_first_supplies_the_blocks_that_only_it
 {
 	scenario_run(rebuilding_removal_main);
 }
+
+/* Returns a minute after the scrub has ended, if the request had to give up. */
+static int slow_removal_ask(void)
+{
+	struct world_call *call = world_call_begin(a, "DELETE", "/v1/volumes/v/copies/b", NULL);
+	fiber_sleep(NS_PER_MS);
+	world_call_end(world_call_begin(a, "POST", "/v1/volumes/v/scrub", "{\"bytes_per_s\":1}"), UINT64_MAX,
+		       NULL);
+	int status = world_call_end(call, UINT64_MAX, NULL);
+	if (status != 503)
+		return status;
+	world_call_end(world_call_begin(a, "POST", "/v1/volumes/v/scrub", "{\"bytes_per_s\":0}"), UINT64_MAX,
+		       NULL);
+	fiber_sleep(60 * NS_PER_S);
+	return status;
+}
+
+static void late_removal_main(void *arg)
+{
+	(void)arg;
+	volume_create_on_a("\"copies\":\"a,b\"");
+	writer_start(a, 600 * NS_PER_S);
+	rt_call(a->rt, much_write, NULL);
+	fiber_sleep(30 * NS_PER_S);
+	CHECK_EQ(slow_removal_ask(), 503);
+	written_blocks_damage(a);
+	CHECK_EQ(slow_removal_ask(), 503); /* the first result has expired */
+	CHECK_EQ(slow_removal_ask(), 200); /* the second has not */
+	rt_call(a->rt, first_block_check, NULL);
+	w.is_done = true;
+}
+
+TEST(a_removal_that_is_repeated_late_verifies_again_but_not_for_ever)
+{
+	scenario_run(late_removal_main);
+}

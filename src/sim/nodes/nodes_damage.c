@@ -9,7 +9,8 @@
 #include "sim/nodes/nodes_private.h"
 
 #define REPORT_NS (10 * NS_PER_S)
-#define HITS_MAX  6u /* a pool with 16 errors takes no new replica */
+#define PROMPT_NS (5 * NS_PER_S) /* from the end of a verification to the order to remove a replica */
+#define HITS_MAX  6u		 /* a pool with 16 errors takes no new replica */
 
 static struct {
 	/* One version of a cell, wherever a disk has it: in the head, in snapshots and in clones. */
@@ -21,6 +22,7 @@ static struct {
 		bool has_mark
 			[WORLD_MACHINES_MAX]; /* by machine: its replica was told that the block is lost */
 		bool is_reported;	      /* as unverified, by a volume that had no good copy */
+		bool follows_read; /* by the volume's latest verification, which therefore cannot find it */
 	} hits[HITS_MAX];
 	uint32_t count;
 } damage;
@@ -92,14 +94,19 @@ static void block_hit(struct volume *v, struct volume_cipher *cipher)
 	if (!left || damage.count == HITS_MAX || hit_find(v, cell, from->least[cell]))
 		return;
 	struct hit *h = &damage.hits[damage.count++];
-	*h = (struct hit){.v = v, .cell = cell, .version = from->least[cell]};
+	const struct verification *y = &v->verification;
+	*h = (struct hit){.v = v, .cell = cell, .version = from->least[cell], .follows_read = y->is_scrub};
 	const uint64_t most_spared = (uint64_t[]){0, 1, 1, 1, 1, 2}[world_chance(6)],
 		       first = world_chance(w.machine_count);
 	for (uint32_t i = 0; i < w.machine_count; i++) {
 		struct machine *m = &w.machines[(first + i) % w.machine_count];
 		bool is_spared = h->spared_count < most_spared && has_replica(v, m, true);
-		if (pages_visit(h, cipher, m, !is_spared) && is_spared)
+		if (!pages_visit(h, cipher, m, !is_spared))
+			continue;
+		if (is_spared)
 			h->spared[h->spared_count++] = m;
+		else
+			h->follows_read |= m == y->built;
 	}
 	if (world_chance(2)) /* clients read that cell more than others */
 		v->last_cell = cell;
@@ -139,6 +146,13 @@ bool damage_explains_error(const struct volume *v, uint32_t cell, uint32_t least
 	return false;
 }
 
+static void spared_remove(struct hit *h, const struct machine *m)
+{
+	for (uint32_t i = 0; i < h->spared_count; i++)
+		if (h->spared[i] == m)
+			h->spared[i] = h->spared[--h->spared_count];
+}
+
 /* Nobody could have taken a block from a replica that is removed while it is unreachable. Once the block is known to be lost, only
  * a user may do that. */
 static void removal_note(const struct log_event *event)
@@ -149,9 +163,31 @@ static void removal_note(const struct log_event *event)
 		    !was_unreachable(primary_of(h->v), m) ||
 		    (memchr(h->has_mark, true, sizeof(h->has_mark)) && !h->v->had_user_removal))
 			continue;
-		for (uint32_t i = 0; i < h->spared_count; i++)
-			if (h->spared[i] == m)
-				h->spared[i] = h->spared[--h->spared_count];
+		spared_remove(h, m);
+	}
+}
+
+/* No verification finds damage that comes after its read. That may cost the good copy only if the removal is ordered promptly. */
+static void verification_note(const struct log_event *event, struct volume *v)
+{
+	struct verification *y = &v->verification;
+	const struct machine *m = NULL;
+	for (const struct log_field *f = event->fields; f < event->fields + event->field_count; f++)
+		if (strcmp(f->key, "pool") == 0 && f->type == LOG_FIELD_UUID)
+			m = machine_of_pool(f->uuid);
+	const bool is_scrub = m && strcmp(event->event, "volume.scrub") == 0,
+		   begins = is_scrub || (m && strcmp(event->event, "copy.added") == 0),
+		   has_left = m && m == y->leaving && strcmp(event->event, "copy.forgotten") == 0;
+	if (begins)
+		*y = (struct verification){.is_scrub = is_scrub, .built = is_scrub ? NULL : m};
+	else if (!y->ended_ns && m == y->built && strcmp(event->event, m ? "copy.filled" : "scrub.done") == 0)
+		y->ended_ns = now_ns();
+	else if (strcmp(event->event, "copy.removing") == 0)
+		y->leaving = y->ended_ns && now_ns() <= y->ended_ns + PROMPT_NS ? m : NULL;
+	for (struct hit *h = damage.hits; h < damage.hits + damage.count; h++) {
+		h->follows_read &= h->v != v || !begins;
+		if (h->v == v && has_left && h->follows_read)
+			spared_remove(h, m);
 	}
 }
 
@@ -196,6 +232,10 @@ static void report_note(const struct log_event *event)
 
 static void damage_logged(const struct log_event *event)
 {
+	volumes_for_each (v)
+		if (event->field_count && strcmp(event->fields[0].key, "volume") == 0 &&
+		    event->fields[0].type == LOG_FIELD_UUID && uuid_equal(event->fields[0].uuid, &v->id))
+			verification_note(event, v);
 	if (strcmp(event->event, "copy.forgotten") == 0)
 		removal_note(event);
 	else if (strcmp(event->event, "block.unverified") == 0)

@@ -122,6 +122,14 @@ struct latest_set {
 	bool are_witnesses_removed, is_witness_ignored;
 };
 
+/* A volume's latest scrub before a removal, or rebuild of a new replica. */
+struct verification {
+	bool is_scrub;
+	const struct machine *built;
+	uint64_t ended_ns;	       /* 0: it goes on */
+	const struct machine *leaving; /* its replica's removal was ordered in time */
+};
+
 struct volume {
 	uint32_t index, wanted;
 	struct uuid id;
@@ -156,6 +164,7 @@ struct volume {
 	bool is_probed; /* nodes_candour.c */
 
 	struct latest_set latest; /* nodes_witness.c */
+	struct verification verification;
 };
 
 struct nodes_state {

@@ -95,6 +95,9 @@ struct mirrored_verify {
 	bool has_turn;			  /* it counts in node_mirrors.verifying */
 	uint64_t run_number, runs_before; /* as in struct mirror_scrub_status */
 	uint64_t began_ns, ended_ns;
+	uint64_t running_ns; /* when it was last seen reading, which may be long before ended_ns */
+	uint64_t read_bytes; /* by the rebuild, until then */
+	uint64_t valid_ns;   /* of the next result, if the last was needed too late; else 0 */
 	uint32_t pool_count;
 	struct uuid pool_ids[VIEW_REPLICAS_MAX]; /* of the replicas that were verified */
 };

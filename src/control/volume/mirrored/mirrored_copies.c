@@ -103,7 +103,12 @@ int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, struct 
 {
 	struct node *n = v->node;
 	struct node_why ignored;
-	int err = is_a_copy(v, pool_id) ? reap_promise(n, pool_id, &v->id, 0, why) : 0;
+	int err = 0;
+	if (is_a_copy(v, pool_id)) {
+		LOG_INFO("copy.removing", "removing a replica", F_UUID("volume", &v->id),
+			 F_UUID("pool", pool_id));
+		err = reap_promise(n, pool_id, &v->id, 0, why);
+	}
 	if (!err) {
 		err = v->mirror ? mirror_copy_forget(v->mirror, pool_id) : OXE_SHUTDOWN;
 		err = mirrored_engine_said(why, err, v->name, "remove a replica of");

@@ -8,6 +8,9 @@
  * Either counts only if the replica that leaves was in sync all the while, and only for the removal that was wanted when it began: older results say
  * nothing of damage since. Nothing is stored. The wait follows from the volume's record, so the next engine takes it up, and scrubs from the start.
  *
+ * Damage may follow any verification, so a result is used within seconds or not at all. If one is needed later, as by a program that repeats its request
+ * every minute, the next is valid for twice that delay, so that scrubs do not follow each other for ever.
+ *
  * A connected replica that is not in sync waits for a scrub or a rebuild too, whatever its result.
  *
  * While blocks are lost, a replica that is not in sync may have them, and a damaged one has the checksums that prove it. So the manager then removes
@@ -24,7 +27,8 @@
 #include <stdio.h>
 
 #define SCRUBS_MAX 4u		    /* of this kind that a node runs at once for the manager */
-#define VALID_NS   (600 * NS_PER_S) /* of a result, and so the pause after a scrub that verified no replica */
+#define VALID_NS   (5 * NS_PER_S)   /* of a result, at first */
+#define KEPT_NS	   (600 * NS_PER_S) /* at most, and so the pause after a scrub that verified no replica */
 #define POLL_NS	   (100 * NS_PER_MS)
 #define QUEUED_NS  (500 * NS_PER_MS)
 
@@ -145,6 +149,7 @@ void mirrored_verify_by_rebuild(struct mirrored *v, const struct uuid *pool_id)
 	mirrored_verify_end(v);
 	v->verify = (struct mirrored_verify){.state = VERIFY_REBUILT,
 					     .began_ns = rt_now_exact_ns(v->node->options.rt),
+					     .running_ns = rt_now_ns(v->node->options.rt),
 					     .pool_ids = {*pool_id},
 					     .pool_count = 1};
 }
@@ -175,8 +180,10 @@ static void scrub_follow(struct mirrored *v, const struct mirror_status *s)
 	mirror_scrub_status(v->mirror, &scrub);
 	const bool is_ours = scrub.run_number == y->run_number;
 	turn_hold(v, is_ours && scrub.is_running && !s->waits);
-	if (is_ours && scrub.is_running)
+	if (is_ours && scrub.is_running) {
+		y->running_ns = rt_now_ns(v->node->options.rt);
 		return;
+	}
 	if (!is_ours || scrub.runs_done == y->runs_before) { /* somebody stopped it */
 		y->state = VERIFY_QUEUED;
 		return;
@@ -196,8 +203,18 @@ void mirrored_verify_review(struct mirrored *v, const struct fact_volume *f, con
 	struct mirrored_verify *y = &v->verify;
 	if (y->state == VERIFY_SCRUBBING)
 		scrub_follow(v, s);
+	const uint64_t now_ns = rt_now_ns(v->node->options.rt);
+	if (y->state == VERIFY_REBUILT && !y->ended_ns) {
+		const struct mirror_copy_status *built = mirrored_copy_in(s, &y->pool_ids[0]);
+		if (!built || built->role == VIEW_MEMBER) {
+			y->ended_ns = now_ns;
+		} else if (y->read_bytes != built->filled_bytes + built->compared_bytes) {
+			y->read_bytes = built->filled_bytes + built->compared_bytes;
+			y->running_ns = now_ns;
+		}
+	}
 	const struct mirror_copy_status *leaving = mirrored_copy_in(s, &y->leaving_id);
-	bool is_old = y->ended_ns && rt_now_ns(v->node->options.rt) >= y->ended_ns + VALID_NS;
+	bool is_old = y->ended_ns && now_ns >= y->ended_ns + KEPT_NS;
 	/* A rebuild that met lost blocks has left marks, which only a scrub replaces. */
 	is_old |= y->state == VERIFY_REBUILT && mirror_lost_blocks(v->mirror) == LOST_BLOCKS_FOUND;
 	/* Only a request that still waits starts its scrub again. */
@@ -223,7 +240,8 @@ static void scrub_begin(struct mirrored *v)
 	struct mirror_scrub_status scrub;
 	y->state = VERIFY_QUEUED;
 	y->ended_ns = 0;
-	if (!y->is_requested && v->node->mirrors->verifying >= SCRUBS_MAX)
+	/* Without the metastore no replica can be removed, and the result would expire. */
+	if (!y->is_requested && (v->node->mirrors->verifying >= SCRUBS_MAX || !node_meta_is_usable(v->node)))
 		return;
 	mirror_scrub_status(v->mirror, &scrub);
 	if (scrub.is_running) { /* it began too early to count. control/scrub resumes it */
@@ -236,16 +254,30 @@ static void scrub_begin(struct mirrored *v)
 	y->run_number = scrub.run_number;
 	y->runs_before = scrub.runs_done;
 	y->began_ns = rt_now_exact_ns(v->node->options.rt);
+	y->running_ns = rt_now_ns(v->node->options.rt);
 	turn_hold(v, true);
 	LOG_INFO("volume.scrub", "scrub started, to verify the replicas that stay before one is removed",
 		 F_UUID("volume", &v->id), F_STR("volume_name", v->name), F_UUID("pool", &y->leaving_id));
+}
+
+/* For a result that lets the replica go, unless it is too old. */
+static int result_use(struct mirrored *v)
+{
+	struct mirrored_verify *y = &v->verify;
+	const uint64_t age_ns = rt_now_ns(v->node->options.rt) - y->running_ns;
+	if (age_ns < u64_or(y->valid_ns, VALID_NS))
+		return 0;
+	if (y->state == VERIFY_SCRUBBED)
+		y->valid_ns = 2 * age_ns;
+	scrub_begin(v);
+	return OXE_NOTREADY;
 }
 
 int mirrored_verify_removal(struct mirrored *v, const struct mirror_status *s, const struct uuid *pool_id)
 {
 	struct mirrored_verify *y = &v->verify;
 	const struct mirror_copy_status *leaving = mirrored_copy_in(s, pool_id);
-	const uint64_t now_ns = rt_now_ns(v->node->options.rt), leaving_ns = in_sync_ns(v, s, pool_id);
+	const uint64_t leaving_ns = in_sync_ns(v, s, pool_id);
 	uint32_t members = 0;
 	bool has_changed = leaving_ns > y->began_ns;
 	for (uint32_t i = 0; i < s->copy_count; i++)
@@ -259,7 +291,7 @@ int mirrored_verify_removal(struct mirrored *v, const struct mirror_status *s, c
 	if (leaving->role != VIEW_MEMBER) {
 		if (y->state == VERIFY_SCRUBBED ||
 		    (y->state == VERIFY_REBUILT && in_sync_ns(v, s, &y->pool_ids[0]) != UINT64_MAX))
-			return 0;
+			return result_use(v);
 		if (y->state != VERIFY_SCRUBBING)
 			scrub_begin(v);
 		return OXE_NOTREADY;
@@ -275,11 +307,11 @@ int mirrored_verify_removal(struct mirrored *v, const struct mirror_status *s, c
 		for (uint32_t i = 0; i < y->pool_count; i++)
 			is_verified |= uuid_equal(&y->pool_ids[i], &c->pool_id);
 		if (y->state == VERIFY_REBUILT)
-			is_verified &= since_ns != UINT64_MAX && now_ns < since_ns + VALID_NS;
+			is_verified &= since_ns != UINT64_MAX;
 		else
 			is_verified &= y->state == VERIFY_SCRUBBED && since_ns <= y->began_ns;
 		if (is_verified && leaving_ns <= y->began_ns)
-			return c->session == MIRROR_OPEN ? 0 : OXE_NOTREADY;
+			return c->session == MIRROR_OPEN ? result_use(v) : OXE_NOTREADY;
 		has_changed |= since_ns > y->began_ns;
 	}
 	if (y->state == VERIFY_SCRUBBED && !has_changed)
@@ -293,7 +325,8 @@ uint64_t mirrored_verify_next_ns(const struct mirrored *v, uint64_t now_ns)
 	const struct mirrored_verify *y = &v->verify;
 	if (y->state == VERIFY_SCRUBBING)
 		return now_ns + POLL_NS;
-	return y->state == VERIFY_QUEUED ? now_ns + QUEUED_NS : UINT64_MAX;
+	const bool is_rebuilding = y->state == VERIFY_REBUILT && !y->ended_ns;
+	return y->state == VERIFY_QUEUED || is_rebuilding ? now_ns + QUEUED_NS : UINT64_MAX;
 }
 
 bool mirrored_verify_describe(const struct mirrored *v, struct node_condition *out)
