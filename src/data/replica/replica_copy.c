@@ -85,11 +85,18 @@ struct replica *replica_local_new(struct replica_door *d, const struct uuid *vol
 	return &l->base;
 }
 
-int replica_local_delete(struct replica_door *d, const struct uuid *volume_id)
+static int volumes_delete(struct pool *pool, const struct uuid *volume_id)
 {
 	struct uuid fresh_id = fresh_id_of(volume_id);
-	int err = volume_delete(d->pool, &fresh_id);
-	return err ? err : volume_delete(d->pool, volume_id);
+	int err = volume_delete(pool, &fresh_id);
+	return err ? err : volume_delete(pool, volume_id);
+}
+
+/* A session counts even while there is no volume: its request to create one may still be on its way. */
+int replica_local_delete(struct replica_door *d, const struct uuid *volume_id)
+{
+	const struct copy *c = copy_find(d, volume_id);
+	return c && c->current ? OXE_BUSY : volumes_delete(d->pool, volume_id);
 }
 
 struct local *local_of(struct replica *r)
@@ -515,7 +522,7 @@ static int erase(struct local *l)
 	if (stats.catalog_damaged)
 		return OXE_CORRUPT;
 	copy_unload(c);
-	int err = replica_local_delete(c->door, &c->volume_id);
+	int err = volumes_delete(c->pool, &c->volume_id);
 	if (err)
 		l->session = SESSION_OVER; /* the next open finds what is left */
 	return err;

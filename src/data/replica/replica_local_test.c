@@ -1272,3 +1272,15 @@ REPLICA_TEST(intents_that_were_left_stay_until_they_are_filled_over)
 	CHECK(regions_equal(&state.intents, &nine));
 	close_it(r);
 }
+
+REPLICA_TEST(a_replica_is_not_deleted_while_a_session_may_still_create_it)
+{
+	struct uuid id = an_id(VOLUME_ID);
+	struct replica_state state;
+	struct replica *r = new_replica(w);
+	CHECK_OK(open_as(r, 3, ENGINE, &state));
+	CHECK(!state.exists);
+	CHECK_ERR(replica_local_delete(w->door, &id), OXE_BUSY);
+	close_it(r);
+	CHECK_OK(replica_local_delete(w->door, &id));
+}
