@@ -402,6 +402,30 @@ TEST(a_stale_replica_is_not_served_while_a_later_one_is_in_a_pool_that_the_resto
 	story_run(stale_and_deleted_story, 1);
 }
 
+/* The restore undoes a fail-over to b, which had not served yet. */
+static void forgotten_claim_story(void)
+{
+	uint64_t backup = volume_make("a,b");
+	fiber_sleep(SETTLE_NS);
+	machine_kill(a, 0);
+	AWAIT(SETTLE_NS, status_on(b).copies[1].session == MIRROR_OPEN);
+	meta_memory_outage(w.store, 8 * NS_PER_S); /* so b cannot remove a */
+	fiber_sleep(7 * NS_PER_S);
+	CHECK(!status_on(b).serves);
+	machine_kill(b, 0);
+	restore(backup);
+	machine_start(a);
+	CHECK_EQ(io_within(SETTLE_NS, 2), 2);
+	machine_start(b);
+	AWAIT(SETTLE_NS, in_sync_on(a) == 2);
+	CHECK_EQ(io_within(SETTLE_NS, 0), 2);
+}
+
+TEST(a_replica_is_not_ahead_for_keeping_a_forgotten_set_under_which_nothing_was_served)
+{
+	story_run(forgotten_claim_story, 1);
+}
+
 /* ---- primaries that have a heartbeat and do not serve ---- */
 
 static void crash_loop_main(void *arg)

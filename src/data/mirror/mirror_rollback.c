@@ -264,14 +264,36 @@ static void floor_learn(struct mirror *m, uint64_t floor)
 	}
 }
 
+/* The store forgot just one view, whose engine cannot have served: every member keeps a view before anything is acknowledged under it, and one
+ * of its members has been opened and did not. Equal marks are asked for too, in case that member went back with the store. */
+static bool was_never_served(const struct copy *c, const struct replica_state *state, struct view *kept)
+{
+	const struct mirror *m = c->m;
+	uint64_t left_at;
+	/* This engine has found that out before, and has kept the replica fenced. The proof goes when the rebuild begins. */
+	if (!c->is_ahead && c->mark_is_known && kept->epoch < c->opened_epoch &&
+	    state->epoch_before >= c->opened_epoch)
+		return true;
+	if (kept->epoch != given_epoch(m) + 1 || !departure_mark(mirror_copy_entry(c), &left_at) ||
+	    kept->progress.mark != left_at)
+		return false;
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		const struct view_replica *e = view_find(kept, &m->view.replicas[i].pool_id);
+		if (e && e->role == VIEW_MEMBER && m->view.replicas[i].role == VIEW_MEMBER &&
+		    m->copies[i]->session == MIRROR_OPEN && m->copies[i]->mark_is_known)
+			return true;
+	}
+	return false;
+}
+
 /* It was a member when it was written to last, and got further than the members were when they went on without it. */
-static bool is_ahead(struct copy *c, struct view *kept)
+static bool is_ahead(struct copy *c, const struct replica_state *state, struct view *kept)
 {
 	const struct view_replica *own = view_find(kept, &c->pool_id);
 	uint64_t left_at;
 	if (!own || own->role != VIEW_MEMBER)
 		return false;
-	return is_later_view(c->m, kept) ||
+	return (is_later_view(c->m, kept) && !was_never_served(c, state, kept)) ||
 	       (departure_mark(mirror_copy_entry(c), &left_at) && kept->progress.floor > left_at);
 }
 
@@ -295,7 +317,7 @@ static bool copy_judge(struct copy *c, const struct replica_state *state, struct
 	m->progress.last = u64_max(m->progress.last, u64_max(mark, kept->progress.whole_mark));
 
 	bool was_ahead = c->is_ahead;
-	c->is_ahead = role != VIEW_MEMBER && is_ahead(c, kept);
+	c->is_ahead = role != VIEW_MEMBER && is_ahead(c, state, kept);
 	if (c->is_ahead && !was_ahead)
 		LOG_ERROR("replica.ahead",
 			  "an offline replica has writes that the in-sync replicas lack: they were rolled "
