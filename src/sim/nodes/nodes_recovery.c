@@ -25,12 +25,6 @@ static void await(complaint_fn *check)
 				   (unsigned long long)(RECOVERY_NS / NS_PER_S), text);
 }
 
-static const char *faults_remain(void)
-{
-	return faults_are_over() && !run.orders.pending ? NULL
-							: "a node, an order or a filler has not finished";
-}
-
 /* What the manual prescribes for a metastore that lacks newer volumes. */
 static const char *records_are_lost(void)
 {
@@ -139,6 +133,18 @@ static const char *records_differ(void)
 		}
 	}
 	return NULL;
+}
+
+static const char *faults_remain(void)
+{
+	if (!faults_are_over())
+		return "a node or a filler has not finished";
+	if (!run.orders.pending)
+		return NULL;
+	/* An order may insist on a volume whose record a restore has lost. */
+	if (run.was_restored && now_ns() >= run.metastore_since_ns && !records_differ())
+		records_are_lost();
+	return "an order has not finished";
 }
 
 static const char *placement_is_wrong(const struct volume *v)
