@@ -274,20 +274,32 @@ static bool block_repair(struct scrub *s, uint64_t block, uint32_t right)
 	return done;
 }
 
-static void window_repair(struct scrub *s)
+enum { SAME, DIFFERS, AGAIN };
+
+/* A repair that failed for this reason says nothing about the block, and is tried again. */
+static bool member_was_lost(const struct scrub *s)
+{
+	for (uint32_t i = 0; i < s->m->view.replica_count; i++)
+		if (s->members >> i & 1 && s->m->copies[i]->session != MIRROR_OPEN)
+			return true;
+	return false;
+}
+
+static int window_repair(struct scrub *s)
 {
 	for (uint64_t b = 0; b < block_count(s); b++) {
 		uint32_t right = right_ones(s, b), odd = odd_ones(s, right);
 		if (!odd)
 			continue;
 		bool done = right && block_repair(s, b, right);
+		if (right && !done && member_was_lost(s))
+			return AGAIN;
 		not_whole(s->m, done ? 0 : odd);
 		struct mirror_finding f = finding_of(s, b, odd, done);
 		tell(s, &f);
 	}
+	return DIFFERS;
 }
-
-enum { SAME, DIFFERS, AGAIN };
 
 /* Inside the gate. */
 static int window_compare(struct scrub *s)
@@ -355,7 +367,7 @@ static int head_look(struct scrub *s, bool repair)
 		if (lacks_seen != m->lacks_seen) /* V3: two whose machines were off would outvote the third */
 			said = AGAIN;
 		if (said == DIFFERS && repair)
-			window_repair(s);
+			said = window_repair(s);
 		mirror_gate_leave(m);
 	}
 	mirror_range_unlock(&m->ranges, &range);
@@ -381,17 +393,19 @@ static void suspect(struct scrub *s, uint32_t i, uint64_t block)
 	s->has_unreader |= is_unreader;
 }
 
-static void layer_block(struct scrub *s, uint64_t block)
+static int layer_block(struct scrub *s, uint64_t block)
 {
 	uint32_t right = right_ones(s, block), odd = odd_ones(s, right);
 	bool refilled = right != 0;
 	uint32_t rewritten = 0;
 	if (!odd)
-		return;
+		return DIFFERS;
 	if (right && unreaders(s, block) && block_fetch(s, block, right))
 		rewritten = mirror_repair(s->m, unreaders(s, block), &s->layer->id, s->data,
 					  s->offset_bytes + block * REPLICA_CHECKSUM_BYTES,
 					  REPLICA_CHECKSUM_BYTES);
+	if (right && rewritten != odd && member_was_lost(s))
+		return AGAIN;
 	for (uint32_t i = 0; right && i < s->m->view.replica_count; i++) {
 		if (!((odd & ~rewritten) >> i & 1))
 			continue;
@@ -402,6 +416,7 @@ static void layer_block(struct scrub *s, uint64_t block)
 	struct mirror_finding f = finding_of(s, block, odd, refilled);
 	f.is_rewritten = rewritten == odd;
 	tell(s, &f);
+	return DIFFERS;
 }
 
 static int layer_window(struct scrub *s)
@@ -415,7 +430,7 @@ static int layer_window(struct scrub *s)
 	if (said == DIFFERS)
 		said = window_accept(s);
 	for (uint64_t b = 0; said == DIFFERS && b < block_count(s); b++)
-		layer_block(s, b);
+		said = layer_block(s, b);
 	mirror_gate_leave(m);
 	return said;
 }

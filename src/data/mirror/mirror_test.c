@@ -4136,6 +4136,21 @@ MIRROR_TEST(3, a_scrub_repairs_nothing_from_a_read_that_does_not_match_its_check
 	CHECK(copy_reads_as(w, 2, 0, 9));
 }
 
+MIRROR_TEST(3, a_scrub_repeats_a_repair_that_a_lost_connection_interrupted)
+{
+	writes(w, 0, CHUNK, 1);
+	copy_changes(w, 2, 0, 9);
+	w->places[2].answer[WRITE] = OXE_INDOUBT;
+	const uint64_t calls = w->places[2].calls[WRITE];
+	mirror_scrub_start(w->m, 0);
+	while (w->places[2].calls[WRITE] == calls)
+		fiber_sleep(NS_PER_MS);
+	w->places[2].answer[WRITE] = 0;
+	waits_for(w, scrub_is_over);
+	CHECK(scrubbed.repaired_bytes && !scrubbed.left_bytes);
+	CHECK(copy_reads_as(w, 2, 0, 1));
+}
+
 static void resync_is_refused(struct world *w, int err)
 {
 	writes(w, 0, BLOCK, 2);
