@@ -169,6 +169,11 @@ static void log_take(void *ctx, const struct log_event *event)
 	if (strcmp(event->event, "volume.engine_started") == 0)
 		volumes_for_each (v)
 			v->was_replicated |= uuid_equal(&v->id, event_id(event, "volume"));
+	/* Two moves within a tick can bring a volume back to the same node, which is a new primary all the same. */
+	if (strcmp(event->event, "volume.moved") == 0)
+		volumes_for_each (v)
+			if (uuid_equal(&v->id, event_id(event, "volume")))
+				v->servable_since_ns = now_ns();
 	/* Only warnings and errors, because formatting every event would be a large part of a seed's cost. */
 	if (speaker && event->level >= LOG_LEVEL_WARN)
 		events_add(speaker->events, rt_wall_ns(speaker->rt), event);
