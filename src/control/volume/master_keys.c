@@ -3,6 +3,7 @@
 
 #include "base/log.h"
 #include "control/context/node_impl.h"
+#include "control/volume/mirrored/mirrored.h"
 #include "control/record/document.h"
 #include "data/export/engine_encryption.h"
 
@@ -308,6 +309,11 @@ bool node_volume_lacks_key(const struct node *n, const struct node_volume *v)
 {
 	const struct facts *facts = &n->meta->facts;
 	if (!volume_key_is_set(&v->info.key))
+		return false;
+	/* V18: a running engine's key is the right one. A node that is cut off from the metastore may not have seen it stored. */
+	const struct mirrored *served =
+		v->is_mirrored && v->mirror.is_here ? mirrored_find(n, &v->info.id) : NULL;
+	if (served && served->mirror && keyring_can_unwrap(master_keys(n), &served->key.key))
 		return false;
 	const struct node_pool *own = v->is_mirrored ? NULL : pool_by_id(n, &v->pool_id);
 	if (v->is_mirrored ? v->mirror.is_here : own && pool_is_open(own))
