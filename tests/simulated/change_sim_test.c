@@ -324,6 +324,34 @@ TEST(a_revert_whose_job_is_lost_is_undone)
 	play(lost_job_plot, 2);
 }
 
+/* The metastore brings back a finished backup's job, from before it had a snapshot. */
+static void repeated_backup_plot(void)
+{
+	volume_make(MiB, ON_ALL_POOLS);
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}");
+	fiber_sleep(30 * NS_PER_S); /* so that the job is the next change */
+	const uint64_t revision = meta_memory_revision(w.store) + 1;
+	must("POST", VOLUME "/backups", "{\"name\":\"first\",\"id\":\"" ID(4) "\"}");
+	AWAIT(shows("/v1/jobs/" ID(4), "\"state\":\"done\""));
+	must("POST", VOLUME "/backups", "{\"name\":\"second\",\"id\":\"" ID(5) "\"}");
+	AWAIT(shows("/v1/jobs/" ID(5), "\"state\":\"done\""));
+	fill("v", TODAY);
+	meta_memory_outage(w.store, NS_PER_S);
+	meta_memory_restore(w.store, revision);
+	fiber_sleep(30 * NS_PER_S);
+	CHECK(shows("/v1/jobs/" ID(4), "\"state\":\"done\""));
+	must("POST", VOLUME "/backups", "{\"name\":\"third\",\"id\":\"" ID(6) "\"}");
+	AWAIT(shows("/v1/jobs/" ID(6), "\"state\":\"done\""));
+	must("POST", VOLUME "/restore", "{\"backup\":\"v@third\",\"job_id\":\"" ID(2) "\"}");
+	AWAIT(shows(JOB, "\"state\":\"done\""));
+	content_check("v", TODAY, false);
+}
+
+TEST(a_snapshot_that_a_backup_took_again_is_not_the_base_of_the_next_backup)
+{
+	play(repeated_backup_plot, 1);
+}
+
 static void rename_and_grow_plot(void)
 {
 	volume_make(MiB, w.seed % 2 ? "\"pool\":\"a\"" : ON_ALL_POOLS);

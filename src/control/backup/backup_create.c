@@ -17,6 +17,8 @@
 #define SNAPSHOT_WAIT_NS   (10 * NS_PER_S)
 #define NAME_PATIENCE_NS   NS_PER_S
 #define VOLUME_BACKUPS_MAX 8u /* unfinished; each holds a snapshot */
+#define ID_VERSION_BYTE	   6
+#define ID_VERSION	   0x70u /* of the ids of our own snapshots; release 0.2.0 gave them version 4 */
 
 /* ---- requests ---- */
 
@@ -128,6 +130,7 @@ int backup_create(struct backups *b, const struct backup_request *request, bool 
 	struct job job = {
 		.id = request->id, .kind = "backup", .limit_bytes_per_s = request->limit_bytes_per_s};
 	struct uuid snapshot_id = rt_random_uuid(node_rt(n));
+	snapshot_id.b[ID_VERSION_BYTE] = (uint8_t)(ID_VERSION | (snapshot_id.b[ID_VERSION_BYTE] & 0x0fu));
 	*created = false;
 	node_facts_catch_up(n);
 	int err = volume_name_check(request->name, why);
@@ -227,13 +230,16 @@ int backup_source_check(struct backups *b, const struct uuid *volume_id, const s
 
 /* ---- the job ---- */
 
-/* What the target calls a snapshot's content. A user may delete a snapshot and give its id to another; the ids of our own are random. */
-static struct uuid content_id(const struct node_snapshot *s, const char *target)
+/* What the target calls a snapshot's content. A user may delete a snapshot and give its id to another, and a job that a restored metastore
+ * brings back takes its snapshot again. So the time counts too, except for the snapshots of release 0.2.0, which targets know by their ids. */
+struct uuid snapshot_content_id(const struct node_snapshot *s, const char *target)
 {
 	char own_name[POOL_NAME_MAX + 1];
 	struct uuid id = s->info.id;
 	own_snapshot_name(target, &id, own_name);
-	for (size_t i = 0; strcmp(own_name, s->info.name) != 0 && i < sizeof(uint64_t); i++)
+	const bool is_bare =
+		strcmp(own_name, s->info.name) == 0 && (id.b[ID_VERSION_BYTE] & 0xf0u) != ID_VERSION;
+	for (size_t i = 0; !is_bare && i < sizeof(uint64_t); i++)
 		id.b[sizeof(id.b) - 1 - i] ^= (uint8_t)(s->info.created_wall_ns >> (8 * i));
 	return id;
 }
@@ -263,7 +269,7 @@ static int snapshot_secure(struct node *n, struct job_run *run, struct node_why 
 		err = snapshot_gone(why);
 	if (err)
 		return err;
-	const struct uuid content = content_id(&s, job->target);
+	const struct uuid content = snapshot_content_id(&s, job->target);
 	struct js *checkpoint = js_object();
 	js_set_uuid(checkpoint, "content", &content);
 	js_set_u64(checkpoint, "created_wall_ns", s.info.created_wall_ns);
@@ -339,7 +345,7 @@ static int base_choose(struct backup_source *source, const char *target, struct 
 			return err;
 		if (!err) {
 			source->base_id = candidates[i];
-			*base_content_id = content_id(&s, target);
+			*base_content_id = snapshot_content_id(&s, target);
 			break;
 		}
 	}
@@ -392,7 +398,7 @@ int backup_job_run(void *backups, struct job_run *run, struct node_why *why)
 	struct backup_info info;
 	if (MUTANT(BACKUP_MUTANT_RESUMED_IS_DONE) && job->checkpoint)
 		return 0;
-	/* Nothing is sent until the checkpoint is stored, so that a snapshot that was lost is never taken again under its id. */
+	/* Nothing is sent until the checkpoint is stored, so that a job whose snapshot was lost fails, and does not take a later one. */
 	int err = job->checkpoint ? job_checkpoint_confirm(run, why) : snapshot_secure(b->node, run, why);
 	if (!err)
 		err = job_turn(run, why);

@@ -84,6 +84,8 @@ int backup_job_finish(void *backups, struct job_run *run, struct node_why *why);
 
 /* Of a snapshot that a backup takes. It follows from the id, so a snapshot that a user has named or renamed is never taken for one. */
 void own_snapshot_name(const char *target, const struct uuid *snapshot_id, char out[POOL_NAME_MAX + 1]);
+/* As in struct backup_info. */
+struct uuid snapshot_content_id(const struct node_snapshot *s, const char *target);
 /* Deletes the snapshots that backups of the volume to this target have taken, but for `kept_id` and those that jobs still read. */
 OX_CHECKED int own_snapshots_sweep(struct backups *b, const struct uuid *volume_id, const char *target,
 				   const struct uuid *kept_id, struct node_why *why);

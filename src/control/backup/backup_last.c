@@ -104,11 +104,16 @@ bool backup_kept_snapshot(struct node *n, const char *target, const struct backu
 	struct backup_last last;
 	struct node_snapshot s;
 	struct node_why why = {0};
-	if (!backup_last_get(n, &info->volume_id, target, &last) ||
-	    !uuid_equal(&last.kept_snapshot_id, &info->snapshot_id))
+	if (!backup_last_get(n, &info->volume_id, target, &last) || uuid_is_nil(&last.kept_snapshot_id))
 		return false;
-	own_snapshot_name(target, &last.kept_snapshot_id, name);
-	return node_snapshot_get(n, snapshot_ref_of(n, &info->volume_id, &info->snapshot_id, ref), &s,
+	/* The snapshot may be on another node. If it is this backup's, it was taken at that backup's time. */
+	s.info =
+		(struct snapshot_info){.id = last.kept_snapshot_id, .created_wall_ns = info->created_wall_ns};
+	own_snapshot_name(target, &last.kept_snapshot_id, s.info.name);
+	memcpy(name, s.info.name, sizeof(s.info.name));
+	const struct uuid content_id = snapshot_content_id(&s, target);
+	return uuid_equal(&content_id, &info->snapshot_id) &&
+	       node_snapshot_get(n, snapshot_ref_of(n, &info->volume_id, &last.kept_snapshot_id, ref), &s,
 				 &why) != OXE_NOENT;
 }
 
