@@ -70,6 +70,7 @@ static int clone_record(struct node *n, const struct mirrored *origin, struct fa
 		f->placed[f->placed_count++] = view->replicas[i].pool_id;
 	for (uint32_t i = 0; err == OXE_DIFFERS && i < RECORD_TRIES; i++) {
 		const struct fact_volume *from = facts_volume(&n->meta->facts, &origin->id);
+		f->key = origin->key.key; /* V18: a rotation may have finished since the last try */
 		err = mirrored_name_is_free(n, f->name, NULL, why);
 		if (!err && (!from || from->state != FACT_LIVE || !uuid_equal(&from->home_id, &n->id)))
 			err = why_set(why, OXE_NOTREADY, "volume \"%s\" was changed concurrently",
@@ -93,7 +94,6 @@ static int clone_anew(struct node *n, struct mirrored *origin, const struct repl
 				.size_bytes = spec->size_bytes ? spec->size_bytes : layer->size_bytes,
 				.lba_bytes = s.lba_bytes,
 				.state = FACT_CREATING,
-				.key = origin->key.key,
 				.created_wall_ns = rt_wall_ns(n->options.rt),
 				.origin_volume_id = origin->id,
 				.origin_layer_id = layer->id,
