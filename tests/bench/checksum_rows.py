@@ -194,8 +194,9 @@ That holds the checksums of {covered / GIB:.1f} GiB, and also limits the map cac
 
 {table(["with checksums against without", *header], lines(Cell.ratio))}
 
-- **A flush** also stores the checksums of what it covers, which is one more write. After a first write it is two device flushes instead of one,
-  so that damage to that block cannot pass for an interrupted write. The rows with a flush are driven by fio over NBD.
+- **A flush** also stores the checksums of what it covers, which is one more write.
+  After a first write it is two device flushes instead of one, so that damage to that block cannot pass for an interrupted write.
+  The rows with a flush are driven by fio over NBD.
 - **The first write to an idle 63 MiB of the pool** waits for a durable write, which flushes the cache of a disk without FUA.
   The longest pause in such a run was {pauses[0]:.0f} ms, against {pauses[1]:.0f} ms (medians).
 - **Beyond the cache**, a request also reads a page of checksums, and a write stores it again.

@@ -205,7 +205,8 @@ def a_local_volume_reports_what_it_accepts_unverified_without_being_read():
             handle.pwrite(block(500), 5 * BLOCK)
         crash(daemon, pool)
         daemon.start()
-        reports = harness.wait_until(lambda: re.findall(r"block.unverified: .* offset=(\d+) bytes=(\d+)", daemon.log_tail()), "the report", every_s=0.05)
+        report = r"block.unverified: .* offset=(\d+) bytes=(\d+)"
+        reports = harness.wait_until(lambda: re.findall(report, daemon.log_tail()), "the report", every_s=0.05)
         expect(reports == [(str(5 * BLOCK), str(BLOCK))], f"the reports are {reports}")
 
 

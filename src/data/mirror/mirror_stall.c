@@ -99,7 +99,7 @@ static enum mirror_trouble trouble_of(const struct copy *c)
 	if (c->session != MIRROR_OPEN)
 		return c->calls && c->calls->real->is_local && age_ns >= stall_ns / 2 ? MIRROR_TROUBLE_HUNG
 										      : MIRROR_TROUBLE_NONE;
-	if (age_ns >= stall_ns / 2 && now_ns - c->calls->answered_ns >= stall_ns / 2)
+	if (c->calls && age_ns >= stall_ns / 2 && now_ns - c->calls->answered_ns >= stall_ns / 2)
 		return MIRROR_TROUBLE_HUNG;
 	if (c->stall.lost_ns[0] && now_ns - c->stall.lost_ns[0] < stall_ns)
 		return MIRROR_TROUBLE_FLAPPING;
