@@ -244,6 +244,9 @@ static bool block_write(struct scrub *s, uint32_t i, uint64_t offset_bytes, uint
 		c->last_err = err;
 	if (err == OXE_CORRUPT) /* it is no bad sector, which writing makes good */
 		(void)mirror_copy_fail(c, err, "cannot rewrite the replica's unreadable blocks");
+	/* A write over a shared block needs space, and a repair in place does not. */
+	if (err == OXE_NOSPC && cannot_read(s, i, (offset_bytes - s->offset_bytes) / REPLICA_CHECKSUM_BYTES))
+		return mirror_repair(s->m, 1u << i, NULL, s->data, offset_bytes, len_bytes) != 0;
 	return !err;
 }
 
