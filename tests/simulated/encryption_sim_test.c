@@ -174,6 +174,20 @@ static void edit_and_undo(uint8_t number)
 	CHECK(reply_has(first, "GET", "/v1/master-keys", NULL, "\"pending_volume_count\":0"));
 }
 
+/* The new key replaces the old one, so the rotation fails, and the old key is put back. */
+static void rotation_abandon(uint8_t number)
+{
+	for (size_t i = 0; i < 3; i++)
+		story.files[i].newest = story.files[i].oldest = number + 1;
+	fiber_sleep(5 * NS_PER_S);
+	CHECK(reply_has(&w.machines[0], "POST", "/v1/master-keys/rotate?wait=5", NULL,
+			"\"is_complete\":false"));
+	CHECK(key_rotation_requested(node_facts(w.machines[0].node), MASTER_KEY_DEFAULT_NAME));
+	for (size_t i = 0; i < 3; i++)
+		story.files[i].newest = story.files[i].oldest = number;
+	fiber_sleep(10 * NS_PER_S);
+}
+
 static void story_main(void *arg)
 {
 	(void)arg;
@@ -182,6 +196,7 @@ static void story_main(void *arg)
 			"\",\"size_bytes\":16384,\"replicas\":3,\"encrypted\":true}",
 			"\"encrypted\":true"));
 	write_and_check();
+	rotation_abandon(0);
 	edit_and_undo(0);
 	for (uint8_t number = 1; number <= ROTATIONS; number++)
 		rotate(number);

@@ -216,6 +216,50 @@ void master_keys_reload(struct node *n)
 		load(n, true);
 }
 
+/* Whether another running node has `key`, and does not have `rival` before it. */
+static bool is_preferred_elsewhere(const struct node *n, uint64_t key, uint64_t rival)
+{
+	const struct fact_node *node;
+	list_for_each (node, &node_facts(n)->nodes, link) {
+		if (uuid_equal(&node->id, &n->id) || !node_is_alive(n, &node->id))
+			continue;
+		for (uint32_t i = 0; i < KEYRING_KEYS_MAX && node->master_key_ids[i] != rival; i++)
+			if (node->master_key_ids[i] == key)
+				return true;
+	}
+	return false;
+}
+
+/* Whether all running nodes have dropped the requested key, or put it behind one that is in use. A key that was only added ends nothing. */
+static bool request_is_abandoned(const struct node *n, const char *name)
+{
+	const struct master_key *current = keyring_current(master_keys(n), name);
+	uint64_t requested = key_rotation_requested(node_facts(n), name);
+	if (!current || current->id == requested || is_preferred_elsewhere(n, requested, current->id))
+		return false;
+	struct key_users users = {.master_id = current->id};
+	master_keys_use_walk(n, user_count, &users);
+	return users.count || !keyring_find(master_keys(n), requested);
+}
+
+/* V21: otherwise a later edit that puts the key first again would start a rotation. Ends one at most; a failure is left to the next poll. */
+static void abandoned_request_end(struct node *n)
+{
+	char name[POOL_NAME_MAX + 1];
+	struct node_why why;
+	document_for_each(d, node_facts(n), DOCUMENT_KEY_ROTATION)
+	{
+		if (!node_meta_is_usable(n) || !request_is_abandoned(n, d->name))
+			continue;
+		snprintf(name, sizeof(name), "%s", d->name);
+		if (document_put(n, DOCUMENT_KEY_ROTATION, name, NULL, d->revision, &why) == 0)
+			LOG_INFO("master_key.rotation_ended",
+				 "the key of the last rotation is no longer current on any running node",
+				 F_STR("name", name));
+		return;
+	}
+}
+
 static void poll_main(void *arg)
 {
 	struct node *n = arg;
@@ -223,6 +267,7 @@ static void poll_main(void *arg)
 		load(n, false);
 		n->keys->was_loaded = true;
 		waitq_wake_all(&n->keys->changed);
+		abandoned_request_end(n);
 		master_keys_rotate(n);
 		if (!node_is_stopping(n))
 			waitq_wait_until(&n->keys->changed, rt_now_ns(n->options.rt) + POLL_NS);
