@@ -30,6 +30,8 @@ static struct story {
 	} files[3];
 	uint64_t offset_bytes, len_bytes; /* of the next write */
 	int err;
+	struct volume_key early_key;
+	bool has_created;
 } story;
 
 static void keys_load(void *machine, bool is_urgent, struct keyring *out, char *words)
@@ -188,6 +190,51 @@ static void rotation_abandon(uint8_t number)
 	fiber_sleep(10 * NS_PER_S);
 }
 
+/* On a node: creates a replicated volume with a data key that was made before a rotation. */
+static void late_create_main(void *machine)
+{
+	struct node *n = ((struct machine *)machine)->node;
+	char pool[UUID_TEXT_LEN + 1];
+	struct node_volume v;
+	struct node_why why;
+	bool created, has_old_key = keyring_find(master_keys(n), story.early_key.master_id);
+	uuid_format(&list_first(&n->pools->list, struct node_pool, link)->id, pool);
+	struct volume_spec spec = {
+		.id = {{2, has_old_key}}, .size_bytes = BYTES, .lba_bytes = SECTOR, .key = story.early_key};
+	snprintf(spec.name, sizeof(spec.name), "late-%d", has_old_key);
+	int err = node_volume_create_mirrored(n, pool, NULL, &spec, &created, &v, &why);
+	CHECK(err == (has_old_key ? 0 : OXE_NOKEY));
+	CHECK(err || v.info.key.master_id == master_keys(n)->keys[0].id);
+	story.has_created = true;
+}
+
+static void late_create_start(void *machine)
+{
+	fiber_spawn_big(rt_current(), "create", late_create_main, machine);
+}
+
+static void late_create(struct machine *m)
+{
+	story.has_created = false;
+	rt_call(m->rt, late_create_start, m);
+	AWAIT(story.has_created);
+}
+
+/* A rotation finishes while volumes are being created, and then the old key is destroyed too. */
+static void rotate_during_creation(uint8_t number)
+{
+	struct machine *m = &w.machines[0];
+	story.early_key = volume_key_generate(sim_node_rt(w.host), &master_keys(m->node)->keys[0]);
+	for (size_t i = 0; i < 3; i++)
+		story.files[i].newest = number;
+	AWAIT(reply_has(m, "POST", "/v1/master-keys/rotate?wait=5", NULL, "\"is_complete\":true"));
+	late_create(m);
+	for (size_t i = 0; i < 3; i++)
+		story.files[i].oldest = number;
+	AWAIT(master_keys(m->node)->count == 1);
+	late_create(m);
+}
+
 static void story_main(void *arg)
 {
 	(void)arg;
@@ -201,6 +248,7 @@ static void story_main(void *arg)
 	for (uint8_t number = 1; number <= ROTATIONS; number++)
 		rotate(number);
 	edit_and_undo(ROTATIONS);
+	rotate_during_creation(ROTATIONS + 1);
 	machines_for_each (m)
 		rt_call(m->rt, replica_check, m);
 	w.is_done = true;

@@ -52,6 +52,19 @@ const struct master_key *key_rotation_successor(const struct facts *f, const str
 	return next && key_rotation_requested(f, next->name) == next->id ? next : NULL;
 }
 
+int key_rotation_follow(const struct facts *f, const struct keyring *ring, struct volume_key *key,
+			struct node_why *why)
+{
+	if (!volume_key_is_set(key))
+		return 0;
+	const struct master_key *next = key_rotation_successor(f, ring, key->master_id);
+	if (next ? keyring_rewrap(ring, next, key) == 0 : keyring_can_unwrap(ring, key))
+		return 0;
+	why_set(why, OXE_NOKEY, "the master key was removed while the volume was being created");
+	why_hint(why, "run the command again");
+	return OXE_NOKEY;
+}
+
 bool fact_node_has_key(const struct fact_node *node, uint64_t master_id)
 {
 	for (uint32_t i = 0; node && i < KEYRING_KEYS_MAX && node->master_key_ids[i]; i++)

@@ -13,6 +13,8 @@
 #include "control/js.h"
 #include "control/record/facts.h"
 
+struct node_why;
+
 /* Adds nothing for a volume that is not encrypted. */
 void key_record_encode(struct js *record, const struct volume_key *key);
 /* *out is not set if the record has no key. OXE_CORRUPT; OXE_VERSION: another cipher. */
@@ -28,6 +30,10 @@ uint64_t key_rotation_requested(const struct facts *f, const char *name);
 /* As keyring_successor, but only if a rotation to that key was requested (V21). */
 const struct master_key *key_rotation_successor(const struct facts *f, const struct keyring *ring,
 						uint64_t id);
+/* V18: a rotation does not see a new volume until it is stored, so call this just before that. Wraps the key again if a rotation was requested
+ * since it was made. OXE_NOKEY: its master key is gone. */
+OX_CHECKED int key_rotation_follow(const struct facts *f, const struct keyring *ring, struct volume_key *key,
+				   struct node_why *why);
 
 /* As that node last said. `node` may be NULL. */
 bool fact_node_has_key(const struct fact_node *node, uint64_t master_id);

@@ -8,7 +8,9 @@
 #include "base/log.h"
 #include "base/size.h"
 #include "control/context/node_impl.h"
+#include "control/record/key_record.h"
 #include "control/record/node_bounds.h"
+#include "data/export/engine_encryption.h"
 
 #include <stdio.h>
 
@@ -132,6 +134,8 @@ static int create_anew(struct node *n, const char *pools, const struct volume_wi
 		err = mirrored_reaps_are_over(n, &f.id, why);
 	if (!err)
 		err = bounds_volume_check(&n->meta->facts, &n->id, view, why);
+	if (!err)
+		err = key_rotation_follow(node_facts(n), engines_keyring(n->options.engines), &f.key, why);
 	if (!err)
 		err = mirrored_record_create(n, &f, view, NULL, why);
 	if (err == OXE_DIFFERS) {
