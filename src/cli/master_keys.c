@@ -95,9 +95,15 @@ int key_rotate(struct cli *cli)
 	}
 	if (!js_true(js_get(a.body, "is_complete")))
 		fail(EXIT_FAILED, "keep all keys", "some volumes do not use a current master key yet");
-	show_remark(cli, "Every encrypted volume uses a current key. %s%s",
-		    unused.len_bytes ? "These keys can be removed: " : "There is no previous key to remove.",
-		    text_get(&unused));
+	if (js_length(js_get(a.body, "silent_nodes")))
+		show_remark(cli,
+			    "The volumes that could be checked use a current key. Keep all keys, and run "
+			    "this again when every node answers.");
+	else
+		show_remark(cli, "Every encrypted volume uses a current key. %s%s",
+			    unused.len_bytes ? "These keys can be removed: "
+					     : "There is no previous key to remove.",
+			    text_get(&unused));
 	text_free(&unused);
 	return answer_done(&a);
 }

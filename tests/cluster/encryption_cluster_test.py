@@ -265,6 +265,18 @@ def a_rotation_waits_for_live_nodes_names_what_a_dead_one_holds_back_and_reaches
         expect(home.api.volume("db")["encrypted"] and read(home, "db") == CONTENT and read(third, "solo") == CONTENT, "the data differs")
 
 
+def no_key_is_called_removable_while_a_node_is_down():
+    with cluster() as (_, nodes):
+        first, _, third = nodes
+        create(first)
+        third.kill()
+        for node in nodes:
+            keys_put(node.key_file, NEW, OLD)
+        said = text_of(primary(nodes), "key", "rotate")
+        expect("no answer from n2" in said and "Keep all keys" in said, said)
+        expect("can be removed" not in said and "Every encrypted volume" not in said, said)
+
+
 def a_metastore_from_before_a_rotation_gets_the_key_from_the_replicas():
     with cluster() as (directory, nodes):
         create(nodes[0])
@@ -359,6 +371,7 @@ TESTS = [
     the_primary_is_a_node_that_has_the_key_and_replicas_need_none,
     a_primary_whose_key_no_other_node_has_is_named_everywhere,
     a_rotation_waits_for_live_nodes_names_what_a_dead_one_holds_back_and_reaches_the_replicas,
+    no_key_is_called_removable_while_a_node_is_down,
     a_metastore_from_before_a_rotation_gets_the_key_from_the_replicas,
     a_metastore_that_knows_an_earlier_volume_of_that_id_does_not_decide_whether_it_is_encrypted,
     a_replicated_volume_is_backed_up_restored_and_reverted,
