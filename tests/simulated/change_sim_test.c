@@ -228,6 +228,12 @@ static void no_space_plot(void)
 	(void)call(&w.machines[0], "POST", VOLUME "/revert", REVERT);
 	AWAIT(shows(JOB, "\"state\":\"failed\""));
 	CHECK(strstr(story.reply, "v keeps its previous content; free some space"));
+	CHECK(strstr(story.reply, "not with the same --id"));
+	machines_for_each (m) {
+		AWAIT(succeeds(m, "GET", JOB, "") && strstr(story.reply, "\"state\":\"failed\""));
+		if (succeeds(m, "POST", VOLUME "/revert", REVERT) || !strstr(story.reply, "failed earlier"))
+			test_fail(__FILE__, __LINE__, "on %s: %s", m->name, story.reply);
+	}
 	CHECK(shows(VOLUME, "\"restore\":null"));
 	content_check("v", TUESDAY, false);
 	nothing_is_left_check();
@@ -384,6 +390,11 @@ static const struct command {
 	{VOLUME "/backups", "{\"name\":\"first\",\"id\":\"" ID(b) "\"}"},
 	{"/v1/backups/v@first/restore", "{\"name\":\"restored\",\"id\":\"" ID(c) "\",\"job_id\":\"" ID(
 						d) "\",\"node\":\"a\"," ON_ALL_POOLS "}"},
+	/* As the command line sends them: the job's id differs every time. */
+	{"/v1/backups/v@first/restore", "{\"name\":\"r1\",\"id\":\"" ID(f) "\",\"replicas\":2}"},
+	{"/v1/backups/v/restore", "{\"name\":\"r2\",\"id\":\"10000000-0000-4000-8000-000000000000\"}"},
+	{"/v1/backups/v@first/restore",
+	 "{\"name\":\"r3\",\"id\":\"11000000-0000-4000-8000-000000000000\",\"pool\":\"a\"}"},
 	{"/v1/schedules",
 	 "{\"name\":\"nightly\",\"cron\":\"0 3 * * *\",\"action\":\"snapshot\",\"volumes\":[\"v\"],"
 	 "\"id\":\"" ID(e) "\"}"},
@@ -412,8 +423,29 @@ static void repeats_plot(void)
 		/* The id alone does not make a request the same. */
 		CHECK_EQ(call(m, "POST", "/v1/snapshots/v@g/clone", "%s", commands[5].body), 409);
 		CHECK_EQ(call(m, "POST", "/v1/snapshots/restored@none/clone", "%s", commands[5].body), 404);
+		CHECK_EQ(call(m, "POST", "/v1/backups/v@none/restore", "%s", commands[13].body), 404);
 	}
 	content_check("v", TODAY, false);
+}
+
+/* No time passes in which the other nodes could learn of the volumes in the background. */
+static void prompt_repeat_plot(void)
+{
+	volume_make(MiB, ON_ALL_POOLS);
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}");
+	must("POST", VOLUME "/backups", "{\"name\":\"first\",\"id\":\"" ID(4) "\"}");
+	AWAIT(shows("/v1/jobs/" ID(4), "\"state\":\"done\""));
+	for (unsigned i = 5; i < 8; i++)
+		machines_for_each (m)
+			CHECK_EQ(call(m, "POST", "/v1/backups/v@first/restore",
+				      "{\"name\":\"r%u\",\"id\":\"%u0000000-0000-4000-8000-000000000000\"}",
+				      i, i),
+				 m == w.machines ? 201 : 200);
+}
+
+TEST(a_restore_that_is_repeated_at_once_on_another_node_makes_no_second_volume)
+{
+	play(prompt_repeat_plot, 2);
 }
 
 TEST(a_command_that_is_repeated_with_its_id_succeeds_on_every_node_and_changes_nothing)

@@ -3,6 +3,7 @@
 
 #include "base/size.h"
 #include "control/api/routes_backups.h"
+#include "control/cluster/cluster.h"
 
 #define REVERT_WAIT_NS (3 * NS_PER_S) /* for which a call waits for a revert that copies */
 
@@ -32,6 +33,11 @@ int restore_volume_make(void *call, const struct volume_spec *spec, const char *
 	bool created;
 	assert(why == &c->why);
 	int err = volume_create_somewhere(c, spec, master_key, &created, v);
+	/* Other nodes must be able to pass a repeat on at once. If this fails, the inventory follows in the background. */
+	if (!err && !v->is_mirrored && inventory_publish(c->api->node) == OXE_DIFFERS) {
+		node_facts_catch_up(c->api->node);
+		(void)!inventory_publish(c->api->node);
+	}
 	free(v);
 	return err;
 }
@@ -60,7 +66,12 @@ int backup_restore_post(struct call *c)
 	    (!request.interval_s || request.interval_s > STANDBY_INTERVAL_MAX_S))
 		return why_set(&c->why, OXE_INVAL, "the interval must be between 1 and %u seconds",
 			       STANDBY_INTERVAL_MAX_S);
+	node_facts_catch_up(c->api->node);
 	int err = volume_placement_check(c, &volume.spec);
+	const struct facts *facts = node_facts(c->api->node);
+	/* Any node can answer for a job that it knows. */
+	if (!err && facts && !document_find_id(facts, DOCUMENT_JOB, &request.job_id))
+		err = volume_repeat_route(c, &volume.spec);
 	if (!err)
 		err = restore_new(c->api->restores, &request, &volume, &created, &job, &c->why);
 	return job_answer(c, err, created, &job);
@@ -97,6 +108,7 @@ int volume_revert_post(struct call *c)
 	int err = restore_revert(c->api->restores, param(c, 0), arg_text(c, "snapshot"), &head_id, &job,
 				 &c->why);
 	if (!err && !uuid_is_nil(&job.id)) {
+		const bool had_ended = job_has_ended(&job);
 		job_clear(&job);
 		err = jobs_wait(backups_jobs(c->api->backups), &head_id,
 				rt_now_ns(node_rt(c->api->node)) + REVERT_WAIT_NS, &job, &c->why);
@@ -106,6 +118,12 @@ int volume_revert_post(struct call *c)
 			c->status = 202;
 		else if (job.error)
 			c->why = job.why;
+		if (had_ended && job.error) { /* its cause may be gone by now */
+			why_set(&c->why, job.error,
+				"the revert with this id failed earlier, and is not tried again: %.400s",
+				job.why.message);
+			why_hint(&c->why, "to try again, use a new id");
+		}
 		err = !job_has_ended(&job) ? 0 : job.error == OXE_CANCELLED ? OXE_BUSY : job.error;
 		damaged_bytes = document_u64(job.checkpoint, "damaged_bytes");
 		job_clear(&job);

@@ -20,6 +20,8 @@ void warning_add(struct call *c, const char *text);
 
 /* Checks those fields. OXE_NOTREADY: the node that "node" names must create the volume. */
 OX_CHECKED int volume_placement_check(struct call *c, const struct volume_spec *spec);
+/* OXE_NOTREADY, which passes the request on, if another node has the volume with this id. */
+OX_CHECKED int volume_repeat_route(struct call *c, const struct volume_spec *spec);
 /* `master_key` as `inherited` of encryption_take. */
 OX_CHECKED int volume_create_somewhere(struct call *c, const struct volume_spec *asked,
 				       const char *master_key, bool *created, struct node_volume *v);

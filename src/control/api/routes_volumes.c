@@ -8,6 +8,7 @@
 #include "control/record/limits.h"
 #include "control/record/record.h"
 #include "control/scrub/scrub.h"
+#include "control/volume/volume_io.h"
 
 #include <stdio.h>
 
@@ -133,10 +134,13 @@ static int local_repeat_route(struct call *c, const struct volume_spec *spec)
 		return 0;
 	list_for_each (pool, &facts->pools, link) {
 		const struct fact_local *local = facts_local(facts, &pool->id, &spec->id);
-		if (!local || uuid_equal(&pool->node_id, node_id(n)) || strcmp(local->name, spec->name) != 0)
+		if (!local || uuid_equal(&pool->node_id, node_id(n)))
+			continue;
+		/* A restored volume has a reserved name at first, and the inventory may still show that. */
+		if (strcmp(local->name, spec->name) != 0 && !incomplete_name_is(local->name))
 			continue;
 		why_set(&c->why, OXE_NOTREADY, "volume \"%s\" was created with this id on node %s",
-			local->name, node_call(n, &pool->node_id, text));
+			spec->name, node_call(n, &pool->node_id, text));
 		c->why.elsewhere_id = pool->node_id;
 		return OXE_NOTREADY;
 	}
@@ -144,7 +148,7 @@ static int local_repeat_route(struct call *c, const struct volume_spec *spec)
 }
 
 /* The same for any new volume. This node may lack what the first attempt needed, such as the pool or the master key. */
-static int repeat_route(struct call *c, const struct volume_spec *spec)
+int volume_repeat_route(struct call *c, const struct volume_spec *spec)
 {
 	struct node *n = c->api->node;
 	const struct fact_volume *f = node_facts(n) ? facts_volume(node_facts(n), &spec->id) : NULL;
@@ -163,7 +167,7 @@ int volumes_create(struct call *c)
 	spec.lba_bytes = (uint32_t)arg_number(c, "block_size_bytes", 512);
 	int err = volume_placement_check(c, &spec);
 	if (!err)
-		err = repeat_route(c, &spec);
+		err = volume_repeat_route(c, &spec);
 	if (!err)
 		err = volume_create_somewhere(c, &spec, "", &created, &v);
 	if (!err && limits_of(c, &limits)) /* again with the same id if this is all that fails */

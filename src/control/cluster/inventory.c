@@ -2,7 +2,7 @@
  * inventory.c: a node that shares its metastore lists its local volumes there, so that the others can show them while it or their pool is down.
  *
  * The pool stays the only truth: the inventory follows it in the background, is written only when a volume comes, goes, or changes its name,
- * size or master key, and is used for nothing but showing.
+ * size or master key, and is used for showing and for passing requests on.
  */
 #include "control/cluster/cluster.h"
 #include "control/context/node_impl.h"

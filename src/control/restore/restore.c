@@ -332,6 +332,52 @@ static int new_locked(struct restores *r, const struct restore_request *request,
 	return job_submit(r, &job, out, why);
 }
 
+/* Whether `ref`, as a user gives it, names the job's source. The target is not asked, because the backup may be gone. */
+static bool source_is(const struct js *spec, const char *ref)
+{
+	const char *backup = document_text(spec, "backup"), *backup_id = document_text(spec, "backup_id");
+	const char *volume_id = document_text(spec, "source_volume_id");
+	const char *at = strchr(ref, '@'), *own_at = strchr(backup, '@');
+	const size_t len = strcspn(ref, "@");
+	bool is_volume = (len == strcspn(backup, "@") && strncmp(ref, backup, len) == 0) ||
+			 (len == strlen(volume_id) && strncmp(ref, volume_id, len) == 0);
+	return is_volume && (!at || !own_at || strcmp(at, own_at) == 0 || strcmp(at + 1, backup_id) == 0);
+}
+
+struct finished_search {
+	const struct restore_request *request;
+	struct uuid volume_id, job_id;
+	char target[POOL_NAME_MAX + 1]; /* "": any */
+};
+
+static bool finished_consider(void *ctx, const struct job *job)
+{
+	struct finished_search *s = ctx;
+	if (uuid_equal(&job->volume_id, &s->volume_id) && !job->error &&
+	    strcmp(job->kind, modes[s->request->mode].job) == 0 &&
+	    (!*s->target || strcmp(job->target, s->target) == 0) && source_is(job->spec, s->request->backup))
+		s->job_id = job->id;
+	return uuid_is_nil(&s->job_id);
+}
+
+/* V21: a repeat may share only the volume's id with the first request. If that volume is complete, gives the job that filled it. */
+static bool finished_find(struct restores *r, const struct restore_request *request,
+			  const struct volume_spec *spec, struct job *out)
+{
+	struct finished_search s = {.request = request, .volume_id = spec->id};
+	struct node_why ignored;
+	struct volume_io io;
+	if (volume_io_open(r->node, &spec->id, &io, &ignored) || volume_io_is_marked(&io) ||
+	    strcmp(io.name, spec->name) != 0)
+		return false;
+	if (request->target && *request->target &&
+	    backup_target_resolve(r->backups, request->target, s.target, &ignored))
+		snprintf(s.target, sizeof(s.target), "%s", request->target);
+	if (node_facts(r->node))
+		jobs_walk(r->jobs, finished_consider, &s);
+	return !uuid_is_nil(&s.job_id) && jobs_get(r->jobs, &s.job_id, out, &ignored) == 0;
+}
+
 int restore_new(struct restores *r, const struct restore_request *request,
 		const struct restore_volume *volume, bool *created, struct job *out, struct node_why *why)
 {
@@ -340,6 +386,8 @@ int restore_new(struct restores *r, const struct restore_request *request,
 	int err = repeat_find(r, &request->job_id, modes[request->mode].job, out, why);
 	if (err != OXE_NOENT)
 		return err;
+	if (finished_find(r, request, &volume->spec, out))
+		return 0;
 	if (incomplete_name_is(volume->spec.name))
 		return why_set(why, OXE_INVAL, "names that start with \"%s\" are reserved",
 			       INCOMPLETE_PREFIX);
@@ -347,8 +395,11 @@ int restore_new(struct restores *r, const struct restore_request *request,
 	if (err)
 		return err;
 	err = request_lock(r, &request->job_id, modes[request->mode].job, out, why);
-	if (err == OXE_NOENT)
+	if (err == OXE_NOENT) {
 		err = new_locked(r, request, volume, &source, created, out, why);
+		if (err == OXE_EXISTS && !*created && finished_find(r, request, &volume->spec, out))
+			err = 0; /* it has finished meanwhile */
+	}
 	fmutex_unlock(&r->lock);
 	return err;
 }

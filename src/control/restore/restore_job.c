@@ -132,8 +132,9 @@ static int copy_end(struct job_run *run, struct volume_io *io, int err, struct n
 	js_free(result);
 	const struct node_why cause = *why; /* its hint comes last, where a long one is cut */
 	if (!job_error_is_temporary(err) && volume_io_can_undo(io))
-		why_hint(why, "%s keeps its previous content%s%s", io->name, *cause.hint ? "; " : "",
-			 cause.hint);
+		why_hint(why, "%s keeps its previous content%s%s%s", io->name, *cause.hint ? "; " : "",
+			 cause.hint,
+			 strstr(cause.hint, "repeat the command") ? " (not with the same --id)" : "");
 	return err;
 }
 
