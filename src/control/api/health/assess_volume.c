@@ -17,6 +17,8 @@ static_assert(HEALTH_REPLICAS_MAX == VIEW_REPLICAS_MAX, "every replica has a hea
 /* The facts, and the strings that they point to. Good until the next suspension. */
 struct subject {
 	struct uuid id, primary_id, pool_ids[HEALTH_REPLICAS_MAX];
+	uint32_t
+		seen_full; /* a bit for each in-sync replica whose pool its node or the primary finds full now */
 	char primary[NODE_NAME_SIZE], nodes[HEALTH_REPLICAS_MAX][NODE_NAME_SIZE];
 	char pool_refs[HEALTH_REPLICAS_MAX][POOL_REF_SIZE];
 	struct volume_health_facts facts;
@@ -121,6 +123,7 @@ static struct replica_health_facts *replica_add(const struct survey *s, struct s
 					   .pool_is_open = survey_pool_is_open(s, pool_id),
 					   .disk_is_failing = reported.disk_is_failing,
 					   .pool_is_full = reported.is_full || (pool && pool->is_full)};
+	v->seen_full |= (uint32_t)(reported.is_full && role == ROLE_IN_SET) << i;
 	const struct fact_node *record = facts && node ? facts_node(facts, node) : NULL;
 	r->in_maintenance = record && record->duty == DUTY_MAINTENANCE;
 	if (node && r->contact == CONTACT_UNREACHABLE)
@@ -176,7 +179,10 @@ static void replicas_from_primary(const struct survey *s, struct subject *v, con
 		}
 		r->has_trouble = *member_text(copy, "trouble");
 		r->blocks_requests = js_true(js_get(copy, "blocks_requests"));
-		r->pool_is_full |= js_true(js_get(copy, "is_full"));
+		if (js_true(js_get(copy, "is_full"))) {
+			r->pool_is_full = true;
+			v->seen_full |= (uint32_t)(r->role == ROLE_IN_SET) << (r - v->facts.replicas);
+		}
 		r->is_needed = js_true(js_get(copy, "is_needed"));
 		r->done_bytes = member_u64(copy, "fill_done_bytes");
 		r->total_bytes = member_u64(copy, "fill_total_bytes");
@@ -293,8 +299,14 @@ static void replicated_facts(const struct survey *s, const struct js *volume, st
 					: WAIT_NEWS;
 	for (uint32_t i = 0; !told && view && i < view->count; i++)
 		replica_add(s, v, &view->pools[i], roles[view->roles[i]]);
-	for (uint32_t i = 0; record && i < v->facts.replica_count; i++)
-		v->facts.replicas[i].pool_is_full |= uuid_equal(&v->pool_ids[i], &record->full_pool_id);
+	/* The records stand still while the metastore is down, so a pool that is seen to be full goes before one that they call full. */
+	for (uint32_t i = 0; record && i < v->facts.replica_count; i++) {
+		struct replica_health_facts *r = &v->facts.replicas[i];
+		if (v->seen_full && r->role == ROLE_IN_SET)
+			r->pool_is_full = v->seen_full >> i & 1;
+		else
+			r->pool_is_full |= uuid_equal(&v->pool_ids[i], &record->full_pool_id);
+	}
 	bool is_unwatched =
 		told &&
 		((!v->facts.serves && (v->facts.wait == WAIT_OTHER || v->facts.wait == WAIT_REPLICAS)) ||
