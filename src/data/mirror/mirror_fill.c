@@ -547,7 +547,12 @@ static int strays_delete(struct filling *f)
 	struct replica *to = f->to->replica;
 	int said = FILL_OK;
 	bool suspect = false, busy = false;
-	if (fill_copy_has(f, &f->to->suspect_id) && !f->to->is_rescued)
+	/* Without a seal it may have missed a revert. Then a stray can hold a block of today's volume that its own later layers hide. */
+	bool may_lose_blocks = fill_copy_has(f, &f->to->suspect_id);
+	const struct view_replica *e = mirror_copy_entry(f->to);
+	for (size_t i = 0; e && uuid_is_nil(&e->seal_id) && i < f->here_count; i++)
+		may_lose_blocks |= twin_index(f, i) == f->there_count;
+	if (may_lose_blocks && !f->to->is_rescued)
 		return rescue_first(f);
 	for (size_t i = 0; said == FILL_OK && i < f->here_count; i++) {
 		suspect |= uuid_equal(&f->here[i].id, &f->to->suspect_id);

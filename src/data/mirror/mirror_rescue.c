@@ -13,6 +13,7 @@
 #include "data/mirror/mirror_skip.h"
 
 #define STRIDE_BYTES (4 * GiB) /* of a replica's map, asked about in one call */
+#define PLACES_MAX   (REPLICA_LAYERS_MAX + 3)
 
 enum lost_blocks mirror_lost_blocks(const struct mirror *m)
 {
@@ -40,6 +41,30 @@ static uint32_t holders_of(const uint32_t unverified[VIEW_REPLICAS_MAX], const u
 	return set;
 }
 
+/* Where a replica may have a block: the same layer, the head, and the new head of a rebuild. One that is not in sync may have missed a revert or a
+ * merge, so its snapshots count too, the latest first. A nil id stands for the head. */
+static size_t places_list(struct copy *c, const struct uuid *layer_id, struct uuid places[PLACES_MAX])
+{
+	size_t count = 0, layer_count = 0;
+	if (layer_id)
+		places[count++] = *layer_id;
+	places[count++] = (struct uuid){{0}};
+	places[count++] = c->m->options.volume_id;
+	if (mirror_copies_members(c->m) & mirror_copy_bit(c))
+		return count;
+	struct replica_layer *layers = mem_alloc(REPLICA_LAYERS_MAX * sizeof(*layers));
+	const uint64_t session = c->session_number;
+	c->reads++;
+	int err = c->replica->ops->layers(c->replica, layers, REPLICA_LAYERS_MAX, &layer_count, NULL);
+	c->reads--;
+	if (mirror_copy_answered(c, session, err) && !err)
+		while (layer_count-- > 0)
+			if (!layer_id || !uuid_equal(layer_id, &layers[layer_count].id))
+				places[count++] = layers[layer_count].id;
+	free(layers);
+	return count;
+}
+
 bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_id, uint64_t offset_bytes)
 {
 	assert(m->inside > 0 && u64_is_aligned(offset_bytes, POOL_BLOCK_BYTES));
@@ -48,18 +73,19 @@ bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_
 	if (mirror_unverified_decide(m, damaged, layer_id, offset_bytes, false, unverified))
 		return true;
 	uint8_t *data = mem_alloc(POOL_BLOCK_BYTES);
+	struct uuid *places = mem_alloc(PLACES_MAX * sizeof(*places));
 	bool is_rescued = false;
 	for (uint32_t i = 0; !is_rescued && i < m->view.replica_count; i++) {
 		struct copy *c = m->copies[i];
-		/* The same layer, the head, and the new head of a rebuild. */
-		const struct uuid *const places[] = {layer_id, NULL, &m->options.volume_id};
-		for (size_t p = !layer_id; !is_rescued && p < ARRAY_COUNT(places); p++) {
-			if ((damaged >> i & 1) || c->session != MIRROR_OPEN)
-				break;
+		if ((damaged >> i & 1) || c->session != MIRROR_OPEN)
+			continue;
+		const size_t count = places_list(c, layer_id, places);
+		for (size_t p = 0; !is_rescued && p < count && c->session == MIRROR_OPEN; p++) {
 			uint64_t session = c->session_number;
 			c->reads++;
-			int err = c->replica->ops->layer_read(c->replica, places[p], data, offset_bytes,
-							      POOL_BLOCK_BYTES);
+			int err = c->replica->ops->layer_read(c->replica,
+							      uuid_is_nil(&places[p]) ? NULL : &places[p],
+							      data, offset_bytes, POOL_BLOCK_BYTES);
 			c->reads--;
 			is_rescued = mirror_copy_answered(c, session, err) && !err &&
 				     mirror_repair(m, damaged & ~holders_of(unverified, data), layer_id, data,
@@ -71,6 +97,7 @@ bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_
 				 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id),
 				 F_U64("offset", offset_bytes));
 	}
+	free(places);
 	free(data);
 	return is_rescued || mirror_unverified_decide(m, damaged, layer_id, offset_bytes, true, unverified);
 }

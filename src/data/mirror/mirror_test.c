@@ -4700,6 +4700,38 @@ MIRROR_TEST(2, a_read_takes_a_block_from_a_replica_that_is_not_in_sync)
 	CHECK(reads_as(w, 0, BLOCK, 0xa7));
 }
 
+/* The second replica misses a revert, so it has the head's block only in a snapshot. */
+static void second_misses_a_revert_and_first_rots(struct world *w)
+{
+	checksums_enable(w, 0);
+	writes_two_marked(w);
+	snapshot(w, LAYER, "one");
+	writes(w, 0, BLOCK, 3);
+	CHECK_OK(mirror_flush(w->m));
+	w->places[1].away = true;
+	writes(w, 9 * BLOCK, BLOCK, 2);
+	waits_for(w, one_is_out);
+	CHECK_OK(goes_back(w, LAYER, LAYER + 1));
+	disk_rots(w, 0, 0xa7);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+}
+
+MIRROR_TEST(2, a_read_takes_a_block_from_a_snapshot_of_a_replica_that_missed_a_revert)
+{
+	second_misses_a_revert_and_first_rots(w);
+	second_answers_and_cannot_join(w);
+	CHECK(reads_as(w, 0, BLOCK, 0xa7));
+}
+
+MIRROR_TEST(2, a_returning_replica_repairs_a_block_from_a_snapshot_that_the_volume_has_deleted)
+{
+	const struct uuid layer_id = an_id(LAYER);
+	second_misses_a_revert_and_first_rots(w);
+	CHECK_OK(mirror_layer_delete(w->m, &layer_id));
+	comes_back(w, 1);
+	both_have_it(w, 0xa7);
+}
+
 MIRROR_TEST(2, a_scrub_takes_a_block_from_a_replica_that_is_not_in_sync)
 {
 	second_leaves_and_first_rots(w);
