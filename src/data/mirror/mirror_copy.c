@@ -413,7 +413,7 @@ static void copy_fiber(void *arg)
 		else if (c->session != MIRROR_OPEN)
 			copy_open(c);
 		else if (mirror_rescue_is_due(c) && !c->is_damaged && c->m->serves)
-			mirror_rescue_new_writes(c);
+			mirror_rescue_before_join(c);
 		else if (mirror_anew_is_due(c))
 			mirror_make_anew(c);
 		else if (mirror_space_release_is_due(c))

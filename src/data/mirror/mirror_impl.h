@@ -499,10 +499,11 @@ bool mirror_rescue_for_members(struct mirror *m, const struct uuid *layer_id, ui
 /* Before this replica's layers are deleted: verifies the volume and its snapshots, and rescues what is damaged. Outside the gate. False: the
  * replica stopped answering, or the mirror is over. */
 OX_CHECKED bool mirror_rescue_all(struct copy *c);
-/* It left in the middle of a rebuild, and the next one discards the writes that it took meanwhile. Does not suspend. */
+/* It left in the middle of a rebuild, and the next one discards the writes that it took meanwhile. Or it may have blocks that are known to be
+ * lost. Does not suspend. */
 bool mirror_rescue_is_due(const struct copy *c);
-/* As mirror_rescue_all, for those writes alone. By the replica's own fiber. */
-void mirror_rescue_new_writes(struct copy *c);
+/* As mirror_rescue_all, but in the first case for those writes alone. By the replica's own fiber. */
+void mirror_rescue_before_join(struct copy *c);
 
 /* ---- mirror_anew.c ---- */
 

@@ -5,7 +5,7 @@
  * has stored: it is that of the latest write, and `repair` takes no other data. So anything may be offered, from any layer of any replica.
  *
  *     a read, a resync, a rebuild or a scrub is about to give a block up      mirror_rescue
- *     a replica is about to lose layers that nobody has compared with         mirror_rescue_all, mirror_rescue_new_writes
+ *     a replica is about to lose layers that nobody has compared with         mirror_rescue_all, mirror_rescue_before_join
  */
 #include "base/crc32c.h"
 #include "base/log.h"
@@ -228,13 +228,20 @@ bool mirror_rescue_all(struct copy *c)
 	return goes_on;
 }
 
+/* Without a seal it may have missed a revert, and have a lost block only in a snapshot. Once it has joined, a user may delete that. */
+static bool may_hide_lost_blocks(const struct copy *c)
+{
+	return c->m->lost_blocks == LOST_BLOCKS_FOUND && c->state.exists &&
+	       uuid_is_nil(&mirror_copy_entry(c)->seal_id);
+}
+
 bool mirror_rescue_is_due(const struct copy *c)
 {
-	return c->state.is_joining && !c->is_rescued && !c->is_forgotten &&
+	return !c->is_rescued && !c->is_forgotten && (c->state.is_joining || may_hide_lost_blocks(c)) &&
 	       mirror_copy_entry(c)->role == VIEW_ABSENT;
 }
 
-void mirror_rescue_new_writes(struct copy *c)
+static bool new_writes_rescue(struct copy *c)
 {
 	struct mirror *m = c->m;
 	struct replica *r = c->replica;
@@ -253,6 +260,11 @@ void mirror_rescue_new_writes(struct copy *c)
 		goes_on = layer_rescue(c, &layer, NULL, true);
 	}
 	free(layers);
-	c->is_rescued = goes_on;
-	mirror_kick(m);
+	return goes_on;
+}
+
+void mirror_rescue_before_join(struct copy *c)
+{
+	c->is_rescued = may_hide_lost_blocks(c) ? mirror_rescue_all(c) : new_writes_rescue(c);
+	mirror_kick(c->m);
 }

@@ -4732,6 +4732,13 @@ MIRROR_TEST(2, a_returning_replica_repairs_a_block_from_a_snapshot_that_the_volu
 	both_have_it(w, 0xa7);
 }
 
+MIRROR_TEST(2, a_replica_supplies_a_lost_block_before_it_joins_and_snapshots_are_deleted_on_it)
+{
+	second_misses_a_revert_and_first_rots(w);
+	second_answers_and_cannot_join(w);
+	CHECK(copy_reads_as(w, 0, 0, 0xa7));
+}
+
 MIRROR_TEST(2, a_scrub_takes_a_block_from_a_replica_that_is_not_in_sync)
 {
 	second_leaves_and_first_rots(w);
