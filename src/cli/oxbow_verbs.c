@@ -303,8 +303,9 @@ const struct verb verbs[] = {
 	 "the new replica stands in for one that is missing or offline; if none is, the count rises by one.", OPTIONS(OPT_WAIT), 0, 2, 2, replica_add},
 	{"replica", "remove", "VOLUME POOL", "remove a replica and delete its data",
 	 "POOL is a name, NODE/POOL, a uuid or the node, and may be offline or lost. The last in-sync replica is never removed. Before a replica that is in sync or\n"
-	 "connected is removed, a scrub verifies the others and repairs them from it, and the command waits for that. If the volume has a replica\n"
-	 "count (--replicas), Oxbow rebuilds at once: in another pool if one is eligible, else in the same one. To keep fewer, use 'oxbow volume set --replicas N'.",
+	 "connected is removed, a scrub verifies the others and repairs them from it, and the command waits for that. An offline replica\n"
+	 "is removed only with --force while the volume has damaged blocks. If the volume has a replica count (--replicas), Oxbow rebuilds at once: in another\n"
+	 "pool if one is eligible, else in the same one. To keep fewer, use 'oxbow volume set --replicas N'.",
 	 OPTIONS(OPT_YES, OPT_WAIT, OPT_UNVERIFIED), 0, 2, 2, replica_remove},
 	{"replica", "replace", "VOLUME POOL [NEW]", "build a replica in another pool, then remove this one",
 	 "Without NEW, Oxbow chooses the pool. Manually placed replicas (--pools) need NEW, and the command then waits until both steps are done.",

@@ -153,7 +153,9 @@ def an_offline_replica_goes_once_the_lost_block_is_overwritten_or_a_user_removes
                 fill(primary)
                 primary.oxbow("volume", "scrub", "db")
             else:
-                primary.oxbow("replica", "remove", "db", offline.pool, "--yes")
+                refused = primary.oxbow("replica", "remove", "db", offline.pool, "--yes", check=False)
+                expect(refused.returncode == 1 and "--force" in refused.stderr, f"{refused}")
+                primary.oxbow("replica", "remove", "db", offline.pool, "--yes", "--force")
             wait_until(lambda: offline.pool not in pools(primary), "the removal", every_s=0.05)
 
 

@@ -576,6 +576,34 @@ TEST(a_rebuilding_replica_that_is_removed_first_supplies_the_blocks_that_only_it
 	scenario_run(rebuilding_removal_main);
 }
 
+static void first_block_fails(void *arg)
+{
+	struct engine *e;
+	_Alignas(RT_IO_ALIGN) uint8_t block[BLOCK_BYTES];
+	(void)arg;
+	CHECK_OK(engine_open(a->engines, "v", &e));
+	CHECK_ERR(engine_read(e, block, 0, sizeof(block)), OXE_IO);
+	engine_close(e);
+}
+
+static void damaged_read_main(void *arg)
+{
+	(void)arg;
+	volume_create_on_a("\"copies\":\"a\"");
+	writer_start(a, 600 * NS_PER_S);
+	fiber_sleep(30 * NS_PER_S);
+	written_blocks_damage(a);
+	CHECK(says(c, WHY, "\"health\":\"healthy\""));
+	rt_call(a->rt, first_block_fails, NULL);
+	says_within(CANDOUR_NS, WHY, "it has damaged blocks");
+	w.is_done = true;
+}
+
+TEST(a_volume_is_not_healthy_once_a_read_has_met_a_lost_block)
+{
+	scenario_run(damaged_read_main);
+}
+
 /* Returns a minute after the scrub has ended, if the request had to give up. */
 static int slow_removal_ask(void)
 {

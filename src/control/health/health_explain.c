@@ -422,8 +422,9 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 			}
 		break;
 	case WHY_BLOCKS_DAMAGED:
-		PUT(out->message, "the last scrub found damaged blocks, which return I/O errors");
-		PUT(out->advice, "Overwrite them, or restore a backup. To read them as they are");
+		PUT(out->message, "it has damaged blocks, which return I/O errors");
+		PUT(out->advice,
+		    "Overwrite those blocks and scrub, or restore a backup. To read them as they are");
 		PUT(out->command, "oxbow volume accept-damage %s", f->ref);
 		break;
 	case WHY_REPLICAS_DIFFER:

@@ -9,6 +9,7 @@
 #include "control/context/node_impl.h"
 #include "control/record/node_bounds.h"
 #include "control/record/pool_ref.h"
+#include "data/mirror/mirror_lost.h"
 
 #define ERRAND_WAIT_NS (3 * NS_PER_S)
 #define VERIFY_WAIT_NS (20 * NS_PER_S) /* less than clients wait for an answer */
@@ -259,6 +260,16 @@ static int removal_wait(struct mirrored *v, const struct uuid *pool_id, struct n
 		if (!f || !v->mirror || node_is_stopping(n))
 			return mirrored_engine_said(why, OXE_FENCED, v->name, "remove a replica of");
 		mirror_status(v->mirror, &s);
+		const struct mirror_copy_status *leaving = mirrored_copy_in(&s, pool_id);
+		if (mirror_lost_blocks(v->mirror) == LOST_BLOCKS_FOUND && leaving &&
+		    leaving->role != VIEW_MEMBER && leaving->session != MIRROR_OPEN) {
+			why_set(why, OXE_BUSY,
+				"%s: that replica is offline, and may have blocks that the others cannot "
+				"read",
+				v->name);
+			why_hint(why, "bring it back, or add --force to lose those blocks");
+			return OXE_BUSY;
+		}
 		mirrored_verify_review(v, f, &s);
 		const bool was_requested = v->verify.is_requested;
 		v->verify.is_requested = true;

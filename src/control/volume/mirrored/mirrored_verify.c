@@ -73,6 +73,11 @@ bool mirrored_loss_record(struct mirrored *v)
 	if (is_stored == (mirror_lost_blocks(v->mirror) == LOST_BLOCKS_FOUND) ||
 	    !node_meta_is_usable(v->node))
 		return false;
+	/* Only a scrub lists the ranges, and takes back a loss that was a passing error. */
+	struct mirror_scrub_status scrub;
+	mirror_scrub_status(v->mirror, &scrub);
+	if (!is_stored && !scrub.is_running && !scrub.lost_bytes)
+		mirror_scrub_start(v->mirror, 0);
 	struct js *value = d ? js_copy(d->value) : js_object();
 	js_set_bool(value, "has_lost_blocks", !is_stored);
 	if (document_put(v->node, DOCUMENT_SCRUB, uuid_format(&v->id, name), value, d ? d->revision : 0,
@@ -112,7 +117,7 @@ bool mirrored_loss_describe(const struct mirrored *v, struct node_condition *out
 		 pool);
 	int len = snprintf(out->hint, sizeof(out->hint),
 			   "bring it back, or overwrite those blocks and scrub. To lose them: oxbow replica "
-			   "remove %s %s",
+			   "remove %s %s --force",
 			   v->name, pool);
 	if ((size_t)len >= sizeof(out->hint)) /* a command that is cut off could name another pool */
 		out->hint[0] = '\0';
