@@ -4516,7 +4516,7 @@ static void both_have_it(struct world *w, int value)
 }
 
 /* The second replica leaves while the region is being written, so all of it is compared when it returns. */
-static void second_leaves_and_first_rots(struct world *w)
+static void second_leaves_and_first_rots_unnoticed(struct world *w)
 {
 	checksums_enable(w, 0);
 	writes_two_marked(w);
@@ -4524,6 +4524,11 @@ static void second_leaves_and_first_rots(struct world *w)
 	writes(w, 9 * BLOCK, BLOCK, 2);
 	waits_for(w, one_is_out);
 	disk_rots(w, 0, 0xa7);
+}
+
+static void second_leaves_and_first_rots(struct world *w)
+{
+	second_leaves_and_first_rots_unnoticed(w);
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 }
 
@@ -4695,7 +4700,7 @@ static void second_answers_and_cannot_join(struct world *w)
 
 MIRROR_TEST(2, a_read_takes_a_block_from_a_replica_that_is_not_in_sync)
 {
-	second_leaves_and_first_rots(w);
+	second_leaves_and_first_rots_unnoticed(w);
 	second_answers_and_cannot_join(w);
 	CHECK(reads_as(w, 0, BLOCK, 0xa7));
 }
@@ -4713,7 +4718,6 @@ static void second_misses_a_revert_and_first_rots(struct world *w)
 	waits_for(w, one_is_out);
 	CHECK_OK(goes_back(w, LAYER, LAYER + 1));
 	disk_rots(w, 0, 0xa7);
-	CHECK_ERR(read_err(w, 0), OXE_IO);
 }
 
 MIRROR_TEST(2, a_read_takes_a_block_from_a_snapshot_of_a_replica_that_missed_a_revert)
@@ -4735,13 +4739,14 @@ MIRROR_TEST(2, a_returning_replica_repairs_a_block_from_a_snapshot_that_the_volu
 MIRROR_TEST(2, a_replica_supplies_a_lost_block_before_it_joins_and_snapshots_are_deleted_on_it)
 {
 	second_misses_a_revert_and_first_rots(w);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
 	second_answers_and_cannot_join(w);
 	CHECK(copy_reads_as(w, 0, 0, 0xa7));
 }
 
 MIRROR_TEST(2, a_scrub_takes_a_block_from_a_replica_that_is_not_in_sync)
 {
-	second_leaves_and_first_rots(w);
+	second_leaves_and_first_rots_unnoticed(w);
 	second_answers_and_cannot_join(w);
 	mirror_scrub_start(w->m, 0);
 	waits_for(w, scrub_is_over);
