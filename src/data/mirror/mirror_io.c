@@ -221,9 +221,11 @@ static int read_by_block(struct mirror *m, const struct reading *all)
 				    .offset_bytes = offset_bytes,
 				    .len_bytes = u64_min(next - offset_bytes, all->len_bytes - at)};
 		err = mirror_reading_run(m, &r);
-		if (mirror_is_unreadable(err)) {
-			/* Whatever this says, another request may have had the block repaired meanwhile. */
-			(void)mirror_rescue_for_members(m, r.layer_id, next - POOL_BLOCK_BYTES);
+		/* A power cut can undo a rescue before the block is read. And without one, another request may have had it repaired. */
+		bool is_rescued = true;
+		for (uint32_t tries = 0; is_rescued && mirror_is_unreadable(err) && tries < MIRROR_READ_TRIES;
+		     tries++) {
+			is_rescued = mirror_rescue_for_members(m, r.layer_id, next - POOL_BLOCK_BYTES);
 			r.could_not = 0;
 			err = mirror_reading_run(m, &r);
 		}
