@@ -145,6 +145,13 @@ static uint32_t odd_ones(const struct scrub *s, uint32_t right)
 	return right ? s->members & ~right : s->members;
 }
 
+/* No replica is better than another for such a block, so it does not keep one from being rebuilt. With a replica that is not in sync it does:
+ * that one may yet supply the block, and a rebuild would replace the checksum that proves it with a mark (V20). */
+static bool is_lost_everywhere(const struct scrub *s, uint64_t block)
+{
+	return unreaders(s, block) == (1u << s->m->view.replica_count) - 1;
+}
+
 static bool window_differs(const struct scrub *s)
 {
 	for (uint64_t b = 0; b < block_count(s); b++)
@@ -297,7 +304,7 @@ static int window_repair(struct scrub *s)
 		bool done = right && block_repair(s, b, right);
 		if (right && !done && member_was_lost(s))
 			return AGAIN;
-		not_whole(s->m, done ? 0 : odd);
+		not_whole(s->m, done || is_lost_everywhere(s, b) ? 0 : odd);
 		struct mirror_finding f = finding_of(s, b, odd, done);
 		tell(s, &f);
 	}
@@ -415,7 +422,7 @@ static int layer_block(struct scrub *s, uint64_t block)
 		suspect(s, i, block);
 		refilled &= !uuid_is_nil(&s->m->copies[i]->odd_id);
 	}
-	not_whole(s->m, odd & ~rewritten);
+	not_whole(s->m, is_lost_everywhere(s, block) ? 0 : odd & ~rewritten);
 	struct mirror_finding f = finding_of(s, block, odd, refilled);
 	f.is_rewritten = rewritten == odd;
 	tell(s, &f);

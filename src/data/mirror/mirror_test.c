@@ -2110,6 +2110,24 @@ MIRROR_TEST(2, also_one_of_two_that_cannot_read_a_snapshot_is_filled_anew_from_t
 	a_snapshot_that_one_cannot_read(w);
 }
 
+static bool second_was_rebuilt(struct world *w)
+{
+	struct mirror_status s;
+	mirror_status(w->m, &s);
+	return all_are_members(w) && s.copies[1].filled_bytes > 0;
+}
+
+MIRROR_TEST(2, a_block_that_every_replica_has_lost_does_not_stop_the_repair_of_a_snapshot)
+{
+	snapshot_of_two_marked(w);
+	disk_is_hurt(w, 0, 0xa8, block_is_lost);
+	disk_is_hurt(w, 1, 0xa8, block_is_lost);
+	disk_is_hurt(w, 1, 0xa7, block_is_lost);
+	scrubs(w);
+	waits_for(w, second_was_rebuilt);
+	CHECK(copy_snapshot_reads_as(w, 1, LAYER, 0, 0xa7));
+}
+
 MIRROR_TEST(3, of_two_copies_that_cannot_read_a_snapshot_one_at_a_time_is_filled_anew)
 {
 	snapshot_of_two_marked(w);
