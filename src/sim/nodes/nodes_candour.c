@@ -220,13 +220,18 @@ static bool outage_is_explained(struct probe *p)
 	       complain(p, "oxbow_metastore_up is not 0");
 }
 
-/* A restored metastore does not know volumes that became replicated after its backup. Their pools report that. */
+/* A restored metastore does not know volumes that became replicated after its backup. Their pools report that, if their node runs. */
 static bool loss_of_record_is_explained(struct probe *p)
 {
 	char *pools = js_print(js_get(p->status, "pools"), false);
-	bool is_named = strstr(pools, "CopiesUnknown") && run.was_restored;
+	bool is_named = strstr(pools, "CopiesUnknown") != NULL;
 	free(pools);
-	return is_named || complain(p, "why fails: %s", json_text(p->why, "message"));
+	machines_for_each (m) {
+		char offline[80];
+		snprintf(offline, sizeof(offline), "node %.11s is offline", m->name);
+		is_named |= has_had_fault(m) && strstr(json_text(p->why, "hint"), offline);
+	}
+	return (is_named && run.was_restored) || complain(p, "why fails: %s", json_text(p->why, "message"));
 }
 
 static struct js *json_take(struct world_call *call, uint64_t deadline_ns)

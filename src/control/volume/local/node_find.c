@@ -122,6 +122,15 @@ static int not_found(struct node *n, const struct ref *ref, const char *text, st
 	}
 	why_set(why, OXE_NOENT, "%s \"%s\" not found", ref->has_snapshot ? "snapshot" : "volume", text);
 	why_hint(why, ref->has_snapshot ? "see 'oxbow snapshot list'" : "see 'oxbow volume list'");
+	/* A restored metastore lacks the newer volumes, which only their pools know. */
+	const struct fact_node *node;
+	if (node_facts(n) && node_meta_is_usable(n) && !ref->has_snapshot)
+		list_for_each (node, &node_facts(n)->nodes, link)
+			if (!uuid_equal(&node->id, &n->id) && !node_is_alive(n, &node->id))
+				why_hint(why,
+					 "see 'oxbow volume list'; node %s is offline, so its newest volumes "
+					 "may be missing there",
+					 node->name);
 	list_for_each (p, &n->pools->list, link)
 		if (p->identity.orphans_logged && !ref->has_snapshot)
 			why_hint(why,
