@@ -226,7 +226,9 @@ static void client_stream(struct run *r, struct cluster_engine *e)
 	struct place at = place_choose(r, e, SHAPE_READ);
 	at.count = u64_min(at.count, SHAPE_SMALL_BYTES / HISTORY_SECTOR_BYTES);
 	for (uint32_t i = 0; i < 6 && !e->is_over && !r->clients_stop; i++, at.first += at.count)
-		client_read(r, e, at);
+		if (at.first + at.count <=
+		    VOLUME_SIZE_MAX / HISTORY_SECTOR_BYTES) /* no frontend passes more on */
+			client_read(r, e, at);
 }
 
 /* The list covers the range from its beginning, and what it calls zeroes is judged as a read that found zeroes. */
