@@ -138,7 +138,7 @@ def an_offline_replica_and_the_damaged_one_stay_until_the_lost_block_is_back():
         wait_until_kept(primary, offline)
         primary.oxbow("pool", "evacuate", damaged.pool)
         primary.oxbow("volume", "set", "db", "--replicas", "1")
-        wait_until(lambda: damaged.pool in str(primary.oxbow("volume", "why", "db")["decisions"][-1]), "the manager's decision", every_s=0.05)
+        wait_until(lambda: damaged.pool in str(primary.oxbow("volume", "why", "db")["decisions"][-1]), "the decision", every_s=0.05)
         wait_until_kept(primary, offline)
         expect(len(pools(primary)) == 3, f"the replicas are in {pools(primary)}")
         offline.start()
