@@ -388,6 +388,9 @@ static void stale_and_deleted_story(void)
 	uint64_t backup = meta_memory_revision(w.store);
 	machine_kill(c, 0);
 	AWAIT(SETTLE_NS, io_on(a, 2, now_ns() + SETTLE_NS) == 2);
+	machine_kill(a, 0); /* with another engine, nothing proves that c has only fallen behind */
+	machine_start(a);
+	AWAIT(SETTLE_NS, io_on(a, 2, now_ns() + SETTLE_NS) == 2);
 	replica_move(b, a);
 	all_kill();
 	restore(backup);
@@ -400,6 +403,35 @@ static void stale_and_deleted_story(void)
 TEST(a_stale_replica_is_not_served_while_a_later_one_is_in_a_pool_that_the_restored_set_does_not_name)
 {
 	story_run(stale_and_deleted_story, 1);
+}
+
+/* The restored set is a and b. Meanwhile c has taken b's place, and a does not come back. */
+static void fallen_behind_story(void)
+{
+	volume_make("a,b,c");
+	machine_kill(c, 0);
+	AWAIT(SETTLE_NS, io_on(a, 2, now_ns() + SETTLE_NS) == 2 && in_sync_on(a) == 2);
+	fiber_sleep(SETTLE_NS);
+	uint64_t backup = meta_memory_revision(w.store);
+	machine_kill(b, 0);
+	AWAIT(SETTLE_NS, io_on(a, 3, now_ns() + SETTLE_NS) == 3);
+	machine_start(c);
+	AWAIT(SETTLE_NS, in_sync_on(a) == 2);
+	CHECK_EQ(io_within(SETTLE_NS, 4), 4);
+	machine_kill(a, 0);
+	machine_kill(c, 0);
+	restore(backup);
+	machine_start(c);
+	machine_start(b);
+	AWAIT(SETTLE_NS,
+	      status_on(b).copies[2].role == VIEW_MEMBER || status_on(c).copies[2].role == VIEW_MEMBER);
+	machine_start(a);
+	CHECK_EQ(io_within(SETTLE_NS, 0), 4);
+}
+
+TEST(a_later_set_is_taken_from_an_offline_replica_if_a_member_has_only_fallen_behind_it)
+{
+	story_run(fallen_behind_story, 1);
 }
 
 /* The restore undoes a fail-over to b, which had not served yet. */

@@ -718,8 +718,8 @@ void mirror_rollback_fenced(struct copy *c);
 void mirror_rollback_witness(struct copy *c, const struct replica_state *state);
 /* It is deleted, or older than the store of views knew it to be before this engine began. So it holds no write that a later replica lacks. */
 bool mirror_copy_is_outdated(const struct copy *c);
-/* All members are outdated. If a replica that is ahead keeps a later view, the store gets that, and this engine is over. */
-void mirror_rollback_follow_ahead(struct mirror *m);
+/* If a replica that is ahead keeps a later view, and the members have nothing that it lacks, the store gets that view, and this engine is over. */
+void mirror_rollback_follow_ahead(struct mirror *m, bool all_are_outdated);
 /* A pool that the view does not name has a replica that keeps this view. If it is later than all that the view names, this engine is over. */
 void mirror_rollback_unlisted(struct mirror *m, const struct uuid *pool_id, const struct view *kept);
 /* The id of the layer that is sealed when members leave. It carries the mark at which they do. */

@@ -10,7 +10,7 @@
  *     it keeps a later view, or refuses the epoch, and the store of       the store went back       the store gets the replica's view and epoch, and the
  *     views knows of no newer engine                                                                engine ends; the next one waits for every member
  *     no member, and it keeps a later view, while every member is         the store went back       the same
- *     deleted or below the store's floor
+ *     deleted or below the store's floor, or one has not served since
  *     not in the view, and later than a member that is not provably old   either side may be right  it is listed as absent, and all members are STALE
  */
 #include "base/bytes.h"
@@ -178,13 +178,33 @@ bool mirror_copy_is_outdated(const struct copy *c)
 	return c->session == MIRROR_OPEN && !c->state.exists;
 }
 
-void mirror_rollback_follow_ahead(struct mirror *m)
+/* A member keeps an earlier view of the engine that made the `later` one. Every member keeps a view before anything is acknowledged under it, so
+ * no other engine has served the store's view since, and it has no write that the later one lacks. */
+static bool has_only_fallen_behind(const struct mirror *m, const struct view *later)
 {
 	struct keepsake *k = mem_alloc(sizeof(*k));
+	bool is_behind = false;
+	for (uint32_t i = 0; !is_behind && !m->has_served && i < m->view.replica_count; i++)
+		is_behind = m->view.replicas[i].role == VIEW_MEMBER &&
+			    m->copies[i]->session == MIRROR_STALE && kept_view(m, &m->copies[i]->state, k) &&
+			    !uuid_is_nil(&k->view.engine_id) &&
+			    uuid_equal(&k->view.engine_id, &later->engine_id) &&
+			    k->view.epoch < later->epoch && k->view.epoch == given_epoch(m);
+	free(k);
+	return is_behind;
+}
+
+void mirror_rollback_follow_ahead(struct mirror *m, bool all_are_outdated)
+{
+	struct keepsake *k = NULL;
 	for (uint32_t i = 0; i < m->view.replica_count && !mirror_over(m); i++) {
 		struct copy *c = m->copies[i];
-		if (!c->is_ahead || !kept_view(m, &c->state, k) || !is_later_view(m, &k->view) ||
-		    k->view.progress.mark < m->progress.claim_floor)
+		if (!c->is_ahead)
+			continue;
+		k = k ? k : mem_alloc(sizeof(*k));
+		if (!kept_view(m, &c->state, k) || !is_later_view(m, &k->view) ||
+		    k->view.progress.mark < m->progress.claim_floor ||
+		    !(all_are_outdated || has_only_fallen_behind(m, &k->view)))
 			continue;
 		mirror_fenced(m, "a replica's metadata copy");
 		store_repair(m, &c->pool_id, &k->view, c->opened_epoch, REPAIR_ADOPT);

@@ -132,10 +132,13 @@ uint64_t mirror_witnesses_review(struct mirror *m)
 {
 	if (!m->claimed || !m->view_is_known || mirror_over(m))
 		return UINT64_MAX;
+	bool all_are_outdated = true;
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
-		if (m->view.replicas[i].role == VIEW_MEMBER && !mirror_copy_is_outdated(m->copies[i]))
-			return UINT64_MAX;
-	mirror_rollback_follow_ahead(m);
+		if (m->view.replicas[i].role == VIEW_MEMBER)
+			all_are_outdated &= mirror_copy_is_outdated(m->copies[i]);
+	mirror_rollback_follow_ahead(m, all_are_outdated);
+	if (!all_are_outdated)
+		return UINT64_MAX;
 	if (!mirror_over(m) && rt_now_ns(m->rt) >= m->witnesses.search_ns) {
 		(void)unlisted_search(m);
 		m->witnesses.search_ns = rt_now_ns(m->rt) + rt_backoff_ns(m->rt, SEARCH_MIN_NS, SEARCH_MAX_NS,
