@@ -379,6 +379,8 @@ struct request {
 	uint64_t space_until_ns;	    /* for so long; 0: none did */
 	/* A write of part of a block; a replica could not read the rest of that block, and is to get all of it. */
 	bool is_partial, must_widen;
+	/* LAYER_DELETE: a rebuilding replica keeps the layer for now. Its rebuild may have seen the others before they deleted it, so ask once more. */
+	bool is_left_to_rebuild;
 };
 
 /* Until every copy that is in the view has it. 0, or a copy's own error. */
@@ -578,6 +580,8 @@ void mirror_snapshot_forget(struct mirror *m, const struct uuid *id);
 struct replica_layer *mirror_snapshot_find(const struct mirror *m, const struct uuid *id);
 /* A copy's own part of REQUEST_REVERT. */
 int mirror_copy_revert(struct replica *r, struct request *q);
+/* A replica's own part of REQUEST_LAYER_DELETE. */
+int mirror_copy_layer_delete(struct copy *c, struct request *q);
 
 /* ---- mirror_io.c ---- */
 

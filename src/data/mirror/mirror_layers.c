@@ -88,6 +88,10 @@ static bool layer_drop_everywhere(struct mirror *m, const struct replica_layer *
 		 F_UUID("volume", &m->options.volume_id), F_UUID("layer", &layer->id),
 		 F_STR("name", layer->name), F_U64("epoch", m->view.epoch));
 	mirror_request_ask(m, &q, q.pending);
+	if (q.is_left_to_rebuild && !q.pending) {
+		q.pending = mirror_copies_in_view(m);
+		mirror_request_ask(m, &q, q.pending);
+	}
 	return !q.pending && !q.refused;
 }
 

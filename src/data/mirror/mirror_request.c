@@ -111,7 +111,7 @@ static int copy_call(struct copy *c, struct request *q)
 	case REQUEST_INTENTS:
 		return r->ops->intents_set(r, q->regions);
 	case REQUEST_LAYER_DELETE:
-		return r->ops->layer_delete(r, q->layer_id);
+		return mirror_copy_layer_delete(c, q);
 	case REQUEST_SEAL:
 		return r->ops->seal(r, q->epoch, q->layer_id, q->name, q->created_wall_ns);
 	case REQUEST_GROW:

@@ -81,6 +81,31 @@ void mirror_snapshot_walk(const struct mirror *m, bool (*fn)(void *ctx, const st
 			break;
 }
 
+/* V20: a replica without a seal may have missed a revert. Then a merge would drop blocks of today's volume that its own later layers hide, and
+ * they may be the only good ones. So its rebuild deletes the layer, after it has verified the volume (strays_delete). */
+int mirror_copy_layer_delete(struct copy *c, struct request *q)
+{
+	struct replica *r = c->replica;
+	const struct view_replica *e = mirror_copy_entry(c);
+	if (e->role == VIEW_JOINING && uuid_is_nil(&e->seal_id) && !c->rebuild.is_new && !c->is_rescued &&
+	    !c->has_chain) {
+		struct replica_layer *layers = mem_alloc(REPLICA_LAYERS_MAX * sizeof(*layers));
+		size_t count = 0, old_count = 0;
+		int err = r->ops->layers(r, layers, REPLICA_LAYERS_MAX, &count, &old_count);
+		const size_t at = err ? old_count : mirror_layer_index(layers, old_count, q->layer_id);
+		const bool is_old_snapshot = at < old_count && !pool_name_is_system(layers[at].name);
+		free(layers);
+		if (err)
+			return err;
+		if (is_old_snapshot && !c->has_chain) {
+			c->m->renames++; /* the rebuild does not end before it has listed the layers again */
+			q->is_left_to_rebuild = true;
+			return 0;
+		}
+	}
+	return r->ops->layer_delete(r, q->layer_id);
+}
+
 /* A copy that is just read from there has to finish first. */
 int mirror_layer_delete(struct mirror *m, const struct uuid *layer_id)
 {
@@ -91,6 +116,10 @@ int mirror_layer_delete(struct mirror *m, const struct uuid *layer_id)
 	for (uint32_t tries = 0;; tries++) {
 		struct request q = {.kind = REQUEST_LAYER_DELETE, .layer_id = layer_id};
 		err = mirror_request_run(m, &q);
+		if (!err && q.is_left_to_rebuild) {
+			q = (struct request){.kind = REQUEST_LAYER_DELETE, .layer_id = layer_id};
+			err = mirror_request_run(m, &q);
+		}
 		if (!err) {
 			mirror_snapshot_forget(m, layer_id);
 			mirror_progress_changed(m);

@@ -4762,6 +4762,25 @@ MIRROR_TEST(2, a_replica_supplies_a_lost_block_before_it_joins_and_snapshots_are
 	CHECK(copy_reads_as(w, 0, 0, 0xa7));
 }
 
+MIRROR_TEST(2,
+	    a_snapshot_that_is_deleted_during_a_rebuild_first_supplies_blocks_that_nobody_knew_were_damaged)
+{
+	const struct uuid layer_id = an_id(LAYER);
+	second_misses_a_revert_and_first_rots(w);
+	w->places[0].answer[LAYER_READ] = w->places[0].answer[SUMS] = OXE_BUSY;
+	w->places[1].away = false;
+	fiber_sleep(20 * NS_PER_S);
+	CHECK_EQ(view_count(&w->view, VIEW_JOINING), 1);
+	CHECK_OK(mirror_layer_delete(w->m, &layer_id));
+	snapshot(w, LAYER + 2, "one");
+	w->places[0].answer[LAYER_READ] = w->places[0].answer[SUMS] = 0;
+	waits_for(w, all_are_members);
+	both_have_it(w, 0xa7);
+	CHECK(copy_snapshot_reads_as(w, 1, LAYER + 2, 0, 0xa7));
+	struct snapshot_info info;
+	CHECK_ERR(snapshot_get(w->places[1].pool, &layer_id, &info), OXE_NOENT);
+}
+
 MIRROR_TEST(2, a_scrub_takes_a_block_from_a_replica_that_is_not_in_sync)
 {
 	second_leaves_and_first_rots_unnoticed(w);
