@@ -269,9 +269,18 @@ void checksum_pages_write(struct checksums *cs)
 		io_batch_submit(&batch);
 		int err = io_batch_wait(&batch);
 		for (size_t i = 0; i < batch_count; i++) {
-			if (err)
-				page_write_failed(pages[first + i], err);
-			checksum_page_unpin(pages[first + i]);
+			uint64_t nonce;
+			p = pages[first + i];
+			/* One page without space must not take its neighbours' checksums with it (C8). */
+			const int own_err =
+				err != OXE_NOSPC || batch_count == 1
+					? err
+					: rt_disk_write(
+						  cs->pool->disk, &copies[i], sizeof(copies[i]),
+						  checksum_slot_offset(cs->pool, p->index + 1ull, &nonce), 0);
+			if (own_err)
+				page_write_failed(p, own_err);
+			checksum_page_unpin(p);
 		}
 		cs->dirty_count -= (uint32_t)batch_count;
 		waitq_wake_all(&cs->pages_written);

@@ -453,6 +453,40 @@ TEST(flushed_data_is_never_unverified_however_much_was_written)
 	}
 }
 
+/* A scan leaves pages to be written under which no data was ever stored. */
+static void full_file_system_story(void)
+{
+	struct checksums *cs = w.pool->checksums;
+	overwrite_some();
+	CHECK_OK(pool_checksums_settle(w.pool));
+	for (uint64_t block = 0; block < 40; block++)
+		CHECK_OK(block_write(block, 3));
+	CHECK_OK(vol_flush(w.vol));
+	for (uint32_t i = 0; i < cs->page_count; i++) {
+		struct checksum_page *p = checksum_page_get(cs, i);
+		checksum_page_dirty(p);
+		checksum_page_unpin(p);
+	}
+	sim_disk_faults(w.disk)->space_bytes = 1;
+	CHECK_OK(pool_checksums_settle(w.pool));
+	CHECK(sim_disk_counts(w.disk)->refusals > 0);
+	sim_disk_faults(w.disk)->space_bytes = 0;
+}
+
+static void version_3_is_verified(void)
+{
+	vol_refuse_unverified(w.vol, true);
+	for (uint64_t block = 0; block < 40; block++)
+		CHECK_OK(block_read(block, 3));
+}
+
+TEST(a_page_of_checksums_without_space_does_not_cost_its_neighbours)
+{
+	world_new(1);
+	live(full_file_system_story, sim_node_power_cut);
+	live(version_3_is_verified, sim_node_kill);
+}
+
 static void write_once(void)
 {
 	for (uint64_t block = 0; block < 40; block++)
