@@ -755,12 +755,17 @@ void record_give_up(struct pool *pool, struct record_try *t)
 	journal_unreserve(pool->journal, (struct journal_room){t->reserved_records, t->reserved_blocks});
 }
 
-int record_end(struct pool *pool, const struct record_head *record, struct record_try *t, bool durable)
+uint64_t record_finish(struct pool *pool, const struct record_head *record, struct record_try *t)
 {
 	uint64_t seq = record_commit(pool, record);
 	journal_unreserve(pool->journal, (struct journal_room){.blocks = t->reserved_blocks});
 	pins_release(&t->pins);
-	int err = journal_wait(pool->journal, seq);
+	return seq;
+}
+
+int record_end(struct pool *pool, const struct record_head *record, struct record_try *t, bool durable)
+{
+	int err = journal_wait(pool->journal, record_finish(pool, record, t));
 	return err || !durable ? err : flush_promise(pool->flush, flush_next(pool->flush));
 }
 

@@ -165,6 +165,8 @@ struct record_try {
 };
 /* Reserve and prepare. What prepare does not look at (record.c) may be put into the record later. Suspends. */
 OX_CHECKED int record_begin(struct pool *pool, const struct record_head *record, struct record_try *t);
+/* As record_end, but waits for nothing, so that another record can follow at once. */
+uint64_t record_finish(struct pool *pool, const struct record_head *record, struct record_try *t);
 /* Instead of the end. Does not suspend. */
 void record_give_up(struct pool *pool, struct record_try *t);
 /* Commits in one breath with the caller, then waits until it is written; with `durable` also flushed. Suspends. */

@@ -535,6 +535,30 @@ int snapshot_rename(struct pool *pool, const struct uuid *snapshot_id, const cha
 	return err ? err : layer_rename(pool, snapshot_id, name);
 }
 
+/* Recovery takes the size from the snapshot's catalog page, which may be lost (S9). So a second record repeats it; release 0.2.0 would refuse a
+ * longer one. */
+static int revert_end_with_size(struct pool *pool, const struct volume *v, const struct layer *l,
+				const struct record_revert *revert, struct record_try *revert_try)
+{
+	struct record_volume_set r = {.head = {.type = RECORD_VOLUME_SET, .len_bytes = sizeof(r)},
+				      .number = number_of(v->number),
+				      .size_bytes = number_of(l->size_bytes)};
+	struct record_try t;
+	name_put(r.name, v->name);
+	int err = record_begin(pool, &r.head, &t);
+	if (!err && v->open_count > 0) {
+		record_give_up(pool, &t);
+		err = OXE_BUSY;
+	}
+	if (err) {
+		record_give_up(pool, revert_try);
+		return err;
+	}
+	(void)record_finish(pool, &revert->head, revert_try);
+	r.flags = v->flags;
+	return record_end(pool, &r.head, &t, true);
+}
+
 static int revert_to(struct pool *pool, struct volume *v, const struct layer *l, const struct uuid *head_id)
 {
 	struct record_revert r = {.head = {.type = RECORD_REVERT, .len_bytes = sizeof(r)},
@@ -548,7 +572,8 @@ static int revert_to(struct pool *pool, struct volume *v, const struct layer *l,
 		return err;
 	err = record_begin(pool, &r.head, &t);
 	if (!err)
-		err = end_unless(pool, v->open_count > 0, &r.head, &t);
+		err = l->size_bytes == v->size_bytes ? end_unless(pool, v->open_count > 0, &r.head, &t)
+						     : revert_end_with_size(pool, v, l, &r, &t);
 	if (err && !pool->failed)
 		catalog_slot_give(pool->catalog, r.new_head_slot);
 	jobs_kick(pool->jobs);

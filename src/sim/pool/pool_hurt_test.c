@@ -571,6 +571,54 @@ TEST(it_is_seen_when_its_lost_head_is_taken_for_the_head_also_after_it_was_seale
 	CHECK(open_beside_lost(80) != 0);
 }
 
+/* ---- a revert to a snapshot that is lost ---- */
+
+#define SMALL_BYTES MiB
+
+/* The second snapshot takes the place of a deleted volume in the first page of the catalog. */
+static void reverted_story(void *arg)
+{
+	struct life *l = arg;
+	const struct uuid first = beside_id(100), deleted = beside_id(0);
+	format();
+	life_open(l);
+	for (unsigned i = 0; i < BESIDE + 2; i++) {
+		const struct uuid id = beside_id(i);
+		volume_make(l->pool, &id, (char[]){(char)('a' + i), 0});
+	}
+	CHECK_OK(volume_create(
+		l->pool, &(struct volume_spec){.id = old_id, .size_bytes = SMALL_BYTES, .name = "old"}));
+	CHECK_OK(volume_delete(l->pool, &deleted));
+	CHECK_OK(pool_jobs_wait(l->pool));
+	CHECK_OK(snapshot_create(l->pool, &old_id, &first, "one", NULL));
+	CHECK_OK(snapshot_create(l->pool, &old_id, &layer_id, "two", NULL));
+	CHECK_OK(snapshot_create(l->pool, &old_id, &new_id, "three", NULL));
+	CHECK_OK(volume_grow(l->pool, &old_id, 2 * SMALL_BYTES));
+	settle(l->pool);
+	const struct uuid head = beside_id(101);
+	CHECK_OK(volume_revert(l->pool, &old_id, &layer_id, &head));
+}
+
+static void reverted_look_main(void *arg)
+{
+	struct life *l = arg;
+	struct snapshot_info snapshot;
+	struct volume_info info;
+	life_open(l);
+	CHECK_ERR(snapshot_get(l->pool, &layer_id, &snapshot), OXE_CORRUPT);
+	CHECK_OK(volume_get_any(l->pool, &old_id, &info));
+	CHECK_EQ(info.size_bytes, SMALL_BYTES);
+	CHECK_OK(pool_close(l->pool));
+}
+
+TEST(a_volume_that_was_reverted_to_a_lost_snapshot_has_its_size)
+{
+	struct life l = life_after(reverted_story, 0);
+	page_damage(l.disk, PAGE_CATALOG, 0, 0);
+	machine_run(&l.m, reverted_look_main, &l);
+	life_end(&l);
+}
+
 /* ---- a disk that cannot be read while a pool is opened ----------------------------------------------------------------------- */
 
 #define STEP_NS	    (30 * NS_PER_US)
