@@ -16,6 +16,8 @@
  *       stays damage in a suspect region.
  *   C7  A damaged page costs only the checksums that are wrong in it. A block without a checksum is an error, unless it never had one.
  *   C8  A flush makes the checksums of what it covers durable, in the checksum journal or in their pages. So flushed data is never unverified.
+ *   C9  A block that is damaged in another pool is stored as a *placeholder*: fixed bytes under that pool's checksum. Its bytes identify it, so it
+ *       needs no mark. It is always damage, is never accepted, and does not count as an error of this disk.
  *
  * Every call does nothing on a pool without checksums.
  */
@@ -41,6 +43,7 @@ struct checksum_write {
 	uint32_t sums[CHECKSUM_BLOCKS];
 	uint32_t from_cluster;	      /* of a copy, */
 	uint16_t damaged, unverified; /* and its blocks that do not match their checksums */
+	bool is_placeholder;	      /* C9: layer_define puts it in place of a lost block, and of no other */
 };
 
 /* Locks the blocks, with C1. It waits only for device requests and other locks, and the holder must not wait for space or for a flush until

@@ -73,7 +73,7 @@ static void mark_move(const struct checksum_write *w, unsigned block)
 		return;
 	}
 	(void)checksum_block_mark(w->page, w->cluster, block, CHECKSUM_MARK_DAMAGED);
-	for (unsigned i = 0; i < CHECKSUM_ERRORS_REMEMBERED; i++)
+	for (unsigned i = 0; !w->is_placeholder && i < CHECKSUM_ERRORS_REMEMBERED; i++)
 		if (cs->error_blocks[i] == (uint64_t)w->from_cluster * CHECKSUM_BLOCKS + block)
 			cs->error_blocks[i] = (uint64_t)w->cluster * CHECKSUM_BLOCKS + block;
 }
@@ -177,7 +177,7 @@ static int block_read_again(struct checksum_page *p, uint32_t cluster, unsigned 
 		return err;
 	checksums_compute(data, 1, found);
 	*state = checksum_block_state(p, cluster, block, *found);
-	if (*state == BLOCK_DAMAGED)
+	if (*state == BLOCK_DAMAGED && !checksum_is_placeholder(*found))
 		damage_note(p->cs, number);
 	if (*state == BLOCK_DAMAGED && !p->is_unread)
 		(void)checksum_block_mark(p, cluster, block, CHECKSUM_MARK_DAMAGED);

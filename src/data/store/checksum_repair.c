@@ -1,14 +1,20 @@
 /* checksum_repair.c: finds the damaged blocks of a volume or snapshot, and repairs or accepts them where they lie. See pool_checksums.h. */
 #include "data/store/checksum_impl.h"
+#include "data/store/flush.h"
 #include "data/store/job.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/vol.h"
 
 #define SKIP_BYTES GiB /* of the map, looked through in one step */
 
-/* The checksum stays as it is, so the region does not become dirty: after a torn repair the block is still known to be damaged. */
+static bool sum_is_known(uint32_t sum)
+{
+	return sum != CHECKSUM_UNKNOWN && sum != CHECKSUM_INTERRUPTED;
+}
+
+/* The checksum changes only once the data is durable, so the region does not become dirty: after a torn repair the block still does not match. */
 static int block_rewrite(struct checksums *cs, uint32_t cluster, unsigned block, const uint8_t *data,
-			 uint8_t *buffer)
+			 bool is_verified, uint8_t *buffer)
 {
 	const uint64_t number = (uint64_t)cluster * CHECKSUM_BLOCKS + block;
 	struct rt_disk *disk = cs->pool->disk;
@@ -20,20 +26,22 @@ static int block_rewrite(struct checksums *cs, uint32_t cluster, unsigned block,
 		offered = expected;
 	if (rt_disk_read(disk, buffer, POOL_BLOCK_BYTES, number * POOL_BLOCK_BYTES) == 0)
 		checksums_compute(buffer, 1, &found);
-	const bool is_unproven = expected == CHECKSUM_UNKNOWN ||
-				 checksum_block_state(p, cluster, block, found) == BLOCK_UNVERIFIED;
+	const enum block_state state = checksum_block_state(p, cluster, block, found);
+	const bool is_unproven = expected == CHECKSUM_UNKNOWN || state == BLOCK_UNVERIFIED;
+	const bool is_readable = found != CHECKSUM_UNKNOWN && state == BLOCK_RIGHT;
+	const bool is_replaced =
+		is_verified && !is_readable && (is_unproven || !sum_is_known(expected) || offered == found);
 	/* Before C8, as in what release 0.2.0 left, even a flushed block may be newer than its checksum. */
 	if (is_unproven && p->index >= cs->summed_pages)
 		expected = CHECKSUM_UNKNOWN;
 	int err = 0;
-	if (offered != expected && !(is_unproven && offered == found)) {
-		err = expected == CHECKSUM_UNKNOWN || expected == CHECKSUM_INTERRUPTED ? OXE_UNSUPPORTED
-										       : OXE_DIFFERS;
+	if (offered != expected && !(is_unproven && offered == found) && !is_replaced) {
+		err = sum_is_known(expected) ? OXE_DIFFERS : OXE_UNSUPPORTED;
 	} else if (found != offered) {
 		memcpy(buffer, data, POOL_BLOCK_BYTES);
 		err = rt_disk_write(disk, buffer, POOL_BLOCK_BYTES, number * POOL_BLOCK_BYTES, RT_IO_FUA);
 	}
-	if (!err && found != expected) {
+	if (!err && (found != expected || is_replaced)) {
 		checksum_page_set(p, cluster, block, offered);
 		checksum_journal_bypass(cs);
 	}
@@ -53,13 +61,16 @@ static int block_accept(struct pool *pool, uint32_t cluster, unsigned block, uin
 	int err = checksum_write_prepare(pool, &w, cluster, block_mask(block, block));
 	if (!err)
 		err = rt_disk_read(pool->disk, buffer, POOL_BLOCK_BYTES, offset_bytes);
+	if (!err && memcmp(buffer, checksum_placeholder, POOL_BLOCK_BYTES) == 0)
+		err = OXE_IO; /* C9 */
 	if (!err)
 		checksum_write_begin(pool, &w, buffer);
 	checksum_write_end(pool, &w, err);
 	return err;
 }
 
-static int block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, uint8_t *buffer)
+static int block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, bool is_verified,
+			uint8_t *buffer)
 {
 	struct pool *pool = vol->pool;
 	const struct cut c = cut_at(offset_bytes, POOL_BLOCK_BYTES);
@@ -74,13 +85,14 @@ static int block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_by
 	else if (!err && r.clusters[0] / CHECKSUM_PAGE_CLUSTERS >= pool->checksums->page_count)
 		err = OXE_UNSUPPORTED;
 	else if (!err)
-		err = data ? block_rewrite(pool->checksums, r.clusters[0], block, data, buffer)
+		err = data ? block_rewrite(pool->checksums, r.clusters[0], block, data, is_verified, buffer)
 			   : block_accept(pool, r.clusters[0], block, buffer);
 	space_read_leave(pool->space, ticket);
 	return err;
 }
 
-int vol_repair(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t len_bytes)
+static int range_repair(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
+			bool is_verified)
 {
 	int err = vol_check(vol, offset_bytes, len_bytes, false);
 	if (err)
@@ -95,14 +107,112 @@ int vol_repair(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_
 	group_add(&vol->calls, 1);
 	for (uint64_t at = 0; at < len_bytes && !vol->pool->failed; at += POOL_BLOCK_BYTES) {
 		int one = block_repair(vol, data ? (const uint8_t *)data + at : NULL, offset_bytes + at,
-				       buffer);
+				       is_verified, buffer);
 		err = err ? err : one;
 	}
+	if (!err && is_verified) /* the replica that verified the data may be removed next */
+		err = pool_checksums_settle(vol->pool);
 	if (!err && vol->pool->jobs->stuck_err) /* a merge or flatten may have stopped at this block */
 		jobs_kick(vol->pool->jobs);
 	group_done(&vol->calls);
 	free(buffer);
 	return vol->pool->failed ? OXE_FAILED : err;
+}
+
+int vol_repair(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	return range_repair(vol, data, offset_bytes, len_bytes, false);
+}
+
+int vol_replace(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	assert(data);
+	return range_repair(vol, data, offset_bytes, len_bytes, true);
+}
+
+/* ---- passing checksums from one pool to another ---- */
+
+static uint32_t block_stored_sum(struct vol *vol, uint64_t offset_bytes)
+{
+	static const uint8_t zeroes[POOL_BLOCK_BYTES];
+	struct pool *pool = vol->pool;
+	const struct cut c = cut_at(offset_bytes, POOL_BLOCK_BYTES);
+	struct resolved r;
+	uint32_t sum = CHECKSUM_UNKNOWN, ticket = space_read_enter(pool->space);
+	const bool is_mapped = resolve_blocks(pool, vol_top, vol, c.index, c.mask, &r) == 0 && !r.lost;
+	if (is_mapped && !r.part_count) {
+		checksums_compute(zeroes, 1, &sum);
+	} else if (is_mapped && r.clusters[0] / CHECKSUM_PAGE_CLUSTERS < pool->checksums->summed_pages) {
+		struct checksum_page *p =
+			checksum_page_get(pool->checksums, r.clusters[0] / CHECKSUM_PAGE_CLUSTERS);
+		sum = checksum_page_sum(p, r.clusters[0], c.offset_bytes / POOL_BLOCK_BYTES);
+		checksum_page_unpin(p);
+	}
+	space_read_leave(pool->space, ticket);
+	return sum_is_known(sum) ? sum : 0;
+}
+
+int vol_stored_checksums(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, uint32_t *sums)
+{
+	int err = vol_check(vol, offset_bytes, len_bytes, false);
+	if (err)
+		return err;
+	if (!u64_is_aligned(offset_bytes | len_bytes, POOL_BLOCK_BYTES))
+		return OXE_ALIGN;
+	group_add(&vol->calls, 1);
+	for (uint64_t at = 0; at < len_bytes; at += POOL_BLOCK_BYTES)
+		*sums++ = vol->pool->checksums ? block_stored_sum(vol, offset_bytes + at) : 0;
+	group_done(&vol->calls);
+	return vol->pool->failed ? OXE_FAILED : 0;
+}
+
+/* The blocks are lost, durably. Each is defined as a flatten defines a damaged block, so a crash before it is settled leaves it lost. */
+static int placeholders_define(struct vol *vol, const uint32_t *sums, uint64_t offset_bytes,
+			       uint64_t len_bytes)
+{
+	struct pool *pool = vol->pool;
+	uint8_t *cluster = io_alloc(POOL_CLUSTER_BYTES);
+	uint64_t last_seq = 0;
+	int err = cluster ? 0 : OXE_NOMEM;
+	for (uint64_t at = 0; !err && at < len_bytes; at += POOL_BLOCK_BYTES, sums++) {
+		const struct cut c = cut_at(offset_bytes + at, POOL_BLOCK_BYTES);
+		struct checksum_write copy = {.damaged = c.mask, .is_placeholder = true};
+		uint64_t seq;
+		if (!sum_is_known(*sums) || checksum_is_placeholder(*sums))
+			continue;
+		copy.sums[c.offset_bytes / POOL_BLOCK_BYTES] = *sums;
+		memcpy(cluster + c.offset_bytes, checksum_placeholder, POOL_BLOCK_BYTES);
+		err = layer_define(pool, vol->volume->head, c.index, c.mask, cluster, &copy, &seq);
+		err = err == OXE_EXISTS ? 0 : err; /* it was written meanwhile */
+		last_seq = u64_max(last_seq, seq);
+	}
+	free(cluster);
+	return err || !last_seq ? err : flush_settle(pool->flush, last_seq);
+}
+
+int vol_lose_with_checksums(struct vol *vol, const uint32_t *sums, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	struct pool *pool = vol->pool;
+	const struct checksums *cs = pool->checksums;
+	if (!cs)
+		return OXE_UNSUPPORTED;
+	/* Flushed first, or a torn placeholder could lie in a block that a power cut makes data again. */
+	int err = vol_lose(vol, offset_bytes, len_bytes);
+	if (!err)
+		err = vol_flush(vol);
+	if (!err && cs->stored_summed_pages < cs->summed_pages)
+		err = pool_checksums_settle(pool);
+	if (err)
+		return err;
+	group_add(&vol->calls, 1);
+	/* The head is not sealed meanwhile. Nor does the pool grow beyond its table, where a placeholder would read as data. */
+	fmutex_lock(&pool->control);
+	err = (uint64_t)cs->stored_summed_pages * CHECKSUM_PAGE_CLUSTERS < pool->cluster_count
+		      ? OXE_UNSUPPORTED
+		      : placeholders_define(vol, sums, offset_bytes, len_bytes);
+	fmutex_unlock(&pool->control);
+	group_done(&vol->calls);
+	return err;
 }
 
 /* ---- finding damage ---- */

@@ -1,7 +1,16 @@
-/* checksum_state.c: whether a block is right, unverified or damaged (C5 to C7), and the marks in its page that remember it. */
+/* checksum_state.c: whether a block is right, unverified or damaged (C5 to C7, C9), and the marks in its page that remember it. */
 #include "data/store/checksum_impl.h"
 
 static_assert(CHECKSUM_PAGE_CLUSTERS <= 64, "a mark has six bits for its cluster");
+
+const uint8_t checksum_placeholder[POOL_BLOCK_BYTES] = "Oxbow: no replica could read this block.\n";
+
+bool checksum_is_placeholder(uint32_t found)
+{
+	uint32_t sum;
+	checksums_compute(checksum_placeholder, 1, &sum);
+	return found == sum;
+}
 
 static uint8_t place_of(uint32_t cluster, enum checksum_mark_kind kind)
 {
@@ -63,6 +72,8 @@ enum block_state checksum_block_state(const struct checksum_page *p, uint32_t cl
 		return BLOCK_DAMAGED;
 	if (expected == CHECKSUM_UNKNOWN && p->index >= cs->summed_pages)
 		return BLOCK_RIGHT;
+	if (checksum_is_placeholder(found))
+		return BLOCK_DAMAGED;
 	if (expected == CHECKSUM_INTERRUPTED || regions_have(&cs->suspect, region_of_page(cs, p->index)) ||
 	    checksum_block_is_marked(p, cluster, block, CHECKSUM_MARK_UNVERIFIED))
 		return BLOCK_UNVERIFIED;

@@ -21,8 +21,20 @@ OX_CHECKED int pool_checksums_settle(struct pool *pool);
  * one if it equals `data`. 0: the range now reads as `data`. Otherwise the
  * first error, after all blocks were tried. OXE_DIFFERS: another block belongs there. OXE_UNSUPPORTED: it has no checksum.
  *
- * With `data` NULL it gives up instead: whatever the disk holds gets a new checksum, and can be read. OXE_IO: the disk returns nothing. */
+ * With `data` NULL it gives up instead: whatever the disk holds gets a new checksum, and can be read. OXE_IO: the disk returns nothing,
+ * or holds only a placeholder (C9). */
 OX_CHECKED int vol_repair(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t len_bytes);
+/* As vol_repair, for `data` that the caller knows to be right. A block that cannot be read takes it also if the stored checksum proves nothing:
+ * it is lost, the block is unverified, or the disk holds `data` already. Durable when it returns 0. */
+OX_CHECKED int vol_replace(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t len_bytes);
+
+/* For each whole block of the range: the checksum that a repair would demand, without reading the block; 0 if there is none. */
+OX_CHECKED int vol_stored_checksums(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes,
+				    uint32_t *sums);
+/* As vol_lose, but a block whose entry in `sums` is not 0 becomes a damaged block with that checksum, so vol_repair can restore it (C9). Durable
+ * when it returns 0. After a crash or an error, each block is as it was, lost, or done. OXE_UNSUPPORTED: not all of the pool has checksums. */
+OX_CHECKED int vol_lose_with_checksums(struct vol *vol, const uint32_t *sums, uint64_t offset_bytes,
+				       uint64_t len_bytes);
 
 /* For a replica, whose peers may know better: an unverified block is OXE_IO through this handle. Does not suspend. */
 void vol_refuse_unverified(struct vol *vol, bool refuses);

@@ -524,8 +524,9 @@ static int write_prepare(struct write *w)
 	for (uint32_t i = 0; !err && i < w->count; i++)
 		err = piece_prepare(w, &w->pieces[i]);
 	for (uint32_t i = 0; !err && w->only_undefined && i < w->count; i++) {
-		if (map_entry_view(w->pieces[i].leaf, w->pieces[i].cut.index)->defined &
-		    w->pieces[i].cut.mask)
+		const struct piece *p = &w->pieces[i];
+		const struct map_entry *e = map_entry_view(p->leaf, p->cut.index);
+		if ((p->checksum.is_placeholder ? ~e->lost : e->defined) & p->cut.mask)
 			return OXE_EXISTS;
 	}
 	return err ? err : pieces_ready(w);

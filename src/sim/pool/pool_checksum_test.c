@@ -636,6 +636,104 @@ TEST(blocks_whose_checksums_are_lost_are_errors_until_another_replica_confirms_t
 	live(lost_page_story, sim_node_kill);
 }
 
+static void replace_story(void)
+{
+	static uint8_t data[BLOCK];
+	vol_refuse_unverified(w.vol, true);
+	block_fill(data, 7, 2);
+	CHECK_OK(vol_replace(w.vol, data, 7 * BLOCK, BLOCK));
+	block_fill(data, 7, 1); /* now it has a checksum, which counts also when the block is damaged */
+	CHECK_EQ(vol_replace(w.vol, data, 7 * BLOCK, BLOCK), OXE_DIFFERS);
+	block_rot(7, 2);
+	CHECK_EQ(vol_replace(w.vol, data, 7 * BLOCK, BLOCK), OXE_DIFFERS);
+	block_fill(data, 7, 2);
+	CHECK_OK(vol_replace(w.vol, data, 7 * BLOCK, BLOCK));
+}
+
+static void block_7_is_verified(void)
+{
+	vol_refuse_unverified(w.vol, true);
+	CHECK_OK(block_read(7, 2));
+}
+
+TEST(verified_data_replaces_a_block_only_if_its_checksum_is_unusable)
+{
+	static const uint8_t zeroes[CHECKSUM_SLOT_BYTES];
+	world_new(1);
+	live(overwrite_and_find_the_table, sim_node_power_cut);
+	sim_disk_poke(w.disk, zeroes, sizeof(zeroes), w.table_at + CHECKSUM_SLOT_BYTES);
+	sim_disk_make_unreadable(w.disk, place_of(7, 2), BLOCK);
+	live(replace_story, sim_node_power_cut);
+	live(block_7_is_verified, sim_node_kill);
+}
+
+/* ---- placeholders (C9) ---- */
+
+#define LOST_BLOCKS (20 * CHECKSUM_BLOCKS) /* in more clusters than a page has marks */
+
+static void versions_3_are_lost(void *arg)
+{
+	static uint8_t data[BLOCK];
+	static uint32_t sums[LOST_BLOCKS];
+	for (uint64_t block = 0; block < LOST_BLOCKS; block += 8) {
+		block_fill(data, block, 3);
+		checksums_compute(data, 1, &sums[block]);
+	}
+	CHECK_OK(vol_lose_with_checksums(w.vol, sums, 0, LOST_BLOCKS * BLOCK));
+	*(bool *)arg = true;
+}
+
+static uint64_t lose_for_ns;
+static bool lose_has_ended;
+
+static void lose_story(void)
+{
+	overwrite_some();
+	scan_wait();
+	lose_has_ended = false;
+	fiber_spawn_big(rt_current(), "lose", versions_3_are_lost, &lose_has_ended);
+	for (uint64_t until_ns = rt_now_ns(rt_current()) + lose_for_ns;
+	     !lose_has_ended && rt_now_ns(rt_current()) < until_ns;)
+		fiber_sleep(10 * NS_PER_US);
+}
+
+static void placeholders_story(void)
+{
+	static uint8_t data[BLOCK];
+	scan_wait();
+	for (uint64_t block = 0; block < LOST_BLOCKS; block++) {
+		uint32_t sum;
+		/* What it was before is the only data that it may be. This handle would accept an unverified block. */
+		if (!lose_has_ended && vol_read(w.vol, data, block * BLOCK, BLOCK) == 0) {
+			CHECK(block < 40 ? block_read(block, 2) == 0 : bytes_are_zero(data, BLOCK));
+			continue;
+		}
+		CHECK_EQ(block_read(block, 3), OXE_IO);
+		CHECK_EQ(vol_repair(w.vol, NULL, block * BLOCK, BLOCK), OXE_IO);
+		CHECK_OK(vol_stored_checksums(w.vol, block * BLOCK, BLOCK, &sum));
+		CHECK(!lose_has_ended || (sum != 0) == (block % 8 == 0));
+		block_fill(data, block, 2);
+		CHECK_EQ(vol_repair(w.vol, data, block * BLOCK, BLOCK), sum ? OXE_DIFFERS : OXE_IO);
+		block_fill(data, block, 3);
+		CHECK_EQ(vol_repair(w.vol, data, block * BLOCK, BLOCK), sum ? 0 : OXE_IO);
+		CHECK_EQ(block_read(block, 3), sum ? 0 : OXE_IO);
+	}
+	CHECK_EQ(stats().errors + stats().accepted_blocks, 0);
+}
+
+TEST(a_placeholder_is_never_data_or_a_disk_error_and_takes_its_repair_whenever_a_crash_comes)
+{
+	uint64_t seed = 0;
+	lose_has_ended = false;
+	for (lose_for_ns = 50 * NS_PER_US; !lose_has_ended; lose_for_ns += lose_for_ns / 4) {
+		for (unsigned i = 0; i < 4; i++) {
+			world_new(++seed);
+			live(lose_story, i ? sim_node_power_cut : sim_node_kill);
+			live(placeholders_story, sim_node_kill);
+		}
+	}
+}
+
 static void growth_story(void)
 {
 	const uint64_t table_bytes = stats().table_bytes;
