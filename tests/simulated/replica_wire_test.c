@@ -17,6 +17,7 @@
 #include "data/replica/channel_peers.h"
 #include "data/replica/replica_remote.h"
 #include "data/replica/replica_wire.h"
+#include "data/store/pool_checksums.h"
 #include "sim/sim.h"
 
 #include <stdarg.h>
@@ -603,6 +604,47 @@ static void check_same(const char *a, const char *b)
 		b = end_b + 1;
 	}
 	CHECK(!*b);
+}
+
+static void checksums_on(void)
+{
+	struct pool_checksum_stats stats;
+	CHECK_OK(pool_checksums_enable(w.pool));
+	for (pool_checksum_stats(w.pool, &stats); !stats.is_complete; pool_checksum_stats(w.pool, &stats))
+		fiber_sleep(NS_PER_MS);
+}
+
+static void checksums_cross(void)
+{
+	struct replica *r = remote_new();
+	uint8_t *data = pattern(4096, 5), *other = pattern(4096, 6);
+	uint32_t sums[2] = {0, crc32c(0, data, 4096)}, stored[2];
+	tell_open(r, 3, ENGINE);
+	CHECK_OK(create(r, VOLUME_ID, "~copy", VOLUME_BYTES));
+	CHECK_ERR(replica_lose_with_checksums(r, sums, 4096, 8192, true),
+		  OXE_INVAL); /* it is not rebuilding */
+	CHECK_ERR(replica_lose_with_checksums(r, sums, VOLUME_BYTES - 4096, 8192, false), OXE_RANGE);
+	CHECK_OK(replica_lose_with_checksums(r, sums, 4096, 8192, false));
+	CHECK_OK(replica_stored_checksums(r, NULL, 4096, 8192, stored));
+	CHECK(stored[0] == 0 && stored[1] == sums[1]);
+	CHECK_ERR(replica_replace(r, NULL, other, 8192, 4096), OXE_DIFFERS);
+	CHECK_ERR(r->ops->read(r, other, 8192, 4096), OXE_IO);
+	CHECK_OK(replica_replace(r, NULL, data, 8192, 4096));
+	CHECK_OK(r->ops->read(r, other, 8192, 4096));
+	CHECK(memcmp(data, other, 4096) == 0);
+	free(data);
+	free(other);
+	r->ops->close(r);
+}
+
+TEST(the_checksum_of_a_lost_block_crosses_the_network)
+{
+	world_start(1, NULL, false);
+	run_body(w.there, checksums_on);
+	run_body(w.here, checksums_cross);
+	world_end();
+	free(w.story);
+	w.story = NULL;
 }
 
 TEST(a_copy_behind_the_network_answers_every_verb_as_one_in_this_process_does)

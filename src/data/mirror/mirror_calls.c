@@ -21,6 +21,9 @@ enum verb {
 	VERB_LOSE,
 	VERB_REPAIR,
 	VERB_UNVERIFIED,
+	VERB_REPLACE,
+	VERB_STORED_CHECKSUMS,
+	VERB_LOSE_WITH_CHECKSUMS,
 	VERB_INTENTS_SET,
 	VERB_MADE_GOOD,
 	VERB_KEEP,
@@ -140,6 +143,12 @@ static int verb_run(struct replica *r, const struct args *a)
 		return ops->layer_checksums(r, a->id, a->offset_bytes, a->len_bytes, a->out);
 	case VERB_UNVERIFIED:
 		return replica_unverified(r, a->id, a->offset_bytes, a->len_bytes, a->out);
+	case VERB_REPLACE:
+		return replica_replace(r, a->id, a->in, a->offset_bytes, a->len_bytes);
+	case VERB_STORED_CHECKSUMS:
+		return replica_stored_checksums(r, a->id, a->offset_bytes, a->len_bytes, a->out);
+	case VERB_LOSE_WITH_CHECKSUMS:
+		return replica_lose_with_checksums(r, a->in, a->offset_bytes, a->len_bytes, a->flags);
 	case VERB_UNCHANGED_SKIP:
 		return replica_unchanged_skip(r, a->id, a->other_id, a->offset_bytes, a->out);
 	case VERB_LAYER_USAGE:
@@ -487,6 +496,29 @@ static int calls_unverified(struct replica *r, const struct uuid *layer_id, uint
 		    .out = sums, .data_bytes = len_bytes / REPLICA_CHECKSUM_BYTES * sizeof(*sums));
 }
 
+static int calls_replace(struct replica *r, const struct uuid *layer_id, const void *data,
+			 uint64_t offset_bytes, uint64_t len_bytes)
+{
+	return CALL(r, VERB_REPLACE, .id = layer_id, .in = data, .data_bytes = len_bytes,
+		    .offset_bytes = offset_bytes, .len_bytes = len_bytes);
+}
+
+static int calls_stored_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
+				  uint64_t len_bytes, uint32_t *sums)
+{
+	return CALL(r, VERB_STORED_CHECKSUMS, .id = layer_id, .offset_bytes = offset_bytes,
+		    .len_bytes = len_bytes, .out = sums,
+		    .data_bytes = len_bytes / REPLICA_CHECKSUM_BYTES * sizeof(*sums));
+}
+
+static int calls_lose_with_checksums(struct replica *r, const uint32_t *sums, uint64_t offset_bytes,
+				     uint64_t len_bytes, bool is_fill)
+{
+	return CALL(r, VERB_LOSE_WITH_CHECKSUMS, .offset_bytes = offset_bytes, .len_bytes = len_bytes,
+		    .flags = is_fill, .in = sums,
+		    .data_bytes = len_bytes / REPLICA_CHECKSUM_BYTES * sizeof(*sums));
+}
+
 static int calls_unchanged_skip(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
 				uint64_t offset_bytes, uint64_t *next_bytes)
 {
@@ -566,6 +598,9 @@ static const struct replica_ops calls_ops = {
 	.lose = calls_lose,
 	.repair = calls_repair,
 	.unverified = calls_unverified,
+	.replace = calls_replace,
+	.stored_checksums = calls_stored_checksums,
+	.lose_with_checksums = calls_lose_with_checksums,
 	.intents_set = calls_intents_set,
 	.made_good = calls_made_good,
 	.keep = calls_keep,

@@ -186,6 +186,15 @@ struct replica_ops {
 	int (*unverified)(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
 			  uint64_t len_bytes, uint32_t *sums);
 
+	/* As vol_replace, vol_stored_checksums and vol_lose_with_checksums; the last takes 4 KiB to 32 MiB, and `is_fill` as lose does. Optional, like
+	 * repair. A replacement changes the block for every layer and clone that shares it, so it is only for verified data (mirror_repair_verified). */
+	int (*replace)(struct replica *r, const struct uuid *layer_id, const void *data,
+		       uint64_t offset_bytes, uint64_t len_bytes);
+	int (*stored_checksums)(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
+				uint64_t len_bytes, uint32_t *sums);
+	int (*lose_with_checksums)(struct replica *r, const uint32_t *sums, uint64_t offset_bytes,
+				   uint64_t len_bytes, bool is_fill);
+
 	/* What the layer takes in this copy's pool. Takes time in proportion to what is allocated (pool.h). OXE_UNSUPPORTED as above. */
 	int (*layer_usage)(struct replica *r, const struct uuid *layer_id, struct snapshot_usage *out);
 
@@ -268,6 +277,28 @@ static inline int replica_unverified(struct replica *r, const struct uuid *layer
 {
 	return r->ops->unverified ? r->ops->unverified(r, layer_id, offset_bytes, len_bytes, sums)
 				  : OXE_UNSUPPORTED;
+}
+
+static inline int replica_replace(struct replica *r, const struct uuid *layer_id, const void *data,
+				  uint64_t offset_bytes, uint64_t len_bytes)
+{
+	return r->ops->replace ? r->ops->replace(r, layer_id, data, offset_bytes, len_bytes)
+			       : OXE_UNSUPPORTED;
+}
+
+static inline int replica_stored_checksums(struct replica *r, const struct uuid *layer_id,
+					   uint64_t offset_bytes, uint64_t len_bytes, uint32_t *sums)
+{
+	return r->ops->stored_checksums ? r->ops->stored_checksums(r, layer_id, offset_bytes, len_bytes, sums)
+					: OXE_UNSUPPORTED;
+}
+
+static inline int replica_lose_with_checksums(struct replica *r, const uint32_t *sums, uint64_t offset_bytes,
+					      uint64_t len_bytes, bool is_fill)
+{
+	return r->ops->lose_with_checksums
+		       ? r->ops->lose_with_checksums(r, sums, offset_bytes, len_bytes, is_fill)
+		       : OXE_UNSUPPORTED;
 }
 
 static inline int replica_unchanged_skip(struct replica *r, const struct uuid *layer_id,

@@ -56,6 +56,8 @@ int call_leave(struct local *l, int err, bool changes);
 /* The same for control verbs. */
 OX_CHECKED int control_enter(struct local *l);
 int control_leave(struct local *l, int err, bool changes);
+/* As call_enter, for a call that changes the old head of a rebuilding replica. */
+OX_CHECKED int fill_enter(struct local *l);
 
 /* With `control` held: calls wait, and none is under way, until it is released. */
 void copy_hold(struct copy *c);

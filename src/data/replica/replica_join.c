@@ -66,8 +66,7 @@ static int fill_begin(struct copy *c)
 	return err;
 }
 
-/* Followed by call_leave, unless it fails. */
-static int fill_enter(struct local *l)
+int fill_enter(struct local *l)
 {
 	int err = call_enter(l);
 	if (err)

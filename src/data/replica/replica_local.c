@@ -345,6 +345,35 @@ static int local_unverified(struct replica *r, const struct uuid *layer_id, uint
 	return err ? err : layer_leave(l, vol, vol_unverified(vol, offset_bytes, len_bytes, sums));
 }
 
+static int local_replace(struct replica *r, const struct uuid *layer_id, const void *data,
+			 uint64_t offset_bytes, uint64_t len_bytes)
+{
+	struct local *l = local_of(r);
+	struct vol *vol;
+	int err = layer_enter(l, layer_id, &vol);
+	return err ? err : layer_leave(l, vol, vol_replace(vol, data, offset_bytes, len_bytes));
+}
+
+static int local_stored_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
+				  uint64_t len_bytes, uint32_t *sums)
+{
+	struct local *l = local_of(r);
+	struct vol *vol;
+	int err = layer_enter(l, layer_id, &vol);
+	return err ? err : layer_leave(l, vol, vol_stored_checksums(vol, offset_bytes, len_bytes, sums));
+}
+
+static int local_lose_with_checksums(struct replica *r, const uint32_t *sums, uint64_t offset_bytes,
+				     uint64_t len_bytes, bool is_fill)
+{
+	struct local *l = local_of(r);
+	int err = is_fill ? fill_enter(l) : call_enter(l);
+	if (err)
+		return err;
+	struct vol *vol = is_fill ? l->copy->vol : copy_top(l->copy);
+	return call_leave(l, vol_lose_with_checksums(vol, sums, offset_bytes, len_bytes), true);
+}
+
 static int local_layer_extents(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
 			       uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
 			       size_t max_extents, size_t *extent_count)
@@ -488,6 +517,9 @@ const struct replica_ops replica_local_ops = {
 	.layer_checksums = local_layer_checksums,
 	.repair = local_repair,
 	.unverified = local_unverified,
+	.replace = local_replace,
+	.stored_checksums = local_stored_checksums,
+	.lose_with_checksums = local_lose_with_checksums,
 	.layer_usage = local_layer_usage,
 	.join_begin = local_join_begin,
 	.fill = local_fill,

@@ -593,6 +593,30 @@ static int remote_repair(struct replica *r, const struct uuid *layer_id, const v
 			       len_bytes);
 }
 
+static int remote_replace(struct replica *r, const struct uuid *layer_id, const void *data,
+			  uint64_t offset_bytes, uint64_t len_bytes)
+{
+	assert(data);
+	return do_range_change(r, REPLICA_WIRE_REPLACE, 0, layer_id, data, offset_bytes, len_bytes);
+}
+
+static int remote_stored_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
+				   uint64_t len_bytes, uint32_t *sums)
+{
+	return checksums_ask(r, REPLICA_WIRE_STORED_CHECKSUMS, layer_id, offset_bytes, len_bytes, sums);
+}
+
+static int remote_lose_with_checksums(struct replica *r, const uint32_t *sums, uint64_t offset_bytes,
+				      uint64_t len_bytes, bool is_fill)
+{
+	struct uuid old_head = {.b = {is_fill}};
+	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_LOSE_WITH_CHECKSUMS, &old_head, offset_bytes);
+	assert(len_bytes > 0 && len_bytes <= REPLICA_WIRE_CHECKED_MAX);
+	if (!u64_is_aligned(len_bytes, REPLICA_CHECKSUM_BYTES))
+		return OXE_ALIGN;
+	return do_control(remote_of(r), &w, sums, len_bytes / REPLICA_CHECKSUM_BYTES * sizeof(*sums));
+}
+
 static int remote_fill_grow(struct replica *r, uint64_t size_bytes)
 {
 	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_FILL_GROW, NULL, size_bytes);
@@ -901,6 +925,9 @@ static const struct replica_ops remote_ops = {
 	.layer_checksums = remote_layer_checksums,
 	.repair = remote_repair,
 	.unverified = remote_unverified,
+	.replace = remote_replace,
+	.stored_checksums = remote_stored_checksums,
+	.lose_with_checksums = remote_lose_with_checksums,
 	.layer_usage = remote_layer_usage,
 	.join_begin = remote_join_begin,
 	.fill = remote_fill,

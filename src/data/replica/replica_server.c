@@ -375,6 +375,9 @@ static int verb_checksums(struct asked *a)
 	if (a->sqe->opcode == REPLICA_WIRE_UNVERIFIED)
 		return replica_unverified(a->replica, layer_or_head(a->wire->id, &id), value_of(a),
 					  count * REPLICA_CHECKSUM_BYTES, a->data);
+	if (a->sqe->opcode == REPLICA_WIRE_STORED_CHECKSUMS)
+		return replica_stored_checksums(a->replica, layer_or_head(a->wire->id, &id), value_of(a),
+						count * REPLICA_CHECKSUM_BYTES, a->data);
 	return a->replica->ops->layer_checksums(a->replica, layer_or_head(a->wire->id, &id), value_of(a),
 						count * REPLICA_CHECKSUM_BYTES, a->data);
 }
@@ -428,6 +431,23 @@ static int verb_repair(struct asked *a)
 	struct uuid id;
 	return replica_repair(a->replica, layer_or_head(a->wire->id, &id), a->data, value_of(a),
 			      a->data_bytes);
+}
+
+static int verb_replace(struct asked *a)
+{
+	struct uuid id;
+	return replica_replace(a->replica, layer_or_head(a->wire->id, &id), a->data, value_of(a),
+			       a->data_bytes);
+}
+
+static int verb_lose_with_checksums(struct asked *a)
+{
+	struct uuid is_fill = id_of(a->wire->id);
+	uint64_t len_bytes = a->data_bytes / sizeof(uint32_t) * REPLICA_CHECKSUM_BYTES;
+	if (a->data_bytes % sizeof(uint32_t) || len_bytes > REPLICA_WIRE_CHECKED_MAX)
+		return malformed(a);
+	return replica_lose_with_checksums(a->replica, a->data, value_of(a), len_bytes,
+					   !uuid_is_nil(&is_fill));
 }
 
 static int verb_accept(struct asked *a)
@@ -501,6 +521,9 @@ static const struct verb {
 	[REPLICA_WIRE_REPAIR] = {verb_repair, AT_LEAST, 1},
 	[REPLICA_WIRE_ACCEPT] = {verb_accept, ANY, 0},
 	[REPLICA_WIRE_UNVERIFIED] = {verb_checksums, AT_LEAST, sizeof(uint32_t)},
+	[REPLICA_WIRE_REPLACE] = {verb_replace, AT_LEAST, 1},
+	[REPLICA_WIRE_STORED_CHECKSUMS] = {verb_checksums, AT_LEAST, sizeof(uint32_t)},
+	[REPLICA_WIRE_LOSE_WITH_CHECKSUMS] = {verb_lose_with_checksums, AT_LEAST, sizeof(uint32_t)},
 };
 
 static uint16_t check(const struct asked *a, const struct verb *v)

@@ -258,6 +258,24 @@ static int way_unverified(struct replica *r, const struct uuid *layer_id, uint64
 	return THROUGH_CALL(r, replica_unverified(behind_, layer_id, offset_bytes, len_bytes, sums));
 }
 
+static int way_replace(struct replica *r, const struct uuid *layer_id, const void *data,
+		       uint64_t offset_bytes, uint64_t len_bytes)
+{
+	return THROUGH_CALL(r, replica_replace(behind_, layer_id, data, offset_bytes, len_bytes));
+}
+
+static int way_stored_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
+				uint64_t len_bytes, uint32_t *sums)
+{
+	return THROUGH_CALL(r, replica_stored_checksums(behind_, layer_id, offset_bytes, len_bytes, sums));
+}
+
+static int way_lose_with_checksums(struct replica *r, const uint32_t *sums, uint64_t offset_bytes,
+				   uint64_t len_bytes, bool is_fill)
+{
+	return THROUGH_CALL(r, replica_lose_with_checksums(behind_, sums, offset_bytes, len_bytes, is_fill));
+}
+
 static int way_unchanged_skip(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
 			      uint64_t offset_bytes, uint64_t *next_bytes)
 {
@@ -479,6 +497,9 @@ static const struct replica_ops way_ops = {
 	.lose = way_lose,
 	.repair = way_repair,
 	.unverified = way_unverified,
+	.replace = way_replace,
+	.stored_checksums = way_stored_checksums,
+	.lose_with_checksums = way_lose_with_checksums,
 	.intents_set = way_intents_set,
 	.made_good = way_made_good,
 	.keep = way_keep,

@@ -84,7 +84,7 @@ struct cluster {
 	struct list calls;			/* between nodes */
 	/* Told when a node takes up the nth call of its kind in this cluster, from 0. May be NULL. */
 	void (*call_begins)(struct cluster_node *n, uint32_t nth);
-	uint32_t call_counts[32];      /* by kind */
+	uint32_t call_counts[40];      /* by kind */
 	bool views_cut[CLUSTER_NODES]; /* for this node the store of views is away */
 	bool failed;
 	char what[1000];

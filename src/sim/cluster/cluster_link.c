@@ -41,6 +41,9 @@ enum call_kind {
 	CALL_LOSE,
 	CALL_REPAIR,
 	CALL_UNVERIFIED,
+	CALL_REPLACE,
+	CALL_STORED_CHECKSUMS,
+	CALL_LOSE_WITH_CHECKSUMS,
 	CALL_FILL_GROW,
 	CALL_FILL_SEAL,
 	CALL_JOIN_END,
@@ -114,6 +117,10 @@ static int call_layer(struct replica *r, struct call *c)
 		return replica_repair(r, id, c->data, c->offset_bytes, c->len_bytes);
 	if (c->kind == CALL_UNVERIFIED)
 		return replica_unverified(r, id, c->offset_bytes, c->len_bytes, (uint32_t *)c->data);
+	if (c->kind == CALL_REPLACE)
+		return replica_replace(r, id, c->data, c->offset_bytes, c->len_bytes);
+	if (c->kind == CALL_STORED_CHECKSUMS)
+		return replica_stored_checksums(r, id, c->offset_bytes, c->len_bytes, (uint32_t *)c->data);
 	if (c->kind == CALL_LAYER_EXTENTS)
 		return r->ops->layer_extents(r, id, since, c->offset_bytes, c->len_bytes,
 					     (struct vol_extent *)c->data, c->max, &c->count);
@@ -135,6 +142,9 @@ static int call_data(struct replica *r, struct call *c)
 		return r->ops->flush(r);
 	case CALL_LOSE:
 		return r->ops->lose(r, c->offset_bytes, c->len_bytes, c->flags != 0);
+	case CALL_LOSE_WITH_CHECKSUMS:
+		return replica_lose_with_checksums(r, (uint32_t *)c->data, c->offset_bytes, c->len_bytes,
+						   c->flags != 0);
 	default:
 		return r->ops->fill(r, c->data, c->offset_bytes, c->len_bytes);
 	}
@@ -175,6 +185,8 @@ static int call_run(struct replica *r, struct call *c)
 		return call_layers(r, c);
 	case CALL_REPAIR:
 	case CALL_UNVERIFIED:
+	case CALL_REPLACE:
+	case CALL_STORED_CHECKSUMS:
 	case CALL_LAYER_READ:
 	case CALL_LAYER_EXTENTS:
 	case CALL_LAYER_CHECKSUMS:
@@ -259,7 +271,7 @@ static bool there_find(struct call *c)
 static bool is_dropped(struct call *c)
 {
 	bool carries_data = c->kind == CALL_WRITE || c->kind == CALL_FILL || c->kind == CALL_REPAIR ||
-			    c->kind == CALL_INTENTS || c->kind == CALL_KEEP;
+			    c->kind == CALL_REPLACE || c->kind == CALL_INTENTS || c->kind == CALL_KEEP;
 	uint64_t packets = 1 + (carries_data ? c->data_bytes / SMALL_MESSAGE_BYTES : 0), left = 0;
 	if (c->to->ailment != AILMENT_LOSS)
 		return c->to->ailment == AILMENT_SMALL_MESSAGES && packets > 1;
@@ -689,6 +701,37 @@ static int link_lose(struct replica *r, uint64_t offset_bytes, uint64_t len_byte
 	return call_finish(c);
 }
 
+static int link_replace(struct replica *r, const struct uuid *layer_id, const void *data,
+			uint64_t offset_bytes, uint64_t len_bytes)
+{
+	if (is_old(r))
+		return OXE_UNSUPPORTED;
+	struct call *c = call_new(r, CALL_REPLACE);
+	id_put(c, layer_id);
+	range_put(c, offset_bytes, len_bytes, 0);
+	room(c, data, len_bytes);
+	return call_finish(c);
+}
+
+static int link_stored_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
+				 uint64_t len_bytes, uint32_t *sums)
+{
+	if (is_old(r))
+		return OXE_UNSUPPORTED;
+	return sums_call(call_new(r, CALL_STORED_CHECKSUMS), layer_id, offset_bytes, len_bytes, sums);
+}
+
+static int link_lose_with_checksums(struct replica *r, const uint32_t *sums, uint64_t offset_bytes,
+				    uint64_t len_bytes, bool is_fill)
+{
+	if (is_old(r))
+		return OXE_UNSUPPORTED;
+	struct call *c = call_new(r, CALL_LOSE_WITH_CHECKSUMS);
+	range_put(c, offset_bytes, len_bytes, is_fill);
+	room(c, sums, len_bytes / REPLICA_CHECKSUM_BYTES * sizeof(*sums));
+	return call_finish(c);
+}
+
 static int link_repair(struct replica *r, const struct uuid *layer_id, const void *data,
 		       uint64_t offset_bytes, uint64_t len_bytes)
 {
@@ -726,6 +769,9 @@ static const struct replica_ops link_ops = {
 	.lose = link_lose,
 	.repair = link_repair,
 	.unverified = link_unverified,
+	.replace = link_replace,
+	.stored_checksums = link_stored_checksums,
+	.lose_with_checksums = link_lose_with_checksums,
 	.intents_set = link_intents_set,
 	.made_good = link_made_good,
 	.seal = link_seal,
