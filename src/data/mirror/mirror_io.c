@@ -179,7 +179,7 @@ static void read_repair(struct mirror *m, const struct reading *r)
 	if (!r->could_not || r->err || !r->data)
 		return;
 	if (u64_is_aligned(r->offset_bytes | r->len_bytes, POOL_BLOCK_BYTES) &&
-	    mirror_repair(m, r->could_not, r->layer_id, r->data, r->offset_bytes, r->len_bytes) ==
+	    mirror_repair_verified(m, r->could_not, r->layer_id, r->data, r->offset_bytes, r->len_bytes) ==
 		    r->could_not) {
 		LOG_INFO("block.repaired", "repaired unreadable data from another replica",
 			 F_UUID("volume", &m->options.volume_id), F_U64("offset", r->offset_bytes),

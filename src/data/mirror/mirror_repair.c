@@ -1,6 +1,7 @@
 /* mirror_repair.c: see mirror_repair.h. */
 #include "data/mirror/mirror_repair.h"
 
+#include "base/bytes.h"
 #include "base/crc32c.h"
 
 uint32_t ballot_winners(const struct ballot *b)
@@ -105,6 +106,89 @@ uint32_t mirror_repair(struct mirror *m, uint32_t set, const struct uuid *layer_
 			continue;
 		uint64_t session = c->session_number;
 		int err = replica_repair(c->replica, layer_id, data, offset_bytes, len_bytes);
+		if (mirror_copy_answered(c, session, err) && !err)
+			repaired |= 1u << i;
+	}
+	return repaired;
+}
+
+bool mirror_stored_checksums(struct mirror *m, uint32_t set, const struct uuid *layer_id,
+			     uint64_t offset_bytes, uint64_t len_bytes, uint32_t *sums)
+{
+	assert(!(set & ~mirror_copies_members(m)) && u64_is_aligned(len_bytes, REPLICA_CHECKSUM_BYTES));
+	const uint64_t count = len_bytes / REPLICA_CHECKSUM_BYTES;
+	if (!set || (set & ~mirror_copies_open(m)))
+		return false;
+	struct copy *copies[VIEW_REPLICAS_MAX];
+	uint32_t copy_count = 0, *theirs = mem_alloc(count * sizeof(*theirs));
+	bool ok = true, *is_disputed = mem_zalloc(count * sizeof(*is_disputed));
+	memset(sums, 0, count * sizeof(*sums));
+	for (; set; set &= set - 1)
+		copies[copy_count++] = mirror_copy_hold(m->copies[__builtin_ctz(set)]);
+	for (uint32_t i = 0; i < copy_count; i++) {
+		struct copy *c = copies[i];
+		const uint64_t session = c->session_number;
+		int err = ok && c->session == MIRROR_OPEN
+				  ? replica_stored_checksums(c->replica, layer_id, offset_bytes, len_bytes,
+							     theirs)
+				  : OXE_BUSY;
+		ok = err != OXE_BUSY && mirror_copy_answered(c, session, err) &&
+		     session == c->session_number && (mirror_copies_members(m) & mirror_copy_bit(c)) &&
+		     (!err || err == OXE_UNSUPPORTED || mirror_is_unreadable(err));
+		for (uint64_t b = 0; ok && !err && b < count; b++) {
+			is_disputed[b] |= sums[b] && theirs[b] && sums[b] != theirs[b];
+			sums[b] = is_disputed[b] ? 0 : sums[b] ?: theirs[b];
+		}
+		mirror_copy_release(c);
+	}
+	free(is_disputed);
+	free(theirs);
+	return ok;
+}
+
+bool mirror_members_may_lack(const struct mirror *m)
+{
+	return (mirror_copies_members(m) & mirror_copies_open(m)) != mirror_members_with_all(m);
+}
+
+/*
+ * A block is replaced where it lies, perhaps in an older snapshot or in a clone's origin. That is right only if both replicas mean the same write.
+ * One that has lost a write still maps the older block. Replicas may differ in a region that waits for its resync, and in internal layers. And
+ * accepted damage is not what was written.
+ */
+static bool members_hold_the_same(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes,
+				  uint64_t len_bytes)
+{
+	if (mirror_members_may_lack(m) || (m->scrub.status.is_running && m->scrub.options.accepts_damage))
+		return false;
+	return layer_id ? mirror_snapshot_find(m, layer_id) != NULL
+			: !regions_any(&m->unsettled, region_of(m, offset_bytes),
+				       region_last(m, offset_bytes, len_bytes));
+}
+
+uint32_t mirror_repair_verified(struct mirror *m, uint32_t set, const struct uuid *layer_id, const void *data,
+				uint64_t offset_bytes, uint64_t len_bytes)
+{
+	uint32_t repaired = mirror_repair(m, set, layer_id, data, offset_bytes, len_bytes);
+	const uint32_t left = set & mirror_copies_members(m) & ~repaired;
+	const uint64_t count = len_bytes / REPLICA_CHECKSUM_BYTES;
+	if (!left || !count)
+		return repaired;
+	uint32_t *sums = mem_alloc(count * sizeof(*sums));
+	bool is_verified = mirror_stored_checksums(m, mirror_copies_members(m) & ~set, layer_id, offset_bytes,
+						   len_bytes, sums);
+	for (uint64_t b = 0; is_verified && b < count; b++) /* a pool stores a CRC of 0 as 1 */
+		is_verified = sums[b] == (crc32c(0, (const uint8_t *)data + b * REPLICA_CHECKSUM_BYTES,
+						 REPLICA_CHECKSUM_BYTES)
+						  ?: 1);
+	free(sums);
+	for (uint32_t i = 0; is_verified && i < m->view.replica_count; i++) {
+		struct copy *c = m->copies[i];
+		if (!(left >> i & 1) || c->session != MIRROR_OPEN ||
+		    !members_hold_the_same(m, layer_id, offset_bytes, len_bytes))
+			continue;
+		const uint64_t session = c->session_number;
+		int err = replica_replace(c->replica, layer_id, data, offset_bytes, len_bytes);
 		if (mirror_copy_answered(c, session, err) && !err)
 			repaired |= 1u << i;
 	}

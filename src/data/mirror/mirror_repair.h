@@ -33,6 +33,18 @@ bool mirror_vote(struct mirror *m, uint32_t voters, struct vote *v);
 uint32_t mirror_repair(struct mirror *m, uint32_t set, const struct uuid *layer_id, const void *data,
 		       uint64_t offset_bytes, uint64_t len_bytes);
 
+/* As mirror_repair, for data that was read from an in-sync replica; in the head, with the range locked since that read. If the other in-sync
+ * replicas have stored the checksums of this data, it also replaces blocks whose own checksums are unusable. */
+uint32_t mirror_repair_verified(struct mirror *m, uint32_t set, const struct uuid *layer_id, const void *data,
+				uint64_t offset_bytes, uint64_t len_bytes);
+/* Does an in-sync replica wait for its resync after a power cut? Does not suspend. */
+bool mirror_members_may_lack(const struct mirror *m);
+
+/* For each block, the checksum that the in-sync replicas of `set` have stored; 0 if none has one, or they disagree. False: one did not answer, or
+ * is no longer in sync. Suspends, and may be called outside the gate. */
+bool mirror_stored_checksums(struct mirror *m, uint32_t set, const struct uuid *layer_id,
+			     uint64_t offset_bytes, uint64_t len_bytes, uint32_t *sums);
+
 /* Inside the gate. None of the in-sync replicas `voters` can read this block of a layer or (NULL) the head. True: it was unverified, and one of
  * them can now. `is_last`: the other replicas have been asked for it in vain. `sums` receives what replica_unverified says, by replica. */
 bool mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uuid *layer_id,

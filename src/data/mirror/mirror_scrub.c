@@ -146,7 +146,7 @@ static uint32_t odd_ones(const struct scrub *s, uint32_t right)
 }
 
 /* No replica is better than another for such a block, so it does not keep one from being rebuilt. With a replica that is not in sync it does:
- * that one may yet supply the block, and a rebuild would replace the checksum that proves it with a mark (V20). */
+ * that one may yet supply the block, and a rebuild may replace the checksum that proves it with a mark (V20). */
 static bool is_lost_everywhere(const struct scrub *s, uint64_t block)
 {
 	return unreaders(s, block) == (1u << s->m->view.replica_count) - 1;
@@ -253,7 +253,7 @@ static bool block_write(struct scrub *s, uint32_t i, uint64_t offset_bytes, uint
 		(void)mirror_copy_fail(c, err, "cannot rewrite the replica's unreadable blocks");
 	/* A write over a shared block needs space, and a repair in place does not. */
 	if (err == OXE_NOSPC && cannot_read(s, i, (offset_bytes - s->offset_bytes) / REPLICA_CHECKSUM_BYTES))
-		return mirror_repair(s->m, 1u << i, NULL, s->data, offset_bytes, len_bytes) != 0;
+		return mirror_repair_verified(s->m, 1u << i, NULL, s->data, offset_bytes, len_bytes) != 0;
 	return !err;
 }
 
@@ -411,10 +411,10 @@ static int layer_block(struct scrub *s, uint64_t block)
 	if (!odd)
 		return DIFFERS;
 	if (right && unreaders(s, block) && block_fetch(s, block, right))
-		rewritten = mirror_repair(s->m, unreaders(s, block), &s->layer->id, s->data,
-					  s->offset_bytes + block * REPLICA_CHECKSUM_BYTES,
-					  REPLICA_CHECKSUM_BYTES);
-	if (right && rewritten != odd && member_was_lost(s))
+		rewritten = mirror_repair_verified(s->m, unreaders(s, block), &s->layer->id, s->data,
+						   s->offset_bytes + block * REPLICA_CHECKSUM_BYTES,
+						   REPLICA_CHECKSUM_BYTES);
+	if (right && rewritten != odd && (member_was_lost(s) || mirror_members_may_lack(s->m)))
 		return AGAIN;
 	for (uint32_t i = 0; right && i < s->m->view.replica_count; i++) {
 		if (!((odd & ~rewritten) >> i & 1))

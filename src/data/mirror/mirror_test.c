@@ -3,7 +3,8 @@
  * test says so. Whole clusters under a seed are in src/sim/cluster/cluster_run.c; here each story is told once, by name.
  */
 #include "base/test.h"
-#include "data/mirror/mirror_impl.h"
+#include "data/mirror/mirror_repair.h"
+#include "data/store/checksum_impl.h"
 #include "data/store/pool_checksums.h"
 #include "sim/sim.h"
 
@@ -34,6 +35,9 @@ enum verb {
 	FILL,
 	ERASE,
 	KEEP,
+	STORED_SUMS,
+	REPLACE,
+	LOSE_WITH_SUMS,
 	VERBS
 };
 
@@ -318,6 +322,24 @@ static int told_fill(struct replica *r, const void *data, uint64_t offset_bytes,
 	TOLD(FILL, fill(r, data, offset_bytes, len_bytes));
 }
 
+static int told_stored_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
+				 uint64_t len_bytes, uint32_t *sums)
+{
+	TOLD(STORED_SUMS, stored_checksums(r, layer_id, offset_bytes, len_bytes, sums));
+}
+
+static int told_replace(struct replica *r, const struct uuid *layer_id, const void *data,
+			uint64_t offset_bytes, uint64_t len_bytes)
+{
+	TOLD(REPLACE, replace(r, layer_id, data, offset_bytes, len_bytes));
+}
+
+static int told_lose_with_checksums(struct replica *r, const uint32_t *sums, uint64_t offset_bytes,
+				    uint64_t len_bytes, bool is_fill)
+{
+	TOLD(LOSE_WITH_SUMS, lose_with_checksums(r, sums, offset_bytes, len_bytes, is_fill));
+}
+
 static struct replica *copy_find(void *ctx, const struct uuid *pool_id, const struct uuid *volume_id)
 {
 	static struct replica_ops ops;
@@ -346,6 +368,9 @@ static struct replica *copy_find(void *ctx, const struct uuid *pool_id, const st
 	ops.layer_extents = told_layer_extents;
 	ops.erase = told_erase;
 	ops.fill = told_fill;
+	ops.stored_checksums = told_stored_checksums;
+	ops.replace = told_replace;
+	ops.lose_with_checksums = told_lose_with_checksums;
 	r->ops = &ops;
 	place_of(pool_id)->replica = r;
 	r->is_local = !all_are_far || place_of(pool_id) == &the_world->places[1];
@@ -4463,6 +4488,97 @@ MIRROR_TEST(2, two_replicas_with_different_damage_in_a_snapshot_repair_each_othe
 	CHECK_EQ(w->view.epoch, epoch);
 }
 
+/* As a power cut leaves a block that matches nothing, or as the loss of its page of checksums does. */
+static void rots_and_loses_its_checksum(struct world *w, uint32_t index, int value, uint32_t sum)
+{
+	uint64_t at = 0;
+	char path[20];
+	disk_path(index, path);
+	struct sim_disk *disk = sim_disk_find(w->node, path);
+	struct pool *pool = w->places[index].pool;
+	CHECK_OK(mirror_flush(w->m));
+	for (uint8_t found[BLOCK] = {0}; !all_are(found, BLOCK, value);)
+		sim_disk_peek(disk, found, BLOCK, at += BLOCK);
+	bit_flips(disk, at);
+	const uint32_t cluster = (uint32_t)(at / POOL_CLUSTER_BYTES);
+	struct checksum_page *p = checksum_page_get(pool->checksums, cluster / CHECKSUM_PAGE_CLUSTERS);
+	checksum_page_set(p, cluster, at / BLOCK % CHECKSUM_BLOCKS, sum);
+	checksum_page_unpin(p);
+	CHECK_OK(pool_checksums_settle(pool));
+}
+
+static void each_has_an_unverified_block_in_a_snapshot(struct world *w)
+{
+	checksums_enable(w, 0);
+	snapshot_of_two_marked(w);
+	rots_and_loses_its_checksum(w, 0, 0xa7, CHECKSUM_INTERRUPTED);
+	rots_and_loses_its_checksum(w, 1, 0xa8, CHECKSUM_INTERRUPTED);
+}
+
+MIRROR_TEST(2, two_replicas_with_different_unverified_blocks_in_a_snapshot_repair_each_other)
+{
+	each_has_an_unverified_block_in_a_snapshot(w);
+	power_goes(w, SIZE_MAX, SIZE_MAX);
+	serves(w);
+	uint64_t epoch = w->view.epoch;
+	scrubs(w);
+	CHECK(scrubbed.repaired_bytes == 2 * BLOCK && scrubbed.left_bytes == 0);
+	CHECK_EQ(w->view.epoch, epoch);
+	power_goes(w, 0, 0);
+	serves(w);
+	CHECK(copy_snapshot_reads_as(w, 0, LAYER, 0, 0xa7) &&
+	      copy_snapshot_reads_as(w, 1, LAYER, 5 * BLOCK, 0xa8));
+}
+
+MIRROR_TEST(2, an_older_release_neither_verifies_nor_takes_a_replacement)
+{
+	each_has_an_unverified_block_in_a_snapshot(w);
+	w->places[1].answer[STORED_SUMS] = w->places[1].answer[REPLACE] = OXE_UNSUPPORTED;
+	scrubs(w);
+	CHECK_EQ(scrubbed.left_bytes, 2 * BLOCK);
+	CHECK_EQ(w->places[0].calls[REPLACE], 0);
+}
+
+MIRROR_TEST(2, a_read_of_a_clone_replaces_a_shared_block_that_has_lost_its_checksum)
+{
+	checksums_enable(w, 0);
+	snapshot_of_two_marked(w);
+	becomes_a_clone(w, 2);
+	waits_for(w, all_are_members);
+	rots_and_loses_its_checksum(w, 0, 0xa7, CHECKSUM_UNKNOWN);
+	CHECK(reads_as(w, 0, BLOCK, 0xa7));
+	CHECK(copy_snapshot_reads_as(w, 0, LAYER, 0, 0xa7) && copy_reads_as(w, 0, 0, 3));
+}
+
+/* The first replica has lost a write, so its head still shows the snapshot's block. */
+MIRROR_TEST(2, a_newer_write_does_not_replace_the_snapshot_block_of_a_replica_that_lost_it)
+{
+	uint8_t data[BLOCK];
+	struct range range;
+	struct vol *vol;
+	const struct uuid id = an_id(VOLUME_ID);
+	checksums_enable(w, 0);
+	writes_two_marked(w);
+	snapshot(w, LAYER, "one");
+	rots_and_loses_its_checksum(w, 0, 0xa7, CHECKSUM_INTERRUPTED);
+	writes(w, 9 * BLOCK, BLOCK, 2); /* the region has an intent */
+	mirror_blocks_lock(w->m, &range, 0, BLOCK, false);
+	CHECK_OK(vol_open(w->places[1].pool, &id, &vol));
+	CHECK_OK(vol_write(vol, memset(data, 0xa9, BLOCK), 0, BLOCK, 0));
+	vol_close(vol);
+	w->places[0].lost_power = w->places[0].was_lost = true;
+	w->places[0].losses++;
+	mirror_copy_open_again(w->m->copies[0]);
+	fiber_sleep(NS_PER_S);
+	CHECK(mirror_members_may_lack(w->m));
+	CHECK_OK(mirror_gate_enter(w->m));
+	CHECK_EQ(mirror_repair_verified(w->m, 1, NULL, data, 0, BLOCK), 0);
+	mirror_gate_leave(w->m);
+	mirror_range_unlock(&w->m->ranges, &range);
+	scrubs(w);
+	CHECK(copy_snapshot_reads_as(w, 0, LAYER, 0, 0xa7) && copy_reads_as(w, 0, 0, 0xa9));
+}
+
 MIRROR_TEST(2, a_rebuild_takes_each_block_from_the_replica_that_verifies)
 {
 	checksums_enable(w, 0);
@@ -4674,8 +4790,21 @@ MIRROR_TEST(2, a_block_that_was_lost_in_a_rebuild_is_back_when_a_replica_returns
 	CHECK(copy_reads_as(w, 2, 0, 0xa7));
 }
 
+MIRROR_TEST(2, a_returning_replica_does_not_replace_a_block_that_has_lost_its_checksum)
+{
+	checksums_enable(w, 0);
+	writes(w, 0, BLOCK, 0xa6);
+	w->places[1].away = true;
+	writes(w, 0, BLOCK, 0xa7);
+	waits_for(w, one_is_out);
+	rots_and_loses_its_checksum(w, 0, 0xa7, CHECKSUM_UNKNOWN);
+	comes_back(w, 1);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+}
+
 MIRROR_TEST(2, the_layer_that_proves_a_lost_block_is_kept_until_its_replica_returns)
 {
+	w->places[2].answer[LOSE_WITH_SUMS] = OXE_UNSUPPORTED; /* so nothing else proves it */
 	w->absent_max_ns = 60 * NS_PER_S;
 	mirror_again(w);
 	checksums_enable(w, 0);
