@@ -14,7 +14,8 @@
  * What is compared: the blocks that the copy's old head says something of. Of others it has nothing of its own, and they are just copied.
  *
  * What no member can read, and no other replica can give them (V20), is lost there, too, rather than a reason to wait for ever: a copy can be moved off a disk that fails.
- * So is what the members are known to differ in, unless most of them agree: a guess would give one version a majority.
+ * The block keeps the checksum that the members have stored, so it can still be repaired when they are gone.
+ * What the members are known to differ in is lost without a checksum, unless most of them agree: a guess would give one version a majority.
  *
  * The member it is copied from may change at any time; its layers are the same in each. A layer that is deleted meanwhile is not there any
  * more, and the one above it has what it had.
@@ -469,15 +470,20 @@ static int window_from_any(void *ctx, struct fill_window *w)
 
 static int run_lose(struct filling *f, const struct fill_window *w)
 {
-	struct replica *to = f->to->replica;
+	uint32_t sums[WINDOW_BLOCKS];
 	mirror_lost_blocks_note(f->m);
+	if (!mirror_stored_checksums(f->m, mirror_copies_members(f->m), &f->next->id, w->offset_bytes,
+				     w->len_bytes, sums))
+		return FILL_AGAIN;
+	if (!fill_goes_on(f))
+		return FILL_OVER;
 	LOG_WARN("block.lost",
 		 "no in-sync replica can read these blocks; on the rebuilding replica they return errors "
 		 "until rewritten",
 		 F_UUID("volume", &f->m->options.volume_id), F_UUID("pool", &f->to->pool_id),
 		 F_UUID("layer", &f->next->id), F_U64("offset", w->offset_bytes),
 		 F_U64("blocks", u64_div_up(w->len_bytes, REPLICA_CHECKSUM_BYTES)));
-	return fill_to_said(f, to->ops->lose(to, w->offset_bytes, w->len_bytes, true));
+	return fill_to_said(f, mirror_copy_lose(f->to, sums, w->offset_bytes, w->len_bytes, true));
 }
 
 /* V20: what neither side has changed since the layer that they share is right in the rebuilding replica, and stays. */

@@ -194,3 +194,15 @@ uint32_t mirror_repair_verified(struct mirror *m, uint32_t set, const struct uui
 	}
 	return repaired;
 }
+
+int mirror_copy_lose(struct copy *c, const uint32_t *sums, uint64_t offset_bytes, uint64_t len_bytes,
+		     bool is_fill)
+{
+	int err = OXE_UNSUPPORTED;
+	if (!bytes_are_zero(sums, len_bytes / REPLICA_CHECKSUM_BYTES * sizeof(*sums)))
+		err = replica_lose_with_checksums(c->replica, sums, offset_bytes, len_bytes, is_fill);
+	/* A mark needs no space, so a full pool costs an in-sync replica only the proof. */
+	return err == OXE_UNSUPPORTED || (err == OXE_NOSPC && !is_fill)
+		       ? c->replica->ops->lose(c->replica, offset_bytes, len_bytes, is_fill)
+		       : err;
+}

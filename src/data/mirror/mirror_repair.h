@@ -44,6 +44,9 @@ bool mirror_members_may_lack(const struct mirror *m);
  * is no longer in sync. Suspends, and may be called outside the gate. */
 bool mirror_stored_checksums(struct mirror *m, uint32_t set, const struct uuid *layer_id,
 			     uint64_t offset_bytes, uint64_t len_bytes, uint32_t *sums);
+/* As the verb `lose`, but the replica keeps the checksums where it can: they prove the block if another replica returns with it (V20). */
+int mirror_copy_lose(struct copy *c, const uint32_t *sums, uint64_t offset_bytes, uint64_t len_bytes,
+		     bool is_fill);
 
 /* Inside the gate. None of the in-sync replicas `voters` can read this block of a layer or (NULL) the head. True: it was unverified, and one of
  * them can now. `is_last`: the other replicas have been asked for it in vain. `sums` receives what replica_unverified says, by replica. */

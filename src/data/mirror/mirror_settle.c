@@ -78,6 +78,8 @@ struct window {
 	uint8_t unread[WINDOW_BLOCKS]; /* how often in a row nobody could read it who has it */
 	uint32_t differing;	       /* who that is */
 	bool needs_flush;	       /* a window of this region differed */
+
+	uint32_t lost_sums[WINDOW_BLOCKS]; /* of the unread blocks, as the sources have stored them */
 };
 
 static int blocks_write(const struct window *w, struct copy *c, uint64_t first, uint64_t count)
@@ -118,14 +120,13 @@ static int differences_look(struct window *w, struct copy *c)
 
 static int blocks_lose(const struct window *w, struct copy *c, uint64_t first, uint64_t count)
 {
-	struct replica *r = c->replica;
 	uint64_t offset_bytes = w->offset_bytes + first * REPLICA_CHECKSUM_BYTES;
 	mirror_lost_blocks_note(w->m);
 	LOG_WARN("block.lost",
 		 "no up-to-date replica can read these blocks; they return errors until rewritten",
 		 F_UUID("volume", &w->m->options.volume_id), F_UUID("pool", &c->pool_id),
 		 F_U64("offset", offset_bytes), F_U64("blocks", count));
-	return r->ops->lose(r, offset_bytes, count * REPLICA_CHECKSUM_BYTES, false);
+	return mirror_copy_lose(c, &w->lost_sums[first], offset_bytes, count * REPLICA_CHECKSUM_BYTES, false);
 }
 
 enum { ALL_READ, THE_DIFFERENT, THE_LOST };
@@ -365,6 +366,10 @@ static bool window_even(struct window *w, uint32_t region)
 	if (copies_at_most_one(in_view))
 		return true;
 	if (!window_read(w, region))
+		return false;
+	if (!bytes_are_zero(w->unread, sizeof(w->unread)) &&
+	    !mirror_stored_checksums(m, mirror_settle_sources(m, w->offset_bytes), NULL, w->offset_bytes,
+				     w->len_bytes, w->lost_sums))
 		return false;
 	uint32_t members = mirror_copies_members(m);
 	bool even = members_compare(w) && majority_take(w, region);

@@ -4802,6 +4802,96 @@ MIRROR_TEST(2, a_returning_replica_does_not_replace_a_block_that_has_lost_its_ch
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 }
 
+static bool two_are_members(struct world *w)
+{
+	return view_count(&w->view, VIEW_MEMBER) == 2;
+}
+
+static void third_replaces_the_first(struct world *w)
+{
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	waits_for(w, two_are_members);
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[0].pool_id));
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+}
+
+MIRROR_TEST(2, a_rebuilt_replica_keeps_the_checksum_that_proves_a_lost_block)
+{
+	struct pool_checksum_stats stats;
+	second_leaves_and_first_rots(w);
+	third_replaces_the_first(w);
+	power_goes(w, SIZE_MAX, SIZE_MAX);
+	serves(w);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+	comes_back(w, 1);
+	CHECK(copy_reads_as(w, 1, 0, 0xa7) && copy_reads_as(w, 2, 0, 0xa7));
+	pool_checksum_stats(w->places[2].pool, &stats);
+	CHECK_EQ(stats.errors, 0);
+}
+
+MIRROR_TEST(2, the_checksum_of_a_lost_block_does_not_prove_an_older_version)
+{
+	checksums_enable(w, 0);
+	writes(w, 0, BLOCK, 0xa6);
+	w->places[1].away = true;
+	writes(w, 0, BLOCK, 0xa7);
+	waits_for(w, one_is_out);
+	disk_rots(w, 0, 0xa7);
+	third_replaces_the_first(w);
+	comes_back(w, 1);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+}
+
+MIRROR_TEST(2, a_replica_of_an_older_release_gets_the_mark_of_a_lost_block)
+{
+	second_leaves_and_first_rots(w);
+	w->places[2].answer[LOSE_WITH_SUMS] = OXE_UNSUPPORTED;
+	third_replaces_the_first(w);
+	CHECK(w->places[2].calls[LOSE_WITH_SUMS] > 0);
+}
+
+MIRROR_TEST(3, a_resync_passes_on_the_checksum_that_proves_a_lost_block)
+{
+	checksums_enable(w, 0);
+	writes(w, 0, BLOCK, 0xa6);
+	writes(w, 0, BLOCK, 0xa7);
+	w->places[1].away = true;
+	writes(w, 9 * BLOCK, BLOCK, 2);
+	waits_for(w, one_is_out);
+	mirror_close(w->m);
+	loses_power(w, 2, 0, 0xa6);
+	disk_rots(w, 0, 0xa7);
+	w->places[2].away = false;
+	mirror_up(w);
+	serves(w);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+	CHECK_OK(mirror_flush(w->m));
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[0].pool_id));
+	comes_back(w, 1);
+	CHECK(copy_reads_as(w, 1, 0, 0xa7) && copy_reads_as(w, 2, 0, 0xa7));
+}
+
+MIRROR_TEST(1, accepted_damage_is_taken_from_the_damaged_disk_and_not_from_a_placeholder)
+{
+	uint8_t data[BLOCK];
+	checksums_enable(w, 0);
+	writes_two_marked(w);
+	disk_rots(w, 0, 0xa7);
+	CHECK_OK(mirror_copy_add(w->m, &w->places[1].pool_id));
+	waits_for(w, two_are_members);
+	mirror_close(w->m);
+	const struct view_replica first = w->view.replicas[0];
+	w->view.replicas[0] = w->view.replicas[1];
+	w->view.replicas[1] = first;
+	mirror_up(w);
+	serves(w);
+	mirror_scrub_start_with(w->m, &(struct scrub_options){.accepts_damage = true});
+	waits_for(w, scrub_is_over);
+	CHECK(scrubbed.accepted_bytes == BLOCK && scrubbed.left_bytes == 0);
+	CHECK_OK(mirror_read(w->m, data, 0, BLOCK));
+	CHECK(all_are(data + 512, BLOCK - 512, 0xa7));
+}
+
 MIRROR_TEST(2, the_layer_that_proves_a_lost_block_is_kept_until_its_replica_returns)
 {
 	w->places[2].answer[LOSE_WITH_SUMS] = OXE_UNSUPPORTED; /* so nothing else proves it */

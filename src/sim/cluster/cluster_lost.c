@@ -32,8 +32,8 @@ void lost_note(struct run *r, const struct cluster_node *n, const uint8_t *secto
 	v->lost_blocks[v->lost_block_count++] = (struct lost_block){number, holders};
 }
 
-/* The mark has no checksum. If the replica with the mark is the only one in sync when a holder returns, nothing proves the holder's copy. A mark
- * on a holder itself is no excuse. */
+/* If the replica with the mark is the only one in sync when a holder returns, nothing proves the holder's copy. A mark on a holder itself is no
+ * excuse. */
 void lost_marked(struct cluster_volume *v, const struct cluster_node *n, uint64_t offset_bytes,
 		 uint64_t len_bytes)
 {

@@ -448,7 +448,7 @@ void judge_peace(void *arg);
 /* The page of this node that begins with `sector` cannot be read any more. It has held that since `since_ns`; UINT64_MAX: no other replica's
  * copy can be proved right, because there are no checksums. */
 void lost_note(struct run *r, const struct cluster_node *n, const uint8_t *sector, uint64_t since_ns);
-/* An engine marks the range as lost on this node. */
+/* An engine marks the range as lost on this node, whose release cannot keep the checksums. */
 void lost_marked(struct cluster_volume *v, const struct cluster_node *n, uint64_t offset_bytes,
 		 uint64_t len_bytes);
 /* From the minder. */

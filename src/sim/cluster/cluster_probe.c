@@ -143,8 +143,17 @@ static int probe_lose(struct replica *r, uint64_t offset_bytes, uint64_t len_byt
 {
 	struct replica_probe *p = probe_of(r);
 	bool was_over = session_is_over(r);
-	lost_marked(p->engine->volume, p->node, offset_bytes, len_bytes);
+	if (p->node->is_old)
+		lost_marked(p->engine->volume, p->node, offset_bytes, len_bytes);
 	return fence_check(r, was_over, p->real->lose(r, offset_bytes, len_bytes, is_fill));
+}
+
+static int probe_lose_with_checksums(struct replica *r, const uint32_t *sums, uint64_t offset_bytes,
+				     uint64_t len_bytes, bool is_fill)
+{
+	bool was_over = session_is_over(r);
+	return fence_check(r, was_over,
+			   probe_of(r)->real->lose_with_checksums(r, sums, offset_bytes, len_bytes, is_fill));
 }
 
 static int probe_repair(struct replica *r, const struct uuid *layer_id, const void *data,
@@ -254,6 +263,7 @@ struct replica *probe_attach(struct cluster_engine *e, const struct cluster_node
 	p->ops.zero = probe_zero;
 	p->ops.trim = probe_trim;
 	p->ops.lose = probe_lose;
+	p->ops.lose_with_checksums = probe_lose_with_checksums;
 	p->ops.repair = probe_repair;
 	p->ops.flush = probe_flush;
 	p->ops.keep = probe_keep;

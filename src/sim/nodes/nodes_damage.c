@@ -19,10 +19,9 @@ static struct {
 		uint32_t cell, version;
 		struct machine *spared[VIEW_REPLICAS_MAX]; /* had an in-sync replica, and keep the block */
 		uint32_t spared_count;
-		bool has_mark
-			[WORLD_MACHINES_MAX]; /* by machine: its replica was told that the block is lost */
-		bool is_reported;	      /* as unverified, by a volume that had no good copy */
-		bool follows_read; /* by the volume's latest verification, which therefore cannot find it */
+		bool is_known_lost; /* to a rebuild or a resync */
+		bool is_reported;   /* as unverified, by a volume that had no good copy */
+		bool follows_read;  /* by the volume's latest verification, which therefore cannot find it */
 	} hits[HITS_MAX];
 	uint32_t count;
 } damage;
@@ -160,8 +159,7 @@ static void removal_note(const struct log_event *event)
 	const struct machine *m = machine_of_pool(event_field(event, "pool")->uuid);
 	for (struct hit *h = damage.hits; m && h < damage.hits + damage.count; h++) {
 		if (!uuid_equal(event_field(event, "volume")->uuid, &h->v->id) ||
-		    !was_unreachable(primary_of(h->v), m) ||
-		    (memchr(h->has_mark, true, sizeof(h->has_mark)) && !h->v->had_user_removal))
+		    !was_unreachable(primary_of(h->v), m) || (h->is_known_lost && !h->v->had_user_removal))
 			continue;
 		spared_remove(h, m);
 	}
@@ -191,30 +189,14 @@ static void verification_note(const struct log_event *event, struct volume *v)
 	}
 }
 
-static void mark_note(const struct log_event *event)
+static void loss_note(const struct log_event *event)
 {
-	const struct machine *m = machine_of_pool(event_field(event, "pool")->uuid);
 	const uint64_t offset_bytes = event_field(event, "offset")->u64,
 		       len_bytes = event_field(event, "blocks")->u64 * CELL_BYTES;
-	for (struct hit *h = damage.hits; m && h < damage.hits + damage.count; h++)
+	for (struct hit *h = damage.hits; h < damage.hits + damage.count; h++)
 		if (uuid_equal(event_field(event, "volume")->uuid, &h->v->id) &&
 		    h->cell * CELL_STRIDE - offset_bytes < len_bytes)
-			h->has_mark[m - w.machines] = true;
-}
-
-/* The mark has no checksum. Once no in-sync replica has more than that, nothing proves a copy that returns. */
-static void marks_review(void)
-{
-	for (struct hit *h = damage.hits; h < damage.hits + damage.count; h++) {
-		uint32_t in_sync = 0, marked = 0;
-		machines_for_each (m) {
-			bool is_in_sync = has_replica(h->v, m, true);
-			in_sync += is_in_sync;
-			marked += is_in_sync && h->has_mark[m - w.machines];
-		}
-		if (in_sync && marked == in_sync)
-			h->spared_count = 0;
-	}
+			h->is_known_lost = true;
 }
 
 static void report_note(const struct log_event *event)
@@ -241,9 +223,7 @@ static void damage_logged(const struct log_event *event)
 	else if (strcmp(event->event, "block.unverified") == 0)
 		report_note(event);
 	else if (strcmp(event->event, "block.lost") == 0)
-		mark_note(event);
-	else if (strcmp(event->event, "view.settled") == 0)
-		marks_review();
+		loss_note(event);
 }
 
 bool damage_was_reported(const struct volume *v, uint32_t cell, uint32_t least, uint32_t most)
