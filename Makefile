@@ -123,8 +123,8 @@ backups: deps       ## run all tests of backups, with the long ones: large volum
 	@tests/backup/instant_kernel_test.py || test $$? = 77 # skipped without a guest kernel
 	@tests/backup/image_test.py
 	@OXBOW_SEEDS=200 build/release/tests/backup/instant_sim_test
-	@OXBOW_SEEDS=200 build/release/tests/backup/backup_sim_test
-	@OXBOW_SEEDS=200 build/release/tests/backup/restore_sim_test
+	@OXBOW_SEEDS=3 build/release/tests/backup/backup_sim_test
+	@OXBOW_SEEDS=3 build/release/tests/backup/restore_sim_test
 	@OXBOW_SEEDS=200 build/release/tests/backup/schedule_sim_test
 
 console: deps       ## check the web console's types, and run all its tests in Chromium

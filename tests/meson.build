@@ -50,17 +50,20 @@ executable('large_volume_mutants_test', 'simulated/large_volume_test.c', '../src
 
 # Whole nodes with their managers, on simulated machines; and one among many that are only on record.
 nodes_double_dep = declare_dependency(dependencies: [sim_nodes_dep, facts_double_dep, test_dep],
-  link_with: static_library('nodes_double', 'doubles/nodes_double.c',
+  link_with: static_library('nodes_double', 'doubles/nodes_double.c', 'doubles/scenario.c',
     dependencies: [sim_nodes_dep, test_dep]))
 test('attached_sim', executable('attached_sim_test', 'simulated/attached_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', env: killed_processes)
-test('lease_sim', executable('lease_sim_test', 'simulated/lease_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 240, env: killed_processes)
+lease_sim = executable('lease_sim_test', 'simulated/lease_sim_test.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep)
+test('lease_sim', lease_sim, suite: ['unit', 'heavy', 'sweep'], timeout: 240, env: killed_processes)
+test('lease_sim_revocations', lease_sim, args: 'a_revocation', suite: 'unit', timeout: 240, env: killed_processes) # also under ASan
 if products
   # Its own copies of these sources have the planted bugs.
   test('group_sim', executable('group_sim_test', 'simulated/group_sim_test.c', '../src/sim/mutant_choice.c', '../src/data/export/engine_hold.c',
-    group_sources, c_args: '-DOXBOW_MUTANTS', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 600, env: killed_processes)
+    group_sources, c_args: '-DOXBOW_MUTANTS', dependencies: nodes_double_dep), suite: ['unit', 'heavy', 'sweep'], timeout: 600, env: killed_processes)
 endif
 test('adopt_sim', executable('adopt_sim_test', 'simulated/adopt_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
-test('encryption_sim', executable('encryption_sim_test', 'simulated/encryption_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
+test('encryption_sim', executable('encryption_sim_test', 'simulated/encryption_sim_test.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep),
+  suite: ['unit', 'heavy', 'sweep'], timeout: 120, env: killed_processes)
 test('change_sim', executable('change_sim_test', 'simulated/change_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 120, env: killed_processes)
 test('candour_sim', executable('candour_sim_test', 'simulated/candour_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', env: killed_processes)
 test('start_sim', executable('start_sim_test', 'simulated/start_sim_test.c', dependencies: [nodes_double_dep, api_dep]), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)

@@ -5,13 +5,13 @@ endif
 # Its own copies of these sources have the planted bugs.
 test('backup_sim', executable('backup_sim_test', '../simulated/backup_sim_test.c', '../../src/sim/mutant_choice.c', control_backup_sources,
   c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
-  suite: ['unit', 'heavy'], timeout: 600, env: killed_processes)
+  suite: ['unit', 'heavy', 'sweep'], timeout: 600, env: killed_processes)
 test('schedule_sim', executable('schedule_sim_test', '../simulated/schedule_sim_test.c', '../../src/sim/mutant_choice.c', schedule_sources,
   c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
   suite: ['unit', 'heavy'], timeout: 600, env: killed_processes)
 test('restore_sim', executable('restore_sim_test', '../simulated/restore_sim_test.c', '../../src/sim/mutant_choice.c', restore_sources,
   '../../src/data/export/engine_incomplete.c', c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
-  suite: ['unit', 'heavy'], timeout: 600, env: killed_processes)
+  suite: ['unit', 'heavy', 'sweep'], timeout: 600, env: killed_processes)
 test('instant_sim', executable('instant_sim_test', '../simulated/instant_sim_test.c', '../../src/sim/mutant_choice.c',
   '../../src/data/export/engine_instant.c', '../../src/data/export/engine_instant_fetch.c',
   c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),

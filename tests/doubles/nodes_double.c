@@ -6,7 +6,7 @@
 const char *const machine_names[MACHINES] = {"a", "b", "c", "d", "e"};
 
 static struct {
-	uint64_t paused_until_ns[MACHINES], cut_until_ns[MACHINES];
+	uint64_t paused_until_ns[MACHINES];
 	void (*join)(void *machine);
 } faults;
 
@@ -41,29 +41,12 @@ void power_cut_now(void *machine)
 	machine_power_cut(machine, world_chance(3 * FAIL_OVER_NS));
 }
 
-void crash_now(void *machine)
-{
-	(world_chance(2) ? kill_now : power_cut_now)(machine);
-}
-
 void pause_now(void *machine)
 {
 	struct machine *m = machine;
 	if (m->rt)
 		sim_node_pause(m->sim_node);
 	faults.paused_until_ns[m - w.machines] = sim_now_ns(w.sim) + world_chance(3 * FAIL_OVER_NS);
-}
-
-void cut_now(void *machine)
-{
-	struct machine *m = machine;
-	faults.cut_until_ns[m - w.machines] = sim_now_ns(w.sim) + world_chance(3 * FAIL_OVER_NS);
-	machines_for_each (other) {
-		if (other == m)
-			continue;
-		sim_net_cut(w.sim, m->sim_node, other->sim_node);
-		sim_net_cut(w.sim, other->sim_node, m->sim_node);
-	}
 }
 
 static void resume_now(void *sim_node)
@@ -84,12 +67,7 @@ static void repair_main(void *arg)
 			if (sim_node_is_paused(m->sim_node) &&
 			    faults.paused_until_ns[m - w.machines] <= now_ns)
 				sim_at(w.sim, now_ns, resume_now, m->sim_node);
-			m->is_cut_from_metastore = faults.cut_until_ns[m - w.machines] > now_ns;
 			machine_faults_set(m);
-			machines_for_each (other)
-				if (other != m && !m->is_cut_from_metastore &&
-				    faults.cut_until_ns[other - w.machines] <= now_ns)
-					sim_net_heal(w.sim, m->sim_node, other->sim_node);
 		}
 	}
 }

@@ -26,9 +26,7 @@ void world_end(struct sim_node *director);
 
 void kill_now(void *machine);
 void power_cut_now(void *machine);
-void crash_now(void *machine); /* either of those */
 void pause_now(void *machine);
-void cut_now(void *machine); /* from the other machines and the metastore */
 /* Runs `join` with the machine on every process, present and future, and from now on ends the faults whose time is up. */
 void repairs_start(void (*join)(void *machine));
 

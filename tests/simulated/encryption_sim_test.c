@@ -1,37 +1,25 @@
 /*
- * encryption_sim_test.c: an encrypted volume on whole simulated nodes (V18). Its master key is rotated again and again while nodes are killed or
- * lose power, and the metastore is restored to before the old key was destroyed. Edits of the key files are undone (V21). OXBOW_SEED=N runs
- * one seed.
+ * encryption_sim_test.c: scenarios of an encrypted volume and its master keys on whole simulated nodes (V18, V21). `oxbow-sim --nodes` mixes
+ * rotations with random faults.
  */
-#include "base/test.h"
 #include "control/context/node_impl.h"
 #include "control/volume/master_keys.h"
-#include "doubles/nodes_double.h"
+#include "doubles/scenario.h"
 
-#include <stdio.h>
+#define BYTES  (16 * KiB)
+#define SECTOR 512u
+#define ROTATE "/v1/master-keys/rotate?wait=5"
 
-#define SEEDS	  12u
-#define ROTATIONS 3u
-#define BYTES	  (16 * KiB)
-#define SECTOR	  512u
-#define SETTLE_NS (120 * NS_PER_S)
-#define VOLUME	  "01010000-0000-4000-8000-000000000000"
+static struct machine *const a = &w.machines[0];
 
-#define AWAIT(condition)                                                                                     \
-	for (uint64_t until_ns = sim_now_ns(w.sim) + SETTLE_NS; !(condition); fiber_sleep(50 * NS_PER_MS))   \
-	CHECK(sim_now_ns(w.sim) < until_ns)
-
-static const struct uuid volume_id = {{1, 1, 0, 0, 0, 0, 0x40, 0, 0x80}};
 static struct story {
 	_Alignas(RT_IO_ALIGN) uint8_t model[BYTES], read[BYTES];
 	/* Each machine's key file has the keys from `newest` down to `oldest`. */
 	struct {
 		uint8_t newest, oldest;
 	} files[3];
-	uint64_t offset_bytes, len_bytes; /* of the next write */
-	int err;
+	uint64_t writes;
 	struct volume_key early_key;
-	bool has_created;
 } story;
 
 static void keys_load(void *machine, bool is_urgent, struct keyring *out, char *words)
@@ -46,224 +34,207 @@ static void keys_load(void *machine, bool is_urgent, struct keyring *out, char *
 	}
 }
 
-static bool reply_has(struct machine *m, const char *method, const char *target, const char *body,
-		      const char *wanted)
+__attribute__((constructor)) static void options_set(void)
 {
-	char *reply = NULL;
-	int status = world_call_end(world_call_begin(m, method, target, body),
-				    sim_now_ns(w.sim) + 30 * NS_PER_S, &reply);
-	bool has = status / 100 == 2 && strstr(reply, wanted);
-	free(reply);
-	return has;
+	scenario.options.master_keys_load = keys_load;
 }
 
-/* On a node: repeats the next write, and reads everything. */
-static void io_main(void *machine)
+static void key_files_set(uint8_t newest, uint8_t oldest)
 {
-	struct machine *m = machine;
-	struct engine *e;
-	story.err = engine_open_volume(m->engines, &volume_id, &e);
-	if (story.err)
-		return;
-	story.err = engine_wait(e, rt_now_ns(m->rt) + NS_PER_S);
-	if (!story.err)
-		story.err = engine_write(e, story.model + story.offset_bytes, story.offset_bytes,
-					 story.len_bytes, VOL_FUA);
-	if (!story.err)
-		story.err = engine_read(e, story.read, 0, BYTES);
-	engine_close(e);
-}
-
-static bool is_served(void)
-{
-	machines_for_each (m) {
-		if (m->rt && m->is_ready && (rt_call(m->rt, io_main, m), !story.err))
-			return true;
+	for (size_t i = 0; i < ARRAY_COUNT(story.files); i++) {
+		story.files[i].newest = newest;
+		story.files[i].oldest = oldest;
 	}
-	return false;
 }
 
-static void write_and_check(void)
+static bool rotation_says(const char *wanted)
 {
-	story.offset_bytes = world_chance(BYTES / SECTOR) * SECTOR;
-	story.len_bytes = (1 + world_chance((BYTES - story.offset_bytes) / SECTOR)) * SECTOR;
-	memset(story.model + story.offset_bytes, 1 + (int)world_chance(255), story.len_bytes);
-	AWAIT(is_served());
-	CHECK(memcmp(story.read, story.model, BYTES) == 0);
+	return call(a, "POST", ROTATE, "%s", "") / 100 == 2 && strstr(scenario.reply, wanted);
+}
+
+/* The write begins and ends within a block. */
+static int write_and_read(struct engine *e, void *ctx)
+{
+	const uint64_t offset_bytes = (3 + 2 * story.writes) * SECTOR, len_bytes = 10 * SECTOR;
+	(void)ctx;
+	memset(story.model + offset_bytes, 1 + (int)story.writes, len_bytes);
+	int err = engine_write(e, story.model + offset_bytes, offset_bytes, len_bytes, VOL_FUA);
+	return err ? err : engine_read(e, story.read, 0, BYTES);
+}
+
+static void volume_check(void)
+{
+	client_insist("v", write_and_read, NULL);
+	story.writes++;
+	EXPECT(memcmp(story.read, story.model, BYTES) == 0);
 }
 
 static void replica_check(void *machine)
 {
 	struct machine *m = machine;
+	struct uuid id;
 	struct vol *vol;
-	CHECK_OK(vol_open(list_first(&m->node->pools->list, struct node_pool, link)->pool, &volume_id, &vol));
+	CHECK_OK(uuid_parse(ID(1), &id));
+	CHECK_OK(vol_open(list_first(&m->node->pools->list, struct node_pool, link)->pool, &id, &vol));
 	CHECK_OK(vol_read(vol, story.read, 0, BYTES));
 	vol_close(vol);
 	for (size_t at = 0; at < BYTES; at += SECTOR) /* only holes are stored as they read */
-		CHECK((memcmp(story.read + at, story.model + at, SECTOR) == 0) == (story.model[at] == 0));
+		EXPECT((memcmp(story.read + at, story.model + at, SECTOR) == 0) == (story.model[at] == 0));
 }
 
 static void health_await(void)
 {
+	fault_await_end();
 	machines_for_each (m)
-		AWAIT(reply_has(m, "GET", "/v1/volumes/v", NULL, "\"health\":\"healthy\""));
+		AWAIT(call(m, "GET", VOLUME, "%s", "") == 200 && strcmp(replied("health"), "healthy") == 0);
 }
 
-static void metastore_restore(uint64_t revision)
+static void story_begin(void)
 {
+	must("POST", "/v1/volumes",
+	     "{\"name\":\"v\",\"id\":\"" ID(1) "\",\"size_bytes\":16384,\"encrypted\":true,%s}", placement());
+	volume_check();
+}
+
+/* Every node starts again, with only the keys that its file has now. */
+static void story_end(void)
+{
+	machines_for_each (m)
+		machine_kill(m, 0);
+	machines_for_each (m)
+		machine_start(m);
+	volume_check();
+	health_await();
+	EXPECT(shows("/v1/master-keys", "\"pending_volume_count\":0"));
+	machines_for_each (m)
+		rt_call(m->rt, replica_check, m);
+	story = (struct story){0}; /* the next world reads the key files as it starts */
+}
+
+/* ---- rotations ---- */
+
+static void rotation_play(struct machine *victim)
+{
+	story_begin();
+	key_files_set(1, 0);
+	moments_begin(AT_RECORDS | AT_FLUSHES, victim);
+	AWAIT(rotation_says("\"is_complete\":true") && !js_length(js_get(scenario.json, "silent_nodes")));
+	moments_end();
+	key_files_set(1, 1);
+	volume_check();
+	fault_await_end();
+}
+
+static void primary_plot(void)
+{
+	rotation_play(a);
+	story_end();
+}
+
+static void replica_plot(void)
+{
+	rotation_play(&w.machines[1]);
+	story_end();
+}
+
+TEST(no_fault_at_any_step_of_a_rotation_loses_the_key)
+{
+	scenario_sweep(primary_plot, CRASHES | KILL | MOVE);
+	scenario_sweep(replica_plot, RESTART | POWER_CUT);
+}
+
+/* To before the rotation, once the old key is destroyed. The nodes are killed at once, or while or after the primary repairs the record. */
+static void restore_plot(void)
+{
+	static const uint64_t running_ms[] = {0, 500, 1500, 2500, 4000};
+	story_begin();
+	const uint64_t revision = meta_memory_revision(w.store);
+	key_files_set(1, 0);
+	AWAIT(rotation_says("\"is_complete\":true"));
+	key_files_set(1, 1);
+	if (scenario.variant % 2)
+		AWAIT(master_keys(a->node)->count == 1);
 	meta_memory_outage(w.store, NS_PER_S);
 	meta_memory_restore(w.store, revision);
+	fiber_sleep(running_ms[scenario.variant / 2] * NS_PER_MS);
+	story_end();
 }
 
-static void rotate(uint8_t number)
+TEST(a_metastore_that_is_restored_to_before_a_rotation_loses_no_key)
 {
-	uint64_t revision = meta_memory_revision(w.store);
-	struct machine *victim = &w.machines[world_chance(3)];
-	for (size_t i = 0; i < 3; i++) {
-		story.files[i].newest = number;
-		fiber_sleep(world_chance(NS_PER_S));
-	}
-	fiber_sleep(world_chance(3 * NS_PER_S));
-	(void)reply_has(&w.machines[world_chance(3)], "POST", "/v1/master-keys/rotate", NULL, "");
-	fiber_sleep(world_chance(100 * NS_PER_MS));
-	(world_chance(2) ? machine_kill : machine_power_cut)(victim, 1);
-	write_and_check();
-	machine_start(victim);
-	AWAIT(reply_has(victim, "POST", "/v1/master-keys/rotate?wait=5", NULL, "\"pending_volume_count\":0"));
-	health_await();
-	write_and_check();
-
-	for (size_t i = 0; i < 3; i++)
-		story.files[i].oldest = number;
-	fiber_sleep(world_chance(4 * NS_PER_S));
-	bool is_running = world_chance(2);
-	if (is_running) { /* the primary has to repair the record before the next start */
-		metastore_restore(revision);
-		fiber_sleep(world_chance(4 * NS_PER_S));
-	}
-	machines_for_each (m)
-		machine_kill(m, 1);
-	if (!is_running)
-		metastore_restore(revision);
-	machines_for_each (m)
-		machine_start(m);
-	write_and_check();
-	health_await();
+	scenario_play(restore_plot, 10);
 }
+
+/* ---- edits of the key files ---- */
 
 /* One node gets a new key, and a rotation is refused. Then all get it, and volumes are created. Then the key is taken out again. */
-static void edit_and_undo(uint8_t number)
+static void edit_and_undo_plot(void)
 {
-	static const char *const bodies[] = {
-		"{\"name\":\"local\",\"size_bytes\":16384,\"encrypted\":true}",
-		"{\"name\":\"second\",\"size_bytes\":16384,\"replicas\":1,\"encrypted\":true}"};
-	struct machine *first = &w.machines[0];
-	story.files[0].newest = number + 1;
-	CHECK(reply_has(first, "POST", "/v1/master-keys/rotate?wait=5", NULL, "nodes disagree"));
-	for (size_t i = 0; i < 3; i++)
-		story.files[i].newest = number + 1;
+	const uint8_t key = scenario.variant == 2;
+	story_begin();
+	if (scenario.variant ==
+	    1) { /* a rotation to that key has failed before, because it replaced the old one */
+		key_files_set(1, 1);
+		fiber_sleep(5 * NS_PER_S);
+		EXPECT(rotation_says("\"is_complete\":false"));
+		EXPECT(key_rotation_requested(node_facts(a->node), MASTER_KEY_DEFAULT_NAME));
+	} else if (scenario.variant == 2) { /* a rotation to another key has succeeded */
+		key_files_set(1, 0);
+		AWAIT(rotation_says("\"is_complete\":true"));
+	}
+	key_files_set(key, key);
 	fiber_sleep(10 * NS_PER_S);
-	CHECK(reply_has(first, "POST", "/v1/volumes", bodies[number > 0], "\"encrypted\":true"));
+
+	story.files[0].newest = key + 1;
+	EXPECT(rotation_says("nodes disagree"));
+	key_files_set(key + 1, key);
 	fiber_sleep(10 * NS_PER_S);
-	for (size_t i = 0; i < 3; i++)
-		story.files[i].newest = number;
-	machines_for_each (m)
-		machine_kill(m, 1);
-	machines_for_each (m)
-		machine_start(m);
-	write_and_check();
-	health_await();
-	CHECK(reply_has(first, "GET", "/v1/master-keys", NULL, "\"pending_volume_count\":0"));
+	must("POST", "/v1/volumes", "{\"name\":\"local\",\"size_bytes\":16384,\"encrypted\":true}");
+	must("POST", "/v1/volumes",
+	     "{\"name\":\"second\",\"size_bytes\":16384,\"replicas\":1,\"encrypted\":true}");
+	fiber_sleep(10 * NS_PER_S);
+	key_files_set(key, key);
+	story_end();
 }
 
-/* The new key replaces the old one, so the rotation fails, and the old key is put back. */
-static void rotation_abandon(uint8_t number)
+TEST(undoing_an_edit_of_the_key_files_locks_no_volume)
 {
-	for (size_t i = 0; i < 3; i++)
-		story.files[i].newest = story.files[i].oldest = number + 1;
-	fiber_sleep(5 * NS_PER_S);
-	CHECK(reply_has(&w.machines[0], "POST", "/v1/master-keys/rotate?wait=5", NULL,
-			"\"is_complete\":false"));
-	CHECK(key_rotation_requested(node_facts(w.machines[0].node), MASTER_KEY_DEFAULT_NAME));
-	for (size_t i = 0; i < 3; i++)
-		story.files[i].newest = story.files[i].oldest = number;
-	fiber_sleep(10 * NS_PER_S);
+	scenario_play(edit_and_undo_plot, 3);
 }
 
 /* On a node: creates a replicated volume with a data key that was made before a rotation. */
-static void late_create_main(void *machine)
+static int late_create(struct engine *e, void *ctx)
 {
-	struct node *n = ((struct machine *)machine)->node;
+	struct node *n = a->node;
 	char pool[UUID_TEXT_LEN + 1];
 	struct node_volume v;
 	struct node_why why;
 	bool created, has_old_key = keyring_find(master_keys(n), story.early_key.master_id);
+	(void)e;
+	(void)ctx;
 	uuid_format(&list_first(&n->pools->list, struct node_pool, link)->id, pool);
 	struct volume_spec spec = {
 		.id = {{2, has_old_key}}, .size_bytes = BYTES, .lba_bytes = SECTOR, .key = story.early_key};
 	snprintf(spec.name, sizeof(spec.name), "late-%d", has_old_key);
 	int err = node_volume_create_mirrored(n, pool, NULL, &spec, &created, &v, &why);
-	CHECK(err == (has_old_key ? 0 : OXE_NOKEY));
-	CHECK(err || v.info.key.master_id == master_keys(n)->keys[0].id);
-	story.has_created = true;
+	EXPECT(err || v.info.key.master_id == master_keys(n)->keys[0].id);
+	return err;
 }
 
-static void late_create_start(void *machine)
+static void creation_plot(void)
 {
-	fiber_spawn_big(rt_current(), "create", late_create_main, machine);
+	story_begin();
+	story.early_key = volume_key_generate(rt_current(), &master_keys(a->node)->keys[0]);
+	key_files_set(1, 0);
+	AWAIT(rotation_says("\"is_complete\":true"));
+	EXPECT(client_run(a, "v", late_create, NULL) == 0);
+	key_files_set(1, 1);
+	AWAIT(master_keys(a->node)->count == 1);
+	EXPECT(client_run(a, "v", late_create, NULL) == OXE_NOKEY);
+	story_end();
 }
 
-static void late_create(struct machine *m)
+TEST(a_volume_whose_creation_outlasts_a_rotation_gets_the_new_key_or_is_refused)
 {
-	story.has_created = false;
-	rt_call(m->rt, late_create_start, m);
-	AWAIT(story.has_created);
-}
-
-/* A rotation finishes while volumes are being created, and then the old key is destroyed too. */
-static void rotate_during_creation(uint8_t number)
-{
-	struct machine *m = &w.machines[0];
-	story.early_key = volume_key_generate(sim_node_rt(w.host), &master_keys(m->node)->keys[0]);
-	for (size_t i = 0; i < 3; i++)
-		story.files[i].newest = number;
-	AWAIT(reply_has(m, "POST", "/v1/master-keys/rotate?wait=5", NULL, "\"is_complete\":true"));
-	late_create(m);
-	for (size_t i = 0; i < 3; i++)
-		story.files[i].oldest = number;
-	AWAIT(master_keys(m->node)->count == 1);
-	late_create(m);
-}
-
-static void story_main(void *arg)
-{
-	(void)arg;
-	AWAIT(reply_has(&w.machines[0], "POST", "/v1/volumes",
-			"{\"name\":\"v\",\"id\":\"" VOLUME
-			"\",\"size_bytes\":16384,\"replicas\":3,\"encrypted\":true}",
-			"\"encrypted\":true"));
-	write_and_check();
-	rotation_abandon(0);
-	edit_and_undo(0);
-	for (uint8_t number = 1; number <= ROTATIONS; number++)
-		rotate(number);
-	edit_and_undo(ROTATIONS);
-	rotate_during_creation(ROTATIONS + 1);
-	machines_for_each (m)
-		rt_call(m->rt, replica_check, m);
-	w.is_done = true;
-}
-
-TEST(no_kill_or_restored_metastore_during_a_rotation_loses_the_key)
-{
-	const char *only = getenv("OXBOW_SEED");
-	uint64_t first = only ? strtoull(only, NULL, 10) : 1;
-	for (uint64_t seed = first; seed < first + (only ? 1 : SEEDS); seed++) {
-		story = (struct story){0};
-		printf("seed %llu\n", (unsigned long long)seed);
-		world_new(&(struct world_options){
-			.seed = seed, .machine_count = 3, .master_keys_load = keys_load});
-		fiber_spawn_big(sim_node_rt(w.host), "story", story_main, NULL);
-		world_end(w.host);
-	}
+	scenario_play(creation_plot, 1);
 }
