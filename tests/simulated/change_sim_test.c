@@ -448,6 +448,33 @@ TEST(a_restore_that_is_repeated_at_once_on_another_node_makes_no_second_volume)
 	play(prompt_repeat_plot, 2);
 }
 
+/* Every node has a snapshot by the name that the clones are asked of. */
+static void prompt_local_repeat_plot(void)
+{
+	machines_for_each (m) {
+		CHECK(succeeds(m, "POST", "/v1/volumes", "{\"name\":\"own\",\"size_bytes\":1048576}"));
+		CHECK(succeeds(m, "POST", "/v1/volumes/own/snapshots", "{\"name\":\"s\"}"));
+	}
+	const uint64_t began_ns = sim_now_ns(w.sim);
+	for (unsigned i = 1; i < 9; i++)
+		machines_for_each (m)
+			CHECK_EQ(call(m, "POST", w.seed % 2 ? "/v1/volumes" : "/v1/snapshots/own@s/clone",
+				      "{\"name\":\"n%u\",\"size_bytes\":1048576,"
+				      "\"id\":\"%u0000000-0000-4000-8000-000000000000\"}",
+				      i, i),
+				 m == w.machines ? 201 : 200);
+	printf("8 volumes and 16 repeats took %llu ms\n",
+	       (unsigned long long)((sim_now_ns(w.sim) - began_ns) / NS_PER_MS));
+	meta_memory_outage(w.store, 60 * NS_PER_S);
+	CHECK(succeeds(w.machines, "POST", "/v1/volumes",
+		       "{\"name\":\"unlisted\",\"size_bytes\":1048576,\"id\":\"" ID(1) "\"}"));
+}
+
+TEST(a_local_volume_or_clone_that_is_repeated_at_once_on_another_node_is_made_once)
+{
+	play(prompt_local_repeat_plot, 4);
+}
+
 TEST(a_command_that_is_repeated_with_its_id_succeeds_on_every_node_and_changes_nothing)
 {
 	play(repeats_plot, 1);

@@ -3,7 +3,6 @@
 
 #include "base/size.h"
 #include "control/api/routes_backups.h"
-#include "control/cluster/cluster.h"
 
 #define REVERT_WAIT_NS (3 * NS_PER_S) /* for which a call waits for a revert that copies */
 
@@ -33,11 +32,6 @@ int restore_volume_make(void *call, const struct volume_spec *spec, const char *
 	bool created;
 	assert(why == &c->why);
 	int err = volume_create_somewhere(c, spec, master_key, &created, v);
-	/* Other nodes must be able to pass a repeat on at once. If this fails, the inventory follows in the background. */
-	if (!err && !v->is_mirrored && inventory_publish(c->api->node) == OXE_DIFFERS) {
-		node_facts_catch_up(c->api->node);
-		(void)!inventory_publish(c->api->node);
-	}
 	free(v);
 	return err;
 }

@@ -4,6 +4,7 @@
 #include "control/api/routes_groups.h"
 #include "control/api/routes_keys.h"
 #include "control/api/routes_restore.h"
+#include "control/cluster/cluster.h"
 #include "control/record/labels.h"
 #include "control/record/limits.h"
 #include "control/record/record.h"
@@ -68,7 +69,10 @@ int volume_create_somewhere(struct call *c, const struct volume_spec *asked, con
 	if (arg_is_set(c, "copies"))
 		return node_volume_create_mirrored(c->api->node, arg_text(c, "copies"), NULL, spec, created,
 						   v, &c->why);
-	return node_volume_create(c->api->node, arg_text(c, "pool"), spec, created, v, &c->why);
+	err = node_volume_create(c->api->node, arg_text(c, "pool"), spec, created, v, &c->why);
+	if (!err)
+		inventory_await(c->api->node, &v->pool_id, &spec->id);
+	return err;
 }
 
 int volume_placement_check(struct call *c, const struct volume_spec *spec)
@@ -165,6 +169,8 @@ int volumes_create(struct call *c)
 	char id[UUID_TEXT_LEN + 1];
 	bool created;
 	spec.lba_bytes = (uint32_t)arg_number(c, "block_size_bytes", 512);
+	if (arg_is_set(c, "id") && !arg_is_set(c, "replicas") && !arg_is_set(c, "copies"))
+		inventory_refresh(c->api->node);
 	int err = volume_placement_check(c, &spec);
 	if (!err)
 		err = volume_repeat_route(c, &spec);
@@ -187,12 +193,16 @@ int snapshot_clone(struct call *c)
 	struct volume_spec spec = volume_spec_of(c);
 	struct node_volume v;
 	bool created;
+	if (arg_is_set(c, "id"))
+		inventory_refresh(c->api->node);
 	int err = local_repeat_route(c, &spec);
 	if (!err)
 		err = node_volume_clone(c->api->node, param(c, 0), &spec, arg_bool(c, "full_copy"), &created,
 					&v, &c->why);
 	if (err)
 		return err;
+	if (!v.is_mirrored)
+		inventory_await(c->api->node, &v.pool_id, &spec.id);
 	result_created(c, created, show_volume(c->api, &v));
 	namesakes_warn(c, false);
 	char warning[400];

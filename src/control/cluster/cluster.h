@@ -123,10 +123,15 @@ struct node_membership {
 	uint64_t steady_ns;		/* when that goes back to 0; 0: it has not been counted */
 	struct node_address addresses[NODE_ADDRESSES_MAX];
 	size_t address_count;
+	bool is_inventory_awaited; /* by a request, since the pools were last compared with it */
 };
 
 /* inventory.c: brings the metastore's list of this node's local volumes one transaction nearer to the truth. Suspends. */
 OX_CHECKED int inventory_publish(struct node *n);
+/* V21: a repeat on another node must find a new local volume. So its creator waits for the entry before it answers, and the other node refreshes
+ * its list first. A local volume needs no metastore, so both give up when that does not answer. They suspend. */
+void inventory_await(struct node *n, const struct uuid *pool_id, const struct uuid *volume_id);
+void inventory_refresh(struct node *n);
 /* Does an open pool of this node have that volume? */
 bool inventory_is_here(const struct node *n, const struct fact_local *entry);
 

@@ -10,6 +10,7 @@
 #define BATCH_MAX (META_TXN_MAX_COUNT / 2) /* the metastore's guard adds a compare of its own */
 #define GATHER_NS                                                                                            \
 	(100 * NS_PER_MS) /* so that a burst of changes shares transactions and passes over the pools */
+#define AWAIT_NS (2 * NS_PER_S)
 
 struct batch {
 	const struct facts *facts;
@@ -104,6 +105,7 @@ int inventory_publish(struct node *n)
 	if (!n->options.meta_is_shared || !identity_is_held(n))
 		return 0;
 	struct batch *b = mem_alloc(sizeof(*b));
+	n->cluster->is_inventory_awaited = false;
 	batch_fill(n, b);
 	int err = 0;
 	if (b->count) {
@@ -115,11 +117,31 @@ int inventory_publish(struct node *n)
 				       "the list of local volumes", &why);
 		/* There may be more, or something changed meanwhile. The registrar's other duties get their turn in between. */
 		n->signals->register_kicks += !err;
-		if (!err && b->count < BATCH_MAX)
-			fiber_sleep(GATHER_NS);
+		const uint64_t until_ns = rt_now_ns(n->options.rt) + GATHER_NS;
+		while (!err && b->count < BATCH_MAX && !n->cluster->is_inventory_awaited &&
+		       waitq_wait_until(&n->signals->register_kick, until_ns))
+			continue;
 	}
 	for (size_t i = 0; i < b->count; i++)
 		free(b->values[i]);
 	free(b);
 	return err;
+}
+
+void inventory_await(struct node *n, const struct uuid *pool_id, const struct uuid *volume_id)
+{
+	const uint64_t deadline_ns = rt_now_ns(n->options.rt) + AWAIT_NS;
+	if (!n->options.meta_is_shared || facts_local(&n->meta->facts, pool_id, volume_id))
+		return;
+	n->cluster->is_inventory_awaited = true;
+	node_register_kick(n);
+	while (!facts_local(&n->meta->facts, pool_id, volume_id) && node_meta_is_usable(n) &&
+	       identity_is_held(n) && waitq_wait_until(&n->meta->facts_changed, deadline_ns))
+		continue;
+}
+
+void inventory_refresh(struct node *n)
+{
+	if (n->options.meta_is_shared)
+		node_facts_catch_up(n);
 }
