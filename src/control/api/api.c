@@ -587,9 +587,11 @@ static void reply_result(struct api_reply *reply, struct call *c)
 static int route_run(struct call *c)
 {
 	struct node *n = c->api->node;
-	const uint64_t deadline_ns = rt_now_ns(node_rt(n)) + CONFLICTS_NS;
+	uint64_t deadline_ns = 0;
 	for (unsigned tries = 0;; tries++) {
 		int err = c->route->fn(c);
+		if (!tries) /* the first attempt may have waited for long */
+			deadline_ns = rt_now_ns(node_rt(n)) + CONFLICTS_NS;
 		if (!err || !c->why.is_conflict || node_is_stopping(n) ||
 		    rt_now_ns(node_rt(n)) >= deadline_ns)
 			return err;

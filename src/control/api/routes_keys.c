@@ -3,6 +3,7 @@
 
 #include "base/text.h"
 #include "control/api/health/survey.h"
+#include "control/api/routes_restore.h"
 #include "control/record/record.h"
 
 #define VOLUMES_NAMED_MAX 10u
@@ -46,6 +47,18 @@ int encryption_take(struct call *c, const char *inherited, bool is_replicated, s
 	return err;
 }
 
+void encryption_warn(struct call *c, const struct node_volume *v)
+{
+	if (!master_keys_is_undecided(c->api->node, v->info.key.master_id))
+		return;
+	const struct master_key_info master = master_keys_describe(c->api->node, v->info.key.master_id);
+	char *text = mem_printf("volume %s uses master key %s, one of several named \"%s\". Keep that key "
+				"until 'oxbow key rotate' says that it can be removed",
+				v->info.name, master.id, master.name);
+	warning_add(c, text);
+	free(text);
+}
+
 void encryption_show(const struct node *n, const struct node_volume *v, struct js *volume)
 {
 	bool is_encrypted = volume_key_is_set(&v->info.key);
@@ -81,21 +94,39 @@ static bool hidden_volumes_find(void *ctx, const struct node_pool_info *pool)
 	return false;
 }
 
+static void unlisted_add(void *ctx, uint64_t master_id, const char *volume)
+{
+	char id[MASTER_KEY_ID_TEXT_SIZE];
+	const struct pool_check *check = ctx;
+	struct js *list = js_get(check->report, "unlisted_volumes");
+	if (master_keys_describe(check->node, master_id).is_current || js_length(list) == VOLUMES_NAMED_MAX)
+		return;
+	struct js *o = js_object();
+	js_set_text(o, "id", master_key_id_format(master_id, id));
+	js_set_text(o, "volume", volume);
+	js_push(list, o);
+}
+
 struct js *master_keys_report(const struct node *n)
 {
 	char id[MASTER_KEY_ID_TEXT_SIZE];
 	const struct keyring *ring = master_keys(n);
 	struct js *report = js_object(), *keys = js_array();
+	bool has_previous_key = false;
 	for (const struct master_key *k = ring->keys; k < ring->keys + ring->count; k++) {
 		struct js *key = js_object();
+		has_previous_key |= !master_keys_is_first(n, k);
 		js_set_text(key, "id", master_key_id_format(k->id, id));
 		js_set_text(key, "name", k->name);
 		js_set_bool(key, "is_current", master_keys_is_first(n, k));
+		js_set_bool(key, "is_in_use", master_keys_in_use(n, k->name) == k);
 		js_push(keys, key);
 	}
 	js_set(report, "keys", keys);
 	js_set_text(report, "error", master_keys_error(n));
 	js_set_bool(report, "is_loading", master_keys_are_loading(n));
+	js_set(report, "unlisted_volumes", js_array());
+	master_keys_unlisted_walk(n, has_previous_key, unlisted_add, &(struct pool_check){n, report});
 	node_pool_walk(n, hidden_volumes_find, &(struct pool_check){n, report});
 	return report;
 }
@@ -126,6 +157,7 @@ struct cluster_keys {
 	struct key_holder *holders; /* every node, by name */
 	size_t holder_count, count;
 	uint64_t pending_count;
+	bool has_late_node; /* that would still give a new volume a key that is not its first */
 	struct key_use keys[KEYS_SHOWN_MAX];
 };
 
@@ -180,6 +212,7 @@ static void reported_key_add(struct cluster_keys *all, const struct js *key)
 	if (!use)
 		return;
 	enum key_state state = js_true(js_get(key, "is_current")) ? KEY_CURRENT : KEY_PREVIOUS;
+	all->has_late_node |= state == KEY_PREVIOUS && js_true(js_get(key, "is_in_use"));
 	for (size_t i = 0; i < all->holder_count && state == KEY_CURRENT; i++) {
 		uint64_t theirs = current_id(&all->holders[i], name);
 		if (theirs && theirs != use->id)
@@ -219,7 +252,7 @@ static void cluster_keys_free(struct cluster_keys *all)
 /* Asks every node, so that the result does not depend on which one is asked. NULL: the metastore has not been read. Suspends. */
 static struct cluster_keys *cluster_keys_gather(struct api *api)
 {
-	const struct node *n = api->node;
+	struct node *n = api->node;
 	const struct fact_node *node;
 	struct cluster_keys *all = mem_zalloc(sizeof(*all));
 	all->node = n;
@@ -227,6 +260,8 @@ static struct cluster_keys *cluster_keys_gather(struct api *api)
 	survey_limit(&all->survey, SURVEY_PROMPT_NS);
 	survey_include_all(&all->survey);
 	survey_ask(&all->survey, REPORT_NO_VOLUMES);
+	/* An old key may be destroyed on the strength of the result. What a node did not report as unlisted is in the records by now. */
+	node_facts_catch_up(n);
 	if (!node_facts(n)) {
 		cluster_keys_free(all);
 		return NULL;
@@ -255,6 +290,13 @@ static struct cluster_keys *cluster_keys_gather(struct api *api)
 			use_of(all, h->node->master_key_ids[i]);
 	}
 	master_keys_use_walk(n, use_count, all);
+	master_keys_unlisted_walk(n, false, use_count, all);
+	for (const struct key_holder *h = all->holders; h < all->holders + all->holder_count; h++) {
+		const struct js *unlisted = js_get(h->report, "unlisted_volumes");
+		for (size_t i = 0; h->report != all->own_report && i < js_length(unlisted); i++)
+			use_count(all, reported_id(js_at(unlisted, i)),
+				  member_text(js_at(unlisted, i), "volume"));
+	}
 	qsort(all->keys, all->count, sizeof(*all->keys), by_name_and_state);
 	return all;
 }
@@ -314,7 +356,7 @@ static struct js *cluster_keys_show(const struct cluster_keys *all)
 	js_set(o, "keys", keys);
 	js_set_u64(o, "pending_volume_count", all->pending_count);
 	js_set_text(o, "disagreement", disagreement.len_bytes ? text_get(&disagreement) : NULL);
-	js_set_bool(o, "is_complete", !all->pending_count && !disagreement.len_bytes);
+	js_set_bool(o, "is_complete", !all->pending_count && !all->has_late_node && !disagreement.len_bytes);
 	js_set(o, "silent_nodes", silent);
 	js_set_text(o, "error", *error ? error : NULL);
 	text_free(&disagreement);
@@ -382,8 +424,6 @@ int master_keys_rotate_post(struct call *c)
 	struct node *n = c->api->node;
 	uint64_t deadline_ns = arg_deadline_ns(c);
 	master_keys_reload(n);
-	/* An old key may be destroyed on the strength of this answer, so it must neither miss volumes nor come from stale records. */
-	node_facts_catch_up(n);
 	for (bool is_requested = false;;) {
 		struct cluster_keys *all = node_meta_is_usable(n) ? cluster_keys_gather(c->api) : NULL;
 		if (!all)
@@ -399,7 +439,7 @@ int master_keys_rotate_post(struct call *c)
 			js_free(c->result);
 			c->result = NULL;
 			is_requested = !err;
-			if (!err || (err == OXE_DIFFERS && node_facts_catch_up(n)))
+			if (!err)
 				continue;
 		}
 		if (err || js_true(js_get(c->result, "is_complete")) ||

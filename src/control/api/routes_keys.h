@@ -20,6 +20,8 @@ struct js *master_keys_report(const struct node *n);
  * unless that is "". May suspend. */
 OX_CHECKED int encryption_take(struct call *c, const char *inherited, bool is_replicated,
 			       struct volume_spec *spec);
+/* Of a new volume: warns if its master key could be taken for one that nothing needs. */
+void encryption_warn(struct call *c, const struct node_volume *v);
 /* Sets the members "encrypted" and "encryption". */
 void encryption_show(const struct node *n, const struct node_volume *v, struct js *volume);
 

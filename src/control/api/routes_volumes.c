@@ -62,15 +62,19 @@ int volume_create_somewhere(struct call *c, const struct volume_spec *asked, con
 		err = encryption_take(c, master_key, wish.replicas || arg_is_set(c, "copies"), &keyed);
 	if (err)
 		return err;
+	struct key_creation creation;
+	master_keys_creation_begin(c->api->node, &creation, spec);
 	if (wish.replicas && arg_bool(c, "allow_degraded"))
-		return manager_volume_create_degraded(c->api->manager, &wish, spec, created, v, &c->why);
-	if (wish.replicas)
-		return manager_volume_create(c->api->manager, &wish, spec, created, v, &c->why);
-	if (arg_is_set(c, "copies"))
-		return node_volume_create_mirrored(c->api->node, arg_text(c, "copies"), NULL, spec, created,
-						   v, &c->why);
-	err = node_volume_create(c->api->node, arg_text(c, "pool"), spec, created, v, &c->why);
-	if (!err)
+		err = manager_volume_create_degraded(c->api->manager, &wish, spec, created, v, &c->why);
+	else if (wish.replicas)
+		err = manager_volume_create(c->api->manager, &wish, spec, created, v, &c->why);
+	else if (arg_is_set(c, "copies"))
+		err = node_volume_create_mirrored(c->api->node, arg_text(c, "copies"), NULL, spec, created, v,
+						  &c->why);
+	else
+		err = node_volume_create(c->api->node, arg_text(c, "pool"), spec, created, v, &c->why);
+	master_keys_creation_end(&creation);
+	if (!err && !v->is_mirrored)
 		inventory_await(c->api->node, &v->pool_id, &spec->id);
 	return err;
 }
@@ -184,6 +188,7 @@ int volumes_create(struct call *c)
 		return err;
 	result_created(c, created, show_volume(c->api, &v));
 	namesakes_warn(c, arg_bool(c, "all"));
+	encryption_warn(c, &v);
 	move_obstacle_warn(c, &v);
 	return 0;
 }

@@ -17,6 +17,9 @@ struct node_keys {
 	struct waitq changed;
 	bool was_loaded;
 	char error[NODE_WORDS_SIZE];
+	/* For each name, the key that was first when this process loaded it, for as long as it stays. Ends with 0, unless it is full. */
+	uint64_t original_ids[KEYRING_KEYS_MAX];
+	struct list creations;
 };
 
 const struct keyring *master_keys(const struct node *n)
@@ -164,6 +167,18 @@ static void removal_log(const struct node *n, const struct master_key *key)
 		  F_U64("volume_count", users.count));
 }
 
+/* NULL: the ring has no key of that name. */
+static const struct master_key *original_key(const struct node *n, const struct keyring *ring,
+					     const char *name)
+{
+	for (uint32_t i = 0; i < KEYRING_KEYS_MAX && n->keys->original_ids[i]; i++) {
+		const struct master_key *k = keyring_find(ring, n->keys->original_ids[i]);
+		if (k && strcmp(k->name, name) == 0)
+			return k;
+	}
+	return keyring_current(ring, name);
+}
+
 static void keys_take(struct node *n, const struct keyring *ring)
 {
 	char id[MASTER_KEY_ID_TEXT_SIZE];
@@ -176,6 +191,12 @@ static void keys_take(struct node *n, const struct keyring *ring)
 	for (const struct master_key *k = old->keys; k < old->keys + old->count; k++)
 		if (!keyring_find(ring, k->id))
 			removal_log(n, k);
+	uint64_t original_ids[KEYRING_KEYS_MAX] = {0};
+	uint32_t count = 0;
+	for (const struct master_key *k = ring->keys; k < ring->keys + ring->count; k++)
+		if (original_key(n, ring, k->name) == k)
+			original_ids[count++] = k->id;
+	memcpy(n->keys->original_ids, original_ids, sizeof(original_ids));
 	engines_keyring_set(n->options.engines, ring);
 	list_for_each (v, &n->mirrors->list, link) {
 		if (v->mirror)
@@ -280,6 +301,7 @@ void master_keys_init(struct node *n)
 	n->keys = mem_zalloc(sizeof(*n->keys));
 	fmutex_init(&n->keys->lock);
 	waitq_init(&n->keys->changed);
+	list_init(&n->keys->creations);
 }
 
 void master_keys_start(struct node *n)
@@ -305,15 +327,20 @@ void master_keys_free(struct node *n)
 
 /* ---- volumes ---- */
 
+static uint32_t name_count(const struct keyring *ring, const char *name)
+{
+	uint32_t count = 0;
+	for (const struct master_key *k = ring->keys; k < ring->keys + ring->count; k++)
+		count += strcmp(k->name, name) == 0;
+	return count;
+}
+
 /* V21: a key that was only added may be taken out again, so new volumes stay with the one in use until a rotation is requested. */
-static const struct master_key *key_in_use(const struct node *n, const char *name)
+const struct master_key *master_keys_in_use(const struct node *n, const char *name)
 {
 	const struct keyring *ring = master_keys(n);
-	const struct master_key *first = keyring_current(ring, name), *end = ring->keys + ring->count;
-	size_t count = 0;
-	for (const struct master_key *k = ring->keys; k < end; k++)
-		count += strcmp(k->name, name) == 0;
-	for (const struct master_key *k = ring->keys; count > 1 && k < end; k++) {
+	const uint32_t count = name_count(ring, name);
+	for (const struct master_key *k = ring->keys; count > 1 && k < ring->keys + ring->count; k++) {
 		struct key_users users = {.master_id = k->id};
 		if (strcmp(k->name, name) != 0)
 			continue;
@@ -323,7 +350,25 @@ static const struct master_key *key_in_use(const struct node *n, const char *nam
 		if (users.count)
 			return k;
 	}
-	return first;
+	return original_key(n, ring, name);
+}
+
+bool master_keys_is_undecided(const struct node *n, uint64_t id)
+{
+	const struct master_key *k = keyring_find(master_keys(n), id);
+	return k && name_count(master_keys(n), k->name) > 1 &&
+	       key_rotation_requested(node_facts(n), k->name) != id;
+}
+
+void master_keys_creation_begin(struct node *n, struct key_creation *creation, const struct volume_spec *spec)
+{
+	creation->spec = spec;
+	list_add_tail(&n->keys->creations, &creation->link);
+}
+
+void master_keys_creation_end(struct key_creation *creation)
+{
+	list_del(&creation->link);
 }
 
 int master_keys_data_key_create(struct node *n, const char *name, struct volume_key *out,
@@ -333,7 +378,7 @@ int master_keys_data_key_create(struct node *n, const char *name, struct volume_
 	name = is_default ? MASTER_KEY_DEFAULT_NAME : name;
 	if (!keyring_current(master_keys(n), name) && n->options.platform.master_keys_load)
 		load(n, true);
-	const struct master_key *master = key_in_use(n, name);
+	const struct master_key *master = master_keys_in_use(n, name);
 	if (master) {
 		*out = volume_key_generate(n->options.rt, master);
 		return 0;
@@ -402,7 +447,7 @@ bool master_keys_move_obstacle(const struct node *n, const struct uuid *volume_i
 
 struct use_walk {
 	const struct facts *facts;
-	void (*fn)(void *ctx, uint64_t master_id, const char *volume);
+	master_key_use_fn *fn;
 	void *ctx;
 };
 
@@ -414,8 +459,7 @@ static bool local_use_pass(void *ctx, const struct volume_info *v)
 	return true;
 }
 
-void master_keys_use_walk(const struct node *n, void (*fn)(void *ctx, uint64_t master_id, const char *volume),
-			  void *ctx)
+void master_keys_use_walk(const struct node *n, master_key_use_fn *fn, void *ctx)
 {
 	struct use_walk w = {&n->meta->facts, fn, ctx};
 	const struct fact_volume *f;
@@ -433,4 +477,38 @@ void master_keys_use_walk(const struct node *n, void (*fn)(void *ctx, uint64_t m
 		    !facts_volume(w.facts, &local->volume_id))
 			fn(ctx, local->master_key_id, local->name);
 	}
+}
+
+struct unlisted_walk {
+	const struct node_pool *pool;
+	master_key_use_fn *fn;
+	void *ctx;
+};
+
+static bool unlisted_pass(void *ctx, const struct volume_info *v)
+{
+	const struct unlisted_walk *w = ctx;
+	const struct facts *facts = &w->pool->node->meta->facts;
+	const struct fact_local *entry = facts_local(facts, &w->pool->id, &v->id);
+	if (volume_key_is_set(&v->key) && !entry && !facts_volume(facts, &v->id))
+		w->fn(w->ctx, v->key.master_id, v->name);
+	return true;
+}
+
+void master_keys_unlisted_walk(const struct node *n, bool includes_pools, master_key_use_fn *fn, void *ctx)
+{
+	const struct key_creation *creation;
+	const struct node_pool *p;
+	list_for_each (creation, &n->keys->creations, link) {
+		const struct volume_spec *spec = creation->spec;
+		struct volume_info info;
+		bool is_stored = facts_volume(&n->meta->facts, &spec->id) != NULL;
+		list_for_each (p, &n->pools->list, link)
+			is_stored |= pool_is_open(p) && volume_get(p->pool, &spec->id, &info) == 0;
+		if (volume_key_is_set(&spec->key) && !is_stored)
+			fn(ctx, spec->key.master_id, spec->name);
+	}
+	list_for_each (p, &n->pools->list, link)
+		if (includes_pools && pool_is_open(p))
+			volume_walk(p->pool, unlisted_pass, &(struct unlisted_walk){p, fn, ctx});
 }

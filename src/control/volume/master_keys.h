@@ -40,6 +40,20 @@ const char *master_keys_error(const struct node *n);
 /* The first reading of the sources has not ended. */
 bool master_keys_are_loading(const struct node *n);
 
+/* The key that new volumes get. NULL: this node has none of that name. Valid until the caller suspends. */
+const struct master_key *master_keys_in_use(const struct node *n, const char *name);
+/* This node has other keys of the same name, and no rotation has chosen this one. */
+bool master_keys_is_undecided(const struct node *n, uint64_t id);
+
+/* V18: from the making of a data key until its volume is stored, only this tells a rotation of it. Neither suspends. */
+struct key_creation {
+	struct list link;
+	const struct volume_spec *spec;
+};
+void master_keys_creation_begin(struct node *n, struct key_creation *creation,
+				const struct volume_spec *spec);
+void master_keys_creation_end(struct key_creation *creation);
+
 /* A data key for a new volume, under a master key of that name ("": the default one). OXE_NOKEY. May reload. */
 OX_CHECKED int master_keys_data_key_create(struct node *n, const char *name, struct volume_key *out,
 					   struct node_why *why);
@@ -50,7 +64,10 @@ bool node_volume_lacks_key(const struct node *n, const struct node_volume *v);
 bool master_keys_move_obstacle(const struct node *n, const struct uuid *volume_id,
 			       char text[MOVE_OBSTACLE_SIZE]);
 /* The master key of each encrypted volume of the cluster. Does not suspend, nor may `fn`. */
-void master_keys_use_walk(const struct node *n, void (*fn)(void *ctx, uint64_t master_id, const char *volume),
-			  void *ctx);
+typedef void master_key_use_fn(void *ctx, uint64_t master_id, const char *volume);
+void master_keys_use_walk(const struct node *n, master_key_use_fn *fn, void *ctx);
+/* The same for the volumes that this node is creating, which that walk misses. With `includes_pools`, also for those that it misses only on other
+ * nodes: local volumes that are not in the inventory yet. */
+void master_keys_unlisted_walk(const struct node *n, bool includes_pools, master_key_use_fn *fn, void *ctx);
 
 #endif
