@@ -20,6 +20,7 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
 from attach.attach_test import Host, host_and_daemon, why_not  # noqa: E402
 from cluster.cluster_test import Node, cluster, volume_make, wait_healthy, wait_known  # noqa: E402
+from cluster.rebuild_test import copies_found, metastore_lose  # noqa: E402
 from harness import Refused, expect, new_id, wait_until  # noqa: E402
 from attach.keep_test import Keeper  # noqa: E402
 
@@ -206,6 +207,22 @@ def a_restored_metastore_does_not_readmit_a_revoked_host():
         expect(is_admitted(nodes[0], grant) and not is_admitted(nodes[0], old), "the wrong host writes")
 
 
+def a_rebuilt_metastore_gets_the_lease_from_the_replicas():
+    with three_nodes(60) as (directory, nodes):
+        old = acquire(nodes[1])
+        nodes[0].api.call("DELETE", LEASE)
+        grant = acquire_soon(nodes[2])
+        metastore_lose(directory, nodes)
+        for node in nodes:
+            node.start()
+        wait_until(lambda: copies_found(nodes[0], "db") == 3, "the replicas")
+        nodes[0].oxbow("cluster", "rebuild-meta", "--yes")
+        wait_healthy(nodes[0])
+        expect(is_admitted(nodes[0], grant) and not is_admitted(nodes[0], old), "the wrong host writes")
+        release(nodes[2], grant)
+        wait_until(lambda: is_admitted(nodes[0]), "admission without a lease", every_s=0.05)
+
+
 def a_local_volume_is_protected_while_the_metastore_cannot_be_opened():
     with host_and_daemon("db", "free", options=("--node", "n")) as (_, daemon):
         daemon.name = "n"
@@ -319,6 +336,7 @@ TESTS = [
     revoking_ends_the_connection_before_it_returns_on_any_node,
     clients_without_a_lease_come_first_and_a_held_volume_is_not_deleted,
     a_restored_metastore_does_not_readmit_a_revoked_host,
+    a_rebuilt_metastore_gets_the_lease_from_the_replicas,
     a_local_volume_is_protected_while_the_metastore_cannot_be_opened,
     attach_exclusive_keeps_other_hosts_out_and_a_refused_attach_leaves_nothing,
     a_revoked_host_attaches_anew_only_after_it_has_dropped_its_device,

@@ -356,11 +356,19 @@ int node_lease_acquire(struct node *n, const struct uuid *volume_id, const char 
 		filled.holder.boot_id = node->boot_id;
 	filled.holder.since_wall_ns = rt_wall_ns(n->options.rt);
 
+	/* V13: the replicas may know a later lease than the metastore, and no host gets a token before they know of it. */
+	const bool asks_replicas = uuid_is_nil(&request->holder.token) && lease_is_served_here(n, volume_id);
+	err = asks_replicas ? mirrored_lease_wait(n, volume_id, why) : 0;
+	if (err)
+		return err;
 	fmutex_lock(&n->access->leases.changing);
 	err = OXE_DIFFERS;
 	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++)
 		err = acquire_once(n, volume_id, &filled, out, why);
 	fmutex_unlock(&n->access->leases.changing);
+	if (!err && uuid_is_nil(&request->holder.token) &&
+	    (asks_replicas || lease_is_served_here(n, volume_id)))
+		err = mirrored_lease_wait(n, volume_id, why);
 	if (!err && uuid_is_nil(&request->holder.token) &&
 	    node_lease_warning(n, volume_id, warning, sizeof(warning)))
 		LOG_WARN("lease.unenforced", warning, F_UUID("volume", volume_id));
@@ -415,8 +423,11 @@ int node_lease_release(struct node *n, const struct uuid *volume_id, enum lease_
 	if (!lease_is_served_here(n, volume_id))
 		return node_is_alive(n, &f->home_id) && primary_enforces(n, f) ? mirrored_elsewhere(n, f, why)
 									       : 0;
-	if (engines_lease_drain(n->options.engines, volume_id, rt_now_ns(n->options.rt) + DRAIN_NS) == 0)
+	if (engines_lease_drain(n->options.engines, volume_id, rt_now_ns(n->options.rt) + DRAIN_NS) == 0) {
+		/* The lease of an unavailable volume can be revoked too. Its replicas hear of that before the next grant. */
+		(void)!mirrored_lease_wait(n, volume_id, &(struct node_why){0});
 		return 0;
+	}
 	why_set(why, OXE_NOTREADY,
 		"the lease is revoked, but writes of its holder are still waiting for a replica");
 	char text[UUID_TEXT_LEN + 1];

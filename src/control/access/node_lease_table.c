@@ -2,8 +2,9 @@
  * node_lease_table.c: the leases that this node enforces.
  *
  * The metastore has the lease of every volume. The node that serves a volume also keeps a copy, in memory and in its
- * data directory, and enforces whichever of the two has the higher serial. So a local volume is protected before the
- * metastore has been reached, and a metastore that is restored from a backup does not readmit a revoked host.
+ * data directory, and replicas keep one for the next primary (mirrored_lease.c). It enforces what follows from all of
+ * them (lease_merge). So a local volume is protected before the metastore has been reached, and a metastore that is
+ * restored from a backup does not readmit a revoked host.
  *
  * V13 rests on these rules for each change, which lease_store asserts:
  *
@@ -20,8 +21,9 @@
 
 #include <stdio.h>
 
-#define FILE_FORMAT 1
-#define REFRESH_NS  (2 * NS_PER_S)
+#define FILE_FORMAT	1
+#define REFRESH_NS	(2 * NS_PER_S)
+#define REPAIR_RETRY_NS NS_PER_S
 
 struct served_lease {
 	struct list link;
@@ -52,8 +54,7 @@ static struct served_lease *served_put(struct node *n, const struct uuid *volume
 		list_add_tail(&n->access->leases.served, &s->link);
 		htab_insert(&n->access->leases.by_id, &s->by_id, uuid_hash(volume_id));
 	}
-	if (l->serial >= s->lease.serial)
-		s->lease = *l;
+	lease_merge(&s->lease, l);
 	s->is_local = !facts_volume(&n->meta->facts, volume_id);
 	return s;
 }
@@ -238,10 +239,11 @@ static bool is_behind(const struct node *n, const struct served_lease *s)
 	return !stored || stored->lease.serial < s->lease.serial;
 }
 
-static void repair_main(void *arg)
+/* False: a lease could not be written back. */
+static bool repair(struct node *n)
 {
-	struct node *n = arg;
 	struct id_list behind = {0};
+	bool has_failed = false;
 	struct node_why why;
 	const struct served_lease *s;
 	fmutex_lock(&n->access->leases.changing);
@@ -252,16 +254,33 @@ static void repair_main(void *arg)
 		s = served_find(n, &behind.ids[i]);
 		if (!s || !is_behind(n, s) || !lease_is_served_here(n, &behind.ids[i]))
 			continue;
-		struct lease known = s->lease;
+		struct lease known = *node_lease(n, &behind.ids[i]);
 		int err = lease_store(n, &behind.ids[i], &known, &why);
 		LOG_WARN("lease.restored",
 			 "the metastore had an older lease than this node; the newer one is enforced and "
 			 "written back",
 			 F_UUID("volume", &behind.ids[i]), F_U64("generation", known.generation), F_ERR(err));
+		has_failed |= err != 0;
 	}
 	fmutex_unlock(&n->access->leases.changing);
 	free(behind.ids);
+	return !has_failed;
+}
+
+static void repair_main(void *arg)
+{
+	struct node *n = arg;
+	while (!repair(n) && !n->meta->leaving)
+		do
+			node_facts_wait(n, UINT64_MAX, rt_now_ns(n->options.rt) + REPAIR_RETRY_NS);
+		while (!node_meta_is_usable(n) && !n->meta->leaving);
 	group_done(&n->keepers);
+}
+
+static void repair_start(struct node *n)
+{
+	group_add(&n->keepers, 1);
+	fiber_spawn_big(n->options.rt, "lease-repair", repair_main, n);
 }
 
 void leases_hear(struct node *n, const struct meta_entry *e)
@@ -271,10 +290,16 @@ void leases_hear(struct node *n, const struct meta_entry *e)
 	if (!rest || uuid_parse(rest, &id))
 		return;
 	struct served_lease *s = served_find(n, &id);
-	if (s && (e->deleted || !lease_is_served_here(n, &id)))
+	if (s && (e->deleted || !lease_is_served_here(n, &id))) {
 		served_drop(n, s);
-	else if (s)
-		(void)node_lease(n, &id);
+	} else if (s) {
+		const uint64_t serial = s->lease.serial;
+		if (node_lease(n, &id)->serial != serial && is_behind(n, s)) /* the two have diverged */
+			repair_start(n);
+	}
+	struct mirrored *v = mirrored_find(n, &id);
+	if (v)
+		mirrored_poke(v);
 	engines_lease_changed(n->options.engines, &id);
 	n->access->paths_changed =
 		true; /* hosts that are connected to a node other than the primary are checked, too */
@@ -286,16 +311,36 @@ void leases_hear_anew(struct node *n)
 	bool needs_repair = false;
 	list_for_each_safe (s, next, &n->access->leases.served, link) {
 		const struct fact_volume *f = facts_volume(&n->meta->facts, &s->volume_id);
-		if (f ? !uuid_equal(&f->home_id, &n->id) : !s->is_local)
+		if (f ? !uuid_equal(&f->home_id, &n->id) : !s->is_local) {
 			served_drop(n, s);
-		else
-			needs_repair |= is_behind(n, s);
+			continue;
+		}
+		(void)node_lease(n, &s->volume_id);
+		needs_repair |= is_behind(n, s);
 	}
 	engines_lease_changed(n->options.engines, NULL);
-	if (needs_repair) {
-		group_add(&n->keepers, 1);
-		fiber_spawn_big(n->options.rt, "lease-repair", repair_main, n);
-	}
+	if (needs_repair)
+		repair_start(n);
+}
+
+/* ---- the copy in the replicas ---- */
+
+static void lease_get(const struct node *n, const struct uuid *volume_id, struct lease *out)
+{
+	const struct served_lease *s = served_find(n, volume_id);
+	const struct fact_lease *stored = facts_lease(&n->meta->facts, volume_id);
+	*out = s ? s->lease : (struct lease){0};
+	if (stored)
+		lease_merge(out, &stored->lease);
+}
+
+static void lease_learn(struct node *n, const struct uuid *volume_id, const struct lease *kept)
+{
+	served_put(n, volume_id, kept);
+	(void)node_lease(n, volume_id);
+	engines_lease_changed(n->options.engines, volume_id);
+	n->access->paths_changed = true;
+	repair_start(n);
 }
 
 /* ---- the engines' policy ------------------------------------------------------------------------------------------------ */
@@ -321,6 +366,8 @@ void leases_init(struct node *n)
 	list_init(&n->access->leases.served);
 	fmutex_init(&n->access->leases.changing);
 	fmutex_init(&n->access->leases.saving);
+	n->signals->lease_get = lease_get;
+	n->signals->lease_learn = lease_learn;
 }
 
 void leases_start(struct node *n)

@@ -193,6 +193,8 @@ struct node_hold {
 	struct node_condition condition;
 };
 
+struct lease;
+
 struct node_signals {
 	struct list holds; /* of node_hold */
 	struct waitq ready_changed;
@@ -203,6 +205,9 @@ struct node_signals {
 	/* Set by control/access once it has block devices to resize; else NULL. */
 	void (*volume_grown)(struct node *n, const struct uuid *volume_id);
 	bool (*has_block_device)(struct node *n, const struct uuid *volume_id);
+	/* Set by control/access: the lease that this node enforces, and one that a replica has kept. Neither suspends, and the first changes nothing. */
+	void (*lease_get)(const struct node *n, const struct uuid *volume_id, struct lease *out);
+	void (*lease_learn)(struct node *n, const struct uuid *volume_id, const struct lease *kept);
 };
 
 /* A part of the daemon that is not up (a listener, the pool asked for at start) holds back readiness under its own name

@@ -21,33 +21,38 @@
 #define GENERATION_NS (60 * NS_PER_S) /* a busy pool rewrites pools.json this often at most */
 #define SAMPLE_MAX    16u /* every replica is told of a move to etcd, so a few are evidence enough */
 
-#define CLUSTER_MARK_BYTES (sizeof(",\"cluster\":\"\"") + UUID_TEXT_LEN)
-
 /* ---- a metastore file from before the cluster ------------------------------------------------------------------------ */
 
-char *kept_record_encode(const struct node *n, const struct fact_volume *volume)
+char *kept_record_encode(const struct node *n, const struct fact_volume *volume, const struct lease *lease)
 {
+	/* A record that is too long would not be kept at all, so its parts give way in this order. */
+	enum { WHOLE, NO_HISTORY, BRIEF_LEASE, NO_LEASE, NO_CLUSTER };
 	struct node_cluster cluster;
 	struct fact_volume lasting = *volume; /* the primary finds these out again */
 	lasting.used_bytes = 0;
 	lasting.full_pool_id = (struct uuid){0};
-	char *text = fact_volume_value(&lasting);
-	if (strlen(text) >
-	    KEEPSAKE_RECORD_MAX - CLUSTER_MARK_BYTES) { /* a long claim: the history gives way */
+	const bool has_cluster =
+		node_cluster_look(n, &cluster) && cluster.has_etcd && !uuid_is_nil(&cluster.id);
+	for (int cut = WHOLE;; cut++) {
+		if (cut >= NO_HISTORY)
+			lasting.deed_count = 0;
+		char *text = fact_volume_value(&lasting);
+		struct js *record = js_load(text, strlen(text));
+		assert(record);
 		free(text);
-		lasting.deed_count = 0;
-		text = fact_volume_value(&lasting);
+		if (has_cluster && cut < NO_CLUSTER)
+			js_set_uuid(record, "cluster", &cluster.id);
+		if (lease->generation && cut < NO_LEASE) {
+			js_set(record, "lease", js_object());
+			(cut < BRIEF_LEASE ? lease_encode : lease_encode_brief)(lease,
+										js_get(record, "lease"));
+		}
+		text = js_print(record, false);
+		js_free(record);
+		if (strlen(text) <= KEEPSAKE_RECORD_MAX || cut == NO_CLUSTER)
+			return text;
+		free(text);
 	}
-	if (!node_cluster_look(n, &cluster) || !cluster.has_etcd || uuid_is_nil(&cluster.id))
-		return text;
-	struct js *record = js_load(text, strlen(text));
-	assert(record);
-	js_set_uuid(record, "cluster", &cluster.id);
-	char *marked = js_print(record, false);
-	js_free(record);
-	bool fits = strlen(marked) <= KEEPSAKE_RECORD_MAX; /* a longer record would not be kept at all */
-	free(fits ? text : marked);
-	return fits ? marked : text;
 }
 
 int keepsake_read(struct pool *pool, const struct uuid *volume_id, struct keepsake *out)

@@ -166,28 +166,65 @@ void lease_release(struct lease *l, enum lease_end how, const struct uuid *id, s
 	assert(is_consistent(l));
 }
 
+static bool admits_the_same(const struct lease *a, const struct lease *b)
+{
+	bool is_same = a->generation == b->generation && a->count == b->count;
+	for (uint32_t i = 0; is_same && i < a->count; i++)
+		is_same = lease_holder_of(b, &a->holders[i].token) != NULL;
+	return is_same;
+}
+
+bool lease_merge(struct lease *l, const struct lease *other)
+{
+	const bool is_later = other->generation != l->generation ? other->generation > l->generation
+								 : other->serial >= l->serial;
+	const struct lease *later = is_later ? other : l, *earlier = is_later ? l : other;
+	struct lease next = {.serial = u64_max(l->serial, other->serial), .generation = later->generation};
+	for (uint32_t i = 0; i < later->count; i++)
+		if (lease_check(earlier, &later->holders[i].token) != OXE_REVOKED)
+			next.holders[next.count++] = later->holders[i];
+	const bool has_changed = !admits_the_same(&next, l);
+	next.serial += (l->serial == next.serial && has_changed) ||
+		       (other->serial == next.serial && !admits_the_same(&next, other));
+	assert(is_consistent(&next));
+	*l = next;
+	return has_changed;
+}
+
 /* ---- as JSON ------------------------------------------------------------------------------------------------------------ */
 
-void lease_encode(const struct lease *l, struct js *object)
+static void encode(const struct lease *l, bool is_brief, struct js *object)
 {
 	struct js *holders = js_array();
 	for (uint32_t i = 0; i < l->count; i++) {
 		const struct lease_holder *h = &l->holders[i];
 		struct js *o = js_object();
 		js_set_uuid(o, "token", &h->token);
-		js_set_uuid(o, "claim", &h->claim);
-		js_set_uuid(o, "node", &h->node_id);
-		js_set_uuid(o, "boot", &h->boot_id);
-		js_set_u64(o, "since_wall_ns", h->since_wall_ns);
-		js_set_bool(o, "is_assigned", h->is_assigned);
-		if (h->is_read_only)
-			js_set_bool(o, "is_read_only", true);
-		js_set_text(o, "host", h->host);
+		if (!is_brief) {
+			js_set_uuid(o, "claim", &h->claim);
+			js_set_uuid(o, "node", &h->node_id);
+			js_set_uuid(o, "boot", &h->boot_id);
+			js_set_bool(o, "is_assigned", h->is_assigned);
+			if (h->is_read_only)
+				js_set_bool(o, "is_read_only", true);
+		}
+		js_set_u64(o, "since_wall_ns", is_brief ? 0 : h->since_wall_ns);
+		js_set_text(o, "host", is_brief ? "" : h->host);
 		js_push(holders, o);
 	}
 	js_set_u64(object, "serial", l->serial);
 	js_set_u64(object, "generation", l->generation);
 	js_set(object, "holders", holders);
+}
+
+void lease_encode(const struct lease *l, struct js *object)
+{
+	encode(l, false, object);
+}
+
+void lease_encode_brief(const struct lease *l, struct js *object)
+{
+	encode(l, true, object);
 }
 
 static bool optional_uuid(const struct js *o, const char *key, struct uuid *out)

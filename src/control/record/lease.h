@@ -67,8 +67,14 @@ enum lease_end {
 /* Changes nothing if there is no such holder. */
 void lease_release(struct lease *l, enum lease_end how, const struct uuid *id, struct uuid random);
 
+/* Makes *l the lease that follows from two records of it, in either order: the later grants, without the holders that either has revoked. If one
+ * record is merely older, that is the other. Otherwise the serial is above both. False: *l admits the same hosts as before. */
+bool lease_merge(struct lease *l, const struct lease *other);
+
 /* Adds its members to an object, and reads them back. OXE_CORRUPT. */
 void lease_encode(const struct lease *l, struct js *object);
+/* The same in less space: of the holders, only their tokens. */
+void lease_encode_brief(const struct lease *l, struct js *object);
 OX_CHECKED int lease_decode(const struct js *object, struct lease *out);
 
 #endif

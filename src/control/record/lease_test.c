@@ -199,3 +199,37 @@ TEST(only_a_whole_suffix_is_a_token)
 		CHECK(uuid_is_nil(&token));
 	}
 }
+
+TEST(an_older_record_adds_nothing_to_a_newer_one_and_a_brief_one_admits_the_same_hosts)
+{
+	struct lease newer = {0}, brief;
+	const struct uuid first = take(&newer, 1, 1, NONE_STALE);
+	struct lease older = newer;
+	const struct uuid second = take(&newer, 2, 2, ALL_STALE);
+	const uint64_t serial = newer.serial;
+	CHECK(!lease_merge(&newer, &older) && newer.serial == serial);
+	struct js *o = js_object();
+	lease_encode_brief(&newer, o);
+	CHECK_OK(lease_decode(o, &brief));
+	js_free(o);
+	CHECK(lease_merge(&older, &brief) && older.serial == serial);
+	CHECK_ERR(lease_check(&older, &first), OXE_REVOKED);
+	CHECK_OK(lease_check(&older, &second));
+}
+
+TEST(records_that_have_diverged_keep_every_revocation_and_get_a_later_serial)
+{
+	struct lease a = {0};
+	struct uuid tokens[3];
+	int err;
+	for (unsigned i = 0; i < 3; i++)
+		tokens[i] =
+			ask(&a, (struct lease_request){.is_shared = true}, i + 1, i + 1, NONE_STALE, &err);
+	struct lease b = a;
+	release(&a, LEASE_REVOKED, 1);
+	release(&b, LEASE_REVOKED, 2);
+	CHECK(lease_merge(&a, &b) && a.serial == b.serial + 1);
+	CHECK(!lease_merge(&a, &b) && a.serial == b.serial + 1);
+	for (unsigned i = 0; i < 3; i++)
+		CHECK_EQ(lease_check(&a, &tokens[i]), i < 2 ? OXE_REVOKED : 0);
+}

@@ -172,6 +172,8 @@ void mirror_flatten(struct mirror *m, bool start);
 /* What copies are to keep of the volume's records, for the day on which those are lost: as their notes of that kind, but for KEEPSAKE_NOTE, which is a
  * keepsake with these bytes as its record (keepsake.h). Never POOL_NOTE_REPLICA. Copied; each copy is told when it answers. Does not suspend. */
 void mirror_keep(struct mirror *m, enum pool_note_kind kind, const void *data, uint32_t len_bytes);
+/* Has the engine served, and has every in-sync replica been given that record? If not, it is hurried. Does not suspend. */
+bool mirror_record_hurry(struct mirror *m);
 /* As vol_extents, of a snapshot, or with NULL of the volume as it is. Copies need not agree in what they call changed: one that was
  * filled knows of no write that changed nothing. */
 OX_CHECKED int mirror_extents(struct mirror *m, const struct uuid *layer_id, const struct uuid *since_id,

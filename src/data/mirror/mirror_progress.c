@@ -193,6 +193,20 @@ void mirror_progress_wait(struct mirror *m, enum mirror_promise promise)
 		mirror_pause(m, UINT64_MAX);
 }
 
+bool mirror_record_hurry(struct mirror *m)
+{
+	bool is_kept = m->has_served && !mirror_over(m);
+	for (uint32_t i = 0; is_kept && i < m->view.replica_count; i++)
+		is_kept = m->view.replicas[i].role != VIEW_MEMBER ||
+			  m->copies[i]->kept[KEEPSAKE_NOTE] == m->kept[KEEPSAKE_NOTE].version;
+	if (is_kept)
+		return true;
+	m->progress.is_awaited = m->progress.is_marking;
+	mirror_wake(m);
+	mirror_kick(m);
+	return false;
+}
+
 /* ---- the floor in the view --------------------------------------------------------------------------------------------------- */
 
 /* This swap changes nothing that anybody waits for, so it is made beside the life fiber, and an unknown outcome holds nobody up. Should it be

@@ -2,7 +2,7 @@
  * nodes_leases.c: the clients of the first volume hold an exclusive lease, which passes from host to host through the API (V13).
  *
  * The former host keeps its connection, and makes new ones to every node that has an engine. Once its successor has written, it tries to write
- * bytes that the data checker does not know. The seed fails if that succeeds, or a generation is granted twice.
+ * bytes that the data checker does not know. The seed fails if that succeeds, or a generation is granted twice, even after a metastore restore.
  */
 #include "base/lease_token.h"
 #include "sim/nodes/nodes_private.h"
@@ -11,8 +11,6 @@
 
 static struct {
 	uint32_t grants;
-	uint64_t revision; /* of the metastore, after the last grant */
-	uint64_t undone;   /* restores that took a grant back */
 } leases;
 
 static void leases_reset(bool is_drawn)
@@ -45,19 +43,17 @@ static void lease_take(struct volume *v)
 	v->awaits_lease = true;
 	for (bool is_granted = false; !is_granted;) {
 		struct js *reply;
-		uint64_t undone = leases.undone;
 		int status = api_for(v, &reply, "POST", body, "/lease");
-		is_granted = uuid_parse(json_text(reply, "token"), &token) == 0 && undone == leases.undone;
+		is_granted = uuid_parse(json_text(reply, "token"), &token) == 0;
 		js_free(reply);
 		if (status == 409)
 			holder_revoke(v);
 		if (!is_granted)
 			fiber_sleep(world_chance(status == 409 ? NS_PER_S : 4 * NS_PER_S));
 	}
-	if (!leases.undone && lease_token_generation(&token) <= lease_token_generation(&v->token))
+	if (lease_token_generation(&token) <= lease_token_generation(&v->token))
 		nodes_fail("leases: generation %u of %s is granted after generation %u",
 			   lease_token_generation(&token), v->name, lease_token_generation(&v->token));
-	leases.revision = meta_memory_revision(w.store);
 	v->token = token;
 	v->awaits_lease = false;
 	for (struct client *c = v->clients; c < v->clients + CLIENTS; c++)
@@ -101,7 +97,6 @@ static void leases_order(struct volume *any)
 		path_close(&former);
 		return;
 	}
-	const uint64_t undone = leases.undone;
 	clients_hurry(v, 30 * NS_PER_MS);
 	lease_take(v);
 	clients_hurry(v, 30 * NS_PER_MS);
@@ -109,35 +104,17 @@ static void leases_order(struct volume *any)
 	while (!successor_has_written(v, granted_ns) && now_ns() < granted_ns + PROGRESS_NS)
 		fiber_sleep(TICK_NS);
 	bool is_fenced = successor_has_written(v, granted_ns);
-	if (former.m && is_fenced && undone == leases.undone)
+	if (former.m && is_fenced)
 		revoked_write_try(v, &former);
 	path_close(&former);
 	/* By then a fault may have given the volume another primary. */
 	fiber_sleep(world_chance(8 * NS_PER_S));
 	machines_for_each (m) {
 		former.deadline_ns = now_ns() + TRY_NS;
-		if (is_fenced && undone == leases.undone &&
-		    (m == primary_of(v) || engine_status(m, &v->id, &status)) &&
+		if (is_fenced && (m == primary_of(v) || engine_status(m, &v->id, &status)) &&
 		    path_open(&former, m, &v->id, v->name))
 			revoked_write_try(v, &former);
 	}
-}
-
-static void retake_main(void *volume)
-{
-	lease_take(volume);
-}
-
-/* The manual tells a host whose grant the metastore has forgotten to attach again. */
-static void leases_metastore_restored(uint64_t revision)
-{
-	struct volume *v = &run.volumes[0];
-	if (revision >= leases.revision && !v->awaits_lease)
-		return;
-	leases.undone++;
-	if (!v->awaits_lease)
-		fiber_spawn_big(rt_current(), "lease", retake_main, v);
-	v->awaits_lease = true;
 }
 
 static const char *leases_finish(void)
@@ -156,6 +133,5 @@ const struct feature feature_leases = {.name = "leases",
 				       .reset = leases_reset,
 				       .begin = leases_begin,
 				       .order = leases_order,
-				       .metastore_restored = leases_metastore_restored,
 				       .finish = leases_finish,
 				       .verify = leases_verify};

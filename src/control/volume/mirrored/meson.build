@@ -9,6 +9,7 @@ volume_mirrored_sources = files(
   'mirrored_cut_off.c',
   'mirrored_erase.c',
   'mirrored_key.c',
+  'mirrored_lease.c',
   'mirrored_make.c',
   'mirrored_notes.c',
   'mirrored_ops.c',

@@ -140,6 +140,8 @@ struct mirrored {
 	} admissions;			       /* of hosts that connect */
 	uint64_t kept_revision; /* of the record that its copies keep; and whether they keep the notes */
 	bool are_notes_kept;
+	uint64_t kept_lease_serial;  /* of the lease in that record */
+	struct lease *later_lease;   /* that a replica has, and this node is yet to enforce; else NULL */
 	uint64_t usage_retry_ns;     /* its usage is not recorded before */
 	struct engine_limits limits; /* that its engine has */
 	struct mirrored_key key;
@@ -180,11 +182,15 @@ struct mirrored *mirrored_find(const struct node *n, const struct uuid *id);
  * there are any. */
 int mirrored_engine_stop(struct mirrored *v, bool by_force);
 void mirrored_poke(struct mirrored *v);
+/* Gives its engine the record that replicas are to keep. False: its key has to be recorded first. Does not suspend. */
+bool mirrored_record_keep(struct mirrored *v, const struct fact_volume *f);
 /* The volume's notes are other ones: its copies are told. Does not suspend. */
 void mirrored_notes_changed(struct mirrored *v);
 
 /* ---- node_mirrored.c, mirrored_*.c: as volume.h has them, of mirrored volumes ---------------------------------------------------------------- */
 
+/* Says what a volume of this node waits for. OXE_NOTREADY. */
+int mirrored_waits(struct node *n, const struct fact_volume *f, struct node_why *why);
 /* By name, uuid or claim; NULL: there is none. Does not suspend. */
 const struct fact_volume *mirrored_by_ref(const struct node *n, const char *ref);
 /* By NAMESPACE/CLAIM alone. */
@@ -436,5 +442,13 @@ bool mirrored_start_take(struct mirrored *v);
 void mirrored_start_review(struct mirrored *v, bool is_over);
 /* The keeper ends. */
 void mirrored_start_forget(struct mirrored *v);
+
+/* ---- mirrored_lease.c ---- */
+
+/* As accepts_keepsake of struct mirror_options. If it refuses, the keeper has a step to take. */
+bool mirrored_lease_accepts(const struct node *n, const struct keepsake *kept);
+void mirrored_lease_step(struct mirrored *v);
+/* On the primary: waits until it knows the replicas' lease, and they have its own. Does nothing for a local volume. OXE_NOTREADY. */
+OX_CHECKED int mirrored_lease_wait(struct node *n, const struct uuid *id, struct node_why *why);
 
 #endif

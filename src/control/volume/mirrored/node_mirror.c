@@ -198,14 +198,25 @@ static void step_create(struct mirrored *v, const struct fact_volume *known)
 /* ---- the engine -------------------------------------------------------------------------------------------------------------------- */
 
 /* Copies keep what is on record, for the day on which that is lost (node_rebuild.c). */
-static void record_keep(struct mirrored *v, const struct fact_volume *f)
+bool mirrored_record_keep(struct mirrored *v, const struct fact_volume *f)
 {
-	if (v->kept_revision == f->revision || !mirrored_key_is_recorded(v, f))
-		return;
-	char *value = kept_record_encode(v->node, f);
+	struct lease lease;
+	v->node->signals->lease_get(v->node, &v->id, &lease);
+	if (v->kept_revision == f->revision && v->kept_lease_serial == lease.serial)
+		return true;
+	if (!mirrored_key_is_recorded(v, f))
+		return false;
+	char *value = kept_record_encode(v->node, f, &lease);
 	mirror_keep(v->mirror, KEEPSAKE_NOTE, value, (uint32_t)strlen(value));
 	v->kept_revision = f->revision;
+	v->kept_lease_serial = lease.serial;
 	free(value);
+	return true;
+}
+
+static bool accepts_keepsake(void *node, const struct keepsake *kept)
+{
+	return mirrored_accepts_keepsake(node, kept) && mirrored_lease_accepts(node, kept);
 }
 
 static void engine_changed(void *ctx, const struct uuid *volume_id)
@@ -273,7 +284,7 @@ int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f, struct 
 					       .queues = n->mirrors->queues[rt_index(v->rt)],
 					       .pools_list = mirrored_pools_list,
 					       .is_own_keepsake = mirrored_is_own_keepsake,
-					       .accepts_keepsake = mirrored_accepts_keepsake,
+					       .accepts_keepsake = accepts_keepsake,
 					       .origin_layer_id = f->origin_layer_id,
 					       .flatten = f->is_flat,
 					       .estimates_fills = true,
@@ -303,7 +314,7 @@ int mirrored_engine_keep(struct mirrored *v, const struct fact_volume *f, struct
 	v->hand_over_until_ns = 0;
 	v->kept_revision = 0;
 	v->are_notes_kept = false;
-	record_keep(v, f);
+	mirrored_record_keep(v, f);
 	v->limits = (struct engine_limits){0}; /* the next step sets them */
 	v->waits_since_wall_ns = rt_wall_ns(n->options.rt);
 	LOG_INFO("volume.engine_started", "this node is now the volume's primary", F_UUID("volume", &v->id),
@@ -589,13 +600,17 @@ static bool step(struct mirrored *v)
 	}
 	if (!is_ours)
 		return false;
+	if (v->later_lease) {
+		mirrored_lease_step(v);
+		return true;
+	}
 	struct mirror_status s = {0};
 	if (v->mirror)
 		mirror_status(v->mirror, &s);
 	if (v->mirror && f->state != FACT_ADOPTING) {
 		serving_note(v, &s);
 		mirrored_verify_review(v, f, &s);
-		record_keep(v, f);
+		mirrored_record_keep(v, f);
 	}
 	mirrored_start_review(v, !v->mirror || s.serves || s.was_fenced);
 	if (v->mirror && !has_limits(v, f))
@@ -674,6 +689,7 @@ static void mirrored_free(struct mirrored *v)
 	mirrored_start_forget(v);
 	list_del(&v->link);
 	htab_remove(&v->node->mirrors->by_id, &v->by_id);
+	free(v->later_lease);
 	free(v);
 }
 

@@ -115,7 +115,7 @@ int node_volume_is_elsewhere(struct node *n, const struct node_volume *v, struct
 		 : why_set(why, OXE_NOENT, "volume \"%s\" was just deleted", v->info.name);
 }
 
-static int waits(struct node *n, const struct fact_volume *f, struct node_why *why)
+int mirrored_waits(struct node *n, const struct fact_volume *f, struct node_why *why)
 {
 	struct node_volume *out = mem_alloc(sizeof(*out));
 	mirrored_info_fill(n, f, out);
@@ -155,7 +155,7 @@ int mirrored_engine_enter(struct node *n, const struct uuid *id, struct mirrored
 			return 0;
 		}
 		if (rt_now_ns(n->options.rt) >= deadline_ns)
-			return waits(n, f, why);
+			return mirrored_waits(n, f, why);
 		fiber_sleep(LOOK_NS);
 	}
 	return f ? mirrored_elsewhere(n, f, why) : why_set(why, OXE_NOENT, "the volume was just deleted");
@@ -196,7 +196,7 @@ int mirrored_serve_wait(struct node *n, const struct uuid *id, struct node_why *
 	f = facts_volume(&n->meta->facts, id);
 	if (!f)
 		return why_set(why, OXE_NOENT, "the volume was just deleted");
-	return uuid_equal(&f->home_id, &n->id) ? waits(n, f, why) : mirrored_elsewhere(n, f, why);
+	return uuid_equal(&f->home_id, &n->id) ? mirrored_waits(n, f, why) : mirrored_elsewhere(n, f, why);
 }
 
 int mirrored_engine_said(struct node_why *why, int err, const char *name, const char *what)
