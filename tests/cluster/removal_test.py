@@ -159,6 +159,23 @@ def an_offline_replica_goes_once_the_lost_block_is_overwritten_or_a_user_removes
             wait_until(lambda: offline.pool not in pools(primary), "the removal", every_s=0.05)
 
 
+def the_scrub_that_lists_lost_blocks_follows_the_settings():
+    """The pool has recorded its errors before scrubs are allowed, so it asks for none."""
+    def scrub(node):
+        return node.api.call("GET", "/v1/volumes/db")["scrub"]
+
+    with volume("--pools", "p0") as (nodes, _):
+        flip(nodes[0].pool_path(), 7)
+        expect(unreadable(nodes[0]) == [7], "the block can be read")
+        wait_until(lambda: "damaged blocks" in str(nodes[0].oxbow("volume", "why", "db")["volume"]["status"]), "the report", every_s=0.05)
+        expect(scrubs(nodes[0]) == 0 and not mirror_test.mirror_of(nodes[0])["scrub"]["is_running"], "a scrub started by itself")
+        wait_until(lambda: nodes[0].oxbow("pool", "show", "p0")["checksums"]["uncleared_errors"], "the pool's errors", every_s=0.05)
+        nodes[0].oxbow("cluster", "set", "--scrub-every", "30d", "--scrub-limit", "7M")
+        wait_until(lambda: scrub(nodes[0])["last_result"] == "damaged", "the scrub's result", every_s=0.05)
+        events = nodes[0].api.call("GET", "/v1/events?limit=1000")["events"]
+        expect([e["bytes_per_s"] for e in events if e["event"] == "volume.scrub"] == [7 * MIB], "the scrub ignored the rate limit")
+
+
 TESTS = [
     fewer_replicas_keep_every_block_of_a_snapshot_and_wait_for_none_that_all_have_lost,
     a_removal_by_hand_repairs_the_other_replica_first_unless_it_is_forced,
@@ -166,6 +183,7 @@ TESTS = [
     the_wait_is_named_and_outlasts_its_primary,
     an_offline_replica_and_the_damaged_one_stay_until_the_lost_block_is_back,
     an_offline_replica_goes_once_the_lost_block_is_overwritten_or_a_user_removes_it,
+    the_scrub_that_lists_lost_blocks_follows_the_settings,
 ]
 
 if __name__ == "__main__":

@@ -48,6 +48,7 @@ void scrub_record_decode(const struct js *value, struct scrub_record *out)
 		.finished_ms = u64_min(document_u64(value, "finished_ms"), TIME_MAX_MS),
 		.cancelled_ms = u64_min(document_u64(value, "cancelled_ms"), TIME_MAX_MS),
 		.has_lost_blocks = js_true(js_get(value, "has_lost_blocks")),
+		.wants_scrub = js_true(js_get(value, "wants_scrub")),
 		.last = {.repaired_bytes = document_u64(value, "repaired_bytes"),
 			 .accepted_bytes = document_u64(value, "accepted_bytes"),
 			 .unreadable_bytes = document_u64(value, "unreadable_bytes"),
@@ -102,6 +103,8 @@ struct js *scrub_record_encode(const struct scrub_record *r)
 	js_set(o, "ranges", scrub_ranges_encode(&r->last));
 	if (r->has_lost_blocks)
 		js_set_bool(o, "has_lost_blocks", true);
+	if (r->wants_scrub)
+		js_set_bool(o, "wants_scrub", true);
 	if (!r->progress.is_running)
 		return o;
 	struct js *run = js_object();
@@ -141,7 +144,8 @@ enum scrub_reason scrub_due(const struct scrub_settings *s, const struct scrub_s
 			    const struct scrub_record *r, uint64_t now_ms, uint64_t *due_ms)
 {
 	const bool has_damage = r->last.unreadable_bytes || r->last.differing_bytes;
-	const bool is_requested = v->request_ms > r->last.request_ms && !v->is_out_of_sync;
+	const bool is_requested = (v->request_ms > r->last.request_ms && !v->is_out_of_sync) ||
+				  (r->wants_scrub && s->interval_s);
 	uint64_t last_ms = r->finished_ms ? r->finished_ms : v->created_ms;
 	enum scrub_reason reason = SCRUB_REQUESTED;
 	*due_ms = now_ms;

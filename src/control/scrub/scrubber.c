@@ -37,7 +37,7 @@ void scrubs_free(struct scrubs *ss)
 
 /* Differs whenever a volume may have come to this node, or was asked for. */
 struct news {
-	uint64_t placement, nodes_and_pools, settings, pool_openings;
+	uint64_t placement, nodes_and_pools, settings, volume_requests, pool_openings;
 };
 
 struct scrubber {
@@ -53,7 +53,7 @@ static struct news news_now(struct node *n)
 {
 	const struct facts *facts = node_facts(n);
 	struct news now = {facts->change_of_placement, facts->change_of_all,
-			   document_changes(facts, DOCUMENT_SCRUB_SETTINGS)};
+			   document_changes(facts, DOCUMENT_SCRUB_SETTINGS), n->mirrors->scrub_requests};
 	const struct node_pool *p;
 	list_for_each (p, &n->pools->list, link)
 		now.pool_openings += pool_is_open(p) ? p->opens : 0;

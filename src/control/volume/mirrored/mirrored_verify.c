@@ -73,18 +73,19 @@ bool mirrored_loss_record(struct mirrored *v)
 	if (is_stored == (mirror_lost_blocks(v->mirror) == LOST_BLOCKS_FOUND) ||
 	    !node_meta_is_usable(v->node))
 		return false;
-	/* Only a scrub lists the ranges, and takes back a loss that was a passing error. */
+	/* Only a scrub lists the ranges, and takes back a loss that was a passing error. control/scrub decides when. */
 	struct mirror_scrub_status scrub;
 	mirror_scrub_status(v->mirror, &scrub);
-	if (!is_stored && !scrub.is_running && !scrub.lost_bytes)
-		mirror_scrub_start(v->mirror, 0);
+	const bool wants_scrub = !is_stored && !scrub.is_running && !scrub.lost_bytes;
 	struct js *value = d ? js_copy(d->value) : js_object();
 	js_set_bool(value, "has_lost_blocks", !is_stored);
+	js_set_bool(value, "wants_scrub", wants_scrub);
 	if (document_put(v->node, DOCUMENT_SCRUB, uuid_format(&v->id, name), value, d ? d->revision : 0,
 			 &why))
 		v->errand_retry_ns = rt_now_ns(v->node->options.rt) + QUEUED_NS;
 	else
 		mirrored_poke(v);
+	v->node->mirrors->scrub_requests += wants_scrub;
 	return true;
 }
 
