@@ -299,7 +299,7 @@ static struct answer removal_ask(struct cli *cli, const struct js *volume, const
 	text_add(&t, cli->values[OPT_UNVERIFIED] ? "?force=true" : "");
 	for (;;) {
 		client_call(cli->client, "DELETE", t.data, NULL, CLIENT_RESEND, &a);
-		if (a.status != 503 || !strstr(js_path_text(a.body, "message"), "until a scrub has verified"))
+		if (a.status != 503 || strcmp(js_path_text(a.body, "reason"), "VerifyingReplicas") != 0)
 			break;
 		answer_free(&a);
 		a = daemon_get(cli, "/v1/volumes/", js_path_text(volume, "id"), "?home=true");

@@ -611,7 +611,10 @@ static int slow_removal_ask(void)
 	fiber_sleep(NS_PER_MS);
 	world_call_end(world_call_begin(a, "POST", "/v1/volumes/v/scrub", "{\"bytes_per_s\":1}"), UINT64_MAX,
 		       NULL);
-	int status = world_call_end(call, UINT64_MAX, NULL);
+	char *reply;
+	int status = world_call_end(call, UINT64_MAX, &reply);
+	CHECK(status != 503 || strstr(reply, "\"reason\":\"VerifyingReplicas\""));
+	free(reply);
 	if (status != 503)
 		return status;
 	world_call_end(world_call_begin(a, "POST", "/v1/volumes/v/scrub", "{\"bytes_per_s\":0}"), UINT64_MAX,

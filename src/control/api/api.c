@@ -127,13 +127,18 @@ static void reply_js(struct api_reply *reply, int status, struct js *value)
 	js_free(value);
 }
 
-void api_reply_error(struct api_reply *reply, int status, int err, const char *message, const char *hint)
+static struct js *error_show(int err, const char *message, const char *hint)
 {
 	struct js *value = js_object();
 	js_set_text(value, "error", err_name(err));
 	js_set_text(value, "message", message);
 	js_set_text(value, "hint", hint);
-	reply_js(reply, status, value);
+	return value;
+}
+
+void api_reply_error(struct api_reply *reply, int status, int err, const char *message, const char *hint)
+{
+	reply_js(reply, status, error_show(err, message, hint));
 }
 
 void api_reply_free(struct api_reply *reply)
@@ -146,7 +151,10 @@ void api_reply_free(struct api_reply *reply)
 
 static void reply_why(struct api_reply *reply, int err, const struct node_why *why)
 {
-	api_reply_error(reply, status_of(err), err, why->message, why->hint);
+	struct js *value = error_show(err, why->message, why->hint);
+	if (why->reason)
+		js_set_text(value, "reason", why->reason);
+	reply_js(reply, status_of(err), value);
 }
 
 OX_PRINTF(2, 3) static int refuse(struct call *c, const char *format, ...)

@@ -28,6 +28,8 @@ struct node_why {
 	char hint[240];		  /* "" if there is no advice */
 	struct uuid elsewhere_id; /* the node that can do it, if it is another; else nil */
 	bool is_conflict; /* a record was changed between reading and writing it, so the call can be made again */
+	bool advises_repeat; /* the hint tells the user to repeat the command */
+	const char *reason;  /* of the node_condition that is the cause; else NULL */
 };
 
 struct node_process {

@@ -41,7 +41,8 @@ static void why_format(struct node_why *why, int err, const char *format, va_lis
 	vsnprintf(why->message, sizeof(why->message), format, args);
 	snprintf(why->hint, sizeof(why->hint), "%s", hint_for(err));
 	why->elsewhere_id = (struct uuid){0};
-	why->is_conflict = false;
+	why->is_conflict = why->advises_repeat = false;
+	why->reason = NULL;
 }
 
 int why_set(struct node_why *why, int err, const char *format, ...)

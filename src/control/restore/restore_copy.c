@@ -265,6 +265,7 @@ static int damage_fail(struct copy *c, const struct objects_why *cause)
 	why_set(&why, OXE_CORRUPT, "%.470s", cause->text); /* it names the backup and the range */
 	why_hint(&why, "restore another backup with --into %s, or repeat the command with --skip-damaged",
 		 c->io->name);
+	why.advises_repeat = true;
 	return copy_fail(c, OXE_CORRUPT, true, &why);
 }
 
@@ -342,6 +343,7 @@ static int block_lose(struct copy *c, uint64_t offset_bytes)
 	why_hint(&why,
 		 "bring that replica back or remove it ('oxbow volume why %s'), then repeat the command",
 		 c->io->name);
+	why.advises_repeat = true;
 	return copy_fail(c, OXE_IO, true, &why);
 }
 

@@ -31,7 +31,8 @@ int restore_volume_failed(const struct volume_io *io, int err, struct node_why *
 			       "volume \"%s\" was interrupted by a change of its primary or its pool",
 			       io->name);
 	why_failed(why, err, "cannot write to volume \"%s\"", io->name);
-	if (err == OXE_NOSPC)
+	why->advises_repeat = err == OXE_NOSPC;
+	if (why->advises_repeat)
 		why_hint(why,
 			 "free some space or grow the pool ('oxbow pool list'), then repeat the command");
 	return err;
@@ -133,8 +134,7 @@ static int copy_end(struct job_run *run, struct volume_io *io, int err, struct n
 	const struct node_why cause = *why; /* its hint comes last, where a long one is cut */
 	if (!job_error_is_temporary(err) && volume_io_can_undo(io))
 		why_hint(why, "%s keeps its previous content%s%s%s", io->name, *cause.hint ? "; " : "",
-			 cause.hint,
-			 strstr(cause.hint, "repeat the command") ? " (not with the same --id)" : "");
+			 cause.hint, cause.advises_repeat ? " (not with the same --id)" : "");
 	return err;
 }
 

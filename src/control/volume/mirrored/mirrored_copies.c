@@ -282,6 +282,7 @@ static int removal_wait(struct mirrored *v, const struct uuid *pool_id, struct n
 		return 0;
 	(void)mirrored_verify_describe(v, &c);
 	why_set(why, err, "%s: %.380s", v->name, c.message);
+	why->reason = c.reason;
 	why_hint(why, "%s%.200s", err == OXE_NOTREADY ? "repeat the command to wait for that; " : "", c.hint);
 	if (err == OXE_BUSY) /* the next request tries the repair again */
 		mirrored_verify_end(v);

@@ -120,9 +120,15 @@ int mirrored_waits(struct node *n, const struct fact_volume *f, struct node_why 
 	struct node_volume *out = mem_alloc(sizeof(*out));
 	mirrored_info_fill(n, f, out);
 	const struct node_condition *c = &out->mirror.condition;
-	bool says_so = out->mirror.has_condition && strstr(c->message, "is unavailable") == c->message;
+	/* The messages of these go on from the volume's name, and say that it is unavailable or starting. */
+	static const char *const reasons[] = {"VolumeWaits", "ReplicaStalled", "HostsRefused",
+					      "MasterKeyMissing"};
+	bool says_so = false;
+	for (size_t i = 0; out->mirror.has_condition && i < ARRAY_COUNT(reasons); i++)
+		says_so |= strcmp(c->reason, reasons[i]) == 0;
 	why_set(why, OXE_NOTREADY, "volume \"%s\" %s%.380s", f->name,
 		says_so ? "" : "is unavailable: ", out->mirror.has_condition ? c->message : "it is starting");
+	why->reason = out->mirror.has_condition ? c->reason : NULL;
 	if (out->mirror.has_condition && *c->hint)
 		why_hint(why, "%s", c->hint);
 	else
