@@ -141,6 +141,7 @@ def an_offline_replica_and_the_damaged_one_stay_until_the_lost_block_is_back():
         wait_until(lambda: damaged.pool in str(primary.oxbow("volume", "why", "db")["decisions"][-1]), "the decision", every_s=0.05)
         wait_until_kept(primary, offline)
         expect(len(pools(primary)) == 3, f"the replicas are in {pools(primary)}")
+        wait_until(lambda: "decided to remove a surplus" in str(primary.oxbow("volume", "why", "db")["events"]), "the event", every_s=0.05)
         offline.start()
         wait_until(lambda: len(pools(primary)) == 1, "removal of two replicas", every_s=0.05)
         expect(unreadable(primary) == [], f"it lost {unreadable(primary)}")

@@ -3,6 +3,7 @@
  * cancellations and crashes, and commands are repeated on every node. OXBOW_SEED=N runs one seed.
  */
 #include "backup/objects/objects_memory.h"
+#include "base/log.h"
 #include "base/test.h"
 #include "data/mirror/incomplete.h"
 #include "doubles/nodes_double.h"
@@ -33,7 +34,8 @@ enum version { MONDAY = 1, TUESDAY, TODAY };
 static struct story {
 	void (*plot)(void);
 	struct objects_memory *store;
-	char reply[8192]; /* the last */
+	char reply[8192];		   /* the last */
+	unsigned undo_count, revert_count; /* in the log */
 } story;
 
 /* ---- the user ---- */
@@ -218,6 +220,14 @@ static void play(void (*plot)(void), uint64_t seed_count)
 
 /* ---- reverts and restores ---- */
 
+static void reverts_count(void *ctx, const struct log_event *event)
+{
+	(void)ctx;
+	story.undo_count += strcmp(event->event, "restore.undone") == 0;
+	story.revert_count +=
+		strstr(event->message, "volume reverted") || strstr(event->message, "reverting the volume");
+}
+
 /* In odd seeds, the full pool is another node's. */
 static void no_space_plot(void)
 {
@@ -225,6 +235,7 @@ static void no_space_plot(void)
 	AWAIT(call(&w.machines[is_remote], "POST", "/v1/volumes",
 		   "{\"name\":\"neighbour\",\"size_bytes\":2097152}") == 201);
 	volume_make(8 * MiB, is_remote ? "\"copies\":\"b\"" : "\"copies\":\"a\"");
+	log_sink_set(reverts_count, NULL, LOG_LEVEL_INFO);
 	(void)call(&w.machines[0], "POST", VOLUME "/revert", REVERT);
 	AWAIT(shows(JOB, "\"state\":\"failed\""));
 	CHECK(strstr(story.reply, "v keeps its previous content; free some space"));
@@ -235,6 +246,8 @@ static void no_space_plot(void)
 			test_fail(__FILE__, __LINE__, "on %s: %s", m->name, story.reply);
 	}
 	CHECK(shows(VOLUME, "\"restore\":null"));
+	log_sink_set(NULL, NULL, LOG_LEVEL_INFO);
+	CHECK(story.undo_count == 1 && story.revert_count == 0);
 	content_check("v", TUESDAY, false);
 	nothing_is_left_check();
 	fill("neighbour", TODAY);

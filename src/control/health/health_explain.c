@@ -141,13 +141,22 @@ static void explain_primary(const struct volume_health_facts *f, const struct vo
 	}
 }
 
+static void explain_count(const struct volume_health *h, struct health_explanation *out)
+{
+	if (h->in_sync > h->wanted)
+		PUT(out->message, "%u replicas are in sync, and the replica count is %u", h->in_sync,
+		    h->wanted);
+	else
+		PUT(out->message, "%u of %u replicas %s in sync", h->in_sync, h->wanted,
+		    h->in_sync == 1 ? "is" : "are");
+}
+
 static void explain_too_few(const struct volume_health_facts *f, const struct volume_health *h,
 			    enum health_next next, struct health_explanation *out)
 {
 	const struct replica_health_facts *bad = first(f, h, REPLICA_OFFLINE);
 	bad = bad ? bad : first(f, h, REPLICA_FAILED);
-	PUT(out->message, "%u of %u replicas %s in sync", h->in_sync, h->wanted,
-	    h->in_sync == 1 ? "is" : "are");
+	explain_count(h, out);
 	out->needs_attention = next == NEXT_NO_POOL || (bad && h->health == HEALTH_DEGRADED);
 	for (uint32_t i = 0; i < f->replica_count; i++) {
 		if (!f->replicas[i].pool_is_full || h->states[i] != REPLICA_IN_SYNC)
@@ -305,7 +314,7 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		else if (h->in_sync == 1)
 			PUT(out->message, "its only replica is in sync");
 		else
-			PUT(out->message, "%u of %u replicas are in sync", h->in_sync, h->wanted);
+			explain_count(h, out);
 		break;
 	case WHY_PRIMARY_UNREACHABLE:
 		explain_primary(f, h, next, next_node, out);

@@ -61,6 +61,16 @@ static bool advises(const struct volume_health_facts *f, enum health_next next, 
 	return strcmp(e.command, command) == 0;
 }
 
+TEST(replicas_beyond_the_replica_count_are_not_counted_as_a_part_of_it)
+{
+	struct volume_health_facts f = whole();
+	CHECK_STR(explained(&f, NEXT_NOTHING).message, "3 of 3 replicas are in sync");
+	f.wanted = 1;
+	CHECK_STR(explained(&f, NEXT_NOTHING).message, "3 replicas are in sync, and the replica count is 1");
+	f.replicas[1].pool_is_full = true;
+	CHECK(!strstr(explained(&f, NEXT_NOTHING).message, "3 of 1"));
+}
+
 TEST(a_replica_that_is_slow_or_stalls_is_named)
 {
 	struct volume_health_facts f = whole();

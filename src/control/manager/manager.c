@@ -28,7 +28,8 @@ static const char *const said[] = {
 	[DEED_COPY_LOCAL] = "adding a replica on the primary for data locality",
 	[DEED_COPY_ASKED] = "moving a replica to another pool on request",
 	[DEED_COPY_FULL] = "moving a replica out of a full pool",
-	[DEED_COPY_SURPLUS] = "removing a surplus replica",
+	[DEED_COPY_SURPLUS] =
+		"decided to remove a surplus replica once the others are known to have all its data",
 };
 
 static void order_log(const struct order *o)

@@ -279,6 +279,13 @@ static void entry_follow_revert(struct view_replica *e)
 		view_replica_unknown(e);
 }
 
+/* A revert to a marker takes back a restore or revert that did not finish (V21). */
+static bool is_undo(struct mirror *m, const struct uuid *layer_id)
+{
+	const struct replica_layer *l = mirror_snapshot_find(m, layer_id);
+	return l && incomplete_name_is(l->name);
+}
+
 static int revert_promise(struct mirror *m, const struct order *o)
 {
 	struct view *next = mirror_change_begin(m, true);
@@ -286,7 +293,9 @@ static int revert_promise(struct mirror *m, const struct order *o)
 	next->revert_head_id = *o->head_id;
 	for (uint32_t i = 0; i < next->replica_count; i++)
 		entry_follow_revert(&next->replicas[i]);
-	(void)mirror_change_end(m, next, "view.reverting", "reverting the volume to a snapshot");
+	(void)mirror_change_end(m, next, "view.reverting",
+				is_undo(m, o->id) ? "undoing an unfinished restore or revert"
+						  : "reverting the volume to a snapshot");
 	return ORDER_AGAIN;
 }
 
@@ -358,7 +367,10 @@ static void revert_done(struct mirror *m, uint64_t size_bytes)
 	m->layers_agreed = m->agreed = false;
 	struct view *next = mirror_change_begin(m, true);
 	next->revert_layer_id = (struct uuid){0};
-	(void)mirror_change_end(m, next, "view.reverted", "volume reverted to the snapshot");
+	(void)mirror_change_end(m, next, "view.reverted",
+				is_undo(m, &m->view.revert_layer_id)
+					? "discarded the writes of an unfinished restore or revert"
+					: "volume reverted to the snapshot");
 }
 
 void mirror_step_revert(struct mirror *m)
