@@ -435,6 +435,7 @@ void mirror_close(struct mirror *m)
 	rt_bufpool_free(m->buffers);
 	free(m->snapshots);
 	free(m->pins);
+	free(m->rewrites.slots);
 	free(m->settle_from);
 	free(m);
 }

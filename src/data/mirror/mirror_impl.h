@@ -270,6 +270,7 @@ struct mirror {
 	} scrub;
 	enum lost_blocks lost_blocks;
 	uint64_t unverified_accepted; /* blocks */
+	uint64_t undecided_end_bytes; /* of the block that was last logged so, which every try meets again */
 	enum mirror_flatten flatten;  /* what a person wants */
 	struct mirror_kept {
 		uint8_t *bytes;
@@ -279,6 +280,11 @@ struct mirror {
 	/* V11: writes acknowledged from a volatile cache, counted, and how many of them were flushed since; how often every cache that held some was lost,
 	 * and how many of those losses a flush has reported. */
 	uint64_t cached_writes, cached_writes_flushed, cache_losses, cache_losses_told;
+	struct mirror_rewrites {
+		struct rewrite_slot *slots;
+		uint32_t capacity, used;
+		uint64_t flushed; /* as cached_writes_flushed, by its own flushes */
+	} rewrites;
 	uint64_t calls, written_bytes; /* of clients, so far */
 	uint64_t rest_until_ns;
 	uint64_t cleaned_epoch;	   /* in which the janitor last found no layer left to delete */
@@ -506,6 +512,15 @@ OX_CHECKED bool mirror_rescue_all(struct copy *c);
 bool mirror_rescue_is_due(const struct copy *c);
 /* As mirror_rescue_all, but in the first case for those writes alone. By the replica's own fiber. */
 void mirror_rescue_before_join(struct copy *c);
+
+/* ---- mirror_rewrite.c ---- */
+
+/* Before a write, with its blocks locked and outside the gate: flushes if one of them has too many unflushed versions. */
+OX_CHECKED int mirror_rewrite_prepare(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
+/* Once cached_writes counts the write, and before its blocks are unlocked. Does not suspend. */
+void mirror_rewrite_note(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
+/* Frees what flushes have made obsolete. Does not suspend. */
+void mirror_rewrites_prune(struct mirror *m);
 
 /* ---- mirror_anew.c ---- */
 

@@ -445,17 +445,21 @@ static int change_run(struct mirror *m, struct change *ch)
 	ch->q.outside = change_outside;
 	mirror_intents_pin(m, &pin, offset_bytes, len_bytes);
 	mirror_blocks_lock(m, &range, offset_bytes, len_bytes, true);
-	int err = mirror_request_run(m, &ch->q);
+	int err = ch->q.kind == REQUEST_WRITE ? mirror_rewrite_prepare(m, offset_bytes, len_bytes) : 0;
+	if (!err)
+		err = mirror_request_run(m, &ch->q);
 	if (err && ch->q.must_widen) /* those that were to be asked again have not done all of it */
 		ch->q.refused |= ch->q.pending;
 	change_failed(m, &ch->q);
 	m->written_bytes += err ? 0 : len_bytes;
+	m->cached_writes += !err && !(ch->q.flags & VOL_FUA);
+	if (!err && !(ch->q.flags & VOL_FUA) && ch->q.kind == REQUEST_WRITE)
+		mirror_rewrite_note(m, offset_bytes, len_bytes);
 	mirror_range_unlock(&m->ranges, &range);
 	ch->range = NULL;
 	mirror_intents_unpin(m, &pin);
 	if (ch->whole)
 		rt_buf_put(m->buffers, ch->whole, ch->whole_bytes);
-	m->cached_writes += !err && !(ch->q.flags & VOL_FUA);
 	mirror_progress_changed(m);
 	if (!err && (ch->q.flags & VOL_FUA))
 		mirror_progress_wait(m, MIRROR_PROMISE_WRITE);

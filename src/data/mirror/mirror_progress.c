@@ -154,6 +154,7 @@ static void marking_fiber(void *arg)
 			continue;
 		if (p->floor >= first.mark)
 			m->cached_writes_flushed = u64_max(m->cached_writes_flushed, cached_writes);
+		mirror_rewrites_prune(m);
 		p->changes_marked = changes;
 		mirror_progress_record(m);
 		mirror_kick(m);

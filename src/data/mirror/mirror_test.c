@@ -2,6 +2,7 @@
  * mirror_test.c: a mirror over three copies in pools of one simulated machine, each of which can be away, refuse, or be unable to read, when a
  * test says so. Whole clusters under a seed are in src/sim/cluster/cluster_run.c; here each story is told once, by name.
  */
+#include "base/prng.h"
 #include "base/test.h"
 #include "data/mirror/mirror_repair.h"
 #include "data/store/checksum_impl.h"
@@ -90,6 +91,8 @@ struct world {
 	bool refuses_claims, estimates_fills;
 	struct mirror_queue *queues; /* of the next mirror */
 	bool has_keepsakes;	     /* the next mirror keeps them, and so gives progress marks */
+	bool power_cut_tears;
+	struct prng rng; /* for KEPT_BY_CHANCE */
 	void (*body)(struct world *w);
 	bool done;
 };
@@ -654,6 +657,8 @@ static void goes_away(struct world *w, uint32_t index)
 	waits_for(w, one_is_out);
 }
 
+#define KEPT_BY_CHANCE (SIZE_MAX - 1)
+
 /* Of what it has not flushed only the last `kept` writes have reached it. */
 static void disk_loses_power(struct world *w, uint32_t index, struct sim_frozen *frozen, size_t kept)
 {
@@ -661,21 +666,29 @@ static void disk_loses_power(struct world *w, uint32_t index, struct sim_frozen 
 	uint8_t *fates = mem_zalloc(count + 1);
 	char path[20];
 	for (size_t i = 0; i < count; i++)
-		fates[i] = count - i <= kept ? SIM_KEPT : SIM_LOST;
+		fates[i] =
+			kept == KEPT_BY_CHANCE
+				? (uint8_t)prng_below(&w->rng, w->power_cut_tears ? SIM_TORN + 1 : SIM_TORN)
+			: count - i <= kept ? SIM_KEPT
+					    : SIM_LOST;
 	disk_path(index, path);
 	sim_disk_fork_power_cut(w->node, path, frozen, fates);
 	free(fates);
 }
 
-/* Everywhere, in the engine's machine, too. So many unflushed writes are kept by the first disk, and by the others. */
-static void power_goes(struct world *w, size_t first_kept, size_t others_kept)
+static void disks_freeze(struct world *w, struct sim_frozen *frozen[PLACES])
 {
-	struct sim_frozen *frozen[PLACES];
 	char path[20];
 	for (uint32_t i = 0; i < PLACES; i++) {
 		disk_path(i, path);
 		frozen[i] = sim_disk_freeze(sim_disk_find(w->node, path));
 	}
+}
+
+/* Everywhere, in the engine's machine, too. So many unflushed writes are kept by the first disk, and by the others. */
+static void power_went(struct world *w, struct sim_frozen *frozen[PLACES], size_t first_kept,
+		       size_t others_kept)
+{
 	mirror_close(w->m);
 	for (uint32_t i = 0; i < PLACES; i++)
 		place_down(w, i);
@@ -686,6 +699,13 @@ static void power_goes(struct world *w, size_t first_kept, size_t others_kept)
 		place_up(w, i);
 	}
 	mirror_up(w);
+}
+
+static void power_goes(struct world *w, size_t first_kept, size_t others_kept)
+{
+	struct sim_frozen *frozen[PLACES];
+	disks_freeze(w, frozen);
+	power_went(w, frozen, first_kept, others_kept);
 }
 
 /* Its machine goes off, and what was written there since is gone: it is what it was before. */
@@ -4699,6 +4719,149 @@ MIRROR_TEST(2, an_engine_that_knows_of_no_power_cut_asks_a_returning_replica_bef
 	mirror_again(w);
 	comes_back(w, 1);
 	both_have_it(w, 0xa7);
+}
+
+#define SECTORS	     (VOLUME_BYTES / 512)
+#define VERSIONS_MAX 60
+
+/* Each write fills its sectors with the next version. */
+static struct overwrites {
+	uint64_t trial, errors;
+	enum { BLOCKS_STAY_WHOLE, BLOCKS_TEAR, BLOCKS_ROT } fault;
+	uint8_t version, acknowledged[SECTORS], flushed[SECTORS];
+	uint64_t written[SECTORS]; /* a bit for each version */
+	bool is_over;
+	struct rt_group fibers;
+} overwrites;
+
+/* In its own half: the same few sectors and blocks again and again, and runs of more clusters than a page of checksums can mark. */
+static void overwriter(void *arg)
+{
+	struct world *w = the_world;
+	struct overwrites *o = &overwrites;
+	while (!o->is_over && o->version < VERSIONS_MAX) {
+		const uint64_t kind = prng_below(&w->rng, 4), count = kind == 0	  ? 1
+								      : kind == 1 ? SECTORS / 3
+										  : 8;
+		const uint64_t first = (uintptr_t)arg * SECTORS / 2 + prng_below(&w->rng, 3) * (kind ? 8 : 1);
+		const uint8_t version = ++o->version;
+		for (uint64_t s = first; s < first + count; s++)
+			o->written[s] |= (uint64_t)1 << version;
+		writes(w, first * 512, count * 512, version);
+		memset(o->acknowledged + first, version, count);
+	}
+	group_done(&o->fibers);
+}
+
+static void overwrites_flusher(void *arg)
+{
+	struct world *w = arg;
+	struct overwrites *o = &overwrites;
+	uint8_t *covered = mem_alloc(SECTORS);
+	for (fiber_sleep(prng_below(&w->rng, 20 * NS_PER_MS)); !o->is_over;
+	     fiber_sleep(prng_below(&w->rng, 20 * NS_PER_MS))) {
+		memcpy(covered, o->acknowledged, SECTORS);
+		CHECK_OK(mirror_flush(w->m));
+		if (!o->is_over)
+			memcpy(o->flushed, covered, SECTORS);
+	}
+	free(covered);
+	group_done(&o->fibers);
+}
+
+/* A quarter of the blocks with a writer's bytes, and on each disk another bit of them. */
+static void data_rots_everywhere(struct world *w, uint32_t index)
+{
+	char path[20];
+	disk_path(index, path);
+	struct sim_disk *disk = sim_disk_find(w->node, path);
+	for (uint64_t at = 0; at < DISK_BYTES; at += BLOCK) {
+		uint8_t sector[512];
+		sim_disk_peek(disk, sector, sizeof(sector), at);
+		if (*sector && all_are(sector, sizeof(sector), *sector) && *sector <= VERSIONS_MAX &&
+		    prng_one_in(&w->rng, 4))
+			sim_disk_flip_bit(disk, at + 100, index);
+	}
+}
+
+static void power_goes_under_overwrites(struct world *w)
+{
+	struct overwrites *o = &overwrites;
+	struct sim_frozen *frozen[PLACES];
+	*o = (struct overwrites){.trial = o->trial, .errors = o->errors, .fault = o->fault, .version = 1};
+	prng_seed(&w->rng, o->trial);
+
+	w->has_keepsakes = o->trial % 2;
+	checksums_enable(w, 0);
+	for (uint32_t i = 0; i < w->copies; i++)
+		CHECK_OK(pool_checksums_settle(w->places[i].pool));
+	writes(w, 0, VOLUME_BYTES, 1);
+	CHECK_OK(mirror_flush(w->m));
+	memset(o->acknowledged, 1, SECTORS);
+	memset(o->flushed, 1, SECTORS);
+	group_init(&o->fibers);
+	group_add(&o->fibers, 3);
+	fiber_spawn_big(rt_current(), "first half", overwriter, (void *)0);
+	fiber_spawn_big(rt_current(), "second half", overwriter, (void *)1);
+	fiber_spawn_big(rt_current(), "flusher", overwrites_flusher, w);
+	w->power_cut_tears = o->fault == BLOCKS_TEAR;
+	fiber_sleep(prng_below(&w->rng, 40 * NS_PER_MS));
+	disks_freeze(w, frozen);
+	o->is_over = true;
+	w->swaps_are_in_doubt = true; /* the metastore must not hear of what follows */
+	group_wait(&o->fibers);
+	const size_t kept[] = {KEPT_BY_CHANCE, KEPT_BY_CHANCE, SIZE_MAX, 1};
+	power_went(w, frozen, kept[prng_below(&w->rng, ARRAY_COUNT(kept))], KEPT_BY_CHANCE);
+
+	for (uint32_t i = 0; o->fault == BLOCKS_ROT && i < w->copies; i++)
+		data_rots_everywhere(w, i);
+
+	uint8_t *data = aligned_alloc(BLOCK, BLOCK);
+	w->swaps_are_in_doubt = false;
+	serves(w);
+	for (uint64_t first = 0; first < SECTORS; first += BLOCK / 512) {
+		int err = mirror_read(w->m, data, first * 512, BLOCK);
+		bool is_flushed = true;
+		for (uint64_t s = first; s < first + BLOCK / 512; s++)
+			is_flushed &= !(o->written[s] >> o->flushed[s] >> 1);
+		o->errors += err != 0;
+		CHECK(!err || o->fault == BLOCKS_ROT || (o->fault == BLOCKS_TEAR && !is_flushed));
+		if (err && o->fault == BLOCKS_TEAR) {
+			mirror_scrub_start_with(w->m, &(struct scrub_options){.accepts_damage = true});
+			waits_for(w, scrub_is_over);
+			CHECK_OK(err = mirror_read(w->m, data, first * 512, BLOCK));
+		}
+		for (uint64_t s = first; !err && s < first + BLOCK / 512; s++) {
+			const uint8_t *sector = data + (s - first) * 512;
+			CHECK(all_are(sector, 512, *sector) && *sector >= o->flushed[s] &&
+			      *sector <= VERSIONS_MAX);
+			CHECK(*sector == 1 || o->written[s] >> *sector & 1);
+		}
+	}
+	free(data);
+}
+
+static void power_cut_trials(int fault, uint64_t count)
+{
+	overwrites = (struct overwrites){.fault = fault};
+	for (; overwrites.trial < count; overwrites.trial += test_sweep_step())
+		world_run(overwrites.trial % 3 ? 2 : 3, power_goes_under_overwrites);
+}
+
+TEST(a_power_cut_of_all_replicas_under_overwrites_leaves_no_block_undecided)
+{
+	power_cut_trials(BLOCKS_STAY_WHOLE, 90);
+}
+
+TEST(a_block_that_a_power_cut_tears_reads_right_at_the_latest_when_the_damage_is_accepted)
+{
+	power_cut_trials(BLOCKS_TEAR, 20);
+}
+
+TEST(damage_on_all_replicas_does_not_pass_for_writes_that_a_power_cut_interrupted)
+{
+	power_cut_trials(BLOCKS_ROT, 3);
+	CHECK(overwrites.errors > 0);
 }
 
 MIRROR_TEST(2, a_stale_replica_does_not_confirm_what_a_lost_write_has_left)

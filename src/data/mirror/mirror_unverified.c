@@ -4,10 +4,12 @@
  * One replica alone cannot tell whether a write was interrupted there or its disk is damaged, so it reports an error, and any replica that can
  * read the block settles the matter (V10). This is for a block that none can read. The first row that applies counts:
  *
- *     two replicas hold the same bytes                        they were written, since two disks do not fail alike
- *     another replica has what the old checksum describes     that is the last flushed data (mirror_rescue.c)
- *     a write may have been under way there                   one replica's bytes are accepted, and that is reported
- *     otherwise                                               it is damage
+ *     another in-sync replica has the same bytes, or their checksum     they were written, since two disks do not fail alike
+ *     a replica that is not in sync has what the old checksum describes that is the last flushed data (mirror_rescue.c)
+ *     there is one in-sync replica, and a write may have been under way its bytes are accepted, and that is reported
+ *     otherwise                                                         it is an error
+ *
+ * mirror_rewrite.c sees to it that a power cut alone ends in the first row, unless it tears a block.
  */
 #include "base/log.h"
 #include "data/mirror/mirror_repair.h"
@@ -45,7 +47,6 @@ static bool predates_a_departure(struct mirror *m, const struct copy *c, const s
 static bool may_have_been_written(struct mirror *m, struct copy *c, const struct uuid *layer_id,
 				  uint64_t offset_bytes)
 {
-	const bool is_alone = copies_at_most_one(mirror_copies_members(m));
 	const bool has_failed_write =
 		m->settle_from && offset_bytes < m->size_bytes && m->settle_from[region_of(m, offset_bytes)];
 	const bool has_intent =
@@ -54,7 +55,7 @@ static bool may_have_been_written(struct mirror *m, struct copy *c, const struct
 			    (uint32_t)(offset_bytes >> replica_region_shift(c->state.size_bytes)));
 	if (!layer_id && (has_failed_write || has_intent))
 		return true;
-	return is_alone && !predates_a_departure(m, c, layer_id, offset_bytes, true);
+	return !predates_a_departure(m, c, layer_id, offset_bytes, true);
 }
 
 static bool block_accept(struct mirror *m, uint32_t set, const struct uuid *layer_id, uint64_t offset_bytes)
@@ -67,33 +68,61 @@ static bool block_accept(struct mirror *m, uint32_t set, const struct uuid *laye
 bool mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uuid *layer_id,
 			      uint64_t offset_bytes, bool is_last, uint32_t sums[VIEW_REPLICAS_MAX])
 {
-	uint32_t agreeing = 0;
-	const struct copy *alone = NULL;
-	assert(m->inside > 0 && !(voters & ~mirror_copies_members(m)));
+	const uint32_t members = mirror_copies_members(m), count = m->view.replica_count;
+	uint32_t stored[VIEW_REPLICAS_MAX] = {0};
+	bool any_is_unverified = false;
+	assert(m->inside > 0 && !(voters & ~members));
 	memset(sums, 0, VIEW_REPLICAS_MAX * sizeof(*sums));
-	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+	if (voters & ~mirror_copies_open(m))
+		return false;
+	/* A replica that may lack writes is no candidate, but it can confirm one. */
+	for (uint32_t i = 0; i < count; i++) {
 		struct copy *c = m->copies[i];
 		const uint64_t session = c->session_number;
-		if (!(voters >> i & 1))
+		if (!(members >> i & 1) || c->session != MIRROR_OPEN)
 			continue;
-		if (c->session != MIRROR_OPEN)
-			return false;
 		int err = replica_unverified(c->replica, layer_id, offset_bytes, POOL_BLOCK_BYTES, &sums[i]);
 		if (!mirror_copy_answered(c, session, err))
 			return false;
 		sums[i] = err ? 0 : sums[i];
-		for (uint32_t j = 0; sums[i] && j < i; j++)
-			if (sums[j] == sums[i] && (!agreeing || agreeing >> j & 1))
-				agreeing |= 1u << i | 1u << j;
-		if (sums[i] && !alone && may_have_been_written(m, c, layer_id, offset_bytes))
-			alone = c;
+		any_is_unverified |= sums[i] && voters >> i & 1;
 	}
-	if (agreeing)
-		return block_accept(m, agreeing, layer_id, offset_bytes);
+	if (!any_is_unverified)
+		return false;
+	for (uint32_t i = 0; i < count && !copies_at_most_one(members); i++)
+		if (members >> i & 1 && !mirror_stored_checksums(m, 1u << i, layer_id, offset_bytes,
+								 POOL_BLOCK_BYTES, &stored[i]))
+			return false;
 
+	/* Equal bytes first: a checksum may be that of the version before. */
+	const uint32_t *const evidence[] = {sums, stored};
+	for (size_t e = 0; e < ARRAY_COUNT(evidence); e++) {
+		for (uint32_t i = 0; i < count; i++) {
+			uint32_t same = 0;
+			bool is_confirmed = false;
+			for (uint32_t j = 0; sums[i] && voters >> i & 1 && j < count; j++) {
+				same |= (uint32_t)(sums[j] == sums[i]) << j;
+				is_confirmed |= j != i && evidence[e][j] == sums[i];
+			}
+			if (is_confirmed)
+				return block_accept(m, same & voters, layer_id, offset_bytes);
+		}
+	}
+
+	if (!copies_at_most_one(members)) {
+		if (is_last && m->undecided_end_bytes != offset_bytes + POOL_BLOCK_BYTES)
+			LOG_WARN("block.undecided",
+				 "after a crash, a block matches its checksum on no replica, and no two "
+				 "agree; it returns errors until it is overwritten or the damage is accepted",
+				 F_UUID("volume", &m->options.volume_id), F_U64("offset", offset_bytes));
+		m->undecided_end_bytes = is_last ? offset_bytes + POOL_BLOCK_BYTES : m->undecided_end_bytes;
+		return false;
+	}
+	struct copy *alone = m->copies[__builtin_ctz(members)];
 	/* Without a power cut, an acknowledged write may be newer than the old checksum, and must not give way to what that describes. */
-	if (!alone || (!is_last && (alone->state.lacks_the_last || mirror_copy_may_lack(alone) ||
-				    predates_a_departure(m, alone, layer_id, offset_bytes, false))))
+	if (!may_have_been_written(m, alone, layer_id, offset_bytes) ||
+	    (!is_last && (alone->state.lacks_the_last || mirror_copy_may_lack(alone) ||
+			  predates_a_departure(m, alone, layer_id, offset_bytes, false))))
 		return false;
 	/* First, so that no crash leaves a block accepted and unreported. */
 	LOG_WARN("block.unverified",
@@ -101,5 +130,5 @@ bool mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uu
 		 "write may have interrupted it",
 		 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &alone->pool_id),
 		 F_U64("offset", offset_bytes), F_U64("bytes", POOL_BLOCK_BYTES), F_U64("blocks", 1));
-	return block_accept(m, mirror_copy_bit(alone), layer_id, offset_bytes);
+	return block_accept(m, members, layer_id, offset_bytes);
 }

@@ -28,6 +28,7 @@ void checksum_pages_init(struct checksums *cs)
 {
 	const uint64_t pages = NARROW(cs->pool->options.cache_bytes / CHECKSUM_SLOT_BYTES, 3u);
 	list_init(&cs->idle_pages);
+	list_init(&cs->evidence);
 	list_init(&cs->dirty_pages);
 	waitq_init(&cs->pages_written);
 	cs->dirty_max = (uint32_t)u64_min(pages, UINT32_MAX);
@@ -145,6 +146,8 @@ void checksum_page_set(struct checksum_page *p, uint32_t cluster, unsigned block
 	assert(p->pins && !p->is_loading && cluster / CHECKSUM_PAGE_CLUSTERS == p->index);
 	p->image->sums[cluster % CHECKSUM_PAGE_CLUSTERS][block] = le32_of(sum);
 	checksum_block_unmark(p, cluster, block);
+	if (unlikely(sum == CHECKSUM_INTERRUPTED))
+		checksum_evidence_keep(p, cluster, block, sum);
 	checksum_page_dirty(p);
 }
 
@@ -300,6 +303,9 @@ void checksum_pages_free(struct checksums *cs)
 		page_free(p);
 	assert(cs->pages.count == 0);
 	free(cs->spare_image);
+	struct checksum_evidence *e, *next_e;
+	list_for_each_safe (e, next_e, &cs->evidence, link)
+		free(e);
 	htab_free(&cs->pages);
 	cache_quota_leave(&cs->quota);
 }

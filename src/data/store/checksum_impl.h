@@ -51,6 +51,13 @@ struct checksum_report {
 	uint64_t begin_bytes, end_bytes, blocks;
 };
 
+/* The checksums that unverified blocks of one page had, where no mark was free to keep them in the page (C5). They last as long as the process. */
+struct checksum_evidence {
+	struct list link;
+	uint32_t page_index;
+	uint32_t sums[CHECKSUM_PAGE_CLUSTERS][CHECKSUM_BLOCKS];
+};
+
 struct checksums {
 	struct pool *pool;
 	uint32_t page_count; /* that are in use: blocks beyond them have no checksums */
@@ -96,6 +103,9 @@ struct checksums {
 	uint64_t scan_not_before_ns;
 	bool scan_is_void;	       /* a page could not be written since the region under way was begun */
 	struct rt_group fibers, loads; /* flushes count among the fibers */
+
+	struct list evidence;
+	uint32_t evidence_count;
 
 	struct checksum_report report;
 	uint64_t errors, unverified_blocks, accepted_blocks, misses;
@@ -153,6 +163,10 @@ bool checksum_block_is_marked(const struct checksum_page *p, uint32_t cluster, u
 bool checksum_block_mark(struct checksum_page *p, uint32_t cluster, unsigned block,
 			 enum checksum_mark_kind kind);
 void checksum_block_unmark(struct checksum_page *p, uint32_t cluster, unsigned block);
+/* The block's checksum, or if that is CHECKSUM_INTERRUPTED, the one that was kept for it. */
+uint32_t checksum_block_evidence(const struct checksum_page *p, uint32_t cluster, unsigned block);
+/* Of a block that has just become CHECKSUM_INTERRUPTED. With that as `sum`, what was kept for it is forgotten. */
+void checksum_evidence_keep(struct checksum_page *p, uint32_t cluster, unsigned block, uint32_t sum);
 
 /* ---- checksum_io.c ---- */
 

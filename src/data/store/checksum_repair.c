@@ -20,7 +20,7 @@ static int block_rewrite(struct checksums *cs, uint32_t cluster, unsigned block,
 	struct rt_disk *disk = cs->pool->disk;
 	struct checksum_page *p = checksum_page_get(cs, cluster / CHECKSUM_PAGE_CLUSTERS);
 	checksum_blocks_lock(p, cluster, block_mask(block, block));
-	uint32_t expected = checksum_page_sum(p, cluster, block), offered, found = CHECKSUM_UNKNOWN;
+	uint32_t expected = checksum_block_evidence(p, cluster, block), offered, found = CHECKSUM_UNKNOWN;
 	checksums_compute(data, 1, &offered);
 	if (MUTANT(CHECKSUM_MUTANT_REPAIR_UNCHECKED))
 		offered = expected;
@@ -41,7 +41,7 @@ static int block_rewrite(struct checksums *cs, uint32_t cluster, unsigned block,
 		memcpy(buffer, data, POOL_BLOCK_BYTES);
 		err = rt_disk_write(disk, buffer, POOL_BLOCK_BYTES, number * POOL_BLOCK_BYTES, RT_IO_FUA);
 	}
-	if (!err && (found != expected || is_replaced)) {
+	if (!err && (found != checksum_page_sum(p, cluster, block) || found != expected || is_replaced)) {
 		checksum_page_set(p, cluster, block, offered);
 		checksum_journal_bypass(cs);
 	}
@@ -145,7 +145,7 @@ static uint32_t block_stored_sum(struct vol *vol, uint64_t offset_bytes)
 	} else if (is_mapped && r.clusters[0] / CHECKSUM_PAGE_CLUSTERS < pool->checksums->summed_pages) {
 		struct checksum_page *p =
 			checksum_page_get(pool->checksums, r.clusters[0] / CHECKSUM_PAGE_CLUSTERS);
-		sum = checksum_page_sum(p, r.clusters[0], c.offset_bytes / POOL_BLOCK_BYTES);
+		sum = checksum_block_evidence(p, r.clusters[0], c.offset_bytes / POOL_BLOCK_BYTES);
 		checksum_page_unpin(p);
 	}
 	space_read_leave(pool->space, ticket);

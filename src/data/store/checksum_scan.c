@@ -47,11 +47,15 @@ static void cluster_sum(struct checksum_page *p, uint32_t cluster, bool only_unk
 		if (was == CHECKSUM_UNKNOWN && state == BLOCK_RIGHT) {
 			checksum_page_set(p, cluster, block, found);
 		} else if (state == BLOCK_UNVERIFIED) {
-			/* The old checksum stays for a repair, if it is no older than the last flush (C8) and a mark is free. */
-			if (was == CHECKSUM_UNKNOWN || was == CHECKSUM_INTERRUPTED ||
-			    p->index >= cs->summed_pages ||
-			    !checksum_block_mark(p, cluster, block, CHECKSUM_MARK_UNVERIFIED))
+			/* The old checksum stays for a repair, if it is no older than the last flush (C8). */
+			const bool is_evidence = was != CHECKSUM_UNKNOWN && was != CHECKSUM_INTERRUPTED &&
+						 p->index < cs->summed_pages;
+			if (!is_evidence ||
+			    !checksum_block_mark(p, cluster, block, CHECKSUM_MARK_UNVERIFIED)) {
 				checksum_page_set(p, cluster, block, CHECKSUM_INTERRUPTED);
+				if (is_evidence)
+					checksum_evidence_keep(p, cluster, block, was);
+			}
 			cs->unverified_blocks += was != CHECKSUM_INTERRUPTED && was != CHECKSUM_UNKNOWN;
 		}
 	}

@@ -1,6 +1,8 @@
 /* checksum_state.c: whether a block is right, unverified or damaged (C5 to C7, C9), and the marks in its page that remember it. */
 #include "data/store/checksum_impl.h"
 
+#define EVIDENCE_PAGES_MAX 1024u /* 4 MiB, for up to 4 GiB of data: more than a disk caches */
+
 static_assert(CHECKSUM_PAGE_CLUSTERS <= 64, "a mark has six bits for its cluster");
 
 const uint8_t checksum_placeholder[POOL_BLOCK_BYTES] = "Oxbow: no replica could read this block.\n";
@@ -58,6 +60,36 @@ void checksum_block_unmark(struct checksum_page *p, uint32_t cluster, unsigned b
 		if (!le16_get(m->mask))
 			m->place = CHECKSUM_MARK_FREE;
 	}
+}
+
+static struct checksum_evidence *evidence_find(const struct checksum_page *p)
+{
+	struct checksum_evidence *e;
+	list_for_each (e, &p->cs->evidence, link)
+		if (e->page_index == p->index)
+			return e;
+	return NULL;
+}
+
+uint32_t checksum_block_evidence(const struct checksum_page *p, uint32_t cluster, unsigned block)
+{
+	const uint32_t sum = checksum_page_sum(p, cluster, block);
+	const struct checksum_evidence *e = sum == CHECKSUM_INTERRUPTED ? evidence_find(p) : NULL;
+	return e ? e->sums[cluster % CHECKSUM_PAGE_CLUSTERS][block] ?: sum : sum;
+}
+
+void checksum_evidence_keep(struct checksum_page *p, uint32_t cluster, unsigned block, uint32_t sum)
+{
+	struct checksums *cs = p->cs;
+	struct checksum_evidence *e = evidence_find(p);
+	if (!e && sum != CHECKSUM_INTERRUPTED && cs->evidence_count < EVIDENCE_PAGES_MAX) {
+		e = mem_zalloc(sizeof(*e));
+		e->page_index = p->index;
+		list_add_tail(&cs->evidence, &e->link);
+		cs->evidence_count++;
+	}
+	if (e)
+		e->sums[cluster % CHECKSUM_PAGE_CLUSTERS][block] = sum;
 }
 
 enum block_state checksum_block_state(const struct checksum_page *p, uint32_t cluster, unsigned block,

@@ -2,7 +2,7 @@
  * cluster_decay.c: with --checksums, disks silently return wrong data: bit rot, lost writes and misdirected writes.
  *
  * Any disk may be hit, and nothing heals it. The clients' checker stays as strict as ever about bytes, and cluster_lost.c says which errors it accepts.
- * The exception is a block that an engine accepts unverified after a crash (V19): it gets its right bytes back just before.
+ * The exception is a block that an engine accepts unverified from the only in-sync replica (V19): it gets its right bytes back just before.
  */
 #include "base/bytes.h"
 #include "data/store/checksum_impl.h"

@@ -160,7 +160,7 @@ static int probe_repair(struct replica *r, const struct uuid *layer_id, const vo
 			uint64_t offset_bytes, uint64_t len_bytes)
 {
 	struct replica_probe *p = probe_of(r);
-	if (!data)
+	if (!data && view_count(&p->engine->volume->view, VIEW_MEMBER) == 1)
 		decay_accepted(the_run, p->engine, p->node, offset_bytes);
 	return p->real->repair(r, layer_id, data, offset_bytes, len_bytes);
 }

@@ -205,6 +205,12 @@ static void report_note(const struct log_event *event)
 		       len_bytes = event_field(event, "bytes")->u64;
 	for (struct hit *h = damage.hits; h < damage.hits + damage.count; h++) {
 		bool had_good_copy = false;
+		uint32_t in_sync = 0;
+		machines_for_each (m)
+			in_sync += has_replica(h->v, m, true);
+		if (in_sync > 1 && uuid_equal(event_field(event, "volume")->uuid, &h->v->id))
+			nodes_fail("damage: %s has %u in-sync replicas, and accepted a block unverified",
+				   h->v->name, in_sync);
 		for (uint32_t i = 0;
 		     uuid_equal(event_field(event, "volume")->uuid, &h->v->id) && i < h->spared_count; i++)
 			had_good_copy |= has_replica(h->v, h->spared[i], false);

@@ -390,6 +390,44 @@ TEST(flushed_checksums_survive_power_cuts_as_evidence_for_a_repair)
 	}
 }
 
+#define MARKED_CLUSTERS (2 * CHECKSUM_MARKS + 2) /* so more than a page can mark, even if they lie in two */
+
+static void write_many_clusters(void)
+{
+	scan_wait();
+	CHECK_OK(pool_checksums_settle(w.pool));
+	for (uint64_t i = 0; i < MARKED_CLUSTERS; i++)
+		CHECK_OK(block_write(i * CHECKSUM_BLOCKS, 2));
+	CHECK_OK(vol_flush(w.vol));
+}
+
+static void repair_many_clusters(void)
+{
+	static _Alignas(RT_IO_ALIGN) uint8_t data[BLOCK];
+	scan_wait();
+	CHECK(w.pool->checksums->evidence_count > 0);
+	vol_refuse_unverified(w.vol, true);
+	for (uint64_t block = 0; block < MARKED_CLUSTERS * CHECKSUM_BLOCKS; block += CHECKSUM_BLOCKS) {
+		uint32_t stored, expected;
+		block_fill(data, block, 2);
+		checksums_compute(data, 1, &expected);
+		CHECK_OK(vol_stored_checksums(w.vol, block * BLOCK, BLOCK, &stored));
+		CHECK_EQ(stored, expected);
+		CHECK_EQ(block_read(block, 2), OXE_IO);
+		CHECK_OK(vol_repair(w.vol, data, block * BLOCK, BLOCK));
+		CHECK_OK(block_read(block, 2));
+	}
+}
+
+TEST(unverified_blocks_keep_their_checksums_when_their_page_has_no_free_mark)
+{
+	world_new(1);
+	live(write_many_clusters, sim_node_power_cut);
+	for (uint64_t i = 0; i < MARKED_CLUSTERS; i++)
+		block_rot(i * CHECKSUM_BLOCKS, 2);
+	live(repair_many_clusters, sim_node_kill);
+}
+
 static void accept_story(void)
 {
 	static _Alignas(RT_IO_ALIGN) uint8_t data[40 * BLOCK];

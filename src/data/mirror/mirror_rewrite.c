@@ -1,0 +1,124 @@
+/*
+ * mirror_rewrite.c: bounds how often a block is overwritten between two flushes, so that the replicas can decide it after a power cut (V19).
+ *
+ * Each replica comes back with the flushed version of a block or with any later one, and only the flushed one is sure to have a checksum. If a block
+ * has fewer unflushed versions than the volume has in-sync replicas, then one of them has the flushed version, or two have the same. So a write that
+ * would exceed that number waits for a flush.
+ *
+ * The counts are in a hash table of clusters, with open addressing. A count may be too high, which costs a flush, but never too low.
+ */
+#include "base/prng.h"
+#include "data/mirror/mirror_repair.h"
+
+#define SLOTS_MIN 16u
+#define CLUSTERS_MAX                                                                                         \
+	NARROW(16384u, 8u) /* with more, a write waits for a flush too. The table then takes up to 1 MiB */
+
+struct rewrite_slot {
+	uint64_t
+		write; /* cached_writes after the last write there, so a flush of that many empties it. 0: never used */
+	uint32_t cluster;
+	uint16_t once, twice; /* blocks with at least so many unflushed versions */
+};
+
+static bool slot_is_live(const struct mirror *m, const struct rewrite_slot *s)
+{
+	return s->write > u64_max(m->cached_writes_flushed, m->rewrites.flushed);
+}
+
+/* That cluster's, or the unused one that it would get. */
+static struct rewrite_slot *slot_find(const struct mirror_rewrites *t, uint32_t cluster)
+{
+	assert(t->used < t->capacity && !(t->capacity & (t->capacity - 1)));
+	for (uint64_t i = hash_u64(cluster);; i++) {
+		struct rewrite_slot *s = &t->slots[i & (t->capacity - 1)];
+		if (!s->write || s->cluster == cluster)
+			return s;
+	}
+}
+
+static uint16_t blocks_in(uint64_t cluster, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	const uint64_t base_bytes = cluster * POOL_CLUSTER_BYTES;
+	const uint64_t first = (u64_max(offset_bytes, base_bytes) - base_bytes) / POOL_BLOCK_BYTES;
+	const uint64_t end = u64_div_up(u64_min(offset_bytes + len_bytes - base_bytes, POOL_CLUSTER_BYTES),
+					POOL_BLOCK_BYTES);
+	return (uint16_t)((1u << end) - (1u << first));
+}
+
+/* Drops what was flushed, and leaves the table at most half full after `more` clusters. */
+static void table_rebuild(struct mirror *m, uint64_t more)
+{
+	struct mirror_rewrites *t = &m->rewrites;
+	const struct mirror_rewrites old = *t;
+	uint64_t count = more;
+	for (uint32_t i = 0; i < old.capacity; i++)
+		count += slot_is_live(m, &old.slots[i]);
+	t->used = 0;
+	t->capacity = count ? SLOTS_MIN : 0;
+	while (t->capacity < 3 * count)
+		t->capacity *= 2;
+	t->slots = count ? mem_zalloc(t->capacity * sizeof(*t->slots)) : NULL;
+	for (uint32_t i = 0; i < old.capacity; i++) {
+		if (!slot_is_live(m, &old.slots[i]))
+			continue;
+		*slot_find(t, old.slots[i].cluster) = old.slots[i];
+		t->used++;
+	}
+	free(old.slots);
+}
+
+void mirror_rewrites_prune(struct mirror *m)
+{
+	table_rebuild(m, 0);
+}
+
+int mirror_rewrite_prepare(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	struct mirror_rewrites *t = &m->rewrites;
+	if (!t->used)
+		return 0;
+	const bool has_third = __builtin_popcount(mirror_copies_members(m) & mirror_copies_verifying(m)) >= 3;
+	bool needs_flush = t->used >= CLUSTERS_MAX;
+	for (uint64_t cluster = offset_bytes / POOL_CLUSTER_BYTES;
+	     !needs_flush && cluster * POOL_CLUSTER_BYTES < offset_bytes + len_bytes; cluster++) {
+		const struct rewrite_slot *s = slot_find(t, (uint32_t)cluster);
+		needs_flush = slot_is_live(m, s) &&
+			      (has_third ? s->twice : s->once) & blocks_in(cluster, offset_bytes, len_bytes);
+	}
+	if (!needs_flush)
+		return 0;
+
+	/* Not mirror_flush, which waits for resyncs. Those wait for the caller's blocks. */
+	struct request q = {.kind = REQUEST_FLUSH};
+	const uint64_t cached_writes = m->cached_writes;
+	int err = mirror_request_run(m, &q);
+	if (!err && cached_writes > t->flushed) {
+		t->flushed = cached_writes;
+		mirror_rewrites_prune(m);
+	}
+	return err;
+}
+
+void mirror_rewrite_note(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	struct mirror_rewrites *t = &m->rewrites;
+	const uint64_t first = offset_bytes / POOL_CLUSTER_BYTES,
+		       count = u64_div_up(offset_bytes + len_bytes, POOL_CLUSTER_BYTES) - first;
+	/* A rebuilding replica counts, because it may be in sync before the next flush. */
+	if (copies_at_most_one(mirror_copies_in_view(m) & mirror_copies_verifying(m)))
+		return;
+	if (2 * (t->used + count) > t->capacity)
+		table_rebuild(m, count);
+	for (uint64_t cluster = first; cluster < first + count; cluster++) {
+		struct rewrite_slot *s = slot_find(t, (uint32_t)cluster);
+		const uint16_t blocks = blocks_in(cluster, offset_bytes, len_bytes);
+		t->used += !s->write;
+		if (!slot_is_live(m, s))
+			*s = (struct rewrite_slot){.cluster = (uint32_t)cluster};
+		s->write = m->cached_writes;
+		s->twice |= s->once & blocks;
+		s->once |= blocks;
+		assert(slot_is_live(m, s));
+	}
+}
