@@ -82,6 +82,14 @@ static int record_swap(struct node *n, struct fact_group *g, struct node_why *wh
 	if (err)
 		return err;
 	const struct fact_group *stored = facts_group(node_facts(n), &g->attempt);
+	if (stored && stored->revision == g->revision) {
+		why_set(why, OXE_INDOUBT,
+			"group snapshot \"%s\" was changed, but this node has lost contact with the "
+			"metastore",
+			g->name);
+		why_hint(why, "see 'oxbow snapshot list-groups' on another node");
+		return OXE_INDOUBT;
+	}
 	if (!stored || stored->state != g->state)
 		return why_set(why, OXE_DIFFERS, "group snapshot \"%s\" was changed concurrently", g->name);
 	g->revision = stored->revision;

@@ -508,9 +508,12 @@ static int promote_locked(struct restores *r, const struct uuid *volume_id, stru
 	}
 	if (err)
 		return err;
+	const bool has_job = active_job_find(r, &io.id, out);
+	if (has_job && js_is_object(js_get(out->spec, "promotion")))
+		return 0; /* a repeat; the job may end at any moment */
 	struct js *promotion = js_object();
 	js_set_time(promotion, "requested", rt_wall_ns(node_rt(r->node)));
-	if (active_job_find(r, &io.id, out)) {
+	if (has_job) {
 		err = jobs_spec_set(r->jobs, &out->id, "promotion", promotion, why);
 		if (err)
 			job_clear(out);
