@@ -619,6 +619,22 @@ static void run(struct scrub *s)
 		s->layer = i < count ? &layers[i] : NULL;
 		layer_scrub(s, i < first ? UINT64_MAX : i == first ? from_bytes : 0, layers[i].size_bytes);
 	}
+	/* A snapshot that was taken meanwhile has what the head had, and neither a write nor a repair of the head reaches that. Later ones add
+	 * only what was written since the start. */
+	struct replica_layer taken = {0};
+	while (m->scrub.wanted && !mirror_over(m) && !mirror_snapshot_find(m, &taken.id)) {
+		size_t i = m->snapshot_count;
+		while (i > 0 && mirror_layer_index(layers, count, &m->snapshots[i - 1].id) == count)
+			i--;
+		if (i == m->snapshot_count)
+			break;
+		taken = m->snapshots[i];
+		s->below = count ? &layers[count - 1] : NULL;
+		s->layer = &taken;
+		st->todo_bytes += taken.size_bytes;
+		layer_scrub(s, 0, taken.size_bytes);
+	}
+	s->below = s->layer = NULL;
 	free(layers);
 	snapshots_repair(s);
 }

@@ -5173,6 +5173,25 @@ MIRROR_TEST(2, a_scrub_takes_a_block_from_a_replica_that_is_not_in_sync)
 	CHECK(copy_reads_as(w, 0, 0, 0xa7));
 }
 
+MIRROR_TEST(2, a_scrub_repairs_a_snapshot_that_is_taken_while_it_runs)
+{
+	checksums_enable(w, 0);
+	writes(w, 0, VOLUME_BYTES, 1);
+	writes(w, VOLUME_BYTES - BLOCK, BLOCK, 0xa7);
+	disk_rots(w, 0, 0xa7);
+	mirror_scrub_start(w->m, MiB);
+	fiber_sleep(NS_PER_S);
+	snapshot(w, LAYER, "deleted");
+	snapshot(w, LAYER + 1, "kept");
+	writes(w, VOLUME_BYTES - BLOCK, BLOCK, 2);
+	fiber_sleep(VOLUME_BYTES / MiB * NS_PER_S);
+	CHECK(!scrub_is_over(w));
+	const struct uuid deleted = an_id(LAYER);
+	CHECK_OK(mirror_layer_delete(w->m, &deleted));
+	waits_for(w, scrub_is_over);
+	CHECK(copy_snapshot_reads_as(w, 0, LAYER + 1, VOLUME_BYTES - BLOCK, 0xa7));
+}
+
 MIRROR_TEST(2, a_resync_takes_a_block_from_the_replica_that_lost_power)
 {
 	checksums_enable(w, 0);
