@@ -48,15 +48,20 @@ static void log_print(void *ctx, const struct log_event *event)
 	printf("%llu %10.3f %s %s\n", (unsigned long long)variant, (double)now_ns() / NS_PER_S, name, text);
 }
 
-static void story_run(void (*story)(void), uint64_t variants)
+static void story_run_on(uint32_t machine_count, void (*story)(void), uint64_t variants)
 {
 	for (variant = 0; variant < variants; variant++) {
-		world_new(&(struct world_options){.seed = 1 + variant, .machine_count = 3});
+		world_new(&(struct world_options){.seed = 1 + variant, .machine_count = machine_count});
 		if (getenv("OXBOW_TELL"))
 			log_sink_set(log_print, NULL, LOG_LEVEL_INFO);
 		fiber_spawn_big(sim_node_rt(w.host), "story", story_main, (void *)story);
 		world_end(w.host);
 	}
+}
+
+static void story_run(void (*story)(void), uint64_t variants)
+{
+	story_run_on(3, story, variants);
 }
 
 /* ---- orders ---- */
@@ -405,7 +410,7 @@ TEST(a_stale_replica_is_not_served_while_a_later_one_is_in_a_pool_that_the_resto
 	story_run(stale_and_deleted_story, 1);
 }
 
-/* The restored set is a and b. Meanwhile c has taken b's place, and a does not come back. */
+/* The restored set is a and b. Meanwhile c has become the only in-sync replica, under the same engine. */
 static void fallen_behind_story(void)
 {
 	volume_make("a,b,c");
@@ -417,14 +422,14 @@ static void fallen_behind_story(void)
 	AWAIT(SETTLE_NS, io_on(a, 3, now_ns() + SETTLE_NS) == 3);
 	machine_start(c);
 	AWAIT(SETTLE_NS, in_sync_on(a) == 2);
+	order(REMOVE, "a");
+	AWAIT(SETTLE_NS, !has_replica(a));
 	CHECK_EQ(io_within(SETTLE_NS, 4), 4);
 	machine_kill(a, 0);
 	machine_kill(c, 0);
 	restore(backup);
 	machine_start(c);
 	machine_start(b);
-	AWAIT(SETTLE_NS,
-	      status_on(b).copies[2].role == VIEW_MEMBER || status_on(c).copies[2].role == VIEW_MEMBER);
 	machine_start(a);
 	CHECK_EQ(io_within(SETTLE_NS, 0), 4);
 }
@@ -733,4 +738,33 @@ static void lost_open_story(void)
 TEST(an_open_whose_connection_broke_unnoticed_is_repeated_soon)
 {
 	story_run(lost_open_story, 1);
+}
+
+static void deleted_member_story(void)
+{
+	struct machine *d = &w.machines[3];
+	volume_make("a,b,c");
+	machine_kill(c, 0);
+	AWAIT(SETTLE_NS, io_on(a, 2, now_ns() + SETTLE_NS) == 2 && in_sync_on(a) == 2);
+	fiber_sleep(SETTLE_NS);
+	uint64_t backup = meta_memory_revision(w.store);
+	machine_kill(b, 0);
+	AWAIT(SETTLE_NS, io_on(a, 3, now_ns() + SETTLE_NS) == 3);
+	machine_start(c);
+	AWAIT(SETTLE_NS, in_sync_on(a) == 2);
+	CHECK_EQ(io_within(SETTLE_NS, 4), 4);
+	machine_kill(c, 0);
+	AWAIT(SETTLE_NS, io_on(a, 5, now_ns() + SETTLE_NS) == 5);
+	replica_move(a, d);
+	all_kill();
+	restore(backup);
+	machine_start(a);
+	machine_start(b);
+	machine_start(c);
+	CHECK_EQ(io_within(SETTLE_NS, 0), NO_ANSWER);
+}
+
+TEST(a_set_with_a_deleted_member_is_not_served_while_a_pool_that_may_have_a_later_one_is_offline)
+{
+	story_run_on(4, deleted_member_story, 1);
 }

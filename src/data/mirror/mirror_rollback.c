@@ -179,8 +179,9 @@ bool mirror_copy_is_outdated(const struct copy *c)
 }
 
 /* A member keeps an earlier view of the engine that made the `later` one. Every member keeps a view before anything is acknowledged under it, so
- * no other engine has served the store's view since, and it has no write that the later one lacks. */
-static bool has_only_fallen_behind(const struct mirror *m, const struct view *later)
+ * no other engine has served with that member since, and it has no write that the later one lacks. But if a member of the later view has been
+ * deleted, there is a still later one. */
+static bool has_only_fallen_behind(const struct mirror *m, struct view *later)
 {
 	struct keepsake *k = mem_alloc(sizeof(*k));
 	bool is_behind = false;
@@ -191,6 +192,13 @@ static bool has_only_fallen_behind(const struct mirror *m, const struct view *la
 			    uuid_equal(&k->view.engine_id, &later->engine_id) &&
 			    k->view.epoch < later->epoch && k->view.epoch == given_epoch(m);
 	free(k);
+	for (uint32_t i = 0; is_behind && i < m->view.replica_count; i++) {
+		const struct copy *c = m->copies[i];
+		const struct view_replica *e = view_find(later, &c->pool_id);
+		if (e && e->role == VIEW_MEMBER)
+			is_behind =
+				(c->session == MIRROR_OPEN || c->session == MIRROR_STALE) && c->state.exists;
+	}
 	return is_behind;
 }
 
