@@ -123,6 +123,7 @@ static void *large_take(uint64_t bytes)
 		mmap(NULL, bytes + sizeof(*m), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 	if (m == MAP_FAILED)
 		return NULL;
+	madvise(m, bytes + sizeof(*m), MADV_HUGEPAGE);
 	m->len_bytes = bytes + sizeof(*m);
 	mapping_add(&heap.mappings, m);
 	return m + 1;
