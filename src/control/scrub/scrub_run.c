@@ -142,7 +142,7 @@ static int engine_watch(struct scrub_run *run)
 	struct node *n = run->ss->node;
 	struct mirror_scrub_status s;
 	uint64_t begins = run->begins, repaired_before_bytes = run->progress.repaired_bytes;
-	for (;;) {
+	for (uint64_t pause_ns = NS_PER_MS;; pause_ns = u64_min(2 * pause_ns, POLL_NS)) {
 		const struct mirror *m = engine_of(run);
 		if (!m || node_is_stopping(n))
 			return OXE_FENCED;
@@ -159,7 +159,7 @@ static int engine_watch(struct scrub_run *run)
 			return s.runs_done > run->runs_before ? 0 : OXE_CANCELLED;
 		}
 		scrub_run_checkpoint(run);
-		fiber_sleep(POLL_NS);
+		fiber_sleep(pause_ns);
 	}
 }
 
