@@ -11,6 +11,9 @@
 #define REPORT_NS (10 * NS_PER_S)
 #define PROMPT_NS (5 * NS_PER_S) /* from the end of a verification to the order to remove a replica */
 #define HITS_MAX  6u		 /* a pool with 16 errors takes no new replica */
+#define ORDERED_NS                                                                                           \
+	(5 *                                                                                                 \
+	 NS_PER_S) /* a removal that is logged this soon after a loss was found may have been ordered before */
 
 static struct {
 	/* One version of a cell, wherever a disk has it: in the head, in snapshots and in clones. */
@@ -19,9 +22,9 @@ static struct {
 		uint32_t cell, version;
 		struct machine *spared[VIEW_REPLICAS_MAX]; /* had an in-sync replica, and keep the block */
 		uint32_t spared_count;
-		bool is_known_lost; /* to a rebuild or a resync */
-		bool is_reported;   /* as unverified, by a volume that had no good copy */
-		bool follows_read;  /* by the volume's latest verification, which therefore cannot find it */
+		uint64_t known_lost_ns; /* from when the product must act on the loss; 0: it has not met it */
+		bool is_reported;	/* as unverified, by a volume that had no good copy */
+		bool follows_read; /* by the volume's latest verification, which therefore cannot find it */
 	} hits[HITS_MAX];
 	uint32_t count;
 } damage;
@@ -32,9 +35,9 @@ static void damage_reset(bool is_drawn)
 	damage.count = 0;
 }
 
-static const struct hit *hit_find(const struct volume *v, uint32_t cell, uint32_t version)
+static struct hit *hit_find(const struct volume *v, uint32_t cell, uint32_t version)
 {
-	for (const struct hit *h = damage.hits; h < damage.hits + damage.count; h++)
+	for (struct hit *h = damage.hits; h < damage.hits + damage.count; h++)
 		if (h->v == v && h->cell == cell && h->version == version)
 			return h;
 	return NULL;
@@ -138,9 +141,12 @@ static bool good_copy_is_reachable(const struct hit *h)
 bool damage_explains_error(const struct volume *v, uint32_t cell, uint32_t least, uint32_t most, bool is_own)
 {
 	for (uint32_t version = least; version <= most; version++) {
-		const struct hit *h = hit_find(v, cell, version);
-		if (h && (!is_own || !good_copy_is_reachable(h)))
-			return true;
+		struct hit *h = hit_find(v, cell, version);
+		if (!h || (is_own && good_copy_is_reachable(h)))
+			continue;
+		if (is_own)
+			h->known_lost_ns = u64_or(h->known_lost_ns, now_ns() + ORDERED_NS);
+		return true;
 	}
 	return false;
 }
@@ -159,7 +165,8 @@ static void removal_note(const struct log_event *event)
 	const struct machine *m = machine_of_pool(event_field(event, "pool")->uuid);
 	for (struct hit *h = damage.hits; m && h < damage.hits + damage.count; h++) {
 		if (!uuid_equal(event_field(event, "volume")->uuid, &h->v->id) ||
-		    !was_unreachable(primary_of(h->v), m) || (h->is_known_lost && !h->v->had_user_removal))
+		    !was_unreachable(primary_of(h->v), m) ||
+		    (h->known_lost_ns && h->known_lost_ns <= now_ns() && !h->v->had_user_removal))
 			continue;
 		spared_remove(h, m);
 	}
@@ -189,14 +196,13 @@ static void verification_note(const struct log_event *event, struct volume *v)
 	}
 }
 
-static void loss_note(const struct log_event *event)
+static void loss_note(const struct log_event *event, uint64_t len_bytes, uint64_t delay_ns)
 {
-	const uint64_t offset_bytes = event_field(event, "offset")->u64,
-		       len_bytes = event_field(event, "blocks")->u64 * CELL_BYTES;
+	const uint64_t offset_bytes = event_field(event, "offset")->u64;
 	for (struct hit *h = damage.hits; h < damage.hits + damage.count; h++)
 		if (uuid_equal(event_field(event, "volume")->uuid, &h->v->id) &&
 		    h->cell * CELL_STRIDE - offset_bytes < len_bytes)
-			h->is_known_lost = true;
+			h->known_lost_ns = u64_min(u64_or(h->known_lost_ns, UINT64_MAX), now_ns() + delay_ns);
 }
 
 static void report_note(const struct log_event *event)
@@ -229,7 +235,9 @@ static void damage_logged(const struct log_event *event)
 	else if (strcmp(event->event, "block.unverified") == 0)
 		report_note(event);
 	else if (strcmp(event->event, "block.lost") == 0)
-		loss_note(event);
+		loss_note(event, event_field(event, "blocks")->u64 * CELL_BYTES, 0);
+	else if (strcmp(event->event, "scrub.lost") == 0)
+		loss_note(event, event_field(event, "bytes")->u64, ORDERED_NS);
 }
 
 bool damage_was_reported(const struct volume *v, uint32_t cell, uint32_t least, uint32_t most)
