@@ -13,7 +13,7 @@ struct answer {
 };
 
 /* Where, up to `end_bytes`, the first thing is that it has touched, or of which that is not known. */
-static uint64_t untouched_end(const struct skip *s, const struct skip_side *side, uint64_t offset_bytes,
+static uint64_t untouched_end(struct skip *s, const struct skip_side *side, uint64_t offset_bytes,
 			      uint64_t end_bytes, struct answer *a)
 {
 	struct copy *c = side->copy;
@@ -23,6 +23,7 @@ static uint64_t untouched_end(const struct skip *s, const struct skip_side *side
 	int err =
 		c->replica->ops->layer_extents(c->replica, side->layer_id, s->since_id, offset_bytes,
 					       end_bytes - offset_bytes, a->extents, EXTENTS_MAX, &a->count);
+	s->lacks_since |= err == OXE_NOENT;
 	if (!mirror_copy_answered(c, session, err) || err)
 		return offset_bytes;
 	for (size_t i = 0; i < a->count && !extent_is_touched(&a->extents[i], s->since_id); i++)
@@ -44,7 +45,7 @@ static uint64_t surplus_begin(const struct answer *first, const struct answer *o
 	return u64_min(offset_bytes, end_bytes);
 }
 
-static uint64_t common_end(const struct skip *s, const struct skip_side *sides, uint32_t count,
+static uint64_t common_end(struct skip *s, const struct skip_side *sides, uint32_t count,
 			   uint64_t offset_bytes, uint64_t end_bytes)
 {
 	struct answer first, other;
@@ -80,6 +81,8 @@ uint64_t mirror_skip_members(struct skip *s, struct mirror *m, const struct uuid
 {
 	struct skip_side sides[VIEW_REPLICAS_MAX];
 	uint32_t members = mirror_copies_members(m), count = 0;
+	if (s->lacks_since) /* it is being deleted. Holes can still be skipped */
+		s->since_id = NULL;
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		if (members >> i & 1)
 			sides[count++] = (struct skip_side){m->copies[i], layer_id};

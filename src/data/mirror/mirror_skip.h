@@ -24,6 +24,7 @@ struct skip {
 	uint64_t stride_bytes; /* of the last question */
 	uint64_t next_bytes;   /* nobody is asked before */
 	uint32_t misses;       /* in a row */
+	bool lacks_since;      /* a replica did not find that layer */
 };
 
 struct skip_side {
