@@ -30,6 +30,7 @@ struct scrub {
 	const struct replica_layer *layer; /* NULL: the volume as it is */
 	const struct replica_layer *below; /* the snapshot that was compared before it; NULL: none */
 	uint64_t offset_bytes, len_bytes;
+	uint64_t seen_bytes; /* where the layer was last known to exist, so all below has been compared */
 	struct scrub_sums {
 		struct scrub *s;
 		struct copy *copy;
@@ -477,6 +478,7 @@ static uint64_t windows_skip(struct scrub *s, struct skip *skip)
 		return 0;
 	bool is_below_right = s->below && is_right_so_far(s) && mirror_snapshot_find(m, &s->below->id);
 	bool is_gone = s->layer ? !mirror_snapshot_find(m, &s->layer->id) : s->offset_bytes >= m->size_bytes;
+	s->seen_bytes = is_gone ? s->seen_bytes : s->offset_bytes;
 	skip->since_id = is_below_right ? &s->below->id : NULL;
 	uint64_t len_bytes =
 		is_gone ? skip->end_bytes - s->offset_bytes
@@ -620,8 +622,9 @@ static void run(struct scrub *s)
 		layer_scrub(s, i < first ? UINT64_MAX : i == first ? from_bytes : 0, layers[i].size_bytes);
 	}
 	/* A snapshot that was taken meanwhile has what the head had, and neither a write nor a repair of the head reaches that. Later ones add
-	 * only what was written since the start. */
+	 * only what was written since the start. If it is deleted, the next one has its blocks, and is read from there on. */
 	struct replica_layer taken = {0};
+	s->seen_bytes = 0;
 	while (m->scrub.wanted && !mirror_over(m) && !mirror_snapshot_find(m, &taken.id)) {
 		size_t i = m->snapshot_count;
 		while (i > 0 && mirror_layer_index(layers, count, &m->snapshots[i - 1].id) == count)
@@ -632,7 +635,7 @@ static void run(struct scrub *s)
 		s->below = count ? &layers[count - 1] : NULL;
 		s->layer = &taken;
 		st->todo_bytes += taken.size_bytes;
-		layer_scrub(s, 0, taken.size_bytes);
+		layer_scrub(s, s->seen_bytes, taken.size_bytes);
 	}
 	s->below = s->layer = NULL;
 	free(layers);
