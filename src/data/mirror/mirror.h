@@ -92,9 +92,10 @@ struct mirror_options { /* 0 means the default in brackets */
 	/* Of a clone: the other volume's snapshot that it began as. A copy that is made begins on it, too, if it is in that pool, and shares what it
 	 * holds; else it is filled with all there is. [nil] */
 	struct uuid origin_layer_id;
-	bool estimates_fills; /* for progress reports; it costs a pass over the source's extents */
-	bool flatten;	      /* as mirror_flatten(m, true) */
-	uint64_t grace_ns;    /* [2 s] how long a silent copy is waited for */
+	bool estimates_fills;	/* for progress reports; it costs a pass over the source's extents */
+	bool expects_checksums; /* pools may gain them while their replicas are open */
+	bool flatten;		/* as mirror_flatten(m, true) */
+	uint64_t grace_ns;	/* [2 s] how long a silent copy is waited for */
 	/* [3 s, and never less] of the replicas' transport. A replica that is behind the others holds a request up for this plus grace_ns, as a dead one does. */
 	uint64_t ping_timeout_ns;
 	uint64_t lease_ns; /* [2 s] the same in every engine of the volume; each clock may run a tenth off */

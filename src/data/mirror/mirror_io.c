@@ -445,7 +445,9 @@ static int change_run(struct mirror *m, struct change *ch)
 	ch->q.outside = change_outside;
 	mirror_intents_pin(m, &pin, offset_bytes, len_bytes);
 	mirror_blocks_lock(m, &range, offset_bytes, len_bytes, true);
-	int err = ch->q.kind == REQUEST_WRITE ? mirror_rewrite_prepare(m, offset_bytes, len_bytes) : 0;
+	const bool overwrites = ch->q.kind == REQUEST_WRITE ||
+				(ch->q.flags & (VOL_NO_HOLE | REQUEST_ZERO_LOSES)) == VOL_NO_HOLE;
+	int err = overwrites ? mirror_rewrite_prepare(m, offset_bytes, len_bytes) : 0;
 	if (!err)
 		err = mirror_request_run(m, &ch->q);
 	if (err && ch->q.must_widen) /* those that were to be asked again have not done all of it */
@@ -453,7 +455,7 @@ static int change_run(struct mirror *m, struct change *ch)
 	change_failed(m, &ch->q);
 	m->written_bytes += err ? 0 : len_bytes;
 	m->cached_writes += !err && !(ch->q.flags & VOL_FUA);
-	if (!err && !(ch->q.flags & VOL_FUA) && ch->q.kind == REQUEST_WRITE)
+	if (!err && !(ch->q.flags & VOL_FUA) && overwrites)
 		mirror_rewrite_note(m, offset_bytes, len_bytes);
 	mirror_range_unlock(&m->ranges, &range);
 	ch->range = NULL;

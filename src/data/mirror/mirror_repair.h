@@ -48,9 +48,15 @@ bool mirror_stored_checksums(struct mirror *m, uint32_t set, const struct uuid *
 int mirror_copy_lose(struct copy *c, const uint32_t *sums, uint64_t offset_bytes, uint64_t len_bytes,
 		     bool is_fill);
 
-/* Inside the gate. None of the in-sync replicas `voters` can read this block of a layer or (NULL) the head. True: it was unverified, and one of
- * them can now. `is_last`: the other replicas have been asked for it in vain. `sums` receives what replica_unverified says, by replica. */
-bool mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uuid *layer_id,
-			      uint64_t offset_bytes, bool is_last, uint32_t sums[VIEW_REPLICAS_MAX]);
+enum decision {
+	DECISION_OPEN,	   /* other replicas may be asked for the block */
+	DECISION_READABLE, /* it was unverified, and is accepted */
+	DECISION_ERROR,	   /* what they have may be older than an acknowledged write */
+};
+
+/* Inside the gate. None of the in-sync replicas `voters` can read this block of a layer or (NULL) the head.
+ * `is_last`: the other replicas have been asked for it in vain. `sums` receives what replica_unverified says, by replica. */
+enum decision mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uuid *layer_id,
+				       uint64_t offset_bytes, bool is_last, uint32_t sums[VIEW_REPLICAS_MAX]);
 
 #endif

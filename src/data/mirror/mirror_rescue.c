@@ -70,8 +70,10 @@ bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_
 	assert(m->inside > 0 && u64_is_aligned(offset_bytes, POOL_BLOCK_BYTES));
 	assert(!(damaged & ~mirror_copies_members(m))); /* V20: only their checksums prove anything */
 	uint32_t unverified[VIEW_REPLICAS_MAX];
-	if (mirror_unverified_decide(m, damaged, layer_id, offset_bytes, false, unverified))
-		return true;
+	const enum decision decision =
+		mirror_unverified_decide(m, damaged, layer_id, offset_bytes, false, unverified);
+	if (decision != DECISION_OPEN)
+		return decision == DECISION_READABLE;
 	uint8_t *data = mem_alloc(POOL_BLOCK_BYTES);
 	struct uuid *places = mem_alloc(PLACES_MAX * sizeof(*places));
 	bool is_rescued = false;
@@ -99,7 +101,8 @@ bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_
 	}
 	free(places);
 	free(data);
-	return is_rescued || mirror_unverified_decide(m, damaged, layer_id, offset_bytes, true, unverified);
+	return is_rescued || mirror_unverified_decide(m, damaged, layer_id, offset_bytes, true, unverified) ==
+				     DECISION_READABLE;
 }
 
 /* Grows whenever one of these replicas is opened again. */

@@ -78,7 +78,7 @@ int mirror_rewrite_prepare(struct mirror *m, uint64_t offset_bytes, uint64_t len
 	struct mirror_rewrites *t = &m->rewrites;
 	if (!t->used)
 		return 0;
-	const bool has_third = __builtin_popcount(mirror_copies_members(m) & mirror_copies_verifying(m)) >= 3;
+	const bool has_third = __builtin_popcount(mirror_copies_members(m)) >= 3;
 	bool needs_flush = t->used >= CLUSTERS_MAX;
 	for (uint64_t cluster = offset_bytes / POOL_CLUSTER_BYTES;
 	     !needs_flush && cluster * POOL_CLUSTER_BYTES < offset_bytes + len_bytes; cluster++) {
@@ -106,7 +106,8 @@ void mirror_rewrite_note(struct mirror *m, uint64_t offset_bytes, uint64_t len_b
 	const uint64_t first = offset_bytes / POOL_CLUSTER_BYTES,
 		       count = u64_div_up(offset_bytes + len_bytes, POOL_CLUSTER_BYTES) - first;
 	/* A rebuilding replica counts, because it may be in sync before the next flush. */
-	if (copies_at_most_one(mirror_copies_in_view(m) & mirror_copies_verifying(m)))
+	if (copies_at_most_one(mirror_copies_in_view(m) &
+			       (m->options.expects_checksums ? UINT32_MAX : mirror_copies_verifying(m))))
 		return;
 	if (2 * (t->used + count) > t->capacity)
 		table_rebuild(m, count);

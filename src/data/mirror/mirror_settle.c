@@ -290,8 +290,10 @@ static int blocks_read(struct window *w, uint32_t region)
 		err = read_from_any(w, region, at, len_bytes);
 		if (err == OXE_IO &&
 		    mirror_rescue(w->m, members_that_have(w->m, region) ?: mirror_copies_members(w->m), NULL,
-				  w->offset_bytes + at))
+				  w->offset_bytes + at)) {
+			w->needs_flush = true; /* V19: the block's new checksum, before it is overwritten */
 			err = read_from_any(w, region, at, len_bytes);
+		}
 		unsigned tries = err == OXE_CORRUPT ? MIRROR_READ_TRIES : w->unread[b] + 1u;
 		w->unread[b] = mirror_is_unreadable(err) ? (uint8_t)u64_min(tries, MIRROR_READ_TRIES) : 0;
 	}

@@ -62,6 +62,7 @@ struct place {
 	int answer[VERBS];  /* instead of its own; 0: its own */
 	uint64_t calls[VERBS];
 	uint64_t cached_changes;      /* writes, zeroes and trims without VOL_FUA */
+	bool stays_up;		      /* in a power cut only its daemon is killed, and loses its log */
 	bool is_old;		      /* its node runs release 0.1.0 */
 	uint64_t asked_ns;	      /* when it was asked last whether it is there */
 	struct replica_regions noted; /* the intents it was told last */
@@ -88,7 +89,7 @@ struct world {
 	unsigned alone;		       /* fibers of a test's own that have ended */
 	unsigned power_cuts;	       /* each place has another disk, and another boot, after each */
 	unsigned claims_refused;
-	bool refuses_claims, estimates_fills;
+	bool refuses_claims, estimates_fills, expects_checksums;
 	struct mirror_queue *queues; /* of the next mirror */
 	bool has_keepsakes;	     /* the next mirror keeps them, and so gives progress marks */
 	bool power_cut_tears;
@@ -418,7 +419,7 @@ static void disk_path(uint32_t index, char path[20])
 static void place_up(struct world *w, uint32_t index)
 {
 	struct place *p = &w->places[index];
-	struct uuid boot_id = an_id(BOOT + w->power_cuts);
+	struct uuid boot_id = an_id(BOOT + (p->stays_up ? 0 : w->power_cuts));
 	struct pool_format_spec spec = {.id = an_id(POOL_ID + index), .name = "p"};
 	struct volume_spec volume = {
 		.id = an_id(VOLUME_ID), .name = "v", .size_bytes = VOLUME_BYTES, .lba_bytes = 512};
@@ -468,6 +469,7 @@ static void mirror_up(struct world *w)
 					 .may_claim = may_claim,
 					 .pool_space = pool_space,
 					 .estimates_fills = w->estimates_fills,
+					 .expects_checksums = w->expects_checksums,
 					 .intent_idle_ns = NS_PER_S,
 					 .grace_ns = w->grace_ns,
 					 .queues = w->queues,
@@ -4884,6 +4886,74 @@ MIRROR_TEST(2, a_stale_replica_does_not_confirm_what_a_lost_write_has_left)
 	comes_back(w, 1);
 	waits_for(w, all_are_members);
 	CHECK_EQ(w->m->unverified_accepted, 1); /* so it was reported */
+}
+
+static uint64_t flushes_for(struct world *w, void (*change)(struct world *w))
+{
+	CHECK_OK(mirror_flush(w->m));
+	writes(w, 0, BLOCK, 2);
+	const uint64_t flushes = w->places[0].calls[FLUSH];
+	change(w);
+	return w->places[0].calls[FLUSH] - flushes;
+}
+
+static void writes_next_block(struct world *w)
+{
+	writes(w, BLOCK, BLOCK, 3);
+}
+
+static void stores_zeroes(struct world *w)
+{
+	CHECK_OK(mirror_zero(w->m, 0, BLOCK, VOL_NO_HOLE));
+}
+
+MIRROR_TEST(2, stored_zeroes_count_as_an_overwrite_also_in_pools_that_have_just_gained_checksums)
+{
+	w->expects_checksums = true;
+	mirror_again(w);
+	for (uint32_t i = 0; i < w->copies; i++)
+		CHECK_OK(pool_checksums_enable(w->places[i].pool));
+	CHECK_EQ(flushes_for(w, writes_next_block), 0);
+	CHECK_EQ(flushes_for(w, stores_zeroes), 1);
+}
+
+/* Block 0 is flushed, and after a power cut both disks return the same wrong bytes. Only another region was being written. */
+MIRROR_TEST(2, equal_damage_on_two_disks_is_no_write_where_none_was_under_way)
+{
+	checksums_enable(w, 0);
+	writes_two_marked(w);
+	CHECK_OK(mirror_flush(w->m));
+	fiber_sleep(60 * NS_PER_S);
+	writes(w, VOLUME_BYTES - BLOCK, BLOCK, 2);
+	disk_rots(w, 0, 0xa7);
+	disk_rots(w, 1, 0xa7);
+	power_goes(w, SIZE_MAX, SIZE_MAX);
+	serves(w);
+	uint32_t sum;
+	struct vol *vol;
+	const struct uuid id = an_id(VOLUME_ID);
+	CHECK_OK(vol_open(w->places[0].pool, &id, &vol));
+	CHECK_OK(vol_unverified(vol, 0, BLOCK, &sum));
+	vol_close(vol);
+	CHECK(sum != 0);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+}
+
+MIRROR_TEST(2, an_acknowledged_write_that_nothing_proves_does_not_give_way_to_the_version_before)
+{
+	checksums_enable(w, 0);
+	for (uint32_t i = 0; i < w->copies; i++)
+		CHECK_OK(pool_checksums_settle(w->places[i].pool));
+	writes(w, 0, BLOCK, 0xa6);
+	CHECK_OK(mirror_flush(w->m));
+	writes(w, 0, BLOCK, 0xa7);
+	w->places[0].stays_up = true;
+	power_goes(w, SIZE_MAX, 0);
+	serves(w);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+	mirror_scrub_start_with(w->m, &(struct scrub_options){.accepts_damage = true});
+	waits_for(w, scrub_is_over);
+	CHECK(reads_as(w, 0, BLOCK, 0xa7));
 }
 
 static void reads_first_block_later(void *arg)

@@ -4,12 +4,13 @@
  * One replica alone cannot tell whether a write was interrupted there or its disk is damaged, so it reports an error, and any replica that can
  * read the block settles the matter (V10). This is for a block that none can read. The first row that applies counts:
  *
- *     another in-sync replica has the same bytes, or their checksum     they were written, since two disks do not fail alike
- *     a replica that is not in sync has what the old checksum describes that is the last flushed data (mirror_rescue.c)
- *     there is one in-sync replica, and a write may have been under way its bytes are accepted, and that is reported
- *     otherwise                                                         it is an error
+ *     a write may have been under way, and two replicas hold the same bytes    they were written, since two disks do not fail alike
+ *     another in-sync replica has stored the checksum of those bytes           they were written
+ *     another replica has what the old checksum describes                      that is the last flushed data (mirror_rescue.c)
+ *     a write may have been under way, and one replica is in sync              its bytes are accepted, and that is reported
+ *     otherwise                                                                it is an error
  *
- * mirror_rewrite.c sees to it that a power cut alone ends in the first row, unless it tears a block.
+ * mirror_rewrite.c sees to it that a power cut alone ends in the first two rows, unless it tears a block.
  */
 #include "base/log.h"
 #include "data/mirror/mirror_repair.h"
@@ -55,18 +56,28 @@ static bool may_have_been_written(struct mirror *m, struct copy *c, const struct
 			    (uint32_t)(offset_bytes >> replica_region_shift(c->state.size_bytes)));
 	if (!layer_id && (has_failed_write || has_intent))
 		return true;
-	return !predates_a_departure(m, c, layer_id, offset_bytes, true);
+	return copies_at_most_one(mirror_copies_members(m)) &&
+	       !predates_a_departure(m, c, layer_id, offset_bytes, true);
 }
 
-static bool block_accept(struct mirror *m, uint32_t set, const struct uuid *layer_id, uint64_t offset_bytes)
+/* Without a power cut, an acknowledged write may be newer than the old checksum, and must not give way to what that describes. */
+static bool may_be_acknowledged(struct mirror *m, struct copy *c, const struct uuid *layer_id,
+				uint64_t offset_bytes)
+{
+	return !c->state.lacks_the_last && !mirror_copy_may_lack(c) &&
+	       !predates_a_departure(m, c, layer_id, offset_bytes, false);
+}
+
+static enum decision block_accept(struct mirror *m, uint32_t set, const struct uuid *layer_id,
+				  uint64_t offset_bytes)
 {
 	const bool is_accepted = mirror_repair(m, set, layer_id, NULL, offset_bytes, POOL_BLOCK_BYTES) != 0;
 	m->unverified_accepted += is_accepted;
-	return is_accepted;
+	return is_accepted ? DECISION_READABLE : DECISION_OPEN;
 }
 
-bool mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uuid *layer_id,
-			      uint64_t offset_bytes, bool is_last, uint32_t sums[VIEW_REPLICAS_MAX])
+enum decision mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uuid *layer_id,
+				       uint64_t offset_bytes, bool is_last, uint32_t sums[VIEW_REPLICAS_MAX])
 {
 	const uint32_t members = mirror_copies_members(m), count = m->view.replica_count;
 	uint32_t stored[VIEW_REPLICAS_MAX] = {0};
@@ -74,7 +85,7 @@ bool mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uu
 	assert(m->inside > 0 && !(voters & ~members));
 	memset(sums, 0, VIEW_REPLICAS_MAX * sizeof(*sums));
 	if (voters & ~mirror_copies_open(m))
-		return false;
+		return DECISION_OPEN;
 	/* A replica that may lack writes is no candidate, but it can confirm one. */
 	for (uint32_t i = 0; i < count; i++) {
 		struct copy *c = m->copies[i];
@@ -83,24 +94,35 @@ bool mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uu
 			continue;
 		int err = replica_unverified(c->replica, layer_id, offset_bytes, POOL_BLOCK_BYTES, &sums[i]);
 		if (!mirror_copy_answered(c, session, err))
-			return false;
+			return DECISION_OPEN;
 		sums[i] = err ? 0 : sums[i];
 		any_is_unverified |= sums[i] && voters >> i & 1;
 	}
 	if (!any_is_unverified)
-		return false;
+		return DECISION_OPEN;
 	for (uint32_t i = 0; i < count && !copies_at_most_one(members); i++)
 		if (members >> i & 1 && !mirror_stored_checksums(m, 1u << i, layer_id, offset_bytes,
 								 POOL_BLOCK_BYTES, &stored[i]))
-			return false;
+			return DECISION_OPEN;
+
+	uint32_t written = 0; /* voters where the block is unverified, and may have been written */
+	bool is_final = is_last;
+	for (uint32_t i = 0; i < count; i++) {
+		if (!sums[i] || !(voters >> i & 1) ||
+		    !may_have_been_written(m, m->copies[i], layer_id, offset_bytes))
+			continue;
+		written |= 1u << i;
+		is_final = is_final || may_be_acknowledged(m, m->copies[i], layer_id, offset_bytes);
+	}
 
 	/* Equal bytes first: a checksum may be that of the version before. */
 	const uint32_t *const evidence[] = {sums, stored};
+	const uint32_t candidates[] = {written, voters};
 	for (size_t e = 0; e < ARRAY_COUNT(evidence); e++) {
 		for (uint32_t i = 0; i < count; i++) {
 			uint32_t same = 0;
 			bool is_confirmed = false;
-			for (uint32_t j = 0; sums[i] && voters >> i & 1 && j < count; j++) {
+			for (uint32_t j = 0; sums[i] && candidates[e] >> i & 1 && j < count; j++) {
 				same |= (uint32_t)(sums[j] == sums[i]) << j;
 				is_confirmed |= j != i && evidence[e][j] == sums[i];
 			}
@@ -108,27 +130,25 @@ bool mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uu
 				return block_accept(m, same & voters, layer_id, offset_bytes);
 		}
 	}
+	if (!written || !is_final)
+		return DECISION_OPEN;
 
 	if (!copies_at_most_one(members)) {
-		if (is_last && m->undecided_end_bytes != offset_bytes + POOL_BLOCK_BYTES)
+		if (m->undecided_end_bytes != offset_bytes + POOL_BLOCK_BYTES)
 			LOG_WARN("block.undecided",
 				 "after a crash, a block matches its checksum on no replica, and no two "
 				 "agree; it returns errors until it is overwritten or the damage is accepted",
 				 F_UUID("volume", &m->options.volume_id), F_U64("offset", offset_bytes));
-		m->undecided_end_bytes = is_last ? offset_bytes + POOL_BLOCK_BYTES : m->undecided_end_bytes;
-		return false;
+		m->undecided_end_bytes = offset_bytes + POOL_BLOCK_BYTES;
+		mirror_lost_blocks_note(m);
+		return DECISION_ERROR;
 	}
-	struct copy *alone = m->copies[__builtin_ctz(members)];
-	/* Without a power cut, an acknowledged write may be newer than the old checksum, and must not give way to what that describes. */
-	if (!may_have_been_written(m, alone, layer_id, offset_bytes) ||
-	    (!is_last && (alone->state.lacks_the_last || mirror_copy_may_lack(alone) ||
-			  predates_a_departure(m, alone, layer_id, offset_bytes, false))))
-		return false;
 	/* First, so that no crash leaves a block accepted and unreported. */
 	LOG_WARN("block.unverified",
 		 "accepted a block that matches its checksum on no replica, because a crash or a failed "
 		 "write may have interrupted it",
-		 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &alone->pool_id),
-		 F_U64("offset", offset_bytes), F_U64("bytes", POOL_BLOCK_BYTES), F_U64("blocks", 1));
+		 F_UUID("volume", &m->options.volume_id),
+		 F_UUID("pool", &m->copies[__builtin_ctz(members)]->pool_id), F_U64("offset", offset_bytes),
+		 F_U64("bytes", POOL_BLOCK_BYTES), F_U64("blocks", 1));
 	return block_accept(m, members, layer_id, offset_bytes);
 }

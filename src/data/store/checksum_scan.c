@@ -46,17 +46,16 @@ static void cluster_sum(struct checksum_page *p, uint32_t cluster, bool only_unk
 		const enum block_state state = checksum_block_state(p, cluster, block, found);
 		if (was == CHECKSUM_UNKNOWN && state == BLOCK_RIGHT) {
 			checksum_page_set(p, cluster, block, found);
-		} else if (state == BLOCK_UNVERIFIED) {
+		} else if (state == BLOCK_UNVERIFIED && was != CHECKSUM_INTERRUPTED) {
 			/* The old checksum stays for a repair, if it is no older than the last flush (C8). */
-			const bool is_evidence = was != CHECKSUM_UNKNOWN && was != CHECKSUM_INTERRUPTED &&
-						 p->index < cs->summed_pages;
+			const bool is_evidence = was != CHECKSUM_UNKNOWN && p->index < cs->summed_pages;
 			if (!is_evidence ||
 			    !checksum_block_mark(p, cluster, block, CHECKSUM_MARK_UNVERIFIED)) {
 				checksum_page_set(p, cluster, block, CHECKSUM_INTERRUPTED);
 				if (is_evidence)
 					checksum_evidence_keep(p, cluster, block, was);
 			}
-			cs->unverified_blocks += was != CHECKSUM_INTERRUPTED && was != CHECKSUM_UNKNOWN;
+			cs->unverified_blocks += was != CHECKSUM_UNKNOWN;
 		}
 	}
 	checksum_page_dirty(
