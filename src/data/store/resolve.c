@@ -212,7 +212,7 @@ static int walk(struct pool *pool, struct layer *l, uint32_t index, uint16_t mas
 }
 
 /* The sealed part is always walked for the whole cluster, so that the answer can be kept. */
-static int resolve_sealed(struct pool *pool, struct layer *l, uint32_t index, uint16_t mask,
+static int resolve_sealed(struct pool *pool, struct layer *l, uint32_t index, uint16_t mask, bool remembers,
 			  struct resolved *out)
 {
 	const struct resolved *known = recall(pool->resolved, l, index);
@@ -224,21 +224,22 @@ static int resolve_sealed(struct pool *pool, struct layer *l, uint32_t index, ui
 			return err;
 		if (generation != pool->resolved->generation)
 			return 1;
-		remember(pool->resolved, l, index, &whole);
+		if (remembers)
+			remember(pool->resolved, l, index, &whole);
 		known = &whole;
 	}
 	take_answer(out, known, mask);
 	return 0;
 }
 
-static int resolve_once(struct pool *pool, struct layer *top, uint32_t index, uint16_t mask,
+static int resolve_once(struct pool *pool, struct layer *top, uint32_t index, uint16_t mask, bool remembers,
 			struct resolved *out)
 {
 	struct page *leaf;
 	bool suspended;
 	uint64_t generation = pool->resolved->generation;
 	if (top->sealed)
-		return resolve_sealed(pool, top, index, mask, out);
+		return resolve_sealed(pool, top, index, mask, remembers, out);
 	int err = leaf_of(top, index, &leaf, &suspended);
 	if (suspended && (top->sealed || generation != pool->resolved->generation))
 		return 1;
@@ -249,7 +250,7 @@ static int resolve_once(struct pool *pool, struct layer *top, uint32_t index, ui
 	if (!mask)
 		return 0;
 	if (top->parent)
-		return resolve_sealed(pool, top->parent, index, mask, out);
+		return resolve_sealed(pool, top->parent, index, mask, remembers, out);
 	out->hole |= mask;
 	return 0;
 }
@@ -259,15 +260,27 @@ struct layer *resolve_from(void *ctx)
 	return ctx;
 }
 
-int resolve_blocks(struct pool *pool, resolve_top_fn *top, void *ctx, uint32_t index, uint16_t mask,
-		   struct resolved *out)
+static int resolve(struct pool *pool, resolve_top_fn *top, void *ctx, uint32_t index, uint16_t mask,
+		   bool remembers, struct resolved *out)
 {
 	int err;
 	do {
 		out->hole = out->zero = out->lost = out->part_count = 0;
-		err = resolve_once(pool, top(ctx), index, mask, out);
+		err = resolve_once(pool, top(ctx), index, mask, remembers, out);
 	} while (err > 0);
 	return err;
+}
+
+int resolve_blocks(struct pool *pool, resolve_top_fn *top, void *ctx, uint32_t index, uint16_t mask,
+		   struct resolved *out)
+{
+	return resolve(pool, top, ctx, index, mask, true, out);
+}
+
+int resolve_scan(struct pool *pool, resolve_top_fn *top, void *ctx, uint32_t index, uint16_t mask,
+		 struct resolved *out)
+{
+	return resolve(pool, top, ctx, index, mask, false, out);
 }
 
 static int next_once(struct pool *pool, struct layer *top, const struct layer *stop, uint32_t index,

@@ -34,6 +34,9 @@ struct layer *resolve_from(void *ctx);
 /* OXE_CORRUPT or OXE_IO if a map page in the way cannot be read. Suspends if a page is not resident. */
 OX_CHECKED int resolve_blocks(struct pool *pool, resolve_top_fn *top, void *ctx, uint32_t index,
 			      uint16_t mask, struct resolved *out);
+/* The same, for a pass over many clusters: it would only push out of the cache what clients need. */
+OX_CHECKED int resolve_scan(struct pool *pool, resolve_top_fn *top, void *ctx, uint32_t index, uint16_t mask,
+			    struct resolved *out);
 /* The first cluster index >= index for which some layer of the chain, from the top down to but without `stop` (NULL: to the
  * root), has a leaf page; OXE_NOENT if none. Suspends. */
 OX_CHECKED int resolve_next(struct pool *pool, resolve_top_fn *top, void *ctx, const struct layer *stop,

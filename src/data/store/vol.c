@@ -470,7 +470,7 @@ static int extents_walk(struct vol *vol, const struct layer *since, uint64_t off
 			continue;
 		}
 		if (!err)
-			err = resolve_blocks(vol->pool, vol_top, vol, c.index, c.mask, &r);
+			err = resolve_scan(vol->pool, vol_top, vol, c.index, c.mask, &r);
 		if (!err && since)
 			err = changed_blocks(vol, since, c.index, &changed);
 		if (err)
