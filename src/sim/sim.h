@@ -174,6 +174,10 @@ size_t sim_frozen_in_flight(const struct sim_frozen *frozen); /* of these, not d
 void sim_frozen_write(const struct sim_frozen *frozen, size_t index, uint64_t *offset_bytes,
 		      uint64_t *len_bytes);
 
+#define SIM_TORN_PAGES 512u
+/* The numbers of the latest 4 KiB pages in which a power cut left only some sectors of a write. Returns how many. */
+size_t sim_disk_torn_pages(const struct sim_disk *disk, const uint64_t **pages);
+
 enum sim_fate { SIM_LOST, SIM_KEPT, SIM_TORN };
 
 /* A new disk of `node` that holds the frozen one after a power cut in which each unflushed write had the fate given:

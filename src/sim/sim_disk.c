@@ -156,6 +156,12 @@ void sim_disk_peek(const struct sim_disk *disk, void *data, uint64_t len_bytes, 
 	sim_image_read(&disk->medium.current, data, len_bytes, offset_bytes);
 }
 
+size_t sim_disk_torn_pages(const struct sim_disk *disk, const uint64_t **pages)
+{
+	*pages = disk->medium.torn_pages;
+	return u64_min(disk->medium.torn_count, SIM_TORN_PAGES);
+}
+
 bool sim_disk_was_written(const struct sim_disk *disk, uint64_t offset_bytes)
 {
 	return image_has_page(&disk->medium.current, offset_bytes / SIM_PAGE_BYTES);

@@ -300,6 +300,9 @@ static void fate_apply(struct sim_medium *m, const struct sim_write *w, uint8_t 
 		return;
 	}
 	struct sim_write *torn = write_tear(w, m->torn_bytes, rng);
+	for (size_t i = 0; i < w->piece_count; i++)
+		if (torn->pieces[i].sectors && torn->pieces[i].sectors != w->pieces[i].sectors)
+			m->torn_pages[m->torn_count++ % SIM_TORN_PAGES] = w->first_page + i;
 	write_apply(torn, &m->durable);
 	write_unref(torn);
 }

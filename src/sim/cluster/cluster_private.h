@@ -82,7 +82,7 @@ struct cluster_volume {
 	struct lost_block {
 		uint64_t number;
 		uint32_t holders; /* nodes, by bit, that have every version of it for certain */
-	} lost_blocks[LOST_MAX];
+	} lost_blocks[4 * LOST_MAX];
 	uint32_t lost_block_count;
 	uint64_t flushed_ns; /* what any disk held before then is durable on every in-sync replica */
 	bool any_may_be_lost;
@@ -230,6 +230,7 @@ struct run {
 	} decayed[DECAYED_MAX];
 	uint64_t disk_errors_ns; /* when another disk began to fail requests */
 	uint32_t decayed_count;
+	bool has_torn_blocks;		    /* that the replicas could not decide */
 	bool has_rotted;		    /* rot_one has damaged a block that has a checksum */
 	struct damage damages[DAMAGES_MAX]; /* to pages of node 0 */
 	uint32_t damage_count;
@@ -275,7 +276,7 @@ static inline bool is_owner(const struct cluster_engine *e)
 static inline bool may_fail_reads(const struct run *r)
 {
 	return r->climate == DISK_ERRORS || r->climate == LOST_SECTORS || r->climate == DAMAGED_PAGES ||
-	       r->has_rotted;
+	       r->has_rotted || r->has_torn_blocks;
 }
 
 /* What a write puts into its sectors. No two writes of a run have the same value, and a value says whose volume it is. */
@@ -448,6 +449,8 @@ void judge_peace(void *arg);
 /* The page of this node that begins with `sector` cannot be read any more. It has held that since `since_ns`; UINT64_MAX: no other replica's
  * copy can be proved right, because there are no checksums. */
 void lost_note(struct run *r, const struct cluster_node *n, const uint8_t *sector, uint64_t since_ns);
+/* An engine has logged block.undecided. Only damage explains that, or a power cut that tore the block. */
+void lost_undecided(struct run *r, struct cluster_volume *v, uint64_t offset_bytes);
 /* An engine marks the range as lost on this node, whose release cannot keep the checksums. */
 void lost_marked(struct cluster_volume *v, const struct cluster_node *n, uint64_t offset_bytes,
 		 uint64_t len_bytes);
