@@ -160,6 +160,29 @@ def an_offline_replica_goes_once_the_lost_block_is_overwritten_or_a_user_removes
             wait_until(lambda: offline.pool not in pools(primary), "the removal", every_s=0.05)
 
 
+def an_offline_replica_outlasts_a_lower_count_and_a_clone_if_it_has_the_only_good_copy():
+    """Nothing has read the damaged block before the count is lowered."""
+    with volume("--replicas", "2") as (nodes, (damaged, offline)):
+        primary = nodes[0]
+        expect(damaged is primary, "the primary has no replica")
+        primary.oxbow("snapshot", "create", "db", "old")
+        offline.kill()
+        wait_until(lambda: cluster_test.role_of(primary, offline.pool) != "member", "the replica's failure", every_s=0.05)
+        flip(damaged.pool_path(), 7)
+        primary.oxbow("volume", "set", "db", "--replicas", "1")
+        wait_until_kept(primary, offline)
+        primary.oxbow("volume", "clone", "db@old", "clone")
+        refused = primary.oxbow("volume", "accept-damage", "clone", "--yes", check=False)
+        expect(refused.returncode == 1 and "which may share the damaged blocks" in refused.stderr, f"{refused}")
+        primary.oxbow("volume", "scrub", "db")
+        wait_until(lambda: primary.api.call("GET", "/v1/volumes/db")["scrub"]["last_result"] == "damaged", "the result", every_s=0.05)
+        primary.oxbow("cluster", "set", "--scrub-every", "30d")
+        offline.start()
+        wait_until(lambda: len(pools(primary)) == 1, "the removal", every_s=0.05)
+        expect(unreadable(primary) == [], f"it lost {unreadable(primary)}")
+        wait_until(lambda: primary.oxbow("volume", "why", "db")["volume"]["status"]["health"] == "healthy", "its health", every_s=0.05)
+
+
 def the_scrub_that_lists_lost_blocks_follows_the_settings():
     """The pool has recorded its errors before scrubs are allowed, so it asks for none."""
     def scrub(node):
@@ -184,6 +207,7 @@ TESTS = [
     the_wait_is_named_and_outlasts_its_primary,
     an_offline_replica_and_the_damaged_one_stay_until_the_lost_block_is_back,
     an_offline_replica_goes_once_the_lost_block_is_overwritten_or_a_user_removes_it,
+    an_offline_replica_outlasts_a_lower_count_and_a_clone_if_it_has_the_only_good_copy,
     the_scrub_that_lists_lost_blocks_follows_the_settings,
 ]
 

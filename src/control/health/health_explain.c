@@ -432,6 +432,12 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		break;
 	case WHY_BLOCKS_DAMAGED:
 		PUT(out->message, "it has damaged blocks, which return I/O errors");
+		if (first(f, h, REPLICA_OFFLINE)) {
+			PUT(out->advice,
+			    "An offline replica may have them, so bring it back first. To see which");
+			PUT(out->command, "oxbow replica list %s", f->ref);
+			break;
+		}
 		PUT(out->advice,
 		    "Overwrite those blocks and scrub, or restore a backup. To read them as they are");
 		PUT(out->command, "oxbow volume accept-damage %s", f->ref);

@@ -54,7 +54,7 @@ struct scrub_progress {
 struct scrub_record {
 	uint64_t finished_ms, cancelled_ms;
 	bool has_lost_blocks; /* the primary's to set and clear (mirrored_verify.c) */
-	bool wants_scrub;     /* to list them: set with that, and cleared when a scrub finishes */
+	bool wants_scrub; /* to bring `last` up to date: set when that changes, and cleared when a scrub finishes */
 	struct scrub_result last;
 	struct scrub_progress progress;
 };

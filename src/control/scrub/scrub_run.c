@@ -7,8 +7,9 @@
 
 #include <stdio.h>
 
-#define POLL_NS	      (100 * NS_PER_MS)
-#define CHECKPOINT_NS (5 * NS_PER_S)
+#define CLONE_DEPTH_MAX 1024u /* ids that were used again could form a circle */
+#define POLL_NS		(100 * NS_PER_MS)
+#define CHECKPOINT_NS	(5 * NS_PER_S)
 
 struct scrub_run *scrub_run_find(const struct scrubs *ss, const struct uuid *volume_id)
 {
@@ -269,22 +270,40 @@ bool scrub_run_automatic(struct scrubs *ss, const struct uuid *volume_id, uint64
 	return true;
 }
 
+/* The first of the volume's origins, which may have been deleted. */
+static const struct uuid *family_of(const struct facts *facts, const struct fact_volume *f)
+{
+	for (uint32_t depth = 0; depth < CLONE_DEPTH_MAX && !uuid_is_nil(&f->origin_volume_id); depth++) {
+		const struct fact_volume *origin = facts_volume(facts, &f->origin_volume_id);
+		if (!origin)
+			return &f->origin_volume_id;
+		f = origin;
+	}
+	return &f->id;
+}
+
+/* V20. A block is accepted where it lies, so also for the origins and clones that share it. */
 static int accept_check(struct scrubs *ss, const struct volume_ref *ref, struct node_why *why)
 {
 	const struct scrub_run *run = scrub_run_find(ss, &ref->id);
-	const struct fact_view *view =
-		ref->ops->is_cluster_wide ? facts_view(node_facts(ss->node), &ref->id) : NULL;
+	const struct facts *facts = node_facts(ss->node);
+	const struct fact_volume *f,
+		*own = facts && ref->ops->is_cluster_wide ? facts_volume(facts, &ref->id) : NULL;
 	if (run && !run->has_ended) {
 		why_set(why, OXE_BUSY, "volume \"%s\" is being scrubbed", ref->name);
 		why_hint(why, "wait for that, or stop it: oxbow volume scrub %s --cancel", ref->name);
 		return OXE_BUSY;
 	}
-	for (uint32_t i = 0; view && i < view->count; i++) {
-		if (view->roles[i] == VIEW_MEMBER)
+	if (!own)
+		return 0;
+	list_for_each (f, &facts->volumes, link) {
+		if (!subject_of(facts, &f->id, &(struct uuid){0}, 0).is_out_of_sync ||
+		    !uuid_equal(family_of(facts, f), family_of(facts, own)))
 			continue;
 		why_set(why, OXE_BUSY,
-			"a replica of volume \"%s\" is not in sync, and may hold the right data", ref->name);
-		why_hint(why, "bring it back or remove it first; see 'oxbow volume why %s'", ref->name);
+			"a replica of volume \"%s\"%s is not in sync, and may hold the right data", f->name,
+			f == own ? "" : ", which may share the damaged blocks,");
+		why_hint(why, "bring it back or remove it first; see 'oxbow volume why %s'", f->name);
 		return OXE_BUSY;
 	}
 	return 0;

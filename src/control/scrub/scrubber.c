@@ -75,8 +75,9 @@ static enum scrub_reason volume_due(struct scrubber *s, const struct uuid *id)
 	enum scrub_reason reason = scrub_due(&s->settings, &subject, &record, now_ms, &due_ms);
 	if (reason == SCRUB_NOT_DUE && due_ms)
 		s->scan_latest_ns = u64_min(s->scan_latest_ns, now_ns + (due_ms - now_ms) * NS_PER_MS);
+	/* The end of a rebuild is no news. */
 	if (subject.is_out_of_sync &&
-	    subject.request_ms > record.last.request_ms) /* the end of a rebuild is no news */
+	    (subject.request_ms > record.last.request_ms || record.last.unreadable_bytes))
 		s->scan_latest_ns = u64_min(s->scan_latest_ns, now_ns + SCAN_DEFERRED_NS);
 	if (reason == SCRUB_PERIODIC && now_ns < warm_ns) {
 		s->scan_latest_ns = u64_min(s->scan_latest_ns, warm_ns);

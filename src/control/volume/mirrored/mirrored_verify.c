@@ -11,7 +11,7 @@
  * Damage may follow any verification, so a result is used within seconds or not at all. If one is needed later, as by a program that repeats its request
  * every minute, the next is valid for twice that delay, so that scrubs do not follow each other for ever.
  *
- * A connected replica that is not in sync waits for a scrub or a rebuild too, whatever its result.
+ * A replica that is not in sync waits for a scrub or a rebuild too, whatever its result; an offline one only if the manager removes it.
  *
  * While blocks are lost, a replica that is not in sync may have them, and a damaged one has the checksums that prove it. So the manager then removes
  * none until all are in sync. That blocks are lost is stored, in the volume's scrub record.
@@ -45,10 +45,15 @@ static uint64_t in_sync_ns(const struct mirrored *v, const struct mirror_status 
 	return UINT64_MAX;
 }
 
-/* One that is not in sync can too, while it is connected: a scrub takes from it what no in-sync replica can read (V20). */
-static bool may_supply_blocks(const struct mirror_copy_status *c)
+/* One that is not in sync can too: a scrub takes from it what no in-sync replica can read (V20), or finds that it is needed when it returns. A
+ * user may give an offline one up. */
+static bool may_supply_blocks(const struct mirrored *v, const struct mirror_copy_status *c)
 {
-	return c && (c->role == VIEW_MEMBER || (c->session == MIRROR_OPEN && !c->is_empty));
+	if (!c || c->role == VIEW_MEMBER)
+		return c != NULL;
+	return c->session == MIRROR_OPEN
+		       ? !c->is_empty
+		       : !v->verify.is_requested && facts_pool(&v->node->meta->facts, &c->pool_id);
 }
 
 static bool has_surplus(const struct fact_volume *f, const struct mirror_status *s)
@@ -76,7 +81,9 @@ bool mirrored_loss_record(struct mirrored *v)
 	/* Only a scrub lists the ranges, and takes back a loss that was a passing error. control/scrub decides when. */
 	struct mirror_scrub_status scrub;
 	mirror_scrub_status(v->mirror, &scrub);
-	const bool wants_scrub = !is_stored && !scrub.is_running && !scrub.lost_bytes;
+	const bool wants_scrub =
+		is_stored ? document_u64(d->value, "unreadable_bytes") != 0 /* that result is out of date */
+			  : !scrub.is_running && !scrub.lost_bytes;
 	struct js *value = d ? js_copy(d->value) : js_object();
 	js_set_bool(value, "has_lost_blocks", !is_stored);
 	js_set_bool(value, "wants_scrub", wants_scrub);
@@ -224,8 +231,8 @@ void mirrored_verify_review(struct mirrored *v, const struct fact_volume *f, con
 	/* A rebuild that met lost blocks has left marks, which only a scrub replaces. */
 	is_old |= y->state == VERIFY_REBUILT && mirror_lost_blocks(v->mirror) == LOST_BLOCKS_FOUND;
 	/* Only a request that still waits starts its scrub again. */
-	bool is_wanted =
-		y->is_requested ? may_supply_blocks(leaving) && y->state != VERIFY_QUEUED : has_surplus(f, s);
+	bool is_wanted = y->is_requested ? may_supply_blocks(v, leaving) && y->state != VERIFY_QUEUED
+					 : has_surplus(f, s);
 	if (y->state != VERIFY_NONE && (is_old || !is_wanted)) {
 		struct mirror_scrub_status scrub;
 		mirror_scrub_status(v->mirror, &scrub);
@@ -235,7 +242,7 @@ void mirrored_verify_review(struct mirrored *v, const struct fact_volume *f, con
 		mirrored_verify_end(v);
 		if (has_left_differences) /* they may have gone with the replica, and only a scrub clears them */
 			mirror_scrub_start(v->mirror, 0);
-	} else if (!may_supply_blocks(leaving)) {
+	} else if (!may_supply_blocks(v, leaving)) {
 		y->leaving_id = (struct uuid){0};
 	}
 }
@@ -288,7 +295,7 @@ int mirrored_verify_removal(struct mirrored *v, const struct mirror_status *s, c
 	bool has_changed = leaving_ns > y->began_ns;
 	for (uint32_t i = 0; i < s->copy_count; i++)
 		members += s->copies[i].role == VIEW_MEMBER;
-	if (!may_supply_blocks(leaving) ||
+	if (!may_supply_blocks(v, leaving) ||
 	    (leaving->role == VIEW_MEMBER && members == 1)) /* the engine keeps the last one */
 		return 0;
 	y->leaving_id = *pool_id;
