@@ -180,7 +180,7 @@ def an_offline_replica_outlasts_a_lower_count_and_a_clone_if_it_has_the_only_goo
         offline.start()
         wait_until(lambda: len(pools(primary)) == 1, "the removal", every_s=0.05)
         expect(unreadable(primary) == [], f"it lost {unreadable(primary)}")
-        wait_until(lambda: primary.oxbow("volume", "why", "db")["volume"]["status"]["health"] == "healthy", "its health", every_s=0.05)
+        wait_until(lambda: primary.api.call("GET", "/v1/volumes/db")["health"] == "healthy", "its health", every_s=0.05)
 
 
 def the_scrub_that_lists_lost_blocks_follows_the_settings():
