@@ -122,6 +122,28 @@ static void block_heal(const struct decayed_block *d)
 		sim_disk_poke(disk_of_node(d->node), now, sizeof(now), d->offset_bytes);
 }
 
+/* A merge copies a block with its old checksum, which tells it from an intact block with the same bytes. The page with that checksum is in memory,
+ * because the engine has just asked about the block. */
+static void copies_heal(const struct decayed_block *d)
+{
+	struct sim_disk *disk = disk_of_node(d->node);
+	const struct checksums *cs = d->node->pool ? d->node->pool->checksums : NULL;
+	uint8_t now[POOL_BLOCK_BYTES];
+	for (uint32_t index = 0; cs && index < cs->page_count; index++) {
+		for (struct hnode *n = htab_first(&cs->pages, hash_u64(index)); n; n = htab_next(n)) {
+			const struct checksum_page *p = container_of(n, struct checksum_page, node);
+			const uint64_t page_bytes = (uint64_t)CHECKSUM_PAGE_CLUSTERS * POOL_CLUSTER_BYTES;
+			const uint64_t end_bytes = u64_min((index + 1) * page_bytes, the_run->disk_bytes);
+			for (uint64_t at = index * page_bytes;
+			     p->index == index && !p->is_loading && at < end_bytes; at += sizeof(now)) {
+				sim_disk_peek(disk, now, sizeof(now), at);
+				if (memcmp(now, d->wrong, sizeof(now)) == 0 && !is_protected(p, at, now))
+					sim_disk_poke(disk, d->right, sizeof(now), at);
+			}
+		}
+	}
+}
+
 void decay_accepted(struct run *r, const struct cluster_engine *e, const struct cluster_node *n,
 		    uint64_t offset_bytes)
 {
@@ -129,7 +151,9 @@ void decay_accepted(struct run *r, const struct cluster_engine *e, const struct 
 		const struct decayed_block *d = &r->decayed[i];
 		if (d->node == n && d->incarnation != n->incarnation &&
 		    history_value(d->right) % CLUSTER_VOLUMES == e->volume->index &&
-		    history_number(d->right) * HISTORY_SECTOR_BYTES == offset_bytes)
+		    history_number(d->right) * HISTORY_SECTOR_BYTES == offset_bytes) {
 			block_heal(d);
+			copies_heal(d);
+		}
 	}
 }
