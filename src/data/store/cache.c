@@ -119,6 +119,14 @@ uint8_t *page_image_alloc(void)
 	return mem_alloc_aligned(RT_IO_ALIGN, PAGE_BYTES);
 }
 
+static void resident_put(const struct page *child, bool is_resident)
+{
+	const unsigned nth = (unsigned)(child->index % PAGE_FANOUT);
+	uint8_t *bits = &child->parent->resident[nth / 8];
+	assert((*bits >> nth % 8 & 1) != is_resident);
+	*bits ^= (uint8_t)(1u << nth % 8);
+}
+
 static void page_destroy(struct cache *c, struct page *p)
 {
 	unhash(c, p);
@@ -132,8 +140,10 @@ static void page_destroy(struct cache *c, struct page *p)
 		p->frozen->page = NULL;
 	if (!p->frozen || p->frozen->data != p->data)
 		free(p->data);
-	if (p->parent)
+	if (p->parent) {
+		resident_put(p, false);
 		page_unpin(p->parent);
+	}
 	c->quota.page_count--;
 	free(p);
 }
@@ -163,6 +173,8 @@ static struct page *page_new(struct cache *c, struct tree *t, unsigned level, ui
 	p->index = index;
 	p->pins = 1;
 	p->parent = parent; /* takes the caller's pin on it */
+	if (parent)
+		resident_put(p, true);
 	p->data = page_image_alloc();
 	p->hash_next = c->buckets[bucket];
 	c->buckets[bucket] = p;
@@ -438,9 +450,10 @@ struct page *page_peek(struct tree *t, unsigned level, uint64_t index, bool *abs
 }
 
 /* A page that was created but never written is known only to the table: both must be asked. */
-static bool child_exists(struct tree *t, struct page *parent, unsigned level, uint64_t index)
+static bool child_exists(struct page *parent, uint64_t index)
 {
-	return inner_of(parent, index)->page != 0 || find(t->pool->cache, t, level, index) != NULL;
+	return inner_of(parent, index)->page != 0 ||
+	       parent->resident[index % PAGE_FANOUT / 8] >> index % PAGE_FANOUT % 8 & 1;
 }
 
 /* The first existing page of `level` at or after *at, pinned; moves *at to it. Climbs first: whole empty subtrees are skipped. */
@@ -458,7 +471,7 @@ static int next_page(struct tree *t, unsigned level, uint64_t *at, struct page *
 		if (err)
 			return err;
 		uint64_t end = (parent_at + 1) * PAGE_FANOUT;
-		while (*at < end && !child_exists(t, parent, level, *at))
+		while (*at < end && !child_exists(parent, *at))
 			++*at;
 		page_unpin(parent);
 		if (*at == end)
@@ -692,6 +705,7 @@ static int raise_once(struct tree *t)
 	*inner_of(top, 0) = entry_for(t, old.height - 1, 0, old.page, old.generation);
 	if (old_top) {
 		old_top->parent = top;
+		resident_put(old_top, true);
 		page_pin(top);
 		page_unpin(old_top);
 	}

@@ -54,6 +54,7 @@ struct page {
 	uint8_t *data;	     /* PAGE_BYTES; the header part is not kept up */
 	struct frozen *frozen;
 	struct page *parent;
+	uint8_t resident[(PAGE_ENTRIES + 7) / 8]; /* a bit for each child that is in memory */
 	struct list tree_link, lru_link, dirty_link;
 	struct waitq waiters;
 };
