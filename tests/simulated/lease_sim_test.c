@@ -165,94 +165,51 @@ TEST(a_revocation_and_a_grant_that_meet_a_fault_at_any_step_leave_one_writer)
 
 /* ---- a restored metastore ---- */
 
-static struct uuid lease_take(struct machine *m)
-{
-	char *reply;
-	struct uuid token;
-	CHECK_EQ(world_call_end(world_call_begin(m, "POST", "/v1/volumes/v/lease", "{\"node\":\"b\"}"),
-				UINT64_MAX, &reply) /
-			 100,
-		 2);
-	struct js *lease = js_load(reply, strlen(reply));
-	CHECK_OK(uuid_parse(js_text(js_get(lease, "token")), &token));
-	js_free(lease);
-	free(reply);
-	return token;
-}
-
-static void lease_revoke(struct machine *m)
-{
-	const uint64_t until_ns = sim_now_ns(w.sim) + 4 * FAIL_OVER_NS;
-	while (world_call_end(world_call_begin(m, "DELETE", "/v1/volumes/v/lease", NULL), UINT64_MAX, NULL) /
-		       100 !=
-	       2) {
-		CHECK(sim_now_ns(w.sim) < until_ns);
-		fiber_sleep(NS_PER_S / 10);
-	}
-}
-
 /* Does not wait for the engine to serve, so that its write is the first that the engine gets. */
-static void eager_device_main(void *arg)
+static void eager_device_main(void *machine)
 {
-	const struct connection *c = arg;
-	for (;; fiber_sleep(NS_PER_MS)) {
-		struct engine *e;
-		if (engine_open_volume(c->m->engines, &volume_id, &e))
+	const struct machine *m = machine;
+	struct uuid id;
+	EXPECT(uuid_parse(ID(1), &id) == 0);
+	for (struct engine *e;; fiber_sleep(NS_PER_MS)) {
+		if (engine_open_volume(m->engines, &id, &e))
 			continue;
-		if (engine_admit(e, &(struct engine_client){.token = story.grants[c->generation].token}) == 0)
-			(void)slot_write(e, c->generation);
+		(void)first_write(e, machine);
 		engine_close(e);
 	}
 }
 
-static void eager_devices_start(struct machine *m)
+/* The primary dies as soon as it has granted generation 2. In odd variants the metastore forgets generation 1 too. */
+static void restore_plot(void)
 {
-	static struct connection connections[NODES][2];
-	for (uint32_t k = 0; k < 2; k++) {
-		connections[index_of(m)][k] = (struct connection){m, k + 1};
-		fiber_spawn_big(m->rt, "device", eager_device_main, &connections[index_of(m)][k]);
-	}
-}
-
-/* The primary dies as soon as it has granted generation 2. In odd seeds the metastore forgets generation 1 too. */
-static void restore_main(void *arg)
-{
-	struct machine *primary = &w.machines[0];
-	(void)arg;
-	fiber_sleep(10 * NS_PER_S);
-	rt_call(primary->rt, create_main, primary);
-	fiber_sleep(NS_PER_S);
+	struct uuid third;
+	uint64_t found;
+	story = (struct story){.host = b};
+	volume_make(MiB);
 	uint64_t revision = meta_memory_revision(w.store);
-	story.grants[1].token = lease_take(primary);
-	revision = w.seed % 2 ? revision : meta_memory_revision(w.store);
-	lease_revoke(primary);
-	story.grants[2].token = lease_take(primary);
-	story.admitted = 2;
-	machine_power_cut(primary, 1);
+	AWAIT(lease_ask(a, b, &story.first) / 100 == 2);
+	revision = scenario.variant % 2 ? revision : meta_memory_revision(w.store);
+	must("DELETE", VOLUME "/lease", "%s", "");
+	AWAIT(lease_ask(a, c, &story.successor) / 100 == 2);
+	story.is_succeeded = true;
+	machine_power_cut(a, 1);
 	meta_memory_outage(w.store, NS_PER_S);
 	meta_memory_restore(w.store, revision);
-	eager_devices_start(&w.machines[1]);
-	eager_devices_start(&w.machines[2]);
-	fiber_sleep(w.seed <= 2 ? NS_PER_S : 2 * FAIL_OVER_NS);
-	free(primary->leases); /* its own copy must not help */
-	primary->leases = NULL;
-	machine_start(primary);
-	eager_devices_start(primary);
-	for (uint64_t until_ns = sim_now_ns(w.sim) + 4 * FAIL_OVER_NS; !story.grants[2].acknowledged;
-	     fiber_sleep(NS_PER_S / 10))
-		CHECK(sim_now_ns(w.sim) < until_ns);
-	lease_revoke(&w.machines[1]);
-	const struct uuid next = lease_take(&w.machines[1]);
-	CHECK_EQ(lease_token_generation(&next), 3);
-	w.is_done = true;
+	fiber_spawn_big(b->rt, "device", eager_device_main, b);
+	fiber_spawn_big(c->rt, "device", eager_device_main, c);
+	fiber_sleep(scenario.variant < 2 ? NS_PER_S : 2 * FAIL_OVER_NS);
+	free(a->leases); /* its own copy must not help */
+	a->leases = NULL;
+	machine_start(a);
+	fiber_spawn_big(a->rt, "device", eager_device_main, a);
+	client_insist("v", successor_use, &found);
+	EXPECT(found == 0);
+	must("DELETE", VOLUME "/lease", "%s", "");
+	AWAIT(lease_ask(b, b, &third) / 100 == 2);
+	EXPECT(lease_token_generation(&third) == 3);
 }
 
 TEST(a_restored_metastore_and_a_new_primary_do_not_admit_a_revoked_host_again)
 {
-	for (uint64_t seed = 1; seed <= 4; seed++) {
-		story = (struct story){0};
-		struct sim_node *director = world_begin(seed, NODES);
-		fiber_spawn_big(sim_node_rt(director), "director", restore_main, NULL);
-		world_end(director);
-	}
+	scenario_play(restore_plot, 4);
 }
