@@ -513,6 +513,9 @@ bool mirror_rescue_is_due(const struct copy *c);
 /* As mirror_rescue_all, but in the first case for those writes alone. By the replica's own fiber. */
 void mirror_rescue_before_join(struct copy *c);
 
+/* Grows whenever one of these replicas is opened again. Does not suspend. */
+uint64_t mirror_sessions_sum(const struct mirror *m, uint32_t set);
+
 /* ---- mirror_rewrite.c ---- */
 
 /* Before a write, with its blocks locked and outside the gate: flushes if one of them has too many unflushed versions. */
@@ -668,6 +671,8 @@ void mirror_settle_mark(struct mirror *m, uint64_t offset_bytes, uint64_t len_by
 void mirror_settle_lacking(struct mirror *m, const struct copy *c);
 /* The members, as bits, that have what was acknowledged there, or as much as any. 0: the one that has does not answer. Does not suspend. */
 uint32_t mirror_settle_sources(struct mirror *m, uint64_t offset_bytes);
+/* Whom the resync asks for a block that the members `tried` cannot read. 0: nobody, or that one does not answer. Does not suspend. */
+uint32_t mirror_settle_next_sources(struct mirror *m, uint64_t offset_bytes, uint32_t tried);
 /* Suspends while any of it is not settled. */
 void mirror_settle_wait(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
 

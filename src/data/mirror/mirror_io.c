@@ -305,12 +305,23 @@ static int block_fetch(struct mirror *m, uint8_t *block, uint64_t offset_bytes)
 	uint64_t lacks_seen = m->lacks_seen;
 	if (!sources)
 		return OXE_BUSY;
-	r.could_not = mirror_copies_members(m) & ~sources;
-	read_once(m, &r);
-	if (r.is_done && mirror_is_unreadable(r.err)) {
-		(void)mirror_rescue(m, sources & mirror_copies_members(m), NULL, offset_bytes);
-		r.could_not = mirror_copies_members(m) & ~sources;
+	const uint32_t members = mirror_copies_members(m);
+	const uint64_t sessions = mirror_sessions_sum(m, members);
+	uint32_t tried = 0;
+	do {
+		r.could_not = members & ~sources;
 		read_once(m, &r);
+		tried |= sources & members;
+	} while (r.is_done && mirror_is_unreadable(r.err) &&
+		 (sources = mirror_settle_next_sources(m, offset_bytes, tried)));
+	if (r.is_done && mirror_is_unreadable(r.err)) {
+		(void)mirror_rescue(m, tried, NULL, offset_bytes);
+		r.could_not = members & ~tried;
+		read_once(m, &r);
+		/* V19: a member that did not answer might have confirmed it. */
+		if (mirror_is_unreadable(r.err) &&
+		    ((members & ~mirror_copies_open(m)) || sessions != mirror_sessions_sum(m, members)))
+			return OXE_BUSY;
 	}
 	return r.is_done && lacks_seen == m->lacks_seen ? r.err : OXE_BUSY;
 }

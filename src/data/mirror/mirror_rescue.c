@@ -105,8 +105,7 @@ bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_
 				     DECISION_READABLE;
 }
 
-/* Grows whenever one of these replicas is opened again. */
-static uint64_t sessions_sum(const struct mirror *m, uint32_t set)
+uint64_t mirror_sessions_sum(const struct mirror *m, uint32_t set)
 {
 	uint64_t sum = 0;
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
@@ -120,10 +119,10 @@ bool mirror_rescue_for_members(struct mirror *m, const struct uuid *layer_id, ui
 		/* In a region that waits for its resync, the checksum of a replica that lost power may be that of an older write. */
 		uint32_t damaged =
 			layer_id ? mirror_copies_members(m) : mirror_settle_sources(m, offset_bytes);
-		uint64_t sessions = sessions_sum(m, damaged);
+		uint64_t sessions = mirror_sessions_sum(m, damaged);
 		bool is_rescued = mirror_rescue(m, damaged, layer_id, offset_bytes);
 		bool all_answered = damaged && !(damaged & ~mirror_copies_open(m)) &&
-				    sessions == sessions_sum(m, damaged);
+				    sessions == mirror_sessions_sum(m, damaged);
 		mirror_gate_leave(m);
 		if (is_rescued || all_answered) /* V12: unreachable is not lost */
 			return is_rescued;

@@ -234,14 +234,19 @@ static struct copy *first_lost(struct mirror *m, uint32_t except)
 	return first && first->session == MIRROR_OPEN ? first : NULL;
 }
 
-uint32_t mirror_settle_sources(struct mirror *m, uint64_t offset_bytes)
+uint32_t mirror_settle_next_sources(struct mirror *m, uint64_t offset_bytes, uint32_t tried)
 {
 	uint32_t region = region_of(m, offset_bytes);
 	if (!regions_has(&m->unsettled, region))
-		return mirror_copies_members(m);
+		return mirror_copies_members(m) & ~tried;
 	uint32_t have = members_that_have(m, region);
-	const struct copy *first = have ? NULL : first_lost(m, 0);
-	return first ? mirror_copy_bit(first) : have;
+	const struct copy *first = have ? NULL : first_lost(m, tried);
+	return first ? mirror_copy_bit(first) : have & ~tried;
+}
+
+uint32_t mirror_settle_sources(struct mirror *m, uint64_t offset_bytes)
+{
+	return mirror_settle_next_sources(m, offset_bytes, 0);
 }
 
 /* The one named, as long as it is a member and lacks nothing: it alone may have what was acknowledged. Else one that has it. What those cannot
