@@ -239,77 +239,54 @@ TEST(a_volume_whose_creation_outlasts_a_rotation_gets_the_new_key_or_is_refused)
 	scenario_play(creation_plot, 1);
 }
 
-static void play(void (*plot)(void *arg), uint64_t seed_count)
+static void first_volume_plot(void)
 {
-	for (uint64_t seed = 1; seed <= seed_count; seed++) {
-		story = (struct story){0};
-		world_new(&(struct world_options){
-			.seed = seed, .machine_count = 3, .master_keys_load = keys_load});
-		fiber_spawn_big(sim_node_rt(w.host), "story", plot, NULL);
-		world_end(w.host);
-	}
-}
-
-static void first_volume_main(void *arg)
-{
-	(void)arg;
+	key_files_set(1, 0);
 	fiber_sleep(10 * NS_PER_S);
-	for (size_t i = 0; i < 3; i++)
-		story.files[i].newest = 1;
-	fiber_sleep(10 * NS_PER_S);
-	const bool was_warned = reply_has(w.machines, "POST", "/v1/volumes",
-					  "{\"name\":\"v\",\"id\":\"" VOLUME
-					  "\",\"size_bytes\":16384,\"replicas\":3,\"encrypted\":true}",
-					  "Keep that key until 'oxbow key rotate'");
-	for (size_t i = 0; i < 3; i++)
-		story.files[i].newest = 0;
-	machines_for_each (m)
-		machine_kill(m, 1);
-	machines_for_each (m)
-		machine_start(m);
-	write_and_check();
-	CHECK(was_warned);
-	w.is_done = true;
+	must("POST", "/v1/volumes",
+	     "{\"name\":\"v\",\"id\":\"" ID(1) "\",\"size_bytes\":16384,\"encrypted\":true,%s}", placement());
+	EXPECT(strstr(scenario.reply, "Keep that key until 'oxbow key rotate'"));
+	key_files_set(0, 0);
+	story_end();
 }
 
 TEST(the_first_encrypted_volume_survives_the_undoing_of_an_edit_of_the_keys)
 {
-	play(first_volume_main, 1);
+	scenario_play(first_volume_plot, 1);
 }
 
 /* Node b's disk is slow, so the volume is in no pool for a long time after its data key was made. */
-static void slow_creation_main(void *arg)
+static void slow_creation_plot(void)
 {
-	struct machine *a = &w.machines[0], *b = &w.machines[1];
+	struct machine *b = &w.machines[1];
 	struct sim_disk_faults *disk = sim_disk_faults(sim_disk_find(b->sim_node, WORLD_DISK_PATH));
 	struct world_call *rotations[3];
-	(void)arg;
-	fiber_sleep(10 * NS_PER_S);
 	disk->stall_one_in = 1;
 	disk->stall_ns = 2 * NS_PER_S;
 	struct world_call *creation = world_call_begin(
 		b, "POST", "/v1/volumes", "{\"name\":\"late\",\"size_bytes\":16384,\"encrypted\":true}");
 	fiber_sleep(100 * NS_PER_MS);
-	for (size_t i = 0; i < 3; i++)
-		story.files[i].newest = 1;
+	key_files_set(1, 0);
 	for (size_t i = 0; i < 3; i++) /* they conflict, too */
 		rotations[i] =
 			world_call_begin(&w.machines[i], "POST", "/v1/master-keys/rotate?wait=60", NULL);
 	for (size_t i = 0; i < 3; i++) {
 		char *reply;
-		CHECK_EQ(world_call_end(rotations[i], UINT64_MAX, &reply), 200);
-		CHECK(strstr(reply, "\"is_complete\":true"));
+		EXPECT(world_call_end(rotations[i], UINT64_MAX, &reply) == 200);
+		EXPECT(strstr(reply, "\"is_complete\":true"));
 		free(reply);
 		story.files[1].oldest = 1;
-		CHECK(reply_has(a, "GET", "/v1/master-keys", NULL, "\"volumes\":[\"late\"]"));
+		EXPECT(call(a, "GET", "/v1/master-keys", "%s", "") == 200 &&
+		       strstr(scenario.reply, "\"volumes\":[\"late\"]"));
 	}
-	CHECK_EQ(world_call_end(creation, UINT64_MAX, NULL), 201);
+	EXPECT(world_call_end(creation, UINT64_MAX, NULL) == 201);
 	fiber_sleep(10 * NS_PER_S);
-	CHECK(reply_has(b, "GET", "/v1/volumes/late", NULL, "\"is_key_missing\":false"));
-	w.is_done = true;
+	EXPECT(call(b, "GET", "/v1/volumes/late", "%s", "") == 200 &&
+	       strstr(scenario.reply, "\"is_key_missing\":false"));
+	story = (struct story){0};
 }
 
 TEST(a_rotation_waits_for_a_volume_that_another_node_is_still_creating)
 {
-	play(slow_creation_main, 4);
+	scenario_play(slow_creation_plot, 4);
 }
