@@ -27,7 +27,9 @@
 	60u /* a crash state that takes longer than this of CPU time hangs without waiting for anything */
 
 #define CLUSTER_LIMIT_S 30u /* the same of a cluster's whole life */
-#define WIRED_A_PROCESS 8u  /* clusters: what processes that are killed there leave is some 45 MiB a seed */
+#define LARGEST_LIMIT_S                                                                                      \
+	240u /* a volume of 128 TiB takes a second for each pass over a layer. A planted bug is given less */
+#define WIRED_A_PROCESS 8u /* clusters: what processes that are killed there leave is some 45 MiB a seed */
 
 struct shared *shared;
 static struct worker *self;
@@ -158,7 +160,7 @@ static bool cluster_seed_run(uint64_t seed)
 				    .tell_end = run_is_quiet ? NULL : complain,
 				    .end_lines = run_event_lines};
 	note_progress(seed, 0);
-	limit_set(CLUSTER_LIMIT_S);
+	limit_set(mutants_are_built ? CLUSTER_LIMIT_S : LARGEST_LIMIT_S);
 	bool ok = cluster_run(&spec, &report);
 	limit_set(0);
 	shared->seeds++;
