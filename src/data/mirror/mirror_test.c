@@ -4846,6 +4846,8 @@ static void power_goes_under_overwrites(struct world *w)
 static void power_cut_trials(int fault, uint64_t count)
 {
 	overwrites = (struct overwrites){.fault = fault};
+	if (getenv("OXBOW_MUTANT")) /* the whole program is run for each planted bug, and none needs these */
+		count = 1;
 	for (; overwrites.trial < count; overwrites.trial += test_sweep_step())
 		world_run(overwrites.trial % 3 ? 2 : 3, power_goes_under_overwrites);
 }
