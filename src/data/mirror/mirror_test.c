@@ -4723,6 +4723,19 @@ MIRROR_TEST(2, an_engine_that_knows_of_no_power_cut_asks_a_returning_replica_bef
 	both_have_it(w, 0xa7);
 }
 
+/* The engine no longer knows where the second replica left, as after a rebuild that had to start again. */
+MIRROR_TEST(2, a_replica_remembers_its_power_cut_for_later_engines_that_decide_a_block)
+{
+	power_goes_after_the_first_rots(w);
+	waits_for(w, nothing_is_unsettled);
+	mirror_close(w->m);
+	view_replica_unknown(&w->view.replicas[1]);
+	mirror_up(w);
+	serves(w);
+	comes_back(w, 1);
+	both_have_it(w, 0xa7);
+}
+
 #define SECTORS	     (VOLUME_BYTES / 512)
 #define VERSIONS_MAX 60
 

@@ -64,7 +64,7 @@ static bool may_have_been_written(struct mirror *m, struct copy *c, const struct
 static bool may_be_acknowledged(struct mirror *m, struct copy *c, const struct uuid *layer_id,
 				uint64_t offset_bytes)
 {
-	return !c->state.lacks_the_last && !mirror_copy_may_lack(c) &&
+	return !c->state.was_off && !c->state.lacks_the_last && !mirror_copy_may_lack(c) &&
 	       !predates_a_departure(m, c, layer_id, offset_bytes, false);
 }
 

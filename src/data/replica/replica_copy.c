@@ -9,7 +9,18 @@ struct replica_door {
 	struct pool *pool;
 	struct uuid boot_id;
 	struct htab copies;
+	struct uuid *
+		off_ids; /* volumes whose replicas were found to have lost power; that outlasts their sessions */
+	size_t off_count;
 };
+
+static bool door_saw_off(const struct replica_door *d, const struct uuid *volume_id)
+{
+	for (size_t i = 0; i < d->off_count; i++)
+		if (uuid_equal(&d->off_ids[i], volume_id))
+			return true;
+	return false;
+}
 
 struct replica_door *replica_door_new(struct pool *pool, const struct uuid *boot_id)
 {
@@ -28,6 +39,7 @@ void replica_door_free(struct replica_door *d)
 {
 	assert(d->copies.count == 0);
 	htab_free(&d->copies);
+	free(d->off_ids);
 	free(d);
 }
 
@@ -366,6 +378,7 @@ static void state_tell(const struct copy *c, struct replica_state *out)
 	out->intents = c->note.intents;
 	out->may_lack = c->note.may_lack;
 	out->lacks_the_last = c->off_epoch == c->note.epoch;
+	out->was_off = door_saw_off(c->door, &c->volume_id);
 	struct pool_checksum_stats sums;
 	pool_checksum_stats(c->pool, &sums);
 	out->has_checksums = sums.is_complete;
@@ -441,6 +454,11 @@ static int open_locked(struct local *l, uint64_t epoch, const struct uuid *engin
 	err = keepsake_tell(c, out);
 	if (err)
 		return err;
+	if (c->was_off && !door_saw_off(c->door, &c->volume_id)) {
+		c->door->off_ids =
+			mem_realloc(c->door->off_ids, (c->door->off_count + 1) * sizeof(struct uuid));
+		c->door->off_ids[c->door->off_count++] = c->volume_id;
+	}
 	c->off_epoch = c->was_off ? epoch : c->off_epoch;
 	c->was_off = false;
 	l->session = SESSION_OPEN;

@@ -773,6 +773,7 @@ static bool state_take(const struct replica_wire_state *w, struct replica_state 
 		.is_joining = w->flags & REPLICA_WIRE_JOINING,
 		.fill_begun = w->flags & REPLICA_WIRE_FILL_BEGUN,
 		.lacks_the_last = w->flags & REPLICA_WIRE_LACKS_THE_LAST,
+		.was_off = w->flags & REPLICA_WIRE_WAS_OFF,
 		.has_checksums = w->flags & REPLICA_WIRE_HAS_CHECKSUMS,
 		.intents = w->intents,
 		.may_lack = w->may_lack,

@@ -190,6 +190,7 @@ static void state_put(const struct replica_state *state, struct replica_wire_sta
 				   (state->is_joining ? REPLICA_WIRE_JOINING : 0) |
 				   (state->fill_begun ? REPLICA_WIRE_FILL_BEGUN : 0) |
 				   (state->has_checksums ? REPLICA_WIRE_HAS_CHECKSUMS : 0) |
+				   (state->was_off ? REPLICA_WIRE_WAS_OFF : 0) |
 				   (state->lacks_the_last ? REPLICA_WIRE_LACKS_THE_LAST : 0)),
 		.epoch_before = le64_of(state->epoch_before),
 		.size_bytes = le64_of(state->size_bytes),
