@@ -122,8 +122,12 @@ void mirrored_place(struct mirrored *v, const struct fact_volume *f, const struc
 		return;
 	if (!mirrored_errand_find(f, s, &v->errand) && !recall_find(&n->meta->facts, f, &v->errand))
 		return;
-	if (!v->errand.is_add &&
-	    (mirrored_loss_awaits(v, s) || mirrored_verify_removal(v, s, &v->errand.pool_id) != 0)) {
+	/* A user's request is under way, by whose rules an offline replica would need no scrub. */
+	const struct mirror_copy_status *leaving = mirrored_copy_in(s, &v->errand.pool_id);
+	const bool is_deferred = v->verify.is_requested && leaving && leaving->role != VIEW_MEMBER &&
+				 leaving->session != MIRROR_OPEN;
+	if (!v->errand.is_add && (is_deferred || mirrored_loss_awaits(v, s) ||
+				  mirrored_verify_removal(v, s, &v->errand.pool_id) != 0)) {
 		/* What is missing is built meanwhile: it may be what lets this one go. */
 		if (!missing_find(f, s, &v->errand) || s->copy_count == VIEW_REPLICAS_MAX)
 			return;

@@ -305,7 +305,10 @@ int mirrored_verify_removal(struct mirrored *v, const struct mirror_status *s, c
 		if (y->state == VERIFY_SCRUBBED ||
 		    (y->state == VERIFY_REBUILT && in_sync_ns(v, s, &y->pool_ids[0]) != UINT64_MAX))
 			return result_use(v);
-		if (y->state != VERIFY_SCRUBBING)
+		const struct mirror_copy_status *built =
+			y->state == VERIFY_REBUILT ? mirrored_copy_in(s, &y->pool_ids[0]) : NULL;
+		if (y->state != VERIFY_SCRUBBING &&
+		    !(built && built->role == VIEW_MEMBER)) /* else the table is about to hear of it */
 			scrub_begin(v);
 		return OXE_NOTREADY;
 	}
