@@ -270,16 +270,16 @@ bool scrub_run_automatic(struct scrubs *ss, const struct uuid *volume_id, uint64
 	return true;
 }
 
-/* The first of the volume's origins, which may have been deleted. */
-static const struct uuid *family_of(const struct facts *facts, const struct fact_volume *f)
+/* The first of the volume's origins. NULL: one was deleted, so it may descend from any volume. */
+static const struct fact_volume *family_of(const struct facts *facts, const struct fact_volume *f)
 {
 	for (uint32_t depth = 0; depth < CLONE_DEPTH_MAX && !uuid_is_nil(&f->origin_volume_id); depth++) {
 		const struct fact_volume *origin = facts_volume(facts, &f->origin_volume_id);
 		if (!origin)
-			return &f->origin_volume_id;
+			return NULL;
 		f = origin;
 	}
-	return &f->id;
+	return f;
 }
 
 /* V20. A block is accepted where it lies, so also for the origins and clones that share it. */
@@ -297,8 +297,9 @@ static int accept_check(struct scrubs *ss, const struct volume_ref *ref, struct 
 	if (!own)
 		return 0;
 	list_for_each (f, &facts->volumes, link) {
+		const struct fact_volume *theirs = family_of(facts, f), *ours = family_of(facts, own);
 		if (!subject_of(facts, &f->id, &(struct uuid){0}, 0).is_out_of_sync ||
-		    !uuid_equal(family_of(facts, f), family_of(facts, own)))
+		    (theirs && ours && theirs != ours))
 			continue;
 		why_set(why, OXE_BUSY,
 			"a replica of volume \"%s\"%s is not in sync, and may hold the right data", f->name,
