@@ -31,6 +31,7 @@ struct scrub {
 	const struct replica_layer *below; /* the snapshot that was compared before it; NULL: none */
 	uint64_t offset_bytes, len_bytes;
 	uint64_t seen_bytes; /* where the layer was last known to exist, so all below has been compared */
+	bool is_going; /* a replica has deleted the layer already, so its windows are no longer compared */
 	struct scrub_sums {
 		struct scrub *s;
 		struct copy *copy;
@@ -316,6 +317,7 @@ static int window_repair(struct scrub *s)
 static int window_compare(struct scrub *s)
 {
 	int err = window_ask(s);
+	s->is_going |= err == OXE_NOENT;
 	return err == OXE_BUSY ? AGAIN : !err && window_differs(s) ? DIFFERS : SAME;
 }
 
@@ -478,7 +480,7 @@ static uint64_t windows_skip(struct scrub *s, struct skip *skip)
 		return 0;
 	bool is_below_right = s->below && is_right_so_far(s) && mirror_snapshot_find(m, &s->below->id);
 	bool is_gone = s->layer ? !mirror_snapshot_find(m, &s->layer->id) : s->offset_bytes >= m->size_bytes;
-	s->seen_bytes = is_gone ? s->seen_bytes : s->offset_bytes;
+	s->seen_bytes = is_gone || s->is_going ? s->seen_bytes : s->offset_bytes;
 	skip->since_id = is_below_right ? &s->below->id : NULL;
 	uint64_t len_bytes =
 		is_gone ? skip->end_bytes - s->offset_bytes
@@ -634,6 +636,7 @@ static void run(struct scrub *s)
 		taken = m->snapshots[i];
 		s->below = count ? &layers[count - 1] : NULL;
 		s->layer = &taken;
+		s->is_going = false;
 		st->todo_bytes += taken.size_bytes;
 		layer_scrub(s, s->seen_bytes, taken.size_bytes);
 	}
