@@ -378,10 +378,10 @@ static void state_tell(const struct copy *c, struct replica_state *out)
 	out->intents = c->note.intents;
 	out->may_lack = c->note.may_lack;
 	out->lacks_the_last = c->off_epoch == c->note.epoch;
-	out->was_off = door_saw_off(c->door, &c->volume_id);
 	struct pool_checksum_stats sums;
 	pool_checksum_stats(c->pool, &sums);
 	out->has_checksums = sums.is_complete;
+	out->was_off = sums.was_interrupted && door_saw_off(c->door, &c->volume_id);
 }
 
 /* A note that is damaged is no reason to refuse the open: it is only not known. */

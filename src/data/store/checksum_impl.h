@@ -96,7 +96,8 @@ struct checksums {
 	struct fmutex journal_lock;
 
 	struct waitq sync_work, scan_work;
-	bool is_open; /* recovery is over, and the pool may be written */
+	bool was_interrupted; /* regions were suspect when the pool was opened */
+	bool is_open;	      /* recovery is over, and the pool may be written */
 	bool has_recovered; /* blocks that recovery is about to settle, so its flush must store their checksums (C8) */
 	bool sync_sleeps, is_stopping;
 	bool has_news; /* a page has changed without a write of data, so no dirty region will cause its sync */

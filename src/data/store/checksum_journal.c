@@ -85,6 +85,7 @@ static void batch_replay(struct checksums *cs, uint64_t generation)
 void checksum_journal_open(struct checksums *cs)
 {
 	const bool is_clean = regions_are_none(&cs->dirty) && regions_are_none(&cs->suspect);
+	cs->was_interrupted = !regions_are_none(&cs->suspect);
 	if (cs->header_generation && !regions_are_none(&cs->suspect)) {
 		batch_replay(cs, cs->header_generation);
 		batch_replay(cs, cs->header_generation + 1);

@@ -229,6 +229,7 @@ void pool_checksum_stats(const struct pool *pool, struct pool_checksum_stats *ou
 	*out = (struct pool_checksum_stats){.is_enabled = true,
 					    .survives_kill = cs->log_is_scratch,
 					    .has_lost_writes = pool->has_lost_writes,
+					    .was_interrupted = cs->was_interrupted,
 					    .uncovered_bytes = size_bytes - covered_bytes,
 					    .errors = cs->errors,
 					    .unverified_blocks = cs->unverified_blocks,
