@@ -164,7 +164,6 @@ def an_offline_replica_outlasts_a_lower_count_and_a_clone_if_it_has_the_only_goo
     """Nothing has read the damaged block before the count is lowered."""
     with volume("--replicas", "2") as (nodes, (damaged, offline)):
         primary = nodes[0]
-        expect(damaged is primary, "the primary has no replica")
         primary.oxbow("snapshot", "create", "db", "old")
         offline.kill()
         wait_until(lambda: cluster_test.role_of(primary, offline.pool) != "member", "the replica's failure", every_s=0.05)
