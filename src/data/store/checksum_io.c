@@ -281,6 +281,15 @@ int checksum_verify(struct pool *pool, uint64_t offset_bytes, uint8_t *data, uin
 
 /* ---- recovery ---- */
 
+int checksum_evidence_read(struct pool *pool, void *data, uint64_t offset_bytes)
+{
+	static_assert(CHECKSUM_SLOT_BYTES == POOL_BLOCK_BYTES, "it reads either");
+	int err = OXE_IO;
+	for (unsigned tries = 0; err && tries < READ_TRIES; tries++)
+		err = rt_disk_read(pool->disk, data, POOL_BLOCK_BYTES, offset_bytes);
+	return err;
+}
+
 void checksum_recovered(struct pool *pool, uint32_t cluster, unsigned block, const uint8_t *data)
 {
 	struct checksums *cs = pool->checksums;

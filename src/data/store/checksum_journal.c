@@ -73,7 +73,7 @@ static void batch_replay(struct checksums *cs, uint64_t generation)
 	struct checksum_sector_disk *sectors = (struct checksum_sector_disk *)page_image_alloc();
 	for (uint32_t first = 0; first < CHECKSUM_BATCH_SECTORS; first += SLOT_SECTORS) {
 		const uint64_t offset_bytes = batch_offset(generation) + first * sizeof(*sectors);
-		if (rt_disk_read(cs->pool->disk, sectors, CHECKSUM_SLOT_BYTES, offset_bytes) != 0)
+		if (checksum_evidence_read(cs->pool, sectors, offset_bytes) != 0)
 			continue;
 		for (uint32_t i = 0; i < SLOT_SECTORS; i++)
 			sector_replay(cs, &sectors[i],

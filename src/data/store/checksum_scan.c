@@ -2,8 +2,6 @@
 #include "base/log.h"
 #include "data/store/checksum_impl.h"
 
-#define BLOCK_TRIES 4u /* a passing error would leave a sound block unverified for good */
-
 /* A cluster that was freed counts until that is durable. If the bitmap cannot be read, every cluster counts. */
 static uint64_t clusters_in_use(struct pool *pool, uint32_t page_index)
 {
@@ -42,11 +40,7 @@ static void cluster_sum(struct checksum_page *p, uint32_t cluster, bool only_unk
 		uint32_t found = CHECKSUM_INTERRUPTED; /* if it can be read later, nothing is known of it */
 		if (only_unknown && was != CHECKSUM_UNKNOWN)
 			continue;
-		bool has_block = is_read;
-		for (unsigned tries = 0; !has_block && tries < BLOCK_TRIES; tries++)
-			has_block = rt_disk_read(cs->pool->disk, buffer + at, POOL_BLOCK_BYTES,
-						 offset_bytes + at) == 0;
-		if (has_block)
+		if (is_read || checksum_evidence_read(cs->pool, buffer + at, offset_bytes + at) == 0)
 			checksums_compute(buffer + at, 1, &found);
 		const enum block_state state = checksum_block_state(p, cluster, block, found);
 		if (was == CHECKSUM_UNKNOWN && state == BLOCK_RIGHT) {

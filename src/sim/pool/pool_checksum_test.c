@@ -525,6 +525,24 @@ TEST(a_page_of_checksums_without_space_does_not_cost_its_neighbours)
 	live(version_3_is_verified, sim_node_kill);
 }
 
+static void version_2_is_verified(void)
+{
+	sim_disk_faults(w.disk)->fail_read_nth = 0;
+	vol_refuse_unverified(w.vol, true);
+	for (uint64_t block = 0; block < 40; block++)
+		CHECK_OK(block_read(block, 2));
+}
+
+TEST(one_read_that_fails_at_a_start_after_a_power_cut_leaves_no_flushed_block_unverified)
+{
+	for (uint32_t nth = 1; nth <= 60; nth++) {
+		world_new(1);
+		live(overwrite_some, sim_node_power_cut);
+		sim_disk_faults(w.disk)->fail_read_nth = nth;
+		live(version_2_is_verified, sim_node_kill);
+	}
+}
+
 static void write_once(void)
 {
 	for (uint64_t block = 0; block < 40; block++)
