@@ -46,7 +46,12 @@ static struct meta *client_open(const char *space, uint64_t keep_revisions)
 static uint64_t revision_now(struct meta *m)
 {
 	struct meta_list list;
-	CHECK_OK(meta_range(m, &(struct meta_range){.prefix = "", .limit = 1}, &list));
+	int err; /* the members are being killed and frozen already */
+	for (uint64_t until_ns = now_ns() + 60 * NS_PER_S;
+	     (err = meta_range(m, &(struct meta_range){.prefix = "", .limit = 1}, &list)) == OXE_NOTREADY &&
+	     now_ns() < until_ns;)
+		fiber_sleep(10 * NS_PER_MS);
+	CHECK_OK(err);
 	uint64_t revision = list.revision;
 	meta_list_free(&list);
 	return revision;
