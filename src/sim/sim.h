@@ -175,7 +175,7 @@ void sim_frozen_write(const struct sim_frozen *frozen, size_t index, uint64_t *o
 		      uint64_t *len_bytes);
 
 #define SIM_TORN_PAGES 512u
-/* The numbers of the latest 4 KiB pages in which a power cut left only some sectors of a write. Returns how many. */
+/* The numbers of the latest 4 KiB pages in which a power cut or an I/O error left only some sectors of a write. Returns how many. */
 size_t sim_disk_torn_pages(const struct sim_disk *disk, const uint64_t **pages);
 
 enum sim_fate { SIM_LOST, SIM_KEPT, SIM_TORN };

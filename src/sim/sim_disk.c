@@ -350,10 +350,14 @@ static bool request_fails(struct sim_disk *disk, uint64_t *kind_nth, uint32_t on
 }
 
 /* Keep a part of a write that fails. */
-static void write_cripple(struct sim *sim, struct sim_write *w)
+static void write_cripple(struct sim *sim, struct sim_medium *m, struct sim_write *w)
 {
-	for (size_t i = 0; i < w->piece_count; i++)
+	for (size_t i = 0; i < w->piece_count; i++) {
+		const uint8_t sectors = w->pieces[i].sectors;
 		w->pieces[i].sectors &= (uint8_t)(prng_one_in(&sim->rng, 2) ? 0xff : prng_u64(&sim->rng));
+		if (w->pieces[i].sectors && w->pieces[i].sectors != sectors)
+			m->torn_pages[m->torn_count++ % SIM_TORN_PAGES] = w->first_page + i;
+	}
 }
 
 /* Is there room under the file for the pages this write touches first? */
@@ -427,7 +431,7 @@ static void prepare_write(struct sim_disk *disk, struct request *r)
 	else if (sim_chance(sim, f->misdirect_one_in))
 		r->write = write_misdirect(disk, r->write, io);
 	if (r->result == OXE_IO)
-		write_cripple(sim, r->write);
+		write_cripple(sim, &disk->medium, r->write);
 	if (r->result == OXE_NOSPC) {
 		write_unref(r->write);
 		r->write = NULL;

@@ -65,7 +65,10 @@ void lost_undecided(struct run *r, struct cluster_volume *v, uint64_t offset_byt
 			is_torn = is_that_block(v, number, page);
 		}
 	}
-	if (!is_torn && !b && r->climate != DISK_ERRORS) {
+	/* A replica that has kept its power and its disk knows which of its writes ended. */
+	for (uint32_t i = 0; is_torn && r->climate != DISK_ERRORS && !b && i < CLUSTER_NODES; i++)
+		is_torn = !is_member(v, &r->cluster.nodes[i]) || r->cluster.nodes[i].has_lost_power;
+	if (!is_torn && !b) {
 		cluster_fail(&r->cluster,
 			     "V19: the replicas cannot decide block %llu, which is neither torn nor damaged",
 			     (unsigned long long)number);

@@ -88,6 +88,7 @@ static void process_gone(struct cluster_node *n, bool power_too)
 	if (power_too) {
 		sim_node_power_cut(n->machine);
 		memset(&n->boot_id, 0, sizeof(n->boot_id));
+		n->has_lost_power = true;
 		r->report->power_cuts++;
 	} else {
 		sim_node_kill(n->machine);
