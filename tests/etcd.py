@@ -92,10 +92,17 @@ class Etcd:
                      "--initial-advertise-peer-urls", member.peer)
         self.start()
 
+    def post(self, route, body):
+        subprocess.run(["curl", "-s", "-m", "5", "--fail", "--cacert", self.pem, "--cert", self.pem, self.members[0].client + route, "-d", body],
+                       check=True, capture_output=True)
+
     def empty(self):
         """As if nobody had ever used it."""
-        subprocess.run(["curl", "-s", "-m", "5", "--fail", "--cacert", self.pem, "--cert", self.pem, self.members[0].client + "/v3/kv/deleterange",
-                        "-d", '{"key":"AA==","range_end":"AA=="}'], check=True, capture_output=True)
+        self.post("/v3/kv/deleterange", '{"key":"AA==","range_end":"AA=="}')
+
+    def refuse_changes(self):
+        """Until `etcdctl alarm disarm`."""
+        self.post("/v3/maintenance/alarm", '{"action":"ACTIVATE","alarm":"NOSPACE","memberID":"1"}')
 
     def start(self):
         for member in self.members:

@@ -9,6 +9,7 @@ import contextlib
 import os
 import random
 import re
+import sqlite3
 import subprocess
 import sys
 import threading
@@ -109,19 +110,19 @@ class Pulse(threading.Thread):
         import nbd  # pylint: disable=import-outside-toplevel
         super().__init__(daemon=True)
         self.client, self.over, self.worst_s, self.error = nbd.NBD(), threading.Event(), 0.0, None
+        self.count = 0
         self.client.connect_uri(daemon.uri(name))
 
     def run(self):
-        count = 0
         while not self.over.wait(0.01):
             began = time.monotonic()
             try:
-                self.client.pwrite(bytes([count % 256]) * 4096, count % 64 * 4096)
+                self.client.pwrite(bytes([self.count % 256]) * 4096, self.count % 64 * 4096)
             except Exception as why:  # noqa: BLE001
                 self.error = why
                 return
             self.worst_s = max(self.worst_s, time.monotonic() - began)
-            count += 1
+            self.count += 1
 
     def __enter__(self):
         self.start()
@@ -275,12 +276,22 @@ def a_running_cluster_moves_to_etcd_and_its_clients_do_not_notice(etcd):
         cluster_test.volume_make(home, name="pulse", size_bytes=1 << 20)
         verifier = Verifier(home, directory, 4096, cluster_test.VOLUME_BYTES)
         verifier.load_start("db", seed=1, depth=8)
-        with Pulse(home, "pulse") as pulse:
+        cluster_test.wait_healthy(home, name="pulse")
+        epoch = home.api.volume("pulse")["mirror"]["epoch"]
+        with Pulse(home, "pulse") as pulse, concurrent.futures.ThreadPoolExecutor() as pool:
+            # An etcd that takes no changes holds the move half way, when neither store can be written.
+            etcd.refuse_changes()
+            init = pool.submit(cluster_init, nodes[1], etcd)
+            wait_until(lambda: is_move_ordered(directory), "start of the move")
+            count = pulse.count
+            wait_until(lambda: pulse.count > count + 200, "writes during the move")
+            expect(not any(is_moved(n) for n in nodes), "the move was not held")
             began = time.monotonic()
-            cluster_init(nodes[1], etcd)
+            etcd.ctl("alarm", "disarm")
+            init.result()
             wait_until(lambda: all(is_moved(n) for n in nodes), "node in the etcd, all of them")
             took_s, worst_s = time.monotonic() - began, pulse.worst_s
-            expect(worst_s < 1, f"a client waited {worst_s:.1f} s for the move")
+            expect(home.api.volume("pulse")["mirror"]["epoch"] == epoch, "the move restarted the volume or changed its in-sync replicas")
             nodes[2].kill()  # the view changes, in the new store
             wait_until(lambda: cluster_test.role_of(home, "p2") == "absent", "view without p2", 30)
             nodes[2].start()
@@ -294,6 +305,11 @@ def a_running_cluster_moves_to_etcd_and_its_clients_do_not_notice(etcd):
 def cluster_init_or_not(node, etcd):
     with contextlib.suppress(Broken):  # its daemon is killed meanwhile
         cluster_init(node, etcd)
+
+
+def is_move_ordered(directory):
+    with contextlib.closing(sqlite3.connect(f"file:{directory}/metastore.db?mode=ro", uri=True)) as db:
+        return db.execute("SELECT count(*) FROM version WHERE key = 'moved'").fetchone()[0]
 
 
 def is_moved(node):
