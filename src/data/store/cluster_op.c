@@ -138,6 +138,13 @@ void inplace_leave(struct cluster_ops *ops, const struct layer *layer, uint32_t 
 		waitq_wake_all(&ops->inplace_left);
 }
 
+uint32_t cluster_first_busy(struct cluster_ops *ops, const struct layer *layer, uint32_t index, uint32_t end)
+{
+	while (ops->table.count && index < end && !op_find(ops, layer, index))
+		index++;
+	return ops->table.count ? index : end;
+}
+
 struct map_entry cluster_visible(struct cluster_ops *ops, const struct layer *layer, uint32_t index,
 				 const struct map_entry *now, uint16_t *mask)
 {

@@ -39,6 +39,9 @@ void cluster_release(struct cluster_ops *ops, struct cluster_hold *h);
 bool inplace_enter(struct cluster_ops *ops, const struct layer *layer, uint32_t index, uint16_t mask);
 void inplace_leave(struct cluster_ops *ops, const struct layer *layer, uint32_t index);
 
+/* The first cluster in [index, end) with an operation under way, where readers may not see the map's entry; else `end`. */
+uint32_t cluster_first_busy(struct cluster_ops *ops, const struct layer *layer, uint32_t index, uint32_t end);
+
 /* What readers see of one layer's entry: with several holds the entry can differ from block to block, so for the lowest
  * block of `mask` returns the entry and narrows *mask to the blocks it is true of. */
 struct map_entry cluster_visible(struct cluster_ops *ops, const struct layer *layer, uint32_t index,

@@ -315,3 +315,22 @@ int resolve_next(struct pool *pool, resolve_top_fn *top, void *ctx, const struct
 	while (err > 0);
 	return err;
 }
+
+uint32_t resolve_holes_end(struct pool *pool, struct layer *top, uint32_t index)
+{
+	uint32_t end = (uint32_t)u64_min((uint64_t)index - index % PAGE_FANOUT + PAGE_FANOUT - 1, UINT32_MAX);
+	for (struct layer *l = top; l && end > index; l = l->parent) {
+		bool absent;
+		const struct page *leaf = page_peek(&l->map, 0, index / PAGE_FANOUT, &absent);
+		if (!leaf && !absent)
+			return index;
+		if (!leaf)
+			continue;
+		const struct map_entry *entries = map_entry_view(leaf, index);
+		uint32_t count = 0;
+		while (index + count < end && !entries[count].defined)
+			count++;
+		end = cluster_first_busy(pool->ops, l, index, index + count);
+	}
+	return end;
+}

@@ -41,6 +41,9 @@ OX_CHECKED int resolve_scan(struct pool *pool, resolve_top_fn *top, void *ctx, u
  * root), has a leaf page; OXE_NOENT if none. Suspends. */
 OX_CHECKED int resolve_next(struct pool *pool, resolve_top_fn *top, void *ctx, const struct layer *stop,
 			    uint32_t index, uint32_t *found);
+/* A cluster index in the same leaf, up to which (exclusively) no layer of the chain defines anything from `index` on. It goes by the pages in
+ * memory, so it may stop early. Does not suspend. */
+uint32_t resolve_holes_end(struct pool *pool, struct layer *top, uint32_t index);
 
 /* The fold changed cluster `index` of a layer / the shape of a chain. Neither suspends. */
 void resolve_forget(struct pool *pool, const struct layer *layer, uint32_t index);

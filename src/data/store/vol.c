@@ -451,6 +451,7 @@ static int extents_walk(struct vol *vol, const struct layer *since, uint64_t off
 			struct extent_list *list)
 {
 	uint32_t leaf_index = UINT32_MAX; /* that some layer has; to ask is to walk the whole chain */
+	bool follows_hole = false;
 	while (len_bytes > 0) {
 		struct cut c = cut_at(offset_bytes, len_bytes);
 		struct resolved r;
@@ -459,6 +460,9 @@ static int extents_walk(struct vol *vol, const struct layer *since, uint64_t off
 		int err = 0;
 		if (c.index / PAGE_FANOUT != leaf_index)
 			err = resolve_next(vol->pool, vol_top, vol, NULL, c.index, &next);
+		else if (follows_hole)
+			next = resolve_holes_end(vol->pool, vol_top(vol), c.index);
+		follows_hole = false;
 		leaf_index = next / PAGE_FANOUT;
 		if (err == OXE_NOENT || (!err && next > c.index)) { /* no layer says anything for a while */
 			uint64_t end = err ? UINT64_MAX : (uint64_t)next * POOL_CLUSTER_BYTES;
@@ -477,6 +481,7 @@ static int extents_walk(struct vol *vol, const struct layer *since, uint64_t off
 			return err;
 		if (!extents_of_cluster(list, &c, offset_bytes, &r, changed))
 			return 0;
+		follows_hole = r.hole == c.mask;
 		offset_bytes += c.len_bytes;
 		len_bytes -= c.len_bytes;
 		if ((c.index + 1) % PAGE_FANOUT == 0)
