@@ -10,7 +10,7 @@
  *       process. An entry leaves it only when its page has been written. A write that does not fit marks its region untrusted there.
  *   C4  A start that finds the log replays it. Otherwise every dirty region is suspect. Untrusted regions are suspect in any case.
  *   C5  In a suspect region a block that does not match is *unverified*: an interrupted write, or damage. It keeps its checksum where it can. A scan
- *       marks such blocks, and then the region is no longer suspect. So is a block after a failed write. A local volume accepts an unverified
+ *       marks such blocks, and then the region is no longer suspect. So is a block that a failed write has changed. A local volume accepts an unverified
  *       block when it is read, and reports that. For a replica it is an error, until the replicas have decided together (V19).
  *   C6  Writes of one block never overlap, and a mismatch is damage only if it is seen again while the block is locked. Damage is marked, and
  *       stays damage in a suspect region.
@@ -35,6 +35,8 @@ struct checksum_write {
 	struct checksum_page *page;
 	uint32_t cluster;
 	uint16_t mask;
+	uint16_t
+		overwritten; /* set it after preparing: the blocks of the mask whose present data is in use */
 	bool has_begun, is_logged;
 	struct list link; /* among those in the log, oldest first */
 	uint64_t log_position;

@@ -37,6 +37,7 @@ int checksum_write_prepare(struct pool *pool, struct checksum_write *w, uint32_t
 	w->page = p;
 	w->cluster = cluster;
 	w->mask = mask;
+	w->overwritten = 0;
 	w->has_begun = false;
 	err = checksum_page_reserve(p);
 	if (!err)
@@ -97,6 +98,12 @@ void checksum_write_end(struct pool *pool, struct checksum_write *w, int err)
 			}
 			if (err)
 				w->sums[block] = CHECKSUM_INTERRUPTED;
+			/* It may not have touched the block, as on a full file system, and then the old checksum proves the old data.
+			 * The log and the journal cannot carry a mark, so they are told the worst. */
+			if (err && w->overwritten >> block & 1 &&
+			    checksum_page_sum(p, w->cluster, block) != CHECKSUM_UNKNOWN &&
+			    checksum_block_mark(p, w->cluster, block, CHECKSUM_MARK_UNVERIFIED))
+				continue;
 			checksum_page_set(p, w->cluster, block, w->sums[block]);
 			if (unlikely((w->damaged | w->unverified) >> block & 1) && !err)
 				mark_move(w, block);

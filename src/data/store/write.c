@@ -140,6 +140,7 @@ static int try_in_place(struct pool *pool, struct layer *head, const uint8_t *da
 			err = checksum_write_prepare(pool, &sums[prepared], clusters[prepared],
 						     cuts[prepared].mask);
 		for (uint32_t i = 0; !err && i < count; data += cuts[i++].len_bytes) {
+			sums[i].overwritten = cuts[i].mask;
 			checksum_write_begin(pool, &sums[i], data);
 			io_batch_add(&b, pool->disk, RT_IO_WRITE, (void *)(uintptr_t)data,
 				     place_bytes(clusters[i], &cuts[i]), cuts[i].len_bytes,
@@ -473,6 +474,7 @@ static int piece_wait(struct write *w, struct piece *p)
 		piece_send(w, p, p->cluster);
 	if (!p->ahead || !err) {
 		int io_err = io_batch_wait(&p->batch);
+		p->checksum.overwritten = data_blocks(&p->old) & p->cut.mask;
 		checksum_write_end(pool, &p->checksum, io_err);
 		err = err ? err : io_err;
 		/* Space that was allocated ahead takes writes for a moment longer, so a success counts only after a while. */

@@ -899,6 +899,23 @@ static void failed_write_story(void)
 	sim_disk_faults(w.disk)->write_error_one_in = 0;
 }
 
+/* The same bytes stand for a write that the disk refuses whole. */
+static void refused_overwrite_story(void)
+{
+	overwrite_some();
+	vol_refuse_unverified(w.vol, true);
+	sim_disk_faults(w.disk)->write_error_one_in = 1;
+	CHECK_ERR(block_write(39, 2), OXE_IO);
+	sim_disk_faults(w.disk)->write_error_one_in = 0;
+	CHECK_OK(block_read(39, 2));
+}
+
+TEST(a_block_that_a_failed_write_has_left_alone_is_still_verified)
+{
+	world_new(1);
+	live(refused_overwrite_story, sim_node_kill);
+}
+
 static void overwrite_settled_story(void)
 {
 	overwrite_and_settle();
