@@ -163,6 +163,9 @@ bool checksum_block_is_marked(const struct checksum_page *p, uint32_t cluster, u
 /* False: the page has no space for another mark. */
 bool checksum_block_mark(struct checksum_page *p, uint32_t cluster, unsigned block,
 			 enum checksum_mark_kind kind);
+/* Without the sync that makes the mark durable: for a caller that tells the journal about the block itself. */
+bool checksum_block_mark_in_page(struct checksum_page *p, uint32_t cluster, unsigned block,
+				 enum checksum_mark_kind kind);
 void checksum_block_unmark(struct checksum_page *p, uint32_t cluster, unsigned block);
 /* The block's checksum, or if that is CHECKSUM_INTERRUPTED, the one that was kept for it. */
 uint32_t checksum_block_evidence(const struct checksum_page *p, uint32_t cluster, unsigned block);

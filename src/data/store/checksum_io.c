@@ -102,7 +102,7 @@ void checksum_write_end(struct pool *pool, struct checksum_write *w, int err)
 			 * The log and the journal cannot carry a mark, so they are told the worst. */
 			if (err && w->overwritten >> block & 1 &&
 			    checksum_page_sum(p, w->cluster, block) != CHECKSUM_UNKNOWN &&
-			    checksum_block_mark(p, w->cluster, block, CHECKSUM_MARK_UNVERIFIED))
+			    checksum_block_mark_in_page(p, w->cluster, block, CHECKSUM_MARK_UNVERIFIED))
 				continue;
 			checksum_page_set(p, w->cluster, block, w->sums[block]);
 			if (unlikely((w->damaged | w->unverified) >> block & 1) && !err)

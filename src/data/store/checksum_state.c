@@ -28,13 +28,11 @@ bool checksum_block_is_marked(const struct checksum_page *p, uint32_t cluster, u
 	return false;
 }
 
-bool checksum_block_mark(struct checksum_page *p, uint32_t cluster, unsigned block,
-			 enum checksum_mark_kind kind)
+bool checksum_block_mark_in_page(struct checksum_page *p, uint32_t cluster, unsigned block,
+				 enum checksum_mark_kind kind)
 {
 	struct checksum_mark_disk *chosen = NULL;
 	assert(kind != CHECKSUM_MARK_FREE);
-	if (checksum_block_is_marked(p, cluster, block, kind))
-		return true;
 	for (struct checksum_mark_disk *m = p->image->marks; m < p->image->marks + CHECKSUM_MARKS; m++)
 		if (m->place == place_of(cluster, kind) || (!chosen && !le16_get(m->mask)))
 			chosen = m;
@@ -43,6 +41,16 @@ bool checksum_block_mark(struct checksum_page *p, uint32_t cluster, unsigned blo
 	chosen->place = place_of(cluster, kind);
 	chosen->mask = le16_of((uint16_t)(le16_get(chosen->mask) | 1u << block));
 	checksum_page_dirty(p);
+	return true;
+}
+
+bool checksum_block_mark(struct checksum_page *p, uint32_t cluster, unsigned block,
+			 enum checksum_mark_kind kind)
+{
+	if (checksum_block_is_marked(p, cluster, block, kind))
+		return true;
+	if (!checksum_block_mark_in_page(p, cluster, block, kind))
+		return false;
 	checksum_journal_bypass(p->cs);
 	return true;
 }
