@@ -174,9 +174,16 @@ void rt_io_complete(struct rt_io *io)
 	assert(queue->pending > 0);
 	queue->pending--;
 	queue->since_ns = rt_now_ns(io->disk->rt);
-	queue->errors = io->result == OXE_IO ? queue->errors + 1 : 0;
-	if (queue->errors)
+	/* One bad sector fails every retry, which says nothing about the rest of the disk. */
+	const bool is_retry = io->op == RT_IO_READ && queue->errors &&
+			      io->offset_bytes < queue->error_to_bytes &&
+			      queue->error_from_bytes < io->offset_bytes + io->len_bytes;
+	queue->errors = io->result == OXE_IO ? queue->errors + !is_retry : 0;
+	if (queue->errors) {
 		queue->error_ns = queue->since_ns;
+		queue->error_from_bytes = io->offset_bytes;
+		queue->error_to_bytes = io->offset_bytes + io->len_bytes;
+	}
 	io->done(io);
 }
 

@@ -124,6 +124,7 @@ struct rt_disk {
 		uint32_t pending;
 		uint32_t errors;   /* in a row */
 		uint64_t error_ns; /* the last one */
+		uint64_t error_from_bytes, error_to_bytes;
 		uint64_t since_ns; /* the last completion, or the submission that found it empty */
 	} queues[RT_IO_DISCARD + 1];
 };

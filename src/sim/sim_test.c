@@ -406,6 +406,25 @@ TEST(a_latent_error_lasts_until_the_place_is_written)
 	world_free(&w);
 }
 
+static void sectors_go_bad(struct world *w, struct rt_disk *disk)
+{
+	CHECK_OK(write_byte(w, disk, 1, 0, 16384, 0));
+	sim_disk_make_unreadable(w->disk, 0, 16384);
+	for (int retry = 0; retry < 10; retry++)
+		CHECK_ERR(rt_disk_read(disk, w->buf, 4096, 0), OXE_IO);
+	CHECK(!rt_disk_is_failing(disk));
+	CHECK_ERR(rt_disk_read(disk, w->buf, 4096, 4096), OXE_IO);
+	CHECK_ERR(rt_disk_read(disk, w->buf, 4096, 8192), OXE_IO);
+	CHECK(rt_disk_is_failing(disk));
+}
+
+TEST(retries_of_one_bad_sector_do_not_make_a_failing_disk)
+{
+	struct world w = world_new(1);
+	world_run(&w, sectors_go_bad);
+	world_free(&w);
+}
+
 static void rot_latent_misdirect(struct world *w, struct rt_disk *disk)
 {
 	sim_disk_flip_bit(w->disk, 100, 3);
