@@ -52,6 +52,9 @@ static void image_check(struct checksum_page *p, int err)
 		!err &&
 		le32_get(d->crc) == crc32c_around(d, sizeof(*d), offsetof(struct checksum_page_disk, crc));
 	p->is_unwritten = !err && le64_get(d->nonce) != nonce;
+	static const struct checksum_page_disk blank;
+	p->has_leftovers = p->is_unwritten && p->index >= p->cs->stored_summed_pages &&
+			   memcmp(d, &blank, sizeof(*d)) != 0;
 	if (err || p->is_unwritten || (is_whole && le32_get(d->index) != p->index))
 		memset(d, 0, sizeof(*d));
 	else if (!is_whole && le32_get(d->marks_crc) != crc32c(0, d->marks, sizeof(d->marks)))
@@ -234,6 +237,28 @@ static void page_write_failed(const struct checksum_page *p, int err)
 	waitq_wake_all(&cs->scan_work);
 }
 
+/* If a page's first write tore, the rest of its place would pass for the checksums of data that has none yet (C7). */
+static void leftovers_clear(struct checksums *cs, struct checksum_page **pages, size_t count)
+{
+	uint8_t *zeroes = memset(page_image_alloc(), 0, CHECKSUM_SLOT_BYTES);
+	bool has_written = false;
+	int err = 0;
+	for (size_t i = 0; !err && !cs->pool->failed && i < count; i++) {
+		if (!pages[i]->has_leftovers)
+			continue;
+		err = rt_disk_write(cs->pool->disk, zeroes, CHECKSUM_SLOT_BYTES, pages[i]->io.offset_bytes,
+				    0);
+		has_written |= !err;
+		pages[i]->has_leftovers = false;
+		err = err == OXE_NOSPC ? 0 : err; /* the page's own write meets that too */
+	}
+	if (!err && has_written)
+		err = rt_disk_flush(cs->pool->disk);
+	if (err)
+		pool_fail(cs->pool, err, "checksums could not be written");
+	free(zeroes);
+}
+
 void checksum_pages_write(struct checksums *cs)
 {
 	size_t count = 0;
@@ -248,6 +273,7 @@ void checksum_pages_write(struct checksums *cs)
 	list_for_each (p, &cs->dirty_pages, link)
 		pages[count++] = p;
 	qsort(pages, count, sizeof(struct checksum_page *), page_compare);
+	leftovers_clear(cs, pages, count);
 
 	for (size_t first = 0; first < count && !cs->pool->failed; first += WRITE_PAGES) {
 		size_t batch_count = u64_min(count - first, WRITE_PAGES);

@@ -25,6 +25,7 @@ struct checksum_page {
 	bool is_unwritten,
 		is_reserving; /* the disk has no such page, and perhaps no space under it; that is being made */
 	bool has_waited;      /* for that */
+	bool has_leftovers;   /* its place on the disk still holds other data */
 	uint16_t locked[CHECKSUM_PAGE_CLUSTERS];
 	struct waitq changed; /* it is loaded, or blocks were unlocked */
 	struct rt_io io;
@@ -166,6 +167,7 @@ bool checksum_block_mark(struct checksum_page *p, uint32_t cluster, unsigned blo
 /* Without the sync that makes the mark durable: for a caller that tells the journal about the block itself. */
 bool checksum_block_mark_in_page(struct checksum_page *p, uint32_t cluster, unsigned block,
 				 enum checksum_mark_kind kind);
+bool checksum_page_has_marks(const struct checksum_page *p);
 void checksum_block_unmark(struct checksum_page *p, uint32_t cluster, unsigned block);
 /* The block's checksum, or if that is CHECKSUM_INTERRUPTED, the one that was kept for it. */
 uint32_t checksum_block_evidence(const struct checksum_page *p, uint32_t cluster, unsigned block);

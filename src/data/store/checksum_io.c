@@ -184,6 +184,9 @@ static int block_read_again(struct checksum_page *p, uint32_t cluster, unsigned 
 		return err;
 	checksums_compute(data, 1, found);
 	*state = checksum_block_state(p, cluster, block, *found);
+	/* A failed write has left it alone, so a later mismatch is damage. */
+	if (*state == BLOCK_RIGHT && checksum_block_is_marked(p, cluster, block, CHECKSUM_MARK_UNVERIFIED))
+		checksum_page_set(p, cluster, block, *found);
 	if (*state == BLOCK_DAMAGED && !checksum_is_placeholder(*found))
 		damage_note(p->cs, number);
 	if (*state == BLOCK_DAMAGED && !p->is_unread)
@@ -273,11 +276,14 @@ int checksum_verify(struct pool *pool, uint64_t offset_bytes, uint8_t *data, uin
 		uint8_t *first = data + (block * POOL_BLOCK_BYTES - offset_bytes);
 		uint32_t found[CHECKSUM_BLOCKS];
 		checksums_compute(first, count, found);
+		const bool has_marks = checksum_page_has_marks(p);
 		for (unsigned i = 0; !err && i < count; i++, block++) {
 			const uint32_t cluster = (uint32_t)(block / CHECKSUM_BLOCKS);
 			const unsigned nth = block % CHECKSUM_BLOCKS;
-			if (unlikely(found[i] != checksum_page_sum(p, cluster, nth)) &&
-			    checksum_block_state(p, cluster, nth, found[i]) != BLOCK_RIGHT)
+			if ((unlikely(found[i] != checksum_page_sum(p, cluster, nth)) &&
+			     checksum_block_state(p, cluster, nth, found[i]) != BLOCK_RIGHT) ||
+			    (unlikely(has_marks) &&
+			     checksum_block_is_marked(p, cluster, nth, CHECKSUM_MARK_UNVERIFIED)))
 				err = block_decide(p, cluster, nth, first + (size_t)i * POOL_BLOCK_BYTES,
 						   reader);
 		}

@@ -55,10 +55,15 @@ bool checksum_block_mark(struct checksum_page *p, uint32_t cluster, unsigned blo
 	return true;
 }
 
-void checksum_block_unmark(struct checksum_page *p, uint32_t cluster, unsigned block)
+bool checksum_page_has_marks(const struct checksum_page *p)
 {
 	static const struct checksum_mark_disk none[CHECKSUM_MARKS];
-	if (likely(memcmp(p->image->marks, none, sizeof(none)) == 0))
+	return memcmp(p->image->marks, none, sizeof(none)) != 0;
+}
+
+void checksum_block_unmark(struct checksum_page *p, uint32_t cluster, unsigned block)
+{
+	if (likely(!checksum_page_has_marks(p)))
 		return;
 	for (struct checksum_mark_disk *m = p->image->marks; m < p->image->marks + CHECKSUM_MARKS; m++) {
 		if (m->place == place_of(cluster, CHECKSUM_MARK_DAMAGED) && le16_get(m->mask) >> block & 1)

@@ -908,12 +908,49 @@ static void refused_overwrite_story(void)
 	CHECK_ERR(block_write(39, 2), OXE_IO);
 	sim_disk_faults(w.disk)->write_error_one_in = 0;
 	CHECK_OK(block_read(39, 2));
+	vol_refuse_unverified(w.vol, false);
+	block_rot(39, 2);
+	CHECK_ERR(block_read(39, 2), OXE_IO);
 }
 
 TEST(a_block_that_a_failed_write_has_left_alone_is_still_verified)
 {
 	world_new(1);
 	live(refused_overwrite_story, sim_node_kill);
+}
+
+static void settle_main(void *arg)
+{
+	(void)arg;
+	CHECK_OK(block_write(40, 1));
+	CHECK_OK(pool_checksums_settle(w.pool));
+}
+
+static void first_page_write_story(void)
+{
+	overwrite_some();
+	CHECK_OK(pool_checksums_enable(w.pool));
+	sim_disk_faults(w.disk)->flush_ns = 10 * NS_PER_MS; /* so that most cuts meet an unflushed page */
+	fiber_spawn(rt_current(), "settle", settle_main, NULL);
+	fiber_sleep(prng_below(sim_prng(w.sim), 25 * NS_PER_MS));
+}
+
+static void all_verified_story(void)
+{
+	vol_refuse_unverified(w.vol, true);
+	for (uint64_t block = 0; block < 40; block++)
+		CHECK_OK(block_read(block, 2));
+}
+
+TEST(a_torn_first_write_of_a_page_leaves_no_false_checksums)
+{
+	for (uint64_t seed = 1; seed <= 200; seed++) {
+		world_new(seed);
+		w.starts_without_checksums = true;
+		sim_disk_fill(w.disk, seed);
+		live(first_page_write_story, sim_node_power_cut);
+		live(all_verified_story, sim_node_kill);
+	}
 }
 
 static void overwrite_settled_story(void)
