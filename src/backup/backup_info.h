@@ -34,7 +34,15 @@ struct backup_info {
 	uint64_t stored_bytes;	   /* what this backup added to the target */
 	uint64_t damaged_bytes;	   /* of the image, as last verified */
 	uint64_t verified_wall_ns; /* of the last deep verification; 0: never */
+
+	uint64_t rank; /* set by a listing, for backup_age_compare() */
 };
+
+/* In `options`: the backup took its own snapshot, so its data is newer than that of all backups that began before it, whatever the clocks say. */
+#define BACKUP_OPTION_NEW_SNAPSHOT "new_snapshot"
+
+/* Orders two backups of one volume, from one listing, by the age of their data: below 0 if a's is older. */
+int backup_age_compare(const struct backup_info *a, const struct backup_info *b);
 
 /* Copies the value of `key` from `options`. False if it is not there or does not fit. */
 bool backup_option_get(const struct backup_info *info, const char *key, char *value, size_t size_bytes);

@@ -29,8 +29,7 @@ bool backup_option_get(const struct backup_info *info, const char *key, char *va
 int backup_list_add(struct backup_list *list, const struct backup_info *info, struct objects_why *why)
 {
 	if (list->count == TARGET_BACKUPS_MAX)
-		return objects_fail(why, OXE_TOOBIG,
-				    "The target has more than %d backups. Name a volume by its id.",
+		return objects_fail(why, OXE_TOOBIG, "The target has more than %d backups. Name a volume.",
 				    TARGET_BACKUPS_MAX);
 	if (list->count == list->capacity) {
 		size_t capacity = list->capacity ? 2 * list->capacity : 8;
@@ -51,27 +50,85 @@ void backup_list_free(struct backup_list *list)
 	*list = (struct backup_list){0};
 }
 
-static int by_age(const struct backup_info *a, const struct backup_info *b)
+int backup_age_compare(const struct backup_info *a, const struct backup_info *b)
 {
+	if (a->rank != b->rank)
+		return a->rank < b->rank ? -1 : 1;
 	return a->sequence != b->sequence ? (a->sequence < b->sequence ? -1 : 1) : strcmp(a->name, b->name);
 }
 
-static int by_volume_and_age(const void *left, const void *right)
+static int by_id_and_age(const void *left, const void *right)
+{
+	const struct backup_info *a = left, *b = right;
+	int order = memcmp(&a->volume_id, &b->volume_id, sizeof(a->volume_id));
+	return order ? order : backup_age_compare(a, b);
+}
+
+static int by_name_and_age(const void *left, const void *right)
 {
 	const struct backup_info *a = left, *b = right;
 	int order = strcmp(a->volume_name, b->volume_name);
-	if (!order)
-		order = memcmp(&a->volume_id, &b->volume_id, sizeof(a->volume_id));
-	return order ? order : by_age(a, b);
+	return order ? order : by_id_and_age(a, b);
+}
+
+/* By volume id and age. A clock decides only where a backup of an existing snapshot belongs, so a wrong one does not hide later backups. */
+static int list_ranked(struct target *target, const struct target_query *query, struct backup_list *out,
+		       struct objects_why *why)
+{
+	*out = (struct backup_list){0};
+	int err = target->ops->list(target, query, out, why);
+	if (err || !out->count)
+		return err;
+	qsort(out->backups, out->count, sizeof(out->backups[0]),
+	      by_id_and_age); /* no ranks yet: by sequence */
+	const struct backup_info *latest = NULL;
+	for (struct backup_info *b = out->backups; b < out->backups + out->count; b++) {
+		char value[2];
+		if (latest && !uuid_equal(&latest->volume_id, &b->volume_id))
+			latest = NULL;
+		b->rank = b->created_wall_ns;
+		if (latest && b->created_wall_ns < latest->created_wall_ns &&
+		    !backup_option_get(b, BACKUP_OPTION_NEW_SNAPSHOT, value, sizeof(value)))
+			continue;
+		b->rank = u64_max(b->rank, latest ? latest->rank : 0);
+		latest = b->is_complete ? b : latest;
+	}
+	qsort(out->backups, out->count, sizeof(out->backups[0]), by_id_and_age);
+	return 0;
 }
 
 int target_list(struct target *target, const struct uuid *volume_id, struct backup_list *out,
 		struct objects_why *why)
 {
-	*out = (struct backup_list){0};
-	int err = target->ops->list(target, volume_id, out, why);
-	if (!err && out->count)
-		qsort(out->backups, out->count, sizeof(out->backups[0]), by_volume_and_age);
+	int err = list_ranked(target, &(struct target_query){.volume_id = volume_id}, out, why);
+	if (!err && !volume_id && out->count)
+		qsort(out->backups, out->count, sizeof(out->backups[0]), by_name_and_age);
+	return err;
+}
+
+int target_list_named(struct target *target, const char *volume, struct backup_list *out,
+		      struct objects_why *why)
+{
+	struct uuid id;
+	if (!uuid_parse(volume, &id)) {
+		int err = target_list(target, &id, out, why);
+		if (err || out->count)
+			return err;
+		backup_list_free(out); /* a volume's name may look like an id */
+	}
+	return list_ranked(target, &(struct target_query){.volume = volume}, out, why);
+}
+
+int target_list_volumes(struct target *target, struct backup_list *out, struct objects_why *why)
+{
+	int err = list_ranked(target, &(struct target_query){.is_summary = true}, out, why);
+	size_t count = 0;
+	for (size_t i = 0; !err && i < out->count; i++) {
+		if (count && uuid_equal(&out->backups[count - 1].volume_id, &out->backups[i].volume_id))
+			out->backups[i].stored_bytes += out->backups[--count].stored_bytes;
+		out->backups[count++] = out->backups[i];
+	}
+	out->count = count;
 	return err;
 }
 
@@ -84,34 +141,36 @@ bool backup_is_of_volume(const struct backup_info *info, const char *volume)
 }
 
 /* Without a name, any complete backup fits. */
-static bool backup_fits(const struct backup_info *info, const char *volume, const char *name)
+static bool backup_fits(const struct backup_info *info, const char *name)
 {
 	char id[UUID_TEXT_LEN + 1];
-	if (!backup_is_of_volume(info, volume))
-		return false;
 	return name ? !strcmp(info->name, name) || !strcasecmp(uuid_format(&info->id, id), name)
 		    : info->is_complete;
 }
 
+/* `list` is from target_list_named(). */
 static int list_find(const struct backup_list *list, const char *volume, const char *name,
 		     struct backup_info *out, struct objects_why *why)
 {
 	const struct backup_info *found = NULL;
 	struct text choices = {0};
-	bool is_ambiguous = false, has_volume = false;
-	for (size_t i = 0; i < list->count; i++) {
-		const struct backup_info *info = &list->backups[i];
-		char id[UUID_TEXT_LEN + 1];
-		has_volume |= backup_is_of_volume(info, volume);
-		if (!backup_fits(info, volume, name))
-			continue;
-		bool is_other_volume = found && !uuid_equal(&found->volume_id, &info->volume_id);
-		if (!found || is_other_volume)
-			text_printf(&choices, "%s%s%s%s", found ? " or " : "",
-				    uuid_format(&info->volume_id, id), name ? "@" : "", name ? name : "");
-		is_ambiguous |= is_other_volume;
-		if (!found || is_other_volume || by_age(found, info) < 0)
-			found = info;
+	bool is_ambiguous = false, has_volume = list->count;
+	/* A backup that was made under this name goes before one that its volume made under another. */
+	for (int is_exact = 1; has_volume && is_exact >= 0 && !found; is_exact--) {
+		for (const struct backup_info *b = list->backups; b < list->backups + list->count; b++) {
+			char id[UUID_TEXT_LEN + 1];
+			bool is_same_volume = found && uuid_equal(&found->volume_id, &b->volume_id);
+			bool is_later = is_same_volume && !name;
+			if (!backup_fits(b, name) ||
+			    (is_exact && !is_later && !backup_is_of_volume(b, volume)))
+				continue;
+			if (!is_same_volume)
+				text_printf(&choices, "%s%s%s%s", found ? " or " : "",
+					    uuid_format(&b->volume_id, id), name ? "@" : "",
+					    name ? name : "");
+			is_ambiguous |= found && !is_same_volume;
+			found = b;
+		}
 	}
 
 	int err = 0;
@@ -158,16 +217,12 @@ int target_find(struct target *target, const char *reference, struct backup_info
 		*name++ = '\0';
 
 	struct backup_list list = {0};
-	struct uuid id;
 	int err = 0;
 	if (!*volume || (name && !*name))
 		err = objects_fail(why, OXE_INVAL, "\"%s\" does not name a backup. Use VOLUME@NAME.",
 				   reference);
-	if (!err && !uuid_parse(volume, &id))
-		err = target_list(target, &id, &list, why);
-	/* A volume's name may look like an id. */
-	if (!err && !list.count)
-		err = target_list(target, NULL, &list, why);
+	if (!err)
+		err = target_list_named(target, volume, &list, why);
 	if (!err)
 		err = list_find(&list, volume, name, out, why);
 	if (err == OXE_NOENT || (!err && !name)) {

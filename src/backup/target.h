@@ -59,24 +59,30 @@ OX_CHECKED int target_open(struct objects *store, const struct target_options *o
 void target_close(struct target *target);
 
 struct backup_list {
-	struct backup_info *backups; /* by volume name, volume id and sequence; unfinished ones too */
+	struct backup_info *backups; /* unfinished ones too */
 	size_t count, capacity;
 	/* Volumes whose records could not be read, and the first reason. They do not hide the others. */
 	size_t unreadable_count;
 	struct objects_why unreadable_why;
 };
 
-/* The backups of one volume, or of all if volume_id is NULL. A listing may lack something: never delete anything because of it.
+/* The backups of one volume, oldest data first; or, if volume_id is NULL, of all, by volume name and id first. A listing may lack something: never delete anything because of it.
  * For one volume, unreadable records are an error. Free `out` in any case. */
 OX_CHECKED int target_list(struct target *target, const struct uuid *volume_id, struct backup_list *out,
 			   struct objects_why *why);
+/* All backups of each volume that `volume` names in any of them (backup_is_of_volume), by volume id and age. It reads no other volume's records,
+ * unless it finds nothing. */
+OX_CHECKED int target_list_named(struct target *target, const char *volume, struct backup_list *out,
+				 struct objects_why *why);
+/* One entry for each volume, by id: the backup that began last, with the stored_bytes of all. */
+OX_CHECKED int target_list_volumes(struct target *target, struct backup_list *out, struct objects_why *why);
 void backup_list_free(struct backup_list *list);
 
 /* Does `volume`, as a user typed it, name this backup's volume: by its name, claim, id, or at least 8 digits of the id? */
 bool backup_is_of_volume(const struct backup_info *info, const char *volume);
 
-/* Finds "VOLUME@NAME", complete or not, or for "VOLUME" the newest complete backup. NAME may also be a backup's id.
- * OXE_NOENT; OXE_INVAL if several volumes fit, and `why` then gives their ids. It lists all volumes unless VOLUME is a whole id. */
+/* Finds "VOLUME@NAME", complete or not, or for "VOLUME" the complete backup with the newest data. VOLUME may be any name that the volume has
+ * had, and NAME a backup's id. OXE_NOENT; OXE_INVAL if several volumes fit, and `why` then gives their ids. */
 OX_CHECKED int target_find(struct target *target, const char *reference, struct backup_info *out,
 			   struct objects_why *why);
 
@@ -90,9 +96,16 @@ OX_CHECKED int target_image_find(struct target *target, const char *reference, s
 
 /* ---- for formats ---- */
 
+/* At most one member is set. */
+struct target_query {
+	const struct uuid *volume_id;
+	const char *volume;
+	bool is_summary;
+};
+
 struct target_ops {
-	/* In any order. */
-	int (*list)(struct target *target, const struct uuid *volume_id, struct backup_list *out,
+	/* In any order. A summary may have several entries for a volume. */
+	int (*list)(struct target *target, const struct target_query *query, struct backup_list *out,
 		    struct objects_why *why);
 	int (*image_open)(struct target *target, const struct uuid *volume_id, const struct uuid *backup_id,
 			  struct image **out, struct objects_why *why);

@@ -198,6 +198,7 @@ struct survey {
 	struct objects *store;
 	struct folders volumes;
 	struct backup_list *out;
+	const char *wanted; /* NULL: every volume */
 };
 
 struct volume_survey {
@@ -232,6 +233,8 @@ static int backup_survey(void *ctx, size_t index, struct objects_why *why)
 		return err == OXE_NOENT ? 0 : damage_note(v, err, why);
 	struct backup_info info;
 	longhorn_info_fill(&v->volume, name, &cfg, &info);
+	if (v->survey->wanted && !backup_is_of_volume(&info, v->survey->wanted))
+		return 0;
 	return backup_list_add(v->survey->out, &info, why);
 }
 
@@ -250,12 +253,21 @@ static int volume_survey(void *ctx, size_t index, struct objects_why *why)
 	return damage_note(&v, err, why);
 }
 
-static int longhorn_list(struct target *target, const struct uuid *volume_id, struct backup_list *out,
+static int longhorn_list(struct target *target, const struct target_query *query, struct backup_list *out,
 			 struct objects_why *why)
 {
-	struct survey s = {.store = target->store, .out = out};
-	int err = volumes_find(container_of(target, struct longhorn_target, target), volume_id, &s.volumes,
-			       why);
+	const struct longhorn_target *t = container_of(target, struct longhorn_target, target);
+	const struct uuid *volume_id = query->volume_id;
+	struct survey s = {.store = target->store, .out = out, .wanted = query->volume};
+	int err = 0;
+	if (query->volume) { /* Longhorn's own name of a volume leads to its folder, and a claim does not */
+		const struct uuid id = id_of(query->volume);
+		err = volumes_find(t, &id, &s.volumes, why);
+	}
+	if (!err && !s.volumes.count) {
+		folders_free(&s.volumes);
+		err = volumes_find(t, volume_id, &s.volumes, why);
+	}
 	if (!err)
 		err = parallel_run(s.volumes.count, LIST_FIBERS, volume_survey, &s, why);
 	folders_free(&s.volumes);

@@ -206,6 +206,8 @@ int repo_backup(struct target *target, const struct backup_info *info, const str
 		err = log_load(&a->volume, &a->state, why);
 	if (!err)
 		err = log_commit(&a->volume, &a->state, begin_change, a, why);
+	if (!err)
+		err = repo_names_store(&a->volume, &a->state, why);
 	if (!err && !state_find(&a->state, &a->info.id)->info.is_complete)
 		err = attempt_write(a, &task, why);
 	if (!err && result)

@@ -46,13 +46,21 @@ OX_CHECKED int repo_enter(struct target *target, struct repo **out, struct objec
 OX_CHECKED int repo_identity_check(struct repo *repo, struct objects_why *why);
 /* OXE_UNSUPPORTED unless the server honours conditional PUT (B1). */
 OX_CHECKED int repo_conditions_check(struct repo *repo, struct objects_why *why);
-/* *ids is to be free()d, also on failure. */
-OX_CHECKED int repo_volumes_list(struct repo *repo, struct uuid **ids, size_t *count,
-				 struct objects_why *why);
 /* "volumes/ID/FOLDER/NAME"; returns `key`. */
 char *volume_key(const struct repo_volume *volume, const char *folder, const char *name,
 		 char key[OBJECTS_KEY_MAX]);
 char *pack_key(const struct repo_volume *volume, const struct pack_id *id, char key[OBJECTS_KEY_MAX]);
+
+/* ---- repo_list.c ---- */
+
+/* *ids is to be free()d, also on failure. */
+OX_CHECKED int repo_volumes_list(struct repo *repo, struct uuid **ids, size_t *count,
+				 struct objects_why *why);
+OX_CHECKED int repo_list(struct target *target, const struct target_query *query, struct backup_list *out,
+			 struct objects_why *why);
+/* Lets a listing find the volume by each name that its backups have. */
+OX_CHECKED int repo_names_store(const struct repo_volume *volume, const struct volume_state *state,
+				struct objects_why *why);
 
 /* ---- repo_task.c ---- */
 

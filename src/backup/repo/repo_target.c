@@ -1,4 +1,4 @@
-/* repo_target.c: a target as a whole: creating and opening it, checking that it is still the same, and listing its backups. */
+/* repo_target.c: a target as a whole: creating and opening it, and checking that it is still the same. */
 #include "backup/repo/repo_impl.h"
 #include "backup/repo/repo_key_cache.h"
 #include "backup/repo/repo_open.h"
@@ -9,8 +9,6 @@
 #define CONFIG_KEY     "repo.json"
 #define READ_ATTEMPTS  3 /* before an object counts as damaged, and not as garbled on its way */
 #define DOUBT_ATTEMPTS 8
-#define VOLUMES_MAX    1000000
-#define LIST_WIDTH     16
 
 char *volume_key(const struct repo_volume *volume, const char *folder, const char *name,
 		 char key[OBJECTS_KEY_MAX])
@@ -25,72 +23,6 @@ char *pack_key(const struct repo_volume *volume, const struct pack_id *id, char 
 	char name[PACK_NAME_SIZE];
 	pack_name_format(id, name);
 	return volume_key(volume, "packs", name, key);
-}
-
-/* ---- listing ---- */
-
-int repo_volumes_list(struct repo *repo, struct uuid **ids, size_t *count, struct objects_why *why)
-{
-	struct objects_listing listing = {.prefix = "volumes/", .is_delimited = true};
-	int err = objects_list_all(repo->target.store, &listing, VOLUMES_MAX, why);
-	*ids = mem_alloc((listing.count + 1) * sizeof(**ids));
-	*count = 0;
-	for (size_t i = 0; !err && i < listing.count; i++) {
-		const char *name = listing.entries[i].key + strlen(listing.prefix);
-		char id[UUID_TEXT_LEN + 1];
-		if (strlen(name) != UUID_TEXT_LEN + 1 || name[UUID_TEXT_LEN] != '/')
-			continue;
-		memcpy(id, name, UUID_TEXT_LEN);
-		id[UUID_TEXT_LEN] = '\0';
-		*count += !uuid_parse(id, &(*ids)[*count]);
-	}
-	objects_listing_free(&listing);
-	return err;
-}
-
-static int volume_backups_list(struct repo *repo, const struct uuid *volume_id, struct backup_list *out,
-			       struct objects_why *why)
-{
-	struct volume_state state = {0};
-	int err = log_load(&(struct repo_volume){repo, *volume_id}, &state, why);
-	for (size_t i = 0; !err && i < state.count; i++)
-		err = backup_list_add(out, &state.backups[i].info, why);
-	volume_state_free(&state);
-	return err;
-}
-
-struct listing_run {
-	struct repo *repo;
-	struct uuid *ids;
-	struct backup_list *out;
-};
-
-static int listing_step(void *ctx, size_t index, struct objects_why *why)
-{
-	struct listing_run *run = ctx;
-	int err = volume_backups_list(run->repo, &run->ids[index], run->out, why);
-	if (err != OXE_CORRUPT && err != OXE_VERSION)
-		return err;
-	if (!run->out->unreadable_count++)
-		run->out->unreadable_why = *why;
-	return 0;
-}
-
-static int repo_list(struct target *target, const struct uuid *volume_id, struct backup_list *out,
-		     struct objects_why *why)
-{
-	struct listing_run run = {.out = out};
-	size_t count;
-	int err = repo_enter(target, &run.repo, why);
-	if (err)
-		return err;
-	if (volume_id)
-		return volume_backups_list(run.repo, volume_id, out, why);
-	err = repo_volumes_list(run.repo, &run.ids, &count, why);
-	if (!err)
-		err = parallel_run(count, LIST_WIDTH, listing_step, &run, why);
-	free(run.ids);
-	return err;
 }
 
 /* ---- repo.json ---- */

@@ -379,6 +379,67 @@ STORY(listing_takes_the_same_requests_for_any_number_of_backups)
 	}
 }
 
+/* Backup n of snapshots[0], as of that time. */
+static void named_backup(uint64_t volume, const char *name, uint64_t n, uint64_t wall_ns,
+			 bool is_new_snapshot)
+{
+	struct backup_info info = snapshot_info(&snapshots[0], volume, n);
+	snprintf(info.volume_name, sizeof(info.volume_name), "%s", name);
+	snprintf(info.options, sizeof(info.options), "%s",
+		 is_new_snapshot ? BACKUP_OPTION_NEW_SNAPSHOT "=1\n" : "");
+	info.created_wall_ns = wall_ns;
+	snapshot_source_init(&source, &snapshots[0], NULL);
+	MUST(repo_backup(target, &info, &source.source, NULL, NULL, &why));
+}
+
+STORY(the_latest_backup_has_the_newest_data_whatever_the_names_and_clocks)
+{
+	begin(NULL, 1, 1, 100);
+	named_backup(VOLUME, "db", 0, 100, true);
+	named_backup(VOLUME, "app", 1, 200, true);
+	named_backup(VOLUME, "app", 2, 150, false);
+	CHECK(!strcmp(find("db").name, "b1") && !strcmp(find("app").name, "b1"));
+	CHECK(!strcmp(find("app@b0").name, "b0"));
+	named_backup(VOLUME, "app", 3, 9000, true);
+	named_backup(VOLUME, "app", 4, 300, true);
+	CHECK(!strcmp(find("app").name, "b4"));
+	named_backup(VOLUME, "app", 5, 400, false);
+	CHECK(!strcmp(find("app").name, "b5"));
+
+	struct backup_info found;
+	named_backup(VOLUME + 1, "db", 5, 500, true);
+	CHECK_ERR(target_find(target, "db", &found, &why), OXE_INVAL);
+	CHECK_EQ(find("db@b5").created_wall_ns, 500);
+}
+
+STORY(finding_a_volume_by_name_reads_no_other_volume)
+{
+	uint64_t requests[2];
+	begin("passphrase", 1, 1, 100);
+	named_backup(VOLUME, "db", 0, 1, true);
+	for (size_t round = 0; round < 2; round++) {
+		MUST(target_reopen((struct target_options){.passphrase = "passphrase"}));
+		uint64_t before = objects_memory_requests(memory);
+		CHECK(!strcmp(find("db").name, "b0"));
+		requests[round] = objects_memory_requests(memory) - before;
+		for (uint64_t n = 1; !round && n < 30; n++)
+			named_backup(VOLUME + n, "other", n, 1, true);
+	}
+	CHECK_EQ(requests[0], requests[1]);
+
+	/* As release 0.2.0 leaves it: a new name is not stored, and then a volume has none at all. */
+	char id[UUID_TEXT_LEN + 1], key[OBJECTS_KEY_MAX];
+	snprintf(key, sizeof(key), "names/%s", uuid_format(&volume_id, id));
+	snprintf(key, sizeof(key), "%s", object(key, 0) + strlen(URL));
+	named_backup(VOLUME, "app", 1, 2, true);
+	MUST(objects_delete(store, key, &why));
+	CHECK(!strcmp(find("db@b0").name, "b0"));
+	while (object("names/", 0))
+		MUST(objects_delete(store, object("names/", 0) + strlen(URL), &why));
+	named_backup(VOLUME + 99, "app", 7, 3, true);
+	CHECK(!strcmp(find("app@b1").name, "b1"));
+}
+
 /* ---- interruptions ---- */
 
 static void cancel_halfway(struct repo_control *c)

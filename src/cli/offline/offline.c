@@ -180,14 +180,13 @@ static int list(struct cli *cli, struct target *target)
 {
 	struct backup_list found;
 	struct objects_why why;
-	struct uuid id;
 	const char *volume = cli->arg_count ? cli->args[0] : NULL;
-	if (target_list(target, volume && uuid_parse(volume, &id) == 0 ? &id : NULL, &found, &why))
+	if (volume ? target_list_named(target, volume, &found, &why)
+		   : target_list(target, NULL, &found, &why))
 		fail(EXIT_FAILED, "", "%s", why.text);
 	struct js *body = js_object(), *backups = js_array();
 	for (size_t i = 0; i < found.count; i++)
-		if (!volume || backup_is_of_volume(&found.backups[i], volume))
-			js_push(backups, offline_backup_describe(target, &found.backups[i]));
+		js_push(backups, offline_backup_describe(target, &found.backups[i]));
 	js_set(body, "backups", backups);
 	js_set_bool(body, "is_partial", found.unreadable_count > 0);
 	if (found.unreadable_count > 0)

@@ -152,15 +152,10 @@ static struct js *settings_take(const struct call *c, struct target_settings *s,
 /* By this a mistyped URL shows. It is left out if the target cannot be listed. */
 static void volume_count_set(struct call *c, const char *name)
 {
-	struct backup_entry *entries; /* those of one volume are adjacent */
 	struct node_why ignored;
-	size_t count, volumes = 0;
-	if (backup_list(c->api->backups, name, "", &entries, &count, &ignored) != 0)
-		return;
-	for (size_t i = 0; i < count; i++)
-		volumes += i == 0 || !uuid_equal(&entries[i].volume_id, &entries[i - 1].volume_id);
-	js_set_u64(c->result, "volume_count", volumes);
-	free(entries);
+	size_t count;
+	if (backup_volume_count(c->api->backups, name, &count, &ignored) == 0)
+		js_set_u64(c->result, "volume_count", count);
 }
 
 int targets_create(struct call *c)

@@ -119,6 +119,8 @@ OX_CHECKED int backup_list_infos(struct backups *b, const char *target, const ch
 				 struct backup_list *out, struct node_why *why);
 OX_CHECKED int backup_find_info(struct backups *b, const char *target, const char *ref,
 				struct backup_info *out, struct node_why *why);
+OX_CHECKED int backup_volume_count(struct backups *b, const char *target, size_t *count,
+				   struct node_why *why);
 /* Submits a "verify" job for VOLUME@NAME, for all of VOLUME, or with "" for everything. A quick one reads no data. */
 OX_CHECKED int backup_verify(struct backups *b, const struct uuid *id, const char *target, const char *ref,
 			     bool is_quick, uint64_t limit_bytes_per_s, bool *created, struct node_why *why);

@@ -16,19 +16,21 @@ static struct uuid volume_id_here(struct node *n, const char *volume)
 int catalog_list(struct open_target *t, const char *volume, struct backup_list *out, struct node_why *why)
 {
 	struct objects_why said = {""};
+	struct target *target = t->public.target;
+	struct backup_list own = {0};
 	struct uuid id;
-	bool is_id = uuid_parse(volume, &id) == 0;
-	if (!is_id)
-		id = volume_id_here(t->backups->node, volume);
-	*out = (struct backup_list){0};
-	int err = target_list(t->public.target, is_id ? &id : NULL, out, &said);
-	size_t count = 0;
-	for (size_t i = 0; !err && i < out->count; i++) {
-		const struct backup_info *info = &out->backups[i];
-		if (!*volume || backup_is_of_volume(info, volume) || uuid_equal(&info->volume_id, &id))
-			out->backups[count++] = *info;
-	}
-	out->count = count;
+	int err = !*volume		     ? target_list(target, NULL, out, &said)
+		  : !uuid_parse(volume, &id) ? target_list(target, &id, out, &said)
+					     : target_list_named(target, volume, out, &said);
+	id = uuid_parse(volume, &id) ? volume_id_here(t->backups->node, volume) : (struct uuid){0};
+	bool is_listed = uuid_is_nil(&id);
+	for (size_t i = 0; i < out->count; i++)
+		is_listed |= uuid_equal(&out->backups[i].volume_id, &id);
+	if (!err && !is_listed && !out->unreadable_count)
+		err = target_list(target, &id, &own, &said);
+	for (size_t i = 0; !err && i < own.count; i++)
+		err = backup_list_add(out, &own.backups[i], &said);
+	backup_list_free(&own);
 	return target_failed(t, err == OXE_DIFFERS ? OXE_NOTREADY : err, &said, why);
 }
 
@@ -67,6 +69,20 @@ int backup_list_infos(struct backups *b, const char *target, const char *volume,
 	return err;
 }
 
+int backup_volume_count(struct backups *b, const char *target, size_t *count, struct node_why *why)
+{
+	struct objects_why said = {""};
+	struct backup_list volumes = {0};
+	struct open_target *t;
+	int err = target_visit(b, target, 0, &t, why);
+	if (!err)
+		err = target_failed(t, target_list_volumes(t->public.target, &volumes, &said), &said, why);
+	*count = volumes.count;
+	backup_list_free(&volumes);
+	target_leave(t);
+	return err;
+}
+
 int backup_find_info(struct backups *b, const char *target, const char *ref, struct backup_info *out,
 		     struct node_why *why)
 {
@@ -92,14 +108,6 @@ static void entry_fill(const struct backup_info *info, struct backup_entry *out)
 	snprintf(out->origin, sizeof(out->origin), "%.*s", BACKUP_ORIGIN_SIZE - 1, info->schedule);
 }
 
-/* A volume's backups in the order in which they began, which neither a rename nor a clock changes. */
-static int info_compare(const void *a_arg, const void *b_arg)
-{
-	const struct backup_info *a = a_arg, *b = b_arg;
-	int order = memcmp(&a->volume_id, &b->volume_id, sizeof(a->volume_id));
-	return order ? order : (a->sequence > b->sequence) - (a->sequence < b->sequence);
-}
-
 int backup_list(struct backups *b, const char *target, const char *volume, struct backup_entry **entries,
 		size_t *count, struct node_why *why)
 {
@@ -107,8 +115,6 @@ int backup_list(struct backups *b, const char *target, const char *volume, struc
 	*count = 0;
 	int err = backup_list_infos(b, target, volume, &list, why);
 	*entries = err ? NULL : mem_alloc((list.count + 1) * sizeof(**entries));
-	if (!err && list.count)
-		qsort(list.backups, list.count, sizeof(*list.backups), info_compare);
 	for (size_t i = 0; !err && i < list.count; i++)
 		if (list.backups[i].is_complete)
 			entry_fill(&list.backups[i], &(*entries)[(*count)++]);

@@ -314,6 +314,8 @@ static int info_fill(struct node *n, const struct job *job, struct backup_info *
 			snprintf(info->options, sizeof(info->options), "replicas=%u\n",
 				 f->wish.replicas ? f->wish.replicas : v->mirror.copy_count);
 		}
+		if (js_true(js_get(job->spec, "takes_snapshot")))
+			strcat(info->options, BACKUP_OPTION_NEW_SNAPSHOT "=1\n");
 		const struct master_key *master = keyring_find(master_keys(n), v->info.key.master_id);
 		size_t used = strlen(info->options);
 		if (volume_key_is_set(&v->info.key))

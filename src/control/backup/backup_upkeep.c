@@ -151,8 +151,11 @@ int verify_job_run(void *backups, struct job_run *run, struct node_why *why)
 	int err = job_turn(run, why);
 	if (!err)
 		err = target_open_for_job(b, run, &t, why);
+	struct objects_why cause = {""};
 	if (!err)
-		err = catalog_list(t, volume, &list, why);
+		err = *volume ? catalog_list(t, volume, &list, why)
+			      : target_failed(t, target_list_volumes(t->public.target, &list, &cause), &cause,
+					      why);
 	for (; !err && volume_next(&list, &last, &next, &stage); last = next) {
 		struct repo_verified found = {0};
 		struct objects_why said = {""};

@@ -1,0 +1,172 @@
+/*
+ * repo_list.c: lists a target's backups, and finds a volume by its name.
+ *
+ * The empty object names/VOLUME-HASH says that a backup of that volume has a name or claim with that keyed hash. These objects only save reading:
+ * a volume that has none is always read, and so are all volumes if no other has the name.
+ */
+#include "backup/repo/repo_impl.h"
+
+#include <stdio.h>
+
+#define VOLUMES_MAX    1000000
+#define LIST_WIDTH     16
+#define NAMES_PREFIX   "names/"
+#define NAME_HASH_SIZE (2 * HASH_BYTES + 1)
+
+int repo_volumes_list(struct repo *repo, struct uuid **ids, size_t *count, struct objects_why *why)
+{
+	struct objects_listing listing = {.prefix = "volumes/", .is_delimited = true};
+	int err = objects_list_all(repo->target.store, &listing, VOLUMES_MAX, why);
+	*ids = mem_alloc((listing.count + 1) * sizeof(**ids));
+	*count = 0;
+	for (size_t i = 0; !err && i < listing.count; i++) {
+		const char *name = listing.entries[i].key + strlen(listing.prefix);
+		char id[UUID_TEXT_LEN + 1];
+		if (strlen(name) != UUID_TEXT_LEN + 1 || name[UUID_TEXT_LEN] != '/')
+			continue;
+		memcpy(id, name, UUID_TEXT_LEN);
+		id[UUID_TEXT_LEN] = '\0';
+		*count += !uuid_parse(id, &(*ids)[*count]);
+	}
+	objects_listing_free(&listing);
+	return err;
+}
+
+/* ---- names ---- */
+
+static char *name_hash(const struct repo *repo, const char *name, char out[NAME_HASH_SIZE])
+{
+	uint8_t hash[HASH_BYTES];
+	struct cipher *cipher = cipher_new(&repo->keys);
+	cipher_hash(cipher, name, strlen(name), hash);
+	cipher_free(cipher);
+	for (size_t i = 0; i < HASH_BYTES; i++)
+		snprintf(out + 2 * i, 3, "%02x", hash[i]);
+	return out;
+}
+
+static int name_store(const struct repo_volume *volume, const char *name, struct objects_why *why)
+{
+	char key[OBJECTS_KEY_MAX], id[UUID_TEXT_LEN + 1], hash[NAME_HASH_SIZE];
+	uint64_t size_bytes;
+	snprintf(key, sizeof(key), NAMES_PREFIX "%s-%s", uuid_format(&volume->id, id),
+		 name_hash(volume->repo, name, hash));
+	int err = objects_stat(volume->repo->target.store, key, &size_bytes, why);
+	return err == OXE_NOENT ? objects_put(volume->repo->target.store, key, "", 0, why) : err;
+}
+
+int repo_names_store(const struct repo_volume *volume, const struct volume_state *state,
+		     struct objects_why *why)
+{
+	int err = 0;
+	for (size_t i = state->count; !err && i-- > 0;) {
+		const struct backup_info *info = &state->backups[i].info;
+		const struct backup_info *later = i + 1 < state->count ? &state->backups[i + 1].info : NULL;
+		if (!later || strcmp(later->volume_name, info->volume_name) != 0)
+			err = name_store(volume, info->volume_name, why);
+		if (!err && *info->claim && (!later || strcmp(later->claim, info->claim) != 0))
+			err = name_store(volume, info->claim, why);
+	}
+	return err;
+}
+
+static int id_compare(const void *a, const void *b)
+{
+	return memcmp(a, b, sizeof(struct uuid));
+}
+
+/* Sets is_other[i] for each volume that is known to have other names only. `ids` are ascending. */
+static int names_search(struct repo *repo, const char *volume, const struct uuid *ids, size_t count,
+			bool *is_other, struct objects_why *why)
+{
+	struct objects_listing listing = {.prefix = NAMES_PREFIX};
+	struct backup_info nameless = {0};
+	char wanted[NAME_HASH_SIZE], id[UUID_TEXT_LEN + 1];
+	int err = 0;
+	name_hash(repo, volume, wanted);
+	for (const struct uuid *matched = NULL; !err && !listing.is_complete;) {
+		err = objects_list(repo->target.store, &listing, why);
+		for (size_t i = 0; !err && i < listing.count; i++) {
+			const char *name = listing.entries[i].key + strlen(NAMES_PREFIX);
+			snprintf(id, sizeof(id), "%.36s", name);
+			if (strlen(name) != UUID_TEXT_LEN + NAME_HASH_SIZE ||
+			    uuid_parse(id, &nameless.volume_id))
+				continue;
+			const struct uuid *found =
+				bsearch(&nameless.volume_id, ids, count, sizeof(*ids), id_compare);
+			if (!strcmp(name + UUID_TEXT_LEN + 1, wanted) ||
+			    backup_is_of_volume(&nameless, volume))
+				matched = found;
+			if (found)
+				is_other[found - ids] = found != matched;
+		}
+	}
+	objects_listing_free(&listing);
+	return err;
+}
+
+/* ---- listing ---- */
+
+struct listing_run {
+	struct repo *repo;
+	const struct target_query *query;
+	struct uuid *ids;
+	bool *is_other, reads_others;
+	struct backup_list *out;
+};
+
+static int volume_backups_list(const struct listing_run *run, const struct uuid *volume_id,
+			       struct objects_why *why)
+{
+	struct volume_state state = {0};
+	int err = log_load(&(struct repo_volume){run->repo, *volume_id}, &state, why);
+	bool is_wanted = !run->query->volume;
+	for (size_t i = 0; !err && !is_wanted && i < state.count; i++)
+		is_wanted = backup_is_of_volume(&state.backups[i].info, run->query->volume);
+	for (size_t i = 0; !err && is_wanted && i < state.count; i++) {
+		if (run->query->is_summary && i + 1 < state.count)
+			state.backups[i + 1].info.stored_bytes += state.backups[i].info.stored_bytes;
+		else
+			err = backup_list_add(run->out, &state.backups[i].info, why);
+	}
+	volume_state_free(&state);
+	return err;
+}
+
+static int listing_step(void *ctx, size_t index, struct objects_why *why)
+{
+	struct listing_run *run = ctx;
+	if (run->is_other[index] != run->reads_others)
+		return 0;
+	int err = volume_backups_list(run, &run->ids[index], why);
+	if (err != OXE_CORRUPT && err != OXE_VERSION)
+		return err;
+	if (!run->out->unreadable_count++)
+		run->out->unreadable_why = *why;
+	return 0;
+}
+
+int repo_list(struct target *target, const struct target_query *query, struct backup_list *out,
+	      struct objects_why *why)
+{
+	struct listing_run run = {.query = query, .out = out};
+	size_t count;
+	int err = repo_enter(target, &run.repo, why);
+	if (err)
+		return err;
+	if (query->volume_id)
+		return volume_backups_list(&run, query->volume_id, why);
+	err = repo_volumes_list(run.repo, &run.ids, &count, why);
+	qsort(run.ids, count, sizeof(*run.ids), id_compare);
+	run.is_other = mem_zalloc(count + 1);
+	if (!err && query->volume)
+		err = names_search(run.repo, query->volume, run.ids, count, run.is_other, why);
+	if (!err)
+		err = parallel_run(count, LIST_WIDTH, listing_step, &run, why);
+	run.reads_others = true; /* release 0.2.0 stores no names */
+	if (!err && query->volume && !out->count)
+		err = parallel_run(count, LIST_WIDTH, listing_step, &run, why);
+	free(run.is_other);
+	free(run.ids);
+	return err;
+}
