@@ -54,6 +54,8 @@ int backup_create_run(struct cli *cli)
 	js_set_text(body, "name", name);
 	js_set_text(body, "snapshot", snapshot);
 	js_set_bool(body, "keep_snapshot", !cli->values[OPT_NO_KEEP_SNAPSHOT]);
+	if (cli->values[OPT_SKIP_DAMAGED])
+		js_set_bool(body, "skip_damaged", true);
 	body_set_target(cli, body);
 	body_set_limit(cli, body);
 	body_set_id(cli, body, "id");
@@ -67,10 +69,17 @@ int backup_create_run(struct cli *cli)
 		return answer_done(&job);
 	}
 	struct answer done = job_await(cli, js_path_text(job.body, "id"), label);
-	show_done(cli, &done, "%s is complete in target %s: %s read, %s sent", label,
-		  js_path_text(done.body, "target"),
-		  size_format(js_path_u64(done.body, "result.read_bytes"), size),
-		  answer_size(&done, "result.sent_bytes"));
+	if (js_path_u64(done.body, "result.damaged_bytes"))
+		show_done(cli, &done,
+			  "%s is in target %s, without %s that could not be read. Restore it with "
+			  "--skip-damaged",
+			  label, js_path_text(done.body, "target"),
+			  answer_size(&done, "result.damaged_bytes"));
+	else
+		show_done(cli, &done, "%s is complete in target %s: %s read, %s sent", label,
+			  js_path_text(done.body, "target"),
+			  size_format(js_path_u64(done.body, "result.read_bytes"), size),
+			  answer_size(&done, "result.sent_bytes"));
 	answer_free(&job);
 	return answer_done(&done);
 }
@@ -158,10 +167,14 @@ int backup_verify_run(struct cli *cli)
 	struct answer done = job_await(cli, js_path_text(job.body, "id"), label);
 	const struct js *names = js_path(done.body, "result.damaged");
 	unsigned long long count = js_path_u64(done.body, "result.backup_count"),
-			   damaged = js_path_u64(done.body, "result.damaged_count");
+			   damaged = js_path_u64(done.body, "result.damaged_count"),
+			   missing = js_path_u64(done.body, "result.missing_count");
 	if (damaged)
 		show_done(cli, &done, "%llu of %llu backups %s damaged:", damaged, count,
 			  damaged == 1 ? "is" : "are");
+	else if (missing)
+		show_done(cli, &done, "%llu backup%s verified, but others are missing", count,
+			  count == 1 ? "" : "s");
 	else
 		show_done(cli, &done, "%llu backup%s verified, no damage found (%s)", count,
 			  count == 1 ? "" : "s",
@@ -172,9 +185,14 @@ int backup_verify_run(struct cli *cli)
 		show_remark(cli, "'oxbow backup list' shows the others");
 	if (damaged)
 		show_remark(cli, "The next backup of the volume sends what the damaged packs held again.");
+	if (missing)
+		show_warning(cli,
+			     "the last backup of %llu volume%s has vanished from the target; 'oxbow status' "
+			     "says which",
+			     missing, missing == 1 ? "" : "s");
 	answer_free(&job);
 	answer_free(&done);
-	return damaged ? EXIT_FAILED : EXIT_DONE;
+	return damaged || missing ? EXIT_FAILED : EXIT_DONE;
 }
 
 int backup_delete_run(struct cli *cli)

@@ -36,6 +36,10 @@ static void summary_print(const struct js *health, bool needs_attention)
 		printf("volumes: %s\n", counts.len_bytes ? text_get(&counts) : none);
 	else
 		printf("  hint: oxbowd is older than this command; restart it\n");
+	const char *checked = js_path_text(health, "backups_checked");
+	if (strlen(checked) > strlen("YYYY-MM-DDThh:mm:ss"))
+		printf("backups: all compared with their targets since %.10s %.8s UTC\n", checked,
+		       strchr(checked, 'T') ? strchr(checked, 'T') + 1 : "");
 	text_free(&counts);
 }
 

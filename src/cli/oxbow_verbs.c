@@ -51,7 +51,8 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_IMAGE_FORMAT] = {"image-format", "FORMAT", "raw or qcow2"},
 	[OPT_REPLACE_FILE] = {"force", NULL, "replace the file if it exists"},
 	[OPT_SKIP_DAMAGED] = {"skip-damaged", NULL,
-			      "continue past damaged data: in a volume it reads as errors until it is "
+			      "continue past damaged data: a backup records it as lost, in a volume it reads "
+			      "as errors until it is "
 			      "written, in a file as zeroes"},
 	[OPT_LIMIT] = {"limit", "RATE", "at most this many bytes per second, such as 100M"},
 	[OPT_URL] = {"url", "URL", "the new place of the same backups"},
@@ -98,6 +99,9 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_KEEP_YEARLY] = {"keep-yearly", "N", "keep the latest one of each of the last N years"},
 	[OPT_KEEP_WITHIN] = {"keep-within", "DURATION", "keep all that are newer than this, such as 30d",
 			     .alias = "max-age"},
+	[OPT_VERIFY_SHARE] = {"verify", "PERCENT",
+			      "before each backup, read this share of the earlier backups' data, the next "
+			      "share each time [3%]"},
 	[OPT_PARALLEL] = {"parallel", "N",
 			  "volumes at a time on each node, up to 16 [snapshots 4, backups 2, scrubs 1]"},
 	[OPT_RUN_LIMIT] = {"limit", "RATE", "bytes per second for each backup or scrub, such as 100M"},
@@ -215,7 +219,8 @@ const struct option_text option_texts[OPT_COUNT] = {
 #define SCHEDULE                                                                                             \
 	OPT_CRON, OPT_TIME_ZONE, OPT_DO_SNAPSHOT, OPT_DO_BACKUP, OPT_DO_SCRUB, OPT_VOLUMES, OPT_SELECTOR,    \
 		OPT_ALL_VOLUMES, OPT_KEEP_LAST, OPT_KEEP_HOURLY, OPT_KEEP_DAILY, OPT_KEEP_WEEKLY,            \
-		OPT_KEEP_MONTHLY, OPT_KEEP_YEARLY, OPT_KEEP_WITHIN, OPT_PARALLEL, OPT_RUN_LIMIT
+		OPT_KEEP_MONTHLY, OPT_KEEP_YEARLY, OPT_KEEP_WITHIN, OPT_VERIFY_SHARE, OPT_PARALLEL,          \
+		OPT_RUN_LIMIT
 
 /* clang-format off */
 const struct verb verbs[] = {
@@ -374,7 +379,7 @@ const struct verb verbs[] = {
 	{"backup", "create", "VOLUME NAME", "back up a volume",
 	 "Takes a snapshot, and sends what the target lacks in the background. The job continues after a crash or a change of primary. The snapshot is kept "
 	 "until the next backup, which then reads only what changed.",
-	 OPTIONS(OPT_TARGET, OPT_WAIT, OPT_LIMIT, OPT_FROM_SNAPSHOT, OPT_NO_KEEP_SNAPSHOT, OPT_ID), 0, 1, 2, backup_create_run},
+	 OPTIONS(OPT_TARGET, OPT_WAIT, OPT_LIMIT, OPT_FROM_SNAPSHOT, OPT_NO_KEEP_SNAPSHOT, OPT_SKIP_DAMAGED, OPT_ID), 0, 1, 2, backup_create_run},
 	{"backup", "list", "[VOLUME]", "list the backups in one target or in all", "With --from it needs no daemon, and takes the options of 'oxbow target add'.",
 	 OPTIONS(OPT_TARGET, LOCATION_OPTIONS), 0, 0, 1, backup_list_run},
 	{"backup", "show", "VOLUME@NAME", "show a backup", NULL, OPTIONS(OPT_TARGET), 0, 1, 2, backup_show_run},

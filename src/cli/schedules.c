@@ -97,6 +97,17 @@ static struct js *body_of_options(const struct cli *cli, bool is_new)
 		js_set_u64(body, "parallel",
 			   quantity_value(cli, cli->values[OPT_PARALLEL], "--parallel",
 					  (struct quantity_form){QUANTITY_COUNT, 1, 16}));
+	const char *share = cli->values[OPT_VERIFY_SHARE];
+	if (share) {
+		char *number = mem_strdup(share);
+		size_t len = strlen(number);
+		if (len && number[len - 1] == '%')
+			number[len - 1] = '\0';
+		js_set_u64(body, "verify_percent",
+			   quantity_value(cli, number, "--verify",
+					  (struct quantity_form){QUANTITY_COUNT, 0, 100}));
+		free(number);
+	}
 	if (cli->values[OPT_RUN_LIMIT])
 		js_set_u64(body, "limit_bytes_per_s", rate_value(cli, cli->values[OPT_RUN_LIMIT], "--limit"));
 	return body;
@@ -192,10 +203,16 @@ void failing_schedules_print(const struct js *schedules)
 {
 	for (size_t i = 0; i < js_length(schedules) && i < FAILURES_MAX; i++) {
 		const struct js *s = js_at(schedules, i);
-		printf("schedule %s is failing on %llu of %llu volumes: %s: %s\n", js_path_text(s, "name"),
-		       (unsigned long long)js_path_u64(s, "volume_counts.failing"),
-		       (unsigned long long)js_path_u64(s, "volume_count"), js_path_text(s, "problem.volume"),
-		       js_path_text(s, "problem.message"));
+		if (!js_path_u64(s, "volume_count"))
+			printf("schedule %s is failing: all its volumes are gone. Give it others, pause it "
+			       "or delete it\n",
+			       js_path_text(s, "name"));
+		else
+			printf("schedule %s is failing on %llu of %llu volumes: %s: %s\n",
+			       js_path_text(s, "name"),
+			       (unsigned long long)js_path_u64(s, "volume_counts.failing"),
+			       (unsigned long long)js_path_u64(s, "volume_count"),
+			       js_path_text(s, "problem.volume"), js_path_text(s, "problem.message"));
 	}
 	if (js_length(schedules) > FAILURES_MAX)
 		printf("and %zu more: see 'oxbow schedule list'\n", js_length(schedules) - FAILURES_MAX);
@@ -280,7 +297,8 @@ int schedule_show(struct cli *cli)
 		{"Action", "action_text", COLUMN_TEXT},	 {"Cron", "cron", COLUMN_TEXT},
 		{"Time zone", "time_zone", COLUMN_TEXT}, {"Covers", "selection_text", COLUMN_TEXT},
 		{"Keeps", "keep_text", COLUMN_TEXT},	 {"Parallel per node", "parallel", COLUMN_COUNT},
-		{"Limit", "limit_text", COLUMN_TEXT},	 {"Next runs", "next_lines", COLUMN_LIST}};
+		{"Limit", "limit_text", COLUMN_TEXT},	 {"Verifies (%)", "verify_percent", COLUMN_COUNT},
+		{"Next runs", "next_lines", COLUMN_LIST}};
 	static const struct column results[] = {{"VOLUME", "volume", COLUMN_TEXT},
 						{"STATE", "state", COLUMN_TEXT},
 						{"LAST RUN (UTC)", "last_run", COLUMN_TIME},
@@ -324,6 +342,9 @@ static int run_await(struct cli *cli, const char *id)
 		 failing = js_path_u64(a.body, "volume_counts.failing");
 	if (failing) {
 		char *hint = mem_printf("see 'oxbow schedule show %s'", js_path_text(a.body, "name"));
+		if (!count)
+			fail(EXIT_FAILED, hint, "schedule %s failed: all its volumes are gone",
+			     js_path_text(a.body, "name"));
 		fail(EXIT_FAILED, hint, "schedule %s failed on %llu of %llu volumes: %s: %s",
 		     js_path_text(a.body, "name"), (unsigned long long)failing, (unsigned long long)count,
 		     js_path_text(a.body, "problem.volume"), js_path_text(a.body, "problem.message"));

@@ -444,6 +444,20 @@ tests:
         eval_time: 29m
         exp_samples:
           - {labels: '{alertname="OxbowBackupDamaged"}', value: 1}
+  - name: a last backup has vanished, another cluster writes, and a check is overdue
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_backup_missing{volume="db",target="t"}', values: '1x30'}
+      - {series: 'oxbow_backup_foreign{volume="db",target="t"}', values: '1x30'}
+      - {series: 'oxbow_backup_last_check_timestamp_seconds{volume="db",target="t"}', values: '-90000x30'}
+      - {series: 'oxbow_backup_last_check_timestamp_seconds{volume="db",target="u"}', values: '-9000x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowBackupMissing"}', value: 1}
+          - {labels: '{alertname="OxbowBackupForeign"}', value: 1}
+          - {labels: '{alertname="OxbowBackupUnchecked"}', value: 1}
   - name: a backup failed and its retry succeeded, and the next is due in an hour
     interval: 1m
     input_series:

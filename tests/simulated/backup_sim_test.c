@@ -2,8 +2,10 @@
  * backup_sim_test.c: scenarios of backups on whole simulated nodes. Each checks that the target lists exactly the backups that it should, that
  * each is the volume as it was, and that nothing is left behind. `oxbow-sim --nodes` mixes backups with random faults.
  */
+#include "backup/repo/repo.h"
 #include "control/backup/backup.h"
 #include "doubles/scenario.h"
+#include "sim/sim_wall.h"
 
 #define URL	    "s3://bucket/sim"
 #define BACKUPS_MAX 8u
@@ -312,6 +314,138 @@ static void lagging_plot(void)
 TEST(a_node_whose_records_lag_gives_no_final_error_for_a_repeated_request)
 {
 	scenario_play(lagging_plot, 1);
+}
+
+/* ---- the status ---- */
+
+#define HEALTH "/v1/health/cluster"
+
+static void hours_pass(uint64_t hours)
+{
+	const uint64_t wall_ns = rt_wall_ns(w.machines[0].rt) + hours * 3600 * NS_PER_S;
+	machines_for_each (m)
+		sim_node_set_wall(m->sim_node, wall_ns);
+}
+
+static void object_remove(const char *part)
+{
+	for (size_t i = objects_memory_count(scenario.store); i-- > 0;) {
+		char *name = mem_strdup(objects_memory_name(scenario.store, i));
+		if (strstr(name, part))
+			objects_memory_damage(scenario.store, name, OBJECTS_REMOVE);
+		free(name);
+	}
+}
+
+static void unattended_plot(void)
+{
+	static const char *const kinds[] = {"\"damaged\"", "\"missing\"", "\"unchecked\""};
+	story_begin();
+	EXPECT(shows(HEALTH, "\"backup_problem_count\":0") && *replied("backups_checked"));
+	if (scenario.variant < 2)
+		object_remove(scenario.variant ? "/volumes/" : "/packs/");
+	objects_memory_faults(scenario.store)->is_down = scenario.variant == 2;
+	hours_pass(scenario.variant == 2 ? 25 : 7);
+	AWAIT(shows(HEALTH, kinds[scenario.variant]));
+	EXPECT(js_true(js_get(scenario.json, "needs_attention")));
+	objects_memory_faults(scenario.store)->is_down = false;
+	if (scenario.variant == 0)
+		backup_remove(&story.backups[0]);
+	story.backups[0].is_gone = scenario.variant < 2;
+	if (scenario.variant < 2)
+		backup_make("");
+	AWAIT(shows(HEALTH, "\"backup_problem_count\":0"));
+	story_end();
+}
+
+TEST(the_status_names_lost_packs_a_vanished_backup_and_an_overdue_check_without_being_asked_to_look)
+{
+	scenario_play(unattended_plot, 3);
+}
+
+static int no_extents(void *ctx, bool changed_only, uint64_t offset_bytes, uint64_t len_bytes,
+		      struct image_range *ranges, size_t max, size_t *count)
+{
+	(void)ctx, (void)changed_only, (void)offset_bytes, (void)len_bytes, (void)ranges, (void)max;
+	*count = 0;
+	return 0;
+}
+
+/* What a copy of this cluster stores: the same volume and id, and other data. */
+static void twin_backup(const struct uuid *id)
+{
+	struct objects *store;
+	struct target *target;
+	struct backup_info info = {.id = *id,
+				   .snapshot_id = rt_random_uuid(rt_current()),
+				   .name = "twin",
+				   .volume_name = "v",
+				   .size_bytes = POOL_BLOCK_BYTES,
+				   .created_wall_ns = rt_wall_ns(w.machines[0].rt)};
+	CHECK_OK(uuid_parse(ID(1), &info.volume_id));
+	CHECK_OK(objects_open(objects_memory_factory(scenario.store), rt_current(),
+			      &(struct objects_location){.url = URL}, &store, NULL));
+	CHECK_OK(target_open(store, &(struct target_options){0}, &target, NULL));
+	CHECK_OK(repo_backup(target, &info, &(struct repo_source){.extents = no_extents}, NULL, NULL, NULL));
+	target_close(target);
+	objects_close(store);
+}
+
+static void twin_plot(void)
+{
+	story_begin();
+	const struct backup *b = backup_new(",\"origin\":\"" BACKUP_ORIGIN_SCHEDULE ID(2) "\"");
+	twin_backup(&b->id);
+	must("POST", VOLUME "/backups", "%s", b->body);
+	AWAIT(shows(b->job_path, "\"ended\":\""));
+	EXPECT(strcmp(replied("state"), "failed") == 0 && strstr(scenario.reply, "a copy of this one"));
+	backup_make("");
+	AWAIT(shows(HEALTH, "v@twin"));
+	backup_make("");
+	AWAIT(shows(HEALTH, "\"backup_problem_count\":0"));
+}
+
+TEST(the_backup_of_a_copy_of_the_cluster_is_not_taken_for_its_own_and_is_reported)
+{
+	scenario_play(twin_plot, 1);
+}
+
+/* Two backups hold both turns of node a when their volumes' disk hangs. A third volume is served there from node b's disk. */
+static void hung_plot(void)
+{
+	static const char *const volumes[] = {"v", "v2", "far"};
+	char job_paths[3][64], path[64];
+	story_begin();
+	must("POST", "/v1/volumes", "{\"name\":\"v2\",\"size_bytes\":4096,\"pool\":\"a\"}");
+	must("POST", "/v1/volumes", "{\"name\":\"far\",\"size_bytes\":4096,\"copies\":\"b\"}");
+	must("POST", "/v1/volumes/far/move", "{\"node\":\"a\"}");
+	content_set(&story.now, 0, CONTENT_BLOCKS_MAX, 9);
+	for (size_t i = 0; i < 3; i++)
+		content_write(volumes[i], &story.now);
+	for (size_t i = 0; i < 3; i++) {
+		snprintf(path, sizeof(path), "/v1/volumes/%s/backups", volumes[i]);
+		EXPECT(call(w.machines, "POST", path, "{\"name\":\"x\",\"limit_bytes_per_s\":%u}",
+			    i < 2 ? 200000 : 0) /
+			       100 ==
+		       2);
+		snprintf(job_paths[i], sizeof(job_paths[i]), "/v1/jobs/%s", replied("id"));
+	}
+	struct sim_disk_faults *disk =
+		sim_disk_faults(sim_disk_find(w.machines[0].sim_node, WORLD_DISK_PATH));
+	disk->stall_one_in = 1;
+	disk->stall_ns = 60 * NS_PER_S;
+	AWAIT(shows(job_paths[2], "\"state\":\"done\""));
+	EXPECT(shows(job_paths[0], "the volume does not answer"));
+	disk->stall_one_in = 0;
+	for (size_t i = 0; i < 2; i++)
+		AWAIT(shows(job_paths[i], "\"state\":\"done\""));
+}
+
+TEST(volumes_that_hang_do_not_hold_up_the_backups_of_others)
+{
+	scenario.is_local = true;
+	scenario_play(hung_plot, 1);
+	scenario.is_local = false;
 }
 
 TEST(each_planted_bug_is_caught_by_the_check_that_is_there_for_it)

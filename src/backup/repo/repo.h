@@ -45,6 +45,8 @@ struct repo_source {
 	/* The snapshot_id of the base snapshot, or nil if there is none. It is used only if the target has a healthy backup of that snapshot.
 	 * Otherwise all data is read, and only what differs from the newest backup is sent. */
 	struct uuid base_snapshot_id;
+	/* A chunk for which `read` returns OXE_CORRUPT is recorded as lost. The backup is then complete, and damaged. */
+	bool skips_damage;
 };
 
 /* Makes the backup that the first part of `info` describes; on success *result (may be NULL) has all of it.
@@ -93,5 +95,23 @@ struct repo_verified {
 OX_CHECKED int repo_verify(struct target *target, const struct uuid *volume_id, const struct uuid *backup_id,
 			   bool is_deep, struct repo_control *control, struct repo_verified *result,
 			   struct objects_why *why);
+
+/* What a check has found: the packs that the volume's backups need were all there, when the packs up to that session had this digest. */
+struct repo_inventory {
+	uint32_t session; /* 0: nothing is known */
+	uint64_t digest;
+};
+
+struct repo_check {
+	uint32_t percent,
+		first_percent; /* the share of the data to read: the slices from first_percent on, of 100 */
+	struct repo_inventory inventory; /* the last check's before the call, and this one's after it */
+};
+
+/* A quick verification of all of a volume's backups that also reads a share of their data. If no pack has come or gone since the inventory
+ * but those of later sessions, and the share is 0, it reads only the index nodes that those sessions wrote. */
+OX_CHECKED int repo_check(struct target *target, const struct uuid *volume_id, struct repo_check *check,
+			  struct repo_control *control, struct repo_verified *result,
+			  struct objects_why *why);
 
 #endif

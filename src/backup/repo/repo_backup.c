@@ -16,7 +16,7 @@ struct attempt {
 	/* What the next record is to say. */
 	struct entry root;
 	uint32_t next_chunk;
-	uint64_t stored_bytes;
+	struct writer_added added;
 	bool is_complete;
 };
 
@@ -73,6 +73,7 @@ static int begin_change(void *ctx, struct volume_state *state, struct objects_wh
 		struct backup_info info = a->info;
 		info.sequence = b->info.sequence;
 		info.stored_bytes = b->info.stored_bytes;
+		info.damaged_bytes = b->info.damaged_bytes;
 		b->info = info;
 		b->writer = a->writer;
 		a->is_resumed = true;
@@ -118,7 +119,10 @@ static int advance_change(void *ctx, struct volume_state *state, struct objects_
 
 	own->root = a->root;
 	own->next_chunk = a->next_chunk;
-	own->info.stored_bytes += a->stored_bytes;
+	own->info.stored_bytes += a->added.stored_bytes;
+	own->info.damaged_bytes =
+		u64_min(own->info.damaged_bytes + a->added.lost_bytes, own->info.size_bytes);
+	own->is_suspect |= own->info.damaged_bytes > 0;
 	own->info.is_complete = a->is_complete;
 	if (a->is_complete) {
 		own->info.finished_wall_ns = rt_wall_ns(rt_current());
@@ -128,13 +132,13 @@ static int advance_change(void *ctx, struct volume_state *state, struct objects_
 	return 0;
 }
 
-static int checkpoint_record(void *ctx, const struct entry *root, uint32_t next_chunk, uint64_t stored_bytes,
-			     struct objects_why *why)
+static int checkpoint_record(void *ctx, const struct entry *root, uint32_t next_chunk,
+			     struct writer_added added, struct objects_why *why)
 {
 	struct attempt *a = ctx;
 	a->root = *root;
 	a->next_chunk = next_chunk;
-	a->stored_bytes = stored_bytes;
+	a->added = added;
 	return log_commit(&a->volume, &a->state, advance_change, a, why);
 }
 
@@ -155,7 +159,7 @@ static int attempt_write(struct attempt *a, struct task *task, struct objects_wh
 					 .task = task,
 					 .checkpoint = checkpoint_record,
 					 .ctx = a};
-	int err = writer_run(&options, &a->root, &a->stored_bytes, why);
+	int err = writer_run(&options, &a->root, &a->added, why);
 	free(damaged.packs);
 	free(begun);
 	if (!err)

@@ -111,7 +111,9 @@ static int range_read(void *ctx, size_t index, struct objects_why *why)
 	pack_key(fetch->volume, &range.reads[0]->entry.pack, key);
 	for (int attempt = 0; range.count && attempt < READ_ATTEMPTS; attempt++) {
 		uint64_t size_bytes = UINT64_MAX;
-		int err = range_fetch(fetch, range, key, why);
+		int err = pack_is_of_lost_chunks(&range.reads[0]->entry.pack)
+				  ? OXE_NOENT
+				  : range_fetch(fetch, range, key, why);
 		if (err == OXE_RANGE)
 			err = objects_stat(fetch->volume->repo->target.store, key, &size_bytes, why);
 		if (err && err != OXE_NOENT)
@@ -189,6 +191,9 @@ int blob_fault_describe(const struct repo_volume *volume, const struct pack_id *
 					    [BLOB_WRONG] = "fails its checksum"};
 	char key[OBJECTS_KEY_MAX];
 	assert(fault != BLOB_SOUND);
+	if (pack_is_of_lost_chunks(pack))
+		return objects_fail(why, OXE_CORRUPT,
+				    "Part of the volume could not be read when it was backed up.");
 	return objects_fail(why, OXE_CORRUPT, "Pack %s of %s %s.", pack_key(volume, pack, key),
 			    objects_url(volume->repo->target.store), texts[fault]);
 }

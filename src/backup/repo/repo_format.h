@@ -67,6 +67,15 @@ static inline bool entry_is_hole(const struct entry *e)
 	return e->len_bytes == 0;
 }
 
+/* A chunk that could not be read from the volume points to a pack that no writer makes, so older releases see it as damaged too. */
+#define ENTRY_LOST                                                                                           \
+	((struct entry){.pack.session = 1, .len_bytes = BLOB_OVERHEAD_BYTES + 1, .chunks = 1, .hash = "lost"})
+
+static inline bool pack_is_of_lost_chunks(const struct pack_id *id)
+{
+	return id->session && !id->writer;
+}
+
 static inline bool entry_same_content(const struct entry *a, const struct entry *b)
 {
 	return entry_is_hole(a) == entry_is_hole(b) && !memcmp(a->hash, b->hash, HASH_BYTES);

@@ -649,6 +649,86 @@ STORY(a_quick_check_finds_missing_and_truncated_packs)
 	CHECK_EQ(verify(true), 0);
 }
 
+static size_t check(struct repo_check *c)
+{
+	backup_list_free(&verified.backups);
+	MUST(repo_check(target, &volume_id, c, &control, &verified, &why));
+	return verified.damaged_count;
+}
+
+STORY(a_check_reads_only_the_new_index_unless_a_pack_has_gone)
+{
+	struct repo_check c = {0};
+	two_backups_make();
+	CHECK_EQ(check(&c), 0);
+	const uint64_t whole_bytes = control.progress.read_bytes;
+	CHECK_EQ(check(&c), 0);
+	CHECK_EQ(control.progress.read_bytes, 0);
+	change(2, 400, 300);
+	MUST(backup(2, &snapshots[1]));
+	CHECK_EQ(check(&c), 0);
+	CHECK(control.progress.read_bytes && control.progress.read_bytes < whole_bytes / 2);
+
+	/* A pack that one listing lacked must not go unnoticed later. */
+	struct repo_check blind = {0};
+	objects_memory_faults(memory)->empty_listing_one_in = 1;
+	CHECK_EQ(check(&blind), 0);
+	objects_memory_damage(memory, object("/packs/", 3), OBJECTS_REMOVE);
+	CHECK(!blind.inventory.session);
+	objects_memory_faults(memory)->empty_listing_one_in = 0;
+	CHECK_EQ(check(&c), 3);
+}
+
+STORY(the_shares_of_checks_add_up_to_all_data)
+{
+	uint64_t read_bytes = 0, finder_count = 0;
+	two_backups_make();
+	for (uint32_t first = 0; first < 100; first += 25) {
+		CHECK_EQ(check(&(struct repo_check){.percent = 25, .first_percent = first}), 0);
+		CHECK(control.progress.read_bytes < 600 * 1000 / 2);
+		read_bytes += control.progress.read_bytes;
+	}
+	CHECK(read_bytes > 600 * 1000);
+	byte_flip(object("/packs/", 5), 2500);
+	for (uint32_t first = 0; first < 100; first += 25)
+		finder_count += check(&(struct repo_check){.percent = 25, .first_percent = first}) > 0;
+	CHECK(finder_count > 0);
+}
+
+static struct repo_source sound_source;
+
+static int read_but_chunk_40(void *ctx, void *data, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	return 40 * CHUNK - offset_bytes < len_bytes ? OXE_CORRUPT
+						     : sound_source.read(ctx, data, offset_bytes, len_bytes);
+}
+
+STORY(a_chunk_that_the_volume_cannot_read_is_lost_in_that_backup_alone)
+{
+	begin("pass", 100, 1, 1000);
+	struct backup_info info = snapshot_info(&snapshots[0], VOLUME, 0);
+	snapshot_source_init(&source, &snapshots[0], NULL);
+	sound_source = source.source;
+	source.source.read = read_but_chunk_40;
+	CHECK_ERR(repo_backup(target, &info, &source.source, NULL, NULL, &why), OXE_CORRUPT);
+	source.source.skips_damage = true;
+	MUST(repo_backup(target, &info, &source.source, NULL, NULL, &why));
+	CHECK_EQ(find("secret-volume@b0").damaged_bytes, CHUNK);
+	CHECK(verify(false) == 1 && verify(true) == 1 && !verified.damaged_packs);
+
+	static uint8_t data[16 * CHUNK];
+	struct image_range damaged;
+	struct image *image = image_open(0);
+	CHECK_ERR(image_read(image, data, 32 * CHUNK, sizeof(data), &damaged, &why), OXE_CORRUPT);
+	CHECK(damaged.offset_bytes == 40 * CHUNK && damaged.len_bytes == CHUNK);
+	image_close(image);
+	change(1, 0, 100);
+	MUST(backup(1, &snapshots[0]));
+	MUST(restore(1));
+	delete_and_collect(0);
+	CHECK_EQ(verify(true), 0);
+}
+
 STORY(a_lost_index_is_not_inherited_and_frees_no_pack)
 {
 	two_backups_make();

@@ -1,6 +1,9 @@
 /* repo_verify.c: checks backups, and records their damage in the log. */
 #include "backup/repo/repo_walk.h"
 
+#include "base/bytes.h"
+#include "base/prng.h"
+
 #define VERIFY_ATTEMPTS 8
 
 struct verification {
@@ -10,6 +13,8 @@ struct verification {
 	struct walk walk;
 	struct task task;
 	bool is_deep;
+	struct repo_check check;
+	struct repo_inventory found;
 	uint32_t damage_epoch; /* when the walk began */
 	uint64_t wall_ns;
 	bool is_outdated; /* the walk's findings no longer describe the target */
@@ -64,6 +69,19 @@ static int findings_change(void *ctx, struct volume_state *state, struct objects
 	return is_changed && !v->is_outdated ? 0 : LOG_UNCHANGED;
 }
 
+static uint64_t table_digest(const struct pack_table *table, uint32_t session)
+{
+	uint64_t digest = 0;
+	for (size_t i = 0; i < table->count && table->packs[i].id.session <= session; i++) {
+		const struct table_pack *pack = &table->packs[i];
+		const le64 fields[] = {le64_of(digest),
+				       le64_of((uint64_t)pack->id.session << 32 | pack->id.number),
+				       le64_of(pack->id.writer), le64_of(pack->size_bytes)};
+		digest = hash_bytes(fields, sizeof(fields));
+	}
+	return digest;
+}
+
 static int backups_walk(struct verification *v, const struct uuid *backup_id, struct objects_why *why)
 {
 	uint64_t chunks = 0;
@@ -72,8 +90,14 @@ static int backups_walk(struct verification *v, const struct uuid *backup_id, st
 				.mode = v->is_deep ? WALK_DEEP : WALK_QUICK,
 				.task = &v->task,
 				.table = &v->table,
+				.percent = v->check.percent,
+				.first_percent = v->check.first_percent,
 				.known_damaged = &v->state.damaged};
+	bool is_sound = !v->state.damaged.count && !v->state.damaged.through_session,
+	     is_idle = !v->state.rewriter;
 	for (const struct backup_record *b = v->state.backups; b < v->state.backups + v->state.count; b++) {
+		is_sound &= !b->is_suspect;
+		is_idle &= b->info.is_complete;
 		if (!b->info.is_complete || (backup_id && !uuid_equal(backup_id, &b->info.id)))
 			continue;
 		walk_root_add(&v->walk, b);
@@ -88,7 +112,22 @@ static int backups_walk(struct verification *v, const struct uuid *backup_id, st
 	v->damage_epoch = v->state.damage_epoch;
 	v->table.count = 0;
 	int err = pack_table_next(&v->volume, &v->table, why);
-	return err ? err : walk_run(&v->walk, why);
+	if (err)
+		return err;
+
+	/* With every session closed, later trees reach only those older packs that these trees reach (B5). */
+	const struct repo_inventory *known = &v->check.inventory;
+	is_sound &= v->table.is_last;
+	if (is_sound && !v->check.percent && known->session <= v->state.number &&
+	    known->digest == table_digest(&v->table, known->session))
+		v->walk.sound_session = known->session;
+	err = walk_run(&v->walk, why);
+	v->found = (struct repo_inventory){0};
+	if (is_sound && !v->walk.has_unlisted && !*v->walk.first_damage.text) {
+		v->found.session = is_idle ? v->state.number : v->walk.sound_session;
+		v->found.digest = table_digest(&v->table, v->found.session);
+	}
+	return err;
 }
 
 static int result_fill(const struct verification *v, struct repo_verified *result, struct objects_why *why)
@@ -140,14 +179,16 @@ static int verification_try(struct verification *v, const struct uuid *backup_id
 	return is_read_only(err) ? 0 : err;
 }
 
-int repo_verify(struct target *target, const struct uuid *volume_id, const struct uuid *backup_id,
-		bool is_deep, struct repo_control *control, struct repo_verified *result,
-		struct objects_why *why)
+static int verification_run(struct target *target, const struct uuid *volume_id, const struct uuid *backup_id,
+			    bool is_deep, struct repo_check *check, struct repo_control *control,
+			    struct repo_verified *result, struct objects_why *why)
 {
 	struct verification *v = mem_zalloc(sizeof(*v));
 	*result = (struct repo_verified){0};
 	v->volume.id = *volume_id;
+	assert(check->percent <= 100 && check->first_percent < 100);
 	v->is_deep = is_deep;
+	v->check = *check;
 	v->wall_ns = rt_wall_ns(rt_current());
 	v->is_outdated = true;
 	task_init(&v->task, control);
@@ -166,11 +207,27 @@ int repo_verify(struct target *target, const struct uuid *volume_id, const struc
 		objects_fail(&result->first_damage, 0,
 			     "The volume's newest log record in %s was damaged, so its last change is lost.",
 			     objects_url(target->store));
-	if (!err)
+	if (!err) {
+		check->inventory = v->found;
 		task_finish(&v->task);
+	}
 	walk_free(&v->walk);
 	free(v->table.packs);
 	volume_state_free(&v->state);
 	free(v);
 	return err;
+}
+
+int repo_verify(struct target *target, const struct uuid *volume_id, const struct uuid *backup_id,
+		bool is_deep, struct repo_control *control, struct repo_verified *result,
+		struct objects_why *why)
+{
+	return verification_run(target, volume_id, backup_id, is_deep, &(struct repo_check){0}, control,
+				result, why);
+}
+
+int repo_check(struct target *target, const struct uuid *volume_id, struct repo_check *check,
+	       struct repo_control *control, struct repo_verified *result, struct objects_why *why)
+{
+	return verification_run(target, volume_id, NULL, check->percent == 100, check, control, result, why);
 }

@@ -3,6 +3,8 @@
 
 #define LINKS_MAX    65536
 #define SIZES_CACHED 1024
+#define SLICE_CHUNKS 16 /* read together when a share of the data is verified */
+#define SLICE_STEP   61 /* coprime with 100, and spreads any share evenly over the volume */
 
 /* One distinct blob. The visits of a batch are in disk order, and a batch has all the visits of each of its places. */
 struct visit {
@@ -119,6 +121,7 @@ static void liveness_count(struct walk *walk, const struct entry *e, unsigned le
 {
 	struct table_pack *pack = walk->mode == WALK_REWRITE ? NULL : table_find(walk->table, &e->pack);
 	uint64_t bytes = e->len_bytes + (level == LEVEL_CHUNK ? PACK_ROW_BYTES : 0);
+	walk->has_unlisted |= !pack || pack->size_bytes < (uint64_t)e->offset_bytes + e->len_bytes;
 	if (pack)
 		pack->live_bytes = (uint32_t)u64_min(pack->live_bytes + bytes, UINT32_MAX);
 }
@@ -128,7 +131,8 @@ static void damage_note(struct walk *walk, struct visit *v)
 	v->damaged_chunks = v->entry.chunks;
 	if (!*walk->first_damage.text)
 		blob_fault_describe(walk->volume, &v->entry.pack, v->fault, &walk->first_damage);
-	damaged_packs_add(&walk->damaged, &v->entry.pack);
+	if (!pack_is_of_lost_chunks(&v->entry.pack))
+		damaged_packs_add(&walk->damaged, &v->entry.pack);
 }
 
 /* Another blob with the same content at the same place, in a pack that stays, and not known to be damaged. */
@@ -215,7 +219,8 @@ static int chunks_visit(struct walker *w, struct visit *visits, size_t count, st
 	int err = 0;
 	for (struct visit *v = visits; !err && v < visits + count; v++) {
 		liveness_count(walk, &v->entry, LEVEL_CHUNK);
-		if (walk->mode == WALK_DEEP ||
+		uint64_t slice = (uint64_t)v->first_chunk / SLICE_CHUNKS * SLICE_STEP;
+		if (walk->mode == WALK_DEEP || (slice + 100 - walk->first_percent) % 100 < walk->percent ||
 		    (walk->mode == WALK_QUICK && damaged_packs_has(walk->known_damaged, &v->entry.pack)))
 			chosen[n++] = v;
 		else if (walk->mode == WALK_QUICK)
@@ -224,9 +229,12 @@ static int chunks_visit(struct walker *w, struct visit *visits, size_t count, st
 	if (!err)
 		err = walk->mode == WALK_REWRITE ? chunks_move(walk, visits, count, chosen, why)
 						 : chunks_read(walk, chosen, n, false, why);
-	for (size_t i = 0; !err && i < count; i++)
+	for (size_t i = 0; !err && i < count; i++) {
+		if (pack_is_of_lost_chunks(&visits[i].entry.pack))
+			visits[i].fault = BLOB_PACK_MISSING;
 		if (visits[i].fault)
 			damage_note(walk, &visits[i]);
+	}
 	free(chosen);
 	return err;
 }
@@ -289,7 +297,8 @@ static int children_visit(struct walker *w, unsigned level, struct visit *visits
 			size_t first_of_place = c.visit_count;
 			for (size_t i = first; i < end; i++) {
 				const struct entry *e = &nodes[i].entries[slot];
-				if (!visits[i].fault && !entry_is_hole(e))
+				if (!visits[i].fault &&
+				    e->pack.session > w->walk->sound_session) /* no hole either */
 					c.links[c.link_count++] =
 						(struct link){(uint32_t)i, slot,
 							      child_add(&c, first_of_place, e, first_chunk)};
@@ -363,7 +372,7 @@ int walk_run(struct walk *walk, struct objects_why *why)
 	if (!walk->roots) /* callers iterate by pointer, which NULL does not allow */
 		walk->roots = mem_alloc(sizeof(walk->roots[0]));
 	for (uint32_t i = 0; i < walk->root_count; i++)
-		if (!entry_is_hole(&walk->roots[i].before))
+		if (walk->roots[i].before.pack.session > walk->sound_session)
 			c.links[c.link_count++] = (struct link){
 				.parent = i, .child = child_add(&c, 0, &walk->roots[i].before, 0)};
 	int err = c.visit_count ? nodes_visit(w, LEVEL_ROOT, c.visits, c.visit_count, why) : 0;

@@ -45,7 +45,9 @@ struct walk {
 	struct task *task;
 	struct pack_table *table;
 	const struct damaged_packs *known_damaged;
-	struct packer *packer; /* for WALK_REWRITE */
+	struct packer *packer;		 /* for WALK_REWRITE */
+	uint32_t percent, first_percent; /* for WALK_QUICK, as in struct repo_check */
+	uint32_t sound_session; /* blobs up to this session, and so all below them, are not visited */
 	struct walk_root *roots;
 	size_t root_count;
 
@@ -53,6 +55,7 @@ struct walk {
 	struct damaged_packs damaged; /* those in which a backup still has an unreadable blob */
 	struct objects_why first_damage;
 	uint32_t unreadable_session; /* the newest that wrote an unreadable node; 0: none */
+	bool has_unlisted;	     /* some blob is not in a pack of the table */
 };
 
 void walk_root_add(struct walk *walk, const struct backup_record *backup);

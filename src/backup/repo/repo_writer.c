@@ -26,7 +26,7 @@ struct draft {
 
 struct step {
 	struct draft *draft;
-	bool closes_draft;
+	bool closes_draft, is_lost;
 	uint32_t chunk;
 	struct entry entry;  /* the base's if it may be reused, else a hole; then the result */
 	size_t stored_bytes; /* not 0: the chunk is new, and this long in compressed form */
@@ -63,7 +63,8 @@ struct writer {
 	struct batch batches[BATCHES];
 	uint64_t started_count, retired_count; /* of batches */
 	struct entry root;
-	uint64_t unrecorded_chunks, unrecorded_bytes; /* read and stored since the last checkpoint */
+	uint64_t unrecorded_chunks; /* read since the last checkpoint */
+	struct writer_added added;
 	uint64_t packed_chunks, packed_bytes; /* new ones that count as done, whether sent yet or not */
 };
 
@@ -152,8 +153,8 @@ static void batch_compress(void *arg)
 		uint8_t hash[HASH_BYTES];
 		if (step->closes_draft)
 			continue;
-		if (bytes_are_zero(plain, REPO_CHUNK_BYTES)) {
-			step->entry = (struct entry){0};
+		if (step->is_lost || bytes_are_zero(plain, REPO_CHUNK_BYTES)) {
+			step->entry = step->is_lost ? ENTRY_LOST : (struct entry){0};
 			continue;
 		}
 		cipher_hash(b->cipher, plain, REPO_CHUNK_BYTES, hash);
@@ -170,7 +171,7 @@ static void batch_main(void *arg)
 	struct batch *b = arg;
 	const struct repo_source *source = b->writer->options.source;
 	for (size_t i = 0, run = 1; !b->err && i < b->count; i += run) {
-		const struct step *step = &b->steps[i];
+		struct step *step = &b->steps[i];
 		run = 1;
 		if (step->closes_draft)
 			continue;
@@ -182,6 +183,15 @@ static void batch_main(void *arg)
 		memset(plain + len_bytes, 0, run * REPO_CHUNK_BYTES - len_bytes);
 		b->failed_offset_bytes = offset_bytes;
 		b->err = source->read(source->ctx, plain, offset_bytes, len_bytes);
+		if (b->err != OXE_CORRUPT || !source->skips_damage)
+			continue;
+		b->err = 0;
+		for (uint64_t at = 0; !b->err && at < len_bytes; at += REPO_CHUNK_BYTES, step++) {
+			int err = source->read(source->ctx, plain + at, offset_bytes + at,
+					       u64_min(REPO_CHUNK_BYTES, len_bytes - at));
+			step->is_lost = err == OXE_CORRUPT;
+			b->err = step->is_lost ? 0 : err;
+		}
 	}
 	if (!b->err && b->chunk_count)
 		rt_offload_bulk(batch_compress, b);
@@ -204,7 +214,7 @@ static int draft_store(struct writer *w, struct draft *draft, struct objects_why
 	if (err)
 		return err;
 	draft->is_changed = false;
-	w->unrecorded_bytes += entry.len_bytes;
+	w->added.stored_bytes += entry.len_bytes;
 	if (draft->parent)
 		draft_set(draft->parent, draft->slot, &entry);
 	else
@@ -231,8 +241,9 @@ static int batch_retire(struct writer *w, struct objects_why *why)
 			if (step->stored_bytes) {
 				err = packer_chunk_add(w->packer, step->chunk, stored_slot(b, i),
 						       step->stored_bytes, &step->entry, why);
-				w->unrecorded_bytes += step->entry.len_bytes;
+				w->added.stored_bytes += step->entry.len_bytes;
 			}
+			w->added.lost_bytes += step->is_lost ? REPO_CHUNK_BYTES : 0;
 			draft_set(step->draft, step->chunk % NODE_SLOTS, &step->entry);
 		}
 		if (err)
@@ -298,9 +309,9 @@ static int checkpoint_make(struct writer *w, struct draft *draft, uint64_t next_
 	if (!err)
 		err = packer_flush(w->packer, why);
 	if (!err)
-		err = w->options.checkpoint(w->options.ctx, &w->root, (uint32_t)next_chunk,
-					    w->unrecorded_bytes, why);
-	w->unrecorded_chunks = w->unrecorded_bytes = 0;
+		err = w->options.checkpoint(w->options.ctx, &w->root, (uint32_t)next_chunk, w->added, why);
+	w->unrecorded_chunks = 0;
+	w->added = (struct writer_added){0};
 	return err;
 }
 
@@ -321,7 +332,7 @@ static int chunk_plan(struct writer *w, struct draft *leaf, uint32_t chunk, stru
 	if (!entry_is_hole(&step.entry)) {
 		struct repo_progress *progress = &w->options.task->control->progress;
 		draft_set(leaf, chunk % NODE_SLOTS, &step.entry);
-		w->unrecorded_bytes += step.entry.len_bytes;
+		w->added.stored_bytes += step.entry.len_bytes;
 		progress->resumed_bytes =
 			u64_min(progress->resumed_bytes + REPO_CHUNK_BYTES, progress->total_bytes);
 		task_advance(w->options.task, REPO_CHUNK_BYTES, 0);
@@ -430,7 +441,7 @@ static void progress_take_back(struct task *task, uint64_t packed_chunks, uint64
 	task_advance(task, 0, 0);
 }
 
-int writer_run(const struct writer_options *options, struct entry *root, uint64_t *stored_bytes,
+int writer_run(const struct writer_options *options, struct entry *root, struct writer_added *added,
 	       struct objects_why *why)
 {
 	const struct backup_record *backup = options->backup;
@@ -462,7 +473,7 @@ int writer_run(const struct writer_options *options, struct entry *root, uint64_
 	if (!err)
 		err = packer_flush(w->packer, why);
 	*root = w->root;
-	*stored_bytes = w->unrecorded_bytes;
+	*added = w->added;
 	uint64_t packed_chunks = w->packed_chunks, packed_bytes = w->packed_bytes;
 	writer_free(w); /* waits for the uploads */
 	if (err)

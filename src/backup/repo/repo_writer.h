@@ -4,6 +4,11 @@
 
 #include "backup/repo/repo_impl.h"
 
+/* Since the last checkpoint. */
+struct writer_added {
+	uint64_t stored_bytes, lost_bytes;
+};
+
 struct writer_options {
 	const struct repo_volume *volume;
 	const struct repo_source *source;
@@ -11,14 +16,14 @@ struct writer_options {
 	const struct damaged_packs *damaged;
 	bool is_resumed;
 	struct task *task;
-	/* Records that `root` is in the target, and is right below next_chunk. `stored_bytes` were added since the last time. */
-	int (*checkpoint)(void *ctx, const struct entry *root, uint32_t next_chunk, uint64_t stored_bytes,
+	/* Records that `root` is in the target, and is right below next_chunk. */
+	int (*checkpoint)(void *ctx, const struct entry *root, uint32_t next_chunk, struct writer_added added,
 			  struct objects_why *why);
 	void *ctx;
 };
 
-/* On success the tree of *root is in the target, and *stored_bytes were added since the last checkpoint. Suspends. */
-OX_CHECKED int writer_run(const struct writer_options *options, struct entry *root, uint64_t *stored_bytes,
-			  struct objects_why *why);
+/* On success the tree of *root is in the target. Suspends. */
+OX_CHECKED int writer_run(const struct writer_options *options, struct entry *root,
+			  struct writer_added *added, struct objects_why *why);
 
 #endif

@@ -358,7 +358,7 @@ static int ublk_detach(struct call *c)
 		{"keep_daily", FIELD_BYTES, false}, {"keep_weekly", FIELD_BYTES, false},                     \
 		{"keep_monthly", FIELD_BYTES, false}, {"keep_yearly", FIELD_BYTES, false},                   \
 		{"keep_within_s", FIELD_BYTES, false}, {"parallel", FIELD_COUNT, false},                     \
-		{"limit_bytes_per_s", FIELD_BYTES, false},                                                   \
+		{"limit_bytes_per_s", FIELD_BYTES, false}, {"verify_percent", FIELD_BYTES, false},           \
 	{                                                                                                    \
 		"is_paused", FIELD_BOOL, false                                                               \
 	}
@@ -566,7 +566,8 @@ const struct route api_routes[] = {
 	{"DELETE", "/v1/targets/{target}", target_delete, API_ADMIN, .statuses = "204 404 409"},
 	{"POST",   "/v1/targets/{target}/check", target_check_post, API_OPERATE, .is_report = true, .statuses = "200 404"},
 	{"POST",   "/v1/volumes/{volume}/backups", volume_backups_create, API_OPERATE, ANY_NODE,
-	 .body = {NAME, ID, TARGET, {"snapshot", FIELD_REF, false}, {"origin", FIELD_TEXT, false}, {"keep_snapshot", FIELD_BOOL, false}, RATE_LIMIT},
+	 .body = {NAME, ID, TARGET, {"snapshot", FIELD_REF, false}, {"origin", FIELD_TEXT, false}, {"keep_snapshot", FIELD_BOOL, false},
+		  {"skip_damaged", FIELD_BOOL, false}, RATE_LIMIT},
 	 .statuses = "200 201 404 409 507"},
 	{"GET",    "/v1/backups", backups_list, API_READ, .query = {TARGET, {"volume", FIELD_REF, false}}, .statuses = "200 404"},
 	{"GET",    "/v1/backups/{backup}", backup_show, API_READ, .query = {TARGET}, .statuses = "200 404"},

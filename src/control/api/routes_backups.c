@@ -62,6 +62,7 @@ int volume_backups_create(struct call *c)
 					       .origin = arg_text_or_null(c, "origin"),
 					       .drops_snapshot = arg_is_set(c, "keep_snapshot") &&
 								 !arg_bool(c, "keep_snapshot"),
+					       .skips_damage = arg_bool(c, "skip_damaged"),
 					       .limit_bytes_per_s = arg_number(c, "limit_bytes_per_s", 0)};
 	bool created;
 	int err = backup_name_check(c->api->backups, &request, &c->why);

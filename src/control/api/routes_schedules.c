@@ -83,6 +83,15 @@ static void progress_add(const struct report *r, const struct schedule *s, const
 		last_s = status.run.slot_s > last_s ? status.run.slot_s : last_s;
 		turn_take(r->api, r->shown, 1);
 	}
+	struct scheduled_volume lost = {0};
+	if (!count && (counts[SCHEDULE_FAILING] = schedule_lost_volumes(r->api->node, s, &lost.id)) != 0) {
+		const struct schedule_status status = {
+			.health = SCHEDULE_FAILING,
+			.run.message = "the volume no longer exists. Give the schedule other volumes, pause "
+				       "it or delete it"};
+		uuid_format(&lost.id, lost.name);
+		js_set(o, "problem", show_result(s, &lost, &status));
+	}
 	for (enum schedule_health h = 0; h < SCHEDULE_HEALTHS; h++)
 		js_set_u64(by_state, schedule_health_name(h), counts[h]);
 	js_set_text(o, "state",
@@ -135,6 +144,7 @@ static struct js *show_schedule(const struct report *r, const struct schedule *s
 	for (enum keep_rule rule = 0; rule < KEEP_RULES; rule++)
 		js_set_u64(o, keep_rule_name(rule), s->retention.keep[rule]);
 	js_set_u64(o, "parallel", s->parallel);
+	js_set_u64(o, "verify_percent", s->verify_percent);
 	js_set_u64(o, "limit_bytes_per_s", s->bytes_per_s);
 	time_set(o, "created", s->created_s);
 	time_set(o, "requested", s->request_s);
@@ -256,9 +266,11 @@ static void result_schedule(struct call *c, const struct schedule *s, bool has_r
 	r.has_results = has_results;
 	c->result = show_schedule(&r, s);
 	free(r.volumes);
-	if (!document_u64(c->result, "volume_count") && (s->selects_all || *s->selector))
+	const bool awaits_volumes =
+		!document_u64(c->result, "volume_count") && !js_is_object(js_get(c->result, "problem"));
+	if (awaits_volumes && (s->selects_all || *s->selector))
 		warning_add(warnings, mem_printf("no volume matches schedule %s yet", s->name));
-	else if (!document_u64(c->result, "volume_count"))
+	else if (awaits_volumes)
 		warning_add(
 			warnings,
 			mem_printf("schedule %s covers no volume yet: give it --volume, --label or "
@@ -309,6 +321,7 @@ static int schedule_change(struct call *c, const char *name, const struct uuid *
 				     .selects_all = number_or_null(c, "all_volumes"),
 				     .is_paused = number_or_null(c, "is_paused"),
 				     .parallel = number_or_null(c, "parallel"),
+				     .verify_percent = number_or_null(c, "verify_percent"),
 				     .bytes_per_s = number_or_null(c, "limit_bytes_per_s")};
 	for (enum keep_rule rule = 0; rule < KEEP_RULES; rule++)
 		spec.keep[rule] = number_or_null(c, keep_rule_name(rule));

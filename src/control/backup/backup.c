@@ -10,6 +10,7 @@ struct backups *backups_new(struct node *n)
 	jobs_kind_add(b->jobs,
 		      &(struct job_kind){"backup", b, backup_job_run, backup_job_finish, .is_routine = true});
 	jobs_kind_add(b->jobs, &(struct job_kind){"verify", b, verify_job_run, .is_routine = true});
+	jobs_kind_add(b->jobs, &(struct job_kind){"check", b, check_job_run, .is_routine = true});
 	jobs_kind_add(b->jobs, &(struct job_kind){"collect", b, collect_job_run, .is_routine = true});
 	return b;
 }
@@ -17,6 +18,7 @@ struct backups *backups_new(struct node *n)
 void backups_start(struct backups *b, struct objects_factory *factory)
 {
 	b->factory = factory;
+	b->started_wall_ns = rt_wall_ns(node_rt(b->node));
 	job_service_start(b->jobs);
 	fiber_spawn_big(node_rt(b->node), "backup-cleanup", last_cleanup_main, b);
 }

@@ -2,7 +2,7 @@
  * backup.h: backup targets, and backups of this cluster's volumes.
  *
  *     target/NAME                  {"format", "id", "url", "kind", "repository", ...; its credentials and passphrase}
- *     job/ID                       job.h; of kind "backup", "verify" or "collect" here
+ *     job/ID                       job.h; of kind "backup", "verify", "check" or "collect" here
  *     last-backup/VOLUME/TARGET    struct backup_last
  *
  * The target alone says which backups exist. A backup's job takes a snapshot, sends what differs from the previous backup, and commits. Its
@@ -17,8 +17,11 @@
 #include "backup/target.h"
 #include "control/backup/job.h"
 
-#define BACKUP_TARGETS_MAX 64u
-#define BACKUP_ORIGIN_SIZE 64
+#define BACKUP_TARGETS_MAX	64u
+#define BACKUP_ORIGIN_SIZE	64
+#define BACKUP_ORIGIN_SCHEDULE	"schedule/" /* then its id */
+#define BACKUP_CHECK_EVERY_NS	(6 * 3600 * NS_PER_S)
+#define BACKUP_CHECK_OVERDUE_NS (24 * 3600 * NS_PER_S)
 
 struct backups;
 
@@ -80,6 +83,9 @@ struct backup_request {
 	const char *snapshot; /* an existing one, by name or id, which is left alone; NULL: take one */
 	const char *origin;   /* stored with the backup, such as its schedule's id; NULL: none */
 	bool drops_snapshot;  /* keep no snapshot for the next backup, which then reads the whole volume */
+	bool skips_damage; /* what the volume cannot read is recorded as lost, and the job is done with a damaged backup */
+	uint32_t
+		verify_percent; /* of the earlier backups' data to read first; each backup takes the next share */
 	uint64_t limit_bytes_per_s;
 };
 
@@ -98,7 +104,7 @@ OX_CHECKED int backup_source_check(struct backups *b, const struct uuid *volume_
 
 /* A complete backup. */
 struct backup_entry {
-	struct uuid id, volume_id;
+	struct uuid id, volume_id, content_id;
 	char name[POOL_NAME_MAX + 1], volume_name[POOL_NAME_MAX + 1];
 	char origin[BACKUP_ORIGIN_SIZE];
 	uint64_t created_wall_ns; /* when its snapshot was taken */
@@ -127,6 +133,15 @@ OX_CHECKED int backup_verify(struct backups *b, const struct uuid *id, const cha
 /* On any node. A "collect" job then frees the space. OXE_NOENT, but VOLUME_ID@BACKUP_ID that names none counts as deleted. */
 OX_CHECKED int backup_delete(struct backups *b, const char *target, const char *ref, struct node_why *why);
 
+/* OXE_BUSY if a restore or a standby of this cluster needs the backup, also one whose job has stopped. Does not suspend. */
+OX_CHECKED int backup_unused_check(struct backups *b, const struct backup_entry *backup,
+				   struct node_why *why);
+/* Did this cluster make it, and not another that runs from a copy of its disks? It knows that from the job's record, or else from the snapshot,
+ * so call it on the volume's primary. */
+OX_CHECKED int backup_is_own(struct backups *b, const struct uuid *volume_id, const struct uuid *id,
+			     const struct uuid *content_id, const char *target, bool *is_own,
+			     struct node_why *why);
+
 /* What this cluster last did for a volume in a target. It is written when a backup job ends, corrected after deletions and
  * verifications, and removed with the volume or the target. */
 struct backup_last {
@@ -139,6 +154,13 @@ struct backup_last {
 	uint64_t usable_wall_ns; /* of the newest that is neither deleted nor damaged; 0: none */
 	uint64_t good_count, failed_count, sent_bytes; /* totals */
 	char error[480];			       /* of the last failure */
+	uint64_t
+		checked_wall_ns; /* when the target last had what the volume's backups need, or the rest was noted; 0: never */
+	uint64_t
+		missing_wall_ns; /* of a backup that was usable and has vanished, until the next is made; 0: none */
+	char foreign_name
+		[POOL_NAME_MAX +
+		 1]; /* of a backup that another cluster made of this volume before the last one; or "" */
 };
 /* The name of the snapshot that is kept of this backup. False: none is, as far as this node knows. */
 bool backup_kept_snapshot(struct node *n, const char *target, const struct backup_info *info,
@@ -146,6 +168,8 @@ bool backup_kept_snapshot(struct node *n, const char *target, const struct backu
 /* False: there is none. Does not suspend. */
 bool backup_last_get(const struct node *n, const struct uuid *volume_id, const char *target,
 		     struct backup_last *out);
+/* Does not suspend. */
+bool backup_check_is_overdue(const struct backups *b, const struct backup_last *last);
 /* Does not suspend, nor may fn, which returns false to stop. */
 void backup_last_walk(const struct node *n, bool (*fn)(void *ctx, const struct backup_last *last), void *ctx);
 

@@ -5,8 +5,7 @@
 
 #include <stdio.h>
 
-/* A volume of this cluster also answers to what the target does not know: POOL/NAME, or its name since a rename. Nil: it is none. */
-static struct uuid volume_id_here(struct node *n, const char *volume)
+struct uuid volume_id_here(struct node *n, const char *volume)
 {
 	struct volume_ref v;
 	struct node_why why;
@@ -98,6 +97,7 @@ static void entry_fill(const struct backup_info *info, struct backup_entry *out)
 {
 	*out = (struct backup_entry){.id = info->id,
 				     .volume_id = info->volume_id,
+				     .content_id = info->snapshot_id,
 				     .created_wall_ns = info->created_wall_ns,
 				     .size_bytes = info->size_bytes,
 				     .data_bytes = info->data_bytes,
@@ -149,24 +149,42 @@ static int in_progress_refuse(struct backups *b, const struct backup_info *info,
 	return err;
 }
 
-struct reader_search {
-	const struct backup_info *info;
-	struct node_why *why;
-	int err;
-};
-
-/* Deleting it would cost a volume that is in use the data that it has not fetched yet. */
-static bool instant_restore_refuse(void *ctx, const struct job *job)
+/* `only_instant`: deleting the backup would cost a volume that is in use the data that it has not fetched yet. */
+static int readers_check(struct backups *b, const struct backup_entry *backup, bool only_instant,
+			 struct node_why *why)
 {
-	struct reader_search *s = ctx;
-	const struct uuid backup_id = document_uuid(job->spec, "backup_id");
-	if (job_has_ended(job) || strcmp(job->kind, "instant-restore") != 0 ||
-	    !uuid_equal(&backup_id, &s->info->id))
-		return true;
-	s->err = why_set(s->why, OXE_BUSY, "volume \"%s\" is still being restored from this backup",
-			 job->subject);
-	why_hint(s->why, "wait until that has finished; see 'oxbow job list'");
-	return false;
+	document_for_each(d, node_facts(b->node), DOCUMENT_JOB)
+	{
+		const struct js *spec = js_get(d->value, "spec"), *standby = js_get(d->value, "checkpoint");
+		const char *kind = document_text(d->value, "kind"),
+			   *volume = document_text(d->value, "subject");
+		const struct uuid source_id = document_uuid(spec, "source_volume_id");
+		const bool is_standby = strcmp(kind, "standby") == 0,
+			   has_ended = document_u64(d->value, "ended_wall_ns");
+		const struct uuid backup_id = document_uuid(is_standby ? standby : spec, "backup_id");
+		const bool is_applying = is_standby && uuid_equal(&source_id, &backup->volume_id) &&
+					 strcmp(document_text(standby, "applying"), backup->name) == 0;
+		if ((!uuid_equal(&backup_id, &backup->id) && !is_applying) ||
+		    (only_instant && strcmp(kind, "instant-restore") != 0) ||
+		    (has_ended && !job_is_resumable(b->node, d)))
+			continue;
+		why_set(why, OXE_BUSY,
+			is_standby ? "standby \"%s\" still needs this backup"
+				   : "volume \"%s\" is still being restored from this backup",
+			volume);
+		if (has_ended)
+			why_hint(why, "resume that (see 'oxbow volume why %.64s'), or delete the volume",
+				 volume);
+		else
+			why_hint(why, "wait until that has finished; see 'oxbow job list'");
+		return OXE_BUSY;
+	}
+	return 0;
+}
+
+int backup_unused_check(struct backups *b, const struct backup_entry *backup, struct node_why *why)
+{
+	return readers_check(b, backup, false, why);
 }
 
 int backup_delete(struct backups *b, const char *target, const char *ref, struct node_why *why)
@@ -189,10 +207,12 @@ int backup_delete(struct backups *b, const char *target, const char *ref, struct
 		err = 0;
 	if (!err)
 		err = in_progress_refuse(b, &info, why);
-	struct reader_search readers = {&info, why, err};
+	struct backup_entry entry;
+	entry_fill(&info, &entry);
 	if (!err)
-		jobs_walk(b->jobs, instant_restore_refuse, &readers);
-	err = readers.err;
+		err = readers_check(b, &entry, true, why);
+	if (!err)
+		err = last_deletion_announce(t, &info, why);
 	if (!err)
 		err = target_failed(t, repo_delete(t->public.target, &info.volume_id, &info.id, 1, &said),
 				    &said, why);
@@ -203,7 +223,7 @@ int backup_delete(struct backups *b, const char *target, const char *ref, struct
 	struct node_why cause;
 	if (!err) { /* if these fail, the collection does them */
 		(void)!damage_recount(t, &info.volume_id, &cause);
-		(void)!last_recount(t, &info.volume_id, NULL, &cause);
+		(void)!last_recount(t, &info.volume_id, NULL, NULL, &cause);
 	}
 	if (!err && collect_request(b, t->public.name, &info.volume_id,
 				    is_repeated ? volume : info.volume_name, NULL, &cause) != 0) {

@@ -1,8 +1,9 @@
 /*
  * backup_create.c: the job that makes a backup. See backup.h.
  *
- *     spec         name, origin, snapshot (its id), takes_snapshot, keeps_snapshot
- *     checkpoint   once the snapshot exists: content, created_wall_ns, size_bytes; at the end also the bytes read, sent and resumed
+ *     spec         name, origin, snapshot (its id), takes_snapshot, keeps_snapshot, skip_damaged, verify_percent
+ *     checkpoint   once the snapshot exists: content, created_wall_ns, size_bytes; at the end also the bytes read, sent, resumed and damaged,
+ *                  and what its check has found for the last-backup record
  *
  * What has been sent is known to the target alone, so another node resumes from there.
  */
@@ -157,6 +158,8 @@ int backup_create(struct backups *b, const struct backup_request *request, bool 
 	js_set_uuid(job.spec, "snapshot", &snapshot_id);
 	js_set_bool(job.spec, "takes_snapshot", !request->snapshot);
 	js_set_bool(job.spec, "keeps_snapshot", !request->drops_snapshot);
+	js_set_bool(job.spec, "skip_damaged", request->skips_damage);
+	js_set_u64(job.spec, "verify_percent", request->verify_percent);
 	struct rivals rivals = {.job = &job, .why = why};
 	if (!is_repeated)
 		jobs_walk(b->jobs, rival_count, &rivals);
@@ -242,6 +245,48 @@ struct uuid snapshot_content_id(const struct node_snapshot *s, const char *targe
 	for (size_t i = 0; !is_bare && i < sizeof(uint64_t); i++)
 		id.b[sizeof(id.b) - 1 - i] ^= (uint8_t)(s->info.created_wall_ns >> (8 * i));
 	return id;
+}
+
+struct content_search {
+	const struct uuid *content_id;
+	const char *target;
+	bool *is_found;
+};
+
+static bool content_match(void *ctx, const struct node_snapshot *s)
+{
+	const struct content_search *search = ctx;
+	const struct uuid id = snapshot_content_id(s, search->target);
+	*search->is_found = uuid_equal(&id, search->content_id);
+	return !*search->is_found;
+}
+
+int backup_is_own(struct backups *b, const struct uuid *volume_id, const struct uuid *id,
+		  const struct uuid *content_id, const char *target, bool *is_own, struct node_why *why)
+{
+	char ref[UUID_TEXT_LEN + 1];
+	const struct document *job = document_find_id(node_facts(b->node), DOCUMENT_JOB, id);
+	const struct uuid sent_id = document_uuid(job ? js_get(job->value, "checkpoint") : NULL, "content");
+	*is_own = uuid_equal(&sent_id, content_id);
+	return *is_own ? 0
+		       : node_snapshot_walk(b->node, uuid_format(volume_id, ref), content_match,
+					    &(struct content_search){content_id, target, is_own}, why);
+}
+
+static bool is_scheduled(const struct job *job)
+{
+	return strncmp(document_text(job->spec, "origin"), BACKUP_ORIGIN_SCHEDULE,
+		       strlen(BACKUP_ORIGIN_SCHEDULE)) == 0;
+}
+
+static int twin_refuse(const struct job *job, struct node_why *why)
+{
+	why_set(why, OXE_EXISTS,
+		"target %s already has a backup %s with other data: another cluster runs from a copy of this "
+		"one",
+		job->target, job->subject);
+	why_hint(why, "pause the schedule in the copy, or give it another target");
+	return OXE_EXISTS;
 }
 
 static int snapshot_gone(struct node_why *why)
@@ -373,7 +418,8 @@ static int snapshot_send(struct open_target *t, struct job_run *run, struct back
 		source = (struct backup_source){.node = t->backups->node,
 						.run = run,
 						.volume_id = job->volume_id,
-						.snapshot_id = document_uuid(job->spec, "snapshot")};
+						.snapshot_id = document_uuid(job->spec, "snapshot"),
+						.skips_damage = js_true(js_get(job->spec, "skip_damaged"))};
 		if (uses_base && (err = base_choose(&source, job->target, &base_content_id, why)) != 0)
 			return err;
 		const struct repo_source reader = source_for_repo(&source, &base_content_id);
@@ -383,13 +429,101 @@ static int snapshot_send(struct open_target *t, struct job_run *run, struct back
 			break;
 		*info = wanted;
 	}
+	t->control.on_progress = NULL;
 	if (err && source.err) {
 		*why = source.why;
 		return source.err == OXE_NOENT ? snapshot_gone(why) : source.err;
 	}
 	if (err == OXE_EXISTS)
-		return name_taken(job->subject, job->target, why);
-	return target_failed(t, err == OXE_DIFFERS ? OXE_NOTREADY : err, &said, why);
+		return is_scheduled(job) ? twin_refuse(job, why) : name_taken(job->subject, job->target, why);
+	if (err)
+		return target_failed(t, err == OXE_DIFFERS ? OXE_NOTREADY : err, &said, why);
+
+	/* A user's id names one request. A schedule's follows from the time, so a copy of this cluster has it too. */
+	bool is_own = true;
+	if (is_scheduled(job))
+		err = backup_is_own(t->backups, &job->volume_id, &job->id, &info->snapshot_id, job->target,
+				    &is_own, why);
+	return err || is_own ? err : twin_refuse(job, why);
+}
+
+/* Adds what the last-backup record takes from a check after the backup. */
+static int findings_report(struct backups *b, const struct job *job, const struct backup_list *all,
+			   struct js *result, struct node_why *why)
+{
+	const struct document *d = last_document(b->node, &job->volume_id, job->target);
+	const uint64_t known_sequence = u64_or(document_u64(d ? d->value : NULL, "sequence"), UINT64_MAX);
+	uint64_t usable_ns = 0;
+	int err = 0;
+	for (const struct backup_info *info = all->backups; !err && info < all->backups + all->count;
+	     info++) {
+		bool is_own = info->sequence <= known_sequence || uuid_equal(&info->id, &job->id);
+		if (!is_own)
+			err = backup_is_own(b, &job->volume_id, &info->id, &info->snapshot_id, job->target,
+					    &is_own, why);
+		if (!is_own)
+			js_set_text(result, "foreign_backup", info->name);
+		else if (!info->damaged_bytes)
+			usable_ns = uuid_equal(&info->id, &job->id) &&
+						    js_true(js_get(job->spec, "takes_snapshot"))
+					    ? info->created_wall_ns
+					    : u64_max(usable_ns, info->created_wall_ns);
+	}
+	js_set_u64(result, "sequence", all->backups[all->count - 1].sequence);
+	js_set_u64(result, "usable_wall_ns", usable_ns);
+	js_set_u64(result, "checked_wall_ns", rt_wall_ns(node_rt(b->node)));
+	return err;
+}
+
+/* The first check keeps the backup from building on what is gone. The second shows that nothing has gone meanwhile. */
+static int backup_make(struct open_target *t, struct job_run *run, struct backup_info *info,
+		       struct js *result, struct node_why *why)
+{
+	const struct job *job = job_of(run);
+	const struct document *d = last_document(t->backups->node, &job->volume_id, job->target);
+	struct repo_check check = {
+		.percent = (uint32_t)u64_min(document_u64(job->spec, "verify_percent"), 100),
+		.first_percent = (uint32_t)(document_u64(d ? d->value : NULL, "verified_percent") % 100),
+		.inventory = inventory_of(d ? d->value : NULL)};
+	const struct backup_info wanted = *info;
+	struct repo_verified found = {0};
+	struct objects_why said = {""};
+	int err = volume_backups_check(t, &job->volume_id, &check, &found, why);
+	if (!err)
+		err = last_recount(t, &job->volume_id, &found.backups, NULL, why);
+	check.percent = 0;
+	for (bool is_first = true; !err; is_first = false) {
+		*info = wanted;
+		err = snapshot_send(t, run, info, why);
+		js_set_u64(result, "read_bytes", t->control.progress.read_bytes);
+		js_set_u64(result, "resumed_bytes", t->control.progress.resumed_bytes);
+		backup_list_free(&found.backups);
+		if (!err)
+			err = volume_backups_check(t, &job->volume_id, &check, &found, why);
+		const struct backup_info *own = NULL;
+		for (size_t i = 0; !err && i < found.backups.count; i++)
+			own = uuid_equal(&found.backups.backups[i].id, &job->id) ? &found.backups.backups[i]
+										 : own;
+		if (!err && !own)
+			err = why_set(why, OXE_NOTREADY, "backup %s is no longer in target %s", job->subject,
+				      job->target);
+		if (err)
+			break;
+		info->damaged_bytes = own->damaged_bytes;
+		if (!info->damaged_bytes || !uuid_equal(&info->snapshot_id, &wanted.snapshot_id) ||
+		    (js_true(js_get(job->spec, "skip_damaged")) && (!found.damaged_packs || !is_first)))
+			break;
+		err = is_first
+			      ? target_failed(
+					t, repo_delete(t->public.target, &job->volume_id, &job->id, 1, &said),
+					&said, why)
+			      : target_failed(t, OXE_CORRUPT, &found.first_damage, why);
+	}
+	if (!err)
+		err = findings_report(t->backups, job, &found.backups, result, why);
+	inventory_set(result, &check.inventory);
+	backup_list_free(&found.backups);
+	return err;
 }
 
 int backup_job_run(void *backups, struct job_run *run, struct node_why *why)
@@ -408,20 +542,19 @@ int backup_job_run(void *backups, struct job_run *run, struct node_why *why)
 		err = info_fill(b->node, job, &info, why);
 	if (!err)
 		err = target_open_for_job(b, run, &t, why);
+	struct js *result = err ? NULL : js_copy(job->checkpoint);
 	if (!err)
-		err = snapshot_send(t, run, &info, why);
+		err = backup_make(t, run, &info, result, why);
+	target_leave(t);
 	if (err) {
-		target_leave(t);
+		js_free(result);
 		return err;
 	}
-	struct node_why ignored; /* the backup is complete, and the next one counts again */
-	(void)!damage_recount(t, &job->volume_id, &ignored);
-	struct js *result = js_copy(job->checkpoint);
+	js_set_u64(result, "created_wall_ns",
+		   info.created_wall_ns); /* a repeated request finds an earlier backup */
 	js_set_u64(result, "data_bytes", info.data_bytes);
 	js_set_u64(result, "sent_bytes", info.stored_bytes);
-	js_set_u64(result, "read_bytes", t->control.progress.read_bytes);
-	js_set_u64(result, "resumed_bytes", t->control.progress.resumed_bytes);
-	target_leave(t);
+	js_set_u64(result, "damaged_bytes", info.damaged_bytes);
 	job_result(run, result);
 	return 0;
 }

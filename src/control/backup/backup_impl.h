@@ -7,6 +7,7 @@
  *     backup_last.c      the last-backup records and the snapshots that are kept
  *     backup_catalog.c   listing, finding and deleting backups
  *     backup_damage.c    what the cluster remembers of damaged backups
+ *     backup_check.c     comparing a target with what this cluster has stored there
  *     backup_upkeep.c    the "verify" and "collect" jobs
  */
 #ifndef OXBOW_CONTROL_BACKUP_BACKUP_IMPL_H
@@ -29,6 +30,7 @@ struct backups {
 	struct jobs *jobs;
 	struct objects_factory *factory; /* NULL until started */
 	struct target_key_cache *keys;
+	uint64_t started_wall_ns;
 	uint32_t visits; /* API requests that have a target open */
 	struct target_check checks[BACKUP_TARGETS_MAX];
 };
@@ -64,7 +66,7 @@ struct backup_source {
 	struct uuid volume_id, snapshot_id, base_id; /* base nil: none */
 	int err;				     /* of the first call that failed, */
 	struct node_why why;			     /* which the repository cannot explain */
-	bool has_lost_base;
+	bool has_lost_base, skips_damage;
 };
 
 #define SNAPSHOT_REF_SIZE (2 * UUID_TEXT_LEN + 2)
@@ -93,14 +95,23 @@ OX_CHECKED int own_snapshots_sweep(struct backups *b, const struct uuid *volume_
 const struct document *last_document(const struct node *n, const struct uuid *volume_id, const char *target);
 /* Counts the outcome of a backup's job, once. */
 OX_CHECKED int last_record(struct backups *b, const struct job *job, struct node_why *why);
-/* Asks the target for the volume's newest usable backup, and records it. `verified` may be NULL: findings that the target may not have stored. */
+/* Before a deletion, so that the backup is not taken for one that has vanished. */
+OX_CHECKED int last_deletion_announce(struct open_target *t, const struct backup_info *info,
+				      struct node_why *why);
+/* Asks the target for the volume's newest usable backup, and records it, or that it has vanished. `verified` may be NULL: findings that the
+ * target may not have stored. `checked` may be NULL: all of the volume's backups were just checked, with this result. */
 OX_CHECKED int last_recount(struct open_target *t, const struct uuid *volume_id,
-			    const struct backup_list *verified, struct node_why *why);
-/* Removes what is left of deleted volumes and removed targets, until the node stops. */
+			    const struct backup_list *verified, const struct repo_inventory *checked,
+			    struct node_why *why);
+void inventory_set(struct js *o, const struct repo_inventory *inventory);
+struct repo_inventory inventory_of(const struct js *o);
+/* Removes what is left of deleted volumes and removed targets, and starts the checks that are due, until the node stops. */
 void last_cleanup_main(void *backups);
 
 /* ---- backup_catalog.c: as backup_list_infos and backup_find_info ---- */
 
+/* A volume of this cluster also answers to what the target does not know: POOL/NAME, or its name since a rename. Nil: it is none. */
+struct uuid volume_id_here(struct node *n, const char *volume);
 OX_CHECKED int catalog_list(struct open_target *t, const char *volume, struct backup_list *out,
 			    struct node_why *why);
 OX_CHECKED int catalog_find(struct open_target *t, const char *ref, struct backup_info *out,
@@ -119,7 +130,19 @@ OX_CHECKED int damage_recount(struct open_target *t, const struct uuid *volume_i
 OX_CHECKED int damage_forget_unlisted(struct open_target *t, const struct backup_list *all,
 				      struct node_why *why);
 
+/* ---- backup_check.c ---- */
+
+/* repo_check(), which also logs and notes the damage. It leaves the last-backup record alone. Free found->backups in any case. */
+OX_CHECKED int volume_backups_check(struct open_target *t, const struct uuid *volume_id,
+				    struct repo_check *check, struct repo_verified *found,
+				    struct node_why *why);
+void checks_request(struct backups *b);
+int check_job_run(void *backups, struct job_run *run, struct node_why *why);
+
 /* ---- backup_upkeep.c ---- */
+
+/* For a job's repo_control: passes the job's and the node's rate limits on. Does not suspend. */
+void control_rate_set(struct repo_control *control, const struct job_run *run, struct node *n);
 
 int verify_job_run(void *backups, struct job_run *run, struct node_why *why);
 int collect_job_run(void *backups, struct job_run *run, struct node_why *why);

@@ -1,12 +1,15 @@
 /* backup_last.c: what this cluster last did for each volume and target, and the one snapshot that it keeps for the next backup. */
 #include "control/backup/backup_impl.h"
 
+#include "base/log.h"
 #include "base/mutant.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 
 #define CLEANUP_EVERY_NS (60 * NS_PER_S) /* and whenever a target changes */
 #define CLEANUP_REST_NS	 NS_PER_S
+#define RECOUNT_TRIES	 4u
 #define LAST_NAME_SIZE	 (UUID_TEXT_LEN + 1 + POOL_NAME_MAX + 1)
 
 /* ---- snapshots ---- */
@@ -73,6 +76,29 @@ static uint64_t usable_of(const struct js *record)
 	return document_u64(record, js_get(record, "usable_wall_ns") ? "usable_wall_ns" : "good_wall_ns");
 }
 
+/* The note is about the backups up to one, because release 0.2.0 keeps it when it records a later one. */
+static uint64_t missing_of(const struct js *record)
+{
+	return strcmp(document_text(record, "missing_up_to"), document_text(record, "backup")) == 0
+		       ? document_u64(record, "missing_wall_ns")
+		       : 0;
+}
+
+void inventory_set(struct js *o, const struct repo_inventory *inventory)
+{
+	char text[32];
+	snprintf(text, sizeof(text), "%" PRIx32 "-%" PRIx64, inventory->session, inventory->digest);
+	js_set_text(o, "inventory", text);
+}
+
+struct repo_inventory inventory_of(const struct js *o)
+{
+	char *end;
+	uint32_t session = (uint32_t)strtoull(document_text(o, "inventory"), &end, 16);
+	return *end == '-' ? (struct repo_inventory){session, strtoull(end + 1, NULL, 16)}
+			   : (struct repo_inventory){0};
+}
+
 static bool last_decode(const struct document *d, struct backup_last *out)
 {
 	const struct js *o = d ? d->value : NULL;
@@ -82,12 +108,15 @@ static bool last_decode(const struct document *d, struct backup_last *out)
 				    .good_wall_ns = document_u64(o, "good_wall_ns"),
 				    .usable_wall_ns = usable_of(o),
 				    .failed_wall_ns = document_u64(o, "failed_wall_ns"),
+				    .checked_wall_ns = document_u64(o, "checked_wall_ns"),
+				    .missing_wall_ns = missing_of(o),
 				    .good_count = document_u64(o, "good_count"),
 				    .failed_count = document_u64(o, "failed_count"),
 				    .sent_bytes = document_u64(o, "sent_bytes")};
 	snprintf(out->target, sizeof(out->target), "%s", document_text(o, "target"));
 	snprintf(out->name, sizeof(out->name), "%s", document_text(o, "name"));
 	snprintf(out->error, sizeof(out->error), "%s", document_text(o, "error"));
+	snprintf(out->foreign_name, sizeof(out->foreign_name), "%s", document_text(o, "foreign_backup"));
 	return !uuid_is_nil(&out->volume_id);
 }
 
@@ -159,11 +188,21 @@ int last_record(struct backups *b, const struct job *job, struct node_why *why)
 			js_set_uuid(record, "kept_snapshot", &snapshot_id);
 		/* A backup of an old snapshot leaves the newest backed-up data as new as it was. */
 		uint64_t taken_ns = document_u64(job->checkpoint, "created_wall_ns");
-		if (js_get(record, "usable_wall_ns"))
+		if (js_get(job->checkpoint, "usable_wall_ns")) /* by its check; release 0.2.0 makes none */
+			js_set_u64(record, "usable_wall_ns", document_u64(job->checkpoint, "usable_wall_ns"));
+		else if (js_get(record, "usable_wall_ns"))
 			js_set_u64(record, "usable_wall_ns", u64_max(usable_of(record), taken_ns));
 		if (js_true(js_get(job->spec, "takes_snapshot")) ||
 		    taken_ns > document_u64(record, "good_wall_ns"))
 			js_set_u64(record, "good_wall_ns", taken_ns);
+		static const char *const copied[] = {"sequence", "checked_wall_ns", "inventory",
+						     "foreign_backup"};
+		for (size_t i = 0; i < ARRAY_COUNT(copied); i++)
+			js_set(record, copied[i],
+			       js_get(job->checkpoint, copied[i])
+				       ? js_copy(js_get(job->checkpoint, copied[i]))
+				       : js_null());
+		count_add(record, "verified_percent", document_u64(job->spec, "verify_percent"));
 		count_add(record, "good_count", 1);
 		count_add(record, "sent_bytes", document_u64(job->checkpoint, "sent_bytes"));
 	}
@@ -180,8 +219,23 @@ static bool is_usable(const struct backup_info *info, const struct backup_list *
 	return info->is_complete && !info->damaged_bytes;
 }
 
-int last_recount(struct open_target *t, const struct uuid *volume_id, const struct backup_list *verified,
-		 struct node_why *why)
+int last_deletion_announce(struct open_target *t, const struct backup_info *info, struct node_why *why)
+{
+	struct node *n = t->backups->node;
+	char name[LAST_NAME_SIZE];
+	node_facts_catch_up(n);
+	const struct document *d = last_document(n, &info->volume_id, t->public.name);
+	if (!d || !info->is_complete || info->created_wall_ns != usable_of(d->value))
+		return 0;
+	struct js *record = js_copy(d->value);
+	js_set_u64(record, "deleted_wall_ns", info->created_wall_ns);
+	return document_put(n, DOCUMENT_LAST_BACKUP, last_name(&info->volume_id, t->public.name, name),
+			    record, d->revision, why);
+}
+
+static int recount_try(struct open_target *t, const struct uuid *volume_id,
+		       const struct backup_list *verified, const struct repo_inventory *checked,
+		       struct node_why *why)
 {
 	struct node *n = t->backups->node;
 	char id[UUID_TEXT_LEN + 1], name[LAST_NAME_SIZE];
@@ -192,19 +246,55 @@ int last_recount(struct open_target *t, const struct uuid *volume_id, const stru
 		return 0;
 	/* Read before the listing, so that a backup that ends meanwhile is not overwritten. */
 	struct js *record = js_copy(d->value);
-	uint64_t revision = d->revision, usable_ns = 0;
+	const uint64_t revision = d->revision, reported_ns = usable_of(record),
+		       good_ns = document_u64(record, "good_wall_ns");
+	uint64_t usable_ns = 0, later_ns = 0, newest_ns = 0;
 	int err = catalog_list(t, uuid_format(volume_id, id), &list, why);
-	for (size_t i = 0; !err && i < list.count; i++)
-		if (is_usable(&list.backups[i], verified))
-			usable_ns = u64_max(usable_ns, list.backups[i].created_wall_ns);
+	for (size_t i = 0; !err && i < list.count; i++) {
+		const struct backup_info *info = &list.backups[i];
+		uint64_t *best_ns =
+			info->created_wall_ns <= u64_max(good_ns, reported_ns) ? &usable_ns : &later_ns;
+		if (info->is_complete)
+			newest_ns = u64_max(newest_ns, info->created_wall_ns);
+		if (is_usable(info, verified))
+			*best_ns = u64_max(*best_ns, info->created_wall_ns);
+	}
 	backup_list_free(&list);
-	if (err || usable_ns == usable_of(record)) {
+	/* Those later than the last on record may be another cluster's. Or the metastore was restored, and then they may be all that is left. */
+	usable_ns = u64_or(usable_ns, later_ns);
+
+	uint64_t missing_ns = missing_of(record) > newest_ns ? missing_of(record) : 0;
+	const bool has_vanished =
+		reported_ns > newest_ns && reported_ns != document_u64(record, "deleted_wall_ns");
+	missing_ns = u64_max(missing_ns, has_vanished ? reported_ns : 0);
+	if (err || (usable_ns == reported_ns && missing_ns == missing_of(record) && !checked)) {
 		js_free(record);
 		return err;
 	}
+	const struct uuid backup_id = document_uuid(record, "backup");
 	js_set_u64(record, "usable_wall_ns", usable_ns);
+	js_set_u64(record, "missing_wall_ns", missing_ns);
+	js_set_uuid(record, "missing_up_to", &backup_id);
+	if (checked) {
+		js_set_u64(record, "checked_wall_ns", rt_wall_ns(node_rt(n)));
+		inventory_set(record, checked);
+	}
 	err = document_put(n, DOCUMENT_LAST_BACKUP, last_name(volume_id, t->public.name, name), record,
 			   revision, why);
+	if (!err && has_vanished)
+		LOG_ERROR("backup.missing",
+			  "the volume's last backup is no longer in its target, and this cluster did not "
+			  "delete it",
+			  F_UUID("volume", volume_id), F_STR("target", t->public.name));
+	return err;
+}
+
+int last_recount(struct open_target *t, const struct uuid *volume_id, const struct backup_list *verified,
+		 const struct repo_inventory *checked, struct node_why *why)
+{
+	int err = OXE_DIFFERS;
+	for (unsigned tries = 0; err == OXE_DIFFERS && tries < RECOUNT_TRIES; tries++)
+		err = recount_try(t, volume_id, verified, checked, why);
 	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
 }
 
@@ -255,6 +345,7 @@ void last_cleanup_main(void *backups)
 			seen = changes;
 			due_ns = rt_now_ns(node_rt(n)) + CLEANUP_EVERY_NS;
 			stale_remove(b);
+			checks_request(b);
 			fiber_sleep(CLEANUP_REST_NS);
 		} else {
 			node_facts_wait(n, node_facts_revision(n), due_ns);

@@ -39,15 +39,23 @@ static int source_failed(struct backup_source *s, int err, const struct node_why
 	return err;
 }
 
+static int volume_call_end(struct backup_source *s, int err, struct node_why *why)
+{
+	int stopped = job_volume_leave(s->run, why);
+	return stopped ? stopped : err;
+}
+
 int source_base_check(struct backup_source *s, const struct uuid *base_id, struct node_why *why)
 {
 	char ref[SNAPSHOT_REF_SIZE], base[UUID_TEXT_LEN + 1];
 	struct vol_extent extent;
 	size_t count;
 	uint64_t end_bytes;
-	return node_extents(s->node, snapshot_ref_of(s->node, &s->volume_id, &s->snapshot_id, ref),
-			    uuid_format(base_id, base), 0, POOL_BLOCK_BYTES, &extent, 1, &count, &end_bytes,
-			    why);
+	job_volume_enter(s->run);
+	int err = node_extents(s->node, snapshot_ref_of(s->node, &s->volume_id, &s->snapshot_id, ref),
+			       uuid_format(base_id, base), 0, POOL_BLOCK_BYTES, &extent, 1, &count,
+			       &end_bytes, why);
+	return volume_call_end(s, err, why);
 }
 
 static int unchanged_skip(struct backup_source *s, uint64_t *offset_bytes, struct node_why *why)
@@ -98,17 +106,21 @@ static int source_extents(void *ctx, bool changed_only, uint64_t offset_bytes, u
 		err = job_check(s->run, &why);
 		/* Extents cost time for all that is allocated, so they are asked for only near changes. Where nothing is skipped, the window grows. */
 		if (!err && changed_only) {
-			err = unchanged_skip(s, &next, &why);
+			job_volume_enter(s->run);
+			err = volume_call_end(s, unchanged_skip(s, &next, &why), &why);
 			window_bytes = next > at ? WINDOW_BYTES : u64_min(2 * window_bytes, len_bytes);
 			at = next;
 		}
 		if (at >= end)
 			break;
-		if (!err)
+		if (!err) {
+			job_volume_enter(s->run);
 			err = node_extents(s->node,
 					   snapshot_ref_of(s->node, &s->volume_id, &s->snapshot_id, ref),
 					   base, at, u64_min(window_bytes, end - at), extents, EXTENTS_BATCH,
 					   &found, &next, &why);
+			err = volume_call_end(s, err, &why);
+		}
 		if (!err && (!found || next <= at))
 			err = why_set(&why, OXE_IO, "the snapshot's extents end at byte %llu of %llu",
 				      (unsigned long long)at, (unsigned long long)end);
@@ -173,13 +185,21 @@ static int source_read(void *ctx, void *data, uint64_t offset_bytes, uint64_t le
 	for (uint64_t done = 0; !err && done < len_bytes; done += READ_PIECE_BYTES) {
 		uint64_t piece = u64_min(len_bytes - done, READ_PIECE_BYTES);
 		err = job_pace(s->run, piece, &why);
-		if (!err)
-			err = snapshot_read(s, (char *)data + done, offset_bytes + done, piece, &why);
+		if (err)
+			break;
+		job_volume_enter(s->run);
+		err = volume_call_end(
+			s, snapshot_read(s, (char *)data + done, offset_bytes + done, piece, &why), &why);
 	}
+	const bool is_damage = err == OXE_IO || err == OXE_CORRUPT;
+	if (is_damage && s->skips_damage)
+		return OXE_CORRUPT;
+	if (is_damage)
+		why_hint(&why, "to save the rest, repeat the command with --skip-damaged");
 	return source_failed(s, err, &why);
 }
 
 struct repo_source source_for_repo(struct backup_source *s, const struct uuid *base_content_id)
 {
-	return (struct repo_source){source_extents, source_read, s, *base_content_id};
+	return (struct repo_source){source_extents, source_read, s, *base_content_id, s->skips_damage};
 }

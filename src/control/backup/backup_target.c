@@ -436,7 +436,7 @@ static bool target_user_find(void *ctx, const struct job *job)
 	struct target_user *u = ctx;
 	char id[UUID_TEXT_LEN + 1];
 	if (job->state >= JOB_ENDING || job->is_cancel_requested || strcmp(job->target, u->name) != 0 ||
-	    strcmp(job->kind, "collect") == 0)
+	    strcmp(job->kind, "collect") == 0 || strcmp(job->kind, "check") == 0)
 		return true;
 	u->err = why_set(u->why, OXE_BUSY, "target %s is in use by the %s of %s", u->name,
 			 job_kind_noun(job->kind), job->subject);

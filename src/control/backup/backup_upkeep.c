@@ -15,13 +15,18 @@ struct stage {
 	uint64_t before_bytes, own_bytes, all_bytes; /* all 0: the call is the whole job */
 };
 
+void control_rate_set(struct repo_control *control, const struct job_run *run, struct node *n)
+{
+	uint64_t limit = job_of(run)->limit_bytes_per_s, node_limit = node_job_rate(n);
+	control->rate_bytes_per_s =
+		limit && node_limit ? u64_min(limit, node_limit) : u64_max(limit, node_limit);
+}
+
 static void stage_progress(struct repo_control *control)
 {
 	const struct stage *s = control->ctx;
 	const struct repo_progress *p = &control->progress;
-	uint64_t limit = job_of(s->run)->limit_bytes_per_s, node_limit = node_job_rate(s->node);
-	control->rate_bytes_per_s =
-		limit && node_limit ? u64_min(limit, node_limit) : u64_max(limit, node_limit);
+	control_rate_set(control, s->run, s->node);
 	if (!s->all_bytes)
 		job_progress(s->run, p->done_bytes, p->total_bytes);
 	else if (p->total_bytes)
@@ -41,6 +46,27 @@ static void stage_begin(struct open_target *t, struct stage *s)
 }
 
 /* ---- verify. Spec: volume ("": all), backup (an id, or null), is_quick. It goes through the volumes by id, with a checkpoint after each ---- */
+
+/* What the target lists of that volume, or one entry for each if it is "". A volume of which this cluster has stored backups there has an entry
+ * even if the target has lost them all. */
+static int verify_list(struct open_target *t, const char *volume, struct backup_list *out,
+		       struct node_why *why)
+{
+	struct node *n = t->backups->node;
+	struct objects_why said = {""};
+	int err = *volume ? catalog_list(t, volume, out, why)
+			  : target_failed(t, target_list_volumes(t->public.target, out, &said), &said, why);
+	const struct uuid only_id = volume_id_here(n, volume);
+	document_for_each(d, err ? NULL : node_facts(n), DOCUMENT_LAST_BACKUP)
+	{
+		const struct backup_info entry = {.volume_id = document_uuid(d->value, "volume")};
+		if (!err && strcmp(document_text(d->value, "target"), t->public.name) == 0 &&
+		    document_u64(d->value, "good_count") &&
+		    (!*volume || uuid_equal(&entry.volume_id, &only_id)))
+			err = target_failed(t, backup_list_add(out, &entry, &said), &said, why);
+	}
+	return err;
+}
 
 int backup_verify(struct backups *b, const struct uuid *id, const char *target, const char *ref,
 		  bool is_quick, uint64_t limit_bytes_per_s, bool *created, struct node_why *why)
@@ -63,7 +89,7 @@ int backup_verify(struct backups *b, const struct uuid *id, const char *target, 
 		err = catalog_find(t, ref, &info, why);
 		if (!err && !info.is_complete)
 			err = why_set(why, OXE_BUSY, "backup %.200s is not complete", ref);
-	} else if (*ref && (err = catalog_list(t, ref, &list, why)) == 0 && !list.count) {
+	} else if (*ref && (err = verify_list(t, ref, &list, why)) == 0 && !list.count) {
 		err = why_set(why, OXE_NOENT, "target %s has no backup of volume \"%.100s\"", job.target,
 			      ref);
 		why_hint(why, "see 'oxbow backup list --target %s'", job.target);
@@ -106,7 +132,7 @@ static bool volume_next(const struct backup_list *list, const struct uuid *after
 }
 
 /* The job's checkpoint with one more volume's findings. */
-static struct js *findings_add(const struct job *job, const struct uuid *volume_id,
+static struct js *findings_add(const struct node *n, const struct job *job, const struct uuid *volume_id,
 			       const struct repo_verified *found)
 {
 	const struct js *before = job->checkpoint;
@@ -133,6 +159,9 @@ static struct js *findings_add(const struct job *job, const struct uuid *volume_
 	js_set_u64(o, "backup_count", document_u64(before, "backup_count") + found->backups.count);
 	js_set_u64(o, "damaged_count", document_u64(before, "damaged_count") + found->damaged_count);
 	js_set(o, "damaged", names);
+	struct backup_last last;
+	const bool is_missing = backup_last_get(n, volume_id, job->target, &last) && last.missing_wall_ns;
+	js_set_u64(o, "missing_count", document_u64(before, "missing_count") + is_missing);
 	return o;
 }
 
@@ -151,17 +180,17 @@ int verify_job_run(void *backups, struct job_run *run, struct node_why *why)
 	int err = job_turn(run, why);
 	if (!err)
 		err = target_open_for_job(b, run, &t, why);
-	struct objects_why cause = {""};
 	if (!err)
-		err = *volume ? catalog_list(t, volume, &list, why)
-			      : target_failed(t, target_list_volumes(t->public.target, &list, &cause), &cause,
-					      why);
+		err = verify_list(t, volume, &list, why);
 	for (; !err && volume_next(&list, &last, &next, &stage); last = next) {
 		struct repo_verified found = {0};
 		struct objects_why said = {""};
+		struct repo_check check = {.percent = is_deep ? 100 : 0};
 		stage_begin(t, &stage);
-		err = repo_verify(t->public.target, &next, uuid_is_nil(&backup_id) ? NULL : &backup_id,
-				  is_deep, &t->control, &found, &said);
+		err = uuid_is_nil(&backup_id)
+			      ? repo_check(t->public.target, &next, &check, &t->control, &found, &said)
+			      : repo_verify(t->public.target, &next, &backup_id, is_deep, &t->control, &found,
+					    &said);
 		err = target_failed(t, err, &said, why);
 		/* One good backup says nothing about the volume's others. */
 		if (!err)
@@ -169,9 +198,10 @@ int verify_job_run(void *backups, struct job_run *run, struct node_why *why)
 				      ? damage_note(t, &next, &found.backups, why)
 				      : damage_recount(t, &next, why);
 		if (!err)
-			err = last_recount(t, &next, &found.backups, why);
+			err = last_recount(t, &next, &found.backups,
+					   uuid_is_nil(&backup_id) ? &check.inventory : NULL, why);
 		if (!err)
-			err = job_checkpoint(run, findings_add(job, &next, &found), why);
+			err = job_checkpoint(run, findings_add(b->node, job, &next, &found), why);
 		backup_list_free(&found.backups);
 	}
 	if (!err && list.unreadable_count)
@@ -249,7 +279,7 @@ int collect_job_run(void *backups, struct job_run *run, struct node_why *why)
 	if (!err)
 		err = damage_recount(t, &volume_id, why);
 	if (!err)
-		err = last_recount(t, &volume_id, NULL, why);
+		err = last_recount(t, &volume_id, NULL, NULL, why);
 	if (!err) {
 		if (!uuid_is_nil(&abandoned_id))
 			err = abandoned_delete(t, &volume_id, &abandoned_id, &said);

@@ -9,7 +9,7 @@
  *
  * A kind's `run` is called again after every crash, change of primary and temporary error, so it must be idempotent, and it resumes from
  * its last checkpoint. The outcome is stored before `finish` cleans up. The records of ended jobs are kept for a day, the newest
- * JOBS_ENDED_MAX of them. Each job logs the events KIND.started, KIND.waiting, and KIND.done, KIND.failed or KIND.cancelled.
+ * JOBS_ENDED_MAX of them, and for as long as job_is_resumable holds. Each job logs the events KIND.started, KIND.waiting, and KIND.done, KIND.failed or KIND.cancelled.
  *
  *   which reactor     the node's; calls suspend and need a big stack unless they say otherwise
  */
@@ -110,6 +110,10 @@ OX_CHECKED int jobs_spec_set(struct jobs *js, const struct uuid *id, const char 
 			     struct node_why *why);
 /* The volume's oldest job of that kind (NULL: any) that has not ended, or else its latest. False: it has none. Does not suspend. */
 bool jobs_of_volume(struct jobs *js, const struct uuid *volume_id, const char *kind, struct job *out);
+/* Is it on any node's list? Does not suspend. */
+bool job_volume_exists(struct node *n, const struct uuid *volume_id);
+/* Has this job failed or been cancelled while it filled a new volume from a backup, and has no later one taken over? Does not suspend. */
+bool job_is_resumable(struct node *n, const struct document *job);
 /* The node that is to run the job; nil: none can now. Does not suspend. */
 struct uuid job_place(struct node *n, const struct job *job, bool *is_volume_gone);
 /* OXE_UNSUPPORTED if that node runs 0.1.0. Does not suspend. */
@@ -133,6 +137,10 @@ void job_on_stop(struct job_run *run, void (*fn)(void *ctx), void *ctx);
 OX_CHECKED int job_pace(struct job_run *run, uint64_t bytes, struct node_why *why);
 /* Returns early when job_check fails, with its error, or when the spec or the limit changes. */
 OX_CHECKED int job_sleep(struct job_run *run, uint64_t ns, struct node_why *why);
+/* Around a call to the job's volume, from any number of fibers. While such calls hang, the job is waiting and other jobs get its turn.
+ * job_volume_leave then waits for a turn again; errors as job_check. job_volume_enter does not suspend. */
+void job_volume_enter(struct job_run *run);
+OX_CHECKED int job_volume_leave(struct job_run *run, struct node_why *why);
 /* Gives the turn back early, for a job that has nothing to do for a while. Does not suspend. */
 void job_turn_end(struct job_run *run);
 /* For a `run` that retries by itself: shows the job as waiting, with this reason, until the next job_progress. Does not suspend. */

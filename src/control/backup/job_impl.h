@@ -43,6 +43,9 @@ struct job_run {
 	uint64_t edits;	      /* of spec and limit */
 
 	bool wants_turn, has_turn;
+	uint32_t volume_calls;	   /* in flight */
+	uint64_t volume_silent_ns; /* since when none of them has ended */
+	bool is_stalled;	   /* it has lost its turn to that silence */
 	uint64_t rate_due_ns, rate_bytes_per_s;
 
 	struct fmutex saving;
@@ -68,5 +71,10 @@ struct job_run *jobs_run_find(const struct jobs *js, const struct uuid *id);
 /* Starts, updates or stops this node's work on the job, as its record now says. */
 void jobs_reconsider(struct jobs *js, const struct uuid *id);
 void job_state_set(struct job_run *run, enum job_state state);
+
+/* ---- job_pace.c ---- */
+
+/* Takes the turn from a job whose volume has hung. Does not suspend. */
+void job_stall_check(struct job_run *run);
 
 #endif

@@ -7,6 +7,7 @@
 #define BURST_NS	      (100 * NS_PER_MS) /* of an unused rate limit that can be made up for */
 /* Background I/O delays the requests that are in flight with it. Keeping those below one in a hundred leaves the 99th percentile alone. */
 #define CLIENT_REQUESTS_PER_MIB 256u
+#define STALL_NS		(15 * NS_PER_S) /* longer than a fail-over */
 #define YIELD_STEP_NS		NS_PER_MS
 #define YIELD_FLOOR_BYTES_PER_S (16 * MiB) /* what background work gets however busy clients are */
 
@@ -73,6 +74,41 @@ void job_turn_end(struct job_run *run)
 	run->jobs->turns_held[run->kind->is_routine] -= run->has_turn;
 	run->has_turn = false;
 	turns_grant(run->jobs);
+}
+
+void job_volume_enter(struct job_run *run)
+{
+	if (!run->volume_calls++)
+		run->volume_silent_ns = rt_now_ns(node_rt(run->jobs->node));
+}
+
+int job_volume_leave(struct job_run *run, struct node_why *why)
+{
+	assert(run->volume_calls > 0);
+	run->volume_calls--;
+	run->volume_silent_ns = rt_now_ns(node_rt(run->jobs->node));
+	int err = run->is_stalled ? job_turn(run, why) : 0;
+	run->is_stalled = false;
+	return err;
+}
+
+/* A stalled job keeps its buffers, so only as many that have filled some give up their turns as there are turns. */
+void job_stall_check(struct job_run *run)
+{
+	const struct job_run *other;
+	uint32_t holders = 0;
+	if (!run->has_turn || !run->volume_calls ||
+	    rt_now_ns(node_rt(run->jobs->node)) < run->volume_silent_ns + STALL_NS)
+		return;
+	list_for_each (other, &run->jobs->runs, link)
+		holders += other->is_stalled && other->job.done_bytes;
+	job_state_set(run, JOB_WAITING);
+	why_set(&run->job.why, OXE_NOTREADY, "the volume does not answer");
+	why_hint(&run->job.why, "see 'oxbow volume why %.*s'", (int)strcspn(run->job.subject, "@"),
+		 run->job.subject);
+	run->is_stalled = !run->job.done_bytes || holders < run->jobs->turns_max;
+	if (run->is_stalled)
+		job_turn_end(run);
 }
 
 /* ---- speed ---- */

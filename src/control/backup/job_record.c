@@ -246,6 +246,40 @@ bool jobs_of_volume(struct jobs *js, const struct uuid *volume_id, const char *k
 	return true;
 }
 
+bool job_volume_exists(struct node *n, const struct uuid *volume_id)
+{
+	char text[UUID_TEXT_LEN + 1];
+	const struct fact_pool *pool;
+	struct volume_ref v;
+	struct node_why why;
+	const struct fact_volume *f = facts_volume(node_facts(n), volume_id);
+	if (f)
+		return f->state != FACT_DELETING;
+	if (volume_resolve(n, uuid_format(volume_id, text), &v, &why) == 0)
+		return true;
+	list_for_each (pool, &node_facts(n)->pools, link)
+		if (facts_local(node_facts(n), &pool->id, volume_id) &&
+		    !(uuid_equal(&pool->node_id, node_id(n)) && pool->is_open))
+			return true;
+	return false;
+}
+
+bool job_is_resumable(struct node *n, const struct document *job)
+{
+	const struct js *spec = js_get(job->value, "spec");
+	const struct uuid volume_id = document_uuid(job->value, "volume");
+	/* A restore with a safety snapshot is undone instead. */
+	if (job_document_state(job) <= JOB_DONE || !js_get(spec, "source_volume_id") ||
+	    *document_text(spec, "safety_snapshot") || !job_volume_exists(n, &volume_id))
+		return false;
+	document_for_each(d, node_facts(n),
+			  DOCUMENT_JOB) if (strcmp(document_text(d->value, "volume"),
+						   document_text(job->value, "volume")) == 0 &&
+					    document_u64(d->value, "created_wall_ns") >
+						    document_u64(job->value, "created_wall_ns")) return false;
+	return true;
+}
+
 /* ---- changing ---- */
 
 static int metastore_behind(struct node_why *why)

@@ -489,7 +489,7 @@ static const struct document *prunable(struct node *n)
 	{
 		uint64_t ended_ns = document_u64(d->value, "ended_wall_ns");
 		ended += ended_ns != 0;
-		if (ended_ns && ended_ns < oldest_ns) {
+		if (ended_ns && ended_ns < oldest_ns && !job_is_resumable(n, d)) {
 			oldest = d;
 			oldest_ns = ended_ns;
 		}
@@ -516,6 +516,7 @@ static void jobs_look(struct jobs *js)
 	struct job_run *run;
 	list_for_each (run, &js->runs, link) {
 		run_follow(run, run_document(run));
+		job_stall_check(run);
 		if (run->is_claimed && run->is_dirty && run->job.state < JOB_ENDING && !run->savers.pending &&
 		    rt_now_ns(node_rt(n)) >= run->save_due_ns) {
 			group_add(&run->savers, 1);

@@ -50,7 +50,7 @@ struct schedules_stats schedules_stats(const struct schedules *ss);
 struct schedule_spec {
 	const char *cron, *time_zone, *action, *target, *selector, *owner;
 	const struct js *volumes; /* an array of references, which may be empty */
-	const uint64_t *selects_all, *is_paused, *parallel, *bytes_per_s, *keep[KEEP_RULES];
+	const uint64_t *selects_all, *is_paused, *parallel, *verify_percent, *bytes_per_s, *keep[KEEP_RULES];
 };
 
 enum schedule_mode {
@@ -113,6 +113,8 @@ struct schedule_status {
 /* False: the schedule does not cover the volume. */
 bool schedule_status_get(struct schedules *ss, const struct schedule *s, const struct schedule_clock *clock,
 			 const struct scheduled_volume *v, struct schedule_status *out);
+/* For a schedule that covers no volume: how many it has named or run on, if all of them are gone; else 0. *one is one of them. */
+uint64_t schedule_lost_volumes(struct node *n, const struct schedule *s, struct uuid *one);
 int64_t schedule_now_s(const struct node *n);
 
 #endif

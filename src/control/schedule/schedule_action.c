@@ -2,12 +2,14 @@
 #include "control/schedule/schedule_impl.h"
 
 #include "base/log.h"
+#include "base/size.h"
 #include "control/scrub/scrub.h"
 
 #include <stdio.h>
 
 #define POLL_NS		  NS_PER_S
-#define RETRY_TEMPORARY_S 2 /* the first wait; it doubles with each attempt */
+#define STUCK_NS	  (30 * NS_PER_S) /* the age from which a backup that waits gives way */
+#define RETRY_TEMPORARY_S 2		  /* the first wait; it doubles with each attempt */
 #define RETRY_OTHER_S	  S_PER_MINUTE
 #define RETRY_MAX_S	  S_PER_HOUR
 #define ERRORS_TOLERATED                                                                                     \
@@ -15,6 +17,7 @@
 
 struct attempt {
 	struct schedules *ss;
+	const struct runner *runner;
 	struct node *node;
 	const struct schedule *s;
 	struct scheduled_volume volume;
@@ -22,9 +25,12 @@ struct attempt {
 	struct schedule_run run;
 	struct node_why why;
 	bool is_final; /* another attempt would not help */
+	bool is_left;  /* to be resumed */
 
 	struct retained *items; /* what the schedule has made of this volume */
 	size_t item_count;
+	struct backup_entry *backups; /* all of the volume's */
+	size_t backup_count;
 };
 
 /* False once the run is another node's, or nobody's. Its result is then not stored here. */
@@ -88,34 +94,44 @@ static bool snapshot_collect(void *ctx, const struct node_snapshot *snapshot)
 static char *origin_of(const struct schedule *s, char out[BACKUP_ORIGIN_SIZE])
 {
 	char id[UUID_TEXT_LEN + 1];
-	snprintf(out, BACKUP_ORIGIN_SIZE, "schedule/%s", uuid_format(&s->id, id));
+	snprintf(out, BACKUP_ORIGIN_SIZE, BACKUP_ORIGIN_SCHEDULE "%s", uuid_format(&s->id, id));
 	return out;
 }
 
 static int backups_collect(struct attempt *a)
 {
 	char origin[BACKUP_ORIGIN_SIZE];
-	struct backup_entry *entries;
-	size_t count;
-	int err = backup_list(a->ss->backups, a->s->target, a->volume_ref, &entries, &count, &a->why);
-	if (err)
-		return err;
+	free(a->backups);
+	int err = backup_list(a->ss->backups, a->s->target, a->volume_ref, &a->backups, &a->backup_count,
+			      &a->why);
 	origin_of(a->s, origin);
-	for (const struct backup_entry *e = entries; e < entries + count; e++)
+	for (size_t i = 0; !err && i < a->backup_count; i++) {
+		const struct backup_entry *e = &a->backups[i];
 		if (uuid_equal(&e->volume_id, &a->volume.id) && strcmp(e->origin, origin) == 0 &&
 		    schedule_item_slot(e->name))
 			item_add(a, &e->id, schedule_item_slot(e->name), e->is_damaged);
-	free(entries);
-	return 0;
+	}
+	return err;
+}
+
+static const struct backup_entry *backup_of(const struct attempt *a, const struct retained *item)
+{
+	const struct backup_entry *e = a->backups;
+	while (!uuid_equal(&e->id, &item->id))
+		e++;
+	return e;
 }
 
 /* A job that failed may have committed its backup first. */
 static bool backup_exists(struct attempt *a)
 {
 	bool exists = false;
-	if (backups_collect(a) == 0)
-		for (size_t i = 0; i < a->item_count; i++)
-			exists |= a->items[i].slot_s == a->run.slot_s;
+	int err = backups_collect(a);
+	for (const struct retained *item = a->items;
+	     !err && !exists && item && item < a->items + a->item_count; item++)
+		if (item->slot_s == a->run.slot_s && !item->is_damaged)
+			err = backup_is_own(a->ss->backups, &a->volume.id, &item->id,
+					    &backup_of(a, item)->content_id, a->s->target, &exists, &a->why);
 	a->item_count = 0;
 	return exists;
 }
@@ -129,17 +145,20 @@ static int backup_make(struct attempt *a)
 		.name = a->item_name,
 		.target = a->s->target,
 		.origin = origin_of(a->s, origin),
+		.skips_damage = a->run.attempt > 0, /* a read error may pass */
+		.verify_percent = a->s->verify_percent,
 		.limit_bytes_per_s = a->s->bytes_per_s};
-	bool created, has_ended = false;
-	if (a->run.attempt && backup_exists(a))
+	bool created, has_ended = false,
+		      has_job = document_find_id(node_facts(a->node), DOCUMENT_JOB, &request.id);
+	if (!has_job && a->run.attempt && backup_exists(a))
 		return 0;
-	int err = backup_create(a->ss->backups, &request, &created, &a->why);
+	int err = has_job ? 0 : backup_create(a->ss->backups, &request, &created, &a->why);
 	/* After an unknown outcome the job may exist, and the next attempt would have another id. */
 	while (err == OXE_INDOUBT && is_ours(a)) {
 		fiber_sleep(POLL_NS);
 		err = backup_create(a->ss->backups, &request, &created, &a->why);
 	}
-	while (!err && !has_ended && is_ours(a)) {
+	while (!err && !has_ended && !a->is_left && is_ours(a)) {
 		struct job job = {0};
 		err = jobs_wait(backups_jobs(a->ss->backups), &request.id,
 				rt_now_ns(node_rt(a->node)) + POLL_NS, &job, &a->why);
@@ -150,6 +169,17 @@ static int backup_make(struct attempt *a)
 			a->is_final = job.state == JOB_CANCELLED;
 			if (a->is_final)
 				why_set(&a->why, err, "the backup was cancelled");
+		} else if (has_ended && document_u64(job.checkpoint, "damaged_bytes")) {
+			char size[SIZE_TEXT_MAX];
+			a->is_final = true;
+			err = why_set(
+				&a->why, OXE_CORRUPT,
+				"backup %s lacks %s that the volume could not read; see 'oxbow volume why'",
+				a->item_name,
+				size_format(document_u64(job.checkpoint, "damaged_bytes"), size));
+		} else if (!err && !has_ended && (job.state == JOB_WAITING || !job.checkpoint)) {
+			a->is_left = rt_wall_ns(node_rt(a->node)) >= job.created_wall_ns + STUCK_NS &&
+				     runner_has_work(a->runner);
 		}
 		job_clear(&job);
 	}
@@ -194,8 +224,14 @@ static void retention_run(struct attempt *a)
 {
 	char id[UUID_TEXT_LEN + 1], name[POOL_NAME_MAX + 1], ref[2 * UUID_TEXT_LEN + 2];
 	bool is_backup = a->s->action == SCHEDULE_BACKUP;
+	struct backup_last last;
 	int err = is_backup ? backups_collect(a)
 			    : node_snapshot_walk(a->node, a->volume_ref, snapshot_collect, a, &a->why);
+	/* The other cluster's backups would count, and push this one's out. */
+	if (!err && is_backup && backup_last_get(a->node, &a->volume.id, a->s->target, &last) &&
+	    *last.foreign_name)
+		err = why_set(&a->why, OXE_BUSY, "another cluster has made backup %s of this volume",
+			      last.foreign_name);
 	if (err) {
 		snprintf(a->run.message, sizeof(a->run.message), "retention was not applied: %.440s",
 			 a->why.message);
@@ -216,8 +252,12 @@ static void retention_run(struct attempt *a)
 			continue;
 		schedule_item_name(a->s, a->items[i].slot_s, name);
 		snprintf(ref, sizeof(ref), "%s@%s", a->volume_ref, uuid_format(&a->items[i].id, id));
-		err = is_backup ? backup_delete(a->ss->backups, a->s->target, ref, &a->why)
+		if (is_backup)
+			node_facts_catch_up(a->node);
+		err = is_backup ? backup_unused_check(a->ss->backups, backup_of(a, &a->items[i]), &a->why)
 				: node_snapshot_delete(a->node, ref, &a->why);
+		if (is_backup && !err)
+			err = backup_delete(a->ss->backups, a->s->target, ref, &a->why);
 		if (err && err != OXE_NOENT)
 			snprintf(a->run.message, sizeof(a->run.message),
 				 "%s has expired and was not deleted: %.370s", name, a->why.message);
@@ -273,11 +313,12 @@ static bool run_claim(struct attempt *a, const struct uuid *volume_id)
 	return a->run.state == RUN_RUNNING;
 }
 
-void schedule_volume_run(struct schedules *ss, const struct schedule *s, const struct uuid *volume_id)
+void schedule_volume_run(struct schedules *ss, const struct runner *runner, const struct schedule *s,
+			 const struct uuid *volume_id)
 {
 	static int (*const actions[SCHEDULE_ACTIONS])(struct attempt *) = {snapshot_take, backup_make,
 									   scrub_run};
-	struct attempt a = {.ss = ss, .node = ss->node, .s = s};
+	struct attempt a = {.ss = ss, .runner = runner, .node = ss->node, .s = s};
 	if (!run_claim(&a, volume_id) || !is_ours(&a))
 		return;
 	uuid_format(volume_id, a.volume_ref);
@@ -286,7 +327,8 @@ void schedule_volume_run(struct schedules *ss, const struct schedule *s, const s
 	int err = actions[s->action](&a);
 	if (!err && !retention_keeps_all(&s->retention))
 		retention_run(&a);
-	if (is_ours(&a))
+	if (!a.is_left && is_ours(&a))
 		result_store(&a, err);
+	free(a.backups);
 	free(a.items);
 }

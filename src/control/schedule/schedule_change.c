@@ -146,6 +146,7 @@ static int action_apply(struct schedules *ss, const struct schedule_spec *spec, 
 			struct node_why *why)
 {
 	static const uint32_t default_parallel[SCHEDULE_ACTIONS] = {4, JOBS_RUNNING_MAX, 1};
+	const bool was_backup = s->action == SCHEDULE_BACKUP;
 	if (spec->action ? !schedule_action_parse(spec->action, &s->action) : s->action == SCHEDULE_ACTIONS)
 		return why_set(why, OXE_INVAL, "a schedule's action must be snapshot, backup or scrub");
 	if (s->action != SCHEDULE_BACKUP && spec->target && *spec->target)
@@ -179,6 +180,15 @@ static int action_apply(struct schedules *ss, const struct schedule_spec *spec, 
 			       SCHEDULE_PARALLEL_MAX);
 	s->parallel = (uint32_t)(spec->parallel ? *spec->parallel
 						: u64_or(s->parallel, default_parallel[s->action]));
+	if (spec->verify_percent && *spec->verify_percent > (s->action == SCHEDULE_BACKUP ? 100 : 0))
+		return why_set(why, OXE_INVAL, "%s",
+			       s->action == SCHEDULE_BACKUP
+				       ? "the share to verify must be between 0 and 100 %"
+				       : "only a backup schedule verifies");
+	if (spec->verify_percent || was_backup != (s->action == SCHEDULE_BACKUP))
+		s->verify_percent = spec->verify_percent ? (uint32_t)*spec->verify_percent
+				    : was_backup	 ? 0
+							 : SCHEDULE_VERIFY_PERCENT;
 	if (spec->bytes_per_s)
 		s->bytes_per_s = *spec->bytes_per_s;
 	if (s->action == SCHEDULE_SNAPSHOT && s->bytes_per_s)

@@ -21,7 +21,12 @@ void schedule_run_load(const struct node *n, const struct uuid *schedule_id, con
 		       struct schedule_run *out);
 /* False: this node does not serve it, or no schedule applies to it. Does not suspend. */
 bool scheduled_volume_here(struct node *n, const struct uuid *id, struct scheduled_volume *out);
-/* Does what is due on the volume, if anything. Its outcome is in the record; without the metastore it stays due. Suspends. */
-void schedule_volume_run(struct schedules *ss, const struct schedule *s, const struct uuid *volume_id);
+/* Does what is due on the volume, if anything. Its outcome is in the record; without the metastore it stays due. Suspends.
+ * A backup that is stuck is left to its job, and stays due, as soon as other volumes wait in `runner`. */
+struct runner;
+void schedule_volume_run(struct schedules *ss, const struct runner *runner, const struct schedule *s,
+			 const struct uuid *volume_id);
+/* Does not suspend. */
+bool runner_has_work(const struct runner *r);
 
 #endif

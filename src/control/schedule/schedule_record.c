@@ -59,6 +59,7 @@ struct js *schedule_encode(const struct schedule *s)
 	for (enum keep_rule rule = 0; rule < KEEP_RULES; rule++)
 		js_set_u64(o, keep_rule_name(rule), s->retention.keep[rule]);
 	js_set_u64(o, "parallel", s->parallel);
+	js_set_u64(o, "verify_percent", s->verify_percent);
 	js_set_u64(o, "bytes_per_s", s->bytes_per_s);
 	js_set_bool(o, "is_paused", s->is_paused);
 	time_set(o, "created", s->created_s);
@@ -88,6 +89,8 @@ int schedule_decode(const char *name, const struct js *value, uint64_t revision,
 	*out = (struct schedule){.id = document_uuid(value, "id"),
 				 .revision = revision,
 				 .parallel = (uint32_t)parallel,
+				 .verify_percent =
+					 (uint32_t)u64_min(document_u64(value, "verify_percent"), 100),
 				 .bytes_per_s = document_u64(value, "bytes_per_s"),
 				 .is_paused = js_true(js_get(value, "is_paused")),
 				 .created_s = time_of(value, "created"),

@@ -13,10 +13,11 @@
 #include "control/record/labels.h"
 #include "control/schedule/retention.h"
 
-#define SCHEDULE_NAME_MAX     46u /* leaves space for the time in the name of a snapshot */
-#define SCHEDULE_VOLUMES_MAX  100u
-#define SCHEDULE_PARALLEL_MAX 16u
-#define SCHEDULE_SPANS_MAX    8u
+#define SCHEDULE_NAME_MAX	46u /* leaves space for the time in the name of a snapshot */
+#define SCHEDULE_VOLUMES_MAX	100u
+#define SCHEDULE_PARALLEL_MAX	16u
+#define SCHEDULE_VERIFY_PERCENT 3u /* by default: nightly runs read everything in about a month */
+#define SCHEDULE_SPANS_MAX	8u
 /* Clocks that differ by less are taken to be about right. */
 #define SCHEDULE_SKEW_S S_PER_HOUR
 
@@ -35,7 +36,8 @@ struct schedule {
 	struct cron cron;
 	struct zone zone;
 	struct retention retention;
-	uint32_t parallel; /* volumes at a time, on each node */
+	uint32_t parallel;	 /* volumes at a time, on each node */
+	uint32_t verify_percent; /* of the backups' data that each run reads */
 	uint64_t bytes_per_s;
 	bool is_paused;
 	int64_t created_s;

@@ -127,6 +127,31 @@ void schedule_run_load(const struct node *n, const struct uuid *schedule_id, con
 		schedule_run_decode(d->value, d->revision, out);
 }
 
+uint64_t schedule_lost_volumes(struct node *n, const struct schedule *s, struct uuid *one)
+{
+	char id[UUID_TEXT_LEN + 1];
+	uint64_t run_count = 0;
+	if (!node_facts(n) || s->is_paused)
+		return 0;
+	for (uint32_t i = 0; i < s->volume_count; i++) {
+		*one = s->volumes[i].id;
+		if (job_volume_exists(n, one))
+			return 0;
+	}
+	uuid_format(&s->id, id);
+	document_for_each(d, s->volume_count ? NULL : node_facts(n), DOCUMENT_SCHEDULE_RUN)
+	{
+		if (strlen(d->name) != SCHEDULE_RUN_NAME_SIZE - 1 ||
+		    strncmp(d->name, id, UUID_TEXT_LEN) != 0 ||
+		    uuid_parse(d->name + UUID_TEXT_LEN + 1, one) != 0)
+			continue;
+		if (job_volume_exists(n, one))
+			return 0;
+		run_count++;
+	}
+	return s->volume_count + run_count;
+}
+
 const char *schedule_health_name(enum schedule_health health)
 {
 	static const char *const names[SCHEDULE_HEALTHS] = {"new", "ok", "queued", "running", "failing"};

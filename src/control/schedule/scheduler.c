@@ -90,7 +90,7 @@ static bool is_being_run(const struct runner *r, const struct uuid *volume_id)
 	return false;
 }
 
-static bool has_work(const struct runner *r)
+bool runner_has_work(const struct runner *r)
 {
 	return r->queue_taken < r->queue_count && !r->is_deleted && !node_is_stopping(r->ss->node) &&
 	       node_meta_is_usable(r->ss->node);
@@ -101,13 +101,13 @@ static void worker_main(void *arg)
 	struct worker *w = arg;
 	struct runner *r = w->runner;
 	struct schedule *s = mem_alloc(sizeof(*s));
-	while (has_work(r) && r->schedule.action == w->action) {
+	while (runner_has_work(r) && r->schedule.action == w->action) {
 		const struct uuid volume_id = r->queue[r->queue_taken++].volume_id;
 		if (is_being_run(r, &volume_id))
 			continue;
 		w->volume_id = volume_id;
 		*s = r->schedule;
-		schedule_volume_run(r->ss, s, &w->volume_id);
+		schedule_volume_run(r->ss, r, s, &w->volume_id);
 		w->volume_id = (struct uuid){0};
 		fiber_yield();
 	}
@@ -123,7 +123,7 @@ static void workers_start(struct runner *r)
 {
 	struct schedules *ss = r->ss;
 	enum schedule_action action = r->schedule.action;
-	size_t wanted = has_work(r) ? r->queue_count - r->queue_taken : 0;
+	size_t wanted = runner_has_work(r) ? r->queue_count - r->queue_taken : 0;
 	uint32_t parallel = r->schedule.parallel;
 	if (MUTANT(SCHEDULE_MUTANT_UNBOUNDED))
 		parallel = SCHEDULE_PARALLEL_MAX;
@@ -242,8 +242,6 @@ static bool is_obsolete(struct node *n, const struct document *d, const struct i
 {
 	char text[UUID_TEXT_LEN + 1];
 	struct uuid schedule_id, volume_id;
-	struct scheduled_volume v;
-	const struct fact_pool *pool;
 	bool has_schedule = false;
 	snprintf(text, sizeof(text), "%s", d->name);
 	if (strlen(d->name) != SCHEDULE_RUN_NAME_SIZE - 1 || uuid_parse(text, &schedule_id) != 0 ||
@@ -253,13 +251,8 @@ static bool is_obsolete(struct node *n, const struct document *d, const struct i
 		has_schedule |= uuid_equal(&schedule_ids->ids[i], &schedule_id);
 	if (!has_schedule)
 		return true;
-	if (document_u64(d->value, "slot") + ORPHAN_AGE_S > (uint64_t)schedule_now_s(n) ||
-	    facts_volume(node_facts(n), &volume_id) || scheduled_volume_here(n, &volume_id, &v))
-		return false;
-	list_for_each (pool, &node_facts(n)->pools, link)
-		if (facts_local(node_facts(n), &pool->id, &volume_id))
-			return false;
-	return true;
+	return document_u64(d->value, "slot") + ORPHAN_AGE_S <= (uint64_t)schedule_now_s(n) &&
+	       !job_volume_exists(n, &volume_id);
 }
 
 /* Deletes some run records of deleted schedules and volumes. Returns whether there may be more. */

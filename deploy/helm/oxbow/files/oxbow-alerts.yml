@@ -340,6 +340,33 @@ groups:
           action: "'oxbow backup list --target {{ $labels.target }}' shows which. Back the volume up again, and delete those that stay damaged."
           runbook: "troubleshooting.md#oxbowbackupdamaged"
 
+      - alert: OxbowBackupMissing
+        expr: max by (volume, node, target) (oxbow_backup_missing) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last backup of {{ $labels.volume }} has vanished from {{ $labels.target }}"
+          action: "'oxbow backup list {{ $labels.volume }}' shows what is left. Back the volume up again."
+          runbook: "troubleshooting.md#oxbowbackupmissing"
+
+      - alert: OxbowBackupForeign
+        expr: max by (volume, node, target) (oxbow_backup_foreign) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Another cluster backs up {{ $labels.volume }} to {{ $labels.target }}"
+          action: "'oxbow status' names its backup. Stop the backups of the copy of this cluster."
+          runbook: "troubleshooting.md#oxbowbackupforeign"
+
+      - alert: OxbowBackupUnchecked
+        expr: time() - min by (target) (max by (volume, node, target) (oxbow_backup_last_check_timestamp_seconds)) > 24 * 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Backups in {{ $labels.target }} have not been checked for {{ $value | humanizeDuration }}"
+          action: "'oxbow job list --all' shows why, and 'oxbow target check {{ $labels.target }}' tests the target from every node."
+          runbook: "troubleshooting.md#oxbowbackupunchecked"
+
       - alert: OxbowBackupOverdue
         expr: time() - max by (schedule, volume, node) (oxbow_schedule_due_timestamp_seconds{action="backup"}) > 6 * 3600
         for: 5m

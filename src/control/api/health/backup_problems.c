@@ -49,9 +49,56 @@ static bool waiting_add(void *ctx, const struct job *job)
 	return true;
 }
 
+struct last_search {
+	struct backup_problems *problems;
+	struct api *api;
+};
+
+static bool last_add(void *ctx, const struct backup_last *last)
+{
+	const struct last_search *s = ctx;
+	struct backup_problems *p = s->problems;
+	char id[UUID_TEXT_LEN + 1];
+	struct volume_ref v;
+	struct node_why why;
+	if (last->usable_wall_ns && last->checked_wall_ns)
+		p->checked_wall_ns = u64_min(u64_or(p->checked_wall_ns, UINT64_MAX), last->checked_wall_ns);
+	const bool is_overdue = s->api->backups && backup_check_is_overdue(s->api->backups, last);
+	if ((!last->missing_wall_ns && !*last->foreign_name && !is_overdue) ||
+	    !job_volume_exists(s->api->node, &last->volume_id))
+		return true;
+	uuid_format(&last->volume_id, id);
+	const char *volume = volume_resolve(s->api->node, id, &v, &why) == 0 ? v.name : id;
+	if (last->missing_wall_ns)
+		problem_add(p, "missing",
+			    mem_printf("the last backup of volume %s has vanished from target %s, and this "
+				       "cluster did not delete it",
+				       volume, last->target),
+			    mem_printf("'oxbow backup list %s' shows what is left. Find out what removed it, "
+				       "and back the volume up again",
+				       volume));
+	if (*last->foreign_name)
+		problem_add(p, "foreign",
+			    mem_printf("backup %s@%s in target %s was made by another cluster, which may run "
+				       "from a copy of this one",
+				       volume, last->foreign_name, last->target),
+			    mem_strdup("stop the copy's backups, and delete those that it made. This ends "
+				       "with the next backup that finds no new ones"));
+	if (is_overdue)
+		problem_add(p, "unchecked",
+			    mem_printf("the backups of volume %s in target %s have not been checked for more "
+				       "than a day",
+				       volume, last->target),
+			    mem_printf("'oxbow job list --all' shows why, and 'oxbow backup verify --quick "
+				       "--target %s' checks them now",
+				       last->target));
+	return true;
+}
+
 void backup_problems_find(struct backup_problems *p, struct api *api)
 {
 	backup_damage_walk(api->node, damage_add, p);
+	backup_last_walk(api->node, last_add, &(struct last_search){p, api});
 	if (api->backups)
 		jobs_walk(backups_jobs(api->backups), waiting_add,
 			  &(struct job_search){p, rt_wall_ns(node_rt(api->node))});

@@ -357,6 +357,7 @@ struct js *census_take(struct call *c, struct census_cache *entries_to)
 	js_set(o, "failing_schedules", schedules);
 	js_set_u64(o, "backup_problem_count", census.backups.count);
 	js_set(o, "backup_problems", census.backups.list);
+	js_set_time(o, "backups_checked", census.backups.checked_wall_ns);
 	js_set(o, "left_out", other_volumes_left_out(&s));
 	js_set(o, "nodes", nodes);
 	js_set(o, "pools", pools);

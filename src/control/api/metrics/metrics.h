@@ -144,6 +144,9 @@
 	X(BACKUP_LAST_SUCCESS, "oxbow_backup_last_success_timestamp_seconds", GAUGE, "When the data of the last good backup was captured; 0 if a scheduled or failed backup has no good one before it.") \
 	X(BACKUP_LAST_FAILED, "oxbow_backup_last_failed", GAUGE, "1 if the last backup, scheduled or manual, failed.") \
 	X(BACKUP_DAMAGED, "oxbow_backup_damaged", GAUGE, "Backups that a verification found damaged, and that are not healed or deleted. Absent if there are none.") \
+	X(BACKUP_MISSING, "oxbow_backup_missing", GAUGE, "1 if the last backup has vanished from the target, until the next one is made.") \
+	X(BACKUP_FOREIGN, "oxbow_backup_foreign", GAUGE, "1 if another cluster backed up this volume to the target between this cluster's last two backups.") \
+	X(BACKUP_LAST_CHECK, "oxbow_backup_last_check_timestamp_seconds", GAUGE, "When the volume's backups were last compared with the target. Absent before the first check, and without a good backup.") \
 	X(BACKUP_SUCCESSES, "oxbow_backup_successes_total", COUNTER, "Backups that completed.") \
 	X(BACKUP_FAILURES, "oxbow_backup_failures_total", COUNTER, "Backups that failed.") \
 	X(BACKUP_SENT, "oxbow_backup_sent_bytes_total", COUNTER, "Bytes that completed backups added to the target.") \

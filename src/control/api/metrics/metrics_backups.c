@@ -44,6 +44,11 @@ static bool backup_add(void *ctx, const struct backup_last *last)
 	uint64_t good_s = last->usable_wall_ns / NS_PER_S;
 	metric_add(c->m, METRIC_BACKUP_LAST_SUCCESS, labels, (double)good_s);
 	metric_add(c->m, METRIC_BACKUP_LAST_FAILED, labels, last->failed_wall_ns > last->good_wall_ns);
+	metric_add(c->m, METRIC_BACKUP_MISSING, labels, last->missing_wall_ns != 0);
+	metric_add(c->m, METRIC_BACKUP_FOREIGN, labels, *last->foreign_name != '\0');
+	uint64_t checked_s = last->checked_wall_ns / NS_PER_S;
+	if (checked_s && good_s)
+		metric_add(c->m, METRIC_BACKUP_LAST_CHECK, labels, (double)checked_s);
 	metric_add(c->m, METRIC_BACKUP_SUCCESSES, labels, (double)last->good_count);
 	metric_add(c->m, METRIC_BACKUP_FAILURES, labels, (double)last->failed_count);
 	metric_add(c->m, METRIC_BACKUP_SENT, labels, (double)last->sent_bytes);
@@ -55,7 +60,7 @@ static void schedule_add(void *ctx, const struct schedule *s)
 	struct collect *c = ctx;
 	char node[NODE_NAME_SIZE];
 	const char *action = schedule_action_name(s->action);
-	uint64_t counts[SCHEDULE_HEALTHS] = {0};
+	uint64_t counts[SCHEDULE_HEALTHS] = {0}, count = 0;
 	struct schedule_clock clock = {0};
 	schedule_clock_set(&clock, s, schedule_now_s(c->api->node));
 	for (const struct scheduled_volume *v = c->volumes; v < c->volumes + c->volume_count; v++) {
@@ -63,6 +68,7 @@ static void schedule_add(void *ctx, const struct schedule *s)
 		if (!schedule_status_get(c->api->schedules, s, &clock, v, &status))
 			continue;
 		counts[status.health]++;
+		count++;
 		size_t labels = LABELS(c->m, {"schedule", s->name}, {"action", action}, {"volume", v->name},
 				       {"node", node_label(c, v, node)});
 		metric_add(c->m, METRIC_SCHEDULE_FAILURES, labels, (double)status.run.failure_count);
@@ -77,6 +83,8 @@ static void schedule_add(void *ctx, const struct schedule *s)
 			metric_add(c->m, METRIC_BACKUP_LAST_SUCCESS, backup_labels(c, v, s->target), 0);
 		turn_take(c->api, &c->shown, 1);
 	}
+	if (!count)
+		counts[SCHEDULE_FAILING] = schedule_lost_volumes(c->api->node, s, &(struct uuid){0});
 	metric_add(c->m, METRIC_SCHEDULE_PAUSED, LABELS(c->m, {"schedule", s->name}), s->is_paused);
 	for (enum schedule_health h = 0; h < SCHEDULE_HEALTHS; h++)
 		metric_add(c->m, METRIC_SCHEDULE_VOLUMES,

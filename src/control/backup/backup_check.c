@@ -1,0 +1,127 @@
+/*
+ * backup_check.c: compares a target with what this cluster has stored there. Each backup does that for its volume, before and after it sends.
+ * The "check" job does it for the volumes that no backup has checked lately. It needs no checkpoint, because each volume's record has its time.
+ */
+#include "control/backup/backup_impl.h"
+
+#include "base/log.h"
+
+#include <stdio.h>
+
+#define RETRY_NS (3600 * NS_PER_S) /* after a job that has left a check undone */
+
+int volume_backups_check(struct open_target *t, const struct uuid *volume_id, struct repo_check *check,
+			 struct repo_verified *found, struct node_why *why)
+{
+	struct objects_why said = {""};
+	struct node *n = t->backups->node;
+	const bool was_noted =
+		damage_is_noted(document_find(node_facts(n), DOCUMENT_TARGET, t->public.name), volume_id);
+	control_rate_set(&t->control, t->run, n);
+	int err = repo_check(t->public.target, volume_id, check, &t->control, found, &said);
+	t->control.rate_bytes_per_s = 0;
+	if (err)
+		return target_failed(t, err == OXE_DIFFERS ? OXE_NOTREADY : err, &said, why);
+	if (!was_noted && *found->first_damage.text)
+		LOG_ERROR("backup.damaged",
+			  "a check found damaged backups; the volume's next backup sends those parts again",
+			  F_UUID("volume", volume_id), F_STR("target", t->public.name),
+			  F_U64("damaged_count", found->damaged_count),
+			  F_STR("cause", found->first_damage.text));
+	return damage_note(t, volume_id, &found->backups, why);
+}
+
+/* A clock may have been wrong either way. */
+static uint64_t distance_ns(const struct node *n, uint64_t wall_ns)
+{
+	uint64_t now_ns = rt_wall_ns(node_rt(n));
+	return u64_max(now_ns, wall_ns) - u64_min(now_ns, wall_ns);
+}
+
+/* Release 0.2.0 made no checks, so after an upgrade the first one is given time. */
+bool backup_check_is_overdue(const struct backups *b, const struct backup_last *last)
+{
+	return last->usable_wall_ns &&
+	       distance_ns(b->node, u64_or(last->checked_wall_ns, b->started_wall_ns)) >
+		       BACKUP_CHECK_OVERDUE_NS;
+}
+
+/* The volumes with backups in that target whose last check is older. To be free()d. */
+static struct id_list unchecked_find(const struct node *n, const char *target, uint64_t age_ns)
+{
+	struct id_list due = {0};
+	document_for_each(d, node_facts(n), DOCUMENT_LAST_BACKUP)
+	{
+		const struct uuid volume_id = document_uuid(d->value, "volume");
+		if (strcmp(document_text(d->value, "target"), target) == 0 &&
+		    document_u64(d->value, "good_count") &&
+		    distance_ns(n, document_u64(d->value, "checked_wall_ns")) > age_ns)
+			id_push(&due, &volume_id);
+	}
+	return due;
+}
+
+void checks_request(struct backups *b)
+{
+	struct node *n = b->node;
+	struct job job = {.kind = "check"};
+	for (const char *next; node_leads(n) && (next = backup_target_next(b, job.target)) != NULL;) {
+		snprintf(job.target, sizeof(job.target), "%s", next);
+		struct id_list due = unchecked_find(n, job.target, BACKUP_CHECK_EVERY_NS);
+		bool is_due = due.count > 0, created;
+		free(due.ids);
+		document_for_each(d, is_due ? node_facts(n) : NULL, DOCUMENT_JOB)
+		{
+			uint64_t ended_ns = document_u64(d->value, "ended_wall_ns");
+			if (strcmp(document_text(d->value, "kind"), job.kind) == 0 &&
+			    strcmp(document_text(d->value, "target"), job.target) == 0)
+				is_due &= ended_ns && distance_ns(n, ended_ns) > RETRY_NS;
+		}
+		if (!is_due)
+			continue;
+		struct node_why why;
+		job.id = rt_random_uuid(node_rt(n));
+		job.spec = js_object();
+		snprintf(job.subject, sizeof(job.subject), "target %s", job.target);
+		(void)!jobs_submit(b->jobs, &job, NULL, &created,
+				   &why); /* it is still due at the next look */
+		js_free(job.spec);
+	}
+}
+
+int check_job_run(void *backups, struct job_run *run, struct node_why *why)
+{
+	struct backups *b = backups;
+	const char *target = job_of(run)->target;
+	struct open_target *t = NULL;
+	struct node_why first_why;
+	int first_err = 0, err = job_turn(run, why);
+	if (!err && (err = target_open_for_job(b, run, &t, why)) == OXE_NOENT)
+		return 0; /* the target was removed */
+	/* Also those that will be due soon, so that volumes share a job. */
+	struct id_list due = unchecked_find(b->node, target, BACKUP_CHECK_EVERY_NS / 2);
+	for (size_t i = 0; !err && i < due.count; i++) {
+		const struct document *last = last_document(b->node, &due.ids[i], target);
+		struct repo_check check = {.inventory = inventory_of(last ? last->value : NULL)};
+		struct repo_verified found = {0};
+		err = volume_backups_check(t, &due.ids[i], &check, &found, why);
+		if (!err)
+			err = last_recount(t, &due.ids[i], &found.backups, &check.inventory, why);
+		backup_list_free(&found.backups);
+		if (err == OXE_CORRUPT ||
+		    err == OXE_VERSION) { /* one volume's records do not hold up the others */
+			first_why = first_err ? first_why : *why;
+			first_err = err;
+			err = 0;
+		}
+		/* Many volumes take long, and backups must not wait for all of them. */
+		job_turn_end(run);
+		if (!err)
+			err = job_turn(run, why);
+	}
+	free(due.ids);
+	target_leave(t);
+	if (!err && first_err)
+		*why = first_why;
+	return err ? err : first_err;
+}

@@ -1,0 +1,139 @@
+#!/usr/bin/python3
+"""If `oxbow status --check` passes, the last reported backups can be restored; otherwise it says which cannot.
+
+    tests/backup/promise_test.py [NAME ...]
+"""
+import mmap
+import os
+import pathlib
+import shutil
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import harness  # noqa: E402
+from backup.backup_site import Disk, events, expect_backups, job_end, listed, packs, refused, site, text_of  # noqa: E402
+from backup.schedule_test import NEVER, metric, results, run  # noqa: E402
+from harness import KIB, MIB, expect, wait_until  # noqa: E402
+
+
+def scheduled(node, *options, size_bytes=2 * MIB):
+    node.oxbow("target", "add", "t", node.folder)
+    disk = Disk(node, size_bytes=size_bytes).fill()
+    node.oxbow("schedule", "create", "s", *NEVER, "--backup", "t", "--volume", "db", *options)
+    return disk
+
+
+def largest_pack(node):
+    sizes = packs(node.folder)
+    return max(sizes, key=sizes.get)
+
+
+def a_backup_sends_again_what_has_vanished_or_rotted_in_the_target():
+    with site() as node:
+        disk = scheduled(node)
+        expect(node.oxbow("schedule", "show", "s")["verify_percent"] == 3, "a new schedule does not verify")
+        refused(node, "--verify", "schedule", "update", "s", "--verify", "101%", status=2)
+        node.oxbow("schedule", "update", "s", "--verify", "0")
+        digests = {f"db@{run(node, 's')['p/db']}": disk.digest()}
+        expect("backups: all compared with their targets since" in text_of(node, "status", "--check"), "the time of the check")
+        largest_pack(node).unlink()
+        digests[f"db@{run(node, 's')['p/db']}"] = disk.digest()
+        expect(events(node, "backup.damaged"), "the loss was not reported")
+        expect_backups(node, digests, node.folder)
+
+        node.oxbow("schedule", "update", "s", "--verify", "50%")
+        with open(largest_pack(node), "r+b") as pack:
+            pack.seek(MIB + 100 * KIB)
+            pack.write(b"rot!")
+        for _ in range(2):
+            digests[f"db@{run(node, 's')['p/db']}"] = disk.digest()
+        expect_backups(node, digests, node.folder)
+        text_of(node, "status", "--check")
+
+
+def a_target_that_is_rolled_back_fails_the_status_until_the_next_backup():
+    with site() as node:
+        node.oxbow("target", "add", "t", node.folder)
+        disk = Disk(node, size_bytes=MIB).fill()
+        disk.back_up("one")
+        shutil.copytree(node.folder, node.folder + ".old")
+        disk.scatter(2).back_up("two")
+        disk.scatter(2).back_up("three")
+        node.oxbow("backup", "delete", "db@three", "--yes")
+        wait_until(lambda: not node.api.jobs(), "the end of the collection", every_s=0.05)
+        text_of(node, "backup", "verify", "--quick")
+        text_of(node, "status", "--check")
+        for older in (node.folder + ".old", None):
+            shutil.rmtree(f"{node.folder}/volumes")
+            if older:
+                shutil.copytree(f"{older}/volumes", f"{node.folder}/volumes")
+            refused(node, "has vanished", "backup", "verify", "--quick", *(() if older else ("db",)))
+            refused(node, "the last backup of volume db has vanished from target t", "status", "--check")
+            expect(metric(node, "oxbow_backup_missing", volume="p/db") == 1, "the metric")
+            disk.scatter(2).back_up("again")
+            text_of(node, "status", "--check")
+            expect_backups(node, {"db@again": disk.digest()}, node.folder)
+
+
+def retention_spares_what_a_stopped_restore_or_a_standby_needs():
+    with site() as node:
+        disk = scheduled(node, "--keep-last", "1", size_bytes=32 * MIB)
+        first, digest = f"db@{run(node, 's')['p/db']}", disk.digest()
+        job = node.oxbow("backup", "restore", first, "rescued", "--limit", "4K")
+        disk.scatter(2)
+        second = f"db@{run(node, 's')['p/db']}"
+        expect(first in listed(node) and "still being restored" in results(node, "s")["p/db"]["message"], f"{results(node, 's')}")
+        node.oxbow("job", "cancel", job["id"])
+        job_end(node, job["id"])
+        node.oxbow("backup", "restore", "db", "spare", "--standby", "--interval", "1h", "--wait")
+        run(node, "s")
+        expect({first, second} < set(listed(node)), f"{listed(node)}")
+        expect_backups(node, {first: digest}, node.folder)
+        node.oxbow("backup", "restore", first, "rescued", "--wait")
+        node.oxbow("volume", "delete", "spare", "--yes")
+        expect([f"db@{run(node, 's')['p/db']}"] == list(listed(node)), f"{listed(node)}")
+
+
+def the_rest_of_a_damaged_volume_is_saved_and_the_backup_says_what_it_lacks():
+    with site() as node:
+        node.oxbow("target", "add", "t", node.folder)
+        disk = Disk(node, size_bytes=2 * MIB).fill()
+        with open(pathlib.Path(node.folder).parent / "pool", "r+b") as pool, mmap.mmap(pool.fileno(), 0) as view:
+            view[view.find(disk.content[MIB:MIB + 64])] ^= 1
+            view.flush()
+        refused(node, "--skip-damaged", "backup", "create", "db", "one", "--wait")
+        expect("without 64 KiB" in text_of(node, "backup", "create", "db", "one", "--wait", "--skip-damaged"), "the loss is not named")
+        expect(listed(node) == {"db@one": "damaged"}, f"{listed(node)}")
+        refused(node, "volume db has 1 damaged backup", "status", "--check")
+        expect(metric(node, "oxbow_backup_last_success_timestamp_seconds", volume="p/db") == 0, "it counts as a good backup")
+        refused(node, "could not be read when it was backed up", "backup", "export", "db@one", f"{node.directory}/image", "--from", node.folder)
+        job = node.oxbow("backup", "restore", "db@one", "rest", "--skip-damaged", "--wait", check=False)
+        expect('"offset_bytes":1048576' in job.stdout.replace(" ", ""), job.stdout + job.stderr)
+        disk.write((MIB, 4 * KIB)).back_up("two")
+        expect_backups(node, {"db@two": disk.digest()}, node.folder)
+
+
+def a_schedule_whose_volumes_are_gone_is_failing():
+    with site() as node:
+        scheduled(node)
+        node.oxbow("schedule", "create", "all", *NEVER, "--snapshot", "--all-volumes", "--keep-last", "1")
+        run(node, "all")
+        node.oxbow("volume", "delete", "db", "--yes")
+        for name in ("s", "all"):
+            refused(node, f"schedule {name} is failing: all its volumes are gone", "status", "--check")
+            expect(metric(node, "oxbow_schedule_volumes", schedule=name, state="failing") == 1, "the metric")
+            node.oxbow("schedule", "pause", name)
+        text_of(node, "status", "--check")
+
+
+TESTS = (
+    a_backup_sends_again_what_has_vanished_or_rotted_in_the_target,
+    a_target_that_is_rolled_back_fails_the_status_until_the_next_backup,
+    retention_spares_what_a_stopped_restore_or_a_standby_needs,
+    the_rest_of_a_damaged_volume_is_saved_and_the_backup_says_what_it_lacks,
+    a_schedule_whose_volumes_are_gone_is_failing,
+)
+
+if __name__ == "__main__":
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
