@@ -103,6 +103,7 @@ def the_rest_of_a_damaged_volume_is_saved_and_the_backup_says_what_it_lacks():
             view[view.find(disk.content[MIB:MIB + 64])] ^= 1
             view.flush()
         refused(node, "--skip-damaged", "backup", "create", "db", "one", "--wait")
+        expect(not listed(node), f"{listed(node)}")
         expect("without 64 KiB" in text_of(node, "backup", "create", "db", "one", "--wait", "--skip-damaged"), "the loss is not named")
         expect(listed(node) == {"db@one": "damaged"}, f"{listed(node)}")
         refused(node, "volume db has 1 damaged backup", "status", "--check")

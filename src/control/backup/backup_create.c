@@ -431,6 +431,9 @@ static int snapshot_send(struct open_target *t, struct job_run *run, struct back
 	}
 	t->control.on_progress = NULL;
 	if (err && source.err) {
+		if (source.err ==
+		    OXE_IO) /* now, so that no listing after the failure shows it; else the collection does it */
+			(void)!abandoned_delete(t, &job->volume_id, &job->id, &said);
 		*why = source.why;
 		return source.err == OXE_NOENT ? snapshot_gone(why) : source.err;
 	}

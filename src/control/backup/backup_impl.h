@@ -146,6 +146,9 @@ void control_rate_set(struct repo_control *control, const struct job_run *run, s
 
 int verify_job_run(void *backups, struct job_run *run, struct node_why *why);
 int collect_job_run(void *backups, struct job_run *run, struct node_why *why);
+/* Deletes the backup if it is unfinished. It may have been committed although its job failed or was cancelled just then: that one stays. */
+OX_CHECKED int abandoned_delete(struct open_target *t, const struct uuid *volume_id, const struct uuid *id,
+				struct objects_why *said);
 /* Has the space freed that the volume's backups no longer need. `abandoned_id` may be NULL: a backup to delete first if it is unfinished. */
 OX_CHECKED int collect_request(struct backups *b, const char *target, const struct uuid *volume_id,
 			       const char *volume_name, const struct uuid *abandoned_id,

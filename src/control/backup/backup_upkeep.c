@@ -246,9 +246,8 @@ int collect_request(struct backups *b, const char *target, const struct uuid *vo
 	return err;
 }
 
-/* A backup may have been committed although its job failed or was cancelled just then. That one is good, and stays. */
-static int abandoned_delete(struct open_target *t, const struct uuid *volume_id, const struct uuid *id,
-			    struct objects_why *said)
+int abandoned_delete(struct open_target *t, const struct uuid *volume_id, const struct uuid *id,
+		     struct objects_why *said)
 {
 	struct backup_list list = {0};
 	int err = target_list(t->public.target, volume_id, &list, said);
