@@ -1,7 +1,7 @@
 # Backups: the formats, as images and targets on an object store.
 backup_sources = files('image.c', 'parallel.c', 'target.c', 'target_open.c',
   'longhorn/longhorn_blocks.c', 'longhorn/longhorn_cfg.c', 'longhorn/longhorn_codec.c', 'longhorn/longhorn_image.c', 'longhorn/longhorn_target.c',
-  'longhorn/qcow2.c',
+  'longhorn/qcow2.c', 'longhorn/qcow2_cut.c',
   'repo/repo_backup.c', 'repo/repo_blob.c', 'repo/repo_collect.c', 'repo/repo_compress.c', 'repo/repo_config.c', 'repo/repo_crypto.c',
   'repo/repo_format.c', 'repo/repo_image.c', 'repo/repo_index.c', 'repo/repo_key_cache.c', 'repo/repo_list.c', 'repo/repo_log.c',
   'repo/repo_pack.c', 'repo/repo_resume.c',

@@ -146,6 +146,30 @@ def what_is_no_plain_disk_is_refused_by_name_and_nothing_is_overwritten():
             raise harness.Broken("a complete volume takes data")
 
 
+def a_qcow2_image_that_is_cut_off_anywhere_is_refused_by_name():
+    with site() as node:
+        raw, made = raw_file(node, "disk.raw", 256 * KIB + 512, (0, 2 * KIB), (255 * KIB, 1536)), os.path.join(node.directory, "made.qcow2")
+
+        def qemu_io(command):
+            subprocess.run(["qemu-io", "-c", command, made], capture_output=True, timeout=120, check=True)
+
+        # Last in the file: a data cluster, the L1 table, a compressed cluster without padding, a subcluster, the snapshots' table.
+        for name, options, finish, slack in (("plain", "cluster_size=4096", None, 4096 - 512), ("empty", None, None, 0),
+                                             ("compressed", "compat=0.10", lambda: qemu_io("write -c -P 7 64k 64k"), 8),
+                                             ("subclusters", "extended_l2=on", lambda: qemu_io("write -P 7 64k 2k"), 0),
+                                             ("snapshot", "cluster_size=4096", lambda: qemu_img("snapshot", "-c", "s", made), 4096)):
+            qemu_img(*(("convert", "-O", "qcow2", "-o", options, raw, made) if options else ("create", "-f", "qcow2", made, "1M")))
+            if finish:
+                finish()
+            node.oxbow("volume", "import", made, name)
+            expect_same(made, node.uri(name))
+            end = os.path.getsize(made) - slack
+            for length in (end - 1, *range(end - 700, 0, -(end // 12)), 8):
+                os.truncate(made, length)
+                refused(node, "is truncated", "volume", "import", made, "cut")
+        expect("cut" not in names(node), "a refused import left a volume")
+
+
 def an_interrupted_import_never_looks_complete_and_one_outlasts_its_daemon():
     with site() as node:
         raw = raw_file(node, "big.raw", 64 * MIB, (0, 64 * MIB))
@@ -245,6 +269,7 @@ def both_work_from_elsewhere_with_a_token_that_may_operate():
 TESTS = [
     raw_and_qcow2_images_of_any_size_go_in_and_out_sparsely,
     what_is_no_plain_disk_is_refused_by_name_and_nothing_is_overwritten,
+    a_qcow2_image_that_is_cut_off_anywhere_is_refused_by_name,
     both_work_from_elsewhere_with_a_token_that_may_operate,
     both_work_on_any_node_and_follow_the_primary,
     an_interrupted_import_never_looks_complete_and_one_outlasts_its_daemon,

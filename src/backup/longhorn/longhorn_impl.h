@@ -5,6 +5,7 @@
  *     longhorn_cfg.c      the three kinds of .cfg file, as a stream
  *     longhorn_blocks.c   a list of blocks as readable bytes: a backup's, or a backing image's
  *     qcow2.c             a qcow2 file as the disk inside it
+ *     qcow2_cut.c         whether such a file is whole, for imports
  *     longhorn_image.c    a backup over its backing image
  *     longhorn_target.c   finding volumes and backups
  */

@@ -32,16 +32,12 @@ static uint64_t big_endian(const uint8_t *bytes, size_t len_bytes)
 	return value;
 }
 
-/* The file may end inside its last cluster. */
 static int file_read(const struct qcow2 *q, void *data, uint64_t offset_bytes, uint64_t len_bytes,
 		     struct objects_why *why)
 {
-	uint64_t have_bytes =
-		offset_bytes < q->file.size_bytes ? u64_min(len_bytes, q->file.size_bytes - offset_bytes) : 0;
-	if (have_bytes == 0 || len_bytes - have_bytes >= q->cluster_bytes)
+	if (offset_bytes >= q->file.size_bytes || len_bytes > q->file.size_bytes - offset_bytes)
 		return objects_fail(why, OXE_CORRUPT, "the qcow2 file is cut short");
-	memset((uint8_t *)data + have_bytes, 0, len_bytes - have_bytes);
-	return q->file.read(q->file.ctx, data, offset_bytes, have_bytes, why);
+	return q->file.read(q->file.ctx, data, offset_bytes, len_bytes, why);
 }
 
 int qcow2_open(const struct target_backing_image *file, struct qcow2 **out, struct objects_why *why)
@@ -135,6 +131,8 @@ static int compressed_read(const struct qcow2 *q, uint64_t entry, void *data, ui
 	uint64_t sectors = 1 + ((entry & (ENTRY_COMPRESSED - 1)) >> offset_bits);
 	struct inflating i = {
 		.q = q, .in_bytes = sectors * 512 - offset_bytes % 512, .out = mem_alloc(q->cluster_bytes)};
+	if (offset_bytes < q->file.size_bytes) /* the file may end inside the last sector */
+		i.in_bytes = u64_min(i.in_bytes, q->file.size_bytes - offset_bytes);
 	i.in = mem_alloc(i.in_bytes);
 	int err = file_read(q, i.in, offset_bytes, i.in_bytes, why);
 	if (!err)

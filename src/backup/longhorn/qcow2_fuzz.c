@@ -1,5 +1,6 @@
 /* qcow2_fuzz.c: any bytes as a qcow2 file. Nothing outside the file is read, and what has no data reads as zeroes. */
 #include "backup/longhorn/longhorn_impl.h"
+#include "backup/longhorn/qcow2_cut.h"
 #include "base/bytes.h"
 #include "base/fuzz.h"
 #include "doubles/engine_testrt.h"
@@ -15,6 +16,11 @@ static int input_read(void *ctx, void *data, uint64_t offset_bytes, uint64_t len
 	assert(len_bytes > 0 && offset_bytes < size_bytes && len_bytes <= size_bytes - offset_bytes);
 	memcpy(data, in->at + offset_bytes, len_bytes);
 	return 0;
+}
+
+static void table_read(void *ctx, void *data, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	(void)input_read(ctx, data, offset_bytes, len_bytes, NULL);
 }
 
 static void disk_read(void *arg)
@@ -39,6 +45,7 @@ static void disk_read(void *arg)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 {
 	struct input in = {data, data + len_bytes};
+	(void)qcow2_is_cut_off(&(struct qcow2_file){len_bytes, table_read, &in});
 	struct rt *rt = testrt_new(1, false);
 	fiber_spawn(rt, "fuzz", disk_read, &in);
 	testrt_run(rt);

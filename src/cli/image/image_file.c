@@ -1,6 +1,7 @@
 /* image_file.c: see image_file.h. */
 #include "image_file.h"
 
+#include "backup/longhorn/qcow2_cut.h"
 #include "base/bytes.h"
 #include "base/size.h"
 #include "cli/oxbow_verbs.h"
@@ -200,10 +201,12 @@ static void server_stop(struct image_file *f)
 
 /* ---- reading ---- */
 
-static void raw_read(struct image_file *f, uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes)
+static void raw_read(void *file, void *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
+	const struct image_file *f = file;
 	for (uint64_t done = 0; done < len_bytes;) {
-		ssize_t got = pread(f->fd, data + done, len_bytes - done, (off_t)(offset_bytes + done));
+		ssize_t got =
+			pread(f->fd, (uint8_t *)data + done, len_bytes - done, (off_t)(offset_bytes + done));
 		if (got == 0)
 			fail(EXIT_FAILED, "", "%s became shorter while it was read", f->path);
 		if (got < 0)
@@ -246,7 +249,9 @@ void image_file_open(struct image_file *f, const char *path, const enum image_fo
 	if (format && *format != f->format)
 		fail(EXIT_FAILED, "leave out --image-format", "%s is not a qcow2 image", path);
 	if (f->format == IMAGE_QCOW2) {
-		f->cluster_bytes = probe.cluster_bytes;
+		if (qcow2_is_cut_off(&(struct qcow2_file){f->size_bytes, raw_read, f}))
+			fail(EXIT_FAILED, "copy or download it again",
+			     "%s is truncated: it refers to data beyond its end", path);
 		server_start(f, true);
 	}
 	if (f->size_bytes == 0)
@@ -259,7 +264,7 @@ static void qcow2_runs(struct image_file *f, struct data_runs *out)
 	const char *const args[] = {"qemu-img",	      "map", "-f", "qcow2", "--output=json",
 				    CHILD_IMAGE_PATH, NULL};
 	char line[512];
-	uint64_t covered_bytes = 0, file_bytes = (uint64_t)lseek(f->fd, 0, SEEK_END);
+	uint64_t covered_bytes = 0;
 	int ends[2];
 	FILE *map = pipe2(ends, O_CLOEXEC) == 0 ? fdopen(ends[0], "r") : NULL;
 	if (!map)
@@ -275,12 +280,6 @@ static void qcow2_runs(struct image_file *f, struct data_runs *out)
 				data_runs_add(out, covered_bytes, len_bytes);
 			covered_bytes += len_bytes;
 		}
-		/* QEMU reads zeroes beyond a file's end. The last cluster may be stored in part. */
-		uint64_t last_cluster =
-			js_path_u64(extent, "offset") + len_bytes - u64_min(len_bytes, f->cluster_bytes);
-		if (js_get(extent, "offset") && js_true(js_get(extent, "data")) && last_cluster >= file_bytes)
-			fail(EXIT_FAILED, "copy or download it again",
-			     "%s is truncated: it refers to data beyond its end", f->path);
 		js_free(extent);
 	}
 	fclose(map);

@@ -24,8 +24,7 @@ void data_runs_add(struct data_runs *list, uint64_t offset_bytes, uint64_t len_b
 struct image_file {
 	const char *path; /* the caller's */
 	enum image_format format;
-	uint64_t size_bytes;	/* of the disk */
-	uint64_t cluster_bytes; /* of a qcow2 file that is read */
+	uint64_t size_bytes; /* of the disk */
 	int fd;
 	int server_fd, server_messages_fd; /* of qcow2: the connection to qemu-nbd, and its standard error */
 	pid_t server_pid;

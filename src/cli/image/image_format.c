@@ -61,8 +61,7 @@ static struct image_probe qcow_probe(const uint8_t *head)
 		return (struct image_probe){IMAGE_CONVERTIBLE, "an encrypted qcow2 image"};
 	if (version >= 3 && (be64_get(h.incompatible_features) & 4))
 		return (struct image_probe){IMAGE_CONVERTIBLE, "a qcow2 image with an external data file"};
-	return (struct image_probe){IMAGE_QCOW2, "a qcow2 image",
-				    (uint64_t)1 << u64_min(be32_get(h.cluster_bits), 21)};
+	return (struct image_probe){IMAGE_QCOW2, "a qcow2 image"};
 }
 
 struct image_probe image_format_probe(const uint8_t head[IMAGE_PROBE_BYTES],

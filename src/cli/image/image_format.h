@@ -15,8 +15,7 @@ enum image_format {
 
 struct image_probe {
 	enum image_format format;
-	const char *what;	/* static: "a VMDK image" */
-	uint64_t cluster_bytes; /* of IMAGE_QCOW2 */
+	const char *what; /* static: "a VMDK image" */
 };
 
 /* `head` and `tail` are the file's first and last bytes, filled up with zeroes if it is shorter. */
