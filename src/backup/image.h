@@ -21,6 +21,7 @@
 
 struct image_range {
 	uint64_t offset_bytes, len_bytes;
+	bool may_return; /* of image_read's damage: an object that the read needs is absent or short, and may still be on its way */
 };
 
 struct image {

@@ -15,7 +15,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
 from backup import longhorn_fixture, s3_server  # noqa: E402
-from backup.backup_site import PASSPHRASE, Disk, events, file_with, job_end, job_when, packs, refused, site, text_of  # noqa: E402
+from backup.backup_site import PASSPHRASE, Disk, events, file_with, job_end, job_of, job_when, packs, refused, site, text_of  # noqa: E402
 from backup.restore_test import client_of, expect_content, expect_done, marked_mib, unthrottle  # noqa: E402
 from cluster import cluster_test, mirror_test, rebuild_test  # noqa: E402
 from frontends import nvme_wire  # noqa: E402
@@ -232,6 +232,62 @@ def a_damaged_chunk_is_an_error_for_its_range_only():
         expect(events(node, "restore.damaged"), "no event")
 
 
+def absent_data_is_waited_for_and_reported_until_it_returns_or_is_declared_lost():
+    import nbd
+    with site() as node:
+        node.oxbow("target", "add", "t", node.folder)
+        disk = Disk(node, size_bytes=12 * MIB).write((0, MIB))
+        disk.back_up("one")
+        first = packs(node.folder)
+        data_pack = max(first, key=first.get)
+        disk.write((10 * MIB, MIB)).back_up("two")
+        index_pack = min(set(packs(node.folder)) - set(first), key=os.path.getsize)
+        source = longhorn_fixture.Volume(node.folder + "-longhorn", "pvc-1", 4 * MIB)
+        source.write(0, b"longhorn")
+        disk_of_longhorn = source.backup("b1")
+        node.oxbow("target", "add", "old", node.folder + "-longhorn")
+
+        def stalled(backup, name, target, words):
+            job = instant(node, backup, name, "--target", target)
+            hint = job_when(node, job, lambda j: words in (j["message"] or ""), "a wait for the absent data")["hint"]
+            expect(f"oxbow backup restore {backup} {name} --instant --skip-damaged --target {target}" in hint, hint)
+            refused(node, "its instant restore from backup target", "status", "--check")
+            return job
+
+        for name, backup, target, path, kept_bytes, words, content in (
+                ("short", "db@two", "t", data_pack, 512 * KIB, "is truncated", bytearray(disk.content)),
+                ("index", "db@two", "t", index_pack, None, "is missing", bytearray(disk.content)),
+                ("block", "pvc-1@b1", "old", next(source.folder.glob("blocks/*/*/*.blk")), None, "is missing",
+                 bytearray(disk_of_longhorn))):
+            whole = path.read_bytes()
+            path.unlink()
+            if kept_bytes:
+                path.write_bytes(whole[:kept_bytes])
+            job = stalled(backup, name, target, words)
+            with client_of(node, name) as client:
+                client.pwrite(b"w" * 512, 768 * KIB)
+                content[768 * KIB:768 * KIB + 512] = b"w" * 512
+                cookie = client.aio_pread(buffer := nbd.Buffer(4 * KIB), 768 * KIB)
+                wait_until(lambda n=name: node.api.volume(n)["restore"]["waiting_requests"], "a read that waits", 60, 0.05)
+                path.write_bytes(whole)
+                node.api.call("PATCH", f"/v1/jobs/{job}", {"limit_bytes_per_s": GIB})  # a change ends its pause
+                wait_until(lambda c=client, k=cookie: is_done(c, k), "the read's answer", 90, 0.05)
+                expect(buffer.to_bytearray() == content[768 * KIB:772 * KIB], "the read's data")
+            expect(job_end(node, job)["result"]["damaged_bytes"] == 0, "something was lost")
+            expect_content(node, name, content)
+            text_of(node, "status", "--check")
+
+        data_pack.unlink()
+        job = stalled("db@two", "lost", "t", "is missing")
+        wait_until(lambda: node.api.volume("lost")["own_bytes"] >= MIB, "the data beyond the absent pack", 60, 0.05)
+        expect(instant(node, "db@two", "lost", "--target", "t") == job and not job_of(node, job)["ended"], "a mere repeat ended the wait")
+        done = node.oxbow("backup", "restore", "db@two", "lost", "--target", "t", "--instant", "--skip-damaged", "--wait")
+        expect(done["id"] == job and done["result"]["damaged"] == [{"offset_bytes": 0, "length_bytes": MIB}], f"{done}")
+        with client_of(node, "lost") as client:
+            expect_io_error(client, 0)
+            expect(client.pread(11 * MIB, MIB) == disk.content[MIB:], "the rest is wrong")
+
+
 def it_works_from_longhorns_format():
     with site() as node:
         source = longhorn_fixture.Volume(node.folder, "pvc-1", 16 * MIB)
@@ -374,6 +430,7 @@ TESTS = [
     a_cancelled_one_keeps_its_writes_is_not_overwritten_and_resumes,
     it_works_from_longhorns_format,
     a_damaged_chunk_is_an_error_for_its_range_only,
+    absent_data_is_waited_for_and_reported_until_it_returns_or_is_declared_lost,
     the_first_read_of_the_largest_volume_needs_few_requests,
     without_its_target_writes_go_on_reads_wait_and_the_target_is_named,
     every_node_names_the_target_that_a_volume_waits_for,

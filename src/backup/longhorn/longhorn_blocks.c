@@ -344,7 +344,7 @@ static int block_fetch(struct longhorn_blocks *b, const struct longhorn_block *b
 		err = objects_stat(b->store, b->key, &size_bytes, why);
 		if (err)
 			return err == OXE_NOENT ? list_deleted(b, why) : err;
-		return objects_fail(why, OXE_CORRUPT, "%s is missing", key);
+		return objects_fail(why, LONGHORN_ABSENT, "%s is missing", key);
 	}
 	if (err == OXE_TOOBIG || (!err && !d.is_good))
 		return objects_fail(why, OXE_CORRUPT, "%s does not match its checksum", key);

@@ -27,6 +27,11 @@ static struct longhorn_image *image_of(struct image *image)
 	return container_of(image, struct longhorn_image, image);
 }
 
+static bool is_damage(int err)
+{
+	return err == OXE_CORRUPT || err == LONGHORN_ABSENT;
+}
+
 /* ---- the backing image ---- */
 
 static int backing_file_read(void *ctx, void *data, uint64_t offset_bytes, uint64_t len_bytes,
@@ -75,8 +80,8 @@ static int backing_has_data(struct longhorn_image *l, uint64_t offset_bytes, uin
 		*has_data =
 			block.offset_bytes < end_bytes && !longhorn_block_is_zero(l->backing_blocks, &block);
 	}
-	*has_data |= err == OXE_CORRUPT;
-	return err == OXE_CORRUPT ? 0 : err;
+	*has_data |= is_damage(err);
+	return is_damage(err) ? 0 : err;
 }
 
 static int backing_file_open(struct longhorn_image *l, const struct longhorn_target *target,
@@ -131,7 +136,8 @@ static int backing_open(struct longhorn_image *l, const struct longhorn_target *
 	if (err) {
 		size_t length = strlen(cause.text);
 		return objects_fail(
-			why, err, "Volume %s needs Longhorn's backing image %s, but %s%s", volume->name,
+			why, is_damage(err) ? OXE_CORRUPT : err,
+			"Volume %s needs Longhorn's backing image %s, but %s%s", volume->name,
 			volume->cfg.backing_image, cause.text,
 			err == OXE_UNSUPPORTED
 				? ". In Longhorn, make a new backing image by exporting the volume, or copy "
@@ -155,6 +161,7 @@ struct reading {
 	bool *is_damaged; /* for each block */
 	size_t first_damaged;
 	struct objects_why cause; /* of that one */
+	bool may_return;
 };
 
 /* The part of the read that lies in its index-th block. */
@@ -177,8 +184,9 @@ static int part_read(void *ctx, size_t index, struct objects_why *why)
 		err = longhorn_block_read(r->l->blocks, &block, data, part.offset_bytes, part.len_bytes, why);
 	else if (!err)
 		err = backing_read(r->l, data, part.offset_bytes, part.len_bytes, why);
-	if (err != OXE_CORRUPT)
+	if (!is_damage(err))
 		return err;
+	r->may_return |= err == LONGHORN_ABSENT;
 	r->is_damaged[index] = true;
 	if (index < r->first_damaged) {
 		r->first_damaged = index;
@@ -200,6 +208,7 @@ static int longhorn_read(struct image *image, void *data, uint64_t offset_bytes,
 	int err = parallel_run(count, READ_FIBERS, part_read, &r, why);
 	if (!err && r.first_damaged < count) {
 		*damaged = part_of(&r, r.first_damaged);
+		damaged->may_return = r.may_return;
 		for (size_t i = r.first_damaged + 1; i < count && r.is_damaged[i]; i++)
 			damaged->len_bytes += part_of(&r, i).len_bytes;
 		err = objects_fail(why, OXE_CORRUPT,

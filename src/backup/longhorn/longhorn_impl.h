@@ -98,7 +98,9 @@ uint64_t longhorn_blocks_last(const struct longhorn_blocks *blocks);
 OX_CHECKED int longhorn_blocks_find(struct longhorn_blocks *blocks, uint64_t offset_bytes,
 				    struct longhorn_block *out, struct objects_why *why);
 bool longhorn_block_is_zero(const struct longhorn_blocks *blocks, const struct longhorn_block *block);
-/* A range inside one block. OXE_CORRUPT; OXE_NOENT if the whole list was deleted. */
+/* A block whose file is missing. Users of an image get OXE_CORRUPT instead. */
+#define LONGHORN_ABSENT OXE_BUSY
+/* A range inside one block. OXE_CORRUPT, LONGHORN_ABSENT; OXE_NOENT if the whole list was deleted. */
 OX_CHECKED int longhorn_block_read(struct longhorn_blocks *blocks, const struct longhorn_block *block,
 				   void *data, uint64_t offset_bytes, uint64_t len_bytes,
 				   struct objects_why *why);

@@ -50,10 +50,15 @@ struct lookup {
 	uint64_t first, count; /* chunks */
 	struct entry entries[WINDOW_CHUNKS];
 	bool is_unknown[WINDOW_CHUNKS]; /* a node above it is damaged */
-	bool has_unknown;
+	bool has_unknown, may_return;
 	struct objects_why unknown_why; /* of the first */
 	struct index_node path[LEVEL_ROOT];
 };
+
+static bool fault_may_pass(enum blob_fault fault)
+{
+	return fault == BLOB_PACK_MISSING || fault == BLOB_PACK_SHORT;
+}
 
 static int lookup_descend(struct repo_image *im, struct lookup *l, const struct entry *entries, size_t count,
 			  unsigned level, uint64_t node_first, struct objects_why *why)
@@ -70,6 +75,7 @@ static int lookup_descend(struct repo_image *im, struct lookup *l, const struct 
 		if (!l->has_unknown)
 			l->unknown_why = cause;
 		l->has_unknown = true;
+		l->may_return |= fault_may_pass(im->cache.fault);
 		return 0;
 	}
 	if (err)
@@ -90,7 +96,7 @@ static int lookup_run(struct repo_image *im, struct lookup *l, const struct entr
 {
 	l->first = offset_bytes / REPO_CHUNK_BYTES;
 	l->count = u64_min(u64_div_up(end_bytes, REPO_CHUNK_BYTES) - l->first, WINDOW_CHUNKS);
-	l->has_unknown = false;
+	l->has_unknown = l->may_return = false;
 	memset(l->entries, 0, l->count * sizeof(l->entries[0]));
 	memset(l->is_unknown, false, l->count);
 	return lookup_descend(im, l, root, 1, LEVEL_ROOT, 0, why);
@@ -128,6 +134,7 @@ static int window_read(struct repo_image *im, struct lookup *l, uint8_t *data, u
 				blob_fault_describe(&im->volume, &own->entry.pack, own->fault,
 						    &l->unknown_why);
 			l->has_unknown = l->is_unknown[i] = true;
+			l->may_return |= fault_may_pass(own->fault);
 		} else if (len < REPO_CHUNK_BYTES) {
 			memcpy(data + (from - offset_bytes), (uint8_t *)own->out + (from - at), len);
 		}
@@ -149,6 +156,7 @@ static int damage_report(const struct repo_image *im, const struct lookup *l, ui
 		end++;
 	damaged->offset_bytes = u64_max((l->first + first) * REPO_CHUNK_BYTES, offset_bytes);
 	damaged->len_bytes = u64_min((l->first + end) * REPO_CHUNK_BYTES, end_bytes) - damaged->offset_bytes;
+	damaged->may_return = l->may_return;
 	return objects_fail(why, OXE_CORRUPT,
 			    "backup %s@%s is damaged in bytes %" PRIu64 " to %" PRIu64 ". %s",
 			    im->image.info.volume_name, im->image.info.name, damaged->offset_bytes,

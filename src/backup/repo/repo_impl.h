@@ -123,6 +123,7 @@ struct index_cache {
 	const struct repo_volume *volume;
 	struct htab by_place;
 	struct list by_use;
+	enum blob_fault fault; /* behind index_node_get's OXE_CORRUPT, until the caller suspends */
 };
 
 void index_cache_init(struct index_cache *cache, const struct repo_volume *volume);

@@ -80,6 +80,7 @@ int index_node_get(struct index_cache *cache, const struct entry *entries, size_
 	}
 	assert(read_count);
 	int fetch_err = blobs_read(cache->volume, level, reads, read_count, why), err = fetch_err;
+	cache->fault = reads->fault;
 	if (!err && reads->fault)
 		err = blob_fault_describe(cache->volume, &reads->entry.pack, reads->fault, why);
 	if (!err)

@@ -149,7 +149,7 @@ static int source_find(struct restores *r, const struct restore_request *request
 			      request->backup);
 	if (err == OXE_NOENT || err == OXE_BUSY)
 		why_hint(why, "see 'oxbow backup list --target %s'", out->target);
-	/* An instant restore goes on past damage, and a standby waits for a good backup. */
+	/* An instant restore serves what it can, and a standby waits for a good backup. */
 	if (!err && out->info.damaged_bytes && request->mode == RESTORE_FULL && !request->skips_damage) {
 		char size[SIZE_TEXT_MAX];
 		err = why_set(why, OXE_INVAL,
@@ -294,6 +294,17 @@ int restore_earlier_volume_open(struct restores *r, const struct volume_spec *sp
 	return err ? err : volume_io_open(r->node, &v.id, io, why);
 }
 
+/* Tells a running instant restore that what the target lacks is lost. */
+static int absent_give_up(struct restores *r, struct job *job, struct node_why *why)
+{
+	js_set_bool(job->spec, "skip_damaged", true);
+	int err = jobs_spec_set(r->jobs, &job->id, "skip_damaged", js_copy(js_get(job->spec, "skip_damaged")),
+				why);
+	if (err && err != OXE_BUSY)
+		job_clear(job);
+	return err == OXE_BUSY ? 0 : err; /* it has ended meanwhile */
+}
+
 static int new_locked(struct restores *r, const struct restore_request *request,
 		      const struct restore_volume *volume, const struct source *source, bool *created,
 		      struct job *out, struct node_why *why)
@@ -314,7 +325,9 @@ static int new_locked(struct restores *r, const struct restore_request *request,
 	if (is_ours && active_job_find(r, &io.id, out)) {
 		const struct uuid followed_id = document_uuid(out->spec, "source_volume_id");
 		if (uuid_equal(&followed_id, &source->info.volume_id))
-			return 0;
+			return kind == INCOMPLETE_INSTANT && request->skips_damage
+				       ? absent_give_up(r, out, why)
+				       : 0;
 		job_clear(out);
 		is_ours = false;
 	}

@@ -10,6 +10,7 @@
  *
  *     job kind    spec
  *     restore     {"backup", "backup_id", "source_volume_id", "skip_damaged", "safety_snapshot"}
+ *     instant-restore   as restore
  *     standby     {"backup", "source_volume_id", "interval_s", "promotion"}
  *     revert      {"snapshot", "snapshot_id"}
  *

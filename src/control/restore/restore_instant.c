@@ -3,6 +3,7 @@
  * and fetches the rest when it has a turn.
  *
  * Clients depend on it, so it does not fail: whatever goes wrong, it says what it waits for and tries again soon.
+ * Data that fails its hash is lost. Data that is absent may be on its way, so that is lost only once a user has set the spec's skip_damaged.
  */
 #include "control/restore/restore_impl.h"
 
@@ -23,6 +24,7 @@ struct instant_job {
 	struct image *image;
 	struct instant_fetch fetch;
 	struct node_why source_why; /* of the last call of the backup that failed */
+	struct node_why absent_why; /* of the last read whose data was absent */
 	uint64_t source_failures;
 	bool has_logged_damage, is_over;
 	struct waitq ended;
@@ -45,7 +47,23 @@ static int source_answer(struct instant_job *j, int err, const struct objects_wh
 	j->source_failures++;
 	(void)restore_target_failed(j->run, err, cause, &j->source_why);
 	job_waiting(j->run, &j->source_why);
-	return err;
+	return err == OXE_BUSY ? OXE_NOTREADY : err;
+}
+
+static int source_absent(struct instant_job *j, const struct objects_why *cause)
+{
+	const struct job *job = job_of(j->run);
+	char id[UUID_TEXT_LEN + 1];
+	struct volume_ref v;
+	struct node_why ignored;
+	const bool is_found = volume_resolve(j->r->node, uuid_format(&j->io.id, id), &v, &ignored) == 0;
+	why_set(&j->absent_why, OXE_BUSY, "%.470s", cause->text);
+	why_hint(&j->absent_why,
+		 "put it back, or declare it lost: oxbow backup restore %s %s --instant --skip-damaged "
+		 "--target %s",
+		 document_text(job->spec, "backup"), is_found ? v.name : j->io.name, job->target);
+	job_waiting(j->run, &j->absent_why);
+	return OXE_BUSY;
 }
 
 /* The volume may be larger than the backup. */
@@ -58,10 +76,14 @@ static int source_read(void *ctx, void *data, uint64_t offset_bytes, uint64_t le
 {
 	struct instant_job *j = ctx;
 	struct objects_why cause = {""};
+	struct image_range damaged = {0};
 	uint64_t bytes = inside_bytes(j, offset_bytes, len_bytes);
 	memset((uint8_t *)data + bytes, 0, len_bytes - bytes);
-	return bytes ? source_answer(j, image_read(j->image, data, offset_bytes, bytes, NULL, &cause), &cause)
-		     : 0;
+	int err = bytes ? image_read(j->image, data, offset_bytes, bytes, &damaged, &cause) : 0;
+	if (err == OXE_CORRUPT && damaged.may_return &&
+	    !js_true(js_get(job_of(j->run)->spec, "skip_damaged")))
+		return source_absent(j, &cause);
+	return source_answer(j, err, &cause);
 }
 
 static int source_data_find(void *ctx, uint64_t offset_bytes, uint64_t len_bytes, uint64_t *run_offset_bytes,
@@ -174,6 +196,8 @@ static int fetch_try(struct instant_job *j, const struct instant_source *source,
 			(unsigned long long)j->fetch.stuck_offset_bytes,
 			(unsigned long long)(j->fetch.stuck_offset_bytes + POOL_BLOCK_BYTES - 1));
 		why_hint(why, "write, zero or trim those 4096 bytes, and the restore ends");
+	} else if (err == OXE_BUSY) {
+		*why = j->absent_why;
 	} else if (err && j->source_failures != source_failures) {
 		*why = j->source_why;
 		source_close(j);
@@ -209,7 +233,7 @@ static int fetch_until_done(struct instant_job *j, struct node_why *why)
 	progress_note(j);
 	while ((err = fetch_try(j, &source, why)) != 0 && job_check(j->run, why) == 0) {
 		job_waiting(j->run, why);
-		if (job_sleep(j->run, err == OXE_CORRUPT ? STUCK_RETRY_NS : RETRY_NS, why))
+		if (job_sleep(j->run, err == OXE_CORRUPT || err == OXE_BUSY ? STUCK_RETRY_NS : RETRY_NS, why))
 			break;
 	}
 	j->is_over = true;

@@ -23,7 +23,8 @@
 
 #include "data/export/engine.h"
 
-/* The backup. Calls may overlap. After OXE_CORRUPT the range counts as damaged; after any other error the call is repeated later. */
+/* The backup. Calls may overlap. After OXE_CORRUPT the range counts as damaged; after any other error the call is repeated later.
+ * OXE_BUSY from `read` says that only this range is away, so the fetch goes on with the others. */
 struct instant_source {
 	void *ctx;
 	int (*read)(void *ctx, void *data, uint64_t offset_bytes, uint64_t len_bytes);
@@ -50,17 +51,18 @@ struct instant_fetch {
 	void *ctx;
 	/* Before each piece of work, of which `bytes` come from the backup. May suspend; an error ends the fetch. */
 	int (*pace)(void *ctx, uint64_t bytes);
-	void (*advanced)(void *ctx); /* optional; after each window. Must not suspend */
+	void (*advanced)(void *ctx); /* optional; after each window, until one is away. Must not suspend */
 	/* Optional; must not suspend. This range of the backup is damaged, and what clients have not written of it is now lost (vol_lose). */
 	void (*damaged)(void *ctx, uint64_t offset_bytes, uint64_t len_bytes);
 	uint64_t
 		window_bytes; /* [8 MiB] of one read of the backup; a power of two from 64 KiB up. `pace` may change it */
 	uint64_t checkpoint_ns; /* [3 s] */
-	/* Set with OXE_CORRUPT. */
+	/* Set with OXE_CORRUPT and OXE_BUSY. */
 	uint64_t stuck_offset_bytes;
 };
 /* Runs both passes from the stored position and deletes the marker. After an error it can be called again. OXE_CORRUPT: everything else is fetched,
- * but a client wrote only part of the 4 KiB block at stuck_offset_bytes, and the rest of it is damaged. Only whole blocks can be lost. */
+ * but a client wrote only part of the 4 KiB block at stuck_offset_bytes, and the rest of it is damaged. Only whole blocks can be lost.
+ * OXE_BUSY: the backup's cluster at stuck_offset_bytes is away. The position stays below it, and nothing of it is lost (V17). */
 OX_CHECKED int engine_instant_fetch(struct engine *e, struct instant_fetch *fetch);
 
 struct instant_status {

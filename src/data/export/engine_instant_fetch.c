@@ -19,6 +19,7 @@ struct pass {
 	struct fmutex taking;  /* finding the next window suspends */
 	uint64_t round_end_ns; /* after that, no window is begun that starts a new MiB */
 	uint64_t stuck_bytes;  /* the lowest block that can be neither fetched nor lost; or the size */
+	uint64_t away_bytes;   /* the lowest of those whose part of the backup is only away; or the size */
 	struct rt_group workers;
 	int err;
 };
@@ -68,7 +69,12 @@ static int cluster_lose(struct pass *p, uint8_t *scratch, uint64_t offset_bytes,
 	return err;
 }
 
-/* OXE_CORRUPT is the backup's alone: the volume's own is reported as OXE_IO. */
+/* These two errors say something about the backup, so the volume's own are reported as others. */
+static int volume_error(int err)
+{
+	return err == OXE_CORRUPT ? OXE_IO : err == OXE_BUSY ? OXE_NOTREADY : err;
+}
+
 static int range_fetch(struct pass *p, uint8_t *backup, uint8_t *scratch, uint64_t offset_bytes,
 		       uint64_t len_bytes)
 {
@@ -85,19 +91,24 @@ static int range_fetch(struct pass *p, uint8_t *backup, uint8_t *scratch, uint64
 		err = instant_fill(p->e, backup + done, scratch, offset_bytes + done, step, 0);
 		mirror_range_unlock(&in->ranges, &range);
 	}
-	return err == OXE_CORRUPT ? OXE_IO : err;
+	return volume_error(err);
 }
 
 static int window_fetch(struct pass *p, uint8_t *backup, uint8_t *scratch, uint64_t offset_bytes,
 			uint64_t len_bytes)
 {
 	int err = range_fetch(p, backup, scratch, offset_bytes, len_bytes);
-	if (err != OXE_CORRUPT)
+	if (err != OXE_CORRUPT && err != OXE_BUSY)
 		return err;
 	err = 0;
 	for (uint64_t done = 0, step; !err && done < len_bytes; done += step) {
 		step = u64_min(POOL_CLUSTER_BYTES, len_bytes - done);
 		err = range_fetch(p, backup, scratch, offset_bytes + done, step);
+		if (err == OXE_BUSY) { /* the rest of the window probably is too, and is fetched with it */
+			p->away_bytes = u64_min(p->away_bytes, offset_bytes + done);
+			p->stuck_bytes = u64_min(p->stuck_bytes, p->away_bytes);
+			return 0;
+		}
 		if (err == OXE_CORRUPT)
 			err = cluster_lose(p, scratch, offset_bytes + done, step);
 	}
@@ -252,7 +263,7 @@ static void worker_main(void *arg)
 			break;
 		pass_fail(p, backup ? window_fetch(p, backup, scratch, offset_bytes, len_bytes)
 				    : window_clean(p->e, scratch, offset_bytes, len_bytes));
-		if (!p->err && p->fetch->advanced)
+		if (!p->err && p->away_bytes == p->e->instant->size_bytes && p->fetch->advanced)
 			p->fetch->advanced(p->fetch->ctx);
 	}
 	free(backup);
@@ -299,7 +310,8 @@ static int pass_run(struct engine *e, struct instant_fetch *fetch, bool is_first
 			 .fetch = fetch,
 			 .is_first = is_first,
 			 .next_bytes = is_first ? in->fetched_bytes : in->cleaned_bytes,
-			 .stuck_bytes = in->size_bytes};
+			 .stuck_bytes = in->size_bytes,
+			 .away_bytes = in->size_bytes};
 	fmutex_init(&p.taking);
 	group_init(&p.workers);
 	if (is_first && in->stuck_bytes < in->size_bytes) {
@@ -326,10 +338,11 @@ static int pass_run(struct engine *e, struct instant_fetch *fetch, bool is_first
 			p.err = checkpoint(&p, position_bytes, flush_failures);
 	}
 	if (p.err)
-		return p.err == OXE_CORRUPT ? OXE_IO : p.err;
+		return volume_error(p.err);
 	fetch->stuck_offset_bytes = in->stuck_bytes = p.stuck_bytes;
 	in->cursor_bytes = in->size_bytes;
-	return p.stuck_bytes < in->size_bytes ? OXE_CORRUPT : 0;
+	assert(in->fetched_bytes <= p.away_bytes); /* V17 */
+	return p.stuck_bytes == in->size_bytes ? 0 : p.stuck_bytes == p.away_bytes ? OXE_BUSY : OXE_CORRUPT;
 }
 
 bool engine_instant_needs_source(const struct engine *e)
@@ -346,7 +359,7 @@ int engine_instant_fetch(struct engine *e, struct instant_fetch *fetch)
 	bool is_noted = in->are_old_tombstones_noted && in->noted_at_flush_failures == flush_failures;
 	int err = is_noted ? 0 : old_tombstones_note(e);
 	if (err)
-		return err == OXE_CORRUPT ? OXE_IO : err;
+		return volume_error(err);
 	in->are_old_tombstones_noted = true;
 	in->noted_at_flush_failures = flush_failures;
 
@@ -365,7 +378,7 @@ int engine_instant_fetch(struct engine *e, struct instant_fetch *fetch)
 			      ? mirror_layer_delete(e->target.mirror->mirror, &in->marker.snapshot_id)
 			      : snapshot_delete(e->target.pool, &in->marker.snapshot_id);
 	if (err)
-		return err == OXE_CORRUPT ? OXE_IO : err;
+		return volume_error(err);
 
 	/* Requests in flight finish on the path that they took. */
 	struct engine *handle;
