@@ -59,6 +59,16 @@ int image_matches(struct image *image, const void *data, uint64_t offset_bytes, 
 	return image->ops->matches(image, data, offset_bytes, len_bytes, same, why);
 }
 
+uint64_t image_cached_bytes(const struct image *image)
+{
+	return image->ops->cached_bytes(image);
+}
+
+void image_cache_drop(struct image *image)
+{
+	image->ops->cache_drop(image);
+}
+
 void image_close(struct image *image)
 {
 	if (image)

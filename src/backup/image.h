@@ -51,6 +51,10 @@ OX_CHECKED int image_diff(struct image *image, struct image *other, uint64_t off
 OX_CHECKED int image_matches(struct image *image, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
 			     bool *same, struct objects_why *why);
 
+/* What it keeps only to save requests, which is some tens of MiB at most. Dropping that is safe while calls are in flight. Neither suspends. */
+uint64_t image_cached_bytes(const struct image *image);
+void image_cache_drop(struct image *image);
+
 /* No call may be in flight. NULL is harmless. Does not suspend. */
 void image_close(struct image *image);
 
@@ -66,6 +70,8 @@ struct image_ops {
 	int (*matches)(struct image *image, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
 		       bool *same, struct objects_why *why);
 	void (*close)(struct image *image);
+	uint64_t (*cached_bytes)(const struct image *image);
+	void (*cache_drop)(struct image *image);
 };
 
 /* Appends a range, or joins it to the last. False if there is no space for it. */

@@ -306,6 +306,36 @@ def it_works_from_longhorns_format():
         expect(node.api.volume("new")["own_bytes"] < 6 * MIB, "the zeroes of Longhorn's blocks take space")
 
 
+def many_at_once_stay_within_a_share_of_the_daemons_memory():
+    import nbd
+    volumes, blocks = 8, 16
+
+    def peak_mib():
+        with open(f"/proc/{node.process.pid}/status") as status:
+            return next(int(line.split()[1]) for line in status if line.startswith("VmHWM:")) // 1024
+
+    with site() as node, contextlib.ExitStack() as stack:
+        source = longhorn_fixture.Volume(node.folder, "pvc-1", blocks * 2 * MIB)
+        for block in range(blocks):
+            source.write(block * 2 * MIB + MIB, bytes([block + 1]) * 512)
+        source.backup("b1")
+        node.oxbow("target", "add", "old", node.folder)
+        node.stop()
+        node.wrapper = lambda: ["prlimit", f"--as={8 * 256 * MIB}"]  # which it takes for 256 MiB of memory
+        node.start()
+        before = peak_mib()
+        for i in range(volumes):
+            instant(node, "pvc-1@b1", f"v{i}", *CRAWL)
+        clients = [stack.enter_context(client_of(node, f"v{i}")) for i in range(volumes)]
+        reads = [(client, block, buffer := nbd.Buffer(512), client.aio_pread(buffer, block * 2 * MIB + MIB))
+                 for client in clients for block in range(blocks)]
+        for client, block, buffer, cookie in reads:
+            wait_until(lambda c=client, k=cookie: is_done(c, k), "a read's answer", 90, 0.01)
+            expect(buffer.to_bytearray() == bytes([block + 1]) * 512, f"block {block} is wrong")
+        grown = peak_mib() - before
+        expect(grown < 128, f"reading {volumes * blocks} blocks of 2 MiB took {grown} MiB")
+
+
 def primary_of(nodes, name):
     def find():
         for node in nodes:
@@ -429,6 +459,7 @@ TESTS = [
     it_serves_at_once_keeps_every_change_and_ends_as_an_ordinary_volume,
     a_cancelled_one_keeps_its_writes_is_not_overwritten_and_resumes,
     it_works_from_longhorns_format,
+    many_at_once_stay_within_a_share_of_the_daemons_memory,
     a_damaged_chunk_is_an_error_for_its_range_only,
     absent_data_is_waited_for_and_reported_until_it_returns_or_is_declared_lost,
     the_first_read_of_the_largest_volume_needs_few_requests,

@@ -194,9 +194,13 @@ static int page_load(struct longhorn_blocks *b, struct page *page, struct object
 	for (size_t i = 0; i < b->page_count; i++)
 		if (b->pages[i].entries && (!oldest || b->pages[i].last_use <= oldest->last_use))
 			oldest = &b->pages[i];
-	assert(oldest && b->loaded_count == PAGES_LOADED_MAX);
-	free(oldest->entries);
-	oldest->entries = NULL;
+	if (b->loaded_count < PAGES_LOADED_MAX) {
+		b->loaded_count++;
+	} else {
+		assert(oldest);
+		free(oldest->entries);
+		oldest->entries = NULL;
+	}
 	page->entries = fresh.entries;
 	return 0;
 }
@@ -279,15 +283,39 @@ int longhorn_blocks_open(struct objects *store, const char *key, const char *blo
 	return 0;
 }
 
+uint64_t longhorn_blocks_cached_bytes(const struct longhorn_blocks *b)
+{
+	if (!b)
+		return 0;
+	uint64_t bytes = b->loaded_count * PAGE_ENTRIES * sizeof(struct longhorn_block);
+	for (size_t i = 0; i < b->slot_count; i++)
+		bytes += b->slots[i].data ? b->block_bytes : 0;
+	return bytes;
+}
+
+void longhorn_blocks_cache_drop(struct longhorn_blocks *b)
+{
+	if (!b)
+		return;
+	for (size_t i = 0; i < b->page_count; i++) {
+		free(b->pages[i].entries);
+		b->pages[i].entries = NULL;
+	}
+	b->loaded_count = 0;
+	for (struct slot *slot = b->slots; slot < b->slots + b->slot_count; slot++) {
+		if (slot->state == SLOT_LOADING)
+			continue;
+		free(slot->data);
+		*slot = (struct slot){.state = SLOT_EMPTY};
+	}
+}
+
 void longhorn_blocks_close(struct longhorn_blocks *b)
 {
 	if (!b)
 		return;
 	assert(b->fetches == 0);
-	for (size_t i = 0; i < b->page_count; i++)
-		free(b->pages[i].entries);
-	for (size_t i = 0; i < b->slot_count; i++)
-		free(b->slots[i].data);
+	longhorn_blocks_cache_drop(b);
 	free(b->pages);
 	free(b);
 }

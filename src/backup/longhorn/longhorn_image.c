@@ -318,6 +318,18 @@ static int longhorn_matches(struct image *image, const void *data, uint64_t offs
 
 /* ---- opening ---- */
 
+static uint64_t longhorn_cached_bytes(const struct image *image)
+{
+	const struct longhorn_image *l = (const struct longhorn_image *)image;
+	return longhorn_blocks_cached_bytes(l->blocks) + longhorn_blocks_cached_bytes(l->backing_blocks);
+}
+
+static void longhorn_cache_drop(struct image *image)
+{
+	longhorn_blocks_cache_drop(image_of(image)->blocks);
+	longhorn_blocks_cache_drop(image_of(image)->backing_blocks);
+}
+
 static void longhorn_close(struct image *image)
 {
 	struct longhorn_image *l = image_of(image);
@@ -373,7 +385,8 @@ static int image_load(struct longhorn_image *l, struct longhorn_target *target,
 int longhorn_image_open(struct longhorn_target *target, struct longhorn_volume *volume, const char *name,
 			struct image **out, struct objects_why *why)
 {
-	static const struct image_ops ops = {longhorn_read, longhorn_diff, longhorn_matches, longhorn_close};
+	static const struct image_ops ops = {longhorn_read,  longhorn_diff,	    longhorn_matches,
+					     longhorn_close, longhorn_cached_bytes, longhorn_cache_drop};
 	struct longhorn_image *l = mem_zalloc(sizeof(*l));
 	l->image.ops = &ops;
 	int err = image_load(l, target, volume, name, why);

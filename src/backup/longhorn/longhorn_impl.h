@@ -92,6 +92,9 @@ OX_CHECKED int longhorn_blocks_open(struct objects *store, const char *key, cons
 				    bool is_file, struct longhorn_cfg *cfg, struct longhorn_blocks **out,
 				    struct objects_why *why);
 void longhorn_blocks_close(struct longhorn_blocks *blocks); /* NULL is harmless */
+/* As image_cached_bytes and image_cache_drop. NULL is harmless. */
+uint64_t longhorn_blocks_cached_bytes(const struct longhorn_blocks *blocks);
+void longhorn_blocks_cache_drop(struct longhorn_blocks *blocks);
 /* Where the last block begins, or 0. */
 uint64_t longhorn_blocks_last(const struct longhorn_blocks *blocks);
 /* The block that contains the offset, or else the next. Its offset is UINT64_MAX if there is none. */

@@ -323,10 +323,22 @@ static void repo_image_close(struct image *image)
 	free(image_of(image));
 }
 
+static uint64_t repo_image_cached_bytes(const struct image *image)
+{
+	return ((const struct repo_image *)image)->cache.by_place.count * sizeof(struct index_node);
+}
+
+static void repo_image_cache_drop(struct image *image)
+{
+	index_cache_drop(&image_of(image)->cache);
+}
+
 static const struct image_ops repo_image_ops = {.read = repo_image_read,
 						.diff = repo_image_diff,
 						.matches = repo_image_matches,
-						.close = repo_image_close};
+						.close = repo_image_close,
+						.cached_bytes = repo_image_cached_bytes,
+						.cache_drop = repo_image_cache_drop};
 
 int repo_image_open(struct target *target, const struct uuid *volume_id, const struct uuid *backup_id,
 		    struct image **out, struct objects_why *why)

@@ -128,6 +128,7 @@ struct index_cache {
 
 void index_cache_init(struct index_cache *cache, const struct repo_volume *volume);
 void index_cache_free(struct index_cache *cache);
+void index_cache_drop(struct index_cache *cache);
 /* Copies the node that entries[0] points to; for a hole, an empty one. The other entries are its later siblings, which may be fetched with it.
  * OXE_CORRUPT if it is damaged. */
 OX_CHECKED int index_node_get(struct index_cache *cache, const struct entry *entries, size_t count,

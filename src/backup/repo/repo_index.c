@@ -44,6 +44,11 @@ void index_cache_init(struct index_cache *cache, const struct repo_volume *volum
 	list_init(&cache->by_use);
 }
 
+void index_cache_drop(struct index_cache *cache)
+{
+	cache_shrink(cache, 0);
+}
+
 void index_cache_free(struct index_cache *cache)
 {
 	cache_shrink(cache, 0);

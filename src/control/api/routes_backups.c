@@ -14,6 +14,7 @@ void api_backups_start(struct api *api, struct objects_factory *factory)
 void api_jobs_fit(struct api *api, uint64_t memory_bytes)
 {
 	job_service_fit(backups_jobs(api->backups), memory_bytes);
+	restores_fit(api->restores, memory_bytes);
 }
 
 static struct js *show_backup(const char *target, const struct backup_info *info)

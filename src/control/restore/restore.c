@@ -20,6 +20,7 @@ struct restores *restores_new(struct backups *b)
 	struct restores *r = mem_alloc(sizeof(*r));
 	*r = (struct restores){.node = backups_node(b), .backups = b, .jobs = backups_jobs(b)};
 	fmutex_init(&r->lock);
+	restore_memory_init(&r->memory);
 	jobs_kind_add(r->jobs,
 		      &(struct job_kind){
 			      .name = "restore", .ctx = r, .run = restore_run, .finish = restore_finish});
@@ -33,6 +34,11 @@ struct restores *restores_new(struct backups *b)
 		r->jobs,
 		&(struct job_kind){.name = "export", .ctx = r, .run = export_run, .finish = export_finish});
 	return r;
+}
+
+void restores_fit(struct restores *r, uint64_t memory_bytes)
+{
+	restore_memory_fit(&r->memory, memory_bytes);
 }
 
 void restores_free(struct restores *r)

@@ -31,7 +31,8 @@ struct restores;
 /* Registers the kinds of job, so it precedes backups_start. None suspends. */
 struct restores *restores_new(struct backups *b);
 void restores_start(struct restores *r);
-void restores_free(struct restores *r); /* nothing may be under way */
+void restores_fit(struct restores *r, uint64_t memory_bytes); /* that the process may use */
+void restores_free(struct restores *r);			      /* nothing may be under way */
 
 enum restore_mode { RESTORE_FULL, RESTORE_STANDBY, RESTORE_INSTANT };
 

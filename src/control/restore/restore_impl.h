@@ -6,6 +6,7 @@
  *     restore_undo.c      takes back those that cannot finish
  *     restore_standby.c   the job of a standby, and its snapshots
  *     restore_instant.c   the job of an instant restore
+ *     restore_memory.c    what all of those may use
  *     transfer.c          imports and exports
  *     restore_copy.c      makes a volume equal to a backup or a snapshot
  *     restore_show.c      what users are told
@@ -15,6 +16,7 @@
 
 #include "backup/target.h"
 #include "control/restore/restore.h"
+#include "control/restore/restore_memory.h"
 #include "control/volume/volume_io.h"
 
 struct restores {
@@ -22,6 +24,7 @@ struct restores {
 	struct backups *backups;
 	struct jobs *jobs;
 	struct fmutex lock; /* from finding that a volume has no job until it has one */
+	struct restore_memory memory;
 };
 
 /* ---- restore.c ---- */

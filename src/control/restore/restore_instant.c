@@ -10,10 +10,12 @@
 #include "base/log.h"
 #include "data/export/engine_instant.h"
 
-#define WATCH_NS	 (100 * NS_PER_MS)
-#define RETRY_NS	 NS_PER_S
-#define STUCK_RETRY_NS	 (5 * NS_PER_S)
-#define WINDOW_MAX_BYTES (8 * MiB)
+#define WATCH_NS	  (100 * NS_PER_MS)
+#define RETRY_NS	  NS_PER_S
+#define STUCK_RETRY_NS	  (5 * NS_PER_S)
+#define WINDOW_MAX_BYTES  (8 * MiB)
+#define CLIENT_READ_BYTES MiB	     /* at most; a longer read is the fetch's, which has a turn */
+#define OPENING_BYTES	  (16 * MiB) /* for Longhorn's list of blocks */
 
 struct instant_job {
 	struct restores *r;
@@ -22,6 +24,7 @@ struct instant_job {
 	struct engine *engine;
 	struct backup_target *target;
 	struct image *image;
+	struct restore_reader reader;
 	struct instant_fetch fetch;
 	struct node_why source_why; /* of the last call of the backup that failed */
 	struct node_why absent_why; /* of the last read whose data was absent */
@@ -79,7 +82,20 @@ static int source_read(void *ctx, void *data, uint64_t offset_bytes, uint64_t le
 	struct image_range damaged = {0};
 	uint64_t bytes = inside_bytes(j, offset_bytes, len_bytes);
 	memset((uint8_t *)data + bytes, 0, len_bytes - bytes);
-	int err = bytes ? image_read(j->image, data, offset_bytes, bytes, &damaged, &cause) : 0;
+	if (!bytes)
+		return 0;
+	/* A buffer and its scratch space; whole chunks, as stored and as decoded. */
+	const uint64_t needed_bytes =
+		len_bytes > CLIENT_READ_BYTES
+			? 0
+			: 2 * (len_bytes + u64_align_up(len_bytes, j->image->chunk_bytes));
+	struct restore_call call;
+	int err = needed_bytes ? restore_call_begin(&j->reader, needed_bytes, &call) : 0;
+	if (!err)
+		err = image_read(j->image, data, offset_bytes, bytes, &damaged, &cause);
+	restore_reader_used(&j->reader, j->image);
+	if (needed_bytes)
+		restore_call_end(&call);
 	if (err == OXE_CORRUPT && damaged.may_return &&
 	    !js_true(js_get(job_of(j->run)->spec, "skip_damaged")))
 		return source_absent(j, &cause);
@@ -99,6 +115,7 @@ static int source_data_find(void *ctx, uint64_t offset_bytes, uint64_t len_bytes
 	for (uint64_t at = offset_bytes, span = WINDOW_MAX_BYTES; !err && !count && at < end_bytes;
 	     at += span, span *= 2)
 		err = image_extents(j->image, at, u64_min(span, end_bytes - at), &run, 1, &count, &cause);
+	restore_reader_used(&j->reader, j->image);
 	*run_offset_bytes = u64_align_down(run.offset_bytes, POOL_BLOCK_BYTES);
 	*run_bytes =
 		count ? u64_align_up(run.offset_bytes + run.len_bytes, POOL_BLOCK_BYTES) - *run_offset_bytes
@@ -113,19 +130,25 @@ static int source_open(struct instant_job *j, struct node_why *why)
 			  volume_id = document_uuid(spec, "source_volume_id");
 	struct objects_why cause = {""};
 	int err = backup_target_open(j->r->backups, job_of(j->run)->target, j->run, &j->target, why);
+	if (err)
+		return err;
+	struct restore_call call;
+	err = restore_call_begin(&j->reader, OPENING_BYTES, &call);
 	if (!err)
-		err = restore_target_failed(
-			j->run,
-			target_image_open(j->target->target, &volume_id, &backup_id, &j->image, &cause),
-			&cause, why);
-	return err;
+		err = target_image_open(j->target->target, &volume_id, &backup_id, &j->image, &cause);
+	if (!err)
+		restore_reader_used(&j->reader, j->image);
+	restore_call_end(&call);
+	return restore_target_failed(j->run, err, &cause, why);
 }
 
 static void source_close(struct instant_job *j)
 {
 	if (j->target)
 		objects_cancel(j->target->target->store);
+	restore_reader_closing(&j->reader);
 	engine_instant_source_set(j->engine, NULL);
+	restore_reader_closed(&j->reader);
 	image_close(j->image);
 	backup_target_close(j->target);
 	j->image = NULL;
@@ -275,6 +298,7 @@ int restore_instant_run(void *restores, struct job_run *run, struct node_why *wh
 	struct instant_job *j = mem_zalloc(sizeof(*j));
 	j->r = restores;
 	j->run = run;
+	j->reader = (struct restore_reader){.memory = &j->r->memory, .run = run};
 	int err = volume_take(j, why);
 	if (!err && j->engine) {
 		err = fetch_until_done(j, why);
