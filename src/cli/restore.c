@@ -169,6 +169,16 @@ int backup_restore_run(struct cli *cli)
 
 /* ---- oxbow volume promote ---- */
 
+static void lag_add(struct text *out, uint64_t lag_s)
+{
+	if (lag_s < 120)
+		text_printf(out, "%llu s", (unsigned long long)lag_s);
+	else if (lag_s < 2 * UINT64_C(3600))
+		text_printf(out, "%llu min", (unsigned long long)(lag_s / 60));
+	else
+		text_printf(out, "%llu h", (unsigned long long)(lag_s / 3600));
+}
+
 int volume_promote_run(struct cli *cli)
 {
 	reach_other_nodes(cli);
@@ -179,7 +189,13 @@ int volume_promote_run(struct cli *cli)
 	const struct js *result = js_get(done.body, "result");
 	const char *backup = js_path_text(result, *js_path_text(result, "backup") ? "backup" : "backup_id");
 	struct text created = {0};
+	uint64_t lag_s;
 	clock_add(&created, js_get(result, "backup_created"));
+	if (js_u64(js_get(result, "lag_s"), &lag_s)) {
+		text_add(&created, ", so its data is ");
+		lag_add(&created, lag_s);
+		text_add(&created, " old");
+	}
 	if (*js_path_text(result, "not_caught_up"))
 		show_warning(cli, "a newer backup may exist, because the final catch-up failed: %s",
 			     js_path_text(result, "not_caught_up"));
@@ -216,16 +232,6 @@ static unsigned percent_of(const struct js *restore)
 {
 	uint64_t total = js_path_u64(restore, "total_bytes");
 	return total ? (unsigned)u64_min(js_path_u64(restore, "done_bytes") * 100 / total, 99) : 0;
-}
-
-static void lag_add(struct text *out, uint64_t lag_s)
-{
-	if (lag_s < 120)
-		text_printf(out, "%llu s", (unsigned long long)lag_s);
-	else if (lag_s < 2 * UINT64_C(3600))
-		text_printf(out, "%llu min", (unsigned long long)(lag_s / 60));
-	else
-		text_printf(out, "%llu h", (unsigned long long)(lag_s / 3600));
 }
 
 void health_cell_add(struct text *out, const struct js *volume)
@@ -304,6 +310,9 @@ struct js *restore_lines(const struct js *volume)
 		text_add(&line, ".");
 		line_end(lines, &line);
 	}
+	if (*js_path_text(standby, "behind") && !is(restore, "state", "stopped"))
+		text_printf(&line, "it is behind: %s.", js_path_text(standby, "behind"));
+	line_end(lines, &line);
 	const char *message = js_path_text(restore, "message");
 	if (*message)
 		text_printf(&line, "%s: %s%s",

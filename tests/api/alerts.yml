@@ -458,6 +458,16 @@ tests:
           - {labels: '{alertname="OxbowBackupMissing"}', value: 1}
           - {labels: '{alertname="OxbowBackupForeign"}', value: 1}
           - {labels: '{alertname="OxbowBackupUnchecked"}', value: 1}
+  - name: one standby has been behind for half an hour, and one has caught up
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_standby_behind{volume="db"}', values: '1x40'}
+      - {series: 'oxbow_standby_behind{volume="logs"}', values: '1x20 0x20'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="OxbowStandbyBehind"}', value: 1}
   - name: a backup failed and its retry succeeded, and the next is due in an hour
     interval: 1m
     input_series:

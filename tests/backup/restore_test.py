@@ -414,6 +414,65 @@ def without_its_target_a_standby_is_promoted_to_the_last_complete_backup():
         expect_content(node, "spare", one)
 
 
+def a_standby_follows_the_newest_data_through_a_rename_and_says_when_it_does_not():
+    with site_with_backup(MIB) as (source, disk), site() as node:
+        def is_behind():
+            return re.search(r'oxbow_standby_behind{volume="p/spare".*} (\d)', text_of(node, "metrics"))[1] == "1"
+
+        def expect_problem(words):
+            wait_until(lambda: words in node.oxbow("status", check=False).stdout, f"'{words}' in the status", 60, 0.1)
+            refused(node, words, "status", "--check")
+            expect(is_behind(), "the metric does not show it")
+
+        node.oxbow("target", "add", "t", source.folder)
+        job = node.oxbow("backup", "restore", "db", "spare", "--standby", "--interval", "1", "--wait")["id"]
+        source.oxbow("volume", "rename", "db", "app")
+        disk.name = "app"
+        source.api.snapshot_create("app", "old")
+        node.api.call("PATCH", f"/v1/jobs/{job}", {"limit_bytes_per_s": 4 * KIB})
+        disk.fill().back_up("two")
+        source.oxbow("backup", "create", "app", "of-old-data", "--snapshot", "old", "--wait")
+        expect_problem("standby spare is behind: after")
+        unthrottle(node, job)
+        wait_applied(node, "spare", "two")
+        text_of(node, "status", "--check")
+        expect(not is_behind(), "the metric stays")
+
+        os.rename(source.folder, source.folder + ".away")
+        expect_problem("standby spare cannot follow")
+        node.oxbow("job", "cancel", job)
+        expect_problem("standby spare has stopped following")
+        os.rename(source.folder + ".away", source.folder)
+
+        # The promotion of a stopped standby passes over a damaged backup, and over no other.
+        disk.scatter(3).back_up("three")
+        three, before = bytes(disk.content), set(packs(source.folder))
+        disk.fill().back_up("four")
+        for pack in set(packs(source.folder)) - before:
+            pack.unlink()
+        said = text_of(node, "volume", "promote", "spare")
+        expect(re.search(r"it has backup three, made at .*, so its data is \d+ s old", said) and "app@four is damaged" in said, said)
+        expect_content(node, "spare", three)
+        text_of(node, "status", "--check")
+
+
+def a_standby_that_has_lost_its_job_still_catches_up_when_it_is_promoted():
+    with site_with_backup(MIB) as (source, disk), site() as node:
+        node.oxbow("target", "add", "t", source.folder)
+        node.oxbow("backup", "restore", "db", "spare", "--standby", "--interval", "1h", "--wait")
+        node.stop()
+        for file in pathlib.Path(node.data_dir).glob("meta*.db*"):
+            file.unlink()
+        node.start()
+        node.oxbow("target", "add", "t", source.folder)
+        node.oxbow("target", "add", "another", node.folder)
+        refused(node, "standby spare has stopped following", "status", "--check")
+        disk.scatter(3).back_up("two")
+        said = text_of(node, "volume", "promote", "spare")
+        expect("it has backup two" in said and "warning" not in said, said)
+        expect_content(node, "spare", disk.content)
+
+
 def a_standby_follows_a_longhorn_target():
     with site() as node:
         source = longhorn_fixture.Volume(node.folder, "pvc-1", 8 * MIB)
@@ -549,6 +608,8 @@ TESTS = [
     into_takes_a_safety_snapshot_and_writes_only_what_differs,
     mistakes_are_named_and_leave_nothing_behind,
     without_its_target_a_standby_is_promoted_to_the_last_complete_backup,
+    a_standby_follows_the_newest_data_through_a_rename_and_says_when_it_does_not,
+    a_standby_that_has_lost_its_job_still_catches_up_when_it_is_promoted,
     a_standby_follows_a_longhorn_target,
 ]
 LONG_TESTS = [

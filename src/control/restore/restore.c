@@ -538,10 +538,15 @@ static int promote_locked(struct restores *r, const struct uuid *volume_id, stru
 			job_clear(out);
 		return err;
 	}
-	struct job job = {.id = rt_random_uuid(node_rt(r->node)),
-			  .kind = "standby",
-			  .volume_id = io.id,
-			  .spec = js_object()};
+	struct job job = {.id = rt_random_uuid(node_rt(r->node)), .kind = "standby", .volume_id = io.id};
+	/* A standby that was stopped catches up too. */
+	struct job stopped;
+	struct node_why ignored;
+	const bool has_source = restore_job_find(r, &io.id, &stopped) &&
+				strcmp(stopped.kind, "standby") == 0 && *stopped.target &&
+				backup_target_resolve(r->backups, stopped.target, job.target, &ignored) == 0;
+	job.spec = has_source ? js_copy(stopped.spec) : js_object();
+	job_clear(&stopped);
 	js_set(job.spec, "promotion", promotion);
 	snprintf(job.subject, sizeof(job.subject), "%s", io.name);
 	return job_submit(r, &job, out, why);

@@ -13,6 +13,8 @@
 #include "base/text.h"
 #include "data/export/engine_instant.h"
 
+#define CHECK_GRACE_S 60u /* for a listing of the target */
+
 static const char *state_of(const struct job *job, bool is_standby)
 {
 	if (uuid_is_nil(&job->id) || job_has_ended(job) || (job->state == JOB_ENDING && job->error))
@@ -25,6 +27,22 @@ static const char *state_of(const struct job *job, bool is_standby)
 	return job->state == JOB_QUEUED ? "queued" : "running";
 }
 
+/* A standby may take one interval to apply a backup, and may miss one look at its target. NULL, or a text to be free()d. */
+static char *standby_behind(const struct job *job, uint64_t now_wall_ns)
+{
+	const uint64_t interval_s = u64_or(document_u64(job->spec, "interval_s"), STANDBY_INTERVAL_S);
+	const char *applying = js_text(js_get(job->checkpoint, "applying"));
+	uint64_t since_wall_ns;
+	if (!js_time(js_get(job->checkpoint, applying ? "applying_since" : "checked"), &since_wall_ns))
+		since_wall_ns = job->created_wall_ns;
+	const unsigned long long passed_s = (u64_max(now_wall_ns, since_wall_ns) - since_wall_ns) / NS_PER_S;
+	if (uuid_is_nil(&job->id) || passed_s <= (applying ? interval_s : 2 * interval_s + CHECK_GRACE_S))
+		return NULL;
+	return applying
+		       ? mem_printf("after %llu s it has not finished applying backup %s", passed_s, applying)
+		       : mem_printf("it has not checked its target for %llu s", passed_s);
+}
+
 static struct js *standby_show(struct rt *rt, const struct job *job)
 {
 	static const char *const members[] = {"backup", "backup_id", "backup_created", "applying", "checked"};
@@ -32,6 +50,9 @@ static struct js *standby_show(struct rt *rt, const struct job *job)
 	uint64_t created_wall_ns;
 	for (size_t i = 0; i < ARRAY_COUNT(members); i++)
 		js_set_text(o, members[i], js_text(js_get(job->checkpoint, members[i])));
+	char *behind = standby_behind(job, rt_wall_ns(rt));
+	js_set_text(o, "behind", behind);
+	free(behind);
 	js_set(o, "lag_s", js_null());
 	if (js_time(js_get(o, "backup_created"), &created_wall_ns))
 		js_set_u64(o, "lag_s",
@@ -63,9 +84,8 @@ static void hint_add(struct text *out, const char *kind, const struct job *job, 
 		text_printf(out, "repeat the command that was creating it, or delete it");
 	else if (strcmp(kind, "standby") == 0)
 		text_printf(out,
-			    "to follow again: oxbow backup restore %s %s --standby --target %s; to use its "
-			    "last complete "
-			    "backup: oxbow volume promote %s",
+			    "to follow again: oxbow backup restore %s %s --standby --target %s; to use it: "
+			    "oxbow volume promote %s",
 			    *backup ? backup : "VOLUME", name, target, name);
 	else if (strcmp(kind, "revert") == 0)
 		text_printf(out, "to resume: oxbow volume revert %s@%s", name,

@@ -23,6 +23,8 @@ struct standby {
 	struct restores *restores;
 	struct job_run *run;
 	struct volume_io io;
+	char target_name[POOL_NAME_MAX + 1]; /* "": not known */
+	struct uuid source_id;
 	struct backup_target *target; /* NULL: not open */
 	struct standby_snapshot applied;
 	bool is_target_at_fault; /* of the last error */
@@ -100,19 +102,21 @@ static const struct backup_info *backup_in(const struct backup_list *list, const
 	return NULL;
 }
 
-/* The latest complete backup, if it is newer than the applied one: a deletion never takes the standby back. */
+/* The latest complete backup that is older than `before` (NULL: any), if it is newer than the applied one: a deletion never takes the standby back. */
 static const struct backup_info *backup_due(const struct backup_list *list,
-					    const struct standby_snapshot *applied)
+					    const struct standby_snapshot *applied,
+					    const struct backup_info *before)
 {
 	const struct backup_info *latest = NULL, *have = backup_in(list, &applied->backup_id);
-	for (size_t i = 0; i < list->count; i++)
-		if (list->backups[i].is_complete)
-			latest = &list->backups[i];
+	for (const struct backup_info *b = list->backups; b < list->backups + list->count; b++)
+		if (b->is_complete && (!before || backup_age_compare(b, before) < 0) &&
+		    (!latest || backup_age_compare(b, latest) > 0))
+			latest = b;
 	if (!latest || uuid_is_nil(&applied->id))
 		return latest;
-	return (have ? latest > have : latest->created_wall_ns / NS_PER_MS >= applied->backup_wall_ms)
-		       ? latest
-		       : NULL;
+	const bool is_newer = have ? backup_age_compare(latest, have) > 0
+				   : latest->created_wall_ns / NS_PER_MS >= applied->backup_wall_ms;
+	return is_newer ? latest : NULL;
 }
 
 /* What users are shown. `due`: a backup that is about to be applied, or NULL. */
@@ -121,6 +125,8 @@ static struct js *status_of(const struct standby *s, const struct backup_info *a
 {
 	const struct js *before = job_of(s->run)->checkpoint;
 	const struct uuid before_id = document_uuid(before, "backup_id");
+	const uint64_t now_wall_ns = rt_wall_ns(node_rt(s->io.node));
+	uint64_t since_wall_ns;
 	struct js *status = js_object();
 	bool has_applied = !uuid_is_nil(&s->applied.id);
 	js_set_uuid(status, "backup_id", &s->applied.backup_id);
@@ -131,7 +137,11 @@ static struct js *status_of(const struct standby *s, const struct backup_info *a
 			    : NULL);
 	js_set_time(status, "backup_created", s->applied.backup_wall_ms * NS_PER_MS);
 	js_set_text(status, "applying", due ? due->name : NULL);
-	js_set_time(status, "checked", rt_wall_ns(node_rt(s->io.node)));
+	js_set_time(status, "checked", now_wall_ns);
+	if (due) /* neither a retry nor a still newer backup makes it less behind */
+		js_set_time(status, "applying_since",
+			    js_time(js_get(before, "applying_since"), &since_wall_ns) ? since_wall_ns
+										      : now_wall_ns);
 	return status;
 }
 
@@ -178,24 +188,32 @@ static int backup_apply(struct standby *s, const struct backup_info *due, struct
 	return standby_snapshot_find(s->io.node, &s->io.id, &s->applied, why);
 }
 
-/* Looks at the target once, and applies the latest backup if that is new. */
+static bool is_to_be_promoted(const struct standby *s)
+{
+	return js_is_object(js_get(job_of(s->run)->spec, "promotion"));
+}
+
+/* Looks at the target once, and applies the latest backup if that is new. If it cannot be read, a promotion applies the latest that can,
+ * and the error is still returned. */
 static int catch_up(struct standby *s, struct node_why *why)
 {
-	const struct uuid volume_id = document_uuid(job_of(s->run)->spec, "source_volume_id");
 	struct backup_list list = {0};
 	struct objects_why cause;
-	int err = s->target ? 0
-			    : backup_target_open(s->restores->backups, job_of(s->run)->target, s->run,
-						 &s->target, why);
+	struct node_why latest_why;
+	int latest_err = 0;
+	struct backup_target *target = s->target;
+	int err = target ? 0 : backup_target_open(s->restores->backups, s->target_name, s->run, &target, why);
+	s->target = target;
 	if (!err)
-		err = restore_target_failed(s->run, target_list(s->target->target, &volume_id, &list, &cause),
-					    &cause, why);
+		err = restore_target_failed(
+			s->run, target_list(s->target->target, &s->source_id, &list, &cause), &cause, why);
 	if (!err && !list.count)
-		err = why_set(why, OXE_NOENT, "target \"%s\" lists no backup of %.130s",
-			      job_of(s->run)->target, job_of(s->run)->subject);
+		err = why_set(why, OXE_NOENT, "target \"%s\" lists no backup of %.130s", s->target_name,
+			      job_of(s->run)->subject);
 	s->is_target_at_fault = err != 0;
-	const struct backup_info *due = err ? NULL : backup_due(&list, &s->applied);
-	if (due) {
+	for (const struct backup_info *due = err ? NULL : backup_due(&list, &s->applied, NULL); due;
+	     due = backup_due(&list, &s->applied, due)) {
+		s->is_target_at_fault = false;
 		err = job_checkpoint(s->run, status_of(s, backup_in(&list, &s->applied.backup_id), due), why);
 		if (!err)
 			err = job_turn(s->run, why);
@@ -203,11 +221,22 @@ static int catch_up(struct standby *s, struct node_why *why)
 			err = backup_apply(s, due, why);
 			job_turn_end(s->run);
 		}
+		if (!err || !s->is_target_at_fault || job_error_is_temporary(err) || !is_to_be_promoted(s))
+			break;
+		if (!latest_err) {
+			latest_err = err;
+			latest_why = *why;
+		}
 	}
 	if (!err) {
 		snapshots_delete(s, &s->applied.id);
 		err = job_checkpoint(s->run, status_of(s, backup_in(&list, &s->applied.backup_id), NULL),
 				     why);
+	}
+	if (latest_err && (!err || s->is_target_at_fault)) {
+		s->is_target_at_fault = true;
+		err = latest_err;
+		*why = latest_why;
 	}
 	backup_list_free(&list);
 	if (err) { /* its settings may be what has to change */
@@ -219,10 +248,44 @@ static int catch_up(struct standby *s, struct node_why *why)
 
 /* ---- promotion ---- */
 
+static bool target_has_backup(struct target *target, const struct uuid *backup_id, struct uuid *volume_id)
+{
+	struct backup_list volumes = {0};
+	bool is_found = false;
+	const size_t count = target_list_volumes(target, &volumes, NULL) == 0 ? volumes.count : 0;
+	for (size_t i = 0; i < count && !is_found; i++) {
+		struct backup_list list = {0};
+		*volume_id = volumes.backups[i].volume_id;
+		is_found = target_list(target, volume_id, &list, NULL) == 0 && backup_in(&list, backup_id);
+		backup_list_free(&list);
+	}
+	backup_list_free(&volumes);
+	return is_found;
+}
+
+/* For a standby whose job is gone: the target that has its backup also says which volume it followed. */
+static void source_seek(struct standby *s)
+{
+	struct backups *b = s->restores->backups;
+	char name[POOL_NAME_MAX + 1] = "";
+	struct node_why ignored;
+	const char *next;
+	while (!*s->target_name && !job_check(s->run, &ignored) && (next = backup_target_next(b, name))) {
+		struct backup_target *t = NULL;
+		snprintf(name, sizeof(name), "%s", next);
+		if (backup_target_open(b, name, NULL, &t, &ignored) == 0 &&
+		    target_has_backup(t->target, &s->applied.backup_id, &s->source_id))
+			memcpy(s->target_name, name, sizeof(name));
+		backup_target_close(t);
+	}
+}
+
 static int promote(struct standby *s, struct node_why *why)
 {
-	struct node_why missed = {.message = "the standby had stopped following its target"};
-	bool has_target = *job_of(s->run)->target;
+	struct node_why missed = {
+		.message = "the standby had stopped following, and no target lists its backup"};
+	source_seek(s);
+	bool has_target = *s->target_name;
 	int err = has_target ? catch_up(s, &missed) : 0;
 	bool is_current = has_target && !err;
 	if (err && (!s->is_target_at_fault || uuid_is_nil(&s->applied.id))) {
@@ -238,6 +301,9 @@ static int promote(struct standby *s, struct node_why *why)
 		return err;
 
 	struct js *result = status_of(s, NULL, NULL);
+	const uint64_t now_ms = rt_wall_ns(node_rt(s->io.node)) / NS_PER_MS;
+	js_set_u64(result, "lag_s",
+		   (u64_max(now_ms, s->applied.backup_wall_ms) - s->applied.backup_wall_ms) / 1000);
 	js_set_text(result, "not_caught_up", is_current ? NULL : missed.message);
 	err = restore_volume_complete(s->run, &s->io, result, why);
 	if (!err)
@@ -248,14 +314,12 @@ static int promote(struct standby *s, struct node_why *why)
 	return err;
 }
 
-static bool is_to_be_promoted(const struct standby *s)
-{
-	return js_is_object(js_get(job_of(s->run)->spec, "promotion"));
-}
-
 int standby_run(void *restores, struct job_run *run, struct node_why *why)
 {
-	struct standby s = {.restores = restores, .run = run};
+	struct standby s = {.restores = restores,
+			    .run = run,
+			    .source_id = document_uuid(job_of(run)->spec, "source_volume_id")};
+	memcpy(s.target_name, job_of(run)->target, sizeof(s.target_name));
 	int err = restore_volume_open(restores, run, INCOMPLETE_STANDBY, NULL, &s.io, why);
 	if (err)
 		return err;

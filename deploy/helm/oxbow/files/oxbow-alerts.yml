@@ -376,6 +376,15 @@ groups:
           action: "'oxbow schedule show {{ $labels.schedule }}' says whether it is failing, queued or still running."
           runbook: "troubleshooting.md#oxbowbackupoverdue"
 
+      - alert: OxbowStandbyBehind
+        expr: max by (volume, node) (oxbow_standby_behind) == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Standby {{ $labels.volume }} is behind its target, or cannot follow it"
+          action: "'oxbow volume why {{ $labels.volume }}' says which backup it has, and what it waits for."
+          runbook: "troubleshooting.md#oxbowstandbybehind"
+
       - alert: OxbowBackupOld
         expr: time() - max by (volume, node) (oxbow_backup_last_success_timestamp_seconds != 0) > 35 * 86400
         for: 5m

@@ -2,6 +2,7 @@
 #include "control/api/health/backup_problems.h"
 
 #include "control/api/health/assess.h"
+#include "control/api/health/standby_health.h"
 #include "control/backup/backup_damage.h"
 
 #define LISTED_MAX	 20u
@@ -106,6 +107,12 @@ void backup_problems_find(struct backup_problems *p, struct api *api)
 
 void backup_problems_add_volume(struct backup_problems *p, const struct survey *s, const struct js *volume)
 {
+	struct standby_health standby;
+	if (standby_health_get(s, volume, &standby) && standby.verdict)
+		problem_add(p, "standby",
+			    mem_printf("standby %s %s: %s", member_text(volume, "name"), standby.verdict,
+				       standby.reason),
+			    mem_strdup(standby.hint));
 	/* Only the primary has the marker. A stopped instant restore is part of the volume's health. */
 	const struct js *told = js_is_object(js_get(volume, "mirror")) ? volume_by_primary(s, volume) : NULL;
 	const struct js *restore = js_get(told ? told : volume, "restore");

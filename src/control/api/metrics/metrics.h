@@ -150,6 +150,8 @@
 	X(BACKUP_SUCCESSES, "oxbow_backup_successes_total", COUNTER, "Backups that completed.") \
 	X(BACKUP_FAILURES, "oxbow_backup_failures_total", COUNTER, "Backups that failed.") \
 	X(BACKUP_SENT, "oxbow_backup_sent_bytes_total", COUNTER, "Bytes that completed backups added to the target.") \
+	X(STANDBY_BEHIND, "oxbow_standby_behind", GAUGE, "1 if a standby is behind its target, cannot follow it, or has stopped.") \
+	X(STANDBY_DATA, "oxbow_standby_data_timestamp_seconds", GAUGE, "When the data that a standby has was captured; 0 if it has none yet, or has lost its job.") \
 	X(SCHEDULE_VOLUMES, "oxbow_schedule_volumes", GAUGE, "Volumes that the schedule covers, by state: new, ok, queued, running or failing.") \
 	X(SCHEDULE_PAUSED, "oxbow_schedule_paused", GAUGE, "1 if the schedule is paused.") \
 	X(SCHEDULE_DUE, "oxbow_schedule_due_timestamp_seconds", GAUGE, "When the first run after the last successful one is or was due. Absent while paused.") \

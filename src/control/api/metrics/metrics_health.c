@@ -1,5 +1,6 @@
 /* metrics_health.c: the health of every volume, pool and node of the cluster. Each node exports all of them, so a dead node's are not missing. */
 #include "control/api/health/assess.h"
+#include "control/api/health/standby_health.h"
 #include "control/api/metrics/metrics.h"
 #include "control/health/health_mutants.h"
 #include "control/volume/master_keys.h"
@@ -26,6 +27,13 @@ static void volume_add(void *ctx, struct js *volume)
 	if (volume_missing_key(c->s, volume))
 		metric_add(c->m, METRIC_VOLUME_KEY_MISSING, LABELS(c->m, {"volume", name}, {"node", node}),
 			   1);
+	struct standby_health standby;
+	if (!standby_health_get(c->s, volume, &standby))
+		return;
+	const size_t labels = LABELS(c->m, {"volume", name}, {"node", *pool ? node : ""});
+	const uint64_t backup_s = standby.backup_wall_ns / NS_PER_S;
+	metric_add(c->m, METRIC_STANDBY_BEHIND, labels, standby.verdict != NULL);
+	metric_add(c->m, METRIC_STANDBY_DATA, labels, (double)backup_s);
 }
 
 static bool node_add(void *ctx, const struct node_info *info)
