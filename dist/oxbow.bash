@@ -95,7 +95,7 @@ _oxbow_options() {
 	"backup create") echo "--help --id --wait --target --limit --snapshot --no-keep-snapshot" ;;
 	"backup list") echo "--help --target --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --from" ;;
 	"backup show") echo "--help --target" ;;
-	"backup restore") echo "--help --size --pool --id --yes --wait --pools --replicas --allow-degraded --spread --locality --tags --target --into --standby --interval --skip-damaged --instant --limit --encrypt --no-encrypt --master-key" ;;
+	"backup restore") echo "--help --size --pool --id --yes --wait --pools --replicas --allow-degraded --spread --locality --tags --target --into --standby --interval --skip-damaged --instant --content-only --limit --encrypt --no-encrypt --master-key" ;;
 	"backup verify") echo "--help --id --target --limit --quick" ;;
 	"backup delete") echo "--help --yes --target" ;;
 	"backup export") echo "--help --force --skip-damaged --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --from --backing-image" ;;

@@ -50,6 +50,9 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_INSTANT] = {"instant", NULL, "serve the new volume at once, while its data is fetched"},
 	[OPT_IMAGE_FORMAT] = {"image-format", "FORMAT", "raw or qcow2"},
 	[OPT_REPLACE_FILE] = {"force", NULL, "replace the file if it exists"},
+	[OPT_CONTENT_ONLY] =
+		{"content-only", NULL,
+		 "leave out the original's replica count, placement policy, labels, limits and schedules"},
 	[OPT_SKIP_DAMAGED] = {"skip-damaged", NULL,
 			      "continue past damaged data: a backup records it as lost, in a volume it reads "
 			      "as errors until it is "
@@ -384,9 +387,10 @@ const struct verb verbs[] = {
 	 OPTIONS(OPT_TARGET, LOCATION_OPTIONS), 0, 0, 1, backup_list_run},
 	{"backup", "show", "VOLUME@NAME", "show a backup", NULL, OPTIONS(OPT_TARGET), 0, 1, 2, backup_show_run},
 	{"backup", "restore", "VOLUME@NAME [NEW]", "restore a backup into a new volume, or into an existing one",
-	 "VOLUME alone means its latest backup. Unless it is --instant, clients are refused until the restore is complete. The job continues after a crash or a change of primary; "
+	 "VOLUME alone means its latest backup. A new volume gets its original's settings, unless options say otherwise. "
+	 "Unless it is --instant, clients are refused until the restore is complete. The job continues after a crash or a change of primary; "
 	 "after a failure or a cancellation, the same command resumes it.",
-	 OPTIONS(OPT_TARGET, OPT_WAIT, OPT_LIMIT, OPT_INTO, OPT_YES, OPT_INSTANT, OPT_STANDBY, OPT_STANDBY_INTERVAL, OPT_SKIP_DAMAGED, OPT_SIZE, OPT_POOL, OPT_COPIES,
+	 OPTIONS(OPT_TARGET, OPT_WAIT, OPT_LIMIT, OPT_INTO, OPT_YES, OPT_INSTANT, OPT_STANDBY, OPT_STANDBY_INTERVAL, OPT_SKIP_DAMAGED, OPT_CONTENT_ONLY, OPT_SIZE, OPT_POOL, OPT_COPIES,
 		 OPT_REPLICAS, OPT_ALLOW_DEGRADED, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_ENCRYPT, OPT_NO_ENCRYPT, OPT_MASTER_KEY, OPT_ID), 0, 1, 2, backup_restore_run},
 	{"backup", "verify", "[VOLUME[@NAME]]", "read backups back and check them against their hashes",
 	 "Exits with 1 and names the affected backups if it finds damage. The volume's next backup sends the damaged parts again.",

@@ -16,9 +16,9 @@
 static void options_check(const struct cli *cli)
 {
 	static const enum verb_option only_new[] = {
-		OPT_STANDBY,	      OPT_INSTANT, OPT_SIZE,	       OPT_POOL,      OPT_COPIES,
-		OPT_REPLICAS,	      OPT_SPREAD,  OPT_ALLOW_DEGRADED, OPT_LOCALITY,  OPT_TAGS,
-		OPT_STANDBY_INTERVAL, OPT_ENCRYPT, OPT_NO_ENCRYPT,     OPT_MASTER_KEY};
+		OPT_STANDBY,	      OPT_INSTANT, OPT_SIZE,	       OPT_POOL,       OPT_COPIES,
+		OPT_REPLICAS,	      OPT_SPREAD,  OPT_ALLOW_DEGRADED, OPT_LOCALITY,   OPT_TAGS,
+		OPT_STANDBY_INTERVAL, OPT_ENCRYPT, OPT_NO_ENCRYPT,     OPT_MASTER_KEY, OPT_CONTENT_ONLY};
 	const char *into = cli->values[OPT_INTO];
 	if ((cli->arg_count == 2) == (into != NULL))
 		fail(EXIT_USAGE,
@@ -71,6 +71,8 @@ static struct answer new_ask(struct cli *cli, struct js *body)
 		js_set_text(body, "copies", cli->values[OPT_COPIES]);
 	if (cli->values[OPT_ALLOW_DEGRADED])
 		js_set_bool(body, "allow_degraded", true);
+	if (cli->values[OPT_CONTENT_ONLY])
+		js_set_bool(body, "content_only", true);
 	if (cli->values[OPT_INSTANT])
 		js_set_bool(body, "instant", true);
 	if (cli->values[OPT_STANDBY])

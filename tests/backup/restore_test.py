@@ -351,6 +351,80 @@ def mistakes_are_named_and_leave_nothing_behind():
         expect(node.api.volume("larger")["size_bytes"] == 2 * MIB, "--size was ignored")
 
 
+def a_restore_brings_back_the_settings_that_the_cluster_allows_and_names_the_others():
+    def restored(node, name, *more):
+        said = text_of(node, "backup", "restore", "db@one", name, "--wait", *more)
+        volume = node.api.volume(name)
+        wish = (volume["mirror"] or {}).get("wish")
+        return said, volume, wish and (wish["replicas"], wish["spread"], wish["locality"], wish["tags"] or "")
+
+    with cluster_test.cluster() as (directory, nodes), site() as small:
+        node, folder = nodes[0], os.path.join(directory, "backups")
+        node.oxbow("target", "add", "t", folder)
+        for pool in ("p0", "p1", "p2"):
+            node.oxbow("pool", "tag", pool, "ssd")
+        labels = {"tier": "gold", "empty": ""}
+        disk = Disk(node, size_bytes=MIB, replicas=3, locality="best-effort", tags="ssd", labels=labels, read_iops=5000, burst_ms=0).fill()
+        limits = node.api.volume("db")["limits"]
+        disk.back_up("one")
+        said, volume, wish = restored(node, "same")
+        expect((wish, volume["labels"], volume["limits"]) == ((3, "node", "best-effort", "ssd"), labels, limits), f"{volume}")
+        expect("warning" not in said, said)
+        said, _, wish = restored(node, "fewer", "--replicas", "2", "--locality", "none")
+        expect(wish == (2, "node", "none", "ssd") and "warning" not in said, f"{wish}: {said}")
+        for name, more in (("bare", ("--content-only",)), ("csi-creating-1", ())):
+            said, volume, wish = restored(node, name, *more)
+            expect((wish, volume["labels"], volume["limits"]) == (None, {}, None) and "warning" not in said, f"{volume}: {said}")
+
+        small.oxbow("target", "add", "t", folder)
+        words = ("backup", "restore", "db@one", "db", "--wait", "--id", harness.new_id())
+        for _ in ("first", "repeated"):
+            said = text_of(small, *words)
+            expect("db has 1 replica, and its original had 3" in said and "--locality best-effort --tags 'ssd'" in said, said)
+        text_of(small, "status", "--check")
+
+        node.oxbow("volume", "allow", "db", "nqn.2014-08.org.example:host")
+        node.api.call("PATCH", "/v1/volumes/db/labels", {"labels": {f"{i}" + "k" * 100: "v" * 60 for i in range(20)}})
+        disk.back_up("two")
+        nodes[2].kill()
+        said = text_of(node, "backup", "restore", "db@two", "short", "--wait")
+        expect(all(words in said for words in ("has 2 of 3 replicas", "allowed hosts", "some labels")), said)
+        expect_content(node, "short", disk.content)
+
+
+def a_restored_volume_takes_its_originals_place_in_schedules_and_a_rehearsal_does_not():
+    with site() as node, site() as other:
+        def covered(schedule, asked=node):
+            return sorted(r["volume"].removeprefix("p/") for r in asked.oxbow("schedule", "show", schedule)["results"])
+
+        def restore(name, *more, asked=node):
+            return text_of(asked, "backup", "restore", disk.id, name, "--wait", *more)
+
+        node.oxbow("target", "add", "t", node.folder)
+        disk = Disk(node, size_bytes=MIB, labels={"tier": "gold"}).fill()
+        node.oxbow("schedule", "create", "named", "--cron", "@yearly", "--backup", "t", "--volume", "db")
+        node.oxbow("schedule", "create", "labelled", "--cron", "@yearly", "--snapshot", "--label", "tier=gold")
+        node.oxbow("schedule", "run", "named", "--wait")
+        said = restore("rehearsal")
+        expect("not under these schedules of its original: named" in said and covered("named") == ["db"], said)
+        restore("spare", "--standby")
+        expect(covered("labelled") == ["db", "rehearsal"], f"{covered('labelled')}")
+
+        node.oxbow("volume", "rename", "db", "broken")
+        expect("warning" not in (said := restore("db")) and covered("named") == ["broken", "db"], said)
+        node.oxbow("volume", "delete", "broken", "--yes")
+        expect("warning" not in (said := text_of(node, "volume", "promote", "spare")), said)
+        expect(covered("named") == ["db", "spare"] and covered("labelled") == ["db", "rehearsal", "spare"], "the promoted standby")
+        node.oxbow("schedule", "run", "named", "--wait")
+        expect(len({b["volume_id"] for b in node.oxbow("backup", "list")["backups"]}) == 3, "they were not backed up")
+
+        other.oxbow("target", "add", "t", node.folder)
+        expect("schedules of its original: named" in (said := restore("db", asked=other)), said)
+        other.oxbow("volume", "delete", "db", "--yes")
+        other.oxbow("schedule", "create", "named", "--cron", "@yearly", "--backup", "t")
+        expect("warning" not in (said := restore("db", asked=other)) and covered("named", other) == ["db"], said)
+
+
 # ---- standby -----------------------------------------------------------------------------------------------------------
 
 
@@ -461,7 +535,7 @@ def a_standby_that_has_lost_its_job_still_catches_up_when_it_is_promoted():
         node.oxbow("target", "add", "t", source.folder)
         node.oxbow("backup", "restore", "db", "spare", "--standby", "--interval", "1h", "--wait")
         node.stop()
-        for file in pathlib.Path(node.data_dir).glob("meta*.db*"):
+        for file in pathlib.Path(node.data_dir).glob("metastore.db*"):
             file.unlink()
         node.start()
         node.oxbow("target", "add", "t", source.folder)
@@ -607,6 +681,8 @@ TESTS = [
     damage_names_its_range_and_can_be_left_as_unreadable_blocks,
     into_takes_a_safety_snapshot_and_writes_only_what_differs,
     mistakes_are_named_and_leave_nothing_behind,
+    a_restore_brings_back_the_settings_that_the_cluster_allows_and_names_the_others,
+    a_restored_volume_takes_its_originals_place_in_schedules_and_a_rehearsal_does_not,
     without_its_target_a_standby_is_promoted_to_the_last_complete_backup,
     a_standby_follows_the_newest_data_through_a_rename_and_says_when_it_does_not,
     a_standby_that_has_lost_its_job_still_catches_up_when_it_is_promoted,

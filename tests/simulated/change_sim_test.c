@@ -450,10 +450,13 @@ static void prompt_repeat_plot(void)
 	AWAIT(shows("/v1/jobs/" ID(4), "\"state\":\"done\""));
 	for (unsigned i = 5; i < 8; i++)
 		machines_for_each (m)
-			CHECK_EQ(call(m, "POST", "/v1/backups/v@first/restore",
-				      "{\"name\":\"r%u\",\"id\":\"%u0000000-0000-4000-8000-000000000000\"}",
-				      i, i),
-				 m == w.machines ? 201 : 200);
+			CHECK_EQ(
+				call(m, "POST", "/v1/backups/v@first/restore",
+				     "{\"name\":\"r%u\",\"id\":\"%u0000000-0000-4000-8000-000000000000\","
+				     "\"content_only\":%s}",
+				     i, i,
+				     w.seed % 2 ? "true" : "false"), /* a local volume, or a replicated one */
+				m == w.machines ? 201 : 200);
 }
 
 TEST(a_restore_that_is_repeated_at_once_on_another_node_makes_no_second_volume)

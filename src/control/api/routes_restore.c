@@ -2,8 +2,11 @@
 #include "control/api/routes_restore.h"
 
 #include "base/size.h"
+#include "control/api/restored_settings.h"
 #include "control/api/routes_backups.h"
 
+/* Of the CSI driver's new volumes (control/csi/csi.h), whose StorageClass decides their settings. Older drivers cannot say "content_only". */
+#define CSI_PREFIX     "csi-creating-"
 #define REVERT_WAIT_NS (3 * NS_PER_S) /* for which a call waits for a revert that copies */
 
 static struct restore_request request_of(struct call *c, const char *backup)
@@ -15,23 +18,17 @@ static struct restore_request request_of(struct call *c, const char *backup)
 					.limit_bytes_per_s = arg_number(c, "limit_bytes_per_s", 0)};
 }
 
-static int job_answer(struct call *c, int err, bool created, struct job *job)
-{
-	if (err)
-		return err;
-	result_created(c, created, show_durable_job(c->api, job));
-	job_clear(job);
-	return 0;
-}
-
-int restore_volume_make(void *call, const struct volume_spec *spec, const char *master_key,
+int restore_volume_make(const struct restore_volume *volume, const struct volume_spec *spec,
 			struct node_why *why)
 {
-	struct call *c = call;
+	struct call *c = volume->ctx;
 	struct node_volume *v = mem_alloc(sizeof(*v));
+	struct volume_wish wish;
 	bool created;
 	assert(why == &c->why);
-	int err = volume_create_somewhere(c, spec, master_key, &created, v);
+	const bool has_wish =
+		volume->original && restored_wish_choose(c, volume->original, spec->size_bytes, &wish);
+	int err = volume_create_somewhere(c, spec, volume->master_key, has_wish ? &wish : NULL, &created, v);
 	free(v);
 	return err;
 }
@@ -48,6 +45,8 @@ int backup_restore_post(struct call *c)
 	memcpy(volume.spec.name, arg_text(c, "name"), sizeof(volume.spec.name));
 	request.mode = is_standby ? RESTORE_STANDBY : arg_bool(c, "instant") ? RESTORE_INSTANT : RESTORE_FULL;
 	request.interval_s = arg_number(c, "interval_s", 0);
+	request.takes_settings = !arg_bool(c, "content_only") &&
+				 strncmp(volume.spec.name, CSI_PREFIX, strlen(CSI_PREFIX)) != 0;
 	if (is_standby && arg_bool(c, "instant"))
 		return why_set(&c->why, OXE_INVAL,
 			       "a standby serves no clients, so it cannot be restored instantly");
@@ -68,7 +67,14 @@ int backup_restore_post(struct call *c)
 		err = volume_repeat_route(c, &volume.spec);
 	if (!err)
 		err = restore_new(c->api->restores, &request, &volume, &created, &job, &c->why);
-	return job_answer(c, err, created, &job);
+	if (err)
+		return err;
+	result_created(c, created, show_durable_job(c->api, &job));
+	restored_settings_warn(c, &job);
+	if (!is_standby)
+		restored_schedules_join(c, &job);
+	job_clear(&job);
+	return 0;
 }
 
 static int growth_check(void *call, uint64_t size_bytes, struct node_why *why)
@@ -84,13 +90,23 @@ int volume_restore_post(struct call *c)
 	bool created;
 	int err = restore_into(c->api->restores, &request, param(c, 0), growth_check, c, &created, &job,
 			       &c->why);
-	return job_answer(c, err, created, &job);
+	if (err)
+		return err;
+	result_created(c, created, show_durable_job(c->api, &job));
+	job_clear(&job);
+	return 0;
 }
 
 int volume_promote_post(struct call *c)
 {
 	struct job job;
-	return job_answer(c, restore_promote(c->api->restores, param(c, 0), &job, &c->why), false, &job);
+	int err = restore_promote(c->api->restores, param(c, 0), &job, &c->why);
+	if (err)
+		return err;
+	c->result = show_durable_job(c->api, &job);
+	restored_schedules_join(c, &job);
+	job_clear(&job);
+	return 0;
 }
 
 int volume_revert_post(struct call *c)

@@ -5,8 +5,8 @@
 #include "control/api/route.h"
 #include "control/restore/restore.h"
 
-/* As restore_volume's `create`, by the placement arguments of `call`. */
-OX_CHECKED int restore_volume_make(void *call, const struct volume_spec *spec, const char *master_key,
+/* As restore_volume's `create`, by the placement arguments of its `ctx`, a call. */
+OX_CHECKED int restore_volume_make(const struct restore_volume *volume, const struct volume_spec *spec,
 				   struct node_why *why);
 
 int backup_restore_post(struct call *c);
@@ -22,8 +22,9 @@ void warning_add(struct call *c, const char *text);
 OX_CHECKED int volume_placement_check(struct call *c, const struct volume_spec *spec);
 /* OXE_NOTREADY, which passes the request on, if another node has the volume with this id. */
 OX_CHECKED int volume_repeat_route(struct call *c, const struct volume_spec *spec);
-/* `master_key` as `inherited` of encryption_take. */
+/* `master_key` as `inherited` of encryption_take. `policy` may be NULL: it stands for the fields that the call lacks, and may start degraded. */
 OX_CHECKED int volume_create_somewhere(struct call *c, const struct volume_spec *asked,
-				       const char *master_key, bool *created, struct node_volume *v);
+				       const char *master_key, const struct volume_wish *policy,
+				       bool *created, struct node_volume *v);
 
 #endif

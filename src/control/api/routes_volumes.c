@@ -52,9 +52,10 @@ static uint32_t replicas_wanted(struct call *c, const struct volume_spec *spec)
 
 /* In one pool, in those that are named, or where the manager places it. */
 int volume_create_somewhere(struct call *c, const struct volume_spec *asked, const char *master_key,
-			    bool *created, struct node_volume *v)
+			    const struct volume_wish *policy, bool *created, struct node_volume *v)
 {
-	struct volume_wish wish = {.replicas = replicas_wanted(c, asked)};
+	struct volume_wish wish =
+		policy ? *policy : (struct volume_wish){.replicas = replicas_wanted(c, asked)};
 	struct volume_spec keyed = *asked;
 	const struct volume_spec *spec = &keyed;
 	int err = wish_take(c, &wish);
@@ -64,7 +65,7 @@ int volume_create_somewhere(struct call *c, const struct volume_spec *asked, con
 		return err;
 	struct key_creation creation;
 	master_keys_creation_begin(c->api->node, &creation, spec);
-	if (wish.replicas && arg_bool(c, "allow_degraded"))
+	if (wish.replicas && (arg_bool(c, "allow_degraded") || (policy && !arg_is_set(c, "replicas"))))
 		err = manager_volume_create_degraded(c->api->manager, &wish, spec, created, v, &c->why);
 	else if (wish.replicas)
 		err = manager_volume_create(c->api->manager, &wish, spec, created, v, &c->why);
@@ -179,7 +180,7 @@ int volumes_create(struct call *c)
 	if (!err)
 		err = volume_repeat_route(c, &spec);
 	if (!err)
-		err = volume_create_somewhere(c, &spec, "", &created, &v);
+		err = volume_create_somewhere(c, &spec, "", NULL, &created, &v);
 	if (!err && limits_of(c, &limits)) /* again with the same id if this is all that fails */
 		err = node_volume_limit(c->api->node, uuid_format(&v.info.id, id), &limits, &v, &c->why);
 	if (!err && js_length(c->labels))

@@ -10,7 +10,7 @@
 #include "control/backup/backup_impl.h"
 
 #include "base/mutant.h"
-#include "control/record/labels.h"
+#include "control/backup/backup_settings.h"
 #include "control/volume/master_keys.h"
 
 #include <stdio.h>
@@ -322,17 +322,6 @@ static int snapshot_secure(struct node *n, struct job_run *run, struct node_why 
 	return job_checkpoint(run, checkpoint, why);
 }
 
-/* As "KEY=VALUE,KEY=VALUE". One that does not fit is left out. */
-static bool label_append(void *ctx, const char *key, struct js *value)
-{
-	struct backup_info *info = ctx;
-	size_t used = strlen(info->labels), room = sizeof(info->labels) - used;
-	if (js_text(value) && (size_t)snprintf(info->labels + used, room, "%s%s=%s", used ? "," : "", key,
-					       js_text(value)) >= room)
-		info->labels[used] = '\0';
-	return true;
-}
-
 static int info_fill(struct node *n, const struct job *job, struct backup_info *info, struct node_why *why)
 {
 	char id[UUID_TEXT_LEN + 1];
@@ -352,20 +341,16 @@ static int info_fill(struct node *n, const struct job *job, struct backup_info *
 		snprintf(info->volume_name, sizeof(info->volume_name), "%s", v->info.name);
 		snprintf(info->schedule, sizeof(info->schedule), "%s", document_text(job->spec, "origin"));
 		const struct fact_volume *f = facts_volume(node_facts(n), &job->volume_id);
-		if (labels_of(n, &job->volume_id))
-			js_walk(labels_of(n, &job->volume_id), label_append, info);
-		if (f) {
+		if (f)
 			snprintf(info->claim, sizeof(info->claim), "%s", f->claim);
-			snprintf(info->options, sizeof(info->options), "replicas=%u\n",
-				 f->wish.replicas ? f->wish.replicas : v->mirror.copy_count);
-		}
 		if (js_true(js_get(job->spec, "takes_snapshot")))
-			strcat(info->options, BACKUP_OPTION_NEW_SNAPSHOT "=1\n");
+			snprintf(info->options, sizeof(info->options), BACKUP_OPTION_NEW_SNAPSHOT "=1\n");
 		const struct master_key *master = keyring_find(master_keys(n), v->info.key.master_id);
 		size_t used = strlen(info->options);
 		if (volume_key_is_set(&v->info.key))
 			snprintf(info->options + used, sizeof(info->options) - used, "master_key=%s\n",
 				 master ? master->name : MASTER_KEY_DEFAULT_NAME);
+		backup_settings_record(n, v, info);
 	}
 	free(v);
 	return err;

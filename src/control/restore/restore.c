@@ -3,6 +3,7 @@
 
 #include "base/prng.h"
 #include "base/size.h"
+#include "control/backup/backup_settings.h"
 
 #include <stdio.h>
 
@@ -193,6 +194,13 @@ static struct job job_for(const struct restore_request *request, const struct so
 		js_set_uuid(job.spec, "backup_id", &info->id);
 		js_set_bool(job.spec, "skip_damaged", request->skips_damage);
 	}
+	if (request->takes_settings) {
+		char text[BACKUP_OPTIONS_SIZE];
+		text_utf8(text, sizeof(text), info->options);
+		js_set_text(job.spec, "settings", text);
+		text_utf8(text, sizeof(text), info->schedule);
+		js_set_text(job.spec, "origin", text);
+	}
 	free(backup);
 	return job;
 }
@@ -222,7 +230,7 @@ static int empty_volume_open(struct restores *r, const struct restore_volume *vo
 	if (!err)
 		err = node_volume_delete(r->node, spec.name, why);
 	if (!err || err == OXE_NOENT)
-		err = volume->create(volume->ctx, &spec, volume->master_key, why);
+		err = volume->create(volume, &spec, why);
 	if (err == OXE_EXISTS) { /* an earlier attempt's creation may have been stored only now */
 		char id[UUID_TEXT_LEN + 1];
 		struct node_why ignored;
@@ -237,7 +245,7 @@ static int empty_volume_open(struct restores *r, const struct restore_volume *vo
 	return err ? err : volume_io_open(r->node, &spec.id, io, why);
 }
 
-/* It gets its name only after its marker, so no crash leaves an empty volume that looks restored. */
+/* It gets its name only after its marker and its settings, so no crash leaves an empty volume that looks restored. */
 int restore_volume_create(struct restores *r, const struct restore_volume *volume, enum incomplete_kind kind,
 			  const struct uuid *source_id, struct volume_io *io, struct node_why *why)
 {
@@ -254,7 +262,9 @@ int restore_volume_create(struct restores *r, const struct restore_volume *volum
 		err = err ? restore_volume_failed(io, err, why) : 0;
 	}
 	for (unsigned tries = 0; !err; tries++) { /* the volume's keeper changes its record too */
-		err = node_volume_change(r->node, id, volume->spec.name, 0, v, why);
+		err = volume->original ? backup_settings_apply(r->node, volume->original, &io->id, why) : 0;
+		if (!err)
+			err = node_volume_change(r->node, id, volume->spec.name, 0, v, why);
 		if (err != OXE_DIFFERS || tries == RENAME_TRIES)
 			break;
 		err = 0;
@@ -275,6 +285,7 @@ static int volume_create_marked(struct restores *r, const struct restore_request
 	char size[SIZE_TEXT_MAX];
 	sized.spec.size_bytes = u64_or(volume->spec.size_bytes, source->info.size_bytes);
 	sized.spec.lba_bytes = source->info.block_bytes;
+	sized.original = request->takes_settings ? &source->info : NULL;
 	if (!backup_option_get(&source->info, "master_key", sized.master_key, sizeof(sized.master_key)) ||
 	    pool_name_check(sized.master_key))
 		sized.master_key[0] = '\0';

@@ -14,6 +14,8 @@
  *     standby     {"backup", "source_volume_id", "interval_s", "promotion"}
  *     revert      {"snapshot", "snapshot_id"}
  *
+ * A new volume's job also has the backup's "settings" (its options) and "origin", unless it restores the content only.
+ *
  *   which reactor     the node's; calls suspend and need a big stack unless they say otherwise
  *   errors            OXE_NOTREADY with why->elsewhere_id: call it on the volume's primary
  */
@@ -39,9 +41,10 @@ enum restore_mode { RESTORE_FULL, RESTORE_STANDBY, RESTORE_INSTANT };
 struct restore_request {
 	struct uuid job_id;
 	enum restore_mode mode;
-	const char *target; /* "": the only one */
-	const char *backup; /* VOLUME@NAME, or VOLUME for its latest */
-	bool skips_damage;  /* damaged ranges become lost instead of failing the job */
+	const char *target;  /* "": the only one */
+	const char *backup;  /* VOLUME@NAME, or VOLUME for its latest */
+	bool skips_damage;   /* damaged ranges become lost instead of failing the job */
+	bool takes_settings; /* a new volume gets what backup_settings.h records */
 	uint64_t limit_bytes_per_s;
 	uint64_t interval_s; /* of a standby; 0: the default */
 };
@@ -50,9 +53,10 @@ struct restore_request {
 struct restore_volume {
 	struct volume_spec spec; /* size_bytes 0: the backup's. lba_bytes is always the backup's */
 	/* Creates an empty volume whose primary is this node, wherever the user wants it. Repeating it is harmless. */
-	int (*create)(void *ctx, const struct volume_spec *spec, const char *master_key,
+	int (*create)(const struct restore_volume *volume, const struct volume_spec *spec,
 		      struct node_why *why);
 	char master_key[POOL_NAME_MAX + 1]; /* that the backup's volume had; "": it was not encrypted */
+	const struct backup_info *original; /* set for `create`: the backup whose settings it gets, or NULL */
 	void *ctx;
 };
 

@@ -75,6 +75,19 @@ bool schedule_zone_is_outdated(struct schedules *ss, const struct schedule *s);
 /* The names of all schedules, sorted, for js_free(). Does not suspend. */
 struct js *schedule_names(const struct node *n);
 
+/* ---- schedule_restored.c ---- */
+
+/* A volume that was restored from a backup of another. */
+struct schedule_heir {
+	struct uuid id, original_id;
+	bool has_its_name;
+	const char *schedules; /* NAME,NAME: those that named the original at the time of the backup */
+};
+/* It replaces an original that is gone. Otherwise it joins the schedules only if it has the original's name, so a rehearsal changes nothing.
+ * Repeating it is harmless. */
+OX_CHECKED int schedules_inherit(struct schedules *ss, const struct schedule_heir *heir,
+				 struct node_why *why);
+
 /* ---- schedule_volumes.c. None suspends ---- */
 
 struct scheduled_volume {

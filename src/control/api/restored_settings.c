@@ -1,0 +1,207 @@
+/* restored_settings.c: see restored_settings.h. */
+#include "control/api/restored_settings.h"
+
+#include "control/api/routes_restore.h"
+#include "control/api/routes_schedules.h"
+#include "control/backup/backup_settings.h"
+#include "control/volume/volume_io.h"
+
+#include <stdio.h>
+
+/* ---- placement ---- */
+
+static bool names_pools(struct call *c)
+{
+	return arg_is_set(c, "pool") || arg_is_set(c, "copies");
+}
+
+static bool fits(struct call *c, struct volume_wish wish, uint32_t replicas, uint64_t size_bytes)
+{
+	struct node_why ignored;
+	wish.replicas = replicas;
+	return manager_placement_check(c->api->manager, &wish, node_id(c->api->node), size_bytes, &ignored) ==
+	       0;
+}
+
+/* Offline ones too: they come back, and get their replicas then. */
+static uint32_t domains_count(const struct facts *facts, enum wish_spread spread)
+{
+	const struct fact_node *node;
+	const struct fact_pool *pool;
+	uint32_t count = 0;
+	list_for_each (node, &facts->nodes, link) {
+		uint32_t pools = 0;
+		list_for_each (pool, &facts->pools, link)
+			pools += uuid_equal(&pool->node_id, &node->id);
+		count += spread == SPREAD_POOL ? pools : pools > 0;
+	}
+	return count;
+}
+
+bool restored_wish_choose(struct call *c, const struct backup_info *backup, uint64_t size_bytes,
+			  struct volume_wish *out)
+{
+	struct node *n = c->api->node;
+	struct backup_settings settings;
+	struct node_why ignored;
+	backup_settings_read(backup, &settings);
+	struct volume_wish saved = settings.wish, plain = {.replicas = saved.replicas};
+	if (!saved.replicas || names_pools(c) || !node_facts(n) || volume_io_versions_check(n, &ignored) ||
+	    wish_take(c, &saved) || wish_take(c, &plain) || !saved.replicas)
+		return false;
+	if (!arg_is_set(c, "replicas")) {
+		saved.replicas =
+			(uint32_t)u64_min(saved.replicas, domains_count(node_facts(n), saved.spread));
+		plain.replicas =
+			(uint32_t)u64_min(plain.replicas, domains_count(node_facts(n), plain.spread));
+	}
+	/* The count matters more than where the replicas are. */
+	for (uint32_t count = (uint32_t)u64_min(u64_max(saved.replicas, plain.replicas), VOLUME_REPLICAS_MAX);
+	     count > 0; count--) {
+		const bool is_saved = count <= saved.replicas && fits(c, saved, count, size_bytes);
+		if (is_saved || (count <= plain.replicas && fits(c, plain, count, size_bytes))) {
+			*out = is_saved ? saved : plain;
+			return true;
+		}
+	}
+	return false;
+}
+
+/* ---- warnings ---- */
+
+/* Takes the text. */
+static void warn(struct call *c, char *text)
+{
+	warning_add(c, text);
+	free(text);
+}
+
+/* False: the job restores the content only. */
+static bool settings_of(const struct job *job, struct backup_settings *out)
+{
+	const char *options = js_text(js_get(job->spec, "settings"));
+	struct backup_info info = {0};
+	snprintf(info.options, sizeof(info.options), "%s", options ? options : "");
+	backup_settings_read(&info, out);
+	return options != NULL;
+}
+
+static void placement_warn(struct call *c, const struct job *job, const struct backup_settings *was)
+{
+	const struct facts *facts = node_facts(c->api->node);
+	const struct fact_volume *f = facts_volume(facts, &job->volume_id);
+	const char *name = job->subject;
+	const uint32_t wanted = f ? (uint32_t)u64_or(f->wish.replicas, f->placed_count) : 1;
+	if (!arg_is_set(c, "replicas")) {
+		if (wanted < was->wish.replicas)
+			warn(c, mem_printf("%s has %u replica%s, and its original had %u. Once there are "
+					   "pools for them: oxbow volume set %s --replicas %u",
+					   name, wanted, wanted == 1 ? "" : "s", was->wish.replicas, name,
+					   was->wish.replicas));
+		else if (!f && was->is_longhorns && domains_count(facts, SPREAD_NODE) > 1)
+			warn(c, mem_printf("%s is not replicated: Longhorn's backups have no replica count. "
+					   "Once it is complete: oxbow volume set %s --replicas 2",
+					   name, name));
+	}
+	if (!f)
+		return;
+	const struct fact_view *view = facts_view(facts, &f->id);
+	uint32_t in_sync = view ? 0 : f->placed_count;
+	for (uint32_t i = 0; view && i < view->count; i++)
+		in_sync += view->roles[i] == VIEW_MEMBER;
+	if (in_sync < wanted)
+		warn(c, mem_printf("%s has %u of %u replicas; Oxbow adds the rest when a pool is eligible",
+				   name, in_sync, wanted));
+	struct text lost = {0};
+	if (!arg_is_set(c, "spread") && f->wish.spread != was->wish.spread)
+		text_printf(&lost, " --spread %s", wish_spread_name(was->wish.spread));
+	if (!arg_is_set(c, "locality") && f->wish.locality != was->wish.locality)
+		text_printf(&lost, " --locality %s", wish_locality_name(was->wish.locality));
+	if (!arg_is_set(c, "tags") && strcmp(f->wish.tags, was->wish.tags) != 0)
+		text_printf(&lost, " --tags '%s'", was->wish.tags);
+	if (lost.len_bytes)
+		warn(c, mem_printf("%s lacks its original's placement policy. Once there are pools for that: "
+				   "oxbow volume set %s%s",
+				   name, name, text_get(&lost)));
+	text_free(&lost);
+}
+
+void restored_settings_warn(struct call *c, const struct job *job)
+{
+	struct backup_settings was;
+	if (!settings_of(job, &was))
+		return;
+	if (!names_pools(c) && node_facts(c->api->node))
+		placement_warn(c, job, &was);
+	if (was.had_hosts)
+		warn(c, mem_printf("the original of %s had a list of allowed hosts, which backups do not "
+				   "hold. Set it again with 'oxbow volume allow %s'",
+				   job->subject, job->subject));
+	if (was.lacks_labels)
+		warn(c, mem_printf("some labels of the original of %s did not fit into the backup, and were "
+				   "not restored",
+				   job->subject));
+}
+
+/* ---- schedules ---- */
+
+struct coverage {
+	struct node *node;
+	struct scheduled_volume volume;
+	struct js *names; /* an object: the schedules that cover it */
+	bool is_backed_up;
+};
+
+static void coverage_add(void *ctx, const struct schedule *s)
+{
+	struct coverage *coverage = ctx;
+	if (schedule_selected_ms(coverage->node, s, &coverage->volume) < 0)
+		return;
+	js_set_bool(coverage->names, s->name, true);
+	coverage->is_backed_up |= s->action == SCHEDULE_BACKUP;
+}
+
+void restored_schedules_join(struct call *c, const struct job *job)
+{
+	struct node *n = c->api->node;
+	const char *name = job->subject, *backup = document_text(job->spec, "backup");
+	struct backup_settings was;
+	struct node_why why;
+	if (!settings_of(job, &was) || !node_facts(n))
+		return;
+	const struct schedule_heir heir = {.id = job->volume_id,
+					   .original_id = document_uuid(job->spec, "source_volume_id"),
+					   .has_its_name = strlen(name) == strcspn(backup, "@") &&
+							   strncmp(name, backup, strlen(name)) == 0,
+					   .schedules = was.schedules};
+	if (schedules_inherit(c->api->schedules, &heir, &why))
+		warn(c, mem_printf("cannot put %s under its original's schedules: %s", name, why.message));
+
+	struct coverage coverage = {
+		.node = n, .volume = {.id = heir.id, .is_replicated = true}, .names = js_object()};
+	struct text missing = {0};
+	schedules_walk(c->api, coverage_add, &coverage);
+	for (char *schedule = was.schedules, *next; *schedule; schedule = next) {
+		char *end = schedule + strcspn(schedule, ",");
+		next = end + (*end == ',');
+		*end = '\0';
+		if (!js_get(coverage.names, schedule))
+			text_printf(&missing, "%s%s", missing.len_bytes ? ", " : "", schedule);
+	}
+	if (missing.len_bytes)
+		warn(c, mem_printf("%s is not under these schedules of its original: %s. The label "
+				   "schedule/NAME puts it under one",
+				   name, text_get(&missing)));
+	else if (!coverage.is_backed_up &&
+		 text_has_prefix_any_case(document_text(job->spec, "origin"), "schedule/"))
+		warn(c,
+		     mem_printf(
+			     "no schedule backs %s up, and one did its original. See 'oxbow schedule list'",
+			     name));
+	if (was.lacks_schedules)
+		warn(c, mem_printf("the backup could not name all schedules of the original of %s. See "
+				   "'oxbow schedule list'",
+				   name));
+	text_free(&missing);
+	js_free(coverage.names);
+}

@@ -1,0 +1,40 @@
+/*
+ * backup_settings.h: what a backup records of its volume besides the content, so that a restore can bring it back as it was.
+ *
+ *     labels    KEY=VALUE,KEY=VALUE
+ *     options   replicas, spread, locality, tags   of a replicated volume. Release 0.2.0 recorded only the first
+ *               iops, bytes_per_s, ...             the limits that are set (limits.h)
+ *               hosts=1                            it had a list of allowed hosts, which is not recorded because it holds secrets
+ *               schedules=NAME,NAME                those that named it
+ *               more_labels=1, more_schedules=1    some did not fit
+ *
+ *   which reactor     the node's; calls suspend and need a big stack unless they say otherwise
+ */
+#ifndef OXBOW_CONTROL_BACKUP_BACKUP_SETTINGS_H
+#define OXBOW_CONTROL_BACKUP_BACKUP_SETTINGS_H
+
+#include "backup/backup_info.h"
+#include "control/js.h"
+#include "control/node/node.h"
+
+#define BACKUP_SCHEDULES_SIZE 200
+
+struct backup_settings {
+	struct volume_wish wish; /* no replicas: it was a local volume, or Longhorn's */
+	struct engine_limits limits;
+	bool has_limits, had_hosts, lacks_labels, lacks_schedules, is_longhorns;
+	char schedules[BACKUP_SCHEDULES_SIZE];
+};
+
+/* Sets info->labels, and adds to info->options. */
+void backup_settings_record(struct node *n, const struct node_volume *v, struct backup_info *info);
+
+/* These two take any text, leave out what is not valid, and do not suspend. The labels are an object for labels_change and js_free. */
+void backup_settings_read(const struct backup_info *info, struct backup_settings *out);
+struct js *backup_labels_read(const struct backup_info *info);
+
+/* Gives a volume the backup's labels and limits. Repeating it is harmless. */
+OX_CHECKED int backup_settings_apply(struct node *n, const struct backup_info *info,
+				     const struct uuid *volume_id, struct node_why *why);
+
+#endif
