@@ -435,7 +435,7 @@ static void hung_plot(void)
 	disk->stall_one_in = 1;
 	disk->stall_ns = 60 * NS_PER_S;
 	AWAIT(shows(job_paths[2], "\"state\":\"done\""));
-	EXPECT(shows(job_paths[0], "the volume does not answer"));
+	EXPECT(shows(job_paths[0], "has not completed a read"));
 	disk->stall_one_in = 0;
 	for (size_t i = 0; i < 2; i++)
 		AWAIT(shows(job_paths[i], "\"state\":\"done\""));

@@ -134,7 +134,8 @@ static int window_read(struct repo_image *im, struct lookup *l, uint8_t *data, u
 				blob_fault_describe(&im->volume, &own->entry.pack, own->fault,
 						    &l->unknown_why);
 			l->has_unknown = l->is_unknown[i] = true;
-			l->may_return |= fault_may_pass(own->fault);
+			l->may_return |=
+				fault_may_pass(own->fault) && !pack_is_of_lost_chunks(&own->entry.pack);
 		} else if (len < REPO_CHUNK_BYTES) {
 			memcpy(data + (from - offset_bytes), (uint8_t *)own->out + (from - at), len);
 		}

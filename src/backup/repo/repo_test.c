@@ -720,7 +720,7 @@ STORY(a_chunk_that_the_volume_cannot_read_is_lost_in_that_backup_alone)
 	struct image_range damaged;
 	struct image *image = image_open(0);
 	CHECK_ERR(image_read(image, data, 32 * CHUNK, sizeof(data), &damaged, &why), OXE_CORRUPT);
-	CHECK(damaged.offset_bytes == 40 * CHUNK && damaged.len_bytes == CHUNK);
+	CHECK(damaged.offset_bytes == 40 * CHUNK && damaged.len_bytes == CHUNK && !damaged.may_return);
 	image_close(image);
 	change(1, 0, 100);
 	MUST(backup(1, &snapshots[0]));

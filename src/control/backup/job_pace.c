@@ -103,7 +103,7 @@ void job_stall_check(struct job_run *run)
 	list_for_each (other, &run->jobs->runs, link)
 		holders += other->is_stalled && other->job.done_bytes;
 	job_state_set(run, JOB_WAITING);
-	why_set(&run->job.why, OXE_NOTREADY, "the volume does not answer");
+	why_set(&run->job.why, OXE_NOTREADY, "its volume has not completed a read for 15 s");
 	why_hint(&run->job.why, "see 'oxbow volume why %.*s'", (int)strcspn(run->job.subject, "@"),
 		 run->job.subject);
 	run->is_stalled = !run->job.done_bytes || holders < run->jobs->turns_max;

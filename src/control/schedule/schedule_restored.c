@@ -5,23 +5,6 @@
 
 #define SWAP_TRIES 8u
 
-/* Also if it is being restored itself, or its node is down. */
-static bool volume_exists(struct node *n, const struct uuid *id)
-{
-	char text[UUID_TEXT_LEN + 1];
-	struct volume_ref v;
-	struct node_why ignored;
-	const struct fact_pool *pool;
-	const struct fact_volume *f = facts_volume(node_facts(n), id);
-	if (f)
-		return f->state != FACT_DELETING;
-	list_for_each (pool, &node_facts(n)->pools, link)
-		if (facts_local(node_facts(n), &pool->id, id) &&
-		    !(uuid_equal(&pool->node_id, node_id(n)) && pool->is_open))
-			return true;
-	return volume_resolve(n, uuid_format(id, text), &v, &ignored) == 0;
-}
-
 /* volume_count: it is not listed. */
 static uint32_t place_of(const struct schedule *s, const struct uuid *id)
 {
@@ -36,7 +19,7 @@ static bool volume_add(struct node *n, const struct schedule_heir *heir, struct 
 {
 	const uint32_t original = place_of(s, &heir->original_id);
 	const bool is_listed = original < s->volume_count;
-	const bool replaces = is_listed && !volume_exists(n, &heir->original_id);
+	const bool replaces = is_listed && !job_volume_exists(n, &heir->original_id);
 	const bool joins = heir->has_its_name && s->volume_count < SCHEDULE_VOLUMES_MAX &&
 			   (is_listed || tags_cover(heir->schedules, s->name));
 	if (place_of(s, &heir->id) < s->volume_count || !(replaces || joins))
