@@ -82,6 +82,9 @@ static void body_set_settings(const struct cli *cli, struct js *body)
 		body_take_secret(body, "passphrase", passphrase_value(cli->values[OPT_PASSPHRASE_FILE]));
 	if (cli->values[OPT_READ_ONLY] || cli->values[OPT_READ_WRITE])
 		js_set_bool(body, "is_read_only", cli->values[OPT_READ_ONLY] != NULL);
+	if (cli->values[OPT_TARGET_TIMEOUT])
+		js_set_u64(body, "timeout_s",
+			   duration_value(cli->values[OPT_TARGET_TIMEOUT], "--timeout", 3600, NS_PER_S));
 	if (cli->values[OPT_UNCHECKED])
 		js_set_bool(body, "force", true);
 }
@@ -170,6 +173,7 @@ int backup_target_show(struct cli *cli)
 						{"credentials stored", "has_credentials", COLUMN_YES},
 						{"private CA", "has_ca", COLUMN_YES},
 						{"proxy", "has_proxy", COLUMN_YES},
+						{"timeout (s)", "timeout_s", COLUMN_COUNT},
 						{"added", "created", COLUMN_TIME}};
 	struct answer a = daemon_get(cli, "/v1/targets/", cli->args[0], "");
 	show_details(cli, &a, columns, ARRAY_COUNT(columns));

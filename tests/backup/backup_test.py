@@ -14,6 +14,7 @@ import pty
 import subprocess
 import sys
 import tarfile
+import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -217,6 +218,25 @@ def secrets_reach_every_node_and_appear_nowhere():
             refused(elsewhere, "passphrase", "target", "add", "old", url, *s3().flags)
             elsewhere.oxbow("target", "add", "old", url, *flags)
             expect(listed(elsewhere) == {"db@one": "complete", "scratch@one": "complete"}, f"a new cluster lists {listed(elsewhere)}")
+
+
+def time_limits_can_be_set_and_grow_until_a_slow_target_responds():
+    url = s3().bucket()
+    with site() as node, s3_server.FaultyProxy(s3()) as proxy:
+        node.oxbow("target", "add", "t", url, *proxy.flags)
+        expect(node.oxbow("target", "update", "t", "--timeout", "1s")["timeout_s"] == 1, "the timeout is not shown")
+        disk = Disk(node, size_bytes=MIB).fill()
+        proxy.fault = lambda method, path: time.sleep(3) if method == "PUT" and "/packs/" in path else None
+        disk.back_up("one")
+        uploads = [path for method, path in proxy.requests if method == "PUT" and "/packs/" in path]
+        expect(len(uploads) == 2, f"the data and the index were not sent once each: {uploads}")
+
+        # The job's first run allows 1 s and 2 s, and its second 2 s and 4 s.
+        proxy.fault = lambda _method, path: time.sleep(3) if "packs%2F" in path else None
+        job = node.api.call("POST", "/v1/backup-verifications", {"backup": "db@one"})["id"]
+        expect(job_end(node, job)["state"] == "done" and events(node, "verify.waiting"), "the limit did not grow")
+        expect_backups(node, {"db@one": disk.digest()}, url, *s3().flags)
+        expect(node.oxbow("target", "update", "t", "--timeout", "0")["timeout_s"] is None, "the default is not back")
 
 
 def a_private_ca_reaches_every_node():
@@ -429,6 +449,7 @@ TESTS = (
     a_backup_is_throttled_guarded_and_cancelled_and_shows_a_bar,
     two_backups_run_at_once_and_a_restore_does_not_wait_for_them,
     secrets_reach_every_node_and_appear_nowhere,
+    time_limits_can_be_set_and_grow_until_a_slow_target_responds,
     a_folder_that_one_node_does_not_share_is_named,
     a_folder_that_systemd_hides_is_explained,
     only_an_administrator_changes_targets,

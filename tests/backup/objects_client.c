@@ -90,6 +90,7 @@ static void client(void *arg)
 		.proxy = setting(words, "proxy="),
 		.credentials = setting(words, "credentials="),
 		.patience_ns = strtoull(setting(words, "patience_ms="), NULL, 10) * NS_PER_MS,
+		.upload_patience_ns = strtoull(setting(words, "upload_ms="), NULL, 10) * NS_PER_MS,
 	};
 	struct objects_why why;
 	int err = objects_open(host_objects_factory(), rt_current(), &location, &store, &why);

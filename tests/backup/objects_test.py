@@ -219,6 +219,14 @@ def a_stalled_transfer_is_repeated_and_can_be_cancelled():
         expect(said.startswith("CANCELLED") and client.returncode == 0, said)
 
 
+def a_slow_server_gets_longer_on_the_second_attempt_and_for_uploads():
+    url = plain.bucket()
+    with FaultyProxy(plain) as proxy:
+        proxy.fault = lambda *_: time.sleep(2.2)
+        results = run(url, "put a 9 get a 9 get a 9", proxy.endpoint, patience_ms=3400, upload_ms=60000)
+        expect([result[:3] for result in results] == [("OK", 0, 0), ("OK", 9, 1), ("OK", 9, 0)], f"{results}")
+
+
 def a_process_can_end_while_an_abandoned_transfer_still_runs():
     url, ca = secure.bucket(), pathlib.Path(secure.ca_file).read_text()
     for patience_ms in range(1, 40, 4):
@@ -238,6 +246,7 @@ TESTS = (
     a_create_whose_reply_was_lost_is_never_reported_as_a_conflict,
     a_server_that_ignores_ranges_gives_the_right_bytes,
     a_stalled_transfer_is_repeated_and_can_be_cancelled,
+    a_slow_server_gets_longer_on_the_second_attempt_and_for_uploads,
     a_process_can_end_while_an_abandoned_transfer_still_runs,
 )
 

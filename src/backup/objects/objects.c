@@ -24,8 +24,10 @@ int objects_fail(struct objects_why *why, int err, const char *format, ...)
 int objects_init(struct objects *store, const struct objects_ops *ops, struct rt *rt,
 		 const struct objects_location *location, struct objects_why *why)
 {
-	*store = (struct objects){
-		.ops = ops, .rt = rt, .patience_ns = u64_or(location->patience_ns, PATIENCE_NS)};
+	*store = (struct objects){.ops = ops,
+				  .rt = rt,
+				  .patience_ns = u64_or(location->patience_ns, PATIENCE_NS),
+				  .upload_patience_ns = location->upload_patience_ns};
 	waitq_init(&store->changed);
 	return objects_url_parse(location->url, &store->url, why);
 }
@@ -59,6 +61,12 @@ const char *objects_url(const struct objects *store)
 const struct objects_stats *objects_stats(const struct objects *store)
 {
 	return &store->stats;
+}
+
+uint64_t objects_silence_ns(const struct objects *store, enum objects_op op, uint64_t usual_ns)
+{
+	return op == OBJECTS_PUT || op == OBJECTS_CREATE ? u64_max(store->upload_patience_ns, usual_ns)
+							 : usual_ns;
 }
 
 void objects_count(struct objects *store, enum objects_op op)

@@ -58,6 +58,8 @@ struct objects_location {
 	bool is_new;
 	/* How long a call goes on without progress before it gives up. 0: 60 s. */
 	uint64_t patience_ns;
+	/* If not 0, how long an upload may be silent instead: a server may take long to confirm what it has received. */
+	uint64_t upload_patience_ns;
 };
 
 enum objects_kind { OBJECTS_FOLDER, OBJECTS_S3 };
@@ -92,6 +94,7 @@ struct objects_stats {
 		deletes; /* requests sent, repeated ones included; a stat counts as a get */
 	uint64_t retries,
 		failures; /* requests that were repeated; calls that failed, except with NOENT, EXISTS or CANCELLED */
+	uint64_t timeouts;		     /* requests that were abandoned for their silence */
 	uint64_t sent_bytes, received_bytes; /* of objects' contents */
 };
 

@@ -31,7 +31,7 @@ struct objects {
 	struct rt *rt;
 	struct objects_url url;
 	struct objects_stats stats;
-	uint64_t patience_ns;
+	uint64_t patience_ns, upload_patience_ns;
 	uint32_t calls;
 	bool is_cancelled;
 	struct waitq changed; /* woken by objects_cancel(); a store may wake it too */
@@ -39,6 +39,8 @@ struct objects {
 
 OX_CHECKED int objects_init(struct objects *store, const struct objects_ops *ops, struct rt *rt,
 			    const struct objects_location *location, struct objects_why *why);
+/* How long this request may be silent: the limit for uploads if that applies, else `usual_ns`. */
+uint64_t objects_silence_ns(const struct objects *store, enum objects_op op, uint64_t usual_ns);
 /* For each request that is sent. */
 void objects_count(struct objects *store, enum objects_op op);
 /* Suspends. False if the handle was cancelled. */

@@ -131,11 +131,18 @@ static int path_resolve(struct call *c, char name[POOL_NAME_MAX + 1])
 
 /* ---- routes ---- */
 
+/* What settings point to, if it is not text. */
+struct setting_values {
+	bool is_read_only;
+	uint64_t timeout_s;
+};
+
 /* The texts belong to the body that is returned, for js_free. */
-static struct js *settings_take(const struct call *c, struct target_settings *s, bool *is_read_only)
+static struct js *settings_take(const struct call *c, struct target_settings *s,
+				struct setting_values *values)
 {
 	struct js *body = c->tidy_body ? js_load(c->tidy_body, strlen(c->tidy_body)) : NULL;
-	*is_read_only = arg_bool(c, "is_read_only");
+	*values = (struct setting_values){arg_bool(c, "is_read_only"), arg_number(c, "timeout_s", 0)};
 	*s = (struct target_settings){.url = js_text(js_get(body, "url")),
 				      .endpoint = arg_text_or_null(c, "endpoint"),
 				      .region = arg_text_or_null(c, "region"),
@@ -145,7 +152,9 @@ static struct js *settings_take(const struct call *c, struct target_settings *s,
 				      .proxy = js_text(js_get(body, "proxy")),
 				      .credentials = js_text(js_get(body, "credentials")),
 				      .passphrase = js_text(js_get(body, "passphrase")),
-				      .is_read_only = arg_is_set(c, "is_read_only") ? is_read_only : NULL};
+				      .is_read_only =
+					      arg_is_set(c, "is_read_only") ? &values->is_read_only : NULL,
+				      .timeout_s = arg_is_set(c, "timeout_s") ? &values->timeout_s : NULL};
 	return body;
 }
 
@@ -163,8 +172,9 @@ int targets_create(struct call *c)
 	const struct uuid id = arg_uuid_or_new(c, "id");
 	const char *name = arg_text(c, "name");
 	struct target_settings settings;
-	bool is_read_only, created;
-	struct js *body = settings_take(c, &settings, &is_read_only);
+	struct setting_values values;
+	bool created;
+	struct js *body = settings_take(c, &settings, &values);
 	int err = backup_target_register(c->api->backups, &id, name, &settings, &created, &c->why);
 	js_free(body);
 	if (err)
@@ -193,11 +203,11 @@ int target_patch(struct call *c)
 {
 	char name[POOL_NAME_MAX + 1];
 	struct target_settings settings;
-	bool is_read_only;
+	struct setting_values values;
 	int err = path_resolve(c, name);
 	if (err)
 		return err;
-	struct js *body = settings_take(c, &settings, &is_read_only);
+	struct js *body = settings_take(c, &settings, &values);
 	err = backup_target_change(c->api->backups, name, &settings, &c->why);
 	js_free(body);
 	if (err)

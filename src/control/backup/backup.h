@@ -39,6 +39,7 @@ struct target_settings {
 	const char *url, *endpoint, *region, *addressing, *profile, *ca;
 	const char *proxy, *credentials, *passphrase; /* secret */
 	const bool *is_read_only;
+	const uint64_t *timeout_s; /* 0: the default */
 };
 
 /* Tests the location from this node, initialises it if it is empty, and stores the record. *created is false if `id` was added before. */

@@ -33,6 +33,11 @@ struct backups {
 	uint64_t started_wall_ns;
 	uint32_t visits; /* API requests that have a target open */
 	struct target_check checks[BACKUP_TARGETS_MAX];
+	/* Targets whose time limits are doubled, because jobs have failed on them. */
+	struct slow_target {
+		char name[POOL_NAME_MAX + 1];
+		uint32_t doublings; /* 0: the slot is free */
+	} slow[BACKUP_TARGETS_MAX];
 };
 
 /* ---- backup_target.c ---- */

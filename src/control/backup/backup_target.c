@@ -6,10 +6,14 @@
 
 #include <stdio.h>
 
-#define REQUEST_PATIENCE_NS (5 * NS_PER_S)
-#define JOB_PATIENCE_NS	    (15 * NS_PER_S) /* then the job says what it waits for, and tries again */
-#define VISITS_MAX	    16u
-#define RECORD_MAX_BYTES    (60 * KiB)
+#define REQUEST_PATIENCE_NS	(5 * NS_PER_S)
+#define JOB_PATIENCE_NS		(15 * NS_PER_S) /* then the job says what it waits for, and tries again */
+#define UPLOAD_PATIENCE_NS	(120 * NS_PER_S)
+#define REQUEST_PATIENCE_MAX_NS (20 * NS_PER_S) /* a person or a program is waiting */
+#define TIMEOUT_MAX_S		3600u
+#define DOUBLINGS_MAX		2u
+#define VISITS_MAX		16u
+#define RECORD_MAX_BYTES	(60 * KiB)
 
 /* ---- records ---- */
 
@@ -80,6 +84,8 @@ struct js *backup_target_describe(struct backups *b, const char *name)
 	js_set_bool(o, "has_credentials", *document_text(d->value, "credentials"));
 	js_set_bool(o, "has_ca", *document_text(d->value, "ca"));
 	js_set_bool(o, "has_proxy", *document_text(d->value, "proxy"));
+	uint64_t timeout_s = document_u64(d->value, "timeout_s");
+	js_set(o, "timeout_s", timeout_s ? js_number(timeout_s) : js_null());
 	js_set_time(o, "created", document_u64(d->value, "created_wall_ns"));
 	return o;
 }
@@ -121,10 +127,53 @@ static void target_abort(void *ctx)
 	objects_cancel(t->store);
 }
 
+/* The target's slot, or else a free one. If removed targets hold them all, the first is reused. */
+static struct slow_target *slow_slot(struct backups *b, const char *name)
+{
+	struct slow_target *unused = b->slow;
+	for (struct slow_target *s = b->slow; s < b->slow + BACKUP_TARGETS_MAX; s++) {
+		if (strcmp(s->name, name) == 0)
+			return s;
+		if (!s->doublings)
+			unused = s;
+	}
+	*unused = (struct slow_target){0};
+	snprintf(unused->name, sizeof(unused->name), "%s", name);
+	return unused;
+}
+
+/* A job that gave up on a silent target gives it twice as long the next time. One that had no trouble halves that again. */
+static void slowness_note(struct open_target *t)
+{
+	const struct objects_stats *stats = objects_stats(t->store);
+	struct slow_target *slow = slow_slot(t->backups, t->public.name);
+	if (stats->timeouts && stats->failures)
+		slow->doublings += slow->doublings < DOUBLINGS_MAX;
+	else if (!stats->timeouts && !stats->failures)
+		slow->doublings -= slow->doublings > 0;
+}
+
+/* `patience_ns` 0: as the record says. A store allows half of its patience for the first silence. */
+static void limits_set(struct open_target *t, const struct js *record, uint64_t patience_ns,
+		       struct objects_location *location)
+{
+	uint64_t set_ns = 2 * u64_min(document_u64(record, "timeout_s"), TIMEOUT_MAX_S) * NS_PER_S;
+	if (!t->run) {
+		location->patience_ns = u64_or(
+			patience_ns, u64_min(u64_or(set_ns, REQUEST_PATIENCE_NS), REQUEST_PATIENCE_MAX_NS));
+		return;
+	}
+	uint32_t doublings = slow_slot(t->backups, t->public.name)->doublings;
+	location->patience_ns = u64_or(set_ns, JOB_PATIENCE_NS) << doublings;
+	location->upload_patience_ns = UPLOAD_PATIENCE_NS << doublings;
+}
+
 void target_leave(struct open_target *t)
 {
 	if (!t)
 		return;
+	if (t->run && t->store)
+		slowness_note(t);
 	if (t->run)
 		job_on_stop(t->run, NULL, NULL);
 	t->backups->visits -= t->is_visit;
@@ -165,16 +214,16 @@ static int record_open(struct open_target *t, const struct js *record, uint64_t 
 	struct backups *b = t->backups;
 	const char *kind = document_text(record, "kind"), *url = document_text(record, "url");
 	bool may_create = !*kind && !js_true(js_get(record, "is_read_only"));
-	const struct objects_location location = {.url = url,
-						  .endpoint = document_text(record, "endpoint"),
-						  .region = document_text(record, "region"),
-						  .addressing = document_text(record, "addressing"),
-						  .ca_pem = document_text(record, "ca"),
-						  .proxy = document_text(record, "proxy"),
-						  .credentials = document_text(record, "credentials"),
-						  .profile = document_text(record, "profile"),
-						  .is_new = may_create,
-						  .patience_ns = patience_ns};
+	struct objects_location location = {.url = url,
+					    .endpoint = document_text(record, "endpoint"),
+					    .region = document_text(record, "region"),
+					    .addressing = document_text(record, "addressing"),
+					    .ca_pem = document_text(record, "ca"),
+					    .proxy = document_text(record, "proxy"),
+					    .credentials = document_text(record, "credentials"),
+					    .profile = document_text(record, "profile"),
+					    .is_new = may_create};
+	limits_set(t, record, patience_ns, &location);
 	struct target_options options = {.passphrase = document_text(record, "passphrase"),
 					 .key_cache = b->keys,
 					 .expected_id = document_uuid(record, "repository")};
@@ -237,7 +286,7 @@ int backup_target_open(struct backups *b, const char *name, struct job_run *run,
 		       struct node_why *why)
 {
 	struct open_target *t;
-	int err = named_open(b, name, run, run ? JOB_PATIENCE_NS : REQUEST_PATIENCE_NS, &t, why);
+	int err = named_open(b, name, run, 0, &t, why);
 	*out = t ? &t->public : NULL;
 	return err;
 }
@@ -251,7 +300,7 @@ void backup_target_close(struct backup_target *t)
 int target_open_for_job(struct backups *b, struct job_run *run, struct open_target **out,
 			struct node_why *why)
 {
-	return named_open(b, job_of(run)->target, run, JOB_PATIENCE_NS, out, why);
+	return named_open(b, job_of(run)->target, run, 0, out, why);
 }
 
 int target_visit(struct backups *b, const char *name, uint64_t patience_ns, struct open_target **out,
@@ -267,7 +316,7 @@ int target_visit(struct backups *b, const char *name, uint64_t patience_ns, stru
 	b->visits++;
 	if (!target_document(b, name))
 		node_facts_catch_up(b->node);
-	int err = named_open(b, name, NULL, patience_ns ? patience_ns : REQUEST_PATIENCE_NS, out, why);
+	int err = named_open(b, name, NULL, patience_ns, out, why);
 	if (err)
 		b->visits--;
 	else
@@ -334,6 +383,10 @@ static int settings_apply(struct js *record, const struct target_settings *s, st
 	}
 	if (s->is_read_only)
 		js_set_bool(record, "is_read_only", *s->is_read_only);
+	if (s->timeout_s && *s->timeout_s > TIMEOUT_MAX_S)
+		return why_set(why, OXE_INVAL, "a target's timeout is at most %u s", TIMEOUT_MAX_S);
+	if (s->timeout_s)
+		js_set_u64(record, "timeout_s", *s->timeout_s);
 	char *text = js_print(record, false);
 	size_t len_bytes = strlen(text);
 	free(text);
@@ -350,7 +403,7 @@ static int record_store(struct backups *b, const char *name, struct js *record, 
 	struct open_target *t = open_target_new(b, name);
 	int err = settings_apply(record, settings, why);
 	if (!err)
-		err = record_open(t, record, REQUEST_PATIENCE_NS, why);
+		err = record_open(t, record, 0, why);
 	if (err && strstr(why->hint, "target check")) /* it tests only what is stored */
 		why->hint[0] = '\0';
 	if (!err) {

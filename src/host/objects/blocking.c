@@ -198,8 +198,10 @@ int blocking_run(struct blocking_pool *pool, struct objects *store, struct block
 		quiet_looks = now == progress ? quiet_looks + 1 : 0;
 		progress = now;
 	}
-	if (!task->is_home && task_abandon(pool, task))
+	if (!task->is_home && task_abandon(pool, task)) {
+		store->stats.timeouts += !store->is_cancelled;
 		return store->is_cancelled ? OXE_CANCELLED : OXE_TIMEOUT;
+	}
 	while (!task->is_home)
 		waitq_wait(&store->changed);
 	/* The thread holds the lock until it has done with the task and the reactor. */

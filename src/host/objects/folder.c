@@ -488,11 +488,12 @@ static int folder_request(struct objects *store, struct objects_request *r)
 	}
 
 	objects_count(store, r->op);
-	int err = blocking_run(folder->pool, store, &t->task, store->patience_ns);
+	uint64_t stall_ns = objects_silence_ns(store, r->op, store->patience_ns);
+	int err = blocking_run(folder->pool, store, &t->task, stall_ns);
 	if (err == OXE_TIMEOUT)
 		return objects_fail(&r->cause, r->op == OBJECTS_CREATE ? OXE_INDOUBT : OXE_NOTREADY,
 				    "the folder has not responded for %.3g s. Is its file server down?",
-				    (double)store->patience_ns / NS_PER_S);
+				    (double)stall_ns / NS_PER_S);
 	if (err)
 		return err;
 

@@ -21,6 +21,7 @@ struct s3 {
 	struct blocking_pool *pool;
 	char region[S3_REGION_SIZE];
 	bool has_connected;
+	bool is_slow; /* a reply has needed more than the first limit for silence */
 	struct s3_session *idle[BLOCKING_THREADS_MAX];
 	size_t idle_count;
 };
@@ -31,7 +32,8 @@ struct call {
 	struct objects_request *request;
 	char host[S3_HOST_SIZE];
 	bool may_have_written; /* by an attempt whose outcome is not known */
-	bool has_changed_region;
+	bool has_changed_region, has_stalled;
+	uint64_t stall_ns; /* how long the last attempt was allowed to be silent */
 	uint64_t retry_after_ns;
 };
 
@@ -310,15 +312,19 @@ static int attempt(struct call *c)
 	s3_settings_host(s3->settings, s3->region, c->host);
 	objects_count(&s3->store, c->request->op);
 
-	uint64_t stall_ns = s3->store.patience_ns / 2;
-	int err = blocking_run(s3->pool, &s3->store, &t->task, stall_ns);
+	/* A dead connection is best left soon, and a slow server waited for. Only a second attempt tells them apart. */
+	uint64_t first_ns = s3->store.patience_ns / 2, began_ns = rt_now_ns(s3->store.rt);
+	c->stall_ns = objects_silence_ns(&s3->store, t->op,
+					 c->has_stalled || s3->is_slow ? 2 * first_ns : first_ns);
+	int err = blocking_run(s3->pool, &s3->store, &t->task, c->stall_ns);
 	if (err) {
-		c->may_have_written = true;
+		c->may_have_written = c->has_stalled = true;
 		return err == OXE_CANCELLED ? err
 					    : objects_fail(&c->request->cause, OXE_TIMEOUT,
 							   "%s has sent and accepted nothing for %.3g s",
-							   c->host, (double)stall_ns / NS_PER_S);
+							   c->host, (double)c->stall_ns / NS_PER_S);
 	}
+	s3->is_slow |= c->has_stalled && rt_now_ns(s3->store.rt) - began_ns > first_ns;
 	err = reply_take(c, t);
 	s3->has_connected |= t->sends > 0;
 	bool is_refused = (t->status >= 300 && t->status < 500) || t->status == 501 || t->status == 507;
@@ -344,7 +350,10 @@ static int s3_request(struct objects *store, struct objects_request *r)
 			break;
 		uint64_t now_ns = rt_now_ns(store->rt);
 		if (failures == 0)
-			failing_since_ns = now_ns - (err == OXE_TIMEOUT ? store->patience_ns / 2 : 0);
+			failing_since_ns =
+				now_ns - (err == OXE_TIMEOUT
+						  ? objects_silence_ns(store, r->op, store->patience_ns / 2)
+						  : 0);
 		uint64_t patience_ns = c.s3->has_connected || err == OXE_TIMEOUT
 					       ? store->patience_ns
 					       : u64_min(store->patience_ns, FIRST_CONTACT_NS);

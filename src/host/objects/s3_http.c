@@ -70,6 +70,9 @@ static size_t on_header(char *bytes, size_t size, size_t count, void *arg)
 {
 	struct s3_transfer *t = arg;
 	char line[256];
+	if (!blocking_enter(&t->task))
+		return 0;
+	blocking_leave(&t->task);
 	snprintf(line, sizeof(line), "%.*s", (int)u64_min(size * count, sizeof(line)), bytes);
 	line[strcspn(line, "\r\n")] = 0;
 	char *value = line;
