@@ -239,6 +239,40 @@ def time_limits_can_be_set_and_grow_until_a_slow_target_responds():
         expect(node.oxbow("target", "update", "t", "--timeout", "0")["timeout_s"] is None, "the default is not back")
 
 
+def a_running_job_takes_new_keys_and_waits_for_them_once_its_own_have_expired():
+    if s3().kind != "minio":
+        return "this radosgw has no STS"
+    url = s3().bucket()
+    with site() as node, s3_server.FaultyProxy(s3()) as proxy:
+        def keys_replace():
+            keys = s3().temporary_keys()
+            node.oxbow("target", "update", "t", "--credentials-file", file_with(node, "keys", json.dumps(keys)))
+            return keys["AccessKeyId"]
+
+        def begin(*words):
+            job = node.oxbow("backup", *words, "--limit", "1K")["id"]
+            job_when(node, job, lambda j: j["total_bytes"], "the beginning of the transfer")
+            return job
+
+        node.oxbow("target", "add", "t", url, *proxy.flags)
+        disk, key = Disk(node, size_bytes=4 * MIB).fill(), s3_server.ACCESS_KEY
+        for kind, *words in (("backup", "create", "db", "one"), ("restore", "restore", "db@one", "copy")):
+            job, old, key = begin(*words), key, keys_replace()
+            proxy.expired.add(old)
+            node.oxbow("job", "throttle", "none", job)
+            expect(job_end(node, job)["state"] == "done" and not events(node, f"{kind}.waiting"), f"the {kind} was interrupted")
+
+        digests = {"db@one": disk.digest(), "db@two": disk.fill().digest()}
+        job = begin("create", "db", "two")
+        proxy.expired.add(key)
+        node.oxbow("job", "throttle", "none", job)
+        expect("expired" in job_when(node, job, lambda j: j["state"] == "waiting", "a reason")["message"], "the cause is not named")
+        keys_replace()
+        expect(job_end(node, job)["state"] == "done", "it did not go on")
+        expect_backups(node, digests, url, *s3().flags)
+    return None
+
+
 def a_private_ca_reaches_every_node():
     with s3_server.s3_running(tls=True) as server, cluster_test.cluster() as (_, (a, b, _c)):
         url = server.bucket()
@@ -449,6 +483,7 @@ TESTS = (
     a_backup_is_throttled_guarded_and_cancelled_and_shows_a_bar,
     two_backups_run_at_once_and_a_restore_does_not_wait_for_them,
     secrets_reach_every_node_and_appear_nowhere,
+    a_running_job_takes_new_keys_and_waits_for_them_once_its_own_have_expired,
     time_limits_can_be_set_and_grow_until_a_slow_target_responds,
     a_folder_that_one_node_does_not_share_is_named,
     a_folder_that_systemd_hides_is_explained,

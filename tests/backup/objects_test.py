@@ -12,7 +12,6 @@ import socket
 import subprocess
 import sys
 import time
-from xml.etree import ElementTree
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import s3_server
@@ -117,15 +116,7 @@ def credentials_come_from_the_usual_variables():
 def a_session_token_works():
     if plain.kind != "minio":
         return "this radosgw has no STS"
-    status, answer = plain.request(
-        "POST",
-        "/",
-        body=b"Action=AssumeRole&Version=2011-06-15",
-        service="sts",
-        headers={"content-type": "application/x-www-form-urlencoded"},
-    )
-    expect(status == 200, f"{answer}")
-    found = {name: ElementTree.fromstring(answer).findtext(".//{*}" + name) for name in ("AccessKeyId", "SecretAccessKey", "SessionToken")}
+    found = plain.temporary_keys()
     url = plain.bucket()
     works(url, plain.endpoint, credentials="".join(f"{k}={v}\n" for k, v in found.items()))
     found["SessionToken"] = "hunter2"

@@ -248,6 +248,14 @@ class S3:
         expect(status < 300, f"{method} {url}/{key}: {status} {answer[:300]!r}")
         return answer
 
+    def temporary_keys(self):
+        """AccessKeyId, SecretAccessKey and SessionToken, new each time. Only MinIO has them."""
+        form = {"content-type": "application/x-www-form-urlencoded"}
+        status, answer = self.request("POST", "/", body=b"Action=AssumeRole&Version=2011-06-15", service="sts", headers=form)
+        expect(status == 200, f"{answer}")
+        document = ElementTree.fromstring(answer)
+        return {name: document.findtext(".//{*}" + name) for name in ("AccessKeyId", "SecretAccessKey", "SessionToken")}
+
     def bucket(self):
         url = f"s3://b{uuid.uuid4().hex[:12]}"
         self.call("PUT", url)
@@ -338,6 +346,8 @@ class Relay(http.server.BaseHTTPRequestHandler):
         proxy, length = self.server.proxy, int(self.headers.get("Content-Length", 0))
         proxy.requests.append((self.command, self.path))
         fault = proxy.fault(self.command, self.path)
+        if self.headers.get("Authorization", "").partition("Credential=")[2].partition("/")[0] in proxy.expired:
+            fault = s3_error(400, "ExpiredToken")
         self.close_connection = isinstance(fault, str)
         body = self.rfile.read(length // 2 if fault == CUT_REQUEST else length)
         if fault == STALL:
@@ -372,10 +382,11 @@ class Relay(http.server.BaseHTTPRequestHandler):
 
 class FaultyProxy:
     """Passes everything to that one server, as its endpoint or as an HTTP proxy. `fault(method, path)` is called on a thread for each
-    request, and may block. `requests` has the (method, path) of each. Faults need a server without TLS."""
+    request, and may block. `requests` has the (method, path) of each. The access keys in `expired` are refused.
+    Faults need a server without TLS."""
 
     def __init__(self, s3):
-        self.s3, self.requests, self.connections = s3, [], []
+        self.s3, self.requests, self.connections, self.expired = s3, [], [], set()
         self.fault = lambda _method, _path: None
         self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Relay)
         self.server.socket.listen(128)

@@ -39,6 +39,17 @@ int objects_open(struct objects_factory *factory, struct rt *rt, const struct ob
 	return factory->open(factory, rt, location, out, why);
 }
 
+void objects_on_refusal(struct objects *store, objects_refused_fn *fn, void *ctx)
+{
+	store->on_refusal = store->ops->renew ? fn : NULL;
+	store->refusal_ctx = ctx;
+}
+
+int objects_renew(struct objects *store, const struct objects_location *location, struct objects_why *why)
+{
+	return store->ops->renew ? store->ops->renew(store, location, why) : 0;
+}
+
 void objects_cancel(struct objects *store)
 {
 	store->is_cancelled = true;
@@ -95,6 +106,24 @@ static bool key_is_valid(const char *key, bool is_prefix)
 	       !strstr(key, "/.") && (key[length - 1] == '/') == is_prefix;
 }
 
+/* A request that was refused had no effect, so even a create can be repeated. Servers differ in how they refuse a key that they do not know. */
+static int request_send(struct objects *store, struct objects_request *request)
+{
+	for (;;) {
+		uint32_t renewals = store->renewals;
+		request->have_keys_expired = false;
+		int err = store->ops->request(store, request);
+		if (!store->on_refusal || (err != OXE_PERM && err != OXE_IO && err != OXE_INVAL))
+			return err;
+		int failure = store->on_refusal(store->refusal_ctx, &request->cause);
+		if (failure || store->is_cancelled)
+			return failure ? failure : OXE_CANCELLED;
+		if (store->renewals == renewals)
+			return request->have_keys_expired ? OXE_NOTREADY : err;
+		store->stats.retries++;
+	}
+}
+
 static int request_run(struct objects *store, struct objects_request *request, struct objects_why *why)
 {
 	static const char *const verbs[] = {
@@ -107,7 +136,7 @@ static int request_run(struct objects *store, struct objects_request *request, s
 		err = objects_fail(&request->cause, OXE_INVAL, "this is not a valid object name");
 	} else if (!store->is_cancelled) {
 		store->calls++;
-		err = store->ops->request(store, request);
+		err = request_send(store, request);
 		store->calls--;
 	}
 	if (!err) {

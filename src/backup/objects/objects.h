@@ -108,6 +108,14 @@ struct objects_factory {
 OX_CHECKED int objects_open(struct objects_factory *factory, struct rt *rt,
 			    const struct objects_location *location, struct objects **out,
 			    struct objects_why *why);
+/* For long work, whose keys may be replaced while it runs. When the server refuses a request, `fn` is called in that fiber, and may suspend and
+ * call objects_renew(). If that changes the keys, the request is repeated. An error of `fn` replaces the refusal.
+ * Keys that have expired are then OXE_NOTREADY, since new ones may come. Does not suspend. */
+typedef int objects_refused_fn(void *ctx, struct objects_why *why);
+void objects_on_refusal(struct objects *store, objects_refused_fn *fn, void *ctx);
+/* Takes the S3 settings and keys of `location`, which has the same URL, for later requests. */
+OX_CHECKED int objects_renew(struct objects *store, const struct objects_location *location,
+			     struct objects_why *why);
 /* Calls in flight return promptly, whatever the server or mount does, and later ones at once. For good. Does not suspend. */
 void objects_cancel(struct objects *store);
 /* No call may be in flight. NULL is harmless. Does not suspend. */

@@ -17,6 +17,7 @@ struct objects_request {
 	struct objects_listing
 		*listing; /* LIST appends at most page_max entries, and sets cursor and is_complete */
 	uint32_t page_max;
+	bool have_keys_expired; /* result, with OXE_PERM */
 	struct objects_why
 		cause; /* without the object's name. May stay empty for NOENT, EXISTS, RANGE, TOOBIG and CANCELLED */
 };
@@ -24,6 +25,8 @@ struct objects_request {
 struct objects_ops {
 	int (*request)(struct objects *store, struct objects_request *request);
 	void (*close)(struct objects *store);
+	/* NULL for a store without keys. Counts `renewals` if anything has changed. */
+	int (*renew)(struct objects *store, const struct objects_location *location, struct objects_why *why);
 };
 
 struct objects {
@@ -32,7 +35,9 @@ struct objects {
 	struct objects_url url;
 	struct objects_stats stats;
 	uint64_t patience_ns, upload_patience_ns;
-	uint32_t calls;
+	uint32_t calls, renewals;
+	objects_refused_fn *on_refusal;
+	void *refusal_ctx;
 	bool is_cancelled;
 	struct waitq changed; /* woken by objects_cancel(); a store may wake it too */
 };

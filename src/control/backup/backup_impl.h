@@ -48,6 +48,7 @@ struct open_target {
 	struct objects *store;
 	struct job_run *run;
 	struct repo_control control; /* cancelled when the job must stop */
+	struct uuid record_id;
 	bool is_visit;
 	bool was_initialised; /* opening it made the repository */
 };
@@ -60,6 +61,8 @@ OX_CHECKED int target_visit(struct backups *b, const char *name, uint64_t patien
 void target_leave(struct open_target *t); /* NULL is harmless */
 /* Fills `why` with an error of the target's, and returns it. 0 stays 0. Does not suspend. */
 int target_failed(const struct open_target *t, int err, const struct objects_why *said, struct node_why *why);
+/* Runs `fn` in a fiber with a big stack, and waits for it: for what the repository calls back from its own fibers. */
+int target_call_big(struct backups *b, int (*fn)(void *ctx), void *ctx);
 /* OXE_ROFS. Does not suspend. */
 OX_CHECKED int target_writable_check(struct backups *b, const char *name, struct node_why *why);
 

@@ -207,6 +207,78 @@ static int absent_explain(const struct open_target *t, const char *url, int err,
 	return OXE_NOTREADY;
 }
 
+/* Its texts are the record's. */
+static struct objects_location location_of(const struct js *record)
+{
+	return (struct objects_location){.url = document_text(record, "url"),
+					 .endpoint = document_text(record, "endpoint"),
+					 .region = document_text(record, "region"),
+					 .addressing = document_text(record, "addressing"),
+					 .ca_pem = document_text(record, "ca"),
+					 .proxy = document_text(record, "proxy"),
+					 .credentials = document_text(record, "credentials"),
+					 .profile = document_text(record, "profile")};
+}
+
+struct big_call {
+	int (*fn)(void *ctx);
+	void *ctx;
+	int err;
+	struct rt_group done;
+};
+
+static void big_call_main(void *arg)
+{
+	struct big_call *call = arg;
+	call->err = call->fn(call->ctx);
+	group_done(&call->done);
+}
+
+int target_call_big(struct backups *b, int (*fn)(void *ctx), void *ctx)
+{
+	struct big_call call = {fn, ctx};
+	group_init(&call.done);
+	group_add(&call.done, 1);
+	fiber_spawn_big(node_rt(b->node), "target-call", big_call_main, &call);
+	group_wait(&call.done);
+	return call.err;
+}
+
+struct renewal {
+	struct open_target *t;
+	struct objects_why *said;
+};
+
+static int keys_renew(void *arg)
+{
+	const struct renewal *r = arg;
+	struct open_target *t = r->t;
+	struct node *n = t->backups->node;
+	node_facts_catch_up(n);
+	const struct document *d = target_document(t->backups, t->public.name);
+	const struct uuid id = document_uuid(d ? d->value : NULL, "id");
+	if (!d || !uuid_equal(&id, &t->record_id))
+		return 0;
+	if (!node_meta_is_usable(n))
+		return objects_fail(r->said, OXE_NOTREADY,
+				    "%s; the metastore, which may have newer keys, is unreachable",
+				    r->said->text);
+	if (strcmp(document_text(d->value, "url"), objects_url(t->store)) != 0)
+		return objects_fail(r->said, OXE_NOTREADY, "the target has moved");
+	struct js *record = js_copy(d->value);
+	const struct objects_location location = location_of(record);
+	int err = objects_renew(t->store, &location, r->said);
+	js_free(record);
+	return err;
+}
+
+/* A job outlasts keys: its record, or the daemon's own credentials file, may have newer ones. */
+static int target_refused(void *ctx, struct objects_why *said)
+{
+	struct open_target *t = ctx;
+	return target_call_big(t->backups, keys_renew, &(struct renewal){t, said});
+}
+
 /* `record` must last across suspensions. Without a "kind" it is being added. */
 static int record_open(struct open_target *t, const struct js *record, uint64_t patience_ns,
 		       struct node_why *why)
@@ -214,15 +286,8 @@ static int record_open(struct open_target *t, const struct js *record, uint64_t 
 	struct backups *b = t->backups;
 	const char *kind = document_text(record, "kind"), *url = document_text(record, "url");
 	bool may_create = !*kind && !js_true(js_get(record, "is_read_only"));
-	struct objects_location location = {.url = url,
-					    .endpoint = document_text(record, "endpoint"),
-					    .region = document_text(record, "region"),
-					    .addressing = document_text(record, "addressing"),
-					    .ca_pem = document_text(record, "ca"),
-					    .proxy = document_text(record, "proxy"),
-					    .credentials = document_text(record, "credentials"),
-					    .profile = document_text(record, "profile"),
-					    .is_new = may_create};
+	struct objects_location location = location_of(record);
+	location.is_new = may_create;
 	limits_set(t, record, patience_ns, &location);
 	struct target_options options = {.passphrase = document_text(record, "passphrase"),
 					 .key_cache = b->keys,
@@ -233,8 +298,11 @@ static int record_open(struct open_target *t, const struct js *record, uint64_t 
 	int err = objects_open(b->factory, node_rt(b->node), &location, &t->store, &said);
 	if (err)
 		t->store = NULL;
-	else if (t->run)
+	if (!err && t->run) {
+		t->record_id = document_uuid(record, "id");
+		objects_on_refusal(t->store, target_refused, t);
 		job_on_stop(t->run, target_abort, t);
+	}
 	if (!err)
 		err = target_open(t->store, &options, &t->public.target, &said);
 	if (err == OXE_NOENT && t->store && may_create) {

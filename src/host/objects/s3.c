@@ -199,6 +199,7 @@ static int refusal(struct call *c, const struct s3_transfer *t)
 		return objects_fail(cause, OXE_PERM,
 				    "the secret key is wrong for this access key (SignatureDoesNotMatch). "
 				    "Check the credentials");
+	c->request->have_keys_expired = CODE_IS("ExpiredToken", "TokenRefreshRequired");
 	if (CODE_IS("ExpiredToken", "InvalidToken", "InvalidTokenId", "TokenRefreshRequired"))
 		return objects_fail(cause, OXE_PERM,
 				    "the session token is invalid or has expired (%s). Renew the credentials",
@@ -389,10 +390,26 @@ static void s3_close(struct objects *store)
 	free(s3);
 }
 
+/* Transfers that are under way keep the settings with which they began. */
+static int s3_renew(struct objects *store, const struct objects_location *location, struct objects_why *why)
+{
+	struct s3 *s3 = container_of(store, struct s3, store);
+	struct s3_settings *settings;
+	int err = s3_settings_new(location, &store->url, &settings, why);
+	if (err)
+		return err;
+	store->renewals += !s3_settings_equal(settings, s3->settings);
+	s3_settings_put(s3->settings);
+	s3->settings = settings;
+	if (settings->given.region)
+		snprintf(s3->region, sizeof(s3->region), "%s", settings->given.region);
+	return 0;
+}
+
 int s3_open(struct rt *rt, const struct objects_location *location, struct objects **out,
 	    struct objects_why *why)
 {
-	static const struct objects_ops ops = {.request = s3_request, .close = s3_close};
+	static const struct objects_ops ops = {.request = s3_request, .close = s3_close, .renew = s3_renew};
 	s3_http_start();
 	struct s3 *s3 = mem_zalloc(sizeof(*s3));
 	int err = objects_init(&s3->store, &ops, rt, location, why);

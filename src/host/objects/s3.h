@@ -35,6 +35,7 @@ struct s3_settings {
 OX_CHECKED int s3_settings_new(const struct objects_location *location, const struct objects_url *url,
 			       struct s3_settings **out, struct objects_why *why);
 void s3_settings_put(struct s3_settings *settings);
+bool s3_settings_equal(const struct s3_settings *a, const struct s3_settings *b);
 void s3_settings_host(const struct s3_settings *settings, const char *region, char host[S3_HOST_SIZE]);
 bool s3_region_is_valid(const char *region);
 

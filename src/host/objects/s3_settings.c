@@ -252,6 +252,20 @@ void s3_settings_put(struct s3_settings *s)
 	free(s);
 }
 
+static bool is_same(const char *a, const char *b)
+{
+	return strcmp(a ? a : "", b ? b : "") == 0;
+}
+
+bool s3_settings_equal(const struct s3_settings *a, const struct s3_settings *b)
+{
+	const struct objects_credentials *x = &a->given, *y = &b->given;
+	return is_same(x->access_key, y->access_key) && is_same(x->secret_key, y->secret_key) &&
+	       is_same(x->session_token, y->session_token) && is_same(x->region, y->region) &&
+	       is_same(x->endpoint, y->endpoint) && is_same(x->ca_pem, y->ca_pem) &&
+	       is_same(x->proxy, y->proxy) && a->is_virtual == b->is_virtual;
+}
+
 void s3_settings_host(const struct s3_settings *s, const char *region, char host[S3_HOST_SIZE])
 {
 	int length = s->is_virtual ? snprintf(host, S3_HOST_SIZE, "%s.", s->bucket) : 0;
