@@ -113,6 +113,7 @@ compat: deps        ## test replication between this tree and each release, buil
 	@OXBOW_OLD_BIN=$${OXBOW_OLD_BIN:-$$(tests/released/build 0.1.0)} tests/cluster/demo_test.py single_node_demo
 	@OXBOW_OLD_BIN=$${OXBOW_OLD_BIN:-$$(tests/released/build 0.1.0)} tests/daemon/encryption_test.py release_0_1_0
 	@OXBOW_OLD_BIN=$${OXBOW_OLD_BIN:-$$(tests/released/build 0.1.0)} tests/cluster/encryption_cluster_test.py release_0_1_0
+	@OXBOW_0_2_0_BIN=$${OXBOW_0_2_0_BIN:-$$(tests/released/build 0.2.0)} tests/cluster/encryption_cluster_test.py release_0_2_0
 
 backups: deps       ## run all tests of backups, with the long ones: large volumes, a thousand backups, a hanging target, 0.1.0
 	@scripts/build release

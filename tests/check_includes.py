@@ -82,7 +82,7 @@ OFFERED_HEADERS = {
     "control/volume/common": ("volume_ops.h",),
     "control/volume/local": ("local.h",),
     "control/volume/mirrored": ("mirrored.h",),
-    "control/volume": ("volume.h", "volume_io.h", "master_keys.h"),
+    "control/volume": ("volume.h", "volume_io.h", "master_keys.h", "target_secrets.h"),
     "control/access": ("access.h",),
     "control/group": ("group.h",),
     "control/cluster": ("cluster.h", "ticket.h"),
@@ -112,6 +112,7 @@ FOREIGN_FILES = {
     "src/data/tls/tls.c": Foreign(
         r"openssl/\w+\.h", r"(SSL|TLS|BIO|ERR|EVP|X509|OPENSSL)_\w+", "TLS; its bytes come and go through callbacks, so it touches no socket"),
     "src/data/export/keyring.c": Foreign(r"openssl/\w+\.h", r"EVP_\w+|HMAC|ERR_clear_error", "key wrapping: bytes in, bytes out"),
+    "src/data/export/secret_wrap.c": Foreign(r"openssl/\w+\.h", r"EVP_\w+|HMAC|ERR_clear_error", "wrapping secrets: bytes in, bytes out"),
     "src/data/export/volume_cipher.c": Foreign(r"openssl/evp\.h", r"EVP_\w+", "AES-XTS: bytes in, bytes out"),
     "src/data/tls/tls_hmac.c": Foreign(r"openssl/hmac\.h", r"EVP_\w+|HMAC", "hashes: bytes in, bytes out"),
     "src/data/nvme/nvme_auth_crypto.c": Foreign(

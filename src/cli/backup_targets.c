@@ -173,9 +173,11 @@ int backup_target_show(struct cli *cli)
 						{"credentials stored", "has_credentials", COLUMN_YES},
 						{"private CA", "has_ca", COLUMN_YES},
 						{"proxy", "has_proxy", COLUMN_YES},
+						{"secrets wrapped by", "master_key_id", COLUMN_TEXT},
 						{"timeout (s)", "timeout_s", COLUMN_COUNT},
 						{"added", "created", COLUMN_TIME}};
 	struct answer a = daemon_get(cli, "/v1/targets/", cli->args[0], "");
+	show_warnings_of(cli, a.body);
 	show_details(cli, &a, columns, ARRAY_COUNT(columns));
 	return answer_done(&a);
 }

@@ -36,12 +36,14 @@ static void keys_table(const struct cli *cli, const struct answer *a)
 						{"STATE", "state", COLUMN_TEXT},
 						{"VOLUMES", "volume_count", COLUMN_COUNT},
 						{"NODES", "nodes_text", COLUMN_TEXT},
-						{"MISSING ON", "missing_text", COLUMN_TEXT}};
+						{"MISSING ON", "missing_text", COLUMN_TEXT},
+						{"TARGETS", "targets_text", COLUMN_TEXT}};
 	const struct js *keys = js_get(a->body, "keys");
 	struct text silent = {0};
 	for (size_t i = 0; i < js_length(keys); i++) {
 		cell_set(js_at(keys, i), "nodes_text", "nodes");
 		cell_set(js_at(keys, i), "missing_text", "missing_on");
+		cell_set(js_at(keys, i), "targets_text", "targets");
 	}
 	names_join(&silent, js_get(a->body, "silent_nodes"));
 	if (silent.len_bytes)
@@ -90,6 +92,12 @@ int key_rotate(struct cli *cli)
 			     "these volumes; the rotation then continues by itself",
 			     "master key %s is still used by %s%s", js_path_text(key, "id"),
 			     js_path_text(key, "volumes.0"), count > 1 ? " and other volumes" : "");
+		if (js_length(js_get(key, "targets")) && strcmp(js_path_text(key, "state"), "current") != 0)
+			fail(EXIT_FAILED,
+			     "keep that key, and give every running node both keys. If it is lost, give the "
+			     "target's secrets again with 'oxbow target update'",
+			     "master key %s is still used by backup target %s", js_path_text(key, "id"),
+			     js_path_text(key, "targets.0"));
 		if (strcmp(js_path_text(key, "state"), "previous") == 0)
 			text_printf(&unused, "%s%s", unused.len_bytes ? ", " : "", js_path_text(key, "id"));
 	}

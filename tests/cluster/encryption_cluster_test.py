@@ -331,6 +331,47 @@ def a_replicated_volume_is_backed_up_restored_and_reverted():
         expect(not any(b"top-secret" in node.stored() for node in nodes), "plaintext was stored")
 
 
+def a_targets_secrets_are_wrapped_once_every_node_can_unwrap_them_and_follow_a_rotation():
+    with cluster() as (directory, nodes):
+        first, _, last = nodes
+
+        def add(name):
+            return first.oxbow("target", "add", name, f"{directory}/{name}", "--passphrase-file", file_with(first, name, f"{name}-horse"))
+
+        def wrapping_keys():
+            return {target["master_key_id"] for target in first.oxbow("target", "list")["targets"]}
+
+        def is_stored(secret):
+            return any(secret in path.read_bytes() for path in pathlib.Path(directory).glob("metastore.db*"))
+
+        last.keys_set(OTHER)
+        wait_holders(first, OLD, ["n0", "n1"])
+        expect("n2 lacks master key" in str(add("early")["warnings"]) and is_stored(b"early-horse"), "n2 was locked out, or no warning")
+        last.keys_set(OLD)
+        wait_until(lambda: wrapping_keys() == {key_id(OLD).hex()}, "the wrapping of what was stored in clear text")
+        expect("warnings" not in add("late") and not is_stored(b"late-horse"), "the passphrase is in the metastore")
+        expect(sorted(keys_of(first)[key_id(OLD)]["targets"]) == ["early", "late"], f"{keys_of(first)}")
+
+        restore = metastore_back_up(directory, nodes)
+        for node in nodes:
+            node.keys_set(NEW, OLD)
+        first.oxbow("key", "rotate")
+        expect(wrapping_keys() == {key_id(NEW).hex()}, "the rotation was called complete too early")
+        for node in nodes:
+            node.keys_set(NEW)
+        first.oxbow("target", "check", "late")
+
+        restore()
+        for node in nodes:
+            node.wait_ready()
+        refused(first, f"lacks master key {key_id(OLD).hex()}", "backup", "list", "--target", "late")
+        refused(first, "--passphrase-file", "target", "update", "late", "--read-write")
+        first.oxbow("target", "update", "late", "--passphrase-file", file_with(first, "late", "late-horse"))
+        last.oxbow("backup", "list", "--target", "late")
+        expect(not is_stored(b"late-horse"), "the passphrase is in the metastore")
+        refused(first, "still used by backup target early", "key", "rotate", "--timeout", "1")
+
+
 def release_0_1_0_keeps_a_replica_and_never_serves_it():
     class Downgraded(Node):
         def __init__(self, directory, index):
@@ -366,6 +407,31 @@ def release_0_1_0_keeps_a_replica_and_never_serves_it():
         expect([v["name"] for v in old.api.volumes()] == ["plain"], "0.1.0 made an unencrypted volume of it")
 
 
+def release_0_2_0_can_use_a_target_until_it_is_upgraded_and_after_a_downgrade_is_given_its_secrets():
+    released = os.path.join(os.environ["OXBOW_0_2_0_BIN"], "oxbowd")
+
+    def make(directory, index):
+        node = Node(directory, index)
+        node.program = released if index == 2 else node.program
+        return node
+
+    with cluster(make) as (directory, (first, _, last)):
+        def restart_as(program):
+            last.stop()
+            last.program = program
+            last.start()
+
+        secret = ("--passphrase-file", file_with(first, "passphrase", "a passphrase"))
+        expect("before 0.3.0" in str(first.oxbow("target", "add", "t", f"{directory}/t", *secret)["warnings"]), "no warning")
+        last.oxbow("backup", "list")
+        restart_as(first.program)
+        wait_until(lambda: first.oxbow("target", "show", "t")["master_key_id"], "the wrapping of the secrets")
+        restart_as(released)
+        wait_until(lambda: "before 0.3.0" in str(last.oxbow("target", "update", "t", *secret) and first.oxbow("target", "show", "t")),
+                   "the downgrade to be noticed")
+        first.oxbow("target", "check", "t")
+
+
 TESTS = [
     plaintext_and_keys_are_in_no_pool_stream_log_or_bundle,
     the_primary_is_a_node_that_has_the_key_and_replicas_need_none,
@@ -375,7 +441,10 @@ TESTS = [
     a_metastore_from_before_a_rotation_gets_the_key_from_the_replicas,
     a_metastore_that_knows_an_earlier_volume_of_that_id_does_not_decide_whether_it_is_encrypted,
     a_replicated_volume_is_backed_up_restored_and_reverted,
+    a_targets_secrets_are_wrapped_once_every_node_can_unwrap_them_and_follow_a_rotation,
     *([release_0_1_0_keeps_a_replica_and_never_serves_it] if os.environ.get("OXBOW_OLD_BIN") else []),
+    *([release_0_2_0_can_use_a_target_until_it_is_upgraded_and_after_a_downgrade_is_given_its_secrets]
+      if os.environ.get("OXBOW_0_2_0_BIN") else []),
 ]
 
 if __name__ == "__main__":

@@ -435,6 +435,9 @@ def backups_need_an_encrypted_target_and_every_kind_of_restore_encrypts_again():
 
         keys_put(node.key_file)
         node.restart()
+        refused(node, "oxbow target update safe --passphrase-file", "backup", "restore", "db@two", "clear")
+        said = text_of(node, "target", "update", "safe", "--passphrase-file", f"{node.directory}/passphrase")
+        expect("stored unencrypted" in said, said)
         refused(node, "--no-encrypt", "backup", "restore", "db@two", "clear")
         node.oxbow("backup", "restore", "db@two", "clear", "--no-encrypt", "--wait")
         expect(read(node, "clear") == content and b"secret" in node.pool_file.read_bytes(), "the backup needs the master key")

@@ -5,6 +5,7 @@
 #include "control/api/health/survey.h"
 #include "control/api/routes_restore.h"
 #include "control/record/record.h"
+#include "control/volume/target_secrets.h"
 
 #define VOLUMES_NAMED_MAX 10u
 #define KEYS_SHOWN_MAX	  256u
@@ -140,7 +141,7 @@ struct key_use {
 	uint64_t id, volume_count;
 	const char *name; /* NULL: no node that answered has it */
 	enum key_state state;
-	struct js *volumes;
+	struct js *volumes, *targets;
 };
 
 struct key_holder {
@@ -156,7 +157,7 @@ struct cluster_keys {
 	struct js *own_report;
 	struct key_holder *holders; /* every node, by name */
 	size_t holder_count, count;
-	uint64_t pending_count;
+	uint64_t pending_count, pending_target_count;
 	bool has_late_node; /* that would still give a new volume a key that is not its first */
 	struct key_use keys[KEYS_SHOWN_MAX];
 };
@@ -168,7 +169,8 @@ static struct key_use *use_of(struct cluster_keys *all, uint64_t id)
 			return &all->keys[i];
 	if (!id || all->count == KEYS_SHOWN_MAX)
 		return NULL;
-	all->keys[all->count] = (struct key_use){.id = id, .state = KEY_MISSING, .volumes = js_array()};
+	all->keys[all->count] = (struct key_use){
+		.id = id, .state = KEY_MISSING, .volumes = js_array(), .targets = js_array()};
 	return &all->keys[all->count++];
 }
 
@@ -176,8 +178,11 @@ static void use_count(void *ctx, uint64_t master_id, const char *volume)
 {
 	struct cluster_keys *all = ctx;
 	struct key_use *use = use_of(all, master_id);
-	all->pending_count += !use || use->state != KEY_CURRENT;
-	if (use && use->volume_count++ < VOLUMES_NAMED_MAX)
+	const char *target = target_key_user(volume);
+	*(target ? &all->pending_target_count : &all->pending_count) += !use || use->state != KEY_CURRENT;
+	if (use && target)
+		js_push_text(use->targets, target);
+	else if (use && use->volume_count++ < VOLUMES_NAMED_MAX)
 		js_push_text(use->volumes, volume);
 }
 
@@ -241,8 +246,10 @@ static int by_name_and_state(const void *a, const void *b)
 
 static void cluster_keys_free(struct cluster_keys *all)
 {
-	for (size_t i = 0; i < all->count; i++)
+	for (size_t i = 0; i < all->count; i++) {
 		js_free(all->keys[i].volumes);
+		js_free(all->keys[i].targets);
+	}
 	survey_free(&all->survey);
 	js_free(all->own_report);
 	free(all->holders);
@@ -313,6 +320,7 @@ static struct js *key_show(const struct cluster_keys *all, const struct key_use 
 	js_set_text(o, "state", states[use->state]);
 	js_set_u64(o, "volume_count", use->volume_count);
 	js_set_also(o, "volumes", use->volumes);
+	js_set_also(o, "targets", use->targets);
 	js_set(o, "nodes", having);
 	js_set(o, "missing_on", lacking);
 	return o;
@@ -356,7 +364,9 @@ static struct js *cluster_keys_show(const struct cluster_keys *all)
 	js_set(o, "keys", keys);
 	js_set_u64(o, "pending_volume_count", all->pending_count);
 	js_set_text(o, "disagreement", disagreement.len_bytes ? text_get(&disagreement) : NULL);
-	js_set_bool(o, "is_complete", !all->pending_count && !all->has_late_node && !disagreement.len_bytes);
+	js_set_bool(o, "is_complete",
+		    !all->pending_count && !all->pending_target_count && !all->has_late_node &&
+			    !disagreement.len_bytes);
 	js_set(o, "silent_nodes", silent);
 	js_set_text(o, "error", *error ? error : NULL);
 	text_free(&disagreement);

@@ -1,6 +1,8 @@
 /* routes_targets.c: /v1/targets, and testing a target from every node. */
 #include "control/api/routes_backups.h"
 
+#include "control/volume/target_secrets.h"
+
 #include <stdio.h>
 
 #define CHECK_ANSWER_NS (20 * NS_PER_S)
@@ -112,6 +114,14 @@ static int target_result(struct call *c, const char *name, bool created, const s
 									      : "could not test the target",
 			 document_text(check, "message"));
 		js_push_text(warnings, text);
+	}
+	const struct document *d = document_find(node_facts(c->api->node), DOCUMENT_TARGET, name);
+	struct node_why obstacle;
+	if (d && target_secrets_are_exposed(c->api->node, d->value, &obstacle)) {
+		char *text = mem_printf("the target's secrets are stored unencrypted, because %s",
+					obstacle.message);
+		js_push_text(warnings, text);
+		free(text);
 	}
 	if (target && js_length(warnings))
 		js_set_also(target, "warnings", warnings);

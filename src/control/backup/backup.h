@@ -1,7 +1,7 @@
 /*
  * backup.h: backup targets, and backups of this cluster's volumes.
  *
- *     target/NAME                  {"format", "id", "url", "kind", "repository", ...; its credentials and passphrase}
+ *     target/NAME                  {"format", "id", "url", "kind", "repository", ...; its secrets, as in target_secrets.h}
  *     job/ID                       job.h; of kind "backup", "verify", "check" or "collect" here
  *     last-backup/VOLUME/TARGET    struct backup_last
  *

@@ -2,7 +2,9 @@
 #include "control/backup/backup_impl.h"
 
 #include "base/log.h"
+#include "base/master_key_id.h"
 #include "base/text.h"
+#include "control/volume/target_secrets.h"
 
 #include <stdio.h>
 
@@ -81,9 +83,12 @@ struct js *backup_target_describe(struct backups *b, const char *name)
 	js_set_bool(o, "is_encrypted", js_true(js_get(d->value, "is_encrypted")));
 	js_set_bool(o, "is_read_only", js_true(js_get(d->value, "is_read_only")));
 	js_set_bool(o, "was_initialised", js_true(js_get(d->value, "was_initialised")));
-	js_set_bool(o, "has_credentials", *document_text(d->value, "credentials"));
+	js_set_bool(o, "has_credentials", target_secret_is_set(d->value, "credentials"));
 	js_set_bool(o, "has_ca", *document_text(d->value, "ca"));
-	js_set_bool(o, "has_proxy", *document_text(d->value, "proxy"));
+	js_set_bool(o, "has_proxy", target_secret_is_set(d->value, "proxy"));
+	char key[MASTER_KEY_ID_TEXT_SIZE];
+	uint64_t key_id = target_secrets_key_id(d->value);
+	js_set_text(o, "master_key_id", key_id ? master_key_id_format(key_id, key) : NULL);
 	uint64_t timeout_s = document_u64(d->value, "timeout_s");
 	js_set(o, "timeout_s", timeout_s ? js_number(timeout_s) : js_null());
 	js_set_time(o, "created", document_u64(d->value, "created_wall_ns"));
@@ -266,8 +271,11 @@ static int keys_renew(void *arg)
 	if (strcmp(document_text(d->value, "url"), objects_url(t->store)) != 0)
 		return objects_fail(r->said, OXE_NOTREADY, "the target has moved");
 	struct js *record = js_copy(d->value);
+	struct node_why why;
+	int err = target_secrets_unwrap(n, d->name, record, &why);
 	const struct objects_location location = location_of(record);
-	int err = objects_renew(t->store, &location, r->said);
+	err = err ? objects_fail(r->said, OXE_NOTREADY, "%s", why.message)
+		  : objects_renew(t->store, &location, r->said);
 	js_free(record);
 	return err;
 }
@@ -341,7 +349,9 @@ static int named_open(struct backups *b, const char *ref, struct job_run *run, u
 	struct js *record = js_copy(target_document(b, name)->value);
 	struct open_target *t = open_target_new(b, name);
 	t->run = run;
-	err = record_open(t, record, patience_ns, why);
+	err = target_secrets_unwrap(b->node, name, record, why);
+	if (!err)
+		err = record_open(t, record, patience_ns, why);
 	js_free(record);
 	if (err)
 		target_leave(t);
@@ -471,6 +481,8 @@ static int record_store(struct backups *b, const char *name, struct js *record, 
 	struct open_target *t = open_target_new(b, name);
 	int err = settings_apply(record, settings, why);
 	if (!err)
+		err = target_secrets_unwrap(b->node, name, record, why);
+	if (!err)
 		err = record_open(t, record, 0, why);
 	if (err && strstr(why->hint, "target check")) /* it tests only what is stored */
 		why->hint[0] = '\0';
@@ -489,7 +501,7 @@ static int record_store(struct backups *b, const char *name, struct js *record, 
 	}
 	target_leave(t);
 	if (!err)
-		return document_put(b->node, DOCUMENT_TARGET, name, record, revision, why);
+		return target_secrets_put(b->node, name, record, revision, why);
 	js_free(record);
 	/* The settings are wrong, not the caller's role or the path of the request. */
 	return err == OXE_PERM || err == OXE_NOENT || err == OXE_IO ? OXE_INVAL : err;

@@ -5,6 +5,7 @@
 #include "control/context/node_impl.h"
 #include "control/volume/mirrored/mirrored.h"
 #include "control/record/document.h"
+#include "control/volume/target_secrets.h"
 #include "data/export/engine_encryption.h"
 
 #include <stdio.h>
@@ -108,7 +109,7 @@ static void pool_rotate(struct node *n, struct pool *pool)
 	free(o.volumes.ids);
 }
 
-void master_keys_rotate(struct node *n)
+static void volumes_rotate(struct node *n)
 {
 	const struct keyring *ring = master_keys(n);
 	struct id_list pools = {0};
@@ -135,17 +136,24 @@ void master_keys_rotate(struct node *n)
 	free(pools.ids);
 }
 
+void master_keys_rotate(struct node *n)
+{
+	volumes_rotate(n);
+	target_secrets_rotate(n);
+}
+
 /* ---- loading ---- */
 
 struct key_users {
 	uint64_t master_id, count;
+	uint64_t target_count; /* of those */
 };
 
 static void user_count(void *ctx, uint64_t master_id, const char *volume)
 {
 	struct key_users *users = ctx;
-	(void)volume;
 	users->count += master_id == users->master_id;
+	users->target_count += master_id == users->master_id && target_key_user(volume);
 }
 
 static void removal_log(const struct node *n, const struct master_key *key)
@@ -159,12 +167,14 @@ static void removal_log(const struct node *n, const struct master_key *key)
 			 F_STR("master_key_id", id));
 		return;
 	}
+	const uint64_t volumes = users.count - users.target_count,
+		       count = u64_or(volumes, users.target_count);
 	snprintf(message, sizeof(message),
-		 "master key %s is gone from this node, but %llu %s it; put it back", id,
-		 (unsigned long long)users.count,
-		 users.count == 1 ? "volume still uses" : "volumes still use");
+		 "master key %s is gone from this node, but %llu %s%s it; put it back", id,
+		 (unsigned long long)count, volumes ? "volume" : "backup target",
+		 count == 1 ? " still uses" : "s still use");
 	LOG_ERROR("master_key.lost", message, F_STR("name", key->name), F_STR("master_key_id", id),
-		  F_U64("volume_count", users.count));
+		  F_U64("volume_count", volumes));
 }
 
 /* NULL: the ring has no key of that name. */
@@ -476,6 +486,13 @@ void master_keys_use_walk(const struct node *n, master_key_use_fn *fn, void *ctx
 		if (local->master_key_id && !(p && pool_is_open(p)) &&
 		    !facts_volume(w.facts, &local->volume_id))
 			fn(ctx, local->master_key_id, local->name);
+	}
+	document_for_each(d, w.facts, DOCUMENT_TARGET)
+	{
+		char name[FACT_KEY_SIZE];
+		snprintf(name, sizeof(name), TARGET_KEY_USER_PREFIX "%s", d->name);
+		if (target_secrets_key_id(d->value))
+			fn(ctx, target_secrets_key_id(d->value), name);
 	}
 }
 

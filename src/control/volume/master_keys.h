@@ -63,7 +63,7 @@ bool node_volume_lacks_key(const struct node *n, const struct node_volume *v);
 #define MOVE_OBSTACLE_SIZE 128
 bool master_keys_move_obstacle(const struct node *n, const struct uuid *volume_id,
 			       char text[MOVE_OBSTACLE_SIZE]);
-/* The master key of each encrypted volume of the cluster. Does not suspend, nor may `fn`. */
+/* The master key of each encrypted volume of the cluster, and of each target (target_secrets.h). Does not suspend, nor may `fn`. */
 typedef void master_key_use_fn(void *ctx, uint64_t master_id, const char *volume);
 void master_keys_use_walk(const struct node *n, master_key_use_fn *fn, void *ctx);
 /* The same for the volumes that this node is creating, which that walk misses. With `includes_pools`, also for those that it misses only on other

@@ -7,6 +7,8 @@
  */
 #include "backup/objects/objects_memory.h"
 #include "backup/target.h"
+#include "control/volume/master_keys.h"
+#include "control/volume/target_secrets.h"
 #include "sim/nodes/nodes_private.h"
 
 #define BACKUPS_MAX 6u
@@ -18,12 +20,14 @@ static struct {
 	uint32_t count, ended;
 	struct objects *store;
 	struct target *target; /* the checker's own handle */
+	bool is_watching_secrets;
 } backups;
 
 static void backups_reset(bool is_drawn)
 {
 	(void)is_drawn;
 	backups.count = backups.ended = 0;
+	backups.is_watching_secrets = false;
 }
 
 /* The checker creates the repository, because the product's key derivation takes as long as a whole seed. */
@@ -120,6 +124,31 @@ struct backup *backup_latest_done(const struct volume *v)
 	return NULL;
 }
 
+/* A restored metastore may have the passphrase under a master key that has since been destroyed. The manual says to give it again. */
+static void secrets_watch_main(void *arg)
+{
+	(void)arg;
+	for (;; fiber_sleep(2 * NS_PER_S)) {
+		const struct document *d = document_find(records(), DOCUMENT_TARGET, "t");
+		const uint64_t key_id = d ? target_secrets_key_id(d->value) : 0;
+		struct keyring ring = {0};
+		char words[NODE_WORDS_SIZE];
+		if (!key_id)
+			continue;
+		key_file_load(w.machines, false, &ring, words);
+		if (!keyring_find(&ring, key_id))
+			api(NULL, "PATCH", "{\"passphrase\":\"" PASSPHRASE "\"}", "/v1/targets/t");
+	}
+}
+
+static void backups_metastore_restored(uint64_t revision)
+{
+	(void)revision;
+	if (!backups.is_watching_secrets)
+		fiber_spawn_big(rt_current(), "secrets-watch", secrets_watch_main, NULL);
+	backups.is_watching_secrets = true;
+}
+
 static void backups_order(struct volume *v)
 {
 	backup_make(v);
@@ -170,5 +199,6 @@ const struct feature feature_backups = {.name = "backups",
 					.reset = backups_reset,
 					.begin = backups_begin,
 					.order = backups_order,
+					.metastore_restored = backups_metastore_restored,
 					.finish = backups_finish,
 					.verify = backups_verify};
