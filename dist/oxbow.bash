@@ -90,7 +90,7 @@ _oxbow_options() {
 	"target list") echo "--help" ;;
 	"target show") echo "--help" ;;
 	"target check") echo "--help" ;;
-	"target update") echo "--help --url --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --read-only --read-write --timeout" ;;
+	"target update") echo "--help --url --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --new-passphrase-file --read-only --read-write --timeout" ;;
 	"target remove") echo "--help --yes" ;;
 	"backup create") echo "--help --id --wait --target --limit --snapshot --no-keep-snapshot" ;;
 	"backup list") echo "--help --target --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --from" ;;

@@ -200,11 +200,17 @@ int backup_target_update(struct cli *cli)
 	body_set_settings(cli, body);
 	if (cli->values[OPT_URL])
 		js_set_text(body, "url", cli->values[OPT_URL]);
+	if (cli->values[OPT_NEW_PASSPHRASE_FILE])
+		body_take_secret(body, "new_passphrase",
+				 passphrase_value(cli->values[OPT_NEW_PASSPHRASE_FILE]));
 	if (!js_length(body))
 		fail(EXIT_USAGE, "see 'oxbow target update --help'",
 		     "nothing to change: give at least one setting, such as --credentials-file");
 	struct answer a = daemon_ask(cli, "PATCH", target_of("/v1/targets/", cli->args[0], ""), body);
 	show_done(cli, &a, "target %s updated", js_path_text(a.body, "name"));
+	if (cli->values[OPT_NEW_PASSPHRASE_FILE])
+		show_remark(cli, "All its backups now need the new passphrase. Keep it outside this cluster, "
+				 "and give it to other clusters that use the target.");
 	return answer_done(&a);
 }
 

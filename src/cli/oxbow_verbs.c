@@ -70,6 +70,8 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_PROFILE] = {"profile", "NAME", "the section of the credentials file to use"},
 	[OPT_PASSPHRASE_FILE] = {"passphrase-file", "FILE",
 				 "the passphrase that encrypts the target ('-': standard input)"},
+	[OPT_NEW_PASSPHRASE_FILE] = {"new-passphrase-file", "FILE",
+				     "change the passphrase to this one; no data is sent again"},
 	[OPT_READ_ONLY] = {"read-only", NULL, "only list and restore; never write to the target"},
 	[OPT_READ_WRITE] = {"read-write", NULL, "undo --read-only"},
 	[OPT_TARGET_TIMEOUT] =
@@ -378,7 +380,7 @@ const struct verb verbs[] = {
 	{"target", "check", "NAME", "test a target from every node", "Exits with 1 if a node cannot use it.", 0, 0, 1, 1, backup_target_check},
 	{"target", "update", "NAME", "change a target's settings, such as its credentials", "They are stored only if they reach the same backups.",
 	 OPTIONS(OPT_CREDENTIALS_FILE, OPT_PASSPHRASE_FILE, OPT_PROFILE, OPT_URL, OPT_ENDPOINT, OPT_REGION, OPT_ADDRESSING, OPT_TARGET_CA, OPT_PROXY,
-		 OPT_READ_ONLY, OPT_READ_WRITE, OPT_TARGET_TIMEOUT), 0, 1, 1, backup_target_update},
+		 OPT_READ_ONLY, OPT_READ_WRITE, OPT_TARGET_TIMEOUT, OPT_NEW_PASSPHRASE_FILE), 0, 1, 1, backup_target_update},
 	{"target", "remove", "NAME", "remove a target from the cluster; its backups stay", "The snapshots that were kept for it are deleted.",
 	 OPTIONS(OPT_YES), 0, 1, 1, backup_target_remove},
 

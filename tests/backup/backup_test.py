@@ -273,6 +273,37 @@ def a_running_job_takes_new_keys_and_waits_for_them_once_its_own_have_expired():
     return None
 
 
+def a_change_of_passphrase_that_is_cut_off_locks_nobody_out_and_can_be_repeated():
+    url = s3().bucket()
+    with site() as node, s3_server.FaultyProxy(s3()) as proxy:
+        old, new, other = (file_with(node, name, f"{name} horse") for name in ("old", "new", "other"))
+        node.oxbow("target", "add", "t", url, *proxy.flags, "--passphrase-file", old)
+        node.oxbow("target", "add", "plain", node.folder)
+        refused(node, "not encrypted", "target", "update", "plain", "--new-passphrase-file", new)
+        disk = Disk(node, size_bytes=MIB).fill()
+        disk.back_up("one", "--target", "t")
+        change = ("target", "update", "t", "--new-passphrase-file")
+
+        denied = s3_server.s3_error(403, "AccessDenied")
+        proxy.fault = lambda method, path: denied if method == "PUT" and "/keys/" in path else None
+        refused(node, "keep both", *change, new)
+        expect("unfinished" in text_of(node, "target", "show", "t") and listed(node, "--target", "t"), "the old passphrase was dropped")
+        refused(node, "another passphrase", *change, other)
+
+        # The daemon dies as the target gets the new passphrase.
+        proxy.fault = lambda method, path: node.kill() if proxy.requests[-2][1].count("/keys/") and method == "PUT" else None
+        before = s3().get(url, "repo.json")
+        node.oxbow(*change, new, check=False)
+        wait_until(lambda: s3().get(url, "repo.json") != before, "the new repo.json")
+        proxy.fault = lambda _method, _path: None
+        node.start()
+        expect(disk.back_up("two", "--target", "t")["read_bytes"] == 0, "the data was read again")
+        expect("warnings" not in node.oxbow(*change, other), "the change is still unfinished")
+        expect_backups(node, {"db@one": disk.digest(), "db@two": disk.digest()}, url, *s3().flags, "--passphrase-file", other)
+        for former in (old, new):
+            refused(node, "wrong", "backup", "list", "--from", url, *s3().flags, "--passphrase-file", former)
+
+
 def a_private_ca_reaches_every_node():
     with s3_server.s3_running(tls=True) as server, cluster_test.cluster() as (_, (a, b, _c)):
         url = server.bucket()
@@ -483,6 +514,7 @@ TESTS = (
     a_backup_is_throttled_guarded_and_cancelled_and_shows_a_bar,
     two_backups_run_at_once_and_a_restore_does_not_wait_for_them,
     secrets_reach_every_node_and_appear_nowhere,
+    a_change_of_passphrase_that_is_cut_off_locks_nobody_out_and_can_be_repeated,
     a_running_job_takes_new_keys_and_waits_for_them_once_its_own_have_expired,
     time_limits_can_be_set_and_grow_until_a_slow_target_responds,
     a_folder_that_one_node_does_not_share_is_named,

@@ -158,6 +158,64 @@ int repo_conditions_check(struct repo *repo, struct objects_why *why)
 	return err;
 }
 
+static char *copy_key_of(const struct uuid *id, char key[OBJECTS_KEY_MAX])
+{
+	char text[UUID_TEXT_LEN + 1];
+	snprintf(key, OBJECTS_KEY_MAX, "keys/%s.json", uuid_format(id, text));
+	return key;
+}
+
+/* The duplicate goes first, so that a change is complete once repo.json shows it. */
+static int config_replace(struct repo *repo, const struct repo_config *config, struct objects_why *why)
+{
+	char *text = config_encode(config), key[OBJECTS_KEY_MAX];
+	assert(uuid_equal(&config->id, &repo->target.id));
+	int err = objects_put(repo->target.store, copy_key_of(&config->id, key), text, strlen(text), why);
+	if (!err)
+		err = objects_put(repo->target.store, CONFIG_KEY, text, strlen(text), why);
+	free(repo->config_text);
+	repo->config_text = text;
+	repo->config_bytes = strlen(text);
+	return err;
+}
+
+/* For a change: a bit that was garbled on its way must not be stored, so two reads have to agree. */
+static int config_reread(struct repo *repo, struct repo_config *out, struct objects_why *why)
+{
+	struct config_work first = {0}, second = {0};
+	int err = config_fetch(repo->target.store, &repo->target.id, &first, why);
+	if (!err)
+		err = config_fetch(repo->target.store, &repo->target.id, &second, why);
+	if (!err && strcmp(first.text, second.text) != 0)
+		err = objects_fail(why, OXE_NOTREADY, "The file " CONFIG_KEY " of %s is changing. Try again.",
+				   objects_url(repo->target.store));
+	*out = first.config;
+	free(first.text);
+	free(second.text);
+	return err;
+}
+
+int repo_passphrase_set(struct target *target, const char *passphrase, struct objects_why *why)
+{
+	struct config_work work = {.passphrase = passphrase};
+	struct repo *repo;
+	assert(target->is_encrypted && *passphrase);
+	int err = repo_enter(target, &repo, why);
+	if (!err)
+		err = repo_conditions_check(repo, why);
+	if (!err)
+		err = config_reread(repo, &work.config, why);
+	if (!err && !work.config.key.scrypt_n)
+		err = config_damaged(target->store, why);
+	if (err)
+		return err;
+	work.keys = repo->keys;
+	rt_random(rt_current(), work.config.key.salt, sizeof(work.config.key.salt));
+	rt_offload(config_lock, &work);
+	explicit_bzero(&work.keys, sizeof(work.keys));
+	return config_replace(repo, &work.config, why);
+}
+
 /* ---- opening and creating ---- */
 
 static void repo_close(struct target *target)
@@ -258,9 +316,8 @@ int repo_create(struct objects *store, const struct target_options *options, str
 		return err;
 
 	struct uuid id;
-	char *text = config_make(options, &id), id_text[UUID_TEXT_LEN + 1], copy_key[OBJECTS_KEY_MAX];
-	snprintf(copy_key, sizeof(copy_key), "keys/%s.json", uuid_format(&id, id_text));
-	err = objects_put(store, copy_key, text, strlen(text), why);
+	char *text = config_make(options, &id), copy_key[OBJECTS_KEY_MAX];
+	err = objects_put(store, copy_key_of(&id, copy_key), text, strlen(text), why);
 	if (!err)
 		err = conditions_probe(store, copy_key, text, strlen(text), why);
 	bool is_copy_unused = err == OXE_UNSUPPORTED;

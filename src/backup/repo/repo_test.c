@@ -258,6 +258,25 @@ STORY(only_the_expected_target_is_opened_and_none_is_overwritten)
 	free(copy);
 }
 
+STORY(a_new_passphrase_opens_the_old_backups_and_changes_only_the_two_key_files)
+{
+	size_t len, copy_len;
+	begin("old", 4, 1, 100);
+	MUST(backup(0, NULL));
+	uint64_t puts = objects_stats(store)->puts;
+	MUST(repo_passphrase_set(target, "new", &why));
+	CHECK_EQ(objects_stats(store)->puts - puts, 2);
+	const uint8_t *copy = objects_memory_peek(memory, object("keys/", 0), &copy_len);
+	const uint8_t *config = objects_memory_peek(memory, URL "repo.json", &len);
+	CHECK(len == copy_len && !memcmp(config, copy, len));
+	change(1, 0, 2);
+	MUST(backup(1, &snapshots[0]));
+	CHECK_ERR(target_reopen((struct target_options){.passphrase = "old"}), OXE_PERM);
+	MUST(target_reopen((struct target_options){.passphrase = "new"}));
+	MUST(restore(0));
+	MUST(restore(1));
+}
+
 STORY(a_server_that_ignores_conditions_is_only_read)
 {
 	objects_memory_faults(memory)->ignores_conditions = true;

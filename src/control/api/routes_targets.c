@@ -123,6 +123,9 @@ static int target_result(struct call *c, const char *name, bool created, const s
 		js_push_text(warnings, text);
 		free(text);
 	}
+	if (d && target_secret_is_set(d->value, "new_passphrase"))
+		js_push_text(warnings, "a change of the passphrase is unfinished: keep both, and repeat "
+				       "'oxbow target update --new-passphrase-file'");
 	if (target && js_length(warnings))
 		js_set_also(target, "warnings", warnings);
 	js_free(warnings);
@@ -162,6 +165,7 @@ static struct js *settings_take(const struct call *c, struct target_settings *s,
 				      .proxy = js_text(js_get(body, "proxy")),
 				      .credentials = js_text(js_get(body, "credentials")),
 				      .passphrase = js_text(js_get(body, "passphrase")),
+				      .new_passphrase = js_text(js_get(body, "new_passphrase")),
 				      .is_read_only =
 					      arg_is_set(c, "is_read_only") ? &values->is_read_only : NULL,
 				      .timeout_s = arg_is_set(c, "timeout_s") ? &values->timeout_s : NULL};

@@ -38,6 +38,8 @@ struct jobs *backups_jobs(const struct backups *b);
 struct target_settings {
 	const char *url, *endpoint, *region, *addressing, *profile, *ca;
 	const char *proxy, *credentials, *passphrase; /* secret */
+	const char
+		*new_passphrase; /* secret; only in an update. It replaces the passphrase in the target too */
 	const bool *is_read_only;
 	const uint64_t *timeout_s; /* 0: the default */
 };

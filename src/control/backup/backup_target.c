@@ -287,9 +287,15 @@ static int target_refused(void *ctx, struct objects_why *said)
 	return target_call_big(t->backups, keys_renew, &(struct renewal){t, said});
 }
 
-/* `record` must last across suspensions. Without a "kind" it is being added. */
-static int record_open(struct open_target *t, const struct js *record, uint64_t patience_ns,
-		       struct node_why *why)
+static void passphrase_advance(struct js *record)
+{
+	js_set_also(record, "passphrase", js_get(record, "new_passphrase"));
+	js_set_text(record, "new_passphrase", "");
+}
+
+/* `record` must last across suspensions. Without a "kind" it is being added. If the target has its "new_passphrase" already, that
+ * becomes its passphrase. */
+static int record_open(struct open_target *t, struct js *record, uint64_t patience_ns, struct node_why *why)
 {
 	struct backups *b = t->backups;
 	const char *kind = document_text(record, "kind"), *url = document_text(record, "url");
@@ -313,6 +319,12 @@ static int record_open(struct open_target *t, const struct js *record, uint64_t 
 	}
 	if (!err)
 		err = target_open(t->store, &options, &t->public.target, &said);
+	if (err == OXE_PERM && t->store && *document_text(record, "new_passphrase")) {
+		options.passphrase = document_text(record, "new_passphrase");
+		err = target_open(t->store, &options, &t->public.target, &said);
+		if (!err)
+			passphrase_advance(record);
+	}
 	if (err == OXE_NOENT && t->store && may_create) {
 		options.may_create = t->was_initialised = true;
 		err = target_open(t->store, &options, &t->public.target, &said);
@@ -346,6 +358,7 @@ static int named_open(struct backups *b, const char *ref, struct job_run *run, u
 	int err = backup_target_resolve(b, ref, name, why);
 	if (err)
 		return err;
+	const uint64_t revision = target_document(b, name)->revision;
 	struct js *record = js_copy(target_document(b, name)->value);
 	struct open_target *t = open_target_new(b, name);
 	t->run = run;
@@ -357,7 +370,12 @@ static int named_open(struct backups *b, const char *ref, struct job_run *run, u
 		target_leave(t);
 	else
 		*out = t;
-	return err;
+	if (err != OXE_PERM)
+		return err;
+	/* The passphrase may have been changed since this node last heard from the metastore. */
+	node_facts_catch_up(b->node);
+	const struct document *d = target_document(b, name);
+	return d && d->revision != revision ? OXE_NOTREADY : err;
 }
 
 int backup_target_open(struct backups *b, const char *name, struct job_run *run, struct backup_target **out,
@@ -459,6 +477,10 @@ static int settings_apply(struct js *record, const struct target_settings *s, st
 		if (value)
 			js_set_text(record, field, value);
 	}
+	if (s->passphrase)
+		js_set_text(record, "new_passphrase", "");
+	if (s->new_passphrase && !target_secret_is_set(record, "new_passphrase"))
+		js_set_text(record, "new_passphrase", s->new_passphrase);
 	if (s->is_read_only)
 		js_set_bool(record, "is_read_only", *s->is_read_only);
 	if (s->timeout_s && *s->timeout_s > TIMEOUT_MAX_S)
@@ -472,6 +494,60 @@ static int settings_apply(struct js *record, const struct target_settings *s, st
 		return why_set(why, OXE_TOOBIG, "the target's settings take %zu bytes; the limit is 60 KiB",
 			       len_bytes);
 	return 0;
+}
+
+/*
+ * The target and the metastore cannot change together. So the record first gets both passphrases, then the target the new one, and then the
+ * record drops the old one. At every moment the record opens the target.
+ */
+static int passphrase_change_begin(const char *name, struct js *record, const char *passphrase,
+				   struct node_why *why)
+{
+	const char *pending = document_text(record, "new_passphrase");
+	if (!js_true(js_get(record, "is_encrypted")))
+		return why_set(why, OXE_INVAL, "target %s is not encrypted, and cannot become so", name);
+	if (!*passphrase)
+		return why_set(why, OXE_INVAL, "the new passphrase is empty");
+	if (js_true(js_get(record, "is_read_only"))) {
+		why_set(why, OXE_INVAL, "target %s is read-only here", name);
+		why_hint(why,
+			 "if another cluster has changed the passphrase, give it with --passphrase-file");
+		return OXE_INVAL;
+	}
+	if (*pending && strcmp(pending, passphrase) != 0) {
+		why_set(why, OXE_BUSY, "target %s has an unfinished change to another passphrase", name);
+		why_hint(why, "repeat that command, or abandon it by giving the current one with "
+			      "--passphrase-file");
+		return OXE_BUSY;
+	}
+	js_set_text(record, "new_passphrase", passphrase);
+	return 0;
+}
+
+static int passphrase_change_finish(struct open_target *t, const char *passphrase, struct node_why *why)
+{
+	struct node *n = t->backups->node;
+	struct objects_why said = {""};
+	int err = target_failed(t, repo_passphrase_set(t->public.target, passphrase, &said), &said, why);
+	if (err) {
+		why_hint(why, "keep both passphrases, and run the command again");
+		return err == OXE_PERM || err == OXE_NOENT ? OXE_INVAL : err;
+	}
+	const struct document *d = target_document(t->backups, t->public.name);
+	if (!d)
+		return 0;
+	struct js *record = js_copy(d->value);
+	js_set_text(record, "new_passphrase", passphrase);
+	passphrase_advance(record);
+	err = target_secrets_unwrap(n, t->public.name, record, why);
+	if (err)
+		js_free(record);
+	else
+		err = target_secrets_put(n, t->public.name, record, d->revision, why);
+	if (!err)
+		LOG_INFO("target.passphrase_changed", "the target's passphrase was changed",
+			 F_STR("target", t->public.name));
+	return err;
 }
 
 /* Tests the record with these settings, and stores it. Takes `record`. */
@@ -499,12 +575,19 @@ static int record_store(struct backups *b, const char *name, struct js *record, 
 		if (!js_true(js_get(record, "is_read_only")))
 			err = write_probe(t, why);
 	}
+	if (!err && settings->new_passphrase)
+		err = passphrase_change_begin(name, record, settings->new_passphrase, why);
+	if (err) {
+		target_leave(t);
+		js_free(record);
+		/* The settings are wrong, not the caller's role or the path of the request. */
+		return err == OXE_PERM || err == OXE_NOENT || err == OXE_IO ? OXE_INVAL : err;
+	}
+	err = target_secrets_put(b->node, name, record, revision, why);
+	if (!err && settings->new_passphrase)
+		err = passphrase_change_finish(t, settings->new_passphrase, why);
 	target_leave(t);
-	if (!err)
-		return target_secrets_put(b->node, name, record, revision, why);
-	js_free(record);
-	/* The settings are wrong, not the caller's role or the path of the request. */
-	return err == OXE_PERM || err == OXE_NOENT || err == OXE_IO ? OXE_INVAL : err;
+	return err;
 }
 
 static int name_taken(const struct document *d, const struct uuid *id, struct node_why *why)

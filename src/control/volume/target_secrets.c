@@ -12,9 +12,12 @@
 #define LABEL_SIZE 100
 
 static const struct secret {
-	const char *field, *option;
-} secrets[] = {
-	{"credentials", "--credentials-file"}, {"proxy", "--proxy"}, {"passphrase", "--passphrase-file"}};
+	const char *field;
+	const char *option; /* NULL: it is stored only together with the one before it */
+} secrets[] = {{"credentials", "--credentials-file"},
+	       {"proxy", "--proxy"},
+	       {"passphrase", "--passphrase-file"},
+	       {"new_passphrase", NULL}};
 
 static const char *label_of(const struct js *record, const char *field, char label[LABEL_SIZE])
 {
@@ -70,6 +73,8 @@ int target_secrets_unwrap(const struct node *n, const char *name, struct js *rec
 				       : NULL;
 		if (secret)
 			js_set_text(record, s->field, secret);
+		else if (wrapped && !s->option)
+			js_set_text(record, s->field, "");
 		else if (wrapped)
 			text_printf(&options, " %s ...", s->option);
 		secret_text_free(secret);

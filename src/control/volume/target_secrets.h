@@ -1,7 +1,7 @@
 /*
  * target_secrets.h: the secrets in the record of a backup target, wrapped by a master key.
  *
- *     "wrapped": {"master_key": 16 hex digits, "credentials": base64, "proxy": base64, "passphrase": base64}
+ *     "wrapped": {"master_key": 16 hex digits, "credentials": base64, "proxy": base64, "passphrase": base64, "new_passphrase": base64}
  *
  * A secret that is in the record itself, as 0.2.0 stores it, takes precedence over a wrapped one.
  *
