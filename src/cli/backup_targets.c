@@ -115,6 +115,26 @@ static const char *target_label(const struct js *target)
 								     : "not encrypted";
 }
 
+/* All of this is otherwise only in the metastore, which is gone on the day it is needed. */
+static void keep_advise(const struct cli *cli, const struct js *target)
+{
+	static const char *const settings[] = {"endpoint", "region", "addressing", "profile"};
+	const bool is_s3 = text_has_prefix_any_case(js_path_text(target, "url"), "s3:");
+	struct text list = {0};
+	text_printf(&list, "\n  the URL %s", js_path_text(target, "url"));
+	for (size_t i = 0; i < ARRAY_COUNT(settings); i++)
+		if (*js_path_text(target, settings[i]))
+			text_printf(&list, ", --%s %s", settings[i], js_path_text(target, settings[i]));
+	text_add(&list, is_s3 ? "\n  S3 keys that can read it, or a way to get new ones"
+			      : "\n  how to mount that folder");
+	if (js_true(js_get(target, "has_ca")))
+		text_add(&list, "\n  the CA certificate of the endpoint");
+	if (js_true(js_get(target, "is_encrypted")))
+		text_add(&list, "\n  the passphrase: nothing can be restored without it");
+	show_remark(cli, "To restore after this cluster is lost, keep these outside it:%s", text_get(&list));
+	text_free(&list);
+}
+
 int backup_target_add(struct cli *cli)
 {
 	struct js *body = js_object();
@@ -140,9 +160,7 @@ int backup_target_add(struct cli *cli)
 								    : "it holds no backups");
 	show_done(cli, &a, "target %s added: %s (%s); %s", js_path_text(a.body, "name"),
 		  js_path_text(a.body, "url"), target_label(a.body), content);
-	if (js_true(js_get(a.body, "is_encrypted")))
-		show_remark(cli,
-			    "Keep the passphrase outside this cluster: nothing can be restored without it.");
+	keep_advise(cli, a.body);
 	return answer_done(&a);
 }
 

@@ -93,6 +93,7 @@ def mistakes_are_named_and_a_repeated_request_changes_nothing():
         for _ in range(2):
             said = text_of(node, "target", "add", "t", f"file://{node.folder}/", "--passphrase-file", secret, "--id", target_id)
             expect("it is new and empty" in said, said)
+            expect(all(item in said.partition("keep these")[2] for item in (f"file://{node.folder}", "mount", "passphrase")), said)
         refused(node, "already exists", "target", "add", "t", node.folder + "2")
         refused(node, "passphrase", "target", "add", "u", node.folder)
         refused(node, "passphrase", "target", "update", "t", "--passphrase-file", file_with(node, "wrong", "wrong"))
@@ -191,6 +192,7 @@ def secrets_reach_every_node_and_appear_nowhere():
         said += text_of(a, "target", "add", "t", url, "--endpoint", s3().endpoint, *flags[-2:],
                         "--proxy", proxy.endpoint.replace("//", "//user:proxy-password@"),
                         env={**os.environ, "AWS_ACCESS_KEY_ID": s3_server.ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": s3_server.SECRET_KEY})
+        expect(all(item in said.partition("keep these")[2] for item in (url, s3().endpoint, "S3 keys", "passphrase")), said)
         said += refused(c, "secret", "target", "update", "t", "--credentials-file", wrong)
         said += text_of(c, "target", "update", "t", "--credentials-file", s3().credentials_file)
 
