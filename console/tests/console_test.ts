@@ -229,7 +229,15 @@ const LONG: typeof QUICK = {
     mkdirSync(join(folder, "share"));
     const page = await visit(await b.link());
     await go(page, "protection", "replicas only");
-    const command = await act(page, ["Add target"], { Name: "nas", URL: `file://${folder}/share`, Passphrase: "correct horse battery" });
+    const settings = { Name: "nas", URL: `file://${folder}/share`, Passphrase: "correct horse battery" };
+    await button(page, "Add target").click();
+    const dialog = page.getByRole("dialog");
+    for (const [label, value] of Object.entries({ ...settings, Repeat: "correct hrose battery" })) await dialog.getByLabel(new RegExp(`^${label}`)).fill(value);
+    await dialog.locator("[type=submit]").click();
+    await dialog.getByText("The two passphrases differ.").waitFor();
+    await button(page, "Cancel").click();
+    const command = await act(page, ["Add target"], { ...settings, "Repeat the passphrase": settings.Passphrase });
+    await page.getByText("keep these outside it: URL, passphrase.").waitFor();
     assert(command.includes("--passphrase-file") && !command.includes("horse"), command);
     await act(page, ["Back up db"], { Name: "first" });
     await page.getByText("replicas and backup").waitFor();

@@ -109,6 +109,7 @@ export function addTarget() {
       key: s3("Access key"),
       secret: s3("Secret key", { kind: "secret" }),
       passphrase: { label: "Passphrase", kind: "secret", isOptional: true, help: "Encrypts the backups. Without it they cannot be restored, so keep it elsewhere too." },
+      repeated: { label: "Repeat the passphrase", kind: "secret", shownIf: (v) => !!v.passphrase, check: (value, v) => (value === v.passphrase ? undefined : "The two passphrases differ.") },
     },
     commands: (v) => [
       oxbow("target", "add", v.name || "NAME", v.url || "URL", option("endpoint", v.endpoint), option("region", v.region), option("credentials-file", v.key && "FILE"), option("passphrase-file", v.passphrase && "FILE")),
@@ -117,7 +118,8 @@ export function addTarget() {
       const credentials = v.key || v.secret ? `AWS_ACCESS_KEY_ID=${v.key}\nAWS_SECRET_ACCESS_KEY=${v.secret}\n` : undefined;
       const body = { name: v.name, url: v.url, endpoint: v.endpoint || undefined, region: v.region || undefined, credentials, passphrase: v.passphrase || undefined };
       const target = await change("post", "/v1/targets", { body });
-      return withWarnings(`Added target ${v.name}.`, target.warnings);
+      const kept = [v.endpoint ? "URL and endpoint" : "URL", target.url.startsWith("s3:") && "S3 keys", target.is_encrypted && "passphrase"].filter(Boolean);
+      return withWarnings(`Added target ${v.name}. To restore after this cluster is lost, keep these outside it: ${kept.join(", ")}.`, target.warnings);
     },
   });
 }

@@ -17,7 +17,7 @@ export interface Field {
   isOptional?: boolean;
   help?: string;
   /** What is wrong with a value that is not empty, if anything. */
-  check?: (value: string) => string | undefined;
+  check?: (value: string, values: Record<string, string>) => string | undefined;
   shownIf?: (values: Record<string, string>) => boolean;
 }
 
@@ -85,10 +85,10 @@ function tidied(field: Field, typed: string): string {
   return field.kind === "number" && /^\d{1,3}([,\s]\d{3})+$/.test(text) ? text.replace(/\D/g, "") : text;
 }
 
-function mistakeIn(field: Field, value: string): string {
+function mistakeIn(field: Field, value: string, values: Record<string, string>): string {
   if (!value) return field.isOptional || field.options || field.kind === "checkbox" ? "" : "This is required.";
   if (field.kind === "size" && !parseSize(value)) return "Write a size like 512M, 10G or 1.5T.";
-  const mistake = field.check?.(value);
+  const mistake = field.check?.(value, values);
   if (mistake) return mistake;
   if (field.kind === "size" && !hasUnit(value)) return `Add a unit, like ${value}M or ${value}G.`;
   return field.kind === "number" && !/^\d{1,15}$/.test(value) ? "Write a whole number." : "";
@@ -153,7 +153,7 @@ function ActionDialog({ action, onClose, onResult }: { action: Action; onClose: 
   const submit = async (event: Event) => {
     event.preventDefault();
     setTried(true);
-    const wrong = shown.find(([name, field]) => mistakeIn(field, values[name] ?? ""));
+    const wrong = shown.find(([name, field]) => mistakeIn(field, values[name] ?? "", values));
     if (wrong) document.getElementById(`field-${wrong[0]}`)?.focus();
     if (wrong || isBusy || !isConfirmed || !action.run) return;
     setBusy(true);
@@ -177,7 +177,7 @@ function ActionDialog({ action, onClose, onResult }: { action: Action; onClose: 
         {action.about && <div class="about">{action.about}</div>}
         <div class="fields">
           {shown.map(([name, field]) => (
-            <FieldInput key={name} name={name} field={field} value={typed[name] ?? ""} mistake={wasTried ? mistakeIn(field, values[name] ?? "") : ""} set={(value) => setTyped((old) => ({ ...old, [name]: value }))} />
+            <FieldInput key={name} name={name} field={field} value={typed[name] ?? ""} mistake={wasTried ? mistakeIn(field, values[name] ?? "", values) : ""} set={(value) => setTyped((old) => ({ ...old, [name]: value }))} />
           ))}
         </div>
         {warning && <Notice tone="warn">{warning}</Notice>}
