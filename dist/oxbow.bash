@@ -86,11 +86,11 @@ _oxbow_options() {
 	"snapshot create-group") echo "--help --id" ;;
 	"snapshot list-groups") echo "--help" ;;
 	"snapshot delete-group") echo "--help" ;;
-	"target add") echo "--help --id --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --read-only --timeout --force" ;;
+	"target add") echo "--help --id --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --read-only --timeout --single-writer --take-over --force" ;;
 	"target list") echo "--help" ;;
 	"target show") echo "--help" ;;
 	"target check") echo "--help" ;;
-	"target update") echo "--help --url --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --new-passphrase-file --read-only --read-write --timeout" ;;
+	"target update") echo "--help --url --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --new-passphrase-file --read-only --read-write --timeout --single-writer --take-over" ;;
 	"target remove") echo "--help --yes" ;;
 	"backup create") echo "--help --id --wait --target --limit --snapshot --no-keep-snapshot" ;;
 	"backup list") echo "--help --target --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --from" ;;

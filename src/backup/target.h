@@ -26,6 +26,8 @@ struct target_options {
 	const char *passphrase; /* secret, without its line end. NULL or "": none */
 	/* For `target add`: initialise the location if it holds no target, encrypted if there is a passphrase. */
 	bool may_create;
+	/* Not nil: the owner of a new target whose server lacks conditional PUT (repo/repo_owner.h). */
+	struct uuid owner_id;
 	/* Not nil: the location must hold this target, so that an unmounted or replaced one is never used. */
 	struct uuid expected_id;
 	/* May be NULL. With it, only the first opening of a target derives the key from the passphrase. */
@@ -52,7 +54,7 @@ struct target_backing_image {
  *   OXE_PERM          the passphrase is missing or wrong, or was given for a target that is not encrypted
  *   OXE_DIFFERS       it is not the expected target
  *   OXE_VERSION       its format is newer than this program
- *   OXE_UNSUPPORTED   with may_create: the server does not honour conditional PUT */
+ *   OXE_UNSUPPORTED   with may_create and no owner_id: the server does not honour conditional PUT */
 OX_CHECKED int target_open(struct objects *store, const struct target_options *options, struct target **out,
 			   struct objects_why *why);
 /* Its images must be closed, and no call in flight. NULL is harmless. Does not suspend. */

@@ -85,6 +85,10 @@ static void body_set_settings(const struct cli *cli, struct js *body)
 	if (cli->values[OPT_TARGET_TIMEOUT])
 		js_set_u64(body, "timeout_s",
 			   duration_value(cli->values[OPT_TARGET_TIMEOUT], "--timeout", 3600, NS_PER_S));
+	if (cli->values[OPT_SINGLE_WRITER])
+		js_set_bool(body, "is_single_writer", true);
+	if (cli->values[OPT_TAKE_OVER])
+		js_set_bool(body, "take_over", true);
 	if (cli->values[OPT_UNCHECKED])
 		js_set_bool(body, "force", true);
 }
@@ -135,6 +139,22 @@ static void keep_advise(const struct cli *cli, const struct js *target)
 	text_free(&list);
 }
 
+static void writer_explain(const struct cli *cli, const struct js *target)
+{
+	const bool is_single = js_true(js_get(target, "is_single_writer"));
+	if (is_single && !js_true(js_get(target, "is_read_only")))
+		show_remark(cli, "This cluster is its single writer. The server cannot enforce that, so "
+				 "never run a copy of this cluster's metastore beside it.");
+	else if (is_single && !cli->values[OPT_READ_ONLY])
+		show_remark(cli,
+			    "It has a single writer, and is read-only here. Once no other cluster writes to "
+			    "it: oxbow target update %s --take-over",
+			    js_path_text(target, "name"));
+	else if (cli->values[OPT_SINGLE_WRITER] && !js_true(js_get(target, "is_read_only")))
+		show_remark(cli,
+			    "The server honours conditional PUT, so any number of clusters may write to it.");
+}
+
 int backup_target_add(struct cli *cli)
 {
 	struct js *body = js_object();
@@ -160,6 +180,7 @@ int backup_target_add(struct cli *cli)
 								    : "it holds no backups");
 	show_done(cli, &a, "target %s added: %s (%s); %s", js_path_text(a.body, "name"),
 		  js_path_text(a.body, "url"), target_label(a.body), content);
+	writer_explain(cli, a.body);
 	keep_advise(cli, a.body);
 	return answer_done(&a);
 }
@@ -184,6 +205,7 @@ int backup_target_show(struct cli *cli)
 						{"repository", "repository", COLUMN_TEXT},
 						{"encrypted", "is_encrypted", COLUMN_YES},
 						{"read-only", "is_read_only", COLUMN_YES},
+						{"single writer", "is_single_writer", COLUMN_YES},
 						{"endpoint", "endpoint", COLUMN_TEXT},
 						{"region", "region", COLUMN_TEXT},
 						{"addressing", "addressing", COLUMN_TEXT},
@@ -226,6 +248,7 @@ int backup_target_update(struct cli *cli)
 		     "nothing to change: give at least one setting, such as --credentials-file");
 	struct answer a = daemon_ask(cli, "PATCH", target_of("/v1/targets/", cli->args[0], ""), body);
 	show_done(cli, &a, "target %s updated", js_path_text(a.body, "name"));
+	writer_explain(cli, a.body);
 	if (cli->values[OPT_NEW_PASSPHRASE_FILE])
 		show_remark(cli, "All its backups now need the new passphrase. Keep it outside this cluster, "
 				 "and give it to other clusters that use the target.");

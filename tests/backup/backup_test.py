@@ -306,6 +306,39 @@ def a_change_of_passphrase_that_is_cut_off_locks_nobody_out_and_can_be_repeated(
             refused(node, "wrong", "backup", "list", "--from", url, *s3().flags, "--passphrase-file", former)
 
 
+def one_cluster_writes_to_a_server_without_conditional_put_and_another_reads_until_it_takes_over():
+    url = s3().bucket()
+    with site() as first, site() as second, s3_server.FaultyProxy(s3()) as proxy:
+        expect(not first.oxbow("target", "add", "t", first.folder, "--single-writer")["is_single_writer"], "a folder needs no owner")
+        first.oxbow("target", "remove", "t")
+        proxy.refuses_conditions = True
+        add = ("target", "add", "t", url, *proxy.flags)
+        refused(first, "--single-writer", *add)
+        expect(first.oxbow(*add, "--single-writer")["is_single_writer"], "it has no owner")
+        ours, theirs = Disk(first, size_bytes=MIB).fill(), Disk(second, "logs", MIB).fill()
+        ours.back_up("one")
+        first.oxbow("target", "remove", "t")
+        expect(not first.oxbow(*add)["is_read_only"], "the owner does not know its own target")
+        digests = {"db@one": ours.digest(), "db@two": ours.scatter(2).digest(), "logs@one": theirs.digest()}
+        ours.back_up("two")
+
+        before = s3().keys(url)
+        refused(second, "--take-over", *add, "--single-writer")
+        expect("read-only here" in text_of(second, *add), "no remark")
+        refused(second, "--take-over", "backup", "create", "logs", "one")
+        refused(second, "--take-over", "target", "update", "t", "--read-write")
+        second.oxbow("backup", "verify")
+        expect(s3().keys(url) == before and not any("/staged/" in key for key in before), "the reader wrote, or a staged record was left")
+
+        second.oxbow("target", "update", "t", "--take-over")
+        theirs.back_up("one")
+        refused(first, "Another cluster owns", "backup", "create", "db", "three", "--wait")
+        refused(first, "Another cluster owns", "backup", "delete", "db@one", "--yes")
+        refused(first, "Another cluster owns", "target", "check", "t")
+        expect(listed(first) == dict.fromkeys(digests, "complete"), f"{listed(first)}")
+        expect_backups(second, digests, url, *s3().flags)
+
+
 def a_private_ca_reaches_every_node():
     with s3_server.s3_running(tls=True) as server, cluster_test.cluster() as (_, (a, b, _c)):
         url = server.bucket()
@@ -516,6 +549,7 @@ TESTS = (
     a_backup_is_throttled_guarded_and_cancelled_and_shows_a_bar,
     two_backups_run_at_once_and_a_restore_does_not_wait_for_them,
     secrets_reach_every_node_and_appear_nowhere,
+    one_cluster_writes_to_a_server_without_conditional_put_and_another_reads_until_it_takes_over,
     a_change_of_passphrase_that_is_cut_off_locks_nobody_out_and_can_be_repeated,
     a_running_job_takes_new_keys_and_waits_for_them_once_its_own_have_expired,
     time_limits_can_be_set_and_grow_until_a_slow_target_responds,

@@ -348,6 +348,8 @@ class Relay(http.server.BaseHTTPRequestHandler):
         fault = proxy.fault(self.command, self.path)
         if self.headers.get("Authorization", "").partition("Credential=")[2].partition("/")[0] in proxy.expired:
             fault = s3_error(400, "ExpiredToken")
+        if proxy.refuses_conditions and self.headers.get("If-None-Match"):
+            fault = s3_error(501, "NotImplemented")
         self.close_connection = isinstance(fault, str)
         body = self.rfile.read(length // 2 if fault == CUT_REQUEST else length)
         if fault == STALL:
@@ -387,6 +389,7 @@ class FaultyProxy:
 
     def __init__(self, s3):
         self.s3, self.requests, self.connections, self.expired = s3, [], [], set()
+        self.refuses_conditions = False
         self.fault = lambda _method, _path: None
         self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Relay)
         self.server.socket.listen(128)

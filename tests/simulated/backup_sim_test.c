@@ -21,6 +21,8 @@ static struct story {
 	uint32_t count, version;
 } story;
 
+static bool is_single_writer; /* the server ignores conditions */
+
 /* Overwrites, zeroes and grows a little. */
 static void volume_change(void)
 {
@@ -83,7 +85,10 @@ static void story_begin(void)
 	story = (struct story){.version = 1};
 	content_set(&story.now, 0, 240, 1);
 	volume_make(240 * POOL_BLOCK_BYTES);
-	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"" URL "\"}");
+	objects_memory_faults(scenario.store)->ignores_conditions = is_single_writer;
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"" URL "\"%s}",
+	     is_single_writer ? ",\"is_single_writer\":true" : "");
+	EXPECT(js_true(js_get(scenario.json, "is_single_writer")) == is_single_writer);
 	content_write("v", &story.now);
 	backup_make("");
 	volume_change();
@@ -195,6 +200,14 @@ TEST(a_backup_of_a_local_volume_that_meets_a_fault_at_any_step_is_the_volume_as_
 	scenario.is_local = true;
 	scenario_sweep(interrupted_plot, RESTART | POWER_CUT | PAUSE | CUT);
 	scenario.is_local = false;
+}
+
+TEST(a_backup_to_a_server_that_ignores_conditions_survives_a_deposed_primary_and_late_requests)
+{
+	is_single_writer = true;
+	scenario_sweep(interrupted_plot, KILL | PAUSE | FLAKY_METASTORE | MOVE);
+	scenario_sweep(interrupted_plot, REPLY_LOST | LATE);
+	is_single_writer = false;
 }
 
 static void cancel_plot(void)

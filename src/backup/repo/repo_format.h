@@ -168,6 +168,7 @@ OX_CHECKED int record_decode(const struct repo_keys *keys, const struct uuid *vo
 
 struct repo_config {
 	struct uuid id;
+	struct uuid owner_id; /* nil: none */
 	struct wrapped_key key;
 };
 

@@ -5,6 +5,7 @@
 #include "backup/parallel.h"
 #include "backup/repo/repo_format.h"
 #include "backup/repo/repo_mutants.h"
+#include "backup/repo/repo_owner.h"
 #include "base/htab.h"
 #include "rt/bulk.h"
 
@@ -25,6 +26,8 @@ struct repo {
 	char *config_text;
 	size_t config_bytes;
 	bool honours_conditions; /* seen through this handle */
+	struct uuid owner_id;
+	const struct repo_lock *lock; /* NULL: none */
 	/* Where the logs of some volumes were last seen to end. */
 	struct log_hint {
 		struct uuid volume_id;
@@ -44,7 +47,7 @@ struct repo_volume {
 /* Checks that the target is in Oxbow's format, and that its location still holds it (B9). */
 OX_CHECKED int repo_enter(struct target *target, struct repo **out, struct objects_why *why);
 OX_CHECKED int repo_identity_check(struct repo *repo, struct objects_why *why);
-/* OXE_UNSUPPORTED unless the server honours conditional PUT (B1). */
+/* OXE_UNSUPPORTED unless the server honours conditional PUT (B1). For a target with an owner, repo_owner_check() instead. */
 OX_CHECKED int repo_conditions_check(struct repo *repo, struct objects_why *why);
 /* "volumes/ID/FOLDER/NAME"; returns `key`. */
 char *volume_key(const struct repo_volume *volume, const char *folder, const char *name,
@@ -61,6 +64,12 @@ OX_CHECKED int repo_list(struct target *target, const struct target_query *query
 /* Lets a listing find the volume by each name that its backups have. */
 OX_CHECKED int repo_names_store(const struct repo_volume *volume, const struct volume_state *state,
 				struct objects_why *why);
+
+/* ---- repo_owner.c ---- */
+
+/* As objects_create(), for the log record `key` of a target that has an owner. OXE_EXISTS may also be this call's doing, or only a lost race. */
+OX_CHECKED int owned_record_create(const struct repo_volume *volume, uint32_t number, const char *key,
+				   const struct text *bytes, struct objects_why *why);
 
 /* ---- repo_task.c ---- */
 

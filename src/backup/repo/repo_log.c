@@ -180,6 +180,8 @@ static int record_append(const struct repo_volume *volume, struct volume_state *
 	record_key(volume, state->number, key);
 	if (MUTANT(MUTANT_LOG_RECORD_OVERWRITTEN))
 		err = objects_put(store, key, work.bytes.data, work.bytes.len_bytes, why);
+	else if (!uuid_is_nil(&volume->repo->owner_id))
+		err = owned_record_create(volume, state->number, key, &work.bytes, why);
 	else
 		err = objects_create(store, key, work.bytes.data, work.bytes.len_bytes, why);
 	text_free(&work.bytes);

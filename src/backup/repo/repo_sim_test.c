@@ -50,6 +50,8 @@ struct world {
 	struct model_backup backups[BACKUPS_MAX];
 	size_t count;
 	struct rt_group actors;
+	bool has_owner;			     /* the server ignores conditions */
+	struct repo_claim claim, late_claim; /* of the one volume */
 	bool is_done;
 	char violation[1024];
 };
@@ -71,6 +73,46 @@ static struct {
 
 #define VIOLATION(...) ((void)(w.violation[0] || snprintf(w.violation, sizeof(w.violation), __VA_ARGS__)))
 
+/* ---- the owner's lock: it is slow, and leaves swaps in doubt ---- */
+
+static void lock_delay(void)
+{
+	if (w.faults->hook && prng_one_in(w.prng, 4))
+		fiber_sleep(prng_below(w.prng, 400 * NS_PER_MS));
+	if (*w.late_claim.key && w.late_claim.revision == w.claim.revision && w.faults->hook &&
+	    prng_one_in(w.prng, 2)) {
+		w.claim = w.late_claim;
+		w.claim.revision++;
+	}
+}
+
+static int claim_get(void *ctx, uint32_t index, struct repo_claim *out, struct objects_why *why)
+{
+	(void)ctx, (void)index, (void)why;
+	lock_delay();
+	*out = w.claim;
+	lock_delay();
+	return 0;
+}
+
+static int claim_swap(void *ctx, uint32_t index, const struct repo_claim *next, struct objects_why *why)
+{
+	(void)ctx, (void)index;
+	lock_delay();
+	if (next->revision != w.claim.revision)
+		return OXE_DIFFERS;
+	if (w.faults->hook && prng_one_in(w.prng, 10)) {
+		w.late_claim = *next;
+		return objects_fail(why, OXE_INDOUBT, "the lock did not reply");
+	}
+	w.claim = *next;
+	w.claim.revision++;
+	lock_delay();
+	return 0;
+}
+
+static const struct repo_lock lock = {.owner_id = {{1}}, .get = claim_get, .swap = claim_swap};
+
 static int client_open(struct client *c)
 {
 	*c = (struct client){0};
@@ -78,7 +120,12 @@ static int client_open(struct client *c)
 			      &(struct objects_location){.url = "s3://bucket"}, &c->store, NULL));
 	struct target_options options = {
 		.passphrase = w.passphrase, .may_create = !w.count, .is_weak_kdf = true};
+	w.faults->ignores_conditions = w.has_owner;
+	if (w.has_owner)
+		options.owner_id = lock.owner_id;
 	int err = target_open(c->store, &options, &c->target, &c->why);
+	if (!err && w.has_owner)
+		repo_lock_set(c->target, &lock);
 	if (!err)
 		container_of(c->target, struct repo, target)->tuning = w.tuning;
 	return err;
@@ -230,7 +277,7 @@ static void target_check(void)
 	struct objects_faults faults = *w.faults;
 	struct backup_list list = {0};
 	struct client c;
-	*w.faults = (struct objects_faults){0};
+	*w.faults = (struct objects_faults){.ignores_conditions = w.has_owner};
 	objects_memory_deliver_late(w.memory);
 	must(client_open(&c), "opening", &c);
 	if (c.target && w.harm != HARM_NONE)
@@ -479,7 +526,7 @@ static uint32_t fault_choose(uint32_t one_in)
 static void races_main(void *arg)
 {
 	struct client c;
-	(void)arg;
+	w.has_owner = arg != NULL;
 	CHECK_OK(client_open(&c));
 	must(backup_run(&c, model_add(1), NULL), "the first backup", &c);
 	client_close(&c);
@@ -513,7 +560,7 @@ static void races_main(void *arg)
 	w.is_done = true;
 }
 
-TEST(races_on_a_faulty_store_lose_nothing)
+static void races_sweep(bool has_owner)
 {
 	uint64_t first = 1, last = u64_max(SEEDS_DEFAULT / test_sweep_step(), 40);
 	const char *range = getenv("OXBOW_SEEDS");
@@ -525,7 +572,7 @@ TEST(races_on_a_faulty_store_lose_nothing)
 	}
 	memset(&seen, 0, sizeof(seen));
 	for (uint64_t seed = first; seed <= last; seed++) {
-		world_run(seed, races_main, NULL);
+		world_run(seed, races_main, has_owner ? &w : NULL);
 		if (w.violation[0])
 			test_fail(__FILE__, __LINE__, "seed %" PRIu64 ": %s", seed, w.violation);
 	}
@@ -536,6 +583,16 @@ TEST(races_on_a_faulty_store_lose_nothing)
 	       seen.deleted_packs, seen.rewritten_packs);
 	CHECK(range ||
 	      (seen.resumed && seen.fenced && seen.abandoned && seen.damaged && seen.rewritten_packs));
+}
+
+TEST(races_on_a_faulty_store_lose_nothing)
+{
+	races_sweep(false);
+}
+
+TEST(races_on_a_store_that_ignores_conditions_lose_nothing_under_its_owners_lock)
+{
+	races_sweep(true);
 }
 
 TEST(a_seed_always_gives_the_same_run)

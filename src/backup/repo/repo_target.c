@@ -103,8 +103,11 @@ int repo_identity_check(struct repo *repo, struct objects_why *why)
 	int err, attempts = 0;
 	do
 		err = config_fetch(repo->target.store, &repo->target.id, &work, why);
-	while ((err == OXE_CORRUPT || err == OXE_DIFFERS || err == OXE_VERSION) &&
+	while ((err == OXE_CORRUPT || err == OXE_DIFFERS || err == OXE_VERSION ||
+		(!err && !uuid_equal(&work.config.owner_id, &repo->owner_id))) &&
 	       ++attempts < READ_ATTEMPTS);
+	if (!err)
+		repo->owner_id = work.config.owner_id;
 	free(work.text);
 	return err;
 }
@@ -144,12 +147,15 @@ static int conditions_probe(struct objects *store, const char *key, const char *
 		why, OXE_UNSUPPORTED,
 		"Cannot write backups to %s: it %s conditional writes (If-None-Match on S3, hard links in a "
 		"folder), "
-		"without which two writers could lose backups. Upgrade the server, or use another target.",
+		"without which two writers could lose backups. If only this cluster will ever write to it, "
+		"use --single-writer.",
 		objects_url(store), err ? "refuses" : "ignores");
 }
 
 int repo_conditions_check(struct repo *repo, struct objects_why *why)
 {
+	if (!uuid_is_nil(&repo->owner_id))
+		return repo_owner_check(&repo->target, why);
 	if (repo->honours_conditions)
 		return 0;
 	int err =
@@ -166,17 +172,23 @@ static char *copy_key_of(const struct uuid *id, char key[OBJECTS_KEY_MAX])
 }
 
 /* The duplicate goes first, so that a change is complete once repo.json shows it. */
-static int config_replace(struct repo *repo, const struct repo_config *config, struct objects_why *why)
+static int config_put(struct objects *store, const struct repo_config *config, struct objects_why *why)
 {
 	char *text = config_encode(config), key[OBJECTS_KEY_MAX];
-	assert(uuid_equal(&config->id, &repo->target.id));
-	int err = objects_put(repo->target.store, copy_key_of(&config->id, key), text, strlen(text), why);
+	int err = objects_put(store, copy_key_of(&config->id, key), text, strlen(text), why);
 	if (!err)
-		err = objects_put(repo->target.store, CONFIG_KEY, text, strlen(text), why);
-	free(repo->config_text);
-	repo->config_text = text;
-	repo->config_bytes = strlen(text);
+		err = objects_put(store, CONFIG_KEY, text, strlen(text), why);
+	free(text);
 	return err;
+}
+
+static int config_replace(struct repo *repo, const struct repo_config *config, struct objects_why *why)
+{
+	assert(uuid_equal(&config->id, &repo->target.id));
+	free(repo->config_text);
+	repo->config_text = config_encode(config);
+	repo->config_bytes = strlen(repo->config_text);
+	return config_put(repo->target.store, config, why);
 }
 
 /* For a change: a bit that was garbled on its way must not be stored, so two reads have to agree. */
@@ -214,6 +226,26 @@ int repo_passphrase_set(struct target *target, const char *passphrase, struct ob
 	rt_offload(config_lock, &work);
 	explicit_bzero(&work.keys, sizeof(work.keys));
 	return config_replace(repo, &work.config, why);
+}
+
+int repo_own(struct target *target, struct objects_why *why)
+{
+	struct repo_config config;
+	struct repo *repo;
+	int err = repo_enter(target, &repo, why);
+	if (err)
+		return err;
+	assert(repo->lock);
+	err = repo_conditions_check(repo, why);
+	if (err != OXE_UNSUPPORTED && err != OXE_ROFS)
+		return err;
+	err = config_reread(repo, &config, why);
+	config.owner_id = repo->lock->owner_id;
+	if (!err)
+		err = config_replace(repo, &config, why);
+	if (!err)
+		repo->owner_id = config.owner_id;
+	return err;
 }
 
 /* ---- opening and creating ---- */
@@ -272,6 +304,7 @@ int repo_open(struct objects *store, const struct target_options *options, struc
 				       .is_encrypted = work.keys.is_encrypted,
 				       .id = work.config.id};
 	repo->keys = work.keys;
+	repo->owner_id = work.config.owner_id;
 	repo->tuning = (struct repo_tuning){.pack_bytes = 48 * MiB,
 					    .index_pack_bytes = 4 * MiB,
 					    .checkpoint_chunks = 16 * GiB / REPO_CHUNK_BYTES,
@@ -285,7 +318,7 @@ int repo_open(struct objects *store, const struct target_options *options, struc
 	return 0;
 }
 
-static char *config_make(const struct target_options *options, struct uuid *id)
+static struct repo_config config_make(const struct target_options *options)
 {
 	struct rt *rt = rt_current();
 	struct config_work work = {.passphrase = options->passphrase, .config.id = rt_random_uuid(rt)};
@@ -296,8 +329,7 @@ static char *config_make(const struct target_options *options, struct uuid *id)
 	rt_random(rt, work.keys.master, sizeof(work.keys.master));
 	rt_offload(config_lock, &work);
 	explicit_bzero(&work.keys, sizeof(work.keys));
-	*id = work.config.id;
-	return config_encode(&work.config);
+	return work.config;
 }
 
 int repo_create(struct objects *store, const struct target_options *options, struct objects_why *why)
@@ -315,14 +347,19 @@ int repo_create(struct objects *store, const struct target_options *options, str
 	if (err)
 		return err;
 
-	struct uuid id;
-	char *text = config_make(options, &id), copy_key[OBJECTS_KEY_MAX];
+	struct repo_config config = config_make(options);
+	const struct uuid id = config.id;
+	char *text = config_encode(&config), copy_key[OBJECTS_KEY_MAX];
 	err = objects_put(store, copy_key_of(&id, copy_key), text, strlen(text), why);
 	if (!err)
 		err = conditions_probe(store, copy_key, text, strlen(text), why);
-	bool is_copy_unused = err == OXE_UNSUPPORTED;
-	if (!err)
+	bool is_copy_unused = err == OXE_UNSUPPORTED && uuid_is_nil(&options->owner_id);
+	if (err == OXE_UNSUPPORTED && !is_copy_unused) {
+		config.owner_id = options->owner_id;
+		err = config_put(store, &config, why);
+	} else if (!err) {
 		err = create_decided(store, CONFIG_KEY, text, strlen(text), why);
+	}
 	if (err == OXE_EXISTS) {
 		struct config_work winner = {0};
 		err = config_fetch(store, &(struct uuid){0}, &winner, why);

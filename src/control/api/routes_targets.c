@@ -166,6 +166,8 @@ static struct js *settings_take(const struct call *c, struct target_settings *s,
 				      .credentials = js_text(js_get(body, "credentials")),
 				      .passphrase = js_text(js_get(body, "passphrase")),
 				      .new_passphrase = js_text(js_get(body, "new_passphrase")),
+				      .is_single_writer = arg_bool(c, "is_single_writer"),
+				      .takes_over = arg_bool(c, "take_over"),
 				      .is_read_only =
 					      arg_is_set(c, "is_read_only") ? &values->is_read_only : NULL,
 				      .timeout_s = arg_is_set(c, "timeout_s") ? &values->timeout_s : NULL};

@@ -41,6 +41,8 @@ struct target_settings {
 	const char
 		*new_passphrase; /* secret; only in an update. It replaces the passphrase in the target too */
 	const bool *is_read_only;
+	bool is_single_writer; /* if the server lacks conditional PUT, this cluster becomes the target's owner */
+	bool takes_over;       /* the same, also if another cluster owns it */
 	const uint64_t *timeout_s; /* 0: the default */
 };
 

@@ -2,6 +2,7 @@
  * backup_impl.h: what the files about targets and backups share.
  *
  *     backup_target.c    target records, and opening a target
+ *     backup_lock.c      the lock of a target that has a single writer
  *     backup_create.c    the "backup" job
  *     backup_source.c    reading a snapshot, and which parts of it changed
  *     backup_last.c      the last-backup records and the snapshots that are kept
@@ -14,6 +15,7 @@
 #define OXBOW_CONTROL_BACKUP_BACKUP_IMPL_H
 
 #include "backup/repo/repo.h"
+#include "backup/repo/repo_owner.h"
 #include "control/backup/backup.h"
 
 /* This node's last attempt to read a target, for backup_protection.c. */
@@ -48,6 +50,7 @@ struct open_target {
 	struct objects *store;
 	struct job_run *run;
 	struct repo_control control; /* cancelled when the job must stop */
+	struct repo_lock lock;
 	struct uuid record_id;
 	bool is_visit;
 	bool was_initialised; /* opening it made the repository */
@@ -65,6 +68,13 @@ int target_failed(const struct open_target *t, int err, const struct objects_why
 int target_call_big(struct backups *b, int (*fn)(void *ctx), void *ctx);
 /* OXE_ROFS. Does not suspend. */
 OX_CHECKED int target_writable_check(struct backups *b, const char *name, struct node_why *why);
+
+/* ---- backup_lock.c ---- */
+
+/* How a target names this cluster as its owner. */
+OX_CHECKED int target_owner_id(struct backups *b, struct uuid *id, struct node_why *why);
+/* Does not suspend. */
+void target_lock_attach(struct open_target *t, const struct uuid *owner_id);
 
 /* ---- backup_source.c ---- */
 

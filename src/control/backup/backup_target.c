@@ -82,6 +82,7 @@ struct js *backup_target_describe(struct backups *b, const char *name)
 	}
 	js_set_bool(o, "is_encrypted", js_true(js_get(d->value, "is_encrypted")));
 	js_set_bool(o, "is_read_only", js_true(js_get(d->value, "is_read_only")));
+	js_set_bool(o, "is_single_writer", js_true(js_get(d->value, "is_single_writer")));
 	js_set_bool(o, "was_initialised", js_true(js_get(d->value, "was_initialised")));
 	js_set_bool(o, "has_credentials", target_secret_is_set(d->value, "credentials"));
 	js_set_bool(o, "has_ca", *document_text(d->value, "ca"));
@@ -103,6 +104,10 @@ int target_writable_check(struct backups *b, const char *name, struct node_why *
 	if (strcmp(document_text(d->value, "kind"), "longhorn") == 0) {
 		why_set(why, OXE_ROFS, "target %s holds Longhorn's backups, which Oxbow only reads", name);
 		why_hint(why, "for Oxbow's own backups, add a target with another URL");
+	} else if (js_true(js_get(d->value, "is_single_writer"))) {
+		why_set(why, OXE_ROFS, "target %s has a single writer, and is read-only in this cluster",
+			name);
+		why_hint(why, "once no other cluster writes to it: oxbow target update %s --take-over", name);
 	} else {
 		why_set(why, OXE_ROFS, "target %s was added as read-only", name);
 		why_hint(why, "to change that: oxbow target update %s --read-write", name);
@@ -305,6 +310,7 @@ static int record_open(struct open_target *t, struct js *record, uint64_t patien
 	limits_set(t, record, patience_ns, &location);
 	struct target_options options = {.passphrase = document_text(record, "passphrase"),
 					 .key_cache = b->keys,
+					 .owner_id = document_uuid(record, "owner"),
 					 .expected_id = document_uuid(record, "repository")};
 	struct objects_why said = {""};
 	if (!b->factory)
@@ -331,6 +337,8 @@ static int record_open(struct open_target *t, struct js *record, uint64_t patien
 	}
 	if (err)
 		t->public.target = NULL;
+	else if (!uuid_is_nil(&options.owner_id))
+		target_lock_attach(t, &options.owner_id);
 	if (!err && *kind && (strcmp(kind, "longhorn") == 0) != (t->public.target->format == TARGET_LONGHORN))
 		err = OXE_DIFFERS;
 	if (*kind && (err == OXE_NOENT || err == OXE_DIFFERS))
@@ -427,7 +435,9 @@ static int write_probe(struct open_target *t, struct node_why *why)
 	char key[64], node[UUID_TEXT_LEN + 1];
 	struct objects_why said = {""};
 	snprintf(key, sizeof(key), "probe-%s", uuid_format(node_id(t->backups->node), node));
-	int err = target_failed(t, objects_put(t->store, key, node, UUID_TEXT_LEN, &said), &said, why);
+	int err = target_failed(t, repo_owner_check(t->public.target, &said), &said, why);
+	if (!err)
+		err = target_failed(t, objects_put(t->store, key, node, UUID_TEXT_LEN, &said), &said, why);
 	if (!err && objects_delete(t->store, key, &said) != 0)
 		LOG_WARN("target.cannot_delete", "backups can be made, but their space cannot be freed",
 			 F_STR("target", t->public.name), F_STR("cause", said.text));
@@ -481,6 +491,10 @@ static int settings_apply(struct js *record, const struct target_settings *s, st
 		js_set_text(record, "new_passphrase", "");
 	if (s->new_passphrase && !target_secret_is_set(record, "new_passphrase"))
 		js_set_text(record, "new_passphrase", s->new_passphrase);
+	if ((s->is_single_writer || s->takes_over) && s->is_read_only && *s->is_read_only)
+		return why_set(why, OXE_INVAL, "a cluster that only reads a target cannot be its writer");
+	if (s->is_single_writer || s->takes_over)
+		js_set_bool(record, "is_read_only", false);
 	if (s->is_read_only)
 		js_set_bool(record, "is_read_only", *s->is_read_only);
 	if (s->timeout_s && *s->timeout_s > TIMEOUT_MAX_S)
@@ -550,6 +564,39 @@ static int passphrase_change_finish(struct open_target *t, const char *passphras
 	return err;
 }
 
+/* The record's "owner" is this cluster's id, whoever owns the target. */
+static int owner_note(struct backups *b, struct js *record, struct node_why *why)
+{
+	struct uuid id;
+	int err = target_owner_id(b, &id, why);
+	if (!err)
+		js_set_uuid(record, "owner", &id);
+	return err;
+}
+
+/* Another cluster's target becomes read-only here. If the user asked to write, it does not, and the test of writing says why that fails. */
+static int ownership_settle(struct open_target *t, struct js *record, const struct target_settings *s,
+			    struct node_why *why)
+{
+	struct target *target = t->public.target;
+	struct objects_why said = {""};
+	struct uuid owner_id = repo_owner(target);
+	if (uuid_is_nil(&owner_id) && !s->is_single_writer && !s->takes_over)
+		return 0;
+	int err = owner_note(t->backups, record, why);
+	if (err)
+		return err;
+	const struct uuid own_id = document_uuid(record, "owner");
+	target_lock_attach(t, &own_id);
+	if (uuid_is_nil(&owner_id) || s->takes_over)
+		err = target_failed(t, repo_own(target, &said), &said, why);
+	else if (!uuid_equal(&owner_id, &own_id) && !s->is_single_writer && !s->is_read_only)
+		js_set_bool(record, "is_read_only", true);
+	owner_id = repo_owner(target);
+	js_set_bool(record, "is_single_writer", !uuid_is_nil(&owner_id));
+	return err;
+}
+
 /* Tests the record with these settings, and stores it. Takes `record`. */
 static int record_store(struct backups *b, const char *name, struct js *record, uint64_t revision,
 			const struct target_settings *settings, struct node_why *why)
@@ -558,6 +605,8 @@ static int record_store(struct backups *b, const char *name, struct js *record, 
 	int err = settings_apply(record, settings, why);
 	if (!err)
 		err = target_secrets_unwrap(b->node, name, record, why);
+	if (!err && (settings->is_single_writer || settings->takes_over))
+		err = owner_note(b, record, why);
 	if (!err)
 		err = record_open(t, record, 0, why);
 	if (err && strstr(why->hint, "target check")) /* it tests only what is stored */
@@ -572,7 +621,9 @@ static int record_store(struct backups *b, const char *name, struct js *record, 
 			js_set_bool(record, "was_initialised", true);
 		if (is_longhorn)
 			js_set_bool(record, "is_read_only", true);
-		if (!js_true(js_get(record, "is_read_only")))
+		else
+			err = ownership_settle(t, record, settings, why);
+		if (!err && !js_true(js_get(record, "is_read_only")))
 			err = write_probe(t, why);
 	}
 	if (!err && settings->new_passphrase)
@@ -581,7 +632,8 @@ static int record_store(struct backups *b, const char *name, struct js *record, 
 		target_leave(t);
 		js_free(record);
 		/* The settings are wrong, not the caller's role or the path of the request. */
-		return err == OXE_PERM || err == OXE_NOENT || err == OXE_IO ? OXE_INVAL : err;
+		return err == OXE_PERM || err == OXE_NOENT || err == OXE_IO || err == OXE_ROFS ? OXE_INVAL
+											       : err;
 	}
 	err = target_secrets_put(b->node, name, record, revision, why);
 	if (!err && settings->new_passphrase)

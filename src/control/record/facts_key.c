@@ -74,7 +74,8 @@ enum fact_scope fact_scope(const char *key, struct uuid *volume_id)
 	char text[UUID_TEXT_LEN + 1];
 	if (fact_key_after(key, "name/") || fact_key_after(key, "alive/") || fact_is_attachment(key) ||
 	    fact_key_after(key, "lease/") || fact_key_after(key, "local/") || strcmp(key, "leader") == 0 ||
-	    strcmp(key, "settings") == 0 || fact_key_after(key, "group/") || document_key_is(key))
+	    strcmp(key, "settings") == 0 || fact_key_after(key, "group/") ||
+	    fact_key_after(key, "target-lock/") || document_key_is(key))
 		return FACT_OF_NOBODY;
 	struct uuid pool_id;
 	const char *pair = fact_key_after(key, "reap/");
