@@ -108,6 +108,9 @@ static void body_set_aws_variables(const struct cli *cli, struct js *body)
 			text_printf(&lines, "%s=%s\n", names[i], value);
 	}
 	show_remark(cli, "using the credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY");
+	if (strstr(lines.data, "AWS_SESSION_TOKEN="))
+		show_warning(cli, "these credentials are temporary: renew them with 'oxbow target update', "
+				  "or give the daemons a source of their own");
 	body_take_secret(body, "credentials", lines.data);
 }
 

@@ -8,23 +8,17 @@
 #include "base/base64.h"
 #include "base/log.h"
 #include "data/export/keyring.h"
+#include "host/host_command.h"
 
-#include <errno.h>
 #include <fcntl.h>
-#include <poll.h>
-#include <signal.h>
-#include <spawn.h>
 #include <stdio.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
-#include <time.h>
 #include <unistd.h>
 
 #define CREDENTIAL_NAME "oxbow-master-key"
 #define SECRET_LABEL	"oxbow.storage%2Fmaster-key"
 #define COMMAND_MS	10000
-#define COMMAND_POLL_MS 10
 #define REMOTE_POLL_NS	(30 * NS_PER_S)
 #define REMOTE_RETRY_NS (4 * NS_PER_S)
 #define CAUSE_SIZE	200
@@ -77,71 +71,13 @@ static void file_run(void *arg)
 		close(fd);
 }
 
-/* In a process group of its own, so that a pipeline can be killed whole. Its standard error may quote secrets, and is dropped. */
-static int command_spawn(const char *command, int out_fd, pid_t *pid)
-{
-	posix_spawn_file_actions_t actions;
-	posix_spawnattr_t attributes;
-	sigset_t none, every;
-	sigemptyset(&none);
-	sigfillset(&every);
-	posix_spawn_file_actions_init(&actions);
-	posix_spawn_file_actions_adddup2(&actions, out_fd, STDOUT_FILENO);
-	posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
-	posix_spawn_file_actions_addopen(&actions, STDERR_FILENO, "/dev/null", O_WRONLY, 0);
-	posix_spawn_file_actions_addclosefrom_np(&actions, STDERR_FILENO + 1);
-	posix_spawnattr_init(&attributes);
-	posix_spawnattr_setsigmask(&attributes, &none);
-	posix_spawnattr_setsigdefault(&attributes, &every);
-	posix_spawnattr_setflags(&attributes,
-				 POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETPGROUP);
-	char *const argv[] = {(char *)"sh", (char *)"-c", (char *)command, NULL};
-	int err = posix_spawn(pid, "/bin/sh", &actions, &attributes, argv, environ);
-	posix_spawnattr_destroy(&attributes);
-	posix_spawn_file_actions_destroy(&actions);
-	return err;
-}
-
-static int64_t now_ms(void)
-{
-	struct timespec now;
-	clock_gettime(CLOCK_MONOTONIC, &now);
-	return now.tv_sec * 1000 + now.tv_nsec / 1000000;
-}
-
 static void command_run(void *arg)
 {
 	struct reading *r = arg;
-	int fds[2] = {-1, -1}, status = 0;
-	pid_t pid = 0, ended = 0;
-	int err = pipe2(fds, O_CLOEXEC) ? errno : command_spawn(r->place, fds[1], &pid);
-	close(fds[1]);
-	struct pollfd out = {.fd = fds[0], .events = POLLIN};
-	/* The pipe is drained after the exit, but not to its end: a helper that the command left running may hold it. */
-	for (int64_t deadline_ms = now_ms() + COMMAND_MS; !err && now_ms() < deadline_ms;) {
-		if (poll(&out, 1, ended ? 0 : COMMAND_POLL_MS) > 0) {
-			ssize_t n = read(out.fd, r->bytes + r->len_bytes, sizeof(r->bytes) - r->len_bytes);
-			r->len_bytes += n > 0 ? (size_t)n : 0;
-			out.fd = n > 0 ? out.fd : -1;
-		} else if (ended) {
-			break;
-		} else {
-			ended = waitpid(pid, &status, WNOHANG);
-		}
-	}
-	close(fds[0]);
-	if (err || ended < 0) {
-		errno = err ? err : ECHILD;
-		snprintf(r->cause, sizeof(r->cause), "%m");
-	} else if (!ended) {
-		kill(-pid, SIGKILL);
-		waitpid(pid, NULL, 0);
-		snprintf(r->cause, sizeof(r->cause), "it did not finish within %d s", COMMAND_MS / 1000);
-	} else if (status) {
-		snprintf(r->cause, sizeof(r->cause),
-			 WIFEXITED(status) ? "it exited with status %d" : "signal %d ended it",
-			 WIFEXITED(status) ? WEXITSTATUS(status) : WTERMSIG(status));
-	}
+	struct host_command command = {r->place, COMMAND_MS, r->bytes, sizeof(r->bytes)};
+	host_command_run(&command);
+	r->len_bytes = command.len_bytes;
+	snprintf(r->cause, sizeof(r->cause), "%s", command.cause);
 }
 
 /* As keyring_parse. A cause that names its line is put in `room`. */

@@ -5,13 +5,18 @@ tests/backup/objects_test.py [NAME ...]
 """
 
 import collections
+import contextlib
 import email.utils
+import http.server
+import json
 import os
 import pathlib
 import socket
 import subprocess
 import sys
+import threading
 import time
+import urllib.parse
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import s3_server
@@ -124,6 +129,87 @@ def a_session_token_works():
     return None
 
 
+class Issuer(http.server.BaseHTTPRequestHandler):
+    """STS for a POST, and a container's endpoint for a GET. Each request takes the next of server.replies: keys, or a status."""
+
+    def log_message(self, *_):
+        pass
+
+    def do_GET(self):  # noqa: N802
+        form = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
+        self.server.asked.append(dict(urllib.parse.parse_qsl(form)) or self.headers["Authorization"])
+        status, keys = 200, self.server.replies.pop(0)
+        if isinstance(keys, int):
+            status, body = keys, "<ErrorResponse><Error><Code>AccessDenied</Code><Message>hunter2</Message></Error></ErrorResponse>"
+        elif form:
+            body = "".join(f"<{name}>{value}</{name}>" for name, value in keys.items())
+            for name in ("Credentials", "AssumeRoleWithWebIdentityResult", "AssumeRoleWithWebIdentityResponse"):
+                body = f"<{name}>{body}</{name}>"
+        else:
+            body = json.dumps({name.removeprefix("Session"): value for name, value in keys.items()})
+        self.send_response(status)
+        self.end_headers()
+        self.wfile.write(body.encode())
+
+    do_POST = do_GET  # noqa: N815
+
+
+@contextlib.contextmanager
+def issuer_running():
+    with http.server.HTTPServer(("127.0.0.1", 0), Issuer) as server:
+        server.url, server.asked, server.replies = f"http://127.0.0.1:{server.server_port}/", [], []
+        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
+        try:
+            yield server
+        finally:
+            server.shutdown()
+
+
+def keys_lasting(seconds):
+    return plain.temporary_keys() | {"Expiration": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + seconds))}
+
+
+def a_web_identity_and_a_container_endpoint_give_keys_that_are_kept_and_renewed():
+    if plain.kind != "minio":
+        return "this radosgw has no STS"
+    url, token = plain.bucket(), pathlib.Path(plain.folder, "token")
+    token.write_text("hunter2+/=\n")
+    form = {"Action": "AssumeRoleWithWebIdentity", "Version": "2011-06-15", "RoleArn": "arn:aws:iam::1:role/r", "RoleSessionName": "oxbow"}
+    with issuer_running() as issuer, FaultyProxy(plain) as proxy:
+        web = {"AWS_WEB_IDENTITY_TOKEN_FILE": str(token), "AWS_ROLE_ARN": form["RoleArn"], "AWS_ENDPOINT_URL_STS": issuer.url}
+        container = {"AWS_CONTAINER_CREDENTIALS_FULL_URI": issuer.url, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": str(token),
+                     "AWS_CONTAINER_AUTHORIZATION_TOKEN": "the file takes precedence"}
+        for env, request in ((web, form | {"WebIdentityToken": "hunter2+/="}), (container, "hunter2+/=")):
+            # Keys that are due by the clock, an outage, keys that the server calls expired, and keys that last.
+            issuer.asked, issuer.replies = [], [keys_lasting(0), 503, keys_lasting(3600), keys_lasting(3600)]
+            proxy.expired.add(issuer.replies[2]["AccessKeyId"])
+            works(url, proxy.endpoint, credentials="", env=env)
+            expect(issuer.asked == [request] * 4, f"{issuer.asked}")
+            issuer.replies = [403]
+            fails("PERM", "HTTP 403 AccessDenied", url, proxy.endpoint, calls="create a 9", credentials="", env=env)
+        fails("INVAL", "AWS_ROLE_ARN", url, proxy.endpoint, credentials="", env=web | {"AWS_ROLE_ARN": ""})
+        token.unlink()
+        fails("PERM", "cannot read the token file", url, proxy.endpoint, credentials="", env=web)
+    return None
+
+
+def a_credential_process_runs_only_from_the_clients_own_configuration():
+    url, folder = plain.bucket(), pathlib.Path(plain.folder)
+    (folder / "the keys").write_text(json.dumps({"Version": 1, "AccessKeyId": ACCESS_KEY, "SecretAccessKey": SECRET_KEY}))
+    profile = f'credential_process = "/bin/cat" "{folder}/the keys"; echo >>{folder}/runs\n'
+    fails("INVAL", "AWS_CONFIG_FILE", url, plain.endpoint, credentials="[default]\n" + profile)
+    expect(not (folder / "runs").exists(), "a target's settings ran a command")
+    (folder / "config").write_text(f"[default]\ncredential_process = echo hunter2 >&2; exit 3\n[profile backup]\n{profile}")
+    env = {"AWS_CONFIG_FILE": str(folder / "config")}
+    works(url, plain.endpoint, credentials="", env=env | {"AWS_PROFILE": "backup"})
+    expect((folder / "runs").read_text() == "\n", "it ran for each request")
+    with FaultyProxy(plain) as proxy:
+        proxy.fail_next(s3_error(403, "InvalidAccessKeyId"))
+        works(url, proxy.endpoint, credentials="", env=env | {"AWS_PROFILE": "backup"})
+    expect((folder / "runs").read_text() == "\n" * 3, "keys without an expiry were kept after they were revoked")
+    fails("PERM", "exited with status 3", url, plain.endpoint, credentials="", env=env)
+
+
 def each_refusal_names_its_cause():
     url = plain.bucket()
     fails("PERM", "does not know the access key", url, plain.endpoint, credentials=KEYS.replace(ACCESS_KEY, "nobody"))
@@ -232,6 +318,8 @@ TESTS = (
     the_region_is_found_unless_a_wrong_one_is_given,
     credentials_come_from_the_usual_variables,
     a_session_token_works,
+    a_web_identity_and_a_container_endpoint_give_keys_that_are_kept_and_renewed,
+    a_credential_process_runs_only_from_the_clients_own_configuration,
     each_refusal_names_its_cause,
     passing_faults_are_retried,
     a_create_whose_reply_was_lost_is_never_reported_as_a_conflict,

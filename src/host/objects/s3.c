@@ -33,7 +33,8 @@ struct call {
 	char host[S3_HOST_SIZE];
 	bool may_have_written; /* by an attempt whose outcome is not known */
 	bool has_changed_region, has_stalled;
-	uint64_t stall_ns; /* how long the last attempt was allowed to be silent */
+	bool are_keys_stale, has_renewed_keys; /* stale: the server does not know them, or no longer */
+	uint64_t stall_ns;		       /* how long the last attempt was allowed to be silent */
 	uint64_t retry_after_ns;
 };
 
@@ -47,9 +48,9 @@ static void transfer_describe(struct s3 *s3, const struct objects_request *r, st
 	t->len_bytes = r->op == OBJECTS_LIST ? LISTING_MAX_BYTES : r->len_bytes;
 	t->connect_timeout_ns = u64_min(CONNECT_MAX_NS, s3->store.patience_ns / 3);
 	snprintf(t->region, sizeof(t->region), "%s", s3->region);
-	text_printf(&t->path, "%s/", s3->settings->base_path);
-	if (!s3->settings->is_virtual)
-		text_printf(&t->path, "%s%s", s3->settings->bucket, r->op == OBJECTS_LIST ? "" : "/");
+	text_printf(&t->path, "%s/", t->settings->base_path);
+	if (!t->settings->is_virtual)
+		text_printf(&t->path, "%s%s", t->settings->bucket, r->op == OBJECTS_LIST ? "" : "/");
 	if (r->op != OBJECTS_LIST) {
 		s3_encode(&t->path, root, true);
 		s3_encode(&t->path, r->key, true);
@@ -76,10 +77,10 @@ static void transfer_describe(struct s3 *s3, const struct objects_request *r, st
 }
 
 /* Text from libcurl or the server may quote what we sent. */
-static void secrets_hide(const struct s3_settings *settings, char *text, size_t size_bytes)
+static void secrets_hide(const struct s3_transfer *t, char *text, size_t size_bytes)
 {
-	const char *secrets[] = {settings->given.access_key, settings->given.secret_key,
-				 settings->given.session_token};
+	const struct objects_credentials *keys = s3_transfer_keys(t);
+	const char *secrets[] = {keys->access_key, keys->secret_key, keys->session_token};
 	for (size_t i = 0; i < ARRAY_COUNT(secrets); i++) {
 		/* By its beginning, since the text may have been cut inside it. */
 		size_t length = secrets[i] ? u64_min(strlen(secrets[i]), 12) : 0;
@@ -97,7 +98,7 @@ static void secrets_hide(const struct s3_settings *settings, char *text, size_t 
 static int transport_failure(struct call *c, struct s3_transfer *t)
 {
 	struct objects_why *cause = &c->request->cause;
-	secrets_hide(t->settings, t->curl_text, sizeof(t->curl_text));
+	secrets_hide(t, t->curl_text, sizeof(t->curl_text));
 	const char *detail = t->curl_text[0] ? t->curl_text : curl_easy_strerror(t->curl_code);
 	if (t->proxy_status == 407)
 		return objects_fail(cause, OXE_PERM,
@@ -157,8 +158,8 @@ static int refusal(struct call *c, const struct s3_transfer *t)
 	struct objects_why *cause = &c->request->cause;
 	struct s3_error error;
 	s3_error_parse(t->reply ? t->reply : "", t->reply ? t->received_bytes : 0, &error);
-	secrets_hide(t->settings, error.message, sizeof(error.message));
-	secrets_hide(t->settings, error.code, sizeof(error.code));
+	secrets_hide(t, error.message, sizeof(error.message));
+	secrets_hide(t, error.code, sizeof(error.code));
 	char said[sizeof(error) + 32];
 	snprintf(said, sizeof(said), "HTTP %ld%s%s%s%s", t->status, error.code[0] ? " " : "", error.code,
 		 error.message[0] ? ": " : "", error.message);
@@ -189,6 +190,8 @@ static int refusal(struct call *c, const struct s3_transfer *t)
 		return objects_fail(cause, OXE_INVAL,
 				    "%s has no bucket %s. Create it first, or correct the URL", c->host,
 				    t->settings->bucket);
+	c->are_keys_stale = CODE_IS("InvalidAccessKeyId", "ExpiredToken", "InvalidToken", "InvalidTokenId",
+				    "TokenRefreshRequired");
 	if (CODE_IS("InvalidAccessKeyId"))
 		return objects_fail(
 			cause, OXE_PERM,
@@ -308,16 +311,24 @@ static int attempt(struct call *c)
 {
 	struct s3 *s3 = c->s3;
 	struct s3_transfer *t = s3_transfer_new(s3->settings);
+	struct s3_source *source = t->settings->source;
+	int err =
+		source ? s3_source_keys(source, s3->pool, &s3->store, &t->temporary, &c->request->cause) : 0;
+	c->request->have_keys_expired = err == OXE_PERM; /* a job waits for its source to recover */
+	if (err) {
+		s3_transfer_free(t);
+		return err;
+	}
 	transfer_describe(s3, c->request, t);
 	t->session = s3->idle_count > 0 ? s3->idle[--s3->idle_count] : NULL;
-	s3_settings_host(s3->settings, s3->region, c->host);
+	s3_settings_host(t->settings, s3->region, c->host);
 	objects_count(&s3->store, c->request->op);
 
 	/* A dead connection is best left soon, and a slow server waited for. Only a second attempt tells them apart. */
 	uint64_t first_ns = s3->store.patience_ns / 2, began_ns = rt_now_ns(s3->store.rt);
 	c->stall_ns = objects_silence_ns(&s3->store, t->op,
 					 c->has_stalled || s3->is_slow ? 2 * first_ns : first_ns);
-	int err = blocking_run(s3->pool, &s3->store, &t->task, c->stall_ns);
+	err = blocking_run(s3->pool, &s3->store, &t->task, c->stall_ns);
 	if (err) {
 		c->may_have_written = c->has_stalled = true;
 		return err == OXE_CANCELLED ? err
@@ -327,6 +338,11 @@ static int attempt(struct call *c)
 	}
 	s3->is_slow |= c->has_stalled && rt_now_ns(s3->store.rt) - began_ns > first_ns;
 	err = reply_take(c, t);
+	if (source && c->are_keys_stale && !c->has_renewed_keys) {
+		s3_source_expire(source, t->temporary.access_key);
+		c->has_renewed_keys = true;
+		err = OXE_NOTREADY;
+	}
 	s3->has_connected |= t->sends > 0;
 	bool is_refused = (t->status >= 300 && t->status < 500) || t->status == 501 || t->status == 507;
 	c->may_have_written |= t->sends > (is_refused ? 1U : 0U);

@@ -2,8 +2,9 @@
  * s3.h: an S3 bucket as an object store, and its parts.
  *
  *   s3_settings.c   the endpoint, region and credentials, from the target, its credentials file and the environment
+ *   s3_temporary.c  keys that expire, and their sources
  *   s3_sign.c       Signature Version 4. libcurl's own signs several of our requests wrongly
- *   s3_xml.c        listings and error documents
+ *   s3_xml.c        listings, error documents and the reply of STS
  *   s3_http.c       one HTTP exchange, on a thread
  *   s3.c            requests: what a reply means, and when to try again
  */
@@ -25,6 +26,7 @@ OX_CHECKED int s3_open(struct rt *rt, const struct objects_location *location, s
 struct s3_settings {
 	atomic_uint references;
 	struct objects_credentials given; /* every field resolved; NULL where there is none */
+	struct s3_source *source;	  /* not NULL: it has the keys, and `given` has none */
 	char bucket[256];
 	char host[300];	     /* with its port; "" for AWS, whose host depends on the region */
 	char base_path[256]; /* "", or "/part" of an endpoint behind a gateway */
@@ -38,6 +40,40 @@ void s3_settings_put(struct s3_settings *settings);
 bool s3_settings_equal(const struct s3_settings *a, const struct s3_settings *b);
 void s3_settings_host(const struct s3_settings *settings, const char *region, char host[S3_HOST_SIZE]);
 bool s3_region_is_valid(const char *region);
+/* A copy without the white space around it, which a variable made from a file often has. NULL if nothing is left. */
+char *s3_trimmed(const char *text);
+
+struct s3_file {
+	const char *path;
+	struct text content;
+	int os_errno;
+};
+
+void s3_file_read(void *arg); /* a struct s3_file. Blocks. */
+
+/* ---- s3_temporary.c ---- */
+
+struct s3_temporary {
+	struct objects_credentials keys;
+	int64_t expires_s; /* since 1970; INT64_MAX: never */
+};
+
+/* The first two are the contents of this process's own files, or "". `chosen_profile` may be NULL. *out is NULL if there is no source. */
+OX_CHECKED int s3_source_find(const char *credentials_file, const char *config_file,
+			      const char *chosen_profile, struct s3_source **out, struct objects_why *why);
+/* A copy of the current keys. Suspends if they are due for renewal. OXE_PERM: the source refuses; OXE_NOTREADY; OXE_CANCELLED. */
+OX_CHECKED int s3_source_keys(struct s3_source *source, struct blocking_pool *pool, struct objects *store,
+			      struct objects_credentials *out, struct objects_why *why);
+/* The server no longer takes these keys, which the source gave. */
+void s3_source_expire(struct s3_source *source, const char *access_key);
+
+/* A setting in an AWS credentials or config file, as it is written; to be free()d. NULL: there is none. */
+char *s3_profile_value(const char *file, bool is_config, const char *profile, const char *name);
+bool s3_container_url_is_safe(const char *text);
+/* What a credential_process or a container's endpoint gives. Free out->keys in any case. */
+bool s3_temporary_json_parse(const char *text, size_t len_bytes, bool is_process, struct s3_temporary *out);
+/* Sets the time, from RFC 3339 or NULL. False unless that is valid, and the keys are complete and safe in a header. */
+bool s3_temporary_finish(struct s3_temporary *out, const char *expiration);
 
 /* ---- s3_sign.c ---- */
 
@@ -68,6 +104,8 @@ void s3_error_parse(const char *xml, size_t len_bytes, struct s3_error *out);
 /* One page of ListObjectsV2 into an empty listing. Keys lose `root`, and those outside root + prefix are left out. OXE_PROTO. */
 OX_CHECKED int s3_listing_parse(const char *xml, size_t len_bytes, const char *root, const char *prefix,
 				struct objects_listing *page);
+/* The reply to AssumeRoleWithWebIdentity. Free out->keys in any case. */
+bool s3_temporary_xml_parse(const char *xml, size_t len_bytes, struct s3_temporary *out);
 
 /* ---- s3_http.c ---- */
 
@@ -81,7 +119,8 @@ void s3_session_free(struct s3_session *session);
 struct s3_transfer {
 	struct blocking_task task;
 	struct s3_settings *settings;
-	struct s3_session *session; /* made if NULL */
+	struct objects_credentials temporary; /* its own copy of the keys, if the settings have a source */
+	struct s3_session *session;	      /* made if NULL */
 	enum objects_op op;
 	char region[S3_REGION_SIZE];
 	struct text path, query;
@@ -111,5 +150,22 @@ struct s3_transfer {
 /* Takes a reference to the settings. The caller fills in the request, and passes `task` to blocking_run(). */
 struct s3_transfer *s3_transfer_new(struct s3_settings *settings);
 void s3_transfer_free(struct s3_transfer *transfer);
+const struct objects_credentials *s3_transfer_keys(const struct s3_transfer *transfer);
+
+#define S3_FETCH_MAX_BYTES (64 * KiB)
+
+/* A request for credentials: not signed, not redirected, and over within 10 s. */
+struct s3_fetch {
+	const char *url;
+	const char *form, *authorization; /* either may be NULL. With a form it is a POST */
+	bool is_direct;			  /* no proxy */
+
+	/* Results. */
+	const char *failure; /* a constant text; NULL if there was a reply */
+	long status;
+	struct text reply;
+};
+
+void s3_http_fetch(struct s3_fetch *fetch); /* Blocks. */
 
 #endif

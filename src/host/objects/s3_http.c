@@ -14,6 +14,7 @@
 #define PIECE_BYTES	 (256 * KiB)
 #define SMALL_BODY_BYTES (1 * MiB)
 #define ERROR_MAX_BYTES	 (64 * KiB)
+#define FETCH_MS	 10000L
 #define POLL_MS		 100 /* how soon an abandoned transfer ends */
 
 _Static_assert(sizeof(((struct s3_transfer *)0)->curl_text) >= CURL_ERROR_SIZE,
@@ -229,7 +230,7 @@ static struct curl_slist *headers_make(struct s3_transfer *t, const char *method
 	struct tm parts;
 	strftime(now, sizeof(now), "%Y%m%dT%H%M%SZ", gmtime_r(&(time_t){time(NULL)}, &parts));
 
-	const struct objects_credentials *keys = &t->settings->given;
+	const struct objects_credentials *keys = s3_transfer_keys(t);
 	const struct s3_header headers[] = {
 		{"content-md5", has_md5 ? md5 : NULL},
 		{"host", host},
@@ -390,6 +391,7 @@ void s3_transfer_free(struct s3_transfer *t)
 		s3_session_free(t->session);
 	transfers_running--;
 	s3_settings_put(t->settings);
+	objects_credentials_free(&t->temporary);
 	text_free(&t->path);
 	text_free(&t->query);
 	free(t->reply);
@@ -408,4 +410,56 @@ struct s3_transfer *s3_transfer_new(struct s3_settings *settings)
 				  .settings = settings};
 	settings->references++;
 	return t;
+}
+
+const struct objects_credentials *s3_transfer_keys(const struct s3_transfer *t)
+{
+	return t->settings->source ? &t->temporary : &t->settings->given;
+}
+
+static size_t on_fetched(char *bytes, size_t size, size_t count, void *arg)
+{
+	struct text *reply = arg;
+	if (reply->len_bytes + size * count > S3_FETCH_MAX_BYTES)
+		return 0;
+	text_add_bytes(reply, bytes, size * count);
+	return size * count;
+}
+
+static CURLcode fetch_perform(struct s3_fetch *f)
+{
+	struct curl_slist *headers = NULL;
+	const char *ca_file = getenv("AWS_CA_BUNDLE");
+	CURL *easy = curl_easy_init();
+	if (!easy)
+		mem_exhausted("an HTTP client");
+	header_add(&headers, "Expect", "");
+	if (f->authorization)
+		header_add(&headers, "Authorization", f->authorization);
+	curl_easy_setopt(easy, CURLOPT_URL, f->url);
+	curl_easy_setopt(easy, CURLOPT_NOSIGNAL, 1L);
+	curl_easy_setopt(easy, CURLOPT_USERAGENT, "oxbow/" OXBOW_VERSION);
+	curl_easy_setopt(easy, CURLOPT_TIMEOUT_MS, FETCH_MS);
+	curl_easy_setopt(easy, CURLOPT_HTTPHEADER, headers);
+	curl_easy_setopt(easy, CURLOPT_WRITEFUNCTION, on_fetched);
+	curl_easy_setopt(easy, CURLOPT_WRITEDATA, &f->reply);
+	if (f->form)
+		curl_easy_setopt(easy, CURLOPT_POSTFIELDS, f->form);
+	if (f->is_direct)
+		curl_easy_setopt(easy, CURLOPT_PROXY, "");
+	if (ca_file && *ca_file)
+		curl_easy_setopt(easy, CURLOPT_CAINFO, ca_file);
+	CURLcode code = curl_easy_perform(easy);
+	curl_easy_getinfo(easy, CURLINFO_RESPONSE_CODE, &f->status);
+	curl_easy_cleanup(easy);
+	curl_slist_free_all(headers);
+	return code;
+}
+
+void s3_http_fetch(struct s3_fetch *f)
+{
+	transfers_running++;
+	CURLcode code = is_exiting ? CURLE_ABORTED_BY_CALLBACK : fetch_perform(f);
+	transfers_running--;
+	f->failure = code == CURLE_OK ? NULL : curl_easy_strerror(code);
 }

@@ -13,15 +13,9 @@
 
 #define FILE_MAX_BYTES (4 * MiB)
 
-struct file {
-	const char *path;
-	struct text content;
-	int os_errno;
-};
-
-static void file_read(void *arg)
+void s3_file_read(void *arg)
 {
-	struct file *file = arg;
+	struct s3_file *file = arg;
 	FILE *stream = fopen(file->path, "re");
 	if (!stream) {
 		file->os_errno = errno;
@@ -40,8 +34,7 @@ static bool is_given(const char *text)
 	return text && text[strspn(text, " \t\r\n")];
 }
 
-/* A copy without the white space around it, which a variable made from a file often has. NULL if nothing is left. */
-static char *trimmed(const char *text)
+char *s3_trimmed(const char *text)
 {
 	if (!text || !is_given(text))
 		return NULL;
@@ -56,25 +49,50 @@ static void choose(char **field, const char *own, const char *const *variables)
 {
 	if (is_given(own) || !is_given(*field)) {
 		secret_text_free(*field);
-		*field = trimmed(own);
+		*field = s3_trimmed(own);
 	}
 	for (; !*field && *variables; variables++)
-		*field = trimmed(getenv(*variables));
+		*field = s3_trimmed(getenv(*variables));
 }
 
 #define VARIABLES(...) ((const char *const[]){__VA_ARGS__, NULL})
 
-static int keys_find(const struct objects_location *location, struct objects_credentials *out,
-		     struct objects_why *why)
+/* The file that the variable names, or else ~/.aws/NAME. Free its path and content. */
+static struct s3_file own_file_read(const char *variable, const char *name)
 {
+	const char *named = getenv(variable), *home = getenv("HOME");
+	char *path = is_given(named)  ? mem_strdup(named)
+		     : is_given(home) ? mem_printf("%s/.aws/%s", home, name)
+				      : NULL;
+	struct s3_file file = {.path = path, .os_errno = path ? 0 : ENOENT};
+	if (path)
+		rt_offload(s3_file_read, &file);
+	return file;
+}
+
+static int given_keys_parse(const struct objects_location *location, struct objects_credentials *out,
+			    struct objects_why *why)
+{
+	const char *text = location->credentials;
+	int err = objects_credentials_parse(text, strlen(text), location->profile, out, why);
+	if (err && (strcasestr(text, "credential_process") || strcasestr(text, "web_identity_token_file")))
+		objects_fail(why, err,
+			     "%s. A credential_process or web identity counts only in the file that "
+			     "AWS_CONFIG_FILE names for the daemon",
+			     why ? why->text : "");
+	return err;
+}
+
+static int keys_find(const struct objects_location *location, struct s3_settings *s, struct objects_why *why)
+{
+	struct objects_credentials *out = &s->given;
 	if (is_given(location->credentials))
-		return objects_credentials_parse(location->credentials, strlen(location->credentials),
-						 location->profile, out, why);
+		return given_keys_parse(location, out, why);
 	if (!is_given(location->profile) &&
 	    (is_given(getenv("AWS_ACCESS_KEY_ID")) || is_given(getenv("AWS_SECRET_ACCESS_KEY")))) {
-		out->access_key = trimmed(getenv("AWS_ACCESS_KEY_ID"));
-		out->secret_key = trimmed(getenv("AWS_SECRET_ACCESS_KEY"));
-		out->session_token = trimmed(getenv("AWS_SESSION_TOKEN"));
+		out->access_key = s3_trimmed(getenv("AWS_ACCESS_KEY_ID"));
+		out->secret_key = s3_trimmed(getenv("AWS_SECRET_ACCESS_KEY"));
+		out->session_token = s3_trimmed(getenv("AWS_SESSION_TOKEN"));
 		if (!out->access_key || !out->secret_key)
 			return objects_fail(why, OXE_PERM, "the S3 credentials are incomplete: %s is not set",
 					    out->access_key ? "AWS_SECRET_ACCESS_KEY" : "AWS_ACCESS_KEY_ID");
@@ -86,13 +104,8 @@ static int keys_find(const struct objects_location *location, struct objects_cre
 		return 0;
 	}
 
-	const char *named = getenv("AWS_SHARED_CREDENTIALS_FILE"), *home = getenv("HOME");
-	char *path = is_given(named)  ? mem_strdup(named)
-		     : is_given(home) ? mem_printf("%s/.aws/credentials", home)
-				      : NULL;
-	struct file file = {.path = path, .os_errno = path ? 0 : ENOENT};
-	if (path)
-		rt_offload(file_read, &file);
+	struct s3_file file = own_file_read("AWS_SHARED_CREDENTIALS_FILE", "credentials");
+	const char *named = getenv("AWS_SHARED_CREDENTIALS_FILE"), *path = file.path;
 	int err;
 	if (file.os_errno && !is_given(named))
 		err = objects_fail(why, OXE_PERM,
@@ -107,17 +120,29 @@ static int keys_find(const struct objects_location *location, struct objects_cre
 						  out, why)) &&
 		 why)
 		objects_fail(why, err, "%s: %s", path, why->text);
+	if (err) {
+		struct s3_file config = own_file_read("AWS_CONFIG_FILE", "config");
+		int failure = s3_source_find(text_get(&file.content), text_get(&config.content),
+					     is_given(location->profile) ? location->profile : NULL,
+					     &s->source, why);
+		err = failure || s->source ? failure : err;
+		if (err && config.os_errno && is_given(getenv("AWS_CONFIG_FILE")))
+			objects_fail(why, err, "%s; and cannot read AWS_CONFIG_FILE (%s): %s",
+				     why ? why->text : "", config.path, strerror(config.os_errno));
+		secret_text_free(config.content.data);
+		free((char *)config.path);
+	}
 	secret_text_free(file.content.data);
-	free(path);
+	free((char *)path);
 	return err;
 }
 
 static int ca_find(const struct objects_location *location, char **ca_pem, struct objects_why *why)
 {
 	choose(ca_pem, location->ca_pem, VARIABLES("AWS_CERT"));
-	struct file file = {.path = getenv("AWS_CA_BUNDLE")};
+	struct s3_file file = {.path = getenv("AWS_CA_BUNDLE")};
 	if (!*ca_pem && is_given(file.path)) {
-		rt_offload(file_read, &file);
+		rt_offload(s3_file_read, &file);
 		*ca_pem = file.content.data;
 		if (file.os_errno)
 			return objects_fail(why, OXE_INVAL, "cannot read AWS_CA_BUNDLE (%s): %s", file.path,
@@ -191,7 +216,7 @@ static int settings_fill(struct s3_settings *s, const struct objects_location *l
 			 const struct objects_url *url, struct objects_why *why)
 {
 	struct objects_credentials *given = &s->given;
-	int err = keys_find(location, given, why);
+	int err = keys_find(location, s, why);
 	if (!err)
 		err = ca_find(location, &given->ca_pem, why);
 	if (err)
@@ -263,7 +288,7 @@ bool s3_settings_equal(const struct s3_settings *a, const struct s3_settings *b)
 	return is_same(x->access_key, y->access_key) && is_same(x->secret_key, y->secret_key) &&
 	       is_same(x->session_token, y->session_token) && is_same(x->region, y->region) &&
 	       is_same(x->endpoint, y->endpoint) && is_same(x->ca_pem, y->ca_pem) &&
-	       is_same(x->proxy, y->proxy) && a->is_virtual == b->is_virtual;
+	       is_same(x->proxy, y->proxy) && a->is_virtual == b->is_virtual && a->source == b->source;
 }
 
 void s3_settings_host(const struct s3_settings *s, const char *region, char host[S3_HOST_SIZE])

@@ -104,3 +104,35 @@ TEST(a_listing_is_taken_only_if_it_is_whole)
 		CHECK_ERR(listing_parse(bad[i], &page), OXE_PROTO);
 	objects_listing_free(&page);
 }
+
+TEST(a_container_url_must_use_tls_or_stay_on_the_machine)
+{
+	CHECK(s3_container_url_is_safe("http://127.0.0.2:8080/keys") &&
+	      s3_container_url_is_safe("http://[::1]/"));
+	CHECK(s3_container_url_is_safe("https://keys.invalid/"));
+	CHECK(!s3_container_url_is_safe("http://keys.invalid/") &&
+	      !s3_container_url_is_safe("http://127.0.0.1.invalid/"));
+	CHECK(!s3_container_url_is_safe("http://127.0.0.1@keys.invalid/") &&
+	      !s3_container_url_is_safe("file://localhost/keys"));
+}
+
+/* -1 if it is refused. */
+static int64_t expiry_of(const char *members)
+{
+	struct s3_temporary found;
+	char *text = mem_printf("{\"AccessKeyId\": \"a\", \"SecretAccessKey\": \"s\", %s}", members);
+	bool is_good = s3_temporary_json_parse(text, strlen(text), true, &found);
+	objects_credentials_free(&found.keys);
+	free(text);
+	return is_good ? found.expires_s : -1;
+}
+
+TEST(a_process_gives_version_1_and_any_form_of_time_or_none)
+{
+	CHECK_EQ(expiry_of("\"Version\": 1, \"Expiration\": \"1970-01-02T00:00:00Z\""), 86400);
+	CHECK_EQ(expiry_of("\"Version\": 1, \"Expiration\": \"1970-01-02T02:00:00.123+02:00\""), 86400);
+	CHECK_EQ(expiry_of("\"Version\": 1"), INT64_MAX);
+	CHECK_EQ(expiry_of("\"Version\": 2"), -1);
+	CHECK_EQ(expiry_of("\"Version\": 1, \"Expiration\": \"tomorrow\""), -1);
+	CHECK_EQ(expiry_of("\"Version\": 1, \"SessionToken\": \"a\\r\\nb: c\""), -1);
+}

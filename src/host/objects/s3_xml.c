@@ -1,4 +1,4 @@
-/* s3_xml.c: the two XML documents that we read from S3: a page of a listing, and an error. */
+/* s3_xml.c: the XML documents that we read: a page of a listing, an error, and credentials from STS. */
 #include "host/objects/s3.h"
 
 #include <ctype.h>
@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <time.h>
 
-#define VALUE_MAX_BYTES 8192
+#define VALUE_MAX_BYTES S3_FETCH_MAX_BYTES /* AWS sets no limit for a session token */
 #define DEPTH_MAX	16
 
 /* Calls `element` at the end of each element, with its path ("/Error/Code") and its text. */
@@ -79,7 +79,7 @@ static bool document_read(const char *xml, size_t len_bytes,
 static bool error_element(void *ctx, const char *path, const char *value)
 {
 	struct s3_error *error = ctx;
-	if (strcmp(path, "/Error/Code") == 0)
+	if (strcmp(path, "/Error/Code") == 0 || strcmp(path, "/ErrorResponse/Error/Code") == 0)
 		text_utf8(error->code, sizeof(error->code), value);
 	else if (strcmp(path, "/Error/Message") == 0)
 		text_utf8(error->message, sizeof(error->message), value);
@@ -92,6 +92,38 @@ void s3_error_parse(const char *xml, size_t len_bytes, struct s3_error *out)
 {
 	*out = (struct s3_error){0};
 	document_read(xml, len_bytes, error_element, out);
+}
+
+struct keys_reader {
+	struct objects_credentials *keys;
+	char *expiration;
+};
+
+static bool keys_element(void *ctx, const char *path, const char *value)
+{
+	struct keys_reader *r = ctx;
+	const char *root = "/AssumeRoleWithWebIdentityResponse/AssumeRoleWithWebIdentityResult/Credentials/";
+	if (strncmp(path, root, strlen(root)) != 0)
+		return true;
+	path += strlen(root);
+	char **field = strcmp(path, "AccessKeyId") == 0	      ? &r->keys->access_key
+		       : strcmp(path, "SecretAccessKey") == 0 ? &r->keys->secret_key
+		       : strcmp(path, "SessionToken") == 0    ? &r->keys->session_token
+		       : strcmp(path, "Expiration") == 0      ? &r->expiration
+							      : NULL;
+	if (field && !*field)
+		*field = s3_trimmed(value);
+	return true;
+}
+
+bool s3_temporary_xml_parse(const char *xml, size_t len_bytes, struct s3_temporary *out)
+{
+	struct keys_reader r = {.keys = &out->keys};
+	*out = (struct s3_temporary){0};
+	bool is_good = document_read(xml, len_bytes, keys_element, &r) && r.expiration &&
+		       s3_temporary_finish(out, r.expiration);
+	free(r.expiration);
+	return is_good;
 }
 
 struct page_reader {

@@ -1,4 +1,5 @@
-/* s3_xml_fuzz.c: whatever a server sends, a listing has only keys under its prefix, and goes on only with a cursor. */
+/* s3_xml_fuzz.c: whatever a server sends, a listing has only keys under its prefix, and goes on only with a cursor, and credentials are
+ * safe in a header. */
 #include "host/objects/s3.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes);
@@ -17,5 +18,18 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 			       !strstr(page.entries[i].key, "/."));
 	}
 	objects_listing_free(&page);
+
+	for (int form = 0; form < 3; form++) {
+		struct s3_temporary found;
+		if (form == 2 ? s3_temporary_xml_parse((const char *)data, len_bytes, &found)
+			      : s3_temporary_json_parse((const char *)data, len_bytes, form, &found))
+			assert(text_is_printable(found.keys.access_key) && found.keys.secret_key[0]);
+		objects_credentials_free(&found.keys);
+	}
+	char *file = strndup((const char *)data, len_bytes),
+	     *value = s3_profile_value(file, len_bytes % 2, "default", "credential_process");
+	assert(!value || (value[0] && !strchr(value, '\n')));
+	free(value);
+	free(file);
 	return 0;
 }
