@@ -1,7 +1,7 @@
 /*
  * backup_impl.h: what the files about targets and backups share.
  *
- *     backup_target.c    target records, and opening a target
+ *     backup_target.c    target records, and opening a target; backup_target_change.c changes them
  *     backup_lock.c      the lock of a target that has a single writer
  *     backup_create.c    the "backup" job
  *     backup_source.c    reading a snapshot, and which parts of it changed
@@ -68,6 +68,17 @@ int target_failed(const struct open_target *t, int err, const struct objects_why
 int target_call_big(struct backups *b, int (*fn)(void *ctx), void *ctx);
 /* OXE_ROFS. Does not suspend. */
 OX_CHECKED int target_writable_check(struct backups *b, const char *name, struct node_why *why);
+
+/* For backup_target_change.c. The first three do not suspend. */
+#define TARGET_TIMEOUT_MAX_S 3600u
+const struct document *target_document(const struct backups *b, const char *name);
+struct open_target *open_target_new(struct backups *b, const char *name);
+void target_passphrase_advance(struct js *record); /* its "new_passphrase" becomes its passphrase */
+/* `record` must last across suspensions. Without a "kind" it is being added. If the target has its "new_passphrase" already, that
+ * becomes its passphrase. */
+OX_CHECKED int target_record_open(struct open_target *t, struct js *record, uint64_t patience_ns,
+				  struct node_why *why);
+OX_CHECKED int target_write_probe(struct open_target *t, struct node_why *why);
 
 /* ---- backup_lock.c ---- */
 

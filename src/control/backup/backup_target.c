@@ -12,14 +12,12 @@
 #define JOB_PATIENCE_NS		(15 * NS_PER_S) /* then the job says what it waits for, and tries again */
 #define UPLOAD_PATIENCE_NS	(120 * NS_PER_S)
 #define REQUEST_PATIENCE_MAX_NS (20 * NS_PER_S) /* a person or a program is waiting */
-#define TIMEOUT_MAX_S		3600u
 #define DOUBLINGS_MAX		2u
 #define VISITS_MAX		16u
-#define RECORD_MAX_BYTES	(60 * KiB)
 
 /* ---- records ---- */
 
-static const struct document *target_document(const struct backups *b, const char *name)
+const struct document *target_document(const struct backups *b, const char *name)
 {
 	return document_find(node_facts(b->node), DOCUMENT_TARGET, name);
 }
@@ -167,7 +165,7 @@ static void slowness_note(struct open_target *t)
 static void limits_set(struct open_target *t, const struct js *record, uint64_t patience_ns,
 		       struct objects_location *location)
 {
-	uint64_t set_ns = 2 * u64_min(document_u64(record, "timeout_s"), TIMEOUT_MAX_S) * NS_PER_S;
+	uint64_t set_ns = 2 * u64_min(document_u64(record, "timeout_s"), TARGET_TIMEOUT_MAX_S) * NS_PER_S;
 	if (!t->run) {
 		location->patience_ns = u64_or(
 			patience_ns, u64_min(u64_or(set_ns, REQUEST_PATIENCE_NS), REQUEST_PATIENCE_MAX_NS));
@@ -292,15 +290,13 @@ static int target_refused(void *ctx, struct objects_why *said)
 	return target_call_big(t->backups, keys_renew, &(struct renewal){t, said});
 }
 
-static void passphrase_advance(struct js *record)
+void target_passphrase_advance(struct js *record)
 {
 	js_set_also(record, "passphrase", js_get(record, "new_passphrase"));
 	js_set_text(record, "new_passphrase", "");
 }
 
-/* `record` must last across suspensions. Without a "kind" it is being added. If the target has its "new_passphrase" already, that
- * becomes its passphrase. */
-static int record_open(struct open_target *t, struct js *record, uint64_t patience_ns, struct node_why *why)
+int target_record_open(struct open_target *t, struct js *record, uint64_t patience_ns, struct node_why *why)
 {
 	struct backups *b = t->backups;
 	const char *kind = document_text(record, "kind"), *url = document_text(record, "url");
@@ -329,7 +325,7 @@ static int record_open(struct open_target *t, struct js *record, uint64_t patien
 		options.passphrase = document_text(record, "new_passphrase");
 		err = target_open(t->store, &options, &t->public.target, &said);
 		if (!err)
-			passphrase_advance(record);
+			target_passphrase_advance(record);
 	}
 	if (err == OXE_NOENT && t->store && may_create) {
 		options.may_create = t->was_initialised = true;
@@ -350,7 +346,7 @@ static int record_open(struct open_target *t, struct js *record, uint64_t patien
 	return err;
 }
 
-static struct open_target *open_target_new(struct backups *b, const char *name)
+struct open_target *open_target_new(struct backups *b, const char *name)
 {
 	struct open_target *t = mem_zalloc(sizeof(*t));
 	t->backups = b;
@@ -372,7 +368,7 @@ static int named_open(struct backups *b, const char *ref, struct job_run *run, u
 	t->run = run;
 	err = target_secrets_unwrap(b->node, name, record, why);
 	if (!err)
-		err = record_open(t, record, patience_ns, why);
+		err = target_record_open(t, record, patience_ns, why);
 	js_free(record);
 	if (err)
 		target_leave(t);
@@ -430,7 +426,7 @@ int target_visit(struct backups *b, const char *name, uint64_t patience_ns, stru
 
 /* ---- testing ---- */
 
-static int write_probe(struct open_target *t, struct node_why *why)
+int target_write_probe(struct open_target *t, struct node_why *why)
 {
 	char key[64], node[UUID_TEXT_LEN + 1];
 	struct objects_why said = {""};
@@ -454,288 +450,7 @@ int backup_target_probe(struct backups *b, const char *name, struct node_why *wh
 	node_facts_catch_up(b->node);
 	int err = target_visit(b, name, 0, &t, why);
 	if (!err && target_writable_check(b, t->public.name, &ignored) == 0)
-		err = write_probe(t, why);
+		err = target_write_probe(t, why);
 	target_leave(t);
-	return err;
-}
-
-/* ---- changing ---- */
-
-static int settings_apply(struct js *record, const struct target_settings *s, struct node_why *why)
-{
-	const char *const fields[][2] = {{"endpoint", s->endpoint},
-					 {"region", s->region},
-					 {"addressing", s->addressing},
-					 {"profile", s->profile},
-					 {"ca", s->ca},
-					 {"proxy", s->proxy},
-					 {"credentials", s->credentials},
-					 {"passphrase", s->passphrase}};
-	struct objects_why said = {""};
-	struct objects_url url;
-	if (objects_url_parse(s->url ? s->url : document_text(record, "url"), &url, &said) != 0)
-		return why_set(why, OXE_INVAL, "%.470s", said.text);
-	if (s->endpoint && strchr(s->endpoint, '@')) /* an endpoint is shown to everybody */
-		return why_set(why, OXE_INVAL,
-			       "the endpoint must not contain a user or password: use --credentials-file");
-	js_set_text(record, "url", url.canonical);
-	for (size_t i = 0; i < ARRAY_COUNT(fields); i++) {
-		const char *field = fields[i][0], *value = fields[i][1];
-		if (value && *value && url.kind == OBJECTS_FOLDER && strcmp(field, "passphrase") != 0)
-			return why_set(why, OXE_INVAL, "%.200s is a folder, so \"%s\" does not apply to it",
-				       url.canonical, field);
-		if (value)
-			js_set_text(record, field, value);
-	}
-	if (s->passphrase)
-		js_set_text(record, "new_passphrase", "");
-	if (s->new_passphrase && !target_secret_is_set(record, "new_passphrase"))
-		js_set_text(record, "new_passphrase", s->new_passphrase);
-	if ((s->is_single_writer || s->takes_over) && s->is_read_only && *s->is_read_only)
-		return why_set(why, OXE_INVAL, "a cluster that only reads a target cannot be its writer");
-	if (s->is_single_writer || s->takes_over)
-		js_set_bool(record, "is_read_only", false);
-	if (s->is_read_only)
-		js_set_bool(record, "is_read_only", *s->is_read_only);
-	if (s->timeout_s && *s->timeout_s > TIMEOUT_MAX_S)
-		return why_set(why, OXE_INVAL, "a target's timeout is at most %u s", TIMEOUT_MAX_S);
-	if (s->timeout_s)
-		js_set_u64(record, "timeout_s", *s->timeout_s);
-	char *text = js_print(record, false);
-	size_t len_bytes = strlen(text);
-	free(text);
-	if (len_bytes > RECORD_MAX_BYTES)
-		return why_set(why, OXE_TOOBIG, "the target's settings take %zu bytes; the limit is 60 KiB",
-			       len_bytes);
-	return 0;
-}
-
-/*
- * The target and the metastore cannot change together. So the record first gets both passphrases, then the target the new one, and then the
- * record drops the old one. At every moment the record opens the target.
- */
-static int passphrase_change_begin(const char *name, struct js *record, const char *passphrase,
-				   struct node_why *why)
-{
-	const char *pending = document_text(record, "new_passphrase");
-	if (!js_true(js_get(record, "is_encrypted")))
-		return why_set(why, OXE_INVAL, "target %s is not encrypted, and cannot become so", name);
-	if (!*passphrase)
-		return why_set(why, OXE_INVAL, "the new passphrase is empty");
-	if (js_true(js_get(record, "is_read_only"))) {
-		why_set(why, OXE_INVAL, "target %s is read-only here", name);
-		why_hint(why,
-			 "if another cluster has changed the passphrase, give it with --passphrase-file");
-		return OXE_INVAL;
-	}
-	if (*pending && strcmp(pending, passphrase) != 0) {
-		why_set(why, OXE_BUSY, "target %s has an unfinished change to another passphrase", name);
-		why_hint(why, "repeat that command, or abandon it by giving the current one with "
-			      "--passphrase-file");
-		return OXE_BUSY;
-	}
-	js_set_text(record, "new_passphrase", passphrase);
-	return 0;
-}
-
-static int passphrase_change_finish(struct open_target *t, const char *passphrase, struct node_why *why)
-{
-	struct node *n = t->backups->node;
-	struct objects_why said = {""};
-	int err = target_failed(t, repo_passphrase_set(t->public.target, passphrase, &said), &said, why);
-	if (err) {
-		why_hint(why, "keep both passphrases, and run the command again");
-		return err == OXE_PERM || err == OXE_NOENT ? OXE_INVAL : err;
-	}
-	const struct document *d = target_document(t->backups, t->public.name);
-	if (!d)
-		return 0;
-	struct js *record = js_copy(d->value);
-	js_set_text(record, "new_passphrase", passphrase);
-	passphrase_advance(record);
-	err = target_secrets_unwrap(n, t->public.name, record, why);
-	if (err)
-		js_free(record);
-	else
-		err = target_secrets_put(n, t->public.name, record, d->revision, why);
-	if (!err)
-		LOG_INFO("target.passphrase_changed", "the target's passphrase was changed",
-			 F_STR("target", t->public.name));
-	return err;
-}
-
-/* The record's "owner" is this cluster's id, whoever owns the target. */
-static int owner_note(struct backups *b, struct js *record, struct node_why *why)
-{
-	struct uuid id;
-	int err = target_owner_id(b, &id, why);
-	if (!err)
-		js_set_uuid(record, "owner", &id);
-	return err;
-}
-
-/* Another cluster's target becomes read-only here. If the user asked to write, it does not, and the test of writing says why that fails. */
-static int ownership_settle(struct open_target *t, struct js *record, const struct target_settings *s,
-			    struct node_why *why)
-{
-	struct target *target = t->public.target;
-	struct objects_why said = {""};
-	struct uuid owner_id = repo_owner(target);
-	if (uuid_is_nil(&owner_id) && !s->is_single_writer && !s->takes_over)
-		return 0;
-	int err = owner_note(t->backups, record, why);
-	if (err)
-		return err;
-	const struct uuid own_id = document_uuid(record, "owner");
-	target_lock_attach(t, &own_id);
-	if (uuid_is_nil(&owner_id) || s->takes_over)
-		err = target_failed(t, repo_own(target, &said), &said, why);
-	else if (!uuid_equal(&owner_id, &own_id) && !s->is_single_writer && !s->is_read_only)
-		js_set_bool(record, "is_read_only", true);
-	owner_id = repo_owner(target);
-	js_set_bool(record, "is_single_writer", !uuid_is_nil(&owner_id));
-	return err;
-}
-
-/* Tests the record with these settings, and stores it. Takes `record`. */
-static int record_store(struct backups *b, const char *name, struct js *record, uint64_t revision,
-			const struct target_settings *settings, struct node_why *why)
-{
-	struct open_target *t = open_target_new(b, name);
-	int err = settings_apply(record, settings, why);
-	if (!err)
-		err = target_secrets_unwrap(b->node, name, record, why);
-	if (!err && (settings->is_single_writer || settings->takes_over))
-		err = owner_note(b, record, why);
-	if (!err)
-		err = record_open(t, record, 0, why);
-	if (err && strstr(why->hint, "target check")) /* it tests only what is stored */
-		why->hint[0] = '\0';
-	if (!err) {
-		const struct target *opened = t->public.target;
-		bool is_longhorn = opened->format == TARGET_LONGHORN;
-		js_set_text(record, "kind", is_longhorn ? "longhorn" : "oxbow");
-		js_set_uuid(record, "repository", &opened->id);
-		js_set_bool(record, "is_encrypted", opened->is_encrypted);
-		if (t->was_initialised)
-			js_set_bool(record, "was_initialised", true);
-		if (is_longhorn)
-			js_set_bool(record, "is_read_only", true);
-		else
-			err = ownership_settle(t, record, settings, why);
-		if (!err && !js_true(js_get(record, "is_read_only")))
-			err = write_probe(t, why);
-	}
-	if (!err && settings->new_passphrase)
-		err = passphrase_change_begin(name, record, settings->new_passphrase, why);
-	if (err) {
-		target_leave(t);
-		js_free(record);
-		/* The settings are wrong, not the caller's role or the path of the request. */
-		return err == OXE_PERM || err == OXE_NOENT || err == OXE_IO || err == OXE_ROFS ? OXE_INVAL
-											       : err;
-	}
-	err = target_secrets_put(b->node, name, record, revision, why);
-	if (!err && settings->new_passphrase)
-		err = passphrase_change_finish(t, settings->new_passphrase, why);
-	target_leave(t);
-	return err;
-}
-
-static int name_taken(const struct document *d, const struct uuid *id, struct node_why *why)
-{
-	const struct uuid stored_id = document_uuid(d->value, "id");
-	if (uuid_equal(&stored_id, id))
-		return 0;
-	why_set(why, OXE_EXISTS, "backup target %s already exists, with URL %.300s", d->name,
-		document_text(d->value, "url"));
-	why_hint(why, "change it with 'oxbow target update %s'", d->name);
-	return OXE_EXISTS;
-}
-
-int backup_target_register(struct backups *b, const struct uuid *id, const char *name,
-			   const struct target_settings *settings, bool *created, struct node_why *why)
-{
-	struct node *n = b->node;
-	*created = false;
-	node_facts_catch_up(n);
-	if (!node_meta_is_usable(n))
-		return node_meta_away(n, why);
-	if (target_document(b, name))
-		return name_taken(target_document(b, name), id, why);
-	if (document_count(node_facts(n), DOCUMENT_TARGET) >= BACKUP_TARGETS_MAX)
-		return why_set(why, OXE_NOSPC, "the cluster has %u backup targets, which is the limit",
-			       BACKUP_TARGETS_MAX);
-	struct js *record = js_object();
-	js_set_uuid(record, "id", id);
-	js_set_u64(record, "created_wall_ns", rt_wall_ns(node_rt(n)));
-	int err = record_store(b, name, record, 0, settings, why);
-	if (err == OXE_DIFFERS && target_document(b, name))
-		return name_taken(target_document(b, name), id, why);
-	*created = !err;
-	if (!err)
-		LOG_INFO("target.added", "backup target added", F_STR("target", name));
-	return err;
-}
-
-int backup_target_change(struct backups *b, const char *ref, const struct target_settings *settings,
-			 struct node_why *why)
-{
-	char name[POOL_NAME_MAX + 1];
-	node_facts_catch_up(b->node);
-	int err = backup_target_resolve(b, ref, name, why);
-	if (err)
-		return err;
-	const struct document *d = target_document(b, name);
-	err = record_store(b, name, js_copy(d->value), d->revision, settings, why);
-	if (!err)
-		LOG_INFO("target.updated", "backup target updated", F_STR("target", name));
-	return err;
-}
-
-struct target_user {
-	const char *name;
-	struct node_why *why;
-	int err;
-};
-
-static bool target_user_find(void *ctx, const struct job *job)
-{
-	struct target_user *u = ctx;
-	char id[UUID_TEXT_LEN + 1];
-	if (job->state >= JOB_ENDING || job->is_cancel_requested || strcmp(job->target, u->name) != 0 ||
-	    strcmp(job->kind, "collect") == 0 || strcmp(job->kind, "check") == 0)
-		return true;
-	u->err = why_set(u->why, OXE_BUSY, "target %s is in use by the %s of %s", u->name,
-			 job_kind_noun(job->kind), job->subject);
-	why_hint(u->why, "wait for it, or run 'oxbow job cancel %s'", uuid_format(&job->id, id));
-	return false;
-}
-
-int backup_target_unregister(struct backups *b, const char *ref, struct node_why *why)
-{
-	char name[POOL_NAME_MAX + 1];
-	struct uuid id;
-	struct target_user user = {name, why};
-	node_facts_catch_up(b->node);
-	int err = backup_target_resolve(b, ref, name, why);
-	if (err)
-		return err == OXE_NOENT && uuid_parse(ref, &id) == 0 ? 0 : err;
-	jobs_walk(b->jobs, target_user_find, &user);
-	if (user.err)
-		return user.err;
-	document_for_each(d, node_facts(b->node), DOCUMENT_SCHEDULE)
-	{
-		if (strcmp(document_text(d->value, "target"), name) == 0) {
-			why_set(why, OXE_BUSY, "cannot remove target %s: schedule %s uses it", name, d->name);
-			why_hint(why, "delete the schedule, or run 'oxbow schedule update %s --backup OTHER'",
-				 d->name);
-			return OXE_BUSY;
-		}
-	}
-	err = document_put(b->node, DOCUMENT_TARGET, name, NULL, target_document(b, name)->revision, why);
-	if (!err)
-		LOG_INFO("target.removed", "backup target removed; its backups were not touched",
-			 F_STR("target", name));
 	return err;
 }
