@@ -85,6 +85,12 @@ static void body_set_settings(const struct cli *cli, struct js *body)
 	if (cli->values[OPT_TARGET_TIMEOUT])
 		js_set_u64(body, "timeout_s",
 			   duration_value(cli->values[OPT_TARGET_TIMEOUT], "--timeout", 3600, NS_PER_S));
+	if (cli->values[OPT_IMMUTABLE])
+		js_set_u64(
+			body, "immutable_s",
+			duration_value(cli->values[OPT_IMMUTABLE], "--immutable", 3650ull * 86400, NS_PER_S));
+	if (cli->values[OPT_RECOVER])
+		js_set_bool(body, "recover", true);
 	if (cli->values[OPT_SINGLE_WRITER])
 		js_set_bool(body, "is_single_writer", true);
 	if (cli->values[OPT_TAKE_OVER])
@@ -209,6 +215,9 @@ int backup_target_show(struct cli *cli)
 						{"encrypted", "is_encrypted", COLUMN_YES},
 						{"read-only", "is_read_only", COLUMN_YES},
 						{"single writer", "is_single_writer", COLUMN_YES},
+						{"immutable for (s)", "immutable_s", COLUMN_COUNT},
+						{"locked until", "locked_until", COLUMN_TIME},
+						{"recovery", "is_recovery", COLUMN_YES},
 						{"endpoint", "endpoint", COLUMN_TEXT},
 						{"region", "region", COLUMN_TEXT},
 						{"addressing", "addressing", COLUMN_TEXT},

@@ -35,7 +35,7 @@ void backups_table(const struct cli *cli, const struct answer *answer);
 
 #define LOCATION_OPTIONS                                                                                     \
 	OPT_FROM_URL, OPT_ENDPOINT, OPT_CREDENTIALS_FILE, OPT_PASSPHRASE_FILE, OPT_PROFILE, OPT_REGION,      \
-		OPT_ADDRESSING, OPT_TARGET_CA, OPT_PROXY
+		OPT_ADDRESSING, OPT_TARGET_CA, OPT_PROXY, OPT_RECOVER
 
 int backup_list_offline(struct cli *cli);
 int backup_export_run(struct cli *cli);

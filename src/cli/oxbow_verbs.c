@@ -83,6 +83,12 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_TAKE_OVER] =
 		{"take-over", NULL,
 		 "become the single writer in place of another cluster, which must be gone or stopped"},
+	[OPT_IMMUTABLE] = {"immutable", "DURATION",
+			   "lock each backup for at least this long, such as 30d, with S3 Object Lock; "
+			   "nobody can undo that. 0: stop locking"},
+	[OPT_RECOVER] =
+		{"recover", NULL,
+		 "read the locked versions of an immutable target whose objects were deleted or overwritten"},
 	[OPT_UNCHECKED] = {"force", NULL, "add the target even if another node cannot use it"},
 	[OPT_FROM_URL] = {"from", "URL",
 			  "read this target directly, without a daemon: s3://BUCKET/PREFIX or a folder"},
@@ -380,13 +386,13 @@ const struct verb verbs[] = {
 	 "The target is tested from every node. An empty location is initialised, and encrypted if there is a passphrase. A location with Longhorn's backups "
 	 "becomes a read-only target. Without --credentials-file, S3 keys come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY here, or else in each daemon.",
 	 OPTIONS(OPT_ENDPOINT, OPT_CREDENTIALS_FILE, OPT_PASSPHRASE_FILE, OPT_PROFILE, OPT_REGION, OPT_ADDRESSING, OPT_TARGET_CA, OPT_PROXY, OPT_READ_ONLY,
-		 OPT_TARGET_TIMEOUT, OPT_SINGLE_WRITER, OPT_TAKE_OVER, OPT_UNCHECKED, OPT_ID), 0, 2, 2, backup_target_add},
+		 OPT_TARGET_TIMEOUT, OPT_SINGLE_WRITER, OPT_TAKE_OVER, OPT_IMMUTABLE, OPT_RECOVER, OPT_UNCHECKED, OPT_ID), 0, 2, 2, backup_target_add},
 	{"target", "list", "", "list the backup targets", NULL, 0, 0, 0, 0, backup_target_list},
 	{"target", "show", "NAME", "show a target's settings, without its secrets", NULL, 0, 0, 1, 1, backup_target_show},
 	{"target", "check", "NAME", "test a target from every node", "Exits with 1 if a node cannot use it.", 0, 0, 1, 1, backup_target_check},
 	{"target", "update", "NAME", "change a target's settings, such as its credentials", "They are stored only if they reach the same backups.",
 	 OPTIONS(OPT_CREDENTIALS_FILE, OPT_PASSPHRASE_FILE, OPT_PROFILE, OPT_URL, OPT_ENDPOINT, OPT_REGION, OPT_ADDRESSING, OPT_TARGET_CA, OPT_PROXY,
-		 OPT_READ_ONLY, OPT_READ_WRITE, OPT_TARGET_TIMEOUT, OPT_NEW_PASSPHRASE_FILE, OPT_SINGLE_WRITER, OPT_TAKE_OVER), 0, 1, 1, backup_target_update},
+		 OPT_READ_ONLY, OPT_READ_WRITE, OPT_TARGET_TIMEOUT, OPT_NEW_PASSPHRASE_FILE, OPT_SINGLE_WRITER, OPT_TAKE_OVER, OPT_IMMUTABLE), 0, 1, 1, backup_target_update},
 	{"target", "remove", "NAME", "remove a target from the cluster; its backups stay", "The snapshots that were kept for it are deleted.",
 	 OPTIONS(OPT_YES), 0, 1, 1, backup_target_remove},
 

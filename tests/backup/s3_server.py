@@ -214,12 +214,13 @@ class S3:
             return self.request("GET", "/")[0] == 200
         return False
 
-    def request(self, method, path, query=(), body=b"", service="s3", headers=()):
+    def request(self, method, path, query=(), body=b"", service="s3", headers=(), signed_headers=()):
         """(status, body). Signed here, independently of the product."""
         now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
         path = urllib.parse.quote(path)
         query = urllib.parse.urlencode(sorted(dict(query).items()), quote_via=urllib.parse.quote)
         signed = {"host": f"127.0.0.1:{self.port}", "x-amz-content-sha256": hashlib.sha256(body).hexdigest(), "x-amz-date": now}
+        signed = dict(sorted((signed | dict(signed_headers)).items()))
         canonical = "\n".join(
             [method, path, query, *(f"{k}:{v}" for k, v in signed.items()), "", ";".join(signed), signed["x-amz-content-sha256"]]
         )

@@ -1,5 +1,6 @@
 /* objects.c: what every kind of store shares: valid keys, cancellation, counters, paging, and the sentence for a failure. */
 #include "backup/objects/objects_impl.h"
+#include "backup/objects/objects_versions.h"
 
 #include "base/text.h"
 
@@ -124,21 +125,48 @@ static int request_send(struct objects *store, struct objects_request *request)
 	}
 }
 
-static int request_run(struct objects *store, struct objects_request *request, struct objects_why *why)
+int objects_request_run(struct objects *store, struct objects_request *request, struct objects_why *why)
 {
 	static const char *const verbs[] = {
 		[OBJECTS_GET] = "read",	    [OBJECTS_STAT] = "read",	 [OBJECTS_PUT] = "write",
 		[OBJECTS_CREATE] = "write", [OBJECTS_DELETE] = "delete", [OBJECTS_LIST] = "list",
 	};
 	bool is_whole_get = request->op == OBJECTS_GET && !request->buffer;
-	int err = OXE_CANCELLED;
-	if (!key_is_valid(request->key, request->op == OBJECTS_LIST)) {
+	const bool is_upload = request->op == OBJECTS_PUT || request->op == OBJECTS_CREATE;
+	const bool lists_versions = request->listing && request->listing->has_versions;
+	const uint64_t lock_ns =
+		is_upload && store->lock_rule && !request->version
+			? store->lock_rule(store->lock_period_ns, request->key, request->len_bytes)
+			: 0;
+	if (lock_ns)
+		request->locked_until_wall_ns = rt_wall_ns(store->rt) + lock_ns;
+	char *first_version = NULL;
+	int err = 0;
+	if (store->changing_key && !request->version &&
+	    (request->op == OBJECTS_GET || request->op == OBJECTS_STAT)) {
+		const size_t skipped =
+			strcmp(request->key, store->changing_key) == 0 ? store->changing_skipped : 0;
+		err = objects_version_find(store, request->key, skipped, &first_version, why);
+		if (err)
+			return err;
+		request->version = first_version;
+	}
+	if (!key_is_valid(request->key, request->op == OBJECTS_LIST) &&
+	    !(lists_versions && key_is_valid(request->key, false))) {
 		err = objects_fail(&request->cause, OXE_INVAL, "this is not a valid object name");
-	} else if (!store->is_cancelled) {
+	} else if (!store->ops->has_versions && (lock_ns || request->version || lists_versions)) {
+		err = objects_fail(&request->cause, OXE_UNSUPPORTED, "only S3 has versions and Object Lock");
+	} else if (store->changing_key && (is_upload || request->op == OBJECTS_DELETE)) {
+		err = objects_fail(&request->cause, OXE_ROFS,
+				   "the target is open for recovery, which only reads");
+	} else if (store->is_cancelled) {
+		err = OXE_CANCELLED;
+	} else {
 		store->calls++;
 		err = request_send(store, request);
 		store->calls--;
 	}
+	free(first_version);
 	if (!err) {
 		if (request->op == OBJECTS_GET)
 			store->stats.received_bytes +=
@@ -165,7 +193,7 @@ int objects_get(struct objects *store, const char *key, size_t max_bytes, void *
 		struct objects_why *why)
 {
 	struct objects_request request = {.op = OBJECTS_GET, .key = key, .len_bytes = max_bytes};
-	int err = request_run(store, &request, why);
+	int err = objects_request_run(store, &request, why);
 	assert(!err == !!request.buffer);
 	*data = request.buffer;
 	*len_bytes = err ? 0 : request.size_bytes;
@@ -184,13 +212,13 @@ int objects_get_range(struct objects *store, const char *key, void *data, size_t
 					  .buffer = data,
 					  .len_bytes = len_bytes,
 					  .offset_bytes = offset_bytes};
-	return request_run(store, &request, why);
+	return objects_request_run(store, &request, why);
 }
 
 int objects_stat(struct objects *store, const char *key, uint64_t *size_bytes, struct objects_why *why)
 {
 	struct objects_request request = {.op = OBJECTS_STAT, .key = key};
-	int err = request_run(store, &request, why);
+	int err = objects_request_run(store, &request, why);
 	*size_bytes = err ? 0 : request.size_bytes;
 	return err;
 }
@@ -200,7 +228,7 @@ int objects_put(struct objects *store, const char *key, const void *data, size_t
 {
 	struct objects_request request = {
 		.op = OBJECTS_PUT, .key = key, .body = data, .len_bytes = len_bytes};
-	return request_run(store, &request, why);
+	return objects_request_run(store, &request, why);
 }
 
 int objects_create(struct objects *store, const char *key, const void *data, size_t len_bytes,
@@ -208,13 +236,13 @@ int objects_create(struct objects *store, const char *key, const void *data, siz
 {
 	struct objects_request request = {
 		.op = OBJECTS_CREATE, .key = key, .body = data, .len_bytes = len_bytes};
-	return request_run(store, &request, why);
+	return objects_request_run(store, &request, why);
 }
 
 int objects_delete(struct objects *store, const char *key, struct objects_why *why)
 {
 	struct objects_request request = {.op = OBJECTS_DELETE, .key = key};
-	return request_run(store, &request, why);
+	return objects_request_run(store, &request, why);
 }
 
 void objects_listing_add(struct objects_listing *listing, struct objects_entry entry)
@@ -228,8 +256,10 @@ void objects_listing_add(struct objects_listing *listing, struct objects_entry e
 
 static void listing_clear(struct objects_listing *listing)
 {
-	while (listing->count > 0)
+	while (listing->count > 0) {
 		free(listing->entries[--listing->count].key);
+		free(listing->entries[listing->count].version);
+	}
 }
 
 void objects_listing_free(struct objects_listing *listing)
@@ -266,13 +296,15 @@ static void listing_sort(struct objects_listing *listing)
 
 static int page_append(struct objects *store, struct objects_listing *listing, struct objects_why *why)
 {
+	if (store->changing_key)
+		return first_versions_list(store, listing, why);
 	struct objects_request request = {
 		.op = OBJECTS_LIST,
 		.key = listing->prefix ? listing->prefix : "",
 		.listing = listing,
 		.page_max = u64_min(u64_or(listing->page_max, OBJECTS_PAGE_MAX), OBJECTS_PAGE_MAX),
 	};
-	return request_run(store, &request, why);
+	return objects_request_run(store, &request, why);
 }
 
 int objects_list(struct objects *store, struct objects_listing *listing, struct objects_why *why)

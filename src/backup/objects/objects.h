@@ -152,6 +152,8 @@ struct objects_entry {
 	char *key;		   /* whole, not relative to the prefix. Ends in '/' for a group of keys */
 	uint64_t size_bytes;	   /* 0 for a group */
 	uint64_t modified_wall_ns; /* by the store's clock; 0 for a group */
+	char *version;		   /* these three are set in a listing of versions */
+	bool is_latest, is_delete_marker;
 };
 
 /* Fill the first part and zero the rest. Entries come in strcmp order. A listing may lack objects, and a folder may show an empty group. */
@@ -159,6 +161,7 @@ struct objects_listing {
 	const char *prefix; /* "", or ending in '/' */
 	const char *after;  /* only keys above this one; may be NULL */
 	bool is_delimited;  /* keys with a further '/' are rolled up into one group each */
+	bool has_versions;  /* for objects_versions.c: an entry for each version, in the server's order */
 	uint32_t page_max;  /* entries in a page; 0: 1000, which is also the most */
 
 	struct objects_entry *entries;

@@ -17,7 +17,10 @@ struct objects_request {
 	struct objects_listing
 		*listing; /* LIST appends at most page_max entries, and sets cursor and is_complete */
 	uint32_t page_max;
-	bool have_keys_expired; /* result, with OXE_PERM */
+	const char *version;	       /* NULL: the latest */
+	bool is_about_lock;	       /* GET, PUT: of the version's lock, and not of its content */
+	uint64_t locked_until_wall_ns; /* PUT, CREATE; 0: no lock. The result of a GET of the lock */
+	bool have_keys_expired;	       /* result, with OXE_PERM */
 	struct objects_why
 		cause; /* without the object's name. May stay empty for NOENT, EXISTS, RANGE, TOOBIG and CANCELLED */
 };
@@ -27,6 +30,7 @@ struct objects_ops {
 	void (*close)(struct objects *store);
 	/* NULL for a store without keys. Counts `renewals` if anything has changed. */
 	int (*renew)(struct objects *store, const struct objects_location *location, struct objects_why *why);
+	bool has_versions;
 };
 
 struct objects {
@@ -38,6 +42,11 @@ struct objects {
 	uint32_t calls, renewals;
 	objects_refused_fn *on_refusal;
 	void *refusal_ctx;
+	uint64_t (*lock_rule)(uint64_t period_ns, const char *key,
+			      size_t len_bytes); /* these four: objects_versions.h */
+	uint64_t lock_period_ns;
+	const char *changing_key;
+	size_t changing_skipped;
 	bool is_cancelled;
 	struct waitq changed; /* woken by objects_cancel(); a store may wake it too */
 };
@@ -50,7 +59,12 @@ uint64_t objects_silence_ns(const struct objects *store, enum objects_op op, uin
 void objects_count(struct objects *store, enum objects_op op);
 /* Suspends. False if the handle was cancelled. */
 bool objects_sleep(struct objects *store, uint64_t ns);
-/* Takes the key. */
+OX_CHECKED int objects_request_run(struct objects *store, struct objects_request *request,
+				   struct objects_why *why);
+/* Appends the next keys of a handle that shows first versions. */
+OX_CHECKED int first_versions_list(struct objects *store, struct objects_listing *listing,
+				   struct objects_why *why);
+/* Takes the key and the version. */
 void objects_listing_add(struct objects_listing *listing, struct objects_entry entry);
 
 #endif

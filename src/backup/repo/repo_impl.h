@@ -2,6 +2,7 @@
 #ifndef OXBOW_BACKUP_REPO_REPO_IMPL_H
 #define OXBOW_BACKUP_REPO_REPO_IMPL_H
 
+#include "backup/objects/objects_versions.h"
 #include "backup/parallel.h"
 #include "backup/repo/repo_format.h"
 #include "backup/repo/repo_mutants.h"
@@ -17,7 +18,9 @@ struct repo_tuning {
 	uint32_t table_packs;	    /* packs that a collection or verification holds in memory */
 };
 
-#define LOG_HINTS 1024
+#define CONFIG_KEY	    "repo.json"
+#define CONFIG_VERSIONS_MAX 64u /* that a recovery tries */
+#define LOG_HINTS	    1024
 
 struct repo {
 	struct target target;
@@ -88,6 +91,8 @@ void task_finish(struct task *task);
 
 /* ---- repo_log.c ---- */
 
+/* Of a key in a folder of records. 0: it is no record. Does not suspend. */
+uint32_t record_number_of(const char *key);
 /* Replaces `state`, which is zero or an earlier state, with the newest. It may be stale by the time it returns, which is safe (B5). */
 OX_CHECKED int log_load(const struct repo_volume *volume, struct volume_state *state,
 			struct objects_why *why);

@@ -159,7 +159,7 @@ int repo_list(struct target *target, const struct target_query *query, struct ba
 	err = repo_volumes_list(run.repo, &run.ids, &count, why);
 	qsort(run.ids, count, sizeof(*run.ids), id_compare);
 	run.is_other = mem_zalloc(count + 1);
-	if (!err && query->volume)
+	if (!err && query->volume && !objects_shows_first_versions(target->store)) /* names are not locked */
 		err = names_search(run.repo, query->volume, run.ids, count, run.is_other, why);
 	if (!err)
 		err = parallel_run(count, LIST_WIDTH, listing_step, &run, why);

@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#define RECOVERY_WIDTH	8
 #define NAME_DIGITS	10
 #define RECORDS_KEPT	8 /* older ones are blanked */
 #define LOAD_ATTEMPTS	4
@@ -25,6 +26,15 @@ static struct log_hint *hint_of(const struct repo_volume *volume)
 	return &volume->repo->log_hints[uuid_hash(&volume->id) % LOG_HINTS];
 }
 
+uint32_t record_number_of(const char *key)
+{
+	const char *name = strrchr(key, '/') + 1;
+	uint64_t value = strtoull(name, NULL, 10);
+	return strspn(name, "0123456789") == NAME_DIGITS && !name[NAME_DIGITS] && value < UINT32_MAX
+		       ? UINT32_MAX - (uint32_t)value
+		       : 0;
+}
+
 /* The newest record that a listing shows; 0 if none. */
 static int newest_listed(const struct repo_volume *volume, uint32_t *number, struct objects_why *why)
 {
@@ -34,13 +44,10 @@ static int newest_listed(const struct repo_volume *volume, uint32_t *number, str
 	*number = 0;
 	while (!err && !*number && !listing.is_complete) {
 		err = objects_list(volume->repo->target.store, &listing, why);
-		for (size_t i = 0; !err && !*number && i < listing.count; i++) {
-			const char *name = listing.entries[i].key + strlen(prefix);
-			uint64_t value = strtoull(name, NULL, 10);
-			if (strspn(name, "0123456789") == NAME_DIGITS && !name[NAME_DIGITS] &&
-			    value < UINT32_MAX)
-				*number = UINT32_MAX - (uint32_t)value;
-		}
+		for (size_t i = 0; !err && !*number && i < listing.count; i++)
+			*number = strchr(listing.entries[i].key + strlen(prefix), '/')
+					  ? 0
+					  : record_number_of(listing.entries[i].key);
 	}
 	objects_listing_free(&listing);
 	return err;
@@ -139,8 +146,78 @@ static int older_load(const struct repo_volume *volume, uint32_t damaged, struct
 	return OXE_CORRUPT;
 }
 
+struct recovery {
+	const struct repo_volume *volume;
+	uint32_t numbers[RECOVERY_WIDTH];
+	struct volume_state states[RECOVERY_WIDTH];
+};
+
+/* An attacker may have added anything, also objects that the server refuses to return. */
+static int recovery_load(void *ctx, size_t index, struct objects_why *why)
+{
+	struct recovery *r = ctx;
+	int err = record_load(r->volume, r->numbers[index], &r->states[index], why);
+	if (err)
+		volume_state_free(&r->states[index]);
+	return err == OXE_NOENT || err == OXE_CORRUPT || err == OXE_VERSION || err == OXE_PERM ||
+			       err == OXE_IO || err == OXE_INVAL
+		       ? 0
+		       : err;
+}
+
+/* The oldest record says what a backup holds, since a later one may be forged. The newest one that agrees says where that is (B6). */
+static void older_record_merge(struct volume_state *state, const struct volume_state *older)
+{
+	state->number = (uint32_t)u64_max(state->number, older->number);
+	for (const struct backup_record *b = older->backups; b && b < older->backups + older->count; b++) {
+		struct backup_record *known = state_find(state, &b->info.id);
+		if (!b->info.is_complete)
+			continue;
+		if (known && !entry_same_content(&known->root, &b->root)) {
+			*known = *b;
+		} else if (!known && state->count < TARGET_BACKUPS_MAX) {
+			state->backups = mem_realloc(state->backups, (state->count + 1) * sizeof(*b));
+			state->backups[state->count++] = *b;
+		}
+	}
+}
+
+static int sequence_compare(const void *a, const void *b)
+{
+	const struct backup_record *x = a, *y = b;
+	return (x->info.sequence > y->info.sequence) - (x->info.sequence < y->info.sequence);
+}
+
+/* The complete backups of all records (B11). */
+static int log_recover(const struct repo_volume *volume, struct volume_state *state, struct objects_why *why)
+{
+	char prefix[OBJECTS_KEY_MAX];
+	struct objects_listing listing = {.prefix = volume_key(volume, "log", "", prefix)};
+	struct recovery r = {.volume = volume};
+	int err = record_load(volume, 0, state, why);
+	while (!err && !listing.is_complete) {
+		err = objects_list(volume->repo->target.store, &listing, why);
+		for (size_t next = 0; !err && next < listing.count;) {
+			size_t count = 0;
+			for (; next < listing.count && count < RECOVERY_WIDTH; next++)
+				if (listing.entries[next].size_bytes != strlen(RECORD_BLANK))
+					r.numbers[count++] = record_number_of(listing.entries[next].key);
+			err = parallel_run(count, RECOVERY_WIDTH, recovery_load, &r, why);
+			for (size_t i = 0; i < count; i++) {
+				older_record_merge(state, &r.states[i]);
+				volume_state_free(&r.states[i]);
+			}
+		}
+	}
+	objects_listing_free(&listing);
+	qsort(state->backups, state->count, sizeof(*state->backups), sequence_compare);
+	return err;
+}
+
 int log_load(const struct repo_volume *volume, struct volume_state *state, struct objects_why *why)
 {
+	if (objects_shows_first_versions(volume->repo->target.store))
+		return log_recover(volume, state, why);
 	struct log_hint *hint = hint_of(volume);
 	uint32_t number = uuid_equal(&hint->volume_id, &volume->id) ? hint->number : 0, damaged = 0;
 	char key[OBJECTS_KEY_MAX];
@@ -184,6 +261,8 @@ static int record_append(const struct repo_volume *volume, struct volume_state *
 		err = owned_record_create(volume, state->number, key, &work.bytes, why);
 	else
 		err = objects_create(store, key, work.bytes.data, work.bytes.len_bytes, why);
+	if (!err)
+		err = objects_first_version_confirm(store, key, work.bytes.data, work.bytes.len_bytes, why);
 	text_free(&work.bytes);
 	if (MUTANT(MUTANT_DOUBT_TAKEN_FOR_SUCCESS) && err == OXE_INDOUBT)
 		err = 0;

@@ -111,6 +111,9 @@ static void pack_upload(void *arg)
 	rt_offload_bulk(pack_seal, b);
 	int err = objects_put(p->volume->repo->target.store, pack_key(p->volume, &b->id, key), b->data,
 			      b->len_bytes, &why);
+	if (!err)
+		err = objects_first_version_confirm(p->volume->repo->target.store, key, b->data, b->len_bytes,
+						    &why);
 	if (!err) {
 		p->sent = mem_realloc(p->sent, (p->sent_count + 1) * sizeof(*p->sent));
 		p->sent[p->sent_count++] = (struct listed_pack){b->id, b->len_bytes};

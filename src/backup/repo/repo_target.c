@@ -6,7 +6,6 @@
 
 #include <stdio.h>
 
-#define CONFIG_KEY     "repo.json"
 #define READ_ATTEMPTS  3 /* before an object counts as damaged, and not as garbled on its way */
 #define DOUBT_ATTEMPTS 8
 
@@ -293,6 +292,17 @@ int repo_open(struct objects *store, const struct target_options *options, struc
 {
 	struct config_work work = {.passphrase = options->passphrase ? options->passphrase : ""};
 	int err = config_open(store, options, &work, why);
+	/* The first version may have an earlier passphrase. Its error is the one to show, since later ones may be an attacker's. */
+	for (size_t skipped = 1; objects_shows_first_versions(store) && skipped < CONFIG_VERSIONS_MAX &&
+				 (err == OXE_PERM || err == OXE_CORRUPT || err == OXE_DIFFERS);
+	     skipped++) {
+		struct objects_why cause;
+		objects_first_versions_show(store, CONFIG_KEY, skipped);
+		int later_err = config_open(store, options, &work, &cause);
+		if (later_err == OXE_NOENT || later_err == OXE_NOTREADY)
+			break;
+		err = later_err ? err : 0;
+	}
 	if (err) {
 		free(work.text);
 		return err;

@@ -1,6 +1,7 @@
 /* offline.c: opens a backup target from the command line's options, and lists it. */
 #include "cli/offline/offline.h"
 
+#include "backup/repo/repo_immutable.h"
 #include "base/secret_text.h"
 #include "host/host.h"
 #include "host/objects/host_objects.h"
@@ -69,6 +70,8 @@ static struct objects *store_open(const struct cli *cli)
 	struct objects_why why;
 	if (objects_open(host_objects_factory(), rt_current(), &location, &store, &why))
 		fail(EXIT_USAGE, "", "%s", why.text);
+	if (values[OPT_RECOVER])
+		repo_recovery_begin(store);
 	secret_text_free(credentials);
 	secret_text_free(ca);
 	free(folder);

@@ -557,9 +557,11 @@ const struct route api_routes[] = {
 #define RATE_LIMIT {"limit_bytes_per_s", FIELD_BYTES, false}
 #define TARGET_SETTINGS {"endpoint", FIELD_TEXT, false}, {"region", FIELD_TEXT, false}, {"addressing", FIELD_TEXT, false}, {"profile", FIELD_TEXT, false}, \
 	{"ca", FIELD_LONG_TEXT, false}, {"proxy", FIELD_LONG_TEXT, false}, {"credentials", FIELD_LONG_TEXT, false}, {"passphrase", FIELD_LONG_TEXT, false}, \
-	{"is_read_only", FIELD_BOOL, false}, {"timeout_s", FIELD_BYTES, false}, {"is_single_writer", FIELD_BOOL, false}, {"take_over", FIELD_BOOL, false}
+	{"is_read_only", FIELD_BOOL, false}, {"timeout_s", FIELD_BYTES, false}, {"is_single_writer", FIELD_BOOL, false}, {"take_over", FIELD_BOOL, false}, \
+	{"immutable_s", FIELD_BYTES, false}
 	{"GET",    "/v1/targets", targets_list, API_READ, .statuses = "200"},
-	{"POST",   "/v1/targets", targets_create, API_ADMIN, .body = {NAME, ID, {"url", FIELD_LONG_TEXT, true}, TARGET_SETTINGS, {"force", FIELD_BOOL, false}},
+	{"POST",   "/v1/targets", targets_create, API_ADMIN, .body = {NAME, ID, {"url", FIELD_LONG_TEXT, true}, TARGET_SETTINGS, {"force", FIELD_BOOL, false},
+							      {"recover", FIELD_BOOL, false}},
 	 .statuses = "200 201 409 507"},
 	{"GET",    "/v1/targets/{target}", target_show, API_READ, .statuses = "200 404"},
 	{"PATCH",  "/v1/targets/{target}", target_patch, API_ADMIN, .body = {{"url", FIELD_LONG_TEXT, false}, TARGET_SETTINGS, {"new_passphrase", FIELD_LONG_TEXT, false}},

@@ -147,7 +147,7 @@ static int path_resolve(struct call *c, char name[POOL_NAME_MAX + 1])
 /* What settings point to, if it is not text. */
 struct setting_values {
 	bool is_read_only;
-	uint64_t timeout_s;
+	uint64_t timeout_s, immutable_s;
 };
 
 /* The texts belong to the body that is returned, for js_free. */
@@ -155,22 +155,24 @@ static struct js *settings_take(const struct call *c, struct target_settings *s,
 				struct setting_values *values)
 {
 	struct js *body = c->tidy_body ? js_load(c->tidy_body, strlen(c->tidy_body)) : NULL;
-	*values = (struct setting_values){arg_bool(c, "is_read_only"), arg_number(c, "timeout_s", 0)};
-	*s = (struct target_settings){.url = js_text(js_get(body, "url")),
-				      .endpoint = arg_text_or_null(c, "endpoint"),
-				      .region = arg_text_or_null(c, "region"),
-				      .addressing = arg_text_or_null(c, "addressing"),
-				      .profile = arg_text_or_null(c, "profile"),
-				      .ca = js_text(js_get(body, "ca")),
-				      .proxy = js_text(js_get(body, "proxy")),
-				      .credentials = js_text(js_get(body, "credentials")),
-				      .passphrase = js_text(js_get(body, "passphrase")),
-				      .new_passphrase = js_text(js_get(body, "new_passphrase")),
-				      .is_single_writer = arg_bool(c, "is_single_writer"),
-				      .takes_over = arg_bool(c, "take_over"),
-				      .is_read_only =
-					      arg_is_set(c, "is_read_only") ? &values->is_read_only : NULL,
-				      .timeout_s = arg_is_set(c, "timeout_s") ? &values->timeout_s : NULL};
+	*values = (struct setting_values){arg_bool(c, "is_read_only"), arg_number(c, "timeout_s", 0),
+					  arg_number(c, "immutable_s", 0)};
+	*s = (struct target_settings){
+		.url = js_text(js_get(body, "url")),
+		.endpoint = arg_text_or_null(c, "endpoint"),
+		.region = arg_text_or_null(c, "region"),
+		.addressing = arg_text_or_null(c, "addressing"),
+		.profile = arg_text_or_null(c, "profile"),
+		.ca = js_text(js_get(body, "ca")),
+		.proxy = js_text(js_get(body, "proxy")),
+		.credentials = js_text(js_get(body, "credentials")),
+		.passphrase = js_text(js_get(body, "passphrase")),
+		.new_passphrase = js_text(js_get(body, "new_passphrase")),
+		.is_single_writer = arg_bool(c, "is_single_writer"),
+		.immutable_s = arg_is_set(c, "immutable_s") ? &values->immutable_s : NULL,
+		.takes_over = arg_bool(c, "take_over"),
+		.is_read_only = arg_is_set(c, "is_read_only") ? &values->is_read_only : NULL,
+		.timeout_s = arg_is_set(c, "timeout_s") ? &values->timeout_s : NULL};
 	return body;
 }
 
@@ -191,6 +193,7 @@ int targets_create(struct call *c)
 	struct setting_values values;
 	bool created;
 	struct js *body = settings_take(c, &settings, &values);
+	settings.recovers = arg_bool(c, "recover");
 	int err = backup_target_register(c->api->backups, &id, name, &settings, &created, &c->why);
 	js_free(body);
 	if (err)

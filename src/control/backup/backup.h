@@ -43,7 +43,9 @@ struct target_settings {
 	const bool *is_read_only;
 	bool is_single_writer; /* if the server lacks conditional PUT, this cluster becomes the target's owner */
 	bool takes_over;       /* the same, also if another cluster owns it */
-	const uint64_t *timeout_s; /* 0: the default */
+	bool recovers;	       /* only when it is added: it shows what an immutable target has kept locked */
+	const uint64_t *immutable_s; /* for how long backups are locked; 0: not at all */
+	const uint64_t *timeout_s;   /* 0: the default */
 };
 
 /* Tests the location from this node, initialises it if it is empty, and stores the record. *created is false if `id` was added before. */
@@ -61,6 +63,9 @@ OX_CHECKED int backup_target_probe(struct backups *b, const char *name, struct n
 const char *backup_target_next(struct backups *b, const char *after);
 /* The target's record without its secrets, for js_free; NULL if there is none. Does not suspend. */
 struct js *backup_target_describe(struct backups *b, const char *name);
+
+/* Is this an immutable target whose locks do not last for its period any more, or yet? Does not suspend. */
+bool backup_locks_are_overdue(const struct node *n, const struct document *target);
 
 /* A registered target, opened for one user. */
 struct backup_target {

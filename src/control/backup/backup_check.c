@@ -1,14 +1,18 @@
 /*
  * backup_check.c: compares a target with what this cluster has stored there. Each backup does that for its volume, before and after it sends.
  * The "check" job does it for the volumes that no backup has checked lately. It needs no checkpoint, because each volume's record has its time.
+ * It also renews the locks of an immutable target.
  */
 #include "control/backup/backup_impl.h"
 
+#include "backup/repo/repo_immutable.h"
 #include "base/log.h"
 
 #include <stdio.h>
 
-#define RETRY_NS (3600 * NS_PER_S) /* after a job that has left a check undone */
+#define ERRORS_IN_A_ROW_MAX 3 /* more mean that the target is at fault */
+#define RENEW_RETRY_NS	    (300 * NS_PER_S)
+#define RETRY_NS	    (3600 * NS_PER_S) /* after a job that has left a check undone */
 
 int volume_backups_check(struct open_target *t, const struct uuid *volume_id, struct repo_check *check,
 			 struct repo_verified *found, struct node_why *why)
@@ -61,6 +65,53 @@ static struct id_list unchecked_find(const struct node *n, const char *target, u
 	return due;
 }
 
+/* 0: this cluster locks nothing there. */
+static uint64_t lock_period_ns(const struct document *target)
+{
+	return !target || js_true(js_get(target->value, "is_read_only"))
+		       ? 0
+		       : document_u64(target->value, "immutable_s") * NS_PER_S;
+}
+
+static bool locks_end_within(const struct node *n, const struct document *target, uint64_t ns)
+{
+	return lock_period_ns(target) &&
+	       document_u64(target->value, "locked_until_wall_ns") < rt_wall_ns(node_rt(n)) + ns;
+}
+
+bool backup_locks_are_overdue(const struct node *n, const struct document *target)
+{
+	return locks_end_within(n, target, lock_period_ns(target));
+}
+
+static bool locks_are_due(const struct node *n, const char *target)
+{
+	const struct document *d = document_find(node_facts(n), DOCUMENT_TARGET, target);
+	return locks_end_within(n, d, repo_lock_due_ns(lock_period_ns(d)));
+}
+
+static int locks_renew(struct open_target *t, struct node_why *why)
+{
+	struct node *n = t->backups->node;
+	const char *name = t->public.name;
+	const uint64_t period_ns = lock_period_ns(document_find(node_facts(n), DOCUMENT_TARGET, name));
+	const uint64_t until_ns = rt_wall_ns(node_rt(n)) + repo_lock_full_ns(period_ns);
+	struct objects_why said = {""};
+	uint64_t freed_bytes;
+	int err = repo_locks_renew(t->public.target, period_ns, until_ns, &freed_bytes, &said);
+	if (err)
+		return target_failed(t, err == OXE_DIFFERS ? OXE_NOTREADY : err, &said, why);
+	LOG_INFO("target.locks_renewed", "the locks of the target's backups were renewed",
+		 F_STR("target", name), F_U64("freed_bytes", freed_bytes));
+	const struct document *d = document_find(node_facts(n), DOCUMENT_TARGET, name);
+	if (lock_period_ns(d) != period_ns) /* changed meanwhile */
+		return 0;
+	struct js *record = js_copy(d->value);
+	js_set_u64(record, "locked_until_wall_ns", until_ns);
+	err = document_put(n, DOCUMENT_TARGET, name, record, d->revision, why);
+	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
+}
+
 void checks_request(struct backups *b)
 {
 	struct node *n = b->node;
@@ -68,14 +119,18 @@ void checks_request(struct backups *b)
 	for (const char *next; node_leads(n) && (next = backup_target_next(b, job.target)) != NULL;) {
 		snprintf(job.target, sizeof(job.target), "%s", next);
 		struct id_list due = unchecked_find(n, job.target, BACKUP_CHECK_EVERY_NS);
-		bool is_due = due.count > 0, created;
+		const bool renews = locks_are_due(n, job.target);
+		bool is_due = due.count > 0 || renews, created;
 		free(due.ids);
 		document_for_each(d, is_due ? node_facts(n) : NULL, DOCUMENT_JOB)
 		{
 			uint64_t ended_ns = document_u64(d->value, "ended_wall_ns");
 			if (strcmp(document_text(d->value, "kind"), job.kind) == 0 &&
 			    strcmp(document_text(d->value, "target"), job.target) == 0)
-				is_due &= ended_ns && distance_ns(n, ended_ns) > RETRY_NS;
+				is_due &= ended_ns &&
+					  ((renews && strcmp(document_text(d->value, "state"),
+							     job_state_name(JOB_DONE)) == 0) ||
+					   distance_ns(n, ended_ns) > (renews ? RENEW_RETRY_NS : RETRY_NS));
 		}
 		if (!is_due)
 			continue;
@@ -98,20 +153,28 @@ int check_job_run(void *backups, struct job_run *run, struct node_why *why)
 	int first_err = 0, err = job_turn(run, why);
 	if (!err && (err = target_open_for_job(b, run, &t, why)) == OXE_NOENT)
 		return 0; /* the target was removed */
+	if (!err && locks_are_due(b->node, target)) {
+		job_turn_end(run); /* it needs little memory, and may take hours */
+		first_err = locks_renew(t, &first_why);
+		err = job_turn(run, why);
+	}
 	/* Also those that will be due soon, so that volumes share a job. */
 	struct id_list due = unchecked_find(b->node, target, BACKUP_CHECK_EVERY_NS / 2);
-	for (size_t i = 0; !err && i < due.count; i++) {
-		const struct document *last = last_document(b->node, &due.ids[i], target);
+	/* One volume's fault must not hold up the others, also if several such volumes are neighbours. */
+	const size_t first = due.count ? rt_random_u64(node_rt(b->node)) % due.count : 0;
+	for (size_t i = 0, errors_in_a_row = 0; !err && i < due.count; i++) {
+		const struct uuid *id = &due.ids[(first + i) % due.count];
+		const struct document *last = last_document(b->node, id, target);
 		struct repo_check check = {.inventory = inventory_of(last ? last->value : NULL)};
 		struct repo_verified found = {0};
-		err = volume_backups_check(t, &due.ids[i], &check, &found, why);
+		err = volume_backups_check(t, id, &check, &found, why);
 		if (!err)
-			err = last_recount(t, &due.ids[i], &found.backups, &check.inventory, why);
+			err = last_recount(t, id, &found.backups, &check.inventory, why);
 		backup_list_free(&found.backups);
-		if (err == OXE_CORRUPT ||
-		    err == OXE_VERSION) { /* one volume's records do not hold up the others */
+		errors_in_a_row = err && err != OXE_CORRUPT && err != OXE_VERSION ? errors_in_a_row + 1 : 0;
+		if (err && err != OXE_CANCELLED && errors_in_a_row < ERRORS_IN_A_ROW_MAX) {
 			first_why = first_err ? first_why : *why;
-			first_err = err;
+			first_err = first_err ? first_err : err;
 			err = 0;
 		}
 		/* Many volumes take long, and backups must not wait for all of them. */

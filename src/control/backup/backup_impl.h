@@ -52,7 +52,7 @@ struct open_target {
 	struct repo_control control; /* cancelled when the job must stop */
 	struct repo_lock lock;
 	struct uuid record_id;
-	bool is_visit;
+	bool is_visit, probes_locks;
 	bool was_initialised; /* opening it made the repository */
 };
 

@@ -1,6 +1,7 @@
 /* backup_target.c: the records of backup targets, and opening a target with what its record holds. See backup.h. */
 #include "control/backup/backup_impl.h"
 
+#include "backup/repo/repo_immutable.h"
 #include "base/log.h"
 #include "base/master_key_id.h"
 #include "base/text.h"
@@ -90,6 +91,9 @@ struct js *backup_target_describe(struct backups *b, const char *name)
 	js_set_text(o, "master_key_id", key_id ? master_key_id_format(key_id, key) : NULL);
 	uint64_t timeout_s = document_u64(d->value, "timeout_s");
 	js_set(o, "timeout_s", timeout_s ? js_number(timeout_s) : js_null());
+	js_set_u64(o, "immutable_s", document_u64(d->value, "immutable_s"));
+	js_set_time(o, "locked_until", document_u64(d->value, "locked_until_wall_ns"));
+	js_set_bool(o, "is_recovery", js_true(js_get(d->value, "is_recovery")));
 	js_set_time(o, "created", document_u64(d->value, "created_wall_ns"));
 	return o;
 }
@@ -102,6 +106,9 @@ int target_writable_check(struct backups *b, const char *name, struct node_why *
 	if (strcmp(document_text(d->value, "kind"), "longhorn") == 0) {
 		why_set(why, OXE_ROFS, "target %s holds Longhorn's backups, which Oxbow only reads", name);
 		why_hint(why, "for Oxbow's own backups, add a target with another URL");
+	} else if (js_true(js_get(d->value, "is_recovery"))) {
+		why_set(why, OXE_ROFS, "target %s was added with --recover, which only reads", name);
+		why_hint(why, "for new backups, add a target in another bucket, with new keys");
 	} else if (js_true(js_get(d->value, "is_single_writer"))) {
 		why_set(why, OXE_ROFS, "target %s has a single writer, and is read-only in this cluster",
 			name);
@@ -319,6 +326,13 @@ int target_record_open(struct open_target *t, struct js *record, uint64_t patien
 		objects_on_refusal(t->store, target_refused, t);
 		job_on_stop(t->run, target_abort, t);
 	}
+	const uint64_t period_ns = document_u64(record, "immutable_s") * NS_PER_S;
+	if (!err && js_true(js_get(record, "is_recovery")))
+		repo_recovery_begin(t->store);
+	if (!err && period_ns)
+		repo_locks_begin(t->store, period_ns);
+	if (!err && t->probes_locks)
+		err = repo_locks_probe(t->store, &said);
 	if (!err)
 		err = target_open(t->store, &options, &t->public.target, &said);
 	if (err == OXE_PERM && t->store && *document_text(record, "new_passphrase")) {

@@ -1,9 +1,11 @@
 /* backup_target_change.c: adding, changing and removing the record of a backup target. See backup.h. */
 #include "control/backup/backup_impl.h"
 
+#include "backup/repo/repo_immutable.h"
 #include "base/log.h"
 #include "control/volume/target_secrets.h"
 
+#define IMMUTABLE_MAX_S	 (3650ull * 24 * 3600)
 #define RECORD_MAX_BYTES (60 * KiB)
 
 static int settings_apply(struct js *record, const struct target_settings *s, struct node_why *why)
@@ -42,6 +44,29 @@ static int settings_apply(struct js *record, const struct target_settings *s, st
 		js_set_bool(record, "is_read_only", false);
 	if (s->is_read_only)
 		js_set_bool(record, "is_read_only", *s->is_read_only);
+	if (s->recovers) {
+		js_set_bool(record, "is_recovery", true);
+		js_set_bool(record, "is_read_only",
+			    !s->is_single_writer && !s->takes_over && (!s->is_read_only || *s->is_read_only));
+	}
+	if (js_true(js_get(record, "is_recovery")) && !js_true(js_get(record, "is_read_only")))
+		return why_set(why, OXE_INVAL, "a target that is added with --recover only reads");
+	if ((s->recovers || (s->immutable_s && *s->immutable_s)) && url.kind == OBJECTS_FOLDER)
+		return why_set(why, OXE_INVAL, "%.200s is a folder, and only S3 has Object Lock",
+			       url.canonical);
+	if (s->immutable_s && *s->immutable_s > IMMUTABLE_MAX_S)
+		return why_set(why, OXE_INVAL, "backups can be immutable for at most 3650 days");
+	if (s->immutable_s && *s->immutable_s && js_true(js_get(record, "is_read_only")))
+		return why_set(why, OXE_INVAL,
+			       "a cluster that only reads a target locks nothing: leave out --immutable");
+	if (s->immutable_s)
+		js_set_u64(record, "immutable_s", *s->immutable_s);
+	if (s->immutable_s) /* with a shorter period, new packs get shorter locks than the last renewal gave */
+		js_set_u64(record, "locked_until_wall_ns",
+			   !*s->immutable_s ? 0
+					    : u64_min(document_u64(record, "locked_until_wall_ns"),
+						      rt_wall_ns(rt_current()) +
+							      repo_lock_full_ns(*s->immutable_s * NS_PER_S)));
 	if (s->timeout_s && *s->timeout_s > TARGET_TIMEOUT_MAX_S)
 		return why_set(why, OXE_INVAL, "a target's timeout is at most %u s", TARGET_TIMEOUT_MAX_S);
 	if (s->timeout_s)
@@ -142,12 +167,28 @@ static int ownership_settle(struct open_target *t, struct js *record, const stru
 	return err;
 }
 
+/* A node of an earlier release would write packs without locks. */
+static int lockers_check(const struct node *n, struct node_why *why)
+{
+	const struct fact_node *f;
+	list_for_each (f, &node_facts(n)->nodes, link)
+		if (!uuid_equal(&f->id, node_id(n)) && f->release < RELEASE_0_3)
+			return why_set(why, OXE_UNSUPPORTED,
+				       "node %.60s runs a release before 0.3.0, which cannot lock backups",
+				       f->name);
+	return 0;
+}
+
 /* Tests the record with these settings, and stores it. Takes `record`. */
 static int record_store(struct backups *b, const char *name, struct js *record, uint64_t revision,
 			const struct target_settings *settings, struct node_why *why)
 {
 	struct open_target *t = open_target_new(b, name);
+	const uint64_t began_wall_ns = rt_wall_ns(node_rt(b->node));
+	t->probes_locks = settings->immutable_s && *settings->immutable_s;
 	int err = settings_apply(record, settings, why);
+	if (!err && t->probes_locks)
+		err = lockers_check(b->node, why);
 	if (!err)
 		err = target_secrets_unwrap(b->node, name, record, why);
 	if (!err && (settings->is_single_writer || settings->takes_over))
@@ -164,9 +205,12 @@ static int record_store(struct backups *b, const char *name, struct js *record, 
 		js_set_bool(record, "is_encrypted", opened->is_encrypted);
 		if (t->was_initialised)
 			js_set_bool(record, "was_initialised", true);
+		if (t->was_initialised && t->probes_locks)
+			js_set_u64(record, "locked_until_wall_ns",
+				   began_wall_ns + repo_lock_full_ns(*settings->immutable_s * NS_PER_S));
 		if (is_longhorn)
 			js_set_bool(record, "is_read_only", true);
-		else
+		else if (!js_true(js_get(record, "is_recovery")))
 			err = ownership_settle(t, record, settings, why);
 		if (!err && !js_true(js_get(record, "is_read_only")))
 			err = target_write_probe(t, why);

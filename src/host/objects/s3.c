@@ -6,8 +6,10 @@
 #include <curl/curl.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <time.h>
 
 #define LISTING_MAX_BYTES (16 * MiB)
+#define LOCK_MAX_BYTES	  (64 * KiB)
 #define BACKOFF_MIN_NS	  (100 * NS_PER_MS)
 #define BACKOFF_MAX_NS	  (10 * NS_PER_S)
 #define CONNECT_MAX_NS	  (10 * NS_PER_S)
@@ -38,6 +40,58 @@ struct call {
 	uint64_t retry_after_ns;
 };
 
+/* A lock of a new object goes into headers, and that of an existing one into a document. */
+static void lock_describe(const struct objects_request *r, struct s3_transfer *t)
+{
+	struct tm parts;
+	const time_t until_s = (time_t)u64_div_up(r->locked_until_wall_ns, NS_PER_S);
+	if (until_s)
+		strftime(t->locked_until, sizeof(t->locked_until), "%Y-%m-%dT%H:%M:%SZ",
+			 gmtime_r(&until_s, &parts));
+	if (r->is_about_lock && r->op == OBJECTS_PUT) {
+		text_printf(
+			&t->lock_document,
+			"<Retention xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><Mode>COMPLIANCE</Mode>"
+			"<RetainUntilDate>%s</RetainUntilDate></Retention>",
+			t->locked_until);
+		t->body = (const uint8_t *)t->lock_document.data;
+		t->len_bytes = t->lock_document.len_bytes;
+	} else if (r->is_about_lock) {
+		t->len_bytes = LOCK_MAX_BYTES;
+	}
+	if (r->is_about_lock)
+		t->locked_until[0] = '\0';
+	if (r->version) {
+		text_printf(&t->query, "%sversionId=", r->is_about_lock ? "retention=&" : "");
+		s3_encode(&t->query, r->version, false);
+	}
+}
+
+/* The cursor is the server's: a version, a line feed and a key. Parameters are signed in alphabetical order. */
+static void versions_query(const char *root, const struct objects_request *r, struct text *query)
+{
+	const struct objects_listing *listing = r->listing;
+	const char *marker = listing->cursor ? strchr(listing->cursor, '\n') : NULL;
+	text_printf(query, "%sencoding-type=url&", listing->is_delimited ? "delimiter=%2F&" : "");
+	if (marker ||
+	    (listing->after && *listing->after && strncmp(listing->after, r->key, strlen(r->key)) == 0)) {
+		text_add(query, "key-marker=");
+		s3_encode(query, marker ? "" : root, false);
+		s3_encode(query, marker ? marker + 1 : listing->after, false);
+		text_add(query, "&");
+	}
+	text_printf(query, "max-keys=%u&prefix=", r->page_max);
+	s3_encode(query, root, false);
+	s3_encode(query, r->key, false);
+	if (marker && marker > listing->cursor) {
+		char *version = mem_printf("%.*s", (int)(marker - listing->cursor), listing->cursor);
+		text_add(query, "&version-id-marker=");
+		s3_encode(query, version, false);
+		free(version);
+	}
+	text_add(query, "&versions=");
+}
+
 static void transfer_describe(struct s3 *s3, const struct objects_request *r, struct s3_transfer *t)
 {
 	const char *root = s3->store.url.path;
@@ -54,10 +108,15 @@ static void transfer_describe(struct s3 *s3, const struct objects_request *r, st
 	if (r->op != OBJECTS_LIST) {
 		s3_encode(&t->path, root, true);
 		s3_encode(&t->path, r->key, true);
+		lock_describe(r, t);
 		return;
 	}
 
 	const struct objects_listing *listing = r->listing;
+	if (listing->has_versions) {
+		versions_query(root, r, &t->query);
+		return;
+	}
 	if (listing->cursor) {
 		text_add(&t->query, "continuation-token=");
 		s3_encode(&t->query, listing->cursor, false);
@@ -164,9 +223,12 @@ static int refusal(struct call *c, const struct s3_transfer *t)
 	snprintf(said, sizeof(said), "HTTP %ld%s%s%s%s", t->status, error.code[0] ? " " : "", error.code,
 		 error.message[0] ? ": " : "", error.message);
 
+	if (c->request->is_about_lock && t->op == OBJECTS_GET &&
+	    CODE_IS("NoSuchObjectLockConfiguration", "ObjectLockConfigurationNotFoundError"))
+		return 0;
 	/* A 404 without this code comes from something else: a missing bucket, a gateway, or the wrong server. */
-	if (t->status == 404 && CODE_IS("NoSuchKey") && t->op != OBJECTS_PUT && t->op != OBJECTS_CREATE &&
-	    t->op != OBJECTS_LIST)
+	if (t->status == 404 && CODE_IS("NoSuchKey", "NoSuchVersion") &&
+	    (t->op != OBJECTS_PUT || c->request->version) && t->op != OBJECTS_CREATE && t->op != OBJECTS_LIST)
 		return t->op == OBJECTS_DELETE ? 0 : OXE_NOENT;
 	if (t->status == 412 && t->op == OBJECTS_CREATE)
 		return OXE_EXISTS;
@@ -232,10 +294,16 @@ static int refusal(struct call *c, const struct s3_transfer *t)
 				    "the proxy wants a valid user name and password (HTTP 407): give --proxy "
 				    "http://USER:PASSWORD@HOST:PORT");
 	if (t->status == 401 || t->status == 403)
-		return objects_fail(cause, OXE_PERM,
-				    "access is denied (%s). The key needs s3:ListBucket and s3:GetObject, "
-				    "and to make backups s3:PutObject and s3:DeleteObject",
-				    said);
+		return objects_fail(
+			cause, OXE_PERM,
+			"access is denied (%s). The key needs s3:ListBucket and s3:GetObject, "
+			"and to make backups s3:PutObject and s3:DeleteObject%s",
+			said,
+			c->request->version || c->request->locked_until_wall_ns ||
+					(c->request->listing && c->request->listing->has_versions)
+				? ". Object Lock also takes s3:ListBucketVersions, s3:GetObjectVersion, "
+				  "s3:DeleteObjectVersion, s3:GetObjectRetention and s3:PutObjectRetention"
+				: "");
 	if (!error.code[0])
 		return objects_fail(
 			cause, OXE_INVAL,
@@ -246,7 +314,8 @@ static int refusal(struct call *c, const struct s3_transfer *t)
 
 static int listing_take(struct call *c, const struct s3_transfer *t)
 {
-	struct objects_listing *listing = c->request->listing, page = {.is_delimited = listing->is_delimited};
+	struct objects_listing *listing = c->request->listing, page = {.is_delimited = listing->is_delimited,
+								       .has_versions = listing->has_versions};
 	int err = s3_listing_parse(t->reply ? t->reply : "", t->received_bytes, c->s3->store.url.path,
 				   c->request->key, &page);
 	if (err || (!page.is_complete && listing->cursor && strcmp(page.cursor, listing->cursor) == 0)) {
@@ -257,10 +326,12 @@ static int listing_take(struct call *c, const struct s3_transfer *t)
 			c->host);
 	}
 	for (size_t i = 0; i < page.count; i++) {
-		if (listing->after && strcmp(page.entries[i].key, listing->after) <= 0)
+		if (listing->after && strcmp(page.entries[i].key, listing->after) <= 0) {
 			free(page.entries[i].key);
-		else
+			free(page.entries[i].version);
+		} else {
 			objects_listing_add(listing, page.entries[i]);
+		}
 	}
 	free(page.entries);
 	free(listing->cursor);
@@ -291,7 +362,9 @@ static int reply_take(struct call *c, struct s3_transfer *t)
 
 	if (r->op == OBJECTS_LIST)
 		return listing_take(c, t);
-	if (r->op != OBJECTS_GET && r->op != OBJECTS_STAT)
+	if (r->is_about_lock && r->op == OBJECTS_GET)
+		r->locked_until_wall_ns = s3_lock_parse(t->reply ? t->reply : "", t->received_bytes);
+	if ((r->op != OBJECTS_GET && r->op != OBJECTS_STAT) || r->is_about_lock)
 		return 0;
 	if (r->op == OBJECTS_GET && !t->buffer && t->status == 200) {
 		r->buffer = t->reply ? t->reply : mem_strdup("");
@@ -425,7 +498,8 @@ static int s3_renew(struct objects *store, const struct objects_location *locati
 int s3_open(struct rt *rt, const struct objects_location *location, struct objects **out,
 	    struct objects_why *why)
 {
-	static const struct objects_ops ops = {.request = s3_request, .close = s3_close, .renew = s3_renew};
+	static const struct objects_ops ops = {
+		.request = s3_request, .close = s3_close, .renew = s3_renew, .has_versions = true};
 	s3_http_start();
 	struct s3 *s3 = mem_zalloc(sizeof(*s3));
 	int err = objects_init(&s3->store, &ops, rt, location, why);

@@ -101,9 +101,11 @@ struct s3_error {
 };
 
 void s3_error_parse(const char *xml, size_t len_bytes, struct s3_error *out);
-/* One page of ListObjectsV2 into an empty listing. Keys lose `root`, and those outside root + prefix are left out. OXE_PROTO. */
+/* One page of ListObjectsV2, or of ListObjectVersions if page->has_versions, into an empty listing. Keys lose `root`, and those outside root + prefix are left out. OXE_PROTO. */
 OX_CHECKED int s3_listing_parse(const char *xml, size_t len_bytes, const char *root, const char *prefix,
 				struct objects_listing *page);
+/* The reply to GetObjectRetention; 0 unless it is a lock in compliance mode. */
+uint64_t s3_lock_parse(const char *xml, size_t len_bytes);
 /* The reply to AssumeRoleWithWebIdentity. Free out->keys in any case. */
 bool s3_temporary_xml_parse(const char *xml, size_t len_bytes, struct s3_temporary *out);
 
@@ -124,6 +126,8 @@ struct s3_transfer {
 	enum objects_op op;
 	char region[S3_REGION_SIZE];
 	struct text path, query;
+	char locked_until[32];	   /* of the object that it uploads; "": no lock */
+	struct text lock_document; /* the body of a request that sets a lock */
 	uint64_t connect_timeout_ns;
 	const uint8_t *body; /* the caller's */
 	uint8_t *buffer;     /* the caller's, for a ranged GET */

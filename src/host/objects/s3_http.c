@@ -238,6 +238,8 @@ static struct curl_slist *headers_make(struct s3_transfer *t, const char *method
 		{"range", t->buffer || t->op == OBJECTS_STAT ? range : NULL},
 		{"x-amz-content-sha256", sha256},
 		{"x-amz-date", now},
+		{"x-amz-object-lock-mode", *t->locked_until ? "COMPLIANCE" : NULL},
+		{"x-amz-object-lock-retain-until-date", *t->locked_until ? t->locked_until : NULL},
 		{"x-amz-security-token",
 		 keys->session_token && keys->session_token[0] ? keys->session_token : NULL},
 	};
@@ -394,6 +396,7 @@ void s3_transfer_free(struct s3_transfer *t)
 	objects_credentials_free(&t->temporary);
 	text_free(&t->path);
 	text_free(&t->query);
+	text_free(&t->lock_document);
 	free(t->reply);
 	free(t);
 }

@@ -130,6 +130,7 @@ struct page_reader {
 	struct objects_listing *page;
 	struct objects_entry entry;
 	bool has_size, has_truncated, is_encoded;
+	char *next_key, *next_version;
 };
 
 static uint64_t time_parse(const char *text)
@@ -139,33 +140,76 @@ static uint64_t time_parse(const char *text)
 	return seconds > 0 && (uint64_t)seconds < UINT64_MAX / NS_PER_S ? (uint64_t)seconds * NS_PER_S : 0;
 }
 
+struct lock_reader {
+	uint64_t until_wall_ns;
+	bool is_compliance;
+};
+
+static bool lock_element(void *ctx, const char *path, const char *value)
+{
+	struct lock_reader *r = ctx;
+	const char *name = strrchr(path, '/'); /* servers name the root differently */
+	if (strcmp(name, "/Mode") == 0)
+		r->is_compliance = strcmp(value, "COMPLIANCE") == 0;
+	else if (strcmp(name, "/RetainUntilDate") == 0)
+		r->until_wall_ns = time_parse(value);
+	return true;
+}
+
+uint64_t s3_lock_parse(const char *xml, size_t len_bytes)
+{
+	struct lock_reader r = {0};
+	return document_read(xml, len_bytes, lock_element, &r) && r.is_compliance ? r.until_wall_ns : 0;
+}
+
+static void text_replace(char **field, const char *value)
+{
+	free(*field);
+	*field = *value ? mem_strdup(value) : NULL;
+}
+
 static bool page_element(void *ctx, const char *path, const char *value)
 {
 	struct page_reader *r = ctx;
-	const char *root = "/ListBucketResult/";
+	const char *root = r->page->has_versions ? "/ListVersionsResult/" : "/ListBucketResult/";
 	if (strncmp(path, root, strlen(root)) != 0)
 		return true;
 	path += strlen(root);
-	if (strcmp(path, "Contents/Key") == 0 || strcmp(path, "CommonPrefixes/Prefix") == 0) {
+	const size_t length = strcspn(path, "/");
+	const char *item = r->page->has_versions ? "Version" : "Contents";
+	const bool is_marker = r->page->has_versions && length == strlen("DeleteMarker") &&
+			       strncmp(path, "DeleteMarker", length) == 0;
+	const bool is_object = length == strlen(item) && strncmp(path, item, length) == 0;
+	const char *field = is_object || is_marker ? path + length : "none";
+	if (strcmp(field, "/Key") == 0 || strcmp(path, "CommonPrefixes/Prefix") == 0) {
 		free(r->entry.key);
 		r->entry.key = mem_strdup(value);
-	} else if (strcmp(path, "Contents/Size") == 0) {
+	} else if (strcmp(field, "/Size") == 0 && is_object) {
 		r->has_size = value[0] && strlen(value) < 20 && !value[strspn(value, "0123456789")];
 		r->entry.size_bytes = strtoull(value, NULL, 10);
-	} else if (strcmp(path, "Contents/LastModified") == 0) {
+	} else if (strcmp(field, "/LastModified") == 0) {
 		r->entry.modified_wall_ns = time_parse(value);
-	} else if (strcmp(path, "Contents") == 0 || strcmp(path, "CommonPrefixes") == 0) {
-		if (!r->entry.key || r->has_size != (strcmp(path, "Contents") == 0))
+	} else if (strcmp(field, "/VersionId") == 0 && r->page->has_versions) {
+		text_replace(&r->entry.version, value);
+	} else if (strcmp(field, "/IsLatest") == 0) {
+		r->entry.is_latest = strcmp(value, "true") == 0;
+	} else if (!*field || strcmp(path, "CommonPrefixes") == 0) {
+		if (!r->entry.key || r->has_size != is_object ||
+		    (r->page->has_versions && !*field && !r->entry.version))
 			return false;
+		r->entry.is_delete_marker = is_marker;
 		objects_listing_add(r->page, r->entry);
 		r->entry = (struct objects_entry){0};
 		r->has_size = false;
+	} else if (strcmp(path, "NextKeyMarker") == 0) {
+		text_replace(&r->next_key, value);
+	} else if (strcmp(path, "NextVersionIdMarker") == 0) {
+		text_replace(&r->next_version, value);
 	} else if (strcmp(path, "IsTruncated") == 0) {
 		r->page->is_complete = strcmp(value, "false") == 0;
 		r->has_truncated = r->page->is_complete || strcmp(value, "true") == 0;
 	} else if (strcmp(path, "NextContinuationToken") == 0) {
-		free(r->page->cursor);
-		r->page->cursor = value[0] ? mem_strdup(value) : NULL;
+		text_replace(&r->page->cursor, r->page->has_versions ? "" : value);
 	} else if (strcmp(path, "EncodingType") == 0) {
 		r->is_encoded = strcmp(value, "url") == 0;
 	}
@@ -196,7 +240,12 @@ int s3_listing_parse(const char *xml, size_t len_bytes, const char *root, const 
 	assert(page->count == 0);
 	struct page_reader r = {.page = page};
 	bool is_whole = document_read(xml, len_bytes, page_element, &r);
+	if (page->has_versions && r.next_key && (!r.is_encoded || url_decode(r.next_key)))
+		page->cursor = mem_printf("%s\n%s", r.next_version ? r.next_version : "", r.next_key);
+	free(r.next_key);
+	free(r.next_version);
 	free(r.entry.key);
+	free(r.entry.version);
 	if (!is_whole || !r.has_truncated || (!page->is_complete && !page->cursor))
 		return OXE_PROTO;
 
@@ -208,15 +257,17 @@ int s3_listing_parse(const char *xml, size_t len_bytes, const char *root, const 
 		if (is_key) {
 			memmove(key, key + root_length, strlen(key) - root_length + 1);
 			size_t length = strlen(key);
-			is_key = length > prefix_length && length < OBJECTS_KEY_MAX &&
-				 strncmp(key, prefix, prefix_length) == 0 && !strchr("./", key[0]) &&
-				 !strstr(key, "/.") && !strstr(key, "//") &&
+			is_key = length > 0 && length + page->has_versions > prefix_length &&
+				 length < OBJECTS_KEY_MAX && strncmp(key, prefix, prefix_length) == 0 &&
+				 !strchr("./", key[0]) && !strstr(key, "/.") && !strstr(key, "//") &&
 				 (page->is_delimited || key[length - 1] != '/');
 		}
-		if (is_key)
+		if (is_key) {
 			page->entries[kept++] = page->entries[i];
-		else
+		} else {
 			free(key);
+			free(page->entries[i].version);
+		}
 	}
 	page->count = kept;
 	return 0;

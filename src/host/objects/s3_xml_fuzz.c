@@ -19,6 +19,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 	}
 	objects_listing_free(&page);
 
+	struct objects_listing versions = {.has_versions = true};
+	if (s3_listing_parse((const char *)data, len_bytes, "root/", "p/", &versions) == 0)
+		assert(versions.is_complete || strchr(versions.cursor, '\n'));
+	objects_listing_free(&versions);
+	(void)s3_lock_parse((const char *)data, len_bytes);
+
 	for (int form = 0; form < 3; form++) {
 		struct s3_temporary found;
 		if (form == 2 ? s3_temporary_xml_parse((const char *)data, len_bytes, &found)

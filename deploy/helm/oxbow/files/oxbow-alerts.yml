@@ -367,6 +367,15 @@ groups:
           action: "'oxbow job list --all' shows why, and 'oxbow target check {{ $labels.target }}' tests the target from every node."
           runbook: "troubleshooting.md#oxbowbackupunchecked"
 
+      - alert: OxbowBackupUnlocked
+        expr: max by (target) (oxbow_backup_unlocked) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The locks of the backups in {{ $labels.target }} have not been renewed"
+          action: "'oxbow job list --all' shows what its check job waits for, or why it failed."
+          runbook: "troubleshooting.md#oxbowbackupunlocked"
+
       - alert: OxbowBackupOverdue
         expr: time() - max by (schedule, volume, node) (oxbow_schedule_due_timestamp_seconds{action="backup"}) > 6 * 3600
         for: 5m

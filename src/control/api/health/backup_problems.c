@@ -99,6 +99,15 @@ static bool last_add(void *ctx, const struct backup_last *last)
 void backup_problems_find(struct backup_problems *p, struct api *api)
 {
 	backup_damage_walk(api->node, damage_add, p);
+	document_for_each(d, node_facts(api->node), DOCUMENT_TARGET)
+	{
+		if (backup_locks_are_overdue(api->node, d))
+			problem_add(
+				p, "unlocked",
+				mem_printf("not all backups in target %s are locked for its immutable period",
+					   d->name),
+				mem_strdup("a 'check' job renews the locks; see 'oxbow job list --all'"));
+	}
 	backup_last_walk(api->node, last_add, &(struct last_search){p, api});
 	if (api->backups)
 		jobs_walk(backups_jobs(api->backups), waiting_add,

@@ -109,6 +109,11 @@ void metrics_collect_backups(struct api *api, struct metrics *m)
 	const struct facts *facts = node_facts(api->node);
 	struct collect c = {.api = api, .m = m};
 	backup_damage_walk(api->node, damage_add, m);
+	document_for_each(d, facts, DOCUMENT_TARGET)
+	{
+		if (backup_locks_are_overdue(api->node, d))
+			metric_add(m, METRIC_BACKUP_UNLOCKED, LABELS(m, {"target", d->name}), 1);
+	}
 	if (!document_count(facts, DOCUMENT_SCHEDULE) && !document_count(facts, DOCUMENT_LAST_BACKUP))
 		return;
 	c.volumes = scheduled_volumes(api->node, false, &c.volume_count);

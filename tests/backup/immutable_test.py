@@ -1,0 +1,165 @@
+#!/usr/bin/python3
+"""Backups in an immutable target survive whatever its keys allow, on a real S3 server.
+
+    tests/backup/immutable_test.py [NAME ...]
+"""
+import datetime
+import os
+import sys
+import time
+import uuid
+from xml.etree import ElementTree
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import harness  # noqa: E402
+from backup.backup_site import PASSPHRASE, Disk, events, expect_backups, file_with, listed, refused, site, text_of  # noqa: E402
+from backup.s3_server import s3_running  # noqa: E402
+from harness import MIB, expect, wait_until  # noqa: E402
+
+DAY_S = 86400
+
+
+def locking_bucket(s3):
+    name = f"b{uuid.uuid4().hex[:12]}"
+    status, answer = s3.request("PUT", "/" + name, signed_headers={"x-amz-bucket-object-lock-enabled": "true"})
+    expect(status == 200, f"{answer}")
+    return "s3://" + name
+
+
+def versions(s3, bucket, kind="Version"):
+    """[(key, version)]"""
+    page = ElementTree.fromstring(s3.call("GET", bucket, query={"versions": ""}))
+    expect(page.findtext("{*}IsTruncated") == "false", "more versions than one page holds")
+    return [(item.findtext("{*}Key"), item.findtext("{*}VersionId")) for item in page.iterfind("{*}" + kind)]
+
+
+def days_locked(s3, bucket, key, version):
+    status, answer = s3.request("GET", f"/{bucket.removeprefix('s3://')}/{key}", {"retention": "", "versionId": version})
+    until = ElementTree.fromstring(answer).findtext("{*}RetainUntilDate") if status == 200 else None
+    return (datetime.datetime.fromisoformat(until).timestamp() - time.time()) / DAY_S if until else 0
+
+
+def destroy(s3, bucket):
+    """Overwrites and deletes every object, and then every version that the server lets go."""
+    stored = versions(s3, bucket)
+    for i, key in enumerate(sorted({key for key, _ in stored})):
+        s3.put(bucket, key, b"pay up")
+        if i % 2:
+            s3.delete(bucket, key)
+    for key, version in stored:
+        s3.request("DELETE", f"/{bucket.removeprefix('s3://')}/{key}", {"versionId": version})
+
+
+def jobs_wait(node):
+    wait_until(lambda: not node.oxbow("job", "list")["jobs"], "the end of all jobs", 60, 0.05)
+
+
+def a_new_cluster_restores_each_backup_after_all_was_deleted_or_overwritten():
+    with s3_running() as s3, site() as node, site() as new:
+        bucket = locking_bucket(s3)
+        url = bucket + "/under/here"
+        flags = [*s3.flags, "--passphrase-file", file_with(node, "passphrase", PASSPHRASE)]
+        node.oxbow("target", "add", "t", url, *flags, "--immutable", "30d")
+        disk, digests = Disk(node, size_bytes=2 * MIB), {}
+        for name in ("one", "two", "three", "four", "five", "six"):
+            (disk.scatter(20) if name in ("two", "five") else disk.fill()).back_up(name)
+            digests[f"db@{name}"] = disk.digest()
+        text_of(node, "status", "--check")
+
+        # Whoever has the cluster can do more than the keys allow.
+        for name in ("one", "two", "six"):
+            node.oxbow("backup", "delete", f"db@{name}", "--yes")
+        jobs_wait(node)
+        node.oxbow("target", "update", "t", "--new-passphrase-file", file_with(node, "stolen", "not yours"))
+        destroy(s3, bucket)
+
+        refused(new, "give --recover", "target", "add", "t", url, *flags)
+        new.oxbow("target", "add", "t", url, *flags, "--recover")
+        expect(listed(new) == listed(new, "db") == dict.fromkeys(digests, "complete"), f"{listed(new)}")
+        expect_backups(new, digests, url, *flags, "--recover")
+        new.oxbow("backup", "verify")
+        new.oxbow("backup", "restore", "db@two", "back", "--wait")
+        refused(new, "--recover, which only reads", "backup", "create", "back", "x")
+        new.oxbow("target", "add", "u", new.folder)
+        new.oxbow("backup", "create", "back", "x", "--target", "u", "--wait")
+        expect_backups(new, {"back@x": digests["db@two"]}, new.folder)
+
+
+def a_renewal_locks_what_is_needed_and_frees_what_is_neither_needed_nor_locked():
+    def pack_days():
+        return {key: days_locked(s3, bucket, key, version) for key, version in versions(s3, bucket) if "/packs/" in key}
+
+    def lock_for(period):
+        renewals = len(events(node, "target.locks_renewed"))
+        node.oxbow("target", "update", "t", "--immutable", period)
+        wait_until(lambda: len(events(node, "target.locks_renewed")) > renewals, "a renewal", 120, 0.05)
+        jobs_wait(node)
+        text_of(node, "status", "--check")
+
+    with s3_running() as s3, site() as node:
+        bucket = locking_bucket(s3)
+        node.oxbow("target", "add", "t", bucket, *s3.flags)
+        disk = Disk(node, size_bytes=2 * MIB).fill()
+        disk.back_up("unlocked")
+        first = set(pack_days())
+        disk.fill().back_up("locked")
+        second, digests = set(pack_days()) - first, {"db@locked": disk.digest()}
+        node.oxbow("backup", "delete", "db@unlocked", "--yes")
+        jobs_wait(node)
+        expect(pack_days() == dict.fromkeys(first | second, 0), f"{pack_days()}")
+        lock_for("1d")
+        expect(set(pack_days()) == second and all(1 < days < 2 for days in pack_days().values()), f"{pack_days()}")
+
+        disk.fill().back_up("kept")
+        digests["db@kept"] = disk.digest()
+        node.oxbow("backup", "delete", "db@locked", "--yes")
+        jobs_wait(node)
+        lock_for("30d")
+        found = pack_days()
+        # What was hidden within a day may be an attacker's doing.
+        expect(second < set(found) and all(days > 30 for days in found.values()), f"{found}")
+        node.oxbow("target", "update", "t", "--immutable", "2d")
+        until = datetime.datetime.fromisoformat(node.oxbow("target", "show", "t")["locked_until"]).timestamp()
+        expect(until < time.time() + 3 * DAY_S, "the next renewal would come too late for new packs")
+        destroy(s3, bucket)
+        expect_backups(node, digests, bucket, *s3.flags, "--recover")
+
+
+def a_backup_fails_if_a_recovery_would_read_a_planted_version_instead():
+    with s3_running() as s3, site() as node:
+        bucket = locking_bucket(s3)
+        node.oxbow("target", "add", "t", bucket, *s3.flags, "--immutable", "30d")
+        disk = Disk(node, size_bytes=MIB).fill()
+        disk.back_up("before")
+        digests = {"db@before": disk.digest()}
+        folder, _, newest = min(key for key in s3.keys(bucket) if "/log/" in key).rpartition("/")
+        for step in range(1, 9):
+            s3.put(bucket, f"{folder}/{int(newest) - step:010}", b"planted by another")
+            s3.delete(bucket, f"{folder}/{int(newest) - step:010}")
+        refused(node, "Somebody else has written there", "backup", "create", "db", "after", "--wait")
+        destroy(s3, bucket)
+        expect_backups(node, digests, bucket, *s3.flags, "--recover")
+
+
+def a_place_that_cannot_lock_is_refused():
+    with s3_running() as s3, site() as node:
+        plain = s3.bucket()
+        refused(node, "a bucket with Object Lock", "target", "add", "t", plain, *s3.flags, "--immutable", "30d")
+        expect(not s3.keys(plain) and not node.oxbow("target", "list")["targets"], "the refusal has left something")
+        refused(node, "only S3 has Object Lock", "target", "add", "t", node.folder, "--immutable", "30d")
+        refused(node, "--immutable", "target", "add", "t", plain, *s3.flags, "--immutable", "30y", status=2)
+        node.oxbow("target", "add", "t", plain, *s3.flags)
+        refused(node, "a bucket with Object Lock", "target", "update", "t", "--immutable", "30d")
+        expect(node.oxbow("target", "show", "t")["immutable_s"] == 0, "the refused setting was stored")
+
+
+TESTS = (
+    a_new_cluster_restores_each_backup_after_all_was_deleted_or_overwritten,
+    a_renewal_locks_what_is_needed_and_frees_what_is_neither_needed_nor_locked,
+    a_backup_fails_if_a_recovery_would_read_a_planted_version_instead,
+    a_place_that_cannot_lock_is_refused,
+)
+
+if __name__ == "__main__":
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
