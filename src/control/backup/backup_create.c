@@ -267,7 +267,8 @@ int backup_is_own(struct backups *b, const struct uuid *volume_id, const struct 
 	char ref[UUID_TEXT_LEN + 1];
 	const struct document *job = document_find_id(node_facts(b->node), DOCUMENT_JOB, id);
 	const struct uuid sent_id = document_uuid(job ? js_get(job->value, "checkpoint") : NULL, "content");
-	*is_own = uuid_equal(&sent_id, content_id);
+	*is_own = uuid_equal(&sent_id, content_id) ||
+		  last_failure_has_sent(last_document(b->node, volume_id, target), content_id);
 	return *is_own ? 0
 		       : node_snapshot_walk(b->node, uuid_format(volume_id, ref), content_match,
 					    &(struct content_search){content_id, target, is_own}, why);

@@ -113,6 +113,8 @@ int backup_job_finish(void *backups, struct job_run *run, struct node_why *why);
 
 /* ---- backup_last.c ---- */
 
+/* Did a recent job that failed or was cancelled send this snapshot's content? `last` may be NULL. Does not suspend. */
+bool last_failure_has_sent(const struct document *last, const struct uuid *content_id);
 /* Of a snapshot that a backup takes. It follows from the id, so a snapshot that a user has named or renamed is never taken for one. */
 void own_snapshot_name(const char *target, const struct uuid *snapshot_id, char out[POOL_NAME_MAX + 1]);
 /* As in struct backup_info. */

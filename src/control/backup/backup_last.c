@@ -7,6 +7,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#define REMEMBERED_MAX	 16		 /* deletions, and failed backups */
 #define CLEANUP_EVERY_NS (60 * NS_PER_S) /* and whenever a target changes */
 #define CLEANUP_REST_NS	 NS_PER_S
 #define RECOUNT_TRIES	 4u
@@ -158,6 +159,38 @@ static void count_add(struct js *record, const char *field, uint64_t more)
 	js_set_u64(record, field, document_u64(record, field) + more);
 }
 
+/* Takes `value`. */
+static void recent_add(struct js *record, const char *field, struct js *value)
+{
+	const struct js *before = js_get(record, field);
+	struct js *recent = js_array();
+	for (size_t i = js_length(before) >= REMEMBERED_MAX; i < js_length(before); i++)
+		js_push(recent, js_copy(js_at(before, i)));
+	js_push(recent, value);
+	js_set(record, field, recent);
+}
+
+static bool was_deleted(const struct js *record, uint64_t created_wall_ns)
+{
+	const struct js *deleted = js_get(record, "deleted");
+	uint64_t found_ns = 0;
+	for (size_t i = 0; i < js_length(deleted); i++)
+		if (js_u64(js_at(deleted, i), &found_ns) && found_ns == created_wall_ns)
+			return true;
+	return false;
+}
+
+bool last_failure_has_sent(const struct document *last, const struct uuid *content_id)
+{
+	const struct js *failed = js_get(last ? last->value : NULL, "failed");
+	for (size_t i = 0; i < js_length(failed); i++) {
+		const struct uuid sent_id = document_uuid(js_at(failed, i), "content");
+		if (uuid_equal(&sent_id, content_id))
+			return true;
+	}
+	return false;
+}
+
 int last_record(struct backups *b, const struct job *job, struct node_why *why)
 {
 	struct node *n = b->node;
@@ -172,6 +205,13 @@ int last_record(struct backups *b, const struct job *job, struct node_why *why)
 	js_set_text(record, "target", job->target);
 	js_set_uuid(record, "node", node_id(n));
 	js_set_bool(record, "has_leftovers", job->error != 0);
+	const struct uuid content_id = document_uuid(job->checkpoint, "content");
+	if (job->error && !uuid_is_nil(&content_id) &&
+	    !last_failure_has_sent(d, &content_id)) { /* it may have committed its backup */
+		struct js *failure = js_object();
+		js_set_uuid(failure, "content", &content_id);
+		recent_add(record, "failed", failure);
+	}
 	if (job->error && job->error != OXE_CANCELLED) {
 		js_set_uuid(record, "failed_job", &job->id);
 		js_set_u64(record, "failed_wall_ns", rt_wall_ns(node_rt(n)));
@@ -223,14 +263,19 @@ int last_deletion_announce(struct open_target *t, const struct backup_info *info
 {
 	struct node *n = t->backups->node;
 	char name[LAST_NAME_SIZE];
-	node_facts_catch_up(n);
-	const struct document *d = last_document(n, &info->volume_id, t->public.name);
-	if (!d || !info->is_complete || info->created_wall_ns != usable_of(d->value))
-		return 0;
-	struct js *record = js_copy(d->value);
-	js_set_u64(record, "deleted_wall_ns", info->created_wall_ns);
-	return document_put(n, DOCUMENT_LAST_BACKUP, last_name(&info->volume_id, t->public.name, name),
-			    record, d->revision, why);
+	int err = OXE_DIFFERS;
+	/* Also an older one, which another deletion may make the last meanwhile. */
+	for (unsigned tries = 0; err == OXE_DIFFERS && tries < REMEMBERED_MAX; tries++) {
+		node_facts_catch_up(n);
+		const struct document *d = last_document(n, &info->volume_id, t->public.name);
+		if (!d || !info->is_complete || was_deleted(d->value, info->created_wall_ns))
+			return 0;
+		struct js *record = js_copy(d->value);
+		recent_add(record, "deleted", js_number(info->created_wall_ns));
+		err = document_put(n, DOCUMENT_LAST_BACKUP, last_name(&info->volume_id, t->public.name, name),
+				   record, d->revision, why);
+	}
+	return err;
 }
 
 static int recount_try(struct open_target *t, const struct uuid *volume_id,
@@ -248,14 +293,16 @@ static int recount_try(struct open_target *t, const struct uuid *volume_id,
 	struct js *record = js_copy(d->value);
 	const uint64_t revision = d->revision, reported_ns = usable_of(record),
 		       good_ns = document_u64(record, "good_wall_ns");
-	uint64_t usable_ns = 0, later_ns = 0, newest_ns = 0;
+	uint64_t usable_ns = 0, later_ns = 0, missing_ns = missing_of(record);
+	bool has_vanished = reported_ns && !was_deleted(record, reported_ns);
 	int err = catalog_list(t, uuid_format(volume_id, id), &list, why);
 	for (size_t i = 0; !err && i < list.count; i++) {
 		const struct backup_info *info = &list.backups[i];
 		uint64_t *best_ns =
 			info->created_wall_ns <= u64_max(good_ns, reported_ns) ? &usable_ns : &later_ns;
-		if (info->is_complete)
-			newest_ns = u64_max(newest_ns, info->created_wall_ns);
+		has_vanished &= !info->is_complete || info->created_wall_ns != reported_ns;
+		if (info->is_complete && info->created_wall_ns == missing_ns)
+			missing_ns = 0;
 		if (is_usable(info, verified))
 			*best_ns = u64_max(*best_ns, info->created_wall_ns);
 	}
@@ -263,9 +310,6 @@ static int recount_try(struct open_target *t, const struct uuid *volume_id,
 	/* Those later than the last on record may be another cluster's. Or the metastore was restored, and then they may be all that is left. */
 	usable_ns = u64_or(usable_ns, later_ns);
 
-	uint64_t missing_ns = missing_of(record) > newest_ns ? missing_of(record) : 0;
-	const bool has_vanished =
-		reported_ns > newest_ns && reported_ns != document_u64(record, "deleted_wall_ns");
 	missing_ns = u64_max(missing_ns, has_vanished ? reported_ns : 0);
 	if (err || (usable_ns == reported_ns && missing_ns == missing_of(record) && !checked)) {
 		js_free(record);

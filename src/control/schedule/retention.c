@@ -4,6 +4,8 @@
 #include "base/mutant.h"
 #include "control/schedule/schedule_mutants.h"
 
+#define DAMAGED_KEPT 3 /* whatever the rules say, if they are newer than the last good one */
+
 const char *keep_rule_name(enum keep_rule rule)
 {
 	static const char *const names[KEEP_RULES] = {"keep_last",    "keep_hourly",  "keep_daily",
@@ -48,8 +50,11 @@ static int64_t period_of(enum keep_rule rule, const struct zone *z, int64_t utc_
 void retention_apply(const struct retention *r, const struct cron *c, const struct zone *z, int64_t slot_s,
 		     struct retained *items, size_t count)
 {
-	uint64_t used[KEEP_WITHIN_S] = {0}, age_s = 0;
-	int64_t last_period[KEEP_WITHIN_S] = {0};
+	struct rule_use {
+		uint64_t count;
+		int64_t last_period;
+	} good[KEEP_WITHIN_S] = {0}, damaged[KEEP_WITHIN_S] = {0};
+	uint64_t age_s = 0, damaged_count = 0;
 	const struct retained *newer = NULL;
 	bool has_good = false;
 	if (MUTANT(SCHEDULE_MUTANT_FUTURE_COUNTS_AS_NEWEST))
@@ -61,19 +66,21 @@ void retention_apply(const struct retention *r, const struct cron *c, const stru
 		item->is_kept = retention_keeps_all(r) || !has_good;
 		if (item->slot_s > slot_s)
 			continue;
+		if (item->is_damaged && ++damaged_count > DAMAGED_KEPT)
+			item->is_kept = retention_keeps_all(r);
 		if (newer && age_s < r->keep[KEEP_WITHIN_S])
 			age_s += u64_min((uint64_t)(newer->slot_s - item->slot_s),
 					 (uint64_t)(cron_next(c, z, item->slot_s) - item->slot_s));
 		item->is_kept |= age_s < r->keep[KEEP_WITHIN_S];
 		for (enum keep_rule rule = KEEP_LAST; rule < KEEP_WITHIN_S; rule++) {
 			int64_t period = period_of(rule, z, item->slot_s);
-			if (used[rule] == r->keep[rule] || (used[rule] && period == last_period[rule]))
+			struct rule_use *own = item->is_damaged ? &damaged[rule] : &good[rule];
+			if (good[rule].count == r->keep[rule] ||
+			    (good[rule].count && period == good[rule].last_period) ||
+			    own->count == r->keep[rule] || (own->count && period == own->last_period))
 				continue;
 			item->is_kept = true;
-			if (!item->is_damaged) {
-				used[rule]++;
-				last_period[rule] = period;
-			}
+			*own = (struct rule_use){own->count + 1, period};
 		}
 		has_good |= !item->is_damaged;
 		newer = item;

@@ -36,7 +36,7 @@ struct retained {
  *
  * A rule by period keeps the newest item of each of the last N hours, days ... that have one, in local time. Age is counted back from the newest
  * item, without the time in which runs were missed, so neither an outage nor a wrong clock expires anything. The newest undamaged item is always
- * kept. Items that are damaged, or dated after slot_s, use up no count.
+ * kept. Items that are dated after slot_s use up no count. Damaged ones are counted apart, so they neither push out good ones nor pile up.
  */
 void retention_apply(const struct retention *r, const struct cron *c, const struct zone *z, int64_t slot_s,
 		     struct retained *items, size_t count);

@@ -88,6 +88,15 @@ TEST(damaged_backups_do_not_displace_good_ones)
 	kept_check(KEEP([KEEP_WITHIN_S] = 1), 5, "5 4 3");
 }
 
+TEST(damaged_ones_do_not_pile_up)
+{
+	count = 0;
+	days_add(0, 9);
+	for (size_t i = 2; i < count; i++)
+		items[i].is_damaged = true;
+	kept_check(KEEP([KEEP_LAST] = 4), 9, "9 8 7 6 1 0");
+}
+
 TEST(no_rules_ever_delete_the_last_good_one)
 {
 	struct prng rng;

@@ -24,8 +24,9 @@ struct attempt {
 	char volume_ref[UUID_TEXT_LEN + 1], item_name[POOL_NAME_MAX + 1];
 	struct schedule_run run;
 	struct node_why why;
-	bool is_final; /* another attempt would not help */
-	bool is_left;  /* to be resumed */
+	bool is_final;	 /* another attempt would not help */
+	bool is_partial; /* it has failed, and saved what could be read */
+	bool is_left;	 /* to be resumed */
 
 	struct retained *items; /* what the schedule has made of this volume */
 	size_t item_count;
@@ -122,16 +123,23 @@ static const struct backup_entry *backup_of(const struct attempt *a, const struc
 	return e;
 }
 
-/* A job that failed may have committed its backup first. */
+/* A job that failed may have committed its backup first. A damaged one is deleted, because the next attempt needs its name. */
 static bool backup_exists(struct attempt *a)
 {
+	char id[UUID_TEXT_LEN + 1], ref[2 * UUID_TEXT_LEN + 2];
 	bool exists = false;
 	int err = backups_collect(a);
 	for (const struct retained *item = a->items;
-	     !err && !exists && item && item < a->items + a->item_count; item++)
-		if (item->slot_s == a->run.slot_s && !item->is_damaged)
+	     !err && !exists && item && item < a->items + a->item_count; item++) {
+		if (item->slot_s == a->run.slot_s)
 			err = backup_is_own(a->ss->backups, &a->volume.id, &item->id,
 					    &backup_of(a, item)->content_id, a->s->target, &exists, &a->why);
+		if (exists && item->is_damaged) {
+			exists = false;
+			snprintf(ref, sizeof(ref), "%s@%s", a->volume_ref, uuid_format(&item->id, id));
+			err = backup_delete(a->ss->backups, a->s->target, ref, &a->why);
+		}
+	}
 	a->item_count = 0;
 	return exists;
 }
@@ -171,7 +179,7 @@ static int backup_make(struct attempt *a)
 				why_set(&a->why, err, "the backup was cancelled");
 		} else if (has_ended && document_u64(job.checkpoint, "damaged_bytes")) {
 			char size[SIZE_TEXT_MAX];
-			a->is_final = true;
+			a->is_final = a->is_partial = true;
 			err = why_set(
 				&a->why, OXE_CORRUPT,
 				"backup %s lacks %s that the volume could not read; see 'oxbow volume why'",
@@ -325,8 +333,10 @@ void schedule_volume_run(struct schedules *ss, const struct runner *runner, cons
 	schedule_item_name(s, a.run.slot_s, a.item_name);
 	a.run.message[0] = '\0';
 	int err = actions[s->action](&a);
-	if (!err && !retention_keeps_all(&s->retention))
+	const struct node_why failure = a.why;
+	if ((!err || a.is_partial) && !retention_keeps_all(&s->retention))
 		retention_run(&a);
+	a.why = failure;
 	if (!a.is_left && is_ours(&a))
 		result_store(&a, err);
 	free(a.backups);
