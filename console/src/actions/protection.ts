@@ -1,9 +1,8 @@
 // Backups, their targets, and schedules.
 import { type Schemas, type Volume, change, read, source } from "../api";
-import type { Cluster } from "../cluster";
 import { option, oxbow, stamp, withWarnings } from "../format";
 import { type Action, type Field, action } from "../parts/dialog";
-import { ANY_NODE, forEach, nameOf, refOf, replicasField } from "./volumes";
+import { ANY_NODE, forEach, nameOf, refOf, replicaOptions } from "./volumes";
 
 type Backup = Schemas["Backup"];
 type Schedule = Schemas["Schedule"];
@@ -37,7 +36,7 @@ export async function backUp(volumes: Volume[]): Promise<Action> {
 const backupRef = (backup: Backup) => `${backup.volume_id}@${backup.name}`;
 
 /** `volume` is the backup's own, if it still exists. */
-export async function restoreBackup(backup: Backup, cluster: Cluster, volume?: Volume): Promise<Action> {
+export function restoreBackup(backup: Backup, volume?: Volume): Action {
   const isNew = (v: Record<string, string>) => !v.into;
   const places: [string, string][] = [["", "A new volume"]];
   if (volume) places.push([volume.id, `${volume.name}, replacing its content`]);
@@ -47,7 +46,7 @@ export async function restoreBackup(backup: Backup, cluster: Cluster, volume?: V
     fields: {
       into: { label: "Restore into", options: places },
       name: { label: "Name of the new volume", initial: `${backup.volume}-restored`, shownIf: isNew },
-      replicas: { ...(await replicasField(cluster)), shownIf: isNew },
+      replicas: { label: "Replicas", options: [["", "As at the backup"], ...replicaOptions()], shownIf: isNew },
       instant: { label: "Use it at once, while the data is fetched", kind: "checkbox", shownIf: isNew },
     },
     loss: (v) => (volume && v.into ? { what: `The content of ${volume.name} will be replaced, and no host can use it meanwhile. Oxbow takes a snapshot of it first.`, name: volume.name } : undefined),
@@ -58,9 +57,9 @@ export async function restoreBackup(backup: Backup, cluster: Cluster, volume?: V
       const { target } = backup;
       const job = v.into
         ? await change("post", "/v1/volumes/{volume}/restore", { path: { volume: v.into }, query: ANY_NODE, body: { backup: backupRef(backup), target } })
-        : await change("post", "/v1/backups/{backup}/restore", { path: { backup: backupRef(backup) }, body: { name: v.name, target, replicas: Number(v.replicas), instant: !!v.instant } });
+        : await change("post", "/v1/backups/{backup}/restore", { path: { backup: backupRef(backup) }, body: { name: v.name, target, replicas: Number(v.replicas) || undefined, instant: !!v.instant } });
       if (job.volume_id) location.hash = `#/volumes/${job.volume_id}`;
-      return `Restoring ${backup.reference}.`;
+      return withWarnings(`Restoring ${backup.reference}.`, job.warnings);
     },
   });
 }

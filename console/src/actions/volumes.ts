@@ -31,7 +31,7 @@ export function forEach(volumes: Volume[]): (run: (volume: Volume) => Promise<un
   };
 }
 
-function replicaOptions(): [string, string][] {
+export function replicaOptions(): [string, string][] {
   return Array.from({ length: REPLICAS_MAX }, (_, i) => [String(i + 1), plural(i + 1, "replica")]);
 }
 
@@ -48,7 +48,7 @@ function replicasWarning(cluster: Cluster, replicas: string, consequence: string
 }
 
 /** As many as the cluster's default, or else as it has nodes for, up to three. */
-export async function replicasField(cluster: Cluster): Promise<Field> {
+async function replicasField(cluster: Cluster): Promise<Field> {
   const { default_replicas } = await read(source("/v1/cluster/settings", {}));
   const nodes = domainCount(cluster, "node");
   return { label: "Replicas", options: replicaOptions(), initial: String(default_replicas || Math.max(1, Math.min(3, nodes))) };

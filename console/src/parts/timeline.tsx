@@ -3,7 +3,6 @@ import { useState } from "preact/hooks";
 import { deleteBackup, restoreBackup, verifyBackup } from "../actions/protection";
 import { ANY_NODE, cloneSnapshot, deleteSnapshot, revertVolume, snapshotPath } from "../actions/volumes";
 import { SLOW_MS, type Schemas, type Volume, read, source } from "../api";
-import { useCluster } from "../cluster";
 import { clock, relative, size } from "../format";
 import { useLive, useLoad } from "../live";
 import { Badge, Empty, Failure, Loaded, Notice } from "./basics";
@@ -45,7 +44,6 @@ function SnapshotEntry({ volume, snapshot, neighbours }: { volume: Volume; snaps
 }
 
 export function BackupEntry({ backup, listed, volume }: { backup: Schemas["Backup"]; listed: Schemas["Backup"][]; volume?: Volume }) {
-  const cluster = useCluster();
   const name = volume ? backup.name : backup.reference;
   return (
     <li>
@@ -57,7 +55,7 @@ export function BackupEntry({ backup, listed, volume }: { backup: Schemas["Backu
         </small>
       </div>
       <div class="buttons">
-        <ActionButton label={`Restore ${name}`} opens={() => restoreBackup(backup, cluster, volume)}>
+        <ActionButton label={`Restore ${name}`} opens={() => restoreBackup(backup, volume)}>
           Restore
         </ActionButton>
         <Menu label={`More for ${name}`}>
