@@ -125,6 +125,7 @@ backups: deps       ## run all tests of backups, with the long ones: large volum
 	@tests/backup/image_test.py
 	@OXBOW_SEEDS=200 build/release/tests/backup/instant_sim_test
 	@OXBOW_SEEDS=3 build/release/tests/backup/backup_sim_test
+	@OXBOW_NIGHTS=1096 build/release/tests/backup/years_sim_test
 	@OXBOW_SEEDS=3 build/release/tests/backup/restore_sim_test
 	@OXBOW_SEEDS=200 build/release/tests/backup/schedule_sim_test
 

@@ -9,6 +9,9 @@ test('backup_sim', executable('backup_sim_test', '../simulated/backup_sim_test.c
 test('schedule_sim', executable('schedule_sim_test', '../simulated/schedule_sim_test.c', '../../src/sim/mutant_choice.c', schedule_sources,
   c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
   suite: ['unit', 'heavy'], timeout: 600, env: killed_processes)
+test('years_sim', executable('years_sim_test', '../simulated/years_sim_test.c', '../../src/sim/mutant_choice.c', control_backup_sources,
+  c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
+  suite: ['unit', 'heavy'], timeout: 600, env: killed_processes)
 test('restore_sim', executable('restore_sim_test', '../simulated/restore_sim_test.c', '../../src/sim/mutant_choice.c', restore_sources,
   '../../src/data/export/engine_incomplete.c', c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
   suite: ['unit', 'heavy', 'sweep'], timeout: 600, env: killed_processes)

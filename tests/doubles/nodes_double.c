@@ -21,10 +21,12 @@ struct sim_node *world_begin(uint64_t seed, uint32_t machines)
 	return w.host;
 }
 
+uint64_t world_limit_ns = 3600 * NS_PER_S;
+
 void world_end(struct sim_node *director)
 {
 	assert(director == w.host);
-	if (sim_run(w.sim, &w.is_done, 3600 * NS_PER_S) != SIM_DONE)
+	if (sim_run(w.sim, &w.is_done, world_limit_ns) != SIM_DONE)
 		test_fail(__FILE__, __LINE__, "seed %llu: it did not end", (unsigned long long)w.seed);
 	world_free();
 }
