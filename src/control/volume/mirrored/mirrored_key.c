@@ -47,14 +47,23 @@ static bool replica_key_find(struct mirrored *v, const struct fact_volume *f, st
 	const struct fact_view *known = facts_view(&n->meta->facts, &v->id);
 	if (!known || !engines_keyring(n->options.engines)->count)
 		return false;
-	const struct fact_view view = *known; /* the table may change while we wait */
+	struct id_list pools = {0}; /* the table may change while we wait */
+	for (uint32_t i = 0; i < known->count; i++)
+		id_push(&pools, &known->pools[i]);
 	struct replica_state *state = mem_zalloc(sizeof(*state));
 	struct keepsake *kept = mem_alloc(sizeof(*kept));
-	bool is_found = false;
-	for (uint32_t i = 0; i < view.count && !is_found; i++) {
-		struct replica *r = pool_way_new(n, n->options.rt, &view.pools[i], &v->id);
+	bool is_found = false, has_all_pools = false;
+	for (size_t i = 0; i < pools.count && !is_found; i++) {
+		struct replica *r = pool_way_new(n, n->options.rt, &pools.ids[i], &v->id);
 		int err = r->ops->open(r, 0, &(struct uuid){0}, state);
 		r->ops->close(r);
+		/* The restore undid a move of this replica too, so any pool may have it. */
+		if (!err && !state->exists && !has_all_pools) {
+			const struct fact_pool *pool;
+			list_for_each (pool, &n->meta->facts.pools, link)
+				id_push(&pools, &pool->id);
+			has_all_pools = true;
+		}
 		if (err || keepsake_decode(state->keepsake, state->keepsake_bytes, kept) ||
 		    !uuid_equal(&kept->view.volume_id, &v->id) || kept_key_decode(kept, out))
 			continue;
@@ -64,6 +73,7 @@ static bool replica_key_find(struct mirrored *v, const struct fact_volume *f, st
 					  keyring_can_unwrap(engines_keyring(n->options.engines), &out->key)
 				: out->created_wall_ns > f->created_wall_ns;
 	}
+	free(pools.ids);
 	free(kept);
 	free(state);
 	return is_found;
