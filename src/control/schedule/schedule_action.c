@@ -102,9 +102,12 @@ static char *origin_of(const struct schedule *s, char out[BACKUP_ORIGIN_SIZE])
 static int backups_collect(struct attempt *a)
 {
 	char origin[BACKUP_ORIGIN_SIZE];
+	struct backup_entry *entries;
+	size_t count;
+	int err = backup_list(a->ss->backups, a->s->target, a->volume_ref, &entries, &count, &a->why);
 	free(a->backups);
-	int err = backup_list(a->ss->backups, a->s->target, a->volume_ref, &a->backups, &a->backup_count,
-			      &a->why);
+	a->backups = entries;
+	a->backup_count = count;
 	origin_of(a->s, origin);
 	for (size_t i = 0; !err && i < a->backup_count; i++) {
 		const struct backup_entry *e = &a->backups[i];
@@ -129,8 +132,8 @@ static bool backup_exists(struct attempt *a)
 	char id[UUID_TEXT_LEN + 1], ref[2 * UUID_TEXT_LEN + 2];
 	bool exists = false;
 	int err = backups_collect(a);
-	for (const struct retained *item = a->items;
-	     !err && !exists && item && item < a->items + a->item_count; item++) {
+	for (size_t i = 0; !err && !exists && i < a->item_count; i++) {
+		const struct retained *item = &a->items[i];
 		if (item->slot_s == a->run.slot_s)
 			err = backup_is_own(a->ss->backups, &a->volume.id, &item->id,
 					    &backup_of(a, item)->content_id, a->s->target, &exists, &a->why);
