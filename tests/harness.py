@@ -65,11 +65,13 @@ def skip(reason):
 
 
 def free_port(host="127.0.0.1"):
-    """One that the kernel gives to nobody by itself: a daemon that is killed finds it free when it comes back."""
+    """One that neither the kernel nor another test gives to anybody: a daemon that is killed finds it free when it comes back."""
     while True:
         port = random.randrange(*OWN_PORTS)
-        with socket.socket() as probe, contextlib.suppress(OSError):
+        with socket.socket() as probe, socket.socket(socket.AF_UNIX) as claim, contextlib.suppress(OSError):
+            claim.bind(f"\0oxbow-test-port-{port}")
             probe.bind((host, port))
+            claim.detach()  # the name stays taken until this process ends
             return port
 
 
