@@ -171,8 +171,14 @@ def an_offline_replica_outlasts_a_lower_count_and_a_clone_if_it_has_the_only_goo
         primary.oxbow("volume", "set", "db", "--replicas", "1")
         wait_until_kept(primary, offline)
         primary.oxbow("volume", "clone", "db@old", "clone")
-        refused = primary.oxbow("volume", "accept-damage", "clone", "--yes", check=False)
-        expect(refused.returncode == 1 and "which may share the damaged blocks" in refused.stderr, f"{refused}")
+
+        def is_refused_for_its_origin():
+            """At first the clone's own offline replica may be the reason."""
+            refused = primary.oxbow("volume", "accept-damage", "clone", "--yes", check=False)
+            expect(refused.returncode == 1 and "is not in sync, and may hold the right data" in refused.stderr, f"{refused}")
+            return "which may share the damaged blocks" in refused.stderr
+
+        wait_until(is_refused_for_its_origin, "refusal that names the origin", every_s=0.05)
         primary.oxbow("volume", "scrub", "db")
         wait_until(lambda: primary.api.call("GET", "/v1/volumes/db")["scrub"]["last_result"] == "damaged", "the result", every_s=0.05)
         primary.oxbow("cluster", "set", "--scrub-every", "30d")
