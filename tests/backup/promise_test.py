@@ -108,7 +108,8 @@ def the_rest_of_a_damaged_volume_is_saved_and_the_backup_says_what_it_lacks():
         expect(listed(node) == {"db@one": "damaged"}, f"{listed(node)}")
         refused(node, "volume db has 1 damaged backup", "status", "--check")
         expect(metric(node, "oxbow_backup_last_success_timestamp_seconds", volume="p/db") == 0, "it counts as a good backup")
-        refused(node, "could not be read when it was backed up", "backup", "export", "db@one", f"{node.directory}/image", "--from", node.folder)
+        refused(node, "could not be read when it was backed up", "backup", "export", "db@one", f"{node.directory}/image",
+                "--from", node.folder)
         job = node.oxbow("backup", "restore", "db@one", "rest", "--skip-damaged", "--wait", check=False)
         expect('"offset_bytes":1048576' in job.stdout.replace(" ", ""), job.stdout + job.stderr)
         disk.write((MIB, 4 * KIB)).back_up("two")
