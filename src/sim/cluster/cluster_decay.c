@@ -41,6 +41,10 @@ static void block_hit(struct run *r, struct cluster_node *n, const struct sample
 	memcpy(d->wrong, is_misdirected ? other->data : earlier->data, sizeof(d->wrong));
 	if (!is_lost_write && !is_misdirected)
 		d->wrong[chance(r, sizeof(d->wrong))] ^= (uint8_t)(1u << chance(r, 8));
+	/* copies_heal() knows a block by its wrong bytes, so no two on a disk may have the same. */
+	for (const struct decayed_block *e = r->decayed; is_misdirected && e < d; e++)
+		if (e->node == n && memcmp(e->wrong, d->wrong, sizeof(d->wrong)) == 0)
+			d->wrong[sizeof(d->wrong) - r->decayed_count] ^= 1;
 	sim_disk_poke(disk, d->wrong, sizeof(d->wrong), d->offset_bytes);
 	lost_note(r, n, d->right, since_ns);
 	LOG_INFO("world.decay",
