@@ -47,23 +47,20 @@ static bool replica_key_find(struct mirrored *v, const struct fact_volume *f, st
 	const struct fact_view *known = facts_view(&n->meta->facts, &v->id);
 	if (!known || !engines_keyring(n->options.engines)->count)
 		return false;
-	struct id_list pools = {0}; /* the table may change while we wait */
-	for (uint32_t i = 0; i < known->count; i++)
-		id_push(&pools, &known->pools[i]);
+	const struct fact_view view = *known; /* the table may change while we wait */
+	struct uuid *all = NULL;
+	size_t all_count = 0;
 	struct replica_state *state = mem_zalloc(sizeof(*state));
 	struct keepsake *kept = mem_alloc(sizeof(*kept));
-	bool is_found = false, has_all_pools = false;
-	for (size_t i = 0; i < pools.count && !is_found; i++) {
-		struct replica *r = pool_way_new(n, n->options.rt, &pools.ids[i], &v->id);
+	bool is_found = false;
+	for (size_t i = 0; i < view.count + all_count && !is_found; i++) {
+		const struct uuid *pool_id = i < view.count ? &view.pools[i] : &all[i - view.count];
+		struct replica *r = pool_way_new(n, n->options.rt, pool_id, &v->id);
 		int err = r->ops->open(r, 0, &(struct uuid){0}, state);
 		r->ops->close(r);
 		/* The restore undid a move of this replica too, so any pool may have it. */
-		if (!err && !state->exists && !has_all_pools) {
-			const struct fact_pool *pool;
-			list_for_each (pool, &n->meta->facts.pools, link)
-				id_push(&pools, &pool->id);
-			has_all_pools = true;
-		}
+		if (!err && !state->exists && !all)
+			all_count = mirrored_pools_list(n, &all);
 		if (err || keepsake_decode(state->keepsake, state->keepsake_bytes, kept) ||
 		    !uuid_equal(&kept->view.volume_id, &v->id) || kept_key_decode(kept, out))
 			continue;
@@ -73,7 +70,7 @@ static bool replica_key_find(struct mirrored *v, const struct fact_volume *f, st
 					  keyring_can_unwrap(engines_keyring(n->options.engines), &out->key)
 				: out->created_wall_ns > f->created_wall_ns;
 	}
-	free(pools.ids);
+	free(all);
 	free(kept);
 	free(state);
 	return is_found;
