@@ -31,7 +31,6 @@ struct attempt {
 	struct retained *items; /* what the schedule has made of this volume */
 	size_t item_count;
 	struct backup_entry *backups; /* all of the volume's */
-	size_t backup_count;
 };
 
 /* False once the run is another node's, or nobody's. Its result is then not stored here. */
@@ -107,9 +106,8 @@ static int backups_collect(struct attempt *a)
 	int err = backup_list(a->ss->backups, a->s->target, a->volume_ref, &entries, &count, &a->why);
 	free(a->backups);
 	a->backups = entries;
-	a->backup_count = count;
 	origin_of(a->s, origin);
-	for (size_t i = 0; !err && i < a->backup_count; i++) {
+	for (size_t i = 0; !err && i < count; i++) {
 		const struct backup_entry *e = &a->backups[i];
 		if (uuid_equal(&e->volume_id, &a->volume.id) && strcmp(e->origin, origin) == 0 &&
 		    schedule_item_slot(e->name))
