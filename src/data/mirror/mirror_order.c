@@ -57,9 +57,13 @@ static int intents_clear(struct mirror *m)
 {
 	struct replica_regions none = {0};
 	struct request flush = {.kind = REQUEST_FLUSH}, clear = {.kind = REQUEST_INTENTS, .regions = &none};
-	if (!mirror_hold_ask(m, &flush, mirror_copies_in_view(m)) ||
-	    !mirror_hold_ask(m, &clear, mirror_copies_in_view(m)))
+	if (!mirror_hold_ask(m, &flush, mirror_copies_in_view(m)))
 		return ORDER_AGAIN;
+	if (!mirror_hold_ask(m, &clear, mirror_copies_in_view(m))) {
+		m->agreed =
+			false; /* V6: some have cleared theirs, and need them back before the next write */
+		return ORDER_AGAIN;
+	}
 	mirror_intents_none(m);
 	return 0;
 }

@@ -85,6 +85,7 @@ struct world {
 	struct mirror *m;
 	unsigned volume, origin_layer; /* of the next mirror; 0: VOLUME_ID, none */
 	bool reads_have_a_lease;       /* it is checked when a copy is asked for one */
+	bool checks_first_intent;      /* a replica must have it when it gets a write */
 	unsigned told;		       /* that something about it has changed */
 	unsigned alone;		       /* fibers of a test's own that have ended */
 	unsigned power_cuts;	       /* each place has another disk, and another boot, after each */
@@ -209,6 +210,7 @@ static int told_write(struct replica *r, const void *data, uint64_t offset_bytes
 {
 	struct place *p = place_of(&r->pool_id);
 	p->cached_changes += !(vol_flags & VOL_FUA);
+	CHECK(!the_world->checks_first_intent || regions_has(&p->noted, 0));
 	while (p->is_stuck && !p->away)
 		fiber_sleep(NS_PER_MS);
 	TOLD(WRITE, write(r, data, offset_bytes, len_bytes, vol_flags));
@@ -4436,6 +4438,30 @@ MIRROR_TEST(2, a_growth_that_makes_regions_larger_leaves_no_write_intent_of_the_
 	CHECK_OK(mirror_grow(w->m, 64 * GiB));
 	mirror_status(w->m, &status);
 	CHECK_EQ(status.intent_count, 0);
+}
+
+static void grow_far_and_count(void *arg)
+{
+	struct world *w = arg;
+	CHECK_OK(mirror_grow(w->m, 64 * GiB));
+	w->alone++;
+}
+
+MIRROR_TEST(2, write_intents_that_an_interrupted_growth_cleared_are_back_before_the_next_write)
+{
+	writes(w, 0, BLOCK, 1);
+	w->checks_first_intent = true;
+	w->places[1].answer[INTENTS] = OXE_CLOSED;
+	fiber_spawn(rt_current(), "grow", grow_far_and_count, w);
+	fiber_sleep(100 * NS_PER_MS);
+	CHECK(w->places[1].away && !regions_has(&w->places[0].noted, 0));
+	fiber_spawn(rt_current(), "write", write_and_count, w);
+	fiber_sleep(100 * NS_PER_MS);
+	w->places[1].answer[INTENTS] = 0;
+	loses_power(w, 1, 0, 1); /* so the growth waits for a resync, and writes go on meanwhile */
+	w->places[1].away = false;
+	while (w->alone < 2)
+		fiber_sleep(NS_PER_MS);
 }
 
 /* ---- pools with checksums ------------------------------------------------------------------------------------------------------ */
