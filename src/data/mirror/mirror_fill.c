@@ -175,11 +175,12 @@ static bool write_behind_start(struct filling *f, uint64_t offset_bytes, uint64_
 
 /* ---- a window ------------------------------------------------------------------------------------------------------------------ */
 
+/* Lost blocks are no difference. Nor is a vote free of harm: replicas that sealed an internal layer before a resync differ in it. */
 static bool members_may_differ(const struct mirror *m)
 {
 	const struct mirror_options *o = &m->options;
 	return !copies_at_most_one(mirror_copies_members(m)) &&
-	       (m->scrub.status.left_bytes ||
+	       (m->scrub.status.left_bytes > m->scrub.status.lost_bytes ||
 		(o->is_known_to_differ && o->is_known_to_differ(o->ctx, &o->volume_id)));
 }
 

@@ -4653,6 +4653,22 @@ MIRROR_TEST(2, a_rebuild_gives_no_majority_to_one_of_two_versions)
 	CHECK(copy_reads_as(w, 1, 0, 0xa7) && copy_reads_as(w, 2, 5 * BLOCK, 0xa8));
 }
 
+/* A vote would call blocks lost in which the replicas rightly differ: in a layer that they sealed before a resync. */
+MIRROR_TEST(2, a_scrub_that_found_only_lost_blocks_puts_no_rebuild_to_the_vote)
+{
+	checksums_enable(w, 0);
+	writes_two_marked(w);
+	fiber_sleep(20 * NS_PER_S);
+	disk_rots(w, 0, 0xa7);
+	disk_rots(w, 1, 0xa7);
+	scrubs(w);
+	CHECK(scrubbed.lost_bytes == BLOCK && scrubbed.left_bytes == BLOCK);
+	copy_changes(w, 1, 5 * BLOCK, 2);
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	waits_for(w, all_are_members);
+	CHECK(copy_reads_as(w, 2, 5 * BLOCK, 0xa8));
+}
+
 MIRROR_TEST(3, replicas_without_checksums_do_not_outvote_one_that_has_them)
 {
 	checksums_enable(w, 2);
