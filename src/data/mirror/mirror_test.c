@@ -5035,6 +5035,24 @@ MIRROR_TEST(1, reads_succeed_while_another_has_their_unverified_block_accepted)
 		fiber_sleep(NS_PER_MS);
 }
 
+MIRROR_TEST(2, a_replica_that_goes_away_while_its_block_is_decided_is_asked_again)
+{
+	checksums_enable(w, 0);
+	goes_away(w, 1);
+	writes_two_marked(w);
+	CHECK_OK(mirror_flush(w->m));
+	disk_rots(w, 0, 0xa7); /* as an interrupted write would leave it */
+	power_goes(w, SIZE_MAX, SIZE_MAX);
+	serves(w);
+	waits_for(w, nothing_is_unsettled);
+	w->places[0].answer[EXTENTS] = OXE_CLOSED;
+	fiber_spawn_big(rt_current(), "reader", reads_first_block_later, NULL);
+	fiber_sleep(200 * NS_PER_MS);
+	CHECK(w->places[0].away && !w->alone);
+	w->places[0].answer[EXTENTS] = w->places[0].away = false;
+	waits_for(w, one_alone_is_done);
+}
+
 MIRROR_TEST(2, a_returning_replica_repairs_stored_zeroes_that_are_damaged)
 {
 	checksums_enable(w, 0);

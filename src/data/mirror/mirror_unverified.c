@@ -20,7 +20,7 @@
  * checksum is that of the latest write (V20). `rules_out_writes`: the answer stands in for the intents that a single in-sync replica does not keep.
  * Then regions that were being written at the departure do not count, and a replica that cannot tell is taken to say yes.
  */
-static bool predates_a_departure(struct mirror *m, const struct copy *c, const struct uuid *layer_id,
+static bool predates_a_departure(struct mirror *m, struct copy *c, const struct uuid *layer_id,
 				 uint64_t offset_bytes, bool rules_out_writes)
 {
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
@@ -34,8 +34,11 @@ static bool predates_a_departure(struct mirror *m, const struct copy *c, const s
 		    (e->role == VIEW_MEMBER || offset_bytes >> e->missed_shift >= REPLICA_REGIONS ||
 		     regions_has(&e->missed, (uint32_t)(offset_bytes >> e->missed_shift))))
 			continue;
+		const uint64_t session = c->session_number;
 		int err = c->replica->ops->layer_extents(c->replica, layer_id, &seal_id, offset_bytes,
 							 POOL_BLOCK_BYTES, &extent, 1, &count);
+		if (!mirror_copy_answered(c, session, err))
+			return true; /* the caller sees that the session has ended */
 		/* OXE_NOENT: a snapshot lies below the sealed layer, or that has been merged. */
 		if (err == OXE_NOENT ? layer_id != NULL
 		    : err || !count  ? rules_out_writes
@@ -107,6 +110,7 @@ enum decision mirror_unverified_decide(struct mirror *m, uint32_t voters, const 
 
 	uint32_t written = 0; /* voters where the block is unverified, and may have been written */
 	bool is_final = is_last;
+	const uint64_t sessions = mirror_sessions_sum(m, voters);
 	for (uint32_t i = 0; i < count; i++) {
 		if (!sums[i] || !(voters >> i & 1) ||
 		    !may_have_been_written(m, m->copies[i], layer_id, offset_bytes))
@@ -114,6 +118,8 @@ enum decision mirror_unverified_decide(struct mirror *m, uint32_t voters, const 
 		written |= 1u << i;
 		is_final = is_final || may_be_acknowledged(m, m->copies[i], layer_id, offset_bytes);
 	}
+	if ((voters & ~mirror_copies_open(m)) || sessions != mirror_sessions_sum(m, voters))
+		return DECISION_OPEN; /* V12: no answer is no evidence */
 
 	/* Equal bytes first: a checksum may be that of the version before. */
 	const uint32_t *const evidence[] = {sums, stored};
