@@ -198,6 +198,12 @@ static bool layer_rescue(struct copy *c, const struct replica_layer *layer, cons
 			skip.end_bytes = u64_min(skip.end_bytes, m->size_bytes);
 		if (at >= skip.end_bytes || (layer && !mirror_snapshot_find(m, layer_id)))
 			return true;
+		/* Without every member nothing can be skipped, nor repaired in all of them. Each returns, or is marked failed. */
+		len_bytes = 0;
+		if (mirror_copies_members(m) & ~mirror_copies_open(m)) {
+			mirror_pause(m, rt_now_ns(m->rt) + m->options.retry_ns);
+			continue;
+		}
 		len_bytes = only_new ? new_head_skip(c, at, skip.end_bytes - at) : 0;
 		if (!only_new && mirror_gate_enter(m) == 0) {
 			skip.since_id = below_id && mirror_snapshot_find(m, below_id) ? below_id : NULL;

@@ -5417,6 +5417,17 @@ MIRROR_TEST(2, a_replica_with_damaged_metadata_gives_its_good_blocks_before_it_i
 	CHECK(snapshot_reads_as(w, LAYER, 0, 0xa7) && reads_as(w, 2 * MiB, BLOCK, 0xa9));
 }
 
+MIRROR_TEST(3, the_search_for_good_blocks_does_not_go_through_holes_while_an_in_sync_replica_is_away)
+{
+	checksums_enable(w, 0);
+	CHECK_OK(mirror_grow(w->m, 4 * GiB));
+	w->places[1].answer[EXTENTS] = OXE_CLOSED;
+	calls_itself_damaged(w, 2);
+	while (!w->places[2].calls[ERASE])
+		fiber_sleep(10 * NS_PER_MS);
+	CHECK(w->places[1].away && w->places[0].calls[SUMS] < 1000);
+}
+
 /* The second is rebuilt from its damaged snapshot on, which writes that snapshot's data over its head. */
 MIRROR_TEST(2, a_replica_gives_its_good_blocks_before_it_is_rebuilt_from_a_lower_layer)
 {
