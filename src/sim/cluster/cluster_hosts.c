@@ -76,11 +76,13 @@ void host_request_end(struct run *r, struct doing *d, int err)
 	struct connection *c = d->connection;
 	struct cluster_engine *e = c->engine;
 	const char *wrong = NULL;
+	/* A trim that covers no whole block changes nothing, so no replica is asked. */
+	const bool has_changed = !err && d->is_write && d->len_bytes > 0;
 	if (d->must_be_refused && err != OXE_REVOKED)
 		wrong = "was not refused after its handle had been revoked";
 	else if (err == OXE_REVOKED && !c->was_told)
 		wrong = "was refused though its handle had not been revoked";
-	else if (!err && d->is_write && d->is_superseded)
+	else if (has_changed && d->is_superseded)
 		wrong = "began after its successor was admitted, and succeeded";
 	else if (!err && d->is_write && c->generation < e->drained_below)
 		wrong = "was still in flight after a drain, or when its successor was admitted";
