@@ -130,10 +130,14 @@ static const char *scrub_fault(const struct run *r, struct cluster_engine *e)
 
 void status_event_check(struct run *r, const struct log_event *event)
 {
-	if (strcmp(event->event, "block.undecided") == 0)
+	if (strcmp(event->event, "block.undecided") == 0) {
+		const struct log_field *offset = event->fields;
+		while (strcmp(offset->key, "offset") != 0)
+			offset++;
 		volumes_for_each (v, r)
 			if (uuid_equal(event->fields[0].uuid, &v->id))
-				lost_undecided(r, v, event->fields[1].u64);
+				lost_undecided(r, v, offset->u64);
+	}
 	if (event->level < LOG_LEVEL_WARN ||
 	    r->clients_stop) /* the inspector opens replicas under an epoch of its own */
 		return;
