@@ -108,7 +108,13 @@ def a_renewal_locks_what_is_needed_and_frees_what_is_neither_needed_nor_locked()
         node.oxbow("backup", "delete", "db@unlocked", "--yes")
         jobs_wait(node)
         expect(pack_days() == dict.fromkeys(first | second, 0), f"{pack_days()}")
+        others = ("keys/server.pem", "notes", "deleted/notes")
+        for key in others * 2:
+            s3.put(bucket, key, b"not Oxbow's")
+        s3.delete(bucket, others[2])
         lock_for("1d")
+        found = [days_locked(s3, bucket, key, version) for key, version in versions(s3, bucket) if key in others]
+        expect(found == [0] * 6, f"the versions of other data in the bucket were deleted or locked: {found}")
         expect(set(pack_days()) == second and all(1 < days < 2 for days in pack_days().values()), f"{pack_days()}")
 
         disk.fill().back_up("kept")

@@ -30,25 +30,47 @@ uint64_t repo_lock_due_ns(uint64_t period_ns)
 	return period_ns + margin_ns(period_ns);
 }
 
-enum key_kind { KEY_OTHER, KEY_CONFIG, KEY_RECORD, KEY_PACK };
+/* A target may share its prefix with other data, even with another target. KEY_OTHER is Oxbow's, and needs no lock. */
+enum key_kind { KEY_FOREIGN, KEY_OTHER, KEY_CONFIG, KEY_RECORD, KEY_PACK };
+
+/* What follows the prefix and an id; NULL if the key does not start with those. */
+static const char *after_id(const char *key, const char *prefix)
+{
+	char text[UUID_TEXT_LEN + 1];
+	struct uuid id;
+	if (strncmp(key, prefix, strlen(prefix)) != 0)
+		return NULL;
+	snprintf(text, sizeof(text), "%.36s", key + strlen(prefix));
+	return strlen(text) == UUID_TEXT_LEN && uuid_parse(text, &id) == 0
+		       ? key + strlen(prefix) + UUID_TEXT_LEN
+		       : NULL;
+}
+
+static bool starts_with(const char *text, const char *prefix)
+{
+	return text && strncmp(text, prefix, strlen(prefix)) == 0;
+}
 
 static enum key_kind kind_of(const char *key)
 {
-	const size_t folder_at = strlen("volumes/") + UUID_TEXT_LEN;
-	if (strcmp(key, CONFIG_KEY) == 0 || strncmp(key, "keys/", strlen("keys/")) == 0)
+	const char *folder = after_id(key, "volumes/");
+	if (strcmp(key, CONFIG_KEY) == 0 || starts_with(after_id(key, "keys/"), ".json"))
 		return KEY_CONFIG;
-	if (strncmp(key, "volumes/", strlen("volumes/")) != 0 || strlen(key) <= folder_at)
-		return KEY_OTHER;
-	return strncmp(key + folder_at, "/log/", strlen("/log/")) == 0	     ? KEY_RECORD
-	       : strncmp(key + folder_at, "/packs/", strlen("/packs/")) == 0 ? KEY_PACK
-									     : KEY_OTHER;
+	if (starts_with(folder, "/log/"))
+		return KEY_RECORD;
+	if (starts_with(folder, "/packs/"))
+		return KEY_PACK;
+	return starts_with(folder, "/staged/") || after_id(key, "names/") || after_id(key, "probe-") ||
+			       starts_with(key, PROBE_PREFIX)
+		       ? KEY_OTHER
+		       : KEY_FOREIGN;
 }
 
 static uint64_t lock_rule(uint64_t period_ns, const char *key, size_t len_bytes)
 {
 	if (kind_of(key) == KEY_RECORD) /* B11 */
 		return len_bytes == strlen(RECORD_BLANK) ? 0 : period_ns + margin_ns(period_ns) / 2;
-	if (kind_of(key) == KEY_OTHER)
+	if (kind_of(key) == KEY_OTHER || kind_of(key) == KEY_FOREIGN)
 		return strncmp(key, PROBE_PREFIX, strlen(PROBE_PREFIX)) == 0 ? PROBE_LOCK_NS : 0;
 	return repo_lock_full_ns(period_ns);
 }
@@ -152,11 +174,13 @@ static int record_is_replaced(struct renewal *r, const char *key, bool *is_repla
 
 static int key_renew(struct renewal *r, const struct objects_history *k, struct objects_why *why)
 {
+	const enum key_kind kind = kind_of(k->key);
+	if (kind == KEY_FOREIGN)
+		return 0;
 	if (!k->version_count)
 		return versions_purge(r, k, 0, why);
 	if (k->is_hidden)
 		return hidden_renew(r, k, why);
-	const enum key_kind kind = kind_of(k->key);
 	const struct objects_entry *latest = k->versions, *first = &k->versions[k->version_count - 1];
 	if (kind == KEY_OTHER || (kind == KEY_RECORD && latest->size_bytes == strlen(RECORD_BLANK)))
 		return versions_purge(r, k, 1, why);
