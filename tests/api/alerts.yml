@@ -448,6 +448,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'oxbow_backup_missing{volume="db",target="t"}', values: '1x30'}
+      - {series: 'oxbow_backup_unreadable{volume="db",target="t"}', values: '1x30'}
       - {series: 'oxbow_backup_unlocked{target="t"}', values: '1x30'}
       - {series: 'oxbow_backup_foreign{volume="db",target="t"}', values: '1x30'}
       - {series: 'oxbow_backup_last_check_timestamp_seconds{volume="db",target="t"}', values: '-90000x30'}
@@ -457,6 +458,7 @@ tests:
         eval_time: 29m
         exp_samples:
           - {labels: '{alertname="OxbowBackupMissing"}', value: 1}
+          - {labels: '{alertname="OxbowBackupUnreadable"}', value: 1}
           - {labels: '{alertname="OxbowBackupUnlocked"}', value: 1}
           - {labels: '{alertname="OxbowBackupForeign"}', value: 1}
           - {labels: '{alertname="OxbowBackupUnchecked"}', value: 1}

@@ -76,6 +76,42 @@ def a_target_that_is_rolled_back_fails_the_status_until_the_next_backup():
             expect_backups(node, {"db@again": disk.digest()}, node.folder)
 
 
+def a_check_that_fails_fails_the_status_until_one_succeeds():
+    def expect_unreadable(cause, *volumes):
+        problems = [p["message"] for p in node.api.call("GET", "/v1/health/cluster")["backup_problems"] if p["kind"] == "unreadable"]
+        expect(sorted(p.split()[1] for p in problems) == list(volumes) and all(cause in p for p in problems), f"{problems}")
+        said = refused(node, "volume db cannot be restored from target t", "status", "--check")
+        expect("all compared" not in said and metric(node, "oxbow_backup_unreadable", volume="p/db") == 1, said)
+
+    def store(content):
+        pathlib.Path(node.folder + ".next").write_bytes(content)
+        os.replace(node.folder + ".next", config)
+
+    def put_right():
+        store(good)
+        wait_until(lambda: not node.api.jobs(), "the end of the jobs that wait for the target", 120, 0.05)
+        text_of(node, "backup", "verify", "--quick")
+        expect("all compared" in text_of(node, "status", "--check"), "the time of the check")
+
+    with site() as node:
+        node.oxbow("target", "add", "other", node.folder + ".other")
+        node.oxbow("target", "remove", "other")
+        node.oxbow("target", "add", "t", node.folder)
+        disk, config = Disk(node, size_bytes=MIB).fill(), pathlib.Path(node.folder, "repo.json")
+        disk.back_up("one")
+        Disk(node, "logs", size_bytes=MIB).fill().back_up("one")
+        good, other = config.read_bytes(), pathlib.Path(node.folder + ".other", "repo.json").read_bytes()
+
+        for cause, harm, command in (
+                ("no longer has its repo.json", config.unlink, ("backup", "verify", "--quick")),
+                ("holds a different repository", lambda: store(other), ("target", "check", "t")),
+                ("is damaged", lambda: store(b"{"), ("backup", "create", "db", "two", "--wait"))):
+            harm()
+            refused(node, cause, *command)
+            expect_unreadable(cause, "db", "logs")
+            put_right()
+
+
 def retention_spares_what_a_stopped_restore_or_a_standby_needs():
     with site() as node:
         disk = scheduled(node, "--keep-last", "1", size_bytes=32 * MIB)
@@ -132,6 +168,7 @@ def a_schedule_whose_volumes_are_gone_is_failing():
 TESTS = (
     a_backup_sends_again_what_has_vanished_or_rotted_in_the_target,
     a_target_that_is_rolled_back_fails_the_status_until_the_next_backup,
+    a_check_that_fails_fails_the_status_until_one_succeeds,
     retention_spares_what_a_stopped_restore_or_a_standby_needs,
     the_rest_of_a_damaged_volume_is_saved_and_the_backup_says_what_it_lacks,
     a_schedule_whose_volumes_are_gone_is_failing,

@@ -376,6 +376,49 @@ TEST(the_status_names_lost_packs_a_vanished_backup_and_an_overdue_check_without_
 	scenario_play(unattended_plot, 3);
 }
 
+static enum objects_fate listings_refuse(void *ctx, enum objects_op op, const char *name)
+{
+	(void)ctx, (void)name;
+	return op == OBJECTS_LIST ? OBJECTS_REFUSED : OBJECTS_SERVED;
+}
+
+/* Each variant has another way of failing, and another finder. */
+static void unreadable_plot(void)
+{
+	const char *name = URL "/repo.json";
+	size_t len_bytes;
+	story_begin();
+	const uint8_t *stored = objects_memory_peek(scenario.store, name, &len_bytes);
+	void *config = memcpy(mem_alloc(len_bytes), stored, len_bytes);
+	must("POST", "/v1/volumes", "{\"name\":\"new\",\"size_bytes\":4096,%s}", placement());
+	if (scenario.variant == 0)
+		objects_memory_set(scenario.store, name, "{", 1);
+	else if (scenario.variant == 1)
+		object_remove("/repo.json");
+	else
+		objects_memory_faults(scenario.store)->hook = listings_refuse;
+	if (scenario.variant == 1)
+		must("POST", "/v1/volumes/new/backups", "{\"name\":\"first\"}");
+	else
+		hours_pass(7);
+	AWAIT(shows(HEALTH, "volume v cannot be restored from target t"));
+	EXPECT(js_true(js_get(scenario.json, "needs_attention")) && !*replied("backups_checked"));
+	fiber_sleep(130 * NS_PER_S); /* further attempts change nothing */
+	EXPECT(shows(HEALTH, "volume v cannot be restored from target t"));
+
+	objects_memory_set(scenario.store, name, config, len_bytes);
+	objects_memory_faults(scenario.store)->hook = NULL;
+	free(config);
+	if (scenario.variant == 0) /* its check has failed for good, and the next is an hour away */
+		must("PATCH", "/v1/targets/t", "{\"timeout_s\":5}");
+	AWAIT(shows(HEALTH, "\"backup_problem_count\":0") && *replied("backups_checked"));
+}
+
+TEST(a_check_or_a_backup_that_cannot_read_the_target_fails_the_status_until_it_is_back)
+{
+	scenario_play(unreadable_plot, 3);
+}
+
 static int no_extents(void *ctx, bool changed_only, uint64_t offset_bytes, uint64_t len_bytes,
 		      struct image_range *ranges, size_t max, size_t *count)
 {

@@ -24,8 +24,11 @@ int volume_backups_check(struct open_target *t, const struct uuid *volume_id, st
 	control_rate_set(&t->control, t->run, n);
 	int err = repo_check(t->public.target, volume_id, check, &t->control, found, &said);
 	t->control.rate_bytes_per_s = 0;
-	if (err)
-		return target_failed(t, err == OXE_DIFFERS ? OXE_NOTREADY : err, &said, why);
+	if (err) {
+		err = target_failed(t, err == OXE_DIFFERS ? OXE_NOTREADY : err, &said, why);
+		last_check_failed(t->backups, t->run, t->public.name, volume_id, why);
+		return err;
+	}
 	if (!was_noted && *found->first_damage.text)
 		LOG_ERROR("backup.damaged",
 			  "a check found damaged backups; the volume's next backup sends those parts again",
@@ -50,7 +53,7 @@ bool backup_check_is_overdue(const struct backups *b, const struct backup_last *
 		       BACKUP_CHECK_OVERDUE_NS;
 }
 
-/* The volumes with backups in that target whose last check is older. To be free()d. */
+/* The volumes with backups in that target whose last check is older, or has failed. To be free()d. */
 static struct id_list unchecked_find(const struct node *n, const char *target, uint64_t age_ns)
 {
 	struct id_list due = {0};
@@ -59,7 +62,8 @@ static struct id_list unchecked_find(const struct node *n, const char *target, u
 		const struct uuid volume_id = document_uuid(d->value, "volume");
 		if (strcmp(document_text(d->value, "target"), target) == 0 &&
 		    document_u64(d->value, "good_count") &&
-		    distance_ns(n, document_u64(d->value, "checked_wall_ns")) > age_ns)
+		    (last_check_has_failed(d) ||
+		     distance_ns(n, document_u64(d->value, "checked_wall_ns")) > age_ns))
 			id_push(&due, &volume_id);
 	}
 	return due;
@@ -120,16 +124,22 @@ void checks_request(struct backups *b)
 		snprintf(job.target, sizeof(job.target), "%s", next);
 		struct id_list due = unchecked_find(n, job.target, BACKUP_CHECK_EVERY_NS);
 		const bool renews = locks_are_due(n, job.target);
-		bool is_due = due.count > 0 || renews, created;
+		const uint64_t target_revision = target_document(b, job.target)->revision;
+		bool is_due = due.count > 0 || renews, is_urgent = renews, created;
+		for (size_t i = 0; i < due.count; i++)
+			is_urgent |= last_check_has_failed(last_document(n, &due.ids[i], job.target));
 		free(due.ids);
 		document_for_each(d, is_due ? node_facts(n) : NULL, DOCUMENT_JOB)
 		{
 			uint64_t ended_ns = document_u64(d->value, "ended_wall_ns");
+			/* A job that has failed may fail again, unless the target's settings were changed since. */
+			const bool may_succeed =
+				strcmp(document_text(d->value, "state"), job_state_name(JOB_DONE)) == 0 ||
+				d->revision < target_revision;
 			if (strcmp(document_text(d->value, "kind"), job.kind) == 0 &&
 			    strcmp(document_text(d->value, "target"), job.target) == 0)
 				is_due &= ended_ns &&
-					  ((renews && strcmp(document_text(d->value, "state"),
-							     job_state_name(JOB_DONE)) == 0) ||
+					  ((is_urgent && may_succeed) ||
 					   distance_ns(n, ended_ns) > (renews ? RENEW_RETRY_NS : RETRY_NS));
 		}
 		if (!is_due)
@@ -177,6 +187,8 @@ int check_job_run(void *backups, struct job_run *run, struct node_why *why)
 			first_err = first_err ? first_err : err;
 			err = 0;
 		}
+		for (size_t left = i + 1; errors_in_a_row == ERRORS_IN_A_ROW_MAX && left < due.count; left++)
+			last_check_failed(b, run, target, &due.ids[(first + left) % due.count], why);
 		/* Many volumes take long, and backups must not wait for all of them. */
 		job_turn_end(run);
 		if (!err)

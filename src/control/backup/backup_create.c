@@ -478,8 +478,11 @@ static int backup_make(struct open_target *t, struct job_run *run, struct backup
 	struct repo_verified found = {0};
 	struct objects_why said = {""};
 	int err = volume_backups_check(t, &job->volume_id, &check, &found, why);
+	const bool had_failed =
+		last_check_has_failed(last_document(t->backups->node, &job->volume_id, job->target));
 	if (!err)
-		err = last_recount(t, &job->volume_id, &found.backups, NULL, why);
+		err = last_recount(t, &job->volume_id, &found.backups, had_failed ? &check.inventory : NULL,
+				   why);
 	check.percent = 0;
 	for (bool is_first = true; !err; is_first = false) {
 		*info = wanted;

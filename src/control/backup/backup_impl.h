@@ -56,6 +56,9 @@ struct open_target {
 	bool was_initialised; /* opening it made the repository */
 };
 
+/* These two record a failure, as last_check_failed does. */
+OX_CHECKED int target_visit_to_check(struct backups *b, const char *ref, struct open_target **out,
+				     struct node_why *why);
 OX_CHECKED int target_open_for_job(struct backups *b, struct job_run *run, struct open_target **out,
 				   struct node_why *why);
 /* For a request. Few may be open at once, so that a target that hangs cannot use up the API. patience_ns 0: the usual. */
@@ -134,6 +137,12 @@ OX_CHECKED int last_deletion_announce(struct open_target *t, const struct backup
 OX_CHECKED int last_recount(struct open_target *t, const struct uuid *volume_id,
 			    const struct backup_list *verified, const struct repo_inventory *checked,
 			    struct node_why *why);
+/* Records that the volume's backups in the target could not be read, or with NULL those of all volumes. The next last_recount with `checked`
+ * undoes that. `run` is NULL for a request; a job that must stop has found nothing. */
+void last_check_failed(struct backups *b, struct job_run *run, const char *target,
+		       const struct uuid *volume_id, const struct node_why *cause);
+/* `last` may be NULL. Does not suspend. */
+bool last_check_has_failed(const struct document *last);
 void inventory_set(struct js *o, const struct repo_inventory *inventory);
 struct repo_inventory inventory_of(const struct js *o);
 /* Removes what is left of deleted volumes and removed targets, and starts the checks that are due, until the node stops. */
@@ -163,7 +172,7 @@ OX_CHECKED int damage_forget_unlisted(struct open_target *t, const struct backup
 
 /* ---- backup_check.c ---- */
 
-/* repo_check(), which also logs and notes the damage. It leaves the last-backup record alone. Free found->backups in any case. */
+/* repo_check(), which also logs and notes the damage, or that it failed. Free found->backups in any case. */
 OX_CHECKED int volume_backups_check(struct open_target *t, const struct uuid *volume_id,
 				    struct repo_check *check, struct repo_verified *found,
 				    struct node_why *why);

@@ -10,6 +10,7 @@
 #define REMEMBERED_MAX	 16		 /* deletions, and failed backups */
 #define CLEANUP_EVERY_NS (60 * NS_PER_S) /* and whenever a target changes */
 #define CLEANUP_REST_NS	 NS_PER_S
+#define REASON_KEEP_NS	 (300 * NS_PER_S) /* so that retries do not rewrite every volume's record */
 #define RECOUNT_TRIES	 4u
 #define LAST_NAME_SIZE	 (UUID_TEXT_LEN + 1 + POOL_NAME_MAX + 1)
 
@@ -118,6 +119,9 @@ static bool last_decode(const struct document *d, struct backup_last *out)
 	snprintf(out->name, sizeof(out->name), "%s", document_text(o, "name"));
 	snprintf(out->error, sizeof(out->error), "%s", document_text(o, "error"));
 	snprintf(out->foreign_name, sizeof(out->foreign_name), "%s", document_text(o, "foreign_backup"));
+	const struct js *failure = js_get(o, "check_failure");
+	snprintf(out->check_error, sizeof(out->check_error), "%s", document_text(failure, "message"));
+	snprintf(out->check_hint, sizeof(out->check_hint), "%s", document_text(failure, "hint"));
 	return !uuid_is_nil(&out->volume_id);
 }
 
@@ -278,6 +282,58 @@ int last_deletion_announce(struct open_target *t, const struct backup_info *info
 	return err;
 }
 
+bool last_check_has_failed(const struct document *last)
+{
+	return last && js_is_object(js_get(last->value, "check_failure"));
+}
+
+static int check_failure_store(struct node *n, const struct uuid *volume_id, const char *target,
+			       bool is_request, const struct node_why *cause)
+{
+	char name[LAST_NAME_SIZE];
+	struct node_why why;
+	const struct document *d = last_document(n, volume_id, target);
+	const struct js *known = js_get(d ? d->value : NULL, "check_failure");
+	const uint64_t now_ns = rt_wall_ns(node_rt(n));
+	if (!d || !usable_of(d->value) || strcmp(document_text(known, "message"), cause->message) == 0 ||
+	    (!is_request && last_check_has_failed(d) &&
+	     now_ns - document_u64(known, "wall_ns") < REASON_KEEP_NS))
+		return 0;
+	struct js *record = js_copy(d->value), *failure = js_object();
+	js_set_text(failure, "message", cause->message);
+	js_set_text(failure, "hint", cause->hint);
+	js_set_u64(failure, "wall_ns", now_ns);
+	js_set(record, "check_failure", failure);
+	return document_put(n, DOCUMENT_LAST_BACKUP, last_name(volume_id, target, name), record, d->revision,
+			    &why);
+}
+
+void last_check_failed(struct backups *b, struct job_run *run, const char *target,
+		       const struct uuid *volume_id, const struct node_why *cause)
+{
+	struct node *n = b->node;
+	struct id_list ids = {0};
+	struct node_why why;
+	if (run && job_check(run, &why))
+		return;
+	node_facts_catch_up(n);
+	if (volume_id)
+		id_push(&ids, volume_id);
+	document_for_each(d, volume_id ? NULL : node_facts(n), DOCUMENT_LAST_BACKUP)
+	{
+		const struct uuid id = document_uuid(d->value, "volume");
+		if (strcmp(document_text(d->value, "target"), target) == 0)
+			id_push(&ids, &id);
+	}
+	int err = 0;
+	for (size_t i = 0; i < ids.count && (!err || err == OXE_DIFFERS); i++) {
+		err = OXE_DIFFERS;
+		for (unsigned tries = 0; err == OXE_DIFFERS && tries < RECOUNT_TRIES; tries++)
+			err = check_failure_store(n, &ids.ids[i], target, !run, cause);
+	}
+	free(ids.ids);
+}
+
 static int recount_try(struct open_target *t, const struct uuid *volume_id,
 		       const struct backup_list *verified, const struct repo_inventory *checked,
 		       struct node_why *why)
@@ -296,6 +352,8 @@ static int recount_try(struct open_target *t, const struct uuid *volume_id,
 	uint64_t usable_ns = 0, later_ns = 0, missing_ns = missing_of(record);
 	bool has_vanished = reported_ns && !was_deleted(record, reported_ns);
 	int err = catalog_list(t, uuid_format(volume_id, id), &list, why);
+	if (err)
+		last_check_failed(t->backups, t->run, t->public.name, volume_id, why);
 	for (size_t i = 0; !err && i < list.count; i++) {
 		const struct backup_info *info = &list.backups[i];
 		uint64_t *best_ns =
@@ -321,6 +379,7 @@ static int recount_try(struct open_target *t, const struct uuid *volume_id,
 	js_set_uuid(record, "missing_up_to", &backup_id);
 	if (checked) {
 		js_set_u64(record, "checked_wall_ns", rt_wall_ns(node_rt(n)));
+		js_set(record, "check_failure", js_null());
 		inventory_set(record, checked);
 	}
 	err = document_put(n, DOCUMENT_LAST_BACKUP, last_name(volume_id, t->public.name, name), record,

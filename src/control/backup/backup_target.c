@@ -411,10 +411,31 @@ void backup_target_close(struct backup_target *t)
 		target_leave(container_of(t, struct open_target, public));
 }
 
+/* `revision` is that of the target's record before it was opened. What failed with older settings is not recorded, and is to be tried again. */
+static int open_failure_note(struct backups *b, struct job_run *run, const char *name, uint64_t revision,
+			     int err, const struct node_why *why)
+{
+	const struct document *d = target_document(b, name);
+	if (!err || !d)
+		return err;
+	if (d->revision != revision)
+		return OXE_NOTREADY;
+	last_check_failed(b, run, name, NULL, why);
+	return err;
+}
+
 int target_open_for_job(struct backups *b, struct job_run *run, struct open_target **out,
 			struct node_why *why)
 {
-	return named_open(b, job_of(run)->target, run, 0, out, why);
+	const struct job *job = job_of(run);
+	const struct document *d = target_document(b, job->target);
+	const uint64_t revision = d ? d->revision : 0;
+	int err = named_open(b, job->target, run, 0, out, why);
+	/* If this node alone cannot open it, each retry would have the leader check all volumes again. */
+	if (err && job->state == JOB_WAITING && strcmp(job->kind, "check") != 0 &&
+	    strcmp(job->why.message, why->message) == 0)
+		return err;
+	return open_failure_note(b, run, job->target, revision, err, why);
 }
 
 int target_visit(struct backups *b, const char *name, uint64_t patience_ns, struct open_target **out,
@@ -436,6 +457,18 @@ int target_visit(struct backups *b, const char *name, uint64_t patience_ns, stru
 	else
 		(*out)->is_visit = true;
 	return err;
+}
+
+int target_visit_to_check(struct backups *b, const char *ref, struct open_target **out, struct node_why *why)
+{
+	char name[POOL_NAME_MAX + 1];
+	struct node_why ignored;
+	node_facts_catch_up(b->node);
+	/* These refusals say nothing about the target. */
+	if (!b->factory || b->visits == VISITS_MAX || backup_target_resolve(b, ref, name, &ignored))
+		return target_visit(b, ref, 0, out, why);
+	const uint64_t revision = target_document(b, name)->revision;
+	return open_failure_note(b, NULL, name, revision, target_visit(b, name, 0, out, why), why);
 }
 
 /* ---- testing ---- */
@@ -461,8 +494,7 @@ int backup_target_probe(struct backups *b, const char *name, struct node_why *wh
 {
 	struct open_target *t;
 	struct node_why ignored;
-	node_facts_catch_up(b->node);
-	int err = target_visit(b, name, 0, &t, why);
+	int err = target_visit_to_check(b, name, &t, why);
 	if (!err && target_writable_check(b, t->public.name, &ignored) == 0)
 		err = target_write_probe(t, why);
 	target_leave(t);

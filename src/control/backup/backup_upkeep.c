@@ -47,6 +47,17 @@ static void stage_begin(struct open_target *t, struct stage *s)
 
 /* ---- verify. Spec: volume ("": all), backup (an id, or null), is_quick. It goes through the volumes by id, with a checkpoint after each ---- */
 
+/* `ref` is VOLUME, VOLUME@NAME, or "" for all. */
+static void lookup_failed(struct open_target *t, const char *ref, const struct node_why *why)
+{
+	char volume[BACKUP_CLAIM_SIZE];
+	snprintf(volume, sizeof(volume), "%.*s", (int)strcspn(ref, "@"), ref);
+	struct uuid id;
+	if (uuid_parse(volume, &id))
+		id = volume_id_here(t->backups->node, volume);
+	last_check_failed(t->backups, t->run, t->public.name, *ref ? &id : NULL, why);
+}
+
 /* What the target lists of that volume, or one entry for each if it is "". A volume of which this cluster has stored backups there has an entry
  * even if the target has lost them all. */
 static int verify_list(struct open_target *t, const char *volume, struct backup_list *out,
@@ -56,6 +67,8 @@ static int verify_list(struct open_target *t, const char *volume, struct backup_
 	struct objects_why said = {""};
 	int err = *volume ? catalog_list(t, volume, out, why)
 			  : target_failed(t, target_list_volumes(t->public.target, out, &said), &said, why);
+	if (err)
+		lookup_failed(t, volume, why);
 	const struct uuid only_id = volume_id_here(n, volume);
 	document_for_each(d, err ? NULL : node_facts(n), DOCUMENT_LAST_BACKUP)
 	{
@@ -77,7 +90,7 @@ int backup_verify(struct backups *b, const struct uuid *id, const char *target, 
 	struct open_target *t;
 	char volume_id[UUID_TEXT_LEN + 1];
 	*created = false;
-	int err = target_visit(b, target, 0, &t, why);
+	int err = target_visit_to_check(b, target, &t, why);
 	if (err)
 		return err;
 	memcpy(job.target, t->public.name, sizeof(job.target));
@@ -87,6 +100,8 @@ int backup_verify(struct backups *b, const struct uuid *id, const char *target, 
 		why_hint(why, "a restore or an export checks every block against its hash");
 	} else if (strchr(ref, '@')) {
 		err = catalog_find(t, ref, &info, why);
+		if (err && err != OXE_NOENT && err != OXE_INVAL)
+			lookup_failed(t, ref, why);
 		if (!err && !info.is_complete)
 			err = why_set(why, OXE_BUSY, "backup %.200s is not complete", ref);
 	} else if (*ref && (err = verify_list(t, ref, &list, why)) == 0 && !list.count) {
@@ -192,6 +207,8 @@ int verify_job_run(void *backups, struct job_run *run, struct node_why *why)
 			      : repo_verify(t->public.target, &next, &backup_id, is_deep, &t->control, &found,
 					    &said);
 		err = target_failed(t, err, &said, why);
+		if (err && (err != OXE_NOENT || uuid_is_nil(&backup_id))) /* else that backup was deleted */
+			last_check_failed(b, run, job->target, &next, why);
 		/* One good backup says nothing about the volume's others. */
 		if (!err)
 			err = uuid_is_nil(&backup_id) || found.damaged_count

@@ -367,6 +367,15 @@ groups:
           action: "'oxbow job list --all' shows why, and 'oxbow target check {{ $labels.target }}' tests the target from every node."
           runbook: "troubleshooting.md#oxbowbackupunchecked"
 
+      - alert: OxbowBackupUnreadable
+        expr: max by (target) (oxbow_backup_unreadable) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Backups in {{ $labels.target }} cannot be read"
+          action: "'oxbow status' names the volumes and the cause."
+          runbook: "troubleshooting.md#oxbowbackupunreadable"
+
       - alert: OxbowBackupUnlocked
         expr: max by (target) (oxbow_backup_unlocked) == 1
         for: 15m

@@ -53,11 +53,24 @@ static bool waiting_add(void *ctx, const struct job *job)
 struct last_search {
 	struct backup_problems *problems;
 	struct api *api;
+	bool has_failed_check;
 };
+
+static void unreadable_add(struct backup_problems *p, const char *volume, const struct backup_last *last)
+{
+	char *prefix = mem_printf("target %s: ", last->target);
+	const size_t skipped = strncmp(last->check_error, prefix, strlen(prefix)) == 0 ? strlen(prefix) : 0;
+	problem_add(p, "unreadable",
+		    mem_printf("volume %s cannot be restored from target %s: %s", volume, last->target,
+			       last->check_error + skipped),
+		    mem_printf("%s%s'oxbow backup verify --quick --target %s' checks the backups again",
+			       last->check_hint, *last->check_hint ? "; " : "", last->target));
+	free(prefix);
+}
 
 static bool last_add(void *ctx, const struct backup_last *last)
 {
-	const struct last_search *s = ctx;
+	struct last_search *s = ctx;
 	struct backup_problems *p = s->problems;
 	char id[UUID_TEXT_LEN + 1];
 	struct volume_ref v;
@@ -65,11 +78,15 @@ static bool last_add(void *ctx, const struct backup_last *last)
 	if (last->usable_wall_ns && last->checked_wall_ns)
 		p->checked_wall_ns = u64_min(u64_or(p->checked_wall_ns, UINT64_MAX), last->checked_wall_ns);
 	const bool is_overdue = s->api->backups && backup_check_is_overdue(s->api->backups, last);
-	if ((!last->missing_wall_ns && !*last->foreign_name && !is_overdue) ||
+	const bool is_unreadable = last->usable_wall_ns && *last->check_error;
+	if ((!last->missing_wall_ns && !*last->foreign_name && !is_overdue && !is_unreadable) ||
 	    !job_volume_exists(s->api->node, &last->volume_id))
 		return true;
 	uuid_format(&last->volume_id, id);
 	const char *volume = volume_resolve(s->api->node, id, &v, &why) == 0 ? v.name : id;
+	s->has_failed_check |= is_unreadable;
+	if (is_unreadable)
+		unreadable_add(p, volume, last);
 	if (last->missing_wall_ns)
 		problem_add(p, "missing",
 			    mem_printf("the last backup of volume %s has vanished from target %s, and this "
@@ -108,7 +125,10 @@ void backup_problems_find(struct backup_problems *p, struct api *api)
 					   d->name),
 				mem_strdup("a 'check' job renews the locks; see 'oxbow job list --all'"));
 	}
-	backup_last_walk(api->node, last_add, &(struct last_search){p, api});
+	struct last_search search = {p, api};
+	backup_last_walk(api->node, last_add, &search);
+	if (search.has_failed_check)
+		p->checked_wall_ns = 0;
 	if (api->backups)
 		jobs_walk(backups_jobs(api->backups), waiting_add,
 			  &(struct job_search){p, rt_wall_ns(node_rt(api->node))});

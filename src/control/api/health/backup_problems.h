@@ -8,10 +8,10 @@ struct backup_problems {
 	struct js *list; /* the first of them, each {kind, message, hint} */
 	uint64_t count;
 	uint64_t
-		checked_wall_ns; /* the oldest of the last checks of volumes that have a good backup; 0: none */
+		checked_wall_ns; /* the oldest of the last checks of volumes that have a good backup; 0: none, or one has failed */
 };
 
-/* Backups that are damaged, missing or not checked in time, and backups that wait. */
+/* Backups that are damaged, missing, unreadable or not checked in time, and backups that wait. */
 void backup_problems_find(struct backup_problems *p, struct api *api);
 /* Adds the volume if a restore or a revert that has stopped keeps it closed, or if it is a standby that does not follow. */
 void backup_problems_add_volume(struct backup_problems *p, const struct survey *s, const struct js *volume);

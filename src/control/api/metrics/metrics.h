@@ -147,6 +147,7 @@
 	X(BACKUP_MISSING, "oxbow_backup_missing", GAUGE, "1 if the last backup has vanished from the target, until the next one is made.") \
 	X(BACKUP_FOREIGN, "oxbow_backup_foreign", GAUGE, "1 if another cluster backed up this volume to the target between this cluster's last two backups.") \
 	X(BACKUP_LAST_CHECK, "oxbow_backup_last_check_timestamp_seconds", GAUGE, "When the volume's backups were last compared with the target. Absent before the first check, and without a good backup.") \
+	X(BACKUP_UNREADABLE, "oxbow_backup_unreadable", GAUGE, "1 if the last check could not read the volume's backups in the target, until a check succeeds.") \
 	X(BACKUP_UNLOCKED, "oxbow_backup_unlocked", GAUGE, "1 if not all backups in an immutable target are locked for its period. Absent otherwise.") \
 	X(BACKUP_SUCCESSES, "oxbow_backup_successes_total", COUNTER, "Backups that completed.") \
 	X(BACKUP_FAILURES, "oxbow_backup_failures_total", COUNTER, "Backups that failed.") \
