@@ -8,12 +8,14 @@ int target_open(struct objects *store, const struct target_options *options, str
 		struct objects_why *why)
 {
 	int err = repo_open(store, options, out, why);
-	if ((err == OXE_NOENT || err == OXE_CORRUPT) && uuid_is_nil(&options->expected_id) &&
-	    !objects_shows_first_versions(store) && repo_is_recoverable(store))
-		return objects_fail(why, OXE_CORRUPT,
-				    "%s is an immutable target whose repo.json has been deleted or "
-				    "overwritten. To restore from its locked versions, give --recover.",
-				    objects_url(store));
+	if ((err == OXE_NOENT || err == OXE_CORRUPT) && repo_is_recoverable(store))
+		return objects_fail(
+			why, OXE_CORRUPT,
+			"%s is an immutable target whose repo.json has been deleted or overwritten. %s",
+			objects_url(store),
+			uuid_is_nil(&options->expected_id)
+				? "To restore from its locked versions, give --recover."
+				: REPO_RECOVERY_ADVICE);
 	if (err != OXE_NOENT || !uuid_is_nil(&options->expected_id))
 		return err;
 	err = longhorn_open(store, options, out, why);

@@ -74,6 +74,10 @@ def a_new_cluster_restores_each_backup_after_all_was_deleted_or_overwritten():
         node.oxbow("target", "update", "t", "--new-passphrase-file", file_with(node, "stolen", "not yours"))
         destroy(s3, bucket)
 
+        for harm in (lambda: s3.put(bucket, "under/here/repo.json", b"pay up"), lambda: s3.delete(bucket, "under/here/repo.json")):
+            harm()
+            for command in (("backup", "verify", "--quick"), ("status", "--check")):
+                expect("mounted" not in (said := refused(node, "another name with --recover", *command)), said)
         refused(new, "give --recover", "target", "add", "t", url, *flags)
         new.oxbow("target", "add", "t", url, *flags, "--recover")
         expect(listed(new) == listed(new, "db") == dict.fromkeys(digests, "complete"), f"{listed(new)}")

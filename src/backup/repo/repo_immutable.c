@@ -246,6 +246,8 @@ bool repo_is_recoverable(struct objects *store)
 	char *version;
 	uint64_t until_ns = 0;
 	int err = 0;
+	if (objects_shows_first_versions(store))
+		return false;
 	for (size_t skipped = 0;
 	     !err && until_ns <= rt_wall_ns(rt_current()) && skipped < CONFIG_VERSIONS_MAX; skipped++) {
 		err = objects_version_find(store, CONFIG_KEY, skipped, &version, NULL);

@@ -13,6 +13,9 @@
 
 #include "backup/repo/repo.h"
 
+/* For a target that is registered already. */
+#define REPO_RECOVERY_ADVICE "To restore from its locked versions, add it under another name with --recover."
+
 /* For how long a renewal locks, and a new pack is locked. Does not suspend. */
 uint64_t repo_lock_full_ns(uint64_t period_ns);
 /* A renewal is due when less than this is left of the last one. Does not suspend. */
@@ -28,7 +31,7 @@ OX_CHECKED int repo_locks_renew(struct target *target, uint64_t period_ns, uint6
 
 /* Makes this handle show every backup whose records are still there, and refuse to write. Call it before the target is opened. Does not suspend. */
 void repo_recovery_begin(struct objects *store);
-/* Does the location have a version of repo.json that is still locked? False also if it cannot tell. */
+/* Does the location have a version of repo.json that is still locked, for a handle that is not recovering yet? False also if it cannot tell. */
 bool repo_is_recoverable(struct objects *store);
 
 #endif

@@ -1,4 +1,5 @@
 /* repo_target.c: a target as a whole: creating and opening it, and checking that it is still the same. */
+#include "backup/repo/repo_immutable.h"
 #include "backup/repo/repo_impl.h"
 #include "backup/repo/repo_key_cache.h"
 #include "backup/repo/repo_open.h"
@@ -62,6 +63,14 @@ static int config_damaged(struct objects *store, struct objects_why *why)
 			    objects_url(store));
 }
 
+static const char *absence_advice(struct objects *store)
+{
+	if (strncmp(objects_url(store), "file:", strlen("file:")) == 0)
+		return "Check that it is mounted and has not been emptied.";
+	return repo_is_recoverable(store) ? REPO_RECOVERY_ADVICE
+					  : "Check that it has not been emptied or moved.";
+}
+
 /* Free work->text in any case. */
 static int config_fetch(struct objects *store, const struct uuid *expected_id, struct config_work *work,
 			struct objects_why *why)
@@ -72,10 +81,8 @@ static int config_fetch(struct objects *store, const struct uuid *expected_id, s
 	free(work->text);
 	work->text = err ? NULL : text;
 	if (err == OXE_NOENT && !uuid_is_nil(expected_id))
-		return objects_fail(why, OXE_NOTREADY,
-				    "%s no longer has its " CONFIG_KEY
-				    ". Check that it is mounted and has not been emptied.",
-				    objects_url(store));
+		return objects_fail(why, OXE_NOTREADY, "%s no longer has its " CONFIG_KEY ". %s",
+				    objects_url(store), absence_advice(store));
 	if (err)
 		return err == OXE_TOOBIG ? config_damaged(store, why) : err;
 

@@ -218,7 +218,12 @@ static int absent_explain(const struct open_target *t, const char *url, int err,
 		strncmp(url, "file:", strlen("file:")) == 0
 			? ": the folder is not mounted, or not shared between the nodes"
 			: "");
-	why_hint(why, "'oxbow target check %s' tests it from every node", t->public.name);
+	const struct document *d = target_document(t->backups, t->public.name);
+	if (d && document_u64(d->value, "immutable_s") && strcmp(document_text(d->value, "url"), url) == 0)
+		why_hint(why,
+			 "to restore from its locked versions, add it under another name with --recover");
+	else
+		why_hint(why, "'oxbow target check %s' tests it from every node", t->public.name);
 	return OXE_NOTREADY;
 }
 
