@@ -530,6 +530,22 @@ def a_standby_follows_the_newest_data_through_a_rename_and_says_when_it_does_not
         text_of(node, "status", "--check")
 
 
+def a_standby_notices_that_its_target_has_a_new_passphrase():
+    with site() as source, site() as node:
+        old, new = file_with(source, "old", "the old one"), file_with(source, "new", "the new one")
+        for cluster in (source, node):
+            cluster.oxbow("target", "add", "t", source.folder, "--passphrase-file", old)
+        disk = Disk(source, size_bytes=MIB).fill()
+        disk.back_up("one")
+        node.oxbow("backup", "restore", "db", "spare", "--standby", "--interval", "1", "--wait")
+        source.oxbow("target", "update", "t", "--new-passphrase-file", new)
+        wait_until(lambda: "standby spare cannot follow" in node.oxbow("status", check=False).stdout, "the standby in the status", 60, 0.1)
+        refused(node, "oxbow target update t --passphrase-file", "status", "--check")
+        node.oxbow("target", "update", "t", "--passphrase-file", new)
+        disk.scatter(3).back_up("two")
+        wait_applied(node, "spare", "two")
+
+
 def a_standby_that_has_lost_its_job_still_catches_up_when_it_is_promoted():
     with site_with_backup(MIB) as (source, disk), site() as node:
         node.oxbow("target", "add", "t", source.folder)
@@ -685,6 +701,7 @@ TESTS = [
     a_restored_volume_takes_its_originals_place_in_schedules_and_a_rehearsal_does_not,
     without_its_target_a_standby_is_promoted_to_the_last_complete_backup,
     a_standby_follows_the_newest_data_through_a_rename_and_says_when_it_does_not,
+    a_standby_notices_that_its_target_has_a_new_passphrase,
     a_standby_that_has_lost_its_job_still_catches_up_when_it_is_promoted,
     a_standby_follows_a_longhorn_target,
 ]

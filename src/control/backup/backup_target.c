@@ -395,6 +395,10 @@ static int named_open(struct backups *b, const char *ref, struct job_run *run, u
 		*out = t;
 	if (err != OXE_PERM)
 		return err;
+	if (strstr(why->message, "passphrase for"))
+		why_hint(why,
+			 "if another cluster has changed it: oxbow target update %s --passphrase-file FILE",
+			 name);
 	/* The passphrase may have been changed since this node last heard from the metastore. */
 	node_facts_catch_up(b->node);
 	const struct document *d = target_document(b, name);

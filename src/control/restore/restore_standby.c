@@ -25,7 +25,7 @@ struct standby {
 	struct volume_io io;
 	char target_name[POOL_NAME_MAX + 1]; /* "": not known */
 	struct uuid source_id;
-	struct backup_target *target; /* NULL: not open */
+	struct backup_target *target; /* open during catch_up */
 	struct standby_snapshot applied;
 	bool is_target_at_fault; /* of the last error */
 };
@@ -201,8 +201,9 @@ static int catch_up(struct standby *s, struct node_why *why)
 	struct objects_why cause;
 	struct node_why latest_why;
 	int latest_err = 0;
-	struct backup_target *target = s->target;
-	int err = target ? 0 : backup_target_open(s->restores->backups, s->target_name, s->run, &target, why);
+	/* Anew each time, because an open target goes on working with settings that no longer open it. */
+	struct backup_target *target;
+	int err = backup_target_open(s->restores->backups, s->target_name, s->run, &target, why);
 	s->target = target;
 	if (!err)
 		err = restore_target_failed(
@@ -239,10 +240,8 @@ static int catch_up(struct standby *s, struct node_why *why)
 		*why = latest_why;
 	}
 	backup_list_free(&list);
-	if (err) { /* its settings may be what has to change */
-		backup_target_close(s->target);
-		s->target = NULL;
-	}
+	backup_target_close(s->target);
+	s->target = NULL;
 	return err;
 }
 
@@ -338,7 +337,6 @@ int standby_run(void *restores, struct job_run *run, struct node_why *why)
 		else if (!err && !is_to_be_promoted(&s))
 			err = job_sleep(run, u64_min(interval_s, STANDBY_INTERVAL_MAX_S) * NS_PER_S, why);
 	}
-	backup_target_close(s.target);
 	if (!err)
 		snapshots_delete(&s, &(struct uuid){0});
 	struct node_why stop;
