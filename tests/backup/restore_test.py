@@ -530,6 +530,33 @@ def a_standby_follows_the_newest_data_through_a_rename_and_says_when_it_does_not
         text_of(node, "status", "--check")
 
 
+def a_standby_says_that_its_source_was_replaced_and_is_not_misled_by_a_namesake():
+    with site_with_backup(MIB) as (source, disk), site() as node:
+        def looks_pass(count):
+            for _ in range(count):
+                checked = restore_of(node, "spare")["standby"]["checked"]
+                wait_until(lambda was=checked: restore_of(node, "spare")["standby"]["checked"] != was, "a look at the target", 60, 0.05)
+
+        node.oxbow("target", "add", "t", source.folder)
+        namesake = Disk(node, size_bytes=MIB).fill()
+        namesake.back_up("early")
+        disk.scatter(2).back_up("two")
+        node.oxbow("backup", "restore", disk.id, "spare", "--standby", "--interval", "1", "--wait")
+        looks_pass(1)
+        namesake.back_up("late")
+        node.oxbow("backup", "delete", "db@early", "--yes")
+        looks_pass(6)
+        expect(restore_of(node, "spare")["state"] == "following", f"{restore_of(node, 'spare')}")
+
+        source.oxbow("volume", "delete", "db", "--yes")
+        successor = source.oxbow("backup", "restore", disk.id, "db", "--wait")["volume_id"]
+        source.oxbow("backup", "create", "db", "three", "--wait")
+        wait_until(lambda: "standby spare cannot follow" in node.oxbow("status", check=False).stdout, "the standby in the status", 60, 0.1)
+        refused(node, f"oxbow backup restore {successor} NAME --standby", "status", "--check")
+        said = text_of(node, "volume", "promote", "spare")
+        expect("it has backup two" in said and "its source was replaced" in said, said)
+
+
 def a_standby_notices_that_its_target_has_a_new_passphrase():
     with site() as source, site() as node:
         old, new = file_with(source, "old", "the old one"), file_with(source, "new", "the new one")
@@ -701,6 +728,7 @@ TESTS = [
     a_restored_volume_takes_its_originals_place_in_schedules_and_a_rehearsal_does_not,
     without_its_target_a_standby_is_promoted_to_the_last_complete_backup,
     a_standby_follows_the_newest_data_through_a_rename_and_says_when_it_does_not,
+    a_standby_says_that_its_source_was_replaced_and_is_not_misled_by_a_namesake,
     a_standby_notices_that_its_target_has_a_new_passphrase,
     a_standby_that_has_lost_its_job_still_catches_up_when_it_is_promoted,
     a_standby_follows_a_longhorn_target,

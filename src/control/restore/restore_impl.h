@@ -19,6 +19,8 @@
 #include "control/restore/restore_memory.h"
 #include "control/volume/volume_io.h"
 
+#define STANDBY_REPLACED_FORMAT "its source was replaced: newer backups under that name are of volume %s"
+
 struct restores {
 	struct node *node;
 	struct backups *backups;

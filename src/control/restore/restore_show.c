@@ -4,7 +4,7 @@
  *     state       its job
  *     queued      waits for a turn
  *     running     copies
- *     waiting     met an error that may pass; "message" has it
+ *     waiting     met an error that may pass, or is a standby's whose source was replaced; "message" says which
  *     following   is a standby's, and has applied the latest backup that it saw
  *     stopped     failed, was cancelled, or is gone. The volume stays closed until a user acts
  */
@@ -132,10 +132,20 @@ struct js *restore_show(struct restores *r, const struct uuid *volume_id, const 
 								      : "unknown";
 	bool is_standby = strcmp(kind, "standby") == 0;
 	const char *state = state_of(&job, is_standby);
-	if (strcmp(state, "stopped") == 0)
+	const char *successor_id = document_text(job.checkpoint, "successor_id");
+	char *replaced = NULL;
+	if (strcmp(state, "following") == 0 && *successor_id) {
+		state = "waiting";
+		replaced = mem_printf(STANDBY_REPLACED_FORMAT, successor_id);
+		text_printf(&hint,
+			    "follow that one with 'oxbow backup restore %s NAME --standby --target %s', and "
+			    "delete or promote %s",
+			    successor_id, job.target, name);
+	} else if (strcmp(state, "stopped") == 0) {
 		hint_add(&hint, kind, &job, name);
-	else if (strcmp(state, "waiting") == 0)
+	} else if (strcmp(state, "waiting") == 0) {
 		text_add(&hint, job.why.hint);
+	}
 
 	struct js *o = js_object();
 	js_set_text(o, "kind", kind);
@@ -146,7 +156,11 @@ struct js *restore_show(struct restores *r, const struct uuid *volume_id, const 
 	js_set_text(o, "target", *job.target ? job.target : NULL);
 	js_set_u64(o, "done_bytes", job.done_bytes);
 	js_set_u64(o, "total_bytes", job.total_bytes);
-	js_set_text(o, "message", strcmp(kind, "import") == 0 ? "" : message_of(&job, state));
+	js_set_text(o, "message",
+		    replaced			  ? replaced
+		    : strcmp(kind, "import") == 0 ? ""
+						  : message_of(&job, state));
+	free(replaced);
 	js_set_text(o, "hint", text_get(&hint));
 	struct instant_status instant;
 	(void)engines_instant_status(node_engines(r->node), volume_id, &instant);

@@ -18,6 +18,8 @@
 #include <stdio.h>
 
 #define SNAPSHOT_PREFIX "oxbow.standby." /* then the backup's id, a dot, and its time in ms, in hex */
+#define NAMESAKES_MAX	64u
+#define NAMESAKE_LOOKS	5u /* one look in so many searches for them, which lists all volumes of the target */
 
 struct standby {
 	struct restores *restores;
@@ -28,6 +30,7 @@ struct standby {
 	struct backup_target *target; /* open during catch_up */
 	struct standby_snapshot applied;
 	bool is_target_at_fault; /* of the last error */
+	uint32_t looks;
 };
 
 /* ---- its snapshots ---- */
@@ -138,6 +141,9 @@ static struct js *status_of(const struct standby *s, const struct backup_info *a
 	js_set_time(status, "backup_created", s->applied.backup_wall_ms * NS_PER_MS);
 	js_set_text(status, "applying", due ? due->name : NULL);
 	js_set_time(status, "checked", now_wall_ns);
+	if (js_get(before, "namesakes"))
+		js_set_also(status, "namesakes", js_get(before, "namesakes"));
+	js_set_text(status, "successor_id", js_text(js_get(before, "successor_id")));
 	if (due) /* neither a retry nor a still newer backup makes it less behind */
 		js_set_time(status, "applying_since",
 			    js_time(js_get(before, "applying_since"), &since_wall_ns) ? since_wall_ns
@@ -193,6 +199,55 @@ static bool is_to_be_promoted(const struct standby *s)
 	return js_is_object(js_get(job_of(s->run)->spec, "promotion"));
 }
 
+/* A volume on Kubernetes is known by its claim. */
+static const char *known_name(const struct backup_info *b)
+{
+	return *b->claim ? b->claim : b->volume_name;
+}
+
+/*
+ * Notes in `status` the volume that has taken the source's place: one that is backed up under the source's name only since the source's latest
+ * backup. One that had the name before is a mere namesake. Those are remembered, because retention deletes the backups that show it.
+ */
+static int successor_seek(struct standby *s, const struct backup_list *own, struct js *status,
+			  struct node_why *why)
+{
+	const struct backup_info *latest = backup_due(own, &(struct standby_snapshot){0}, NULL),
+				 *successor = NULL;
+	struct backup_list all = {0};
+	struct objects_why cause;
+	if (!latest || s->target->target->format != TARGET_OXBOW)
+		return 0;
+	int err = restore_target_failed(
+		s->run, target_list_named(s->target->target, known_name(latest), &all, &cause), &cause, why);
+	s->is_target_at_fault = err != 0;
+	struct js *namesakes = js_object();
+	for (size_t first = 0, end = 0; !err && first < all.count; first = end) {
+		char id[UUID_TEXT_LEN + 1];
+		const struct uuid *volume_id = &all.backups[first].volume_id;
+		const struct backup_info *newest = NULL;
+		bool is_namesake = js_get(js_get(status, "namesakes"), uuid_format(volume_id, id)) != NULL;
+		for (; end < all.count && uuid_equal(&all.backups[end].volume_id, volume_id); end++) {
+			const struct backup_info *b = &all.backups[end];
+			const bool has_name = strcmp(known_name(b), known_name(latest)) == 0;
+			is_namesake |= has_name && b->created_wall_ns <= latest->created_wall_ns;
+			if (b->is_complete)
+				newest = has_name ? b : NULL;
+		}
+		if (uuid_equal(volume_id, &s->source_id))
+			continue;
+		if (is_namesake && js_length(namesakes) < NAMESAKES_MAX)
+			js_set_bool(namesakes, id, true);
+		if (!is_namesake && newest &&
+		    (!successor || newest->created_wall_ns > successor->created_wall_ns))
+			successor = newest;
+	}
+	js_set(status, "namesakes", namesakes);
+	js_set_uuid(status, "successor_id", successor ? &successor->volume_id : &(struct uuid){0});
+	backup_list_free(&all);
+	return err;
+}
+
 /* Looks at the target once, and applies the latest backup if that is new. If it cannot be read, a promotion applies the latest that can,
  * and the error is still returned. */
 static int catch_up(struct standby *s, struct node_why *why)
@@ -212,6 +267,7 @@ static int catch_up(struct standby *s, struct node_why *why)
 		err = why_set(why, OXE_NOENT, "target \"%s\" lists no backup of %.130s", s->target_name,
 			      job_of(s->run)->subject);
 	s->is_target_at_fault = err != 0;
+	const bool has_news = !err && backup_due(&list, &s->applied, NULL);
 	for (const struct backup_info *due = err ? NULL : backup_due(&list, &s->applied, NULL); due;
 	     due = backup_due(&list, &s->applied, due)) {
 		s->is_target_at_fault = false;
@@ -231,8 +287,13 @@ static int catch_up(struct standby *s, struct node_why *why)
 	}
 	if (!err) {
 		snapshots_delete(s, &s->applied.id);
-		err = job_checkpoint(s->run, status_of(s, backup_in(&list, &s->applied.backup_id), NULL),
-				     why);
+		struct js *status = status_of(s, backup_in(&list, &s->applied.backup_id), NULL);
+		if (s->looks++ % NAMESAKE_LOOKS == 0 || has_news || is_to_be_promoted(s))
+			err = successor_seek(s, &list, status, why);
+		if (err)
+			js_free(status);
+		else
+			err = job_checkpoint(s->run, status, why);
 	}
 	if (latest_err && (!err || s->is_target_at_fault)) {
 		s->is_target_at_fault = true;
@@ -286,7 +347,10 @@ static int promote(struct standby *s, struct node_why *why)
 	source_seek(s);
 	bool has_target = *s->target_name;
 	int err = has_target ? catch_up(s, &missed) : 0;
-	bool is_current = has_target && !err;
+	const char *successor_id = document_text(job_of(s->run)->checkpoint, "successor_id");
+	bool is_current = has_target && !err && !*successor_id;
+	if (!err && *successor_id)
+		why_set(&missed, OXE_DIFFERS, STANDBY_REPLACED_FORMAT, successor_id);
 	if (err && (!s->is_target_at_fault || uuid_is_nil(&s->applied.id))) {
 		*why = missed;
 		return err;
