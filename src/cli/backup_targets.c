@@ -138,6 +138,9 @@ static void keep_advise(const struct cli *cli, const struct js *target)
 	for (size_t i = 0; i < ARRAY_COUNT(settings); i++)
 		if (*js_path_text(target, settings[i]))
 			text_printf(&list, ", --%s %s", settings[i], js_path_text(target, settings[i]));
+	const bool is_recovery = js_true(js_get(target, "is_recovery"));
+	if (is_recovery)
+		text_add(&list, ", --recover");
 	text_add(&list, is_s3 ? "\n  S3 keys that can read it, or a way to get new ones"
 			      : "\n  how to mount that folder");
 	if (js_true(js_get(target, "has_ca")))
@@ -146,6 +149,12 @@ static void keep_advise(const struct cli *cli, const struct js *target)
 		text_add(&list, "\n  the passphrase: nothing can be restored without it");
 	show_remark(cli, "To restore after this cluster is lost, keep these outside it:%s", text_get(&list));
 	text_free(&list);
+	if (is_recovery)
+		show_remark(
+			cli,
+			"Its locks are not renewed, so restore soon. 'oxbow target show %s' says until when "
+			"the last renewal holds.",
+			js_path_text(target, "name"));
 }
 
 static void writer_explain(const struct cli *cli, const struct js *target)

@@ -79,7 +79,10 @@ def a_new_cluster_restores_each_backup_after_all_was_deleted_or_overwritten():
             for command in (("backup", "verify", "--quick"), ("status", "--check")):
                 expect("mounted" not in (said := refused(node, "another name with --recover", *command)), said)
         refused(new, "give --recover", "target", "add", "t", url, *flags)
-        new.oxbow("target", "add", "t", url, *flags, "--recover")
+        said = text_of(new, "target", "add", "t", url, *flags, "--recover")
+        expect(", --recover" in said and "not renewed" in said, said)
+        until = new.oxbow("target", "show", "t")["locked_until"]
+        expect(until and 37 < (datetime.datetime.fromisoformat(until).timestamp() - time.time()) / DAY_S < 38, f"locked until {until}")
         expect(listed(new) == listed(new, "db") == dict.fromkeys(digests, "complete"), f"{listed(new)}")
         expect_backups(new, digests, url, *flags, "--recover")
         new.oxbow("backup", "verify")

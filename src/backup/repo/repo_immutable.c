@@ -241,6 +241,14 @@ void repo_recovery_begin(struct objects *store)
 	objects_first_versions_show(store, CONFIG_KEY, 0);
 }
 
+/* The handle picks the version of repo.json that opened the target. Any other may be an attacker's. */
+uint64_t repo_recovery_locked_until(struct objects *store)
+{
+	uint64_t until_ns;
+	assert(objects_shows_first_versions(store));
+	return objects_lock_get(store, CONFIG_KEY, NULL, &until_ns, NULL) ? 0 : until_ns;
+}
+
 bool repo_is_recoverable(struct objects *store)
 {
 	char *version;

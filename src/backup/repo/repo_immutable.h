@@ -31,6 +31,8 @@ OX_CHECKED int repo_locks_renew(struct target *target, uint64_t period_ns, uint6
 
 /* Makes this handle show every backup whose records are still there, and refuse to write. Call it before the target is opened. Does not suspend. */
 void repo_recovery_begin(struct objects *store);
+/* For a recovering handle that has opened its target: until when the last renewal has locked it. 0 also if it cannot tell. */
+uint64_t repo_recovery_locked_until(struct objects *store);
 /* Does the location have a version of repo.json that is still locked, for a handle that is not recovering yet? False also if it cannot tell. */
 bool repo_is_recoverable(struct objects *store);
 

@@ -210,7 +210,9 @@ static int record_store(struct backups *b, const char *name, struct js *record, 
 				   began_wall_ns + repo_lock_full_ns(*settings->immutable_s * NS_PER_S));
 		if (is_longhorn)
 			js_set_bool(record, "is_read_only", true);
-		else if (!js_true(js_get(record, "is_recovery")))
+		else if (js_true(js_get(record, "is_recovery")))
+			js_set_u64(record, "locked_until_wall_ns", repo_recovery_locked_until(t->store));
+		else
 			err = ownership_settle(t, record, settings, why);
 		if (!err && !js_true(js_get(record, "is_read_only")))
 			err = target_write_probe(t, why);
