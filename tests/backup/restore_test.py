@@ -419,7 +419,8 @@ def a_restored_volume_takes_its_originals_place_in_schedules_and_a_rehearsal_doe
         expect(len({b["volume_id"] for b in node.oxbow("backup", "list")["backups"]}) == 3, "they were not backed up")
 
         other.oxbow("target", "add", "t", node.folder)
-        expect("schedules of its original: named" in (said := restore("db", asked=other)), said)
+        said = restore("db", asked=other)
+        expect("this cluster lacks these schedules of the original of db: named" in said and "schedule/NAME" not in said, said)
         other.oxbow("volume", "delete", "db", "--yes")
         other.oxbow("schedule", "create", "named", "--cron", "@yearly", "--backup", "t")
         expect("warning" not in (said := restore("db", asked=other)) and covered("named", other) == ["db"], said)

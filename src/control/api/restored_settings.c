@@ -179,20 +179,27 @@ void restored_schedules_join(struct call *c, const struct job *job)
 
 	struct coverage coverage = {
 		.node = n, .volume = {.id = heir.id, .is_replicated = true}, .names = js_object()};
-	struct text missing = {0};
+	struct text missing = {0}, absent = {0};
 	schedules_walk(c->api, coverage_add, &coverage);
 	for (char *schedule = was.schedules, *next; *schedule; schedule = next) {
 		char *end = schedule + strcspn(schedule, ",");
 		next = end + (*end == ',');
 		*end = '\0';
+		struct text *list =
+			document_find(node_facts(n), DOCUMENT_SCHEDULE, schedule) ? &missing : &absent;
 		if (!js_get(coverage.names, schedule))
-			text_printf(&missing, "%s%s", missing.len_bytes ? ", " : "", schedule);
+			text_printf(list, "%s%s", list->len_bytes ? ", " : "", schedule);
 	}
+	if (absent.len_bytes)
+		warn(c,
+		     mem_printf("this cluster lacks these schedules of the original of %s: %s. Create them "
+				"with 'oxbow schedule create' and --volume %s",
+				name, text_get(&absent), name));
 	if (missing.len_bytes)
 		warn(c, mem_printf("%s is not under these schedules of its original: %s. The label "
 				   "schedule/NAME puts it under one",
 				   name, text_get(&missing)));
-	else if (!coverage.is_backed_up &&
+	else if (!absent.len_bytes && !coverage.is_backed_up &&
 		 text_has_prefix_any_case(document_text(job->spec, "origin"), "schedule/"))
 		warn(c,
 		     mem_printf(
@@ -203,5 +210,6 @@ void restored_schedules_join(struct call *c, const struct job *job)
 				   "'oxbow schedule list'",
 				   name));
 	text_free(&missing);
+	text_free(&absent);
 	js_free(coverage.names);
 }
