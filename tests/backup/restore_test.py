@@ -443,6 +443,8 @@ def a_standby_in_another_cluster_follows_each_backup_and_is_promoted_with_a_fina
 
         refused(node, "last backup that standby", "snapshot", "delete", f"spare@{expect_applied('one')}")
         expect_closed(node, "spare")
+        said = text_of(node, "volume", "why", "spare")
+        expect("Standby of db" in said and "renamed" not in said and "of spare" not in said, said)
         expect(re.search(r"spare .* standby \(lag \d+ s\)", text_of(node, "volume", "list")), text_of(node, "volume", "list"))
         disk.scatter(10).trim(MIB, MIB)
         disk.grow(MIB)

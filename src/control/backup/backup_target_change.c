@@ -297,8 +297,8 @@ static bool target_user_find(void *ctx, const struct job *job)
 	if (job->state >= JOB_ENDING || job->is_cancel_requested || strcmp(job->target, u->name) != 0 ||
 	    strcmp(job->kind, "collect") == 0 || strcmp(job->kind, "check") == 0)
 		return true;
-	u->err = why_set(u->why, OXE_BUSY, "target %s is in use by the %s of %s", u->name,
-			 job_kind_noun(job->kind), job->subject);
+	u->err = why_set(u->why, OXE_BUSY, "target %s is in use by the %s %s", u->name,
+			 job_kind_words(job->kind, (char[JOB_WORDS_SIZE]){0}), job->subject);
 	why_hint(u->why, "wait for it, or run 'oxbow job cancel %s'", uuid_format(&job->id, id));
 	return false;
 }

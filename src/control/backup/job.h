@@ -24,12 +24,13 @@
 #define JOBS_RUNNING_MAX	 2u /* turns on one node for routine jobs, and as many for others */
 #define JOB_CHECKPOINT_MAX_BYTES (32 * KiB)
 #define JOB_KIND_SIZE		 24
+#define JOB_WORDS_SIZE		 (JOB_KIND_SIZE + 4)
 #define JOB_SUBJECT_SIZE	 (2 * POOL_NAME_MAX + 2)
 
 enum job_state { JOB_QUEUED, JOB_RUNNING, JOB_WAITING, JOB_ENDING, JOB_DONE, JOB_FAILED, JOB_CANCELLED };
 const char *job_state_name(enum job_state state); /* "queued" ... */
-/* For sentences: "verification" for "verify". */
-const char *job_kind_noun(const char *kind);
+/* For sentences, before the job's subject: "verification of" for "verify". A standby's subject is the standby itself, so it has no "of". */
+const char *job_kind_words(const char *kind, char out[JOB_WORDS_SIZE]);
 
 /* A copy of a job's record, to be released with job_clear. Zeroed memory is an empty one. */
 struct job {

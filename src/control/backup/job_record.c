@@ -13,11 +13,14 @@ const char *job_state_name(enum job_state state)
 	return state_names[state];
 }
 
-const char *job_kind_noun(const char *kind)
+const char *job_kind_words(const char *kind, char out[JOB_WORDS_SIZE])
 {
-	return strcmp(kind, "verify") == 0    ? "verification"
-	       : strcmp(kind, "collect") == 0 ? "garbage collection"
-					      : kind;
+	const char *noun = strcmp(kind, "verify") == 0	  ? "verification"
+			   : strcmp(kind, "collect") == 0 ? "garbage collection"
+							  : kind;
+	snprintf(out, JOB_WORDS_SIZE, "%.*s%s", JOB_KIND_SIZE - 1, noun,
+		 strcmp(kind, "standby") == 0 ? "" : " of");
+	return out;
 }
 
 bool job_error_is_temporary(int err)
@@ -392,7 +395,8 @@ static int edit_try(struct jobs *js, struct job *job, const struct edit *edit, s
 	if (edit->cancels && job->error == OXE_CANCELLED)
 		return 0;
 	if (job->state >= JOB_ENDING) {
-		why_set(why, OXE_BUSY, "the %s of %s has already %s", job_kind_noun(job->kind), job->subject,
+		why_set(why, OXE_BUSY, "the %s %s has already %s",
+			job_kind_words(job->kind, (char[JOB_WORDS_SIZE]){0}), job->subject,
 			job->error == OXE_CANCELLED ? "been cancelled"
 			: job->error		    ? "failed"
 						    : "completed");

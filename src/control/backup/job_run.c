@@ -282,7 +282,8 @@ static void run_log(const struct job_run *run, enum log_level level, const char 
 	const struct job *job = &run->job;
 	char event[JOB_KIND_SIZE + 16], message[700];
 	snprintf(event, sizeof(event), "%s.%s", job->kind, what);
-	snprintf(message, sizeof(message), "%s of %s %s%s%s", job_kind_noun(job->kind), job->subject, verb,
+	snprintf(message, sizeof(message), "%s %s %s%s%s",
+		 job_kind_words(job->kind, (char[JOB_WORDS_SIZE]){0}), job->subject, verb,
 		 level > LOG_LEVEL_INFO ? ": " : "", level > LOG_LEVEL_INFO ? job->why.message : "");
 	struct log_field fields[5] = {F_UUID("job", &job->id)};
 	size_t count = 1;

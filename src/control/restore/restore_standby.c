@@ -264,8 +264,8 @@ static int catch_up(struct standby *s, struct node_why *why)
 		err = restore_target_failed(
 			s->run, target_list(s->target->target, &s->source_id, &list, &cause), &cause, why);
 	if (!err && !list.count)
-		err = why_set(why, OXE_NOENT, "target \"%s\" lists no backup of %.130s", s->target_name,
-			      job_of(s->run)->subject);
+		err = why_set(why, OXE_NOENT, "target \"%s\" lists no backup of the standby's source",
+			      s->target_name);
 	s->is_target_at_fault = err != 0;
 	const bool has_news = !err && backup_due(&list, &s->applied, NULL);
 	for (const struct backup_info *due = err ? NULL : backup_due(&list, &s->applied, NULL); due;

@@ -5,6 +5,7 @@
 #include "base/size.h"
 #include "control/context/node_impl.h"
 #include "control/record/limits.h"
+#include "data/mirror/incomplete.h"
 
 /* ---- volumes ------------------------------------------------------------------------------------------- */
 
@@ -39,8 +40,11 @@ static int volume_change(const struct found *f, const char *name, uint64_t size_
 				 "cannot grow \"%s\" to %s", f->volume.name,
 				 size_format(size_bytes, (char[SIZE_TEXT_MAX]){0}));
 	if (!err)
-		LOG_INFO("volume.changed", "volume renamed or grown", F_UUID("volume", &f->volume.id),
-			 F_STR("volume_name", name ? name : f->volume.name), F_U64("size_bytes", size_bytes));
+		LOG_INFO("volume.changed",
+			 incomplete_name_is(f->volume.name) ? "the new volume got its name"
+							    : "volume renamed or grown",
+			 F_UUID("volume", &f->volume.id), F_STR("volume_name", name ? name : f->volume.name),
+			 F_U64("size_bytes", size_bytes));
 	return err;
 }
 

@@ -67,6 +67,7 @@ static int rename_record(struct node *n, const struct fact_volume *f, const char
 int mirrored_rename(struct node *n, const struct uuid *id, const char *name, struct node_why *why)
 {
 	int err = OXE_DIFFERS;
+	bool is_new = false;
 	/* The manager and the primary change the same record, as after a move. */
 	for (unsigned i = 0; err == OXE_DIFFERS && i < RENAME_TRIES; i++) {
 		if (i)
@@ -78,13 +79,14 @@ int mirrored_rename(struct node *n, const struct uuid *id, const char *name, str
 			return 0;
 		if (!uuid_equal(&f->home_id, &n->id))
 			return mirrored_elsewhere(n, f, why);
+		is_new = incomplete_name_is(f->name);
 		err = mirrored_name_is_free(n, name, NULL, why);
 		if (!err)
 			err = rename_record(n, f, name, why);
 	}
 	if (!err)
-		LOG_INFO("volume.changed", "volume renamed", F_UUID("volume", id),
-			 F_STR("volume_name", name));
+		LOG_INFO("volume.changed", is_new ? "the new volume got its name" : "volume renamed",
+			 F_UUID("volume", id), F_STR("volume_name", name));
 	return err;
 }
 
