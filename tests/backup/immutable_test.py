@@ -139,6 +139,24 @@ def a_renewal_locks_what_is_needed_and_frees_what_is_neither_needed_nor_locked()
         expect_backups(node, digests, bucket, *s3.flags, "--recover")
 
 
+def a_backup_that_runs_while_its_target_becomes_immutable_is_locked_before_the_status_passes():
+    with s3_running() as s3, site() as node:
+        bucket = locking_bucket(s3)
+        node.oxbow("target", "add", "t", bucket, *s3.flags)
+        Disk(node, size_bytes=16 * MIB).fill()
+        job = node.oxbow("backup", "create", "db", "slow", "--limit", "4K")["id"]
+        wait_until(lambda: any("/log/" in key for key in s3.keys(bucket)), "the backup's first record", 60, 0.05)
+        node.oxbow("target", "update", "t", "--immutable", "30d")
+        wait_until(lambda: node.oxbow("target", "show", "t")["locked_until"], "a renewal", 120, 0.05)
+        refused(node, "not all backups in target t are locked", "status", "--check")
+        node.api.call("PATCH", f"/v1/jobs/{job}", {"limit_bytes_per_s": 0})
+        jobs_wait(node)
+        node.oxbow("target", "update", "t", "--timeout", "0")  # so that the next renewal need not wait for its minute
+        wait_until(lambda: not node.api.call("GET", "/v1/health/cluster")["backup_problems"], "another renewal", 120, 0.05)
+        days = [days_locked(s3, bucket, key, version) for key, version in versions(s3, bucket) if "/packs/" in key]
+        expect(days and min(days) > 30, f"{days}")
+
+
 def a_backup_fails_if_a_recovery_would_read_a_planted_version_instead():
     with s3_running() as s3, site() as node:
         bucket = locking_bucket(s3)
@@ -171,6 +189,7 @@ TESTS = (
     a_new_cluster_restores_each_backup_after_all_was_deleted_or_overwritten,
     a_renewal_locks_what_is_needed_and_frees_what_is_neither_needed_nor_locked,
     a_backup_fails_if_a_recovery_would_read_a_planted_version_instead,
+    a_backup_that_runs_while_its_target_becomes_immutable_is_locked_before_the_status_passes,
     a_place_that_cannot_lock_is_refused,
 )
 

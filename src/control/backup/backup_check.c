@@ -83,22 +83,46 @@ static bool locks_end_within(const struct node *n, const struct document *target
 	       document_u64(target->value, "locked_until_wall_ns") < rt_wall_ns(node_rt(n)) + ns;
 }
 
+/* When the period was set or raised, until a renewal has covered all that was written with the former one; else 0. */
+static uint64_t raised_wall_ns(const struct document *target)
+{
+	return lock_period_ns(target) ? document_u64(target->value, "raised_wall_ns") : 0;
+}
+
+/* A job locks for the period that the target had when the job opened it. */
+static bool has_earlier_writer(const struct node *n, const struct document *target)
+{
+	document_for_each(d, node_facts(n), DOCUMENT_JOB)
+	{
+		const char *kind = document_text(d->value, "kind");
+		if ((strcmp(kind, "backup") == 0 || strcmp(kind, "collect") == 0) &&
+		    strcmp(document_text(d->value, "target"), target->name) == 0 &&
+		    !document_u64(d->value, "ended_wall_ns") &&
+		    document_u64(d->value, "created_wall_ns") <= raised_wall_ns(target))
+			return true;
+	}
+	return false;
+}
+
 bool backup_locks_are_overdue(const struct node *n, const struct document *target)
 {
-	return locks_end_within(n, target, lock_period_ns(target));
+	return raised_wall_ns(target) || locks_end_within(n, target, lock_period_ns(target));
 }
 
 static bool locks_are_due(const struct node *n, const char *target)
 {
 	const struct document *d = document_find(node_facts(n), DOCUMENT_TARGET, target);
-	return locks_end_within(n, d, repo_lock_due_ns(lock_period_ns(d)));
+	return (raised_wall_ns(d) && !has_earlier_writer(n, d)) ||
+	       locks_end_within(n, d, repo_lock_due_ns(lock_period_ns(d)));
 }
 
 static int locks_renew(struct open_target *t, struct node_why *why)
 {
 	struct node *n = t->backups->node;
 	const char *name = t->public.name;
-	const uint64_t period_ns = lock_period_ns(document_find(node_facts(n), DOCUMENT_TARGET, name));
+	const struct document *d = document_find(node_facts(n), DOCUMENT_TARGET, name);
+	const uint64_t period_ns = lock_period_ns(d), raised_ns = raised_wall_ns(d);
+	const bool covers_all = raised_ns && !has_earlier_writer(n, d);
 	const uint64_t until_ns = rt_wall_ns(node_rt(n)) + repo_lock_full_ns(period_ns);
 	struct objects_why said = {""};
 	uint64_t freed_bytes;
@@ -107,11 +131,13 @@ static int locks_renew(struct open_target *t, struct node_why *why)
 		return target_failed(t, err == OXE_DIFFERS ? OXE_NOTREADY : err, &said, why);
 	LOG_INFO("target.locks_renewed", "the locks of the target's backups were renewed",
 		 F_STR("target", name), F_U64("freed_bytes", freed_bytes));
-	const struct document *d = document_find(node_facts(n), DOCUMENT_TARGET, name);
-	if (lock_period_ns(d) != period_ns) /* changed meanwhile */
+	d = document_find(node_facts(n), DOCUMENT_TARGET, name);
+	if (lock_period_ns(d) != period_ns || raised_wall_ns(d) != raised_ns) /* changed meanwhile */
 		return 0;
 	struct js *record = js_copy(d->value);
 	js_set_u64(record, "locked_until_wall_ns", until_ns);
+	if (covers_all)
+		js_set_u64(record, "raised_wall_ns", 0);
 	err = document_put(n, DOCUMENT_TARGET, name, record, d->revision, why);
 	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
 }

@@ -59,6 +59,9 @@ static int settings_apply(struct js *record, const struct target_settings *s, st
 	if (s->immutable_s && *s->immutable_s && js_true(js_get(record, "is_read_only")))
 		return why_set(why, OXE_INVAL,
 			       "a cluster that only reads a target locks nothing: leave out --immutable");
+	if (s->immutable_s && *s->immutable_s > document_u64(record, "immutable_s") &&
+	    *document_text(record, "kind"))
+		js_set_u64(record, "raised_wall_ns", rt_wall_ns(rt_current()));
 	if (s->immutable_s)
 		js_set_u64(record, "immutable_s", *s->immutable_s);
 	if (s->immutable_s) /* with a shorter period, new packs get shorter locks than the last renewal gave */
