@@ -1,9 +1,10 @@
 /*
  * years_sim_test.c: a nightly backup schedule on whole simulated nodes, night after night. By day the volume is written, and sometimes renamed,
  * grown, reverted, or deleted and restored under its name. The passphrase changes, nodes fail during the run, objects vanish, and the target is
- * rolled back. A standby follows all the time. Each morning checks the promise of docs/backups.md by restoring:
+ * rolled back or emptied. A standby in a second cluster follows all the time. Each morning checks the promise of docs/backups.md by restoring:
  *
  *     the status passes only if the last backup restores right, and it passes again one night after the last damage
+ *     the second cluster's status fails while its standby cannot follow, and passes once that has the last backup
  *
  * OXBOW_NIGHTS=N sets the length; `make backups` runs three years. OXBOW_SEED and OXBOW_SEEDS are as in scenario.h.
  */
@@ -22,9 +23,11 @@
 #define FIRST_RUN_S 1767319200 /* 2026-01-02 02:00 UTC */
 #define DAY_S	    86400
 #define BLOCKS_MAX  200u
-#define KEPT_MAX    (3 + 2 + 3 + 1) /* by the rules, and for the standby */
-#define PACKS_MAX   100u	    /* of the volume, however long it has lived */
+#define KEPT_MAX    (3 + 2 + 3) /* by the rules */
+#define PACKS_MAX   100u	/* of the volume, however long it has lived */
 #define PATH_SIZE   160
+#define HEALTH	    "/v1/health/cluster"
+#define STANDBY	    "/v1/volumes/standby"
 
 enum incident {
 	RENAME,
@@ -35,6 +38,7 @@ enum incident {
 	NODE_FAILS,
 	OBJECT_VANISHES,
 	ROLLBACK,
+	TARGET_EMPTIED,
 	EVENTS
 };
 
@@ -52,7 +56,7 @@ static struct story {
 
 static uint32_t digest_of(const struct content *c)
 {
-	return crc32c(0, c->blocks, sizeof(c->blocks));
+	return crc32c(c->block_count, c->blocks, sizeof(c->blocks));
 }
 
 /* Valid until the next call. */
@@ -77,10 +81,11 @@ static const char *backup_name(uint32_t night)
 
 static void clocks_set(int64_t after_run_s)
 {
+	const uint64_t wall_ns =
+		(uint64_t)(FIRST_RUN_S + (int64_t)story.night * DAY_S + after_run_s) * NS_PER_S;
 	machines_for_each (m)
-		sim_node_set_wall(m->sim_node,
-				  (uint64_t)(FIRST_RUN_S + (int64_t)story.night * DAY_S + after_run_s) *
-					  NS_PER_S);
+		sim_node_set_wall(m->sim_node, wall_ns);
+	sim_node_set_wall(w.other.sim_node, wall_ns);
 }
 
 static void schedules_join(void *arg)
@@ -109,6 +114,48 @@ static void volume_remove(const char *name)
 		AWAIT(call(m, "GET", path, "%s", "") == 404);
 }
 
+/* ---- the second cluster ---- */
+
+static bool other_shows(const char *path, const char *wanted)
+{
+	return call(&w.other, "GET", path, "%s", "") == 200 && strstr(scenario.reply, wanted);
+}
+
+static void standby_begin(void)
+{
+	EXPECT(call(&w.other, "POST", path_of("/v1/backups/%s/restore", story.id),
+		    "{\"name\":\"standby\",\"standby\":true,\"interval_s\":2}") /
+		       100 ==
+	       2);
+}
+
+static bool standby_has(const char *backup)
+{
+	return other_shows(STANDBY "?home=true", "\"standby\"") &&
+	       strcmp(document_text(js_get(js_get(scenario.json, "restore"), "standby"), "backup"), backup) ==
+		       0;
+}
+
+static bool standby_is_reported(const char *words)
+{
+	return other_shows(HEALTH, "standby standby cannot follow") && strstr(scenario.reply, words) &&
+	       js_true(js_get(scenario.json, "needs_attention"));
+}
+
+/* Promotes it, compares it with that night's data, and deletes it. */
+static void standby_end(uint32_t night)
+{
+	char path[PATH_SIZE];
+	struct content found;
+	EXPECT(call(&w.other, "POST", STANDBY "/promote", "%s", "") / 100 == 2);
+	snprintf(path, sizeof(path), "/v1/jobs/%s", replied("id"));
+	AWAIT(other_shows(path, "\"state\":\"done\""));
+	AWAIT(client_run(&w.other, "standby", content_read, &found) == 0);
+	EXPECT(digest_of(&found) == story.digests[night]);
+	AWAIT(call(&w.other, "DELETE", STANDBY, "%s", "") == 204);
+	AWAIT(call(&w.other, "GET", STANDBY, "%s", "") == 404);
+}
+
 /* ---- the day ---- */
 
 static void volume_change(void)
@@ -120,25 +167,8 @@ static void volume_change(void)
 	content_write(story.name, &story.now);
 }
 
-static void standby_begin(void)
-{
-	must("POST", path_of("/v1/backups/%s/restore", story.id),
-	     "{\"name\":\"standby\",\"standby\":true,\"interval_s\":2,\"copies\":\"c\"}");
-}
-
-static bool standby_has(const char *backup)
-{
-	return shows("/v1/volumes/standby?home=true", "\"standby\"") &&
-	       strcmp(document_text(js_get(js_get(scenario.json, "restore"), "standby"), "backup"), backup) ==
-		       0;
-}
-
-/* The standby is promoted, and both it and the restored volume have the last night's data. */
 static void volume_recreate(void)
 {
-	must("POST", "/v1/volumes/standby/promote", "%s", "");
-	EXPECT(job_succeeds() && export_holds("standby", &story.now));
-	volume_remove("standby");
 	volume_remove(story.name);
 	must("POST", path_of("/v1/backups/%s/restore", story.id), "{\"name\":\"%s\"}", story.name);
 	snprintf(story.id, sizeof(story.id), "%s", replied("volume_id"));
@@ -155,8 +185,12 @@ static void day_pass(enum incident event)
 	}
 	if (event == GROW && story.now.block_count < BLOCKS_MAX)
 		content_set(&story.now, story.now.block_count + 2, 1, ++story.version);
-	if (event == NEW_PASSPHRASE)
+	if (event == NEW_PASSPHRASE) {
 		must("PATCH", "/v1/targets/t", "{\"new_passphrase\":\"passphrase %u\"}", story.night);
+		AWAIT(standby_is_reported("target update t --passphrase-file"));
+		EXPECT(call(&w.other, "PATCH", "/v1/targets/t", "{\"passphrase\":\"passphrase %u\"}",
+			    story.night) == 200);
+	}
 	if (event == REVERT) {
 		const struct content before = story.now;
 		must("POST", path_of("/v1/volumes/%s/snapshots", story.id), "{\"name\":\"s\"}");
@@ -179,11 +213,7 @@ static bool all_is_quiet(void)
 	if (!shows("/v1/schedules/nightly", "\"state\":\"ok\"") || strcmp(replied("state"), "ok") != 0 ||
 	    !shows("/v1/jobs", "jobs"))
 		return false;
-	const struct js *jobs = js_get(scenario.json, "jobs");
-	for (size_t i = 0; i < js_length(jobs); i++)
-		if (strcmp(document_text(js_at(jobs, i), "kind"), "standby") != 0)
-			return false;
-	return true;
+	return js_length(js_get(scenario.json, "jobs")) == 0;
 }
 
 static void night_pass(enum incident event)
@@ -212,8 +242,6 @@ static void target_save(void)
 {
 	story.saved = mem_alloc(objects_memory_count(scenario.store) * sizeof(*story.saved));
 	for (size_t i = 0; i < objects_memory_count(scenario.store); i++) {
-		if (!is_of_volume(i, ""))
-			continue;
 		struct saved_object *o = &story.saved[story.saved_count++];
 		o->name = mem_strdup(objects_memory_name(scenario.store, i));
 		const uint8_t *data = objects_memory_peek(scenario.store, o->name, &o->len_bytes);
@@ -228,11 +256,15 @@ static void object_remove(size_t index)
 	free(name);
 }
 
-static void target_roll_back(void)
+static void target_empty(void)
 {
 	for (size_t i = objects_memory_count(scenario.store); i-- > 0;)
-		if (is_of_volume(i, ""))
-			object_remove(i);
+		object_remove(i);
+}
+
+static void target_roll_back(void)
+{
+	target_empty();
 	while (story.saved_count > 0) {
 		struct saved_object *o = &story.saved[--story.saved_count];
 		objects_memory_set(scenario.store, o->name, o->data, o->len_bytes);
@@ -255,14 +287,27 @@ static void pack_remove(void)
 
 static bool status_passes(void)
 {
-	return shows("/v1/health/cluster", "") && !js_true(js_get(scenario.json, "needs_attention"));
+	return shows(HEALTH, "") && !js_true(js_get(scenario.json, "needs_attention"));
+}
+
+/* A status that fails for some other reason does not keep the promise. */
+static bool status_names_volume(void)
+{
+	char words[PATH_SIZE];
+	snprintf(words, sizeof(words), "volume %s ", story.name);
+	if (!shows(HEALTH, "") || !js_true(js_get(scenario.json, "needs_attention")))
+		return false;
+	const struct js *problems = js_get(scenario.json, "backup_problems");
+	for (size_t i = 0; i < js_length(problems); i++)
+		if (strstr(document_text(js_at(problems, i), "message"), words))
+			return true;
+	return false;
 }
 
 static bool was_checked_after_run(uint64_t seconds)
 {
 	uint64_t checked_ns;
-	return shows("/v1/health/cluster", "") &&
-	       js_time(js_get(scenario.json, "backups_checked"), &checked_ns) &&
+	return shows(HEALTH, "") && js_time(js_get(scenario.json, "backups_checked"), &checked_ns) &&
 	       checked_ns / NS_PER_S > FIRST_RUN_S + (uint64_t)story.night * DAY_S + seconds;
 }
 
@@ -309,9 +354,14 @@ static void morning_check(enum incident event)
 {
 	char ref[PATH_SIZE];
 	size_t packs = 0;
+	if (event == RECREATE) {
+		AWAIT(standby_is_reported(story.id));
+		standby_end(story.night - 1);
+	}
 	if (story.night == 0 || event == RECREATE)
 		standby_begin();
 	AWAIT(standby_has(backup_name(story.night)));
+	AWAIT(other_shows(HEALTH, "\"needs_attention\":false"));
 	const uint32_t older_night = damaged_backups_delete();
 	AWAIT(all_is_quiet() && status_passes());
 	for (size_t i = 0; i < objects_memory_count(scenario.store); i++)
@@ -320,31 +370,43 @@ static void morning_check(enum incident event)
 	snprintf(ref, sizeof(ref), "%s@%s", story.id, backup_name(older_night));
 	EXPECT(story.night % 7 || restores(ref, older_night));
 
+	if (event == TARGET_EMPTIED) {
+		target_save();
+		target_empty();
+		clocks_set(7 * 3600);
+		AWAIT(status_names_volume() && standby_is_reported("repo.json"));
+		target_roll_back();
+		AWAIT(all_is_quiet() && status_passes());
+	}
 	const bool is_damaged = event == OBJECT_VANISHES || event == ROLLBACK;
 	if (is_damaged) {
 		(event == ROLLBACK ? target_roll_back : pack_remove)();
 		clocks_set(7 * 3600);
-		AWAIT(was_checked_after_run(3600) || !status_passes());
+		AWAIT(was_checked_after_run(3600) || status_names_volume());
 		AWAIT(all_is_quiet());
 	}
-	const bool passes = status_passes();
+	const bool is_reported = status_names_volume();
 	snprintf(ref, sizeof(ref), "%s@%s", story.id, backup_name(story.night));
-	EXPECT(restores(is_damaged ? ref : story.id, story.night) || (is_damaged && !passes));
+	EXPECT(restores(is_damaged ? ref : story.id, story.night) || (is_damaged && is_reported));
 }
 
 static void years_plot(void)
 {
 	const uint32_t nights =
 		getenv("OXBOW_NIGHTS") ? (uint32_t)strtoul(getenv("OXBOW_NIGHTS"), NULL, 10) : NIGHTS;
-	CHECK(nights <= NIGHTS_MAX);
+	CHECK(nights > 0 && nights <= NIGHTS_MAX);
 	story = (struct story){.name = "v", .id = ID(1), .version = 1};
 	objects_memory_faults(scenario.store)->latency_max_ns = 2 * NS_PER_MS;
+	world_other_start();
 	clocks_set(-3600);
 	repairs_start(schedules_join);
 	content_set(&story.now, 0, 64, 1);
 	volume_make(64 * POOL_BLOCK_BYTES);
 	must("POST", "/v1/targets",
 	     "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"passphrase\":\"the first one\"}");
+	AWAIT(call(&w.other, "POST", "/v1/targets",
+		   "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"passphrase\":\"the first "
+		   "one\",\"is_read_only\":true}") == 201);
 	must("PATCH", VOLUME "/labels", "{\"labels\":{\"tier\":\"db\"}}");
 	must("POST", "/v1/schedules",
 	     "{\"name\":\"nightly\",\"action\":\"backup\",\"cron\":\"0 2 * * *\",\"selector\":\"tier=db\","
@@ -363,6 +425,7 @@ static void years_plot(void)
 		morning_check(event);
 		last = event;
 	}
+	standby_end(nights - 1);
 }
 
 TEST(the_status_tells_each_morning_whether_the_last_backup_can_be_restored)

@@ -93,7 +93,7 @@ static int meta_start(void *ctx, struct meta **out, char *words)
 {
 	struct machine *m = ctx;
 	(void)words;
-	m->meta = meta_memory_client(w.store, m->rt);
+	m->meta = meta_memory_client(m->own_store ? m->own_store : w.store, m->rt);
 	machine_faults_set(m);
 	*out = meta_guard_new(m->meta, m->revision_told, &m->revision_told);
 	return 0;
@@ -363,6 +363,16 @@ int world_call_end(struct world_call *call, uint64_t deadline_ns, char **reply)
 
 /* ---- the world ---- */
 
+static void machine_add(struct machine *m, uint32_t i)
+{
+	m->sim_node = sim_node_new(w.sim, m->name);
+	m->boot_id = (struct uuid){{2, (uint8_t)(i + 1), 0, 0, 0, 0, 0x40, 0, 0x80}};
+	snprintf(m->address, sizeof(m->address), "tcp:%s:4420", sim_node_address(m->sim_node));
+	sim_disk_new(m->sim_node, WORLD_DISK_PATH, w.options.disk_bytes ? w.options.disk_bytes : 96 * MiB,
+		     4096);
+	machine_start(m);
+}
+
 void world_new(const struct world_options *options)
 {
 	assert(options->machine_count <= WORLD_MACHINES_MAX);
@@ -379,27 +389,37 @@ void world_new(const struct world_options *options)
 			m->name[0] = (char)('a' + i);
 		else
 			snprintf(m->name, sizeof(m->name), "n%u", i);
-		m->sim_node = sim_node_new(w.sim, m->name);
-		m->boot_id = (struct uuid){{2, (uint8_t)(i + 1), 0, 0, 0, 0, 0x40, 0, 0x80}};
-		snprintf(m->address, sizeof(m->address), "tcp:%s:4420", sim_node_address(m->sim_node));
-		sim_disk_new(m->sim_node, WORLD_DISK_PATH,
-			     options->disk_bytes ? options->disk_bytes : 96 * MiB, 4096);
-		machine_start(m);
+		machine_add(m, i);
 	}
 	sim_node_start(w.host);
 }
 
+void world_other_start(void)
+{
+	assert(!w.other.own_store);
+	w.other = (struct machine){.name = "other",
+				   .own_store = meta_memory_new(sim_node_rt(w.server), ~w.seed, 0)};
+	machine_add(&w.other, w.machine_count);
+}
+
+static void machine_free(struct machine *m)
+{
+	machine_kill(m, 0);
+	free(m->state);
+	free(m->attached);
+	free(m->leases);
+}
+
 void world_free(void)
 {
-	machines_for_each (m) {
-		machine_kill(m, 0);
-		free(m->state);
-		free(m->attached);
-		free(m->leases);
-	}
+	machines_for_each (m)
+		machine_free(m);
+	machine_free(&w.other);
 	sim_node_kill(w.host);
 	sim_node_kill(w.server);
 	meta_memory_free(w.store);
+	if (w.other.own_store)
+		meta_memory_free(w.other.own_store);
 	sim_free(w.sim);
 }
 

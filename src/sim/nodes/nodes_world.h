@@ -40,6 +40,7 @@ struct machine {
 	char address[64];
 	struct sim_node *sim_node;
 	struct uuid boot_id;
+	struct meta_memory *own_store;	 /* NULL: it uses the world's */
 	char *state, *attached, *leases; /* the files in its data directory */
 	uint64_t starts;		 /* of its process */
 	uint64_t restart_ns;		 /* as given when its process was ended; 0: it runs */
@@ -72,6 +73,7 @@ struct world {
 	struct meta_memory *store;
 	struct machine machines[WORLD_MACHINES_MAX];
 	uint32_t machine_count;
+	struct machine other; /* see world_other_start() */
 	uint64_t seed;
 	bool is_done;
 	bool has_faults; /* calls to the metastore are sometimes refused, lost or late */
@@ -83,6 +85,8 @@ extern struct world w;
 
 /* Starts every machine. */
 void world_new(const struct world_options *options);
+/* Starts w.other, a second cluster of one machine. It has a metastore of its own and the same backup targets, and machines_for_each leaves it out. */
+void world_other_start(void);
 void world_free(void);
 uint64_t world_chance(uint64_t below);
 
