@@ -8,6 +8,7 @@
  * A block for which the disk returns nothing stays shared, and the rest is copied.
  */
 #include "data/store/checksum.h"
+#include "data/store/cluster_op.h"
 #include "data/store/flush.h"
 #include "data/store/job.h"
 #include "data/store/journal.h"
@@ -21,12 +22,20 @@ static struct layer *lowest_own(const struct volume *v)
 	return l;
 }
 
-static uint16_t defined_in(struct layer *l, uint32_t index)
+/* As readers see it: the map also has the blocks of writes under way, and loses them again if those fail. */
+static uint16_t defined_in(struct pool *pool, struct layer *l, uint32_t index)
 {
 	struct page *leaf;
 	if (page_get(&l->map, 0, index / PAGE_FANOUT, false, &leaf))
 		return 0;
-	uint16_t defined = map_entry_view(leaf, index)->defined;
+	uint16_t defined = 0;
+	for (uint16_t left = UINT16_MAX; left;) {
+		uint16_t same = left;
+		const struct map_entry e =
+			cluster_visible(pool->ops, l, index, map_entry_view(leaf, index), &same);
+		defined |= e.defined & same;
+		left &= (uint16_t)~same;
+	}
 	page_unpin(leaf);
 	return defined;
 }
@@ -73,7 +82,7 @@ static int flatten_cluster(struct jobs *j, struct layer *l, uint32_t index, uint
 	int err = resolve_blocks(pool, resolve_from, l->parent, index, UINT16_MAX, &r);
 	for (unsigned i = 0; !err && i < r.part_count; i++)
 		wanted |= r.masks[i];
-	wanted &= (uint16_t)~defined_in(l, index); /* damage that was overwritten is no obstacle */
+	wanted &= (uint16_t)~defined_in(pool, l, index); /* damage that was overwritten is no obstacle */
 	if (!err && wanted)
 		err = pool_is_full(pool) ? OXE_NOSPC
 					 : cluster_read(pool, resolve_from, l->parent, index, wanted, buffer);
@@ -83,7 +92,7 @@ static int flatten_cluster(struct jobs *j, struct layer *l, uint32_t index, uint
 	}
 	for (unsigned block = 0; !err && block < BLOCKS_PER_CLUSTER;) {
 		uint64_t seq = 0;
-		uint16_t defined = defined_in(l, index);
+		uint16_t defined = defined_in(pool, l, index);
 		if (!((wanted & ~defined) >> block & 1)) {
 			block++;
 			continue;

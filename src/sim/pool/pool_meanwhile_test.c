@@ -3,7 +3,8 @@
  *
  * Many writes and a device that takes seconds to flush: checkpoints cannot keep up, and whoever has a record to write waits.
  * Meanwhile a volume that is to be deleted, or reverted, is opened: then it stays. Or a volume that has just been flattened is deleted,
- * before that is written down. And one operation that takes long lets others have their turn.
+ * before that is written down. And one operation that takes long lets others have their turn. And a write fails while
+ * its volume is flattened.
  */
 #include "base/test.h"
 #include "data/store/page_format.h"
@@ -41,6 +42,7 @@ struct life {
 	uint64_t stall_ns;
 	uint64_t next_leaf; /* of the crowd's map */
 	bool enough, answered;
+	bool waits_for_read; /* of the flatten, before it writes */
 	int err;
 };
 
@@ -258,6 +260,77 @@ TEST(a_volume_may_be_deleted_at_any_moment_of_the_end_of_its_flattening)
 		struct life l = {.stall_ns = (i + 1) * MOMENT_NS};
 		life_run(&l, deleted_main);
 	}
+}
+
+/* ---- written in vain meanwhile -------------------------------------------------------------------------------------------------- */
+
+/* The disk takes long over the data, and then fails it. */
+static void failing_write_main(void *arg)
+{
+	static _Alignas(4096) uint8_t data[POOL_BLOCK_BYTES];
+	struct life *l = arg;
+	struct vol *vol;
+	CHECK_OK(vol_open(l->pool, &clone_id, &vol));
+	sim_disk_faults(l->disk)->stall_ns = NS_PER_S;
+	sim_disk_faults(l->disk)->stall_one_in = 1;
+	sim_disk_faults(l->disk)->fail_write_nth = 1;
+	CHECK_ERR(vol_write(vol, data, 0, sizeof(data), 0), OXE_IO);
+	vol_close(vol);
+	group_done(&l->others);
+}
+
+static void failing_write_begin(struct life *l)
+{
+	const uint64_t writes = sim_disk_counts(l->disk)->writes;
+	group_init(&l->others);
+	group_add(&l->others, 1);
+	fiber_spawn(rt_current(), "write", failing_write_main, l);
+	fiber_yield();
+	CHECK_EQ(sim_disk_counts(l->disk)->writes, writes + 1);
+	sim_disk_faults(l->disk)->stall_one_in = 0;
+}
+
+static void flatten_main(void *arg)
+{
+	struct life *l = arg;
+	if (!l->waits_for_read)
+		fiber_sleep(NS_PER_MS);
+	CHECK_OK(volume_flatten(l->pool, &clone_id, true));
+}
+
+static void written_in_vain_main(void *arg)
+{
+	struct life *l = arg;
+	struct volume_spec clone = {.id = clone_id, .name = "c"};
+	struct volume_info info;
+	struct vol *vol;
+	pool_make(l);
+	CHECK_OK(volume_clone(l->pool, &clone, &snapshot_id, false));
+	const uint64_t reads = sim_disk_counts(l->disk)->reads;
+	fiber_spawn(rt_current(), "flatten", flatten_main, l);
+	while (l->waits_for_read && sim_disk_counts(l->disk)->reads == reads)
+		fiber_sleep(NS_PER_US);
+	failing_write_begin(l);
+	group_wait(&l->others);
+	CHECK_OK(pool_jobs_wait(l->pool));
+	CHECK_OK(volume_get(l->pool, &clone_id, &info));
+	CHECK(!info.is_clone);
+	CHECK_OK(vol_open(l->pool, &clone_id, &vol));
+	CHECK(block_is(vol, BEFORE));
+	vol_close(vol);
+	CHECK_OK(pool_close(l->pool));
+}
+
+TEST(a_flatten_copies_a_block_whose_first_write_is_under_way_and_fails)
+{
+	struct life l = {0};
+	life_run(&l, written_in_vain_main);
+}
+
+TEST(a_flatten_copies_a_block_whose_first_write_begins_while_it_is_read_and_fails)
+{
+	struct life l = {.waits_for_read = true};
+	life_run(&l, written_in_vain_main);
 }
 
 /* ---- counting ------------------------------------------------------------------------------------------------------------------- */
