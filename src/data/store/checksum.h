@@ -56,7 +56,8 @@ OX_CHECKED int checksum_write_prepare(struct pool *pool, struct checksum_write *
 void checksum_write_begin(struct pool *pool, struct checksum_write *w, const uint8_t *data);
 /* A flush is about to follow the writes that have begun: stores their checksums while the data is on its way, to spare it that. Suspends. */
 void checksum_writes_hurry(struct pool *pool);
-/* With the device's result; or to give up before the beginning. Harmless if it is not prepared. Does not suspend. */
+/* With the device's result; or to give up before the beginning. Harmless if it is not prepared. Suspends only if a write over data in
+ * use has failed, to read what it has left. */
 void checksum_write_end(struct pool *pool, struct checksum_write *w, int err);
 
 /* Before a read of this part of the disk: its pages are loaded meanwhile. Does not suspend. */

@@ -79,6 +79,27 @@ static void mark_move(const struct checksum_write *w, unsigned block)
 			cs->error_blocks[i] = (uint64_t)w->cluster * CHECKSUM_BLOCKS + block;
 }
 
+/* Which blocks in use a failed write has not changed, as on a full file system. Their checksums replace those of the write. A block that never had
+ * one proves nothing, so it counts only for lack of space, which does not tear a block. */
+static uint16_t intact_blocks_find(struct pool *pool, struct checksum_write *w, int err)
+{
+	const unsigned first = (unsigned)__builtin_ctz(w->mask),
+		       count = (unsigned)__builtin_popcount(w->mask);
+	uint8_t *data = io_alloc(POOL_CLUSTER_BYTES);
+	uint16_t intact = 0;
+	if (data && rt_disk_read(pool->disk, data, count * POOL_BLOCK_BYTES,
+				 (uint64_t)w->cluster * POOL_CLUSTER_BYTES + first * POOL_BLOCK_BYTES) == 0) {
+		checksums_compute(data, count, &w->sums[first]);
+		for (unsigned block = first; block < first + count; block++)
+			if (checksum_block_state(w->page, w->cluster, block, w->sums[block]) == BLOCK_RIGHT &&
+			    (err == OXE_NOSPC ||
+			     checksum_page_sum(w->page, w->cluster, block) != CHECKSUM_UNKNOWN))
+				intact |= block_mask(block, block);
+	}
+	free(data);
+	return intact & w->overwritten;
+}
+
 void checksum_write_end(struct pool *pool, struct checksum_write *w, int err)
 {
 	struct checksums *cs = pool->checksums;
@@ -89,8 +110,14 @@ void checksum_write_end(struct pool *pool, struct checksum_write *w, int err)
 	if (MUTANT(CHECKSUM_MUTANT_FAILED_WRITE_TRUSTED))
 		err = 0;
 	if (w->has_begun) {
+		const uint16_t intact =
+			err && w->overwritten && !pool->failed ? intact_blocks_find(pool, w, err) : 0;
 		for (unsigned left = w->mask; left; left &= left - 1) {
 			unsigned block = (unsigned)__builtin_ctz(left);
+			if (unlikely(intact >> block & 1)) {
+				checksum_page_set(p, w->cluster, block, w->sums[block]);
+				continue;
+			}
 			/* A failed write must not turn known damage into something that may be accepted. */
 			if (err && checksum_block_is_marked(p, w->cluster, block, CHECKSUM_MARK_DAMAGED)) {
 				w->sums[block] = checksum_page_sum(p, w->cluster, block);
@@ -98,7 +125,7 @@ void checksum_write_end(struct pool *pool, struct checksum_write *w, int err)
 			}
 			if (err)
 				w->sums[block] = CHECKSUM_INTERRUPTED;
-			/* It may not have touched the block, as on a full file system, and then the old checksum proves the old data.
+			/* The old checksum still proves the old data: for a repair, or if the block could not be read just now.
 			 * The log and the journal cannot carry a mark, so they are told the worst. */
 			if (err && w->overwritten >> block & 1 &&
 			    checksum_page_sum(p, w->cluster, block) != CHECKSUM_UNKNOWN &&

@@ -919,6 +919,88 @@ TEST(a_block_that_a_failed_write_has_left_alone_is_still_verified)
 	live(refused_overwrite_story, sim_node_kill);
 }
 
+static void unread_overwrite_story(void)
+{
+	overwrite_some();
+	vol_refuse_unverified(w.vol, true);
+	sim_disk_faults(w.disk)->fail_write_nth = sim_disk_faults(w.disk)->fail_read_nth = 1;
+	CHECK_ERR(block_write(39, 2), OXE_IO);
+	CHECK_EQ(sim_disk_faults(w.disk)->fail_read_nth, 0);
+	CHECK_OK(block_read(39, 2));
+}
+
+TEST(a_block_keeps_its_checksum_if_it_cannot_be_read_just_after_a_failed_write)
+{
+	world_new(1);
+	live(unread_overwrite_story, sim_node_kill);
+}
+
+static void failed_overwrite_and_flush(void)
+{
+	overwrite_some();
+	sim_disk_faults(w.disk)->fail_write_nth = 1;
+	CHECK_ERR(block_write(39, 2), OXE_IO);
+	CHECK_OK(vol_flush(w.vol));
+}
+
+TEST(a_block_that_a_failed_write_has_left_alone_is_verified_after_a_crash)
+{
+	for (unsigned is_kill = 0; is_kill < 2; is_kill++) {
+		world_new(1);
+		live(failed_overwrite_and_flush, is_kill ? sim_node_kill : sim_node_power_cut);
+		live(version_2_is_verified, sim_node_kill);
+	}
+}
+
+static void write_every_cluster(void)
+{
+	for (uint64_t block = 0; block < ALL_BLOCKS; block += CHECKSUM_BLOCKS)
+		CHECK_OK(block_write(block, 2));
+	CHECK_OK(vol_flush(w.vol));
+}
+
+/* The file system has no space under the second block, and refuses both. */
+static void overwrite_without_space(uint64_t block, unsigned flags)
+{
+	static _Alignas(RT_IO_ALIGN) uint8_t data[2 * BLOCK];
+	const uint64_t refusals = sim_disk_counts(w.disk)->refusals;
+	sim_disk_faults(w.disk)->space_bytes = 1;
+	CHECK_ERR(vol_write(w.vol, data, block * BLOCK, sizeof(data), flags), OXE_NOSPC);
+	CHECK(sim_disk_counts(w.disk)->refusals > refusals);
+	sim_disk_faults(w.disk)->space_bytes = 0;
+}
+
+static void every_cluster_is_verified(void)
+{
+	vol_refuse_unverified(w.vol, true);
+	for (uint64_t block = 0; block < ALL_BLOCKS; block += CHECKSUM_BLOCKS)
+		CHECK_OK(block_read(block, 2));
+}
+
+static void many_refusals_story(void)
+{
+	write_every_cluster();
+	pool_set_background_rate(w.pool, 1); /* so the scan of a new table stops after one page */
+	CHECK_OK(pool_checksums_enable(w.pool));
+	for (uint64_t i = 1; i <= MARKED_CLUSTERS; i++)
+		overwrite_without_space(ALL_BLOCKS - i * CHECKSUM_BLOCKS, 0);
+	CHECK_EQ(stats().is_complete, !w.starts_without_checksums);
+	every_cluster_is_verified();
+}
+
+TEST(writes_without_space_leave_no_block_unverified_however_many_they_are)
+{
+	world_new(1);
+	live(many_refusals_story, sim_node_kill);
+}
+
+TEST(writes_without_space_leave_no_block_unverified_that_is_still_to_be_summed)
+{
+	world_new(1);
+	w.starts_without_checksums = true;
+	live(many_refusals_story, sim_node_kill);
+}
+
 static void settle_main(void *arg)
 {
 	(void)arg;
