@@ -91,6 +91,13 @@ static bool directly(const struct pool *pool, const struct cut *c, const void *d
 			      rt_disk_info(pool->disk)->lba_bytes);
 }
 
+/* The disk had no space for an overwrite. The checksum journal may have its checksums already, and a power cut must not leave those on the
+ * old data (C8). Nothing is held. */
+static int overwrite_refused(struct pool *pool)
+{
+	return pool->checksums && flush_wait(pool->flush) ? OXE_FAILED : OXE_NOSPC;
+}
+
 /* ---- in place --------------------------------------------------------------------------------------------------------------- */
 
 /* Where the clusters of a request lie, if every piece of it can be written in place now; then each is counted in. */
@@ -160,7 +167,7 @@ static int try_in_place(struct pool *pool, struct layer *head, const uint8_t *da
 		inplace_leave(pool->ops, head, cuts[--count].index);
 	if (err == 0 && durable && !by_device)
 		err = flush_promise(pool->flush, flush_next(pool->flush));
-	return err;
+	return err == OXE_NOSPC ? overwrite_refused(pool) : err;
 }
 
 /* ---- prepare ---------------------------------------------------------------------------------------------------------------- */
@@ -537,6 +544,7 @@ static int write_prepare(struct write *w)
 static int write_run(struct write *w)
 {
 	uint64_t settle_seq = 0;
+	bool is_overwrite = false;
 	int err = write_prepare(w);
 	if (err == OXE_NOSPC && w->pool->is_cramped)
 		w->pool->disk_full_ns = rt_now_ns(w->pool->rt);
@@ -554,6 +562,7 @@ static int write_run(struct write *w)
 		int piece_err = p->committed ? piece_wait(w, p) : err;
 		if (p->committed && p->ahead && piece_err)
 			settle_seq = p->seq;
+		is_overwrite |= p->checksum.overwritten != 0;
 		piece_finish(w, p, piece_err);
 		err = err ? err : piece_err;
 	}
@@ -562,7 +571,7 @@ static int write_run(struct write *w)
 	 * which. Settled, nobody compares any more. */
 	if (settle_seq && !w->pool->failed && flush_settle(w->pool->flush, settle_seq))
 		return OXE_FAILED;
-	return err;
+	return err == OXE_NOSPC && is_overwrite ? overwrite_refused(w->pool) : err;
 }
 
 static struct write *write_new(struct pool *pool, struct layer *head, uint64_t piece_count)

@@ -1001,6 +1001,22 @@ TEST(writes_without_space_leave_no_block_unverified_that_is_still_to_be_summed)
 	live(many_refusals_story, sim_node_kill);
 }
 
+/* A durable write stores its checksums while its data is on the way. */
+static void durable_refusal_story(void)
+{
+	write_every_cluster();
+	overwrite_without_space(0, VOL_FUA);
+}
+
+TEST(a_power_cut_just_after_a_write_without_space_leaves_no_block_unverified)
+{
+	for (uint64_t seed = 1; seed <= 12; seed++) {
+		world_new(seed);
+		live(durable_refusal_story, sim_node_power_cut);
+		live(every_cluster_is_verified, sim_node_kill);
+	}
+}
+
 static void settle_main(void *arg)
 {
 	(void)arg;
