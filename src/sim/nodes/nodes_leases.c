@@ -56,9 +56,13 @@ static void lease_take(struct volume *v)
 			   lease_token_generation(&token), v->name, lease_token_generation(&v->token));
 	v->token = token;
 	v->awaits_lease = false;
-	for (struct client *c = v->clients; c < v->clients + CLIENTS; c++)
+	/* The new holder's requests begin now, and have not failed yet. */
+	for (struct client *c = v->clients; c < v->clients + CLIENTS; c++) {
 		if (c->began_ns)
 			c->began_ns = c->waiting_ns = now_ns();
+		c->failed_ns = 0;
+		c->err = 0;
+	}
 }
 
 static void leases_begin(void)
