@@ -60,6 +60,18 @@ static void served_note(struct volume *v)
 		v->served_ns = now_ns();
 }
 
+/* V14: a restored metastore may list as in sync a replica that the primary has removed since, and that lacks acknowledged writes. */
+static bool was_removed_since(const struct fact_view *view, const struct mirror_status *s,
+			      const struct uuid *pool_id)
+{
+	if (!run.was_restored || !s->copy_count || s->epoch <= view->epoch)
+		return false;
+	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++)
+		if (uuid_equal(&c->pool_id, pool_id))
+			return c->role != VIEW_MEMBER;
+	return true;
+}
+
 static bool is_servable(const struct volume *v, const struct machine *primary)
 {
 	struct mirror_status s = {0};
@@ -83,7 +95,8 @@ static bool is_servable(const struct volume *v, const struct machine *primary)
 	}
 	for (uint32_t i = 0; i < view->count; i++) {
 		const struct machine *m = machine_of_pool(&view->pools[i]);
-		if (view->roles[i] != VIEW_MEMBER || !m || !is_sound(m))
+		if (view->roles[i] != VIEW_MEMBER || !m || !is_sound(m) ||
+		    was_removed_since(view, &s, &view->pools[i]))
 			continue;
 		bool must_take_over = v->is_failing_over || link_is_impaired(primary, m);
 		if ((!must_take_over || has_metastore(m)) && !may_lack_writes(v, &s, &view->pools[i], m))
