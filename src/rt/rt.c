@@ -168,6 +168,36 @@ void rt_io_submit(struct rt_io *io)
 	io->disk->rt->ops->io_submit(io);
 }
 
+#define FAILING_ERRORS 3u /* in a row; fewer may be one bad sector */
+#define TRIAL_AFTER_NS NS_PER_S
+
+static void trial_done(struct rt_io *io)
+{
+	struct rt_disk *disk = io->disk;
+	struct rt_io *failed = disk->trial.failed;
+	disk->trial.failed = NULL;
+	if (io->result == OXE_IO)
+		disk->queues[RT_IO_READ].errors = FAILING_ERRORS;
+	failed->done(failed);
+}
+
+/* Candour: all clients may be stuck at one metadata page, and then nothing else would show whether that page or the whole disk has failed. */
+static void trial_begin(struct rt_io *failed)
+{
+	struct rt_disk *disk = failed->disk;
+	struct rt_disk_trial *t = &disk->trial;
+	uint64_t lba_bytes = disk->info.lba_bytes;
+	uint64_t last_bytes = u64_align_down(disk->info.size_bytes, lba_bytes) - lba_bytes;
+	t->failed = failed;
+	t->io = (struct rt_io){.disk = disk,
+			       .op = RT_IO_READ,
+			       .data = t->room + -(uintptr_t)t->room % RT_IO_ALIGN,
+			       .offset_bytes = failed->offset_bytes < RT_IO_ALIGN ? last_bytes : 0,
+			       .len_bytes = lba_bytes,
+			       .done = trial_done};
+	rt_io_submit(&t->io);
+}
+
 void rt_io_complete(struct rt_io *io)
 {
 	struct rt_disk_queue *queue = &io->disk->queues[io->op];
@@ -178,21 +208,26 @@ void rt_io_complete(struct rt_io *io)
 	const bool is_retry = io->op == RT_IO_READ && queue->errors &&
 			      io->offset_bytes < queue->error_to_bytes &&
 			      queue->error_from_bytes < io->offset_bytes + io->len_bytes;
+	if (!queue->errors)
+		queue->first_error_ns = queue->since_ns;
 	queue->errors = io->result == OXE_IO ? queue->errors + !is_retry : 0;
 	if (queue->errors) {
 		queue->error_ns = queue->since_ns;
 		queue->error_from_bytes = io->offset_bytes;
 		queue->error_to_bytes = io->offset_bytes + io->len_bytes;
 	}
-	io->done(io);
+	if (is_retry && queue->errors && queue->errors < FAILING_ERRORS && !io->disk->trial.failed &&
+	    queue->error_ns - queue->first_error_ns >= TRIAL_AFTER_NS)
+		trial_begin(io);
+	else
+		io->done(io);
 }
 
 bool rt_disk_is_failing(const struct rt_disk *disk)
 {
-	const uint32_t errors_min = 3; /* fewer may be one bad sector */
 	const uint64_t recent_ns = 10 * NS_PER_S;
 	for (unsigned op = 0; op < ARRAY_COUNT(disk->queues); op++)
-		if (op != RT_IO_DISCARD && disk->queues[op].errors >= errors_min &&
+		if (op != RT_IO_DISCARD && disk->queues[op].errors >= FAILING_ERRORS &&
 		    rt_now_ns(disk->rt) - disk->queues[op].error_ns < recent_ns)
 			return true;
 	return false;

@@ -122,11 +122,16 @@ struct rt_disk {
 	struct rt_disk_info info;
 	struct rt_disk_queue {
 		uint32_t pending;
-		uint32_t errors;   /* in a row */
-		uint64_t error_ns; /* the last one */
+		uint32_t errors;		   /* in a row */
+		uint64_t first_error_ns, error_ns; /* of those, and the last one */
 		uint64_t error_from_bytes, error_to_bytes;
 		uint64_t since_ns; /* the last completion, or the submission that found it empty */
 	} queues[RT_IO_DISCARD + 1];
+	struct rt_disk_trial { /* a read of another place, while one place keeps failing */
+		struct rt_io io;
+		struct rt_io *failed; /* ends after it, which keeps the disk open. NULL: there is no trial */
+		uint8_t room[2 * RT_IO_ALIGN];
+	} trial;
 };
 struct rt_conn {
 	struct rt *rt;

@@ -425,6 +425,31 @@ TEST(retries_of_one_bad_sector_do_not_make_a_failing_disk)
 	world_free(&w);
 }
 
+static void one_place_is_retried(struct world *w, struct rt_disk *disk)
+{
+	CHECK_OK(write_byte(w, disk, 1, 0, 16384, 0));
+	for (uint64_t at = 0; at <= 4096; at += 4096) {
+		sim_disk_make_unreadable(w->disk, at, 4096);
+		for (int retry = 0; retry < 10; retry++, fiber_sleep(NS_PER_S / 2)) {
+			CHECK_ERR(rt_disk_read(disk, w->buf, 4096, at), OXE_IO);
+			CHECK(!rt_disk_is_failing(disk));
+		}
+		CHECK_OK(write_byte(w, disk, 1, at, 4096, 0));
+		CHECK_OK(rt_disk_read(disk, w->buf, 4096, at));
+	}
+	sim_disk_faults(w->disk)->read_error_one_in = 1;
+	for (int retry = 0; retry < 2; retry++, fiber_sleep(NS_PER_S))
+		CHECK_ERR(rt_disk_read(disk, w->buf, 4096, 8192), OXE_IO);
+	CHECK(rt_disk_is_failing(disk));
+}
+
+TEST(a_failing_disk_is_told_from_a_bad_sector_although_only_one_place_is_read)
+{
+	struct world w = world_new(1);
+	world_run(&w, one_place_is_retried);
+	world_free(&w);
+}
+
 static void rot_latent_misdirect(struct world *w, struct rt_disk *disk)
 {
 	sim_disk_flip_bit(w->disk, 100, 3);

@@ -604,6 +604,24 @@ TEST(a_volume_is_not_healthy_once_a_read_has_met_a_lost_block)
 	scenario_run(damaged_read_main);
 }
 
+static void stuck_reader_main(void *arg)
+{
+	(void)arg;
+	volume_create_on_a("\"pool\":\"a\"");
+	writer_start(a, 600 * NS_PER_S);
+	fiber_sleep(30 * NS_PER_S);
+	disk_of(a)->read_error_one_in = 1;
+	for (unsigned i = 0; i < 4; i++, fiber_sleep(NS_PER_S))
+		rt_call(a->rt, first_block_fails, NULL);
+	CHECK(says(c, WHY, "the disk of a/a returns I/O errors"));
+	w.is_done = true;
+}
+
+TEST(a_failing_disk_is_named_although_its_client_repeats_a_single_read)
+{
+	scenario_run(stuck_reader_main);
+}
+
 /* Returns a minute after the scrub has ended, if the request had to give up. */
 static int slow_removal_ask(void)
 {
