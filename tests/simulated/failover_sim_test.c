@@ -538,6 +538,28 @@ TEST(a_primary_whose_own_network_is_at_fault_does_not_try_every_replica_first)
 	story_run(small_packets_story, 1);
 }
 
+/* a has no replica, and each call to b takes seconds. In the second variant a's network has just lost packets, but no ping is late any more. */
+static void slow_calls_story(void)
+{
+	volume_make("b");
+	fiber_sleep(SETTLE_NS); /* the next write needs an intent, which is one more call */
+	CHECK_EQ(io_within(SETTLE_NS, 0), 1);
+	if (variant)
+		sim_net_degrade(a->sim_node, 0, 35);
+	fiber_sleep(4 * NS_PER_S);
+	sim_net_degrade(a->sim_node, 0, 0);
+	*sim_disk_faults(disk_of(b)) = (struct sim_disk_faults){.stall_one_in = 1, .stall_ns = NS_PER_S};
+	uint64_t began_ns = now_ns();
+	(void)io_on(a, 2, began_ns + PROGRESS_NS);
+	CHECK(now_ns() >= began_ns + 13 * NS_PER_S / 2); /* long enough for a hand-over */
+	CHECK(primary_known_to(c) == (variant ? b : a));
+}
+
+TEST(a_few_punctual_pings_do_not_make_a_lossy_network_pass_for_a_busy_disk)
+{
+	story_run(slow_calls_story, 2);
+}
+
 /* One of a's two remote replicas hangs. */
 static void one_hung_story(void)
 {

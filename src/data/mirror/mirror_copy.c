@@ -30,6 +30,7 @@ struct view_replica *mirror_copy_entry(const struct copy *c)
 #define IDLE_MAX    8  /* times as long, if others are heard there meanwhile, or if it is here */
 #define IDLE_SHARE  16 /* copies behind one peer, for each such time over which their turns are spread */
 #define NO_NS	    NS_PER_S
+#define RESENT_NS   (200 * NS_PER_MS) /* TCP sends a lost packet again no sooner */
 
 /* The lease is for who reads, and that a copy is silent matters to who writes. While nobody does either, and no copy is being filled, it is only
  * asked now and then whether it is still there: thousands of volumes may lie like that. Of those with a copy behind one peer it is enough that
@@ -397,6 +398,8 @@ static void copy_ask(struct copy *c)
 	int err = c->replica->ops->ping(c->replica);
 	if (!mirror_copy_answered(c, session, err))
 		return;
+	if (rt_now_ns(c->m->rt) - asked_ns >= RESENT_NS)
+		c->stall.late_ping_ns = rt_now_ns(c->m->rt);
 	bool was_late = c->m->options.lease_ns < asked_ns - c->heard_ns;
 	c->heard_ns = asked_ns;
 	if (was_late)

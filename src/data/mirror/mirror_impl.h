@@ -52,6 +52,7 @@ struct copy_stall {
 	uint32_t stalls,
 		departures; /* how often it left the view, with trouble and without, since it was last in sync for long */
 	uint64_t admitted_ns;
+	uint64_t late_ping_ns; /* when a ping last came back as late as after a lost packet; 0: never */
 	bool is_slow;
 	uint32_t slow_votes;
 	uint64_t slow_at_ns, took_ns, fastest_ns; /* of its last slow request */

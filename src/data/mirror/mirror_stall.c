@@ -184,6 +184,15 @@ static bool open_waits_for_disk(const struct copy *c)
 	       (age_ns >= stall_ns - stall_ns / 8 || rt_now_ns(c->m->rt) - c->heard_ns < stall_ns);
 }
 
+/* Pings are few and small, so many in a row get through a lossy network. A late one counts for as long as a request may wait. */
+static bool has_late_pings(const struct copy *c)
+{
+	const struct mirror *m = c->m;
+	uint64_t now_ns = rt_now_ns(m->rt);
+	return now_ns - c->heard_ns > m->options.lease_ns * 3 / 10 ||
+	       (c->stall.late_ping_ns && now_ns - c->stall.late_ping_ns < 2 * m->stall_ns);
+}
+
 /* Might another node do better? Then `candidates` are the remote members on such nodes. One that is connected and hangs may have lost only its large
  * packets. But if the local one hangs too, all disks are busy.
  *
@@ -203,8 +212,7 @@ static bool is_cut_off(const struct mirror *m, uint64_t wait_ns, uint32_t *candi
 		bool is_connected = c->session == MIRROR_OPEN && trouble != MIRROR_TROUBLE_FLAPPING;
 		bool is_local = c->calls && c->calls->real->is_local;
 		has_local |= is_local && !mirror_copy_may_lack(c); /* else every request needs the network */
-		pings_are_late |=
-			is_connected && rt_now_ns(m->rt) - c->heard_ns > m->options.lease_ns * 3 / 10;
+		pings_are_late |= is_connected && has_late_pings(c);
 		if (is_queued(c) ||
 		    (is_connected && trouble != MIRROR_TROUBLE_HUNG && !mirror_copy_may_lack(c)))
 			working |= 1u << i;
