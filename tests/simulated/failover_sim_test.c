@@ -439,6 +439,40 @@ TEST(a_later_set_is_taken_from_an_offline_replica_if_a_member_has_only_fallen_be
 	story_run(fallen_behind_story, 1);
 }
 
+/* The restore forgets that b came in sync, and a lease. For all that a knows, b has served alone since. */
+static void forgotten_lease_story(void)
+{
+	volume_make("a,b");
+	machine_kill(b, 0);
+	AWAIT(SETTLE_NS, io_on(a, 2, now_ns() + SETTLE_NS) == 2 && in_sync_on(a) == 1);
+	machine_start(b);
+	while (status_on(a).copies[1].role != VIEW_JOINING)
+		fiber_sleep(NS_PER_MS / 10);
+	uint64_t backup = meta_memory_revision(w.store);
+	AWAIT(SETTLE_NS, in_sync_on(a) == 2);
+	const char *body = "{\"node\":\"c\",\"claim\":\"01020000-0000-4000-8000-000000000000\"}";
+	CHECK_EQ(world_call_end(world_call_begin(a, "POST", "/v1/volumes/v/lease", body), UINT64_MAX, NULL),
+		 200);
+	fiber_sleep(NS_PER_S);
+	all_kill();
+	restore(backup);
+	machines_for_each (m) {
+		free(m->leases);
+		m->leases = NULL;
+	}
+	machine_start(a);
+	machine_start(c);
+	fiber_sleep(SETTLE_NS);
+	CHECK(!status_on(a).serves && status_on(a).view_was_restored);
+	machine_start(b);
+	AWAIT(SETTLE_NS, in_sync_on(a) == 2);
+}
+
+TEST(a_forgotten_lease_does_not_hide_a_forgotten_set)
+{
+	story_run(forgotten_lease_story, 1);
+}
+
 /* The restore undoes a fail-over to b, which had not served yet. */
 static void forgotten_claim_story(void)
 {

@@ -383,8 +383,10 @@ bool mirror_rollback_check(struct copy *c, const struct replica_state *state)
 	struct keepsake *k = mem_alloc(sizeof(*k));
 	bool is_known = kept_view(c->m, state, k);
 	const struct mirror_options *o = &c->m->options;
+	/* A later view goes first: the next engine's epoch may be too high to tell it by, while the record is shown to that engine again. */
 	bool is_refused = o->accepts_keepsake && k->record_bytes && !c->m->has_served &&
-			  mirror_copy_entry(c)->role == VIEW_MEMBER && !o->accepts_keepsake(o->ctx, k);
+			  mirror_copy_entry(c)->role == VIEW_MEMBER && !is_later_view(c->m, &k->view) &&
+			  !o->accepts_keepsake(o->ctx, k);
 	if (is_refused)
 		mirror_stop(c->m);
 	bool is_usable = !is_refused && copy_judge(c, state, &k->view, is_known);
