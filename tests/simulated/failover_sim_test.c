@@ -439,6 +439,39 @@ TEST(a_later_set_is_taken_from_an_offline_replica_if_a_member_has_only_fallen_be
 	story_run(fallen_behind_story, 1);
 }
 
+/* The restored set has b as offline, and b has since come back. Engines that end before they hear of that use up the forgotten epochs. */
+static void used_up_epochs_story(void)
+{
+	volume_make("b,c");
+	machine_kill(b, 0);
+	AWAIT(SETTLE_NS, io_on(a, 2, now_ns() + SETTLE_NS) == 2 && in_sync_on(a) == 1);
+	fiber_sleep(SETTLE_NS);
+	uint64_t backup = meta_memory_revision(w.store);
+	machine_start(b);
+	AWAIT(SETTLE_NS, in_sync_on(a) == 2);
+	CHECK_EQ(io_within(SETTLE_NS, 3), 3);
+	uint64_t epoch = status_on(a).epoch;
+	all_kill();
+	restore(backup);
+	for (uint64_t claimed = 0; claimed < epoch; machine_kill(a, 0)) {
+		machine_start(a);
+		AWAIT(SETTLE_NS, status_on(a).copy_count);
+		claimed = status_on(a).epoch;
+	}
+	machine_start(variant ? b : c);
+	machine_start(a);
+	fiber_sleep(NS_PER_S);
+	machine_start(variant ? c : b);
+	fiber_sleep(PROGRESS_NS);
+	CHECK_EQ(io_within(SETTLE_NS, 0), 3);
+	AWAIT(SETTLE_NS, in_sync_on(primary_known_to(c)) == 2);
+}
+
+TEST(a_forgotten_set_is_found_after_short_lived_engines_have_used_up_its_epoch)
+{
+	story_run(used_up_epochs_story, 2);
+}
+
 /* The restore forgets that b came in sync, and a lease. For all that a knows, b has served alone since. */
 static void forgotten_lease_story(void)
 {

@@ -9,6 +9,7 @@
  *     its mark is above all that this serving engine gave out             the engine went back      the engine ends
  *     it keeps a later view, or refuses the epoch, and the store of       the store went back       the store gets the replica's view and epoch, and the
  *     views knows of no newer engine                                                                engine ends; the next one waits for every member
+ *     a member keeps a view that has another in sync after it left        the store went back       the same
  *     no member, and it keeps a later view, while every member is         the store went back       the same
  *     deleted or below the store's floor, or one has not served since
  *     not in the view, and later than a member that is not provably old   either side may be right  it is listed as absent, and all members are STALE
@@ -86,6 +87,22 @@ static bool is_later_view(const struct mirror *m, const struct view *kept)
 	return kept->epoch > given_epoch(m) && !uuid_equal(&kept->engine_id, &m->options.engine_id);
 }
 
+/* Is the view that a member keeps one that the store forgot? Engines that end before they open a member use up the forgotten epochs. It then still
+ * shows if it has a replica in sync beyond the mark at which that left the stored view. */
+static bool is_forgotten_view(struct mirror *m, const struct view *kept)
+{
+	if (is_later_view(m, kept))
+		return true;
+	for (uint32_t i = 0; !m->has_served && i < kept->replica_count; i++) {
+		const struct view_replica *e = view_find(&m->view, &kept->replicas[i].pool_id);
+		uint64_t left_at;
+		if (kept->replicas[i].role == VIEW_MEMBER && e && e->role != VIEW_MEMBER &&
+		    departure_mark(e, &left_at) && kept->progress.floor > left_at)
+			return true;
+	}
+	return false;
+}
+
 /* What the store is given besides the replica's epoch. */
 enum repair {
 	REPAIR_FROM_MEMBER, /* the replica's view, if it is a member and that is later */
@@ -119,7 +136,7 @@ static void store_repair(struct mirror *m, const struct uuid *pool_id, const str
 					(struct view_replica){.pool_id = *pool_id, .role = VIEW_ABSENT};
 			next->progress.floor = mirror_epoch_mark(stored_epoch + 1);
 		} else if (repair == REPAIR_ADOPT ||
-			   (e && e->role == VIEW_MEMBER && !m->has_served && is_later_view(m, kept))) {
+			   (e && e->role == VIEW_MEMBER && !m->has_served && is_forgotten_view(m, kept))) {
 			*next = *kept;
 			restored_epoch = kept->epoch;
 		}
@@ -333,7 +350,7 @@ static bool copy_judge(struct copy *c, const struct replica_state *state, struct
 	bool has_marks = kept->progress.mark || kept->progress.whole_mark;
 	uint64_t mark = has_marks ? kept->progress.mark : mirror_epoch_mark(kept->epoch);
 
-	if (role == VIEW_MEMBER && is_later_view(m, kept)) {
+	if (role == VIEW_MEMBER && is_forgotten_view(m, kept)) {
 		mirror_fenced(m, "a replica's metadata copy");
 		store_repair(m, &c->pool_id, kept, state->epoch_before, REPAIR_FROM_MEMBER);
 		return false;
