@@ -156,6 +156,9 @@ static void backups_order(struct volume *v)
 
 static const char *backups_finish(void)
 {
+	/* The deadline counts from the last fault, and a lost request is one. The target stays slow. */
+	struct objects_faults *faults = objects_memory_faults(run.objects);
+	faults->refuse_one_in = faults->lose_reply_one_in = faults->late_one_in = 0;
 	for (; backups.ended < backups.count; backups.ended++) {
 		struct backup *b = &backups.all[backups.ended];
 		enum job_state state = b->done_moment ? JOB_IS_DONE : backup_await(b, 0);
