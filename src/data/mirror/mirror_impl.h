@@ -516,6 +516,8 @@ void mirror_rescue_before_join(struct copy *c);
 
 /* Grows whenever one of these replicas is opened again. Does not suspend. */
 uint64_t mirror_sessions_sum(const struct mirror *m, uint32_t set);
+/* Is each of them still open, in the session that it had when `sum` was taken? Does not suspend. */
+bool mirror_sessions_have_lasted(const struct mirror *m, uint32_t set, uint64_t sum);
 
 /* ---- mirror_rewrite.c ---- */
 

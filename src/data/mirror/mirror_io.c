@@ -319,8 +319,7 @@ static int block_fetch(struct mirror *m, uint8_t *block, uint64_t offset_bytes)
 		r.could_not = members & ~tried;
 		read_once(m, &r);
 		/* V19: a member that did not answer might have confirmed it. */
-		if (mirror_is_unreadable(r.err) &&
-		    ((members & ~mirror_copies_open(m)) || sessions != mirror_sessions_sum(m, members)))
+		if (mirror_is_unreadable(r.err) && !mirror_sessions_have_lasted(m, members, sessions))
 			return OXE_BUSY;
 	}
 	return r.is_done && lacks_seen == m->lacks_seen ? r.err : OXE_BUSY;

@@ -60,8 +60,8 @@ static int intents_clear(struct mirror *m)
 	if (!mirror_hold_ask(m, &flush, mirror_copies_in_view(m)))
 		return ORDER_AGAIN;
 	if (!mirror_hold_ask(m, &clear, mirror_copies_in_view(m))) {
-		m->agreed =
-			false; /* V6: some have cleared theirs, and need them back before the next write */
+		/* V6: some have cleared theirs, and need them back before the next write. */
+		m->agreed = false;
 		return ORDER_AGAIN;
 	}
 	mirror_intents_none(m);

@@ -113,6 +113,11 @@ uint64_t mirror_sessions_sum(const struct mirror *m, uint32_t set)
 	return sum;
 }
 
+bool mirror_sessions_have_lasted(const struct mirror *m, uint32_t set, uint64_t sum)
+{
+	return !(set & ~mirror_copies_open(m)) && sum == mirror_sessions_sum(m, set);
+}
+
 bool mirror_rescue_for_members(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes)
 {
 	for (uint32_t tries = 0; mirror_gate_enter(m) == 0; tries++) {
@@ -121,8 +126,7 @@ bool mirror_rescue_for_members(struct mirror *m, const struct uuid *layer_id, ui
 			layer_id ? mirror_copies_members(m) : mirror_settle_sources(m, offset_bytes);
 		uint64_t sessions = mirror_sessions_sum(m, damaged);
 		bool is_rescued = mirror_rescue(m, damaged, layer_id, offset_bytes);
-		bool all_answered = damaged && !(damaged & ~mirror_copies_open(m)) &&
-				    sessions == mirror_sessions_sum(m, damaged);
+		bool all_answered = damaged && mirror_sessions_have_lasted(m, damaged, sessions);
 		mirror_gate_leave(m);
 		if (is_rescued || all_answered) /* V12: unreachable is not lost */
 			return is_rescued;

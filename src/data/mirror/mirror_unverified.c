@@ -118,7 +118,7 @@ enum decision mirror_unverified_decide(struct mirror *m, uint32_t voters, const 
 		written |= 1u << i;
 		is_final = is_final || may_be_acknowledged(m, m->copies[i], layer_id, offset_bytes);
 	}
-	if ((voters & ~mirror_copies_open(m)) || sessions != mirror_sessions_sum(m, voters))
+	if (!mirror_sessions_have_lasted(m, voters, sessions))
 		return DECISION_OPEN; /* V12: no answer is no evidence */
 
 	/* Equal bytes first: a checksum may be that of the version before. */
