@@ -33,22 +33,22 @@ uint64_t repo_lock_due_ns(uint64_t period_ns)
 /* A target may share its prefix with other data, even with another target. KEY_OTHER is Oxbow's, and needs no lock. */
 enum key_kind { KEY_FOREIGN, KEY_OTHER, KEY_CONFIG, KEY_RECORD, KEY_PACK };
 
+static bool starts_with(const char *text, const char *prefix)
+{
+	return text && strncmp(text, prefix, strlen(prefix)) == 0;
+}
+
 /* What follows the prefix and an id; NULL if the key does not start with those. */
 static const char *after_id(const char *key, const char *prefix)
 {
 	char text[UUID_TEXT_LEN + 1];
 	struct uuid id;
-	if (strncmp(key, prefix, strlen(prefix)) != 0)
+	if (!starts_with(key, prefix))
 		return NULL;
 	snprintf(text, sizeof(text), "%.36s", key + strlen(prefix));
 	return strlen(text) == UUID_TEXT_LEN && uuid_parse(text, &id) == 0
 		       ? key + strlen(prefix) + UUID_TEXT_LEN
 		       : NULL;
-}
-
-static bool starts_with(const char *text, const char *prefix)
-{
-	return text && strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
 static enum key_kind kind_of(const char *key)
@@ -68,10 +68,11 @@ static enum key_kind kind_of(const char *key)
 
 static uint64_t lock_rule(uint64_t period_ns, const char *key, size_t len_bytes)
 {
-	if (kind_of(key) == KEY_RECORD) /* B11 */
+	const enum key_kind kind = kind_of(key);
+	if (kind == KEY_RECORD) /* B11 */
 		return len_bytes == strlen(RECORD_BLANK) ? 0 : period_ns + margin_ns(period_ns) / 2;
-	if (kind_of(key) == KEY_OTHER || kind_of(key) == KEY_FOREIGN)
-		return strncmp(key, PROBE_PREFIX, strlen(PROBE_PREFIX)) == 0 ? PROBE_LOCK_NS : 0;
+	if (kind == KEY_OTHER || kind == KEY_FOREIGN)
+		return starts_with(key, PROBE_PREFIX) ? PROBE_LOCK_NS : 0;
 	return repo_lock_full_ns(period_ns);
 }
 
