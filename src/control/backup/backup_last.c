@@ -119,7 +119,7 @@ static bool last_decode(const struct document *d, struct backup_last *out)
 	snprintf(out->name, sizeof(out->name), "%s", document_text(o, "name"));
 	snprintf(out->error, sizeof(out->error), "%s", document_text(o, "error"));
 	snprintf(out->foreign_name, sizeof(out->foreign_name), "%s", document_text(o, "foreign_backup"));
-	const struct js *failure = js_get(o, "check_failure");
+	const struct js *failure = out->usable_wall_ns ? js_get(o, "check_failure") : NULL;
 	snprintf(out->check_error, sizeof(out->check_error), "%s", document_text(failure, "message"));
 	snprintf(out->check_hint, sizeof(out->check_hint), "%s", document_text(failure, "hint"));
 	return !uuid_is_nil(&out->volume_id);

@@ -78,7 +78,7 @@ static bool last_add(void *ctx, const struct backup_last *last)
 	if (last->usable_wall_ns && last->checked_wall_ns)
 		p->checked_wall_ns = u64_min(u64_or(p->checked_wall_ns, UINT64_MAX), last->checked_wall_ns);
 	const bool is_overdue = s->api->backups && backup_check_is_overdue(s->api->backups, last);
-	const bool is_unreadable = last->usable_wall_ns && *last->check_error;
+	const bool is_unreadable = *last->check_error != '\0';
 	if ((!last->missing_wall_ns && !*last->foreign_name && !is_overdue && !is_unreadable) ||
 	    !job_volume_exists(s->api->node, &last->volume_id))
 		return true;

@@ -46,7 +46,7 @@ static bool backup_add(void *ctx, const struct backup_last *last)
 	metric_add(c->m, METRIC_BACKUP_LAST_FAILED, labels, last->failed_wall_ns > last->good_wall_ns);
 	metric_add(c->m, METRIC_BACKUP_MISSING, labels, last->missing_wall_ns != 0);
 	metric_add(c->m, METRIC_BACKUP_FOREIGN, labels, *last->foreign_name != '\0');
-	metric_add(c->m, METRIC_BACKUP_UNREADABLE, labels, last->usable_wall_ns && *last->check_error);
+	metric_add(c->m, METRIC_BACKUP_UNREADABLE, labels, *last->check_error != '\0');
 	uint64_t checked_s = last->checked_wall_ns / NS_PER_S;
 	if (checked_s && good_s)
 		metric_add(c->m, METRIC_BACKUP_LAST_CHECK, labels, (double)checked_s);
