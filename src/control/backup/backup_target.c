@@ -470,7 +470,7 @@ int target_visit(struct backups *b, const char *name, uint64_t patience_ns, stru
 
 int target_visit_to_check(struct backups *b, const char *ref, struct open_target **out, struct node_why *why)
 {
-	char name[POOL_NAME_MAX + 1];
+	char name[POOL_NAME_MAX + 1] = "";
 	struct node_why ignored;
 	node_facts_catch_up(b->node);
 	/* These refusals say nothing about the target. */
