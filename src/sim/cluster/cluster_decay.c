@@ -38,6 +38,7 @@ static void block_hit(struct run *r, struct cluster_node *n, const struct sample
 	sim_disk_peek(disk, d->right, sizeof(d->right), d->offset_bytes);
 	const bool is_lost_write = memcmp(d->right, earlier->data, sizeof(d->right)) != 0;
 	const bool is_misdirected = !is_lost_write && chance(r, 2) && other != earlier;
+	d->source_bytes = is_misdirected ? other->offset_bytes : d->offset_bytes;
 	memcpy(d->wrong, is_misdirected ? other->data : earlier->data, sizeof(d->wrong));
 	if (!is_lost_write && !is_misdirected)
 		d->wrong[chance(r, sizeof(d->wrong))] ^= (uint8_t)(1u << chance(r, 8));
@@ -127,7 +128,8 @@ static void block_heal(const struct decayed_block *d)
 }
 
 /* A merge copies a block with its old checksum, which tells it from an intact block with the same bytes. The page with that checksum is in memory,
- * because the engine has just asked about the block. */
+ * because the engine has just asked about the block. The block that a misdirected write was meant for has those bytes by right, even if it is
+ * unverified. */
 static void copies_heal(const struct decayed_block *d)
 {
 	struct sim_disk *disk = disk_of_node(d->node);
@@ -141,7 +143,8 @@ static void copies_heal(const struct decayed_block *d)
 			for (uint64_t at = index * page_bytes;
 			     p->index == index && !p->is_loading && at < end_bytes; at += sizeof(now)) {
 				sim_disk_peek(disk, now, sizeof(now), at);
-				if (memcmp(now, d->wrong, sizeof(now)) == 0 && !is_protected(p, at, now))
+				if (memcmp(now, d->wrong, sizeof(now)) == 0 && !is_protected(p, at, now) &&
+				    at != d->source_bytes)
 					sim_disk_poke(disk, d->right, sizeof(now), at);
 			}
 		}

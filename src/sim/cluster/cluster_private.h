@@ -226,6 +226,7 @@ struct run {
 	struct decayed_block {
 		const struct cluster_node *node;
 		uint64_t incarnation, offset_bytes;
+		uint64_t source_bytes; /* where the wrong bytes belong on the disk */
 		uint8_t right[POOL_BLOCK_BYTES], wrong[POOL_BLOCK_BYTES];
 	} decayed[DECAYED_MAX];
 	uint64_t disk_errors_ns; /* when another disk began to fail requests */
