@@ -459,6 +459,21 @@ static void pool_space(void *ctx, const struct uuid *pool_id, struct mirror_pool
 		*out = place_of(pool_id)->space;
 }
 
+static size_t pools_list(void *ctx, struct uuid **out)
+{
+	const struct world *w = ctx;
+	*out = mem_alloc(PLACES * sizeof(**out));
+	for (uint32_t i = 0; i < PLACES; i++)
+		(*out)[i] = w->places[i].pool_id;
+	return PLACES;
+}
+
+static bool is_own_keepsake(void *ctx, const struct keepsake *kept)
+{
+	(void)ctx, (void)kept;
+	return true;
+}
+
 static void mirror_up(struct world *w)
 {
 	struct mirror_options options = {.volume_id = an_id(w->volume ? w->volume : VOLUME_ID),
@@ -470,6 +485,8 @@ static void mirror_up(struct world *w)
 					 .changed = look_again,
 					 .may_claim = may_claim,
 					 .pool_space = pool_space,
+					 .pools_list = pools_list,
+					 .is_own_keepsake = is_own_keepsake,
 					 .estimates_fills = w->estimates_fills,
 					 .expects_checksums = w->expects_checksums,
 					 .intent_idle_ns = NS_PER_S,
@@ -3996,6 +4013,30 @@ MIRROR_TEST(2, a_view_that_went_back_is_replaced_by_the_one_that_the_replicas_ke
 	engines_run(w);
 	is_resynced(w, 0, 2);
 	CHECK_EQ(w->view.progress.restored_epoch, 0);
+}
+
+/* The first replica was replaced by the third. The restored view names the first two, and the second's disk has forgotten that, too. */
+MIRROR_TEST(2, a_replica_that_went_back_with_the_view_does_not_leave_a_removed_one_in_sync)
+{
+	static struct image image;
+	static struct view old;
+	image_take(w, 1, &image);
+	goes_away(w, 1);
+	comes_back(w, 1);
+	waits_for(w, all_are_members);
+	fiber_sleep(10 * NS_PER_S);
+	old = w->view;
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[0].pool_id));
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	waits_for(w, all_are_members);
+	is_written(w, 3);
+	mirror_close(w->m);
+	w->view = old;
+	w->revision += 100;
+	image_restore(w, 1, &image);
+	w->places[1].away = false;
+	engines_run(w);
+	is_resynced(w, 1, 3);
 }
 
 MIRROR_TEST(2, after_the_view_went_back_a_member_that_is_offline_is_waited_for_by_every_engine)

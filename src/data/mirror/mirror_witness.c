@@ -4,7 +4,7 @@
  * After a restore, the store of views accepts the changes of an engine that has been deposed, and names replicas that have been deleted.
  *
  *     an in-sync replica is to be removed, and has not been heard for long    it is asked once more, after the store has confirmed this engine
- *     an in-sync replica is gone from its pool                                every other pool is asked for a later one
+ *     an in-sync replica is gone from its pool, or was rolled back            every other pool is asked for a later one
  */
 #include "data/mirror/mirror_impl.h"
 
@@ -177,12 +177,12 @@ bool mirror_witnesses_allow(struct mirror *m, uint32_t leaving)
 	struct answer *answers = mem_alloc(VIEW_REPLICAS_MAX * sizeof(*answers));
 	struct copy *asked[VIEW_REPLICAS_MAX];
 	size_t count = 0;
-	bool any_is_empty = false;
+	bool any_has_forgotten = false; /* whether a later view had other replicas */
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		struct copy *c = m->copies[i];
 		if (!((leaving & mirror_copies_members(m)) >> i & 1))
 			continue;
-		any_is_empty |= is_empty(c);
+		any_has_forgotten |= is_empty(c) || c->session == MIRROR_STALE;
 		if (is_recent(m, u64_max(c->heard_ns, c->asked_as_witness_ns)))
 			continue;
 		answers[count].pool_id = c->pool_id;
@@ -192,13 +192,13 @@ bool mirror_witnesses_allow(struct mirror *m, uint32_t leaving)
 	uint64_t asked_ns = rt_now_ns(m->rt);
 	is_allowed = is_allowed && answers_get(m, answers, count);
 	for (size_t i = 0; is_allowed && i < count && !mirror_over(m); i++) {
-		any_is_empty |= !answers[i].err && !answers[i].state.exists;
+		any_has_forgotten |= !answers[i].err && !answers[i].state.exists;
 		if (!answers[i].err)
 			mirror_rollback_witness(asked[i], &answers[i].state);
 	}
 	free(answers);
 	bool has_searched = m->witnesses.searched_ns && is_recent(m, m->witnesses.searched_ns);
-	if (is_allowed && any_is_empty && !has_searched && !mirror_over(m)) {
+	if (is_allowed && any_has_forgotten && !has_searched && !mirror_over(m)) {
 		is_allowed = unlisted_search(m);
 		m->witnesses.searched_ns = is_allowed ? rt_now_ns(m->rt) : 0;
 	}

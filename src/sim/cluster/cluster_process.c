@@ -127,6 +127,22 @@ static struct replica *copy_find(void *ctx, const struct uuid *pool_id, const st
 	return NULL;
 }
 
+static size_t pools_list(void *ctx, struct uuid **out)
+{
+	const struct cluster_engine *e = ctx;
+	*out = mem_alloc(CLUSTER_NODES * sizeof(**out));
+	for (uint32_t i = 0; i < CLUSTER_NODES; i++)
+		(*out)[i] = e->node->cluster->nodes[i].pool_id;
+	return CLUSTER_NODES;
+}
+
+/* No volume's id is used twice here. */
+static bool is_own_keepsake(void *ctx, const struct keepsake *kept)
+{
+	(void)ctx, (void)kept;
+	return true;
+}
+
 void engine_spawn(struct cluster_engine *e, const char *name, void (*fn)(void *arg))
 {
 	group_add(&e->users, 1);
@@ -152,6 +168,8 @@ static void engine_main(void *arg)
 	options.engine_id = e->id;
 	options.views = views_new(e->node);
 	options.replica_new = copy_find;
+	options.pools_list = pools_list;
+	options.is_own_keepsake = is_own_keepsake;
 	options.changed = status_changed;
 	options.ctx = e;
 	if (the_run->faults_are_over)
