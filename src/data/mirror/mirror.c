@@ -184,7 +184,8 @@ static void dormancy_note(struct mirror *m, bool is_dormant)
 
 static void others_tell(struct mirror *m, const struct mirror_facts *f)
 {
-	struct mirror_told now = {.serves = f->serves, .was_fenced = f->was_fenced};
+	struct mirror_told now = {
+		.serves = f->serves, .was_fenced = f->was_fenced, .sessions_ended = m->sessions_ended};
 	for (uint32_t i = 0; m->claimed && i < m->view.replica_count; i++) {
 		now.roles[i] = (uint8_t)m->view.replicas[i].role;
 		now.sessions[i] = (uint8_t)f->copies[i].session;

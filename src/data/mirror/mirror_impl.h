@@ -161,6 +161,7 @@ struct order {
 struct mirror_told {
 	bool serves, was_fenced;
 	uint8_t roles[VIEW_REPLICAS_MAX], sessions[VIEW_REPLICAS_MAX];
+	uint16_t sessions_ended; /* one may end, and the next begin, within a step */
 };
 
 /* An engine's place in one of options.queues. */
@@ -177,6 +178,7 @@ struct mirror {
 	struct rt *rt;
 	struct mirror_options options;
 	struct mirror_told told;
+	uint16_t sessions_ended;
 	struct rt_group fibers;
 	struct waitq changed; /* of anything somebody may wait for: sessions, the view, the gate, orders */
 	bool closing;

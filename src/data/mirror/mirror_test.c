@@ -1158,6 +1158,23 @@ MIRROR_TEST(2, whoever_keeps_a_volume_is_told_when_a_copy_goes_and_comes_and_not
 	CHECK(w->told > told);
 }
 
+/* Whoever read the status meanwhile saw the replica offline, and would go on believing that. */
+MIRROR_TEST(3, a_replica_that_goes_and_comes_while_the_metastore_is_asked_is_announced)
+{
+	w->swap_ns = 20 * NS_PER_S;
+	w->swaps_are_in_doubt = true;
+	w->places[1].away = true;
+	replica_tell_lost(w->places[1].replica);
+	fiber_sleep(50 * NS_PER_S);
+	const unsigned told = w->told;
+	w->places[2].away = true;
+	replica_tell_lost(w->places[2].replica);
+	fiber_sleep(NS_PER_MS);
+	w->places[2].away = false;
+	fiber_sleep(25 * NS_PER_S);
+	CHECK(w->told > told);
+}
+
 /* ---- intents ------------------------------------------------------------------------------------------------------------------- */
 
 /* Else the next engine would not know that it may differ there. */
