@@ -221,13 +221,15 @@ static int read_by_block(struct mirror *m, const struct reading *all)
 				    .offset_bytes = offset_bytes,
 				    .len_bytes = u64_min(next - offset_bytes, all->len_bytes - at)};
 		err = mirror_reading_run(m, &r);
-		/* A power cut can undo a rescue before the block is read. And without one, another request may have had it repaired. */
-		bool is_rescued = true;
-		for (uint32_t tries = 0; is_rescued && mirror_is_unreadable(err) && tries < MIRROR_READ_TRIES;
-		     tries++) {
-			is_rescued = mirror_rescue_for_members(m, r.layer_id, next - POOL_BLOCK_BYTES);
+		/* Another request may have had the block repaired, so it is read again even without a rescue. A power cut can undo either. */
+		bool may_succeed = true;
+		for (uint32_t tries = 0;
+		     may_succeed && mirror_is_unreadable(err) && tries < MIRROR_READ_TRIES; tries++) {
+			const uint16_t sessions_ended = m->sessions_ended;
+			may_succeed = mirror_rescue_for_members(m, r.layer_id, next - POOL_BLOCK_BYTES);
 			r.could_not = 0;
 			err = mirror_reading_run(m, &r);
+			may_succeed |= sessions_ended != m->sessions_ended;
 		}
 		at += r.len_bytes;
 	}

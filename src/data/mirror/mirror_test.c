@@ -61,6 +61,7 @@ struct place {
 	bool garbles_reads; /* of the head; its checksums are right */
 	int answer[VERBS];  /* instead of its own; 0: its own */
 	uint64_t calls[VERBS];
+	const int *read_errors;	      /* of its next reads, up to a 0 */
 	uint64_t cached_changes;      /* writes, zeroes and trims without VOL_FUA */
 	bool stays_up;		      /* in a power cut only its daemon is killed, and loses its log */
 	bool is_old;		      /* its node runs release 0.1.0 */
@@ -198,7 +199,10 @@ static int told_read(struct replica *r, void *data, uint64_t offset_bytes, uint6
 	lease_check(the_world);
 	if (is_bad(r, offset_bytes, len_bytes))
 		return OXE_IO;
-	if (place_of(&r->pool_id)->garbles_reads) {
+	struct place *p = place_of(&r->pool_id);
+	if (p->read_errors && *p->read_errors)
+		return *p->read_errors++;
+	if (p->garbles_reads) {
 		memset(data, 0x66, len_bytes);
 		return 0;
 	}
@@ -5091,6 +5095,15 @@ MIRROR_TEST(1, reads_succeed_while_another_has_their_unverified_block_accepted)
 		fiber_spawn_big(rt_current(), "reader", reads_first_block_later, (void *)i);
 	while (w->alone < 100)
 		fiber_sleep(NS_PER_MS);
+}
+
+/* Another request has had the block accepted, so there is nothing to decide. Then a power cut undoes that. */
+MIRROR_TEST(1, a_read_that_fails_in_a_new_session_has_its_block_decided_again)
+{
+	writes(w, 0, BLOCK, 1);
+	w->places[0].read_errors = (const int[]){OXE_IO, OXE_IO, OXE_CLOSED, OXE_IO, 0};
+	CHECK(reads_as(w, 0, BLOCK, 1));
+	CHECK_EQ(*w->places[0].read_errors, 0);
 }
 
 MIRROR_TEST(2, a_replica_that_goes_away_while_its_block_is_decided_is_asked_again)
