@@ -27,7 +27,7 @@ static bool client_connect(struct client *c)
 	struct mirror_status status;
 	struct machine *other = machine_random();
 	uint64_t size_bytes = v->size_bytes;
-	struct machine *primary = primary_of(v);
+	struct machine *primary = path_target(v);
 	c->has_tried_other = !c->has_tried_other && other != primary && engine_status(other, &v->id, &status);
 	c->path.token = v->token;
 	if (!path_open(&c->path, c->has_tried_other ? other : primary, &v->id, v->name))

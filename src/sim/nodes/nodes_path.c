@@ -11,18 +11,30 @@
 #define CONNECT_NS NS_PER_S
 #define LOOK_NS	   (500 * NS_PER_MS)
 
+static struct machine *running_primary(const struct volume *v)
+{
+	struct mirror_status s;
+	machines_for_each (m)
+		if (engine_status(m, &v->id, &s) && s.serves && !sim_node_is_paused(m->sim_node))
+			return m;
+	return NULL;
+}
+
+/* A restored metastore may name a stopped node that has been replaced. A host does not read the metastore, and uses the path that answers. */
+struct machine *path_target(const struct volume *v)
+{
+	struct machine *recorded = primary_of(v);
+	const bool is_stopped = recorded && recorded->rt && sim_node_is_paused(recorded->sim_node);
+	return is_stopped ? running_primary(v) ?: recorded : recorded;
+}
+
 /* An old primary goes on serving until the new one has claimed the volume. */
 static bool is_served_elsewhere(const struct path *p)
 {
 	struct mirror_status s;
-	if (primary_of(p->follows) != p->m)
+	if (path_target(p->follows) != p->m)
 		return true;
-	if (engine_status(p->m, &p->follows->id, &s) && s.copy_count)
-		return false;
-	machines_for_each (m)
-		if (engine_status(m, &p->follows->id, &s) && s.serves && !sim_node_is_paused(m->sim_node))
-			return true;
-	return false;
+	return !(engine_status(p->m, &p->follows->id, &s) && s.copy_count) && running_primary(p->follows);
 }
 
 static void path_look(struct rt_timer *timer)

@@ -302,6 +302,8 @@ void feature_order_give(void);
 
 enum path_op { PATH_READ, PATH_WRITE, PATH_WRITE_FUA, PATH_FLUSH };
 
+/* Where a client looks for the volume. */
+struct machine *path_target(const struct volume *v);
 /* To a volume or snapshot. Set `token`, and `follows` or `deadline_ns`, first. Without an NBD export name, NVMe is used. False: it stays closed. */
 bool path_open(struct path *p, struct machine *m, const struct uuid *id, const char *export_name);
 /* One cell. OXE_CLOSED: the outcome is unknown, and the path is closed. */
