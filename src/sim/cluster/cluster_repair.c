@@ -152,7 +152,7 @@ static const struct uuid *to_salvage(const struct run *r, const struct mirror_st
 		else
 			return NULL;
 	}
-	return in_vain && (!s->serves || (r->damage_count && s->awaited)) ? found : NULL;
+	return in_vain && (s->waits || (r->damage_count && s->awaited)) ? found : NULL;
 }
 
 static void repairer(void *arg)
