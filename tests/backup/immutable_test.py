@@ -63,9 +63,15 @@ def a_new_cluster_restores_each_backup_after_all_was_deleted_or_overwritten():
         node.oxbow("target", "add", "t", url, *flags, "--immutable", "30d")
         disk, digests = Disk(node, size_bytes=2 * MIB), {}
         for name in ("one", "two", "three", "four", "five", "six"):
+            before = set(versions(s3, bucket))
             (disk.scatter(20) if name in ("two", "five") else disk.fill()).back_up(name)
             digests[f"db@{name}"] = disk.digest()
         text_of(node, "status", "--check")
+
+        # The cluster notices that the last backup's packs are gone, and records that in the target.
+        for key in {key for key, _ in set(versions(s3, bucket)) - before if "/packs/" in key}:
+            s3.delete(bucket, key)
+        refused(node, "db@six", "backup", "verify", "--quick")
 
         # Whoever has the cluster can do more than the keys allow.
         for name in ("one", "two", "six"):

@@ -175,7 +175,10 @@ static void older_record_merge(struct volume_state *state, const struct volume_s
 			continue;
 		if (known && !entry_same_content(&known->root, &b->root)) {
 			*known = *b;
-		} else if (!known && state->count < TARGET_BACKUPS_MAX) {
+		} else if (known) {
+			/* What a verification recorded later is damage to current versions, which a recovery does not read. */
+			known->info.damaged_bytes = u64_min(known->info.damaged_bytes, b->info.damaged_bytes);
+		} else if (state->count < TARGET_BACKUPS_MAX) {
 			state->backups = mem_realloc(state->backups, (state->count + 1) * sizeof(*b));
 			state->backups[state->count++] = *b;
 		}
