@@ -223,6 +223,10 @@ int last_record(struct backups *b, const struct job *job, struct node_why *why)
 		count_add(record, "failed_count", 1);
 	} else if (!job->error) {
 		const struct uuid snapshot_id = document_uuid(job->spec, "snapshot");
+		const uint64_t taken_ns = document_u64(job->checkpoint, "created_wall_ns");
+		/* A backup of an older snapshot does not replace one that has vanished. */
+		if (!js_true(js_get(job->spec, "takes_snapshot")) && taken_ns < missing_of(record))
+			js_set_uuid(record, "missing_up_to", &job->id);
 		js_set_uuid(record, "backup", &job->id);
 		js_set_text(record, "name", document_text(job->spec, "name"));
 		js_set_uuid(record, "snapshot", &snapshot_id);
@@ -231,7 +235,6 @@ int last_record(struct backups *b, const struct job *job, struct node_why *why)
 		else if (js_true(js_get(job->spec, "takes_snapshot")))
 			js_set_uuid(record, "kept_snapshot", &snapshot_id);
 		/* A backup of an old snapshot leaves the newest backed-up data as new as it was. */
-		uint64_t taken_ns = document_u64(job->checkpoint, "created_wall_ns");
 		if (js_get(job->checkpoint, "usable_wall_ns")) /* by its check; release 0.2.0 makes none */
 			js_set_u64(record, "usable_wall_ns", document_u64(job->checkpoint, "usable_wall_ns"));
 		else if (js_get(record, "usable_wall_ns"))
