@@ -199,8 +199,14 @@ int volume_promote_run(struct cli *cli)
 		text_add(&created, " old");
 	}
 	if (*js_path_text(result, "not_caught_up"))
-		show_warning(cli, "a newer backup may exist, because the final catch-up failed: %s",
+		show_warning(cli, "a newer backup may exist, but was not applied: %s",
 			     js_path_text(result, "not_caught_up"));
+	if (*js_path_text(result, "source_renamed_from"))
+		show_warning(cli,
+			     "its source was renamed from %s to %s. If another volume is now named %s, this "
+			     "is not its data",
+			     js_path_text(result, "source_renamed_from"), js_path_text(result, "source_name"),
+			     js_path_text(result, "source_renamed_from"));
 	show_done(cli, &done, "volume %s promoted: it has backup %s, made at %s", cli->args[0], backup,
 		  text_get(&created));
 	text_free(&created);

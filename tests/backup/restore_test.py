@@ -529,6 +529,7 @@ def a_standby_follows_the_newest_data_through_a_rename_and_says_when_it_does_not
             pack.unlink()
         said = text_of(node, "volume", "promote", "spare")
         expect(re.search(r"it has backup three, made at .*, so its data is \d+ s old", said) and "app@four is damaged" in said, said)
+        expect("its source was renamed from db to app" in said, said)
         expect_content(node, "spare", three)
         text_of(node, "status", "--check")
 
@@ -557,7 +558,7 @@ def a_standby_says_that_its_source_was_replaced_and_is_not_misled_by_a_namesake(
         wait_until(lambda: "standby spare cannot follow" in node.oxbow("status", check=False).stdout, "the standby in the status", 60, 0.1)
         refused(node, f"oxbow backup restore {successor} NAME --standby", "status", "--check")
         said = text_of(node, "volume", "promote", "spare")
-        expect("it has backup two" in said and "its source was replaced" in said, said)
+        expect("it has backup two" in said and "its source was replaced" in said and "renamed" not in said, said)
 
 
 def a_standby_notices_that_its_target_has_a_new_passphrase():

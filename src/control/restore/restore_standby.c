@@ -138,6 +138,8 @@ static struct js *status_of(const struct standby *s, const struct backup_info *a
 		    : has_applied && uuid_equal(&before_id, &s->applied.backup_id)
 			    ? js_text(js_get(before, "backup"))
 			    : NULL);
+	js_set_text(status, "source_name",
+		    applied ? applied->volume_name : js_text(js_get(before, "source_name")));
 	js_set_time(status, "backup_created", s->applied.backup_wall_ms * NS_PER_MS);
 	js_set_text(status, "applying", due ? due->name : NULL);
 	js_set_time(status, "checked", now_wall_ns);
@@ -368,6 +370,10 @@ static int promote(struct standby *s, struct node_why *why)
 	js_set_u64(result, "lag_s",
 		   (u64_max(now_ms, s->applied.backup_wall_ms) - s->applied.backup_wall_ms) / 1000);
 	js_set_text(result, "not_caught_up", is_current ? NULL : missed.message);
+	const char *first_name = document_text(job_of(s->run)->spec, "backup"),
+		   *name = document_text(result, "source_name");
+	js_set_text(result, "source_renamed_from",
+		    *first_name && *name && strcmp(first_name, name) != 0 ? first_name : NULL);
 	err = restore_volume_complete(s->run, &s->io, result, why);
 	if (!err)
 		LOG_AT(is_current ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, "standby.promoted",
