@@ -176,8 +176,9 @@ static int list_find(const struct backup_list *list, const char *volume, const c
 	int err = 0;
 	if (is_ambiguous)
 		err = objects_fail(why, OXE_INVAL,
-				   "Several volumes in the target are named %s. Use the id: %s", volume,
-				   text_get(&choices));
+				   "Several volumes in the target are named %s. Use the id: %s. 'oxbow "
+				   "backup list ID' shows when each was backed up",
+				   volume, text_get(&choices));
 	else if (found)
 		*out = *found;
 	else if (!has_volume && list->unreadable_count)

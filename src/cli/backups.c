@@ -184,7 +184,8 @@ int backup_verify_run(struct cli *cli)
 	if (damaged > js_length(names))
 		show_remark(cli, "'oxbow backup list' shows the others");
 	if (damaged)
-		show_remark(cli, "The next backup of the volume sends what the damaged packs held again.");
+		show_remark(cli, "If the volume still exists, its next backup sends what the damaged packs "
+				 "held again.");
 	if (missing)
 		show_warning(cli,
 			     "the last backup of %llu volume%s has vanished from the target; 'oxbow status' "

@@ -22,14 +22,29 @@ static void problem_add(struct backup_problems *p, const char *kind, char *messa
 	free(hint);
 }
 
+struct problem_search {
+	struct backup_problems *problems;
+	struct api *api;
+	bool has_failed_check;
+};
+
+/* Another volume may have the name of one that was deleted. */
 static void damage_add(void *ctx, const struct backup_damage *d)
 {
-	problem_add(ctx, "damaged",
+	const struct problem_search *s = ctx;
+	char id[UUID_TEXT_LEN + 1];
+	problem_add(s->problems, "damaged",
 		    mem_printf("volume %s has %llu damaged backup%s in target %s", d->volume_name,
 			       (unsigned long long)d->count, d->count == 1 ? "" : "s", d->target),
-		    mem_printf("'oxbow backup list --target %s' shows which. The volume's next backup heals "
-			       "what it can; delete the rest",
-			       d->target));
+		    job_volume_exists(s->api->node, &d->volume_id)
+			    ? mem_printf("'oxbow backup list --target %s' shows which. The volume's next "
+					 "backup heals "
+					 "what it can; delete the rest",
+					 d->target)
+			    : mem_printf("that volume was deleted or is another cluster's, so no backup made "
+					 "here heals "
+					 "them. 'oxbow backup list %s --target %s' shows which to delete",
+					 uuid_format(&d->volume_id, id), d->target));
 }
 
 struct job_search {
@@ -50,12 +65,6 @@ static bool waiting_add(void *ctx, const struct job *job)
 	return true;
 }
 
-struct last_search {
-	struct backup_problems *problems;
-	struct api *api;
-	bool has_failed_check;
-};
-
 static void unreadable_add(struct backup_problems *p, const char *volume, const struct backup_last *last)
 {
 	char *prefix = mem_printf("target %s: ", last->target);
@@ -70,7 +79,7 @@ static void unreadable_add(struct backup_problems *p, const char *volume, const 
 
 static bool last_add(void *ctx, const struct backup_last *last)
 {
-	struct last_search *s = ctx;
+	struct problem_search *s = ctx;
 	struct backup_problems *p = s->problems;
 	char id[UUID_TEXT_LEN + 1];
 	struct volume_ref v;
@@ -115,7 +124,8 @@ static bool last_add(void *ctx, const struct backup_last *last)
 
 void backup_problems_find(struct backup_problems *p, struct api *api)
 {
-	backup_damage_walk(api->node, damage_add, p);
+	struct problem_search search = {p, api};
+	backup_damage_walk(api->node, damage_add, &search);
 	document_for_each(d, node_facts(api->node), DOCUMENT_TARGET)
 	{
 		if (backup_locks_are_overdue(api->node, d))
@@ -125,7 +135,6 @@ void backup_problems_find(struct backup_problems *p, struct api *api)
 					   d->name),
 				mem_strdup("a 'check' job renews the locks; see 'oxbow job list --all'"));
 	}
-	struct last_search search = {p, api};
 	backup_last_walk(api->node, last_add, &search);
 	if (search.has_failed_check)
 		p->checked_wall_ns = 0;
