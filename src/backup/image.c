@@ -18,11 +18,23 @@ static int range_check(const struct image *image, uint64_t offset_bytes, uint64_
 int image_read(struct image *image, void *data, uint64_t offset_bytes, uint64_t len_bytes,
 	       struct image_range *damaged, struct objects_why *why)
 {
-	struct image_range ignored;
+	struct image_range found = {0}, *seen = &image->damage_seen;
 	int err = range_check(image, offset_bytes, len_bytes, why);
 	if (err || !len_bytes)
 		return err;
-	return image->ops->read(image, data, offset_bytes, len_bytes, damaged ? damaged : &ignored, why);
+	err = image->ops->read(image, data, offset_bytes, len_bytes, &found, why);
+	if (err != OXE_CORRUPT || !found.len_bytes)
+		return err;
+	if (damaged)
+		*damaged = found;
+	if (!seen->len_bytes)
+		*seen = found;
+	const uint64_t end_bytes =
+		u64_max(seen->offset_bytes + seen->len_bytes, found.offset_bytes + found.len_bytes);
+	seen->offset_bytes = u64_min(seen->offset_bytes, found.offset_bytes);
+	seen->len_bytes = end_bytes - seen->offset_bytes;
+	seen->may_return &= found.may_return;
+	return err;
 }
 
 int image_extents(struct image *image, uint64_t offset_bytes, uint64_t len_bytes, struct image_range *ranges,

@@ -28,6 +28,8 @@ struct image {
 	const struct image_ops *ops;
 	struct backup_info info; /* size_bytes, block_bytes, id, created_wall_ns, ... */
 	uint32_t chunk_bytes; /* the unit of hashing, extents and damage: a power of two, 64 KiB to 16 MiB */
+	/* Spans all damage that reads have met. may_return only if that holds for all of it. */
+	struct image_range damage_seen;
 };
 
 /* Any range within the image, checked against the hashes. Holes read as zeroes and cost no data request.

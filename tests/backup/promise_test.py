@@ -52,6 +52,35 @@ def a_backup_sends_again_what_has_vanished_or_rotted_in_the_target():
         text_of(node, "status", "--check")
 
 
+def rot_that_a_restore_meets_fails_the_status_and_is_not_built_on():
+    for options in ((), ("--skip-damaged",), ("--instant",), ("--standby", "--interval", "1")):
+        with site() as node:
+            disk = scheduled(node, "--keep-last", "1", "--verify", "0")
+            run(node, "s")
+            with open(largest_pack(node), "r+b") as pack:
+                pack.seek(MIB + 100 * KIB)
+                pack.write(b"rot!")
+            text_of(node, "backup", "verify", "--quick")
+            node.oxbow("backup", "restore", "db", "copy", *options)
+            wait_until(lambda: "db has 1 damaged backup" in node.oxbow("status", check=False).stdout, f"the damage with {options}", 60, 0.05)
+            expect_backups(node, {f"db@{run(node, 's')['p/db']}": disk.digest()}, node.folder)
+
+
+def damaged_backups_of_a_deleted_volume_are_not_said_to_heal():
+    with site() as node:
+        node.oxbow("target", "add", "t", node.folder)
+        disk = Disk(node, size_bytes=MIB).fill()
+        disk.back_up("one")
+        node.oxbow("volume", "delete", "db", "--yes")
+        node.oxbow("backup", "restore", "db", "db", "--wait")
+        largest_pack(node).unlink()
+        refused(node, "db@one", "backup", "verify", "--quick")
+        refused(node, f"oxbow backup list {disk.id}", "status", "--check")
+        node.oxbow("backup", "delete", f"{disk.id}@one", "--yes")
+        wait_until(lambda: not node.api.jobs(), "the end of the collection", every_s=0.05)
+        text_of(node, "status", "--check")
+
+
 def a_target_that_is_rolled_back_fails_the_status_until_the_next_backup():
     with site() as node:
         node.oxbow("target", "add", "t", node.folder)
@@ -170,6 +199,8 @@ def a_schedule_whose_volumes_are_gone_is_failing():
 
 TESTS = (
     a_backup_sends_again_what_has_vanished_or_rotted_in_the_target,
+    rot_that_a_restore_meets_fails_the_status_and_is_not_built_on,
+    damaged_backups_of_a_deleted_volume_are_not_said_to_heal,
     a_target_that_is_rolled_back_fails_the_status_until_the_next_backup,
     a_check_that_fails_fails_the_status_until_one_succeeds,
     retention_spares_what_a_stopped_restore_or_a_standby_needs,

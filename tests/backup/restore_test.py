@@ -257,10 +257,16 @@ def damage_names_its_range_and_can_be_left_as_unreadable_blocks():
     import nbd
     with site_with_backup(4 * MIB) as (node, disk):
         mirror_test.pools_make(node, names=("a", "b"))
-        with max(packs(node.folder).items(), key=lambda pack: pack[1])[0].open("r+b") as pack:
-            pack.seek(2 * MIB + 30 * KIB)
-            pack.write(b"damage")
+        pack = max(packs(node.folder).items(), key=lambda pack: pack[1])[0]
+        sound, at = pack.read_bytes(), 2 * MIB + 30 * KIB
+
+        def damage_unnoticed():
+            pack.write_bytes(sound)
+            text_of(node, "backup", "verify", "--quick")
+            pack.write_bytes(sound[:at] + b"damage" + sound[at + 6:])
+
         for name, placement in (("local", ("--pool", "p")), ("double", ("--pools", "a,b"))):
+            damage_unnoticed()
             said = refused(node, "--skip-damaged", "backup", "restore", "db@one", name, *placement, "--wait")
             first, last = map(int, re.search(r"is damaged in bytes (\d+) to (\d+)", said).groups())
             expect(last + 1 - first == 64 * KIB and said.count("is damaged") == 1, said)
@@ -283,6 +289,7 @@ def damage_names_its_range_and_can_be_left_as_unreadable_blocks():
 
         used = Disk(node, "used", 4 * MIB, pool="p").fill()
         into = ("backup", "restore", "db@one", "--into", "used", "--yes", "--wait")
+        damage_unnoticed()
         expect("used keeps its previous content" in (said := refused(node, "is damaged", *into)), said)
         expect_content(node, "used", used.content)
         refused(node, "db@one", "backup", "verify")

@@ -109,11 +109,12 @@ struct repo_inventory {
 struct repo_check {
 	uint32_t percent,
 		first_percent; /* the share of the data to read: the slices from first_percent on, of 100 */
+	struct image_range suspect;	 /* this part of the volume is read too, in every backup */
 	struct repo_inventory inventory; /* the last check's before the call, and this one's after it */
 };
 
 /* A quick verification of all of a volume's backups that also reads a share of their data. If no pack has come or gone since the inventory
- * but those of later sessions, and the share is 0, it reads only the index nodes that those sessions wrote. */
+ * but those of later sessions, and it is to read no data, it reads only the index nodes that those sessions wrote. */
 OX_CHECKED int repo_check(struct target *target, const struct uuid *volume_id, struct repo_check *check,
 			  struct repo_control *control, struct repo_verified *result,
 			  struct objects_why *why);

@@ -92,6 +92,7 @@ static int backups_walk(struct verification *v, const struct uuid *backup_id, st
 				.table = &v->table,
 				.percent = v->check.percent,
 				.first_percent = v->check.first_percent,
+				.suspect = v->check.suspect,
 				.known_damaged = &v->state.damaged};
 	bool is_sound = !v->state.damaged.count && !v->state.damaged.through_session,
 	     is_idle = !v->state.rewriter;
@@ -118,8 +119,8 @@ static int backups_walk(struct verification *v, const struct uuid *backup_id, st
 	/* With every session closed, later trees reach only those older packs that these trees reach (B5). */
 	const struct repo_inventory *known = &v->check.inventory;
 	is_sound &= v->table.is_last;
-	if (is_sound && !v->check.percent && known->session <= v->state.number &&
-	    known->digest == table_digest(&v->table, known->session))
+	if (is_sound && !v->check.percent && !v->check.suspect.len_bytes &&
+	    known->session <= v->state.number && known->digest == table_digest(&v->table, known->session))
 		v->walk.sound_session = known->session;
 	err = walk_run(&v->walk, why);
 	v->found = (struct repo_inventory){0};

@@ -220,7 +220,11 @@ static int chunks_visit(struct walker *w, struct visit *visits, size_t count, st
 	for (struct visit *v = visits; !err && v < visits + count; v++) {
 		liveness_count(walk, &v->entry, LEVEL_CHUNK);
 		uint64_t slice = (uint64_t)v->first_chunk / SLICE_CHUNKS * SLICE_STEP;
-		if (walk->mode == WALK_DEEP || (slice + 100 - walk->first_percent) % 100 < walk->percent ||
+		const uint64_t offset_bytes = (uint64_t)v->first_chunk * REPO_CHUNK_BYTES;
+		const bool is_suspect = offset_bytes < walk->suspect.offset_bytes + walk->suspect.len_bytes &&
+					offset_bytes + REPO_CHUNK_BYTES > walk->suspect.offset_bytes;
+		if (walk->mode == WALK_DEEP || is_suspect ||
+		    (slice + 100 - walk->first_percent) % 100 < walk->percent ||
 		    (walk->mode == WALK_QUICK && damaged_packs_has(walk->known_damaged, &v->entry.pack)))
 			chosen[n++] = v;
 		else if (walk->mode == WALK_QUICK)

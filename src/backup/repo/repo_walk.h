@@ -47,6 +47,7 @@ struct walk {
 	const struct damaged_packs *known_damaged;
 	struct packer *packer;		 /* for WALK_REWRITE */
 	uint32_t percent, first_percent; /* for WALK_QUICK, as in struct repo_check */
+	struct image_range suspect;	 /* likewise */
 	uint32_t sound_session; /* blobs up to this session, and so all below them, are not visited */
 	struct walk_root *roots;
 	size_t root_count;

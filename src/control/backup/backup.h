@@ -81,6 +81,9 @@ OX_CHECKED int backup_target_resolve(struct backups *b, const char *name, char o
 OX_CHECKED int backup_target_open(struct backups *b, const char *name, struct job_run *run,
 				  struct backup_target **out, struct node_why *why);
 void backup_target_close(struct backup_target *t); /* NULL is harmless */
+/* After a job's reads of this backup have met damage: checks that part of the volume's backups at once, so that the status shows it, retention spares
+ * the good ones, and the next backup does not build on it. */
+void backup_damage_check(struct backup_target *t, const struct image *image);
 
 /* ---- backups ---- */
 

@@ -38,6 +38,28 @@ int volume_backups_check(struct open_target *t, const struct uuid *volume_id, st
 	return damage_note(t, volume_id, &found->backups, why);
 }
 
+void backup_damage_check(struct backup_target *target, const struct image *image)
+{
+	struct open_target *t = container_of(target, struct open_target, public);
+	const struct uuid *volume_id = &image->info.volume_id;
+	struct repo_check check = {.suspect = image->damage_seen};
+	struct repo_verified found = {0};
+	struct node_why why;
+	assert(t->run);
+	if (!check.suspect.len_bytes || target->target->format != TARGET_OXBOW)
+		return;
+	/* The job's own result names the damage, whatever becomes of this. */
+	if (last_document(t->backups->node, volume_id, target->name)) {
+		if (volume_backups_check(t, volume_id, &check, &found, &why) == 0)
+			(void)!last_recount(t, volume_id, &found.backups, &check.inventory, &why);
+	} else if (target_writable_check(t->backups, target->name, &why) == 0) {
+		/* The cluster that makes these backups reads it in the target. No check of this one would take it out of the status again. */
+		(void)!repo_check(target->target, volume_id, &check, &t->control, &found,
+				  &(struct objects_why){""});
+	}
+	backup_list_free(&found.backups);
+}
+
 /* A clock may have been wrong either way. */
 static uint64_t distance_ns(const struct node *n, uint64_t wall_ns)
 {

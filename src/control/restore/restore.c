@@ -164,10 +164,11 @@ static int source_find(struct restores *r, const struct restore_request *request
 			      "changed",
 			      out->info.volume_name, out->info.name,
 			      size_format(out->info.damaged_bytes, size));
-		why_hint(why,
-			 "choose another from 'oxbow backup list --target %s', or restore the rest with "
-			 "--skip-damaged",
-			 out->target);
+		why_hint(
+			why,
+			"choose another from 'oxbow backup list --target %s', or restore the rest with "
+			"--skip-damaged; if the target was repaired, run 'oxbow backup verify --quick' first",
+			out->target);
 	}
 	return err;
 }

@@ -29,6 +29,7 @@ struct instant_job {
 	struct node_why source_why; /* of the last call of the backup that failed */
 	struct node_why absent_why; /* of the last read whose data was absent */
 	uint64_t source_failures;
+	uint64_t checked_bytes; /* of the backup's damage, so that retries do not check it again */
 	bool has_logged_damage, is_over;
 	struct waitq ended;
 	struct rt_group watcher;
@@ -210,6 +211,11 @@ static int fetch_try(struct instant_job *j, const struct instant_source *source,
 	uint64_t source_failures = j->source_failures;
 	window_choose(j);
 	err = engine_instant_fetch(j->engine, &j->fetch);
+	if (j->image && !j->image->damage_seen.may_return &&
+	    j->image->damage_seen.len_bytes > j->checked_bytes) {
+		j->checked_bytes = j->image->damage_seen.len_bytes;
+		backup_damage_check(j->target, j->image);
+	}
 	job_turn_end(j->run);
 	if (err == OXE_CORRUPT) {
 		why_set(why, err,

@@ -161,6 +161,8 @@ int restore_run(void *restores, struct job_run *run, struct node_why *why)
 			&cause, why);
 	if (!err)
 		err = restore_copy(run, &io, &source, NULL, why);
+	if (source.image)
+		backup_damage_check(target, source.image);
 	image_close(source.image);
 	backup_target_close(target);
 	return copy_end(run, &io, err, why);

@@ -181,6 +181,9 @@ static int backup_apply(struct standby *s, const struct backup_info *due, struct
 	source.base = NULL;
 	if (may_be_base) /* that was deleted meanwhile */
 		err = restore_copy(s->run, &s->io, &source, &s->is_target_at_fault, why);
+	/* It tries again and again, and a pack may be on its way. */
+	if (source.image && !due->damaged_bytes && !source.image->damage_seen.may_return)
+		backup_damage_check(s->target, source.image);
 	image_close(source.image);
 	if (err)
 		return err;
