@@ -62,7 +62,7 @@ def rot_that_a_restore_meets_fails_the_status_and_is_not_built_on():
                 pack.write(b"rot!")
             text_of(node, "backup", "verify", "--quick")
             node.oxbow("backup", "restore", "db", "copy", *options)
-            wait_until(lambda: "db has 1 damaged backup" in node.oxbow("status", check=False).stdout, f"the damage with {options}", 60, 0.05)
+            wait_until(lambda: "db has 1 damaged backup" in node.oxbow("status", check=False).stdout, f"damage, {options}", 60, 0.05)
             expect_backups(node, {f"db@{run(node, 's')['p/db']}": disk.digest()}, node.folder)
 
 
