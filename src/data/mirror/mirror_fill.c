@@ -307,22 +307,46 @@ static bool may_have_surplus(const struct filling *f)
 	return f->base && pool_name_is_system(f->base->name) && !MUTANT(302);
 }
 
+/* For the same reason what any member has changed is looked at. A resync marks a lost block only on those that had another version of it, and
+ * the copy may have got that version. */
+static int others_touched(struct filling *f, const struct fill_window *w, bool *set)
+{
+	struct mirror *m = f->m;
+	const uint64_t epoch = m->view.epoch;
+	for (uint32_t i = 0; may_have_surplus(f) && i < m->view.replica_count; i++) {
+		struct copy *c = m->copies[i];
+		if (c == f->from || m->view.replicas[i].role != VIEW_MEMBER)
+			continue;
+		if (c->session != MIRROR_OPEN)
+			return FILL_AGAIN;
+		const uint64_t session = mirror_copy_hold(c)->session_number;
+		int err = fill_touched_by(c, &f->next->id, f->base, w, set, NULL);
+		const bool has_answered = mirror_copy_answered(c, session, err);
+		mirror_copy_release(c);
+		if (!has_answered || m->view.epoch != epoch)
+			return FILL_AGAIN;
+	}
+	return FILL_OK;
+}
+
 /* Either side says something that the layer below does not. */
 static int window_touched(struct filling *f, struct fill_window *w, bool *any)
 {
-	bool our_holes[WINDOW_BLOCKS] = {false};
+	bool our_holes[WINDOW_BLOCKS] = {false}, elsewhere[WINDOW_BLOCKS] = {false};
 	memset(w->touched, 0, sizeof(w->touched));
 	memset(w->has, 0, sizeof(w->has));
 	int said =
 		fill_from_said(f, fill_touched_by(f->from, &f->next->id, f->base, w, w->touched, w->is_hole));
 	if (said == FILL_OK && !MUTANT(217))
 		said = fill_to_said(f, fill_touched_by(f->to, NULL, f->base, w, w->has, our_holes));
+	if (said == FILL_OK)
+		said = others_touched(f, w, elsewhere);
 	*any = w->has_any = false;
 	for (uint64_t b = 0; b < WINDOW_BLOCKS; b++) {
 		w->estimated_bytes += w->touched[b] && !w->is_hole[b] ? REPLICA_CHECKSUM_BYTES : 0;
 		w->has[b] |= w->is_hole[b] && !our_holes[b] && may_have_surplus(f);
 		w->has_any |= w->has[b];
-		w->touched[b] |= w->has[b];
+		w->touched[b] |= w->has[b] || elsewhere[b];
 		*any |= w->touched[b];
 	}
 	return said;
@@ -339,13 +363,22 @@ static uint64_t missed_next(const struct view_replica *e, uint64_t offset_bytes)
 uint64_t fill_skip(struct filling *f, struct skip *s, const struct replica_layer *layer,
 		   const struct uuid *own_id, bool by_regions, uint64_t offset_bytes)
 {
-	const struct skip_side sides[] = {{f->from, &layer->id}, {f->to, own_id}};
+	struct mirror *m = f->m;
+	struct skip_side sides[VIEW_REPLICAS_MAX + 1] = {{f->from, &layer->id}, {f->to, own_id}};
+	uint32_t count = 2;
 	if (!fill_goes_on(f))
 		return 0;
 	uint64_t next_bytes = by_regions ? missed_next(mirror_copy_entry(f->to), offset_bytes) : offset_bytes;
 	if (next_bytes > offset_bytes)
 		return u64_min(next_bytes, s->end_bytes) - offset_bytes;
-	return mirror_skip(s, sides, ARRAY_COUNT(sides), offset_bytes);
+	for (uint32_t i = 0; s->minds_surplus && s->since_id && i < m->view.replica_count;
+	     i++) /* see others_touched */
+		if (m->copies[i] != f->from && m->view.replicas[i].role == VIEW_MEMBER)
+			sides[count++] = (struct skip_side){mirror_copy_hold(m->copies[i]), &layer->id};
+	const uint64_t len_bytes = mirror_skip(s, sides, count, offset_bytes);
+	while (count > 2)
+		mirror_copy_release(sides[--count].copy);
+	return len_bytes;
 }
 
 /* It left the view at the very layer that it is given now. */
@@ -494,9 +527,9 @@ static int changed_lose(void *ctx, struct fill_window *w)
 	uint64_t count = u64_div_up(w->len_bytes, REPLICA_CHECKSUM_BYTES), run;
 	bool is_known = f->base && !fill_touched_by(f->from, &f->next->id, f->base, w, w->touched, NULL) &&
 			!fill_touched_by(f->to, NULL, f->base, w, w->touched, NULL);
+	int said = is_known ? others_touched(f, w, w->touched) : FILL_OK;
 	if (!is_known)
 		memset(w->touched, true, sizeof(w->touched));
-	int said = FILL_OK;
 	for (uint64_t b = 0; said == FILL_OK && (run = mirror_run_next(w->touched, count, &b)); b += run) {
 		struct fill_window lost = blocks_of(w, b, run);
 		said = run_lose(f, &lost);

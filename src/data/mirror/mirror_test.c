@@ -5250,6 +5250,25 @@ MIRROR_TEST(3, a_resync_passes_on_the_checksum_that_proves_a_lost_block)
 	CHECK(copy_reads_as(w, 1, 0, 0xa7) && copy_reads_as(w, 2, 0, 0xa7));
 }
 
+/* The third replica seals the version before, and is told in a later layer that the block is lost. The first has nothing in that layer. */
+MIRROR_TEST(3, a_rebuild_does_not_take_a_lost_block_from_the_layer_of_a_replica_that_lacked_it)
+{
+	checksums_enable(w, 0);
+	writes(w, 0, BLOCK, 0xa6);
+	writes(w, 0, BLOCK, 0xa7);
+	mirror_close(w->m);
+	loses_power(w, 1, 0, 0xa6);
+	loses_power(w, 2, 0, 0xa6);
+	disk_rots(w, 0, 0xa7);
+	w->places[2].away = false;
+	mirror_up(w);
+	waits_for(w, one_is_out);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+	comes_back(w, 1);
+	waits_for(w, all_are_members);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+}
+
 MIRROR_TEST(1, accepted_damage_is_taken_from_the_damaged_disk_and_not_from_a_placeholder)
 {
 	uint8_t data[BLOCK];
