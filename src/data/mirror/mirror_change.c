@@ -112,10 +112,14 @@ static void progress_follow(struct mirror *m)
 	if (!m->claimed) {
 		p->claim_epoch = m->view.epoch;
 		p->claim_floor = m->view.progress.floor;
+		/* A view with many seals is stored without it. */
+		p->members_epoch = u64_or(m->view.progress.members_epoch, m->view.epoch - 1);
+		p->claim_members = view_members_hash(&m->view);
 	}
 	if (p->salvage_epoch == m->view.epoch) {
 		p->floor = p->claim_floor = p->salvage_epoch = 0;
-		p->claim_epoch = m->view.epoch;
+		p->claim_epoch = p->members_epoch = m->view.epoch;
+		p->claim_members = view_members_hash(&m->view);
 		for (uint32_t i = 0; i < m->view.replica_count; i++) {
 			struct copy *c = m->copies[i];
 			c->is_ahead = false;
@@ -307,6 +311,7 @@ void mirror_step_claim(struct mirror *m)
 	}
 	struct view *next = mirror_change_begin(m, true);
 	next->engine_id = m->options.engine_id;
+	next->progress.members_epoch = u64_or(m->view.progress.members_epoch, m->view.epoch);
 	if (MUTANT(253))
 		next->revert_layer_id = (struct uuid){0};
 	(void)mirror_change_end(m, next, "engine.claimed",

@@ -9,7 +9,7 @@
  *     its mark is above all that this serving engine gave out             the engine went back      the engine ends
  *     it keeps a later view, or refuses the epoch, and the store of       the store went back       the store gets the replica's view and epoch, and the
  *     views knows of no newer engine                                                                engine ends; the next one waits for every member
- *     a member keeps a view that has another in sync after it left        the store went back       the same
+ *     a member keeps other members from an epoch that only claims used    the store went back       the same
  *     no member, and it keeps a later view, while every member is         the store went back       the same
  *     deleted or below the store's floor, or one has not served since
  *     not in the view, and later than a member that is not provably old   either side may be right  it is listed as absent, and all members are STALE
@@ -88,19 +88,12 @@ static bool is_later_view(const struct mirror *m, const struct view *kept)
 }
 
 /* Is the view that a member keeps one that the store forgot? Engines that end before they open a member use up the forgotten epochs. It then still
- * shows if it has a replica in sync beyond the mark at which that left the stored view. */
-static bool is_forgotten_view(struct mirror *m, const struct view *kept)
+ * shows by having other members at an epoch since which the store knows of no change. With the same members, it makes no difference. */
+static bool is_forgotten_view(const struct mirror *m, const struct view *kept)
 {
-	if (is_later_view(m, kept))
-		return true;
-	for (uint32_t i = 0; !m->has_served && i < kept->replica_count; i++) {
-		const struct view_replica *e = view_find(&m->view, &kept->replicas[i].pool_id);
-		uint64_t left_at;
-		if (kept->replicas[i].role == VIEW_MEMBER && e && e->role != VIEW_MEMBER &&
-		    departure_mark(e, &left_at) && kept->progress.floor > left_at)
-			return true;
-	}
-	return false;
+	return is_later_view(m, kept) ||
+	       (kept->epoch > m->progress.members_epoch && kept->epoch < m->progress.claim_epoch &&
+		view_members_hash(kept) != m->progress.claim_members);
 }
 
 /* What the store is given besides the replica's epoch. */
@@ -130,6 +123,7 @@ static void store_repair(struct mirror *m, const struct uuid *pool_id, const str
 		uint64_t stored_epoch = next->epoch;
 		/* Once this engine has served, its own replica list has acknowledged writes behind it, and stays. */
 		uint64_t restored_epoch = m->has_served ? stored_epoch : given_epoch(m);
+		uint64_t members_epoch = next->progress.members_epoch;
 		if (repair == REPAIR_DISPUTE) {
 			if (!e && next->replica_count < VIEW_REPLICAS_MAX)
 				next->replicas[next->replica_count++] =
@@ -138,13 +132,14 @@ static void store_repair(struct mirror *m, const struct uuid *pool_id, const str
 		} else if (repair == REPAIR_ADOPT ||
 			   (e && e->role == VIEW_MEMBER && !m->has_served && is_forgotten_view(m, kept))) {
 			*next = *kept;
-			restored_epoch = kept->epoch;
+			restored_epoch = members_epoch = kept->epoch;
 		}
 		next->engine_id = (struct uuid){0};
 		next->epoch = u64_max(u64_max(stored_epoch, kept->epoch), replica_epoch);
 		next->must_wait = true; /* V5: an engine of the forgotten epochs may still read */
 		next->progress = (struct view_progress){.floor = next->progress.floor,
-							.restored_epoch = u64_max(restored_epoch, 1)};
+							.restored_epoch = u64_max(restored_epoch, 1),
+							.members_epoch = members_epoch};
 		err = store->swap(store, next, revision, &revision);
 		LOG_WARN("view.restored",
 			 "a replica has a newer epoch than the metastore; restoring the replica set from the "
@@ -179,7 +174,7 @@ void mirror_rollback_witness(struct copy *c, const struct replica_state *state)
 	struct mirror *m = c->m;
 	struct keepsake *k = mem_alloc(sizeof(*k));
 	(void)kept_view(m, state, k);
-	if (state->epoch_before > m->view.epoch || is_later_view(m, &k->view)) {
+	if (state->epoch_before > m->view.epoch || is_forgotten_view(m, &k->view)) {
 		mirror_fenced(m, "a replica");
 		store_repair(m, &c->pool_id, &k->view, state->epoch_before, REPAIR_FROM_MEMBER);
 	}
@@ -402,7 +397,7 @@ bool mirror_rollback_check(struct copy *c, const struct replica_state *state)
 	const struct mirror_options *o = &c->m->options;
 	/* A later view goes first: the next engine's epoch may be too high to tell it by, while the record is shown to that engine again. */
 	bool is_refused = o->accepts_keepsake && k->record_bytes && !c->m->has_served &&
-			  mirror_copy_entry(c)->role == VIEW_MEMBER && !is_later_view(c->m, &k->view) &&
+			  mirror_copy_entry(c)->role == VIEW_MEMBER && !is_forgotten_view(c->m, &k->view) &&
 			  !o->accepts_keepsake(o->ctx, k);
 	if (is_refused)
 		mirror_stop(c->m);

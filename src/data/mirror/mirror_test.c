@@ -4060,6 +4060,31 @@ MIRROR_TEST(2, a_replica_that_went_back_with_the_view_does_not_leave_a_removed_o
 	is_resynced(w, 1, 3);
 }
 
+MIRROR_TEST(1, a_forgotten_view_is_found_after_engines_have_used_up_its_epoch)
+{
+	static struct view old;
+	marks_begin(w);
+	is_written(w, 1);
+	old = w->view;
+	CHECK_OK(mirror_copy_add(w->m, &w->places[1].pool_id));
+	waits_for(w, all_are_members);
+	is_written(w, 2);
+	goes_away(w, 0);
+	is_written(w, 3);
+	mirror_close(w->m);
+	const uint64_t epoch = w->view.epoch;
+	w->view = old;
+	w->revision += 100;
+	while (w->view.epoch <= epoch) {
+		mirror_up(w);
+		fiber_sleep(NS_PER_S);
+		mirror_close(w->m);
+	}
+	w->places[0].away = false;
+	engines_run(w);
+	is_resynced(w, 0, 3);
+}
+
 MIRROR_TEST(2, after_the_view_went_back_a_member_that_is_offline_is_waited_for_by_every_engine)
 {
 	struct mirror_status status;

@@ -25,6 +25,14 @@ uint32_t view_count(const struct view *v, enum view_role role)
 	return count;
 }
 
+uint64_t view_members_hash(const struct view *v)
+{
+	uint64_t hash = 0;
+	for (uint32_t i = 0; i < v->replica_count; i++)
+		hash += v->replicas[i].role == VIEW_MEMBER ? uuid_hash(&v->replicas[i].pool_id) : 0;
+	return hash;
+}
+
 void view_replica_unknown(struct view_replica *r)
 {
 	*r = (struct view_replica){.pool_id = r->pool_id, .role = VIEW_ABSENT};

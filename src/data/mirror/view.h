@@ -60,8 +60,12 @@ struct view_progress {
 	/* Not 0: the store of views was found to have gone back in time, and the replica list is as of this epoch. It is not trusted until every member
 	 * has answered and none knows a later one. */
 	uint64_t restored_epoch;
-	/* Only in a keepsake: the last mark that this replica was given, and the last at which it had every acknowledged write. */
-	uint64_t mark, whole_mark;
+	union {
+		/* In the store of views. Not 0: every view since this epoch has had the same members. Claims alone count the epoch up. */
+		uint64_t members_epoch;
+		uint64_t mark; /* in a keepsake: the last that this replica was given */
+	};
+	uint64_t whole_mark; /* only in a keepsake: the last mark at which it had every acknowledged write */
 };
 
 struct view {
@@ -85,6 +89,8 @@ size_t view_encode(const struct view *v, uint8_t *bytes);
 OX_CHECKED int view_decode(const uint8_t *bytes, size_t len_bytes, struct view *out);
 
 uint32_t view_count(const struct view *v, enum view_role role);
+/* The same for views with the same members, in whatever order. */
+uint64_t view_members_hash(const struct view *v);
 /* It is absent, and nothing is believed of what it has. */
 void view_replica_unknown(struct view_replica *r);
 /* NULL: it is none of them. */
