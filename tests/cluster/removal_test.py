@@ -12,7 +12,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
 from cluster import cluster_test, mirror_test  # noqa: E402
-from daemon.checksum_test import BLOCK, BLOCKS, block, connected, fill, flip, unreadable  # noqa: E402
+from daemon.checksum_test import BLOCK, BLOCKS, block, connected, fill, flip, is_readable, unreadable  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 
 
@@ -188,6 +188,22 @@ def an_offline_replica_outlasts_a_lower_count_and_a_clone_if_it_has_the_only_goo
         wait_until(lambda: primary.api.call("GET", "/v1/volumes/db")["health"] == "healthy", "its health", every_s=0.05)
 
 
+def damage_that_one_volume_accepts_is_not_read_by_an_origin_or_a_clone():
+    for alone, other in (("clone", "db"), ("db", "clone")):
+        with volume("--pools", "p0,p1") as (nodes, holders):
+            nodes[0].oxbow("snapshot", "create", "db", "old")
+            nodes[0].oxbow("volume", "clone", "db@old", "clone")
+            cluster_test.wait_healthy(nodes[0], name="clone")
+            nodes[0].oxbow("replica", "remove", alone, holders[1].pool, "--yes")
+            flip(holders[0].pool_path(), 7)
+            expect((lost := unreadable(nodes[0], alone)) == [7], f"{alone} has lost {lost}")
+            nodes[0].oxbow("volume", "accept-damage", alone, "--yes")
+            with connected(nodes[0], alone) as handle:
+                wait_until(lambda h=handle: is_readable(h, 7), "the accepted block", every_s=0.05)
+                expect(handle.pread(BLOCK, 7 * BLOCK) == block(7)[:1600] + b"B" + block(7)[1601:], "it is not as the disk has it")
+            expect(unreadable(nodes[0], other) == unreadable(nodes[0], "db@old") == [], f"{other} has lost the block")
+
+
 def the_scrub_that_lists_lost_blocks_follows_the_settings():
     """The pool has recorded its errors before scrubs are allowed, so it asks for none."""
     def scrub(node):
@@ -213,6 +229,7 @@ TESTS = [
     an_offline_replica_and_the_damaged_one_stay_until_the_lost_block_is_back,
     an_offline_replica_goes_once_the_lost_block_is_overwritten_or_a_user_removes_it,
     an_offline_replica_outlasts_a_lower_count_and_a_clone_if_it_has_the_only_good_copy,
+    damage_that_one_volume_accepts_is_not_read_by_an_origin_or_a_clone,
     the_scrub_that_lists_lost_blocks_follows_the_settings,
 ]
 

@@ -282,7 +282,7 @@ static const struct fact_volume *family_of(const struct facts *facts, const stru
 	return f;
 }
 
-/* V20. A block is accepted where it lies, so also for the origins and clones that share it. */
+/* V20. A replica of an origin or a clone can repair the blocks that they share, once it is in sync. */
 static int accept_check(struct scrubs *ss, const struct volume_ref *ref, struct node_why *why)
 {
 	const struct scrub_run *run = scrub_run_find(ss, &ref->id);

@@ -183,6 +183,11 @@ OX_CHECKED int checksum_evidence_read(struct pool *pool, void *data, uint64_t of
 /* Of `count` consecutive blocks. */
 void checksums_compute(const uint8_t *data, unsigned count, uint32_t *sums);
 
+/* ---- checksum_repair.c ---- */
+
+/* C10. Does another volume's replica read the handle's block, which lies in that cluster? True also if the map cannot tell. Suspends. */
+bool checksum_block_is_shared(const struct vol *vol, uint64_t offset_bytes, uint32_t cluster);
+
 /* ---- checksum_cache.c ---- */
 
 void checksum_pages_init(struct checksums *cs);

@@ -230,11 +230,14 @@ static int block_decide(struct checksum_page *p, uint32_t cluster, unsigned bloc
 	uint32_t found;
 	if (MUTANT(CHECKSUM_MUTANT_NO_SECOND_READ))
 		return OXE_IO;
+	const uint64_t offset_bytes = reader->offset_bytes + (uint64_t)(data - reader->data);
+	const bool may_accept = reader->vol && !reader->vol->refuses_unverified &&
+				!checksum_block_is_shared(reader->vol, offset_bytes, cluster);
 	checksum_blocks_lock(p, cluster, mask);
 	int err = block_read_again(p, cluster, block, data, &found, &state);
-	if (state == BLOCK_UNVERIFIED && reader->vol && !reader->vol->refuses_unverified) { /* C5 */
+	if (state == BLOCK_UNVERIFIED && may_accept) { /* C5 */
 		checksum_page_set(p, cluster, block, found);
-		report_add(cs, &reader->vol->info.id, reader->offset_bytes + (uint64_t)(data - reader->data));
+		report_add(cs, &reader->vol->info.id, offset_bytes);
 		checksum_journal_bypass(cs);
 		if (cs->pool->jobs->stuck_err) /* a flatten may have stopped at this block */
 			jobs_kick(cs->pool->jobs);

@@ -53,21 +53,87 @@ static int block_rewrite(struct checksums *cs, uint32_t cluster, unsigned block,
 	return err;
 }
 
+/* ---- accepting what the disk holds ---- */
+
+/* Is the layer, or one that stands on it, of a replica other than `own`? */
+static bool serves_other_replica(const struct layer *root, const struct volume *own)
+{
+	for (const struct layer *l = root;;) {
+		if (l->volume && l->volume != own && pool_name_is_system(l->volume->name))
+			return true;
+		if (l->child_count) {
+			l = list_first(&l->children, struct layer, sibling);
+			continue;
+		}
+		while (l != root && l->sibling.next == &l->parent->children)
+			l = l->parent;
+		if (l == root)
+			return false;
+		l = container_of(l->sibling.next, struct layer, sibling);
+	}
+}
+
+/* The highest layer of the handle's chain that another volume's replica reads too. NULL: there is none. */
+static struct layer *shared_layer_find(const struct vol *vol)
+{
+	struct layer *top = vol->volume ? vol->volume->head : vol->layer;
+	const struct volume *own = top->volume;
+	for (struct layer *l = top; l;
+	     l = l->parent) /* each other layer adds no reader to the one above it */
+		if ((l == top || l->child_count > 1 || l->volume != own) && serves_other_replica(l, own))
+			return l;
+	return NULL;
+}
+
+static struct layer *shared_top(void *vol)
+{
+	return shared_layer_find(vol) ?: vol_top(vol);
+}
+
+bool checksum_block_is_shared(const struct vol *vol, uint64_t offset_bytes, uint32_t cluster)
+{
+	const struct cut c = cut_at(offset_bytes, POOL_BLOCK_BYTES);
+	struct resolved r;
+	if (!shared_layer_find(vol))
+		return false;
+	return resolve_blocks(vol->pool, shared_top, (void *)(uintptr_t)vol, c.index, c.mask, &r) != 0 ||
+	       (r.part_count && r.clusters[0] == cluster);
+}
+
+static int raw_read(struct pool *pool, uint32_t cluster, unsigned block, uint8_t *buffer)
+{
+	int err = rt_disk_read(pool->disk, buffer, POOL_BLOCK_BYTES,
+			       (uint64_t)cluster * POOL_CLUSTER_BYTES + block * POOL_BLOCK_BYTES);
+	return !err && memcmp(buffer, checksum_placeholder, POOL_BLOCK_BYTES) == 0 ? OXE_IO /* C9 */ : err;
+}
+
 /* To the table this is a write of what the disk holds already. */
 static int block_accept(struct pool *pool, uint32_t cluster, unsigned block, uint8_t *buffer)
 {
-	const uint64_t offset_bytes = (uint64_t)cluster * POOL_CLUSTER_BYTES + block * POOL_BLOCK_BYTES;
 	struct checksum_write w = {0};
 	int err = checksum_write_prepare(pool, &w, cluster, block_mask(block, block));
 	if (!err)
-		err = rt_disk_read(pool->disk, buffer, POOL_BLOCK_BYTES, offset_bytes);
-	if (!err && memcmp(buffer, checksum_placeholder, POOL_BLOCK_BYTES) == 0)
-		err = OXE_IO; /* C9 */
+		err = raw_read(pool, cluster, block, buffer);
 	if (!err)
 		checksum_write_begin(pool, &w, buffer);
 	checksum_write_end(pool, &w, err);
 	return err;
 }
+
+/* C10. Inside the volume's gate. OXE_EXISTS: the head has the block by now. */
+static int block_copy_to_head(struct vol *vol, const struct cut *c, const uint8_t *data)
+{
+	uint8_t *cluster = io_alloc(POOL_CLUSTER_BYTES);
+	uint64_t seq;
+	if (!cluster)
+		return OXE_NOMEM;
+	memcpy(cluster + c->offset_bytes, data, POOL_BLOCK_BYTES);
+	int err = layer_define(vol->pool, vol->volume->head, c->index, c->mask, cluster, NULL, &seq);
+	free(cluster);
+	return err;
+}
+
+/* ---- either ---- */
 
 static int block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, bool is_verified,
 			uint8_t *buffer)
@@ -75,7 +141,11 @@ static int block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_by
 	struct pool *pool = vol->pool;
 	const struct cut c = cut_at(offset_bytes, POOL_BLOCK_BYTES);
 	const unsigned block = c.offset_bytes / POOL_BLOCK_BYTES;
+	const bool may_write = !data && vol->volume;
+	bool is_shared = false;
 	struct resolved r;
+	if (may_write)
+		gate_enter(vol->volume);
 	uint32_t ticket = space_read_enter(pool->space);
 	int err = resolve_blocks(pool, vol_top, vol, c.index, c.mask, &r);
 	if (!err && r.lost)
@@ -84,10 +154,17 @@ static int block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_by
 		err = !data || bytes_are_zero(data, POOL_BLOCK_BYTES) ? 0 : OXE_DIFFERS;
 	else if (!err && r.clusters[0] / CHECKSUM_PAGE_CLUSTERS >= pool->checksums->page_count)
 		err = OXE_UNSUPPORTED;
+	else if (!err && data)
+		err = block_rewrite(pool->checksums, r.clusters[0], block, data, is_verified, buffer);
+	else if (!err && (is_shared = checksum_block_is_shared(vol, offset_bytes, r.clusters[0])))
+		err = may_write ? raw_read(pool, r.clusters[0], block, buffer) : OXE_IO;
 	else if (!err)
-		err = data ? block_rewrite(pool->checksums, r.clusters[0], block, data, is_verified, buffer)
-			   : block_accept(pool, r.clusters[0], block, buffer);
+		err = block_accept(pool, r.clusters[0], block, buffer);
 	space_read_leave(pool->space, ticket);
+	if (!err && is_shared)
+		err = block_copy_to_head(vol, &c, buffer);
+	if (may_write)
+		gate_leave(vol->volume);
 	return err;
 }
 
