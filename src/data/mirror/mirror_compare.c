@@ -113,7 +113,11 @@ static int layer_suspect(struct filling *f, const struct replica_layer *layer)
 int fill_compare_layers(struct filling *f)
 {
 	int said = FILL_OK;
-	if (f->to->is_compared)
+	/* A member that has left may have given it an older version of a lost block, and only that one knew to mark it in a later layer. */
+	const bool has_lost_blocks = f->m->lost_blocks == LOST_BLOCKS_FOUND;
+	const uint64_t members = view_members_hash(&f->m->view);
+	bool was_filled = false; /* the layer lies above the one at which the copy left */
+	if (f->to->is_compared && (!has_lost_blocks || members == f->to->compared_members))
 		return FILL_OK;
 	for (size_t i = 0; said == FILL_OK && i < f->there_count && fill_copy_has(f, &f->there[i].id); i++) {
 		const struct view_replica *e = mirror_copy_entry(f->to);
@@ -123,7 +127,8 @@ int fill_compare_layers(struct filling *f)
 		struct comparison c = {.f = f,
 				       .layer = &f->there[i],
 				       .below = i ? &f->there[i - 1] : NULL,
-				       .is_known = is_known};
+				       .is_known = is_known && !(was_filled && has_lost_blocks)};
+		was_filled |= uuid_equal(&c.layer->id, &e->seal_id);
 		if (is_known && !pool_name_is_system(c.layer->name))
 			continue;
 		said = layer_compare(&c);
@@ -131,5 +136,6 @@ int fill_compare_layers(struct filling *f)
 			return layer_suspect(f, c.layer);
 	}
 	f->to->is_compared = said == FILL_OK;
+	f->to->compared_members = members;
 	return said;
 }

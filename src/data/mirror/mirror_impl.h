@@ -125,7 +125,8 @@ struct copy {
 	uint64_t kept
 		[POOL_NOTE_REPLICA]; /* in this session: which version of what the mirror wants kept it was told, */
 	uint64_t kept_epoch;	     /* and of which view */
-	bool is_compared; /* since it joined: what it has below its new head is what a member has */
+	bool is_compared;	   /* since it joined: what it has below its new head is what a member has */
+	uint64_t compared_members; /* their view_members_hash at that time */
 
 	bool is_forgotten; /* no longer in the view: its fiber ends and frees it */
 	uint32_t reads;	   /* of clients, under way */

@@ -5276,7 +5276,7 @@ MIRROR_TEST(3, a_resync_passes_on_the_checksum_that_proves_a_lost_block)
 }
 
 /* The third replica seals the version before, and is told in a later layer that the block is lost. The first has nothing in that layer. */
-MIRROR_TEST(3, a_rebuild_does_not_take_a_lost_block_from_the_layer_of_a_replica_that_lacked_it)
+static void third_seals_what_it_lacks(struct world *w)
 {
 	checksums_enable(w, 0);
 	writes(w, 0, BLOCK, 0xa6);
@@ -5289,8 +5289,31 @@ MIRROR_TEST(3, a_rebuild_does_not_take_a_lost_block_from_the_layer_of_a_replica_
 	mirror_up(w);
 	waits_for(w, one_is_out);
 	CHECK_ERR(read_err(w, 0), OXE_IO);
+}
+
+MIRROR_TEST(3, a_rebuild_does_not_take_a_lost_block_from_the_layer_of_a_replica_that_lacked_it)
+{
+	third_seals_what_it_lacks(w);
 	comes_back(w, 1);
 	waits_for(w, all_are_members);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+}
+
+static bool second_has_replaced_third(struct world *w)
+{
+	return w->view.replicas[1].role == VIEW_MEMBER && w->view.replicas[2].role == VIEW_ABSENT;
+}
+
+MIRROR_TEST(3, a_rebuild_compares_its_layers_again_when_the_replica_that_lacked_a_lost_block_fails)
+{
+	third_seals_what_it_lacks(w);
+	struct place *second = &w->places[1];
+	second->away = false;
+	const uint64_t asked = second->calls[LAYERS];
+	while (second->calls[LAYERS] < asked + 2) /* until it has the first layer */
+		fiber_sleep(10 * NS_PER_US);
+	w->places[2].away = true;
+	waits_for(w, second_has_replaced_third);
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 }
 
