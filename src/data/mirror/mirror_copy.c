@@ -208,6 +208,9 @@ static int copy_find_or_make(struct copy *c, struct replica_state *state)
 		return err;
 	err = is_still_wanted(c) ? volume_create_there(c) : OXE_NOTREADY;
 	c->is_damaged &= err != 0;
+	/* An earlier open of this engine may have arrived late, and ended the session. The next open tells that from a newer engine. */
+	if (err == OXE_FENCED)
+		return OXE_CLOSED;
 	return err ? err : c->replica->ops->open(c->replica, epoch, &m->options.engine_id, state);
 }
 
