@@ -35,6 +35,8 @@ static void view_begin(struct view *view)
 	view->engine_id = (struct uuid){{0}};
 	view->epoch++;
 	view->must_wait = true;
+	view->progress.members_epoch = view->progress.whole_mark =
+		0; /* a keepsake has its replica's marks there */
 }
 
 void rebuild_plan(const struct rebuild_claim *claims, size_t count, const struct uuid *volume_id,
