@@ -204,6 +204,24 @@ def damage_that_one_volume_accepts_is_not_read_by_an_origin_or_a_clone():
             expect(unreadable(nodes[0], other) == unreadable(nodes[0], "db@old") == [], f"{other} has lost the block")
 
 
+def damage_that_is_accepted_in_another_pool_does_not_replace_a_shared_block():
+    """A scrub rebuilds one replica that cannot read a snapshot, so a read meets the other."""
+    with volume("--pools", "p0,p1,p2") as (nodes, _):
+        nodes[0].oxbow("snapshot", "create", "db", "old")
+        nodes[0].oxbow("volume", "clone", "db@old", "clone")
+        cluster_test.wait_healthy(nodes[0], name="clone")
+        for pool in ("p0", "p1"):
+            nodes[0].oxbow("replica", "remove", "clone", pool, "--yes")
+        for node in nodes:
+            flip(node.pool_path(), 7)
+        nodes[0].oxbow("volume", "accept-damage", "db", "--yes")
+        wait_until(lambda: scrubs(nodes[0]), "the end of the scrub", every_s=0.05)
+        nodes[0].oxbow("volume", "move", "db", "--to", nodes[2].name)
+        with connected(nodes[2], "db@old") as handle:
+            expect(is_readable(handle, 7), "the snapshot's block was not accepted")
+        expect(unreadable(nodes[0], "clone") == [7], "the clone has the block")
+
+
 def the_scrub_that_lists_lost_blocks_follows_the_settings():
     """The pool has recorded its errors before scrubs are allowed, so it asks for none."""
     def scrub(node):
@@ -230,6 +248,7 @@ TESTS = [
     an_offline_replica_goes_once_the_lost_block_is_overwritten_or_a_user_removes_it,
     an_offline_replica_outlasts_a_lower_count_and_a_clone_if_it_has_the_only_good_copy,
     damage_that_one_volume_accepts_is_not_read_by_an_origin_or_a_clone,
+    damage_that_is_accepted_in_another_pool_does_not_replace_a_shared_block,
     the_scrub_that_lists_lost_blocks_follows_the_settings,
 ]
 

@@ -438,7 +438,8 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 			PUT(out->command, "oxbow replica list %s", f->ref);
 			break;
 		}
-		PUT(out->advice, "Overwrite those blocks and scrub, or restore a backup. If the volume has "
+		PUT(out->advice, "Overwrite those blocks, delete the snapshots that have them and scrub, or "
+				 "restore a backup. If the volume has "
 				 "an origin or clones, "
 				 "scrub those first. To read what the disk still holds");
 		PUT(out->command, "oxbow volume accept-damage %s", f->ref);

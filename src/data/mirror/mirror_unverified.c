@@ -156,5 +156,11 @@ enum decision mirror_unverified_decide(struct mirror *m, uint32_t voters, const 
 		 F_UUID("volume", &m->options.volume_id),
 		 F_UUID("pool", &m->copies[__builtin_ctz(members)]->pool_id), F_U64("offset", offset_bytes),
 		 F_U64("bytes", POOL_BLOCK_BYTES), F_U64("blocks", 1));
-	return block_accept(m, members, layer_id, offset_bytes);
+	const enum decision decision = block_accept(m, members, layer_id, offset_bytes);
+	if (decision != DECISION_READABLE)
+		LOG_WARN("block.not_accepted",
+			 "the replica did not accept that block after all: it did not answer, or another "
+			 "volume shares the block",
+			 F_UUID("volume", &m->options.volume_id), F_U64("offset", offset_bytes));
+	return decision;
 }

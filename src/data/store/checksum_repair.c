@@ -14,7 +14,7 @@ static bool sum_is_known(uint32_t sum)
 
 /* The checksum changes only once the data is durable, so the region does not become dirty: after a torn repair the block still does not match. */
 static int block_rewrite(struct checksums *cs, uint32_t cluster, unsigned block, const uint8_t *data,
-			 bool is_verified, uint8_t *buffer)
+			 bool is_verified, bool is_shared, uint8_t *buffer)
 {
 	const uint64_t number = (uint64_t)cluster * CHECKSUM_BLOCKS + block;
 	struct rt_disk *disk = cs->pool->disk;
@@ -35,7 +35,9 @@ static int block_rewrite(struct checksums *cs, uint32_t cluster, unsigned block,
 	if (is_unproven && p->index >= cs->summed_pages)
 		expected = CHECKSUM_UNKNOWN;
 	int err = 0;
-	if (offered != expected && !(is_unproven && offered == found) && !is_replaced) {
+	/* C10: the caller's replicas may agree on damage that one of them has accepted. */
+	const bool is_vouched_for = !is_shared && ((is_unproven && offered == found) || is_replaced);
+	if (offered != expected && !is_vouched_for && !(is_readable && offered == found)) {
 		err = sum_is_known(expected) ? OXE_DIFFERS : OXE_UNSUPPORTED;
 	} else if (found != offered) {
 		memcpy(buffer, data, POOL_BLOCK_BYTES);
@@ -155,7 +157,8 @@ static int block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_by
 	else if (!err && r.clusters[0] / CHECKSUM_PAGE_CLUSTERS >= pool->checksums->page_count)
 		err = OXE_UNSUPPORTED;
 	else if (!err && data)
-		err = block_rewrite(pool->checksums, r.clusters[0], block, data, is_verified, buffer);
+		err = block_rewrite(pool->checksums, r.clusters[0], block, data, is_verified,
+				    checksum_block_is_shared(vol, offset_bytes, r.clusters[0]), buffer);
 	else if (!err && (is_shared = checksum_block_is_shared(vol, offset_bytes, r.clusters[0])))
 		err = may_write ? raw_read(pool, r.clusters[0], block, buffer) : OXE_IO;
 	else if (!err)
