@@ -87,6 +87,9 @@ void checksums_store(struct pool *pool);
 void checksums_load(struct pool *pool, uint64_t journal_seq);
 /* So that a start after a kill can tell a damaged end of the journal from one that was never written. Does not suspend. */
 void checksums_journal_written(struct pool *pool, uint64_t seq);
+/* Reads 4 KiB, also in a pool without checksums, and tries again at once: a passing error would leave sound blocks unverified for good, or keep
+ * a write that never arrived. Suspends. */
+OX_CHECKED int checksum_evidence_read(struct pool *pool, void *data, uint64_t offset_bytes);
 /* Recovery has found that this block holds what a journal record says. Suspends. */
 void checksum_recovered(struct pool *pool, uint32_t cluster, unsigned block, const uint8_t *data);
 /* The checksum of the last write of this block, if that is known to have reached the disk; else CHECKSUM_UNKNOWN. Suspends. */

@@ -178,8 +178,6 @@ void checksum_evidence_keep(struct checksum_page *p, uint32_t cluster, unsigned 
 
 /* Logs the unverified blocks that were accepted since the last time. Does not suspend. */
 void checksum_report_log(struct checksums *cs);
-/* Reads 4 KiB, and tries again at once: a passing error would leave sound blocks unverified for good. Suspends. */
-OX_CHECKED int checksum_evidence_read(struct pool *pool, void *data, uint64_t offset_bytes);
 /* Of `count` consecutive blocks. */
 void checksums_compute(const uint8_t *data, unsigned count, uint32_t *sums);
 

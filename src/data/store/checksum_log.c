@@ -71,8 +71,8 @@ static void entry_decide(const struct checksum_page *p, struct log_entry *e)
 	const uint32_t old = checksum_page_sum(p, e->cluster, block);
 	uint8_t *data = page_image_alloc();
 	uint32_t found = CHECKSUM_INTERRUPTED;
-	if (rt_disk_read(p->cs->pool->disk, data, POOL_BLOCK_BYTES,
-			 ((uint64_t)e->cluster * CHECKSUM_BLOCKS + block) * POOL_BLOCK_BYTES) == 0)
+	if (checksum_evidence_read(p->cs->pool, data,
+				   ((uint64_t)e->cluster * CHECKSUM_BLOCKS + block) * POOL_BLOCK_BYTES) == 0)
 		checksums_compute(data, 1, &found);
 	free(data);
 	if (found == e->sum || found == old)

@@ -254,7 +254,7 @@ static int verify_block(struct recovery *r, struct tentative *t, unsigned block,
 			uint8_t *buffer)
 {
 	uint64_t offset_bytes = (uint64_t)cluster * POOL_CLUSTER_BYTES + block * POOL_BLOCK_BYTES;
-	int err = rt_disk_read(r->pool->disk, buffer, POOL_BLOCK_BYTES, offset_bytes);
+	int err = checksum_evidence_read(r->pool, buffer, offset_bytes);
 	r->pool->recovery_blocks_verified++;
 	if (!err && matches(t, block, buffer))
 		checksum_recovered(r->pool, cluster, block, buffer);

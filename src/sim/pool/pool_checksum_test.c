@@ -568,6 +568,24 @@ TEST(a_damaged_first_write_does_not_give_way_to_what_was_there_before)
 	live(only_block_7_is_unverified, sim_node_kill);
 }
 
+static void no_block_is_unverified(void)
+{
+	static _Alignas(RT_IO_ALIGN) uint8_t found[40 * BLOCK];
+	sim_disk_faults(w.disk)->fail_read_nth = 0;
+	vol_refuse_unverified(w.vol, true);
+	CHECK_OK(vol_read(w.vol, found, 0, sizeof(found)));
+}
+
+TEST(one_read_that_fails_at_a_start_after_a_power_cut_keeps_no_first_write_that_never_arrived)
+{
+	for (uint32_t trial = 0; trial < 240; trial++) {
+		world_new(trial);
+		live(write_once, sim_node_power_cut);
+		sim_disk_faults(w.disk)->fail_read_nth = 1 + trial % 60;
+		live(no_block_is_unverified, sim_node_kill);
+	}
+}
+
 static void write_and_damage_the_journal(void)
 {
 	write_once();
