@@ -28,6 +28,7 @@ struct instant_job {
 	struct instant_fetch fetch;
 	struct node_why source_why; /* of the last call of the backup that failed */
 	struct node_why absent_why; /* of the last read whose data was absent */
+	struct image_range absent;  /* that data, until it is read again or the pass ends */
 	uint64_t source_failures;
 	uint64_t checked_bytes; /* of the backup's damage, so that retries do not check it again */
 	bool has_logged_damage, is_over;
@@ -98,8 +99,12 @@ static int source_read(void *ctx, void *data, uint64_t offset_bytes, uint64_t le
 	if (needed_bytes)
 		restore_call_end(&call);
 	if (err == OXE_CORRUPT && damaged.may_return &&
-	    !js_true(js_get(job_of(j->run)->spec, "skip_damaged")))
+	    !js_true(js_get(job_of(j->run)->spec, "skip_damaged"))) {
+		j->absent = damaged;
 		return source_absent(j, &cause);
+	}
+	if (!err && j->absent.offset_bytes - offset_bytes < bytes)
+		j->absent.len_bytes = 0;
 	return source_answer(j, err, &cause);
 }
 
@@ -176,9 +181,12 @@ static int fetch_pace(void *ctx, uint64_t bytes)
 	return job_pace(j->run, bytes, &why);
 }
 
+/* A window below the absent data may end just after that was found, and must not show the job as running again. */
 static void fetch_advanced(void *ctx)
 {
-	progress_note(ctx);
+	struct instant_job *j = ctx;
+	if (!j->absent.len_bytes)
+		progress_note(j);
 }
 
 static void fetch_damaged(void *ctx, uint64_t offset_bytes, uint64_t len_bytes)
@@ -210,6 +218,7 @@ static int fetch_try(struct instant_job *j, const struct instant_source *source,
 		return err;
 	uint64_t source_failures = j->source_failures;
 	window_choose(j);
+	j->absent.len_bytes = 0;
 	err = engine_instant_fetch(j->engine, &j->fetch);
 	if (j->image && !j->image->damage_seen.may_return &&
 	    j->image->damage_seen.len_bytes > j->checked_bytes) {
