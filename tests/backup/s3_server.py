@@ -346,6 +346,8 @@ class Relay(http.server.BaseHTTPRequestHandler):
     def do_GET(self):  # noqa: N802
         proxy, length = self.server.proxy, int(self.headers.get("Content-Length", 0))
         proxy.requests.append((self.command, self.path))
+        if length:  # a fault may kill the client, which sends its body after its headers
+            self.rfile.peek(1)
         fault = proxy.fault(self.command, self.path)
         if self.headers.get("Authorization", "").partition("Credential=")[2].partition("/")[0] in proxy.expired:
             fault = s3_error(400, "ExpiredToken")
