@@ -17,13 +17,14 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#define DISK_DEVICE	 "/dev/sda"
-#define DISK_FILE	 "/var/pool"
-#define LIVES		 3u
-#define DEPTH_MAX	 3u
-#define UNFLUSHED_MAX	 512u
-#define ALL_SUBSETS_MAX	 6u
-#define VIRTUAL_LIMIT_NS (NARROW(2, 100) * 3600 * NS_PER_S) /* any page that is read may stall */
+#define DISK_DEVICE	  "/dev/sda"
+#define DISK_FILE	  "/var/pool"
+#define LIVES		  3u
+#define DEPTH_MAX	  3u
+#define UNFLUSHED_MAX	  512u
+#define ALL_SUBSETS_MAX	  6u
+#define LIFE_REQUESTS_MAX 20000u
+#define VIRTUAL_LIMIT_NS  (NARROW(2, 100) * 3600 * NS_PER_S) /* any page that is read may stall */
 
 void (*run_progress)(uint64_t seed, uint64_t state_id);
 bool run_is_quiet, run_has_checksums;
@@ -101,7 +102,11 @@ static enum sim_end life_simulate(struct life *l)
 {
 	struct life *outer = current_life;
 	current_life = l;
-	enum sim_end end = sim_run(l->sim, &l->done, VIRTUAL_LIMIT_NS);
+	/* A life has thousands of requests, so its stalls alone can take hours. */
+	const struct sim_disk_faults *faults = &l->run->faults;
+	const uint64_t stalls_ns =
+		faults->stall_one_in ? LIFE_REQUESTS_MAX / faults->stall_one_in * faults->stall_ns : 0;
+	enum sim_end end = sim_run(l->sim, &l->done, VIRTUAL_LIMIT_NS + stalls_ns);
 	current_life = outer;
 	return end;
 }
