@@ -154,16 +154,22 @@ static int range_verify(struct mirror *m, const struct uuid *layer_id, uint64_t 
 	return mirror_reading_run(m, &r);
 }
 
-static void window_rescue(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes,
+/* False: the snapshot is being deleted, and the replica that was asked has done so already. */
+static bool window_rescue(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes,
 			  uint64_t len_bytes)
 {
 	struct work work;
 	mirror_work_begin(m, &work);
-	if (mirror_is_unreadable(range_verify(m, layer_id, offset_bytes, len_bytes)))
-		for (uint64_t at = offset_bytes; at < offset_bytes + len_bytes; at += POOL_BLOCK_BYTES)
-			if (mirror_is_unreadable(range_verify(m, layer_id, at, POOL_BLOCK_BYTES)))
+	int err = range_verify(m, layer_id, offset_bytes, len_bytes);
+	if (mirror_is_unreadable(err))
+		for (uint64_t at = offset_bytes; err != OXE_NOENT && at < offset_bytes + len_bytes;
+		     at += POOL_BLOCK_BYTES) {
+			err = range_verify(m, layer_id, at, POOL_BLOCK_BYTES);
+			if (mirror_is_unreadable(err))
 				(void)mirror_rescue_for_members(m, layer_id, at);
+		}
 	mirror_work_end(m, &work);
+	return !layer_id || err != OXE_NOENT;
 }
 
 /* How many bytes from there on the replica's new head stores nothing in. It is smaller than the volume if that has grown since. */
@@ -185,10 +191,10 @@ static uint64_t new_head_skip(struct copy *c, uint64_t offset_bytes, uint64_t le
 	return extent.flags & (VOL_EXTENT_HOLE | VOL_EXTENT_ZERO) ? extent.len_bytes : 0;
 }
 
-/* A snapshot or (NULL) the head: where it differs from the snapshot below, or else only where the replica has new writes. False: the replica
- * stopped answering. */
-static bool layer_rescue(struct copy *c, const struct replica_layer *layer, const struct uuid *below_id,
-			 bool only_new)
+/* A snapshot or (NULL) the head: where it differs from the snapshot below, or else only where the replica has new writes. OXE_NOENT: the
+ * snapshot was deleted meanwhile. OXE_CLOSED: the replica stopped answering. */
+static int layer_rescue(struct copy *c, const struct replica_layer *layer, const struct uuid *below_id,
+			bool only_new)
 {
 	struct mirror *m = c->m;
 	const struct uuid *layer_id = layer ? &layer->id : NULL;
@@ -197,11 +203,13 @@ static bool layer_rescue(struct copy *c, const struct replica_layer *layer, cons
 	for (uint64_t at = 0, len_bytes;; at += len_bytes) {
 		if (c->is_forgotten || c->session != MIRROR_OPEN || c->session_number != session ||
 		    mirror_over(m))
-			return false;
+			return OXE_CLOSED;
 		if (!layer) /* a revert may make it smaller */
 			skip.end_bytes = u64_min(skip.end_bytes, m->size_bytes);
-		if (at >= skip.end_bytes || (layer && !mirror_snapshot_find(m, layer_id)))
-			return true;
+		if (layer && !mirror_snapshot_find(m, layer_id))
+			return OXE_NOENT;
+		if (at >= skip.end_bytes)
+			return 0;
 		/* Without every member nothing can be skipped, nor repaired in all of them. Each returns, or is marked failed. */
 		len_bytes = 0;
 		if (mirror_copies_members(m) & ~mirror_copies_open(m)) {
@@ -217,27 +225,36 @@ static bool layer_rescue(struct copy *c, const struct replica_layer *layer, cons
 		if (len_bytes > 0)
 			continue;
 		len_bytes = u64_min(WINDOW_BYTES, skip.end_bytes - at);
-		window_rescue(m, layer_id, at, len_bytes);
+		if (!window_rescue(m, layer_id, at, len_bytes))
+			return OXE_NOENT;
 	}
 }
 
-/* The head first, because a snapshot that is taken meanwhile keeps what the head had. Then the latest snapshot first, so that one that is deleted
- * makes none be passed over. */
+/* Each layer is verified where it differs from the last snapshot that was verified in full. So the blocks of a snapshot that is deleted meanwhile
+ * are met in the layer above. Snapshots that were taken meanwhile follow the head, because they keep what has been overwritten in it. */
 bool mirror_rescue_all(struct copy *c)
 {
 	struct mirror *m = c->m;
 	assert(!(mirror_copies_members(m) & mirror_copy_bit(c)));
-	size_t count = m->snapshot_count;
-	struct uuid below_id = count ? m->snapshots[count - 1].id : (struct uuid){{0}};
-	bool goes_on = layer_rescue(c, NULL, count ? &below_id : NULL, false);
-	for (size_t i = m->snapshot_count; goes_on && i-- > 0;) {
-		if (i >= m->snapshot_count)
-			continue;
-		struct replica_layer layer = m->snapshots[i];
-		below_id = m->snapshots[i ? i - 1 : 0].id;
-		goes_on = layer_rescue(c, &layer, i ? &below_id : NULL, false);
+	struct replica_layer *layers = NULL;
+	struct uuid below_id = {{0}};
+	size_t count = 0, done = 0;
+	int err = 0;
+	for (unsigned pass = 0; err != OXE_CLOSED && pass < 2; pass++) {
+		layers = mem_realloc(layers, (count + m->snapshot_count + 1) * sizeof(*layers));
+		for (size_t i = 0; i < m->snapshot_count; i++)
+			if (mirror_layer_index(layers, done, &m->snapshots[i].id) >= done)
+				layers[count++] = m->snapshots[i];
+		for (; err != OXE_CLOSED && done < count; done++) {
+			err = layer_rescue(c, &layers[done], &below_id, false);
+			if (!err)
+				below_id = layers[done].id;
+		}
+		if (err != OXE_CLOSED && pass == 0)
+			err = layer_rescue(c, NULL, &below_id, false);
 	}
-	return goes_on;
+	free(layers);
+	return err != OXE_CLOSED;
 }
 
 /* Without a seal it may have missed a revert, and have a lost block only in a snapshot. Once it has joined, a user may delete that. */
@@ -261,7 +278,8 @@ static bool new_writes_rescue(struct copy *c)
 	size_t count = 0, filled_count = 0;
 	const uint64_t session = c->session_number;
 	int err = r->ops->layers(r, layers, REPLICA_LAYERS_MAX, &count, &filled_count);
-	bool goes_on = mirror_copy_answered(c, session, err) && (err || layer_rescue(c, NULL, NULL, true));
+	bool goes_on =
+		mirror_copy_answered(c, session, err) && (err || layer_rescue(c, NULL, NULL, true) == 0);
 	/* The snapshots since the rebuild began: those that it took part in, and those that it missed when it left. */
 	for (size_t i = m->snapshot_count; goes_on && !err && i-- > 0;) {
 		if (i >= m->snapshot_count)
@@ -269,7 +287,7 @@ static bool new_writes_rescue(struct copy *c)
 		struct replica_layer layer = m->snapshots[i];
 		if (mirror_layer_index(layers, filled_count, &layer.id) < filled_count)
 			break;
-		goes_on = layer_rescue(c, &layer, NULL, true);
+		goes_on = layer_rescue(c, &layer, NULL, true) != OXE_CLOSED;
 	}
 	free(layers);
 	return goes_on;

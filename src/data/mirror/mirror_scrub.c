@@ -494,6 +494,7 @@ static void layer_scrub(struct scrub *s, uint64_t from_bytes, uint64_t size_byte
 {
 	struct mirror *m = s->m;
 	struct skip skip = {.end_bytes = size_bytes};
+	s->is_going = false;
 	m->scrub.status.done_bytes += u64_min(from_bytes, size_bytes);
 	for (s->offset_bytes = from_bytes; s->offset_bytes < size_bytes && m->scrub.wanted && !mirror_over(m);
 	     s->offset_bytes += s->len_bytes) {
@@ -506,6 +507,10 @@ static void layer_scrub(struct scrub *s, uint64_t from_bytes, uint64_t size_byte
 			continue;
 		s->len_bytes = u64_min(WINDOW_BYTES, size_bytes - s->offset_bytes);
 		window_look(s);
+		/* Until the deletion ends, nothing can be skipped, and every window would be asked for in vain. */
+		while (s->is_going && s->layer && mirror_snapshot_find(m, &s->layer->id) && m->scrub.wanted &&
+		       !mirror_over(m))
+			mirror_pause(m, rt_now_ns(m->rt) + m->options.retry_ns);
 	}
 	told_log(s);
 	s->below = s->layer;
@@ -636,7 +641,6 @@ static void run(struct scrub *s)
 		taken = m->snapshots[i];
 		s->below = count ? &layers[count - 1] : NULL;
 		s->layer = &taken;
-		s->is_going = false;
 		st->todo_bytes += taken.size_bytes;
 		layer_scrub(s, s->seen_bytes, taken.size_bytes);
 	}

@@ -68,6 +68,7 @@ struct place {
 	uint64_t asked_ns;	      /* when it was asked last whether it is there */
 	struct replica_regions noted; /* the intents it was told last */
 	uint64_t open_ns, seal_ns;    /* how long it takes to be opened, and to seal */
+	uint64_t sums_ns;	      /* how long it takes to sum a window */
 	uint64_t heard_ns;	      /* when it answered about others; 0: that is not known */
 };
 
@@ -305,6 +306,8 @@ static int told_layer_checksums(struct replica *r, const struct uuid *layer_id, 
 {
 	if (is_bad(r, offset_bytes, len_bytes))
 		return OXE_IO;
+	if (place_of(&r->pool_id)->sums_ns)
+		fiber_sleep(place_of(&r->pool_id)->sums_ns);
 	TOLD(SUMS, layer_checksums(r, layer_id, offset_bytes, len_bytes, crcs));
 }
 
@@ -5446,6 +5449,45 @@ MIRROR_TEST(2,
 	CHECK_ERR(snapshot_get(w->places[1].pool, &layer_id, &info), OXE_NOENT);
 }
 
+/* Returns when the volume is being verified, so that the second replica can be erased. Only that one has the snapshot's last block right. */
+static void second_is_about_to_be_erased(struct world *w)
+{
+	checksums_enable(w, 0);
+	writes(w, 0, VOLUME_BYTES, 1);
+	writes(w, VOLUME_BYTES - BLOCK, BLOCK, 0xa7);
+	snapshot(w, LAYER, "s");
+	disk_rots(w, 0, 0xa7);
+	const uint64_t sums_before = w->places[0].calls[SUMS];
+	w->places[0].sums_ns = 100 * NS_PER_MS;
+	w->places[1].answer[WRITE] = OXE_CORRUPT;
+	writes(w, 0, BLOCK, 2);
+	while (w->places[0].calls[SUMS] < sums_before + 6)
+		fiber_sleep(NS_PER_MS);
+	CHECK_EQ(w->places[1].calls[ERASE], 0);
+}
+
+MIRROR_TEST(2, a_replica_supplies_the_blocks_of_a_snapshot_that_is_deleted_just_before_it_is_erased)
+{
+	const struct uuid layer_id = an_id(LAYER);
+	second_is_about_to_be_erased(w);
+	CHECK_OK(mirror_layer_delete(w->m, &layer_id));
+	waits_for(w, all_are_members);
+	CHECK_EQ(w->places[1].calls[ERASE], 1);
+	CHECK(reads_as(w, VOLUME_BYTES - BLOCK, BLOCK, 0xa7));
+}
+
+MIRROR_TEST(2, a_replica_supplies_the_blocks_of_a_snapshot_whose_deletion_is_still_under_way)
+{
+	const struct uuid layer_id = an_id(LAYER);
+	second_is_about_to_be_erased(w);
+	int err;
+	while ((err = real_ops->layer_delete(w->places[0].replica, &layer_id)) == OXE_BUSY)
+		fiber_sleep(NS_PER_MS);
+	CHECK_OK(err);
+	waits_for(w, all_are_members);
+	CHECK(reads_as(w, VOLUME_BYTES - BLOCK, BLOCK, 0xa7));
+}
+
 MIRROR_TEST(2, a_scrub_takes_a_block_from_a_replica_that_is_not_in_sync)
 {
 	second_leaves_and_first_rots_unnoticed(w);
@@ -5473,6 +5515,23 @@ MIRROR_TEST(2, a_scrub_repairs_a_snapshot_that_is_taken_while_it_runs)
 	CHECK_OK(mirror_layer_delete(w->m, &deleted));
 	waits_for(w, scrub_is_over);
 	CHECK(copy_snapshot_reads_as(w, 0, LAYER + 1, VOLUME_BYTES - BLOCK, 0xa7));
+}
+
+MIRROR_TEST(2, a_scrub_misses_no_block_of_a_snapshot_that_only_one_replica_has_deleted_so_far)
+{
+	const struct uuid layer_id = an_id(LAYER);
+	checksums_enable(w, 0);
+	writes(w, VOLUME_BYTES - BLOCK, BLOCK, 0xa7);
+	snapshot(w, LAYER, "s");
+	disk_rots(w, 0, 0xa7);
+	CHECK_OK(real_ops->layer_delete(w->places[0].replica, &layer_id));
+	const uint64_t sums_before = w->places[0].calls[SUMS];
+	mirror_scrub_start(w->m, 0);
+	fiber_sleep(5 * NS_PER_S);
+	CHECK_EQ(w->places[0].calls[SUMS], sums_before + 1);
+	CHECK_OK(mirror_layer_delete(w->m, &layer_id));
+	waits_for(w, scrub_is_over);
+	CHECK(copy_reads_as(w, 0, VOLUME_BYTES - BLOCK, 0xa7));
 }
 
 MIRROR_TEST(2, a_resync_takes_a_block_from_the_replica_that_lost_power)
