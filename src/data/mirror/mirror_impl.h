@@ -259,6 +259,7 @@ struct mirror {
 	uint64_t intents_failures; /* how often they could not be noted, */
 	int intents_err;	   /* and why, the last time */
 	struct waitq intents_changed;
+	uint64_t intents_resend_ns; /* when mirror_intents_resend is due; 0: never */
 
 	/* Regions in which members may differ, and the copy they are made equal to: index + 1, or 0 for any. NULL: any. */
 	struct replica_regions unsettled;
@@ -654,6 +655,8 @@ void mirror_intents_pin(struct mirror *m, struct intent_pin *pin, uint64_t offse
 void mirror_intents_unpin(struct mirror *m, struct intent_pin *pin);
 /* Inside a hold: none is active any more. */
 void mirror_intents_none(struct mirror *m);
+/* A replica may store intents that are not active. Sends the bitmap again after `delay_ns`, unless clearing an active region will. Does not suspend. */
+void mirror_intents_resend(struct mirror *m, uint64_t delay_ns);
 /* Inside a hold, with none active: the volume's size says of another size what a region is. */
 void mirror_intents_regions_anew(struct mirror *m);
 /* A volume that goes back to a smaller snapshot shrinks under the requests that wait: what lies beyond its end is in the last. */

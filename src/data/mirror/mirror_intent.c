@@ -77,6 +77,14 @@ void mirror_intents_none(struct mirror *m)
 	memset(&m->forgetting, 0, sizeof(m->forgetting));
 }
 
+void mirror_intents_resend(struct mirror *m, uint64_t delay_ns)
+{
+	if (!regions_empty(&m->active))
+		return;
+	m->intents_resend_ns = rt_now_ns(m->rt) + delay_ns;
+	mirror_kick(m);
+}
+
 void mirror_intents_regions_anew(struct mirror *m)
 {
 	struct intent_pin *pin;
@@ -219,6 +227,7 @@ static int add_wanted(struct mirror *m, struct burst *b)
 
 	struct replica_regions set = mirror_regions_at_risk(m);
 	regions_or(&set, &m->wanted);
+	m->intents_resend_ns = 0;
 	memset(&m->wanted, 0, sizeof(m->wanted));
 	int err = intents_note(m, &set);
 	b->until_ns += BURST_BUSY_ONE_IN * (rt_now_ns(m->rt) - began_ns);
@@ -227,6 +236,10 @@ static int add_wanted(struct mirror *m, struct burst *b)
 	} else if (err != OXE_BUSY) { /* they ask again */
 		m->intents_failures++;
 		m->intents_err = err;
+		if (regions_empty(&set))
+			mirror_intents_resend(m, m->options.intent_idle_ns);
+		else if (regions_empty(&m->active))
+			regions_or(&m->forgetting, &set); /* some replicas may have accepted it */
 	}
 	waitq_wake_all(&m->intents_changed);
 	return err;
@@ -295,10 +308,18 @@ static void drain(struct mirror *m)
 		mirror_pause(m, rt_now_ns(m->rt) + m->options.retry_ns);
 }
 
+static bool must_send(const struct mirror *m)
+{
+	return !regions_empty(&m->wanted) || rt_now_ns(m->rt) >= u64_or(m->intents_resend_ns, UINT64_MAX);
+}
+
 static void wait_for_work(struct mirror *m, uint64_t until_ns)
 {
-	while (!mirror_over(m) && regions_empty(&m->wanted) && !must_drain(m) && rt_now_ns(m->rt) < until_ns)
-		mirror_pause(m, regions_empty(&m->active) ? UINT64_MAX : until_ns);
+	while (!mirror_over(m) && !must_send(m) && !must_drain(m) && rt_now_ns(m->rt) < until_ns) {
+		bool is_clear =
+			regions_empty(&m->active) && regions_empty(&m->forgetting) && !m->intents_resend_ns;
+		mirror_pause(m, is_clear ? UINT64_MAX : until_ns);
+	}
 }
 
 void mirror_intents_fiber(void *arg)
@@ -308,7 +329,7 @@ void mirror_intents_fiber(void *arg)
 	uint64_t next_ns = rt_now_ns(m->rt) + m->options.intent_idle_ns;
 	while (!mirror_over(m)) {
 		wait_for_work(m, next_ns);
-		if (!regions_empty(&m->wanted))
+		if (must_send(m))
 			(void)add_wanted(m, &burst);
 		if (must_drain(m))
 			drain(m);

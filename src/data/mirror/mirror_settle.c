@@ -488,7 +488,10 @@ static bool copy_make_good(struct copy *c)
 	assert(regions_empty(&c->m->unsettled)); /* V6 */
 	uint64_t session = c->session_number;
 	int err = c->replica->ops->made_good(c->replica);
-	if (!mirror_copy_answered(c, session, err) || session != c->session_number)
+	/* Until now it kept the intents of what it may lack, whatever it was told. A call that fails may have been done, too. */
+	bool has_answered = mirror_copy_answered(c, session, err);
+	mirror_intents_resend(c->m, err && has_answered ? c->m->options.intent_idle_ns : 0);
+	if (!has_answered || session != c->session_number)
 		return false;
 	c->last_err = err ? err : c->last_err;
 	if (!err) {

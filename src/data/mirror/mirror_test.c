@@ -4435,6 +4435,52 @@ MIRROR_TEST(2, a_write_whose_intent_no_replica_has_room_for_gets_that_error)
 	CHECK(reads_as(w, 0, BLOCK, 0));
 }
 
+static bool no_intent_is_stored(struct world *w)
+{
+	static struct replica_state state;
+	const struct uuid volume_id = an_id(VOLUME_ID);
+	bool none = true;
+	for (uint32_t i = 0; i < w->copies; i++) {
+		struct replica *r = replica_local_new(w->places[i].door, &volume_id);
+		CHECK_OK(r->ops->open(r, 0, &(struct uuid){0}, &state));
+		r->ops->close(r);
+		none &= regions_empty(&state.intents);
+	}
+	return none;
+}
+
+MIRROR_TEST(2, a_revert_that_a_power_cut_interrupted_leaves_no_write_intent)
+{
+	snapshot(w, LAYER, "s");
+	writes(w, 0, CHUNK, 2);
+	w->places[1].answer[REVERT] = OXE_BUSY;
+	fiber_spawn(rt_current(), "revert", revert_alone, w);
+	waits_for(w, view_goes_back);
+	power_goes(w, 0, 0);
+	w->places[1].answer[REVERT] = 0;
+	serves(w);
+	waits_for(w, no_intent_is_stored);
+}
+
+MIRROR_TEST(2, a_write_intent_that_one_replica_refused_is_cleared_on_the_other)
+{
+	_Alignas(BLOCK) static const uint8_t data[BLOCK] = {1};
+	w->places[1].answer[INTENTS] = OXE_NOSPC;
+	CHECK_ERR(mirror_write(w->m, data, 0, BLOCK, 0), OXE_NOSPC);
+	w->places[1].answer[INTENTS] = 0;
+	waits_for(w, no_intent_is_stored);
+}
+
+MIRROR_TEST(2, an_idle_volume_tries_again_to_clear_its_last_write_intent)
+{
+	writes(w, 0, BLOCK, 1);
+	w->places[0].answer[FLUSH] = w->places[1].answer[FLUSH] = OXE_IO;
+	fiber_sleep(60 * NS_PER_S);
+	w->places[0].answer[FLUSH] = w->places[1].answer[FLUSH] = 0;
+	fiber_sleep(5 * NS_PER_S);
+	CHECK(no_intent_is_stored(w));
+}
+
 MIRROR_TEST(2, a_region_keeps_its_write_intent_while_it_cannot_be_flushed)
 {
 	struct mirror_status status;
