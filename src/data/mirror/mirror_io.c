@@ -16,6 +16,7 @@
 #define WIDEN_BYTES_MAX	   NARROW(MiB, 16 * KiB)
 #define HOLE_PIECE_BYTES   NARROW(GiB, 16 * KiB) /* 512 records, if all of it is stored */
 #define ZEROES_PIECE_BYTES NARROW(32 * MiB, 16 * KiB)
+#define READ_PARTS	   16u /* into which a read that fails is divided */
 
 /* ---- in and out ------------------------------------------------------------------------------------------------------------ */
 
@@ -238,11 +239,33 @@ static int read_by_block(struct mirror *m, const struct reading *all)
 	return err;
 }
 
+/* Narrows the damage down, because a call for each block of a long read would take many seconds. */
+static int read_by_part(struct mirror *m, const struct reading *all)
+{
+	const uint64_t end_bytes = all->offset_bytes + all->len_bytes;
+	uint64_t part_bytes = POOL_BLOCK_BYTES;
+	while (part_bytes * READ_PARTS < all->len_bytes)
+		part_bytes *= READ_PARTS;
+	if (part_bytes == POOL_BLOCK_BYTES)
+		return read_by_block(m, all);
+	int err = 0;
+	for (uint64_t at = all->offset_bytes, next; !err && at < end_bytes; at = next) {
+		next = u64_min(u64_align_down(at, part_bytes) + part_bytes, end_bytes);
+		struct reading r = {.ask = all->ask,
+				    .layer_id = all->layer_id,
+				    .data = (uint8_t *)all->data + (at - all->offset_bytes),
+				    .offset_bytes = at,
+				    .len_bytes = next - at};
+		err = mirror_reading_data(m, &r);
+	}
+	return err;
+}
+
 int mirror_reading_data(struct mirror *m, struct reading *r)
 {
 	int err = mirror_reading_run(m, r);
 	if (mirror_is_unreadable(err) && !MUTANT(230))
-		err = read_by_block(m, r);
+		err = read_by_part(m, r);
 	return err;
 }
 

@@ -1534,6 +1534,19 @@ MIRROR_TEST(2, a_read_is_answered_when_each_block_of_it_can_be_read_in_some_memb
 	CHECK(reads_as(w, 0, CHUNK, 1));
 }
 
+MIRROR_TEST(2, a_long_read_with_damaged_blocks_takes_few_calls)
+{
+	_Alignas(BLOCK) static uint8_t written[VOLUME_BYTES], data[VOLUME_BYTES];
+	for (size_t i = 0; i < sizeof(written); i++)
+		written[i] = (uint8_t)(i % 251);
+	CHECK_OK(mirror_write(w->m, written, 0, sizeof(written), 0));
+	w->places[0].bad_end = 3 * MiB + BLOCK;
+	w->places[1].bad_end = 3 * MiB + 3 * BLOCK;
+	CHECK_OK(mirror_read(w->m, data, 512, VOLUME_BYTES - 1024));
+	CHECK(memcmp(data, written + 512, VOLUME_BYTES - 1024) == 0);
+	CHECK(w->places[0].calls[READ] + w->places[1].calls[READ] < 64);
+}
+
 MIRROR_TEST(3, a_joining_copy_gets_from_another_member_what_one_cannot_read)
 {
 	writes(w, 0, CHUNK, 1);
