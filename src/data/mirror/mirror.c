@@ -160,6 +160,9 @@ static void step_queue(struct mirror *m, const struct mirror_facts *f, struct mi
 	for (uint32_t i = 0; is_idle_removal && i < m->view.replica_count; i++)
 		if (f->copies[i].failed || f->copies[i].session == MIRROR_STALE)
 			is_idle_removal = false; /* it will not come back by itself, and may hold space */
+	uint64_t deferred_until_ns = step->todo == MIRROR_JOIN ? mirror_stall_defer_join(m) : 0;
+	if (deferred_until_ns)
+		*step = (struct mirror_step){.todo = MIRROR_WAIT, .until_ns = deferred_until_ns};
 	if (step->todo == MIRROR_WAIT)
 		mirror_turn_end(turn);
 	else if ((is_idle_removal || step->todo == MIRROR_JOIN) && !mirror_turn_take(turn))

@@ -54,6 +54,7 @@ static void member_became(struct mirror *m, struct copy *c, enum view_role befor
 static void role_changed(struct mirror *m, struct copy *c, enum view_role before, enum view_role now)
 {
 	c->is_rescued = false;
+	m->join_deferred_ns = 0;
 	if (now == VIEW_ABSENT)
 		copy_left(m, c, before);
 	if (now == VIEW_JOINING) {
@@ -435,7 +436,8 @@ void mirror_step_join(struct mirror *m, uint32_t copies)
 {
 	uint32_t i = index_of(copies);
 	mirror_gate_hold(m);
-	if (m->unfinished || m->copies[i]->session != MIRROR_OPEN || m->copies[i]->is_ahead)
+	if (m->unfinished || m->copies[i]->session != MIRROR_OPEN || m->copies[i]->is_ahead ||
+	    mirror_stall_defer_join(m))
 		return;
 	struct view *next = mirror_change_begin(m, true);
 	struct uuid join_id = seal_add(next, rt_random_uuid(m->rt));

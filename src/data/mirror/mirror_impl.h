@@ -231,6 +231,9 @@ struct mirror {
 	uint32_t cut_off_samples;   /* a bit for each, the latest lowest */
 	uint32_t cut_off_from;	    /* see mirror_status */
 
+	uint64_t
+		join_deferred_ns; /* when a join first gave way to a request since a role last changed; 0: none did */
+
 	bool is_dormant;	 /* see mirror_status */
 	uint64_t awake_until_ns; /* after mirror_wake */
 	bool resync_is_queued;
@@ -495,6 +498,8 @@ static inline int mirror_wait_end(struct client_wait *w, int err)
 	list_del(&w->link);
 	return err;
 }
+/* A replica is ready to join. Returns 0 if it may, or else when to ask again. */
+uint64_t mirror_stall_defer_join(struct mirror *m);
 /* It has left the view; it has become a member. */
 void mirror_stall_left(struct copy *c);
 void mirror_stall_admitted(struct copy *c);

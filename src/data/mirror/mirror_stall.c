@@ -320,6 +320,16 @@ void mirror_stall_left(struct copy *c)
 	s->is_slow = false;
 }
 
+/* A request that has waited long has no time left for another replica that stalls. But where all requests are slow, a rebuild must still begin. */
+uint64_t mirror_stall_defer_join(struct mirror *m)
+{
+	uint64_t now_ns = rt_now_ns(m->rt);
+	if (mirror_stall_waited_ns(m) < m->stall_ns / 2)
+		return 0;
+	m->join_deferred_ns = u64_or(m->join_deferred_ns, now_ns);
+	return now_ns - m->join_deferred_ns < m->stall_ns ? now_ns + m->stall_ns / TICKS : 0;
+}
+
 void mirror_stall_admitted(struct copy *c)
 {
 	c->stall.admitted_ns = rt_now_ns(c->m->rt);

@@ -4427,6 +4427,42 @@ MIRROR_TEST(2, a_salvage_right_after_a_start_waits_for_the_member_that_is_being_
 	CHECK(reads_as(w, 0, BLOCK, 1));
 }
 
+/* Two writes wait for the only in-sync replica. The other replica returns meanwhile, and would hang. */
+static void second_returns_to_waiting_writes(struct world *w, uint64_t after_ns)
+{
+	goes_away(w, 1);
+	w->places[0].is_stuck = w->places[1].is_stuck = true;
+	fiber_spawn(rt_current(), "write", write_and_count, w);
+	fiber_spawn(rt_current(), "write", write_and_count, w);
+	fiber_sleep(after_ns);
+	w->places[1].away = false;
+	fiber_sleep(9 * NS_PER_S - after_ns);
+}
+
+MIRROR_TEST(2, requests_that_have_waited_long_end_before_a_replica_joins)
+{
+	for (uint64_t after_s = 0; after_s <= 6; after_s += 6) {
+		w->alone = 0;
+		second_returns_to_waiting_writes(w, after_s * NS_PER_S);
+		w->places[0].is_stuck = false;
+		fiber_sleep(NS_PER_S);
+		CHECK_EQ(w->alone, 2);
+		w->places[1].is_stuck = false;
+		waits_for(w, all_are_members);
+	}
+}
+
+MIRROR_TEST(2, slow_requests_do_not_put_a_rebuild_off_for_ever)
+{
+	struct mirror_status status;
+	second_returns_to_waiting_writes(w, 6 * NS_PER_S);
+	fiber_sleep(10 * NS_PER_S);
+	mirror_status(w->m, &status);
+	CHECK_EQ(status.doing, MIRROR_JOIN);
+	w->places[0].is_stuck = w->places[1].is_stuck = false;
+	waits_for(w, all_are_members);
+}
+
 MIRROR_TEST(2, write_intents_that_one_replica_missed_are_sent_again_only_to_that_one)
 {
 	uint64_t calls = w->places[0].calls[INTENTS];
