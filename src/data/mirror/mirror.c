@@ -274,6 +274,7 @@ static void life_fiber(void *arg)
 		mirror_facts_gather(m, &facts);
 		others_tell(m, &facts);
 		struct mirror_step step = mirror_plan(&facts);
+		m->has_new_stall = false;
 		step_queue(m, &facts, &step);
 		step.until_ns = u64_min(step.until_ns, review_ns);
 		doing_note(m, &step);

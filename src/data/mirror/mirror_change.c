@@ -11,6 +11,8 @@
 
 void mirror_retry_later(struct mirror *m)
 {
+	if (m->has_new_stall)
+		return; /* an overdue request waits for that replica's removal */
 	mirror_pause(m, rt_now_ns(m->rt) + mirror_backoff_ns(m, m->retries++));
 }
 

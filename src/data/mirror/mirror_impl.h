@@ -228,6 +228,7 @@ struct mirror {
 	struct rt_timer stall_timer;
 	struct rt_timer stop_timer; /* from mirror_stop on */
 	bool is_sampling;	    /* it is armed */
+	bool has_new_stall;	    /* a replica has stalled since the present step was planned */
 	uint32_t cut_off_samples;   /* a bit for each, the latest lowest */
 	uint32_t cut_off_from;	    /* see mirror_status */
 

@@ -114,6 +114,7 @@ static void stall_declare(struct copy *c)
 	assert(fallback_age_ns(c) != UINT64_MAX); /* V12 */
 	c->stall.trouble = trouble_of(c);
 	c->stall.until_ns = rt_now_ns(m->rt) + m->stall_ns;
+	m->has_new_stall = true;
 	if (c->stall.trouble)
 		LOG_WARN("copy.stalled", "a replica holds up requests that the others have completed",
 			 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id),

@@ -4463,6 +4463,21 @@ MIRROR_TEST(2, slow_requests_do_not_put_a_rebuild_off_for_ever)
 	waits_for(w, all_are_members);
 }
 
+MIRROR_TEST(3, a_replica_that_stalls_during_a_step_is_removed_without_a_pause)
+{
+	struct mirror_status status;
+	w->places[1].seal_ns = 20 * NS_PER_S;
+	w->places[2].away = true;
+	fiber_spawn(rt_current(), "write", write_and_count, w);
+	do {
+		fiber_sleep(NS_PER_MS);
+		mirror_status(w->m, &status);
+	} while (status.copies[1].session == MIRROR_OPEN);
+	CHECK(status.doing == MIRROR_PUT_OUT || status.copies[1].role == VIEW_ABSENT);
+	w->places[1].seal_ns = w->places[2].away = 0;
+	waits_for(w, all_are_members);
+}
+
 MIRROR_TEST(2, write_intents_that_one_replica_missed_are_sent_again_only_to_that_one)
 {
 	uint64_t calls = w->places[0].calls[INTENTS];
