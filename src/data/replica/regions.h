@@ -72,12 +72,14 @@ static inline bool regions_any(const struct replica_regions *r, uint32_t first, 
 
 static inline bool regions_empty(const struct replica_regions *r)
 {
-	return regions_next(r, 0) == REPLICA_REGIONS;
+	return bytes_are_zero(r->bits, sizeof(r->bits));
 }
 
 static inline uint32_t regions_count(const struct replica_regions *r)
 {
 	uint32_t count = 0;
+	if (regions_empty(r))
+		return 0;
 	for (uint32_t word = 0; word < REPLICA_REGIONS / REGIONS_WORD; word++)
 		if (regions_word(r, word)) /* nearly all are empty, and counting may be a library call */
 			count += (uint32_t)__builtin_popcountll(regions_word(r, word));

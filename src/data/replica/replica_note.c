@@ -22,6 +22,8 @@ void regions_rescale(struct replica_regions *r, unsigned shift, unsigned new_shi
 static unsigned bitmap_bytes(const struct replica_regions *r)
 {
 	unsigned len_bytes = sizeof(r->bits);
+	while (len_bytes > 0 && !regions_word(r, len_bytes / sizeof(uint64_t) - 1))
+		len_bytes -= sizeof(uint64_t);
 	while (len_bytes > 0 && r->bits[len_bytes - 1] == 0)
 		len_bytes--;
 	return len_bytes;

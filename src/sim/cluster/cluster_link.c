@@ -373,7 +373,7 @@ void link_node_gone(struct cluster_node *node, bool power_too)
 
 static uint8_t *room(struct call *c, const void *data, size_t len_bytes)
 {
-	c->data = cluster_buffer(len_bytes);
+	c->data = mem_alloc_aligned(RT_IO_ALIGN, u64_align_up(len_bytes + 1, RT_IO_ALIGN));
 	c->data_bytes = len_bytes;
 	if (data)
 		memcpy(c->data, data, len_bytes);
