@@ -268,7 +268,8 @@ struct mirror_status {
 	struct mirror_copy_status copies[VIEW_REPLICAS_MAX];
 };
 void mirror_status(const struct mirror *m, struct mirror_status *out);
-/* The store of views was just read, and had this epoch. If it went back in time, the engine writes its view again (V14). Does not suspend. */
+/* The store of views was just read, and had this epoch. If it went back in time, the engine writes its view again (V14).
+ * An engine that waits also reads a later view, which fences it. Does not suspend. */
 void mirror_stored_epoch_seen(struct mirror *m, uint64_t epoch);
 
 /* Of the same, what is asked for with every request. Sizes are 0 until a copy has said them. */

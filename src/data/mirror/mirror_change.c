@@ -265,7 +265,9 @@ static int swap_again(struct mirror *m)
 
 void mirror_stored_epoch_seen(struct mirror *m, uint64_t epoch)
 {
-	if (!m->claimed || epoch >= m->view.epoch)
+	/* An engine usually hears of a later view from its replicas. They may all be unreachable, or no part of that view. */
+	const bool is_overtaken = epoch > m->view.epoch && m->doing == MIRROR_WAIT && !m->serves;
+	if (!m->claimed || (epoch >= m->view.epoch && !is_overtaken))
 		return;
 	m->view_is_known = false;
 	mirror_kick(m);

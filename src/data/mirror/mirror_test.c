@@ -4904,6 +4904,22 @@ MIRROR_TEST(2, damage_is_accepted_only_where_no_replica_has_the_block)
 	CHECK(!copy_reads_as(w, 0, 5 * BLOCK, 0xa8) && !copy_reads_as(w, 1, 5 * BLOCK, 0xa8));
 }
 
+MIRROR_TEST(2, an_engine_that_reaches_no_replica_stops_when_a_later_set_is_stored)
+{
+	struct mirror_status status;
+	mirror_close(w->m);
+	w->places[0].away = w->places[1].away = true;
+	mirror_up(w);
+	fiber_sleep(10 * NS_PER_S);
+	w->view.engine_id = an_id(HEAD);
+	w->view.epoch += 5;
+	w->revision++;
+	mirror_stored_epoch_seen(w->m, w->view.epoch);
+	fiber_sleep(NS_PER_S);
+	mirror_status(w->m, &status);
+	CHECK(status.was_fenced);
+}
+
 /* ---- V20: a good copy is never overwritten or dropped for a bad one ---- */
 
 static void both_have_it(struct world *w, int value)

@@ -608,6 +608,10 @@ static bool step(struct mirrored *v)
 	struct mirror_status s = {0};
 	if (v->mirror)
 		mirror_status(v->mirror, &s);
+	/* After a metastore restore, the former primary may put its set back when this one has claimed the restored set. */
+	const struct fact_view *view = s.waits ? facts_view(&n->meta->facts, &v->id) : NULL;
+	if (view && view->epoch > s.epoch)
+		mirror_stored_epoch_seen(v->mirror, view->epoch);
 	if (v->mirror && f->state != FACT_ADOPTING) {
 		serving_note(v, &s);
 		mirrored_verify_review(v, f, &s);
