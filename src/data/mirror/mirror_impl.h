@@ -687,6 +687,8 @@ void mirror_settle_mark(struct mirror *m, uint64_t offset_bytes, uint64_t len_by
 void mirror_settle_lacking(struct mirror *m, const struct copy *c);
 /* The members, as bits, that have what was acknowledged there, or as much as any. 0: the one that has does not answer. Does not suspend. */
 uint32_t mirror_settle_sources(struct mirror *m, uint64_t offset_bytes);
+/* Every member that the resync asks before it gives a block up. Does not suspend. */
+uint32_t mirror_settle_all_sources(struct mirror *m, uint64_t offset_bytes);
 /* Whom the resync asks for a block that the members `tried` cannot read. 0: nobody, or that one does not answer. Does not suspend. */
 uint32_t mirror_settle_next_sources(struct mirror *m, uint64_t offset_bytes, uint32_t tried);
 /* Suspends while any of it is not settled. */

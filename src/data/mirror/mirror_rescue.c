@@ -123,10 +123,10 @@ bool mirror_rescue_for_members(struct mirror *m, const struct uuid *layer_id, ui
 	for (uint32_t tries = 0; mirror_gate_enter(m) == 0; tries++) {
 		/* In a region that waits for its resync, the checksum of a replica that lost power may be that of an older write. */
 		uint32_t damaged =
-			layer_id ? mirror_copies_members(m) : mirror_settle_sources(m, offset_bytes);
+			layer_id ? mirror_copies_members(m) : mirror_settle_all_sources(m, offset_bytes);
 		uint64_t sessions = mirror_sessions_sum(m, damaged);
 		bool is_rescued = mirror_rescue(m, damaged, layer_id, offset_bytes);
-		bool all_answered = damaged && mirror_sessions_have_lasted(m, damaged, sessions);
+		bool all_answered = mirror_sessions_have_lasted(m, damaged, sessions);
 		mirror_gate_leave(m);
 		if (is_rescued || all_answered) /* V12: unreachable is not lost */
 			return is_rescued;
@@ -150,7 +150,7 @@ static int range_verify(struct mirror *m, const struct uuid *layer_id, uint64_t 
 	struct reading r = {
 		.ask = sums_ask, .layer_id = layer_id, .offset_bytes = offset_bytes, .len_bytes = len_bytes};
 	if (!layer_id)
-		r.could_not = mirror_copies_members(m) & ~mirror_settle_sources(m, offset_bytes);
+		r.could_not = mirror_copies_members(m) & ~mirror_settle_all_sources(m, offset_bytes);
 	return mirror_reading_run(m, &r);
 }
 

@@ -249,6 +249,13 @@ uint32_t mirror_settle_sources(struct mirror *m, uint64_t offset_bytes)
 	return mirror_settle_next_sources(m, offset_bytes, 0);
 }
 
+uint32_t mirror_settle_all_sources(struct mirror *m, uint64_t offset_bytes)
+{
+	const uint32_t region = region_of(m, offset_bytes);
+	const uint32_t have = regions_has(&m->unsettled, region) ? members_that_have(m, region) : 0;
+	return have ?: mirror_copies_members(m);
+}
+
 /* The one named, as long as it is a member and lacks nothing: it alone may have what was acknowledged. Else one that has it. What those cannot
  * read who have it is not taken from others: they may have what was there before. */
 static struct copy *source_choose(struct mirror *m, uint32_t region, uint32_t except)

@@ -5229,6 +5229,37 @@ MIRROR_TEST(2, an_acknowledged_write_that_nothing_proves_does_not_give_way_to_th
 	CHECK(reads_as(w, 0, BLOCK, 0xa7));
 }
 
+/* The resync waits until the caller unlocks `held`. */
+static void power_goes_and_third_is_filled_before_the_resync(struct world *w, struct range *held)
+{
+	w->places[2].away = true;
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	power_goes(w, SIZE_MAX, SIZE_MAX);
+	mirror_range_lock(&w->m->ranges, held, 0, BLOCK, true);
+	w->places[2].away = false;
+	serves(w);
+	while (!w->m->copies[2]->has_chain)
+		fiber_sleep(NS_PER_MS);
+}
+
+MIRROR_TEST(2, a_block_is_not_undecided_while_the_next_source_of_its_resync_can_read_it)
+{
+	struct range held;
+	checksums_enable(w, 0);
+	writes_two_marked(w);
+	loses_power(w, 1, 0, 0xa6);
+	w->places[1].away = false;
+	CHECK_OK(mirror_flush(w->m));
+	disk_rots(w, 1, 0xa6); /* as an interrupted write would leave it */
+	power_goes_and_third_is_filled_before_the_resync(w, &held);
+	CHECK_EQ(mirror_settle_sources(w->m, 0), 1u << 1);
+	CHECK(mirror_rescue_all(w->m->copies[2]));
+	CHECK(mirror_lost_blocks(w->m) != LOST_BLOCKS_FOUND);
+	CHECK(mirror_rescue_for_members(w->m, NULL, 0)); /* as if the first had only just accepted it */
+	mirror_range_unlock(&w->m->ranges, &held);
+	CHECK(reads_as(w, 0, BLOCK, 0xa7));
+}
+
 static void reads_first_block_later(void *arg)
 {
 	fiber_sleep((uintptr_t)arg * 20 * NS_PER_US);

@@ -79,6 +79,24 @@ static enum decision block_accept(struct mirror *m, uint32_t set, const struct u
 	return is_accepted ? DECISION_READABLE : DECISION_OPEN;
 }
 
+/* A resync may have had the block accepted on some replicas since the caller tried them. */
+static bool one_reads_by_now(struct mirror *m, uint32_t set, const struct uuid *layer_id,
+			     uint64_t offset_bytes)
+{
+	for (; set; set &= set - 1) {
+		struct copy *c = m->copies[__builtin_ctz(set)];
+		const uint64_t session = c->session_number;
+		uint32_t crc;
+		if (c->session != MIRROR_OPEN)
+			continue;
+		int err = c->replica->ops->layer_checksums(c->replica, layer_id, offset_bytes,
+							   POOL_BLOCK_BYTES, &crc);
+		if (mirror_copy_answered(c, session, err) && !err)
+			return true;
+	}
+	return false;
+}
+
 enum decision mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uuid *layer_id,
 				       uint64_t offset_bytes, bool is_last, uint32_t sums[VIEW_REPLICAS_MAX])
 {
@@ -140,6 +158,10 @@ enum decision mirror_unverified_decide(struct mirror *m, uint32_t voters, const 
 		return DECISION_OPEN;
 
 	if (!copies_at_most_one(members)) {
+		if (one_reads_by_now(m, voters & ~written, layer_id, offset_bytes))
+			return DECISION_READABLE;
+		if (!mirror_sessions_have_lasted(m, voters, sessions))
+			return DECISION_OPEN;
 		if (m->undecided_end_bytes != offset_bytes + POOL_BLOCK_BYTES)
 			LOG_WARN("block.undecided",
 				 "after a crash, a block matches its checksum on no replica, and no two "
