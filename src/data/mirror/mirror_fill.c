@@ -502,21 +502,44 @@ static int window_from_any(void *ctx, struct fill_window *w)
 	return said;
 }
 
-static int run_lose(struct filling *f, const struct fill_window *w)
+/* Which blocks of the layer no client can read. A replica may seal an interrupted write in an internal layer, and its resync overwrites that in a
+ * later one. A resync that is still to come writes to the rebuilding replica too, and reports what it cannot read. */
+static int hidden_find(struct filling *f, const struct fill_window *w, bool is_hidden[WINDOW_BLOCKS])
+{
+	struct mirror *m = f->m;
+	if (!pool_name_is_system(f->next->name))
+		return FILL_OK;
+	const size_t count = m->snapshot_count;
+	size_t above = 0;
+	while (above < count && f->there + index_there(f, &m->snapshots[above].id) < f->next)
+		above++;
+	if (above == count && regions_has(&m->unsettled, region_of(m, w->offset_bytes))) {
+		memset(is_hidden, true, WINDOW_BLOCKS);
+		return FILL_OK;
+	}
+	const struct uuid id = above < count ? m->snapshots[above].id : (struct uuid){{0}};
+	int err = fill_touched_by(f->from, above < count ? &id : NULL, f->next, w, is_hidden, NULL);
+	return count != m->snapshot_count ? FILL_AGAIN : from_said(f, mirror_is_unreadable(err) ? 0 : err);
+}
+
+static int run_lose(struct filling *f, const struct fill_window *w, bool is_hidden)
 {
 	uint32_t sums[WINDOW_BLOCKS];
-	mirror_lost_blocks_note(f->m);
+	if (!is_hidden)
+		mirror_lost_blocks_note(f->m);
 	if (!mirror_stored_checksums(f->m, mirror_copies_members(f->m), &f->next->id, w->offset_bytes,
 				     w->len_bytes, sums))
 		return FILL_AGAIN;
 	if (!fill_goes_on(f))
 		return FILL_OVER;
-	LOG_WARN("block.lost",
-		 "no in-sync replica can read these blocks; on the rebuilding replica they return errors "
-		 "until rewritten",
-		 F_UUID("volume", &f->m->options.volume_id), F_UUID("pool", &f->to->pool_id),
-		 F_UUID("layer", &f->next->id), F_U64("offset", w->offset_bytes),
-		 F_U64("blocks", u64_div_up(w->len_bytes, REPLICA_CHECKSUM_BYTES)));
+	if (!is_hidden)
+		LOG_WARN("block.lost",
+			 "no in-sync replica can read these blocks; on the rebuilding replica they return "
+			 "errors "
+			 "until rewritten",
+			 F_UUID("volume", &f->m->options.volume_id), F_UUID("pool", &f->to->pool_id),
+			 F_UUID("layer", &f->next->id), F_U64("offset", w->offset_bytes),
+			 F_U64("blocks", u64_div_up(w->len_bytes, REPLICA_CHECKSUM_BYTES)));
 	return fill_to_said(f, mirror_copy_lose(f->to, sums, w->offset_bytes, w->len_bytes, true));
 }
 
@@ -530,9 +553,14 @@ static int changed_lose(void *ctx, struct fill_window *w)
 	int said = is_known ? others_touched(f, w, w->touched) : FILL_OK;
 	if (!is_known)
 		memset(w->touched, true, sizeof(w->touched));
+	bool is_hidden[WINDOW_BLOCKS] = {false};
+	if (said == FILL_OK)
+		said = hidden_find(f, w, is_hidden);
 	for (uint64_t b = 0; said == FILL_OK && (run = mirror_run_next(w->touched, count, &b)); b += run) {
+		const bool *other = memchr(&is_hidden[b], !is_hidden[b], run);
+		run = other ? (uint64_t)(other - &is_hidden[b]) : run;
 		struct fill_window lost = blocks_of(w, b, run);
-		said = run_lose(f, &lost);
+		said = run_lose(f, &lost, is_hidden[b]);
 	}
 	return said;
 }

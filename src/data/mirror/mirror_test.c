@@ -5260,6 +5260,23 @@ MIRROR_TEST(2, a_block_is_not_undecided_while_the_next_source_of_its_resync_can_
 	CHECK(reads_as(w, 0, BLOCK, 0xa7));
 }
 
+MIRROR_TEST(2, a_rebuild_leaves_an_unverified_block_to_the_resync_that_is_still_to_come)
+{
+	struct range held;
+	checksums_enable(w, 0);
+	writes_two_marked(w);
+	CHECK_OK(mirror_flush(w->m));
+	disk_rots(w, 0, 0xa7); /* as the same interrupted write would leave both */
+	disk_rots(w, 1, 0xa7);
+	power_goes_and_third_is_filled_before_the_resync(w, &held);
+	mirror_range_unlock(&w->m->ranges, &held);
+	waits_for(w, all_are_members);
+	CHECK(mirror_lost_blocks(w->m) != LOST_BLOCKS_FOUND);
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[0].pool_id));
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[1].pool_id));
+	CHECK_OK(read_err(w, 0));
+}
+
 static void reads_first_block_later(void *arg)
 {
 	fiber_sleep((uintptr_t)arg * 20 * NS_PER_US);
@@ -5369,6 +5386,36 @@ MIRROR_TEST(2, a_returning_replica_does_not_replace_a_block_that_has_lost_its_ch
 static bool two_are_members(struct world *w)
 {
 	return view_count(&w->view, VIEW_MEMBER) == 2;
+}
+
+static bool rebuild_finds_a_loss_after_an_overwrite(struct world *w)
+{
+	writes(w, 0, BLOCK, 0xa9);
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	waits_for(w, two_are_members);
+	CHECK(copy_reads_as(w, 2, 0, 0xa9));
+	return mirror_lost_blocks(w->m) == LOST_BLOCKS_FOUND;
+}
+
+static void first_rots_in_an_internal_layer(struct world *w)
+{
+	checksums_enable(w, 0);
+	writes_two_marked(w);
+	goes_away(w, 1);
+	disk_rots(w, 0, 0xa7);
+}
+
+MIRROR_TEST(2, an_unreadable_block_of_an_internal_layer_is_not_lost_once_it_is_overwritten)
+{
+	first_rots_in_an_internal_layer(w);
+	CHECK(!rebuild_finds_a_loss_after_an_overwrite(w));
+}
+
+MIRROR_TEST(2, an_unreadable_block_of_an_internal_layer_is_lost_if_a_snapshot_shows_it)
+{
+	first_rots_in_an_internal_layer(w);
+	snapshot(w, LAYER, "one");
+	CHECK(rebuild_finds_a_loss_after_an_overwrite(w));
 }
 
 static void third_replaces_the_first(struct world *w)
