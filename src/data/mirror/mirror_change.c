@@ -88,6 +88,11 @@ static void roles_compare(struct mirror *m, struct view *before)
 		if (old && old->role != now->role)
 			role_changed(m, m->copies[i], old->role, now->role);
 	}
+	for (uint32_t i = 0; i < before->replica_count; i++) {
+		const struct view_replica *old = &before->replicas[i],
+					  *now = view_find(&m->view, &old->pool_id);
+		m->departures += old->role == VIEW_MEMBER && (!now || now->role != VIEW_MEMBER);
+	}
 }
 
 /* Who is left is all there is: what it refuses is for the client to hear. */

@@ -2,7 +2,7 @@
  * mirror_compare.c: a joining copy's own layers, compared with a member's of the same ids before anything is built upon them (V8).
  *
  *     what the view says of it          what is compared, by checksum
- *     where it was when it left         layers that no user named, in the regions it missed
+ *     where it was when it left         layers that no user named, in the regions it missed; all of those that it was given since
  *     nothing                           each layer, where it or the member's says something that the one below does not: all there is, once
  *
  * That both have a layer proves little. Members may seal while they differ, for their regions are settled after that; who leaves before has a
@@ -113,11 +113,11 @@ static int layer_suspect(struct filling *f, const struct replica_layer *layer)
 int fill_compare_layers(struct filling *f)
 {
 	int said = FILL_OK;
-	/* A member that has left may have given it an older version of a lost block, and only that one knew to mark it in a later layer. */
-	const bool has_lost_blocks = f->m->lost_blocks == LOST_BLOCKS_FOUND;
-	const uint64_t members = view_members_hash(&f->m->view);
+	/* A member that has left may have given it an older version of a lost block, and only that one knew to mark it in a later layer.
+	 * This engine need not have heard of the loss. */
+	const uint64_t departures = f->m->departures;
 	bool was_filled = false; /* the layer lies above the one at which the copy left */
-	if (f->to->is_compared && (!has_lost_blocks || members == f->to->compared_members))
+	if (f->to->is_compared && departures == f->to->compared_departures)
 		return FILL_OK;
 	for (size_t i = 0; said == FILL_OK && i < f->there_count && fill_copy_has(f, &f->there[i].id); i++) {
 		const struct view_replica *e = mirror_copy_entry(f->to);
@@ -127,15 +127,15 @@ int fill_compare_layers(struct filling *f)
 		struct comparison c = {.f = f,
 				       .layer = &f->there[i],
 				       .below = i ? &f->there[i - 1] : NULL,
-				       .is_known = is_known && !(was_filled && has_lost_blocks)};
+				       .is_known = is_known && !was_filled};
 		was_filled |= uuid_equal(&c.layer->id, &e->seal_id);
-		if (is_known && !pool_name_is_system(c.layer->name))
+		if ((is_known || f->to->is_compared) && !pool_name_is_system(c.layer->name))
 			continue;
 		said = layer_compare(&c);
 		if (said == FILL_OK && c.differs && !MUTANT(246))
 			return layer_suspect(f, c.layer);
 	}
 	f->to->is_compared = said == FILL_OK;
-	f->to->compared_members = members;
+	f->to->compared_departures = departures;
 	return said;
 }

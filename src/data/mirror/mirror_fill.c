@@ -584,6 +584,9 @@ static int layer_fill(struct filling *f)
 	}
 	if (writes_behind_wait(f, 0) != FILL_OK)
 		said = FILL_OVER;
+	/* What a member that has left had changed was not looked at. Once this is a snapshot, it is believed. */
+	if (said == FILL_OK && may_have_surplus(f) && f->to->compared_departures != f->m->departures)
+		said = FILL_AGAIN;
 	f->is_estimated &= said == FILL_OK; /* the layer is begun again */
 	if (said == FILL_OK && !fill_goes_on(f))
 		return FILL_OVER;

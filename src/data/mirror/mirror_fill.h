@@ -81,7 +81,7 @@ void fill_estimate(struct filling *f);
 
 /* ---- mirror_compare.c ---- */
 
-/* Are the layers that both have the same? Once for each time it joins, and again if the members change while blocks are lost.
+/* Are the layers that both have the same? Once for each time it joins, and again when a member has left.
  * FILL_AGAIN, FILL_OVER also when they are not: it has been seen to. */
 int fill_compare_layers(struct filling *f);
 

@@ -125,8 +125,8 @@ struct copy {
 	uint64_t kept
 		[POOL_NOTE_REPLICA]; /* in this session: which version of what the mirror wants kept it was told, */
 	uint64_t kept_epoch;	     /* and of which view */
-	bool is_compared;	   /* since it joined: what it has below its new head is what a member has */
-	uint64_t compared_members; /* their view_members_hash at that time */
+	bool is_compared; /* since it joined: what it has below its new head is what a member has */
+	uint64_t compared_departures; /* m->departures at that time */
 
 	bool is_forgotten; /* no longer in the view: its fiber ends and frees it */
 	uint32_t reads;	   /* of clients, under way */
@@ -206,6 +206,7 @@ struct mirror {
 	struct copy *copies[VIEW_REPLICAS_MAX]; /* as in the view */
 
 	uint64_t salvages;   /* how often a copy that was not in the view became the only one in it */
+	uint64_t departures; /* how often a replica ceased to be in sync */
 	uint64_t lacks_seen; /* how often a copy was opened that may lack something */
 	uint64_t losses;     /* how often one whose machine had been off meanwhile */
 

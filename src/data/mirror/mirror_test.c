@@ -58,6 +58,7 @@ struct place {
 	bool is_stuck;	    /* it answers, but no write, until it is away */
 	bool is_unheard;    /* when it is told to grow or to seal next it does, and the answer is lost */
 	bool is_damaged;    /* nothing can be filled into what it has, until that is erased */
+	bool holds_extents; /* a question about its extents waits meanwhile */
 	bool garbles_reads; /* of the head; its checksums are right */
 	int answer[VERBS];  /* instead of its own; 0: its own */
 	uint64_t calls[VERBS];
@@ -315,6 +316,8 @@ static int told_layer_extents(struct replica *r, const struct uuid *layer_id, co
 			      uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
 			      size_t max, size_t *count)
 {
+	while (place_of(&r->pool_id)->holds_extents)
+		fiber_sleep(NS_PER_MS);
 	TOLD(EXTENTS, layer_extents(r, layer_id, since_id, offset_bytes, len_bytes, extents, max, count));
 }
 
@@ -5511,16 +5514,45 @@ static bool second_has_replaced_third(struct world *w)
 	return w->view.replicas[1].role == VIEW_MEMBER && w->view.replicas[2].role == VIEW_ABSENT;
 }
 
-MIRROR_TEST(3, a_rebuild_compares_its_layers_again_when_the_replica_that_lacked_a_lost_block_fails)
+/* Under a primary that does not know of the lost block. */
+static void second_takes_the_first_layer(struct world *w)
 {
-	third_seals_what_it_lacks(w);
+	fiber_sleep(60 * NS_PER_S); /* until the region is no longer noted as being written */
+	mirror_again(w);
 	struct place *second = &w->places[1];
 	second->away = false;
 	const uint64_t asked = second->calls[LAYERS];
 	while (second->calls[LAYERS] < asked + 2) /* until it has the first layer */
 		fiber_sleep(10 * NS_PER_US);
+	CHECK(mirror_lost_blocks(w->m) != LOST_BLOCKS_FOUND);
+}
+
+MIRROR_TEST(3, a_rebuild_compares_its_layers_again_when_the_replica_that_lacked_a_lost_block_fails)
+{
+	third_seals_what_it_lacks(w);
+	second_takes_the_first_layer(w);
 	w->places[2].away = true;
 	waits_for(w, second_has_replaced_third);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+}
+
+/* The rebuild is interrupted before its next layer, and the internal layer that it could compare is merged meanwhile. */
+MIRROR_TEST(3, a_rebuild_seals_no_snapshot_that_it_began_before_the_replica_that_lacked_a_lost_block_left)
+{
+	struct place *second = &w->places[1];
+	third_seals_what_it_lacks(w);
+	snapshot(w, LAYER, "one");
+	second_takes_the_first_layer(w);
+	second->holds_extents = true;
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[2].pool_id));
+	second->answer[LAYERS] = OXE_CLOSED;
+	second->holds_extents = false;
+	waits_for(w, one_is_out);
+	w->absent_max_ns = NS_PER_S;
+	mirror_again(w);
+	fiber_sleep(60 * NS_PER_S);
+	second->answer[LAYERS] = 0;
+	comes_back(w, 1);
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 }
 
