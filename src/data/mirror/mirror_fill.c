@@ -308,7 +308,7 @@ static bool may_have_surplus(const struct filling *f)
 }
 
 /* For the same reason what any member has changed is looked at. A resync marks a lost block only on those that had another version of it, and
- * the copy may have got that version. */
+ * the copy may have got that version. A member that cannot tell may have changed any block. */
 static int others_touched(struct filling *f, const struct fill_window *w, bool *set)
 {
 	struct mirror *m = f->m;
@@ -325,6 +325,8 @@ static int others_touched(struct filling *f, const struct fill_window *w, bool *
 		mirror_copy_release(c);
 		if (!has_answered || m->view.epoch != epoch)
 			return FILL_AGAIN;
+		if (err)
+			memset(set, true, WINDOW_BLOCKS);
 	}
 	return FILL_OK;
 }
@@ -345,8 +347,9 @@ static int window_touched(struct filling *f, struct fill_window *w, bool *any)
 	for (uint64_t b = 0; b < WINDOW_BLOCKS; b++) {
 		w->estimated_bytes += w->touched[b] && !w->is_hole[b] ? REPLICA_CHECKSUM_BYTES : 0;
 		w->has[b] |= w->is_hole[b] && !our_holes[b] && may_have_surplus(f);
+		w->has[b] |= elsewhere[b] && !w->touched[b] && !w->is_hole[b];
 		w->has_any |= w->has[b];
-		w->touched[b] |= w->has[b] || elsewhere[b];
+		w->touched[b] |= w->has[b];
 		*any |= w->touched[b];
 	}
 	return said;

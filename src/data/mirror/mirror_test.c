@@ -5536,6 +5536,15 @@ MIRROR_TEST(3, a_rebuild_compares_its_layers_again_when_the_replica_that_lacked_
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 }
 
+MIRROR_TEST(3, a_rebuild_compares_every_block_where_a_replica_cannot_tell_what_it_has_changed)
+{
+	third_seals_what_it_lacks(w);
+	second_takes_the_first_layer(w);
+	w->places[2].answer[EXTENTS] = OXE_IO;
+	waits_for(w, all_are_members);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+}
+
 /* The rebuild is interrupted before its next layer, and the internal layer that it could compare is merged meanwhile. */
 MIRROR_TEST(3, a_rebuild_seals_no_snapshot_that_it_began_before_the_replica_that_lacked_a_lost_block_left)
 {
