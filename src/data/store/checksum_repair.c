@@ -309,8 +309,9 @@ static int block_unverified(struct vol *vol, uint64_t offset_bytes, uint8_t *buf
 		struct checksum_page *p =
 			checksum_page_get(pool->checksums, r.clusters[0] / CHECKSUM_PAGE_CLUSTERS);
 		checksum_blocks_lock(p, r.clusters[0], c.mask);
-		if (rt_disk_read(pool->disk, buffer, POOL_BLOCK_BYTES,
-				 (uint64_t)r.clusters[0] * POOL_CLUSTER_BYTES + c.offset_bytes) == 0) {
+		if (checksum_evidence_read(pool, buffer,
+					   (uint64_t)r.clusters[0] * POOL_CLUSTER_BYTES + c.offset_bytes) ==
+		    0) {
 			checksums_compute(buffer, 1, &found);
 			*sum = checksum_block_state(p, r.clusters[0], block, found) == BLOCK_UNVERIFIED
 				       ? found

@@ -568,6 +568,25 @@ TEST(a_damaged_first_write_does_not_give_way_to_what_was_there_before)
 	live(only_block_7_is_unverified, sim_node_kill);
 }
 
+static void block_7_is_unverified_despite_a_read_error(void)
+{
+	uint32_t sum, again;
+	CHECK_OK(pool_checksums_settle(w.pool));
+	fiber_sleep(60 * NS_PER_S); /* until the scan has read everything */
+	CHECK_OK(vol_unverified(w.vol, 7 * BLOCK, BLOCK, &sum));
+	sim_disk_faults(w.disk)->fail_read_nth = 1;
+	CHECK_OK(vol_unverified(w.vol, 7 * BLOCK, BLOCK, &again));
+	CHECK(sum && again == sum);
+}
+
+TEST(one_read_that_fails_does_not_hide_what_an_unverified_block_holds)
+{
+	world_new(1);
+	live(write_once_and_flush, sim_node_power_cut);
+	block_rot(7, 2);
+	live(block_7_is_unverified_despite_a_read_error, sim_node_kill);
+}
+
 static void no_block_is_unverified(void)
 {
 	static _Alignas(RT_IO_ALIGN) uint8_t found[40 * BLOCK];
