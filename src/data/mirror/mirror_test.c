@@ -39,6 +39,7 @@ enum verb {
 	STORED_SUMS,
 	REPLACE,
 	LOSE_WITH_SUMS,
+	CREATE,
 	VERBS
 };
 
@@ -321,6 +322,11 @@ static int told_layer_extents(struct replica *r, const struct uuid *layer_id, co
 	TOLD(EXTENTS, layer_extents(r, layer_id, since_id, offset_bytes, len_bytes, extents, max, count));
 }
 
+static int told_create(struct replica *r, const struct volume_spec *spec)
+{
+	TOLD(CREATE, create(r, spec));
+}
+
 static int told_erase(struct replica *r)
 {
 	struct place *p = place_of(&r->pool_id);
@@ -382,6 +388,7 @@ static struct replica *copy_find(void *ctx, const struct uuid *pool_id, const st
 	ops.layer_read = told_layer_read;
 	ops.layer_checksums = told_layer_checksums;
 	ops.layer_extents = told_layer_extents;
+	ops.create = told_create;
 	ops.erase = told_erase;
 	ops.fill = told_fill;
 	ops.stored_checksums = told_stored_checksums;
@@ -1831,6 +1838,16 @@ MIRROR_TEST(2, a_revert_that_one_member_has_made_and_the_other_has_not_is_made_b
 	CHECK(copy_reads_as(w, 0, 0, 1) && copy_reads_as(w, 1, 0, 1));
 	CHECK_OK(goes_back(w, LAYER, HEAD));
 	CHECK(reads_as(w, 0, CHUNK, 1));
+}
+
+MIRROR_TEST(2, a_session_that_ends_while_its_replica_is_created_does_not_end_the_engine)
+{
+	w->places[2].answer[CREATE] = OXE_FENCED;
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	while (!w->places[2].calls[CREATE])
+		fiber_sleep(NS_PER_MS);
+	w->places[2].answer[CREATE] = 0;
+	waits_for(w, all_are_members);
 }
 
 MIRROR_TEST(3, a_member_that_is_lost_while_the_volume_goes_back_is_compared_whole_when_it_returns)
