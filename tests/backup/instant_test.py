@@ -13,11 +13,13 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import encryption  # noqa: E402
 import harness  # noqa: E402
 from backup import longhorn_fixture, s3_server  # noqa: E402
 from backup.backup_site import PASSPHRASE, Disk, events, file_with, job_end, job_of, job_when, packs, refused, site, text_of  # noqa: E402
 from backup.restore_test import client_of, expect_content, expect_done, marked_mib, unthrottle  # noqa: E402
 from cluster import cluster_test, mirror_test, rebuild_test  # noqa: E402
+from daemon import encryption_test  # noqa: E402
 from frontends import nvme_wire  # noqa: E402
 from harness import GIB, KIB, MIB, expect, wait_until  # noqa: E402
 
@@ -230,6 +232,38 @@ def a_damaged_chunk_is_an_error_for_its_range_only():
                     result = job_end(node, job)["result"]
             expect(result["damaged"] == [{"offset_bytes": first + 8 * KIB, "length_bytes": 56 * KIB}], f"{result}")
         expect(events(node, "restore.damaged"), "no event")
+
+
+def damage_in_the_new_volume_is_repaired_from_the_backup_or_else_named():
+    with encryption_test.node_running() as node:
+        def rot(offset):
+            stored = node.pool_file.read_bytes()
+            key = encryption.data_key_in(stored, encryption.OLD)
+            at = stored.index(encryption.encrypt(key, offset // (4 * KIB), disk.content[offset:offset + 4 * KIB])[:512])
+            with node.pool_file.open("r+b") as pool:
+                os.pwrite(pool.fileno(), bytes([stored[at] ^ 1]), at)
+
+        node.oxbow("target", "add", "t", os.path.join(node.directory, "backups"))
+        disk = Disk(node).write((8 * MIB, 8 * MIB))
+        disk.back_up("one")
+        job = instant(node, "db@one", "new", "--encrypt", *CRAWL)
+        with client_of(node, "new") as client:
+            disk.content[:512] = b"w" * 512
+            client.pwrite(disk.content[:4 * KIB], 0)
+            client.flush()
+        rot(0)
+        unthrottle(node, job)
+        hint = job_when(node, job, lambda j: "cannot read its bytes 0 to 4095" in (j["message"] or ""), "the stuck block")["hint"]
+        expect("oxbow volume accept-damage new" in hint, hint)
+
+        node.stop()  # the next run begins in the second pass, without the backup
+        rot(12 * MIB)
+        node.start()
+        job_when(node, job, lambda _: events(node, "block.repaired"), "the repair")
+        wait_until(lambda: node.oxbow("volume", "accept-damage", "new", "--yes", check=False).returncode == 0, "the accepting scrub")
+        expect_done(node, job)
+        with client_of(node, "new") as client:
+            expect(client.pread(16 * MIB - 512, 512) == disk.content[512:], "more is wrong than the sector that rotted")
 
 
 def absent_data_is_waited_for_and_reported_until_it_returns_or_is_declared_lost():
@@ -461,6 +495,7 @@ TESTS = [
     it_works_from_longhorns_format,
     many_at_once_stay_within_a_share_of_the_daemons_memory,
     a_damaged_chunk_is_an_error_for_its_range_only,
+    damage_in_the_new_volume_is_repaired_from_the_backup_or_else_named,
     absent_data_is_waited_for_and_reported_until_it_returns_or_is_declared_lost,
     the_first_read_of_the_largest_volume_needs_few_requests,
     without_its_target_writes_go_on_reads_wait_and_the_target_is_named,

@@ -10,7 +10,7 @@
 #include "control/context/node_impl.h"
 #include "control/node/node.h"
 #include "control/volume/volume_io.h"
-#include "data/export/engine_instant.h"
+#include "data/export/engine_instant_impl.h"
 #include "doubles/nodes_double.h"
 
 #include <stdarg.h>
@@ -662,6 +662,71 @@ static void partly_written(struct engine *e, uint8_t *data)
 TEST(a_write_to_part_of_a_damaged_block_is_kept_and_the_restore_ends_once_the_rest_is_written)
 {
 	directed_run(partly_written, VOLUME_BYTES, MiB);
+}
+
+/* On every disk that has this block. A second call undoes it. */
+static void block_rot(const uint8_t *data)
+{
+	uint8_t page[POOL_BLOCK_BYTES];
+	uint32_t count = 0;
+	machines_for_each (m) {
+		struct sim_disk *disk = sim_disk_find(m->sim_node, WORLD_DISK_PATH);
+		for (uint64_t at = 0; at < DISK_BYTES; at += sizeof(page)) {
+			if (!sim_disk_was_written(disk, at))
+				continue;
+			sim_disk_peek(disk, page, sizeof(page), at);
+			if (memcmp(page, data, SECTOR) != 0)
+				continue;
+			sim_disk_flip_bit(disk, at + SECTOR, 0);
+			count++;
+		}
+	}
+	CHECK(count > 0);
+}
+
+static enum incomplete_kind rotting_pass;
+
+/* One block has the backup's data, and the next has a client's sector, a tombstone, and in the first pass absent sectors. */
+static void rotted(struct engine *e, uint8_t *data)
+{
+	uint32_t fetched = BLOCK_SECTORS;
+	while (backup_value(fetched) != BACKUP)
+		fetched += BLOCK_SECTORS;
+	const uint32_t written = fetched + BLOCK_SECTORS;
+	uint8_t *written_data = data + POOL_BLOCK_BYTES;
+	for (uint32_t i = 0; i < BLOCK_SECTORS; i++)
+		sector_fill(data + (size_t)i * SECTOR, fetched + i, backup_value(fetched + i));
+	sector_fill(written_data, written, FIRST_WRITTEN);
+	sector_fill(written_data + SECTOR, written + 1, ZEROES);
+	story.sectors[written].possible = 1u << FIRST_WRITTEN;
+	story.sectors[written + 1].possible = 1u << ZEROES;
+	CHECK_OK(instant_stored(e)->write(e, data, (uint64_t)fetched * SECTOR, POOL_BLOCK_BYTES, VOL_FUA));
+	CHECK_OK(engine_write(e, written_data, (uint64_t)written * SECTOR, (uint64_t)2 * SECTOR, VOL_FUA));
+	story.has_no_job = false;
+	story.pace_ns = NS_PER_S;
+	UNTIL(marker_now().kind == rotting_pass);
+	block_rot(data);
+	block_rot(written_data);
+
+	UNTIL(story.fetch_err);
+	CHECK_ERR(story.fetch_err, OXE_CORRUPT);
+	CHECK(story.fetch.is_unreadable);
+	CHECK_EQ(story.fetch.stuck_offset_bytes, (uint64_t)written * SECTOR);
+	CHECK_EQ(marker_now().kind, rotting_pass);
+	CHECK_ERR(engine_read(e, data, (uint64_t)written * SECTOR, SECTOR), OXE_IO);
+
+	block_rot(written_data);
+	UNTIL(marker_now().kind == INCOMPLETE_UNKNOWN);
+	result_check(home);
+	CHECK(story.is_restored);
+}
+
+TEST(a_block_that_rots_in_the_volume_is_repaired_from_the_backup_unless_a_client_wrote_it_and_then_it_is_waited_for)
+{
+	rotting_pass = INCOMPLETE_INSTANT;
+	directed_run(rotted, VOLUME_BYTES, UINT64_MAX);
+	rotting_pass = INCOMPLETE_INSTANT_CLEANUP;
+	directed_run(rotted, VOLUME_BYTES, UINT64_MAX);
 }
 
 static void neighbour_read(void *e)

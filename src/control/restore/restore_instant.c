@@ -43,6 +43,15 @@ static void progress_note(struct instant_job *j)
 		job_progress(j->run, status.done_bytes, status.size_bytes);
 }
 
+/* The volume may have been renamed since the job opened it. */
+static const char *volume_name_now(const struct instant_job *j, struct volume_ref *v)
+{
+	char id[UUID_TEXT_LEN + 1];
+	struct node_why ignored;
+	return volume_resolve(j->r->node, uuid_format(&j->io.id, id), v, &ignored) == 0 ? v->name
+											: j->io.name;
+}
+
 /* ---- the backup ---- */
 
 static int source_answer(struct instant_job *j, int err, const struct objects_why *cause)
@@ -58,15 +67,12 @@ static int source_answer(struct instant_job *j, int err, const struct objects_wh
 static int source_absent(struct instant_job *j, const struct objects_why *cause)
 {
 	const struct job *job = job_of(j->run);
-	char id[UUID_TEXT_LEN + 1];
 	struct volume_ref v;
-	struct node_why ignored;
-	const bool is_found = volume_resolve(j->r->node, uuid_format(&j->io.id, id), &v, &ignored) == 0;
 	why_set(&j->absent_why, OXE_BUSY, "%.470s", cause->text);
 	why_hint(&j->absent_why,
 		 "put it back, or declare it lost: oxbow backup restore %s %s --instant --skip-damaged "
 		 "--target %s",
-		 document_text(job->spec, "backup"), is_found ? v.name : j->io.name, job->target);
+		 document_text(job->spec, "backup"), volume_name_now(j, &v), job->target);
 	job_waiting(j->run, &j->absent_why);
 	return OXE_BUSY;
 }
@@ -205,13 +211,15 @@ static void fetch_damaged(void *ctx, uint64_t offset_bytes, uint64_t len_bytes)
 static int fetch_try(struct instant_job *j, const struct instant_source *source, struct node_why *why)
 {
 	int err = 0;
-	if (!j->image && engine_instant_needs_source(j->engine)) {
+	/* The second pass can end without the backup, but may repair a block from it. */
+	if (!j->image && (engine_instant_needs_source(j->engine) || j->fetch.is_unreadable)) {
 		err = source_open(j, why);
-		if (err) {
+		if (err)
 			source_close(j);
+		else
+			engine_instant_source_set(j->engine, source);
+		if (err && engine_instant_needs_source(j->engine))
 			return err == OXE_CORRUPT ? OXE_IO : err;
-		}
-		engine_instant_source_set(j->engine, source);
 	}
 	err = job_turn(j->run, why);
 	if (err)
@@ -226,7 +234,20 @@ static int fetch_try(struct instant_job *j, const struct instant_source *source,
 		backup_damage_check(j->target, j->image);
 	}
 	job_turn_end(j->run);
-	if (err == OXE_CORRUPT) {
+	if (err == OXE_CORRUPT && j->fetch.is_unreadable) {
+		struct volume_ref v;
+		why_set(why, err,
+			"the volume cannot read its bytes %llu to %llu, and the backup cannot replace them, "
+			"because a client may have written them",
+			(unsigned long long)j->fetch.stuck_offset_bytes,
+			(unsigned long long)(j->fetch.stuck_offset_bytes + POOL_BLOCK_BYTES - 1));
+		why_hint(why,
+			 "write, zero or trim those 4096 bytes, or keep what the disk holds: oxbow volume "
+			 "accept-damage %s",
+			 volume_name_now(j, &v));
+		if (j->source_failures != source_failures)
+			source_close(j);
+	} else if (err == OXE_CORRUPT) {
 		why_set(why, err,
 			"the backup is damaged in bytes %llu to %llu, and a client has written only some of "
 			"them, so they can be "

@@ -59,9 +59,11 @@ struct instant_fetch {
 	uint64_t checkpoint_ns; /* [3 s] */
 	/* Set with OXE_CORRUPT and OXE_BUSY. */
 	uint64_t stuck_offset_bytes;
+	bool is_unreadable;
 };
 /* Runs both passes from the stored position and deletes the marker. After an error it can be called again. OXE_CORRUPT: everything else is fetched,
  * but a client wrote only part of the 4 KiB block at stuck_offset_bytes, and the rest of it is damaged. Only whole blocks can be lost.
+ * With is_unreadable, it is the volume that cannot read that block, and the source (which helps in either pass) could not repair it.
  * OXE_BUSY: the backup's cluster at stuck_offset_bytes is away. The position stays below it, and nothing of it is lost (V17). */
 OX_CHECKED int engine_instant_fetch(struct engine *e, struct instant_fetch *fetch);
 

@@ -5,7 +5,10 @@
  */
 #include "data/export/engine_instant_impl.h"
 
+#include "base/log.h"
 #include "base/mutant.h"
+#include "data/export/volume_cipher.h"
+#include "data/store/pool_checksums.h"
 
 #define WORKERS		   4u
 #define EXTENTS_SPAN_BYTES (16 * GiB) /* of one question, which holds up writes to that range */
@@ -20,6 +23,7 @@ struct pass {
 	uint64_t round_end_ns; /* after that, no window is begun that starts a new MiB */
 	uint64_t stuck_bytes;  /* the lowest block that can be neither fetched nor lost; or the size */
 	uint64_t away_bytes;   /* the lowest of those whose part of the backup is only away; or the size */
+	uint64_t unreadable_bytes; /* the lowest of those that the volume cannot read; or the size */
 	struct rt_group workers;
 	int err;
 };
@@ -28,6 +32,45 @@ static void pass_fail(struct pass *p, int err)
 {
 	if (!p->err)
 		p->err = err;
+}
+
+/* ---- damage in the volume itself ---- */
+
+static bool is_damage(int err)
+{
+	return err == OXE_IO || err == OXE_CORRUPT;
+}
+
+static int block_offer(void *engine, const void *data, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	struct engine *e = engine;
+	assert(len_bytes == POOL_BLOCK_BYTES);
+	return e->target.mirror ? mirror_block_offer(e->target.mirror->mirror, data, offset_bytes)
+				: vol_repair(e->vol, data, offset_bytes, len_bytes);
+}
+
+/*
+ * Returns whether a block that gave an error can be read now, perhaps with the help of `backup` (may be NULL). If not, the position stays below it.
+ *
+ * It may hold a client's write, so only its checksum can show that the backup's data belongs there. And it may become readable again, so it
+ * can neither be marked as lost, nor be left behind with its absent sectors and tombstones (V17).
+ */
+static bool block_recover(struct pass *p, const uint8_t *backup, uint8_t *scratch, uint64_t offset_bytes)
+{
+	struct engine *e = p->e;
+	if (!is_damage(instant_stored(e)->read(e, scratch, offset_bytes, POOL_BLOCK_BYTES)))
+		return true;
+	if (backup && (e->cipher ? volume_cipher_write(e->cipher, backup, offset_bytes, POOL_BLOCK_BYTES,
+						       block_offer, e)
+				 : block_offer(e, backup, offset_bytes, POOL_BLOCK_BYTES)) == 0) {
+		LOG_INFO("block.repaired", "repaired unreadable data from the backup",
+			 F_UUID("volume", &e->target.volume_id), F_U64("offset", offset_bytes),
+			 F_U64("bytes", POOL_BLOCK_BYTES));
+		return true;
+	}
+	p->unreadable_bytes = u64_min(p->unreadable_bytes, offset_bytes);
+	p->stuck_bytes = u64_min(p->stuck_bytes, offset_bytes);
+	return false;
 }
 
 /* ---- the first pass ---- */
@@ -48,6 +91,10 @@ static int cluster_lose(struct pass *p, uint8_t *scratch, uint64_t offset_bytes,
 		if (err || (extent.flags & VOL_EXTENT_LOST))
 			continue;
 		err = stored->read(e, scratch, at, POOL_BLOCK_BYTES);
+		if (is_damage(err) && !block_recover(p, NULL, scratch, at)) {
+			err = 0;
+			continue;
+		}
 		uint32_t absent_bytes = 0;
 		for (uint32_t i = 0; !err && i < POOL_BLOCK_BYTES; i += INSTANT_SECTOR_BYTES)
 			if (bytes_are_zero(scratch + i, INSTANT_SECTOR_BYTES))
@@ -75,6 +122,22 @@ static int volume_error(int err)
 	return err == OXE_CORRUPT ? OXE_IO : err == OXE_BUSY ? OXE_NOTREADY : err;
 }
 
+/* As instant_fill, past blocks that cannot be read. */
+static int fill_by_block(struct pass *p, const uint8_t *backup, uint8_t *scratch, uint64_t offset_bytes,
+			 uint64_t len_bytes)
+{
+	int err = 0;
+	for (uint64_t at = offset_bytes; !err && at < offset_bytes + len_bytes; at += POOL_BLOCK_BYTES) {
+		const uint8_t *block = backup + (at - offset_bytes);
+		err = instant_fill(p->e, block, scratch, at, POOL_BLOCK_BYTES, 0);
+		if (is_damage(err))
+			err = block_recover(p, block, scratch, at)
+				      ? instant_fill(p->e, block, scratch, at, POOL_BLOCK_BYTES, 0)
+				      : 0;
+	}
+	return err;
+}
+
 static int range_fetch(struct pass *p, uint8_t *backup, uint8_t *scratch, uint64_t offset_bytes,
 		       uint64_t len_bytes)
 {
@@ -89,6 +152,8 @@ static int range_fetch(struct pass *p, uint8_t *backup, uint8_t *scratch, uint64
 			continue;
 		instant_lock(in, &range, offset_bytes + done, step, true);
 		err = instant_fill(p->e, backup + done, scratch, offset_bytes + done, step, 0);
+		if (is_damage(err))
+			err = fill_by_block(p, backup + done, scratch, offset_bytes + done, step);
 		mirror_range_unlock(&in->ranges, &range);
 	}
 	return volume_error(err);
@@ -195,7 +260,7 @@ static int blocks_clean(struct engine *e, uint8_t *data, uint64_t offset_bytes, 
 	return err;
 }
 
-static int window_clean(struct engine *e, uint8_t *scratch, uint64_t offset_bytes, uint64_t len_bytes)
+static int range_clean(struct engine *e, uint8_t *scratch, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	struct range range;
 	int err = 0;
@@ -214,6 +279,30 @@ static int window_clean(struct engine *e, uint8_t *scratch, uint64_t offset_byte
 		}
 	}
 	mirror_range_unlock(&e->instant->ranges, &range);
+	return err;
+}
+
+static int window_clean(struct pass *p, uint8_t *scratch, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	const struct instant_source *source = p->e->instant->source;
+	int err = range_clean(p->e, scratch, offset_bytes, len_bytes);
+	if (!is_damage(err))
+		return err;
+	err = 0;
+	for (uint64_t at = offset_bytes; !err && at < offset_bytes + len_bytes; at += POOL_BLOCK_BYTES) {
+		err = range_clean(p->e, scratch, at, POOL_BLOCK_BYTES);
+		if (!is_damage(err))
+			continue;
+		/* No range is locked here, because writes never wait for the backup. */
+		uint8_t *backup = scratch + POOL_BLOCK_BYTES;
+		const int source_err =
+			source ? source->read(source->ctx, backup, at, POOL_BLOCK_BYTES) : OXE_NOTREADY;
+		if (source_err && source_err != OXE_CORRUPT)
+			source = NULL;
+		err = block_recover(p, source_err ? NULL : backup, scratch, at)
+			      ? range_clean(p->e, scratch, at, POOL_BLOCK_BYTES)
+			      : 0;
+	}
 	return err;
 }
 
@@ -262,7 +351,7 @@ static void worker_main(void *arg)
 		if (!has_window)
 			break;
 		pass_fail(p, backup ? window_fetch(p, backup, scratch, offset_bytes, len_bytes)
-				    : window_clean(p->e, scratch, offset_bytes, len_bytes));
+				    : window_clean(p, scratch, offset_bytes, len_bytes));
 		if (!p->err && p->away_bytes == p->e->instant->size_bytes && p->fetch->advanced)
 			p->fetch->advanced(p->fetch->ctx);
 	}
@@ -311,15 +400,17 @@ static int pass_run(struct engine *e, struct instant_fetch *fetch, bool is_first
 			 .is_first = is_first,
 			 .next_bytes = is_first ? in->fetched_bytes : in->cleaned_bytes,
 			 .stuck_bytes = in->size_bytes,
-			 .away_bytes = in->size_bytes};
+			 .away_bytes = in->size_bytes,
+			 .unreadable_bytes = in->size_bytes};
 	fmutex_init(&p.taking);
 	group_init(&p.workers);
-	if (is_first && in->stuck_bytes < in->size_bytes) {
+	if (in->stuck_bytes < in->size_bytes) {
 		/* Only that cluster, so that each try does not fetch everything beyond it again. */
 		uint64_t at = u64_align_down(in->stuck_bytes, POOL_CLUSTER_BYTES);
 		uint8_t *buffers = mem_alloc_aligned(RT_IO_ALIGN, 2 * POOL_CLUSTER_BYTES);
-		p.err = window_fetch(&p, buffers, buffers + POOL_CLUSTER_BYTES, at,
-				     u64_min(POOL_CLUSTER_BYTES, in->size_bytes - at));
+		uint64_t len_bytes = u64_min(POOL_CLUSTER_BYTES, in->size_bytes - at);
+		p.err = is_first ? window_fetch(&p, buffers, buffers + POOL_CLUSTER_BYTES, at, len_bytes)
+				 : window_clean(&p, buffers, at, len_bytes);
 		free(buffers);
 		if (p.stuck_bytes < in->size_bytes)
 			p.next_bytes = in->size_bytes;
@@ -340,6 +431,7 @@ static int pass_run(struct engine *e, struct instant_fetch *fetch, bool is_first
 	if (p.err)
 		return volume_error(p.err);
 	fetch->stuck_offset_bytes = in->stuck_bytes = p.stuck_bytes;
+	fetch->is_unreadable = p.stuck_bytes < p.away_bytes && p.stuck_bytes == p.unreadable_bytes;
 	in->cursor_bytes = in->size_bytes;
 	assert(in->fetched_bytes <= p.away_bytes); /* V17 */
 	return p.stuck_bytes == in->size_bytes ? 0 : p.stuck_bytes == p.away_bytes ? OXE_BUSY : OXE_CORRUPT;
@@ -363,7 +455,7 @@ int engine_instant_fetch(struct engine *e, struct instant_fetch *fetch)
 	in->are_old_tombstones_noted = true;
 	in->noted_at_flush_failures = flush_failures;
 
-	err = pass_run(e, fetch, true, flush_failures);
+	err = engine_instant_needs_source(e) ? pass_run(e, fetch, true, flush_failures) : 0;
 	if (err)
 		return err;
 
@@ -373,10 +465,10 @@ int engine_instant_fetch(struct engine *e, struct instant_fetch *fetch)
 	mirror_range_unlock(&in->ranges, &everything);
 
 	err = pass_run(e, fetch, false, flush_failures);
-	if (!err)
-		err = e->target.mirror
-			      ? mirror_layer_delete(e->target.mirror->mirror, &in->marker.snapshot_id)
-			      : snapshot_delete(e->target.pool, &in->marker.snapshot_id);
+	if (err)
+		return err;
+	err = e->target.mirror ? mirror_layer_delete(e->target.mirror->mirror, &in->marker.snapshot_id)
+			       : snapshot_delete(e->target.pool, &in->marker.snapshot_id);
 	if (err)
 		return volume_error(err);
 

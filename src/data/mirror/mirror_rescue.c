@@ -9,6 +9,7 @@
  */
 #include "base/crc32c.h"
 #include "base/log.h"
+#include "data/mirror/incomplete.h"
 #include "data/mirror/mirror_repair.h"
 #include "data/mirror/mirror_skip.h"
 
@@ -133,6 +134,34 @@ bool mirror_rescue_for_members(struct mirror *m, const struct uuid *layer_id, ui
 		mirror_pause(m, rt_now_ns(m->rt) + mirror_backoff_ns(m, tries));
 	}
 	return false;
+}
+
+int mirror_block_offer(struct mirror *m, const void *data, uint64_t offset_bytes)
+{
+	struct client_wait wait;
+	struct range range;
+	assert(data && u64_is_aligned(offset_bytes, POOL_BLOCK_BYTES));
+	int err = mirror_call_begin(m, &wait);
+	if (err)
+		return err;
+	if (offset_bytes >= m->size_bytes)
+		return mirror_call_end(m, &wait, OXE_RANGE);
+	mirror_blocks_lock(m, &range, offset_bytes, POOL_BLOCK_BYTES, false);
+	err = mirror_gate_enter(m);
+	if (!err) {
+		uint32_t unverified[VIEW_REPLICAS_MAX];
+		const uint32_t damaged = mirror_settle_sources(m, offset_bytes);
+		const uint64_t sessions = mirror_sessions_sum(m, damaged);
+		if (mirror_unverified_decide(m, damaged, NULL, offset_bytes, false, unverified) !=
+			    DECISION_OPEN ||
+		    !mirror_sessions_have_lasted(m, damaged, sessions) ||
+		    !mirror_repair(m, damaged & ~holders_of(unverified, data), NULL, data, offset_bytes,
+				   POOL_BLOCK_BYTES))
+			err = OXE_DIFFERS;
+		mirror_gate_leave(m);
+	}
+	mirror_range_unlock(&m->ranges, &range);
+	return mirror_call_end(m, &wait, err);
 }
 
 /* ---- all that a replica is about to lose ---- */
