@@ -97,6 +97,8 @@ static void decay_main(void *arg)
 		if (!r->faults_are_over && r->decayed_count < DECAYED_MAX && history_is_data(now) &&
 		    memcmp(samples[i].later, now, sizeof(now)) == 0 && is_protected(p, at, now)) {
 			block_hit(r, n, &samples[i], &samples[chance(r, count)], since_ns);
+			r->decayed[r->decayed_count - 1].was_suspect =
+				regions_have(&p->cs->suspect, region_of_page(p->cs, p->index));
 			hits++;
 		}
 		checksum_page_unpin(p);
@@ -156,7 +158,7 @@ void decay_accepted(struct run *r, const struct cluster_engine *e, const struct 
 {
 	for (uint32_t i = r->decayed_count; i-- > 0;) {
 		const struct decayed_block *d = &r->decayed[i];
-		if (d->node == n && d->incarnation != n->incarnation &&
+		if (d->node == n && (d->incarnation != n->incarnation || d->was_suspect) &&
 		    history_value(d->right) % CLUSTER_VOLUMES == e->volume->index &&
 		    history_number(d->right) * HISTORY_SECTOR_BYTES == offset_bytes) {
 			block_heal(d);

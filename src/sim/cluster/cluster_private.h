@@ -228,6 +228,7 @@ struct run {
 		uint64_t incarnation, offset_bytes;
 		uint64_t source_bytes; /* where the wrong bytes belong on the disk */
 		uint8_t right[POOL_BLOCK_BYTES], wrong[POOL_BLOCK_BYTES];
+		bool was_suspect; /* the scan after a power cut had yet to read it, so it could as well have been hit before */
 	} decayed[DECAYED_MAX];
 	uint64_t disk_errors_ns; /* when another disk began to fail requests */
 	uint32_t decayed_count;
