@@ -4,6 +4,8 @@
 #include "base/mutant.h"
 #include "data/export/engine_internal.h"
 
+#define LONG_HOLD_NS NS_PER_S /* the mirror's own waits leave time for a shorter one */
+
 struct engine_hold {
 	struct list link;
 	struct engines *set;
@@ -95,6 +97,7 @@ void engine_holds_pass(struct engine *e)
 	struct engines *set = e->set;
 	struct engine_hold *h;
 	uint64_t latest = set->holds_started;
+	const uint64_t began_ns = rt_now_ns(set->rt);
 	for (;;) {
 		struct engine_hold *last = NULL;
 		if (MUTANT(HOLD_MUTANT_WAITS_FOR_LATER))
@@ -106,6 +109,8 @@ void engine_holds_pass(struct engine *e)
 			break;
 		waitq_wait_until(&last->ended, last->until_ns);
 	}
+	if (e->target.mirror && rt_now_ns(set->rt) >= began_ns + LONG_HOLD_NS)
+		mirror_client_waited(e->target.mirror->mirror, began_ns);
 	if (MUTANT(HOLD_MUTANT_EXPIRY_UNNOTICED))
 		return;
 	list_for_each (h, &set->holds, link)

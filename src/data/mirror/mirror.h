@@ -121,6 +121,8 @@ OX_CHECKED int mirror_new(struct rt *rt, const struct mirror_options *options, s
 OX_CHECKED int mirror_wait(struct mirror *m, uint64_t deadline_ns);
 /* Somebody waits for it to serve without calling mirror_wait: a dormant engine goes on. Does not suspend. */
 void mirror_wake(struct mirror *m);
+/* A request that is about to arrive has waited elsewhere since then. That counts towards its 10 s (Progress). Does not suspend. */
+void mirror_client_waited(struct mirror *m, uint64_t since_ns);
 /* For an engine that another is to follow: requests that still come wait, those inside end, and then no region has an intent any more, so
  * that the next engine has nothing to compare. Then mirror_stop. OXE_TIMEOUT: not all of that; the next engine finds what is left. OXE_FENCED,
  * OXE_SHUTDOWN. */

@@ -58,15 +58,21 @@ static uint64_t waited_ns(const struct mirror *m)
 	return now_ns - since_ns;
 }
 
-void mirror_stall_connected(struct mirror *m)
+void mirror_client_waited(struct mirror *m, uint64_t since_ns)
 {
 	uint64_t now_ns = rt_now_ns(m->rt);
+	assert(rt_may_change(m->rt));
 	/* A host connects several queues. A short wait for the second must not hide a long one for the first. */
 	if (now_ns >= m->connect_ended_ns + RECONNECT_NS ||
-	    now_ns - m->wanted_since_ns >= m->connect_ended_ns - m->connect_began_ns) {
-		m->connect_began_ns = m->wanted_since_ns;
+	    now_ns - since_ns >= m->connect_ended_ns - m->connect_began_ns) {
+		m->connect_began_ns = since_ns;
 		m->connect_ended_ns = now_ns;
 	}
+}
+
+void mirror_stall_connected(struct mirror *m)
+{
+	mirror_client_waited(m, m->wanted_since_ns);
 	m->wanted_since_ns = 0;
 }
 

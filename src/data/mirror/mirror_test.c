@@ -2999,6 +2999,20 @@ MIRROR_TEST(3, overwrites_fit_into_a_full_pool_while_a_replica_is_offline)
 	CHECK(copy_reads_as(w, 1, VOLUME_BYTES - BLOCK, 2) && copy_reads_as(w, 2, VOLUME_BYTES - BLOCK, 2));
 }
 
+MIRROR_TEST(3, a_write_that_a_group_snapshot_has_held_waits_that_much_less_for_space)
+{
+	uint8_t data[BLOCK] = {2};
+	writes(w, 0, BLOCK, 1);
+	goes_away(w, 2);
+	w->places[1].answer[WRITE] = OXE_NOSPC;
+	const uint64_t began_ns = rt_now_ns(rt_current());
+	fiber_sleep(3 * NS_PER_S);
+	mirror_client_waited(w->m, began_ns);
+	CHECK_ERR(mirror_write(w->m, data, 0, BLOCK, 0), OXE_NOSPC);
+	const uint64_t waited_ns = rt_now_ns(rt_current()) - began_ns;
+	CHECK(waited_ns > 7 * NS_PER_S && waited_ns < 10 * NS_PER_S);
+}
+
 MIRROR_TEST(1, a_rebuild_gives_way_to_overwrites_and_ends_later)
 {
 	overwrites_all(w, 1);
