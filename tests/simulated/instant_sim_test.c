@@ -684,7 +684,7 @@ static void block_rot(const uint8_t *data)
 	CHECK(count > 0);
 }
 
-static enum incomplete_kind rotting_pass;
+static enum incomplete_kind aimed_pass;
 
 /* One block has the backup's data, and the next has a client's sector, a tombstone, and in the first pass absent sectors. */
 static void rotted(struct engine *e, uint8_t *data)
@@ -704,7 +704,7 @@ static void rotted(struct engine *e, uint8_t *data)
 	CHECK_OK(engine_write(e, written_data, (uint64_t)written * SECTOR, (uint64_t)2 * SECTOR, VOL_FUA));
 	story.has_no_job = false;
 	story.pace_ns = NS_PER_S;
-	UNTIL(marker_now().kind == rotting_pass);
+	UNTIL(marker_now().kind == aimed_pass);
 	block_rot(data);
 	block_rot(written_data);
 
@@ -712,7 +712,7 @@ static void rotted(struct engine *e, uint8_t *data)
 	CHECK_ERR(story.fetch_err, OXE_CORRUPT);
 	CHECK(story.fetch.is_unreadable);
 	CHECK_EQ(story.fetch.stuck_offset_bytes, (uint64_t)written * SECTOR);
-	CHECK_EQ(marker_now().kind, rotting_pass);
+	CHECK_EQ(marker_now().kind, aimed_pass);
 	CHECK_ERR(engine_read(e, data, (uint64_t)written * SECTOR, SECTOR), OXE_IO);
 
 	block_rot(written_data);
@@ -723,9 +723,9 @@ static void rotted(struct engine *e, uint8_t *data)
 
 TEST(a_block_that_rots_in_the_volume_is_repaired_from_the_backup_unless_a_client_wrote_it_and_then_it_is_waited_for)
 {
-	rotting_pass = INCOMPLETE_INSTANT;
+	aimed_pass = INCOMPLETE_INSTANT;
 	directed_run(rotted, VOLUME_BYTES, UINT64_MAX);
-	rotting_pass = INCOMPLETE_INSTANT_CLEANUP;
+	aimed_pass = INCOMPLETE_INSTANT_CLEANUP;
 	directed_run(rotted, VOLUME_BYTES, UINT64_MAX);
 }
 
@@ -765,6 +765,80 @@ TEST(a_slow_read_does_not_take_what_was_absent_for_zeroes)
 	world_run(1, directed_start);
 	mutant_active = 0;
 	CHECK(story.violation);
+}
+
+/* Every other block gets one sector of data and four of zeroes, so both passes rewrite it. */
+static void blocks_write_partly(void *arg)
+{
+	_Alignas(RT_IO_ALIGN) uint8_t data[2 * SECTOR] = {0};
+	struct engine *e = served(arg);
+	CHECK(e);
+	for (uint32_t s = 0; s < SECTORS_PER(MiB); s += 2 * BLOCK_SECTORS) {
+		sector_fill(data + SECTOR, s + 1, FIRST_WRITTEN);
+		CHECK_OK(engine_write(e, data, (uint64_t)s * SECTOR, sizeof(data), 0));
+		CHECK_OK(engine_zero(e, (uint64_t)(s + 2) * SECTOR, (uint64_t)3 * SECTOR, 0));
+		for (uint32_t i = 0; i < 5; i++)
+			story.sectors[s + i].possible = 1u << (i == 1 ? FIRST_WRITTEN : ZEROES);
+	}
+	CHECK_OK(flush(e));
+	engine_close(e);
+}
+
+/* Whether a disk has, perhaps only in its cache, the first block as that pass leaves it. */
+static bool is_rewritten(const struct machine *m, uint64_t at)
+{
+	uint8_t page[POOL_BLOCK_BYTES];
+	sim_disk_peek(sim_disk_find(m->sim_node, WORLD_DISK_PATH), page, sizeof(page), at);
+	return aimed_pass == INCOMPLETE_INSTANT
+		       ? !bytes_are_zero(page + (size_t)5 * SECTOR, (size_t)3 * SECTOR)
+		       : bytes_are_zero(page, SECTOR);
+}
+
+static void torn_main(void *arg)
+{
+	uint8_t sector[SECTOR];
+	uint64_t at = 0;
+	(void)arg;
+	rt_call(home->rt, volume_make, home);
+	rt_call(home->rt, blocks_write_partly, home);
+	struct machine *holder = home;
+	for (;; at += POOL_BLOCK_BYTES) {
+		if (at == DISK_BYTES) {
+			holder++;
+			at = 0;
+		}
+		sim_disk_peek(sim_disk_find(holder->sim_node, WORLD_DISK_PATH), sector, SECTOR, at + SECTOR);
+		if (sector_value(sector, 1) == FIRST_WRITTEN)
+			break;
+	}
+	fiber_spawn_big(home->rt, "job", job_main, home);
+	while (!is_rewritten(holder, at))
+		fiber_sleep(100 * NS_PER_US);
+	fiber_sleep(world_chance(5 * NS_PER_MS));
+	machines_for_each (m) {
+		sim_disk_faults(sim_disk_find(m->sim_node, WORLD_DISK_PATH))->torn_bytes = SECTOR;
+		machine_fail(m, true);
+	}
+	machines_for_each (m) {
+		machine_start(m);
+		fiber_spawn_big(m->rt, "job", job_main, m);
+	}
+	for (; !story.is_restored; fiber_sleep(100 * NS_PER_MS)) {
+		CHECK(!story.fetch.is_unreadable);
+		rt_call(primary()->rt, result_check, primary());
+	}
+	w.is_done = true;
+}
+
+TEST(a_power_cut_that_tears_the_writes_of_either_pass_costs_no_flushed_data)
+{
+	for (uint64_t seed = 0; seed < 64; seed += test_sweep_step()) {
+		story = (struct story){
+			.size_bytes = VOLUME_BYTES, .is_replicated = true, .damaged_bytes = UINT64_MAX};
+		aimed_pass = seed % 2 ? INCOMPLETE_INSTANT_CLEANUP : INCOMPLETE_INSTANT;
+		world_run(seed, torn_main);
+		CHECK_STR(story.detail, "");
+	}
 }
 
 static void abandon_later(void *e)

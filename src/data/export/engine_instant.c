@@ -105,9 +105,18 @@ int instant_fill(struct engine *e, const uint8_t *backup, uint8_t *scratch, uint
 			memset(scratch, 0, run_bytes);
 		if (err)
 			return err;
+		bool has_changed = false;
+		unsigned flags = vol_flags;
+		for (uint64_t k = 0, from = 0; k < i; from += extents[k++].len_bytes) {
+			if (!absent_replace(scratch + from, backup + done + from, extents[k].len_bytes))
+				continue;
+			has_changed = true;
+			if (!(extents[k].flags & VOL_EXTENT_ZERO))
+				flags |= instant_rewrite_flags(e);
+		}
 		/* What is there may be a client's write that is not durable yet, so VOL_FUA rewrites it. */
-		if (absent_replace(scratch, backup + done, run_bytes) || (vol_flags & VOL_FUA))
-			err = clusters_write(e, scratch, at, run_bytes, vol_flags);
+		if (has_changed || (vol_flags & VOL_FUA))
+			err = clusters_write(e, scratch, at, run_bytes, flags);
 		if (err)
 			return err;
 		done += run_bytes + (i < count ? extents[i].len_bytes : 0);

@@ -241,21 +241,29 @@ static int tombstones_find(struct engine *e, uint64_t offset_bytes, uint64_t *ru
 /* Rewrites the blocks of `data`, as just read, that hold a tombstone. Those with nothing else are zeroed, which frees them. */
 static int blocks_clean(struct engine *e, uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
-	enum action { KEEP, WRITE, ZERO } run_action = KEEP;
-	uint64_t run = 0;
-	int err = 0;
-	for (uint64_t at = 0; !err && at <= len_bytes; at += POOL_BLOCK_BYTES) {
-		enum action action = KEEP;
-		if (at < len_bytes && instant_tombstones_to_zeroes(e->instant, data + at, POOL_BLOCK_BYTES))
-			action = bytes_are_zero(data + at, POOL_BLOCK_BYTES) ? ZERO : WRITE;
-		if (action == run_action)
+	bool is_freed[INSTANT_PIECE_BYTES / POOL_BLOCK_BYTES + 1] = {0};
+	uint64_t begin = len_bytes, end = 0;
+	assert(len_bytes <= INSTANT_PIECE_BYTES);
+	for (uint64_t at = 0; at < len_bytes; at += POOL_BLOCK_BYTES) {
+		if (!instant_tombstones_to_zeroes(e->instant, data + at, POOL_BLOCK_BYTES))
 			continue;
-		if (run_action == WRITE)
-			err = instant_stored(e)->write(e, data + run, offset_bytes + run, at - run, 0);
-		else if (run_action == ZERO)
+		if (bytes_are_zero(data + at, POOL_BLOCK_BYTES)) {
+			is_freed[at / POOL_BLOCK_BYTES] = true;
+		} else {
+			begin = u64_min(begin, at);
+			end = at + POOL_BLOCK_BYTES;
+		}
+	}
+	/* One write for all of them, because it may wait for the disks twice. */
+	int err = begin < end ? instant_stored(e)->write(e, data + begin, offset_bytes + begin, end - begin,
+							 instant_rewrite_flags(e))
+			      : 0;
+	for (uint64_t at = 0, run = 0; !err && at <= len_bytes; at += POOL_BLOCK_BYTES) {
+		if (is_freed[at / POOL_BLOCK_BYTES])
+			continue;
+		if (at > run)
 			err = instant_stored(e)->zero(e, offset_bytes + run, at - run, 0);
-		run = at;
-		run_action = action;
+		run = at + POOL_BLOCK_BYTES;
 	}
 	return err;
 }

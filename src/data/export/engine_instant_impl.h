@@ -54,6 +54,12 @@ static inline const struct engine_ops *instant_stored(const struct engine *e)
 	return engine_ops_of(e);
 }
 
+/* For a write that changes stored blocks. A local volume accepts a torn block, each of whose sectors reads the same before and after. */
+static inline unsigned instant_rewrite_flags(const struct engine *e)
+{
+	return e->target.mirror ? MIRROR_WRITE_STAGGERED : 0;
+}
+
 static inline uint64_t instant_region_bytes(const struct engine_instant *in)
 {
 	return u64_align_up(u64_div_up(in->size_bytes, INSTANT_REGIONS), INSTANT_PIECE_BYTES);

@@ -56,6 +56,9 @@ bool incomplete_decode(const char *name, const struct uuid *snapshot_id, struct 
 bool mirror_is_incomplete(const struct mirror *m);
 /* Differs between engines, and after a salvage. While it stays the same, no acknowledged write is lost without a failed flush. Does not suspend. */
 uint64_t mirror_history(const struct mirror *m);
+/* A flag of mirror_write, for blocks that hold flushed data of somebody else. The write is durable on one in-sync replica before the others get
+ * it, so a power cut cannot tear a block on all of them (V19). */
+#define MIRROR_WRITE_STAGGERED (1u << 30)
 /* As vol_lose, on every replica. */
 OX_CHECKED int mirror_lose(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
 /* As vol_repair, for one block of the head that no in-sync replica can read: `data` is taken only if a stored checksum proves it (V20).

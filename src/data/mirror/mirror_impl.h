@@ -396,6 +396,7 @@ struct request {
 	uint64_t space_until_ns;	    /* for so long; 0: none did */
 	/* A write of part of a block; a replica could not read the rest of that block, and is to get all of it. */
 	bool is_partial, must_widen;
+	bool is_staggered; /* MIRROR_WRITE_STAGGERED */
 	/* LAYER_DELETE: a rebuilding replica keeps the layer for now. Its rebuild may have seen the others before they deleted it, so ask once more. */
 	bool is_left_to_rebuild;
 };

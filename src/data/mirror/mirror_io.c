@@ -429,7 +429,7 @@ static int change_inside(struct mirror *m, struct request *q)
 			return err;
 	}
 	q->is_partial = q->kind == REQUEST_WRITE && !is_whole(m, q);
-	if (must_be_durable(m)) {
+	if (must_be_durable(m) || q->is_staggered) {
 		q->flags |= VOL_FUA;
 		if (q->kind == REQUEST_TRIM && !MUTANT(299))
 			q->kind = REQUEST_ZERO; /* the same, and it knows FUA */
@@ -507,7 +507,8 @@ static int change_checked(struct mirror *m, enum request_kind kind, const void *
 			  uint64_t len_bytes, unsigned flags)
 {
 	struct change ch = {.q = {.kind = kind,
-				  .flags = flags,
+				  .flags = flags & ~MIRROR_WRITE_STAGGERED,
+				  .is_staggered = flags & MIRROR_WRITE_STAGGERED,
 				  .data = data,
 				  .offset_bytes = offset_bytes,
 				  .len_bytes = len_bytes}};
@@ -554,7 +555,7 @@ int mirror_write(struct mirror *m, const void *data, uint64_t offset_bytes, uint
 		 unsigned vol_flags)
 {
 	struct client_wait wait;
-	assert((data || len_bytes == 0) && !(vol_flags & ~(unsigned)(VOL_FUA | VOL_NO_HOLE)));
+	assert((data || len_bytes == 0) && !(vol_flags & ~(VOL_FUA | VOL_NO_HOLE | MIRROR_WRITE_STAGGERED)));
 	int err = mirror_call_begin(m, &wait);
 	if (err)
 		return err;

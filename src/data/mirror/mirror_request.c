@@ -278,6 +278,9 @@ static int ask_all(struct mirror *m, struct request *q, bool *first)
 	}
 	*first = false;
 	q->pending &= mirror_copies_in_view(m);
+	for (uint32_t i = 0; unlikely(q->is_staggered) && i < m->view.replica_count; i++)
+		if (!(q->done & mirror_copies_members(m)))
+			mirror_request_ask(m, q, mirror_copies_members(m) & 1u << i);
 	mirror_request_ask(m, q, q->pending);
 	if (MUTANT(210) && q->done)
 		q->pending &= mirror_copies_open(m);
