@@ -5,6 +5,7 @@
  * OXBOW_SEED=N runs one seed; OXBOW_SEEDS=N runs more than `make test` does.
  */
 #include "base/bytes.h"
+#include "base/log.h"
 #include "base/mutant.h"
 #include "base/test.h"
 #include "control/context/node_impl.h"
@@ -38,12 +39,18 @@ struct sector {
 	uint64_t possible, possible_after_power_loss; /* sets of values */
 	uint64_t changed_at;			      /* story.clock */
 	const struct machine *user;		      /* whose client has a request in flight */
+	bool is_unflushed;
 };
+
+/* V19: if a power cut tears a client's write on every replica, the block is an error until a user accepts it. No other block may be. */
+enum tear { TEAR_NONE, TEAR_POSSIBLE, TEAR_REPORTED };
 
 static const struct uuid volume_id = {{1, 7}};
 
 static struct story {
 	struct sector sectors[SECTORS];
+	enum tear tears[SECTORS / BLOCK_SECTORS];
+	bool has_tear_to_accept;
 	uint64_t clock, size_bytes, damaged_bytes, away_until_ns, pace_ns;
 	bool is_replicated, is_over, is_restored, has_no_job;
 	uint32_t clients[MACHINE_COUNT];
@@ -178,6 +185,30 @@ static void job_main(void *arg)
 
 /* ---- clients ---- */
 
+static void tear_note(void *ctx, const struct log_event *event)
+{
+	(void)ctx;
+	if (strcmp(event->event, "block.undecided") != 0)
+		return;
+	CHECK_STR(event->fields[1].key, "offset");
+	const uint64_t block = event->fields[1].u64 / POOL_BLOCK_BYTES;
+	if (story.tears[block] == TEAR_NONE)
+		violate("torn", "block %llu is undecided, but no client's write to it met a power cut",
+			(unsigned long long)block);
+	story.tears[block] = TEAR_REPORTED;
+	story.has_tear_to_accept = true;
+}
+
+static bool is_wrong_error(int err, uint32_t first, uint32_t count)
+{
+	for (uint32_t s = first; err == OXE_IO && s < first + count; s++)
+		if (story.tears[s / BLOCK_SECTORS] == TEAR_REPORTED) {
+			story.has_tear_to_accept = true;
+			return false;
+		}
+	return err && !engine_is_lost(err);
+}
+
 static void read_check(struct engine *e, uint8_t *data, uint32_t first, uint32_t count, int *err)
 {
 	bool may_fail = false;
@@ -220,8 +251,10 @@ static int flush(struct engine *e)
 	uint64_t began_at = ++story.clock;
 	int err = engine_flush(e);
 	for (struct sector *s = story.sectors; !err && s < story.sectors + SECTORS; s++)
-		if (s->changed_at < began_at)
+		if (s->changed_at < began_at) {
 			s->possible_after_power_loss = s->possible;
+			s->is_unflushed = false;
+		}
 	return err;
 }
 
@@ -245,6 +278,7 @@ static int change(struct engine *e, enum engine_op op, uint8_t *data, uint32_t f
 		s->possible |= (uint64_t)1 << values[i];
 		s->possible_after_power_loss |= s->possible;
 		s->changed_at = UINT64_MAX;
+		s->is_unflushed = true;
 	}
 	int err = op == ENGINE_WRITE  ? engine_write(e, data, offset_bytes, len_bytes, flags)
 		  : op == ENGINE_ZERO ? engine_zero(e, offset_bytes, len_bytes, flags)
@@ -253,6 +287,7 @@ static int change(struct engine *e, enum engine_op op, uint8_t *data, uint32_t f
 		struct sector *s = &story.sectors[first + i];
 		s->possible = (uint64_t)1 << values[i];
 		s->changed_at = ++story.clock;
+		s->is_unflushed = !flags;
 		if (flags)
 			s->possible_after_power_loss = s->possible;
 	}
@@ -323,7 +358,7 @@ static void client_main(void *arg)
 					     data, first, count);
 			for (uint32_t s = first; s < first + count; s++)
 				story.sectors[s].user = NULL;
-			if (err && !engine_is_lost(err))
+			if (is_wrong_error(err, first, count))
 				violate("error", "request %llu at sector %u: %s", (unsigned long long)kind,
 					first, err_name(err));
 			seen.requests++;
@@ -385,6 +420,9 @@ static void machine_fail(struct machine *m, bool loses_power)
 			s->user = NULL;
 		if (loses_power)
 			s->possible |= s->possible_after_power_loss;
+		enum tear *tear = &story.tears[(s - story.sectors) / BLOCK_SECTORS];
+		if (loses_power && s->is_unflushed && *tear == TEAR_NONE)
+			*tear = TEAR_POSSIBLE;
 	}
 }
 
@@ -448,9 +486,9 @@ static void result_check(void *arg)
 					? BLOCK_SECTORS
 					: (uint32_t)u64_min(SECTORS_PER(POOL_CLUSTER_BYTES), SECTORS - s);
 			read_check(e, data, s, count, &err);
+			if (is_wrong_error(err, s, count))
+				violate("error", "the restored volume cannot be read: %s", err_name(err));
 		}
-		if (err && !engine_is_lost(err))
-			violate("error", "the restored volume cannot be read: %s", err_name(err));
 		story.is_restored = !err;
 		free(data);
 	}
@@ -468,6 +506,21 @@ static struct incomplete marker_now(void)
 				: volume_resolve(m->node, "v", &ref, &why) == 0)
 		(void)engines_incomplete_get(m->engines, &volume_id, &marker);
 	return marker;
+}
+
+/* Each sector of an accepted block must still be one that the model allows. */
+static void tears_accept(void)
+{
+	if (story.fetch.is_unreadable &&
+	    is_wrong_error(OXE_IO, SECTORS_PER(story.fetch.stuck_offset_bytes), 1))
+		violate("error", "the job cannot read sector %u",
+			SECTORS_PER(story.fetch.stuck_offset_bytes));
+	if (!story.has_tear_to_accept)
+		return;
+	(void)world_call_end(world_call_begin(primary(), "POST", "/v1/volumes/v/accept-damage", NULL),
+			     sim_now_ns(w.sim) + 5 * NS_PER_S, NULL);
+	fiber_sleep(5 * NS_PER_S);
+	story.has_tear_to_accept = false;
 }
 
 static void director_main(void *arg)
@@ -493,7 +546,9 @@ static void director_main(void *arg)
 		fault();
 	}
 	uint64_t deadline_ns = sim_now_ns(w.sim) + 300 * NS_PER_S;
-	UNTIL(marker_now().kind == INCOMPLETE_UNKNOWN || sim_now_ns(w.sim) > deadline_ns);
+	for (; marker_now().kind != INCOMPLETE_UNKNOWN && sim_now_ns(w.sim) <= deadline_ns;
+	     fiber_sleep(5 * NS_PER_MS))
+		tears_accept();
 	story.is_over = true;
 	UNTIL(story.clients[0] + story.clients[1] + story.clients[2] == 0 || sim_now_ns(w.sim) > deadline_ns);
 	if (world_chance(2)) {
@@ -504,8 +559,10 @@ static void director_main(void *arg)
 			work_start(m); /* the marker's deletion may not have been durable yet */
 		}
 	}
-	for (; !story.is_restored && sim_now_ns(w.sim) < deadline_ns; fiber_sleep(100 * NS_PER_MS))
+	for (; !story.is_restored && sim_now_ns(w.sim) < deadline_ns; fiber_sleep(100 * NS_PER_MS)) {
+		tears_accept();
 		rt_call(primary()->rt, result_check, primary());
+	}
 	if (!story.is_restored)
 		violate("progress", "the restore did not end: %s", err_name(story.fetch_err));
 	w.is_done = true;
@@ -518,6 +575,7 @@ static void world_run(uint64_t seed, void (*director)(void *arg))
 		story.sectors[s].possible = story.sectors[s].possible_after_power_loss = (uint64_t)1
 											 << backup_value(s);
 	fiber_spawn_big(sim_node_rt(host), "director", director, NULL);
+	log_sink_set(tear_note, NULL, LOG_LEVEL_WARN);
 	world_end(host);
 }
 
@@ -560,7 +618,7 @@ TEST(each_planted_bug_is_caught)
 		{"a write stores zero sectors as they are", INSTANT_MUTANT_WRITE_KEEPS_ZEROES, 1},
 		{"a zero or trim leaves no tombstones", INSTANT_MUTANT_ZERO_WITHOUT_TOMBSTONES, 1},
 		{"the fetch overwrites what is there", INSTANT_MUTANT_FETCH_OVERWRITES, 1},
-		{"the fetch does not lock its range", INSTANT_MUTANT_NO_RANGE_LOCK, 15},
+		{"the fetch does not lock its range", INSTANT_MUTANT_NO_RANGE_LOCK, 22},
 		{"the position counts without being stored", INSTANT_MUTANT_POSITION_NOT_STORED, 1},
 		{"an earlier primary's tombstones are left", INSTANT_MUTANT_FORGETS_OLD_TOMBSTONES, 1},
 		{"absent ranges are reported as holes", INSTANT_MUTANT_ABSENT_IS_A_HOLE, 1},
