@@ -184,6 +184,20 @@ def the_rest_of_a_damaged_volume_is_saved_and_the_backup_says_what_it_lacks():
         expect_backups(node, {"db@two": disk.digest()}, node.folder)
 
 
+def a_schedule_whose_target_is_made_read_only_is_failing():
+    with site() as node:
+        scheduled(node)
+        run(node, "s")
+        node.oxbow("target", "update", "t", "--read-only")
+        refused(node, "target t is read-only", "status", "--check")
+        expect(metric(node, "oxbow_schedule_volumes", schedule="s", state="failing") == 1, "the metric")
+        node.oxbow("schedule", "pause", "s")
+        text_of(node, "status", "--check")
+        node.oxbow("schedule", "resume", "s")
+        node.oxbow("target", "update", "t", "--read-write")
+        text_of(node, "status", "--check")
+
+
 def a_schedule_whose_volumes_are_gone_is_failing():
     with site() as node:
         scheduled(node)
@@ -205,6 +219,7 @@ TESTS = (
     a_check_that_fails_fails_the_status_until_one_succeeds,
     retention_spares_what_a_stopped_restore_or_a_standby_needs,
     the_rest_of_a_damaged_volume_is_saved_and_the_backup_says_what_it_lacks,
+    a_schedule_whose_target_is_made_read_only_is_failing,
     a_schedule_whose_volumes_are_gone_is_failing,
 )
 

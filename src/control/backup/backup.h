@@ -76,6 +76,8 @@ struct backup_target {
 /* By name or id; "": the only one. OXE_NOENT, OXE_INVAL: there are several. Does not suspend. */
 OX_CHECKED int backup_target_resolve(struct backups *b, const char *name, char out[POOL_NAME_MAX + 1],
 				     struct node_why *why);
+/* OXE_ROFS. Does not suspend. */
+OX_CHECKED int target_writable_check(struct backups *b, const char *name, struct node_why *why);
 /* With the stored credentials and passphrase; a repository other than the registered one is refused. With a `run`, calls wait for the
  * target longer, and are aborted when that job must stop (this uses job_on_stop). Without one they give up in time for an API reply. */
 OX_CHECKED int backup_target_open(struct backups *b, const char *name, struct job_run *run,

@@ -69,8 +69,6 @@ void target_leave(struct open_target *t); /* NULL is harmless */
 int target_failed(const struct open_target *t, int err, const struct objects_why *said, struct node_why *why);
 /* Runs `fn` in a fiber with a big stack, and waits for it: for what the repository calls back from its own fibers. */
 int target_call_big(struct backups *b, int (*fn)(void *ctx), void *ctx);
-/* OXE_ROFS. Does not suspend. */
-OX_CHECKED int target_writable_check(struct backups *b, const char *name, struct node_why *why);
 
 /* For backup_target_change.c. The first three do not suspend. */
 #define TARGET_TIMEOUT_MAX_S 3600u

@@ -198,12 +198,19 @@ bool schedule_status_get(struct schedules *ss, const struct schedule *s, const s
 	enum run_due due = schedule_run_due(s, clock, out->selected_ms, run);
 	bool cannot_go_on = due != DUE_NOTHING && is_blocked(ss, s, v, run);
 	bool is_retried = run->state == RUN_RETRYING && !s->is_paused;
-	out->health = cannot_go_on || run->is_failing || (run->state == RUN_RETRYING && !is_retried)
-			      ? SCHEDULE_FAILING
-		      : due == DUE_RESUME || is_retried ? SCHEDULE_RUNNING
-		      : due != DUE_NOTHING		? SCHEDULE_QUEUED
-		      : run->state == RUN_NONE		? SCHEDULE_NEW
-							: SCHEDULE_OK;
+	struct node_why why;
+	bool is_read_only = s->action == SCHEDULE_BACKUP && !s->is_paused &&
+			    target_writable_check(ss->backups, s->target, &why) != 0;
+	if (is_read_only)
+		snprintf(run->message, sizeof(run->message), "target %s is read-only; %s", s->target,
+			 why.hint);
+	out->health =
+		cannot_go_on || is_read_only || run->is_failing || (run->state == RUN_RETRYING && !is_retried)
+			? SCHEDULE_FAILING
+		: due == DUE_RESUME || is_retried ? SCHEDULE_RUNNING
+		: due != DUE_NOTHING		  ? SCHEDULE_QUEUED
+		: run->state == RUN_NONE	  ? SCHEDULE_NEW
+						  : SCHEDULE_OK;
 	bool is_unclaimed = schedule_request_is_open(s, out->selected_ms, run);
 	bool is_under_way =
 		run->slot_s == s->request_s && (due == DUE_RESUME || (is_retried && !run->is_failing));
