@@ -12,7 +12,8 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
-from backup.backup_site import Disk, events, expect_backups, job_end, listed, packs, refused, site, text_of  # noqa: E402
+from backup.backup_site import Disk, events, expect_backups, job_end, job_when, listed, packs, refused, site, text_of  # noqa: E402
+from backup.restore_test import marked_mib, unthrottle  # noqa: E402
 from backup.schedule_test import NEVER, metric, results, run  # noqa: E402
 from harness import KIB, MIB, expect, wait_until  # noqa: E402
 
@@ -64,6 +65,28 @@ def rot_that_a_restore_meets_fails_the_status_and_is_not_built_on():
             node.oxbow("backup", "restore", "db", "copy", *options)
             wait_until(lambda: "db has 1 damaged backup" in node.oxbow("status", check=False).stdout, f"damage, {options}", 60, 0.05)
             expect_backups(node, {f"db@{run(node, 's')['p/db']}": disk.digest()}, node.folder)
+
+
+def rot_that_an_instant_restore_meets_around_an_outage_of_its_target_is_recorded():
+    with site() as node:
+        scheduled(node, "--verify", "0", size_bytes=8 * MIB)
+        run(node, "s")
+        with open(largest_pack(node), "r+b") as pack:
+            for at in (100 * KIB, 7 * MIB + 100 * KIB):
+                pack.seek(at)
+                pack.write(b"rot!")
+        job = node.oxbow("backup", "restore", "db", "copy", "--instant", "--limit", "256K")["id"]
+        wait_until(lambda: marked_mib(node, "copy"), "a position beyond the first damage", 60, 0.05)
+        path = largest_pack(node)
+        os.link(path, node.folder + ".pack")
+        os.symlink(path, node.folder + ".loop")
+        os.replace(node.folder + ".loop", path)  # an error that makes the job open the backup again
+        job_when(node, job, lambda j: "symbolic links" in (j["message"] or ""), "the outage")
+        os.replace(node.folder + ".pack", path)
+        unthrottle(node, job)
+        expect(job_end(node, job)["result"]["damaged_bytes"] == 128 * KIB, "the restore did not meet both")
+        backup, = node.oxbow("backup", "list")["backups"]
+        expect(backup["damaged_bytes"] == 128 * KIB, f"{backup}")
 
 
 def damaged_backups_of_a_deleted_volume_are_not_said_to_heal():
@@ -214,6 +237,7 @@ def a_schedule_whose_volumes_are_gone_is_failing():
 TESTS = (
     a_backup_sends_again_what_has_vanished_or_rotted_in_the_target,
     rot_that_a_restore_meets_fails_the_status_and_is_not_built_on,
+    rot_that_an_instant_restore_meets_around_an_outage_of_its_target_is_recorded,
     damaged_backups_of_a_deleted_volume_are_not_said_to_heal,
     a_target_that_is_rolled_back_fails_the_status_until_the_next_backup,
     a_check_that_fails_fails_the_status_until_one_succeeds,

@@ -30,7 +30,8 @@ struct instant_job {
 	struct node_why absent_why; /* of the last read whose data was absent */
 	struct image_range absent;  /* that data, until it is read again or the pass ends */
 	uint64_t source_failures;
-	uint64_t checked_bytes; /* of the backup's damage, so that retries do not check it again */
+	struct image_range damage_seen; /* by the image that was open before */
+	uint64_t checked_bytes;		/* of the backup's damage, so that retries do not check it again */
 	bool has_logged_damage, is_over;
 	struct waitq ended;
 	struct rt_group watcher;
@@ -148,8 +149,12 @@ static int source_open(struct instant_job *j, struct node_why *why)
 	err = restore_call_begin(&j->reader, OPENING_BYTES, &call);
 	if (!err)
 		err = target_image_open(j->target->target, &volume_id, &backup_id, &j->image, &cause);
-	if (!err)
+	if (!err) {
 		restore_reader_used(&j->reader, j->image);
+		/* The target's error may have kept that damage from being recorded, and the fetch is past it. */
+		j->image->damage_seen = j->damage_seen;
+		j->checked_bytes = 0;
+	}
 	restore_call_end(&call);
 	return restore_target_failed(j->run, err, &cause, why);
 }
@@ -161,6 +166,8 @@ static void source_close(struct instant_job *j)
 	restore_reader_closing(&j->reader);
 	engine_instant_source_set(j->engine, NULL);
 	restore_reader_closed(&j->reader);
+	if (j->image && !j->image->damage_seen.may_return)
+		j->damage_seen = j->image->damage_seen;
 	image_close(j->image);
 	backup_target_close(j->target);
 	j->image = NULL;
