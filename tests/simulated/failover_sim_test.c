@@ -806,6 +806,30 @@ TEST(a_former_primary_does_not_wait_for_its_hung_disk_before_it_can_serve_again)
 	story_run(hung_close_story, 4);
 }
 
+static void stale_list_story(void)
+{
+	char *list = NULL;
+	volume_make("a,b,c");
+	fiber_sleep(SETTLE_NS); /* an idle primary seldom pings its replicas */
+	a->is_cut_from_metastore = true;
+	machine_faults_set(a);
+	move("{\"node\":\"c\"}");
+	AWAIT(SETTLE_NS, in_sync_on(c));
+	CHECK_EQ(
+		world_call_end(world_call_begin(c, "POST", "/v1/volumes/v/snapshots", "{\"name\":\"fresh\"}"),
+			       UINT64_MAX, NULL),
+		201);
+	int status = world_call_end(world_call_begin(a, "GET", "/v1/volumes/v/snapshots", NULL), UINT64_MAX,
+				    &list);
+	CHECK(status != 200 || strstr(list, "fresh"));
+	free(list);
+}
+
+TEST(a_former_primary_does_not_answer_with_its_old_list_of_snapshots)
+{
+	story_run(stale_list_story, 4);
+}
+
 /* The open waits for b's disk, and its answer is lost. */
 static void lost_open_story(void)
 {

@@ -92,7 +92,9 @@ int snapshots_list(struct call *c)
 int volume_snapshots_list(struct call *c)
 {
 	struct snapshot_list l = {.c = c, .list = js_array()};
-	int err = node_snapshot_walk(c->api->node, param(c, 0), push_snapshot, &l, &c->why);
+	int err = node_volume_primary_check(c->api->node, param(c, 0), &c->why);
+	if (!err)
+		err = node_snapshot_walk(c->api->node, param(c, 0), push_snapshot, &l, &c->why);
 	result_list(c, "snapshots", l.list);
 	return err;
 }

@@ -410,6 +410,21 @@ static void copy_ask(struct copy *c)
 		mirror_kick(c->m); /* reads may wait for the lease */
 }
 
+bool mirror_is_deposed(struct mirror *m, uint64_t deadline_ns)
+{
+	const uint64_t asked_ns = rt_now_ns(m->rt);
+	group_add(&m->fibers, 1); /* mirror_close waits for it */
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		m->copies[i]->ask_now |= m->copies[i]->session == MIRROR_OPEN;
+	mirror_kick(m);
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		while (!mirror_over(m) && ((mirror_copies_members(m) & mirror_copies_open(m)) >> i & 1) &&
+		       m->copies[i]->heard_ns < asked_ns && rt_now_ns(m->rt) < deadline_ns)
+			mirror_pause(m, rt_now_ns(m->rt) + NS_PER_MS); /* a ping's answer wakes nobody */
+	group_done(&m->fibers);
+	return m->was_fenced;
+}
+
 static void copy_fiber(void *arg)
 {
 	struct copy *c = arg;

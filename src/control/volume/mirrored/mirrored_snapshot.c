@@ -9,6 +9,8 @@
 
 #include <stdio.h>
 
+#define PING_NS (250 * NS_PER_MS) /* a list should be prompt while a node is down */
+
 /* ---- finding one ----------------------------------------------------------------------------------------------------- */
 
 struct layer_search {
@@ -226,6 +228,19 @@ int mirrored_snapshot_usage(struct node *n, const char *ref, struct node_snapsho
 	err = mirrored_engine_said(why, err, v->name, "count the snapshot usage of");
 	snapshot_describe(v, &layer, out);
 	return mirrored_engine_leave(v, err);
+}
+
+int node_volume_primary_check(struct node *n, const char *ref, struct node_why *why)
+{
+	const struct fact_volume *f = mirrored_by_ref(n, ref);
+	struct mirrored *v = f ? mirrored_find(n, &f->id) : NULL;
+	if (!v || !v->mirror)
+		return 0;
+	const struct uuid id = v->id;
+	if (!mirror_is_deposed(v->mirror, rt_now_ns(n->options.rt) + PING_NS))
+		return 0;
+	int err = mirrored_engine_enter(n, &id, &v, why);
+	return err ? err : mirrored_engine_leave(v, 0);
 }
 
 struct snapshot_walk {
