@@ -278,6 +278,10 @@ def damage_names_its_range_and_can_be_left_as_unreadable_blocks():
             expect(f"bytes {first} to {last}" in said, said)
             node.kill()
             node.start()
+            wait_until(lambda n=name: node.oxbow("volume", "scrub", n, check=False).returncode == 0, "a scrub")
+            wait_until(lambda n=name: node.api.volume(n)["scrub"]["unreadable_bytes"], "the scrub's result")
+            said = text_of(node, "volume", "why", name)
+            expect("damaged blocks" in said and "accept-damage" not in said, said)
             with client_of(node, name) as client:
                 rest = client.pread(first, 0) + client.pread(4 * MIB - last - 1, last + 1)
                 expect(rest == disk.content[:first] + disk.content[last + 1:], "the rest is wrong")

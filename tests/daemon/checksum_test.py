@@ -237,6 +237,7 @@ def a_local_volume_is_scrubbed_by_itself_and_its_damage_is_listed_and_can_be_acc
         expect(scrub["last_result"] == "damaged" and scrub["damaged_ranges"] == ranges, f"the scrub found {scrub}")
         why = said(daemon, "volume", "why", "db")
         expect("db is degraded" in why and f"db@old: 4 KiB at offset {7 * BLOCK}, unreadable" in why, f"why says {why}")
+        expect("oxbow volume accept-damage" in why, f"why says {why}")
         expect(re.search(r"Last scrub.*8 KiB unreadable", said(daemon, "volume", "show", "db")), "show lacks the result")
         expect(re.search(r"oxbow_scrub_unreadable_bytes{.*} 8192", daemon.api.call("GET", "/metrics")["text"]), "no metric has it")
 

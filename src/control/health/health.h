@@ -156,6 +156,7 @@ struct volume_health_facts {
 	bool has_heartbeat;    /* the primary; so although it is unreachable from here, it may be serving */
 	bool serves, is_damaged, replicas_differ;
 	bool has_unreadable_blocks; /* as a scrub, a read or a rebuild found */
+	bool has_nothing_to_accept; /* no disk holds data for those that the last scrub found */
 	bool is_open;		    /* a local volume, by a client */
 	const char *missing_key;    /* the id of the master key that its primary lacks; may be NULL */
 	enum volume_wait wait;

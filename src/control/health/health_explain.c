@@ -438,6 +438,12 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 			PUT(out->command, "oxbow replica list %s", f->ref);
 			break;
 		}
+		if (f->has_nothing_to_accept) {
+			PUT(out->advice, "No disk holds their data. Overwrite them or restore a backup, and "
+					 "delete the snapshots that have them. Then check the volume again");
+			PUT(out->command, "oxbow volume scrub %s", f->ref);
+			break;
+		}
 		PUT(out->advice, "Overwrite those blocks, delete the snapshots that have them and scrub, or "
 				 "restore a backup. If the volume has "
 				 "an origin or clones, "

@@ -97,6 +97,7 @@ static int layer_scrub(struct scrub_run *run, const struct replica_layer *layer,
 		if (!step.len_bytes)
 			break;
 		run->result.accepted_bytes += step.accepted_bytes;
+		run->result.absent_bytes += step.lost_bytes;
 		for (uint64_t left = step.damaged; left; left &= left - 1)
 			damage_add(run, layer->name,
 				   step.offset_bytes + (uint64_t)__builtin_ctzll(left) * POOL_BLOCK_BYTES,

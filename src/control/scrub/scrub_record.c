@@ -52,6 +52,7 @@ void scrub_record_decode(const struct js *value, struct scrub_record *out)
 		.last = {.repaired_bytes = document_u64(value, "repaired_bytes"),
 			 .accepted_bytes = document_u64(value, "accepted_bytes"),
 			 .unreadable_bytes = document_u64(value, "unreadable_bytes"),
+			 .absent_bytes = document_u64(value, "absent_bytes"),
 			 .differing_bytes = document_u64(value, "differing_bytes"),
 			 .request_ms = document_u64(value, "request_ms"),
 			 .replicas = document_u64(value, "replicas")},
@@ -101,6 +102,8 @@ struct js *scrub_record_encode(const struct scrub_record *r)
 	js_set_u64(o, "request_ms", r->last.request_ms);
 	js_set_u64(o, "replicas", r->last.replicas);
 	js_set(o, "ranges", scrub_ranges_encode(&r->last));
+	if (r->last.absent_bytes)
+		js_set_u64(o, "absent_bytes", r->last.absent_bytes);
 	if (r->has_lost_blocks)
 		js_set_bool(o, "has_lost_blocks", true);
 	if (r->wants_scrub)

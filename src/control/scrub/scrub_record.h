@@ -38,6 +38,8 @@ struct scrub_range {
 /* A block that several snapshots share counts once for each. */
 struct scrub_result {
 	uint64_t repaired_bytes, accepted_bytes, unreadable_bytes, differing_bytes;
+	uint64_t
+		absent_bytes; /* of the unreadable ones, at least so many are only marked as lost, and cannot be accepted */
 	uint64_t request_ms; /* the latest request of a pool that it answers (struct fact_pool) */
 	uint64_t replicas;   /* a hash of the pools that it compared */
 	uint32_t range_count;

@@ -127,6 +127,7 @@ static void result_take(struct scrub_result *r, const struct mirror *m, const st
 {
 	r->accepted_bytes = s->accepted_bytes;
 	r->unreadable_bytes = s->lost_bytes;
+	r->absent_bytes = s->may_be_accepted ? 0 : s->lost_bytes;
 	r->differing_bytes = s->left_bytes - s->lost_bytes;
 	for (const struct mirror_finding *f = s->findings; f < s->findings + s->finding_count; f++) {
 		struct scrub_range range = {.offset_bytes = f->offset_bytes,

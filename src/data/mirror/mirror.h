@@ -326,6 +326,7 @@ struct mirror_scrub_status {
 		repaired_bytes; /* in snapshots not before the copies that are filled anew are members again */
 	uint64_t left_bytes;	/* of those that differed: no repair was made, or is under way */
 	uint64_t lost_bytes;	/* of those left: no member can read them */
+	bool may_be_accepted;	/* not all of those are only marked as lost (vol_lose) */
 	uint64_t accepted_bytes; /* see scrub_options */
 	struct scrub_position position;
 	uint32_t finding_count; /* the first ones, and those that are left before others; all are logged */

@@ -221,6 +221,14 @@ static struct mirror_finding *slot_take(struct mirror_scrub_status *st, const st
 static void tell(struct scrub *s, const struct mirror_finding *f)
 {
 	struct mirror_scrub_status *st = &s->m->scrub.status;
+	for (uint32_t i = 0; f->is_lost && !st->may_be_accepted && i < s->m->view.replica_count; i++) {
+		struct copy *c = s->m->copies[i];
+		assert(s->m->inside > 0);
+		if (s->members >> i & 1)
+			st->may_be_accepted = c->session != MIRROR_OPEN ||
+					      mirror_may_read_yet(c, s->layer ? &s->layer->id : NULL,
+								  f->offset_bytes, f->len_bytes, OXE_IO);
+	}
 	st->differed_bytes += f->len_bytes;
 	st->lost_bytes += f->is_lost ? f->len_bytes : 0;
 	if (f->is_lost)

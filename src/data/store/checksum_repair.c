@@ -390,9 +390,12 @@ static int window_verify(struct vol *vol, struct pool_verify *v, uint8_t *buffer
 	v->len_bytes = len_bytes;
 	if (is_damage(err)) /* a layer cannot say what it has, but those above it may have some blocks */
 		return extent_verify(vol, v, v->offset_bytes, len_bytes, buffer);
-	for (size_t i = 0; !err && i < count; i++)
-		if (extent_is_read(&extents[i], since_id))
-			err = extent_verify(vol, v, extents[i].offset_bytes, extents[i].len_bytes, buffer);
+	for (size_t i = 0; !err && i < count; i++) {
+		if (!extent_is_read(&extents[i], since_id))
+			continue;
+		err = extent_verify(vol, v, extents[i].offset_bytes, extents[i].len_bytes, buffer);
+		v->lost_bytes += extents[i].flags & VOL_EXTENT_LOST ? extents[i].len_bytes : 0;
+	}
 	if (!err && !v->read_bytes &&
 	    vol_extents(vol, since_id, v->offset_bytes, u64_min(left_bytes, SKIP_BYTES), extents, 1,
 			&count) == 0 &&
@@ -407,7 +410,7 @@ int pool_verify_step(struct pool *pool, const struct uuid *id, struct pool_verif
 	uint8_t *buffer = io_alloc(POOL_VERIFY_BLOCKS * POOL_BLOCK_BYTES);
 	if (!buffer)
 		return OXE_NOMEM;
-	v->len_bytes = v->read_bytes = v->accepted_bytes = v->damaged = 0;
+	v->len_bytes = v->read_bytes = v->accepted_bytes = v->damaged = v->lost_bytes = 0;
 	fmutex_lock(&pool->control);
 	struct vol *counted;
 	int err = vol_open(pool, id, &counted);

@@ -52,7 +52,8 @@ struct pool_verify {
 
 	uint64_t len_bytes; /* that the step has covered; 0: offset_bytes is at the end */
 	uint64_t read_bytes, accepted_bytes;
-	uint64_t damaged; /* bit n: the nth block from offset_bytes cannot be read */
+	uint64_t damaged;    /* bit n: the nth block from offset_bytes cannot be read */
+	uint64_t lost_bytes; /* of those: only marked as lost (vol_lose) */
 };
 /* Opens no handle, so it makes no deletion fail. OXE_NOENT. */
 OX_CHECKED int pool_verify_step(struct pool *pool, const struct uuid *id, struct pool_verify *v);

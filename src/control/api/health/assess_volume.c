@@ -380,6 +380,8 @@ static struct subject *subject_new(const struct survey *s, const struct js *volu
 	struct scrub_record scrub;
 	scrub_record_load(s->api->node, &v->id, &scrub);
 	v->facts.has_unreadable_blocks |= scrub.last.unreadable_bytes != 0 || scrub.has_lost_blocks;
+	v->facts.has_nothing_to_accept =
+		scrub.last.absent_bytes && scrub.last.absent_bytes == scrub.last.unreadable_bytes;
 	v->facts.replicas_differ |= scrub.last.differing_bytes != 0;
 	v->facts.keeps_restarting = facts && facts_keeps_restarting(facts, &v->primary_id);
 	v->facts.has_heartbeat = s->metastore_reachable && node_is_alive(s->api->node, &v->primary_id);
