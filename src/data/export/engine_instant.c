@@ -246,7 +246,7 @@ void engine_instant_source_set(struct engine *e, const struct instant_source *so
 	struct engine_instant *in = e->instant;
 	assert(!source || !in->source);
 	in->source = source;
-	if (!engine_instant_needs_source(e)) /* it may repair blocks beyond the one that is stuck */
+	if (in->fetched_bytes == in->size_bytes) /* it may repair blocks beyond the one that is stuck */
 		in->stuck_bytes = in->size_bytes;
 	waitq_wake_all(&in->source_changed);
 	if (!source)
