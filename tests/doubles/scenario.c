@@ -4,6 +4,9 @@
 #include "base/mutant.h"
 
 #include <stdarg.h>
+#include <stdio.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
 #define WORDS	    (POOL_BLOCK_BYTES / sizeof(uint64_t))
 #define FAULT_BITS  16u
@@ -186,6 +189,22 @@ static void seed_play(void (*plot)(void), uint64_t seed, bool is_sweep)
 	js_free(scenario.json);
 }
 
+/* A simulated process that is killed frees nothing, so the thousands of seeds of a full sweep would exhaust the memory of one real process. */
+static void seed_play_apart(void (*plot)(void), uint64_t seed)
+{
+	int status;
+	fflush(NULL);
+	const pid_t child = fork();
+	if (child == 0) {
+		seed_play(plot, seed, true);
+		exit(0);
+	}
+	CHECK(child > 0 && waitpid(child, &status, 0) == child);
+	if (status != 0)
+		test_fail(__FILE__, __LINE__, "OXBOW_SEED=%llu: wait status %#x", (unsigned long long)seed,
+			  (unsigned)status);
+}
+
 /* A run without a fault counts the moments. A sample has each fault once, and spreads those over the moments. Ends if a planted bug is caught. */
 static void moments_sweep(void (*plot)(void), uint64_t first_seed, enum fault faults, bool is_sample)
 {
@@ -196,7 +215,9 @@ static void moments_sweep(void (*plot)(void), uint64_t first_seed, enum fault fa
 	for (uint32_t bit = 0, turn = 0; bit < FAULT_BITS; turn += faults >> bit++ & 1)
 		for (uint32_t moment = 0; (faults >> bit & 1) && moment < count && !play.failed_check;
 		     moment++)
-			if (!is_sample || moment == (2 * turn + 1) * count / (2 * fault_count))
+			if (!is_sample && !is_catching)
+				seed_play_apart(plot, first_seed + moment * FAULT_BITS + bit);
+			else if (!is_sample || moment == (2 * turn + 1) * count / (2 * fault_count))
 				seed_play(plot, first_seed + moment * FAULT_BITS + bit, true);
 }
 
