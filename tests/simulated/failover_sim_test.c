@@ -806,6 +806,13 @@ TEST(a_former_primary_does_not_wait_for_its_hung_disk_before_it_can_serve_again)
 	story_run(hung_close_story, 4);
 }
 
+/* As a primary does that hands the volume over, before it has the metastore's answer. */
+static void engine_stop_main(void *arg)
+{
+	(void)arg;
+	mirror_stop(mirrored_find(a->node, &spec.id)->mirror);
+}
+
 static void stale_list_story(void)
 {
 	char *list = NULL;
@@ -819,6 +826,8 @@ static void stale_list_story(void)
 		world_call_end(world_call_begin(c, "POST", "/v1/volumes/v/snapshots", "{\"name\":\"fresh\"}"),
 			       UINT64_MAX, NULL),
 		201);
+	if (variant % 2)
+		rt_call(a->rt, engine_stop_main, NULL);
 	int status = world_call_end(world_call_begin(a, "GET", "/v1/volumes/v/snapshots", NULL), UINT64_MAX,
 				    &list);
 	CHECK(status != 200 || strstr(list, "fresh"));

@@ -422,7 +422,7 @@ bool mirror_is_deposed(struct mirror *m, uint64_t deadline_ns)
 		       m->copies[i]->heard_ns < asked_ns && rt_now_ns(m->rt) < deadline_ns)
 			mirror_pause(m, rt_now_ns(m->rt) + NS_PER_MS); /* a ping's answer wakes nobody */
 	group_done(&m->fibers);
-	return m->was_fenced;
+	return mirror_over(m) != 0;
 }
 
 static void copy_fiber(void *arg)

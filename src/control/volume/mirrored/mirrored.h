@@ -69,7 +69,7 @@ OX_CHECKED int node_copy_forget_unverified(struct node *n, const char *ref, cons
 OX_CHECKED int node_volume_claim_set(struct node *n, const char *ref, const char *claim,
 				     struct node_volume *out, struct node_why *why);
 /* Before an answer from the primary's memory, which may not know yet that the volume has moved. It fails, as a change would, only if a replica
- * has a newer primary. */
+ * has a newer primary, or this one has stopped. */
 OX_CHECKED int node_volume_primary_check(struct node *n, const char *ref, struct node_why *why);
 /* Another node is its home from now on: an engine starts there, and the one before is fenced. */
 OX_CHECKED int node_volume_move(struct node *n, const char *ref, const char *node_ref,
