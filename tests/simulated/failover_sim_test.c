@@ -839,6 +839,23 @@ TEST(a_former_primary_does_not_answer_with_its_old_list_of_snapshots)
 	story_run(stale_list_story, 4);
 }
 
+static void early_list_story(void)
+{
+	struct world_call *calls[200];
+	volume_make("a,b,c");
+	struct world_call *moving = world_call_begin(c, "POST", "/v1/volumes/v/move", "{\"node\":\"c\"}");
+	for (size_t i = 0; i < ARRAY_COUNT(calls); i++, fiber_sleep(NS_PER_MS / 2))
+		calls[i] = world_call_begin(c, "GET", "/v1/volumes/v/snapshots", NULL);
+	CHECK_EQ(world_call_end(moving, UINT64_MAX, NULL), 200);
+	for (size_t i = 0; i < ARRAY_COUNT(calls); i++)
+		CHECK(world_call_end(calls[i], UINT64_MAX, NULL) >= 200);
+}
+
+TEST(a_request_for_snapshots_is_answered_at_any_step_of_a_new_primarys_start)
+{
+	story_run(early_list_story, 2);
+}
+
 /* The open waits for b's disk, and its answer is lost. */
 static void lost_open_story(void)
 {

@@ -163,7 +163,8 @@ void mirror_snapshot_walk(const struct mirror *m, bool (*fn)(void *ctx, const st
 			  void *ctx);
 /* Copies have said which there are; from then on that is known, also while it does not serve. Does not suspend. */
 bool mirror_snapshots_are_known(const struct mirror *m);
-/* Pings the connected in-sync replicas, and waits for them until the deadline. True: this engine is fenced or stopped, so that list may be out of date. */
+/* Only once they are known. Pings the connected in-sync replicas, and waits for them until the deadline.
+ * True: this engine is fenced or stopped, so that list may be out of date. */
 bool mirror_is_deposed(struct mirror *m, uint64_t deadline_ns);
 /* Of a snapshot, as mirror_read: from a member, under the lease, and from another if that one cannot. OXE_NOENT. */
 OX_CHECKED int mirror_layer_read(struct mirror *m, const struct uuid *layer_id, void *data,

@@ -413,7 +413,8 @@ static void copy_ask(struct copy *c)
 bool mirror_is_deposed(struct mirror *m, uint64_t deadline_ns)
 {
 	const uint64_t asked_ns = rt_now_ns(m->rt);
-	group_add(&m->fibers, 1); /* mirror_close waits for it */
+	assert(m->snapshots_are_known); /* so it has its replicas */
+	group_add(&m->fibers, 1);	/* mirror_close waits for it */
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		m->copies[i]->ask_now |= m->copies[i]->session == MIRROR_OPEN;
 	mirror_kick(m);

@@ -234,7 +234,7 @@ int node_volume_primary_check(struct node *n, const char *ref, struct node_why *
 {
 	const struct fact_volume *f = mirrored_by_ref(n, ref);
 	struct mirrored *v = f ? mirrored_find(n, &f->id) : NULL;
-	if (!v || !v->mirror)
+	if (!v || !v->mirror || !mirror_snapshots_are_known(v->mirror))
 		return 0;
 	const struct uuid id = v->id;
 	if (!mirror_is_deposed(v->mirror, rt_now_ns(n->options.rt) + PING_NS))
