@@ -127,6 +127,25 @@ TEST(a_local_volume_whose_disk_takes_seconds_for_each_request_is_unavailable)
 	scenario_run(slow_disk_main);
 }
 
+static void no_records_main(void *arg)
+{
+	(void)arg;
+	volume_create_on_a("\"pool\":\"a\"");
+	fiber_sleep(5 * NS_PER_S);
+	machine_kill(a, 0);
+	a->is_cut_from_metastore = true;
+	machine_start(a);
+	fiber_sleep(10 * NS_PER_S);
+	says_within(CANDOUR_NS, WHY, "answers no other node until it reaches the metastore");
+	says_within(CANDOUR_NS, STATUS, "answers no other node until it reaches the metastore");
+	w.is_done = true;
+}
+
+TEST(the_pool_of_a_node_that_started_without_the_metastore_is_not_called_closed)
+{
+	scenario_run(no_records_main);
+}
+
 /* As a frontend connects a client: it reads which hosts are allowed, and then opens the volume. */
 static void late_client_main(void *has_written)
 {

@@ -216,6 +216,8 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 		decide(&h, HEALTH_UNAVAILABLE, WHY_PRIMARY_UNREACHABLE);
 	else if (!is_known)
 		decide(&h, HEALTH_UNKNOWN, WHY_NOT_KNOWN);
+	else if (!f->is_replicated && f->wait == WAIT_METASTORE)
+		decide(&h, HEALTH_UNKNOWN, WHY_METASTORE);
 	else if (!f->is_replicated && !h.in_sync)
 		decide(&h, HEALTH_UNAVAILABLE, WHY_POOL_NOT_OPEN);
 	else if (f->is_creating || f->is_deleting)

@@ -369,6 +369,14 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		PUT(out->command, "oxbow pool list");
 		break;
 	case WHY_METASTORE:
+		if (h->health == HEALTH_UNKNOWN) {
+			PUT(out->message,
+			    "its node, %s, answers no other node until it reaches the metastore", f->primary);
+			PUT(out->advice, "The volume may still be served. To check, run this on %s",
+			    f->primary);
+			PUT(out->command, "oxbow status");
+			break;
+		}
 		PUT(out->message, "its primary, %s, needs the metastore and cannot %s it%s", f->primary,
 		    f->metastore_fault ? "use" : "reach",
 		    f->wait == WAIT_ADMISSION

@@ -352,7 +352,13 @@ static void local_facts(const struct survey *s, const struct js *volume, struct 
 	}
 	/* A node that responds without this volume does not serve it, even if the pool's record still says open. */
 	bool is_elsewhere = !uuid_equal(&v->primary_id, node_id(s->api->node));
-	if (is_elsewhere && !account && v->facts.contact == CONTACT_RESPONDS && !v->facts.is_damaged)
+	if (!is_elsewhere || account || v->facts.contact != CONTACT_RESPONDS || v->facts.is_damaged)
+		return;
+	/* But one that has no records refuses the question, and may serve the volume all the same. */
+	const struct elsewhere_node *primary = elsewhere_find(s->nodes, &v->primary_id);
+	if (primary && primary->status == 403 && !node_is_alive(s->api->node, &v->primary_id))
+		v->facts.wait = WAIT_METASTORE;
+	else
 		r->pool_is_open = false;
 }
 
