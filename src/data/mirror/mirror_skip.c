@@ -12,21 +12,27 @@ struct answer {
 	size_t count;
 };
 
-/* Where, up to `end_bytes`, the first thing is that it has touched, or of which that is not known. */
-static uint64_t untouched_end(struct skip *s, const struct skip_side *side, uint64_t offset_bytes,
-			      uint64_t end_bytes, struct answer *a)
+/* A replica that does not answer gives no extents. */
+static void extents_ask(struct skip *s, const struct skip_side *side, uint64_t offset_bytes,
+			uint64_t end_bytes, struct answer *a)
 {
 	struct copy *c = side->copy;
 	uint64_t session = c->session_number;
+	a->count = 0;
 	if (c->session != MIRROR_OPEN)
-		return offset_bytes;
+		return;
 	int err =
 		c->replica->ops->layer_extents(c->replica, side->layer_id, s->since_id, offset_bytes,
 					       end_bytes - offset_bytes, a->extents, EXTENTS_MAX, &a->count);
 	s->lacks_since |= err == OXE_NOENT;
 	if (!mirror_copy_answered(c, session, err) || err)
-		return offset_bytes;
-	for (size_t i = 0; i < a->count && !extent_is_touched(&a->extents[i], s->since_id); i++)
+		a->count = 0;
+}
+
+/* Where the first thing is that it has touched, or of which that is not known. */
+static uint64_t untouched_end(const struct answer *a, bool since, uint64_t offset_bytes)
+{
+	for (size_t i = 0; i < a->count && !extent_is_touched(&a->extents[i], since); i++)
 		offset_bytes += a->extents[i].len_bytes;
 	return offset_bytes;
 }
@@ -49,10 +55,16 @@ static uint64_t common_end(struct skip *s, const struct skip_side *sides, uint32
 			   uint64_t offset_bytes, uint64_t end_bytes)
 {
 	struct answer first, other;
+	/* Holes that all have are equal, even where some call them changed. A resync during a rebuild can record terabytes of those. */
+	uint64_t same_end_bytes = end_bytes, holes_end_bytes = end_bytes;
 	for (uint32_t i = 0; i < (MUTANT(292) ? 1 : count) && end_bytes > offset_bytes; i++) {
-		end_bytes = untouched_end(s, &sides[i], offset_bytes, end_bytes, i ? &other : &first);
+		struct answer *a = i ? &other : &first;
+		extents_ask(s, &sides[i], offset_bytes, end_bytes, a);
+		holes_end_bytes = u64_min(holes_end_bytes, untouched_end(a, false, offset_bytes));
+		same_end_bytes = u64_min(same_end_bytes, untouched_end(a, s->since_id, offset_bytes));
 		if (i && s->minds_surplus)
-			end_bytes = surplus_begin(&first, &other, offset_bytes, end_bytes);
+			same_end_bytes = surplus_begin(&first, &other, offset_bytes, same_end_bytes);
+		end_bytes = u64_max(same_end_bytes, holes_end_bytes);
 		if (end_bytes < s->end_bytes)
 			end_bytes = u64_align_down(end_bytes, WINDOW_BYTES);
 	}

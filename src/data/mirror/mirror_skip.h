@@ -38,7 +38,7 @@ static inline bool extent_is_touched(const struct vol_extent *e, bool since)
 	return since ? e->flags & VOL_EXTENT_CHANGED : !(e->flags & VOL_EXTENT_HOLE);
 }
 
-/* How many bytes from that window on none of them has touched: whole windows, or all up to the end. 0: look at it. Suspends. */
+/* How many bytes from that window on none of them has touched, or all have as holes: whole windows, or all up to the end. 0: look at it. Suspends. */
 uint64_t mirror_skip(struct skip *s, const struct skip_side *sides, uint32_t count, uint64_t offset_bytes);
 /* The same of one layer in all members. Inside the gate. */
 uint64_t mirror_skip_members(struct skip *s, struct mirror *m, const struct uuid *layer_id,

@@ -3013,6 +3013,27 @@ MIRROR_TEST(3, a_write_that_a_group_snapshot_has_held_waits_that_much_less_for_s
 	CHECK(waited_ns > 7 * NS_PER_S && waited_ns < 10 * NS_PER_S);
 }
 
+/* A replica that is being rebuilt records zeroes explicitly, so its layer calls all of them changed. */
+MIRROR_TEST(1, a_rebuild_and_a_scrub_skip_zeroes_that_every_replica_has)
+{
+	CHECK_OK(mirror_grow(w->m, GiB));
+	writes(w, 0, BLOCK, 1);
+	snapshot(w, LAYER, "s");
+	second_joins(w);
+	CHECK_OK(mirror_zero(w->m, MiB, GiB - MiB, 0));
+	w->places[0].answer[LAYER_READ] = 0;
+	waits_for(w, all_are_members);
+	const uint64_t calls_before = w->places[1].calls[EXTENTS] + w->places[1].calls[SUMS];
+	mirror_scrub_start(w->m, 0);
+	waits_for(w, scrub_is_over);
+	goes_away(w, 0);
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	while (view_count(&w->view, VIEW_MEMBER) < 2)
+		fiber_sleep(NS_PER_MS);
+	CHECK(w->places[1].calls[EXTENTS] + w->places[1].calls[SUMS] - calls_before < 100);
+	CHECK(copy_reads_as(w, 2, 0, 1) && copy_reads_as(w, 2, GiB - BLOCK, 0));
+}
+
 MIRROR_TEST(1, a_rebuild_gives_way_to_overwrites_and_ends_later)
 {
 	overwrites_all(w, 1);

@@ -432,6 +432,9 @@ static int changed_blocks(struct vol *vol, const struct layer *since, uint32_t i
 static bool extents_of_cluster(struct extent_list *list, const struct cut *c, uint64_t offset_bytes,
 			       const struct resolved *r, uint16_t changed)
 {
+	if (!r->lost && (r->hole | r->zero) == UINT16_MAX && (changed == 0 || changed == UINT16_MAX))
+		return extent_add(list, offset_bytes, c->len_bytes,
+				  VOL_EXTENT_HOLE | VOL_EXTENT_ZERO | (changed ? VOL_EXTENT_CHANGED : 0));
 	for (unsigned block = c->offset_bytes / POOL_BLOCK_BYTES;
 	     block * POOL_BLOCK_BYTES < c->offset_bytes + c->len_bytes; block++) {
 		uint32_t start, end;
