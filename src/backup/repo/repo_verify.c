@@ -17,6 +17,7 @@ struct verification {
 	struct repo_inventory found;
 	uint32_t damage_epoch; /* when the walk began */
 	uint64_t wall_ns;
+	bool is_clean;	  /* the walk found no damage, and the log records none */
 	bool is_outdated; /* the walk's findings no longer describe the target */
 };
 
@@ -124,7 +125,8 @@ static int backups_walk(struct verification *v, const struct uuid *backup_id, st
 		v->walk.sound_session = known->session;
 	err = walk_run(&v->walk, why);
 	v->found = (struct repo_inventory){0};
-	if (is_sound && !v->walk.has_unlisted && !*v->walk.first_damage.text) {
+	v->is_clean = is_sound && !v->walk.has_unlisted && !*v->walk.first_damage.text;
+	if (v->is_clean) {
 		v->found.session = is_idle ? v->state.number : v->walk.sound_session;
 		v->found.digest = table_digest(&v->table, v->found.session);
 	}
@@ -158,6 +160,9 @@ static int verification_try(struct verification *v, const struct uuid *backup_id
 			    struct repo_verified *result, struct objects_why *why)
 {
 	int err = log_load(&v->volume, &v->state, why);
+	/* The volume has no log yet, or its folder is no longer mounted. */
+	if (!err && !v->state.number && !v->state.unreadable_number && !backup_id && !v->walk.root_count)
+		return repo_identity_check(v->volume.repo, why);
 	if (!err && v->state.unreadable_number) {
 		result->was_log_damaged = true;
 		err = log_commit(&v->volume, &v->state, log_repair, NULL, why);
@@ -170,6 +175,8 @@ static int verification_try(struct verification *v, const struct uuid *backup_id
 		err = backups_walk(v, NULL, why);
 	if (!err)
 		err = result_fill(v, result, why);
+	if (!err && v->is_clean && v->walk.root_count && !v->is_deep)
+		return 0; /* nothing is to be recorded */
 	if (!err)
 		err = repo_identity_check(v->volume.repo, why);
 	if (!err)
