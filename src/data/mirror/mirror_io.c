@@ -410,6 +410,8 @@ static void change_assert(const struct mirror *m, const struct change *ch)
 	       end_bytes <= ch->range->end);					   /* V7 */
 	assert(!has_joining || q->kind != REQUEST_WRITE || is_whole(m, q));	   /* V8 */
 	assert(is_held_here || ((q->flags & VOL_FUA) && q->kind != REQUEST_TRIM)); /* V11 */
+	assert(!q->is_staggered || (q->flags & VOL_FUA));			   /* V19 */
+	assert(!q->must_widen || is_whole(m, q)); /* V20: no replica leaves for a damaged block */
 }
 
 static int change_inside(struct mirror *m, struct request *q)

@@ -71,9 +71,14 @@ static bool may_be_acknowledged(struct mirror *m, struct copy *c, const struct u
 	       !predates_a_departure(m, c, layer_id, offset_bytes, false);
 }
 
-static enum decision block_accept(struct mirror *m, uint32_t set, const struct uuid *layer_id,
-				  uint64_t offset_bytes)
+/* `witnesses`: the replicas whose bytes or stored checksums agree with it. */
+static enum decision block_accept(struct mirror *m, uint32_t set, uint32_t witnesses,
+				  const struct uuid *layer_id, uint64_t offset_bytes)
 {
+	const uint32_t members = mirror_copies_members(m);
+	assert(set && !((set | witnesses) & ~members));
+	assert(!copies_at_most_one(witnesses) ||
+	       witnesses == members); /* V19: one disk is believed only if it is the last */
 	const bool is_accepted = mirror_repair(m, set, layer_id, NULL, offset_bytes, POOL_BLOCK_BYTES) != 0;
 	m->unverified_accepted += is_accepted;
 	return is_accepted ? DECISION_READABLE : DECISION_OPEN;
@@ -144,14 +149,13 @@ enum decision mirror_unverified_decide(struct mirror *m, uint32_t voters, const 
 	const uint32_t candidates[] = {written, voters};
 	for (size_t e = 0; e < ARRAY_COUNT(evidence); e++) {
 		for (uint32_t i = 0; i < count; i++) {
-			uint32_t same = 0;
-			bool is_confirmed = false;
+			uint32_t same = 0, witnesses = 1u << i;
 			for (uint32_t j = 0; sums[i] && candidates[e] >> i & 1 && j < count; j++) {
 				same |= (uint32_t)(sums[j] == sums[i]) << j;
-				is_confirmed |= j != i && evidence[e][j] == sums[i];
+				witnesses |= (uint32_t)(evidence[e][j] == sums[i]) << j;
 			}
-			if (is_confirmed)
-				return block_accept(m, same & voters, layer_id, offset_bytes);
+			if (!copies_at_most_one(witnesses))
+				return block_accept(m, same & voters, witnesses, layer_id, offset_bytes);
 		}
 	}
 	if (!written || !is_final)
@@ -178,7 +182,7 @@ enum decision mirror_unverified_decide(struct mirror *m, uint32_t voters, const 
 		 F_UUID("volume", &m->options.volume_id),
 		 F_UUID("pool", &m->copies[__builtin_ctz(members)]->pool_id), F_U64("offset", offset_bytes),
 		 F_U64("bytes", POOL_BLOCK_BYTES), F_U64("blocks", 1));
-	const enum decision decision = block_accept(m, members, layer_id, offset_bytes);
+	const enum decision decision = block_accept(m, members, members, layer_id, offset_bytes);
 	if (decision != DECISION_READABLE)
 		LOG_WARN("block.not_accepted",
 			 "the replica did not accept that block after all: it did not answer, or another "
