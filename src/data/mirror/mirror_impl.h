@@ -206,6 +206,7 @@ struct mirror {
 	struct copy *copies[VIEW_REPLICAS_MAX]; /* as in the view */
 
 	uint64_t salvages;   /* how often a copy that was not in the view became the only one in it */
+	uint32_t deletions;  /* of snapshots, under way */
 	uint64_t departures; /* how often a replica ceased to be in sync */
 	uint64_t lacks_seen; /* how often a copy was opened that may lack something */
 	uint64_t losses;     /* how often one whose machine had been off meanwhile */

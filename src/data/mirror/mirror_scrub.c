@@ -487,8 +487,9 @@ static uint64_t windows_skip(struct scrub *s, struct skip *skip)
 	if (mirror_gate_enter(m))
 		return 0;
 	bool is_below_right = s->below && is_right_so_far(s) && mirror_snapshot_find(m, &s->below->id);
-	bool is_gone = s->layer ? !mirror_snapshot_find(m, &s->layer->id) : s->offset_bytes >= m->size_bytes;
-	s->seen_bytes = is_gone || s->is_going ? s->seen_bytes : s->offset_bytes;
+	bool is_gone = s->layer ? s->is_going || !mirror_snapshot_find(m, &s->layer->id)
+				: s->offset_bytes >= m->size_bytes;
+	s->seen_bytes = is_gone ? s->seen_bytes : s->offset_bytes;
 	skip->since_id = is_below_right ? &s->below->id : NULL;
 	uint64_t len_bytes =
 		is_gone ? skip->end_bytes - s->offset_bytes
@@ -515,13 +516,14 @@ static void layer_scrub(struct scrub *s, uint64_t from_bytes, uint64_t size_byte
 			continue;
 		s->len_bytes = u64_min(WINDOW_BYTES, size_bytes - s->offset_bytes);
 		window_look(s);
-		/* Until the deletion ends, nothing can be skipped, and every window would be asked for in vain. */
-		while (s->is_going && s->layer && mirror_snapshot_find(m, &s->layer->id) && m->scrub.wanted &&
-		       !mirror_over(m))
+		/* Which snapshot follows this one is known only when its deletion has ended. */
+		while (s->is_going && s->layer && m->deletions && mirror_snapshot_find(m, &s->layer->id) &&
+		       m->scrub.wanted && !mirror_over(m))
 			mirror_pause(m, rt_now_ns(m->rt) + m->options.retry_ns);
 	}
 	told_log(s);
-	s->below = s->layer;
+	/* A deletion that failed half way leaves it listed. Its blocks are then read in the next layer. */
+	s->below = s->is_going && s->layer && mirror_snapshot_find(m, &s->layer->id) ? NULL : s->layer;
 }
 
 static void copies_unmark(struct mirror *m)

@@ -113,6 +113,7 @@ int mirror_layer_delete(struct mirror *m, const struct uuid *layer_id)
 	int err = mirror_call_begin(m, &wait);
 	if (err)
 		return err;
+	m->deletions++;
 	for (uint32_t tries = 0;; tries++) {
 		struct request q = {.kind = REQUEST_LAYER_DELETE, .layer_id = layer_id};
 		err = mirror_request_run(m, &q);
@@ -126,9 +127,11 @@ int mirror_layer_delete(struct mirror *m, const struct uuid *layer_id)
 			mirror_progress_wait(m, MIRROR_PROMISE_ALWAYS);
 		}
 		if (err != OXE_BUSY)
-			return mirror_call_end(m, &wait, err);
+			break;
 		mirror_pause(m, rt_now_ns(m->rt) + mirror_backoff_ns(m, tries));
 	}
+	m->deletions--;
+	return mirror_call_end(m, &wait, err);
 }
 
 /* ---- reading --------------------------------------------------------------------------------------------------------------- */

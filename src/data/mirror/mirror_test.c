@@ -5822,12 +5822,10 @@ MIRROR_TEST(2, a_scrub_misses_no_block_of_a_snapshot_that_only_one_replica_has_d
 	snapshot(w, LAYER, "s");
 	disk_rots(w, 0, 0xa7);
 	CHECK_OK(real_ops->layer_delete(w->places[0].replica, &layer_id));
-	const uint64_t sums_before = w->places[0].calls[SUMS];
+	const uint64_t sums_before = w->places[1].calls[SUMS];
 	mirror_scrub_start(w->m, 0);
-	fiber_sleep(5 * NS_PER_S);
-	CHECK_EQ(w->places[0].calls[SUMS], sums_before + 1);
-	CHECK_OK(mirror_layer_delete(w->m, &layer_id));
 	waits_for(w, scrub_is_over);
+	CHECK(w->places[1].calls[SUMS] - sums_before < VOLUME_BYTES / WINDOW_BYTES);
 	CHECK(copy_reads_as(w, 0, VOLUME_BYTES - BLOCK, 0xa7));
 }
 
