@@ -243,7 +243,8 @@ static int pool_adopt(struct node *n, struct rt_disk *disk, const char *path, bo
 		      struct node_pool_info *out, struct node_why *why)
 {
 	struct pool_options options = {.cache_bytes = n->options.cache_bytes,
-				       .no_discard = n->options.no_discard};
+				       .no_discard = n->options.no_discard,
+				       .boot_id = n->options.boot_id};
 	struct pool *pool;
 	uint64_t start_ns = rt_now_exact_ns(n->options.rt);
 	rt_disk_move(disk, pool_reactor_choose(n));

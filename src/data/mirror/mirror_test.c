@@ -438,7 +438,7 @@ static void disk_path(uint32_t index, char path[20])
 static void place_up(struct world *w, uint32_t index)
 {
 	struct place *p = &w->places[index];
-	struct uuid boot_id = an_id(BOOT + (p->stays_up ? 0 : w->power_cuts));
+	struct uuid boot_id = an_id(BOOT + w->power_cuts - p->stays_up);
 	struct pool_format_spec spec = {.id = an_id(POOL_ID + index), .name = "p"};
 	struct volume_spec volume = {
 		.id = an_id(VOLUME_ID), .name = "v", .size_bytes = VOLUME_BYTES, .lba_bytes = 512};
@@ -448,7 +448,7 @@ static void place_up(struct world *w, uint32_t index)
 	p->pool_id = spec.id;
 	CHECK_OK(rt_disk_open(rt_current(), path, 0, 0, &disk));
 	CHECK_OK(pool_format(disk, &spec, false));
-	CHECK_OK(pool_open(disk, NULL, &p->pool));
+	CHECK_OK(pool_open(disk, &(struct pool_options){.boot_id = boot_id}, &p->pool));
 	p->door = replica_door_new(p->pool, &boot_id);
 	if (index < w->copies)
 		CHECK_OK(volume_create(p->pool, &volume));
@@ -5267,7 +5267,7 @@ MIRROR_TEST(2, equal_damage_on_two_disks_is_no_write_where_none_was_under_way)
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 }
 
-MIRROR_TEST(2, an_acknowledged_write_that_nothing_proves_does_not_give_way_to_the_version_before)
+static void first_loses_its_log_and_second_its_power(struct world *w)
 {
 	checksums_enable(w, 0);
 	for (uint32_t i = 0; i < w->copies; i++)
@@ -5282,6 +5282,43 @@ MIRROR_TEST(2, an_acknowledged_write_that_nothing_proves_does_not_give_way_to_th
 	mirror_scrub_start_with(w->m, &(struct scrub_options){.accepts_damage = true});
 	waits_for(w, scrub_is_over);
 	CHECK(reads_as(w, 0, BLOCK, 0xa7));
+}
+
+MIRROR_TEST(2, an_acknowledged_write_that_nothing_proves_does_not_give_way_to_the_version_before)
+{
+	first_loses_its_log_and_second_its_power(w);
+}
+
+MIRROR_TEST(2, an_earlier_power_cut_does_not_let_an_acknowledged_write_give_way_either)
+{
+	checksums_enable(w, 0);
+	writes(w, MiB, BLOCK, 1);
+	power_goes(w, SIZE_MAX, SIZE_MAX);
+	waits_for(w, nobody_may_lack);
+	first_loses_its_log_and_second_its_power(w);
+}
+
+MIRROR_TEST(2,
+	    rot_that_a_power_cut_left_unverified_is_repaired_after_a_restart_from_a_replica_that_lost_power)
+{
+	checksums_enable(w, 0);
+	writes(w, 0, BLOCK, 0xa7);
+	CHECK_OK(mirror_flush(w->m));
+	fiber_sleep(20 * NS_PER_S);
+	writes(w, 2 * MiB, BLOCK, 1); /* near it in the pool, but in another region of the volume */
+	disk_rots(w, 0, 0xa7);
+	power_goes(w, SIZE_MAX, SIZE_MAX);
+	waits_for(w, nobody_may_lack);
+	fiber_sleep(20 * NS_PER_S);
+
+	writes(w, 9 * BLOCK, BLOCK, 2);
+	mirror_close(w->m);
+	place_down(w, 0);
+	place_up(w, 0);
+	loses_power(w, 1, 9 * BLOCK, 0);
+	w->places[1].away = false;
+	mirror_up(w);
+	both_have_it(w, 0xa7);
 }
 
 /* The resync waits until the caller unlocks `held`. */

@@ -95,7 +95,7 @@ struct replica_state {
 	struct replica_regions may_lack; /* some of the intents: what was acknowledged there may be gone */
 	/* And its machine was off since the epoch before this one: what that acknowledged in the end may be gone, too. */
 	bool lacks_the_last;
-	bool was_off; /* just before its pool was opened, so its unverified blocks are from a power cut */
+	bool was_off; /* and has lost no checksum since, so its unverified blocks are from a power cut */
 	bool has_checksums; /* all data in its pool has had a checksum */
 	/* Its REPLICA_KEEPSAKE_NOTE, 0 bytes if it has none. Not known if the note cannot be read, or the replica's node runs release 0.1.0. */
 	bool keepsake_is_known;

@@ -381,7 +381,8 @@ static void state_tell(const struct copy *c, struct replica_state *out)
 	struct pool_checksum_stats sums;
 	pool_checksum_stats(c->pool, &sums);
 	out->has_checksums = sums.is_complete;
-	out->was_off = sums.was_interrupted && door_saw_off(c->door, &c->volume_id);
+	out->was_off =
+		sums.is_after_power_cut || (sums.was_interrupted && door_saw_off(c->door, &c->volume_id));
 }
 
 /* A note that is damaged is no reason to refuse the open: it is only not known. */

@@ -230,6 +230,7 @@ static void page_write_failed(const struct checksum_page *p, int err)
 			 F_UUID("pool", &cs->pool->ident.id), F_U64("page", p->index), F_ERR(err));
 	regions_put(&cs->suspect, region, true);
 	checksum_log_distrust(cs, region);
+	cs->boot &= ~CHECKSUM_AFTER_POWER_CUT;
 	cs->summed_pages = p->index < cs->stored_summed_pages ? cs->summed_pages
 							      : (uint32_t)u64_min(cs->summed_pages, p->index);
 	cs->scan_not_before_ns = rt_now_ns(cs->pool->rt) + SCAN_RETRY_NS;

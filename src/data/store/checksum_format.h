@@ -51,6 +51,7 @@ struct checksum_regions {
 
 /* It fits one sector, so that a power cut does not tear it. It is in its slot twice, and the rest is zero. */
 #define CHECKSUM_HEADER_COPY_BYTES 2048u
+#define CHECKSUM_AFTER_POWER_CUT   1u /* no checksum of a finished write has been lost since a power cut */
 struct checksum_header_disk {
 	le32 crc; /* of the header with this field zero */
 	le32 region_pages;
@@ -59,7 +60,7 @@ struct checksum_header_disk {
 	le64 sequence; /* counts writes of the header */
 	le64 generation; /* the journal's batches of this generation and the next continue the pages. 0: none does */
 	le32 summed_pages; /* from this page on, data may never have had a checksum */
-	uint8_t reserved[4];
+	le32 boot;	   /* a hash of the machine's boot id, or 0, and CHECKSUM_AFTER_POWER_CUT */
 	struct checksum_regions dirty;	 /* its pages may lack what the log has */
 	struct checksum_regions suspect; /* its pages may be wrong, and no log helps */
 };

@@ -110,6 +110,7 @@ struct checksums {
 	uint32_t evidence_count;
 
 	struct checksum_report report;
+	uint32_t boot; /* as in the header */
 	uint64_t errors, unverified_blocks, accepted_blocks, misses;
 	uint64_t error_blocks[CHECKSUM_ERRORS_REMEMBERED], error_logged_ns;
 };

@@ -6,6 +6,7 @@
  */
 #include "data/store/checksum_impl.h"
 
+#include "base/crc32c.h"
 #include "base/log.h"
 #include "data/store/super_format.h"
 #include "rt/rt_scratch.h"
@@ -110,6 +111,20 @@ void checksum_log_replay(struct checksums *cs)
 	}
 }
 
+/*
+ * An unverified block outlives restarts, so the header remembers what last lost checksums. After a power cut, a block may go back to what its old
+ * checksum describes (V20). After a kill it may not, because it may hold an acknowledged write. The header has this boot before any data is written (C1).
+ */
+static void boot_note(struct checksums *cs, const struct checksum_regions *lost)
+{
+	const struct uuid *id = &cs->pool->options.boot_id;
+	const uint32_t before = cs->boot & ~CHECKSUM_AFTER_POWER_CUT;
+	const uint32_t now = uuid_is_nil(id) ? 0 : crc32c(0, id, sizeof(*id)) & ~CHECKSUM_AFTER_POWER_CUT;
+	const bool is_after_power_cut =
+		regions_are_none(lost) ? cs->boot & CHECKSUM_AFTER_POWER_CUT : before && now && before != now;
+	cs->boot = now | (is_after_power_cut ? CHECKSUM_AFTER_POWER_CUT : 0);
+}
+
 void checksum_log_open(struct checksums *cs, bool has_header, uint64_t journal_seq)
 {
 	struct pool *pool = cs->pool;
@@ -144,10 +159,12 @@ void checksum_log_open(struct checksums *cs, bool has_header, uint64_t journal_s
 			  "flushed may be lost, as in a power cut",
 			  F_UUID("pool", &pool->ident.id), F_U64("block", journal_seq + 1));
 	if (continues && !pool->has_lost_writes) {
+		boot_note(cs, &log->untrusted);
 		cs->suspect = regions_union(&cs->suspect, &log->untrusted);
 		cs->distrust_position = log->head;
 		return;
 	}
+	boot_note(cs, &cs->dirty);
 	/* The header names the new session from its next write on, which precedes any write of data (C1). */
 	cs->suspect = regions_union(&cs->suspect, &cs->dirty);
 	cs->session = rt_random_u64(pool->rt);

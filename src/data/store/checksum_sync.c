@@ -54,6 +54,7 @@ bool checksum_header_read(struct checksums *cs)
 		cs->header_generation = le64_get(newest->generation);
 		cs->summed_pages = (uint32_t)u64_min(le32_get(newest->summed_pages), cs->page_count);
 		cs->stored_summed_pages = cs->summed_pages;
+		cs->boot = le32_get(newest->boot);
 		cs->dirty = newest->dirty;
 		cs->suspect = newest->suspect;
 	} else {
@@ -78,6 +79,7 @@ static int header_write(struct checksums *cs, uint64_t generation, unsigned flag
 					   .sequence = le64_of(++cs->sequence),
 					   .generation = le64_of(generation),
 					   .summed_pages = le32_of(cs->stored_summed_pages),
+					   .boot = le32_of(cs->boot),
 					   .dirty = cs->dirty,
 					   .suspect = regions_union(&cs->suspect, &cs->summed)};
 	d->crc = le32_of(crc32c(0, d, sizeof(*d)));

@@ -230,6 +230,7 @@ void pool_checksum_stats(const struct pool *pool, struct pool_checksum_stats *ou
 					    .survives_kill = cs->log_is_scratch,
 					    .has_lost_writes = pool->has_lost_writes,
 					    .was_interrupted = cs->was_interrupted,
+					    .is_after_power_cut = cs->boot & CHECKSUM_AFTER_POWER_CUT,
 					    .uncovered_bytes = size_bytes - covered_bytes,
 					    .errors = cs->errors,
 					    .unverified_blocks = cs->unverified_blocks,

@@ -78,6 +78,7 @@ struct pool_options {
 	bool no_discard;		 /* keep what becomes free, instead of giving it back to the device */
 	uint32_t
 		discard_after_ms; /* freed space rests so long, up to ten times while there is much to do; 0: 2 s */
+	struct uuid boot_id; /* of the machine, to tell a power cut from a kill; nil: not known */
 };
 
 /* Recover and open: newest valid superblock, replay, verify, one flush (S5). `options` may be NULL. The pool takes the disk

@@ -61,7 +61,8 @@ OX_CHECKED int pool_verify_step(struct pool *pool, const struct uuid *id, struct
 struct pool_checksum_stats {
 	bool is_enabled;
 	bool survives_kill; /* else a kill leaves as much unprotected as a power cut: there is no rt_scratch.h */
-	bool was_interrupted; /* it was opened after a crash that left blocks in doubt */
+	bool was_interrupted;	 /* it was opened after a crash that left blocks in doubt */
+	bool is_after_power_cut; /* the last crash that did so was a power cut, perhaps several starts ago */
 	bool has_lost_writes; /* it was opened without a reboot, yet lacks journal blocks that had been written */
 	bool is_complete;     /* all of its data has had a checksum */
 	/* Of the pool's address space, used or not. It is still to be read, after pool_checksums_enable or a power cut; or the table does not

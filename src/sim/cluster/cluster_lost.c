@@ -152,6 +152,8 @@ int lost_read(const struct cluster_volume *v, lost_read_fn *read, void *ctx, str
 		if (is_lost_error(err) && may_be_lost(v, offset_bytes / POOL_BLOCK_BYTES)) {
 			range->is_lost[at / POOL_BLOCK_BYTES] = true;
 			err = 0;
+		} else if (is_lost_error(err)) {
+			LOG_INFO("world.unreadable", "a block cannot be read", F_U64("offset", offset_bytes));
 		}
 	}
 	return err;

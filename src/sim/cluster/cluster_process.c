@@ -28,7 +28,7 @@ static void process_main(void *arg)
 	if (!err && n->is_fresh)
 		err = pool_make_fresh(n, disk);
 	if (!err)
-		err = pool_open(disk, NULL, &pool);
+		err = pool_open(disk, &(struct pool_options){.boot_id = n->boot_id}, &pool);
 	if (err && the_run->climate == FAIR) {
 		cluster_fail(n->cluster, "node %u does not open its pool: %s", n->index, err_name(err));
 		return;
