@@ -15,10 +15,19 @@ static int range_check(const struct image *image, uint64_t offset_bytes, uint64_
 			    image->info.volume_name, image->info.name, size_bytes, len_bytes, offset_bytes);
 }
 
+struct image_range image_range_span(struct image_range a, struct image_range b)
+{
+	if (!a.len_bytes || !b.len_bytes)
+		return a.len_bytes ? a : b;
+	const uint64_t offset_bytes = u64_min(a.offset_bytes, b.offset_bytes);
+	const uint64_t end_bytes = u64_max(a.offset_bytes + a.len_bytes, b.offset_bytes + b.len_bytes);
+	return (struct image_range){offset_bytes, end_bytes - offset_bytes, a.may_return && b.may_return};
+}
+
 int image_read(struct image *image, void *data, uint64_t offset_bytes, uint64_t len_bytes,
 	       struct image_range *damaged, struct objects_why *why)
 {
-	struct image_range found = {0}, *seen = &image->damage_seen;
+	struct image_range found = {0};
 	int err = range_check(image, offset_bytes, len_bytes, why);
 	if (err || !len_bytes)
 		return err;
@@ -27,13 +36,7 @@ int image_read(struct image *image, void *data, uint64_t offset_bytes, uint64_t 
 		return err;
 	if (damaged)
 		*damaged = found;
-	if (!seen->len_bytes)
-		*seen = found;
-	const uint64_t end_bytes =
-		u64_max(seen->offset_bytes + seen->len_bytes, found.offset_bytes + found.len_bytes);
-	seen->offset_bytes = u64_min(seen->offset_bytes, found.offset_bytes);
-	seen->len_bytes = end_bytes - seen->offset_bytes;
-	seen->may_return &= found.may_return;
+	image->damage_seen = image_range_span(image->damage_seen, found);
 	return err;
 }
 

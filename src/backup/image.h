@@ -24,6 +24,9 @@ struct image_range {
 	bool may_return; /* of image_read's damage: an object that the read needs is absent or short, and may still be on its way */
 };
 
+/* The smallest range that holds both. Either may be empty. */
+struct image_range image_range_span(struct image_range a, struct image_range b);
+
 struct image {
 	const struct image_ops *ops;
 	struct backup_info info; /* size_bytes, block_bytes, id, created_wall_ns, ... */

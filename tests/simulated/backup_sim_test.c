@@ -419,6 +419,40 @@ TEST(a_check_or_a_backup_that_cannot_read_the_target_fails_the_status_until_it_i
 	scenario_play(unreadable_plot, 3);
 }
 
+static enum objects_fate pack_listings_refuse(void *ctx, enum objects_op op, const char *name)
+{
+	return strstr(name, "/packs") ? listings_refuse(ctx, op, name) : OBJECTS_SERVED;
+}
+
+/* Only a check lists the packs, and only a read sees this damage. */
+static void rot_plot(void)
+{
+	static const char *const kinds[] = {"", ",\"instant\":true", ",\"standby\":true"};
+	story_begin();
+	size_t index = 0, len_bytes;
+	while (!strstr(objects_memory_name(scenario.store, index), "/packs/"))
+		index++;
+	uint8_t *pack =
+		objects_memory_peek(scenario.store, objects_memory_name(scenario.store, index), &len_bytes);
+	memset(pack + len_bytes / 4, 0x55, 16);
+	objects_memory_faults(scenario.store)->hook = pack_listings_refuse;
+	must("POST", "/v1/backups/v@b1/restore", "{\"name\":\"r\"%s}", kinds[scenario.variant]);
+	AWAIT(shows(HEALTH, "volume v cannot be restored from target t") &&
+	      !strstr(scenario.reply, "no check has read"));
+	must("DELETE", "/v1/volumes/r", "%s", "");
+	objects_memory_faults(scenario.store)->hook = NULL;
+	AWAIT(!shows(HEALTH, "volume v cannot be restored from target t"));
+	EXPECT(strstr(scenario.reply, "volume v has 1 damaged backup"));
+	backup_make("");
+	backup_remove(&story.backups[0]);
+	AWAIT(shows(HEALTH, "\"backup_problem_count\":0"));
+}
+
+TEST(rot_that_a_restore_has_met_is_reported_although_the_target_failed_during_its_check)
+{
+	scenario_play(rot_plot, 3);
+}
+
 static int no_extents(void *ctx, bool changed_only, uint64_t offset_bytes, uint64_t len_bytes,
 		      struct image_range *ranges, size_t max, size_t *count)
 {

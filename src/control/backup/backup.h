@@ -84,8 +84,9 @@ OX_CHECKED int backup_target_open(struct backups *b, const char *name, struct jo
 				  struct backup_target **out, struct node_why *why);
 void backup_target_close(struct backup_target *t); /* NULL is harmless */
 /* After a job's reads of this backup have met damage: checks that part of the volume's backups at once, so that the status shows it, retention spares
- * the good ones, and the next backup does not build on it. */
-void backup_damage_check(struct backup_target *t, const struct image *image);
+ * the good ones, and the next backup does not build on it. If that fails, the status fails until a later check has read that part.
+ * False: neither the damage nor the need for a check could be recorded. */
+bool backup_damage_check(struct backup_target *t, const struct image *image);
 
 /* ---- backups ---- */
 

@@ -10,7 +10,9 @@
 
 #include <stdio.h>
 
-#define ERRORS_IN_A_ROW_MAX 3 /* more mean that the target is at fault */
+#define ERRORS_IN_A_ROW_MAX 3  /* more mean that the target is at fault */
+#define DAMAGE_TRIES	    3u /* few, because a promotion must not wait for the target */
+#define DAMAGE_RETRY_NS	    (2 * NS_PER_S)
 #define RENEW_RETRY_NS	    (300 * NS_PER_S)
 #define RETRY_NS	    (3600 * NS_PER_S) /* after a job that has left a check undone */
 
@@ -21,6 +23,8 @@ int volume_backups_check(struct open_target *t, const struct uuid *volume_id, st
 	struct node *n = t->backups->node;
 	const bool was_noted =
 		damage_is_noted(document_find(node_facts(n), DOCUMENT_TARGET, t->public.name), volume_id);
+	check->suspect =
+		image_range_span(check->suspect, last_suspect(last_document(n, volume_id, t->public.name)));
 	control_rate_set(&t->control, t->run, n);
 	int err = repo_check(t->public.target, volume_id, check, &t->control, found, &said);
 	t->control.rate_bytes_per_s = 0;
@@ -35,29 +39,44 @@ int volume_backups_check(struct open_target *t, const struct uuid *volume_id, st
 			  F_UUID("volume", volume_id), F_STR("target", t->public.name),
 			  F_U64("damaged_count", found->damaged_count),
 			  F_STR("cause", found->first_damage.text));
-	return damage_note(t, volume_id, &found->backups, why);
+	err = damage_note(t, volume_id, &found->backups, why);
+	return err ? err : last_suspect_clear(t, volume_id, check->suspect, why);
 }
 
-void backup_damage_check(struct backup_target *target, const struct image *image)
+static int damage_check_try(struct open_target *t, const struct image *image, struct node_why *why)
 {
-	struct open_target *t = container_of(target, struct open_target, public);
 	const struct uuid *volume_id = &image->info.volume_id;
 	struct repo_check check = {.suspect = image->damage_seen};
 	struct repo_verified found = {0};
-	struct node_why why;
-	assert(t->run);
-	if (!check.suspect.len_bytes || target->target->format != TARGET_OXBOW)
-		return;
-	/* The job's own result names the damage, whatever becomes of this. */
-	if (last_document(t->backups->node, volume_id, target->name)) {
-		if (volume_backups_check(t, volume_id, &check, &found, &why) == 0)
-			(void)!last_recount(t, volume_id, &found.backups, &check.inventory, &why);
-	} else if (target_writable_check(t->backups, target->name, &why) == 0) {
+	int err = last_suspect_add(t, volume_id, check.suspect, why);
+	if (err != OXE_NOENT) {
+		if (volume_backups_check(t, volume_id, &check, &found, why) == 0) {
+			(void)!last_recount(t, volume_id, &found.backups, &check.inventory, why);
+			err = 0;
+		}
+	} else if (target_writable_check(t->backups, t->public.name, why) == 0) {
 		/* The cluster that makes these backups reads it in the target. No check of this one would take it out of the status again. */
-		(void)!repo_check(target->target, volume_id, &check, &t->control, &found,
-				  &(struct objects_why){""});
+		err = repo_check(t->public.target, volume_id, &check, &t->control, &found,
+				 &(struct objects_why){""});
+	} else {
+		err = 0;
 	}
 	backup_list_free(&found.backups);
+	return err;
+}
+
+bool backup_damage_check(struct backup_target *target, const struct image *image)
+{
+	struct open_target *t = container_of(target, struct open_target, public);
+	struct node_why why;
+	assert(t->run);
+	if (!image->damage_seen.len_bytes || target->target->format != TARGET_OXBOW)
+		return true;
+	/* The job's own result names the damage, whatever becomes of this. */
+	for (unsigned tries = 1; damage_check_try(t, image, &why) != 0; tries++)
+		if (tries == DAMAGE_TRIES || job_sleep(t->run, DAMAGE_RETRY_NS, &why) != 0)
+			return false;
+	return true;
 }
 
 /* A clock may have been wrong either way. */

@@ -484,6 +484,7 @@ static int backup_make(struct open_target *t, struct job_run *run, struct backup
 		err = last_recount(t, &job->volume_id, &found.backups, had_failed ? &check.inventory : NULL,
 				   why);
 	check.percent = 0;
+	check.suspect = (struct image_range){0};
 	for (bool is_first = true; !err; is_first = false) {
 		*info = wanted;
 		err = snapshot_send(t, run, info, why);

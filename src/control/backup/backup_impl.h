@@ -141,6 +141,14 @@ void last_check_failed(struct backups *b, struct job_run *run, const char *targe
 		       const struct uuid *volume_id, const struct node_why *cause);
 /* `last` may be NULL. Does not suspend. */
 bool last_check_has_failed(const struct document *last);
+/* The part of the volume in which a restore has met damage that no check has read yet. Until one has, it counts as a failed check. Does not suspend. */
+struct image_range last_suspect(const struct document *last);
+/* OXE_NOENT: this cluster does not back the volume up there. */
+OX_CHECKED int last_suspect_add(struct open_target *t, const struct uuid *volume_id, struct image_range met,
+				struct node_why *why);
+/* After the findings of a check that has read that range are on record. */
+OX_CHECKED int last_suspect_clear(struct open_target *t, const struct uuid *volume_id,
+				  struct image_range checked, struct node_why *why);
 void inventory_set(struct js *o, const struct repo_inventory *inventory);
 struct repo_inventory inventory_of(const struct js *o);
 /* Removes what is left of deleted volumes and removed targets, and starts the checks that are due, until the node stops. */

@@ -122,6 +122,9 @@ static bool last_decode(const struct document *d, struct backup_last *out)
 	const struct js *failure = out->usable_wall_ns ? js_get(o, "check_failure") : NULL;
 	snprintf(out->check_error, sizeof(out->check_error), "%s", document_text(failure, "message"));
 	snprintf(out->check_hint, sizeof(out->check_hint), "%s", document_text(failure, "hint"));
+	if (out->usable_wall_ns && !*out->check_error && last_suspect(d).len_bytes)
+		snprintf(out->check_error, sizeof(out->check_error),
+			 "a restore has met damage that no check has read yet");
 	return !uuid_is_nil(&out->volume_id);
 }
 
@@ -285,9 +288,50 @@ int last_deletion_announce(struct open_target *t, const struct backup_info *info
 	return err;
 }
 
+struct image_range last_suspect(const struct document *last)
+{
+	const struct js *o = last ? last->value : NULL;
+	return (struct image_range){.offset_bytes = document_u64(o, "suspect_offset_bytes"),
+				    .len_bytes = document_u64(o, "suspect_bytes")};
+}
+
+static int suspect_store(struct open_target *t, const struct uuid *volume_id, struct image_range range,
+			 bool is_checked, struct node_why *why)
+{
+	struct node *n = t->backups->node;
+	char name[LAST_NAME_SIZE];
+	int err = OXE_DIFFERS;
+	for (unsigned tries = 0; err == OXE_DIFFERS && tries < RECOUNT_TRIES; tries++) {
+		const struct document *d = last_document(n, volume_id, t->public.name);
+		const struct image_range known = last_suspect(d), both = image_range_span(known, range);
+		if (is_checked && (!known.len_bytes || both.len_bytes > range.len_bytes))
+			return 0;
+		if (!d)
+			return OXE_NOENT;
+		struct js *record = js_copy(d->value);
+		js_set_u64(record, "suspect_offset_bytes", is_checked ? 0 : both.offset_bytes);
+		js_set_u64(record, "suspect_bytes", is_checked ? 0 : both.len_bytes);
+		err = document_put(n, DOCUMENT_LAST_BACKUP, last_name(volume_id, t->public.name, name),
+				   record, d->revision, why);
+	}
+	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
+}
+
+int last_suspect_add(struct open_target *t, const struct uuid *volume_id, struct image_range met,
+		     struct node_why *why)
+{
+	return suspect_store(t, volume_id, met, false, why);
+}
+
+int last_suspect_clear(struct open_target *t, const struct uuid *volume_id, struct image_range checked,
+		       struct node_why *why)
+{
+	return suspect_store(t, volume_id, checked, true, why);
+}
+
 bool last_check_has_failed(const struct document *last)
 {
-	return last && js_is_object(js_get(last->value, "check_failure"));
+	return last && (js_is_object(js_get(last->value, "check_failure")) || last_suspect(last).len_bytes);
 }
 
 static int check_failure_store(struct node *n, const struct uuid *volume_id, const char *target,

@@ -200,7 +200,9 @@ int verify_job_run(void *backups, struct job_run *run, struct node_why *why)
 	for (; !err && volume_next(&list, &last, &next, &stage); last = next) {
 		struct repo_verified found = {0};
 		struct objects_why said = {""};
-		struct repo_check check = {.percent = is_deep ? 100 : 0};
+		struct repo_check check = {.percent = is_deep ? 100 : 0,
+					   .suspect =
+						   last_suspect(last_document(b->node, &next, job->target))};
 		stage_begin(t, &stage);
 		err = uuid_is_nil(&backup_id)
 			      ? repo_check(t->public.target, &next, &check, &t->control, &found, &said)
@@ -214,6 +216,8 @@ int verify_job_run(void *backups, struct job_run *run, struct node_why *why)
 			err = uuid_is_nil(&backup_id) || found.damaged_count
 				      ? damage_note(t, &next, &found.backups, why)
 				      : damage_recount(t, &next, why);
+		if (!err && uuid_is_nil(&backup_id))
+			err = last_suspect_clear(t, &next, check.suspect, why);
 		if (!err)
 			err = last_recount(t, &next, &found.backups,
 					   uuid_is_nil(&backup_id) ? &check.inventory : NULL, why);

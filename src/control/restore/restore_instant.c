@@ -237,8 +237,10 @@ static int fetch_try(struct instant_job *j, const struct instant_source *source,
 	err = engine_instant_fetch(j->engine, &j->fetch);
 	if (j->image && !j->image->damage_seen.may_return &&
 	    j->image->damage_seen.len_bytes > j->checked_bytes) {
-		j->checked_bytes = j->image->damage_seen.len_bytes;
-		backup_damage_check(j->target, j->image);
+		const uint64_t seen_bytes =
+			j->image->damage_seen.len_bytes; /* clients may meet more meanwhile */
+		if (backup_damage_check(j->target, j->image))
+			j->checked_bytes = seen_bytes;
 	}
 	job_turn_end(j->run);
 	if (err == OXE_CORRUPT && j->fetch.is_unreadable) {
