@@ -358,6 +358,7 @@ struct backup {
 	struct uuid id;
 	struct versions versions;
 	uint64_t asked_ns;
+	bool may_be_damaged;  /* the target has lost a pack of its volume since then */
 	uint64_t done_moment; /* when its job was seen to be done; 0: it was not */
 };
 /* Makes one, and waits a while for it. NULL: it is not done yet. */
@@ -366,9 +367,9 @@ struct backup *backup_make(struct volume *v);
 struct backup *backup_by_id(const struct uuid *id);
 struct backup *backup_latest_done(const struct volume *v);
 enum job_state { JOB_IS_UNKNOWN, JOB_IS_ABSENT, JOB_IS_ACTIVE, JOB_IS_DONE, JOB_HAS_FAILED };
-/* Asks until the job has ended, for at most `for_ns`. The seed fails if the job has failed, and no fault since `asked_ns` explains that.
+/* Asks until the job that makes or restores `b` has ended, for at most `for_ns`. The seed fails if the job has failed, and no fault since `asked_ns` explains that.
  * `job` may be NULL; else it gets JSON to free, or NULL. */
-enum job_state job_await(const struct uuid *id, const struct volume *v, uint64_t asked_ns, uint64_t for_ns,
+enum job_state job_await(const struct uuid *id, const struct backup *b, uint64_t asked_ns, uint64_t for_ns,
 			 struct js **job);
 
 /* ---- nodes_witness.c: none suspends ---- */

@@ -3,7 +3,7 @@
  *
  *     what can be read of such a volume, at any time, differs from its backup
  *     a standby is served before it is promoted, or claims to have caught up and lacks a backup that was done by then
- *     a restore does not end after the faults
+ *     a restore does not end after the faults, unless it waits for a pack that was lost
  */
 #include "sim/nodes/nodes_private.h"
 
@@ -14,7 +14,7 @@ static struct {
 		struct backup *backup; /* of a standby: the first one */
 		struct uuid id, job_id;
 		uint64_t asked_ns;
-		bool is_standby, is_confirmed, is_checked;
+		bool is_standby, is_confirmed, is_checked, is_given_up;
 		const struct backup
 			*due; /* the latest that was done when the promotion was first asked for */
 	} all[RESTORES_MAX];
@@ -105,12 +105,25 @@ static struct backup *promoted_backup(const struct restore *r, const struct js *
 	return b;
 }
 
-static const char *restore_finish(struct restore *r)
+static const char *restored_delete(const struct restore *r)
 {
 	char id[UUID_TEXT_LEN + 1];
+	int status = api(NULL, "DELETE", NULL, "/v1/volumes/%s?all=true", uuid_format(&r->id, id));
+	return status == 204 || status == 404
+		       ? NULL
+		       : complaint("deleting a restored volume gives status %d", status);
+}
+
+static const char *restore_finish(struct restore *r)
+{
+	if (r->is_given_up)
+		return restored_delete(r);
 	struct js *job;
 	const char *text = NULL;
-	enum job_state state = job_await(&r->job_id, r->backup->v, r->asked_ns, 0, &job);
+	enum job_state state = job_await(&r->job_id, r->backup, r->asked_ns, 0, &job);
+	/* An instant restore waits for a lost pack, and so does a standby that has no backup to be promoted with. */
+	r->is_given_up = state == JOB_IS_ACTIVE && r->backup->may_be_damaged && (!r->is_standby || r->due) &&
+			 strstr(json_text(job, "message"), "/packs/");
 	if (state == JOB_IS_ACTIVE && r->is_standby)
 		standby_promote(r);
 	if (state == JOB_IS_ACTIVE || state == JOB_IS_UNKNOWN)
@@ -125,10 +138,7 @@ static const char *restore_finish(struct restore *r)
 	if (text)
 		return text;
 	r->is_checked = true;
-	int status = api(NULL, "DELETE", NULL, "/v1/volumes/%s?all=true", uuid_format(&r->id, id));
-	return status == 204 || status == 404
-		       ? NULL
-		       : complaint("deleting a restored volume gives status %d", status);
+	return restored_delete(r);
 }
 
 static const char *restores_finish(void)
