@@ -1,6 +1,6 @@
 /*
- * years_sim_test.c: a nightly backup schedule on whole simulated nodes, night after night. By day the volume is written, and sometimes renamed,
- * grown, reverted, or deleted and restored under its name. The passphrase changes, nodes fail during the run, objects vanish, and the target is
+ * years_sim_test.c: a nightly backup schedule on whole simulated nodes, night after night. By day an encrypted volume is written, and sometimes renamed,
+ * grown, reverted, or deleted and restored under its name. The passphrase and the master key change, nodes fail during the run, objects vanish, and the target is
  * rolled back or emptied. A standby in a second cluster follows all the time. Each morning checks the promise of docs/backups.md by restoring:
  *
  *     the status passes only if the last backup restores right, and it passes again one night after the last damage
@@ -11,6 +11,7 @@
 #include "base/crc32c.h"
 #include "control/api/route.h"
 #include "control/backup/backup.h"
+#include "data/export/keyring.h"
 #include "doubles/scenario.h"
 #include "sim/sim_wall.h"
 
@@ -35,6 +36,7 @@ enum incident {
 	REVERT,
 	RECREATE,
 	NEW_PASSPHRASE,
+	NEW_MASTER_KEY,
 	NODE_FAILS,
 	OBJECT_VANISHES,
 	ROLLBACK,
@@ -52,6 +54,7 @@ static struct story {
 		size_t len_bytes;
 	} * saved;
 	size_t saved_count;
+	uint32_t newest_key, oldest_key; /* in the first cluster's key files */
 } story;
 
 static uint32_t digest_of(const struct content *c)
@@ -86,6 +89,19 @@ static void clocks_set(int64_t after_run_s)
 	machines_for_each (m)
 		sim_node_set_wall(m->sim_node, wall_ns);
 	sim_node_set_wall(w.other.sim_node, wall_ns);
+}
+
+/* The second cluster has a key of its own. */
+static void keys_load(void *machine, bool is_urgent, struct keyring *out, char *words)
+{
+	const bool is_other = machine == &w.other;
+	(void)is_urgent;
+	words[0] = '\0';
+	for (uint32_t age = 0; age <= (is_other ? 0 : story.newest_key - story.oldest_key); age++) {
+		const uint32_t number = is_other ? UINT16_MAX : story.newest_key - age;
+		const uint8_t key[MASTER_KEY_BYTES] = {0xff, (uint8_t)number, (uint8_t)(number >> 8)};
+		CHECK(!keyring_parse(out, MASTER_KEY_DEFAULT_NAME, key, sizeof(key)));
+	}
 }
 
 static void schedules_join(void *arg)
@@ -173,6 +189,16 @@ static void volume_recreate(void)
 	must("POST", path_of("/v1/backups/%s/restore", story.id), "{\"name\":\"%s\"}", story.name);
 	snprintf(story.id, sizeof(story.id), "%s", replied("volume_id"));
 	EXPECT(job_succeeds() && export_holds(story.name, &story.now));
+	AWAIT(shows(path_of("/v1/volumes/%s", story.id), "\"encrypted\":true"));
+}
+
+/* The old key is destroyed, so the volume and the target's passphrase must have followed. */
+static void master_key_rotate(void)
+{
+	story.newest_key++;
+	AWAIT(call(w.machines, "POST", "/v1/master-keys/rotate?wait=5", "%s", "") / 100 == 2 &&
+	      js_true(js_get(scenario.json, "is_complete")));
+	story.oldest_key = story.newest_key;
 }
 
 static void day_pass(enum incident event)
@@ -191,6 +217,8 @@ static void day_pass(enum incident event)
 		EXPECT(call(&w.other, "PATCH", "/v1/targets/t", "{\"passphrase\":\"passphrase %u\"}",
 			    story.night) == 200);
 	}
+	if (event == NEW_MASTER_KEY)
+		master_key_rotate();
 	if (event == REVERT) {
 		const struct content before = story.now;
 		must("POST", path_of("/v1/volumes/%s/snapshots", story.id), "{\"name\":\"s\"}");
@@ -395,13 +423,21 @@ static void years_plot(void)
 	const uint32_t nights =
 		getenv("OXBOW_NIGHTS") ? (uint32_t)strtoul(getenv("OXBOW_NIGHTS"), NULL, 10) : NIGHTS;
 	CHECK(nights > 0 && nights <= NIGHTS_MAX);
-	story = (struct story){.name = "v", .id = ID(1), .version = 1};
+	/* The nodes have read their key files already. */
+	story = (struct story){.name = "v",
+			       .id = ID(1),
+			       .version = 1,
+			       .newest_key = story.newest_key,
+			       .oldest_key = story.newest_key};
 	objects_memory_faults(scenario.store)->latency_max_ns = 2 * NS_PER_MS;
 	world_other_start();
 	clocks_set(-3600);
 	repairs_start(schedules_join);
 	content_set(&story.now, 0, 64, 1);
-	volume_make(64 * POOL_BLOCK_BYTES);
+	must("POST", "/v1/volumes",
+	     "{\"name\":\"v\",\"id\":\"%s\",\"size_bytes\":4096,\"encrypted\":true,%s}", story.id,
+	     placement());
+	content_write("v", &story.now);
 	must("POST", "/v1/targets",
 	     "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"passphrase\":\"the first one\"}");
 	AWAIT(call(&w.other, "POST", "/v1/targets",
@@ -431,11 +467,13 @@ static void years_plot(void)
 TEST(the_status_tells_each_morning_whether_the_last_backup_can_be_restored)
 {
 	world_limit_ns = NIGHTS_MAX * 600 * NS_PER_S;
+	scenario.options.master_keys_load = keys_load;
 	scenario_play(years_plot, 1);
 }
 
 TEST(a_backup_with_wrong_data_is_caught)
 {
 	world_limit_ns = NIGHTS_MAX * 600 * NS_PER_S;
+	scenario.options.master_keys_load = keys_load;
 	scenario_catch(BACKUP_MUTANT_MISSES_ZEROES, years_plot, 0, 0, "digest_of");
 }
