@@ -4,6 +4,7 @@
  */
 #include "backup/repo/repo.h"
 #include "control/backup/backup.h"
+#include "data/export/keyring.h"
 #include "doubles/scenario.h"
 #include "sim/sim_wall.h"
 
@@ -535,6 +536,59 @@ TEST(volumes_that_hang_do_not_hold_up_the_backups_of_others)
 {
 	scenario.is_local = true;
 	scenario_play(hung_plot, 1);
+	scenario.is_local = false;
+}
+
+static bool is_key_missing;
+
+/* Only node a has a key, so the target's passphrase is not wrapped, and stays usable. */
+static void keys_load(void *machine, bool is_urgent, struct keyring *out, char *words)
+{
+	const uint8_t key[MASTER_KEY_BYTES] = {0xff};
+	(void)is_urgent;
+	words[0] = '\0';
+	CHECK(is_key_missing || machine != w.machines ||
+	      !keyring_parse(out, MASTER_KEY_DEFAULT_NAME, key, sizeof(key)));
+}
+
+/* Node a starts again without its master key, and with more backups of encrypted volumes than it has turns. */
+static void keyless_plot(void)
+{
+	static const char *const volumes[] = {"e1", "e2", "e3"};
+	char job_paths[3][64], path[64];
+	struct content large = {0};
+	story = (struct story){0};
+	volume_make(POOL_BLOCK_BYTES);
+	volume_change();
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"" URL "\",\"passphrase\":\"the only one\"}");
+	content_set(&large, 0, CONTENT_BLOCKS_MAX, 9);
+	for (size_t i = 0; i < 3; i++) {
+		must("POST", "/v1/volumes", "{\"name\":\"%s\",\"size_bytes\":4096,\"encrypted\":true,%s}",
+		     volumes[i], placement());
+		content_write(volumes[i], &large);
+	}
+	for (size_t i = 0; i < 3; i++) {
+		snprintf(path, sizeof(path), "/v1/volumes/%s/backups", volumes[i]);
+		must("POST", path, "{\"name\":\"x\",\"limit_bytes_per_s\":200000}");
+		snprintf(job_paths[i], sizeof(job_paths[i]), "/v1/jobs/%s", replied("id"));
+	}
+	is_key_missing = true;
+	fault_inject(RESTART, w.machines);
+	fault_await_end();
+	backup_make("");
+	for (size_t i = 0; i < 3; i++)
+		AWAIT(shows(job_paths[i], "master key"));
+	must("POST", "/v1/backups/v@b1/restore", "{\"name\":\"r\"}");
+	EXPECT(export_holds("r", &story.now));
+	is_key_missing = false;
+}
+
+TEST(volumes_whose_key_is_missing_do_not_hold_up_the_backups_of_others)
+{
+	scenario.is_local = true;
+	scenario.options.master_keys_load = keys_load;
+	scenario_play(keyless_plot, 1);
+	scenario.options.master_keys_load = NULL;
 	scenario.is_local = false;
 }
 
