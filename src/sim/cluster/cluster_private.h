@@ -142,6 +142,7 @@ struct replica_probe {
 	/* Of the layer that is being rebuilt: when that began, the data sent since, and the status then. */
 	uint64_t fill_begin_ns, fill_sent_bytes;
 	struct mirror_copy_status fill_before;
+	bool was_sent_note; /* the one that rest_check orders */
 };
 
 static inline struct replica_probe *probe_of(const struct replica *r)
