@@ -142,6 +142,7 @@ static int result_fill(const struct verification *v, struct repo_verified *resul
 					 !damaged_packs_has(&v->walk.damaged, &v->table.packs[i].id);
 	result->damaged_packs = v->walk.damaged.through_session ? DAMAGED_PACKS_MAX : v->walk.damaged.count;
 	result->checked_packs += result->damaged_packs;
+	result->unrecorded = v->walk.damaged_span;
 	result->first_damage = v->walk.first_damage;
 	int err = 0;
 	for (size_t i = 0; !err && i < v->walk.root_count; i++) {
@@ -184,6 +185,8 @@ static int verification_try(struct verification *v, const struct uuid *backup_id
 	if (err || v->state.unreadable_number)
 		return err;
 	err = log_commit(&v->volume, &v->state, findings_change, v, why);
+	if (!err)
+		result->unrecorded = (struct image_range){0};
 	return is_read_only(err) ? 0 : err;
 }
 

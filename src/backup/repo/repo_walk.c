@@ -131,8 +131,11 @@ static void damage_note(struct walk *walk, struct visit *v)
 	v->damaged_chunks = v->entry.chunks;
 	if (!*walk->first_damage.text)
 		blob_fault_describe(walk->volume, &v->entry.pack, v->fault, &walk->first_damage);
-	if (!pack_is_of_lost_chunks(&v->entry.pack))
-		damaged_packs_add(&walk->damaged, &v->entry.pack);
+	if (pack_is_of_lost_chunks(&v->entry.pack))
+		return;
+	damaged_packs_add(&walk->damaged, &v->entry.pack);
+	const struct image_range chunk = {(uint64_t)v->first_chunk * REPO_CHUNK_BYTES, REPO_CHUNK_BYTES};
+	walk->damaged_span = image_range_span(walk->damaged_span, chunk);
 }
 
 /* Another blob with the same content at the same place, in a pack that stays, and not known to be damaged. */

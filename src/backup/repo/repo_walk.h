@@ -53,7 +53,8 @@ struct walk {
 	size_t root_count;
 
 	/* Results. */
-	struct damaged_packs damaged; /* those in which a backup still has an unreadable blob */
+	struct damaged_packs damaged;	 /* those in which a backup still has an unreadable blob */
+	struct image_range damaged_span; /* of the volume: it holds every damaged blob's first chunk */
 	struct objects_why first_damage;
 	uint32_t unreadable_session; /* the newest that wrote an unreadable node; 0: none */
 	bool has_unlisted;	     /* some blob is not in a pack of the table */

@@ -25,6 +25,7 @@ int volume_backups_check(struct open_target *t, const struct uuid *volume_id, st
 		damage_is_noted(document_find(node_facts(n), DOCUMENT_TARGET, t->public.name), volume_id);
 	check->suspect =
 		image_range_span(check->suspect, last_suspect(last_document(n, volume_id, t->public.name)));
+	check->suspect = image_range_span(check->suspect, damage_unrecorded(t, volume_id));
 	control_rate_set(&t->control, t->run, n);
 	int err = repo_check(t->public.target, volume_id, check, &t->control, found, &said);
 	t->control.rate_bytes_per_s = 0;
@@ -39,7 +40,7 @@ int volume_backups_check(struct open_target *t, const struct uuid *volume_id, st
 			  F_UUID("volume", volume_id), F_STR("target", t->public.name),
 			  F_U64("damaged_count", found->damaged_count),
 			  F_STR("cause", found->first_damage.text));
-	err = damage_note(t, volume_id, &found->backups, why);
+	err = damage_note(t, volume_id, found, check->suspect, why);
 	return err ? err : last_suspect_clear(t, volume_id, check->suspect, why);
 }
 

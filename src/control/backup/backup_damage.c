@@ -35,13 +35,25 @@ static bool is_of_volume(const struct js *entry, const struct uuid *volume_id)
 	return uuid_equal(&id, volume_id);
 }
 
-bool damage_is_noted(const struct document *target, const struct uuid *volume_id)
+static const struct js *entry_find(const struct document *target, const struct uuid *volume_id)
 {
 	const struct js *entries = target ? js_get(target->value, "damaged") : NULL;
 	for (size_t i = 0; i < js_length(entries); i++)
 		if (is_of_volume(js_at(entries, i), volume_id))
-			return true;
-	return false;
+			return js_at(entries, i);
+	return NULL;
+}
+
+bool damage_is_noted(const struct document *target, const struct uuid *volume_id)
+{
+	return entry_find(target, volume_id) != NULL;
+}
+
+struct image_range damage_unrecorded(const struct open_target *t, const struct uuid *volume_id)
+{
+	const struct js *entry = entry_find(record_of(t), volume_id);
+	return (struct image_range){.offset_bytes = document_u64(entry, "unrecorded_offset_bytes"),
+				    .len_bytes = document_u64(entry, "unrecorded_bytes")};
 }
 
 /* Takes `entries`. The caller has not suspended since it read the old ones. */
@@ -59,14 +71,22 @@ static int entries_store(struct open_target *t, struct js *entries, struct node_
 	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
 }
 
-int damage_note(struct open_target *t, const struct uuid *volume_id, const struct backup_list *backups,
-		struct node_why *why)
+int damage_note(struct open_target *t, const struct uuid *volume_id, const struct repo_verified *found,
+		struct image_range read, struct node_why *why)
 {
+	const struct backup_list *backups = &found->backups;
+	const struct image_range known = damage_unrecorded(t, volume_id);
+	struct image_range unrecorded = found->unrecorded;
 	const char *name = "";
 	uint64_t count = 0;
 	for (size_t i = 0; i < backups->count; i++) {
 		count += backups->backups[i].damaged_bytes != 0;
 		name = backups->backups[i].volume_name;
+	}
+	if (image_range_span(known, read).len_bytes > read.len_bytes) {
+		const uint64_t known_count = document_u64(entry_find(record_of(t), volume_id), "count");
+		count = u64_max(count, u64_min(known_count, backups->count));
+		unrecorded = image_range_span(unrecorded, known);
 	}
 	const struct js *old = entries_of(t);
 	struct js *entries = js_array();
@@ -78,6 +98,10 @@ int damage_note(struct open_target *t, const struct uuid *volume_id, const struc
 		js_set_uuid(entry, "volume", volume_id);
 		js_set_text(entry, "volume_name", name);
 		js_set_u64(entry, "count", count);
+		if (unrecorded.len_bytes) {
+			js_set_u64(entry, "unrecorded_offset_bytes", unrecorded.offset_bytes);
+			js_set_u64(entry, "unrecorded_bytes", unrecorded.len_bytes);
+		}
 		js_push(entries, entry);
 	}
 	return entries_store(t, entries, why);
@@ -94,7 +118,8 @@ int damage_recount(struct open_target *t, const struct uuid *volume_id, struct n
 		return 0;
 	int err = catalog_list(t, uuid_format(volume_id, id), &list, why);
 	if (!err)
-		err = damage_note(t, volume_id, &list, why);
+		err = damage_note(t, volume_id, &(struct repo_verified){.backups = list},
+				  (struct image_range){0}, why);
 	backup_list_free(&list);
 	return err;
 }

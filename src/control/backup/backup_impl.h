@@ -167,9 +167,11 @@ OX_CHECKED int catalog_find(struct open_target *t, const char *ref, struct backu
 
 /* Does not suspend. */
 bool damage_is_noted(const struct document *target, const struct uuid *volume_id);
-/* `backups` are all of that volume's. */
+/* The part of the volume with damage that the target could not record. A check finds it again only by reading it. Does not suspend. */
+struct image_range damage_unrecorded(const struct open_target *t, const struct uuid *volume_id);
+/* `found` has all of that volume's backups. Unrecorded damage stays noted unless it lies within `read`. */
 OX_CHECKED int damage_note(struct open_target *t, const struct uuid *volume_id,
-			   const struct backup_list *backups, struct node_why *why);
+			   const struct repo_verified *found, struct image_range read, struct node_why *why);
 /* After a deletion or a backup, which may heal. It asks the target only if damage is noted for the volume. */
 OX_CHECKED int damage_recount(struct open_target *t, const struct uuid *volume_id, struct node_why *why);
 /* For volumes whose backups another cluster has deleted. */

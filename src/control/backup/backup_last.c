@@ -414,6 +414,8 @@ static int recount_try(struct open_target *t, const struct uuid *volume_id,
 	backup_list_free(&list);
 	/* Those later than the last on record may be another cluster's. Or the metastore was restored, and then they may be all that is left. */
 	usable_ns = u64_or(usable_ns, later_ns);
+	if (!checked && damage_unrecorded(t, volume_id).len_bytes) /* the listing does not show it */
+		usable_ns = u64_min(usable_ns, reported_ns);
 
 	missing_ns = u64_max(missing_ns, has_vanished ? reported_ns : 0);
 	if (err || (usable_ns == reported_ns && missing_ns == missing_of(record) && !checked)) {

@@ -200,9 +200,11 @@ int verify_job_run(void *backups, struct job_run *run, struct node_why *why)
 	for (; !err && volume_next(&list, &last, &next, &stage); last = next) {
 		struct repo_verified found = {0};
 		struct objects_why said = {""};
-		struct repo_check check = {.percent = is_deep ? 100 : 0,
-					   .suspect =
-						   last_suspect(last_document(b->node, &next, job->target))};
+		struct repo_check check = {.percent = is_deep ? 100 : 0};
+		if (uuid_is_nil(&backup_id))
+			check.suspect =
+				image_range_span(last_suspect(last_document(b->node, &next, job->target)),
+						 damage_unrecorded(t, &next));
 		stage_begin(t, &stage);
 		err = uuid_is_nil(&backup_id)
 			      ? repo_check(t->public.target, &next, &check, &t->control, &found, &said)
@@ -214,7 +216,7 @@ int verify_job_run(void *backups, struct job_run *run, struct node_why *why)
 		/* One good backup says nothing about the volume's others. */
 		if (!err)
 			err = uuid_is_nil(&backup_id) || found.damaged_count
-				      ? damage_note(t, &next, &found.backups, why)
+				      ? damage_note(t, &next, &found, check.suspect, why)
 				      : damage_recount(t, &next, why);
 		if (!err && uuid_is_nil(&backup_id))
 			err = last_suspect_clear(t, &next, check.suspect, why);
