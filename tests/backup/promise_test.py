@@ -67,6 +67,31 @@ def rot_that_a_restore_meets_fails_the_status_and_is_not_built_on():
             expect_backups(node, {f"db@{run(node, 's')['p/db']}": disk.digest()}, node.folder)
 
 
+def rot_in_a_read_only_target_is_remembered_and_not_written_there():
+    with site() as node:
+        node.oxbow("target", "add", "t", node.folder)
+        disk = Disk(node, size_bytes=2 * MIB).fill()
+        disk.back_up("one")
+        node.oxbow("target", "update", "t", "--read-only")
+        pack, files = largest_pack(node), set(pathlib.Path(node.folder).rglob("*"))
+        good = pack.read_bytes()
+        for finder in (("restore", "db", "copy", "--wait"), ("verify",)):
+            pack.write_bytes(good)
+            text_of(node, "backup", "verify", "--quick")
+            expect("damaged backup" not in node.oxbow("status", check=False).stdout, "a sound pack counts as damaged")
+            pack.write_bytes(good[:MIB] + b"rot!" + good[MIB + 4:])
+            refused(node, "damaged", "backup", *finder)
+            refused(node, "db@one", "backup", "verify", "--quick")
+            refused(node, "db has 1 damaged backup", "status", "--check")
+            expect(set(pathlib.Path(node.folder).rglob("*")) == files, "the target was written to")
+        node.oxbow("target", "update", "t", "--read-write")
+        node.oxbow("backup", "verify", "db@one", "--quick", check=False)
+        refused(node, "db has 1 damaged backup", "status", "--check")
+        disk.back_up("two")
+        expect_backups(node, {"db@one": disk.digest(), "db@two": disk.digest()}, node.folder)
+        expect("damaged backup" not in node.oxbow("status", check=False).stdout, "healed backups count as damaged")
+
+
 def rot_that_an_instant_restore_meets_around_an_outage_of_its_target_is_recorded():
     with site() as node:
         scheduled(node, "--verify", "0", size_bytes=8 * MIB)
@@ -237,6 +262,7 @@ def a_schedule_whose_volumes_are_gone_is_failing():
 TESTS = (
     a_backup_sends_again_what_has_vanished_or_rotted_in_the_target,
     rot_that_a_restore_meets_fails_the_status_and_is_not_built_on,
+    rot_in_a_read_only_target_is_remembered_and_not_written_there,
     rot_that_an_instant_restore_meets_around_an_outage_of_its_target_is_recorded,
     damaged_backups_of_a_deleted_volume_are_not_said_to_heal,
     a_target_that_is_rolled_back_fails_the_status_until_the_next_backup,

@@ -25,6 +25,7 @@ struct repo_progress {
 /* The caller's, and optional. It may change the first part while the call runs, and read the progress. */
 struct repo_control {
 	bool is_cancelled; /* the call soon returns OXE_CANCELLED. objects_cancel() also ends requests in flight */
+	bool is_read_only;	   /* a verification records nothing in the target */
 	uint64_t rate_bytes_per_s; /* limits read_bytes; 0: no limit */
 	/* May be NULL. Called whenever the progress has changed; must not suspend. */
 	void (*on_progress)(struct repo_control *control);

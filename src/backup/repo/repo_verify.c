@@ -157,6 +157,13 @@ static int result_fill(const struct verification *v, struct repo_verified *resul
 	return err;
 }
 
+static int change_commit(struct verification *v, log_change_fn *change, struct objects_why *why)
+{
+	if (!v->task.control->is_read_only)
+		return log_commit(&v->volume, &v->state, change, v, why);
+	return change(v, &v->state, why) == LOG_UNCHANGED ? 0 : OXE_ROFS;
+}
+
 static int verification_try(struct verification *v, const struct uuid *backup_id,
 			    struct repo_verified *result, struct objects_why *why)
 {
@@ -166,7 +173,7 @@ static int verification_try(struct verification *v, const struct uuid *backup_id
 		return repo_identity_check(v->volume.repo, why);
 	if (!err && v->state.unreadable_number) {
 		result->was_log_damaged = true;
-		err = log_commit(&v->volume, &v->state, log_repair, NULL, why);
+		err = change_commit(v, log_repair, why);
 		if (is_read_only(err))
 			err = log_load(&v->volume, &v->state, why);
 	}
@@ -184,7 +191,7 @@ static int verification_try(struct verification *v, const struct uuid *backup_id
 		err = log_load(&v->volume, &v->state, why);
 	if (err || v->state.unreadable_number)
 		return err;
-	err = log_commit(&v->volume, &v->state, findings_change, v, why);
+	err = change_commit(v, findings_change, why);
 	if (!err)
 		result->unrecorded = (struct image_range){0};
 	return is_read_only(err) ? 0 : err;

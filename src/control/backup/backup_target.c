@@ -315,6 +315,7 @@ int target_record_open(struct open_target *t, struct js *record, uint64_t patien
 	bool may_create = !*kind && !js_true(js_get(record, "is_read_only"));
 	struct objects_location location = location_of(record);
 	location.is_new = may_create;
+	t->control.is_read_only = js_true(js_get(record, "is_read_only"));
 	limits_set(t, record, patience_ns, &location);
 	struct target_options options = {.passphrase = document_text(record, "passphrase"),
 					 .key_cache = b->keys,
