@@ -189,7 +189,7 @@ int backup_verify_run(struct cli *cli)
 	if (missing)
 		show_warning(cli,
 			     "the last backup of %llu volume%s has vanished from the target; 'oxbow status' "
-			     "says which",
+			     "says which, or 'oxbow events' if the volume was deleted",
 			     missing, missing == 1 ? "" : "s");
 	answer_free(&job);
 	answer_free(&done);

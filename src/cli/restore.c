@@ -145,6 +145,9 @@ int backup_restore_run(struct cli *cli)
 	const char *safety = js_path_text(job.body, "spec.safety_snapshot");
 	if (*safety)
 		show_remark(cli, "The previous content is in snapshot %s@%s.", name, safety);
+	if (js_true(js_path(job.body, "spec.newer_has_vanished")))
+		show_warning(cli, "the last backup has vanished from the target, so %s gets older data",
+			     name);
 
 	if (cli->values[OPT_STANDBY]) {
 		if (cli->values[OPT_WAIT])

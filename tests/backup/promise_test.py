@@ -156,6 +156,24 @@ def a_target_that_is_rolled_back_fails_the_status_until_the_next_backup():
             expect_backups(node, {"db@again": disk.digest()}, node.folder)
 
 
+def a_restore_or_a_promotion_notices_that_the_last_backup_has_vanished():
+    with site() as node:
+        node.oxbow("target", "add", "t", node.folder)
+        disk = Disk(node, size_bytes=MIB).fill()
+        disk.back_up("one")
+        node.oxbow("backup", "restore", "db", "spare", "--standby", "--interval", "1h", "--wait")
+        shutil.copytree(f"{node.folder}/volumes", node.folder + ".old")
+        for wanted, status, command in (("has vanished", 0, ("volume", "promote", "spare")),
+                                        ("has vanished", 0, ("backup", "restore", "db", "older", "--wait")),
+                                        ("no backup named two", 1, ("backup", "restore", "db@two", "none"))):
+            disk.scatter(2).back_up("two")
+            text_of(node, "status", "--check")
+            shutil.rmtree(f"{node.folder}/volumes")
+            shutil.copytree(node.folder + ".old", f"{node.folder}/volumes")
+            refused(node, wanted, *command, status=status)
+            refused(node, "the last backup of volume db has vanished", "status", "--check")
+
+
 def a_check_that_fails_fails_the_status_until_one_succeeds():
     def expect_unreadable(cause, *volumes):
         problems = [p["message"] for p in node.api.call("GET", "/v1/health/cluster")["backup_problems"] if p["kind"] == "unreadable"]
@@ -266,6 +284,7 @@ TESTS = (
     rot_that_an_instant_restore_meets_around_an_outage_of_its_target_is_recorded,
     damaged_backups_of_a_deleted_volume_are_not_said_to_heal,
     a_target_that_is_rolled_back_fails_the_status_until_the_next_backup,
+    a_restore_or_a_promotion_notices_that_the_last_backup_has_vanished,
     a_check_that_fails_fails_the_status_until_one_succeeds,
     retention_spares_what_a_stopped_restore_or_a_standby_needs,
     the_rest_of_a_damaged_volume_is_saved_and_the_backup_says_what_it_lacks,

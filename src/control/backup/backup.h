@@ -87,6 +87,11 @@ void backup_target_close(struct backup_target *t); /* NULL is harmless */
  * the good ones, and the next backup does not build on it. If that fails, the status fails until a later check has read that part.
  * False: neither the damage nor the need for a check could be recorded. */
 bool backup_damage_check(struct backup_target *t, const struct image *image);
+/* Whether the volume's last backup has vanished, and is newer than the one that the caller has found (0: none). If the metastore still reports
+ * a newer one, this asks the target and records the answer. */
+bool backup_newer_has_vanished(struct backup_target *t, const struct uuid *volume_id, uint64_t found_wall_ns);
+/* The same record is made after the target did not have `ref`, which is VOLUME or VOLUME@NAME. */
+void backup_absence_check(struct backup_target *t, const char *ref);
 
 /* ---- backups ---- */
 

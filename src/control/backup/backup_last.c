@@ -450,6 +450,18 @@ int last_recount(struct open_target *t, const struct uuid *volume_id, const stru
 	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
 }
 
+bool backup_newer_has_vanished(struct backup_target *target, const struct uuid *volume_id,
+			       uint64_t found_wall_ns)
+{
+	struct open_target *t = container_of(target, struct open_target, public);
+	struct node_why why;
+	const struct document *d = last_document(t->backups->node, volume_id, target->name);
+	if (d && usable_of(d->value) > found_wall_ns)
+		(void)!last_recount(t, volume_id, NULL, NULL, &why); /* the next check repeats it */
+	d = last_document(t->backups->node, volume_id, target->name);
+	return d && missing_of(d->value) > found_wall_ns;
+}
+
 /* ---- after a volume or a target has gone ---- */
 
 /* Whether the record is of no more use, and this node's to remove. */

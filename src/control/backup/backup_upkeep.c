@@ -47,14 +47,24 @@ static void stage_begin(struct open_target *t, struct stage *s)
 
 /* ---- verify. Spec: volume ("": all), backup (an id, or null), is_quick. It goes through the volumes by id, with a checkpoint after each ---- */
 
-/* `ref` is VOLUME, VOLUME@NAME, or "" for all. */
-static void lookup_failed(struct open_target *t, const char *ref, const struct node_why *why)
+static struct uuid volume_id_of(struct open_target *t, const char *ref)
 {
 	char volume[BACKUP_CLAIM_SIZE];
 	snprintf(volume, sizeof(volume), "%.*s", (int)strcspn(ref, "@"), ref);
 	struct uuid id;
-	if (uuid_parse(volume, &id))
-		id = volume_id_here(t->backups->node, volume);
+	return uuid_parse(volume, &id) ? volume_id_here(t->backups->node, volume) : id;
+}
+
+void backup_absence_check(struct backup_target *t, const char *ref)
+{
+	const struct uuid id = volume_id_of(container_of(t, struct open_target, public), ref);
+	(void)backup_newer_has_vanished(t, &id, 0);
+}
+
+/* `ref` is VOLUME, VOLUME@NAME, or "" for all. */
+static void lookup_failed(struct open_target *t, const char *ref, const struct node_why *why)
+{
+	const struct uuid id = volume_id_of(t, ref);
 	last_check_failed(t->backups, t->run, t->public.name, *ref ? &id : NULL, why);
 }
 

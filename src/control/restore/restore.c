@@ -135,6 +135,7 @@ static int job_submit(struct restores *r, struct job *job, struct job *out, stru
 struct source {
 	char target[POOL_NAME_MAX + 1];
 	struct backup_info info;
+	bool newer_has_vanished;
 };
 
 static int source_find(struct restores *r, const struct restore_request *request, struct source *out,
@@ -148,6 +149,11 @@ static int source_find(struct restores *r, const struct restore_request *request
 	if (err)
 		return err;
 	err = target_find(t->target, request->backup, &out->info, &cause);
+	if (err == OXE_NOENT)
+		backup_absence_check(t, request->backup);
+	out->newer_has_vanished =
+		!err && !strchr(request->backup, '@') &&
+		backup_newer_has_vanished(t, &out->info.volume_id, out->info.created_wall_ns);
 	backup_target_close(t);
 	if (err)
 		why_set(why, err, "target \"%s\": %.400s", out->target, cause.text);
@@ -189,6 +195,8 @@ static struct job job_for(const struct restore_request *request, const struct so
 	memcpy(job.target, source->target, sizeof(job.target));
 	js_set_text(job.spec, "backup", backup);
 	js_set_uuid(job.spec, "source_volume_id", &info->volume_id);
+	if (source->newer_has_vanished)
+		js_set_bool(job.spec, "newer_has_vanished", true);
 	if (is_standby) {
 		js_set_u64(job.spec, "interval_s", u64_or(request->interval_s, STANDBY_INTERVAL_S));
 	} else {

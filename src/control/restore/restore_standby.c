@@ -305,6 +305,12 @@ static int catch_up(struct standby *s, struct node_why *why)
 		err = latest_err;
 		*why = latest_why;
 	}
+	const uint64_t applied_ns = (s->applied.backup_wall_ms + 1) * NS_PER_MS - 1; /* at the latest */
+	if (!err && is_to_be_promoted(s) && backup_newer_has_vanished(s->target, &s->source_id, applied_ns)) {
+		s->is_target_at_fault = true;
+		err = why_set(why, OXE_NOENT, "the source's last backup has vanished from target %s",
+			      s->target_name);
+	}
 	backup_list_free(&list);
 	backup_target_close(s->target);
 	s->target = NULL;
