@@ -204,6 +204,11 @@ int volume_promote_run(struct cli *cli)
 	if (*js_path_text(result, "not_caught_up"))
 		show_warning(cli, "a newer backup may exist, but was not applied: %s",
 			     js_path_text(result, "not_caught_up"));
+	if (js_true(js_get(result, "has_damaged_blocks")))
+		show_warning(cli,
+			     "%s has damaged blocks, which return I/O errors; see 'oxbow volume why %s', or "
+			     "restore the backup to a new volume",
+			     cli->args[0], cli->args[0]);
 	if (*js_path_text(result, "source_renamed_from"))
 		show_warning(cli,
 			     "its source was renamed from %s to %s. If another volume is now named %s, this "

@@ -30,6 +30,14 @@ def largest_pack(node):
     return max(sizes, key=sizes.get)
 
 
+def rot_in_pool(node, content):
+    with open(pathlib.Path(node.folder).parent / "pool", "r+b") as pool, mmap.mmap(pool.fileno(), 0) as view:
+        at = 0
+        while (at := view.find(content, at)) >= 0:
+            view[at] ^= 1
+        view.flush()
+
+
 def a_backup_sends_again_what_has_vanished_or_rotted_in_the_target():
     with site() as node:
         disk = scheduled(node)
@@ -233,9 +241,7 @@ def the_rest_of_a_damaged_volume_is_saved_and_the_backup_says_what_it_lacks():
     with site() as node:
         node.oxbow("target", "add", "t", node.folder)
         disk = Disk(node, size_bytes=2 * MIB).fill()
-        with open(pathlib.Path(node.folder).parent / "pool", "r+b") as pool, mmap.mmap(pool.fileno(), 0) as view:
-            view[view.find(disk.content[MIB:MIB + 64])] ^= 1
-            view.flush()
+        rot_in_pool(node, disk.content[MIB:MIB + 64])
         refused(node, "--skip-damaged", "backup", "create", "db", "one", "--wait")
         expect(not listed(node), f"{listed(node)}")
         expect("without 64 KiB" in text_of(node, "backup", "create", "db", "one", "--wait", "--skip-damaged"), "the loss is not named")
@@ -248,6 +254,19 @@ def the_rest_of_a_damaged_volume_is_saved_and_the_backup_says_what_it_lacks():
         expect('"offset_bytes":1048576' in job.stdout.replace(" ", ""), job.stdout + job.stderr)
         disk.write((MIB, 4 * KIB)).back_up("two")
         expect_backups(node, {"db@two": disk.digest()}, node.folder)
+
+
+def a_damaged_standby_is_promoted_with_a_warning():
+    with site() as node:
+        node.oxbow("target", "add", "t", node.folder)
+        disk = Disk(node, size_bytes=MIB).fill()
+        disk.back_up("one")
+        node.oxbow("backup", "restore", "db", "spare", "--standby", "--wait")
+        rot_in_pool(node, disk.content[:64])
+        wait_until(lambda: node.oxbow("volume", "scrub", "spare", check=False).returncode == 0, "a scrub")
+        wait_until(lambda: node.api.volume("spare")["scrub"]["unreadable_bytes"], "the scrub's result")
+        refused(node, "--standby", "volume", "why", "spare", status=0)
+        refused(node, "spare has damaged blocks", "volume", "promote", "spare", status=0)
 
 
 def a_schedule_whose_target_is_made_read_only_is_failing():
@@ -288,6 +307,7 @@ TESTS = (
     a_check_that_fails_fails_the_status_until_one_succeeds,
     retention_spares_what_a_stopped_restore_or_a_standby_needs,
     the_rest_of_a_damaged_volume_is_saved_and_the_backup_says_what_it_lacks,
+    a_damaged_standby_is_promoted_with_a_warning,
     a_schedule_whose_target_is_made_read_only_is_failing,
     a_schedule_whose_volumes_are_gone_is_failing,
 )

@@ -14,6 +14,7 @@
 
 #include "base/log.h"
 #include "base/mutant.h"
+#include "control/scrub/scrub_record.h"
 
 #include <stdio.h>
 
@@ -383,6 +384,9 @@ static int promote(struct standby *s, struct node_why *why)
 		   *name = document_text(result, "source_name");
 	js_set_text(result, "source_renamed_from",
 		    *first_name && *name && strcmp(first_name, name) != 0 ? first_name : NULL);
+	struct scrub_record scrub;
+	scrub_record_load(s->io.node, &s->io.id, &scrub);
+	js_set_bool(result, "has_damaged_blocks", scrub.last.unreadable_bytes || scrub.has_lost_blocks);
 	err = restore_volume_complete(s->run, &s->io, result, why);
 	if (!err)
 		LOG_AT(is_current ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, "standby.promoted",

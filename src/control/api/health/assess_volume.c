@@ -6,6 +6,7 @@
 #include "control/restore/restore.h"
 #include "control/scrub/scrub_record.h"
 #include "control/volume/master_keys.h"
+#include "control/api/health/standby_health.h"
 
 #include <ctype.h>
 #include <stdio.h>
@@ -544,6 +545,11 @@ enum health volume_assess(const struct survey *s, struct js *volume)
 	    fault.kind != META_FAULT_UNREACHABLE)
 		v->facts.metastore_fault = fault.message;
 	health_explain(&v->facts, &h, forecast.next, target, &e);
+	struct standby_health standby;
+	if (h.cause == WHY_BLOCKS_DAMAGED && h.in_sync >= h.wanted && standby_health_get(s, volume, &standby))
+		advice_from_hint("a standby cannot be overwritten. Make another, and then delete this one: "
+				 "oxbow backup restore SOURCE NAME --standby --wait",
+				 &e);
 
 	struct js *status = js_object();
 	js_set_text(status, "reason", health_cause_name(h.cause));
