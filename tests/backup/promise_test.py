@@ -269,6 +269,16 @@ def a_damaged_standby_is_promoted_with_a_warning():
         refused(node, "spare has damaged blocks", "volume", "promote", "spare", status=0)
 
 
+def a_schedule_says_that_its_backup_was_deleted():
+    with site() as node:
+        scheduled(node)
+        first, second = run(node, "s")["p/db"], run(node, "s")["p/db"]
+        for name, wanted in ((second, "an older one is left"), (first, "no usable backup is left")):
+            node.oxbow("backup", "delete", f"db@{name}", "--yes")
+            wait_until(lambda w=wanted: w in text_of(node, "schedule", "show", "s"), wanted, every_s=0.05)
+        expect("all compared" not in text_of(node, "status", "--check"), "the status reports a backup")
+
+
 def a_schedule_whose_target_is_made_read_only_is_failing():
     with site() as node:
         scheduled(node)
@@ -308,6 +318,7 @@ TESTS = (
     retention_spares_what_a_stopped_restore_or_a_standby_needs,
     the_rest_of_a_damaged_volume_is_saved_and_the_backup_says_what_it_lacks,
     a_damaged_standby_is_promoted_with_a_warning,
+    a_schedule_says_that_its_backup_was_deleted,
     a_schedule_whose_target_is_made_read_only_is_failing,
     a_schedule_whose_volumes_are_gone_is_failing,
 )

@@ -1,5 +1,6 @@
 /* routes_schedules.c: see routes_schedules.h. */
 #include "control/api/routes_schedules.h"
+#include "control/backup/backup.h"
 
 #include <stdio.h>
 
@@ -42,12 +43,28 @@ static void time_set(struct js *o, const char *key, int64_t time_s)
 	js_set_time(o, key, (uint64_t)time_s * NS_PER_S);
 }
 
-static struct js *show_result(const struct schedule *s, const struct scheduled_volume *v,
-			      const struct schedule_status *status)
+/* What has become of the backup that the last good run made. NULL: nothing is known against it. */
+static const char *backup_loss(const struct node *n, const struct schedule *s, const struct uuid *volume_id,
+			       const char *name)
+{
+	struct backup_last last;
+	if (s->action != SCHEDULE_BACKUP || !backup_last_get(n, volume_id, s->target, &last))
+		return NULL;
+	if (!last.usable_wall_ns)
+		return "no usable backup is left in the target";
+	return last.usable_wall_ns < last.good_wall_ns && strcmp(last.name, name) == 0
+		       ? "the last backup is gone or damaged; an older one is left"
+		       : NULL;
+}
+
+static struct js *show_result(const struct node *n, const struct schedule *s,
+			      const struct scheduled_volume *v, const struct schedule_status *status)
 {
 	const struct schedule_run *run = &status->run;
 	char name[POOL_NAME_MAX + 1];
 	bool has_item = run->good_slot_s && s->action != SCHEDULE_SCRUB;
+	const char *loss =
+		has_item ? backup_loss(n, s, &v->id, schedule_item_name(s, run->good_slot_s, name)) : NULL;
 	struct js *o = js_object();
 	js_set_text(o, "volume", v->name);
 	js_set_uuid(o, "volume_id", &v->id);
@@ -55,10 +72,10 @@ static struct js *show_result(const struct schedule *s, const struct scheduled_v
 	time_set(o, "last_run", run->slot_s);
 	time_set(o, "ended", run->ended_s);
 	time_set(o, "last_success", run->good_slot_s);
-	js_set_text(o, "last_made", has_item ? schedule_item_name(s, run->good_slot_s, name) : NULL);
+	js_set_text(o, "last_made", has_item ? name : NULL);
 	time_set(o, "retry", run->state == RUN_RETRYING && !s->is_paused ? run->retry_s : 0);
 	js_set_u64(o, "failure_count", run->failure_count);
-	js_set_text(o, "message", run->message);
+	js_set_text(o, "message", loss && !*run->message ? loss : run->message);
 	return o;
 }
 
@@ -74,9 +91,9 @@ static void progress_add(const struct report *r, const struct schedule *s, const
 		if (!schedule_status_get(r->api->schedules, s, clock, &r->volumes[i], &status))
 			continue;
 		if (status.health == SCHEDULE_FAILING && !counts[SCHEDULE_FAILING])
-			js_set(o, "problem", show_result(s, &r->volumes[i], &status));
+			js_set(o, "problem", show_result(r->api->node, s, &r->volumes[i], &status));
 		if (r->has_results)
-			js_push(results, show_result(s, &r->volumes[i], &status));
+			js_push(results, show_result(r->api->node, s, &r->volumes[i], &status));
 		counts[status.health]++;
 		count++;
 		requested += status.has_request;
@@ -90,7 +107,7 @@ static void progress_add(const struct report *r, const struct schedule *s, const
 			.run.message = "the volume no longer exists. Give the schedule other volumes, pause "
 				       "it or delete it"};
 		uuid_format(&lost.id, lost.name);
-		js_set(o, "problem", show_result(s, &lost, &status));
+		js_set(o, "problem", show_result(r->api->node, s, &lost, &status));
 	}
 	for (enum schedule_health h = 0; h < SCHEDULE_HEALTHS; h++)
 		js_set_u64(by_state, schedule_health_name(h), counts[h]);

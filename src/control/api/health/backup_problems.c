@@ -84,7 +84,8 @@ static bool last_add(void *ctx, const struct backup_last *last)
 	char id[UUID_TEXT_LEN + 1];
 	struct volume_ref v;
 	struct node_why why;
-	if (last->usable_wall_ns && last->checked_wall_ns)
+	if (last->usable_wall_ns && last->checked_wall_ns &&
+	    job_volume_exists(s->api->node, &last->volume_id))
 		p->checked_wall_ns = u64_min(u64_or(p->checked_wall_ns, UINT64_MAX), last->checked_wall_ns);
 	const bool is_overdue = s->api->backups && backup_check_is_overdue(s->api->backups, last);
 	const bool is_unreadable = *last->check_error != '\0';
