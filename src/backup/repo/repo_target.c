@@ -81,7 +81,9 @@ static int config_fetch(struct objects *store, const struct uuid *expected_id, s
 	free(work->text);
 	work->text = err ? NULL : text;
 	if (err == OXE_NOENT && !uuid_is_nil(expected_id))
-		return objects_fail(why, OXE_NOTREADY, "%s no longer has its " CONFIG_KEY ". %s",
+		return objects_fail(why, OXE_NOTREADY,
+				    "%s no longer has its " CONFIG_KEY
+				    ". %s If only that file is lost, the folder keys/ has a copy.",
 				    objects_url(store), absence_advice(store));
 	if (err)
 		return err == OXE_TOOBIG ? config_damaged(store, why) : err;

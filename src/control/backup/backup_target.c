@@ -114,7 +114,7 @@ int target_writable_check(struct backups *b, const char *name, struct node_why *
 			name);
 		why_hint(why, "once no other cluster writes to it: oxbow target update %s --take-over", name);
 	} else {
-		why_set(why, OXE_ROFS, "target %s was added as read-only", name);
+		why_set(why, OXE_ROFS, "target %s is read-only", name);
 		why_hint(why, "to change that: oxbow target update %s --read-write", name);
 	}
 	return OXE_ROFS;

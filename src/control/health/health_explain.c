@@ -452,10 +452,9 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 			PUT(out->command, "oxbow volume scrub %s", f->ref);
 			break;
 		}
-		PUT(out->advice, "Overwrite those blocks, delete the snapshots that have them and scrub, or "
-				 "restore a backup. If the volume has "
-				 "an origin or clones, "
-				 "scrub those first. To read what the disk still holds");
+		PUT(out->advice, "Scrub again, any origin or clones first: some blocks may be repaired. "
+				 "Overwrite the rest, delete the snapshots that have them and scrub, or "
+				 "restore a backup. To read what the disk still holds");
 		PUT(out->command, "oxbow volume accept-damage %s", f->ref);
 		break;
 	case WHY_REPLICAS_DIFFER:

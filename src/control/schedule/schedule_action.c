@@ -178,6 +178,10 @@ static int backup_make(struct attempt *a)
 			a->is_final = job.state == JOB_CANCELLED;
 			if (a->is_final)
 				why_set(&a->why, err, "the backup was cancelled");
+			else if (!request.skips_damage && strstr(job.why.hint, "--skip-damaged"))
+				why_set(&a->why, err,
+					"%.200s; the automatic retry saves the rest, as --skip-damaged does",
+					job.why.message);
 		} else if (has_ended && document_u64(job.checkpoint, "damaged_bytes")) {
 			char size[SIZE_TEXT_MAX];
 			a->is_final = a->is_partial = true;

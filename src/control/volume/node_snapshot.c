@@ -21,7 +21,11 @@ int node_snapshot_create(struct node *n, const char *volume_ref, const struct uu
 	int err = snapshot_name_check(name, why);
 	if (!err)
 		err = volume_resolve(n, volume_ref, &v, why);
-	return err ? err : v.ops->snapshot_create(&v, id, name, created, pause_ns, out, why);
+	if (!err)
+		err = v.ops->snapshot_create(&v, id, name, created, pause_ns, out, why);
+	if (err == OXE_EXISTS)
+		why_hint(why, "choose another name; see 'oxbow snapshot list'");
+	return err;
 }
 
 int node_snapshot_get(struct node *n, const char *ref, struct node_snapshot *out, struct node_why *why)
