@@ -452,7 +452,7 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 			PUT(out->command, "oxbow volume scrub %s", f->ref);
 			break;
 		}
-		PUT(out->advice, "Scrub again, any origin or clones first: some blocks may be repaired. "
+		PUT(out->advice, "Scrub any origin or clones, then this volume: that may repair some. "
 				 "Overwrite the rest, delete the snapshots that have them and scrub, or "
 				 "restore a backup. To read what the disk still holds");
 		PUT(out->command, "oxbow volume accept-damage %s", f->ref);

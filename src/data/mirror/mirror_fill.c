@@ -538,8 +538,7 @@ static int run_lose(struct filling *f, const struct fill_window *w, bool is_hidd
 	if (!is_hidden)
 		LOG_WARN("block.lost",
 			 "no in-sync replica can read these blocks; on the rebuilding replica they return "
-			 "errors "
-			 "until rewritten",
+			 "errors until rewritten",
 			 F_UUID("volume", &f->m->options.volume_id), F_UUID("pool", &f->to->pool_id),
 			 F_UUID("layer", &f->next->id), F_U64("offset", w->offset_bytes),
 			 F_U64("blocks", u64_div_up(w->len_bytes, REPLICA_CHECKSUM_BYTES)));

@@ -1,12 +1,12 @@
 /* assess_volume.c: the facts of one volume, and its health as JSON. See assess.h. */
 #include "control/api/health/assess.h"
 
+#include "control/api/health/standby_health.h"
 #include "control/manager/manager_forecast.h"
 #include "control/record/pool_ref.h"
 #include "control/restore/restore.h"
 #include "control/scrub/scrub_record.h"
 #include "control/volume/master_keys.h"
-#include "control/api/health/standby_health.h"
 
 #include <ctype.h>
 #include <stdio.h>
