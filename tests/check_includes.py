@@ -41,7 +41,7 @@ ROOMS = {
     "control/manager": BELOW + ("control", "control/health", "control/meta") + NODE,
     "control/group": BELOW + ("control", "control/meta", "data/export", "data/mirror", "data/store") + NODE,
     "control/backup": UNDER_BACKUP,
-    "control/restore": UNDER_BACKUP + ("control/backup", "control/manager"),
+    "control/restore": UNDER_BACKUP + ("control/backup", "control/manager", "control/scrub"),
     "control/scrub": UNDER_NODE + NODE,
     "control/schedule": UNDER_BACKUP + ("control/backup", "control/group", "control/manager", "control/restore", "control/scrub"),
     "control/csi": BELOW + ("control",),
