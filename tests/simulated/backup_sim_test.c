@@ -420,6 +420,29 @@ TEST(a_check_or_a_backup_that_cannot_read_the_target_fails_the_status_until_it_i
 	scenario_play(unreadable_plot, 3);
 }
 
+static void revived_job_plot(void)
+{
+	char pack[200] = "";
+	story_begin();
+	const struct backup *b = backup_begin(",\"keep_snapshot\":false,\"limit_bytes_per_s\":100000");
+	const uint64_t revision = meta_memory_revision(w.store);
+	job_await_done(b->id_text);
+	for (size_t i = 0; i < objects_memory_count(scenario.store); i++)
+		if (strstr(objects_memory_name(scenario.store, i), "/packs/00000003-0"))
+			snprintf(pack, sizeof(pack), "%s", objects_memory_name(scenario.store, i));
+	EXPECT(objects_memory_damage(scenario.store, pack, OBJECTS_REMOVE));
+	meta_memory_outage(w.store, NS_PER_S);
+	meta_memory_restore(w.store, revision);
+	AWAIT(shows(b->job_path, "\"state\":\"failed\""));
+	must("GET", "/v1/backups/v@b2", "%s", "");
+	EXPECT(strcmp(replied("state"), "damaged") == 0);
+}
+
+TEST(a_job_that_a_restored_metastore_brings_back_does_not_delete_its_damaged_backup)
+{
+	scenario_play(revived_job_plot, 1);
+}
+
 static enum objects_fate pack_listings_refuse(void *ctx, enum objects_op op, const char *name)
 {
 	return strstr(name, "/packs") ? listings_refuse(ctx, op, name) : OBJECTS_SERVED;

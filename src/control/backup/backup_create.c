@@ -464,6 +464,14 @@ static int findings_report(struct backups *b, const struct job *job, const struc
 	return err;
 }
 
+static const struct backup_info *listed_backup(const struct backup_list *list, const struct uuid *id)
+{
+	for (size_t i = 0; i < list->count; i++)
+		if (uuid_equal(&list->backups[i].id, id))
+			return &list->backups[i];
+	return NULL;
+}
+
 /* The first check keeps the backup from building on what is gone. The second shows that nothing has gone meanwhile. */
 static int backup_make(struct open_target *t, struct job_run *run, struct backup_info *info,
 		       struct js *result, struct node_why *why)
@@ -485,7 +493,9 @@ static int backup_make(struct open_target *t, struct job_run *run, struct backup
 				   why);
 	check.percent = 0;
 	check.suspect = (struct image_range){0};
-	for (bool is_first = true; !err; is_first = false) {
+	/* A damaged result is deleted and sent again, but not that of an earlier run: a restored metastore may have brought back a job that was
+	 * reported as done, and whose snapshot is gone. */
+	for (bool may_repeat = !listed_backup(&found.backups, &job->id); !err; may_repeat = false) {
 		*info = wanted;
 		err = snapshot_send(t, run, info, why);
 		js_set_u64(result, "read_bytes", t->control.progress.read_bytes);
@@ -493,10 +503,7 @@ static int backup_make(struct open_target *t, struct job_run *run, struct backup
 		backup_list_free(&found.backups);
 		if (!err)
 			err = volume_backups_check(t, &job->volume_id, &check, &found, why);
-		const struct backup_info *own = NULL;
-		for (size_t i = 0; !err && i < found.backups.count; i++)
-			own = uuid_equal(&found.backups.backups[i].id, &job->id) ? &found.backups.backups[i]
-										 : own;
+		const struct backup_info *own = listed_backup(&found.backups, &job->id);
 		if (!err && !own)
 			err = why_set(why, OXE_NOTREADY, "backup %s is no longer in target %s", job->subject,
 				      job->target);
@@ -504,9 +511,9 @@ static int backup_make(struct open_target *t, struct job_run *run, struct backup
 			break;
 		info->damaged_bytes = own->damaged_bytes;
 		if (!info->damaged_bytes || !uuid_equal(&info->snapshot_id, &wanted.snapshot_id) ||
-		    (js_true(js_get(job->spec, "skip_damaged")) && (!found.damaged_packs || !is_first)))
+		    (js_true(js_get(job->spec, "skip_damaged")) && (!found.damaged_packs || !may_repeat)))
 			break;
-		err = is_first
+		err = may_repeat
 			      ? target_failed(
 					t, repo_delete(t->public.target, &job->volume_id, &job->id, 1, &said),
 					&said, why)
