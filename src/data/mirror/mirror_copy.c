@@ -294,6 +294,9 @@ static void copy_opened(struct copy *c, const struct replica_state *state)
 	c->last_err = 0;
 	if (!state->exists) {
 		mirror_copy_fail(c, OXE_NOENT, "the volume is no longer in that pool");
+		/* V9: requests wait until it has left the view, or, if it is the last, until its disk is back. */
+		if (mirror_copy_entry(c)->role == VIEW_MEMBER)
+			mirror_gate_close(m);
 	} else if (mirror_copy_entry(c)->role == VIEW_MEMBER) {
 		size_follow(m, state->size_bytes);
 		m->lba_bytes = state->lba_bytes;

@@ -352,6 +352,8 @@ OX_CHECKED int mirror_gate_enter(struct mirror *m);
 void mirror_gate_leave(struct mirror *m);
 /* Close it, and wait for those inside. Idempotent. */
 void mirror_gate_hold(struct mirror *m);
+/* The same, without waiting for those inside. Does not suspend. */
+void mirror_gate_close(struct mirror *m);
 void mirror_gate_open(struct mirror *m);
 
 /* ---- requests, mirror_request.c ---- */

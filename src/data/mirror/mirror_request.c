@@ -62,13 +62,18 @@ void mirror_gate_leave(struct mirror *m)
 		waitq_wake_all(&m->left);
 }
 
-void mirror_gate_hold(struct mirror *m)
+void mirror_gate_close(struct mirror *m)
 {
 	if (m->serves) {
 		m->serves = false;
 		m->hold_since_ns = rt_now_exact_ns(m->rt);
 		m->holds++;
 	}
+}
+
+void mirror_gate_hold(struct mirror *m)
+{
+	mirror_gate_close(m);
 	while (m->inside > 0)
 		waitq_wait(&m->left);
 }

@@ -56,6 +56,7 @@ struct place {
 	bool was_lost;			/* the same, and nobody has opened it since */
 	uint64_t lost_epoch;
 	unsigned losses;
+	bool is_blank;	    /* it answers as a disk without the volume does */
 	bool is_stuck;	    /* it answers, but no write, until it is away */
 	bool is_unheard;    /* when it is told to grow or to seal next it does, and the answer is lost */
 	bool is_damaged;    /* nothing can be filled into what it has, until that is erased */
@@ -155,6 +156,8 @@ static int told_open(struct replica *r, uint64_t epoch, const struct uuid *engin
 	int err = told(r, OPEN);
 	if (!err)
 		err = p->is_old && epoch == 0 ? OXE_FENCED : real_ops->open(r, epoch, engine_id, out);
+	if (p->is_blank)
+		out->exists = false;
 	if (!err && p->is_old) {
 		out->keepsake_is_known = false;
 		out->keepsake_bytes = 0;
@@ -4957,6 +4960,28 @@ MIRROR_TEST(2, damage_is_accepted_only_where_no_replica_has_the_block)
 	CHECK(scrubbed.accepted_bytes == BLOCK && scrubbed.left_bytes == 0);
 	CHECK(copy_reads_as(w, 0, 0, 0xa7));
 	CHECK(!copy_reads_as(w, 0, 5 * BLOCK, 0xa8) && !copy_reads_as(w, 1, 5 * BLOCK, 0xa8));
+}
+
+static void first_reconnects(struct world *w, bool is_blank)
+{
+	struct place *p = &w->places[0];
+	p->away = true;
+	replica_tell_lost(p->replica);
+	fiber_sleep(NS_PER_MS);
+	p->is_blank = is_blank;
+	p->answer[WRITE] = is_blank ? OXE_NOENT : 0;
+	p->away = false;
+	fiber_sleep(5 * NS_PER_S);
+}
+
+MIRROR_TEST(1, a_write_waits_while_the_last_replica_is_missing_from_its_pool)
+{
+	first_reconnects(w, true);
+	fiber_spawn_big(rt_current(), "writer", write_alone, w);
+	fiber_sleep(20 * NS_PER_S);
+	CHECK_EQ(w->alone, 0);
+	first_reconnects(w, false);
+	waits_for(w, one_alone_is_done);
 }
 
 MIRROR_TEST(2, an_engine_that_reaches_no_replica_stops_when_a_later_set_is_stored)

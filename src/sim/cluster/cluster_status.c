@@ -60,12 +60,13 @@ static const char *replica_fault(const struct run *r, const struct cluster_engin
 static const char *waiting_fault(const struct run *r, const struct cluster_engine *e,
 				 const struct mirror_status *s)
 {
-	uint32_t in_view = 0, members = 0, open = 0, may_lack = 0;
+	uint32_t in_view = 0, members = 0, open = 0, may_lack = 0, empty = 0;
 	for (uint32_t i = 0; i < s->copy_count; i++) {
 		in_view |= (uint32_t)view_role_is_in(s->copies[i].role) << i;
 		members |= (uint32_t)(s->copies[i].role == VIEW_MEMBER) << i;
 		open |= (uint32_t)(s->copies[i].session == MIRROR_OPEN) << i;
 		may_lack |= (uint32_t)s->copies[i].may_lack << i;
+		empty |= (uint32_t)s->copies[i].is_empty << i;
 	}
 	if (s->waits != (!s->serves || ((members & ~open) && !(members & open & ~may_lack))))
 		return "whether it waits does not follow from its replicas";
@@ -77,6 +78,8 @@ static const char *waiting_fault(const struct run *r, const struct cluster_engin
 		return NULL;
 	if (!is_same_state(s, &e->announced))
 		return "a change was not announced";
+	if (!(members & ~empty)) /* V9: they answer, and it waits for their data */
+		open &= ~members;
 	if (!s->view_was_restored && ((s->awaited & open) || !s->awaited != !(in_view & ~open)))
 		return "it does not name the replicas that it waits for";
 	return NULL;
