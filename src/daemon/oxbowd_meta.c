@@ -20,6 +20,7 @@ struct metastore metastore;
 /* Of revisions that this process was told: a store that it comes to goes on above them. */
 static uint64_t told, shift;
 static enum { NOWHERE, FILE_STORE, ETCD_STORE } last_kind;
+static bool is_moving; /* the last open found a move under way, and could not finish it */
 
 /* What a file must not have on record when it comes to a cluster that is there already (facts.h). */
 static const char *const lonely[] = {"volume/", "reap/", "target/", NULL};
@@ -177,11 +178,13 @@ static int start_from_file(struct rt *rt, struct meta **out, char *words)
 	int err = metastore_file_open(rt, &file, words);
 	if (err)
 		return err;
+	is_moving = false;
 	err = meta_move_look(file, &move);
 	if (!err) {
 		err = move_follow(rt, file, &move, &etcd, words);
 		if (err == OXE_EXISTS)
 			err = move_refused(file, &move, words);
+		is_moving = err && err != OXE_NOENT && !move.is_over;
 		meta_move_free(&move);
 	}
 	if (err == OXE_NOENT) {
@@ -234,6 +237,27 @@ static void meta_end(void *ctx, struct meta *m)
 		meta_close(m);
 }
 
+static bool meta_move_has_ended(void *ctx)
+{
+	char words[NODE_WORDS_SIZE];
+	struct meta *file;
+	struct meta_move move;
+	bool has_ended = false;
+	(void)ctx;
+	if (!is_moving)
+		return false;
+	fmutex_lock(&metastore.file_turn);
+	if (metastore_file_open(rt_current(), &file, words) == 0) {
+		if (meta_move_look(file, &move) == 0) {
+			has_ended = move.is_over;
+			meta_move_free(&move);
+		}
+		metastore_file_close(file);
+	}
+	fmutex_unlock(&metastore.file_turn);
+	return has_ended;
+}
+
 static void meta_say(void *ctx, const struct meta *m, char *words)
 {
 	(void)ctx;
@@ -251,6 +275,7 @@ void meta_platform(const struct daemon_options *o, struct node_platform *platfor
 	fmutex_init(&metastore.file_turn);
 	platform->meta_open = meta_start;
 	platform->meta_close = meta_end;
+	platform->meta_move_has_ended = meta_move_has_ended;
 	platform->meta_say = meta_say;
 	platform->cluster = &cluster_platform;
 }

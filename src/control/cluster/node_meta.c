@@ -21,6 +21,7 @@
 #define WATCH_NS       (5 * NS_PER_S)
 #define RETRY_MIN_NS   (100 * NS_PER_MS)
 #define RETRY_MAX_NS   (10 * NS_PER_S)
+#define MOVE_LOOK_NS   (200 * NS_PER_MS)
 #define REGISTER_NS    NS_PER_S /* after a failure */
 #define REVIEW_NS      (10 * NS_PER_S)
 #define POOLS_LOOK_NS  NS_PER_S /* at how full they are */
@@ -200,6 +201,19 @@ static void pools_first(struct node *n)
 		continue;
 }
 
+/* A node that has finished a move uses the cluster's secret, so the others must follow before their replicas there are marked failed.
+ * They only look: each new try would take the move away from a node that is making progress. */
+static void retry_wait(struct node *n, uint64_t wait_ns)
+{
+	const struct node_platform *p = &n->options.platform;
+	const uint64_t until_ns = rt_now_ns(n->options.rt) + wait_ns;
+	while (p->meta_move_has_ended && rt_now_ns(n->options.rt) + MOVE_LOOK_NS < until_ns)
+		if (waitq_wait_until(&n->meta->changed, rt_now_ns(n->options.rt) + MOVE_LOOK_NS) ||
+		    p->meta_move_has_ended(p->ctx) || n->meta->leaving || n->meta->must_close)
+			return;
+	waitq_wait_until(&n->meta->changed, until_ns);
+}
+
 static void metastore_main(void *arg)
 {
 	struct node *n = arg;
@@ -219,7 +233,7 @@ static void metastore_main(void *arg)
 			trouble(n, err, words);
 		if (rt_now_ns(n->options.rt) - began_ns > RETRY_MAX_NS)
 			wait_ns = RETRY_MIN_NS;
-		waitq_wait_until(&n->meta->changed, rt_now_ns(n->options.rt) + wait_ns);
+		retry_wait(n, wait_ns);
 		n->meta->must_close = false; /* asked for while no client was open */
 		wait_ns = u64_min(2 * wait_ns, RETRY_MAX_NS);
 	}

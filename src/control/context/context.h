@@ -70,6 +70,8 @@ struct node_platform {
 	/* The metastore; `words`, of NODE_WORDS_SIZE bytes, say what is wrong with it. NULL: there is none, and no mirrored volume. */
 	int (*meta_open)(void *ctx, struct meta **out, char *words);
 	void (*meta_close)(void *ctx, struct meta *m);
+	/* While it is closed: has another node finished the move in which the last meta_open failed? May be NULL. Suspends. */
+	bool (*meta_move_has_ended)(void *ctx);
 	/* What is wrong with it now, in NODE_WORDS_SIZE bytes; "": nothing that is known. NULL: it never says. Does not suspend. */
 	void (*meta_say)(void *ctx, const struct meta *m, char *words);
 	/* As state_load and state_save, for which volumes clients have (node_attached.c); it need not survive a power cut. NULL: it is not kept. */
