@@ -308,7 +308,8 @@ static void cancel_plot(void)
 	must("PUT", "/v1/jobs/rate", "{\"bytes_per_s\":8192}");
 	must("POST", is_revert ? VOLUME "/revert" : VOLUME "/restore", is_revert ? REVERT : RESTORE);
 	fiber_sleep(world_chance(4 * NS_PER_S));
-	CHECK(shows(JOB, "\"state\":\"running\"") && succeeds(primary, "DELETE", JOB, ""));
+	AWAIT(shows(JOB, "\"state\":\"running\""));
+	CHECK(succeeds(primary, "DELETE", JOB, ""));
 	fiber_sleep(world_chance(world_chance(2) ? 30 * NS_PER_MS : NS_PER_S));
 	(world_chance(2) ? machine_kill : machine_power_cut)(primary, 1);
 	fiber_sleep(world_chance(10 * NS_PER_S));
