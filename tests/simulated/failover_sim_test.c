@@ -591,6 +591,25 @@ TEST(a_primary_that_reaches_no_in_sync_replica_hands_the_volume_to_a_node_that_h
 	story_run(cut_off_story, 2);
 }
 
+static void cut_off_from_draining_story(void)
+{
+	volume_make("a,b");
+	CHECK_EQ(world_call_end(world_call_begin(c, "PATCH", "/v1/nodes/b", "{\"duty\":\"draining\"}"),
+				UINT64_MAX, NULL),
+		 200);
+	link_set(a, b, false);
+	*sim_disk_faults(disk_of(a)) =
+		(struct sim_disk_faults){.stall_one_in = 1, .stall_ns = 10 * SETTLE_NS};
+	CHECK_EQ(io_within(PROGRESS_NS, 2), 2);
+	fiber_sleep(60 * NS_PER_S);
+	CHECK(primary_known_to(c) == b);
+}
+
+TEST(a_node_that_is_being_drained_takes_over_if_only_its_replica_works)
+{
+	story_run(cut_off_from_draining_story, 1);
+}
+
 /* a has no replica, and gets no large packets. Each replica that it tries to read fails in turn. */
 static void small_packets_story(void)
 {

@@ -276,6 +276,9 @@ struct manager_step manager_plan(const struct manager_facts *f)
 		copy = home_find(f, true);
 	if (MUTANT(MUTANT_DRAIN_IGNORED))
 		copy = NONE;
+	if (copy != NONE && f->now_ns < f->cut_off_until_ns &&
+	    uuid_equal(&f->copies[copy].node_id, &f->cut_off_id))
+		return wait(CAUSE_NONE, copy, f->cut_off_until_ns);
 	if (copy != NONE)
 		return step(MANAGER_HOME, CAUSE_HOME_DRAINED, copy);
 	if (f->wanted)

@@ -65,6 +65,9 @@ struct manager_facts {
 	enum fact_state state;
 	struct uuid home_id;
 	bool home_lives, home_must_go;
+	/* The former primary, if it could use no replica and handed over; and until when a drain does not send the volume back there. */
+	struct uuid cut_off_id;
+	uint64_t cut_off_until_ns;
 	uint64_t home_silent_ns; /* since then, if it does not live */
 	enum probe_result home_probe;
 	uint64_t

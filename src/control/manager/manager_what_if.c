@@ -37,7 +37,7 @@ static void event_apply(struct manager_facts *f, const struct uuid *id, enum wha
 		f->home_must_go = true;
 		f->home_lives &= event == WHAT_IF_DRAINED;
 	}
-	f->home_silent_ns = f->fail_over_ns = 0;
+	f->home_silent_ns = f->fail_over_ns = f->cut_off_until_ns = 0;
 	f->home_probe = PROBE_NONE;
 	f->may_fill = true;
 }

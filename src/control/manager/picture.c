@@ -5,6 +5,7 @@
 
 #include "control/record/node_bounds.h"
 
+#define CUT_OFF_NS   (15 * NS_PER_S) /* in which a new primary marks an unusable replica failed */
 #define STEADY_TIMES 60u /* the time for which a home may be silent: then what was before does not count */
 
 struct picture_node {
@@ -311,6 +312,10 @@ void picture_ask(const struct picture *p, const struct fact_volume *v, struct ma
 		out->homes_lost = v->homes_lost;
 	for (uint32_t i = 0; out->homes_lost && i < v->deed_count; i++)
 		out->crash_loops += v->deeds[i].kind == DEED_HOME_RESTARTING;
+	if (v->deed_count && v->deeds[v->deed_count - 1].kind == DEED_HOME_CUT_OFF) {
+		out->cut_off_id = v->deeds[v->deed_count - 1].from_id;
+		out->cut_off_until_ns = v->home_ns + CUT_OFF_NS;
+	}
 	copies_ask(p, v, out);
 	for (struct managed_copy *c = out->copies;
 	     volume_key_is_set(&v->key) && c < out->copies + out->copy_count; c++)

@@ -28,6 +28,7 @@ static const struct fact_node *successor_find(const struct mirrored *v, const st
 {
 	const struct node *n = v->node;
 	const struct facts *facts = &n->meta->facts;
+	const struct fact_node *last_resort = NULL;
 	for (uint32_t i = 0; i < s->copy_count; i++) {
 		const struct fact_pool *pool = pool_of_another(n, facts, &s->copies[i].pool_id);
 		if (!(s->cut_off_from >> i & 1) || !pool || !pool_is_served(n, pool))
@@ -36,12 +37,15 @@ static const struct fact_node *successor_find(const struct mirrored *v, const st
 		if (!node || fact_node_lacks_key(node, &f->key) || facts_keeps_restarting(facts, &node->id) ||
 		    !bounds_volumes_left(facts, &node->id))
 			continue;
+		if (!may_return_to(v, f, &node->id))
+			continue;
 		bool would_be_moved_back = (node->duty == DUTY_DRAINING || node->duty == DUTY_MAINTENANCE) &&
 					   mirrored_member_here(n, &v->id);
-		if (!would_be_moved_back && may_return_to(v, f, &node->id))
+		if (!would_be_moved_back)
 			return node;
+		last_resort = node;
 	}
-	return NULL;
+	return last_resort;
 }
 
 bool mirrored_cut_off_step(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s)
