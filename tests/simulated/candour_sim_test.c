@@ -127,6 +127,27 @@ TEST(a_local_volume_whose_disk_takes_seconds_for_each_request_is_unavailable)
 	scenario_run(slow_disk_main);
 }
 
+static void slow_adoption_main(void *arg)
+{
+	(void)arg;
+	volume_create_on_a("\"pool\":\"a\"");
+	writer_start(a, 100 * NS_PER_MS);
+	disk_of(a)->stall_one_in = 1;
+	disk_of(a)->stall_ns = 3 * NS_PER_S;
+	(void)world_call_end(world_call_begin(a, "PUT", "/v1/volumes/v/copies/b", NULL), UINT64_MAX, NULL);
+	fiber_sleep(10 * NS_PER_S);
+	CHECK(says(c, SHOW, "\"state\":\"adopting\""));
+	says_within(CANDOUR_NS, WHY, "requests wait for a/a (its disk is too slow)");
+	disk_of(a)->stall_one_in = 0;
+	says_within(6 * CANDOUR_NS, WHY, "\"health\":\"healthy\"");
+	w.is_done = true;
+}
+
+TEST(a_slow_disk_is_named_while_a_local_volume_becomes_replicated)
+{
+	scenario_run(slow_adoption_main);
+}
+
 static void no_records_main(void *arg)
 {
 	(void)arg;

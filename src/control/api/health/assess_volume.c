@@ -312,13 +312,15 @@ static void replicated_facts(const struct survey *s, const struct js *volume, st
 		told &&
 		((!v->facts.serves && (v->facts.wait == WAIT_OTHER || v->facts.wait == WAIT_REPLICAS)) ||
 		 (record && record->state == FACT_ADOPTING));
+	/* While it becomes replicated, its requests wait for nothing but its one disk, as those of a local volume do. */
+	const bool is_slow = record && record->state == FACT_ADOPTING && v->facts.waited_ms >= HEALTH_WAIT_MS;
 	/* A primary that has just taken over has not waited long enough to blame a replica itself. */
 	for (uint32_t i = 0; is_unwatched && i < v->facts.replica_count; i++) {
 		struct replica_health_facts *r = &v->facts.replicas[i];
-		if (r->role == ROLE_IN_SET && !r->blocks_requests &&
-		    survey_disk_is_stalled(s, &v->pool_ids[i])) {
+		const bool is_hung = survey_disk_is_stalled(s, &v->pool_ids[i]);
+		if (r->role == ROLE_IN_SET && !r->blocks_requests && (is_hung || is_slow)) {
 			r->has_trouble = r->blocks_requests = true;
-			r->error = "its disk completes no requests";
+			r->error = is_hung ? "its disk completes no requests" : "its disk is too slow";
 		}
 	}
 	if (view)
