@@ -165,6 +165,23 @@ TEST(a_metastore_that_is_restored_to_before_a_rotation_loses_no_key)
 	scenario_play(restore_plot, 10);
 }
 
+static void deleted_plot(void)
+{
+	story_begin();
+	const uint64_t revision = meta_memory_revision(w.store);
+	must("DELETE", "/v1/volumes/v", "%s", "");
+	key_files_set(1, 1);
+	fiber_sleep(10 * NS_PER_S);
+	meta_memory_outage(w.store, NS_PER_S);
+	meta_memory_restore(w.store, revision);
+	AWAIT(shows("/v1/volumes/v/why?all=true", "ReplicasMissing"));
+}
+
+TEST(a_deleted_volume_that_a_restore_brings_back_does_not_ask_for_its_destroyed_key)
+{
+	scenario_play(deleted_plot, 1);
+}
+
 /* ---- edits of the key files ---- */
 
 /* One node gets a new key, and a rotation is refused. Then all get it, and volumes are created. Then the key is taken out again. */

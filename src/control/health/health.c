@@ -159,7 +159,9 @@ static void decide(struct volume_health *h, enum health health, enum health_caus
 static void decide_not_serving(const struct volume_health_facts *f, const struct tally *t,
 			       struct volume_health *h)
 {
-	if (t->stale && t->ahead)
+	if (f->wait == WAIT_CONFIRMATION)
+		decide(h, HEALTH_UNAVAILABLE, WHY_CONFIRMATION);
+	else if (t->stale && t->ahead)
 		decide(h, HEALTH_FAULTED, WHY_DIVERGED);
 	else if (f->wait == WAIT_REPLICA_DATA)
 		decide(h, HEALTH_FAULTED, WHY_REPLICAS_MISSING);
@@ -167,8 +169,6 @@ static void decide_not_serving(const struct volume_health_facts *f, const struct
 		decide(h, HEALTH_UNAVAILABLE, WHY_METASTORE);
 	else if (t->stale && !h->in_sync) /* an offline replica may still have the latest writes */
 		decide(h, t->offline_in_set ? HEALTH_UNAVAILABLE : HEALTH_FAULTED, WHY_STALE);
-	else if (f->wait == WAIT_CONFIRMATION)
-		decide(h, HEALTH_UNAVAILABLE, WHY_CONFIRMATION);
 	else if (t->offline_in_set && (!h->in_sync || f->wait == WAIT_POWER_LOSS))
 		decide(h, HEALTH_UNAVAILABLE, WHY_REPLICAS_OFFLINE);
 	else /* it needs no more than it has, so no salvage must be suggested */
@@ -222,7 +222,7 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 		decide(&h, HEALTH_UNAVAILABLE, WHY_POOL_NOT_OPEN);
 	else if (f->is_creating || f->is_deleting)
 		decide(&h, HEALTH_UNAVAILABLE, f->is_creating ? WHY_CREATING : WHY_DELETING);
-	else if (f->missing_key && !(f->is_replicated ? serves : f->is_open))
+	else if (f->missing_key && f->wait != WAIT_REPLICA_DATA && !(f->is_replicated ? serves : f->is_open))
 		decide(&h, HEALTH_UNAVAILABLE, WHY_KEY_MISSING);
 	else if (f->is_damaged || t.needed || (t.damaged_in_set && !h.in_sync && !t.offline_in_set))
 		decide(&h, HEALTH_FAULTED, WHY_DATA_LOST);

@@ -210,6 +210,10 @@ TEST(old_data_is_unavailable_while_a_replica_may_return_and_faulted_otherwise)
 	f.replicas[1].role = ROLE_OUT_OF_SET;
 	CHECK(is(&f, HEALTH_FAULTED, WHY_DIVERGED));
 	CHECK(advises(&f, NEXT_NOTHING, "oxbow volume salvage db --pool p1 --accept-loss"));
+	/* After a metastore restore, an offline in-sync replica may know a set that has both. */
+	lose(&f, 2, ROLE_IN_SET);
+	f.wait = WAIT_CONFIRMATION;
+	CHECK(is(&f, HEALTH_UNAVAILABLE, WHY_CONFIRMATION));
 }
 
 TEST(damage_degrades_while_another_replica_is_whole_and_faults_otherwise)

@@ -121,9 +121,10 @@ struct mirrored {
 	char name[POOL_NAME_MAX + 1]; /* under which it is served */
 	struct mirror *mirror;	      /* NULL: no engine runs here */
 	struct rt *rt;		      /* of that engine, or of the last; NULL: there never was one */
-	bool was_served;	      /* by any engine since the daemon started */
-	bool had_engine;	      /* somewhere, before the present one */
-	bool was_fenced;	      /* its last engine, and no other has started yet */
+	bool has_no_replicas; /* the last search for its data key found none, and every recorded pool answered */
+	bool was_served;      /* by any engine since the daemon started */
+	bool had_engine;      /* somewhere, before the present one */
+	bool was_fenced;      /* its last engine, and no other has started yet */
 	bool is_poked;
 	struct fmutex lock; /* the keeper's step, or a verb that stops the engine */
 	struct waitq changed;

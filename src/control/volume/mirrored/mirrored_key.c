@@ -52,12 +52,13 @@ static bool replica_key_find(struct mirrored *v, const struct fact_volume *f, st
 	size_t all_count = 0;
 	struct replica_state *state = mem_zalloc(sizeof(*state));
 	struct keepsake *kept = mem_alloc(sizeof(*kept));
-	bool is_found = false;
+	bool is_found = false, may_exist = false;
 	for (size_t i = 0; i < view.count + all_count && !is_found; i++) {
 		const struct uuid *pool_id = i < view.count ? &view.pools[i] : &all[i - view.count];
 		struct replica *r = pool_way_new(n, n->options.rt, pool_id, &v->id);
 		int err = r->ops->open(r, 0, &(struct uuid){0}, state);
 		r->ops->close(r);
+		may_exist |= err ? i < view.count : state->exists;
 		/* The restore undid a move of this replica too, so any pool may have it. */
 		if (!err && !state->exists && !all)
 			all_count = mirrored_pools_list(n, &all);
@@ -70,6 +71,7 @@ static bool replica_key_find(struct mirrored *v, const struct fact_volume *f, st
 					  keyring_can_unwrap(engines_keyring(n->options.engines), &out->key)
 				: out->created_wall_ns > f->created_wall_ns;
 	}
+	v->has_no_replicas = !may_exist;
 	free(all);
 	free(kept);
 	free(state);

@@ -241,13 +241,17 @@ static bool rollback_describe(const struct mirrored *v, struct node_mirror_info 
 	struct mirror_status s;
 	char names[300] = "";
 	const char *ahead = NULL, *stale = NULL;
+	bool has_unheard = false;
 	if (!v->mirror)
 		return false;
 	mirror_status(v->mirror, &s);
 	for (uint32_t i = 0; i < s.copy_count; i++) {
 		ahead = s.copies[i].is_ahead ? out->copies[i].pool_name : ahead;
 		stale = s.copies[i].session == MIRROR_STALE ? out->copies[i].pool_name : stale;
+		has_unheard |= s.copies[i].role == VIEW_MEMBER && s.copies[i].session == MIRROR_NEVER;
 	}
+	if (ahead && has_unheard && s.view_was_restored) /* that one may have a later set with both */
+		stale = NULL;
 	bool any_missing = missing_copies(out, false, names, sizeof(names)) > 0;
 	if (ahead && stale) {
 		snprintf(c->message, sizeof(c->message),
@@ -436,6 +440,8 @@ static void info_here(struct node *n, const struct mirrored *v, struct node_mirr
 	if (v->has_condition) {
 		out->has_condition = true;
 		out->condition = v->condition;
+		if (v->has_no_replicas && strcmp(v->condition.reason, "MasterKeyMissing") == 0)
+			out->waits_for = "replica-data"; /* the key would not help */
 	} else if ((out->serves || node_meta_is_usable(n)) && stalled_describe(v, out)) {
 		return;
 	} else if (!v->mirror || !out->serves) {
