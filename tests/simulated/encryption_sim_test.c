@@ -175,6 +175,7 @@ static void deleted_plot(void)
 	meta_memory_outage(w.store, NS_PER_S);
 	meta_memory_restore(w.store, revision);
 	AWAIT(shows("/v1/volumes/v/why?all=true", "ReplicasMissing"));
+	memset(&story, 0, sizeof(story));
 }
 
 TEST(a_deleted_volume_that_a_restore_brings_back_does_not_ask_for_its_destroyed_key)
