@@ -16,7 +16,7 @@ BELOW = ("base", "rt")
 NODE = ("control/context", "control/record", "control/peer", "control/pool", "control/volume/common", "control/volume/local",
         "control/volume/mirrored", "control/volume", "control/access", "control/cluster", "control/node")
 UNDER_NODE = BELOW + ("control", "control/health", "control/meta", "data/store", "data/replica", "data/mirror", "data/export", "data/frontend", "data/nvme")
-UNDER_BACKUP = UNDER_NODE + NODE + ("backup", "backup/objects")
+UNDER_BACKUP = UNDER_NODE + NODE + ("backup", "backup/objects", "control/runner")
 
 # room -> the other rooms whose headers it may include. A file belongs to the longest room its path starts with.
 ROOMS = {
@@ -39,14 +39,15 @@ ROOMS = {
     **{room: UNDER_NODE + NODE[:i] for i, room in enumerate(NODE) if i},
     "control/peer": BELOW + ("control/context", "control/record", "data/frontend", "data/nvme", "data/nvme/host", "data/replica"),
     "control/manager": BELOW + ("control", "control/health", "control/meta") + NODE,
-    "control/group": BELOW + ("control", "control/meta", "data/export", "data/mirror", "data/store") + NODE,
+    "control/runner": UNDER_NODE + NODE,
+    "control/group": BELOW + ("control", "control/meta", "control/runner", "data/export", "data/mirror", "data/store") + NODE,
     "control/backup": UNDER_BACKUP,
     "control/restore": UNDER_BACKUP + ("control/backup", "control/manager", "control/scrub"),
-    "control/scrub": UNDER_NODE + NODE,
+    "control/scrub": UNDER_NODE + NODE + ("control/runner",),
     "control/schedule": UNDER_BACKUP + ("control/backup", "control/group", "control/manager", "control/restore", "control/scrub"),
     "control/csi": BELOW + ("control",),
     "control/api": BELOW + ("control", "control/events", "control/group", "control/health", "control/manager") + NODE +
-                   ("backup", "backup/objects", "control/backup", "control/restore", "control/schedule", "control/scrub"),
+                   ("backup", "backup/objects", "control/backup", "control/restore", "control/runner", "control/schedule", "control/scrub"),
     "backup/objects": BELOW,
     "backup": BELOW + ("backup/objects",),  # with its formats, repo/ and longhorn/
     "host": BELOW,
@@ -73,7 +74,7 @@ OUTSIDE = re.compile(r"^tests/|_(test|fuzz|bench|testrt|testclient|double|contra
 # header -> the only rooms that may include it, whatever ROOMS says.
 PRIVATE_HEADERS = {
     "rt/rt_platform.h": ("rt", "host", "sim"),
-    "control/context/node_impl.h": NODE + ("control/scrub", "sim/nodes"),
+    "control/context/node_impl.h": NODE + ("control/runner", "control/scrub", "sim/nodes"),
 }
 
 # room -> the only headers of it that other rooms may include.

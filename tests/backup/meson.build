@@ -3,7 +3,7 @@ if not products
 endif
 
 # Its own copies of these sources have the planted bugs.
-test('backup_sim', executable('backup_sim_test', '../simulated/backup_sim_test.c', '../../src/sim/mutant_choice.c', control_backup_sources,
+test('backup_sim', executable('backup_sim_test', '../simulated/backup_sim_test.c', '../../src/sim/mutant_choice.c', control_backup_sources, runner_sources,
   c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
   suite: ['unit', 'heavy', 'sweep'], timeout: 600, env: killed_processes)
 test('schedule_sim', executable('schedule_sim_test', '../simulated/schedule_sim_test.c', '../../src/sim/mutant_choice.c', schedule_sources,

@@ -1,4 +1,4 @@
-/* routes_durable_jobs.c: the part of /v1/jobs that is about durable jobs (control/backup/job.h). */
+/* routes_durable_jobs.c: the part of /v1/jobs that is about durable jobs (control/runner/job.h). */
 #include "control/api/routes_backups.h"
 
 #include <stdio.h>

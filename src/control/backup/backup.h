@@ -15,7 +15,7 @@
 #define OXBOW_CONTROL_BACKUP_BACKUP_H
 
 #include "backup/target.h"
-#include "control/backup/job.h"
+#include "control/runner/job.h"
 
 #define BACKUP_TARGETS_MAX	64u
 #define BACKUP_ORIGIN_SIZE	64
@@ -198,8 +198,7 @@ void backup_last_walk(const struct node *n, bool (*fn)(void *ctx, const struct b
 /* Planted bugs (base/mutant.h), for backup_sim_test. */
 enum {
 	BACKUP_MUTANT_MISSES_ZEROES = 2301,
-	BACKUP_MUTANT_JOB_STAYS,
-	BACKUP_MUTANT_SNAPSHOTS_STAY,
+	BACKUP_MUTANT_SNAPSHOTS_STAY = JOB_MUTANT_STAYS + 1,
 	BACKUP_MUTANT_RESUMED_IS_DONE,
 };
 

@@ -13,7 +13,7 @@
 #define OXBOW_CONTROL_RESTORE_RESTORE_MEMORY_H
 
 #include "backup/image.h"
-#include "control/backup/job.h"
+#include "control/runner/job.h"
 
 struct restore_memory {
 	uint64_t calls_max_bytes, caches_max_bytes;

@@ -5,10 +5,10 @@
  *     job_run.c      which node runs a job, and its life there
  *     job_pace.c     turns, rate limits, and yielding to clients
  */
-#ifndef OXBOW_CONTROL_BACKUP_JOB_IMPL_H
-#define OXBOW_CONTROL_BACKUP_JOB_IMPL_H
+#ifndef OXBOW_CONTROL_RUNNER_JOB_IMPL_H
+#define OXBOW_CONTROL_RUNNER_JOB_IMPL_H
 
-#include "control/backup/job.h"
+#include "control/runner/job.h"
 
 #define JOB_KINDS_MAX 12u
 

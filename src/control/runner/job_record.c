@@ -1,5 +1,5 @@
 /* job_record.c: a job's record, and what users do with it on any node. See job.h. */
-#include "control/backup/job_impl.h"
+#include "control/runner/job_impl.h"
 
 #include <stdio.h>
 

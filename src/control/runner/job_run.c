@@ -1,9 +1,8 @@
 /* job_run.c: which node runs a job, and the job's life on that node. See job.h. */
-#include "control/backup/job_impl.h"
+#include "control/runner/job_impl.h"
 
 #include "base/log.h"
 #include "base/mutant.h"
-#include "control/backup/backup.h"
 
 #include <stdio.h>
 
@@ -60,7 +59,7 @@ static struct uuid place_of(struct node *n, const struct uuid *volume_id, const 
 	const struct facts *facts = node_facts(n);
 	const struct fact_volume *replicated = facts_volume(facts, volume_id);
 	*is_volume_gone = replicated && replicated->state == FACT_DELETING;
-	if (MUTANT(BACKUP_MUTANT_JOB_STAYS))
+	if (MUTANT(JOB_MUTANT_STAYS))
 		return *last_node_id;
 	if (replicated)
 		return replicated->home_id;

@@ -1,5 +1,5 @@
 /* job_pace.c: how many jobs work at once on a node, how fast, and how they yield to its clients. See job.h. */
-#include "control/backup/job_impl.h"
+#include "control/runner/job_impl.h"
 
 #include "data/export/engine_activity.h"
 

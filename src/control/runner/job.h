@@ -13,8 +13,8 @@
  *
  *   which reactor     the node's; calls suspend and need a big stack unless they say otherwise
  */
-#ifndef OXBOW_CONTROL_BACKUP_JOB_H
-#define OXBOW_CONTROL_BACKUP_JOB_H
+#ifndef OXBOW_CONTROL_RUNNER_JOB_H
+#define OXBOW_CONTROL_RUNNER_JOB_H
 
 #include "control/node/node.h"
 #include "control/record/document.h"
@@ -156,5 +156,7 @@ OX_CHECKED int job_checkpoint(struct job_run *run, struct js *checkpoint, struct
 OX_CHECKED int job_checkpoint_confirm(struct job_run *run, struct node_why *why);
 /* A last checkpoint that is stored with the outcome, just before `run` returns 0. Takes ownership of it. Does not suspend. */
 void job_result(struct job_run *run, struct js *result);
+
+enum { JOB_MUTANT_STAYS = 2302 }; /* a planted bug (base/mutant.h), for backup_sim_test */
 
 #endif

@@ -1,5 +1,5 @@
 /* job_fuzz.c: any bytes as a job's record: refused, or a job that can be stored and read again in the same state. */
-#include "control/backup/job_impl.h"
+#include "control/runner/job_impl.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
