@@ -1,5 +1,5 @@
 base_lib = static_library('base',
-  'address.c', 'base64.c', 'crc32c.c', 'err.c', 'hist.c', 'htab.c', 'log.c', 'master_key_id.c', 'mem.c', 'narrow.c', 'prng.c',
+  'address.c', 'base64.c', 'budget.c', 'crc32c.c', 'err.c', 'hist.c', 'htab.c', 'log.c', 'master_key_id.c', 'mem.c', 'narrow.c', 'prng.c',
   'quantity.c', 'redact.c', 'secret_text.c', 'size.c', 'spelling.c', 'text.c', 'text_input.c', 'u32map.c', 'uuid.c',
   include_directories: inc, override_options: busy)
 base_dep = declare_dependency(link_with: base_lib, include_directories: inc)

@@ -1,4 +1,5 @@
 /* large_volume_test.c: the write-intent bitmap and the metadata cache adapt to large volumes, and only as far as a workload needs. */
+#include "base/budget.h"
 #include "data/store/page_format.h"
 #include "data/store/pool_cache.h"
 #include "doubles/mirror_double.h"
@@ -163,7 +164,8 @@ static void two_pools(void *arg)
 	CHECK(read_all(second) > 0);
 	CHECK_EQ(read_all(second), 0);
 	CHECK_OK(pool_close(second));
-	CHECK(list_empty(&reserve.caches));
+	for (size_t i = 0; i < ARRAY_COUNT(reserve.groups); i++)
+		CHECK(list_empty(&reserve.groups[i].caches) && !reserve.groups[i].borrowed_pages);
 }
 
 TEST(a_pool_may_use_the_whole_cache_reserve_until_another_needs_its_half)
@@ -184,5 +186,41 @@ TEST(a_pool_of_another_reactor_gets_its_half_too_but_for_a_batch)
 	for (size_t i = 0; i < ARRAY_COUNT(disks); i++)
 		sim_disk_new(m.node, disks[i], 256 * MiB, 4096);
 	machine_run(&m, two_pools, &(uint64_t){MiB + PAGE_BYTES});
+	machine_end(&m);
+}
+
+static void tight_memory(void *arg)
+{
+	struct cache_reserve reserve;
+	const uint64_t before_bytes = budget_used_by(BUDGET_CACHES);
+	(void)arg;
+	cache_reserve_init(&reserve, RESERVE_BYTES);
+	struct pool *idle = pool_with_a_large_map(0, &reserve);
+	CHECK(read_all(idle) > 0);
+	CHECK(budget_used_by(BUDGET_CACHES) >= before_bytes + LEAVES * PAGE_BYTES);
+
+	budget_measured(BUDGET_UNLIMITED);
+	cache_reserve_shrink(&reserve);
+	struct pool *busy = pool_with_a_large_map(1, &reserve);
+	CHECK(read_all(busy) > 0);
+	CHECK(stats_of(idle).cache_used_bytes <= MiB && stats_of(busy).cache_used_bytes <= MiB);
+
+	budget_measured(0);
+	CHECK(read_all(busy) > 0);
+	CHECK_EQ(read_all(busy), 0);
+	CHECK_OK(pool_close(idle));
+	CHECK_OK(pool_close(busy));
+	CHECK_EQ(budget_used_by(BUDGET_CACHES), before_bytes);
+}
+
+TEST(busy_and_idle_caches_shrink_while_memory_is_tight_and_grow_again)
+{
+	struct machine m = machine_begin(1);
+	sim_node_stop(m.node);
+	sim_node_set_reactors(m.node, 2);
+	sim_node_start(m.node);
+	for (size_t i = 0; i < ARRAY_COUNT(disks); i++)
+		sim_disk_new(m.node, disks[i], 256 * MiB, 4096);
+	machine_run(&m, tight_memory, NULL);
 	machine_end(&m);
 }

@@ -102,6 +102,11 @@ uint64_t cache_dirty_count(const struct cache *c)
 	return c->dirty_count;
 }
 
+uint64_t cache_dirty_max(const struct cache *c)
+{
+	return cache_quota_dirty_max(&c->quota, c->pool->dirty_limit);
+}
+
 uint64_t cache_page_count(const struct cache *c)
 {
 	return c->quota.page_count;
@@ -144,7 +149,7 @@ static void page_destroy(struct cache *c, struct page *p)
 		resident_put(p, false);
 		page_unpin(p->parent);
 	}
-	c->quota.page_count--;
+	cache_quota_return(&c->quota);
 	free(p);
 }
 

@@ -71,6 +71,7 @@ struct frozen {
 struct cache *cache_new(struct pool *pool, uint64_t limit_bytes);
 void cache_free(struct cache *cache);
 uint64_t cache_dirty_count(const struct cache *cache);
+uint64_t cache_dirty_max(const struct cache *c); /* the pool's dirty_limit, as far as memory allows */
 uint64_t cache_page_count(const struct cache *cache);
 uint64_t cache_miss_count(const struct cache *cache);
 

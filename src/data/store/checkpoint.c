@@ -329,14 +329,15 @@ void checkpoint_poll(struct pool *pool)
 	struct checkpoint *c = pool->checkpoint;
 	uint64_t since = journal_open_seq(pool->journal) - c->replay_seq;
 	if (!c->asked && c->started == c->finished &&
-	    (since > pool->journal_blocks / 4 || cache_dirty_count(pool->cache) > pool->dirty_limit / 2))
+	    (since > pool->journal_blocks / 4 ||
+	     cache_dirty_count(pool->cache) > cache_dirty_max(pool->cache) / 2))
 		checkpoint_ask(pool);
 }
 
 int checkpoint_throttle(struct pool *pool)
 {
 	struct checkpoint *c = pool->checkpoint;
-	while (!pool->failed && cache_dirty_count(pool->cache) >= pool->dirty_limit) {
+	while (!pool->failed && cache_dirty_count(pool->cache) >= cache_dirty_max(pool->cache)) {
 		checkpoint_ask(pool);
 		waitq_wait(&c->done);
 	}

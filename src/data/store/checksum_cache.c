@@ -13,7 +13,7 @@ static void page_free(struct checksum_page *p)
 	assert(!p->pins);
 	list_del(&p->link);
 	htab_remove(&p->cs->pages, &p->node);
-	p->cs->quota.page_count--;
+	cache_quota_return(&p->cs->quota);
 	free(p->cs->spare_image);
 	p->cs->spare_image = p->image;
 	free(p);
@@ -202,8 +202,9 @@ int checksum_page_reserve(struct checksum_page *p)
 
 int checksum_pages_throttle(struct checksums *cs)
 {
-	while (cs->dirty_count >= cs->dirty_max && !cs->pool->failed && !cs->is_stopping) {
-		checksum_sync_poll(cs);
+	while (cs->dirty_count >= cache_quota_dirty_max(&cs->quota, cs->dirty_max) && !cs->pool->failed &&
+	       !cs->is_stopping) {
+		waitq_wake_all(&cs->sync_work);
 		waitq_wait(&cs->pages_written);
 	}
 	return cs->pool->failed ? OXE_FAILED : 0;

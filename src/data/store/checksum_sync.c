@@ -169,7 +169,11 @@ int checksum_sync(struct checksums *cs, uint64_t idle_ns)
 
 static bool is_pressed(const struct checksums *cs)
 {
-	return cs->dirty_count > cs->dirty_max / 2 || checksum_log_is_filling(cs);
+	/* The limit may have risen since a writer began to wait at it. */
+	if (cs->dirty_count && !waitq_empty(&cs->pages_written))
+		return true;
+	return cs->dirty_count > cache_quota_dirty_max(&cs->quota, cs->dirty_max) / 2 ||
+	       checksum_log_is_filling(cs);
 }
 
 void checksum_sync_poll(struct checksums *cs)

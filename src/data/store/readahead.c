@@ -1,6 +1,7 @@
 /* readahead.c: see readahead.h for the rules. */
 #include "data/store/readahead.h"
 
+#include "base/budget.h"
 #include "data/store/vol.h"
 
 #define READ_MAX    (512 * KiB) /* larger reads keep the disk busy by themselves */
@@ -106,7 +107,7 @@ static bool window_begin(struct vol *vol, uint64_t offset_bytes, uint64_t len_by
 {
 	struct readahead *ra = vol->pool->readahead;
 	/* If there is no room none is taken from others: readers that took turns at that would read everything twice. */
-	uint8_t *data = is_changing(vol) ? NULL : rt_buf_try(ra->buffers, len_bytes);
+	uint8_t *data = is_changing(vol) || budget_is_tight() ? NULL : rt_buf_try(ra->buffers, len_bytes);
 	if (!data)
 		return false;
 	struct window *w = mem_alloc(sizeof(*w));

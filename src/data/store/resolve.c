@@ -9,6 +9,7 @@
  */
 #include "data/store/resolve.h"
 
+#include "base/budget.h"
 #include "base/prng.h"
 #include "data/store/cluster_op.h"
 
@@ -35,7 +36,7 @@ struct resolve_cache *resolve_cache_new(uint64_t limit_bytes)
 {
 	struct resolve_cache *c = mem_zalloc(sizeof(*c));
 	c->set_count_max = SETS_FIRST;
-	while (c->set_count_max * 2 * WAYS * sizeof(struct answer) <= limit_bytes)
+	while (c->set_count_max * 2 * WAYS * sizeof(struct answer) <= budget_fit(limit_bytes, 512))
 		c->set_count_max *= 2;
 	c->set_count = SETS_FIRST;
 	c->answers = mem_zalloc(c->set_count * WAYS * sizeof(*c->answers));

@@ -1162,7 +1162,7 @@ static void reserve_main(void *arg)
 		CHECK_EQ(pages_load(OWN_PAGES + RESERVE_PAGES + 10), 10);
 		CHECK_EQ(stats().cache_bytes, (OWN_PAGES + RESERVE_PAGES) * CHECKSUM_SLOT_BYTES);
 		CHECK_OK(pool_close(w.pool));
-		CHECK(list_empty(&reserve.caches));
+		CHECK(list_empty(&reserve.groups[0].caches));
 	}
 	w.is_done = true;
 }
