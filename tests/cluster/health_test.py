@@ -371,7 +371,28 @@ def a_second_outage_has_its_own_time():
         expect(datetime.datetime.fromisoformat(first) < restarted < datetime.datetime.fromisoformat(second), f"{first}, then {second}")
 
 
+def a_scrape_asks_other_nodes_only_about_their_volumes_with_a_problem():
+    with cluster() as (asker, primary, third):
+        def described():
+            return int(re.search(r"^oxbow_health_reported_volumes_total (\d+)", run(primary, "metrics").stdout, re.M)[1])
+
+        def scrape():
+            before = described()
+            found = re.findall(r'^oxbow_volume_health{volume="([^"]+)".*health="(\w+)"', run(asker, "metrics").stdout, re.M)
+            return dict(found), described() - before
+
+        run(primary, "volume create db --size 8M --pools p1,p2")
+        run(primary, "volume create logs --size 8M --pools p1,p0")
+        run(primary, "volume create solo --size 8M --pool p1")
+        well = {"db": "healthy", "logs": "healthy", "p1/solo": "healthy"}
+        wait_until(lambda: scrape() == (well, 0), "scrape for which no volume is described")
+        third.kill()
+        mirror_test.qemu_io(primary, "write 0 4k")
+        wait_until(lambda: scrape() == ({**well, "db": "degraded"}, 1), "scrape for which only the degraded volume is described")
+
+
 TESTS = [
+    a_scrape_asks_other_nodes_only_about_their_volumes_with_a_problem,
     what_another_node_has_is_located_and_listed,
     a_stuck_drain_and_a_dead_disk_come_with_their_commands,
     a_second_outage_has_its_own_time,

@@ -6,7 +6,7 @@ api_lib = static_library('api', openapi,
   'api_repeat.c', 'api_tidy.c', 'api_tokens.c', 'api_turns.c',
   'health/assess_nodes.c', 'health/assess_volume.c', 'health/backup_problems.c',
   'health/other_volumes.c', 'health/routes_health.c', 'health/standby_health.c', 'health/survey.c',
-  'health/census.c', 'health/volume_entries.c', 'health/volume_pages.c',
+  'health/census.c', 'health/report.c', 'health/volume_entries.c', 'health/volume_pages.c',
   'console/history.c', 'console/sessions.c', 'console/support.c', 'console/what_if.c',
   'metrics/metrics_health.c', 'routes_settings.c',
   'digest.c', 'guard.c', 'metrics/metrics.c', 'metrics/metrics_collect.c', 'resources.c', 'routes.c', 'routes_attachments.c', 'routes_cluster.c',
@@ -34,5 +34,6 @@ test('api', executable('api_test', 'api_test.c', dependencies: [test_dep, api_do
 test('guard', executable('guard_test', 'guard_test.c', dependencies: [test_dep, api_dep]), suite: 'unit')
 if fuzzing
   executable('tokens_fuzz', 'tokens_fuzz.c', dependencies: api_dep, link_args: '-fsanitize=fuzzer')
+  executable('report_fuzz', 'health/report_fuzz.c', dependencies: api_dep, link_args: '-fsanitize=fuzzer')
   executable('api_fuzz', 'api_fuzz.c', dependencies: api_double_dep, link_args: '-fsanitize=fuzzer')
 endif

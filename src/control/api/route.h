@@ -109,7 +109,8 @@ struct api {
 	uint64_t forbidden_due_ns; /* when the next refusal is logged */
 	uint64_t started_ns, started_wall_ns;
 	uint32_t stream_count;
-	uint64_t events_lost; /* by readers of streams that were too slow */
+	uint64_t volumes_reported; /* in GET /v1/health/report */
+	uint64_t events_lost;	   /* by readers of streams that were too slow */
 };
 
 /* One call under way. The function fills status (200 unless it says otherwise) and either result or text. */

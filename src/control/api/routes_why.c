@@ -132,23 +132,23 @@ static struct js *events_merge(struct js *own, const struct elsewhere *others)
 
 int volume_why_get(struct call *c)
 {
-	char here[NODE_NAME_SIZE], target[64];
+	char here[NODE_NAME_SIZE], id_text[UUID_TEXT_LEN + 1], target[64];
 	struct js *volume, *deeds;
 	struct survey s = survey_new(c->api);
 	uint64_t deadline_ns = rt_now_ns(node_rt(c->api->node)) + SURVEY_PROMPT_NS;
-	int err = volume_diagnose(c, &s, &volume);
+	struct uuid id;
+	int err = volume_diagnose(c, &s, &id, &volume);
 	if (err) {
 		survey_free(&s);
 		return err;
 	}
-	struct uuid id = member_uuid(volume, "id");
 	struct elsewhere *others = mem_zalloc(sizeof(*others));
 	others->deadline_ns = deadline_ns;
 	for (uint32_t i = 0; i < s.nodes->count; i++)
 		if (js_length(js_get(s.nodes->of[i].answer, "volumes")))
 			elsewhere_put(others, &s.nodes->of[i].id);
 	survey_free(&s);
-	snprintf(target, sizeof(target), "/v1/volumes/%.36s/why", member_text(volume, "id"));
+	snprintf(target, sizeof(target), "/v1/volumes/%.36s/why", uuid_format(&id, id_text));
 	elsewhere_get(c, others, target);
 
 	deeds = js_array();

@@ -11,6 +11,7 @@
 #include "control/restore/restore_impl.h"
 
 #include "base/text.h"
+#include "control/restore/restore_status.h"
 #include "data/export/engine_instant.h"
 
 #define CHECK_GRACE_S 60u /* for a listing of the target */
@@ -43,18 +44,16 @@ static char *standby_behind(const struct job *job, uint64_t now_wall_ns)
 		       : mem_printf("it has not checked its target for %llu s", passed_s);
 }
 
-static struct js *standby_show(struct rt *rt, const struct job *job)
+static struct js *standby_show(struct rt *rt, const struct job *job, const struct restore_status *status)
 {
 	static const char *const members[] = {"backup", "backup_id", "backup_created", "applying", "checked"};
 	struct js *o = js_object();
-	uint64_t created_wall_ns;
+	const uint64_t created_wall_ns = status->backup_wall_ns;
 	for (size_t i = 0; i < ARRAY_COUNT(members); i++)
 		js_set_text(o, members[i], js_text(js_get(job->checkpoint, members[i])));
-	char *behind = standby_behind(job, rt_wall_ns(rt));
-	js_set_text(o, "behind", behind);
-	free(behind);
+	js_set_text(o, "behind", *status->behind ? status->behind : NULL);
 	js_set(o, "lag_s", js_null());
-	if (js_time(js_get(o, "backup_created"), &created_wall_ns))
+	if (created_wall_ns)
 		js_set_u64(o, "lag_s",
 			   (u64_max(rt_wall_ns(rt), created_wall_ns) - created_wall_ns) / NS_PER_S);
 	return o;
@@ -109,30 +108,31 @@ static void hint_add(struct text *out, const char *kind, const struct job *job, 
 		text_printf(out, "; to undo: oxbow volume revert %s@%s", name, safety);
 }
 
-struct js *restore_show(struct restores *r, const struct uuid *volume_id, const char *name)
+/* Unless it returns NULL, the caller clears the job too. */
+static struct restore_status *status_get(struct restores *r, const struct uuid *volume_id, const char *name,
+					 struct job *job)
 {
 	if (!r)
-		return js_null();
+		return NULL;
 	const struct facts *facts = node_facts(r->node);
 	const struct fact_volume *record = facts ? facts_volume(facts, volume_id) : NULL;
 	struct incomplete marker;
 	struct text hint = {0};
-	struct job job;
 	bool has_marker = engines_incomplete_get(node_engines(r->node), volume_id, &marker);
 	if (!has_marker && !(record && record->is_incomplete) && !incomplete_name_is(name))
-		return js_null();
+		return NULL;
 	/* A finished job belongs to an earlier restore. */
-	if (restore_job_find(r, volume_id, &job) && job.state == JOB_DONE) {
-		job_clear(&job);
-		job = (struct job){0};
+	if (restore_job_find(r, volume_id, job) && job->state == JOB_DONE) {
+		job_clear(job);
+		*job = (struct job){0};
 	}
-	const char *kind = has_marker				      ? incomplete_kind_name(marker.kind)
-			   : strcmp(job.kind, "instant-restore") == 0 ? "instant"
-			   : *job.kind				      ? job.kind
-								      : "unknown";
+	const char *kind = has_marker				       ? incomplete_kind_name(marker.kind)
+			   : strcmp(job->kind, "instant-restore") == 0 ? "instant"
+			   : *job->kind				       ? job->kind
+								       : "unknown";
 	bool is_standby = strcmp(kind, "standby") == 0;
-	const char *state = state_of(&job, is_standby);
-	const char *successor_id = document_text(job.checkpoint, "successor_id");
+	const char *state = state_of(job, is_standby);
+	const char *successor_id = document_text(job->checkpoint, "successor_id");
 	char *replaced = NULL;
 	if (strcmp(state, "following") == 0 && *successor_id) {
 		state = "waiting";
@@ -140,34 +140,76 @@ struct js *restore_show(struct restores *r, const struct uuid *volume_id, const 
 		text_printf(&hint,
 			    "follow that one with 'oxbow backup restore %s NAME --standby --target %s', and "
 			    "delete or promote %s",
-			    successor_id, job.target, name);
+			    successor_id, job->target, name);
 	} else if (strcmp(state, "stopped") == 0) {
-		hint_add(&hint, kind, &job, name);
+		hint_add(&hint, kind, job, name);
 	} else if (strcmp(state, "waiting") == 0) {
-		text_add(&hint, job.why.hint);
+		text_add(&hint, job->why.hint);
 	}
 
+	struct instant_status instant;
+	(void)engines_instant_status(node_engines(r->node), volume_id, &instant);
+	char *behind = is_standby ? standby_behind(job, rt_wall_ns(node_rt(r->node))) : NULL;
+	const char *message = strcmp(kind, "import") == 0 ? "" : message_of(job, state);
+	struct restore_status *status = mem_alloc(sizeof(*status));
+	*status = (struct restore_status){.kind = mem_strdup(kind),
+					  .state = mem_strdup(state),
+					  .target = mem_strdup(job->target),
+					  .message = replaced ? replaced : mem_strdup(message),
+					  .hint = mem_strdup(text_get(&hint)),
+					  .waiting_requests = instant.waiting_count,
+					  .waiting_ms = instant.waiting_ns / NS_PER_MS,
+					  .is_standby = is_standby,
+					  .behind = behind ? behind : mem_strdup("")};
+	if (!is_standby || !js_time(js_get(job->checkpoint, "backup_created"), &status->backup_wall_ns))
+		status->backup_wall_ns = 0;
+	text_free(&hint);
+	return status;
+}
+
+struct restore_status *restore_status_get(struct restores *r, const struct uuid *volume_id, const char *name)
+{
+	struct job job;
+	struct restore_status *status = status_get(r, volume_id, name, &job);
+	if (status)
+		job_clear(&job);
+	return status;
+}
+
+void restore_status_free(struct restore_status *status)
+{
+	if (!status)
+		return;
+	free(status->kind);
+	free(status->state);
+	free(status->target);
+	free(status->message);
+	free(status->hint);
+	free(status->behind);
+	free(status);
+}
+
+struct js *restore_show(struct restores *r, const struct uuid *volume_id, const char *name)
+{
+	struct job job;
+	struct restore_status *status = status_get(r, volume_id, name, &job);
+	if (!status)
+		return js_null();
 	struct js *o = js_object();
-	js_set_text(o, "kind", kind);
-	js_set_text(o, "state", state);
+	js_set_text(o, "kind", status->kind);
+	js_set_text(o, "state", status->state);
 	js_set_uuid(o, "job_id", &job.id);
 	js_set_text(o, "source",
 		    js_text(js_get(job.spec, js_get(job.spec, "snapshot") ? "snapshot" : "backup")));
 	js_set_text(o, "target", *job.target ? job.target : NULL);
 	js_set_u64(o, "done_bytes", job.done_bytes);
 	js_set_u64(o, "total_bytes", job.total_bytes);
-	js_set_text(o, "message",
-		    replaced			  ? replaced
-		    : strcmp(kind, "import") == 0 ? ""
-						  : message_of(&job, state));
-	free(replaced);
-	js_set_text(o, "hint", text_get(&hint));
-	struct instant_status instant;
-	(void)engines_instant_status(node_engines(r->node), volume_id, &instant);
-	js_set_u64(o, "waiting_requests", instant.waiting_count);
-	js_set_u64(o, "waiting_ms", instant.waiting_ns / NS_PER_MS);
-	js_set(o, "standby", is_standby ? standby_show(node_rt(r->node), &job) : js_null());
-	text_free(&hint);
+	js_set_text(o, "message", status->message);
+	js_set_text(o, "hint", status->hint);
+	js_set_u64(o, "waiting_requests", status->waiting_requests);
+	js_set_u64(o, "waiting_ms", status->waiting_ms);
+	js_set(o, "standby", status->is_standby ? standby_show(node_rt(r->node), &job, status) : js_null());
+	restore_status_free(status);
 	job_clear(&job);
 	return o;
 }

@@ -1,6 +1,5 @@
 /*
  * assess.h: joins a survey with this node's own state and the metastore's records, lets control/health decide, and shows the result as JSON.
- * Volumes are passed as JSON, this node's too, so that one reader serves all and every node comes to the same result.
  *
  * Nothing here suspends unless it says so.
  */
@@ -11,41 +10,76 @@
 
 /* ---- assess_volume.c ---- */
 
-/* The few fields that the functions below need. */
-struct js *volume_brief(struct api *api, const struct node_volume *v);
 /* A replicated volume as another node that serves it describes it; NULL: this node is its primary, or none has said. The survey's. */
-struct js *volume_by_primary(const struct survey *s, const struct js *volume);
+const struct volume_report *volume_by_primary(const struct survey *s, const struct volume_report *volume);
+/* That, or else `volume`. */
+const struct volume_report *volume_as_served(const struct survey *s, const struct volume_report *volume);
 /* The id of the master key that the node which should serve it lacks; else NULL. */
-const char *volume_missing_key(const struct survey *s, const struct js *volume);
+const char *volume_missing_key(const struct survey *s, const struct volume_report *volume);
 /* Only the health, and the name of the node that serves it. */
-enum health volume_health(const struct survey *s, const struct js *volume, char node[NODE_NAME_SIZE]);
-/* Adds "health", "status", "node" and "node_id" to the volume. */
-enum health volume_assess(const struct survey *s, struct js *volume);
+enum health volume_health(const struct survey *s, const struct volume_report *volume,
+			  char node[NODE_NAME_SIZE]);
+
+struct volume_verdict {
+	enum health health;
+	bool needs_attention, is_verifying;
+	bool is_from_peer;			   /* the report was another node's reply */
+	struct uuid pool_ids[HEALTH_REPLICAS_MAX]; /* of its replicas, and then nil */
+};
+/* Adds "health", "status", "node" and "node_id" to `shown`, unless that is NULL. */
+struct volume_verdict volume_assess(const struct survey *s, const struct volume_report *volume,
+				    struct js *shown);
 
 /* ---- assess_nodes.c ---- */
 
-/* This node's pools with their health. With `all`, the pools of the other nodes too, each with its metastore "record". */
-struct js *pools_assess(const struct survey *s, bool all);
-/* Adds the health to one of show_node(). `pools` is from pools_assess with `all`. */
-void node_assess(const struct survey *s, const struct js *pools, struct js *node);
+struct pool_verdict {
+	struct pool_report report; /* from its record, if its node gave none */
+	struct health_summary summary;
+	bool is_own, has_record;
+	struct node_pool_info own;
+	struct node_pool_record record;
+};
+struct pool_verdicts {
+	struct pool_verdict *of; /* to be free()d */
+	size_t count;
+};
+/* This node's pools. With `all`, those of the other nodes too, each with its record. */
+struct pool_verdicts pools_assess(const struct survey *s, bool all);
+struct js *show_pools_assessed(const struct survey *s, const struct pool_verdicts *pools);
+struct js *show_record_assessed(const struct pool_verdict *pool);
+
+struct node_verdict {
+	enum health health;
+	bool needs_attention;
+};
+/* `pools` is from pools_assess with `all`. Adds the health to `shown`, which is from show_node(), or NULL. */
+struct node_verdict node_assess(const struct survey *s, const struct pool_verdicts *pools,
+				const struct node_info *node, struct js *shown);
 
 /* ---- other_volumes.c: local volumes that are not in an open pool of this node ---- */
 
-/* Each as its node describes it, or else as the inventory does. `fn` may change the volume, keep it with js_push_also, and suspend. Suspends. */
-void other_volumes_walk(const struct survey *s, void (*fn)(void *ctx, struct js *volume), void *ctx);
-/* The same for every volume of the cluster; those that this node knows itself are brief. */
-void all_volumes_walk(const struct survey *s, void (*fn)(void *ctx, struct js *volume), void *ctx);
-/* One of them, for the caller to free; NULL: there is none. */
+typedef void volume_report_fn(void *ctx, const struct volume_report *volume);
+/* Each as its node describes it, or else as the inventory does. Suspends; `fn` must not. */
+void other_volumes_walk(const struct survey *s, volume_report_fn *fn, void *ctx);
+/* The same for every volume of the cluster. */
+void all_volumes_walk(const struct survey *s, volume_report_fn *fn, void *ctx);
+/* One of them as JSON, without its health. NULL: it has left the inventory since. */
+struct js *other_volume_show(const struct survey *s, const struct volume_report *volume);
+/* The same with its health; NULL: there is none. */
 struct js *other_volume_by_id(const struct survey *s, const struct uuid *id);
 /* "NODE/POOL" of each pool whose local volumes these walks cannot list. */
 struct js *other_volumes_left_out(const struct survey *s);
-/* The one that `ref` means. `s` has asked nobody yet. The caller frees *out. On OXE_NOENT c->why is unchanged. Suspends. */
-OX_CHECKED int other_volume_find(struct call *c, struct survey *s, const char *ref, struct js **out);
+/* The one that `ref` means. `s` has asked nobody yet. *out needs no clearing. On OXE_NOENT c->why is unchanged. Suspends. */
+OX_CHECKED int other_volume_find(struct call *c, struct survey *s, const char *ref,
+				 struct volume_report *out);
 
 /* ---- routes_health.c ---- */
 
+/* A volume that this node knows, with its health. With `prefer_primary`, as the primary describes it if that has responded. */
+struct js *show_volume_assessed(const struct call *c, const struct survey *s, const struct node_volume *v,
+				bool prefer_primary, struct volume_verdict *verdict);
 /* The volume in the path with its health, by what all nodes say of it and of their pools within 4 s. With "all" in the query it may
  * be a local volume of another node. `s` has asked nobody yet. Suspends. */
-OX_CHECKED int volume_diagnose(struct call *c, struct survey *s, struct js **out);
+OX_CHECKED int volume_diagnose(struct call *c, struct survey *s, struct uuid *id, struct js **out);
 
 #endif

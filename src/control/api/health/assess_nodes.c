@@ -11,40 +11,26 @@ static void summary_set(struct js *o, struct health_summary summary)
 	js_set_text(o, "health_message", summary.message);
 }
 
-/* `pool` is as show_pool_bare() has it, on this node or another. */
-static void reported_pool_assess(const struct node *n, const struct uuid *node, struct js *pool)
+static void pool_health_set(const struct node *n, const struct pool_report *report, struct js *pool)
 {
 	char name[NODE_NAME_SIZE];
-	const struct js *space = js_get(pool, "space"), *damage = js_get(pool, "damage");
-	js_set_text(pool, "node", node_call(n, node, name));
-	js_set_uuid(pool, "node_id", node);
-	summary_set(pool,
-		    health_of_pool(&(struct pool_health_facts){
-			    .contact = CONTACT_RESPONDS,
-			    .is_open = member_is(pool, "state", "open"),
-			    .disk_is_stalled = member_u64(pool, "disk_stalled_ms") >= HEALTH_DISK_STALL_MS,
-			    .disk_is_failing = js_true(js_get(pool, "disk_is_failing")),
-			    .has_many_errors = js_true(js_get(js_get(pool, "checksums"), "is_failing")),
-			    .lost_volumes = js_true(js_get(damage, "is_list_damaged")),
-			    .lost_pages = member_u64(damage, "metadata_pages_lost") > 0,
-			    .file_system_is_full = js_true(js_get(space, "is_file_system_full")),
-			    .is_full = pool_space_is_full(member_u64(space, "total_bytes"),
-							  member_u64(space, "free_bytes"),
-							  member_u64(space, "reserve_bytes"))}));
+	js_set_text(pool, "node", node_call(n, &report->node_id, name));
+	js_set_uuid(pool, "node_id", &report->node_id);
+	summary_set(pool, health_of_pool(&report->facts));
 }
 
 struct js *show_pool(const struct api *api, const struct node_pool_info *info)
 {
+	const struct pool_report report = pool_report_of(api->node, info);
 	struct js *pool = show_pool_bare(info);
 	scrub_pool_show(api->scrubs, info, pool);
-	reported_pool_assess(api->node, node_id(api->node), pool);
+	pool_health_set(api->node, &report, pool);
 	return pool;
 }
 
 /* All that is known of a pool whose node gave no report. */
-static struct js *pool_from_record(const struct survey *s, const struct node_pool_record *p)
+static struct js *pool_from_record(const struct node_pool_record *p, enum contact contact)
 {
-	enum contact contact = survey_contact(s, &p->node_id);
 	bool is_known = contact == CONTACT_RESPONDS || contact == CONTACT_HEARTBEAT;
 	struct js *o = js_object();
 	js_set_uuid(o, "id", &p->id);
@@ -54,104 +40,126 @@ static struct js *pool_from_record(const struct survey *s, const struct node_poo
 	js_set(o, "conditions", js_array());
 	js_set_u64(o, "opens", 0);
 	js_set_u64(o, "attempts", 0);
-	js_set_text(o, "node", p->node_name);
-	js_set_uuid(o, "node_id", &p->node_id);
-	summary_set(o, health_of_pool(&(struct pool_health_facts){
-			       .contact = contact,
-			       .is_open = survey_pool_is_open(s, &p->id),
-			       .has_many_errors =
-				       fact_pool_is_failing(facts_pool(node_facts(s->api->node), &p->id)),
-			       .lost_volumes = p->is_damaged,
-			       .is_full = facts_pool(node_facts(s->api->node), &p->id)->is_full}));
 	return o;
+}
+
+struct js *show_record_assessed(const struct pool_verdict *pool)
+{
+	assert(pool->has_record);
+	struct js *record = show_pool_record(&pool->record);
+	summary_set(record, pool->summary);
+	/* A node that dies cannot record that its pools are closed. */
+	if (pool->summary.health == HEALTH_UNAVAILABLE && !pool->report.disk_stalled_ms)
+		js_set_bool(record, "is_open", false);
+	return record;
+}
+
+struct js *show_pools_assessed(const struct survey *s, const struct pool_verdicts *pools)
+{
+	struct js *list = js_array();
+	for (size_t i = 0; i < pools->count; i++) {
+		const struct pool_verdict *p = &pools->of[i];
+		struct js *pool = p->is_own	    ? show_pool(s->api, &p->own)
+				  : p->report.shown ? js_copy(p->report.shown)
+						    : pool_from_record(&p->record, p->report.facts.contact);
+		if (!p->is_own)
+			pool_health_set(s->api->node, &p->report, pool);
+		if (p->has_record)
+			js_set(pool, "record", show_record_assessed(p));
+		js_push(list, pool);
+	}
+	return list;
 }
 
 struct pool_list {
 	const struct survey *s;
-	struct js *list;
+	struct pool_verdicts pools;
 };
+
+static struct pool_verdict *verdict_add(struct pool_verdicts *pools, struct pool_report report)
+{
+	pools->of = mem_realloc(pools->of, (pools->count + 1) * sizeof(*pools->of));
+	pools->of[pools->count] =
+		(struct pool_verdict){.report = report, .summary = health_of_pool(&report.facts)};
+	return &pools->of[pools->count++];
+}
 
 static bool own_pool_push(void *ctx, const struct node_pool_info *info)
 {
 	struct pool_list *l = ctx;
-	js_push(l->list, show_pool(l->s->api, info));
+	struct pool_verdict *pool = verdict_add(&l->pools, pool_report_of(l->s->api->node, info));
+	pool->is_own = true;
+	pool->own = *info;
 	return true;
 }
 
 static bool record_join(void *ctx, const struct node_pool_record *p)
 {
 	struct pool_list *l = ctx;
-	struct js *pool = NULL, *record = show_pool_record(p);
-	for (size_t i = 0; i < js_length(l->list) && !pool; i++) {
-		struct js *one = js_at(l->list, i);
-		if (member_is(one, "id", member_text(record, "id")) &&
-		    member_is(one, "node_id", member_text(record, "node_id")))
-			pool = one;
+	struct pool_verdict *pool = NULL;
+	for (size_t i = 0; i < l->pools.count && !pool; i++) {
+		const struct pool_report *one = &l->pools.of[i].report;
+		if (uuid_equal(&one->id, &p->id) && uuid_equal(&one->node_id, &p->node_id))
+			pool = &l->pools.of[i];
 	}
 	if (!pool) {
-		pool = pool_from_record(l->s, p);
-		js_push(l->list, pool);
+		const struct fact_pool *fact = facts_pool(node_facts(l->s->api->node), &p->id);
+		struct pool_report report = {.id = p->id,
+					     .node_id = p->node_id,
+					     .facts = {.contact = survey_contact(l->s, &p->node_id),
+						       .is_open = survey_pool_is_open(l->s, &p->id),
+						       .has_many_errors = fact_pool_is_failing(fact),
+						       .lost_volumes = p->is_damaged,
+						       .is_full = fact->is_full}};
+		memcpy(report.name, p->name, sizeof(report.name));
+		pool = verdict_add(&l->pools, report);
 	}
-	js_set_text(record, "health", member_text(pool, "health"));
-	js_set_text(record, "health_message", member_text(pool, "health_message"));
-	/* A node that dies cannot record that its pools are closed. */
-	if (member_is(pool, "health", health_name(HEALTH_UNAVAILABLE)) &&
-	    !member_u64(pool, "disk_stalled_ms"))
-		js_set_bool(record, "is_open", false);
-	js_set(pool, "record", record);
+	pool->has_record = true;
+	pool->record = *p;
 	return true;
 }
 
-struct js *pools_assess(const struct survey *s, bool all)
+struct pool_verdicts pools_assess(const struct survey *s, bool all)
 {
-	struct pool_list l = {s, js_array()};
+	struct pool_list l = {s};
 	node_pool_walk(s->api->node, own_pool_push, &l);
 	if (!all)
-		return l.list;
-	for (uint32_t i = 0; i < s->nodes->count; i++) {
-		const struct js *pools = js_get(s->nodes->of[i].answer, "pools");
-		for (size_t k = 0; k < js_length(pools); k++) {
-			if (!js_is_object(js_at(pools, k)))
-				continue;
-			reported_pool_assess(s->api->node, &s->nodes->of[i].id, js_at(pools, k));
-			js_push_also(l.list, js_at(pools, k));
-		}
-	}
+		return l.pools;
+	for (size_t i = 0; i < s->pool_count; i++)
+		verdict_add(&l.pools, s->pools[i]);
 	node_pool_record_walk(s->api->node, record_join, &l);
-	return l.list;
+	return l.pools;
 }
 
-void node_assess(const struct survey *s, const struct js *pools, struct js *node)
+struct node_verdict node_assess(const struct survey *s, const struct pool_verdicts *pools,
+				const struct node_info *node, struct js *shown)
 {
-	struct uuid id = member_uuid(node, "id");
-	const struct js *report = elsewhere_answer(s->nodes, &id);
-	struct node_health_facts f = {.contact = survey_contact(s, &id)};
-	if (uuid_equal(&id, node_id(s->api->node))) {
-		f.lacks_metastore = !s->metastore_reachable;
-		f.is_not_ready = !node_is_ready(s->api->node);
-	} else if (js_get(report, "is_ready")) {
-		f.lacks_metastore = !js_true(js_get(report, "has_metastore"));
-		f.is_not_ready = !js_true(js_get(report, "is_ready"));
-	}
-	for (size_t i = 0; i < js_length(pools); i++)
-		f.has_unhealthy_pool |= member_is(js_at(pools, i), "node_id", member_text(node, "id")) &&
-					!member_is(js_at(pools, i), "health", health_name(HEALTH_HEALTHY));
-	const char *limit = uuid_equal(&id, node_id(s->api->node)) ? api_limit_reached(s->api)
-								   : member_text(report, "limit_reached");
-	if (!*limit && f.contact == CONTACT_UNREACHABLE && node_is_alive(s->api->node, &id) &&
-	    bounds_connections_exceeded(node_facts(s->api->node), &id))
+	const struct node *n = s->api->node;
+	const struct node_report report = survey_node(s, &node->id);
+	struct node_health_facts f = {.contact = survey_contact(s, &node->id),
+				      .lacks_metastore = report.lacks_metastore,
+				      .is_not_ready = report.is_not_ready,
+				      .lacks_address = node->lacks_address};
+	for (size_t i = 0; i < pools->count; i++)
+		f.has_unhealthy_pool |= uuid_equal(&pools->of[i].report.node_id, &node->id) &&
+					pools->of[i].summary.health != HEALTH_HEALTHY;
+	const char *limit = report.limit_reached;
+	if (!*limit && f.contact == CONTACT_UNREACHABLE && node_is_alive(n, &node->id) &&
+	    bounds_connections_exceeded(node_facts(n), &node->id))
 		limit = "connections";
-	f.lacks_address = js_true(js_get(node, "lacks_address"));
 	f.refuses_connections = *limit;
-	js_set_text(node, "limit_reached", limit);
-	struct js *delays = uuid_equal(&id, node_id(s->api->node)) ? api_delays(s->api, NULL) : js_array();
-	js_push_all(delays, js_get(report, "delays"));
-	js_set(node, "delays", delays);
-	js_set_text(node, "master_key_error",
-		    uuid_equal(&id, node_id(s->api->node))
-			    ? master_keys_error(s->api->node)
-			    : member_text(js_get(report, "master_keys"), "error"));
-	summary_set(node, health_of_node(&f));
-	js_set_time(node, "unreachable_since",
-		    f.contact == CONTACT_UNREACHABLE ? survey_unreachable_since(s, &id) : 0);
+	const struct health_summary summary = health_of_node(&f);
+	struct node_delay own[NODE_DELAYS_MAX];
+	const size_t delay_count = node->is_this ? node_delays(n, NULL, own) : js_length(report.delays);
+	if (shown) {
+		struct js *delays = node->is_this ? api_delays(s->api, NULL) : js_array();
+		js_push_all(delays, report.delays);
+		js_set_text(shown, "limit_reached", limit);
+		js_set(shown, "delays", delays);
+		js_set_text(shown, "master_key_error", report.master_key_error);
+		summary_set(shown, summary);
+		js_set_time(shown, "unreachable_since",
+			    f.contact == CONTACT_UNREACHABLE ? survey_unreachable_since(s, &node->id) : 0);
+	}
+	return (struct node_verdict){summary.health, delay_count > 0 || *report.master_key_error};
 }

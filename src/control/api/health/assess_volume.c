@@ -4,7 +4,6 @@
 #include "control/api/health/standby_health.h"
 #include "control/manager/manager_forecast.h"
 #include "control/record/pool_ref.h"
-#include "control/restore/restore.h"
 #include "control/scrub/scrub_record.h"
 #include "control/volume/master_keys.h"
 
@@ -13,89 +12,43 @@
 
 #define NEWS_NS (3 * NS_PER_S) /* within which every node hears of a change in the metastore */
 
-static_assert(HEALTH_REPLICAS_MAX == VIEW_REPLICAS_MAX, "every replica has a health");
-
 /* The facts, and the strings that they point to. Good until the next suspension. */
 struct subject {
 	struct uuid id, primary_id, pool_ids[HEALTH_REPLICAS_MAX];
 	uint32_t
 		seen_full; /* a bit for each in-sync replica whose pool its node or the primary finds full now */
 	char primary[NODE_NAME_SIZE], nodes[HEALTH_REPLICAS_MAX][NODE_NAME_SIZE];
-	char pool_refs[HEALTH_REPLICAS_MAX][POOL_REF_SIZE];
+	char id_text[UUID_TEXT_LEN + 1], pool_refs[HEALTH_REPLICAS_MAX][POOL_REF_SIZE];
 	struct volume_health_facts facts;
 };
 
-static bool is_whole(const struct node_volume *v)
-{
-	const struct node_mirror_info *m = &v->mirror;
-	bool whole = m->serves && !m->has_condition && !m->scrub.differed_bytes && !v->info.is_damaged;
-	for (uint32_t i = 0; i < m->copy_count; i++)
-		whole &= strcmp(m->copies[i].role, "member") == 0 &&
-			 strcmp(m->copies[i].session, "open") == 0 && !m->copies[i].last_err &&
-			 !*m->copies[i].trouble && !m->copies[i].is_full;
-	return whole;
-}
-
-struct js *volume_brief(struct api *api, const struct node_volume *v)
-{
-	char text[UUID_TEXT_LEN + 1];
-	uint64_t waited_ms = node_waited_ns(api->node, &v->info.id) / NS_PER_MS;
-	if ((!v->is_mirrored || v->mirror.is_here) && node_volume_lacks_key(api->node, v))
-		return show_volume_bare(api, v);
-	if (v->is_mirrored && v->mirror.is_here && (!is_whole(v) || waited_ms >= HEALTH_WAIT_MS))
-		return show_volume_bare(api, v);
-	struct js *o = js_object(), *restore = restore_show(api->restores, &v->info.id, v->info.name);
-	js_set_uuid(o, "id", &v->info.id);
-	js_set_text(o, "name", v->info.name);
-	if (js_is_object(restore))
-		js_set(o, "restore", restore);
-	else
-		js_free(restore);
-	if (waited_ms)
-		js_set_u64(o, "waited_ms", waited_ms);
-	if (!v->is_mirrored) {
-		js_set_text(o, "pool", v->pool_name);
-		js_set_uuid(o, "pool_id", &v->pool_id);
-		js_set_bool(o, "is_damaged", v->info.is_damaged);
-		return o;
-	}
-	struct js *mirror = js_object(), *in_sync = js_array();
-	for (uint32_t i = 0; v->mirror.is_here && i < v->mirror.copy_count; i++)
-		js_push_text(in_sync, uuid_format(&v->mirror.copies[i].pool_id, text));
-	js_set_uuid(mirror, "home_id", &v->mirror.home_id);
-	js_set_bool(mirror, "serves", v->mirror.serves);
-	js_set_u64(mirror, "epoch", v->mirror.epoch);
-	js_set(mirror, "in_sync", in_sync);
-	js_set(o, "mirror", mirror);
-	return o;
-}
-
 /* ---- the facts ---- */
 
-static uint64_t rank_of(const struct js *volume)
+static uint64_t rank_of(const struct volume_report *volume)
 {
-	const struct js *mirror = js_get(volume, "mirror");
-	return js_true(js_get(mirror, "serves")) ? member_u64(mirror, "epoch") + 1 : 0;
+	return volume->serves ? volume->epoch + 1 : 0;
 }
 
 /* The metastore says who the primary is. Without it, the node that serves under the highest epoch is. */
-struct js *volume_by_primary(const struct survey *s, const struct js *volume)
+const struct volume_report *volume_by_primary(const struct survey *s, const struct volume_report *volume)
 {
-	struct uuid id = member_uuid(volume, "id"),
-		    primary_id = member_uuid(js_get(volume, "mirror"), "home_id");
-	struct js *best = NULL;
+	const struct volume_report *best = NULL, *a = survey_account(s, &volume->id);
 	uint64_t best_rank = rank_of(volume);
-	const struct account *a = survey_account(s, &id);
-	for (; a && a < s->accounts + s->account_count && uuid_equal(&a->volume_id, &id); a++) {
-		bool is_named = uuid_equal(&a->node_id, &primary_id);
-		bool is_better =
-			s->metastore_reachable ? is_named : rank_of(a->volume) + is_named > best_rank;
-		if (is_better && js_is_object(js_get(a->volume, "mirror"))) {
-			best = a->volume;
+	for (; a && a < s->accounts + s->account_count && uuid_equal(&a->id, &volume->id); a++) {
+		bool is_named = volume->is_replicated && uuid_equal(&a->node_id, &volume->node_id);
+		bool is_better = s->metastore_reachable ? is_named : rank_of(a) + is_named > best_rank;
+		if (is_better && a->is_replicated) {
+			best = a;
 			best_rank = rank_of(best);
 		}
 	}
 	return best;
+}
+
+const struct volume_report *volume_as_served(const struct survey *s, const struct volume_report *volume)
+{
+	const struct volume_report *told = volume->is_replicated ? volume_by_primary(s, volume) : NULL;
+	return told ? told : volume;
 }
 
 static struct replica_health_facts *replica_add(const struct survey *s, struct subject *v,
@@ -132,63 +85,46 @@ static struct replica_health_facts *replica_add(const struct survey *s, struct s
 	return r;
 }
 
-static enum replica_set_role role_named(const char *name)
-{
-	return strcmp(name, "member") == 0    ? ROLE_IN_SET
-	       : strcmp(name, "joining") == 0 ? ROLE_JOINING
-					      : ROLE_OUT_OF_SET;
-}
-
 /* A replica keeps its last error after a repair, so that counts only if it was taken out of the set, or if no other could replace it. */
-static enum replica_link link_of(const struct js *copy, bool is_last_in_set)
+static enum replica_link link_of(const struct replica_report *copy, bool is_last_in_set)
 {
-	bool is_out = member_is(copy, "role", "absent");
-	if (js_true(js_get(copy, "is_ahead")))
+	bool is_out = copy->role == ROLE_OUT_OF_SET;
+	if (copy->is_ahead)
 		return LINK_AHEAD;
-	if (js_true(js_get(copy, "is_stale")))
+	if (copy->is_stale)
 		return LINK_STALE;
-	if (!member_is(copy, "session", "open"))
-		return member_is(copy, "session", "lost") || *member_text(copy, "why") ? LINK_LOST
-										       : LINK_NOT_REPORTED;
-	if (member_is(copy, "last_error", err_name(OXE_CORRUPT)) && (is_out || is_last_in_set))
+	if (!copy->is_open)
+		return copy->is_lost || *copy->why ? LINK_LOST : LINK_NOT_REPORTED;
+	if (copy->is_corrupt && (is_out || is_last_in_set))
 		return LINK_DAMAGED;
-	return is_out && *member_text(copy, "last_error") ? LINK_FAILED : LINK_OPEN;
+	return is_out && copy->has_error ? LINK_FAILED : LINK_OPEN;
 }
 
-static void replicas_from_primary(const struct survey *s, struct subject *v, const struct js *mirror)
+static void replicas_from_primary(const struct survey *s, struct subject *v, const struct volume_report *told)
 {
-	const struct js *copies = js_get(mirror, "copies"), *in_sync = js_get(mirror, "in_sync");
 	size_t set_size = 0;
-	for (size_t i = 0; i < js_length(in_sync) && v->facts.replica_count < HEALTH_REPLICAS_MAX; i++) {
-		struct uuid pool_id;
-		const char *text = js_text(js_at(in_sync, i));
-		if (text && uuid_parse(text, &pool_id) == 0)
-			replica_add(s, v, &pool_id, ROLE_IN_SET)->link = LINK_OPEN;
-	}
-	for (size_t i = 0; i < js_length(copies); i++)
-		set_size += member_is(js_at(copies, i), "role", "member");
-	for (size_t i = 0; i < js_length(copies) && v->facts.replica_count < HEALTH_REPLICAS_MAX; i++) {
-		const struct js *copy = js_at(copies, i);
-		struct uuid pool_id = member_uuid(copy, "pool_id");
-		struct replica_health_facts *r =
-			replica_add(s, v, &pool_id, role_named(member_text(copy, "role")));
+	for (uint32_t i = 0; i < told->replica_count; i++)
+		set_size += told->replicas[i].role == ROLE_IN_SET;
+	for (uint32_t i = 0; i < told->replica_count; i++) {
+		const struct replica_report *copy = &told->replicas[i];
+		struct replica_health_facts *r = replica_add(s, v, &copy->pool_id, copy->role);
 		r->link = link_of(copy, r->role == ROLE_IN_SET && set_size == 1);
-		r->error = member_text(copy, "why");
+		r->error = copy->why;
 		if (v->facts.wait == WAIT_REPLICA_DATA && r->role == ROLE_IN_SET) {
 			r->link = LINK_FAILED;
 			r->error = "its pool does not have it";
 		}
-		r->has_trouble = *member_text(copy, "trouble");
-		r->blocks_requests = js_true(js_get(copy, "blocks_requests"));
-		if (js_true(js_get(copy, "is_full"))) {
+		r->has_trouble = copy->has_trouble;
+		r->blocks_requests = copy->blocks_requests;
+		if (copy->is_full) {
 			r->pool_is_full = true;
 			v->seen_full |= (uint32_t)(r->role == ROLE_IN_SET) << (r - v->facts.replicas);
 		}
-		r->is_needed = js_true(js_get(copy, "is_needed"));
-		r->done_bytes = member_u64(copy, "fill_done_bytes");
-		r->total_bytes = member_u64(copy, "fill_total_bytes");
+		r->is_needed = copy->is_needed;
+		r->done_bytes = copy->done_bytes;
+		r->total_bytes = copy->total_bytes;
 		/* A new primary knows only when it first failed to connect, so the earlier time counts. */
-		uint64_t lost_ns = member_time(copy, "lost_since");
+		uint64_t lost_ns = copy->lost_wall_ns;
 		if (lost_ns && (!r->since_ns || lost_ns < r->since_ns))
 			r->since_ns = lost_ns;
 	}
@@ -210,84 +146,61 @@ static void replicas_date(const struct survey *s, struct subject *v, const struc
 	}
 }
 
-static enum volume_wait wait_of(const struct js *mirror)
+static void primary_take(struct volume_health_facts *f, const struct volume_report *volume)
 {
-	static const char *const changes[] = {"put out", "revert", "seal",  "serve",
-					      "tidy",	 "admit",  "order", "join"};
-	static const char *const names[] = {[WAIT_POWER_LOSS] = "later-writes",
-					    [WAIT_METASTORE] = "metastore",
-					    [WAIT_REPLICA_DATA] = "replica-data",
-					    [WAIT_CONFIRMATION] = "confirmation",
-					    [WAIT_ADMISSION] = "admission",
-					    [WAIT_CLAIM] = "claim",
-					    [WAIT_PREVIOUS_PRIMARY] = "previous-primary",
-					    [WAIT_NEW_EPOCH] = "new-epoch"};
-	for (enum volume_wait wait = 0; wait < ARRAY_COUNT(names); wait++)
-		if (names[wait] && member_is(mirror, "waits_for", names[wait]))
-			return wait;
-	for (size_t i = 0; i < ARRAY_COUNT(changes); i++)
-		if (member_is(mirror, "doing", changes[i]))
-			return WAIT_CHANGE;
-	return member_is(mirror, "doing", "wait") ? WAIT_REPLICAS : WAIT_OTHER;
-}
-
-static void primary_take(struct volume_health_facts *f, const struct js *volume)
-{
-	const struct js *mirror = js_get(volume, "mirror"), *scrub = js_get(mirror, "scrub");
-	const struct js *condition = js_at(js_get(mirror, "conditions"), 0);
+	const struct node_scrub_info *scrub = &volume->scrub;
+	const char *reason = volume->condition.reason;
 	/* While a local volume becomes a replicated one, its pool serves it. */
-	f->serves = js_true(js_get(mirror, "serves")) || member_is(mirror, "state", "adopting");
-	f->is_creating = member_is(mirror, "state", "creating");
-	f->is_deleting = member_is(mirror, "state", "deleting");
-	f->is_damaged = js_true(js_get(volume, "is_damaged"));
-	f->replicas_differ = !js_true(js_get(scrub, "is_running")) &&
-			     member_u64(scrub, "differed_bytes") > member_u64(scrub, "repaired_bytes");
-	f->has_unreadable_blocks = f->replicas_differ && member_u64(scrub, "unreadable_bytes");
-	f->wait = wait_of(mirror);
-	f->waited_ms = member_u64(volume, "waited_ms");
-	if (member_is(condition, "reason", "CopyNotMade") || member_is(condition, "reason", "NotServed"))
-		f->error = member_text(condition, "message");
+	f->serves = volume->serves || volume->is_adopting;
+	f->is_creating = volume->is_creating;
+	f->is_deleting = volume->is_deleting;
+	f->is_damaged = volume->is_damaged;
+	f->replicas_differ = !scrub->is_running && scrub->differed_bytes > scrub->repaired_bytes;
+	f->has_unreadable_blocks = f->replicas_differ && scrub->lost_bytes;
+	f->wait = volume->wait;
+	f->waited_ms = volume->waited_ms;
+	if (strcmp(reason, "CopyNotMade") == 0 || strcmp(reason, "NotServed") == 0)
+		f->error = volume->condition.message;
 	if (!f->serves)
-		f->since_ns = member_time(condition, "since");
+		f->since_ns = volume->condition.since_wall_ns;
 }
 
 /* As the node that serves the volume has it, because only that one knows what requests wait for. */
-static void restore_facts(const struct survey *s, const struct js *volume, struct subject *v)
+static void restore_facts(const struct survey *s, const struct volume_report *volume, struct subject *v)
 {
-	const struct account *a = survey_account(s, &v->id);
-	const struct js *told = v->facts.is_replicated ? volume_by_primary(s, volume) : a ? a->volume : NULL;
-	const struct js *restore =
-		js_get(told && !uuid_equal(&v->primary_id, node_id(s->api->node)) ? told : volume, "restore");
-	if (!js_is_object(restore))
-		restore = js_get(told, "restore");
-	if (!member_is(restore, "kind", "instant"))
+	const struct volume_report *told =
+		volume->is_replicated ? volume_by_primary(s, volume) : survey_account(s, &v->id);
+	const struct restore_status *restore = volume->restore;
+	if (told && (!restore || !uuid_equal(&v->primary_id, node_id(s->api->node))))
+		restore = told->restore;
+	if (!restore || strcmp(restore->kind, "instant") != 0)
 		return;
-	v->facts.restore = (struct restore_health_facts){.target = member_text(restore, "target"),
-							 .is_stalled = member_is(restore, "state", "waiting"),
-							 .is_stopped = member_is(restore, "state", "stopped"),
-							 .waiting_ms = member_u64(restore, "waiting_ms")};
-	v->facts.restore.message = v->facts.restore.is_stalled ? member_text(restore, "message") : "";
+	v->facts.restore = (struct restore_health_facts){.target = restore->target,
+							 .is_stalled = strcmp(restore->state, "waiting") == 0,
+							 .is_stopped = strcmp(restore->state, "stopped") == 0,
+							 .waiting_ms = restore->waiting_ms};
+	v->facts.restore.message = v->facts.restore.is_stalled ? restore->message : "";
 }
 
-static void replicated_facts(const struct survey *s, const struct js *volume, struct subject *v)
+static void replicated_facts(const struct survey *s, const struct volume_report *volume, struct subject *v)
 {
 	static const enum replica_set_role roles[] = {
 		[VIEW_MEMBER] = ROLE_IN_SET, [VIEW_JOINING] = ROLE_JOINING, [VIEW_ABSENT] = ROLE_OUT_OF_SET};
 	const struct facts *facts = node_facts(s->api->node);
 	const struct fact_volume *record = facts ? facts_volume(facts, &v->id) : NULL;
 	const struct fact_view *view = facts ? facts_view(facts, &v->id) : NULL;
-	const struct js *told = volume_by_primary(s, volume);
-	v->primary_id = member_uuid(js_get(told ? told : volume, "mirror"), "home_id");
+	const struct volume_report *told = volume_by_primary(s, volume);
+	v->primary_id = (told ? told : volume)->node_id;
 	if (!told && uuid_equal(&v->primary_id, node_id(s->api->node)))
 		told = volume;
 	v->facts.is_replicated = true;
 	restore_facts(s, volume, v);
-	v->facts.ref = member_text(volume, "name");
+	v->facts.ref = volume->name;
 	v->facts.wanted = record ? record->wish.replicas : 0;
 	v->facts.contact = survey_contact(s, &v->primary_id);
 	if (told) {
 		primary_take(&v->facts, told);
-		replicas_from_primary(s, v, js_get(told, "mirror"));
+		replicas_from_primary(s, v, told);
 	}
 	/* A primary that responds, and still does not know that it is one, gets no news from the metastore. */
 	const struct elsewhere_node *primary = elsewhere_find(s->nodes, &v->primary_id);
@@ -327,29 +240,26 @@ static void replicated_facts(const struct survey *s, const struct js *volume, st
 		replicas_date(s, v, view);
 }
 
-static void local_facts(const struct survey *s, const struct js *volume, struct subject *v)
+static void local_facts(const struct survey *s, const struct volume_report *volume, struct subject *v)
 {
-	struct uuid pool_id = member_uuid(volume, "pool_id");
-	const struct account *account = survey_account(s, &v->id);
-	v->primary_id = member_uuid(volume, "node_id");
-	if (uuid_is_nil(&v->primary_id))
-		v->primary_id = *node_id(s->api->node);
-	v->facts.ref = member_text(volume, "id");
+	struct uuid pool_id = volume->pool_id;
+	const struct volume_report *account = survey_account(s, &v->id);
+	v->primary_id = volume->node_id;
+	v->facts.ref = uuid_format(&v->id, v->id_text);
 	v->facts.contact = survey_contact(s, &v->primary_id);
-	v->facts.is_damaged = js_true(js_get(volume, "is_damaged"));
+	v->facts.is_damaged = volume->is_damaged;
 	struct replica_health_facts *r = replica_add(s, v, &pool_id, ROLE_IN_SET);
 	if (account && uuid_equal(&account->node_id, &v->primary_id))
 		r->link = LINK_OPEN;
 	/* A node that was asked about this volume alone has not reported its pools, but has assessed the volume. */
-	const struct js *status = account ? js_get(account->volume, "status") : NULL;
-	r->disk_is_failing |= member_is(status, "reason", health_cause_name(WHY_DISK_FAILING));
-	v->facts.waited_ms = member_u64(account ? account->volume : volume, "waited_ms");
-	v->facts.is_open = member_u64(account ? account->volume : volume, "open_count") > 0;
+	r->disk_is_failing |= account && account->disk_is_failing;
+	v->facts.waited_ms = (account ? account : volume)->waited_ms;
+	v->facts.is_open = (account ? account : volume)->is_open;
 	restore_facts(s, volume, v);
 	bool is_slow =
 		v->facts.waited_ms >= HEALTH_WAIT_MS && v->facts.restore.waiting_ms < HEALTH_TARGET_WAIT_MS;
 	bool is_hung = survey_disk_is_stalled(s, &pool_id);
-	if (is_slow || is_hung || member_is(status, "reason", health_cause_name(WHY_REPLICA_STALLED))) {
+	if (is_slow || is_hung || (account && account->disk_is_stalled)) {
 		r->has_trouble = r->blocks_requests = true;
 		r->error = is_slow && !is_hung ? "its disk is too slow" : "its disk completes no requests";
 	}
@@ -365,22 +275,19 @@ static void local_facts(const struct survey *s, const struct js *volume, struct 
 		r->pool_is_open = false;
 }
 
-const char *volume_missing_key(const struct survey *s, const struct js *volume)
+const char *volume_missing_key(const struct survey *s, const struct volume_report *volume)
 {
-	const struct uuid id = member_uuid(volume, "id");
-	const struct account *local = js_is_object(js_get(volume, "mirror")) ? NULL : survey_account(s, &id);
-	const struct js *told = local ? local->volume : volume_by_primary(s, volume);
-	const struct js *encryption = js_get(told ? told : volume, "encryption");
-	return js_true(js_get(encryption, "is_key_missing")) ? member_text(encryption, "master_key_id")
-							     : NULL;
+	const struct volume_report *local = volume->is_replicated ? NULL : survey_account(s, &volume->id);
+	const char *key = (local ? local : volume_as_served(s, volume))->missing_key;
+	return *key ? key : NULL;
 }
 
-static struct subject *subject_new(const struct survey *s, const struct js *volume)
+static struct subject *subject_new(const struct survey *s, const struct volume_report *volume)
 {
 	struct subject *v = mem_zalloc(sizeof(*v));
-	v->id = member_uuid(volume, "id");
+	v->id = volume->id;
 	v->facts.error = "";
-	if (js_is_object(js_get(volume, "mirror")))
+	if (volume->is_replicated)
 		replicated_facts(s, volume, v);
 	else
 		local_facts(s, volume, v);
@@ -400,7 +307,8 @@ static struct subject *subject_new(const struct survey *s, const struct js *volu
 	return v;
 }
 
-enum health volume_health(const struct survey *s, const struct js *volume, char node[NODE_NAME_SIZE])
+enum health volume_health(const struct survey *s, const struct volume_report *volume,
+			  char node[NODE_NAME_SIZE])
 {
 	struct subject *v = subject_new(s, volume);
 	enum health health = health_of_volume(&v->facts).health;
@@ -475,18 +383,17 @@ static struct js *show_replicas(const struct subject *v, const struct volume_hea
 }
 
 /* What keeps the manager from carrying out the placement policy. Its conditions about the primary repeat what the health says. */
-static const char *placement_note(const struct survey *s, const struct subject *v, const struct js *volume,
-				  enum health_next next, struct node_condition *c, bool *needs_attention)
+static const char *placement_note(const struct survey *s, const struct subject *v,
+				  const struct volume_report *volume, enum health_next next,
+				  struct node_condition *c, bool *needs_attention)
 {
-	const struct js *told = v->facts.is_replicated ? volume_by_primary(s, volume) : NULL;
-	const struct js *removal = js_at(js_get(js_get(told ? told : volume, "mirror"), "conditions"), 0);
-	if (member_is(removal, "reason", "VerifyingReplicas") ||
-	    member_is(removal, "reason", "ReplicaNeeded")) {
-		c->reason =
-			member_is(removal, "reason", "ReplicaNeeded") ? "ReplicaNeeded" : "VerifyingReplicas";
-		*needs_attention |= member_is(removal, "reason", "ReplicaNeeded");
-		snprintf(c->message, sizeof(c->message), "%s", member_text(removal, "message"));
-		snprintf(c->hint, sizeof(c->hint), "%s", member_text(removal, "hint"));
+	const struct volume_report *told = volume_as_served(s, volume);
+	const bool is_needed = strcmp(told->condition.reason, "ReplicaNeeded") == 0;
+	if (is_needed || strcmp(told->condition.reason, "VerifyingReplicas") == 0) {
+		c->reason = is_needed ? "ReplicaNeeded" : "VerifyingReplicas";
+		*needs_attention |= is_needed;
+		snprintf(c->message, sizeof(c->message), "%s", told->condition.message);
+		snprintf(c->hint, sizeof(c->hint), "%s", told->condition.hint);
 		return c->message;
 	}
 	if (manager_condition(s->api->manager, &v->id, c) && strncmp(c->reason, "Home", 4) != 0) {
@@ -525,7 +432,8 @@ static void advice_from_hint(const char *hint, struct health_explanation *e)
 	e->advice[0] = (char)toupper((unsigned char)e->advice[0]);
 }
 
-enum health volume_assess(const struct survey *s, struct js *volume)
+struct volume_verdict volume_assess(const struct survey *s, const struct volume_report *volume,
+				    struct js *shown)
 {
 	const struct facts *facts = node_facts(s->api->node);
 	struct subject *v = subject_new(s, volume);
@@ -553,15 +461,6 @@ enum health volume_assess(const struct survey *s, struct js *volume)
 				 "oxbow backup restore SOURCE NAME --standby --wait",
 				 &e);
 
-	struct js *status = js_object();
-	js_set_text(status, "reason", health_cause_name(h.cause));
-	js_set_text(status, "message", e.message);
-	js_set_time(status, "since", h.health >= HEALTH_UNAVAILABLE ? v->facts.since_ns : 0);
-	js_set_u64(status, "in_sync", h.in_sync);
-	js_set_u64(status, "wanted", h.wanted);
-	percent_set(status, h.is_rebuilding, h.rebuild_percent);
-	js_set(status, "replicas", show_replicas(v, &h));
-	js_set(status, "next", show_next(s, v, &forecast, target));
 	const char *note = placement_note(s, v, volume, forecast.next, &unmet, &e.needs_attention);
 	if (note == unmet.message && h.health == HEALTH_HEALTHY)
 		advice_from_hint(unmet.hint, &e);
@@ -573,20 +472,40 @@ enum health volume_assess(const struct survey *s, struct js *volume)
 					 "oxbow key list",
 					 &e);
 	}
+	struct volume_verdict verdict = {.health = h.health,
+					 .needs_attention = e.needs_attention,
+					 .is_from_peer = volume->shown != NULL,
+					 .is_verifying = unmet.reason &&
+							 strcmp(unmet.reason, "VerifyingReplicas") == 0};
+	memcpy(verdict.pool_ids, v->pool_ids, sizeof(verdict.pool_ids));
+	if (!shown) {
+		free(v);
+		return verdict;
+	}
+
+	struct js *status = js_object();
+	js_set_text(status, "reason", health_cause_name(h.cause));
+	js_set_text(status, "message", e.message);
+	js_set_time(status, "since", h.health >= HEALTH_UNAVAILABLE ? v->facts.since_ns : 0);
+	js_set_u64(status, "in_sync", h.in_sync);
+	js_set_u64(status, "wanted", h.wanted);
+	percent_set(status, h.is_rebuilding, h.rebuild_percent);
+	js_set(status, "replicas", show_replicas(v, &h));
+	js_set(status, "next", show_next(s, v, &forecast, target));
 	char *notes = mem_printf("%s%s%s", note, *note && *obstacle ? "; " : "", obstacle);
 	js_set_text(status, "note", notes);
 	free(notes);
 	if (*obstacle)
 		js_set_text(status, "move_obstacle", obstacle);
-	if (unmet.reason && strcmp(unmet.reason, "VerifyingReplicas") == 0)
+	if (verdict.is_verifying)
 		js_set_bool(status, "is_verifying", true);
 	js_set_text(status, "advice", e.advice);
 	js_set_text(status, "command", e.command);
 	js_set_bool(status, "needs_attention", e.needs_attention);
-	js_set_text(volume, "node", v->primary);
-	js_set_uuid(volume, "node_id", &v->primary_id);
-	js_set_text(volume, "health", health_name(h.health));
-	js_set(volume, "status", status);
+	js_set_text(shown, "node", v->primary);
+	js_set_uuid(shown, "node_id", &v->primary_id);
+	js_set_text(shown, "health", health_name(h.health));
+	js_set(shown, "status", status);
 	free(v);
-	return h.health;
+	return verdict;
 }

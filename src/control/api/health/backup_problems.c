@@ -144,23 +144,21 @@ void backup_problems_find(struct backup_problems *p, struct api *api)
 			  &(struct job_search){p, rt_wall_ns(node_rt(api->node))});
 }
 
-void backup_problems_add_volume(struct backup_problems *p, const struct survey *s, const struct js *volume)
+void backup_problems_add_volume(struct backup_problems *p, const struct survey *s,
+				const struct volume_report *volume)
 {
 	struct standby_health standby;
 	if (standby_health_get(s, volume, &standby) && standby.verdict)
 		problem_add(p, "standby",
-			    mem_printf("standby %s %s: %s", member_text(volume, "name"), standby.verdict,
-				       standby.reason),
+			    mem_printf("standby %s %s: %s", volume->name, standby.verdict, standby.reason),
 			    mem_strdup(standby.hint));
 	/* Only the primary has the marker. A stopped instant restore is part of the volume's health. */
-	const struct js *told = js_is_object(js_get(volume, "mirror")) ? volume_by_primary(s, volume) : NULL;
-	const struct js *restore = js_get(told ? told : volume, "restore");
-	if (!member_is(restore, "state", "stopped") ||
-	    !(member_is(restore, "kind", "restore") || member_is(restore, "kind", "revert")))
+	const struct restore_status *restore = volume_as_served(s, volume)->restore;
+	if (!restore || strcmp(restore->state, "stopped") != 0 ||
+	    (strcmp(restore->kind, "restore") != 0 && strcmp(restore->kind, "revert") != 0))
 		return;
 	problem_add(p, "incomplete",
 		    mem_printf("volume %s is incomplete and refuses clients, because its %s has stopped: %s",
-			       member_text(volume, "name"), member_text(restore, "kind"),
-			       member_text(restore, "message")),
-		    mem_strdup(member_text(restore, "hint")));
+			       volume->name, restore->kind, restore->message),
+		    mem_strdup(restore->hint));
 }

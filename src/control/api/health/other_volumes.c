@@ -12,15 +12,12 @@
 /* Its node has listed what is in it, so the inventory adds nothing. */
 static bool pool_was_listed(const struct survey *s, const struct fact_pool *pool)
 {
-	bool was_asked = uuid_equal(&pool->node_id, node_id(s->api->node)) ||
-			 js_get(elsewhere_answer(s->nodes, &pool->node_id), "volumes");
-	return was_asked && survey_pool_is_open(s, &pool->id);
+	return survey_node(s, &pool->node_id).lists_volumes && survey_pool_is_open(s, &pool->id);
 }
 
-static struct js *volume_from_inventory(const struct survey *s, const struct fact_local *entry,
-					const struct fact_pool *pool)
+/* To be free()d. */
+static struct node_volume *volume_from_inventory(const struct fact_local *entry, const struct fact_pool *pool)
 {
-	static const char *const not_known[] = {"own_bytes", "head_bytes", "snapshot_count"};
 	struct node_volume *v = mem_zalloc(sizeof(*v));
 	v->info = (struct volume_info){.id = entry->volume_id,
 				       .size_bytes = entry->size_bytes,
@@ -31,12 +28,34 @@ static struct js *volume_from_inventory(const struct survey *s, const struct fac
 	v->pool_id = pool->id;
 	memcpy(v->info.name, entry->name, sizeof(v->info.name));
 	memcpy(v->pool_name, pool->name, sizeof(v->pool_name));
+	return v;
+}
+
+static void inventory_report(const struct survey *s, const struct fact_local *entry,
+			     const struct fact_pool *pool, struct volume_report *out)
+{
+	struct node_volume *v = volume_from_inventory(entry, pool);
+	volume_report_fill(s->api, v, out); /* of a local volume, it borrows nothing */
+	out->node_id = pool->node_id;
+	free(v);
+}
+
+struct js *other_volume_show(const struct survey *s, const struct volume_report *volume)
+{
+	static const char *const not_known[] = {"own_bytes", "head_bytes", "snapshot_count"};
+	if (volume->shown)
+		return js_copy(volume->shown);
+	const struct facts *facts = node_facts(s->api->node);
+	const struct fact_local *entry = facts ? facts_local(facts, &volume->pool_id, &volume->id) : NULL;
+	const struct fact_pool *pool = entry ? facts_pool(facts, &volume->pool_id) : NULL;
+	if (!pool)
+		return NULL;
+	struct node_volume *v = volume_from_inventory(entry, pool);
 	struct js *o = show_volume_bare(s->api, v);
 	free(v);
 	for (size_t i = 0; i < ARRAY_COUNT(not_known); i++)
 		js_set(o, not_known[i], js_null());
 	js_set(o, "uris", js_array());
-	js_set_uuid(o, "node_id", &pool->node_id);
 	return o;
 }
 
@@ -53,8 +72,7 @@ static const struct fact_pool *pool_of_unlisted(const struct survey *s, const st
 }
 
 /* Of the inventory only those with this name or id, unless that is NULL. */
-static void walk(const struct survey *s, const char *name_or_id, void (*fn)(void *ctx, struct js *volume),
-		 void *ctx)
+static void walk(const struct survey *s, const char *name_or_id, volume_report_fn *fn, void *ctx)
 {
 	const struct facts *facts = node_facts(s->api->node);
 	const struct fact_local *entry;
@@ -65,11 +83,10 @@ static void walk(const struct survey *s, const char *name_or_id, void (*fn)(void
 		return;
 	bool is_id = name_or_id && uuid_parse(name_or_id, &id) == 0;
 	for (size_t i = 0; i < s->account_count; i++) {
-		const struct account *a = &s->accounts[i];
-		if (js_is_object(js_get(a->volume, "mirror")) || facts_volume(facts, &a->volume_id))
+		const struct volume_report *a = &s->accounts[i];
+		if (a->is_replicated || facts_volume(facts, &a->id))
 			continue;
-		js_set_uuid(a->volume, "node_id", &a->node_id);
-		fn(ctx, a->volume);
+		fn(ctx, a);
 		turn_take(s->api, &shown, 1);
 	}
 	list_for_each (entry, &facts->locals, link) {
@@ -83,16 +100,18 @@ static void walk(const struct survey *s, const char *name_or_id, void (*fn)(void
 	for (size_t i = 0; i < ids.count; i += 2) { /* by id, since the records may change between turns */
 		entry = facts_local(facts, &ids.ids[i], &ids.ids[i + 1]);
 		const struct fact_pool *pool = entry ? pool_of_unlisted(s, entry) : NULL;
-		struct js *volume = pool ? volume_from_inventory(s, entry, pool) : NULL;
-		if (volume)
-			fn(ctx, volume);
-		js_free(volume);
+		if (pool) {
+			struct volume_report volume;
+			inventory_report(s, entry, pool, &volume);
+			fn(ctx, &volume);
+			volume_report_clear(&volume);
+		}
 		turn_take(s->api, &shown, 1);
 	}
 	free(ids.ids);
 }
 
-void other_volumes_walk(const struct survey *s, void (*fn)(void *ctx, struct js *volume), void *ctx)
+void other_volumes_walk(const struct survey *s, volume_report_fn *fn, void *ctx)
 {
 	walk(s, NULL, fn, ctx);
 }
@@ -100,18 +119,26 @@ void other_volumes_walk(const struct survey *s, void (*fn)(void *ctx, struct js 
 struct js *other_volume_by_id(const struct survey *s, const struct uuid *id)
 {
 	const struct facts *facts = node_facts(s->api->node);
-	const struct account *account = survey_account(s, id);
+	const struct volume_report *account = survey_account(s, id);
 	const struct fact_pool *pool;
 	if (account) {
-		js_set_uuid(account->volume, "node_id", &account->node_id);
-		return js_copy(account->volume);
+		account = volume_as_served(s, account);
+		struct js *shown = other_volume_show(s, account);
+		volume_assess(s, account, shown);
+		return shown;
 	}
 	if (!facts)
 		return NULL;
 	list_for_each (pool, &facts->pools, link) {
 		const struct fact_local *entry = facts_local(facts, &pool->id, id);
-		if (entry && pool_of_unlisted(s, entry))
-			return volume_from_inventory(s, entry, pool);
+		if (!entry || !pool_of_unlisted(s, entry))
+			continue;
+		struct volume_report volume;
+		inventory_report(s, entry, pool, &volume);
+		struct js *shown = other_volume_show(s, &volume);
+		volume_assess(s, &volume, shown);
+		volume_report_clear(&volume);
+		return shown;
 	}
 	return NULL;
 }
@@ -141,19 +168,20 @@ struct js *other_volumes_left_out(const struct survey *s)
 
 struct all_walk {
 	struct api *api;
-	void (*fn)(void *ctx, struct js *volume);
+	volume_report_fn *fn;
 	void *ctx;
 };
 
 static void own_volume_visit(void *ctx, const struct node_volume *v)
 {
 	const struct all_walk *w = ctx;
-	struct js *volume = volume_brief(w->api, v);
-	w->fn(w->ctx, volume);
-	js_free(volume);
+	struct volume_report volume;
+	volume_report_fill(w->api, v, &volume);
+	w->fn(w->ctx, &volume);
+	volume_report_clear(&volume);
 }
 
-void all_volumes_walk(const struct survey *s, void (*fn)(void *ctx, struct js *volume), void *ctx)
+void all_volumes_walk(const struct survey *s, volume_report_fn *fn, void *ctx)
 {
 	struct node_why why;
 	unsigned shown = 0;
@@ -168,35 +196,35 @@ void all_volumes_walk(const struct survey *s, void (*fn)(void *ctx, struct js *v
 struct matches {
 	char pool[REF_TEXT_MAX];    /* "": any */
 	const struct uuid *node_id; /* NULL: any */
-	struct js *list;
+	struct volume_report *of;   /* to be free()d. They own nothing */
+	size_t count;
 };
 
-static void match_push(void *ctx, struct js *volume)
+static void match_push(void *ctx, const struct volume_report *volume)
 {
 	struct matches *m = ctx;
-	struct uuid owner = member_uuid(volume, "node_id");
-	if (m->node_id && !uuid_equal(&owner, m->node_id))
+	char pool_id[UUID_TEXT_LEN + 1];
+	if (m->node_id && !uuid_equal(&volume->node_id, m->node_id))
 		return;
-	if (!*m->pool || member_is(volume, "pool", m->pool) || member_is(volume, "pool_id", m->pool))
-		js_push_also(m->list, volume);
+	if (*m->pool && strcmp(volume->pool, m->pool) != 0 &&
+	    strcmp(uuid_format(&volume->pool_id, pool_id), m->pool) != 0)
+		return;
+	m->of = mem_realloc(m->of, (m->count + 1) * sizeof(*m->of));
+	m->of[m->count] = *volume;
+	/* The survey's accounts last as long as it does, but a report from the inventory ends with this call. */
+	m->of[m->count++].restore = volume->shown ? volume->restore : NULL;
 }
 
 /* What `ref` may mean, by what the survey has found and by the inventory. */
-static struct js *matches_of(const struct survey *s, const char *ref, const struct uuid *only_node_id)
+static struct matches matches_of(const struct survey *s, const char *ref, const struct uuid *only_node_id)
 {
-	struct matches m = {.node_id = only_node_id, .list = js_array()};
+	struct matches m = {.node_id = only_node_id};
 	char name[REF_TEXT_MAX];
 	const char *slash = strchr(ref, '/'), *rest = slash ? slash + 1 : ref;
 	snprintf(m.pool, sizeof(m.pool), "%.*s", slash ? (int)(slash - ref) : 0, ref);
 	snprintf(name, sizeof(name), "%.*s", (int)strcspn(rest, "@"), rest);
 	walk(s, name, match_push, &m);
-	return m.list;
-}
-
-static const char *owner_of(const struct node *n, const struct js *volume, char name[NODE_NAME_SIZE])
-{
-	struct uuid id = member_uuid(volume, "node_id");
-	return node_call(n, &id, name);
+	return m;
 }
 
 static bool names_own_pool(const struct node *n, const char *ref)
@@ -216,30 +244,31 @@ static bool is_bare_name(const char *ref)
 	return !strchr(ref, '/') && uuid_parse(volume, &id) != 0;
 }
 
-static int find(struct call *c, struct survey *s, const char *collection, const char *ref, struct js **out)
+static int find(struct call *c, struct survey *s, const char *collection, const char *ref,
+		struct volume_report *out)
 {
-	char node[NODE_NAME_SIZE];
+	char node[NODE_NAME_SIZE], id[UUID_TEXT_LEN + 1];
 	bool is_own = names_own_pool(c->api->node, ref);
 	if (!is_own) {
 		survey_include_all(s);
 		survey_ask_about(s, collection, ref);
 	}
-	struct js *found = matches_of(s, ref, is_own ? node_id(c->api->node) : NULL),
-		  *first = js_at(found, 0);
-	int err = js_length(found) == 1 ? 0 : first ? OXE_INVAL : OXE_NOENT;
+	struct matches found = matches_of(s, ref, is_own ? node_id(c->api->node) : NULL);
+	const struct volume_report *first = found.of;
+	int err = found.count == 1 ? 0 : first ? OXE_INVAL : OXE_NOENT;
 	if (!err)
-		*out = js_copy(first);
+		*out = *first;
 	if (err == OXE_INVAL) {
 		why_set(&c->why, err, "\"%.100s\" is ambiguous: %zu pools have a local volume of that name",
-			ref, js_length(found));
+			ref, found.count);
 		why_hint(&c->why, "use POOL/NAME or the id, such as %.36s for the one on %.100s",
-			 member_text(first, "id"), owner_of(c->api->node, first, node));
+			 uuid_format(&first->id, id), node_call(c->api->node, &first->node_id, node));
 	}
-	js_free(found);
+	free(found.of);
 	return err;
 }
 
-int other_volume_find(struct call *c, struct survey *s, const char *ref, struct js **out)
+int other_volume_find(struct call *c, struct survey *s, const char *ref, struct volume_report *out)
 {
 	return strchr(ref, '@') ? OXE_NOENT : find(c, s, "/v1/volumes/", ref, out);
 }
@@ -264,15 +293,14 @@ int other_volume_route(struct call *c)
 	bool is_snapshot = strstr(c->route->path, "/{snapshot}") ||
 			   (strstr(c->route->path, "/extents") && strchr(ref, '@'));
 	char node[NODE_NAME_SIZE];
-	struct js *found;
+	struct volume_report found;
 	if (!arg_bool(c, "all") || c->request->is_passed_on || is_known_here(c, is_snapshot) ||
 	    (is_bare_name(ref) && strcmp(c->route->method, "GET") != 0))
 		return 0;
 	struct survey s = survey_new(c->api);
 	int err = find(c, &s, is_snapshot ? "/v1/snapshots/" : "/v1/volumes/", ref, &found);
 	if (!err) {
-		struct uuid owner = member_uuid(found, "node_id");
-		js_free(found);
+		struct uuid owner = found.node_id;
 		if (!uuid_equal(&owner, node_id(c->api->node))) {
 			err = why_set(&c->why, OXE_NOTREADY,
 				      "\"%.100s\" is unavailable: its node, %s, is unreachable", ref,
@@ -300,29 +328,29 @@ static bool has_volume_here(struct call *c, const char *ref)
 
 void other_volume_hint(struct call *c)
 {
-	char node[NODE_NAME_SIZE], qualified[2 * POOL_NAME_MAX + 2];
+	char node[NODE_NAME_SIZE], id[UUID_TEXT_LEN + 1], qualified[2 * POOL_NAME_MAX + 2];
 	const char *ref = param(c, 0);
 	bool is_snapshot = strstr(c->route->path, "/{snapshot}");
 	if (!(is_snapshot || strstr(c->route->path, "/{volume}")) || c->request->is_passed_on ||
 	    has_volume_here(c, ref))
 		return;
 	struct survey s = survey_new(c->api);
-	struct js *found = matches_of(&s, ref, NULL), *volume = js_at(found, 0);
+	struct matches found = matches_of(&s, ref, NULL);
+	const struct volume_report *volume = found.of;
 	if (volume) {
 		const char *snapshot = ref + strcspn(ref, "@");
-		snprintf(qualified, sizeof(qualified), "%s/%s", member_text(volume, "pool"),
-			 member_text(volume, "name"));
-		bool use_id = js_length(found) > 1 || names_own_pool(c->api->node, qualified);
-		const char *reaching = use_id ? member_text(volume, "id") : qualified;
+		snprintf(qualified, sizeof(qualified), "%s/%s", volume->pool, volume->name);
+		bool use_id = found.count > 1 || names_own_pool(c->api->node, qualified);
+		const char *reaching = use_id ? uuid_format(&volume->id, id) : qualified;
 		bool is_unqualified = is_bare_name(ref) || names_own_pool(c->api->node, ref);
-		owner_of(c->api->node, volume, node);
+		node_call(c->api->node, &volume->node_id, node);
 		if (is_snapshot && !is_unqualified && c->route->reaches_other_nodes && arg_bool(c, "all")) {
 			/* Its node was asked, and has no such snapshot. */
 			why_set(&c->why, OXE_NOENT, "\"%.200s\" is not a snapshot on node %.100s", ref, node);
 			why_hint(&c->why, "use VOLUME@SNAPSHOT; see 'oxbow snapshot list %s'", reaching);
 		} else {
 			why_set(&c->why, OXE_NOENT, "%s is a local volume of node %.100s, not of this node",
-				member_text(volume, "name"), node);
+				volume->name, node);
 			if (is_unqualified)
 				why_hint(&c->why, "run this command there, or call it %s%.64s", reaching,
 					 snapshot);
@@ -330,7 +358,7 @@ void other_volume_hint(struct call *c)
 				why_hint(&c->why, "run this command on %.100s", node);
 		}
 	}
-	js_free(found);
+	free(found.of);
 	survey_free(&s);
 }
 
@@ -343,21 +371,22 @@ void namesakes_warn(struct call *c, bool ask)
 		survey_include_all(&s);
 		survey_ask_about(&s, "/v1/volumes/", name);
 	}
-	struct js *found = matches_of(&s, name, NULL), *warnings = js_array();
-	for (size_t i = 0; i < js_length(found); i++) {
-		const struct js *other = js_at(found, i);
-		struct uuid owner = member_uuid(other, "node_id");
+	struct matches found = matches_of(&s, name, NULL);
+	struct js *warnings = js_array();
+	for (size_t i = 0; i < found.count; i++) {
+		const struct volume_report *other = &found.of[i];
+		struct uuid owner = other->node_id;
 		struct text warning = {0};
 		if (uuid_equal(&owner, node_id(c->api->node)))
 			continue;
 		text_printf(&warning, "node %s already has a different volume named %s, in pool %s",
-			    owner_of(c->api->node, other, node), name, member_text(other, "pool"));
+			    node_call(c->api->node, &other->node_id, node), name, other->pool);
 		js_push_text(warnings, text_get(&warning));
 		text_free(&warning);
 	}
 	if (js_length(warnings))
 		js_set_also(c->result, "warnings", warnings);
 	js_free(warnings);
-	js_free(found);
+	free(found.of);
 	survey_free(&s);
 }

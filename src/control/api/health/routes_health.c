@@ -29,23 +29,43 @@ static struct survey survey_of_all(struct call *c, enum report_detail detail)
 struct report {
 	struct call *c;
 	struct js *volumes;
-	bool is_full;
+	bool is_full, is_brief; /* neither: only the exceptions */
+	uint64_t plain_hash;
 };
 
 static void report_push(void *ctx, const struct node_volume *v)
 {
-	const struct report *r = ctx;
-	if (!v->is_mirrored || v->mirror.is_here)
-		js_push(r->volumes, r->is_full ? show_volume_to(r->c, v) : volume_brief(r->c->api, v));
+	struct report *r = ctx;
+	struct volume_report volume;
+	if (v->is_mirrored && !v->mirror.is_here)
+		return;
+	volume_report_fill(r->c->api, v, &volume);
+	if (r->is_full || !volume_report_is_plain(&volume))
+		js_push(r->volumes, show_volume_to(r->c, v));
+	else if (r->is_brief)
+		js_push(r->volumes, volume_report_show(&volume));
+	else
+		r->plain_hash ^= volume_report_hash(&volume);
+	volume_report_clear(&volume);
+}
+
+static struct js *show_pools(const struct survey *s, bool all)
+{
+	struct pool_verdicts pools = pools_assess(s, all);
+	struct js *list = show_pools_assessed(s, &pools);
+	free(pools.of);
+	return list;
 }
 
 int health_report_get(struct call *c)
 {
 	const char *detail = arg_is_set(c, "volumes") ? arg_text(c, "volumes") : "brief";
 	char name[NODE_NAME_SIZE];
-	struct report r = {.c = c, .is_full = strcmp(detail, "full") == 0};
-	if (!r.is_full && strcmp(detail, "brief") != 0 && strcmp(detail, "none") != 0)
-		return why_set(&c->why, OXE_INVAL, "\"volumes\" must be one of none, brief, full");
+	struct report r = {
+		.c = c, .is_full = strcmp(detail, "full") == 0, .is_brief = strcmp(detail, "brief") == 0};
+	if (!r.is_full && !r.is_brief && strcmp(detail, "exceptions") != 0 && strcmp(detail, "none") != 0)
+		return why_set(&c->why, OXE_INVAL,
+			       "\"volumes\" must be one of none, exceptions, brief, full");
 	struct survey s = survey_new(c->api);
 	c->result = js_object();
 	js_set_text(c->result, "node", node_call(c->api->node, node_id(c->api->node), name));
@@ -53,15 +73,15 @@ int health_report_get(struct call *c)
 	js_set_bool(c->result, "has_metastore", s.metastore_reachable);
 	js_set_text(c->result, "limit_reached", api_limit_reached(c->api));
 	js_set(c->result, "delays", api_delays(c->api, NULL));
-	js_set(c->result, "pools", pools_assess(&s, false));
+	js_set(c->result, "pools", show_pools(&s, false));
 	js_set(c->result, "master_keys", master_keys_report(c->api->node));
 	survey_free(&s);
 	if (strcmp(detail, "none") == 0)
 		return 0;
 	r.volumes = js_array();
 	js_set(c->result, "volumes", r.volumes);
-	if (!arg_is_set(c, "ids"))
-		return volumes_in_turns(c->api, "", &c->shown, report_push, &r, &c->why);
+	int err =
+		arg_is_set(c, "ids") ? 0 : volumes_in_turns(c->api, "", &c->shown, report_push, &r, &c->why);
 	struct node_volume *v = mem_zalloc(sizeof(*v));
 	for (size_t i = 0; i < c->ids.count; i++) {
 		char id[UUID_TEXT_LEN + 1];
@@ -71,75 +91,97 @@ int health_report_get(struct call *c)
 		turn_take(c->api, &c->shown, 1);
 	}
 	free(v);
-	return 0;
+	c->api->volumes_reported += js_length(r.volumes);
+	if (!r.is_full && !r.is_brief)
+		js_set_u64(c->result, "plain_hash", r.plain_hash);
+	return err;
 }
 
 /* ---- one volume ---- */
 
 struct js *show_volume(struct api *api, const struct node_volume *v)
 {
-	struct js *volume = show_volume_bare(api, v);
+	char id[UUID_TEXT_LEN + 1];
+	struct volume_report volume;
+	struct js *shown = show_volume_bare(api, v);
 	struct survey s = survey_new(api);
+	volume_report_fill(api, v, &volume);
 	if (v->is_mirrored && !v->mirror.is_here) {
 		survey_include(&s, &v->mirror.home_id);
-		survey_ask_about(&s, "/v1/volumes/", member_text(volume, "id"));
+		survey_ask_about(&s, "/v1/volumes/", uuid_format(&v->info.id, id));
 	}
-	volume_assess(&s, volume);
+	volume_assess(&s, &volume, shown);
+	volume_report_clear(&volume);
 	survey_free(&s);
-	return volume;
+	return shown;
 }
 
-/* With `prefer_primary`, as the primary describes it if that responds. */
-static int volume_look_up(struct call *c, struct survey *s, bool prefer_primary, struct js **out)
+struct js *show_volume_assessed(const struct call *c, const struct survey *s, const struct node_volume *v,
+				bool prefer_primary, struct volume_verdict *verdict)
+{
+	struct volume_report own;
+	volume_report_fill(c->api, v, &own);
+	const struct volume_report *told = prefer_primary ? volume_by_primary(s, &own) : NULL;
+	assert(!told || told->shown);
+	struct js *shown = told ? js_copy(told->shown) : show_volume_to(c, v);
+	*verdict = volume_assess(s, told ? told : &own, shown);
+	volume_report_clear(&own);
+	return shown;
+}
+
+/* Finds the volume in the path among those that this node knows, and asks its primary. */
+static int volume_look_up(struct call *c, struct survey *s, struct node_volume *v)
+{
+	char id[UUID_TEXT_LEN + 1];
+	int err = node_volume_get(c->api->node, param(c, 0), v, &c->why);
+	if (err || !v->is_mirrored || c->request->is_passed_on)
+		return err;
+	survey_include(s, &v->mirror.home_id);
+	if (s->nodes->count)
+		survey_ask_about(s, "/v1/volumes/", uuid_format(&v->info.id, id));
+	return 0;
+}
+
+int volume_diagnose(struct call *c, struct survey *s, struct uuid *id, struct js **out)
 {
 	struct node_volume v;
-	bool may_ask = !c->request->is_passed_on;
-	int err = node_volume_get(c->api->node, param(c, 0), &v, &c->why);
-	if (err && err != OXE_INVAL && arg_bool(c, "all") && may_ask) {
-		int err_elsewhere = other_volume_find(c, s, param(c, 0), out);
-		if (!err_elsewhere)
-			volume_assess(s, *out);
-		return err_elsewhere == OXE_NOENT ? err : err_elsewhere;
-	}
-	if (err)
-		return err;
-	*out = show_volume_to(c, &v);
-	if (v.is_mirrored && may_ask) {
-		survey_include(s, &v.mirror.home_id);
-		if (s->nodes->count)
-			survey_ask_about(s, "/v1/volumes/", member_text(*out, "id"));
-	}
-	struct js *told = prefer_primary && v.is_mirrored ? volume_by_primary(s, *out) : NULL;
-	if (told) {
-		js_free(*out);
-		*out = js_copy(told);
-	}
-	volume_assess(s, *out);
-	return 0;
-}
-
-int volume_diagnose(struct call *c, struct survey *s, struct js **out)
-{
-	uint64_t began_ns = rt_now_ns(node_rt(c->api->node));
+	struct volume_report other;
+	struct volume_verdict verdict;
+	/* Only a replica's own node knows at once that its disk fails or its pool is full. */
+	const uint64_t pools_deadline_ns = rt_now_ns(node_rt(c->api->node)) + POOLS_REPLY_NS;
 	survey_limit(s, VOLUME_REPLY_NS);
 	survey_include_all(s);
-	int err = volume_look_up(c, s, true, out);
-	if (err)
+	int err = volume_look_up(c, s, &v);
+	if (!err) {
+		survey_add_pools(s, pools_deadline_ns);
+		*id = v.info.id;
+		*out = show_volume_assessed(c, s, &v, true, &verdict);
+		return 0;
+	}
+	if (err == OXE_INVAL || !arg_bool(c, "all") || c->request->is_passed_on)
 		return err;
-	/* Only a replica's own node knows at once that its disk fails or its pool is full. */
-	survey_add_pools(s, began_ns + POOLS_REPLY_NS);
-	volume_assess(s, *out);
-	return 0;
+	int err_elsewhere = other_volume_find(c, s, param(c, 0), &other);
+	if (err_elsewhere)
+		return err_elsewhere == OXE_NOENT ? err : err_elsewhere;
+	survey_add_pools(s, pools_deadline_ns);
+	*id = other.id;
+	*out = other_volume_show(s, &other);
+	volume_assess(s, &other, *out);
+	return *out ? 0 : err;
 }
 
 int volume_show(struct call *c)
 {
 	struct node_volume v;
+	struct volume_verdict verdict;
+	struct uuid id;
 	struct survey s = survey_new(c->api);
 	bool all = arg_bool(c, "all"), home = arg_bool(c, "home");
-	int err = all ? volume_diagnose(c, &s, &c->result) : volume_look_up(c, &s, home, &c->result);
+	int err = all ? volume_diagnose(c, &s, &id, &c->result) : volume_look_up(c, &s, &v);
+	if (!err && !all)
+		c->result = show_volume_assessed(c, &s, &v, home, &verdict);
 	/* home=true promises the primary's own view. */
-	if (!err && home && !all && !volume_by_primary(&s, c->result) &&
+	if (!err && home && !all && !verdict.is_from_peer &&
 	    node_volume_get(c->api->node, param(c, 0), &v, &c->why) == 0 && v.is_mirrored &&
 	    !v.mirror.is_here)
 		err = node_volume_is_elsewhere(c->api->node, &v, &c->why);
@@ -151,33 +193,64 @@ int volume_show(struct call *c)
 
 struct volume_list {
 	struct call *c;
-	struct survey *s;
+	struct survey s;
 	struct js *list;
+	bool prefer_primary;
+	struct uuid pool_id; /* nil: any */
+	char selector[LABEL_SELECTOR_SIZE];
 };
+
+/* Takes `shown`. */
+static void list_offer(struct volume_list *l, const struct uuid *id, const struct volume_verdict *verdict,
+		       struct js *shown)
+{
+	bool is_in_pool = uuid_is_nil(&l->pool_id);
+	for (size_t i = 0; i < ARRAY_COUNT(verdict->pool_ids); i++)
+		is_in_pool |= uuid_equal(&verdict->pool_ids[i], &l->pool_id);
+	if (is_in_pool && label_selector_matches(l->selector, labels_of(l->c->api->node, id)))
+		js_push(l->list, shown);
+	else
+		js_free(shown);
+}
 
 static void own_push(void *ctx, const struct node_volume *v)
 {
 	struct volume_list *l = ctx;
+	struct volume_verdict verdict;
 	/* With "home", another node asks only for what this one serves. */
 	if (l->c->request->is_passed_on && arg_bool(l->c, "home") && !(v->is_mirrored && v->mirror.is_here))
 		return;
-	if (v->is_mirrored)
-		survey_include(l->s, &v->mirror.home_id);
-	js_push(l->list, show_volume_to(l->c, v));
+	struct js *shown = show_volume_assessed(l->c, &l->s, v, l->prefer_primary, &verdict);
+	list_offer(l, &v->info.id, &verdict, shown);
 }
 
-static void other_push(void *ctx, struct js *volume)
+static void other_push(void *ctx, const struct volume_report *volume)
 {
-	js_push_also(ctx, volume);
+	struct volume_list *l = ctx;
+	struct js *shown = other_volume_show(&l->s, volume);
+	const struct volume_verdict verdict = volume_assess(&l->s, volume, shown);
+	l->c->shown++;
+	if (shown)
+		list_offer(l, &volume->id, &verdict, shown);
 }
 
-static bool is_in_pool(const struct js *volume, const char *pool_id)
+static int primaries_ask(struct volume_list *l)
 {
-	const struct js *replicas = js_get(js_get(volume, "status"), "replicas");
-	for (size_t i = 0; i < js_length(replicas); i++)
-		if (member_is(js_at(replicas, i), "pool_id", pool_id))
-			return true;
-	return false;
+	struct uuid *ids;
+	size_t count;
+	int err = node_volume_ids(l->c->api->node, arg_text(l->c, "pool"), &ids, &count, &l->c->why);
+	if (err)
+		return err;
+	const struct facts *facts = node_facts(l->c->api->node);
+	for (size_t i = 0; facts && i < count; i++) {
+		const struct fact_volume *record = facts_volume(facts, &ids[i]);
+		if (record)
+			survey_include(&l->s, &record->home_id);
+	}
+	free(ids);
+	if (l->s.nodes->count)
+		survey_ask(&l->s, l->prefer_primary ? REPORT_FULL : REPORT_BRIEF);
+	return 0;
 }
 
 int volumes_list(struct call *c)
@@ -185,43 +258,29 @@ int volumes_list(struct call *c)
 	if (volumes_are_paged(c))
 		return volumes_page(c);
 	bool may_ask = !c->request->is_passed_on, all = arg_bool(c, "all") && may_ask;
-	bool prefer_primary = all || arg_bool(c, "home");
-	char pool_id[UUID_TEXT_LEN + 1] = "", selector[LABEL_SELECTOR_SIZE] = "";
+	struct volume_list l = {.c = c, .prefer_primary = all || arg_bool(c, "home")};
 	if (arg_is_set(c, "selector") && !node_facts(c->api->node))
 		return node_meta_away(c->api->node, &c->why);
-	if (arg_is_set(c, "selector") && label_selector_parse(arg_text(c, "selector"), selector, &c->why))
+	if (arg_is_set(c, "selector") && label_selector_parse(arg_text(c, "selector"), l.selector, &c->why))
 		return OXE_INVAL;
 	if (all && arg_is_set(c, "pool")) {
-		struct uuid id;
-		int err = node_pool_resolve(c->api->node, arg_text(c, "pool"), &id, &c->why);
+		int err = node_pool_resolve(c->api->node, arg_text(c, "pool"), &l.pool_id, &c->why);
 		if (err)
 			return err;
-		uuid_format(&id, pool_id);
 	}
 	/* Asking brings this node's records up to date, so a volume that is just becoming a replicated one is in one of the two walks. */
-	struct survey s = all ? survey_of_all(c, REPORT_FULL) : survey_new(c->api);
-	struct volume_list l = {c, &s, js_array()};
-	struct js *shown = js_array();
-	int err = volumes_in_turns(c->api, all ? "" : arg_text(c, "pool"), &c->shown, own_push, &l, &c->why);
+	l.s = all ? survey_of_all(c, REPORT_FULL) : survey_new(c->api);
+	l.list = js_array();
+	int err = !all && may_ask ? primaries_ask(&l) : 0;
+	if (!err)
+		err = volumes_in_turns(c->api, all ? "" : arg_text(c, "pool"), &c->shown, own_push, &l,
+				       &c->why);
 	if (all)
-		other_volumes_walk(&s, other_push, l.list);
-	else if (!err && may_ask && s.nodes->count)
-		survey_ask(&s, prefer_primary ? REPORT_FULL : REPORT_BRIEF);
-	for (size_t i = 0; i < js_length(l.list); i++) {
-		struct js *volume = js_at(l.list, i),
-			  *told = prefer_primary ? volume_by_primary(&s, volume) : NULL;
-		volume = told ? told : volume;
-		volume_assess(&s, volume);
-		if ((!*pool_id || is_in_pool(volume, pool_id)) &&
-		    label_selector_matches(selector, js_get(volume, "labels")))
-			js_push_also(shown, volume);
-		turn_take(c->api, &c->shown, 1);
-	}
-	result_list(c, "volumes", shown);
+		other_volumes_walk(&l.s, other_push, &l);
+	result_list(c, "volumes", l.list);
 	if (all)
-		js_set(c->result, "left_out", other_volumes_left_out(&s));
-	js_free(l.list);
-	survey_free(&s);
+		js_set(c->result, "left_out", other_volumes_left_out(&l.s));
+	survey_free(&l.s);
 	return err;
 }
 
@@ -229,7 +288,7 @@ int pools_list(struct call *c)
 {
 	bool all = arg_bool(c, "all");
 	struct survey s = all ? survey_of_all(c, REPORT_NO_VOLUMES) : survey_new(c->api);
-	result_list(c, "pools", pools_assess(&s, all));
+	result_list(c, "pools", show_pools(&s, all));
 	survey_free(&s);
 	return 0;
 }
@@ -237,39 +296,48 @@ int pools_list(struct call *c)
 int pool_records_list(struct call *c)
 {
 	struct survey s = survey_of_all(c, REPORT_NO_VOLUMES);
-	struct js *pools = pools_assess(&s, true), *records = js_array();
-	for (size_t i = 0; i < js_length(pools); i++) {
-		struct js *record = js_get(js_at(pools, i), "record");
-		if (record)
-			js_push_also(records, record);
-	}
+	struct pool_verdicts pools = pools_assess(&s, true);
+	struct js *records = js_array();
+	for (size_t i = 0; i < pools.count; i++)
+		if (pools.of[i].has_record)
+			js_push(records, show_record_assessed(&pools.of[i]));
 	result_list(c, "pools", records);
-	js_free(pools);
+	free(pools.of);
 	survey_free(&s);
 	return 0;
 }
 
+struct node_list {
+	const struct survey *s;
+	const struct pool_verdicts *pools;
+	struct js *list;
+	bool has_unhealthy, needs_attention;
+};
+
 static bool node_push(void *ctx, const struct node_info *i)
 {
-	js_push(ctx, show_node(i));
+	struct node_list *l = ctx;
+	struct js *shown = show_node(i);
+	const struct node_verdict verdict = node_assess(l->s, l->pools, i, shown);
+	l->has_unhealthy |= verdict.health != HEALTH_HEALTHY;
+	l->needs_attention |= verdict.needs_attention;
+	js_push(l->list, shown);
 	return true;
 }
 
-static struct js *nodes_assess(const struct survey *s, const struct js *pools)
+static struct node_list nodes_assess(const struct survey *s, const struct pool_verdicts *pools)
 {
-	struct js *nodes = js_array();
-	node_walk(s->api->node, node_push, nodes);
-	for (size_t i = 0; i < js_length(nodes); i++)
-		node_assess(s, pools, js_at(nodes, i));
-	return nodes;
+	struct node_list l = {s, pools, js_array()};
+	node_walk(s->api->node, node_push, &l);
+	return l;
 }
 
 int nodes_list(struct call *c)
 {
 	struct survey s = survey_of_all(c, REPORT_NO_VOLUMES);
-	struct js *pools = pools_assess(&s, true);
-	result_list(c, "nodes", nodes_assess(&s, pools));
-	js_free(pools);
+	struct pool_verdicts pools = pools_assess(&s, true);
+	result_list(c, "nodes", nodes_assess(&s, &pools).list);
+	free(pools.of);
 	survey_free(&s);
 	return 0;
 }
@@ -285,39 +353,26 @@ struct census {
 	bool needs_attention;
 };
 
-static void census_add(void *ctx, struct js *volume)
+static void census_add(void *ctx, const struct volume_report *volume)
 {
-	static const char *const kept[] = {"id", "name", "pool", "node", "health", "status"};
 	struct census *census = ctx;
-	enum health health = volume_assess(census->s, volume);
-	bool needs_attention = js_true(js_get(js_get(volume, "status"), "needs_attention"));
-	census->counts[health]++;
-	if (census->entries_to) {
-		struct uuid id = member_uuid(volume, "id");
-		census_entry_add(census->entries_to, &id, health);
-	}
+	const struct volume_verdict verdict = volume_assess(census->s, volume, NULL);
+	census->counts[verdict.health]++;
+	if (census->entries_to)
+		census_entry_add(census->entries_to, &volume->id, verdict.health);
 	backup_problems_add_volume(&census->backups, census->s, volume);
-	census->needs_attention |= needs_attention;
-	if (health == HEALTH_HEALTHY && !needs_attention &&
-	    !js_true(js_get(js_get(volume, "status"), "is_verifying")))
+	census->needs_attention |= verdict.needs_attention;
+	if (verdict.health == HEALTH_HEALTHY && !verdict.needs_attention && !verdict.is_verifying)
 		return;
 	census->problem_count++;
-	if (js_length(census->problems[health]) == PROBLEMS_MAX)
+	if (js_length(census->problems[verdict.health]) == PROBLEMS_MAX)
 		return;
 	struct js *problem = js_object();
-	js_set_text(problem, "pool", "");
-	for (size_t i = 0; i < ARRAY_COUNT(kept); i++)
-		if (js_get(volume, kept[i]))
-			js_set_also(problem, kept[i], js_get(volume, kept[i]));
-	js_push(census->problems[health], problem);
-}
-
-static bool any_is_unhealthy(const struct js *list)
-{
-	for (size_t i = 0; i < js_length(list); i++)
-		if (!member_is(js_at(list, i), "health", health_name(HEALTH_HEALTHY)))
-			return true;
-	return false;
+	js_set_text(problem, "pool", volume->pool);
+	js_set_uuid(problem, "id", &volume->id);
+	js_set_text(problem, "name", volume->name);
+	volume_assess(census->s, volume, problem);
+	js_push(census->problems[verdict.health], problem);
 }
 
 struct js *census_take(struct call *c, struct census_cache *entries_to)
@@ -329,13 +384,14 @@ struct js *census_take(struct call *c, struct census_cache *entries_to)
 		census.problems[h] = js_array();
 	all_volumes_walk(&s, census_add, &census);
 
-	struct js *pools = pools_assess(&s, true), *nodes = nodes_assess(&s, pools);
+	struct pool_verdicts pools = pools_assess(&s, true);
+	const struct node_list nodes = nodes_assess(&s, &pools);
 	struct js *counts = js_object(), *problems = js_array();
 	bool lacks_metastore = node_meta_look(c->api->node, &meta) && !meta.answers;
-	bool has_fault = lacks_metastore || any_is_unhealthy(pools) || any_is_unhealthy(nodes);
-	for (size_t i = 0; i < js_length(nodes); i++)
-		census.needs_attention |= js_length(js_get(js_at(nodes, i), "delays")) > 0 ||
-					  *member_text(js_at(nodes, i), "master_key_error");
+	bool has_fault = lacks_metastore || nodes.has_unhealthy;
+	for (size_t i = 0; i < pools.count; i++)
+		has_fault |= pools.of[i].summary.health != HEALTH_HEALTHY;
+	census.needs_attention |= nodes.needs_attention;
 	enum health worst = has_fault ? HEALTH_DEGRADED : HEALTH_HEALTHY;
 	for (int h = HEALTH_COUNT - 1; h >= 0; h--) {
 		if (census.counts[h] && h > (int)worst)
@@ -359,8 +415,9 @@ struct js *census_take(struct call *c, struct census_cache *entries_to)
 	js_set(o, "backup_problems", census.backups.list);
 	js_set_time(o, "backups_checked", census.backups.checked_wall_ns);
 	js_set(o, "left_out", other_volumes_left_out(&s));
-	js_set(o, "nodes", nodes);
-	js_set(o, "pools", pools);
+	js_set(o, "nodes", nodes.list);
+	js_set(o, "pools", show_pools_assessed(&s, &pools));
+	free(pools.of);
 	survey_free(&s);
 	return o;
 }

@@ -12,6 +12,7 @@ struct standby_health {
 };
 
 /* False: the volume is no standby. */
-bool standby_health_get(const struct survey *s, const struct js *volume, struct standby_health *out);
+bool standby_health_get(const struct survey *s, const struct volume_report *volume,
+			struct standby_health *out);
 
 #endif

@@ -1,38 +1,10 @@
 /* survey.c: see survey.h. */
 #include "control/api/health/survey.h"
 
-#define CONNECT_NS (2 * NS_PER_S)
+#define CONNECT_NS    (2 * NS_PER_S)
+#define SECOND_ASK_NS NS_PER_S
 
 static const struct api_caller caller = {API_READ, "a health check"};
-
-const char *member_text(const struct js *object, const char *key)
-{
-	const char *text = js_text(js_get(object, key));
-	return text ? text : "";
-}
-
-bool member_is(const struct js *object, const char *key, const char *text)
-{
-	return strcmp(member_text(object, key), text) == 0;
-}
-
-uint64_t member_u64(const struct js *object, const char *key)
-{
-	uint64_t number;
-	return js_u64(js_get(object, key), &number) ? number : 0;
-}
-
-uint64_t member_time(const struct js *object, const char *key)
-{
-	uint64_t wall_ns;
-	return js_time(js_get(object, key), &wall_ns) ? wall_ns : 0;
-}
-
-struct uuid member_uuid(const struct js *object, const char *key)
-{
-	struct uuid id;
-	return uuid_parse(member_text(object, key), &id) == 0 ? id : (struct uuid){0};
-}
 
 /* ---- asking ---- */
 
@@ -43,9 +15,17 @@ struct survey survey_new(struct api *api)
 			       .metastore_reachable = node_meta_is_usable(api->node)};
 }
 
+static void accounts_truncate(struct survey *s, size_t count)
+{
+	while (s->account_count > count)
+		volume_report_clear(&s->accounts[--s->account_count]);
+}
+
 void survey_free(struct survey *s)
 {
+	accounts_truncate(s, 0);
 	elsewhere_free(s->nodes);
+	free(s->pools);
 	free(s->accounts);
 }
 
@@ -80,33 +60,106 @@ static void fetch(struct survey *s, const char *target)
 	s->metastore_reachable = node_meta_is_usable(s->api->node);
 }
 
-static int by_volume_id(const void *a, const void *b)
+static int by_id(const void *a, const void *b)
 {
-	const struct account *x = a, *y = b;
-	return memcmp(&x->volume_id, &y->volume_id, sizeof(x->volume_id));
+	static_assert(offsetof(struct volume_report, id) == 0, "an id is a key");
+	return memcmp(a, b, sizeof(struct uuid));
 }
 
+static void accounts_sort(struct survey *s, size_t first)
+{
+	if (s->account_count > first)
+		qsort(s->accounts + first, s->account_count - first, sizeof(*s->accounts), by_id);
+}
+
+static struct volume_report *account_add(struct survey *s)
+{
+	if (s->account_count == s->account_capacity) {
+		s->account_capacity = 2 * s->account_capacity + 1;
+		s->accounts = mem_realloc(s->accounts, s->account_capacity * sizeof(*s->accounts));
+	}
+	return &s->accounts[s->account_count++];
+}
+
+static void volumes_decode(struct survey *s, const struct elsewhere_node *node)
+{
+	const struct js *volumes = js_get(node->answer, "volumes");
+	for (size_t i = 0; i < js_length(volumes); i++) {
+		struct volume_report *r = account_add(s);
+		volume_report_decode(js_at(volumes, i), &node->id, r);
+		if (uuid_is_nil(&r->id) || !uuid_equal(&r->node_id, &node->id))
+			accounts_truncate(s, s->account_count - 1);
+	}
+}
+
+static void pools_decode(struct survey *s, const struct elsewhere_node *node)
+{
+	const struct js *pools = js_get(node->answer, "pools");
+	s->pools = mem_realloc(s->pools, (s->pool_count + js_length(pools) + 1) * sizeof(*s->pools));
+	for (size_t i = 0; i < js_length(pools); i++)
+		if (js_is_object(js_at(pools, i)))
+			s->pools[s->pool_count++] = pool_report_decode(js_at(pools, i), &node->id);
+}
+
+/* Adds what the records give a node beyond its exceptions, which are the accounts from `first` on. Returns the hash of what it added. */
+static uint64_t plain_volumes_add(struct survey *s, const struct facts *facts, const struct uuid *node,
+				  size_t first)
+{
+	const size_t listed = s->account_count - first;
+	const struct fact_volume *record;
+	const struct fact_local *entry;
+	uint64_t hash = 0;
+	accounts_sort(s, first);
+	list_for_each (record, &facts->volumes, link) {
+		const struct fact_view *view =
+			uuid_equal(&record->home_id, node) ? facts_view(facts, &record->id) : NULL;
+		if (view && !(listed &&
+			      bsearch(&record->id, s->accounts + first, listed, sizeof(*s->accounts), by_id)))
+			volume_report_of_record(record, view, account_add(s));
+	}
+	list_for_each (entry, &facts->locals, link) {
+		const struct fact_pool *pool = facts_pool(facts, &entry->pool_id);
+		if (pool && uuid_equal(&pool->node_id, node) && survey_pool_is_open(s, &pool->id) &&
+		    !(listed &&
+		      bsearch(&entry->volume_id, s->accounts + first, listed, sizeof(*s->accounts), by_id)))
+			volume_report_of_inventory(entry, pool, account_add(s));
+	}
+	for (size_t i = first + listed; i < s->account_count; i++)
+		hash ^= volume_report_hash(&s->accounts[i]);
+	return hash;
+}
+
+/* Decodes the replies that have a hash, and drops those that the records do not bear out, so that their nodes are asked again. */
+static void exceptions_decode(struct survey *s)
+{
+	const struct facts *facts = node_facts(s->api->node);
+	for (struct elsewhere_node *node = s->nodes->of; node < s->nodes->of + s->nodes->count; node++) {
+		const size_t accounts_before = s->account_count, pools_before = s->pool_count;
+		if (!js_get(node->answer, "plain_hash"))
+			continue;
+		pools_decode(s, node);
+		volumes_decode(s, node);
+		if (facts && plain_volumes_add(s, facts, &node->id, accounts_before) ==
+				     member_u64(node->answer, "plain_hash"))
+			continue;
+		accounts_truncate(s, accounts_before);
+		s->pool_count = pools_before;
+		js_free(node->answer);
+		node->answer = NULL;
+	}
+}
+
+/* Decodes all other replies. */
 static void accounts_index(struct survey *s)
 {
-	size_t most = 1;
-	assert(!s->accounts);
-	for (uint32_t i = 0; i < s->nodes->count; i++)
-		most += js_length(js_get(s->nodes->of[i].answer, "volumes"));
-	s->accounts = mem_alloc(most * sizeof(*s->accounts));
-	for (uint32_t i = 0; i < s->nodes->count; i++) {
-		const struct elsewhere_node *node = &s->nodes->of[i];
-		const struct js *volumes = js_get(node->answer, "volumes");
+	for (struct elsewhere_node *node = s->nodes->of; node < s->nodes->of + s->nodes->count; node++) {
 		s->any_responded |= node->status != 0;
-		for (size_t k = 0; k < js_length(volumes); k++) {
-			struct js *volume = js_at(volumes, k), *mirror = js_get(volume, "mirror");
-			struct uuid id = member_uuid(volume, "id"),
-				    primary_id = member_uuid(mirror, "home_id");
-			if (!uuid_is_nil(&id) &&
-			    (!js_is_object(mirror) || uuid_equal(&primary_id, &node->id)))
-				s->accounts[s->account_count++] = (struct account){id, node->id, volume};
-		}
+		if (js_get(node->answer, "plain_hash"))
+			continue;
+		pools_decode(s, node);
+		volumes_decode(s, node);
 	}
-	qsort(s->accounts, s->account_count, sizeof(*s->accounts), by_volume_id);
+	accounts_sort(s, 0);
 }
 
 void survey_ask(struct survey *s, enum report_detail detail)
@@ -114,6 +167,15 @@ void survey_ask(struct survey *s, enum report_detail detail)
 	static const char *const targets[] = {[REPORT_NO_VOLUMES] = "/v1/health/report?volumes=none",
 					      [REPORT_BRIEF] = "/v1/health/report?volumes=brief",
 					      [REPORT_FULL] = "/v1/health/report?volumes=full"};
+	assert(!s->accounts);
+	if (detail == REPORT_BRIEF) {
+		/* A node that hangs must leave time to ask the others again. */
+		const uint64_t deadline_ns = s->nodes->deadline_ns;
+		s->nodes->deadline_ns -= deadline_ns ? SECOND_ASK_NS : 0;
+		fetch(s, "/v1/health/report?volumes=exceptions");
+		s->nodes->deadline_ns = deadline_ns;
+		exceptions_decode(s);
+	}
 	fetch(s, targets[detail]);
 	if (detail != REPORT_NO_VOLUMES)
 		fetch(s, "/v1/volumes"); /* only the nodes that responded without a report */
@@ -168,13 +230,26 @@ void survey_add_pools(struct survey *s, uint64_t deadline_ns)
 	elsewhere_fetch(s->api, &caller, reports.nodes, "/v1/health/report?volumes=none", CONNECT_NS);
 	for (uint32_t i = 0; i < s->nodes->count; i++) {
 		struct js *pools = js_get(elsewhere_answer(reports.nodes, &s->nodes->of[i].id), "pools");
-		if (pools)
-			js_set_also(s->nodes->of[i].answer, "pools", pools);
+		if (!pools)
+			continue;
+		js_set_also(s->nodes->of[i].answer, "pools", pools);
+		pools_decode(s, &s->nodes->of[i]);
 	}
 	survey_free(&reports);
 }
 
 /* ---- what it found ---- */
+
+struct node_report survey_node(const struct survey *s, const struct uuid *id)
+{
+	if (!uuid_equal(id, node_id(s->api->node)))
+		return node_report_decode(elsewhere_answer(s->nodes, id));
+	return (struct node_report){.lacks_metastore = !s->metastore_reachable,
+				    .is_not_ready = !node_is_ready(s->api->node),
+				    .lists_volumes = true,
+				    .limit_reached = api_limit_reached(s->api),
+				    .master_key_error = master_keys_error(s->api->node)};
+}
 
 enum contact survey_contact(const struct survey *s, const struct uuid *id)
 {
@@ -198,14 +273,12 @@ uint64_t survey_unreachable_since(const struct survey *s, const struct uuid *id)
 }
 
 /* NULL if its node did not report it. */
-static const struct js *pool_report(const struct survey *s, const struct fact_pool *record)
+static const struct pool_report *pool_report(const struct survey *s, const struct fact_pool *record)
 {
-	const struct js *reported = js_get(elsewhere_answer(s->nodes, &record->node_id), "pools");
-	for (size_t i = 0; i < js_length(reported); i++) {
-		struct uuid id = member_uuid(js_at(reported, i), "id");
-		if (uuid_equal(&id, &record->id))
-			return js_at(reported, i);
-	}
+	for (size_t i = 0; i < s->pool_count; i++)
+		if (uuid_equal(&s->pools[i].id, &record->id) &&
+		    uuid_equal(&s->pools[i].node_id, &record->node_id))
+			return &s->pools[i];
 	return NULL;
 }
 
@@ -218,8 +291,8 @@ bool survey_pool_is_open(const struct survey *s, const struct uuid *pool_id)
 		return true;
 	if (!record || uuid_equal(&record->node_id, node_id(n)))
 		return false;
-	const struct js *report = pool_report(s, record);
-	return report ? member_is(report, "state", "open") : record->is_open;
+	const struct pool_report *report = pool_report(s, record);
+	return report ? report->facts.is_open : record->is_open;
 }
 
 bool survey_disk_is_stalled(const struct survey *s, const struct uuid *pool_id)
@@ -229,7 +302,8 @@ bool survey_disk_is_stalled(const struct survey *s, const struct uuid *pool_id)
 	struct pool_stats stats;
 	if (node_pool_stats(n, pool_id, &stats))
 		return stats.disk_stalled_ns / NS_PER_MS >= HEALTH_DISK_STALL_MS;
-	return record && member_u64(pool_report(s, record), "disk_stalled_ms") >= HEALTH_DISK_STALL_MS;
+	const struct pool_report *report = record ? pool_report(s, record) : NULL;
+	return report && report->facts.disk_is_stalled;
 }
 
 struct pool_trouble survey_pool_trouble(const struct survey *s, const struct uuid *pool_id)
@@ -242,20 +316,17 @@ struct pool_trouble survey_pool_trouble(const struct survey *s, const struct uui
 			stats.disk_is_failing,
 			pool_space_is_full(stats.total_bytes, stats.free_bytes, stats.reserve_bytes)};
 	}
-	const struct js *report = record ? pool_report(s, record) : NULL, *space = js_get(report, "space");
-	return (struct pool_trouble){js_true(js_get(report, "disk_is_failing")),
-				     space && pool_space_is_full(member_u64(space, "total_bytes"),
-								 member_u64(space, "free_bytes"),
-								 member_u64(space, "reserve_bytes"))};
+	const struct pool_report *report = record ? pool_report(s, record) : NULL;
+	return (struct pool_trouble){report && report->facts.disk_is_failing,
+				     report && report->facts.is_full};
 }
 
-const struct account *survey_account(const struct survey *s, const struct uuid *volume_id)
+const struct volume_report *survey_account(const struct survey *s, const struct uuid *volume_id)
 {
-	const struct account key = {.volume_id = *volume_id};
-	const struct account *found =
-		s->account_count ? bsearch(&key, s->accounts, s->account_count, sizeof(key), by_volume_id)
+	const struct volume_report *found =
+		s->account_count ? bsearch(volume_id, s->accounts, s->account_count, sizeof(*found), by_id)
 				 : NULL;
-	while (found && found > s->accounts && uuid_equal(&found[-1].volume_id, volume_id))
+	while (found && found > s->accounts && uuid_equal(&found[-1].id, volume_id))
 		found--;
 	return found;
 }

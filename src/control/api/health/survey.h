@@ -5,29 +5,27 @@
  * A node's report (GET /v1/health/report) has its pools and the volumes that it serves. Its volumes have the fields of GET /v1/volumes, or
  * some of them, so a 0.1.0 node, which has no report, is asked for that list instead.
  *
+ * For REPORT_BRIEF a node lists only the exceptions, and gives one hash of its plain volumes (report.h). Their accounts are made here, from the
+ * metastore's records. If those give another hash, or the node is older than 0.3.0, it is asked for all its volumes.
+ *
  * A survey belongs to one fiber. Only the survey_ask functions suspend.
  */
 #ifndef OXBOW_CONTROL_API_HEALTH_SURVEY_H
 #define OXBOW_CONTROL_API_HEALTH_SURVEY_H
 
-#include "control/api/route.h"
-#include "control/health/health.h"
+#include "control/api/health/report.h"
 #include "control/record/record.h"
 
 enum report_detail { REPORT_NO_VOLUMES, REPORT_BRIEF, REPORT_FULL };
-
-/* A volume as described by the node that serves it. */
-struct account {
-	struct uuid volume_id, node_id;
-	struct js *volume; /* the survey's */
-};
 
 struct survey {
 	struct api *api;
 	struct elsewhere *nodes;
 	bool metastore_reachable, any_responded;
-	struct account *accounts; /* sorted by volume id */
-	size_t account_count;
+	struct volume_report *accounts; /* each by the node that serves the volume; sorted by id */
+	size_t account_count, account_capacity;
+	struct pool_report *pools;
+	size_t pool_count;
 };
 
 /* A survey that has asked nobody. */
@@ -47,6 +45,7 @@ void survey_ask_about(struct survey *s, const char *collection, const char *ref)
 /* After that: also asks the nodes that answered for the state of their pools, until that monotonic time. Suspends. */
 void survey_add_pools(struct survey *s, uint64_t deadline_ns);
 
+struct node_report survey_node(const struct survey *s, const struct uuid *id);
 enum contact survey_contact(const struct survey *s, const struct uuid *id);
 /* Wall-clock time of the first sign that a node was unreachable; 0: there is none. */
 uint64_t survey_unreachable_since(const struct survey *s, const struct uuid *id);
@@ -58,13 +57,6 @@ struct pool_trouble {
 struct pool_trouble survey_pool_trouble(const struct survey *s, const struct uuid *pool_id);
 bool survey_disk_is_stalled(const struct survey *s, const struct uuid *pool_id);
 /* The first account of a volume; NULL: there is none. Further ones follow it in s->accounts. */
-const struct account *survey_account(const struct survey *s, const struct uuid *volume_id);
-
-/* Readers for JSON from other nodes, in which any member may be missing: "", 0 or nil then. */
-const char *member_text(const struct js *object, const char *key);
-bool member_is(const struct js *object, const char *key, const char *text);
-uint64_t member_u64(const struct js *object, const char *key);
-uint64_t member_time(const struct js *object, const char *key);
-struct uuid member_uuid(const struct js *object, const char *key);
+const struct volume_report *survey_account(const struct survey *s, const struct uuid *volume_id);
 
 #endif

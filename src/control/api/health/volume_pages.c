@@ -211,19 +211,11 @@ static void page_describe(struct call *c, struct page *page)
 	for (size_t i = 0; i < page->count; i++) {
 		char id[UUID_TEXT_LEN + 1];
 		struct node_why gone;
-		struct js *volume;
+		struct volume_verdict verdict;
 		if (node_volume_get(c->api->node, uuid_format(&page->ids[i], id), v, &gone) == 0)
-			volume = show_volume_to(c, v);
+			page->volumes[i] = show_volume_assessed(c, &s, v, true, &verdict);
 		else
-			volume = other_volume_by_id(&s, &page->ids[i]);
-		struct js *told = volume ? volume_by_primary(&s, volume) : NULL;
-		if (told) {
-			js_free(volume);
-			volume = js_copy(told);
-		}
-		if (volume)
-			volume_assess(&s, volume);
-		page->volumes[i] = volume;
+			page->volumes[i] = other_volume_by_id(&s, &page->ids[i]);
 		turn_take(c->api, &c->shown, 1);
 	}
 	free(v);

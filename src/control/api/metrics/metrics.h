@@ -152,6 +152,7 @@
 	X(BACKUP_SUCCESSES, "oxbow_backup_successes_total", COUNTER, "Backups that completed.") \
 	X(BACKUP_FAILURES, "oxbow_backup_failures_total", COUNTER, "Backups that failed.") \
 	X(BACKUP_SENT, "oxbow_backup_sent_bytes_total", COUNTER, "Bytes that completed backups added to the target.") \
+	X(VOLUMES_REPORTED, "oxbow_health_reported_volumes_total", COUNTER, "Volumes that this node has described in health reports for other nodes. For a scrape, it describes only those with a problem.") \
 	X(STANDBY_BEHIND, "oxbow_standby_behind", GAUGE, "1 if a standby is behind its target, cannot follow it, or has stopped.") \
 	X(STANDBY_DATA, "oxbow_standby_data_timestamp_seconds", GAUGE, "When the data that a standby has was captured; 0 if it has none yet, or has lost its job.") \
 	X(SCHEDULE_VOLUMES, "oxbow_schedule_volumes", GAUGE, "Volumes that the schedule covers, by state: new, ok, queued, running or failing.") \

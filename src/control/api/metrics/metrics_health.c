@@ -10,18 +10,17 @@
 struct collect {
 	const struct survey *s;
 	struct metrics *m;
-	const struct js *pools;
+	const struct pool_verdicts *pools;
 };
 
-static void volume_add(void *ctx, struct js *volume)
+static void volume_add(void *ctx, const struct volume_report *volume)
 {
 	const struct collect *c = ctx;
 	char node[NODE_NAME_SIZE], name[2 * POOL_NAME_MAX + 2];
-	const char *pool = member_text(volume, "pool"),
-		   *health = health_name(volume_health(c->s, volume, node));
+	const char *pool = volume->pool, *health = health_name(volume_health(c->s, volume, node));
 	if (MUTANT(MUTANT_METRIC_ALWAYS_HEALTHY))
 		health = health_name(HEALTH_HEALTHY);
-	snprintf(name, sizeof(name), "%s%s%s", pool, *pool ? "/" : "", member_text(volume, "name"));
+	snprintf(name, sizeof(name), "%s%s%s", pool, *pool ? "/" : "", volume->name);
 	metric_add(c->m, METRIC_VOLUME_HEALTH,
 		   LABELS(c->m, {"volume", name}, {"node", node}, {"health", health}), 1);
 	if (volume_missing_key(c->s, volume))
@@ -39,11 +38,9 @@ static void volume_add(void *ctx, struct js *volume)
 static bool node_add(void *ctx, const struct node_info *info)
 {
 	const struct collect *c = ctx;
-	struct js *node = show_node(info);
-	node_assess(c->s, c->pools, node);
+	enum health health = node_assess(c->s, c->pools, info, NULL).health;
 	metric_add(c->m, METRIC_NODE_HEALTH,
-		   LABELS(c->m, {"node", info->name}, {"health", member_text(node, "health")}), 1);
-	js_free(node);
+		   LABELS(c->m, {"node", info->name}, {"health", health_name(health)}), 1);
 	return true;
 }
 
@@ -53,18 +50,21 @@ void metrics_collect_health(struct api *api, struct metrics *m)
 	survey_limit(&s, SURVEY_PROMPT_NS);
 	survey_include_all(&s);
 	survey_ask(&s, REPORT_BRIEF);
-	struct js *pools = pools_assess(&s, true);
-	struct collect c = {&s, m, pools};
-	for (size_t i = 0; i < js_length(pools); i++) {
-		const struct js *p = js_at(pools, i);
+	struct pool_verdicts pools = pools_assess(&s, true);
+	struct collect c = {&s, m, &pools};
+	for (size_t i = 0; i < pools.count; i++) {
+		const struct pool_verdict *p = &pools.of[i];
+		char node[NODE_NAME_SIZE];
 		metric_add(m, METRIC_POOL_HEALTH,
-			   LABELS(m, {"pool", member_text(p, "name")}, {"node", member_text(p, "node")},
-				  {"health", member_text(p, "health")}),
+			   LABELS(m, {"pool", p->report.name},
+				  {"node", node_call(api->node, &p->report.node_id, node)},
+				  {"health", health_name(p->summary.health)}),
 			   1);
 	}
 	node_walk(api->node, node_add, &c);
 	all_volumes_walk(&s, volume_add, &c);
 	metric_add(m, METRIC_MASTER_KEY_LOAD_FAILED, NO_LABELS, *master_keys_error(api->node) != '\0');
-	js_free(pools);
+	metric_add(m, METRIC_VOLUMES_REPORTED, NO_LABELS, (double)api->volumes_reported);
+	free(pools.of);
 	survey_free(&s);
 }
