@@ -73,6 +73,7 @@ struct host {
 	uint32_t flushes_in_flight; /* and writes that are to be durable */
 	uint32_t disk_in_flight;    /* requests the kernel has */
 	uint32_t last_reaped;	    /* completions of the last turn */
+	bool is_behind;		    /* work was waiting when the last turn ended */
 
 	struct host *to_wake; /* at the end of the turn */
 	uint64_t

@@ -449,6 +449,7 @@ static void ring_turn(struct host *h, bool busy)
 	bell_ring_ordered(h);
 	if (!h->wake_armed)
 		wake_arm(h);
+	h->is_behind = busy || !ring_is_quiet(h);
 	busy = busy || spin_pays(h);
 	if (!busy)
 		atomic_store(&h->asleep, true);
@@ -466,7 +467,9 @@ static bool turn_run(struct host *h)
 {
 	/* Before the clock is read, so that it does not go back for a fiber that comes from another reactor. */
 	struct host_msg *mail = inbox_take(h);
-	h->rt.now_ns = clock_ns(CLOCK_MONOTONIC);
+	const uint64_t now_ns = clock_ns(CLOCK_MONOTONIC);
+	h->rt.lag_ns = h->is_behind ? now_ns - h->rt.now_ns : 0;
+	h->rt.now_ns = now_ns;
 	h->stats.turns++;
 	cqes_reap(h);
 	msgs_run(mail);

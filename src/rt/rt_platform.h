@@ -94,10 +94,18 @@ struct rt_ops {
 #define RT_STACK_BYTES	   (64 * 1024)
 #define RT_BIG_STACK_BYTES (256 * 1024)
 
-/* The common head of a reactor. The fields are the core's; a platform sets now_ns and reads the rest. */
+/* What a node's reactors share for pacer.c. */
+struct rt_pacer {
+	_Atomic uint32_t pieces; /* under way */
+	_Atomic uint64_t busy_since_ns, piece_ended_ns, clients_until_ns, rest_until_ns, resumed_ns,
+		floor_booked_ns;
+};
+
+/* The common head of a reactor. The fields are the core's; a platform sets now_ns and lag_ns, and reads the rest. */
 struct rt {
 	const struct rt_ops *ops;
 	uint64_t now_ns;
+	uint64_t lag_ns;	    /* for how long before now_ns it was too busy to look for events */
 	struct list run_queue;	    /* fibers that are ready, in order */
 	struct list fibers;	    /* all that have not ended, for rt_core_abandon */
 	struct list free_stacks[2]; /* pooled: normal, big */
@@ -114,6 +122,8 @@ struct rt {
 	unsigned index;
 	unsigned reactor_count; /* this and the next only in the control reactor */
 	struct rt *reactors[RT_REACTORS_MAX];
+	struct rt_pacer pacer; /* likewise */
+	char pacer_apart[RT_CACHE_LINE_BYTES];
 };
 
 /* Common heads, embedded first by the platform's own structs. */

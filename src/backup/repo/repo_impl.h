@@ -9,6 +9,7 @@
 #include "backup/repo/repo_owner.h"
 #include "base/htab.h"
 #include "rt/bulk.h"
+#include "rt/pacer.h"
 
 /* None of these is part of the format. The simulator makes them small. */
 struct repo_tuning {
@@ -79,8 +80,7 @@ OX_CHECKED int owned_record_create(const struct repo_volume *volume, uint32_t nu
 /* One call's use of its repo_control. */
 struct task {
 	struct repo_control *control, unwatched;
-	double owed_bytes;
-	uint64_t paced_ns;
+	struct rate_limit limit;
 };
 
 void task_init(struct task *task, struct repo_control *control);

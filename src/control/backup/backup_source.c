@@ -10,7 +10,7 @@
 #include "control/backup/backup_impl.h"
 
 #include "base/mutant.h"
-#include "data/export/engine_encryption.h"
+#include "control/runner/paced_io.h"
 #include "data/mirror/mirror_changes.h"
 #include "data/store/vol_changes.h"
 
@@ -144,35 +144,11 @@ static int source_extents(void *ctx, bool changed_only, uint64_t offset_bytes, u
 static int snapshot_read(struct backup_source *s, void *data, uint64_t offset_bytes, uint64_t len_bytes,
 			 struct node_why *why)
 {
-	char ref[SNAPSHOT_REF_SIZE];
-	struct volume_ref v;
-	int err = snapshot_resolve(s->node, snapshot_ref_of(s->node, &s->volume_id, &s->snapshot_id, ref), &v,
-				   why);
+	struct volume_io io;
+	int err = volume_io_open(s->node, &s->volume_id, &io, why);
 	if (err)
 		return err;
-	struct volume_cipher *cipher = NULL;
-	if (v.ops->is_cluster_wide) {
-		struct replica_layer layer;
-		struct mirrored *replicated;
-		if ((err = mirrored_snapshot_enter(s->node, ref, &replicated, &layer, why)) != 0)
-			return err;
-		if ((err = engines_cipher_get(node_engines(s->node), &s->volume_id, &cipher)) == 0)
-			err = mirror_layer_read(replicated->mirror, &layer.id, data, offset_bytes, len_bytes);
-		mirrored_engine_leave(replicated, 0);
-	} else {
-		struct vol *vol;
-		if ((err = pool_enter(v.local.p, why)) != 0)
-			return err;
-		err = engines_cipher_get(node_engines(s->node), &s->volume_id, &cipher);
-		if (!err && (err = vol_open(v.local.p->pool, &s->snapshot_id, &vol)) == 0) {
-			err = vol_read(vol, data, offset_bytes, len_bytes);
-			vol_close(vol);
-		}
-		err = pool_leave(v.local.p, err);
-	}
-	if (!err && cipher)
-		volume_cipher_decrypt(cipher, data, offset_bytes, len_bytes);
-	volume_cipher_put(cipher);
+	err = paced_read(&io, &s->snapshot_id, data, offset_bytes, len_bytes);
 	return why_failed(why, err, "cannot read %llu bytes of the volume at offset %llu",
 			  (unsigned long long)len_bytes, (unsigned long long)offset_bytes);
 }

@@ -15,15 +15,17 @@
 #include "control/restore/restore_impl.h"
 
 #include "base/mutant.h"
+#include "control/runner/paced_io.h"
 
 #define PIECES_MAX	   16u
 #define SMALL_BYTES	   MiB	       /* a larger piece needs one of the few bulk buffers */
 #define REVERT_PIECE_BYTES (256 * KiB) /* a revert takes no turn, so it must use little memory */
 #define ZERO_PIECE_BYTES   GiB
-#define WRITE_BYTES	   (4 * MiB)
 #define SCAN_BYTES	   GiB
 #define SCAN_RANGES	   256u
 #define CHECKPOINT_NS	   (2 * NS_PER_S)
+
+static_assert(IMAGE_BULK_BYTES <= PACED_WRITE_MAX_BYTES, "a piece is one call");
 
 enum scan_kind { SCAN_DIFFERS, SCAN_SOURCE, SCAN_VOLUME, SCAN_KINDS };
 
@@ -227,36 +229,12 @@ static int piece_plan(struct copy *c, struct piece *p, bool *is_work)
 
 /* ---- one piece ---- */
 
-static bool is_all_zero(const uint8_t *data, size_t len_bytes)
-{
-	return data[0] == 0 && memcmp(data, data + 1, len_bytes - 1) == 0;
-}
-
-/* Writes part of the piece's buffer. Clusters of zeroes stay or become holes. A copy that can be undone gives up before clients
- * run out of space. */
+/* Writes part of the piece's buffer. */
 static int piece_write(const struct piece *p, uint64_t begin_bytes, uint64_t end_bytes)
 {
-	struct copy *c = p->copy;
-	int err = 0;
-	for (uint64_t at = begin_bytes, run_end = at; !err && at < end_bytes; at = run_end) {
-		bool is_zero = false;
-		while (run_end < end_bytes && run_end - at < WRITE_BYTES) {
-			uint64_t next = u64_min(u64_align_up(run_end + 1, POOL_CLUSTER_BYTES), end_bytes);
-			bool next_is_zero =
-				is_all_zero(p->buffer + (run_end - p->offset_bytes), next - run_end);
-			if (run_end > at && next_is_zero != is_zero)
-				break;
-			is_zero = next_is_zero;
-			run_end = next;
-		}
-		if (!is_zero && volume_io_can_undo(c->io) && volume_io_would_crowd(c->io))
-			err = OXE_NOSPC;
-		else if (!is_zero)
-			err = volume_io_write(c->io, p->buffer + (at - p->offset_bytes), at, run_end - at);
-		else if (p->overwrites && !MUTANT(RESTORE_MUTANT_SKIPS_ZEROES))
-			err = volume_io_zero(c->io, at, run_end - at);
-	}
-	return volume_fail(c, err);
+	const bool overwrites = p->overwrites && !MUTANT(RESTORE_MUTANT_SKIPS_ZEROES);
+	return volume_fail(p->copy, paced_write(p->copy->io, p->buffer + (begin_bytes - p->offset_bytes),
+						begin_bytes, end_bytes - begin_bytes, overwrites));
 }
 
 static int damage_fail(struct copy *c, const struct objects_why *cause)
@@ -308,7 +286,7 @@ static int piece_from_image(const struct piece *p)
 		return piece_fetch(p, p->offset_bytes, end_bytes);
 
 	assert(count <= ARRAY_COUNT(same));
-	int err = volume_io_read(c->io, NULL, p->buffer, p->offset_bytes, p->len_bytes);
+	int err = paced_read(c->io, NULL, p->buffer, p->offset_bytes, p->len_bytes);
 	if (err == OXE_IO || err == OXE_CORRUPT) /* what cannot be read is replaced */
 		return piece_fetch(p, p->offset_bytes, end_bytes);
 	if (err)
@@ -355,12 +333,12 @@ static int piece_from_snapshot(const struct piece *p)
 	int err = pace(c, p->data_bytes);
 	if (err)
 		return err;
-	err = volume_io_read(c->io, id, p->buffer, p->offset_bytes, p->len_bytes);
+	err = paced_read(c->io, id, p->buffer, p->offset_bytes, p->len_bytes);
 	if (err != OXE_IO)
 		return err ? volume_fail(c, err) : piece_write(p, p->offset_bytes, end_bytes);
 	err = 0;
 	for (uint64_t at = p->offset_bytes; !err && at < end_bytes; at += POOL_BLOCK_BYTES) {
-		err = volume_io_read(c->io, id, p->buffer + (at - p->offset_bytes), at, POOL_BLOCK_BYTES);
+		err = paced_read(c->io, id, p->buffer + (at - p->offset_bytes), at, POOL_BLOCK_BYTES);
 		err = err == OXE_IO ? block_lose(c, at)
 		      : err	    ? volume_fail(c, err)
 				    : piece_write(p, at, at + POOL_BLOCK_BYTES);

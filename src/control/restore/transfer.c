@@ -1,9 +1,9 @@
 /* transfer.c: see transfer.h. */
 #include "control/restore/transfer.h"
 
-#include "base/bytes.h"
 #include "base/log.h"
 #include "control/restore/restore_impl.h"
+#include "control/runner/paced_io.h"
 
 #include <stdio.h>
 
@@ -66,26 +66,13 @@ static int import_failed(const struct volume_io *io, int err, struct node_why *w
 int import_write(struct restores *r, const struct uuid *volume_id, const void *data, uint64_t offset_bytes,
 		 uint64_t len_bytes, struct node_why *why)
 {
-	const uint8_t *bytes = data;
 	struct volume_io io;
 	int err = import_open(r, volume_id, &io, why);
 	if (!err)
 		err = range_check(offset_bytes, len_bytes, io.size_bytes, why);
 	if (err)
 		return err;
-	/* In runs of clusters that are all zeroes, or none. */
-	bool is_zero_run = false;
-	for (uint64_t run = 0, at = 0, next = 0; !err && run < len_bytes; at = next) {
-		next = u64_min(u64_align_up(offset_bytes + at + 1, POOL_CLUSTER_BYTES) - offset_bytes,
-			       len_bytes);
-		bool is_zero = bytes_are_zero(bytes + at, next - at);
-		if (at > run && (at == len_bytes || is_zero != is_zero_run)) {
-			err = is_zero_run ? volume_io_zero(&io, offset_bytes + run, at - run)
-					  : volume_io_write(&io, bytes + run, offset_bytes + run, at - run);
-			run = at;
-		}
-		is_zero_run = is_zero;
-	}
+	err = paced_write(&io, data, offset_bytes, len_bytes, true);
 	return import_failed(&io, err ? err : volume_io_flush(&io), why);
 }
 
@@ -272,7 +259,7 @@ int export_read(struct restores *r, const char *snapshot_ref, void *data, uint64
 		err = volume_io_open(r->node, &s.info.volume_id, &io, why);
 	if (err)
 		return err;
-	err = volume_io_read(&io, &s.info.id, data, offset_bytes, len_bytes);
+	err = paced_read(&io, &s.info.id, data, offset_bytes, len_bytes);
 	if (job_error_is_temporary(err))
 		return restore_volume_failed(&io, err, why);
 	return why_failed(why, err, "cannot read bytes %llu to %llu of %s@%s",

@@ -133,8 +133,7 @@ OX_CHECKED int job_turn(struct job_run *run, struct node_why *why);
 OX_CHECKED int job_check(struct job_run *run, struct node_why *why);
 /* `fn` is called when job_check begins to fail, to abort calls in flight; it must not suspend. NULL removes it. Does not suspend. */
 void job_on_stop(struct job_run *run, void (*fn)(void *ctx), void *ctx);
-/* Call before each piece of I/O. Waits as long as the job's limit and the node's (node_job_rate) require, and longer while clients are
- * busy on this node. Errors as job_check. */
+/* Call before each piece of I/O. Waits as long as the job's limit and the node's (node_job_rate) require. Errors as job_check. */
 OX_CHECKED int job_pace(struct job_run *run, uint64_t bytes, struct node_why *why);
 /* Returns early when job_check fails, with its error, or when the spec or the limit changes. */
 OX_CHECKED int job_sleep(struct job_run *run, uint64_t ns, struct node_why *why);

@@ -3,12 +3,13 @@
  *
  *     job_record.c   the record, and what users do with it on any node
  *     job_run.c      which node runs a job, and its life there
- *     job_pace.c     turns, rate limits, and yielding to clients
+ *     job_pace.c     turns and rate limits
  */
 #ifndef OXBOW_CONTROL_RUNNER_JOB_IMPL_H
 #define OXBOW_CONTROL_RUNNER_JOB_IMPL_H
 
 #include "control/runner/job.h"
+#include "rt/pacer.h"
 
 #define JOB_KINDS_MAX 12u
 
@@ -22,9 +23,7 @@ struct jobs {
 
 	uint32_t turns_max, turns_held[2];	 /* by is_routine */
 	char troubled_target[POOL_NAME_MAX + 1]; /* the last that made a job wait */
-	uint64_t rate_due_ns, rate_bytes_per_s;	 /* of the node's limit */
-	uint64_t client_requests;		 /* when background work last went on */
-	struct fmutex yielding;
+	struct rate_limit limit;		 /* the node's */
 };
 
 struct job_run {
@@ -46,7 +45,7 @@ struct job_run {
 	uint32_t volume_calls;	   /* in flight */
 	uint64_t volume_silent_ns; /* since when none of them has ended */
 	bool is_stalled;	   /* it has lost its turn to that silence */
-	uint64_t rate_due_ns, rate_bytes_per_s;
+	struct rate_limit limit;
 
 	struct fmutex saving;
 	struct rt_group savers;

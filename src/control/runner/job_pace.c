@@ -1,15 +1,8 @@
-/* job_pace.c: how many jobs work at once on a node, how fast, and how they yield to its clients. See job.h. */
+/* job_pace.c: how many jobs work at once on a node, and how fast. See job.h. */
 #include "control/runner/job_impl.h"
 
-#include "data/export/engine_activity.h"
-
-#define MEMORY_PER_TURN_BYTES (768 * MiB)	/* of which a backup takes about a quarter */
-#define BURST_NS	      (100 * NS_PER_MS) /* of an unused rate limit that can be made up for */
-/* Background I/O delays the requests that are in flight with it. Keeping those below one in a hundred leaves the 99th percentile alone. */
-#define CLIENT_REQUESTS_PER_MIB 256u
-#define STALL_NS		(15 * NS_PER_S) /* longer than a fail-over */
-#define YIELD_STEP_NS		NS_PER_MS
-#define YIELD_FLOOR_BYTES_PER_S (16 * MiB) /* what background work gets however busy clients are */
+#define MEMORY_PER_TURN_BYTES (768 * MiB)     /* of which a backup takes about a quarter */
+#define STALL_NS	      (15 * NS_PER_S) /* longer than a fail-over */
 
 /* ---- turns ---- */
 
@@ -113,61 +106,14 @@ void job_stall_check(struct job_run *run)
 
 /* ---- speed ---- */
 
-static uint64_t duration_ns(uint64_t bytes, uint64_t bytes_per_s)
-{
-	unsigned __int128 ns = (unsigned __int128)bytes * NS_PER_S / bytes_per_s;
-	return ns > INT64_MAX ? INT64_MAX : (uint64_t)ns;
-}
-
-/* Books `bytes` against a limit, and returns when they may pass. */
-static uint64_t rate_book(uint64_t *due_ns, uint64_t bytes_per_s, uint64_t bytes, uint64_t now_ns)
-{
-	uint64_t start_ns = bytes_per_s ? u64_max(*due_ns, now_ns > BURST_NS ? now_ns - BURST_NS : 0) : 0;
-	*due_ns = bytes_per_s ? start_ns + duration_ns(bytes, bytes_per_s) : 0;
-	return start_ns;
-}
-
-static void rate_wait(struct job_run *run, uint64_t bytes)
-{
-	struct jobs *js = run->jobs;
-	struct rt *rt = node_rt(js->node);
-	uint64_t limit = run->job.limit_bytes_per_s, node_limit = node_job_rate(js->node);
-	/* A debt that was run up under another limit is forgiven. */
-	if (run->rate_bytes_per_s != limit)
-		run->rate_due_ns = 0;
-	if (js->rate_bytes_per_s != node_limit)
-		js->rate_due_ns = 0;
-	run->rate_bytes_per_s = limit;
-	js->rate_bytes_per_s = node_limit;
-	uint64_t start_ns = u64_max(rate_book(&run->rate_due_ns, limit, bytes, rt_now_ns(rt)),
-				    rate_book(&js->rate_due_ns, node_limit, bytes, rt_now_ns(rt)));
-	while (!run->stop && rt_now_ns(rt) < start_ns && limit == run->job.limit_bytes_per_s &&
-	       node_limit == node_job_rate(js->node))
-		(void)waitq_wait_until(&run->changed, u64_min(start_ns, rt_now_ns(rt) + NS_PER_S));
-}
-
-/* Waits until clients pause, or have had their share since background work last went on. */
-static void clients_yield_to(struct job_run *run, uint64_t bytes)
-{
-	struct jobs *js = run->jobs;
-	struct rt *rt = node_rt(js->node);
-	const struct engines *engines = node_engines(js->node);
-	fmutex_lock(&js->yielding);
-	uint64_t seen = js->client_requests;
-	uint64_t share_end = seen + bytes * CLIENT_REQUESTS_PER_MIB / MiB;
-	uint64_t deadline_ns = rt_now_ns(rt) + duration_ns(bytes, YIELD_FLOOR_BYTES_PER_S);
-	for (uint64_t now; (now = engines_client_requests(engines)) != seen; seen = now) {
-		if (now >= share_end || rt_now_ns(rt) >= deadline_ns || run->stop)
-			break;
-		fiber_sleep(YIELD_STEP_NS);
-	}
-	js->client_requests = engines_client_requests(engines);
-	fmutex_unlock(&js->yielding);
-}
-
 int job_pace(struct job_run *run, uint64_t bytes, struct node_why *why)
 {
-	rate_wait(run, bytes);
-	clients_yield_to(run, bytes);
+	struct jobs *js = run->jobs;
+	while (bytes && !run->stop &&
+	       (rate_limit_wait(&run->limit, run->job.limit_bytes_per_s, &run->changed) ||
+		rate_limit_wait(&js->limit, node_job_rate(js->node), &run->changed)))
+		continue;
+	if (bytes && !run->stop)
+		run->limit = js->limit = (struct rate_limit){rt_now_ns(node_rt(js->node)), bytes};
 	return job_check(run, why);
 }

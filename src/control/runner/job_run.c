@@ -24,7 +24,6 @@ struct jobs *job_service_new(struct node *n)
 	js->node = n;
 	js->turns_max = JOBS_RUNNING_MAX;
 	list_init(&js->runs);
-	fmutex_init(&js->yielding);
 	return js;
 }
 

@@ -2,11 +2,7 @@
 #include "control/scrub/scrub_impl.h"
 
 #include "base/log.h"
-#include "data/export/engine_activity.h"
-
-#define NAP_NS	    (100 * NS_PER_MS) /* a cancellation or a new limit is noticed so soon */
-#define REST_FACTOR 3		      /* while clients are active, it takes a quarter of the time, */
-#define REST_MAX_NS (30 * NS_PER_MS)  /* but reads 8 MiB/s if the disk allows */
+#include "rt/pacer.h"
 
 struct layers {
 	struct replica_layer *all;
@@ -49,23 +45,6 @@ static bool goes_on(const struct scrub_run *run)
 	return !run->is_cancelled && !node_is_stopping(run->ss->node);
 }
 
-static void rest(struct scrub_run *run, uint64_t begin_ns, uint64_t read_bytes, bool has_clients)
-{
-	struct rt *rt = node_rt(run->ss->node);
-	const uint64_t end_ns = rt_now_exact_ns(rt);
-	const uint64_t fair_ns =
-		has_clients ? end_ns + u64_min((end_ns - begin_ns) * REST_FACTOR, REST_MAX_NS) : 0;
-	fiber_yield();
-	while (goes_on(run)) {
-		const uint64_t rate = run->progress.bytes_per_s, now_ns = rt_now_exact_ns(rt);
-		const uint64_t until_ns =
-			u64_max(fair_ns, rate ? begin_ns + read_bytes * NS_PER_S / rate : 0);
-		if (now_ns >= until_ns)
-			return;
-		fiber_sleep(u64_min(until_ns - now_ns, NAP_NS));
-	}
-}
-
 /* `layer` has a nil id if it is the head. */
 static int layer_scrub(struct scrub_run *run, const struct replica_layer *layer, const struct uuid *below_id,
 		       uint64_t from_bytes)
@@ -85,10 +64,11 @@ static int layer_scrub(struct scrub_run *run, const struct replica_layer *layer,
 		struct node_pool *p = goes_on(run) ? pool_get(run) : NULL;
 		if (!p)
 			return OXE_CANCELLED;
-		const uint64_t requests = engines_client_requests(node_engines(n));
-		run->advanced_ns = rt_now_exact_ns(node_rt(n));
+		run->advanced_ns = rt_now_ns(node_rt(n));
+		pacer_piece_begin();
 		int err = pool_leave(
 			p, pool_verify_step(p->pool, is_head ? &run->volume_id : &layer->id, &step));
+		pacer_piece_end();
 		if (err == OXE_CORRUPT) /* the layer itself is lost */
 			damage_add(run, layer->name, step.offset_bytes,
 				   layer->size_bytes - step.offset_bytes);
@@ -102,8 +82,11 @@ static int layer_scrub(struct scrub_run *run, const struct replica_layer *layer,
 			damage_add(run, layer->name,
 				   step.offset_bytes + (uint64_t)__builtin_ctzll(left) * POOL_BLOCK_BYTES,
 				   POOL_BLOCK_BYTES);
-		rest(run, run->advanced_ns, step.read_bytes,
-		     requests != engines_client_requests(node_engines(n)));
+		fiber_yield();
+		pacer_yield(step.read_bytes);
+		const struct rate_limit limit = {run->advanced_ns, step.read_bytes};
+		while (goes_on(run) && rate_limit_wait(&limit, run->progress.bytes_per_s, NULL))
+			continue;
 	}
 	run->progress.done_bytes = before_bytes + layer->size_bytes;
 	return 0;

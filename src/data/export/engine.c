@@ -337,7 +337,7 @@ static void op_begin(struct engine *e, struct engine_call *call, struct limit_fl
 	while (unlikely(e->stats->in_flight >= IN_FLIGHT_MAX))
 		waitq_wait(e->room);
 	e->stats->in_flight++;
-	e->set->client_requests[rt_index(e->rt)].count++;
+	call->arrival_ns = pacer_arrival_ns(e->rt);
 	call->begin_ns = rt_now_exact_ns(e->rt);
 	if (likely(len_bytes <= GiB))
 		list_add_tail(&e->calls, &call->link);
@@ -353,6 +353,7 @@ static int op_end(struct engine *e, enum engine_op op, struct engine_call *call,
 	s->errors[op] += err != 0;
 	uint64_t took_ns = rt_now_exact_ns(e->rt) - call->begin_ns;
 	hist_add(&s->latency_ns[op], took_ns);
+	pacer_request_end(&e->paced[op != ENGINE_READ], call->arrival_ns, call->begin_ns + took_ns);
 	if (unlikely(took_ns >= ENGINE_SLOW_CALL_NS) && len_bytes <= GiB)
 		engine_slow_call_note(e, call->begin_ns, call->begin_ns + took_ns);
 	list_del(&call->link);

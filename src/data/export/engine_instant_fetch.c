@@ -147,14 +147,17 @@ static int range_fetch(struct pass *p, uint8_t *backup, uint8_t *scratch, uint64
 		return err;
 	for (uint64_t done = 0, step; !err && done < len_bytes; done += step) {
 		struct range range;
-		step = u64_min(INSTANT_PIECE_BYTES, len_bytes - done);
+		step = pacer_piece_bytes(u64_min(INSTANT_PIECE_BYTES, len_bytes - done));
 		if (bytes_are_zero(backup + done, step))
 			continue;
+		pacer_yield(step);
+		pacer_piece_begin();
 		instant_lock(in, &range, offset_bytes + done, step, true);
 		err = instant_fill(p->e, backup + done, scratch, offset_bytes + done, step, 0);
 		if (is_damage(err))
 			err = fill_by_block(p, backup + done, scratch, offset_bytes + done, step);
 		mirror_range_unlock(&in->ranges, &range);
+		pacer_piece_end();
 	}
 	return volume_error(err);
 }
@@ -293,7 +296,10 @@ static int range_clean(struct engine *e, uint8_t *scratch, uint64_t offset_bytes
 static int window_clean(struct pass *p, uint8_t *scratch, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	const struct instant_source *source = p->e->instant->source;
+	pacer_yield(len_bytes);
+	pacer_piece_begin();
 	int err = range_clean(p->e, scratch, offset_bytes, len_bytes);
+	pacer_piece_end();
 	if (!is_damage(err))
 		return err;
 	err = 0;

@@ -20,6 +20,7 @@
 #include "base/htab.h"
 #include "data/export/engine_limit.h"
 #include "data/export/volume_cipher.h"
+#include "rt/pacer.h"
 
 struct engine_pool {
 	struct list link;
@@ -49,10 +50,6 @@ struct engines {
 	struct list pools, mirrors, open, records, limits;
 	struct htab mirrors_by_id, mirrors_by_name;
 	uint64_t records_made;
-	struct {
-		uint64_t count;
-		char apart[RT_CACHE_LINE_BYTES - sizeof(uint64_t)];
-	} client_requests[RT_REACTORS_MAX];
 	struct fmutex
 		opening; /* held while a pool is waited for; replicated volumes need it only during an adoption */
 	struct list arrivals;		 /* those that wait for it, and its holder while that reads a note */
@@ -104,7 +101,7 @@ enum engine_gate { ENGINE_GATE_OPEN, ENGINE_GATE_UNCHECKED, ENGINE_GATE_DRAINING
 /* A request in flight, on its fiber's stack. */
 struct engine_call {
 	struct list link;
-	uint64_t begin_ns;
+	uint64_t arrival_ns, begin_ns;
 	struct rt *caller;
 };
 
@@ -123,6 +120,7 @@ struct engine {
 	struct waitq *room;	      /* shared */
 	struct engine_limit *limit;   /* the volume's; NULL: none */
 	struct limit_flow reads, writes;
+	struct pacer_client paced[2]; /* reads, and the rest */
 	enum engine_gate gate;
 	uint32_t writes_in_flight;
 	int refusal;	/* of ENGINE_GATE_REFUSED */

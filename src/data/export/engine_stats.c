@@ -1,7 +1,6 @@
 /*
  * engine_stats.c: what passed through each export, kept by the id of what it served for as long as that exists.
  */
-#include "data/export/engine_activity.h"
 #include "data/export/engine_internal.h"
 
 struct record {
@@ -115,14 +114,6 @@ bool engines_stats_go_on(struct engines *set, uint64_t *place,
 			return true;
 	}
 	return false;
-}
-
-uint64_t engines_client_requests(const struct engines *set)
-{
-	uint64_t sum = 0;
-	for (unsigned i = 0; i < rt_reactor_count(set->rt); i++)
-		sum += set->client_requests[i].count;
-	return sum;
 }
 
 const char *engine_op_name(enum engine_op op)

@@ -18,8 +18,6 @@
 #define INTENTS_MAX	 NARROW(1024u, 4u)
 #define ABSENT_MAX_NS	 (86400 * NS_PER_S)
 #define FILLS_MAX	 2u
-#define BACKGROUND_SHARE 25u
-#define BACKGROUND_LEAST (8 * MiB) /* a second */
 #define BUFFERS_BYTES	 (16 * MiB)
 
 /* ---- waking and waiting ---------------------------------------------------------------------------------------------------- */
@@ -35,6 +33,12 @@ void mirror_pause(struct mirror *m, uint64_t until_ns)
 		waitq_wait(&m->changed);
 	else
 		waitq_wait_until(&m->changed, until_ns);
+}
+
+void mirror_rest(struct mirror *m, uint64_t until_ns)
+{
+	while (!mirror_over(m) && rt_now_ns(m->rt) < until_ns)
+		mirror_pause(m, until_ns);
 }
 
 void mirror_fenced(struct mirror *m, const char *by)
@@ -305,9 +309,6 @@ static int options_fill(struct rt *rt, const struct mirror_options *from, struct
 	o->mark_interval_ns = o->mark_interval_ns ? o->mark_interval_ns : MARK_INTERVAL_NS;
 	o->absent_max_ns = o->absent_max_ns ? o->absent_max_ns : ABSENT_MAX_NS;
 	o->fills_max = o->fills_max ? o->fills_max : FILLS_MAX;
-	o->background_share = o->background_share ? o->background_share : BACKGROUND_SHARE;
-	if (!o->background_least_bytes_per_s)
-		o->background_least_bytes_per_s = BACKGROUND_LEAST;
 	o->intents_max = o->intents_max ? o->intents_max : INTENTS_MAX;
 	return 0;
 }

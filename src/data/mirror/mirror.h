@@ -109,10 +109,6 @@ struct mirror_options { /* 0 means the default in brackets */
 	 * much [as the volume is large] since it left, as far as this engine knows. Then it is compared whole. */
 	uint64_t absent_max_ns, absent_max_bytes;
 	uint32_t fills_max; /* [2] joining copies filled at once; the next wait */
-	/* [25] per cent of the time that filling and comparing may take together while clients ask for anything; 100: all. But each of them
-	 * gets on by so much [8 MiB], if the disks can do that */
-	uint32_t background_share;
-	uint64_t background_least_bytes_per_s;
 };
 
 /* Starts; does not suspend. OXE_INVAL. */

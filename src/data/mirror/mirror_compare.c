@@ -63,10 +63,11 @@ static int window_look(void *ctx, struct fill_window *w)
 	do {
 		if (!fill_goes_on(f))
 			return FILL_OVER;
-		mirror_work_begin(f->m, &f->work);
+		pacer_piece_begin();
 		said = window_compare(c, w);
 		mirror_turn_renew(&f->m->turns[MIRROR_QUEUE_REBUILDS]);
-		mirror_work_end(f->m, &f->work);
+		pacer_piece_end();
+		pacer_yield(memchr(w->touched, true, WINDOW_BLOCKS) ? w->len_bytes : 0);
 	} while (said == FILL_AGAIN && fill_from_another(f));
 	return said;
 }

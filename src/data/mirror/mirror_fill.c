@@ -158,11 +158,11 @@ static int writes_behind_wait(struct filling *f, uint32_t count)
 	return f->has_failed_write ? FILL_OVER : FILL_OK;
 }
 
-/* Starts to write f->data, and replaces that buffer. Not while clients are active: the rebuild's share of the time is measured window by window. */
+/* Starts to write f->data, and replaces that buffer. Not while clients are active: the write would outlast its piece (pacer.h). */
 static bool write_behind_start(struct filling *f, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	struct mirror *m = f->m;
-	uint8_t *next = mirror_work_met_clients(m, &f->work) ? NULL : rt_buf_try(m->buffers, WINDOW_BYTES);
+	uint8_t *next = pacer_has_clients() ? NULL : rt_buf_try(m->buffers, WINDOW_BYTES);
 	if (!next)
 		return false;
 	struct write_behind *w = mem_alloc(sizeof(*w));
@@ -409,7 +409,8 @@ static int window_fill(struct filling *f, struct fill_window *w)
 	if (!fill_goes_on(f))
 		return FILL_OVER;
 	f->to->rebuild.is_empty = false;
-	mirror_work_begin(f->m, &f->work);
+	struct rate_limit limit = {.begin_ns = rt_now_ns(f->m->rt)};
+	pacer_piece_begin();
 	w->copied_bytes = w->estimated_bytes = 0;
 	memset(w->is_hole, 0, sizeof(w->is_hole));
 	int said = goes_by_regions(f) ? window_missed(w, e, &any) : window_touched(f, w, &any);
@@ -420,9 +421,10 @@ static int window_fill(struct filling *f, struct fill_window *w)
 	if (said == FILL_OK)
 		f->to->fill_left_bytes -= u64_min(f->to->fill_left_bytes, w->estimated_bytes);
 	mirror_turn_renew(&f->m->turns[MIRROR_QUEUE_REBUILDS]);
-	mirror_work_end(f->m, &f->work);
-	while (fill_goes_on(f) &&
-	       mirror_work_waits(f->m, &f->work, w->copied_bytes, f->m->options.fill_bytes_per_s))
+	pacer_piece_end();
+	pacer_yield(any && w->has_any ? w->len_bytes : w->copied_bytes);
+	limit.bytes = w->copied_bytes;
+	while (fill_goes_on(f) && rate_limit_wait(&limit, f->m->options.fill_bytes_per_s, &f->m->changed))
 		continue;
 	return said;
 }

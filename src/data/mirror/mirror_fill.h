@@ -23,7 +23,6 @@ struct filling {
 	bool may_read_yet;  /* one of them may do better next time */
 	bool is_estimated;
 	uint8_t *data;
-	struct work work;
 	uint32_t writes_behind; /* to the rebuilding replica, while later windows are read */
 	bool has_failed_write;
 	struct waitq write_done;

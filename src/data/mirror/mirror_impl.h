@@ -7,7 +7,7 @@
  *     mirror_seal.c    what copies do before the next write       mirror_order.c    snapshots, growth, a copy more or less
  *     mirror_intent.c  intents                                    mirror_settle.c   regions made equal after a crash
  *     mirror_fill.c    layers copied to a joining copy            mirror_layers.c   which layers there are
- *     mirror_scrub.c   members compared                           mirror_work.c    what yields to clients
+ *     mirror_scrub.c   members compared
  *     mirror_janitor.c layers nobody needs merged away            mirror_salvage.c  gone on with one copy, as a person said
  *     mirror_range.c   overlap                                    mirror_snapshot.c snapshots: the list, names, reading, going back
  *     mirror_compare.c layers that a joining copy has already     mirror_tell.c     what copies are told besides
@@ -31,6 +31,7 @@
 #include "data/mirror/mirror_lost.h"
 #include "data/mirror/mirror_mutants.h"
 #include "data/mirror/mirror_range.h"
+#include "rt/pacer.h"
 
 #define WINDOW_BYTES  (256 * KiB) /* of copying and comparing */
 #define WINDOW_BLOCKS (WINDOW_BYTES / REPLICA_CHECKSUM_BYTES)
@@ -296,8 +297,7 @@ struct mirror {
 		uint32_t capacity, used;
 		uint64_t flushed; /* as cached_writes_flushed, by its own flushes */
 	} rewrites;
-	uint64_t calls, written_bytes; /* of clients, so far */
-	uint64_t rest_until_ns;
+	uint64_t written_bytes;	   /* of clients, so far */
 	uint64_t cleaned_epoch;	   /* in which the janitor last found no layer left to delete */
 	uint64_t merging_until_ns; /* the layers that it deleted may take space until then */
 
@@ -336,6 +336,8 @@ static inline int mirror_over(const struct mirror *m)
 void mirror_kick(struct mirror *m);
 /* Wait until something happens, or the time comes. */
 void mirror_pause(struct mirror *m, uint64_t until_ns);
+/* Until then, whatever happens; but for the end of the mirror. */
+void mirror_rest(struct mirror *m, uint64_t until_ns);
 /* Somebody newer has the volume: nothing more is served. Logged here, once. Does not suspend. */
 void mirror_fenced(struct mirror *m, const char *by);
 uint64_t mirror_backoff_ns(struct mirror *m, uint32_t tries);
@@ -708,22 +710,6 @@ bool mirror_turn_take(struct turn *t);
 void mirror_turn_renew(struct turn *t);
 /* Passes the turn on, or leaves the queue. Idempotent. */
 void mirror_turn_end(struct turn *t);
-
-/* ---- mirror_work.c ---- */
-
-/* Work in the background, window by window. */
-struct work {
-	uint64_t begin_ns, calls; /* of clients, before it */
-};
-void mirror_work_begin(struct mirror *m, struct work *w);
-/* Has a client asked for anything since? */
-bool mirror_work_met_clients(const struct mirror *m, const struct work *w);
-/* Rests for clients. */
-void mirror_work_end(struct mirror *m, const struct work *w);
-/* After it: did the limit (0: none) on what was done since mirror_work_begin make us wait? Then ask again, with what the limit is by now. */
-bool mirror_work_waits(struct mirror *m, const struct work *w, uint64_t len_bytes, uint64_t bytes_per_s);
-/* Until then, whatever happens; but for the end of the mirror. */
-void mirror_rest(struct mirror *m, uint64_t until_ns);
 
 /* ---- mirror_fill.c ---- */
 

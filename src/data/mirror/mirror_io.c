@@ -40,7 +40,6 @@ int mirror_call_begin(struct mirror *m, struct client_wait *wait)
 	if (!mirror_is_used(m))
 		mirror_kick(m); /* the copies are asked seldom */
 	m->requests++;
-	m->calls++;
 	m->called_ns = rt_now_ns(m->rt);
 	/* How large it is, a copy has to say first. */
 	while (m->size_bytes == 0 && !mirror_over(m))

@@ -187,8 +187,7 @@ static int range_verify(struct mirror *m, const struct uuid *layer_id, uint64_t 
 static bool window_rescue(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes,
 			  uint64_t len_bytes)
 {
-	struct work work;
-	mirror_work_begin(m, &work);
+	pacer_piece_begin();
 	int err = range_verify(m, layer_id, offset_bytes, len_bytes);
 	if (mirror_is_unreadable(err))
 		for (uint64_t at = offset_bytes; err != OXE_NOENT && at < offset_bytes + len_bytes;
@@ -197,7 +196,8 @@ static bool window_rescue(struct mirror *m, const struct uuid *layer_id, uint64_
 			if (mirror_is_unreadable(err))
 				(void)mirror_rescue_for_members(m, layer_id, at);
 		}
-	mirror_work_end(m, &work);
+	pacer_piece_end();
+	pacer_yield(len_bytes);
 	return !layer_id || err != OXE_NOENT;
 }
 

@@ -43,7 +43,6 @@ struct scrub {
 	} sums[VIEW_REPLICAS_MAX];
 	uint32_t members; /* that were asked */
 	uint8_t *data;
-	struct work work;
 	/* What was found last, as long as it goes on; no pools: nothing. And where the status has it, if there was room. */
 	struct mirror_finding told, *told_slot;
 	bool has_unreader;     /* a copy is to be filled anew that merely cannot read */
@@ -460,16 +459,19 @@ static int layer_window(struct scrub *s)
 static void window_look(struct scrub *s)
 {
 	struct mirror *m = s->m;
-	mirror_work_begin(m, &s->work);
+	const struct rate_limit limit = {rt_now_ns(m->rt), s->len_bytes};
 	for (uint32_t tries = 0; !mirror_over(m) && m->scrub.wanted; tries++) {
+		pacer_piece_begin();
 		int said = s->layer ? layer_window(s) : head_window(s);
+		pacer_piece_end();
 		if (said != AGAIN)
 			break;
 		mirror_pause(m, rt_now_ns(m->rt) + mirror_backoff_ns(m, tries));
 	}
 	m->scrub.status.done_bytes += s->len_bytes;
-	mirror_work_end(m, &s->work);
-	while (m->scrub.wanted && mirror_work_waits(m, &s->work, s->len_bytes, m->scrub.options.bytes_per_s))
+	pacer_yield(s->len_bytes);
+	while (!mirror_over(m) && m->scrub.wanted &&
+	       rate_limit_wait(&limit, m->scrub.options.bytes_per_s, &m->changed))
 		continue;
 }
 

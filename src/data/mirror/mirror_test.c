@@ -8,6 +8,7 @@
 #include "data/store/checksum_impl.h"
 #include "data/store/pool_checksums.h"
 #include "sim/sim.h"
+#include "rt/pacer.h"
 
 #include <stdio.h>
 
@@ -84,7 +85,6 @@ struct world {
 	uint64_t revision, swap_ns;			    /* how long a swap takes */
 	bool swaps_are_in_doubt;			    /* and not done */
 	uint32_t copies;				    /* in the first view */
-	uint32_t background_share;			    /* of the next mirror; 0: as ever */
 	uint64_t grace_ns, absent_max_ns, absent_max_bytes; /* the same */
 	uint64_t flushes_at_swap; /* of the first place, when the view was changed last */
 	struct mirror *m;
@@ -512,7 +512,6 @@ static void mirror_up(struct world *w)
 					 .intent_idle_ns = NS_PER_S,
 					 .grace_ns = w->grace_ns,
 					 .queues = w->queues,
-					 .background_share = w->background_share,
 					 .absent_max_ns = w->absent_max_ns,
 					 .absent_max_bytes = w->absent_max_bytes};
 	CHECK_OK(mirror_new(rt_current(), &options, &w->m));
@@ -2316,7 +2315,7 @@ MIRROR_TEST(2, another_limit_on_comparing_holds_at_once)
 	CHECK(scrub_is_over(w));
 }
 
-static bool writers_stop;
+static bool writers_stop, writers_are_paced;
 static unsigned writers;
 static uint64_t writes_done;
 
@@ -2324,9 +2323,13 @@ static void writer(void *arg)
 {
 	uint8_t *data = aligned_alloc(BLOCK, BLOCK);
 	struct world *w = arg;
+	struct pacer_client client = {0};
 	for (unsigned i = 0; !writers_stop; i++, writes_done++) {
+		const uint64_t arrival_ns = pacer_arrival_ns(rt_current());
 		memset(data, (int)i, BLOCK);
 		CHECK_OK(mirror_write(w->m, data, i % 61 * BLOCK, BLOCK, 0));
+		if (writers_are_paced)
+			pacer_request_end(&client, arrival_ns, rt_now_ns(rt_current()));
 	}
 	free(data);
 	writers--;
@@ -2508,16 +2511,14 @@ MIRROR_TEST(2, a_copy_that_is_being_filled_keeps_to_the_limit_as_it_is_now)
 }
 
 /* How long it takes while others write all the time. */
-static uint64_t added_under_load_ns(struct world *w, uint32_t share)
+static uint64_t added_under_load_ns(struct world *w, bool is_paced)
 {
-	mirror_close(w->m);
-	w->background_share = share;
-	mirror_up(w);
-	serves(w);
+	writers_are_paced = is_paced;
 	writes(w, 0, 4 * MiB, 1);
 	writers_begin(w);
 	uint64_t ns = added_within_ns(w);
 	writers_end();
+	writers_are_paced = false;
 	return ns;
 }
 
@@ -2532,7 +2533,7 @@ static void disks_become_slow(struct world *w)
 }
 
 static struct rebuild_trial {
-	uint32_t share;
+	bool is_paced;
 	bool has_slow_disks;
 	uint64_t took_ns;
 } trial;
@@ -2541,28 +2542,28 @@ static void trial_body(struct world *w)
 {
 	if (trial.has_slow_disks)
 		disks_become_slow(w);
-	trial.took_ns = added_under_load_ns(w, trial.share);
+	trial.took_ns = added_under_load_ns(w, trial.is_paced);
 }
 
 /* In a world of its own. */
-static uint64_t rebuild_under_load_ns(uint32_t share, bool has_slow_disks)
+static uint64_t rebuild_under_load_ns(bool is_paced, bool has_slow_disks)
 {
-	trial = (struct rebuild_trial){share, has_slow_disks};
+	trial = (struct rebuild_trial){is_paced, has_slow_disks};
 	world_run(2, trial_body);
 	return trial.took_ns;
 }
 
 TEST(filling_rests_while_clients_write_so_that_it_has_no_more_than_its_share)
 {
-	uint64_t at_once_ns = rebuild_under_load_ns(100, false);
-	CHECK(rebuild_under_load_ns(10, false) > 3 * at_once_ns);
+	uint64_t at_once_ns = rebuild_under_load_ns(false, false);
+	CHECK(rebuild_under_load_ns(true, false) > 3 * at_once_ns);
 }
 
 /* A window takes longer than at its least rate: it does not rest on top of that. */
 TEST(filling_gets_on_beside_clients_also_where_everything_takes_long)
 {
-	uint64_t at_once_ns = rebuild_under_load_ns(100, true);
-	CHECK(rebuild_under_load_ns(0, true) < at_once_ns * 3 / 2);
+	uint64_t at_once_ns = rebuild_under_load_ns(false, true);
+	CHECK(rebuild_under_load_ns(true, true) < at_once_ns * 3 / 2);
 }
 
 /* ---- layers that no user named ---------------------------------------------------------------------------------------------- */

@@ -17,6 +17,7 @@
 #include "data/nvme/host/nvme_host.h"
 #include "data/replica/channel_client.h"
 #include "data/replica/replica_wire.h"
+#include "rt/pacer.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -253,6 +254,8 @@ static int pieces_run(struct remote *m, const struct ranged *c, uint64_t *at_byt
 		if (!one && c->op == NVME_HOST_OTHER && !c->changes &&
 		    all.each[i].io.got_bytes != all.each[i].io.len_bytes)
 			one = said(m, session, OXE_PROTO, false);
+		if (!one && c->op == NVME_HOST_OTHER && replica_wire_is_background(c->entry.opcode))
+			pacer_rest(all.each[i].io.value);
 		err = err ? err : one;
 	}
 	return err;
@@ -504,6 +507,8 @@ static int checksums_some(struct remote *m, struct replica_wire_sqe *w, uint64_t
 	int err = do_io(m, &io, false);
 	if (!err && io.got_bytes != io.len_bytes)
 		err = said(m, session, OXE_PROTO, false);
+	if (!err && replica_wire_is_background(w->opcode))
+		pacer_rest(io.value);
 	return err;
 }
 

@@ -8,6 +8,7 @@
 #include "data/nvme/nvme_nqn.h"
 #include "data/replica/replica_server_impl.h"
 #include "data/replica/replica_wire.h"
+#include "rt/pacer.h"
 
 #define MALFORMED  ((uint16_t)(NVME_STATUS_INVALID_FIELD | NVME_STATUS_DNR))
 #define OFFSET_END VOLUME_SIZE_MAX
@@ -25,6 +26,7 @@ struct replica_session {
 	uint64_t size_bytes;
 	uint64_t intents_number; /* the newest set, */
 	struct replica_regions intents;
+	struct pacer_client paced[2]; /* reads, and writes */
 };
 
 /* A command while it is carried out. A verb returns an OXE_ code, or sets `malformed`. */
@@ -556,8 +558,20 @@ static uint16_t run(struct asked *a, const struct verb *v)
 	a->replica = s->replica;
 	if (!a->replica)
 		return replica_wire_status_of(OXE_CLOSED);
+	const uint8_t opcode = a->sqe->opcode;
+	const uint64_t arrival_ns = pacer_arrival_ns(rt_current());
 	group_add(&s->under_way, 1);
+	if (replica_wire_is_background(opcode))
+		pacer_piece_begin();
 	int err = v->run(a);
+	/* It is the primary that rests, because it may hold a range that its own clients need until it has this reply. */
+	if (replica_wire_is_background(opcode)) {
+		pacer_piece_end();
+		a->result = pacer_rest_ns();
+	} else if (opcode == NVME_IO_READ || opcode == NVME_IO_WRITE) {
+		pacer_request_end(&s->paced[opcode == NVME_IO_WRITE], arrival_ns,
+				  rt_now_exact_ns(rt_current()));
+	}
 	group_done(&s->under_way);
 	return settle(a, err);
 }

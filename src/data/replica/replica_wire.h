@@ -55,6 +55,13 @@ enum replica_wire_opcode {
 	REPLICA_WIRE_STORED_CHECKSUMS = 0xb6,
 };
 
+/* The result of such a command is for how many nanoseconds background work is asked to rest (rt/pacer.h). */
+static inline bool replica_wire_is_background(uint8_t opcode)
+{
+	return opcode == REPLICA_WIRE_FILL || opcode == REPLICA_WIRE_LAYER_READ ||
+	       opcode == REPLICA_WIRE_CHECKSUMS;
+}
+
 struct replica_wire_version {
 	le16 major, minor;
 	uint8_t reserved[12];

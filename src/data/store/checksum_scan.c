@@ -1,6 +1,7 @@
 /* checksum_scan.c: reads data that is on the disk already, to mark what is unverified in a suspect region (C5) and to sum what never was (C7). */
 #include "base/log.h"
 #include "data/store/checksum_impl.h"
+#include "rt/pacer.h"
 
 /* A cluster that was freed counts until that is durable. If the bitmap cannot be read, every cluster counts. */
 static uint64_t clusters_in_use(struct pool *pool, uint32_t page_index)
@@ -32,6 +33,7 @@ static void cluster_sum(struct checksum_page *p, uint32_t cluster, bool only_unk
 		is_needed |= checksum_page_sum(p, cluster, block) == CHECKSUM_UNKNOWN;
 	if (!is_needed)
 		return;
+	pacer_piece_begin();
 	checksum_blocks_lock(p, cluster, UINT16_MAX);
 	bool is_read = rt_disk_read(cs->pool->disk, buffer, POOL_CLUSTER_BYTES, offset_bytes) == 0;
 	for (unsigned block = 0; block < CHECKSUM_BLOCKS; block++) {
@@ -60,6 +62,8 @@ static void cluster_sum(struct checksum_page *p, uint32_t cluster, bool only_unk
 	checksum_page_dirty(
 		p); /* also if it is the same: the page on disk may be one that could not be written */
 	checksum_blocks_unlock(p, cluster, UINT16_MAX);
+	pacer_piece_end();
+	pacer_yield(POOL_CLUSTER_BYTES);
 }
 
 static bool checksums_are_complete(const struct checksums *cs)
@@ -72,12 +76,12 @@ static bool scan_goes_on(const struct checksums *cs)
 	return !cs->is_stopping && !cs->pool->failed;
 }
 
-/* While clients write, it leaves them half of the disk's time. */
 static void page_sum(struct checksums *cs, uint32_t index, bool only_unknown, uint8_t *buffer)
 {
 	struct pool *pool = cs->pool;
-	uint64_t in_use = clusters_in_use(pool, index), begin_ns = rt_now_ns(pool->rt), writes = cs->writes;
-	uint64_t bytes = (uint64_t)__builtin_popcountll(in_use) * POOL_CLUSTER_BYTES;
+	uint64_t in_use = clusters_in_use(pool, index);
+	const struct rate_limit limit = {rt_now_ns(pool->rt),
+					 (uint64_t)__builtin_popcountll(in_use) * POOL_CLUSTER_BYTES};
 	if (!in_use || checksum_pages_throttle(cs) != 0)
 		return;
 	struct checksum_page *p = checksum_page_get(cs, index);
@@ -86,12 +90,9 @@ static void page_sum(struct checksums *cs, uint32_t index, bool only_unknown, ui
 			    only_unknown, buffer);
 	checksum_page_unpin(p);
 	checksum_sync_poll(cs);
-
-	uint64_t now_ns = rt_now_ns(pool->rt), rate = pool->options.background_bytes_per_s;
-	uint64_t until_ns = u64_max(writes != cs->writes ? 2 * now_ns - begin_ns : 0,
-				    rate ? begin_ns + bytes * NS_PER_S / rate : 0);
-	while (scan_goes_on(cs) && rt_now_ns(pool->rt) < until_ns)
-		waitq_wait_until(&cs->scan_work, until_ns);
+	while (scan_goes_on(cs) &&
+	       rate_limit_wait(&limit, pool->options.background_bytes_per_s, &cs->scan_work))
+		continue;
 }
 
 static void region_sum(struct checksums *cs, uint32_t region, uint8_t *buffer)

@@ -44,21 +44,13 @@ void jobs_free(struct jobs *j)
 
 void jobs_spend(struct jobs *j, uint64_t bytes)
 {
-	uint64_t rate = j->pool->options.background_bytes_per_s;
-	uint64_t now_ns = rt_now_ns(j->pool->rt);
-	if (rate)
-		j->not_before_ns = u64_max(j->not_before_ns, now_ns) + bytes * NS_PER_S / rate;
-}
-
-/* What was copied under the old rate is not held against the new one. */
-void jobs_rate_changed(struct jobs *j)
-{
-	j->not_before_ns = 0;
-	jobs_kick(j);
+	j->step.bytes += bytes;
 }
 
 void jobs_step_end(struct jobs *j)
 {
+	if (j->stepping)
+		pacer_piece_end();
 	j->stepping = false;
 	waitq_wake_all(&j->changed);
 }
@@ -68,15 +60,17 @@ bool jobs_step_begin(struct jobs *j)
 {
 	jobs_step_end(j);
 	fiber_yield();
+	pacer_yield(j->step.bytes);
 	while (!j->stopping && !j->pool->failed) {
 		if (j->paused)
 			waitq_wait(&j->work);
-		else if (j->pool->options.background_bytes_per_s && rt_now_ns(j->pool->rt) < j->not_before_ns)
-			waitq_wait_until(&j->work, j->not_before_ns);
-		else
+		else if (!rate_limit_wait(&j->step, j->pool->options.background_bytes_per_s, &j->work))
 			break;
 	}
 	j->stepping = !j->stopping && !j->pool->failed;
+	j->step = (struct rate_limit){.begin_ns = rt_now_ns(j->pool->rt)};
+	if (j->stepping)
+		pacer_piece_begin();
 	return j->stepping;
 }
 
@@ -324,9 +318,8 @@ static void worker(void *arg)
 			j->logged_err = 0;
 		wait_for_work(j);
 	}
-	j->stepping = false;
 	j->stopped = true;
-	waitq_wake_all(&j->changed);
+	jobs_step_end(j);
 }
 
 void jobs_start(struct jobs *j)

@@ -5,6 +5,7 @@
 #define OXBOW_DATA_STORE_JOB_H
 
 #include "data/store/store.h"
+#include "rt/pacer.h"
 
 struct jobs {
 	struct pool *pool;
@@ -16,7 +17,7 @@ struct jobs {
 	bool swept_in_vain; /* there is damage that has nothing to do with what is swept */
 	uint64_t number;    /* of the layer or volume being worked on; 0: none */
 	uint64_t done_clusters, total_clusters;
-	uint64_t not_before_ns; /* the rate limit */
+	struct rate_limit step; /* the last one */
 	struct waitq work, changed;
 };
 

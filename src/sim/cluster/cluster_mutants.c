@@ -87,7 +87,6 @@ const struct pool_mutant cluster_mutants[] = {
 	{281, "of two members that differ the first is taken for right (mirror_test)", .rare = true},
 	{282, "what is repaired is not written", .rare = true},
 	{283, "members are compared while they are written", .rare = true},
-	{284, "work in the background does not rest for clients", .rare = true},
 	{285,
 	 "a copy that cannot read a snapshot is filled anew though no other has everything (mirror_test)",
 	 .rare = true},
