@@ -92,5 +92,8 @@ executable('copy_print', 'verify/copy_print.c', dependencies: [store_dep, host_d
 # So that a guest runs on any processor (tests/guest.py). Loaded into a program that knows nothing of sanitizers.
 shared_module('xstate', 'uml/xstate.c', override_options: ['b_sanitize=none', 'b_coverage=false', 'b_lundef=true'])
 
+# A handler of a real daemon spins (tests/daemon/wall_test.py).
+shared_module('spinning_handler', 'verify/spinning_handler.c', build_by_default: products, override_options: ['b_sanitize=none', 'b_coverage=false'])
+
 # One allocation of a real daemon fails (tests/daemon/memory_test.py).
 shared_module('no_memory', 'verify/no_memory.c', build_by_default: products, override_options: ['b_sanitize=none', 'b_coverage=false'])

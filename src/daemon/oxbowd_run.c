@@ -249,9 +249,8 @@ int daemon_run(const struct daemon_options *options)
 	struct daemon *d = &daemon;
 	static char stopping[] = "STOPPING=1";
 	d->options = *options;
-	unsigned reactors = limits_get()->reactors;
 	d->rt = host_rt_new(&(struct host_options){.worker_threads = DAEMON_WORKERS,
-						   .data_reactors = reactors > 1 ? reactors : 0,
+						   .data_reactors = limits_get()->reactors,
 						   .connections_max = limits_get()->connections});
 	if (!d->rt)
 		return failed("cannot start", OXE_SYS,

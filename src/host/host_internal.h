@@ -78,7 +78,7 @@ struct host {
 	struct host *to_wake; /* at the end of the turn */
 	uint64_t
 		deadline_ns; /* of the next timer, as of the end of the last turn: the heap is behind the gate */
-	struct rt_reactor_stats stats; /* but cpu_ns */
+	_Atomic uint64_t paused_ns, turns;
 
 	/* Of a data reactor. */
 	pthread_t thread;
@@ -126,12 +126,12 @@ void host_msg_send(struct host *h, struct host_msg *msg);
 
 /* ---- host_reactors.c ---- */
 
-/* Makes `h` a data reactor of `control`, with a thread that begins paused. */
+/* Makes `h` a data reactor of `control`, with a thread that begins claimed. */
 OX_CHECKED int host_reactor_start(struct host *control, struct host *h);
-/* They are paused. Waits for their threads. */
+/* They are claimed. Waits for their threads. */
 void host_reactors_stop(struct host *control);
-void host_reactors_pause(struct host *control);
-void host_reactors_resume(struct host *control);
+void host_reactor_claim(struct rt *rt);
+void host_reactor_release(struct rt *rt);
 struct rt_reactor_stats host_reactor_stats(struct rt *rt);
 /* Around a data reactor's turn. */
 void host_gate_enter(struct host *h);

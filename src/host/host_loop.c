@@ -24,6 +24,8 @@
 
 /* Fibers run in one turn before the kernel is asked for news, so that busy fibers cannot keep completions waiting. */
 #define TURN_SWITCHES 1024
+/* The control reactor's fibers differ too much in cost to be counted. */
+#define CONTROL_TURN_NS NS_PER_MS
 
 /*
  * To sleep and be woken costs 10 to 25 µs on a virtual machine (the processor halts and is kicked awake); a client that sends its next request at
@@ -102,11 +104,11 @@ static void host_ring_bell(struct host *h)
 	(void)n; /* fails only when the counter is full, and then the bell rings already */
 }
 
-/* A reactor rings at the end of its turn: what it sends until then is for the same awakening. */
+/* A data reactor rings at the end of its turn: what it sends until then is for the same awakening. Nothing may wait for a control turn to end. */
 static void bell_order(struct host *h)
 {
 	struct rt *sender = rt_current();
-	if (sender && !host_of(sender)->to_wake)
+	if (sender && sender != sender->control && !host_of(sender)->to_wake)
 		host_of(sender)->to_wake = h;
 	else
 		host_ring_bell(h);
@@ -470,11 +472,16 @@ static bool turn_run(struct host *h)
 	const uint64_t now_ns = clock_ns(CLOCK_MONOTONIC);
 	h->rt.lag_ns = h->is_behind ? now_ns - h->rt.now_ns : 0;
 	h->rt.now_ns = now_ns;
-	h->stats.turns++;
+	atomic_store_explicit(&h->turns, h->turns + 1, memory_order_relaxed);
 	cqes_reap(h);
 	msgs_run(mail);
 	done_ios_run(h);
-	bool busy = rt_core_run(&h->rt, TURN_SWITCHES);
+	const bool is_control = h->rt.reactor_count > 1;
+	const uint64_t end_ns = h->rt.now_ns + CONTROL_TURN_NS;
+	bool busy;
+	do
+		busy = rt_core_run(&h->rt, is_control ? 1 : TURN_SWITCHES);
+	while (busy && is_control && clock_ns(CLOCK_MONOTONIC) < end_ns);
 	h->deadline_ns = rt_core_next_deadline_ns(&h->rt);
 	return busy;
 }
@@ -484,19 +491,17 @@ void host_rt_run(struct rt *rt)
 	struct host *h = host_of(rt);
 	ring_enable(h);
 	rt_core_enter(rt);
+	/* Data reactors run only while their control reactor does, so a program may start and exit without regard to them. */
+	for (unsigned i = 1; i < rt->reactor_count; i++)
+		host_reactor_release(rt->reactors[i]);
 	while (!atomic_load_explicit(&h->stopping, memory_order_relaxed)) {
-		if (rt == rt->control) {
-			bool busy = turn_run(h);
-			host_reactors_resume(h);
-			ring_turn(h, busy);
-			host_reactors_pause(h);
-		} else {
-			host_gate_enter(h);
-			bool busy = turn_run(h);
-			host_gate_leave(h);
-			ring_turn(h, busy);
-		}
+		host_gate_enter(h);
+		bool busy = turn_run(h);
+		host_gate_leave(h);
+		ring_turn(h, busy);
 	}
+	for (unsigned i = 1; i < rt->reactor_count; i++)
+		host_reactor_claim(rt->reactors[i]);
 	rt_core_enter(NULL);
 	atomic_store(&h->stopping, false);
 	if (!h->plain_ring_fd)
@@ -524,6 +529,8 @@ static const struct rt_ops host_ops = {
 	.large_buffer_free = host_buffer_free,
 	.post = host_post,
 	.transfer = host_transfer,
+	.claim = host_reactor_claim,
+	.release = host_reactor_release,
 	.stats = host_reactor_stats,
 	.offload = host_offload,
 	.offload_bulk = host_offload_bulk,
@@ -602,6 +609,7 @@ struct rt *host_rt_new(const struct host_options *options)
 void host_rt_trim(struct rt *rt)
 {
 	for (unsigned i = 0; i < rt_reactor_count(rt); i++) {
+		RT_VISIT(rt_reactor(rt, i));
 		for (uint64_t left = rt_reactor(rt, i)->fibers_live; left > 0;) {
 			uint64_t count = u64_min(left, TRIM_BATCH);
 			rt_core_trim(rt_reactor(rt, i), count);

@@ -48,7 +48,8 @@ static_assert(sizeof(struct rt_iovec) == sizeof(struct iovec) &&
 struct host_conn {
 	struct rt_conn conn;
 	int fd;
-	bool is_unix, shut, receiving, sending;
+	_Atomic bool shut; /* any reactor may shut a connection down */
+	bool is_unix, receiving, sending;
 	bool is_shared; /* with the survivor: host_survivor.h */
 	char peer[ADDR_TEXT_SIZE], local[ADDR_TEXT_SIZE];
 };
@@ -247,9 +248,8 @@ bool host_conn_is_behind(const struct rt_conn *conn)
 void host_conn_shutdown(struct rt_conn *conn)
 {
 	struct host_conn *c = conn_of(conn);
-	if (!c->shut)
+	if (!atomic_exchange(&c->shut, true))
 		shutdown(c->fd, SHUT_RDWR);
-	c->shut = true;
 }
 
 void host_conn_close(struct rt_conn *conn)

@@ -1,15 +1,16 @@
 /*
- * host_reactors.c: the threads of a node's data reactors, and how the control reactor pauses them (rt/reactors.h).
+ * host_reactors.c: the threads of a node's data reactors, and how the control reactor claims one (rt/reactors.h).
  *
  * Each data reactor has a gate, a word that it passes before and after a turn. It costs one uncontended atomic operation each way. Its ring is
- * not behind the gate, so a reactor that sleeps or is in the kernel needs no pausing, and the kernel's work goes on during a pause.
+ * not behind the gate, so a claim does not disturb a reactor that sleeps or is in the kernel.
  *
- *     data reactor                            control reactor
- *     enter: set RUNNING, unless PAUSED       pause: set PAUSED in every gate, then wait until none is RUNNING
- *            else set WAITING, and sleep      resume: clear PAUSED, and turn WAITING into RUNNING
+ *     data reactor                             control reactor
+ *     enter: set RUNNING, unless CLAIMED       claim: set CLAIMED, then wait until it is not RUNNING
+ *            else set WAITING, and sleep       release: clear CLAIMED, and wake it if it is WAITING
  *     leave: clear RUNNING
  *
- * Since resume hands the turn to a reactor that waits, a busy control reactor cannot starve it, nor the other way round.
+ * A reactor that wakes and finds the next claim in place sets HANDOFF, and that release sets RUNNING for it. So claims cannot starve it.
+ * Handing over every time would cost each of a series of claims two context switches.
  */
 #include "host/host_internal.h"
 
@@ -19,20 +20,14 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-enum { GATE_RUNNING = 1, GATE_PAUSED = 2, GATE_WAITING = 4 };
+enum { GATE_RUNNING = 1, GATE_CLAIMED = 2, GATE_WAITING = 4, GATE_HANDOFF = 8 };
 
-/* Most turns end sooner than a thread can sleep and be woken. */
+/* Most claims, and most runs of a fiber, end sooner than a thread can sleep and be woken. */
 #define GATE_SPINS 200
 
-static void gate_wait(struct host *h, uint32_t mask, uint32_t wanted)
+static void gate_sleep(struct host *h, uint32_t seen)
 {
-	uint32_t gate;
-	for (unsigned spins = 0; ((gate = atomic_load(&h->gate)) & mask) != wanted; spins++) {
-		if (spins < GATE_SPINS)
-			host_cpu_relax();
-		else
-			syscall(SYS_futex, &h->gate, FUTEX_WAIT_PRIVATE, gate, NULL, NULL, 0);
-	}
+	syscall(SYS_futex, &h->gate, FUTEX_WAIT_PRIVATE, seen, NULL, NULL, 0);
 }
 
 static void gate_wake(struct host *h)
@@ -42,19 +37,26 @@ static void gate_wake(struct host *h)
 
 void host_gate_enter(struct host *h)
 {
-	uint32_t gate = 0;
-	while (!atomic_compare_exchange_weak(&h->gate, &gate, gate ? gate | GATE_WAITING : GATE_RUNNING))
-		;
-	if (!gate)
+	uint32_t gate = 0, mark = GATE_WAITING;
+	if (likely(atomic_compare_exchange_strong(&h->gate, &gate, GATE_RUNNING)))
 		return;
 	uint64_t since_ns = rt_now_exact_ns(&h->rt);
-	gate_wait(h, GATE_RUNNING, GATE_RUNNING);
-	h->stats.paused_ns += rt_now_exact_ns(&h->rt) - since_ns;
+	for (unsigned spins = 0; !((gate = atomic_load(&h->gate)) & GATE_RUNNING); spins++) {
+		if (!gate) {
+			atomic_compare_exchange_strong(&h->gate, &gate, GATE_RUNNING);
+		} else if (spins < GATE_SPINS) {
+			host_cpu_relax();
+		} else if (atomic_compare_exchange_strong(&h->gate, &gate, gate | mark)) {
+			gate_sleep(h, gate | mark);
+			mark |= GATE_HANDOFF;
+		}
+	}
+	h->paused_ns += rt_now_exact_ns(&h->rt) - since_ns;
 }
 
 void host_gate_leave(struct host *h)
 {
-	if (atomic_fetch_and(&h->gate, ~(uint32_t)GATE_RUNNING) & GATE_PAUSED)
+	if (atomic_fetch_and(&h->gate, ~(uint32_t)GATE_RUNNING) & GATE_CLAIMED)
 		gate_wake(h);
 }
 
@@ -63,13 +65,21 @@ static struct host *data_host(struct host *control, unsigned index)
 	return host_of(rt_reactor(&control->rt, index));
 }
 
-void host_reactors_pause(struct host *control)
+void host_reactor_claim(struct rt *rt)
 {
-	unsigned count = rt_reactor_count(&control->rt);
-	for (unsigned i = 1; i < count; i++)
-		atomic_fetch_or(&data_host(control, i)->gate, GATE_PAUSED);
-	for (unsigned i = 1; i < count; i++)
-		gate_wait(data_host(control, i), GATE_RUNNING, 0);
+	struct host *h = host_of(rt);
+	uint32_t gate = atomic_fetch_or(&h->gate, GATE_CLAIMED);
+	assert(!(gate & GATE_CLAIMED));
+	if (!(gate & GATE_RUNNING))
+		return;
+	rt->is_wanted = true;
+	for (unsigned spins = 0; (gate = atomic_load(&h->gate)) & GATE_RUNNING; spins++) {
+		if (spins < GATE_SPINS)
+			host_cpu_relax();
+		else
+			gate_sleep(h, gate);
+	}
+	rt->is_wanted = false;
 }
 
 static void nudge_arrive(struct host_msg *msg)
@@ -77,29 +87,27 @@ static void nudge_arrive(struct host_msg *msg)
 	container_of(msg, struct host, nudge)->is_nudged = false;
 }
 
-void host_reactors_resume(struct host *control)
+void host_reactor_release(struct rt *rt)
 {
-	for (unsigned i = 1; i < rt_reactor_count(&control->rt); i++) {
-		struct host *h = data_host(control, i);
-		/* It may be asleep, and the control reactor has made a fiber of it ready or armed an earlier timer. */
-		bool nudges = !h->is_nudged && (!list_empty(&h->rt.run_queue) ||
-						rt_core_next_deadline_ns(&h->rt) < h->deadline_ns);
-		if (nudges)
-			h->is_nudged = true;
-		uint32_t gate = GATE_PAUSED;
-		while (!atomic_compare_exchange_weak(&h->gate, &gate, gate & GATE_WAITING ? GATE_RUNNING : 0))
-			;
-		if (gate & GATE_WAITING)
-			gate_wake(h);
-		if (nudges)
-			host_msg_send(h, &h->nudge);
-	}
+	struct host *h = host_of(rt);
+	/* It may be asleep, and the control reactor has made a fiber of it ready or armed an earlier timer. */
+	bool nudges = !h->is_nudged &&
+		      (!list_empty(&rt->run_queue) || rt_core_next_deadline_ns(rt) < h->deadline_ns);
+	if (nudges)
+		h->is_nudged = true;
+	uint32_t gate = GATE_CLAIMED;
+	while (!atomic_compare_exchange_weak(&h->gate, &gate, gate & GATE_HANDOFF ? GATE_RUNNING : 0))
+		;
+	if (gate & GATE_WAITING)
+		gate_wake(h);
+	if (nudges)
+		host_msg_send(h, &h->nudge);
 }
 
 struct rt_reactor_stats host_reactor_stats(struct rt *rt)
 {
 	const struct host *h = host_of(rt);
-	struct rt_reactor_stats stats = h->stats;
+	struct rt_reactor_stats stats = {.paused_ns = h->paused_ns, .turns = h->turns};
 	struct timespec spent;
 	clockid_t clock;
 	if (!pthread_getcpuclockid(h->has_thread ? h->thread : pthread_self(), &clock) &&
@@ -119,7 +127,7 @@ int host_reactor_start(struct host *control, struct host *h)
 	char name[16];
 	sigset_t blocked, before;
 	h->nudge.run = nudge_arrive;
-	atomic_store(&h->gate, GATE_PAUSED);
+	atomic_store(&h->gate, GATE_CLAIMED);
 	rt_core_join(&control->rt, &h->rt);
 
 	/* Signals that ask for something are for the control reactor. Those of a fault stay with the thread that has it. */
@@ -139,9 +147,10 @@ int host_reactor_start(struct host *control, struct host *h)
 void host_reactors_stop(struct host *control)
 {
 	unsigned count = rt_reactor_count(&control->rt);
-	for (unsigned i = 1; i < count; i++)
+	for (unsigned i = 1; i < count; i++) {
 		host_rt_stop(rt_reactor(&control->rt, i));
-	host_reactors_resume(control);
+		host_reactor_release(rt_reactor(&control->rt, i));
+	}
 	for (unsigned i = 1; i < count; i++)
 		if (data_host(control, i)->has_thread)
 			pthread_join(data_host(control, i)->thread, NULL);

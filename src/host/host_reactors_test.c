@@ -1,4 +1,4 @@
-/* host_reactors_test.c: data reactors on real threads. What is shared here is plain memory, so ThreadSanitizer checks the pauses. */
+/* host_reactors_test.c: data reactors on real threads. What is shared here is plain memory, so ThreadSanitizer checks the claims. */
 #include "base/test.h"
 #include "host/host.h"
 #include "rt/reactors.h"
@@ -41,7 +41,7 @@ static void workers_run(struct rt *control, void (*fn)(void *arg))
 	group_init(&workers);
 	group_add(&workers, DATA_REACTORS);
 	for (unsigned i = 1; i <= DATA_REACTORS; i++)
-		fiber_spawn(rt_reactor(control, i), "worker", fn, NULL);
+		rt_post(rt_reactor(control, i), fn, NULL);
 }
 
 static atomic_uint arrived;
@@ -59,11 +59,13 @@ static void meet(void *arg)
 static void meeting(struct rt *control)
 {
 	workers_run(control, meet);
+	while (arrived < DATA_REACTORS) /* in one turn of the control reactor */
+		sched_yield();
 	group_wait(&workers);
 	CHECK_EQ(arrived, DATA_REACTORS);
 }
 
-TEST(data_reactors_run_at_the_same_time)
+TEST(all_reactors_run_at_the_same_time)
 {
 	run(meeting);
 }
@@ -71,7 +73,8 @@ TEST(data_reactors_run_at_the_same_time)
 static struct {
 	volatile uint64_t begun, ended;
 } steps[RT_REACTORS_MAX];
-static bool is_over;
+static atomic_bool is_over;
+static atomic_ulong rounds[RT_REACTORS_MAX];
 
 static void step_until_over(void *arg)
 {
@@ -80,6 +83,7 @@ static void step_until_over(void *arg)
 	while (!is_over) {
 		steps[index].begun++;
 		steps[index].ended++;
+		rounds[index]++;
 		fiber_yield();
 	}
 	worker_done();
@@ -88,20 +92,24 @@ static void step_until_over(void *arg)
 static void watch_steps(struct rt *control)
 {
 	workers_run(control, step_until_over);
-	for (unsigned round = 0; round < 100 || !steps[1].ended || !steps[2].ended || !steps[3].ended;
-	     round++) {
-		for (unsigned i = 1; i <= DATA_REACTORS; i++) {
-			uint64_t before = steps[i].begun;
+	for (unsigned round = 0; round < 30; round++) {
+		unsigned i = round % DATA_REACTORS + 1, other = i % DATA_REACTORS + 1;
+		RT_CLAIM(rt_reactor(control, i));
+		CHECK(rt_may_change(rt_reactor(control, i)) && !rt_may_change(rt_reactor(control, other)));
+		uint64_t before = steps[i].begun, others_before = rounds[other];
+		while (rounds[other] == others_before)
 			sched_yield();
-			CHECK_EQ(steps[i].ended, before);
-		}
-		fiber_sleep(0);
+		CHECK_EQ(steps[i].ended, before);
+	}
+	for (uint64_t before = rounds[1]; rounds[1] < before + 10;) {
+		RT_CLAIM(rt_reactor(control, 1));
+		sched_yield();
 	}
 	is_over = true;
 	group_wait(&workers);
 }
 
-TEST(busy_data_reactors_stand_still_while_the_control_reactor_runs_and_neither_starves)
+TEST(a_claim_stops_only_its_reactor_and_claims_in_a_row_do_not_starve_it)
 {
 	run(watch_steps);
 }
@@ -128,7 +136,7 @@ static void travels(struct rt *control)
 	group_init(&workers);
 	group_add(&workers, TRAVELLERS);
 	for (unsigned i = 0; i < TRAVELLERS; i++)
-		fiber_spawn(rt_reactor(control, i % DATA_REACTORS + 1), "traveller", travel, NULL);
+		rt_post(rt_reactor(control, i % DATA_REACTORS + 1), travel, NULL);
 	group_wait(&workers);
 }
 
@@ -151,9 +159,13 @@ static void alarms(struct rt *control)
 	struct rt_timer timer;
 	timer_init(&timer, ring);
 	waitq_init(&rung);
+	RT_CLAIM(rt_reactor(control, 2));
 	for (unsigned i = 0; i < 20; i++) {
 		timer_arm(rt_reactor(control, 2), &timer, rt_now_ns(control) + i * 50 * NS_PER_US);
-		waitq_wait(&rung);
+		if (i % 2)
+			waitq_wait(&rung);
+		while (timer.heap_index) /* the deadline and the other reactor race for this waiter */
+			waitq_wait_until(&rung, timer.deadline_ns);
 	}
 }
 

@@ -536,6 +536,7 @@ static int fetched_check(struct host_blk *b)
 	int res = info_get(b->ublk, b->blk.spec.number, &info);
 	if (res < 0)
 		return err_from_errno(-res);
+	RT_CLAIM(b->blk.rt);
 	return b->with_kernel + b->with_us == RT_BLK_DEPTH ? 0 : OXE_SYS;
 }
 
@@ -563,6 +564,7 @@ static int blk_start(struct rt_blk *blk)
 
 static int blk_stop(struct rt_blk *blk)
 {
+	RT_CLAIM(blk->rt);
 	blk_of(blk)->fetched = true; /* also if it never came to that: no request will come */
 	waitq_wake_one(&blk_of(blk)->taker);
 	return result_of(ublk_control_simple(blk_of(blk)->ublk, UBLK_STOP, blk->spec.number, 0));
@@ -575,6 +577,7 @@ static int blk_grow(struct rt_blk *blk, uint64_t size_bytes)
 		return OXE_UNSUPPORTED;
 	int res = ublk_control_simple(b->ublk, UBLK_UPDATE_SIZE, blk->spec.number,
 				      size_bytes / UBLK_SECTOR_BYTES);
+	RT_CLAIM(blk->rt);
 	if (res >= 0)
 		blk->spec.size_bytes = size_bytes;
 	return result_of(res);

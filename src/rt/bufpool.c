@@ -206,6 +206,7 @@ void rt_bufpool_free(struct rt_bufpool *p)
 {
 	if (!p)
 		return;
+	RT_CLAIM(p->rt);
 	assert(p->lent_bytes == 0 && list_empty(&p->waiters));
 	kept_release(p, p->budget_bytes);
 	assert(p->held_bytes == 0);

@@ -151,6 +151,7 @@ static struct fiber *fiber_new(struct rt *rt, unsigned kind, const char *name, v
 	f->arg = arg;
 	f->state = FIBER_READY;
 	f->trims = f->trims_to_skip = 0;
+	f->claims = 0;
 	rt->fibers_live++;
 	list_add_tail(&rt->fibers, &f->alive);
 	return f;
@@ -198,9 +199,10 @@ void fiber_ready(struct fiber *f)
 		list_add_tail(&f->rt->run_queue, &f->link);
 		return;
 	}
-	/* Several data reactors may wake fibers of the control reactor at once. Another data reactor's fiber may be running. */
-	if (f->rt != f->rt->control)
-		rt_panic("a data reactor woke a fiber of another");
+	if (f->rt != f->rt->control || !(f->claims & claim_bit(current_rt))) {
+		fprintf(stderr, "oxbow: waking fiber %s:\n", f->name);
+		rt_panic("two reactors share a wait queue without a claim");
+	}
 	f->rt->ops->transfer(f->rt, &f->transfer);
 }
 
@@ -286,7 +288,7 @@ void rt_core_trim(struct rt *rt, uint64_t count)
 		list_add_tail(&rt->fibers, &f->alive);
 		if (f->trims_to_skip) {
 			f->trims_to_skip--;
-		} else if (f->state == FIBER_PARKED && f->has_run) {
+		} else if (!f->claims && f->state == FIBER_PARKED && f->has_run) {
 			/* It is inside fiber_switch(), which keeps nothing below its stack pointer. */
 			rt->ops->memory_unneeded(rt, f->stack_low,
 						 (size_t)((char *)f->sp - (char *)f->stack_low));
@@ -309,6 +311,10 @@ static void stack_check(const struct fiber *f)
 
 static void fiber_run(struct rt *rt, struct fiber *f)
 {
+	if (unlikely(f->claims) && rt == rt->control) {
+		claims_set(rt, f->claims);
+		f->claims = 0;
+	}
 	f->state = FIBER_RUNNING;
 	f->has_run = true;
 	rt->current = f;
@@ -317,9 +323,14 @@ static void fiber_run(struct rt *rt, struct fiber *f)
 	rt->current = NULL;
 	if (unlikely(f->unguarded_bytes))
 		stack_check(f);
-	if (f->state == FIBER_IDLE) {
+	const enum fiber_state state = f->state; /* a released reactor may wake it at once */
+	if (unlikely(rt->claims)) {
+		f->claims = rt->claims;
+		claims_set(rt, 0);
+	}
+	if (state == FIBER_IDLE) {
 		fiber_recycle(rt, f);
-	} else if (unlikely(f->state == FIBER_MOVING)) { /* only now is its stack not in use */
+	} else if (unlikely(state == FIBER_MOVING)) { /* only now is its stack not in use */
 		list_del(&f->alive);
 		rt->fibers_live--;
 		f->rt = f->destination;
@@ -339,6 +350,8 @@ bool rt_core_run(struct rt *rt, uint64_t max_switches)
 		if (!f)
 			break;
 		fiber_run(rt, f);
+		if (unlikely(rt->is_wanted))
+			break;
 	}
 	current_rt = outer;
 	return !list_empty(&rt->run_queue);

@@ -1,16 +1,14 @@
 /*
  * reactors.h: the reactors of one node: one for control, and several that carry data.
  *
- * A pool or a volume belongs to one data reactor, with its connections, timers and buffers. Data reactors run in parallel and share nothing
- * that they write. They are paused, between two turns, whenever the control reactor runs. So:
+ * A pool or a volume belongs to one data reactor, with its connections, timers and buffers. Everything else belongs to the control reactor.
+ * All reactors run in parallel, and code touches only what its own reactor owns, constants and atomics. There are two ways across:
  *
- *     a fiber on            may read                        may change
- *     the control reactor   everything                      everything
- *     a data reactor        its own, and the control        its own; and control state that no other data reactor touches, such as
- *                           reactor's                       a wait queue for one volume
+ *     RT_VISIT(rt)    the fiber goes there for the rest of the block. For whatever suspends or takes long
+ *     RT_CLAIM(rt)    the control reactor stops that one data reactor for the rest of the block. For a few loads and stores
  *
- * To do anything else, a fiber moves to a reactor that may. Code on the control reactor needs to know none of this.
- * A node with a single reactor uses it for both, and no move suspends.
+ * A field that only the control reactor writes, under a claim, may be read by both without one.
+ * Tools and unit tests have a single reactor, where neither does anything.
  */
 #ifndef OXBOW_RT_REACTORS_H
 #define OXBOW_RT_REACTORS_H
@@ -45,10 +43,11 @@ struct rt *rt_first_data(const struct rt *rt);
 
 struct rt_reactor_stats {
 	uint64_t cpu_ns;    /* of its thread */
-	uint64_t paused_ns; /* it had work, and waited for the control reactor */
-	uint64_t turns;	    /* of its loop */
+	uint64_t paused_ns; /* it had work, and waited for a claim */
+	uint64_t claims;
+	uint64_t turns; /* of its loop */
 };
-/* From the control reactor. All zero in the simulator. */
+/* From the control reactor. The simulator counts only claims. */
 struct rt_reactor_stats rt_reactor_stats(struct rt *rt);
 
 /* May the caller change what belongs to `rt`? */
@@ -57,6 +56,34 @@ bool rt_may_change(const struct rt *rt);
 /* The calling fiber goes on on `to`. Returns where it was. Fibers that move between the same two reactors keep their order.
  * Suspends, unless it is there already. */
 struct rt *fiber_move(struct rt *to);
+
+/* Suspends at both ends, unless the fiber is there already. Visits keep their order, so an object that is freed during a visit is still there
+ * for every fiber that set out earlier. */
+#define RT_VISIT(rt_) RT_SCOPE(rt_visit_end, __COUNTER__) = rt_visit_begin(rt_)
+
+/* Does not suspend. On a data reactor it asserts that `rt_` is that reactor. Claims nest. While the fiber is suspended or away, its claims are
+ * lifted, so it may wait on the data reactor's queues; but it must then hold nothing that a client's request could need. */
+#define RT_CLAIM(rt_) RT_SCOPE(rt_claim_end, __COUNTER__) = rt_claim_begin(rt_)
+
+#define RT_SCOPE(end, number)	    RT_SCOPE_NAMED(end, number)
+#define RT_SCOPE_NAMED(end, number) __attribute__((cleanup(end), unused)) struct rt *const scope_##number
+
+/* For those macros. The first two return NULL if there will be nothing to undo. */
+struct rt *rt_visit_begin(struct rt *rt);
+struct rt *rt_claim_begin(struct rt *rt);
+void rt_claim_release(struct rt *rt);
+
+static inline void rt_visit_end(struct rt *const *origin)
+{
+	if (unlikely(*origin != NULL))
+		fiber_move(*origin);
+}
+
+static inline void rt_claim_end(struct rt *const *claimed)
+{
+	if (unlikely(*claimed != NULL))
+		rt_claim_release(*claimed);
+}
 
 /* From the control reactor, with no request in flight: the disk's requests complete on `to` from now on. */
 void rt_disk_move(struct rt_disk *disk, struct rt *to);

@@ -141,6 +141,7 @@ void rt_scratch_remove(struct rt_disk *disk)
 
 int rt_disk_grow(struct rt_disk *disk, uint64_t size_bytes)
 {
+	RT_VISIT(disk->rt);
 	return disk->rt->ops->disk_grow(disk, size_bytes);
 }
 
@@ -270,6 +271,7 @@ static void io_wait_done(struct rt_io *io)
 
 static int io_run(struct io_wait *w)
 {
+	RT_VISIT(w->io.disk->rt);
 	w->io.done = io_wait_done;
 	rt_io_submit(&w->io);
 	if (!w->done) {

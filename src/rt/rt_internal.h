@@ -16,7 +16,8 @@ struct fiber {
 	struct rt *rt;
 	struct rt *destination; /* while it is moving */
 	struct rt_transfer transfer;
-	void *sp; /* while not running */
+	uint64_t claims; /* lifted; they are taken again when it next runs on the control reactor */
+	void *sp;	 /* while not running */
 	void (*fn)(void *arg);
 	void *arg;
 	const char *name;
@@ -36,6 +37,14 @@ enum { LOOP_SP, LOOP_ASAN_STATE, LOOP_STACK_LOW, LOOP_STACK_BYTES, LOOP_TSAN_THR
 
 /* Says what went wrong and stops: for misuse of the door that would otherwise hang or corrupt. */
 _Noreturn void rt_panic(const char *what);
+
+static inline uint64_t claim_bit(const struct rt *rt)
+{
+	return UINT64_C(1) << rt->index;
+}
+
+/* Takes and releases claims until the control reactor holds exactly these. */
+void claims_set(struct rt *control, uint64_t claims);
 
 /* Run the timers that were due when the turn began. */
 void timers_fire(struct rt *rt);

@@ -59,6 +59,9 @@ struct rt_ops {
 	void (*post)(struct rt *target, void (*fn)(void *arg), void *arg);
 	/* Has rt_core_receive() called on `target`, in order with posts. May be NULL where no node has several reactors. */
 	void (*transfer)(struct rt *target, struct rt_transfer *transfer);
+	/* From the control reactor: waits until `data` is between two turns, and keeps it there. Both NULL if the reactors share a thread. */
+	void (*claim)(struct rt *data);
+	void (*release)(struct rt *data);
 	struct rt_reactor_stats (*stats)(struct rt *rt); /* or NULL */
 	void (*offload)(struct rt *rt, void (*fn)(void *arg), void *arg);
 	void (*offload_bulk)(struct rt *rt, void (*fn)(void *arg), void *arg); /* NULL: offload */
@@ -118,7 +121,12 @@ struct rt {
 	uint64_t tried_switches;	/* at the last rt_io_try() */
 	void *loop_context[8];		/* where the loop's own registers rest, and sanitizer handles */
 
-	struct rt *control; /* of its node; may be itself */
+	uint64_t claims;	/* that it holds, by index; only the control reactor has any */
+	uint64_t claim_count;	/* ever made on it */
+	_Atomic bool is_wanted; /* a claim waits, so the turn ends after the running fiber */
+
+	char apart[RT_CACHE_LINE_BYTES]; /* every reactor reads what follows */
+	struct rt *control;		 /* of its node; may be itself */
 	unsigned index;
 	unsigned reactor_count; /* this and the next only in the control reactor */
 	struct rt *reactors[RT_REACTORS_MAX];
@@ -158,7 +166,7 @@ struct rt_blk {
 void rt_io_complete(struct rt_io *io);
 
 void rt_core_init(struct rt *rt, const struct rt_ops *ops);
-/* Before either runs: `data` becomes a data reactor of `control`. The platform never runs the two at the same time. */
+/* Before either runs: `data` becomes a data reactor of `control`. */
 void rt_core_join(struct rt *control, struct rt *data);
 /* On the reactor that a fiber was sent to: makes it ready. */
 void rt_core_receive(struct rt_transfer *transfer);

@@ -36,11 +36,17 @@ struct wait_limit {
 static void wait_expired(struct rt_timer *timer)
 {
 	struct wait_limit *limit = container_of(timer, struct wait_limit, timer);
-	if (limit->fiber->state != FIBER_PARKED)
-		return; /* woken already, and about to run */
-	list_del(&limit->fiber->link);
-	limit->expired = true;
-	fiber_ready(limit->fiber);
+	struct fiber *f = limit->fiber;
+	const bool has_claims = f->claims && f->rt == f->rt->control; /* the queue may be a data reactor's */
+	if (has_claims)
+		claims_set(f->rt, f->claims);
+	if (f->state == FIBER_PARKED) { /* else woken already, and about to run */
+		list_del(&f->link);
+		limit->expired = true;
+		fiber_ready(f);
+	}
+	if (has_claims)
+		claims_set(f->rt, 0);
 }
 
 bool waitq_wait_until(struct waitq *q, uint64_t deadline_ns)

@@ -63,7 +63,7 @@ void sim_trace_print(const struct sim *sim, FILE *out, size_t last_count);
 struct sim_node *sim_node_new(struct sim *sim, const char *name);
 /* Start the process: a fresh reactor. Power is on after. */
 struct rt *sim_node_start(struct sim_node *node);
-/* As oxbowd's --reactors, from its next start on: more than one are data reactors, beside the one that sim_node_start returns. */
+/* As oxbowd's --reactors, from its next start on: data reactors, beside the one that sim_node_start returns. */
 void sim_node_set_reactors(struct sim_node *node, unsigned count);
 struct rt *sim_node_rt(struct sim_node *node); /* NULL when nothing runs */
 /* An orderly end: no fiber may be left. */

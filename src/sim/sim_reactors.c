@@ -27,7 +27,7 @@ struct delivery {
 void sim_node_set_reactors(struct sim_node *node, unsigned count)
 {
 	assert(count >= 1 && count <= RT_DATA_REACTORS_MAX);
-	node->data_reactors = count > 1 ? count : 0;
+	node->data_reactors = count;
 }
 
 void node_reactors_start(struct sim_node *node)

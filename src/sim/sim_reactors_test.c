@@ -80,30 +80,36 @@ static void wait_for_ever(void *arg)
 	waitq_wait(&never);
 }
 
-enum misuse { SPAWN, ARM, WAKE, MISUSES };
+enum misuse { SPAWN, ARM, WAKE, CLAIM, MISUSES };
 
-/* From the first data reactor, on the second. */
+static unsigned misuser; /* the index of its reactor */
+
+/* On the second data reactor. */
 static void misuse_main(void *arg)
 {
 	static struct rt_timer timer;
 	enum misuse what = *(const enum misuse *)arg;
 	struct rt *other = rt_reactor(rt_current(), 2);
 	waitq_init(&never);
-	fiber_spawn(other, "waiter", wait_for_ever, NULL);
+	rt_post(other, wait_for_ever, NULL);
 	fiber_sleep(NS_PER_S);
-	fiber_move(rt_reactor(other, 1));
+	fiber_move(rt_reactor(other, misuser));
 	if (what == SPAWN)
 		fiber_spawn(other, "waiter", wait_for_ever, NULL);
 	else if (what == ARM)
 		timer_arm(other, &timer, UINT64_MAX);
 	else if (what == WAKE)
 		waitq_wake_one(&never);
+	else if (what == CLAIM)
+		rt_claim_begin(other);
 	_exit(0);
 }
 
-TEST(a_data_reactor_that_changes_another_stops_the_process)
+TEST(a_reactor_that_changes_another_without_a_claim_stops_the_process)
 {
-	for (enum misuse what = 0; what <= MISUSES; what++) {
+	for (unsigned i = 0; i < 2 * (MISUSES + 1); i++) {
+		enum misuse what = i / 2;
+		misuser = i % 2;
 		int status;
 		pid_t child = fork();
 		if (child == 0) {
@@ -113,6 +119,7 @@ TEST(a_data_reactor_that_changes_another_stops_the_process)
 			machine_run(&m, misuse_main, &what);
 		}
 		CHECK_EQ(waitpid(child, &status, 0), child);
-		CHECK_EQ(WIFSIGNALED(status) && WTERMSIG(status) == SIGABRT, what != MISUSES);
+		CHECK_EQ(WIFSIGNALED(status) && WTERMSIG(status) == SIGABRT,
+			 what < CLAIM || (what == CLAIM && misuser));
 	}
 }

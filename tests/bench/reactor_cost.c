@@ -91,7 +91,7 @@ static double round_run(struct engine *a, struct engine *b, bool writes)
 	group_init(&running);
 	group_add(&running, 2 * DEPTH);
 	for (unsigned i = 0; i < 2 * DEPTH; i++)
-		fiber_spawn(engine_reactor(clients[i % 2].engine), "client", client_main, &clients[i % 2]);
+		rt_post(engine_reactor(clients[i % 2].engine), client_main, &clients[i % 2]);
 	group_wait(&running);
 	return (double)(clients[0].requests + clients[1].requests) * NS_PER_S /
 	       (double)(rt_now_exact_ns(rt_current()) - begin_ns);

@@ -64,9 +64,9 @@ def the_default_follows_the_cpus_that_the_process_may_use():
     cpus = sorted(os.sched_getaffinity(0))
     if len(cpus) < 2 or harness.OPTIONS:
         return "needs two CPUs, and the default options"
-    expect(data_threads(["taskset", "-c", str(cpus[0])]) == 0, "on one CPU, one thread should do everything")
+    expect(data_threads(["taskset", "-c", str(cpus[0])]) == 1, "one CPU did not give one data reactor")
     expect(data_threads(["taskset", "-c", f"{cpus[0]},{cpus[1]}"]) == 2, "two CPUs did not give two data reactors")
-    expect(data_threads(["prlimit", "--nofile=300:300"]) == 0, "300 descriptors should be for one reactor")
+    expect(data_threads(["prlimit", "--nofile=300:300"]) == 1, "300 descriptors should be for one reactor")
     expect(data_threads(["taskset", "-c", str(cpus[0])], "--reactors", "5") == 5, "--reactors did not count")
     return None
 
@@ -80,7 +80,7 @@ def the_default_follows_a_quota_of_the_cgroup_or_its_parent():
               r"[:,]cpu[,:]": ("mkdir cpu; echo {} >cpu/cpu.cfs_quota_us; echo 100000 >cpu/cpu.cfs_period_us", "-1")}
     tried = [quota for line, quota in quotas.items() if re.search(line, groups, re.M)]
     for files, unlimited in tried:
-        for quota, wanted in (("50000", 0), ("100000", 0), ("150000", 2), (unlimited, 2)):
+        for quota, wanted in (("50000", 1), ("100000", 1), ("150000", 2), (unlimited, 2)):
             script = f'mount -t tmpfs none /sys/fs/cgroup && (cd /sys/fs/cgroup; {files.format(quota)}) && exec "$@"'
             two = ",".join(map(str, sorted(os.sched_getaffinity(0))[:2]))
             found = data_threads(["taskset", "-c", two, "unshare", "-m", "sh", "-c", script, "-"])
@@ -165,7 +165,6 @@ def volumes_of_one_pool_spread_over_the_reactors_and_keep_their_data_through_a_k
 
 
 def a_write_that_waited_in_its_socket_beyond_the_keep_alive_time_is_not_carried_out():
-    """The timer is the control reactor's, and a data reactor may well be the first to run when the process goes on."""
     port, block = harness.free_port(), {"nsid": 1, "cdw": (0, 0, 7)}
     with scratch_dir() as directory, harness.running_daemon(directory, "--reactors", "2", "--nvme", f"tcp:127.0.0.1:{port}",
                                                             "--init-pool", f"mem:{GIB}:pool,{GIB}") as daemon:

@@ -36,7 +36,6 @@ struct api *api_new(struct node *node, struct manager *manager, struct events *e
 	api->started_wall_ns = rt_wall_ns(node_rt(node));
 	fmutex_init(&api->tokens_change);
 	repeats_init(&api->repeats);
-	pace_init(&api->pace, node_rt(node));
 	return api;
 }
 
@@ -63,11 +62,6 @@ void api_cleanup_start(struct api *api)
 void api_scrubs_start(struct api *api)
 {
 	scrubs_start(api->scrubs);
-}
-
-struct pace *api_pace(struct api *api)
-{
-	return &api->pace;
 }
 
 /* ---- replies --------------------------------------------------------------------------------------------------------- */

@@ -48,9 +48,6 @@ void api_history_start(struct api *api);
 /* The API and the console are served at this URL too. For login links. */
 void api_url_add(struct api *api, const char *url);
 
-/* By which requests are begun (api_pace.h). */
-struct pace *api_pace(struct api *api);
-
 struct tokens;
 
 /* Where tokens are kept (tokens.h), and who has to know them. `load` and `save` may suspend. */

@@ -16,7 +16,6 @@
 
 struct reader {
 	struct events *ring;
-	struct pace *pace;
 	uint64_t after, lost;
 	uint32_t found, limit;
 	void (*print)(struct text *out, const struct event *event, const char *time);
@@ -97,7 +96,7 @@ static uint32_t reader_take(struct reader *r)
 		before = r->after;
 		r->lost += events_lost(r->ring, before);
 		events_walk(r->ring, before, LOOK_EVENTS, event_look, r);
-		pace_turn(r->pace);
+		fiber_yield();
 	} while (r->found < r->limit && r->after != before);
 	return r->found;
 }
@@ -115,7 +114,6 @@ static uint32_t reader_wait(struct reader *r, uint64_t deadline_ns)
 static void reader_init(struct reader *r, struct call *c, uint64_t after)
 {
 	r->ring = c->api->events;
-	r->pace = &c->api->pace;
 	r->after = after > events_last_id(r->ring) ? 0 : after;
 	if (arg_is_set(c, "about"))
 		about_set(r, c->api->node, arg_text(c, "about"));

@@ -3,10 +3,11 @@
 
 void turn_take(struct api *api, unsigned *shown, unsigned count)
 {
+	(void)api;
 	unsigned before = *shown / API_TURN_OBJECTS;
 	*shown += count;
 	if (*shown / API_TURN_OBJECTS != before)
-		pace_turn(&api->pace);
+		fiber_yield();
 }
 
 int volumes_in_turns(struct api *api, const char *pool_ref, unsigned *shown,

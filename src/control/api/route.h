@@ -8,7 +8,6 @@
 #ifndef OXBOW_CONTROL_API_ROUTE_H
 #define OXBOW_CONTROL_API_ROUTE_H
 
-#include "control/api/api_pace.h"
 #include "control/api/resources.h"
 #include "control/api/api_repeat.h"
 #include "control/api/tokens.h"
@@ -105,7 +104,6 @@ struct api {
 	struct history *history;     /* NULL: it was not started */
 	struct census_cache *census; /* NULL until it is first needed */
 	struct repeats repeats;
-	struct pace pace;
 	uint64_t forbidden_due_ns; /* when the next refusal is logged */
 	uint64_t started_ns, started_wall_ns;
 	uint32_t stream_count;
@@ -155,7 +153,7 @@ char *tidy_field(const struct route *route, const struct field *f,
 void tidy_reference(char *reference); /* VOLUME@SNAPSHOT */
 void snapshot_name_tidy(char *name);
 
-/* api_turns.c: lists of thousands. After API_TURN_OBJECTS objects the requests of clients have their turn (api_pace.h). */
+/* api_turns.c: lists of thousands. After API_TURN_OBJECTS objects heartbeats and other calls have their turn. */
 #define API_TURN_OBJECTS 16u
 void turn_take(struct api *api, unsigned *shown, unsigned count); /* so many more were shown. May suspend */
 /* The volumes that node_volume_ids has, in such turns: each volume is as it is then, and one that was deleted meanwhile is passed over. `fn` may suspend. */

@@ -537,7 +537,7 @@ struct js *show_engine_stats(struct api *api, unsigned *shown)
 	struct engine_list l = {js_array(), shown};
 	uint64_t place = 0;
 	while (node_exports_go_on(api->node, &place, push_engine, &l))
-		pace_turn(&api->pace);
+		fiber_yield();
 	return l.list;
 }
 

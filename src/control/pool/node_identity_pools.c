@@ -113,7 +113,7 @@ void pool_metastore_check(struct node_pool *p, struct pool *pool)
 void pool_rollback_check(struct node_pool *p)
 {
 	char message[480];
-	uint64_t generation = pool_ident(p->pool)->generation;
+	uint64_t generation = pool_generation(p->pool);
 	if (generation >= p->identity.generation)
 		return;
 	snprintf(message, sizeof(message),
@@ -132,7 +132,7 @@ static void generations_note(struct node *n)
 	struct node_pool *p;
 	uint64_t now_ns = rt_now_ns(n->options.rt);
 	list_for_each (p, &n->pools->list, link) {
-		uint64_t generation = pool_is_open(p) ? pool_ident(p->pool)->generation : 0;
+		uint64_t generation = pool_is_open(p) ? pool_generation(p->pool) : 0;
 		if (generation <= p->identity.generation || now_ns < p->identity.generation_due_ns)
 			continue;
 		p->identity.generation = generation;

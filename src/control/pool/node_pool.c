@@ -261,7 +261,7 @@ static int pool_adopt(struct node *n, struct rt_disk *disk, const char *path, bo
 	struct node_pool *p = node_pool_new(n, &pool_ident(pool)->id, pool_ident(pool)->name, path);
 	p->rt = pool_reactor(pool);
 	p->keeper.state = KEEPER_OPENING;
-	p->identity.generation = pool_ident(pool)->generation;
+	p->identity.generation = pool_generation(pool);
 	list_add_tail(&n->pools->list, &p->link);
 	err = node_state_save(n, why);
 	if (err) {
@@ -525,6 +525,7 @@ static int pool_import(struct node *n, const char *path, bool *created, struct n
 	if (p && p->pool) {
 		int err = 0;
 		if (p->identity.hold != POOL_HOLD_NONE) {
+			RT_CLAIM(p->rt);
 			ident = *pool_ident(p->pool);
 			err = twin_check(n, &ident, why);
 			err = err ? err : pool_hold_override(p, why);

@@ -79,6 +79,5 @@ struct replica *pool_way_new(struct node *n, struct rt *rt, const struct uuid *p
 	/* The control reactor borrows the connections of a data reactor, which most likely exist already. */
 	if (rt == n->options.rt)
 		rt = rt_first_data(rt);
-	assert(rt_may_change(rt));
 	return way_new(&n->pools->ways[rt_index(rt)], pool_id, volume_id);
 }

@@ -285,6 +285,7 @@ void fact_unplace(struct fact_volume *v, const struct uuid *pool_id)
 
 /* Of what there is of it: record, view, both or neither. */
 struct share {
+	uint32_t recovering; /* how many of the first pools hold a replica of a recovering volume */
 	struct uuid home_id, pools[2 * VIEW_REPLICAS_MAX];
 	uint32_t count;
 	bool is_arriving;
@@ -299,11 +300,20 @@ static bool share_has(const struct share *s, const struct uuid *pool_id)
 	return false;
 }
 
+bool fact_view_is_recovering(const struct fact_view *view)
+{
+	for (uint32_t i = 0; view && i < view->count; i++)
+		if (view->roles[i] != VIEW_MEMBER)
+			return true;
+	return false;
+}
+
 static void share_of(const struct fact_volume *v, const struct fact_view *view, struct share *out)
 {
 	out->home_id = v->home_id;
 	out->count = 0;
 	out->is_arriving = false;
+	out->recovering = view && fact_view_is_recovering(view) ? view->count : 0;
 	for (uint32_t i = 0; view && i < view->count; i++) {
 		out->pools[out->count++] = view->pools[i];
 		out->is_arriving |= (view->roles[i] == VIEW_JOINING || view->is_new[i]) &&
@@ -346,7 +356,9 @@ static void uses_add(struct facts *f, struct fact_volume *v, const struct share 
 	home->is_home = true;
 	for (uint32_t i = 0; i < s->count; i++) {
 		const struct fact_pool *pool = facts_pool(f, &s->pools[i]);
-		use_get(f, v, &s->pools[i])->is_pool = true;
+		struct fact_use *use = use_get(f, v, &s->pools[i]);
+		use->is_pool = true;
+		use->is_recovering = i < s->recovering;
 		if (!pool || uuid_equal(&pool->node_id, &s->home_id))
 			continue;
 		use_get(f, v, &pool->node_id)->remote_replicas++;
@@ -354,6 +366,7 @@ static void uses_add(struct facts *f, struct fact_volume *v, const struct share 
 	}
 	for (const struct fact_use *use = v->uses; use < v->uses + v->use_count; use++) {
 		use->load->promised_bytes += use->is_pool ? v->size_bytes : 0;
+		use->load->recovering += use->is_recovering;
 		use->load->homes += use->is_home;
 		use->load->remote_replicas += use->remote_replicas;
 	}
@@ -365,6 +378,7 @@ static void uses_remove(struct facts *f, struct fact_volume *v)
 		struct fact_use *use = &v->uses[i];
 		struct fact_load *load = use->load;
 		load->promised_bytes -= use->is_pool ? v->size_bytes : 0;
+		load->recovering -= use->is_recovering;
 		load->homes -= use->is_home;
 		load->remote_replicas -= use->remote_replicas;
 		list_del(&use->link);

@@ -204,6 +204,9 @@ struct fact_view {
 	bool is_new[VIEW_REPLICAS_MAX];	       /* it was seen to be added, and has not begun to join */
 };
 
+/* Is a replica offline or rebuilding? `view` may be NULL. */
+bool fact_view_is_recovering(const struct fact_view *view);
+
 /* What all volumes take of a pool, or of a node. */
 struct fact_load {
 	struct list link;
@@ -211,7 +214,8 @@ struct fact_load {
 	struct uuid id;
 	uint64_t
 		promised_bytes; /* of a pool: the sizes of those that have a copy there, or are to have one */
-	uint32_t homes;		/* of a node */
+	uint32_t recovering; /* of a pool: those with a replica there, and one anywhere that is not in sync */
+	uint32_t homes;	     /* of a node */
 	uint32_t
 		remote_replicas; /* of a node: those it holds for other primaries, and its volumes' on other nodes */
 	struct list uses;	 /* struct fact_use: one for each of those volumes */
@@ -220,6 +224,7 @@ struct fact_load {
 
 /* One volume's part of a load. */
 struct fact_use {
+	bool is_recovering;
 	struct list link;
 	struct fact_load *load;
 	struct fact_volume *volume;

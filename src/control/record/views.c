@@ -106,10 +106,8 @@ static int view_replace(struct view_store *s, const struct view *view, uint64_t 
 /* The metastore is the control reactor's, and an engine calls from its own. */
 static int views_get(struct view_store *s, const struct uuid *volume_id, struct view *out, uint64_t *revision)
 {
-	struct rt *caller = fiber_move(rt_control(rt_current()));
-	int err = view_read(s, volume_id, out, revision);
-	fiber_move(caller);
-	return err;
+	RT_VISIT(rt_control(rt_current()));
+	return view_read(s, volume_id, out, revision);
 }
 
 static int views_swap(struct view_store *s, const struct view *view, uint64_t revision,

@@ -203,6 +203,7 @@ static struct scrub_run *run_begin(struct scrubs *ss, const struct uuid *volume_
 	struct mirror_scrub_status s = {0};
 	struct scrub_subject subject = {0};
 	if (m) {
+		RT_CLAIM(mirror_reactor(m)); /* the run that is seen is the one that goes on */
 		mirror_scrub_status(m, &s);
 		mirror_scrub_start_with(m, options);
 	}

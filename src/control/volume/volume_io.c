@@ -375,6 +375,7 @@ static int change_enter(const struct volume_io *io, struct entered *e)
 static int store(void *entered, const void *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	const struct entered *e = entered;
+	RT_VISIT(rt_control(rt_current()));
 	/* An encrypted write suspends before it gets here, and its engine may have ended meanwhile. */
 	if (e->keeper && (!e->keeper->mirror || mirror_history(e->keeper->mirror) != e->history))
 		return OXE_FENCED;

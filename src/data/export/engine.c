@@ -26,7 +26,8 @@ struct engines *engines_new(struct rt *rt)
 	fmutex_init(&set->opening);
 	list_init(&set->arrivals);
 	waitq_init(&set->drained);
-	list_init(&set->holds);
+	for (unsigned i = 0; i < RT_REACTORS_MAX; i++)
+		list_init(&set->holds[i]);
 	list_init(&set->reservations);
 	return set;
 }
@@ -121,6 +122,12 @@ void engines_watch(struct engines *set, void (*fn)(void *ctx, const struct uuid 
 	set->heard_ctx = ctx;
 }
 
+static uint32_t open_count_add(struct engine *e, int change)
+{
+	RT_CLAIM(e->rt);
+	return e->stats->open_count += (uint32_t)change;
+}
+
 static int open_new(struct engines *set, const struct engine_target *target, bool is_job, struct engine **out)
 {
 	struct engine *e = mem_zalloc(sizeof(*e)), *other = find_open(set, target);
@@ -131,7 +138,7 @@ static int open_new(struct engines *set, const struct engine_target *target, boo
 	list_init(&e->calls);
 	if (other) {
 		e->vol = other->vol;
-		e->info = other->info;
+		e->info = *engine_info(other);
 	}
 	int err = engine_cipher_get(set, target, &e->cipher);
 	e->ops = engine_ops_of(e);
@@ -142,10 +149,10 @@ static int open_new(struct engines *set, const struct engine_target *target, boo
 		free(e);
 		return err;
 	}
-	e->read_only = e->ops->info(e)->read_only;
+	e->read_only = engine_info(e)->read_only;
 	e->gate = engine_target_is_snapshot(target) ? ENGINE_GATE_OPEN : ENGINE_GATE_UNCHECKED;
 	e->stats = engine_record_get(set, target, &e->room);
-	e->stats->open_count++;
+	open_count_add(e, 1);
 	e->limit = engine_limit_find(set, target);
 	engine_limit_flow_init(&e->reads, ENGINE_READS);
 	engine_limit_flow_init(&e->writes, ENGINE_WRITES);
@@ -237,7 +244,7 @@ void engine_close(struct engine *e)
 	if (is_locked)
 		fmutex_lock(&set->opening);
 	assert(e->stats->open_count > 0 && list_empty(&e->reads.waiters) && list_empty(&e->writes.waiters));
-	if (--e->stats->open_count == 0) {
+	if (open_count_add(e, -1) == 0) {
 		assert(e->stats->in_flight == 0);
 		e->ops->close(e);
 	}
@@ -293,7 +300,12 @@ struct rt *engine_reactor(const struct engine *e)
 
 const struct vol_info *engine_info(const struct engine *e)
 {
-	return e->ops->info((struct engine *)e);
+	struct engine *handle = (struct engine *)e;
+	if (likely(rt_current() == e->rt))
+		return e->ops->info(handle);
+	RT_CLAIM(e->rt);
+	handle->control_info = *e->ops->info(handle);
+	return &e->control_info;
 }
 
 const char *engine_name(const struct engine *e)
@@ -330,7 +342,7 @@ static void op_begin(struct engine *e, struct engine_call *call, struct limit_fl
 {
 	call->caller = fiber_move(e->rt);
 	assert(e->stats->open_count > 0);
-	if (unlikely(!list_empty(&e->set->holds)) && flow == &e->writes)
+	if (unlikely(!list_empty(&e->set->holds[rt_index(e->rt)])) && flow == &e->writes)
 		engine_holds_pass(e);
 	if (unlikely(e->limit != NULL) && flow)
 		engine_limit_wait(e, flow, limited_bytes);
@@ -455,6 +467,7 @@ int engine_flush(struct engine *e)
 int engine_extents(struct engine *e, const char *since_snapshot, uint64_t offset_bytes, uint64_t len_bytes,
 		   struct vol_extent *extents, size_t max_extents, size_t *extent_count)
 {
+	RT_VISIT(e->rt);
 	assert(range_is_possible(offset_bytes, len_bytes) && max_extents > 0);
 	return e->ops->extents(e, since_snapshot, offset_bytes, len_bytes, extents, max_extents,
 			       extent_count);
@@ -462,6 +475,7 @@ int engine_extents(struct engine *e, const char *since_snapshot, uint64_t offset
 
 void engine_snapshot_walk(const struct engine *e, bool (*fn)(void *ctx, const char *snapshot), void *ctx)
 {
+	RT_CLAIM(e->rt);
 	e->ops->snapshot_walk(e, fn, ctx);
 }
 

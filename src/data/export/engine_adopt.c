@@ -12,8 +12,11 @@
 /* All in one breath. */
 static void clients_lead_over(struct engines *set, const struct pool *pool, struct engine_mirror *m)
 {
+	RT_CLAIM(pool_reactor(pool));
 	struct engine *e;
 	list_for_each (e, &set->open, link) {
+		if (e->target.pool != pool)
+			continue;
 		e->info = *engine_info(e);
 		engine_target_adopt(&e->target, pool, m);
 		if (e->target.mirror == m) /* another volume may be under an instant restore */
@@ -28,8 +31,10 @@ static void handle_close(struct engines *set, struct vol *vol)
 {
 	struct engine *e;
 	list_for_each (e, &set->open, link)
-		if (e->vol == vol)
+		if (e->vol == vol) {
+			RT_CLAIM(e->rt);
 			e->vol = NULL;
+		}
 	vol_close(vol);
 }
 

@@ -9,6 +9,7 @@
 struct engine_hold {
 	struct list link;
 	struct engines *set;
+	struct rt *rt; /* of its volume */
 	struct uuid volume_id;
 	const struct pool *pool; /* of a local volume; only compared */
 	uint64_t number;	 /* in the order of starting; 0: not started */
@@ -31,15 +32,20 @@ int engine_hold_new(struct engines *set, const struct uuid *volume_id, uint64_t 
 	if (err)
 		return err;
 	struct engine_hold *h = mem_zalloc(sizeof(*h));
-	*h = (struct engine_hold){.set = set, .volume_id = *volume_id, .pool = target.pool};
+	*h = (struct engine_hold){.set = set,
+				  .rt = engine_target_reactor(&target),
+				  .volume_id = *volume_id,
+				  .pool = target.pool};
 	waitq_init(&h->ended);
-	list_add_tail(&set->holds, &h->link);
+	RT_CLAIM(h->rt);
+	list_add_tail(&set->holds[rt_index(h->rt)], &h->link);
 	*out = h;
 	return 0;
 }
 
 void engine_hold_start(struct engine_hold *h)
 {
+	RT_CLAIM(h->rt);
 	assert(h->number == 0);
 	h->number = ++h->set->holds_started;
 	h->until_ns = rt_now_ns(h->set->rt) + ENGINE_HOLD_NS;
@@ -49,15 +55,17 @@ void engine_hold_start(struct engine_hold *h)
 
 bool engine_hold_is_intact(const struct engine_hold *h)
 {
+	RT_CLAIM(h->rt);
 	return h->number && !h->is_broken;
 }
 
 void engine_hold_end(struct engine_hold *h)
 {
+	RT_CLAIM(h->rt);
 	h->is_broken = true;
 	if (MUTANT(HOLD_MUTANT_ENDS_ALL)) {
 		struct engine_hold *other;
-		list_for_each (other, &h->set->holds, link) {
+		list_for_each (other, &h->set->holds[rt_index(h->rt)], link) {
 			if (uuid_equal(&other->volume_id, &h->volume_id))
 				other->number = other->number ? UINT64_MAX : 0;
 			waitq_wake_all(&other->ended);
@@ -70,6 +78,7 @@ void engine_hold_free(struct engine_hold *h)
 {
 	if (!h)
 		return;
+	RT_CLAIM(h->rt);
 	engine_hold_end(h);
 	list_del(&h->link);
 	free(h);
@@ -80,12 +89,12 @@ void engine_holds_break(struct engines *set, const struct pool *pool, const stru
 	struct engine_hold *h;
 	if (MUTANT(HOLD_MUTANT_SURVIVES_MOVE))
 		return;
-	list_for_each (h, &set->holds, link)
-		if (pool ? h->pool == pool : uuid_equal(&h->volume_id, volume_id))
-			engine_hold_end(h);
+	for (unsigned i = 0; i < rt_reactor_count(set->rt); i++)
+		list_for_each (h, &set->holds[i], link)
+			if (pool ? h->pool == pool : uuid_equal(&h->volume_id, volume_id))
+				engine_hold_end(h);
 }
 
-/* The volume comes first: the state of another's hold belongs to another reactor. */
 static bool stops(const struct engine_hold *h, const struct engine *e, uint64_t latest)
 {
 	return uuid_equal(&h->volume_id, &e->target.volume_id) && engine_hold_is_intact(h) &&
@@ -102,7 +111,7 @@ void engine_holds_pass(struct engine *e)
 		struct engine_hold *last = NULL;
 		if (MUTANT(HOLD_MUTANT_WAITS_FOR_LATER))
 			latest = set->holds_started;
-		list_for_each (h, &set->holds, link)
+		list_for_each (h, &set->holds[rt_index(e->rt)], link)
 			if (stops(h, e, latest) && (!last || h->until_ns > last->until_ns))
 				last = h;
 		if (!last || last->until_ns <= rt_now_ns(set->rt))
@@ -113,7 +122,7 @@ void engine_holds_pass(struct engine *e)
 		mirror_client_waited(e->target.mirror->mirror, began_ns);
 	if (MUTANT(HOLD_MUTANT_EXPIRY_UNNOTICED))
 		return;
-	list_for_each (h, &set->holds, link)
+	list_for_each (h, &set->holds[rt_index(e->rt)], link)
 		if (stops(h, e, latest))
 			h->is_broken = true;
 }

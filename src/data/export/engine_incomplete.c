@@ -39,16 +39,21 @@ static bool awaits_marker(const struct engine_target *t)
 	return incomplete_name_is(name) && strlen(hash + 1) == 8 && strspn(hash + 1, "0123456789abcdef") == 8;
 }
 
-int engine_incomplete_check(const struct engines *set, const struct engine_target *t)
+bool engine_is_incomplete(const struct engine_target *t)
 {
 	struct incomplete marker;
 	if (MUTANT(INCOMPLETE_MUTANT_IS_SERVED))
-		return 0;
+		return false;
 	bool has_marker = engine_marker_find(t, &marker);
 	if (engine_target_is_snapshot(t))
-		return has_marker && uuid_equal(&t->id, &marker.snapshot_id) ? OXE_BUSY : 0;
-	bool is_closed = has_marker ? !incomplete_is_instant(marker.kind) : awaits_marker(t);
-	return is_closed || engines_is_reserved(set, &t->volume_id) ? OXE_BUSY : 0;
+		return has_marker && uuid_equal(&t->id, &marker.snapshot_id);
+	return has_marker ? !incomplete_is_instant(marker.kind) : awaits_marker(t);
+}
+
+int engine_incomplete_check(const struct engines *set, const struct engine_target *t)
+{
+	bool is_reserved = !engine_target_is_snapshot(t) && engines_is_reserved(set, &t->volume_id);
+	return is_reserved || engine_is_incomplete(t) ? OXE_BUSY : 0;
 }
 
 void engines_reserve(struct engines *set, const struct uuid *volume_id, struct engine_reservation *r)

@@ -160,8 +160,8 @@ static void source_call_main(void *arg)
 {
 	struct source_call *c = arg;
 	struct engine_instant *in = c->in;
-	fiber_move(rt_control(rt_current())); /* which has the backup's target */
 	const struct instant_source *s = in->source;
+	struct rt *rt = fiber_move(rt_control(rt_current())); /* which has the backup's target */
 	if (!s)
 		c->err = OXE_NOTREADY;
 	else if (c->data)
@@ -169,6 +169,7 @@ static void source_call_main(void *arg)
 	else
 		c->err = s->data_find(s->ctx, c->offset_bytes, c->len_bytes, &c->run_offset_bytes,
 				      &c->run_bytes);
+	fiber_move(rt);
 	c->is_running = false;
 	waitq_wake_all(&c->ended);
 	if (c->is_given_up)
@@ -243,6 +244,7 @@ static int source_ask(struct engine *e, bool is_read, uint64_t offset_bytes, uin
 
 void engine_instant_source_set(struct engine *e, const struct instant_source *source)
 {
+	RT_CLAIM(e->rt);
 	struct engine_instant *in = e->instant;
 	assert(!source || !in->source);
 	in->source = source;
@@ -576,6 +578,7 @@ bool engine_instant_is_missed(const struct engine *e)
 
 void engine_instant_attach(struct engine *e)
 {
+	RT_CLAIM(e->rt);
 	struct incomplete marker;
 	const struct engine *other;
 	if (e->instant || engine_target_is_snapshot(&e->target) || !engine_marker_find(&e->target, &marker) ||
@@ -610,15 +613,18 @@ bool engines_instant_status(const struct engines *set, const struct uuid *volume
 {
 	const struct engine *e;
 	const struct engine_instant *in = NULL;
+	struct rt *rt = NULL;
 	*out = (struct instant_status){0};
 	list_for_each (e, &set->open, link) {
-		if (!is_attached(e) || !engine_is_of_volume(e, volume_id))
+		if (!engine_is_of_volume(e, volume_id) || !is_attached(e))
 			continue;
 		in = e->instant;
+		rt = e->rt;
 		out->has_job |= e->is_job;
 	}
 	if (!in)
 		return false;
+	RT_CLAIM(rt);
 	out->size_bytes = in->size_bytes;
 	out->done_bytes = in->cursor_bytes;
 	const struct instant_waiter *w;

@@ -34,6 +34,13 @@ static void pass_fail(struct pass *p, int err)
 		p->err = err;
 }
 
+/* The passes run on the volume's reactor, because they lock ranges that clients wait for. The backup and the job are the control reactor's. */
+#define ON_CONTROL(call)                                                                                     \
+	({                                                                                                   \
+		RT_VISIT(rt_control(rt_current()));                                                          \
+		call;                                                                                        \
+	})
+
 /* ---- damage in the volume itself ---- */
 
 static bool is_damage(int err)
@@ -112,7 +119,7 @@ static int cluster_lose(struct pass *p, uint8_t *scratch, uint64_t offset_bytes,
 	}
 	mirror_range_unlock(&e->instant->ranges, &range);
 	if (!err && lost_any && p->fetch->damaged)
-		p->fetch->damaged(p->fetch->ctx, offset_bytes, len_bytes);
+		ON_CONTROL(p->fetch->damaged(p->fetch->ctx, offset_bytes, len_bytes));
 	return err;
 }
 
@@ -142,7 +149,7 @@ static int range_fetch(struct pass *p, uint8_t *backup, uint8_t *scratch, uint64
 		       uint64_t len_bytes)
 {
 	struct engine_instant *in = p->e->instant;
-	int err = in->source->read(in->source->ctx, backup, offset_bytes, len_bytes);
+	int err = ON_CONTROL(in->source->read(in->source->ctx, backup, offset_bytes, len_bytes));
 	if (err)
 		return err;
 	for (uint64_t done = 0, step; !err && done < len_bytes; done += step) {
@@ -310,7 +317,8 @@ static int window_clean(struct pass *p, uint8_t *scratch, uint64_t offset_bytes,
 		/* No range is locked here, because writes never wait for the backup. */
 		uint8_t *backup = scratch + POOL_BLOCK_BYTES;
 		const int source_err =
-			source ? source->read(source->ctx, backup, at, POOL_BLOCK_BYTES) : OXE_NOTREADY;
+			source ? ON_CONTROL(source->read(source->ctx, backup, at, POOL_BLOCK_BYTES))
+			       : OXE_NOTREADY;
 		if (source_err && source_err != OXE_CORRUPT)
 			source = NULL;
 		err = block_recover(p, source_err ? NULL : backup, scratch, at)
@@ -330,8 +338,8 @@ static bool window_take(struct pass *p, uint64_t *offset_bytes, uint64_t *len_by
 	if (p->err || at == in->size_bytes ||
 	    (rt_now_ns(p->e->rt) >= p->round_end_ns && u64_is_aligned(at, MiB)))
 		return false;
-	int err = p->is_first ? in->source->data_find(in->source->ctx, at, in->size_bytes - at,
-						      &run_offset_bytes, &run_bytes)
+	int err = p->is_first ? ON_CONTROL(in->source->data_find(in->source->ctx, at, in->size_bytes - at,
+								 &run_offset_bytes, &run_bytes))
 			      : tombstones_find(p->e, at, &run_offset_bytes, &run_bytes);
 	if (!err && run_bytes == 0) {
 		p->next_bytes = in->size_bytes;
@@ -343,7 +351,8 @@ static bool window_take(struct pass *p, uint64_t *offset_bytes, uint64_t *len_by
 	if (!err)
 		err = engine_instant_check(p->e);
 	if (!err)
-		err = p->fetch->pace(p->fetch->ctx, p->is_first ? u64_min(run_bytes, *len_bytes) : 0);
+		err = ON_CONTROL(
+			p->fetch->pace(p->fetch->ctx, p->is_first ? u64_min(run_bytes, *len_bytes) : 0));
 	pass_fail(p, err);
 	if (!err)
 		p->next_bytes = *offset_bytes + *len_bytes;
@@ -367,7 +376,7 @@ static void worker_main(void *arg)
 		pass_fail(p, backup ? window_fetch(p, backup, scratch, offset_bytes, len_bytes)
 				    : window_clean(p, scratch, offset_bytes, len_bytes));
 		if (!p->err && p->away_bytes == p->e->instant->size_bytes && p->fetch->advanced)
-			p->fetch->advanced(p->fetch->ctx);
+			ON_CONTROL(p->fetch->advanced(p->fetch->ctx));
 	}
 	free(backup);
 	free(scratch);
@@ -430,12 +439,12 @@ static int pass_run(struct engine *e, struct instant_fetch *fetch, bool is_first
 			p.next_bytes = in->size_bytes;
 	}
 	while (!p.err && p.next_bytes < in->size_bytes) {
-		p.window_bytes = u64_min(u64_or(fetch->window_bytes, 8 * MiB),
+		p.window_bytes = u64_min(u64_or(ON_CONTROL(fetch->window_bytes), 8 * MiB),
 					 is_first ? UINT64_MAX : INSTANT_PIECE_BYTES);
 		p.round_end_ns = rt_now_ns(e->rt) + u64_or(fetch->checkpoint_ns, 3 * NS_PER_S);
 		group_add(&p.workers, WORKERS);
 		for (uint32_t i = 0; i < WORKERS; i++)
-			fiber_spawn_big(e->set->rt, "instant-fetch", worker_main, &p);
+			fiber_spawn_big(e->rt, "instant-fetch", worker_main, &p);
 		group_wait(&p.workers);
 		uint64_t position_bytes =
 			p.stuck_bytes < in->size_bytes ? u64_align_down(p.stuck_bytes, MiB) : p.next_bytes;
@@ -453,11 +462,13 @@ static int pass_run(struct engine *e, struct instant_fetch *fetch, bool is_first
 
 bool engine_instant_needs_source(const struct engine *e)
 {
+	RT_CLAIM(e->rt);
 	return e->instant->fetched_bytes < e->instant->size_bytes;
 }
 
 int engine_instant_fetch(struct engine *e, struct instant_fetch *fetch)
 {
+	RT_VISIT(e->rt);
 	struct engine_instant *in = e->instant;
 	assert(e->is_job && (in->source || !engine_instant_needs_source(e)));
 	uint64_t flush_failures = in->flush_failures;
@@ -488,6 +499,8 @@ int engine_instant_fetch(struct engine *e, struct instant_fetch *fetch)
 
 	/* Requests in flight finish on the path that they took. */
 	struct engine *handle;
+	RT_VISIT(e->set->rt);
+	RT_CLAIM(e->rt);
 	in->is_done = true;
 	list_for_each (handle, &e->set->open, link)
 		if (handle->instant == in)

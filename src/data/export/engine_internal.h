@@ -60,8 +60,9 @@ struct engines {
 	void *heard_ctx;
 	struct engine_lease_policy lease;
 	struct waitq drained; /* a revoked handle's write ended, or a handle was revoked */
-	struct list holds, reservations;
-	uint64_t holds_started;
+	struct list reservations;
+	struct list holds[RT_REACTORS_MAX]; /* by the reactor of their volumes */
+	_Atomic uint64_t holds_started;
 	struct keyring keyring;
 };
 
@@ -105,15 +106,16 @@ struct engine_call {
 	struct rt *caller;
 };
 
-/* One a client. */
+/* One a client. What requests change belongs to `rt`; the control reactor changes the rest, under a claim. */
 struct engine {
 	struct list link;
 	struct engines *set;
 	struct rt *rt;
 	const struct engine_ops *ops;
 	struct engine_target target;
-	struct vol *vol;      /* of a pool's; shared by those who have the same open */
-	struct vol_info info; /* of a mirror's */
+	struct vol *vol;	      /* of a pool's; shared by those who have the same open */
+	struct vol_info info;	      /* of a mirror's */
+	struct vol_info control_info; /* the copy that engine_info gives to the control reactor */
 	bool read_only;
 	struct volume_cipher *cipher; /* NULL: it is not encrypted */
 	struct engine_stats *stats;   /* shared; counts opens and calls in flight, too */
@@ -127,8 +129,9 @@ struct engine {
 	bool is_writer; /* admitted, and not revoked */
 	struct engine_client client;
 	struct engine_instant *instant; /* shared; NULL unless the volume was being fetched from a backup */
-	bool is_job, is_abandoned;	/* engine_instant_open; engine_abandon */
-	struct list calls;		/* the oldest first */
+	bool is_job;			/* engine_instant_open */
+	_Atomic bool is_abandoned;
+	struct list calls;		       /* the oldest first */
 	uint64_t slow_since_ns, slow_until_ns; /* the last run of slow calls; 0: there was none */
 };
 
@@ -187,6 +190,9 @@ void engine_arrival_continue(struct engine *e);
 
 /* OXE_BUSY: it is not to be served (V16). Does not suspend. */
 OX_CHECKED int engine_incomplete_check(const struct engines *set, const struct engine_target *t);
+
+/* The same by its marker alone, which any reactor that owns the volume may ask. */
+bool engine_is_incomplete(const struct engine_target *t);
 
 struct incomplete;
 bool engine_marker_find(const struct engine_target *t, struct incomplete *out);

@@ -32,21 +32,42 @@ static bool is_admitted_to(const struct engine *e, const struct uuid *volume_id)
 	return e->is_writer && uuid_equal(&e->target.volume_id, volume_id);
 }
 
+/* V13: no request passes the old gate once this has returned. */
+static void gate_set(struct engine *e, enum engine_gate gate, int refusal)
+{
+	RT_CLAIM(e->rt);
+	e->gate = gate;
+	e->refusal = refusal;
+	e->is_writer = !refusal;
+}
+
 void engines_lease_changed(struct engines *set, const struct uuid *volume_id)
 {
 	struct engine *e;
 	list_for_each (e, &set->open, link) {
 		if (!e->is_writer || (volume_id && !is_admitted_to(e, volume_id)))
 			continue;
-		e->refusal = engines_lease_check(set, &e->target.volume_id, &e->client.token);
-		if (!e->refusal)
+		int err = engines_lease_check(set, &e->target.volume_id, &e->client.token);
+		if (!err)
 			continue;
-		e->is_writer = false;
-		e->gate = ENGINE_GATE_REFUSED;
+		gate_set(e, ENGINE_GATE_REFUSED, err);
 		waitq_wake_all(&set->drained); /* its requests may be waiting at the gate */
 		if (e->client.revoked)
 			e->client.revoked(e->client.ctx);
 	}
+}
+
+static bool has_refused_writes(const struct engines *set, const struct uuid *volume_id)
+{
+	const struct engine *e;
+	list_for_each (e, &set->open, link) {
+		if (e->gate != ENGINE_GATE_REFUSED || !uuid_equal(&e->target.volume_id, volume_id))
+			continue;
+		RT_CLAIM(e->rt);
+		if (e->writes_in_flight)
+			return true;
+	}
+	return false;
 }
 
 int engine_admit(struct engine *e, const struct engine_client *client)
@@ -59,36 +80,26 @@ int engine_admit(struct engine *e, const struct engine_client *client)
 	engines_lease_changed(e->set, &e->target.volume_id);
 	int err = engines_lease_check(e->set, &e->target.volume_id, &client->token);
 	if (err == OXE_BUSY && client->accepts_read_only) {
+		RT_CLAIM(e->rt);
 		e->read_only = true;
 		e->gate = ENGINE_GATE_OPEN;
 		return 0;
 	}
-	e->refusal = err;
-	e->is_writer = !err;
-	e->gate = err ? ENGINE_GATE_REFUSED : ENGINE_GATE_DRAINING;
+	/* Opened here if it can be, so that the first request does not need the control reactor. */
+	bool must_drain = has_refused_writes(e->set, &e->target.volume_id);
+	gate_set(e, err ? ENGINE_GATE_REFUSED : must_drain ? ENGINE_GATE_DRAINING : ENGINE_GATE_OPEN, err);
 	return err;
 }
 
 void engine_refuse(struct engine *e)
 {
 	assert(!e->is_writer);
-	e->refusal = OXE_REVOKED;
-	e->gate = ENGINE_GATE_REFUSED;
+	gate_set(e, ENGINE_GATE_REFUSED, OXE_REVOKED);
 }
 
 bool engine_is_read_only(const struct engine *e)
 {
 	return e->read_only;
-}
-
-static bool has_refused_writes(const struct engines *set, const struct uuid *volume_id)
-{
-	const struct engine *e;
-	list_for_each (e, &set->open, link)
-		if (e->gate == ENGINE_GATE_REFUSED && e->writes_in_flight &&
-		    uuid_equal(&e->target.volume_id, volume_id))
-			return true;
-	return false;
 }
 
 int engines_lease_drain(struct engines *set, const struct uuid *volume_id, uint64_t deadline_ns)
@@ -105,15 +116,14 @@ int engine_gate_wait(struct engine *e, bool is_write)
 	if (e->gate == ENGINE_GATE_UNCHECKED && !is_write)
 		return 0;
 	if (e->gate != ENGINE_GATE_REFUSED) {
-		struct rt *caller = fiber_move(e->set->rt);
+		RT_VISIT(e->set->rt);
 		int err = e->gate == ENGINE_GATE_UNCHECKED ? engine_admit(e, &(struct engine_client){0}) : 0;
 		while (!err && e->gate == ENGINE_GATE_DRAINING) {
 			if (has_refused_writes(e->set, &e->target.volume_id))
 				waitq_wait(&e->set->drained);
 			else
-				e->gate = ENGINE_GATE_OPEN;
+				gate_set(e, ENGINE_GATE_OPEN, 0);
 		}
-		fiber_move(caller);
 	}
 	assert((e->gate == ENGINE_GATE_REFUSED) == (e->refusal != 0));
 	return e->refusal;
@@ -121,9 +131,8 @@ int engine_gate_wait(struct engine *e, bool is_write)
 
 void engine_gate_drained(struct engine *e)
 {
-	struct rt *caller = fiber_move(e->set->rt);
+	RT_VISIT(e->set->rt);
 	waitq_wake_all(&e->set->drained);
-	fiber_move(caller);
 }
 
 void engine_gate_close(struct engine *e)

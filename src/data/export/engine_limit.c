@@ -173,12 +173,18 @@ struct engine_limit *engine_limit_find(const struct engines *set, const struct e
 static void limit_hand_out(struct engines *set)
 {
 	struct engine *e;
-	list_for_each (e, &set->open, link)
-		e->limit = engine_limit_find(set, &e->target);
+	list_for_each (e, &set->open, link) {
+		struct engine_limit *l = engine_limit_find(set, &e->target);
+		if (l != e->limit) {
+			RT_CLAIM(e->rt);
+			e->limit = l;
+		}
+	}
 }
 
 static void limit_free(struct engine_limit *l)
 {
+	RT_CLAIM(l->rt);
 	assert(list_empty(&l->flows));
 	timer_cancel(l->rt, &l->timer);
 	list_del(&l->link);
@@ -189,10 +195,13 @@ static void limit_free(struct engine_limit *l)
 static void forget_the_gone(struct engines *set)
 {
 	struct engine_limit *l, *tmp;
-	list_for_each_safe (l, tmp, &set->limits, link)
-		if (!engine_target_exists(&l->target) && !engines_is_open(set, &l->target.id) &&
-		    list_empty(&l->flows))
+	list_for_each_safe (l, tmp, &set->limits, link) {
+		if (engine_target_exists(&l->target) || engines_is_open(set, &l->target.id))
+			continue;
+		RT_CLAIM(l->rt);
+		if (list_empty(&l->flows))
 			limit_free(l);
+	}
 }
 
 static struct engine_limit *limit_new(struct engines *set, const struct engine_target *target)
@@ -220,6 +229,7 @@ int engines_limit_set(struct engines *set, const struct uuid *volume_id, const s
 		return 0;
 	if (!l)
 		l = limit_new(set, &target);
+	RT_CLAIM(l->rt);
 	l->state = (struct limit_state){.limits = *limits};
 	limit_run(l);
 	if (!engine_limits_any(limits)) {

@@ -76,6 +76,7 @@ int engines_rename_mirror(struct engines *set, const struct uuid *volume_id, con
 		return OXE_EXISTS;
 	htab_remove(&set->mirrors_by_name, &m->by_name);
 	name_set(set, m, name);
+	RT_CLAIM(mirror_reactor(m->mirror));
 	list_for_each (e, &set->open, link)
 		if (e->target.mirror == m)
 			engine_target_rename(&e->target);
@@ -162,7 +163,7 @@ static const struct vol_info *head_info(struct engine *e)
 static int head_answer(struct engine *e, int err)
 {
 	if (!err && unlikely(mirror_is_incomplete(mirror_of(e))) &&
-	    (engine_incomplete_check(e->set, &e->target) || engine_instant_is_missed(e)))
+	    (engine_is_incomplete(&e->target) || engine_instant_is_missed(e)))
 		return OXE_FENCED;
 	return err;
 }

@@ -110,7 +110,12 @@ bool engines_stats_go_on(struct engines *set, uint64_t *place,
 		if (r->serial <= *place)
 			continue;
 		*place = r->serial;
-		if (!fn(ctx, r->target.name, &r->stats))
+		struct engine_stats copy;
+		if (r->stats.open_count) { /* else nothing changes them */
+			RT_CLAIM(engine_target_reactor(&r->target));
+			copy = r->stats;
+		}
+		if (!fn(ctx, r->target.name, r->stats.open_count ? &copy : &r->stats))
 			return true;
 	}
 	return false;

@@ -50,7 +50,10 @@ uint64_t engines_waited_ns(const struct engines *set, const struct uuid *volume_
 		    uuid_equal(&a->target->volume_id, volume_id))
 			since_ns = u64_min(since_ns, a->begin_ns);
 	list_for_each (e, &set->open, link) {
-		if (list_empty(&e->calls) || !uuid_equal(&e->target.volume_id, volume_id))
+		if (!uuid_equal(&e->target.volume_id, volume_id))
+			continue;
+		RT_CLAIM(e->rt);
+		if (list_empty(&e->calls))
 			continue;
 		uint64_t begin_ns = list_first(&e->calls, struct engine_call, link)->begin_ns;
 		since_ns = u64_min(since_ns, begin_ns);

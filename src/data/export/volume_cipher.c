@@ -10,6 +10,7 @@
 #define TWEAK_BYTES  16
 
 struct volume_cipher {
+	struct rt *rt; /* owns all but `users`, which is the control reactor's */
 	uint32_t users;
 	EVP_CIPHER_CTX *encrypt, *decrypt;
 	struct rt_bufpool *buffers;
@@ -34,7 +35,8 @@ int volume_cipher_new(struct rt *rt, const struct keyring *ring, const struct vo
 	if (err)
 		return err;
 	*out = mem_alloc(sizeof(**out));
-	**out = (struct volume_cipher){.users = 1,
+	**out = (struct volume_cipher){.rt = rt,
+				       .users = 1,
 				       .encrypt = context_new(data_key, true),
 				       .decrypt = context_new(data_key, false),
 				       .buffers = rt_bufpool_new(rt, BUDGET_BYTES)};
@@ -88,6 +90,7 @@ static uint64_t block_end(uint64_t at, uint64_t end)
 
 void volume_cipher_decrypt(struct volume_cipher *c, void *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
+	RT_VISIT(c->rt);
 	assert(u64_is_aligned(offset_bytes | len_bytes, CIPHER_SECTOR_BYTES));
 	for (uint64_t at = offset_bytes, end = offset_bytes + len_bytes; at < end;) {
 		uint8_t *run = (uint8_t *)data + (at - offset_bytes);
@@ -104,6 +107,7 @@ int volume_cipher_write(struct volume_cipher *c, const void *data, uint64_t offs
 			int (*store)(void *ctx, const void *data, uint64_t offset_bytes, uint64_t len_bytes),
 			void *ctx)
 {
+	RT_VISIT(c->rt);
 	if (!u64_is_aligned(offset_bytes | len_bytes, CIPHER_SECTOR_BYTES))
 		return OXE_ALIGN;
 	if (offset_bytes > VOLUME_SIZE_MAX || len_bytes > VOLUME_SIZE_MAX)

@@ -14,10 +14,11 @@
 
 enum delay_limit { DELAY_REQUESTS, DELAY_PAYLOAD, DELAY_LIMITS };
 
-/* Zero-filled: nothing has waited. */
+/* Zero-filled: nothing has waited. The connection's reactor writes it, and any may read it. */
 struct delay {
-	uint64_t since_ns, until_ns;
-	uint32_t waiting;
+	_Atomic uint64_t since_ns;
+	_Atomic uint32_t waiting;
+	uint64_t until_ns;
 };
 
 /* Is given each long delay. `volume_id` is nil for a connection to no volume. Must not suspend. */
@@ -25,8 +26,9 @@ typedef void (*delay_fn)(void *ctx, enum delay_limit limit, const struct uuid *v
 
 static inline void delay_begin(struct delay *d, uint64_t now_ns)
 {
-	if (d->waiting++ == 0 && now_ns >= d->until_ns)
+	if (d->waiting == 0 && now_ns >= d->until_ns)
 		d->since_ns = now_ns;
+	d->waiting++;
 }
 
 static inline void delay_end(struct delay *d, uint64_t now_ns)
@@ -41,8 +43,9 @@ static inline void delays_report(const struct delay delays[DELAY_LIMITS], uint64
 				 const struct uuid *volume_id, delay_fn fn, void *ctx)
 {
 	for (enum delay_limit limit = 0; limit < DELAY_LIMITS; limit++) {
-		if (delays[limit].waiting && now_ns - delays[limit].since_ns >= DELAY_LONG_NS)
-			fn(ctx, limit, volume_id, delays[limit].since_ns);
+		const uint64_t since_ns = delays[limit].waiting ? delays[limit].since_ns : now_ns;
+		if (now_ns >= since_ns + DELAY_LONG_NS)
+			fn(ctx, limit, volume_id, since_ns);
 	}
 }
 

@@ -16,6 +16,7 @@ struct shard *shards_new(struct rt *rt, const struct shard_budget *budget)
 			.budget_bytes = bytes,
 			.requests_max = (uint32_t)rt_share(rt, budget->requests, REQUESTS_LEAST)};
 		waitq_init(&shards[i].memory);
+		list_init(&shards[i].connections);
 	}
 	return shards;
 }
@@ -31,6 +32,7 @@ struct shard_counts shards_count(const struct shard *shards)
 {
 	struct shard_counts sum = {0};
 	for (unsigned i = 0; i < rt_reactor_count(shards->rt); i++) {
+		RT_CLAIM(shards[i].rt);
 		const struct shard_counts *c = &shards[i].counts;
 		sum.requests += c->requests;
 		sum.errors += c->errors;

@@ -20,7 +20,8 @@ struct shard {
 	uint64_t budget_bytes;
 	uint64_t extra_bytes; /* allocated beyond `payloads` */
 	uint32_t requests_max;
-	struct waitq memory; /* until some is returned */
+	struct waitq memory;	 /* until some is returned */
+	struct list connections; /* that may hold extra_bytes */
 	struct shard_counts counts;
 };
 

@@ -321,6 +321,7 @@ static void spawn(struct mirror *m, const char *name, void (*fn)(void *arg))
 
 int mirror_new(struct rt *rt, const struct mirror_options *options, struct mirror **out)
 {
+	RT_CLAIM(rt);
 	struct mirror *m = mem_zalloc(sizeof(*m));
 	int err = options_fill(rt, options, &m->options);
 	if (err) {
@@ -353,6 +354,7 @@ int mirror_new(struct rt *rt, const struct mirror_options *options, struct mirro
 
 int mirror_wait(struct mirror *m, uint64_t deadline_ns)
 {
+	RT_CLAIM(m->rt);
 	/* Progress: a host holds its requests back while it connects, so this counts as one. */
 	if (!m->wanted_since_ns && !can_be_asked(m) && !mirror_over(m) && deadline_ns > rt_now_ns(m->rt)) {
 		m->wanted_since_ns = rt_now_ns(m->rt);
@@ -367,6 +369,7 @@ int mirror_wait(struct mirror *m, uint64_t deadline_ns)
 
 void mirror_wake(struct mirror *m)
 {
+	RT_CLAIM(m->rt);
 	m->awake_until_ns = rt_now_ns(m->rt) + m->options.grace_ns;
 	if (m->is_dormant || m->resync_is_queued)
 		mirror_kick(m);
@@ -383,6 +386,7 @@ static void orders_end(struct mirror *m)
 
 int mirror_drain(struct mirror *m, uint64_t deadline_ns)
 {
+	RT_VISIT(m->rt);
 	m->draining = true;
 	while (!mirror_over(m) && m->requests > 0)
 		if (!waitq_wait_until(&m->room, deadline_ns))
@@ -409,6 +413,7 @@ static void remote_calls_abort(struct rt_timer *timer)
 
 void mirror_stop(struct mirror *m)
 {
+	RT_CLAIM(m->rt);
 	if (!m->closing) {
 		timer_init(&m->stop_timer, remote_calls_abort);
 		timer_arm(m->rt, &m->stop_timer, rt_now_ns(m->rt) + STOP_WAIT_NS);
@@ -424,6 +429,7 @@ void mirror_stop(struct mirror *m)
 
 void mirror_close(struct mirror *m)
 {
+	RT_VISIT(m->rt);
 	mirror_stop(m);
 	group_wait(&m->fibers);
 	while (m->requests > 0 || m->waiting > 0)
@@ -486,6 +492,7 @@ static bool lacks_members(const struct mirror *m)
 
 void mirror_status(const struct mirror *m, struct mirror_status *out)
 {
+	RT_CLAIM(m->rt);
 	struct replica_regions noted = mirror_regions_at_risk(m);
 	bool waits = !m->is_dormant && (!m->serves || lacks_members(m));
 	*out = (struct mirror_status){.serves = m->serves,
@@ -529,10 +536,12 @@ const struct uuid *mirror_volume_id(const struct mirror *m)
 
 uint64_t mirror_size_bytes(const struct mirror *m)
 {
+	RT_CLAIM(m->rt);
 	return m->size_bytes;
 }
 
 uint32_t mirror_lba_bytes(const struct mirror *m)
 {
+	RT_CLAIM(m->rt);
 	return m->lba_bytes;
 }

@@ -25,7 +25,7 @@
  * durable when it is acknowledged (V11).
  *
  *   who owns memory   options are copied; `views` and what `ctx` points to stay until mirror_close has returned
- *   which reactor     that of `rt`; every call suspends unless it says otherwise
+ *   which reactor     that of `rt`, which calls claim or visit (rt/reactors.h); every call suspends unless it says otherwise
  *   bounds            MIRROR_REQUESTS_MAX requests inside; the next waits. Regions with intents: intents_max, beyond which idle ones
  *                     are forgotten sooner
  */
@@ -71,7 +71,7 @@ struct mirror_options { /* 0 means the default in brackets */
 	 * another role. Does not suspend. [nobody] */
 	void (*changed)(void *ctx, const struct uuid *volume_id);
 	/* May it take the volume from whoever has it in the view of that revision? If not it asks again later. Safety does not hang on this: it spares an
-	 * engine that serves well. Does not suspend. [it may] */
+	 * engine that serves well. May suspend. [it may] */
 	bool (*may_claim)(void *ctx, const struct uuid *volume_id, uint64_t revision);
 	/* Leaves `out` alone if nothing is known. Does not suspend. [only a refused write shows that a pool is full] */
 	void (*pool_space)(void *ctx, const struct uuid *pool_id, struct mirror_pool_space *out);
@@ -83,11 +83,11 @@ struct mirror_options { /* 0 means the default in brackets */
 	bool (*is_known_to_differ)(void *ctx, const struct uuid *volume_id);
 	struct mirror_queue *queues; /* [no limits] MIRROR_QUEUES of them */
 	/* For replicas that a restored store of views does not name (V14): all pools, to be free()d; and whether a keepsake is of this volume, and not of
-	 * an earlier one with its id. Both or neither; they do not suspend. [none is looked for] */
+	 * an earlier one with its id. Both or neither; they may suspend. [none is looked for] */
 	size_t (*pools_list)(void *ctx, struct uuid **out);
 	bool (*is_own_keepsake)(void *ctx, const struct keepsake *kept);
-	/* Is shown each in-sync replica's keepsake before the engine first serves. False stops the engine, and the keepsake stays as it is (V18). Does
-	 * not suspend. [it goes on] */
+	/* Is shown each in-sync replica's keepsake before the engine first serves. False stops the engine, and the keepsake stays as it is (V18). May
+	 * suspend. [it goes on] */
 	bool (*accepts_keepsake)(void *ctx, const struct keepsake *kept);
 	/* Of a clone: the other volume's snapshot that it began as. A copy that is made begins on it, too, if it is in that pool, and shares what it
 	 * holds; else it is filled with all there is. [nil] */

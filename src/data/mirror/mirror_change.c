@@ -270,6 +270,7 @@ static int swap_again(struct mirror *m)
 
 void mirror_stored_epoch_seen(struct mirror *m, uint64_t epoch)
 {
+	RT_CLAIM(m->rt);
 	/* An engine usually hears of a later view from its replicas. They may all be unreachable, or no part of that view. */
 	const bool is_overtaken = epoch > m->view.epoch && m->doing == MIRROR_WAIT && !m->serves;
 	if (!m->claimed || (epoch >= m->view.epoch && !is_overtaken))
@@ -314,7 +315,7 @@ int mirror_change_end(struct mirror *m, struct view *next, const char *event, co
 void mirror_step_claim(struct mirror *m)
 {
 	const struct mirror_options *o = &m->options;
-	if (o->may_claim && !o->may_claim(o->ctx, &o->volume_id, m->revision)) {
+	if (o->may_claim && (!o->may_claim(o->ctx, &o->volume_id, m->revision) || mirror_over(m))) {
 		m->view_is_known = false;
 		mirror_retry_later(m);
 		return;

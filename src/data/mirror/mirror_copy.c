@@ -415,6 +415,7 @@ static void copy_ask(struct copy *c)
 
 bool mirror_is_deposed(struct mirror *m, uint64_t deadline_ns)
 {
+	RT_VISIT(m->rt);
 	const uint64_t asked_ns = rt_now_ns(m->rt);
 	assert(m->snapshots_are_known); /* so it has its replicas */
 	group_add(&m->fibers, 1);	/* mirror_close waits for it */

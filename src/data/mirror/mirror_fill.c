@@ -798,6 +798,7 @@ static uint32_t fillings(const struct mirror *m)
 
 void mirror_fill_limit(struct mirror *m, uint64_t bytes_per_s)
 {
+	RT_CLAIM(m->rt);
 	m->options.fill_bytes_per_s = bytes_per_s;
 	mirror_kick(m);
 }

@@ -291,6 +291,7 @@ int mirror_reading_head(struct mirror *m, struct reading *r)
 
 int mirror_read(struct mirror *m, void *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
+	RT_VISIT(m->rt);
 	struct reading r = {
 		.ask = read_ask, .data = data, .offset_bytes = offset_bytes, .len_bytes = len_bytes};
 	struct client_wait wait;
@@ -555,6 +556,7 @@ static int clear_checked(struct mirror *m, struct client_wait *wait, enum reques
 int mirror_write(struct mirror *m, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
 		 unsigned vol_flags)
 {
+	RT_VISIT(m->rt);
 	struct client_wait wait;
 	assert((data || len_bytes == 0) && !(vol_flags & ~(VOL_FUA | VOL_NO_HOLE | MIRROR_WRITE_STAGGERED)));
 	int err = mirror_call_begin(m, &wait);
@@ -594,6 +596,7 @@ static int zero_checked(struct mirror *m, struct client_wait *wait, uint64_t beg
 
 int mirror_zero(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes, unsigned vol_flags)
 {
+	RT_VISIT(m->rt);
 	struct client_wait wait;
 	assert(!(vol_flags & ~(VOL_FUA | VOL_NO_HOLE | REQUEST_ZERO_LOSES)));
 	int err = mirror_call_begin(m, &wait);
@@ -607,6 +610,7 @@ int mirror_zero(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes, uns
 
 int mirror_lose(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
 {
+	RT_VISIT(m->rt);
 	if (!u64_is_aligned(offset_bytes | len_bytes, POOL_BLOCK_BYTES))
 		return OXE_ALIGN;
 	/* Like VOL_NO_HOLE it costs a record for each cluster, so it goes in the same small pieces. */
@@ -616,6 +620,7 @@ int mirror_lose(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
 /* Whole blocks only, so that every copy does the same. */
 int mirror_trim(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
 {
+	RT_VISIT(m->rt);
 	uint64_t first = u64_align_up(offset_bytes, POOL_BLOCK_BYTES);
 	uint64_t last = u64_align_down(offset_bytes + len_bytes, POOL_BLOCK_BYTES);
 	struct client_wait wait;
@@ -648,6 +653,7 @@ static int flush_outside(struct mirror *m, struct request *q)
 
 int mirror_flush(struct mirror *m)
 {
+	RT_VISIT(m->rt);
 	struct request q = {.kind = REQUEST_FLUSH, .inside = flush_inside, .outside = flush_outside};
 	struct client_wait wait;
 	int err = mirror_call_begin(m, &wait);

@@ -207,6 +207,7 @@ int mirror_order_give(struct mirror *m, struct order *o)
 
 int mirror_snapshot(struct mirror *m, const struct uuid *layer_id, const char *name, uint64_t *pause_ns)
 {
+	RT_VISIT(m->rt);
 	struct order o = {
 		.kind = ORDER_SNAPSHOT, .id = layer_id, .name = name, .created_wall_ns = rt_wall_ns(m->rt)};
 	int err = mirror_order_give(m, &o);
@@ -217,18 +218,21 @@ int mirror_snapshot(struct mirror *m, const struct uuid *layer_id, const char *n
 
 int mirror_grow(struct mirror *m, uint64_t size_bytes)
 {
+	RT_VISIT(m->rt);
 	struct order o = {.kind = ORDER_GROW, .size_bytes = size_bytes};
 	return mirror_order_give(m, &o);
 }
 
 int mirror_copy_add(struct mirror *m, const struct uuid *pool_id)
 {
+	RT_VISIT(m->rt);
 	struct order o = {.kind = ORDER_ADD, .id = pool_id};
 	return mirror_order_give(m, &o);
 }
 
 int mirror_copy_forget(struct mirror *m, const struct uuid *pool_id)
 {
+	RT_VISIT(m->rt);
 	struct order o = {.kind = ORDER_FORGET, .id = pool_id};
 	return mirror_order_give(m, &o);
 }

@@ -196,6 +196,7 @@ void mirror_progress_wait(struct mirror *m, enum mirror_promise promise)
 
 bool mirror_record_hurry(struct mirror *m)
 {
+	RT_CLAIM(m->rt);
 	bool is_kept = m->has_served && !mirror_over(m);
 	for (uint32_t i = 0; is_kept && i < m->view.replica_count; i++)
 		is_kept = m->view.replicas[i].role != VIEW_MEMBER ||

@@ -18,11 +18,13 @@
 
 enum lost_blocks mirror_lost_blocks(const struct mirror *m)
 {
+	RT_CLAIM(m->rt);
 	return m->lost_blocks;
 }
 
 void mirror_lost_blocks_note(struct mirror *m)
 {
+	RT_CLAIM(m->rt);
 	const bool is_news = m->lost_blocks != LOST_BLOCKS_FOUND;
 	m->lost_blocks = LOST_BLOCKS_FOUND;
 	m->scrub.rules_out_loss = false;
@@ -138,6 +140,7 @@ bool mirror_rescue_for_members(struct mirror *m, const struct uuid *layer_id, ui
 
 int mirror_block_offer(struct mirror *m, const void *data, uint64_t offset_bytes)
 {
+	RT_VISIT(m->rt);
 	struct client_wait wait;
 	struct range range;
 	assert(data && u64_is_aligned(offset_bytes, POOL_BLOCK_BYTES));

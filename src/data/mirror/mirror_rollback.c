@@ -401,7 +401,7 @@ bool mirror_rollback_check(struct copy *c, const struct replica_state *state)
 			  !o->accepts_keepsake(o->ctx, k);
 	if (is_refused)
 		mirror_stop(c->m);
-	bool is_usable = !is_refused && copy_judge(c, state, &k->view, is_known);
+	bool is_usable = !is_refused && !c->is_forgotten && copy_judge(c, state, &k->view, is_known);
 	free(k);
 	return is_usable;
 }

@@ -159,12 +159,14 @@ void mirror_step_salvage(struct mirror *m, uint32_t copies)
 
 int mirror_salvage(struct mirror *m, const struct uuid *pool_id)
 {
+	RT_VISIT(m->rt);
 	struct order o = {.kind = ORDER_SALVAGE, .id = pool_id};
 	return mirror_order_give(m, &o);
 }
 
 int mirror_salvage_look(const struct mirror *m, const struct uuid *pool_id, struct mirror_loss *out)
 {
+	RT_CLAIM(m->rt);
 	struct mirror_facts f;
 	*out = (struct mirror_loss){.role = VIEW_ABSENT};
 	mirror_facts_gather(m, &f);

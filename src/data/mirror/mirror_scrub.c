@@ -691,11 +691,13 @@ static void scrub_fiber(void *arg)
 
 void mirror_scrub_start(struct mirror *m, uint64_t bytes_per_s)
 {
+	RT_CLAIM(m->rt);
 	mirror_scrub_start_with(m, &(struct scrub_options){.bytes_per_s = bytes_per_s});
 }
 
 void mirror_scrub_start_with(struct mirror *m, const struct scrub_options *options)
 {
+	RT_CLAIM(m->rt);
 	struct mirror_scrub_status *st = &m->scrub.status;
 	m->scrub.options.bytes_per_s = options->bytes_per_s;
 	m->scrub.wanted = true;
@@ -713,6 +715,7 @@ void mirror_scrub_start_with(struct mirror *m, const struct scrub_options *optio
 
 void mirror_scrub_stop(struct mirror *m)
 {
+	RT_CLAIM(m->rt);
 	m->scrub.wanted = m->scrub.rules_out_loss = false;
 	not_whole(m, UINT32_MAX); /* should it be started again at once, it goes on, and has not seen all */
 	mirror_kick(m);
@@ -720,5 +723,6 @@ void mirror_scrub_stop(struct mirror *m)
 
 void mirror_scrub_status(const struct mirror *m, struct mirror_scrub_status *out)
 {
+	RT_CLAIM(m->rt);
 	*out = m->scrub.status;
 }

@@ -60,25 +60,37 @@ void mirror_snapshot_forget(struct mirror *m, const struct uuid *id)
 
 bool mirror_is_incomplete(const struct mirror *m)
 {
+	RT_CLAIM(m->rt);
 	return m->marker_count > 0;
 }
 
 uint64_t mirror_history(const struct mirror *m)
 {
+	RT_CLAIM(m->rt);
 	return uuid_hash(&m->options.engine_id) + m->salvages;
 }
 
 bool mirror_snapshots_are_known(const struct mirror *m)
 {
+	RT_CLAIM(m->rt);
 	return m->snapshots_are_known;
 }
 
 void mirror_snapshot_walk(const struct mirror *m, bool (*fn)(void *ctx, const struct replica_layer *layer),
 			  void *ctx)
 {
-	for (size_t i = 0; i < m->snapshot_count; i++)
-		if (!fn(ctx, &m->snapshots[i]))
-			break;
+	struct replica_layer *copies; /* so that the engine's reactor does not wait for `fn` */
+	size_t count;
+	{
+		RT_CLAIM(m->rt);
+		count = m->snapshot_count;
+		if (!count)
+			return;
+		copies = memcpy(mem_alloc(count * sizeof(*copies)), m->snapshots, count * sizeof(*copies));
+	}
+	for (size_t i = 0; i < count && fn(ctx, &copies[i]); i++)
+		;
+	free(copies);
 }
 
 /* V20: a replica without a seal may have missed a revert. Then a merge would drop blocks of today's volume that its own later layers hide, and
@@ -109,6 +121,7 @@ int mirror_copy_layer_delete(struct copy *c, struct request *q)
 /* A copy that is just read from there has to finish first. */
 int mirror_layer_delete(struct mirror *m, const struct uuid *layer_id)
 {
+	RT_VISIT(m->rt);
 	struct client_wait wait;
 	int err = mirror_call_begin(m, &wait);
 	if (err)
@@ -145,6 +158,7 @@ static int layer_ask(struct replica *r, struct reading *reading)
 int mirror_layer_read(struct mirror *m, const struct uuid *layer_id, void *data, uint64_t offset_bytes,
 		      uint64_t len_bytes)
 {
+	RT_VISIT(m->rt);
 	struct reading r = {.ask = layer_ask,
 			    .layer_id = layer_id,
 			    .data = data,
@@ -164,6 +178,7 @@ static int usage_ask(struct replica *r, struct reading *reading)
 
 int mirror_layer_usage(struct mirror *m, const struct uuid *layer_id, struct snapshot_usage *out)
 {
+	RT_VISIT(m->rt);
 	struct reading r = {.ask = usage_ask, .layer_id = layer_id, .usage = out};
 	struct client_wait wait;
 	int err = mirror_call_begin(m, &wait);
@@ -183,6 +198,7 @@ static int skip_ask(struct replica *r, struct reading *reading)
 int mirror_unchanged_skip(struct mirror *m, const struct uuid *layer_id, const struct uuid *since_id,
 			  uint64_t *offset_bytes)
 {
+	RT_VISIT(m->rt);
 	struct reading r = {.ask = skip_ask,
 			    .layer_id = layer_id,
 			    .since_id = since_id,
@@ -212,6 +228,7 @@ int mirror_extents(struct mirror *m, const struct uuid *layer_id, const struct u
 		   uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents, size_t max,
 		   size_t *count)
 {
+	RT_VISIT(m->rt);
 	struct reading r = {.ask = extents_ask,
 			    .layer_id = layer_id,
 			    .since_id = since_id,
@@ -269,6 +286,7 @@ int mirror_order_rename(struct mirror *m, struct order *o)
 
 int mirror_layer_rename(struct mirror *m, const struct uuid *layer_id, const char *name)
 {
+	RT_VISIT(m->rt);
 	struct order o = {.kind = ORDER_RENAME, .id = layer_id, .name = name};
 	int err = pool_name_check(name);
 	return err ? err : mirror_order_give(m, &o);
@@ -394,12 +412,14 @@ void mirror_step_revert(struct mirror *m)
 
 bool mirror_was_reverted(const struct mirror *m, const struct uuid *head_id)
 {
+	RT_CLAIM(m->rt);
 	return uuid_equal(&m->view.revert_head_id, head_id);
 }
 
 int mirror_revert(struct mirror *m, const struct uuid *layer_id, const struct uuid *head_id,
 		  uint64_t *pause_ns)
 {
+	RT_VISIT(m->rt);
 	struct order o = {.kind = ORDER_REVERT, .id = layer_id, .head_id = head_id};
 	if (uuid_is_nil(layer_id) || uuid_is_nil(head_id))
 		return OXE_INVAL;

@@ -40,6 +40,7 @@ static bool tell_flatten(struct copy *c)
 
 void mirror_flatten(struct mirror *m, bool start)
 {
+	RT_CLAIM(m->rt);
 	m->flatten = start ? MIRROR_FLATTEN_START : MIRROR_FLATTEN_STOP;
 	mirror_kick(m);
 }
@@ -84,6 +85,7 @@ static bool tell_keepsakes(struct copy *c)
 
 void mirror_keep(struct mirror *m, enum pool_note_kind kind, const void *data, uint32_t len_bytes)
 {
+	RT_CLAIM(m->rt);
 	struct mirror_kept *kept = &m->kept[kind];
 	assert(kind < POOL_NOTE_REPLICA && len_bytes <= POOL_NOTE_BYTES_MAX);
 	bool is_same = kept->version && kept->len_bytes == len_bytes;

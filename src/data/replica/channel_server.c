@@ -2,7 +2,6 @@
 #include "data/replica/channel_server.h"
 
 #include "base/log.h"
-#include "data/nvme/nvme_nqn.h"
 #include "data/replica/channel_mutants.h"
 #include "data/replica/channel_sender.h"
 #include "data/replica/replica_server_impl.h"
@@ -26,7 +25,7 @@ struct channel_server {
 	struct replica_shard *shard;
 	struct uuid pool_id;
 	struct lane lanes[CHANNEL_LANES];
-	bool is_broken;
+	bool is_broken, is_misplaced;
 	struct list sessions; /* that have not ended */
 	struct htab by_number;
 	struct rt_group unfreed; /* sessions */
@@ -93,15 +92,13 @@ static void session_end(struct session *s)
 /* An attach that is not honoured leaves the session unknown, and its open fails. Suspends. */
 static int session_attach(struct channel_server *ch, uint64_t number, const struct channel_attach *attach)
 {
-	struct replica_server *server = ch->server;
 	struct uuid volume_id, client_id;
 	struct session *older = NULL;
-	char nqn[NVME_NQN_FIELD];
 	memcpy(volume_id.b, attach->volume_id, sizeof(volume_id.b));
 	memcpy(client_id.b, attach->client_id, sizeof(client_id.b));
 	if (session_find(ch, number))
 		return OXE_PROTO;
-	if (replica_server_reactor(server, &ch->pool_id) != ch->shard->rt)
+	if (ch->is_misplaced)
 		return OXE_CLOSED; /* the pool came after the channel, and the next channel will be beside it */
 	if (ch->unfreed.pending >= CHANNEL_SESSIONS_MAX)
 		return 0;
@@ -123,8 +120,7 @@ static int session_attach(struct channel_server *ch, uint64_t number, const stru
 	s->info = (struct channel_session_info){
 		.volume_id = volume_id, .client_id = client_id, .since_wall_ns = rt_wall_ns(rt_current())};
 	s->number = number;
-	s->replica = replica_session_new(server, nvme_nqn_of_copy(&ch->pool_id, &volume_id, nqn));
-	assert(s->replica);
+	s->replica = replica_session_new_in(ch->server, ch->shard, &ch->pool_id, &volume_id);
 	list_add_tail(&ch->sessions, &s->link);
 	htab_insert(&ch->by_number, &s->by_number, number);
 	htab_insert(&ch->shard->sessions_by_client, &s->by_client, uuid_hash(&client_id));
@@ -161,6 +157,7 @@ static bool older_commands_wait(struct session *s)
 const struct channel_session_info *channel_server_next(const struct channel_server *ch,
 						       const struct channel_session_info *s)
 {
+	assert(rt_may_change(ch->shard->rt));
 	const struct list *next = s ? container_of(s, struct session, info)->link.next : ch->sessions.next;
 	return next == &ch->sessions ? NULL : &list_entry(next, struct session, link)->info;
 }
@@ -239,6 +236,7 @@ static void command_main(void *arg)
 	else if (!s->is_ended)
 		status = replica_session_command(s->replica, &c->sqe, c->data, c->data_bytes, &answer_bytes,
 						 &result);
+	s->channel->is_misplaced |= status && replica_session_is_misplaced(s->replica);
 	s->info.commands++;
 	s->info.errors += status != 0;
 	command_reply(c, status, answer_bytes, result);
@@ -348,6 +346,7 @@ static void sender_main(void *arg)
 
 void channel_server_serve(struct channel_server *ch, unsigned lane_index, struct link *link)
 {
+	assert(rt_may_change(ch->shard->rt));
 	assert(lane_index < CHANNEL_LANES && !ch->lanes[lane_index].is_served);
 	struct lane *lane = &ch->lanes[lane_index];
 	if (ch->is_broken)
@@ -387,6 +386,7 @@ struct channel_server *channel_server_new(struct replica_server *server, const s
 		ch->lanes[i].echo.done = echo_sent;
 		group_init(&ch->lanes[i].sending);
 	}
+	RT_CLAIM(ch->shard->rt);
 	if (ch->shard->channel_count++ == 0)
 		ch->shard->payloads = rt_bufpool_new(ch->shard->rt, budget_bytes(ch));
 	return ch;
@@ -399,6 +399,7 @@ struct rt *channel_server_reactor(const struct channel_server *ch)
 
 void channel_server_free(struct channel_server *ch)
 {
+	RT_VISIT(ch->shard->rt);
 	group_wait(&ch->unfreed);
 	assert(ch->commands == 0 && ch->cost_bytes == 0);
 	if (--ch->shard->channel_count == 0)

@@ -37,6 +37,7 @@ struct rt *replica_door_reactor(const struct replica_door *door)
 
 void replica_door_free(struct replica_door *d)
 {
+	RT_CLAIM(pool_reactor(d->pool));
 	assert(d->copies.count == 0);
 	htab_free(&d->copies);
 	free(d->off_ids);
@@ -87,6 +88,7 @@ static struct copy *copy_get(struct replica_door *d, const struct uuid *volume_i
 
 struct replica *replica_local_new(struct replica_door *d, const struct uuid *volume_id)
 {
+	RT_CLAIM(pool_reactor(d->pool));
 	struct local *l = mem_zalloc(sizeof(*l));
 	l->copy = copy_get(d, volume_id);
 	l->copy->replicas++;
@@ -107,6 +109,7 @@ static int volumes_delete(struct pool *pool, const struct uuid *volume_id)
 /* A session counts even while there is no volume: its request to create one may still be on its way. */
 int replica_local_delete(struct replica_door *d, const struct uuid *volume_id)
 {
+	RT_VISIT(pool_reactor(d->pool));
 	const struct copy *c = copy_find(d, volume_id);
 	return c && c->current ? OXE_BUSY : volumes_delete(d->pool, volume_id);
 }

@@ -21,7 +21,7 @@ struct replica_session {
 	struct replica *replica; /* NULL: never opened, or evicted */
 	struct fmutex opening;
 	struct rt_group under_way; /* of the replica */
-	bool is_closing;
+	bool is_closing, is_misplaced;
 	struct waitq closed;
 	uint64_t size_bytes;
 	uint64_t intents_number; /* the newest set, */
@@ -600,9 +600,9 @@ static uint16_t open(struct asked *a, const struct verb *v)
 	fmutex_lock(&s->opening);
 	while (s->is_closing)
 		waitq_wait(&s->closed);
-	/* A pool that came after the session may be on another reactor. The primary then connects anew. */
-	if (!s->replica && replica_server_reactor(s->server, &s->pool_id) == s->shard->rt)
+	if (!s->replica)
 		s->replica = s->server->replica_new(s->server, &s->pool_id, &s->volume_id);
+	s->is_misplaced = !s->replica && replica_server_reactor(s->server, &s->pool_id) != s->shard->rt;
 	uint16_t status = s->replica ? run(a, v) : replica_wire_status_of(OXE_NOTREADY);
 	fmutex_unlock(&s->opening);
 	return status;
@@ -611,6 +611,7 @@ static uint16_t open(struct asked *a, const struct verb *v)
 uint16_t replica_session_command(struct replica_session *s, const struct nvme_sqe *sqe, void *data,
 				 uint32_t data_bytes, uint32_t *answer_bytes, uint64_t *result)
 {
+	RT_VISIT(s->shard->rt);
 	const struct verb *v = &verbs[sqe->opcode];
 	struct asked a = {
 		.session = s, .sqe = sqe, .wire = (const void *)sqe, .data = data, .data_bytes = data_bytes};
@@ -622,21 +623,33 @@ uint16_t replica_session_command(struct replica_session *s, const struct nvme_sq
 	return status;
 }
 
+struct replica_session *replica_session_new_in(struct replica_server *server, struct replica_shard *shard,
+					       const struct uuid *pool_id, const struct uuid *volume_id)
+{
+	RT_CLAIM(shard->rt);
+	struct replica_session *s = mem_zalloc(sizeof(*s));
+	s->server = server;
+	s->pool_id = *pool_id;
+	s->volume_id = *volume_id;
+	fmutex_init(&s->opening);
+	group_init(&s->under_way);
+	waitq_init(&s->closed);
+	s->shard = shard;
+	list_add_tail(&s->shard->sessions, &s->link);
+	return s;
+}
+
 struct replica_session *replica_session_new(struct replica_server *server, const char *subnqn)
 {
 	struct uuid pool_id, volume_id;
 	if (nvme_nqn_to_copy(subnqn, &pool_id, &volume_id))
 		return NULL;
-	struct replica_session *s = mem_zalloc(sizeof(*s));
-	s->server = server;
-	s->pool_id = pool_id;
-	s->volume_id = volume_id;
-	fmutex_init(&s->opening);
-	group_init(&s->under_way);
-	waitq_init(&s->closed);
-	s->shard = replica_server_shard(server, &pool_id);
-	list_add_tail(&s->shard->sessions, &s->link);
-	return s;
+	return replica_session_new_in(server, replica_server_shard(server, &pool_id), &pool_id, &volume_id);
+}
+
+bool replica_session_is_misplaced(const struct replica_session *s)
+{
+	return s->is_misplaced;
 }
 
 /* Nothing begins on the replica any more; what is under way ends first. */
@@ -654,6 +667,7 @@ static void session_close(struct replica_session *s)
 
 void replica_session_end(struct replica_session *s)
 {
+	RT_VISIT(s->shard->rt);
 	while (s->is_closing)
 		waitq_wait(&s->closed);
 	if (s->replica)
@@ -670,6 +684,7 @@ struct rt *replica_session_reactor(const struct replica_session *s)
 
 uint64_t replica_session_size(const struct replica_session *s)
 {
+	RT_CLAIM(s->shard->rt);
 	return s->size_bytes;
 }
 
@@ -678,8 +693,11 @@ uint64_t replica_session_size(const struct replica_session *s)
 static struct replica *local_new(struct replica_server *server, const struct uuid *pool_id,
 				 const struct uuid *volume_id)
 {
+	struct rt *rt = fiber_move(rt_control(rt_current()));
 	struct replica_door *door = server->door_find(server->ctx, pool_id);
-	return door ? replica_local_new(door, volume_id) : NULL;
+	const bool is_here = door && replica_door_reactor(door) == rt;
+	fiber_move(rt); /* ahead of a replica_server_evict, which precedes the end of the door */
+	return is_here ? replica_local_new(door, volume_id) : NULL;
 }
 
 struct replica_server *replica_server_new(struct replica_door *(*door_find)(void *ctx,
@@ -720,26 +738,25 @@ void replica_server_free(struct replica_server *server)
 
 struct rt *replica_server_reactor(const struct replica_server *server, const struct uuid *pool_id)
 {
+	RT_VISIT(rt_control(rt_current()));
 	return server->reactor_find ? server->reactor_find(server->ctx, pool_id) : rt_current();
 }
 
 struct replica_shard *replica_server_shard(struct replica_server *server, const struct uuid *pool_id)
 {
 	struct rt *rt = replica_server_reactor(server, pool_id);
-	assert(rt_may_change(rt));
+	RT_CLAIM(rt);
 	server->shards[rt_index(rt)].rt = rt;
 	return &server->shards[rt_index(rt)];
 }
 
 /* One that holds a replica of the pool, or is just giving it back. */
-static struct replica_session *session_of_pool(struct replica_server *server, const struct uuid *pool_id)
+static struct replica_session *session_of_pool(struct replica_shard *shard, const struct uuid *pool_id)
 {
 	struct replica_session *s;
-	for (size_t i = 0; i < RT_REACTORS_MAX; i++) {
-		list_for_each (s, &server->shards[i].sessions, link)
-			if (uuid_equal(&s->pool_id, pool_id) && (s->replica || s->is_closing))
-				return s;
-	}
+	list_for_each (s, &shard->sessions, link)
+		if (uuid_equal(&s->pool_id, pool_id) && (s->replica || s->is_closing))
+			return s;
 	return NULL;
 }
 
@@ -747,10 +764,16 @@ static struct replica_session *session_of_pool(struct replica_server *server, co
 void replica_server_evict(struct replica_server *server, const struct uuid *pool_id)
 {
 	struct replica_session *s;
-	while ((s = session_of_pool(server, pool_id))) {
-		if (s->is_closing)
-			waitq_wait(&s->closed);
-		else
-			session_close(s);
+	for (struct replica_shard *shard = server->shards; shard < server->shards + RT_REACTORS_MAX;
+	     shard++) {
+		if (!shard->rt)
+			continue;
+		RT_VISIT(shard->rt);
+		while ((s = session_of_pool(shard, pool_id))) {
+			if (s->is_closing)
+				waitq_wait(&s->closed);
+			else
+				session_close(s);
+		}
 	}
 }

@@ -22,15 +22,19 @@ struct replica_server {
 	struct replica_door *(*door_find)(void *ctx, const struct uuid *pool_id);
 	struct rt *(*reactor_find)(void *ctx, const struct uuid *pool_id); /* NULL: the caller's */
 	void *ctx;
-	/* A copy that is here, not opened yet; NULL: its pool is not open. */
+	/* A copy that is here, not opened yet; NULL: its pool is not open on this reactor. May suspend. */
 	struct replica *(*replica_new)(struct replica_server *server, const struct uuid *pool_id,
 				       const struct uuid *volume_id);
 	uint64_t payload_budget_bytes;
 	struct replica_shard shards[RT_REACTORS_MAX];
 };
 
-/* Of the reactor that has this pool now. */
+/* Of the reactor that has this pool now. They suspend, except on the control reactor. */
 struct rt *replica_server_reactor(const struct replica_server *server, const struct uuid *pool_id);
 struct replica_shard *replica_server_shard(struct replica_server *server, const struct uuid *pool_id);
+struct replica_session *replica_session_new_in(struct replica_server *server, struct replica_shard *shard,
+					       const struct uuid *pool_id, const struct uuid *volume_id);
+/* Its last open failed because the pool came later, and is on another reactor. The primary has to connect again. */
+bool replica_session_is_misplaced(const struct replica_session *s);
 
 #endif

@@ -62,6 +62,7 @@ static void worker_main(void *arg)
 
 int replica_shutdown(struct pool *pool, const struct uuid *boot_id)
 {
+	RT_VISIT(pool_reactor(pool));
 	struct shutdown s = {.pool = pool, .boot_id = boot_id};
 	volume_walk_any(pool, volume_collect, &s);
 	uint32_t workers = (uint32_t)u64_min(s.count, WORKERS_MAX);

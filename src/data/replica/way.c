@@ -83,7 +83,6 @@ static int way_leave(struct way *w, int err)
 	return err;
 }
 
-/* Callers on the control reactor go too, though they need not: they would overtake calls that are on their way. */
 static struct rt *behind_visit(const struct way *w)
 {
 	return w->pool_rt ? fiber_move(w->pool_rt) : NULL;
@@ -99,6 +98,7 @@ static void behind_return(struct rt *caller)
 #define THROUGH_CALL(r, call)                                                                                \
 	({                                                                                                   \
 		struct way *way_ = way_of(r);                                                                \
+		RT_VISIT(way_->ways->rt);                                                                    \
 		int err_ = way_enter(way_);                                                                  \
 		if (!err_) {                                                                                 \
 			struct replica *behind_ = way_->behind;                                              \
@@ -383,22 +383,9 @@ static void peer_change(struct way *w, const char *address)
 	free(before);
 }
 
-/* Look, until nothing suspended between looking and making: a door may go meanwhile. */
-static int way_find(struct way *w)
+/* On the control reactor, the only one that may change both the way and a pool of another reactor. */
+static int place_take(struct way *w, struct way_place place)
 {
-	struct way_place place;
-	for (;;) {
-		place = (struct way_place){0};
-		w->ways->look(w->ways->ctx, &w->base.pool_id, &place);
-		if (w->behind && !w->is_let_go && place_equal(&place, &w->place))
-			return 0;
-		if (w->behind || w->is_let_go)
-			behind_close(w);
-		else if (place.door && !rt_may_change(replica_door_reactor(place.door)))
-			fiber_move(rt_control(w->ways->rt)); /* the only one that may change both */
-		else
-			break;
-	}
 	w->place = place;
 	w->pool_rt = place.door ? replica_door_reactor(place.door) : NULL;
 	if (w->pool_rt == w->ways->rt)
@@ -411,6 +398,27 @@ static int way_find(struct way *w)
 	w->behind->on_lost_ctx = w;
 	w->base.is_local = w->behind->is_local;
 	return 0;
+}
+
+/* Look, until nothing suspended between looking and making: a door may go meanwhile. A retry that finds the same place claims no reactor. */
+static int way_find(struct way *w)
+{
+	for (;;) {
+		struct way_place place = {0};
+		const bool was_empty = !w->behind;
+		{
+			RT_VISIT(rt_control(w->ways->rt));
+			w->ways->look(w->ways->ctx, &w->base.pool_id, &place);
+			if (was_empty) {
+				RT_CLAIM(w->ways->rt);
+				if (!w->behind && !w->is_let_go)
+					return place_take(w, place);
+			}
+		}
+		if (w->behind && !w->is_let_go && place_equal(&place, &w->place))
+			return 0;
+		behind_close(w);
+	}
 }
 
 /* Thousands of handshakes at once would all time out on a busy node, and be tried again for ever. */
@@ -450,9 +458,8 @@ static int way_open(struct replica *r, uint64_t epoch, const struct uuid *engine
 {
 	struct way *w = way_of(r);
 	*out = (struct replica_state){0};
-	struct rt *caller = rt_current();
+	RT_VISIT(w->ways->rt);
 	int err = way_find(w);
-	fiber_move(caller);
 	if (!err)
 		err = w->peer ? open_in_turn(w, epoch, engine_id, out)
 			      : THROUGH(r, open, epoch, engine_id, out);
@@ -466,6 +473,7 @@ static int way_open(struct replica *r, uint64_t epoch, const struct uuid *engine
 static void way_abort(struct replica *r)
 {
 	struct way *w = way_of(r);
+	RT_CLAIM(w->ways->rt);
 	if (w->users > 0 && !w->pool_rt && w->behind->ops->abort)
 		w->behind->ops->abort(w->behind);
 }
@@ -473,6 +481,7 @@ static void way_abort(struct replica *r)
 static void way_close(struct replica *r)
 {
 	struct way *w = way_of(r);
+	RT_VISIT(w->ways->rt);
 	behind_close(w);
 	peer_change(w, "");
 	list_del(&w->link);
@@ -536,12 +545,14 @@ void ways_init(struct ways *w, struct rt *rt)
 
 void ways_fini(struct ways *w)
 {
+	RT_CLAIM(w->rt);
 	assert(list_empty(&w->all));
 	htab_free(&w->by_volume);
 }
 
 struct replica *way_new(struct ways *ways, const struct uuid *pool_id, const struct uuid *volume_id)
 {
+	RT_CLAIM(ways->rt);
 	struct way *w = mem_zalloc(sizeof(*w));
 	w->base = (struct replica){.ops = &way_ops, .pool_id = *pool_id, .volume_id = *volume_id};
 	w->ways = ways;
@@ -564,6 +575,7 @@ static struct way *way_through(const struct ways *ways, const struct replica_doo
 /* A way may be closed, and others come, while one is waited for: look from the start each time. */
 void ways_let_go(struct ways *ways, const struct replica_door *door)
 {
+	RT_VISIT(ways->rt);
 	struct way *w;
 	while ((w = way_through(ways, door))) {
 		w->holders++;
@@ -578,6 +590,7 @@ void ways_let_go(struct ways *ways, const struct replica_door *door)
 void way_status(const struct ways *ways, const struct uuid *pool_id, const struct uuid *volume_id,
 		struct way_status *out)
 {
+	RT_CLAIM(ways->rt);
 	*out = (struct way_status){0};
 	for (struct hnode *n = htab_first(&ways->by_volume, uuid_hash(volume_id)); n; n = htab_next(n)) {
 		const struct way *w = container_of(n, struct way, by_volume);

@@ -39,7 +39,7 @@ struct ways {
 	struct htab by_volume;
 	struct channel_peers channels; /* for remote_new to use */
 	struct rt *rt;
-	/* Neither suspends. */
+	/* Neither suspends. Both are called on the control reactor. */
 	void (*look)(void *ctx, const struct uuid *pool_id, struct way_place *out);
 	/* A copy behind an address; NULL: there can be none. */
 	struct replica *(*remote_new)(void *ctx, struct ways *ways, const char *address,

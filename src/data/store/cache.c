@@ -71,6 +71,7 @@ struct cache *cache_new(struct pool *pool, uint64_t limit_bytes)
 
 void pool_cache_share(struct pool *pool, struct cache_reserve *reserve)
 {
+	RT_CLAIM(pool->rt);
 	cache_quota_join(&pool->cache->quota, pool->rt, reserve);
 	checksums_cache_share(pool, reserve);
 }

@@ -469,6 +469,7 @@ static int check_still(struct check *c)
 int pool_check(struct pool *pool, void (*fn)(void *ctx, const struct pool_problem *p), void *ctx,
 	       struct pool_check_result *out)
 {
+	RT_VISIT(pool->rt);
 	struct check c = {.open = pool, .fn = fn, .ctx = ctx, .out = out};
 	int err = pool->options.read_only ? OXE_BUSY : check_newest(&c);
 	if (!err || pool->failed || pool->closing)

@@ -201,6 +201,7 @@ static int range_repair(struct vol *vol, const void *data, uint64_t offset_bytes
 
 int vol_repair(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
+	RT_VISIT(vol->pool->rt);
 	return range_repair(vol, data, offset_bytes, len_bytes, false);
 }
 
@@ -407,6 +408,7 @@ static int window_verify(struct vol *vol, struct pool_verify *v, uint8_t *buffer
 /* A counted handle would make deletions and reverts fail meanwhile. With pool->control they wait for this step instead. */
 int pool_verify_step(struct pool *pool, const struct uuid *id, struct pool_verify *v)
 {
+	RT_VISIT(pool->rt);
 	uint8_t *buffer = io_alloc(POOL_VERIFY_BLOCKS * POOL_BLOCK_BYTES);
 	if (!buffer)
 		return OXE_NOMEM;

@@ -204,6 +204,7 @@ int checksums_extend(struct pool *pool)
 
 int pool_checksums_enable(struct pool *pool)
 {
+	RT_VISIT(pool->rt);
 	if (pool->options.read_only)
 		return OXE_ROFS;
 	fmutex_lock(&pool->control);
@@ -218,6 +219,7 @@ int pool_checksums_enable(struct pool *pool)
 
 void pool_checksum_stats(const struct pool *pool, struct pool_checksum_stats *out)
 {
+	RT_CLAIM(pool->rt);
 	const struct checksums *cs = pool->checksums;
 	const uint64_t page_bytes = (uint64_t)CHECKSUM_PAGE_CLUSTERS * POOL_CLUSTER_BYTES;
 	const uint64_t size_bytes = pool->ident.size_bytes;

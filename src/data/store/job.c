@@ -350,6 +350,7 @@ void jobs_kick(struct jobs *j)
 
 int pool_jobs_wait(struct pool *pool)
 {
+	RT_VISIT(pool->rt);
 	struct jobs *j = pool->jobs;
 	while (j->started && !j->stopped && !pool->failed && (j->kicked || !j->idle))
 		waitq_wait(&j->changed);
@@ -381,6 +382,7 @@ static void copy_text(char *out, size_t size_bytes, const char *text)
 
 void pool_job_walk(const struct pool *pool, bool (*fn)(void *ctx, const struct pool_job *j), void *ctx)
 {
+	RT_CLAIM(pool->rt);
 	struct layer *l;
 	struct volume *v;
 	list_for_each (l, catalog_nameless(pool->catalog), nameless) {

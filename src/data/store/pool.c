@@ -260,10 +260,9 @@ static void log_opened(const struct pool *pool)
 
 int pool_open(struct rt_disk *disk, const struct pool_options *options, struct pool **out)
 {
+	RT_VISIT(rt_disk_reactor(disk));
 	struct pool *pool = pool_new(disk, options);
-	struct rt *caller = fiber_move(pool->rt); /* so that recovery pauses no other reactor */
 	int err = pool_recover(pool);
-	fiber_move(caller);
 	if (err) {
 		LOG_ERROR("pool.open_failed", "cannot open the pool", F_STR("path", rt_disk_info(disk)->path),
 			  F_ERR(err));
@@ -283,6 +282,7 @@ struct rt *pool_reactor(const struct pool *pool)
 
 int pool_close(struct pool *pool)
 {
+	RT_CLAIM(pool->rt);
 	int err = 0;
 	if (pool->open_handles > 0)
 		return OXE_BUSY;
@@ -320,6 +320,7 @@ static void write_stop_main(void *arg)
 
 int pool_shutdown(struct pool *pool)
 {
+	RT_VISIT(pool->rt);
 	struct write_stop stop = {.pool = pool};
 	if (pool->options.read_only)
 		return 0;
@@ -343,6 +344,7 @@ static bool disk_answers(struct rt_disk *disk, uint8_t *image)
 
 int pool_disk_check(struct pool *pool)
 {
+	RT_VISIT(pool->rt);
 	uint8_t *image = mem_alloc_aligned(RT_IO_ALIGN, SUPER_BYTES);
 	if (!pool->failed && !disk_answers(pool->disk, image))
 		pool_fail(pool, OXE_IO, "the disk fails all reads");
@@ -415,6 +417,7 @@ void pool_look_end(struct pool *look)
 
 int pool_grow(struct pool *pool)
 {
+	RT_VISIT(pool->rt);
 	if (pool->options.read_only)
 		return OXE_ROFS;
 	fmutex_lock(&pool->control);
@@ -435,6 +438,7 @@ int pool_grow(struct pool *pool)
 
 int pool_checkpoint(struct pool *pool)
 {
+	RT_VISIT(pool->rt);
 	return pool->options.read_only ? OXE_ROFS : checkpoint_wait(pool);
 }
 
@@ -445,19 +449,28 @@ const struct pool_ident *pool_ident(const struct pool *pool)
 	return &pool->ident;
 }
 
+uint64_t pool_generation(const struct pool *pool)
+{
+	RT_CLAIM(pool->rt);
+	return pool->ident.generation;
+}
+
 void pool_set_background_rate(struct pool *pool, uint64_t bytes_per_s)
 {
+	RT_CLAIM(pool->rt);
 	pool->options.background_bytes_per_s = bytes_per_s;
 	jobs_kick(pool->jobs);
 }
 
 bool pool_has_failed(const struct pool *pool)
 {
+	RT_CLAIM(pool->rt);
 	return pool->failed;
 }
 
 void pool_stats(const struct pool *pool, struct pool_stats *out)
 {
+	RT_CLAIM(pool->rt);
 	struct space_numbers n;
 	space_numbers(pool->space, &n);
 	n.metadata_clusters += table_clusters(&pool->table);

@@ -8,7 +8,7 @@
  *         layer       a sealed layer without one: waiting to be merged into its only child, or kept because it has several
  *
  *   who owns memory   the pool owns everything it hands out pointers to; `struct vol` is a counted handle (vol_close)
- *   which reactor     a pool and its handles belong to its disk's reactor (rt/reactors.h); every
+ *   which reactor     a pool and its handles belong to its disk's reactor, which calls claim or visit (rt/reactors.h); every
  *                     call here Suspends unless it says otherwise
  *   what is durable   a control call (create, delete, snapshot ...) that returned 0 survives power loss. Data: see vol_write
  *   idempotence       the caller chooses the id of what it makes. The same call again with the same id and the same facts is
@@ -95,7 +95,8 @@ OX_CHECKED int pool_grow(struct pool *pool);
 /* Write a checkpoint now, and wait for it. */
 OX_CHECKED int pool_checkpoint(struct pool *pool);
 /* Do not suspend. */
-const struct pool_ident *pool_ident(const struct pool *pool);
+const struct pool_ident *pool_ident(const struct pool *pool); /* id and name; the rest only under a claim */
+uint64_t pool_generation(const struct pool *pool);
 struct rt *pool_reactor(const struct pool *pool);
 void pool_set_background_rate(struct pool *pool, uint64_t bytes_per_s);
 

@@ -186,6 +186,7 @@ static int count_next(struct pool *pool, const struct uuid *snapshot_id, uint64_
 
 int snapshot_usage(struct pool *pool, const struct uuid *snapshot_id, struct snapshot_usage *out)
 {
+	RT_VISIT(pool->rt);
 	uint64_t leaf = 0;
 	bool over = false;
 	int err = 0;

@@ -29,6 +29,7 @@ static struct vol *vol_new(struct pool *pool, struct volume *v, struct layer *l)
 
 int vol_open(struct pool *pool, const struct uuid *id, struct vol **out)
 {
+	RT_CLAIM(pool->rt);
 	if (pool->failed)
 		return OXE_FAILED;
 	struct volume *v = catalog_volume_by_id(pool->catalog, id);
@@ -47,6 +48,7 @@ int vol_open(struct pool *pool, const struct uuid *id, struct vol **out)
 
 void vol_close(struct vol *vol)
 {
+	RT_VISIT(vol->pool->rt);
 	group_wait(&vol->calls);
 	readahead_forget(vol);
 	if (vol->volume)
@@ -59,6 +61,7 @@ void vol_close(struct vol *vol)
 
 const struct vol_info *vol_info(const struct vol *vol)
 {
+	RT_CLAIM(vol->pool->rt);
 	if (vol->volume) /* follows volume_grow */
 		((struct vol *)vol)->info.size_bytes = vol->volume->size_bytes;
 	return &vol->info;
@@ -347,6 +350,7 @@ static int read_bounced(struct vol *vol, uint8_t *data, uint64_t offset_bytes, u
 
 int vol_read(struct vol *vol, void *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
+	RT_VISIT(vol->pool->rt);
 	int err = vol_check(vol, offset_bytes, len_bytes, false);
 	if (err || len_bytes == 0)
 		return err;
@@ -368,6 +372,7 @@ int vol_read(struct vol *vol, void *data, uint64_t offset_bytes, uint64_t len_by
 
 int vol_flush(struct vol *vol)
 {
+	RT_VISIT(vol->pool->rt);
 	if (vol->pool->failed)
 		return OXE_FAILED;
 	if (vol_info(vol)->read_only)
@@ -504,6 +509,7 @@ static struct layer *ancestor(struct vol *vol, const struct uuid *id)
 int vol_extents(struct vol *vol, const struct uuid *since, uint64_t offset_bytes, uint64_t len_bytes,
 		struct vol_extent *extents, size_t max_extents, size_t *extent_count)
 {
+	RT_VISIT(vol->pool->rt);
 	struct extent_list list = {.items = extents, .max = max_extents};
 	int err = vol_check(vol, offset_bytes, len_bytes, false);
 	struct layer *base = since ? ancestor(vol, since) : NULL;
@@ -524,6 +530,7 @@ int vol_extents(struct vol *vol, const struct uuid *since, uint64_t offset_bytes
 
 int vol_unchanged_skip(struct vol *vol, const struct uuid *since, uint64_t *offset_bytes)
 {
+	RT_VISIT(vol->pool->rt);
 	int err = vol_check(vol, *offset_bytes, 0, false);
 	struct layer *base = ancestor(vol, since);
 	uint32_t next;

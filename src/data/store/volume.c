@@ -5,6 +5,7 @@
  * whether it has been done already: the same id with the same facts is success.
  */
 #include "base/log.h"
+#include "base/text.h"
 #include "data/store/flush.h"
 #include "data/store/job.h"
 #include "data/store/journal.h"
@@ -174,6 +175,7 @@ static int create_empty(struct pool *pool, const struct volume_spec *spec_in, ui
 
 int volume_create(struct pool *pool, const struct volume_spec *spec)
 {
+	RT_VISIT(pool->rt);
 	int err = pool_name_check(spec->name);
 	return err ? err : create_empty(pool, spec, 0);
 }
@@ -211,6 +213,7 @@ static int clone_locked(struct pool *pool, struct volume_spec *spec, const struc
 int volume_clone(struct pool *pool, const struct volume_spec *spec, const struct uuid *snapshot_id,
 		 bool full_copy)
 {
+	RT_VISIT(pool->rt);
 	int err = pool_name_check(spec->name);
 	return err ? err : volume_clone_any(pool, spec, snapshot_id, full_copy);
 }
@@ -268,6 +271,7 @@ static int key_store(struct pool *pool, const struct volume *v, const struct vol
 int volume_key_replace(struct pool *pool, const struct uuid *volume_id, const struct volume_key *was,
 		       const struct volume_key *key)
 {
+	RT_VISIT(pool->rt);
 	assert(volume_key_is_set(was) && volume_key_is_set(key));
 	int err = control_enter(pool);
 	if (err)
@@ -286,6 +290,7 @@ int volume_key_replace(struct pool *pool, const struct uuid *volume_id, const st
 
 int volume_flatten(struct pool *pool, const struct uuid *volume_id, bool start)
 {
+	RT_VISIT(pool->rt);
 	int err = control_enter(pool);
 	if (err)
 		return err;
@@ -303,6 +308,7 @@ int volume_flatten(struct pool *pool, const struct uuid *volume_id, bool start)
 
 int volume_grow(struct pool *pool, const struct uuid *volume_id, uint64_t size_bytes)
 {
+	RT_VISIT(pool->rt);
 	int err = control_enter(pool);
 	if (err)
 		return err;
@@ -346,12 +352,14 @@ int volume_shrink(struct pool *pool, const struct uuid *volume_id, uint64_t size
 
 int volume_rename(struct pool *pool, const struct uuid *volume_id, const char *name)
 {
+	RT_VISIT(pool->rt);
 	int err = pool_name_check(name);
 	return err ? err : volume_rename_any(pool, volume_id, name);
 }
 
 int volume_rename_any(struct pool *pool, const struct uuid *volume_id, const char *name)
 {
+	RT_VISIT(pool->rt);
 	int err = pool_any_name_check(name);
 	if (!err)
 		err = control_enter_whole(pool);
@@ -388,6 +396,7 @@ static int volume_delete_unless_open(struct pool *pool, const struct volume *v)
 
 int volume_delete(struct pool *pool, const struct uuid *volume_id)
 {
+	RT_VISIT(pool->rt);
 	int err = control_enter(pool);
 	if (err)
 		return err;
@@ -481,6 +490,7 @@ int layer_seal(struct pool *pool, const struct uuid *volume_id, const struct uui
 int snapshot_create(struct pool *pool, const struct uuid *volume_id, const struct uuid *snapshot_id,
 		    const char *name, uint64_t *pause_ns)
 {
+	RT_VISIT(pool->rt);
 	int err = pool_name_check(name);
 	return err ? err : layer_seal(pool, volume_id, snapshot_id, name, 0, pause_ns);
 }
@@ -499,6 +509,7 @@ static int layer_set_name(struct pool *pool, const struct layer *l, const char *
 
 int snapshot_delete(struct pool *pool, const struct uuid *snapshot_id)
 {
+	RT_VISIT(pool->rt);
 	int err = control_enter(pool);
 	if (err)
 		return err;
@@ -531,6 +542,7 @@ int layer_rename(struct pool *pool, const struct uuid *layer_id, const char *nam
 
 int snapshot_rename(struct pool *pool, const struct uuid *snapshot_id, const char *name)
 {
+	RT_VISIT(pool->rt);
 	int err = pool_name_check(name);
 	return err ? err : layer_rename(pool, snapshot_id, name);
 }
@@ -583,6 +595,7 @@ static int revert_to(struct pool *pool, struct volume *v, const struct layer *l,
 int volume_revert(struct pool *pool, const struct uuid *volume_id, const struct uuid *snapshot_id,
 		  const struct uuid *head_id)
 {
+	RT_VISIT(pool->rt);
 	int err = control_enter_whole(pool);
 	if (err)
 		return err;
@@ -745,6 +758,7 @@ static int note_set(struct pool *pool, const struct volume *v, enum pool_note_ki
 int pool_note_set(struct pool *pool, const struct uuid *volume_id, enum pool_note_kind kind, const void *data,
 		  uint32_t len_bytes)
 {
+	RT_VISIT(pool->rt);
 	static_assert((unsigned)POOL_NOTE_KINDS == NOTE_KINDS && POOL_NOTE_BYTES_MAX == NOTE_BYTES_MAX, "");
 	if ((unsigned)kind >= NOTE_KINDS || len_bytes > NOTE_BYTES_MAX)
 		return OXE_INVAL;
@@ -772,6 +786,7 @@ static void note_copy(struct page *page, void *data, uint32_t *len_bytes)
 int pool_note_get(struct pool *pool, const struct uuid *volume_id, enum pool_note_kind kind, void *data,
 		  uint32_t *len_bytes)
 {
+	RT_VISIT(pool->rt);
 	struct page *page;
 	if ((unsigned)kind >= NOTE_KINDS)
 		return OXE_INVAL;
@@ -877,6 +892,7 @@ static void snapshot_describe(const struct layer *l, struct snapshot_info *out)
 
 int volume_find(const struct pool *pool, const char *name, struct volume_info *out)
 {
+	RT_CLAIM(pool->rt);
 	struct volume *v = catalog_volume_by_name(pool->catalog, name);
 	if (!volume_is_shown(v))
 		return catalog_absent(pool->catalog);
@@ -886,6 +902,7 @@ int volume_find(const struct pool *pool, const char *name, struct volume_info *o
 
 int volume_get(const struct pool *pool, const struct uuid *id, struct volume_info *out)
 {
+	RT_CLAIM(pool->rt);
 	struct volume *v = catalog_volume_by_id(pool->catalog, id);
 	if (!volume_is_shown(v))
 		return catalog_absent(pool->catalog);
@@ -895,6 +912,7 @@ int volume_get(const struct pool *pool, const struct uuid *id, struct volume_inf
 
 int volume_get_any(const struct pool *pool, const struct uuid *id, struct volume_info *out)
 {
+	RT_CLAIM(pool->rt);
 	struct volume *v = catalog_volume_by_id(pool->catalog, id);
 	if (!v)
 		return catalog_absent(pool->catalog);
@@ -905,6 +923,7 @@ int volume_get_any(const struct pool *pool, const struct uuid *id, struct volume
 int snapshot_find(const struct pool *pool, const struct uuid *volume_id, const char *name,
 		  struct snapshot_info *out)
 {
+	RT_CLAIM(pool->rt);
 	struct volume *v = catalog_volume_by_id(pool->catalog, volume_id);
 	struct layer *l = v ? catalog_snapshot_by_name(pool->catalog, v, name) : NULL;
 	if (!is_shown(l))
@@ -915,6 +934,7 @@ int snapshot_find(const struct pool *pool, const struct uuid *volume_id, const c
 
 int layer_get_any(const struct pool *pool, const struct uuid *id, struct snapshot_info *out)
 {
+	RT_CLAIM(pool->rt);
 	struct layer *l = catalog_layer_by_id(pool->catalog, id);
 	if (!l || !l->named)
 		return catalog_absent(pool->catalog);
@@ -924,49 +944,67 @@ int layer_get_any(const struct pool *pool, const struct uuid *id, struct snapsho
 
 int snapshot_get(const struct pool *pool, const struct uuid *id, struct snapshot_info *out)
 {
+	RT_CLAIM(pool->rt);
 	return is_shown(catalog_layer_by_id(pool->catalog, id)) ? layer_get_any(pool, id, out)
 								: catalog_absent(pool->catalog);
 }
 
+/* `fn` gets copies, so that the pool's reactor does not wait for it. */
+static void volumes_walk(const struct pool *pool, bool with_hidden,
+			 bool (*fn)(void *ctx, const struct volume_info *v), void *ctx)
+{
+	struct text copies = {0};
+	{
+		RT_CLAIM(pool->rt);
+		struct volume *v;
+		if (!with_hidden && !catalog_volume_count(pool->catalog))
+			return;
+		list_for_each (v, catalog_volumes(pool->catalog), age) {
+			struct volume_info info;
+			if (!with_hidden && !volume_is_shown(v))
+				continue;
+			volume_describe(v, &info);
+			text_add_bytes(&copies, &info, sizeof(info));
+		}
+	}
+	const struct volume_info *infos = (const void *)copies.data;
+	for (size_t i = 0; i < copies.len_bytes / sizeof(*infos) && fn(ctx, &infos[i]); i++)
+		;
+	text_free(&copies);
+}
+
 void volume_walk(const struct pool *pool, bool (*fn)(void *ctx, const struct volume_info *v), void *ctx)
 {
-	struct volume *v;
-	list_for_each (v, catalog_volumes(pool->catalog), age) {
-		struct volume_info info;
-		if (!volume_is_shown(v))
-			continue;
-		volume_describe(v, &info);
-		if (!fn(ctx, &info))
-			return;
-	}
+	volumes_walk(pool, false, fn, ctx);
 }
 
 void volume_walk_any(const struct pool *pool, bool (*fn)(void *ctx, const struct volume_info *v), void *ctx)
 {
-	struct volume *v;
-	list_for_each (v, catalog_volumes(pool->catalog), age) {
-		struct volume_info info;
-		volume_describe(v, &info);
-		if (!fn(ctx, &info))
-			return;
-	}
+	volumes_walk(pool, true, fn, ctx);
 }
 
 void snapshot_walk(const struct pool *pool, const struct uuid *volume_id,
 		   bool (*fn)(void *ctx, const struct snapshot_info *s), void *ctx)
 {
-	struct volume *v = catalog_volume_by_id(pool->catalog, volume_id);
-	struct layer *l;
-	if (!v)
-		return;
-	list_for_each (l, &v->layers, in_volume) {
-		struct snapshot_info info;
-		if (!is_shown(l))
-			continue;
-		snapshot_describe(l, &info);
-		if (!fn(ctx, &info))
+	struct text copies = {0};
+	{
+		RT_CLAIM(pool->rt);
+		struct volume *v = catalog_volume_by_id(pool->catalog, volume_id);
+		struct layer *l;
+		if (!v)
 			return;
+		list_for_each (l, &v->layers, in_volume) {
+			struct snapshot_info info;
+			if (!is_shown(l))
+				continue;
+			snapshot_describe(l, &info);
+			text_add_bytes(&copies, &info, sizeof(info));
+		}
 	}
+	const struct snapshot_info *infos = (const void *)copies.data;
+	for (size_t i = 0; i < copies.len_bytes / sizeof(*infos) && fn(ctx, &infos[i]); i++)
+		;
+	text_free(&copies);
 }
 
 /* The named layers of the chain from the head down; NULL if something of it is lost. */
@@ -993,6 +1031,7 @@ static const struct layer **chain_of(const struct volume *v, uint32_t *count)
 int volume_chain(const struct pool *pool, const struct uuid *volume_id,
 		 bool (*fn)(void *ctx, const struct layer_info *l), void *ctx)
 {
+	RT_CLAIM(pool->rt);
 	struct volume *v = catalog_volume_by_id(pool->catalog, volume_id);
 	uint32_t count;
 	if (!v)

@@ -648,6 +648,7 @@ static int write_all(struct vol *vol, const uint8_t *data, uint64_t offset_bytes
 
 int vol_write(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t len_bytes, unsigned flags)
 {
+	RT_VISIT(vol->pool->rt);
 	int err = vol_check(vol, offset_bytes, len_bytes, true);
 	if (err || len_bytes == 0)
 		return err;

@@ -207,6 +207,7 @@ static int zero_with_edges(struct vol *vol, uint64_t offset_bytes, uint64_t len_
 
 int vol_zero(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, unsigned flags)
 {
+	RT_VISIT(vol->pool->rt);
 	int err = vol_check(vol, offset_bytes, len_bytes, true);
 	if (err || len_bytes == 0)
 		return err;
@@ -223,6 +224,7 @@ int vol_zero(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, unsigne
 
 int vol_trim(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes)
 {
+	RT_VISIT(vol->pool->rt);
 	uint64_t start, end;
 	int err = vol_check(vol, offset_bytes, len_bytes, true);
 	if (err)
@@ -262,6 +264,7 @@ int blocks_lose(struct pool *pool, struct layer *layer, uint32_t index, uint16_t
 
 int vol_lose(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes)
 {
+	RT_VISIT(vol->pool->rt);
 	int err = vol_check(vol, offset_bytes, len_bytes, true);
 	if (!err && !u64_is_aligned(offset_bytes | len_bytes, POOL_BLOCK_BYTES))
 		err = OXE_ALIGN;

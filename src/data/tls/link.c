@@ -7,6 +7,8 @@
  */
 #include "data/tls/link.h"
 
+#include "rt/reactors.h"
+
 #define SLOWEST_BYTES_PER_S 17476ull   /* a MiB a minute: slower peers hold memory others wait for */
 #define DIRECT_MIN_BYTES    (16 * KiB) /* a rest of a payload worth a receive of its own */
 #define SEND_PATIENCE	    4
@@ -70,6 +72,8 @@ void link_fini(struct link *l)
 
 void link_move(struct link *l, struct rt *to)
 {
+	RT_CLAIM(l->rt);
+	RT_CLAIM(to);
 	timer_cancel(l->rt, &l->timer);
 	l->rt = to;
 	link_deadline(l, l->overall_deadline_ns);

@@ -7,7 +7,6 @@
 #include "control/api/http/http_server.h"
 
 #include "base/log.h"
-#include "control/api/api_pace.h"
 #include "control/api/guard.h"
 #include "control/api/http/console_files.h"
 #include "control/api/http/http_socket.h"
@@ -110,10 +109,7 @@ static void request_fiber(void *arg)
 					    .body_len_bytes = r->body.len_bytes,
 					    .request_id = r->request_id,
 					    .last_event_id = r->last_event_id};
-	struct pace *pace = api_pace(r->server->api);
-	pace_turn(pace);
 	api_handle(r->server->api, &request, &r->reply);
-	pace_pay(pace);
 	r->stream = r->reply.stream;
 	r->reply.stream = NULL;
 	r->state = REQUEST_DONE;

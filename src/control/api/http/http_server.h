@@ -12,7 +12,7 @@
  *                     all others are refused by the server thread, whatever they ask for, and the reactor never hears of them
  *   the console       its files are served over TCP alone, to anybody. On the unix socket a browser would be an administrator without a login
  *   limits            256 connections a server thread (the next is closed at once), 64 of one address; 30 s of silence on one; 20 s for a whole
- *                     request; bodies as in api.h, and 64 MiB of them at once; on the reactor as api_pace.h has it
+ *                     request; bodies as in api.h, and 64 MiB of them at once
  *   who yields        these threads run with a lower priority than the reactor
  *   errors            OXE_BUSY: another process listens there
  */

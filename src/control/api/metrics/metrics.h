@@ -134,9 +134,10 @@
 	X(NBD_REFUSED, "oxbow_nbd_refused_total", COUNTER, "Connections refused because of the connection limit.") \
 	X(NBD_DROPPED, "oxbow_nbd_dropped_total", COUNTER, "Connections dropped for a protocol violation or a timeout.") \
 	X(NBD_REQUESTS, "oxbow_nbd_requests_total", COUNTER, "Requests received.") \
-	X(REACTOR_CPU, "oxbow_reactor_cpu_seconds_total", COUNTER, "CPU time of a reactor's thread. Reactor 0 runs the control plane, and with --reactors 1 everything.") \
-	X(REACTOR_PAUSED, "oxbow_reactor_paused_seconds_total", COUNTER, "Time for which a data reactor had work, and waited for the control plane.") \
-	X(REACTOR_TURNS, "oxbow_reactor_turns_total", COUNTER, "Turns of a reactor's event loop. Each turn of reactor 0 pauses the others.") \
+	X(REACTOR_CPU, "oxbow_reactor_cpu_seconds_total", COUNTER, "CPU time of a reactor's thread. Reactor 0 runs the control plane.") \
+	X(REACTOR_PAUSED, "oxbow_reactor_paused_seconds_total", COUNTER, "Time for which a data reactor had work, and waited for a claim of the control plane to end.") \
+	X(REACTOR_CLAIMS, "oxbow_reactor_claims_total", COUNTER, "Times that the control plane stopped a data reactor briefly, to read or change something of it.") \
+	X(REACTOR_TURNS, "oxbow_reactor_turns_total", COUNTER, "Turns of a reactor's event loop.") \
 	X(RESOURCE_USED, "oxbow_resource_used", GAUGE, "Connections, running requests, bytes of payload, volumes or replicas of this kind.") \
 	X(RESOURCE_LIMIT, "oxbow_resource_limit", GAUGE, "Their limit, fitted at start to the descriptors and memory of the process.") \
 	X(RESOURCE_HITS, "oxbow_resource_limit_hits_total", COUNTER, "Connections refused, or requests delayed, by that limit.") \

@@ -113,6 +113,7 @@ static void reactors_add(struct node *n, struct metrics *m)
 			   (double)s.cpu_ns / NS_PER_S);
 		metric_add(m, METRIC_REACTOR_PAUSED, LABELS(m, {"reactor", number}),
 			   (double)s.paused_ns / NS_PER_S);
+		metric_add(m, METRIC_REACTOR_CLAIMS, LABELS(m, {"reactor", number}), (double)s.claims);
 		metric_add(m, METRIC_REACTOR_TURNS, LABELS(m, {"reactor", number}), (double)s.turns);
 	}
 }
@@ -356,7 +357,7 @@ static void exports_add(struct collect *c)
 {
 	uint64_t place = 0;
 	while (node_exports_go_on(c->node, &place, export_add, c))
-		pace_turn(&c->api->pace);
+		fiber_yield();
 }
 
 /* ---- who is connected ------------------------------------------------------------------------------------------------------------- */

@@ -20,7 +20,7 @@ volume_mirrored_sources = files(
   'mirrored_start.c',
   'mirrored_verify.c',
   'mirrored_wish.c',
-  'mirrored_witness.c',
+  'mirrored_callbacks.c',
   'node_mirror.c',
   'node_mirrored.c',
   'node_salvage.c',

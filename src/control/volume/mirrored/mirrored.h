@@ -121,6 +121,7 @@ struct mirrored {
 	char name[POOL_NAME_MAX + 1]; /* under which it is served */
 	struct mirror *mirror;	      /* NULL: no engine runs here */
 	struct rt *rt;		      /* of that engine, or of the last; NULL: there never was one */
+	_Atomic bool is_known_to_differ, is_recovering, is_change_posted; /* mirrored_callbacks.c */
 	bool has_no_replicas; /* the last search for its data key found none, and every recorded pool answered */
 	bool was_served;      /* by any engine since the daemon started */
 	bool had_engine;      /* somewhere, before the present one */
@@ -162,7 +163,8 @@ struct mirrored {
 };
 
 struct node_mirrors {
-	struct list list; /* of struct mirrored */
+	struct published_pools *pools[RT_REACTORS_MAX]; /* each reactor's pointer to the same table */
+	struct list list;				/* of struct mirrored */
 	struct htab by_id;
 	struct list start_line;
 	uint32_t starts;	 /* of engines, under way */
@@ -380,18 +382,18 @@ bool mirrored_verify_describe(const struct mirrored *v, struct node_condition *o
 
 /* ---- mirrored_space.c ------------------------------------------------------------------------------------------------ */
 
-/* For struct mirror_options. */
-void mirrored_pool_space(void *node, const struct uuid *pool_id, struct mirror_pool_space *out);
-bool mirrored_others_recover_in(void *node, const struct uuid *pool_id, const struct uuid *volume_id);
 /* Has this in-sync replica refused a client's write for lack of space in the last seconds? */
 bool mirrored_has_just_refused(const struct node *n, const struct mirror_copy_status *c);
 /* Updates used_bytes and full_pool_id in the record. False: there was no need, and it did not suspend. */
 bool mirrored_usage_record(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s);
 
-/* ---- mirrored_witness.c: for struct mirror_options ------------------------------------------------------------------- */
+/* ---- mirrored_callbacks.c: for struct mirror_options ------------------------------------------------------------------- */
 
-size_t mirrored_pools_list(void *node, struct uuid **out);
-bool mirrored_is_own_keepsake(void *node, const struct keepsake *kept);
+size_t mirrored_pools_list(void *keeper, struct uuid **out);
+void mirrored_callbacks_set(struct mirrored *v, struct mirror_options *o);
+/* After a change of the records: makes what engines may ask about the pools, or about this volume, known to the data reactors. */
+void mirrored_pools_publish(struct node *n);
+void mirrored_publish(struct mirrored *v);
 
 /* ---- mirrored_key.c. The steps need v->lock, and only they suspend ---------------------------------------------------- */
 

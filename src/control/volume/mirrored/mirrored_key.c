@@ -61,7 +61,7 @@ static bool replica_key_find(struct mirrored *v, const struct fact_volume *f, st
 		may_exist |= err ? i < view.count : state->exists;
 		/* The restore undid a move of this replica too, so any pool may have it. */
 		if (!err && !state->exists && !all)
-			all_count = mirrored_pools_list(n, &all);
+			all_count = mirrored_pools_list(v, &all);
 		if (err || keepsake_decode(state->keepsake, state->keepsake_bytes, kept) ||
 		    !uuid_equal(&kept->view.volume_id, &v->id) || kept_key_decode(kept, out))
 			continue;

@@ -13,7 +13,6 @@
 #define WAIT_NS	    (10 * NS_PER_S)
 #define POLL_MAX_NS (50 * NS_PER_MS)
 
-/* On the engine's reactor, so it changes nothing that other volumes share. */
 bool mirrored_lease_accepts(const struct node *n, const struct keepsake *kept)
 {
 	struct mirrored *v = mirrored_find(n, &kept->view.volume_id);

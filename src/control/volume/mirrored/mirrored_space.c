@@ -1,48 +1,15 @@
 /*
- * mirrored_space.c: what a volume's primary knows about space. It tells the engine how full the pools are, and records for the manager how
+ * mirrored_space.c: what a volume's primary knows about space. It records for the manager how
  * much a replica holds and which replica's pool refuses writes.
  */
 #include "control/volume/mirrored/mirrored.h"
 
 #include "control/context/node_impl.h"
 
-#define LOW_PARTS      8	      /* a pool is low when less than this part of it is free */
 #define USED_PARTS     8	      /* usage is recorded when it has changed by this part, */
 #define USED_MIN_BYTES (8 * MiB)      /* and by at least this much */
 #define FULL_NS	       (5 * NS_PER_S) /* after a refused write; from then on the pool's record decides */
 #define RETRY_NS       NS_PER_S
-
-void mirrored_pool_space(void *node, const struct uuid *pool_id, struct mirror_pool_space *out)
-{
-	const struct node *n = node;
-	const struct fact_pool *p = facts_pool(&n->meta->facts, pool_id);
-	if (!p || !p->size_bytes)
-		return;
-	/* The record may understate the free space, and must not veto a rebuild that would fit. */
-	*out = (struct mirror_pool_space){.free_bytes = p->free_bytes + p->size_bytes / FACT_FREE_PARTS,
-					  .is_low = p->free_bytes < p->size_bytes / LOW_PARTS,
-					  .is_full = p->is_full};
-}
-
-bool mirrored_others_recover_in(void *node, const struct uuid *pool_id, const struct uuid *volume_id)
-{
-	const struct node *n = node;
-	const struct fact_load *load = facts_load(&n->meta->facts, pool_id);
-	const struct fact_use *use;
-	if (!load)
-		return false;
-	list_for_each (use, &load->uses, link) {
-		const struct fact_view *view = facts_view(&n->meta->facts, &use->volume->id);
-		bool is_there = false, recovers = false;
-		for (uint32_t i = 0; view && i < view->count; i++) {
-			is_there |= uuid_equal(&view->pools[i], pool_id);
-			recovers |= view->roles[i] != VIEW_MEMBER;
-		}
-		if (is_there && recovers && !uuid_equal(&view->volume_id, volume_id))
-			return true;
-	}
-	return false;
-}
 
 bool mirrored_has_just_refused(const struct node *n, const struct mirror_copy_status *c)
 {

@@ -256,6 +256,7 @@ static void scrub_begin(struct mirrored *v)
 	/* Without the metastore no replica can be removed, and the result would expire. */
 	if (!y->is_requested && (v->node->mirrors->verifying >= SCRUBS_MAX || !node_meta_is_usable(v->node)))
 		return;
+	RT_CLAIM(v->rt); /* a short scrub could end before its start is noted */
 	mirror_scrub_status(v->mirror, &scrub);
 	if (scrub.is_running) { /* it began too early to count. control/scrub resumes it */
 		mirror_scrub_stop(v->mirror);

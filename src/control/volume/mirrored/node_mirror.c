@@ -57,14 +57,6 @@ static const char *pool_call(const struct node *n, const struct uuid *pool_id, c
 	return text;
 }
 
-/* ---- where copies are ---------------------------------------------------------------------------------------------------- */
-
-static struct replica *copy_find(void *ctx, const struct uuid *pool_id, const struct uuid *volume_id)
-{
-	struct node *n = ctx;
-	return pool_way_new(n, mirrored_find(n, volume_id)->rt, pool_id, volume_id);
-}
-
 /* ---- the engine's notes ------------------------------------------------------------------------------------------------- */
 
 static struct node *node_of(struct engine_notes *notes)
@@ -214,42 +206,6 @@ bool mirrored_record_keep(struct mirrored *v, const struct fact_volume *f)
 	return true;
 }
 
-static bool accepts_keepsake(void *node, const struct keepsake *kept)
-{
-	return mirrored_accepts_keepsake(node, kept) && mirrored_lease_accepts(node, kept);
-}
-
-static void engine_changed(void *ctx, const struct uuid *volume_id)
-{
-	struct mirrored *v = mirrored_find(ctx, volume_id);
-	if (v)
-		mirrored_poke(v);
-}
-
-/* A home that has not heard of the next one would take the volume back, again and again. That one wrote the view after it was named: who has heard of
- * all that came before the view knows. */
-static bool may_claim(void *ctx, const struct uuid *volume_id, uint64_t view_revision)
-{
-	const struct node *n = ctx;
-	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
-	return n->meta->revision >= view_revision && f && uuid_equal(&f->home_id, &n->id);
-}
-
-static bool is_shut_down(void *ctx, const struct uuid *pool_id)
-{
-	const struct node *n = ctx;
-	const struct fact_pool *pool = facts_pool(&n->meta->facts, pool_id);
-	const struct fact_node *node = pool ? facts_node(&n->meta->facts, &pool->node_id) : NULL;
-	return node && node->is_restarting && !n->options.replaces_soon;
-}
-
-/* The record is that of control/scrub. */
-static bool is_known_to_differ(void *ctx, const struct uuid *volume_id)
-{
-	const struct document *d = document_find_id(node_facts(ctx), DOCUMENT_SCRUB, volume_id);
-	return d && document_u64(d->value, "differing_bytes");
-}
-
 /* Beside its local replica's pool, where calls cost least, unless that reactor has many more engines than another. */
 static struct rt *engine_reactor_choose(const struct mirrored *v, const struct fact_volume *f)
 {
@@ -271,27 +227,17 @@ int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f, struct 
 {
 	struct node *n = v->node;
 	v->rt = engine_reactor_choose(v, f);
-	const struct mirror_options options = {.volume_id = v->id,
-					       .views = &n->meta->views.store,
-					       .replica_new = copy_find,
-					       .ctx = n,
-					       .changed = engine_changed,
-					       .may_claim = may_claim,
-					       .pool_space = mirrored_pool_space,
-					       .others_recover_in = mirrored_others_recover_in,
-					       .is_shut_down = is_shut_down,
-					       .is_known_to_differ = is_known_to_differ,
-					       .queues = n->mirrors->queues[rt_index(v->rt)],
-					       .pools_list = mirrored_pools_list,
-					       .is_own_keepsake = mirrored_is_own_keepsake,
-					       .accepts_keepsake = accepts_keepsake,
-					       .origin_layer_id = f->origin_layer_id,
-					       .flatten = f->is_flat,
-					       .estimates_fills = true,
-					       .expects_checksums = !n->options.no_checksums,
-					       .grace_ns = n->options.copy_grace_ns,
-					       .ping_timeout_ns = n->options.copy_timeout_ns,
-					       .fill_bytes_per_s = n->pools->background_bytes_per_s};
+	struct mirror_options options = {.volume_id = v->id,
+					 .views = &n->meta->views.store,
+					 .queues = n->mirrors->queues[rt_index(v->rt)],
+					 .origin_layer_id = f->origin_layer_id,
+					 .flatten = f->is_flat,
+					 .estimates_fills = true,
+					 .expects_checksums = !n->options.no_checksums,
+					 .grace_ns = n->options.copy_grace_ns,
+					 .ping_timeout_ns = n->options.copy_timeout_ns,
+					 .fill_bytes_per_s = n->pools->background_bytes_per_s};
+	mirrored_callbacks_set(v, &options);
 	memcpy(v->name, f->name, sizeof(v->name));
 	v->key = (struct mirrored_key){.key = f->key, .created_wall_ns = f->created_wall_ns};
 	*out = (struct engine_mirror_options){
@@ -802,6 +748,10 @@ void mirrored_look(struct node *n)
 {
 	const struct fact_volume *f;
 	n->mirrors->changes_seen = n->meta->facts.changes;
+	struct mirrored *v;
+	mirrored_pools_publish(n);
+	list_for_each (v, &n->mirrors->list, link)
+		mirrored_publish(v);
 	keepers_poke(n);
 	views_rewrite(n);
 	list_for_each (f, &n->meta->facts.volumes, link)
@@ -815,8 +765,13 @@ void mirrored_hear(struct node *n, const char *key)
 	enum fact_scope scope = fact_scope(key, &id);
 	uint64_t seen = n->mirrors->changes_seen;
 	n->mirrors->changes_seen = n->meta->facts.changes;
+	const bool is_scrub = strncmp(key, "scrub/", 6) == 0 && uuid_parse(key + 6, &id) == 0;
+	struct mirrored *v = is_scrub || scope == FACT_OF_VOLUME ? mirrored_find(n, &id) : NULL;
+	if (v)
+		mirrored_publish(v);
 	if (scope == FACT_OF_NOBODY)
 		return;
+	mirrored_pools_publish(n);
 	if (scope == FACT_OF_ALL) {
 		/* A pool's node records the usage of its volumes when the pool's free space changes. */
 		if (strncmp(key, "pool/", 5) == 0 && uuid_parse(key + 5, &id) == 0 && pool_by_id(n, &id))
@@ -827,7 +782,6 @@ void mirrored_hear(struct node *n, const char *key)
 		return;
 	}
 	const struct fact_volume *f = facts_volume(&n->meta->facts, &id);
-	struct mirrored *v = mirrored_find(n, &id);
 	if (v)
 		mirrored_poke(v);
 	else if (f)
@@ -848,5 +802,6 @@ void mirrored_init(struct node *n)
 void mirrored_fini(struct node *n)
 {
 	htab_free(&n->mirrors->by_id);
+	free(n->mirrors->pools[0]);
 	free(n->mirrors);
 }

@@ -17,6 +17,7 @@
 
 int nbd_drop(struct nbd_conn *c, const char *because)
 {
+	RT_CLAIM(c->link.rt);
 	if (!c->dropped_because)
 		c->dropped_because = because;
 	return OXE_PROTO;
@@ -24,6 +25,7 @@ int nbd_drop(struct nbd_conn *c, const char *because)
 
 void nbd_conn_break(struct nbd_conn *c)
 {
+	RT_CLAIM(c->link.rt);
 	c->is_broken = true;
 	if (c->engine)
 		engine_abandon(c->engine);
@@ -102,6 +104,7 @@ static void conn_run(void *arg)
 		fiber_move(c->shard->rt);
 		nbd_transmission(c);
 		fiber_move(server->rt);
+		link_move(&c->link, server->rt);
 	}
 	conn_free(c);
 	group_done(&server->fibers);

@@ -239,8 +239,6 @@ uint16_t nvmf_admin_run(struct nvmf_request *r)
 		return run_set_features(r);
 	case NVME_ADMIN_GET_FEATURES:
 		return run_get_features(r);
-	case NVME_ADMIN_KEEP_ALIVE:
-		return 0; /* any command is heard */
 	case NVME_ADMIN_ABORT:
 		return is_discovery ? REFUSED(NVME_STATUS_INVALID_OPCODE) : run_abort(r);
 	default:

@@ -135,7 +135,12 @@ enum nvmf_event {
 
 struct nvmf_conn;
 
+/*
+ * A controller's queues, the admin queue too, run on the reactor of its volume, so neither I/O nor Keep Alive needs the control reactor.
+ * Other commands visit that, and claim `rt`. So does whatever else touches a queue, the timer, the counters or the requests for events.
+ */
 struct nvmf_controller {
+	struct rt *rt; /* the control reactor while it has no volume here */
 	struct list link_in_server, link_in_subsystem;
 	struct hnode by_name;
 	struct nvmf_server *server;
@@ -159,12 +164,13 @@ struct nvmf_controller {
 	uint32_t conn_count;			       /* which hold it; the last one frees it */
 	uint16_t queues_granted;		       /* I/O queues that Set Features offers */
 	bool is_ending;
-	bool is_upgraded; /* a connection of it has left NVMe */
+	_Atomic bool is_upgraded; /* a connection of it has left NVMe */
 	uint32_t cc, csts;
 
 	uint32_t kato_ms; /* 0: none */
 	struct rt_timer keep_alive;
-	bool was_heard; /* since the timer was armed */
+	bool was_heard;	  /* since the timer was armed */
+	bool has_expired; /* no command begins any more */
 
 	uint32_t events_wanted;		  /* feature 0Bh */
 	struct list event_requests;	  /* waiting */
@@ -229,7 +235,7 @@ struct nvmf_tls_peer {
 struct nvmf_conn {
 	struct nvmf_server *server;
 	struct shard *shard; /* of the reactor that it runs on */
-	struct list link_in_server;
+	struct list link_in_server, link_in_shard;
 	struct listener_guest
 		guest; /* until it has a volume, or a copy: who only asks for the list stays one */
 	struct link link;
@@ -254,13 +260,15 @@ struct nvmf_conn {
 	struct fmutex memory_turn;
 	struct delay delays[DELAY_LIMITS];
 	struct list free_requests, out;
-	struct list waiting;	    /* commands that have no fiber yet, oldest first */
-	uint32_t running;	    /* commands that have one */
-	bool is_admitted;	    /* it is no guest any more */
-	bool is_initialized;	    /* ICReq was answered */
-	bool is_sending, is_broken; /* broken: nothing can be sent any more */
-	bool is_leaving;	    /* Disconnect was answered */
-	struct rt_group requests;   /* request and sender fibers */
+	struct list waiting;  /* commands that have no fiber yet, oldest first */
+	uint32_t running;     /* commands that have one */
+	bool is_admitted;     /* it is no guest any more */
+	bool is_initialized;  /* ICReq was answered */
+	bool is_past_opening; /* its buffer may grow */
+	bool is_sending;
+	_Atomic bool is_broken;	  /* nothing can be sent any more */
+	bool is_leaving;	  /* Disconnect was answered */
+	struct rt_group requests; /* request and sender fibers */
 };
 
 /* ---- nvmf_server.c ---------------------------------------------------------------------------------------------------- */
@@ -348,8 +356,10 @@ void nvmf_controller_leave(struct nvmf_conn *c);
 /* End all its connections. Does not suspend. */
 void nvmf_controller_end(struct nvmf_controller *ctrl, const char *because);
 void nvmf_keep_alive_set(struct nvmf_controller *ctrl, uint32_t kato_ms);
-/* Before a PDU is acted on: lets the control reactor run the timer first, if it is due. The connection may be broken afterwards. Suspends then. */
-void nvmf_keep_alive_await(const struct nvmf_conn *c);
+/* Before a PDU is acted on: has the host been silent for too long? Does not suspend. */
+bool nvmf_keep_alive_has_expired(struct nvmf_controller *ctrl);
+/* It has its engine or its session now. Its queues follow by nvmf_conn_hand_over. Does not suspend. */
+void nvmf_controller_place(struct nvmf_controller *ctrl);
 
 /* Something happened that a host may have asked to be told. */
 void nvmf_event_raise(struct nvmf_controller *ctrl, enum nvmf_event event);

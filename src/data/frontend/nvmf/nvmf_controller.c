@@ -162,15 +162,25 @@ static void keep_alive_fired(struct rt_timer *timer)
 {
 	struct nvmf_controller *ctrl = container_of(timer, struct nvmf_controller, keep_alive);
 	uint64_t late_ns = rt_now_ns(ctrl->server->rt) - timer->deadline_ns;
-	if (ctrl->was_heard && late_ns < keep_alive_ns(ctrl))
+	if (ctrl->was_heard && late_ns < keep_alive_ns(ctrl)) {
 		nvmf_keep_alive_set(ctrl, ctrl->kato_ms);
-	else
-		nvmf_controller_end(ctrl, "keep-alive timeout expired");
+		return;
+	}
+	/* The receiver of the admin queue then ends the controller, on the control reactor. */
+	ctrl->has_expired = true;
+	for (size_t qid = 0; qid <= NVMF_QUEUES_MAX; qid++) {
+		struct nvmf_conn *c = ctrl->queues[qid];
+		if (c && rt_may_change(c->shard->rt))
+			nvmf_conn_break(c);
+		else if (c)
+			link_shutdown(&c->link);
+	}
 }
 
 void nvmf_keep_alive_set(struct nvmf_controller *ctrl, uint32_t kato_ms)
 {
-	struct rt *rt = ctrl->server->rt;
+	struct rt *rt = ctrl->rt;
+	RT_CLAIM(rt);
 	ctrl->kato_ms = kato_ms;
 	ctrl->was_heard = false;
 	if (kato_ms && !ctrl->is_ending)
@@ -179,12 +189,32 @@ void nvmf_keep_alive_set(struct nvmf_controller *ctrl, uint32_t kato_ms)
 		timer_cancel(rt, &ctrl->keep_alive);
 }
 
-/* A reactor fires its timers before it runs the fibers that have come. */
-void nvmf_keep_alive_await(const struct nvmf_conn *c)
+/* A reactor fires its timers before it runs its fibers, but this queue may not be on the timer's reactor yet. */
+bool nvmf_keep_alive_has_expired(struct nvmf_controller *ctrl)
 {
-	const struct rt_timer *timer = &c->controller->keep_alive;
-	if (unlikely(timer->heap_index && timer->deadline_ns <= rt_now_ns(c->shard->rt)))
-		fiber_move(fiber_move(c->server->rt));
+	RT_CLAIM(ctrl->rt);
+	if (unlikely(ctrl->keep_alive.heap_index && ctrl->keep_alive.deadline_ns <= rt_now_ns(ctrl->rt)))
+		keep_alive_fired(&ctrl->keep_alive);
+	return ctrl->has_expired;
+}
+
+void nvmf_controller_place(struct nvmf_controller *ctrl)
+{
+	const struct nvmf_foreign *foreign = &ctrl->server->foreign;
+	struct rt *to = NULL;
+	assert(ctrl->rt == ctrl->server->rt);
+	if (ctrl->engine)
+		to = engine_reactor(ctrl->engine);
+	else if (ctrl->foreign && foreign->reactor)
+		to = foreign->reactor(ctrl->foreign);
+	if (!to)
+		return;
+	RT_CLAIM(to);
+	if (ctrl->keep_alive.heap_index) {
+		timer_cancel(ctrl->rt, &ctrl->keep_alive);
+		timer_arm(to, &ctrl->keep_alive, ctrl->keep_alive.deadline_ns);
+	}
+	ctrl->rt = to;
 }
 
 /* Who only asks for the list has an end, too, as the specification wants it; so has who reads and writes a copy. */
@@ -223,6 +253,7 @@ static struct nvmf_controller *controller_make(struct nvmf_conn *c, const struct
 	struct nvmf_server *server = c->server;
 	struct nvmf_controller *ctrl = mem_zalloc(sizeof(*ctrl));
 	ctrl->server = server;
+	ctrl->rt = server->rt;
 	ctrl->engine = subject->engine;
 	ctrl->away = subject->away;
 	ctrl->has_paths = subject->has_paths;
@@ -247,6 +278,7 @@ static struct nvmf_controller *controller_make(struct nvmf_conn *c, const struct
 
 static void queue_add(struct nvmf_controller *ctrl, struct nvmf_conn *c, const struct nvme_connect *sqe)
 {
+	RT_CLAIM(ctrl->rt);
 	c->controller = ctrl;
 	c->qid = le16_get(sqe->qid);
 	c->entries = (uint16_t)(le16_get(sqe->sqsize) + 1);
@@ -386,6 +418,7 @@ uint16_t nvmf_controller_new(struct nvmf_conn *c, const struct nvme_connect *sqe
 	if (is_foreign)
 		ctrl->foreign =
 			c->server->foreign.attach(c->server->foreign.ctx, data->subnqn, &ctrl->foreign_id);
+	nvmf_controller_place(ctrl);
 	status = settle(ctrl, rt_conn_peer(c->link.conn));
 	if (status == (NVME_STATUS_CONNECT_HOST | NVME_STATUS_DNR))
 		return ANSWER(NVME_CONNECT_IN_DATA(hostnqn), status);
@@ -441,13 +474,14 @@ uint16_t nvmf_controller_join(struct nvmf_conn *c, const struct nvme_connect *sq
 
 void nvmf_controller_end(struct nvmf_controller *ctrl, const char *because)
 {
+	RT_CLAIM(ctrl->rt);
 	struct nvmf_conn *admin = ctrl->queues[NVME_ADMIN_QUEUE];
 	if (ctrl->is_ending)
 		return;
 	ctrl->is_ending = true;
 	if (ctrl->engine)
 		engine_abandon(ctrl->engine);
-	timer_cancel(ctrl->server->rt, &ctrl->keep_alive);
+	timer_cancel(ctrl->rt, &ctrl->keep_alive);
 	if (because && admin)
 		nvmf_drop(admin, because);
 	for (size_t qid = 0; qid <= NVMF_QUEUES_MAX; qid++)
@@ -469,14 +503,15 @@ void nvmf_controller_part(struct nvmf_conn *c)
 	struct nvmf_controller *ctrl = c->controller;
 	if (c->qid != NVME_ADMIN_QUEUE)
 		return;
-	nvmf_controller_end(ctrl, NULL);
+	RT_CLAIM(ctrl->rt);
+	nvmf_controller_end(ctrl, ctrl->has_expired ? "keep-alive timeout expired" : NULL);
 	nvmf_events_forget(ctrl);
 }
 
 static void controller_free(struct nvmf_controller *ctrl)
 {
 	struct nvmf_server *server = ctrl->server;
-	timer_cancel(server->rt, &ctrl->keep_alive);
+	nvmf_keep_alive_set(ctrl, 0);
 	assert(list_empty(&ctrl->event_requests));
 	ctrl->is_ending = true;
 	if (ctrl->foreign) /* until it is over the host, should it come again, waits */
@@ -500,7 +535,10 @@ void nvmf_controller_leave(struct nvmf_conn *c)
 {
 	struct nvmf_controller *ctrl = c->controller;
 	c->controller = NULL;
-	ctrl->queues[c->qid] = NULL;
+	{
+		RT_CLAIM(ctrl->rt);
+		ctrl->queues[c->qid] = NULL;
+	}
 	waitq_wake_all(&c->server->departures);
 	if (--ctrl->conn_count == 0)
 		controller_free(ctrl);
@@ -539,6 +577,7 @@ static void events_tell(struct nvmf_controller *ctrl)
 
 void nvmf_event_raise(struct nvmf_controller *ctrl, enum nvmf_event event)
 {
+	RT_CLAIM(ctrl->rt);
 	uint32_t wanted = event_kinds[event].wanted;
 	if (ctrl->is_ending || (ctrl->events_wanted & wanted) != wanted)
 		return;
@@ -548,6 +587,7 @@ void nvmf_event_raise(struct nvmf_controller *ctrl, enum nvmf_event event)
 
 void nvmf_event_seen(struct nvmf_controller *ctrl, enum nvmf_event event)
 {
+	RT_CLAIM(ctrl->rt);
 	ctrl->events_told &= ~(1u << event);
 	events_tell(ctrl);
 }
@@ -578,6 +618,7 @@ void nvmf_error_note(struct nvmf_request *r, uint16_t status)
 	c->shard->counts.errors++;
 	if (!ctrl)
 		return;
+	RT_CLAIM(ctrl->rt);
 	ctrl->error_count++;
 	ctrl->errors[ctrl->error_count % NVMF_ERRORS_KEPT] = (struct nvme_log_error){
 		.count = le64_of(ctrl->error_count),

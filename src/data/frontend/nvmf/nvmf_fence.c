@@ -171,6 +171,7 @@ static int apply(struct nvmf_controller *ctrl, const struct nvmf_reservation_cha
 	int err = note_write(ctrl, &ch->next);
 	if (err)
 		return err;
+	RT_CLAIM(ctrl->rt);
 	memcpy(&f->reservation, &ch->next, sizeof(f->reservation));
 	log_change(ctrl, &f->reservation);
 	tell_hosts(ctrl->subsystem, ch);
@@ -232,6 +233,7 @@ static int clear(struct nvmf_subsystem *s, struct engine *engine, bool *was_ther
 	int err = *was_there ? engine_note_set(engine, POOL_NOTE_RESERVATION, NULL, 0) : 0;
 	if (err || !*was_there)
 		return err;
+	RT_CLAIM(engine_reactor(engine));
 	f->reservation = (struct nvmf_reservation){.generation = f->is_read ? was.generation + 1 : 0};
 	f->is_read = true;
 	LOG_WARN("nvmf.reservation_cleared", "the volume's reservation was cleared on request",

@@ -208,15 +208,14 @@ static int run_command(struct nvmf_request *r, uint16_t *status)
 {
 	int err = 0;
 	if (unlikely(is_about_reservations(r))) {
-		struct rt *caller = fiber_move(r->conn->server->rt); /* for the note, and the admin queues */
-		err = nvmf_fence_run(r, status);
-		fiber_move(caller);
-		return err;
+		RT_VISIT(r->conn->server->rt); /* for the note, and the other controllers */
+		return nvmf_fence_run(r, status);
 	}
 	if (r->sqe.opcode == NVME_IO_VERIFY) /* what is inside waits for no memory that hosts hold */
 		err = nvmf_payload_get(r, u64_min(r->command.len_bytes, VERIFY_STEP_BYTES));
 	if (err)
 		return err;
+	RT_VISIT(r->conn->controller->rt); /* the queue may not have been handed over yet */
 	if (!nvmf_fence_enter(r)) {
 		*status = NVME_STATUS_RESERVATION_CONFLICT | NVME_STATUS_DNR;
 		return 0;
@@ -243,9 +242,8 @@ static const char *why_lost(int err)
 static uint16_t status_of(struct nvmf_request *r, int err)
 {
 	if (engine_is_lost(err)) {
-		struct rt *caller = fiber_move(r->conn->server->rt);
+		RT_VISIT(r->conn->server->rt);
 		nvmf_controller_end(r->conn->controller, why_lost(err));
-		fiber_move(caller);
 	}
 	return nvmf_status_of(err, r->sqe.opcode == NVME_IO_READ || r->sqe.opcode == NVME_IO_COMPARE ||
 					   r->sqe.opcode == NVME_IO_VERIFY);
@@ -277,6 +275,7 @@ static int prepare_pair(struct nvmf_request *first, struct nvmf_request *second)
 /* Leaves each one's status: of the one that failed its own, of the other that its companion did. */
 static void run_pair(struct nvmf_request *first, struct nvmf_request *second)
 {
+	RT_VISIT(first->conn->controller->rt);
 	uint16_t status = 0;
 	if (!nvmf_fence_enter(second)) { /* whoever may write may read */
 		second->status = NVME_STATUS_RESERVATION_CONFLICT | NVME_STATUS_DNR;

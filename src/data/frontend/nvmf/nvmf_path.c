@@ -118,6 +118,7 @@ static int engine_take(struct nvmf_subsystem *s, struct engine **out)
 static void arrive(struct nvmf_controller *ctrl, struct engine *e)
 {
 	ctrl->engine = e;
+	nvmf_controller_place(ctrl);
 	nvmf_lease_review(ctrl);
 	ctrl->ana_changes++;
 	nvmf_event_raise(ctrl, NVMF_EVENT_ANA);

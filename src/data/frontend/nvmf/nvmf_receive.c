@@ -160,18 +160,14 @@ static int take_command(struct nvmf_conn *c, const struct received *in)
 	const struct nvme_sqe *sqe = &((const struct nvmetcp_command *)in->head)->sqe;
 	if (c->outstanding >= c->entries)
 		return nvmf_drop(c, "more commands than the queue has entries");
-	if (unlikely(c->shard->rt == c->server->rt) && c->is_admitted && c->qid != NVME_ADMIN_QUEUE &&
-	    sqe->opcode != NVME_FABRICS) {
-		nvmf_conn_hand_over(c);
-		if (c->is_broken)
-			return OXE_CLOSED;
-	}
 	struct nvmf_request *r = nvmf_request_new(c, sqe);
 	c->shard->counts.requests++;
 	c->sq_head = (uint16_t)((c->sq_head + 1) % c->entries);
 	if (c->controller) {
+		RT_CLAIM(c->controller->rt);
 		c->controller->was_heard = true;
 		c->controller->command_count++;
+		c->is_past_opening = c->controller->command_count > OPENING_COMMANDS;
 	}
 	r->status = check_order(c, sqe);
 	if (unlikely(r->status == 0 && in->pdu.data_bytes == 0 && nvmf_foreign_is_upgrade(r))) {
@@ -185,6 +181,8 @@ static int take_command(struct nvmf_conn *c, const struct received *in)
 		nvmf_request_free(r);
 	else
 		dispatch(r);
+	if (!err && is_connect(sqe))
+		nvmf_conn_hand_over(c);
 	return err;
 }
 
@@ -224,6 +222,7 @@ static int take_data(struct nvmf_conn *c, const struct received *in)
 	if (is_last != (in->pdu.data_bytes == rest))
 		return refuse_pdu(c, in, NVMETCP_FES_INVALID_HEADER, offsetof(struct nvmetcp_ch, flags),
 				  "the last-PDU flag does not match the data length");
+	RT_CLAIM(c->controller->rt);
 	c->controller->was_heard = true;
 	return receive_asked(c, in, r);
 }
@@ -255,9 +254,8 @@ static int take_term(struct nvmf_conn *c, const struct received *in)
 
 static int take_pdu(struct nvmf_conn *c, const struct received *in)
 {
-	if (c->controller)
-		nvmf_keep_alive_await(c);
-	if (c->is_broken) /* while it came */
+	nvmf_conn_hand_over(c); /* its volume may have come here meanwhile */
+	if ((c->controller && nvmf_keep_alive_has_expired(c->controller)) || c->is_broken) /* while it came */
 		return OXE_CLOSED;
 	bool is_first = in->pdu.type == NVMETCP_ICREQ;
 	if (in->pdu.type != NVMETCP_H2C_TERM && is_first == c->is_initialized)
@@ -302,7 +300,7 @@ static int receive_pdu(struct nvmf_conn *c)
 	if (err)
 		return err;
 	if (link_buffered(&c->link) == c->link.capacity && c->link.capacity < RECEIVE_BYTES &&
-	    c->controller && c->controller->command_count > OPENING_COMMANDS)
+	    c->is_past_opening)
 		link_resize(&c->link,
 			    c->link.capacity == NVMF_RECEIVE_MIN ? RECEIVE_SOME_BYTES : RECEIVE_BYTES);
 	err = check_ch(c, &in);

@@ -94,9 +94,11 @@ static uint64_t buffer_bytes(uint64_t need_bytes)
 	return pages <= 1 ? RT_IO_ALIGN : (uint64_t)RT_IO_ALIGN << (64 - __builtin_clzll(pages - 1));
 }
 
+/* Only the volume's reactor keeps its account. */
 static struct nvmf_subsystem *subsystem_of(const struct nvmf_conn *c)
 {
-	return c->controller ? c->controller->subsystem : NULL;
+	const struct nvmf_controller *ctrl = c->controller;
+	return ctrl && ctrl->engine && ctrl->rt == c->shard->rt ? ctrl->subsystem : NULL;
 }
 
 static bool has_own_share(const struct nvmf_conn *c, uint64_t bytes)
@@ -158,14 +160,13 @@ int nvmf_payload_get(struct nvmf_request *r, uint64_t bytes)
  * nobody that reads its answers. */
 static void extra_take(struct nvmf_conn *c, uint64_t bytes)
 {
-	struct nvmf_server *server = c->server;
 	struct nvmf_conn *other, *most = c;
 	c->extra_bytes += bytes;
 	c->shard->extra_bytes += bytes;
 	if (c->shard->extra_bytes <= c->shard->budget_bytes)
 		return;
-	list_for_each (other, &server->connections, link_in_server)
-		if (other->shard == c->shard && !other->is_broken && !nvmf_is_of_node(other) &&
+	list_for_each (other, &c->shard->connections, link_in_shard)
+		if (!other->is_broken && !nvmf_is_of_node(other) &&
 		    other->extra_bytes > (nvmf_is_of_node(most) ? 0 : most->extra_bytes))
 			most = other;
 	nvmf_drop(most, "buffer memory ran out and this host held the most");
@@ -260,15 +261,14 @@ static uint16_t carry_out(struct nvmf_request *r)
 {
 	if (r->data_is_bad)
 		return NVME_STATUS_TRANSIENT_TRANSPORT;
-	if (r->sqe.opcode == NVME_FABRICS) {
-		struct rt *caller = fiber_move(r->conn->server->rt); /* an I/O queue may authenticate again */
-		uint16_t status = nvmf_fabrics_run(r);
-		fiber_move(caller);
-		return status;
-	}
-	if (r->conn->qid == NVME_ADMIN_QUEUE)
-		return nvmf_admin_run(r);
-	return r->conn->controller->foreign ? nvmf_foreign_run(r) : nvmf_io_run(r);
+	const struct nvmf_controller *ctrl = r->conn->controller;
+	if (likely(r->sqe.opcode != NVME_FABRICS && r->conn->qid != NVME_ADMIN_QUEUE))
+		return ctrl->foreign ? nvmf_foreign_run(r) : nvmf_io_run(r);
+	if (r->sqe.opcode == NVME_ADMIN_KEEP_ALIVE)
+		return 0; /* any command is heard */
+	RT_VISIT(ctrl->server->rt);
+	RT_CLAIM(ctrl->rt);
+	return r->sqe.opcode == NVME_FABRICS ? nvmf_fabrics_run(r) : nvmf_admin_run(r);
 }
 
 static void request_run(void *arg)

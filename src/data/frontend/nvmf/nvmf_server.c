@@ -15,6 +15,7 @@
 
 int nvmf_drop(struct nvmf_conn *c, const char *because)
 {
+	RT_CLAIM(c->shard->rt);
 	if (!c->dropped_because)
 		c->dropped_because = because;
 	return OXE_PROTO;
@@ -22,6 +23,7 @@ int nvmf_drop(struct nvmf_conn *c, const char *because)
 
 void nvmf_conn_break(struct nvmf_conn *c)
 {
+	RT_CLAIM(c->shard->rt);
 	if (c->is_broken)
 		return;
 	c->is_broken = true;
@@ -30,24 +32,31 @@ void nvmf_conn_break(struct nvmf_conn *c)
 	nvmf_requests_give_up(c);
 }
 
+static void shard_set(struct nvmf_conn *c, struct rt *to)
+{
+	RT_CLAIM(c->shard->rt);
+	RT_CLAIM(to);
+	assert(c->in_flight_bytes == 0 && c->extra_bytes == 0 && !c->is_sending);
+	c->shard = &c->server->shards[rt_index(to)];
+	list_del(&c->link_in_shard);
+	list_add_tail(&c->shard->connections, &c->link_in_shard);
+	link_move(&c->link, to);
+}
+
 void nvmf_conn_hand_over(struct nvmf_conn *c)
 {
 	const struct nvmf_controller *ctrl = c->controller;
-	const struct nvmf_foreign *foreign = &c->server->foreign;
-	struct rt *to = NULL;
-	if (ctrl->engine)
-		to = engine_reactor(ctrl->engine);
-	else if (ctrl->foreign && foreign->reactor)
-		to = foreign->reactor(ctrl->foreign);
 	/* A command that has not been answered may wait for the receiver. The next one tries again. */
-	if (!to || to == c->shard->rt || c->running || c->fused_first || !list_empty(&c->waiting))
+	if (likely(!ctrl || ctrl->rt == c->shard->rt) || c->running || c->fused_first ||
+	    !list_empty(&c->waiting))
 		return;
 	assert(c->shard->rt == c->server->rt);
-	group_wait(&c->requests);
-	assert(c->in_flight_bytes == 0 && c->extra_bytes == 0);
-	c->shard = &c->server->shards[rt_index(to)];
-	link_move(&c->link, to);
-	fiber_move(to);
+	if (c->qid != NVME_ADMIN_QUEUE || list_empty(&ctrl->event_requests))
+		group_wait(&c->requests);
+	if (c->is_sending || c->in_flight_bytes || c->extra_bytes)
+		return;
+	shard_set(c, ctrl->rt);
+	fiber_move(ctrl->rt);
 }
 
 static void log_end(struct nvmf_conn *c)
@@ -78,6 +87,7 @@ static void conn_free(struct nvmf_conn *c)
 	link_fini(&c->link);
 	free(c->tls_peer);
 	list_del(&c->link_in_server);
+	list_del(&c->link_in_shard);
 	free(c);
 }
 
@@ -88,11 +98,15 @@ static void conn_run(void *arg)
 	nvmf_receive(c);
 	nvmf_conn_break(c);
 	fiber_move(server->rt);
-	if (c->controller)
-		nvmf_controller_part(c);
-	if (c->fused_first)
-		nvmf_request_free(c->fused_first);
-	group_wait(&c->requests);
+	{
+		RT_CLAIM(c->shard->rt);
+		if (c->controller)
+			nvmf_controller_part(c);
+		if (c->fused_first)
+			nvmf_request_free(c->fused_first);
+		group_wait(&c->requests);
+		shard_set(c, server->rt);
+	}
 	conn_free(c);
 	group_done(&server->fibers);
 }
@@ -112,6 +126,7 @@ static void conn_start(struct listener *l, struct rt_conn *conn)
 	struct nvmf_conn *c = mem_zalloc(sizeof(*c));
 	c->server = server;
 	c->shard = &server->shards[rt_index(server->rt)];
+	list_add_tail(&c->shard->connections, &c->link_in_shard);
 	c->terms = terms_at_first();
 	c->tls_required = nvmf_tls_is_required(server, l->address);
 	c->entries = 1;

@@ -67,6 +67,7 @@ static void describe_foreign(const char *subnqn, const struct uuid *id, struct n
 static void describe(const struct nvmf_controller *ctrl, const struct nvmf_conn *admin,
 		     struct nvmf_association *out)
 {
+	RT_CLAIM(ctrl->rt);
 	static_assert(sizeof(out->hostnqn) == sizeof(ctrl->hostnqn), "a name's field");
 	*out = (struct nvmf_association){
 		.controller = ctrl->cntlid,

@@ -134,10 +134,13 @@ static struct engine *engine_enter(struct ublk_device *d)
 static void engine_leave(struct ublk_device *d, int err)
 {
 	d->engine_users--;
-	if (engine_is_lost(err))
+	if (!d->engine && d->engine_users == 0)
+		waitq_wake_all(&d->engine_left);
+	if (engine_is_lost(err)) {
 		d->engine_lost = true;
-	if (d->engine_lost || (!d->engine && d->engine_users == 0))
+		RT_VISIT(rt_control(d->rt));
 		waitq_wake_all(d->changed);
+	}
 }
 
 static int request_carry_out(struct ublk_device *d, const struct rt_blk_request *r)
@@ -184,20 +187,24 @@ static void taker_main(void *arg)
 	while (rt_blk_next(d->blk, &r) == 0)
 		request_start(d, &r);
 	group_wait(&d->requests);
+	fiber_move(rt_control(d->rt));
 	d->ended = true;
 	waitq_wake_all(d->changed);
 }
 
 void ublk_device_init(struct ublk_device *d, struct waitq *changed)
 {
-	*d = (struct ublk_device){.changed = changed};
+	*d = (struct ublk_device){.rt = rt_current(), .changed = changed};
+	waitq_init(&d->engine_left);
 	waitq_init(&d->engine_came);
 	group_init(&d->requests);
 }
 
 void ublk_device_serve(struct ublk_device *d, struct rt_blk *blk, struct shard *shard)
 {
+	RT_CLAIM(shard->rt);
 	rt_blk_move(blk, shard->rt);
+	d->rt = shard->rt;
 	d->shard = shard;
 	d->blk = blk;
 	d->ended = false;
@@ -206,6 +213,7 @@ void ublk_device_serve(struct ublk_device *d, struct rt_blk *blk, struct shard *
 
 void ublk_device_engine_set(struct ublk_device *d, struct engine *e)
 {
+	RT_CLAIM(d->rt);
 	d->engine = e;
 	d->engine_lost = false;
 	waitq_wake_all(&d->engine_came);
@@ -213,17 +221,19 @@ void ublk_device_engine_set(struct ublk_device *d, struct engine *e)
 
 struct engine *ublk_device_engine_take(struct ublk_device *d)
 {
+	RT_CLAIM(d->rt);
 	struct engine *e = d->engine;
 	d->engine = NULL;
 	if (e)
 		engine_abandon(e);
 	while (d->engine_users)
-		waitq_wait(d->changed);
+		waitq_wait(&d->engine_left);
 	return e;
 }
 
 void ublk_device_give_up(struct ublk_device *d)
 {
+	RT_CLAIM(d->rt);
 	d->giving_up = true;
 	waitq_wake_all(&d->engine_came);
 }

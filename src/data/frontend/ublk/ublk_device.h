@@ -9,18 +9,18 @@
 #include "data/frontend/shard.h"
 
 struct ublk_device {
+	struct rt *rt; /* owns what requests use: the shard's, or the control reactor before there is one */
 	struct shard *shard;		   /* of the reactor that serves blk */
 	uint64_t lent_bytes;		   /* of its payloads */
 	struct rt_blk *blk;		   /* NULL: none */
 	struct engine *engine;		   /* NULL: requests wait for one */
-	bool engine_lost;		   /* what it answered, or who evicts, says that it is gone */
+	_Atomic bool engine_lost;	   /* what it answered, or who evicts, says that it is gone */
 	bool giving_up;			   /* no engine will come: what waits for one fails */
 	bool ended;			   /* no more requests will come, and all are done */
 	uint32_t engine_users;		   /* requests inside the engine */
 	struct delay delays[DELAY_LIMITS]; /* only payload memory is a limit of ours */
-	struct waitq engine_came;
-	struct waitq *
-		changed; /* its keeper's: woken by engine_lost and ended, and when an engine that was taken has no users */
+	struct waitq engine_came, engine_left;
+	struct waitq *changed; /* its keeper's, on the control reactor: woken by engine_lost and ended */
 	struct rt_group requests;
 };
 

@@ -1,6 +1,7 @@
 /* copy_service.c: see copy_service.h. */
 #include "copy_service.h"
 
+#include "base/text.h"
 #include "data/nvme/nvme_nqn.h"
 #include "data/replica/channel_server.h"
 #include "data/replica/channel_wire.h"
@@ -82,14 +83,21 @@ static void carried_walk(const void *session, nvmf_carried_fn fn, void *ctx)
 {
 	const struct association *a = session;
 	char nqn[NVME_NQN_FIELD];
-	for (const struct channel_session_info *s = channel_server_next(a->channel, NULL); s;
-	     s = channel_server_next(a->channel, s))
+	struct text copies = {0}; /* so that the channel's reactor does not wait for `fn` */
+	{
+		RT_CLAIM(channel_server_reactor(a->channel));
+		for (const struct channel_session_info *s = NULL; (s = channel_server_next(a->channel, s));)
+			text_add_bytes(&copies, s, sizeof(*s));
+	}
+	const struct channel_session_info *s = (const void *)copies.data;
+	for (size_t left = copies.len_bytes / sizeof(*s); left > 0; left--, s++)
 		fn(ctx, &(struct nvmf_carried){.subnqn = nvme_nqn_of_copy(&a->pool_id, &s->volume_id, nqn),
 					       .id = s->volume_id,
 					       .host_id = s->client_id,
 					       .since_wall_ns = s->since_wall_ns,
 					       .commands = s->commands,
 					       .errors = s->errors});
+	text_free(&copies);
 }
 
 struct nvmf_foreign copy_service(struct replica_server *server)
