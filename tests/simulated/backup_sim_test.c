@@ -97,11 +97,22 @@ static void story_begin(void)
 
 /* ---- the verdict ---- */
 
+/* The text of so long a reply is cut off. */
+static bool jobs_have_ended(void)
+{
+	const struct js *jobs = js_get(scenario.json, "jobs");
+	for (size_t i = 0; i < js_length(jobs); i++) {
+		EXPECT(strcmp(document_text(js_at(jobs, i), "state"), "failed") != 0);
+		if (js_get(js_at(jobs, i), "created") && !js_text(js_get(js_at(jobs, i), "ended")))
+			return false;
+	}
+	return true;
+}
+
 static void jobs_drain(void)
 {
 	fiber_sleep(NS_PER_S); /* a job that ends may submit a garbage collection */
-	AWAIT(shows("/v1/jobs?ended=true", "\"jobs\"") && !strstr(scenario.reply, "\"ended\":null"));
-	EXPECT(!strstr(scenario.reply, "\"state\":\"failed\""));
+	AWAIT(shows("/v1/jobs?ended=true", "\"jobs\"") && jobs_have_ended());
 }
 
 /* The snapshots that backups took. `path` gets that of the last one. */
