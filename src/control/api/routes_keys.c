@@ -120,7 +120,8 @@ struct js *master_keys_report(const struct node *n)
 		js_set_text(key, "id", master_key_id_format(k->id, id));
 		js_set_text(key, "name", k->name);
 		js_set_bool(key, "is_current", master_keys_is_first(n, k));
-		js_set_bool(key, "is_in_use", master_keys_in_use(n, k->name) == k);
+		js_set_bool(key, "is_in_use",
+			    master_keys_in_use(n, k->name) == k || master_keys_has_primary(n, k->id));
 		js_push(keys, key);
 	}
 	js_set(report, "keys", keys);

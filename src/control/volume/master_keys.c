@@ -512,10 +512,27 @@ static bool unlisted_pass(void *ctx, const struct volume_info *v)
 	return true;
 }
 
+bool master_keys_has_primary(const struct node *n, uint64_t master_id)
+{
+	const struct mirrored *v;
+	list_for_each (v, &n->mirrors->list, link) {
+		const struct fact_volume *f = facts_volume(&n->meta->facts, &v->id);
+		if (v->mirror && f && f->key.master_id == master_id)
+			return true;
+	}
+	return false;
+}
+
 void master_keys_unlisted_walk(const struct node *n, bool includes_pools, master_key_use_fn *fn, void *ctx)
 {
 	const struct key_creation *creation;
 	const struct node_pool *p;
+	struct mirrored *v;
+	list_for_each (v, &n->mirrors->list, link) {
+		const uint64_t master_id = mirrored_key_left_behind(v);
+		if (master_id)
+			fn(ctx, master_id, v->name);
+	}
 	list_for_each (creation, &n->keys->creations, link) {
 		const struct volume_spec *spec = creation->spec;
 		struct volume_info info;

@@ -69,5 +69,7 @@ void master_keys_use_walk(const struct node *n, master_key_use_fn *fn, void *ctx
 /* The same for the volumes that this node is creating, which that walk misses. With `includes_pools`, also for those that it misses only on other
  * nodes: local volumes that are not in the inventory yet. */
 void master_keys_unlisted_walk(const struct node *n, bool includes_pools, master_key_use_fn *fn, void *ctx);
+/* Is this node the primary of a volume whose record still names that key? Its replicas then do, whatever the record says a moment later. */
+bool master_keys_has_primary(const struct node *n, uint64_t master_id);
 
 #endif

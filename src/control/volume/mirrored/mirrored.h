@@ -109,7 +109,8 @@ struct mirrored_verify {
 struct mirrored_key {
 	struct volume_key key;
 	uint64_t created_wall_ns;
-	bool needs_new_engine; /* the engine has another key, and was stopped before it served */
+	uint64_t replaced_master_id; /* under which replicas may still keep it; 0: none */
+	bool needs_new_engine;	     /* the engine has another key, and was stopped before it served */
 };
 
 /* A mirrored volume whose home is this node, or was a moment ago. */
@@ -403,6 +404,9 @@ OX_CHECKED int mirrored_key_seek(struct mirrored *v, const struct fact_volume *f
 /* With an engine. */
 bool mirrored_key_is_recorded(const struct mirrored *v, const struct fact_volume *f);
 bool mirrored_key_step_is_due(const struct mirrored *v, const struct fact_volume *f);
+/* The master key that a rotation has replaced in the volume's record, but not yet in all in-sync replicas; or 0. After a metastore restore, they
+ * have the only copy of the data key (V18). */
+uint64_t mirrored_key_left_behind(struct mirrored *v);
 OX_CHECKED int mirrored_key_step(struct mirrored *v, const struct fact_volume *f);
 /* For struct mirror_options. */
 bool mirrored_accepts_keepsake(void *node, const struct keepsake *kept);

@@ -183,6 +183,16 @@ bool mirrored_key_step_is_due(const struct mirrored *v, const struct fact_volume
 	return !mirrored_key_is_recorded(v, f) || rotation_target(v->node, v->key.key.master_id);
 }
 
+uint64_t mirrored_key_left_behind(struct mirrored *v)
+{
+	const struct fact_volume *f = facts_volume(&v->node->meta->facts, &v->id);
+	if (!v->key.replaced_master_id || !v->mirror || !f || f->key.master_id == v->key.replaced_master_id)
+		return 0;
+	if (mirrored_record_keep(v, f) && mirror_record_hurry(v->mirror))
+		v->key.replaced_master_id = 0;
+	return v->key.replaced_master_id;
+}
+
 int mirrored_key_step(struct mirrored *v, const struct fact_volume *f)
 {
 	struct node *n = v->node;
@@ -193,6 +203,7 @@ int mirrored_key_step(struct mirrored *v, const struct fact_volume *f)
 	if (mirrored_key_is_recorded(v, f)) {
 		const struct master_key *next = rotation_target(n, v->key.key.master_id);
 		assert(next);
+		v->key.replaced_master_id = v->key.key.master_id;
 		int err = keyring_rewrap(engines_keyring(n->options.engines), next, &v->key.key);
 		if (err)
 			return err;
