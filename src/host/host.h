@@ -44,5 +44,7 @@ struct host_usage host_rt_usage(struct rt *rt);
 /* After host_rt_run() has returned. Every fiber must have ended and every disk and connection be closed (asserted): a
  * daemon that stops just exits (design idea 2), this is for tests and tools. */
 void host_rt_free(struct rt *rt);
+/* Gives the calling thread the low priority of bulk work. */
+void host_thread_demote(void);
 
 #endif

@@ -44,10 +44,15 @@ static void *worker_main(void *arg)
 }
 
 /* A batch thread does not preempt another when it wakes. Linux applies both settings to the calling thread; if it refuses, only latency suffers. */
-static void *bulk_worker_main(void *arg)
+void host_thread_demote(void)
 {
 	pthread_setschedparam(pthread_self(), SCHED_BATCH, &(struct sched_param){0});
 	setpriority(PRIO_PROCESS, 0, getpriority(PRIO_PROCESS, 0) + BULK_NICE);
+}
+
+static void *bulk_worker_main(void *arg)
+{
+	host_thread_demote();
 	return worker_main(arg);
 }
 

@@ -402,7 +402,7 @@ int longhorn_block_read(struct longhorn_blocks *b, const struct longhorn_block *
 	assert(offset_bytes >= block->offset_bytes &&
 	       offset_bytes + len_bytes <= block->offset_bytes + whole_bytes);
 	if (longhorn_block_is_zero(b, block)) {
-		memset(data, 0, len_bytes);
+		bulk_copy(data, NULL, len_bytes);
 		return 0;
 	}
 	bool is_hit = false;

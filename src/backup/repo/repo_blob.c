@@ -97,7 +97,7 @@ static int range_fetch(const struct fetch *fetch, struct range range, const char
 		else
 			rt_offload_bulk(slice_decode, &work);
 	}
-	free(work.data);
+	(len_bytes <= URGENT_BYTES_MAX ? free : bulk_free)(work.data);
 	repo->fetching_bytes -= len_bytes;
 	waitq_wake_all(&repo->fetching_changed);
 	return err;

@@ -119,6 +119,10 @@ static int window_read(struct repo_image *im, struct lookup *l, uint8_t *data, u
 						     .out = is_whole ? data + (at - offset_bytes)
 								     : edges + (i ? REPO_CHUNK_BYTES : 0)};
 	}
+	const bool is_sparse = (l->count - (size_t)(read - reads)) * REPO_CHUNK_BYTES > MiB;
+	if (is_sparse)
+		bulk_copy(data, NULL,
+			  u64_min((l->first + l->count) * REPO_CHUNK_BYTES, end_bytes) - offset_bytes);
 	int err = blobs_read(&im->volume, LEVEL_CHUNK, reads, (size_t)(read - reads), why);
 
 	bool has_damage = false;
@@ -128,7 +132,8 @@ static int window_read(struct repo_image *im, struct lookup *l, uint8_t *data, u
 		uint64_t len = u64_min(at + REPO_CHUNK_BYTES, end_bytes) - from;
 		const struct blob_read *own = entry_is_hole(&l->entries[i]) ? NULL : read++;
 		if (!own) {
-			memset(data + (from - offset_bytes), 0, len);
+			if (!is_sparse)
+				memset(data + (from - offset_bytes), 0, len);
 		} else if (own->fault) {
 			if (!has_damage)
 				blob_fault_describe(&im->volume, &own->entry.pack, own->fault,

@@ -155,9 +155,10 @@ struct packer;
 struct packer *packer_new(const struct repo_volume *volume, uint32_t session, uint64_t writer,
 			  struct task *task);
 void packer_free(struct packer *packer); /* Suspends until its uploads have ended. */
-/* Adds a chunk in compressed form. `entry` has its hash, and gets the rest. */
+/* Adds a chunk in compressed form. `entry` has its hash, and gets the rest. `stored` must stay until packer_chunks_copy has returned. */
 OX_CHECKED int packer_chunk_add(struct packer *packer, uint32_t chunk, const uint8_t *stored,
 				size_t len_bytes, struct entry *entry, struct objects_why *why);
+void packer_chunks_copy(struct packer *packer); /* Suspends. */
 /* An empty node becomes a hole. */
 OX_CHECKED int packer_node_add(struct packer *packer, const struct index_node *node, unsigned level,
 			       struct entry *out, struct objects_why *why);

@@ -23,6 +23,14 @@ struct pack_stream {
 	uint32_t capacity_bytes, next_number;
 };
 
+/* Chunks that have their place in a pack, and are not there yet. */
+struct chunk_copy {
+	struct list link;
+	uint8_t *to;
+	const uint8_t *from;
+	size_t len_bytes;
+};
+
 struct packer {
 	const struct repo_volume *volume;
 	struct task *task;
@@ -31,6 +39,8 @@ struct packer {
 	struct pack_stream chunks, nodes;
 	struct cipher *cipher;
 	struct compressor compressor;
+	struct list copies;
+	struct fmutex copying;
 
 	struct rt_group uploads;
 	struct waitq upload_ended;
@@ -54,6 +64,8 @@ struct packer *packer_new(const struct repo_volume *volume, uint32_t session, ui
 				       .capacity_bytes = tuning->index_pack_bytes,
 				       .next_number = PACK_INDEX_NUMBER},
 			     .cipher = cipher_new(&volume->repo->keys)};
+	list_init(&p->copies);
+	fmutex_init(&p->copying);
 	group_init(&p->uploads);
 	waitq_init(&p->upload_ended);
 	return p;
@@ -62,10 +74,27 @@ struct packer *packer_new(const struct repo_volume *volume, uint32_t session, ui
 static void stream_free(struct pack_stream *stream)
 {
 	for (size_t i = 0; i < stream->buffer_count; i++) {
-		free(stream->buffers[i].data);
+		bulk_free(stream->buffers[i].data);
 		free(stream->buffers[i].blob_ends);
 		text_free(&stream->buffers[i].table);
 	}
+}
+
+static void chunks_copy(void *copies)
+{
+	for (struct chunk_copy *c; (c = list_pop((struct list *)copies, struct chunk_copy, link)); free(c))
+		memcpy(c->to, c->from, c->len_bytes);
+}
+
+void packer_chunks_copy(struct packer *p)
+{
+	struct list taken;
+	list_init(&taken);
+	fmutex_lock(&p->copying);
+	list_splice_tail(&taken, &p->copies);
+	if (!list_empty(&taken))
+		rt_offload_bulk(chunks_copy, &taken);
+	fmutex_unlock(&p->copying);
 }
 
 void packer_free(struct packer *p)
@@ -73,6 +102,7 @@ void packer_free(struct packer *p)
 	if (!p)
 		return;
 	group_wait(&p->uploads);
+	assert(list_empty(&p->copies));
 	stream_free(&p->chunks);
 	stream_free(&p->nodes);
 	cipher_free(p->cipher);
@@ -108,6 +138,7 @@ static void pack_upload(void *arg)
 	struct packer *p = b->packer;
 	struct objects_why why;
 	char key[OBJECTS_KEY_MAX];
+	packer_chunks_copy(p);
 	rt_offload_bulk(pack_seal, b);
 	int err = objects_put(p->volume->repo->target.store, pack_key(p->volume, &b->id, key), b->data,
 			      b->len_bytes, &why);
@@ -177,15 +208,20 @@ static int stream_add(struct packer *p, struct pack_stream *stream, uint32_t chu
 	entry->pack = b->id;
 	entry->offset_bytes = b->len_bytes;
 	entry->len_bytes = (uint32_t)len_bytes + SEAL_TAG_BYTES;
-	memcpy(b->data + b->len_bytes, stored, len_bytes);
+	if (stream == &p->chunks) {
+		struct chunk_copy *c = mem_alloc(sizeof(*c));
+		*c = (struct chunk_copy){
+			.to = b->data + b->len_bytes, .from = stored, .len_bytes = len_bytes};
+		list_add_tail(&p->copies, &c->link);
+		pack_row_encode(&(struct pack_row){chunk, *entry}, &b->table);
+	} else {
+		memcpy(b->data + b->len_bytes, stored, len_bytes);
+	}
 	b->len_bytes += entry->len_bytes;
 	b->blob_ends[b->blob_count++] = b->len_bytes;
-	if (stream == &p->chunks)
-		pack_row_encode(&(struct pack_row){chunk, *entry}, &b->table);
 	if (b->len_bytes >= stream->capacity_bytes || b->blob_count == PACK_ROWS_MAX)
 		stream_send(p, stream);
-	/* The copy runs on the reactor, and clients' requests wait for it. */
-	if (stream == &p->nodes || b->blob_count % 2 == 0)
+	if (stream == &p->nodes)
 		fiber_yield();
 	return 0;
 }

@@ -179,8 +179,11 @@ static int chunks_read(struct walk *walk, struct visit **chosen, size_t count, b
 			if (!err && is_copying && !v->fault)
 				err = packer_chunk_add(walk->packer, v->first_chunk, reads[i].stored,
 						       v->entry.len_bytes - SEAL_TAG_BYTES, &v->entry, why);
-			free(reads[i].stored);
 		}
+		if (is_copying)
+			packer_chunks_copy(walk->packer);
+		for (size_t i = 0; i < n; i++)
+			free(reads[i].stored);
 	}
 	free(reads);
 	return err;

@@ -170,6 +170,12 @@ static void batch_main(void *arg)
 {
 	struct batch *b = arg;
 	const struct repo_source *source = b->writer->options.source;
+	if (!b->plain) {
+		b->plain = mem_alloc_aligned(RT_IO_ALIGN, (size_t)BATCH_STEPS * REPO_CHUNK_BYTES);
+		b->stored = mem_alloc((size_t)BATCH_STEPS * (REPO_CHUNK_BYTES + 1));
+		/* Or the first read would take the page faults on a reactor that serves clients. */
+		bulk_copy(b->plain, NULL, b->count * REPO_CHUNK_BYTES);
+	}
 	for (size_t i = 0, run = 1; !b->err && i < b->count; i += run) {
 		struct step *step = &b->steps[i];
 		run = 1;
@@ -193,6 +199,7 @@ static void batch_main(void *arg)
 			b->err = step->is_lost ? 0 : err;
 		}
 	}
+	packer_chunks_copy(b->writer->packer); /* what this batch held before */
 	if (!b->err && b->chunk_count)
 		rt_offload_bulk(batch_compress, b);
 	group_done(&b->running);
@@ -265,10 +272,6 @@ static int batch_start(struct writer *w, struct objects_why *why)
 	int err = task_pace(w->options.task, b->chunk_count * REPO_CHUNK_BYTES, why);
 	if (err)
 		return err;
-	if (!b->plain) {
-		b->plain = mem_alloc_aligned(RT_IO_ALIGN, (size_t)BATCH_STEPS * REPO_CHUNK_BYTES);
-		b->stored = mem_alloc((size_t)BATCH_STEPS * (REPO_CHUNK_BYTES + 1));
-	}
 	w->started_count++;
 	group_add(&b->running, 1);
 	fiber_spawn(rt_current(), "backup read", batch_main, b);
@@ -413,10 +416,11 @@ static int node_plan(struct writer *w, struct draft *parent, unsigned slot, uint
 
 static void writer_free(struct writer *w)
 {
+	packer_chunks_copy(w->packer);
 	for (struct batch *b = w->batches; b < w->batches + BATCHES; b++) {
 		group_wait(&b->running);
-		free(b->plain);
-		free(b->stored);
+		bulk_free(b->plain);
+		bulk_free(b->stored);
 		cipher_free(b->cipher);
 		compressor_free(&b->compressor);
 	}

@@ -9,6 +9,7 @@
 #include "control/api/routes_restore.h"
 #include "control/peer/peer.h"
 #include "control/restore/transfer.h"
+#include "rt/bulk.h"
 
 #define PASSED_ON_BYTES (128 * KiB)
 static_assert(BASE64_TEXT_SIZE(PASSED_ON_BYTES) + API_TARGET_MAX_BYTES + KiB < PEER_QUESTION_MAX_BYTES,
@@ -71,7 +72,7 @@ static char *encode(const void *data, size_t len_bytes)
 	struct coding k = {.data = (uint8_t *)data,
 			   .len_bytes = len_bytes,
 			   .text = mem_alloc(BASE64_TEXT_SIZE(len_bytes))};
-	rt_offload(encode_run, &k);
+	rt_offload_bulk(encode_run, &k);
 	return k.text;
 }
 
@@ -80,7 +81,7 @@ static uint8_t *decode(const char *text, size_t text_bytes, size_t *len_bytes)
 {
 	struct coding k = {.text = (char *)text, .text_bytes = text_bytes};
 	k.data = mem_alloc_aligned(RT_IO_ALIGN, u64_align_up(BASE64_BYTES_MAX(text_bytes) + 1, RT_IO_ALIGN));
-	rt_offload(decode_run, &k);
+	rt_offload_bulk(decode_run, &k);
 	*len_bytes = k.len_bytes;
 	if (k.err)
 		free(k.data);
@@ -156,8 +157,8 @@ int import_data_put(struct call *c)
 	uint8_t *data =
 		c->request->is_passed_on
 			? decode(c->request->body, len_bytes, &len_bytes)
-			: memcpy(mem_alloc_aligned(RT_IO_ALIGN, u64_align_up(len_bytes + 1, RT_IO_ALIGN)),
-				 c->request->body, len_bytes);
+			: bulk_copy(mem_alloc_aligned(RT_IO_ALIGN, u64_align_up(len_bytes + 1, RT_IO_ALIGN)),
+				    c->request->body, len_bytes);
 	if (!data)
 		return why_set(&c->why, OXE_INVAL, "cannot parse the data that another node forwarded");
 	err = import_write(c->api->restores, &id, data, offset_bytes, len_bytes, &c->why);
@@ -230,7 +231,7 @@ int export_delete(struct call *c)
 int snapshot_data_get(struct call *c)
 {
 	size_t len_bytes = arg_number(c, "length_bytes", 0);
-	uint8_t *data = mem_alloc_aligned(RT_IO_ALIGN, TRANSFER_PIECE_MAX_BYTES);
+	uint8_t *data = mem_alloc_aligned(RT_IO_ALIGN, TRANSFER_PIECE_MAX_BYTES + RT_IO_ALIGN);
 	int err = other_node_name(c, export_read(c->api->restores, param(c, 0), data,
 						 arg_number(c, "offset_bytes", 0), len_bytes, &c->why));
 	if (is_elsewhere(c, err)) {
@@ -245,14 +246,15 @@ int snapshot_data_get(struct call *c)
 			return why_set(&c->why, OXE_IO,
 				       "cannot parse the data that the volume's primary sent");
 	}
-	if (!err && c->request->is_passed_on) {
-		char *text = encode(data, len_bytes);
-		text_add(&c->text, text);
-		free(text);
-	} else if (!err) {
-		text_add_bytes(&c->text, (const char *)data, len_bytes);
-	}
 	c->content_type = "application/octet-stream";
+	if (!err && !c->request->is_passed_on) { /* the reply takes the buffer, so nothing is copied */
+		data[len_bytes] = '\0';
+		c->text = (struct text){(char *)data, len_bytes, len_bytes + 1};
+		return 0;
+	}
+	if (!err)
+		c->text = (struct text){encode(data, len_bytes), BASE64_TEXT_SIZE(len_bytes) - 1,
+					BASE64_TEXT_SIZE(len_bytes)};
 	free(data);
 	return err;
 }

@@ -16,6 +16,7 @@
 
 #include "base/mutant.h"
 #include "control/runner/paced_io.h"
+#include "rt/bulk.h"
 
 #define PIECES_MAX	   16u
 #define SMALL_BYTES	   MiB	       /* a larger piece needs one of the few bulk buffers */
@@ -477,7 +478,7 @@ int restore_copy(struct job_run *run, struct volume_io *io, const struct restore
 	if (is_source_at_fault)
 		*is_source_at_fault = c->is_source_at_fault;
 	while (c->spare_count)
-		free(c->spare[--c->spare_count]);
+		bulk_free(c->spare[--c->spare_count]);
 	free(c);
 	return err;
 }

@@ -1,6 +1,8 @@
 /* blocking.c: threads for a store's blocking calls. They start on demand, end when idle, and are never joined. */
 #include "host/objects/blocking.h"
 
+#include "host/host.h"
+
 #include <signal.h>
 #include <time.h>
 
@@ -103,6 +105,7 @@ static void *thread_main(void *arg)
 {
 	struct blocking_pool *pool = arg;
 	pthread_setname_np(pthread_self(), "oxbow-target");
+	host_thread_demote(); /* it copies, hashes and encrypts whole packs */
 	pthread_mutex_lock(&pools_lock);
 	for (;;) {
 		struct timespec deadline;
