@@ -20,7 +20,8 @@ void backups_start(struct backups *b, struct objects_factory *factory)
 	b->factory = factory;
 	b->started_wall_ns = rt_wall_ns(node_rt(b->node));
 	job_service_start(b->jobs);
-	fiber_spawn_big(node_rt(b->node), "backup-cleanup", last_cleanup_main, b);
+	last_cleanup_start(b);
+	checks_start(b);
 }
 
 void backups_free(struct backups *b)

@@ -13,6 +13,7 @@
 #define ERRORS_IN_A_ROW_MAX 3  /* more mean that the target is at fault */
 #define DAMAGE_TRIES	    3u /* few, because a promotion must not wait for the target */
 #define DAMAGE_RETRY_NS	    (2 * NS_PER_S)
+#define LOOK_REST_NS	    (60 * NS_PER_S)
 #define RENEW_RETRY_NS	    (300 * NS_PER_S)
 #define RETRY_NS	    (3600 * NS_PER_S) /* after a job that has left a check undone */
 
@@ -95,6 +96,14 @@ bool backup_check_is_overdue(const struct backups *b, const struct backup_last *
 		       BACKUP_CHECK_OVERDUE_NS;
 }
 
+static uint64_t check_due_ns(const struct node *n, const struct document *last, uint64_t age_ns)
+{
+	const uint64_t checked_ns = document_u64(last->value, "checked_wall_ns");
+	if (!document_u64(last->value, "good_count"))
+		return UINT64_MAX;
+	return last_check_has_failed(last) || distance_ns(n, checked_ns) > age_ns ? 0 : checked_ns + age_ns;
+}
+
 /* The volumes with backups in that target whose last check is older, or has failed. To be free()d. */
 static struct id_list unchecked_find(const struct node *n, const char *target, uint64_t age_ns)
 {
@@ -103,9 +112,7 @@ static struct id_list unchecked_find(const struct node *n, const char *target, u
 	{
 		const struct uuid volume_id = document_uuid(d->value, "volume");
 		if (strcmp(document_text(d->value, "target"), target) == 0 &&
-		    document_u64(d->value, "good_count") &&
-		    (last_check_has_failed(d) ||
-		     distance_ns(n, document_u64(d->value, "checked_wall_ns")) > age_ns))
+		    check_due_ns(n, d, age_ns) <= rt_wall_ns(node_rt(n)))
 			id_push(&due, &volume_id);
 	}
 	return due;
@@ -119,10 +126,11 @@ static uint64_t lock_period_ns(const struct document *target)
 		       : document_u64(target->value, "immutable_s") * NS_PER_S;
 }
 
-static bool locks_end_within(const struct node *n, const struct document *target, uint64_t ns)
+/* The wall time from which its locks have less than `ns` left. */
+static uint64_t locks_short_ns(const struct document *target, uint64_t ns)
 {
-	return lock_period_ns(target) &&
-	       document_u64(target->value, "locked_until_wall_ns") < rt_wall_ns(node_rt(n)) + ns;
+	return lock_period_ns(target) ? u64_max(document_u64(target->value, "locked_until_wall_ns"), ns) - ns
+				      : UINT64_MAX;
 }
 
 /* When the period was set or raised, until a renewal has covered all that was written with the former one; else 0. */
@@ -148,14 +156,21 @@ static bool has_earlier_writer(const struct node *n, const struct document *targ
 
 bool backup_locks_are_overdue(const struct node *n, const struct document *target)
 {
-	return raised_wall_ns(target) || locks_end_within(n, target, lock_period_ns(target));
+	return raised_wall_ns(target) ||
+	       locks_short_ns(target, lock_period_ns(target)) < rt_wall_ns(node_rt(n));
+}
+
+static uint64_t renewal_due_ns(const struct node *n, const struct document *target)
+{
+	return raised_wall_ns(target) && !has_earlier_writer(n, target)
+		       ? 0
+		       : locks_short_ns(target, repo_lock_due_ns(lock_period_ns(target)));
 }
 
 static bool locks_are_due(const struct node *n, const char *target)
 {
-	const struct document *d = document_find(node_facts(n), DOCUMENT_TARGET, target);
-	return (raised_wall_ns(d) && !has_earlier_writer(n, d)) ||
-	       locks_end_within(n, d, repo_lock_due_ns(lock_period_ns(d)));
+	return renewal_due_ns(n, document_find(node_facts(n), DOCUMENT_TARGET, target)) <=
+	       rt_wall_ns(node_rt(n));
 }
 
 static int locks_renew(struct open_target *t, struct node_why *why)
@@ -184,10 +199,12 @@ static int locks_renew(struct open_target *t, struct node_why *why)
 	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
 }
 
-void checks_request(struct backups *b)
+static void checks_request(struct duty *duty, const struct uuid *unused)
 {
+	struct backups *b = duty->ctx;
 	struct node *n = b->node;
 	struct job job = {.kind = "check"};
+	(void)unused;
 	for (const char *next; node_leads(n) && (next = backup_target_next(b, job.target)) != NULL;) {
 		snprintf(job.target, sizeof(job.target), "%s", next);
 		struct id_list due = unchecked_find(n, job.target, BACKUP_CHECK_EVERY_NS);
@@ -220,6 +237,33 @@ void checks_request(struct backups *b)
 				   &why); /* it is still due at the next look */
 		js_free(job.spec);
 	}
+}
+
+static void checks_find(struct duty *duty)
+{
+	const struct node *n = duty->node;
+	const struct facts *facts = node_leads(n) ? node_facts(n) : NULL;
+	uint64_t first_ns = UINT64_MAX;
+	document_for_each(d, facts, DOCUMENT_LAST_BACKUP) first_ns =
+		u64_min(first_ns, check_due_ns(n, d, BACKUP_CHECK_EVERY_NS));
+	document_for_each(d, facts, DOCUMENT_TARGET) first_ns = u64_min(first_ns, renewal_due_ns(n, d));
+	if (first_ns <= rt_wall_ns(node_rt(n)))
+		duty_offer(duty, NULL, 0);
+	else
+		duty_due_at(duty, first_ns);
+}
+
+void checks_start(struct backups *b)
+{
+	b->checking =
+		(struct duty){"backup-checks",
+			      b,
+			      checks_find,
+			      checks_request,
+			      .news = NEWS_PLACEMENT | NEWS_OF(DOCUMENT_LAST_BACKUP) | NEWS_OF(DOCUMENT_JOB),
+			      .urgent_news = NEWS_OF(DOCUMENT_TARGET),
+			      .rest_ns = LOOK_REST_NS};
+	duty_start(b->node, &b->checking);
 }
 
 int check_job_run(void *backups, struct job_run *run, struct node_why *why)

@@ -32,6 +32,8 @@ struct backups {
 	struct jobs *jobs;
 	struct objects_factory *factory; /* NULL until started */
 	struct target_key_cache *keys;
+	struct owned_records last_records;
+	struct duty checking;
 	uint64_t started_wall_ns;
 	uint32_t visits; /* API requests that have a target open */
 	struct target_check checks[BACKUP_TARGETS_MAX];
@@ -151,8 +153,8 @@ OX_CHECKED int last_suspect_clear(struct open_target *t, const struct uuid *volu
 				  struct image_range checked, struct node_why *why);
 void inventory_set(struct js *o, const struct repo_inventory *inventory);
 struct repo_inventory inventory_of(const struct js *o);
-/* Removes what is left of deleted volumes and removed targets, and starts the checks that are due, until the node stops. */
-void last_cleanup_main(void *backups);
+/* Removes what is left of deleted volumes and removed targets, until the node stops. */
+void last_cleanup_start(struct backups *b);
 
 /* ---- backup_catalog.c: as backup_list_infos and backup_find_info ---- */
 
@@ -184,7 +186,7 @@ OX_CHECKED int damage_forget_unlisted(struct open_target *t, const struct backup
 OX_CHECKED int volume_backups_check(struct open_target *t, const struct uuid *volume_id,
 				    struct repo_check *check, struct repo_verified *found,
 				    struct node_why *why);
-void checks_request(struct backups *b);
+void checks_start(struct backups *b);
 int check_job_run(void *backups, struct job_run *run, struct node_why *why);
 
 /* ---- backup_upkeep.c ---- */

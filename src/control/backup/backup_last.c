@@ -7,12 +7,10 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#define REMEMBERED_MAX	 16		 /* deletions, and failed backups */
-#define CLEANUP_EVERY_NS (60 * NS_PER_S) /* and whenever a target changes */
-#define CLEANUP_REST_NS	 NS_PER_S
-#define REASON_KEEP_NS	 (300 * NS_PER_S) /* so that retries do not rewrite every volume's record */
-#define RECOUNT_TRIES	 4u
-#define LAST_NAME_SIZE	 (UUID_TEXT_LEN + 1 + POOL_NAME_MAX + 1)
+#define REMEMBERED_MAX 16		/* deletions, and failed backups */
+#define REASON_KEEP_NS (300 * NS_PER_S) /* so that retries do not rewrite every volume's record */
+#define RECOUNT_TRIES  4u
+#define LAST_NAME_SIZE (UUID_TEXT_LEN + 1 + POOL_NAME_MAX + 1)
 
 /* ---- snapshots ---- */
 
@@ -464,55 +462,29 @@ bool backup_newer_has_vanished(struct backup_target *target, const struct uuid *
 
 /* ---- after a volume or a target has gone ---- */
 
-/* Whether the record is of no more use, and this node's to remove. */
-static bool is_stale_here(struct node *n, const struct document *d)
+/* It is for the volume's node to remove, which has the snapshot. */
+static uint64_t last_expiry(struct node *n, const struct document *d)
 {
 	const struct job as_job = {.volume_id = document_uuid(d->value, "volume"),
 				   .node_id = document_uuid(d->value, "node")};
 	bool is_volume_gone;
 	const struct uuid place = job_place(n, &as_job, &is_volume_gone);
-	return uuid_equal(&place, node_id(n)) &&
-	       (is_volume_gone ||
-		!document_find(node_facts(n), DOCUMENT_TARGET, document_text(d->value, "target")));
+	const bool is_stale = is_volume_gone || !document_find(node_facts(n), DOCUMENT_TARGET,
+							       document_text(d->value, "target"));
+	return is_stale && uuid_equal(&place, node_id(n)) ? 0 : OWNED_KEEP;
 }
 
-static void stale_remove(struct backups *b)
+static int last_release(void *backups, const struct document *d)
 {
-	struct node *n = b->node;
-	struct js *names = js_array();
-	document_for_each(d, node_facts(n), DOCUMENT_LAST_BACKUP) if (is_stale_here(n, d))
-		js_push_text(names, d->name);
-	for (size_t i = 0; i < js_length(names) && !node_is_stopping(n); i++) {
-		const char *name = js_text(js_at(names, i));
-		const struct document *d = document_find(node_facts(n), DOCUMENT_LAST_BACKUP, name);
-		struct backup_last last;
-		struct node_why why;
-		if (!last_decode(d, &last) || !is_stale_here(n, d))
-			continue;
-		uint64_t revision = d->revision;
-		/* What fails is tried again at the next look. */
-		if (own_snapshots_sweep(b, &last.volume_id, last.target, &(struct uuid){0}, &why) == 0 &&
-		    document_put(n, DOCUMENT_LAST_BACKUP, name, NULL, revision, &why) == OXE_NOTREADY)
-			break;
-	}
-	js_free(names);
+	struct backup_last last;
+	struct node_why why;
+	return last_decode(d, &last)
+		       ? own_snapshots_sweep(backups, &last.volume_id, last.target, &(struct uuid){0}, &why)
+		       : OXE_CORRUPT;
 }
 
-void last_cleanup_main(void *backups)
+void last_cleanup_start(struct backups *b)
 {
-	struct backups *b = backups;
-	struct node *n = b->node;
-	uint64_t due_ns = 0, seen = 0;
-	while (!node_is_stopping(n)) {
-		uint64_t changes = document_changes(node_facts(n), DOCUMENT_TARGET);
-		if (changes != seen || rt_now_ns(node_rt(n)) >= due_ns) {
-			seen = changes;
-			due_ns = rt_now_ns(node_rt(n)) + CLEANUP_EVERY_NS;
-			stale_remove(b);
-			checks_request(b);
-			fiber_sleep(CLEANUP_REST_NS);
-		} else {
-			node_facts_wait(n, node_facts_revision(n), due_ns);
-		}
-	}
+	b->last_records = (struct owned_records){DOCUMENT_LAST_BACKUP, last_expiry, last_release, b};
+	owned_records_start(b->node, &b->last_records, NEWS_OF(DOCUMENT_TARGET));
 }

@@ -206,6 +206,7 @@ struct node_signals {
 	uint64_t register_kicks;
 	struct waitq reap_changed; /* wakes the reaper (control/pool) */
 	uint64_t reap_kicks;
+	uint64_t volume_changes; /* news for control/runner */
 	/* Set by control/access once it has block devices to resize; else NULL. */
 	void (*volume_grown)(struct node *n, const struct uuid *volume_id);
 	bool (*has_block_device)(struct node *n, const struct uuid *volume_id);

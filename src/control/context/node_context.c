@@ -13,6 +13,7 @@ struct node *node_context_new(const struct node_options *options)
 	if (n->fails_over_early)
 		n->options.fail_over_ns = FAIL_OVER_NS;
 	group_init(&n->keepers);
+	list_init(&n->duties);
 	n->signals = mem_zalloc(sizeof(*n->signals));
 	list_init(&n->signals->holds);
 	waitq_init(&n->signals->ready_changed);

@@ -13,6 +13,7 @@ struct node {
 	struct uuid id;
 	char name[NODE_NAME_SIZE];
 	struct rt_group keepers; /* the fibers of all folders */
+	struct list duties;	 /* runner/runner.h */
 
 	struct node_signals *signals;	 /* context/context.h */
 	struct node_meta *meta;		 /* record/record.h */

@@ -55,6 +55,7 @@ void node_release(struct node *n, const char *name)
 void node_volumes_changed(struct node *n)
 {
 	const struct node_platform *platform = &n->options.platform;
+	n->signals->volume_changes++;
 	if (platform->volumes_changed)
 		platform->volumes_changed(platform->ctx);
 	waitq_wake_all(&n->signals->register_kick); /* whether a pool has any is on record */

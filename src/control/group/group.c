@@ -16,7 +16,6 @@ struct claim {
 	struct list link;
 	struct groups *groups;
 	char name[POOL_NAME_MAX + 1];
-	bool is_resting; /* a cleanup between tries, which a request need not wait for */
 };
 
 struct groups *groups_new(struct node *n, const struct group_transport *transport)
@@ -37,11 +36,11 @@ void groups_free(struct groups *gs)
 	free(gs);
 }
 
-static bool is_claimed(const struct groups *gs, const char *name, bool counts_resting)
+static bool is_claimed(const struct groups *gs, const char *name)
 {
 	const struct claim *c;
 	list_for_each (c, &gs->claims, link)
-		if (strcmp(c->name, name) == 0 && (counts_resting || !c->is_resting))
+		if (strcmp(c->name, name) == 0)
 			return true;
 	return false;
 }
@@ -56,7 +55,7 @@ static int in_progress(const char *name, struct node_why *why)
 static int claim_begin(struct groups *gs, struct claim *c, const char *name, struct node_why *why)
 {
 	uint64_t deadline_ns = rt_now_ns(node_rt(gs->node)) + WAIT_NS;
-	while (is_claimed(gs, name, false))
+	while (is_claimed(gs, name))
 		if (!waitq_wait_until(&gs->changed, deadline_ns))
 			return in_progress(name, why);
 	*c = (struct claim){.groups = gs};
@@ -305,63 +304,38 @@ int group_delete(struct groups *gs, const char *ref, struct node_why *why)
 
 /* ---- the cleanup ---- */
 
-static void cleanup_main(void *arg)
+static void cleanup(struct duty *d, const struct uuid *attempt)
 {
-	struct claim *claim = arg;
-	struct groups *gs = claim->groups;
+	struct groups *gs = d->ctx;
+	const struct fact_group *found = facts_group(node_facts(gs->node), attempt);
 	struct fact_group g;
+	struct claim claim;
 	struct node_why why;
-	int err = group_read(gs->node, claim->name, &g, &why);
+	if (!found || is_claimed(gs, found->name) || claim_begin(gs, &claim, found->name, &why) != 0)
+		return;
+	int err = group_read(gs->node, claim.name, &g, &why);
 	if (!err && is_abandoned(gs->node, &g))
 		err = remove_group(gs, &g, &why);
-	gs->cleanups--;
-	if (err && err != OXE_NOENT) {
-		claim->is_resting = true;
-		waitq_wake_all(&gs->changed);
+	claim_end(&claim);
+	if (err && err != OXE_NOENT)
 		fiber_sleep(rt_backoff_ns(node_rt(gs->node), CLEANUP_RETRY_NS, CLEANUP_RETRY_NS, 0));
-	}
-	claim_end(claim);
-	free(claim);
 }
 
-/* Returns whether any record is unfinished. */
-static bool cleanups_start(struct groups *gs)
+/* In random order, so that those that keep failing cannot starve the others. */
+static void abandoned_find(struct duty *d)
 {
-	const struct facts *facts = node_facts(gs->node);
 	const struct fact_group *g;
-	bool any = false;
-	if (!facts)
-		return false;
-	group_parts_sweep(gs);
-	if (MUTANT(GROUP_MUTANT_NO_CLEANUP))
-		return false;
-	list_for_each (g, &facts->groups, link) {
-		any |= g->state != GROUP_READY;
-		if (!is_abandoned(gs->node, g) || gs->cleanups == CLEANUPS_MAX ||
-		    is_claimed(gs, g->name, true))
-			continue;
-		struct claim *claim = mem_zalloc(sizeof(*claim));
-		claim->groups = gs;
-		memcpy(claim->name, g->name, sizeof(claim->name));
-		list_add_tail(&gs->claims, &claim->link);
-		gs->cleanups++;
-		fiber_spawn_big(node_rt(gs->node), "group-cleanup", cleanup_main, claim);
-	}
-	return any;
-}
-
-static void watch_main(void *arg)
-{
-	struct groups *gs = arg;
-	struct node *n = gs->node;
-	while (!node_is_stopping(n)) {
-		if (!cleanups_start(gs))
-			node_facts_wait(n, node_facts_revision(n), rt_now_ns(node_rt(n)) + 60 * NS_PER_S);
-		fiber_sleep(CLEANUP_PAUSE_NS);
-	}
+	group_parts_sweep(d->ctx);
+	list_for_each (g, &node_facts(d->node)->groups, link)
+		if (is_abandoned(d->node, g) && !MUTANT(GROUP_MUTANT_NO_CLEANUP))
+			duty_offer(d, &g->attempt, (int64_t)rt_random_u64(node_rt(d->node)));
 }
 
 void groups_start(struct groups *gs)
 {
-	fiber_spawn(node_rt(gs->node), "group-watch", watch_main, gs);
+	gs->cleanup = (struct duty){"group-cleanup",	     gs,
+				    abandoned_find,	     cleanup,
+				    .news = NEWS_RECORDS,    .rest_ns = CLEANUP_PAUSE_NS,
+				    .parallel = CLEANUPS_MAX};
+	duty_start(gs->node, &gs->cleanup);
 }

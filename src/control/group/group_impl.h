@@ -10,7 +10,7 @@
 #define OXBOW_CONTROL_GROUP_GROUP_IMPL_H
 
 #include "control/group/group.h"
-#include "control/record/record.h"
+#include "control/runner/runner.h"
 
 struct groups {
 	struct node *node;
@@ -18,8 +18,8 @@ struct groups {
 	struct list claims;   /* group.c: the names that this node is working on */
 	struct list parts;    /* group_member.c: attempts that are prepared here */
 	struct list discards; /* group_member.c: those under way */
-	uint32_t cleanups;    /* fibers */
 	struct waitq changed; /* one of these has ended */
+	struct duty cleanup;
 };
 
 /* ---- group_lookup.c ---- */

@@ -873,6 +873,7 @@ int facts_apply(struct facts *f, const struct meta_entry *e, uint64_t now_ns)
 		return documents_apply(f, e);
 	if (!is_record(e->key))
 		return 0;
+	f->deletions += e->deleted;
 	int err = e->deleted ? 0 : fact_record_parse(e, &o), err_applied = record_apply(f, e, o, now_ns);
 	js_free(o);
 	return err ? err : err_applied;

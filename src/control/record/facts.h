@@ -289,6 +289,7 @@ struct facts {
 	uint64_t change_of_all;	      /* any node or pool came, went or changed */
 	uint64_t change_of_room;      /* a pool may have more free space */
 	uint64_t change_of_placement; /* a volume got another primary, or replicas in other pools */
+	uint64_t deletions;	      /* how many records of volumes, pools, nodes and the like have gone */
 	struct uuid leader_id;	      /* nil: there is none */
 	uint64_t leader_revision, leader_lease, known_ns; /* known: since when there is a table at all */
 	bool has_format;

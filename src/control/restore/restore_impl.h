@@ -25,6 +25,7 @@ struct restores {
 	struct node *node;
 	struct backups *backups;
 	struct jobs *jobs;
+	struct duty undoing;
 	struct fmutex lock; /* from finding that a volume has no job until it has one */
 	struct restore_memory memory;
 };

@@ -3,13 +3,14 @@
  *
  * The marker is a snapshot from before the first write, so the undo is a revert to the marker, which needs no space and reads no data.
  * A job that failed or was cancelled does that before it ends. A marker can also be without a job: its request was interrupted, or the
- * metastore was restored. A fiber looks for those.
+ * metastore was restored. The runner looks for those.
  */
 #include "control/restore/restore_impl.h"
 
 #include "base/log.h"
 
-#define LOOK_NS (30 * NS_PER_S)
+#define LOOK_NS	  (30 * NS_PER_S)
+#define UNDOS_MAX 32u
 
 /* Each step can be repeated. The first takes the position out of the marker, so that no job resumes from it afterwards. */
 static int undo(struct volume_io *io, struct node_why *why)
@@ -56,10 +57,15 @@ static bool has_job(struct restores *r, const struct uuid *volume_id)
 	return is_active;
 }
 
-static void abandoned_undo(struct restores *r, const struct uuid *volume_id)
+/* It waits first, because a former primary may still be storing the job. */
+static void abandoned_undo(struct duty *d, const struct uuid *volume_id)
 {
+	struct restores *r = d->ctx;
 	struct volume_io io;
 	struct node_why why;
+	node_facts_wait(r->node, UINT64_MAX, rt_now_ns(node_rt(r->node)) + LOOK_NS);
+	if (node_is_stopping(r->node))
+		return;
 	fmutex_lock(&r->lock);
 	node_facts_catch_up(r->node);
 	if (node_meta_is_usable(r->node) && volume_io_open(r->node, volume_id, &io, &why) == 0 &&
@@ -68,33 +74,30 @@ static void abandoned_undo(struct restores *r, const struct uuid *volume_id)
 	fmutex_unlock(&r->lock);
 }
 
-/* A marker has to be without a job at two looks in a row, because a former primary may still be storing its job. */
-static void watch_main(void *arg)
+static void jobless_find(struct duty *d)
 {
-	struct restores *r = arg;
-	struct node *n = r->node;
-	struct id_list before = {0};
-	while (!node_is_stopping(n)) {
-		struct id_list marked = {0}, jobless = {0};
-		if (node_facts(n))
-			volume_io_undoable_list(n, &marked);
-		for (size_t i = 0; i < marked.count; i++) {
-			if (has_job(r, &marked.ids[i]))
-				continue;
-			id_push(&jobless, &marked.ids[i]);
-			for (size_t k = 0; k < before.count; k++)
-				if (uuid_equal(&before.ids[k], &marked.ids[i]))
-					abandoned_undo(r, &marked.ids[i]);
-		}
-		free(marked.ids);
-		free(before.ids);
-		before = jobless;
-		node_facts_wait(n, UINT64_MAX, rt_now_ns(node_rt(n)) + LOOK_NS);
-	}
-	free(before.ids);
+	struct id_list marked = {0};
+	const struct fact_volume *f;
+	volume_io_undoable_list(d->node, &marked);
+	for (size_t i = 0; i < marked.count; i++)
+		if (!has_job(d->ctx, &marked.ids[i]))
+			duty_offer(d, &marked.ids[i], 0);
+	free(marked.ids);
+	/* An engine finds its marker only once it has opened a replica, which is no news. */
+	list_for_each (f, &node_facts(d->node)->volumes, link)
+		if (f->is_incomplete && uuid_equal(&f->home_id, node_id(d->node)) &&
+		    !engines_incomplete_get(node_engines(d->node), &f->id, &(struct incomplete){0}))
+			duty_wake(d);
 }
 
 void restores_start(struct restores *r)
 {
-	fiber_spawn_big(node_rt(r->node), "restore-undo", watch_main, r);
+	r->undoing = (struct duty){"restore-undo",
+				   r,
+				   jobless_find,
+				   abandoned_undo,
+				   .news = NEWS_VOLUMES | NEWS_OF(DOCUMENT_JOB),
+				   .rest_ns = LOOK_NS,
+				   .parallel = UNDOS_MAX};
+	duty_start(r->node, &r->undoing);
 }

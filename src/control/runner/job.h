@@ -16,8 +16,7 @@
 #ifndef OXBOW_CONTROL_RUNNER_JOB_H
 #define OXBOW_CONTROL_RUNNER_JOB_H
 
-#include "control/node/node.h"
-#include "control/record/document.h"
+#include "control/runner/owned.h"
 
 #define JOBS_ACTIVE_MAX		 10000u /* in a cluster */
 #define JOBS_ENDED_MAX		 500u
@@ -111,8 +110,6 @@ OX_CHECKED int jobs_spec_set(struct jobs *js, const struct uuid *id, const char 
 			     struct node_why *why);
 /* The volume's oldest job of that kind (NULL: any) that has not ended, or else its latest. False: it has none. Does not suspend. */
 bool jobs_of_volume(struct jobs *js, const struct uuid *volume_id, const char *kind, struct job *out);
-/* Is it on any node's list? Does not suspend. */
-bool job_volume_exists(struct node *n, const struct uuid *volume_id);
 /* Has this job failed or been cancelled while it filled a new volume from a backup, and has no later one taken over? Does not suspend. */
 bool job_is_resumable(struct node *n, const struct document *job);
 /* The node that is to run the job; nil: none can now. Does not suspend. */

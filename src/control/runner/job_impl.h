@@ -17,7 +17,8 @@ struct jobs {
 	struct node *node;
 	struct job_kind kinds[JOB_KINDS_MAX];
 	size_t kind_count;
-	bool is_started, is_pruning;
+	bool is_started;
+	struct duty watching, pruning;
 	struct list runs; /* oldest job first */
 	struct htab runs_by_id;
 

@@ -249,24 +249,6 @@ bool jobs_of_volume(struct jobs *js, const struct uuid *volume_id, const char *k
 	return true;
 }
 
-bool job_volume_exists(struct node *n, const struct uuid *volume_id)
-{
-	char text[UUID_TEXT_LEN + 1];
-	const struct fact_pool *pool;
-	struct volume_ref v;
-	struct node_why why;
-	const struct fact_volume *f = facts_volume(node_facts(n), volume_id);
-	if (f)
-		return f->state != FACT_DELETING;
-	if (volume_resolve(n, uuid_format(volume_id, text), &v, &why) == 0)
-		return true;
-	list_for_each (pool, &node_facts(n)->pools, link)
-		if (facts_local(node_facts(n), &pool->id, volume_id) &&
-		    !(uuid_equal(&pool->node_id, node_id(n)) && pool->is_open))
-			return true;
-	return false;
-}
-
 bool job_is_resumable(struct node *n, const struct document *job)
 {
 	const struct js *spec = js_get(job->value, "spec");

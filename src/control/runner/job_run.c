@@ -7,13 +7,13 @@
 #include <stdio.h>
 
 #define TICK_NS		 NS_PER_S
-#define IDLE_TICK_NS	 (60 * NS_PER_S)
 #define REST_NS		 (10 * NS_PER_MS)  /* after a look at all records, */
 #define REST_PER_JOB_NS	 (100 * NS_PER_US) /* so that looking takes about 1 % of the reactor */
 #define PROGRESS_SAVE_NS (5 * NS_PER_S)
 #define RETRY_MIN_NS	 (250 * NS_PER_MS)
 #define RETRY_MAX_NS	 (30 * NS_PER_S)
 #define SAVE_RETRY_NS	 (2 * NS_PER_S)
+#define SAVERS_MAX	 16u
 #define SAVE_TRIES	 8u
 #define ENDED_KEEP_NS	 (24 * 3600 * NS_PER_S)
 #define ENDED_GRACE_NS	 (60 * NS_PER_S) /* so that whoever follows a job sees how it ended */
@@ -242,10 +242,19 @@ int job_checkpoint(struct job_run *run, struct js *checkpoint, struct node_why *
 	return job_checkpoint_confirm(run, why);
 }
 
-static void saver_main(void *arg)
+static bool is_save_due(const struct job_run *run)
 {
-	struct job_run *run = arg;
+	return run->is_claimed && run->is_dirty && run->job.state < JOB_ENDING &&
+	       rt_now_ns(node_rt(run->jobs->node)) >= run->save_due_ns;
+}
+
+static void progress_save(struct duty *duty, const struct uuid *id)
+{
+	struct job_run *run = jobs_run_find(duty->ctx, id);
 	struct node_why why;
+	if (!run || !is_save_due(run))
+		return;
+	group_add(&run->savers, 1);
 	(void)run_save(run, &why); /* it stays dirty, and is tried again */
 	group_done(&run->savers);
 }
@@ -449,6 +458,7 @@ static void run_start(struct jobs *js, const struct document *d)
 		before = before->prev;
 	list_add_tail(before->next, &run->link);
 	htab_insert(&js->runs_by_id, &run->by_id, uuid_hash(&run->job.id));
+	duty_due_in(&js->watching, TICK_NS);
 	fiber_spawn_big(node_rt(js->node), "job", run_main, run);
 }
 
@@ -478,13 +488,14 @@ void jobs_reconsider(struct jobs *js, const struct uuid *id)
 
 /* ---- all jobs ---- */
 
-/* The ended job whose record is to go next, or NULL. */
-static const struct document *prunable(struct node *n)
+/* The ended job whose record is to go now, or NULL. */
+static const struct document *prunable(struct duty *duty)
 {
+	struct node *n = duty->node;
 	const struct document *oldest = NULL;
 	uint64_t oldest_ns = UINT64_MAX, now_ns = rt_wall_ns(node_rt(n));
 	size_t ended = 0;
-	document_for_each(d, node_facts(n), DOCUMENT_JOB)
+	document_for_each(d, node_leads(n) ? node_facts(n) : NULL, DOCUMENT_JOB)
 	{
 		uint64_t ended_ns = document_u64(d->value, "ended_wall_ns");
 		ended += ended_ns != 0;
@@ -493,61 +504,65 @@ static const struct document *prunable(struct node *n)
 			oldest_ns = ended_ns;
 		}
 	}
-	uint64_t age_ns = now_ns > oldest_ns ? now_ns - oldest_ns : oldest_ns - now_ns;
-	return oldest && age_ns > (ended > JOBS_ENDED_MAX ? ENDED_GRACE_NS : ENDED_KEEP_NS) ? oldest : NULL;
+	const uint64_t age_ns = now_ns > oldest_ns ? now_ns - oldest_ns : oldest_ns - now_ns;
+	const uint64_t keep_ns = ended > JOBS_ENDED_MAX ? ENDED_GRACE_NS : ENDED_KEEP_NS;
+	if (oldest && age_ns < keep_ns)
+		duty_due_at(duty, oldest_ns + keep_ns);
+	return age_ns < keep_ns ? NULL : oldest;
 }
 
-static void prune_main(void *arg)
+static void prune_find(struct duty *duty)
 {
-	struct jobs *js = arg;
+	if (prunable(duty))
+		duty_offer(duty, NULL, 0);
+}
+
+static void prune(struct duty *duty, const struct uuid *unused)
+{
 	struct node_why why;
 	const struct document *d;
-	while (!node_is_stopping(js->node) && (d = prunable(js->node)) &&
-	       document_put(js->node, DOCUMENT_JOB, d->name, NULL, d->revision, &why) == 0)
+	(void)unused;
+	while (!node_is_stopping(duty->node) && (d = prunable(duty)) &&
+	       document_put(duty->node, DOCUMENT_JOB, d->name, NULL, d->revision, &why) == 0)
 		fiber_sleep(REST_NS);
-	fiber_sleep(TICK_NS);
-	js->is_pruning = false;
 }
 
-static void jobs_look(struct jobs *js)
+/* A job's own fiber starts at once, and waits for its turn there (job_turn). What is offered is the saving of its progress. */
+static void jobs_find(struct duty *duty)
 {
-	struct node *n = js->node;
+	struct jobs *js = duty->ctx;
 	struct job_run *run;
 	list_for_each (run, &js->runs, link) {
 		run_follow(run, run_document(run));
 		job_stall_check(run);
-		if (run->is_claimed && run->is_dirty && run->job.state < JOB_ENDING && !run->savers.pending &&
-		    rt_now_ns(node_rt(n)) >= run->save_due_ns) {
-			group_add(&run->savers, 1);
-			fiber_spawn_big(node_rt(n), "job-save", saver_main, run);
-		}
+		if (is_save_due(run))
+			duty_offer(duty, &run->job.id, (int64_t)run->save_due_ns);
+		duty_due_in(duty, TICK_NS);
 	}
-	document_for_each(d, node_facts(n), DOCUMENT_JOB) document_consider(js, d);
-	if (!js->is_pruning && uuid_equal(&node_facts(n)->leader_id, node_id(n)) && prunable(n)) {
-		js->is_pruning = true;
-		fiber_spawn_big(node_rt(n), "job-prune", prune_main, js);
-	}
+	document_for_each(d, node_facts(js->node), DOCUMENT_JOB) document_consider(js, d);
+	duty->rest_ns = REST_NS + document_count(node_facts(js->node), DOCUMENT_JOB) * REST_PER_JOB_NS;
 }
 
-static void watch_main(void *arg)
+static void runs_stop(struct duty *duty)
 {
-	struct jobs *js = arg;
-	struct node *n = js->node;
+	struct jobs *js = duty->ctx;
 	struct job_run *run;
-	while (!node_is_stopping(n)) {
-		uint64_t revision = node_facts_revision(n);
-		size_t count = document_count(node_facts(n), DOCUMENT_JOB);
-		if (node_facts(n))
-			jobs_look(js);
-		fiber_sleep(REST_NS + count * REST_PER_JOB_NS);
-		node_facts_wait(n, revision, rt_now_ns(node_rt(n)) + (count ? TICK_NS : IDLE_TICK_NS));
-	}
 	list_for_each (run, &js->runs, link)
 		run_stop(run, OXE_SHUTDOWN);
 }
 
 void job_service_start(struct jobs *js)
 {
+	const uint32_t news = NEWS_PLACEMENT | NEWS_VOLUMES | NEWS_OF(DOCUMENT_JOB);
 	js->is_started = true;
-	fiber_spawn(node_rt(js->node), "job-watch", watch_main, js);
+	js->watching = (struct duty){"job-save",
+				     js,
+				     jobs_find,
+				     progress_save,
+				     runs_stop,
+				     .news = news | NEWS_RECORDS,
+				     .parallel = SAVERS_MAX};
+	js->pruning = (struct duty){"job-prune", js, prune_find, prune, .news = news, .rest_ns = TICK_NS};
+	duty_start(js->node, &js->watching);
+	duty_start(js->node, &js->pruning);
 }

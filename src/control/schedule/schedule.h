@@ -10,7 +10,7 @@
  *
  *     schedule_change.c    creating, changing and deleting
  *     schedule_volumes.c   which volumes a schedule covers, and how it is doing on each
- *     scheduler.c          the loop that finds what is due, and its workers
+ *     scheduler.c          finding what is due
  *     schedule_action.c    one run on one volume
  *
  *   which reactor     the node's; calls suspend and need a big stack unless they say otherwise
@@ -31,7 +31,7 @@ typedef int zone_read_fn(char *name, void **data, size_t *len_bytes);
 
 struct schedules;
 
-/* These do not suspend. The loop ends when the node stops. Without a zone reader, the only zone that can be chosen here is UTC. */
+/* These do not suspend. Runs end when the node stops. Without a zone reader, the only zone that can be chosen here is UTC. */
 struct scrubs;
 struct schedules *schedules_new(struct backups *backups, struct scrubs *scrubs);
 void schedules_zones_set(struct schedules *ss, zone_read_fn *read);

@@ -17,7 +17,7 @@
 
 struct attempt {
 	struct schedules *ss;
-	const struct runner *runner;
+	const struct duty *duty;
 	struct node *node;
 	const struct schedule *s;
 	struct scheduled_volume volume;
@@ -192,7 +192,7 @@ static int backup_make(struct attempt *a)
 				size_format(document_u64(job.checkpoint, "damaged_bytes"), size));
 		} else if (!err && !has_ended && (job.state == JOB_WAITING || !job.checkpoint)) {
 			a->is_left = rt_wall_ns(node_rt(a->node)) >= job.created_wall_ns + STUCK_NS &&
-				     runner_has_work(a->runner);
+				     duty_has_offers(a->duty);
 		}
 		job_clear(&job);
 	}
@@ -326,12 +326,12 @@ static bool run_claim(struct attempt *a, const struct uuid *volume_id)
 	return a->run.state == RUN_RUNNING;
 }
 
-void schedule_volume_run(struct schedules *ss, const struct runner *runner, const struct schedule *s,
+void schedule_volume_run(struct schedules *ss, const struct duty *duty, const struct schedule *s,
 			 const struct uuid *volume_id)
 {
 	static int (*const actions[SCHEDULE_ACTIONS])(struct attempt *) = {snapshot_take, backup_make,
 									   scrub_run};
-	struct attempt a = {.ss = ss, .runner = runner, .node = ss->node, .s = s};
+	struct attempt a = {.ss = ss, .duty = duty, .node = ss->node, .s = s};
 	if (!run_claim(&a, volume_id) || !is_ours(&a))
 		return;
 	uuid_format(volume_id, a.volume_ref);

@@ -11,8 +11,10 @@ struct schedules {
 	struct backups *backups;
 	struct scrubs *scrubs;
 	zone_read_fn *zone_read;
-	struct list runners; /* scheduler.c: one for each schedule */
-	uint32_t workers[SCHEDULE_ACTIONS];
+	struct list active; /* scheduler.c: one for each schedule */
+	struct duty following;
+	struct owned_records run_records;
+	uint32_t free_workers[SCHEDULE_ACTIONS];
 	struct schedules_stats stats;
 };
 
@@ -22,11 +24,8 @@ void schedule_run_load(const struct node *n, const struct uuid *schedule_id, con
 /* False: this node does not serve it, or no schedule applies to it. Does not suspend. */
 bool scheduled_volume_here(struct node *n, const struct uuid *id, struct scheduled_volume *out);
 /* Does what is due on the volume, if anything. Its outcome is in the record; without the metastore it stays due. Suspends.
- * A backup that is stuck is left to its job, and stays due, as soon as other volumes wait in `runner`. */
-struct runner;
-void schedule_volume_run(struct schedules *ss, const struct runner *runner, const struct schedule *s,
+ * A backup that is stuck is left to its job, and stays due, as soon as other volumes wait in `duty`. */
+void schedule_volume_run(struct schedules *ss, const struct duty *duty, const struct schedule *s,
 			 const struct uuid *volume_id);
-/* Does not suspend. */
-bool runner_has_work(const struct runner *r);
 
 #endif

@@ -1,5 +1,5 @@
 # Scrubs, and what follows from them for pools.
-scrub_deps = [node_dep]
+scrub_deps = [runner_dep]
 scrub_dep = declare_dependency(dependencies: scrub_deps,
   link_with: static_library('scrub', 'scrub_local.c', 'scrub_pools.c', 'scrub_record.c', 'scrub_run.c', 'scrubber.c',
     include_directories: inc, dependencies: scrub_deps))

@@ -7,6 +7,7 @@
 #ifndef OXBOW_CONTROL_SCRUB_SCRUB_IMPL_H
 #define OXBOW_CONTROL_SCRUB_SCRUB_IMPL_H
 
+#include "control/runner/owned.h"
 #include "control/scrub/scrub.h"
 
 /* One of this node's pools. */
@@ -21,6 +22,9 @@ struct scrub_pool {
 struct scrubs {
 	struct node *node;
 	struct list runs, pools;
+	struct duty scrubbing, tending;
+	struct owned_records records;
+	uint64_t started_ns;
 	uint64_t upgraded_since_ns; /* no node has run 0.1.0 since then; 0: one does */
 };
 

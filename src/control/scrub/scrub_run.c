@@ -189,6 +189,7 @@ static void run_main(void *arg)
 			fiber_sleep(10 * POLL_NS);
 		}
 	} while (begins != run->begins);
+	duty_wake(&run->ss->scrubbing);
 	list_del(&run->link);
 	free(run);
 	group_done(&n->keepers);

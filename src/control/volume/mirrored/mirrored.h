@@ -168,9 +168,8 @@ struct node_mirrors {
 	struct list list;				/* of struct mirrored */
 	struct htab by_id;
 	struct list start_line;
-	uint32_t starts;	 /* of engines, under way */
-	uint32_t verifying;	 /* scrubs that a removal waits for */
-	uint64_t scrub_requests; /* that volumes with lost blocks have made */
+	uint32_t starts;    /* of engines, under way */
+	uint32_t verifying; /* scrubs that a removal waits for */
 	uint32_t engine_count;
 	struct mirror_queue queues[RT_REACTORS_MAX][MIRROR_QUEUES]; /* by reactor */
 	uint32_t engines_on[RT_REACTORS_MAX];

@@ -92,7 +92,6 @@ bool mirrored_loss_record(struct mirrored *v)
 		v->errand_retry_ns = rt_now_ns(v->node->options.rt) + QUEUED_NS;
 	else
 		mirrored_poke(v);
-	v->node->mirrors->scrub_requests += wants_scrub;
 	return true;
 }
 

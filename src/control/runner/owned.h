@@ -1,0 +1,24 @@
+/* owned.h: records that a volume owns, and their deletion once it has gone. Nothing here suspends. */
+#ifndef OXBOW_CONTROL_RUNNER_OWNED_H
+#define OXBOW_CONTROL_RUNNER_OWNED_H
+
+#include "control/runner/runner.h"
+
+#define OWNED_KEEP UINT64_MAX
+
+struct owned_records {
+	enum document_kind kind;
+	/* The wall time from which this node is to delete the record, or OWNED_KEEP. */
+	uint64_t (*expiry)(struct node *n, const struct document *d);
+	/* Optional, and may suspend: frees what the record names. After an error the record stays, for another try. */
+	int (*release)(void *ctx, const struct document *d);
+	void *ctx;
+	struct duty duty;
+};
+/* `news`: what else can make a record expire. */
+void owned_records_start(struct node *n, struct owned_records *o, uint32_t news);
+
+/* Is it on any node's list? */
+bool job_volume_exists(struct node *n, const struct uuid *volume_id);
+
+#endif
