@@ -10,6 +10,7 @@
 #define INTERVAL_MAX_NS	      NS_PER_MS /* so that a nearly idle client cannot hold a rebuild at the floor */
 #define SLACK_NS	      (20 * NS_PER_US) /* a client's own kernel takes longer than that */
 #define CLIENT_GONE_NS	      (100 * NS_PER_MS)
+#define POLL_NS		      (100 * NS_PER_MS)
 #define HUNG_NS		      (2 * NS_PER_S)
 #define RESUME_STEP_NS	      NS_PER_MS /* after a rest, work resumes one piece at a time */
 #define PIECE_MIN_BYTES	      (4 * KiB) /* a piece that moves no data still takes time */
@@ -142,6 +143,6 @@ bool rate_limit_wait(const struct rate_limit *last, uint64_t bytes_per_s, struct
 	if (changed)
 		(void)waitq_wait_until(changed, until_ns);
 	else
-		fiber_sleep(until_ns - now_ns);
+		fiber_sleep(u64_min(until_ns - now_ns, POLL_NS));
 	return true;
 }

@@ -9,6 +9,7 @@
 #include "base/mutant.h"
 #include "data/export/volume_cipher.h"
 #include "data/store/pool_checksums.h"
+#include "rt/bulk.h"
 
 #define WORKERS		   4u
 #define EXTENTS_SPAN_BYTES (16 * GiB) /* of one question, which holds up writes to that range */
@@ -378,7 +379,7 @@ static void worker_main(void *arg)
 		if (!p->err && p->away_bytes == p->e->instant->size_bytes && p->fetch->advanced)
 			ON_CONTROL(p->fetch->advanced(p->fetch->ctx));
 	}
-	free(backup);
+	ON_CONTROL(bulk_free(backup));
 	free(scratch);
 	group_done(&p->workers);
 }
