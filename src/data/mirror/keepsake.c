@@ -23,6 +23,7 @@ static_assert(sizeof(struct keepsake_disk) + BRIEF_VIEW_MAX + KEEPSAKE_RECORD_MA
 static void view_make_brief(const struct view *view, struct view *out)
 {
 	*out = *view;
+	view_reserved_restore(out);
 	out->seal_count = 0;
 	memset(out->seals, 0, sizeof(out->seals));
 	for (uint32_t i = 0; i < out->replica_count; i++)

@@ -47,9 +47,10 @@ void mirror_fenced(struct mirror *m, const char *by)
 		return;
 	m->was_fenced = true;
 	m->serves = false;
-	LOG_WARN("engine.fenced", "another primary has taken over the volume",
-		 F_UUID("volume", &m->options.volume_id), F_U64("epoch", m->view.epoch),
-		 F_STR("seen_at", by));
+	if (by)
+		LOG_WARN("engine.fenced", "another primary has taken over the volume",
+			 F_UUID("volume", &m->options.volume_id), F_U64("epoch", m->view.epoch),
+			 F_STR("seen_at", by));
 	waitq_wake_all(&m->gate);
 	waitq_wake_all(&m->intents_changed);
 	waitq_wake_all(&m->room);
@@ -87,6 +88,8 @@ static void copy_facts(const struct mirror *m, uint32_t index, struct mirror_cop
 {
 	const struct copy *c = m->copies[index];
 	enum view_role role = m->view.replicas[index].role;
+	const bool is_replacement = role == VIEW_ABSENT && c->session == MIRROR_OPEN && c->state.exists &&
+				    !c->is_damaged && !c->is_ahead && !m->view.replicas[index].is_reserved;
 	*f = (struct mirror_copy_facts){
 		.session = c->session,
 		.silent_since_ns = silent_since_ns(c),
@@ -97,9 +100,8 @@ static void copy_facts(const struct mirror *m, uint32_t index, struct mirror_cop
 						   : c->state.is_joining || c->state.fill_begun,
 		.has_chain = c->has_chain && regions_empty(&m->unsettled) && !mirror_copy_may_lack(c),
 		.hides_view = c->session == MIRROR_OPEN && c->state.exists && !c->state.keepsake_is_known,
-		.may_join = role == VIEW_ABSENT && c->session == MIRROR_OPEN && c->state.exists &&
-			    !c->is_damaged && !c->is_ahead && !c->rebuild.holds_space &&
-			    !mirror_rescue_is_due(c),
+		.is_replacement = is_replacement,
+		.may_join = is_replacement && !c->rebuild.holds_space && !mirror_rescue_is_due(c),
 		.must_let_go = c->must_let_go && mirror_holds_layers(&m->view.replicas[index]),
 		.is_shut_down = c->session != MIRROR_OPEN && m->options.is_shut_down &&
 				m->options.is_shut_down(m->options.ctx, &c->pool_id),
@@ -115,6 +117,17 @@ static void salvage_facts(const struct mirror *m, struct mirror_facts *f)
 			f->salvage = 1u << i;
 }
 
+static void order_facts(const struct mirror *m, struct mirror_facts *f)
+{
+	const struct order *o;
+	list_for_each (o, &m->orders, link) {
+		const bool is_placement = o->kind == ORDER_ADD || o->kind == ORDER_FORGET;
+		f->has_placement_order |= is_placement;
+		if (o == list_first(&m->orders, struct order, link))
+			f->order_changes_view = is_placement || o->kind == ORDER_REVERT;
+	}
+}
+
 bool mirror_is_awaited(const struct mirror *m)
 {
 	return !list_empty(&m->waits) || !list_empty(&m->orders) || m->wanted_since_ns ||
@@ -128,7 +141,8 @@ void mirror_facts_gather(const struct mirror *m, struct mirror_facts *f)
 		.grace_ns = m->options.grace_ns,
 		.engine_id = m->options.engine_id,
 		.was_fenced = m->was_fenced,
-		.view_is_known = m->view_is_known,
+		.view_is_known = m->view_is_known && !m->majority.recorded,
+		.min_in_sync = m->options.policy.min_in_sync,
 		.view = &m->view,
 		.seals_done = m->seals_done,
 		.serves = m->serves,
@@ -141,6 +155,10 @@ void mirror_facts_gather(const struct mirror *m, struct mirror_facts *f)
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		copy_facts(m, i, &f->copies[i]);
 	salvage_facts(m, f);
+	order_facts(m, f);
+	mirror_majority_facts(m, f);
+	f->has_new_policy = m->view.has_majority_rule != m->options.policy.has_majority_rule ||
+			    (m->minimum.has_reserved && view_count(&m->view, VIEW_MEMBER) >= f->min_in_sync);
 }
 
 /* ---- the life -------------------------------------------------------------------------------------------------------------- */
@@ -206,6 +224,7 @@ static void others_tell(struct mirror *m, const struct mirror_facts *f)
 static void serve(struct mirror *m)
 {
 	assert(!m->view.must_wait || rt_now_ns(m->rt) - m->first_open_ns >= m->options.lease_ns); /* V5 */
+	m->majority.knows_set = true; /* every member has answered, and none was dropped */
 	if (!m->agreed && !mirror_copies_agree(m))
 		return;
 	mirror_gate_open(m);
@@ -275,6 +294,7 @@ static void life_fiber(void *arg)
 		if (m->wanted_since_ns && can_be_asked(m))
 			mirror_stall_connected(m);
 		uint64_t review_ns = mirror_witnesses_review(m);
+		review_ns = u64_min(review_ns, mirror_minimum_review(m));
 		mirror_facts_gather(m, &facts);
 		others_tell(m, &facts);
 		struct mirror_step step = mirror_plan(&facts);
@@ -445,6 +465,7 @@ void mirror_close(struct mirror *m)
 	for (unsigned kind = 0; kind < POOL_NOTE_REPLICA; kind++)
 		free(m->kept[kind].bytes);
 	rt_bufpool_free(m->buffers);
+	free(m->majority.recorded);
 	free(m->snapshots);
 	free(m->pins);
 	free(m->rewrites.slots);
@@ -459,25 +480,27 @@ static void copy_status(const struct mirror *m, uint32_t index, struct mirror_co
 	const struct copy *c = m->copies[index];
 	/* Its counters are then still those of the rebuild before. */
 	bool is_queued = m->view.replicas[index].role == VIEW_JOINING && !c->is_filling && !c->has_chain;
-	*out = (struct mirror_copy_status){.pool_id = c->pool_id,
-					   .role = m->view.replicas[index].role,
-					   .session = c->session,
-					   .may_lack = mirror_copy_may_lack(c),
-					   .is_empty = c->session == MIRROR_OPEN && !c->state.exists,
-					   .is_ahead = c->is_ahead,
-					   .boot_id = c->state.boot_id,
-					   .last_err = c->last_err,
-					   .filled_bytes = c->filled_bytes,
-					   .compared_bytes = c->compared_bytes,
-					   .fill_done_bytes = is_queued ? 0 : c->filled_bytes,
-					   .fill_todo_bytes =
-						   is_queued ? 0 : c->filled_bytes + c->fill_left_bytes,
-					   .joins_failed = c->joins_failed,
-					   .full_ns = c->full_ns,
-					   .refused_err = c->refused_err,
-					   .refused_since_wall_ns = c->refused_since_wall_ns,
-					   .gave_way = c->rebuild.gave_way,
-					   .is_needed = c->is_needed};
+	*out = (struct mirror_copy_status){
+		.pool_id = c->pool_id,
+		.role = m->view.replicas[index].role,
+		.session = c->session,
+		.may_lack = mirror_copy_may_lack(c),
+		.is_empty = c->session == MIRROR_OPEN && !c->state.exists,
+		.is_ahead = c->is_ahead,
+		.is_reserved = m->view.replicas[index].is_reserved,
+		.was_dropped = (m->majority.dropped | mirror_majority_inherited(m)) >> index & 1,
+		.boot_id = c->state.boot_id,
+		.last_err = c->last_err,
+		.filled_bytes = c->filled_bytes,
+		.compared_bytes = c->compared_bytes,
+		.fill_done_bytes = is_queued ? 0 : c->filled_bytes,
+		.fill_todo_bytes = is_queued ? 0 : c->filled_bytes + c->fill_left_bytes,
+		.joins_failed = c->joins_failed,
+		.full_ns = c->full_ns,
+		.refused_err = c->refused_err,
+		.refused_since_wall_ns = c->refused_since_wall_ns,
+		.gave_way = c->rebuild.gave_way,
+		.is_needed = c->is_needed};
 	mirror_stall_status(c, out);
 }
 
@@ -499,6 +522,8 @@ void mirror_status(const struct mirror *m, struct mirror_status *out)
 				      .waits = waits,
 				      .was_fenced = m->was_fenced,
 				      .is_dormant = m->is_dormant,
+				      .has_served = m->has_served,
+				      .swap_in_doubt = m->swap_in_doubt,
 				      .doing = m->doing,
 				      .awaited = m->awaited,
 				      .cut_off_from = m->cut_off_from,
@@ -519,6 +544,8 @@ void mirror_status(const struct mirror *m, struct mirror_status *out)
 				      .hold_ns_max = m->hold_ns_max};
 	if (!m->claimed)
 		return;
+	out->lacks_majority = mirror_majority_unheard(m) != 0;
+	out->lacks_minimum = mirror_minimum_is_lacking(m);
 	out->copy_count = m->view.replica_count;
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		copy_status(m, i, &out->copies[i]);

@@ -60,10 +60,17 @@ struct mirror_queue {
 };
 void mirror_queues_init(struct mirror_queue queues[MIRROR_QUEUES], uint32_t max);
 
+/* When the in-sync set may shrink. */
+struct mirror_policy {
+	bool has_majority_rule; /* V22. It holds once the engine has recorded it, and needs keepsakes (mirror_keep) */
+	uint32_t min_in_sync; /* V23; 0 is the same as 1 */
+};
+
 struct mirror_options { /* 0 means the default in brackets */
 	struct uuid volume_id;
 	struct uuid engine_id; /* [random] of this run of it: never used twice */
 	struct view_store *views;
+	struct mirror_policy policy; /* until mirror_policy_set */
 	/* A copy, not opened yet. NULL: nobody knows where that pool is, now. Does not suspend. */
 	struct replica *(*replica_new)(void *ctx, const struct uuid *pool_id, const struct uuid *volume_id);
 	void *ctx;
@@ -183,8 +190,10 @@ OX_CHECKED int mirror_extents(struct mirror *m, const struct uuid *layer_id, con
 			      size_t max, size_t *count);
 /* One more copy, made where there is none; it joins when it answers. 0 if it is one already. OXE_NOSPC: VIEW_REPLICAS_MAX. */
 OX_CHECKED int mirror_copy_add(struct mirror *m, const struct uuid *pool_id);
-/* One copy less. OXE_BUSY if it is the last member. What it holds stays where it is. 0 if there is none. */
+/* One copy less. OXE_BUSY if it is the last member, or needed for min_in_sync. What it holds stays where it is. 0 if there is none. */
 OX_CHECKED int mirror_copy_forget(struct mirror *m, const struct uuid *pool_id);
+/* Does not suspend. */
+void mirror_policy_set(struct mirror *m, struct mirror_policy policy);
 /* Each joining copy is given at most so many bytes a second (0: no limit), from now on, also where that is under way. Does not suspend. */
 void mirror_fill_limit(struct mirror *m, uint64_t bytes_per_s);
 
@@ -226,6 +235,8 @@ struct mirror_copy_status {
 	enum view_role role;
 	enum mirror_session session;
 	bool may_lack;	     /* its machine was off, and it has not been made good (V3) */
+	bool is_reserved;    /* absent, and in the recorded set all the same (V23) */
+	bool was_dropped;    /* in the recorded set, though a majority went on without it (V22) */
 	bool is_empty;	     /* it answers, and its pool does not have the volume */
 	bool is_ahead;	     /* it is out of the view, and has writes that the members do not know of (V14) */
 	struct uuid boot_id; /* of its machine, when it was opened last */
@@ -251,6 +262,10 @@ struct mirror_status {
 	/* Nobody uses it, so it keeps an unreachable replica in the set: its node was shut down, or other volumes have their turn. It serves as soon as
 	 * it is asked to. */
 	bool is_dormant;
+	bool has_served;
+	bool lacks_majority; /* it has not heard enough members to know the in-sync set (V22) */
+	bool lacks_minimum;  /* too few members answer for a write (V23) */
+	bool swap_in_doubt;  /* of a change that it cannot go on without */
 	enum mirror_todo doing;
 	uint32_t awaited; /* copies it waits for, by bit */
 	/* A request has waited for cut_off_ns, and no in-sync replica works from here. These remote ones, by bit, may work on their own nodes. */

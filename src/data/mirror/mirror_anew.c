@@ -20,11 +20,11 @@ bool mirror_anew_is_due(const struct copy *c)
 {
 	const struct mirror *m = c->m;
 	if (!c->is_damaged || c->is_ahead || c->is_forgotten || c->session != MIRROR_OPEN || !m->serves ||
-	    !m->view_is_known)
+	    !mirror_view_is_recorded(m))
 		return false;
 	const struct view_replica *e = mirror_copy_entry(c);
-	return e->role == VIEW_ABSENT && uuid_is_nil(&e->seal_id) && mirror_members_with_all(m) &&
-	       rt_now_ns(m->rt) >= c->join_not_before_ns;
+	return e->role == VIEW_ABSENT && !m->minimum.has_reserved && uuid_is_nil(&e->seal_id) &&
+	       mirror_members_with_all(m) && rt_now_ns(m->rt) >= c->join_not_before_ns;
 }
 
 /* NULL: the volume as it is. Only metadata is read. */

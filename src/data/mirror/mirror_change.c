@@ -149,6 +149,8 @@ static void view_follow(struct mirror *m, struct view *before)
 	progress_follow(m);
 	if (m->claimed)
 		roles_compare(m, before);
+	m->majority.knows_set |= m->claimed && m->view.epoch != before->epoch;
+	mirror_minimum_follow(m);
 	m->claimed = true;
 	m->retries = 0;
 	m->asking_since_ns = 0;
@@ -156,7 +158,7 @@ static void view_follow(struct mirror *m, struct view *before)
 }
 
 /* What is there now, for certain. Of another engine's nothing is kept once this one had its own: its copies are not those in there. */
-static void view_install(struct mirror *m, const struct view *v, uint64_t revision)
+void mirror_view_install(struct mirror *m, const struct view *v, uint64_t revision)
 {
 	bool is_ours = uuid_equal(&v->engine_id, &m->options.engine_id);
 	if (m->claimed && v->epoch < m->view.epoch) {
@@ -183,6 +185,8 @@ static void view_install(struct mirror *m, const struct view *v, uint64_t revisi
 	m->swap_in_doubt = false;
 	if (is_ours)
 		view_follow(m, before);
+	else
+		view_reserved_restore(&m->view);
 	free(before);
 	mirror_kick(m);
 }
@@ -193,7 +197,7 @@ static int view_read(struct mirror *m)
 	struct view *v = mem_zalloc(sizeof(*v));
 	int err = m->options.views->get(m->options.views, &m->options.volume_id, v, &revision);
 	if (!err)
-		view_install(m, v, revision);
+		mirror_view_install(m, v, revision);
 	free(v);
 	return err;
 }
@@ -224,22 +228,45 @@ static void change_assert(struct mirror *m, const struct view *next)
 	assert(is_same || (!m->serves && m->inside == 0)); /* V2: nothing is acknowledged meanwhile */
 }
 
+/* V22: can the engine go on with its view, whether or not the store has `next`? It can if that only tidies, adds a replica or starts a rebuild:
+ * a successor would do the same. */
+static bool is_optional(const struct view *view, struct view *next)
+{
+	for (const struct view_replica *old = view->replicas; old < view->replicas + view->replica_count;
+	     old++) {
+		const struct view_replica *now = view_find(next, &old->pool_id);
+		if (!now || old->is_reserved || (now->role != old->role && now->role != VIEW_JOINING))
+			return false;
+	}
+	return next->has_majority_rule == view->has_majority_rule && !view_is_reverting(view) &&
+	       !view_is_reverting(next);
+}
+
 /* 0: it is the view now. Else it is not, or (view_is_known false) nobody knows. */
 static int view_swap(struct mirror *m, const struct view *next)
 {
 	uint64_t revision = 0;
 	change_assert(m, next);
 	m->asking_since_ns = m->asking_since_ns ? m->asking_since_ns : rt_now_ns(m->rt);
+	if (mirror_majority_applies(m)) {
+		/* A swap that would have to be waited for is sent only to a store that has just answered. */
+		m->swap_view = *next;
+		const bool is_swap = is_optional(&m->view, &m->swap_view) && !m->progress.salvage_epoch;
+		int err = mirror_majority_call(m, is_swap, &m->swap_view, &revision);
+		if (!err && is_swap)
+			mirror_view_install(m, next, revision);
+		if (err || is_swap)
+			return err;
+	}
 	while (m->progress.is_swapping)
 		mirror_pause(m, UINT64_MAX); /* it would make this swap fail */
-	if (next != &m->swap_view)
-		m->swap_view = *next;
+	m->swap_view = *next;
 	m->swap_revision = m->revision;
 	m->view_is_known = false;
 	m->swap_in_doubt = true;
 	int err = m->options.views->swap(m->options.views, &m->swap_view, m->swap_revision, &revision);
 	if (!err || (MUTANT(211) && err == OXE_INDOUBT)) {
-		view_install(m, &m->swap_view, revision);
+		mirror_view_install(m, &m->swap_view, revision);
 	} else if (err == OXE_NOTREADY || err == OXE_DIFFERS) {
 		m->view_is_known = err == OXE_NOTREADY;
 		m->swap_in_doubt = false;
@@ -262,7 +289,7 @@ static int swap_again(struct mirror *m)
 		return OXE_NOTREADY;
 	int err = m->options.views->swap(m->options.views, &m->swap_view, m->swap_revision, &revision);
 	if (!err)
-		view_install(m, &m->swap_view, revision);
+		mirror_view_install(m, &m->swap_view, revision);
 	else if (err == OXE_DIFFERS)
 		err = view_read(m);
 	return err;
@@ -282,6 +309,10 @@ void mirror_stored_epoch_seen(struct mirror *m, uint64_t epoch)
 void mirror_step_ask(struct mirror *m)
 {
 	m->asking_since_ns = m->asking_since_ns ? m->asking_since_ns : rt_now_ns(m->rt);
+	if (m->majority.is_recording || (mirror_majority_applies(m) && !m->swap_in_doubt)) {
+		mirror_majority_ask(m);
+		return;
+	}
 	int err = m->swap_in_doubt ? swap_again(m) : view_read(m);
 	if (err)
 		mirror_retry_later(m);
@@ -303,6 +334,9 @@ struct view *mirror_change_begin(struct mirror *m, bool new_epoch)
 
 int mirror_change_end(struct mirror *m, struct view *next, const char *event, const char *what)
 {
+	if (view_count(next, VIEW_MEMBER) >= m->options.policy.min_in_sync) /* V23 */
+		for (uint32_t i = 0; i < next->replica_count; i++)
+			next->replicas[i].is_reserved = false;
 	int err = view_swap(m, next);
 	LOG_INFO(event, what, F_UUID("volume", &m->options.volume_id),
 		 F_UUID("engine", &m->options.engine_id), F_U64("epoch", next->epoch),
@@ -323,6 +357,8 @@ void mirror_step_claim(struct mirror *m)
 	struct view *next = mirror_change_begin(m, true);
 	next->engine_id = m->options.engine_id;
 	next->progress.members_epoch = u64_or(m->view.progress.members_epoch, m->view.epoch);
+	if (m->view.epoch == 1) /* a new volume needs no second swap for it */
+		next->has_majority_rule = o->policy.has_majority_rule;
 	if (MUTANT(253))
 		next->revert_layer_id = (struct uuid){0};
 	(void)mirror_change_end(m, next, "engine.claimed",
@@ -344,14 +380,17 @@ static void entry_put_out(struct mirror *m, struct view *next, uint32_t index, c
 	struct copy *c = m->copies[index];
 	bool was_member = e->role == VIEW_MEMBER;
 	assert(view_role_is_in(e->role));
-	assert(c->failed || c->session == MIRROR_STALE ||
-	       (c->session != MIRROR_OPEN && (c->stall.until_ns || rt_now_ns(m->rt) - c->silent_since_ns >=
-									   m->options.grace_ns))); /* V12 */
+	const bool was_dropped = mirror_majority_inherited(m) >> index & 1;
+	assert(c->failed || c->session == MIRROR_STALE || was_dropped ||
+	       (c->session != MIRROR_OPEN &&
+		(c->stall.until_ns ||
+		 rt_now_ns(m->rt) - c->silent_since_ns >=
+			 m->options.grace_ns / (m->view.has_majority_rule ? 2 : 1)))); /* V12 */
 	next->must_wait |= was_member && !c->was_opened && !MUTANT(208);
 	e->role = VIEW_ABSENT;
 	memset(&e->join_id, 0, sizeof(e->join_id));
 	bool is_anew = !uuid_is_nil(&c->suspect_id) || c->failed == OXE_CORRUPT || c->failed == OXE_DIFFERS ||
-		       c->session == MIRROR_STALE;
+		       c->session == MIRROR_STALE || was_dropped;
 	if ((view_is_reverting(next) || is_anew) && !MUTANT(252)) {
 		/* It may have gone back, or not; or it is to be filled from further below, or whole: nothing is known of its head. */
 		view_replica_unknown(e);
@@ -376,41 +415,69 @@ static bool flush_those_left(struct mirror *m, uint32_t copies)
 }
 
 /* The requests inside took their time to end, and the one that was to stay may have been lost meanwhile. */
-static bool are_still_to_go(const struct mirror *m, uint32_t copies)
+static bool are_still_to_go(const struct mirror *m, uint32_t copies, struct mirror_facts *facts)
 {
-	struct mirror_facts facts;
-	mirror_facts_gather(m, &facts);
-	struct mirror_step step = mirror_plan(&facts);
+	mirror_facts_gather(m, facts);
+	struct mirror_step step = mirror_plan(facts);
 	return step.todo == MIRROR_PUT_OUT && step.copies == copies;
 }
 
 void mirror_step_put_out(struct mirror *m, uint32_t copies)
 {
+	struct mirror_facts facts;
 	mirror_gate_hold(m);
-	if (!are_still_to_go(m, copies))
+	if (!are_still_to_go(m, copies, &facts))
 		return;
+	/* V22: a majority that stores the smaller set is witness enough that no later engine has served. */
+	const bool drops = mirror_plan_may_drop(&facts, copies);
+	const uint32_t to_ask = drops ? 0 : copies;
 	/* V14: before those left are given this engine's keepsake, and again in case their flush took long. */
-	if (!mirror_witnesses_allow(m, copies) || !flush_those_left(m, copies) ||
-	    !mirror_witnesses_allow(m, copies)) {
+	if (!mirror_witnesses_allow(m, to_ask) || !flush_those_left(m, copies) ||
+	    !mirror_witnesses_allow(m, to_ask)) {
 		mirror_retry_later(m);
 		return;
 	}
-	if (!are_still_to_go(m, copies))
+	if (!are_still_to_go(m, copies, &facts) || drops != mirror_plan_may_drop(&facts, copies))
 		return; /* V14: one that answered meanwhile may have shown that those left are stale */
 	uint32_t members = mirror_copies_members(m), with_all = mirror_members_with_all(m);
 	assert(members & mirror_copies_open(m) & ~copies); /* V9, V12: a member that answers is left, */
 	assert(!with_all || (with_all & ~copies));	   /* V3: and one with every write, if there is any */
-	struct view *next = mirror_change_begin(m, true);
+	const uint32_t needed = mirror_plan_needed(&facts, copies);
+	struct view *next = mirror_change_begin(m, !drops);
 	struct uuid seal_id = seal_add(next, mirror_departure_id(m));
-	for (uint32_t i = 0; i < m->view.replica_count; i++)
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		if (copies >> i & 1)
 			entry_put_out(m, next, i, &seal_id);
-	(void)mirror_change_end(m, next, "view.removed",
-				"removing failed or unreachable replicas from the in-sync set");
+		next->replicas[i].is_reserved |= needed >> i & 1;
+	}
+	if (drops)
+		mirror_majority_drop(m, next, copies);
+	else
+		(void)mirror_change_end(
+			m, next, "view.removed",
+			needed ? "rebuilding without unreachable replicas; they stay in the in-sync set "
+				 "while the minimum needs them"
+			       : "removing failed or unreachable replicas from the in-sync set");
+}
+
+/* Under a new epoch, so that the replicas keep it too. */
+static void policy_record(struct mirror *m)
+{
+	mirror_gate_hold(m);
+	struct view *next = mirror_change_begin(m, true);
+	next->has_majority_rule = m->options.policy.has_majority_rule;
+	(void)mirror_change_end(m, next, "view.rule",
+				next->has_majority_rule
+					? "a majority of the in-sync replicas can go on without the metastore"
+					: "removing a replica from the in-sync set needs the metastore");
 }
 
 void mirror_step_tidy(struct mirror *m)
 {
+	if (!m->view.seal_count && !m->view.must_wait && !m->view.progress.restored_epoch) {
+		policy_record(m);
+		return;
+	}
 	struct view *next = mirror_change_begin(m, false);
 	next->seal_count = 0;
 	memset(next->seals, 0, sizeof(next->seals));

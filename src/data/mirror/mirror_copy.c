@@ -206,6 +206,9 @@ static int copy_find_or_make(struct copy *c, struct replica_state *state)
 	int err = c->replica->ops->open(c->replica, epoch, &m->options.engine_id, state);
 	if (err || c->is_forgotten || state->exists || view_role_is_in(mirror_copy_entry(c)->role))
 		return err;
+	/* V22, V23: no empty replica is made where the store of views names one that is in sync. */
+	if (mirror_copy_entry(c)->is_reserved || (m->majority.dropped & mirror_copy_bit(c)))
+		return OXE_NOENT;
 	err = is_still_wanted(c) ? volume_create_there(c) : OXE_NOTREADY;
 	c->is_damaged &= err != 0;
 	/* An earlier open of this engine may have arrived late, and ended the session. The next open tells that from a newer engine. */

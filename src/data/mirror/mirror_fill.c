@@ -312,7 +312,7 @@ static bool may_have_surplus(const struct filling *f)
 static int others_touched(struct filling *f, const struct fill_window *w, bool *set)
 {
 	struct mirror *m = f->m;
-	const uint64_t epoch = m->view.epoch;
+	const uint64_t epoch = m->view.epoch, departures = m->departures;
 	for (uint32_t i = 0; may_have_surplus(f) && i < m->view.replica_count; i++) {
 		struct copy *c = m->copies[i];
 		if (c == f->from || m->view.replicas[i].role != VIEW_MEMBER)
@@ -323,7 +323,7 @@ static int others_touched(struct filling *f, const struct fill_window *w, bool *
 		int err = fill_touched_by(c, &f->next->id, f->base, w, set, NULL);
 		const bool has_answered = mirror_copy_answered(c, session, err);
 		mirror_copy_release(c);
-		if (!has_answered || m->view.epoch != epoch)
+		if (!has_answered || m->view.epoch != epoch || m->departures != departures)
 			return FILL_AGAIN;
 		if (err)
 			memset(set, true, WINDOW_BLOCKS);

@@ -16,6 +16,7 @@
  *     mirror_space.c   recovery gives way on a full pool           mirror_witness.c  replicas asked for a later engine
  *     mirror_calls.c   calls in flight, and their abort           mirror_stall.c    replicas that hold requests up
  *     mirror_repair.c  majorities, and repair in place            mirror_turn.c     queues that the engines share
+ *     mirror_majority.c going on without the store of views       mirror_minimum.c  the minimum of in-sync replicas
  *     mirror_rescue.c  blocks from replicas that are not in sync
  *     mirror_unverified.c  blocks that match no checksum after a crash
  *
@@ -93,6 +94,13 @@ struct copy {
 	uint64_t stale_mark;	      /* with which it was found STALE */
 	uint64_t asked_as_witness_ns; /* see mirror_witnesses_allow */
 	bool is_ahead;		      /* it is no member, and has writes that the members do not know of */
+
+	/* V22: what its keepsake said when it was opened, and the dropped replicas that it has stored for this engine. */
+	struct {
+		bool is_read;
+		uint64_t epoch;
+		uint32_t dropped, stored;
+	} note;
 
 	/* Joining. */
 	bool is_filling, has_chain, was_grafted;
@@ -321,6 +329,24 @@ struct mirror {
 		uint32_t searches;
 	} witnesses;
 
+	/* V22. Sets are by bit; no replica is added or forgotten while one of them is in use. */
+	struct mirror_majority {
+		bool knows_set;			   /* what earlier engines have dropped is recorded */
+		uint32_t dropped, dropped_members; /* by this engine, and not recorded yet */
+		bool is_recording;     /* the store of views may not have m->view, and a fiber sees to that */
+		bool is_calling;       /* the life fiber is in mirror_majority_call */
+		struct view *recorded; /* its result, for the life fiber; NULL: none yet */
+		uint64_t recorded_revision;
+		uint32_t recorded_dropped;
+		uint32_t timeouts; /* of calls to the store, since the last change that it made in time */
+	} majority;
+	/* V23. */
+	struct {
+		bool is_unmet, has_reserved; /* kept for the I/O path */
+		bool was_lacking;	     /* as last logged */
+		uint64_t returned_ns;	     /* since when a reserved replica answers; 0: none does */
+	} minimum;
+
 	struct rt_bufpool *buffers;
 };
 
@@ -332,13 +358,19 @@ static inline int mirror_over(const struct mirror *m)
 	return m->was_fenced ? OXE_FENCED : m->closing ? OXE_SHUTDOWN : 0;
 }
 
+/* The store of views has m->view, and no swap is on its way. Only then may data go that another view would need. */
+static inline bool mirror_view_is_recorded(const struct mirror *m)
+{
+	return m->view_is_known && !m->majority.is_recording && !m->majority.is_calling;
+}
+
 /* Something happened: whoever waits looks again. Does not suspend; a timer may call it. */
 void mirror_kick(struct mirror *m);
 /* Wait until something happens, or the time comes. */
 void mirror_pause(struct mirror *m, uint64_t until_ns);
 /* Until then, whatever happens; but for the end of the mirror. */
 void mirror_rest(struct mirror *m, uint64_t until_ns);
-/* Somebody newer has the volume: nothing more is served. Logged here, once. Does not suspend. */
+/* Somebody newer has the volume: nothing more is served. Logged here, once, unless `by` is NULL: it makes way by itself. Does not suspend. */
 void mirror_fenced(struct mirror *m, const char *by);
 uint64_t mirror_backoff_ns(struct mirror *m, uint32_t tries);
 /* The same before a copy joins again, which holds everybody up each time. One that `refused`, though it answers, doubles on to minutes. */
@@ -586,6 +618,8 @@ void mirror_step_order(struct mirror *m);
 struct view *mirror_change_begin(struct mirror *m, bool new_epoch);
 int mirror_change_end(struct mirror *m, struct view *next, const char *event, const char *what);
 void mirror_retry_later(struct mirror *m);
+/* What the store of views has now, for certain. */
+void mirror_view_install(struct mirror *m, const struct view *v, uint64_t revision);
 /* Inside a hold: all of `set` did it. Those that refused have failed. */
 bool mirror_all_answered(struct mirror *m, const struct request *q, uint32_t set);
 /* Asks them, and says the same. */
@@ -596,6 +630,42 @@ void mirror_seal_name(const struct uuid *id, char name[POOL_NAME_MAX + 1]);
 int mirror_order_give(struct mirror *m, struct order *o);
 /* Before the first request, and after each change: size and intents. False: not yet. */
 bool mirror_copies_agree(struct mirror *m);
+
+/* ---- mirror_majority.c (V22) ---- */
+
+/* These do not suspend. A replica has answered an open; `kept` is NULL if it cannot say which view it keeps. */
+void mirror_majority_hear(struct copy *c, const struct view *kept);
+/* As in mirror_facts. */
+uint32_t mirror_majority_unheard(const struct mirror *m);
+uint32_t mirror_majority_inherited(const struct mirror *m);
+void mirror_majority_facts(const struct mirror *m, struct mirror_facts *f);
+/* Turns a copy of m->view into what replicas keep. */
+void mirror_majority_note(const struct mirror *m, struct view *view);
+/* Inside a hold: goes on with `next`, in which these replicas are absent, and frees it. */
+void mirror_majority_drop(struct mirror *m, struct view *next, uint32_t leaving);
+/* Does it leave a store of views that does not answer to the background, instead of waiting for it? */
+bool mirror_majority_applies(const struct mirror *m);
+
+/* The rest is for the life fiber. Inside a hold: have all replicas in the view stored who was dropped? */
+bool mirror_majority_store(struct mirror *m);
+/* As view_store's get, and with `is_swap` its swap in place of m->revision. If that fails, or keeps a client waiting, the result is OXE_NOTREADY, and
+ * m->view is recorded again in the background. That undoes a swap that was made after all. */
+int mirror_majority_call(struct mirror *m, bool is_swap, struct view *view, uint64_t *revision);
+/* In place of MIRROR_ASK. */
+void mirror_majority_ask(struct mirror *m);
+
+/* ---- mirror_minimum.c (V23). Only mirror_minimum_wait suspends ---- */
+
+/* After a change of the view or the policy. */
+void mirror_minimum_follow(struct mirror *m);
+/* Until a write, or else any other answer, may be given. OXE_FENCED, OXE_SHUTDOWN. */
+OX_CHECKED int mirror_minimum_wait(struct mirror *m, bool is_write);
+/* As in mirror_status. */
+bool mirror_minimum_is_lacking(const struct mirror *m);
+/* By the life fiber. Returns when to call it again at the latest. */
+uint64_t mirror_minimum_review(struct mirror *m);
+/* The plan would wait for this replica however long it is silent (V22, V23). */
+bool mirror_copy_is_indispensable(const struct copy *c);
 
 /* ---- mirror_salvage.c ---- */
 

@@ -16,6 +16,7 @@
 #define WIDEN_BYTES_MAX	   NARROW(MiB, 16 * KiB)
 #define HOLE_PIECE_BYTES   NARROW(GiB, 16 * KiB) /* 512 records, if all of it is stored */
 #define ZEROES_PIECE_BYTES NARROW(32 * MiB, 16 * KiB)
+#define CHANGE_LATER	   1   /* no replica has seen it, and too few are in sync */
 #define READ_PARTS	   16u /* into which a read that fails is divided */
 
 /* ---- in and out ------------------------------------------------------------------------------------------------------------ */
@@ -50,6 +51,8 @@ int mirror_call_begin(struct mirror *m, struct client_wait *wait)
 int mirror_call_end(struct mirror *m, struct client_wait *wait, int err)
 {
 	assert(m->requests > 0);
+	if (unlikely(m->minimum.has_reserved) && mirror_minimum_wait(m, false))
+		err = mirror_over(m);
 	m->requests--;
 	waitq_wake_all(&m->room);
 	return mirror_wait_end(wait, m->was_fenced ? OXE_FENCED : err);
@@ -419,6 +422,8 @@ static int change_inside(struct mirror *m, struct request *q)
 	struct change *ch = container_of(q, struct change, q);
 	if (q->offset_bytes + q->len_bytes > m->size_bytes)
 		return OXE_RANGE; /* it has shrunk meanwhile */
+	if (unlikely(m->minimum.is_unmet) && !q->has_begun)
+		return CHANGE_LATER; /* V6: a reserved replica may have no intent for it */
 	if (!mirror_intents_cover(m, q->offset_bytes, q->len_bytes))
 		return OXE_BUSY;
 	mirror_intents_assert(m, q->offset_bytes, q->len_bytes);
@@ -508,13 +513,20 @@ static int change_run(struct mirror *m, struct change *ch)
 static int change_checked(struct mirror *m, enum request_kind kind, const void *data, uint64_t offset_bytes,
 			  uint64_t len_bytes, unsigned flags)
 {
-	struct change ch = {.q = {.kind = kind,
-				  .flags = flags & ~MIRROR_WRITE_STAGGERED,
-				  .is_staggered = flags & MIRROR_WRITE_STAGGERED,
-				  .data = data,
-				  .offset_bytes = offset_bytes,
-				  .len_bytes = len_bytes}};
-	return len_bytes > 0 ? change_run(m, &ch) : 0;
+	int err = len_bytes > 0 ? CHANGE_LATER : 0;
+	while (err == CHANGE_LATER) {
+		struct change ch = {.q = {.kind = kind,
+					  .flags = flags & ~MIRROR_WRITE_STAGGERED,
+					  .is_staggered = flags & MIRROR_WRITE_STAGGERED,
+					  .data = data,
+					  .offset_bytes = offset_bytes,
+					  .len_bytes = len_bytes}};
+		err = change_run(m, &ch);
+		/* V23. With its blocks unlocked, because the rebuild may need a resync of them. */
+		if (unlikely(m->minimum.is_unmet) && mirror_minimum_wait(m, true))
+			return mirror_over(m);
+	}
+	return err;
 }
 
 /* To be made whole blocks a write is copied, into a buffer of which there are few. Of a long one only the ends are. */

@@ -31,7 +31,7 @@ static bool layer_is_needed(const struct mirror *m, const struct uuid *id)
 
 static bool may_clean(const struct mirror *m)
 {
-	return m->serves && m->view_is_known && m->view.seal_count == 0 &&
+	return m->serves && mirror_view_is_recorded(m) && m->view.seal_count == 0 &&
 	       view_count(&m->view, VIEW_JOINING) == 0;
 }
 
@@ -93,7 +93,7 @@ static bool somebody_holds_layers(const struct mirror *m)
 
 static int janitor_inside(struct mirror *m, struct request *q)
 {
-	return !m->view_is_known || layer_is_needed(m, q->layer_id) ? OXE_BUSY : 0;
+	return !mirror_view_is_recorded(m) || layer_is_needed(m, q->layer_id) ? OXE_BUSY : 0;
 }
 
 /* False: a copy reads it, or it is needed after all. */

@@ -6,6 +6,8 @@
  */
 #include "data/mirror/mirror_impl.h"
 
+#define ORDER_LATER 2 /* it makes way for the orders that lead to a rebuild */
+
 /* All in the view, members first: what none of them does nobody begins. A joining copy that had done it would have to be followed by a
  * member that cannot, and there would be no way on. Nor is it asked if a machine was off meanwhile: it may lack what it would seal. */
 static void order_ask(struct mirror *m, struct request *q)
@@ -111,7 +113,8 @@ static int order_forget(struct mirror *m, struct order *o)
 	struct view_replica *e = view_find(&m->view, o->id);
 	if (!e)
 		return 0;
-	if (e->role == VIEW_MEMBER && view_count(&m->view, VIEW_MEMBER) == 1)
+	if (e->is_reserved || (e->role == VIEW_MEMBER && view_count(&m->view, VIEW_MEMBER) <=
+								 u64_max(m->options.policy.min_in_sync, 1)))
 		return OXE_BUSY;
 	size_t index = (size_t)(e - m->view.replicas);
 	uint32_t left = mirror_copies_members(m) & ~(1u << index);
@@ -143,7 +146,8 @@ static int order_run(struct mirror *m, struct order *o)
 	case ORDER_RENAME:
 		return mirror_order_rename(m, o);
 	case ORDER_REVERT:
-		return mirror_order_revert(m, o);
+		/* V23: a reserved replica could not follow. mirror_order_give asks again. */
+		return m->minimum.has_reserved ? ORDER_LATER : mirror_order_revert(m, o);
 	case ORDER_SALVAGE:
 		break;
 	}
@@ -179,7 +183,7 @@ void mirror_step_order(struct mirror *m)
 	mirror_kick(m);
 }
 
-int mirror_order_give(struct mirror *m, struct order *o)
+static int order_give_once(struct mirror *m, struct order *o)
 {
 	if (mirror_over(m))
 		return mirror_over(m);
@@ -196,6 +200,8 @@ int mirror_order_give(struct mirror *m, struct order *o)
 	}
 	bool changes_content = o->kind == ORDER_SNAPSHOT || o->kind == ORDER_GROW ||
 			       o->kind == ORDER_RENAME || o->kind == ORDER_REVERT;
+	if (changes_content && m->minimum.has_reserved && mirror_minimum_wait(m, false))
+		o->result = mirror_over(m);
 	if (changes_content && !o->result) {
 		mirror_progress_changed(m);
 		mirror_progress_wait(m, MIRROR_PROMISE_ALWAYS);
@@ -203,6 +209,14 @@ int mirror_order_give(struct mirror *m, struct order *o)
 	m->requests--;
 	waitq_wake_all(&m->room);
 	return mirror_wait_end(&wait, o->result);
+}
+
+int mirror_order_give(struct mirror *m, struct order *o)
+{
+	int err;
+	while ((err = order_give_once(m, o)) == ORDER_LATER)
+		o->is_done = false;
+	return err;
 }
 
 int mirror_snapshot(struct mirror *m, const struct uuid *layer_id, const char *name, uint64_t *pause_ns)

@@ -41,7 +41,7 @@ static uint32_t copies_stale(const struct mirror_facts *f)
 	uint32_t set = 0;
 	for (uint32_t i = 0; i < copies_count(f); i++)
 		set |= (uint32_t)(f->copies[i].session == MIRROR_STALE) << i;
-	return set;
+	return set | f->dropped;
 }
 
 /* V14: after the store of views went back in time, the members that have not said yet whether they know a later view. */
@@ -137,14 +137,18 @@ static struct mirror_step plan_whole(const struct mirror_facts *f)
 {
 	uint32_t ready = 0, let_go = 0;
 	if (view_is_reverting(f->view))
-		return step_of(MIRROR_REVERT, 0);
+		return step_of(f->is_recording ? MIRROR_ASK : MIRROR_REVERT, 0);
 	if (!f->seals_done)
 		return step_of(MIRROR_SEAL, 0);
 	if (must_wait_still(f))
 		return wait_for(0, f->wait_until_ns);
 	if (!f->serves)
 		return step_of(MIRROR_SERVE, 0);
-	if (f->view->seal_count > 0 || f->view->must_wait || f->view->progress.restored_epoch)
+	if (f->is_recording)
+		return f->has_order && !f->order_changes_view && !f->has_unfinished ? step_of(MIRROR_ORDER, 0)
+										    : wait_for(0, UINT64_MAX);
+	if (f->view->seal_count > 0 || f->view->must_wait || f->view->progress.restored_epoch ||
+	    f->has_new_policy)
 		return step_of(MIRROR_TIDY, 0);
 	for (uint32_t i = 0; i < copies_count(f); i++)
 		let_go |= (uint32_t)f->copies[i].must_let_go << i;
@@ -174,7 +178,7 @@ static bool is_whole_without(const struct mirror_facts *f)
 {
 	uint32_t members = copies_of(f, VIEW_MEMBER), open = plan_open(f);
 	uint32_t here = members & open & ~copies_empty(f);
-	if (members_unheard(f))
+	if (members_unheard(f) || f->unheard)
 		return false;
 	return (here & ~copies_that_may_lack(f)) || (here && !(members & ~open & ~copies_stale(f)));
 }
@@ -197,7 +201,8 @@ static struct mirror_step plan_salvage(const struct mirror_facts *f)
 	uint32_t away = (copies_of(f, VIEW_MEMBER) | f->salvage) & ~plan_open(f) & ~copies_silent(f);
 	if (away && f->salvage && !is_whole_without(f))
 		return wait_for(away, grace_ends_ns(f, away));
-	return step_of(MIRROR_SALVAGE, f->salvage);
+	return f->is_recording && !is_whole_without(f) ? step_of(MIRROR_ASK, 0)
+						       : step_of(MIRROR_SALVAGE, f->salvage);
 }
 
 /* When nodes are shut down one after another, removing each in turn would leave only the last one able to start the volume. While more than half
@@ -219,6 +224,30 @@ static uint64_t dormant_until_ns(const struct mirror_facts *f, uint32_t silent)
 	return f->now_ns < until_ns ? until_ns : 0;
 }
 
+bool mirror_plan_may_drop(const struct mirror_facts *f, uint32_t leaving)
+{
+	const uint32_t staying = copies_of(f, VIEW_MEMBER) & plan_open(f) & ~leaving;
+	return copies_are_majority(staying, f->voters) && copies_size(staying) >= f->min_in_sync;
+}
+
+/* One that has failed or is stale is not in sync, whatever the minimum, and has to leave before it can be repaired. */
+uint32_t mirror_plan_needed(const struct mirror_facts *f, uint32_t leaving)
+{
+	const uint32_t members = copies_of(f, VIEW_MEMBER);
+	if (f->min_in_sync <= 1 || copies_size(members & plan_open(f) & ~leaving) >= f->min_in_sync)
+		return 0;
+	return members & leaving & ~copies_failed(f) & ~copies_stale(f);
+}
+
+/* V23: is there a replica to rebuild, or about to be one? */
+static bool has_replacement(const struct mirror_facts *f, uint32_t leaving)
+{
+	bool any = f->has_placement_order || (copies_of(f, VIEW_JOINING) & ~leaving);
+	for (uint32_t i = 0; i < copies_count(f); i++)
+		any |= f->copies[i].is_replacement;
+	return any && !view_is_reverting(f->view);
+}
+
 struct mirror_step mirror_plan(const struct mirror_facts *f)
 {
 	if (f->was_fenced)
@@ -237,6 +266,8 @@ struct mirror_step mirror_plan(const struct mirror_facts *f)
 		return step_of(MIRROR_PUT_OUT, silent);
 	if (!(members & open) || !(members & ~copies_empty(f))) /* V9 */
 		return wait_for(members, UINT64_MAX);
+	if (f->unheard)
+		return wait_for(f->unheard, UINT64_MAX);
 	uint32_t have_all = members & open & ~copies_that_may_lack(f);
 	uint32_t stale = copies_stale(f) & in_view;
 	if (!have_all && (members & ~open & ~stale))
@@ -248,15 +279,22 @@ struct mirror_step mirror_plan(const struct mirror_facts *f)
 	/* V12: a member goes only while another is left that has everything. One that has failed is better than none. */
 	if (!(have_all & ~failed))
 		failed &= ~members;
-	uint64_t until_ns = silent && !(failed | stale) ? dormant_until_ns(f, silent) : 0;
+	uint64_t until_ns = silent && !(failed | stale) && !mirror_plan_needed(f, silent)
+				    ? dormant_until_ns(f, silent)
+				    : 0;
 	if (until_ns) /* nothing tells the engine that a node has started again, so it looks */
 		return (struct mirror_step){.todo = MIRROR_WAIT,
 					    .awaited = silent,
 					    .until_ns = u64_min(until_ns, f->now_ns + f->grace_ns),
 					    .is_dormant = true};
-	if (silent | failed | stale)
-		return step_of(MIRROR_PUT_OUT, silent | failed | stale);
+	uint32_t leaving = silent | failed | stale;
+	if (!has_replacement(f, leaving))
+		leaving &= ~mirror_plan_needed(f, leaving);
+	if (leaving && f->is_recording && !mirror_plan_may_drop(f, leaving))
+		return step_of(MIRROR_ASK, 0);
+	if (leaving)
+		return step_of(MIRROR_PUT_OUT, leaving);
 	if (in_view & ~open)
-		return wait_for(in_view & ~open, grace_ends_ns(f, in_view & ~open));
+		return wait_for(in_view & ~open, grace_ends_ns(f, in_view & ~open & ~silent));
 	return plan_whole(f);
 }

@@ -10,8 +10,11 @@
  *     the view is another engine's                                          -> CLAIM      V3: a higher epoch, ours
  *     a person said salvage, and nobody who may have more is just silent    -> SALVAGE    V9: that copy alone; or why not
  *     no member answers                                                     -> WAIT       V9, V12: for whom, the status says
+ *     the members that were not heard yet are a majority, under that rule   -> WAIT       V22: they may have gone on by themselves
  *     those that answer may lack something, and there are others            -> WAIT       V3, V9: one of them may have it
  *     the store of views went back in time, and a member does not answer    -> WAIT       V14: it may know a later view
+ *     without the silent members there would be fewer than the minimum,
+ *     and no other replica can be rebuilt                                   -> WAIT       V23
  *     nobody uses the volume, the silent members' nodes were shut down,
  *     and at most half of the replicas would be left in sync                -> WAIT       dormant: the whole cluster may be shutting down
  *     a copy in the view has failed, is stale, or is silent for grace_ns,
@@ -28,6 +31,9 @@
  *     somebody asked for a snapshot, or the like                            -> ORDER
  *     an absent copy answers, and its turn to try has come                  -> JOIN       V8
  *     nothing                                                               -> WAIT
+ *
+ * While the view is being recorded in the background (V22), nothing else is asked of the store: a step that must be taken becomes ASK, unless it is a
+ * PUT_OUT that leaves a majority, and the others are put off.
  *
  * How many seals a view can name: JOIN comes after TIDY, so it adds the first, and each PUT_OUT takes at least one copy out and adds
  * one: VIEW_REPLICAS_MAX at most.
@@ -52,11 +58,12 @@ struct mirror_copy_facts {
 	uint64_t silent_since_ns; /* not open: since when */
 	bool failed;		  /* it answers, and can not be used: it refuses writes, or is empty */
 	bool may_lack; /* what was acknowledged and not flushed: its machine was off, and it has not been made good */
-	bool has_chain;	 /* joining: all layers below its new head are there */
-	bool is_empty;	 /* it is open, and the volume is not there */
-	bool is_partial; /* its chain was being filled: it is of no moment */
-	bool hides_view; /* it is open, and does not say which view it keeps */
-	bool may_join;	 /* absent: it is open and nothing speaks against it */
+	bool has_chain;	     /* joining: all layers below its new head are there */
+	bool is_empty;	     /* it is open, and the volume is not there */
+	bool is_partial;     /* its chain was being filled: it is of no moment */
+	bool hides_view;     /* it is open, and does not say which view it keeps */
+	bool is_replacement; /* absent: it is open, and can join once the engine serves */
+	bool may_join;	     /* absent: it is open and nothing speaks against it */
 	uint64_t join_not_before_ns;
 	bool must_let_go;  /* absent, and the layers kept for it are to be merged */
 	bool is_shut_down; /* its node stopped on request */
@@ -74,6 +81,15 @@ struct mirror_facts {
 	bool has_unfinished;	/* requests that some copies have and others may not have */
 	bool is_idle;		/* no client, order, resync or scrub waits for it */
 	bool has_order;
+	bool order_changes_view;  /* the first one */
+	bool has_placement_order; /* a replica is to be added or forgotten */
+	bool has_new_policy;	  /* which the view does not reflect yet */
+	uint32_t min_in_sync;
+	/* V22; sets are by bit. */
+	bool is_recording;
+	uint32_t voters;  /* the recorded members, if a majority of them may go on by themselves; else 0 */
+	uint32_t unheard; /* members that may have done so under an earlier engine */
+	uint32_t dropped; /* replicas that they are known to have left behind */
 	bool has_salvage;
 	uint32_t salvage; /* the copy, by bit; 0: it is none of these */
 	struct mirror_copy_facts copies[VIEW_REPLICAS_MAX];
@@ -106,6 +122,21 @@ struct mirror_step {
 };
 
 struct mirror_step mirror_plan(const struct mirror_facts *f);
+
+static inline uint32_t copies_size(uint32_t set)
+{
+	return (uint32_t)__builtin_popcount(set);
+}
+
+static inline bool copies_are_majority(uint32_t set, uint32_t voters)
+{
+	return 2 * copies_size(set & voters) > copies_size(voters);
+}
+
+/* V22: can these replicas leave without the store of views? */
+bool mirror_plan_may_drop(const struct mirror_facts *f, uint32_t leaving);
+/* V23: which of these replicas must stay in the recorded set? */
+uint32_t mirror_plan_needed(const struct mirror_facts *f, uint32_t leaving);
 
 /* V5: how long the fastest clock has to say so that on the slowest a lease is over. Each may run a tenth off: 1.1 / 0.9 is less than five quarters. */
 static inline uint64_t mirror_lease_wait_ns(uint64_t lease_ns)

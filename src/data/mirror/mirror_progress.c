@@ -63,6 +63,8 @@ int mirror_progress_write(struct copy *c, const struct request *q)
 	struct view *view = mem_alloc(sizeof(*view));
 	*view = m->view;
 	view->progress = progress;
+	mirror_majority_note(m, view);
+	const uint32_t dropped = view->dropped;
 	uint32_t len_bytes = keepsake_encode(view, record->bytes, record->len_bytes, bytes);
 	free(view);
 	int err = c->replica->ops->keep(c->replica, KEEPSAKE_NOTE, bytes, len_bytes);
@@ -75,6 +77,7 @@ int mirror_progress_write(struct copy *c, const struct request *q)
 	if (!err) {
 		c->mark_is_known |= progress.mark >= m->progress.floor;
 		c->mark = progress.mark;
+		c->note.stored = dropped;
 		c->whole_mark = progress.whole_mark;
 	}
 	return 0;
@@ -83,6 +86,8 @@ int mirror_progress_write(struct copy *c, const struct request *q)
 static int floor_raise(struct mirror *m, struct request *q)
 {
 	(void)q;
+	if (m->minimum.has_reserved)
+		return 0; /* V23: the next engine would take a reserved replica for stale */
 	uint64_t lowest = UINT64_MAX;
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		if (view_role_is_in(m->view.replicas[i].role))
@@ -197,7 +202,9 @@ void mirror_progress_wait(struct mirror *m, enum mirror_promise promise)
 bool mirror_record_hurry(struct mirror *m)
 {
 	RT_CLAIM(m->rt);
-	bool is_kept = m->has_served && !mirror_over(m);
+	/* V22, V23: a successor may yet start from a replica that this engine has left out. */
+	bool is_kept = m->has_served && !mirror_over(m) && !m->minimum.has_reserved &&
+		       (!m->majority.dropped || m->seals_done);
 	for (uint32_t i = 0; is_kept && i < m->view.replica_count; i++)
 		is_kept = m->view.replicas[i].role != VIEW_MEMBER ||
 			  m->copies[i]->kept[KEEPSAKE_NOTE] == m->kept[KEEPSAKE_NOTE].version;
@@ -249,7 +256,7 @@ static void recording_fiber(void *arg)
 		changed_ns = is_quiet ? changed_ns : now_ns;
 		bool is_due = (is_quiet && has_budget) || now_ns - changed_ns >= RECORD_QUIET_NS ||
 			      now_ns - tried_ns >= RECORD_REFILL_NS;
-		if (is_due && m->view_is_known) {
+		if (is_due && mirror_view_is_recorded(m)) {
 			if (has_budget)
 				budget_spend(&p->record_budget_ns, RECORD_REFILL_NS, now_ns);
 			tried_ns = changed_ns = now_ns;

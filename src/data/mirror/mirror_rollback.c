@@ -132,6 +132,7 @@ static void store_repair(struct mirror *m, const struct uuid *pool_id, const str
 		} else if (repair == REPAIR_ADOPT ||
 			   (e && e->role == VIEW_MEMBER && !m->has_served && is_forgotten_view(m, kept))) {
 			*next = *kept;
+			view_dropped_remove(next);
 			restored_epoch = members_epoch = kept->epoch;
 		}
 		next->engine_id = (struct uuid){0};
@@ -255,8 +256,13 @@ static void copy_stale(struct copy *c, uint64_t mark)
 	struct mirror *m = c->m;
 	if (c->session == MIRROR_STALE)
 		return;
+	if (mirror_majority_inherited(m) & mirror_copy_bit(c))
+		LOG_INFO("replica.left_behind",
+			 "a majority went on without this replica; it will be resynced",
+			 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id),
+			 F_U64("epoch", m->view.epoch));
 	/* A joining replica has its old mark until its primary gives it one. If that died first, the mark proves no rollback. */
-	if (mirror_copy_entry(c)->role == VIEW_JOINING && mark >= c->mark)
+	else if (mirror_copy_entry(c)->role == VIEW_JOINING && mark >= c->mark)
 		LOG_INFO("replica.rebuild_restarted",
 			 "a rebuilding replica is not known to have the latest writes, so its rebuild starts "
 			 "again",
@@ -356,6 +362,12 @@ static bool copy_judge(struct copy *c, const struct replica_state *state, struct
 	}
 	m->progress.last = u64_max(m->progress.last, u64_max(mark, kept->progress.whole_mark));
 
+	mirror_majority_hear(c, is_known ? kept : NULL);
+	const uint32_t dropped = mirror_majority_inherited(m);
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		if ((dropped & mirror_copies_open(m)) >> i & 1)
+			copy_stale(m->copies[i], m->copies[i]->mark);
+
 	bool was_ahead = c->is_ahead;
 	c->is_ahead = role != VIEW_MEMBER && is_ahead(c, state, kept);
 	if (c->is_ahead && !was_ahead)
@@ -373,7 +385,7 @@ static bool copy_judge(struct copy *c, const struct replica_state *state, struct
 	if (!is_known)
 		mark = c->mark_is_known ? c->mark : m->progress.floor;
 	bool went_back = state->epoch_before < c->opened_epoch || mark < u64_max(m->progress.floor, c->mark);
-	if (role != VIEW_ABSENT && went_back) {
+	if (role != VIEW_ABSENT && (went_back || (dropped & mirror_copy_bit(c)))) {
 		c->state = *state; /* for a salvage */
 		copy_stale(c, mark);
 		return false;

@@ -95,6 +95,7 @@ static void entry_leave(struct mirror *m, struct view *next, uint32_t index)
 {
 	struct view_replica *e = &next->replicas[index];
 	next->must_wait |= e->role == VIEW_MEMBER && !m->copies[index]->was_opened;
+	e->is_reserved = false;
 	view_replica_unknown(e);
 }
 
@@ -180,7 +181,8 @@ int mirror_salvage_look(const struct mirror *m, const struct uuid *pool_id, stru
 		out->epoch_before = c->state.epoch_before;
 		out->region_count = regions_count(&c->state.intents);
 		out->region_bytes = (uint64_t)1 << replica_region_shift(c->state.size_bytes);
-		out->is_stale = c->session == MIRROR_STALE || c->is_ahead || m->view.progress.restored_epoch;
+		out->is_stale = c->session == MIRROR_STALE || c->is_ahead ||
+				m->view.progress.restored_epoch || f.unheard;
 		out->is_alone = is_alone(m, i);
 	}
 	return out->is_alone ? 0 : m->claimed ? mirror_salvage_check(&f) : OXE_NOTREADY;

@@ -165,7 +165,7 @@ static bool begun_snapshot_end(struct mirror *m)
 void mirror_step_seal(struct mirror *m)
 {
 	mirror_gate_hold(m);
-	bool done = begun_snapshot_end(m);
+	bool done = mirror_majority_store(m) && begun_snapshot_end(m);
 	for (uint32_t i = 0; done && i < m->view.seal_count; i++)
 		done = MUTANT(202) || seal_one(m, &m->view.seals[i]);
 	if (!done) {

@@ -176,7 +176,8 @@ bool mirror_space_release_is_due(const struct copy *c)
 {
 	const struct mirror *m = c->m;
 	return c->rebuild.holds_space && !c->is_filling && !c->is_forgotten && c->session == MIRROR_OPEN &&
-	       m->view_is_known && mirror_copy_entry(c)->role == VIEW_ABSENT && !mirror_rescue_is_due(c);
+	       mirror_view_is_recorded(m) && mirror_copy_entry(c)->role == VIEW_ABSENT &&
+	       !mirror_rescue_is_due(c);
 }
 
 void mirror_space_release(struct copy *c)

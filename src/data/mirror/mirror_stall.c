@@ -53,7 +53,7 @@ static uint64_t waited_ns(const struct mirror *m)
 {
 	uint64_t now_ns = rt_now_ns(m->rt);
 	uint64_t since_ns = m->wanted_since_ns ? u64_min(m->wanted_since_ns + START_NS, now_ns) : now_ns;
-	if (!list_empty(&m->waits))
+	if (!list_empty(&m->waits) && !m->minimum.is_unmet) /* V23: else they wait for a whole rebuild */
 		since_ns = u64_min(since_ns, list_first(&m->waits, struct client_wait, link)->since_ns);
 	return now_ns - since_ns;
 }
@@ -88,7 +88,8 @@ uint64_t mirror_stall_waited_ns(const struct mirror *m)
 static uint64_t fallback_age_ns(const struct copy *c)
 {
 	const struct mirror *m = c->m;
-	uint32_t others = mirror_members_with_all(m) & ~mirror_copy_bit(c);
+	uint32_t others =
+		mirror_copy_is_indispensable(c) ? 0 : mirror_members_with_all(m) & ~mirror_copy_bit(c);
 	uint64_t age_ns = UINT64_MAX;
 	for (uint32_t i = 0; !m->view.progress.restored_epoch && i < m->view.replica_count; i++)
 		if ((others >> i & 1) && !m->copies[i]->failed)
@@ -228,6 +229,12 @@ static bool is_cut_off(const struct mirror *m, uint64_t wait_ns, uint32_t *candi
 		else if (!is_local && !is_connected)
 			disconnected |= 1u << i;
 	}
+	/* V22, V23: too few work from here, and the others would be enough. */
+	const uint32_t needed = (uint32_t)u64_max(
+		m->options.policy.min_in_sync,
+		mirror_majority_unheard(m) ? (view_count(&m->view, VIEW_MEMBER) + 1) / 2 : 1);
+	if (copies_size(working) < needed && copies_size(disconnected) >= needed)
+		working = 0;
 	if (has_local) {
 		*candidates = working ? 0 : disconnected;
 		return !working;

@@ -161,7 +161,9 @@ static bool store_confirms(struct mirror *m)
 	uint64_t revision;
 	struct view *stored = mem_alloc(sizeof(*stored));
 	m->asking_since_ns = m->asking_since_ns ? m->asking_since_ns : rt_now_ns(m->rt);
-	int err = m->options.views->get(m->options.views, &m->options.volume_id, stored, &revision);
+	int err = mirror_majority_applies(m) && !m->swap_in_doubt
+			  ? mirror_majority_call(m, false, stored, &revision)
+			  : m->options.views->get(m->options.views, &m->options.volume_id, stored, &revision);
 	if (!err && !m->swap_in_doubt)
 		m->asking_since_ns = 0;
 	if (!err && stored->epoch >= m->view.epoch && !uuid_equal(&stored->engine_id, &m->options.engine_id))
@@ -180,7 +182,7 @@ bool mirror_witnesses_allow(struct mirror *m, uint32_t leaving)
 	bool any_has_forgotten = false; /* whether a later view had other replicas */
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		struct copy *c = m->copies[i];
-		if (!((leaving & mirror_copies_members(m)) >> i & 1))
+		if (!((leaving & (mirror_copies_members(m) | m->majority.dropped_members)) >> i & 1))
 			continue;
 		any_has_forgotten |= is_empty(c) || c->session == MIRROR_STALE;
 		if (is_recent(m, u64_max(c->heard_ns, c->asked_as_witness_ns)))
@@ -188,7 +190,8 @@ bool mirror_witnesses_allow(struct mirror *m, uint32_t leaving)
 		answers[count].pool_id = c->pool_id;
 		asked[count++] = c;
 	}
-	bool is_allowed = !count || store_confirms(m);
+	bool is_allowed =
+		!count || m->majority.is_recording /* whose fiber has just read it */ || store_confirms(m);
 	uint64_t asked_ns = rt_now_ns(m->rt);
 	is_allowed = is_allowed && answers_get(m, answers, count);
 	for (size_t i = 0; is_allowed && i < count && !mirror_over(m); i++) {

@@ -35,7 +35,36 @@ uint64_t view_members_hash(const struct view *v)
 
 void view_replica_unknown(struct view_replica *r)
 {
-	*r = (struct view_replica){.pool_id = r->pool_id, .role = VIEW_ABSENT};
+	*r = (struct view_replica){.pool_id = r->pool_id, .role = VIEW_ABSENT, .is_reserved = r->is_reserved};
+}
+
+uint32_t view_reserved(const struct view *v)
+{
+	uint32_t set = 0;
+	for (uint32_t i = 0; i < v->replica_count; i++)
+		set |= (uint32_t)v->replicas[i].is_reserved << i;
+	return set;
+}
+
+void view_reserved_restore(struct view *v)
+{
+	if (!view_reserved(v))
+		return;
+	v->seal_count = 0;
+	memset(v->seals, 0, sizeof(v->seals));
+	for (struct view_replica *r = v->replicas; r < v->replicas + v->replica_count; r++) {
+		const bool is_member = r->is_reserved || r->role == VIEW_MEMBER;
+		*r = (struct view_replica){.pool_id = r->pool_id,
+					   .role = is_member ? VIEW_MEMBER : VIEW_ABSENT};
+	}
+}
+
+void view_dropped_remove(struct view *v)
+{
+	for (uint32_t i = 0; i < v->replica_count; i++)
+		if (v->dropped >> i & 1)
+			view_replica_unknown(&v->replicas[i]);
+	v->dropped = 0;
 }
 
 struct view_replica *view_find(struct view *v, const struct uuid *pool_id)
@@ -75,6 +104,8 @@ static bool replica_is_sound(const struct view *v, uint32_t index)
 			return false;
 	if (uuid_is_nil(&r->pool_id) || r->role < VIEW_MEMBER || r->role > VIEW_ABSENT)
 		return false;
+	if (r->is_reserved && (r->role != VIEW_ABSENT || view_is_reverting(v)))
+		return false;
 	if ((r->role == VIEW_JOINING) == uuid_is_nil(&r->join_id))
 		return false;
 	if (r->role == VIEW_MEMBER || uuid_is_nil(&r->seal_id))
@@ -95,7 +126,10 @@ int view_check(const struct view *v)
 			return OXE_INVAL;
 	if (view_is_reverting(v) && (uuid_is_nil(&v->revert_head_id) || view_count(v, VIEW_JOINING) > 0))
 		return OXE_INVAL;
-	return view_count(v, VIEW_MEMBER) > 0 ? 0 : OXE_INVAL;
+	for (uint32_t i = 0; i < v->replica_count; i++)
+		if (v->replicas[i].role == VIEW_MEMBER && !(v->dropped >> i & 1))
+			return 0;
+	return OXE_INVAL;
 }
 
 /* ---- bytes ------------------------------------------------------------------------------------------------------------ */
@@ -103,9 +137,13 @@ int view_check(const struct view *v)
 static void head_put(const struct view *v, struct view_head_disk *head)
 {
 	bool reverts = !uuid_is_nil(&v->revert_head_id);
+	uint32_t version = reverts ? VIEW_VERSION_REVERT : VIEW_VERSION_FIRST;
+	if (v->has_majority_rule || v->dropped || view_reserved(v))
+		version = VIEW_VERSION;
 	*head = (struct view_head_disk){.magic = le32_of(VIEW_MAGIC),
-					.version = le32_of(reverts ? VIEW_VERSION : VIEW_VERSION_FIRST),
+					.version = le32_of(version),
 					.flags = le32_of((v->must_wait ? VIEW_FLAG_MUST_WAIT : 0u) |
+							 (v->has_majority_rule ? VIEW_FLAG_MAJORITY : 0u) |
 							 (reverts ? VIEW_FLAG_REVERT : 0u)),
 					.epoch = le64_of(v->epoch),
 					.seal_count = le32_of(v->seal_count),
@@ -136,10 +174,12 @@ static size_t revert_put(const struct view *v, uint8_t *bytes)
 	return sizeof(revert);
 }
 
-static void replica_put(const struct view_replica *r, struct view_replica_disk *out)
+static void replica_put(const struct view_replica *r, bool is_dropped, struct view_replica_disk *out)
 {
 	*out = (struct view_replica_disk){.role = le32_of(r->role),
 					  .missed_shift = (uint8_t)r->missed_shift,
+					  .flags = (uint8_t)((r->is_reserved ? VIEW_REPLICA_RESERVED : 0) |
+							     (is_dropped ? VIEW_REPLICA_DROPPED : 0)),
 					  .has_missed = !regions_empty(&r->missed)};
 	memcpy(out->pool_id, r->pool_id.b, 16);
 	memcpy(out->seal_id, r->seal_id.b, 16);
@@ -155,7 +195,7 @@ size_t view_encode(const struct view *v, uint8_t *bytes)
 	head_put(v, &head);
 	len_bytes += revert_put(v, bytes + len_bytes);
 	for (uint32_t i = 0; i < v->replica_count; i++) {
-		replica_put(&v->replicas[i], &replica);
+		replica_put(&v->replicas[i], v->dropped >> i & 1, &replica);
 		memcpy(bytes + len_bytes, &replica, sizeof(replica));
 		len_bytes += sizeof(replica);
 	}
@@ -192,6 +232,7 @@ static int head_take(const struct view_head_disk *head, struct view *v)
 	if (version < VIEW_VERSION_FIRST || version > VIEW_VERSION)
 		return OXE_VERSION;
 	v->must_wait = le32_get(head->flags) & VIEW_FLAG_MUST_WAIT;
+	v->has_majority_rule = le32_get(head->flags) & VIEW_FLAG_MAJORITY;
 	v->epoch = le64_get(head->epoch);
 	v->seal_count = le32_get(head->seal_count);
 	v->replica_count = le32_get(head->replica_count);
@@ -230,6 +271,7 @@ static void replica_take(const struct view_replica_disk *in, struct view_replica
 {
 	r->role = (enum view_role)le32_get(in->role);
 	r->missed_shift = in->missed_shift;
+	r->is_reserved = in->flags & VIEW_REPLICA_RESERVED;
 	memcpy(r->pool_id.b, in->pool_id, 16);
 	memcpy(r->seal_id.b, in->seal_id, 16);
 	memcpy(r->join_id.b, in->join_id, 16);
@@ -242,6 +284,8 @@ static int replicas_take(struct reader *in, struct view *v)
 		if (!take(in, &replica[i], sizeof(replica[i])))
 			return OXE_CORRUPT;
 		replica_take(&replica[i], &v->replicas[i]);
+		if (replica[i].flags & VIEW_REPLICA_DROPPED)
+			v->dropped |= (uint8_t)(1u << i);
 	}
 	for (uint32_t i = 0; i < v->replica_count; i++)
 		if (replica[i].has_missed &&

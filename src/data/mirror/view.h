@@ -29,6 +29,11 @@
  * `must_wait`: a copy was put out by an engine that could not fence it, and an older engine may have a lease to read from it
  * (V5). Taken back once the lease has run out.
  *
+ * `has_majority_rule`: a majority of the members may have gone on without the others, and only their keepsakes say so (V22, mirror_majority.c).
+ *
+ * `is_reserved`: the engine works without this member, but acknowledges nothing meanwhile, so to everybody else it is one still (V23,
+ * mirror_minimum.c).
+ *
  * In bytes: little-endian, a version and a CRC-32C in front, checked like anything from outside (view_format.h).
  */
 #ifndef OXBOW_DATA_ENGINE_VIEW_H
@@ -48,6 +53,7 @@ const char *view_role_name(enum view_role role); /* "member", "joining", "absent
 struct view_replica {
 	struct uuid pool_id;
 	enum view_role role;
+	bool is_reserved;	       /* ABSENT */
 	struct uuid seal_id;	       /* JOINING, ABSENT */
 	struct uuid join_id;	       /* JOINING */
 	uint32_t missed_shift;	       /* a region of `missed` is 1 << missed_shift bytes */
@@ -71,7 +77,8 @@ struct view_progress {
 struct view {
 	struct uuid volume_id, engine_id;
 	uint64_t epoch;
-	bool must_wait;
+	bool must_wait, has_majority_rule;
+	uint8_t dropped; /* only in a keepsake: replicas, by bit, that were dropped without the store of views */
 	uint32_t seal_count, replica_count;
 	struct uuid seals[VIEW_SEALS_MAX];
 	struct uuid revert_layer_id; /* nil: no revert is under way */
@@ -95,6 +102,13 @@ uint64_t view_members_hash(const struct view *v);
 void view_replica_unknown(struct view_replica *r);
 /* NULL: it is none of them. */
 struct view_replica *view_find(struct view *v, const struct uuid *pool_id);
+
+/* Reserved replicas, by bit. */
+uint32_t view_reserved(const struct view *v);
+/* Makes it what it means to another engine: reserved replicas are members, and lack the layers that were sealed meanwhile. */
+void view_reserved_restore(struct view *v);
+/* Makes a keepsake's view fit for the store of views: dropped replicas are absent. */
+void view_dropped_remove(struct view *v);
 
 static inline bool view_is_reverting(const struct view *v)
 {

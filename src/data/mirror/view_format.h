@@ -5,6 +5,9 @@
  *
  * `revert` is there if its flag is set. Version 1 knew no revert; a view that has none is still written as one of that version.
  *
+ * Version 3 is written only for a view with the majority rule, or with a reserved or dropped replica. Releases 0.1.0 and 0.2.0 refuse it: they
+ * would serve from a replica that a majority has left behind.
+ *
  * With VIEW_FLAG_PROGRESS the last two seal slots hold a view_progress_disk. Release 0.1.0 looks neither at that flag nor at unused slots, so it reads
  * such a view, and drops the marks when it writes one. A view that needs those slots for seals is written without marks.
  */
@@ -14,11 +17,18 @@
 #include "base/bytes.h"
 #include "data/mirror/view.h"
 
-#define VIEW_MAGIC	   0x5642584fu /* "OXBV" */
-#define VIEW_VERSION	   2u
-#define VIEW_VERSION_FIRST 1u
+#define VIEW_MAGIC	    0x5642584fu /* "OXBV" */
+#define VIEW_VERSION	    3u
+#define VIEW_VERSION_REVERT 2u
+#define VIEW_VERSION_FIRST  1u
 
-enum { VIEW_FLAG_MUST_WAIT = 1, VIEW_FLAG_REVERT = 2 /* version 2 */, VIEW_FLAG_PROGRESS = 4 };
+enum {
+	VIEW_FLAG_MUST_WAIT = 1,
+	VIEW_FLAG_REVERT = 2 /* version 2 */,
+	VIEW_FLAG_PROGRESS = 4,
+	VIEW_FLAG_MAJORITY = 8 /* version 3 */
+};
+enum { VIEW_REPLICA_RESERVED = 1, VIEW_REPLICA_DROPPED = 2 };
 
 struct view_head_disk {
 	le32 crc; /* CRC-32C of all bytes, with this field zero */
@@ -55,7 +65,8 @@ struct view_replica_disk {
 	le32 role;
 	uint8_t missed_shift;
 	uint8_t has_missed; /* 0 or 1 */
-	uint8_t pad[2];	    /* zero */
+	uint8_t flags;	    /* version 3 */
+	uint8_t pad;	    /* zero */
 };
 static_assert(sizeof(struct view_replica_disk) == 56, "layout");
 static_assert(sizeof(struct view_head_disk) + sizeof(struct view_revert_disk) +

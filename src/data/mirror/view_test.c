@@ -91,7 +91,7 @@ TEST(a_view_without_a_revert_is_one_that_the_first_version_reads)
 	view.replicas[1] = (struct view_replica){.pool_id = {{11}}, .role = VIEW_MEMBER};
 	view.revert_head_id = (struct uuid){{0x72}};
 	(void)view_encode(&view, bytes);
-	CHECK_EQ(le32_get(((struct view_head_disk *)bytes)->version), VIEW_VERSION);
+	CHECK_EQ(le32_get(((struct view_head_disk *)bytes)->version), VIEW_VERSION_REVERT);
 }
 
 TEST(nobody_joins_while_a_view_goes_back)
@@ -159,4 +159,21 @@ TEST(regions_grow_so_that_there_are_never_more_than_fit)
 	CHECK_EQ(replica_region_shift(16 * GiB), 20);
 	CHECK_EQ(replica_region_shift(16 * GiB + 1), 21);
 	CHECK_EQ(replica_region_shift(128 * TiB), 33);
+}
+
+TEST(a_stored_view_of_version_3_has_the_rule_and_its_dropped_and_reserved_replicas)
+{
+	static const uint8_t stored[360] = {
+		0x2f,	    0x81,      0x2d,	  0xd2,	      0x4f,	 0x58,	   0x42,       0x56,
+		0x3,	    [12] = 8,  [16] = 1,  [32] = 2,   [48] = 7,	 [60] = 3, [192] = 10, [240] = 1,
+		[248] = 11, [296] = 1, [302] = 2, [304] = 12, [352] = 3, [358] = 1};
+	CHECK_OK(view_decode(stored, sizeof(stored), &view));
+	CHECK(view.has_majority_rule && view.dropped == 2 && view_reserved(&view) == 4);
+	CHECK(view_encode(&view, bytes) == sizeof(stored) && memcmp(bytes, stored, sizeof(stored)) == 0);
+	view_dropped_remove(&view);
+	view_reserved_restore(&view);
+	CHECK(view.replicas[1].role == VIEW_ABSENT && view.replicas[2].role == VIEW_MEMBER);
+	view.has_majority_rule = false;
+	(void)view_encode(&view, bytes);
+	CHECK_EQ(le32_get(((struct view_head_disk *)bytes)->version), VIEW_VERSION_FIRST);
 }

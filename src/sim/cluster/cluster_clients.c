@@ -70,6 +70,8 @@ static void doing_end(struct run *r, struct doing *d, int err, unsigned flags)
 	if (!err || !d->has_ended)
 		history_write_end(d->engine->volume->history, &d->write, err == 0);
 	host_request_end(r, d, err);
+	if (!err && d->len_bytes)
+		quorum_write_check(r, d->engine);
 	if (err || !(flags & VOL_FUA))
 		return;
 	history_write_durable(d->engine->volume->history, &d->write);

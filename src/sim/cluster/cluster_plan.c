@@ -95,9 +95,12 @@ static void replicas_place(struct run *r, struct cluster_volume *v)
 			.pool_id = r->cluster.nodes[(first + i) % CLUSTER_NODES].pool_id,
 			.role = i < 2 || chance(r, 2) ? VIEW_MEMBER : VIEW_ABSENT};
 	memset(v->has_all, true, sizeof(v->has_all));
+	quorum_draw(r, v);
 	LOG_INFO("world.volume", "a volume is made", F_UUID("volume", &v->id), F_U64("bytes", v->size_bytes),
 		 F_U64("grows_to", shape_size_max(&v->shape)), F_U64("lba_bytes", v->shape.lba_bytes),
-		 F_U64("request_bytes_max", v->shape.request_bytes_max), F_U64("clients", v->clients));
+		 F_U64("request_bytes_max", v->shape.request_bytes_max), F_U64("clients", v->clients),
+		 F_U64("majority", v->options.policy.has_majority_rule),
+		 F_U64("min_in_sync", v->options.policy.min_in_sync));
 }
 
 static void nodes_draw(struct run *r)

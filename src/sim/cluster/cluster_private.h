@@ -57,6 +57,9 @@ struct cluster_volume {
 	uint64_t engine_wanted_ns;	 /* none is left: when to start one */
 	bool has_all[CLUSTER_NODES];	 /* of what a member must have; its machine was not off since */
 
+	bool is_left_behind[CLUSTER_NODES]; /* the store calls it a member, and it has missed a write (V22) */
+	bool has_failed_replica;	    /* at some time */
+
 	uint64_t open_asked
 		[CLUSTER_NODES]; /* when the last open that succeeded there was asked for (cluster_probe.c) */
 
@@ -126,7 +129,8 @@ struct cluster_engine {
 	uint64_t scrubs_begun, scrubs_seen;
 
 	struct replica_progress progress[CLUSTER_NODES];
-	uint64_t cause_ns; /* when its status last named something that requests may wait for */
+	uint64_t excused_ns; /* when too few replicas last worked for it */
+	uint64_t cause_ns;   /* when its status last named something that requests may wait for */
 };
 
 /* Between an engine and one of its replicas (cluster_probe.c). */
@@ -321,6 +325,16 @@ bool any_ails(const struct run *r);
 void ailment_write(struct cluster_engine *e, uint32_t node);
 /* From the minder. */
 void progress_look(struct run *r);
+
+/* ---- cluster_quorum.c ---- */
+
+void quorum_draw(const struct run *r, struct cluster_volume *v);
+bool views_are_away(const struct run *r, const struct cluster_node *n);
+/* The store of views is about to take `next`; the engine has just acknowledged a write. */
+void quorum_swap_check(struct run *r, struct cluster_volume *v, struct view *next);
+void quorum_write_check(struct run *r, struct cluster_engine *e);
+/* Progress: how many in-sync replicas must work for the engine to answer. UINT32_MAX: no number is enough. */
+uint32_t quorum_needed(const struct run *r, const struct cluster_engine *e, const struct mirror_status *s);
 
 /* ---- cluster_refuse.c ---- */
 

@@ -186,7 +186,7 @@ static void engine_main(void *arg)
 bool is_member(struct cluster_volume *v, const struct cluster_node *n)
 {
 	struct view_replica *e = view_find(&v->view, &n->pool_id);
-	return e && e->role == VIEW_MEMBER;
+	return e && (e->role == VIEW_MEMBER || e->is_reserved) && !v->is_left_behind[n->index];
 }
 
 static struct cluster_node *engine_place(struct run *r, struct cluster_volume *v)

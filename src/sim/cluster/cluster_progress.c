@@ -3,6 +3,7 @@
  *
  * An ailment leaves a node reachable and nearly useless for a fixed time, whatever else is healed meanwhile. The checker runs in every seed: while
  * one in-sync replica has worked without a break, and the store of views too, no request may take longer than PROGRESS_NS.
+ * The majority rule and a minimum change how many replicas that takes, and whether it takes the store (cluster_quorum.c).
  * And whatever the faults, none may wait that long while the engine's status names no cause.
  */
 #include "sim/cluster/cluster_private.h"
@@ -93,22 +94,23 @@ static bool works_for(const struct run *r, const struct cluster_engine *e, const
 	       !sim_node_is_paused(n->machine) && (n == e->node || is_reachable);
 }
 
-/* Waits that safety requires, a store of views that is away, and disks that fail or are full. */
+/* Waits that safety requires, and disks that fail or are full. */
 static bool is_exempt(const struct run *r, const struct cluster_engine *e, const struct mirror_status *s)
 {
 	bool awaits_resync = s->unsettled_count > 0;
 	for (uint32_t i = 0; i < s->copy_count; i++)
 		awaits_resync |= view_role_is_in(s->copies[i].role) && s->copies[i].may_lack;
 	return awaits_resync || !is_owner(e) || sim_node_is_paused(e->node->machine) ||
-	       r->cluster.views_cut[e->node->index] || r->cluster.faults.views_absent_one_in ||
+
 	       (r->climate != FAIR && r->climate != LOST_SECTORS) || r->was_short_of_space ||
 	       r->report->rollbacks;
 }
 
-/* Returns since when some replica has worked for the engine; now or later if none does. */
+/* Returns since when enough replicas have worked for the engine; now or later if they do not. */
 static uint64_t good_since_ns(struct run *r, struct cluster_engine *e, const struct mirror_status *s)
 {
 	uint64_t earliest_ns = UINT64_MAX;
+	const uint32_t needed = quorum_needed(r, e, s);
 	bool exempt = is_exempt(r, e, s);
 	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
 		const struct cluster_node *n = &r->cluster.nodes[i];
@@ -119,9 +121,17 @@ static uint64_t good_since_ns(struct run *r, struct cluster_engine *e, const str
 		if (exempt || !works_for(r, e, n) || n->refuses_one_in || p->incarnation != n->incarnation)
 			p->good_since_ns = u64_max(p->good_since_ns, now_ns(r));
 		p->incarnation = n->incarnation;
-		earliest_ns = u64_min(earliest_ns, p->good_since_ns);
 	}
-	return earliest_ns;
+	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
+		uint32_t working = 0;
+		for (uint32_t j = 0; j < CLUSTER_NODES; j++)
+			working += e->progress[j].good_since_ns <= e->progress[i].good_since_ns;
+		if (working >= needed)
+			earliest_ns = u64_min(earliest_ns, e->progress[i].good_since_ns);
+	}
+	if (earliest_ns >= now_ns(r))
+		e->excused_ns = now_ns(r);
+	return u64_max(earliest_ns, e->excused_ns);
 }
 
 /* A replica that has stalled twice in one ailment is left alone for a while. */
@@ -147,7 +157,8 @@ static void rejoin_check(struct run *r, struct cluster_engine *e, const struct m
 
 static bool names_a_cause(const struct mirror_status *s)
 {
-	bool any = s->awaited || s->metastore_wait_ns || s->unsettled_count || s->was_fenced;
+	bool any =
+		s->awaited || s->metastore_wait_ns || s->unsettled_count || s->was_fenced || s->lacks_minimum;
 	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++)
 		any |= view_role_is_in(c->role) && (c->session != MIRROR_OPEN || c->may_lack || c->last_err ||
 						    c->full_ns || c->call_age_ns >= SLOW_CALL_NS);

@@ -134,6 +134,9 @@ static void drill(struct run *r, struct cluster_engine *e, struct cluster_node *
 	if (is_still_ours(e) && (err || is_member(v, n) || now_ns(r) - begin_ns > FAIL_OVER_NS))
 		cluster_fail(&r->cluster, "V12: with one replica away, a write got %s after %llu ms",
 			     err_name(err), (unsigned long long)((now_ns(r) - begin_ns) / NS_PER_MS));
+	/* V22: the store hears of it in the background. */
+	while (v->is_left_behind[n->index] && is_still_ours(e) && now_ns(r) - begin_ns < FAIL_OVER_NS)
+		fiber_sleep(NS_PER_MS);
 	const struct view_replica *entry = view_find(&v->view, &n->pool_id);
 	if (is_still_ours(e) && (uuid_is_nil(&entry->seal_id) || regions_count(&entry->missed) > 2))
 		cluster_fail(&r->cluster, "a replica missed one write, and the view does not say where");
@@ -173,7 +176,8 @@ int rest_check(struct run *r, struct cluster_engine *e)
 	cleanup_wait(r, e);
 	/* The kill would take the engines of volumes that are yet to be inspected. */
 	if (is_still_ours(e) && v->index + 1 == r->volume_count && n != e->node && is_member(v, n) &&
-	    v->view.replica_count > 1 && !v->lost_block_count && v->size_bytes < TiB) {
+	    v->view.replica_count > u64_max(v->options.policy.min_in_sync, 1) && !v->lost_block_count &&
+	    v->size_bytes < TiB) {
 		drill(r, e, n);
 		cleanup_wait(r, e);
 	}

@@ -36,7 +36,8 @@ static const char *replica_fault(const struct run *r, const struct cluster_engin
 	const struct mirror_copy_status *c = &s->copies[index];
 	const struct view *view = &e->volume->view;
 	if (is_owner(e) && s->epoch == view->epoch && !r->rolls_back &&
-	    (s->copy_count != view->replica_count || c->role != view->replicas[index].role ||
+	    (s->copy_count != view->replica_count ||
+	     (c->role != view->replicas[index].role && !c->was_dropped) ||
 	     !uuid_equal(&c->pool_id, &view->replicas[index].pool_id)))
 		return "its replicas are not those in the store of views";
 	if (c->fill_done_bytes > c->fill_todo_bytes)
@@ -141,6 +142,9 @@ void status_event_check(struct run *r, const struct log_event *event)
 			if (uuid_equal(event->fields[0].uuid, &v->id))
 				lost_undecided(r, v, offset->u64);
 	}
+	if (strcmp(event->event, "copy.failed") == 0 || strcmp(event->event, "replica.stale") == 0)
+		volumes_for_each (v, r)
+			v->has_failed_replica |= uuid_equal(event->fields[0].uuid, &v->id);
 	if (event->level < LOG_LEVEL_WARN ||
 	    r->clients_stop) /* the inspector opens replicas under an epoch of its own */
 		return;

@@ -19,7 +19,7 @@ static bool is_absent(struct views *v)
 {
 	struct cluster *cl = v->node->cluster;
 	uint32_t one_in = cl->faults.views_absent_one_in;
-	return cl->views_cut[v->node->index] || (one_in && prng_one_in(cl->rng, one_in));
+	return views_are_away(the_run, v->node) || (one_in && prng_one_in(cl->rng, one_in));
 }
 
 static void way(struct cluster *cl)
@@ -75,6 +75,10 @@ static int swap_now(struct cluster *cl, const struct view *v, uint64_t revision)
 			     (unsigned long long)volume->view.epoch, (unsigned long long)v->epoch);
 	if (!bytes_tell(v))
 		cluster_fail(cl, "a view is not what its bytes say");
+	struct view *next = mem_alloc(sizeof(*next));
+	*next = *v;
+	quorum_swap_check(the_run, volume, next);
+	free(next);
 	volume->view = *v;
 	volume->revision++;
 	volume->swaps++;

@@ -1,0 +1,89 @@
+/*
+ * cluster_quorum.c: the majority rule (V22) and the minimum of in-sync replicas (V23): which volumes have them, their faults, and their checkers.
+ *
+ * It draws from a hash of the volume's id, and not from the seed's generator, so a seed whose volumes have neither does not depend on this file.
+ */
+#include "sim/cluster/cluster_private.h"
+
+#define PERIOD_NS (32 * NS_PER_S) /* of outages */
+
+void quorum_draw(const struct run *r, struct cluster_volume *v)
+{
+	const uint64_t bits = uuid_hash(&v->id);
+	if (r->has_old) /* the control plane allows neither then */
+		return;
+	v->options.policy.has_majority_rule = v->view.replica_count >= 3 && bits % 4 != 0;
+	/* Where replicas fail for good, only a person could lower it. */
+	if (v->view.replica_count >= 2 && r->climate != DAMAGED_PAGES && (bits >> 8) % 4 == 0)
+		v->options.policy.min_in_sync = 2 + (v->view.replica_count > 3 && (bits >> 16) % 2);
+}
+
+bool views_are_away(const struct run *r, const struct cluster_node *n)
+{
+	const struct cluster_volume *v = &r->volumes[0];
+	const uint64_t bits = uuid_hash(&v->id);
+	const bool has_outages = v->options.policy.has_majority_rule && (bits >> 24) % 4 != 0 &&
+				 !r->faults_are_over && !r->rollback.is_under_way;
+	const uint64_t phase_ns = now_ns(r) % PERIOD_NS, begin_ns = (2 + (bits >> 32) % 8) * NS_PER_S;
+	return r->cluster.views_cut[n->index] || (has_outages && phase_ns >= begin_ns &&
+						  phase_ns < begin_ns + (4 + (bits >> 40) % 16) * NS_PER_S);
+}
+
+static uint32_t recorded_count(const struct view *view)
+{
+	return view_count(view, VIEW_MEMBER) + copies_size(view_reserved(view));
+}
+
+void quorum_swap_check(struct run *r, struct cluster_volume *v, struct view *next)
+{
+	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
+		const struct view_replica *e = view_find(next, &r->cluster.nodes[i].pool_id);
+		v->is_left_behind[i] &= e && e->role == VIEW_MEMBER;
+	}
+	if (recorded_count(next) >= u64_min(recorded_count(&v->view), v->options.policy.min_in_sync))
+		return;
+	/* A salvage, or a replica that has failed or lost its data, leaves no choice. */
+	if (!v->has_failed_replica && !r->report->rollbacks && !r->lost_pool_count)
+		cluster_fail(&r->cluster, "V23: the recorded set shrinks to %u replicas",
+			     recorded_count(next));
+}
+
+void quorum_write_check(struct run *r, struct cluster_engine *e)
+{
+	struct cluster_volume *v = e->volume;
+	struct mirror_status s;
+	uint32_t members = 0;
+	if (!v->options.policy.has_majority_rule && !v->options.policy.min_in_sync)
+		return;
+	mirror_status(e->mirror, &s);
+	for (const struct mirror_copy_status *c = s.copies; c < s.copies + s.copy_count; c++) {
+		members += c->role == VIEW_MEMBER;
+		for (uint32_t i = 0; c->was_dropped && s.serves && i < CLUSTER_NODES; i++)
+			if (uuid_equal(&c->pool_id, &r->cluster.nodes[i].pool_id) &&
+			    is_member(v, &r->cluster.nodes[i]))
+				v->is_left_behind[i] = true;
+	}
+	if (members < v->options.policy.min_in_sync)
+		cluster_fail(&r->cluster, "V23: engine %llu acknowledges a write with %u replicas",
+			     (unsigned long long)e->number, members);
+}
+
+uint32_t quorum_needed(const struct run *r, const struct cluster_engine *e, const struct mirror_status *s)
+{
+	const struct cluster_volume *v = e->volume;
+	const uint32_t recorded = recorded_count(&v->view),
+		       least = (uint32_t)u64_max(v->options.policy.min_in_sync, 1);
+	if (view_reserved(&v->view)) /* requests wait for a whole rebuild */
+		return UINT32_MAX;
+	if (!views_are_away(r, e->node) && !r->cluster.faults.views_absent_one_in)
+		return v->view.has_majority_rule && !s->has_served
+			       ? (uint32_t)u64_max(least, (recorded + 1) / 2)
+			       : least;
+	if (!v->view.has_majority_rule || !s->has_served || s->swap_in_doubt || view_is_reverting(&v->view))
+		return UINT32_MAX;
+	/* The store may have a smaller set without the engine's knowing. */
+	uint32_t known = 0;
+	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++)
+		known += c->role == VIEW_MEMBER || c->was_dropped;
+	return (uint32_t)u64_max(least, (s->epoch < v->view.epoch ? known : recorded) / 2 + 1);
+}
