@@ -33,7 +33,7 @@ _oxbow_options() {
 	"pool evacuate") echo "--help --cancel --wait" ;;
 	"pool clear-errors") echo "--help" ;;
 	"pool check") echo "--help" ;;
-	"volume create") echo "--help --size --pool --block-size --iops --read-iops --write-iops --bandwidth --read-bandwidth --write-bandwidth --burst --id --pools --replicas --allow-degraded --spread --locality --tags --label --encrypt --master-key" ;;
+	"volume create") echo "--help --size --pool --block-size --iops --read-iops --write-iops --bandwidth --read-bandwidth --write-bandwidth --burst --id --pools --replicas --allow-degraded --spread --locality --tags --min-in-sync --quorum --label --encrypt --master-key" ;;
 	"volume list") echo "--help --pool --all --label" ;;
 	"volume show") echo "--help --all" ;;
 	"volume delete") echo "--help --yes --wait" ;;
@@ -44,14 +44,14 @@ _oxbow_options() {
 	"volume clone") echo "--help --size --id --full --wait" ;;
 	"volume flatten") echo "--help --cancel --wait" ;;
 	"volume revert") echo "--help --id --yes" ;;
-	"volume import") echo "--help --size --pool --block-size --id --pools --replicas --spread --locality --tags --image-format --encrypt --master-key" ;;
+	"volume import") echo "--help --size --pool --block-size --id --pools --replicas --spread --locality --tags --min-in-sync --quorum --image-format --encrypt --master-key" ;;
 	"volume export") echo "--help --image-format --force" ;;
 	"volume promote") echo "--help" ;;
 	"volume allow") echo "--help --secret-file --generate-secret --controller-secret-file --tls-key-file --generate-tls-key" ;;
 	"volume disallow") echo "--help --yes --all" ;;
 	"volume unreserve") echo "--help --yes" ;;
 	"volume extents") echo "--help --since" ;;
-	"volume set") echo "--help --replicas --spread --locality --tags" ;;
+	"volume set") echo "--help --replicas --spread --locality --tags --min-in-sync --quorum" ;;
 	"volume clients") echo "--help" ;;
 	"volume why") echo "--help" ;;
 	"volume move") echo "--help --to" ;;
@@ -95,7 +95,7 @@ _oxbow_options() {
 	"backup create") echo "--help --id --wait --target --skip-damaged --limit --snapshot --no-keep-snapshot" ;;
 	"backup list") echo "--help --target --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --recover --from" ;;
 	"backup show") echo "--help --target" ;;
-	"backup restore") echo "--help --size --pool --id --yes --wait --pools --replicas --allow-degraded --spread --locality --tags --target --into --standby --interval --skip-damaged --instant --content-only --limit --encrypt --no-encrypt --master-key" ;;
+	"backup restore") echo "--help --size --pool --id --yes --wait --pools --replicas --allow-degraded --spread --locality --tags --min-in-sync --quorum --target --into --standby --interval --skip-damaged --instant --content-only --limit --encrypt --no-encrypt --master-key" ;;
 	"backup verify") echo "--help --id --target --limit --quick" ;;
 	"backup delete") echo "--help --yes --target" ;;
 	"backup export") echo "--help --force --skip-damaged --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --recover --from --backing-image" ;;

@@ -14,7 +14,7 @@ struct names {
 };
 
 struct outlook {
-	struct names dependent; /* volumes that have no in-sync replica elsewhere */
+	struct names dependent; /* volumes that have too few in-sync replicas elsewhere */
 	struct names moving;	/* volumes that no other node serves yet */
 	struct names keyless;	/* volumes whose master key the other nodes lack, each with that cause */
 };
@@ -53,7 +53,8 @@ static struct outlook outlook_get(struct cli *cli, const char *node)
 	for (size_t i = 0; i < js_length(volumes); i++) {
 		const struct js *volume = js_at(volumes, i), *replicas = js_path(volume, "status.replicas");
 		bool is_primary = strcmp(js_path_text(volume, "node"), node) == 0;
-		bool is_here = false, is_elsewhere = false;
+		bool is_here = false;
+		uint64_t elsewhere = 0;
 		for (size_t k = 0; k < js_length(replicas); k++) {
 			const char *at = js_path_text(js_at(replicas, k), "node");
 			if (strcmp(js_path_text(js_at(replicas, k), "state"), "in-sync") != 0)
@@ -61,13 +62,13 @@ static struct outlook outlook_get(struct cli *cli, const char *node)
 			if (strcmp(at, node) == 0)
 				is_here = true;
 			else
-				is_elsewhere |= !is_in_maintenance(nodes, at);
+				elsewhere += !is_in_maintenance(nodes, at);
 		}
 		const char *health = health_of(volume);
 		bool is_served = strcmp(health, "unavailable") != 0 && strcmp(health, "unknown") != 0;
 		const char *name = js_path_text(volume, "name"),
 			   *obstacle = js_path_text(volume, "status.move_obstacle");
-		if (is_here && !is_elsewhere) {
+		if (is_here && elsewhere < u64_max(js_path_u64(volume, "mirror.min_in_sync"), 1)) {
 			name_add(&o.dependent, name);
 		} else if (is_primary && *obstacle) {
 			char *entry = mem_printf("%s (%s)", name, obstacle);

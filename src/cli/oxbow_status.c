@@ -189,6 +189,8 @@ static void volumes_problems_print(const struct js *health)
 			text_printf(&line, "; %s/%s ", js_path_text(r, "node"), js_path_text(r, "pool"));
 			replica_state_add(&line, r);
 		}
+		if (js_true(js_path(v, "status.writes_to_one_replica")))
+			text_add(&line, "; writes are stored on one replica only");
 		printf("volume %s%s%s is %s: %s%s%s\n", pool, *pool ? "/" : "", js_path_text(v, "name"),
 		       health_of(v), text_get(&line), *note ? "; " : "", note);
 		text_free(&line);

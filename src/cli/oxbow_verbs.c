@@ -26,6 +26,10 @@ const struct option_text option_texts[OPT_COUNT] = {
 			"the failure domain that no two replicas share: node (default), zone or pool"},
 	[OPT_LOCALITY] = {"locality", "MODE",
 			  "keep a replica on the primary: none (default), best-effort or strict"},
+	[OPT_MIN_IN_SYNC] = {"min-in-sync", "N",
+			     "let writes wait while fewer than N replicas are in sync (default 1)"},
+	[OPT_QUORUM] = {"quorum", "RULE",
+			"who agrees to go on without a replica: auto (default), majority or metastore"},
 	[OPT_ALLOW_DEGRADED] = {"allow-degraded", NULL,
 				"if only some replicas can be placed now, add the others later"},
 	[OPT_ENCRYPT] = {"encrypt", NULL, "encrypt the volume; oxbowd needs a master key"},
@@ -262,7 +266,7 @@ const struct verb verbs[] = {
 
 	{"volume", "create", "NAME --size SIZE", "create a volume",
 	 "Without --replicas or --pools the volume is local: it is in one pool and is not replicated. 'oxbow cluster set --default-replicas N' changes that default.",
-	 OPTIONS(OPT_SIZE, OPT_POOL, OPT_COPIES, OPT_REPLICAS, OPT_ALLOW_DEGRADED, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_LABEL, OPT_ENCRYPT, OPT_MASTER_KEY, OPT_BLOCK_SIZE, OPT_ID, LIMITS), OPTIONS(OPT_SIZE), 1, 1,
+	 OPTIONS(OPT_SIZE, OPT_POOL, OPT_COPIES, OPT_REPLICAS, OPT_ALLOW_DEGRADED, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM, OPT_LABEL, OPT_ENCRYPT, OPT_MASTER_KEY, OPT_BLOCK_SIZE, OPT_ID, LIMITS), OPTIONS(OPT_SIZE), 1, 1,
 	 volume_create},
 	{"volume", "list", "", "list the volumes of all nodes and their health", NULL, OPTIONS(OPT_POOL, OPT_SELECTOR, OPT_WHOLE_CLUSTER), 0, 0, 0, volume_list},
 	{"volume", "show", "VOLUME", "show a volume and how to connect to it", NULL, OPTIONS(OPT_WHOLE_CLUSTER), 0, 1, 1, volume_show},
@@ -284,7 +288,7 @@ const struct verb verbs[] = {
 	 volume_revert},
 	{"volume", "import", "FILE [NAME]", "create a volume from a raw or qcow2 image",
 	 "FILE is a file or block device on this host; its format is told from its content. Without NAME the volume is named after it. qcow2 needs qemu-img and qemu-nbd.",
-	 OPTIONS(OPT_IMAGE_FORMAT, OPT_SIZE, OPT_POOL, OPT_COPIES, OPT_REPLICAS, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_ENCRYPT, OPT_MASTER_KEY, OPT_BLOCK_SIZE, OPT_ID), 0, 1, 2, volume_import},
+	 OPTIONS(OPT_IMAGE_FORMAT, OPT_SIZE, OPT_POOL, OPT_COPIES, OPT_REPLICAS, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM, OPT_ENCRYPT, OPT_MASTER_KEY, OPT_BLOCK_SIZE, OPT_ID), 0, 1, 2, volume_import},
 	{"volume", "export", "VOLUME[@SNAPSHOT] FILE", "write a volume or snapshot to a raw or qcow2 image",
 	 "FILE is on this host, and is qcow2 if its name ends in .qcow2. A volume is read from a temporary snapshot, so it can stay in use.",
 	 OPTIONS(OPT_IMAGE_FORMAT, OPT_REPLACE_FILE), 0, 2, 2, volume_export},
@@ -305,7 +309,7 @@ const struct verb verbs[] = {
 
 	{"volume", "set", "VOLUME", "change a volume's replica count or placement policy",
 	 "Settings that you omit are unchanged. A replica is removed only once enough others are in sync. --replicas converts a local volume to a replicated one while it is in use.",
-	 OPTIONS(OPT_REPLICAS, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS), 0, 1, 1, volume_set},
+	 OPTIONS(OPT_REPLICAS, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM), 0, 1, 1, volume_set},
 	{"volume", "clients", "[VOLUME]", "list the clients of volumes and snapshots on all nodes", NULL, 0, 0, 0, 1, volume_clients},
 	{"volume", "why", "VOLUME", "explain a volume's health, what to do about it, and its recent history", NULL, 0, 0, 1, 1, volume_why},
 
@@ -408,7 +412,7 @@ const struct verb verbs[] = {
 	 "Unless it is --instant, clients are refused until the restore is complete. The job continues after a crash or a change of primary; "
 	 "after a failure or a cancellation, the same command resumes it.",
 	 OPTIONS(OPT_TARGET, OPT_WAIT, OPT_LIMIT, OPT_INTO, OPT_YES, OPT_INSTANT, OPT_STANDBY, OPT_STANDBY_INTERVAL, OPT_SKIP_DAMAGED, OPT_CONTENT_ONLY, OPT_SIZE, OPT_POOL, OPT_COPIES,
-		 OPT_REPLICAS, OPT_ALLOW_DEGRADED, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_ENCRYPT, OPT_NO_ENCRYPT, OPT_MASTER_KEY, OPT_ID), 0, 1, 2, backup_restore_run},
+		 OPT_REPLICAS, OPT_ALLOW_DEGRADED, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM, OPT_ENCRYPT, OPT_NO_ENCRYPT, OPT_MASTER_KEY, OPT_ID), 0, 1, 2, backup_restore_run},
 	{"backup", "verify", "[VOLUME[@NAME]]", "read backups back and check them against their hashes",
 	 "Exits with 1 and names the affected backups if it finds damage. The volume's next backup sends the damaged parts again.",
 	 OPTIONS(OPT_TARGET, OPT_QUICK, OPT_LIMIT, OPT_ID), 0, 0, 2, backup_verify_run},

@@ -154,7 +154,7 @@ int cluster_rebuild_meta(struct cli *cli);
 
 /* ---- oxbow_wish.c ------------------------------------------------------------------------------------------------- */
 
-/* --replicas, --spread, --locality and --tags, as far as they are given. */
+/* --replicas, --spread, --locality, --tags, --min-in-sync and --quorum, as far as they are given. */
 void body_set_wish(struct cli *cli, struct js *body);
 int volume_set(struct cli *cli);
 int volume_why(struct cli *cli);

@@ -13,7 +13,13 @@ void body_set_wish(struct cli *cli, struct js *body)
 	static const struct {
 		enum verb_option option;
 		const char *key;
-	} words[] = {{OPT_SPREAD, "spread"}, {OPT_LOCALITY, "locality"}, {OPT_TAGS, "tags"}};
+	} words[] = {{OPT_SPREAD, "spread"},
+		     {OPT_LOCALITY, "locality"},
+		     {OPT_TAGS, "tags"},
+		     {OPT_QUORUM, "quorum"}};
+	if (cli->values[OPT_MIN_IN_SYNC])
+		js_set_u64(body, "min_in_sync",
+			   number_value(cli->values[OPT_MIN_IN_SYNC], "--min-in-sync", 1000));
 	if (cli->values[OPT_REPLICAS])
 		js_set_u64(body, "replicas", number_value(cli->values[OPT_REPLICAS], "--replicas", 1000));
 	for (size_t i = 0; i < ARRAY_COUNT(words); i++) {
@@ -31,6 +37,12 @@ int volume_set(struct cli *cli)
 		fail(EXIT_USAGE, "see 'oxbow volume set --help'", "no settings were given");
 	struct answer a = daemon_ask(cli, "PATCH", target_of("/v1/volumes/", cli->args[0], "/wish"), body);
 	uint64_t replicas = js_path_u64(a.body, "mirror.wish.replicas");
+	if (!cli->values[OPT_REPLICAS] && (cli->values[OPT_MIN_IN_SYNC] || cli->values[OPT_QUORUM])) {
+		show_done(cli, &a, "volume %s: minimum in sync %llu, quorum %s", cli->args[0],
+			  (unsigned long long)js_path_u64(a.body, "mirror.min_in_sync"),
+			  js_path_text(a.body, "mirror.quorum_setting"));
+		return answer_done(&a);
+	}
 	if (replicas)
 		show_done(cli, &a, "volume %s: replica count set to %llu", cli->args[0],
 			  (unsigned long long)replicas);

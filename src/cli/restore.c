@@ -18,7 +18,8 @@ static void options_check(const struct cli *cli)
 	static const enum verb_option only_new[] = {
 		OPT_STANDBY,	      OPT_INSTANT, OPT_SIZE,	       OPT_POOL,       OPT_COPIES,
 		OPT_REPLICAS,	      OPT_SPREAD,  OPT_ALLOW_DEGRADED, OPT_LOCALITY,   OPT_TAGS,
-		OPT_STANDBY_INTERVAL, OPT_ENCRYPT, OPT_NO_ENCRYPT,     OPT_MASTER_KEY, OPT_CONTENT_ONLY};
+		OPT_STANDBY_INTERVAL, OPT_ENCRYPT, OPT_NO_ENCRYPT,     OPT_MASTER_KEY, OPT_CONTENT_ONLY,
+		OPT_MIN_IN_SYNC,      OPT_QUORUM};
 	const char *into = cli->values[OPT_INTO];
 	if ((cli->arg_count == 2) == (into != NULL))
 		fail(EXIT_USAGE,

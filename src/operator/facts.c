@@ -85,6 +85,7 @@ static struct plan_volume volume_facts(const struct js *volume, const struct js 
 				.is_being_deleted = field_is(volume, "mirror.state", "deleting"),
 				.enforces_lease = js_is_object(js_get(volume, "lease")) &&
 						  !js_length(field(volume, "lease.warnings")),
+				.min_in_sync = (uint32_t)field_u64(volume, "mirror.min_in_sync"),
 				.was_leased = field_u64(volume, "lease.generation") > 0,
 				.replica_count = (uint32_t)u64_min(js_length(replicas), PLAN_REPLICAS_MAX)};
 	for (uint32_t i = 0; i < v.replica_count; i++)

@@ -41,7 +41,8 @@ static const char *state_message(struct pass *p, uint32_t node)
 	case PLAN_LAST_REPLICA:
 		return pass_text(
 			p,
-			"%s has no in-sync replica on a node that stays up. Wait for its rebuild, uncordon "
+			"%s has no in-sync replica on a node that stays up, or fewer than its minimum. Wait "
+			"for its rebuild, uncordon "
 			"another node, or add a replica: oxbow volume set %s --replicas N. To accept the "
 			"outage: kubectl annotate node %s " GROUP "/allow-outage=true",
 			volume, volume, name);

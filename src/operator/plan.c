@@ -26,10 +26,11 @@ static bool is_leaving(const struct node_plan *p)
 	return p->state != PLAN_IN_SERVICE && p->state != PLAN_LAST_REPLICA;
 }
 
-/* An in-sync replica on a node other than `node` that is up, and that nobody has been told may go down. */
+/* Enough in-sync replicas on nodes other than `node` that are up, and that nobody has been told may go down. */
 static bool is_safe_without(const struct plan_facts *f, const struct node_plan *plans,
 			    const struct plan_volume *v, uint32_t node)
 {
+	uint32_t staying = 0;
 	for (uint32_t i = 0; i < v->replica_count; i++) {
 		uint32_t other = v->replicas[i].node;
 		if (!v->replicas[i].is_in_sync || other == node || other == PLAN_NONE)
@@ -37,9 +38,9 @@ static bool is_safe_without(const struct plan_facts *f, const struct node_plan *
 		const struct plan_node *n = &f->nodes[other];
 		if (n->is_reachable && !plans[other].is_gone && !is_leaving(&plans[other]) &&
 		    (own_duty(n) == PLAN_SERVES || own_duty(n) == PLAN_CORDONED))
-			return true;
+			staying++;
 	}
-	return false;
+	return staying >= u64_max(v->min_in_sync, 1);
 }
 
 /* While no replica is seen in sync, as during a restart of the only one's daemon, any may be the one that the volume waits for. */

@@ -67,8 +67,9 @@ struct plan_replica {
 struct plan_volume {
 	uint32_t primary; /* an index, or PLAN_NONE */
 	bool is_served, is_being_deleted;
-	bool enforces_lease; /* on every node that could become its primary */
-	bool was_leased;     /* ever; a host that attached it without a lease cannot be fenced */
+	bool enforces_lease;  /* on every node that could become its primary */
+	bool was_leased;      /* ever; a host that attached it without a lease cannot be fenced */
+	uint32_t min_in_sync; /* 0 is the same as 1 */
 	uint32_t replica_count;
 	struct plan_replica replicas[PLAN_REPLICAS_MAX];
 };

@@ -16,7 +16,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import cluster_test, health_test  # noqa: E402
 import harness  # noqa: E402
-from cluster import mirror_test  # noqa: E402
+from cluster import mirror_test, quorum_test  # noqa: E402
 from cluster.cluster_test import VOLUME_BYTES, wait_healthy  # noqa: E402
 from daemon import checksum_test  # noqa: E402
 from harness import expect, wait_until  # noqa: E402
@@ -342,6 +342,38 @@ def a_node_that_was_put_back_to_0_1_0_counts_as_that_until_it_is_upgraded():
             wait_until(lambda is_old=is_old: ("Upgrade: n3." in warnings()) == is_old, f"n3 counted as {back.program}")
 
 
+def the_release_refuses_volumes_with_a_majority_rule_or_a_minimum():
+    def refused():
+        with open(back.log, encoding="utf-8") as log:
+            return "".join(line for line in log if "metastore.record_refused" in line)
+
+    def restart(node, version):
+        expect(node.stop() == 0, f"{node.name} did not stop cleanly")
+        node.program = program_of(version)
+        node.process = node.spawn()  # it is not ready while it refuses a volume of its own
+
+    with mixed((OLD, OLD, OLD), options=("--fail-over", "30")) as c:
+        back, new, third = c.nodes
+        restart(new, NEW)
+        restart(third, NEW)
+        for setting in (("--quorum", "majority"), ("--min-in-sync", "2")):
+            quorum_test.says(new, "node n0 runs an older release", "volume", "set", "db", *setting)
+        restart(back, NEW)
+        quorum_test.says(new, "quorum majority", "volume", "set", "db", "--quorum", "majority")
+        wait_until(lambda: mirror_test.mirror_of(new)["quorum"] == "majority", "the majority rule", 60)
+        wait_healthy(back)
+        strict = new.api.call("POST", "/v1/volumes", {"name": "strict", "size_bytes": VOLUME_BYTES, "replicas": 3, "min_in_sync": 2})["id"]
+        c.write()
+        restart(back, OLD)
+        wait_until(lambda: f"view/{c.volume_id}" in refused() and f"volume/{strict}" in refused(), "refusal of both records", 60)
+        quorum_test.says(new, "whose release is too old", "volume", "why", "db")
+        wait_until(lambda: mirror_test.mirror_of(new)["quorum"] == "metastore", "the end of the majority rule", 60)
+        wait_healthy(new, name="strict")
+        new.oxbow("volume", "move", "db", "--to", back.name)
+        c.served_by(back)
+        c.check()
+
+
 TESTS = [
     *both_ways(a_killed_replica_is_resynced),
     *both_ways(kills_of_the_primary_and_of_all_nodes_lose_nothing),
@@ -350,6 +382,7 @@ TESTS = [
     *both_ways(the_other_version_takes_over_from_a_dead_primary),
     *both_ways(a_deleted_volume_is_freed_on_every_node),
     a_rolling_upgrade_and_its_rollback_keep_the_data,
+    the_release_refuses_volumes_with_a_majority_rule_or_a_minimum,
 ]
 TESTS_OF = {
     "0.1.0": [

@@ -340,20 +340,37 @@ TEST(a_volume_whose_replicas_all_moved_after_the_backup_finds_them)
 
 static void deleted_volume_story(void)
 {
-	uint64_t backup = volume_make("a,b,c");
+	volume_make("a,b,c");
+	const char *rule = variant ? "{\"quorum\":\"majority\"}" : "{\"quorum\":\"metastore\"}";
+	CHECK_EQ(world_call_end(world_call_begin(a, "PATCH", "/v1/volumes/v/wish", rule), UINT64_MAX, NULL),
+		 200);
+	fiber_sleep(2 * NS_PER_S);
+	uint64_t backup = meta_memory_revision(w.store);
 	machine_kill(c, 0);
 	CHECK_EQ(world_call_end(world_call_begin(a, "DELETE", "/v1/volumes/v", NULL), UINT64_MAX, NULL), 204);
 	AWAIT(SETTLE_NS, !has_replica(a) && !has_replica(b));
 	restore(backup);
 	AWAIT(SETTLE_NS, status_on(a).copy_count && status_on(a).copies[1].is_empty);
 	machine_start(c);
-	AWAIT(SETTLE_NS, in_sync_on(a) == 3);
+	if (variant) { /* V22: a and b may have gone on without c, so a person decides */
+		char *why;
+		CHECK_EQ(io_within(SETTLE_NS, 0), NO_ANSWER);
+		world_call_end(world_call_begin(a, "GET", "/v1/volumes/v/why?all=true", NULL), UINT64_MAX,
+			       &why);
+		CHECK(strstr(why, "oxbow volume salvage v --pool c"));
+		free(why);
+		CHECK_EQ(world_call_end(world_call_begin(primary_known_to(a), "POST", "/v1/volumes/v/salvage",
+							 "{\"pool\":\"c\",\"accept_loss\":true}"),
+					UINT64_MAX, NULL),
+			 200);
+	}
+	AWAIT(SETTLE_NS, in_sync_on(variant ? primary_known_to(a) : a) == 3);
 	CHECK_EQ(io_within(SETTLE_NS, 0), 1);
 }
 
 TEST(in_sync_replicas_that_are_gone_from_their_pools_are_rebuilt_from_the_one_that_is_left)
 {
-	story_run(deleted_volume_story, 1);
+	story_run(deleted_volume_story, 2);
 }
 
 /* The backup has b as offline. a is then deleted, or its disk goes back to before the backup. */

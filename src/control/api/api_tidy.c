@@ -44,7 +44,7 @@ char *tidy_field(const struct route *route, const struct field *f, const char *t
 		return list.data ? list.data : mem_strdup(text); /* " " must not clear the tags */
 	}
 	char *tidy = mem_strdup(text);
-	if (is_named(f, " spread locality role duty addressing ")) {
+	if (is_named(f, " spread locality quorum role duty addressing ")) {
 		text_value_trim(tidy, strlen(text) + 1, text);
 		text_keyword_tidy(tidy);
 	} else if (f->type == FIELD_NAME) {

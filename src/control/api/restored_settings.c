@@ -61,6 +61,13 @@ bool restored_wish_choose(struct call *c, const struct backup_info *backup, uint
 		const bool is_saved = count <= saved.replicas && fits(c, saved, count, size_bytes);
 		if (is_saved || (count <= plain.replicas && fits(c, plain, count, size_bytes))) {
 			*out = is_saved ? saved : plain;
+			/* With a minimum that cannot be met now, the restore's own writes would wait. */
+			const struct volume_wish *rules =
+				node_quorum_check(n, &(struct volume_wish){0}, &saved, count, &ignored)
+					? &plain
+					: &saved;
+			out->min_in_sync = rules->min_in_sync;
+			out->quorum = rules->quorum;
 			return true;
 		}
 	}
@@ -119,6 +126,10 @@ static void placement_warn(struct call *c, const struct job *job, const struct b
 		text_printf(&lost, " --locality %s", wish_locality_name(was->wish.locality));
 	if (!arg_is_set(c, "tags") && strcmp(f->wish.tags, was->wish.tags) != 0)
 		text_printf(&lost, " --tags '%s'", was->wish.tags);
+	if (!arg_is_set(c, "min_in_sync") && f->wish.min_in_sync < was->wish.min_in_sync)
+		text_printf(&lost, " --min-in-sync %u", was->wish.min_in_sync);
+	if (!arg_is_set(c, "quorum") && f->wish.quorum != was->wish.quorum)
+		text_printf(&lost, " --quorum %s", wish_quorum_name(was->wish.quorum));
 	if (lost.len_bytes)
 		warn(c, mem_printf("%s lacks its original's placement policy. Once there are pools for that: "
 				   "oxbow volume set %s%s",

@@ -362,6 +362,11 @@ static int ublk_detach(struct call *c)
 	{                                                                                                    \
 		"is_paused", FIELD_BOOL, false                                                               \
 	}
+#define QUORUM                                                                                               \
+	{"min_in_sync", FIELD_BYTES, false},                                                                 \
+	{                                                                                                    \
+		"quorum", FIELD_REF, false                                                                   \
+	}
 #define WISH                                                                                                 \
 	{"replicas", FIELD_BYTES, false}, {"spread", FIELD_REF, false}, {"locality", FIELD_REF, false},      \
 	{                                                                                                    \
@@ -402,14 +407,14 @@ const struct route api_routes[] = {
 	 .statuses = "200 404"},
 	{"POST",   "/v1/volumes", volumes_create, API_OPERATE, .query = {ALL},
 	 .body = {NAME, {"size_bytes", FIELD_BYTES, true}, ID, {"pool", FIELD_REF, false},
-		  {"block_size_bytes", FIELD_BLOCK_SIZE, false}, {"copies", FIELD_REF, false}, WISH, LIMITS,
+		  {"block_size_bytes", FIELD_BLOCK_SIZE, false}, {"copies", FIELD_REF, false}, WISH, QUORUM, LIMITS,
 		  {"allow_degraded", FIELD_BOOL, false}, {"node", FIELD_REF, false}, {"labels", FIELD_LABELS, false}, ENCRYPTION_FIELDS},
 	 .statuses = "200 201 404 409 507"},
 	{"GET",    "/v1/volumes/{volume}", volume_show, API_READ, .query = {{"home", FIELD_BOOL, false}, ALL}, .statuses = "200 404"},
 	{"PUT",    "/v1/volumes/{volume}/limits", volume_limits_put, API_OPERATE, ANY_NODE, .body = {LIMITS}, .statuses = "200 404 507"},
 	{"PATCH",  "/v1/volumes/{volume}", volume_patch, API_OPERATE, ANY_NODE, .body = {{"name", FIELD_NAME, false}, SIZE},
 	 .statuses = "200 404 409 507"},
-	{"PATCH",  "/v1/volumes/{volume}/wish", volume_wish_patch, API_OPERATE, ANY_NODE, .body = {WISH}, .statuses = "200 404"},
+	{"PATCH",  "/v1/volumes/{volume}/wish", volume_wish_patch, API_OPERATE, ANY_NODE, .body = {WISH, QUORUM}, .statuses = "200 404"},
 	{"PATCH",  "/v1/volumes/{volume}/labels", volume_labels_patch, API_OPERATE, ANY_NODE, .body = {{"labels", FIELD_LABELS, true}}, .statuses = "200 404"},
 	{"PUT",    "/v1/volumes/{volume}/claim", volume_claim_put, API_OPERATE, .body = {{"claim", FIELD_TEXT, true}}, .statuses = "200 404"},
 	{"GET",    "/v1/volumes/{volume}/why", volume_why_get, API_READ, .query = {ALL}, .statuses = "200 404"},
@@ -577,7 +582,7 @@ const struct route api_routes[] = {
 	{"DELETE", "/v1/backups/{backup}", backup_delete_call, API_OPERATE, .query = {TARGET}, .statuses = "204 404 409"},
 #define RESTORE {"job_id", FIELD_UUID, false}, TARGET, {"skip_damaged", FIELD_BOOL, false}, RATE_LIMIT
 	{"POST",   "/v1/backups/{backup}/restore", backup_restore_post, API_OPERATE,
-	 .body = {NAME, ID, SIZE, {"pool", FIELD_REF, false}, {"copies", FIELD_REF, false}, WISH, {"allow_degraded", FIELD_BOOL, false},
+	 .body = {NAME, ID, SIZE, {"pool", FIELD_REF, false}, {"copies", FIELD_REF, false}, WISH, QUORUM, {"allow_degraded", FIELD_BOOL, false},
 		  {"node", FIELD_REF, false}, RESTORE, {"standby", FIELD_BOOL, false}, {"instant", FIELD_BOOL, false}, {"interval_s", FIELD_BYTES, false}, ENCRYPTION_FIELDS,
 		  {"content_only", FIELD_BOOL, false}},
 	 .statuses = "200 201 404 409 507"},
@@ -589,7 +594,7 @@ const struct route api_routes[] = {
 
 	{"POST",   "/v1/imports", imports_create, API_OPERATE,
 	 .body = {NAME, ID, {"size_bytes", FIELD_BYTES, true}, {"block_size_bytes", FIELD_BLOCK_SIZE, false}, {"pool", FIELD_REF, false},
-		  {"copies", FIELD_REF, false}, WISH, {"allow_degraded", FIELD_BOOL, false}, {"node", FIELD_REF, false}, ENCRYPTION_FIELDS},
+		  {"copies", FIELD_REF, false}, WISH, QUORUM, {"allow_degraded", FIELD_BOOL, false}, {"node", FIELD_REF, false}, ENCRYPTION_FIELDS},
 	 .statuses = "200 201 404 409 507"},
 	{"PUT",    "/v1/imports/{import}/data", import_data_put, API_OPERATE, .query = {{"offset_bytes", FIELD_BYTES, true}}, .takes_bytes = true,
 	 .is_report = true, .statuses = "204 404 409 507"},

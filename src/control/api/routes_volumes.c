@@ -70,8 +70,8 @@ int volume_create_somewhere(struct call *c, const struct volume_spec *asked, con
 	else if (wish.replicas)
 		err = manager_volume_create(c->api->manager, &wish, spec, created, v, &c->why);
 	else if (arg_is_set(c, "copies"))
-		err = node_volume_create_mirrored(c->api->node, arg_text(c, "copies"), NULL, spec, created, v,
-						  &c->why);
+		err = node_volume_create_mirrored(c->api->node, arg_text(c, "copies"), &wish, spec, created,
+						  v, &c->why);
 	else
 		err = node_volume_create(c->api->node, arg_text(c, "pool"), spec, created, v, &c->why);
 	master_keys_creation_end(&creation);
@@ -92,6 +92,13 @@ int volume_placement_check(struct call *c, const struct volume_spec *spec)
 	if (has_wish && !replicas_wanted(c, spec)) {
 		c->why = (struct node_why){"spread, locality and tags require a replica count",
 					   "set \"replicas\""};
+		return OXE_INVAL;
+	}
+	if ((arg_number(c, "min_in_sync", 1) > 1 || arg_is_set(c, "quorum")) && !replicas_wanted(c, spec) &&
+	    !arg_is_set(c, "copies")) {
+		c->why = (struct node_why){
+			"a minimum of in-sync replicas and a quorum require a replicated volume",
+			"set \"replicas\""};
 		return OXE_INVAL;
 	}
 	if (arg_bool(c, "allow_degraded") && !replicas_wanted(c, spec)) {

@@ -16,7 +16,7 @@ static int word_unknown(struct call *c, const char *field, const char *words)
 }
 
 /* What is not said stays as it was. */
-int wish_take(struct call *c, struct volume_wish *w)
+static int placement_take(struct call *c, struct volume_wish *w)
 {
 	const char *tags = arg_text_or_null(c, "tags");
 	w->replicas = (uint32_t)u64_min(arg_number(c, "replicas", w->replicas), UINT32_MAX);
@@ -29,6 +29,17 @@ int wish_take(struct call *c, struct volume_wish *w)
 	memset(w->tags, 0, tags ? sizeof(w->tags) : 0);
 	memcpy(w->tags, tags ? tags : w->tags, tags ? strlen(tags) : 0);
 	return 0;
+}
+
+int wish_take(struct call *c, struct volume_wish *w)
+{
+	if (arg_is_set(c, "quorum") && wish_quorum_parse(arg_text(c, "quorum"), &w->quorum))
+		return word_unknown(c, "quorum", "auto, majority, metastore");
+	if (arg_number(c, "min_in_sync", 1) < 1 || arg_number(c, "min_in_sync", 1) > VIEW_REPLICAS_MAX)
+		return why_set(&c->why, OXE_INVAL,
+			       "the minimum of in-sync replicas must be between 1 and the replica count");
+	w->min_in_sync = (uint32_t)arg_number(c, "min_in_sync", w->min_in_sync);
+	return placement_take(c, w);
 }
 
 int volume_wish_patch(struct call *c)
@@ -55,7 +66,7 @@ int placement_get(struct call *c)
 {
 	struct volume_wish wish = {.replicas = 1};
 	struct uuid primary;
-	int err = wish_take(c, &wish);
+	int err = placement_take(c, &wish);
 	if (!err)
 		err = node_argument(c, &primary);
 	if (!err)
@@ -69,7 +80,7 @@ int capacity_get(struct call *c)
 	struct volume_wish wish = {.replicas = 1};
 	struct manager_capacity capacity;
 	struct uuid primary;
-	int err = wish_take(c, &wish);
+	int err = placement_take(c, &wish);
 	if (!err)
 		err = node_argument(c, &primary);
 	if (!err)

@@ -220,6 +220,9 @@ static struct js *show_mirror(struct api *api, const struct uuid *volume_id, con
 	js_set_text(o, "doing", m->doing);
 	js_set_text(o, "waits_for", m->waits_for);
 	js_set(o, "wish", show_wish(&m->wish));
+	js_set_u64(o, "min_in_sync", u64_max(m->wish.min_in_sync, 1));
+	js_set_text(o, "quorum", wish_quorum_name(m->has_majority_rule ? QUORUM_MAJORITY : QUORUM_METASTORE));
+	js_set_text(o, "quorum_setting", wish_quorum_name(m->wish.quorum));
 	js_set_u64(o, "epoch", m->epoch);
 	js_set_u64(o, "intents", m->intent_count);
 	js_set_u64(o, "unsettled", m->unsettled_count);

@@ -72,6 +72,10 @@ void backup_settings_record(struct node *n, const struct node_volume *v, struct 
 			    f->wish.replicas ? f->wish.replicas : v->mirror.copy_count,
 			    wish_spread_name(f->wish.spread), wish_locality_name(f->wish.locality),
 			    f->wish.tags);
+	if (f && f->wish.min_in_sync > 1)
+		text_printf(&options, "min_in_sync=%u\n", f->wish.min_in_sync);
+	if (f && f->wish.quorum != QUORUM_AUTO)
+		text_printf(&options, "quorum=%s\n", wish_quorum_name(f->wish.quorum));
 	struct js *limits = limits_show(&v->limits);
 	for (const struct limit_member *m = limit_members;
 	     js_is_object(limits) && m < limit_members + LIMIT_MEMBERS; m++)
@@ -124,6 +128,7 @@ void backup_settings_read(const struct backup_info *info, struct backup_settings
 	char text[TAGS_SIZE];
 	*out = (struct backup_settings){
 		.wish.replicas = (uint32_t)number_read(info, "replicas", 1, VOLUME_REPLICAS_MAX),
+		.wish.min_in_sync = (uint32_t)number_read(info, "min_in_sync", 2, VOLUME_REPLICAS_MAX),
 		.had_hosts = number_read(info, "hosts", 1, 1),
 		.lacks_labels = number_read(info, "more_labels", 1, 1),
 		.lacks_schedules = number_read(info, "more_schedules", 1, 1),
@@ -134,6 +139,9 @@ void backup_settings_read(const struct backup_info *info, struct backup_settings
 	if (!backup_option_get(info, "locality", text, sizeof(text)) ||
 	    wish_locality_parse(text, &out->wish.locality))
 		out->wish.locality = LOCALITY_NONE;
+	if (!backup_option_get(info, "quorum", text, sizeof(text)) ||
+	    wish_quorum_parse(text, &out->wish.quorum))
+		out->wish.quorum = QUORUM_AUTO;
 	if (backup_option_get(info, "tags", text, sizeof(text)) && tags_check(text) == 0)
 		snprintf(out->wish.tags, sizeof(out->wish.tags), "%s", text);
 	for (const struct limit_member *m = limit_members; m < limit_members + LIMIT_MEMBERS; m++) {

@@ -1,6 +1,12 @@
 /* rebuild.c: see rebuild.h, whose table this is. */
 #include "control/cluster/rebuild.h"
 
+/* Within an epoch, replicas are only ever dropped (V22). */
+static bool is_newer(const struct view *v, const struct view *than)
+{
+	return v->epoch != than->epoch ? v->epoch > than->epoch : v->dropped > than->dropped;
+}
+
 static const struct rebuild_claim *newest_of(const struct rebuild_claim *claims, size_t count,
 					     const struct uuid *volume_id, uint32_t *found)
 {
@@ -12,7 +18,7 @@ static const struct rebuild_claim *newest_of(const struct rebuild_claim *claims,
 			continue;
 		++*found;
 		if (c->keepsake && uuid_equal(&c->keepsake->view.volume_id, volume_id) &&
-		    (!newest || c->keepsake->view.epoch > newest->keepsake->view.epoch))
+		    (!newest || is_newer(&c->keepsake->view, &newest->keepsake->view)))
 			newest = c;
 	}
 	return newest;
@@ -34,6 +40,7 @@ static void view_begin(struct view *view)
 {
 	view->engine_id = (struct uuid){{0}};
 	view->epoch++;
+	view_dropped_remove(view);
 	view->must_wait = true;
 	view->progress.members_epoch = view->progress.whole_mark =
 		0; /* a keepsake has its replica's marks there */

@@ -205,6 +205,12 @@ static const struct js *clone_make(struct csi_call *c, const struct creation *w)
 	if (w->class.replicas || js_is_object(js_get(volume, "mirror"))) {
 		struct js *body = js_object();
 		csi_class_policy(&w->class, body);
+		const struct js *mirror = js_get(volume, "mirror");
+		const char *quorum = csi_field(mirror, "quorum_setting");
+		if (!js_get(body, "min_in_sync") && csi_number(mirror, "min_in_sync") > 1)
+			js_set_u64(body, "min_in_sync", 1);
+		if (!js_get(body, "quorum") && *quorum && strcmp(quorum, "auto") != 0)
+			js_set_text(body, "quorum", "auto");
 		csi_ask(c, "PATCH", csi_text(c, "/v1/volumes/%s/wish", csi_field(volume, "id")), body);
 	}
 	return volume;

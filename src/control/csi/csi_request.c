@@ -184,6 +184,12 @@ static bool parameter_parse(struct csi_call *c, const Csi__Pair *p, struct csi_c
 	assert(p->value); /* protobuf-c gives "" for a missing one */
 	if (strcmp(p->key, "replicas") == 0)
 		return number_parse(c, p, QUANTITY_COUNT, &class->replicas);
+	if (strcmp(p->key, "min_in_sync") == 0)
+		return number_parse(c, p, QUANTITY_COUNT, &class->min_in_sync) &&
+		       (class->min_in_sync ||
+			csi_fail(c, CSI_INVALID, "parameter \"min_in_sync\" must be 1 or more"));
+	if (strcmp(p->key, "quorum") == 0)
+		return word_parse(c, p, class->quorum);
 	if (strcmp(p->key, "allow_degraded") == 0) {
 		class->allows_degraded = strcmp(p->value, "true") == 0;
 		return class->allows_degraded || strcmp(p->value, "false") == 0 ||
@@ -245,6 +251,8 @@ static bool parameters_parse(struct csi_call *c, Csi__Pair *const *parameters, s
 		return csi_fail(c, CSI_INVALID, "master_key_secret contradicts encrypted: false");
 	if (*class->master_key)
 		class->encrypts = class->has_encryption = true;
+	if (!class->replicas && (class->min_in_sync > 1 || *class->quorum))
+		return csi_fail(c, CSI_INVALID, "min_in_sync and quorum require replicas to be 1 or more");
 	return class->replicas || !class->has_policy ||
 	       csi_fail(c, CSI_INVALID, "spread, locality and tags require replicas to be 1 or more");
 }
@@ -303,6 +311,10 @@ void csi_class_policy(const struct csi_class *class, struct js *body)
 	js_set_text(body, "spread", class->spread);
 	js_set_text(body, "locality", class->locality);
 	js_set_text(body, "tags", class->tags);
+	if (class->min_in_sync)
+		js_set_u64(body, "min_in_sync", class->min_in_sync);
+	if (*class->quorum)
+		js_set_text(body, "quorum", class->quorum);
 }
 
 static bool has_limits(const struct csi_class *class)
@@ -388,6 +400,11 @@ const char *csi_class_difference(const struct csi_class *class, const struct js 
 		return "locality";
 	if (strcmp(csi_field(policy, "tags"), class->tags) != 0)
 		return "tags";
+	const struct js *mirror = js_get(volume, "mirror");
+	if (class->min_in_sync && u64_max(csi_number(mirror, "min_in_sync"), 1) != class->min_in_sync)
+		return "min_in_sync";
+	if (*class->quorum && strcmp(csi_field(mirror, "quorum_setting"), class->quorum) != 0)
+		return "quorum";
 	for (size_t i = 0; i < (has_limits(class) ? CSI_LIMITS : BURST); i++)
 		if (csi_number(js_get(volume, "limits"), limit_names[i]) != class->limits[i])
 			return limit_names[i];

@@ -42,6 +42,8 @@ struct csi_class {
 	char spread[CSI_WORD_SIZE], locality[CSI_WORD_SIZE], tags[CSI_WORD_SIZE];
 	bool has_policy; /* one of the three is given */
 	bool has_locality;
+	uint64_t min_in_sync;	    /* 0: not given */
+	char quorum[CSI_WORD_SIZE]; /* "": not given */
 	bool allows_degraded;
 	bool restores_instantly;
 	bool encrypts, has_encryption;	/* the latter: the class says whether */

@@ -38,6 +38,8 @@ const char *health_cause_name(enum health_cause cause)
 					    [WHY_METASTORE] = "MetastoreUnreachable",
 					    [WHY_CONFIRMATION] = "MetastoreRestored",
 					    [WHY_REPLICAS_OFFLINE] = "ReplicasOffline",
+					    [WHY_NO_MAJORITY] = "NoMajority",
+					    [WHY_BELOW_MINIMUM] = "BelowMinInSync",
 					    [WHY_REPLICA_STALLED] = "ReplicaStalled",
 					    [WHY_DISK_FAILING] = "DiskFailing",
 					    [WHY_TARGET_WAIT] = "WaitingForBackupTarget",
@@ -169,6 +171,8 @@ static void decide_not_serving(const struct volume_health_facts *f, const struct
 		decide(h, HEALTH_UNAVAILABLE, WHY_METASTORE);
 	else if (t->stale && !h->in_sync) /* an offline replica may still have the latest writes */
 		decide(h, t->offline_in_set ? HEALTH_UNAVAILABLE : HEALTH_FAULTED, WHY_STALE);
+	else if (f->wait == WAIT_MAJORITY && h->in_sync)
+		decide(h, HEALTH_UNAVAILABLE, WHY_NO_MAJORITY);
 	else if (t->offline_in_set && (!h->in_sync || f->wait == WAIT_POWER_LOSS))
 		decide(h, HEALTH_UNAVAILABLE, WHY_REPLICAS_OFFLINE);
 	else /* it needs no more than it has, so no salvage must be suggested */
@@ -228,6 +232,8 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 		decide(&h, HEALTH_FAULTED, WHY_DATA_LOST);
 	else if (f->restore.waiting_ms >= HEALTH_TARGET_WAIT_MS && (!f->is_replicated || serves))
 		decide(&h, HEALTH_UNAVAILABLE, WHY_TARGET_WAIT);
+	else if (f->wait == WAIT_MINIMUM)
+		decide(&h, HEALTH_UNAVAILABLE, WHY_BELOW_MINIMUM);
 	else if (t.blocking && f->wait != WAIT_METASTORE)
 		/* NOLINTNEXTLINE(bugprone-branch-clone): the order of the causes matters */
 		decide(&h, HEALTH_UNAVAILABLE, WHY_REPLICA_STALLED);

@@ -123,6 +123,8 @@ enum volume_wait {
 	WAIT_OTHER,
 	WAIT_CHANGE, /* a pause for a snapshot or a change of the replica set, which does not count as an outage */
 	WAIT_POWER_LOSS, /* the replicas that it reaches lost power, and an offline one may not have */
+	WAIT_MAJORITY,	 /* of the in-sync set, which may have gone on without those that it reaches */
+	WAIT_MINIMUM,	 /* of in-sync replicas */
 	WAIT_METASTORE,
 	WAIT_REPLICA_DATA, /* no pool of the in-sync set has the volume */
 	WAIT_CONFIRMATION, /* of the replica set, after the metastore was restored from a backup */
@@ -166,7 +168,8 @@ struct volume_health_facts {
 	uint64_t since_ns;	  /* the primary has been unreachable, or has not served */
 	uint64_t waited_ms;	  /* the longest wait of a client that is still going on */
 	uint32_t wanted;	  /* 0: its replicas are placed by hand */
-	uint32_t replica_count;	  /* a local volume has one */
+	uint32_t min_in_sync;
+	uint32_t replica_count; /* a local volume has one */
 	struct replica_health_facts replicas[HEALTH_REPLICAS_MAX];
 };
 
@@ -196,6 +199,8 @@ enum health_cause {
 	WHY_METASTORE,
 	WHY_CONFIRMATION,
 	WHY_REPLICAS_OFFLINE,
+	WHY_NO_MAJORITY,
+	WHY_BELOW_MINIMUM,
 	WHY_REPLICA_STALLED,
 	WHY_DISK_FAILING,
 	WHY_TARGET_WAIT,

@@ -207,6 +207,24 @@ static void explain_too_few(const struct volume_health_facts *f, const struct vo
 	}
 }
 
+static void explain_minimum(const struct volume_health_facts *f, const struct volume_health *h,
+			    struct health_explanation *out)
+{
+	const struct replica_health_facts *bad = first(f, h, REPLICA_OFFLINE);
+	bad = bad ? bad : first(f, h, REPLICA_FAILED);
+	const uint32_t in_sync = (uint32_t)u64_max(u64_min(h->in_sync, f->min_in_sync - 1), 1);
+	PUT(out->message, "writes wait until %u replicas are in sync (--min-in-sync), and %u %s",
+	    f->min_in_sync, in_sync, in_sync == 1 ? "is" : "are");
+	if (h->is_rebuilding || first(f, h, REPLICA_WAITING))
+		PUT(out->advice, "They resume when the rebuild ends. To write to fewer replicas now");
+	else if (bad)
+		PUT(out->advice, "Bring %s/%s back. To write to fewer replicas instead", bad->node,
+		    bad->pool);
+	else
+		PUT(out->advice, "Add a node or pool. To write to fewer replicas instead");
+	PUT(out->command, "oxbow volume set %s --min-in-sync %u", f->ref, in_sync);
+}
+
 /* A replica in the set that holds requests up, or one that is only slow. */
 static void explain_trouble(const struct volume_health_facts *f, const struct volume_health *h,
 			    struct health_explanation *out)
@@ -396,6 +414,14 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		PUT(out->message, h->in_sync ? "it waits for an offline replica that may have later writes"
 					     : "every in-sync replica is offline");
 		advise_salvage(f, h, out);
+		break;
+	case WHY_NO_MAJORITY:
+		PUT(out->message, "under the majority rule, a new primary must hear from most of the in-sync "
+				  "replicas: the others may have taken writes without the metastore");
+		advise_salvage(f, h, out);
+		break;
+	case WHY_BELOW_MINIMUM:
+		explain_minimum(f, h, out);
 		break;
 	case WHY_REPLICA_STALLED:
 		break;

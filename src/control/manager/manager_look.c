@@ -17,6 +17,7 @@
 #include "control/manager/manager_impl.h"
 
 #include "base/log.h"
+#include "control/record/quorum.h"
 #include "control/record/node_bounds.h"
 
 #define RETRY_MIN_NS (100 * NS_PER_MS)
@@ -179,10 +180,11 @@ static void decide_home(struct manager *m, struct picture *p, const struct fact_
 			const struct manager_facts *facts, const struct manager_step *step)
 {
 	const struct fact_node *home = facts_node(p->facts, &f->home_id);
-	enum fact_deed_kind kind = step->cause == CAUSE_HOME_SILENT	    ? DEED_HOME_SILENT
-				   : step->cause == CAUSE_HOME_RESTARTING   ? DEED_HOME_RESTARTING
-				   : home && home->duty == DUTY_MAINTENANCE ? DEED_HOME_MAINTENANCE
-									    : DEED_HOME_DRAINED;
+	enum fact_deed_kind kind = step->cause == CAUSE_HOME_SILENT		    ? DEED_HOME_SILENT
+				   : step->cause == CAUSE_HOME_RESTARTING	    ? DEED_HOME_RESTARTING
+				   : quorum_is_refused_by(p->facts, f, &f->home_id) ? DEED_HOME_DOWNGRADED
+				   : home && home->duty == DUTY_MAINTENANCE	    ? DEED_HOME_MAINTENANCE
+										    : DEED_HOME_DRAINED;
 	struct order *o = order_add(m, f, MANAGER_HOME, kind);
 	/* Thousands of fail-overs take seconds. Volumes in use go first: their primaries store progress marks in the view at least once a minute. */
 	const struct fact_view *view = facts_view(p->facts, &f->id);

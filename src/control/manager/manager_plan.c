@@ -27,7 +27,8 @@ static bool is_home(const struct manager_facts *f, const struct managed_copy *c)
 
 static bool is_awaited_for_a_time(const struct managed_copy *c)
 {
-	return (c->role == COPY_ABSENT || c->role == COPY_NOT_YET) && !c->in_maintenance;
+	return (c->role == COPY_ABSENT || c->role == COPY_NOT_YET || c->is_kept_offline) &&
+	       !c->in_maintenance;
 }
 
 /* It was waited for long enough. */

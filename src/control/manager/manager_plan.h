@@ -44,7 +44,8 @@ enum managed_role { COPY_NOT_YET, COPY_JOINING, COPY_MEMBER, COPY_ABSENT }; /* n
 struct managed_copy {
 	struct uuid pool_id, node_id;
 	enum managed_role role;
-	uint64_t since_ns; /* as in struct fact_view */
+	bool is_kept_offline; /* a member on a dead node, which a minimum of in-sync replicas keeps in the set */
+	uint64_t since_ns;    /* as in struct fact_view */
 	bool is_placed;
 	bool lives;	       /* its pool is open on a node that lives */
 	bool must_go;	       /* from where it is */

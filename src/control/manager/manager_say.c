@@ -228,6 +228,8 @@ static const struct deed_words {
 	[DEED_HOME_RESTARTING] = {"Failed over to ", ": the primary, ", ", kept restarting."},
 	[DEED_HOME_CUT_OFF] = {"Failed over to ", ": the primary, ", ", could use no in-sync replica."},
 	[DEED_HOME_DRAINED] = {"Made ", " the primary in place of ", ", which is being drained."},
+	[DEED_HOME_DOWNGRADED] = {"Made ", " the primary in place of ",
+				  ", whose release is too old for this volume."},
 	[DEED_HOME_MAINTENANCE] = {"Made ", " the primary in place of ", ", which entered maintenance."},
 	[DEED_HOME_LACKS_KEY] = {"Made ", " the primary in place of ", ", which lacks the master key."},
 	[DEED_COPY_MISSING] = {"Placed a replica in ", ": there were too few.", NULL},

@@ -125,6 +125,12 @@ static void volume_predict(struct picture *p, const struct fact_volume *record, 
 		snprintf(out->reason, sizeof(out->reason), "no other reachable node has an in-sync replica");
 		return;
 	}
+	if (event == WHAT_IF_LOST && out->sources_left < v.wish.min_in_sync) {
+		out->outcome = OUTCOME_UNAVAILABLE;
+		snprintf(out->reason, sizeof(out->reason),
+			 "writes would wait until %u replicas are in sync again", v.wish.min_in_sync);
+		return;
+	}
 	/* The manager would fail over all the same, to a node that cannot serve the volume. */
 	if (event == WHAT_IF_LOST && uuid_equal(&f->home_id, id) && !is_key_elsewhere(f, id)) {
 		out->outcome = OUTCOME_UNAVAILABLE;

@@ -2,6 +2,7 @@
 #include "control/manager/picture.h"
 
 #include "control/record/key_record.h"
+#include "control/record/quorum.h"
 
 #include "control/record/node_bounds.h"
 
@@ -272,6 +273,11 @@ static void copies_ask(const struct picture *p, const struct fact_volume *v, str
 		c->is_placed = true;
 		c->role = is_in ? role_of(view->roles[k]) : COPY_NOT_YET;
 		c->since_ns = is_in ? view->since_ns[k] : v->placed_ns[i];
+		uint64_t silent_ns = 0;
+		c->is_kept_offline = v->wish.min_in_sync > 1 && c->role == COPY_MEMBER && !c->lives &&
+				     facts_is_silent(p->facts, &c->node_id, &silent_ns);
+		if (c->is_kept_offline)
+			c->since_ns = u64_min(silent_ns, p->now_ns);
 		/* The wait for an offline replica starts again when maintenance ends. */
 		const struct fact_node *node = facts_node(p->facts, &c->node_id);
 		if (node)
@@ -320,6 +326,9 @@ void picture_ask(const struct picture *p, const struct fact_volume *v, struct ma
 	for (struct managed_copy *c = out->copies;
 	     volume_key_is_set(&v->key) && c < out->copies + out->copy_count; c++)
 		c->lacks_key = fact_node_lacks_key(facts_node(p->facts, &c->node_id), &v->key);
+	out->home_must_go |= quorum_is_refused_by(p->facts, v, &v->home_id);
+	for (struct managed_copy *c = out->copies; c < out->copies + out->copy_count; c++)
+		c->may_serve &= !quorum_is_refused_by(p->facts, v, &c->node_id);
 	if (!out->home_lives && p->options->probes)
 		out->home_probe = probes_result(p->options->probes, &v->home_id,
 						manager_member_on(out, &p->self_id) != NULL);

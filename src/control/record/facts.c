@@ -560,12 +560,13 @@ static int view_read(const struct meta_entry *e, struct fact_view *out)
 		err = OXE_CORRUPT;
 	if (!err) {
 		out->engine_id = v->engine_id;
+		out->has_majority_rule = v->has_majority_rule;
 		out->epoch = v->epoch;
 		out->count = v->replica_count;
 	}
 	for (uint32_t i = 0; !err && i < v->replica_count; i++) {
 		out->pools[i] = v->replicas[i].pool_id;
-		out->roles[i] = v->replicas[i].role;
+		out->roles[i] = v->replicas[i].is_reserved ? VIEW_MEMBER : v->replicas[i].role;
 	}
 	free(v);
 	return err;

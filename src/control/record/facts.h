@@ -15,7 +15,8 @@
  *     volume/VOLUME          {"format", "name", "size_bytes", "block_size_bytes",          create, rename, grow, move, delete;
  *                             "home", "state", "created_wall_ns", "limits",                home, placed, deeds: also the manager
  *                             "replicas", "spread", "locality", "tags", "placed", "deeds",
- *                             "homes_lost", "leaving", "used_bytes", "full_pool";
+ *                             "homes_lost", "leaving", "used_bytes", "full_pool",
+ *                             "min_in_sync", "quorum";
  *                             of clones "origin", "origin_snapshot", "is_flat";
  *                             of adopted ones "first_pool"; in Kubernetes "claim";
  *                             of encrypted ones "encryption" (key_record.h)}
@@ -134,6 +135,7 @@ enum fact_deed_kind {
 	DEED_HOME_RESTARTING,  /* the one before kept restarting */
 	DEED_HOME_CUT_OFF,     /* the one before could use no in-sync replica */
 	DEED_HOME_DRAINED,     /* and this one was to be left alone */
+	DEED_HOME_DOWNGRADED,  /* the one before runs a release that refuses the volume */
 	DEED_HOME_MAINTENANCE, /* the one before is in maintenance */
 	DEED_HOME_LACKS_KEY,   /* the one before lacks the master key */
 	DEED_COPY_MISSING,     /* a copy more: there were fewer than wanted */
@@ -196,6 +198,7 @@ struct fact_view {
 	struct hnode by_id;
 	struct uuid volume_id, engine_id;
 	uint64_t revision, epoch;
+	bool has_majority_rule;
 	uint32_t count;
 	struct uuid pools[VIEW_REPLICAS_MAX];
 	enum view_role roles[VIEW_REPLICAS_MAX];

@@ -8,6 +8,8 @@
 
 /* Before the state of an encrypted volume, so that release 0.1.0 leaves it alone (V18). */
 #define ENCRYPTED_PREFIX "encrypted-"
+/* Before that, for a minimum of in-sync replicas: 0.1.0 and 0.2.0 would neither enforce nor keep it (V23). */
+#define MINIMUM_PREFIX "minimum-"
 
 /* ---- out ------------------------------------------------------------------------------------------------------------ */
 
@@ -105,9 +107,10 @@ const char *fact_state_name(enum fact_state state)
 }
 
 static const char *const deed_names[DEED_KINDS] = {
-	"home-asked",	    "home-silent",    "home-restarting", "home-cut-off", "home-drained",
-	"home-maintenance", "home-lacks-key", "copy-missing",	 "copy-moved",	 "copy-local",
-	"copy-surplus",	    "copy-asked",     "copy-added",	 "copy-removed", "copy-full"};
+	"home-asked",	"home-silent",	   "home-restarting",  "home-cut-off",
+	"home-drained", "home-downgraded", "home-maintenance", "home-lacks-key",
+	"copy-missing", "copy-moved",	   "copy-local",       "copy-surplus",
+	"copy-asked",	"copy-added",	   "copy-removed",     "copy-full"};
 
 static struct js *deed_value(const struct fact_deed *d)
 {
@@ -143,7 +146,8 @@ char *fact_volume_value(const struct fact_volume *v)
 		js_set_uuid(o, "leaving", &v->leaving_id);
 	/* Release 0.1.0 neither serves nor changes a volume whose state it does not know (V16). */
 	char state[32];
-	snprintf(state, sizeof(state), "%s%s", volume_key_is_set(&v->key) ? ENCRYPTED_PREFIX : "",
+	snprintf(state, sizeof(state), "%s%s%s", v->wish.min_in_sync > 1 ? MINIMUM_PREFIX : "",
+		 volume_key_is_set(&v->key) ? ENCRYPTED_PREFIX : "",
 		 v->is_incomplete && v->state == FACT_LIVE ? "incomplete" : fact_state_name(v->state));
 	js_set_text(o, "state", state);
 	key_record_encode(o, &v->key);
@@ -152,6 +156,10 @@ char *fact_volume_value(const struct fact_volume *v)
 		js_set(o, "limits", limits_show(&v->limits));
 	if (v->wish.replicas)
 		wish_add(o, v);
+	if (v->wish.min_in_sync > 1)
+		js_set_u64(o, "min_in_sync", v->wish.min_in_sync);
+	if (v->wish.quorum != QUORUM_AUTO)
+		js_set_text(o, "quorum", wish_quorum_name(v->wish.quorum));
 	if (v->used_bytes)
 		js_set_u64(o, "used_bytes", v->used_bytes);
 	if (!uuid_is_nil(&v->full_pool_id))
@@ -420,6 +428,11 @@ static int wish_decode(const struct js *o, struct fact_volume *v)
 	struct volume_wish *w = &v->wish;
 	uint64_t replicas;
 	const char *spread = js_text(js_get(o, "spread")), *locality = js_text(js_get(o, "locality"));
+	const char *quorum = js_text(js_get(o, "quorum"));
+	w->min_in_sync = limit_member(o, "min_in_sync");
+	if ((js_get(o, "min_in_sync") && (w->min_in_sync < 2 || w->min_in_sync > VIEW_REPLICAS_MAX)) ||
+	    (quorum && wish_quorum_parse(quorum, &w->quorum)))
+		return OXE_CORRUPT;
 	if (!js_get(o, "replicas"))
 		return 0;
 	if (!js_u64(js_get(o, "replicas"), &replicas) || replicas < 1 || replicas > VIEW_REPLICAS_MAX ||
@@ -480,6 +493,8 @@ int fact_volume_decode(const struct js *o, struct fact_volume *v)
 	if (!err)
 		err = key_record_decode(o, &v->key);
 	const char *state = js_text(js_get(o, "state"));
+	if (state && js_get(o, "min_in_sync"))
+		state = fact_key_after(state, MINIMUM_PREFIX);
 	if (state && volume_key_is_set(&v->key))
 		state = fact_key_after(state, ENCRYPTED_PREFIX);
 	v->is_incomplete = state && strcmp(state, "incomplete") == 0;

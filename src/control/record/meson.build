@@ -13,6 +13,7 @@ record_sources = files(
   'record_client.c',
   'record_lookup.c',
   'views.c',
+  'quorum.c',
   'wish.c',
 )
 record_dep = declare_dependency(dependencies: record_deps,
@@ -24,6 +25,7 @@ test('facts', executable('facts_test', 'facts_test.c', dependencies: [test_dep, 
 test('group_record', executable('group_record_test', 'group_record_test.c', dependencies: [test_dep, record_dep]), suite: 'unit')
 test('lease', executable('lease_test', 'lease_test.c', dependencies: [test_dep, record_dep]), suite: 'unit')
 test('limits', executable('limits_test', 'limits_test.c', dependencies: [test_dep, record_dep]), suite: 'unit')
+test('quorum', executable('quorum_test', 'quorum_test.c', dependencies: [test_dep, record_dep]), suite: 'unit')
 test('views', executable('views_test', 'views_test.c', dependencies: [test_dep, record_dep, sim_dep]), suite: 'unit')
 if fuzzing
   executable('labels_fuzz', 'labels_fuzz.c', dependencies: record_dep, link_args: '-fsanitize=fuzzer')

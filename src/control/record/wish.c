@@ -3,6 +3,7 @@
 
 static const char *const spreads[] = {"node", "zone", "pool"};
 static const char *const localities[] = {"none", "best-effort", "strict"};
+static const char *const quorums[] = {"auto", "majority", "metastore"};
 static const char *const duties[] = {"serves", "cordoned", "draining", "maintenance"};
 
 const char *wish_spread_name(enum wish_spread spread)
@@ -13,6 +14,11 @@ const char *wish_spread_name(enum wish_spread spread)
 const char *wish_locality_name(enum wish_locality locality)
 {
 	return localities[locality];
+}
+
+const char *wish_quorum_name(enum wish_quorum quorum)
+{
+	return quorums[quorum];
 }
 
 const char *node_duty_name(enum node_duty duty)
@@ -44,6 +50,15 @@ int wish_locality_parse(const char *name, enum wish_locality *out)
 	int err = name_find(localities, ARRAY_COUNT(localities), name, &i);
 	if (!err)
 		*out = (enum wish_locality)i;
+	return err;
+}
+
+int wish_quorum_parse(const char *name, enum wish_quorum *out)
+{
+	unsigned i;
+	int err = name_find(quorums, ARRAY_COUNT(quorums), name, &i);
+	if (!err)
+		*out = (enum wish_quorum)i;
 	return err;
 }
 

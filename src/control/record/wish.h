@@ -5,6 +5,8 @@
  *     spread      no two of them: on one node (the usual), in one zone, in one pool
  *     locality    a copy on the volume's home: none (no matter), best-effort (when there is a pool for it), strict (it is a wish that is not met)
  *     tags        of a volume: what its copies' pools must have, all of them. "ssd,fast"
+ *     min_in_sync no write is acknowledged by fewer replicas (V23); 0 is the same as 1
+ *     quorum      who must agree before a replica leaves the in-sync set: the metastore, or else a majority of the set (V22); auto: by the layout (quorum.h)
  *     duty        of a node: it serves; cordoned: what it has it keeps, and it is given nothing new; draining: it is to have nothing at all;
  *                 maintenance: cordoned, its primaries move away, and its replicas are not replaced however long they are offline
  */
@@ -16,14 +18,17 @@
 
 enum wish_spread { SPREAD_NODE, SPREAD_ZONE, SPREAD_POOL };
 enum wish_locality { LOCALITY_NONE, LOCALITY_BEST_EFFORT, LOCALITY_STRICT };
+enum wish_quorum { QUORUM_AUTO, QUORUM_MAJORITY, QUORUM_METASTORE };
 enum node_duty { DUTY_SERVES, DUTY_CORDONED, DUTY_DRAINING, DUTY_MAINTENANCE };
 
 const char *wish_spread_name(enum wish_spread spread);	     /* "node" ... */
 const char *wish_locality_name(enum wish_locality locality); /* "none" ... */
+const char *wish_quorum_name(enum wish_quorum quorum);	     /* "auto" ... */
 const char *node_duty_name(enum node_duty duty);	     /* "serves" ... */
 /* The opposite; OXE_INVAL: nothing is called so. */
 OX_CHECKED int wish_spread_parse(const char *name, enum wish_spread *out);
 OX_CHECKED int wish_locality_parse(const char *name, enum wish_locality *out);
+OX_CHECKED int wish_quorum_parse(const char *name, enum wish_quorum *out);
 OX_CHECKED int node_duty_parse(const char *name, enum node_duty *out);
 
 #define TAGS_SIZE 64 /* with the NUL */
@@ -38,6 +43,9 @@ struct volume_wish {
 	enum wish_spread spread;
 	enum wish_locality locality;
 	char tags[TAGS_SIZE];
+	/* These also hold for copies that are placed by hand. */
+	uint32_t min_in_sync;
+	enum wish_quorum quorum;
 };
 
 #endif

@@ -132,7 +132,14 @@ static bool is_true_cause(const struct probe *p, const struct js *volume)
 		return lacks_metastore(primary);
 	if (strcmp(reason, "MetastoreRestored") == 0 || strcmp(reason, "ReplicasMissing") == 0)
 		return run.was_restored;
-	if (strcmp(reason, "ReplicasOffline") == 0)
+	if (strcmp(reason, "BelowMinInSync") == 0) {
+		uint64_t in_sync = 0;
+		js_u64(js_get(status, "in_sync"), &in_sync);
+		const struct fact_volume *record =
+			records() ? facts_volume(records(), &p->client->v->id) : NULL;
+		return record && in_sync < record->wish.min_in_sync;
+	}
+	if (strcmp(reason, "ReplicasOffline") == 0 || strcmp(reason, "NoMajority") == 0)
 		return replicas_are_to_blame(status, primary);
 	if (strcmp(reason, "MasterKeyMissing") == 0) /* no key is withheld, so only a replica can help */
 		return run.was_restored && is_to_blame(named, primary);

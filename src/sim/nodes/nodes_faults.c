@@ -276,7 +276,7 @@ static void metastore_fault_begin(const char *what, uint64_t for_ns)
 	run.report->faults++;
 }
 
-static void metastore_outage(const char *what, uint64_t for_ns)
+void metastore_outage(const char *what, uint64_t for_ns)
 {
 	metastore_fault_begin(what, for_ns);
 	if (!run.outage_until_ns)

@@ -212,7 +212,7 @@ struct feature {
 };
 extern const struct feature *const features[]; /* ends with NULL */
 extern const struct feature feature_backups, feature_damage, feature_groups, feature_keys, feature_leases,
-	feature_restores;
+	feature_quorum, feature_restores;
 
 /* Those that the seed has drawn. */
 /* NOLINTBEGIN(bugprone-macro-parentheses): the argument is a name to declare */
@@ -263,6 +263,7 @@ bool engine_status(const struct machine *m, const struct uuid *volume_id, struct
 /* ---- nodes_faults.c ---- */
 
 void fault_inject(void);
+void metastore_outage(const char *what, uint64_t for_ns);
 /* Does nothing if it has a fault already. */
 void fault_begin(struct machine *m, enum fault_kind kind, uint64_t for_ns);
 uint64_t fault_duration_ns(void);
@@ -386,6 +387,11 @@ void witnesses_check(void);
 /* ---- the checkers ---- */
 
 void progress_check(struct volume *v);
+/* Its replicas work. */
+bool machine_is_sound(const struct machine *m);
+/* V22, V23 (nodes_quorum.c): do enough in-sync replicas work for `server` to serve the volume? `s` is its present primary's, or all zero. */
+bool quorum_is_met(const struct volume *v, const struct machine *server, const struct mirror_status *s,
+		   bool has_metastore);
 void candour_check(struct volume *v);
 void candour_check_metastore(void);
 /* Ends the faults, and returns when everything is verified and deleted. */

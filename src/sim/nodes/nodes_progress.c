@@ -3,11 +3,13 @@
  *
  * A volume is *servable* while the metastore works and one in-sync replica does: its machine has no fault, and reaches the primary or the metastore. No
  * request may go unanswered for PROGRESS_NS of that time. If the volume has to fail over, the bound holds for that, and then again for the new primary.
+ * The majority rule and a minimum change how many replicas that takes, and whether it takes the metastore (nodes_quorum.c).
  */
 #include "control/context/node_impl.h"
+#include "control/volume/mirrored/mirrored.h"
 #include "sim/nodes/nodes_private.h"
 
-static bool is_sound(const struct machine *m)
+bool machine_is_sound(const struct machine *m)
 {
 	const struct fault *f = fault_of(m);
 	bool is_fine = f->kind == FAULT_NONE || f->kind == FAULT_CUT || f->kind == FAULT_FULL_POOL;
@@ -64,6 +66,9 @@ static void served_note(struct volume *v)
 static bool was_removed_since(const struct fact_view *view, const struct mirror_status *s,
 			      const struct uuid *pool_id)
 {
+	const struct mirror_copy_status *own = mirrored_copy_in(s, pool_id);
+	if (own && own->was_dropped) /* V22: so may one that has not heard of it yet */
+		return true;
 	if (!run.was_restored || !s->copy_count || s->epoch <= view->epoch)
 		return false;
 	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++)
@@ -80,26 +85,30 @@ static bool is_servable(const struct volume *v, const struct machine *primary)
 		return false;
 	const struct fact_volume *record = facts_volume(f, &v->id);
 	const struct fact_view *view = facts_view(f, &v->id);
-	if (now_ns() < run.metastore_since_ns)
-		return false;
+	const bool metastore_works =
+		now_ns() >= run.metastore_since_ns && (v->is_failing_over || has_metastore(primary));
 	if (!record && v->was_replicated) /* a restore lost its record, and a person has to rebuild that */
 		return false;
 	if (!record || !view || record->state != FACT_LIVE)
-		return is_sound(primary) && has_metastore(primary);
+		return metastore_works && machine_is_sound(primary) && has_metastore(primary);
 	if (!v->is_failing_over) {
-		if (!has_metastore(primary) || !primary->rt || fault_of(primary)->kind == FAULT_SHUTDOWN)
+		if (!primary->rt || fault_of(primary)->kind == FAULT_SHUTDOWN)
 			return false;
 		engine_status(primary, &v->id, &s);
 		if (s.view_was_restored || (s.unsettled_count && run.is_rate_limited)) /* V14, V6 */
 			return false;
 	}
+	if (!metastore_works && !s.waited_ns) /* a host that connects needs it to be admitted */
+		return false;
 	for (uint32_t i = 0; i < view->count; i++) {
 		const struct machine *m = machine_of_pool(&view->pools[i]);
-		if (view->roles[i] != VIEW_MEMBER || !m || !is_sound(m) ||
+		if (view->roles[i] != VIEW_MEMBER || !m || !machine_is_sound(m) ||
 		    was_removed_since(view, &s, &view->pools[i]))
 			continue;
 		bool must_take_over = v->is_failing_over || link_is_impaired(primary, m);
-		if ((!must_take_over || has_metastore(m)) && !may_lack_writes(v, &s, &view->pools[i], m))
+		if ((!must_take_over || (metastore_works && has_metastore(m))) &&
+		    !may_lack_writes(v, &s, &view->pools[i], m) &&
+		    quorum_is_met(v, must_take_over ? m : primary, &s, metastore_works))
 			return true;
 	}
 	return false;

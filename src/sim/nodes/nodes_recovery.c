@@ -64,9 +64,10 @@ static void policy_set(void)
 			api_on(m, NULL, "PUT", "{\"bytes_per_s\":0}", "/v1/jobs/rate");
 	}
 	volumes_for_each (v) {
-		char body[60], id[UUID_TEXT_LEN + 1];
+		char body[80], id[UUID_TEXT_LEN + 1];
 		v->wanted = v->wanted && world_chance(2) ? v->wanted : 1 + (uint32_t)world_chance(3);
-		snprintf(body, sizeof(body), "{\"replicas\":%u,\"locality\":\"none\"}", v->wanted);
+		snprintf(body, sizeof(body), "{\"replicas\":%u,\"locality\":\"none\"%s}", v->wanted,
+			 v->wanted == 1 ? ",\"min_in_sync\":1" : "");
 		/* By id, because only its own node changes a local volume by name. */
 		api_insist("PATCH", body, "/v1/volumes/%s/wish?all=true", uuid_format(&v->id, id));
 	}

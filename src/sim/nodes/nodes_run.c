@@ -13,13 +13,8 @@
 struct nodes_state run;
 
 /* Restores need backups, and finish before them. */
-const struct feature *const features[] = {&feature_restores,
-					  &feature_backups,
-					  &feature_groups,
-					  &feature_keys,
-					  &feature_leases,
-					  &feature_damage,
-					  NULL};
+const struct feature *const features[] = {&feature_restores, &feature_backups, &feature_groups, &feature_keys,
+					  &feature_leases,   &feature_damage,  &feature_quorum, NULL};
 
 void nodes_fail(const char *format, ...)
 {

@@ -110,7 +110,9 @@ static void replicas_from_primary(const struct survey *s, struct subject *v, con
 		struct replica_health_facts *r = replica_add(s, v, &copy->pool_id, copy->role);
 		r->link = link_of(copy, r->role == ROLE_IN_SET && set_size == 1);
 		r->error = copy->why;
-		if (v->facts.wait == WAIT_REPLICA_DATA && r->role == ROLE_IN_SET) {
+		/* Before it has a majority, a primary has only opened its replicas, so one with an error is empty. */
+		const bool is_empty = v->facts.wait == WAIT_MAJORITY && copy->is_open && copy->has_error;
+		if ((v->facts.wait == WAIT_REPLICA_DATA || is_empty) && r->role == ROLE_IN_SET) {
 			r->link = LINK_FAILED;
 			r->error = "its pool does not have it";
 		}
@@ -197,6 +199,7 @@ static void replicated_facts(const struct survey *s, const struct volume_report 
 	restore_facts(s, volume, v);
 	v->facts.ref = volume->name;
 	v->facts.wanted = record ? record->wish.replicas : 0;
+	v->facts.min_in_sync = record ? record->wish.min_in_sync : 0;
 	v->facts.contact = survey_contact(s, &v->primary_id);
 	if (told) {
 		primary_take(&v->facts, told);
@@ -499,6 +502,8 @@ struct volume_verdict volume_assess(const struct survey *s, const struct volume_
 		js_set_text(status, "move_obstacle", obstacle);
 	if (verdict.is_verifying)
 		js_set_bool(status, "is_verifying", true);
+	if (h.cause == WHY_TOO_FEW_REPLICAS && h.in_sync == 1 && v->facts.min_in_sync <= 1)
+		js_set_bool(status, "writes_to_one_replica", true);
 	js_set_text(status, "advice", e.advice);
 	js_set_text(status, "command", e.command);
 	js_set_bool(status, "needs_attention", e.needs_attention);

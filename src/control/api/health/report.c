@@ -66,6 +66,8 @@ static enum volume_wait wait_of(const char *waits_for, const char *doing)
 	static const char *const changes[] = {"put out", "revert", "seal",  "serve",
 					      "tidy",	 "admit",  "order", "join"};
 	static const char *const names[] = {[WAIT_POWER_LOSS] = "later-writes",
+					    [WAIT_MAJORITY] = "majority",
+					    [WAIT_MINIMUM] = "min-in-sync",
 					    [WAIT_METASTORE] = "metastore",
 					    [WAIT_REPLICA_DATA] = "replica-data",
 					    [WAIT_CONFIRMATION] = "confirmation",

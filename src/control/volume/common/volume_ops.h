@@ -43,6 +43,7 @@ struct node_mirror_info {
 	const char *
 		waits_for; /* "metastore", "confirmation" of a restored view, "later-writes" after a power loss, or "". Static */
 	bool is_here, serves, knows_snapshots, knows_usage;
+	bool has_majority_rule; /* as recorded */
 	struct volume_wish wish;
 	uint64_t epoch;
 	uint32_t intent_count, unsettled_count, held_requests, copy_count;

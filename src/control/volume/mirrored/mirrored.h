@@ -50,6 +50,11 @@ void mirrored_create_cancel(struct node *n, const struct uuid *id, struct node_w
 #define VOLUME_REPLICAS_MAX (VIEW_REPLICAS_MAX - 1)
 /* OXE_INVAL: it cannot be wanted. Does not suspend. */
 OX_CHECKED int node_wish_check(const struct volume_wish *wish, struct node_why *why);
+/* Can a volume with this many replicas change from the minimum and quorum of `was` to those of `wish`? */
+OX_CHECKED int node_quorum_check(const struct node *n, const struct volume_wish *was,
+				 const struct volume_wish *wish, uint32_t replicas, struct node_why *why);
+/* What its engine is to be told now. Does not suspend. */
+struct mirror_policy mirrored_policy(const struct node *n, const struct fact_volume *f);
 /* What is wanted of a mirrored volume's copies (wish.h). The manager follows, and looks at where they are now first. A volume of one
  * pool that is to have replicas, or is given a copy, becomes a mirrored one under its clients (mirrored_adopt.c). */
 OX_CHECKED int node_volume_wish(struct node *n, const char *ref, struct volume_wish *out,
@@ -128,7 +133,8 @@ struct mirrored {
 	bool had_engine;      /* somewhere, before the present one */
 	bool was_fenced;      /* its last engine, and no other has started yet */
 	bool is_poked;
-	struct fmutex lock; /* the keeper's step, or a verb that stops the engine */
+	struct mirror_policy policy; /* as its engine was told last */
+	struct fmutex lock;	     /* the keeper's step, or a verb that stops the engine */
 	struct waitq changed;
 	uint32_t users;				/* verbs that hold it */
 	uint32_t clones_begun, deletions_begun; /* of its snapshots: one excludes the other */

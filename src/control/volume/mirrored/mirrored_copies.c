@@ -116,8 +116,13 @@ int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, struct 
 	}
 	if (err == OXE_BUSY) {
 		char pool[POOL_REF_SIZE];
-		why_set(why, err, "the replica in %s is the last in-sync replica of %s",
-			facts_pool_ref(&n->meta->facts, pool_id, pool), v->name);
+		if (v->policy.min_in_sync > 1)
+			why_set(why, err, "%s needs the replica in %s for its minimum of %u in-sync replicas",
+				v->name, facts_pool_ref(&n->meta->facts, pool_id, pool),
+				v->policy.min_in_sync);
+		else
+			why_set(why, err, "the replica in %s is the last in-sync replica of %s",
+				facts_pool_ref(&n->meta->facts, pool_id, pool), v->name);
 		why_hint(why, "wait until 'oxbow replica list %s' shows another one in sync", v->name);
 		(void)reap_cancel(n, pool_id, &v->id, &ignored);
 	}

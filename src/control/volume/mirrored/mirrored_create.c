@@ -103,7 +103,7 @@ int mirrored_record_create(struct node *n, const struct fact_volume *f, const st
 static void place(struct fact_volume *f, const struct volume_wish *wish, const struct view *view)
 {
 	f->wish = *wish;
-	for (uint32_t i = 0; i < view->replica_count; i++)
+	for (uint32_t i = 0; wish->replicas && i < view->replica_count; i++)
 		f->placed[f->placed_count++] = view->replicas[i].pool_id;
 }
 
@@ -123,8 +123,11 @@ static int create_anew(struct node *n, const char *pools, const struct volume_wi
 	int err = pools_resolve(n, pools, view, why);
 	if (!err && wish)
 		place(&f, wish, view);
+	if (!err)
+		err = node_quorum_check(n, &(struct volume_wish){0}, &f.wish,
+					(uint32_t)u64_or(f.wish.replicas, view->replica_count), why);
 	/* Deleting this volume would delete a local one with its id. The manager has probed the pools that it chose. */
-	for (uint32_t i = 0; !err && !wish && i < view->replica_count; i++)
+	for (uint32_t i = 0; !err && !f.wish.replicas && i < view->replica_count; i++)
 		if (mirrored_pool_probe(n, &view->replicas[i].pool_id, &f.id) == PROBE_LOCAL_VOLUME)
 			err = why_set(why, OXE_EXISTS, "this id belongs to a volume in pool %s",
 				      node_pool_name(n, &view->replicas[i].pool_id));

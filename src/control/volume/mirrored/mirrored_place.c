@@ -118,7 +118,7 @@ static void errand_main(void *arg)
 void mirrored_place(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s)
 {
 	struct node *n = v->node;
-	if (!f->wish.replicas || s->waits || v->is_on_errand || !errand_is_due(v, f))
+	if (!f->wish.replicas || (s->waits && !s->lacks_minimum) || v->is_on_errand || !errand_is_due(v, f))
 		return;
 	if (!mirrored_errand_find(f, s, &v->errand) && !recall_find(&n->meta->facts, f, &v->errand))
 		return;

@@ -63,7 +63,7 @@ static void trouble_describe(const struct mirror_copy_status *s, struct node_cop
 
 static void copy_from_engine(const struct mirror_copy_status *s, struct node_copy_info *out)
 {
-	out->role = view_role_name(s->role);
+	out->role = view_role_name(s->is_reserved ? VIEW_MEMBER : s->role);
 	out->session = session_name(s->session);
 	out->last_err = s->last_err;
 	out->filled_bytes = s->filled_bytes;
@@ -71,7 +71,7 @@ static void copy_from_engine(const struct mirror_copy_status *s, struct node_cop
 	out->fill_done_bytes = s->fill_done_bytes;
 	out->fill_todo_bytes = s->fill_todo_bytes;
 	out->joins_failed = s->joins_failed;
-	out->is_stale = s->session == MIRROR_STALE;
+	out->is_stale = s->session == MIRROR_STALE && !s->was_dropped;
 	out->is_ahead = s->is_ahead;
 	if (s->role == VIEW_ABSENT && s->refused_err) {
 		out->last_err = s->refused_err;
@@ -83,6 +83,7 @@ static void copy_from_engine(const struct mirror_copy_status *s, struct node_cop
 	if (s->session == MIRROR_STALE)
 		snprintf(out->why, sizeof(out->why),
 			 s->role == VIEW_JOINING ? "its rebuild starts again"
+			 : s->was_dropped	 ? "a majority of the replicas went on without it"
 						 : "it was rolled back (restored from an older image?)");
 	if (out->last_err == OXE_NOSPC && s->gave_way && !*out->why)
 		snprintf(out->why, sizeof(out->why),
@@ -168,7 +169,7 @@ static void info_from_engine(struct node *n, const struct mirrored *v, struct no
 	struct mirror_status s;
 	mirror_status(v->mirror, &s);
 	bool is_overdue = client_is_overdue(v, &s);
-	if (is_overdue)
+	if (is_overdue && !s.lacks_minimum)
 		overdue_blame(&s);
 	out->serves = !s.waits && !removal_is_held_up(&s) && !(is_overdue && metastore_is_slow(v, &s));
 	out->doing = mirror_todo_name(s.doing);
@@ -247,7 +248,7 @@ static bool rollback_describe(const struct mirrored *v, struct node_mirror_info 
 	mirror_status(v->mirror, &s);
 	for (uint32_t i = 0; i < s.copy_count; i++) {
 		ahead = s.copies[i].is_ahead ? out->copies[i].pool_name : ahead;
-		stale = s.copies[i].session == MIRROR_STALE ? out->copies[i].pool_name : stale;
+		stale = out->copies[i].is_stale ? out->copies[i].pool_name : stale;
 		has_unheard |= s.copies[i].role == VIEW_MEMBER && s.copies[i].session == MIRROR_NEVER;
 	}
 	if (ahead && has_unheard && s.view_was_restored) /* that one may have a later set with both */
@@ -319,6 +320,42 @@ static const char *start_waits_for(const struct mirrored *v, const struct mirror
 	return s->doing == MIRROR_WAIT && !s->awaited ? "previous-primary" : ""; /* V5 */
 }
 
+/* V22. Only once every member has been tried, and one has answered: every start lacks a majority for a moment. */
+static bool majority_is_missing(const struct mirror_status *s)
+{
+	bool any_answers = false;
+	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++) {
+		if (c->role == VIEW_MEMBER && c->session == MIRROR_NEVER && !c->last_err)
+			return false;
+		any_answers |= c->role == VIEW_MEMBER && c->session == MIRROR_OPEN;
+	}
+	return s->lacks_majority && any_answers;
+}
+
+/* V23. Not while it also lacks what it would need without a minimum: lowering that would not help. */
+static bool minimum_describe(const struct mirrored *v, struct node_mirror_info *out)
+{
+	struct mirror_status s = {0};
+	bool has_source = false;
+	if (v->mirror && v->policy.min_in_sync > 1)
+		mirror_status(v->mirror, &s);
+	for (const struct mirror_copy_status *c = s.copies; c < s.copies + s.copy_count; c++)
+		has_source |= c->role == VIEW_MEMBER && c->session == MIRROR_OPEN && !c->may_lack;
+	if (!s.lacks_minimum || !has_source || s.lacks_majority || s.view_was_restored)
+		return false;
+	out->serves = false;
+	if (!node_meta_is_usable(v->node) || metastore_is_slow(v, &s))
+		return false;
+	out->waits_for = "min-in-sync";
+	out->has_condition = true;
+	out->condition =
+		(struct node_condition){.reason = "VolumeWaits", .since_wall_ns = v->waits_since_wall_ns};
+	snprintf(out->condition.message, sizeof(out->condition.message),
+		 "is unavailable: writes wait until %u replicas are in sync", v->policy.min_in_sync);
+	snprintf(out->condition.hint, sizeof(out->condition.hint), "see 'oxbow volume why %s'", v->name);
+	return true;
+}
+
 /* V9: for whom. */
 static void waiting_describe(const struct node *n, const struct mirrored *v, struct node_mirror_info *out)
 {
@@ -349,6 +386,13 @@ static void waiting_describe(const struct node *n, const struct mirrored *v, str
 		snprintf(c->hint, sizeof(c->hint), "see 'oxbow volume why %s'", v->name);
 	} else if (rollback_describe(v, out)) {
 		return;
+	} else if (majority_is_missing(&s)) {
+		out->waits_for = "majority";
+		const bool any_missing = missing_copies(out, false, names, sizeof(names)) > 0;
+		snprintf(c->message, sizeof(c->message),
+			 "is unavailable: it waits for a majority of its replicas%s%s",
+			 any_missing ? ": " : "", any_missing ? names : "");
+		snprintf(c->hint, sizeof(c->hint), "see 'oxbow volume why %s'", v->name);
 	} else if (missing_copies(out, false, names, sizeof(names))) {
 		out->waits_for = reachable_members_lost_power(v) ? "later-writes" : "";
 		snprintf(c->message, sizeof(c->message), "is unavailable: it waits for %s", names);
@@ -442,7 +486,8 @@ static void info_here(struct node *n, const struct mirrored *v, struct node_mirr
 		out->condition = v->condition;
 		if (v->has_no_replicas && strcmp(v->condition.reason, "MasterKeyMissing") == 0)
 			out->waits_for = "replica-data"; /* the key would not help */
-	} else if ((out->serves || node_meta_is_usable(n)) && stalled_describe(v, out)) {
+	} else if (minimum_describe(v, out) ||
+		   ((out->serves || node_meta_is_usable(n)) && stalled_describe(v, out))) {
 		return;
 	} else if (!v->mirror || !out->serves) {
 		waiting_describe(n, v, out);
@@ -502,6 +547,7 @@ void mirrored_info_fill(struct node *n, const struct fact_volume *f, struct node
 	mirrored_clone_describe(n, f, &out->info);
 	i->home_id = f->home_id;
 	i->wish = f->wish;
+	i->has_majority_rule = view && view->has_majority_rule;
 	node_call(n, &f->home_id, i->home_name);
 	i->state = fact_state_name(f->state);
 	i->doing = i->waits_for = "";

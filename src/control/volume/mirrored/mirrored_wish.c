@@ -6,12 +6,49 @@
 
 #include "base/log.h"
 #include "control/context/node_impl.h"
+#include "control/record/quorum.h"
 
 int node_wish_check(const struct volume_wish *w, struct node_why *why)
 {
 	if (w->replicas > VOLUME_REPLICAS_MAX)
 		return why_set(why, OXE_INVAL, "a volume can have at most %u replicas", VOLUME_REPLICAS_MAX);
 	return node_tags_check(w->tags, why);
+}
+
+int node_quorum_check(const struct node *n, const struct volume_wish *was, const struct volume_wish *wish,
+		      uint32_t replicas, struct node_why *why)
+{
+	const bool adds_majority = wish->quorum == QUORUM_MAJORITY && was->quorum != QUORUM_MAJORITY;
+	const bool adds_minimum = wish->min_in_sync > 1 && was->min_in_sync <= 1;
+	if (wish->min_in_sync > u64_max(replicas, 1)) {
+		why_set(why, OXE_INVAL, "a minimum of %u in-sync replicas is more than the replica count, %u",
+			wish->min_in_sync, replicas);
+		why_hint(why, "lower --min-in-sync, or raise --replicas");
+		return OXE_INVAL;
+	}
+	if (adds_majority && replicas < 3)
+		return why_set(why, OXE_INVAL,
+			       "the majority rule needs at least 3 replicas, and the replica count is %u",
+			       replicas);
+	const struct fact_node *old = quorum_old_node(&n->meta->facts);
+	if (!old || !(adds_majority || adds_minimum))
+		return 0;
+	why_set(why, OXE_UNSUPPORTED, "%s needs Oxbow 0.3.0 on every node, and node %s runs an older release",
+		adds_minimum ? "a minimum of in-sync replicas" : "the majority rule", old->name);
+	why_hint(why, "upgrade that node first; see 'oxbow node list'");
+	return OXE_UNSUPPORTED;
+}
+
+struct mirror_policy mirrored_policy(const struct node *n, const struct fact_volume *f)
+{
+	struct node_cluster cluster;
+	const struct fact_view *view = facts_view(&n->meta->facts, &f->id);
+	struct mirror_policy policy = {.has_majority_rule = view && view->has_majority_rule,
+				       .min_in_sync = f->wish.min_in_sync};
+	if (node_meta_answers(n)) /* a client that is closed does not say where the metastore runs */
+		policy.has_majority_rule = quorum_wants_majority(
+			&n->meta->facts, node_cluster_look(n, &cluster) ? &cluster : NULL, f);
+	return policy;
 }
 
 struct wish_edit {
@@ -27,11 +64,16 @@ static int edit_wish(struct fact_volume *f, const void *arg, struct node_why *wh
 	const struct fact_view *view = facts_view(&e->n->meta->facts, &f->id);
 	bool was_by_hand = !f->wish.replicas;
 	if (f->wish.replicas != e->was.replicas || f->wish.spread != e->was.spread ||
-	    f->wish.locality != e->was.locality || strcmp(f->wish.tags, e->was.tags) != 0) {
+	    f->wish.locality != e->was.locality || strcmp(f->wish.tags, e->was.tags) != 0 ||
+	    f->wish.min_in_sync != e->was.min_in_sync || f->wish.quorum != e->was.quorum) {
 		why_set(why, OXE_NOTREADY, "the placement policy of %s has just been changed", f->name);
 		why->is_conflict = true;
 		return OXE_NOTREADY;
 	}
+	int err = node_quorum_check(e->n, &f->wish, e->wish,
+				    (uint32_t)u64_or(e->wish->replicas, view ? view->count : 0), why);
+	if (err)
+		return err;
 	f->wish = *e->wish;
 	if (!f->wish.replicas)
 		f->placed_count = 0;
@@ -59,12 +101,16 @@ int node_volume_wish_set(struct node *n, const char *ref, const struct volume_wi
 		return mirrored_missing(n, ref, why);
 	struct uuid id = f ? f->id : (struct uuid){0};
 	int err = node_wish_check(wish, why);
+	if (!err && !f)
+		err = node_quorum_check(n, &(struct volume_wish){0}, wish, wish->replicas, why);
 	if (!err) /* also if it seems to be so already: what is known here may be a moment old */
 		err = f ? mirrored_record_edit(n, &id, edit_wish, &edit, why)
 			: mirrored_adopt(n, ref, wish, &id, why);
 	if (!err)
 		LOG_INFO("volume.wish", "placement policy changed", F_UUID("volume", &id),
 			 F_U64("replicas", wish->replicas), F_STR("spread", wish_spread_name(wish->spread)),
-			 F_STR("locality", wish_locality_name(wish->locality)), F_STR("tags", wish->tags));
+			 F_STR("locality", wish_locality_name(wish->locality)), F_STR("tags", wish->tags),
+			 F_U64("min_in_sync", u64_max(wish->min_in_sync, 1)),
+			 F_STR("quorum", wish_quorum_name(wish->quorum)));
 	return err ? err : mirrored_get(n, &id, out, why);
 }

@@ -237,6 +237,7 @@ int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f, struct 
 					 .grace_ns = n->options.copy_grace_ns,
 					 .ping_timeout_ns = n->options.copy_timeout_ns,
 					 .fill_bytes_per_s = n->pools->background_bytes_per_s};
+	options.policy = v->policy = mirrored_policy(n, f);
 	mirrored_callbacks_set(v, &options);
 	memcpy(v->name, f->name, sizeof(v->name));
 	v->key = (struct mirrored_key){.key = f->key, .created_wall_ns = f->created_wall_ns};
@@ -446,6 +447,16 @@ static void step_limit(struct mirrored *v, const struct fact_volume *f)
 		v->limits = f->limits;
 }
 
+static void policy_follow(struct mirrored *v, const struct fact_volume *f)
+{
+	const struct mirror_policy policy = mirrored_policy(v->node, f);
+	if (policy.has_majority_rule == v->policy.has_majority_rule &&
+	    policy.min_in_sync == v->policy.min_in_sync)
+		return;
+	v->policy = policy;
+	mirror_policy_set(v->mirror, policy);
+}
+
 static bool has_limits(const struct mirrored *v, const struct fact_volume *f)
 {
 	static_assert(sizeof(v->limits) == 7 * sizeof(uint64_t), "nothing between its members");
@@ -560,6 +571,7 @@ static bool step(struct mirrored *v)
 		mirror_stored_epoch_seen(v->mirror, view->epoch);
 	if (v->mirror && f->state != FACT_ADOPTING) {
 		serving_note(v, &s);
+		policy_follow(v, f);
 		mirrored_verify_review(v, f, &s);
 		mirrored_record_keep(v, f);
 	}

@@ -1,0 +1,77 @@
+#!/usr/bin/python3
+"""The majority rule and --min-in-sync, with three daemons and their commands.
+
+    tests/cluster/quorum_test.py [NAME ...]
+"""
+import os
+import re
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from api import api_test  # noqa: E402
+from cluster import cluster_test, mirror_test  # noqa: E402
+from cluster.etcd_test import Pulse  # noqa: E402
+from cluster.metastore_faults_test import joined, said  # noqa: E402
+from etcd import etcd_running  # noqa: E402
+from harness import expect, run_tests, wait_until  # noqa: E402
+
+
+def says(node, pattern, *words):
+    wait_until(lambda: re.search(pattern, said(node, *words), re.M), f"'{pattern}' from {words}", 60, 0.2)
+
+
+def writes_go_on(pulse):
+    count = pulse.count
+    wait_until(lambda: pulse.count > count + 3, "further writes", 60)
+
+
+def writes_go_on_without_the_only_etcd_and_a_replica():
+    with etcd_running(1) as etcd, joined(etcd) as (primary, other, server):
+        primary.oxbow("volume", "create", "db", "--size", "8M", "--replicas", "3")
+        says(other, r"^Quorum:? +majority$", "volume", "show", "db")
+        with Pulse(primary, "db") as pulse:
+            writes_go_on(pulse)
+            etcd.members[0].freeze()
+            server.kill()
+            writes_go_on(pulse)
+            etcd.members[0].thaw()
+            server.start()
+            cluster_test.wait_healthy(primary)
+        cluster_test.copies_are_the_same((primary, other, server), primary.api.call("GET", "/v1/volumes/db")["id"])
+
+
+def writes_wait_for_the_minimum_and_say_so():
+    with cluster_test.cluster() as (_, (primary, *others)):
+        for words, refusal in ((("--replicas", "2", "--min-in-sync", "3"), "more than the replica count, 2"),
+                               (("--pools", "p0,p1", "--min-in-sync", "3"), "more than the replica count, 2"),
+                               (("--replicas", "2", "--min-in-sync", "0"), "between 1 and"),
+                               (("--min-in-sync", "2"), "require a replicated volume"),
+                               (("--replicas", "2", "--quorum", "majority"), "at least 3 replicas"),
+                               (("--replicas", "3", "--quorum", "most"), "auto, majority, metastore")):
+            text = said(primary, "volume", "create", "db", "--size", "8M", *words)
+            expect(refusal in text, f"{words}: {text}")
+        primary.oxbow("volume", "create", "old", "--size", "8M", "--replicas", "3", "--min-in-sync", "2")
+        primary.oxbow("volume", "rename", "old", "db")
+        expect("more than the replica count, 1" in said(primary, "volume", "set", "db", "--replicas", "1"), "fewer replicas than the minimum")
+
+        primary.oxbow("target", "add", "t", os.path.join(primary.directory, "backups"))
+        primary.oxbow("backup", "create", "db", "first", "--wait")
+        primary.oxbow("backup", "restore", "db", "again", "--wait")
+        expect(mirror_test.mirror_of(primary, "again")["min_in_sync"] == 2, "a restore drops the minimum")
+
+        with Pulse(primary, "db") as pulse:
+            others[0].kill()
+            writes_go_on(pulse)
+            expect("unavailable while it is down" in said(primary, "node", "maintenance", "n2", "--wait"), "maintenance ignores the minimum")
+            others[1].kill()
+            says(primary, r"^db is unavailable: writes wait until 2 replicas are in sync", "volume", "why", "db")
+            copies = api_test.Checker(primary.api).call("GET", "/v1/volumes/db")["mirror"]["copies"]
+            expect(sum(copy["role"] == "member" for copy in copies) == 2, f"the set has shrunk: {copies}")
+            primary.oxbow("volume", "set", "db", "--min-in-sync", "1")
+            writes_go_on(pulse)
+            says(primary, r"^volume db is degraded: .*writes are stored on one replica only", "status")
+
+
+if __name__ == "__main__":
+    sys.exit(run_tests([writes_go_on_without_the_only_etcd_and_a_replica, writes_wait_for_the_minimum_and_say_so], sys.argv[1:]))
