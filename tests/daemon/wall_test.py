@@ -6,6 +6,7 @@ Nothing is timed. The handlers spin until the test lets them go, so a request th
 import concurrent.futures
 import contextlib
 import os
+import re
 import sys
 import time
 
@@ -20,7 +21,7 @@ from harness import MIB, expect, wait_until  # noqa: E402
 
 SPIN_S, PATIENCE_S, KEEP_ALIVE_MS = 5, 30, 4000
 FLUSH, WRITE, READ, KEEP_ALIVE = 0x00, 0x01, 0x02, 0x18
-BLOCK, VOLUME_BYTES = 4096, 64 * MIB
+BLOCK, VOLUME_BYTES, VOLUMES = 4096, 64 * MIB, 100
 
 
 class SpinningNode(cluster_test.Node):
@@ -101,5 +102,29 @@ def no_request_waits_while_a_handler_spins_on_every_node():
             expect(clients[f"nbd-{node.name}"](0, bytes(BLOCK)) == bytes(BLOCK), "the client did not go on")
 
 
+def claims(node):
+    text = node.api.call("GET", "/metrics")["text"]
+    return sum(map(float, re.findall(r"^oxbow_reactor_claims_total\S* (\S+)$", text, re.M)))
+
+
+def lists_health_and_metrics_claim_no_reactor_for_each_volume():
+    with cluster_test.cluster() as (_, nodes):
+        node = nodes[0]
+        for number in range(VOLUMES):
+            cluster_test.volume_make(node, name=f"v{number}", size_bytes=MIB)
+            node.api.call("POST", "/v1/volumes", {"name": f"local{number}", "size_bytes": MIB, "pool": node.pool})
+            for name in f"v{number}", f"local{number}":
+                node.api.snapshot_create(name, "s")
+        for command in ("volume", "list"), ("status",), ("metrics",):
+            def is_cheap(command=command):
+                """Volumes that have just been created still cause claims of their own."""
+                before = claims(node)
+                expect(node.oxbow(*command, check=False).returncode == 0, f"{command} failed")
+                cost = claims(node) - before
+                print(f"{' '.join(command)} and a scrape: {cost:.0f} claims")
+                return 0 < cost < VOLUMES
+            wait_until(is_cheap, f"{command} with fewer claims than volumes", 20, every_s=1)
+
+
 if __name__ == "__main__":
-    sys.exit(harness.run_tests((no_request_waits_while_a_handler_spins_on_every_node,), sys.argv[1:]))
+    sys.exit(harness.run_tests((no_request_waits_while_a_handler_spins_on_every_node, lists_health_and_metrics_claim_no_reactor_for_each_volume), sys.argv[1:]))

@@ -63,9 +63,6 @@ void node_nbd_set(struct node *n, const struct nbd_server *server);
 /* False: NBD is not served. */
 bool node_nbd_stats(const struct node *n, struct nbd_stats *out);
 
-/* The longest wait of this volume's clients here that is still going on (engine_waits.h). Does not suspend. */
-uint64_t node_waited_ns(const struct node *n, const struct uuid *volume_id);
-
 /* A limit at which requests have been waiting for some seconds (delay.h). */
 struct node_delay {
 	const char *limit; /* static: "nvme_requests", "nbd_payload_bytes" ... */

@@ -5,7 +5,6 @@
 #include "control/access/access.h"
 
 #include "control/context/node_impl.h"
-#include "data/export/engine_waits.h"
 
 #include <stdio.h>
 
@@ -72,11 +71,6 @@ bool node_nbd_stats(const struct node *n, struct nbd_stats *out)
 	if (n->access->nbd)
 		nbd_server_stats(n->access->nbd, out);
 	return n->access->nbd;
-}
-
-uint64_t node_waited_ns(const struct node *n, const struct uuid *volume_id)
-{
-	return engines_waited_ns(n->options.engines, volume_id);
 }
 
 struct delay_search {

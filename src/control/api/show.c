@@ -323,13 +323,13 @@ struct js *show_volume_bare(struct api *api, const struct node_volume *v)
 	set_known_u64(o, "head_bytes", node_volume_has_usage(v), v->info.head_bytes);
 	set_known_u64(o, "snapshot_count", node_volume_has_snapshot_count(v), v->info.snapshot_count);
 	js_set_u64(o, "open_count", v->info.open_count);
-	js_set_u64(o, "waited_ms", node_waited_ns(n, &v->info.id) / NS_PER_MS);
+	js_set_u64(o, "waited_ms", v->waited_ns / NS_PER_MS);
 	js_set_bool(o, "is_clone", v->info.is_clone);
 	js_set_uuid(o, "origin_id", &v->info.origin_id);
 	js_set_bool(o, "is_flattening", v->info.is_flattening);
 	js_set_bool(o, "is_damaged", v->info.is_damaged);
 	encryption_show(n, v, o);
-	js_set(o, "restore", restore_show(api->restores, &v->info.id, v->info.name));
+	js_set(o, "restore", restore_show(api->restores, v));
 	js_set(o, "scrub", scrub_show(api->scrubs, v));
 	js_set(o, "limits", limits_show(&v->limits));
 	js_set(o, "lease", show_lease(n, &v->info.id));

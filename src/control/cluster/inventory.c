@@ -13,6 +13,7 @@
 #define AWAIT_NS (2 * NS_PER_S)
 
 struct batch {
+	size_t found; /* volumes in the pools that have an entry */
 	const struct facts *facts;
 	const struct node_pool *pool;
 	size_t count;
@@ -40,6 +41,7 @@ static bool volume_compare(void *ctx, const struct volume_info *v)
 {
 	struct batch *b = ctx;
 	const struct fact_local *was = facts_local(b->facts, &b->pool->id, &v->id);
+	b->found += was != NULL;
 	if (was && was->size_bytes == v->size_bytes && strcmp(was->name, v->name) == 0 &&
 	    was->master_key_id == v->key.master_id)
 		return true;
@@ -69,14 +71,14 @@ static const struct node_pool *own_pool(const struct node *n, const struct fact_
 	return p && pool_is_open(p) ? p : NULL;
 }
 
-static bool is_obsolete(const struct node *n, const struct fact_local *entry)
+static bool is_obsolete(const struct node *n, const struct fact_local *entry, bool all_were_found)
 {
 	struct pool_stats stats;
 	const struct fact_pool *record = facts_pool(&n->meta->facts, &entry->pool_id);
 	if (!record) /* exported, or its node was removed */
 		return node_leads(n);
 	const struct node_pool *p = own_pool(n, record);
-	if (!p || inventory_is_here(n, entry))
+	if (!p || all_were_found || inventory_is_here(n, entry))
 		return false;
 	pool_stats(p->pool, &stats);
 	return !stats.catalog_damaged; /* else it is lost, and people should see that */
@@ -87,14 +89,17 @@ static void batch_fill(const struct node *n, struct batch *b)
 	const struct fact_pool *record;
 	const struct fact_local *entry;
 	b->facts = &n->meta->facts;
-	b->count = 0;
+	b->count = b->found = 0;
 	list_for_each (record, &b->facts->pools, link) {
 		b->pool = own_pool(n, record);
 		if (b->pool && b->count < BATCH_MAX && pool_has_volumes(b->pool))
 			volume_walk(b->pool->pool, volume_compare, b);
 	}
+	size_t listed = 0;
+	list_for_each (entry, &b->facts->locals, link)
+		listed += (record = facts_pool(b->facts, &entry->pool_id)) && own_pool(n, record);
 	list_for_each (entry, &b->facts->locals, link) {
-		if (b->count < BATCH_MAX && is_obsolete(n, entry))
+		if (b->count < BATCH_MAX && is_obsolete(n, entry, listed == b->found))
 			batch_add(b, entry, NULL);
 	}
 }

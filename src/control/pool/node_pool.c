@@ -718,11 +718,18 @@ struct replica_door *node_door_find(void *ctx, const struct uuid *pool_id)
 	return p && !p->closing ? p->door : NULL;
 }
 
-bool node_pool_stats(const struct node *n, const struct uuid *pool_id, struct pool_stats *out)
+#define STATS_KEPT_NS (50 * NS_PER_MS)
+
+bool node_pool_stats(const struct node *n, const struct uuid *pool_id, uint64_t after_ns,
+		     struct pool_stats *out)
 {
-	const struct node_pool *p = pool_by_id(n, pool_id);
+	struct node_pool *p = pool_by_id(n, pool_id);
 	if (!p || !pool_is_open(p))
 		return false;
-	pool_stats(p->pool, out);
+	if (p->stats_ns < after_ns || p->stats_ns + STATS_KEPT_NS < rt_now_ns(n->options.rt)) {
+		p->stats_ns = rt_now_exact_ns(n->options.rt);
+		pool_stats(p->pool, &p->stats);
+	}
+	*out = p->stats;
 	return true;
 }

@@ -64,7 +64,9 @@ OX_CHECKED int node_pool_check(struct node *n, const char *ref,
 OX_CHECKED int node_pool_get(const struct node *n, const char *ref, struct node_pool_info *out,
 			     struct node_why *why);
 /* False unless the pool is open on this node. */
-bool node_pool_stats(const struct node *n, const struct uuid *pool_id, struct pool_stats *out);
+/* One copy, made since `after_ns`, serves all the volumes of a list. */
+bool node_pool_stats(const struct node *n, const struct uuid *pool_id, uint64_t after_ns,
+		     struct pool_stats *out);
 void node_pool_walk(const struct node *n, bool (*fn)(void *ctx, const struct node_pool_info *p), void *ctx);
 
 /* A pool of any node, by name, NODE/POOL or uuid; a bare name means this node's pool if it has one. OXE_NOENT, OXE_INVAL: several are called
@@ -103,6 +105,8 @@ struct pool_identity {
 
 struct node_pool {
 	struct list link;
+	struct pool_stats stats; /* for node_pool_stats, as of stats_ns */
+	uint64_t stats_ns;
 	struct node *node;
 	struct rt *rt; /* that it is opened on, always */
 	struct uuid id;

@@ -109,16 +109,17 @@ static void hint_add(struct text *out, const char *kind, const struct job *job, 
 }
 
 /* Unless it returns NULL, the caller clears the job too. */
-static struct restore_status *status_get(struct restores *r, const struct uuid *volume_id, const char *name,
-					 struct job *job)
+static struct restore_status *status_get(struct restores *r, const struct node_volume *v, struct job *job)
 {
 	if (!r)
 		return NULL;
+	const struct uuid *volume_id = &v->info.id;
+	const char *name = v->info.name;
 	const struct facts *facts = node_facts(r->node);
 	const struct fact_volume *record = facts ? facts_volume(facts, volume_id) : NULL;
-	struct incomplete marker;
+	const struct incomplete marker = v->snapshots.marker;
 	struct text hint = {0};
-	bool has_marker = engines_incomplete_get(node_engines(r->node), volume_id, &marker);
+	bool has_marker = !uuid_is_nil(&marker.snapshot_id);
 	if (!has_marker && !(record && record->is_incomplete) && !incomplete_name_is(name))
 		return NULL;
 	/* A finished job belongs to an earlier restore. */
@@ -167,10 +168,10 @@ static struct restore_status *status_get(struct restores *r, const struct uuid *
 	return status;
 }
 
-struct restore_status *restore_status_get(struct restores *r, const struct uuid *volume_id, const char *name)
+struct restore_status *restore_status_get(struct restores *r, const struct node_volume *v)
 {
 	struct job job;
-	struct restore_status *status = status_get(r, volume_id, name, &job);
+	struct restore_status *status = status_get(r, v, &job);
 	if (status)
 		job_clear(&job);
 	return status;
@@ -189,10 +190,10 @@ void restore_status_free(struct restore_status *status)
 	free(status);
 }
 
-struct js *restore_show(struct restores *r, const struct uuid *volume_id, const char *name)
+struct js *restore_show(struct restores *r, const struct node_volume *v)
 {
 	struct job job;
-	struct restore_status *status = status_get(r, volume_id, name, &job);
+	struct restore_status *status = status_get(r, v, &job);
 	if (!status)
 		return js_null();
 	struct js *o = js_object();

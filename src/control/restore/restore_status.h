@@ -16,7 +16,7 @@ struct restore_status {
 };
 
 /* NULL if the volume is complete, or `r` is NULL. Does not suspend. */
-struct restore_status *restore_status_get(struct restores *r, const struct uuid *volume_id, const char *name);
+struct restore_status *restore_status_get(struct restores *r, const struct node_volume *v);
 void restore_status_free(struct restore_status *status);
 
 #endif

@@ -47,20 +47,70 @@ bool node_exports_go_on(struct node *n, uint64_t *place,
 	return engines_stats_go_on(n->options.engines, place, fn, ctx);
 }
 
-static bool newest_of(void *ctx, const struct node_snapshot *s)
+#define STATUS_BATCH 64u
+
+/* Has `rt` fill in what it knows. The pointers stay good on the way there: the engine is closed by a later visit, and the pool is entered. */
+static void statuses_fetch(struct node *n, struct rt *rt, struct node_pool *p, struct volume_status *all,
+			   size_t count)
 {
-	uint64_t *newest_ns = ctx;
-	*newest_ns = u64_max(*newest_ns, s->info.created_wall_ns);
-	return true;
+	struct {
+		const struct mirror *mirror;
+		bool may_be_stored, is_replica;
+	} wanted[STATUS_BATCH] = {0};
+	const struct pool *pool = p ? p->pool : NULL;
+	bool wants_any = false;
+	for (size_t i = 0; i < count; i++) {
+		const struct mirrored *v = p ? NULL : mirrored_find(n, &all[i].id);
+		wanted[i].mirror = v && v->rt == rt ? v->mirror : NULL;
+		wanted[i].is_replica = facts_volume(&n->meta->facts, &all[i].id) != NULL;
+		wanted[i].may_be_stored =
+			p && uuid_is_nil(&all[i].pool_id) &&
+			(!wanted[i].is_replica || mirrored_member_here(n, &all[i].id) == pool);
+		wants_any |= wanted[i].mirror || wanted[i].may_be_stored;
+	}
+	if (!wants_any)
+		return;
+	RT_VISIT(rt);
+	for (size_t i = 0; i < count; i++) {
+		if (wanted[i].mirror)
+			volume_status_from_engine(&all[i], wanted[i].mirror, &n->pools->ways[rt_index(rt)]);
+		if (wanted[i].may_be_stored)
+			volume_status_from_pool(&all[i], pool, wanted[i].is_replica);
+	}
 }
 
-uint64_t node_snapshot_newest_wall_ns(struct node *n, const struct uuid *volume_id)
+void node_volumes_walk(struct node *n, const struct uuid *ids, size_t count,
+		       void (*fn)(void *ctx, const struct node_volume *v), void *ctx)
 {
-	uint64_t newest_ns = 0;
-	struct node_why gone;
-	char text[UUID_TEXT_LEN + 1];
-	int err = node_snapshot_walk(n, uuid_format(volume_id, text), newest_of, &newest_ns, &gone);
-	return err ? 0 : newest_ns;
+	struct volume_status *all = mem_alloc(STATUS_BATCH * sizeof(*all));
+	struct node_volume *shown = mem_zalloc(sizeof(*shown));
+	struct node_pool *p;
+	struct node_why why;
+	for (size_t batch; (batch = u64_min(count, STATUS_BATCH)) > 0; ids += batch, count -= batch) {
+		for (size_t i = 0; i < batch; i++)
+			all[i] = (struct volume_status){.id = ids[i]};
+		list_for_each (p, &n->pools->list, link) {
+			if (!pool_is_open(p) || pool_enter(p, &why) != 0)
+				continue;
+			statuses_fetch(n, pool_reactor(p->pool), p, all, batch);
+			(void)pool_leave(p, 0);
+		}
+		for (unsigned i = 0; i < rt_reactor_count(n->options.rt); i++)
+			statuses_fetch(n, rt_reactor(n->options.rt, i), NULL, all, batch);
+
+		for (const struct volume_status *s = all; s < all + batch; s++) {
+			const struct fact_volume *f = facts_volume(&n->meta->facts, &s->id);
+			if (f)
+				mirrored_describe(n, f, s, shown);
+			else if (!pool_name_is_system(s->stored.name) && (p = pool_by_id(n, &s->pool_id)))
+				local_describe(p, s, shown);
+			else
+				continue;
+			fn(ctx, shown);
+		}
+	}
+	free(shown);
+	free(all);
 }
 
 struct engines *node_engines(const struct node *n)

@@ -100,7 +100,8 @@ OX_CHECKED int node_volume_ids(const struct node *n, const char *pool_ref, struc
 /* As engines_stats_go_on. */
 bool node_exports_go_on(struct node *n, uint64_t *place,
 			bool (*fn)(void *ctx, const char *name, const struct engine_stats *s), void *ctx);
-/* When the newest snapshot of a volume was taken; 0: it has none. */
-uint64_t node_snapshot_newest_wall_ns(struct node *n, const struct uuid *volume_id);
+/* Those of these volumes that still exist, without claiming a reactor (volume_status.h). Suspends, and so may `fn`. */
+void node_volumes_walk(struct node *n, const struct uuid *ids, size_t count,
+		       void (*fn)(void *ctx, const struct node_volume *v), void *ctx);
 
 #endif

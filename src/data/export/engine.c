@@ -136,6 +136,7 @@ static int open_new(struct engines *set, const struct engine_target *target, boo
 	e->target = *target;
 	e->is_job = is_job;
 	list_init(&e->calls);
+	engine_wait_publish(e);
 	if (other) {
 		e->vol = other->vol;
 		e->info = *engine_info(other);
@@ -355,6 +356,7 @@ static void op_begin(struct engine *e, struct engine_call *call, struct limit_fl
 		list_add_tail(&e->calls, &call->link);
 	else /* such a trim may take longer than other requests (the Progress invariant) */
 		list_init(&call->link);
+	engine_wait_publish(e);
 }
 
 static int op_end(struct engine *e, enum engine_op op, struct engine_call *call, uint64_t len_bytes, int err)
@@ -369,6 +371,7 @@ static int op_end(struct engine *e, enum engine_op op, struct engine_call *call,
 	if (unlikely(took_ns >= ENGINE_SLOW_CALL_NS) && len_bytes <= GiB)
 		engine_slow_call_note(e, call->begin_ns, call->begin_ns + took_ns);
 	list_del(&call->link);
+	engine_wait_publish(e);
 	assert(s->in_flight > 0);
 	s->in_flight--;
 	if (unlikely(!waitq_empty(e->room)))

@@ -133,6 +133,7 @@ struct engine {
 	_Atomic bool is_abandoned;
 	struct list calls;		       /* the oldest first */
 	uint64_t slow_since_ns, slow_until_ns; /* the last run of slow calls; 0: there was none */
+	_Atomic uint64_t waiting_since_ns;     /* what follows from those; UINT64_MAX: no call is in flight */
 };
 
 static inline bool engine_target_is_snapshot(const struct engine_target *t)
@@ -180,6 +181,8 @@ void engine_holds_break(struct engines *set, const struct pool *pool, const stru
 #define ENGINE_SLOW_CALL_NS (2 * NS_PER_S)
 /* For a call that has ended after at least that time. */
 void engine_slow_call_note(struct engine *e, uint64_t begin_ns, uint64_t end_ns);
+/* After the oldest call, or the run of slow calls, has changed. */
+void engine_wait_publish(struct engine *e);
 /* pool_note_get, for the holder of `opening`. Suspends. */
 OX_CHECKED int engine_arrival_note_get(struct engines *set, const struct engine_target *t,
 				       enum pool_note_kind kind, void *data, uint32_t *len_bytes);

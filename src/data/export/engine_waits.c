@@ -3,6 +3,8 @@
 
 #include "data/export/engine_internal.h"
 
+#include <stdatomic.h>
+
 #define GAP_NS NS_PER_S /* between two requests that still follow each other */
 
 void engine_slow_call_note(struct engine *e, uint64_t begin_ns, uint64_t end_ns)
@@ -10,6 +12,15 @@ void engine_slow_call_note(struct engine *e, uint64_t begin_ns, uint64_t end_ns)
 	bool follows = e->slow_until_ns && begin_ns <= e->slow_until_ns + GAP_NS;
 	e->slow_since_ns = follows ? u64_min(e->slow_since_ns, begin_ns) : begin_ns;
 	e->slow_until_ns = end_ns;
+}
+
+void engine_wait_publish(struct engine *e)
+{
+	uint64_t since_ns = list_empty(&e->calls) ? UINT64_MAX
+						  : list_first(&e->calls, struct engine_call, link)->begin_ns;
+	if (e->slow_until_ns && since_ns <= e->slow_until_ns + GAP_NS)
+		since_ns = u64_min(since_ns, e->slow_since_ns);
+	atomic_store_explicit(&e->waiting_since_ns, since_ns, memory_order_relaxed);
 }
 
 int engine_arrival_note_get(struct engines *set, const struct engine_target *t, enum pool_note_kind kind,
@@ -49,16 +60,8 @@ uint64_t engines_waited_ns(const struct engines *set, const struct uuid *volume_
 		if (a->target && set->awaited_pool && a->target->pool == set->awaited_pool &&
 		    uuid_equal(&a->target->volume_id, volume_id))
 			since_ns = u64_min(since_ns, a->begin_ns);
-	list_for_each (e, &set->open, link) {
-		if (!uuid_equal(&e->target.volume_id, volume_id))
-			continue;
-		RT_CLAIM(e->rt);
-		if (list_empty(&e->calls))
-			continue;
-		uint64_t begin_ns = list_first(&e->calls, struct engine_call, link)->begin_ns;
-		since_ns = u64_min(since_ns, begin_ns);
-		if (e->slow_until_ns && begin_ns <= e->slow_until_ns + GAP_NS)
-			since_ns = u64_min(since_ns, e->slow_since_ns);
-	}
+	list_for_each (e, &set->open, link)
+		if (uuid_equal(&e->target.volume_id, volume_id))
+			since_ns = u64_min(since_ns, e->waiting_since_ns);
 	return now_ns - since_ns;
 }

@@ -160,8 +160,8 @@ void volume_report_fill(struct api *api, const struct node_volume *v, struct vol
 	out->is_replicated = v->is_mirrored;
 	out->is_damaged = v->info.is_damaged;
 	out->is_open = v->info.open_count > 0;
-	out->waited_ms = node_waited_ns(api->node, &v->info.id) / NS_PER_MS;
-	out->restore = restore_status_get(api->restores, &v->info.id, v->info.name);
+	out->waited_ms = v->waited_ns / NS_PER_MS;
+	out->restore = restore_status_get(api->restores, v);
 	if (!out->is_replicated) {
 		out->pool_id = v->pool_id;
 		memcpy(out->pool, v->pool_name, sizeof(out->pool));

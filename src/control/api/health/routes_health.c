@@ -82,15 +82,7 @@ int health_report_get(struct call *c)
 	js_set(c->result, "volumes", r.volumes);
 	int err =
 		arg_is_set(c, "ids") ? 0 : volumes_in_turns(c->api, "", &c->shown, report_push, &r, &c->why);
-	struct node_volume *v = mem_zalloc(sizeof(*v));
-	for (size_t i = 0; i < c->ids.count; i++) {
-		char id[UUID_TEXT_LEN + 1];
-		struct node_why gone;
-		if (node_volume_get(c->api->node, uuid_format(&c->ids.ids[i], id), v, &gone) == 0)
-			report_push(&r, v);
-		turn_take(c->api, &c->shown, 1);
-	}
-	free(v);
+	node_volumes_walk(c->api->node, c->ids.ids, c->ids.count, report_push, &r);
 	c->api->volumes_reported += js_length(r.volumes);
 	if (!r.is_full && !r.is_brief)
 		js_set_u64(c->result, "plain_hash", r.plain_hash);

@@ -11,6 +11,8 @@ static const struct api_caller caller = {API_READ, "a health check"};
 struct survey survey_new(struct api *api)
 {
 	return (struct survey){.api = api,
+			       .limit_reached = api_limit_reached(api),
+			       .begun_ns = rt_now_exact_ns(node_rt(api->node)),
 			       .nodes = mem_zalloc(sizeof(struct elsewhere)),
 			       .metastore_reachable = node_meta_is_usable(api->node)};
 }
@@ -247,7 +249,7 @@ struct node_report survey_node(const struct survey *s, const struct uuid *id)
 	return (struct node_report){.lacks_metastore = !s->metastore_reachable,
 				    .is_not_ready = !node_is_ready(s->api->node),
 				    .lists_volumes = true,
-				    .limit_reached = api_limit_reached(s->api),
+				    .limit_reached = s->limit_reached,
 				    .master_key_error = master_keys_error(s->api->node)};
 }
 
@@ -300,7 +302,7 @@ bool survey_disk_is_stalled(const struct survey *s, const struct uuid *pool_id)
 	const struct node *n = s->api->node;
 	const struct fact_pool *record = node_facts(n) ? facts_pool(node_facts(n), pool_id) : NULL;
 	struct pool_stats stats;
-	if (node_pool_stats(n, pool_id, &stats))
+	if (node_pool_stats(n, pool_id, s->begun_ns, &stats))
 		return stats.disk_stalled_ns / NS_PER_MS >= HEALTH_DISK_STALL_MS;
 	const struct pool_report *report = record ? pool_report(s, record) : NULL;
 	return report && report->facts.disk_is_stalled;
@@ -311,7 +313,7 @@ struct pool_trouble survey_pool_trouble(const struct survey *s, const struct uui
 	const struct node *n = s->api->node;
 	const struct fact_pool *record = node_facts(n) ? facts_pool(node_facts(n), pool_id) : NULL;
 	struct pool_stats stats;
-	if (node_pool_stats(n, pool_id, &stats)) {
+	if (node_pool_stats(n, pool_id, s->begun_ns, &stats)) {
 		return (struct pool_trouble){
 			stats.disk_is_failing,
 			pool_space_is_full(stats.total_bytes, stats.free_bytes, stats.reserve_bytes)};

@@ -20,6 +20,8 @@ enum report_detail { REPORT_NO_VOLUMES, REPORT_BRIEF, REPORT_FULL };
 
 struct survey {
 	struct api *api;
+	uint64_t begun_ns;
+	const char *limit_reached; /* by this node */
 	struct elsewhere *nodes;
 	bool metastore_reachable, any_responded;
 	struct volume_report *accounts; /* each by the node that serves the volume; sorted by id */

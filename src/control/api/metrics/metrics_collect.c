@@ -273,7 +273,7 @@ static void volume_add(struct collect *c, const struct node_volume *v)
 {
 	struct text name = {0};
 	struct metrics *m = c->m;
-	uint64_t newest_ns = v->info.snapshot_count ? node_snapshot_newest_wall_ns(c->node, &v->info.id) : 0;
+	uint64_t newest_ns = v->snapshots.newest_wall_ns;
 	text_printf(&name, "%s%s%s", v->pool_name, *v->pool_name ? "/" : "", v->info.name);
 	size_t labels = LABELS(m, {"volume", text_get(&name)});
 	metric_add(m, METRIC_VOLUME_SIZE, labels, (double)v->info.size_bytes);
@@ -300,7 +300,6 @@ static void volume_add(struct collect *c, const struct node_volume *v)
 		metric_add(m, METRIC_VOLUME_DAMAGED, labels, v->info.is_damaged);
 	}
 	text_free(&name);
-	turn_take(c->api, &c->shown, v->info.snapshot_count);
 }
 
 /* Its home gives no sign of life, and cannot say that the volume waits: without this no alert would. */

@@ -6,6 +6,7 @@
 #define OXBOW_CONTROL_VOLUME_COMMON_VOLUME_OPS_H
 
 #include "control/pool/pools.h"
+#include "data/mirror/incomplete.h"
 
 /* One copy of a mirrored volume. */
 struct node_copy_info {
@@ -55,11 +56,19 @@ struct node_mirror_info {
 	struct node_condition condition;
 };
 
+struct volume_snapshots {
+	uint32_t count;
+	uint64_t newest_wall_ns;
+	struct incomplete marker; /* V16; its snapshot_id is nil if there is none */
+};
+
 struct node_volume {
 	struct volume_info info;
 	struct uuid pool_id; /* nil for a mirrored one */
 	char pool_name[POOL_NAME_MAX + 1];
 	struct engine_limits limits;
+	struct volume_snapshots snapshots; /* known only to the node that serves it, as is the next */
+	uint64_t waited_ns;		   /* by its clients */
 	bool is_mirrored;
 	struct node_mirror_info mirror;
 };

@@ -7,7 +7,7 @@
 #ifndef OXBOW_CONTROL_VOLUME_LOCAL_LOCAL_H
 #define OXBOW_CONTROL_VOLUME_LOCAL_LOCAL_H
 
-#include "control/volume/common/volume_ops.h"
+#include "control/volume/common/volume_status.h"
 
 extern const struct volume_ops local_volume_ops;
 
@@ -34,6 +34,7 @@ int volume_reread(struct node_pool *p, int err, const struct uuid *id, struct no
 		  struct node_why *why);
 int snapshot_reread(struct node_pool *p, int err, const struct uuid *id, struct node_snapshot *out,
 		    struct node_why *why);
+void local_describe(const struct node_pool *p, const struct volume_status *status, struct node_volume *out);
 void volume_out(const struct node_pool *p, const struct volume_info *info, struct node_volume *out);
 void snapshot_out(const struct node_pool *p, const struct snapshot_info *info, const char *volume_name,
 		  struct node_snapshot *out);

@@ -2,6 +2,7 @@
 #include "control/volume/local/local.h"
 
 #include "control/context/node_impl.h"
+#include "data/export/engine_waits.h"
 #include "data/export/engine_incomplete.h"
 
 #include <stdio.h>
@@ -216,19 +217,27 @@ int find_snapshot_of(struct node *n, const struct found *volume, const char *tex
 	return err;
 }
 
-void volume_out(const struct node_pool *p, const struct volume_info *info, struct node_volume *out)
+void local_describe(const struct node_pool *p, const struct volume_status *status, struct node_volume *out)
 {
-	out->is_mirrored = false;
-	out->info = *info;
-	/* The job of an instant restore has the volume open too, and is no client. */
 	struct engines *engines = p->node->options.engines;
-	struct incomplete marker;
-	if (info->open_count && engines_incomplete_get(engines, &info->id, &marker) &&
-	    incomplete_is_instant(marker.kind))
-		out->info.open_count = engines_open_count(engines, &info->id) > 0;
-	engines_limit_get(p->node->options.engines, &info->id, &out->limits);
+	const struct incomplete *marker = &status->snapshots.marker;
+	out->is_mirrored = false;
+	out->info = status->stored;
+	out->snapshots = status->snapshots;
+	out->waited_ns = engines_waited_ns(engines, &status->id);
+	/* The job of an instant restore has the volume open too, and is no client. */
+	if (out->info.open_count && !uuid_is_nil(&marker->snapshot_id) && incomplete_is_instant(marker->kind))
+		out->info.open_count = engines_open_count(engines, &status->id) > 0;
+	engines_limit_get(engines, &status->id, &out->limits);
 	out->pool_id = p->id;
 	memcpy(out->pool_name, p->name, sizeof(out->pool_name));
+}
+
+void volume_out(const struct node_pool *p, const struct volume_info *info, struct node_volume *out)
+{
+	struct volume_status status = {.id = info->id, .stored = *info};
+	volume_status_from_pool(&status, p->pool, false);
+	local_describe(p, &status, out);
 }
 
 void snapshot_out(const struct node_pool *p, const struct snapshot_info *info, const char *volume_name,

@@ -339,6 +339,9 @@ OX_CHECKED int mirrored_adopted_pool_enter(struct node *n, const struct uuid *vo
 
 /* Does not suspend. */
 void mirrored_info_fill(struct node *n, const struct fact_volume *f, struct node_volume *out);
+/* The same from a status that was fetched a moment ago. */
+void mirrored_describe(struct node *n, const struct fact_volume *f, const struct volume_status *status,
+		       struct node_volume *out);
 /* An open pool of this node that has a member of it; NULL: none has. */
 const struct pool *mirrored_member_here(const struct node *n, const struct uuid *volume_id);
 

@@ -14,22 +14,16 @@
 
 /* ---- the copies, the engine --------------------------------------------------------------------------------------------------- */
 
-static void copy_describe(const struct node *n, const struct uuid *volume_id, const struct uuid *pool_id,
-			  struct node_copy_info *out)
+static void copy_describe(const struct node *n, const struct uuid *pool_id, struct node_copy_info *out)
 {
 	const struct node_pool *here = pool_by_id(n, pool_id);
 	const struct fact_pool *p = facts_pool(&n->meta->facts, pool_id);
-	struct way_status way;
 	*out = (struct node_copy_info){.pool_id = *pool_id, .session = "", .trouble = ""};
 	snprintf(out->pool_name, sizeof(out->pool_name), "%s", here ? here->name : p ? p->name : "");
 	if (here)
 		node_call(n, &n->id, out->node_name);
 	else if (p)
 		node_call(n, &p->node_id, out->node_name);
-	const struct mirrored *v = mirrored_find(n, volume_id);
-	way_status(&n->pools->ways[rt_index(v && v->rt ? v->rt : n->options.rt)], pool_id, volume_id, &way);
-	snprintf(out->why, sizeof(out->why), "%s", way.why);
-	out->lost_since_wall_ns = way.lost_since_wall_ns;
 }
 
 static const char *session_name(enum mirror_session session)
@@ -93,20 +87,6 @@ static void copy_from_engine(const struct mirror_copy_status *s, struct node_cop
 		snprintf(out->why, sizeof(out->why), "%s", err_text(out->last_err));
 }
 
-static void scrub_from_engine(const struct mirror *m, struct node_scrub_info *out)
-{
-	struct mirror_scrub_status *s = mem_alloc(sizeof(*s));
-	mirror_scrub_status(m, s);
-	*out = (struct node_scrub_info){.is_running = s->is_running,
-					.runs_done = s->runs_done,
-					.done_bytes = s->done_bytes,
-					.todo_bytes = s->todo_bytes,
-					.differed_bytes = s->differed_bytes,
-					.repaired_bytes = s->repaired_bytes,
-					.lost_bytes = s->lost_bytes};
-	free(s);
-}
-
 #define METASTORE_SLOW_NS    (2 * NS_PER_S)
 #define METASTORE_SUSPECT_NS (250 * NS_PER_MS) /* once a client is overdue */
 #define NEW_PRIMARY_NS	     (10 * NS_PER_S)
@@ -164,10 +144,10 @@ static bool removal_is_held_up(const struct mirror_status *s)
 	return false;
 }
 
-static void info_from_engine(struct node *n, const struct mirrored *v, struct node_mirror_info *out)
+static void info_from_engine(struct node *n, const struct mirrored *v, const struct volume_status *status,
+			     struct node_mirror_info *out)
 {
-	struct mirror_status s;
-	mirror_status(v->mirror, &s);
+	struct mirror_status s = status->engine;
 	bool is_overdue = client_is_overdue(v, &s);
 	if (is_overdue && !s.lacks_minimum)
 		overdue_blame(&s);
@@ -179,12 +159,14 @@ static void info_from_engine(struct node *n, const struct mirrored *v, struct no
 	out->held_requests = s.held_requests;
 	out->holds = s.holds;
 	for (uint32_t i = 0; i < s.copy_count; i++) {
-		copy_describe(n, &v->id, &s.copies[i].pool_id, &out->copies[i]);
+		copy_describe(n, &s.copies[i].pool_id, &out->copies[i]);
+		snprintf(out->copies[i].why, sizeof(out->copies[i].why), "%s", status->ways[i].why);
+		out->copies[i].lost_since_wall_ns = status->ways[i].lost_since_wall_ns;
 		copy_from_engine(&s.copies[i], &out->copies[i]);
 		out->copies[i].is_full = mirrored_has_just_refused(n, &s.copies[i]);
 	}
 	out->copy_count = s.copy_count;
-	scrub_from_engine(v->mirror, &out->scrub);
+	out->scrub = status->scrub;
 }
 
 static void info_from_view(const struct node *n, const struct fact_view *view, struct node_mirror_info *out)
@@ -192,7 +174,7 @@ static void info_from_view(const struct node *n, const struct fact_view *view, s
 	out->epoch = view->epoch;
 	out->copy_count = view->count;
 	for (uint32_t i = 0; i < view->count; i++) {
-		copy_describe(n, &view->volume_id, &view->pools[i], &out->copies[i]);
+		copy_describe(n, &view->pools[i], &out->copies[i]);
 		out->copies[i].role = view_role_name(view->roles[i]);
 	}
 }
@@ -236,22 +218,19 @@ static size_t missing_copies(const struct node_mirror_info *i, bool refused, cha
 }
 
 /* V14: it waits because something went back in time. False: that is not why. */
-static bool rollback_describe(const struct mirrored *v, struct node_mirror_info *out)
+static bool rollback_describe(const struct mirrored *v, const struct mirror_status *s,
+			      struct node_mirror_info *out)
 {
 	struct node_condition *c = &out->condition;
-	struct mirror_status s;
 	char names[300] = "";
 	const char *ahead = NULL, *stale = NULL;
 	bool has_unheard = false;
-	if (!v->mirror)
-		return false;
-	mirror_status(v->mirror, &s);
-	for (uint32_t i = 0; i < s.copy_count; i++) {
-		ahead = s.copies[i].is_ahead ? out->copies[i].pool_name : ahead;
+	for (uint32_t i = 0; i < s->copy_count; i++) {
+		ahead = s->copies[i].is_ahead ? out->copies[i].pool_name : ahead;
 		stale = out->copies[i].is_stale ? out->copies[i].pool_name : stale;
-		has_unheard |= s.copies[i].role == VIEW_MEMBER && s.copies[i].session == MIRROR_NEVER;
+		has_unheard |= s->copies[i].role == VIEW_MEMBER && s->copies[i].session == MIRROR_NEVER;
 	}
-	if (ahead && has_unheard && s.view_was_restored) /* that one may have a later set with both */
+	if (ahead && has_unheard && s->view_was_restored) /* that one may have a later set with both */
 		stale = NULL;
 	bool any_missing = missing_copies(out, false, names, sizeof(names)) > 0;
 	if (ahead && stale) {
@@ -271,7 +250,7 @@ static bool rollback_describe(const struct mirrored *v, struct node_mirror_info 
 			 "bring back a replica that is up to date, or salvage the older data as 'oxbow "
 			 "volume why %s' shows",
 			 v->name);
-	} else if (s.view_was_restored && s.doing == MIRROR_WAIT && s.awaited) {
+	} else if (s->view_was_restored && s->doing == MIRROR_WAIT && s->awaited) {
 		out->waits_for = "confirmation";
 		snprintf(c->message, sizeof(c->message),
 			 "is unavailable: the metastore was rolled back, so every in-sync replica has to "
@@ -286,16 +265,13 @@ static bool rollback_describe(const struct mirrored *v, struct node_mirror_info 
 	return true;
 }
 
-static bool reachable_members_lost_power(const struct mirrored *v)
+static bool reachable_members_lost_power(const struct mirror_status *s)
 {
-	struct mirror_status s = {0};
 	uint32_t reachable = 0, lacking = 0;
-	if (v->mirror)
-		mirror_status(v->mirror, &s);
-	for (uint32_t i = 0; i < s.copy_count; i++) {
-		bool counts = s.copies[i].role == VIEW_MEMBER && s.copies[i].session == MIRROR_OPEN;
+	for (uint32_t i = 0; i < s->copy_count; i++) {
+		bool counts = s->copies[i].role == VIEW_MEMBER && s->copies[i].session == MIRROR_OPEN;
 		reachable += counts;
-		lacking += counts && s.copies[i].may_lack;
+		lacking += counts && s->copies[i].may_lack;
 	}
 	return lacking && lacking == reachable;
 }
@@ -333,18 +309,17 @@ static bool majority_is_missing(const struct mirror_status *s)
 }
 
 /* V23. Not while it also lacks what it would need without a minimum: lowering that would not help. */
-static bool minimum_describe(const struct mirrored *v, struct node_mirror_info *out)
+static bool minimum_describe(const struct mirrored *v, const struct mirror_status *s,
+			     struct node_mirror_info *out)
 {
-	struct mirror_status s = {0};
 	bool has_source = false;
-	if (v->mirror && v->policy.min_in_sync > 1)
-		mirror_status(v->mirror, &s);
-	for (const struct mirror_copy_status *c = s.copies; c < s.copies + s.copy_count; c++)
+	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++)
 		has_source |= c->role == VIEW_MEMBER && c->session == MIRROR_OPEN && !c->may_lack;
-	if (!s.lacks_minimum || !has_source || s.lacks_majority || s.view_was_restored)
+	if (v->policy.min_in_sync < 2 || !s->lacks_minimum || !has_source || s->lacks_majority ||
+	    s->view_was_restored)
 		return false;
 	out->serves = false;
-	if (!node_meta_is_usable(v->node) || metastore_is_slow(v, &s))
+	if (!node_meta_is_usable(v->node) || metastore_is_slow(v, s))
 		return false;
 	out->waits_for = "min-in-sync";
 	out->has_condition = true;
@@ -357,18 +332,16 @@ static bool minimum_describe(const struct mirrored *v, struct node_mirror_info *
 }
 
 /* V9: for whom. */
-static void waiting_describe(const struct node *n, const struct mirrored *v, struct node_mirror_info *out)
+static void waiting_describe(const struct node *n, const struct mirrored *v, const struct mirror_status *s,
+			     struct node_mirror_info *out)
 {
 	char names[400];
 	struct node_condition *c = &out->condition;
 	*c = (struct node_condition){.reason = "VolumeWaits", .since_wall_ns = v->waits_since_wall_ns};
 	out->has_condition = true;
 	struct meta_fault fault;
-	struct mirror_status s = {0};
-	if (v->mirror)
-		mirror_status(v->mirror, &s);
 	/* The heartbeat may get through while the engine's own calls are lost. */
-	if (node_meta_fault(n, &fault) || metastore_is_slow(v, &s)) {
+	if (node_meta_fault(n, &fault) || metastore_is_slow(v, s)) {
 		out->waits_for = "metastore";
 		snprintf(c->message, sizeof(c->message), "is unavailable: it needs the metastore: %.200s",
 			 meta_fault_is_specific(&fault) ? fault.message
@@ -376,17 +349,17 @@ static void waiting_describe(const struct node *n, const struct mirrored *v, str
 							: "unreachable");
 		snprintf(c->hint, sizeof(c->hint),
 			 "bring the metastore back, and the volume resumes; see 'oxbow cluster status'");
-	} else if (*start_waits_for(v, &s) && !s.serves) {
-		out->waits_for = start_waits_for(v, &s);
+	} else if (*start_waits_for(v, s) && !s->serves) {
+		out->waits_for = start_waits_for(v, s);
 		snprintf(c->message, sizeof(c->message), "is starting (%s)", out->doing);
-	} else if (members_are_empty(&s)) {
+	} else if (members_are_empty(s)) {
 		out->waits_for = "replica-data";
 		snprintf(c->message, sizeof(c->message),
 			 "is unavailable: its in-sync replicas are no longer in their pools");
 		snprintf(c->hint, sizeof(c->hint), "see 'oxbow volume why %s'", v->name);
-	} else if (rollback_describe(v, out)) {
+	} else if (rollback_describe(v, s, out)) {
 		return;
-	} else if (majority_is_missing(&s)) {
+	} else if (majority_is_missing(s)) {
 		out->waits_for = "majority";
 		const bool any_missing = missing_copies(out, false, names, sizeof(names)) > 0;
 		snprintf(c->message, sizeof(c->message),
@@ -394,7 +367,7 @@ static void waiting_describe(const struct node *n, const struct mirrored *v, str
 			 any_missing ? ": " : "", any_missing ? names : "");
 		snprintf(c->hint, sizeof(c->hint), "see 'oxbow volume why %s'", v->name);
 	} else if (missing_copies(out, false, names, sizeof(names))) {
-		out->waits_for = reachable_members_lost_power(v) ? "later-writes" : "";
+		out->waits_for = reachable_members_lost_power(s) ? "later-writes" : "";
 		snprintf(c->message, sizeof(c->message), "is unavailable: it waits for %s", names);
 		snprintf(c->hint, sizeof(c->hint),
 			 "bring the pool or its node back, and the volume resumes with all its data. If it "
@@ -476,21 +449,22 @@ static bool stalled_describe(const struct mirrored *v, struct node_mirror_info *
 
 /* ---- the whole ---------------------------------------------------------------------------------------------------------------- */
 
-static void info_here(struct node *n, const struct mirrored *v, struct node_mirror_info *out)
+static void info_here(struct node *n, const struct mirrored *v, const struct volume_status *status,
+		      struct node_mirror_info *out)
 {
 	out->failures = v->failures;
 	if (v->mirror)
-		info_from_engine(n, v, out);
+		info_from_engine(n, v, status, out);
 	if (v->has_condition) {
 		out->has_condition = true;
 		out->condition = v->condition;
 		if (v->has_no_replicas && strcmp(v->condition.reason, "MasterKeyMissing") == 0)
 			out->waits_for = "replica-data"; /* the key would not help */
-	} else if (minimum_describe(v, out) ||
+	} else if (minimum_describe(v, &status->engine, out) ||
 		   ((out->serves || node_meta_is_usable(n)) && stalled_describe(v, out))) {
 		return;
 	} else if (!v->mirror || !out->serves) {
-		waiting_describe(n, v, out);
+		waiting_describe(n, v, &status->engine, out);
 	} else if (mirrored_hosts_wait(v)) {
 		out->waits_for = "admission";
 		out->has_condition = true;
@@ -499,7 +473,7 @@ static void info_here(struct node *n, const struct mirrored *v, struct node_mirr
 			.message = "is unavailable to NVMe hosts that connect now: admitting them needs the "
 				   "metastore",
 			.hint = "bring the metastore back; see 'oxbow cluster status'"};
-	} else if (mirrored_loss_describe(v, &out->condition)) {
+	} else if (status->has_lost_blocks && mirrored_loss_describe(v, &out->condition)) {
 		out->has_condition = true;
 	} else {
 		degraded_describe(v, out);
@@ -508,11 +482,10 @@ static void info_here(struct node *n, const struct mirrored *v, struct node_mirr
 	}
 }
 
-static void usage_fill(const struct node *n, struct node_volume *out)
+static void usage_fill(const struct volume_status *status, struct node_volume *out)
 {
-	struct volume_info info;
-	const struct pool *pool = mirrored_member_here(n, &out->info.id);
-	out->mirror.knows_usage = pool && volume_get_any(pool, &out->info.id, &info) == 0;
+	const struct volume_info info = status->stored;
+	out->mirror.knows_usage = !uuid_is_nil(&status->pool_id);
 	if (!out->mirror.knows_usage)
 		return;
 	out->info.own_bytes = info.own_bytes;
@@ -523,14 +496,8 @@ static void usage_fill(const struct node *n, struct node_volume *out)
 	out->info.is_damaged = info.is_damaged && members == 1;
 }
 
-static bool count_layer(void *ctx, const struct replica_layer *layer)
-{
-	(void)layer;
-	++*(uint32_t *)ctx;
-	return true;
-}
-
-void mirrored_info_fill(struct node *n, const struct fact_volume *f, struct node_volume *out)
+static void describe(struct node *n, const struct fact_volume *f, const struct volume_status *status,
+		     struct node_volume *out)
 {
 	struct node_mirror_info *i = &out->mirror;
 	const struct fact_view *view = facts_view(&n->meta->facts, &f->id);
@@ -553,15 +520,38 @@ void mirrored_info_fill(struct node *n, const struct fact_volume *f, struct node
 	i->doing = i->waits_for = "";
 	i->is_here = uuid_equal(&f->home_id, &n->id);
 	if (i->is_here && v)
-		info_here(n, v, i);
+		info_here(n, v, status, i);
 	if (!i->copy_count && view)
 		info_from_view(n, view, i);
 	if (!i->is_here && view && node_is_alive(n, &f->home_id))
 		members_away_describe(n, view, i);
-	usage_fill(n, out);
-	i->knows_snapshots = v && v->mirror && mirror_snapshots_are_known(v->mirror);
-	if (i->knows_snapshots)
-		mirror_snapshot_walk(v->mirror, count_layer, &out->info.snapshot_count);
+	usage_fill(status, out);
+	i->knows_snapshots = status->knows_snapshots;
+	out->snapshots = status->snapshots;
+	out->info.snapshot_count = status->knows_snapshots ? status->snapshots.count : 0;
+	out->waited_ns = engines_waited_ns(n->options.engines, &f->id);
+}
+
+void mirrored_info_fill(struct node *n, const struct fact_volume *f, struct node_volume *out)
+{
+	struct volume_status status = {.id = f->id};
+	const struct mirrored *v = mirrored_find(n, &f->id);
+	const struct pool *pool = mirrored_member_here(n, &f->id);
+	if (pool)
+		volume_status_from_pool(&status, pool, true);
+	if (v && v->mirror)
+		volume_status_from_engine(&status, v->mirror, &n->pools->ways[rt_index(v->rt)]);
+	describe(n, f, &status, out);
+}
+
+void mirrored_describe(struct node *n, const struct fact_volume *f, const struct volume_status *status,
+		       struct node_volume *out)
+{
+	const struct mirrored *v = mirrored_find(n, &f->id);
+	if (status->mirror == (v ? v->mirror : NULL))
+		describe(n, f, status, out);
+	else /* an engine has started or stopped since */
+		mirrored_info_fill(n, f, out);
 }
 
 int mirrored_get(struct node *n, const struct uuid *id, struct node_volume *out, struct node_why *why)

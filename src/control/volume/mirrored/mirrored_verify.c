@@ -72,9 +72,11 @@ bool mirrored_loss_record(struct mirrored *v)
 	struct node_why why;
 	const struct document *d = document_find_id(&v->node->meta->facts, DOCUMENT_SCRUB, &v->id);
 	const bool is_stored = d && js_true(js_get(d->value, "has_lost_blocks"));
-	if (mirror_lost_blocks(v->mirror) == LOST_BLOCKS_UNKNOWN &&
-	    (is_stored || (d && document_u64(d->value, "unreadable_bytes"))))
-		mirror_lost_blocks_note(v->mirror);
+	if (is_stored || (d && document_u64(d->value, "unreadable_bytes"))) {
+		RT_CLAIM(v->rt); /* a scrub may end in between */
+		if (mirror_lost_blocks(v->mirror) == LOST_BLOCKS_UNKNOWN)
+			mirror_lost_blocks_note(v->mirror);
+	}
 	if (is_stored == (mirror_lost_blocks(v->mirror) == LOST_BLOCKS_FOUND) ||
 	    !node_meta_is_usable(v->node))
 		return false;

@@ -600,7 +600,8 @@ static bool step(struct mirrored *v)
 		(void)!let_go(v, &f->leaving_id); /* it did not, and is fenced */
 	else if (strcmp(v->name, f->name) != 0)
 		step_rename(v, f);
-	else if (!has_size(v, f) && v->users == 0) /* else who changed it is about to say so */
+	else if (s.serves && s.size_bytes != f->size_bytes &&
+		 v->users == 0) /* else who changed it is about to say so */
 		step_size(v);
 	else if (!mirrored_incomplete_is_recorded(v, f))
 		step_incomplete(v);
@@ -624,6 +625,7 @@ static uint64_t look_next_ns(const struct mirrored *v, uint64_t now_ns)
 	const struct fact_volume *f = facts_volume(&v->node->meta->facts, &v->id);
 	if (!is_at_rest(v))
 		return v->retry_ns > now_ns ? v->retry_ns : now_ns + LOOK_NS;
+	RT_CLAIM(v->rt); /* one for the calls below */
 	bool is_done = uuid_is_nil(&f->leaving_id) && has_limits(v, f) && has_size(v, f) &&
 		       v->are_notes_kept && mirrored_incomplete_is_recorded(v, f) &&
 		       mirrored_key_is_recorded(v, f);
