@@ -80,7 +80,7 @@ PRIVATE_HEADERS = {
 # room -> the only headers of it that other rooms may include.
 OFFERED_HEADERS = {
     "control/pool": ("pools.h",),
-    "control/volume/common": ("volume_ops.h",),
+    "control/volume/common": ("volume_ops.h", "volume_status.h"),
     "control/volume/local": ("local.h",),
     "control/volume/mirrored": ("mirrored.h",),
     "control/volume": ("volume.h", "volume_io.h", "master_keys.h", "target_secrets.h"),
