@@ -122,15 +122,26 @@ static bool connection_fits(struct rt *rt)
 	return false;
 }
 
+/* NBD has no keep-alive of its own, so a client that gave up during an outage would keep its volume in use for ever. An idle connection survives
+ * an outage for 15 minutes, about as long as a busy one. */
+static void tcp_options_set(int fd)
+{
+	const int on = 1, interval_s = 60, probes = 15;
+	setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
+	setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &interval_s, sizeof(interval_s));
+	setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &interval_s, sizeof(interval_s));
+	setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &probes, sizeof(probes));
+	setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof(on));
+}
+
 static struct rt_conn *conn_new(struct rt *rt, int fd)
 {
 	struct host_conn *c = mem_alloc(sizeof(*c));
 	*c = (struct host_conn){.conn = {.rt = rt}, .fd = fd, .is_unix = socket_is_unix(fd)};
-	int on = 1;
 	if (c->is_unix)
 		send_buffer_widen(fd);
 	else
-		setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
+		tcp_options_set(fd);
 	peer_describe(fd, c->peer);
 	local_describe(fd, c->local);
 	host_control(rt)->open_objects++;
