@@ -200,6 +200,12 @@ bool mirror_witnesses_allow(struct mirror *m, uint32_t leaving)
 			mirror_rollback_witness(asked[i], &answers[i].state);
 	}
 	free(answers);
+	/* The search leaves out offline replicas, so their first open gets as long to answer. */
+	for (uint32_t i = 0; any_has_forgotten && i < m->view.replica_count; i++) {
+		const struct copy *c = m->copies[i];
+		is_allowed &= c->session != MIRROR_NEVER || c->last_err ||
+			      rt_now_ns(m->rt) >= c->silent_since_ns + ANSWER_NS;
+	}
 	bool has_searched = m->witnesses.searched_ns && is_recent(m, m->witnesses.searched_ns);
 	if (is_allowed && any_has_forgotten && !has_searched && !mirror_over(m)) {
 		is_allowed = unlisted_search(m);
