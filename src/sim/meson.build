@@ -76,6 +76,9 @@ test('replica_local',
 test('mirror_range',
   executable('mirror_range_test', '../data/mirror/mirror_range_test.c', dependencies: [mirror_dep, sim_dep, test_dep]),
   suite: 'unit')
+test('mirror_window',
+  executable('mirror_window_test', '../data/mirror/mirror_window_test.c', dependencies: [mirror_dep, sim_dep, test_dep]),
+  suite: 'unit')
 # A volume on several copies, each of which does as a test says.
 test('mirror',
   executable('mirror_test', '../data/mirror/mirror_test.c',

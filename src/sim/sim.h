@@ -209,7 +209,11 @@ void sim_net_heal(struct sim *sim, struct sim_node *from, struct sim_node *to);
 void sim_net_heal_all(struct sim *sim);
 /* Of what is sent to this node, no segment passes that is longer (0: all do), and so many in a hundred are lost and sent again. */
 void sim_net_degrade(struct sim_node *to, size_t segment_bytes_max, uint32_t loss_percent);
-/* What this node sends passes even to a node that is degraded. */
+/* All its connections to other machines share so many bytes a second in each direction; 0: no limit. */
+void sim_net_throttle(struct sim_node *node, uint64_t bytes_per_s);
+/* A firewall drops what other machines send to its listening ports. Its own connections work. */
+void sim_net_firewall(struct sim_node *node, bool is_closed);
+/* What this node sends passes even to a node that is degraded, and its connections are not throttled. */
 void sim_net_spare(struct sim_node *from);
 /* "10.0.0.1" */
 const char *sim_node_address(const struct sim_node *node);

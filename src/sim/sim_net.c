@@ -22,6 +22,7 @@ struct segment {
 	enum segment_kind kind;
 	uint64_t when_ns;
 	uint32_t tries;
+	bool has_link; /* it has its place on the throttled links */
 	size_t len_bytes;
 	uint8_t data[];
 };
@@ -113,6 +114,16 @@ void sim_net_degrade(struct sim_node *to, size_t segment_bytes_max, uint32_t los
 {
 	to->segment_bytes_max = segment_bytes_max;
 	to->loss_percent = loss_percent;
+}
+
+void sim_net_throttle(struct sim_node *node, uint64_t bytes_per_s)
+{
+	node->link_bytes_per_s = bytes_per_s;
+}
+
+void sim_net_firewall(struct sim_node *node, bool is_closed)
+{
+	node->is_firewalled = is_closed;
 }
 
 void sim_net_spare(struct sim_node *from)
@@ -278,6 +289,16 @@ static void deliver(struct end *from, struct segment *s)
 	}
 }
 
+/* When a segment that is sent now has passed one direction of a machine's link. */
+static uint64_t link_pass_ns(const struct sim_node *node, uint64_t *busy_until_ns, size_t len_bytes)
+{
+	if (!node->link_bytes_per_s)
+		return 0;
+	*busy_until_ns =
+		u64_max(*busy_until_ns, node->sim->now_ns) + len_bytes * NS_PER_S / node->link_bytes_per_s;
+	return *busy_until_ns;
+}
+
 /* Deliver what is due. One pump a direction is armed while anything is on the way. */
 static void pump(void *arg)
 {
@@ -287,12 +308,27 @@ static void pump(void *arg)
 	e->pump_armed = false;
 	while (!list_empty(&e->sending)) {
 		struct segment *s = list_first(&e->sending, struct segment, link);
+		struct sim_node *from = e->node, *to = peer_of(e)->node;
+		/* One segment of each connection at a time, so that they share a link as in TCP. */
+		if (!s->has_link && from != to && !from->is_spared && !to->is_spared) {
+			s->when_ns =
+				u64_max(s->when_ns, link_pass_ns(from, &from->sends_until_ns, s->len_bytes));
+			s->when_ns =
+				u64_max(s->when_ns, link_pass_ns(to, &to->receives_until_ns, s->len_bytes));
+			s->has_link = true;
+		}
 		if (s->when_ns > sim->now_ns) {
 			pump_arm(e, s->when_ns);
 			break;
 		}
-		const struct sim_node *to = peer_of(e)->node;
-		if ((!way_is_open(sim, e->node, to) ||
+		bool is_filtered = to->is_firewalled && from != to && e == &wire->ends[0];
+		/* TCP gives up. The server, which hears nothing of that, finds out by a keep-alive once it can. */
+		if (is_filtered && peer_of(e)->open && s->tries + 1 == GIVE_UP_TRIES) {
+			end_reset(e);
+			s->kind = SEGMENT_RESET;
+			s->tries = 0;
+		}
+		if ((is_filtered || !way_is_open(sim, e->node, to) ||
 		     (!e->node->is_spared && is_dropped(to, s->len_bytes))) &&
 		    ++s->tries < GIVE_UP_TRIES) {
 			pump_arm(e, sim->now_ns + sim->net_faults.retransmit_ns + 1);
@@ -601,7 +637,8 @@ int net_op_connect(struct rt *rt, const char *address, uint64_t deadline_ns, str
 	for (;;) {
 		fiber_sleep(2 *
 			    sim_between(sim, sim->net_faults.latency_min_ns, sim->net_faults.latency_max_ns));
-		bool open = way_is_open(sim, from, to) && way_is_open(sim, to, from);
+		bool open = way_is_open(sim, from, to) && way_is_open(sim, to, from) &&
+			    (!to->is_firewalled || from == to);
 		struct port *port = open ? port_find(to, &t, from) : NULL;
 		if (node_clock_ns(from) >= deadline_ns)
 			return OXE_TIMEOUT;

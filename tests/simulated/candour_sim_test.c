@@ -71,6 +71,7 @@ static void writer_main(void *arg)
 	struct engine *e;
 	_Alignas(RT_IO_ALIGN) uint8_t block[BLOCK_BYTES] = {1};
 	CHECK_OK(engine_open(m->engines, "v", &e));
+	CHECK_OK(engine_admit(e, &(struct engine_client){.is_near = true}));
 	for (uint64_t at = 0; !writer.stops && !writer.err; at += CLUSTER_BYTES) {
 		writer.err = engine_write(e, block, at, sizeof(block), VOL_FUA);
 		fiber_sleep(writer.pause_ns);

@@ -11,6 +11,7 @@
 #include "control/cluster/cluster.h"
 
 #include "control/context/node_impl.h"
+#include "control/peer/reach.h"
 #include "control/volume/mirrored/mirrored.h"
 
 #define RETRY_NS     (200 * NS_PER_MS)
@@ -176,6 +177,7 @@ void node_alive_start(struct node *n)
 {
 	group_add(&n->keepers, 1);
 	fiber_spawn(n->options.rt, "alive", alive_main, n);
+	reach_start(n, mirrored_blame_review);
 }
 
 bool node_late_renewal_wait(struct node *n)

@@ -19,6 +19,7 @@ struct node {
 	struct node_meta *meta;		 /* record/record.h */
 	struct node_pools *pools;	 /* pool/pools.h */
 	struct node_peers *peers;	 /* peer/node_elsewhere.c */
+	struct node_reach *reach;	 /* peer/reach.c */
 	struct node_mirrors *mirrors;	 /* volume/mirrored/mirrored.h */
 	struct node_keys *keys;		 /* volume/master_keys.c */
 	struct node_access *access;	 /* access/access.h */

@@ -61,11 +61,15 @@ enum contact health_contact(const struct contact_facts *f)
 	/* Without the metastore, heartbeats are old news, and a node that reaches nobody may be the one that is cut off. */
 	if (!f->metastore_reachable)
 		return f->failed && f->any_other_responded ? CONTACT_UNREACHABLE : CONTACT_UNKNOWN;
-	return f->failed || !f->has_heartbeat ? CONTACT_UNREACHABLE : CONTACT_HEARTBEAT;
+	return (f->failed && !f->asker_is_cut_off) || !f->has_heartbeat ? CONTACT_UNREACHABLE
+									: CONTACT_HEARTBEAT;
 }
 
 struct health_summary health_of_node(const struct node_health_facts *f)
 {
+	if (f->is_cut_off)
+		return (struct health_summary){HEALTH_UNAVAILABLE,
+					       "it runs, but is cut off from the storage network"};
 	if (f->contact == CONTACT_UNREACHABLE)
 		return (struct health_summary){HEALTH_UNAVAILABLE, "it is unreachable"};
 	if (f->contact == CONTACT_UNKNOWN)

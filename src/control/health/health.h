@@ -47,6 +47,7 @@ struct contact_facts {
 	bool failed;		  /* it was asked, and did not respond */
 	bool has_heartbeat;	  /* in the metastore, as last read */
 	bool metastore_reachable; /* from the node that asks */
+	bool asker_is_cut_off; /* from the storage network, so a failure says nothing about the other node */
 	bool any_other_responded; /* so the node that asks is not cut off */
 };
 
@@ -68,6 +69,7 @@ struct node_health_facts {
 	bool lacks_metastore, is_not_ready; /* as it says itself */
 	bool has_unhealthy_pool;
 	bool refuses_connections; /* it has reached a limit on them */
+	bool is_cut_off;	  /* from the storage network, as several nodes report */
 	bool lacks_address;	  /* it is registered under 0.0.0.0 or [::] */
 };
 struct health_summary health_of_node(const struct node_health_facts *f);
@@ -110,7 +112,9 @@ struct replica_health_facts {
 	enum replica_set_role role;
 	enum replica_link link;
 	enum contact contact;
-	bool in_maintenance; /* its node is */
+	bool in_maintenance;	   /* its node is */
+	bool is_cut_off;	   /* its node is, from the storage network */
+	bool is_reached_by_others; /* its node is, but not by the primary */
 	bool pool_is_open, pool_is_full, disk_is_failing;
 	bool has_trouble;     /* it is slow, hung or flapping, as `error` says */
 	bool blocks_requests; /* and requests have waited too long for it */
@@ -156,6 +160,7 @@ struct volume_health_facts {
 	bool is_replicated, is_creating, is_deleting;
 	bool keeps_restarting; /* the primary's daemon */
 	bool has_heartbeat;    /* the primary; so although it is unreachable from here, it may be serving */
+	bool is_cut_off;       /* the primary, from the storage network */
 	bool serves, is_damaged, replicas_differ;
 	bool has_unreadable_blocks; /* as a scrub, a read or a rebuild found */
 	bool has_nothing_to_accept; /* no disk holds data for those that the last scrub found */

@@ -22,6 +22,10 @@ const char *health_replica_reason(const struct replica_health_facts *r, enum rep
 	case REPLICA_OFFLINE:
 		break;
 	}
+	if (r->is_cut_off)
+		return "node cut off from the storage network";
+	if (r->is_reached_by_others && r->pool_is_open && r->link == LINK_LOST)
+		return "unreachable from the primary; other nodes reach it";
 	if (r->contact == CONTACT_UNREACHABLE)
 		return r->in_maintenance ? "node in maintenance" : "node unreachable";
 	if (!r->pool_is_open)
@@ -492,6 +496,17 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 	}
 	if (h->cause == WHY_NONE || h->cause == WHY_TOO_FEW_REPLICAS || h->cause == WHY_REPLICA_STALLED)
 		explain_trouble(f, h, out);
+	/* Its replicas are well, so no advice may remove or salvage one. */
+	if (f->is_cut_off && (h->cause == WHY_PRIMARY_UNREACHABLE || h->cause == WHY_TOO_FEW_REPLICAS ||
+			      h->cause == WHY_REPLICA_STALLED || h->cause == WHY_REPLICAS_OFFLINE ||
+			      (h->cause == WHY_NONE && f->is_replicated))) {
+		size_t used = strlen(out->message);
+		snprintf(out->message + used, sizeof(out->message) - used,
+			 "; %s runs, but is cut off from the storage network", f->primary);
+		PUT(out->advice, "Check the link and the firewall of %s. To see its address", f->primary);
+		PUT(out->command, "oxbow node list");
+		out->needs_attention = true;
+	}
 	/* Every repair is a change in the metastore, so no other command would work. */
 	if (next == NEXT_NEEDS_METASTORE && out->needs_attention) {
 		PUT(out->advice,

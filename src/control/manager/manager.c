@@ -107,6 +107,7 @@ struct manager *manager_new(const struct manager_options *o)
 	struct manager *m = mem_zalloc(sizeof(*m));
 	m->node = o->node;
 	m->options = (struct picture_options){
+		.reach = reach_reports(o->node),
 		.fail_over_ns = node_silence_ns(o->node),
 		.replace_ns = o->replace_ns ? o->replace_ns : REPLACE_NS,
 		.overcommit_percent = o->overcommit_percent ? o->overcommit_percent : OVERCOMMIT,

@@ -223,6 +223,8 @@ static struct managed_copy *copy_add(const struct picture *p, struct manager_fac
 	c->keeps_restarting = facts_keeps_restarting(p->facts, &c->node_id);
 	c->may_serve = node && node->lives && !c->keeps_restarting && node->duty == DUTY_SERVES &&
 		       (!node->homes_max || node->homes < node->homes_max);
+	if (p->options->reach && reach_verdict(p->options->reach, &c->node_id))
+		c->may_serve = false;
 	c->in_maintenance = node && node->duty == DUTY_MAINTENANCE;
 	c->homes = node ? node->homes : 0;
 	return c;

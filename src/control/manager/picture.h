@@ -11,12 +11,14 @@
 #include "control/manager/manager_plan.h"
 #include "control/manager/manager_probe.h"
 #include "control/manager/placement.h"
+#include "control/peer/reach.h"
 
 struct picture_options {
 	uint64_t fail_over_ns, replace_ns;
 	struct probes *probes; /* NULL: heartbeats alone decide */
 	uint64_t probes_count_from_ns;
-	uint32_t starts_max; /* as in struct manager_facts */
+	const struct reach_reports *reach; /* NULL: no node is cut off */
+	uint32_t starts_max;		   /* as in struct manager_facts */
 	uint32_t overcommit_percent,
 		fills_max; /* fills: volumes in the cluster that have a copy on its way */
 };

@@ -3,6 +3,7 @@
 
 #include "base/log.h"
 #include "control/context/node_impl.h"
+#include "control/peer/reach.h"
 #include "control/volume/master_keys.h"
 
 #include <stdio.h>
@@ -13,6 +14,7 @@ struct node *node_new(const struct node_options *options)
 	node_meta_init(n);
 	pools_init(n);
 	peers_init(n);
+	reach_init(n);
 	mirrored_init(n);
 	master_keys_init(n);
 	access_init(n);
@@ -26,6 +28,7 @@ void node_free(struct node *n)
 	access_free(n);
 	master_keys_free(n);
 	mirrored_fini(n);
+	reach_free(n);
 	peers_free(n);
 	pools_free(n);
 	node_meta_free(n);

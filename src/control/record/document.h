@@ -24,6 +24,7 @@
 	X(REVERT, "revert/")                                                                                 \
 	X(SCHEDULE, "schedule/")                                                                             \
 	X(SCHEDULE_RUN, "schedule-run/")                                                                     \
+	X(REACH, "reach/")                                                                                   \
 	X(LABELS, "labels/")                                                                                 \
 	X(KEY_ROTATION, "key-rotation/")                                                                     \
 	X(SCRUB, "scrub/")                                                                                   \

@@ -107,10 +107,10 @@ const char *fact_state_name(enum fact_state state)
 }
 
 static const char *const deed_names[DEED_KINDS] = {
-	"home-asked",	"home-silent",	   "home-restarting",  "home-cut-off",
-	"home-drained", "home-downgraded", "home-maintenance", "home-lacks-key",
-	"copy-missing", "copy-moved",	   "copy-local",       "copy-surplus",
-	"copy-asked",	"copy-added",	   "copy-removed",     "copy-full"};
+	"home-asked",	"home-silent",	   "home-restarting",  "home-cut-off",	 "home-no-network",
+	"home-drained", "home-downgraded", "home-maintenance", "home-lacks-key", "copy-missing",
+	"copy-moved",	"copy-local",	   "copy-surplus",     "copy-asked",	 "copy-added",
+	"copy-removed", "copy-full"};
 
 static struct js *deed_value(const struct fact_deed *d)
 {

@@ -109,6 +109,7 @@ void engines_writers_walk(const struct engines *set, const struct uuid *volume_i
 
 struct engine_client {
 	struct uuid token;
+	bool is_near;		    /* it runs on this machine */
 	bool accepts_read_only;	    /* instead of OXE_BUSY */
 	void (*revoked)(void *ctx); /* optional; must not suspend or close the handle */
 	void *ctx;
@@ -119,6 +120,8 @@ OX_CHECKED int engine_admit(struct engine *e, const struct engine_client *client
 /* Instead of engine_admit: every request fails with OXE_REVOKED. */
 void engine_refuse(struct engine *e);
 bool engine_is_read_only(const struct engine *e);
+/* Is a client on this machine admitted to the volume? */
+bool engines_has_near_client(const struct engines *set, const struct uuid *volume_id);
 
 /* ---- what can be served ------------------------------------------------------------------------------------------------- */
 

@@ -102,6 +102,15 @@ bool engine_is_read_only(const struct engine *e)
 	return e->read_only;
 }
 
+bool engines_has_near_client(const struct engines *set, const struct uuid *volume_id)
+{
+	const struct engine *e;
+	list_for_each (e, &set->open, link)
+		if (e->client.is_near && is_admitted_to(e, volume_id))
+			return true;
+	return false;
+}
+
 int engines_lease_drain(struct engines *set, const struct uuid *volume_id, uint64_t deadline_ns)
 {
 	while (has_refused_writes(set, volume_id))

@@ -76,6 +76,8 @@ uint64_t mirror_join_backoff_ns(struct mirror *m, uint32_t tries, bool refused)
  * not for ever, for it may be this one that never answers. */
 static uint64_t silent_since_ns(const struct copy *c)
 {
+	if (mirror_copy_is_spared(c))
+		return rt_now_ns(c->m->rt);
 	if (c->stall.until_ns)
 		return 0; /* it has had its grace */
 	const uint64_t *heard_ns = c->is_awaited && c->calls ? c->calls->real->peer_heard_ns : NULL;
@@ -201,7 +203,8 @@ static void dormancy_note(struct mirror *m, bool is_dormant)
 	m->is_dormant = is_dormant;
 	if (is_dormant && !list_linked(&m->turns[MIRROR_QUEUE_CHANGES].link))
 		LOG_INFO("engine.dormant",
-			 "the volume is idle, so a replica that was shut down stays in sync",
+			 "the volume is idle, so a replica that was shut down, or that other nodes reach, "
+			 "stays in sync",
 			 F_UUID("volume", &m->options.volume_id), F_U64("epoch", m->view.epoch));
 	if (m->options.changed)
 		m->options.changed(m->options.ctx, &m->options.volume_id);
@@ -299,6 +302,7 @@ static void life_fiber(void *arg)
 		others_tell(m, &facts);
 		struct mirror_step step = mirror_plan(&facts);
 		m->has_new_stall = false;
+		step.is_dormant |= mirror_spares_while_idle(m, step.awaited);
 		step_queue(m, &facts, &step);
 		step.until_ns = u64_min(step.until_ns, review_ns);
 		doing_note(m, &step);
@@ -526,6 +530,7 @@ void mirror_status(const struct mirror *m, struct mirror_status *out)
 				      .swap_in_doubt = m->swap_in_doubt,
 				      .doing = m->doing,
 				      .awaited = m->awaited,
+				      .suspects = m->suspects,
 				      .cut_off_from = m->cut_off_from,
 				      .cut_off_ns = m->cut_off_from ? mirror_stall_waited_ns(m) : 0,
 				      .metastore_wait_ns =

@@ -89,6 +89,7 @@ struct mirror_options { /* 0 means the default in brackets */
 	/* Did a scrub by an earlier engine leave differences between the replicas? Does not suspend. [no] */
 	bool (*is_known_to_differ)(void *ctx, const struct uuid *volume_id);
 	struct mirror_queue *queues; /* [no limits] MIRROR_QUEUES of them */
+	struct list *windows;	     /* [its own] those of the reactor's engines (mirror_window.h) */
 	/* For replicas that a restored store of views does not name (V14): all pools, to be free()d; and whether a keepsake is of this volume, and not of
 	 * an earlier one with its id. Both or neither; they may suspend. [none is looked for] */
 	size_t (*pools_list)(void *ctx, struct uuid **out);
@@ -124,6 +125,14 @@ OX_CHECKED int mirror_new(struct rt *rt, const struct mirror_options *options, s
 OX_CHECKED int mirror_wait(struct mirror *m, uint64_t deadline_ns);
 /* Somebody waits for it to serve without calling mirror_wait: a dormant engine goes on. Does not suspend. */
 void mirror_wake(struct mirror *m);
+/* In-sync replicas whose silence may be this node's fault. They stay in the set while the volume is idle, and until a request has waited for wait_ns. */
+struct mirror_spared {
+	uint64_t wait_ns;
+	size_t count;
+	struct uuid pool_ids[VIEW_REPLICAS_MAX];
+};
+/* In place of those of the last call. Does not suspend. */
+void mirror_spare(struct mirror *m, const struct mirror_spared *spared);
 /* A request that is about to arrive has waited elsewhere since then. That counts towards its 10 s (Progress). Does not suspend. */
 void mirror_client_waited(struct mirror *m, uint64_t since_ns);
 /* For an engine that another is to follow: requests that still come wait, those inside end, and then no region has an intent any more, so
@@ -230,6 +239,7 @@ struct mirror_copy_status {
 	 * blocked_ns, beyond that limit; or else it is slow, and took that long for a write or flush that another replica did in fastest_ns. */
 	enum mirror_trouble trouble;
 	uint64_t rejoin_in_ns, blocked_ns, took_ns, fastest_ns;
+	bool is_saturated;    /* requests queue for its link or disk, which completes them steadily */
 	uint64_t call_age_ns; /* of its oldest call in flight, or of a slower one that has just ended */
 	struct uuid pool_id;
 	enum view_role role;
@@ -259,7 +269,7 @@ struct mirror_copy_status {
 struct mirror_status {
 	bool serves, was_fenced; /* serves: requests are let in */
 	bool waits; /* they are not; or they are, and members are away that it cannot go on without (V9) */
-	/* Nobody uses it, so it keeps an unreachable replica in the set: its node was shut down, or other volumes have their turn. It serves as soon as
+	/* Nobody uses it, so it keeps an unreachable replica in the set: it is spared, its node was shut down, or other volumes have their turn. It serves as soon as
 	 * it is asked to. */
 	bool is_dormant;
 	bool has_served;
@@ -271,6 +281,8 @@ struct mirror_status {
 	/* A request has waited for cut_off_ns, and no in-sync replica works from here. These remote ones, by bit, may work on their own nodes. */
 	uint32_t cut_off_from;
 	uint64_t cut_off_ns;
+	uint32_t
+		suspects; /* remote in-sync replicas, by bit, that are silent or late and may soon be removed */
 	uint64_t metastore_wait_ns; /* for how long it has tried in vain to read or change the view */
 	uint64_t waited_ns;	    /* by the oldest request, or a client that cannot connect */
 	uint64_t epoch, size_bytes;

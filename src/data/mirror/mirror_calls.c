@@ -3,8 +3,9 @@
 
 #include <stdio.h>
 
-#define BUFFERS_BYTES (32 * MiB) /* kept for reuse; more is allocated for the one call */
-#define CLOSE_NS      (500 * NS_PER_MS)
+#define BUFFERS_BYTES	(32 * MiB) /* kept for reuse; more is allocated for the one call */
+#define PIECE_MAX_BYTES (8 * MiB)
+#define CLOSE_NS	(500 * NS_PER_MS)
 
 enum verb {
 	VERB_OPEN,
@@ -63,6 +64,7 @@ struct args {
 struct call {
 	struct list link;
 	uint64_t begin_ns;
+	struct window_call window;
 	struct fiber *caller;
 	struct detached *detached; /* NULL: it is not, or it was aborted */
 };
@@ -170,6 +172,7 @@ static int verb_run(struct replica *r, const struct args *a)
 static void calls_free(struct calls *calls)
 {
 	assert(list_empty(&calls->in_flight) && !calls->orphans);
+	window_user_fini(&calls->window);
 	if (calls->real)
 		calls->real->ops->close(calls->real);
 	if (calls->buffers)
@@ -279,17 +282,37 @@ static uint64_t recent_slowest_ns(const struct calls *calls)
 	return rt_now_ns(calls->rt) < calls->slowest_ended_ns + NS_PER_S ? calls->slowest_ns : 0;
 }
 
+static uint64_t cost_bytes(const struct args *a)
+{
+	bool is_transfer = a->verb == VERB_READ || a->verb == VERB_WRITE || a->verb == VERB_LAYER_READ ||
+			   a->verb == VERB_FILL;
+	return is_transfer || a->verb == VERB_ZERO || a->verb == VERB_TRIM
+		       ? u64_max(a->data_bytes, WINDOW_COST_MIN_BYTES)
+		       : 0;
+}
+
 /* Whether a replica is local is known only once it was opened, so every open is detached. */
 static int call_run(struct replica *r, const struct args *a)
 {
 	struct calls *calls = calls_of(r);
 	if (calls->is_aborted && a->verb != VERB_OPEN)
 		return OXE_CLOSED;
-	struct call call = {.begin_ns = rt_now_ns(calls->rt), .caller = fiber_current()};
+	struct call call = {.begin_ns = rt_now_ns(calls->rt),
+			    .window = {.user = &calls->window,
+				       .cost_bytes = cost_bytes(a),
+				       .is_background = a->verb == VERB_FILL || a->verb == VERB_PING},
+			    .caller = fiber_current()};
 	bool may_abort = a->verb == VERB_PING || calls->begins(calls->ctx);
 	bool detaches = may_abort && (r->is_local || a->verb == VERB_OPEN);
 	list_add_tail(&calls->in_flight, &call.link);
-	int err = detaches ? call_detached(calls, &call, a) : verb_run(calls->real, a);
+	int err = OXE_CLOSED;
+	uint64_t aborts = calls->aborts, opens = calls->opens;
+	if (window_enter(&call.window)) {
+		/* V7: a call that has queued must not run in a later session. */
+		if (aborts == calls->aborts && opens == calls->opens)
+			err = detaches ? call_detached(calls, &call, a) : verb_run(calls->real, a);
+		window_leave(&call.window, !err);
+	}
 	list_del(&call.link);
 	uint64_t now_ns = rt_now_ns(calls->rt);
 	if (a->verb != VERB_PING)
@@ -303,12 +326,41 @@ static int call_run(struct replica *r, const struct args *a)
 
 #define CALL(r, ...) call_run(r, &(const struct args){.verb = __VA_ARGS__})
 
+/* A read or write that is larger than the window goes in pieces, so that a slow pool is seen to make progress. */
+static int transfer_run(struct replica *r, struct args a)
+{
+	struct calls *calls = calls_of(r);
+	const uint64_t end_bytes = a.offset_bytes + a.len_bytes, opens = calls->opens;
+	for (;;) {
+		uint64_t piece_bytes =
+			u64_min(u64_align_down(window_limit_bytes(&calls->window), MiB), PIECE_MAX_BYTES);
+		uint64_t cut_bytes = u64_min(a.offset_bytes + piece_bytes, end_bytes);
+		a.data_bytes = a.len_bytes = cut_bytes - a.offset_bytes;
+		int err = call_run(r, &a);
+		if (likely(err || cut_bytes == end_bytes))
+			return err;
+		if (opens != calls->opens)
+			return OXE_INDOUBT;
+		a.offset_bytes = cut_bytes;
+		a.in = a.in ? (const uint8_t *)a.in + a.len_bytes : NULL;
+		a.out = a.out ? (uint8_t *)a.out + a.len_bytes : NULL;
+	}
+}
+
+#define TRANSFER(r, ...) transfer_run(r, (struct args){.verb = __VA_ARGS__})
+
 uint64_t mirror_calls_age_ns(const struct calls *calls)
 {
 	if (list_empty(&calls->in_flight))
 		return 0;
-	uint64_t begin_ns = list_first(&calls->in_flight, struct call, link)->begin_ns;
-	return u64_max(rt_now_ns(calls->rt) - begin_ns, 1);
+	const struct call *call;
+	uint64_t now_ns = rt_now_ns(calls->rt), since_ns = now_ns;
+	list_for_each (call, &calls->in_flight, link) {
+		if (call->begin_ns >= since_ns)
+			break;
+		since_ns = u64_min(since_ns, window_call_since_ns(&call->window));
+	}
+	return u64_max(now_ns - since_ns, 1);
 }
 
 uint64_t mirror_calls_delay_ns(const struct calls *calls)
@@ -321,6 +373,7 @@ void mirror_calls_abort(struct calls *calls)
 	struct call *call;
 	calls->is_aborted = true;
 	calls->aborts++;
+	window_cancel(&calls->window);
 	list_for_each (call, &calls->in_flight, link) {
 		if (!call->detached || call->detached->is_done)
 			continue;
@@ -343,6 +396,8 @@ static int calls_open(struct replica *r, uint64_t epoch, const struct uuid *engi
 	*out = (struct replica_state){0};
 	if (calls->orphans)
 		return OXE_TIMEOUT;
+	calls->opens++;
+	window_cancel(&calls->window);
 	int err = CALL(r, VERB_OPEN, .epoch = epoch, .id = engine_id, .out = out, .data_bytes = sizeof(*out));
 	r->is_local = calls->real->is_local;
 	if (!err && aborts != calls->aborts)
@@ -378,15 +433,14 @@ static int calls_erase(struct replica *r)
 
 static int calls_read(struct replica *r, void *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
-	return CALL(r, VERB_READ, .out = data, .data_bytes = len_bytes, .offset_bytes = offset_bytes,
-		    .len_bytes = len_bytes);
+	return TRANSFER(r, VERB_READ, .out = data, .offset_bytes = offset_bytes, .len_bytes = len_bytes);
 }
 
 static int calls_write(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
 		       unsigned vol_flags)
 {
-	return CALL(r, VERB_WRITE, .in = data, .data_bytes = len_bytes, .offset_bytes = offset_bytes,
-		    .len_bytes = len_bytes, .flags = vol_flags);
+	return TRANSFER(r, VERB_WRITE, .in = data, .offset_bytes = offset_bytes, .len_bytes = len_bytes,
+			.flags = vol_flags);
 }
 
 static int calls_zero(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, unsigned vol_flags)
@@ -468,8 +522,8 @@ static int calls_layers(struct replica *r, struct replica_layer *layers, size_t 
 static int calls_layer_read(struct replica *r, const struct uuid *layer_id, void *data, uint64_t offset_bytes,
 			    uint64_t len_bytes)
 {
-	return CALL(r, VERB_LAYER_READ, .id = layer_id, .out = data, .data_bytes = len_bytes,
-		    .offset_bytes = offset_bytes, .len_bytes = len_bytes);
+	return TRANSFER(r, VERB_LAYER_READ, .id = layer_id, .out = data, .offset_bytes = offset_bytes,
+			.len_bytes = len_bytes);
 }
 
 static int calls_layer_extents(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
@@ -628,7 +682,8 @@ static void real_lost(void *ctx)
 	replica_tell_lost(&((struct calls *)ctx)->base);
 }
 
-struct calls *mirror_calls_new(struct rt *rt, struct replica *real, bool (*begins)(void *ctx), void *ctx)
+struct calls *mirror_calls_new(struct rt *rt, struct replica *real, struct list *windows,
+			       bool (*begins)(void *ctx), void *ctx)
 {
 	struct calls *calls = mem_alloc(sizeof(*calls));
 	*calls = (struct calls){.base = {.ops = &calls_ops,
@@ -640,6 +695,7 @@ struct calls *mirror_calls_new(struct rt *rt, struct replica *real, bool (*begin
 				.begins = begins,
 				.ctx = ctx};
 	list_init(&calls->in_flight);
+	window_user_init(&calls->window, windows, rt, &real->pool_id);
 	waitq_init(&calls->orphans_ended);
 	real->on_lost = real_lost;
 	real->on_lost_ctx = calls;

@@ -15,6 +15,7 @@
 #ifndef OXBOW_DATA_MIRROR_MIRROR_CALLS_H
 #define OXBOW_DATA_MIRROR_MIRROR_CALLS_H
 
+#include "data/mirror/mirror_window.h"
 #include "data/replica/replica.h"
 
 struct calls {
@@ -28,16 +29,18 @@ struct calls {
 	struct list in_flight;		       /* the oldest first; without aborted detached calls */
 	uint64_t answered_ns;		       /* when a call other than a ping last ended */
 	uint64_t slowest_ns, slowest_ended_ns; /* of the calls that ended lately */
-	uint64_t aborts;
+	struct window_user window;
+	uint64_t aborts, opens;
 	uint32_t orphans; /* aborted detached calls in flight */
 	struct waitq orphans_ended;
 	bool is_aborted, is_closed;
 	struct rt_bufpool *buffers; /* NULL until the first detached read or write */
 };
 
-/* Takes over `real`. None of these suspends. */
-struct calls *mirror_calls_new(struct rt *rt, struct replica *real, bool (*begins)(void *ctx), void *ctx);
-/* How long the oldest call has been in flight; 0: there is none. */
+/* Takes over `real`. `windows` is as in window_user_init. None of these suspends. */
+struct calls *mirror_calls_new(struct rt *rt, struct replica *real, struct list *windows,
+			       bool (*begins)(void *ctx), void *ctx);
+/* How long the oldest call has been in flight, without its time behind a backlog (mirror_window.h); 0: there is none. */
 uint64_t mirror_calls_age_ns(const struct calls *calls);
 /* That, or how long the slowest call took that ended in the last second, whichever is more. */
 uint64_t mirror_calls_delay_ns(const struct calls *calls);

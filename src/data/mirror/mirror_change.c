@@ -20,7 +20,11 @@ void mirror_retry_later(struct mirror *m)
 static void copy_left(struct mirror *m, struct copy *c, enum view_role role_before)
 {
 	LOG_WARN("copy.out", "replica marked failed", F_UUID("volume", &m->options.volume_id),
-		 F_UUID("pool", &c->pool_id), F_U64("epoch", m->view.epoch), F_ERR(c->last_err));
+		 F_UUID("pool", &c->pool_id), F_U64("epoch", m->view.epoch), F_ERR(c->last_err),
+		 F_STR("role", view_role_name(role_before)),
+		 F_STR("cause", c->failed		     ? "error"
+				: c->session == MIRROR_STALE ? "stale"
+							     : "timeout"));
 	if (role_before == VIEW_JOINING || c->failed)
 		mirror_copy_join_later(c, c->failed);
 	c->rebuild.holds_space = role_before == VIEW_JOINING && c->failed == OXE_NOSPC;

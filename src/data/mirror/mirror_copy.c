@@ -273,6 +273,18 @@ static void size_follow(struct mirror *m, uint64_t size_bytes)
 			mirror_settle_lacking(m, m->copies[i]);
 }
 
+/* Of all members; or of the remote ones, after so long that this node's own network may have been down. The others then get their grace anew. */
+static bool is_first_to_return(const struct copy *c)
+{
+	const struct mirror *m = c->m;
+	const uint32_t open = mirror_copies_members(m) & mirror_copies_open(m);
+	bool is_late = !c->replica->is_local && rt_now_ns(m->rt) >= c->silent_since_ns + m->options.grace_ns;
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		if ((open >> i & 1) && !(is_late && m->copies[i]->replica->is_local))
+			return false;
+	return true;
+}
+
 static void copy_opened(struct copy *c, const struct replica_state *state)
 {
 	struct mirror *m = c->m;
@@ -291,7 +303,7 @@ static void copy_opened(struct copy *c, const struct replica_state *state)
 		memset(c->kept, 0, sizeof(c->kept)); /* it may be another program, or made anew */
 	if (!c->kept[KEEPSAKE_NOTE] && m->has_served && view_role_is_in(mirror_copy_entry(c)->role))
 		mirror_progress_changed(m);
-	if (mirror_copy_entry(c)->role == VIEW_MEMBER && !(mirror_copies_members(m) & mirror_copies_open(m)))
+	if (mirror_copy_entry(c)->role == VIEW_MEMBER && is_first_to_return(c))
 		m->answered_since_ns = rt_now_ns(m->rt);
 	c->session = MIRROR_OPEN;
 	c->last_err = 0;
@@ -335,7 +347,7 @@ static int copy_reach(struct copy *c)
 	struct replica *real = m->options.replica_new(m->options.ctx, &c->pool_id, &m->options.volume_id);
 	if (!real)
 		return OXE_NOTREADY;
-	c->calls = mirror_calls_new(m->rt, real, call_begins, m);
+	c->calls = mirror_calls_new(m->rt, real, m->options.windows, call_begins, m);
 	c->replica = &c->calls->base;
 	c->replica->on_lost = ask_at_once;
 	c->replica->on_lost_ctx = c;

@@ -17,6 +17,7 @@
  *     mirror_calls.c   calls in flight, and their abort           mirror_stall.c    replicas that hold requests up
  *     mirror_repair.c  majorities, and repair in place            mirror_turn.c     queues that the engines share
  *     mirror_majority.c going on without the store of views       mirror_minimum.c  the minimum of in-sync replicas
+ *     mirror_window.c  bytes in flight to a pool                  mirror_spare.c    replicas that other nodes reach
  *     mirror_rescue.c  blocks from replicas that are not in sync
  *     mirror_unverified.c  blocks that match no checksum after a crash
  *
@@ -245,6 +246,9 @@ struct mirror {
 
 	uint64_t
 		join_deferred_ns; /* when a join first gave way to a request since a role last changed; 0: none did */
+
+	struct mirror_spared spared;
+	uint32_t suspects, were_spared; /* by bit, at the last sample */
 
 	bool is_dormant;	 /* see mirror_status */
 	uint64_t awake_until_ns; /* after mirror_wake */
@@ -528,7 +532,7 @@ uint32_t mirror_copy_bit(const struct copy *c);
 void mirror_stall_init(struct mirror *m);
 /* Something is in flight: replicas are sampled until nothing is. */
 void mirror_stall_watch(struct mirror *m);
-/* How long a client may have waited by now, including a wait to connect that has just ended. */
+/* How long a client may have waited by now, including a wait to connect that has just ended. Time behind a backlog does not count. */
 uint64_t mirror_stall_waited_ns(const struct mirror *m);
 /* Ends the wait of the clients that could not connect. */
 void mirror_stall_connected(struct mirror *m);
@@ -547,6 +551,13 @@ void mirror_stall_admitted(struct copy *c);
 void mirror_stall_compare(struct copy *c, uint64_t took_ns, uint64_t fastest_ns);
 /* Adds to a status that has its role. */
 void mirror_stall_status(const struct copy *c, struct mirror_copy_status *out);
+
+/* ---- mirror_spare.c: nothing suspends ---- */
+
+bool mirror_copy_is_spared(const struct copy *c);
+/* The plan waits for these replicas, and the volume could serve without them. */
+bool mirror_spares_while_idle(const struct mirror *m, uint32_t awaited);
+void mirror_suspects_sample(struct mirror *m);
 
 /* ---- mirror_rescue.c (V20) ---- */
 

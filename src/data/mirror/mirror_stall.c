@@ -8,6 +8,8 @@
  *     a request has waited for stall_ns, and the replica was behind for much of that time    stalled
  *     no request waits, and one of its calls is BACKGROUND_STALLS times as old                stalled
  *
+ * Time behind a backlog that moves is back-pressure, and counts neither for a call nor for a request (mirror_window.h).
+ *
  * If a request has waited that long and no in-sync replica works, the engine is *cut off*, and another node may serve the volume better.
  *
  * A stalled replica's calls are aborted, and it is not opened again for the moment. To the plan it is then an unreachable replica whose grace is
@@ -76,12 +78,38 @@ void mirror_stall_connected(struct mirror *m)
 	m->wanted_since_ns = 0;
 }
 
-uint64_t mirror_stall_waited_ns(const struct mirror *m)
+static uint64_t whole_wait_ns(const struct mirror *m)
 {
 	uint64_t now_ns = rt_now_ns(m->rt), wait_ns = waited_ns(m);
 	bool follows_connect = (m->wanted_since_ns || !list_empty(&m->waits)) && m->connect_ended_ns &&
 			       now_ns - wait_ns < m->connect_ended_ns + RECONNECT_NS;
 	return follows_connect ? u64_max(wait_ns, now_ns - m->connect_began_ns) : wait_ns;
+}
+
+/* How much of the wait may be this replica's doing. While any replica works off a backlog, that is only the age of its own calls. */
+static uint64_t wait_for_ns(const struct copy *c)
+{
+	const struct mirror *m = c->m;
+	uint64_t excused_ns = 0;
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		if (m->copies[i]->calls)
+			excused_ns = u64_max(excused_ns, window_excused_ns(&m->copies[i]->calls->window));
+	uint64_t now_ns = rt_now_ns(m->rt), wait_ns = whole_wait_ns(m);
+	/* One that keeps reconnecting may get the same requests again and again. */
+	if (c->stall.lost_ns[1] > now_ns - wait_ns)
+		excused_ns = u64_min(excused_ns, c->stall.lost_ns[1]);
+	return u64_min(wait_ns, u64_max(now_ns - excused_ns, call_age_ns(c)));
+}
+
+uint64_t mirror_stall_waited_ns(const struct mirror *m)
+{
+	uint64_t whole_ns = whole_wait_ns(m), wait_ns = 0;
+	if (!m->claimed)
+		return whole_ns;
+	for (uint32_t i = 0; wait_ns < whole_ns && i < m->view.replica_count; i++)
+		if (view_role_is_in(m->view.replicas[i].role))
+			wait_ns = u64_max(wait_ns, wait_for_ns(m->copies[i]));
+	return wait_ns;
 }
 
 /* The age of the oldest call on the quickest fallback. UINT64_MAX: there is none. After a metastore restore every member is needed (V14). */
@@ -137,7 +165,7 @@ static void stall_declare(struct copy *c)
 static uint32_t sample(struct copy *c)
 {
 	struct mirror *m = c->m;
-	uint64_t other_ns = fallback_age_ns(c), age_ns = call_age_ns(c), wait_ns = mirror_stall_waited_ns(m);
+	uint64_t other_ns = fallback_age_ns(c), age_ns = call_age_ns(c), wait_ns = wait_for_ns(c);
 	/* It is still in the view: the metastore is away, or the fallback has failed as well. It may be needed after all. */
 	if (c->stall.until_ns && (other_ns == UINT64_MAX || rt_now_ns(m->rt) >= c->stall.until_ns)) {
 		c->stall.until_ns = 0;
@@ -151,7 +179,7 @@ static uint32_t sample(struct copy *c)
 	c->stall.behind = c->stall.behind << 1 | is_behind;
 	if (age_ns >= BACKGROUND_STALLS * m->stall_ns)
 		wait_ns = age_ns;
-	if (!is_behind || wait_ns < m->stall_ns)
+	if (!is_behind || wait_ns < m->stall_ns || mirror_copy_is_spared(c))
 		return 0;
 	uint64_t ticks = u64_min(wait_ns * TICKS / u64_max(m->stall_ns, 1), 32);
 	return (uint32_t)__builtin_popcountll(c->stall.behind & ((1ull << ticks) - 1));
@@ -265,6 +293,7 @@ static void tick(struct rt_timer *timer)
 	if (m->claimed && !mirror_over(m)) {
 		judge(m);
 		cut_off_sample(m);
+		mirror_suspects_sample(m);
 	}
 	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX && m->copies[i]; i++) {
 		struct copy *c = m->copies[i];
@@ -384,7 +413,9 @@ void mirror_stall_status(const struct copy *c, struct mirror_copy_status *out)
 		out->rejoin_in_ns = u64_max(c->join_not_before_ns, now_ns) - now_ns;
 		return;
 	}
-	uint64_t wait_ns = mirror_stall_waited_ns(m);
+	uint64_t excused_ns = c->calls ? window_excused_ns(&c->calls->window) : 0;
+	out->is_saturated = excused_ns && now_ns - excused_ns < m->stall_ns;
+	uint64_t wait_ns = wait_for_ns(c);
 	enum mirror_trouble trouble = wait_ns >= m->stall_ns ? trouble_of(c) : MIRROR_TROUBLE_NONE;
 	/* A node that is down would have failed the first open by now. */
 	bool open_hangs =

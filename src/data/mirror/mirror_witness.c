@@ -71,7 +71,7 @@ static bool answers_get(struct mirror *m, struct answer *answers, size_t count)
 		*q = (struct question){.m = m,
 				       .answer = a,
 				       .answered = &answered,
-				       .calls = mirror_calls_new(m->rt, real, may_abort, NULL)};
+				       .calls = mirror_calls_new(m->rt, real, NULL, may_abort, NULL)};
 		group_add(&answered, 1);
 		group_add(&m->fibers, 1);
 		fiber_spawn(m->rt, "mirror-witness", question_fiber, q);

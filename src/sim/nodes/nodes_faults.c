@@ -1,12 +1,13 @@
 /* nodes_faults.c: faults of machines, links, disks and the metastore. Each lasts for a time that is drawn when it begins. */
 #include "sim/nodes/nodes_private.h"
 
-#define SMALL_MESSAGE_BYTES 1500u
-#define LOSS_PERCENT	    35u
-#define SLOW_REQUEST_NS	    (3 * NS_PER_S)  /* the longest that a slow disk takes */
-#define LOST_CALL_NS	    (10 * NS_PER_S) /* until a lost call or watch of the metastore is repeated */
-#define FILLER_BYTES	    GiB
-#define CLUSTER_BYTES	    (64 * KiB)
+#define SMALL_MESSAGE_BYTES   1500u
+#define LOSS_PERCENT	      35u
+#define SLOW_REQUEST_NS	      (3 * NS_PER_S)  /* the longest that a slow disk takes */
+#define LOST_CALL_NS	      (10 * NS_PER_S) /* until a lost call or watch of the metastore is repeated */
+#define SLOW_LINK_BYTES_PER_S MiB
+#define FILLER_BYTES	      GiB
+#define CLUSTER_BYTES	      (64 * KiB)
 
 const char *fault_name(enum fault_kind kind)
 {
@@ -19,6 +20,9 @@ const char *fault_name(enum fault_kind kind)
 						       [FAULT_CUT] = "cut link",
 						       [FAULT_ISOLATION] = "isolation",
 						       [FAULT_METASTORE_CUT] = "no metastore",
+						       [FAULT_STORAGE_CUT] = "no storage network",
+						       [FAULT_FIREWALL] = "firewall",
+						       [FAULT_SLOW_LINK] = "slow link",
 						       [FAULT_SMALL_MESSAGES] = "large packets dropped",
 						       [FAULT_PACKET_LOSS] = "packet loss",
 						       [FAULT_HUNG_DISK] = "hung disk",
@@ -35,8 +39,9 @@ static struct sim_disk_faults *disk_of(const struct machine *m)
 
 static bool impairs_link_to(const struct fault *f, const struct machine *other)
 {
-	return f->kind == FAULT_ISOLATION || f->kind == FAULT_SMALL_MESSAGES ||
-	       f->kind == FAULT_PACKET_LOSS || (f->kind == FAULT_CUT && f->other == other);
+	return f->kind == FAULT_STORAGE_CUT || f->kind == FAULT_FIREWALL || f->kind == FAULT_ISOLATION ||
+	       f->kind == FAULT_SMALL_MESSAGES || f->kind == FAULT_PACKET_LOSS ||
+	       (f->kind == FAULT_CUT && f->other == other);
 }
 
 bool link_is_impaired(const struct machine *a, const struct machine *b)
@@ -133,10 +138,25 @@ static void links_set(struct machine *m, void (*set)(struct sim *, struct sim_no
 	machines_for_each (other) {
 		if (other == m || (f->kind == FAULT_CUT && other != f->other))
 			continue;
-		set(w.sim, m->sim_node, other->sim_node);
-		if (f->kind == FAULT_ISOLATION || f->until_ns % 2) /* else in one direction only */
+		enum { OUT, IN, BOTH } way = f->kind == FAULT_ISOLATION ? BOTH : f->until_ns % 3;
+		if (way != IN)
+			set(w.sim, m->sim_node, other->sim_node);
+		if (way != OUT)
 			set(w.sim, other->sim_node, m->sim_node);
 	}
+}
+
+static bool cuts_links(enum fault_kind kind)
+{
+	return kind == FAULT_CUT || kind == FAULT_ISOLATION || kind == FAULT_STORAGE_CUT;
+}
+
+static void health_note(struct fault *f)
+{
+	if (f->kind == FAULT_CUT)
+		f->cut_ns[f->other - w.machines] = now_ns();
+	if ((f->kind && f->kind != FAULT_CUT && f->kind != FAULT_SLOW_LINK) || f->awaits_pool)
+		f->unhealthy_ns = now_ns();
 }
 
 static bool cuts_metastore(enum fault_kind kind)
@@ -160,6 +180,7 @@ void fault_begin(struct machine *m, enum fault_kind kind, uint64_t for_ns)
 	run.report->faults++;
 	LOG_INFO("world.fault", fault_name(kind), F_STR("node", m->name), F_U64("ms", for_ns / NS_PER_MS),
 		 F_STR("other", kind == FAULT_CUT ? f->other->name : ""));
+	health_note(f);
 	m->is_cut_from_metastore = cuts_metastore(kind);
 	machine_faults_set(m);
 	switch (kind) {
@@ -178,6 +199,13 @@ void fault_begin(struct machine *m, enum fault_kind kind, uint64_t for_ns)
 	case FAULT_PAUSE:
 		sim_node_pause(m->sim_node);
 		break;
+	case FAULT_FIREWALL:
+		sim_net_firewall(m->sim_node, true);
+		break;
+	case FAULT_SLOW_LINK:
+		sim_net_throttle(m->sim_node, SLOW_LINK_BYTES_PER_S);
+		break;
+	case FAULT_STORAGE_CUT:
 	case FAULT_CUT:
 	case FAULT_ISOLATION:
 		links_set(m, sim_net_cut);
@@ -224,22 +252,25 @@ static void fault_end(struct machine *m)
 	f->sound_since_ns = now_ns() + (disk->stall_one_in ? SLOW_REQUEST_NS : 0);
 	if (f->kind != FAULT_METASTORE_CUT && f->kind != FAULT_FULL_POOL)
 		f->reachable_since_ns = f->sound_since_ns;
-	if (f->kind == FAULT_CUT || f->kind == FAULT_SMALL_MESSAGES || f->kind == FAULT_PACKET_LOSS)
+	if (f->kind == FAULT_CUT || f->kind == FAULT_STORAGE_CUT || f->kind == FAULT_SMALL_MESSAGES ||
+	    f->kind == FAULT_PACKET_LOSS)
 		f->links_since_ns = now_ns();
 	if (cuts_metastore(f->kind))
 		f->metastore_since_ns = now_ns() + LOST_CALL_NS;
-	if (f->kind == FAULT_CUT || f->kind == FAULT_ISOLATION)
+	if (cuts_links(f->kind))
 		links_set(m, sim_net_heal);
 	if (f->kind == FAULT_SHUTDOWN && !m->was_shut_down)
 		f->cache_lost_ns = now_ns();
 	f->kind = FAULT_NONE;
 	machines_for_each (other) /* two faults may have cut the same link */
-		if (fault_of(other)->kind == FAULT_CUT || fault_of(other)->kind == FAULT_ISOLATION)
+		if (cuts_links(fault_of(other)->kind))
 			links_set(other, sim_net_cut);
 	run.fault_changes++;
 	disk->stall_one_in = disk->read_error_one_in = disk->write_error_one_in = disk->flush_error_one_in =
 		0;
 	sim_net_degrade(m->sim_node, 0, 0);
+	sim_net_firewall(m->sim_node, false);
+	sim_net_throttle(m->sim_node, 0);
 	sim_at(w.sim, now_ns(), resume, m);
 	m->is_cut_from_metastore = false;
 	machine_faults_set(m);
@@ -309,6 +340,7 @@ void faults_tick(void)
 		if (f->awaits_pool)
 			f->disk_failed_ns = f->sound_since_ns = f->reachable_since_ns =
 				now_ns() + 2 * TICK_NS;
+		health_note(f);
 		if (f->has_filler)
 			f->filled_ns = now_ns();
 		if (f->kind && now_ns() >= f->until_ns && !is_shutting_down)

@@ -10,6 +10,7 @@
  *     nodes_model.c      what was written and when: the data checker
  *     nodes_progress.c   the Progress checker
  *     nodes_candour.c    the Candour checker
+ *     nodes_blame.c      the checker of removals, and a busy writer
  *     nodes_witness.c    restores that cannot be detected
  *     nodes_recovery.c   what must hold once the faults have stopped, and the crash-loop detector
  *
@@ -47,6 +48,9 @@ enum fault_kind {
 	FAULT_CUT,	 /* from one other machine */
 	FAULT_ISOLATION, /* from all other machines and the metastore */
 	FAULT_METASTORE_CUT,
+	FAULT_STORAGE_CUT, /* from all other machines, and not from the metastore or the clients */
+	FAULT_FIREWALL,	   /* nobody reaches its ports, and its own connections work */
+	FAULT_SLOW_LINK,
 	FAULT_SMALL_MESSAGES,
 	FAULT_PACKET_LOSS,
 	FAULT_HUNG_DISK,
@@ -68,9 +72,12 @@ struct fault {
 	uint64_t links_since_ns;     /* and those that impair its links and leave it the metastore */
 	uint64_t cache_lost_ns;	     /* last; 0: never. Its replicas may rightly be thought to lack writes */
 	uint64_t disk_failed_ns, filled_ns; /* when awaits_pool and has_filler were last true; 0: never */
-	bool awaits_pool;		    /* its disk failed, and the pool has not been open since */
-	bool has_filler;		    /* its pool may be full */
-	uint32_t fillers;		    /* created so far */
+	uint64_t
+		unhealthy_ns; /* when it last had a fault other than FAULT_CUT and FAULT_SLOW_LINK; 0: never */
+	uint64_t cut_ns[WORLD_MACHINES_MAX]; /* the same for FAULT_CUT, by the other machine */
+	bool awaits_pool;		     /* its disk failed, and the pool has not been open since */
+	bool has_filler;		     /* its pool may be full */
+	uint32_t fillers;		     /* created so far */
 };
 
 struct path {
@@ -183,7 +190,9 @@ struct nodes_state {
 	uint32_t features; /* that the seed has drawn, by bit */
 	struct objects_memory *objects;
 	bool was_restored, is_rate_limited;
-	bool is_calm; /* no more faults or orders */
+	uint64_t bulk_until_ns; /* the busy writer has begun, and is done by then; else 0 */
+	char wrong_blame[200];	/* nodes_blame.c: what it has seen in a fiber of a node */
+	bool is_calm;		/* no more faults or orders */
 	bool clients_stop, is_metastore_probed, has_failed;
 	struct rt_group orders, clients;
 };
@@ -211,8 +220,8 @@ struct feature {
 	complaint_fn *verify;
 };
 extern const struct feature *const features[]; /* ends with NULL */
-extern const struct feature feature_backups, feature_damage, feature_groups, feature_keys, feature_leases,
-	feature_quorum, feature_restores;
+extern const struct feature feature_backups, feature_bulk, feature_damage, feature_groups, feature_keys,
+	feature_leases, feature_quorum, feature_restores;
 
 /* Those that the seed has drawn. */
 /* NOLINTBEGIN(bugprone-macro-parentheses): the argument is a name to declare */
@@ -353,6 +362,9 @@ bool damage_has_hit(const struct volume *v);
 /* An entry of the problems that `oxbow status` lists. */
 bool damage_explains_problem(const struct js *problem);
 
+/* nodes_blame.c: is the busy writer at work, with a replica in that pool? */
+bool bulk_writes_to(const struct uuid *pool_id);
+
 /* nodes_backups.c */
 struct backup {
 	const struct volume *v;
@@ -394,6 +406,9 @@ bool quorum_is_met(const struct volume *v, const struct machine *server, const s
 		   bool has_metastore);
 void candour_check(struct volume *v);
 void candour_check_metastore(void);
+/* That primary has logged "copy.out". Does not suspend. */
+void blame_removed(const struct machine *primary, const struct log_event *event);
+void blame_check(void);
 /* Ends the faults, and returns when everything is verified and deleted. */
 void recovery_check(void);
 

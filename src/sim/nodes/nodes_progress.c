@@ -77,6 +77,15 @@ static bool was_removed_since(const struct fact_view *view, const struct mirror_
 	return true;
 }
 
+/* V12: back-pressure. That is believed only of a pool that the busy writer is writing to. */
+static bool is_behind_backlog(const struct mirror_status *s)
+{
+	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++)
+		if (c->is_saturated && bulk_writes_to(&c->pool_id))
+			return true;
+	return false;
+}
+
 static bool is_servable(const struct volume *v, const struct machine *primary)
 {
 	struct mirror_status s = {0};
@@ -95,6 +104,8 @@ static bool is_servable(const struct volume *v, const struct machine *primary)
 		if (!primary->rt || fault_of(primary)->kind == FAULT_SHUTDOWN)
 			return false;
 		engine_status(primary, &v->id, &s);
+		if (is_behind_backlog(&s))
+			return false;
 		if (s.view_was_restored || (s.unsettled_count && run.is_rate_limited)) /* V14, V6 */
 			return false;
 	}

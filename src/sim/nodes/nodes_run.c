@@ -6,15 +6,17 @@
 
 #include <stdarg.h>
 
-#define REPLACE_NS    (20 * NS_PER_S)
-#define POOL_BYTES    (32 * MiB)
-#define SEED_LIMIT_NS (3600 * NS_PER_S)
+#define REPLACE_NS	(20 * NS_PER_S)
+#define POOL_BYTES	(32 * MiB)
+#define BULK_POOL_BYTES (8 * MiB) /* for the volume of nodes_blame.c */
+#define SEED_LIMIT_NS	(3600 * NS_PER_S)
 
 struct nodes_state run;
 
 /* Restores need backups, and finish before them. */
-const struct feature *const features[] = {&feature_restores, &feature_backups, &feature_groups, &feature_keys,
-					  &feature_leases,   &feature_damage,  &feature_quorum, NULL};
+const struct feature *const features[] = {&feature_restores, &feature_backups, &feature_groups,
+					  &feature_keys,     &feature_leases,  &feature_damage,
+					  &feature_quorum,   &feature_bulk,    NULL};
 
 void nodes_fail(const char *format, ...)
 {
@@ -135,6 +137,8 @@ static const struct uuid *event_id(const struct log_event *event, const char *ke
 static void set_change_take(const struct machine *speaker, const struct log_event *event)
 {
 	bool is_removal = strcmp(event->event, "copy.out") == 0;
+	if (is_removal)
+		blame_removed(speaker, event);
 	if (!is_removal && strncmp(event->event, "view.", 5) != 0)
 		return;
 	volumes_for_each (v) {
@@ -208,6 +212,7 @@ static void watcher_main(void *arg)
 	for (;; fiber_sleep(TICK_NS)) {
 		faults_tick();
 		witnesses_check();
+		blame_check();
 		candour_check_metastore();
 		volumes_for_each (v) {
 			primary_of(v); /* notes it */
@@ -293,7 +298,7 @@ bool nodes_run(const struct nodes_spec *spec, struct nodes_report *report)
 	features_draw(spec->seed);
 	world_new(&(struct world_options){.seed = spec->seed,
 					  .machine_count = nodes,
-					  .disk_bytes = POOL_BYTES * (1 + volumes / nodes),
+					  .disk_bytes = POOL_BYTES * (1 + volumes / nodes) + BULK_POOL_BYTES,
 					  .replace_ns = REPLACE_NS,
 					  .objects = objects_memory_factory(run.objects),
 					  .master_keys_load = key_file_load});

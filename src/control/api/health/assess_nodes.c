@@ -2,6 +2,7 @@
 #include "control/api/health/assess.h"
 
 #include "control/volume/master_keys.h"
+#include "control/peer/reach.h"
 #include "control/record/node_bounds.h"
 #include "control/scrub/scrub.h"
 
@@ -147,6 +148,7 @@ struct node_verdict node_assess(const struct survey *s, const struct pool_verdic
 	if (!*limit && f.contact == CONTACT_UNREACHABLE && node_is_alive(n, &node->id) &&
 	    bounds_connections_exceeded(node_facts(n), &node->id))
 		limit = "connections";
+	f.is_cut_off = reach_is_cut_off(n, &node->id);
 	f.refuses_connections = *limit;
 	const struct health_summary summary = health_of_node(&f);
 	struct node_delay own[NODE_DELAYS_MAX];

@@ -3,6 +3,7 @@
 
 #include "control/api/health/standby_health.h"
 #include "control/manager/manager_forecast.h"
+#include "control/peer/reach.h"
 #include "control/record/pool_ref.h"
 #include "control/scrub/scrub_record.h"
 #include "control/volume/master_keys.h"
@@ -80,6 +81,9 @@ static struct replica_health_facts *replica_add(const struct survey *s, struct s
 	v->seen_full |= (uint32_t)(reported.is_full && role == ROLE_IN_SET) << i;
 	const struct fact_node *record = facts && node ? facts_node(facts, node) : NULL;
 	r->in_maintenance = record && record->duty == DUTY_MAINTENANCE;
+	r->is_cut_off = node && reach_is_cut_off(n, node);
+	r->is_reached_by_others = node && reach_link(reach_reports(n), &v->primary_id, node) == REACH_DOWN &&
+				  reach_best(reach_reports(n), node, &v->primary_id) >= REACH_LATE;
 	if (node && r->contact == CONTACT_UNREACHABLE)
 		r->since_ns = survey_unreachable_since(s, node);
 	return r;
@@ -304,6 +308,7 @@ static struct subject *subject_new(const struct survey *s, const struct volume_r
 	v->facts.replicas_differ |= scrub.last.differing_bytes != 0;
 	v->facts.keeps_restarting = facts && facts_keeps_restarting(facts, &v->primary_id);
 	v->facts.has_heartbeat = s->metastore_reachable && node_is_alive(s->api->node, &v->primary_id);
+	v->facts.is_cut_off = reach_is_cut_off(s->api->node, &v->primary_id);
 	v->facts.primary = node_call(s->api->node, &v->primary_id, v->primary);
 	if (v->facts.contact == CONTACT_UNREACHABLE)
 		v->facts.since_ns = survey_unreachable_since(s, &v->primary_id);
@@ -403,6 +408,9 @@ static const char *placement_note(const struct survey *s, const struct subject *
 		*needs_attention |= strcmp(c->reason, "FillQueued") != 0;
 		return c->message;
 	}
+	if (v->facts.is_cut_off && v->facts.is_replicated)
+		return "the primary's heartbeat has not ended. It hands the volume over, unless a client on "
+		       "its own node is using it, or no other node has an in-sync replica";
 	if (v->facts.contact == CONTACT_UNREACHABLE && v->facts.has_heartbeat) {
 		*c = (struct node_condition){0};
 		snprintf(c->message, sizeof(c->message),

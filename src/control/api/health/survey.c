@@ -1,6 +1,8 @@
 /* survey.c: see survey.h. */
 #include "control/api/health/survey.h"
 
+#include "control/peer/reach.h"
+
 #define CONNECT_NS    (2 * NS_PER_S)
 #define SECOND_ASK_NS NS_PER_S
 
@@ -256,12 +258,13 @@ struct node_report survey_node(const struct survey *s, const struct uuid *id)
 enum contact survey_contact(const struct survey *s, const struct uuid *id)
 {
 	const struct elsewhere_node *node = elsewhere_find(s->nodes, id);
-	return health_contact(&(struct contact_facts){.responded = uuid_equal(id, node_id(s->api->node)) ||
-								   (node && node->status),
-						      .failed = node && node->is_unreachable,
-						      .has_heartbeat = node_is_alive(s->api->node, id),
-						      .metastore_reachable = s->metastore_reachable,
-						      .any_other_responded = s->any_responded});
+	return health_contact(&(struct contact_facts){
+		.responded = uuid_equal(id, node_id(s->api->node)) || (node && node->status),
+		.failed = node && node->is_unreachable,
+		.has_heartbeat = node_is_alive(s->api->node, id),
+		.metastore_reachable = s->metastore_reachable,
+		.asker_is_cut_off = reach_self(s->api->node).verdict == REACH_CUT_OFF,
+		.any_other_responded = s->any_responded});
 }
 
 uint64_t survey_unreachable_since(const struct survey *s, const struct uuid *id)

@@ -1,4 +1,4 @@
-volume_mirrored_deps = [volume_local_dep, nvmf_dep]
+volume_mirrored_deps = [volume_local_dep, nvmf_dep, peer_dep]
 volume_mirrored_sources = files(
   'mirrored_adopt.c',
   'mirrored_change.c',

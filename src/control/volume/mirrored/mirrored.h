@@ -158,6 +158,8 @@ struct mirrored {
 	struct engine_limits limits; /* that its engine has */
 	struct mirrored_key key;
 	struct mirrored_verify verify;
+	struct mirror_spared spared; /* as its engine was last told */
+	struct list suspecting;	     /* on node_mirrors.suspecting */
 	struct mirrored_errand errand;
 	bool is_on_errand;
 	int errand_err; /* of the last one */
@@ -178,6 +180,9 @@ struct node_mirrors {
 	uint32_t verifying; /* scrubs that a removal waits for */
 	uint32_t engine_count;
 	struct mirror_queue queues[RT_REACTORS_MAX][MIRROR_QUEUES]; /* by reactor */
+	struct list windows[RT_REACTORS_MAX];
+	struct list suspecting;		   /* volumes whose engines have suspects */
+	uint64_t blame_hash, blame_due_ns; /* see mirrored_blame_review */
 	uint32_t engines_on[RT_REACTORS_MAX];
 	uint64_t changes_seen; /* facts.changes, when keepers were last told */
 };
@@ -423,6 +428,10 @@ bool mirrored_accepts_keepsake(void *node, const struct keepsake *kept);
 
 /* Names another primary if this one is cut off from its replicas. False: there was no need or no way, and it did not suspend. */
 bool mirrored_cut_off_step(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s);
+/* Asks other nodes about the engine's suspects, and tells it which to spare. Does not suspend. */
+void mirrored_suspects_review(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s);
+/* For reach_start: wakes the keepers that news of the network concerns. */
+void mirrored_blame_review(struct node *n);
 
 /* ---- mirrored_place.c ------------------------------------------------------------------------------------------------ */
 

@@ -1,5 +1,10 @@
 /*
- * mirrored_cut_off.c: a primary that can use none of its in-sync replicas hands the volume to a node that has one (Progress).
+ * mirrored_cut_off.c: a primary that is itself at fault hands the volume to a node with an in-sync replica, and does not remove that replica.
+ *
+ *     the reports (peer/reach.h) have called this node cut off for CUT_OFF_NS       hand over
+ *     they blame it in any way, and a request has waited for OVERDUE_NS            hand over
+ *     a request is overdue, and no in-sync replica works from here (Progress)      hand over
+ *     another node reaches a replica that is silent or late here                   spare it while the volume is idle, or a hand-over may follow
  *
  * The manager cannot see this, because both nodes have heartbeats. The other node may do no better, so a volume that has not served since
  * goes back to a node that gave it up only after a pause, which doubles each time.
@@ -7,70 +12,206 @@
 #include "control/volume/mirrored/mirrored.h"
 
 #include "base/log.h"
+#include "base/prng.h"
 #include "control/context/node_impl.h"
+#include "control/peer/reach.h"
+#include "control/record/document.h"
 #include "control/record/key_record.h"
 #include "control/record/node_bounds.h"
 
-#define RETURN_NS (8 * NS_PER_S)
+#define RETURN_NS  (8 * NS_PER_S)
+#define CUT_OFF_NS (3 * NS_PER_S) /* longer than a report can be out of date */
+#define OVERDUE_NS (4500 * NS_PER_MS)
+#define SPARE_NS   (7 * NS_PER_S) /* leaves time for a removal within the Progress bound */
+#define REVIEW_NS  (3 * NS_PER_S)
 
-static bool may_return_to(const struct mirrored *v, const struct fact_volume *f, const struct uuid *node_id)
+static bool may_return_to(const struct mirrored *v, const struct fact_volume *f, const struct uuid *node_id,
+			  bool is_new_fault)
 {
 	uint32_t in_a_row = 0;
 	bool gave_up = false;
-	for (uint32_t i = f->deed_count; i-- > 0 && f->deeds[i].kind == DEED_HOME_CUT_OFF; in_a_row++)
-		gave_up |= uuid_equal(&f->deeds[i].from_id, node_id);
-	return v->was_served || !gave_up ||
+	for (uint32_t i = f->deed_count;
+	     i-- > 0 && (f->deeds[i].kind == DEED_HOME_CUT_OFF || f->deeds[i].kind == DEED_HOME_NO_NETWORK);
+	     in_a_row++)
+		gave_up |= f->deeds[i].kind == DEED_HOME_CUT_OFF && uuid_equal(&f->deeds[i].from_id, node_id);
+	return is_new_fault || !gave_up ||
 	       rt_now_ns(v->node->options.rt) >= f->home_ns + (RETURN_NS << (in_a_row - 1));
 }
 
 static const struct fact_node *successor_find(const struct mirrored *v, const struct fact_volume *f,
-					      const struct mirror_status *s)
+					      const struct mirror_status *s, uint32_t candidates,
+					      enum fact_deed_kind kind)
 {
 	const struct node *n = v->node;
 	const struct facts *facts = &n->meta->facts;
 	const struct fact_node *last_resort = NULL;
 	for (uint32_t i = 0; i < s->copy_count; i++) {
 		const struct fact_pool *pool = pool_of_another(n, facts, &s->copies[i].pool_id);
-		if (!(s->cut_off_from >> i & 1) || !pool || !pool_is_served(n, pool))
+		if (!(candidates >> i & 1) || !pool || !pool_is_served(n, pool))
 			continue;
 		const struct fact_node *node = facts_node(facts, &pool->node_id);
 		if (!node || fact_node_lacks_key(node, &f->key) || facts_keeps_restarting(facts, &node->id) ||
 		    !bounds_volumes_left(facts, &node->id))
 			continue;
-		if (!may_return_to(v, f, &node->id))
+		bool is_blamed = reach_verdict(reach_reports(n), &node->id) != REACH_NOT_BLAMED;
+		bool is_new_fault =
+			v->was_served && (kind == DEED_HOME_CUT_OFF || s->copies[i].session != MIRROR_NEVER);
+		if (!may_return_to(v, f, &node->id, is_new_fault) ||
+		    (is_blamed && kind == DEED_HOME_NO_NETWORK))
 			continue;
 		bool would_be_moved_back = (node->duty == DUTY_DRAINING || node->duty == DUTY_MAINTENANCE) &&
 					   mirrored_member_here(n, &v->id);
-		if (!would_be_moved_back)
+		if (!would_be_moved_back && !is_blamed)
 			return node;
 		last_resort = node;
 	}
 	return last_resort;
 }
 
+/* A ublk device does not follow the primary. */
+static bool has_block_device(const struct mirrored *v)
+{
+	return v->node->signals->has_block_device && v->node->signals->has_block_device(v->node, &v->id);
+}
+
+/* The in-sync replicas, by bit, on other nodes. */
+struct remotes {
+	uint32_t all, connected;
+	uint32_t working; /* as far as the records say */
+	uint32_t vouched; /* another node reaches theirs */
+	uint32_t reached; /* or this one does */
+	uint32_t whole;	  /* they are not known to lack writes */
+	uint32_t local_count;
+};
+
+/* Also asks other nodes about them. */
+static struct remotes remotes_ask(struct node *n, const struct mirror_status *s)
+{
+	struct remotes r = {0};
+	for (uint32_t i = 0; i < s->copy_count; i++) {
+		const struct mirror_copy_status *c = &s->copies[i];
+		const struct fact_pool *pool = pool_of_another(n, &n->meta->facts, &c->pool_id);
+		r.local_count += c->role == VIEW_MEMBER && !pool;
+		if (c->role != VIEW_MEMBER || !pool)
+			continue;
+		r.all |= 1u << i;
+		r.connected |= (uint32_t)(c->session == MIRROR_OPEN) << i;
+		if (!pool_is_served(n, pool) || pool->is_stalled ||
+		    facts_keeps_restarting(&n->meta->facts, &pool->node_id))
+			continue;
+		reach_ask(n, &pool->node_id);
+		r.working |= 1u << i;
+		r.vouched |= (uint32_t)(reach_best(reach_reports(n), &pool->node_id, &n->id) >= REACH_LATE)
+			     << i;
+		r.reached |= r.vouched |
+			     (uint32_t)(reach_link(reach_reports(n), &n->id, &pool->node_id) == REACH_GOOD)
+				     << i;
+		r.whole |= (uint32_t)(!c->may_lack && c->session != MIRROR_STALE) << i;
+	}
+	return r;
+}
+
+/* Who takes over if this node's network is at fault. NULL: the volume stays. A client on this machine would need that network to follow (Progress). */
+static const struct fact_node *successor_on_network(const struct mirrored *v, const struct fact_volume *f,
+						    const struct mirror_status *s, const struct remotes *r)
+{
+	if (s->view_was_restored || has_block_device(v) ||
+	    engines_has_near_client(v->node->options.engines, &v->id))
+		return NULL;
+	return successor_find(v, f, s, r->reached & r->whole, DEED_HOME_NO_NETWORK);
+}
+
+static uint64_t given_fail_over_ns(const struct node *n)
+{
+	return node_fails_over_early(n) ? 0 : n->options.fail_over_ns;
+}
+
+static bool must_leave(const struct node *n, const struct reach_self *self)
+{
+	return self->verdict == REACH_CUT_OFF &&
+	       self->verdict_ns >= u64_or(given_fail_over_ns(n), CUT_OFF_NS);
+}
+
+void mirrored_suspects_review(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s)
+{
+	struct node *n = v->node;
+	const struct reach_self self = reach_self(n);
+	struct mirror_spared spared = {0};
+	list_del(&v->suspecting);
+	if (s->suspects) {
+		list_add_tail(&n->mirrors->suspecting, &v->suspecting);
+		const struct remotes r = remotes_ask(n, s);
+		/* A removal that is sent now may arrive when the network is back. Nothing is lost by waiting, since no majority is left here either. */
+		bool is_isolated = self.lacks_reports && self.is_in_doubt && !r.connected &&
+				   r.local_count <= (uint32_t)__builtin_popcount(r.all);
+		for (uint32_t i = 0; i < s->copy_count; i++)
+			if ((is_isolated ? r.working : r.vouched) >> i & 1)
+				spared.pool_ids[spared.count++] = s->copies[i].pool_id;
+		if (is_isolated)
+			spared.wait_ns = SPARE_NS;
+		else if (self.is_in_doubt && successor_on_network(v, f, s, &r))
+			spared.wait_ns = SPARE_NS + given_fail_over_ns(n);
+	}
+	if (memcmp(&spared, &v->spared, sizeof(spared)) != 0) {
+		v->spared = spared;
+		mirror_spare(v->mirror, &spared);
+	}
+}
+
+/* Thousands of idle volumes may have a suspect for hours. So they look only when the evidence has changed, and often enough to keep their questions open. */
+void mirrored_blame_review(struct node *n)
+{
+	struct node_mirrors *all = n->mirrors;
+	struct mirrored *v;
+	const struct reach_self self = reach_self(n);
+	const uint64_t now_ns = rt_now_ns(n->options.rt);
+	const uint64_t evidence[] = {document_changes(node_facts(n), DOCUMENT_REACH), self.verdict,
+				     self.is_in_doubt, self.lacks_reports, must_leave(n, &self)};
+	const uint64_t hash = hash_bytes(evidence, sizeof(evidence));
+	if (hash == all->blame_hash && now_ns < all->blame_due_ns)
+		return;
+	all->blame_hash = hash;
+	all->blame_due_ns = now_ns + REVIEW_NS;
+	list_for_each (v, &all->suspecting, suspecting)
+		mirrored_poke(v);
+	if (must_leave(n, &self)) {
+		list_for_each (v, &all->list, link)
+			mirrored_poke(v);
+	}
+}
+
 bool mirrored_cut_off_step(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s)
 {
 	struct node *n = v->node;
-	if (!s->cut_off_from || (!node_fails_over_early(n) && s->cut_off_ns < n->options.fail_over_ns))
-		return false;
-	/* A ublk device does not follow the primary, so it is better off waiting. */
-	if (n->signals->has_block_device && n->signals->has_block_device(n, &v->id))
-		return false;
-	const struct fact_node *successor = successor_find(v, f, s);
+	const struct reach_self self = reach_self(n);
+	const struct fact_node *successor = NULL;
+	enum fact_deed_kind kind = DEED_HOME_NO_NETWORK;
+	if (must_leave(n, &self) ||
+	    (self.verdict && s->suspects && s->waited_ns >= u64_or(given_fail_over_ns(n), OVERDUE_NS))) {
+		/* A successor may need a majority of the set, so a replica that has really failed is removed first. */
+		const struct remotes r = remotes_ask(n, s);
+		if (!(s->suspects & ~r.reached))
+			successor = successor_on_network(v, f, s, &r);
+	}
+	if (!successor && s->cut_off_from && s->cut_off_ns >= given_fail_over_ns(n) && !has_block_device(v)) {
+		kind = DEED_HOME_CUT_OFF;
+		successor = successor_find(v, f, s, s->cut_off_from, kind);
+	}
 	if (!successor)
 		return false;
 	struct node_why why;
 	struct fact_volume next = *f;
-	const struct fact_deed deed = {.wall_ns = rt_wall_ns(n->options.rt),
-				       .kind = DEED_HOME_CUT_OFF,
-				       .id = successor->id,
-				       .from_id = n->id};
+	const struct fact_deed deed = {
+		.wall_ns = rt_wall_ns(n->options.rt), .kind = kind, .id = successor->id, .from_id = n->id};
 	fact_deed_add(&next, &deed);
 	fact_home_set(&next, &deed.id);
 	if (node_volume_record_swap(n, &next, &why) == 0)
 		LOG_WARN("volume.home_changed",
-			 "failover: the primary could use no in-sync replica, so a node that has one took "
-			 "over",
+			 kind == DEED_HOME_NO_NETWORK ? "failover: the primary has a fault on the storage "
+							"network, so another node took over"
+						      : "failover: the primary could use no in-sync replica, "
+							"so a node that has one took "
+							"over",
 			 F_UUID("volume", &v->id), F_STR("volume_name", v->name), F_UUID("node", &deed.id),
 			 F_UUID("from", &n->id));
 	return true;

@@ -45,9 +45,10 @@ static void trouble_describe(const struct mirror_copy_status *s, struct node_cop
 	out->blocks_requests = s->blocked_ns > 0;
 	if (s->took_ns)
 		snprintf(out->why, sizeof(out->why),
-			 "its writes take %llu ms, and %llu ms on the fastest replica",
+			 "its writes take %llu ms, and %llu ms on the fastest replica%s",
 			 (unsigned long long)(s->took_ns / NS_PER_MS),
-			 (unsigned long long)u64_div_up(s->fastest_ns, NS_PER_MS));
+			 (unsigned long long)u64_div_up(s->fastest_ns, NS_PER_MS),
+			 s->is_saturated ? ": its disk or the link to it is saturated" : "");
 	else if (s->rejoin_in_ns)
 		snprintf(out->why, sizeof(out->why), "%s; next try in %llu s", texts[s->trouble],
 			 (unsigned long long)u64_div_up(s->rejoin_in_ns, NS_PER_S));
@@ -93,13 +94,23 @@ static void copy_from_engine(const struct mirror_copy_status *s, struct node_cop
 #define NEW_PRIMARY_WAIT_NS  NS_PER_S
 #define CALL_SLOW_NS	     (20 * NS_PER_MS)
 
+/* Without back-pressure from a saturated replica, which is no outage. */
+static uint64_t clients_waited_ns(const struct node *n, const struct uuid *id, const struct mirror_status *s)
+{
+	uint64_t waited_ns = engines_waited_ns(n->options.engines, id);
+	for (uint32_t i = 0; i < s->copy_count; i++)
+		if (s->copies[i].is_saturated)
+			return u64_min(waited_ns, s->waited_ns);
+	return waited_ns;
+}
+
 /* A new primary cannot know for how long its clients have waited for the one before, so it takes a much shorter wait for overdue. */
 static bool client_is_overdue(const struct mirrored *v, const struct mirror_status *s)
 {
 	const struct node *n = v->node;
 	const struct fact_volume *f = facts_volume(&n->meta->facts, &v->id);
 	bool is_new = f && v->had_engine && rt_now_ns(n->options.rt) < f->home_ns + NEW_PRIMARY_NS;
-	uint64_t waited_ns = u64_max(s->waited_ns, engines_waited_ns(n->options.engines, &v->id));
+	uint64_t waited_ns = u64_max(s->waited_ns, clients_waited_ns(n, &v->id, s));
 	return waited_ns >= (is_new ? NEW_PRIMARY_WAIT_NS : HEALTH_WAIT_MS * NS_PER_MS);
 }
 
@@ -529,7 +540,7 @@ static void describe(struct node *n, const struct fact_volume *f, const struct v
 	i->knows_snapshots = status->knows_snapshots;
 	out->snapshots = status->snapshots;
 	out->info.snapshot_count = status->knows_snapshots ? status->snapshots.count : 0;
-	out->waited_ns = engines_waited_ns(n->options.engines, &f->id);
+	out->waited_ns = clients_waited_ns(n, &f->id, &status->engine);
 }
 
 void mirrored_info_fill(struct node *n, const struct fact_volume *f, struct node_volume *out)

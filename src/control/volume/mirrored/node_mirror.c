@@ -230,6 +230,7 @@ int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f, struct 
 	struct mirror_options options = {.volume_id = v->id,
 					 .views = &n->meta->views.store,
 					 .queues = n->mirrors->queues[rt_index(v->rt)],
+					 .windows = &n->mirrors->windows[rt_index(v->rt)],
 					 .origin_layer_id = f->origin_layer_id,
 					 .flatten = f->is_flat,
 					 .estimates_fills = true,
@@ -257,6 +258,7 @@ int mirrored_engine_keep(struct mirrored *v, const struct fact_volume *f, struct
 	v->had_engine = view && view->epoch > CREATE_EPOCH;
 	v->mirror = m;
 	v->was_fenced = false;
+	v->spared = (struct mirror_spared){0};
 	n->mirrors->engine_count++;
 	n->mirrors->engines_on[rt_index(v->rt)]++;
 	v->hand_over_until_ns = 0;
@@ -572,6 +574,7 @@ static bool step(struct mirrored *v)
 	if (v->mirror && f->state != FACT_ADOPTING) {
 		serving_note(v, &s);
 		policy_follow(v, f);
+		mirrored_suspects_review(v, f, &s);
 		mirrored_verify_review(v, f, &s);
 		mirrored_record_keep(v, f);
 	}
@@ -652,6 +655,7 @@ static void mirrored_free(struct mirrored *v)
 	while (v->users > 0)
 		waitq_wait(&v->changed);
 	mirrored_start_forget(v);
+	list_del(&v->suspecting);
 	list_del(&v->link);
 	htab_remove(&v->node->mirrors->by_id, &v->by_id);
 	free(v->later_lease);
@@ -716,6 +720,7 @@ static void mirrored_begin(struct node *n, const struct fact_volume *f)
 	fmutex_init(&v->lock);
 	waitq_init(&v->changed);
 	list_init(&v->start_link);
+	list_init(&v->suspecting);
 	list_add_tail(&n->mirrors->list, &v->link);
 	htab_insert(&n->mirrors->by_id, &v->by_id, uuid_hash(&v->id));
 	group_add(&n->keepers, 1);
@@ -808,6 +813,9 @@ void mirrored_init(struct node *n)
 	n->mirrors = mem_zalloc(sizeof(*n->mirrors));
 	list_init(&n->mirrors->list);
 	list_init(&n->mirrors->start_line);
+	list_init(&n->mirrors->suspecting);
+	for (unsigned i = 0; i < RT_REACTORS_MAX; i++)
+		list_init(&n->mirrors->windows[i]);
 	uint32_t turns = (uint32_t)rt_share(n->options.rt, u64_or(n->options.turns_max, TURNS_MAX), 1);
 	for (unsigned i = 0; i < rt_reactor_count(n->options.rt); i++)
 		mirror_queues_init(n->mirrors->queues[i], turns);

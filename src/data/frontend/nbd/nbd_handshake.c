@@ -172,7 +172,8 @@ static void lease_revoked(void *ctx)
 int nbd_export_open(struct nbd_conn *c, const char *name_and_token, struct engine **out)
 {
 	char name[ENGINE_EXPORT_NAME_MAX + 1];
-	struct engine_client client = {.accepts_read_only = true, .revoked = lease_revoked, .ctx = c};
+	struct engine_client client = {
+		.is_near = c->is_near, .accepts_read_only = true, .revoked = lease_revoked, .ctx = c};
 	int err, name_len = (int)lease_token_split(name_and_token, &client.token);
 	snprintf(name, sizeof(name), "%.*s", name_len, name_and_token);
 	do

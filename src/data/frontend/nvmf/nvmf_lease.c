@@ -25,7 +25,7 @@ static void revoked(void *ctx)
 
 static int admit(struct nvmf_controller *ctrl)
 {
-	struct engine_client client = {.revoked = revoked, .ctx = ctrl};
+	struct engine_client client = {.is_near = ctrl->is_near, .revoked = revoked, .ctx = ctrl};
 	lease_token_split(ctrl->hostnqn, &client.token);
 	if (ctrl->engine)
 		return engine_admit(ctrl->engine, &client);

@@ -1,0 +1,354 @@
+/* reach.c: see reach.h. */
+#include "control/peer/reach.h"
+
+#include "base/log.h"
+#include "control/context/node_impl.h"
+#include "control/peer/peer.h"
+#include "control/record/document.h"
+
+#define REFEREES     4u
+#define PATROL_NS    (2 * NS_PER_S)
+#define PROBE_NS     NS_PER_S		/* between two probes of a node */
+#define TIMEOUT_NS   (1200 * NS_PER_MS) /* a lost SYN is sent again after 1 s */
+#define RESENT_NS    (200 * NS_PER_MS)	/* and other packets after this */
+#define RECONNECT_NS (5 * NS_PER_S)	/* within which engines notice that a network works again */
+
+/* A node that is being probed, by a fiber of its own. */
+struct probe {
+	struct list link;
+	struct node *node;
+	struct uuid id;
+	enum reach_link result;
+	uint64_t wanted_until_ns, asked_until_ns;
+};
+
+struct node_reach {
+	void (*review)(struct node *n); /* NULL: not started */
+	struct list probes;
+	uint32_t probe_count;
+	bool has_news; /* of a probe */
+	bool is_storing;
+	struct reach_reports reports;
+	enum reach_verdict verdict;
+	uint64_t verdict_since_ns, in_doubt_until_ns, lacks_reports_until_ns;
+};
+
+static uint64_t now_of(const struct node *n)
+{
+	return rt_now_ns(n->options.rt);
+}
+
+static void spawn(struct node *n, const char *name, void (*fn)(void *arg), void *arg)
+{
+	group_add(&n->keepers, 1);
+	fiber_spawn(n->options.rt, name, fn, arg);
+}
+
+/* On the queue that a stopping node wakes. */
+static void rest(struct node *n, uint64_t for_ns)
+{
+	uint64_t until_ns = now_of(n) + for_ns;
+	while (!node_is_stopping(n) && waitq_wait_until(&n->meta->facts_changed, until_ns))
+		continue;
+}
+
+static void news_tell(struct node *n)
+{
+	n->reach->has_news = true;
+	waitq_wake_all(&n->meta->facts_changed);
+}
+
+/* ---- who takes part ---- */
+
+/* A node without a heartbeat is the manager's affair. */
+static bool can_be_probed(const struct node *n, const struct fact_node *f)
+{
+	return f && node_is_alive(n, &f->id) && !f->is_restarting && f->address_count &&
+	       !node_lacks_address(n, f);
+}
+
+/* Of those that report, the one with the lowest id above `after`; NULL: there is none. */
+static const struct fact_node *reporter_after(const struct node *n, const struct uuid *after)
+{
+	const struct fact_node *f, *best = NULL;
+	list_for_each (f, &n->meta->facts.nodes, link)
+		if (memcmp(&f->id, after, sizeof(*after)) > 0 &&
+		    (!best || memcmp(&f->id, &best->id, sizeof(f->id)) < 0) && f->release >= RELEASE_0_3 &&
+		    can_be_probed(n, f))
+			best = f;
+	return best;
+}
+
+/* ---- probes ---- */
+
+/* The kernel accepts a connection however busy the daemon is, so only a fault of the network, or a dead daemon, gives REACH_DOWN. */
+static enum reach_link link_try(struct node *n, const struct fact_node *f, bool with_handshake)
+{
+	struct rt *rt = n->options.rt;
+	struct rt_conn *conn;
+	const struct uuid id = f->id;
+	char address[FACT_TEXT_MAX];
+	memcpy(address, f->addresses[0], sizeof(address));
+	uint64_t began_ns = rt_now_exact_ns(rt);
+	if (rt_connect(rt, address, began_ns + TIMEOUT_NS, &conn) != 0) {
+		bool has_stood_still = rt_now_exact_ns(rt) > began_ns + TIMEOUT_NS + TIMEOUT_NS / 2;
+		return has_stood_still ? REACH_UNKNOWN : REACH_DOWN;
+	}
+	rt_conn_close(conn);
+	if (with_handshake && node_probe(n, &id, TIMEOUT_NS) != 0)
+		return REACH_SILENT;
+	return rt_now_exact_ns(rt) - began_ns >= RESENT_NS ? REACH_LATE : REACH_GOOD;
+}
+
+static void probe_main(void *arg)
+{
+	struct probe *p = arg;
+	struct node *n = p->node;
+	uint64_t late_until_ns = 0;
+	while (!node_is_stopping(n) && now_of(n) < u64_max(p->wanted_until_ns, p->asked_until_ns)) {
+		const struct fact_node *f = facts_node(&n->meta->facts, &p->id);
+		if (!can_be_probed(n, f))
+			break;
+		enum reach_link result = link_try(n, f, true);
+		if (result == REACH_DOWN || result == REACH_SILENT)
+			p->asked_until_ns = now_of(n) + RECONNECT_NS;
+		/* Some handshakes get through a lossy network unharmed. */
+		if (result == REACH_LATE)
+			late_until_ns = now_of(n) + 2 * PROBE_NS;
+		else if (result == REACH_GOOD && now_of(n) < late_until_ns)
+			result = REACH_LATE;
+		if (result != p->result)
+			news_tell(n);
+		p->result = result;
+		rest(n, PROBE_NS);
+	}
+	list_del(&p->link);
+	n->reach->probe_count--;
+	free(p);
+	news_tell(n);
+	group_done(&n->keepers);
+}
+
+/* Keeps that node probed until after the next look. NULL: it cannot be. */
+static struct probe *probe_want(struct node *n, const struct uuid *id)
+{
+	struct node_reach *r = n->reach;
+	struct probe *p = NULL, *other;
+	list_for_each (other, &r->probes, link)
+		if (uuid_equal(&other->id, id))
+			p = other;
+	if (!p) {
+		if (!r->review || node_is_stopping(n) || r->probe_count == REACH_ENTRIES_MAX ||
+		    uuid_equal(id, &n->id) || !can_be_probed(n, facts_node(&n->meta->facts, id)))
+			return NULL;
+		p = mem_alloc(sizeof(*p));
+		*p = (struct probe){.node = n, .id = *id};
+		list_add_tail(&r->probes, &p->link);
+		r->probe_count++;
+		spawn(n, "reach.probe", probe_main, p);
+	}
+	p->wanted_until_ns = now_of(n) + 2 * PROBE_NS;
+	return p;
+}
+
+void reach_ask(struct node *n, const struct uuid *node_id)
+{
+	struct probe *p = probe_want(n, node_id);
+	if (!p)
+		return;
+	if (now_of(n) >= p->asked_until_ns)
+		news_tell(n);
+	p->asked_until_ns = now_of(n) + RECONNECT_NS;
+}
+
+static void patrol_main(void *arg)
+{
+	struct node *n = arg;
+	for (rest(n, PATROL_NS); !node_is_stopping(n); rest(n, PATROL_NS)) {
+		const struct fact_node *next =
+			reporter_after(n, &n->id) ?: reporter_after(n, &(struct uuid){0});
+		const struct fact_load *load = next ? facts_load(&n->meta->facts, &next->id) : NULL;
+		if (!load || !load->homes || uuid_equal(&next->id, &n->id))
+			continue;
+		const struct uuid id = next->id;
+		if (link_try(n, next, false) == REACH_DOWN)
+			reach_ask(n, &id);
+	}
+	group_done(&n->keepers);
+}
+
+/* ---- reports ---- */
+
+static void own_report(const struct node *n, struct reach_report *out)
+{
+	const struct probe *p;
+	*out = (struct reach_report){.author_id = n->id};
+	assert(n->reach->probe_count <= REACH_ENTRIES_MAX);
+	list_for_each (p, &n->reach->probes, link)
+		out->entries[out->count++] =
+			(struct reach_entry){p->id, p->result, now_of(n) < p->asked_until_ns};
+}
+
+/* Until the metastore has this node's report. In a fiber of its own, because a lost call takes seconds. */
+static void store_main(void *arg)
+{
+	struct node *n = arg;
+	char key[FACT_KEY_SIZE], name[UUID_TEXT_LEN + 1];
+	document_key(key, DOCUMENT_REACH, uuid_format(&n->id, name));
+	for (int err = 0; !err && !node_is_stopping(n);) {
+		const struct document *stored = document_find(node_facts(n), DOCUMENT_REACH, name);
+		const struct fact_sign *sign = facts_sign(&n->meta->facts, &n->id);
+		struct reach_report report;
+		own_report(n, &report);
+		struct js *value = reach_report_encode(&report);
+		if (!sign || !sign->is_there || (stored ? js_equal(stored->value, value) : !report.count)) {
+			js_free(value);
+			break;
+		}
+		char *text = document_encode(value);
+		const struct meta_compare compare = {.key = key,
+						     .mod_revision = stored ? stored->revision : 0};
+		const struct meta_write put = {
+			.key = key, .value = text, .value_len_bytes = strlen(text), .lease = sign->lease};
+		const struct meta_write removal = {.key = key, .is_delete = true};
+		const struct meta_txn txn = {.compares = &compare,
+					     .compare_count = 1,
+					     .writes = report.count ? &put : &removal,
+					     .write_count = 1};
+		struct node_why why;
+		err = node_meta_commit(n, &txn, key, &why);
+		free(text);
+	}
+	n->reach->is_storing = false;
+	group_done(&n->keepers);
+}
+
+/* This node's own comes first, and as it is now. */
+static void reports_read(struct node *n)
+{
+	struct reach_reports *all = &n->reach->reports;
+	const struct facts *facts = node_meta_is_usable(n) ? node_facts(n) : NULL;
+	all->of = mem_realloc(all->of, (1 + document_count(facts, DOCUMENT_REACH)) * sizeof(*all->of));
+	all->count = 1;
+	own_report(n, &all->of[0]);
+	document_for_each(d, facts, DOCUMENT_REACH)
+	{
+		struct uuid id;
+		if (uuid_parse(d->name, &id) == 0 && !uuid_equal(&id, &n->id) && node_is_alive(n, &id))
+			reach_report_decode(d->value, &id, &all->of[all->count++]);
+	}
+}
+
+/* A node that asks, or is asked about, probes the referees. A referee probes whoever is asked about; and the other referees, so that the former has something to compare with. */
+static void probes_choose(struct node *n)
+{
+	const struct reach_reports *all = &n->reach->reports;
+	struct uuid referees[REFEREES], after = {0};
+	const struct fact_node *f;
+	uint32_t count = 0;
+	bool is_referee = false, takes_part = false;
+	while (count < REFEREES && (f = reporter_after(n, &after))) {
+		after = referees[count++] = f->id;
+		is_referee |= uuid_equal(&f->id, &n->id);
+	}
+	for (const struct reach_report *r = all->of; r < all->of + all->count; r++) {
+		for (const struct reach_entry *e = r->entries; e < r->entries + r->count; e++) {
+			if (!e->is_asked || !(is_referee || r == all->of || uuid_equal(&e->id, &n->id)))
+				continue;
+			takes_part = true;
+			(void)probe_want(n, &e->id);
+		}
+	}
+	for (uint32_t i = 0; takes_part && i < count; i++)
+		(void)probe_want(n, &referees[i]);
+}
+
+static void self_judge(struct node *n)
+{
+	struct node_reach *r = n->reach;
+	enum reach_verdict verdict = reach_verdict(&r->reports, &n->id);
+	if (verdict || r->verdict)
+		r->in_doubt_until_ns = now_of(n) + RECONNECT_NS;
+	if (node_facts(n) && !node_meta_answers(n))
+		r->lacks_reports_until_ns = now_of(n) + RECONNECT_NS;
+	if (verdict == r->verdict)
+		return;
+	if (verdict == REACH_CUT_OFF)
+		LOG_WARN("node.cut_off",
+			 "this node is cut off from the storage network; check its link and firewall",
+			 F_UUID("node", &n->id), F_STR("node_name", n->name));
+	r->verdict = verdict;
+	r->verdict_since_ns = now_of(n);
+}
+
+static void reach_main(void *arg)
+{
+	struct node *n = arg;
+	struct node_reach *r = n->reach;
+	while (!node_is_stopping(n)) {
+		const uint64_t changes = document_changes(node_facts(n), DOCUMENT_REACH);
+		const bool is_active = r->probe_count || document_count(node_facts(n), DOCUMENT_REACH);
+		r->has_news = false;
+		reports_read(n);
+		self_judge(n);
+		if (is_active)
+			probes_choose(n);
+		if (is_active && !r->is_storing && node_meta_is_usable(n)) {
+			r->is_storing = true;
+			spawn(n, "reach.store", store_main, n);
+		}
+		r->review(n);
+		const uint64_t until_ns = now_of(n) + (is_active ? PROBE_NS / 2 : PATROL_NS);
+		while (!node_is_stopping(n) && !r->has_news &&
+		       changes == document_changes(node_facts(n), DOCUMENT_REACH) &&
+		       waitq_wait_until(&n->meta->facts_changed, until_ns))
+			continue;
+	}
+	group_done(&n->keepers);
+}
+
+const struct reach_reports *reach_reports(const struct node *n)
+{
+	return &n->reach->reports;
+}
+
+bool reach_is_cut_off(const struct node *n, const struct uuid *node_id)
+{
+	return document_find_id(node_facts(n), DOCUMENT_REACH, node_id) &&
+	       reach_verdict(&n->reach->reports, node_id) == REACH_CUT_OFF;
+}
+
+struct reach_self reach_self(const struct node *n)
+{
+	const struct node_reach *r = n->reach;
+	const struct probe *p;
+	bool reaches_any = false;
+	list_for_each (p, &r->probes, link)
+		reaches_any |= p->result == REACH_GOOD;
+	return (struct reach_self){.verdict = r->verdict,
+				   .verdict_ns = now_of(n) - r->verdict_since_ns,
+				   .is_in_doubt = now_of(n) < r->in_doubt_until_ns ||
+						  (r->probe_count && !reaches_any),
+				   .lacks_reports = now_of(n) < r->lacks_reports_until_ns};
+}
+
+void reach_start(struct node *n, void (*review)(struct node *n))
+{
+	assert(!n->reach->review);
+	n->reach->review = review;
+	spawn(n, "reach", reach_main, n);
+	spawn(n, "reach.patrol", patrol_main, n);
+}
+
+void reach_init(struct node *n)
+{
+	n->reach = mem_zalloc(sizeof(*n->reach));
+	list_init(&n->reach->probes);
+}
+
+void reach_free(struct node *n)
+{
+	assert(list_empty(&n->reach->probes));
+	free(n->reach->reports.of);
+	free(n->reach);
+}

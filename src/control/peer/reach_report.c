@@ -1,0 +1,98 @@
+/* reach_report.c: see reach_report.h. */
+#include "control/peer/reach_report.h"
+
+#include "control/record/document.h"
+
+static const char *const link_names[REACH_LINKS] = {"unknown", "down", "silent", "late", "good"};
+
+static const struct reach_entry *entry_find(const struct reach_report *report, const struct uuid *id)
+{
+	for (const struct reach_entry *e = report->entries; e < report->entries + report->count; e++)
+		if (uuid_equal(&e->id, id))
+			return e;
+	return NULL;
+}
+
+struct js *reach_report_encode(const struct reach_report *report)
+{
+	struct js *value = js_object(), *nodes = js_array();
+	for (const struct reach_entry *e = report->entries; e < report->entries + report->count; e++) {
+		struct js *node = js_object();
+		js_set_uuid(node, "id", &e->id);
+		js_set_text(node, "link", link_names[e->link]);
+		js_set_bool(node, "is_asked", e->is_asked);
+		js_push(nodes, node);
+	}
+	js_set_u64(value, "format", FACT_FORMAT);
+	js_set(value, "nodes", nodes);
+	return value;
+}
+
+void reach_report_decode(const struct js *value, const struct uuid *author_id, struct reach_report *out)
+{
+	const struct js *nodes = js_get(value, "nodes");
+	*out = (struct reach_report){.author_id = *author_id};
+	for (size_t i = 0; js_is_array(nodes) && i < u64_min(js_length(nodes), REACH_ENTRIES_MAX); i++) {
+		const struct js *node = js_at(nodes, i);
+		struct reach_entry e = {.id = document_uuid(node, "id"),
+					.is_asked = js_true(js_get(node, "is_asked"))};
+		for (enum reach_link link = 0; link < REACH_LINKS; link++)
+			if (strcmp(document_text(node, "link"), link_names[link]) == 0)
+				e.link = link;
+		if (!uuid_is_nil(&e.id) && !uuid_equal(&e.id, author_id) && !entry_find(out, &e.id))
+			out->entries[out->count++] = e;
+	}
+}
+
+enum reach_link reach_link(const struct reach_reports *all, const struct uuid *from_id,
+			   const struct uuid *to_id)
+{
+	for (size_t i = 0; i < all->count; i++) {
+		const struct reach_entry *e = entry_find(&all->of[i], to_id);
+		if (e && uuid_equal(&all->of[i].author_id, from_id))
+			return e->link;
+	}
+	return REACH_UNKNOWN;
+}
+
+enum reach_link reach_best(const struct reach_reports *all, const struct uuid *id,
+			   const struct uuid *except_id)
+{
+	enum reach_link best = REACH_UNKNOWN;
+	for (size_t i = 0; i < all->count; i++) {
+		const struct reach_entry *e = entry_find(&all->of[i], id);
+		if (e && e->link > best && !uuid_equal(&all->of[i].author_id, except_id))
+			best = e->link;
+	}
+	return best;
+}
+
+enum reach_verdict reach_verdict(const struct reach_reports *all, const struct uuid *id)
+{
+	const struct reach_report *own = NULL;
+	uint32_t failed_in = 0, worse_out = 0;
+	bool any_link_works = false; /* else the whole network is down */
+	for (size_t i = 0; i < all->count; i++) {
+		const struct reach_entry *e = entry_find(&all->of[i], id);
+		for (uint32_t k = 0; k < all->of[i].count; k++)
+			any_link_works |= all->of[i].entries[k].link >= REACH_LATE;
+		failed_in += e && e->link == REACH_DOWN;
+		if (uuid_equal(&all->of[i].author_id, id))
+			own = &all->of[i];
+	}
+	/* If only one other node runs, nobody can confirm its word. But its own port works, so hosts are better off there. */
+	bool has_one_peer = own && own->count == 1 && own->entries[0].link == REACH_GOOD;
+	if (any_link_works && failed_in >= (has_one_peer ? 1 : 2) && reach_best(all, id, id) == REACH_DOWN)
+		return REACH_CUT_OFF;
+
+	enum reach_link best_out = REACH_UNKNOWN;
+	for (uint32_t i = 0; own && i < own->count; i++) {
+		const struct reach_entry *e = &own->entries[i];
+		enum reach_link others = reach_best(all, &e->id, id);
+		worse_out += e->link != REACH_UNKNOWN && others >= REACH_LATE && others > e->link;
+		best_out = e->link > best_out ? e->link : best_out;
+	}
+	if (worse_out < 2 || best_out == REACH_GOOD)
+		return REACH_NOT_BLAMED;
+	return best_out == REACH_DOWN ? REACH_CUT_OFF : REACH_IMPAIRED;
+}

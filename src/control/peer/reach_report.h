@@ -1,0 +1,61 @@
+/*
+ * reach_report.h: what nodes report about reaching each other on the storage network, and who is cut off by that evidence. Pure.
+ *
+ *     reach/NODE    {"format": 1, "nodes": [{"id", "link", "is_asked"}, ...]}    under that node's heartbeat lease
+ */
+#ifndef OXBOW_CONTROL_PEER_REACH_REPORT_H
+#define OXBOW_CONTROL_PEER_REACH_REPORT_H
+
+#include "base/uuid.h"
+
+struct js;
+
+#define REACH_ENTRIES_MAX 64u
+
+/* The result of a probe, from the worst to the best. */
+enum reach_link {
+	REACH_UNKNOWN,
+	REACH_DOWN,   /* no TCP connection */
+	REACH_SILENT, /* a connection, but no handshake */
+	REACH_LATE,   /* a handshake as slow as with lost packets */
+	REACH_GOOD,
+	REACH_LINKS
+};
+
+struct reach_entry {
+	struct uuid id;
+	enum reach_link link;
+	bool is_asked; /* the author wants other nodes to try it too */
+};
+
+struct reach_report {
+	struct uuid author_id;
+	uint32_t count;
+	struct reach_entry entries[REACH_ENTRIES_MAX]; /* no node twice, and not the author */
+};
+
+struct reach_reports {
+	size_t count;
+	struct reach_report *of; /* no author twice */
+};
+
+/* For the caller to free. */
+struct js *reach_report_encode(const struct reach_report *report);
+/* Leaves out whatever it does not understand. */
+void reach_report_decode(const struct js *value, const struct uuid *author_id, struct reach_report *out);
+
+enum reach_link reach_link(const struct reach_reports *all, const struct uuid *from_id,
+			   const struct uuid *to_id);
+/* The best result that any node but `except_id` has for that one. */
+enum reach_link reach_best(const struct reach_reports *all, const struct uuid *id,
+			   const struct uuid *except_id);
+
+/* It takes two links to blame a node, because one has two ends. */
+enum reach_verdict {
+	REACH_NOT_BLAMED,
+	REACH_IMPAIRED, /* none of its probes is good, and those of others to the same nodes are */
+	REACH_CUT_OFF	/* nobody can connect to it; or it can connect to nobody, and others can */
+};
+enum reach_verdict reach_verdict(const struct reach_reports *all, const struct uuid *id);
+
+#endif

@@ -1,0 +1,329 @@
+/* blame_sim_test.c: whole nodes at their default settings, with faults of the storage network alone (V12). OXBOW_TELL=1 prints their logs. */
+#include "base/log.h"
+#include "base/test.h"
+#include "control/record/document.h"
+#include "control/volume/mirrored/mirrored.h"
+#include "doubles/nodes_double.h"
+
+#include <stdio.h>
+
+#define BLOCK	    4096u
+#define POLL_NS	    (10 * NS_PER_MS)
+#define PROGRESS_NS (10 * NS_PER_S)
+#define SETTLE_NS   (40 * NS_PER_S)
+
+static struct machine *const a = &w.machines[0], *const b = &w.machines[1], *const c = &w.machines[2];
+static const struct uuid volume_id = {{1, 0, 0, 0, 0, 0, 0x40, 0, 0x80}};
+static uint64_t variant; /* of the story that runs */
+static char removed[16]; /* the pools that were marked failed, in order */
+
+static uint64_t now_ns(void)
+{
+	return sim_now_ns(w.sim);
+}
+
+#define AWAIT(limit_ns, condition)                                                                           \
+	for (uint64_t until_ns = now_ns() + (limit_ns); !(condition); fiber_sleep(POLL_NS))                  \
+	CHECK(now_ns() < until_ns)
+
+static void log_take(void *ctx, const struct log_event *event)
+{
+	char text[700];
+	(void)ctx;
+	for (size_t i = 0; strcmp(event->event, "copy.out") == 0 && i < event->field_count; i++)
+		if (strcmp(event->fields[i].key, "pool") == 0 && strlen(removed) + 1 < sizeof(removed))
+			removed[strlen(removed)] =
+				facts_pool(node_facts(b->node), event->fields[i].uuid)->name[0];
+	if (!getenv("OXBOW_TELL"))
+		return;
+	log_format_text(event, text, sizeof(text));
+	printf("%llu %10.3f %s\n", (unsigned long long)variant, (double)now_ns() / NS_PER_S, text);
+}
+
+static void story_main(void *story)
+{
+	((void (*)(void))story)();
+	w.is_done = true;
+}
+
+static void story_run(void (*story)(void), uint64_t variants, struct world_options options)
+{
+	for (variant = 0; variant < variants; variant++) {
+		memset(removed, 0, sizeof(removed));
+		options.seed = 1 + variant;
+		world_new(&options);
+		log_sink_set(log_take, NULL, LOG_LEVEL_INFO);
+		fiber_spawn_big(sim_node_rt(w.host), "story", story_main, (void *)story);
+		world_end(w.host);
+	}
+}
+
+#define STORY(name, variants, ...)                                                                           \
+	static void name##_story(void);                                                                      \
+	TEST(name)                                                                                           \
+	{                                                                                                    \
+		story_run(name##_story, variants, (struct world_options){.machine_count = __VA_ARGS__});     \
+	}                                                                                                    \
+	static void name##_story(void)
+
+/* ---- what the nodes say ---- */
+
+static bool says(struct machine *m, const char *target, const char *text)
+{
+	char *reply;
+	CHECK_EQ(world_call_end(world_call_begin(m, "GET", target, NULL), UINT64_MAX, &reply), 200);
+	bool is_said = strstr(reply, text) != NULL;
+	if (!is_said)
+		printf("%s on %s: %s\n", target, m->name, reply);
+	free(reply);
+	return is_said;
+}
+
+static struct machine *primary(void)
+{
+	const struct facts *facts = node_facts(b->node);
+	return &w.machines[facts_node(facts, &facts_volume(facts, &volume_id)->home_id)->name[0] - 'a'];
+}
+
+static bool is_whole(void)
+{
+	const struct fact_view *view = facts_view(node_facts(b->node), &volume_id);
+	for (uint32_t i = 0; i < view->count; i++)
+		if (view->roles[i] != VIEW_MEMBER)
+			return false;
+	return document_count(node_facts(b->node), DOCUMENT_REACH) == 0;
+}
+
+/* ---- clients ---- */
+
+struct write {
+	uint64_t offset_bytes, len_bytes;
+	bool is_near; /* its client runs on the primary's machine */
+	struct machine *m;
+	bool is_done;
+	int err;
+};
+
+static void write_main(void *arg)
+{
+	struct write *io = arg;
+	struct engine *e;
+	uint8_t *data = memset(mem_alloc_aligned(RT_IO_ALIGN, io->len_bytes), 1, io->len_bytes);
+	io->err = engine_open_volume(io->m->engines, &volume_id, &e);
+	if (!io->err) {
+		io->err = engine_admit(e, &(struct engine_client){.is_near = io->is_near});
+		if (!io->err)
+			io->err = engine_wait(e, UINT64_MAX);
+		if (!io->err)
+			io->err = engine_write(e, data, io->offset_bytes, io->len_bytes, VOL_FUA);
+		engine_close(e);
+	}
+	io->is_done = true;
+	free(data);
+}
+
+static void write_start(struct write *io)
+{
+	io->m = primary();
+	fiber_spawn_big(io->m->rt, "write", write_main, io);
+}
+
+/* As a host that follows the primary. */
+static void write_within(uint64_t limit_ns, bool is_near)
+{
+	const uint64_t deadline_ns = now_ns() + limit_ns;
+	static struct write io;
+	do {
+		CHECK(now_ns() < deadline_ns);
+		io = (struct write){.len_bytes = BLOCK, .is_near = is_near};
+		write_start(&io);
+		AWAIT(deadline_ns - now_ns(), io.is_done);
+	} while (io.err);
+}
+
+/* With a as its primary. */
+static void volume_make(const char *pools)
+{
+	char body[200], id[UUID_TEXT_LEN + 1];
+	snprintf(body, sizeof(body), "{\"name\":\"v\",\"id\":\"%s\",\"size_bytes\":%llu,\"copies\":\"%s\"}",
+		 uuid_format(&volume_id, id), (unsigned long long)(16 * MiB), pools);
+	fiber_sleep(NS_PER_S);
+	CHECK_EQ(world_call_end(world_call_begin(a, "POST", "/v1/volumes", body), UINT64_MAX, NULL), 201);
+	fiber_sleep(NS_PER_S);
+	write_within(PROGRESS_NS, false);
+	fiber_sleep(world_chance(4 * NS_PER_S));
+}
+
+/* ---- faults ---- */
+
+/* In both directions or in one, by the variant. */
+static void link_cut(struct machine *m, struct machine *other)
+{
+	if (variant % 3 != 1)
+		sim_net_cut(w.sim, m->sim_node, other->sim_node);
+	if (variant % 3 != 2)
+		sim_net_cut(w.sim, other->sim_node, m->sim_node);
+}
+
+static void storage_cut(struct machine *m)
+{
+	machines_for_each (other)
+		if (other != m)
+			link_cut(m, other);
+}
+
+static void heal(void)
+{
+	sim_net_heal_all(w.sim);
+	sim_net_firewall(a->sim_node, false);
+	AWAIT(SETTLE_NS, is_whole());
+}
+
+/* ---- the primary is at fault ---- */
+
+STORY(a_primary_without_its_storage_network_hands_over_and_only_its_replica_leaves, 12, 3)
+{
+	volume_make(variant / 3 % 2 ? "a,b" : "a,b,c");
+	storage_cut(a);
+	if (variant / 6) /* idle */
+		AWAIT(PROGRESS_NS, primary() != a);
+	write_within(PROGRESS_NS, false);
+	CHECK(says(b, "/v1/volumes/v/why", "node cut off from the storage network"));
+	CHECK(says(variant % 2 ? a : c, "/v1/health/cluster",
+		   "it runs, but is cut off from the storage network"));
+	heal();
+	CHECK_STR(removed, "a");
+}
+
+STORY(a_primary_behind_a_firewall_hands_over_in_a_cluster_of_more_nodes_than_referees, 3, 7)
+{
+	volume_make("a,b,c");
+	sim_net_firewall(a->sim_node, true);
+	AWAIT(PROGRESS_NS, primary() != a);
+	write_within(PROGRESS_NS, false);
+	heal();
+	CHECK_STR(removed, "a");
+}
+
+STORY(a_primary_behind_a_firewall_hands_over_to_the_only_other_node, 1, 2)
+{
+	volume_make("a,b");
+	sim_net_firewall(a->sim_node, true);
+	AWAIT(PROGRESS_NS, primary() == b);
+}
+
+STORY(a_cut_of_the_primary_that_ends_at_any_moment_costs_no_other_replica, 14, 3)
+{
+	static struct write io;
+	volume_make("a,b,c");
+	storage_cut(a);
+	a->is_cut_from_metastore = variant % 2;
+	machine_faults_set(a);
+	io = (struct write){.len_bytes = BLOCK};
+	write_start(&io);
+	fiber_sleep((4 + variant) * NS_PER_S / 2);
+	sim_net_heal_all(w.sim);
+	a->is_cut_from_metastore = false;
+	machine_faults_set(a);
+	fiber_sleep(2 * PROGRESS_NS);
+	CHECK(io.is_done && !strpbrk(removed, "bc"));
+}
+
+STORY(a_given_fail_over_time_delays_the_hand_over_and_costs_no_other_replica, 1, 3,
+      .fail_over_ns = 2 * PROGRESS_NS)
+{
+	volume_make("a,b,c");
+	const uint64_t cut_ns = now_ns();
+	storage_cut(a);
+	write_within(3 * PROGRESS_NS, false);
+	CHECK(now_ns() >= cut_ns + 2 * PROGRESS_NS);
+	CHECK_STR(removed, "a");
+}
+
+STORY(a_primary_keeps_serving_a_client_on_its_own_machine_and_names_itself, 1, 3)
+{
+	volume_make("a,b,c");
+	storage_cut(a);
+	write_within(PROGRESS_NS, true);
+	CHECK(primary() == a);
+	CHECK(says(a, "/v1/volumes/v/why", "a runs, but is cut off from the storage network"));
+	CHECK(says(b, "/v1/volumes/v/why", "a runs, but is cut off from the storage network"));
+}
+
+STORY(a_volume_that_is_moved_to_a_node_that_is_cut_off_leaves_it_again, 3, 4)
+{
+	struct machine *d = &w.machines[3];
+	volume_make("a,b,c");
+	storage_cut(d);
+	(void)world_call_end(world_call_begin(a, "POST", "/v1/volumes/v/move", "{\"node\":\"d\"}"),
+			     now_ns() + NS_PER_S, NULL);
+	CHECK(primary() == d);
+	AWAIT(PROGRESS_NS, primary() != d);
+	write_within(PROGRESS_NS, false);
+	CHECK_STR(removed, "");
+}
+
+/* ---- it is not ---- */
+
+STORY(a_replica_that_nobody_reaches_leaves_on_time_and_the_primary_stays, 6, 3)
+{
+	volume_make("a,b,c");
+	storage_cut(c);
+	if (variant / 3)
+		AWAIT(SETTLE_NS, *removed);
+	write_within(5500 * NS_PER_MS, false);
+	fiber_sleep(PROGRESS_NS);
+	CHECK(primary() == a);
+	CHECK_STR(removed, "c");
+}
+
+STORY(an_idle_volume_keeps_a_replica_that_another_node_reaches, 9, 3)
+{
+	volume_make("a,b,c");
+	link_cut(a, c);
+	fiber_sleep(4 * SETTLE_NS);
+	CHECK(says(b, "/v1/volumes/v/why", "unreachable from the primary; other nodes reach it"));
+	CHECK_STR(removed, "");
+	if (variant / 3 == 0)
+		heal();
+	if (variant / 3 == 1) {
+		machine_power_cut(c, 0);
+		AWAIT(PROGRESS_NS, *removed);
+	}
+	write_within(2 * NS_PER_S, false);
+	CHECK(primary() == a);
+	CHECK_STR(removed, variant / 3 ? "c" : "");
+}
+
+STORY(a_storage_network_that_is_down_everywhere_moves_no_volume, 1, 3)
+{
+	volume_make("a,b,c");
+	storage_cut(a);
+	storage_cut(b);
+	fiber_sleep(SETTLE_NS);
+	heal();
+	CHECK_EQ(facts_volume(node_facts(b->node), &volume_id)->deed_count, 0);
+}
+
+/* ---- nobody is ---- */
+
+/* Many writes, or one long one. In the last variant the link then fails altogether. */
+STORY(a_busy_writer_is_slowed_down_to_the_speed_of_a_link, 3, 3)
+{
+	static struct write ios[64];
+	const uint64_t count = variant == 1 ? 1 : ARRAY_COUNT(ios), len_bytes = 16 * MiB / count;
+	volume_make("a,b,c");
+	sim_net_throttle(c->sim_node, MiB);
+	for (uint64_t i = 0; i < count; i++) {
+		ios[i] = (struct write){.offset_bytes = i * len_bytes, .len_bytes = len_bytes};
+		write_start(&ios[i]);
+	}
+	fiber_sleep(PROGRESS_NS);
+	CHECK(says(b, "/v1/volumes/v", "\"health\":\"healthy\""));
+	CHECK(count == 1 || says(b, "/v1/volumes/v/why", "the link to it is saturated"));
+	if (variant == 2)
+		storage_cut(c);
+	for (uint64_t i = 0; i < count; i++)
+		AWAIT(PROGRESS_NS, ios[i].is_done && !ios[i].err);
+	CHECK_STR(removed, variant == 2 ? "c" : "");
+}
