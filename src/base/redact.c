@@ -11,6 +11,8 @@ struct scan {
 	const char *at;
 	struct text *out;
 	bool in_quotes; /* within "..." on this line */
+	/* Where the last searches ended. They are not repeated before that, so that the cost stays linear. */
+	const char *line_end, *key_mark;
 };
 
 static bool is_name_char(char c)
@@ -41,9 +43,13 @@ static void keep(struct scan *s, size_t length)
 /* From BEGIN to END, over lines or with \n written out; to the end of the text if there is no END. */
 static bool pem_take(struct scan *s)
 {
-	const char *line_end = s->at + strcspn(s->at, "\n");
-	const char *private = strstr(s->at, "PRIVATE KEY-----");
-	if (!begins_with(s->at, PEM_BEGIN) || !private || private > line_end)
+	if (!begins_with(s->at, PEM_BEGIN))
+		return false;
+	if (s->line_end <= s->at)
+		s->line_end = s->at + strcspn(s->at, "\n");
+	if (s->key_mark && s->key_mark <= s->at)
+		s->key_mark = strstr(s->at, "PRIVATE KEY-----");
+	if (!s->key_mark || s->key_mark > s->line_end)
 		return false;
 	const char *end = strstr(s->at, PEM_END);
 	text_add(s->out, REDACTED);
@@ -207,7 +213,7 @@ static void name_take(struct scan *s)
 
 void redact(const char *text, struct text *out)
 {
-	struct scan s = {.at = text, .out = out};
+	struct scan s = {.at = text, .out = out, .line_end = text, .key_mark = text};
 	while (*s.at) {
 		if (pem_take(&s) || mark_take(&s) || address_take(&s) || key_command_take(&s))
 			continue;

@@ -64,3 +64,20 @@ TEST(what_only_speaks_of_secrets_stays)
 	for (size_t i = 0; i < ARRAY_COUNT(harmless); i++)
 		becomes(harmless[i], harmless[i]);
 }
+
+/* At a quadratic cost, each of these would outlast the test's time limit. */
+TEST(a_long_line_is_redacted_at_a_linear_cost)
+{
+	static const char *const words[] = {"a ", "-----BEGIN ", "x://", "token "};
+	for (size_t i = 0; i < ARRAY_COUNT(words); i++) {
+		struct text in = {0}, out = {0};
+		while (in.len_bytes < 4 * MiB / test_sweep_step())
+			text_add(&in, words[i]);
+		const size_t line_bytes = in.len_bytes;
+		text_add(&in, "\n-----BEGIN PRIVATE KEY-----\nabc");
+		redact(text_get(&in), &out);
+		CHECK(strcmp(text_get(&out) + line_bytes, "\n" REDACTED) == 0);
+		text_free(&in);
+		text_free(&out);
+	}
+}
