@@ -14,10 +14,17 @@
 
 #include "backup/backup_info.h"
 #include "backup/objects/objects.h"
+#include "base/budget.h"
 
 /* Bulk transfers are fastest and take fewest requests with reads of this size, IMAGE_BULK_READS at a time. */
 #define IMAGE_BULK_BYTES (16 * MiB)
 #define IMAGE_BULK_READS 3
+
+/* That size, as far as the memory of the process allows. */
+static inline uint64_t image_bulk_bytes(void)
+{
+	return budget_fit(IMAGE_BULK_BYTES, 64);
+}
 
 struct image_range {
 	uint64_t offset_bytes, len_bytes;

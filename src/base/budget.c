@@ -4,8 +4,6 @@
 #include <stdatomic.h>
 
 #define MARGIN_MAX_BYTES (512 * MiB)
-/* The program itself. A measurement alone would hide it behind memory that is counted and not yet touched. */
-#define OTHER_MIN_BYTES (16 * MiB)
 /* Sizes are fitted to no smaller limit, so that each still holds the largest thing that must go into it. */
 #define FIT_MIN_BYTES (128 * MiB)
 
@@ -63,10 +61,12 @@ static uint64_t sum_bytes(enum budget_use first, enum budget_use end)
 	return bytes;
 }
 
+/* Jobs, restores and replies are counted before they touch their memory. So a measurement gives only a range, and the last value moves into it. */
 void budget_measured(uint64_t resident_bytes)
 {
-	uint64_t counted_bytes = u64_min(sum_bytes(BUDGET_CACHES, BUDGET_OTHER), resident_bytes);
-	budget.used_bytes[BUDGET_OTHER] = u64_max(resident_bytes - counted_bytes, OTHER_MIN_BYTES);
+	uint64_t most = resident_bytes - u64_min(sum_bytes(BUDGET_CACHES, BUDGET_JOBS), resident_bytes);
+	uint64_t least = most - u64_min(sum_bytes(BUDGET_JOBS, BUDGET_OTHER), most);
+	budget.used_bytes[BUDGET_OTHER] = u64_min(u64_max(budget.used_bytes[BUDGET_OTHER], least), most);
 }
 
 uint64_t budget_used_by(enum budget_use use)
@@ -97,4 +97,9 @@ bool budget_is_full(void)
 bool budget_has_room(uint64_t bytes)
 {
 	return sum_bytes(BUDGET_PAYLOADS, BUDGET_USES) + bytes <= budget_usable_bytes();
+}
+
+bool budget_can_spare(uint64_t bytes)
+{
+	return sum_bytes(BUDGET_PAYLOADS, BUDGET_USES) + bytes <= budget_usable_bytes() + margin_bytes() / 2;
 }

@@ -1,5 +1,5 @@
 /*
- * budget.h: the memory budget of the process, from which caches, payloads, jobs and restores all draw.
+ * budget.h: the memory budget of the process, from which caches, payloads, jobs, restores and large API replies all draw.
  *
  * Those are counted as they are taken. All else (volumes, connections, records, the allocator's waste) is measured from time to time.
  * As the sum nears the limit:
@@ -18,7 +18,15 @@
 
 #define BUDGET_UNLIMITED (UINT64_C(1) << 60) /* the limit until one is set */
 
-enum budget_use { BUDGET_CACHES, BUDGET_PAYLOADS, BUDGET_JOBS, BUDGET_RESTORES, BUDGET_OTHER, BUDGET_USES };
+enum budget_use {
+	BUDGET_CACHES,
+	BUDGET_PAYLOADS,
+	BUDGET_JOBS,
+	BUDGET_RESTORES,
+	BUDGET_REPLIES,
+	BUDGET_OTHER,
+	BUDGET_USES
+};
 
 void budget_limit_set(uint64_t limit_bytes);
 uint64_t budget_limit_bytes(void);
@@ -39,5 +47,7 @@ bool budget_is_short(void);
 bool budget_is_full(void);
 /* Would `bytes` more fit, once the caches have shrunk? */
 bool budget_has_room(uint64_t bytes);
+/* The same for what is needed only for a moment, and may use half of the margin. */
+bool budget_can_spare(uint64_t bytes);
 
 #endif

@@ -8,7 +8,7 @@ daemon_sources = files(
   'oxbowd_files.c',
   'oxbowd_keys.c',
   'oxbowd_kube.c',
-  'oxbowd_limits.c', 'oxbowd_listen.c',
+  'oxbowd_limits.c', 'oxbowd_memory.c', 'oxbowd_listen.c',
   'oxbowd_log.c',
   'oxbowd_meta.c',
   'oxbowd_nbd.c',

@@ -25,6 +25,11 @@ static uint64_t memory_of(const char *group)
 	return u64_or(number_read("", group, "memory.max", false), UINT64_MAX);
 }
 
+static uint64_t version_1_memory_of(const char *group)
+{
+	return u64_or(number_read("/memory", group, "memory.limit_in_bytes", false), UINT64_MAX);
+}
+
 static uint64_t quota_cpus(uint64_t quota_us, uint64_t period_us)
 {
 	return quota_us && period_us ? u64_div_up(quota_us, period_us) : UINT64_MAX;
@@ -69,7 +74,7 @@ static uint64_t least_limit(const char *controller, uint64_t (*limit_of)(const c
 
 uint64_t cgroup_memory_bytes(void)
 {
-	return least_limit("", memory_of);
+	return u64_min(least_limit("", memory_of), least_limit("memory", version_1_memory_of));
 }
 
 uint64_t cgroup_cpus(void)

@@ -1,9 +1,11 @@
 /* oxbowd_limits.c: see oxbowd_limits.h. */
 #include "daemon/oxbowd_limits.h"
 
+#include "base/budget.h"
 #include "control/node/node.h"
 #include "control/record/node_bounds.h"
 #include "daemon/oxbowd_cgroup.h"
+#include "daemon/oxbowd_memory.h"
 #include "host/host.h"
 
 #include <sched.h>
@@ -68,6 +70,7 @@ void limits_init(unsigned reactors)
 	uint64_t sockets = descriptors - u64_min(reserve, descriptors);
 	/* At least 16, because 0 would mean "the default" to those who are given a share. */
 	uint32_t connections = (uint32_t)u64_max(u64_min(sockets, memory / 2 / CONNECTION_BYTES), 16);
+	memory_limit_set(memory);
 	limits = (struct daemon_limits){
 		.descriptors = descriptors,
 		.memory_bytes = memory,
@@ -113,6 +116,7 @@ size_t limits_usage(struct node *n, struct api_resource *out)
 		 u64_or(nvme.payload_bytes_max, limits.buffer_bytes), nvme.payloads_delayed, false},
 		{"nbd_payload_bytes", nbd.payload_bytes, u64_or(nbd.payload_bytes_max, limits.buffer_bytes),
 		 nbd.payloads_delayed, false},
+		{"memory_bytes", budget_used_bytes(), budget_usable_bytes(), memory_shortages(), false},
 		{"volumes", load ? load->homes : 0, limits.volumes, 0, false},
 		{"replicas", load ? load->remote_replicas : 0, u64_or(replicas_max, limits.replicas), 0,
 		 false},

@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "control/api/http/http_server.h"
 #include "daemon/oxbowd_limits.h"
+#include "daemon/oxbowd_memory.h"
 #include "host/host.h"
 #include "host/host_text.h"
 #include "host/objects/host_objects.h"
@@ -121,6 +122,7 @@ static void start_main(void *arg)
 		 F_U64("reactors", limits->reactors));
 	fiber_spawn(d->rt, "ready", ready_main, d);
 	fiber_spawn(d->rt, "trim", trim_main, d->rt);
+	memory_watch_start(d->node);
 	node_start(d->node);
 	manager_start(d->manager);
 	if (d->options.kube.server)

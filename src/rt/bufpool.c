@@ -8,9 +8,12 @@
  * Buffers that lay unused give the memory behind them back: once a second the pool looks how few were ever kept at a time since
  * the last look. So many were not needed, and they are the ones at the bottom: the last one put away is the next to be given
  * out. When nothing is left to give back the pool looks no more: idle is idle.
+ *
+ * Every buffer with memory behind it also counts against the budget of the process (base/budget.h).
  */
 #include "rt/rt_internal.h"
 
+#include "base/budget.h"
 #include "rt/rt_sanitize.h"
 
 #define CLASS_MIN_SHIFT 12
@@ -70,6 +73,7 @@ static bool is_large(const struct rt_bufpool *p, uint64_t bytes)
 static void buf_free(struct rt_bufpool *p, void *buf, uint64_t bytes)
 {
 	p->held_bytes -= bytes;
+	budget_return(BUDGET_PAYLOADS, bytes);
 	if (is_large(p, bytes))
 		p->rt->ops->large_buffer_free(buf, bytes);
 	else
@@ -85,6 +89,8 @@ static void *kept_take(struct rt_bufpool *p, unsigned class)
 		return NULL;
 	void *buf = s->bufs[--s->count];
 	s->least = u64_min(s->least, s->count);
+	if (s->cold > s->count)
+		budget_take(BUDGET_PAYLOADS, class_bytes(class));
 	s->cold = u64_min(s->cold, s->count);
 	san_unpoison(buf, class_bytes(class));
 	return buf;
@@ -123,6 +129,7 @@ static bool shelf_cool(struct rt_bufpool *p, unsigned class, uint64_t *bytes)
 	}
 	for (; s->cold<s->least && * bytes> 0; s->cold++) {
 		p->rt->ops->memory_unneeded(p->rt, s->bufs[s->cold], class_bytes(class));
+		budget_return(BUDGET_PAYLOADS, class_bytes(class));
 		*bytes -= u64_min(*bytes, class_bytes(class));
 	}
 	if (s->cold < s->least)
@@ -163,6 +170,7 @@ static void *buf_alloc(struct rt_bufpool *p, uint64_t bytes)
 	void *buf = is_large(p, bytes) ? p->rt->ops->large_buffer_new(bytes)
 				       : mem_alloc_aligned(RT_IO_ALIGN, bytes);
 	p->held_bytes += bytes;
+	budget_take(BUDGET_PAYLOADS, bytes);
 	return buf;
 }
 
@@ -239,7 +247,7 @@ void rt_buf_put(struct rt_bufpool *p, void *buf, size_t len_bytes)
 	unsigned class = class_of(len_bytes);
 	assert(p->lent_bytes >= bytes && rt_may_change(p->rt));
 	p->lent_bytes -= bytes;
-	if (bytes == class_bytes(class))
+	if (bytes == class_bytes(class) && !budget_is_short())
 		kept_add(p, class, buf);
 	else
 		buf_free(p, buf, bytes);

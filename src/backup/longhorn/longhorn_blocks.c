@@ -278,7 +278,8 @@ int longhorn_blocks_open(struct objects *store, const char *key, const char *blo
 	}
 	b->block_bytes = cfg->block_bytes;
 	b->file_bytes = is_file ? cfg->size_bytes : UINT64_MAX;
-	b->slot_count = u64_min(CACHE_SLOTS_MAX, FETCH_BUDGET_BYTES / b->block_bytes);
+	b->slot_count =
+		u64_min(CACHE_SLOTS_MAX, u64_div_up(budget_fit(FETCH_BUDGET_BYTES, 32), b->block_bytes));
 	*out = b;
 	return 0;
 }

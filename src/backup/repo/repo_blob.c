@@ -1,7 +1,7 @@
 /* repo_blob.c: fetches many blobs with few ranged requests, and checks each on a worker thread (B8). */
 #include "backup/repo/repo_impl.h"
 
-#define RANGE_BYTES_MAX	   (IMAGE_BULK_BYTES + BLOB_GAP_BYTES)
+#define RANGE_BYTES_MAX	   (image_bulk_bytes() + BLOB_GAP_BYTES)
 #define FETCHING_BYTES_MAX (4 * RANGE_BYTES_MAX)
 #define URGENT_BYTES_MAX   MiB
 #define FETCH_WIDTH	   16

@@ -3,7 +3,7 @@
 
 #include "base/prng.h"
 
-#define CACHE_NODES	 1024
+#define CACHE_NODES	 (budget_fit(16 * MiB, 64) / (16 * KiB)) /* 128 to 1,024 */
 #define READ_AHEAD_NODES 64
 
 struct cached_node {

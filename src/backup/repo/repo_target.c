@@ -3,12 +3,15 @@
 #include "backup/repo/repo_impl.h"
 #include "backup/repo/repo_key_cache.h"
 #include "backup/repo/repo_open.h"
+#include "base/budget.h"
 #include "base/log.h"
 
 #include <stdio.h>
 
 #define READ_ATTEMPTS  3 /* before an object counts as damaged, and not as garbled on its way */
 #define DOUBT_ATTEMPTS 8
+#define MEMORY_LOOKS   40
+#define MEMORY_LOOK_NS (250 * NS_PER_MS)
 
 char *volume_key(const struct repo_volume *volume, const char *folder, const char *name,
 		 char key[OBJECTS_KEY_MAX])
@@ -53,6 +56,32 @@ static void config_lock(void *arg)
 {
 	struct config_work *work = arg;
 	key_wrap(&work->keys, &work->config.id, work->passphrase, &work->config.key);
+}
+
+/* Runs config_lock or config_unlock. scrypt needs 32 MiB for a moment, which cannot be fitted to a small limit. */
+static int key_derive(void (*fn)(void *arg), struct config_work *work, struct objects_why *why)
+{
+	const uint64_t bytes = UINT64_C(128) * work->config.key.scrypt_n * work->config.key.scrypt_r;
+	bool is_taken = false, fits = bytes <= MiB;
+	for (unsigned i = 0; !fits && i < MEMORY_LOOKS; i++) {
+		/* Payloads and caches give way only once it is counted. */
+		if (!is_taken && budget_can_spare(bytes - u64_min(bytes, budget_used_by(BUDGET_PAYLOADS)))) {
+			budget_take(BUDGET_JOBS, bytes);
+			is_taken = true;
+		}
+		if (!is_taken || budget_is_short())
+			fiber_sleep(MEMORY_LOOK_NS);
+		fits = is_taken && budget_can_spare(0);
+	}
+	if (fits)
+		rt_offload(fn, work);
+	budget_return(BUDGET_JOBS, is_taken ? bytes : 0);
+	if (!fits)
+		return objects_fail(why, OXE_NOTREADY,
+				    "The target's passphrase needs %u MiB, and the daemon is near its memory "
+				    "limit of %u MiB.",
+				    (unsigned)(bytes / MiB), (unsigned)(budget_limit_bytes() / MiB));
+	return 0;
 }
 
 static int config_damaged(struct objects *store, struct objects_why *why)
@@ -231,9 +260,9 @@ int repo_passphrase_set(struct target *target, const char *passphrase, struct ob
 		return err;
 	work.keys = repo->keys;
 	rt_random(rt_current(), work.config.key.salt, sizeof(work.config.key.salt));
-	rt_offload(config_lock, &work);
+	err = key_derive(config_lock, &work, why);
 	explicit_bzero(&work.keys, sizeof(work.keys));
-	return config_replace(repo, &work.config, why);
+	return err ? err : config_replace(repo, &work.config, why);
 }
 
 int repo_own(struct target *target, struct objects_why *why)
@@ -288,7 +317,9 @@ static int config_open(struct objects *store, const struct target_options *optio
 				    objects_url(store));
 	if (key_cache_get(options->key_cache, &work->config, work->passphrase, &work->keys))
 		return 0;
-	rt_offload(config_unlock, work);
+	err = key_derive(config_unlock, work, why);
+	if (err)
+		return err;
 	if (!work->err)
 		key_cache_put(options->key_cache, &work->config, work->passphrase, &work->keys);
 	if (work->err && is_encrypted)
@@ -324,10 +355,10 @@ int repo_open(struct objects *store, const struct target_options *options, struc
 				       .id = work.config.id};
 	repo->keys = work.keys;
 	repo->owner_id = work.config.owner_id;
-	repo->tuning = (struct repo_tuning){.pack_bytes = 48 * MiB,
-					    .index_pack_bytes = 4 * MiB,
+	repo->tuning = (struct repo_tuning){.pack_bytes = budget_fit(48 * MiB, 32),
+					    .index_pack_bytes = budget_fit(4 * MiB, 256),
 					    .checkpoint_chunks = 16 * GiB / REPO_CHUNK_BYTES,
-					    .walk_batch = 512,
+					    .walk_batch = budget_fit(32 * MiB, 32) / REPO_CHUNK_BYTES,
 					    .table_packs = 1 << 20};
 	repo->config_text = work.text;
 	repo->config_bytes = work.len_bytes;
@@ -337,7 +368,7 @@ int repo_open(struct objects *store, const struct target_options *options, struc
 	return 0;
 }
 
-static struct repo_config config_make(const struct target_options *options)
+static int config_make(const struct target_options *options, struct repo_config *out, struct objects_why *why)
 {
 	struct rt *rt = rt_current();
 	struct config_work work = {.passphrase = options->passphrase, .config.id = rt_random_uuid(rt)};
@@ -346,9 +377,10 @@ static struct repo_config config_make(const struct target_options *options)
 			.scrypt_n = options->is_weak_kdf ? 2 : 32768, .scrypt_r = 8, .scrypt_p = 1};
 	rt_random(rt, work.config.key.salt, sizeof(work.config.key.salt));
 	rt_random(rt, work.keys.master, sizeof(work.keys.master));
-	rt_offload(config_lock, &work);
+	int err = key_derive(config_lock, &work, why);
 	explicit_bzero(&work.keys, sizeof(work.keys));
-	return work.config;
+	*out = work.config;
+	return err;
 }
 
 int repo_create(struct objects *store, const struct target_options *options, struct objects_why *why)
@@ -363,10 +395,12 @@ int repo_create(struct objects *store, const struct target_options *options, str
 				   ". Otherwise use another location.",
 				   objects_url(store));
 	objects_listing_free(&listing);
+	struct repo_config config;
+	if (!err)
+		err = config_make(options, &config, why);
 	if (err)
 		return err;
 
-	struct repo_config config = config_make(options);
 	const struct uuid id = config.id;
 	char *text = config_encode(&config), copy_key[OBJECTS_KEY_MAX];
 	err = objects_put(store, copy_key_of(&id, copy_key), text, strlen(text), why);

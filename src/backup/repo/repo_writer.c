@@ -52,6 +52,13 @@ struct cursor {
 	uint64_t asked_end_bytes;
 };
 
+/* How many are in use. Each holds its chunks twice: as they were read, and as they are stored. */
+static uint64_t batch_count(void)
+{
+	const uint64_t batch_bytes = UINT64_C(2) * BATCH_STEPS * REPO_CHUNK_BYTES;
+	return budget_fit(BATCHES * batch_bytes, 16) / batch_bytes;
+}
+
 struct writer {
 	struct writer_options options;
 	uint64_t size_bytes, chunk_count;
@@ -231,7 +238,7 @@ static int draft_store(struct writer *w, struct draft *draft, struct objects_why
 
 static int batch_retire(struct writer *w, struct objects_why *why)
 {
-	struct batch *b = &w->batches[w->retired_count++ % BATCHES];
+	struct batch *b = &w->batches[w->retired_count++ % batch_count()];
 	group_wait(&b->running);
 	if (b->err)
 		return objects_fail(why, b->err, "Cannot read volume %s at offset %" PRIu64 ": %s.",
@@ -268,7 +275,7 @@ static int batch_retire(struct writer *w, struct objects_why *why)
 /* Starts the batch that is being planned. Then retires those that are ready, and at least enough to plan another. */
 static int batch_start(struct writer *w, struct objects_why *why)
 {
-	struct batch *b = &w->batches[w->started_count % BATCHES];
+	struct batch *b = &w->batches[w->started_count % batch_count()];
 	int err = task_pace(w->options.task, b->chunk_count * REPO_CHUNK_BYTES, why);
 	if (err)
 		return err;
@@ -276,8 +283,8 @@ static int batch_start(struct writer *w, struct objects_why *why)
 	group_add(&b->running, 1);
 	fiber_spawn(rt_current(), "backup read", batch_main, b);
 	while (!err && w->retired_count < w->started_count) {
-		if (w->started_count - w->retired_count < BATCHES &&
-		    w->batches[w->retired_count % BATCHES].running.pending)
+		if (w->started_count - w->retired_count < batch_count() &&
+		    w->batches[w->retired_count % batch_count()].running.pending)
 			break;
 		err = batch_retire(w, why);
 	}
@@ -286,7 +293,7 @@ static int batch_start(struct writer *w, struct objects_why *why)
 
 static int step_add(struct writer *w, const struct step *step, struct objects_why *why)
 {
-	struct batch *b = &w->batches[w->started_count % BATCHES];
+	struct batch *b = &w->batches[w->started_count % batch_count()];
 	b->steps[b->count++] = *step;
 	b->chunk_count += !step->closes_draft;
 	return b->count == BATCH_STEPS ? batch_start(w, why) : 0;
@@ -294,7 +301,7 @@ static int step_add(struct writer *w, const struct step *step, struct objects_wh
 
 static int steps_drain(struct writer *w, struct objects_why *why)
 {
-	int err = w->batches[w->started_count % BATCHES].count ? batch_start(w, why) : 0;
+	int err = w->batches[w->started_count % batch_count()].count ? batch_start(w, why) : 0;
 	while (!err && w->retired_count < w->started_count)
 		err = batch_retire(w, why);
 	return err;

@@ -35,6 +35,8 @@ struct api *api_new(struct node *node, struct manager *manager, struct events *e
 	api->started_ns = rt_now_ns(node_rt(node));
 	api->started_wall_ns = rt_wall_ns(node_rt(node));
 	fmutex_init(&api->tokens_change);
+	fmutex_init(&api->bundling);
+	waitq_init(&api->large_reply_ended);
 	repeats_init(&api->repeats);
 	return api;
 }
@@ -614,6 +616,8 @@ static int call_run(struct call *c)
 		err = body_decode(c, c->request->body, c->request->body_len_bytes);
 	if (!err && c->route->reaches_other_nodes)
 		err = other_volume_route(c);
+	if (!err && c->route->creates)
+		err = call_creation_admit(c);
 	if (!err)
 		err = route_run(c);
 	if (err == OXE_NOENT)
@@ -691,6 +695,7 @@ void api_handle(struct api *api, const struct api_request *request, struct api_r
 		call_permitted(c, reply);
 	if (reply->body != c->text.data)
 		text_free(&c->text);
+	call_memory_return(c);
 	ticket_text_free(c->ticket);
 	js_free(c->refs);
 	js_free(c->labels);

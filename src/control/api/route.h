@@ -61,9 +61,10 @@ struct route {
 			     const struct api_caller *caller); /* whatever its role; or NULL */
 	struct field query[ROUTE_FIELDS_MAX + 1], body[ROUTE_FIELDS_MAX + 1];
 	bool reaches_other_nodes; /* with all=true, the path may name another node's local volume */
-	bool is_report;		  /* it tells what is so, and asks for nothing: no event */
-	bool takes_bytes;	  /* its body is no JSON, and the function reads it from the request */
-	bool takes_no_body;	  /* a PUT that may come without one, because that clears nothing */
+	bool creates;	      /* something that goes on using memory, so it is refused when that is full */
+	bool is_report;	      /* it tells what is so, and asks for nothing: no event */
+	bool takes_bytes;     /* its body is no JSON, and the function reads it from the request */
+	bool takes_no_body;   /* a PUT that may come without one, because that clears nothing */
 	const char *statuses; /* "200 404"; what every route may answer is not repeated: 400, 413, 500, 503 */
 };
 
@@ -98,6 +99,9 @@ struct api {
 	struct tokens tokens;
 	const struct api_token_store *token_store; /* NULL: tokens cannot be made */
 	struct fmutex tokens_change;
+	struct fmutex bundling; /* one support bundle at a time is in memory */
+	uint32_t large_replies; /* calls that hold some of the memory budget */
+	struct waitq large_reply_ended;
 	struct login_link links[LOGIN_LINKS_MAX];
 	uint64_t links_made;
 	struct js *urls;	     /* api_url_add; NULL: none */
@@ -117,6 +121,7 @@ struct call {
 	const struct api_request *request;
 	const struct route *route;
 	struct field_value params[ROUTE_PARAMS_MAX], query[ROUTE_FIELDS_MAX], body[ROUTE_FIELDS_MAX];
+	uint64_t memory_bytes; /* that it has taken from the budget */
 	int status;
 	struct js *result;
 	struct text text; /* instead of result: sent as content_type */
@@ -346,5 +351,22 @@ int cluster_ticket_get(struct call *c);
 
 /* metrics_collect.c. Suspends. */
 void metrics_print(struct api *api, struct text *out);
+
+/* ---- api_memory.c. Refusals are OXE_NOMEM, and name the limit ---- */
+
+OX_CHECKED int call_creation_admit(struct call *c);
+/* Takes about what a reply needs while it is made. If that does not fit, it waits for other large replies. Suspends. */
+OX_CHECKED int call_memory_take(struct call *c, uint64_t bytes);
+void call_memory_return(struct call *c);
+
+/* For such estimates. */
+#define SHOWN_LOCAL_BYTES      (10 * KiB)
+#define SHOWN_REPLICATED_BYTES (24 * KiB)
+#define SHOWN_SNAPSHOT_BYTES   (3 * KiB)
+struct object_counts {
+	uint64_t local, layers;	     /* in this node's pools */
+	uint64_t replicated, served; /* in the cluster; with this node as their primary */
+};
+struct object_counts api_object_counts(const struct api *api);
 
 #endif

@@ -91,6 +91,9 @@ static int stats_get(struct call *c)
 
 static int metrics_get(struct call *c)
 {
+	const struct object_counts counts = api_object_counts(c->api);
+	if (call_memory_take(c, (8 * counts.served + counts.replicated + counts.local) * KiB))
+		return OXE_NOMEM;
 	c->content_type = "text/plain; version=0.0.4; charset=utf-8";
 	metrics_print(c->api, &c->text);
 	return 0;
@@ -392,10 +395,10 @@ const struct route api_routes[] = {
 	 .query = {{"after", FIELD_BYTES, false}, {"about", FIELD_REF, false}}, .statuses = "200"},
 
 	{"GET",    "/v1/pools", pools_list, API_READ, .query = {ALL}, .statuses = "200"},
-	{"POST",   "/v1/pools", pools_create, API_ADMIN,
+	{"POST",   "/v1/pools", pools_create, API_ADMIN, .creates = true,
 	 .body = {NAME, {"path", FIELD_PATH, true}, ID, SIZE, {"force", FIELD_PATH, false}},
 	 .statuses = "200 201 403 404 409 507"},
-	{"POST",   "/v1/pools/import", pools_import, API_ADMIN, .body = {{"path", FIELD_PATH, true}},
+	{"POST",   "/v1/pools/import", pools_import, API_ADMIN, .creates = true, .body = {{"path", FIELD_PATH, true}},
 	 .statuses = "200 201 403 404 409 507"},
 	{"GET",    "/v1/pools/{pool}", pool_show, API_READ, .statuses = "200 404"},
 	{"POST",   "/v1/pools/{pool}/export", pool_export_post, API_ADMIN, .statuses = "204 404 409 507"},
@@ -405,7 +408,7 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/volumes", volumes_list, API_READ, .query = {{"pool", FIELD_REF, false}, {"home", FIELD_BOOL, false}, {"selector", FIELD_REF, false}, ALL,
 		{"search", FIELD_TEXT, false}, {"ids", FIELD_IDS, false}, {"health", FIELD_REF, false}, {"sort", FIELD_REF, false}, {"offset", FIELD_BYTES, false}, {"limit", FIELD_COUNT, false}},
 	 .statuses = "200 404"},
-	{"POST",   "/v1/volumes", volumes_create, API_OPERATE, .query = {ALL},
+	{"POST",   "/v1/volumes", volumes_create, API_OPERATE, .creates = true, .query = {ALL},
 	 .body = {NAME, {"size_bytes", FIELD_BYTES, true}, ID, {"pool", FIELD_REF, false},
 		  {"block_size_bytes", FIELD_BLOCK_SIZE, false}, {"copies", FIELD_REF, false}, WISH, QUORUM, LIMITS,
 		  {"allow_degraded", FIELD_BOOL, false}, {"node", FIELD_REF, false}, {"labels", FIELD_LABELS, false}, ENCRYPTION_FIELDS},
@@ -461,7 +464,7 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/volumes/{volume}/reservation", volume_reservation_get, API_READ, .statuses = "200 404"},
 	{"DELETE", "/v1/volumes/{volume}/reservation", volume_reservation_delete, API_ADMIN, .statuses = "204 404"},
 	{"GET",    "/v1/volumes/{volume}/snapshots", volume_snapshots_list, API_READ, ANY_NODE, .statuses = "200 404"},
-	{"POST",   "/v1/volumes/{volume}/snapshots", volume_snapshots_create, API_OPERATE, ANY_NODE, .body = {NAME, ID},
+	{"POST",   "/v1/volumes/{volume}/snapshots", volume_snapshots_create, API_OPERATE, .creates = true, ANY_NODE, .body = {NAME, ID},
 	 .statuses = "200 201 404 409 507"},
 
 	{"GET",    "/v1/snapshots", snapshots_list, API_READ, .query = {{"home", FIELD_BOOL, false}}, .statuses = "200"},
@@ -469,11 +472,11 @@ const struct route api_routes[] = {
 	{"PATCH",  "/v1/snapshots/{snapshot}", snapshot_patch, API_OPERATE, ANY_NODE, .body = {NAME}, .statuses = "200 404 409"},
 	{"DELETE", "/v1/snapshots/{snapshot}", snapshot_delete_call, API_OPERATE, ANY_NODE, .statuses = "204 404 409"},
 	{"GET",    "/v1/snapshots/{snapshot}/usage", snapshot_usage_get, API_READ, ANY_NODE, .statuses = "200 404"},
-	{"POST",   "/v1/snapshots/{snapshot}/clone", snapshot_clone, API_OPERATE, ANY_NODE,
+	{"POST",   "/v1/snapshots/{snapshot}/clone", snapshot_clone, API_OPERATE, .creates = true, ANY_NODE,
 	 .body = {NAME, ID, SIZE, {"full_copy", FIELD_BOOL, false}}, .statuses = "200 201 404 409 507"},
 
 	{"GET",    "/v1/snapshot-groups", groups_list, API_READ, .statuses = "200"},
-	{"POST",   "/v1/snapshot-groups", groups_create, API_OPERATE, .body = {NAME, {"volumes", FIELD_REFS, true}, ID},
+	{"POST",   "/v1/snapshot-groups", groups_create, API_OPERATE, .creates = true, .body = {NAME, {"volumes", FIELD_REFS, true}, ID},
 	 .statuses = "200 201 404 409 507"},
 	{"GET",    "/v1/snapshot-groups/{group}", group_show, API_READ, .statuses = "200 404"},
 	{"DELETE", "/v1/snapshot-groups/{group}", group_delete_call, API_OPERATE, .statuses = "204 404 409"},
@@ -581,7 +584,7 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/backups/{backup}", backup_show, API_READ, .query = {TARGET}, .statuses = "200 404"},
 	{"DELETE", "/v1/backups/{backup}", backup_delete_call, API_OPERATE, .query = {TARGET}, .statuses = "204 404 409"},
 #define RESTORE {"job_id", FIELD_UUID, false}, TARGET, {"skip_damaged", FIELD_BOOL, false}, RATE_LIMIT
-	{"POST",   "/v1/backups/{backup}/restore", backup_restore_post, API_OPERATE,
+	{"POST",   "/v1/backups/{backup}/restore", backup_restore_post, API_OPERATE, .creates = true,
 	 .body = {NAME, ID, SIZE, {"pool", FIELD_REF, false}, {"copies", FIELD_REF, false}, WISH, QUORUM, {"allow_degraded", FIELD_BOOL, false},
 		  {"node", FIELD_REF, false}, RESTORE, {"standby", FIELD_BOOL, false}, {"instant", FIELD_BOOL, false}, {"interval_s", FIELD_BYTES, false}, ENCRYPTION_FIELDS,
 		  {"content_only", FIELD_BOOL, false}},
@@ -592,7 +595,7 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/backup-verifications", backup_verifications_create, API_OPERATE,
 	 .body = {ID, TARGET, {"backup", FIELD_REF, false}, {"quick", FIELD_BOOL, false}, RATE_LIMIT}, .statuses = "200 201 404 409 507"},
 
-	{"POST",   "/v1/imports", imports_create, API_OPERATE,
+	{"POST",   "/v1/imports", imports_create, API_OPERATE, .creates = true,
 	 .body = {NAME, ID, {"size_bytes", FIELD_BYTES, true}, {"block_size_bytes", FIELD_BLOCK_SIZE, false}, {"pool", FIELD_REF, false},
 		  {"copies", FIELD_REF, false}, WISH, QUORUM, {"allow_degraded", FIELD_BOOL, false}, {"node", FIELD_REF, false}, ENCRYPTION_FIELDS},
 	 .statuses = "200 201 404 409 507"},

@@ -78,6 +78,8 @@ static struct js *left_out_ask(struct snapshot_list *l)
 
 int snapshots_list(struct call *c)
 {
+	if (call_memory_take(c, api_object_counts(c->api).layers * SHOWN_SNAPSHOT_BYTES))
+		return OXE_NOMEM;
 	struct snapshot_list l = {.c = c, .list = js_array()};
 	/* A volume that another node has just created must be listed, or named as left out. */
 	if (!arg_bool(c, "home") && node_meta_is_usable(c->api->node))

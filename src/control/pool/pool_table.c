@@ -18,6 +18,11 @@ void pools_init(struct node *n)
 	pool_ways_init(n);
 }
 
+void node_caches_shrink(struct node *n)
+{
+	cache_reserve_shrink(&n->pools->cache_reserve);
+}
+
 void pools_free(struct node *n)
 {
 	assert(list_empty(&n->pools->list));

@@ -67,6 +67,8 @@ OX_CHECKED int node_pool_get(const struct node *n, const char *ref, struct node_
 /* One copy, made since `after_ns`, serves all the volumes of a list. */
 bool node_pool_stats(const struct node *n, const struct uuid *pool_id, uint64_t after_ns,
 		     struct pool_stats *out);
+/* When memory is tight: has the pools' caches give some back. Does not suspend. */
+void node_caches_shrink(struct node *n);
 void node_pool_walk(const struct node *n, bool (*fn)(void *ctx, const struct node_pool_info *p), void *ctx);
 
 /* A pool of any node, by name, NODE/POOL or uuid; a bare name means this node's pool if it has one. OXE_NOENT, OXE_INVAL: several are called

@@ -184,7 +184,7 @@ static int scan_sum(struct copy *c, enum scan_kind kind, const struct piece *p, 
 /* A throttled job takes smaller pieces, so that it still shows progress and stores it. */
 static uint64_t piece_bytes_max(const struct copy *c)
 {
-	uint64_t limit = job_of(c->run)->limit_bytes_per_s, bytes = IMAGE_BULK_BYTES;
+	uint64_t limit = job_of(c->run)->limit_bytes_per_s, bytes = image_bulk_bytes();
 	if (!c->source.image)
 		return REVERT_PIECE_BYTES;
 	while (limit && bytes > limit / 4 && bytes > c->source.image->chunk_bytes)

@@ -181,7 +181,7 @@ static void window_choose(struct instant_job *j)
 {
 	uint64_t limit = u64_min(u64_or(job_of(j->run)->limit_bytes_per_s, UINT64_MAX),
 				 u64_or(node_job_rate(j->r->node), UINT64_MAX));
-	j->fetch.window_bytes = WINDOW_MAX_BYTES;
+	j->fetch.window_bytes = u64_min(WINDOW_MAX_BYTES, image_bulk_bytes());
 	while (j->fetch.window_bytes > u64_max(limit, POOL_CLUSTER_BYTES))
 		j->fetch.window_bytes /= 2;
 }

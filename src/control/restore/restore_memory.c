@@ -1,6 +1,7 @@
 /* restore_memory.c: see restore_memory.h. */
 #include "control/restore/restore_memory.h"
 
+#include "base/budget.h"
 #include "control/backup/backup.h"
 
 #define STOP_CHECK_NS NS_PER_S
@@ -35,11 +36,12 @@ static void calls_admit(struct restore_memory *m)
 			targets[target_count++] = target;
 		if (call->is_running)
 			continue;
-		is_full |= m->call_bytes + call->bytes > m->calls_max_bytes;
+		is_full |= m->call_bytes + call->bytes > m->calls_max_bytes || !budget_has_room(call->bytes);
 		if (is_full && !is_first)
 			continue;
 		call->is_running = true;
 		m->call_bytes += call->bytes;
+		budget_take(BUDGET_RESTORES, call->bytes);
 		waitq_wake_all(&call->changed);
 	}
 }
@@ -64,6 +66,7 @@ void restore_call_end(struct restore_call *call)
 	struct restore_memory *m = call->reader->memory;
 	assert(!call->is_running || m->call_bytes >= call->bytes);
 	m->call_bytes -= call->is_running ? call->bytes : 0;
+	budget_return(BUDGET_RESTORES, call->is_running ? call->bytes : 0);
 	list_del(&call->link);
 	calls_admit(m);
 }
@@ -85,6 +88,7 @@ static void reader_forget(struct restore_reader *r)
 	if (r->cached_bytes)
 		list_del(&r->link);
 	r->memory->cached_bytes -= r->cached_bytes;
+	budget_return(BUDGET_RESTORES, r->cached_bytes);
 	r->cached_bytes = 0;
 }
 
@@ -95,8 +99,9 @@ void restore_reader_used(struct restore_reader *r, struct image *image)
 	r->image = image;
 	r->cached_bytes = image_cached_bytes(image);
 	m->cached_bytes += r->cached_bytes;
+	budget_take(BUDGET_RESTORES, r->cached_bytes);
 	/* What a call in flight holds stays, and is counted when that call ends. */
-	while (m->cached_bytes > m->caches_max_bytes && !list_empty(&m->readers)) {
+	while ((m->cached_bytes > m->caches_max_bytes || budget_is_short()) && !list_empty(&m->readers)) {
 		struct restore_reader *oldest = container_of(m->readers.next, struct restore_reader, link);
 		image_cache_drop(oldest->image);
 		reader_forget(oldest);

@@ -7,6 +7,8 @@
  *              so that a target which hangs does not stop the others
  *     caches   of the open backups. Beyond an eighth of memory, those that were used longest ago are emptied
  *
+ * Both draw from the memory budget, and get less than their share when that is short.
+ *
  *   which reactor     the node's; only restore_call_begin suspends
  */
 #ifndef OXBOW_CONTROL_RESTORE_RESTORE_MEMORY_H

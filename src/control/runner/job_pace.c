@@ -1,6 +1,8 @@
 /* job_pace.c: how many jobs work at once on a node, and how fast. See job.h. */
 #include "control/runner/job_impl.h"
 
+#include "base/budget.h"
+
 #define MEMORY_PER_TURN_BYTES (768 * MiB)     /* of which a backup takes about a quarter */
 #define STALL_NS	      (15 * NS_PER_S) /* longer than a fail-over */
 
@@ -34,6 +36,12 @@ static bool may_have_turn(const struct jobs *js, const struct job_run *run)
 	return true;
 }
 
+/* What a backup or a restore uses, since they fit their buffers in the same way. */
+static uint64_t turn_bytes(void)
+{
+	return budget_fit(MEMORY_PER_TURN_BYTES / 4, 4);
+}
+
 static void turns_grant(struct jobs *js)
 {
 	struct job_run *run;
@@ -41,6 +49,10 @@ static void turns_grant(struct jobs *js)
 		uint32_t *held = &js->turns_held[run->kind->is_routine];
 		if (!run->wants_turn || *held >= js->turns_max || !may_have_turn(js, run))
 			continue;
+		/* One job always runs, so that clients cannot keep a node from its backups. The end of a turn is what wakes the others. */
+		if ((js->turns_held[0] || js->turns_held[1]) && !budget_has_room(turn_bytes()))
+			return;
+		budget_take(BUDGET_JOBS, turn_bytes());
 		run->wants_turn = false;
 		run->has_turn = true;
 		++*held;
@@ -65,6 +77,7 @@ int job_turn(struct job_run *run, struct node_why *why)
 void job_turn_end(struct job_run *run)
 {
 	run->jobs->turns_held[run->kind->is_routine] -= run->has_turn;
+	budget_return(BUDGET_JOBS, run->has_turn ? turn_bytes() : 0);
 	run->has_turn = false;
 	turns_grant(run->jobs);
 }

@@ -6,6 +6,7 @@
 #ifndef OXBOW_DATA_FRONTEND_SHARD_H
 #define OXBOW_DATA_FRONTEND_SHARD_H
 
+#include "base/budget.h"
 #include "rt/reactors.h"
 
 struct shard_counts {
@@ -31,6 +32,12 @@ struct shard_budget {
 		reserve_parts; /* not 0: `payloads` holds that fraction more, for whom the frontend prefers */
 	uint32_t requests;
 };
+
+/* Must a connection that holds `held_bytes` wait for its own requests, before it takes `bytes` more? Small requests keep some depth. */
+static inline bool shard_memory_is_short(uint64_t held_bytes, uint64_t bytes)
+{
+	return held_bytes > 0 && held_bytes + bytes > 64 * KiB && budget_is_short();
+}
 
 /* One for each reactor of the node, by index. */
 struct shard *shards_new(struct rt *rt, const struct shard_budget *budget);

@@ -6,6 +6,7 @@
  */
 #include "data/store/checksum_impl.h"
 
+#include "base/budget.h"
 #include "base/crc32c.h"
 #include "base/log.h"
 #include "data/store/super_format.h"
@@ -128,8 +129,9 @@ static void boot_note(struct checksums *cs, const struct checksum_regions *lost)
 void checksum_log_open(struct checksums *cs, bool has_header, uint64_t journal_seq)
 {
 	struct pool *pool = cs->pool;
-	uint64_t entries =
-		power_of_two_below(u64_min(u64_max(pool->cluster_count, ENTRIES_MIN), ENTRIES_MAX));
+	const uint64_t most =
+		budget_fit(ENTRIES_MAX * sizeof(struct log_entry), 256) / sizeof(struct log_entry);
+	uint64_t entries = power_of_two_below(u64_min(u64_max(pool->cluster_count, ENTRIES_MIN), most));
 	const size_t wanted_bytes = sizeof(*cs->log) + entries * sizeof(struct log_entry) + sizeof(uint64_t);
 	size_t len_bytes = wanted_bytes;
 	cs->log = pool->options.read_only ? NULL : rt_scratch_attach(pool->disk, &len_bytes);

@@ -1,5 +1,6 @@
 /* nodes_run.c: one seed from beginning to end, and what the checkers know of the cluster. See nodes_run.h. */
 #include "backup/objects/objects_memory.h"
+#include "base/budget.h"
 #include "control/context/node_impl.h"
 #include "control/volume/mirrored/mirrored.h"
 #include "sim/nodes/nodes_private.h"
@@ -253,6 +254,8 @@ static void director_main(void *arg)
 	if (run.spec->seed % 8 == 7) /* it makes a seed four times as costly */
 		fiber_spawn_big(rt_current(), "viewer", viewer_main, NULL);
 	for (uint64_t steps = 4 + world_chance(12); steps > 0; steps--) {
+		/* The budget is the process's, so all nodes run out of memory together. */
+		budget_measured(run.spec->seed % 8 == 5 && steps % 3 ? 2 * BUDGET_UNLIMITED : 0);
 		if (world_chance(3))
 			feature_order_give();
 		if (world_chance(2)) {
@@ -264,6 +267,7 @@ static void director_main(void *arg)
 		}
 		fiber_sleep(world_chance(pauses_ns[world_chance(ARRAY_COUNT(pauses_ns))]));
 	}
+	budget_measured(0);
 	recovery_check();
 	w.is_done = true;
 }
@@ -295,6 +299,7 @@ bool nodes_run(const struct nodes_spec *spec, struct nodes_report *report)
 				   .faults = mem_zalloc(nodes * sizeof(*run.faults))};
 	group_init(&run.orders);
 	group_init(&run.clients);
+	budget_measured(0); /* a seed that failed may have left it full */
 	features_draw(spec->seed);
 	world_new(&(struct world_options){.seed = spec->seed,
 					  .machine_count = nodes,

@@ -66,6 +66,10 @@ int health_report_get(struct call *c)
 	if (!r.is_full && !r.is_brief && strcmp(detail, "exceptions") != 0 && strcmp(detail, "none") != 0)
 		return why_set(&c->why, OXE_INVAL,
 			       "\"volumes\" must be one of none, exceptions, brief, full");
+	const struct object_counts counts = api_object_counts(c->api);
+	if (r.is_full && !arg_is_set(c, "ids") &&
+	    call_memory_take(c, counts.local * SHOWN_LOCAL_BYTES + counts.served * SHOWN_REPLICATED_BYTES))
+		return OXE_NOMEM;
 	struct survey s = survey_new(c->api);
 	c->result = js_object();
 	js_set_text(c->result, "node", node_call(c->api->node, node_id(c->api->node), name));
@@ -260,6 +264,10 @@ int volumes_list(struct call *c)
 		if (err)
 			return err;
 	}
+	const struct object_counts counts = api_object_counts(c->api);
+	if (call_memory_take(c,
+			     counts.local * SHOWN_LOCAL_BYTES + counts.replicated * SHOWN_REPLICATED_BYTES))
+		return OXE_NOMEM;
 	/* Asking brings this node's records up to date, so a volume that is just becoming a replicated one is in one of the two walks. */
 	l.s = all ? survey_of_all(c, REPORT_FULL) : survey_new(c->api);
 	l.list = js_array();

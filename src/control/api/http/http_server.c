@@ -6,6 +6,7 @@
  */
 #include "control/api/http/http_server.h"
 
+#include "base/budget.h"
 #include "base/log.h"
 #include "control/api/guard.h"
 #include "control/api/http/console_files.h"
@@ -525,7 +526,7 @@ static enum MHD_Result request_body(struct http_request *r, const char *data, si
 		r->state = REQUEST_TOO_LARGE;
 	if (r->state == REQUEST_READING) {
 		text_add_bytes(&r->body, data, more);
-		if (atomic_fetch_add(&r->server->body_bytes, more) + more > BODIES_MAX_BYTES)
+		if (atomic_fetch_add(&r->server->body_bytes, more) + more > budget_fit(BODIES_MAX_BYTES, 8))
 			return MHD_NO; /* others hold it all: this one has to come again */
 	} else {
 		r->discarded_bytes += more;

@@ -138,9 +138,9 @@
 	X(REACTOR_PAUSED, "oxbow_reactor_paused_seconds_total", COUNTER, "Time for which a data reactor had work, and waited for a claim of the control plane to end.") \
 	X(REACTOR_CLAIMS, "oxbow_reactor_claims_total", COUNTER, "Times that the control plane stopped a data reactor briefly, to read or change something of it.") \
 	X(REACTOR_TURNS, "oxbow_reactor_turns_total", COUNTER, "Turns of a reactor's event loop.") \
-	X(RESOURCE_USED, "oxbow_resource_used", GAUGE, "Connections, running requests, bytes of payload, volumes or replicas of this kind.") \
+	X(RESOURCE_USED, "oxbow_resource_used", GAUGE, "Connections, running requests, bytes of payload or memory, volumes or replicas of this kind.") \
 	X(RESOURCE_LIMIT, "oxbow_resource_limit", GAUGE, "Their limit, fitted at start to the descriptors and memory of the process.") \
-	X(RESOURCE_HITS, "oxbow_resource_limit_hits_total", COUNTER, "Connections refused, or requests delayed, by that limit.") \
+	X(RESOURCE_HITS, "oxbow_resource_limit_hits_total", COUNTER, "Connections refused, or requests delayed, by that limit; for memory, how often it ran short.") \
 	X(RESOURCE_DELAY, "oxbow_resource_delay_seconds", GAUGE, "For how long requests have been waiting at that limit; absent below 3 s.") \
 	X(BACKUP_LAST_SUCCESS, "oxbow_backup_last_success_timestamp_seconds", GAUGE, "When the data of the last good backup was captured; 0 if a scheduled or failed backup has no good one before it.") \
 	X(BACKUP_LAST_FAILED, "oxbow_backup_last_failed", GAUGE, "1 if the last backup, scheduled or manual, failed.") \

@@ -4,10 +4,18 @@
 #ifndef OXBOW_DATA_FRONTEND_NBD_NBD_COMMAND_H
 #define OXBOW_DATA_FRONTEND_NBD_NBD_COMMAND_H
 
+#include "base/budget.h"
 #include "data/frontend/nbd/nbd_format.h"
 
 /* The largest payload of one READ or WRITE, advertised as the maximum block size. */
 #define NBD_PAYLOAD_MAX (32 * MiB)
+
+/* What this process takes, and tells its clients: less if it has under 512 MiB of memory. */
+static inline uint32_t nbd_payload_max(void)
+{
+	return (uint32_t)budget_fit(NBD_PAYLOAD_MAX, 16);
+}
+
 /* Payloads larger than this are not even read to be thrown away. */
 #define NBD_SKIP_MAX UINT32_MAX
 

@@ -10,8 +10,9 @@
 #include "data/frontend/nbd/nbd_tls.h"
 #include "data/frontend/where.h"
 
-#define HANDSHAKE_BYTES	 (NBD_OPTION_MAX + 1 * KiB)
-#define BUDGET_MIN_BYTES (64 * MiB) /* the largest request, and as much left for others */
+#define HANDSHAKE_BYTES (NBD_OPTION_MAX + 1 * KiB)
+#define BUDGET_MIN_BYTES                                                                                     \
+	(UINT64_C(2) * nbd_payload_max()) /* the largest request, and as much left for others */
 
 /* ---- a client ----------------------------------------------------------------------------------------------------------- */
 

@@ -233,7 +233,7 @@ static bool has_memory(const struct nbd_conn *c, uint64_t bytes)
 		return true;
 	if (has_own_share(c, bytes))
 		return false;
-	if (lent > c->shard->budget_bytes)
+	if (lent > c->shard->budget_bytes || shard_memory_is_short(c->in_flight_bytes, bytes))
 		return false;
 	uint64_t left = c->shard->budget_bytes - lent;
 	return mine <= left && c->share->lent_bytes + bytes <= 3 * left;

@@ -140,7 +140,9 @@ int nvmf_payload_get(struct nvmf_request *r, uint64_t bytes)
 	struct nvmf_conn *c = r->conn;
 	bytes = buffer_bytes(bytes);
 	fmutex_lock(&c->memory_turn);
-	for (bool is_first = true; !c->is_broken && !has_memory(c, bytes); is_first = false) {
+	for (bool is_first = true; !c->is_broken; is_first = false) {
+		if (has_memory(c, bytes) && !shard_memory_is_short(c->in_flight_bytes, bytes))
+			break;
 		bool is_delay = !has_own_share(c, bytes); /* else it only has a deep queue */
 		c->shard->counts.payloads_delayed += is_delay && is_first;
 		if (is_delay)

@@ -79,7 +79,7 @@ static uint64_t buffer_bytes(uint64_t need_bytes)
 static bool has_memory(const struct ublk_device *d, uint64_t bytes)
 {
 	const struct shard *s = d->shard;
-	if (s->counts.lent_bytes + bytes > s->budget_bytes)
+	if (s->counts.lent_bytes + bytes > s->budget_bytes || shard_memory_is_short(d->lent_bytes, bytes))
 		return false;
 	return d->lent_bytes == 0 ||
 	       d->lent_bytes + bytes <= 3 * (s->budget_bytes - s->counts.lent_bytes - bytes);

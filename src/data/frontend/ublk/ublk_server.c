@@ -632,8 +632,9 @@ struct ublk_server *ublk_server_new(struct engines *engines, const struct ublk_o
 	s->engines = engines;
 	s->options = *options;
 	s->options.identity = mem_strdup(options->identity);
-	const uint64_t budget_bytes = u64_max(
-		options->buffer_budget_bytes ? options->buffer_budget_bytes : BUDGET_BYTES, RT_BLK_IO_BYTES);
+	const uint64_t budget_bytes = u64_max(options->buffer_budget_bytes ? options->buffer_budget_bytes
+									   : budget_fit(BUDGET_BYTES, 8),
+					      RT_BLK_IO_BYTES);
 	s->shards = shards_new(
 		s->rt, &(struct shard_budget){.bytes = budget_bytes, .least_bytes = SHARD_LEAST_BYTES});
 	s->start_err = OXE_NOTREADY;
