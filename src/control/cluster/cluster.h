@@ -123,6 +123,7 @@ struct node_membership {
 	uint64_t steady_ns;		/* when that goes back to 0; 0: it has not been counted */
 	struct node_address addresses[NODE_ADDRESSES_MAX];
 	size_t address_count;
+	uint64_t inventory_stamp;  /* of the changes up to which it is known to be right */
 	bool is_inventory_awaited; /* by a request, since the pools were last compared with it */
 };
 

@@ -107,11 +107,13 @@ static void batch_fill(const struct node *n, struct batch *b)
 int inventory_publish(struct node *n)
 {
 	struct node_why why;
-	if (!n->options.meta_is_shared || !identity_is_held(n))
+	const uint64_t stamp = 2 * (n->signals->local_changes + n->meta->revision) + node_leads(n);
+	if (!n->options.meta_is_shared || !identity_is_held(n) || stamp == n->cluster->inventory_stamp)
 		return 0;
 	struct batch *b = mem_alloc(sizeof(*b));
 	n->cluster->is_inventory_awaited = false;
 	batch_fill(n, b);
+	n->cluster->inventory_stamp = b->count ? 0 : stamp;
 	int err = 0;
 	if (b->count) {
 		err = node_meta_commit(n,

@@ -204,6 +204,8 @@ struct node_signals {
 	struct waitq ready_changed;
 	struct waitq register_kick; /* wakes the registrar (control/cluster) */
 	uint64_t register_kicks;
+	uint64_t
+		local_changes; /* of pools, volumes and keys: whoever has seen this count need not walk them again */
 	struct waitq reap_changed; /* wakes the reaper (control/pool) */
 	uint64_t reap_kicks;
 	uint64_t volume_changes; /* news for control/runner */

@@ -56,6 +56,7 @@ void node_volumes_changed(struct node *n)
 {
 	const struct node_platform *platform = &n->options.platform;
 	n->signals->volume_changes++;
+	n->signals->local_changes++;
 	if (platform->volumes_changed)
 		platform->volumes_changed(platform->ctx);
 	waitq_wake_all(&n->signals->register_kick); /* whether a pool has any is on record */
@@ -63,6 +64,7 @@ void node_volumes_changed(struct node *n)
 
 void node_register_kick(struct node *n)
 {
+	n->signals->local_changes++;
 	n->signals->register_kicks++;
 	waitq_wake_all(&n->signals->register_kick);
 	reaper_kick(n);

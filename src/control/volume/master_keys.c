@@ -21,6 +21,7 @@ struct node_keys {
 	/* For each name, the key that was first when this process loaded it, for as long as it stays. Ends with 0, unless it is full. */
 	uint64_t original_ids[KEYRING_KEYS_MAX];
 	struct list creations;
+	uint64_t rotated_stamp; /* of the changes up to which no volume is known to have an old key */
 };
 
 const struct keyring *master_keys(const struct node *n)
@@ -119,11 +120,16 @@ static void volumes_rotate(struct node *n)
 	bool has_old_key = false;
 	for (uint32_t i = 0; i < ring->count; i++)
 		has_old_key |= successor(n, ring->keys[i].id) != NULL;
-	if (!has_old_key)
+	const uint64_t stamp = n->signals->local_changes + n->meta->revision;
+	if (!has_old_key || stamp == n->keys->rotated_stamp)
 		return;
-	list_for_each (v, &n->mirrors->list, link)
-		if (v->mirror && successor(n, v->key.key.master_id))
+	bool is_done = true;
+	list_for_each (v, &n->mirrors->list, link) {
+		if (v->mirror && successor(n, v->key.key.master_id)) {
 			mirrored_poke(v);
+			is_done = false;
+		}
+	}
 	list_for_each (p, &n->pools->list, link)
 		id_push(&pools, &p->id);
 	for (size_t i = 0; i < pools.count; i++) {
@@ -134,6 +140,8 @@ static void volumes_rotate(struct node *n)
 		pool_leave(p, 0);
 	}
 	free(pools.ids);
+	/* A pool that had an old key has counted a change, and so will one that opens. */
+	n->keys->rotated_stamp = is_done ? stamp : 0;
 }
 
 void master_keys_rotate(struct node *n)

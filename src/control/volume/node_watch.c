@@ -47,6 +47,11 @@ bool node_exports_go_on(struct node *n, uint64_t *place,
 	return engines_stats_go_on(n->options.engines, place, fn, ctx);
 }
 
+void node_traffic_collect(struct node *n, engine_traffic_fn *fn, void *ctx)
+{
+	engines_traffic_collect(n->options.engines, fn, ctx);
+}
+
 #define STATUS_BATCH 64u
 
 /* Has `rt` fill in what it knows. The pointers stay good on the way there: the engine is closed by a later visit, and the pool is entered. */

@@ -3,6 +3,7 @@
 #define OXBOW_CONTROL_VOLUME_VOLUME_H
 
 #include "control/volume/mirrored/mirrored.h"
+#include "data/export/engine_traffic.h"
 
 /* ---- references ---------------------------------------------------------------------------------------- */
 
@@ -100,6 +101,7 @@ OX_CHECKED int node_volume_ids(const struct node *n, const char *pool_ref, struc
 /* As engines_stats_go_on. */
 bool node_exports_go_on(struct node *n, uint64_t *place,
 			bool (*fn)(void *ctx, const char *name, const struct engine_stats *s), void *ctx);
+void node_traffic_collect(struct node *n, engine_traffic_fn *fn, void *ctx);
 /* Those of these volumes that still exist, without claiming a reactor (volume_status.h). Suspends, and so may `fn`. */
 void node_volumes_walk(struct node *n, const struct uuid *ids, size_t count,
 		       void (*fn)(void *ctx, const struct node_volume *v), void *ctx);

@@ -22,6 +22,7 @@ struct engines *engines_new(struct rt *rt)
 	list_init(&set->mirrors);
 	list_init(&set->open);
 	list_init(&set->records);
+	list_init(&set->used_records);
 	list_init(&set->limits);
 	fmutex_init(&set->opening);
 	list_init(&set->arrivals);
@@ -362,6 +363,7 @@ static void op_begin(struct engine *e, struct engine_call *call, struct limit_fl
 static int op_end(struct engine *e, enum engine_op op, struct engine_call *call, uint64_t len_bytes, int err)
 {
 	struct engine_stats *s = e->stats;
+	engine_record_used(e->set, s);
 	s->ops[op]++;
 	s->bytes[op] += len_bytes;
 	s->errors[op] += err != 0;

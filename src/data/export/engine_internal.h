@@ -50,6 +50,8 @@ struct engines {
 	struct list pools, mirrors, open, records, limits;
 	struct htab mirrors_by_id, mirrors_by_name;
 	uint64_t records_made;
+	struct record *_Atomic newly_used; /* a stack, onto which any reactor pushes */
+	struct list used_records;	   /* what the control reactor has taken from it */
 	struct fmutex
 		opening; /* held while a pool is waited for; replicated volumes need it only during an adoption */
 	struct list arrivals;		 /* those that wait for it, and its holder while that reads a note */
@@ -240,6 +242,8 @@ struct engine_stats *engine_record_get(struct engines *set, const struct engine_
 /* Does the pool, or the mirror, still have it? Does not suspend. */
 bool engine_target_exists(const struct engine_target *t);
 /* Forget what is of this pool, or of this mirror (the other NULL). None may be in use. */
+/* On the export's reactor, for each request. */
+void engine_record_used(struct engines *set, struct engine_stats *stats);
 void engine_records_forget(struct engines *set, const struct pool *pool, const struct engine_mirror *mirror);
 void engine_records_free(struct engines *set);
 /* The mirror is called otherwise now. */

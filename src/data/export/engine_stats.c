@@ -2,6 +2,9 @@
  * engine_stats.c: what passed through each export, kept by the id of what it served for as long as that exists.
  */
 #include "data/export/engine_internal.h"
+#include "data/export/engine_traffic.h"
+
+#include <stdatomic.h>
 
 struct record {
 	struct list link;
@@ -9,6 +12,11 @@ struct record {
 	struct engine_target target;
 	struct engine_stats stats;
 	struct waitq room;
+
+	bool is_used; /* since it was collected; it is then in newly_used or in used_records */
+	struct record *next_used;
+	struct list used_link;
+	struct engine_traffic collected;
 };
 
 static struct record *find(struct engines *set, const struct engine_target *target)
@@ -20,9 +28,58 @@ static struct record *find(struct engines *set, const struct engine_target *targ
 	return NULL;
 }
 
-static void forget(struct record *r)
+void engine_record_used(struct engines *set, struct engine_stats *stats)
+{
+	struct record *r = container_of(stats, struct record, stats);
+	if (likely(r->is_used))
+		return;
+	r->is_used = true;
+	r->next_used = set->newly_used;
+	while (!atomic_compare_exchange_weak(&set->newly_used, &r->next_used, r))
+		continue;
+}
+
+static void newly_used_take(struct engines *set)
+{
+	for (struct record *r = atomic_exchange(&set->newly_used, NULL); r; r = r->next_used)
+		list_add_tail(&set->used_records, &r->used_link);
+}
+
+static struct engine_traffic traffic_take(struct engines *set, struct record *r)
+{
+	struct engine_traffic traffic;
+	RT_CLAIM(r->stats.open_count ? engine_target_reactor(&r->target) : set->rt);
+	assert(r->is_used);
+	r->is_used = false;
+	for (int op = 0; op < ENGINE_OPS; op++) {
+		traffic.ops[op] = r->stats.ops[op] - r->collected.ops[op];
+		traffic.bytes[op] = r->stats.bytes[op] - r->collected.bytes[op];
+		traffic.took_ns[op] = r->stats.latency_ns[op].sum - r->collected.took_ns[op];
+		r->collected.ops[op] += traffic.ops[op];
+		r->collected.bytes[op] += traffic.bytes[op];
+		r->collected.took_ns[op] += traffic.took_ns[op];
+	}
+	return traffic;
+}
+
+void engines_traffic_collect(struct engines *set, engine_traffic_fn *fn, void *ctx)
+{
+	newly_used_take(set);
+	while (!list_empty(&set->used_records)) {
+		struct record *r = list_pop(&set->used_records, struct record, used_link);
+		const struct engine_traffic traffic = traffic_take(set, r);
+		if (!engine_target_is_snapshot(&r->target))
+			fn(ctx, &r->target.id, &traffic);
+	}
+}
+
+static void forget(struct engines *set, struct record *r)
 {
 	assert(r->stats.open_count == 0);
+	if (r->is_used) {
+		newly_used_take(set);
+		list_del(&r->used_link);
+	}
 	list_del(&r->link);
 	free(r);
 }
@@ -44,7 +101,7 @@ static void forget_the_gone(struct engines *set)
 	struct record *r, *tmp;
 	list_for_each_safe (r, tmp, &set->records, link)
 		if (r->stats.open_count == 0 && !engine_target_exists(&r->target))
-			forget(r);
+			forget(set, r);
 }
 
 struct engine_stats *engine_record_get(struct engines *set, const struct engine_target *target,
@@ -68,14 +125,14 @@ void engine_records_forget(struct engines *set, const struct pool *pool, const s
 	struct record *r, *tmp;
 	list_for_each_safe (r, tmp, &set->records, link)
 		if (r->target.pool == pool && r->target.mirror == mirror)
-			forget(r);
+			forget(set, r);
 }
 
 void engine_records_free(struct engines *set)
 {
 	struct record *r, *tmp;
 	list_for_each_safe (r, tmp, &set->records, link)
-		forget(r);
+		forget(set, r);
 }
 
 void engine_records_rename(struct engines *set, const struct engine_mirror *mirror)

@@ -1,6 +1,7 @@
 /* engine_test.c: names, shared handles and what is counted, over a store of arrays on virtual time. */
 #include "base/test.h"
 #include "data/export/engine.h"
+#include "data/export/engine_traffic.h"
 #include "doubles/pool_double.h"
 #include "doubles/engine_testrt.h"
 
@@ -224,6 +225,35 @@ static const struct engine_stats *stats_of(const char *name)
 	record_count = 0;
 	engines_stats_walk(t.set, copy_stats, (void *)name);
 	return &copied;
+}
+
+static void traffic_note(void *ctx, const struct uuid *volume_id, const struct engine_traffic *traffic)
+{
+	CHECK(uuid_equal(volume_id, &t.disk) && traffic->ops[ENGINE_READ] > 0);
+	*(uint64_t *)ctx += traffic->bytes[ENGINE_READ];
+}
+
+static uint64_t bytes_collect(void)
+{
+	uint64_t bytes = 0;
+	engines_traffic_collect(t.set, traffic_note, &bytes);
+	return bytes;
+}
+
+WITH_POOLS(traffic_is_collected_once_and_only_from_volumes_that_had_some)
+{
+	static uint8_t block[4096];
+	struct engine *e, *idle;
+	CHECK_OK(engine_open(t.set, "disk", &e));
+	CHECK_OK(engine_open(t.set, "lake/both", &idle));
+	CHECK_OK(engine_read(e, block, 0, 4096));
+	CHECK_OK(engine_read(e, block, 0, 4096));
+	CHECK_EQ(bytes_collect(), 8192);
+	CHECK_EQ(bytes_collect(), 0);
+	CHECK_OK(engine_read(e, block, 0, 512));
+	engine_close(e);
+	CHECK_EQ(bytes_collect(), 512);
+	engine_close(idle);
 }
 
 WITH_POOLS(what_passes_is_counted_timed_and_kept_after_close)

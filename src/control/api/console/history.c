@@ -4,6 +4,7 @@
  * Time is cut into slots of the wall clock, and a slot holds sums. So the history of the cluster, or of a volume whose primary has moved, is
  * the sum of the nodes' slots.
  */
+#include "base/budget.h"
 #include "control/api/console/routes_console.h"
 #include "control/api/health/survey.h"
 
@@ -13,8 +14,7 @@
 #define SLOTS	     (3600 / SLOT_S)
 #define VOLUMES_MAX  512u /* with a ring of 17 KiB; further ones count only in the node's total */
 #define POOL_STEP_NS (300 * NS_PER_S)
-#define POOL_SAMPLES 288u  /* a day */
-#define WALK_EXPORTS 1024u /* in one turn of the reactor */
+#define POOL_SAMPLES 288u /* a day */
 
 enum series { READ_OPS, WRITE_OPS, READ_BYTES, WRITE_BYTES, READ_US, WRITE_US, SERIES };
 static const char *const series_names[SERIES] = {"read_ops",	"write_ops", "read_bytes",
@@ -25,13 +25,12 @@ struct ring {
 	float sums[SLOTS][SERIES];
 };
 
-/* An export that has served requests. */
+/* A volume that has served requests in the last hour. */
 struct watched {
 	struct list link;
 	struct hnode by_id;
 	struct uuid id;
-	uint64_t counters[SERIES], seen_slot;
-	struct ring *ring; /* NULL: it was idle for an hour, or there are VOLUMES_MAX */
+	struct ring ring;
 };
 
 struct pool_usage {
@@ -47,9 +46,9 @@ struct history {
 	struct api *api;
 	uint64_t slot; /* the latest that was sampled */
 	struct ring total;
-	struct list watched, pools;
+	struct list watched; /* the longest idle first */
+	struct list pools;
 	struct htab by_id;
-	uint32_t ring_count, walked;
 };
 
 static void ring_add(struct ring *r, uint64_t slot, const uint64_t amounts[SERIES])
@@ -83,46 +82,30 @@ static struct watched *watched_find(const struct history *h, const struct uuid *
 
 /* ---- sampling ---- */
 
-static bool export_sample(void *ctx, const char *name, const struct engine_stats *s)
+static void volume_sample(void *ctx, const struct uuid *id, const struct engine_traffic *t)
 {
 	struct history *h = ctx;
-	struct node_why gone;
-	struct uuid id;
-	bool goes_on = ++h->walked % WALK_EXPORTS != 0;
-	const uint64_t counters[SERIES] = {s->ops[ENGINE_READ],
-					   s->ops[ENGINE_WRITE],
-					   s->bytes[ENGINE_READ],
-					   s->bytes[ENGINE_WRITE],
-					   s->latency_ns[ENGINE_READ].sum / NS_PER_US,
-					   s->latency_ns[ENGINE_WRITE].sum / NS_PER_US};
-	if (!(counters[READ_OPS] | counters[WRITE_OPS]) || strchr(name, '@') ||
-	    node_export_id(h->api->node, name, &id, &gone) != 0)
-		return goes_on;
-	struct watched *w = watched_find(h, &id);
-	if (!w) {
-		w = mem_zalloc(sizeof(*w));
-		w->id = id;
-		list_add_tail(&h->watched, &w->link);
-		htab_insert(&h->by_id, &w->by_id, uuid_hash(&id));
-	}
-	uint64_t amounts[SERIES];
-	bool were_reset = false; /* when the volume left this node and came back */
-	for (int i = 0; i < SERIES; i++)
-		were_reset |= counters[i] < w->counters[i];
-	for (int i = 0; i < SERIES; i++)
-		amounts[i] = counters[i] - (were_reset ? 0 : w->counters[i]);
-	memcpy(w->counters, counters, sizeof(counters));
-	w->seen_slot = h->slot;
+	const uint64_t amounts[SERIES] = {t->ops[ENGINE_READ],
+					  t->ops[ENGINE_WRITE],
+					  t->bytes[ENGINE_READ],
+					  t->bytes[ENGINE_WRITE],
+					  t->took_ns[ENGINE_READ] / NS_PER_US,
+					  t->took_ns[ENGINE_WRITE] / NS_PER_US};
 	if (!(amounts[READ_OPS] | amounts[WRITE_OPS]))
-		return goes_on;
-	if (!w->ring && h->ring_count < VOLUMES_MAX) {
-		w->ring = mem_zalloc(sizeof(*w->ring));
-		h->ring_count++;
-	}
-	if (w->ring)
-		ring_add(w->ring, h->slot, amounts);
+		return;
 	ring_add(&h->total, h->slot, amounts);
-	return goes_on;
+	struct watched *w = watched_find(h, id);
+	if (w) {
+		list_del(&w->link);
+	} else if (h->by_id.count < VOLUMES_MAX && !budget_is_full()) {
+		w = mem_zalloc(sizeof(*w));
+		w->id = *id;
+		htab_insert(&h->by_id, &w->by_id, uuid_hash(id));
+	} else {
+		return;
+	}
+	list_add_tail(&h->watched, &w->link);
+	ring_add(&w->ring, h->slot, amounts);
 }
 
 static bool pool_sample(void *ctx, const struct node_pool_info *info)
@@ -155,16 +138,8 @@ static void history_prune(struct history *h)
 	struct watched *w, *next;
 	struct pool_usage *p, *next_pool;
 	list_for_each_safe (w, next, &h->watched, link) {
-		if (w->ring && h->slot - w->ring->last_slot >= SLOTS) {
-			free(w->ring);
-			w->ring = NULL;
-			h->ring_count--;
-		}
-		if (w->seen_slot == h->slot)
-			continue;
-		memset(w->counters, 0, sizeof(w->counters));
-		if (w->ring)
-			continue;
+		if (h->slot - w->ring.last_slot < SLOTS)
+			break;
 		list_del(&w->link);
 		htab_remove(&h->by_id, &w->by_id);
 		free(w);
@@ -185,9 +160,7 @@ static void history_main(void *arg)
 	for (;;) {
 		fiber_sleep(slot_ns - rt_wall_ns(node_rt(n)) % slot_ns + 10 * NS_PER_MS);
 		h->slot = rt_wall_ns(node_rt(n)) / slot_ns - 1;
-		uint64_t place = 0;
-		while (node_exports_go_on(n, &place, export_sample, h))
-			fiber_yield();
+		node_traffic_collect(n, volume_sample, h);
 		node_pool_walk(n, pool_sample, h);
 		history_prune(h);
 	}
@@ -241,7 +214,7 @@ int history_get(struct call *c)
 	elsewhere_get(c, others, target);
 	if (h && arg_is_set(c, "volume")) {
 		const struct watched *w = watched_find(h, &arg(c, "volume")->uuid);
-		ring = w ? w->ring : NULL;
+		ring = w ? &w->ring : NULL;
 	}
 
 	struct js *pools = show_pools(h), *left_out = js_array();
