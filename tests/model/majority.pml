@@ -37,6 +37,7 @@ typedef Primary {
 	bool must_wait
 };
 Primary primaries[PRIMARIES];
+bool any_has_left; /* until then all replicas are alike, so replica 0 may as well be the first */
 hidden byte i;
 
 #define P	 primaries[p]
@@ -123,9 +124,9 @@ end:	do
 		has_all = P.set;
 		P.lease = P.set
 	   }
-	:: d_step { /* reads */
-		SERVES && P.lease;
-		assert(WITHIN(P.set & P.open & P.lease, has_all))
+	:: d_step { /* reads, with a lease from every replica of its set (V5) */
+		SERVES && WITHIN(P.set, P.lease);
+		assert(WITHIN(P.set & P.open, has_all))
 	   }
 	od
 }
@@ -149,8 +150,9 @@ end:	do
 		fi
 	   }
 	:: d_step { /* gives the replica up: by a note if that is allowed, else it needs the metastore */
-		KNOWS_SET && (P.set & BIT) && P.set != BIT && WITHIN(P.set, P.recorded) &&
+		KNOWS_SET && (P.set & BIT) && P.set != BIT && (any_has_left || r == 0) && WITHIN(P.set, P.recorded) &&
 			(IS_OWNER || (P.is_current && MAY_GO_ON(P.set & ~BIT)));
+		any_has_left = true;
 		P.set = P.set & ~BIT;
 		if
 		:: P.is_current && !P.must_wait && (P.heard & BIT) && MAY_GO_ON(P.set) ->
@@ -178,6 +180,20 @@ init
 {
 	byte p, r;
 	atomic {
+		/* The first primary serves. */
+		claims = 1;
+		stored_epoch = 1;
+		P.epoch = 1;
+		P.recorded = ALL;
+		P.set = ALL;
+		P.heard = ALL;
+		P.open = ALL;
+		P.lease = ALL;
+		P.is_current = true;
+		for (r : 0 .. REPLICAS - 1) {
+			fence[r] = 1;
+			note_epoch[r] = 1
+		}
 		for (p : 0 .. PRIMARIES - 1) {
 			run primary(p);
 			for (r : 0 .. REPLICAS - 1) {
