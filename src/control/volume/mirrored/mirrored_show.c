@@ -75,6 +75,11 @@ static void copy_from_engine(const struct mirror_copy_status *s, struct node_cop
 	}
 	if (s->trouble)
 		trouble_describe(s, out);
+	if (s->is_reserved && s->session == MIRROR_OPEN) {
+		out->session = session_name(MIRROR_LOST);
+		if (!s->trouble)
+			snprintf(out->why, sizeof(out->why), "it has just returned, and is not used yet");
+	}
 	if (s->session == MIRROR_STALE)
 		snprintf(out->why, sizeof(out->why),
 			 s->role == VIEW_JOINING ? "its rebuild starts again"
