@@ -181,6 +181,8 @@ static void minimum(void)
 		AWAIT(says(a, VOLUME, "\"joining\""));
 		EXPECT(recorded_on(a) == 2);
 		if (scenario.variant == 3)
+			EXPECT(!a_write_ends() && says(a, WHY, "when the rebuild ends"));
+		if (scenario.variant == 3)
 			machine_kill(a, 0);
 		machine_start(c);
 		break;
@@ -201,14 +203,18 @@ static void replacement(void)
 	begin("\"copies\":\"a,b\",\"min_in_sync\":2");
 	EXPECT(call(a, "DELETE", VOLUME "/copies/b", "%s", "") == 409 &&
 	       strstr(scenario.reply, "minimum of 2"));
-	must("PATCH", VOLUME "/wish", "{\"replicas\":2}");
-	machine_kill(scenario.variant ? a : b, 0);
+	const bool is_manual = scenario.variant >= 2;
+	if (!is_manual)
+		must("PATCH", VOLUME "/wish", "{\"replicas\":2}");
+	machine_kill(scenario.variant % 2 ? a : b, 0);
 	fiber_sleep(8 * OUTAGE_NS); /* most of --replace-after */
+	if (is_manual)
+		must("PUT", VOLUME "/copies/c", "%s", "");
 	version_write(2);
 	EXPECT(recorded_on(c) == 2 && export_holds("v", &content));
 }
 
 TEST(a_dead_replica_that_the_minimum_keeps_in_the_set_is_replaced)
 {
-	scenario_play(replacement, 2);
+	scenario_play(replacement, 4);
 }

@@ -119,17 +119,6 @@ static void salvage_facts(const struct mirror *m, struct mirror_facts *f)
 			f->salvage = 1u << i;
 }
 
-static void order_facts(const struct mirror *m, struct mirror_facts *f)
-{
-	const struct order *o;
-	list_for_each (o, &m->orders, link) {
-		const bool is_placement = o->kind == ORDER_ADD || o->kind == ORDER_FORGET;
-		f->has_placement_order |= is_placement;
-		if (o == list_first(&m->orders, struct order, link))
-			f->order_changes_view = is_placement || o->kind == ORDER_REVERT;
-	}
-}
-
 bool mirror_is_awaited(const struct mirror *m)
 {
 	return !list_empty(&m->waits) || !list_empty(&m->orders) || m->wanted_since_ns ||
@@ -157,7 +146,9 @@ void mirror_facts_gather(const struct mirror *m, struct mirror_facts *f)
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		copy_facts(m, i, &f->copies[i]);
 	salvage_facts(m, f);
-	order_facts(m, f);
+	const struct order *o;
+	list_for_each (o, &m->orders, link)
+		f->has_placement_order |= o->kind == ORDER_ADD || o->kind == ORDER_FORGET;
 	mirror_majority_facts(m, f);
 	f->has_new_policy = m->view.has_majority_rule != m->options.policy.has_majority_rule ||
 			    (m->minimum.has_reserved && view_count(&m->view, VIEW_MEMBER) >= f->min_in_sync);

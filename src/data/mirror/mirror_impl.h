@@ -808,6 +808,8 @@ void mirror_progress_changed(struct mirror *m);
 enum mirror_promise { MIRROR_PROMISE_WRITE, MIRROR_PROMISE_FLUSH, MIRROR_PROMISE_ALWAYS };
 /* Before durability is promised: waits until a mark follows every change so far. Writes and flushes do so only within their budget. Outside the gate. */
 void mirror_progress_wait(struct mirror *m, enum mirror_promise promise);
+/* Both, for a change to the snapshots or the size. */
+void mirror_progress_mark(struct mirror *m);
 /* A replica's own part of REQUEST_MARK. */
 int mirror_progress_write(struct copy *c, const struct request *q);
 /* Inside a hold: all in the view keep it (keepsake.h). False: not all of them answered. */

@@ -6,7 +6,7 @@
  */
 #include "data/mirror/mirror_impl.h"
 
-#define ORDER_LATER 2 /* it makes way for the orders that lead to a rebuild */
+#define ORDER_LATER 2 /* it waits outside the queue, and is given again */
 
 /* All in the view, members first: what none of them does nobody begins. A joining copy that had done it would have to be followed by a
  * member that cannot, and there would be no way on. Nor is it asked if a machine was off meanwhile: it may lack what it would seal. */
@@ -132,8 +132,18 @@ static int order_forget(struct mirror *m, struct order *o)
 	return mirror_change_end(m, next, "view.copy_forgotten", "replica removed") == 0 ? 0 : ORDER_AGAIN;
 }
 
+/* It needs the store of views, which the engine does without (V22); or a reserved replica could not follow it (V23). */
+static bool is_put_off(const struct mirror *m, const struct order *o)
+{
+	if (o->kind == ORDER_REVERT)
+		return m->majority.is_recording || m->minimum.has_reserved;
+	return m->majority.is_recording && (o->kind == ORDER_ADD || o->kind == ORDER_FORGET);
+}
+
 static int order_run(struct mirror *m, struct order *o)
 {
+	if (is_put_off(m, o))
+		return ORDER_LATER;
 	switch (o->kind) {
 	case ORDER_SNAPSHOT:
 		return order_snapshot(m, o);
@@ -146,8 +156,7 @@ static int order_run(struct mirror *m, struct order *o)
 	case ORDER_RENAME:
 		return mirror_order_rename(m, o);
 	case ORDER_REVERT:
-		/* V23: a reserved replica could not follow. mirror_order_give asks again. */
-		return m->minimum.has_reserved ? ORDER_LATER : mirror_order_revert(m, o);
+		return mirror_order_revert(m, o);
 	case ORDER_SALVAGE:
 		break;
 	}
@@ -202,13 +211,14 @@ static int order_give_once(struct mirror *m, struct order *o)
 			       o->kind == ORDER_RENAME || o->kind == ORDER_REVERT;
 	if (changes_content && m->minimum.has_reserved && mirror_minimum_wait(m, false))
 		o->result = mirror_over(m);
-	if (changes_content && !o->result) {
-		mirror_progress_changed(m);
-		mirror_progress_wait(m, MIRROR_PROMISE_ALWAYS);
-	}
+	if (changes_content && !o->result)
+		mirror_progress_mark(m);
+	const int err = mirror_wait_end(&wait, o->result); /* no replica is to blame for what follows */
+	while (err == ORDER_LATER && is_put_off(m, o) && !mirror_over(m))
+		mirror_pause(m, UINT64_MAX);
 	m->requests--;
 	waitq_wake_all(&m->room);
-	return mirror_wait_end(&wait, o->result);
+	return err;
 }
 
 int mirror_order_give(struct mirror *m, struct order *o)

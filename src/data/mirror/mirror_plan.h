@@ -81,7 +81,6 @@ struct mirror_facts {
 	bool has_unfinished;	/* requests that some copies have and others may not have */
 	bool is_idle;		/* no client, order, resync or scrub waits for it */
 	bool has_order;
-	bool order_changes_view;  /* the first one */
 	bool has_placement_order; /* a replica is to be added or forgotten */
 	bool has_new_policy;	  /* which the view does not reflect yet */
 	uint32_t min_in_sync;

@@ -199,6 +199,14 @@ void mirror_progress_wait(struct mirror *m, enum mirror_promise promise)
 		mirror_pause(m, UINT64_MAX);
 }
 
+void mirror_progress_mark(struct mirror *m)
+{
+	do {
+		mirror_progress_changed(m);
+		mirror_progress_wait(m, MIRROR_PROMISE_ALWAYS);
+	} while (m->minimum.has_reserved && !mirror_minimum_wait(m, false)); /* the floor stood still */
+}
+
 bool mirror_record_hurry(struct mirror *m)
 {
 	RT_CLAIM(m->rt);
@@ -256,7 +264,8 @@ static void recording_fiber(void *arg)
 		changed_ns = is_quiet ? changed_ns : now_ns;
 		bool is_due = (is_quiet && has_budget) || now_ns - changed_ns >= RECORD_QUIET_NS ||
 			      now_ns - tried_ns >= RECORD_REFILL_NS;
-		if (is_due && mirror_view_is_recorded(m)) {
+		/* V22: a dropped replica is below the floor, and would look rolled back while the store lists it. */
+		if (is_due && mirror_view_is_recorded(m) && !mirror_majority_inherited(m)) {
 			if (has_budget)
 				budget_spend(&p->record_budget_ns, RECORD_REFILL_NS, now_ns);
 			tried_ns = changed_ns = now_ns;

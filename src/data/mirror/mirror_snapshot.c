@@ -136,8 +136,7 @@ int mirror_layer_delete(struct mirror *m, const struct uuid *layer_id)
 		}
 		if (!err) {
 			mirror_snapshot_forget(m, layer_id);
-			mirror_progress_changed(m);
-			mirror_progress_wait(m, MIRROR_PROMISE_ALWAYS);
+			mirror_progress_mark(m);
 		}
 		if (err != OXE_BUSY)
 			break;

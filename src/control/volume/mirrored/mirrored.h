@@ -53,6 +53,8 @@ OX_CHECKED int node_wish_check(const struct volume_wish *wish, struct node_why *
 /* Can a volume with this many replicas change from the minimum and quorum of `was` to those of `wish`? */
 OX_CHECKED int node_quorum_check(const struct node *n, const struct volume_wish *was,
 				 const struct volume_wish *wish, uint32_t replicas, struct node_why *why);
+/* It could go on with a lower minimum of in-sync replicas, or rebuild another. */
+bool mirrored_lacks_only_minimum(const struct mirror_status *s);
 /* What its engine is to be told now. Does not suspend. */
 struct mirror_policy mirrored_policy(const struct node *n, const struct fact_volume *f);
 /* What is wanted of a mirrored volume's copies (wish.h). The manager follows, and looks at where they are now first. A volume of one

@@ -153,7 +153,14 @@ static int copy_add_by_hand(struct node *n, const char *ref, const char *pool_re
 			       f->name);
 	if (!mirrored_has_copy(n, &f->id, &pool_id))
 		err = bounds_replicas_check(&n->meta->facts, &f->home_id, &pool_id, 1, why);
-	if (!err)
+	/* V23: an engine that lacks its minimum may not serve until it has this replica. */
+	struct mirror_status s = {0};
+	v = mirrored_find(n, &f->id);
+	if (v && v->mirror)
+		mirror_status(v->mirror, &s);
+	if (!err && v && mirrored_lacks_only_minimum(&s))
+		v->users++;
+	else if (!err)
 		err = mirrored_engine_enter(n, &f->id, &v, why);
 	return err ? err : copy_verb_leave(n, v, mirrored_copy_add(v, &pool_id, why), out, why);
 }

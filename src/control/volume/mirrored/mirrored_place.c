@@ -27,6 +27,14 @@ const struct mirror_copy_status *mirrored_copy_in(const struct mirror_status *s,
 	return NULL;
 }
 
+bool mirrored_lacks_only_minimum(const struct mirror_status *s)
+{
+	bool has_source = false;
+	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++)
+		has_source |= c->role == VIEW_MEMBER && c->session == MIRROR_OPEN && !c->may_lack;
+	return s->lacks_minimum && has_source && !s->lacks_majority && !s->view_was_restored;
+}
+
 static bool has_enough(const struct fact_volume *f, const struct mirror_status *s)
 {
 	uint32_t members = 0;
@@ -118,7 +126,8 @@ static void errand_main(void *arg)
 void mirrored_place(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s)
 {
 	struct node *n = v->node;
-	if (!f->wish.replicas || (s->waits && !s->lacks_minimum) || v->is_on_errand || !errand_is_due(v, f))
+	if (!f->wish.replicas || (s->waits && !mirrored_lacks_only_minimum(s)) || v->is_on_errand ||
+	    !errand_is_due(v, f))
 		return;
 	if (!mirrored_errand_find(f, s, &v->errand) && !recall_find(&n->meta->facts, f, &v->errand))
 		return;

@@ -328,11 +328,7 @@ static bool majority_is_missing(const struct mirror_status *s)
 static bool minimum_describe(const struct mirrored *v, const struct mirror_status *s,
 			     struct node_mirror_info *out)
 {
-	bool has_source = false;
-	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++)
-		has_source |= c->role == VIEW_MEMBER && c->session == MIRROR_OPEN && !c->may_lack;
-	if (v->policy.min_in_sync < 2 || !s->lacks_minimum || !has_source || s->lacks_majority ||
-	    s->view_was_restored)
+	if (v->policy.min_in_sync < 2 || !mirrored_lacks_only_minimum(s))
 		return false;
 	out->serves = false;
 	if (!node_meta_is_usable(v->node) || metastore_is_slow(v, s))
