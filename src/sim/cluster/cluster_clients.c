@@ -419,7 +419,7 @@ static void client_revert(struct run *r, struct cluster_engine *e)
 {
 	struct cluster_volume *v = e->volume;
 	struct replica_layer last = {0};
-	struct doing d = {.engine = e, .is_write = true, .begin_ns = now_ns(r)};
+	struct doing d = {.engine = e, .is_write = true, .needs_store = true, .begin_ns = now_ns(r)};
 	struct uuid head_id;
 	mirror_snapshot_walk(e->mirror, layer_is_last, &last);
 	struct snapshot *s = NULL;

@@ -525,7 +525,7 @@ void director(void *arg)
 	struct run *r = arg;
 	if (r->is_done)
 		return;
-	if (r->rolls_back && r->actions_left && !r->rollback.is_under_way)
+	if (r->rolls_back && r->actions_left && !r->outage.volume && !r->rollback.is_under_way)
 		rollback_act(r);
 	if (r->rollback.is_under_way || (r->actions_left == 0 && any_ails(r))) {
 		net_follow(r);
@@ -548,6 +548,12 @@ void director(void *arg)
 		}
 		LOG_INFO("world.peace", "nothing goes wrong any more");
 		sim_trace(r->cluster.sim, "peace", 0, 0, 0);
+		return;
+	}
+	const uint64_t outage_ns = outage_act(r);
+	if (outage_ns) {
+		net_follow(r);
+		sim_at(r->cluster.sim, now_ns(r) + outage_ns, director, r);
 		return;
 	}
 	struct cluster_volume *v = &r->volumes[chance(r, r->volume_count)]; /* whose engines are aimed at */

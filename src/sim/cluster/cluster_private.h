@@ -162,6 +162,7 @@ struct doing {
 	struct history_write write;
 	struct history_reader reader; /* if it is no write */
 	bool is_write;
+	bool needs_store;	      /* of views, even under the majority rule: a revert */
 	uint64_t begin_ns, len_bytes; /* the length of a change */
 
 	/* V13 (cluster_hosts.c). */
@@ -242,6 +243,10 @@ struct run {
 	struct damage damages[DAMAGES_MAX]; /* to pages of node 0 */
 	uint32_t damage_count;
 	struct rollback rollback;
+	struct {
+		struct cluster_volume *volume; /* NULL: none is under way */
+		struct cluster_node *victim;   /* NULL: the cluster is still healing */
+	} outage;			       /* cluster_quorum.c */
 	uint64_t peace_ns;
 	struct cluster_report *report;
 	cluster_tell_fn *tell; /* NULL: nobody wants to hear the story while it happens */
@@ -329,6 +334,8 @@ void progress_look(struct run *r);
 /* ---- cluster_quorum.c ---- */
 
 void quorum_draw(const struct run *r, struct cluster_volume *v);
+/* From the director: the next step of an outage. Returns for how long no other fault is to strike; 0: it did nothing. */
+uint64_t outage_act(struct run *r);
 bool views_are_away(const struct run *r, const struct cluster_node *n);
 /* The store of views is about to take `next`; the engine has just acknowledged a write. */
 void quorum_swap_check(struct run *r, struct cluster_volume *v, struct view *next);

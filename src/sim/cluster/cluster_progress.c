@@ -176,6 +176,9 @@ static void engine_check(struct run *r, struct cluster_engine *e)
 	if (names_a_cause(&s) || sim_node_is_paused(e->node->machine))
 		e->cause_ns = now_ns(r);
 	list_for_each (d, &r->doing, link) {
+		if (d->engine == e && d->needs_store && e->volume->options.policy.has_majority_rule &&
+		    (views_are_away(r, e->node) || r->cluster.faults.views_absent_one_in))
+			d->begin_ns = now_ns(r);
 		if (d->engine != e || d->len_bytes > TIMED_BYTES_MAX ||
 		    now_ns(r) <= u64_max(d->begin_ns, u64_min(since_ns, e->cause_ns)) + PROGRESS_NS)
 			continue;

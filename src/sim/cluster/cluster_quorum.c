@@ -1,7 +1,7 @@
 /*
  * cluster_quorum.c: the majority rule (V22) and the minimum of in-sync replicas (V23): which volumes have them, their faults, and their checkers.
  *
- * It draws from a hash of the volume's id, and not from the seed's generator, so a seed whose volumes have neither does not depend on this file.
+ * Settings are drawn from a hash of the volume's id, and not from the seed's generator, so a seed whose volumes have neither does not depend on this file.
  */
 #include "sim/cluster/cluster_private.h"
 
@@ -23,10 +23,49 @@ bool views_are_away(const struct run *r, const struct cluster_node *n)
 	const struct cluster_volume *v = &r->volumes[0];
 	const uint64_t bits = uuid_hash(&v->id);
 	const bool has_outages = v->options.policy.has_majority_rule && (bits >> 24) % 4 != 0 &&
-				 !r->faults_are_over && !r->rollback.is_under_way;
+				 !r->faults_are_over && !r->rollback.is_under_way && !r->outage.volume;
 	const uint64_t phase_ns = now_ns(r) % PERIOD_NS, begin_ns = (2 + (bits >> 32) % 8) * NS_PER_S;
 	return r->cluster.views_cut[n->index] || (has_outages && phase_ns >= begin_ns &&
 						  phase_ns < begin_ns + (4 + (bits >> 40) % 16) * NS_PER_S);
+}
+
+/* A sound cluster loses the store together with a replica. When both return, the engine has just died, so only notes know of the drop. */
+uint64_t outage_act(struct run *r)
+{
+	struct cluster_volume *v = r->outage.volume;
+	struct cluster_node *victim = r->outage.victim;
+	if (!v) {
+		v = &r->volumes[r->actions_left % r->volume_count];
+		if (!v->options.policy.has_majority_rule || chance(r, 12))
+			return 0;
+		r->outage.volume = v;
+		heal_all(r);
+		return 8 * NS_PER_S;
+	}
+	if (!victim) {
+		do
+			victim = &r->cluster.nodes[chance(r, CLUSTER_NODES)];
+		while ((!is_member(v, victim) || engine_on(v, victim)) && chance(r, 16));
+		const uint64_t ns = (chance(r, 2) ? 4 : 14) * NS_PER_S;
+		LOG_INFO("world.outage", "the store of views fails together with a node",
+			 F_STR("node", victim->name));
+		memset(r->cluster.views_cut, true, sizeof(r->cluster.views_cut));
+		node_down(r, victim, chance(r, 4) == 0);
+		victim->restart_ns = now_ns(r) + ns;
+		r->outage.victim = victim;
+		return ns;
+	}
+	const bool is_alone = chance(r, 2);
+	for (struct cluster_node *n = r->cluster.nodes; n < r->cluster.nodes + CLUSTER_NODES; n++) {
+		if (n == victim || !(is_alone || engine_on(v, n)))
+			continue;
+		node_down(r, n, false);
+		n->restart_ns = now_ns(r) + (3 + chance(r, 8)) * NS_PER_S;
+	}
+	heal_all(r);
+	r->outage.volume = NULL;
+	r->outage.victim = NULL;
+	return 1 + chance(r, 8 * NS_PER_S);
 }
 
 static uint32_t recorded_count(const struct view *view)

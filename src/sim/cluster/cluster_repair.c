@@ -164,6 +164,8 @@ static void repairer(void *arg)
 	const struct uuid *pool_id = to_salvage(r, &s);
 	struct uuid id = pool_id ? *pool_id : (struct uuid){{0}};
 	int err = pool_id ? mirror_salvage(e->mirror, &id) : copies_replace(r, e->mirror, &s);
+	if (err == OXE_EXISTS && s.lacks_minimum) /* V23: it lacks no data, only a replica */
+		err = copies_replace(r, e->mirror, &s);
 	if (err && !is_over_error(err) && err != OXE_BUSY && err != OXE_EXISTS && err != OXE_NOTREADY &&
 	    err != OXE_NOENT)
 		cluster_fail(&r->cluster, "a repair got %s", err_name(err));
