@@ -53,7 +53,7 @@ def writes_wait_for_the_minimum_and_say_so():
             expect(refusal in text, f"{words}: {text}")
         primary.oxbow("volume", "create", "old", "--size", "8M", "--replicas", "3", "--min-in-sync", "2")
         primary.oxbow("volume", "rename", "old", "db")
-        expect("more than the replica count, 1" in said(primary, "volume", "set", "db", "--replicas", "1"), "fewer replicas than the minimum")
+        expect("more than the replica count, 1" in said(primary, "volume", "set", "db", "--replicas", "1"), "it was not refused")
 
         primary.oxbow("target", "add", "t", os.path.join(primary.directory, "backups"))
         primary.oxbow("backup", "create", "db", "first", "--wait")
@@ -63,7 +63,7 @@ def writes_wait_for_the_minimum_and_say_so():
         with Pulse(primary, "db") as pulse:
             others[0].kill()
             writes_go_on(pulse)
-            expect("unavailable while it is down" in said(primary, "node", "maintenance", "n2", "--wait"), "maintenance ignores the minimum")
+            expect("unavailable while it is down" in said(primary, "node", "maintenance", "n2", "--wait"), "no warning")
             others[1].kill()
             says(primary, r"^db is unavailable: writes wait until 2 replicas are in sync", "volume", "why", "db")
             copies = api_test.Checker(primary.api).call("GET", "/v1/volumes/db")["mirror"]["copies"]

@@ -197,6 +197,27 @@ def publishing_is_reported_and_keeps_modes_apart():
         expect(published() == [], f"{published()}")
 
 
+def a_class_sets_the_minimum_of_in_sync_replicas_and_the_quorum():
+    def create_db(name, **fields):
+        return create(it, name, SIZE, **fields)
+
+    def settings(volume):
+        mirror = shown(it, volume)["mirror"]
+        return mirror["min_in_sync"], mirror["quorum_setting"]
+
+    with three_nodes() as (it, _):
+        for parameters in (pairs(replicas=2, min_in_sync=3), pairs(replicas=0, min_in_sync=2), pairs(min_in_sync=0), pairs(quorum="most")):
+            expect_code(it, "INVALID_ARGUMENT", create_db, "db", parameters=parameters)
+        for _ in range(2):
+            volume = create(it, "db", SIZE, parameters=pairs(replicas=3, min_in_sync=2, quorum="majority"))
+        expect(settings(volume) == (2, "majority"), f"{settings(volume)}")
+        expect_code(it, "ALREADY_EXISTS", create_db, "db", parameters=pairs(replicas=3, min_in_sync=3))
+        clone = create(it, "clone", SIZE, parameters=pairs(replicas=1), volume_content_source={"volume": {"volume_id": volume.volume_id}})
+        expect(settings(clone) == (1, "auto"), f"a clone has its source's settings, not its class's: {settings(clone)}")
+        it.controller("ControllerModifyVolume", volume_id=volume.volume_id, mutable_parameters=pairs(min_in_sync=1))
+        expect(settings(volume) == (1, "majority"), f"{settings(volume)}")
+
+
 def a_volume_is_modified_and_reports_its_health():
     with three_nodes() as (it, nodes):
         volume = create(it, "db", SIZE, parameters=pairs(iops=900, replicas=3), mutable_parameters=pairs(replicas=1, bytes_per_s="10M"))
@@ -341,6 +362,7 @@ TESTS = [
     capacity_is_what_can_be_created,
     lists_have_each_entry_once_and_none_of_the_drivers_own,
     publishing_is_reported_and_keeps_modes_apart,
+    a_class_sets_the_minimum_of_in_sync_replicas_and_the_quorum,
     a_volume_is_modified_and_reports_its_health,
     a_node_reports_that_it_was_cut_off,
     a_read_only_volume_shows_what_was_only_in_its_journal_and_is_never_written_again,
