@@ -212,7 +212,7 @@ def a_class_sets_the_minimum_of_in_sync_replicas_and_the_quorum():
             volume = create(it, "db", SIZE, parameters=pairs(replicas=3, min_in_sync=2, quorum="majority"))
         expect(settings(volume) == (2, "majority"), f"{settings(volume)}")
         expect_code(it, "ALREADY_EXISTS", create_db, "db", parameters=pairs(replicas=3, min_in_sync=3))
-        clone = create(it, "clone", SIZE, parameters=pairs(replicas=1), volume_content_source={"volume": {"volume_id": volume.volume_id}})
+        clone = create(it, "clone", SIZE, parameters=pairs(replicas=1), volume_content_source={"volume": {"id": volume.volume_id}})
         expect(settings(clone) == (1, "auto"), f"a clone has its source's settings, not its class's: {settings(clone)}")
         it.controller("ControllerModifyVolume", volume_id=volume.volume_id, mutable_parameters=pairs(min_in_sync=1))
         expect(settings(volume) == (1, "majority"), f"{settings(volume)}")
