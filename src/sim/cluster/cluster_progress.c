@@ -12,7 +12,8 @@
 #define SLOW_REQUEST_NS	   (3 * NS_PER_S) /* the longest that a slow disk takes */
 #define REJOIN_AT_LEAST_NS (8 * NS_PER_S) /* after a second stall, by the fastest clock */
 #define SLOW_CALL_NS	   (20 * NS_PER_MS)
-#define TIMED_BYTES_MAX	   (64 * MiB) /* a longer trim takes time in proportion */
+/* A longer trim takes time in proportion. A narrow one goes in pieces of 16 KiB. */
+#define TIMED_BYTES_MAX (narrow_active ? 4 * MiB : 64 * MiB)
 
 /* ---- ailments ---- */
 
