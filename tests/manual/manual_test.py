@@ -218,7 +218,10 @@ def the_cluster_guide_makes_a_cluster_that_replicates():
     with machines(*NODES) as nodes:
         output = follow_guide(section("docs/install.md", "A cluster of three nodes"), nodes)
         expect(re.search(r"^db .* healthy +3/3", output, re.M), f"db is not healthy:\n{output}")
-        # The file that the guide wrote through node-a must be in node-c's replica.
+        # The file that the guide wrote through node-a must be in node-c's replica. The majority rule would make that wait.
+        expect(re.search(r"^Quorum:? +majority", nodes["node-c"].run("oxbow volume show db"), re.M), "db lacks the majority rule")
+        nodes["node-a"].run("oxbow volume set db --quorum metastore")
+        wait_until(lambda: re.search(r"^Quorum:? +metastore", nodes["node-c"].run("oxbow volume show db"), re.M), "the other rule", 60, 0.1)
         for name in ("node-a", "node-b"):
             nodes[name].run("kill -9 $(cat $HOME/oxbowd.pid)")
         nodes["node-c"].run("oxbow volume move db --to node-c")
