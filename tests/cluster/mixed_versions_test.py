@@ -366,7 +366,7 @@ def the_release_refuses_volumes_with_a_majority_rule_or_a_minimum():
         c.write()
         restart(back, OLD)
         wait_until(lambda: f"view/{c.volume_id}" in refused() and f"volume/{strict}" in refused(), "refusal of both records", 60)
-        quorum_test.says(new, "whose release is too old", "volume", "why", "db")
+        wait_until(lambda: mirror_test.mirror_of(new)["home"] != back.name, "another primary", 60)
         wait_until(lambda: mirror_test.mirror_of(new)["quorum"] == "metastore", "the end of the majority rule", 60)
         wait_healthy(new, name="strict")
         new.oxbow("volume", "move", "db", "--to", back.name)

@@ -202,7 +202,9 @@ static void decide_stand_in(struct manager *m, struct picture *p, const struct f
 			    const struct manager_facts *facts, struct manager_step step, struct verdict *out)
 {
 	const struct managed_copy *own = manager_member_on(facts, &p->self_id);
-	if (!own || step.cause == CAUSE_HOME_DRAINED || !m->options.probes)
+	/* A leader that was downgraded cannot read the volume's records, and will never act. */
+	const bool has_leader = !quorum_is_refused_by(p->facts, f, &p->facts->leader_id);
+	if (!own || (has_leader && (step.cause == CAUSE_HOME_DRAINED || !m->options.probes)))
 		return;
 	if (step.cause == CAUSE_HOME_SILENT) {
 		uint64_t at_ns =
