@@ -91,7 +91,7 @@ bool budget_is_short(void)
 
 bool budget_is_full(void)
 {
-	return budget_used_by(BUDGET_OTHER) + margin_bytes() / 2 > budget_usable_bytes();
+	return budget_used_by(BUDGET_OTHER) + margin_bytes() / 4 > budget_usable_bytes();
 }
 
 bool budget_has_room(uint64_t bytes)
