@@ -88,7 +88,7 @@ static bool hidden_volumes_find(void *ctx, const struct node_pool_info *pool)
 	struct pool_check *check = ctx;
 	struct node_condition orphans;
 	bool is_open = pool->state == NODE_POOL_OPEN;
-	const struct node_pool *p = pool_by_id(check->node, &pool->id);
+	struct node_pool *p = pool_by_id(check->node, &pool->id);
 	if (is_open && !(p && pool_is_open(p) && orphans_condition(p, &orphans)))
 		return true;
 	js_set_text(check->report, is_open ? "pool_with_orphans" : "closed_pool", pool->name);

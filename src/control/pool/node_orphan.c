@@ -14,6 +14,7 @@
 #include "base/log.h"
 #include "base/size.h"
 #include "control/context/node_impl.h"
+#include "data/store/pool_changes.h"
 
 #include <stdio.h>
 
@@ -73,15 +74,22 @@ struct uuid *orphans_collect(const struct node_pool *p, size_t *count)
 	return found.list.ids;
 }
 
-bool orphans_condition(const struct node_pool *p, struct node_condition *out)
+bool orphans_condition(struct node_pool *p, struct node_condition *out)
 {
 	struct orphans o = {.pool = p};
 	char id[UUID_TEXT_LEN + 1], size[SIZE_TEXT_MAX];
 	if (!p->node->meta->is_known)
 		return false;
-	volume_walk_any(p->pool, look, &o);
-	if (!o.count)
+	/* Every look at a pool comes here, and the walk stops its reactor for a time that grows with its volumes. */
+	const struct orphan_stamp stamp = {p->opens, pool_volume_changes(p->pool), p->node->meta->revision,
+					   p->node->meta->facts.changes};
+	if (memcmp(&stamp, &p->no_orphans, sizeof(stamp)) == 0)
 		return false;
+	volume_walk_any(p->pool, look, &o);
+	if (!o.count) {
+		p->no_orphans = stamp;
+		return false;
+	}
 	*out = (struct node_condition){.reason = "CopiesUnknown"};
 	snprintf(out->message, sizeof(out->message),
 		 "%u orphaned %s (%s) in this pool %s in the metastore and cannot be served: volume %s%s",

@@ -147,7 +147,7 @@ static enum node_pool_state pool_state(const struct node_pool *p)
 	return p->keeper.state == KEEPER_OPENING || !p->attempts ? NODE_POOL_RECOVERING : NODE_POOL_WAITING;
 }
 
-static void pool_info(const struct node_pool *p, struct node_pool_info *out)
+static void pool_info(struct node_pool *p, struct node_pool_info *out)
 {
 	*out = (struct node_pool_info){.id = p->id,
 				       .state = pool_state(p),
@@ -411,7 +411,7 @@ static int pool_make(struct node *n, const struct node_pool_spec *spec, struct n
 }
 
 /* The same call again: the pool is known under this id. */
-static int pool_made_before(const struct node_pool *p, const struct node_pool_spec *spec,
+static int pool_made_before(struct node_pool *p, const struct node_pool_spec *spec,
 			    struct node_pool_info *out, struct node_why *why)
 {
 	if (strcmp(p->name, spec->name) != 0 || strcmp(p->path, spec->path) != 0)

@@ -129,6 +129,9 @@ struct node_pool {
 	struct rt_disk *disk;
 	uint32_t users;
 	uint64_t open_ns, opens, attempts;
+	struct orphan_stamp {
+		uint64_t opens, volume_changes, revision, fact_changes;
+	} no_orphans; /* when the last search found none */
 
 	bool has_condition; /* why it is not open */
 	struct node_condition condition;
@@ -255,7 +258,7 @@ void pool_limits_load(struct node_pool *p);
 /* ---- node_orphan.c ---- */
 
 /* The pool is open, and has copies that nothing on record names. False: it has none. Does not suspend. */
-bool orphans_condition(const struct node_pool *p, struct node_condition *out);
+bool orphans_condition(struct node_pool *p, struct node_condition *out);
 
 /* The volumes they are of, to be free()d; NULL: none. The pool is open. Does not suspend. */
 struct uuid *orphans_collect(const struct node_pool *p, size_t *count);

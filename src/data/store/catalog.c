@@ -9,6 +9,7 @@
 
 #include "base/log.h"
 #include "base/prng.h"
+#include "data/store/pool_changes.h"
 #include "data/store/store.h"
 
 #define SLOTS_MAX (1u << 24)
@@ -42,6 +43,7 @@ struct catalog {
 	struct list volumes, layers; /* by age */
 	struct list nameless;
 	uint32_t volume_count, layer_count, snapshot_count;
+	uint64_t volume_changes;
 	bool damaged;
 	bool has_younger_parent; /* as loaded: some layer stands on one that is not older, as in every loop */
 	struct lost_leaves *lost_leaves; /* in order */
@@ -149,6 +151,12 @@ struct list *catalog_nameless(struct catalog *c)
 struct list *catalog_layers(struct catalog *c)
 {
 	return &c->layers;
+}
+
+uint64_t pool_volume_changes(const struct pool *pool)
+{
+	RT_CLAIM(pool->rt);
+	return pool->catalog->volume_changes;
 }
 
 uint32_t catalog_volume_count(const struct catalog *c)
@@ -446,6 +454,7 @@ struct volume *catalog_volume_add(struct catalog *c, uint64_t number, uint32_t s
 	htab_insert(&c->volumes_by_name, &v->name_node, hash_bytes(name, strlen(name)));
 	memcpy(v->name, name, strlen(name) + 1);
 	list_add_tail(&c->volumes, &v->age);
+	c->volume_changes++;
 	c->volume_count += !pool_name_is_system(name);
 	object_added(c, slot, SLOT_VOLUME, v, number);
 	return v;
@@ -500,6 +509,7 @@ void catalog_layer_set_volume(struct layer *l, struct volume *v)
 void catalog_volume_set_name(struct catalog *c, struct volume *v, const char *name)
 {
 	htab_remove(&c->volumes_by_name, &v->name_node);
+	c->volume_changes++;
 	c->volume_count -= !pool_name_is_system(v->name);
 	c->volume_count += !pool_name_is_system(name);
 	memcpy(v->name, name, strlen(name) + 1);
@@ -546,6 +556,7 @@ static void volume_unlist(struct catalog *c, struct volume *v)
 		return;
 	htab_remove(&c->volumes_by_id, &v->id_node);
 	htab_remove(&c->volumes_by_name, &v->name_node);
+	c->volume_changes++;
 	c->volume_count -= !pool_name_is_system(v->name);
 }
 
