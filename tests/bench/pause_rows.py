@@ -1,4 +1,4 @@
-"""A client's latency beside control work and background work, against its latency beside a busy process that has nothing to do with Oxbow."""
+"""A client's latency beside control work and background work, against its latency beside an unrelated busy process."""
 import contextlib
 import itertools
 import multiprocessing
@@ -27,7 +27,7 @@ POLL_S = 0.1
 
 
 def paced_client(uri: str, parent: Connection) -> None:
-    """Until it is told to stop. A request that is late because of an earlier one counts from when it was due, so a long pause is not one sample."""
+    """A request that is late because of an earlier one counts from when it was due, so a long pause is not one sample."""
     client, block, samples = nbd.NBD(), os.urandom(BLOCK), []
     client.connect_uri(uri)
     for _ in range(200):
@@ -140,10 +140,12 @@ def beside(site: Site, work: Work, seconds: float) -> dict[str, float]:
 def text(short: bool, rounds: int, table: Callable[[list[str], list[list[str]]], str]) -> str:
     count, data_bytes, seconds = (60, 16 * MIB, 1) if short else (1500, 96 * MIB, 3)
     runs: dict[Work, list[dict[str, float]]] = {work: [] for work in WORKS}
-    with cluster_test.cluster(many_rows.Node, (many_rows.POOL_BYTES,) * cluster_test.NODES) as (_, nodes), harness.bench_dir("/dev/shm") as targets:
+    pool_bytes = (many_rows.POOL_BYTES,) * cluster_test.NODES
+    with cluster_test.cluster(many_rows.Node, pool_bytes) as (_, nodes), harness.bench_dir("/dev/shm") as targets:
         for name, size_bytes in (("client", CLIENT_BYTES), ("other", data_bytes)):
             cluster_test.volume_make(nodes[0], name=name, size_bytes=size_bytes)
-            measure.fio(nodes[0].uri(name), "write", "1M", 4, 0, size_bytes, ("--refill_buffers", "--buffer_compress_percentage=35", "--end_fsync=1"))
+            measure.fio(nodes[0].uri(name), "write", "1M", 4, 0, size_bytes,
+                        ("--refill_buffers", "--buffer_compress_percentage=35", "--end_fsync=1"))
         many_rows.make(nodes, 2, count)
         many_rows.until_well(nodes, count)
         time.sleep(0 if short else many_rows.SETTLED_S)
@@ -160,12 +162,15 @@ def text(short: bool, rounds: int, table: Callable[[list[str], list[list[str]]],
         if work.goal:
             ratios = [run["p99"] / busy["p99"] for run, busy in zip(runs[work], runs[BUSY], strict=True)]
             mark = "**" if statistics.median(ratios) > work.goal else ""
-            row += [f"{mark}{statistics.median(ratios):.2f}x{mark} ({min(ratios):.2f}–{max(ratios):.2f})", f"{work.goal}x", f"{middle['took']:.2f}"]
+            row += [f"{mark}{statistics.median(ratios):.2f}x{mark} ({min(ratios):.2f}–{max(ratios):.2f})",
+                    f"{work.goal}x", f"{middle['took']:.2f}"]
         rows.append(row if work.goal else [*row, "", "", ""])
     return f"""## Latency beside other work
 
-Three daemons hold {count:,} volumes of three replicas, in files. A client sends 1,000 requests of 4 KiB a second to one of them over NBD, 70 % of them reads.
-Its node repeats each kind of work without a break for {seconds} s, and only requests that are due during the work count. The backup, the scrub and the rebuild are of another volume, with {data_bytes // MIB} MiB.
+Three daemons hold {count:,} volumes of three replicas, in files.
+A client sends 1,000 requests of 4 KiB a second to one of them over NBD, 70 % of them reads.
+Its node repeats each kind of work without a break for {seconds} s, and only requests that are due during the work count.
+The backup, the scrub and the rebuild are of another volume, with {data_bytes // MIB} MiB.
 Figures are medians of {rounds} interleaved rounds, and a missed goal is bold (`tests/bench/run --only pauses`).
 
 {table(["beside", "p50, ms", "p99, ms", "longest, ms", "p99 against the busy process", "goal", "the work took, s"], rows)}

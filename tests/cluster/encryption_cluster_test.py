@@ -267,8 +267,9 @@ def a_rotation_waits_for_live_nodes_names_what_a_dead_one_holds_back_and_reaches
 
 def no_key_is_called_removable_while_a_node_is_down():
     with cluster() as (_, nodes):
-        first, _, third = nodes
+        first, second, third = nodes
         create(first)
+        cluster_test.wait_known(second)  # until then it takes its replica for an orphan
         third.kill()
         for node in nodes:
             keys_put(node.key_file, NEW, OLD)

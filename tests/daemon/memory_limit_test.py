@@ -3,7 +3,8 @@
 
     tests/daemon/memory_limit_test.py [NAME ...]
 
-`announced`: the daemon is only shown a cgroup's limit, and its peak is compared with it. `enforced`: a guest's kernel (tests/guest.py) would kill it.
+`announced`: the daemon is only shown a cgroup's limit, and its peak is compared with it.
+`enforced`: a guest's kernel (tests/guest.py) would kill it.
 """
 import concurrent.futures
 import contextlib
@@ -29,7 +30,8 @@ CGROUP = pathlib.Path("/sys/fs/cgroup/oxbow")
 
 
 def announced():
-    return ["unshare", "--mount", "sh", "-c", f'mount -t tmpfs none /sys/fs/cgroup && echo {LIMIT_BYTES} >/sys/fs/cgroup/memory.max && exec "$@"', "sh"]
+    return ["unshare", "--mount", "sh", "-c",
+            f'mount -t tmpfs none /sys/fs/cgroup && echo {LIMIT_BYTES} >/sys/fs/cgroup/memory.max && exec "$@"', "sh"]
 
 
 def peak_bytes(daemon):
@@ -91,7 +93,8 @@ def everything_at_once(directory, wrapper, disks, target):
         with bounds_test.bench(node, "--queues", "4", "--depth", "32", "--block", "1M") as nvme:
             jobs, work = threads.submit(backs_up_and_restores, node, target), []
             for i in range(POOLS):
-                work += [threads.submit(fio, node, f"wide{i}", "--rw=randwrite", "--bs=4k", "--iodepth=16", "--number_ios=3000", "--norandommap"),
+                work += [threads.submit(fio, node, f"wide{i}", "--rw=randwrite", "--bs=4k", "--iodepth=16",
+                                        "--number_ios=3000", "--norandommap"),
                          threads.submit(fio, node, f"out{i}", *large), threads.submit(fio, peer, f"in{i}", *large),
                          threads.submit(node.api.call, "GET", "/v1/support")]
             for one in work:
@@ -144,7 +147,7 @@ def announced_at_the_limit_new_things_are_refused_by_name_and_clients_are_served
             fio(daemon, "v0", "--rw=write", "--bs=64k", "--iodepth=16", "--size=2M", "--verify=crc32c", "--verify_state_save=0")
             expect(bounds_test.resource(daemon, "limit_hits_total", "nbd_payload_bytes"), "no request waited")
             with connected(daemon, "v0") as client:
-                expect(client.get_block_size(nbd.SIZE_MAXIMUM) == 8 * MIB and len(client.pread(8 * MIB, 0)) == 8 * MIB, "the largest request")
+                expect(client.get_block_size(nbd.SIZE_MAXIMUM) == len(client.pread(8 * MIB, 0)) == 8 * MIB, "the largest request")
 
             daemon.api.volume_delete("ballast")
             wait_until(lambda: bounds_test.resource(daemon, "used", "memory_bytes") < 64 * MIB, "free memory", 60, every_s=0.1)
@@ -172,7 +175,7 @@ def enforced_everything_at_once_is_not_killed():
     peak = everything_at_once("/mnt", lambda: ["sh", "-c", f'echo $$ >{CGROUP}/cgroup.procs && exec "$@"', "sh"], disks, "/mnt/target")
     events = (CGROUP / "memory.events").read_text()
     expect("\noom 0\n" in events, events)
-    print(f"NOTE peak: {peak // MIB} MiB resident, {int((CGROUP / 'memory.peak').read_text()) // MIB} MiB with the kernel's memory and cached files")
+    print(f"NOTE peak: {peak // MIB} MiB resident")
 
 
 if __name__ == "__main__":
