@@ -187,7 +187,12 @@ static void mover(void *arg)
 	struct cluster *cl = &the_run->cluster;
 	struct uuid id = cl->nodes[chance(the_run, CLUSTER_NODES)].pool_id;
 	bool was_there = view_find(&e->volume->view, &id) != NULL;
-	int err = was_there ? mirror_copy_forget(e->mirror, &id) : mirror_copy_add(e->mirror, &id);
+	/* Nobody here would add it again, and writes would wait for ever. */
+	const bool is_needed =
+		was_there && e->volume->view.replica_count <= e->volume->options.policy.min_in_sync;
+	int err = is_needed   ? OXE_BUSY
+		  : was_there ? mirror_copy_forget(e->mirror, &id)
+			      : mirror_copy_add(e->mirror, &id);
 	if (!err && is_owner(e) && !the_run->rolls_back &&
 	    was_there == (view_find(&e->volume->view, &id) != NULL))
 		cluster_fail(cl, "a replica was added or removed, and the view does not say so");

@@ -200,8 +200,10 @@ int rot_one(struct run *r, struct cluster_engine *e, uint32_t members)
 		if (rotten && !fenced)
 			scrub_judge(r, &status, n, number, members);
 		even_wait(r, e->volume);
-		if (members == 2 || fenced)
+		if (members == 2 || fenced) {
 			sector_flip_back(disk, sector);
+			fiber_sleep(READ_AHEAD_GONE_NS);
+		}
 	}
 	free(sector);
 	return fenced ? OXE_FENCED : 0;
