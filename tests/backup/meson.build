@@ -19,3 +19,6 @@ test('instant_sim', executable('instant_sim_test', '../simulated/instant_sim_tes
   '../../src/data/export/engine_instant.c', '../../src/data/export/engine_instant_fetch.c',
   c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
   suite: ['unit', 'heavy'], timeout: 600, env: killed_processes)
+test('runner_sim', executable('runner_sim_test', '../simulated/runner_sim_test.c', '../../src/sim/mutant_choice.c',
+  c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
+  suite: ['unit', 'heavy'], timeout: 600, env: killed_processes)

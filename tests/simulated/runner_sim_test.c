@@ -1,0 +1,149 @@
+/* runner_sim_test.c: background work on whole simulated nodes: when it is looked for, what it cleans up, and that it gives way to clients. */
+#include "control/context/node_impl.h"
+#include "control/runner/runner.h"
+#include "doubles/scenario.h"
+#include "sim/sim_wall.h"
+
+#include <stdio.h>
+
+#define DATA_BYTES (16 * MiB)
+
+static void schedules_join(void *machine)
+{
+	api_schedules_start(((struct machine *)machine)->api, NULL);
+}
+
+static size_t owned_count(void)
+{
+	const struct facts *facts = node_facts(w.machines->node);
+	return document_count(facts, DOCUMENT_SCRUB) + document_count(facts, DOCUMENT_SCHEDULE_RUN) +
+	       document_count(facts, DOCUMENT_LAST_BACKUP);
+}
+
+static void days_skip(uint64_t days)
+{
+	machines_for_each (m)
+		sim_node_set_wall(m->sim_node, rt_wall_ns(m->rt) + days * 86400 * NS_PER_S);
+}
+
+static void idle_plot(void)
+{
+	const uint64_t idle_ns = 700 * NS_PER_S;
+	const struct duty *d;
+	scenario.is_local = scenario.variant;
+	volume_make(MiB);
+	machines_for_each (m)
+		fiber_spawn_big(m->rt, "join", schedules_join, m);
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}");
+	must("POST", "/v1/schedules",
+	     "{\"name\":\"s\",\"action\":\"backup\",\"cron\":\"0 2 * * *\",\"all_volumes\":true}");
+	fiber_sleep(idle_ns);
+	EXPECT(owned_count() == 0);
+	days_skip(31);
+	AWAIT(owned_count() == 3);
+
+	fiber_sleep(100 * NS_PER_S + idle_ns);
+	machines_for_each (m)
+		list_for_each (d, &m->node->duties, link)
+			EXPECT(rt_now_ns(m->rt) - d->found_ns > idle_ns ||
+			       strcmp(d->name, "scrub-pools") == 0);
+
+	AWAIT(call(w.machines, "DELETE", VOLUME, "%s", "") == 204);
+	AWAIT(owned_count() == 2);
+	days_skip(8);
+	AWAIT(owned_count() + document_count(node_facts(w.machines->node), DOCUMENT_JOB) == 0);
+}
+
+TEST(nothing_is_searched_while_nothing_is_due_and_a_deleted_volume_leaves_no_record)
+{
+	world_limit_ns = 3600 * NS_PER_S;
+	scenario_play(idle_plot, 2);
+	scenario.is_local = false;
+}
+
+/* ---- beside the client of another volume ---- */
+
+enum work { BACKUP, RESTORE, REBUILD, SCRUB, WORKS };
+static uint64_t took_ns[2][WORKS]; /* by scenario.variant: without and with that client */
+static bool is_reading;
+
+static int fill(struct engine *e, void *len_bytes)
+{
+	void *data = memset(mem_alloc_aligned(RT_IO_ALIGN, MiB), 7, MiB);
+	int err = 0;
+	for (uint64_t at = 0; !err && at < *(uint64_t *)len_bytes; at += MiB)
+		err = engine_write(e, data, at, MiB, 0);
+	free(data);
+	return err;
+}
+
+static int read_on(struct engine *e, void *unused)
+{
+	void *data = mem_alloc_aligned(RT_IO_ALIGN, MiB);
+	int err = fill(e, &(uint64_t){MiB});
+	(void)unused;
+	for (is_reading = true; !err && is_reading;)
+		err = engine_read(e, data, 0, POOL_BLOCK_BYTES);
+	free(data);
+	return err;
+}
+
+static void reader_main(void *arg)
+{
+	struct machine *m = arg;
+	EXPECT(client_run(m, m->name, read_on, NULL) == 0);
+}
+
+/* Times a request to node a, until a GET of `shown_at` has that text. */
+static void work_time(enum work work, struct machine *with_client, const char *path, const char *body,
+		      const char *shown_at, const char *text)
+{
+	if (scenario.variant) {
+		fiber_spawn_big(rt_current(), "reader", reader_main, with_client);
+		AWAIT(is_reading);
+	}
+	const uint64_t begin_ns = sim_now_ns(w.sim);
+	EXPECT(call(w.machines, work == REBUILD ? "PUT" : "POST", path, "%s", body) / 100 == 2);
+	while (call(w.machines, "GET", shown_at, "%s", "") != 200 || !strstr(scenario.reply, text)) {
+		EXPECT(sim_now_ns(w.sim) - begin_ns < 10 * NS_PER_S);
+		fiber_sleep(2 * NS_PER_MS);
+	}
+	took_ns[scenario.variant][work] = sim_now_ns(w.sim) - begin_ns;
+	is_reading = false;
+	fiber_sleep(NS_PER_S);
+}
+
+/* For the rebuild and the scrub, the client is on the replica's node, and the primary's has none. */
+static void client_plot(void)
+{
+	struct machine *a = &w.machines[0], *b = &w.machines[1];
+	objects_memory_faults(scenario.store)->latency_max_ns = 0;
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}");
+	machines_for_each (m)
+		AWAIT(call(m, "POST", "/v1/volumes",
+			   "{\"name\":\"%s\",\"pool\":\"%s\",\"size_bytes\":1048576}", m->name,
+			   m->name) == 201);
+	AWAIT(call(a, "POST", "/v1/volumes",
+		   "{\"id\":\"" ID(1) "\",\"name\":\"v\",\"copies\":\"a\",\"size_bytes\":%u}",
+		   (unsigned)DATA_BYTES) /
+		      100 ==
+	      2);
+	client_insist("v", fill, &(uint64_t){DATA_BYTES});
+	work_time(BACKUP, a, VOLUME "/backups", "{\"id\":\"" ID(2) "\",\"name\":\"one\"}", "/v1/jobs/" ID(2),
+		  "\"state\":\"done\"");
+	work_time(RESTORE, a, "/v1/backups/v@one/restore",
+		  "{\"job_id\":\"" ID(3) "\",\"name\":\"r\",\"pool\":\"a\"}", "/v1/jobs/" ID(3),
+		  "\"state\":\"done\"");
+	work_time(REBUILD, b, VOLUME "/copies/b", "", VOLUME, "\"in_sync\":2");
+	work_time(SCRUB, b, VOLUME "/scrub", "{}", VOLUME, "\"last_result\":\"clean\"");
+}
+
+TEST(each_kind_of_work_gives_way_to_the_client_of_another_volume_and_ends)
+{
+	scenario_play(client_plot, 2);
+	for (enum work work = 0; work < WORKS; work++) {
+		printf("work %u: %u simulated ms alone, %u beside a client\n", work,
+		       (unsigned)(took_ns[0][work] / NS_PER_MS), (unsigned)(took_ns[1][work] / NS_PER_MS));
+		CHECK(took_ns[1][work] > took_ns[0][work] * 5 / 4);
+	}
+}
