@@ -82,8 +82,11 @@ static void stream_free(struct pack_stream *stream)
 
 static void chunks_copy(void *copies)
 {
-	for (struct chunk_copy *c; (c = list_pop((struct list *)copies, struct chunk_copy, link)); free(c))
+	struct chunk_copy *c, *next;
+	list_for_each_safe (c, next, (struct list *)copies, link) {
 		memcpy(c->to, c->from, c->len_bytes);
+		free(c);
+	}
 }
 
 void packer_chunks_copy(struct packer *p)

@@ -27,8 +27,9 @@ struct schedules *schedules_new(struct backups *backups, struct scrubs *scrubs)
 
 void schedules_free(struct schedules *ss)
 {
-	while (!list_empty(&ss->active))
-		free(list_pop(&ss->active, struct active_schedule, link));
+	struct active_schedule *a, *next;
+	list_for_each_safe (a, next, &ss->active, link)
+		free(a);
 	free(ss);
 }
 
