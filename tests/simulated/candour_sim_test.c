@@ -149,6 +149,22 @@ TEST(a_slow_disk_is_named_while_a_local_volume_becomes_replicated)
 	scenario_run(slow_adoption_main);
 }
 
+static void unrecorded_main(void *arg)
+{
+	(void)arg;
+	fiber_sleep(5 * NS_PER_S);
+	a->is_cut_from_metastore = true;
+	machine_faults_set(a);
+	volume_create_on_a("\"pool\":\"a\"");
+	CHECK(says(c, "/metrics", "oxbow_volume_health{volume=\"a/v\""));
+	w.is_done = true;
+}
+
+TEST(a_scrape_does_not_go_by_records_that_the_volumes_node_does_not_bear_out)
+{
+	scenario_run(unrecorded_main);
+}
+
 static void no_records_main(void *arg)
 {
 	(void)arg;
