@@ -40,7 +40,8 @@ static bool has_latest_member(const struct volume *v, const struct mirror_status
 void witnesses_note(struct volume *v)
 {
 	struct mirror_status s;
-	if (!latest_status(v, &s) || !s.serves || s.epoch < v->latest.epoch)
+	/* A change counts at once: the replicas keep it, and the engine may serve and die before the next look. */
+	if (!latest_status(v, &s) || !s.has_served || s.was_fenced || s.epoch < v->latest.epoch)
 		return;
 	if (v->latest.is_forgotten && !has_latest_member(v, &s))
 		return;
