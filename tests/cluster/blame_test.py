@@ -30,7 +30,8 @@ class Node(field_test.NetNode):
         subprocess.run([*self.wrapper(), *command.split()], check=True)
 
     def close_port(self):
-        self.inside("nft add table inet cut ; add chain inet cut in { type filter hook input priority 0 ; } ; add rule inet cut in tcp dport 4420 drop")
+        self.inside("nft add table inet cut ; add chain inet cut in { type filter hook input priority 0 ; }")
+        self.inside("nft add rule inet cut in tcp dport 4420 drop")
 
     def client(self):
         handle = nbd.NBD()

@@ -98,8 +98,8 @@ static bool is_whole(void)
 
 struct write {
 	uint64_t offset_bytes, len_bytes;
-	bool is_near; /* its client runs on the primary's machine */
 	struct machine *m;
+	bool is_near; /* its client runs on the primary's machine */
 	bool is_done;
 	int err;
 };
@@ -146,7 +146,7 @@ static void volume_make(const char *pools)
 {
 	char body[200], id[UUID_TEXT_LEN + 1];
 	snprintf(body, sizeof(body), "{\"name\":\"v\",\"id\":\"%s\",\"size_bytes\":%llu,\"copies\":\"%s\"}",
-		 uuid_format(&volume_id, id), (unsigned long long)(16 * MiB), pools);
+		 uuid_format(&volume_id, id), 16ull * MiB, pools);
 	fiber_sleep(NS_PER_S);
 	CHECK_EQ(world_call_end(world_call_begin(a, "POST", "/v1/volumes", body), UINT64_MAX, NULL), 201);
 	fiber_sleep(NS_PER_S);

@@ -50,7 +50,7 @@ enum reach_link reach_link(const struct reach_reports *all, const struct uuid *f
 enum reach_link reach_best(const struct reach_reports *all, const struct uuid *id,
 			   const struct uuid *except_id);
 
-/* It takes two links to blame a node, because one has two ends. */
+/* A link has two ends, so it takes two probes to blame a node. */
 enum reach_verdict {
 	REACH_NOT_BLAMED,
 	REACH_IMPAIRED, /* none of its probes is good, and those of others to the same nodes are */

@@ -4,6 +4,10 @@
 #define LIMIT_MIN_BYTES MiB
 #define PERIOD_NS	(500 * NS_PER_MS)
 #define GRAIN_NS	(20 * NS_PER_MS) /* no shorter wait is excused, so a fast pool's calls are never walked */
+/* A disk that slows down suddenly may complete nothing until it has worked off all that is in flight. So beyond what keeps any disk busy, a pool
+ * gets only this part of a period's bytes, which covers a round trip of 8 ms at any speed. */
+#define AMPLE_BYTES (12 * MiB)
+#define AMPLE_PART  64u
 
 struct pool_window {
 	struct list link;
@@ -66,7 +70,13 @@ static void period_advance(struct pool_window *w)
 uint64_t window_limit_bytes(struct window_user *u)
 {
 	period_advance(u->window);
-	return LIMIT_MIN_BYTES + u64_max(u->window->done_bytes, u->window->done_before_bytes);
+	uint64_t done_bytes = u64_max(u->window->done_bytes, u->window->done_before_bytes);
+	/* A flush takes several trips through a slow disk's queue, so that is kept short while a call is being overtaken. */
+	const struct list *calls = &u->window->in_flight;
+	if (done_bytes < AMPLE_BYTES && !list_empty(calls) &&
+	    rt_now_ns(u->window->rt) > list_first(calls, struct window_call, link)->since_ns + PERIOD_NS)
+		return LIMIT_MIN_BYTES;
+	return LIMIT_MIN_BYTES + u64_min(done_bytes, AMPLE_BYTES + done_bytes / AMPLE_PART);
 }
 
 static void call_send(struct window_call *call)

@@ -1,7 +1,7 @@
 /*
  * mirror_window.h: bounds the bytes that the engines of one reactor have in flight to one pool, local or remote.
  *
- * The bound is 1 MiB plus what the pool has completed in half a second. So it doubles with each round trip on a fast path, and on a slow one the
+ * The bound is 1 MiB plus what the pool has completed in half a second, and grows more slowly beyond 13 MiB. On a slow path the
  * backlog waits here, where replicas take turns, and not in a link or a disk that other nodes need too.
  *
  * Time behind other calls does not count against a replica (V12). While there is a backlog, each call that completes excuses those behind it for as

@@ -92,6 +92,9 @@ AT_SPEED(a_fast_pool_far_away_is_kept_busy, 4 * GiB)
 {
 	rig.latency_ns = 5 * NS_PER_MS;
 	load(0, 64, MiB);
+	fiber_sleep(NS_PER_S);
+	CHECK(rig.done_bytes[0] >= 3 * GiB);
+	rig.done_bytes[0] = 0;
 	fiber_sleep(3 * NS_PER_S);
 	CHECK(rig.done_bytes[0] >= 12 * GiB / 100 * 99);
 }
@@ -110,6 +113,7 @@ AT_SPEED(a_backlog_that_is_in_flight_when_a_pool_slows_down_does_not_grow_old, G
 {
 	load(0, 64, MiB);
 	fiber_sleep(NS_PER_S);
+	CHECK(rig.users[0].in_flight_bytes < 24 * MiB);
 	rig.bytes_per_s = 4 * MiB;
 	CHECK(worst_age_ns() < NS_PER_S);
 }
@@ -128,5 +132,6 @@ AT_SPEED(a_call_that_hangs_among_others_grows_old, 4 * MiB)
 	CHECK(window_enter(&hung));
 	CHECK(worst_age_ns() < NS_PER_S);
 	CHECK(rt_now_ns(rig.rt) - window_call_since_ns(&hung) > 28 * NS_PER_S);
+	CHECK_EQ(rig.users[0].in_flight_bytes, MiB);
 	window_leave(&hung, false);
 }
