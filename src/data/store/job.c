@@ -21,8 +21,9 @@
 #include "data/store/job.h"
 #include "data/store/journal.h"
 
-#define DROP_CLUSTERS  64u
-#define RETRY_AFTER_NS (60 * NS_PER_S)
+#define DROP_CLUSTERS	64u
+#define LOW_SPACE_PARTS 8u
+#define RETRY_AFTER_NS	(60 * NS_PER_S)
 
 struct jobs *jobs_new(struct pool *pool)
 {
@@ -60,7 +61,11 @@ bool jobs_step_begin(struct jobs *j)
 {
 	jobs_step_end(j);
 	fiber_yield();
-	pacer_yield(j->step.bytes);
+	/* In a pool that is nearly full, clients need the space that a merge frees more than they need the disk's time. */
+	struct space_numbers space;
+	space_numbers(j->pool->space, &space);
+	if (space.free_clusters > space.reserve_clusters + j->pool->cluster_count / LOW_SPACE_PARTS)
+		pacer_yield(j->step.bytes);
 	while (!j->stopping && !j->pool->failed) {
 		if (j->paused)
 			waitq_wait(&j->work);

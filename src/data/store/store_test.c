@@ -9,6 +9,7 @@
 #include "data/store/super_format.h"
 #include "data/store/vol_changes.h"
 #include "host/host.h"
+#include "rt/rt_platform.h"
 
 #include <stdio.h>
 
@@ -393,6 +394,31 @@ STORE_TEST(a_job_that_waited_for_a_low_rate_goes_on_at_once_when_it_is_raised)
 	CHECK_OK(pool_jobs_wait(pool));
 	CHECK_OK(volume_get(pool, &full.id, &info));
 	CHECK_EQ(info.own_bytes, 512 * KiB);
+	vol_close(v);
+	CHECK_OK(pool_close(pool));
+}
+
+STORE_TEST(a_merge_rests_for_clients_unless_the_pool_is_nearly_full)
+{
+	struct rt_pacer *pacer = &rt_current()->pacer;
+	struct pool *pool = pool_fresh();
+	struct uuid id = make_volume(pool, 2, "v", DISK_BYTES);
+	struct vol *v = open_id(pool, id);
+	struct pool_stats stats;
+	pacer->rest_until_ns = UINT64_MAX;
+	for (uint8_t is_full = 0; is_full <= 1; is_full++) {
+		const struct uuid s = an_id(10 + is_full);
+		const uint64_t booked_ns = pacer->floor_booked_ns;
+		pool_stats(pool, &stats);
+		for (uint64_t i = 0; i < (is_full ? (stats.free_bytes - stats.reserve_bytes) / MiB - 2 : 1);
+		     i++)
+			write_pattern(v, i * MiB, MiB, 1);
+		CHECK_OK(snapshot_create(pool, &id, &s, "s", NULL));
+		CHECK_OK(snapshot_delete(pool, &s));
+		CHECK_OK(pool_jobs_wait(pool));
+		CHECK_EQ(pacer->floor_booked_ns == booked_ns, is_full);
+	}
+	pacer->rest_until_ns = 0;
 	vol_close(v);
 	CHECK_OK(pool_close(pool));
 }
