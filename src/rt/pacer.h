@@ -19,7 +19,7 @@
 
 #define PACER_FLOOR_BYTES_PER_S (16 * MiB)
 #define PACER_PIECE_BYTES                                                                                    \
-	(256 * KiB) /* beside clients, because a request may have to wait for a whole piece */
+	(64 * KiB) /* beside clients, because a request may have to wait for a whole piece */
 #define PACER_REST_MAX_NS (500 * NS_PER_MS)
 
 /* ---- for whoever serves clients. None suspends ---- */

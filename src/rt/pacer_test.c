@@ -6,8 +6,9 @@
 #include "sim/machine.h"
 
 #define REQUEST_NS	 (50 * NS_PER_US)
+#define PIECE_BYTES	 (256 * KiB)
 #define PIECE_NS	 (500 * NS_PER_US)
-#define FULL_BYTES_PER_S (PACER_PIECE_BYTES * NS_PER_S / PIECE_NS)
+#define FULL_BYTES_PER_S (PIECE_BYTES * NS_PER_S / PIECE_NS)
 #define RUN_S		 20u
 
 struct trial {
@@ -47,12 +48,12 @@ static void work_main(void *arg)
 {
 	struct trial *t = arg;
 	uint64_t bytes = 0;
-	for (; !t->is_over; bytes += PACER_PIECE_BYTES) {
+	for (; !t->is_over; bytes += PIECE_BYTES) {
 		pacer_piece_begin();
 		disk_use(&t->disks[0], PIECE_NS);
 		pacer_piece_end();
 		pacer_rest(t->asked_rest_ns);
-		pacer_yield(PACER_PIECE_BYTES);
+		pacer_yield(PIECE_BYTES);
 	}
 	t->bytes_per_s += bytes / RUN_S;
 	t->least_bytes_per_s = u64_min(t->least_bytes_per_s, bytes / RUN_S);
