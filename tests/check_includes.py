@@ -37,7 +37,7 @@ ROOMS = {
     "control/health": ("base",),
     "control/context": BELOW,
     **{room: UNDER_NODE + NODE[:i] for i, room in enumerate(NODE) if i},
-    "control/peer": BELOW + ("control/context", "control/record", "data/frontend", "data/nvme", "data/nvme/host", "data/replica"),
+    "control/peer": BELOW + ("control", "control/context", "control/record", "data/frontend", "data/nvme", "data/nvme/host", "data/replica"),
     "control/manager": BELOW + ("control", "control/health", "control/meta") + NODE,
     "control/runner": UNDER_NODE + NODE,
     "control/group": BELOW + ("control", "control/meta", "control/runner", "data/export", "data/mirror", "data/store") + NODE,
