@@ -334,7 +334,9 @@ static int transfer_run(struct replica *r, struct args a)
 	for (;;) {
 		uint64_t piece_bytes =
 			u64_min(u64_align_down(window_limit_bytes(&calls->window), MiB), PIECE_MAX_BYTES);
-		uint64_t cut_bytes = u64_min(a.offset_bytes + piece_bytes, end_bytes);
+		/* No block is in two pieces: it would be overwritten twice between flushes (V19). */
+		uint64_t cut_bytes = u64_min(
+			u64_align_up(a.offset_bytes + piece_bytes, REPLICA_CHECKSUM_BYTES), end_bytes);
 		a.data_bytes = a.len_bytes = cut_bytes - a.offset_bytes;
 		int err = call_run(r, &a);
 		if (likely(err || cut_bytes == end_bytes))
