@@ -30,7 +30,7 @@ struct node_reach {
 	bool is_storing;
 	struct reach_reports reports;
 	enum reach_verdict verdict;
-	uint64_t verdict_since_ns, in_doubt_until_ns, lacks_reports_until_ns;
+	uint64_t started_ns, verdict_since_ns, in_doubt_until_ns, lacks_reports_until_ns;
 };
 
 static uint64_t now_of(const struct node *n)
@@ -271,7 +271,8 @@ static void self_judge(struct node *n)
 		r->in_doubt_until_ns = now_of(n) + RECONNECT_NS;
 	if (node_facts(n) && !node_meta_answers(n))
 		r->lacks_reports_until_ns = now_of(n) + RECONNECT_NS;
-	if (verdict == r->verdict)
+	/* Until the others have probed again, their reports are about the time when this daemon was down. */
+	if (verdict == r->verdict || now_of(n) < r->started_ns + PROBE_NS + TIMEOUT_NS)
 		return;
 	if (verdict == REACH_CUT_OFF)
 		LOG_WARN("node.cut_off",
@@ -336,6 +337,7 @@ void reach_start(struct node *n, void (*review)(struct node *n))
 {
 	assert(!n->reach->review);
 	n->reach->review = review;
+	n->reach->started_ns = now_of(n);
 	spawn(n, "reach", reach_main, n);
 	spawn(n, "reach.patrol", patrol_main, n);
 }
