@@ -37,6 +37,26 @@ def turns_during(daemon, work):
     return [now - then for now, then in zip(turns(daemon), before, strict=True)]
 
 
+def thread_name(task):
+    with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # the ring's workers come and go
+        return (task / "comm").read_text()
+    return ""
+
+
+def data_reactors_sleep_for_a_second(daemon):
+    """As the kernel sees it, because a scrape asks them for the status of their volumes."""
+    tasks = pathlib.Path(f"/proc/{daemon.process.pid}/task")
+    threads = [task for task in tasks.iterdir() if thread_name(task).startswith("oxbow-data")]
+    expect(threads, "no data reactor was found")
+
+    def states():
+        return [re.findall(r"^(?:State|\w*_ctxt_switches):\s+(\w+)", (thread / "status").read_text(), re.M) for thread in threads]
+
+    before = states()
+    time.sleep(1)
+    return states() == before and all(state[0] == "S" for state in before)
+
+
 def logged_reactor(daemon, event, name):
     lines = [line for line in daemon.log_tail(10000).splitlines() if event in line and re.search(rf"name={name}\b", line)]
     return int(re.search(r"reactor=(\d+)", lines[-1])[1])
@@ -116,7 +136,7 @@ def each_volume_is_served_by_its_pools_reactor_alone_and_idle_reactors_sleep():
                 others = sum(taken) - taken[reactor]
                 expect(taken[reactor] >= REQUESTS / 2 and others < taken[reactor] / 2, f"turns for {load.__name__} of v{name}: {taken}")
 
-        wait_until(lambda: sum(turns_during(daemon, lambda: time.sleep(1))[1:]) == 0, "second in which no data reactor woke", 60)
+        wait_until(lambda: data_reactors_sleep_for_a_second(daemon), "second in which no data reactor woke", 60)
 
 
 def a_pool_that_is_imported_after_its_primary_has_connected_rejoins():
