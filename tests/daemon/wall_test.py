@@ -63,7 +63,8 @@ def nvme_client(stack, node, name):
 
 
 def no_request_waits_while_a_handler_spins_on_every_node():
-    with concurrent.futures.ThreadPoolExecutor(4) as threads, cluster_test.cluster(SpinningNode) as (_, nodes), contextlib.ExitStack() as stack:
+    with (concurrent.futures.ThreadPoolExecutor(4) as threads, cluster_test.cluster(SpinningNode) as (_, nodes),
+          contextlib.ExitStack() as stack):
         names = []
         for node in nodes[:2]:
             for transport in ("nbd", "nvme"):
@@ -74,7 +75,8 @@ def no_request_waits_while_a_handler_spins_on_every_node():
                 names += [(node, local), (node, replicated)]
         # They have connected, and send their first request only once the handlers spin.
         clients = {name: nbd_client(node, name) if name.startswith("nbd") else nvme_client(stack, node, name) for node, name in names}
-        calls = [threads.submit(harness.Api(node.socket).call, "POST", "/v1/volumes", {"name": "spin", "size_bytes": MIB, "pool": node.pool})
+        calls = [threads.submit(harness.Api(node.socket).call, "POST", "/v1/volumes",
+                                {"name": "spin", "size_bytes": MIB, "pool": node.pool})
                  for node in nodes]
         wait_until(lambda: all(os.path.exists(node.spinning) for node in nodes), "a spinning handler on every node")
 
@@ -127,4 +129,5 @@ def lists_health_and_metrics_claim_no_reactor_for_each_volume():
 
 
 if __name__ == "__main__":
-    sys.exit(harness.run_tests((no_request_waits_while_a_handler_spins_on_every_node, lists_health_and_metrics_claim_no_reactor_for_each_volume), sys.argv[1:]))
+    sys.exit(harness.run_tests((no_request_waits_while_a_handler_spins_on_every_node,
+                                lists_health_and_metrics_claim_no_reactor_for_each_volume), sys.argv[1:]))

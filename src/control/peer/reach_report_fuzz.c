@@ -1,6 +1,8 @@
 /* reach_report_fuzz.c: any JSON as a node's report. What is decoded survives a round trip, and one report alone blames nobody. */
 #include "control/peer/reach_report.h"
 
+#include "control/js.h"
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

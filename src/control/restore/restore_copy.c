@@ -26,6 +26,7 @@
 #define SCAN_RANGES	   256u
 #define CHECKPOINT_NS	   (2 * NS_PER_S)
 
+/* NOLINTNEXTLINE(misc-redundant-expression): either may change */
 static_assert(IMAGE_BULK_BYTES <= PACED_WRITE_MAX_BYTES, "a piece is one call");
 
 enum scan_kind { SCAN_DIFFERS, SCAN_SOURCE, SCAN_VOLUME, SCAN_KINDS };

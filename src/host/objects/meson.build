@@ -1,4 +1,4 @@
-host_objects_deps = [objects_dep, host_dep, openssl_dep, dependency('expat'), dependency('jansson'), dependency('libcurl'), dependency('threads')]
+host_objects_deps = [objects_dep, host_dep, host_text_dep, openssl_dep, dependency('expat'), dependency('jansson'), dependency('libcurl'), dependency('threads')]
 host_objects_lib = static_library('host_objects',
   'blocking.c', 'folder.c', 'host_objects.c', 's3.c', 's3_http.c', 's3_settings.c', 's3_sign.c', 's3_temporary.c', 's3_xml.c',
   include_directories: inc, dependencies: host_objects_deps)
