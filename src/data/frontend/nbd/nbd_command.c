@@ -73,9 +73,9 @@ static uint32_t check_details(const struct nbd_command *c, const struct nbd_boun
 {
 	switch (c->type) {
 	case NBD_CMD_READ:
-		return c->length > nbd_payload_max() ? NBD_EOVERFLOW : 0;
+		return c->length > NBD_PAYLOAD_MAX ? NBD_EOVERFLOW : 0;
 	case NBD_CMD_WRITE:
-		return c->length > nbd_payload_max() ? NBD_EINVAL : 0;
+		return c->length > NBD_PAYLOAD_MAX ? NBD_EINVAL : 0;
 	case NBD_CMD_WRITE_ZEROES:
 		return (c->flags & NBD_CMD_FLAG_FAST_ZERO) && is_zero_slow(c) ? NBD_ENOTSUP : 0;
 	case NBD_CMD_BLOCK_STATUS:

@@ -10,8 +10,8 @@
 /* The largest payload of one READ or WRITE, advertised as the maximum block size. */
 #define NBD_PAYLOAD_MAX (32 * MiB)
 
-/* What this process takes, and tells its clients: less if it has under 512 MiB of memory. */
-static inline uint32_t nbd_payload_max(void)
+/* The largest that is held in memory whole: less if the process has under 512 MiB. */
+static inline uint32_t nbd_buffer_max(void)
 {
 	return (uint32_t)budget_fit(NBD_PAYLOAD_MAX, 16);
 }

@@ -177,5 +177,7 @@ void nbd_reply_done(struct nbd_request *r, int err);
 void nbd_reply_data(struct nbd_request *r);
 /* Complete a request whose r->parts (at most NBD_REPLY_PARTS_MAX) are ready. */
 void nbd_reply_parts(struct nbd_request *r);
+/* Reads and sends more than the request's buffer holds. It is the connection's only request. An error ends the connection. Suspends. */
+OX_CHECKED int nbd_reply_streamed(struct nbd_request *r);
 
 #endif

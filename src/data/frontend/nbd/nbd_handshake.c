@@ -352,7 +352,7 @@ static int send_info_block_size(struct nbd_conn *c, uint32_t option, const struc
 		.type = be16_of(NBD_INFO_BLOCK_SIZE),
 		.minimum = be32_of(engine_info(e)->lba_bytes),
 		.preferred = be32_of(PREFERRED_BYTES),
-		.maximum = be32_of(nbd_payload_max()),
+		.maximum = be32_of(NBD_PAYLOAD_MAX),
 	};
 	return nbd_option_reply(c, option, NBD_REP_INFO, &w, sizeof(w));
 }

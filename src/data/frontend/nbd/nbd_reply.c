@@ -228,19 +228,50 @@ void nbd_reply_done(struct nbd_request *r, int err)
 	nbd_reply_error(r, nbd_error_of(err), err ? err_text(err) : NULL);
 }
 
+static size_t data_head(struct nbd_request *r, uint16_t flags)
+{
+	if (r->conn->form == NBD_FORM_SIMPLE)
+		return simple_head(r, 0, r->head);
+	struct nbd_offset_data_wire w = {.offset = be64_of(r->command.offset)};
+	size_t at =
+		nbd_chunk_head(r, flags, NBD_REPLY_TYPE_OFFSET_DATA, sizeof(w) + r->command.length, r->head);
+	memcpy(r->head + at, &w, sizeof(w));
+	return at + sizeof(w);
+}
+
+/* After a failed piece, a chunk is padded and followed by the error. A simple reply cannot take its success back, so it is cut off. */
+int nbd_reply_streamed(struct nbd_request *r)
+{
+	struct nbd_conn *c = r->conn;
+	int err = 0, result = 0;
+	assert(c->in_flight == 1 && !c->is_sending);
+	for (uint64_t at = 0; !err && at < r->command.length; at += r->payload_bytes) {
+		const uint64_t len_bytes = u64_min(r->command.length - at, r->payload_bytes);
+		const struct rt_iovec parts[] = {{r->head, data_head(r, 0)}, {r->payload, len_bytes}};
+		if (!result)
+			result = engine_read(c->engine, r->payload, r->command.offset + at, len_bytes);
+		if (result && at == 0)
+			break;
+		if (result && c->form == NBD_FORM_SIMPLE) {
+			end_unanswered(r, result);
+			return 0;
+		}
+		if (result)
+			memset(r->payload, 0, len_bytes);
+		err = at == 0 ? link_send(&c->link, parts, 2) : link_send(&c->link, parts + 1, 1);
+	}
+	if (!err && result)
+		nbd_reply_done(r, result);
+	else if (!err && c->form != NBD_FORM_SIMPLE)
+		reply_head(r, nbd_chunk_head(r, NBD_REPLY_FLAG_DONE, NBD_REPLY_TYPE_NONE, 0, r->head));
+	else
+		nbd_request_free(r);
+	return err;
+}
+
 void nbd_reply_data(struct nbd_request *r)
 {
-	size_t head_bytes;
-	if (r->conn->form == NBD_FORM_SIMPLE) {
-		head_bytes = simple_head(r, 0, r->head);
-	} else {
-		struct nbd_offset_data_wire w = {.offset = be64_of(r->command.offset)};
-		head_bytes = nbd_chunk_head(r, NBD_REPLY_FLAG_DONE, NBD_REPLY_TYPE_OFFSET_DATA,
-					    sizeof(w) + r->command.length, r->head);
-		memcpy(r->head + head_bytes, &w, sizeof(w));
-		head_bytes += sizeof(w);
-	}
-	r->own_parts[0] = (struct rt_iovec){.data = r->head, .len_bytes = head_bytes};
+	r->own_parts[0] = (struct rt_iovec){.data = r->head, .len_bytes = data_head(r, NBD_REPLY_FLAG_DONE)};
 	r->own_parts[1] = (struct rt_iovec){.data = r->payload, .len_bytes = r->command.length};
 	r->parts = r->own_parts;
 	r->part_count = 2;

@@ -12,7 +12,7 @@
 
 #define HANDSHAKE_BYTES (NBD_OPTION_MAX + 1 * KiB)
 #define BUDGET_MIN_BYTES                                                                                     \
-	(UINT64_C(2) * nbd_payload_max()) /* the largest request, and as much left for others */
+	(UINT64_C(2) * nbd_buffer_max()) /* the largest buffer, and as much left for others */
 
 /* ---- a client ----------------------------------------------------------------------------------------------------------- */
 

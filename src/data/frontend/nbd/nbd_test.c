@@ -845,6 +845,42 @@ WITH_SERVER(the_stores_errors_reach_the_client_by_kind)
 	}
 }
 
+static void fail_second_piece(void *arg)
+{
+	(void)arg;
+	fiber_sleep(1500 * NS_PER_MS);
+	pool_double_fail(frame.pool, OXE_IO);
+}
+
+WITH_SERVER(a_request_in_pieces_that_fails_midway_is_never_a_success)
+{
+	const size_t len_bytes = 9 * MiB;
+	uint8_t *data = mem_zalloc(len_bytes);
+	budget_limit_set(128 * MiB);
+	pool_double_volume(frame.pool, "large", len_bytes, 512);
+	pool_double_delay(frame.pool, NS_PER_S);
+	for (int form = FORM_SIMPLE; form <= FORM_EXTENDED; form++) {
+		struct client c = client_begin(ADDRESS, "large", form);
+		fiber_spawn(rt_current(), "fail", fail_second_piece, NULL);
+		CHECK_EQ(client_write(&c, 0, 0, data, len_bytes), NBD_EIO);
+		CHECK_EQ(client_read(&c, 0, data, len_bytes), NBD_EIO);
+
+		pool_double_fail(frame.pool, 0);
+		fiber_spawn(rt_current(), "fail", fail_second_piece, NULL);
+		if (form == FORM_SIMPLE) {
+			client_request(&c, 0, NBD_CMD_READ, 1, 0, len_bytes, NULL, 0);
+			CHECK(client_recv(&c, data, MiB) && !client_recv(&c, data, len_bytes - MiB));
+			client_close(&c);
+		} else {
+			CHECK_EQ(client_read(&c, 0, data, len_bytes), NBD_EIO);
+			client_disconnect(&c);
+		}
+		pool_double_fail(frame.pool, 0);
+	}
+	budget_limit_set(BUDGET_UNLIMITED);
+	free(data);
+}
+
 WITH_SERVER(what_is_served_and_is_lost_ends_the_connection_and_is_no_error)
 {
 	static const int losses[] = {OXE_FAILED, OXE_SHUTDOWN, OXE_FENCED};

@@ -15,6 +15,7 @@
 #define HOLE_READ_MIN	 POOL_CLUSTER_BYTES	/* reads that look for holes first */
 #define HOLE_MIN	 ((uint64_t)(32 * KiB)) /* holes worth a chunk */
 #define HOLE_EXTENTS	 16
+#define PIECE_BYTES	 (4 * MiB) /* of a payload beyond nbd_buffer_max() */
 
 /* ---- reads with holes in them ------------------------------------------------------------------------------------------ */
 
@@ -201,7 +202,7 @@ static uint64_t payload_need(const struct nbd_conn *c, const struct nbd_command 
 	switch (command->type) {
 	case NBD_CMD_READ:
 	case NBD_CMD_WRITE:
-		return command->length;
+		return command->length > nbd_buffer_max() ? PIECE_BYTES : command->length;
 	case NBD_CMD_CACHE:
 		return u64_min(command->length, CACHE_STEP_BYTES);
 	case NBD_CMD_BLOCK_STATUS:
@@ -348,6 +349,31 @@ static int receive_payload(struct nbd_conn *c, struct nbd_request *r)
 	return err;
 }
 
+static int write_in_pieces(struct nbd_conn *c, const struct nbd_command *command)
+{
+	struct nbd_request *r = request_admit(c, command);
+	int result = 0;
+	for (uint64_t at = 0; at < command->length; at += PIECE_BYTES) {
+		const uint64_t len_bytes = u64_min(command->length - at, PIECE_BYTES);
+		int err = link_read(&c->link, r->payload, len_bytes);
+		if (err) {
+			nbd_request_free(r);
+			return err;
+		}
+		if (!result)
+			result = engine_write(c->engine, r->payload, command->offset + at, len_bytes,
+					      fua_of(r));
+	}
+	nbd_reply_done(r, result);
+	return 0;
+}
+
+static int read_in_pieces(struct nbd_conn *c, const struct nbd_command *command)
+{
+	group_wait(&c->requests); /* no other reply may come between the pieces */
+	return nbd_reply_streamed(request_admit(c, command));
+}
+
 /* One request whose header was taken: carry it out, refuse it, or fail because the connection is to end. */
 static int take_request(struct nbd_conn *c, struct nbd_command *command)
 {
@@ -368,6 +394,10 @@ static int take_request(struct nbd_conn *c, struct nbd_command *command)
 	}
 	if (error)
 		return refuse(c, command, payload_bytes, error);
+	if (command->type == NBD_CMD_WRITE && command->length > nbd_buffer_max())
+		return write_in_pieces(c, command);
+	if (command->type == NBD_CMD_READ && command->length > nbd_buffer_max())
+		return read_in_pieces(c, command);
 	struct nbd_request *r = request_admit(c, command);
 	r->context_mask = context_mask;
 	int err = payload_bytes > 0 ? receive_payload(c, r) : 0;
