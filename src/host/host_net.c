@@ -17,6 +17,8 @@
  */
 #include "host/host_internal.h"
 
+#include "base/budget.h"
+
 #include "base/log.h"
 #include "host/host_addr.h"
 #include "host/host_survivor.h"
@@ -441,11 +443,23 @@ static void unix_unlink(const struct host_listener *l)
 		unlink(path);
 }
 
+/* What waits in a socket counts against the cgroup, and Linux lets that grow to several MiB each. Accepted sockets inherit these sizes. */
+static void tcp_buffers_fit(int fd)
+{
+	if (budget_limit_bytes() >= 512 * MiB)
+		return;
+	const int bytes = (int)budget_fit(256 * KiB, 1024);
+	setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &bytes, sizeof(bytes));
+	setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &bytes, sizeof(bytes));
+}
+
 static int listener_open(struct host_listener *l)
 {
 	l->fd = socket(l->addr.any.sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 	if (l->fd < 0)
 		return err_from_errno(errno);
+	if (!addr_is_unix(&l->addr))
+		tcp_buffers_fit(l->fd);
 	int result = addr_is_unix(&l->addr) ? unix_bind(l->fd, &l->addr) : tcp_bind(l->fd, &l->addr);
 	if (!result && listen(l->fd, BACKLOG))
 		result = err_from_errno(errno);

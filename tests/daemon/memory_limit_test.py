@@ -12,6 +12,7 @@ import os
 import pathlib
 import random
 import re
+import signal
 import subprocess
 import sys
 
@@ -24,7 +25,7 @@ import harness  # noqa: E402
 from cluster import bounds_test, cluster_test  # noqa: E402
 from harness import GIB, MIB, Refused, expect, wait_until  # noqa: E402
 
-LIMIT_BYTES, POOLS, DATA_MIB = 128 * MIB, 4, 96
+LIMIT_BYTES, POOLS, DATA_MIB, PRIMARIES = 128 * MIB, 4, 96, 16
 PATIENT = ("--fail-over", "600", "--copy-timeout", "120", "--copy-grace", "60", "--reactors", "2")
 CGROUP = pathlib.Path("/sys/fs/cgroup/oxbow")
 
@@ -32,6 +33,10 @@ CGROUP = pathlib.Path("/sys/fs/cgroup/oxbow")
 def announced():
     return ["unshare", "--mount", "sh", "-c",
             f'mount -t tmpfs none /sys/fs/cgroup && echo {LIMIT_BYTES} >/sys/fs/cgroup/memory.max && exec "$@"', "sh"]
+
+
+def enforced():
+    return ["sh", "-c", f'echo $$ >{CGROUP}/cgroup.procs && exec "$@"', "sh"]
 
 
 def peak_bytes(daemon):
@@ -46,8 +51,9 @@ def secret_file(directory):
 
 
 @contextlib.contextmanager
-def connected(daemon, volume):
+def connected(daemon, volume, structured=True):
     client = nbd.NBD()
+    client.set_request_structured_replies(structured)
     client.connect_uri(daemon.uri(volume))
     yield client
     client.shutdown()
@@ -118,6 +124,62 @@ def announced_everything_at_once_stays_within_the_limit():
         expect(peak < LIMIT_BYTES, f"the daemon's peak was {peak // MIB} MiB")
 
 
+def announced_the_largest_nbd_requests_are_served_in_pieces():
+    with harness.scratch_dir() as directory:
+        daemon = harness.Daemon(directory)
+        daemon.wrapper = announced
+        with harness.running(daemon):
+            daemon.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/pool", "size_bytes": GIB})
+            daemon.api.call("POST", "/v1/volumes", {"name": "v", "size_bytes": 64 * MIB})
+            before = peak_bytes(daemon)
+            for structured, length in ((False, 32 * MIB), (True, 9 * MIB + 4096)):
+                data = random.randbytes(length)
+                with connected(daemon, "v", structured) as client:
+                    client.pwrite(data, 4096)
+                    tail = nbd.Buffer(MIB)
+                    client.aio_pread(tail, 4096 + length - MIB)
+                    expect(client.pread(length, 4096) == data, "the long read is wrong")
+                    expect(tail.to_bytearray() == data[-MIB:], "the read before it is wrong")
+            expect(peak_bytes(daemon) - before < 32 * MIB, "a payload was held whole")
+
+
+def many_primaries(directory, wrapper, disks):
+    """Each reactor of a peer is a primary with its own windows. Their writes pile up while the node is stopped."""
+    node = cluster_test.Node(directory, 0, options=PATIENT)
+    peer = cluster_test.Node(directory, 1, options=(*PATIENT[:-1], str(PRIMARIES)))
+    node.wrapper = wrapper
+    with harness.running(node), harness.running(peer), contextlib.ExitStack() as stack:
+        clients, data = [], bytearray(random.randbytes(MIB))
+        for i, disk in enumerate(disks):
+            node.api.call("POST", "/v1/pools", {"name": f"d{i}", **disk})
+            wait_until(lambda i=i: cluster_test.pools_known(peer) == i + 1, "the pool in the eyes of the peer")
+            for name in (f"v{i}-{k}" for k in range(3 * PRIMARIES)):
+                peer.api.call("POST", "/v1/volumes", {"name": name, "size_bytes": 2 * MIB, "copies": f"d{i}", "node": peer.name})
+                clients.append(stack.enter_context(connected(peer, name)))
+        for client in clients:
+            client.pwrite(data[:4096], 0)
+        buffer = nbd.Buffer.from_bytearray(data)
+        node.freeze()
+        cookies = [client.aio_pwrite(buffer, 0) for client in clients]
+        for client in clients:
+            while client.aio_get_direction() & nbd.AIO_DIRECTION_WRITE:
+                client.poll(-1)
+        node.process.send_signal(signal.SIGCONT)
+        for client, cookie in zip(clients, cookies):
+            while not client.aio_command_completed(cookie):
+                expect(client.poll(60_000), "a write does not end")
+            expect(client.pread(MIB, 0) == data, "a volume has the wrong data")
+        expect("copy.lost" not in peer.log_tail(10_000), "waiting cost a replica its session")
+        return peak_bytes(node)
+
+
+def announced_many_primaries_stay_within_the_limit():
+    with harness.scratch_dir() as directory:
+        peak = many_primaries(directory, announced, [{"path": f"{directory}/d{i}", "size_bytes": GIB} for i in range(POOLS)])
+        print(f"    peak: {peak // MIB} MiB")
+        expect(peak < LIMIT_BYTES, f"the daemon's peak was {peak // MIB} MiB")
+
+
 def expect_refused(daemon, words, *call):
     try:
         daemon.api.call(*call)
@@ -147,7 +209,7 @@ def announced_at_the_limit_new_things_are_refused_by_name_and_clients_are_served
             fio(daemon, "v0", "--rw=write", "--bs=64k", "--iodepth=16", "--size=2M", "--verify=crc32c", "--verify_state_save=0")
             expect(bounds_test.resource(daemon, "limit_hits_total", "nbd_payload_bytes"), "no request waited")
             with connected(daemon, "v0") as client:
-                expect(client.get_block_size(nbd.SIZE_MAXIMUM) == len(client.pread(8 * MIB, 0)) == 8 * MIB, "the largest request")
+                expect(client.get_block_size(nbd.SIZE_MAXIMUM) == len(client.pread(32 * MIB, 0)) == 32 * MIB, "the largest request")
 
             daemon.api.volume_delete("ballast")
             wait_until(lambda: bounds_test.resource(daemon, "used", "memory_bytes") < 64 * MIB, "free memory", 60, every_s=0.1)
@@ -172,7 +234,10 @@ def enforced_everything_at_once_is_not_killed():
     guest.call("mount", "/dev/files", "/mnt")
     os.mkdir("/mnt/target")
     disks = [{"path": path, "force": path} for path in (null_disk(f"disk{i}", 1024 * GIB) for i in range(POOLS))]
-    peak = everything_at_once("/mnt", lambda: ["sh", "-c", f'echo $$ >{CGROUP}/cgroup.procs && exec "$@"', "sh"], disks, "/mnt/target")
+    peak = everything_at_once("/mnt", enforced, disks, "/mnt/target")
+    os.mkdir("/mnt/many")
+    disks = [{"path": path, "force": path} for path in (null_disk(f"small{i}", GIB) for i in range(POOLS))]
+    peak = max(peak, many_primaries("/mnt/many", enforced, disks))
     events = (CGROUP / "memory.events").read_text()
     expect("\noom 0\n" in events, events)
     print(f"NOTE peak: {peak // MIB} MiB resident")
@@ -184,6 +249,7 @@ if __name__ == "__main__":
         harness.skip("showing the daemon a cgroup needs root")
     if "enforced" in sys.argv[1:] or not sys.argv[1:]:
         guest.needed(("fio", "mkfs.ext4"))
-    sys.exit(harness.run_tests([announced_everything_at_once_stays_within_the_limit,
+    sys.exit(harness.run_tests([announced_everything_at_once_stays_within_the_limit, announced_many_primaries_stay_within_the_limit,
+                                announced_the_largest_nbd_requests_are_served_in_pieces,
                                 announced_at_the_limit_new_things_are_refused_by_name_and_clients_are_served,
                                 *guest.booted(__file__, [enforced_everything_at_once_is_not_killed], "oxmemory", 600)], sys.argv[1:]))

@@ -2,6 +2,7 @@
  * channel_test.c: replicas that share connections: what one of them may and may not do to the others. The client, the network and the target are
  * real; each replica is a double that can be made to hang. replica_wire_test.c runs every verb over a channel.
  */
+#include "base/budget.h"
 #include "base/test.h"
 #include "data/export/engine.h"
 #include "data/nvme/nvme_nqn.h"
@@ -20,6 +21,8 @@
 
 struct volume {
 	struct replica *remote;
+	struct channel_peers *primary; /* NULL: the one that all share */
+	bool is_in_other_pool;
 	bool hangs;
 	uint32_t hanging, losses;
 	uint32_t writing, in_doubt, unsent, written; /* the client's background writes */
@@ -41,7 +44,7 @@ static struct {
 	bool is_done;
 } w;
 
-static const struct uuid pool_id = {{1}}, engine_id = {{2}};
+static const struct uuid pool_id = {{1}}, other_pool_id = {{4}}, engine_id = {{2}};
 static uint8_t payload[MiB];
 
 /* ---- the world ---- */
@@ -60,7 +63,7 @@ static struct replica *volume_new(struct replica_server *server, const struct uu
 				  const struct uuid *volume_id)
 {
 	(void)server;
-	CHECK(uuid_equal(pool, &pool_id));
+	CHECK(uuid_equal(pool, w.volumes[volume_id->b[1]].is_in_other_pool ? &other_pool_id : &pool_id));
 	return replica_double_new(volume_answer, &w.volumes[volume_id->b[1]]);
 }
 
@@ -160,10 +163,11 @@ static int volume_open(struct volume *v)
 	static struct replica_state state;
 	if (!v->remote) {
 		struct replica_remote_options options = {.address = ADDRESS,
-							 .pool_id = pool_id,
+							 .pool_id = v->is_in_other_pool ? other_pool_id
+											: pool_id,
 							 .volume_id = {{3, (uint8_t)(v - w.volumes)}},
 							 .secret = w.secret,
-							 .channels = &w.channels};
+							 .channels = v->primary ? v->primary : &w.channels};
 		v->remote = replica_remote_new(rt_current(), &options);
 		v->remote->on_lost = count_loss;
 		v->remote->on_lost_ctx = v;
@@ -310,6 +314,45 @@ static void all_hang(void)
 TEST(a_hung_pool_holds_one_window_of_memory_while_pings_pass_and_waiting_commands_time_out)
 {
 	scenario(all_hang);
+}
+
+static void many_primaries(void)
+{
+	static struct channel_peers primaries[40];
+	struct volume *other = &w.volumes[ARRAY_COUNT(primaries)];
+	for (size_t i = 0; i < ARRAY_COUNT(primaries); i++) {
+		channel_peers_init(&primaries[i]);
+		w.volumes[i].primary = &primaries[i];
+	}
+	other->is_in_other_pool = true;
+	open_first(ARRAY_COUNT(primaries) + 2);
+	for (struct volume *v = w.volumes; v < other; v++) {
+		v->hangs = true;
+		writes_start(v, 3, MiB);
+	}
+	fiber_sleep(NS_PER_S);
+	uint32_t hanging = 0;
+	for (struct volume *v = w.volumes; v < other; v++)
+		hanging += v->hanging;
+	CHECK_EQ(hanging, budget_is_short() ? 4 : 16);
+	CHECK_OK(volume_write(other, MiB));
+	CHECK_OK(volume_write(other + 1, 4096));
+
+	for (struct volume *v = w.volumes; v < other; v++)
+		v->hangs = false;
+	fiber_sleep(10 * NS_PER_S);
+	for (struct volume *v = w.volumes; v < other; v++)
+		CHECK(v->written == 3 && v->losses == 0);
+}
+
+TEST(many_primaries_wait_for_memory_while_short_writes_and_other_pools_go_on)
+{
+	budget_limit_set(128 * MiB);
+	scenario(many_primaries);
+	budget_measured(GiB);
+	scenario(many_primaries);
+	budget_measured(0);
+	budget_limit_set(BUDGET_UNLIMITED);
 }
 
 static void busy_neighbours(void)

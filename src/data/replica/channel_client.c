@@ -1,7 +1,7 @@
 /*
  * channel_client.c: see channel_client.h.
  *
- * Flow control is the client's job, so that the server can always read its sockets: a command is sent only when the server has memory for it.
+ * Flow control is the client's job, so that the server can read its sockets unless it is out of memory: a command is sent only within the window.
  *
  *     submit -> the session's queue -> a tag and a share of the window -> a lane's sender -> the reply frees the tag and the share
  *

@@ -1,6 +1,7 @@
 /* channel_server.c: see channel_server.h. */
 #include "data/replica/channel_server.h"
 
+#include "base/budget.h"
 #include "base/log.h"
 #include "data/replica/channel_mutants.h"
 #include "data/replica/channel_sender.h"
@@ -9,9 +10,24 @@
 #define IDLE_NS	      (240 * NS_PER_S) /* a client sends something every minute */
 #define DRAIN_WAIT_NS (3 * NS_PER_S)   /* of an open, for the commands of its client's older sessions */
 /* A client may have seen replies that are still being sent here, on each lane, and used their share of the window again. */
-#define WINDOWS_MAX (1 + CHANNEL_LANES)
+#define WINDOWS_MAX   (1 + CHANNEL_LANES)
+#define COMMAND_BYTES (16 * KiB) /* what a command holds besides its payload: mostly a stack */
+#define LANE_BYTES    (64 * KiB + COMMAND_BYTES) /* that a lane may always hold */
+#define MEMORY_PARTS  8				 /* of the process's limit, for all commands */
+
+/* What the channels to one pool share. */
+struct intake {
+	struct list link;
+	struct uuid pool_id;
+	uint32_t channel_count;
+	uint64_t held_bytes; /* the sum over their lanes */
+	struct list waiting; /* lanes, first come first served */
+};
 
 struct lane {
+	uint64_t held_bytes;
+	struct list turn; /* in its intake's queue */
+	struct waitq memory;
 	struct channel_sender sender;
 	bool is_served;
 	struct rt_group sending;
@@ -23,6 +39,7 @@ struct lane {
 struct channel_server {
 	struct replica_server *server;
 	struct replica_shard *shard;
+	struct intake *intake;
 	struct uuid pool_id;
 	struct lane lanes[CHANNEL_LANES];
 	bool is_broken, is_misplaced;
@@ -162,6 +179,74 @@ const struct channel_session_info *channel_server_next(const struct channel_serv
 	return next == &ch->sessions ? NULL : &list_entry(next, struct session, link)->info;
 }
 
+/* ---- memory ---- */
+
+/*
+ * A window has a minimum, so the windows of many primaries can add up to more than the node has. A lane then stops reading, and TCP holds its
+ * primary back. It waits only for commands to its own pool, so a hung disk stops no other pool. Those commands need no memory on any other node
+ * and no later frame, so nodes that replicate to each other cannot deadlock.
+ */
+static bool must_wait(const struct lane *lane, uint64_t bytes)
+{
+	const struct channel_server *ch = lane->channel;
+	const struct intake *in = ch->intake;
+	if (ch->is_broken || lane->held_bytes + bytes <= LANE_BYTES)
+		return false;
+	if (!list_empty(&in->waiting) && in->waiting.next != &lane->turn)
+		return true;
+	return in->held_bytes > CHANNEL_WINDOW_MIN_BYTES &&
+	       (budget_is_short() ||
+		ch->shard->held_bytes > rt_share(ch->shard->rt, budget_limit_bytes() / MEMORY_PARTS, 0));
+}
+
+static void intake_wake(struct intake *in)
+{
+	if (!list_empty(&in->waiting))
+		waitq_wake_one(&list_first(&in->waiting, struct lane, turn)->memory);
+}
+
+/* Suspends, except for a ping. */
+static void memory_take(struct lane *lane, uint64_t bytes, bool is_ping)
+{
+	struct channel_server *ch = lane->channel;
+	if (!is_ping && must_wait(lane, bytes)) {
+		list_add_tail(&ch->intake->waiting, &lane->turn);
+		do
+			waitq_wait(&lane->memory);
+		while (must_wait(lane, bytes));
+		list_del(&lane->turn);
+		intake_wake(ch->intake);
+	}
+	lane->held_bytes += bytes;
+	ch->intake->held_bytes += bytes;
+	ch->shard->held_bytes += bytes;
+}
+
+static void memory_return(struct lane *lane, uint64_t bytes)
+{
+	struct channel_server *ch = lane->channel;
+	assert(lane->held_bytes >= bytes);
+	lane->held_bytes -= bytes;
+	ch->intake->held_bytes -= bytes;
+	ch->shard->held_bytes -= bytes;
+	if (!waitq_empty(&lane->memory))
+		waitq_wake_one(&lane->memory);
+	intake_wake(ch->intake);
+}
+
+static struct intake *intake_of(struct replica_shard *shard, const struct uuid *pool_id)
+{
+	struct intake *in;
+	list_for_each (in, &shard->intakes, link)
+		if (uuid_equal(&in->pool_id, pool_id))
+			return in;
+	in = mem_zalloc(sizeof(*in));
+	in->pool_id = *pool_id;
+	list_init(&in->waiting);
+	list_add_tail(&shard->intakes, &in->link);
+	return in;
+}
+
 /* ---- commands ---- */
 
 static uint64_t budget_bytes(const struct channel_server *ch)
@@ -182,11 +267,15 @@ static void reply_prepare(const struct channel_server *ch, struct channel_frame 
 static void payload_put(struct command *c)
 {
 	struct channel_server *ch = c->lane->channel;
-	if (c->is_pooled)
+	const uint32_t cost_bytes = channel_cost_bytes(c->data_bytes);
+	if (c->is_pooled) {
 		rt_buf_put(ch->shard->payloads, c->data, c->data_bytes);
-	else
+	} else if (c->data) {
 		free(c->data);
-	ch->cost_bytes -= channel_cost_bytes(c->data_bytes);
+		budget_return(BUDGET_PAYLOADS, cost_bytes);
+	}
+	ch->cost_bytes -= cost_bytes;
+	memory_return(c->lane, cost_bytes);
 	c->data = NULL;
 	c->data_bytes = 0;
 	c->is_pooled = false;
@@ -196,6 +285,7 @@ static void command_free(struct channel_frame *reply)
 {
 	struct command *c = container_of(reply, struct command, reply);
 	payload_put(c);
+	memory_return(c->lane, COMMAND_BYTES);
 	c->lane->channel->commands--;
 	free(c);
 }
@@ -261,6 +351,7 @@ static int command_receive(struct lane *lane, const struct channel_request *requ
 	    ch->cost_bytes + channel_cost_bytes(data_bytes) > WINDOWS_MAX * CHANNEL_WINDOW_MAX_BYTES)
 		return OXE_PROTO;
 
+	memory_take(lane, COMMAND_BYTES + channel_cost_bytes(data_bytes), sqe.opcode == REPLICA_WIRE_PING);
 	struct command *c = mem_alloc(sizeof(*c));
 	*c = (struct command){.lane = lane, .sqe = sqe, .tag = request->tag, .data_bytes = data_bytes};
 	ch->commands++;
@@ -268,8 +359,10 @@ static int command_receive(struct lane *lane, const struct channel_request *requ
 	if (data_bytes > 0) {
 		c->data = rt_buf_try(ch->shard->payloads, data_bytes);
 		c->is_pooled = c->data != NULL;
-		if (!c->is_pooled) /* windows shrink only as replies are sent, and have a minimum */
+		if (!c->is_pooled) { /* windows shrink only as replies are sent, and have a minimum */
 			c->data = mem_alloc_aligned(RT_IO_ALIGN, channel_cost_bytes(data_bytes));
+			budget_take(BUDGET_PAYLOADS, channel_cost_bytes(data_bytes));
+		}
 	}
 	err = is_write && data_bytes > 0 ? link_read(link, c->data, data_bytes) : 0;
 	if (err) {
@@ -352,7 +445,7 @@ void channel_server_serve(struct channel_server *ch, unsigned lane_index, struct
 	if (ch->is_broken)
 		return;
 	lane->is_served = true;
-	link_resize(link, CHANNEL_RECEIVE_BYTES);
+	link_resize(link, u64_max(budget_fit(CHANNEL_RECEIVE_BYTES, 2048), link_buffered(link)));
 	channel_sender_init(&lane->sender, link);
 	group_add(&lane->sending, 1);
 	fiber_spawn_big(link->rt, "channel-send", sender_main, lane);
@@ -365,9 +458,11 @@ void channel_server_serve(struct channel_server *ch, unsigned lane_index, struct
 			 F_STR("peer", rt_conn_peer(link->conn)), F_UUID("pool", &ch->pool_id), F_ERR(err));
 
 	ch->is_broken = true;
-	for (size_t i = 0; i < CHANNEL_LANES; i++)
+	for (size_t i = 0; i < CHANNEL_LANES; i++) {
 		if (ch->lanes[i].is_served)
 			channel_sender_stop(&ch->lanes[i].sender);
+		waitq_wake_one(&ch->lanes[i].memory);
+	}
 	while (!list_empty(&ch->sessions))
 		session_end(list_first(&ch->sessions, struct session, link));
 	group_wait(&lane->sending);
@@ -385,8 +480,11 @@ struct channel_server *channel_server_new(struct replica_server *server, const s
 		ch->lanes[i].channel = ch;
 		ch->lanes[i].echo.done = echo_sent;
 		group_init(&ch->lanes[i].sending);
+		waitq_init(&ch->lanes[i].memory);
 	}
 	RT_CLAIM(ch->shard->rt);
+	ch->intake = intake_of(ch->shard, pool_id);
+	ch->intake->channel_count++;
 	if (ch->shard->channel_count++ == 0)
 		ch->shard->payloads = rt_bufpool_new(ch->shard->rt, budget_bytes(ch));
 	return ch;
@@ -402,6 +500,11 @@ void channel_server_free(struct channel_server *ch)
 	RT_VISIT(ch->shard->rt);
 	group_wait(&ch->unfreed);
 	assert(ch->commands == 0 && ch->cost_bytes == 0);
+	if (--ch->intake->channel_count == 0) {
+		assert(ch->intake->held_bytes == 0 && list_empty(&ch->intake->waiting));
+		list_del(&ch->intake->link);
+		free(ch->intake);
+	}
 	if (--ch->shard->channel_count == 0)
 		rt_bufpool_free(ch->shard->payloads);
 	htab_free(&ch->by_number);

@@ -1,6 +1,7 @@
 /*
  * channel_server.h: the replica's side of a channel (docs/internals/protocol.md): frames from two authenticated connections become the sessions
- * and commands of replica_server.h. Each command runs in its own fiber, and the receivers wait for nothing but their sockets.
+ * and commands of replica_server.h. Each command runs in its own fiber, and the receivers wait only for their sockets and, near the memory limit,
+ * for earlier commands to the same pool.
  */
 #ifndef OXBOW_DATA_REPLICA_CHANNEL_SERVER_H
 #define OXBOW_DATA_REPLICA_CHANNEL_SERVER_H

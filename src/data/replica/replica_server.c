@@ -711,6 +711,7 @@ struct replica_server *replica_server_new(struct replica_door *(*door_find)(void
 					  .payload_budget_bytes = 256 * MiB};
 	for (size_t i = 0; i < RT_REACTORS_MAX; i++) {
 		list_init(&server->shards[i].sessions);
+		list_init(&server->shards[i].intakes);
 		waitq_init(&server->shards[i].drained);
 	}
 	return server;

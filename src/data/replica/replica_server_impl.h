@@ -14,6 +14,8 @@ struct replica_shard {
 	/* What its channels share (channel_server.c). */
 	uint32_t channel_count;
 	struct rt_bufpool *payloads; /* while there are channels */
+	uint64_t held_bytes;
+	struct list intakes;
 	struct htab sessions_by_client;
 	struct waitq drained; /* opens, until older sessions have no commands */
 };
