@@ -610,7 +610,7 @@ void host_rt_trim(struct rt *rt)
 {
 	for (unsigned i = 0; i < rt_reactor_count(rt); i++) {
 		RT_VISIT(rt_reactor(rt, i));
-		for (uint64_t left = rt_reactor(rt, i)->fibers_live; left > 0;) {
+		for (uint64_t left = rt_current()->fibers_live - rt_current()->trimmed_count; left > 0;) {
 			uint64_t count = u64_min(left, TRIM_BATCH);
 			rt_core_trim(rt_reactor(rt, i), count);
 			left -= count;

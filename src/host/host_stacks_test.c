@@ -130,8 +130,10 @@ static void touch_and_wait(void *arg)
 {
 	volatile int kept = 7;
 	*(struct fiber **)arg = fiber_current();
-	stack_touch();
-	fiber_park();
+	for (int i = 0; i < 2; i++) {
+		stack_touch();
+		fiber_park();
+	}
 	_exit(kept == 7 ? 0 : 1);
 }
 
@@ -147,6 +149,13 @@ static void trim(void *arg)
 	(void)arg;
 	struct fiber *waiting;
 	fiber_spawn(rt_current(), "deep", touch_and_wait, &waiting);
+	fiber_yield();
+	CHECK(deep_is_resident());
+	host_rt_trim(rt_current());
+	CHECK(!deep_is_resident());
+	CHECK_EQ(rt_current()->fibers_live - rt_current()->trimmed_count,
+		 1); /* all that the next trim visits */
+	fiber_ready(waiting);
 	fiber_yield();
 	CHECK(deep_is_resident());
 	host_rt_trim(rt_current());

@@ -236,6 +236,7 @@ void rt_core_init(struct rt *rt, const struct rt_ops *ops)
 	*rt = (struct rt){.ops = ops, .control = rt, .reactor_count = 1, .reactors = {rt}};
 	list_init(&rt->run_queue);
 	list_init(&rt->fibers);
+	list_init(&rt->trimmed);
 	list_init(&rt->free_stacks[0]);
 	list_init(&rt->free_stacks[1]);
 }
@@ -269,10 +270,12 @@ void rt_core_abandon(struct rt *rt)
 {
 	assert(!rt->current);
 	struct fiber *f, *tmp;
+	list_splice_tail(&rt->fibers, &rt->trimmed);
+	rt->trimmed_count = 0;
 	list_for_each_safe (f, tmp, &rt->fibers, alive) {
 		list_init(&f->link); /* whatever queue it was on is forgotten too */
 		f->state = FIBER_IDLE;
-		f->entered = false;
+		f->entered = f->is_trimmed = false;
 		fiber_recycle(rt, f);
 	}
 	list_init(&rt->run_queue);
@@ -283,19 +286,20 @@ void rt_core_abandon(struct rt *rt)
 
 void rt_core_trim(struct rt *rt, uint64_t count)
 {
-	for (count = u64_min(count, rt->fibers_live); count > 0; count--) {
+	for (count = u64_min(count, rt->fibers_live - rt->trimmed_count); count > 0; count--) {
 		struct fiber *f = list_pop(&rt->fibers, struct fiber, alive);
-		list_add_tail(&rt->fibers, &f->alive);
 		if (f->trims_to_skip) {
 			f->trims_to_skip--;
-		} else if (!f->claims && f->state == FIBER_PARKED && f->has_run) {
+		} else if (!f->claims && f->state == FIBER_PARKED) {
 			/* It is inside fiber_switch(), which keeps nothing below its stack pointer. */
 			rt->ops->memory_unneeded(rt, f->stack_low,
 						 (size_t)((char *)f->sp - (char *)f->stack_low));
-			f->has_run = false;
+			f->is_trimmed = true;
+			rt->trimmed_count++;
 			f->trims_to_skip = (uint8_t)((1u << f->trims) - 1);
 			f->trims += f->trims < TRIM_BACKOFF_MAX;
 		}
+		list_add_tail(f->is_trimmed ? &rt->trimmed : &rt->fibers, &f->alive);
 	}
 }
 
@@ -316,7 +320,12 @@ static void fiber_run(struct rt *rt, struct fiber *f)
 		f->claims = 0;
 	}
 	f->state = FIBER_RUNNING;
-	f->has_run = true;
+	if (unlikely(f->is_trimmed)) {
+		f->is_trimmed = false;
+		rt->trimmed_count--;
+		list_del(&f->alive);
+		list_add_tail(&rt->fibers, &f->alive);
+	}
 	rt->current = f;
 	rt->switches++;
 	loop_to_fiber(rt, f);

@@ -12,7 +12,7 @@ enum fiber_state { FIBER_IDLE, FIBER_READY, FIBER_RUNNING, FIBER_PARKED, FIBER_M
  */
 struct fiber {
 	struct list link;  /* run queue, a waitq, or the pool */
-	struct list alive; /* rt->fibers */
+	struct list alive; /* rt->fibers, or rt->trimmed */
 	struct rt *rt;
 	struct rt *destination; /* while it is moving */
 	struct rt_transfer transfer;
@@ -23,7 +23,7 @@ struct fiber {
 	const char *name;
 	enum fiber_state state;
 	bool entered; /* has a frame to return to; false for a new or abandoned stack */
-	bool has_run; /* since its stack was last trimmed */
+	bool is_trimmed;
 	uint8_t trims, trims_to_skip;
 	unsigned kind;
 	uint32_t unguarded_bytes; /* below stack_low */

@@ -108,9 +108,11 @@ struct rt_pacer {
 struct rt {
 	const struct rt_ops *ops;
 	uint64_t now_ns;
-	uint64_t lag_ns;	    /* for how long before now_ns it was too busy to look for events */
-	struct list run_queue;	    /* fibers that are ready, in order */
-	struct list fibers;	    /* all that have not ended, for rt_core_abandon */
+	uint64_t lag_ns;       /* for how long before now_ns it was too busy to look for events */
+	struct list run_queue; /* fibers that are ready, in order */
+	struct list fibers;    /* all that have not ended, except */
+	struct list trimmed;   /* those that have not run since rt_core_trim took their spare stack */
+	uint64_t trimmed_count;
 	struct list free_stacks[2]; /* pooled: normal, big */
 	uint32_t free_stack_count[2];
 	struct fiber *current;	  /* NULL on the loop's stack */
@@ -176,7 +178,7 @@ void rt_core_fini(struct rt *rt);
 /* A crash: forget every fiber where it stands (its stack is reclaimed, nothing on it is run or freed) and every timer. */
 void rt_core_abandon(struct rt *rt);
 
-/* Give back the stack memory that the next `count` fibers, in rotation, have touched below where they wait. A fiber that keeps running is
+/* Give back the stack memory that the next `count` untrimmed fibers, in rotation, have touched below where they wait. A fiber that keeps running is
  * skipped for more and more rounds, since it would only fault the pages in again. */
 void rt_core_trim(struct rt *rt, uint64_t count);
 
