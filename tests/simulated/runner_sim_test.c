@@ -26,6 +26,14 @@ static void days_skip(uint64_t days)
 		sim_node_set_wall(m->sim_node, rt_wall_ns(m->rt) + days * 86400 * NS_PER_S);
 }
 
+static uint64_t keeper_steps(void)
+{
+	uint64_t steps = 0;
+	machines_for_each (m)
+		steps += m->node->mirrors->steps;
+	return steps;
+}
+
 static void idle_plot(void)
 {
 	const uint64_t idle_ns = 700 * NS_PER_S;
@@ -42,7 +50,10 @@ static void idle_plot(void)
 	days_skip(31);
 	AWAIT(owned_count() == 3);
 
-	fiber_sleep(100 * NS_PER_S + idle_ns);
+	fiber_sleep(100 * NS_PER_S);
+	const uint64_t steps = keeper_steps();
+	fiber_sleep(idle_ns);
+	EXPECT(keeper_steps() == steps && (steps || scenario.is_local));
 	machines_for_each (m)
 		list_for_each (d, &m->node->duties, link)
 			EXPECT(rt_now_ns(m->rt) - d->found_ns > idle_ns ||

@@ -393,6 +393,7 @@ static int register_all(struct node *n)
 	if (!n->meta->is_known || !n->meta->is_admitted)
 		return OXE_NOTREADY;
 	pools_review(n);
+	mirrored_review(n);
 	int err = identity_register(n);
 	if (!err)
 		err = node_register(n);

@@ -77,17 +77,11 @@ static void abandoned_undo(struct duty *d, const struct uuid *volume_id)
 static void jobless_find(struct duty *d)
 {
 	struct id_list marked = {0};
-	const struct fact_volume *f;
 	volume_io_undoable_list(d->node, &marked);
 	for (size_t i = 0; i < marked.count; i++)
 		if (!has_job(d->ctx, &marked.ids[i]))
 			duty_offer(d, &marked.ids[i], 0);
 	free(marked.ids);
-	/* An engine finds its marker only once it has opened a replica, which is no news. */
-	list_for_each (f, &node_facts(d->node)->volumes, link)
-		if (f->is_incomplete && uuid_equal(&f->home_id, node_id(d->node)) &&
-		    !engines_incomplete_get(node_engines(d->node), &f->id, &(struct incomplete){0}))
-			duty_wake(d);
 }
 
 void restores_start(struct restores *r)

@@ -135,6 +135,7 @@ struct mirrored {
 	bool had_engine;      /* somewhere, before the present one */
 	bool was_fenced;      /* its last engine, and no other has started yet */
 	bool is_poked;
+	bool was_incomplete;	     /* by its engine, at the last step */
 	struct mirror_policy policy; /* as its engine was told last */
 	struct fmutex lock;	     /* the keeper's step, or a verb that stops the engine */
 	struct waitq changed;
@@ -186,7 +187,9 @@ struct node_mirrors {
 	struct list suspecting;		   /* volumes whose engines have suspects */
 	uint64_t blame_hash, blame_due_ns; /* see mirrored_blame_review */
 	uint32_t engines_on[RT_REACTORS_MAX];
-	uint64_t changes_seen; /* facts.changes, when keepers were last told */
+	uint64_t review_hash, review_due_ns; /* see mirrored_review */
+	uint64_t steps;			     /* of all keepers */
+	uint64_t changes_seen;		     /* facts.changes, when keepers were last told */
 };
 
 /* ---- node_mirror.c ---------------------------------------------------------------------------------------------------- */
@@ -197,6 +200,8 @@ void mirrored_fini(struct node *n);
 void mirrored_look(struct node *n);
 /* One record did, and was just applied: the keepers that it concerns look. Other nodes' volumes are not walked. Does not suspend. */
 void mirrored_hear(struct node *n, const char *key);
+/* Called every few seconds: keepers look if something has changed that names no volume. Does not suspend. */
+void mirrored_review(struct node *n);
 struct mirrored *mirrored_find(const struct node *n, const struct uuid *id);
 /* Its engine ends, with v->lock held. By force its clients are sent away, and come back to whoever serves then; else OXE_BUSY while
  * there are any. */

@@ -24,14 +24,16 @@
 #include "control/volume/mirrored/mirrored.h"
 
 #include "base/log.h"
+#include "base/prng.h"
 #include "control/context/node_impl.h"
 #include "control/record/document.h"
+#include "control/record/quorum.h"
 
 #include <stdarg.h>
 #include <stdio.h>
 
 #define LOOK_NS		 NS_PER_S	 /* while something is still to be done */
-#define LOOK_REST_NS	 (60 * NS_PER_S) /* nothing is: whatever changes wakes the keeper */
+#define LOOK_REST_NS	 (60 * NS_PER_S) /* nothing is, but time alone may change that */
 #define RETRY_MIN_NS	 (50 * NS_PER_MS)
 #define RETRY_MAX_NS	 (5 * NS_PER_S)
 #define EVICT_NS	 (20 * NS_PER_MS)
@@ -257,7 +259,7 @@ int mirrored_engine_keep(struct mirrored *v, const struct fact_volume *f, struct
 	const struct fact_view *view = facts_view(&n->meta->facts, &v->id);
 	v->had_engine = view && view->epoch > CREATE_EPOCH;
 	v->mirror = m;
-	v->was_fenced = false;
+	v->was_fenced = v->was_incomplete = false;
 	v->spared = (struct mirror_spared){0};
 	n->mirrors->engine_count++;
 	n->mirrors->engines_on[rt_index(v->rt)]++;
@@ -507,6 +509,11 @@ static void serving_note(struct mirrored *v, const struct mirror_status *s)
 		v->waits_since_wall_ns = rt_wall_ns(v->node->options.rt);
 	if (!s->waits)
 		v->waits_since_wall_ns = 0;
+	if (v->was_incomplete != mirror_is_incomplete(v->mirror)) {
+		v->was_incomplete = !v->was_incomplete;
+		node_volumes_changed(
+			v->node); /* an engine finds its marker only once it has opened a replica */
+	}
 	if (!s->serves && !s->is_dormant)
 		return;
 	if (!v->was_served) {
@@ -622,6 +629,20 @@ static bool is_at_rest(const struct mirrored *v)
 	return v->mirror && f && f->state == FACT_LIVE && strcmp(v->name, f->name) == 0;
 }
 
+/* The volume is healthy and where it should be, and its last step put nothing off. Only news can give its keeper work. */
+static bool is_settled(const struct mirrored *v, const struct fact_volume *f)
+{
+	struct mirror_status s;
+	mirror_status(v->mirror, &s);
+	for (const struct mirror_copy_status *c = s.copies; c < s.copies + s.copy_count; c++)
+		if (c->role != VIEW_MEMBER || c->session != MIRROR_OPEN ||
+		    (f->wish.replicas && !fact_is_placed(f, &c->pool_id)))
+			return false;
+	return s.serves && !s.waits && !s.suspects && s.copy_count >= f->placed_count && !v->failures &&
+	       !v->later_lease && v->verify.state == VERIFY_NONE && node_meta_answers(v->node) &&
+	       node_meta_is_usable(v->node);
+}
+
 /* Its engine tells of whatever it is waited for (engine_changed). */
 static uint64_t look_next_ns(const struct mirrored *v, uint64_t now_ns)
 {
@@ -634,7 +655,9 @@ static uint64_t look_next_ns(const struct mirrored *v, uint64_t now_ns)
 		       mirrored_key_is_recorded(v, f);
 	if (!is_done || !uuid_is_nil(&f->full_pool_id) || v->usage_retry_ns > now_ns)
 		return now_ns + LOOK_NS;
-	return v->errand_retry_ns > now_ns ? v->errand_retry_ns : now_ns + LOOK_REST_NS;
+	if (v->errand_retry_ns > now_ns)
+		return v->errand_retry_ns;
+	return is_settled(v, f) ? UINT64_MAX : now_ns + LOOK_REST_NS;
 }
 
 static void rest(struct mirrored *v)
@@ -645,7 +668,9 @@ static void rest(struct mirrored *v)
 	until_ns = u64_min(until_ns, mirrored_verify_next_ns(v, now_ns));
 	if (v->start_until_ns)
 		until_ns = u64_min(until_ns, v->start_until_ns);
-	if (!v->is_poked)
+	if (!v->is_poked && until_ns == UINT64_MAX)
+		waitq_wait(&v->changed);
+	else if (!v->is_poked)
 		waitq_wait_until(&v->changed, until_ns);
 	v->is_poked = false;
 }
@@ -670,6 +695,7 @@ static void keeper_main(void *arg)
 	struct node *n = v->node;
 	for (;;) {
 		fmutex_lock(&v->lock);
+		n->mirrors->steps++;
 		bool goes_on = step(v);
 		fmutex_unlock(&v->lock);
 		if (!goes_on)
@@ -776,6 +802,30 @@ void mirrored_look(struct node *n)
 	list_for_each (f, &n->meta->facts.volumes, link)
 		mirrored_meet(n, f);
 	reaper_kick(n);
+}
+
+/* A volume's usage, quorum rule and master key also depend on writes, on where the metastore runs, and on other nodes' records. */
+void mirrored_review(struct node *n)
+{
+	const uint64_t now_ns = rt_now_ns(n->options.rt);
+	const struct node_pool *p;
+	struct node_cluster cluster;
+	struct pool_stats stats;
+	if (now_ns < n->mirrors->review_due_ns || !node_meta_answers(n))
+		return;
+	n->mirrors->review_due_ns = now_ns + LOOK_REST_NS;
+	uint64_t hash = 2 * n->meta->revision +
+			quorum_metastore_is_at_risk(&n->meta->facts,
+						    node_cluster_look(n, &cluster) ? &cluster : NULL);
+	list_for_each (p, &n->pools->list, link) {
+		if (!pool_is_open(p))
+			continue;
+		pool_stats(p->pool, &stats);
+		hash = hash_u64(hash) + stats.free_bytes;
+	}
+	if (hash != n->mirrors->review_hash)
+		keepers_poke(n);
+	n->mirrors->review_hash = hash;
 }
 
 void mirrored_hear(struct node *n, const char *key)
