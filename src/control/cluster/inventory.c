@@ -4,8 +4,10 @@
  * The pool stays the only truth: the inventory follows it in the background, is written only when a volume comes, goes, or changes its name,
  * size or master key, and is used for showing and for passing requests on.
  */
+#include "base/prng.h"
 #include "control/cluster/cluster.h"
 #include "control/context/node_impl.h"
+#include "data/store/pool_changes.h"
 
 #define BATCH_MAX (META_TXN_MAX_COUNT / 2) /* the metastore's guard adds a compare of its own */
 #define GATHER_NS                                                                                            \
@@ -107,7 +109,11 @@ static void batch_fill(const struct node *n, struct batch *b)
 int inventory_publish(struct node *n)
 {
 	struct node_why why;
-	const uint64_t stamp = 2 * (n->signals->local_changes + n->meta->revision) + node_leads(n);
+	const struct node_pool *p;
+	/* Not a sum, because a restore of the metastore lowers its revision. A request that fails may change a pool and tell nobody. */
+	uint64_t stamp = hash_u64(2 * n->signals->local_changes + node_leads(n)) + n->meta->revision;
+	list_for_each (p, &n->pools->list, link)
+		stamp += pool_is_open(p) ? pool_volume_changes(p->pool) : 0;
 	if (!n->options.meta_is_shared || !identity_is_held(n) || stamp == n->cluster->inventory_stamp)
 		return 0;
 	struct batch *b = mem_alloc(sizeof(*b));
