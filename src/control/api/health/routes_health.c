@@ -265,8 +265,8 @@ int volumes_list(struct call *c)
 			return err;
 	}
 	const struct object_counts counts = api_object_counts(c->api);
-	if (call_memory_take(c,
-			     counts.local * SHOWN_LOCAL_BYTES + counts.replicated * SHOWN_REPLICATED_BYTES))
+	const uint64_t replicated = !may_ask && arg_bool(c, "home") ? counts.served : counts.replicated;
+	if (call_memory_take(c, counts.local * SHOWN_LOCAL_BYTES + replicated * SHOWN_REPLICATED_BYTES))
 		return OXE_NOMEM;
 	/* Asking brings this node's records up to date, so a volume that is just becoming a replicated one is in one of the two walks. */
 	l.s = all ? survey_of_all(c, REPORT_FULL) : survey_new(c->api);
