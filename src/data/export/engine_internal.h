@@ -241,9 +241,9 @@ struct engine_stats *engine_record_get(struct engines *set, const struct engine_
 				       struct waitq **room);
 /* Does the pool, or the mirror, still have it? Does not suspend. */
 bool engine_target_exists(const struct engine_target *t);
-/* Forget what is of this pool, or of this mirror (the other NULL). None may be in use. */
 /* On the export's reactor, for each request. */
 void engine_record_used(struct engines *set, struct engine_stats *stats);
+/* Forget what is of this pool, or of this mirror (the other NULL). None may be in use. */
 void engine_records_forget(struct engines *set, const struct pool *pool, const struct engine_mirror *mirror);
 void engine_records_free(struct engines *set);
 /* The mirror is called otherwise now. */
