@@ -24,6 +24,11 @@ int volume_complete_check(struct node *n, const struct uuid *volume_id, const ch
 	is_incomplete |= f && f->is_incomplete && !uuid_equal(&f->home_id, &n->id);
 	if (!is_incomplete && !engines_is_reserved(n->options.engines, volume_id))
 		return 0;
+	/* Another primary may have finished it unheard, so this refusal must not be final. */
+	if (f && !node_meta_is_usable(n))
+		return why_set(why, OXE_NOTREADY,
+			       "cannot %s volume \"%s\": %s, as far as node %s knows without the metastore",
+			       action, name, states[marker.kind], n->name);
 	why_set(why, OXE_BUSY, "cannot %s volume \"%s\": %s", action, name, states[marker.kind]);
 	if (marker.kind == INCOMPLETE_STANDBY)
 		why_hint(why, "promote it first: oxbow volume promote %s", name);

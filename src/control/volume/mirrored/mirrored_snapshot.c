@@ -287,8 +287,9 @@ int mirrored_revert(struct node *n, const struct uuid *volume_id, const char *sn
 		why_hint(why, "see 'oxbow snapshot list %s'", v->name);
 		return mirrored_engine_leave(v, OXE_NOENT);
 	}
-	if (volume_complete_check(n, &v->id, v->name, "revert", why))
-		return mirrored_engine_leave(v, OXE_BUSY);
+	err = volume_complete_check(n, &v->id, v->name, "revert", why);
+	if (err)
+		return mirrored_engine_leave(v, err);
 	if (engines_is_open(n->options.engines, &v->id) && !mirror_was_reverted(v->mirror, head_id)) {
 		why_set(why, OXE_BUSY, "cannot revert volume \"%s\" while it is in use", v->name);
 		why_hint(why, "disconnect its clients first; see 'oxbow volume clients %s'", v->name);
