@@ -363,12 +363,16 @@ def the_release_refuses_volumes_with_a_majority_rule_or_a_minimum():
         wait_until(lambda: mirror_test.mirror_of(new)["quorum"] == "majority", "the majority rule", 60)
         wait_healthy(back)
         strict = new.api.call("POST", "/v1/volumes", {"name": "strict", "size_bytes": VOLUME_BYTES, "replicas": 3, "min_in_sync": 2})["id"]
+        more = [f"more{index}" for index in range(4)]  # so that the other nodes have to share them out
+        for name in more:
+            back.oxbow("volume", "create", name, "--size", "4M", "--replicas", "3", "--quorum", "majority")
         c.write()
         restart(back, OLD)
         wait_until(lambda: f"view/{c.volume_id}" in refused() and f"volume/{strict}" in refused(), "refusal of both records", 60)
         wait_until(lambda: mirror_test.mirror_of(new)["home"] != back.name, "another primary", 60)
         wait_until(lambda: mirror_test.mirror_of(new)["quorum"] == "metastore", "the end of the majority rule", 60)
         wait_healthy(new, name="strict")
+        wait_until(lambda: all(mirror_test.mirror_of(new, name)["home"] != back.name for name in more), "other primaries for all", 60)
         new.oxbow("volume", "move", "db", "--to", back.name)
         c.served_by(back)
         c.check()

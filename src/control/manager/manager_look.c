@@ -202,8 +202,9 @@ static void decide_stand_in(struct manager *m, struct picture *p, const struct f
 			    const struct manager_facts *facts, struct manager_step step, struct verdict *out)
 {
 	const struct managed_copy *own = manager_member_on(facts, &p->self_id);
-	/* A leader that was downgraded cannot read the volume's records, and will never act. */
-	const bool has_leader = !quorum_is_refused_by(p->facts, f, &p->facts->leader_id);
+	/* A leader that was downgraded cannot read the volume's records, and will never act. A downgraded primary may become that leader. */
+	const bool has_leader = !quorum_is_refused_by(p->facts, f, &p->facts->leader_id) &&
+				!quorum_is_refused_by(p->facts, f, &f->home_id);
 	if (!own || (has_leader && (step.cause == CAUSE_HOME_DRAINED || !m->options.probes)))
 		return;
 	if (step.cause == CAUSE_HOME_SILENT) {
@@ -215,6 +216,9 @@ static void decide_stand_in(struct manager *m, struct picture *p, const struct f
 		}
 		step.copy = (uint32_t)(own - facts->copies);
 	}
+	/* Nodes may differ on which of them is best, so each that is fit tries, and one wins the swap. */
+	if (!has_leader && own->may_serve && !own->lacks_key)
+		step.copy = (uint32_t)(own - facts->copies);
 	if (own == &facts->copies[step.copy])
 		decide_home(m, p, f, facts, &step);
 }
