@@ -98,8 +98,9 @@ static struct outlook outlook_wait(struct cli *cli, const char *node)
 
 int node_maintenance(struct cli *cli)
 {
-	static const char hint[] = "wait until 'oxbow volume list' shows them healthy, or add a replica: "
-				   "oxbow volume set VOLUME --replicas N";
+	static const char hint[] =
+		"wait until 'oxbow volume list' shows them healthy, or add a replica: "
+		"oxbow volume set VOLUME --replicas N. A volume needs more replicas than its --min-in-sync";
 	if (cli->values[OPT_CANCEL])
 		return node_uncordon(cli);
 	struct js *body = js_object();

@@ -53,6 +53,11 @@ int volume_salvage(struct cli *cli)
 	js_set_text(body, "pool", cli->values[OPT_POOL]);
 	js_set_bool(body, "accept_loss", cli->values[OPT_ACCEPT_LOSS]);
 	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", id, "/salvage"), body);
+	if (js_path_u64(a.body, "mirror.min_in_sync") > 1)
+		show_warning(cli,
+			     "writes wait until other replicas are rebuilt. To write now: oxbow volume set "
+			     "%s --min-in-sync 1",
+			     cli->args[0]);
 	show_done(cli, &a, "volume %s: salvaged from the replica in %s; check the data in it", cli->args[0],
 		  cli->values[OPT_POOL]);
 	return answer_done(&a);

@@ -59,6 +59,17 @@ def writes_wait_for_the_minimum_and_say_so():
         primary.oxbow("backup", "create", "db", "first", "--wait")
         primary.oxbow("backup", "restore", "db", "again", "--wait")
         expect(mirror_test.mirror_of(primary, "again")["min_in_sync"] == 2, "a restore drops the minimum")
+        primary.oxbow("volume", "set", "db", "--quorum", "majority")
+        primary.oxbow("backup", "create", "db", "second", "--wait")
+        for name, words, kept in (("named", ("--pools", "p0,p1,p2"), (2, "majority")), ("two", ("--replicas", "2"), (2, "auto")),
+                                  ("rule", ("--quorum", "metastore"), (2, "metastore")), ("one", ("--replicas", "1"), (1, "auto"))):
+            text = said(primary, "backup", "restore", "db@second", name, "--wait", *words)
+            mirror = mirror_test.mirror_of(primary, name)
+            expect((mirror["min_in_sync"], mirror["quorum_setting"]) == kept, f"{words}: {mirror}")
+            if kept[1] == "auto":
+                primary.oxbow(*re.search(r"oxbow (volume set .*--quorum.*)", text)[1].split())
+        expect("does not apply" in said(primary, "volume", "set", "named", "--replicas", "2"), "no warning about the rule")
+        primary.oxbow("volume", "set", "db", "--quorum", "auto")
 
         with Pulse(primary, "db") as pulse:
             others[0].kill()
@@ -66,6 +77,8 @@ def writes_wait_for_the_minimum_and_say_so():
             expect("unavailable while it is down" in said(primary, "node", "maintenance", "n2", "--wait"), "no warning")
             others[1].kill()
             says(primary, r"^db is unavailable: writes wait until 2 replicas are in sync", "volume", "why", "db")
+            says(primary, r"^Bring n2/p2 back", "volume", "why", "db")
+            expect("warning: writes wait" in said(primary, "volume", "set", "db", "--min-in-sync", "3"), "no warning about the minimum")
             copies = api_test.Checker(primary.api).call("GET", "/v1/volumes/db")["mirror"]["copies"]
             expect(sum(copy["role"] == "member" for copy in copies) == 2, f"the set has shrunk: {copies}")
             primary.oxbow("volume", "set", "db", "--min-in-sync", "1")

@@ -38,6 +38,19 @@ static uint32_t domains_count(const struct facts *facts, enum wish_spread spread
 	return count;
 }
 
+/* Each rule by itself, where it is possible. With a minimum that the `placed` replicas cannot meet, the restore's own writes would wait. */
+static void rules_take(const struct node *n, const struct volume_wish *saved, uint32_t placed,
+		       struct volume_wish *out)
+{
+	struct node_why ignored;
+	const struct volume_wish none = {0}, minimum = {.min_in_sync = saved->min_in_sync},
+				 quorum = {.quorum = saved->quorum};
+	out->min_in_sync = node_quorum_check(n, &none, &minimum, placed, &ignored) ? 0 : saved->min_in_sync;
+	out->quorum = node_quorum_check(n, &none, &quorum, (uint32_t)u64_or(out->replicas, placed), &ignored)
+			      ? QUORUM_AUTO
+			      : saved->quorum;
+}
+
 bool restored_wish_choose(struct call *c, const struct backup_info *backup, uint64_t size_bytes,
 			  struct volume_wish *out)
 {
@@ -46,6 +59,14 @@ bool restored_wish_choose(struct call *c, const struct backup_info *backup, uint
 	struct node_why ignored;
 	backup_settings_read(backup, &settings);
 	struct volume_wish saved = settings.wish, plain = {.replicas = saved.replicas};
+	if (arg_is_set(c, "copies") && node_facts(n)) {
+		uint32_t count = 1;
+		for (const char *at = arg_text(c, "copies"); *at; at++)
+			count += *at == ',';
+		*out = (struct volume_wish){0};
+		rules_take(n, &saved, count, out);
+		return true;
+	}
 	if (!saved.replicas || names_pools(c) || !node_facts(n) || volume_io_versions_check(n, &ignored) ||
 	    wish_take(c, &saved) || wish_take(c, &plain) || !saved.replicas)
 		return false;
@@ -61,13 +82,7 @@ bool restored_wish_choose(struct call *c, const struct backup_info *backup, uint
 		const bool is_saved = count <= saved.replicas && fits(c, saved, count, size_bytes);
 		if (is_saved || (count <= plain.replicas && fits(c, plain, count, size_bytes))) {
 			*out = is_saved ? saved : plain;
-			/* With a minimum that cannot be met now, the restore's own writes would wait. */
-			const struct volume_wish *rules =
-				node_quorum_check(n, &(struct volume_wish){0}, &saved, count, &ignored)
-					? &plain
-					: &saved;
-			out->min_in_sync = rules->min_in_sync;
-			out->quorum = rules->quorum;
+			rules_take(n, &saved, count, out);
 			return true;
 		}
 	}
@@ -126,14 +141,28 @@ static void placement_warn(struct call *c, const struct job *job, const struct b
 		text_printf(&lost, " --locality %s", wish_locality_name(was->wish.locality));
 	if (!arg_is_set(c, "tags") && strcmp(f->wish.tags, was->wish.tags) != 0)
 		text_printf(&lost, " --tags '%s'", was->wish.tags);
-	if (!arg_is_set(c, "min_in_sync") && f->wish.min_in_sync < was->wish.min_in_sync)
-		text_printf(&lost, " --min-in-sync %u", was->wish.min_in_sync);
-	if (!arg_is_set(c, "quorum") && f->wish.quorum != was->wish.quorum)
-		text_printf(&lost, " --quorum %s", wish_quorum_name(was->wish.quorum));
 	if (lost.len_bytes)
 		warn(c, mem_printf("%s lacks its original's placement policy. Once there are pools for that: "
 				   "oxbow volume set %s%s",
 				   name, name, text_get(&lost)));
+	text_free(&lost);
+}
+
+static void rules_warn(struct call *c, const struct job *job, const struct volume_wish *was)
+{
+	const struct fact_volume *f = facts_volume(node_facts(c->api->node), &job->volume_id);
+	const struct volume_wish now = f ? f->wish : (struct volume_wish){0};
+	struct text lost = {0};
+	if (!arg_is_set(c, "min_in_sync") && now.min_in_sync < was->min_in_sync)
+		text_printf(&lost, " --min-in-sync %u", was->min_in_sync);
+	if (!arg_is_set(c, "quorum") && now.quorum != was->quorum)
+		text_printf(&lost, " --quorum %s", wish_quorum_name(was->quorum));
+	if (lost.len_bytes && now.replicas < was->replicas)
+		text_printf(&lost, " --replicas %u", was->replicas);
+	if (lost.len_bytes)
+		warn(c, mem_printf("%s lacks its original's minimum of in-sync replicas or its quorum. Once "
+				   "there are enough pools: oxbow volume set %s%s",
+				   job->subject, job->subject, text_get(&lost)));
 	text_free(&lost);
 }
 
@@ -144,6 +173,8 @@ void restored_settings_warn(struct call *c, const struct job *job)
 		return;
 	if (!names_pools(c) && node_facts(c->api->node))
 		placement_warn(c, job, &was);
+	if (node_facts(c->api->node))
+		rules_warn(c, job, &was.wish);
 	if (was.had_hosts)
 		warn(c, mem_printf("the original of %s had a list of allowed hosts, which backups do not "
 				   "hold. Set it again with 'oxbow volume allow %s'",

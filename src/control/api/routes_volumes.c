@@ -50,6 +50,30 @@ static uint32_t replicas_wanted(struct call *c, const struct volume_spec *spec)
 	return facts->settings.default_replicas;
 }
 
+/* `replicas` may come from the call, the cluster's default or a backup. */
+static int replica_options_check(struct call *c, uint32_t replicas)
+{
+	bool has_wish = arg_is_set(c, "spread") || arg_is_set(c, "locality") || arg_is_set(c, "tags");
+	if (has_wish && !replicas) {
+		c->why = (struct node_why){"spread, locality and tags require a replica count",
+					   "set \"replicas\""};
+		return OXE_INVAL;
+	}
+	if ((arg_number(c, "min_in_sync", 1) > 1 || arg_is_set(c, "quorum")) && !replicas &&
+	    !arg_is_set(c, "copies")) {
+		c->why = (struct node_why){
+			"a minimum of in-sync replicas and a quorum require a replicated volume",
+			"set \"replicas\""};
+		return OXE_INVAL;
+	}
+	if (arg_bool(c, "allow_degraded") && !replicas) {
+		c->why =
+			(struct node_why){"a degraded creation requires a replica count", "set \"replicas\""};
+		return OXE_INVAL;
+	}
+	return 0;
+}
+
 /* In one pool, in those that are named, or where the manager places it. */
 int volume_create_somewhere(struct call *c, const struct volume_spec *asked, const char *master_key,
 			    const struct volume_wish *policy, bool *created, struct node_volume *v)
@@ -58,7 +82,9 @@ int volume_create_somewhere(struct call *c, const struct volume_spec *asked, con
 		policy ? *policy : (struct volume_wish){.replicas = replicas_wanted(c, asked)};
 	struct volume_spec keyed = *asked;
 	const struct volume_spec *spec = &keyed;
-	int err = wish_take(c, &wish);
+	int err = replica_options_check(c, wish.replicas);
+	if (!err)
+		err = wish_take(c, &wish);
 	if (!err)
 		err = encryption_take(c, master_key, wish.replicas || arg_is_set(c, "copies"), &keyed);
 	if (err)
@@ -82,28 +108,10 @@ int volume_create_somewhere(struct call *c, const struct volume_spec *asked, con
 
 int volume_placement_check(struct call *c, const struct volume_spec *spec)
 {
-	bool has_wish = arg_is_set(c, "spread") || arg_is_set(c, "locality") || arg_is_set(c, "tags");
 	if (arg_is_set(c, "copies") + arg_is_set(c, "pool") + (arg_number(c, "replicas", 0) > 0) > 1) {
 		c->why = (struct node_why){
 			"a volume takes either one pool, a list of pools, or a replica count",
 			"give only one of \"pool\", \"copies\" and \"replicas\""};
-		return OXE_INVAL;
-	}
-	if (has_wish && !replicas_wanted(c, spec)) {
-		c->why = (struct node_why){"spread, locality and tags require a replica count",
-					   "set \"replicas\""};
-		return OXE_INVAL;
-	}
-	if ((arg_number(c, "min_in_sync", 1) > 1 || arg_is_set(c, "quorum")) && !replicas_wanted(c, spec) &&
-	    !arg_is_set(c, "copies")) {
-		c->why = (struct node_why){
-			"a minimum of in-sync replicas and a quorum require a replicated volume",
-			"set \"replicas\""};
-		return OXE_INVAL;
-	}
-	if (arg_bool(c, "allow_degraded") && !replicas_wanted(c, spec)) {
-		c->why =
-			(struct node_why){"a degraded creation requires a replica count", "set \"replicas\""};
 		return OXE_INVAL;
 	}
 	/* A volume's first primary is the node that creates it, so the request is passed on. A repeat goes to its present primary instead. */

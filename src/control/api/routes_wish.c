@@ -2,7 +2,7 @@
  * routes_wish.c: routes about what is wanted of volumes' copies, of pools and of nodes (control/node/wish.h). The table is in routes.c; why
  * something is not so, in routes_why.c.
  */
-#include "control/api/route.h"
+#include "control/api/routes_restore.h"
 #include "control/scrub/scrub.h"
 #include "control/record/record.h"
 
@@ -42,6 +42,21 @@ int wish_take(struct call *c, struct volume_wish *w)
 	return placement_take(c, w);
 }
 
+/* Both settings are allowed, and seldom meant. */
+static void rules_warn(struct call *c, const struct node_mirror_info *m)
+{
+	char text[120];
+	uint32_t in_sync = 0;
+	for (uint32_t i = 0; i < m->copy_count; i++)
+		in_sync += strcmp(m->copies[i].role, "member") == 0;
+	snprintf(text, sizeof(text), "writes wait until %u replicas are in sync, and %u %s",
+		 m->wish.min_in_sync, in_sync, in_sync == 1 ? "is" : "are");
+	if (m->wish.min_in_sync > u64_max(in_sync, 1))
+		warning_add(c, text);
+	if (m->wish.quorum == QUORUM_MAJORITY && u64_or(m->wish.replicas, m->copy_count) < 3)
+		warning_add(c, "the majority rule does not apply until the volume has 3 replicas");
+}
+
 int volume_wish_patch(struct call *c)
 {
 	struct node_volume v;
@@ -51,9 +66,11 @@ int volume_wish_patch(struct call *c)
 		err = wish_take(c, &wish);
 	if (!err)
 		err = node_volume_wish_set(c->api->node, param(c, 0), &wish, &v, &c->why);
-	if (!err)
-		c->result = show_volume(c->api, &v);
-	return err;
+	if (err)
+		return err;
+	c->result = show_volume(c->api, &v);
+	rules_warn(c, &v.mirror);
+	return 0;
 }
 
 int node_argument(struct call *c, struct uuid *out)

@@ -211,10 +211,21 @@ static void explain_too_few(const struct volume_health_facts *f, const struct vo
 	}
 }
 
+/* It is the likeliest to have every write, and so to need no rebuild. NULL: none is offline. */
+static const struct replica_health_facts *offline_last(const struct volume_health_facts *f,
+						       const struct volume_health *h)
+{
+	const struct replica_health_facts *last = NULL;
+	for (const struct replica_health_facts *r = f->replicas; r < f->replicas + f->replica_count; r++)
+		if (h->states[r - f->replicas] == REPLICA_OFFLINE && (!last || r->since_ns > last->since_ns))
+			last = r;
+	return last;
+}
+
 static void explain_minimum(const struct volume_health_facts *f, const struct volume_health *h,
 			    struct health_explanation *out)
 {
-	const struct replica_health_facts *bad = first(f, h, REPLICA_OFFLINE);
+	const struct replica_health_facts *bad = offline_last(f, h);
 	bad = bad ? bad : first(f, h, REPLICA_FAILED);
 	const uint32_t in_sync = (uint32_t)u64_max(u64_min(h->in_sync, f->min_in_sync - 1), 1);
 	PUT(out->message, "writes wait until %u replicas are in sync (--min-in-sync), and %u %s",
@@ -404,6 +415,14 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		    f->wait == WAIT_ADMISSION
 			    ? ", so NVMe hosts cannot connect. Connected clients are being served"
 			    : "");
+		if (f->wait != WAIT_ADMISSION && offline_last(f, h)) {
+			const size_t used = strlen(out->message);
+			snprintf(out->message + used, sizeof(out->message) - used,
+				 h->in_sync < f->min_in_sync
+					 ? ". It also needs the replica on %s for its --min-in-sync"
+					 : ". Bringing %s back may help too",
+				 offline_last(f, h)->node);
+		}
 		next = NEXT_NEEDS_METASTORE;
 		break;
 	case WHY_CONFIRMATION:

@@ -123,7 +123,8 @@ int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, struct 
 		else
 			why_set(why, err, "the replica in %s is the last in-sync replica of %s",
 				facts_pool_ref(&n->meta->facts, pool_id, pool), v->name);
-		why_hint(why, "wait until 'oxbow replica list %s' shows another one in sync", v->name);
+		why_hint(why, "wait until 'oxbow replica list %s' shows another one in sync%s", v->name,
+			 v->policy.min_in_sync > 1 ? ", add one, or lower --min-in-sync" : "");
 		(void)reap_cancel(n, pool_id, &v->id, &ignored);
 	}
 	if (!err) {

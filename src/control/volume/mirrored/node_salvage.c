@@ -89,7 +89,15 @@ static int refusal_tell(const struct mirrored *v, const char *pool_ref, int err,
 static int loss_tell(const struct mirrored *v, const char *pool_ref, const struct mirror_loss *loss,
 		     struct node_why *why)
 {
-	if (loss->is_stale)
+	struct mirror_status s;
+	mirror_status(v->mirror, &s);
+	if (s.lacks_majority && loss->role == VIEW_MEMBER && !s.view_was_restored)
+		why_set(why, OXE_BUSY,
+			"under the majority rule, the other replicas of %s may have taken writes without the "
+			"one in "
+			"%.80s. Those would be lost, flushed or not. Nothing was done",
+			v->name, pool_ref);
+	else if (loss->is_stale)
 		why_set(why, OXE_BUSY,
 			"a replica of %s, or the metastore, was rolled back: every write that the replica in "
 			"%.80s lacks would be lost, flushed or not. Nothing was done",
