@@ -422,6 +422,7 @@ static int window_fill(struct filling *f, struct fill_window *w)
 		f->to->fill_left_bytes -= u64_min(f->to->fill_left_bytes, w->estimated_bytes);
 	mirror_turn_renew(&f->m->turns[MIRROR_QUEUE_REBUILDS]);
 	pacer_piece_end();
+	f->m->piece_ns = rt_now_ns(f->m->rt) - limit.begin_ns;
 	pacer_yield(any && w->has_any ? w->len_bytes : w->copied_bytes);
 	limit.bytes = w->copied_bytes;
 	while (fill_goes_on(f) && rate_limit_wait(&limit, f->m->options.fill_bytes_per_s, &f->m->changed))
@@ -581,7 +582,7 @@ static int layer_fill(struct filling *f)
 		w.len_bytes = fill_skip(f, &skip, f->next, NULL, goes_by_regions(f), w.offset_bytes);
 		if (w.len_bytes > 0)
 			continue;
-		w.len_bytes = u64_min(WINDOW_BYTES, f->next->size_bytes - w.offset_bytes);
+		w.len_bytes = mirror_piece_bytes(f->m, w.offset_bytes, f->next->size_bytes);
 		said = window_from_any(f, &w);
 		if (said == FILL_AGAIN && fill_nobody_can(f) && !MUTANT(274))
 			said = fill_by_block(f, &f->next->id, &w, window_from_any, changed_lose, f);

@@ -247,6 +247,8 @@ struct mirror {
 	uint64_t
 		join_deferred_ns; /* when a join first gave way to a request since a role last changed; 0: none did */
 
+	uint64_t piece_ns; /* how long the last window of a rebuild or a scrub took */
+
 	struct mirror_spared spared;
 	uint32_t suspects, were_spared; /* by bit, at the last sample */
 

@@ -75,6 +75,8 @@ uint64_t mirror_skip(struct skip *s, const struct skip_side *sides, uint32_t cou
 {
 	if (offset_bytes < s->next_bytes || MUTANT(291))
 		return 0;
+	if (!u64_is_aligned(offset_bytes, WINDOW_BYTES))
+		return 0;
 	s->stride_bytes =
 		s->stride_bytes ? u64_min(4 * s->stride_bytes, STRIDE_MAX_BYTES) : STRIDE_FIRST_BYTES;
 	uint64_t asked_bytes = u64_min(offset_bytes + s->stride_bytes, s->end_bytes);
@@ -86,6 +88,15 @@ uint64_t mirror_skip(struct skip *s, const struct skip_side *sides, uint32_t cou
 		s->next_bytes = end_bytes + (WINDOW_BYTES << s->misses);
 	}
 	return end_bytes - offset_bytes;
+}
+
+uint64_t mirror_piece_bytes(const struct mirror *m, uint64_t offset_bytes, uint64_t end_bytes)
+{
+	const uint64_t bytes = u64_min(WINDOW_BYTES - offset_bytes % WINDOW_BYTES, end_bytes - offset_bytes);
+	/* On a slow disk or link, small pieces would not reach the pacer's floor. */
+	return m->piece_ns > PACER_PIECE_BYTES * NS_PER_S / PACER_FLOOR_BYTES_PER_S
+		       ? bytes
+		       : pacer_piece_bytes(bytes);
 }
 
 uint64_t mirror_skip_members(struct skip *s, struct mirror *m, const struct uuid *layer_id,
