@@ -1,9 +1,8 @@
 /* api_turns.c: see route.h. */
 #include "control/api/route.h"
 
-void turn_take(struct api *api, unsigned *shown, unsigned count)
+void turn_take(unsigned *shown, unsigned count)
 {
-	(void)api;
 	unsigned before = *shown / API_TURN_OBJECTS;
 	*shown += count;
 	if (*shown / API_TURN_OBJECTS != before)
@@ -20,7 +19,7 @@ static void volume_pass(void *turns, const struct node_volume *v)
 {
 	const struct turns *t = turns;
 	t->fn(t->ctx, v);
-	turn_take(NULL, t->shown, 1);
+	turn_take(t->shown, 1);
 }
 
 int volumes_in_turns(struct api *api, const char *pool_ref, unsigned *shown,

@@ -160,7 +160,7 @@ void snapshot_name_tidy(char *name);
 
 /* api_turns.c: lists of thousands. After API_TURN_OBJECTS objects heartbeats and other calls have their turn. */
 #define API_TURN_OBJECTS 16u
-void turn_take(struct api *api, unsigned *shown, unsigned count); /* so many more were shown. May suspend */
+void turn_take(unsigned *shown, unsigned count); /* so many more were shown. May suspend */
 /* The volumes that node_volume_ids has, in such turns: each volume is as it is then, and one that was deleted meanwhile is passed over. `fn` may suspend. */
 OX_CHECKED int volumes_in_turns(struct api *api, const char *pool_ref, unsigned *shown,
 				void (*fn)(void *ctx, const struct node_volume *v), void *ctx,

@@ -43,7 +43,7 @@ static struct js *attachments_here(struct call *c, const struct elsewhere *other
 			continue;
 		if (a.is_here || (others && !elsewhere_answer(others, &a.node_id)))
 			js_push(list, show_attachment(&a));
-		turn_take(c->api, &c->shown, 1);
+		turn_take(&c->shown, 1);
 	}
 	free(ids);
 	return list;

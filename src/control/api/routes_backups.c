@@ -80,7 +80,7 @@ static int target_backups_push(struct call *c, const char *target, struct js *ba
 	int err = backup_list_infos(c->api->backups, target, arg_text(c, "volume"), &list, &c->why);
 	for (size_t i = 0; !err && i < list.count; i++) {
 		js_push(backups, show_backup(target, &list.backups[i]));
-		turn_take(c->api, &c->shown, 1);
+		turn_take(&c->shown, 1);
 	}
 	if (!err && list.unreadable_count) {
 		snprintf(text, sizeof(text), "target %s: the records of %zu volumes cannot be read: %s",

@@ -75,7 +75,7 @@ void durable_jobs_push(struct call *c, const char *kind, bool with_ended, struct
 		    (with_ended || !job_has_ended(&job)))
 			js_push(list, show_durable_job(c->api, &job));
 		job_clear(&job);
-		turn_take(c->api, &c->shown, 1);
+		turn_take(&c->shown, 1);
 	}
 	free(order);
 }

@@ -43,7 +43,7 @@ int groups_list(struct call *c)
 		if (!g)
 			continue;
 		js_push(list, show_group(n, g));
-		turn_take(c->api, &c->shown, g->count);
+		turn_take(&c->shown, g->count);
 	}
 	free(attempts.ids);
 	result_list(c, "groups", list);

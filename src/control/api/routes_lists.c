@@ -51,7 +51,7 @@ static void push_snapshots(void *ctx, const struct node_volume *v)
 		return;
 	int err =
 		node_snapshot_walk(l->c->api->node, uuid_format(&v->info.id, text), push_snapshot, l, &gone);
-	turn_take(l->c->api, &l->c->shown, err ? 0 : v->info.snapshot_count);
+	turn_take(&l->c->shown, err ? 0 : v->info.snapshot_count);
 }
 
 /* Each home is asked once for all it serves. Returns those that stay left out. */

@@ -98,7 +98,7 @@ static void progress_add(const struct report *r, const struct schedule *s, const
 		count++;
 		requested += status.has_request;
 		last_s = status.run.slot_s > last_s ? status.run.slot_s : last_s;
-		turn_take(r->api, r->shown, 1);
+		turn_take(r->shown, 1);
 	}
 	struct scheduled_volume lost = {0};
 	if (!count && (counts[SCHEDULE_FAILING] = schedule_lost_volumes(r->api->node, s, &lost.id)) != 0) {
@@ -196,7 +196,7 @@ static void schedule_push(void *ctx, const struct schedule *s)
 {
 	const struct report *r = ctx;
 	js_push(r->list, show_schedule(r, s));
-	turn_take(r->api, r->shown, 1);
+	turn_take(r->shown, 1);
 }
 
 static struct js *show_schedules(struct api *api, unsigned *shown)

@@ -378,7 +378,7 @@ int extents_get(struct call *c)
 		struct js *list = js_array();
 		for (size_t i = 0; i < count; i++) {
 			js_push(list, show_extent(&extents[i], arg_is_set(c, "since")));
-			turn_take(c->api, &c->shown, 1);
+			turn_take(&c->shown, 1);
 		}
 		bool more =
 			count == limit && (!u64_add_checked(offset, length, &range_end) || end < range_end);

@@ -87,7 +87,7 @@ static void walk(const struct survey *s, const char *name_or_id, volume_report_f
 		if (a->is_replicated || facts_volume(facts, &a->id))
 			continue;
 		fn(ctx, a);
-		turn_take(s->api, &shown, 1);
+		turn_take(&shown, 1);
 	}
 	list_for_each (entry, &facts->locals, link) {
 		bool is_meant = !name_or_id || strcmp(entry->name, name_or_id) == 0 ||
@@ -106,7 +106,7 @@ static void walk(const struct survey *s, const char *name_or_id, volume_report_f
 			fn(ctx, &volume);
 			volume_report_clear(&volume);
 		}
-		turn_take(s->api, &shown, 1);
+		turn_take(&shown, 1);
 	}
 	free(ids.ids);
 }

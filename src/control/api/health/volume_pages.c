@@ -216,7 +216,7 @@ static void page_describe(struct call *c, struct page *page)
 			page->volumes[i] = show_volume_assessed(c, &s, v, true, &verdict);
 		else
 			page->volumes[i] = other_volume_by_id(&s, &page->ids[i]);
-		turn_take(c->api, &c->shown, 1);
+		turn_take(&c->shown, 1);
 	}
 	free(v);
 	survey_free(&s);

@@ -82,7 +82,7 @@ static void schedule_add(void *ctx, const struct schedule *s)
 						     (int64_t)u64_min(from_s, (uint64_t)clock.now_s)));
 		if (s->action == SCHEDULE_BACKUP) /* so that a volume without any backup has the series too */
 			metric_add(c->m, METRIC_BACKUP_LAST_SUCCESS, backup_labels(c, v, s->target), 0);
-		turn_take(c->api, &c->shown, 1);
+		turn_take(&c->shown, 1);
 	}
 	if (!count)
 		counts[SCHEDULE_FAILING] = schedule_lost_volumes(c->api->node, s, &(struct uuid){0});

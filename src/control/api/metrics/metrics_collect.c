@@ -392,7 +392,7 @@ static void attachments_add(struct collect *c)
 	for (size_t i = 0; i < count; i++) {
 		if (node_attachment_get(c->node, &ids[i], &a) && a.is_here)
 			attachment_add(c->m, &a);
-		turn_take(c->api, &c->shown, 1);
+		turn_take(&c->shown, 1);
 	}
 	free(ids);
 }
