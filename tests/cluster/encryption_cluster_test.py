@@ -267,15 +267,21 @@ def a_rotation_waits_for_live_nodes_names_what_a_dead_one_holds_back_and_reaches
 
 def no_key_is_called_removable_while_a_node_is_down():
     with cluster() as (_, nodes):
-        first, second, third = nodes
+        first, _, third = nodes
         create(first)
-        cluster_test.wait_known(second)  # until then it takes its replica for an orphan
         third.kill()
         for node in nodes:
             keys_put(node.key_file, NEW, OLD)
         said = text_of(primary(nodes), "key", "rotate")
         expect("no answer from n2" in said and "Keep all keys" in said, said)
         expect("can be removed" not in said and "Every encrypted volume" not in said, said)
+
+
+def a_new_replica_is_no_orphan_to_a_rotation():
+    with cluster() as (_, nodes):
+        for i in range(4):
+            create(nodes[0], f"db{i}")
+            expect(nodes[0].api.call("POST", "/v1/master-keys/rotate")["is_complete"], "the rotation is not complete")
 
 
 def a_metastore_from_before_a_rotation_gets_the_key_from_the_replicas():
@@ -439,6 +445,7 @@ TESTS = [
     a_primary_whose_key_no_other_node_has_is_named_everywhere,
     a_rotation_waits_for_live_nodes_names_what_a_dead_one_holds_back_and_reaches_the_replicas,
     no_key_is_called_removable_while_a_node_is_down,
+    a_new_replica_is_no_orphan_to_a_rotation,
     a_metastore_from_before_a_rotation_gets_the_key_from_the_replicas,
     a_metastore_that_knows_an_earlier_volume_of_that_id_does_not_decide_whether_it_is_encrypted,
     a_replicated_volume_is_backed_up_restored_and_reverted,
