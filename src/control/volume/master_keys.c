@@ -1,6 +1,7 @@
 /* master_keys.c: see master_keys.h. */
 #include "control/volume/master_keys.h"
 
+#include "base/hash.h"
 #include "base/log.h"
 #include "control/context/node_impl.h"
 #include "control/volume/mirrored/mirrored.h"
@@ -120,7 +121,7 @@ static void volumes_rotate(struct node *n)
 	bool has_old_key = false;
 	for (uint32_t i = 0; i < ring->count; i++)
 		has_old_key |= successor(n, ring->keys[i].id) != NULL;
-	const uint64_t stamp = n->signals->local_changes + n->meta->revision;
+	const uint64_t stamp = hash_u64(n->signals->local_changes) + n->meta->revision;
 	if (!has_old_key || stamp == n->keys->rotated_stamp)
 		return;
 	bool is_done = true;
