@@ -1,7 +1,6 @@
 /* master_keys.c: see master_keys.h. */
 #include "control/volume/master_keys.h"
 
-#include "base/hash.h"
 #include "base/log.h"
 #include "control/context/node_impl.h"
 #include "control/volume/mirrored/mirrored.h"
