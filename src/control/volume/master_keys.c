@@ -1,6 +1,7 @@
 /* master_keys.c: see master_keys.h. */
 #include "control/volume/master_keys.h"
 
+#include "base/prng.h"
 #include "base/log.h"
 #include "control/context/node_impl.h"
 #include "control/volume/mirrored/mirrored.h"
