@@ -322,8 +322,9 @@ struct mirror {
 		uint64_t changes, changes_marked; /* counted; and how many of them the last mark follows */
 		uint64_t next_ns;		  /* no mark before, unless somebody waits for it */
 		uint64_t wait_budget_ns, record_budget_ns;
-		uint64_t claim_epoch;		       /* this engine's first */
-		uint64_t claim_floor;		       /* which the store of views had then */
+		uint64_t repair_epoch; /* that it gave a restored store, on the word of a member; else 0 */
+		uint64_t claim_epoch;  /* this engine's first */
+		uint64_t claim_floor;  /* which the store of views had then */
 		uint64_t members_epoch, claim_members; /* likewise; the second is a view_members_hash */
 		uint64_t salvage_epoch; /* of the swap that is under way, if that is a salvage */
 		bool is_awaited, is_marking, is_recording;

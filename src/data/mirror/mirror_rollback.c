@@ -103,6 +103,13 @@ enum repair {
 	REPAIR_DISPUTE,	    /* the replica, as an absent one that is ahead of the members */
 };
 
+/* The store has what this engine took from the first member that refused it. That one may have gone back too, and another may know better. */
+static bool is_own_repair(const struct mirror *m, const struct view *stored)
+{
+	return uuid_is_nil(&stored->engine_id) && m->progress.repair_epoch &&
+	       stored->epoch == m->progress.repair_epoch;
+}
+
 /* This engine is over. If the store still names it, no newer engine came from there, so the store went back. It gets the replica's epoch, and the view
  * that the replica keeps, if it is a member and that is later. Every member of a view keeps it before anything is acknowledged under it, so the next
  * engine finds the latest by asking all members, and repeating this for as long as one knows better. */
@@ -117,9 +124,13 @@ static void store_repair(struct mirror *m, const struct uuid *pool_id, const str
 		err = store->get(store, &m->options.volume_id, next, &revision);
 		if (err)
 			continue;
-		if (!uuid_equal(&next->engine_id, &m->options.engine_id))
+		const struct view_replica *e = view_find(is_own_repair(m, next) ? &m->view : next, pool_id);
+		const bool is_from_member = repair == REPAIR_FROM_MEMBER && e && e->role == VIEW_MEMBER &&
+					    !m->has_served && is_forgotten_view(m, kept);
+		if (!uuid_equal(&next->engine_id, &m->options.engine_id) &&
+		    !(is_own_repair(m, next) && is_from_member &&
+		      kept->epoch > next->progress.restored_epoch))
 			break;
-		const struct view_replica *e = view_find(next, pool_id);
 		uint64_t stored_epoch = next->epoch;
 		/* Once this engine has served, its own replica list has acknowledged writes behind it, and stays. */
 		uint64_t restored_epoch = m->has_served ? stored_epoch : given_epoch(m);
@@ -129,8 +140,7 @@ static void store_repair(struct mirror *m, const struct uuid *pool_id, const str
 				next->replicas[next->replica_count++] =
 					(struct view_replica){.pool_id = *pool_id, .role = VIEW_ABSENT};
 			next->progress.floor = mirror_epoch_mark(stored_epoch + 1);
-		} else if (repair == REPAIR_ADOPT ||
-			   (e && e->role == VIEW_MEMBER && !m->has_served && is_forgotten_view(m, kept))) {
+		} else if (repair == REPAIR_ADOPT || is_from_member) {
 			*next = *kept;
 			view_dropped_remove(next);
 			restored_epoch = members_epoch = kept->epoch;
@@ -141,6 +151,8 @@ static void store_repair(struct mirror *m, const struct uuid *pool_id, const str
 		next->progress = (struct view_progress){.floor = next->progress.floor,
 							.restored_epoch = u64_max(restored_epoch, 1),
 							.members_epoch = members_epoch};
+		if (is_from_member && !m->progress.repair_epoch)
+			m->progress.repair_epoch = next->epoch;
 		err = store->swap(store, next, revision, &revision);
 		LOG_WARN("view.restored",
 			 "a replica has a newer epoch than the metastore; restoring the replica set from the "
@@ -160,7 +172,7 @@ void mirror_rollback_fenced(struct copy *c)
 	uint64_t revision;
 	/* Nearly always there is a newer engine, and the replica need not be asked. */
 	if (store->get(store, &m->options.volume_id, &k->view, &revision) == 0 &&
-	    uuid_equal(&k->view.engine_id, &m->options.engine_id)) {
+	    (uuid_equal(&k->view.engine_id, &m->options.engine_id) || is_own_repair(m, &k->view))) {
 		if (c->replica->ops->open(c->replica, 0, &(struct uuid){0}, state))
 			memset(state, 0, sizeof(*state));
 		(void)kept_view(m, state, k);
