@@ -2,9 +2,9 @@
 #include "data/mirror/mirror_skip.h"
 
 #define STRIDE_MIN_BYTES   (2 * WINDOW_BYTES)
-#define STRIDE_FIRST_BYTES GiB	     /* most layers of a long chain hold little */
-#define STRIDE_MAX_BYTES   (4 * GiB) /* for one answer a copy looks at 260 pages of each map */
-#define MISSES_MAX	   4u	     /* then at every sixteenth window */
+#define STRIDE_FIRST_BYTES NARROW(GiB, 2 * MiB)	    /* most layers of a long chain hold little */
+#define STRIDE_MAX_BYTES   NARROW(4 * GiB, 8 * MiB) /* for one answer a copy looks at 260 pages of each map */
+#define MISSES_MAX	   4u			    /* then at every sixteenth window */
 #define EXTENTS_MAX	   128u
 
 struct answer {
