@@ -109,6 +109,7 @@ void engines_writers_walk(const struct engines *set, const struct uuid *volume_i
 
 struct engine_client {
 	struct uuid token;
+	struct uuid node_id;	    /* of the node that it runs on or comes through; nil: not known */
 	bool is_near;		    /* it runs on this machine */
 	bool accepts_read_only;	    /* instead of OXE_BUSY */
 	void (*revoked)(void *ctx); /* optional; must not suspend or close the handle */
@@ -122,6 +123,11 @@ void engine_refuse(struct engine *e);
 bool engine_is_read_only(const struct engine *e);
 /* Is a client on this machine admitted to the volume? */
 bool engines_has_near_client(const struct engines *set, const struct uuid *volume_id);
+/* Each client that may write to the volume (NULL: to any). One with is_near is on this node, whatever its node_id. `fn` does not suspend. */
+void engines_clients_walk(const struct engines *set, const struct uuid *volume_id,
+			  void (*fn)(void *ctx, const struct uuid *volume_id,
+				     const struct engine_client *client),
+			  void *ctx);
 
 /* ---- what can be served ------------------------------------------------------------------------------------------------- */
 

@@ -111,6 +111,17 @@ bool engines_has_near_client(const struct engines *set, const struct uuid *volum
 	return false;
 }
 
+void engines_clients_walk(const struct engines *set, const struct uuid *volume_id,
+			  void (*fn)(void *ctx, const struct uuid *volume_id,
+				     const struct engine_client *client),
+			  void *ctx)
+{
+	const struct engine *e;
+	list_for_each (e, &set->open, link)
+		if (volume_id ? is_admitted_to(e, volume_id) : e->is_writer)
+			fn(ctx, &e->target.volume_id, &e->client);
+}
+
 int engines_lease_drain(struct engines *set, const struct uuid *volume_id, uint64_t deadline_ns)
 {
 	while (has_refused_writes(set, volume_id))
