@@ -2,8 +2,8 @@
  * oxbowd_run.c: the daemon. Wires the rooms together, and then is a reactor until it is stopped or killed.
  *
  * Serving starts first: the API answers before the first pool is looked at, each pool recovers in a fiber of its own, and
- * /v1/ready tells when all is there. Killing it is always safe, and there is one way to start, which is recovery. On a signal it only
- * records that its replicas are flushed (node_shutdown).
+ * /v1/ready tells when all is there. Killing it is always safe, and there is one way to start, which is recovery. On a signal it hands its
+ * volumes over (manager_hand_over), and records that its replicas are flushed (node_shutdown).
  */
 #include "daemon/oxbowd.h"
 
@@ -23,10 +23,9 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#define ANNOUNCE_NS    NS_PER_S
 #define TRIM_NS	       (10 * NS_PER_S)
 #define BOOT_WAIT_NS   (10 * NS_PER_S) /* for which a node that is not ready delays the machine's boot */
-#define SHUTDOWN_NS    (5 * NS_PER_S)  /* less than the unit's TimeoutStopSec */
+#define SHUTDOWN_NS    (5 * NS_PER_S)  /* with the hand-over, less than the unit's TimeoutStopSec */
 #define DAEMON_WORKERS 4
 
 struct daemon {
@@ -162,7 +161,7 @@ static void stop_limit_main(void *arg)
 static void stop_main(void *arg)
 {
 	struct daemon *d = arg;
-	node_announce_restart(d->node, rt_now_exact_ns(d->rt) + ANNOUNCE_NS);
+	manager_hand_over(d->manager);
 	fiber_spawn(d->rt, "stop-limit", stop_limit_main, d);
 	node_shutdown(d->node);
 	host_rt_stop(d->rt);

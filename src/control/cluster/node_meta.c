@@ -266,7 +266,7 @@ static bool node_differs(const struct fact_node *was, const struct fact_node *is
 	       !uuid_equal(&was->boot_id, &is->boot_id) || was->release != is->release ||
 	       was->is_restarting != is->is_restarting || was->volumes_max != is->volumes_max ||
 	       was->replicas_max != is->replicas_max || was->connections_max != is->connections_max ||
-	       was->reactors != is->reactors ||
+	       was->reactors != is->reactors || was->stopping_lease != is->stopping_lease ||
 	       memcmp(was->master_key_ids, is->master_key_ids, sizeof(is->master_key_ids)) != 0 ||
 	       memcmp(was->addresses, is->addresses, sizeof(is->addresses)) != 0;
 }
@@ -305,6 +305,8 @@ static int node_register(struct node *n)
 	char key[FACT_KEY_SIZE];
 	const struct fact_node *was = facts_node(&n->meta->facts, &n->id);
 	node_describe(n, &is);
+	if (is.is_restarting || (was && was->stopping_lease == n->cluster->lease))
+		is.stopping_lease = n->cluster->lease;
 	if (!node_differs(was, &is))
 		return 0;
 	if (!was)

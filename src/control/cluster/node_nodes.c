@@ -50,7 +50,10 @@ static int duty_record(struct node *n, const struct uuid *id, enum node_duty dut
 	if (!f)
 		return why_set(why, OXE_NOENT, "the node was just removed");
 	struct fact_node next = *f;
+	const struct fact_sign *sign = facts_sign(&n->meta->facts, id);
 	next.duty = duty;
+	if (duty == DUTY_MAINTENANCE && f->duty != DUTY_MAINTENANCE && sign && sign->is_there)
+		next.stopping_lease = sign->lease;
 	fact_key(key, "node", id);
 	return node_meta_put(n, key, fact_node_value(&next), f->revision, "the node", why);
 }

@@ -232,6 +232,7 @@ static const struct deed_words {
 	[DEED_HOME_DRAINED] = {"Made ", " the primary in place of ", ", which is being drained."},
 	[DEED_HOME_DOWNGRADED] = {"Made ", " the primary in place of ",
 				  ", whose release is too old for this volume."},
+	[DEED_HOME_STOPPING] = {"Made ", " the primary in place of ", ", which was asked to stop."},
 	[DEED_HOME_MAINTENANCE] = {"Made ", " the primary in place of ", ", which entered maintenance."},
 	[DEED_HOME_LACKS_KEY] = {"Made ", " the primary in place of ", ", which lacks the master key."},
 	[DEED_COPY_MISSING] = {"Placed a replica in ", ": there were too few.", NULL},

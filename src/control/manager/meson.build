@@ -1,6 +1,7 @@
 # What people want of volumes, pools and nodes is made so, by whoever leads.
 manager_lib = static_library('manager',
-  'manager.c', 'manager_create.c', 'manager_forecast.c', 'manager_look.c', 'manager_move.c', 'manager_plan.c', 'manager_probe.c', 'manager_say.c', 'manager_what_if.c', 'picture.c', 'placement.c',
+  'manager.c', 'manager_create.c', 'manager_forecast.c', 'manager_hand_over.c',
+  'manager_look.c', 'manager_move.c', 'manager_plan.c', 'manager_probe.c', 'manager_say.c', 'manager_what_if.c', 'picture.c', 'placement.c',
   include_directories: inc, dependencies: node_dep)
 manager_dep = declare_dependency(link_with: manager_lib, dependencies: node_dep)
 test('manager_plan', executable('manager_plan_test', 'manager_plan_test.c', dependencies: [test_dep, manager_dep]), suite: 'unit')

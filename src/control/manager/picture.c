@@ -2,6 +2,7 @@
 #include "control/manager/picture.h"
 
 #include "control/record/key_record.h"
+#include "control/record/planned_stop.h"
 #include "control/record/quorum.h"
 
 #include "control/record/node_bounds.h"
@@ -13,7 +14,7 @@ struct picture_node {
 	struct hnode by_id;
 	struct uuid id;
 	const char *zone;
-	bool lives;
+	bool lives, is_about_to_stop;
 	enum node_duty duty;
 	uint32_t homes, homes_max; /* homes_max 0: no bound */
 };
@@ -64,6 +65,7 @@ static void nodes_make(struct picture *p)
 		*n = (struct picture_node){.id = f->id,
 					   .zone = f->zone,
 					   .lives = node_lives(p, &f->id, &since_ns),
+					   .is_about_to_stop = facts_is_about_to_stop(p->facts, &f->id),
 					   .duty = f->duty,
 					   .homes_max = f->volumes_max};
 		const struct fact_load *load = facts_load(p->facts, &n->id);
@@ -222,7 +224,7 @@ static struct managed_copy *copy_add(const struct picture *p, struct manager_fac
 	c->must_go = is_to_be_emptied(f) || (node && node->duty == DUTY_DRAINING);
 	c->keeps_restarting = facts_keeps_restarting(p->facts, &c->node_id);
 	c->may_serve = node && node->lives && !c->keeps_restarting && node->duty == DUTY_SERVES &&
-		       (!node->homes_max || node->homes < node->homes_max);
+		       !node->is_about_to_stop && (!node->homes_max || node->homes < node->homes_max);
 	if (p->options->reach && reach_verdict(p->options->reach, &c->node_id))
 		c->may_serve = false;
 	c->in_maintenance = node && node->duty == DUTY_MAINTENANCE;
@@ -301,16 +303,17 @@ static void copies_ask(const struct picture *p, const struct fact_volume *v, str
 void picture_ask(const struct picture *p, const struct fact_volume *v, struct manager_facts *out)
 {
 	const struct picture_node *home = node_find(p, &v->home_id);
-	*out = (struct manager_facts){
-		.now_ns = p->now_ns,
-		.fail_over_ns = p->options->fail_over_ns,
-		.replace_ns = p->options->replace_ns,
-		.state = v->state,
-		.home_id = v->home_id,
-		.home_must_go = home && (home->duty == DUTY_DRAINING || home->duty == DUTY_MAINTENANCE),
-		.wanted = v->wish.replicas,
-		.locality = v->wish.locality,
-		.may_fill = p->filling < p->options->fills_max};
+	*out = (struct manager_facts){.now_ns = p->now_ns,
+				      .fail_over_ns = p->options->fail_over_ns,
+				      .replace_ns = p->options->replace_ns,
+				      .state = v->state,
+				      .home_id = v->home_id,
+				      .home_must_go = home && (home->duty == DUTY_DRAINING ||
+							       home->duty == DUTY_MAINTENANCE ||
+							       home->is_about_to_stop),
+				      .wanted = v->wish.replicas,
+				      .locality = v->wish.locality,
+				      .may_fill = p->filling < p->options->fills_max};
 	out->home_lives = node_lives(p, &v->home_id, &out->home_silent_ns);
 	if (facts_keeps_restarting(p->facts, &v->home_id))
 		out->home_starts = facts_sign(p->facts, &v->home_id)->starts;
@@ -325,6 +328,12 @@ void picture_ask(const struct picture *p, const struct fact_volume *v, struct ma
 		out->cut_off_until_ns = v->home_ns + CUT_OFF_NS;
 	}
 	copies_ask(p, v, out);
+	/* A daemon that only restarts could not forward its own clients to an older release afterwards. */
+	for (struct managed_copy *c = out->copies;
+	     home && home->is_about_to_stop && home->duty < DUTY_DRAINING &&
+	     c < out->copies + out->copy_count;
+	     c++)
+		c->may_serve = c->may_serve && facts_node(p->facts, &c->node_id)->release >= RELEASE_0_3;
 	for (struct managed_copy *c = out->copies;
 	     volume_key_is_set(&v->key) && c < out->copies + out->copy_count; c++)
 		c->lacks_key = fact_node_lacks_key(facts_node(p->facts, &c->node_id), &v->key);

@@ -4,7 +4,8 @@
  *     key                    value                                                         written by
  *     format                 {"format": 1}                                                 whoever comes first
  *     node/NODE              {"format", "name", "addresses": [...], "zone", "duty", "ask_key",  that node, when they change; duty: people
- *                             "volumes_max", "replicas_max", "connections_max", "reactors", "master_keys"}
+ *                             "volumes_max", "replicas_max", "connections_max", "reactors", "master_keys",
+ *                             "stopping_lease"}
  *     alive/NODE             {"format", "node", "lease", "starts", "first_wall_ns"},       that node: it lives
  *                            under that lease
  *     leader                 the same                                                      whose manager acts (control/manager)
@@ -79,6 +80,8 @@ struct fact_node {
 	struct uuid boot_id;
 	enum release release; /* of the daemon that runs there, or ran last (api/api_releases.c) */
 	bool is_restarting;   /* it stopped on request, and has not started again */
+	uint64_t
+		stopping_lease; /* of its heartbeat when its stop or maintenance began (planned_stop.h); else 0 */
 	uint32_t volumes_max,
 		replicas_max;	  /* bounds on fact_load's homes and remote_replicas; 0: it has none */
 	uint32_t connections_max; /* the same, on its sockets */
@@ -137,6 +140,7 @@ enum fact_deed_kind {
 	DEED_HOME_NO_NETWORK,  /* the one before had lost the storage network */
 	DEED_HOME_DRAINED,     /* and this one was to be left alone */
 	DEED_HOME_DOWNGRADED,  /* the one before runs a release that refuses the volume */
+	DEED_HOME_STOPPING,    /* the one before was asked to stop */
 	DEED_HOME_MAINTENANCE, /* the one before is in maintenance */
 	DEED_HOME_LACKS_KEY,   /* the one before lacks the master key */
 	DEED_COPY_MISSING,     /* a copy more: there were fewer than wanted */

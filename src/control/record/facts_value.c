@@ -50,6 +50,8 @@ char *fact_node_value(const struct fact_node *node)
 	if (node->release > RELEASE_0_2)
 		js_set_u64(o, "release", node->release);
 	js_set_bool(o, "is_restarting", node->is_restarting);
+	if (node->stopping_lease)
+		js_set_u64(o, "stopping_lease", node->stopping_lease);
 	js_set_u64(o, "volumes_max", node->volumes_max);
 	js_set_u64(o, "replicas_max", node->replicas_max);
 	js_set_u64(o, "connections_max", node->connections_max);
@@ -107,10 +109,10 @@ const char *fact_state_name(enum fact_state state)
 }
 
 static const char *const deed_names[DEED_KINDS] = {
-	"home-asked",	"home-silent",	   "home-restarting",  "home-cut-off",	 "home-no-network",
-	"home-drained", "home-downgraded", "home-maintenance", "home-lacks-key", "copy-missing",
-	"copy-moved",	"copy-local",	   "copy-surplus",     "copy-asked",	 "copy-added",
-	"copy-removed", "copy-full"};
+	"home-asked",	"home-silent",	   "home-restarting", "home-cut-off",	  "home-no-network",
+	"home-drained", "home-downgraded", "home-stopping",   "home-maintenance", "home-lacks-key",
+	"copy-missing", "copy-moved",	   "copy-local",      "copy-surplus",	  "copy-asked",
+	"copy-added",	"copy-removed",	   "copy-full"};
 
 static struct js *deed_value(const struct fact_deed *d)
 {
@@ -328,6 +330,7 @@ int fact_node_decode(const struct js *o, struct fact_node *n)
 		n->release =
 			(enum release)u64_max(RELEASE_0_2, u64_min(limit_member(o, "release"), UINT8_MAX));
 	n->is_restarting = js_true(js_get(o, "is_restarting"));
+	(void)!js_u64(js_get(o, "stopping_lease"), &n->stopping_lease);
 	n->volumes_max = limit_member(o, "volumes_max");
 	n->replicas_max = limit_member(o, "replicas_max");
 	n->connections_max = limit_member(o, "connections_max");

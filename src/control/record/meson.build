@@ -13,6 +13,7 @@ record_sources = files(
   'record_client.c',
   'record_lookup.c',
   'views.c',
+  'planned_stop.c',
   'quorum.c',
   'wish.c',
 )

@@ -92,6 +92,9 @@ static void copy_facts(const struct mirror *m, uint32_t index, struct mirror_cop
 	enum view_role role = m->view.replicas[index].role;
 	const bool is_replacement = role == VIEW_ABSENT && c->session == MIRROR_OPEN && c->state.exists &&
 				    !c->is_damaged && !c->is_ahead && !m->view.replicas[index].is_reserved;
+	const bool is_announced = mirror_copy_is_announced(c);
+	const bool is_shut_down = (c->session != MIRROR_OPEN || is_announced) && m->options.is_shut_down &&
+				  m->options.is_shut_down(m->options.ctx, &c->pool_id);
 	*f = (struct mirror_copy_facts){
 		.session = c->session,
 		.silent_since_ns = silent_since_ns(c),
@@ -103,10 +106,12 @@ static void copy_facts(const struct mirror *m, uint32_t index, struct mirror_cop
 		.has_chain = c->has_chain && regions_empty(&m->unsettled) && !mirror_copy_may_lack(c),
 		.hides_view = c->session == MIRROR_OPEN && c->state.exists && !c->state.keepsake_is_known,
 		.is_replacement = is_replacement,
-		.may_join = is_replacement && !c->rebuild.holds_space && !mirror_rescue_is_due(c),
+		.may_join = is_replacement && !is_shut_down && !c->rebuild.holds_space &&
+			    !mirror_rescue_is_due(c),
 		.must_let_go = c->must_let_go && mirror_holds_layers(&m->view.replicas[index]),
-		.is_shut_down = c->session != MIRROR_OPEN && m->options.is_shut_down &&
-				m->options.is_shut_down(m->options.ctx, &c->pool_id),
+		.is_shut_down = is_shut_down,
+		.is_announced = is_announced && (c->session != MIRROR_OPEN || role == VIEW_ABSENT ||
+						 rt_now_ns(m->rt) >= m->announced.retry_ns),
 		.join_not_before_ns = c->join_not_before_ns};
 }
 
@@ -140,6 +145,7 @@ void mirror_facts_gather(const struct mirror *m, struct mirror_facts *f)
 		.wait_until_ns = m->first_open_ns + mirror_lease_wait_ns(m->options.lease_ns),
 		.has_unfinished = m->unfinished > 0,
 		.is_idle = !mirror_is_awaited(m) && regions_empty(&m->unsettled) && !m->scrub.wanted,
+		.was_used = m->announced.was_used,
 		.has_order = !list_empty(&m->orders) && regions_empty(&m->unsettled)};
 	if (!m->claimed)
 		return;
@@ -295,7 +301,10 @@ static void life_fiber(void *arg)
 		m->has_new_stall = false;
 		step.is_dormant |= mirror_spares_while_idle(m, step.awaited);
 		step_queue(m, &facts, &step);
+		if (m->announced.retry_ns > facts.now_ns)
+			review_ns = u64_min(review_ns, m->announced.retry_ns);
 		step.until_ns = u64_min(step.until_ns, review_ns);
+		m->announced.awaits_request = step.ends_on_request;
 		doing_note(m, &step);
 		dormancy_note(m, step.is_dormant);
 		if (step.todo == MIRROR_STOP)

@@ -133,6 +133,13 @@ struct mirror_spared {
 };
 /* In place of those of the last call. Does not suspend. */
 void mirror_spare(struct mirror *m, const struct mirror_spared *spared);
+/* Replicas whose nodes are about to stop. They leave the set at once if the volume can do without them, and do not join meanwhile. */
+struct mirror_announced {
+	size_t count;
+	struct uuid pool_ids[VIEW_REPLICAS_MAX];
+};
+/* In place of those of the last call. Does not suspend. */
+void mirror_announce(struct mirror *m, const struct mirror_announced *announced);
 /* A request that is about to arrive has waited elsewhere since then. That counts towards its 10 s (Progress). Does not suspend. */
 void mirror_client_waited(struct mirror *m, uint64_t since_ns);
 /* For an engine that another is to follow: requests that still come wait, those inside end, and then no region has an intent any more, so

@@ -19,17 +19,21 @@ void mirror_retry_later(struct mirror *m)
 /* A copy is out of the view. A joining one that goes has failed to join, and waits longer each time (no loop without progress). */
 static void copy_left(struct mirror *m, struct copy *c, enum view_role role_before)
 {
-	LOG_WARN("copy.out", "replica marked failed", F_UUID("volume", &m->options.volume_id),
-		 F_UUID("pool", &c->pool_id), F_U64("epoch", m->view.epoch), F_ERR(c->last_err),
-		 F_STR("role", view_role_name(role_before)),
-		 F_STR("cause", c->failed		     ? "error"
-				: c->session == MIRROR_STALE ? "stale"
-							     : "timeout"));
-	if (role_before == VIEW_JOINING || c->failed)
+	LOG_AT(c->left_as_announced ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, "copy.out",
+	       c->left_as_announced ? "replica taken offline for a planned stop of its node"
+				    : "replica marked failed",
+	       F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id),
+	       F_U64("epoch", m->view.epoch), F_ERR(c->last_err), F_STR("role", view_role_name(role_before)),
+	       F_STR("cause", c->left_as_announced	   ? "planned"
+			      : c->failed		   ? "error"
+			      : c->session == MIRROR_STALE ? "stale"
+							   : "timeout"));
+	if ((role_before == VIEW_JOINING && !c->left_as_announced) || c->failed)
 		mirror_copy_join_later(c, c->failed);
 	c->rebuild.holds_space = role_before == VIEW_JOINING && c->failed == OXE_NOSPC;
 	c->ask_now |= c->rebuild.holds_space;
 	mirror_stall_left(c);
+	c->left_as_announced = false;
 	c->failed = 0;
 	c->has_chain = c->was_grafted = false;
 	/* A replica that is gone from its pool is created by an open, and only once it is out of the set. */
@@ -385,7 +389,8 @@ static void entry_put_out(struct mirror *m, struct view *next, uint32_t index, c
 	bool was_member = e->role == VIEW_MEMBER;
 	assert(view_role_is_in(e->role));
 	const bool was_dropped = mirror_majority_inherited(m) >> index & 1;
-	assert(c->failed || c->session == MIRROR_STALE || was_dropped ||
+	c->left_as_announced = mirror_copy_is_announced(c) && !c->failed && c->session != MIRROR_STALE;
+	assert(c->failed || c->session == MIRROR_STALE || was_dropped || c->left_as_announced ||
 	       (c->session != MIRROR_OPEN &&
 		(c->stall.until_ns ||
 		 rt_now_ns(m->rt) - c->silent_since_ns >=
@@ -429,6 +434,8 @@ static bool are_still_to_go(const struct mirror *m, uint32_t copies, struct mirr
 void mirror_step_put_out(struct mirror *m, uint32_t copies)
 {
 	struct mirror_facts facts;
+	if (!mirror_announced_may_go(m, copies))
+		return;
 	mirror_gate_hold(m);
 	if (!are_still_to_go(m, copies, &facts))
 		return;
@@ -461,7 +468,7 @@ void mirror_step_put_out(struct mirror *m, uint32_t copies)
 			m, next, "view.removed",
 			needed ? "rebuilding without unreachable replicas; they stay in the in-sync set "
 				 "while the minimum needs them"
-			       : "removing failed or unreachable replicas from the in-sync set");
+			       : "removing failed, unreachable or stopping replicas from the in-sync set");
 }
 
 /* Under a new epoch, so that the replicas keep it too. */

@@ -80,7 +80,7 @@ static void copy_lost(struct copy *c, int err)
 	c->stall.lost_ns[1] = c->stall.lost_ns[0];
 	c->stall.lost_ns[0] = c->silent_since_ns;
 	c->last_err = err;
-	if (!m->closing) /* else this engine has ended the session itself */
+	if (!m->closing && !mirror_copy_is_announced(c)) /* else it is no surprise */
 		LOG_WARN("copy.lost", "replica unreachable", F_UUID("volume", &m->options.volume_id),
 			 F_UUID("pool", &c->pool_id), F_U64("epoch", m->view.epoch), F_ERR(err));
 	mirror_kick(m);

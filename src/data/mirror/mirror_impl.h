@@ -18,7 +18,7 @@
  *     mirror_repair.c  majorities, and repair in place            mirror_turn.c     queues that the engines share
  *     mirror_majority.c going on without the store of views       mirror_minimum.c  the minimum of in-sync replicas
  *     mirror_window.c  bytes in flight to a pool                  mirror_spare.c    replicas that other nodes reach
- *     mirror_rescue.c  blocks from replicas that are not in sync
+ *     mirror_rescue.c  blocks from replicas that are not in sync  mirror_announced.c replicas whose nodes are about to stop
  *     mirror_unverified.c  blocks that match no checksum after a crash
  *
  * The gate. Whatever touches copies on behalf of somebody passes it, and is inside for as long as calls of copies are under way, never while
@@ -87,6 +87,7 @@ struct copy {
 	bool is_adopted; /* its intents of before are among the unsettled ones */
 	int failed;	 /* it answers this, and cannot be used */
 	int last_err;
+	bool left_as_announced; /* when it was last taken out of the view */
 
 	/* V14: its progress marks (view.h), as it reported or accepted them last. */
 	bool mark_is_known;
@@ -251,6 +252,12 @@ struct mirror {
 
 	struct mirror_spared spared;
 	uint32_t suspects, were_spared; /* by bit, at the last sample */
+	struct {
+		struct mirror_announced replicas;
+		bool was_used;	     /* by a client, since then */
+		bool awaits_request; /* the next one lets one of them go */
+		uint64_t retry_ns;   /* until then those that answer stay: the store of views did not */
+	} announced;
 
 	bool is_dormant;	 /* see mirror_status */
 	uint64_t awake_until_ns; /* after mirror_wake */
@@ -562,6 +569,14 @@ bool mirror_copy_is_spared(const struct copy *c);
 bool mirror_spares_while_idle(const struct mirror *m, uint32_t awaited);
 void mirror_suspects_sample(struct mirror *m);
 
+/* ---- mirror_announced.c ---- */
+
+bool mirror_copy_is_announced(const struct copy *c);
+/* A client's request has arrived while announced.awaits_request. Does not suspend. */
+void mirror_announced_use(struct mirror *m);
+/* Before the gate is held for these replicas' removal. False: they all work, and clients are not to wait for a store of views that is away. */
+bool mirror_announced_may_go(struct mirror *m, uint32_t leaving);
+
 /* ---- mirror_rescue.c (V20) ---- */
 
 /* Inside the gate. None of the in-sync replicas `damaged` can read this block of a layer or (NULL) the head. True: another replica had it, and
@@ -848,6 +863,8 @@ bool mirror_copy_went_back(const struct copy *c);
 
 /* ---- mirror_witness.c: by the life fiber ---- */
 
+/* Does the store of views answer, and name no later engine? */
+bool mirror_store_confirms(struct mirror *m);
 /* Just before a swap in which these replicas, by bit, leave the view. False: it must not be made now. */
 bool mirror_witnesses_allow(struct mirror *m, uint32_t leaving);
 /* If all members are outdated, looks for a later replica. Returns when to call it again at the latest. */

@@ -59,6 +59,15 @@ static uint32_t members_unheard(const struct mirror_facts *f)
 	return set & copies_of(f, VIEW_MEMBER);
 }
 
+/* Removing one that was never opened would mean waiting out the read lease (V5), which takes longer than its grace. */
+static uint32_t copies_announced(const struct mirror_facts *f)
+{
+	uint32_t set = 0;
+	for (uint32_t i = 0; i < copies_count(f); i++)
+		set |= (uint32_t)(f->copies[i].is_announced && f->copies[i].session != MIRROR_NEVER) << i;
+	return set;
+}
+
 /* V12: who has been silent for long enough. */
 static uint32_t copies_silent(const struct mirror_facts *f)
 {
@@ -68,7 +77,7 @@ static uint32_t copies_silent(const struct mirror_facts *f)
 		bool silent = c->session != MIRROR_OPEN && f->now_ns >= c->silent_since_ns + f->grace_ns;
 		set |= (uint32_t)silent << i;
 	}
-	return set;
+	return set | (copies_announced(f) & ~plan_open(f));
 }
 
 static uint32_t copies_failed(const struct mirror_facts *f)
@@ -85,6 +94,18 @@ static uint32_t copies_that_may_lack(const struct mirror_facts *f)
 	for (uint32_t i = 0; i < copies_count(f); i++)
 		set |= (uint32_t)(f->copies[i].may_lack && !MUTANT(241)) << i;
 	return set;
+}
+
+/* The replicas whose nodes are about to stop, if the volume does without them. With only two replicas no majority is left, so that is worth it
+ * only for a volume that is in use. */
+static uint32_t copies_dispensable(const struct mirror_facts *f, bool is_in_use)
+{
+	const uint32_t announced = copies_announced(f), count = copies_count(f);
+	const uint32_t staying = copies_size(copies_of(f, VIEW_MEMBER) & plan_open(f) & ~announced &
+					     ~copies_failed(f) & ~copies_that_may_lack(f));
+	const bool is_pair = count == 2 && staying == 1 && f->min_in_sync <= 1;
+	return mirror_plan_are_enough(staying, count, f->min_in_sync) || (is_pair && is_in_use) ? announced
+												: 0;
 }
 
 static uint64_t grace_ends_ns(const struct mirror_facts *f, uint32_t silent)
@@ -162,7 +183,7 @@ static struct mirror_step plan_whole(const struct mirror_facts *f)
 		return step_of(MIRROR_ADMIT, first_of(ready));
 	if (f->has_order)
 		return step_of(MIRROR_ORDER, 0);
-	return plan_join(f, copies_of(f, VIEW_ABSENT));
+	return plan_join(f, copies_of(f, VIEW_ABSENT) & ~copies_dispensable(f, true));
 }
 
 static uint32_t copies_empty(const struct mirror_facts *f)
@@ -290,11 +311,15 @@ struct mirror_step mirror_plan(const struct mirror_facts *f)
 	uint32_t leaving = silent | failed | stale;
 	if (!has_replacement(f, leaving))
 		leaving &= ~mirror_plan_needed(f, leaving);
+	if (!leaving && !(in_view & ~open) && !view_is_reverting(f->view))
+		leaving = copies_dispensable(f, f->was_used) & in_view;
 	if (leaving && f->is_recording && !mirror_plan_may_drop(f, leaving))
 		return step_of(MIRROR_ASK, 0);
 	if (leaving)
 		return step_of(MIRROR_PUT_OUT, leaving);
 	if (in_view & ~open)
 		return wait_for(in_view & ~open, grace_ends_ns(f, in_view & ~open & ~silent));
-	return plan_whole(f);
+	struct mirror_step step = plan_whole(f);
+	step.ends_on_request = (copies_dispensable(f, true) & in_view) && !f->was_used;
+	return step;
 }

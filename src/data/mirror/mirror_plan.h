@@ -17,8 +17,11 @@
  *     and no other replica can be rebuilt                                   -> WAIT       V23
  *     nobody uses the volume, the silent members' nodes were shut down,
  *     and at most half of the replicas would be left in sync                -> WAIT       dormant: the whole cluster may be shutting down
- *     a copy in the view has failed, is stale, or is silent for grace_ns,
+ *     a copy in the view has failed, is stale, or is silent for grace_ns
+ *     (no grace if its node announced that it would stop),
  *     and a member is left without it that has everything                   -> PUT_OUT    V2: before anything it missed is acknowledged
+ *     a replica's node is about to stop, and enough others stay in sync,
+ *     or it is one of two and the volume is in use                          -> PUT_OUT    V12; it does not join while that holds
  *     a copy in the view does not answer                                    -> WAIT       what needs it stands still, until its grace ends
  *     the view names a revert                                               -> REVERT     all of them, before anything is sealed
  *     the view names seals that we have not seen done                       -> SEAL       on all of them, in order
@@ -67,6 +70,7 @@ struct mirror_copy_facts {
 	uint64_t join_not_before_ns;
 	bool must_let_go;  /* absent, and the layers kept for it are to be merged */
 	bool is_shut_down; /* its node stopped on request */
+	bool is_announced; /* its node is about to, or has just done so */
 };
 
 struct mirror_facts {
@@ -80,6 +84,7 @@ struct mirror_facts {
 	uint64_t wait_until_ns; /* of view->must_wait: 0 if no member has been opened yet */
 	bool has_unfinished;	/* requests that some copies have and others may not have */
 	bool is_idle;		/* no client, order, resync or scrub waits for it */
+	bool was_used;		/* by a client, since a replica was last announced */
 	bool has_order;
 	bool has_placement_order; /* a replica is to be added or forgotten */
 	bool has_new_policy;	  /* which the view does not reflect yet */
@@ -114,10 +119,11 @@ const char *mirror_todo_name(enum mirror_todo todo); /* "stop" ... */
 
 struct mirror_step {
 	enum mirror_todo todo;
-	uint32_t copies;   /* PUT_OUT: bit i for copy i. SALVAGE, ADMIT, JOIN: one of them */
-	uint32_t awaited;  /* WAIT: copies that keep it from going on */
-	uint64_t until_ns; /* WAIT: ask again then at the latest; UINT64_MAX: when something happens */
-	bool is_dormant;   /* WAIT: only for as long as the volume is idle */
+	uint32_t copies;      /* PUT_OUT: bit i for copy i. SALVAGE, ADMIT, JOIN: one of them */
+	uint32_t awaited;     /* WAIT: copies that keep it from going on */
+	uint64_t until_ns;    /* WAIT: ask again then at the latest; UINT64_MAX: when something happens */
+	bool is_dormant;      /* WAIT: only for as long as the volume is idle */
+	bool ends_on_request; /* WAIT: a client's request would let an announced replica go */
 };
 
 struct mirror_step mirror_plan(const struct mirror_facts *f);
@@ -130,6 +136,13 @@ static inline uint32_t copies_size(uint32_t set)
 static inline bool copies_are_majority(uint32_t set, uint32_t voters)
 {
 	return 2 * copies_size(set & voters) > copies_size(voters);
+}
+
+/* Can a volume with `count` replicas let others go for a planned stop, if so many stay in sync? While they are a majority, it starts again with
+ * any majority of its nodes after a shutdown of the whole cluster. */
+static inline bool mirror_plan_are_enough(uint32_t staying, uint32_t count, uint32_t min_in_sync)
+{
+	return staying > count / 2 && staying >= min_in_sync;
 }
 
 /* V22: can these replicas leave without the store of views? */

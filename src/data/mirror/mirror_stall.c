@@ -351,7 +351,8 @@ void mirror_stall_left(struct copy *c)
 	/* Each try of a replica that stalls costs clients stall_ns. The first follows at once: it may have been a hiccup. */
 	if (s->trouble && s->stalls++ > 0) {
 		pause_ns = rt_backoff_ns(m->rt, 4 * stall_ns, REJOIN_STALLS * stall_ns, s->stalls - 2);
-	} else if (!s->trouble && c->session == MIRROR_LOST && ++s->departures > FREE_FLAPS) {
+	} else if (!s->trouble && c->session == MIRROR_LOST && !c->left_as_announced &&
+		   ++s->departures > FREE_FLAPS) {
 		pause_ns = rt_backoff_ns(m->rt, grace_ns, REJOIN_GRACES * grace_ns,
 					 s->departures - FREE_FLAPS - 1);
 		s->trouble = MIRROR_TROUBLE_FLAPPING;

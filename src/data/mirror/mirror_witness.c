@@ -156,7 +156,7 @@ static bool is_recent(const struct mirror *m, uint64_t at_ns)
 }
 
 /* A fail-over and a restore that this misses must both come after it. */
-static bool store_confirms(struct mirror *m)
+bool mirror_store_confirms(struct mirror *m)
 {
 	uint64_t revision;
 	struct view *stored = mem_alloc(sizeof(*stored));
@@ -190,8 +190,8 @@ bool mirror_witnesses_allow(struct mirror *m, uint32_t leaving)
 		answers[count].pool_id = c->pool_id;
 		asked[count++] = c;
 	}
-	bool is_allowed =
-		!count || m->majority.is_recording /* whose fiber has just read it */ || store_confirms(m);
+	bool is_allowed = !count || m->majority.is_recording /* whose fiber has just read it */ ||
+			  mirror_store_confirms(m);
 	uint64_t asked_ns = rt_now_ns(m->rt);
 	is_allowed = is_allowed && answers_get(m, answers, count);
 	for (size_t i = 0; is_allowed && i < count && !mirror_over(m); i++) {

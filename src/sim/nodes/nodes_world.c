@@ -8,7 +8,6 @@
 
 #define WORLD_REACTORS_MAX 4
 #define EVENTS_KEPT	   256u
-#define ANNOUNCE_NS	   NS_PER_S
 #define SHUTDOWN_NS	   (5 * NS_PER_S)
 
 struct world w;
@@ -275,7 +274,7 @@ static void power_off_after(struct machine *m, uint64_t delay_ns)
 static void shutdown_main(void *arg)
 {
 	struct machine *m = arg;
-	node_announce_restart(m->node, rt_now_exact_ns(m->rt) + ANNOUNCE_NS);
+	manager_hand_over(m->manager);
 	power_off_after(m, SHUTDOWN_NS);
 	node_shutdown(m->node);
 	m->was_shut_down = true;

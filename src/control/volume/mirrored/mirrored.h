@@ -161,8 +161,9 @@ struct mirrored {
 	struct engine_limits limits; /* that its engine has */
 	struct mirrored_key key;
 	struct mirrored_verify verify;
-	struct mirror_spared spared; /* as its engine was last told */
-	struct list suspecting;	     /* on node_mirrors.suspecting */
+	struct mirror_spared spared;	   /* as its engine was last told */
+	struct mirror_announced announced; /* likewise */
+	struct list suspecting;		   /* on node_mirrors.suspecting */
 	struct mirrored_errand errand;
 	bool is_on_errand;
 	int errand_err; /* of the last one */
