@@ -12,6 +12,7 @@
 #include <stdatomic.h>
 
 #define LOW_PARTS 8 /* a pool is low when less than this part of it is free */
+#define CATCH_UP_NS (100 * NS_PER_MS)
 
 /* ---- published ---- */
 
@@ -136,8 +137,11 @@ static void changed(void *keeper, const struct uuid *volume_id)
  * named, so a node whose records are as new as that set knows. */
 static bool may_claim(void *keeper, const struct uuid *volume_id, uint64_t view_revision)
 {
-	const struct node *n = ((const struct mirrored *)keeper)->node;
+	struct node *n = ((const struct mirrored *)keeper)->node;
 	RT_VISIT(n->options.rt);
+	/* On a move the set was written a moment ago, and clients wait. */
+	if (n->meta->revision < view_revision)
+		node_facts_wait(n, view_revision - 1, rt_now_ns(n->options.rt) + CATCH_UP_NS);
 	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
 	return n->meta->revision >= view_revision && f && uuid_equal(&f->home_id, &n->id);
 }
