@@ -62,6 +62,7 @@ static int place_in(const struct manager *m, const struct fact_volume *v, const 
 		return why_set(why, OXE_INVAL, "a volume can have at most %u replicas", VOLUME_REPLICAS_MAX);
 	/* As the last: of two in one failure domain, the later is the one that cannot stay. */
 	fact_place(next, &d->id, rt_now_exact_ns(node_rt(m->node)));
+	next->is_pinned[next->placed_count - 1] = true;
 	fact_deed_add(next, d);
 	return suits(m, next, &d->id, why);
 }

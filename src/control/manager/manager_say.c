@@ -240,6 +240,8 @@ static const struct deed_words {
 	[DEED_COPY_LOCAL] = {"Placed a replica in ", ", on the primary.", NULL},
 	[DEED_COPY_ASKED] = {"Placed a replica in ", " to replace the one in ", ", on request."},
 	[DEED_COPY_FULL] = {"Placed a replica in ", " to replace the one in ", ", which is full."},
+	[DEED_COPY_BALANCED] = {"Placed a replica in ", " to replace the one in ",
+				", to even out used space."},
 	[DEED_COPY_SURPLUS] = {"Decided to remove the replica in ", ": there are enough without it.", NULL},
 	[DEED_COPY_ADDED] = {"Added a replica in ", ", on request.", NULL},
 	[DEED_COPY_REMOVED] = {"Removed the replica in ", ", on request.", NULL},

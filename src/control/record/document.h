@@ -27,6 +27,7 @@
 	X(REACH, "reach/")                                                                                   \
 	X(LABELS, "labels/")                                                                                 \
 	X(KEY_ROTATION, "key-rotation/")                                                                     \
+	X(REBALANCE, "rebalance/")                                                                           \
 	X(SCRUB, "scrub/")                                                                                   \
 	X(SCRUB_SETTINGS, "scrub-settings/")
 

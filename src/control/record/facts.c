@@ -267,6 +267,7 @@ void fact_place(struct fact_volume *v, const struct uuid *pool_id, uint64_t now_
 {
 	assert(v->placed_count < VIEW_REPLICAS_MAX);
 	v->placed_ns[v->placed_count] = now_ns;
+	v->is_pinned[v->placed_count] = false;
 	v->placed[v->placed_count++] = *pool_id;
 }
 
@@ -278,6 +279,7 @@ void fact_unplace(struct fact_volume *v, const struct uuid *pool_id)
 	for (v->placed_count--; i < v->placed_count; i++) {
 		v->placed[i] = v->placed[i + 1];
 		v->placed_ns[i] = v->placed_ns[i + 1];
+		v->is_pinned[i] = v->is_pinned[i + 1];
 	}
 }
 

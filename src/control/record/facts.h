@@ -17,7 +17,7 @@
  *                             "home", "state", "created_wall_ns", "limits",                home, placed, deeds: also the manager
  *                             "replicas", "spread", "locality", "tags", "placed", "deeds",
  *                             "homes_lost", "leaving", "used_bytes", "full_pool",
- *                             "min_in_sync", "quorum";
+ *                             "pinned", "min_in_sync", "quorum";
  *                             of clones "origin", "origin_snapshot", "is_flat";
  *                             of adopted ones "first_pool"; in Kubernetes "claim";
  *                             of encrypted ones "encryption" (key_record.h)}
@@ -151,6 +151,7 @@ enum fact_deed_kind {
 	DEED_COPY_ADDED,       /* by a user */
 	DEED_COPY_REMOVED,     /* by a user */
 	DEED_COPY_FULL,	       /* in place of one whose pool refuses writes */
+	DEED_COPY_BALANCED,    /* in place of one in a fuller pool */
 	DEED_KINDS
 };
 
@@ -194,6 +195,8 @@ struct fact_volume {
 	uint32_t placed_count, deed_count;
 	struct uuid placed[VIEW_REPLICAS_MAX];
 	uint64_t placed_ns[VIEW_REPLICAS_MAX]; /* since when */
+	bool is_pinned
+		[VIEW_REPLICAS_MAX]; /* a user chose the pool, so rebalancing leaves the replica there */
 	struct fact_deed deeds[FACT_DEEDS_MAX];
 };
 

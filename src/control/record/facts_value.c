@@ -112,7 +112,7 @@ static const char *const deed_names[DEED_KINDS] = {
 	"home-asked",	"home-silent",	   "home-restarting", "home-cut-off",	  "home-no-network",
 	"home-drained", "home-downgraded", "home-stopping",   "home-maintenance", "home-lacks-key",
 	"copy-missing", "copy-moved",	   "copy-local",      "copy-surplus",	  "copy-asked",
-	"copy-added",	"copy-removed",	   "copy-full"};
+	"copy-added",	"copy-removed",	   "copy-full",	      "copy-balanced"};
 
 static struct js *deed_value(const struct fact_deed *d)
 {
@@ -135,6 +135,15 @@ static void wish_add(struct js *o, const struct fact_volume *v)
 	for (uint32_t i = 0; i < v->placed_count; i++)
 		js_push_text(placed, uuid_format(&v->placed[i], text));
 	js_set(o, "placed", placed);
+	struct js *pinned = NULL;
+	for (uint32_t i = 0; i < v->placed_count; i++) {
+		if (!v->is_pinned[i])
+			continue;
+		pinned = pinned ? pinned : js_array();
+		js_push_text(pinned, uuid_format(&v->placed[i], text));
+	}
+	if (pinned)
+		js_set(o, "pinned", pinned);
 }
 
 char *fact_volume_value(const struct fact_volume *v)
@@ -413,13 +422,18 @@ static int state_parse(const char *text, enum fact_state *out)
 
 static int placed_member(const struct js *o, struct fact_volume *v)
 {
-	const struct js *placed = js_get(o, "placed");
+	const struct js *placed = js_get(o, "placed"), *pinned = js_get(o, "pinned");
 	if (!js_is_array(placed) || js_length(placed) == 0 || js_length(placed) > VIEW_REPLICAS_MAX)
 		return OXE_CORRUPT;
 	for (size_t i = 0; i < js_length(placed); i++) {
 		struct uuid id;
 		if (uuid_text(js_at(placed, i), &id) || fact_is_placed(v, &id))
 			return OXE_CORRUPT;
+		for (size_t k = 0; k < u64_min(js_length(pinned), VIEW_REPLICAS_MAX); k++) {
+			struct uuid pinned_id;
+			v->is_pinned[i] |=
+				uuid_text(js_at(pinned, k), &pinned_id) == 0 && uuid_equal(&pinned_id, &id);
+		}
 		v->placed[v->placed_count++] = id;
 	}
 	return 0;
