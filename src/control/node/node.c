@@ -94,6 +94,12 @@ void node_stop(struct node *n)
 		node_pool_free(p);
 	}
 	group_wait(&n->keepers);
+	for (unsigned i = 0; i < rt_reactor_count(n->options.rt); i++) {
+		RT_VISIT(rt_reactor(n->options.rt, i));
+		while (!list_empty(
+			&n->pools->ways[i].all)) /* still connecting for an engine that is closed */
+			fiber_sleep(NS_PER_MS);
+	}
 }
 
 /* ---- readiness ----------------------------------------------------------------------------------------------------- */

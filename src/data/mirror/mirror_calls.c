@@ -626,8 +626,6 @@ static void calls_close(struct replica *r)
 {
 	struct calls *calls = calls_of(r);
 	r->on_lost = NULL;
-	while (calls->orphans && !calls->real->is_local) /* their connection is ending */
-		waitq_wait(&calls->orphans_ended);
 	/* Progress: the close waits for another primary's open of the replica, and that may wait for a hung disk. */
 	if (!calls->orphans && calls->real->is_local) {
 		calls->orphans++;

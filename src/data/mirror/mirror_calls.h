@@ -9,7 +9,7 @@
  * No session begins while an aborted call is in flight. So a late write cannot overtake a newer one (V4, V7), and a hung disk holds no more
  * memory than was in flight at one abort.
  *
- *   who owns memory   close frees it and closes the real replica; a local replica that its disk holds up is closed later
+ *   who owns memory   close frees it and closes the real replica; one that its disk, or an attempt to connect, holds up is closed later
  *   errors            after an abort OXE_CLOSED, until an open succeeds. OXE_TIMEOUT of open: an aborted call is still in flight
  */
 #ifndef OXBOW_DATA_MIRROR_MIRROR_CALLS_H
