@@ -70,6 +70,7 @@ test('start_sim', executable('start_sim_test', 'simulated/start_sim_test.c', dep
 test('nodes_story', executable('nodes_story_test', 'simulated/nodes_story_test.c', dependencies: [nodes_double_dep, api_dep]), suite: ['unit', 'heavy'], env: killed_processes)
 test('failover_sim', executable('failover_sim_test', 'simulated/failover_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('quorum_sim', executable('quorum_sim_test', 'simulated/quorum_sim_test.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
+test('stop_sim', executable('stop_sim_test', 'simulated/stop_sim_test.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('blame_sim', executable('blame_sim_test', 'simulated/blame_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('wishes_sim', executable('wishes_sim_test', 'simulated/wishes_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy', 'sweep'], timeout: 120, env: killed_processes)
 test('manager_sim', executable('manager_sim_test', 'simulated/manager_sim_test.c', dependencies: nodes_double_dep),

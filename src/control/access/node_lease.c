@@ -439,23 +439,10 @@ int node_lease_release(struct node *n, const struct uuid *volume_id, enum lease_
 
 /* ---- restarting on purpose ---------------------------------------------------------------------------------------------- */
 
-static bool holds_any(const struct node *n)
-{
-	const struct fact_lease *f;
-	list_for_each (f, &n->meta->facts.leases, link)
-		for (uint32_t i = 0; i < f->lease.count; i++)
-			if (uuid_equal(&f->lease.holders[i].node_id, &n->id))
-				return true;
-	return false;
-}
-
 void node_announce_restart(struct node *n, uint64_t deadline_ns)
 {
 	const struct fact_node *self;
 	if (!n->options.meta_is_shared || !node_meta_answers(n))
-		return;
-	const struct fact_load *load = facts_load(&n->meta->facts, &n->id);
-	if (!holds_any(n) && !(load && load->remote_replicas))
 		return;
 	n->access->leases.is_restarting = true;
 	node_register_kick(n);

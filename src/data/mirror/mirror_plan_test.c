@@ -106,6 +106,48 @@ TEST(a_silent_member_is_waited_for_until_its_grace_ends)
 	wants(MIRROR_PUT_OUT, 2);
 }
 
+TEST(a_replica_whose_node_is_about_to_stop_leaves_at_once_and_does_not_join)
+{
+	all_is_well();
+	facts.copies[1].is_announced = true;
+	wants(MIRROR_PUT_OUT, 2);
+	copy_silent(1, NOW_NS);
+	wants(MIRROR_PUT_OUT, 2);
+	facts.copies[1].session = MIRROR_NEVER;
+	wants(MIRROR_WAIT, 0);
+
+	view.replicas[1].role = VIEW_ABSENT;
+	facts.copies[1] =
+		(struct mirror_copy_facts){.session = MIRROR_OPEN, .may_join = true, .is_announced = true};
+	wants(MIRROR_WAIT, 0);
+	copy_is_absent(2);
+	wants(MIRROR_JOIN, 2);
+}
+
+TEST(such_a_replica_stays_while_a_majority_or_the_minimum_needs_it)
+{
+	all_is_well();
+	facts.was_used = facts.copies[1].is_announced = true;
+	facts.min_in_sync = 3;
+	wants(MIRROR_WAIT, 0);
+	facts.min_in_sync = 0;
+	facts.copies[2].may_lack = true;
+	wants(MIRROR_WAIT, 0);
+	facts.copies[2] = facts.copies[1];
+	wants(MIRROR_WAIT, 0);
+}
+
+TEST(one_of_two_replicas_leaves_only_once_the_volume_is_used)
+{
+	all_is_well();
+	view.replica_count = 2;
+	facts.copies[1].is_announced = true;
+	wants(MIRROR_WAIT, 0);
+	CHECK(mirror_plan(&facts).ends_on_request);
+	facts.was_used = true;
+	wants(MIRROR_PUT_OUT, 2);
+}
+
 /* One replica is out already, and the node of the second was shut down. */
 static void second_node_is_shut_down(void)
 {

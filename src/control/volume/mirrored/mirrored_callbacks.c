@@ -11,7 +11,7 @@
 
 #include <stdatomic.h>
 
-#define LOW_PARTS 8 /* a pool is low when less than this part of it is free */
+#define LOW_PARTS   8 /* a pool is low when less than this part of it is free */
 #define CATCH_UP_NS (100 * NS_PER_MS)
 
 /* ---- published ---- */

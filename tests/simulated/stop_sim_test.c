@@ -1,0 +1,275 @@
+/* stop_sim_test.c: announced stops (V12) on whole nodes. v has its replicas on a, b and c, or on a and b; d only watches. */
+#include "doubles/scenario.h"
+
+#include <stdio.h>
+
+#define BLOCKS	  256u
+#define PAUSE_NS  (250 * NS_PER_MS)
+#define OUTAGE_NS (60 * NS_PER_S)
+
+static struct machine *const a = &w.machines[0], *const b = &w.machines[1], *const c = &w.machines[2],
+			     *const d = &w.machines[3];
+static struct content content;
+
+static const struct fact_volume *record(void)
+{
+	return facts_volume_named(node_facts(d->node), "v");
+}
+
+static struct machine *primary(void)
+{
+	return &w.machines[facts_node(node_facts(d->node), &record()->home_id)->name[0] - 'a'];
+}
+
+/* On that machine, or with NULL on all. */
+static uint32_t in_sync(const struct machine *m)
+{
+	const struct facts *facts = node_facts(d->node);
+	const struct fact_view *view = facts_view(facts, &record()->id);
+	uint32_t count = 0;
+	for (uint32_t i = 0; i < view->count; i++)
+		count += view->roles[i] == VIEW_MEMBER &&
+			 (!m || strcmp(facts_pool(facts, &view->pools[i])->name, m->name) == 0);
+	return count;
+}
+
+static void begin(const char *pools, uint32_t min_in_sync)
+{
+	content = (struct content){0};
+	AWAIT(call(a, "POST", "/v1/volumes",
+		   "{\"name\":\"v\",\"id\":\"" ID(1) "\",\"size_bytes\":%u,\"copies\":\"%s\"}",
+		   BLOCKS * POOL_BLOCK_BYTES, pools) /
+		      100 ==
+	      2);
+	if (min_in_sync > 1)
+		must("PATCH", VOLUME "/wish?all=true", "{\"min_in_sync\":%u}", min_in_sync);
+	content_set(&content, 0, BLOCKS, 1);
+	content_write("v", &content);
+	fiber_sleep(2 * NS_PER_S);
+}
+
+static void duty_set(const struct machine *m, const char *duty)
+{
+	char path[40];
+	snprintf(path, sizeof(path), "/v1/nodes/%s", m->name);
+	EXPECT(call(d, "PATCH", path, "{\"duty\":\"%s\"}", duty) == 200);
+}
+
+static void shut_down(struct machine *m)
+{
+	machine_shut_down(m);
+	AWAIT(!m->rt);
+	EXPECT(m->was_shut_down);
+}
+
+/* ---- a writer that follows the primary ---- */
+
+static struct {
+	bool is_wanted, runs;
+	uint32_t count, fewest_in_sync;
+	uint64_t longest_ns;
+} writer;
+
+static int block_write(struct engine *e, void *ctx)
+{
+	const uint32_t index = *(uint32_t *)ctx;
+	uint64_t *block = mem_alloc_aligned(RT_IO_ALIGN, POOL_BLOCK_BYTES);
+	for (size_t i = 0; i < POOL_BLOCK_BYTES / sizeof(*block); i++)
+		block[i] = content.blocks[index];
+	int err = engine_write(e, block, (uint64_t)index * POOL_BLOCK_BYTES, POOL_BLOCK_BYTES, VOL_FUA);
+	free(block);
+	return err;
+}
+
+static void write_once(void)
+{
+	uint32_t index = writer.count % BLOCKS;
+	const uint64_t began_ns = sim_now_ns(w.sim);
+	content_set(&content, index, 1, 2 + writer.count++ / BLOCKS);
+	while (client_run(primary(), "v", block_write, &index) != 0)
+		fiber_sleep(NS_PER_MS);
+	writer.longest_ns = u64_max(writer.longest_ns, sim_now_ns(w.sim) - began_ns);
+	writer.fewest_in_sync = (uint32_t)u64_min(writer.fewest_in_sync, in_sync(NULL));
+}
+
+static void writer_main(void *arg)
+{
+	(void)arg;
+	for (; writer.is_wanted; fiber_sleep(20 * NS_PER_MS))
+		write_once();
+	writer.runs = false;
+}
+
+static void writer_start(void)
+{
+	writer = (typeof(writer)){.is_wanted = true, .runs = true, .fewest_in_sync = UINT32_MAX};
+	fiber_spawn_big(rt_current(), "writer", writer_main, NULL);
+}
+
+static void writer_end(void)
+{
+	writer.is_wanted = false;
+	AWAIT(!writer.runs);
+	EXPECT(export_holds("v", &content));
+}
+
+static void play(void (*plot)(void), uint32_t variants)
+{
+	scenario.options.machine_count = 4;
+	scenario_play(plot, variants);
+}
+
+/* ---- one node at a time ---- */
+
+static void round_of_reboots(void)
+{
+	const uint32_t replicas = scenario.variant % 3 == 2 ? 2 : 3;
+	const bool has_maintenance = scenario.variant / 3;
+	begin(replicas == 2 ? "a,b" : "a,b,c", scenario.variant % 3 == 1 ? 2 : 1);
+	writer_start();
+	for (struct machine *m = a; m < a + replicas; m++) {
+		if (has_maintenance) {
+			duty_set(m, "maintenance");
+			AWAIT(primary() != m && !in_sync(m));
+			fiber_sleep(5 * NS_PER_S);
+			EXPECT(!in_sync(m));
+		}
+		shut_down(m);
+		EXPECT(primary() != m && (replicas == 2 || !in_sync(m)));
+		fiber_sleep(world_chance(8 * NS_PER_S));
+		machine_start(m);
+		AWAIT(in_sync(NULL) == replicas && m->is_ready);
+		fiber_sleep(2 * NS_PER_S);
+		EXPECT(in_sync(NULL) == replicas);
+		duty_set(m, "serves");
+	}
+	writer_end();
+	EXPECT(writer.longest_ns < PAUSE_NS && writer.fewest_in_sync == replicas - 1);
+}
+
+TEST(no_write_waits_a_quarter_of_a_simulated_second_while_every_node_is_rebooted)
+{
+	play(round_of_reboots, 6);
+}
+
+static void cancelled(void)
+{
+	begin("a,b,c", 1);
+	duty_set(c, "maintenance");
+	AWAIT(!in_sync(c));
+	if (scenario.variant) {
+		machine_kill(b, 0);
+		content_set(&content, 0, BLOCKS, 2);
+		content_write("v", &content);
+	} else {
+		duty_set(c, "serves");
+	}
+	AWAIT(in_sync(c));
+	EXPECT(export_holds("v", &content));
+}
+
+TEST(a_replica_rejoins_when_the_maintenance_is_cancelled_or_another_replica_fails)
+{
+	play(cancelled, 2);
+}
+
+static void needed(void)
+{
+	begin("a,b,c", scenario.variant ? 2 : 3);
+	if (scenario.variant)
+		machine_kill(b, 0);
+	writer_start();
+	AWAIT(in_sync(NULL) == (scenario.variant ? 2 : 3));
+	duty_set(c, "maintenance");
+	fiber_sleep(10 * NS_PER_S);
+	writer_end();
+	shut_down(c);
+	fiber_sleep(10 * NS_PER_S);
+	EXPECT(in_sync(c));
+}
+
+TEST(a_replica_that_the_minimum_needs_stays_in_sync)
+{
+	play(needed, 2);
+}
+
+static void last_one(void)
+{
+	begin("a,b", 1);
+	must("POST", VOLUME "/move", "{\"node\":\"c\"}");
+	machine_kill(b, 0);
+	writer_start();
+	AWAIT(!in_sync(b));
+	duty_set(a, "maintenance");
+	fiber_sleep(10 * NS_PER_S);
+	writer_end();
+	shut_down(a);
+	fiber_sleep(10 * NS_PER_S);
+	EXPECT(in_sync(a));
+}
+
+TEST(the_last_in_sync_replica_stays_in_sync)
+{
+	play(last_one, 1);
+}
+
+/* ---- without the metastore ---- */
+
+static void idle_pair(void)
+{
+	begin("a,b", 1);
+	duty_set(b, "maintenance");
+	fiber_sleep(5 * NS_PER_S);
+	EXPECT(in_sync(b));
+	meta_memory_outage(w.store, OUTAGE_NS);
+	writer_start();
+	fiber_sleep(OUTAGE_NS / 2);
+	EXPECT(writer.count > 100 && writer.longest_ns < PAUSE_NS);
+	writer_end();
+}
+
+TEST(writes_do_not_wait_for_the_metastore_to_remove_a_replica_that_works)
+{
+	play(idle_pair, 1);
+}
+
+static void outage(void)
+{
+	begin("a,b,c", 1);
+	machine_shut_down(a);
+	fiber_sleep(scenario.variant * 4 * NS_PER_MS);
+	meta_memory_outage(w.store, OUTAGE_NS);
+	fiber_sleep(5 * NS_PER_S);
+	EXPECT(!a->rt && a->was_shut_down);
+	EXPECT(export_holds("v", &content));
+}
+
+TEST(a_daemon_stops_in_time_whenever_the_metastore_fails)
+{
+	play(outage, 12);
+}
+
+/* ---- all nodes ---- */
+
+static void cluster_shutdown(void)
+{
+	static const uint64_t gaps_ns[] = {0, 5 * NS_PER_MS, 20 * NS_PER_MS, 100 * NS_PER_MS, 10 * NS_PER_S};
+	const uint32_t first = scenario.variant % 3, missing = scenario.variant / 3 % 3;
+	begin("a,b,c", 1);
+	for (uint32_t i = 0; i < 3; i++) {
+		machine_shut_down(a + (first + i) % 3);
+		fiber_sleep(gaps_ns[scenario.variant / 9]);
+	}
+	AWAIT(!a->rt && !b->rt && !c->rt);
+	fiber_sleep(10 * NS_PER_S);
+	EXPECT(in_sync(NULL) >= 2);
+	for (uint32_t i = 0; i < 3; i++)
+		if (i != missing)
+			machine_start(a + i);
+	EXPECT(export_holds("v", &content));
+}
+
+TEST(any_two_of_three_nodes_serve_after_a_shutdown_of_the_whole_cluster)
+{
+	play(cluster_shutdown, 45);
+}
