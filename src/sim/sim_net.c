@@ -13,6 +13,7 @@
 
 #define SEGMENT_MAX_BYTES 16384u
 #define GIVE_UP_TRIES	  50u
+#define KEEP_ALIVE_NS	  (60 * NS_PER_S) /* as in host_net.c */
 #define BACKLOG		  128u
 
 enum segment_kind { SEGMENT_DATA, SEGMENT_FIN, SEGMENT_RESET };
@@ -299,6 +300,14 @@ static uint64_t link_pass_ns(const struct sim_node *node, uint64_t *busy_until_n
 	return *busy_until_ns;
 }
 
+/* The other end has given up unheard, and answers a probe with a reset. */
+static void keep_alive_fail(void *arg)
+{
+	struct end *e = arg;
+	end_reset(e);
+	wire_unref(e->wire);
+}
+
 /* Deliver what is due. One pump a direction is armed while anything is on the way. */
 static void pump(void *arg)
 {
@@ -335,10 +344,13 @@ static void pump(void *arg)
 			break;
 		}
 		list_del(&s->link);
-		if (s->tries >= GIVE_UP_TRIES)
+		if (s->tries >= GIVE_UP_TRIES) {
 			end_reset(e);
-		else
+			wire->refs++;
+			sim_at(sim, sim->now_ns + KEEP_ALIVE_NS, keep_alive_fail, peer_of(e));
+		} else {
 			deliver(e, s);
+		}
 		free(s);
 	}
 	wire_unref(wire);
