@@ -15,7 +15,8 @@ BELOW = ("base", "rt")
 # The folders of a node, bottom up: each may use those before it.
 NODE = ("control/context", "control/record", "control/peer", "control/pool", "control/volume/common", "control/volume/local",
         "control/volume/mirrored", "control/volume", "control/access", "control/cluster", "control/node")
-UNDER_NODE = BELOW + ("control", "control/health", "control/meta", "data/store", "data/replica", "data/mirror", "data/export", "data/frontend", "data/nvme")
+UNDER_NODE = BELOW + ("control", "control/health", "control/meta", "data/store", "data/replica", "data/mirror", "data/export", "data/forward", "data/frontend",
+                      "data/nvme")
 UNDER_BACKUP = UNDER_NODE + NODE + ("backup", "backup/objects", "control/runner")
 
 # room -> the other rooms whose headers it may include. A file belongs to the longest room its path starts with.
@@ -31,6 +32,7 @@ ROOMS = {
     "data/mirror": BELOW + ("data/store", "data/replica"),
     "data/export": BELOW + ("data/store", "data/replica", "data/mirror"),
     "data/frontend": BELOW + ("data/export", "data/nvme", "data/tls"),
+    "data/forward": BELOW + ("data/export", "data/frontend", "data/nvme", "data/nvme/host", "data/replica"),  # clients of another node's volumes
     "control": BELOW,  # the files that lie there themselves: what all of control/ shares
     "control/meta": BELOW + ("control",),
     "control/events": BELOW,

@@ -52,18 +52,12 @@ static void health_print(const struct js *volume)
 	text_free(&cause);
 }
 
-static void devices_print(const struct js *devices, const struct js *volume)
+static void devices_print(const struct js *devices)
 {
 	for (size_t i = 0; i < js_length(devices); i++) {
 		const struct js *d = js_at(devices, i);
-		const char *node = js_path_text(d, "node");
-		if (strcmp(node, js_path_text(volume, "node")) == 0)
-			printf("The ublk device %s on %s waits: %s.\n", js_path_text(d, "device"), node,
-			       js_path_text(d, "message"));
-		else
-			printf("The ublk device %s on %s waits: it needs the primary on its own node.\n"
-			       "To resume its I/O: oxbow volume move %s --to %s\n",
-			       js_path_text(d, "device"), node, js_path_text(volume, "name"), node);
+		printf("The ublk device %s on %s waits: %s.\n", js_path_text(d, "device"),
+		       js_path_text(d, "node"), js_path_text(d, "message"));
 	}
 }
 
@@ -130,7 +124,7 @@ int volume_why(struct cli *cli)
 	}
 	health_print(js_get(a.body, "volume"));
 	damage_print(js_get(a.body, "volume"));
-	devices_print(js_get(a.body, "waiting_devices"), js_get(a.body, "volume"));
+	devices_print(js_get(a.body, "waiting_devices"));
 	delays_print(js_get(a.body, "delays"));
 	lease_print(js_path(a.body, "volume.lease"), "Lease: ");
 	struct event_names names = {.cli = cli};

@@ -166,12 +166,9 @@ void nbd_start(const struct daemon_options *options, struct node *node, struct e
 /* For struct node_platform. */
 void nbd_pool_evict(void *ctx, const char *pool_name);
 
-void nbd_volume_evict(const struct uuid *volume_id);
-
 /* In a fiber: brings the block devices back that were attached, and holds back readiness until each serves. */
 void ublk_start(const struct daemon_options *options, struct node *node, struct engines *engines);
 void ublk_pool_evict(const char *pool_name);
-void ublk_volume_evict(const struct uuid *volume_id);
 /* For struct ublk_options: the file "ublk" in the data directory. */
 int files_ublk_load(void *ctx, char **text);
 int files_ublk_save(void *ctx, const char *text);

@@ -192,9 +192,7 @@ static void pool_evict(void *ctx, const char *pool_name)
 static void volume_evict(void *ctx, const struct uuid *volume_id)
 {
 	(void)ctx;
-	nbd_volume_evict(volume_id);
 	nvmf_volume_evict(volume_id);
-	ublk_volume_evict(volume_id);
 }
 
 static void rooms_make(struct daemon *d)

@@ -102,12 +102,25 @@ static int ublk_look(struct attach *a, const struct attach_record *r, struct att
 	return err;
 }
 
+/* Only a volume's primary finds a snapshot by its id. So the name is used, for as long as it means the same snapshot. */
+static bool is_named_snapshot(const struct work *w, const struct attach_record *r, const char *id)
+{
+	struct answer answer;
+	if (!strchr(r->volume, '@'))
+		return false;
+	ask(w, "GET", "/v1/snapshots/", r->volume, "", NULL, &answer);
+	bool is = answer.status == 200 && strcmp(js_path_text(answer.body, "id"), id) == 0;
+	answer_free(&answer);
+	return is;
+}
+
 static int ublk_make(struct attach *a, struct attach_record *r)
 {
 	char id[UUID_TEXT_LEN + 1];
 	struct answer answer;
 	struct js *body = js_object();
-	js_set_text(body, "volume", uuid_format(&r->id, id));
+	uuid_format(&r->id, id);
+	js_set_text(body, "volume", is_named_snapshot(work_of(a), r, id) ? r->volume : id);
 	if (*r->lease_token)
 		js_set_text(body, "token", r->lease_token);
 	client_call(work_of(a)->cli->client, "POST", "/v1/ublk", body, CLIENT_RESEND, &answer);
@@ -466,47 +479,6 @@ static int why_not(struct attach *a, const char *hint, const char *why)
 	return OXE_UNSUPPORTED;
 }
 
-static void this_node_name(const struct work *w, char *out, size_t size_bytes)
-{
-	struct answer a;
-	ask(w, "GET", "/v1/nodes", "", "", NULL, &a);
-	const struct js *nodes = js_get(a.body, "nodes");
-	snprintf(out, size_bytes, "NODE");
-	for (size_t i = 0; i < js_length(nodes); i++) {
-		if (js_true(js_get(js_at(nodes, i), "is_this")))
-			snprintf(out, size_bytes, "%s", js_path_text(js_at(nodes, i), "name"));
-	}
-	answer_free(&a);
-}
-
-/* Only its home serves it by NBD, and on its own host. */
-static int nbd_why_not(struct attach *a, const struct found *f)
-{
-	char why[300], hint[300], here[128];
-	const char *name = js_path_text(f->volume.body, "name");
-	if (js_is_null(js_get(f->volume.body, "mirror")) ||
-	    js_true(js_path(f->volume.body, "mirror.is_here")))
-		return why_not(a, "", "the daemon does not serve NBD on a Unix socket without TLS");
-	this_node_name(work_of(a), here, sizeof(here));
-	if (js_length(js_path(f->volume.body,
-			      "lease.holders"))) { /* a move would break its holder's NBD or ublk device */
-		const char *node = js_path_text(f->volume.body, "lease.holders.0.node");
-		snprintf(why, sizeof(why), "the primary of %s is node %s, and its lease is held by %s", name,
-			 js_path_text(f->volume.body, "mirror.home"),
-			 *node ? node : js_path_text(f->volume.body, "lease.holders.0.host"));
-		snprintf(hint, sizeof(hint),
-			 "detach it there first, unless that host is gone; then run 'oxbow volume move %s "
-			 "--to %s'",
-			 name, here);
-		return why_not(a, hint, why);
-	}
-	snprintf(why, sizeof(why), "the primary of %s is node %s", name,
-		 js_path_text(f->volume.body, "mirror.home"));
-	snprintf(hint, sizeof(hint), "run 'oxbow volume move %s --to %s', or use a kernel with NVMe/TCP",
-		 name, here);
-	return why_not(a, hint, why);
-}
-
 /* HOST:PORT,HOST:PORT: of a mirrored volume several nodes may be named. */
 static void given_where(const char *given, char at[ATTACH_PATHS_SIZE])
 {
@@ -536,7 +508,9 @@ static int way_prepare(struct attach *a, const struct found *f, enum attach_by b
 			       : why_not(a, "modprobe ublk_drv",
 					 "this kernel has no ublk (" UBLK_CONTROL ")");
 	if (by == ATTACH_BY_NBD)
-		return nbd_where(f, r->at) ? attach_nbd_probe(a) : nbd_why_not(a, f);
+		return nbd_where(f, r->at)
+			       ? attach_nbd_probe(a)
+			       : why_not(a, "", "the daemon does not serve NBD on a Unix socket without TLS");
 	if (given)
 		given_where(given, r->at);
 	else if (!nvme_where(f, r->at))

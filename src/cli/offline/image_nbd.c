@@ -7,6 +7,7 @@
 #include "cli/offline/image_nbd.h"
 
 #include "data/export/engine.h"
+#include "data/export/engine_route.h"
 #include "data/frontend/nbd/nbd.h"
 
 #include <stdio.h>
@@ -80,7 +81,8 @@ int engine_extents(struct engine *e, const char *since_snapshot, uint64_t offset
 	return failure_report(e, err, &why);
 }
 
-void engines_walk(struct engines *set, bool (*fn)(void *ctx, const struct engine_export *e), void *ctx)
+void engines_walk_cluster(struct engines *set, bool (*fn)(void *ctx, const struct engine_export *e),
+			  void *ctx)
 {
 	const struct vol_info *info = &set->only.info;
 	fn(ctx, &(struct engine_export){.name = EXPORT_NAME,
@@ -95,7 +97,8 @@ void engines_walk(struct engines *set, bool (*fn)(void *ctx, const struct engine
 
 #pragma GCC diagnostic ignored "-Wunused-parameter"
 
-int engine_open(struct engines *set, const char *export_name, struct engine **out)
+int engine_connect(struct engines *set, const struct engine_ref *ref, const struct engine_client *client,
+		   struct engine **out)
 {
 	*out = &set->only;
 	return 0;
@@ -152,17 +155,17 @@ int engine_wait(struct engine *e, uint64_t deadline_ns)
 	return 0;
 }
 
-int engine_admit(struct engine *e, const struct engine_client *client)
+int engine_refusal(const struct engine *e)
 {
 	return 0;
 }
 
-bool engine_is_of_pool(const struct engine *e, const char *pool_name)
+const char *engine_trouble(const struct engine *e)
 {
-	return false;
+	return NULL;
 }
 
-bool engine_is_of_volume(const struct engine *e, const struct uuid *volume_id)
+bool engine_is_of_pool(const struct engine *e, const char *pool_name)
 {
 	return false;
 }
@@ -174,10 +177,6 @@ int pool_name_check(const char *name)
 }
 
 void engine_snapshot_walk(const struct engine *e, bool (*fn)(void *ctx, const char *snapshot), void *ctx)
-{
-}
-
-void engines_lease_refresh(struct engines *set, const struct uuid *volume_id, const struct uuid *token)
 {
 }
 

@@ -9,6 +9,7 @@ void access_init(struct node *n)
 	waitq_init(&n->access->attached.changed);
 	attachments_init(n);
 	leases_init(n);
+	forward_init(n);
 }
 
 void access_free(struct node *n)
@@ -16,5 +17,6 @@ void access_free(struct node *n)
 	free(n->access->attached.before.ids);
 	attachments_free(n);
 	leases_free(n);
+	forward_free(n);
 	free(n->access);
 }

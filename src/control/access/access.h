@@ -161,8 +161,9 @@ struct node_access {
 	struct node_attached attached;
 	struct node_attachments attachments;
 	struct node_leases leases;
-	struct ublk_server *ublk;     /* NULL: none */
-	struct nvmf_server *nvmf;     /* NULL: none */
+	struct ublk_server *ublk; /* NULL: none */
+	struct nvmf_server *nvmf; /* NULL: none */
+	struct forward_server *forward;
 	const struct nbd_server *nbd; /* NULL: none */
 	uint64_t number_opens;	      /* how often the metastore had been opened when it was claimed */
 	uint32_t number;     /* of this node among those that share the metastore; 0: not known yet */
@@ -177,6 +178,13 @@ void attachments_init(struct node *n);
 void attachments_free(struct node *n);
 void leases_init(struct node *n);
 void leases_free(struct node *n);
+
+/* ---- node_forward.c -------------------------------------------------------------------------------------------------- */
+
+void forward_init(struct node *n);
+void forward_free(struct node *n);
+/* For the NVMe/TCP target: serves the NBD and ublk clients of other nodes. */
+struct nvmf_foreign node_forward_service(struct node *n);
 
 /* ---- node_attached.c ------------------------------------------------------------------------------------------------- */
 

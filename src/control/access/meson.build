@@ -1,4 +1,4 @@
-access_deps = [volume_dep, nbd_dep, nvmf_dep, ublk_dep]
+access_deps = [volume_dep, nbd_dep, nvmf_dep, ublk_dep, forward_dep]
 access_sources = files(
   'access.c',
   'node_access.c',
@@ -6,6 +6,7 @@ access_sources = files(
   'node_attachments.c',
   'node_clients.c',
   'node_delete.c',
+  'node_forward.c',
   'node_lease.c',
   'node_lease_table.c',
   'node_nvme.c',

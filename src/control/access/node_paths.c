@@ -13,6 +13,7 @@
 #include "base/prng.h"
 #include "control/context/node_impl.h"
 #include "control/record/node_bounds.h"
+#include "data/export/engine_route.h"
 #include "data/frontend/where.h"
 
 #include <stdio.h>
@@ -348,6 +349,7 @@ static void hash_address(void *ctx, const char *address)
 void paths_tell(struct node *n)
 {
 	uint64_t hash = 1;
+	engines_routes_review(n->options.engines);
 	path_addresses_walk(n, hash_address, &hash);
 	if (!n->access->paths_changed && hash == n->access->paths_hash)
 		return;

@@ -2,8 +2,11 @@
 #include "control/access/access.h"
 
 #include "control/context/node_impl.h"
+#include "data/export/engine_route.h"
 
 #include <stdio.h>
+
+#define SNAPSHOT_FIND_NS (5 * NS_PER_S)
 
 static void ublk_grown(struct node *n, const struct uuid *id)
 {
@@ -90,15 +93,51 @@ static int attached_find(struct node *n, const char *ref, struct ublk_info *out,
 	return s.count ? 0 : OXE_NOENT;
 }
 
+/* As export_id_find, wherever the primary is. Only that knows the volume's snapshots. *volume_id stays nil if it is this node. */
+static int export_find(struct node *n, const char *ref, struct uuid *volume_id, struct uuid *id,
+		       struct node_why *why)
+{
+	char volume[CLAIM_SIZE], name[ENGINE_EXPORT_NAME_MAX + 1];
+	const size_t volume_len = strcspn(ref, "@");
+	struct engine *e;
+	snprintf(volume, sizeof(volume), "%.*s", (int)volume_len, ref);
+	const struct fact_volume *f = mirrored_by_ref(n, volume);
+	*volume_id = (struct uuid){0};
+	if (!f || f->state != FACT_LIVE || uuid_equal(&f->home_id, &n->id))
+		return export_id_find(n, ref, id, why);
+	*volume_id = *id = f->id;
+	if (!ref[volume_len])
+		return 0;
+
+	snprintf(name, sizeof(name), "%s%s", f->name, ref + volume_len);
+	int err = engine_connect(n->options.engines, &(struct engine_ref){.name = name},
+				 &(struct engine_client){.is_read_only = true}, &e);
+	if (err)
+		return why_failed(why, err, "cannot find snapshot \"%s\"", ref);
+	err = engine_wait(e, rt_now_ns(n->options.rt) + SNAPSHOT_FIND_NS);
+	if (!err) {
+		*id = engine_info(e)->id;
+	} else if (err == OXE_NOENT) {
+		why_set(why, err, "snapshot \"%s\" not found", ref);
+		why_hint(why, "see 'oxbow snapshot list %.128s'", volume);
+	} else {
+		why_set(why, err, "cannot find snapshot \"%s\": %s", ref,
+			engine_trouble(e) ? engine_trouble(e) : err_text(err));
+		why_hint(why, "see 'oxbow volume why %.128s'", volume);
+	}
+	engine_close(e);
+	return err;
+}
+
 int node_ublk_get(struct node *n, const char *ref, struct ublk_info *out, struct node_why *why)
 {
-	struct uuid id;
+	struct uuid volume_id, id;
 	if (!n->access->ublk)
 		return not_serving(why);
 	int err = attached_find(n, ref, out, why);
 	if (err != OXE_NOENT)
 		return err;
-	if (export_id_find(n, ref, &id, why) == 0) {
+	if (export_find(n, ref, &volume_id, &id, why) == 0) {
 		why_set(why, OXE_NOENT, "\"%s\" is not attached", ref);
 		why_hint(why, "list the attached devices with 'oxbow ublk list'");
 	}
@@ -121,16 +160,16 @@ const char *node_ublk_state_name(const struct ublk_info *a)
 int node_ublk_attach(struct node *n, const char *ref, const struct uuid *token, bool *created,
 		     struct ublk_info *out, struct node_why *why)
 {
-	struct uuid id;
+	struct uuid volume_id, id;
 	if (!n->access->ublk)
 		return not_serving(why);
-	int err = export_id_find(n, ref, &id, why);
+	int err = export_find(n, ref, &volume_id, &id, why);
 	if (err)
 		return err;
 	err = volume_attach_check(n, &id, ref, why);
 	if (err)
 		return err;
-	err = ublk_server_attach_leased(n->access->ublk, &id, token, created, out);
+	err = ublk_server_attach_of(n->access->ublk, &volume_id, &id, token, created, out);
 	if (!err)
 		return 0;
 	why_failed(why, err, "cannot attach \"%s\"", ref);
@@ -154,12 +193,12 @@ int node_ublk_attach(struct node *n, const char *ref, const struct uuid *token, 
 int node_ublk_detach(struct node *n, const char *ref, bool force, struct node_why *why)
 {
 	struct ublk_info a;
-	struct uuid id;
+	struct uuid volume_id, id;
 	if (!n->access->ublk)
 		return not_serving(why);
 	int err = attached_find(n, ref, &a, why);
 	if (err == OXE_NOENT) /* a volume that is not attached is detached already */
-		return uuid_parse(ref, &id) == 0 ? 0 : export_id_find(n, ref, &id, why);
+		return uuid_parse(ref, &id) == 0 ? 0 : export_find(n, ref, &volume_id, &id, why);
 	if (err)
 		return err;
 	err = ublk_server_detach(n->access->ublk, &a.id, force);

@@ -136,13 +136,15 @@ static void push_uri(struct js *uris, const struct node_address *a, const char *
 	js_push_text(uris, uri);
 }
 
+/* Every node serves a replicated volume over NBD. `nqn` is NULL if this one is not its primary. */
 static struct js *show_uris(struct node *n, const char *export_name, const char *nqn)
 {
 	const struct node_address *addresses;
 	struct js *uris = js_array();
 	size_t count = node_addresses(n, &addresses);
 	for (size_t i = 0; i < count; i++)
-		push_uri(uris, &addresses[i], export_name, nqn);
+		if (nqn || addresses[i].protocol == NODE_NBD)
+			push_uri(uris, &addresses[i], export_name, nqn);
 	return uris;
 }
 
@@ -335,7 +337,7 @@ struct js *show_volume_bare(struct api *api, const struct node_volume *v)
 	js_set(o, "lease", show_lease(n, &v->info.id));
 	js_set_text(o, "nqn", nqn);
 	bool is_elsewhere = v->is_mirrored && !v->mirror.is_here;
-	js_set(o, "uris", is_elsewhere ? js_array() : show_uris(n, export_name, nqn));
+	js_set(o, "uris", show_uris(n, export_name, is_elsewhere ? NULL : nqn));
 	js_set(o, "mirror", v->is_mirrored ? show_mirror(api, &v->info.id, &v->mirror) : js_null());
 	return o;
 }

@@ -30,12 +30,15 @@ struct engines *engines_new(struct rt *rt)
 	for (unsigned i = 0; i < RT_REACTORS_MAX; i++)
 		list_init(&set->holds[i]);
 	list_init(&set->reservations);
+	list_init(&set->routes);
+	list_init(&set->pins);
+	waitq_init(&set->mirror_added);
 	return set;
 }
 
 void engines_free(struct engines *set)
 {
-	assert(list_empty(&set->open));
+	assert(list_empty(&set->open) && list_empty(&set->routes));
 	engine_records_free(set);
 	engine_limits_free(set);
 	struct engine_pool *p;
@@ -204,6 +207,18 @@ static int resolve_locking(struct engines *set, struct target_ref ref, struct en
 	return ref_resolve(set, ref, out);
 }
 
+int engine_resolve_settled(struct engines *set, const char *export_name, const struct uuid *id,
+			   struct engine_target *out)
+{
+	const struct target_ref ref = {.export_name = export_name, .id = id};
+	if (!set->is_adopting)
+		return ref_resolve(set, ref, out);
+	fmutex_lock(&set->opening);
+	int err = ref_resolve(set, ref, out);
+	fmutex_unlock(&set->opening);
+	return err;
+}
+
 static int open_ref(struct engines *set, struct target_ref ref, bool is_job, struct engine **out)
 {
 	struct engine_target target;
@@ -241,6 +256,10 @@ void engine_close(struct engine *e)
 {
 	struct engines *set = e->set;
 	assert(rt_may_change(set->rt));
+	if (e->route) {
+		engine_route_close(e);
+		return;
+	}
 	engine_gate_close(e);
 	bool is_locked = set->is_adopting || !e->target.mirror;
 	if (is_locked)
@@ -289,6 +308,8 @@ uint32_t engines_open_count(const struct engines *set, const struct uuid *id)
 
 int engine_wait(struct engine *e, uint64_t deadline_ns)
 {
+	if (e->route)
+		return engine_route_wait(e, deadline_ns);
 	int err = e->ops->wait(e, deadline_ns);
 	if (!err)
 		engine_instant_attach(e);
@@ -300,19 +321,28 @@ struct rt *engine_reactor(const struct engine *e)
 	return e->rt;
 }
 
+static const struct vol_info *info_now(struct engine *e)
+{
+	if (!e->route)
+		return e->ops->info(e);
+	const struct engine *local = engine_route_local(e);
+	return local && local->rt == e->rt ? local->ops->info((struct engine *)local) : &e->info;
+}
+
 const struct vol_info *engine_info(const struct engine *e)
 {
 	struct engine *handle = (struct engine *)e;
 	if (likely(rt_current() == e->rt))
-		return e->ops->info(handle);
+		return info_now(handle);
 	RT_CLAIM(e->rt);
-	handle->control_info = *e->ops->info(handle);
+	handle->control_info = *info_now(handle);
 	return &e->control_info;
 }
 
 const char *engine_name(const struct engine *e)
 {
-	return e->target.name;
+	const struct engine *local = e->route ? engine_route_local(e) : NULL;
+	return (local ? local : e)->target.name;
 }
 
 const struct uuid *engine_volume_id(const struct engine *e)
@@ -322,7 +352,9 @@ const struct uuid *engine_volume_id(const struct engine *e)
 
 bool engine_is_of_pool(const struct engine *e, const char *pool_name)
 {
-	return e->target.pool && strcmp(pool_ident(e->target.pool)->name, pool_name) == 0;
+	if (e->route)
+		e = engine_route_local(e);
+	return e && e->target.pool && strcmp(pool_ident(e->target.pool)->name, pool_name) == 0;
 }
 
 bool engine_is_of_volume(const struct engine *e, const struct uuid *volume_id)
@@ -410,6 +442,11 @@ int engine_read(struct engine *e, void *data, uint64_t offset_bytes, uint64_t le
 {
 	struct engine_call call;
 	assert(range_is_possible(offset_bytes, len_bytes) && (data || !len_bytes));
+	if (e->route)
+		return engine_route_request(e, &(struct engine_request){.kind = ENGINE_REQUEST_READ,
+									.data = data,
+									.offset_bytes = offset_bytes,
+									.len_bytes = len_bytes});
 	op_begin(e, &call, &e->reads, len_bytes, len_bytes);
 	int err = gate_pass(e, false);
 	if (!err)
@@ -422,6 +459,12 @@ int engine_write(struct engine *e, const void *data, uint64_t offset_bytes, uint
 {
 	assert(range_is_possible(offset_bytes, len_bytes) && (data || !len_bytes));
 	assert(!(vol_flags & ~(unsigned)VOL_FUA));
+	if (e->route)
+		return engine_route_request(e, &(struct engine_request){.kind = ENGINE_REQUEST_WRITE,
+									.vol_flags = vol_flags,
+									.data = (void *)data,
+									.offset_bytes = offset_bytes,
+									.len_bytes = len_bytes});
 	if (e->read_only)
 		return OXE_ROFS;
 	struct engine_call call;
@@ -436,6 +479,11 @@ int engine_zero(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes, uns
 {
 	assert(range_is_possible(offset_bytes, len_bytes));
 	assert(!(vol_flags & ~(unsigned)(VOL_FUA | VOL_NO_HOLE)));
+	if (e->route)
+		return engine_route_request(e, &(struct engine_request){.kind = ENGINE_REQUEST_ZERO,
+									.vol_flags = vol_flags,
+									.offset_bytes = offset_bytes,
+									.len_bytes = len_bytes});
 	if (e->read_only)
 		return OXE_ROFS;
 	struct engine_call call;
@@ -449,6 +497,10 @@ int engine_zero(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes, uns
 int engine_trim(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	assert(range_is_possible(offset_bytes, len_bytes));
+	if (e->route)
+		return engine_route_request(e, &(struct engine_request){.kind = ENGINE_REQUEST_TRIM,
+									.offset_bytes = offset_bytes,
+									.len_bytes = len_bytes});
 	if (e->read_only)
 		return OXE_ROFS;
 	struct engine_call call;
@@ -462,6 +514,8 @@ int engine_trim(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes)
 int engine_flush(struct engine *e)
 {
 	struct engine_call call;
+	if (e->route)
+		return engine_route_request(e, &(struct engine_request){.kind = ENGINE_REQUEST_FLUSH});
 	op_begin(e, &call, NULL, 0, 0);
 	int err = gate_pass(e, false);
 	if (!err)
@@ -474,12 +528,27 @@ int engine_extents(struct engine *e, const char *since_snapshot, uint64_t offset
 {
 	RT_VISIT(e->rt);
 	assert(range_is_possible(offset_bytes, len_bytes) && max_extents > 0);
+	if (e->route)
+		return engine_route_request(e, &(struct engine_request){.kind = ENGINE_REQUEST_EXTENTS,
+									.offset_bytes = offset_bytes,
+									.len_bytes = len_bytes,
+									.since_snapshot = since_snapshot,
+									.extents = extents,
+									.max_extents = max_extents,
+									.extent_count = extent_count});
 	return e->ops->extents(e, since_snapshot, offset_bytes, len_bytes, extents, max_extents,
 			       extent_count);
 }
 
 void engine_snapshot_walk(const struct engine *e, bool (*fn)(void *ctx, const char *snapshot), void *ctx)
 {
+	if (e->route) { /* a route that has ended has none */
+		(void)!engine_route_request((struct engine *)e,
+					    &(struct engine_request){.kind = ENGINE_REQUEST_SNAPSHOTS,
+								     .data = ctx,
+								     .each_snapshot = fn});
+		return;
+	}
 	RT_CLAIM(e->rt);
 	e->ops->snapshot_walk(e, fn, ctx);
 }

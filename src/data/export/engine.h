@@ -62,8 +62,10 @@ OX_CHECKED int engines_adopt(struct engines *set, const struct engine_mirror_opt
 /* Who has it open goes on. OXE_NOENT, OXE_INVAL, OXE_EXISTS. Does not suspend. */
 OX_CHECKED int engines_rename_mirror(struct engines *set, const struct uuid *volume_id, const char *name);
 /* OXE_BUSY while an engine of it, or of a snapshot, is open. To take it away from clients: mirror_stop, whereupon nobody opens it any
- * more; then let the frontends evict the volume and try this, until it is 0; then mirror_close. 0 if it is not here. Does not suspend. */
+ * more; then engines_evict, let the NVMe target evict the volume, and try this, until it is 0; then mirror_close. 0 if it is not here. Does not suspend. */
 OX_CHECKED int engines_remove_mirror(struct engines *set, const struct uuid *volume_id);
+/* Calls `lost` of each client of the volume and its snapshots. Does not suspend. */
+void engines_evict(const struct engines *set, const struct uuid *volume_id);
 
 /* ---- limits -------------------------------------------------------------------------------------------------------------- */
 
@@ -109,10 +111,14 @@ void engines_writers_walk(const struct engines *set, const struct uuid *volume_i
 
 struct engine_client {
 	struct uuid token;
-	struct uuid node_id;	    /* of the node that it runs on or comes through; nil: not known */
-	bool is_near;		    /* it runs on this machine */
-	bool accepts_read_only;	    /* instead of OXE_BUSY */
-	void (*revoked)(void *ctx); /* optional; must not suspend or close the handle */
+	struct uuid node_id;	/* of the node that it runs on or comes through; nil: not known */
+	bool is_near;		/* it runs on this machine */
+	bool accepts_read_only; /* instead of OXE_BUSY */
+	bool is_read_only;	/* it will not write, so the lease does not concern it */
+	/* All optional. None may suspend or close the handle. */
+	void (*revoked)(void *ctx);
+	void (*lost)(void *ctx);    /* the handle is of no more use (engine_is_lost), and is to be closed */
+	void (*changed)(void *ctx); /* of a route: its size, its name or engine_trouble */
 	void *ctx;
 };
 /* Says whose handle this is, once. After a refusal, here or by a later revocation, every request fails with the policy's error. Requests

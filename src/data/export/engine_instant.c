@@ -606,6 +606,8 @@ void engine_instant_detach(struct engine *e)
 void engine_abandon(struct engine *e)
 {
 	e->is_abandoned = true;
+	if (e->route)
+		engine_route_abandon(e);
 }
 
 bool engines_instant_status(const struct engines *set, const struct uuid *volume_id,

@@ -10,6 +10,7 @@
  *     engine_store.c   what is served of a pool
  *     engine_mirror.c  what is served of a mirror; which mirrors there are
  *     engine_adopt.c   from the one to the other
+ *     engine_route.c   handles that follow the primary; engine_wanted.c is their other end
  *     engine_names.c   export names: resolved, listed
  *     engine_stats.c   records of what passed, which outlive the engine
  *     engine_waits.c   for how long clients have been waiting
@@ -19,6 +20,7 @@
 
 #include "base/htab.h"
 #include "data/export/engine_limit.h"
+#include "data/export/engine_route.h"
 #include "data/export/volume_cipher.h"
 #include "rt/pacer.h"
 
@@ -66,6 +68,11 @@ struct engines {
 	struct list holds[RT_REACTORS_MAX]; /* by the reactor of their volumes */
 	_Atomic uint64_t holds_started;
 	struct keyring keyring;
+	struct engine_router router;
+	struct list routes, pins;
+	struct waitq mirror_added;
+	struct uuid first_generation;	   /* these two make engine_wanted's generation */
+	_Atomic uint64_t routes_abandoned; /* with writes unanswered */
 };
 
 /* What an export name stands for: of a pool, or of a mirror. */
@@ -113,6 +120,7 @@ struct engine {
 	struct list link;
 	struct engines *set;
 	struct rt *rt;
+	struct engine_route *route; /* not NULL: it is one, and is on no list of the set */
 	const struct engine_ops *ops;
 	struct engine_target target;
 	struct vol *vol;	      /* of a pool's; shared by those who have the same open */
@@ -156,6 +164,20 @@ static inline bool engine_target_equal(const struct engine_target *a, const stru
 /* ---- engine.c ---- */
 
 OX_CHECKED int engine_open_for_job(struct engines *set, const struct uuid *volume_id, struct engine **out);
+
+/* By export name or, with NULL, by id. Waits for an adoption to end, during which a volume has no name. */
+OX_CHECKED int engine_resolve_settled(struct engines *set, const char *export_name, const struct uuid *id,
+				      struct engine_target *out);
+
+/* ---- engine_route.c: what the calls of engine.h do with a route ---- */
+
+OX_CHECKED int engine_route_request(struct engine *e, const struct engine_request *q);
+OX_CHECKED int engine_route_wait(struct engine *e, uint64_t deadline_ns);
+void engine_route_refuse(struct engine *e, int refusal);
+void engine_route_abandon(struct engine *e);
+void engine_route_close(struct engine *e);
+/* The handle in this process that takes its requests; NULL: none does. */
+const struct engine *engine_route_local(const struct engine *e);
 
 /* ---- engine_encryption.c ---- */
 

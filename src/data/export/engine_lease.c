@@ -72,14 +72,14 @@ static bool has_refused_writes(const struct engines *set, const struct uuid *vol
 
 int engine_admit(struct engine *e, const struct engine_client *client)
 {
-	assert(!e->is_writer && e->gate != ENGINE_GATE_REFUSED);
+	assert(!e->route && !e->is_writer && e->gate != ENGINE_GATE_REFUSED);
 	e->client = *client;
 	if (engine_target_is_snapshot(&e->target))
 		return 0;
 	/* V13: predecessors are refused first, even if the change that admits this client was not announced yet. */
 	engines_lease_changed(e->set, &e->target.volume_id);
 	int err = engines_lease_check(e->set, &e->target.volume_id, &client->token);
-	if (err == OXE_BUSY && client->accepts_read_only) {
+	if (client->is_read_only || (err == OXE_BUSY && client->accepts_read_only)) {
 		RT_CLAIM(e->rt);
 		e->read_only = true;
 		e->gate = ENGINE_GATE_OPEN;
@@ -94,7 +94,10 @@ int engine_admit(struct engine *e, const struct engine_client *client)
 void engine_refuse(struct engine *e)
 {
 	assert(!e->is_writer);
-	gate_set(e, ENGINE_GATE_REFUSED, OXE_REVOKED);
+	if (e->route)
+		engine_route_refuse(e, OXE_REVOKED);
+	else
+		gate_set(e, ENGINE_GATE_REFUSED, OXE_REVOKED);
 }
 
 bool engine_is_read_only(const struct engine *e)

@@ -61,6 +61,7 @@ int engines_add_mirror(struct engines *set, const struct engine_mirror_options *
 	htab_insert(&set->mirrors_by_id, &m->by_id, uuid_hash(mirror_volume_id(m->mirror)));
 	snprintf(m->first_pool, sizeof(m->first_pool), "%s", o->first_pool ? o->first_pool : "");
 	list_add_tail(&set->mirrors, &m->link);
+	waitq_wake_all(&set->mirror_added);
 	return 0;
 }
 
@@ -93,6 +94,14 @@ static bool is_in_use(const struct engines *set, const struct engine_mirror *m)
 		if (e->target.mirror == m)
 			return true;
 	return false;
+}
+
+void engines_evict(const struct engines *set, const struct uuid *volume_id)
+{
+	const struct engine *e;
+	list_for_each (e, &set->open, link)
+		if (engine_is_of_volume(e, volume_id) && e->client.lost)
+			e->client.lost(e->client.ctx);
 }
 
 int engines_remove_mirror(struct engines *set, const struct uuid *volume_id)

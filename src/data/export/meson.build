@@ -1,6 +1,7 @@
 # What frontends open: names, limits, leases and statistics.
 engine_sources = files('engine.c', 'engine_adopt.c', 'engine_hold.c', 'engine_incomplete.c', 'engine_instant.c',
   'engine_instant_fetch.c', 'engine_lease.c', 'engine_limit.c', 'engine_mirror.c', 'engine_names.c',
+  'engine_route.c', 'engine_wanted.c',
   'engine_stats.c', 'engine_store.c', 'engine_waits.c', 'engine_encryption.c', 'keyring.c', 'secret_wrap.c', 'volume_cipher.c')
 crypto_dep = dependency('libcrypto', version: '>=3.0')
 engine_lib = static_library('engine', engine_sources,

@@ -67,6 +67,16 @@ int nvme_nqn_to_node(const char *name, struct uuid *node_id)
 	return name_take(NVME_NQN_NODE_PREFIX, name, node_id);
 }
 
+char *nvme_nqn_of_forward(const struct uuid *volume_id, char field[NVME_NQN_FIELD])
+{
+	return name_put(NVME_NQN_FORWARD_PREFIX, volume_id, field);
+}
+
+int nvme_nqn_to_forward(const char *name, struct uuid *volume_id)
+{
+	return name_take(NVME_NQN_FORWARD_PREFIX, name, volume_id);
+}
+
 char *nvme_nqn_of_copy(const struct uuid *pool_id, const struct uuid *volume_id, char field[NVME_NQN_FIELD])
 {
 	name_put(NVME_NQN_COPY_PREFIX, pool_id, field);

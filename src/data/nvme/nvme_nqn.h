@@ -14,6 +14,7 @@
 #define NVME_NQN_SNAPSHOT_PREFIX "nqn.2026-11.dev.oxbow:snapshot:"
 #define NVME_NQN_COPY_PREFIX	 "nqn.2026-11.dev.oxbow:copy:"
 #define NVME_NQN_NODE_PREFIX	 "nqn.2026-11.dev.oxbow:node:"
+#define NVME_NQN_FORWARD_PREFIX	 "nqn.2026-11.dev.oxbow:forward:"
 #define NVME_NQN_HOST_PREFIX	 "nqn.2014-08.org.nvmexpress:uuid:"
 
 /* A field from outside: true if it is terminated, not empty, at most NVME_NQN_MAX bytes, printable, and begins as an NQN. */
@@ -33,6 +34,9 @@ OX_CHECKED int nvme_nqn_to_copy(const char *name, struct uuid *pool_id, struct u
 /* The same of a node. */
 char *nvme_nqn_of_node(const struct uuid *node_id, char field[NVME_NQN_FIELD]);
 OX_CHECKED int nvme_nqn_to_node(const char *name, struct uuid *node_id);
+/* The same of a volume, for clients that another node forwards. */
+char *nvme_nqn_of_forward(const struct uuid *volume_id, char field[NVME_NQN_FIELD]);
+OX_CHECKED int nvme_nqn_to_forward(const char *name, struct uuid *volume_id);
 /* Nodes connect to each other for every question, also for each metrics scrape, so those connections are logged only for debugging. */
 enum log_level nvme_nqn_log_level(const char *name);
 

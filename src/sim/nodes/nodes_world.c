@@ -121,7 +121,6 @@ static void pool_evict(void *ctx, const char *pool_name)
 static void volume_evict(void *ctx, const struct uuid *volume_id)
 {
 	const struct machine *m = ctx;
-	nbd_server_evict_volume(m->nbd, volume_id);
 	nvmf_server_evict_volume(m->nvmf, volume_id);
 }
 
@@ -143,7 +142,8 @@ static void frontends_start(struct machine *m)
 	m->copies = replica_server_new(node_door_find, m->node);
 	replica_server_set_reactors(m->copies, node_pool_reactor_find);
 	m->peers = (struct peer_server){.ctx = m->api, .is_node = api_is_node, .answer = api_answer};
-	m->services = (struct service_pair){copy_service(m->copies), peer_service(&m->peers)};
+	m->node_services = (struct service_pair){peer_service(&m->peers), node_forward_service(m->node)};
+	m->services = (struct service_pair){copy_service(m->copies), service_pair(&m->node_services)};
 	struct nvmf_foreign foreign = service_pair(&m->services);
 	struct nvmf_paths paths = node_nvme_paths(m->node);
 	foreign.insecure = true;

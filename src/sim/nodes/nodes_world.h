@@ -57,7 +57,7 @@ struct machine {
 	struct nvmf_server *nvmf;
 	struct replica_server *copies;
 	struct peer_server peers;
-	struct service_pair services;
+	struct service_pair services, node_services;
 	struct meta *meta; /* the client without its guard, or NULL */
 	uint64_t revision_told;
 	bool is_ready;

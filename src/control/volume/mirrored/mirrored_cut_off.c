@@ -68,7 +68,6 @@ static const struct fact_node *successor_find(const struct mirrored *v, const st
 	return last_resort;
 }
 
-/* A ublk device does not follow the primary. */
 static bool has_block_device(const struct mirrored *v)
 {
 	return v->node->signals->has_block_device && v->node->signals->has_block_device(v->node, &v->id);
@@ -193,7 +192,7 @@ bool mirrored_cut_off_step(struct mirrored *v, const struct fact_volume *f, cons
 		if (!(s->suspects & ~r.reached))
 			successor = successor_on_network(v, f, s, &r);
 	}
-	if (!successor && s->cut_off_from && s->cut_off_ns >= given_fail_over_ns(n) && !has_block_device(v)) {
+	if (!successor && s->cut_off_from && s->cut_off_ns >= given_fail_over_ns(n)) {
 		kind = DEED_HOME_CUT_OFF;
 		successor = successor_find(v, f, s, s->cut_off_from, kind);
 	}

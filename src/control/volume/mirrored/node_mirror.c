@@ -29,6 +29,7 @@
 #include "control/record/document.h"
 #include "control/record/planned_stop.h"
 #include "control/record/quorum.h"
+#include "data/export/engine_route.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -209,12 +210,15 @@ bool mirrored_record_keep(struct mirrored *v, const struct fact_volume *f)
 	return true;
 }
 
-/* Beside its local replica's pool, where calls cost least, unless that reactor has many more engines than another. */
+/* Beside clients that have waited for it. Else beside its local replica's pool, where calls cost least, unless that reactor has many more engines than another. */
 static struct rt *engine_reactor_choose(const struct mirrored *v, const struct fact_volume *f)
 {
 	const struct node *n = v->node;
 	const uint32_t *engines = n->mirrors->engines_on;
 	const struct fact_view *view = facts_view(&n->meta->facts, &v->id);
+	struct rt *pinned = engines_pinned_reactor(n->options.engines, &v->id);
+	if (pinned && f->state != FACT_ADOPTING)
+		return pinned;
 	struct rt *emptiest = rt_least_loaded(n->options.rt, engines);
 	for (uint32_t i = 0; view && i < view->count; i++) {
 		const struct node_pool *p = pool_by_id(n, &view->pools[i]);
@@ -343,6 +347,7 @@ static void step_adopt(struct mirrored *v, const struct fact_volume *f)
 static void clients_evict(struct mirrored *v)
 {
 	const struct node_platform *platform = &v->node->options.platform;
+	engines_evict(v->node->options.engines, &v->id);
 	if (platform->volume_evict)
 		platform->volume_evict(platform->ctx, &v->id);
 }

@@ -1,5 +1,5 @@
 /*
- * nbd.h: the NBD server. Exports what the engine room serves, by name, on unix and TCP sockets.
+ * nbd.h: the NBD server. Exports this node's volumes and all replicated ones (engine_route.h), by name, on unix and TCP sockets.
  *
  *     listener  -> connection fiber: handshake, then receives requests
  *                    -> a fiber a request: the engine's answer
@@ -69,8 +69,6 @@ OX_CHECKED int nbd_server_listen(struct nbd_server *server, const char *address,
 /* End the connections to this pool's exports: the pool failed, and can only be opened again once nobody holds it. Clients
  * connect anew when it is back. Does not suspend. */
 void nbd_server_evict(struct nbd_server *server, const char *pool_name);
-/* The same of one volume and its snapshots: a mirror is over, and another may come in its place. */
-void nbd_server_evict_volume(struct nbd_server *server, const struct uuid *volume_id);
 /* Stops listening, ends every connection (requests under way are carried out, unanswered), and frees. A request inside a mirror that
  * waits ends when it serves again, or is stopped (mirror_stop): so mirrors are stopped first. */
 void nbd_server_close(struct nbd_server *server);

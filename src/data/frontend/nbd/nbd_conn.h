@@ -12,6 +12,7 @@
 #define OXBOW_DATA_FRONTEND_NBD_NBD_CONN_H
 
 #include "base/bet.h"
+#include "data/export/engine_route.h"
 #include "data/frontend/nbd/nbd.h"
 #include "data/frontend/nbd/nbd_command.h"
 #include "data/tls/link.h"
@@ -72,6 +73,8 @@ struct nbd_conn {
 	bool tls_required;
 	bool is_near; /* the client is on this node: what takes our memory away takes it, too (V11) */
 	const char *dropped_because; /* static text; NULL: the client left in order */
+
+	char refusal[ENGINE_WHY_SIZE + 40]; /* why the last export's primary cannot be used; "": it can */
 
 	/* What the handshake agreed upon. */
 	bool no_zeroes;

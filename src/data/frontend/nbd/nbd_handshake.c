@@ -132,34 +132,21 @@ static bool count_volume(void *ctx, const struct engine_export *e)
 	return only->count < 2;
 }
 
-static int open_named(struct nbd_conn *c, const char *name, struct engine **out)
+static int connect_named(struct nbd_conn *c, const char *name, const struct engine_client *client,
+			 struct engine **out)
 {
-	if (name[0])
-		return engine_open(c->server->engines, name, out);
 	struct only_volume only = {.count = 0};
-	engines_walk(c->server->engines, count_volume, &only);
-	return only.count == 1 ? engine_open(c->server->engines, only.name, out) : OXE_NOENT;
+	if (!name[0])
+		engines_walk_cluster(c->server->engines, count_volume, &only);
+	if (!name[0] && only.count != 1)
+		return OXE_NOENT;
+	return engine_connect(c->server->engines, &(struct engine_ref){.name = name[0] ? name : only.name},
+			      client, out);
 }
 
 static bool may_wait(const struct nbd_conn *c)
 {
 	return !c->is_broken && rt_now_ns(c->server->rt) < c->link.overall_deadline_ns;
-}
-
-static int open_once(struct nbd_conn *c, const char *name, struct engine **out)
-{
-	int err = open_named(c, name, out);
-	if (err == OXE_NOTREADY)
-		fiber_sleep(WAIT_STEP_NS);
-	if (err)
-		return err;
-	do
-		err = engine_wait(
-			*out, u64_min(c->link.overall_deadline_ns, rt_now_ns(c->server->rt) + WAIT_STEP_NS));
-	while (err == OXE_TIMEOUT && may_wait(c));
-	if (err)
-		engine_close(*out);
-	return err;
 }
 
 static void lease_revoked(void *ctx)
@@ -168,26 +155,40 @@ static void lease_revoked(void *ctx)
 	nbd_conn_break(ctx);
 }
 
+static void volume_lost(void *ctx)
+{
+	nbd_conn_break(ctx);
+}
+
 /* Most clients take a refusal for final, and none minds a server that takes its time. */
 int nbd_export_open(struct nbd_conn *c, const char *name_and_token, struct engine **out)
 {
 	char name[ENGINE_EXPORT_NAME_MAX + 1];
-	struct engine_client client = {
-		.is_near = c->is_near, .accepts_read_only = true, .revoked = lease_revoked, .ctx = c};
-	int err, name_len = (int)lease_token_split(name_and_token, &client.token);
+	struct engine_client client = {.is_near = c->is_near,
+				       .accepts_read_only = true,
+				       .revoked = lease_revoked,
+				       .lost = volume_lost,
+				       .ctx = c};
+	int name_len = (int)lease_token_split(name_and_token, &client.token);
 	snprintf(name, sizeof(name), "%.*s", name_len, name_and_token);
-	do
-		err = open_once(c, name, out);
-	while (err == OXE_NOTREADY && may_wait(c));
-	if (err == OXE_TIMEOUT || err == OXE_NOTREADY)
-		nbd_drop(c, "no replica of the volume responded in time");
+	*c->refusal = '\0';
+	int err = connect_named(c, name, &client, out);
 	if (err)
 		return err;
-	engines_lease_refresh(c->server->engines, engine_volume_id(*out), &client.token);
-	if (engine_admit(*out, &client) == 0)
-		return 0;
-	engine_close(*out);
-	return OXE_REVOKED;
+	do
+		err = engine_wait(
+			*out, u64_min(c->link.overall_deadline_ns, rt_now_ns(c->server->rt) + WAIT_STEP_NS));
+	while (err == OXE_TIMEOUT && may_wait(c));
+	if (err == OXE_TIMEOUT)
+		nbd_drop(c, "no replica of the volume responded in time");
+	if (!err && engine_refusal(*out))
+		err = OXE_REVOKED;
+	if (err && err != OXE_NOENT && engine_trouble(*out))
+		snprintf(c->refusal, sizeof(c->refusal), "this node cannot serve the volume: %s",
+			 engine_trouble(*out));
+	if (err)
+		engine_close(*out);
+	return err;
 }
 
 static uint16_t transmission_flags(const struct nbd_conn *c, const struct engine *e)
@@ -291,7 +292,7 @@ static int send_exports(struct nbd_conn *c)
 	do {
 		b->skip = seen;
 		b->count = b->len_bytes = 0;
-		engines_walk(c->server->engines, batch_export, b);
+		engines_walk_cluster(c->server->engines, batch_export, b);
 		seen += b->count;
 		if (b->len_bytes > 0)
 			err = link_send(&c->link, &(struct rt_iovec){b->bytes, b->len_bytes}, 1);
@@ -394,6 +395,8 @@ static enum next option_info_or_go(struct nbd_conn *c, uint32_t option, struct n
 	if (err == OXE_BUSY)
 		return refuse(c, option, NBD_REP_ERR_POLICY,
 			      "the volume is being restored or is a standby; see 'oxbow volume why'");
+	if (err && *c->refusal)
+		return refuse(c, option, NBD_REP_ERR_POLICY, c->refusal);
 	if (err)
 		return refuse(c, option, NBD_REP_ERR_UNKNOWN,
 			      name[0] ? err_text(err)

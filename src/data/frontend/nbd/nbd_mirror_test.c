@@ -23,7 +23,7 @@ static void serve(void)
 
 static void evict(void)
 {
-	nbd_server_evict_volume(server, &mirrored.volume);
+	engines_evict(mirrored.engines, &mirrored.volume);
 }
 
 /* ---- a client that comes back ------------------------------------------------------------------------------------------------- */
@@ -262,7 +262,10 @@ WITH_COPIES(an_export_that_does_not_serve_within_the_handshake_ends_it, 2)
 	CHECK(rt_now_ns(mirrored.rt) - begin_ns > 50 * NS_PER_S);
 	CHECK(rt_now_ns(mirrored.rt) - begin_ns < 70 * NS_PER_S);
 	client_close(&c);
-	nbd_server_stats(server, &stats);
+	do {
+		fiber_sleep(NS_PER_MS);
+		nbd_server_stats(server, &stats);
+	} while (stats.connections > 0);
 	CHECK_EQ(stats.connections_dropped, 1);
 	cut(false);
 	nbd_server_close(server);

@@ -217,14 +217,6 @@ void nbd_server_evict(struct nbd_server *server, const char *pool_name)
 			nbd_conn_break(c);
 }
 
-void nbd_server_evict_volume(struct nbd_server *server, const struct uuid *volume_id)
-{
-	struct nbd_conn *c;
-	list_for_each (c, &server->connections, link_in_server)
-		if (c->engine && engine_is_of_volume(c->engine, volume_id))
-			nbd_conn_break(c);
-}
-
 void nbd_server_close(struct nbd_server *server)
 {
 	listeners_close(&server->listeners);

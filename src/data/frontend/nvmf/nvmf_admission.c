@@ -33,7 +33,8 @@ bool nvmf_connection_fits(struct nvmf_conn *c, const struct nvme_connect_data *d
 {
 	struct nvmf_server *server = c->server;
 	uint32_t limit = server->options.client_connections_max;
-	if (strcmp(data->subnqn, NVME_NQN_DISCOVERY) == 0 || nvmf_foreign_knows(server, data->subnqn))
+	if (strcmp(data->subnqn, NVME_NQN_DISCOVERY) == 0 ||
+	    (nvmf_foreign_knows(server, data->subnqn) && !nvmf_is_forwarded(data->subnqn)))
 		return true;
 	if (qid == NVME_ADMIN_QUEUE ? !nvmf_is_full(server) : server->stats.client_connections < limit)
 		return true;

@@ -149,6 +149,7 @@ struct nvmf_controller {
 	struct nvmf_path_volume away;	  /* then this is what is on record of it */
 	void *foreign;			  /* the session; NULL: it is not foreign */
 	struct uuid foreign_id;
+	bool is_forwarded; /* it is foreign, but carries a client's requests and gets a client's share */
 	uint16_t cntlid;
 	bool has_lease_checked;
 	bool is_tls;	  /* its connections came through TLS, by the host's key */
@@ -285,7 +286,7 @@ void nvmf_conn_hand_over(struct nvmf_conn *c);
 /* Is it another node's? */
 static inline bool nvmf_is_of_node(const struct nvmf_conn *c)
 {
-	return c->is_admitted && c->controller->foreign;
+	return c->is_admitted && c->controller->foreign && !c->controller->is_forwarded;
 }
 
 /* For Connect: is there capacity for this queue? A refusal is logged. */
@@ -422,6 +423,7 @@ void nvmf_path_look(struct nvmf_controller *ctrl);
 /* ---- nvmf_foreign.c ---------------------------------------------------------------------------------------------------------- */
 
 void nvmf_foreign_init(struct nvmf_server *server, const struct nvmf_foreign *foreign);
+bool nvmf_is_forwarded(const char *subnqn);
 bool nvmf_foreign_knows(const struct nvmf_server *server, const char *subnqn);
 /* End what this host has of the subsystem, and wait until it has ended. False: that takes too long. Suspends. */
 OX_CHECKED bool nvmf_foreign_end_older(struct nvmf_conn *c, const struct nvme_connect_data *data,

@@ -415,6 +415,7 @@ uint16_t nvmf_controller_new(struct nvmf_conn *c, const struct nvme_connect *sqe
 		return status;
 	}
 	struct nvmf_controller *ctrl = controller_make(c, data, &subject);
+	ctrl->is_forwarded = is_foreign && nvmf_is_forwarded(data->subnqn);
 	if (is_foreign)
 		ctrl->foreign =
 			c->server->foreign.attach(c->server->foreign.ctx, data->subnqn, &ctrl->foreign_id);

@@ -37,6 +37,12 @@ void nvmf_foreign_init(struct nvmf_server *server, const struct nvmf_foreign *fo
 	server->foreign.secret = NULL; /* the text is the caller's */
 }
 
+bool nvmf_is_forwarded(const char *subnqn)
+{
+	struct uuid volume_id;
+	return nvme_nqn_to_forward(subnqn, &volume_id) == 0;
+}
+
 bool nvmf_foreign_knows(const struct nvmf_server *server, const char *subnqn)
 {
 	const struct nvmf_foreign *f = &server->foreign;

@@ -285,7 +285,7 @@ static void request_run(void *arg)
 		nvmf_answer(r, carry_out(r));
 	/* Nothing has suspended since the request was handed on, so the connection is still there. */
 	c->running--;
-	c->shard->counts.requests_running -= !c->controller->foreign;
+	c->shard->counts.requests_running -= !c->controller->foreign || c->controller->is_forwarded;
 	if (unlikely(!list_empty(&c->waiting)))
 		waiting_advance(c);
 }
@@ -299,7 +299,7 @@ static void fiber_start(struct nvmf_request *r, bool runs_first)
 	bool is_auth = r->sqe.opcode == NVME_FABRICS &&
 		       (fctype == NVME_FABRICS_AUTH_SEND || fctype == NVME_FABRICS_AUTH_RECEIVE);
 	c->running++;
-	c->shard->counts.requests_running += !c->controller->foreign;
+	c->shard->counts.requests_running += !c->controller->foreign || c->controller->is_forwarded;
 	if (is_auth) /* foreign libraries, where offloading is a plain call */
 		fiber_spawn_big(rt, "nvmf-auth", request_run, r);
 	else if (c->qid == NVME_ADMIN_QUEUE)

@@ -11,8 +11,8 @@
  * it belongs to. So whatever a kill leaves half-done is finished at the next start: wanted and not there is made, there and
  * orphaned is recovered, there and not wanted is removed. Other programs' devices are not touched.
  *
- * A request that finds its pool failed or closed, or its mirror fenced or stopped, waits until the volume is served again: users of a
- * device see a pause, not an error. What is inside a mirror that waits keeps a device from being taken down.
+ * A device follows its volume's primary (engine_route.h). A request that finds its pool failed or closed waits until the volume is served
+ * again: users of a device see a pause, not an error. What is inside a mirror that waits keeps a device from being taken down.
  *
  *   who owns memory   the server owns everything; infos are copies
  *   which reactor     that of `engines`; calls are made from its fibers and Suspend unless they say otherwise
@@ -77,6 +77,10 @@ void ublk_server_free(struct ublk_server *s);
  * `token` is the lease's; nil: none. OXE_EXISTS: it is attached under another token, or without one. */
 OX_CHECKED int ublk_server_attach_leased(struct ublk_server *s, const struct uuid *id,
 					 const struct uuid *token, bool *created, struct ublk_info *out);
+/* The same for a snapshot of this volume, which another node may serve. */
+OX_CHECKED int ublk_server_attach_of(struct ublk_server *s, const struct uuid *volume_id,
+				     const struct uuid *id, const struct uuid *token, bool *created,
+				     struct ublk_info *out);
 /* OXE_BUSY: the device is mounted or otherwise held. `force` takes it away nevertheless. Returns when it is gone. */
 OX_CHECKED int ublk_server_detach(struct ublk_server *s, const struct uuid *id, bool force);
 
@@ -90,8 +94,6 @@ void ublk_server_change_wait(struct ublk_server *s);
 
 /* Let go of this pool's volumes, so that it can be closed; the devices wait until it is back. Does not suspend. */
 void ublk_server_evict(struct ublk_server *s, const char *pool_name);
-/* The same of one volume and its snapshots: a mirror is over, and another may come in its place. */
-void ublk_server_evict_volume(struct ublk_server *s, const struct uuid *volume_id);
 /* A volume was grown. OXE_UNSUPPORTED: its device keeps its size until it is attached anew. 0 if it is not attached. */
 OX_CHECKED int ublk_server_grown(struct ublk_server *s, const struct uuid *id);
 

@@ -62,7 +62,7 @@ static void serve_end(void)
 
 static void evict(void)
 {
-	ublk_server_evict_volume(t.server, &mirrored.volume);
+	engines_evict(mirrored.engines, &mirrored.volume);
 }
 
 static int attach(void)

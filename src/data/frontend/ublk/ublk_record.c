@@ -28,7 +28,10 @@ void ublk_record_add(struct text *out, const struct ublk_line *line)
 	text_add(out, line->leaving ? " leaving" : " attached");
 	if (!uuid_is_nil(&line->token))
 		text_printf(out, LEASE_SUFFIX "%s", uuid_format(&line->token, id));
-	text_printf(out, " %s\n", *line->name ? line->name : "-");
+	text_add(out, " ");
+	if (!uuid_is_nil(&line->volume_id) && strchr(line->name, '@') && !strchr(line->name, '/'))
+		text_printf(out, "%s/", uuid_format(&line->volume_id, id));
+	text_printf(out, "%s\n", *line->name ? line->name : "-");
 }
 
 /* ---- reading --------------------------------------------------------------------------------------------------------- */
@@ -101,6 +104,15 @@ int ublk_record_next(const char **at, struct ublk_line *out)
 		return OXE_CORRUPT;
 	if (strcmp(out->name, "-") == 0)
 		out->name[0] = '\0';
+	if (strcspn(out->name, "/") != UUID_TEXT_LEN || !strchr(out->name, '@'))
+		return 0;
+	const char *rest = out->name + UUID_TEXT_LEN + 1;
+	struct uuid volume_id;
+	memcpy(id, out->name, UUID_TEXT_LEN);
+	if (uuid_parse(id, &volume_id) == 0 && !uuid_is_nil(&volume_id) && !strchr(rest, '/')) {
+		out->volume_id = volume_id;
+		memmove(out->name, rest, strlen(rest) + 1);
+	}
 	return 0;
 }
 

@@ -8,7 +8,8 @@
  *
  * A line an attachment: the id of the volume or snapshot, the device's number ('-': none yet), what is wanted, with the
  * lease token if the device was made under one, and the name
- * when it was last seen (for people; '-': none).
+ * when it was last seen (for people; '-': none). A replicated volume's snapshot has its volume's id in place of a pool's
+ * name, which is how its primary is found, and which older releases can read.
  */
 #ifndef OXBOW_DATA_FRONTEND_UBLK_UBLK_RECORD_H
 #define OXBOW_DATA_FRONTEND_UBLK_UBLK_RECORD_H
@@ -18,8 +19,9 @@
 
 struct ublk_line {
 	struct uuid id;
-	struct uuid token; /* nil: none */
-	uint32_t number;   /* or UBLK_NO_NUMBER */
+	struct uuid volume_id; /* of a replicated volume's snapshot; else it is not stored, and read as nil */
+	struct uuid token;     /* nil: none */
+	uint32_t number;       /* or UBLK_NO_NUMBER */
 	bool leaving;
 	char name[ENGINE_EXPORT_NAME_MAX + 1];
 };

@@ -11,6 +11,7 @@
  */
 #include "base/err.h"
 #include "base/log.h"
+#include "data/export/engine_route.h"
 #include "data/frontend/ublk/ublk.h"
 #include "data/frontend/ublk/ublk_device.h"
 #include "data/frontend/ublk/ublk_record.h"
@@ -50,6 +51,8 @@ struct attachment {
 	const char *said;			/* what of its state was last put into the log */
 	bool is_refused;			/* by the volume's lease: every request fails */
 	bool leaving, is_trial, ended, renamed; /* renamed: the record has another name */
+	bool has_engine_news;
+	char trouble[ENGINE_WHY_SIZE]; /* why the last engine had no primary; "": that was not the cause */
 	int trial_err;
 	uint32_t users; /* calls that wait for it: who comes last frees */
 };
@@ -101,8 +104,11 @@ static struct attachment *attachment_new(struct ublk_server *s, const struct ubl
 {
 	struct attachment *a = mem_zalloc(sizeof(*a));
 	a->server = s;
-	a->info = (struct ublk_info){
-		.id = line->id, .token = line->token, .number = line->number, .state = UBLK_STARTING};
+	a->info = (struct ublk_info){.id = line->id,
+				     .volume_id = line->volume_id,
+				     .token = line->token,
+				     .number = line->number,
+				     .state = UBLK_STARTING};
 	memcpy(a->info.name, line->name, sizeof(a->info.name));
 	a->leaving = line->leaving;
 	a->said = "";
@@ -126,6 +132,7 @@ static int record_save(struct ublk_server *s)
 	ublk_record_begin(&text);
 	list_for_each (a, &s->attachments, link) {
 		struct ublk_line line = {.id = a->info.id,
+					 .volume_id = a->info.volume_id,
 					 .token = a->info.token,
 					 .number = a->info.number,
 					 .leaving = a->leaving};
@@ -150,8 +157,10 @@ static void link_make(struct attachment *a, bool there)
 }
 
 /* Under another name than it had, the old name's link goes. */
-static void name_take(struct attachment *a, const char *name)
+static void name_take(struct attachment *a, const char *new_name)
 {
+	char name[sizeof(a->info.name)];
+	snprintf(name, sizeof(name), "%s", new_name); /* that may be gone after a suspension */
 	if (strcmp(a->info.name, name) == 0)
 		return;
 	link_make(a, false);
@@ -185,40 +194,60 @@ static void lease_revoked(void *ctx)
 	state_say(a, a->info.state, REFUSED_MESSAGE);
 }
 
-/* A device that exists keeps a refused engine, so that its users get errors and can unmount it. */
-static int lease_admit(struct attachment *a, struct engine *e)
+static void engine_lost(void *ctx)
 {
-	const struct engine_client client = {.token = a->info.token, .revoked = lease_revoked, .ctx = a};
-	if (a->is_refused) { /* its users were given errors, so it must not write again */
-		engine_refuse(e);
-		return 0;
-	}
-	engines_lease_refresh(a->server->engines, engine_volume_id(e), &client.token);
-	int err = engine_admit(e, &client);
-	if (!err || err == OXE_NOTREADY)
-		return err;
-	a->is_refused = true;
-	return a->is_trial ? OXE_REVOKED : 0;
+	struct attachment *a = ctx;
+	a->device.engine_lost = true;
+	waitq_wake_all(&a->changed);
 }
 
+/* A device that is being detached waits for no primary. */
+static void engine_changed(void *ctx)
+{
+	struct attachment *a = ctx;
+	struct engine *e = a->device.engine;
+	if (e && a->leaving && engine_trouble(e)) {
+		ublk_device_give_up(&a->device);
+		engine_abandon(e);
+	}
+	a->has_engine_news = true;
+	waitq_wake_all(&a->changed);
+}
+
+/* A device that exists keeps a refused engine, so that its users get errors and can unmount it. */
 static int engine_get(struct attachment *a)
 {
+	const struct engine_ref ref = {
+		.id = a->info.id, .volume_id = a->info.volume_id, .name = a->info.name};
+	const struct engine_client client = {.token = a->info.token,
+					     .is_read_only = a->is_refused,
+					     .revoked = lease_revoked,
+					     .lost = engine_lost,
+					     .changed = engine_changed,
+					     .ctx = a};
 	struct engine *e;
 	if (a->device.engine)
 		return 0;
-	int err = engine_open_id(a->server->engines, &a->info.id, &e);
+	*a->trouble = '\0';
+	int err = engine_connect(a->server->engines, &ref, &client, &e);
 	if (err)
 		return err;
 	err = engine_wait_until_served(a, e);
-	if (!err)
-		err = lease_admit(a, e);
+	if (err && err != OXE_NOENT && engine_trouble(e))
+		snprintf(a->trouble, sizeof(a->trouble), "%s", engine_trouble(e));
+	if (!err && a->is_refused) /* its users were given errors, so it must not write again */
+		engine_refuse(e);
+	if (!err && engine_refusal(e)) {
+		a->is_refused = true;
+		err = a->is_trial ? OXE_REVOKED : 0;
+	}
 	if (err) {
 		engine_close(e);
 		return err;
 	}
-	name_take(a, engine_name(e));
 	a->info.volume_id = *engine_volume_id(e);
 	ublk_device_engine_set(&a->device, e);
+	name_take(a, engine_name(e));
 	return 0;
 }
 
@@ -318,6 +347,7 @@ static int device_stop(struct attachment *a)
 		return 0;
 	if (!d->engine || d->engine_lost)
 		ublk_device_give_up(d);
+	engine_changed(a);
 	int err = d->ended ? 0 : rt_blk_stop(d->blk);
 	if (!err)
 		device_close(a);
@@ -406,6 +436,11 @@ static const char *why_waiting(int err)
 	}
 }
 
+static const char *why_not_up(const struct attachment *a, int err)
+{
+	return *a->trouble ? a->trouble : why_waiting(err);
+}
+
 /* Until it is over or the time is up. The longer it lasts, the longer the pauses. */
 static void pause_before_retry(struct attachment *a, uint64_t since_ns)
 {
@@ -432,6 +467,20 @@ static void engine_replace(struct attachment *a)
 	}
 }
 
+/* The route has logged why it waits. */
+static void engine_news_follow(struct attachment *a)
+{
+	char message[UBLK_MESSAGE_MAX];
+	const char *trouble = engine_trouble(a->device.engine);
+	a->has_engine_news = false;
+	if (!trouble) {
+		state_say(a, UBLK_SERVING, size_follow(a));
+		return;
+	}
+	snprintf(message, sizeof(message), "I/O to the device is paused: %.160s", trouble);
+	state_set(a, UBLK_WAITING, message);
+}
+
 /* While all is well. */
 static void serve(struct attachment *a)
 {
@@ -439,6 +488,8 @@ static void serve(struct attachment *a)
 	while (!is_over(a) && !d->ended) {
 		if (d->engine_lost)
 			engine_replace(a);
+		else if (a->has_engine_news)
+			engine_news_follow(a);
 		else
 			waitq_wait(&a->changed);
 	}
@@ -509,12 +560,14 @@ static void keep(struct attachment *a)
 		if (a->device.blk && a->device.ended)
 			device_lost(a);
 		if (err && a->is_trial) {
-			snprintf(a->info.message, sizeof(a->info.message), "%s", why_waiting(err));
+			snprintf(a->info.message, sizeof(a->info.message), "%s", why_not_up(a, err));
 			a->trial_err = err;
 			a->leaving = true;
 		} else if (err && !is_over(a)) {
 			bool is_long = rt_now_ns(a->server->rt) - since_ns > SAY_AFTER_NS;
 			(is_long ? state_say : state_set)(a, UBLK_WAITING, why_waiting(err));
+			if (*a->trouble)
+				snprintf(a->info.message, sizeof(a->info.message), "%s", a->trouble);
 			pause_before_retry(a, since_ns);
 		}
 	}
@@ -544,10 +597,11 @@ static void keeper_start(struct attachment *a)
 
 /* ---- attach and detach ------------------------------------------------------------------------------------------------------ */
 
-static int attach_new(struct ublk_server *s, const struct uuid *id, const struct uuid *token,
-		      struct attachment **out)
+static int attach_new(struct ublk_server *s, const struct uuid *volume_id, const struct uuid *id,
+		      const struct uuid *token, struct attachment **out)
 {
-	struct ublk_line line = {.id = *id, .token = *token, .number = UBLK_NO_NUMBER};
+	struct ublk_line line = {
+		.id = *id, .volume_id = *volume_id, .token = *token, .number = UBLK_NO_NUMBER};
 	struct attachment *a = attachment_new(s, &line);
 	a->is_trial = true;
 	int err = record_save(s);
@@ -583,13 +637,19 @@ static int attach_wait(struct attachment *a, struct ublk_info *out)
 		waitq_wait(&a->changed);
 	int err = a->trial_err ? a->trial_err : a->leaving ? OXE_BUSY : 0;
 	if (a->trial_err)
-		snprintf(out->message, sizeof(out->message), "%s", why_waiting(a->trial_err));
+		snprintf(out->message, sizeof(out->message), "%s", why_not_up(a, a->trial_err));
 	attachment_release(a);
 	return err;
 }
 
 int ublk_server_attach_leased(struct ublk_server *s, const struct uuid *id, const struct uuid *token,
 			      bool *created, struct ublk_info *out)
+{
+	return ublk_server_attach_of(s, &(struct uuid){0}, id, token, created, out);
+}
+
+int ublk_server_attach_of(struct ublk_server *s, const struct uuid *volume_id, const struct uuid *id,
+			  const struct uuid *token, bool *created, struct ublk_info *out)
 {
 	*out = (struct ublk_info){.id = *id, .number = UBLK_NO_NUMBER};
 	int err = attach_possible(s, out);
@@ -600,7 +660,7 @@ int ublk_server_attach_leased(struct ublk_server *s, const struct uuid *id, cons
 		return OXE_EXISTS;
 	*created = !err && !a;
 	if (*created)
-		err = attach_new(s, id, token, &a);
+		err = attach_new(s, volume_id, id, token, &a);
 	return err ? err : attach_wait(a, out);
 }
 
@@ -758,17 +818,6 @@ void ublk_server_evict(struct ublk_server *s, const char *pool_name)
 	struct attachment *a;
 	list_for_each (a, &s->attachments, link) {
 		if (!a->device.engine || !engine_is_of_pool(a->device.engine, pool_name))
-			continue;
-		a->device.engine_lost = true;
-		waitq_wake_all(&a->changed);
-	}
-}
-
-void ublk_server_evict_volume(struct ublk_server *s, const struct uuid *volume_id)
-{
-	struct attachment *a;
-	list_for_each (a, &s->attachments, link) {
-		if (!a->device.engine || !engine_is_of_volume(a->device.engine, volume_id))
 			continue;
 		a->device.engine_lost = true;
 		waitq_wake_all(&a->changed);

@@ -528,6 +528,16 @@ void nvme_host_drop(struct nvme_host *h, const char *why)
 		nvme_host_lose(h, OXE_TIMEOUT, "%s", why);
 }
 
+void nvme_host_cancel(struct nvme_host *h)
+{
+	assert(h->options.is_copy);
+	h->is_cancelled = true;
+	if (h->is_spent)
+		return;
+	nvme_host_lose(h, OXE_CANCELLED, "the connection is no longer needed");
+	shut_all(h);
+}
+
 static void grace_over(struct rt_timer *timer)
 {
 	shut_all(container_of(timer, struct nvme_host, grace));
@@ -548,7 +558,7 @@ static enum nvme_host_event back_off(struct nvme_host *h)
 	const struct nvme_host_options *o = &h->options;
 	uint64_t pause_ns = 0;
 	bool is_first = !h->status.associations && !h->status.failed_tries;
-	if (o->is_copy && !is_first)
+	if (o->is_copy && (!is_first || h->is_cancelled))
 		return be_spent(h);
 	if (!is_first)
 		pause_ns = rt_backoff_ns(h->rt, o->reconnect_min_ns, o->reconnect_max_ns, h->backoff_step++);
@@ -606,9 +616,10 @@ static enum nvme_host_event serve(struct nvme_host *h)
 		h->backoff_step = 0; /* one that ends as soon as it is made is no progress */
 	if (h->is_closing)
 		return NVME_HOST_CLOSE;
-	LOG_WARN("nvme.host_lost", "lost the connection to the target", F_STR("address", h->address),
-		 F_STR("subsystem", h->subsystem_nqn), F_STR("why", h->status.why),
-		 F_ERR(h->status.last_error), F_U64("in_flight", h->status.in_flight));
+	if (!h->is_cancelled)
+		LOG_WARN("nvme.host_lost", "lost the connection to the target", F_STR("address", h->address),
+			 F_STR("subsystem", h->subsystem_nqn), F_STR("why", h->status.why),
+			 F_ERR(h->status.last_error), F_U64("in_flight", h->status.in_flight));
 	if (h->options.on_lost)
 		h->options.on_lost(h->options.ctx);
 	return NVME_HOST_LOSS;

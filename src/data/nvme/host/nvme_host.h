@@ -113,6 +113,8 @@ OX_CHECKED int nvme_host_new(struct rt *rt, const struct nvme_host_options *opti
 OX_CHECKED int nvme_host_wait(struct nvme_host *h, uint64_t deadline_ns);
 /* Ends the association as a time-out does, for this reason. Does not suspend; a timer may call it. */
 void nvme_host_drop(struct nvme_host *h, const char *why);
+/* Of a copy: the same at once, also before it is live, and nothing is logged. Does not suspend. */
+void nvme_host_cancel(struct nvme_host *h);
 /* Ends what is in flight or waits (as when a connection ends under NVME_HOST_REPORT), takes the association down, and frees.
  * No other fiber may be inside a call of it but those whose requests this ends. Suspends, connect_timeout_ns at most. */
 void nvme_host_close(struct nvme_host *h);

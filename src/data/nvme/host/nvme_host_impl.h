@@ -126,14 +126,14 @@ struct nvme_host {
 	uint64_t last_order, retry_at_ns; /* no request starts before */
 
 	bool is_lost, is_shut, is_closing, is_over, wants_look;
-	bool is_spent;		   /* a copy's one association is over, or could not be made */
-	bool has_answered;	   /* a request, since the association was made */
-	uint64_t next_deadline_ns; /* what the life fiber sleeps until, at most */
-	struct waitq changed;	   /* the life fiber */
-	struct waitq watchers;	   /* nvme_host_wait */
-	struct rt_group streams;   /* receivers and senders */
-	struct rt_group helpers;   /* other fibers that use the queues */
-	struct rt_group enders;	   /* the fiber that calls `done` */
+	bool is_cancelled, is_spent; /* a copy's one association is over, or could not be made */
+	bool has_answered;	     /* a request, since the association was made */
+	uint64_t next_deadline_ns;   /* what the life fiber sleeps until, at most */
+	struct waitq changed;	     /* the life fiber */
+	struct waitq watchers;	     /* nvme_host_wait */
+	struct rt_group streams;     /* receivers and senders */
+	struct rt_group helpers;     /* other fibers that use the queues */
+	struct rt_group enders;	     /* the fiber that calls `done` */
 	struct rt_timer make_limit, grace;
 	struct nvme_call keep_alive, event, aborts[NVME_HOST_ABORTS];
 	uint64_t keep_alive_at_ns;

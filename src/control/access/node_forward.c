@@ -1,0 +1,176 @@
+/* node_forward.c: tells the routes of this node's NBD and ublk clients where each volume's primary is, and how to reach it (engine_route.h). */
+#include "control/access/access.h"
+
+#include "base/prng.h"
+#include "control/context/node_impl.h"
+#include "control/record/key_record.h"
+#include "data/forward/forward_client.h"
+#include "data/forward/forward_server.h"
+#include "data/frontend/where.h"
+
+#include <stdio.h>
+
+#define RECORDS_WAIT_NS (2 * NS_PER_S)
+
+/* After a restart in place, clients come back before the metastore is open. One that is known to be away is not waited for. */
+static void records_wait(void *ctx)
+{
+	struct node *n = ctx;
+	const uint64_t deadline_ns = rt_now_ns(n->options.rt) + RECORDS_WAIT_NS;
+	while (n->options.platform.meta_open && !node_facts(n) && !n->meta->failures && !n->meta->leaving)
+		if (!waitq_wait_until(&n->meta->facts_changed, deadline_ns))
+			return;
+}
+
+static bool is_served(const struct fact_volume *f)
+{
+	return f && (f->state == FACT_LIVE || f->state == FACT_ADOPTING);
+}
+
+static bool volume_find_named(void *ctx, const char *name, struct uuid *volume_id)
+{
+	const struct facts *facts = node_facts(ctx);
+	const char *slash = strchr(name, '/');
+	const struct fact_volume *f = facts ? facts_volume_named(facts, slash ? slash + 1 : name) : NULL;
+	if (!is_served(f))
+		return false;
+	const size_t pool_len = strlen(f->first_pool);
+	if (slash && (!pool_len || name + pool_len != slash || strncmp(name, f->first_pool, pool_len) != 0))
+		return false;
+	*volume_id = f->id;
+	return true;
+}
+
+/* V18: without a secret there is no key for TLS, so plaintext goes only where it stays on this machine. */
+static bool would_expose_plaintext(const struct node *n, const struct fact_volume *f, const char *address)
+{
+	const struct where where = where_of(address);
+	return volume_key_is_set(&f->key) && !node_cluster_secret(n) && !where_is_loopback(&where);
+}
+
+static int locate(void *ctx, const struct uuid *volume_id, struct engine_primary *out,
+		  char why[ENGINE_WHY_SIZE])
+{
+	const struct node *n = ctx;
+	const struct facts *facts = node_facts(n);
+	const struct fact_volume *f = facts ? facts_volume(facts, volume_id) : NULL;
+	if (!is_served(f) || n->meta->leaving)
+		return OXE_NOENT;
+	const struct fact_node *node = facts_node(facts, &f->home_id);
+	const struct fact_sign *sign = facts_sign(facts, &f->home_id);
+	const struct fact_lease *lease = facts_lease(facts, volume_id);
+	const uint64_t revisions[] = {f->revision, node ? node->revision : 0, sign ? sign->revision : 0,
+				      lease ? lease->revision : 0};
+	*out = (struct engine_primary){.node_id = f->home_id,
+				       .this_node_id = n->id,
+				       .news = hash_bytes(revisions, sizeof(revisions))};
+	memcpy(out->volume, f->name, sizeof(out->volume));
+	static_assert(sizeof(out->node) == NODE_NAME_SIZE, "a node's name");
+	node_call(n, &f->home_id, out->node);
+
+	const struct mirrored *here = mirrored_find(n, volume_id);
+	const char *cause;
+	int err = OXE_NOTREADY;
+	if (uuid_equal(&f->home_id, &n->id)) {
+		if ((here && here->mirror) || !mirrored_key_is_missing(n, f))
+			return 0;
+		cause = "lacks its master key; see 'oxbow key list'";
+		err = OXE_NOKEY;
+	} else if (node && node->release < RELEASE_0_3) {
+		cause = "runs a release that takes no forwarded clients; upgrade it, or connect there";
+		err = OXE_VERSION;
+	} else if (!node || !node->address_count || node_lacks_address(n, node)) {
+		cause = "has no address that this node can reach; start its oxbowd with --advertise IP";
+	} else if (would_expose_plaintext(n, f, node->addresses[0])) {
+		cause = "cannot be reached through TLS, which an encrypted volume needs; give every node "
+			"--cluster-secret-file";
+		err = OXE_PERM;
+	} else if (f->state != FACT_LIVE) {
+		cause = "is still converting it to a replicated volume";
+	} else {
+		return 0;
+	}
+	snprintf(why, ENGINE_WHY_SIZE, "its primary, %.60s, %s", out->node, cause);
+	return err;
+}
+
+static struct engine_remote *remote_new(void *ctx, struct rt *rt, const struct uuid *volume_id,
+					const struct uuid *route_id)
+{
+	const struct node *n = ctx;
+	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
+	const struct fact_node *primary = facts_node(&n->meta->facts, &f->home_id);
+	const char *secret = node_cluster_secret(n);
+	assert(!would_expose_plaintext(n, f, primary->addresses[0])); /* V18 */
+	return forward_client_new(rt, &(struct forward_options){.address = primary->addresses[0],
+								.secret = secret,
+								.tls = node_cluster_tls(n) ||
+								       (secret && volume_key_is_set(&f->key)),
+								.key = primary->ask_key,
+								.volume_id = *volume_id,
+								.route_id = *route_id});
+}
+
+static struct rt *replica_reactor(void *ctx, const struct uuid *volume_id)
+{
+	const struct node *n = ctx;
+	const struct fact_view *view = facts_view(&n->meta->facts, volume_id);
+	for (uint32_t i = 0; view && i < view->count; i++) {
+		const struct node_pool *p = pool_by_id(n, &view->pools[i]);
+		if (p)
+			return p->rt;
+	}
+	return NULL;
+}
+
+static void volumes_walk(void *ctx, bool (*fn)(void *fn_ctx, const struct engine_export *e), void *fn_ctx)
+{
+	const struct facts *facts = node_facts(ctx);
+	const struct fact_volume *f;
+	if (!facts)
+		return;
+	list_for_each (f, &facts->volumes, link) {
+		struct engine_export e = {.id = f->id,
+					  .volume_id = f->id,
+					  .size_bytes = f->size_bytes,
+					  .lba_bytes = f->lba_bytes,
+					  .is_mirrored = true};
+		memcpy(e.name, f->name, sizeof(f->name));
+		if (f->state == FACT_LIVE && !fn(fn_ctx, &e))
+			return;
+	}
+}
+
+/* Takes as long wherever it is wrong. */
+static bool is_key(void *ctx, const struct uuid *key)
+{
+	const struct node *n = ctx;
+	const struct fact_node *self = facts_node(&n->meta->facts, &n->id);
+	unsigned differs = !self || uuid_is_nil(key);
+	for (size_t i = 0; self && i < sizeof(key->b); i++)
+		differs |= key->b[i] ^ self->ask_key.b[i];
+	return differs == 0;
+}
+
+void forward_init(struct node *n)
+{
+	n->access->forward = forward_server_new(n->options.engines, n->options.rt, is_key, n);
+	engines_router_set(n->options.engines, &(struct engine_router){.ctx = n,
+								       .records_wait = records_wait,
+								       .find = volume_find_named,
+								       .locate = locate,
+								       .remote_new = remote_new,
+								       .reactor = replica_reactor,
+								       .walk = volumes_walk});
+}
+
+void forward_free(struct node *n)
+{
+	engines_router_set(n->options.engines, NULL);
+	forward_server_free(n->access->forward);
+}
+
+struct nvmf_foreign node_forward_service(struct node *n)
+{
+	return forward_service(n->access->forward);
+}

@@ -1,0 +1,5 @@
+# Clients of a volume whose primary is another node.
+forward_deps = [engine_dep, nvme_dep, nvme_host_dep]
+forward_dep = declare_dependency(dependencies: forward_deps,
+  link_with: static_library('forward', 'forward_client.c', 'forward_server.c', 'forward_wire.c',
+    include_directories: inc, dependencies: forward_deps))
