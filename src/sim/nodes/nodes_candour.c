@@ -74,13 +74,14 @@ static bool lacks_space(const struct client *c)
 	struct mirror_status s;
 	if (c->err)
 		return c->err == OXE_NOSPC;
-	if (!c->path.m || !engine_status(c->path.m, &c->v->id, &s) || s.waits || s.doing != MIRROR_WAIT ||
+	const struct machine *primary = c->path.m && c->path.stays ? primary_of(c->v) : c->path.m;
+	if (!primary || !engine_status(primary, &c->v->id, &s) || s.waits || s.doing != MIRROR_WAIT ||
 	    s.awaited)
 		return false;
 	for (uint32_t i = 0; i < s.copy_count; i++) {
 		const struct machine *m = machine_of_pool(&s.copies[i].pool_id);
 		if (s.copies[i].role != VIEW_ABSENT &&
-		    (!m || link_is_impaired(c->path.m, m) ||
+		    (!m || link_is_impaired(primary, m) ||
 		     (fault_of(m)->kind && fault_of(m)->kind != FAULT_FULL_POOL)))
 			return false;
 	}

@@ -20,7 +20,8 @@ static void error_check(const struct volume *v, const char *what, uint32_t cell,
 
 /* ---- clients ---- */
 
-/* Mostly to the primary, and sometimes to another node that believes it is. Never twice in a row: a multipath host tries all its paths. */
+/* To the primary, to another node that believes it is, or to any node to stay there. The last two never twice in a row: a multipath host tries all
+ * its paths. These nodes have no secret, and so do not forward an encrypted volume. */
 static bool client_connect(struct client *c)
 {
 	struct volume *v = c->v;
@@ -28,7 +29,9 @@ static bool client_connect(struct client *c)
 	struct machine *other = machine_random();
 	uint64_t size_bytes = v->size_bytes;
 	struct machine *primary = path_target(v);
-	c->has_tried_other = !c->has_tried_other && other != primary && engine_status(other, &v->id, &status);
+	c->path.stays = !c->has_tried_other && v->was_replicated && !v->is_encrypted && world_chance(2);
+	c->has_tried_other = c->path.stays || (!c->has_tried_other && other != primary &&
+					       engine_status(other, &v->id, &status));
 	c->path.token = v->token;
 	if (!path_open(&c->path, c->has_tried_other ? other : primary, &v->id, v->name))
 		return false;

@@ -2,6 +2,7 @@
  * nodes_path.c: a client's connection to a volume or snapshot on one machine, by NBD or NVMe/TCP as the seed chooses.
  *
  * Like a multipath host, it waits without a limit for the primary, and gives a request up once the volume is served elsewhere.
+ * One that *stays* is like a virtual machine: its node forwards its requests, and the seed fails if that node disconnects it without a cause.
  */
 #include "base/lease_token.h"
 #include "data/frontend/nbd/nbd_format.h"
@@ -37,13 +38,36 @@ static bool is_served_elsewhere(const struct path *p)
 	return !(engine_status(p->m, &p->follows->id, &s) && s.copy_count) && running_primary(p->follows);
 }
 
+static bool can_forward(const struct path *p)
+{
+	const struct machine *primary = path_target(p->follows);
+	return primary && primary == primary_of(p->follows) && machine_is_sound(p->m) &&
+	       !p->m->is_cut_from_metastore && now_ns() >= fault_of(p->m)->metastore_since_ns &&
+	       now_ns() >= run.metastore_since_ns && (primary == p->m || !link_is_impaired(p->m, primary));
+}
+
+/* A restored metastore may forget the volume, or its lease. */
+static void disconnection_check(const struct path *p)
+{
+	const struct volume *v = p->follows;
+	bool has_cause = !p->m->rt || p->m->starts != p->starts || has_had_fault(p->m) || v->awaits_lease ||
+			 !uuid_equal(&p->token, &v->token) || run.was_restored;
+	if (!has_cause)
+		nodes_fail("forwarding: node %s has disconnected a client of %s", p->m->name, v->name);
+}
+
 static void path_look(struct rt_timer *timer)
 {
 	struct path *p = container_of(timer, struct path, timer);
 	bool is_over = p->follows ? is_served_elsewhere(p) : now_ns() >= p->deadline_ns;
-	if (!is_over && p->m->rt && p->m->starts == p->starts)
+	if (p->stays && can_forward(p))
+		is_over = false;
+	if (!is_over && p->m->rt && p->m->starts == p->starts) {
 		timer_arm(sim_node_rt(w.host), timer, now_ns() + LOOK_NS);
-	else if (p->nbd)
+		return;
+	}
+	p->stays = false;
+	if (p->nbd)
 		rt_conn_shutdown(p->nbd);
 	else
 		nvme_host_drop(p->nvme, "the volume is served elsewhere");
@@ -176,8 +200,9 @@ bool path_open(struct path *p, struct machine *m, const struct uuid *id, const c
 	p->m = m;
 	p->starts = m->starts;
 	timer_init(&p->timer, path_look);
-	int err = export_name && world_chance(2) ? nbd_open(p, export_name)
-						 : nvme_open(p, id, export_name && strchr(export_name, '@'));
+	int err = export_name && (p->stays || world_chance(2))
+			  ? nbd_open(p, export_name)
+			  : nvme_open(p, id, export_name && strchr(export_name, '@'));
 	if (err)
 		path_close(p);
 	return p->m != NULL;
@@ -190,6 +215,8 @@ int path_io(struct path *p, enum path_op op, uint32_t cell, void *block)
 	timer_arm(rt_current(), &p->timer, now_ns() + LOOK_NS);
 	int err = p->nbd ? nbd_io(p, op, offset_bytes, block) : nvme_io(p, op, offset_bytes, block);
 	timer_cancel(rt_current(), &p->timer);
+	if (err == OXE_CLOSED && p->stays)
+		disconnection_check(p);
 	if (err == OXE_CLOSED)
 		path_close(p);
 	return err;

@@ -86,8 +86,9 @@ struct path {
 	struct rt_conn *nbd;
 	struct nvme_host *nvme;
 	const struct volume *follows; /* a request is given up once that has another primary */
-	uint64_t deadline_ns;	      /* or at this time, if it follows none */
-	struct uuid token;	      /* of the lease that it shows; nil: none */
+	bool stays; /* or, by NBD, only once this machine has a fault that keeps it from forwarding */
+	uint64_t deadline_ns; /* or at this time, if it follows none */
+	struct uuid token;    /* of the lease that it shows; nil: none */
 	struct rt_timer timer;
 };
 
