@@ -485,6 +485,7 @@ static void policy_record(struct mirror *m)
 
 void mirror_step_tidy(struct mirror *m)
 {
+	assert(!mirror_seal_deferred_for(m)); /* V8: a successor must find that seal */
 	if (!m->view.seal_count && !m->view.must_wait && !m->view.progress.restored_epoch) {
 		policy_record(m);
 		return;
@@ -548,6 +549,9 @@ void mirror_step_admit(struct mirror *m, uint32_t copies)
 		return;
 	}
 	uint64_t session = c->session_number;
+	const bool forgoes_seal = mirror_seal_deferred_for(m) == c;
+	if (forgoes_seal && (!mirror_seal_forgo(m) || session != c->session_number))
+		return;
 	c->was_grafted = true;
 	int err = c->replica->ops->join_end(c->replica);
 	if (!mirror_copy_answered(c, session, err))
@@ -557,8 +561,14 @@ void mirror_step_admit(struct mirror *m, uint32_t copies)
 		return;
 	}
 	c->state.is_joining = false;
+	/* No member has this layer, and the next rebuild would have to compare the whole volume. After an error the janitor merges it. */
+	if (forgoes_seal &&
+	    !mirror_copy_answered(c, session, c->replica->ops->layer_delete(c->replica, &m->view.seals[0])))
+		return;
 	struct view *next = mirror_change_begin(m, true);
 	struct view_replica *e = &next->replicas[i];
 	*e = (struct view_replica){.pool_id = e->pool_id, .role = VIEW_MEMBER};
+	if (forgoes_seal)
+		next->seals[--next->seal_count] = (struct uuid){0};
 	(void)mirror_change_end(m, next, "view.admitted", "rebuild finished: the replica is in sync");
 }

@@ -22,8 +22,8 @@ static bool layer_count(struct filling *f, const struct replica_layer *layer,
 		if (!fill_goes_on(f) || f->from->session != MIRROR_OPEN ||
 		    f->from->session_number != f->from_session)
 			return false;
-		int err = from->ops->layer_extents(from, &layer->id, below ? &below->id : NULL, at,
-						   u64_min(STRIDE_BYTES, layer->size_bytes - at), extents,
+		int err = from->ops->layer_extents(from, fill_source_id(f, layer), below ? &below->id : NULL,
+						   at, u64_min(STRIDE_BYTES, layer->size_bytes - at), extents,
 						   EXTENTS_MAX, &count);
 		if (!mirror_copy_answered(f->from, f->from_session, err) || err || count == 0)
 			return false;

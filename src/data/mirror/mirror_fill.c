@@ -19,6 +19,8 @@
  *
  * The member it is copied from may change at any time; its layers are the same in each. A layer that is deleted meanwhile is not there any
  * more, and the one above it has what it had.
+ *
+ * While the seal of the join layer is deferred (mirror_seal.c), the member's head stands in for that layer.
  */
 #include "base/bytes.h"
 #include "base/log.h"
@@ -99,13 +101,63 @@ static size_t twin_index(const struct filling *f, size_t here)
 	return here < f->there_count && uuid_equal(&f->there[here].id, id) ? here : index_there(f, id);
 }
 
+/* The member was asked while the seal was deferred, so its list ends below the join layer. */
+static int head_list(struct filling *f)
+{
+	struct copy *c = f->to;
+	if (!fill_goes_on(f) || !c->rebuild.defers_seal)
+		return FILL_AGAIN;
+	assert(f->there_count < REPLICA_LAYERS_MAX);
+	c->rebuild.has_internal_layer = false;
+	for (size_t i = 0; i < f->there_count; i++)
+		c->rebuild.has_internal_layer |= pool_name_is_system(f->there[i].name);
+	struct replica_layer *head = &f->there[f->there_count++];
+	*head = (struct replica_layer){.id = mirror_copy_entry(c)->join_id, .size_bytes = f->m->size_bytes};
+	mirror_seal_name(&head->id, head->name);
+	f->lists_head = true;
+	return FILL_OK;
+}
+
+/* It copies from the head, which no longer stands for the join layer. */
+static bool head_is_past(const struct filling *f)
+{
+	return !fill_source_id(f, f->next) && !f->to->rebuild.defers_seal;
+}
+
+/* Damage and differences are decided upon layers that stand still. FILL_AGAIN. */
+static int seal_ask(struct filling *f)
+{
+	f->to->rebuild.needs_seal = true;
+	mirror_kick(f->m);
+	return FILL_AGAIN;
+}
+
+/* Reads the layer that is next, or with `sums` its checksums. A write to the head must not tear what is read. */
+static int source_read(struct filling *f, uint64_t offset_bytes, uint64_t len_bytes, uint32_t *sums)
+{
+	struct range range;
+	struct replica *from = f->from->replica;
+	const struct uuid *id = fill_source_id(f, f->next);
+	if (!id)
+		mirror_range_lock(&f->m->ranges, &range, offset_bytes, offset_bytes + len_bytes, false);
+	int err = sums ? from->ops->layer_checksums(from, id, offset_bytes, len_bytes, sums)
+		       : from->ops->layer_read(from, id, f->data, offset_bytes, len_bytes);
+	if (!id)
+		mirror_range_unlock(&f->m->ranges, &range);
+	return fill_read_said(f, f->next, offset_bytes, len_bytes, err);
+}
+
 static int layers_look(struct filling *f)
 {
 	struct replica *from = f->from->replica, *to = f->to->replica;
 	size_t all = 0;
 	f->renames = f->m->renames;
+	const bool defers_seal = f->to->rebuild.defers_seal;
+	f->lists_head = false;
 	int said = fill_from_said(
 		f, from->ops->layers(from, f->there, REPLICA_LAYERS_MAX, &f->there_count, NULL));
+	if (said == FILL_OK && defers_seal)
+		said = f->there_count < REPLICA_LAYERS_MAX ? head_list(f) : seal_ask(f);
 	if (said != FILL_OK)
 		return said;
 	return fill_to_said(f, to->ops->layers(to, f->here, REPLICA_LAYERS_MAX, &all, &f->here_count));
@@ -205,7 +257,7 @@ static int run_copy(struct filling *f, struct fill_window *w, uint64_t first, ui
 {
 	uint64_t at = first * REPLICA_CHECKSUM_BYTES,
 		 len_bytes = u64_min(count * REPLICA_CHECKSUM_BYTES, w->len_bytes - at);
-	struct replica *from = f->from->replica, *to = f->to->replica;
+	struct replica *to = f->to->replica;
 	/* A trim or a resync can mark gigabytes as changed and empty. Reading them would send all those zeroes over the network. */
 	bool is_hole = !memchr(&w->is_hole[first], false, count);
 	struct vote vote = {.layer_id = &f->next->id,
@@ -214,10 +266,11 @@ static int run_copy(struct filling *f, struct fill_window *w, uint64_t first, ui
 			    .data = f->data};
 	int said = FILL_OK;
 	if (!is_hole) {
-		int err = from->ops->layer_read(from, &f->next->id, f->data, w->offset_bytes + at, len_bytes);
-		said = fill_read_said(f, f->next, w->offset_bytes + at, len_bytes, err);
+		said = source_read(f, w->offset_bytes + at, len_bytes, NULL);
 		if (said != FILL_OK)
 			return said;
+		if (!fill_source_id(f, f->next) && members_may_differ(f->m))
+			return seal_ask(f);
 		if (members_may_differ(f->m) && !mirror_vote(f->m, mirror_copies_members(f->m), &vote))
 			return FILL_AGAIN;
 		f->to->filled_bytes += len_bytes;
@@ -243,11 +296,10 @@ static int run_copy(struct filling *f, struct fill_window *w, uint64_t first, ui
 static int window_compare(struct filling *f, struct fill_window *w)
 {
 	uint32_t theirs[WINDOW_BLOCKS], ours[WINDOW_BLOCKS];
-	struct replica *from = f->from->replica, *to = f->to->replica;
+	struct replica *to = f->to->replica;
 	uint64_t count = u64_div_up(w->len_bytes, REPLICA_CHECKSUM_BYTES);
-	int err = from->ops->layer_checksums(from, &f->next->id, w->offset_bytes, w->len_bytes, theirs),
-	    said = fill_read_said(f, f->next, w->offset_bytes, w->len_bytes, err);
-	err = said ? 0 : to->ops->layer_checksums(to, NULL, w->offset_bytes, w->len_bytes, ours);
+	int said = source_read(f, w->offset_bytes, w->len_bytes, theirs);
+	int err = said ? 0 : to->ops->layer_checksums(to, NULL, w->offset_bytes, w->len_bytes, ours);
 	bool unreadable = mirror_is_unreadable(err); /* then it gets all of it */
 	if (said == FILL_OK)
 		said = fill_to_said(f, unreadable && !MUTANT(228) ? 0 : err);
@@ -320,7 +372,7 @@ static int others_touched(struct filling *f, const struct fill_window *w, bool *
 		if (c->session != MIRROR_OPEN)
 			return FILL_AGAIN;
 		const uint64_t session = mirror_copy_hold(c)->session_number;
-		int err = fill_touched_by(c, &f->next->id, f->base, w, set, NULL);
+		int err = fill_touched_by(c, fill_source_id(f, f->next), f->base, w, set, NULL);
 		const bool has_answered = mirror_copy_answered(c, session, err);
 		mirror_copy_release(c);
 		if (!has_answered || m->view.epoch != epoch || m->departures != departures)
@@ -337,8 +389,8 @@ static int window_touched(struct filling *f, struct fill_window *w, bool *any)
 	bool our_holes[WINDOW_BLOCKS] = {false}, elsewhere[WINDOW_BLOCKS] = {false};
 	memset(w->touched, 0, sizeof(w->touched));
 	memset(w->has, 0, sizeof(w->has));
-	int said =
-		fill_from_said(f, fill_touched_by(f->from, &f->next->id, f->base, w, w->touched, w->is_hole));
+	int said = fill_from_said(
+		f, fill_touched_by(f->from, fill_source_id(f, f->next), f->base, w, w->touched, w->is_hole));
 	if (said == FILL_OK && !MUTANT(217))
 		said = fill_to_said(f, fill_touched_by(f->to, NULL, f->base, w, w->has, our_holes));
 	if (said == FILL_OK)
@@ -367,7 +419,8 @@ uint64_t fill_skip(struct filling *f, struct skip *s, const struct replica_layer
 		   const struct uuid *own_id, bool by_regions, uint64_t offset_bytes)
 {
 	struct mirror *m = f->m;
-	struct skip_side sides[VIEW_REPLICAS_MAX + 1] = {{f->from, &layer->id}, {f->to, own_id}};
+	struct skip_side sides[VIEW_REPLICAS_MAX + 1] = {{f->from, fill_source_id(f, layer)},
+							 {f->to, own_id}};
 	uint32_t count = 2;
 	if (!fill_goes_on(f))
 		return 0;
@@ -377,7 +430,8 @@ uint64_t fill_skip(struct filling *f, struct skip *s, const struct replica_layer
 	for (uint32_t i = 0; s->minds_surplus && s->since_id && i < m->view.replica_count;
 	     i++) /* see others_touched */
 		if (m->copies[i] != f->from && m->view.replicas[i].role == VIEW_MEMBER)
-			sides[count++] = (struct skip_side){mirror_copy_hold(m->copies[i]), &layer->id};
+			sides[count++] =
+				(struct skip_side){mirror_copy_hold(m->copies[i]), sides[0].layer_id};
 	const uint64_t len_bytes = mirror_skip(s, sides, count, offset_bytes);
 	while (count > 2)
 		mirror_copy_release(sides[--count].copy);
@@ -577,7 +631,8 @@ static int layer_fill(struct filling *f)
 	struct skip skip = {f->base && !goes_by_regions(f) ? &f->base->id : NULL, f->next->size_bytes,
 			    may_have_surplus(f)};
 	int said = fill_to_said(f, to->ops->fill_grow(to, f->next->size_bytes));
-	for (w.offset_bytes = 0; said == FILL_OK && w.offset_bytes < f->next->size_bytes;
+	const bool is_head = !fill_source_id(f, f->next);
+	for (w.offset_bytes = 0; said == FILL_OK && !head_is_past(f) && w.offset_bytes < f->next->size_bytes;
 	     w.offset_bytes += w.len_bytes) {
 		w.len_bytes = fill_skip(f, &skip, f->next, NULL, goes_by_regions(f), w.offset_bytes);
 		if (w.len_bytes > 0)
@@ -585,18 +640,22 @@ static int layer_fill(struct filling *f)
 		w.len_bytes = mirror_piece_bytes(f->m, w.offset_bytes, f->next->size_bytes);
 		said = window_from_any(f, &w);
 		if (said == FILL_AGAIN && fill_nobody_can(f) && !MUTANT(274))
-			said = fill_by_block(f, &f->next->id, &w, window_from_any, changed_lose, f);
+			said = is_head ? seal_ask(f)
+				       : fill_by_block(f, &f->next->id, &w, window_from_any, changed_lose, f);
 	}
 	if (writes_behind_wait(f, 0) != FILL_OK)
 		said = FILL_OVER;
 	/* What a member that has left had changed was not looked at. Once this is a snapshot, it is believed. */
 	if (said == FILL_OK && may_have_surplus(f) && f->to->compared_departures != f->m->departures)
 		said = FILL_AGAIN;
+	if (said == FILL_OK && head_is_past(f))
+		said = FILL_AGAIN;
 	f->is_estimated &= said == FILL_OK; /* the layer is begun again */
 	if (said == FILL_OK && !fill_goes_on(f))
 		return FILL_OVER;
 	if (said != FILL_OK)
 		return said;
+	f->to->rebuild.has_sealed_head |= is_head;
 	return fill_to_said(f, to->ops->fill_seal(to, &f->next->id, f->next->name,
 						  MUTANT(290) ? 0 : f->next->created_wall_ns));
 }

@@ -22,6 +22,7 @@ struct filling {
 	uint32_t could_not; /* members, by bit, that cannot read what is being filled (V10) */
 	bool may_read_yet;  /* one of them may do better next time */
 	bool is_estimated;
+	bool lists_head; /* the last of `there` is the member's head, in place of a join layer whose seal is deferred */
 	uint8_t *data;
 	uint32_t writes_behind; /* to the rebuilding replica, while later windows are read */
 	bool has_failed_write;
@@ -38,6 +39,12 @@ struct fill_window {
 	uint64_t copied_bytes;
 	uint64_t estimated_bytes; /* what fill_estimate counted in it */
 };
+
+/* What to ask a member for, to read one of `there`. NULL: its head. */
+static inline const struct uuid *fill_source_id(const struct filling *f, const struct replica_layer *layer)
+{
+	return f->lists_head && layer == &f->there[f->there_count - 1] ? NULL : &layer->id;
+}
 
 /* Does it still join, in the same session? Does not suspend. */
 bool fill_goes_on(const struct filling *f);

@@ -125,6 +125,12 @@ struct copy {
 		bool holds_space; /* that a rebuild took before it failed for lack of space */
 		bool source_was_full;	/* when the rebuild began, */
 		uint64_t written_bytes; /* and the mirror's count at that time */
+		/* Of a rebuild that puts the seal off (mirror_seal.c). */
+		bool defers_seal;
+		bool needs_seal;	 /* it met a block that it cannot simply copy from the head */
+		bool has_sealed_head;	 /* its join layer is made from the members' heads */
+		bool has_internal_layer; /* a member has one, which would be merged but for the rebuild */
+		uint64_t lacks_seen;	 /* of the mirror, when it began */
 	} rebuild;
 	/* This snapshot, and what is above it, is not what the others have: it is filled anew from there. Nil: none is known. */
 	struct uuid suspect_id;
@@ -616,6 +622,15 @@ void mirror_make_anew(struct copy *c);
 /* Deletes an offline replica's data and ends its session. An in-sync replica must have every write. */
 int mirror_copy_erase(struct copy *c);
 
+/* ---- mirror_seal.c: the deferred seal. Only mirror_seal_forgo suspends ---- */
+
+/* The rebuilding replica whose join layer the members have not sealed. NULL: there is none. */
+struct copy *mirror_seal_deferred_for(const struct mirror *m);
+/* Is there one, and may it stay so? */
+bool mirror_seal_may_wait(const struct mirror *m);
+/* With the gate held, before that replica is admitted. False: not now, or not without the seal. */
+bool mirror_seal_forgo(struct mirror *m);
+
 /* ---- mirror_space.c. Only mirror_space_wait and mirror_space_release suspend ---- */
 
 /* Do the in-sync replicas' pools need the space of the layers kept for this one? */
@@ -873,6 +888,8 @@ uint64_t mirror_witnesses_review(struct mirror *m);
 /* ---- mirror_janitor.c ---- */
 
 void mirror_janitor_fiber(void *arg);
+/* Does the view name this internal layer? Does not suspend. */
+bool mirror_layer_is_needed(const struct mirror *m, const struct uuid *id);
 static inline bool mirror_holds_layers(const struct view_replica *e)
 {
 	return e->role == VIEW_ABSENT && !uuid_is_nil(&e->seal_id);

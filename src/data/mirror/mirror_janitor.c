@@ -16,7 +16,7 @@
 #define LOOK_AGAIN_NS (NS_PER_S)
 #define LAYERS_FEW    32u /* every volume that starts is cleaned, and a list of REPLICA_LAYERS_MAX has 400 KiB */
 
-static bool layer_is_needed(const struct mirror *m, const struct uuid *id)
+bool mirror_layer_is_needed(const struct mirror *m, const struct uuid *id)
 {
 	for (uint32_t i = 0; i < m->view.seal_count; i++)
 		if (uuid_equal(&m->view.seals[i], id))
@@ -93,7 +93,7 @@ static bool somebody_holds_layers(const struct mirror *m)
 
 static int janitor_inside(struct mirror *m, struct request *q)
 {
-	return !mirror_view_is_recorded(m) || layer_is_needed(m, q->layer_id) ? OXE_BUSY : 0;
+	return !mirror_view_is_recorded(m) || mirror_layer_is_needed(m, q->layer_id) ? OXE_BUSY : 0;
 }
 
 /* False: a copy reads it, or it is needed after all. */
@@ -128,7 +128,7 @@ static size_t layers_not_needed(struct mirror *m, uint32_t index, struct replica
 	if (!mirror_copy_answered(c, session, err) || err)
 		return SIZE_MAX;
 	for (size_t i = 0; i < count; i++)
-		if (pool_name_is_system(layers[i].name) && !layer_is_needed(m, &layers[i].id))
+		if (pool_name_is_system(layers[i].name) && !mirror_layer_is_needed(m, &layers[i].id))
 			layers[kept++] = layers[i];
 	return kept;
 }

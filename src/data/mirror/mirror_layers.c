@@ -121,6 +121,22 @@ static bool lists_compare(struct mirror *m, const struct lists *ls)
 	return done;
 }
 
+/* The janitor would merge these, but a rebuild may begin first, and then has to compare the whole volume (mirror_fill.c). Errors are left to it. */
+static void odd_internal_layers_drop(struct mirror *m, const struct lists *ls)
+{
+	if (view_count(&m->view, VIEW_JOINING) || !mirror_view_is_recorded(m))
+		return;
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		for (size_t j = 0; j < ls->count[i]; j++) {
+			const struct replica_layer *l = &ls->layers[i][j];
+			struct request q = {
+				.kind = REQUEST_LAYER_DELETE, .layer_id = &l->id, .pending = 1u << i};
+			if (pool_name_is_system(l->name) && !is_in_all(m, ls, i, j) &&
+			    !mirror_layer_is_needed(m, &l->id))
+				mirror_request_ask(m, &q, q.pending);
+		}
+}
+
 /* ---- names ----------------------------------------------------------------------------------------------------------------- */
 
 static const struct replica_layer *named_first(const struct lists *ls, const struct uuid *id)
@@ -176,8 +192,10 @@ bool mirror_layers_agree(struct mirror *m)
 {
 	struct lists *ls = mem_zalloc(sizeof(*ls));
 	bool done = lists_get(m, ls) && lists_compare(m, ls) && names_even(m, ls);
-	if (done)
+	if (done) {
 		snapshots_take(m, ls);
+		odd_internal_layers_drop(m, ls);
+	}
 	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++)
 		free(ls->layers[i]);
 	free(ls);

@@ -168,7 +168,7 @@ static struct mirror_step plan_whole(const struct mirror_facts *f)
 	if (f->is_recording)
 		return f->has_order && !f->has_unfinished ? step_of(MIRROR_ORDER, 0)
 							  : wait_for(0, UINT64_MAX);
-	if (f->view->seal_count > 0 || f->view->must_wait || f->view->progress.restored_epoch ||
+	if (f->view->seal_count > f->defers_seal || f->view->must_wait || f->view->progress.restored_epoch ||
 	    f->has_new_policy)
 		return step_of(MIRROR_TIDY, 0);
 	for (uint32_t i = 0; i < copies_count(f); i++)

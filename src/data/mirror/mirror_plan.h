@@ -79,7 +79,8 @@ struct mirror_facts {
 	bool was_fenced;    /* a copy, or a swap, showed somebody newer */
 	bool view_is_known; /* false also while the outcome of a swap is not known */
 	const struct view *view;
-	bool seals_done; /* all of view->seals, on everybody who is in it now */
+	bool seals_done;  /* all of view->seals, on everybody who is in it now */
+	bool defers_seal; /* its only seal counts as done, and stays in the view (mirror_seal.c) */
 	bool serves;
 	uint64_t wait_until_ns; /* of view->must_wait: 0 if no member has been opened yet */
 	bool has_unfinished;	/* requests that some copies have and others may not have */

@@ -3,6 +3,17 @@
  *
  * The view names the layers that are to be sealed. Each copy in it seals them, or begins its join upon one; then all are of one size, and have
  * the same intents. It happens while the gate is held, and any of it may be done twice.
+ *
+ * The deferred seal. After a seal every overwrite needs new space, which a full pool does not have. So a rebuild beside such a pool begins its
+ * join, but the members do not seal: the join layer is copied from their heads, while those are written. That is right, because a block either
+ * has not changed since the join began, or is in the replica's new head, which hides the join layer. It holds only while
+ *
+ *     nothing else is sealed     a later layer of the replica would show what was written after it
+ *     no replica loses power     the join layer could keep a write that all members have lost
+ *     the same engine serves     a successor knows neither
+ *
+ * The view names the seal all along. So any of these makes the members seal after all, in a successor of any release too, and the rebuild goes on
+ * as an ordinary one, by comparing what it has copied. Otherwise the swap that admits the replica drops the seal.
  */
 #include "data/mirror/mirror_impl.h"
 
@@ -59,13 +70,59 @@ static bool join_began(struct copy *c, const struct uuid *join_id)
 	return !err;
 }
 
+struct copy *mirror_seal_deferred_for(const struct mirror *m)
+{
+	for (uint32_t i = 0; m->claimed && i < m->view.replica_count; i++)
+		if (m->view.replicas[i].role == VIEW_JOINING && m->copies[i]->rebuild.defers_seal)
+			return m->copies[i];
+	return NULL;
+}
+
+/* Whatever else changes the view or the layers finds the members sealed, so that it need not know of this. */
+bool mirror_seal_may_wait(const struct mirror *m)
+{
+	const struct view *v = &m->view;
+	const struct copy *c = mirror_seal_deferred_for(m);
+	if (!c || c->rebuild.needs_seal || c->rebuild.lacks_seen != m->lacks_seen || v->seal_count != 1 ||
+	    !list_empty(&m->orders) || !m->layers_agreed || v->must_wait || v->progress.restored_epoch ||
+	    m->minimum.has_reserved || v->has_majority_rule != m->options.policy.has_majority_rule)
+		return false;
+	for (uint32_t i = 0; i < v->replica_count; i++)
+		if (m->copies[i] != c && v->replicas[i].role != VIEW_MEMBER &&
+		    (v->replicas[i].role == VIEW_JOINING || m->copies[i]->session == MIRROR_OPEN))
+			return false; /* another rebuild, now or soon */
+	assert(uuid_equal(&v->seals[0], &mirror_copy_entry(c)->join_id));
+	return true;
+}
+
+/* After this flush, whatever the join layer holds is durable on the members, or hidden by something durable. */
+bool mirror_seal_forgo(struct mirror *m)
+{
+	struct request flush = {.kind = REQUEST_FLUSH};
+	assert(!m->serves && m->inside == 0);
+	return mirror_hold_ask(m, &flush, mirror_copies_in_view(m)) && mirror_seal_may_wait(m);
+}
+
+/* The members are about to seal after all. False: the rebuilding replica has made its own version of that layer, and has to begin again. */
+static bool deferral_end(struct mirror *m)
+{
+	struct copy *c = mirror_seal_deferred_for(m);
+	if (!c)
+		return true;
+	m->seals_done = c->rebuild.defers_seal = false;
+	if (c->rebuild.has_sealed_head)
+		mirror_copy_fail(c, OXE_BUSY, "the volume's layers changed just as the rebuild ended");
+	return !c->rebuild.has_sealed_head;
+}
+
 static bool seal_one(struct mirror *m, const struct uuid *seal_id)
 {
 	char name[POOL_NAME_MAX + 1];
 	uint32_t joining = joining_upon(m, seal_id);
 	struct request q = {.kind = REQUEST_SEAL, .layer_id = seal_id, .name = name, .epoch = m->view.epoch};
 	mirror_seal_name(seal_id, name);
-	bool done = mirror_hold_ask(m, &q, mirror_copies_in_view(m) & ~joining);
+	bool done =
+		mirror_seal_deferred_for(m) || mirror_hold_ask(m, &q, mirror_copies_in_view(m) & ~joining);
 	for (uint32_t i = 0; done && i < m->view.replica_count; i++)
 		if (joining >> i & 1)
 			done = join_began(m->copies[i], seal_id);
@@ -165,6 +222,8 @@ static bool begun_snapshot_end(struct mirror *m)
 void mirror_step_seal(struct mirror *m)
 {
 	mirror_gate_hold(m);
+	if (!mirror_seal_may_wait(m) && !deferral_end(m))
+		return;
 	bool done = mirror_majority_store(m) && begun_snapshot_end(m);
 	for (uint32_t i = 0; done && i < m->view.seal_count; i++)
 		done = MUTANT(202) || seal_one(m, &m->view.seals[i]);

@@ -10,6 +10,8 @@
  *     layer for new writes
  *     on a new replica that did not fit           always                                    deleting it
  *
+ * A rebuild that begins beside a pool that is low, or that has had to give way, holds no such layer: it defers its seal (mirror_seal.c).
+ *
  * A refused write stays in flight meanwhile and is repeated, as it is for a replica that lost its connection. If that does not help, the pool
  * is really full: the client gets OXE_NOSPC, later writes get it at once, and they stop no rebuild, which may be what moves the replica away.
  */
@@ -55,6 +57,11 @@ void mirror_space_merge_began(struct mirror *m)
 	m->merging_until_ns = rt_now_ns(m->rt) + WAIT_NS + m->size_bytes / MERGE_BYTES_PER_S * NS_PER_S;
 }
 
+static bool rebuild_holds_layers(const struct copy *c)
+{
+	return !c->rebuild.defers_seal || c->rebuild.has_internal_layer;
+}
+
 static void rebuild_stop(struct copy *c)
 {
 	if (c->failed)
@@ -74,6 +81,9 @@ static bool is_known_full(const struct copy *c)
 static bool give_back(struct mirror *m, bool may_stop_rebuilds)
 {
 	bool any = false;
+	const struct copy *deferring = mirror_seal_deferred_for(m);
+	if (deferring && !rebuild_holds_layers(deferring))
+		return false;
 	if (!may_stop_rebuilds && view_count(&m->view, VIEW_JOINING))
 		return false; /* no layer is merged during a rebuild */
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
@@ -104,7 +114,8 @@ bool mirror_space_may_return(struct mirror *m, struct request *q)
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		was_full |= (refused >> i & 1) && is_known_full(m->copies[i]);
 	bool gives_back = give_back(m, !was_full);
-	bool expects_space = gives_back || m->cleaned_epoch != m->view.epoch || now_ns < m->merging_until_ns;
+	bool will_clean = m->cleaned_epoch != m->view.epoch && !mirror_seal_deferred_for(m);
+	bool expects_space = gives_back || will_clean || now_ns < m->merging_until_ns;
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		struct copy *c = m->copies[i];
 		if (!(refused >> i & 1))
@@ -155,6 +166,18 @@ static bool any_source_is_full(const struct mirror *m)
 
 void mirror_space_rebuild_begin(struct copy *c)
 {
+	const struct mirror *m = c->m;
+	bool is_tight = c->rebuild.gave_way;
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		const struct mirror_pool_space space = space_of(m->copies[i]);
+		is_tight |= m->view.replicas[i].role == VIEW_MEMBER &&
+			    (space.is_low || space.is_full || is_known_full(m->copies[i]));
+	}
+	/* A replica for which layers were kept is rebuilt from those, so the members have sealed already. */
+	c->rebuild.defers_seal = is_tight && uuid_is_nil(&mirror_copy_entry(c)->seal_id) &&
+				 view_count(&m->view, VIEW_JOINING) == 1;
+	c->rebuild.needs_seal = c->rebuild.has_sealed_head = c->rebuild.has_internal_layer = false;
+	c->rebuild.lacks_seen = m->lacks_seen;
 	c->rebuild.gave_way = false;
 	c->rebuild.source_was_full = any_source_is_full(c->m);
 	c->rebuild.written_bytes = c->m->written_bytes;
@@ -168,7 +191,7 @@ void mirror_space_rebuild_check(struct copy *c)
 		mirror_copy_fail(c, OXE_NOSPC,
 				 "the replica's pool has too little free space for the rebuild");
 	else if (m->written_bytes > c->rebuild.written_bytes && !c->rebuild.source_was_full &&
-		 any_source_is_full(m))
+		 rebuild_holds_layers(c) && any_source_is_full(m))
 		rebuild_stop(c);
 }
 

@@ -3038,6 +3038,23 @@ MIRROR_TEST(1, a_rebuild_and_a_scrub_skip_zeroes_that_every_replica_has)
 	CHECK(copy_reads_as(w, 2, 0, 1) && copy_reads_as(w, 2, GiB - BLOCK, 0));
 }
 
+MIRROR_TEST(2, an_internal_layer_that_one_member_lacks_does_not_make_a_rebuild_compare_the_whole_volume)
+{
+	const struct uuid volume_id = an_id(VOLUME_ID), odd_ids[] = {an_id(LAYER), an_id(LAYER + 1)};
+	CHECK_OK(mirror_grow(w->m, GiB));
+	writes(w, 0, BLOCK, 1);
+	mirror_close(w->m);
+	for (uint32_t i = 0; i < 2; i++)
+		CHECK_OK(layer_seal(w->places[i].pool, &volume_id, &odd_ids[i], "~odd", 0, NULL));
+	w->view.replicas[w->view.replica_count++] =
+		(struct view_replica){.pool_id = w->places[2].pool_id, .role = VIEW_ABSENT};
+	mirror_up(w);
+	serves(w);
+	CHECK_EQ(system_layers(w, 0) + system_layers(w, 1), 0);
+	waits_for(w, all_are_members);
+	CHECK(w->places[2].calls[EXTENTS] < 100 && copy_reads_as(w, 2, 0, 1));
+}
+
 MIRROR_TEST(1, a_rebuild_gives_way_to_overwrites_and_ends_later)
 {
 	overwrites_all(w, 1);
@@ -3061,6 +3078,84 @@ MIRROR_TEST(1, writes_that_would_not_fit_anyway_fail_and_stop_no_rebuild)
 	CHECK_ERR(mirror_write(w->m, data, 2 * MiB, BLOCK, 0), OXE_NOSPC);
 	fiber_sleep(NS_PER_S);
 	CHECK_EQ(copy_status(w, 1).joins_failed, 0);
+}
+
+/* Slowly, so that the test acts while the first part of the head is copied and the rest is not. */
+static void third_joins_beside_low_pools(struct world *w)
+{
+	w->places[0].space = w->places[1].space =
+		(struct mirror_pool_space){.free_bytes = MiB, .is_low = true};
+	mirror_fill_limit(w->m, VOLUME_BYTES / 60);
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	while (copy_status(w, 2).filled_bytes < VOLUME_BYTES / 4)
+		fiber_sleep(100 * NS_PER_MS);
+	CHECK_EQ(view_count(&w->view, VIEW_JOINING), 1);
+	CHECK_EQ(system_layers(w, 0) + system_layers(w, 1), 0);
+}
+
+MIRROR_TEST(2, overwrites_need_no_space_in_full_pools_while_a_new_replica_is_rebuilt)
+{
+	uint8_t data[BLOCK] = {2};
+	writes(w, 0, VOLUME_BYTES - CHUNK, 1);
+	pool_fills_up(w, 0, 0);
+	pool_fills_up(w, 1, 0);
+	CHECK_ERR(mirror_write(w->m, data, VOLUME_BYTES - BLOCK, BLOCK, 0), OXE_NOSPC);
+	third_joins_beside_low_pools(w);
+	CHECK_ERR(mirror_write(w->m, data, VOLUME_BYTES - BLOCK, BLOCK, 0), OXE_NOSPC);
+	writes(w, 0, BLOCK, 2);
+	writes(w, VOLUME_BYTES / 2, VOLUME_BYTES / 4, 3);
+	CHECK_EQ(view_count(&w->view, VIEW_JOINING), 1);
+	mirror_fill_limit(w->m, 0);
+	waits_for(w, all_are_members);
+	CHECK_EQ(w->places[0].calls[SEAL] + w->places[1].calls[SEAL], 0);
+	CHECK(copy_reads_as(w, 2, 0, 2) && copy_reads_as(w, 2, BLOCK, 1));
+	CHECK(copy_reads_as(w, 2, VOLUME_BYTES / 2, 3) &&
+	      copy_reads_as(w, 2, VOLUME_BYTES - CHUNK - BLOCK, 1));
+	CHECK(copy_reads_as(w, 2, VOLUME_BYTES - BLOCK, 0));
+}
+
+MIRROR_TEST(2, a_snapshot_during_a_rebuild_from_the_head_shows_no_later_write)
+{
+	overwrites_all(w, 1);
+	third_joins_beside_low_pools(w);
+	writes(w, 0, BLOCK, 2);
+	snapshot(w, LAYER, "s");
+	overwrites_all(w, 3);
+	mirror_fill_limit(w->m, 0);
+	waits_for(w, all_are_members);
+	CHECK(copy_snapshot_reads_as(w, 2, LAYER, 0, 2) && copy_snapshot_reads_as(w, 2, LAYER, BLOCK, 1));
+	CHECK(copy_snapshot_reads_as(w, 2, LAYER, VOLUME_BYTES - BLOCK, 1));
+	CHECK(copy_reads_as(w, 2, VOLUME_BYTES - BLOCK, 3));
+}
+
+MIRROR_TEST(2, a_new_primary_makes_the_deferred_seal_and_keeps_the_snapshots)
+{
+	snapshot(w, LAYER, "s");
+	overwrites_all(w, 1);
+	third_joins_beside_low_pools(w);
+	writes(w, 0, BLOCK, 2);
+	CHECK_EQ(w->view.seal_count, 1);
+	mirror_again(w);
+	waits_for(w, all_are_members);
+	CHECK(copy_snapshot_reads_as(w, 2, LAYER, 0, 0));
+	CHECK(copy_reads_as(w, 2, 0, 2) && copy_reads_as(w, 2, VOLUME_BYTES - BLOCK, 1));
+}
+
+MIRROR_TEST(2, a_power_loss_during_a_rebuild_from_the_head_makes_the_members_seal)
+{
+	overwrites_all(w, 1);
+	third_joins_beside_low_pools(w);
+	writes(w, 0, BLOCK, 2);
+	loses_power(w, 1, 0, 1);
+	while (copy_status(w, 1).session == MIRROR_OPEN)
+		fiber_sleep(NS_PER_MS);
+	w->places[1].away = false;
+	waits_for(w, nobody_may_lack);
+	CHECK_EQ(view_count(&w->view, VIEW_MEMBER), 2);
+	CHECK(system_layers(w, 0) > 0);
+	mirror_fill_limit(w->m, 0);
+	waits_for(w, all_are_members);
+	CHECK(copy_reads_as(w, 1, 0, 2) && copy_reads_as(w, 2, 0, 2));
 }
 
 MIRROR_TEST(3, layers_for_an_offline_replica_go_when_a_pool_is_low_and_they_take_space)

@@ -161,6 +161,14 @@ static void engine_close_down(struct cluster_engine *e)
 	e->closing_ns = 0;
 }
 
+/* Rebuilds beside such a pool copy from the heads (mirror_seal.c). */
+static void pool_is_low(void *ctx, const struct uuid *pool_id, struct mirror_pool_space *out)
+{
+	(void)ctx;
+	(void)pool_id;
+	out->is_low = !the_run->faults_are_over;
+}
+
 static void engine_main(void *arg)
 {
 	struct cluster_engine *e = arg;
@@ -172,6 +180,8 @@ static void engine_main(void *arg)
 	options.is_own_keepsake = is_own_keepsake;
 	options.changed = status_changed;
 	options.ctx = e;
+	if (uuid_hash(&e->volume->id) % 8 == 0)
+		options.pool_space = pool_is_low;
 	if (the_run->faults_are_over)
 		options.fill_bytes_per_s = 0;
 	int err = mirror_new(rt_current(), &options, &e->mirror);
