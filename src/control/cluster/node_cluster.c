@@ -111,14 +111,21 @@ int node_cluster_leave(struct node *n, struct node_why *why)
 		return no_clusters(why);
 	if (uuid_is_nil(&now.id))
 		return failed(why, OXE_NOENT, "cannot leave the cluster", "this node is not in a cluster");
+
+	/* The registrar would write again what is deleted here, until the cluster's metastore is closed to it. */
+	fmutex_lock(&n->cluster->registering);
 	int err = node_records_forget(n, &n->id, why);
+	if (!err) {
+		err = platform_of(n)->leave(words);
+		if (err)
+			failed(why, err, "cannot leave the cluster", words);
+		else
+			node_meta_reopen(n);
+	}
+	fmutex_unlock(&n->cluster->registering);
 	if (err)
 		return err;
-	err = platform_of(n)->leave(words);
-	if (err)
-		return failed(why, err, "cannot leave the cluster", words);
 	LOG_INFO("cluster.left", "this node left the cluster", F_UUID("cluster", &now.id));
-	node_meta_reopen(n);
 	uint64_t end_ns = rt_now_ns(n->options.rt) + JOIN_NS;
 	while (!is_settled(n) && rt_now_ns(n->options.rt) < end_ns)
 		look_wait(n);

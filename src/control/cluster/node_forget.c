@@ -60,10 +60,8 @@ static int needs_check(const struct node *n, const struct facts *facts, const st
 {
 	const struct fact_pool *p;
 	const struct fact_node *node = facts_node(facts, id);
-	if (!node)
-		return 0;
-	int err = homes_check(n, facts, node, why);
-	if (!err)
+	int err = node ? homes_check(n, facts, node, why) : 0;
+	if (!err && node)
 		err = attachments_check(facts, node, why);
 	list_for_each (p, &facts->pools, link) {
 		if (!err && uuid_equal(&p->node_id, id))
@@ -110,8 +108,10 @@ int node_gone_forget(struct node *n, const char *ref, struct node_why *why)
 {
 	struct uuid id;
 	int err = n->meta->is_known ? node_resolve(n, ref, &id, why) : node_meta_away(n, why);
+	if (err == OXE_NOENT && uuid_parse(ref, &id) == 0) /* an older daemon may have left pools behind */
+		return a_pool_of(&n->meta->facts, &id) ? node_records_forget(n, &id, why) : 0;
 	if (err)
-		return err == OXE_NOENT && uuid_parse(ref, &id) == 0 ? 0 : err;
+		return err;
 	if (node_is_alive(n, &id)) {
 		why_set(why, OXE_BUSY, "node %s is online", ref);
 		why_hint(why, "run 'oxbow node drain %s --wait', then 'oxbow cluster leave' on that node",

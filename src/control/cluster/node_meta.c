@@ -411,7 +411,9 @@ static void registrar_main(void *arg)
 	struct node *n = arg;
 	while (!n->meta->leaving) {
 		uint64_t kicks = n->signals->register_kicks;
+		fmutex_lock(&n->cluster->registering);
 		uint64_t wait_ns = register_all(n) ? REGISTER_NS : REVIEW_NS;
+		fmutex_unlock(&n->cluster->registering);
 		uint64_t until_ns = rt_now_ns(n->options.rt) + wait_ns;
 		struct fact_pool is;
 		while (!n->meta->leaving && kicks == n->signals->register_kicks) {
@@ -429,6 +431,7 @@ static void registrar_main(void *arg)
 void membership_init(struct node *n)
 {
 	n->cluster = mem_zalloc(sizeof(*n->cluster));
+	fmutex_init(&n->cluster->registering);
 }
 
 void membership_free(struct node *n)
