@@ -260,6 +260,10 @@ const struct verb verbs[] = {
 	{"pool", "tag", "POOL [TAG,TAG]", "set a pool's tags, which volumes select with --tags; without tags, clear them", NULL, 0, 0, 1, 2, pool_tag},
 	{"pool", "evacuate", "POOL", "move a pool's replicas to other pools, so that it can be removed",
 	 "Local volumes and manually placed replicas are not moved; they are listed. With --wait, anything left behind is an error.", OPTIONS(OPT_WAIT, OPT_CANCEL), 0, 1, 1, pool_evacuate},
+	{"pool", "replace", "POOL PATH", "replace a pool's disk, dead or alive, with a new one on this node",
+	 "Creates a pool at PATH with the old pool's tags, waits until the old pool's replicas are rebuilt, and exports it. PATH may be the dead disk's path. "
+	 "The old pool is kept if anything is left in it. If the command is interrupted, repeat it. Without --name, ssd1 is replaced by ssd1-r2.",
+	 OPTIONS(OPT_NAME, OPT_SIZE, OPT_FORCE), 0, 2, 2, pool_replace},
 	{"pool", "clear-errors", "POOL", "forget a pool's checksum errors, so that it gets new replicas again", NULL, 0, 0, 1, 1, pool_clear_errors},
 	{"pool", "check", "POOL", "verify all metadata of an open pool",
 	 "The pool stays in service: the check reads a checkpoint that it takes first. To check a pool that is not open, see --check in oxbowd(8).", 0, 0, 1, 1, pool_check},
@@ -347,7 +351,7 @@ const struct verb verbs[] = {
 	 "Local volumes and manually placed replicas are not moved; they are listed. With --wait, anything left behind is an error.",
 	 OPTIONS(OPT_WAIT, OPT_DRY_RUN), 0, 1, 1, node_drain},
 	{"node", "maintenance", "NODE", "prepare a node for a reboot: its primaries move away, and its replicas stay",
-	 "Its replicas are not rebuilt elsewhere, however long it is down. With --wait, a volume that would be unavailable meanwhile is an error. "
+	 "Its replicas are not rebuilt elsewhere, however long it is down. With --wait, it ends once the node can be rebooted, or fails and names what is in the way. "
 	 "'oxbow node uncordon' or --cancel ends the maintenance.", OPTIONS(OPT_WAIT, OPT_CANCEL), 0, 1, 1, node_maintenance},
 	{"node", "uncordon", "NODE", "end a cordon, a drain or maintenance: allow new volumes and replicas on a node again", NULL, 0, 0, 1, 1, node_uncordon},
 	{"node", "forget", "NODE", "remove a permanently lost node and its pools from the cluster",
@@ -363,7 +367,7 @@ const struct verb verbs[] = {
 	 "Refused if this node has replicated volumes or backup targets of its own.", 0, 0, 0, 1, cluster_join},
 	{"cluster", "leave", "", "remove this node from its cluster", "Refused while this node is a volume's primary or holds a replica.", OPTIONS(OPT_YES), 0, 0, 0,
 	 cluster_leave},
-	{"cluster", "status", "", "show the cluster and which etcd members are reachable", NULL, 0, 0, 0, 0, cluster_status},
+	{"cluster", "status", "", "show etcd's members, each node's version, and which node may be rebooted next", NULL, 0, 0, 0, 0, cluster_status},
 	{"cluster", "settings", "", "show the cluster's settings", NULL, 0, 0, 0, 0, cluster_settings},
 	{"cluster", "set", "", "change the cluster's settings", "0.1.0 cannot open a pool that has gained checksums.",
 	 OPTIONS(OPT_DEFAULT_REPLICAS, OPT_SCRUB_EVERY, OPT_SCRUB_LIMIT, OPT_ADD_CHECKSUMS_AFTER), 0,

@@ -69,6 +69,7 @@ char *secret_new(char *(*format)(const struct nvme_secret *s, char *text));
 int pool_create(struct cli *cli);
 int pool_import(struct cli *cli);
 int pool_export(struct cli *cli);
+int pool_replace(struct cli *cli);
 void pools_table(const struct cli *cli, struct answer *answer); /* of its "pools" */
 int pool_list(struct cli *cli);
 int pool_show(struct cli *cli);

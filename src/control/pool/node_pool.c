@@ -23,14 +23,15 @@ struct node_pool *pool_by_id(const struct node *n, const struct uuid *id)
 	return NULL;
 }
 
+/* A pool whose disk was replaced keeps its path until it is exported, so the open one comes first. */
 static struct node_pool *pool_by_path(const struct node *n, const char *path)
 {
-	struct node_pool *p;
+	struct node_pool *p, *found = NULL;
 	list_for_each (p, &n->pools->list, link) {
-		if (strcmp(p->path, path) == 0)
-			return p;
+		if (strcmp(p->path, path) == 0 && (!found || p->pool))
+			found = p;
 	}
-	return NULL;
+	return found;
 }
 
 static struct node_pool *pool_by_name(const struct node *n, const char *name, unsigned *count)
@@ -280,6 +281,13 @@ static int pool_adopt(struct node *n, struct rt_disk *disk, const char *path, bo
 
 /* ---- create ---------------------------------------------------------------------------------------------------------- */
 
+static int path_taken(const struct node_pool *p, struct node_why *why)
+{
+	why_set(why, OXE_EXISTS, "%s is already pool \"%s\"", p->path, p->name);
+	why_hint(why, "see 'oxbow pool show %s'", p->name);
+	return OXE_EXISTS;
+}
+
 static int create_check(struct node *n, const struct node_pool_spec *spec, struct node_why *why)
 {
 	unsigned count;
@@ -297,11 +305,8 @@ static int create_check(struct node *n, const struct node_pool_spec *spec, struc
 		return why_set(why, OXE_INVAL, "\"force\" is %s, but the pool's path is %s; they must match",
 			       spec->force, spec->path);
 	struct node_pool *p = pool_by_path(n, spec->path);
-	if (p) {
-		why_set(why, OXE_EXISTS, "%s is already pool \"%s\"", spec->path, p->name);
-		why_hint(why, "see 'oxbow pool show %s'", p->name);
-		return OXE_EXISTS;
-	}
+	if (p && p->pool)
+		return path_taken(p, why);
 	if (pool_by_name(n, spec->name, &count)) {
 		why_set(why, OXE_EXISTS, "a pool named \"%s\" already exists", spec->name);
 		why_hint(why, "choose another name; see 'oxbow pool list'");
@@ -332,13 +337,60 @@ static int occupied(const struct node_pool_spec *spec, struct node_why *why, con
 	return OXE_OCCUPIED;
 }
 
+/* Does the pool have local volumes, or a volume's last in-sync replica? True unless the records deny it. */
+static bool may_have_last_copy(const struct node *n, const struct uuid *pool_id)
+{
+	const struct facts *facts = node_facts(n);
+	const struct fact_pool *record = facts ? facts_pool(facts, pool_id) : NULL;
+	const struct fact_view *view;
+	if (!record || record->has_volumes)
+		return true;
+	list_for_each (view, &facts->views, link) {
+		uint32_t here = 0, elsewhere = 0;
+		for (uint32_t i = 0; i < view->count; i++) {
+			here += view->roles[i] == VIEW_MEMBER && uuid_equal(&view->pools[i], pool_id);
+			elsewhere += view->roles[i] == VIEW_MEMBER && !uuid_equal(&view->pools[i], pool_id);
+		}
+		if (here && !elsewhere)
+			return true;
+	}
+	return false;
+}
+
+/* The path may be that of a listed pool which is not open. Nothing that may still be that pool is erased, even by force. A disk without a
+ * superblock may be the old one too, so it needs force if the data is nowhere else. `identify_err` and `ident` are from pool_identify. */
+static int slot_vet(const struct node *n, const struct node_pool_spec *spec, int identify_err,
+		    const struct pool_ident *ident, struct node_why *why)
+{
+	const struct node_pool *p;
+	list_for_each (p, &n->pools->list, link) {
+		if (strcmp(p->path, spec->path) != 0)
+			continue;
+		if (identify_err ? identify_err != OXE_NOTPOOL : uuid_equal(&ident->id, &p->id))
+			return path_taken(p, why);
+		if (identify_err && !*spec->force && may_have_last_copy(n, &p->id)) {
+			why_set(why, OXE_OCCUPIED,
+				"%s looks blank, but was pool \"%s\", which may have local volumes or a "
+				"volume's "
+				"last in-sync replica",
+				spec->path, p->name);
+			why_hint(why, "if this is a new disk, repeat the command with --force");
+			return OXE_OCCUPIED;
+		}
+	}
+	return 0;
+}
+
 /* What is on it already? `foreign` is what the probe found, "" for nothing. */
-static int disk_vet(const struct node_pool_spec *spec, struct rt_disk *disk, const char *foreign,
-		    struct node_why *why)
+static int disk_vet(const struct node *n, const struct node_pool_spec *spec, struct rt_disk *disk,
+		    const char *foreign, struct node_why *why)
 {
 	char what[200], id[UUID_TEXT_LEN + 1];
 	struct pool_ident ident;
 	int err = pool_identify(disk, &ident);
+	const int slot_err = slot_vet(n, spec, err, &ident, why);
+	if (slot_err)
+		return slot_err;
 	if (*spec->force || (!err && uuid_equal(&ident.id, &spec->id)))
 		return 0;
 	if (err == OXE_NOTPOOL)
@@ -381,7 +433,7 @@ static int disk_take(struct node *n, const struct node_pool_spec *spec, struct r
 		err = rt_disk_open(rt, spec->path, 0, 0, disk);
 	if (err)
 		return why_failed(why, err, "cannot open %s", spec->path);
-	err = disk_vet(spec, *disk, foreign, why);
+	err = disk_vet(n, spec, *disk, foreign, why);
 	if (!err)
 		err = disk_fit(spec, *disk, why);
 	if (err)
