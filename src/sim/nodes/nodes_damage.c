@@ -212,13 +212,14 @@ static void report_note(const struct log_event *event)
 	for (struct hit *h = damage.hits; h < damage.hits + damage.count; h++) {
 		bool had_good_copy = false;
 		uint32_t in_sync = 0;
+		/* This runs on the reactor of the event's volume, which may not look at another's engine. */
+		const bool is_own = uuid_equal(event_field(event, "volume")->uuid, &h->v->id);
 		machines_for_each (m)
-			in_sync += has_replica(h->v, m, true);
-		if (in_sync > 1 && uuid_equal(event_field(event, "volume")->uuid, &h->v->id))
+			in_sync += is_own && has_replica(h->v, m, true);
+		if (in_sync > 1)
 			nodes_fail("damage: %s has %u in-sync replicas, and accepted a block unverified",
 				   h->v->name, in_sync);
-		for (uint32_t i = 0;
-		     uuid_equal(event_field(event, "volume")->uuid, &h->v->id) && i < h->spared_count; i++)
+		for (uint32_t i = 0; is_own && i < h->spared_count; i++)
 			had_good_copy |= has_replica(h->v, h->spared[i], false);
 		h->is_reported |= !had_good_copy && h->cell * CELL_STRIDE - offset_bytes < len_bytes;
 	}
