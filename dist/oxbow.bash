@@ -3,7 +3,7 @@
 _oxbow_verbs() {
 	case "$1" in
 	pool) echo "create import export list show grow tag evacuate replace clear-errors check" ;;
-	volume) echo "create list show delete grow limit label rename clone flatten revert import export promote allow disallow unreserve extents set clients why move salvage scrub accept-damage" ;;
+	volume) echo "create list show delete grow limit label rename clone flatten revert import export promote allow disallow unreserve extents set clients why move unpin salvage scrub accept-damage" ;;
 	replica) echo "list add remove replace" ;;
 	node) echo "list pools cordon drain maintenance uncordon forget" ;;
 	cluster) echo "init join leave status settings set ticket rebuild-meta" ;;
@@ -56,6 +56,7 @@ _oxbow_options() {
 	"volume clients") echo "--help" ;;
 	"volume why") echo "--help" ;;
 	"volume move") echo "--help --to" ;;
+	"volume unpin") echo "--help" ;;
 	"volume salvage") echo "--help --pool --accept-loss" ;;
 	"volume scrub") echo "--help --cancel --limit" ;;
 	"volume accept-damage") echo "--help --yes" ;;

@@ -46,17 +46,18 @@ ROOMS = {
     "control/backup": UNDER_BACKUP,
     "control/restore": UNDER_BACKUP + ("control/backup", "control/manager", "control/scrub"),
     "control/scrub": UNDER_NODE + NODE + ("control/runner",),
+    "control/primaries": UNDER_NODE + NODE + ("control/runner",),
     "control/schedule": UNDER_BACKUP + ("control/backup", "control/group", "control/manager", "control/restore", "control/scrub"),
     "control/csi": BELOW + ("control",),
     "control/api": BELOW + ("control", "control/events", "control/group", "control/health", "control/manager") + NODE +
-                   ("backup", "backup/objects", "control/backup", "control/restore", "control/runner", "control/schedule", "control/scrub"),
+                   ("backup", "backup/objects", "control/backup", "control/primaries", "control/restore", "control/runner", "control/schedule", "control/scrub"),
     "backup/objects": BELOW,
     "backup": BELOW + ("backup/objects",),  # with its formats, repo/ and longhorn/
     "host": BELOW,
     "host/objects": BELOW + ("backup/objects", "host"),
     "host/attach": BELOW + ("data/nvme", "host"),  # volumes as block devices of a client: for commands, not for reactors
     "sim": BELOW + ("data/store", "data/replica", "data/mirror", "data/export"),  # its model of a pool and its workload speak the store's interface
-    "sim/nodes": UNDER_NODE + NODE + ("backup", "backup/objects", "control/api", "control/events", "control/manager", "data/nvme/host", "data/replica/service", "sim"),
+    "sim/nodes": UNDER_NODE + NODE + ("backup", "backup/objects", "control/api", "control/events", "control/manager", "control/primaries", "data/nvme/host", "data/replica/service", "sim"),
     # The programs. They run on a real machine only.
     "sim/run": BELOW + ("sim", "sim/nodes", "data/export", "data/replica", "data/replica/service"),
     "client": ("base", "control", "host"),
@@ -76,7 +77,7 @@ OUTSIDE = re.compile(r"^tests/|_(test|fuzz|bench|testrt|testclient|double|contra
 # header -> the only rooms that may include it, whatever ROOMS says.
 PRIVATE_HEADERS = {
     "rt/rt_platform.h": ("rt", "host", "sim"),
-    "control/context/node_impl.h": NODE + ("control/runner", "control/scrub", "sim/nodes"),
+    "control/context/node_impl.h": NODE + ("control/primaries", "control/runner", "control/scrub", "sim/nodes"),
 }
 
 # room -> the only headers of it that other rooms may include.

@@ -42,6 +42,17 @@ int volume_move(struct cli *cli)
 	return answer_done(&a);
 }
 
+int volume_unpin(struct cli *cli)
+{
+	char id[UUID_TEXT_LEN + 1];
+	struct answer found;
+	daemon_resolve(cli, "/v1/volumes/", cli->args[0], id, &found);
+	answer_free(&found);
+	struct answer a = daemon_ask(cli, "DELETE", target_of("/v1/volumes/", id, "/pin"), NULL);
+	show_done(cli, &a, "volume %s: its primary is not pinned, and follows its client", cli->args[0]);
+	return answer_done(&a);
+}
+
 /* Without --accept-loss the daemon says what would be lost, and that is the answer: an error. */
 int volume_salvage(struct cli *cli)
 {

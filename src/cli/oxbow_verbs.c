@@ -318,8 +318,10 @@ const struct verb verbs[] = {
 	{"volume", "why", "VOLUME", "explain a volume's health, what to do about it, and its recent history", NULL, 0, 0, 1, 1, volume_why},
 
 	{"volume", "move", "VOLUME --to NODE", "make another node the primary of a replicated volume",
-	 "Use this when the primary is lost or needs maintenance. The old primary stops serving the volume, and clients switch to the new one.", OPTIONS(OPT_TO), OPTIONS(OPT_TO), 1, 1,
+	 "Use this when the primary is lost or needs maintenance. The old primary stops serving the volume, and clients switch to the new one.\n"
+	 "The primary is then pinned to that node: it does not follow its client, and returns there after a reboot. 'oxbow volume unpin' ends that.", OPTIONS(OPT_TO), OPTIONS(OPT_TO), 1, 1,
 	 volume_move},
+	{"volume", "unpin", "VOLUME", "let the primary follow its client again, after 'oxbow volume move'", NULL, 0, 0, 1, 1, volume_unpin},
 
 	{"volume", "salvage", "VOLUME --pool POOL", "recover a replicated volume from one replica when the others are permanently lost",
 	 "Writes that only the other replicas have are lost. Their nodes must be permanently off, because they are not fenced. If one does return, it is compared in full and resynced.", OPTIONS(OPT_POOL, OPT_ACCEPT_LOSS), OPTIONS(OPT_POOL), 1, 1, volume_salvage},

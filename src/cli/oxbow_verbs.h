@@ -146,6 +146,7 @@ int replica_replace(struct cli *cli);
 /* ---- oxbow_mirror.c ----------------------------------------------------------------------------------------------- */
 
 int volume_move(struct cli *cli);
+int volume_unpin(struct cli *cli);
 int volume_salvage(struct cli *cli);
 int volume_scrub(struct cli *cli);
 int node_list(struct cli *cli);

@@ -179,6 +179,7 @@ static const struct column volume_details[] = {
 	{"Replicas", "replica_lines", COLUMN_LIST},
 	{"Next", "outlook", COLUMN_LIST},
 	{"Primary", "primary", COLUMN_TEXT},
+	{"  pinned to", "mirror.pinned_to", COLUMN_TEXT},
 	{"Pool", "pool", COLUMN_TEXT},
 	{"Size", "size_bytes", COLUMN_SIZE},
 	{"Logical block", "block_size_bytes", COLUMN_SIZE},

@@ -133,6 +133,7 @@ static void start_main(void *arg)
 	api_backups_start(d->api, host_objects_factory());
 	api_schedules_start(d->api, zone_file_read);
 	api_scrubs_start(d->api);
+	api_primaries_start(d->api);
 	const struct etcd_tls *etcd = &d->options.metastore_tls;
 	certificates_watch(&(struct certificate_files){"etcd-client", "etcd-ca", etcd->cert_file,
 						       etcd->key_file, etcd->ca_file});

@@ -151,8 +151,8 @@ static void move_main(void *arg)
 	struct node_volume *out = mem_alloc(sizeof(*out));
 	struct node_why why;
 	for (uint32_t v = 0; v < REPLICATED; v++)
-		(void)!node_volume_move(m->node, volume_ref(v), w.machines[world_chance(NODES)].name, out,
-					&why);
+		(void)!node_volume_move(m->node, volume_ref(v), w.machines[world_chance(NODES)].name, true,
+					out, &why);
 	free(out);
 }
 

@@ -3,6 +3,7 @@
  * Everything that comes from outside passes here first (api_fuzz.c).
  */
 #include "control/api/route.h"
+#include "control/primaries/primaries.h"
 #include "base/secret_text.h"
 #include "control/api/health/census.h"
 #include "control/api/routes_backups.h"
@@ -47,6 +48,7 @@ void api_free(struct api *api)
 	repeats_free(&api->repeats);
 	census_cache_free(api->census);
 	js_free(api->urls);
+	primaries_free(api->primaries);
 	schedules_free(api->schedules);
 	scrubs_free(api->scrubs);
 	groups_free(api->groups);
@@ -59,6 +61,22 @@ void api_free(struct api *api)
 void api_cleanup_start(struct api *api)
 {
 	groups_start(api->groups);
+}
+
+static struct js *other_node_get(void *api, const struct uuid *node_id, const char *target)
+{
+	struct node_why why;
+	struct js *answer;
+	if (elsewhere_send(api, node_id, "GET", target, NULL, NS_PER_S, &answer, &why) == 200)
+		return answer;
+	js_free(answer);
+	return NULL;
+}
+
+void api_primaries_start(struct api *api)
+{
+	api->primaries = primaries_start(
+		&(struct primaries_options){api->node, backups_jobs(api->backups), api, other_node_get});
 }
 
 void api_scrubs_start(struct api *api)

@@ -42,6 +42,8 @@ void api_jobs_fit(struct api *api, uint64_t memory_bytes);
 void api_schedules_start(struct api *api, int (*zone_read)(char *name, void **data, size_t *len_bytes));
 /* From now on scrubs start by themselves. Does not suspend. */
 void api_scrubs_start(struct api *api);
+/* From now on this node's primaries follow their clients, and are spread (control/primaries). Does not suspend. */
+void api_primaries_start(struct api *api);
 
 /* Starts sampling I/O and pool usage for GET /v1/history, until the process ends. Does not suspend. */
 void api_history_start(struct api *api);

@@ -95,6 +95,7 @@ struct api {
 	struct schedules *schedules;
 	struct scrubs *scrubs;
 	struct freezes *freezes;
+	struct primaries *primaries; /* NULL: it was not started */
 	struct events *events;
 	struct tokens tokens;
 	const struct api_token_store *token_store; /* NULL: tokens cannot be made */
@@ -274,6 +275,7 @@ int volume_scrub_delete(struct call *c);
 int volume_accept_damage_post(struct call *c);
 int pool_errors_delete(struct call *c);
 int volume_move_post(struct call *c);
+int volume_pin_delete(struct call *c);
 int volume_salvage_post(struct call *c);
 int extents_get(struct call *c);
 int volume_snapshots_create(struct call *c);

@@ -83,7 +83,12 @@ int nvme_get(struct call *c)
 	struct nvmf_stats stats = {0};
 	struct uuid id;
 	bool is_one = arg_is_set(c, "volume"), is_served = node_nvme_stats(c->api->node, &stats);
-	int err = is_one ? node_export_id(c->api->node, arg_text(c, "volume"), &id, &c->why) : 0;
+	/* A primary asks other nodes which hosts have a path to them (control/primaries). */
+	bool is_from_node = is_one && c->request->is_passed_on &&
+			    uuid_parse(arg_text(c, "volume"), &id) == 0 && node_facts(c->api->node) &&
+			    facts_volume(node_facts(c->api->node), &id);
+	int err = is_one && !is_from_node ? node_export_id(c->api->node, arg_text(c, "volume"), &id, &c->why)
+					  : 0;
 	if (err)
 		return err;
 	struct js *list = js_array();

@@ -340,8 +340,15 @@ int volume_accept_damage_post(struct call *c)
 int volume_move_post(struct call *c)
 {
 	struct node_volume v;
-	int err = node_volume_move(c->api->node, param(c, 0), arg_text(c, "node"), &v, &c->why);
+	int err = node_volume_move(c->api->node, param(c, 0), arg_text(c, "node"), arg_number(c, "pin", true),
+				   &v, &c->why);
 	return volume_result(c, err, &v);
+}
+
+int volume_pin_delete(struct call *c)
+{
+	struct node_volume v;
+	return volume_result(c, node_volume_unpin(c->api->node, param(c, 0), &v, &c->why), &v);
 }
 
 int volume_salvage_post(struct call *c)

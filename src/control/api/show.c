@@ -1,5 +1,6 @@
 /* show.c: things as JSON. One function a kind, so that lists, replies to changes and single lookups all say the same. */
 #include "control/api/route.h"
+#include "control/primaries/primaries.h"
 #include "control/api/routes_keys.h"
 #include "control/restore/restore.h"
 #include "control/api/routes_groups.h"
@@ -216,6 +217,11 @@ static struct js *show_mirror(struct api *api, const struct uuid *volume_id, con
 	struct js *o = js_object(), *copies = js_array(), *conditions = js_array();
 	js_set_text(o, "home", m->home_name);
 	js_set_uuid(o, "home_id", &m->home_id);
+	const struct facts *facts = node_facts(api->node);
+	const struct fact_volume *record = facts ? facts_volume(facts, volume_id) : NULL;
+	const struct fact_node *pinned = record ? primary_pinned_to(facts, record) : NULL;
+	js_set_text(o, "pinned_to",
+		    pinned ? node_call(api->node, &pinned->id, (char[NODE_NAME_SIZE]){0}) : "");
 	js_set_bool(o, "is_here", m->is_here);
 	js_set_text(o, "state", m->state);
 	js_set_bool(o, "serves", m->serves);

@@ -126,10 +126,14 @@ static void unopened_check(struct csi_call *c, const char *volume_id)
 			 "volume %s is in use elsewhere: it can be used here once it is released", volume_id);
 }
 
-static void primary_move(struct csi_call *c, const char *volume_id, const char *node_id)
+/* No person has chosen this node, so the primary is not pinned to it. Daemons before 0.3.0 know no pins, and refuse the field. */
+static void primary_move(struct csi_call *c, const char *volume_id, const char *node_id,
+			 const struct js *mirror)
 {
 	struct js *body = js_object();
 	js_set_text(body, "node", node_id);
+	if (js_get(mirror, "pinned_to"))
+		js_set_bool(body, "pin", false);
 	csi_ask(c, "POST", csi_text(c, "/v1/volumes/%s/move", volume_id), body);
 }
 
@@ -142,7 +146,7 @@ static void home_take(struct csi_call *c, const char *volume_id, const struct js
 	    strcmp(csi_field(node, "duty"), "draining") == 0 ||
 	    csi_element(js_get(lease, "holders"), "node_id", csi_field(mirror, "home_id")))
 		return;
-	primary_move(c, volume_id, csi_field(node, "id"));
+	primary_move(c, volume_id, csi_field(node, "id"), mirror);
 	/* NBD and ublk need the engine to run. This request waits a few seconds for it; NVMe would wait longer by itself. */
 	csi_ask_or(c, "GET", csi_text(c, "/v1/volumes/%s/extents?length_bytes=0", volume_id), NULL, 503);
 }
@@ -157,7 +161,7 @@ static void primary_hand_over(struct csi_call *c, const char *volume_id)
 	for (size_t i = 0; js_true(js_get(mirror, "is_here")) && i < js_length(holders); i++) {
 		const char *node_id = csi_field(js_at(holders, i), "node_id");
 		if (*node_id && *csi_field(js_at(holders, i), "claim")) {
-			primary_move(c, volume_id, node_id);
+			primary_move(c, volume_id, node_id, mirror);
 			break;
 		}
 	}

@@ -235,6 +235,11 @@ static const struct deed_words {
 	[DEED_HOME_STOPPING] = {"Made ", " the primary in place of ", ", which was asked to stop."},
 	[DEED_HOME_MAINTENANCE] = {"Made ", " the primary in place of ", ", which entered maintenance."},
 	[DEED_HOME_LACKS_KEY] = {"Made ", " the primary in place of ", ", which lacks the master key."},
+	[DEED_HOME_CLIENT] = {"Made ", " the primary in place of ",
+			      ", because the volume's client is there."},
+	[DEED_HOME_SPREAD] = {"Made ", " the primary in place of ", ", to spread the primaries again."},
+	[DEED_HOME_PINNED] = {"Made ", " the primary in place of ",
+			      ", because 'volume move' pinned it there."},
 	[DEED_COPY_MISSING] = {"Placed a replica in ", ": there were too few.", NULL},
 	[DEED_COPY_MOVED] = {"Placed a replica in ", " to replace the one in ", "."},
 	[DEED_COPY_LOCAL] = {"Placed a replica in ", ", on the primary.", NULL},
@@ -258,7 +263,7 @@ static void deed_text(const struct node *n, const struct fact_deed *d, char *tex
 	static_assert(NODE_NAME_SIZE >= POOL_REF_SIZE, "one buffer serves both");
 	char to_text[NODE_NAME_SIZE], from_text[NODE_NAME_SIZE];
 	const struct deed_words *w = &words[d->kind];
-	bool is_home = d->kind <= DEED_HOME_MAINTENANCE;
+	bool is_home = fact_deed_moves_primary(d->kind);
 	const char *to = is_home ? node_call(n, &d->id, to_text) : deed_pool(n, &d->id, to_text);
 	const char *from =
 		is_home ? node_call(n, &d->from_id, from_text) : deed_pool(n, &d->from_id, from_text);

@@ -17,7 +17,7 @@
  *                             "home", "state", "created_wall_ns", "limits",                home, placed, deeds: also the manager
  *                             "replicas", "spread", "locality", "tags", "placed", "deeds",
  *                             "homes_lost", "leaving", "used_bytes", "full_pool",
- *                             "pinned", "min_in_sync", "quorum";
+ *                             "pinned", "min_in_sync", "quorum", "pinned_home";
  *                             of clones "origin", "origin_snapshot", "is_flat";
  *                             of adopted ones "first_pool"; in Kubernetes "claim";
  *                             of encrypted ones "encryption" (key_record.h)}
@@ -143,6 +143,9 @@ enum fact_deed_kind {
 	DEED_HOME_STOPPING,    /* the one before was asked to stop */
 	DEED_HOME_MAINTENANCE, /* the one before is in maintenance */
 	DEED_HOME_LACKS_KEY,   /* the one before lacks the master key */
+	DEED_HOME_CLIENT,      /* its clients are on this one */
+	DEED_HOME_SPREAD,      /* this one had fewer */
+	DEED_HOME_PINNED,      /* back to the one that a person chose */
 	DEED_COPY_MISSING,     /* a copy more: there were fewer than wanted */
 	DEED_COPY_MOVED,       /* in place of one that is to leave its pool */
 	DEED_COPY_LOCAL,       /* on the home */
@@ -154,6 +157,11 @@ enum fact_deed_kind {
 	DEED_COPY_BALANCED,    /* in place of one in a fuller pool */
 	DEED_KINDS
 };
+
+static inline bool fact_deed_moves_primary(enum fact_deed_kind kind)
+{
+	return kind < DEED_COPY_MISSING;
+}
 
 struct fact_deed {
 	uint64_t wall_ns;
@@ -174,7 +182,8 @@ struct fact_volume {
 	uint64_t change;       /* of its record, its view, or one of its nodes or pools (facts.changes) */
 	struct fact_use *uses; /* the table's */
 	uint32_t use_count;
-	struct uuid leaving_id; /* the home before, until it has let go; nil: there is none */
+	struct uuid leaving_id;	    /* the home before, until it has let go; nil: there is none */
+	struct uuid pinned_home_id; /* the primary that a person chose; nil: none */
 	uint64_t revision, size_bytes, created_wall_ns;
 	uint32_t lba_bytes;
 	uint64_t home_ns;    /* since when that is its home */

@@ -211,6 +211,27 @@ static void volume_apply(struct facts *f, const struct fact_volume *v)
 	free(value);
 }
 
+TEST(a_move_by_hand_is_a_pin_in_a_record_that_an_older_release_has_written)
+{
+	char key[FACT_KEY_SIZE];
+	struct facts f;
+	struct fact_volume v = a_volume();
+	facts_init(&f);
+	fact_deed_add(&v, &(struct fact_deed){.kind = DEED_HOME_ASKED, .id = another_id});
+	volume_apply(&f, &v);
+	CHECK(uuid_is_nil(&facts_volume(&f, &v.id)->pinned_home_id));
+	v.pinned_home_id = an_id;
+	volume_apply(&f, &v);
+	CHECK(uuid_equal(&facts_volume(&f, &v.id)->pinned_home_id, &an_id));
+	char *value = fact_volume_value(&v);
+	*strstr(value, "pinned_home") = 'x';
+	fact_key(key, "volume", &v.id);
+	CHECK_OK(apply(&f, key, value, now_ns));
+	CHECK(uuid_equal(&facts_volume(&f, &v.id)->pinned_home_id, &another_id));
+	free(value);
+	facts_clear(&f);
+}
+
 TEST(a_wish_is_kept_with_where_copies_are_placed_and_what_was_done)
 {
 	struct facts f;

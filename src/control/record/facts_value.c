@@ -111,8 +111,9 @@ const char *fact_state_name(enum fact_state state)
 static const char *const deed_names[DEED_KINDS] = {
 	"home-asked",	"home-silent",	   "home-restarting", "home-cut-off",	  "home-no-network",
 	"home-drained", "home-downgraded", "home-stopping",   "home-maintenance", "home-lacks-key",
-	"copy-missing", "copy-moved",	   "copy-local",      "copy-surplus",	  "copy-asked",
-	"copy-added",	"copy-removed",	   "copy-full",	      "copy-balanced"};
+	"home-client",	"home-spread",	   "home-pinned",     "copy-missing",	  "copy-moved",
+	"copy-local",	"copy-surplus",	   "copy-asked",      "copy-added",	  "copy-removed",
+	"copy-full",	"copy-balanced"};
 
 static struct js *deed_value(const struct fact_deed *d)
 {
@@ -146,6 +147,15 @@ static void wish_add(struct js *o, const struct fact_volume *v)
 		js_set(o, "pinned", pinned);
 }
 
+/* What a record without "pinned_home" means: releases before 0.3.0 do not write that member, and drop it. */
+static struct uuid last_asked_home(const struct fact_volume *v)
+{
+	for (uint32_t i = v->deed_count; i-- > 0;)
+		if (v->deeds[i].kind == DEED_HOME_ASKED)
+			return v->deeds[i].id;
+	return (struct uuid){0};
+}
+
 char *fact_volume_value(const struct fact_volume *v)
 {
 	struct js *o = record_begin(), *deeds = js_array();
@@ -155,6 +165,11 @@ char *fact_volume_value(const struct fact_volume *v)
 	js_set_uuid(o, "home", &v->home_id);
 	if (!uuid_is_nil(&v->leaving_id))
 		js_set_uuid(o, "leaving", &v->leaving_id);
+	const struct uuid asked_id = last_asked_home(v);
+	if (!uuid_is_nil(&v->pinned_home_id))
+		js_set_uuid(o, "pinned_home", &v->pinned_home_id);
+	else if (!uuid_is_nil(&asked_id))
+		js_set_text(o, "pinned_home", "");
 	/* Release 0.1.0 neither serves nor changes a volume whose state it does not know (V16). */
 	char state[32];
 	snprintf(state, sizeof(state), "%s%s%s", v->wish.min_in_sync > 1 ? MINIMUM_PREFIX : "",
@@ -541,5 +556,9 @@ int fact_volume_decode(const struct js *o, struct fact_volume *v)
 	if (text_member(o, "claim", v->claim, sizeof(v->claim)) || !claim_is_valid(v->claim))
 		v->claim[0] = '\0'; /* only another name, and no reason to stop serving the volume */
 	deeds_decode(o, v);
+	if (!js_get(o, "pinned_home"))
+		v->pinned_home_id = last_asked_home(v);
+	else if (uuid_member(o, "pinned_home", &v->pinned_home_id))
+		v->pinned_home_id = (struct uuid){0};
 	return limits_read(js_get(o, "limits"), &v->limits);
 }

@@ -175,6 +175,7 @@ static void process_main(void *arg)
 		api_cleanup_start(m->api);
 		api_backups_start(m->api, w.options.objects);
 		api_scrubs_start(m->api);
+		api_primaries_start(m->api);
 	}
 	m->is_ready = true;
 }

@@ -29,7 +29,7 @@ struct world_options { /* 0 means the product's default */
 	uint32_t machine_count;
 	uint64_t disk_bytes; /* [96 MiB] */
 	uint64_t fail_over_ns, replace_ns;
-	/* With it, nodes also run backup jobs, scrubs and the cleanup of group snapshots. */
+	/* With it, nodes also run backup jobs, scrubs and the cleanup of group snapshots, and move primaries at will. */
 	struct objects_factory *objects;
 	/* As in struct node_platform; `ctx` is the machine. */
 	void (*master_keys_load)(void *ctx, bool is_urgent, struct keyring *out, char *words);

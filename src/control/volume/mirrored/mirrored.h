@@ -78,9 +78,13 @@ OX_CHECKED int node_volume_claim_set(struct node *n, const char *ref, const char
 /* Before an answer from the primary's memory, which may not know yet that the volume has moved. It fails, as a change would, only if a replica
  * has a newer primary, or this one has stopped. */
 OX_CHECKED int node_volume_primary_check(struct node *n, const char *ref, struct node_why *why);
-/* Another node is its home from now on: an engine starts there, and the one before is fenced. */
-OX_CHECKED int node_volume_move(struct node *n, const char *ref, const char *node_ref,
+/* Another node is its home from now on: an engine starts there, and the one before is fenced. `pins`: it is neither to follow its
+ * clients from there nor to be spread. An earlier pin ends either way. */
+OX_CHECKED int node_volume_move(struct node *n, const char *ref, const char *node_ref, bool pins,
 				struct node_volume *out, struct node_why *why);
+/* 0 also if it is not pinned. */
+OX_CHECKED int node_volume_unpin(struct node *n, const char *ref, struct node_volume *out,
+				 struct node_why *why);
 /* V9: go on with the copy in that pool alone, whatever other members that never return may have. Without accept_loss nothing is done: OXE_BUSY,
  * and `why` says what would be lost. Refused as mirror_salvage has it. 0: it is salvaged, and serves or is about to. */
 OX_CHECKED int node_volume_salvage(struct node *n, const char *ref, const char *pool_ref, bool accept_loss,

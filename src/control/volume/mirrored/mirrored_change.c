@@ -214,9 +214,25 @@ int mirrored_delete(struct node *n, const struct uuid *id, struct node_why *why)
 	return err;
 }
 
+struct move {
+	struct fact_deed deed;
+	struct uuid pinned_id;
+};
+
+static int edit_pin(struct fact_volume *f, const void *node_id, struct node_why *why)
+{
+	(void)why;
+	f->pinned_home_id = *(const struct uuid *)node_id;
+	return 0;
+}
+
 static int edit_home(struct fact_volume *f, const void *arg, struct node_why *why)
 {
-	const struct fact_deed *deed = arg;
+	const struct move *move = arg;
+	const struct fact_deed *deed = &move->deed;
+	f->pinned_home_id = move->pinned_id;
+	if (uuid_equal(&f->home_id, &deed->id))
+		return 0;
 	if (f->state != FACT_LIVE)
 		return why_set(why, OXE_BUSY, "volume \"%s\" is still %s", f->name,
 			       fact_state_name(f->state));
@@ -245,8 +261,8 @@ static int home_check(struct node *n, const struct uuid *id, const char *name, s
 	return OXE_BUSY;
 }
 
-int node_volume_move(struct node *n, const char *ref, const char *node_ref, struct node_volume *out,
-		     struct node_why *why)
+int node_volume_move(struct node *n, const char *ref, const char *node_ref, bool pins,
+		     struct node_volume *out, struct node_why *why)
 {
 	struct uuid home;
 	const struct fact_volume *f = mirrored_by_ref(n, ref);
@@ -266,10 +282,28 @@ int node_volume_move(struct node *n, const char *ref, const char *node_ref, stru
 	}
 	if (is_another)
 		err = home_check(n, &home, node_ref, why);
-	if (is_another && !err)
-		err = mirrored_record_edit(n, &id, edit_home, &deed, why);
+	struct move move = {.deed = deed};
+	if (pins && !err)
+		move.pinned_id = home;
+	if (!err && (is_another || !uuid_equal(&f->pinned_home_id, &move.pinned_id)))
+		err = mirrored_record_edit(n, &id, edit_home, &move, why);
 	if (!err)
 		LOG_INFO("volume.moved", "the volume's primary was moved", F_UUID("volume", &id),
 			 F_UUID("node", &home));
+	return err ? err : mirrored_get(n, &id, out, why);
+}
+
+int node_volume_unpin(struct node *n, const char *ref, struct node_volume *out, struct node_why *why)
+{
+	node_facts_catch_up(n); /* another node may just have pinned it */
+	const struct fact_volume *f = mirrored_by_ref(n, ref);
+	if (!f)
+		return mirrored_missing(n, ref, why);
+	const struct uuid id = f->id;
+	if (uuid_is_nil(&f->pinned_home_id))
+		return mirrored_get(n, &id, out, why);
+	int err = mirrored_record_edit(n, &id, edit_pin, &(struct uuid){0}, why);
+	if (!err)
+		LOG_INFO("volume.changed", "the volume's primary is no longer pinned", F_UUID("volume", &id));
 	return err ? err : mirrored_get(n, &id, out, why);
 }
