@@ -184,6 +184,7 @@ struct nodes_state {
 	uint64_t fault_changes; /* beginnings and ends */
 	uint64_t disturbances;	/* faults, orders and restarts: the reasons that anything has to change */
 	uint64_t engine_starts;
+	uint64_t moves_at_will; /* of primaries, to a client or to spread them */
 	uint64_t outage_since_ns, outage_until_ns, flaky_until_ns; /* of the metastore */
 	uint64_t metastore_since_ns; /* it works, and calls that it lost have timed out */
 	uint64_t backup_revision;
@@ -222,7 +223,7 @@ struct feature {
 };
 extern const struct feature *const features[]; /* ends with NULL */
 extern const struct feature feature_backups, feature_bulk, feature_damage, feature_groups, feature_keys,
-	feature_leases, feature_quorum, feature_restores;
+	feature_leases, feature_primaries, feature_quorum, feature_restores;
 
 /* Those that the seed has drawn. */
 /* NOLINTBEGIN(bugprone-macro-parentheses): the argument is a name to declare */

@@ -78,7 +78,8 @@ static void policy_set(void)
 
 static void changes_check(void)
 {
-	uint64_t changes = 0, volumes = 4 * run.volume_count; /* with clones, extra and restored ones */
+	uint64_t changes = run.moves_at_will,
+		 volumes = 4 * run.volume_count; /* with clones, extra and restored ones */
 	machines_for_each (m) {
 		struct manager_stats stats;
 		manager_stats(m->manager, &stats);

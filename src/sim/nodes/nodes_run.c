@@ -15,9 +15,9 @@
 struct nodes_state run;
 
 /* Restores need backups, and finish before them. */
-const struct feature *const features[] = {&feature_restores, &feature_backups, &feature_groups,
-					  &feature_keys,     &feature_leases,  &feature_damage,
-					  &feature_quorum,   &feature_bulk,    NULL};
+const struct feature *const features[] = {
+	&feature_restores, &feature_backups, &feature_groups, &feature_keys,	  &feature_leases,
+	&feature_damage,   &feature_quorum,  &feature_bulk,   &feature_primaries, NULL};
 
 void nodes_fail(const char *format, ...)
 {
@@ -162,6 +162,7 @@ static void log_take(void *ctx, const struct log_event *event)
 			speaker = m;
 	sim_trace(w.sim, event->event, 0, 0, 0);
 	run.engine_starts += strcmp(event->event, "volume.engine_started") == 0;
+	run.moves_at_will += strcmp(event->event, "volume.relocated") == 0;
 	if (speaker)
 		set_change_take(speaker, event);
 	features_for_each(f) if ((*f)->logged)(*f)->logged(event);
@@ -170,7 +171,7 @@ static void log_take(void *ctx, const struct log_event *event)
 		volumes_for_each (v)
 			v->was_replicated |= uuid_equal(&v->id, event_id(event, "volume"));
 	/* Two moves within a tick can bring a volume back to the same node, which is a new primary all the same. */
-	if (strcmp(event->event, "volume.moved") == 0)
+	if (strcmp(event->event, "volume.moved") == 0 || strcmp(event->event, "volume.relocated") == 0)
 		volumes_for_each (v)
 			if (uuid_equal(&v->id, event_id(event, "volume")))
 				v->servable_since_ns = now_ns();
