@@ -7,6 +7,7 @@
 
 #define BULK_BYTES   (6 * MiB)
 #define BULK_NS	     (16 * NS_PER_S)
+#define NOTICE_NS    (3 * NS_PER_S) /* for which a primary may take a machine without power for connected */
 #define BULK_ID_TEXT "04000000-0000-4000-8000-000000000000"
 
 static const struct uuid bulk_id = {{4, 0, 0, 0, 0, 0, 0x40, 0, 0x80}};
@@ -44,6 +45,16 @@ static bool has_referee(const struct machine *primary, const struct machine *m)
 	return false;
 }
 
+/* V3: it lost its cache, and has not been resynced since. So it cannot take over from a primary at fault, and Progress needs its removal. */
+static bool may_lack_writes(const struct machine *m, const struct uuid *volume_id)
+{
+	const uint64_t lost_ns = fault_of(m)->cache_lost_ns;
+	volumes_for_each (v)
+		if (uuid_equal(&v->id, volume_id))
+			return lost_ns && v->served_ns < lost_ns + NOTICE_NS;
+	return false;
+}
+
 void blame_removed(const struct machine *primary, const struct log_event *event)
 {
 	char id[UUID_TEXT_LEN + 1];
@@ -56,6 +67,8 @@ void blame_removed(const struct machine *primary, const struct log_event *event)
 		return; /* it is being closed, and does not say since when it has waited */
 	decided_ns = now_ns() - s.metastore_wait_ns;
 	if (!is_healthy(m) || link_was_cut(primary, m) || (!is_healthy(primary) && !has_referee(primary, m)))
+		return;
+	if (!is_healthy(primary) && may_lack_writes(m, event_field(event, "volume")->uuid))
 		return;
 	snprintf(run.wrong_blame, sizeof(run.wrong_blame),
 		 "at %.3f s, node %s (fault: %s) removed the healthy replica on node %s (fault: %s) from "
