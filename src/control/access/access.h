@@ -157,13 +157,19 @@ struct node_leases {
 	bool is_restarting;
 };
 
+struct node_forward {
+	struct node *node;
+	struct forward_server *server;
+	struct rt_timer timer; /* while a client has no primary */
+};
+
 struct node_access {
 	struct node_attached attached;
 	struct node_attachments attachments;
 	struct node_leases leases;
 	struct ublk_server *ublk; /* NULL: none */
 	struct nvmf_server *nvmf; /* NULL: none */
-	struct forward_server *forward;
+	struct node_forward forward;
 	const struct nbd_server *nbd; /* NULL: none */
 	uint64_t number_opens;	      /* how often the metastore had been opened when it was claimed */
 	uint32_t number;     /* of this node among those that share the metastore; 0: not known yet */

@@ -11,6 +11,9 @@
 #include <stdio.h>
 
 #define RECORDS_WAIT_NS (2 * NS_PER_S)
+#define CUT_OFF_NS	(5 * NS_PER_S) /* longer than a dead primary keeps its heartbeat */
+#define LOOK_NS		(500 * NS_PER_MS)
+#define HOLD		"forward"
 
 /* After a restart in place, clients come back before the metastore is open. One that is known to be away is not waited for. */
 static void records_wait(void *ctx)
@@ -84,7 +87,7 @@ static int locate(void *ctx, const struct uuid *volume_id, struct engine_primary
 	} else if (would_expose_plaintext(n, f, node->addresses[0])) {
 		cause = "cannot be reached through TLS, which an encrypted volume needs; give every node "
 			"--cluster-secret-file";
-		err = OXE_PERM;
+		err = OXE_INVAL;
 	} else if (f->state != FACT_LIVE) {
 		cause = "is still converting it to a replicated volume";
 	} else {
@@ -141,6 +144,45 @@ static void volumes_walk(void *ctx, bool (*fn)(void *fn_ctx, const struct engine
 	}
 }
 
+struct trouble_search {
+	struct node *node;
+	bool has_any, is_held;
+};
+
+/* Candour: the primary of such a client sees nothing wrong, so only this node can name the cause. */
+static void trouble_note(void *ctx, const struct engine_route_trouble *t)
+{
+	struct trouble_search *s = ctx;
+	char message[ENGINE_WHY_SIZE + 120];
+	s->has_any = true;
+	if (s->is_held || t->is_reported || !node_is_alive(s->node, &t->primary->node_id) ||
+	    rt_now_ns(s->node->options.rt) < t->since_ns + CUT_OFF_NS)
+		return;
+	snprintf(message, sizeof(message), "a client of volume %s waits on this node: %s", t->primary->volume,
+		 t->why);
+	node_hold(s->node, HOLD, "ClientNotForwarded", message,
+		  "correct that, or give the volume another primary with 'oxbow volume move'");
+	s->is_held = true;
+}
+
+static void troubles_look(struct rt_timer *timer)
+{
+	struct node *n = container_of(timer, struct node_forward, timer)->node;
+	struct trouble_search s = {.node = n};
+	engines_troubles_walk(n->options.engines, trouble_note, &s);
+	if (!s.is_held)
+		node_release(n, HOLD);
+	if (s.has_any)
+		timer_arm(n->options.rt, timer, rt_now_ns(n->options.rt) + LOOK_NS);
+}
+
+static void troubled(void *ctx)
+{
+	const struct node *n = ctx;
+	if (!n->access->forward.timer.heap_index)
+		timer_arm(n->options.rt, &n->access->forward.timer, rt_now_ns(n->options.rt) + LOOK_NS);
+}
+
 /* Takes as long wherever it is wrong. */
 static bool is_key(void *ctx, const struct uuid *key)
 {
@@ -154,23 +196,27 @@ static bool is_key(void *ctx, const struct uuid *key)
 
 void forward_init(struct node *n)
 {
-	n->access->forward = forward_server_new(n->options.engines, n->options.rt, is_key, n);
+	n->access->forward.node = n;
+	timer_init(&n->access->forward.timer, troubles_look);
+	n->access->forward.server = forward_server_new(n->options.engines, n->options.rt, is_key, n);
 	engines_router_set(n->options.engines, &(struct engine_router){.ctx = n,
 								       .records_wait = records_wait,
 								       .find = volume_find_named,
 								       .locate = locate,
 								       .remote_new = remote_new,
 								       .reactor = replica_reactor,
+								       .troubled = troubled,
 								       .walk = volumes_walk});
 }
 
 void forward_free(struct node *n)
 {
 	engines_router_set(n->options.engines, NULL);
-	forward_server_free(n->access->forward);
+	timer_cancel(n->options.rt, &n->access->forward.timer);
+	forward_server_free(n->access->forward.server);
 }
 
 struct nvmf_foreign node_forward_service(struct node *n)
 {
-	return forward_service(n->access->forward);
+	return forward_service(n->access->forward.server);
 }

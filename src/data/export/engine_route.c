@@ -18,6 +18,7 @@
 #include "data/export/engine_internal.h"
 
 #include "base/log.h"
+#include "data/mirror/mirror_lost.h"
 #include "base/bytes.h"
 
 #include <stdio.h>
@@ -54,13 +55,15 @@ struct engine_route {
 	uint64_t paused_ns;    /* since when there is no current path */
 	struct rt_timer timer; /* for a pause that becomes trouble */
 	char why[ENGINE_WHY_SIZE];
+	bool is_unreachable; /* that is about the way to the primary */
 	bool is_troubled, is_closing;
 
-	/* Requests read these, and change the last two. */
+	/* Requests read these, and change `owes_flush_error` and `writes`. */
 	struct path *current;
 	bool was_served, was_remote;
-	int end;		/* not 0: no path will come, and requests fail with this */
-	uint32_t writes;	/* in flight, or waiting for a path */
+	int end;	       /* not 0: no path will come, and requests fail with this */
+	bool owes_flush_error; /* V11: an engine here lost cached writes, and the next one knows nothing of it */
+	uint32_t writes;       /* in flight, or waiting for a path */
 	struct waitq has_moved; /* `current` or `end` changed */
 };
 
@@ -117,6 +120,10 @@ int engine_route_request(struct engine *e, const struct engine_request *q)
 			break;
 	}
 	r->writes -= is_write;
+	if (unlikely(r->owes_flush_error) && q->kind == ENGINE_REQUEST_FLUSH && !err) {
+		r->owes_flush_error = false;
+		err = OXE_IO;
+	}
 	return err;
 }
 
@@ -231,8 +238,11 @@ static void pause_has_lasted(struct rt_timer *timer)
 	r->is_troubled = true;
 	LOG_WARN("volume.client_waiting", "a client on this node is waiting for the volume's primary",
 		 F_UUID("volume", &r->wanted.volume_id), F_STR("volume_name", r->primary.volume),
-		 F_STR("why", r->why));
+		 F_STR("why", engine_trouble(r->handle)));
 	client_tell(r);
+	const struct engine_router *router = &r->handle->set->router;
+	if (router->troubled)
+		router->troubled(router->ctx);
 }
 
 /* ---- a path's life ---- */
@@ -296,6 +306,7 @@ static int path_open(struct path *p, struct engine_grant *grant)
 		}
 		if (r->newest != p || path_is_lost(p))
 			break;
+		r->is_unreachable = *why;
 		if (*why)
 			snprintf(r->why, sizeof(r->why), "its primary, %.60s, is unreachable: %.100s",
 				 r->primary.node, why);
@@ -328,6 +339,7 @@ static void path_take_over(struct path *p, const struct engine_grant *grant)
 			 F_UUID("volume", &r->wanted.volume_id), F_STR("volume_name", r->primary.volume),
 			 F_STR("primary", r->primary.node));
 	*r->why = '\0';
+	r->is_unreachable = false;
 	if (r->is_troubled) {
 		r->is_troubled = false;
 		client_tell(r);
@@ -338,8 +350,8 @@ static void path_take_over(struct path *p, const struct engine_grant *grant)
 static void path_watch(struct path *p)
 {
 	struct engine_route *r = p->route;
-	struct engine_grant grant;
 	for (;;) {
+		struct engine_grant grant = {0};
 		int err = 0;
 		{
 			RT_VISIT(r->pin.rt);
@@ -373,6 +385,8 @@ static void path_drain(struct path *p)
 	while (p->users)
 		waitq_wait(&p->changed);
 	if (p->local) {
+		const struct engine_mirror *m = p->local->target.mirror;
+		r->owes_flush_error |= m && !r->handle->read_only && mirror_owes_flush_error(m->mirror);
 		r->handle->info = *engine_info(p->local);
 		memcpy(r->handle->target.name, engine_name(p->local), sizeof(r->handle->target.name));
 	}
@@ -425,7 +439,7 @@ static void path_main(void *arg)
 	struct path *p = arg;
 	struct engine_route *r = p->route;
 	struct rt *control = r->handle->set->rt;
-	struct engine_grant grant;
+	struct engine_grant grant = {0};
 	bool was_steady = false;
 
 	int err = path_open(p, &grant);
@@ -504,6 +518,7 @@ static void route_review(struct engine_route *r)
 	if (is_replicated && err) {
 		newest_give_up(r);
 		memcpy(r->why, why, sizeof(why));
+		r->is_unreachable = true;
 		if (!r->was_served && err != OXE_NOTREADY)
 			route_fail(r, err);
 		return;
@@ -652,6 +667,18 @@ const char *engine_trouble(const struct engine *e)
 	if (r->is_troubled)
 		return *r->why ? r->why : "its primary is not serving it";
 	return !r->was_served && *r->why ? r->why : NULL;
+}
+
+void engines_troubles_walk(const struct engines *set,
+			   void (*fn)(void *ctx, const struct engine_route_trouble *t), void *ctx)
+{
+	const struct engine_route *r;
+	list_for_each (r, &set->routes, link)
+		if (r->is_troubled)
+			fn(ctx, &(struct engine_route_trouble){.primary = &r->primary,
+							       .why = engine_trouble(r->handle),
+							       .since_ns = r->paused_ns,
+							       .is_reported = !r->is_unreachable});
 }
 
 /* ---- listing ---- */

@@ -144,11 +144,22 @@ struct engine_router {
 					    const struct uuid *route_id);
 	/* The reactor of this node's replica; NULL: it has none. */
 	struct rt *(*reactor)(void *ctx, const struct uuid *volume_id);
+	/* A route has begun to have trouble. May be NULL. */
+	void (*troubled)(void *ctx);
 	/* As engines_walk, of all replicated volumes. */
 	void (*walk)(void *ctx, bool (*fn)(void *fn_ctx, const struct engine_export *e), void *fn_ctx);
 };
 /* It is copied. NULL: every volume is treated as a local one. */
 void engines_router_set(struct engines *set, const struct engine_router *router);
+/* Each route that has had no primary for a second or more. `is_reported`: it reaches the primary, which counts it as a client that waits. */
+struct engine_route_trouble {
+	const struct engine_primary *primary;
+	const char *why;
+	uint64_t since_ns;
+	bool is_reported;
+};
+void engines_troubles_walk(const struct engines *set,
+			   void (*fn)(void *ctx, const struct engine_route_trouble *t), void *ctx);
 /* The records have changed. */
 void engines_routes_review(struct engines *set);
 

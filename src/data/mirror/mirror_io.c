@@ -9,6 +9,7 @@
  */
 #include "base/log.h"
 #include "data/mirror/incomplete.h"
+#include "data/mirror/mirror_lost.h"
 #include "data/mirror/mirror_repair.h"
 
 #include <stdalign.h>
@@ -663,6 +664,12 @@ static int flush_outside(struct mirror *m, struct request *q)
 	(void)q;
 	mirror_pause(m, rt_now_ns(m->rt) + m->options.lease_ns / 4);
 	return 0;
+}
+
+bool mirror_owes_flush_error(const struct mirror *m)
+{
+	RT_CLAIM(m->rt);
+	return m->cache_losses_told < m->cache_losses;
 }
 
 int mirror_flush(struct mirror *m)

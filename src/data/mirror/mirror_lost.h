@@ -11,4 +11,7 @@ enum lost_blocks { LOST_BLOCKS_UNKNOWN, LOST_BLOCKS_FOUND, LOST_BLOCKS_NONE };
 enum lost_blocks mirror_lost_blocks(const struct mirror *m);
 void mirror_lost_blocks_note(struct mirror *m);
 
+/* Unflushed writes are lost, and no flush has failed for that yet (V11). Does not suspend. */
+bool mirror_owes_flush_error(const struct mirror *m);
+
 #endif

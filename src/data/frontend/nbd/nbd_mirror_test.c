@@ -1,6 +1,8 @@
 /* nbd_mirror_test.c: the NBD server over a mirror whose copies come and go, and which another engine takes over. */
 #include "doubles/mirror_double.h"
+#include "data/export/engine_route.h"
 #include "data/frontend/nbd/nbd.h"
+#include "data/mirror/mirror_impl.h"
 #include "doubles/nbd_client_double.h"
 
 #define ADDRESS	    "tcp:10.0.0.1:10809"
@@ -118,6 +120,34 @@ WITH_COPIES(clients_are_told_of_a_mirrored_volume_and_its_snapshots_and_of_none_
 	client_option_reply(&c, &r);
 	CHECK_EQ(r.type, NBD_REP_ACK);
 	client_close(&c);
+	nbd_server_close(server);
+}
+
+static int locate_here(void *ctx, const struct uuid *volume_id, struct engine_primary *out,
+		       char why[ENGINE_WHY_SIZE])
+{
+	(void)ctx;
+	(void)volume_id;
+	*why = '\0';
+	*out = (struct engine_primary){.news = 1};
+	return 0;
+}
+
+WITH_COPIES(a_client_outlives_its_engine_and_still_hears_of_the_writes_that_it_lost, 2)
+{
+	uint8_t block[BLOCK_BYTES] = {1};
+	engines_router_set(mirrored.engines, &(struct engine_router){.locate = locate_here});
+	serve();
+	struct client c = client_begin(ADDRESS, "disk", FORM_STRUCTURED);
+	for (unsigned losses = 0; losses < 2; losses++) {
+		CHECK_EQ(client_write(&c, 0, 0, block, sizeof(block)), 0);
+		mirrored.mirror->cache_losses += losses;
+		mirror_double_down(evict);
+		mirror_double_up();
+		CHECK_EQ(client_call(&c, 0, NBD_CMD_FLUSH, 0, 0), losses ? NBD_EIO : 0);
+		CHECK_EQ(client_call(&c, 0, NBD_CMD_FLUSH, 0, 0), 0);
+	}
+	client_disconnect(&c);
 	nbd_server_close(server);
 }
 
