@@ -32,7 +32,7 @@ ROOMS = {
     "data/mirror": BELOW + ("data/store", "data/replica"),
     "data/export": BELOW + ("data/store", "data/replica", "data/mirror"),
     "data/frontend": BELOW + ("data/export", "data/nvme", "data/tls"),
-    "data/forward": BELOW + ("data/export", "data/frontend", "data/nvme", "data/nvme/host", "data/replica"),  # clients of another node's volumes
+    "data/forward": BELOW + ("data/export", "data/frontend", "data/nvme", "data/nvme/host", "data/replica", "data/store"),  # clients of another node's volumes
     "control": BELOW,  # the files that lie there themselves: what all of control/ shares
     "control/meta": BELOW + ("control",),
     "control/events": BELOW,

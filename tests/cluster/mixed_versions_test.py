@@ -9,6 +9,7 @@ of 0.1.0 already, and OXBOW_0_2_0_BIN one with those of 0.2.0.
 import contextlib
 import functools
 import os
+import pathlib
 import subprocess
 import sys
 
@@ -17,6 +18,7 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import cluster_test, health_test  # noqa: E402
 import harness  # noqa: E402
 from cluster import mirror_test, quorum_test  # noqa: E402
+from cluster import forward_test  # noqa: E402
 from cluster.cluster_test import VOLUME_BYTES, wait_healthy  # noqa: E402
 from daemon import checksum_test  # noqa: E402
 from harness import expect, wait_until  # noqa: E402
@@ -174,6 +176,25 @@ def the_primary_moves_between_versions(versions):
             c.check()
             wait_healthy(c.primary)
         c.finish()
+
+
+def an_old_primary_makes_a_forwarded_client_wait_and_a_new_one_is_refused():
+    with mixed((NEW, OLD, NEW), copies="p0,p1") as c:
+        node = c.client.daemon = c.nodes[2]
+        cluster_test.wait_known(node)
+        c.load_start()
+        c.primary.oxbow("volume", "move", "db", "--to", "n1")
+        wait_until(lambda: "volume.client_waiting" in pathlib.Path(node.log).read_text(), "a client that waits")
+        refusal = forward_test.refusal_of(node)
+        expect("its primary, n1, runs a release that takes no forwarded clients" in str(refusal), f"a new client: {refusal}")
+        wait_until(lambda: not node.is_ready(), "a node that says that it is not ready", every_s=0.1)
+        status = subprocess.run([harness.OXBOW, "-s", node.socket, "status"], capture_output=True, text=True, check=False).stdout
+        expect("a client of volume db waits" in " ".join(status.split()), f"the status: {status}")
+        forward_test.move(c.primary)
+        node.wait_ready()
+        forward_test.wait_written(c.primary)
+        c.client.load_stop()
+        c.check()
 
 
 def the_other_version_takes_over_from_a_dead_primary(versions):
@@ -385,6 +406,7 @@ TESTS = [
     *both_ways(the_primary_moves_between_versions),
     *both_ways(the_other_version_takes_over_from_a_dead_primary),
     *both_ways(a_deleted_volume_is_freed_on_every_node),
+    an_old_primary_makes_a_forwarded_client_wait_and_a_new_one_is_refused,
     a_rolling_upgrade_and_its_rollback_keep_the_data,
     the_release_refuses_volumes_with_a_majority_rule_or_a_minimum,
 ]

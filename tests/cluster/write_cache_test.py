@@ -13,6 +13,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
+from cluster import forward_test  # noqa: E402
 from cluster.cluster_test import cluster, volume_make, wait_healthy  # noqa: E402
 from harness import MIB, expect  # noqa: E402
 from cluster.rollback_test import Node, connected  # noqa: E402
@@ -69,7 +70,16 @@ def a_connected_client_loses_the_cache_with_the_local_replica():
         expect(flushes >= WRITES, f"without a local replica, {WRITES} writes cost {flushes} flushes")
 
 
-TESTS = [a_primary_without_a_replica_writes_through, a_connected_client_loses_the_cache_with_the_local_replica]
+def a_connected_client_has_the_cache_only_while_the_primary_is_on_its_node():
+    with volume("p0,p1,p2") as nodes, connected(nodes[0]) as client:
+        for primary in (nodes[1], nodes[0]):
+            forward_test.move(primary)
+            flushes = flushes_during_writes(client, nodes[2])
+            expect((flushes < WRITES) == (primary is nodes[0]), f"with {primary.name} as the primary, {WRITES} writes cost {flushes} flushes")
+
+
+TESTS = [a_primary_without_a_replica_writes_through, a_connected_client_loses_the_cache_with_the_local_replica,
+         a_connected_client_has_the_cache_only_while_the_primary_is_on_its_node]
 
 if __name__ == "__main__":
     if os.geteuid() != 0:

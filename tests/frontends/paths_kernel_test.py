@@ -335,21 +335,45 @@ def an_attached_snapshot_follows_the_primary_and_keeps_the_access_list():
         wait_until(lambda: not connects(), "the refusal of a host that is not on the volume's list", 30, every_s=0.2)
 
 
-def a_ublk_device_whose_primary_has_left_is_named_on_every_node_and_resumes():
+def ublk_devices_on_a_node_without_a_replica_follow_the_primary_and_outlive_their_daemon():
+    def is_read(link):
+        read = dd(f"if={link}", "iflag=direct")
+        return read.communicate(timeout=60)[0] == content and read.returncode == 0
+
     with cluster(pool_bytes=field_kernel.SIZES) as (directory, nodes):
-        volume_make(nodes[0], size_bytes=8 * MIB)
-        host = attach_kernel.GuestHost(directory, nodes[0].socket)
-        done = host.attach("db", "--by", "ublk")
-        nodes[0].oxbow("volume", "move", "db", "--to", "n1")
-        wait_until(lambda: not nodes[0].is_ready(), "a node that says that it is not ready", 30, every_s=0.1)
-        write = dd("if=/dev/zero", f"of={done['link']}", "oflag=direct")
-        for node in nodes:
-            why = subprocess.run([harness.OXBOW, "-s", node.socket, "volume", "why", "db"], capture_output=True, text=True, check=True).stdout
-            expect(why.count(f"{done['device']} on n0 waits") == 1 and "oxbow volume move db --to n0" in why, why)
-        nodes[0].oxbow("volume", "move", "db", "--to", "n0")
-        expect(write.wait(60) == 0, "the write that waited")
-        nodes[0].wait_ready()
-        host.detach("db")
+        node, content = nodes[2], os.urandom(256 * 1024)
+        volume_make(nodes[0], "p0,p1", size_bytes=8 * MIB)
+        wait_until(lambda: state_at(node) == "live", "the volume in the eyes of the host's node")
+        host = attach_kernel.GuestHost(directory, node.socket)
+        link = host.attach("db", "--by", "ublk", "--exclusive")["link"]
+        with open(link, "wb") as device:
+            device.write(content)
+        node.api.snapshot_create("db", "s")
+        snapshot = host.attach("db@s", "--by", "ublk")["link"]
+        for primary in (nodes[1], node, nodes[0]):
+            move(primary)
+            expect(is_read(link) and is_read(snapshot), f"other data after the move to {primary.name}")
+        node.kill()
+        write = dd("if=/dev/zero", f"of={link}", "seek=8", "oflag=direct")
+        nodes[0].api.volume_rename("db", "renamed")
+        nodes[1].oxbow("volume", "move", "renamed", "--to", "n1")
+        node.start()
+        expect(write.wait(60) == 0 and is_read(link) and is_read(snapshot), "the devices after a restart, a rename and a move")
+        nodes[0].kill()
+        nodes[1].kill()
+        wait_until(lambda: all(d["state"] == "waiting" and "its primary, n1, is unreachable" in d["message"]
+                               for d in node.api.call("GET", "/v1/ublk")["devices"]), "devices that say why they wait", every_s=0.1)
+        wait_until(lambda: not node.is_ready(), "a node that says that it is not ready", 30, every_s=0.1)
+        why = subprocess.run([harness.OXBOW, "-s", node.socket, "volume", "why", "renamed"], capture_output=True, text=True, check=False).stdout
+        expect("on n2 waits: I/O to the device is paused: its primary, n1, is unreachable" in why, why)
+        read = dd(f"if={snapshot}", "iflag=direct")
+        node.api.call("POST", f"/v1/ublk/{os.path.basename(os.path.realpath(snapshot))}/detach", {"force": True})
+        expect(read.wait(60) != 0, "a read without a primary")
+        for other in nodes[:2]:
+            other.process = other.spawn()
+        expect(is_read(link), "the device after its primary has returned")
+        node.wait_ready()
+        host.detach(link)
 
 
 def a_primary_that_is_killed_or_frozen_fails_over_at_the_defaults_and_that_is_a_pause():
@@ -374,7 +398,7 @@ def a_primary_that_is_killed_or_frozen_fails_over_at_the_defaults_and_that_is_a_
 TESTS = [
     a_primary_that_is_killed_or_frozen_fails_over_at_the_defaults_and_that_is_a_pause,
     an_attached_snapshot_follows_the_primary_and_keeps_the_access_list,
-    a_ublk_device_whose_primary_has_left_is_named_on_every_node_and_resumes,
+    ublk_devices_on_a_node_without_a_replica_follow_the_primary_and_outlive_their_daemon,
     a_host_that_follows_connects_only_to_nodes_that_can_serve_and_a_move_to_another_is_a_pause,
     a_volume_of_one_pool_is_given_replicas_and_leaves_its_node_under_a_file_system,
     a_way_to_a_node_that_comes_later_is_had_with_the_next_reaping,

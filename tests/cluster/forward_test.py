@@ -1,0 +1,293 @@
+#!/usr/bin/python3
+"""Any node serves a replicated volume over NBD, by forwarding to its primary.
+
+    tests/cluster/forward_test.py [NAME ...]
+
+Durability is in write_cache_test.py, older primaries are in mixed_versions_test.py, and ublk is in tests/frontends/paths_kernel_test.py.
+"""
+import contextlib
+import os
+import pathlib
+import socket
+import subprocess
+import sys
+import threading
+
+import nbd
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import harness  # noqa: E402
+from attach import lease_test  # noqa: E402
+from cluster import cluster_test, encryption_cluster_test, manager_test, mirror_test  # noqa: E402
+from cluster.cluster_test import VOLUME_BYTES, Node, wait_healthy, wait_known  # noqa: E402
+from encryption import marked  # noqa: E402
+from harness import MIB, Refused, expect, wait_until  # noqa: E402
+
+BLOCK = 4096
+CHANGED = "oxbow:changed-since:s"
+
+
+@contextlib.contextmanager
+def volume(make=Node, **more):
+    """db is on n0, its primary, and n1. n2 has no replica, so the primary has no reason to move there."""
+    with cluster_test.cluster(make, (128 * MIB,) * 3) as (directory, nodes):
+        wait_until(lambda: manager_test.all_are_alive(nodes), "the heartbeats")
+        nodes[0].api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": VOLUME_BYTES, "copies": "p0,p1", **more})
+        wait_healthy(nodes[0])
+        for node in nodes:
+            wait_until(lambda node=node: "db" in exports_of(node), f"the volume in the eyes of {node.name}")
+        yield directory, nodes
+
+
+def connect(node, export="db", contexts=()):
+    client = nbd.NBD()
+    client.set_export_name(export)
+    for context in contexts:
+        client.add_meta_context(context)
+    client.connect_unix(node.nbd)
+    return client
+
+
+def exports_of(node):
+    client, names = nbd.NBD(), []
+    client.set_opt_mode(True)
+    client.connect_unix(node.nbd)
+    client.opt_list(lambda name, _: names.append(name))
+    client.opt_abort()
+    return names
+
+
+def refusal_of(node, export="db"):
+    """As QEMU shows it; None if there is none."""
+    done = subprocess.run(["qemu-io", "-r", "-f", "raw", "-c", "read 0 4k", node.uri(export)],
+                          capture_output=True, text=True, timeout=90, check=False)
+    return done.stderr if done.returncode else None
+
+
+def move(to, name="db"):
+    to.oxbow("volume", "move", name, "--to", to.name)
+    wait_until(lambda: mirror_test.serves(to, name), f"service by {to.name}", 60)
+
+
+def stats_of(node, export="db"):
+    return next((e for e in node.api.call("GET", "/v1/stats")["exports"] if e["export"] == export), None)
+
+
+def wait_written(primary):
+    def written():
+        return (stats_of(primary) or {"write": {"bytes": 0}})["write"]["bytes"]
+    before = written()
+    wait_until(lambda: written() > before + MIB // 4, f"writes that reach {primary.name}", 60)
+
+
+def extents_of(client, context, length):
+    found = []
+    client.block_status(length, 0, lambda name, _offset, entries, _error: found.extend(entries if name == context else ()))
+    return found
+
+
+def is_in_use(node, name="db"):
+    try:
+        node.api.volume_delete(name)
+    except Refused as no:
+        expect(no.error == "BUSY", f"the deletion: {no}")
+        return True
+    return False
+
+
+class RelayedNode(Node):
+    """Other nodes reach it through a relay, which can keep back what they send for their clients, as a slow network does."""
+
+    def __init__(self, directory, index):
+        host = f"127.0.0.{index + 2}"
+        self.target, self.listener = (host, harness.free_port(host)), socket.create_server((host, 0))
+        self.delayed_mark, self.delayed = None, []
+        super().__init__(directory, index, f"{host}:{self.target[1]}",
+                         ("--advertise", f"{host}:{self.listener.getsockname()[1]}", "--fail-over", "600"))
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self):
+        while True:
+            client, _ = self.listener.accept()
+            with contextlib.suppress(OSError):
+                server = socket.create_connection(self.target)
+                for ends in ((client, server), (server, client)):
+                    threading.Thread(target=self.relay, args=(*ends, client, server), daemon=True).start()
+
+    def relay(self, source, sink, client, server):
+        with contextlib.suppress(OSError):
+            while data := source.recv(MIB):
+                if self.delayed_mark and self.delayed_mark in data:
+                    self.delayed_mark = None
+                    self.delayed.append((client, server, data))
+                    return
+                sink.sendall(data)
+            if not self.delayed:  # else the node is not to hear that its peer has gone
+                sink.shutdown(socket.SHUT_WR)
+
+
+# ---- the tests ----
+
+
+def a_client_on_each_node_goes_on_through_moves_a_stop_and_a_fail_over():
+    with volume(lambda directory, i: Node(directory, i, options=("--fail-over", "2", "--copy-grace", "0.5"))) as (directory, nodes):
+        for node in nodes:
+            client = harness.Verifier(node, directory, BLOCK, VOLUME_BYTES)
+            client.adopt("db")
+            client.load_start("db", seed=node.index + 1, depth=16)
+            for primary in (nodes[1], nodes[2], nodes[0]):
+                move(primary)
+                wait_written(primary)
+            if node is nodes[2]:
+                expect(nodes[0].stop() == 0, "SIGTERM is status 0")
+                wait_written(nodes[1])
+                nodes[0].start()
+                wait_healthy(nodes[1])
+                move(nodes[1])
+                nodes[1].kill()
+                wait_written(nodes[0])
+            client.load_stop()
+            client.check("db")
+
+
+def a_forwarded_client_has_snapshots_block_status_growth_and_renames():
+    with volume() as (_, (primary, other, node)):
+        expect(node.api.volume("db")["uris"] == [f"nbd+unix:///db?socket={node.nbd}"], f"{node.api.volume('db')['uris']}")
+        client, data = connect(node), os.urandom(3 * MIB)
+        client.pwrite(data, 0)
+        client.zero(MIB // 2, MIB, nbd.CMD_FLAG_NO_HOLE)
+        client.trim(MIB // 2, MIB + MIB // 2)
+        data = data[:MIB] + bytes(MIB) + data[2 * MIB:]
+        node.api.snapshot_create("db", "s")
+        client.pwrite(b"n" * BLOCK, 4 * MIB)
+        for context in ("base:allocation", CHANGED):
+            here, there = (extents_of(connect(n, "db", [context]), context, 8 * MIB) for n in (node, primary))
+            expect(here == there and len(here) > 2, f"{context} is {here} when forwarded, and {there} on the primary")
+        listed = subprocess.run(["nbdinfo", "--json", node.uri("db")], capture_output=True, text=True, check=True).stdout
+        expect(CHANGED in listed, f"the contexts: {listed}")
+        snapshot = connect(node, "db@s")
+        expect(snapshot.is_read_only() and not lease_test.can_write(snapshot), "a snapshot can be written")
+        expect(refusal_of(node, "db@none") and refusal_of(node, "none"), "what does not exist is served")
+
+        node.api.volume_grow("db", 2 * VOLUME_BYTES)
+        expect(connect(node).get_size() == 2 * VOLUME_BYTES, "a new client has the old size")
+        node.api.volume_rename("db", "renamed")
+        node.api.call("PATCH", "/v1/snapshots/renamed@s", {"name": "t"})
+        wait_known(other, "renamed")
+        move(other, "renamed")
+        expect(client.pread(3 * MIB, 0) == data and snapshot.pread(3 * MIB, 0) == data, "other data after a rename and a move")
+        expect(refusal_of(node, "db") and not refusal_of(node, "renamed@t"), "the old name is served, or the new one is not")
+
+
+def a_forwarded_client_is_listed_once_and_limited_and_keeps_its_volume_in_use():
+    with volume() as (_, (primary, other, node)):
+        client = connect(node)
+        listed = primary.api.call("GET", "/v1/clients?volume=db")["clients"]
+        expect([(c["node"], c["by"]) for c in listed] == [("n2", "nbd")], f"the clients: {listed}")
+        primary.oxbow("volume", "limit", "db", "--iops", "200")
+        wait_until(lambda: client.pread(BLOCK, 0) and stats_of(primary)["held"]["ops"], "a request that the limit holds", every_s=0)
+        expect(is_in_use(node), "a volume with a forwarded client was deleted")
+        move(other)
+        wait_until(lambda: (stats_of(other) or {}).get("open_count"), "the idle client on the new primary")
+        expect(is_in_use(node), "a volume was deleted after its forwarded client had followed it")
+        client.shutdown()
+        wait_until(lambda: not is_in_use(node), "the deletion")
+
+
+def a_lease_holds_across_the_hop_and_its_revocation_reaches_an_idle_client():
+    with volume() as (_, (_, other, node)):
+        grant = lease_test.acquire_soon(node)
+        holder, reader = lease_test.connect(node, grant), lease_test.connect(node)
+        for _ in range(2):
+            expect(lease_test.can_write(holder), "the holder cannot write")
+            expect(reader.is_read_only() and not lease_test.can_write(reader) and reader.pread(BLOCK, 0) == b"w" * BLOCK,
+                   "a client without the lease writes, or cannot read")
+            move(other)
+        node.api.call("DELETE", lease_test.LEASE)
+        wait_until(lambda: len(node.api.call("GET", "/v1/clients?volume=db")["clients"]) == 1 and
+                   "write access to the volume was revoked" in pathlib.Path(node.log).read_text(), "the end of the holder's connection")
+        expect(not lease_test.can_write(holder) and not lease_test.is_admitted(node, grant), "a revoked token writes")
+        expect(not lease_test.can_write(reader) and reader.pread(BLOCK, 0),
+               "the reader has gained the right to write, or lost its connection")
+
+
+def only_the_data_of_a_volume_that_is_not_encrypted_crosses_the_network_in_the_clear():
+    class Tapped(encryption_cluster_test.TappedNode):
+        def spawn(self, *more):
+            pathlib.Path(secret := f"{self.directory}.secret").write_text(harness.SECRET)
+            os.chmod(secret, 0o600)
+            return super().spawn("--cluster-secret-file", secret, *more)
+
+    with volume(Tapped, encrypted=True) as (_, nodes):
+        nodes[0].api.call("POST", "/v1/volumes", {"name": "plain", "size_bytes": MIB, "copies": "p0"})
+        wait_until(lambda: "plain" in exports_of(nodes[2]), "the second volume")
+        clients = {mark: connect(nodes[2], name) for mark, name in ((b"top-secret", "db"), (b"in-the-open", "plain"))}
+        for primary in nodes[:2]:
+            move(primary)
+            for mark, client in clients.items():
+                client.pwrite(marked(mark, MIB), 0)
+                expect(client.pread(MIB, 0) == marked(mark, MIB), "other data")
+        seen = {mark for mark in clients for node in nodes for stream in node.streams if mark in stream}
+        expect(seen == {b"in-the-open"}, f"the network carried {seen}")
+
+
+def late_write_is_dropped(interrupt):
+    """`interrupt` has the write repeated, and returns a client. The first copy arrives after a newer write was acknowledged."""
+    with volume(RelayedNode) as (_, (primary, _, node)):
+        client, old, new = connect(node), marked(b"first-copy", BLOCK), marked(b"newer", BLOCK)
+        primary.delayed_mark = b"first-copy"
+        cookie = client.aio_pwrite(nbd.Buffer.from_bytearray(bytearray(old)), 0)
+        (from_node, to_primary, late), = wait_until(lambda: primary.delayed, "the write in the relay")
+        client = interrupt(node, from_node, client, cookie, old)
+        client.pwrite(new, 0)
+        with contextlib.suppress(OSError):
+            to_primary.sendall(late)
+        wait_until(lambda: stats_of(primary)["open_count"] == 1, "the end of the old connection")
+        expect(client.pread(BLOCK, 0) == new, "the first copy of a repeated write overwrote a newer one")
+
+
+def a_write_that_the_node_repeats_is_not_overtaken_by_its_first_copy():
+    def reset(_node, connection, client, cookie, _data):
+        connection.shutdown(socket.SHUT_RDWR)
+        while not client.aio_command_completed(cookie):
+            client.poll(-1)
+        return client
+    late_write_is_dropped(reset)
+
+
+def repeat_on_new_connection(node, data):
+    client = connect(node)
+    client.pwrite(data, 0)
+    return client
+
+
+def a_write_that_the_client_repeats_after_its_daemon_was_killed_is_not_overtaken():
+    def restart(node, _connection, _client, _cookie, data):
+        node.kill()
+        node.start()
+        return repeat_on_new_connection(node, data)
+    late_write_is_dropped(restart)
+
+
+def a_write_that_the_client_repeats_on_a_new_connection_is_not_overtaken():
+    def reconnect(node, _connection, client, _cookie, data):
+        with socket.socket(fileno=os.dup(client.aio_get_fd())) as connection:
+            connection.shutdown(socket.SHUT_RDWR)
+        return repeat_on_new_connection(node, data)
+    late_write_is_dropped(reconnect)
+
+
+TESTS = [
+    a_client_on_each_node_goes_on_through_moves_a_stop_and_a_fail_over,
+    a_forwarded_client_has_snapshots_block_status_growth_and_renames,
+    a_forwarded_client_is_listed_once_and_limited_and_keeps_its_volume_in_use,
+    a_lease_holds_across_the_hop_and_its_revocation_reaches_an_idle_client,
+    only_the_data_of_a_volume_that_is_not_encrypted_crosses_the_network_in_the_clear,
+    a_write_that_the_node_repeats_is_not_overtaken_by_its_first_copy,
+    a_write_that_the_client_repeats_after_its_daemon_was_killed_is_not_overtaken,
+    a_write_that_the_client_repeats_on_a_new_connection_is_not_overtaken,
+]
+
+if __name__ == "__main__":
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
