@@ -6,7 +6,7 @@ _oxbow_verbs() {
 	volume) echo "create list show delete grow limit label rename clone flatten revert import export promote allow disallow unreserve extents set clients why move unpin salvage scrub accept-damage" ;;
 	replica) echo "list add remove replace" ;;
 	node) echo "list pools cordon drain maintenance uncordon forget" ;;
-	cluster) echo "init join leave status settings set ticket rebuild-meta" ;;
+	cluster) echo "init join leave status settings set rebalance ticket rebuild-meta" ;;
 	snapshot) echo "create list show delete rename usage create-group list-groups delete-group" ;;
 	target) echo "add list show check update remove" ;;
 	backup) echo "create list show restore verify delete export serve cancel throttle" ;;
@@ -76,7 +76,8 @@ _oxbow_options() {
 	"cluster leave") echo "--help --yes" ;;
 	"cluster status") echo "--help" ;;
 	"cluster settings") echo "--help" ;;
-	"cluster set") echo "--help --default-replicas --scrub-every --scrub-limit --add-checksums-after" ;;
+	"cluster set") echo "--help --default-replicas --rebalance --scrub-every --scrub-limit --add-checksums-after" ;;
+	"cluster rebalance") echo "--help --dry-run --cancel --wait" ;;
 	"cluster ticket") echo "--help" ;;
 	"cluster rebuild-meta") echo "--help --incomplete --yes" ;;
 	"snapshot create") echo "--help --id" ;;

@@ -51,6 +51,11 @@ static void checksums_add(struct text *t, const struct js *settings)
 	text_add(t, " after every node is upgraded");
 }
 
+static void rebalance_add(struct text *t, const struct js *settings)
+{
+	text_printf(t, "automatic rebalancing: %s", js_true(js_get(settings, "rebalance")) ? "on" : "off");
+}
+
 int cluster_settings(struct cli *cli)
 {
 	struct answer a = daemon_get(cli, "/v1/cluster/settings", "", "");
@@ -61,6 +66,8 @@ int cluster_settings(struct cli *cli)
 	scrubs_add(&t, a.body);
 	text_add(&t, "\n");
 	checksums_add(&t, a.body);
+	text_add(&t, "\n");
+	rebalance_add(&t, a.body);
 	show_done(cli, &a, "%s", text_get(&t));
 	text_free(&t);
 	return answer_done(&a);
@@ -74,11 +81,17 @@ static bool is_never(const char *text)
 int cluster_set(struct cli *cli)
 {
 	const char *replicas = cli->values[OPT_DEFAULT_REPLICAS], *every = cli->values[OPT_SCRUB_EVERY],
-		   *limit = cli->values[OPT_SCRUB_LIMIT], *after = cli->values[OPT_ADD_CHECKSUMS_AFTER];
-	if (!replicas && !every && !limit && !after)
+		   *limit = cli->values[OPT_SCRUB_LIMIT], *after = cli->values[OPT_ADD_CHECKSUMS_AFTER],
+		   *rebalance = cli->values[OPT_REBALANCE];
+	if (!replicas && !every && !limit && !after && !rebalance)
 		fail(EXIT_USAGE, "'oxbow cluster settings' shows the present values",
-		     "give --default-replicas, --scrub-every, --scrub-limit or --add-checksums-after");
+		     "give --default-replicas, --scrub-every, --scrub-limit, --add-checksums-after or "
+		     "--rebalance");
+	if (rebalance && strcmp(rebalance, "on") != 0 && strcmp(rebalance, "off") != 0)
+		fail(EXIT_USAGE, "", "--rebalance must be on or off, not \"%s\"", rebalance);
 	struct js *body = js_object();
+	if (rebalance)
+		js_set_bool(body, "rebalance", strcmp(rebalance, "on") == 0);
 	if (replicas)
 		js_set_u64(body, "default_replicas", number_value(replicas, "--default-replicas", 1000));
 	if (every)
@@ -106,6 +119,10 @@ int cluster_set(struct cli *cli)
 	if (after) {
 		text_add(&t, t.len_bytes ? "\n" : "");
 		checksums_add(&t, a.body);
+	}
+	if (rebalance) {
+		text_add(&t, t.len_bytes ? "\n" : "");
+		rebalance_add(&t, a.body);
 	}
 	show_done(cli, &a, "%s", text_get(&t));
 	text_free(&t);

@@ -84,12 +84,19 @@ void nodes_scheduling_set(const struct js *nodes)
 
 int node_list(struct cli *cli)
 {
-	static const struct column columns[] = {
-		{"NAME", "name", COLUMN_TEXT},	       {"HEALTH", "health", COLUMN_TEXT},
-		{"THIS", "is_this", COLUMN_YES},       {"SCHEDULING", "scheduling", COLUMN_TEXT},
-		{"ZONE", "zone", COLUMN_TEXT},	       {"LEADER", "leads", COLUMN_YES},
-		{"POOLS", "pool_count", COLUMN_COUNT}, {"PRIMARY FOR", "volume_count", COLUMN_COUNT},
-		{"ADDRESS", "address", COLUMN_TEXT},   {"UUID", "id", COLUMN_TEXT}};
+	static const struct column columns[] = {{"NAME", "name", COLUMN_TEXT},
+						{"HEALTH", "health", COLUMN_TEXT},
+						{"THIS", "is_this", COLUMN_YES},
+						{"SCHEDULING", "scheduling", COLUMN_TEXT},
+						{"ZONE", "zone", COLUMN_TEXT},
+						{"LEADER", "leads", COLUMN_YES},
+						{"POOLS", "pool_count", COLUMN_COUNT},
+						{"PRIMARY FOR", "volume_count", COLUMN_COUNT},
+						{"SIZE", "size_bytes", COLUMN_SIZE},
+						{"USED", "used_bytes", COLUMN_SIZE},
+						{"PROVISIONED", "provisioned_bytes", COLUMN_SIZE},
+						{"ADDRESS", "address", COLUMN_TEXT},
+						{"UUID", "id", COLUMN_TEXT}};
 	struct answer a = daemon_get(cli, "/v1/nodes", "", "");
 	nodes_scheduling_set(js_get(a.body, "nodes"));
 	show_list(cli, &a, "nodes", columns, ARRAY_COUNT(columns));

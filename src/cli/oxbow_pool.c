@@ -72,6 +72,7 @@ void pools_table(const struct cli *cli, struct answer *answer)
 						{"SIZE", "space.total_bytes", COLUMN_SIZE},
 						{"USED", "space.data_bytes", COLUMN_SIZE},
 						{"FREE", "space.free_bytes", COLUMN_SIZE},
+						{"PROVISIONED", "provisioned_bytes", COLUMN_SIZE},
 						{"REPLICAS", "record.copy_count", COLUMN_COUNT},
 						{"LOCAL VOLUMES", "volume_count", COLUMN_COUNT}};
 	if (!cli->quiet)
@@ -116,6 +117,9 @@ static const struct column pool_details[] = {
 	{"Metadata", "space.metadata_bytes", COLUMN_SIZE},
 	{"Journal", "space.journal_bytes", COLUMN_SIZE},
 	{"Free", "space.free_bytes", COLUMN_SIZE},
+	{"Provisioned", "provisioned_bytes", COLUMN_SIZE},
+	{"  limit for replicas", "provision_limit_bytes", COLUMN_SIZE},
+	{"  left for replicas", "provisionable_bytes", COLUMN_SIZE},
 	{"Volumes", "volume_count", COLUMN_COUNT},
 	{"Snapshots", "snapshot_count", COLUMN_COUNT},
 	{"Layers", "layer_count", COLUMN_COUNT},

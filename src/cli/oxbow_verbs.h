@@ -176,6 +176,7 @@ int cluster_join(struct cli *cli);
 int cluster_leave(struct cli *cli);
 int cluster_status(struct cli *cli);
 int cluster_settings(struct cli *cli);
+int cluster_rebalance(struct cli *cli);
 int cluster_set(struct cli *cli);
 int cluster_ticket(struct cli *cli);
 

@@ -254,6 +254,7 @@ int node_pools(struct cli *cli)
 						{"HEALTH", "health", COLUMN_TEXT},
 						{"SIZE", "size_bytes", COLUMN_SIZE},
 						{"FREE", "free_bytes", COLUMN_SIZE},
+						{"PROVISIONED", "provisioned_bytes", COLUMN_SIZE},
 						{"REPLICAS", "copy_count", COLUMN_COUNT},
 						{"LOCAL VOLUMES", "has_volumes", COLUMN_YES},
 						{"TAGS", "tags", COLUMN_TEXT},

@@ -114,6 +114,61 @@ def a_full_replica_is_named_and_moved_to_a_pool_with_space():
         expect(manager_test.copies_are_the_same(nodes, volume_id) == [home.pool, spare.pool], "a replica is left over")
 
 
+def one_new_node_relieves_three_full_pools_and_overwrites_go_on_meanwhile():
+    with cluster(64, 64, 64) as nodes:
+        home, names = nodes[0], ("a", "b", "c")
+        for name in names:
+            create(home, name, 40, replicas=3)
+            write(home, name, 1, range(14))
+        expect(refused_writes(home, "a", 1, range(14, 40)) > 0, "everything fitted")
+        home.oxbow("job", "throttle", "1M")
+        with harness.running(manager_test.Node(os.path.dirname(home.directory), 3)) as new:
+            new.pool_make(256 * MIB)
+            for name in names:
+                harness.wait_until(lambda: any(c["role"] == "joining" for c in mirror_test.mirror_of(home, name)["copies"]), f"a move of {name}")
+            for name in names:
+                write(home, name, 2, range(14))
+            home.oxbow("job", "throttle", "0")
+            harness.wait_until(lambda: all(data_mib(node) < 48 for node in nodes), "a replica less in each full pool")
+            for name in names:
+                write(home, name, 3, range(38, 40))
+
+
+def a_requested_rebalance_does_what_its_dry_run_showed():
+    with cluster(64, 64, 64) as nodes:
+        home = nodes[0]
+        expect(home.oxbow("cluster", "set", "--rebalance", "off")["rebalance"] is False, "the setting stayed on")
+        for node in nodes[1:]:
+            home.oxbow("node", "cordon", node.name)
+        ids = {name: create(home, name, 16, replicas=1) for name in ("a", "b")}
+        create(home, "manual", 16, copies="p0")
+        for name in ("a", "b", "manual"):
+            write(home, name, 1, range(10))
+        home.oxbow("node", "uncordon", nodes[1].name)
+        plan = harness.wait_until(lambda: (p := home.oxbow("cluster", "rebalance", "--dry-run"))["moves"] and p["spread_percent"] > 40 and p, "a plan", 40)
+        (move,) = plan["moves"]
+        expect((move["from"], move["to"], plan["is_requested"]) == ("n0/p0", "n1/p1", False) and move["volume"] in ids, f"{plan}")
+        expect(home.oxbow("cluster", "rebalance")["is_requested"], "nothing was requested")
+        harness.wait_until(lambda: manager_test.members_of(home, move["volume"]) == ["p1"], "the move", 60)
+        expect("to even out used space" in str(home.api.call("GET", f"/v1/volumes/{move['volume']}/why")), "the move is not explained")
+        expect(not home.oxbow("cluster", "rebalance", "--cancel")["is_requested"], "the request stayed")
+
+
+def what_is_provisioned_is_shown_up_to_the_limit():
+    with cluster(64, 64, 64) as nodes:
+        home = nodes[0]
+        create(home, "thin", 100, replicas=3)
+        create(home, "local", 50, pool="p0")
+        harness.wait_until(lambda: [n["provisioned_bytes"] // MIB for n in sorted(nodes[1].oxbow("node", "list")["nodes"], key=lambda n: n["name"])]
+                           == [150, 100, 100], "every node's sum")
+        pool = home.oxbow("pool", "show", "p0")
+        expect(pool["provisioned_bytes"] == 150 * MIB and pool["provision_limit_bytes"] - pool["provisionable_bytes"] == 100 * MIB, f"{pool}")
+        create(home, "rest", pool["provisionable_bytes"] // MIB, replicas=3)
+        with contextlib.suppress(harness.Refused):
+            create(home, "beyond", 1, replicas=3)
+            raise harness.Broken("a volume beyond the limit that was shown was created")
+
+
 def clones_warn_of_overcommit_and_still_share_their_origin_after_a_drain():
     with cluster(64, 64, 64) as nodes:
         home = nodes[0]
@@ -176,6 +231,9 @@ TESTS = [
     the_layers_kept_for_one_volume_give_way_to_another,
     a_rebuild_that_cannot_fit_is_not_placed_and_copies_nothing_when_it_is_forced,
     a_full_replica_is_named_and_moved_to_a_pool_with_space,
+    one_new_node_relieves_three_full_pools_and_overwrites_go_on_meanwhile,
+    a_requested_rebalance_does_what_its_dry_run_showed,
+    what_is_provisioned_is_shown_up_to_the_limit,
     clones_warn_of_overcommit_and_still_share_their_origin_after_a_drain,
     a_full_file_system_under_a_pool_is_named,
     a_full_btrfs_under_a_pool_stops_no_reads,

@@ -46,6 +46,7 @@ function PoolRow({ pool, growth }: { pool: Pool; growth?: Growth }) {
       <td data-label="Space">
         {size(space.used)} of {size(space.total)}
         <SpaceMeter label={`Space used in ${name}`} {...space} />
+        {pool.provisioned_bytes !== undefined && <small>{size(pool.provisioned_bytes)} provisioned</small>}
       </td>
       <td data-label="Full in">{fullIn(pool, growth)}</td>
       <td data-label="Replicas">{pool.record?.copy_count ?? "–"}</td>

@@ -5,6 +5,7 @@
 #include "control/api/route.h"
 #include "control/api/console/routes_console.h"
 #include "control/api/routes_backups.h"
+#include "control/api/routes_balance.h"
 #include "control/api/routes_freezes.h"
 #include "control/api/routes_groups.h"
 #include "control/api/routes_restore.h"
@@ -544,7 +545,10 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/cluster/settings", settings_get, API_READ, .statuses = "200"},
 	{"PATCH",  "/v1/cluster/settings", settings_patch, API_ADMIN,
 	 .body = {{"default_replicas", FIELD_BYTES, false}, {"scrub_interval_s", FIELD_BYTES, false}, {"scrub_bytes_per_s", FIELD_BYTES, false},
-		  {"add_checksums", FIELD_BOOL, false}, {"add_checksums_after_s", FIELD_BYTES, false}}, .statuses = "200"},
+		  {"add_checksums", FIELD_BOOL, false}, {"add_checksums_after_s", FIELD_BYTES, false}, {"rebalance", FIELD_BOOL, false}}, .statuses = "200"},
+	{"GET",    "/v1/cluster/rebalance", rebalance_get, API_READ, .statuses = "200"},
+	{"POST",   "/v1/cluster/rebalance", rebalance_post, API_ADMIN, .statuses = "200"},
+	{"DELETE", "/v1/cluster/rebalance", rebalance_delete, API_ADMIN, .statuses = "200"},
 	{"GET",    "/v1/cluster/ticket", cluster_ticket_get, API_ADMIN, .statuses = "200 404"},
 
 	{"GET",    "/v1/master-keys", master_keys_get, API_READ, .statuses = "200"},

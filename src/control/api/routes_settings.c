@@ -1,5 +1,7 @@
 /* routes_settings.c: settings that hold for the whole cluster. Those of scrubs have a record of their own. */
 #include "control/api/route.h"
+#include "control/api/routes_balance.h"
+#include "control/manager/manager_balance.h"
 #include "control/record/record.h"
 #include "control/scrub/scrub_record.h"
 
@@ -15,6 +17,7 @@ int settings_get(struct call *c)
 	const struct scrub_settings scrubs = scrub_settings_load(c->api->node);
 	c->result = scrub_settings_encode(&scrubs);
 	js_set_u64(c->result, "default_replicas", facts->settings.default_replicas);
+	js_set_bool(c->result, "rebalance", !rebalance_settings_load(c->api->node).is_off);
 	js_set_u64(c->result, "node_count", node_count);
 	return 0;
 }
@@ -51,6 +54,8 @@ int settings_patch(struct call *c)
 			       VOLUME_REPLICAS_MAX, (unsigned long long)replicas);
 	next.default_replicas = (uint32_t)replicas;
 	int err = scrub_settings_patch(c);
+	if (!err)
+		err = rebalance_setting_patch(c);
 	if (!err && arg_is_set(c, "default_replicas"))
 		err = node_meta_put(c->api->node, "settings", fact_settings_value(&next), next.revision,
 				    "the cluster settings", &c->why);

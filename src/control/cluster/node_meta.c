@@ -18,15 +18,16 @@
 
 #include <stdio.h>
 
-#define WATCH_NS       (5 * NS_PER_S)
-#define RETRY_MIN_NS   (100 * NS_PER_MS)
-#define RETRY_MAX_NS   (10 * NS_PER_S)
-#define MOVE_LOOK_NS   (200 * NS_PER_MS)
-#define REGISTER_NS    NS_PER_S /* after a failure */
-#define REVIEW_NS      (10 * NS_PER_S)
-#define POOLS_LOOK_NS  NS_PER_S /* at how full they are */
-#define POOLS_FIRST_NS (250 * NS_PER_MS)
-#define HOLD	       "metastore"
+#define WATCH_NS	  (5 * NS_PER_S)
+#define RETRY_MIN_NS	  (100 * NS_PER_MS)
+#define RETRY_MAX_NS	  (10 * NS_PER_S)
+#define MOVE_LOOK_NS	  (200 * NS_PER_MS)
+#define REGISTER_NS	  NS_PER_S /* after a failure */
+#define REVIEW_NS	  (10 * NS_PER_S)
+#define REVIEW_FREE_PARTS 128	   /* a review records smaller changes of free space, for rebalancing */
+#define POOLS_LOOK_NS	  NS_PER_S /* at how full they are */
+#define POOLS_FIRST_NS	  (250 * NS_PER_MS)
+#define HOLD		  "metastore"
 
 /* ---- following it ---------------------------------------------------------------------------------------------------------- */
 
@@ -345,7 +346,8 @@ static bool is_near(uint64_t a, uint64_t b, uint64_t by)
 /* Free space is only told when it has changed by so much that it may matter for where the next copy goes. One that is not open yet is not
  * told of, and one that was is only when it is known why it is not. Another node's is taken over only by who has it open, from who has not: else
  * the two would take turns for ever. */
-static bool pool_differs(const struct node_pool *p, const struct fact_pool *was, const struct fact_pool *is)
+static bool pool_differs(const struct node_pool *p, const struct fact_pool *was, const struct fact_pool *is,
+			 uint64_t free_parts)
 {
 	if (!is->is_open && (!was || !p->has_condition))
 		return false;
@@ -355,17 +357,18 @@ static bool pool_differs(const struct node_pool *p, const struct fact_pool *was,
 	       was->has_volumes != is->has_volumes || was->is_damaged != is->is_damaged ||
 	       was->size_bytes != is->size_bytes || was->is_full != is->is_full ||
 	       was->is_stalled != is->is_stalled ||
-	       !is_near(was->free_bytes, is->free_bytes, is->size_bytes / FACT_FREE_PARTS);
+	       !is_near(was->free_bytes, is->free_bytes, is->size_bytes / free_parts);
 }
 
 /* One of ours of which the record says something else, and what it should say. */
-static bool pool_untold(const struct node *n, struct fact_pool *is)
+static bool pool_untold(const struct node *n, uint64_t review_revision, struct fact_pool *is)
 {
 	const struct node_pool *p;
 	list_for_each (p, &n->pools->list, link) {
 		const struct fact_pool *was = facts_pool(&n->meta->facts, &p->id);
 		pool_describe(p, was, is);
-		if (pool_differs(p, was, is))
+		const bool is_reviewed = was && was->revision <= review_revision; /* once in a review */
+		if (pool_differs(p, was, is, is_reviewed ? REVIEW_FREE_PARTS : FACT_FREE_PARTS))
 			return true;
 	}
 	/* Exported while the metastore was away, or since its backup. Left as open, it would make the real one look like a clone. */
@@ -401,7 +404,8 @@ static int register_all(struct node *n)
 		err = node_register(n);
 	if (!err && identity_is_held(n))
 		err = node_number_claim(n);
-	while (!err && identity_is_held(n) && pool_untold(n, &is))
+	const uint64_t revision = node_facts_revision(n);
+	while (!err && identity_is_held(n) && pool_untold(n, revision, &is))
 		err = pool_register(n, &is);
 	return err ? err : inventory_publish(n);
 }
@@ -419,7 +423,7 @@ static void registrar_main(void *arg)
 		while (!n->meta->leaving && kicks == n->signals->register_kicks) {
 			uint64_t look_ns = u64_min(until_ns, rt_now_ns(n->options.rt) + POOLS_LOOK_NS);
 			if (waitq_wait_until(&n->signals->register_kick, look_ns) || look_ns == until_ns ||
-			    pool_untold(n, &is))
+			    pool_untold(n, 0, &is))
 				break;
 		}
 	}

@@ -30,6 +30,7 @@ static const char *const said[] = {
 	[DEED_COPY_LOCAL] = "adding a replica on the primary for data locality",
 	[DEED_COPY_ASKED] = "moving a replica to another pool on request",
 	[DEED_COPY_FULL] = "moving a replica out of a full pool",
+	[DEED_COPY_BALANCED] = "rebalancing: moving a replica to an emptier pool",
 	[DEED_COPY_SURPLUS] =
 		"decided to remove a surplus replica once the others are known to have all its data",
 };
@@ -92,6 +93,7 @@ static void manager_main(void *arg)
 		uint64_t until_ns = manager_look(m);
 		uint64_t rest_ns = (rt_now_exact_ns(rt) - began_ns) * REST_PER_LOOK;
 		orders_run(m);
+		manager_rebalance_end(m);
 		if (m->awaits_fail_over)
 			rest_ns = u64_min(rest_ns, URGENT_REST_NS);
 		if (rest_ns > NS_PER_MS)

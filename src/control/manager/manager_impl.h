@@ -35,6 +35,15 @@ struct order {
 	size_t number; /* and then the first that was decided */
 };
 
+/* Only the pace of rebalancing. A new leader begins with a pause. */
+struct manager_rebalancing {
+	uint64_t look_ns, not_before_ns; /* of the next look for obstacles, and of the next plan */
+	/* Of the last plan that was empty: facts.changes, the settings' revision, and when to try again all the same. */
+	uint64_t found_none_at, found_none_revision, retry_ns;
+	uint32_t spread_percent;
+	bool has_led, ends_request;
+};
+
 struct manager {
 	struct node *node;
 	struct picture_options options;
@@ -48,6 +57,8 @@ struct manager {
 	struct order *orders; /* of this look */
 	size_t order_count, order_capacity, order_next;
 	bool awaits_fail_over; /* this look saw a volume whose fail-over is not yet due */
+	bool sees_refusal;     /* and one whose writes a full pool refuses */
+	struct manager_rebalancing rebalancing;
 };
 
 /* Looks at what has changed, and leaves in `orders` what is to be done. Returns when there is something to look at, whatever happens. */
@@ -57,7 +68,17 @@ void manager_facts_now(const struct manager *m, const struct fact_volume *v, str
 /* The volume is tried again later each time, until a change is taken: then `failures` is 0. */
 void manager_refused(struct manager *m, const struct uuid *volume_id);
 void manager_taken(struct manager *m, const struct uuid *volume_id);
+bool manager_is_backing_off(const struct manager *m, const struct uuid *volume_id, uint64_t now_ns);
 void managed_free_all(struct manager *m);
+/* Valid until the next one is added. */
+struct order *manager_order_add(struct manager *m, const struct fact_volume *f, enum manager_todo todo,
+				enum fact_deed_kind kind);
+
+/* The last steps of a look (manager_balance.c). manager_rebalance() leaves the picture unfit for use, and returns when it wants the next look. */
+void manager_relieve(struct manager *m, struct picture *p);
+uint64_t manager_rebalance(struct manager *m, struct picture *p);
+/* After the orders: records that a requested rebalancing is done. Suspends. */
+void manager_rebalance_end(struct manager *m);
 
 /* What is wrong, why, and what a person can do. False: nothing is. */
 bool manager_say(const struct node *n, const struct picture *p, const struct fact_volume *v,

@@ -100,6 +100,12 @@ void manager_taken(struct manager *m, const struct uuid *volume_id)
 		v->failures = 0;
 }
 
+bool manager_is_backing_off(const struct manager *m, const struct uuid *volume_id, uint64_t now_ns)
+{
+	const struct managed *v = managed_find(m, volume_id);
+	return v && now_ns < v->not_before_ns;
+}
+
 bool manager_condition(const struct manager *m, const struct uuid *volume_id, struct node_condition *out)
 {
 	const struct managed *v = managed_find(m, volume_id);
@@ -164,8 +170,8 @@ static void verdict_keep(struct manager *m, const struct picture *p, const struc
 
 /* ---- deciding for one ---------------------------------------------------------------------------------------------------------- */
 
-static struct order *order_add(struct manager *m, const struct fact_volume *f, enum manager_todo todo,
-			       enum fact_deed_kind kind)
+struct order *manager_order_add(struct manager *m, const struct fact_volume *f, enum manager_todo todo,
+				enum fact_deed_kind kind)
 {
 	if (m->order_count == m->order_capacity) {
 		m->order_capacity = m->order_capacity ? 2 * m->order_capacity : 16;
@@ -187,7 +193,7 @@ static void decide_home(struct manager *m, struct picture *p, const struct fact_
 				   : home && home->duty == DUTY_MAINTENANCE	    ? DEED_HOME_MAINTENANCE
 				   : facts_is_about_to_stop(p->facts, &f->home_id)  ? DEED_HOME_STOPPING
 										    : DEED_HOME_DRAINED;
-	struct order *o = order_add(m, f, MANAGER_HOME, kind);
+	struct order *o = manager_order_add(m, f, MANAGER_HOME, kind);
 	/* Thousands of fail-overs take seconds. Volumes in use go first: their primaries store progress marks in the view at least once a minute. */
 	const struct fact_view *view = facts_view(p->facts, &f->id);
 	o->rank = view ? view->revision : 0;
@@ -249,10 +255,10 @@ static void decide_add(struct manager *m, struct picture *p, const struct fact_v
 	p->filling++;
 	if (!m->stats.leads)
 		return;
-	struct order *o = order_add(m, f, MANAGER_ADD,
-				    is_local			 ? DEED_COPY_LOCAL
-				    : step->cause == CAUSE_MOVED ? DEED_COPY_MOVED
-								 : DEED_COPY_MISSING);
+	struct order *o = manager_order_add(m, f, MANAGER_ADD,
+					    is_local			 ? DEED_COPY_LOCAL
+					    : step->cause == CAUSE_MOVED ? DEED_COPY_MOVED
+									 : DEED_COPY_MISSING);
 	o->deed.id = pool->id;
 	fact_place(&o->next, &pool->id, p->now_ns);
 	if (step->cause != CAUSE_MOVED)
@@ -264,33 +270,10 @@ static void decide_add(struct manager *m, struct picture *p, const struct fact_v
 			o->deed.from_id = c->pool_id;
 }
 
-/* The full replica stays in sync until its replacement is (mirrored_place.c). */
-static void decide_full(struct manager *m, struct picture *p, const struct fact_volume *f,
-			const struct manager_facts *facts, struct verdict *out)
-{
-	const struct managed *v = managed_find(m, &f->id);
-	bool may_act = facts->may_fill && (!v || p->now_ns >= v->not_before_ns);
-	const struct placement_pool *pool = may_act ? picture_place_full(p, f, facts) : NULL;
-	out->wait = WAITS_FOR_ROOM;
-	out->until_ns = u64_min(out->until_ns, p->now_ns + INCOMING_NS);
-	if (!pool)
-		return;
-	picture_promise(p, &pool->id, f->size_bytes);
-	picture_incoming(p, &pool->id, f->used_bytes);
-	p->filling++;
-	if (!m->stats.leads)
-		return;
-	struct order *o = order_add(m, f, MANAGER_ADD, DEED_COPY_FULL);
-	o->deed.id = pool->id;
-	o->deed.from_id = f->full_pool_id;
-	fact_unplace(&o->next, &f->full_pool_id);
-	fact_place(&o->next, &pool->id, p->now_ns);
-}
-
 static void decide_drop(struct manager *m, const struct fact_volume *f, const struct manager_facts *facts,
 			const struct manager_step *step)
 {
-	struct order *o = order_add(m, f, MANAGER_DROP, DEED_COPY_SURPLUS);
+	struct order *o = manager_order_add(m, f, MANAGER_DROP, DEED_COPY_SURPLUS);
 	o->deed.id = facts->copies[step->copy].pool_id;
 	fact_unplace(&o->next, &o->deed.id);
 }
@@ -337,8 +320,12 @@ static void decide(struct manager *m, struct picture *p, const struct fact_volum
 		d.condition.reason = NULL;
 	if (step.todo != MANAGER_REST && step.todo != MANAGER_WAIT)
 		act(m, p, f, &facts, &step, &d);
-	else if (step.todo == MANAGER_REST && f->state == FACT_LIVE && fact_is_placed(f, &f->full_pool_id))
-		decide_full(m, p, f, &facts, &d);
+	if (step.todo == MANAGER_REST && f->state == FACT_LIVE && f->wish.replicas &&
+	    !uuid_is_nil(&f->full_pool_id)) {
+		m->sees_refusal = true;
+		d.wait = WAITS_FOR_ROOM;
+		d.until_ns = u64_min(d.until_ns, p->now_ns + INCOMING_NS);
+	}
 	verdict_keep(m, p, f, &d);
 }
 
@@ -405,7 +392,7 @@ uint64_t manager_look(struct manager *m)
 	const struct facts *facts = node_facts(m->node);
 	bool leads = node_leads(m->node), is_all = leads != m->stats.leads;
 	m->order_count = m->order_next = 0;
-	m->awaits_fail_over = false;
+	m->awaits_fail_over = m->sees_refusal = false;
 	m->stats.leads = leads;
 	m->stats.looks++;
 	if (!facts)
@@ -417,9 +404,12 @@ uint64_t manager_look(struct manager *m)
 	picture_make(&p, &m->options, facts, node_id(m->node), rt_now_exact_ns(rt));
 	see(m, &p, is_all || facts->change_of_table > m->seen);
 	m->seen = facts->changes;
+	if (leads && m->sees_refusal)
+		manager_relieve(m, &p);
 	uint64_t until_ns = list_empty(&m->queue) ? m->next_ns : u64_min(m->next_ns, p.filling_until_ns);
 	if (!leads && uuid_equal(&facts->leader_id, node_id(m->node))) /* its lease is being renewed */
 		until_ns = u64_min(until_ns, p.now_ns + AWAY_NS);
+	until_ns = u64_min(until_ns, manager_rebalance(m, &p));
 	picture_free(&p);
 	return until_ns;
 }

@@ -29,6 +29,11 @@ static struct placement_pool *pool_find(const struct picture *p, const struct uu
 	return NULL;
 }
 
+struct placement_pool *picture_pool(const struct picture *p, const struct uuid *id)
+{
+	return pool_find(p, id);
+}
+
 static struct picture_node *node_find(const struct picture *p, const struct uuid *id)
 {
 	for (struct hnode *n = htab_first(&p->nodes_by_id, uuid_hash(id)); n; n = htab_next(n)) {
@@ -157,7 +162,29 @@ static uint64_t coming_until_ns(const struct picture *p, const struct fact_volum
 	return view->roles[k] == VIEW_JOINING ? view->since_ns[k] + p->options->replace_ns : 0;
 }
 
-/* Nor does one that has no engine to fill it. */
+bool picture_is_arriving(const struct picture *p, const struct fact_volume *v)
+{
+	for (uint32_t i = 0; i < v->placed_count; i++) {
+		if (coming_until_ns(p, v, i) > p->now_ns)
+			return true;
+	}
+	return false;
+}
+
+/* Was its latest replica placed only to even out used space, with the one that it replaces still in sync? */
+static bool is_being_balanced(const struct picture *p, const struct fact_volume *v)
+{
+	const struct fact_view *view = facts_view(p->facts, &v->id);
+	uint32_t k;
+	for (const struct fact_deed *d = v->deeds; v->placed_count && d < v->deeds + v->deed_count; d++) {
+		if (d->kind == DEED_COPY_BALANCED && uuid_equal(&d->id, &v->placed[v->placed_count - 1]) &&
+		    view_has(view, &d->from_id, &k) && view->roles[k] == VIEW_MEMBER)
+			return true;
+	}
+	return false;
+}
+
+/* Nor does one that has no engine to fill it, and no repair waits for rebalancing. */
 static void filling_count(struct picture *p)
 {
 	const struct fact_volume *v;
@@ -171,7 +198,7 @@ static void filling_count(struct picture *p)
 			if (coming_ns > p->now_ns)
 				picture_incoming(p, &v->placed[i], v->used_bytes);
 		}
-		if (until_ns <= p->now_ns)
+		if (until_ns <= p->now_ns || is_being_balanced(p, v))
 			continue;
 		p->filling++;
 		p->filling_until_ns = u64_min(p->filling_until_ns, until_ns);
@@ -445,10 +472,8 @@ bool picture_origin_moves(const struct picture *p, const struct fact_volume *v)
 	picture_ask(p, origin, &f);
 	if (!f.home_lives || origin->placed_count == VIEW_REPLICAS_MAX)
 		return false;
-	for (uint32_t i = 0; i < origin->placed_count; i++) {
-		if (coming_until_ns(p, origin, i) > p->now_ns)
-			return true;
-	}
+	if (picture_is_arriving(p, origin))
+		return true;
 	f.may_fill = true;
 	struct manager_step step = manager_plan(&f);
 	if (step.todo == MANAGER_ADD)

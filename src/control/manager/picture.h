@@ -41,6 +41,11 @@ void picture_make(struct picture *p, const struct picture_options *options, cons
 		  const struct uuid *self_id, uint64_t now_ns);
 void picture_free(struct picture *p);
 
+/* NULL: there is none. */
+struct placement_pool *picture_pool(const struct picture *p, const struct uuid *id);
+/* Is a replica of it on its way, and expected to get there? */
+bool picture_is_arriving(const struct picture *p, const struct fact_volume *v);
+
 void picture_ask(const struct picture *p, const struct fact_volume *v, struct manager_facts *out);
 /* For one copy more than those of `f`, which picture_ask filled. NULL: nowhere, and why. `only_node_id` NULL: on any node; else on
  * the home, whose copy those that are too near make way for. */

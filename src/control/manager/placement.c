@@ -85,8 +85,7 @@ static bool may_take(const struct placement_pool *p, const struct placement_need
 	return !why_not;
 }
 
-/* How many copies share its zone, and its node: the fewer the better. */
-static unsigned crowd(const struct placement_pool *p, const struct placement_need *need)
+unsigned placement_crowd(const struct placement_pool *p, const struct placement_need *need)
 {
 	unsigned zone = 0, node = 0;
 	for (uint32_t i = 0; i < need->copy_count; i++) {
@@ -99,7 +98,7 @@ static unsigned crowd(const struct placement_pool *p, const struct placement_nee
 static bool is_better(const struct placement_pool *a, const struct placement_pool *b,
 		      const struct placement_need *need)
 {
-	unsigned crowd_a = crowd(a, need), crowd_b = crowd(b, need);
+	unsigned crowd_a = placement_crowd(a, need), crowd_b = placement_crowd(b, need);
 	bool shunned_a = is_among(need->shunned, need->shunned_count, &a->id),
 	     shunned_b = is_among(need->shunned, need->shunned_count, &b->id);
 	uint64_t room_a = room_bytes(a, need), room_b = room_bytes(b, need);

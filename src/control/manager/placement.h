@@ -80,5 +80,7 @@ const struct placement_pool *placement_pick(const struct placement_pool *pools, 
 /* Are two pools too near each other for two copies of one volume? */
 bool placement_is_near(enum wish_spread spread, const struct placement_pool *a,
 		       const struct placement_pool *b);
+/* How many of the replicas that stay share its zone, and its node: the lower the better. */
+unsigned placement_crowd(const struct placement_pool *p, const struct placement_need *need);
 
 #endif

@@ -1,5 +1,6 @@
 /* assess_nodes.c: the health of pools and nodes. See assess.h. */
 #include "control/api/health/assess.h"
+#include "control/api/routes_balance.h"
 
 #include "control/volume/master_keys.h"
 #include "control/peer/reach.h"
@@ -25,6 +26,7 @@ struct js *show_pool(const struct api *api, const struct node_pool_info *info)
 	const struct pool_report report = pool_report_of(api->node, info);
 	struct js *pool = show_pool_bare(info);
 	scrub_pool_show(api->scrubs, info, pool);
+	show_pool_provisioned(api, &info->id, pool);
 	pool_health_set(api->node, &report, pool);
 	return pool;
 }
@@ -63,8 +65,10 @@ struct js *show_pools_assessed(const struct survey *s, const struct pool_verdict
 		struct js *pool = p->is_own	    ? show_pool(s->api, &p->own)
 				  : p->report.shown ? js_copy(p->report.shown)
 						    : pool_from_record(&p->record, p->report.facts.contact);
-		if (!p->is_own)
+		if (!p->is_own) {
+			show_pool_provisioned(s->api, &p->report.id, pool);
 			pool_health_set(s->api->node, &p->report, pool);
+		}
 		if (p->has_record)
 			js_set(pool, "record", show_record_assessed(p));
 		js_push(list, pool);

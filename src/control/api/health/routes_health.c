@@ -4,6 +4,7 @@
 #include "control/api/health/census.h"
 #include "control/api/routes_keys.h"
 #include "control/api/routes_schedules.h"
+#include "control/api/routes_balance.h"
 #include "control/record/labels.h"
 
 #define PROBLEMS_MAX 20 /* volumes of each health in GET /v1/health/cluster */
@@ -293,6 +294,13 @@ int pools_list(struct call *c)
 	return 0;
 }
 
+static struct js *show_record_provisioned(const struct api *api, const struct pool_verdict *pool)
+{
+	struct js *record = show_record_assessed(pool);
+	show_pool_provisioned(api, &pool->record.id, record);
+	return record;
+}
+
 int pool_records_list(struct call *c)
 {
 	struct survey s = survey_of_all(c, REPORT_NO_VOLUMES);
@@ -300,7 +308,7 @@ int pool_records_list(struct call *c)
 	struct js *records = js_array();
 	for (size_t i = 0; i < pools.count; i++)
 		if (pools.of[i].has_record)
-			js_push(records, show_record_assessed(&pools.of[i]));
+			js_push(records, show_record_provisioned(c->api, &pools.of[i]));
 	result_list(c, "pools", records);
 	free(pools.of);
 	survey_free(&s);
@@ -318,6 +326,7 @@ static bool node_push(void *ctx, const struct node_info *i)
 {
 	struct node_list *l = ctx;
 	struct js *shown = show_node(i);
+	show_node_space(l->s->api, &i->id, shown);
 	const struct node_verdict verdict = node_assess(l->s, l->pools, i, shown);
 	l->has_unhealthy |= verdict.health != HEALTH_HEALTHY;
 	l->needs_attention |= verdict.needs_attention;

@@ -7,7 +7,8 @@
 #include "control/context/node_impl.h"
 
 #define USED_PARTS     8	      /* usage is recorded when it has changed by this part, */
-#define USED_MIN_BYTES (8 * MiB)      /* and by at least this much */
+#define USED_MIN_BYTES (8 * MiB)      /* and by at least this much, */
+#define POOL_PARTS     64	      /* or this part of a small pool */
 #define FULL_NS	       (5 * NS_PER_S) /* after a refused write; from then on the pool's record decides */
 #define RETRY_NS       NS_PER_S
 
@@ -17,7 +18,7 @@ bool mirrored_has_just_refused(const struct node *n, const struct mirror_copy_st
 }
 
 struct usage {
-	uint64_t used_bytes;
+	uint64_t used_bytes, step_bytes;
 	struct uuid full_pool_id;
 };
 
@@ -25,7 +26,7 @@ static struct usage usage_of(const struct mirrored *v, const struct fact_volume 
 			     const struct mirror_status *s)
 {
 	const struct node *n = v->node;
-	struct usage u = {.used_bytes = f->used_bytes};
+	struct usage u = {.used_bytes = f->used_bytes, .step_bytes = USED_MIN_BYTES};
 	bool is_whole = true;
 	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++) {
 		is_whole &= c->role == VIEW_MEMBER;
@@ -42,6 +43,9 @@ static struct usage usage_of(const struct mirrored *v, const struct fact_volume 
 	const struct pool *pool = mirrored_member_here(n, &v->id);
 	if (!pool || volume_get_any(pool, &v->id, &info) != 0)
 		return u;
+	const struct fact_pool *own = facts_pool(&n->meta->facts, &pool_ident(pool)->id);
+	if (own && own->size_bytes >= POOL_PARTS)
+		u.step_bytes = u64_min(USED_MIN_BYTES, own->size_bytes / POOL_PARTS);
 	/* During a recovery, the head may repeat what the layers below it hold, and those can be merged. */
 	u.used_bytes = is_whole ? info.own_bytes : u64_max(info.head_bytes, info.own_bytes - info.head_bytes);
 	return u;
@@ -64,7 +68,7 @@ bool mirrored_usage_record(struct mirrored *v, const struct fact_volume *f, cons
 		return false;
 	struct usage u = usage_of(v, f, s);
 	uint64_t change_bytes = u64_max(u.used_bytes, f->used_bytes) - u64_min(u.used_bytes, f->used_bytes);
-	if (change_bytes < u64_max(f->used_bytes / USED_PARTS, USED_MIN_BYTES) &&
+	if (change_bytes < u64_max(f->used_bytes / USED_PARTS, u.step_bytes) &&
 	    uuid_equal(&u.full_pool_id, &f->full_pool_id))
 		return false;
 	if (mirrored_record_edit(n, &v->id, edit_usage, &u, &why) != 0)
