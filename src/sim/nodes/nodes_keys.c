@@ -8,7 +8,7 @@
 #include "sim/nodes/nodes_private.h"
 
 static struct {
-	/* Each machine's key file has the keys from `newest` down to `oldest`. Key 0 is none. */
+	/* Each machine's key file has the keys from `newest` down to `oldest`. Key 0 is none. One more file waits for a node that joins. */
 	struct key_file {
 		uint8_t newest, oldest;
 	} files[WORLD_MACHINES_MAX];
@@ -46,7 +46,7 @@ static bool rotation_finish(void)
 	/* A restored metastore does not know later replicas. They are kept, and so must their keys be. */
 	bool has_orphans = run.was_restored && strstr(json_text(reply, "message"), "orphaned replicas");
 	js_free(reply);
-	for (uint32_t i = 0; is_complete && i < w.machine_count; i++)
+	for (uint32_t i = 0; is_complete && i <= w.machine_count; i++)
 		keys.files[i].oldest = keys.files[i].newest;
 	return is_complete || has_orphans;
 }
@@ -57,7 +57,7 @@ static void keys_order(struct volume *v)
 	if (keys.is_busy)
 		return;
 	keys.is_busy = true;
-	for (uint32_t i = 0; keys.files[i].newest == keys.files[i].oldest && i < w.machine_count; i++) {
+	for (uint32_t i = 0; keys.files[i].newest == keys.files[i].oldest && i <= w.machine_count; i++) {
 		keys.files[i].newest++;
 		fiber_sleep(world_chance(NS_PER_S));
 	}

@@ -222,8 +222,8 @@ struct feature {
 	complaint_fn *verify;
 };
 extern const struct feature *const features[]; /* ends with NULL */
-extern const struct feature feature_backups, feature_bulk, feature_damage, feature_groups, feature_keys,
-	feature_leases, feature_primaries, feature_quorum, feature_restores;
+extern const struct feature feature_backups, feature_balance, feature_bulk, feature_damage, feature_groups,
+	feature_keys, feature_leases, feature_primaries, feature_quorum, feature_restores;
 
 /* Those that the seed has drawn. */
 /* NOLINTBEGIN(bugprone-macro-parentheses): the argument is a name to declare */
@@ -289,6 +289,12 @@ bool disk_has_failed_since(uint64_t since_ns);
 bool pool_was_full_since(uint64_t since_ns);
 /* Is the network between these two impaired? */
 bool link_is_impaired(const struct machine *a, const struct machine *b);
+
+/* ---- nodes_balance.c: in every seed ---- */
+
+void balance_logged(const struct log_event *event);
+/* Once the faults have stopped: asks for rebalancing, which must come to an end. */
+complaint_fn balance_goes_on;
 
 /* ---- nodes_viewer.c ---- */
 

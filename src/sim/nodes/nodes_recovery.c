@@ -286,6 +286,8 @@ void recovery_check(void)
 	policy_set();
 	features_for_each(f) if ((*f)->finish) await((*f)->finish);
 	await(cluster_is_unsettled);
+	await(balance_goes_on);
+	await(cluster_is_unsettled);
 	run.clients_stop = true;
 	await(clients_wait);
 	await(data_is_unreadable);

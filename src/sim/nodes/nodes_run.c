@@ -15,9 +15,17 @@
 struct nodes_state run;
 
 /* Restores need backups, and finish before them. */
-const struct feature *const features[] = {
-	&feature_restores, &feature_backups, &feature_groups, &feature_keys,	  &feature_leases,
-	&feature_damage,   &feature_quorum,  &feature_bulk,   &feature_primaries, NULL};
+const struct feature *const features[] = {&feature_restores,
+					  &feature_backups,
+					  &feature_groups,
+					  &feature_keys,
+					  &feature_leases,
+					  &feature_damage,
+					  &feature_quorum,
+					  &feature_bulk,
+					  &feature_primaries,
+					  &feature_balance,
+					  NULL};
 
 void nodes_fail(const char *format, ...)
 {
@@ -165,6 +173,7 @@ static void log_take(void *ctx, const struct log_event *event)
 	run.moves_at_will += strcmp(event->event, "volume.relocated") == 0;
 	if (speaker)
 		set_change_take(speaker, event);
+	balance_logged(event);
 	features_for_each(f) if ((*f)->logged)(*f)->logged(event);
 	/* A restore can remove a record that was too short-lived for primary_of() to see. */
 	if (strcmp(event->event, "volume.engine_started") == 0)
@@ -297,7 +306,8 @@ bool nodes_run(const struct nodes_spec *spec, struct nodes_report *report)
 				   .volumes = mem_zalloc(volumes * sizeof(*run.volumes)),
 				   .volume_count = volumes,
 				   .objects = objects_memory_new(spec->seed),
-				   .faults = mem_zalloc(nodes * sizeof(*run.faults))};
+				   .faults =
+					   mem_zalloc((nodes + 1) * sizeof(*run.faults))}; /* one may join */
 	group_init(&run.orders);
 	group_init(&run.clients);
 	budget_measured(0); /* a seed that failed may have left it full */

@@ -394,6 +394,15 @@ void world_new(const struct world_options *options)
 	sim_node_start(w.host);
 }
 
+struct machine *world_machine_add(void)
+{
+	assert(w.machine_count < 26 && !w.other.own_store);
+	struct machine *m = &w.machines[w.machine_count];
+	m->name[0] = (char)('a' + w.machine_count);
+	machine_add(m, w.machine_count++);
+	return m;
+}
+
 void world_other_start(void)
 {
 	assert(!w.other.own_store);

@@ -85,6 +85,8 @@ extern struct world w;
 
 /* Starts every machine. */
 void world_new(const struct world_options *options);
+/* Starts one more machine, which joins the cluster. Not together with w.other. */
+struct machine *world_machine_add(void);
 /* Starts w.other, a second cluster of one machine. It has a metastore of its own and the same backup targets, and machines_for_each leaves it out. */
 void world_other_start(void);
 void world_free(void);
