@@ -3,10 +3,12 @@
  */
 #include "sim/nodes/nodes_private.h"
 
-#define DOWN_NS (10 * NS_PER_S) /* after which a leader must know that a node is down */
+#define MOVE_WAIT_NS (60 * NS_PER_S)
+#define DOWN_NS	     (10 * NS_PER_S) /* after which a leader must know that a node is down */
 
 static struct {
 	bool has_joined, is_ending;
+	uint32_t moves;
 	uint32_t moves_left; /* once is_ending */
 	const char *wrong;
 } balance;
@@ -19,6 +21,8 @@ static void reset(bool is_drawn)
 
 static void order(struct volume *v)
 {
+	static const enum fault_kind kinds[] = {FAULT_KILL, FAULT_POWER_LOSS, FAULT_SHUTDOWN, FAULT_PAUSE,
+						FAULT_ISOLATION};
 	(void)v;
 	if (!balance.has_joined && !run.is_calm) {
 		balance.has_joined = true;
@@ -26,14 +30,28 @@ static void order(struct volume *v)
 		struct machine *m = world_machine_add();
 		sim_disk_faults(sim_disk_find(m->sim_node, WORLD_DISK_PATH))->torn_bytes = CELL_BYTES;
 	}
-	if (world_chance(4))
-		api(NULL, "POST", "{}", "/v1/cluster/rebalance");
-	else
+	if (world_chance(4) == 0) {
 		api(NULL, "PATCH", world_chance(2) ? "{\"rebalance\":false}" : "{\"rebalance\":true}",
 		    "/v1/cluster/settings");
+		return;
+	}
+	api(NULL, "POST", "{}", "/v1/cluster/rebalance");
+	/* Moves begin only in a quiet cluster and are short, so the other faults would seldom meet one. */
+	const uint32_t moves = balance.moves;
+	for (uint64_t until_ns = now_ns() + MOVE_WAIT_NS; balance.moves == moves; fiber_sleep(10 * NS_PER_MS))
+		if (now_ns() > until_ns)
+			return;
+	fiber_sleep(world_chance(100 * NS_PER_MS));
+	fault_begin(machine_random(), kinds[world_chance(ARRAY_COUNT(kinds))], fault_duration_ns());
 }
 
-const struct feature feature_balance = {.name = "balance", .reset = reset, .order = order};
+static void last_order(void)
+{
+	order(NULL);
+}
+
+const struct feature feature_balance = {
+	.name = "balance", .reset = reset, .order = order, .last_order = last_order};
 
 /* The new node may have failed before anybody heard of it. */
 static bool is_recorded(const struct machine *m)
@@ -49,6 +67,7 @@ void balance_logged(const struct log_event *event)
 {
 	if (strcmp(event->event, "volume.placed") != 0 || strncmp(event->message, "rebalancing", 11) != 0)
 		return;
+	balance.moves++;
 	if (balance.is_ending && balance.moves_left-- == 0)
 		balance.wrong = "more replicas have moved since the faults stopped than there are volumes";
 	machines_for_each (m) {

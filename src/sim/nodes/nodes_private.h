@@ -212,6 +212,8 @@ struct feature {
 	void (*begin)(void);
 	/* In a fiber of its own, among faults and other orders. */
 	void (*order)(struct volume *v);
+	/* After the last step, for what needs a quiet cluster. It may still begin faults. */
+	void (*last_order)(void);
 	/* A node has logged this. Does not suspend. */
 	void (*logged)(const struct log_event *event);
 	/* The metastore has gone back to this revision. Does not suspend. */

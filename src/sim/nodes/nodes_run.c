@@ -278,6 +278,7 @@ static void director_main(void *arg)
 		fiber_sleep(world_chance(pauses_ns[world_chance(ARRAY_COUNT(pauses_ns))]));
 	}
 	budget_measured(0);
+	features_for_each(f) if ((*f)->last_order)(*f)->last_order();
 	recovery_check();
 	w.is_done = true;
 }
