@@ -162,7 +162,7 @@ static void stop_limit_main(void *arg)
 static void stop_main(void *arg)
 {
 	struct daemon *d = arg;
-	manager_hand_over(d->manager);
+	api_hand_over(d->api);
 	fiber_spawn(d->rt, "stop-limit", stop_limit_main, d);
 	node_shutdown(d->node);
 	host_rt_stop(d->rt);

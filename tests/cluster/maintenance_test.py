@@ -48,6 +48,8 @@ def two_of_three_serve_after(end):
         return "another boot id needs root"
     with rebooted_without_n2(end) as (nodes, volume_id):
         nodes[0].wait_ready()
+        wait_until(lambda: any(map(mirror_test.serves, nodes[:2])), "service by one of the two")
+        nodes = sorted(nodes[:2], key=mirror_test.serves, reverse=True) + nodes[2:]
         rollback_test.expect_content(nodes[0], rollback_test.NEW)
         nodes[2].start()
         rollback_test.expect_recovery(nodes, volume_id, "p0,p1,p2")
@@ -77,6 +79,7 @@ def two_of_three_nodes_serve_after_a_shutdown_one_by_one():
 def a_volume_that_kept_a_shut_down_replica_serves_when_it_is_asked_to():
     for use in (lambda node: rollback_test.write(node, rollback_test.NEW), lambda node: oxbow(node, "snapshot", "list", "db")):
         with rollback_test.volume("p0,p1") as (_, nodes, _):
+            oxbow(nodes[0], "node", "cordon", "n1")  # so that it takes over only afterwards, and has never served
             nodes[0].stop()
             wait_until(lambda: "engine.dormant" in nodes[1].log_tail(), "a dormant volume")
             use(nodes[1])

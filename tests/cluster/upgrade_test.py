@@ -48,7 +48,7 @@ def three_daemons_restarted_in_turn_with_a_new_program_are_pauses_to_a_host_and_
             expect(node.stop() == 0, f"{node.name} did not end in order")
             node.program = program
             node.start()
-            seconds = cluster_test.wait_healthy(home)
+            seconds = cluster_test.wait_healthy(home)  # the host has no other path, so the primary stays
             expect(version_of(node) == version, f"{node.name} runs {version_of(node)}")
             print(f"   {node.name} has {version}; every copy in sync {seconds * 1000:.0f} ms after it was ready")
         report = load_test.fine(load_test.end(host))

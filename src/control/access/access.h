@@ -94,6 +94,10 @@ bool node_nvme_stats(const struct node *n, struct nvmf_stats *out);
 /* As nvmf_server_walk; of one volume or snapshot only, unless `id` is NULL. Does not suspend, nor may fn. */
 void node_nvme_walk(const struct node *n, const struct uuid *id,
 		    bool (*fn)(void *ctx, const struct nvmf_association *a), void *ctx);
+/* Does each host that uses the volume or a snapshot of it here also have a path among `associations`, which another node gave for GET /v1/nvme?
+ * With NULL: is there no such host? Does not suspend. */
+bool node_nvme_hosts_are_among(const struct node *n, const struct uuid *volume_id,
+			       const struct js *associations);
 /* The id of a volume or snapshot. */
 OX_CHECKED int node_export_id(struct node *n, const char *ref, struct uuid *id, struct node_why *why);
 

@@ -5,6 +5,7 @@
 
 #include "base/log.h"
 #include "control/context/node_impl.h"
+#include "control/record/document.h"
 
 void node_nvme_set(struct node *n, struct nvmf_server *server)
 {
@@ -36,6 +37,34 @@ void node_nvme_walk(const struct node *n, const struct uuid *id,
 	struct one_export one = {id, fn, ctx};
 	if (n->access->nvmf)
 		nvmf_server_walk(n->access->nvmf, pass_association, &one);
+}
+
+struct path_search {
+	const struct uuid *volume_id;
+	const struct js *associations;
+	bool are_all_found;
+};
+
+static bool path_search_step(void *ctx, const struct nvmf_association *a)
+{
+	struct path_search *s = ctx;
+	if (!uuid_equal(&a->volume_id, s->volume_id))
+		return true;
+	for (size_t i = 0; i < js_length(s->associations); i++) {
+		const struct js *other = js_at(s->associations, i);
+		if (strcmp(document_text(other, "subsystem"), a->subnqn) == 0 &&
+		    strcmp(document_text(other, "host"), a->hostnqn) == 0 && document_u64(other, "io_queues"))
+			return true;
+	}
+	return s->are_all_found = false;
+}
+
+bool node_nvme_hosts_are_among(const struct node *n, const struct uuid *volume_id,
+			       const struct js *associations)
+{
+	struct path_search search = {volume_id, associations, true};
+	node_nvme_walk(n, NULL, path_search_step, &search);
+	return search.are_all_found;
 }
 
 int node_export_id(struct node *n, const char *ref, struct uuid *id, struct node_why *why)

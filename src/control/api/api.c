@@ -79,6 +79,11 @@ void api_primaries_start(struct api *api)
 		&(struct primaries_options){api->node, backups_jobs(api->backups), api, other_node_get});
 }
 
+void api_hand_over(struct api *api)
+{
+	manager_hand_over(api->manager, other_node_get, api);
+}
+
 void api_scrubs_start(struct api *api)
 {
 	scrubs_start(api->scrubs);

@@ -44,6 +44,8 @@ void api_schedules_start(struct api *api, int (*zone_read)(char *name, void **da
 void api_scrubs_start(struct api *api);
 /* From now on this node's primaries follow their clients, and are spread (control/primaries). Does not suspend. */
 void api_primaries_start(struct api *api);
+/* As manager_hand_over. */
+void api_hand_over(struct api *api);
 
 /* Starts sampling I/O and pool usage for GET /v1/history, until the process ends. Does not suspend. */
 void api_history_start(struct api *api);

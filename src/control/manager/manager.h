@@ -31,8 +31,10 @@ struct manager *manager_new(const struct manager_options *options);
 void manager_start(struct manager *m); /* Does not suspend. */
 void manager_free(struct manager *m);
 /* Before node_shutdown: announces the stop, and waits up to 3 s until other nodes have this node's primaries and do without its replicas, wherever
- * they can. */
-void manager_hand_over(struct manager *m);
+ * they can. `get` asks another node's API, and returns the answer, for js_free(), or NULL. */
+void manager_hand_over(struct manager *m,
+		       struct js *(*get)(void *ctx, const struct uuid *node_id, const char *target),
+		       void *ctx);
 
 /* A mirrored volume with as many copies as are wanted, where they are best. Else as node_volume_create_mirrored. OXE_NOSPC: there are not enough
  * pools for them, and `why` says what is wrong with the others. */

@@ -17,7 +17,6 @@
 #include "control/manager/manager_impl.h"
 
 #include "base/log.h"
-#include "control/record/planned_stop.h"
 #include "control/record/quorum.h"
 #include "control/record/node_bounds.h"
 
@@ -191,7 +190,6 @@ static void decide_home(struct manager *m, struct picture *p, const struct fact_
 				   : step->cause == CAUSE_HOME_RESTARTING	    ? DEED_HOME_RESTARTING
 				   : quorum_is_refused_by(p->facts, f, &f->home_id) ? DEED_HOME_DOWNGRADED
 				   : home && home->duty == DUTY_MAINTENANCE	    ? DEED_HOME_MAINTENANCE
-				   : facts_is_about_to_stop(p->facts, &f->home_id)  ? DEED_HOME_STOPPING
 										    : DEED_HOME_DRAINED;
 	struct order *o = manager_order_add(m, f, MANAGER_HOME, kind);
 	/* Thousands of fail-overs take seconds. Volumes in use go first: their primaries store progress marks in the view at least once a minute. */
@@ -282,14 +280,11 @@ static void act(struct manager *m, struct picture *p, const struct fact_volume *
 		const struct manager_facts *facts, const struct manager_step *step, struct verdict *out)
 {
 	const struct managed *v = managed_find(m, &f->id);
-	/* A daemon that is stopping cannot wait for a leader, which may have just stopped too, or run an older release. */
-	const bool hands_over =
-		uuid_equal(&f->home_id, &p->self_id) && facts_is_about_to_stop(p->facts, &p->self_id);
 	if (v && p->now_ns < v->not_before_ns)
 		out->until_ns = v->not_before_ns;
 	else if (step->todo == MANAGER_ADD)
 		decide_add(m, p, f, facts, step, out);
-	else if ((m->stats.leads || hands_over) && step->todo == MANAGER_HOME)
+	else if (m->stats.leads && step->todo == MANAGER_HOME)
 		decide_home(m, p, f, facts, step);
 	else if (step->todo == MANAGER_HOME)
 		decide_stand_in(m, p, f, facts, *step, out);

@@ -330,17 +330,16 @@ static void copies_ask(const struct picture *p, const struct fact_volume *v, str
 void picture_ask(const struct picture *p, const struct fact_volume *v, struct manager_facts *out)
 {
 	const struct picture_node *home = node_find(p, &v->home_id);
-	*out = (struct manager_facts){.now_ns = p->now_ns,
-				      .fail_over_ns = p->options->fail_over_ns,
-				      .replace_ns = p->options->replace_ns,
-				      .state = v->state,
-				      .home_id = v->home_id,
-				      .home_must_go = home && (home->duty == DUTY_DRAINING ||
-							       home->duty == DUTY_MAINTENANCE ||
-							       home->is_about_to_stop),
-				      .wanted = v->wish.replicas,
-				      .locality = v->wish.locality,
-				      .may_fill = p->filling < p->options->fills_max};
+	*out = (struct manager_facts){
+		.now_ns = p->now_ns,
+		.fail_over_ns = p->options->fail_over_ns,
+		.replace_ns = p->options->replace_ns,
+		.state = v->state,
+		.home_id = v->home_id,
+		.home_must_go = home && (home->duty == DUTY_DRAINING || home->duty == DUTY_MAINTENANCE),
+		.wanted = v->wish.replicas,
+		.locality = v->wish.locality,
+		.may_fill = p->filling < p->options->fills_max};
 	out->home_lives = node_lives(p, &v->home_id, &out->home_silent_ns);
 	if (facts_keeps_restarting(p->facts, &v->home_id))
 		out->home_starts = facts_sign(p->facts, &v->home_id)->starts;
@@ -355,12 +354,6 @@ void picture_ask(const struct picture *p, const struct fact_volume *v, struct ma
 		out->cut_off_until_ns = v->home_ns + CUT_OFF_NS;
 	}
 	copies_ask(p, v, out);
-	/* A daemon that only restarts could not forward its own clients to an older release afterwards. */
-	for (struct managed_copy *c = out->copies;
-	     home && home->is_about_to_stop && home->duty < DUTY_DRAINING &&
-	     c < out->copies + out->copy_count;
-	     c++)
-		c->may_serve = c->may_serve && facts_node(p->facts, &c->node_id)->release >= RELEASE_0_3;
 	for (struct managed_copy *c = out->copies;
 	     volume_key_is_set(&v->key) && c < out->copies + out->copy_count; c++)
 		c->lacks_key = fact_node_lacks_key(facts_node(p->facts, &c->node_id), &v->key);

@@ -18,7 +18,6 @@
 
 #define LOOK_NS	       (2 * NS_PER_S)
 #define MOVES_PER_LOOK 16u
-#define NVME_HOSTS_MAX 4u /* a volume with more connections stays */
 
 /* A node that is up and in service, or a volume that has clients here or just had. */
 struct sighting {
@@ -216,42 +215,16 @@ static void clients_observe(struct primaries *p)
 	}
 }
 
-struct nvme_hosts {
-	uint32_t count;
-	char nqns[NVME_HOSTS_MAX][NVMF_NQN_SIZE];
-};
-
-static bool nvme_host_note(void *ctx, const struct nvmf_association *a)
-{
-	struct nvme_hosts *hosts = ctx;
-	if (uuid_is_nil(&a->volume_id)) /* another node, for a replica or a forwarded client */
-		return true;
-	if (hosts->count < NVME_HOSTS_MAX)
-		memcpy(hosts->nqns[hosts->count], a->hostnqn, NVMF_NQN_SIZE);
-	hosts->count++;
-	return true;
-}
-
 /* A host that is connected to this node alone would lose its disk. Suspends. */
 static bool nvme_hosts_can_follow(struct primaries *p, const struct uuid *volume_id,
 				  const struct uuid *node_id)
 {
 	char target[80], id[UUID_TEXT_LEN + 1];
-	struct nvme_hosts hosts = {0};
-	node_nvme_walk(p->node, volume_id, nvme_host_note, &hosts);
-	if (!hosts.count || hosts.count > NVME_HOSTS_MAX)
-		return !hosts.count;
+	if (node_nvme_hosts_are_among(p->node, volume_id, NULL))
+		return true;
 	snprintf(target, sizeof(target), "/v1/nvme?volume=%s", uuid_format(volume_id, id));
 	struct js *answer = p->options.get(p->options.ctx, node_id, target);
-	bool can_follow = true;
-	const struct js *there = js_get(answer, "associations");
-	for (uint32_t i = 0; i < hosts.count; i++) {
-		bool has_path = false;
-		for (size_t k = 0; k < js_length(there); k++)
-			has_path |= strcmp(document_text(js_at(there, k), "host"), hosts.nqns[i]) == 0 &&
-				    document_u64(js_at(there, k), "io_queues");
-		can_follow &= has_path;
-	}
+	const bool can_follow = node_nvme_hosts_are_among(p->node, volume_id, js_get(answer, "associations"));
 	js_free(answer);
 	return can_follow;
 }

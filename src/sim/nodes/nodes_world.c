@@ -275,7 +275,7 @@ static void power_off_after(struct machine *m, uint64_t delay_ns)
 static void shutdown_main(void *arg)
 {
 	struct machine *m = arg;
-	manager_hand_over(m->manager);
+	api_hand_over(m->api);
 	power_off_after(m, SHUTDOWN_NS);
 	node_shutdown(m->node);
 	m->was_shut_down = true;
