@@ -83,6 +83,24 @@ static void notices_print(struct cli *cli, const struct answer *stats)
 
 /* ---- problems ------------------------------------------------------------------------------------------------------------ */
 
+static void members_problems_print(const struct js *members)
+{
+	size_t up = 0;
+	for (size_t i = 0; i < js_length(members); i++) {
+		const struct js *m = js_at(members, i);
+		if (js_true(js_get(m, "answers")))
+			up++;
+		else
+			printf("etcd member %s is unreachable: %s\n", js_path_text(m, "endpoint"),
+			       js_path_text(m, "message"));
+	}
+	if (up < js_length(members))
+		printf("  hint: %zu of %zu members respond, and etcd needs %zu. Start or replace it before "
+		       "you "
+		       "reboot another; see 'oxbow cluster status'\n",
+		       up, js_length(members), js_length(members) / 2 + 1);
+}
+
 static void nodes_problems_print(const struct js *nodes, bool has_metastore)
 {
 	for (size_t i = 0; i < js_length(nodes); i++) {
@@ -251,6 +269,8 @@ static void screen_print(struct cli *cli, const struct answer *ready, struct ans
 		return;
 	list_sort(health, "nodes", "name", "id");
 	nodes_scheduling_set(js_get(health, "nodes"));
+	if (js_true(js_get(health, "has_metastore")))
+		members_problems_print(js_get(health, "metastore_members"));
 	nodes_problems_print(js_get(health, "nodes"), js_true(js_get(health, "has_metastore")));
 	pools_problems_print(js_get(health, "pools"), js_get(health, "nodes"));
 	volumes_problems_print(health);

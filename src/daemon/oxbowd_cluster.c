@@ -207,7 +207,8 @@ static void cluster_look(struct node_cluster *out)
 	out->member_count = meta_etcd_members(metastore.etcd, members);
 	for (size_t i = 0; i < out->member_count; i++)
 		out->members[i] = (struct node_cluster_member){members[i].endpoint, members[i].answers,
-							       members[i].is_leader, members[i].words};
+							       members[i].is_leader, members[i].words,
+							       members[i].is_local};
 }
 
 static char *cluster_ticket(void)

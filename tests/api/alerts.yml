@@ -94,6 +94,18 @@ tests:
         eval_time: 29m
         exp_samples:
           - {labels: '{alertname="OxbowMetastoreAway"}', value: 1}
+  - name: one member of etcd is dead, and another is unreachable from only one node
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_metastore_member_up{endpoint="https://c:2379",instance="a"}', values: '0x30'}
+      - {series: 'oxbow_metastore_member_up{endpoint="https://c:2379",instance="b"}', values: '0x30'}
+      - {series: 'oxbow_metastore_member_up{endpoint="https://d:2379",instance="a"}', values: '0x30'}
+      - {series: 'oxbow_metastore_member_up{endpoint="https://d:2379",instance="b"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowEtcdMemberDown"}', value: 1}
   - name: etcd is out of space
     interval: 1m
     input_series:
@@ -542,6 +554,16 @@ tests:
         eval_time: 29m
         exp_samples:
           - {labels: '{alertname="OxbowMasterKeyUnreadable"}', value: 1}
+  - name: a volume is degraded because a node is in maintenance
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_volume_health{volume="db",node="c",health="degraded",instance="a"}', values: '1x30'}
+      - {series: 'oxbow_volume_in_maintenance{volume="db",instance="a"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowMaintenanceLasts"}', value: 1}
   - name: two nodes report that a volume is degraded
     interval: 1m
     input_series:

@@ -113,6 +113,16 @@ function problemsOf(health: ClusterHealth, protection?: Protection): ComponentCh
           </Problem>
         ),
     ),
+    ...(health.metastore_members ?? []).map(
+      (member) =>
+        health.has_metastore &&
+        !member.answers && (
+          <Problem tone="warn" title={`The etcd member ${member.endpoint} is unreachable`}>
+            <p>{sentence(member.message)} Start or replace it before you reboot another node.</p>
+            <Command text={oxbow("cluster", "status")} />
+          </Problem>
+        ),
+    ),
     ...health.pools.map(
       (pool) =>
         pool.health !== "healthy" &&

@@ -332,6 +332,7 @@ int volumes_page(struct call *c);
 int pools_list(struct call *c);
 int pool_records_list(struct call *c);
 int nodes_list(struct call *c);
+int reboot_check_get(struct call *c);
 /* Before a route that reaches other nodes. 0: it is for this node. OXE_NOTREADY with c->why.elsewhere_id: pass it on. Suspends. */
 OX_CHECKED int other_volume_route(struct call *c);
 /* After OXE_NOENT: if another node has that volume, the hint says so. */
@@ -344,7 +345,8 @@ int settings_patch(struct call *c);
 /* routes_why.c */
 int volume_why_get(struct call *c);
 /* routes_cluster.c */
-struct js *show_metastore_fault(const struct node *n); /* null if there is none */
+struct js *show_metastore_fault(const struct node *n);	 /* null if there is none */
+struct js *show_metastore_members(const struct node *n); /* of etcd; else empty */
 struct js *show_certificates(const struct node *n);
 int cluster_get(struct call *c);
 int cluster_put(struct call *c);

@@ -11,8 +11,19 @@ static struct js *show_member(const struct node_cluster_member *member)
 	js_set_text(value, "endpoint", member->endpoint);
 	js_set_bool(value, "answers", member->answers);
 	js_set_bool(value, "is_leader", member->is_leader);
+	js_set_bool(value, "is_local", member->is_local);
 	js_set_text(value, "message", member->words);
 	return value;
+}
+
+struct js *show_metastore_members(const struct node *n)
+{
+	struct node_cluster now;
+	struct js *members = js_array();
+	node_cluster_look(n, &now);
+	for (size_t i = 0; i < now.member_count; i++)
+		js_push(members, show_member(&now.members[i]));
+	return members;
 }
 
 struct js *show_metastore_fault(const struct node *n)
@@ -50,10 +61,7 @@ struct js *show_certificates(const struct node *n)
 int cluster_get(struct call *c)
 {
 	struct node_cluster now;
-	struct js *members = js_array();
 	node_cluster_look(c->api->node, &now);
-	for (size_t i = 0; i < now.member_count; i++)
-		js_push(members, show_member(&now.members[i]));
 	c->result = js_object();
 	js_set_uuid(c->result, "id", &now.id);
 	js_set_text(c->result, "name", now.name);
@@ -61,7 +69,7 @@ int cluster_get(struct call *c)
 		    now.is_kubernetes ? "kubernetes"
 		    : now.has_etcd    ? "etcd"
 				      : "file");
-	js_set(c->result, "members", members);
+	js_set(c->result, "members", show_metastore_members(c->api->node));
 	js_set(c->result, "fault", show_metastore_fault(c->api->node));
 	return 0;
 }

@@ -158,6 +158,7 @@ struct node_cluster_member { /* of the etcd */
 	const char *endpoint;
 	bool answers, is_leader;
 	const char *words; /* why it does not */
+	bool is_local;	   /* it ran on this machine when it last answered */
 };
 
 struct node_cluster {

@@ -126,6 +126,9 @@ static enum replica_health health_of_replica(const struct replica_health_facts *
 			   r->contact != CONTACT_UNREACHABLE && r->pool_is_open;
 	if (has_stalled && (r->link == LINK_OPEN || r->link == LINK_LOST || r->link == LINK_NOT_REPORTED))
 		return REPLICA_FAILED;
+	if (r->is_about_to_stop && r->role == ROLE_OUT_OF_SET &&
+	    (r->link == LINK_OPEN || r->link == LINK_NOT_REPORTED))
+		return REPLICA_OFFLINE;
 	switch (r->link) {
 	case LINK_LOST:
 		return REPLICA_OFFLINE;
@@ -153,7 +156,8 @@ static enum replica_health health_of_replica(const struct replica_health_facts *
 
 /* What the replicas amount to. */
 struct tally {
-	uint32_t offline_in_set, damaged_in_set, stale, ahead, needed, full, blocking, awaited, failing;
+	uint32_t offline_in_set, damaged_in_set, stale, ahead, needed, full, blocking, awaited, failing,
+		in_maintenance;
 };
 
 static void decide(struct volume_health *h, enum health health, enum health_cause cause)
@@ -200,6 +204,8 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 		t.full += h.states[i] == REPLICA_IN_SYNC && r->pool_is_full;
 		t.failing += h.states[i] == REPLICA_IN_SYNC && r->disk_is_failing;
 		t.needed += r->is_needed;
+		t.in_maintenance += h.states[i] == REPLICA_OFFLINE && r->in_maintenance &&
+				    (r->pool_is_open || r->contact == CONTACT_UNREACHABLE);
 		t.awaited += r->blocks_requests;
 		/* A replica on a dead node is reported as offline instead, but only once its session has ended. */
 		t.blocking +=
@@ -268,6 +274,10 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 		decide(&h, HEALTH_UNAVAILABLE, WHY_PRIMARY_RESTARTING);
 	if (MUTANT(MUTANT_METASTORE_BLAMED) && h.cause == WHY_REPLICAS_OFFLINE)
 		h.cause = WHY_METASTORE;
+	h.is_due_to_maintenance = h.health == HEALTH_DEGRADED && h.cause == WHY_TOO_FEW_REPLICAS &&
+				  h.in_sync + t.in_maintenance >= h.wanted && !t.full &&
+				  !f->has_unreadable_blocks && !f->replicas_differ &&
+				  !f->restore.is_stalled && !f->restore.is_stopped;
 	assert(h.health != HEALTH_HEALTHY || (is_known && h.in_sync && h.in_sync >= h.wanted));
 	return h;
 }

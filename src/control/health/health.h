@@ -113,6 +113,7 @@ struct replica_health_facts {
 	enum replica_link link;
 	enum contact contact;
 	bool in_maintenance;	   /* its node is */
+	bool is_about_to_stop;	   /* its node is, so the primary keeps it out of the set if it can */
 	bool is_cut_off;	   /* its node is, from the storage network */
 	bool is_reached_by_others; /* its node is, but not by the primary */
 	bool pool_is_open, pool_is_full, disk_is_failing;
@@ -224,8 +225,9 @@ struct volume_health {
 	enum health health;
 	enum health_cause cause;
 	uint32_t in_sync, wanted;
-	bool is_rebuilding;	  /* also while a healthy volume's replica is being moved */
-	uint32_t rebuild_percent; /* below 100 until the replica is in sync */
+	bool is_rebuilding;	    /* also while a healthy volume's replica is being moved */
+	bool is_due_to_maintenance; /* it is degraded, and lacks only replicas on nodes in maintenance */
+	uint32_t rebuild_percent;   /* below 100 until the replica is in sync */
 	enum replica_health states[HEALTH_REPLICAS_MAX];
 };
 struct volume_health health_of_volume(const struct volume_health_facts *f);

@@ -30,6 +30,8 @@ const char *health_replica_reason(const struct replica_health_facts *r, enum rep
 		return r->in_maintenance ? "node in maintenance" : "node unreachable";
 	if (!r->pool_is_open)
 		return "pool not open";
+	if (r->is_about_to_stop)
+		return r->in_maintenance ? "node in maintenance" : "node stopping";
 	return r->contact == CONTACT_RESPONDS && *r->error ? r->error : "unreachable from the primary";
 }
 
@@ -161,6 +163,17 @@ static void explain_too_few(const struct volume_health_facts *f, const struct vo
 	const struct replica_health_facts *bad = first(f, h, REPLICA_OFFLINE);
 	bad = bad ? bad : first(f, h, REPLICA_FAILED);
 	explain_count(h, out);
+	if (h->is_due_to_maintenance && bad && bad->in_maintenance) {
+		size_t used = strlen(out->message);
+		snprintf(out->message + used, sizeof(out->message) - used, ", because %s is in maintenance",
+			 bad->node);
+		PUT(out->advice,
+		    "Oxbow resyncs %s/%s when its daemon has restarted, or the maintenance ends. To end it",
+		    bad->node, bad->pool);
+		PUT(out->command, "oxbow node uncordon %s", bad->node);
+		out->needs_attention = false;
+		return;
+	}
 	out->needs_attention = next == NEXT_NO_POOL || (bad && h->health == HEALTH_DEGRADED);
 	for (uint32_t i = 0; i < f->replica_count; i++) {
 		if (!f->replicas[i].pool_is_full || h->states[i] != REPLICA_IN_SYNC)
@@ -175,9 +188,7 @@ static void explain_too_few(const struct volume_health_facts *f, const struct vo
 	if (next == NEXT_NO_POOL && bad && bad->contact != CONTACT_UNREACHABLE && !bad->pool_is_open) {
 		PUT(out->advice, "Reconnect the disk of %s/%s. To replace it with a new disk, run on %s",
 		    bad->node, bad->pool, bad->node);
-		PUT(out->command,
-		    "oxbow pool create PATH --name NEW; oxbow pool evacuate %s --wait; oxbow pool export %s",
-		    bad->pool, bad->pool);
+		PUT(out->command, "oxbow pool replace %s PATH", bad->pool);
 	} else if (next == NEXT_NO_POOL) {
 		uint32_t possible = 0;
 		for (uint32_t i = 0; i < f->replica_count; i++)

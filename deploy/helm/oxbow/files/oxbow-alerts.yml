@@ -48,6 +48,15 @@ groups:
           action: "Volumes keep serving I/O, but no replica can be added or marked failed. See 'oxbow ready' and the log for the cause."
           runbook: "troubleshooting.md#oxbowmetastoreaway"
 
+      - alert: OxbowEtcdMemberDown
+        expr: max by (endpoint) (oxbow_metastore_member_up) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The etcd member {{ $labels.endpoint }} is unreachable from every node"
+          action: "Start or replace it before you reboot another node. 'oxbow cluster status' shows the cause."
+          runbook: "troubleshooting.md#oxbowetcdmemberdown"
+
       - alert: OxbowMetastoreUnusable
         expr: oxbow_metastore_fault{reason!="MetastoreAway"} == 1
         labels: {severity: critical}
@@ -192,13 +201,22 @@ groups:
           runbook: "troubleshooting.md#oxbowvolumefaulted"
 
       - alert: OxbowVolumeDegraded
-        expr: max by (volume) (oxbow_volume_health{health="degraded"}) == 1
+        expr: max by (volume) (oxbow_volume_health{health="degraded"}) == 1 unless on (volume) oxbow_volume_in_maintenance
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "Volume {{ $labels.volume }} has been degraded for 15 minutes and is not being rebuilt"
           action: "'oxbow volume why {{ $labels.volume }}' names the replica or pool, and the command that repairs it."
           runbook: "troubleshooting.md#oxbowvolumedegraded"
+
+      - alert: OxbowMaintenanceLasts
+        expr: count(max by (volume) (oxbow_volume_in_maintenance)) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A node has been in maintenance for 15 minutes, and {{ $value }} volumes lack its replicas"
+          action: "Finish the reboot, and run 'oxbow node uncordon NODE'. 'oxbow cluster status' shows the node."
+          runbook: "troubleshooting.md#oxbowmaintenancelasts"
 
       - alert: OxbowVolumeWaits
         expr: oxbow_mirror_serves == 0

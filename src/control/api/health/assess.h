@@ -16,9 +16,15 @@ const struct volume_report *volume_by_primary(const struct survey *s, const stru
 const struct volume_report *volume_as_served(const struct survey *s, const struct volume_report *volume);
 /* The id of the master key that the node which should serve it lacks; else NULL. */
 const char *volume_missing_key(const struct survey *s, const struct volume_report *volume);
-/* Only the health, and the name of the node that serves it. */
-enum health volume_health(const struct survey *s, const struct volume_report *volume,
-			  char node[NODE_NAME_SIZE]);
+/* The health without its explanation. */
+struct volume_state {
+	struct volume_health health;
+	struct uuid primary_id; /* or the node of a local volume */
+	uint32_t replica_count;
+	struct uuid pool_ids[HEALTH_REPLICAS_MAX];
+	bool instant_restore_is_stalled, has_instant_restore;
+};
+struct volume_state volume_state(const struct survey *s, const struct volume_report *volume);
 
 struct volume_verdict {
 	enum health health;

@@ -4,6 +4,7 @@
 #include "control/api/health/standby_health.h"
 #include "control/manager/manager_forecast.h"
 #include "control/peer/reach.h"
+#include "control/record/planned_stop.h"
 #include "control/record/pool_ref.h"
 #include "control/scrub/scrub_record.h"
 #include "control/volume/master_keys.h"
@@ -81,6 +82,7 @@ static struct replica_health_facts *replica_add(const struct survey *s, struct s
 	v->seen_full |= (uint32_t)(reported.is_full && role == ROLE_IN_SET) << i;
 	const struct fact_node *record = facts && node ? facts_node(facts, node) : NULL;
 	r->in_maintenance = record && record->duty == DUTY_MAINTENANCE;
+	r->is_about_to_stop = record && facts_is_about_to_stop(facts, node);
 	r->is_cut_off = node && reach_is_cut_off(n, node);
 	r->is_reached_by_others = node && reach_link(reach_reports(n), &v->primary_id, node) == REACH_DOWN &&
 				  reach_best(reach_reports(n), node, &v->primary_id) >= REACH_LATE;
@@ -315,14 +317,17 @@ static struct subject *subject_new(const struct survey *s, const struct volume_r
 	return v;
 }
 
-enum health volume_health(const struct survey *s, const struct volume_report *volume,
-			  char node[NODE_NAME_SIZE])
+struct volume_state volume_state(const struct survey *s, const struct volume_report *volume)
 {
 	struct subject *v = subject_new(s, volume);
-	enum health health = health_of_volume(&v->facts).health;
-	memcpy(node, v->primary, NODE_NAME_SIZE);
+	struct volume_state state = {.health = health_of_volume(&v->facts),
+				     .primary_id = v->primary_id,
+				     .replica_count = v->facts.replica_count,
+				     .has_instant_restore = v->facts.restore.target != NULL,
+				     .instant_restore_is_stalled = v->facts.restore.is_stalled};
+	memcpy(state.pool_ids, v->pool_ids, sizeof(state.pool_ids));
 	free(v);
-	return health;
+	return state;
 }
 
 /* ---- the status ---- */

@@ -79,6 +79,8 @@ int health_report_get(struct call *c)
 	js_set_text(c->result, "limit_reached", api_limit_reached(c->api));
 	js_set(c->result, "delays", api_delays(c->api, NULL));
 	js_set(c->result, "pools", show_pools(&s, false));
+	js_set_text(c->result, "version", OXBOW_VERSION);
+	js_set(c->result, "metastore_members", show_metastore_members(c->api->node));
 	js_set(c->result, "master_keys", master_keys_report(c->api->node));
 	survey_free(&s);
 	if (strcmp(detail, "none") == 0)
@@ -412,10 +414,14 @@ struct js *census_take(struct call *c, struct census_cache *entries_to)
 	struct js *schedules = show_failing_schedules(c->api);
 	backup_problems_find(&census.backups, c->api);
 	census.needs_attention |= js_length(schedules) > 0 || census.backups.count > 0;
+	struct js *members = show_metastore_members(c->api->node);
+	for (size_t i = 0; i < js_length(members); i++)
+		census.needs_attention |= !js_true(js_get(js_at(members, i), "answers"));
 	struct js *o = js_object();
 	js_set_text(o, "health", health_name(worst));
 	js_set_bool(o, "needs_attention", has_fault || census.needs_attention);
 	js_set_bool(o, "has_metastore", !lacks_metastore);
+	js_set(o, "metastore_members", members);
 	js_set(o, "volume_counts", counts);
 	js_set_u64(o, "problem_count", census.problem_count);
 	js_set(o, "problems", problems);

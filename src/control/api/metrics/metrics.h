@@ -29,6 +29,7 @@
 	X(NODE_VOLUMES, "oxbow_node_volumes", GAUGE, "Replicated volumes whose primary is the node.") \
 	X(NODE_DUTY, "oxbow_node_duty", GAUGE, "Always 1; the label is the node's scheduling state: serves, cordoned, draining or maintenance.") \
 	X(METASTORE_UP, "oxbow_metastore_up", GAUGE, "1 if the metastore is reachable.") \
+	X(METASTORE_MEMBER_UP, "oxbow_metastore_member_up", GAUGE, "1 if this member of etcd responds and has a leader.") \
 	X(METASTORE_OPENS, "oxbow_metastore_opens_total", COUNTER, "Times the metastore was opened.") \
 	X(METASTORE_REVISION, "oxbow_metastore_revision", GAUGE, "Latest known metastore revision; it increases with every change.") \
 	X(METASTORE_FAULT, "oxbow_metastore_fault", GAUGE, "Always 1; present while the metastore is unusable, labelled with the reason.") \
@@ -76,6 +77,7 @@
 	X(POOL_CHECKSUMS, "oxbow_pool_checksums_enabled", GAUGE, "1 if the pool's data has checksums.") \
 	X(POOL_UNCLEARED_ERRORS, "oxbow_pool_uncleared_errors", GAUGE, "Checksum errors since they were last cleared. From 16 on, the pool gets no new replicas.") \
 	X(POOL_CHECKSUM_ERRORS, "oxbow_pool_checksum_errors_total", COUNTER, "Data blocks that did not match their checksum since the pool was opened.") \
+	X(VOLUME_IN_MAINTENANCE, "oxbow_volume_in_maintenance", GAUGE, "Always 1; present while a volume is degraded only because nodes with its replicas are in maintenance.") \
 	X(VOLUME_HEALTH, "oxbow_volume_health", GAUGE, "Always 1; the label is the volume's health: healthy, rebuilding, degraded, unavailable, faulted or unknown. Every node exports all volumes.") \
 	X(VOLUME_SIZE, "oxbow_volume_size_bytes", GAUGE, "Size of the volume, as clients see it.") \
 	X(VOLUME_USED, "oxbow_volume_used_bytes", GAUGE, "Space used by the volume and its snapshots, per replica.") \

@@ -57,6 +57,11 @@ static void metastore_add(struct node *n, struct metrics *m)
 	metric_add(m, METRIC_METASTORE_UP, NO_LABELS, i.answers);
 	metric_add(m, METRIC_METASTORE_OPENS, NO_LABELS, (double)i.opens);
 	metric_add(m, METRIC_METASTORE_REVISION, NO_LABELS, (double)i.revision);
+	struct node_cluster cluster;
+	node_cluster_look(n, &cluster);
+	for (size_t k = 0; k < cluster.member_count; k++)
+		metric_add(m, METRIC_METASTORE_MEMBER_UP,
+			   LABELS(m, {"endpoint", cluster.members[k].endpoint}), cluster.members[k].answers);
 	struct meta_fault fault;
 	if (node_meta_fault(n, &fault))
 		FLAG(m, METRIC_METASTORE_FAULT, {"reason", fault.reason});

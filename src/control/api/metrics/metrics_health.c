@@ -17,12 +17,16 @@ static void volume_add(void *ctx, const struct volume_report *volume)
 {
 	const struct collect *c = ctx;
 	char node[NODE_NAME_SIZE], name[2 * POOL_NAME_MAX + 2];
-	const char *pool = volume->pool, *health = health_name(volume_health(c->s, volume, node));
+	const struct volume_state state = volume_state(c->s, volume);
+	const char *pool = volume->pool, *health = health_name(state.health.health);
+	node_call(c->s->api->node, &state.primary_id, node);
 	if (MUTANT(MUTANT_METRIC_ALWAYS_HEALTHY))
 		health = health_name(HEALTH_HEALTHY);
 	snprintf(name, sizeof(name), "%s%s%s", pool, *pool ? "/" : "", volume->name);
 	metric_add(c->m, METRIC_VOLUME_HEALTH,
 		   LABELS(c->m, {"volume", name}, {"node", node}, {"health", health}), 1);
+	if (state.health.is_due_to_maintenance)
+		metric_add(c->m, METRIC_VOLUME_IN_MAINTENANCE, LABELS(c->m, {"volume", name}), 1);
 	if (volume_missing_key(c->s, volume))
 		metric_add(c->m, METRIC_VOLUME_KEY_MISSING, LABELS(c->m, {"volume", name}, {"node", node}),
 			   1);

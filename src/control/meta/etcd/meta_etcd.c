@@ -34,7 +34,7 @@
 
 struct member {
 	char *endpoint, *certificate;
-	bool is_away, is_leader;
+	bool is_away, is_leader, is_local;
 	enum meta_fault_kind fault; /* why it is away, if more is known than that */
 	char words[ETCD_HTTP_WORDS_SIZE];
 };
@@ -163,6 +163,8 @@ static int member_ask(struct client *c, struct request *r, unsigned index, uint6
 	else
 		member_here(c, index);
 
+	if (call.outcome == ETCD_ANSWERED)
+		c->members[index].is_local = call.is_local;
 	if (call.server_certificate) {
 		free(c->members[index].certificate);
 		c->members[index].certificate = call.server_certificate;
@@ -767,6 +769,7 @@ size_t meta_etcd_members(const struct meta *m, struct meta_etcd_member out[META_
 		out[i] = (struct meta_etcd_member){.endpoint = member->endpoint,
 						   .answers = !member->is_away,
 						   .is_leader = member->is_leader,
+						   .is_local = member->is_local,
 						   .words = member->words,
 						   .certificate = member->certificate};
 	}

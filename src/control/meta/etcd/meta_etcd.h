@@ -40,6 +40,7 @@ OX_CHECKED int meta_etcd_open(struct rt *rt, const struct meta_etcd_options *opt
 struct meta_etcd_member {
 	const char *endpoint;
 	bool answers, is_leader; /* when it was last asked */
+	bool is_local;		 /* on this machine, when it last answered */
 	const char *words;	 /* why it does not answer; "" */
 	const char *certificate; /* that it presented last, in PEM; NULL: none */
 };

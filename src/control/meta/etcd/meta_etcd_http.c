@@ -203,6 +203,16 @@ static char *server_certificate(CURL *easy)
 	return NULL;
 }
 
+/* A connection to one of this machine's own addresses comes from that address. */
+static bool server_is_local(CURL *easy)
+{
+	char *ours = NULL, *theirs = NULL;
+	if (curl_easy_getinfo(easy, CURLINFO_LOCAL_IP, &ours) ||
+	    curl_easy_getinfo(easy, CURLINFO_PRIMARY_IP, &theirs) || !ours || !theirs || !*theirs)
+		return false;
+	return strcmp(ours, theirs) == 0 || strncmp(theirs, "127.", 4) == 0;
+}
+
 static void call_end(struct etcd_http *http, struct etcd_call *call, CURLcode code)
 {
 	long status = 0;
@@ -213,6 +223,7 @@ static void call_end(struct etcd_http *http, struct etcd_call *call, CURLcode co
 	call->outcome = code == CURLE_OK ? ETCD_ANSWERED : call->begun ? ETCD_LOST : ETCD_UNSENT;
 	call->server_certificate = call->line ? NULL : server_certificate(call->easy);
 	call->is_tls_failure = is_tls_failure(code, call->error);
+	call->is_local = code == CURLE_OK && server_is_local(call->easy);
 	text_utf8(call->words, sizeof(call->words),
 		  call->is_tls_failure && *call->error ? call->error
 		  : code			       ? curl_easy_strerror(code)
