@@ -2,6 +2,7 @@
  * oxbow_cluster.c: nodes that share an etcd: the first one makes the cluster, and its ticket brings the others. A ticket is a secret: it is read from a file or
  * standard input, never from the command line, and printed to who asks for it.
  */
+#include "health_output.h"
 #include "oxbow_verbs.h"
 
 #include "base/address.h"
@@ -129,6 +130,49 @@ static void file_metastore_print(struct cli *cli)
 	answer_free(&a);
 }
 
+/* "yes" holds for one node at a time, and for one in service it means: after `node maintenance --wait`. */
+static void nodes_print(struct cli *cli, struct answer *check)
+{
+	static const struct column columns[] = {{"NODE", "name", COLUMN_TEXT},
+						{"VERSION", "version", COLUMN_TEXT},
+						{"STATE", "status", COLUMN_TEXT},
+						{"MAY GO NEXT", "next", COLUMN_TEXT}};
+	struct text reasons = {0};
+	list_sort(check->body, "nodes", "name", "id");
+	const struct js *nodes = js_get(check->body, "nodes");
+	for (size_t i = 0; i < js_length(nodes); i++) {
+		struct js *node = js_at(nodes, i);
+		const char *state = js_path_text(node, "state"), *duty = js_path_text(node, "duty");
+		const bool is_up = js_true(js_get(node, "is_up")), is_blocked = strcmp(state, "blocked") == 0;
+		const bool is_held = is_blocked || strcmp(state, "waiting") == 0;
+		const bool in_maintenance = strcmp(duty, "maintenance") == 0;
+		js_set_text(node, "status",
+			    !is_up			  ? "offline"
+			    : strcmp(duty, "serves") == 0 ? "in service"
+							  : duty);
+		js_set_text(node, "next",
+			    !is_up							 ? ""
+			    : is_blocked						 ? "no"
+			    : is_held || (in_maintenance && strcmp(state, "ready") != 0) ? "not yet"
+											 : "yes");
+		if (is_up && is_held)
+			text_printf(&reasons, "%s: %s\n  hint: %s\n", js_path_text(node, "name"),
+				    js_path_text(node, "obstacles.0.message"),
+				    js_path_text(node, "obstacles.0.hint"));
+		const struct js *obstacles = js_get(node, "obstacles");
+		for (size_t k = 0; is_up && !is_held && k < js_length(obstacles); k++) {
+			const char *reason = js_path_text(js_at(obstacles, k), "reason");
+			if (strcmp(reason, "OneReplica") == 0 || strcmp(reason, "EtcdStops") == 0)
+				text_printf(&reasons, "%s: warning: %s\n", js_path_text(node, "name"),
+					    js_path_text(js_at(obstacles, k), "message"));
+		}
+	}
+	printf("\n");
+	show_list(cli, check, "nodes", columns, ARRAY_COUNT(columns));
+	printf("%s", text_get(&reasons));
+	text_free(&reasons);
+}
+
 int cluster_status(struct cli *cli)
 {
 	static const struct column columns[] = {{"ETCD", "endpoint", COLUMN_TEXT},
@@ -136,6 +180,17 @@ int cluster_status(struct cli *cli)
 						{"LEADER", "is_leader", COLUMN_YES},
 						{"REASON", "message", COLUMN_TEXT}};
 	struct answer a = daemon_get(cli, "/v1/cluster", "", "");
+	struct answer check = {0};
+	/* Without the metastore no node may go, and the fault must be shown at once. */
+	if ((cli->json || !cli->quiet) && !js_is_object(js_get(a.body, "fault")))
+		client_call(cli->client, "GET", "/v1/reboot-check", NULL, CLIENT_RESEND, &check);
+	if (cli->json && check.status == 200) {
+		js_set_also(a.body, "nodes", js_get(check.body, "nodes"));
+		char *json = js_print(a.body, false);
+		text_free(&a.raw);
+		text_add(&a.raw, json);
+		free(json);
+	}
 	const char *name = js_path_text(a.body, "name");
 	bool is_kubernetes = strcmp(js_path_text(a.body, "metastore"), "kubernetes") == 0;
 	if (!cli->json && !cli->quiet && strcmp(js_path_text(a.body, "metastore"), "file") == 0)
@@ -153,5 +208,11 @@ int cluster_status(struct cli *cli)
 	    (is_kubernetes || strcmp(js_path_text(fault, "reason"), "MetastoreAway") != 0))
 		printf("the metastore is unusable: %s\n  hint: %s\n", js_path_text(fault, "message"),
 		       js_path_text(fault, "hint"));
+	if (!cli->json && check.status == 200)
+		nodes_print(cli, &check);
+	else if (check.status == 404)
+		show_remark(cli, "This oxbowd is too old to say which node may be rebooted next. Ask an "
+				 "upgraded node.");
+	answer_free(&check);
 	return answer_done(&a);
 }

@@ -532,6 +532,7 @@ const struct route api_routes[] = {
 	{"PATCH",  "/v1/nodes/{node}", node_patch, API_ADMIN, .body = {{"duty", FIELD_REF, true}}, .statuses = "200 404"},
 	{"DELETE", "/v1/nodes/{node}", node_delete, API_ADMIN, .statuses = "204 404 409"},
 	{"GET",    "/v1/nodes/{node}/what-if", node_what_if_get, API_READ, .query = {{"limit", FIELD_COUNT, false}}, .statuses = "200 404"},
+	{"GET",    "/v1/reboot-check", reboot_check_get, API_READ, .query = {{"node", FIELD_REF, false}, {"down", FIELD_IDS, false}}, .statuses = "200 404"},
 	{"GET",    "/v1/placement", placement_get, API_READ, .query = {SIZE, WISH, {"node", FIELD_REF, false}}, .statuses = "204 404 507"},
 	{"GET",    "/v1/capacity", capacity_get, API_READ, .query = {WISH, {"node", FIELD_REF, false}}, .statuses = "200 404"},
 	{"GET",    "/v1/pool-records", pool_records_list, API_READ, .statuses = "200"},

@@ -1,0 +1,241 @@
+#!/usr/bin/python3
+"""The reboot check against a real etcd of three members, and disks and nodes that come and go.
+
+    tests/cluster/reboot_test.py [NAME ...]
+"""
+import contextlib
+import json
+import os
+import socket
+import subprocess
+import sys
+import threading
+
+import nbd
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from api import api_test  # noqa: E402
+from cluster import etcd_test, manager_test, mirror_test  # noqa: E402
+import harness  # noqa: E402
+from cluster.cluster_test import role_of, wait_healthy  # noqa: E402
+from cluster.maintenance_test import oxbow  # noqa: E402
+from cluster.metastore_faults_test import joined  # noqa: E402
+from etcd import etcd_running  # noqa: E402
+from harness import MIB, expect, wait_until  # noqa: E402
+
+
+def verdicts(node, query=""):
+    """For each node, its state and the reasons that are more than a warning."""
+    nodes = api_test.Checker(node.api).call("GET", f"/v1/reboot-check{query}")["nodes"]
+    return {n["name"]: (n["state"], [o["reason"] for o in n["obstacles"] if o["state"] != "ready"]) for n in nodes}
+
+
+def metrics(node):
+    return oxbow(node, "metrics")
+
+
+def may_go(node):
+    return sorted(name for name, (state, _) in verdicts(node).items() if state in ("ready", "unprepared"))
+
+
+# ---- reboots ---------------------------------------------------------------------------------------------------------
+
+
+def no_reboot_is_approved_that_ends_the_majority_of_etcd():
+    with etcd_running() as etcd, joined(etcd) as (n0, n1, n2):
+        version = n0.api.call("GET", "/v1/version")["version"]
+        said = oxbow(n1, "cluster", "status")
+        expect(all(f"n{i} {version} in service yes" in said for i in range(3)), said)
+        expect(len(json.loads(oxbow(n1, "cluster", "status", "-o", "json"))["nodes"]) == 3, "no nodes in the JSON")
+
+        oxbow(n0, "node", "maintenance", "n2", "--wait")
+        said = oxbow(n0, "node", "maintenance", "n1", "--wait", status=1)
+        expect("etcd would lose its majority" in said and "oxbow node uncordon n2" in said, said)
+        # A caller that orders the reboots itself says which nodes go down.
+        n1_id = next(n["id"] for n in n0.api.call("GET", "/v1/nodes")["nodes"] if n["name"] == "n1")
+        expect(verdicts(n0, f"?node=n1&down={n1_id}") == {"n1": ("ready", [])}, "n2 was vouched for")
+        for name in ("n1", "n2"):
+            oxbow(n0, "node", "uncordon", name)
+
+        dead = etcd.members[2]
+        dead.kill()
+        wait_until(lambda: verdicts(n0) == dict.fromkeys(("n0", "n1", "n2"), ("blocked", ["EtcdMajority"])), "no node may go", every_s=0.2)
+        said = oxbow(n0, "status", "--check", status=1)
+        expect(f"etcd member {dead.client} is unreachable" in said and "2 of 3 members respond" in said, said)
+        expect(f'oxbow_metastore_member_up{{endpoint="{dead.client}"}} 0' in metrics(n0), "the metric")
+        said = oxbow(n0, "cluster", "status")
+        expect(f"n2 {version} in service no" in said and f"({dead.client} is unreachable)" in said, said)
+        dead.start()
+        wait_until(lambda: may_go(n2) == may_go(n0) == ["n0", "n1", "n2"], "every node may go again", every_s=0.2)
+        oxbow(n0, "status", "--check")
+
+
+def maintenance_is_no_fault_and_the_next_node_waits_until_the_previous_has_caught_up():
+    with manager_test.cluster() as (_, (n0, n1, n2)):
+        manager_test.volume_make(n0, 3)
+        wait_healthy(n0)
+        oxbow(n1, "node", "maintenance", "n2", "--wait")
+        expect(role_of(n0, "p2") == "absent", "the reboot was approved before the replica had left the set")
+        said = oxbow(n1, "volume", "why", "db")
+        expect("because n2 is in maintenance" in said and "(node in maintenance)" in said, said)
+        expect('oxbow_volume_in_maintenance{volume="db"} 1' in metrics(n1), "the metric")
+        expect("n0: warning: these volumes run on only one replica" in oxbow(n1, "cluster", "status"), "no warning for the next node")
+        oxbow(n1, "status", "--check")
+
+        n2.stop()
+        mirror_test.qemu_io(n0, "write -P 1 0 4M", "flush")
+        oxbow(n0, "job", "throttle", "64K")
+        n2.start()
+        oxbow(n0, "node", "uncordon", "n2")
+        wait_until(lambda: verdicts(n0)["n1"] == ("waiting", ["ReplicaRebuilding"]), "n1 waits for n2", every_s=0.1)
+        expect("in service not yet" in oxbow(n0, "cluster", "status"), "the status offers every node")
+        words = [harness.OXBOW, "-s", n0.socket, "node", "maintenance", "n1", "--wait"]
+        with subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as waiting:
+            said = waiting.stderr.readline()
+            oxbow(n0, "job", "throttle", "0")
+            expect("Waiting" in said and "db (on n2)" in said, said)
+            expect(waiting.wait(60) == 0 and role_of(n0, "p2") == "member", f"approved too early: {waiting.communicate()}")
+
+
+def clients_and_local_volumes_of_another_node_are_named():
+    with manager_test.cluster() as (_, (n0, n1, _)):
+        manager_test.volume_make(n0, 3)
+        client = nbd.NBD()
+        client.set_export_name("db")
+        client.connect_unix(os.path.join(n0.data_dir, "nbd.sock"))
+        obstacles = n1.api.call("GET", "/v1/reboot-check?node=n0")["nodes"][0]["obstacles"]
+        said = {o["reason"]: o["message"] for o in obstacles}
+        expect(said["ClientConnected"].endswith(": db (nbd)") and "MetastoreFile" in said, f"{said}")
+        said = oxbow(n1, "node", "maintenance", "n0", "--wait")
+        expect("cuts off its clients: db (nbd)" in said and "once its own clients are stopped" in said, said)
+        expect("ClientConnected" not in json.dumps(n1.api.call("GET", "/v1/reboot-check?node=n1")), "the client is not n1's")
+        client.shutdown()
+        oxbow(n1, "node", "uncordon", "n0")
+        n0.api.call("POST", "/v1/volumes", {"name": "solo", "size_bytes": MIB, "pool": "p0"})
+        expect("unavailable while it is down: solo" in oxbow(n1, "node", "maintenance", "n0", "--wait", status=1), "a local volume")
+
+
+def an_older_daemon_approves_nothing():
+    """It takes the duty, and has no other route."""
+    def serve(listener):
+        with contextlib.suppress(OSError):
+            while True:
+                with listener.accept()[0] as connection:
+                    is_patch = connection.recv(65536).startswith(b"PATCH")
+                    body = json.dumps({"id": harness.new_id(), "name": "n0"} if is_patch else {"message": "no such route"})
+                    head = f"HTTP/1.1 {200 if is_patch else 404} X\r\nConnection: close\r\nContent-Length: {len(body)}"
+                    connection.sendall(f"{head}\r\n\r\n{body}".encode())
+
+    with harness.scratch_dir() as directory, socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(f"{directory}/old.sock")
+        listener.listen()
+        threading.Thread(target=serve, args=(listener,), daemon=True).start()
+        done = subprocess.run([harness.OXBOW, "-s", f"{directory}/old.sock", "node", "maintenance", "n0", "--wait"],
+                              capture_output=True, text=True, timeout=60, check=False)
+        expect(done.returncode == 1 and "too old to say" in done.stderr, f"{done}")
+
+
+# ---- disks -----------------------------------------------------------------------------------------------------------
+
+
+def disk_swap(node, content=b""):
+    """The daemon finds another disk at its pool's path."""
+    node.kill()
+    os.rename(node.pool_path(), node.pool_path() + ".pulled")
+    with open(node.pool_path(), "wb") as disk:
+        disk.write(content)
+        disk.truncate(256 * MIB)
+    node.process = node.spawn()
+
+    def has_noticed():
+        with contextlib.suppress(harness.Gone, harness.Refused):
+            return node.api.call("GET", "/v1/pools")["pools"][0]["conditions"] and node.api.call("GET", "/v1/nodes")["nodes"]
+        return False
+    wait_until(has_noticed, "a condition of the pool", every_s=0.05)
+
+
+def pools_of(node):
+    return {p["name"]: p["tags"] for p in node.api.call("GET", "/v1/pool-records")["pools"]}
+
+
+def a_dead_disk_is_replaced_in_its_slot_by_one_command_that_can_be_interrupted():
+    with manager_test.cluster() as (_, (n0, _, n2)):
+        for pool in ("p0", "p1", "p2"):
+            oxbow(n0, "pool", "tag", pool, "ssd")
+        manager_test.volume_make(n0, 3, tags="ssd")
+        mirror_test.qemu_io(n0, "write -P 7 0 4M", "flush")
+        expect("already pool" in oxbow(n2, "pool", "replace", "p2", n2.pool_path(), "--force", status=1), "a working disk")
+        expect("run this command on n2" in oxbow(n0, "pool", "replace", "p2", n0.pool_path(), status=1), "another node's pool")
+        disk_swap(n2)
+        oxbow(n0, "job", "throttle", "64K")
+        words = ("pool", "replace", "p2", n2.pool_path())
+        with subprocess.Popen([harness.OXBOW, "-s", n2.socket, *words], stderr=subprocess.PIPE, text=True) as first:
+            said = first.stderr.readline()
+            first.kill()
+        expect("Pool p2-r2 is on" in said, said)
+        n2.kill()  # two listed pools have one path now
+        n2.process = n2.spawn()
+        wait_until(lambda: "p2-r2 n2 healthy" in oxbow(n0, "pool", "list"), "the new pool after a restart", every_s=0.1)
+        oxbow(n0, "job", "throttle", "0")
+        expect("replaced by p2-r2" in oxbow(n2, *words), "the repeat")
+        expect("nothing to do" in oxbow(n2, *words), "a repeat after the end")
+        manager_test.wait_members(n0, ["p0", "p1", "p2-r2"])
+        expect(pools_of(n2) == {"p0": "ssd", "p1": "ssd", "p2-r2": "ssd"}, f"{pools_of(n2)}")
+        n2.wait_ready()
+        oxbow(n0, "volume", "move", "db", "--to", "n2")
+        mirror_test.qemu_io(n2, "read -P 7 0 4M")
+
+
+def what_may_be_the_last_copy_is_neither_erased_nor_forgotten():
+    with manager_test.cluster() as (_, (n0, _, n2)):
+        n2.api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": MIB, "copies": "p2"})
+        mirror_test.qemu_io(n2, "write -P 7 0 1M", "flush")
+        disk_swap(n2)
+        words = ("pool", "replace", "p2", n2.pool_path())
+        expect("last in-sync replica" in oxbow(n2, *words, status=1), "a disk that only looks blank")
+        expect("do not remove it" in oxbow(n2, *words, "--force", status=1), "the pool is still needed")
+        expect("p2" in pools_of(n0), "the old pool was forgotten")
+        oxbow(n2, "pool", "import", n2.pool_path() + ".pulled")
+        wait_healthy(n2)
+        mirror_test.qemu_io(n2, "read -P 7 0 1M")
+
+
+# ---- nodes -----------------------------------------------------------------------------------------------------------
+
+
+def a_node_that_leaves_while_it_registers_leaves_no_record():
+    """Each save of its pool list, as by `job throttle`, makes the node look at its records again."""
+    with etcd_running(1) as etcd, joined(etcd, 2) as (first, second):
+        token = etcd_test.oxbow(first, "cluster", "ticket")
+        for _ in range(2):
+            has_left = threading.Event()
+
+            def stir(has_left=has_left):
+                while not has_left.is_set():
+                    oxbow(second, "job", "throttle", "0")
+            thread = threading.Thread(target=stir)
+            thread.start()
+            try:
+                oxbow(second, "cluster", "leave", "--yes")
+            finally:
+                has_left.set()
+                thread.join()
+            keys = [key.split("/")[1] for key in etcd.ctl("get", "--prefix", "--keys-only", "oxbow/").stdout.split()]
+            expect([keys.count(kind) for kind in ("node", "pool", "identity")] == [1, 1, 1], f"{keys}")
+            etcd_test.oxbow(second, "cluster", "join", stdin=token)
+            wait_until(lambda: len(pools_of(second)) == 2, "its pool on record again", every_s=0.05)
+
+
+TESTS = [
+    no_reboot_is_approved_that_ends_the_majority_of_etcd,
+    maintenance_is_no_fault_and_the_next_node_waits_until_the_previous_has_caught_up,
+    clients_and_local_volumes_of_another_node_are_named,
+    an_older_daemon_approves_nothing,
+    a_dead_disk_is_replaced_in_its_slot_by_one_command_that_can_be_interrupted,
+    what_may_be_the_last_copy_is_neither_erased_nor_forgotten,
+    a_node_that_leaves_while_it_registers_leaves_no_record,
+]
+
+if __name__ == "__main__":
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
