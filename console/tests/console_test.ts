@@ -332,7 +332,7 @@ const LONG: typeof QUICK = {
     await go(page, "nodes", "node-a");
     await page.getByLabel("More for node-a").click();
     await button(page, "Start maintenance").click();
-    await page.getByText("1 volume will run on only one replica").waitFor();
+    await page.getByText("run on only one replica while it is down: db (node-c is offline)").waitFor();
     await page.keyboard.press("Escape");
 
     await go(page, `volumes/${id}`, "Data path");

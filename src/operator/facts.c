@@ -1,6 +1,8 @@
 /* facts.c: reads the daemon and Kubernetes, and puts what they say in the planner's terms. */
 #include "operator/operator_impl.h"
 
+#include "base/text.h"
+
 static const char *const duty_names[PLAN_DUTIES] = {"serves", "cordoned", "draining", "maintenance"};
 
 const char *duty_name(enum plan_duty duty)
@@ -82,7 +84,6 @@ static struct plan_volume volume_facts(const struct js *volume, const struct js 
 				.is_served = field_is(volume, "health", "healthy") ||
 					     field_is(volume, "health", "degraded") ||
 					     field_is(volume, "health", "rebuilding"),
-				.is_being_deleted = field_is(volume, "mirror.state", "deleting"),
 				.enforces_lease = js_is_object(js_get(volume, "lease")) &&
 						  !js_length(field(volume, "lease.warnings")),
 				.min_in_sync = (uint32_t)field_u64(volume, "mirror.min_in_sync"),
@@ -121,6 +122,39 @@ static void claims_index(struct pass *p)
 	}
 }
 
+static struct plan_verdict verdict_read(void *ctx, uint32_t node, const bool *may_go_down)
+{
+	struct pass *p = ctx;
+	struct text target = {0};
+	text_printf(&target, "/v1/reboot-check?node=%s", field_text(js_at(p->nodes, node), "id"));
+	for (uint32_t i = 0, listed = 0; i < p->facts.node_count; i++)
+		if (may_go_down[i])
+			text_printf(&target, "%s%s",
+				    listed++ ? "," : "&down=", field_text(js_at(p->nodes, i), "id"));
+	const struct js *answer =
+		js_at(js_get(pass_keep(p, daemon_read(p->op, text_get(&target))), "nodes"), 0);
+	text_free(&target);
+	if (!answer)
+		return (struct plan_verdict){0};
+
+	const struct js *obstacles = js_get(answer, "obstacles"), *worst = js_at(obstacles, 0);
+	struct plan_verdict v = {.is_known = true,
+				 .is_held = field_is(answer, "state", "blocked") ||
+					    field_is(answer, "state", "waiting"),
+				 .volume = PLAN_NONE,
+				 .reason = field_text(worst, "reason"),
+				 .message = field_text(worst, "message"),
+				 .hint = field_text(worst, "hint")};
+	for (size_t i = 0; i < js_length(obstacles); i++) {
+		v.is_unprepared |= field_is(js_at(obstacles, i), "state", "unprepared");
+		v.has_device |= field_is(js_at(obstacles, i), "reason", "DeviceAttached");
+	}
+	for (uint32_t i = 0; i < p->facts.volume_count && !field_is(worst, "state", "ready"); i++)
+		if (field_is(js_at(p->volumes, i), "id", field_text(worst, "volume_id")))
+			v.volume = i;
+	return v;
+}
+
 static bool daemon_gather(struct pass *p)
 {
 	const struct js *cluster = pass_keep(p, daemon_read(p->op, "/v1/health/cluster"));
@@ -129,13 +163,11 @@ static bool daemon_gather(struct pass *p)
 	p->nodes = js_get(cluster, "nodes");
 	p->pools = js_get(cluster, "pools");
 
-	/* Asking costs every node a request, and matters only for one that leaves. */
+	/* Asking costs every node a request, and matters only for one that is being removed. */
 	bool any_leaves = false;
 	for (size_t i = 0; i < js_length(p->nodes); i++) {
 		const struct js *node = js_at(p->nodes, i);
-		any_leaves |= field_is(node, "duty", "draining") ||
-			      js_true(field(js_get(p->kube[KIND_NODE], field_text(node, "name")),
-					    "spec.unschedulable"));
+		any_leaves |= field_is(node, "duty", "draining");
 	}
 	if (any_leaves)
 		p->attachments = js_get(pass_keep(p, daemon_read(p->op, "/v1/attachments")), "attachments");
@@ -171,15 +203,11 @@ bool facts_gather(struct pass *p)
 		if (js_get(pool, "record")) /* a disk that was moved is still listed by its old node */
 			js_set_u64(indexes, field_text(pool, "id"), node);
 	}
-	for (size_t i = 0; i < js_length(p->attachments); i++) {
-		const struct js *a = js_at(p->attachments, i);
-		uint32_t node = index_of(indexes, field_text(a, "node_id"));
-		if (node != PLAN_NONE && js_true(js_get(a, "is_attached")) && !field_is(a, "by", "nvme"))
-			nodes[node].has_fixed_device = true;
-	}
 	for (uint32_t i = 0; i < volume_count; i++)
 		volumes[i] = volume_facts(js_at(p->volumes, i), indexes);
-	p->facts = (struct plan_facts){.fail_over_ns = p->op->options.fail_over_ns,
+	p->facts = (struct plan_facts){.check = verdict_read,
+				       .ctx = p,
+				       .fail_over_ns = p->op->options.fail_over_ns,
 				       .remove_after_ns = p->op->options.remove_after_ns,
 				       .node_count = node_count,
 				       .volume_count = volume_count,

@@ -11,4 +11,4 @@ operator_sources = files(
   'plan.c',
   'status.c',
 )
-test('operator_plan', executable('operator_plan_test', 'plan_test.c', 'plan.c', dependencies: test_dep), suite: 'unit')
+test('operator_plan', executable('operator_plan_test', 'plan_test.c', 'plan.c', dependencies: [test_dep, health_dep]), suite: 'unit')

@@ -39,6 +39,11 @@ static const char *state_message(struct pass *p, uint32_t node)
 	const char *volume = plan->volume == PLAN_NONE ? "" : volume_label(p, plan->volume);
 	switch (plan->state) {
 	case PLAN_LAST_REPLICA:
+		if (!*volume || strcmp(plan->verdict.reason, "LastReplica") != 0)
+			return pass_text(p,
+					 "The node must stay up: %s. Hint: %s. To drain it anyway: kubectl "
+					 "annotate node %s " GROUP "/allow-outage=true",
+					 plan->verdict.message, plan->verdict.hint, name);
 		return pass_text(
 			p,
 			"%s has no in-sync replica on a node that stays up, or fewer than its minimum. Wait "
@@ -49,7 +54,10 @@ static const char *state_message(struct pass *p, uint32_t node)
 	case PLAN_DEVICE_ATTACHED:
 		return "Primaries move away once the node's ublk and NBD devices are detached.";
 	case PLAN_MOVING:
-		return *volume ? pass_text(p, "Waiting for another node to serve %s.", volume)
+		if (!plan->verdict.is_known)
+			return "The operator's oxbowd does not say whether the node may go down. It must be "
+			       "running, and as new as the operator.";
+		return *volume ? pass_text(p, "Waiting for other nodes to take over %s.", volume)
 			       : "The node is entering maintenance.";
 	case PLAN_DRAINED:
 		return "Oxbow is ready for the node to go down.";

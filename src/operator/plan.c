@@ -26,6 +26,11 @@ static bool is_leaving(const struct node_plan *p)
 	return p->state != PLAN_IN_SERVICE && p->state != PLAN_LAST_REPLICA;
 }
 
+static bool may_go_down(const struct plan_node *n, const struct node_plan *p)
+{
+	return p->is_gone || is_leaving(p) || own_duty(n) == PLAN_DRAINING || own_duty(n) == PLAN_MAINTENANCE;
+}
+
 /* Enough in-sync replicas on nodes other than `node` that are up, and that nobody has been told may go down. */
 static bool is_safe_without(const struct plan_facts *f, const struct node_plan *plans,
 			    const struct plan_volume *v, uint32_t node)
@@ -36,28 +41,9 @@ static bool is_safe_without(const struct plan_facts *f, const struct node_plan *
 		if (!v->replicas[i].is_in_sync || other == node || other == PLAN_NONE)
 			continue;
 		const struct plan_node *n = &f->nodes[other];
-		if (n->is_reachable && !plans[other].is_gone && !is_leaving(&plans[other]) &&
-		    (own_duty(n) == PLAN_SERVES || own_duty(n) == PLAN_CORDONED))
-			staying++;
+		staying += n->is_reachable && !may_go_down(n, &plans[other]);
 	}
 	return staying >= u64_max(v->min_in_sync, 1);
-}
-
-/* While no replica is seen in sync, as during a restart of the only one's daemon, any may be the one that the volume waits for. */
-static bool is_needed_by(const struct plan_volume *v, uint32_t node)
-{
-	bool any_in_sync = false;
-	for (uint32_t i = 0; i < v->replica_count; i++)
-		any_in_sync |= v->replicas[i].is_in_sync;
-	return !v->is_being_deleted && has_replica_on(v, node, any_in_sync);
-}
-
-static uint32_t last_replica_find(const struct plan_facts *f, const struct node_plan *plans, uint32_t node)
-{
-	for (uint32_t i = 0; i < f->volume_count; i++)
-		if (is_needed_by(&f->volumes[i], node) && !is_safe_without(f, plans, &f->volumes[i], node))
-			return i;
-	return PLAN_NONE;
 }
 
 /* ---- deleted and replaced nodes ---- */
@@ -114,20 +100,28 @@ static unsigned drain_rank(const struct plan_node *n)
 	return n->duty == PLAN_MAINTENANCE ? RANK_IN_MAINTENANCE : RANK_NEW;
 }
 
+static void verdict_ask(const struct plan_facts *f, struct node_plan *plans, uint32_t node)
+{
+	bool *down = mem_zalloc(f->node_count * sizeof(*down));
+	for (uint32_t i = 0; i < f->node_count; i++)
+		down[i] = i == node || may_go_down(&f->nodes[i], &plans[i]);
+	plans[node].verdict = f->check(f->ctx, node, down);
+	plans[node].volume = plans[node].verdict.is_known ? plans[node].verdict.volume : PLAN_NONE;
+	free(down);
+}
+
 static void leaving_plan(const struct plan_facts *f, struct node_plan *plans, uint32_t node)
 {
 	const struct plan_node *n = &f->nodes[node];
 	struct node_plan *p = &plans[node];
-	p->volume = PLAN_NONE;
-	for (uint32_t i = 0; i < f->volume_count && p->volume == PLAN_NONE && !n->memory.is_drained; i++) {
-		const struct plan_volume *v = &f->volumes[i];
-		bool is_moving = v->primary == node || (!v->is_served && has_replica_on(v, node, true));
-		if (is_moving && !v->is_being_deleted && is_safe_without(f, plans, v, node))
-			p->volume = i;
-	}
-	if (n->has_fixed_device && n->duty != PLAN_MAINTENANCE)
+	/* Only now is it known which nodes are left for its primaries. */
+	if (n->allows_outage)
+		verdict_ask(f, plans, node);
+	const bool is_prepared = p->verdict.is_known ? !p->verdict.is_unprepared : n->allows_outage;
+	if (p->verdict.has_device && n->duty != PLAN_MAINTENANCE)
 		p->state = PLAN_DEVICE_ATTACHED;
-	else if (p->volume == PLAN_NONE && (n->duty == PLAN_MAINTENANCE || n->duty == PLAN_DRAINING))
+	else if ((is_prepared || n->memory.is_drained) &&
+		 (n->duty == PLAN_MAINTENANCE || n->duty == PLAN_DRAINING))
 		p->state = PLAN_DRAINED;
 }
 
@@ -152,7 +146,7 @@ static void duty_plan(const struct plan_facts *f, struct node_plan *plans, uint3
 	enum plan_duty own = own_duty(n);
 	bool is_held = p->state == PLAN_LAST_REPLICA;
 	bool wants_maintenance = p->state == PLAN_MOVING || p->state == PLAN_DRAINED ||
-				 (is_held && !n->has_fixed_device && !takes_primaries(f, plans, node));
+				 (is_held && !p->verdict.has_device && !takes_primaries(f, plans, node));
 	p->duty = own;
 	if (p->state == PLAN_REMOVING || p->state == PLAN_REMOVABLE)
 		p->duty = PLAN_DRAINING;
@@ -209,8 +203,9 @@ void plan_nodes(const struct plan_facts *f, struct node_plan *plans)
 			const struct plan_node *n = &f->nodes[i];
 			if (!n->is_cordoned || plans[i].is_gone || drain_rank(n) != rank)
 				continue;
-			plans[i].volume = n->allows_outage ? PLAN_NONE : last_replica_find(f, plans, i);
-			plans[i].state = plans[i].volume == PLAN_NONE ? PLAN_MOVING : PLAN_LAST_REPLICA;
+			if (!n->allows_outage)
+				verdict_ask(f, plans, i);
+			plans[i].state = plans[i].verdict.is_held ? PLAN_LAST_REPLICA : PLAN_MOVING;
 		}
 	}
 	for (uint32_t i = 0; i < f->node_count; i++)

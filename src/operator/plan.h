@@ -1,14 +1,15 @@
 /*
- * plan.h: the operator's decisions about nodes and pods. Pure functions: no I/O and no clock. They are asked again in every pass, so a
- * step that failed or was interrupted is simply decided again.
+ * plan.h: the operator's decisions about nodes and pods. They do no I/O of their own and have no clock, and are asked again in every pass, so a
+ * step that failed or was interrupted is simply decided again. Whether a node may go down is the daemon's decision (control/health/reboot.h);
+ * the operator only chooses the order.
  *
  *     facts, in this order                                               state            Oxbow's node
  *     its Kubernetes node has been deleted or replaced for long enough   REMOVING         is drained
  *       and it is offline, and no volume needs it                        REMOVABLE        is forgotten
  *     it is not cordoned                                                 IN_SERVICE       is left as people set it
- *     a volume would have no in-sync replica on a node that stays        LAST_REPLICA     is in maintenance, unless primaries must move to it
- *     it has a device that cannot follow its primary                     DEVICE_ATTACHED  is left as people set it
- *     it is a primary, or a volume on it is not served yet               MOVING           is in maintenance
+ *     the daemon's check says blocked or waiting                         LAST_REPLICA     is in maintenance, unless primaries must move to it
+ *     the check names a ublk or NBD device                               DEVICE_ATTACHED  is left as people set it
+ *     the check says unprepared, or gives no answer                      MOVING           is in maintenance
  *     otherwise                                                          DRAINED          is in maintenance; only now may `kubectl drain` end
  */
 #ifndef OXBOW_OPERATOR_PLAN_H
@@ -46,7 +47,6 @@ struct plan_node {
 	enum plan_duty duty;
 	bool has_heartbeat, is_reachable;
 	bool has_local_volumes;
-	bool has_fixed_device; /* ublk or NBD, which needs the primary on its host */
 
 	bool is_in_kubernetes, is_cordoned;
 	bool allows_outage; /* a person accepts that draining it makes volumes unavailable */
@@ -66,7 +66,7 @@ struct plan_replica {
 
 struct plan_volume {
 	uint32_t primary; /* an index, or PLAN_NONE */
-	bool is_served, is_being_deleted;
+	bool is_served;
 	bool enforces_lease;  /* on every node that could become its primary */
 	bool was_leased;      /* ever; a host that attached it without a lease cannot be fenced */
 	uint32_t min_in_sync; /* 0 is the same as 1 */
@@ -74,7 +74,18 @@ struct plan_volume {
 	struct plan_replica replicas[PLAN_REPLICAS_MAX];
 };
 
+/* What the daemon's reboot check says of a node. The texts last as long as the facts. */
+struct plan_verdict {
+	bool is_known; /* else the rest is zero */
+	bool is_held, is_unprepared, has_device;
+	uint32_t volume;		     /* the first that the worst obstacle concerns, or PLAN_NONE */
+	const char *reason, *message, *hint; /* of the worst obstacle */
+};
+
 struct plan_facts {
+	/* `may_go_down` has one entry for each node. It may suspend. */
+	struct plan_verdict (*check)(void *ctx, uint32_t node, const bool *may_go_down);
+	void *ctx;
 	uint64_t fail_over_ns, remove_after_ns; /* 0: never */
 	uint32_t node_count, volume_count;
 	const struct plan_node *nodes;
@@ -83,7 +94,8 @@ struct plan_facts {
 
 struct node_plan {
 	enum plan_state state;
-	uint32_t volume; /* one that it waits for, or PLAN_NONE */
+	uint32_t volume;	     /* one that it waits for, or PLAN_NONE */
+	struct plan_verdict verdict; /* of a cordoned node */
 	enum plan_duty duty;
 	bool is_gone;  /* its Kubernetes node was deleted, or is another Oxbow node now */
 	bool is_dead;  /* its pods are to run elsewhere */

@@ -2,6 +2,7 @@
 #include "operator/plan.h"
 
 #include "base/test.h"
+#include "control/health/reboot.h"
 
 #define NODES	4u
 #define VOLUMES 6u
@@ -11,6 +12,7 @@ struct world {
 	struct plan_node nodes[NODES];
 	struct plan_volume volumes[VOLUMES];
 	struct node_plan plans[NODES];
+	bool has_device[NODES], is_being_deleted[VOLUMES], daemon_is_old;
 };
 
 static struct world w;
@@ -28,10 +30,47 @@ static void volume_add(const char *replicas)
 	v->is_served = v->primary != PLAN_NONE;
 }
 
+/* What the daemon would answer. */
+static struct plan_verdict check(void *ctx, uint32_t node, const bool *may_go_down)
+{
+	static struct reboot_verdict verdict;
+	struct reboot_node nodes[NODES];
+	struct reboot_volume volumes[VOLUMES];
+	struct reboot_facts f = {.node_count = w.facts.node_count, .nodes = nodes, .volumes = volumes};
+	(void)ctx;
+	if (w.daemon_is_old)
+		return (struct plan_verdict){0};
+	for (uint32_t i = 0; i < f.node_count; i++)
+		nodes[i] = (struct reboot_node){w.nodes[i].name, w.nodes[i].is_reachable, may_go_down[i],
+						w.nodes[i].duty == PLAN_MAINTENANCE};
+	for (const struct plan_volume *v = w.volumes; v < w.volumes + w.facts.volume_count; v++) {
+		if (w.is_being_deleted[v - w.volumes])
+			continue;
+		struct reboot_volume *to = &volumes[f.volume_count++];
+		*to = (struct reboot_volume){.name = "db",
+					     .primary = v->primary,
+					     .former_primary = REBOOT_NONE,
+					     .is_served = v->is_served,
+					     .wanted = v->replica_count,
+					     .replica_count = v->replica_count};
+		for (uint32_t i = 0; i < v->replica_count; i++)
+			to->replicas[i] = (struct reboot_replica){
+				v->replicas[i].node,
+				v->replicas[i].is_in_sync ? REPLICA_IN_SYNC : REPLICA_OFFLINE};
+	}
+	reboot_check(&f, node, &verdict);
+	return (struct plan_verdict){.is_known = true,
+				     .is_held = verdict.state >= REBOOT_WAITING,
+				     .is_unprepared = verdict.obstacles[REBOOT_PRIMARY].count > 0,
+				     .has_device = w.has_device[node],
+				     .volume = PLAN_NONE};
+}
+
 static void world_start(uint32_t node_count, const char *volume)
 {
 	static const char *const names[NODES] = {"a", "b", "c", "d"};
-	w = (struct world){.facts = {.fail_over_ns = 25 * NS_PER_S,
+	w = (struct world){.facts = {.check = check,
+				     .fail_over_ns = 25 * NS_PER_S,
 				     .remove_after_ns = 60 * NS_PER_S,
 				     .node_count = node_count,
 				     .nodes = w.nodes,
@@ -142,7 +181,7 @@ TEST(a_drained_node_is_held_again_when_it_becomes_the_last)
 TEST(a_volume_that_is_being_deleted_holds_no_drain)
 {
 	world_start(3, "Po-");
-	w.nodes[0].is_cordoned = w.volumes[0].is_being_deleted = true;
+	w.nodes[0].is_cordoned = w.is_being_deleted[0] = true;
 	settle();
 	CHECK_EQ(w.plans[0].state, PLAN_DRAINED);
 }
@@ -150,10 +189,21 @@ TEST(a_volume_that_is_being_deleted_holds_no_drain)
 TEST(a_ublk_or_nbd_device_keeps_its_primary_until_it_is_detached)
 {
 	world_start(3, "Pss");
-	w.nodes[0].is_cordoned = w.nodes[0].has_fixed_device = true;
+	w.nodes[0].is_cordoned = w.has_device[0] = true;
 	settle();
 	CHECK(w.plans[0].state == PLAN_DEVICE_ATTACHED && w.volumes[0].primary == 0);
-	w.nodes[0].has_fixed_device = false;
+	w.has_device[0] = false;
+	settle();
+	CHECK_EQ(w.plans[0].state, PLAN_DRAINED);
+}
+
+TEST(without_an_answer_of_the_daemon_only_a_person_ends_a_drain)
+{
+	world_start(3, "sPs");
+	w.nodes[0].is_cordoned = w.daemon_is_old = true;
+	settle();
+	CHECK_EQ(w.plans[0].state, PLAN_MOVING);
+	w.nodes[0].allows_outage = true;
 	settle();
 	CHECK_EQ(w.plans[0].state, PLAN_DRAINED);
 }

@@ -1,7 +1,7 @@
 // What can be done to nodes and pools.
 import { type Node, type Pool, change, read, source } from "../api";
 import type { Cluster } from "../cluster";
-import { option, oxbow, parseSize, plural, sizeOption } from "../format";
+import { option, oxbow, parseSize, sentence, sizeOption } from "../format";
 import { Notice } from "../parts/basics";
 import { type Action, type Field, action } from "../parts/dialog";
 import { Consequences } from "../parts/what_if";
@@ -27,15 +27,20 @@ export const drainNode = async (node: Node) =>
   });
 
 export async function maintainNode(node: Node) {
-  const { counts, single_replica_count: single = 0 } = (await whatIf(node)).lost;
+  const { nodes } = await read(source("/v1/reboot-check", { query: { node: node.id } }));
+  const obstacles = (nodes[0]?.obstacles ?? []).filter((obstacle) => obstacle.state !== "unprepared");
   return action({
     title: `Start maintenance of ${node.name}`,
     verb: "Start maintenance",
     about: (
       <>
         <p>For a reboot: its primaries move away, and its replicas stay. They are not rebuilt elsewhere, however long it is down.</p>
-        {counts.unavailable > 0 && <Notice tone="warn">While it is down, {plural(counts.unavailable, "volume")} will be unavailable.</Notice>}
-        {single > 0 && <Notice tone="warn">While it is down, {plural(single, "volume")} will run on only one replica.</Notice>}
+        {obstacles.map((obstacle) => (
+          <Notice tone={obstacle.state === "blocked" ? "bad" : "warn"}>
+            {obstacle.state !== "ready" && <strong>Do not reboot it yet. </strong>}
+            {sentence(obstacle.message)} {sentence(obstacle.hint)}
+          </Notice>
+        ))}
       </>
     ),
     commands: () => [oxbow("node", "maintenance", node.name)],
@@ -50,7 +55,7 @@ export const uncordonNode = (node: Node) =>
   action({
     title: `Return ${node.name} to service`,
     verb: "Return to service",
-    about: "It can get new primaries and replicas again. Those that have left do not move back.",
+    about: "It can get new primaries and replicas again.",
     commands: () => [oxbow("node", "uncordon", node.name)],
     async run() {
       await setDuty(node, "serves");
