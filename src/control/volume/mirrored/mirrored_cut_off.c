@@ -141,7 +141,9 @@ void mirrored_suspects_review(struct mirrored *v, const struct fact_volume *f, c
 		list_add_tail(&n->mirrors->suspecting, &v->suspecting);
 		const struct remotes r = remotes_ask(n, s);
 		/* A removal that is sent now may arrive when the network is back. Nothing is lost by waiting, since no majority is left here either. */
-		bool is_isolated = self.lacks_reports && self.is_in_doubt && !r.connected &&
+		/* When the network returns, the first replica to connect must not make a majority against the next. */
+		bool was_isolated = v->spared.count && v->spared.wait_ns == SPARE_NS;
+		bool is_isolated = self.lacks_reports && self.is_in_doubt && (!r.connected || was_isolated) &&
 				   r.local_count <= (uint32_t)__builtin_popcount(r.all);
 		for (uint32_t i = 0; i < s->copy_count; i++)
 			if ((is_isolated ? r.working : r.vouched) >> i & 1)
