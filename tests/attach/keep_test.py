@@ -168,7 +168,7 @@ def a_keeper_killed_at_any_moment_is_followed_by_one_that_goes_on():
 
 
 def any_node_is_told_what_a_host_is_to_have_and_what_it_has():
-    """By NBD a volume is only a disk where it is served: the others say so, and what helps."""
+    """n0 is the primary, and n1 forwards to it."""
     with cluster_test.cluster() as (directory, nodes), contextlib.ExitStack() as stack:
         hosts = [Host(os.path.join(directory, f"host{i}"), node.socket) for i, node in enumerate(nodes)]
         for host in hosts:
@@ -179,11 +179,8 @@ def any_node_is_told_what_a_host_is_to_have_and_what_it_has():
         link = nodes[2].oxbow("attach", "disk", "--on", "n0")["link"]
         expect(link == hosts[0].links + "/disk" and len(hosts[0].listed()) == 1, f"{link}")
         nodes[2].api.call("PUT", "/v1/attachments/disk/n1")
-        wait_until(lambda: "the primary of disk is node n0" in condition_on(nodes[2], "n1")["message"], "why n1 has no disk")
-        expect("volume move disk" in condition_on(nodes[2], "n1")["hint"], f"{attachments(nodes[2])}")
+        wait_until(lambda: [one["is_attached"] for one in attachments(nodes[2])] == [True, True], "the disk on both hosts", 60)
         nodes[2].oxbow("detach", "disk", "--on", "n0")
-        nodes[2].oxbow("volume", "move", "disk", "--to", "n1")
-        wait_until(lambda: any(one["is_attached"] for one in attachments(nodes[0])), "the disk where it is served now", 60)
         nodes[1].kill()
         wait_until(lambda: condition_on(nodes[0], "n1")["reason"] == "NodeAway", "word that nobody knows", 60)
         nodes[1].start()
