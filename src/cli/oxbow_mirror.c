@@ -28,11 +28,6 @@ int volume_move(struct cli *cli)
 	struct answer found;
 	struct js *body = js_object();
 	daemon_resolve(cli, "/v1/volumes/", cli->args[0], id, &found);
-	if (js_length(js_path(found.body, "lease.holders")))
-		show_warning(cli,
-			     "a host holds the lease on %s: its device follows the move over NVMe/TCP, but "
-			     "not over NBD or ublk",
-			     cli->args[0]);
 	answer_free(&found);
 	js_set_text(body, "node", cli->values[OPT_TO]);
 	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", id, "/move"), body);
