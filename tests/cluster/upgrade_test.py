@@ -42,7 +42,7 @@ def three_daemons_restarted_in_turn_with_a_new_program_are_pauses_to_a_host_and_
         home = nodes[0]
         volume_id = cluster_test.volume_make(home, size_bytes=16 * MIB)
         program, version = newer_program(directory, version_of(home))
-        host = load_test.start(home, "--volume", "db", "--rw", "mixed", "--depth", "32", "--queues", "2", "--verify", "--time", "10")
+        host = load_test.start(home, "--volume", "db", "--rw", "mixed", "--depth", "32", "--queues", "2", "--verify", "--time", "16")
         for node in (nodes[1], nodes[2], home):  # those that only have copies first
             expect(host.poll() is None, "the load ended before the upgrade did")
             expect(node.stop() == 0, f"{node.name} did not end in order")

@@ -412,7 +412,8 @@ static void orders_end(struct mirror *m)
 int mirror_drain(struct mirror *m, uint64_t deadline_ns)
 {
 	RT_VISIT(m->rt);
-	m->draining = true;
+	m->drained &= m->draining; /* not by a drain that is over */
+	m->draining = m->is_handing_over = true;
 	while (!mirror_over(m) && m->requests > 0)
 		if (!waitq_wait_until(&m->room, deadline_ns))
 			return OXE_TIMEOUT;

@@ -6,10 +6,15 @@
  */
 #include "data/mirror/mirror_impl.h"
 
+#define DRAIN_NS (500 * NS_PER_MS)
+
 void mirror_announce(struct mirror *m, const struct mirror_announced *announced)
 {
 	RT_CLAIM(m->rt);
 	assert(announced->count <= VIEW_REPLICAS_MAX);
+	for (uint32_t i = 0; m->claimed && i < m->view.replica_count; i++) /* its node may be back */
+		m->copies[i]->open_now |=
+			m->copies[i]->session == MIRROR_LOST && mirror_copy_is_announced(m->copies[i]);
 	m->announced.replicas = *announced;
 	m->announced.was_used = false;
 	m->announced.retry_ns = 0;
@@ -31,7 +36,27 @@ void mirror_announced_use(struct mirror *m)
 	mirror_kick(m);
 }
 
-bool mirror_announced_may_go(struct mirror *m, uint32_t leaving)
+/* A returning replica is compared wherever it or the others had write intents when it left, which after scattered writes is the whole volume.
+ * So the requests end first, and the intents are cleared. It then gets only what is written while it is out. */
+static void intents_clear(struct mirror *m)
+{
+	const uint64_t deadline_ns = rt_now_ns(m->rt) + DRAIN_NS;
+	const struct replica_regions at_risk = mirror_regions_at_risk(m);
+	if (!m->serves || m->draining || regions_empty(&at_risk))
+		return;
+	m->draining = true;
+	m->drained = false;
+	while (!mirror_over(m) && m->requests > 0 && waitq_wait_until(&m->room, deadline_ns))
+		continue;
+	mirror_kick(m);
+	while (!mirror_over(m) && !m->drained && waitq_wait_until(&m->changed, deadline_ns))
+		continue;
+	mirror_gate_close(m);
+	m->draining = m->is_handing_over;
+	waitq_wake_all(&m->room);
+}
+
+bool mirror_announced_prepare(struct mirror *m, uint32_t leaving)
 {
 	struct mirror_facts facts;
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
@@ -41,8 +66,10 @@ bool mirror_announced_may_go(struct mirror *m, uint32_t leaving)
 			return true;
 	}
 	mirror_facts_gather(m, &facts);
-	if (facts.dropped || mirror_plan_may_drop(&facts, leaving) || mirror_store_confirms(m))
-		return true;
-	m->announced.retry_ns = rt_now_ns(m->rt) + m->options.grace_ns;
-	return false;
+	if (!facts.dropped && !mirror_plan_may_drop(&facts, leaving) && !mirror_store_confirms(m)) {
+		m->announced.retry_ns = rt_now_ns(m->rt) + m->options.grace_ns;
+		return false;
+	}
+	intents_clear(m);
+	return true;
 }

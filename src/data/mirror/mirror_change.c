@@ -434,7 +434,7 @@ static bool are_still_to_go(const struct mirror *m, uint32_t copies, struct mirr
 void mirror_step_put_out(struct mirror *m, uint32_t copies)
 {
 	struct mirror_facts facts;
-	if (!mirror_announced_may_go(m, copies))
+	if (!mirror_announced_prepare(m, copies))
 		return;
 	mirror_gate_hold(m);
 	if (!are_still_to_go(m, copies, &facts))

@@ -201,6 +201,7 @@ struct mirror {
 	struct waitq changed; /* of anything somebody may wait for: sessions, the view, the gate, orders */
 	bool closing;
 	bool draining, drained; /* no request begins; and none has an intent left */
+	bool is_handing_over;	/* it drains for good */
 
 	/* The view, as far as it is known. */
 	struct view view;
@@ -581,7 +582,7 @@ bool mirror_copy_is_announced(const struct copy *c);
 /* A client's request has arrived while announced.awaits_request. Does not suspend. */
 void mirror_announced_use(struct mirror *m);
 /* Before the gate is held for these replicas' removal. False: they all work, and clients are not to wait for a store of views that is away. */
-bool mirror_announced_may_go(struct mirror *m, uint32_t leaving);
+bool mirror_announced_prepare(struct mirror *m, uint32_t leaving);
 
 /* ---- mirror_rescue.c (V20) ---- */
 
