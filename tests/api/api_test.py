@@ -224,6 +224,8 @@ def walk_daemon(check):
     check.call("GET", "/v1/health/report?volumes=some", status=400)
     check.call("PATCH", "/v1/cluster/settings", {"default_replicas": 8}, status=400)
     check.call("PATCH", "/v1/cluster/settings", {"default_replicas": 0})
+    for method in ("POST", "GET", "DELETE"):
+        check.call(method, "/v1/cluster/rebalance")
     with followed(check.api.socket_path) as lines:
         expect(next(lines).startswith("retry: "), "what a stream begins with")
         check.seen.add(("get", "/v1/events/stream", "200"))

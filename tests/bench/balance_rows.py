@@ -40,7 +40,7 @@ def rows() -> list[list[str]]:
         with harness.running(cluster_test.Node(directory, 3)) as new:
             new.pool_make(POOL_BYTES)
             before, began = spread_points([*nodes, new]), time.monotonic()
-            harness.wait_until(lambda: new.api.call("GET", f"/v1/pools/{new.pool}")["space"]["data_bytes"], "the first move", LIMIT_S, every_s=1)
+            harness.wait_until(lambda: spread_points([*nodes, new]) < before - 1, "the first move", LIMIT_S, every_s=1)
             harness.wait_until(lambda: is_at_rest(new), "the end of rebalancing", LIMIT_S, every_s=1)
             return [[f"spread of used space after a fourth node joins, {VOLUMES} volumes ({time.monotonic() - began:.0f} s)",
                      f"{before:.0f} points", f"{spread_points([*nodes, new]):.1f} points", "10 points"]]

@@ -444,13 +444,14 @@ TEST(the_plan_helps_all_full_pools_whenever_some_set_of_moves_does)
 		for (uint32_t i = 0; i < new_count; i++)
 			pool_add((70 + prng_below(&rng, 200)) / new_count);
 		for (uint32_t i = 0; i < w.pool_count; i++)
-			strcpy(w.pools[i].tags, i < FULL_COUNT || prng_below(&rng, 2) ? "ssd" : "");
+			snprintf(w.pools[i].tags, TAGS_SIZE, "%s",
+				 i < FULL_COUNT || prng_below(&rng, 2) ? "ssd" : "");
 		for (uint64_t left = new_count == 1 ? 3 + prng_below(&rng, 4) : 2 + prng_below(&rng, 3);
 		     left > 0; left--) {
 			struct fact_volume *v =
 				volume_add(8 + prng_below(&rng, prng_below(&rng, 2) ? 20 : 100),
 					   w.volume_count ? set_draw(&rng, FULL_COUNT) : 0x7);
-			strcpy(v->wish.tags, prng_below(&rng, 5) ? "" : "ssd");
+			snprintf(v->wish.tags, TAGS_SIZE, "%s", prng_below(&rng, 5) ? "" : "ssd");
 		}
 		pools_fill(FULL_COUNT);
 		look();
