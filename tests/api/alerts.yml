@@ -174,6 +174,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="OxbowPoolNearlyFull"}', value: 1}
           - {labels: '{alertname="OxbowPoolFull"}', value: 1}
+  - name: one pool is near its overcommit limit, and another is not
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_pool_provisionable_bytes{pool="thin"}', values: '25x30'}
+      - {series: 'oxbow_pool_provision_limit_bytes{pool="thin"}', values: '200x30'}
+      - {series: 'oxbow_pool_provisionable_bytes{pool="fast"}', values: '35x30'}
+      - {series: 'oxbow_pool_provision_limit_bytes{pool="fast"}', values: '200x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowPoolNearProvisionLimit"}', value: 1}
   - name: the file system under a pool is full
     interval: 1m
     input_series:

@@ -117,6 +117,15 @@ groups:
           action: "Writes that need new space fail with ENOSPC; other I/O continues. Delete snapshots or volumes, or grow the pool."
           runbook: "troubleshooting.md#oxbowpoolfull"
 
+      - alert: OxbowPoolNearProvisionLimit
+        expr: oxbow_pool_provisionable_bytes / oxbow_pool_provision_limit_bytes < 0.15
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Pool {{ $labels.pool }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} of its overcommit limit left"
+          action: "At the limit, new volumes, growth and rebuilds are refused there. Add or grow a pool, delete volumes, or raise 'oxbowd --overcommit'."
+          runbook: "troubleshooting.md#oxbowpoolnearprovisionlimit"
+
       - alert: OxbowPoolFileSystemFull
         expr: oxbow_pool_file_system_full == 1
         labels: {severity: critical}

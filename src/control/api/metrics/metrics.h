@@ -53,6 +53,9 @@
 	X(POOL_METADATA, "oxbow_pool_metadata_bytes", GAUGE, "Space used by metadata.") \
 	X(POOL_FREE, "oxbow_pool_free_bytes", GAUGE, "Free space.") \
 	X(POOL_RESERVE, "oxbow_pool_reserve_bytes", GAUGE, "Free space reserved so that deletes work on a full pool.") \
+	X(POOL_PROVISIONED, "oxbow_pool_provisioned_bytes", GAUGE, "Sizes of the volumes in the pool, local ones included.") \
+	X(POOL_PROVISION_LIMIT, "oxbow_pool_provision_limit_bytes", GAUGE, "Limit of --overcommit on the sizes of replicated volumes in the pool.") \
+	X(POOL_PROVISIONABLE, "oxbow_pool_provisionable_bytes", GAUGE, "What that limit still allows for new replicas and growth.") \
 	X(POOL_DISK_STALLED, "oxbow_pool_disk_stalled_seconds", GAUGE, "For how long reads, writes or flushes have been waiting without the disk completing one.") \
 	X(POOL_FILE_SYSTEM_FULL, "oxbow_pool_file_system_full", GAUGE, "1 if the file system that holds the pool's file refuses writes for lack of space.") \
 	X(POOL_VOLUMES, "oxbow_pool_volumes", GAUGE, "Volumes in the pool.") \

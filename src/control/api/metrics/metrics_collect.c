@@ -3,6 +3,7 @@
 #include "control/scrub/scrub.h"
 #include "control/api/resources.h"
 #include "control/api/route.h"
+#include "control/manager/manager_balance.h"
 #include "control/record/record.h"
 
 #include <stdio.h>
@@ -188,6 +189,19 @@ static bool pool_errors_add(void *ctx, const struct node_pool_info *p)
 	const struct collect *c = ctx;
 	metric_add(c->m, METRIC_POOL_UNCLEARED_ERRORS, LABELS(c->m, {"pool", p->name}),
 		   (double)pool_uncleared_errors(c->node, &p->id));
+	return true;
+}
+
+static bool pool_provisioning_add(void *ctx, const struct node_pool_info *p)
+{
+	const struct collect *c = ctx;
+	struct provisioning is;
+	if (!manager_provisioning(c->api->manager, &p->id, &is))
+		return true;
+	const size_t labels = LABELS(c->m, {"pool", p->name});
+	metric_add(c->m, METRIC_POOL_PROVISIONED, labels, (double)is.provisioned_bytes);
+	metric_add(c->m, METRIC_POOL_PROVISION_LIMIT, labels, (double)is.limit_bytes);
+	metric_add(c->m, METRIC_POOL_PROVISIONABLE, labels, (double)is.left_bytes);
 	return true;
 }
 
@@ -459,6 +473,7 @@ void metrics_collect(struct api *api, struct metrics *m)
 	daemon_add(api, m);
 	node_pool_walk(api->node, pool_add, m);
 	node_pool_walk(api->node, pool_errors_add, &c);
+	node_pool_walk(api->node, pool_provisioning_add, &c);
 	node_job_walk(api->node, job_add, m);
 	volumes_add(&c);
 	exports_add(&c);
