@@ -167,6 +167,10 @@ static bool primary_wants_replica(const struct picture *p, const struct fact_vol
 	for (const struct fact_deed *d = v->deeds; d < v->deeds + v->deed_count; d++)
 		if (fact_deed_moves_primary(d->kind))
 			has_followed_client = d->kind == DEED_HOME_CLIENT;
+	const struct fact_lease *lease = facts_lease(p->facts, &v->id);
+	for (uint32_t i = 0; lease && i < lease->lease.count; i++)
+		if (uuid_equal(&lease->lease.holders[i].node_id, &v->home_id))
+			return true;
 	return v->wish.locality != LOCALITY_NONE || uuid_equal(&v->pinned_home_id, &v->home_id) ||
 	       has_followed_client || facts_attachment(p->facts, &v->id, &v->home_id);
 }
