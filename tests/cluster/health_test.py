@@ -345,10 +345,9 @@ def a_stuck_drain_and_a_dead_disk_come_with_their_commands():
         os.unlink(nodes[1].pool_path())
         nodes[1].process = nodes[1].spawn()
         why = wait_until(lambda: "new disk" in (said := run(nodes[0], "volume why db").stdout) and said, "word of the disk")
-        wait_until(lambda: "oxbow pool export p1'" in run(nodes[1], "status", None).stdout, "the commands in the status")
-        for command in advised(why).replace("PATH", f"{nodes[1].directory}/new --size 256M").split("; "):
-            said = run(nodes[1], command).stdout
-        says(said, "no longer looks for its disk")
+        wait_until(lambda: "'oxbow pool replace p1 PATH'" in run(nodes[1], "status", None).stdout, "the command in the status")
+        said = run(nodes[1], advised(why).replace("PATH", f"{nodes[1].directory}/new --size 256M")).stdout
+        says(said, "p1 is replaced by p1-r2")
         wait_health(nodes, "db", "healthy")
 
 
