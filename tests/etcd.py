@@ -11,11 +11,11 @@ from harness import Broken, free_port, skip, wait_until
 HEARTBEAT_MS, ELECTION_MS = 50, 500  # elections that a test need not wait for
 
 
-def certificate(folder, name, days=30):
-    """NAME.crt and NAME.key for 127.0.0.1, and both in NAME.pem, which is returned. It is its own authority."""
+def certificate(folder, name, days=30, host="127.0.0.1"):
+    """NAME.crt and NAME.key for that address, and both in NAME.pem, which is returned. It is its own authority."""
     path = os.path.join(folder, name)
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-days", str(days), "-nodes",
-                    "-subj", f"/CN={name}", "-addext", "subjectAltName=IP:127.0.0.1,DNS:localhost",
+                    "-subj", f"/CN={name}", "-addext", f"subjectAltName=IP:{host},DNS:localhost",
                     "-keyout", path + ".key", "-out", path + ".crt"], check=True, capture_output=True)
     with open(path + ".pem", "w", encoding="ascii") as whole:
         for part in (".crt", ".key"):
@@ -27,8 +27,8 @@ def certificate(folder, name, days=30):
 class Member:
     def __init__(self, cluster, number):
         self.cluster, self.name = cluster, f"m{number}"
-        self.client = f"https://127.0.0.1:{free_port()}"
-        self.peer = f"https://127.0.0.1:{free_port()}"
+        self.client = f"https://{cluster.host}:{free_port()}"
+        self.peer = f"https://{cluster.host}:{free_port()}"
         self.process = None
 
     def start(self):
@@ -65,9 +65,9 @@ class Member:
 
 
 class Etcd:
-    def __init__(self, folder, count, wrapper, options):
-        self.folder, self.wrapper, self.options = folder, wrapper, options
-        self.pem = certificate(folder, "etcd")
+    def __init__(self, folder, count, wrapper, options, host="127.0.0.1"):
+        self.folder, self.wrapper, self.options, self.host = folder, wrapper, options, host
+        self.pem = certificate(folder, "etcd", host=host)
         self.members = []
         for number in range(count):
             self.members.append(Member(self, number))
@@ -112,13 +112,13 @@ class Etcd:
 
 
 @contextlib.contextmanager
-def etcd_running(count=3, wrapper=(), options=()):
+def etcd_running(count=3, wrapper=(), options=(), host="127.0.0.1"):
     """In memory, where a flush costs nothing; gone afterwards, whatever happened. `wrapper`: what it is started by, as words before its own."""
     for tool in ("etcd", "openssl", "curl"):
         if not shutil.which(tool):
             skip(f"{tool} is not installed (make deps)")
     folder = tempfile.mkdtemp(prefix="oxbow-etcd.", dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None)
-    etcd = Etcd(folder, count, wrapper, options)
+    etcd = Etcd(folder, count, wrapper, options, host)
     try:
         etcd.start()
         yield etcd
