@@ -352,7 +352,12 @@ def walk_mirrored(check, daemon, directory):
     check.call("GET", "/v1/cluster/ticket", status=404)
     check.call("DELETE", "/v1/cluster", status=404)
     check.call("PUT", "/v1/cluster", {"ticket": "none"}, status=400)
-    check.call("POST", "/v1/volumes/mirrored/move", {"node": node["name"]})
+    pinned = check.call("POST", "/v1/volumes/mirrored/move", {"node": node["name"]})["mirror"]["pinned_to"]
+    expect(pinned == node["name"], f"a move has pinned the primary to {pinned!r}")
+    expect(not check.call("POST", "/v1/volumes/mirrored/move", {"node": pinned, "pin": False})["mirror"]["pinned_to"], "the pin stays")
+    check.call("POST", "/v1/volumes/mirrored/move", {"node": pinned})
+    expect(not check.call("DELETE", "/v1/volumes/mirrored/pin")["mirror"]["pinned_to"], "the pin cannot be removed")
+    check.call("DELETE", "/v1/volumes/nothing/pin", status=404)
     check.call("POST", "/v1/volumes/mirrored/move", {"node": "nothing"}, status=404)
     check.call("POST", "/v1/volumes/mirrored/salvage", {"pool": "mirror-b"})  # the only copy is all there is already
     check.call("POST", "/v1/volumes/mirrored/salvage", {"pool": "mirror-a"}, status=404)
