@@ -140,14 +140,18 @@ def a_requested_rebalance_does_what_its_dry_run_showed():
         expect(home.oxbow("cluster", "set", "--rebalance", "off")["rebalance"] is False, "the setting stayed on")
         for node in nodes[1:]:
             home.oxbow("node", "cordon", node.name)
-        ids = {name: create(home, name, 16, replicas=1) for name in ("a", "b")}
+        for name in ("a", "b"):  # of equals, the lower id would move
+            create(home, name, 16, replicas=1, id=f"{name * 8}-0000-4000-8000-000000000000")
         create(home, "manual", 16, copies="p0")
         for name in ("a", "b", "manual"):
             write(home, name, 1, range(10))
+        client = nbd.NBD()
+        client.connect_uri(home.uri("a"))
         home.oxbow("node", "uncordon", nodes[1].name)
-        plan = harness.wait_until(lambda: (p := home.oxbow("cluster", "rebalance", "--dry-run"))["moves"] and p["spread_percent"] > 40 and p, "a plan", 40)
+        plan = harness.wait_until(lambda: (p := home.oxbow("cluster", "rebalance", "--dry-run"))["spread_percent"] > 40
+                                  and [move["volume"] for move in p["moves"]] == ["b"] and p, "a plan that spares the volume with a client", 40)
         (move,) = plan["moves"]
-        expect((move["from"], move["to"], plan["is_requested"]) == ("n0/p0", "n1/p1", False) and move["volume"] in ids, f"{plan}")
+        expect((move["from"], move["to"], plan["is_requested"]) == ("n0/p0", "n1/p1", False), f"{plan}")
         expect(home.oxbow("cluster", "rebalance")["is_requested"], "nothing was requested")
         harness.wait_until(lambda: manager_test.members_of(home, move["volume"]) == ["p1"], "the move", 60)
         expect("to even out used space" in str(home.api.call("GET", f"/v1/volumes/{move['volume']}/why")), "the move is not explained")

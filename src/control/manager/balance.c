@@ -172,7 +172,7 @@ static bool primary_wants_replica(const struct picture *p, const struct fact_vol
 		if (uuid_equal(&lease->lease.holders[i].node_id, &v->home_id))
 			return true;
 	return v->wish.locality != LOCALITY_NONE || uuid_equal(&v->pinned_home_id, &v->home_id) ||
-	       has_followed_client || facts_attachment(p->facts, &v->id, &v->home_id);
+	       v->has_local_client || has_followed_client || facts_attachment(p->facts, &v->id, &v->home_id);
 }
 
 bool mover_may_go(const struct picture *p, const struct mover *m, uint32_t index,

@@ -30,12 +30,15 @@ char *kept_record_encode(const struct node *n, const struct fact_volume *volume,
 	struct node_cluster cluster;
 	struct fact_volume lasting = *volume; /* the primary finds these out again */
 	lasting.used_bytes = 0;
+	lasting.has_local_client = false;
 	lasting.full_pool_id = (struct uuid){0};
 	const bool has_cluster =
 		node_cluster_look(n, &cluster) && cluster.has_etcd && !uuid_is_nil(&cluster.id);
 	for (int cut = WHOLE;; cut++) {
-		if (cut >= NO_HISTORY)
+		if (cut >= NO_HISTORY) {
 			lasting.deed_count = 0;
+			memset(lasting.is_pinned, 0, sizeof(lasting.is_pinned));
+		}
 		char *text = fact_volume_value(&lasting);
 		struct js *record = js_load(text, strlen(text));
 		assert(record);

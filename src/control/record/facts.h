@@ -16,7 +16,7 @@
  *     volume/VOLUME          {"format", "name", "size_bytes", "block_size_bytes",          create, rename, grow, move, delete;
  *                             "home", "state", "created_wall_ns", "limits",                home, placed, deeds: also the manager
  *                             "replicas", "spread", "locality", "tags", "placed", "deeds",
- *                             "homes_lost", "leaving", "used_bytes", "full_pool",
+ *                             "homes_lost", "leaving", "used_bytes", "full_pool", "has_local_client",
  *                             "pinned", "min_in_sync", "quorum", "pinned_home";
  *                             of clones "origin", "origin_snapshot", "is_flat";
  *                             of adopted ones "first_pool"; in Kubernetes "claim";
@@ -198,6 +198,7 @@ struct fact_volume {
 	uint64_t
 		used_bytes; /* roughly what one replica holds, without a clone's origin; 0: little, or not known */
 	struct uuid full_pool_id; /* of an in-sync replica that refuses writes for lack of space; else nil */
+	bool has_local_client;	  /* a writer was on the primary when its usage was last looked at */
 	struct volume_key key;
 	struct engine_limits limits;
 	struct volume_wish wish;

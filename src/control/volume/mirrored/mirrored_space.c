@@ -1,6 +1,6 @@
 /*
  * mirrored_space.c: what a volume's primary knows about space. It records for the manager how
- * much a replica holds and which replica's pool refuses writes.
+ * much a replica holds, which replica's pool refuses writes, and whether a client relies on the local replica.
  */
 #include "control/volume/mirrored/mirrored.h"
 
@@ -20,6 +20,7 @@ bool mirrored_has_just_refused(const struct node *n, const struct mirror_copy_st
 struct usage {
 	uint64_t used_bytes, step_bytes;
 	struct uuid full_pool_id;
+	bool has_local_client;
 };
 
 static struct usage usage_of(const struct mirrored *v, const struct fact_volume *f,
@@ -48,6 +49,10 @@ static struct usage usage_of(const struct mirrored *v, const struct fact_volume 
 		u.step_bytes = u64_min(USED_MIN_BYTES, own->size_bytes / POOL_PARTS);
 	/* During a recovery, the head may repeat what the layers below it hold, and those can be merged. */
 	u.used_bytes = is_whole ? info.own_bytes : u64_max(info.head_bytes, info.own_bytes - info.head_bytes);
+	/* Only where rebalancing would otherwise take this replica away. */
+	u.has_local_client = f->wish.replicas && f->wish.locality == LOCALITY_NONE &&
+			     u.used_bytes >= u.step_bytes &&
+			     engines_has_near_client(n->options.engines, &v->id);
 	return u;
 }
 
@@ -57,6 +62,7 @@ static int edit_usage(struct fact_volume *f, const void *arg, struct node_why *w
 	(void)why;
 	f->used_bytes = u->used_bytes;
 	f->full_pool_id = u->full_pool_id;
+	f->has_local_client = u->has_local_client;
 	return 0;
 }
 
@@ -69,7 +75,7 @@ bool mirrored_usage_record(struct mirrored *v, const struct fact_volume *f, cons
 	struct usage u = usage_of(v, f, s);
 	uint64_t change_bytes = u64_max(u.used_bytes, f->used_bytes) - u64_min(u.used_bytes, f->used_bytes);
 	if (change_bytes < u64_max(f->used_bytes / USED_PARTS, u.step_bytes) &&
-	    uuid_equal(&u.full_pool_id, &f->full_pool_id))
+	    uuid_equal(&u.full_pool_id, &f->full_pool_id) && u.has_local_client == f->has_local_client)
 		return false;
 	if (mirrored_record_edit(n, &v->id, edit_usage, &u, &why) != 0)
 		v->usage_retry_ns = rt_now_ns(n->options.rt) + RETRY_NS;
