@@ -2,7 +2,6 @@
 import os
 import random
 import sys
-import time
 
 import nbd
 
@@ -39,8 +38,8 @@ def rows() -> list[list[str]]:
             client.shutdown()
         with harness.running(cluster_test.Node(directory, 3)) as new:
             new.pool_make(POOL_BYTES)
-            before, began = spread_points([*nodes, new]), time.monotonic()
+            before = spread_points([*nodes, new])
             harness.wait_until(lambda: spread_points([*nodes, new]) < before - 1, "the first move", LIMIT_S, every_s=1)
             harness.wait_until(lambda: is_at_rest(new), "the end of rebalancing", LIMIT_S, every_s=1)
-            return [[f"spread of used space after a fourth node joins, {VOLUMES} volumes ({time.monotonic() - began:.0f} s)",
+            return [[f"spread of used space after a fourth node joins, {VOLUMES} volumes",
                      f"{before:.0f} points", f"{spread_points([*nodes, new]):.1f} points", "10 points"]]
