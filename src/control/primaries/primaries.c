@@ -279,8 +279,9 @@ static bool replicas_ask(const struct primaries *p, const struct fact_volume *v,
 	return true;
 }
 
-/* By the records and the last observations. False: the volume stays. */
-static bool move_find(const struct primaries *p, const struct uuid *volume_id, struct fact_deed *out)
+/* By the records and the last observations, as if `ahead_ns` more had passed. False: the volume stays. */
+static bool move_find(const struct primaries *p, const struct uuid *volume_id, uint64_t ahead_ns,
+		      struct fact_deed *out)
 {
 	const struct node *n = p->node;
 	const struct facts *facts = node_facts(n);
@@ -291,7 +292,7 @@ static bool move_find(const struct primaries *p, const struct uuid *volume_id, s
 		return false;
 	const struct fact_node *pinned = primary_pinned_to(facts, v);
 	struct primary_facts f = {.volume = v,
-				  .now_ns = rt_now_ns(node_rt(n)),
+				  .now_ns = rt_now_ns(node_rt(n)) + ahead_ns,
 				  .wall_ns = rt_wall_ns(node_rt(n)),
 				  .primaries = primaries_of(facts, &n->id)};
 	if (pinned)
@@ -349,16 +350,26 @@ static void primaries_find(struct duty *d)
 {
 	struct primaries *p = d->ctx;
 	const struct mirrored *v;
+	const struct fact_node *node;
 	struct fact_deed move;
 	if (!p->node->options.meta_is_shared)
 		return;
 	nodes_observe(p);
 	clients_observe(p);
 	p->moves_left = MOVES_PER_LOOK;
-	list_for_each (v, &p->node->mirrors->list, link)
-		if (move_find(p, &v->id, &move))
+	/* Without a client, an unsettled node or a cool-down, only news can make a move due. */
+	bool may_change = engines_are_in_use(p->node->options.engines) || !list_empty(&p->volumes.all);
+	list_for_each (node, &node_facts(p->node)->nodes, link)
+		may_change |= !is_stable(p, &node->id);
+	list_for_each (v, &p->node->mirrors->list, link) {
+		if (!move_find(p, &v->id, PRIMARY_MEMORY_NS, &move))
+			continue;
+		may_change = true;
+		if (move_find(p, &v->id, 0, &move))
 			duty_offer(d, &v->id, move.kind == DEED_HOME_SPREAD);
-	duty_due_in(d, LOOK_NS);
+	}
+	if (may_change)
+		duty_due_in(d, LOOK_NS);
 }
 
 static void primaries_work(struct duty *d, const struct uuid *volume_id)
@@ -366,7 +377,7 @@ static void primaries_work(struct duty *d, const struct uuid *volume_id)
 	struct primaries *p = d->ctx;
 	struct fact_deed move, again;
 	struct node_why why;
-	if (!p->moves_left || !move_find(p, volume_id, &move) || is_busy(p, volume_id))
+	if (!p->moves_left || !move_find(p, volume_id, 0, &move) || is_busy(p, volume_id))
 		return;
 	p->moves_left--;
 	if (!nvme_hosts_can_follow(p, volume_id, &move.id)) {
@@ -378,7 +389,7 @@ static void primaries_work(struct duty *d, const struct uuid *volume_id)
 	/* Nothing suspends between this last look and sending the swap. */
 	nodes_observe(p);
 	clients_observe(p);
-	if (!move_find(p, volume_id, &again) || !uuid_equal(&again.id, &move.id) || is_busy(p, volume_id))
+	if (!move_find(p, volume_id, 0, &again) || !uuid_equal(&again.id, &move.id) || is_busy(p, volume_id))
 		return;
 	struct fact_volume next = *facts_volume(node_facts(p->node), volume_id);
 	fact_deed_add(&next, &again);
@@ -404,7 +415,7 @@ struct primaries *primaries_start(const struct primaries_options *options)
 				.ctx = p,
 				.find = primaries_find,
 				.work = primaries_work,
-				.news = NEWS_PLACEMENT,
+				.news = NEWS_RECORDS | NEWS_PLACEMENT | NEWS_CLIENTS,
 				.rest_ns = LOOK_NS / 2};
 	duty_start(p->node, &p->duty);
 	return p;

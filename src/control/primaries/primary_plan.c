@@ -3,7 +3,6 @@
 
 #define COOL_DOWN_NS (30 * NS_PER_S)
 #define STRIKES_MAX  6u
-#define MEMORY_NS    (86400 * NS_PER_S) /* longer than the longest cool-down */
 
 /* NULL: it has not moved, or so long ago that the record has forgotten it. */
 static const struct fact_deed *last_move(const struct fact_volume *v)
@@ -43,7 +42,7 @@ uint64_t primary_cool_down_ns(const struct fact_volume *v)
 		const struct fact_deed *d = &v->deeds[i];
 		if (!fact_deed_moves_primary(d->kind))
 			continue;
-		if (!strikes_of(d->kind) || later_ns - u64_min(later_ns, d->wall_ns) > MEMORY_NS)
+		if (!strikes_of(d->kind) || later_ns - u64_min(later_ns, d->wall_ns) > PRIMARY_MEMORY_NS)
 			break;
 		later_ns = d->wall_ns;
 		strikes += strikes_of(d->kind);

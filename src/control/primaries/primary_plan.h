@@ -19,6 +19,7 @@
 
 #include "control/record/facts.h"
 
+#define PRIMARY_MEMORY_NS  (86400 * NS_PER_S) /* longer than the longest cool-down */
 #define PRIMARY_CLIENTS_NS (15 * NS_PER_S)
 #define PRIMARY_STABLE_NS  (10 * NS_PER_S) /* for which a node must have been up and in service */
 

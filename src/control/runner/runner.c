@@ -109,7 +109,7 @@ static uint64_t news_digest(const struct node *n, uint32_t news)
 	const struct facts *facts = node_facts(n);
 	const struct node_pool *p;
 	struct {
-		uint64_t change, revision, leads, openings, volumes;
+		uint64_t change, revision, leads, openings, volumes, is_in_use;
 	} now = {facts->change_of_table};
 	if (news & NEWS_RECORDS)
 		now.revision = node_facts_revision(n);
@@ -121,6 +121,8 @@ static uint64_t news_digest(const struct node *n, uint32_t news)
 	}
 	if (news & NEWS_VOLUMES)
 		now.volumes = facts->deletions + n->signals->volume_changes;
+	if (news & NEWS_CLIENTS)
+		now.is_in_use = engines_are_in_use(n->options.engines);
 	for (enum document_kind kind = 0; kind < DOCUMENT_KIND_COUNT; kind++)
 		if (news & NEWS_OF(kind))
 			now.change = u64_max(now.change, document_changes(facts, kind));

@@ -20,8 +20,9 @@ enum {
 	NEWS_RECORDS = 1,   /* any record has changed */
 	NEWS_PLACEMENT = 2, /* a node, a pool, the leader, or where a volume is */
 	NEWS_VOLUMES = 4,   /* a volume was deleted, or one that is served here has changed */
+	NEWS_CLIENTS = 8,   /* the first handle on this node was opened, or the last was closed */
 };
-#define NEWS_OF(document_kind) (8u << (document_kind))
+#define NEWS_OF(document_kind) (16u << (document_kind))
 
 struct duty {
 	/* The owner's, which may change them at any time. */

@@ -288,6 +288,11 @@ void engines_open_walk(const struct engines *set, void (*fn)(void *ctx, const st
 			fn(ctx, &e->target.volume_id);
 }
 
+bool engines_are_in_use(const struct engines *set)
+{
+	return !list_empty(&set->open);
+}
+
 bool engines_is_open(const struct engines *set, const struct uuid *id)
 {
 	const struct engine *e;
