@@ -32,6 +32,7 @@ GUEST = "10.0.2.15"
 GUEST_LIMIT_S = 3000
 GOAL_S = 0.25
 STEP_LIMIT_S = 180
+POLL_S = 1  # each question costs the guest time that its daemon needs
 IN_NAMESPACE = "--in-namespace"
 
 
@@ -142,7 +143,7 @@ class Site:
 
     def wait_until(self, condition, what):
         """A writer's failure ends the wait."""
-        wait_until(lambda: [client.rounds() for client in self.clients] and condition(), what, STEP_LIMIT_S, 0.25)
+        wait_until(lambda: [client.rounds() for client in self.clients] and condition(), what, STEP_LIMIT_S, POLL_S)
 
     def wait_whole(self):
         pools = sorted(f"{node.name}-1" for node in self.nodes)
