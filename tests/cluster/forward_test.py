@@ -8,6 +8,7 @@ Durability is in write_cache_test.py, older primaries are in mixed_versions_test
 import contextlib
 import os
 import pathlib
+import signal
 import socket
 import subprocess
 import sys
@@ -195,6 +196,37 @@ def a_forwarded_client_is_listed_once_and_limited_and_keeps_its_volume_in_use():
         wait_until(lambda: not is_in_use(node), "the deletion")
 
 
+def clients_whose_node_was_frozen_during_a_revert_or_a_restore_are_disconnected():
+    with volume() as (directory, (primary, _, node)):
+        clients = {}
+        primary.oxbow("target", "add", "t", f"file://{directory}/target")
+        for name in ("reverted", "restored", "db"):
+            if name != "db":
+                primary.api.call("POST", "/v1/volumes", {"name": name, "size_bytes": MIB, "copies": "p0,p1"})
+                wait_healthy(primary, name=name)
+                wait_until(lambda name=name: name in exports_of(node), f"{name} on the client's node")
+            primary.oxbow("backup", "create", name, "b", "--wait")
+            primary.oxbow("snapshot", "create", name, "s")
+            if name == "db":  # what happened before it connected does not concern a client
+                primary.oxbow("volume", "revert", "db@s", "--yes")
+                primary.oxbow("backup", "restore", "db@b", "--into", "db", "--wait", "--yes")
+            clients[name] = connect(node, name)
+            clients[name].pwrite(b"x" * BLOCK, 0)
+        node.process.send_signal(signal.SIGSTOP)
+        try:
+            wait_until(lambda: not any(stats_of(primary, name)["open_count"] for name in clients), "the end of the forwarded connections")
+            primary.oxbow("volume", "revert", "reverted@s", "--yes")
+            primary.oxbow("backup", "restore", "restored@b", "--into", "restored", "--wait", "--yes")
+        finally:
+            node.process.send_signal(signal.SIGCONT)
+        expect(clients.pop("db").pread(BLOCK, 0) == b"x" * BLOCK, "the client of the unchanged volume")
+        for name, client in clients.items():
+            with contextlib.suppress(nbd.Error):
+                client.pread(BLOCK, 0)
+                raise harness.Broken(f"the client of {name} goes on with other content")
+            expect(connect(node, name).pread(BLOCK, 0) == bytes(BLOCK), f"a new client of {name}")
+
+
 def a_lease_holds_across_the_hop_and_its_revocation_reaches_an_idle_client():
     with volume() as (_, (_, other, node)):
         grant = lease_test.acquire_soon(node)
@@ -282,6 +314,7 @@ TESTS = [
     a_client_on_each_node_goes_on_through_moves_a_stop_and_a_fail_over,
     a_forwarded_client_has_snapshots_block_status_growth_and_renames,
     a_forwarded_client_is_listed_once_and_limited_and_keeps_its_volume_in_use,
+    clients_whose_node_was_frozen_during_a_revert_or_a_restore_are_disconnected,
     a_lease_holds_across_the_hop_and_its_revocation_reaches_an_idle_client,
     only_the_data_of_a_volume_that_is_not_encrypted_crosses_the_network_in_the_clear,
     a_write_that_the_node_repeats_is_not_overtaken_by_its_first_copy,

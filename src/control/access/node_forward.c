@@ -66,7 +66,8 @@ static int locate(void *ctx, const struct uuid *volume_id, struct engine_primary
 				      lease ? lease->revision : 0};
 	*out = (struct engine_primary){.node_id = f->home_id,
 				       .this_node_id = n->id,
-				       .news = hash_bytes(revisions, sizeof(revisions))};
+				       .news = hash_bytes(revisions, sizeof(revisions)),
+				       .replaced_ns = f->replaced_wall_ns};
 	memcpy(out->volume, f->name, sizeof(out->volume));
 	static_assert(sizeof(out->node) == NODE_NAME_SIZE, "a node's name");
 	node_call(n, &f->home_id, out->node);

@@ -29,7 +29,7 @@ char *kept_record_encode(const struct node *n, const struct fact_volume *volume,
 	enum { WHOLE, NO_HISTORY, BRIEF_LEASE, NO_LEASE, NO_CLUSTER };
 	struct node_cluster cluster;
 	struct fact_volume lasting = *volume; /* the primary finds these out again */
-	lasting.used_bytes = 0;
+	lasting.used_bytes = lasting.replaced_wall_ns = 0;
 	lasting.has_local_client = false;
 	lasting.full_pool_id = (struct uuid){0};
 	const bool has_cluster =

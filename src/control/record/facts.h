@@ -17,7 +17,7 @@
  *                             "home", "state", "created_wall_ns", "limits",                home, placed, deeds: also the manager
  *                             "replicas", "spread", "locality", "tags", "placed", "deeds",
  *                             "homes_lost", "leaving", "used_bytes", "full_pool", "has_local_client",
- *                             "pinned", "min_in_sync", "quorum", "pinned_home";
+ *                             "pinned", "min_in_sync", "quorum", "pinned_home", "replaced_wall_ns";
  *                             of clones "origin", "origin_snapshot", "is_flat";
  *                             of adopted ones "first_pool"; in Kubernetes "claim";
  *                             of encrypted ones "encryption" (key_record.h)}
@@ -185,6 +185,7 @@ struct fact_volume {
 	struct uuid leaving_id;	    /* the home before, until it has let go; nil: there is none */
 	struct uuid pinned_home_id; /* the primary that a person chose; nil: none */
 	uint64_t revision, size_bytes, created_wall_ns;
+	uint64_t replaced_wall_ns; /* when a restore or the like last began to write to it; 0: not known */
 	uint32_t lba_bytes;
 	uint64_t home_ns;    /* since when that is its home */
 	uint32_t homes_lost; /* in a row, none of them for long */

@@ -190,6 +190,8 @@ char *fact_volume_value(const struct fact_volume *v)
 		js_set_u64(o, "used_bytes", v->used_bytes);
 	if (!uuid_is_nil(&v->full_pool_id))
 		js_set_uuid(o, "full_pool", &v->full_pool_id);
+	if (v->replaced_wall_ns)
+		js_set_u64(o, "replaced_wall_ns", v->replaced_wall_ns);
 	if (v->has_local_client)
 		js_set_bool(o, "has_local_client", true);
 	if (*v->first_pool)
@@ -554,6 +556,7 @@ int fact_volume_decode(const struct js *o, struct fact_volume *v)
 	v->homes_lost = (uint32_t)u64_min(homes_lost, 1000);
 	(void)!js_u64(js_get(o, "used_bytes"), &v->used_bytes);
 	v->used_bytes = u64_min(v->used_bytes, 1024 * VOLUME_SIZE_MAX); /* sums of these must not overflow */
+	(void)!js_u64(js_get(o, "replaced_wall_ns"), &v->replaced_wall_ns);
 	v->has_local_client = js_true(js_get(o, "has_local_client"));
 	(void)!uuid_member(o, "full_pool", &v->full_pool_id);
 	if (text_member(o, "claim", v->claim, sizeof(v->claim)) || !claim_is_valid(v->claim))

@@ -138,6 +138,7 @@ struct engine {
 	int refusal;	/* of ENGINE_GATE_REFUSED */
 	bool is_writer; /* admitted, and not revoked */
 	struct engine_client client;
+	struct engine_content content;	/* of a route, or of engine_open_wanted */
 	struct engine_instant *instant; /* shared; NULL unless the volume was being fetched from a backup */
 	bool is_job;			/* engine_instant_open */
 	_Atomic bool is_abandoned;

@@ -218,6 +218,7 @@ static void grant_take(struct engine_route *r, const struct path *p, const struc
 			r->wanted.id = e->target.id = grant->info.id;
 			r->wanted.client.is_read_only = e->read_only = grant->is_read_only;
 			r->wanted.client.accepts_read_only = false;
+			e->content = grant->content;
 			r->was_served = true;
 			has_changed = false;
 			if (grant->refusal)
@@ -434,6 +435,20 @@ static bool is_final(int err)
 	return err == OXE_NOENT || err == OXE_BUSY || err == OXE_INVAL || err == OXE_NOKEY;
 }
 
+/* A primary that has lost sight of this node lets the volume be reverted or restored. The client's caches would not fit it any more. */
+static bool was_replaced(const struct engine_route *r, const struct engine_content *now)
+{
+	const struct engine_content *first = &r->handle->content;
+	if (!r->was_served ||
+	    (uuid_equal(&now->revert_id, &first->revert_id) && now->replaced_ns <= first->replaced_ns))
+		return false;
+	LOG_WARN("volume.client_outdated",
+		 "disconnecting a client, because its volume was reverted or restored while the primary "
+		 "could not reach it",
+		 F_UUID("volume", &r->wanted.volume_id), F_STR("volume_name", r->primary.volume));
+	return true;
+}
+
 static void path_main(void *arg)
 {
 	struct path *p = arg;
@@ -443,6 +458,8 @@ static void path_main(void *arg)
 	bool was_steady = false;
 
 	int err = path_open(p, &grant);
+	if (!err && was_replaced(r, &grant.content))
+		err = OXE_BUSY;
 	if (!err)
 		path_take_over(p, &grant);
 	if (r->current == p) {

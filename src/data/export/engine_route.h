@@ -76,9 +76,16 @@ struct engine_wanted {
 	struct uuid generation;
 };
 
+/* Tells whether a replicated volume's content was replaced between two handles. */
+struct engine_content {
+	struct uuid revert_id; /* mirror_last_revert */
+	uint64_t replaced_ns;  /* as in struct engine_primary */
+};
+
 /* What the primary says of the handle. */
 struct engine_grant {
 	struct vol_info info;
+	struct engine_content content;
 	char snapshot[POOL_NAME_MAX + 1];
 	bool is_read_only; /* also because another host has the lease */
 	int refusal;
@@ -125,7 +132,8 @@ struct engine_remote {
 struct engine_primary {
 	struct uuid node_id, this_node_id;
 	char volume[POOL_NAME_MAX + 1], node[2 * (POOL_NAME_MAX + 1)]; /* their names */
-	uint64_t news; /* changes with the records of the volume, its lease and that node */
+	uint64_t news;	      /* changes with the records of the volume, its lease and that node */
+	uint64_t replaced_ns; /* grows before a restore or the like writes to the volume; 0: not known */
 };
 
 /* What the metastore says of replicated volumes. */

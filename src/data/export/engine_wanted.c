@@ -60,6 +60,20 @@ int engines_mirror_wait(struct engines *set, const struct uuid *volume_id, uint6
 	}
 }
 
+/* No revert or restore begins while the handle is open, but one may be under way: OXE_NOTREADY. */
+static int content_note(struct engine *e, const struct uuid *volume_id)
+{
+	const struct engine_router *router = &e->set->router;
+	const struct engine_mirror *m = engine_mirror_find(e->set, volume_id);
+	struct engine_primary primary = {0};
+	char why[ENGINE_WHY_SIZE];
+	if (!m || !router->locate || !uuid_equal(&e->target.id, volume_id))
+		return 0;
+	(void)router->locate(router->ctx, volume_id, &primary, why);
+	e->content.replaced_ns = primary.replaced_ns;
+	return mirror_last_revert(m->mirror, &e->content.revert_id) ? 0 : OXE_NOTREADY;
+}
+
 int engine_open_wanted(struct engines *set, const struct engine_wanted *wanted, uint64_t deadline_ns,
 		       struct engine **out)
 {
@@ -75,6 +89,8 @@ int engine_open_wanted(struct engines *set, const struct engine_wanted *wanted, 
 		return err;
 
 	err = engine_is_of_volume(e, &wanted->volume_id) ? engine_wait(e, deadline_ns) : OXE_NOENT;
+	if (!err)
+		err = content_note(e, &wanted->volume_id);
 	if (!err && !wanted->client.is_read_only)
 		engines_lease_refresh(set, &wanted->volume_id, &wanted->client.token);
 	if (!err && engine_admit(e, &wanted->client) == OXE_NOTREADY)
@@ -91,8 +107,10 @@ void engine_grant_get(const struct engine *e, struct engine_grant *out)
 	RT_CLAIM(e->rt);
 	assert(!e->route);
 	const char *at = strchr(e->target.name, '@');
-	*out = (struct engine_grant){
-		.info = *engine_info(e), .is_read_only = e->read_only, .refusal = e->refusal};
+	*out = (struct engine_grant){.info = *engine_info(e),
+				     .content = e->content,
+				     .is_read_only = e->read_only,
+				     .refusal = e->refusal};
 	snprintf(out->snapshot, sizeof(out->snapshot), "%s", at ? at + 1 : "");
 }
 

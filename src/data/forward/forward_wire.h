@@ -43,7 +43,9 @@ struct forward_status_wire {
 	le64 size_bytes;
 	le32 lba_bytes, refusal;
 	char snapshot[POOL_NAME_MAX + 1];
-	uint8_t is_snapshot, is_read_only, reserved[14];
+	uint8_t is_snapshot, is_read_only, reserved[6];
+	le64 replaced_ns;
+	uint8_t revert_id[16];
 };
 
 struct forward_extent_wire {
@@ -56,7 +58,7 @@ struct forward_snapshot_wire {
 	char name[POOL_NAME_MAX + 1];
 };
 
-static_assert(sizeof(struct forward_open_wire) == 160 && sizeof(struct forward_status_wire) == 112 &&
+static_assert(sizeof(struct forward_open_wire) == 160 && sizeof(struct forward_status_wire) == 128 &&
 		      sizeof(struct forward_extent_wire) == 16 && sizeof(struct forward_snapshot_wire) == 80,
 	      "layout");
 

@@ -176,6 +176,8 @@ OX_CHECKED int mirror_revert(struct mirror *m, const struct uuid *layer_id, cons
 			     uint64_t *pause_ns);
 /* Is that of the last one? Does not suspend. */
 bool mirror_was_reverted(const struct mirror *m, const struct uuid *head_id);
+/* The head_id of the last revert; nil: there never was one. False: one is under way. Does not suspend. */
+bool mirror_last_revert(const struct mirror *m, struct uuid *head_id);
 /* Snapshots named by a user, the oldest first, as they are once it serves; calls above change the list before they return. Does not suspend;
  * `fn` neither, and returns false to stop. Not those of the volume that this one was cloned from. */
 void mirror_snapshot_walk(const struct mirror *m, bool (*fn)(void *ctx, const struct replica_layer *layer),

@@ -415,14 +415,26 @@ bool mirror_was_reverted(const struct mirror *m, const struct uuid *head_id)
 	return uuid_equal(&m->view.revert_head_id, head_id);
 }
 
+bool mirror_last_revert(const struct mirror *m, struct uuid *head_id)
+{
+	RT_CLAIM(m->rt);
+	*head_id = m->view.revert_head_id;
+	return !m->reverts_asked;
+}
+
 int mirror_revert(struct mirror *m, const struct uuid *layer_id, const struct uuid *head_id,
 		  uint64_t *pause_ns)
 {
-	RT_VISIT(m->rt);
-	struct order o = {.kind = ORDER_REVERT, .id = layer_id, .head_id = head_id};
 	if (uuid_is_nil(layer_id) || uuid_is_nil(head_id))
 		return OXE_INVAL;
+	{
+		RT_CLAIM(m->rt); /* before the caller, which has found no client, first suspends */
+		m->reverts_asked++;
+	}
+	RT_VISIT(m->rt);
+	struct order o = {.kind = ORDER_REVERT, .id = layer_id, .head_id = head_id};
 	int err = mirror_order_give(m, &o);
+	m->reverts_asked--;
 	if (pause_ns)
 		*pause_ns = o.pause_ns;
 	return err;

@@ -10,6 +10,7 @@
 #include "control/context/node_impl.h"
 #include "control/record/key_record.h"
 #include "control/record/node_bounds.h"
+#include "data/export/engine_incomplete.h"
 #include "data/mirror/incomplete.h"
 
 #include <stdio.h>
@@ -116,9 +117,16 @@ bool mirrored_incomplete_is_recorded(const struct mirrored *v, const struct fact
 
 static int edit_incomplete(struct fact_volume *f, const void *arg, struct node_why *why)
 {
+	const struct mirrored *v = arg;
+	struct incomplete marker;
 	(void)why;
-	if (!mirrored_incomplete_is_recorded(arg, f))
-		f->is_incomplete = !f->is_incomplete;
+	if (mirrored_incomplete_is_recorded(v, f))
+		return 0;
+	f->is_incomplete = !f->is_incomplete;
+	/* The clients of an instant restore stay. */
+	if (engines_incomplete_get(v->node->options.engines, &v->id, &marker) &&
+	    !incomplete_is_instant(marker.kind))
+		f->replaced_wall_ns = u64_max(f->replaced_wall_ns + 1, rt_wall_ns(v->node->options.rt));
 	return 0;
 }
 
