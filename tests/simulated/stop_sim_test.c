@@ -249,6 +249,25 @@ TEST(a_daemon_stops_in_time_whenever_the_metastore_fails)
 	play(outage, 12);
 }
 
+static void frozen_neighbour(void)
+{
+	struct machine *frozen = scenario.variant ? b : c, *other = scenario.variant ? c : b;
+	begin("a,b,c", 1);
+	sim_node_pause(frozen->sim_node);
+	shut_down(a);
+	EXPECT(primary() == other);
+	for (const struct fact_deed *deed = record()->deeds; deed < record()->deeds + record()->deed_count;
+	     deed++)
+		EXPECT(deed->kind != DEED_HOME_SILENT);
+	sim_node_resume(frozen->sim_node);
+	EXPECT(export_holds("v", &content));
+}
+
+TEST(no_primary_is_handed_to_a_node_that_has_just_frozen)
+{
+	play(frozen_neighbour, 2);
+}
+
 /* ---- all nodes ---- */
 
 static void cluster_shutdown(void)

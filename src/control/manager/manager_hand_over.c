@@ -56,12 +56,10 @@ static bool has_time(const struct hand_over *h)
 
 /* ---- moving primaries ---- */
 
-/* One question to each node serves all volumes of a pass. */
-static bool hosts_can_follow(struct hand_over *h, const struct uuid *volume_id, const struct uuid *node_id)
+/* One question to each node serves all volumes of a pass. NULL: it does not answer, although it may still have its heartbeat. */
+static const struct js *neighbour_ask(struct hand_over *h, const struct uuid *node_id)
 {
 	struct neighbour *other = NULL, *each;
-	if (node_nvme_hosts_are_among(h->manager->node, volume_id, NULL))
-		return true;
 	list_for_each (each, &h->neighbours, link)
 		if (uuid_equal(&each->node_id, node_id))
 			other = each;
@@ -76,7 +74,7 @@ static bool hosts_can_follow(struct hand_over *h, const struct uuid *volume_id, 
 		other->answer = h->get(h->ctx, node_id, "/v1/nvme");
 	other->was_asked = true;
 	fmutex_unlock(&other->asking);
-	return node_nvme_hosts_are_among(h->manager->node, volume_id, js_get(other->answer, "associations"));
+	return other->answer;
 }
 
 /* False: it is worth another try. */
@@ -96,12 +94,14 @@ static bool primary_move(struct hand_over *h, const struct uuid *volume_id)
 		c->may_serve = c->may_serve && facts_node(node_facts(n), &c->node_id)->release >= RELEASE_0_3;
 
 	/* An NVMe/TCP host without a path to the successor would lose its disk. Here it only waits for the restart. */
-	bool lacks_path = false;
+	bool lacks_path = false, is_silent = false;
 	struct manager_step step;
 	while ((step = manager_plan(&now)).todo == MANAGER_HOME && step.cause == CAUSE_HOME_DRAINED) {
 		struct managed_copy *successor = &now.copies[step.copy];
-		if (!hosts_can_follow(h, volume_id, &successor->node_id)) {
-			lacks_path = true;
+		const struct js *answer = neighbour_ask(h, &successor->node_id);
+		if (!answer || !node_nvme_hosts_are_among(n, volume_id, js_get(answer, "associations"))) {
+			is_silent |= !answer;
+			lacks_path |= answer != NULL;
 			successor->may_serve = false;
 			continue;
 		}
@@ -120,6 +120,8 @@ static bool primary_move(struct hand_over *h, const struct uuid *volume_id)
 			 F_UUID("node", &next.home_id), F_UUID("from", node_id(n)));
 		return true;
 	}
+	if (is_silent)
+		return false;
 	if (lacks_path && rt_now_exact_ns(node_rt(n)) < h->began_ns + RECONNECT_NS)
 		return false;
 	if (lacks_path)
@@ -184,8 +186,11 @@ static bool is_pending(struct node *n, const struct concern *c)
 	const struct facts *facts = node_facts(n);
 	const struct fact_volume *f = facts_volume(facts, &c->volume_id);
 	const struct fact_view *view = facts_view(facts, &c->volume_id);
-	if (!f || !view || !node_is_alive(n, &f->home_id) || facts_is_about_to_stop(facts, &f->home_id))
+	if (!f || !view || facts_is_about_to_stop(facts, &f->home_id))
 		return false;
+	if (!node_is_alive(n,
+			   &f->home_id)) /* the one after a failed successor needs this node's replica too */
+		return c->was_served_here;
 	if (uuid_equal(&f->leaving_id, node_id(n)))
 		return true;
 	struct uuid member_id = {0};
@@ -270,9 +275,12 @@ void manager_hand_over(struct manager *m,
 	waitq_init(&h->ended);
 	concerns_list(h);
 	node_announce_restart(n, h->began_ns + ANNOUNCE_NS);
-	if (h->count && facts_is_about_to_stop(node_facts(n), node_id(n))) {
+	h->has_ended = !h->count || !facts_is_about_to_stop(node_facts(n), node_id(n));
+	if (!h->has_ended) {
 		fiber_spawn(rt, "hand-over", steps_main, h);
 		waitq_wait_until(&h->ended, h->began_ns + HAND_OVER_NS + RETRY_NS);
+	}
+	if (h->count) {
 		const uint64_t took_ms = (rt_now_exact_ns(rt) - h->began_ns) / NS_PER_MS;
 		if (h->done_count < h->count)
 			LOG_WARN("node.hand_over_incomplete",
