@@ -268,6 +268,19 @@ TEST(no_primary_is_handed_to_a_node_that_has_just_frozen)
 	play(frozen_neighbour, 2);
 }
 
+static void move_after_stop(void)
+{
+	begin("a,b,c", 1);
+	shut_down(b);
+	EXPECT(call(a, "POST", VOLUME "/move", "{\"node\":\"b\"}") == 409);
+	EXPECT(primary() == a);
+}
+
+TEST(no_primary_is_moved_to_a_node_that_has_just_stopped)
+{
+	play(move_after_stop, 1);
+}
+
 /* ---- all nodes ---- */
 
 static void cluster_shutdown(void)

@@ -10,6 +10,7 @@
 #include "control/context/node_impl.h"
 #include "control/record/key_record.h"
 #include "control/record/node_bounds.h"
+#include "control/record/planned_stop.h"
 #include "data/export/engine_incomplete.h"
 #include "data/mirror/incomplete.h"
 
@@ -249,11 +250,17 @@ static int edit_home(struct fact_volume *f, const void *arg, struct node_why *wh
 	return 0;
 }
 
+/* Its heartbeat outlives its daemon by some seconds. */
+static bool is_restarting(const struct facts *facts, const struct uuid *node_id)
+{
+	return facts_is_about_to_stop(facts, node_id) && facts_node(facts, node_id)->is_restarting;
+}
+
 /* The manager would move it on, after a pause for nothing. A node that has just started has a moment to say so. */
 static int home_check(struct node *n, const struct uuid *id, const char *name, struct node_why *why)
 {
 	uint64_t deadline_ns = rt_now_ns(n->options.rt) + SIGN_WAIT_NS;
-	while (!node_is_alive(n, id)) {
+	while (!node_is_alive(n, id) || is_restarting(&n->meta->facts, id)) {
 		if (!waitq_wait_until(&n->meta->facts_changed, deadline_ns)) {
 			why_set(why, OXE_BUSY, "node %s is offline", name);
 			why_hint(why, "'oxbow node list' shows which nodes are online");
