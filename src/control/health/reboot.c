@@ -189,6 +189,8 @@ struct tally {
 	uint32_t staying, staying_in_set, catching_up;	       /* on the nodes that stay */
 	const struct reboot_node *behind, *away; /* one that catches up; one that does not stay */
 	bool is_rebuilding;
+	bool key_stays;
+	const struct reboot_node *away_with_key;
 };
 
 static struct tally tally_of(const struct reboot_facts *f, const struct reboot_volume *v, uint32_t node)
@@ -202,6 +204,10 @@ static struct tally tally_of(const struct reboot_facts *f, const struct reboot_v
 		if (r->node == REBOOT_NONE)
 			continue;
 		const struct reboot_node *host = &f->nodes[r->node];
+		if (r->node != node && !r->lacks_key && stays(host))
+			t.key_stays = true;
+		else if (r->node != node && !r->lacks_key)
+			t.away_with_key = host;
 		if (r->node == node) {
 			t.has_replica = true;
 			t.is_in_sync |= is_in_sync;
@@ -263,6 +269,11 @@ static void volume_check(const struct reboot_facts *f, uint32_t index, uint32_t 
 
 	if (v->primary == node && v->move_obstacle)
 		note(out, REBOOT_KEY_MISSING, index, "%s (%s)", v->name, v->move_obstacle);
+	else if (v->primary == node && !t.key_stays && t.away_with_key && t.staying)
+		return_advise(note(out, REBOOT_KEY_MISSING, index,
+				   "%s (the other nodes lack its master key, and %s is %s)", v->name,
+				   t.away_with_key->name, absence(t.away_with_key)),
+			      t.away_with_key);
 	else if (is_primary || (t.is_in_sync && !v->is_served && f->nodes[node].in_maintenance))
 		note(out, REBOOT_PRIMARY, index, "%s", v->name);
 	else if (t.is_in_sync && !v->is_served)

@@ -30,6 +30,7 @@ struct reboot_replica {
 	bool is_in_set;	   /* the recorded one */
 	bool should_leave; /* planned_stop.h */
 	bool pool_is_open;
+	bool lacks_key; /* its node could not decrypt the volume */
 };
 
 struct reboot_volume {

@@ -65,6 +65,16 @@ static bool says(enum reboot_reason reason, const char *text)
 	return o->count && (strstr(o->message, text) || strstr(o->hint, text));
 }
 
+TEST(a_master_key_on_a_node_that_is_away_does_not_count)
+{
+	world_start("");
+	volume_add("Pss")->replicas[2].lacks_key = true;
+	CHECK(check(0) == REBOOT_UNPREPARED);
+	maintain(1);
+	CHECK(check(0) == REBOOT_BLOCKED && says(REBOOT_KEY_MISSING, "b is in maintenance"));
+	CHECK(says(REBOOT_KEY_MISSING, "oxbow node uncordon b"));
+}
+
 TEST(a_node_is_ready_once_it_is_no_primary_and_its_replica_has_left)
 {
 	world_start("012");

@@ -1,6 +1,7 @@
 /* routes_reboot.c: GET /v1/reboot-check: collects the facts for control/health/reboot.h from all nodes, and shows its verdicts. */
 #include "control/api/health/assess.h"
 #include "control/health/reboot.h"
+#include "control/record/key_record.h"
 #include "control/record/planned_stop.h"
 
 #define CONNECT_NS (2 * NS_PER_S)
@@ -192,7 +193,9 @@ static void volume_collect(void *ctx, const struct volume_report *report)
 						       : REBOOT_NONE,
 			.state = state.health.states[i],
 			.should_leave = record && facts_replica_should_leave(facts, record, pool_id),
-			.pool_is_open = survey_pool_is_open(k->s, pool_id)};
+			.pool_is_open = survey_pool_is_open(k->s, pool_id),
+			.lacks_key = record && pool &&
+				     fact_node_lacks_key(facts_node(facts, &pool->node_id), &record->key)};
 		for (uint32_t m = 0; view && m < view->count; m++)
 			r->is_in_set |= view->roles[m] == VIEW_MEMBER && uuid_equal(&view->pools[m], pool_id);
 	}
