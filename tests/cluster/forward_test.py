@@ -186,6 +186,8 @@ def a_forwarded_client_is_listed_once_and_limited_and_keeps_its_volume_in_use():
         client = connect(node)
         listed = primary.api.call("GET", "/v1/clients?volume=db")["clients"]
         expect([(c["node"], c["by"]) for c in listed] == [("n2", "nbd")], f"the clients: {listed}")
+        hosts = primary.api.call("GET", "/v1/nvme?volume=db")["associations"]
+        expect(not [host for host in hosts if ":forward:" in host["subsystem"]], f"it is listed as an NVMe host: {hosts}")
         primary.oxbow("volume", "limit", "db", "--iops", "200")
         wait_until(lambda: client.pread(BLOCK, 0) and stats_of(primary)["held"]["ops"], "a request that the limit holds", every_s=0)
         expect(is_in_use(node), "a volume with a forwarded client was deleted")

@@ -28,7 +28,9 @@ struct one_export {
 static bool pass_association(void *ctx, const struct nvmf_association *a)
 {
 	struct one_export *one = ctx;
-	return (one->id && !uuid_equal(one->id, &a->id)) || one->fn(one->ctx, a);
+	/* A node that forwards a client of the volume is not one of its hosts. */
+	const bool is_forwarded = strncmp(a->name, "forward:", strlen("forward:")) == 0;
+	return (one->id && (is_forwarded || !uuid_equal(one->id, &a->id))) || one->fn(one->ctx, a);
 }
 
 void node_nvme_walk(const struct node *n, const struct uuid *id,
