@@ -197,6 +197,20 @@ def an_old_primary_makes_a_forwarded_client_wait_and_a_new_one_is_refused():
         c.check()
 
 
+def a_node_takes_the_primary_from_an_old_one_for_which_its_client_waits():
+    with mixed((NEW, OLD, NEW), copies="p0,p1") as c:
+        node = c.client.daemon = c.nodes[2]
+        cluster_test.wait_known(node)
+        c.load_start()
+        c.primary.oxbow("node", "maintenance", "n0", "--wait")
+        wait_until(lambda: mirror_test.mirror_of(node)["is_here"], "the primary on the client's node")
+        forward_test.wait_written(node)
+        c.client.load_stop()
+        c.primary.oxbow("node", "uncordon", "n0")
+        c.served_by(node)
+        c.check()
+
+
 def the_other_version_takes_over_from_a_dead_primary(versions):
     with mixed(versions, options=("--fail-over", "4")) as c:
         dead = c.primary
@@ -407,6 +421,7 @@ TESTS = [
     *both_ways(the_other_version_takes_over_from_a_dead_primary),
     *both_ways(a_deleted_volume_is_freed_on_every_node),
     an_old_primary_makes_a_forwarded_client_wait_and_a_new_one_is_refused,
+    a_node_takes_the_primary_from_an_old_one_for_which_its_client_waits,
     a_rolling_upgrade_and_its_rollback_keep_the_data,
     the_release_refuses_volumes_with_a_majority_rule_or_a_minimum,
 ]

@@ -91,7 +91,7 @@ static bool primary_move(struct hand_over *h, const struct uuid *volume_id)
 	now.home_must_go = true;
 	/* After a mere restart, this node could not forward its own clients to an older release. */
 	for (struct managed_copy *c = now.copies; c < now.copies + now.copy_count; c++)
-		c->may_serve = c->may_serve && facts_node(node_facts(n), &c->node_id)->release >= RELEASE_0_3;
+		c->may_serve = c->may_serve && !c->is_old;
 
 	/* An NVMe/TCP host without a path to the successor would lose its disk. Here it only waits for the restart. */
 	bool lacks_path = false, is_silent = false;

@@ -52,6 +52,8 @@ static bool is_better_home(const struct managed_copy *a, const struct managed_co
 		return a->may_serve;
 	if (a->keeps_restarting != b->keeps_restarting)
 		return b->keeps_restarting;
+	if (a->is_old != b->is_old)
+		return b->is_old;
 	if (a->must_go != b->must_go)
 		return b->must_go;
 	if (a->homes != b->homes)

@@ -52,6 +52,7 @@ struct managed_copy {
 	bool shares_domain;    /* with another placed replica, whether or not either will stay */
 	bool may_serve;	       /* its node takes homes */
 	bool lacks_key;	       /* its node could not decrypt the volume */
+	bool is_old;	       /* its node takes no forwarded clients */
 	bool in_maintenance;   /* its node is */
 	bool keeps_restarting; /* its node does */
 	uint32_t homes;	       /* that its node has */

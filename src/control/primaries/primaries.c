@@ -12,6 +12,7 @@
 #include "control/runner/job.h"
 #include "control/runner/runner.h"
 #include "control/volume/mirrored/mirrored.h"
+#include "data/export/engine_route.h"
 #include "data/frontend/where.h"
 
 #include <stdio.h>
@@ -344,6 +345,34 @@ static bool is_busy(const struct primaries *p, const struct uuid *volume_id)
 	return has_job;
 }
 
+/* ---- clients that cannot be forwarded ---- */
+
+/* An older release takes no forwarded clients. So after a fail-over or maintenance, a client here would wait until the primary is upgraded. */
+static bool fetch_find(const struct primaries *p, const struct uuid *volume_id, struct fact_deed *out)
+{
+	const struct node *n = p->node;
+	const struct facts *facts = node_facts(n);
+	const struct fact_volume *v = facts_volume(facts, volume_id);
+	const struct fact_node *primary = v ? facts_node(facts, &v->home_id) : NULL;
+	if (!primary || primary->release >= RELEASE_0_3 || v->state != FACT_LIVE ||
+	    uuid_equal(&primary->id, &n->id) || !is_in_service(n, &n->id) ||
+	    fact_node_lacks_key(facts_node(facts, &n->id), &v->key) || !bounds_volumes_left(facts, &n->id))
+		return false;
+	*out = (struct fact_deed){.wall_ns = rt_wall_ns(node_rt(n)),
+				  .kind = DEED_HOME_CLIENT,
+				  .id = n->id,
+				  .from_id = v->home_id};
+	return primary_may_be_fetched(v, &n->id, out->wall_ns);
+}
+
+static void fetch_offer(void *ctx, const struct engine_route_trouble *t)
+{
+	struct primaries *p = ctx;
+	struct fact_deed move;
+	if (fetch_find(p, t->volume_id, &move))
+		duty_offer(&p->duty, t->volume_id, -1);
+}
+
 /* ---- the duty ---- */
 
 static void primaries_find(struct duty *d)
@@ -368,15 +397,35 @@ static void primaries_find(struct duty *d)
 		if (move_find(p, &v->id, 0, &move))
 			duty_offer(d, &v->id, move.kind == DEED_HOME_SPREAD);
 	}
+	engines_troubles_walk(p->node->options.engines, fetch_offer, p);
 	if (may_change)
 		duty_due_in(d, LOOK_NS);
+}
+
+static void move_make(struct primaries *p, const struct uuid *volume_id, const struct fact_deed *move)
+{
+	struct node_why why;
+	struct fact_volume next = *facts_volume(node_facts(p->node), volume_id);
+	fact_deed_add(&next, move);
+	fact_home_set(&next, &move->id);
+	if (node_volume_record_swap(p->node, &next, &why) != 0)
+		return;
+	LOG_INFO("volume.relocated",
+		 move->kind == DEED_HOME_CLIENT	  ? "the primary moved to the node of its client"
+		 : move->kind == DEED_HOME_PINNED ? "the primary returned to the node that it is pinned to"
+						  : "the primary moved to a node that has fewer primaries",
+		 F_UUID("volume", volume_id), F_STR("volume_name", next.name), F_UUID("node", &move->id),
+		 F_UUID("from", &move->from_id));
 }
 
 static void primaries_work(struct duty *d, const struct uuid *volume_id)
 {
 	struct primaries *p = d->ctx;
 	struct fact_deed move, again;
-	struct node_why why;
+	if (fetch_find(p, volume_id, &move)) {
+		move_make(p, volume_id, &move);
+		return;
+	}
 	if (!p->moves_left || !move_find(p, volume_id, 0, &move) || is_busy(p, volume_id))
 		return;
 	p->moves_left--;
@@ -389,19 +438,8 @@ static void primaries_work(struct duty *d, const struct uuid *volume_id)
 	/* Nothing suspends between this last look and sending the swap. */
 	nodes_observe(p);
 	clients_observe(p);
-	if (!move_find(p, volume_id, 0, &again) || !uuid_equal(&again.id, &move.id) || is_busy(p, volume_id))
-		return;
-	struct fact_volume next = *facts_volume(node_facts(p->node), volume_id);
-	fact_deed_add(&next, &again);
-	fact_home_set(&next, &again.id);
-	if (node_volume_record_swap(p->node, &next, &why) != 0)
-		return;
-	LOG_INFO("volume.relocated",
-		 again.kind == DEED_HOME_CLIENT	  ? "the primary moved to the node of its client"
-		 : again.kind == DEED_HOME_PINNED ? "the primary returned to the node that it is pinned to"
-						  : "the primary moved to a node that has fewer primaries",
-		 F_UUID("volume", volume_id), F_STR("volume_name", next.name), F_UUID("node", &again.id),
-		 F_UUID("from", &again.from_id));
+	if (move_find(p, volume_id, 0, &again) && uuid_equal(&again.id, &move.id) && !is_busy(p, volume_id))
+		move_make(p, volume_id, &again);
 }
 
 struct primaries *primaries_start(const struct primaries_options *options)

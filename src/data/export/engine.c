@@ -290,7 +290,7 @@ void engines_open_walk(const struct engines *set, void (*fn)(void *ctx, const st
 
 bool engines_are_in_use(const struct engines *set)
 {
-	return !list_empty(&set->open);
+	return !list_empty(&set->open) || !list_empty(&set->routes);
 }
 
 bool engines_is_open(const struct engines *set, const struct uuid *id)

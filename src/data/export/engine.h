@@ -158,7 +158,7 @@ OX_CHECKED int engine_open_id(struct engines *set, const struct uuid *id, struct
 void engine_close(struct engine *e);
 /* Its client has gone or is being sent away: requests that wait for a backup (engine_instant.h) soon end with OXE_SHUTDOWN. Does not suspend. */
 void engine_abandon(struct engine *e);
-/* Is any handle open? Does not suspend. */
+/* Is any handle or route open? Does not suspend. */
 bool engines_are_in_use(const struct engines *set);
 /* Does anybody have it open, a volume or a snapshot? A mirrored one that is open is not to be deleted. Does not suspend. */
 bool engines_is_open(const struct engines *set, const struct uuid *id);

@@ -692,7 +692,8 @@ void engines_troubles_walk(const struct engines *set,
 	const struct engine_route *r;
 	list_for_each (r, &set->routes, link)
 		if (r->is_troubled)
-			fn(ctx, &(struct engine_route_trouble){.primary = &r->primary,
+			fn(ctx, &(struct engine_route_trouble){.volume_id = &r->wanted.volume_id,
+							       .primary = &r->primary,
 							       .why = engine_trouble(r->handle),
 							       .since_ns = r->paused_ns,
 							       .is_reported = !r->is_unreachable});

@@ -161,6 +161,7 @@ struct engine_router {
 void engines_router_set(struct engines *set, const struct engine_router *router);
 /* Each route that has had no primary for a second or more. `is_reported`: it reaches the primary, which counts it as a client that waits. */
 struct engine_route_trouble {
+	const struct uuid *volume_id;
 	const struct engine_primary *primary;
 	const char *why;
 	uint64_t since_ns;
