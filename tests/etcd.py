@@ -52,7 +52,9 @@ class Member:
         self.process.wait()
 
     def freeze(self):
+        """Until the thread that gets the signal has run, the others still answer."""
         self.process.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def thaw(self):
         self.process.send_signal(signal.SIGCONT)

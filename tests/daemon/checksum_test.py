@@ -133,6 +133,7 @@ def replicas_decide(is_late):
         fill(nodes[0])
         nodes[0].stop()  # which clears the write-intent bitmap
         nodes[0].start()
+        nodes[0].oxbow("volume", "move", "db", "--to", "n0")  # it has handed the primary over
         cluster_test.wait_healthy(nodes[0])
         with connected(nodes[0]) as handle:
             handle.pwrite(block(500), 3 * MIB)
