@@ -305,7 +305,7 @@ static void life_fiber(void *arg)
 		if (m->announced.retry_ns > facts.now_ns)
 			review_ns = u64_min(review_ns, m->announced.retry_ns);
 		step.until_ns = u64_min(step.until_ns, review_ns);
-		m->announced.awaits_request = step.ends_on_request;
+		m->announced.awaits_request = step.ends_on_request || step.is_dormant;
 		doing_note(m, &step);
 		dormancy_note(m, step.is_dormant);
 		if (step.todo == MIRROR_STOP)

@@ -7,6 +7,7 @@
 #include "data/mirror/mirror_impl.h"
 
 #define DRAIN_NS (500 * NS_PER_MS)
+#define POLL_NS	 (5 * NS_PER_MS)
 
 void mirror_announce(struct mirror *m, const struct mirror_announced *announced)
 {
@@ -36,6 +37,18 @@ void mirror_announced_use(struct mirror *m)
 	mirror_kick(m);
 }
 
+/* False: it is no use to wait any longer. Neither requests nor intents end while an in-sync replica has gone, which wakes no queue. */
+static bool drain_wait(struct mirror *m, struct waitq *queue, uint64_t deadline_ns)
+{
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		if (m->view.replicas[i].role == VIEW_MEMBER && m->copies[i]->session != MIRROR_OPEN)
+			return false;
+	if (mirror_over(m) || rt_now_ns(m->rt) >= deadline_ns)
+		return false;
+	waitq_wait_until(queue, rt_now_ns(m->rt) + POLL_NS);
+	return true;
+}
+
 /* A returning replica is compared wherever it or the others had write intents when it left, which after scattered writes is the whole volume.
  * So the requests end first, and the intents are cleared. It then gets only what is written while it is out. */
 static void intents_clear(struct mirror *m)
@@ -46,10 +59,10 @@ static void intents_clear(struct mirror *m)
 		return;
 	m->draining = true;
 	m->drained = false;
-	while (!mirror_over(m) && m->requests > 0 && waitq_wait_until(&m->room, deadline_ns))
+	while (m->requests > 0 && drain_wait(m, &m->room, deadline_ns))
 		continue;
 	mirror_kick(m);
-	while (!mirror_over(m) && !m->drained && waitq_wait_until(&m->changed, deadline_ns))
+	while (!m->drained && drain_wait(m, &m->changed, deadline_ns))
 		continue;
 	mirror_gate_close(m);
 	m->draining = m->is_handing_over;

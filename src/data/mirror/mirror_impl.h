@@ -262,7 +262,7 @@ struct mirror {
 	struct {
 		struct mirror_announced replicas;
 		bool was_used;	     /* by a client, since then */
-		bool awaits_request; /* the next one lets one of them go */
+		bool awaits_request; /* the next one lets a replica go */
 		uint64_t retry_ns;   /* until then those that answer stay: the store of views did not */
 	} announced;
 
