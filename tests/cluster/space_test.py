@@ -125,7 +125,8 @@ def one_new_node_relieves_three_full_pools_and_overwrites_go_on_meanwhile():
         with harness.running(manager_test.Node(os.path.dirname(home.directory), 3)) as new:
             new.pool_make(256 * MIB)
             for name in names:
-                harness.wait_until(lambda: any(c["role"] == "joining" for c in mirror_test.mirror_of(home, name)["copies"]), f"a move of {name}")
+                harness.wait_until(lambda: any(c["role"] == "joining" for c in mirror_test.mirror_of(home, name)["copies"]),
+                                   f"a move of {name}")
             for name in names:
                 write(home, name, 2, range(14))
             home.oxbow("job", "throttle", "0")
@@ -149,7 +150,8 @@ def a_requested_rebalance_does_what_its_dry_run_showed():
         client.connect_uri(home.uri("a"))
         home.oxbow("node", "uncordon", nodes[1].name)
         plan = harness.wait_until(lambda: (p := home.oxbow("cluster", "rebalance", "--dry-run"))["spread_percent"] > 40
-                                  and [move["volume"] for move in p["moves"]] == ["b"] and p, "a plan that spares the volume with a client", 40)
+                                  and [move["volume"] for move in p["moves"]] == ["b"] and p,
+                                  "a plan that spares the volume with a client", 40)
         (move,) = plan["moves"]
         expect((move["from"], move["to"], plan["is_requested"]) == ("n0/p0", "n1/p1", False), f"{plan}")
         expect(home.oxbow("cluster", "rebalance")["is_requested"], "nothing was requested")
@@ -163,10 +165,12 @@ def what_is_provisioned_is_shown_up_to_the_limit():
         home = nodes[0]
         create(home, "thin", 100, replicas=3)
         create(home, "local", 50, pool="p0")
-        harness.wait_until(lambda: [n["provisioned_bytes"] // MIB for n in sorted(nodes[1].oxbow("node", "list")["nodes"], key=lambda n: n["name"])]
+        harness.wait_until(lambda: [n["provisioned_bytes"] // MIB
+                                    for n in sorted(nodes[1].oxbow("node", "list")["nodes"], key=lambda n: n["name"])]
                            == [150, 100, 100], "every node's sum")
         pool = home.oxbow("pool", "show", "p0")
-        expect(pool["provisioned_bytes"] == 150 * MIB and pool["provision_limit_bytes"] - pool["provisionable_bytes"] == 100 * MIB, f"{pool}")
+        expect(pool["provisioned_bytes"] == 150 * MIB and pool["provision_limit_bytes"] - pool["provisionable_bytes"] == 100 * MIB,
+               f"{pool}")
         create(home, "rest", pool["provisionable_bytes"] // MIB, replicas=3)
         with contextlib.suppress(harness.Refused):
             create(home, "beyond", 1, replicas=3)

@@ -75,7 +75,8 @@ def a_connected_client_has_the_cache_only_while_the_primary_is_on_its_node():
         for primary in (nodes[1], nodes[0]):
             forward_test.move(primary)
             flushes = flushes_during_writes(client, nodes[2])
-            expect((flushes < WRITES) == (primary is nodes[0]), f"with {primary.name} as the primary, {WRITES} writes cost {flushes} flushes")
+            expect((flushes < WRITES) == (primary is nodes[0]),
+                   f"with {primary.name} as the primary, {WRITES} writes cost {flushes} flushes")
 
 
 TESTS = [a_primary_without_a_replica_writes_through, a_connected_client_loses_the_cache_with_the_local_replica,
