@@ -211,6 +211,12 @@ static void cluster_look(struct node_cluster *out)
 							       members[i].is_local};
 }
 
+static void cluster_confirm(void)
+{
+	if (metastore.etcd)
+		meta_etcd_members_confirm(metastore.etcd);
+}
+
 static char *cluster_ticket(void)
 {
 	return metastore.ticket.name ? ticket_text(&metastore.ticket) : NULL;
@@ -220,5 +226,6 @@ const struct node_cluster_platform cluster_platform = {.join = cluster_join,
 						       .renew = cluster_renew,
 						       .leave = cluster_leave,
 						       .look = cluster_look,
+						       .confirm = cluster_confirm,
 						       .ticket = cluster_ticket,
 						       .secret = cluster_secret};

@@ -60,6 +60,7 @@ def no_reboot_is_approved_that_ends_the_majority_of_etcd():
 
         dead = etcd.members[2]
         dead.kill()
+        expect(not may_go(n0), "a node may go just after a member has died")
         wait_until(lambda: verdicts(n0) == dict.fromkeys(("n0", "n1", "n2"), ("blocked", ["EtcdMajority"])), "no node may go", every_s=0.2)
         said = oxbow(n0, "status", "--check", status=1)
         expect(f"etcd member {dead.client} is unreachable" in said and "2 of 3 members respond" in said, said)

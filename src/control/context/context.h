@@ -179,12 +179,15 @@ struct node_cluster_platform {
 	/* The next store is this node's own again, and empty. */
 	int (*leave)(char *words);
 	void (*look)(struct node_cluster *out);
+	void (*confirm)(void);
 	char *(*ticket)(void);	     /* NULL: there is none */
 	const char *(*secret)(void); /* that nodes prove to each other for copies; NULL: none */
 };
 
 /* False: this daemon can be in none. */
 bool node_cluster_look(const struct node *n, struct node_cluster *out);
+/* Afterwards, each member that node_cluster_look shows as answering has done so during this call. Suspends. */
+void node_cluster_confirm(const struct node *n);
 /* What nodes prove to each other for copies; NULL: nothing. */
 const char *node_cluster_secret(const struct node *n);
 /* Are other nodes asked through TLS? Its key follows from the secret. */

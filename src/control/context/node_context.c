@@ -76,6 +76,12 @@ bool node_cluster_look(const struct node *n, struct node_cluster *out)
 	return true;
 }
 
+void node_cluster_confirm(const struct node *n)
+{
+	if (n->options.platform.cluster)
+		n->options.platform.cluster->confirm();
+}
+
 size_t node_certificates(const struct node *n, struct node_certificate out[NODE_CERTIFICATES_MAX])
 {
 	return n->options.platform.certificates ? n->options.platform.certificates(out) : 0;

@@ -119,7 +119,11 @@ static void return_advise(struct reboot_obstacle *o, const struct reboot_node *n
 /* Returns whether etcd stops with the node, and would do so even if everything else were up. */
 static bool metastore_check(const struct reboot_facts *f, uint32_t node, struct reboot_verdict *out)
 {
-	if (f->lacks_metastore)
+	/* During an election no member answers, and the node's own would pass for one that is not needed. */
+	uint32_t answering = 0;
+	for (uint32_t i = 0; i < f->member_count; i++)
+		answering += f->members[i].answers;
+	if (f->lacks_metastore || (f->member_count && answering <= f->member_count / 2))
 		note(out, REBOOT_NO_METASTORE, REBOOT_NONE, "the metastore is unusable");
 	if (f->metastore_is_file && f->node_count > 1)
 		note(out, REBOOT_METASTORE_FILE, REBOOT_NONE, "rebooting that stops all %u nodes",

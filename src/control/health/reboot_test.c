@@ -65,6 +65,13 @@ static bool says(enum reboot_reason reason, const char *text)
 	return o->count && (strstr(o->message, text) || strstr(o->hint, text));
 }
 
+TEST(no_node_may_go_while_most_members_of_etcd_do_not_answer)
+{
+	world_start("012");
+	w.facts.members[0].answers = w.facts.members[1].answers = false;
+	CHECK(check(1) == REBOOT_BLOCKED && says(REBOOT_NO_METASTORE, "unusable"));
+}
+
 TEST(a_master_key_on_a_node_that_is_away_does_not_count)
 {
 	world_start("");

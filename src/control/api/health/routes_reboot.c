@@ -313,6 +313,7 @@ int reboot_check_get(struct call *c)
 	struct uuid subject_id = {0};
 	if (node_meta_is_usable(n))
 		node_facts_catch_up(n);
+	node_cluster_confirm(n);
 	if (!node_facts(n))
 		return node_meta_away(n, &c->why);
 	int err = arg_is_set(c, "node") ? node_resolve(n, arg_text(c, "node"), &subject_id, &c->why) : 0;

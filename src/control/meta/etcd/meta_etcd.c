@@ -723,19 +723,33 @@ static void access_look(struct client *c)
 	free(r.body);
 }
 
+static void member_look(struct client *c, unsigned index)
+{
+	char body[] = "{}";
+	struct request r = {.path = "maintenance/status", .body = body, .read = status_read};
+	int err = member_ask(c, &r, index, LOOK_LIMIT_NS);
+	c->members[index].is_leader = !err && r.is_leader;
+	if (!err)
+		c->alarm = r.fault;
+}
+
+void meta_etcd_members_confirm(struct meta *m)
+{
+	struct client *c = client_of(m);
+	group_add(&c->lookers, 1);
+	for (unsigned i = 0; i < c->member_count && !c->is_leaving; i++)
+		if (!c->members[i].is_away)
+			member_look(c, i);
+	group_done(&c->lookers);
+}
+
 /* A member that holds a watch may be frozen or cut off, and the watch would never know. */
 static void look_main(void *arg)
 {
 	struct client *c = arg;
 	while (!c->is_leaving) {
-		for (unsigned i = 0; i < c->member_count && !c->is_leaving; i++) {
-			char body[] = "{}";
-			struct request r = {.path = "maintenance/status", .body = body, .read = status_read};
-			int err = member_ask(c, &r, i, LOOK_LIMIT_NS);
-			c->members[i].is_leader = !err && r.is_leader;
-			if (!err)
-				c->alarm = r.fault;
-		}
+		for (unsigned i = 0; i < c->member_count && !c->is_leaving; i++)
+			member_look(c, i);
 		if (!c->is_leaving && !c->members[c->at].is_away)
 			access_look(c);
 		if (!c->is_leaving)

@@ -46,5 +46,7 @@ struct meta_etcd_member {
 };
 /* Returns how many. The texts are good until the next suspension. */
 size_t meta_etcd_members(const struct meta *m, struct meta_etcd_member out[META_ETCD_MEMBERS_MAX]);
+/* Asks those again that answered last time. Suspends, for 2 s for each that has just fallen silent. */
+void meta_etcd_members_confirm(struct meta *m);
 
 #endif
