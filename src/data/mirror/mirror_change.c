@@ -228,7 +228,10 @@ static void change_assert(struct mirror *m, const struct view *next)
 		assert(now->role != VIEW_MEMBER ||
 		       before != VIEW_ABSENT); /* V8, V9: only by joining, or a salvage */
 		assert(now->role != VIEW_JOINING || before != VIEW_MEMBER); /* V8 */
-		if (view_role_is_in(now->role) != view_role_is_in(before) && !view_is_reverting(next))
+		const bool forgoes_seal =
+			before == VIEW_JOINING && mirror_seal_deferred_for(m) && !next->seal_count;
+		if (view_role_is_in(now->role) != view_role_is_in(before) && !view_is_reverting(next) &&
+		    !forgoes_seal)
 			assert(next->seal_count ==
 			       m->view.seal_count + 1); /* V2, V8: the heads are sealed first */
 	}
@@ -431,6 +434,14 @@ static bool are_still_to_go(const struct mirror *m, uint32_t copies, struct mirr
 	return step.todo == MIRROR_PUT_OUT && step.copies == copies;
 }
 
+/* Does only a replica leave whose seal is deferred, and that has not made that layer? Then nothing refers to the seal (mirror_seal.c). */
+static bool ends_deferring_rebuild(const struct mirror *m, uint32_t copies)
+{
+	const struct copy *c = mirror_seal_deferred_for(m);
+	return c && copies == mirror_copy_bit(c) && (c->failed || c->session != MIRROR_OPEN) &&
+	       !c->rebuild.has_sealed_head && !c->was_grafted && mirror_seal_may_wait(m);
+}
+
 void mirror_step_put_out(struct mirror *m, uint32_t copies)
 {
 	struct mirror_facts facts;
@@ -455,7 +466,11 @@ void mirror_step_put_out(struct mirror *m, uint32_t copies)
 	assert(!with_all || (with_all & ~copies));	   /* V3: and one with every write, if there is any */
 	const uint32_t needed = mirror_plan_needed(&facts, copies);
 	struct view *next = mirror_change_begin(m, !drops);
-	struct uuid seal_id = seal_add(next, mirror_departure_id(m));
+	struct uuid seal_id = {0};
+	if (!drops && ends_deferring_rebuild(m, copies))
+		next->seals[--next->seal_count] = seal_id;
+	else
+		seal_id = seal_add(next, mirror_departure_id(m));
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		if (copies >> i & 1)
 			entry_put_out(m, next, i, &seal_id);

@@ -13,7 +13,8 @@
  *     the same engine serves     a successor knows neither
  *
  * The view names the seal all along. So any of these makes the members seal after all, in a successor of any release too, and the rebuild goes on
- * as an ordinary one, by comparing what it has copied. Otherwise the swap that admits the replica drops the seal.
+ * as an ordinary one, by comparing what it has copied. Otherwise the swap that admits the replica drops the seal. So does the swap that
+ * removes it when its rebuild fails: it is compared in full at the next attempt, and so needs no layer of the members.
  */
 #include "data/mirror/mirror_impl.h"
 

@@ -3129,6 +3129,27 @@ MIRROR_TEST(2, overwrites_need_no_space_in_full_pools_while_a_new_replica_is_reb
 	CHECK(copy_reads_as(w, 2, VOLUME_BYTES - BLOCK, 0));
 }
 
+MIRROR_TEST(2, overwrites_need_no_space_in_full_pools_after_a_rebuild_has_failed)
+{
+	uint8_t data[BLOCK] = {2};
+	writes(w, 0, VOLUME_BYTES - CHUNK, 1);
+	pool_fills_up(w, 0, 0);
+	pool_fills_up(w, 1, 0);
+	CHECK_ERR(mirror_write(w->m, data, VOLUME_BYTES - BLOCK, BLOCK, 0), OXE_NOSPC);
+	third_joins_beside_low_pools(w);
+	writes(w, 0, BLOCK, 2);
+	w->places[2].answer[FILL] = OXE_IO;
+	while (!copy_status(w, 2).joins_failed)
+		fiber_sleep(NS_PER_MS);
+	writes(w, BLOCK, BLOCK, 3);
+	w->places[2].answer[FILL] = 0;
+	mirror_fill_limit(w->m, 0);
+	waits_for(w, all_are_members);
+	CHECK_EQ(w->places[0].calls[SEAL] + w->places[1].calls[SEAL], 0);
+	CHECK(copy_reads_as(w, 2, 0, 2) && copy_reads_as(w, 2, BLOCK, 3) &&
+	      copy_reads_as(w, 2, 2 * BLOCK, 1));
+}
+
 MIRROR_TEST(2, a_snapshot_during_a_rebuild_from_the_head_shows_no_later_write)
 {
 	overwrites_all(w, 1);
