@@ -60,6 +60,9 @@ size_t balance_plan(struct picture *p, uint32_t threshold, uint64_t wall_ns, str
  * *is_under_way: some full pool was left out, because a replica is already leaving it. */
 size_t balance_plan_full(struct picture *p, struct balance_move moves[BALANCE_FULL_MOVES_MAX],
 			 bool *is_under_way);
+/* May such a move start now? Until its rebuild ends, a replica holds twice what clients overwrite. So moves to a pool that has no space for
+ * that take turns. */
+bool balance_may_start(const struct picture *p, const struct fact_volume *v, const struct placement_pool *to);
 
 /* ---- shared by the two planners ---- */
 

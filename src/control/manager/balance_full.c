@@ -59,7 +59,6 @@ static bool refuses_writes(const struct picture *p, const struct placement_pool 
 	return false;
 }
 
-/* A move that has stopped making progress does not count. */
 static bool is_being_left(const struct picture *p, const struct placement_pool *pool)
 {
 	const struct fact_volume *v;
@@ -76,10 +75,34 @@ static bool is_being_left(const struct picture *p, const struct placement_pool *
 			is_recent |=
 				view->roles[i] == VIEW_MEMBER && p->now_ns < view->since_ns[i] + REPORT_NS;
 		}
-		if (is_there ? is_whole || picture_is_arriving(p, v) : is_recent)
+		if (is_there ? is_whole || picture_is_moving(p, v) : is_recent)
 			return true;
 	}
 	return false;
+}
+
+bool balance_may_start(const struct picture *p, const struct fact_volume *v, const struct placement_pool *to)
+{
+	const struct fact_load *load = facts_load(p->facts, &to->id);
+	const struct fact_use *use;
+	uint64_t others_bytes = to->incoming_bytes;
+	if (load) {
+		list_for_each (use, &load->uses, link) {
+			const struct fact_volume *other = use->volume;
+			const struct fact_view *view = facts_view(p->facts, &other->id);
+			bool was_moved = false;
+			for (const struct fact_deed *d = other->deeds; d < other->deeds + other->deed_count;
+			     d++)
+				was_moved |= d->kind == DEED_COPY_FULL && uuid_equal(&d->id, &to->id);
+			/* The pool may not have reported it yet. */
+			for (uint32_t i = 0; was_moved && view && i < view->count; i++)
+				if (uuid_equal(&view->pools[i], &to->id) && view->roles[i] == VIEW_MEMBER &&
+				    p->now_ns < view->since_ns[i] + REPORT_NS)
+					others_bytes += other->used_bytes;
+		}
+	}
+	return !others_bytes ||
+	       2 * (others_bytes + v->used_bytes) + to->size_bytes / PLACEMENT_FULL_PARTS <= to->free_bytes;
 }
 
 static bool may_go(const struct search *s, const struct candidate *c, const struct placement_pool *to)

@@ -383,6 +383,64 @@ TEST(each_full_pool_is_left_by_another_volume_and_only_once)
 	end();
 }
 
+static void look_at(uint64_t now_ns)
+{
+	const struct uuid self = facts_double_id(1);
+	look();
+	picture_free(&picture);
+	picture_make(&picture, &options, &facts, &self, now_ns);
+}
+
+static struct placement_pool *pool_at(uint32_t index)
+{
+	return picture_pool(&picture, &w.pools[index].id);
+}
+
+/* Three full pools, and the first volume is on its way from the first to an empty one. */
+static void one_leaves_a_full_pool(enum view_role role)
+{
+	begin(4);
+	for (unsigned i = 0; i < 4; i++)
+		volume_add(250, 0x7);
+	pools_fill(3);
+	move_begin(0, 0, 3, DEED_COPY_FULL);
+	w.views[0].roles[3] = role;
+}
+
+TEST(a_move_counts_at_both_ends_when_it_is_slow_and_between_its_attempts)
+{
+	for (unsigned is_slow = 0; is_slow < 2; is_slow++) {
+		bool is_under_way;
+		one_leaves_a_full_pool(is_slow ? VIEW_JOINING : VIEW_ABSENT);
+		look_at(is_slow ? 10 * options.replace_ns : options.replace_ns / 2);
+		CHECK_EQ(pool_at(3)->incoming_bytes, 250 * MiB);
+		CHECK_EQ(balance_plan_full(&picture, moves, &is_under_way), 2);
+		CHECK(is_under_way && pool_of(moves[0].from) != 0 && pool_of(moves[1].from) != 0);
+		end();
+	}
+}
+
+static bool second_may_start(uint64_t now_ns)
+{
+	look_at(now_ns);
+	const bool may = balance_may_start(&picture, &w.volumes[1], pool_at(3));
+	end();
+	return may;
+}
+
+TEST(moves_take_turns_unless_their_pool_has_space_for_overwrites)
+{
+	one_leaves_a_full_pool(VIEW_JOINING);
+	CHECK(!second_may_start(NS_PER_S));
+	w.pools[3].size_bytes = w.pools[3].free_bytes = 1200 * MiB;
+	CHECK(second_may_start(NS_PER_S));
+
+	one_leaves_a_full_pool(VIEW_MEMBER);
+	CHECK(!second_may_start(NS_PER_S)); /* the pool has not reported the first */
+	w.pools[3].free_bytes -= 250 * MiB;
+	CHECK(second_may_start(NOW_NS));
+}
+
 #define FULL_COUNT 3u
 
 /* Says by its own arithmetic whether these moves are allowed, and help every full pool. to[v][p] is 0 if that replica stays. */

@@ -66,7 +66,7 @@ void manager_relieve(struct manager *m, struct picture *p)
 	bool is_under_way;
 	const size_t count = balance_plan_full(p, moves, &is_under_way);
 	for (const struct balance_move *move = moves; move < moves + count; move++)
-		if (may_order(m, p, move->volume))
+		if (may_order(m, p, move->volume) && balance_may_start(p, move->volume, move->to))
 			move_order(m, p, move->volume, &move->from->id, &move->to->id, DEED_COPY_FULL);
 	if (count || is_under_way)
 		return;
@@ -78,7 +78,7 @@ void manager_relieve(struct manager *m, struct picture *p)
 		picture_ask(p, v, &f);
 		const struct placement_pool *to =
 			manager_plan(&f).todo == MANAGER_REST ? picture_place_full(p, v, &f) : NULL;
-		if (to)
+		if (to && balance_may_start(p, v, to))
 			move_order(m, p, v, &v->full_pool_id, &to->id, DEED_COPY_FULL);
 	}
 }

@@ -171,6 +171,43 @@ bool picture_is_arriving(const struct picture *p, const struct fact_volume *v)
 	return false;
 }
 
+/* Is the volume's data still to be copied to that replica? It is however long that takes, and between the attempts of a move. */
+static bool awaits_data(const struct picture *p, const struct fact_volume *v, uint32_t i)
+{
+	uint32_t k;
+	uint64_t silent_ns;
+	const struct fact_view *view = facts_view(p->facts, &v->id);
+	const struct placement_pool *pool = pool_find(p, &v->placed[i]);
+	if (!pool || pool->is_away || v->state != FACT_LIVE || !node_lives(p, &v->home_id, &silent_ns))
+		return false;
+	if (coming_until_ns(p, v, i) > p->now_ns)
+		return true;
+	if (!view_has(view, &v->placed[i], &k) || view->roles[k] == VIEW_MEMBER)
+		return false;
+	if (view->roles[k] == VIEW_JOINING)
+		return true;
+	for (const struct fact_deed *d = v->deeds; d < v->deeds + v->deed_count; d++) {
+		if (uuid_equal(&d->id, &v->placed[i]) && view_has(view, &d->from_id, &k) &&
+		    !fact_is_placed(v, &d->from_id))
+			return true;
+	}
+	return false;
+}
+
+bool picture_is_moving(const struct picture *p, const struct fact_volume *v)
+{
+	const struct fact_view *view = facts_view(p->facts, &v->id);
+	uint32_t k;
+	for (uint32_t i = 0; i < v->placed_count; i++) {
+		const bool is_rebuilding =
+			view_has(view, &v->placed[i], &k) && view->roles[k] == VIEW_JOINING;
+		if (awaits_data(p, v, i) &&
+		    (is_rebuilding || p->now_ns < v->placed_ns[i] + p->options->replace_ns))
+			return true;
+	}
+	return false;
+}
+
 /* Was its latest replica placed only to even out used space, with the one that it replaces still in sync? */
 static bool is_being_balanced(const struct picture *p, const struct fact_volume *v)
 {
@@ -193,9 +230,8 @@ static void filling_count(struct picture *p)
 		uint64_t silent_ns, until_ns = 0;
 		bool is_served = v->state == FACT_LIVE && node_lives(p, &v->home_id, &silent_ns);
 		for (uint32_t i = 0; i < v->placed_count && is_served; i++) {
-			uint64_t coming_ns = coming_until_ns(p, v, i);
-			until_ns = u64_max(until_ns, coming_ns);
-			if (coming_ns > p->now_ns)
+			until_ns = u64_max(until_ns, coming_until_ns(p, v, i));
+			if (awaits_data(p, v, i))
 				picture_incoming(p, &v->placed[i], v->used_bytes);
 		}
 		if (until_ns <= p->now_ns || is_being_balanced(p, v))

@@ -45,6 +45,8 @@ void picture_free(struct picture *p);
 struct placement_pool *picture_pool(const struct picture *p, const struct uuid *id);
 /* Is a replica of it on its way, and expected to get there? */
 bool picture_is_arriving(const struct picture *p, const struct fact_volume *v);
+/* The same, but also if its rebuild is slow, or has failed and is retried. One that has failed for the time of a replacement does not count. */
+bool picture_is_moving(const struct picture *p, const struct fact_volume *v);
 
 void picture_ask(const struct picture *p, const struct fact_volume *v, struct manager_facts *out);
 /* For one copy more than those of `f`, which picture_ask filled. NULL: nowhere, and why. `only_node_id` NULL: on any node; else on

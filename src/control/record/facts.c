@@ -320,6 +320,9 @@ static void share_of(const struct fact_volume *v, const struct fact_view *view, 
 		out->pools[out->count++] = view->pools[i];
 		out->is_arriving |= (view->roles[i] == VIEW_JOINING || view->is_new[i]) &&
 				    fact_is_placed(v, &view->pools[i]);
+		/* A move whose rebuild has failed is tried again. */
+		out->is_arriving |=
+			out->recovering && v->wish.replicas && !fact_is_placed(v, &view->pools[i]);
 	}
 	for (uint32_t i = 0; i < v->placed_count; i++) {
 		if (share_has(out, &v->placed[i]))

@@ -34,8 +34,9 @@ static struct usage usage_of(const struct mirrored *v, const struct fact_volume 
 		if (c->role != VIEW_MEMBER || !c->full_ns)
 			continue;
 		const struct fact_pool *p = facts_pool(&n->meta->facts, &c->pool_id);
+		/* When one pool has been relieved, the next that refused takes its place. */
 		bool is_full = mirrored_has_just_refused(n, c) ||
-			       (p && p->is_full && uuid_equal(&f->full_pool_id, &c->pool_id));
+			       (p && p->is_full && !uuid_is_nil(&f->full_pool_id));
 		/* One that is no longer placed is being replaced already. */
 		if (is_full && (uuid_is_nil(&u.full_pool_id) || !fact_is_placed(f, &u.full_pool_id)))
 			u.full_pool_id = c->pool_id;
