@@ -394,7 +394,10 @@ void picture_ask(const struct picture *p, const struct fact_volume *v, struct ma
 	     volume_key_is_set(&v->key) && c < out->copies + out->copy_count; c++) {
 		const struct fact_node *host = facts_node(p->facts, &c->node_id);
 		c->lacks_key = fact_node_lacks_key(host, &v->key);
-		c->is_old = !host || host->release < RELEASE_0_3;
+		/* Just after a downgrade, only the heartbeat shows it. */
+		const struct fact_sign *sign = facts_sign(p->facts, &c->node_id);
+		c->is_old = !host || host->release < RELEASE_0_3 ||
+			    (sign && sign->is_there && sign->release < RELEASE_0_3);
 	}
 	out->home_must_go |= quorum_is_refused_by(p->facts, v, &v->home_id);
 	for (struct managed_copy *c = out->copies; c < out->copies + out->copy_count; c++)
