@@ -5,6 +5,7 @@
 #include "control/cluster/cluster.h"
 
 #include "base/log.h"
+#include "base/text.h"
 #include "control/context/node_impl.h"
 
 /* A node that could become the volume's primary: one with an in-sync replica, if there is any. */
@@ -55,8 +56,44 @@ static int attachments_check(const struct facts *facts, const struct fact_node *
 	return 0;
 }
 
-static int needs_check(const struct node *n, const struct facts *facts, const struct uuid *id,
-		       struct node_why *why)
+#define CLIENT_NAMES_BYTES 200 /* no further volume is named after so many */
+
+struct clients {
+	const struct facts *facts;
+	struct text names; /* each after ", " */
+	bool has_more;
+};
+
+static void client_note(void *ctx, const struct node_client *c)
+{
+	struct clients *k = ctx;
+	const struct fact_volume *v = facts_volume(k->facts, &c->volume_id);
+	if (!v || strcmp(c->by, "nvme") == 0)
+		return;
+	char *name = mem_printf(", %s (%s)", v->name, c->by);
+	const bool is_new = !strstr(text_get(&k->names), name);
+	if (is_new && k->names.len_bytes < CLIENT_NAMES_BYTES)
+		text_add(&k->names, name);
+	else
+		k->has_more |= is_new;
+	free(name);
+}
+
+/* An NVMe host has other paths. NBD and ublk clients reach the primary only through this node. */
+static int clients_check(struct node *n, const struct facts *facts, struct node_why *why)
+{
+	struct clients k = {.facts = facts};
+	node_client_walk(n, client_note, &k);
+	if (!k.names.len_bytes)
+		return 0;
+	why_set(why, OXE_BUSY, "this node has clients of replicated volumes: %s%s", text_get(&k.names) + 2,
+		k.has_more ? " and others" : "");
+	why_hint(why, "disconnect them, or connect them to another node; 'oxbow volume clients' lists them");
+	text_free(&k.names);
+	return OXE_BUSY;
+}
+
+static int needs_check(struct node *n, const struct facts *facts, const struct uuid *id, struct node_why *why)
 {
 	const struct fact_pool *p;
 	const struct fact_node *node = facts_node(facts, id);
@@ -67,6 +104,8 @@ static int needs_check(const struct node *n, const struct facts *facts, const st
 		if (!err && uuid_equal(&p->node_id, id))
 			err = pool_copies_check(facts, &p->id, pool_is_served(n, p), why);
 	}
+	if (!err && uuid_equal(id, &n->id))
+		err = clients_check(n, facts, why);
 	return err;
 }
 
