@@ -180,7 +180,8 @@ static void pools_problems_print(const struct js *pools, const struct js *nodes)
 		const char *message = *condition ? condition : js_path_text(p, "health_message"),
 			   *state = js_path_text(p, "state");
 		bool is_own = !*own_id || strcmp(js_path_text(p, "node_id"), own_id) == 0;
-		if (!*message || strcmp(state, "unknown") == 0 || (is_own && strcmp(state, "open") != 0))
+		bool is_among_reasons = is_own && strcmp(state, "open") != 0 && *js_path_text(p, "path");
+		if (!*message || strcmp(state, "unknown") == 0 || is_among_reasons)
 			continue;
 		printf("pool %s/%s: %s\n", js_path_text(p, "node"), js_path_text(p, "name"), message);
 		if (*hint && is_own)

@@ -59,6 +59,19 @@ static const struct fact_pool *pool_record_by_ref(const struct node *n, const ch
 	return found;
 }
 
+/* The hint has the UUID, because a newer pool may have the name. */
+void pool_unlisted_explain(const struct uuid *pool_id, struct node_condition *out)
+{
+	char id[UUID_TEXT_LEN + 1];
+	*out = (struct node_condition){
+		.reason = "PoolUnlisted",
+		.message = "the metastore lists it, but its node does not, as after a restore of either"};
+	snprintf(out->hint, sizeof(out->hint),
+		 "if its disk is still wanted: 'oxbow pool import PATH'. If it was replaced or exported: "
+		 "'oxbow pool export %s'",
+		 uuid_format(pool_id, id));
+}
+
 struct node_pool *pool_by_ref(const struct node *n, const char *ref, int *err, struct node_why *why)
 {
 	struct uuid id;
@@ -82,6 +95,11 @@ struct node_pool *pool_by_ref(const struct node *n, const char *ref, int *err, s
 		*err = why_set(why, OXE_NOENT, "pool \"%.80s\" is on node %.100s, not on this node", ref,
 			       node);
 		why_hint(why, "run this command on %.100s", node);
+	} else if (!p && record) {
+		struct node_condition unlisted;
+		pool_unlisted_explain(&record->id, &unlisted);
+		*err = why_set(why, OXE_NOENT, "pool \"%.80s\": %.300s", ref, unlisted.message);
+		why_hint(why, "%s", unlisted.hint);
 	} else if (!p) {
 		*err = why_set(why, OXE_NOENT, "pool \"%.80s\" not found", ref);
 		why_hint(why, "see 'oxbow pool list', or add a pool with 'oxbow pool import PATH'");
@@ -677,10 +695,33 @@ int pool_copies_check(const struct facts *f, const struct uuid *pool_id, bool is
 	return 0;
 }
 
+/* Only a person can say that the disk is no longer wanted: the node's list may be what is out of date. An import undoes this. */
+static int unlisted_export(struct node *n, struct uuid id, const struct facts *facts, struct node_why *why)
+{
+	char key[FACT_KEY_SIZE];
+	if (!n->meta->is_admitted) /* the list has not caught up with the metastore yet */
+		return node_meta_away(n, why);
+	const struct fact_pool *record = facts_pool(facts, &id);
+	if (!record || !uuid_equal(&record->node_id, &n->id))
+		return 0;
+	int err = pool_copies_check(facts, &id, false, why);
+	fact_key(key, "pool", &id);
+	if (!err)
+		err = node_meta_put(n, key, NULL, record->revision, "the pool", why);
+	if (!err)
+		LOG_INFO("pool.exported", "pool exported", F_UUID("pool", &id));
+	return err;
+}
+
 static int pool_export(struct node *n, const char *ref, const struct facts *facts, struct node_why *why)
 {
 	int err;
 	struct node_pool *p = pool_by_ref(n, ref, &err, why);
+	const struct fact_pool *record = err == OXE_NOENT ? pool_record_by_ref(n, ref) : NULL;
+	if (record && uuid_equal(&record->node_id, &n->id)) {
+		*why = (struct node_why){0};
+		return unlisted_export(n, record->id, facts, why);
+	}
 	if (!p)
 		return err;
 	bool has_moved =

@@ -196,6 +196,8 @@ void pool_unregister(struct node *n, const struct uuid *pool_id);
 
 struct node_pool *pool_by_id(const struct node *n, const struct uuid *id);
 struct node_pool *pool_by_ref(const struct node *n, const char *ref, int *err, struct node_why *why);
+/* Of a pool that the metastore has on a node whose own list lacks it. */
+void pool_unlisted_explain(const struct uuid *pool_id, struct node_condition *out);
 /* Enter an open pool, or say why not. */
 int pool_enter(struct node_pool *p, struct node_why *why);
 /* It is open, and its disk has completed none of its waiting requests for some seconds. */

@@ -41,6 +41,11 @@ static struct js *pool_from_record(const struct node_pool_record *p, enum contac
 	js_set_text(o, "path", "");
 	js_set_text(o, "state", !is_known ? "unknown" : p->is_open ? "open" : "waiting");
 	js_set(o, "conditions", js_array());
+	if (contact == CONTACT_RESPONDS && !p->is_open) {
+		struct node_condition unlisted;
+		pool_unlisted_explain(&p->id, &unlisted);
+		js_push(js_get(o, "conditions"), show_condition(p->name, &unlisted));
+	}
 	js_set_u64(o, "opens", 0);
 	js_set_u64(o, "attempts", 0);
 	return o;

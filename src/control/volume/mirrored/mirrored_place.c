@@ -5,7 +5,7 @@
  *     placed     a copy     to do
  *     no         yes        give it up, once as many placed ones as are wanted, or all, are members that answer; an absent one also if the view is full.
  *                           Never a damaged one that may have what the members cannot read, and an in-sync one only when another is verified (mirrored_verify.c)
- *     yes        no         add it: it is filled, and becomes a member
+ *     yes        no         add it, once its pool is open: it is filled, and becomes a member
  *     yes        yes        if it was about to be given up, add it again: that takes back the order to remove it
  *
  * The engine carries out such an order when it can, which may be never. So it is waited for in a fiber of its own, which ends when the engine does.
@@ -45,11 +45,13 @@ static bool has_enough(const struct fact_volume *f, const struct mirror_status *
 	return members >= u64_min(f->wish.replicas, f->placed_count);
 }
 
-static bool missing_find(const struct fact_volume *f, const struct mirror_status *s,
-			 struct mirrored_errand *out)
+/* A restored record may name a pool that is long gone. Without `facts`, every pool counts as open. */
+static bool missing_find(const struct facts *facts, const struct fact_volume *f,
+			 const struct mirror_status *s, struct mirrored_errand *out)
 {
 	for (uint32_t i = 0; i < f->placed_count; i++) {
-		if (!mirrored_copy_in(s, &f->placed[i])) {
+		const struct fact_pool *pool = facts ? facts_pool(facts, &f->placed[i]) : NULL;
+		if (!mirrored_copy_in(s, &f->placed[i]) && (!facts || (pool && pool->is_open))) {
 			*out = (struct mirrored_errand){.is_add = true, .pool_id = f->placed[i]};
 			return true;
 		}
@@ -67,13 +69,14 @@ bool mirrored_errand_find(const struct fact_volume *f, const struct mirror_statu
 			return true;
 		}
 	}
-	return missing_find(f, s, out);
+	return missing_find(NULL, f, s, out);
 }
 
-static bool recall_find(const struct facts *facts, const struct fact_volume *f, struct mirrored_errand *out)
+static bool recall_find(const struct facts *facts, const struct fact_volume *f, const struct mirror_status *s,
+			struct mirrored_errand *out)
 {
 	for (uint32_t i = 0; i < f->placed_count; i++) {
-		if (facts_reap(facts, &f->placed[i], &f->id)) {
+		if (mirrored_copy_in(s, &f->placed[i]) && facts_reap(facts, &f->placed[i], &f->id)) {
 			*out = (struct mirrored_errand){.is_add = true, .pool_id = f->placed[i]};
 			return true;
 		}
@@ -129,7 +132,9 @@ void mirrored_place(struct mirrored *v, const struct fact_volume *f, const struc
 	if (!f->wish.replicas || (s->waits && !mirrored_lacks_only_minimum(s)) || v->is_on_errand ||
 	    !errand_is_due(v, f))
 		return;
-	if (!mirrored_errand_find(f, s, &v->errand) && !recall_find(&n->meta->facts, f, &v->errand))
+	const struct facts *facts = &n->meta->facts;
+	const bool is_removal = mirrored_errand_find(f, s, &v->errand) && !v->errand.is_add;
+	if (!is_removal && !missing_find(facts, f, s, &v->errand) && !recall_find(facts, f, s, &v->errand))
 		return;
 	/* A user's request is under way, by whose rules an offline replica would need no scrub. */
 	const struct mirror_copy_status *leaving = mirrored_copy_in(s, &v->errand.pool_id);
@@ -138,7 +143,7 @@ void mirrored_place(struct mirrored *v, const struct fact_volume *f, const struc
 	if (!v->errand.is_add && (is_deferred || mirrored_loss_awaits(v, s) ||
 				  mirrored_verify_removal(v, s, &v->errand.pool_id) != 0)) {
 		/* What is missing is built meanwhile: it may be what lets this one go. */
-		if (!missing_find(f, s, &v->errand) || s->copy_count == VIEW_REPLICAS_MAX)
+		if (!missing_find(facts, f, s, &v->errand) || s->copy_count == VIEW_REPLICAS_MAX)
 			return;
 	}
 	v->errand.is_new = v->errand.is_add && !mirrored_copy_in(s, &v->errand.pool_id);
