@@ -68,7 +68,31 @@ struct rest {
 	uint64_t stuck;	   /* of these, the ones that find no place elsewhere as things are; */
 	struct text why;   /* and the reasons */
 	struct text stays; /* "volume web is in pool fast alone; ..." */
+	struct text hint;  /* what helps, once for each kind of obstacle */
+	unsigned hinted;   /* bits of enum obstacle */
 };
+
+enum obstacle { LOCAL_VOLUME, LOST_POOL, MANUAL_REPLICA, LOST_VOLUME, NO_POOL, CORDONED_NODE };
+
+/* True if the hint is to name this kind now: it has not yet. */
+static bool hint_begin(struct rest *r, enum obstacle kind)
+{
+	if (r->hinted & 1u << kind)
+		return false;
+	text_add(&r->hint, r->hinted ? "; " : "");
+	r->hinted |= 1u << kind;
+	return true;
+}
+
+static void hint_lost_volume(struct rest *r, const char *name)
+{
+	if (hint_begin(r, LOST_VOLUME))
+		text_printf(
+			&r->hint,
+			"bring back a replica of %s; if all are gone for good, see 'oxbow volume why %s', "
+			"or run 'oxbow volume delete %s'",
+			name, name, name);
+}
 
 static bool is_there(const struct place *place, const struct js *pools, const char *pool_id)
 {
@@ -102,6 +126,10 @@ static void moving_add(struct rest *r, const struct js *volume)
 		if (is_stuck || !needs_a_person(js_path_text(c, "reason")))
 			continue;
 		is_stuck = true;
+		if (strcmp(js_path_text(c, "reason"), "NoPool") != 0)
+			hint_lost_volume(r, js_path_text(volume, "name"));
+		else if (hint_begin(r, NO_POOL))
+			text_add(&r->hint, "replicas with no eligible pool will move once you add one");
 		text_printf(&r->why, "%svolume %s: %s", r->why.len_bytes ? "; " : "",
 			    js_path_text(volume, "name"), js_path_text(c, "message"));
 	}
@@ -120,9 +148,18 @@ static void rest_add_mirrored(struct rest *r, const struct place *place, const s
 		if (!is_there(place, pools, js_path_text(copy, "pool_id")))
 			continue;
 		has_copy = true;
-		if (is_by_hand)
-			stays_add(r, "the replica of", js_path_text(volume, "name"), "in pool",
-				  js_path_text(copy, "pool"), "was placed manually");
+		if (!is_by_hand)
+			continue;
+		const char *name = js_path_text(volume, "name"), *pool = js_path_text(copy, "pool");
+		stays_add(r, "the replica of", name, "in pool", pool, "was placed manually");
+		if (strcmp(js_path_text(volume, "health"), "unavailable") == 0)
+			hint_lost_volume(r, name);
+		else if (hint_begin(r, MANUAL_REPLICA))
+			text_printf(&r->hint,
+				    "to move a manually placed replica, run 'oxbow replica replace %s %s/%s "
+				    "POOL' "
+				    "or 'oxbow volume set %s --replicas N'",
+				    name, js_path_text(copy, "node"), pool, name);
 	}
 	if (has_copy ? !is_by_hand : strcmp(js_path_text(mirror, "home_id"), place->id) == 0)
 		moving_add(r, volume);
@@ -147,7 +184,19 @@ static unsigned rest_add_volumes(struct rest *r, const struct js *volumes, const
 /* Which volumes a pool has for itself is known to its own node; that it has some, to all. */
 static void rest_add_pool(struct rest *r, const struct js *volumes, const struct js *pool)
 {
-	if (js_true(js_get(pool, "has_volumes")) && !rest_add_volumes(r, volumes, pool))
+	if (!js_true(js_get(pool, "has_volumes")))
+		return;
+	const bool is_open = js_true(js_get(pool, "is_open"));
+	if (is_open && hint_begin(r, LOCAL_VOLUME))
+		text_add(&r->hint, "to move a local volume, run 'oxbow volume set VOLUME --replicas N'");
+	if (!is_open && hint_begin(r, LOST_POOL))
+		text_printf(
+			&r->hint,
+			"bring pool %s back, or give up its local volumes: run 'oxbow pool export %s' on %s, "
+			"or 'oxbow node forget %s' if the whole node is gone",
+			js_path_text(pool, "name"), js_path_text(pool, "name"), js_path_text(pool, "node"),
+			js_path_text(pool, "node"));
+	if (!rest_add_volumes(r, volumes, pool))
 		stays_add(r, "pool", js_path_text(pool, "name"),
 			  "has local volumes: run 'oxbow volume list' on node", js_path_text(pool, "node"),
 			  "to see them");
@@ -174,6 +223,22 @@ static void rest_free(struct rest *r)
 {
 	text_free(&r->stays);
 	text_free(&r->why);
+	text_free(&r->hint);
+}
+
+static void hint_uncordon(struct cli *cli, struct rest *r)
+{
+	struct answer a = daemon_get(cli, "/v1/nodes", "", "");
+	const struct js *nodes = js_get(a.body, "nodes");
+	for (size_t i = 0; i < js_length(nodes); i++) {
+		const char *duty = js_path_text(js_at(nodes, i), "duty"),
+			   *name = js_path_text(js_at(nodes, i), "name");
+		if ((strcmp(duty, "cordoned") == 0 || strcmp(duty, "maintenance") == 0) &&
+		    hint_begin(r, CORDONED_NODE))
+			text_printf(&r->hint, "%s takes no replicas until you run 'oxbow node uncordon %s'",
+				    name, name);
+	}
+	answer_free(&a);
 }
 
 /* Until only that is left which does not go by itself, or finds no place: a pool may be on its way, and has a moment. */
@@ -195,10 +260,10 @@ static struct rest rest_wait(struct cli *cli, const struct place *place)
 /* Whoever takes away what is not empty loses data: with --wait that is an error, and else said at once. */
 static void rest_tell(struct cli *cli, const struct place *place, const char *what)
 {
-	static const char hint[] =
-		"replicas with no eligible pool will move once you add one. To move a local volume or a "
-		"manually placed replica, run 'oxbow volume set VOLUME --replicas N'";
 	struct rest r = cli->values[OPT_WAIT] ? rest_wait(cli, place) : rest_look(cli, place);
+	if (r.hinted & 1u << NO_POOL)
+		hint_uncordon(cli, &r);
+	const char *hint = text_get(&r.hint);
 	if (r.stays.len_bytes && cli->values[OPT_WAIT])
 		fail(EXIT_FAILED, hint, "%s %s is not empty, do not remove it: %s", what, cli->args[0],
 		     text_get(&r.stays));

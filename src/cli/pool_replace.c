@@ -44,6 +44,49 @@ static const struct js *pool_with(const struct answer *list, const char *key, co
 	return NULL;
 }
 
+/* An earlier attempt, with another disk, may have taken the next name. To be free()d. */
+static char *successor_name_unused(const char *old_name, const struct answer *own_pools)
+{
+	char *name = successor_name(old_name);
+	while (pool_with(own_pools, "name", name)) {
+		char *taken = name;
+		name = successor_name(taken);
+		free(taken);
+	}
+	return name;
+}
+
+/* Could this command have given the name? Nothing else is left of a pool that was replaced. */
+static bool is_successor_name(const struct cli *cli, const char *name)
+{
+	if (cli->values[OPT_NAME])
+		return strcmp(name, cli->values[OPT_NAME]) == 0;
+	char *first = successor_name(cli->args[0]);
+	const size_t stem = (size_t)(strrchr(first, '-') - first) + 2;
+	const bool is_later = strncmp(name, first, stem) == 0 &&
+			      !name[stem + strspn(name + stem, "0123456789")] &&
+			      strtoul(name + stem, NULL, 10) >= strtoul(first + stem, NULL, 10);
+	free(first);
+	return is_later;
+}
+
+/* The daemon's hints are for `pool create`, which would replace nothing. */
+static struct answer pool_post(struct cli *cli, struct js *body)
+{
+	struct answer a;
+	client_call(cli->client, "POST", "/v1/pools", body, CLIENT_RESEND, &a);
+	js_free(body);
+	if (a.status >= 200 && a.status <= 299)
+		return a;
+	const char *hint = js_path_text(a.body, "hint");
+	if (strstr(hint, "oxbow pool create"))
+		js_set_text(a.body, "hint",
+			    strstr(hint, "to erase it")
+				    ? "to erase it, repeat the command with --force"
+				    : "to create a pool file, repeat the command with --size");
+	fail_answer(cli, &a);
+}
+
 static struct answer successor_create(struct cli *cli, const struct js *old, const char *path,
 				      const struct answer *own_pools)
 {
@@ -52,7 +95,7 @@ static struct answer successor_create(struct cli *cli, const struct js *old, con
 	const struct js *made = pool_with(own_pools, "id", id);
 	char *name = cli->values[OPT_NAME] ? mem_strdup(cli->values[OPT_NAME])
 		     : made		   ? mem_strdup(js_path_text(made, "name"))
-					   : successor_name(js_path_text(old, "name"));
+					   : successor_name_unused(js_path_text(old, "name"), own_pools);
 	struct js *body = js_object();
 	js_set_text(body, "id", id);
 	js_set_text(body, "name", name);
@@ -61,7 +104,8 @@ static struct answer successor_create(struct cli *cli, const struct js *old, con
 	if (cli->values[OPT_FORCE])
 		js_set_text(body, "force", path);
 	free(name);
-	struct answer fresh = daemon_ask(cli, "POST", mem_strdup("/v1/pools"), body);
+	struct answer fresh = pool_post(cli, body);
+	show_warnings_of(cli, fresh.body);
 	if (strcmp(js_path_text(fresh.body, "state"), "open") != 0)
 		fail(EXIT_FAILED, "see 'oxbow pool list'", "the new pool %s is not open, so %s is kept",
 		     js_path_text(fresh.body, "name"), js_path_text(old, "name"));
@@ -95,6 +139,10 @@ int pool_replace(struct cli *cli)
 	const struct js *at_path = pool_with(&own_pools, "path", path);
 	const bool is_gone = old.status == 404 && strstr(js_path_text(old.body, "message"), "not found");
 	if (is_gone && strcmp(js_path_text(at_path, "state"), "open") == 0) {
+		if (!is_successor_name(cli, js_path_text(at_path, "name")))
+			fail(EXIT_FAILED, "see 'oxbow pool list'",
+			     "pool \"%s\" not found, and %s is already pool \"%s\"", cli->args[0], path,
+			     js_path_text(at_path, "name"));
 		fresh = daemon_get(cli, "/v1/pools/", js_path_text(at_path, "id"), "");
 		show_done(cli, &fresh, "nothing to do: there is no pool %s, and %s is pool %s", cli->args[0],
 			  path, js_path_text(fresh.body, "name"));

@@ -72,11 +72,12 @@ static void absent_explain(const struct node_pool *p, int err, const struct pool
 			uuid_format(&other->id, id));
 	else
 		why_failed(why, err, "cannot open %s", p->path);
+	const char *name = strlen(p->name) <= UUID_TEXT_LEN ? p->name : "POOL"; /* the hint has to fit */
 	if (err == OXE_NOENT || err == OXE_NOTPOOL)
 		why_hint(why,
 			 "reconnect the disk; if its path changed: 'oxbow pool import PATH'. To replace it: "
-			 "'oxbow pool replace %s PATH'",
-			 p->name);
+			 "'oxbow pool replace %s PATH'. To give up its data: 'oxbow pool export %s'",
+			 name, name);
 	else if (err == OXE_BUSY)
 		why_hint(why, "find the process that is using it: fuser -v %s", p->path);
 }
