@@ -21,8 +21,10 @@ import harness  # noqa: E402
 from cluster.cluster_test import role_of, wait_healthy  # noqa: E402
 from cluster.maintenance_test import oxbow  # noqa: E402
 from cluster.metastore_faults_test import joined  # noqa: E402
+from cluster.restored_test import start_all  # noqa: E402
 from etcd import etcd_running  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
+from machines import site  # noqa: E402
 
 
 def verdicts(node, query=""):
@@ -181,6 +183,7 @@ def a_dead_disk_is_replaced_in_its_slot_by_one_command_that_can_be_interrupted()
         oxbow(n0, "job", "throttle", "0")
         expect("replaced by p2-r2" in oxbow(n2, *words), "the repeat")
         expect("nothing to do" in oxbow(n2, *words), "a repeat after the end")
+        expect('"typo" not found' in oxbow(n2, "pool", "replace", "typo", n2.pool_path(), status=1), "a name that never was")
         manager_test.wait_members(n0, ["p0", "p1", "p2-r2"])
         expect(pools_of(n2) == {"p0": "ssd", "p1": "ssd", "p2-r2": "ssd"}, f"{pools_of(n2)}")
         n2.wait_ready()
@@ -195,11 +198,60 @@ def what_may_be_the_last_copy_is_neither_erased_nor_forgotten():
         disk_swap(n2)
         words = ("pool", "replace", "p2", n2.pool_path())
         expect("last in-sync replica" in oxbow(n2, *words, status=1), "a disk that only looks blank")
-        expect("do not remove it" in oxbow(n2, *words, "--force", status=1), "the pool is still needed")
+        said = oxbow(n2, *words, "--force", status=1)
+        expect("do not remove it" in said and "oxbow volume delete db" in said and "--replicas" not in said, said)
         expect("p2" in pools_of(n0), "the old pool was forgotten")
         oxbow(n2, "pool", "import", n2.pool_path() + ".pulled")
         wait_healthy(n2)
         mirror_test.qemu_io(n2, "read -P 7 0 1M")
+
+
+def a_replacement_that_cannot_finish_names_the_command_that_helps():
+    with manager_test.cluster() as (directory, (n0, _, n2)):
+        manager_test.volume_make(n0, 3)
+        n2.api.call("POST", "/v1/volumes", {"name": "solo", "size_bytes": MIB, "pool": "p2"})
+        disk_swap(n2)
+        first, second = os.path.join(directory, "first"), os.path.join(directory, "second")
+        expect("repeat the command with --size" in oxbow(n2, "pool", "replace", "p2", first, status=1), "no file")
+        with open(first, "wb") as disk:
+            disk.write(b"x" * MIB)
+            disk.truncate(256 * MIB)
+        expect("repeat the command with --force" in oxbow(n2, "pool", "replace", "p2", first, status=1), "a file with data")
+        oxbow(n0, "node", "cordon", "n2")
+        said = oxbow(n2, "pool", "replace", "p2", first, "--force", status=1)
+        expect("oxbow node uncordon n2" in said and "oxbow pool export p2" in said and "--replicas" not in said, said)
+        oxbow(n0, "node", "uncordon", "n2")
+        wait_until(lambda: manager_test.members_of(n0) == ["p0", "p1", "p2-r2"], "the rebuild", every_s=0.05)
+        said = oxbow(n2, "pool", "replace", "p2", second, "--size", "256M", status=1)
+        expect("Pool p2-r3 is on" in said and "oxbow pool export p2" in said and "uncordon" not in said, said)
+        expect("oxbow pool export p2" in oxbow(n2, "status", status=1), "the status")
+        oxbow(n2, "pool", "export", "p2")
+        n2.wait_ready()
+
+
+def a_replaced_pool_that_a_restored_metastore_lists_gets_no_replica_and_can_be_exported():
+    with site() as s:
+        n0, n1 = machines = s.cluster(2)
+        manager_test.volume_make(n0, 2)
+        old_id = n0.pool_records()["p1"]["id"]
+        s.back_up()
+        start_all(machines)
+        oxbow(n1, "pool", "replace", "p1", n1.disk + ".new", "--size", "256M")
+        n0.io("db", "write -P 7 0 1M")
+        s.restore()
+        n1.start()
+        wait_until(lambda: not n1.pool_records()["p1"]["is_open"] and "p1-r2" in n1.pool_records(), "n1's pools on record")
+        expect("holds a replica" in oxbow(n1, "pool", "export", "p1", status=1), "the records still need the pool")
+        n0.start()
+        manager_test.wait_members(n0, ["p0", "p1-r2"])
+        n0.io("db", "read -P 7 0 1M")
+        for machine in machines:
+            expect(f"oxbow pool export {old_id}" in oxbow(machine, "status", "--check", status=1), "no way out")
+        expect(f"oxbow pool export {old_id}" in oxbow(n1, "pool", "replace", "p1", n1.disk + ".new", status=1), "a repeat")
+        manager_test.wait_members(n0, ["p0", "p1-r2"])
+        oxbow(n1, "pool", "export", old_id)
+        wait_until(lambda: sorted(n0.pool_records()) == ["p0", "p1-r2"], "the record to go")
+        oxbow(n0, "status", "--check")
 
 
 # ---- nodes -----------------------------------------------------------------------------------------------------------
@@ -228,6 +280,23 @@ def a_node_that_leaves_while_it_registers_leaves_no_record():
             wait_until(lambda: len(pools_of(second)) == 2, "its pool on record again", every_s=0.05)
 
 
+def a_node_does_not_leave_while_it_forwards_a_client():
+    with etcd_running(1) as etcd, joined(etcd, 2) as (first, second):
+        first.api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": MIB, "copies": "p0"})
+        oxbow(first, "snapshot", "create", "db", "s")
+        wait_until(lambda: "db" in oxbow(second, "volume", "list"), "the volume on the other node", every_s=0.05)
+        for export in ("db@s", "db"):
+            client = nbd.NBD()
+            client.set_export_name(export)
+            client.connect_unix(os.path.join(second.data_dir, "nbd.sock"))
+            said = oxbow(second, "cluster", "leave", "--yes", status=1)
+            expect("replicated volumes: db (nbd)" in said and "oxbow volume clients" in said, said)
+            expect(client.pread(4096, 0) == bytes(4096), "the client goes on")
+            client.shutdown()
+            wait_until(lambda: not second.api.call("GET", "/v1/clients")["clients"], "the client to go", every_s=0.05)
+        oxbow(second, "cluster", "leave", "--yes")
+
+
 TESTS = [
     no_reboot_is_approved_that_ends_the_majority_of_etcd,
     maintenance_is_no_fault_and_the_next_node_waits_until_the_previous_has_caught_up,
@@ -235,7 +304,10 @@ TESTS = [
     an_older_daemon_approves_nothing,
     a_dead_disk_is_replaced_in_its_slot_by_one_command_that_can_be_interrupted,
     what_may_be_the_last_copy_is_neither_erased_nor_forgotten,
+    a_replacement_that_cannot_finish_names_the_command_that_helps,
+    a_replaced_pool_that_a_restored_metastore_lists_gets_no_replica_and_can_be_exported,
     a_node_that_leaves_while_it_registers_leaves_no_record,
+    a_node_does_not_leave_while_it_forwards_a_client,
 ]
 
 if __name__ == "__main__":
