@@ -390,18 +390,16 @@ void picture_ask(const struct picture *p, const struct fact_volume *v, struct ma
 		out->cut_off_until_ns = v->home_ns + CUT_OFF_NS;
 	}
 	copies_ask(p, v, out);
-	for (struct managed_copy *c = out->copies;
-	     volume_key_is_set(&v->key) && c < out->copies + out->copy_count; c++) {
+	out->home_must_go |= quorum_is_refused_by(p->facts, v, &v->home_id);
+	for (struct managed_copy *c = out->copies; c < out->copies + out->copy_count; c++) {
 		const struct fact_node *host = facts_node(p->facts, &c->node_id);
-		c->lacks_key = fact_node_lacks_key(host, &v->key);
-		/* Just after a downgrade, only the heartbeat shows it. */
 		const struct fact_sign *sign = facts_sign(p->facts, &c->node_id);
+		c->may_serve &= !quorum_is_refused_by(p->facts, v, &c->node_id);
+		c->lacks_key = volume_key_is_set(&v->key) && fact_node_lacks_key(host, &v->key);
+		/* Just after a downgrade, only the heartbeat shows it. */
 		c->is_old = !host || host->release < RELEASE_0_3 ||
 			    (sign && sign->is_there && sign->release < RELEASE_0_3);
 	}
-	out->home_must_go |= quorum_is_refused_by(p->facts, v, &v->home_id);
-	for (struct managed_copy *c = out->copies; c < out->copies + out->copy_count; c++)
-		c->may_serve &= !quorum_is_refused_by(p->facts, v, &c->node_id);
 	if (!out->home_lives && p->options->probes)
 		out->home_probe = probes_result(p->options->probes, &v->home_id,
 						manager_member_on(out, &p->self_id) != NULL);
