@@ -266,12 +266,12 @@ def a_home_cut_off_and_given_up_for_another_serves_no_more_and_its_writes_are_th
             harness.wait_until(lambda home=old: has_lost_the_others(home), "loss of the others", every_s=0.02)
             time.sleep(0.3)  # load that must not be answered: nobody else has it
             new.oxbow("volume", "move", "db", "--to", new.name)
-            verifier.load_end(may_be_lost=True, limit_s=60)
             harness.wait_until(lambda home=new: mirror_test.serves(home), f"service by {new.name}", 60)
+            expect(not mirror_test.serves(old), f"{old.name} serves what is {new.name}'s")
+            old.cut("none")  # its client has waited, and is forwarded now
+            no_refusals(verifier.load_stop())
             verifier.daemon = new
             verifier.check("db")
-            expect(not mirror_test.serves(old), f"{old.name} serves what is {new.name}'s")
-            old.cut("none")
             wait_healthy(new)
             verifier.check("db")
         copies_are_the_same(nodes, volume_id)
