@@ -28,6 +28,7 @@ static void order(struct volume *v)
 		balance.has_joined = true;
 		LOG_INFO("world.join", "a new node joins");
 		struct machine *m = world_machine_add();
+		fault_links_cut();
 		sim_disk_faults(sim_disk_find(m->sim_node, WORLD_DISK_PATH))->torn_bytes = CELL_BYTES;
 	}
 	if (world_chance(4) == 0) {

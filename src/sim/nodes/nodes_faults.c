@@ -151,6 +151,13 @@ static bool cuts_links(enum fault_kind kind)
 	return kind == FAULT_CUT || kind == FAULT_ISOLATION || kind == FAULT_STORAGE_CUT;
 }
 
+void fault_links_cut(void)
+{
+	machines_for_each (m)
+		if (cuts_links(fault_of(m)->kind))
+			links_set(m, sim_net_cut);
+}
+
 static void health_note(struct fault *f)
 {
 	if (f->kind == FAULT_CUT)
@@ -262,9 +269,7 @@ static void fault_end(struct machine *m)
 	if (f->kind == FAULT_SHUTDOWN && !m->was_shut_down)
 		f->cache_lost_ns = now_ns();
 	f->kind = FAULT_NONE;
-	machines_for_each (other) /* two faults may have cut the same link */
-		if (cuts_links(fault_of(other)->kind))
-			links_set(other, sim_net_cut);
+	fault_links_cut(); /* two faults may have cut the same link */
 	run.fault_changes++;
 	disk->stall_one_in = disk->read_error_one_in = disk->write_error_one_in = disk->flush_error_one_in =
 		0;

@@ -280,6 +280,8 @@ void metastore_outage(const char *what, uint64_t for_ns);
 /* Does nothing if it has a fault already. */
 void fault_begin(struct machine *m, enum fault_kind kind, uint64_t for_ns);
 uint64_t fault_duration_ns(void);
+/* Cuts every link that a present fault covers, also to a machine that has joined since. */
+void fault_links_cut(void);
 /* Keeps faults up, and ends those whose time is over. */
 void faults_tick(void);
 bool faults_are_over(void);
