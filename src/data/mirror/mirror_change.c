@@ -27,13 +27,14 @@ static void copy_left(struct mirror *m, struct copy *c, enum view_role role_befo
 	       F_STR("cause", c->left_as_announced	   ? "planned"
 			      : c->failed		   ? "error"
 			      : c->session == MIRROR_STALE ? "stale"
+			      : c->left_as_dropped	   ? "earlier-primary"
 							   : "timeout"));
 	if ((role_before == VIEW_JOINING && !c->left_as_announced) || c->failed)
 		mirror_copy_join_later(c, c->failed);
 	c->rebuild.holds_space = role_before == VIEW_JOINING && c->failed == OXE_NOSPC;
 	c->ask_now |= c->rebuild.holds_space;
 	mirror_stall_left(c);
-	c->left_as_announced = false;
+	c->left_as_announced = c->left_as_dropped = false;
 	c->failed = 0;
 	c->has_chain = c->was_grafted = false;
 	/* A replica that is gone from its pool is created by an open, and only once it is out of the set. */
@@ -392,6 +393,7 @@ static void entry_put_out(struct mirror *m, struct view *next, uint32_t index, c
 	bool was_member = e->role == VIEW_MEMBER;
 	assert(view_role_is_in(e->role));
 	const bool was_dropped = mirror_majority_inherited(m) >> index & 1;
+	c->left_as_dropped = was_dropped;
 	c->left_as_announced = mirror_copy_is_announced(c) && !c->failed && c->session != MIRROR_STALE;
 	assert(c->failed || c->session == MIRROR_STALE || was_dropped || c->left_as_announced ||
 	       (c->session != MIRROR_OPEN &&

@@ -88,6 +88,7 @@ struct copy {
 	int failed;	 /* it answers this, and cannot be used */
 	int last_err;
 	bool left_as_announced; /* when it was last taken out of the view */
+	bool left_as_dropped;	/* the same: an earlier primary had removed it by majority (V22) */
 
 	/* V14: its progress marks (view.h), as it reported or accepted them last. */
 	bool mark_is_known;
