@@ -277,7 +277,12 @@ def a_running_cluster_moves_to_etcd_and_its_clients_do_not_notice(etcd):
         verifier = Verifier(home, directory, 4096, cluster_test.VOLUME_BYTES)
         verifier.load_start("db", seed=1, depth=8)
         cluster_test.wait_healthy(home, name="pulse")
-        epoch = home.api.volume("pulse")["mirror"]["epoch"]
+
+        def changes():
+            """Not the epoch, which also grows when the majority rule comes into force with etcd."""
+            return [home.log_tail(10000).count(f" {event}:") for event in ("engine.claimed", "view.removed", "view.joining")]
+        before = changes()
+        expect(before[0] == 2, f"the log shows {before[0]} engines")
         with Pulse(home, "pulse") as pulse, concurrent.futures.ThreadPoolExecutor() as pool:
             # An etcd that takes no changes holds the move half way, when neither store can be written.
             etcd.refuse_changes()
@@ -291,7 +296,7 @@ def a_running_cluster_moves_to_etcd_and_its_clients_do_not_notice(etcd):
             init.result()
             wait_until(lambda: all(is_moved(n) for n in nodes), "node in the etcd, all of them")
             took_s, worst_s = time.monotonic() - began, pulse.worst_s
-            expect(home.api.volume("pulse")["mirror"]["epoch"] == epoch, "the move restarted the volume or changed its in-sync replicas")
+            expect(changes() == before, "the move restarted the volume or changed its in-sync replicas")
             nodes[2].kill()  # the view changes, in the new store
             wait_until(lambda: cluster_test.role_of(home, "p2") == "absent", "view without p2", 30)
             nodes[2].start()

@@ -305,9 +305,11 @@ def a_write_that_the_client_repeats_after_its_daemon_was_killed_is_not_overtaken
 
 
 def a_write_that_the_client_repeats_on_a_new_connection_is_not_overtaken():
-    def reconnect(node, _connection, client, _cookie, data):
+    def reconnect(node, from_node, client, _cookie, data):
         with socket.socket(fileno=os.dup(client.aio_get_fd())) as connection:
             connection.shutdown(socket.SHUT_RDWR)
+        from_node.settimeout(30)
+        expect(from_node.recv(1), "the node did not tell the primary that its client has gone")
         return repeat_on_new_connection(node, data)
     late_write_is_dropped(reconnect)
 
