@@ -362,6 +362,7 @@ def snapshots_growth_and_names_are_the_same_on_every_copy():
         expect([s["name"] for s in daemon.api.snapshots("data")] == ["middle", "s2"], f"{daemon.api.snapshots('data')}")
         expect(verifier.hash("data@s2") == before, "a snapshot changed over a restart")
         verifier.check("data")
+        daemon.api.close_wait("volume", "data")
         daemon.api.volume_revert("data", "s2")
         expect(daemon.api.volume("data")["size_bytes"] == VOLUME_BYTES, "a revert takes the size of then")
         expect(verifier.hash("data") == before, "reverted, the volume is not its snapshot")

@@ -652,6 +652,11 @@ int restore_revert(struct restores *r, const char *volume_ref, const char *snaps
 	free(reverted);
 	if (err != OXE_BUSY || !needs_more)
 		return err;
+	/* A client that left before the next check would turn this into a revert by copying, which keeps the size. */
+	struct incomplete marker;
+	if (engines_is_open(node_engines(r->node), &v.id) &&
+	    !engines_incomplete_get(node_engines(r->node), &v.id, &marker))
+		return err;
 	err = request_lock(r, head_id, "revert", out, why);
 	if (err == OXE_NOENT)
 		err = revert_locked(r, &v.id, snapshot, head_id, out, why);
