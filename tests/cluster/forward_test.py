@@ -67,6 +67,7 @@ def refusal_of(node, export="db"):
 
 
 def move(to, name="db"):
+    wait_known(to, name)
     to.oxbow("volume", "move", name, "--to", to.name)
     wait_until(lambda: mirror_test.serves(to, name), f"service by {to.name}", 60)
 
