@@ -3,6 +3,7 @@
 
 #include "base/prng.h"
 #include "control/context/node_impl.h"
+#include "control/peer/peer.h"
 #include "control/record/key_record.h"
 #include "data/forward/forward_client.h"
 #include "data/forward/forward_server.h"
@@ -184,15 +185,11 @@ static void troubled(void *ctx)
 		timer_arm(n->options.rt, &n->access->forward.timer, rt_now_ns(n->options.rt) + LOOK_NS);
 }
 
-/* Takes as long wherever it is wrong. */
 static bool is_key(void *ctx, const struct uuid *key)
 {
 	const struct node *n = ctx;
-	const struct fact_node *self = facts_node(&n->meta->facts, &n->id);
-	unsigned differs = !self || uuid_is_nil(key);
-	for (size_t i = 0; self && i < sizeof(key->b); i++)
-		differs |= key->b[i] ^ self->ask_key.b[i];
-	return differs == 0;
+	char text[UUID_TEXT_LEN + 1];
+	return peer_is_key_of(facts_node(&n->meta->facts, &n->id), uuid_format(key, text));
 }
 
 void forward_init(struct node *n)

@@ -6,6 +6,7 @@
 #include "base/log.h"
 #include "control/context/node_impl.h"
 #include "control/record/document.h"
+#include "data/nvme/nvme_nqn.h"
 
 void node_nvme_set(struct node *n, struct nvmf_server *server)
 {
@@ -29,7 +30,7 @@ static bool pass_association(void *ctx, const struct nvmf_association *a)
 {
 	struct one_export *one = ctx;
 	/* A node that forwards a client of the volume is not one of its hosts. */
-	const bool is_forwarded = strncmp(a->name, "forward:", strlen("forward:")) == 0;
+	const bool is_forwarded = nvme_nqn_to_forward(a->subnqn, &(struct uuid){0}) == 0;
 	return (one->id && (is_forwarded || !uuid_equal(one->id, &a->id))) || one->fn(one->ctx, a);
 }
 

@@ -61,7 +61,7 @@ static void question_end(struct node *n, struct question *q)
 	waitq_wake_all(&n->peers->question_ended);
 }
 
-static bool is_key_of(const struct fact_node *f, const char text[static UUID_TEXT_LEN])
+bool peer_is_key_of(const struct fact_node *f, const char text[static UUID_TEXT_LEN])
 {
 	char key[UUID_TEXT_LEN + 1];
 	unsigned differs = 0;
@@ -76,7 +76,7 @@ static bool is_key_of(const struct fact_node *f, const char text[static UUID_TEX
 const char *node_question(const struct node *n, const char *text, size_t len_bytes)
 {
 	return len_bytes > UUID_TEXT_LEN && text[UUID_TEXT_LEN] == '\n' &&
-			       is_key_of(facts_node(&n->meta->facts, &n->id), text)
+			       peer_is_key_of(facts_node(&n->meta->facts, &n->id), text)
 		       ? text + UUID_TEXT_LEN + 1
 		       : NULL;
 }

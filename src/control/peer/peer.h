@@ -79,4 +79,8 @@ OX_CHECKED int node_probe(struct node *n, const struct uuid *node_id, uint64_t t
 /* What a node that asks us wants, inside `text`; NULL: it is none of ours. Does not suspend. */
 const char *node_question(const struct node *n, const char *text, size_t len_bytes);
 
+struct fact_node;
+/* Is this the key in that node's record? `f` may be NULL. Takes as long wherever the key is wrong. */
+bool peer_is_key_of(const struct fact_node *f, const char text[static UUID_TEXT_LEN]);
+
 #endif
