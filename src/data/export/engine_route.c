@@ -14,6 +14,7 @@
  *   - a handle belongs to one engine for good, and an engine that serves has fenced all earlier ones (V3, V4);
  *   - at the same engine, the route's new connection has ended its older ones and waited for their requests (`remote_new`);
  *   - if the client repeats the write on a new route, that has a new generation, which does the same to the node's older connections.
+ *     That holds only if the old route was abandoned before the new one connected.
  */
 #include "data/export/engine_internal.h"
 
