@@ -66,6 +66,7 @@ struct daemon_options {
 	uint64_t copy_timeout_ns, copy_grace_ns; /* 0: the usual */
 	const char *advertise;			 /* "tcp:IP:PORT"; NULL: the first --nvme address */
 	const char *zone;			 /* of this node; NULL: one of its own */
+	const char *default_zone;		 /* as in struct node_options */
 	uint64_t fail_over_ns, replace_ns;	 /* 0: the usual */
 	uint32_t overcommit_percent;
 	const char

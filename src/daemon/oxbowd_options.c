@@ -52,6 +52,7 @@ static const char help[] =
 	"  --copy-timeout SECONDS  time until an unresponsive replica counts as unreachable [3]\n"
 	"  --copy-grace SECONDS    time to wait for an unreachable replica before continuing without it [2]\n"
 	"  --zone NAME             this node's failure zone, such as a rack; replicas spread across zones\n"
+	"  --default-zone NAME     the same, until Kubernetes or the API assigns another\n"
 	"  --fail-over SECONDS     time without heartbeats until a node's volumes fail over; at least 2,\n"
 	"                          the same on all nodes [3 if it is also unreachable, else "
 	"20]\n"
@@ -396,6 +397,7 @@ static const struct option_row {
 	{"overcommit", .take = overcommit_option},
 	{"replace-after", .take = replace_after_option},
 	{"zone", .text = &given.zone},
+	{"default-zone", .text = &given.default_zone},
 	{"no-checksums", .flag = &given.no_checksums},
 	{"no-discard", .flag = &given.no_discard},
 	{"nbd", .list = given.nbd, &given.nbd_count},
@@ -627,6 +629,9 @@ static void options_complete(struct daemon_options *o)
 		mistake("--node takes a name of 1 to %d bytes", NODE_NAME_SIZE - 1);
 	if (o->zone && strlen(o->zone) >= NODE_NAME_SIZE)
 		mistake("--zone takes a name of at most %d bytes", NODE_NAME_SIZE - 1);
+	o->default_zone = o->default_zone ? name_option(o->default_zone) : NULL;
+	if (o->default_zone && strlen(o->default_zone) >= NODE_NAME_SIZE)
+		mistake("--default-zone takes a name of at most %d bytes", NODE_NAME_SIZE - 1);
 	if (o->metastore)
 		o->metastore = metastore_option(o->metastore,
 						o->metastore_tls.ca_file || o->metastore_tls.cert_file);

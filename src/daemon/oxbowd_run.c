@@ -223,6 +223,7 @@ static void rooms_make(struct daemon *d)
 	node.advertised_address = d->options.advertise;
 	node.platform.certificates = certificates_list;
 	node.zone = d->options.zone;
+	node.default_zone = d->options.default_zone;
 	node.volumes_max = limits_get()->volumes;
 	node.cache_reserve_bytes = d->options.cache_bytes ? 0 : limits_get()->cache_reserve_bytes;
 	node.connections_max = limits_get()->connections;

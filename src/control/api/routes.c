@@ -529,7 +529,9 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/nvme", nvme_get, API_READ, .query = {{"volume", FIELD_REF, false}}, .statuses = "200 404"},
 
 	{"GET",    "/v1/nodes", nodes_list, API_READ, .statuses = "200"},
-	{"PATCH",  "/v1/nodes/{node}", node_patch, API_ADMIN, .body = {{"duty", FIELD_REF, true}}, .statuses = "200 404"},
+	{"PATCH",  "/v1/nodes/{node}", node_patch, API_ADMIN,
+	 .body = {{"duty", FIELD_REF, false}, {"zone", FIELD_TEXT, false}, {"is_outdated", FIELD_BOOL, false}, {"is_lost", FIELD_BOOL, false}},
+	 .statuses = "200 404 409"},
 	{"DELETE", "/v1/nodes/{node}", node_delete, API_ADMIN, .statuses = "204 404 409"},
 	{"GET",    "/v1/nodes/{node}/what-if", node_what_if_get, API_READ, .query = {{"limit", FIELD_COUNT, false}}, .statuses = "200 404"},
 	{"GET",    "/v1/reboot-check", reboot_check_get, API_READ, .query = {{"node", FIELD_REF, false}, {"down", FIELD_IDS, false}}, .statuses = "200 404"},

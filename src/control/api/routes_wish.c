@@ -114,9 +114,17 @@ int node_patch(struct call *c)
 {
 	struct node_info info;
 	enum node_duty duty;
-	if (node_duty_parse(arg_text(c, "duty"), &duty))
+	const bool is_outdated = arg_bool(c, "is_outdated"), is_lost = arg_bool(c, "is_lost");
+	const struct node_change change = {.duty = arg_is_set(c, "duty") ? &duty : NULL,
+					   .zone = arg_text_or_null(c, "zone"),
+					   .is_outdated = arg_is_set(c, "is_outdated") ? &is_outdated : NULL,
+					   .is_lost = arg_is_set(c, "is_lost") ? &is_lost : NULL};
+	if (!change.duty && !change.zone && !change.is_outdated && !change.is_lost)
+		return why_set(&c->why, OXE_INVAL,
+			       "give one of \"duty\", \"zone\", \"is_outdated\" and \"is_lost\"");
+	if (change.duty && node_duty_parse(arg_text(c, "duty"), &duty))
 		return word_unknown(c, "duty", "serves, cordoned, draining, maintenance");
-	int err = node_duty_set(c->api->node, param(c, 0), duty, &info, &c->why);
+	int err = node_change(c->api->node, param(c, 0), &change, &info, &c->why);
 	if (!err)
 		c->result = show_node(&info);
 	return err;

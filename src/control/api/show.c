@@ -255,7 +255,10 @@ struct js *show_node(const struct node_info *node)
 	js_set_text(o, "name", node->name);
 	js_set_text(o, "address", node->address);
 	js_set_text(o, "zone", node->zone);
+	js_set_bool(o, "zone_is_fixed", node->zone_is_fixed);
 	js_set_text(o, "duty", node->duty);
+	js_set_bool(o, "is_outdated", node->is_outdated);
+	js_set_bool(o, "is_lost", node->is_lost);
 	js_set_bool(o, "lacks_address", node->lacks_address);
 	js_set_bool(o, "leads", node->leads);
 	js_set_bool(o, "is_this", node->is_this);

@@ -40,14 +40,22 @@ struct node_info {
 	char zone[NODE_NAME_SIZE];
 	const char *duty;		   /* "serves" ... (wish.h); static */
 	bool is_this, is_alive, leads;	   /* leads: its manager is the one that acts */
+	bool zone_is_fixed;		   /* no other can be assigned */
+	bool is_outdated, is_lost;	   /* as in struct fact_node */
 	bool lacks_address;		   /* node_lacks_address() */
 	uint32_t pool_count, volume_count; /* on record with it; volumes: those it is the home of */
 };
 /* Does not suspend, nor may fn. */
 void node_walk(const struct node *n, bool (*fn)(void *ctx, const struct node_info *i), void *ctx);
-/* By name or uuid; the manager follows. */
-OX_CHECKED int node_duty_set(struct node *n, const char *ref, enum node_duty duty, struct node_info *out,
-			     struct node_why *why);
+/* NULL: as it is. */
+struct node_change {
+	const enum node_duty *duty;
+	const char *zone; /* "": none */
+	const bool *is_outdated, *is_lost;
+};
+/* By name or uuid; the manager follows. OXE_BUSY: its zone is fixed, or it is online and so not lost. */
+OX_CHECKED int node_change(struct node *n, const char *ref, const struct node_change *change,
+			   struct node_info *out, struct node_why *why);
 /* Off the record, with its pools. By uuid it is 0 if there is none. OXE_BUSY: it is alive, or a volume needs it. */
 OX_CHECKED int node_gone_forget(struct node *n, const char *ref, struct node_why *why);
 

@@ -263,6 +263,7 @@ size_t node_addresses(const struct node *n, const struct node_address **out)
 static bool node_differs(const struct fact_node *was, const struct fact_node *is)
 {
 	return !was || uuid_is_nil(&was->ask_key) || strcmp(was->name, is->name) != 0 ||
+	       was->zone_is_assigned != is->zone_is_assigned || was->is_lost ||
 	       strcmp(was->zone, is->zone) != 0 || was->address_count != is->address_count ||
 	       !uuid_equal(&was->boot_id, &is->boot_id) || was->release != is->release ||
 	       was->is_restarting != is->is_restarting || was->volumes_max != is->volumes_max ||
@@ -306,6 +307,10 @@ static int node_register(struct node *n)
 	char key[FACT_KEY_SIZE];
 	const struct fact_node *was = facts_node(&n->meta->facts, &n->id);
 	node_describe(n, &is);
+	const char *assigned = was && was->zone_is_assigned ? was->zone : n->options.default_zone;
+	is.zone_is_assigned = !*is.zone && assigned;
+	if (is.zone_is_assigned)
+		snprintf(is.zone, sizeof(is.zone), "%s", assigned);
 	if (is.is_restarting || (was && was->stopping_lease == n->cluster->lease))
 		is.stopping_lease = n->cluster->lease;
 	if (!node_differs(was, &is))
@@ -313,6 +318,7 @@ static int node_register(struct node *n)
 	if (!was)
 		n->access->number_opens = 0; /* if it was forgotten, another may have its number */
 	is.duty = was ? was->duty : DUTY_SERVES;
+	is.is_outdated = was && was->is_outdated;
 	is.ask_key = was && !uuid_is_nil(&was->ask_key) ? was->ask_key : rt_random_uuid(n->options.rt);
 	fact_key(key, "node", &n->id);
 	return node_meta_put(n, key, fact_node_value(&is), was ? was->revision : 0, "this node", &why);

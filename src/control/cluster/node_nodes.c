@@ -10,6 +10,12 @@
 
 #include <stdio.h>
 
+/* Its daemon would write the zone of its command line again. */
+static bool zone_is_fixed(const struct fact_node *f)
+{
+	return f->release < RELEASE_0_3 || (*f->zone && !f->zone_is_assigned);
+}
+
 static void node_describe(const struct node *n, const struct fact_node *f, struct node_info *out)
 {
 	const struct fact_pool *p;
@@ -19,9 +25,12 @@ static void node_describe(const struct node *n, const struct fact_node *f, struc
 	out->lacks_address = node_lacks_address(n, f);
 	snprintf(out->address, sizeof(out->address), "%s", f->address_count ? f->addresses[0] : "");
 	snprintf(out->zone, sizeof(out->zone), "%s", f->zone);
+	out->zone_is_fixed = zone_is_fixed(f);
+	out->is_outdated = f->is_outdated;
 	out->duty = node_duty_name(f->duty);
 	out->leads = uuid_equal(&n->meta->facts.leader_id, &f->id);
 	out->is_alive = node_is_alive(n, &f->id);
+	out->is_lost = f->is_lost && !out->is_alive;
 	list_for_each (p, &n->meta->facts.pools, link)
 		out->pool_count += uuid_equal(&p->node_id, &f->id);
 	out->volume_count = load ? load->homes : 0;
@@ -43,7 +52,8 @@ void node_walk(const struct node *n, bool (*fn)(void *ctx, const struct node_inf
 /* ---- what is wanted of them ------------------------------------------------------------------------------------------------------- */
 
 /* OXE_DIFFERS: it was changed at the same moment. */
-static int duty_record(struct node *n, const struct uuid *id, enum node_duty duty, struct node_why *why)
+static int change_record(struct node *n, const struct uuid *id, const struct node_change *change,
+			 struct node_why *why)
 {
 	char key[FACT_KEY_SIZE];
 	const struct fact_node *f = facts_node(&n->meta->facts, id);
@@ -51,25 +61,52 @@ static int duty_record(struct node *n, const struct uuid *id, enum node_duty dut
 		return why_set(why, OXE_NOENT, "the node was just removed");
 	struct fact_node next = *f;
 	const struct fact_sign *sign = facts_sign(&n->meta->facts, id);
-	next.duty = duty;
-	if (duty == DUTY_MAINTENANCE && f->duty != DUTY_MAINTENANCE && sign && sign->is_there)
+	if (change->duty)
+		next.duty = *change->duty;
+	if (next.duty == DUTY_MAINTENANCE && f->duty != DUTY_MAINTENANCE && sign && sign->is_there)
 		next.stopping_lease = sign->lease;
+	if (change->zone && strlen(change->zone) >= sizeof(next.zone))
+		return why_set(why, OXE_INVAL, "a zone's name has at most %zu bytes", sizeof(next.zone) - 1);
+	if (change->zone && zone_is_fixed(f)) {
+		why_set(why, OXE_BUSY, "node %s takes its zone from its command line", f->name);
+		why_hint(why, f->release < RELEASE_0_3 ? "upgrade it, or restart it with 'oxbowd --zone'"
+						       : "change or remove its 'oxbowd --zone'");
+		return OXE_BUSY;
+	}
+	if (change->zone) {
+		snprintf(next.zone, sizeof(next.zone), "%s", change->zone);
+		next.zone_is_assigned = true;
+	}
+	if (change->is_outdated)
+		next.is_outdated = *change->is_outdated;
+	if (change->is_lost && *change->is_lost && node_is_alive(n, id))
+		return why_set(why, OXE_BUSY, "node %s is online, so it is not lost", f->name);
+	if (change->is_lost)
+		next.is_lost = *change->is_lost;
 	fact_key(key, "node", id);
 	return node_meta_put(n, key, fact_node_value(&next), f->revision, "the node", why);
 }
 
-int node_duty_set(struct node *n, const char *ref, enum node_duty duty, struct node_info *out,
-		  struct node_why *why)
+int node_change(struct node *n, const char *ref, const struct node_change *change, struct node_info *out,
+		struct node_why *why)
 {
 	struct uuid id;
 	int err = n->meta->is_known ? node_resolve(n, ref, &id, why) : node_meta_away(n, why);
 	if (!err)
-		err = duty_record(n, &id, duty, why);
+		err = change_record(n, &id, change, why);
 	if (err)
 		return err;
-	LOG_INFO("node.duty", "node scheduling state changed", F_UUID("node", &id),
-		 F_STR("duty", node_duty_name(duty)));
-	node_describe(n, facts_node(&n->meta->facts, &id), out);
+	const struct fact_node *f = facts_node(&n->meta->facts, &id);
+	if (!f)
+		return why_set(why, OXE_NOENT, "the node was just removed");
+	if (change->duty)
+		LOG_INFO("node.duty", "node scheduling state changed", F_UUID("node", &id),
+			 F_STR("duty", node_duty_name(*change->duty)));
+	if (change->zone || change->is_outdated || change->is_lost)
+		LOG_INFO("node.changed", "the node's zone or marks changed", F_UUID("node", &id),
+			 F_STR("zone", f->zone), F_STR("outdated", f->is_outdated ? "yes" : "no"),
+			 F_STR("lost", f->is_lost ? "yes" : "no"));
+	node_describe(n, f, out);
 	return 0;
 }
 

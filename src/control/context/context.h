@@ -110,6 +110,7 @@ struct node_options {
 	bool meta_is_shared; /* by several nodes: each shows the others that it lives */
 	const char *
 		zone; /* where it stands, for copies to be spread; NULL: apart from all others. Stays the caller's */
+	const char *default_zone; /* without `zone`, until another is assigned. Stays the caller's */
 	/* How long a node may give no sign of life until others serve its volumes, the same on all [20 s]; from 2 s. */
 	uint64_t fail_over_ns;
 	const char *

@@ -198,8 +198,8 @@ bool mover_may_go(const struct picture *p, const struct mover *m, uint32_t index
 	    (v->wish.locality == LOCALITY_STRICT || (!is_urgent && primary_wants_replica(p, v)) ||
 	     !bounds_replicas_left(p->facts, &v->home_id)))
 		return false;
-	return is_urgent ||
-	       (!loses_sharing(p, v, to) && placement_crowd(to, &need) <= placement_crowd(from, &need));
+	return is_urgent || (!to->is_outdated && !loses_sharing(p, v, to) &&
+			     placement_crowd(to, &need) <= placement_crowd(from, &need));
 }
 
 /* ---- the plan ---- */

@@ -231,6 +231,14 @@ TEST(a_move_keeps_tags_and_failure_domains)
 	CHECK_EQ(sources(), 0x2);
 }
 
+TEST(nothing_is_rebalanced_to_an_outdated_node)
+{
+	one_to_move();
+	CHECK(sources());
+	w.nodes[2].is_outdated = true;
+	CHECK_EQ(sources(), 0);
+}
+
 TEST(a_clone_moves_only_to_its_origin_and_an_origin_stays)
 {
 	struct fact_volume *clone = one_to_move();

@@ -210,6 +210,8 @@ static bool is_less_useful(const struct manager_facts *f, const struct managed_c
 	unsigned useless_a = uselessness(f, a), useless_b = uselessness(f, b);
 	if (useless_a != useless_b)
 		return useless_a > useless_b;
+	if (a->zone_mates != b->zone_mates)
+		return a->zone_mates > b->zone_mates;
 	if (is_home(f, a) != is_home(f, b)) /* the primary reads its own replica without the network */
 		return is_home(f, b);
 	if (a->room_bytes != b->room_bytes)

@@ -55,6 +55,7 @@ struct managed_copy {
 	bool is_old;	       /* its node takes no forwarded clients */
 	bool in_maintenance;   /* its node is */
 	bool keeps_restarting; /* its node does */
+	uint32_t zone_mates;   /* other replicas that stay in its zone */
 	uint32_t homes;	       /* that its node has */
 	uint64_t room_bytes;   /* where it is */
 };

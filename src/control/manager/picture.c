@@ -14,7 +14,7 @@ struct picture_node {
 	struct hnode by_id;
 	struct uuid id;
 	const char *zone;
-	bool lives, is_about_to_stop;
+	bool lives, is_about_to_stop, is_outdated;
 	enum node_duty duty;
 	uint32_t homes, homes_max; /* homes_max 0: no bound */
 };
@@ -71,6 +71,7 @@ static void nodes_make(struct picture *p)
 					   .zone = f->zone,
 					   .lives = node_lives(p, &f->id, &since_ns),
 					   .is_about_to_stop = facts_is_about_to_stop(p->facts, &f->id),
+					   .is_outdated = f->is_outdated,
 					   .duty = f->duty,
 					   .homes_max = f->volumes_max};
 		const struct fact_load *load = facts_load(p->facts, &n->id);
@@ -102,6 +103,7 @@ static void pools_make(struct picture *p)
 						.is_closed = is_to_be_emptied(f) || fact_pool_is_failing(f) ||
 							     f->is_stalled || !node ||
 							     node->duty != DUTY_SERVES,
+						.is_outdated = node && node->is_outdated,
 						.is_limited = !bounds_replicas_left(p->facts, &f->node_id),
 						.size_bytes = f->size_bytes,
 						.free_bytes = f->is_full ? 0 : f->free_bytes,
@@ -330,6 +332,21 @@ static bool lacks_a_tag(const struct picture *p, const struct fact_volume *v, co
 	return pool && !tags_cover(pool->tags, v->wish.tags);
 }
 
+/* How many of the other replicas that stay are in its zone. */
+static uint32_t zone_mates(const struct picture *p, const struct manager_facts *f,
+			   const struct managed_copy *c)
+{
+	const struct placement_pool *pool = pool_find(p, &c->pool_id);
+	uint32_t count = 0;
+	for (const struct managed_copy *other = f->copies;
+	     pool && *pool->zone && other < f->copies + f->copy_count; other++) {
+		const struct placement_pool *near = pool_find(p, &other->pool_id);
+		count += other != c && near && manager_copy_stays(f, other) &&
+			 placement_is_near(SPREAD_ZONE, near, pool);
+	}
+	return count;
+}
+
 static void copies_ask(const struct picture *p, const struct fact_volume *v, struct manager_facts *out)
 {
 	const struct fact_view *view = facts_view(p->facts, &v->id);
@@ -354,6 +371,8 @@ static void copies_ask(const struct picture *p, const struct fact_volume *v, str
 	}
 	for (uint32_t i = 0; i < v->placed_count; i++)
 		out->copies[i].must_go |= is_too_near(p, v, out, &out->copies[i]);
+	for (uint32_t i = 0; i < v->placed_count; i++)
+		out->copies[i].zone_mates = zone_mates(p, out, &out->copies[i]);
 	for (uint32_t i = 0; view && i < view->count; i++) {
 		if (fact_is_placed(v, &view->pools[i]))
 			continue;

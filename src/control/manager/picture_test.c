@@ -80,6 +80,25 @@ TEST(of_two_copies_on_one_node_the_second_has_to_go_and_a_pool_of_another_node_t
 	end();
 }
 
+TEST(a_surplus_replica_is_taken_from_the_zone_that_has_two)
+{
+	for (uint32_t alone = 1; alone <= 3; alone++) {
+		struct manager_facts f;
+		facts_init(&facts);
+		for (uint32_t i = 1; i <= 3; i++) {
+			struct fact_node node = {0};
+			node.zone[0] = i == alone ? 'b' : 'a';
+			facts_double_node_as(&records, i, &node);
+			facts_double_pool(&records, 10 + i, i, "", false, false);
+		}
+		put_volume(&(struct volume_wish){.replicas = 2}, 11, 3);
+		look(&f);
+		const struct manager_step step = manager_plan(&f);
+		CHECK(step.todo == MANAGER_DROP && step.copy != alone - 1);
+		end();
+	}
+}
+
 TEST(a_copy_without_its_tag_has_to_go)
 {
 	struct manager_facts f;

@@ -104,6 +104,8 @@ static bool is_better(const struct placement_pool *a, const struct placement_poo
 	uint64_t room_a = room_bytes(a, need), room_b = room_bytes(b, need);
 	if (crowd_a != crowd_b)
 		return crowd_a < crowd_b;
+	if (a->is_outdated != b->is_outdated)
+		return b->is_outdated;
 	if (has_origin(a, need) != has_origin(b, need))
 		return has_origin(a, need);
 	if (shunned_a != shunned_b)

@@ -11,8 +11,8 @@
  *     the volume's data does not fit into its free space          full
  *
  *     of the others the first by this order is taken
- *     a zone where the volume has no copy, then a node where it has none, then a pool that has a clone's origin,
- *     then a pool that had no copy of it which was given up lately, then
+ *     a zone where the volume has no copy, then a node where it has none, then a node that is not outdated,
+ *     then a pool that has a clone's origin, then a pool that had no copy of it which was given up lately, then
  *     the most room, then the smallest id
  *
  * Room is what may still be promised: pools are thin, so volumes together may be larger than a pool by `overcommit_percent`; but one that is nearly full
@@ -42,7 +42,8 @@ struct placement_pool {
 	const char *zone; /* of its node; "" is one of its own */
 	const char *tags;
 	bool is_away, is_closed;
-	bool is_limited; /* its node takes no more replicas of other primaries (node_bounds.h) */
+	bool is_outdated; /* its node will be replaced, so a replica there would have to move again */
+	bool is_limited;  /* its node takes no more replicas of other primaries (node_bounds.h) */
 	enum placement_closure closure; /* if is_closed */
 	uint64_t size_bytes, free_bytes,
 		promised_bytes;	 /* promised: the sizes of all volumes with a copy there */

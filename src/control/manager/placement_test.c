@@ -65,6 +65,21 @@ TEST(another_zone_comes_before_another_node_and_that_before_room)
 	CHECK_EQ(pick(NULL), 2);
 }
 
+TEST(an_outdated_node_is_taken_only_for_its_zone_or_when_no_other_is_left)
+{
+	begin();
+	pools[0].is_outdated = pools[1].is_outdated = pools[4].is_outdated = pools[5].is_outdated = true;
+	pools[2].promised_bytes = pools[3].promised_bytes = 10 * GiB;
+	CHECK_EQ(pick(NULL), 2);
+	copy_in(0);
+	CHECK_EQ(pick(NULL), 4);
+	begin();
+	pools[0].is_outdated = pools[1].is_outdated = true;
+	copy_in(2);
+	copy_in(4);
+	CHECK_EQ(pick(NULL), 0);
+}
+
 TEST(copies_are_apart_as_it_was_asked)
 {
 	struct placement_tally tally;

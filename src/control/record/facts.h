@@ -5,7 +5,7 @@
  *     format                 {"format": 1}                                                 whoever comes first
  *     node/NODE              {"format", "name", "addresses": [...], "zone", "duty", "ask_key",  that node, when they change; duty: people
  *                             "volumes_max", "replicas_max", "connections_max", "reactors", "master_keys",
- *                             "stopping_lease"}
+ *                             "stopping_lease", "zone_is_assigned", "is_outdated", "is_lost"}
  *     alive/NODE             {"format", "node", "lease", "starts", "first_wall_ns"},       that node: it lives
  *                            under that lease
  *     leader                 the same                                                      whose manager acts (control/manager)
@@ -74,6 +74,9 @@ struct fact_node {
 	char addresses[FACT_ADDRESSES_MAX][FACT_TEXT_MAX]; /* of its copies' service */
 	uint32_t address_count;
 	enum node_duty duty;
+	bool zone_is_assigned; /* through the API or by --default-zone; else it is that of --zone */
+	bool is_outdated;      /* it will be replaced, so other nodes are preferred for new replicas */
+	bool is_lost;	       /* its machine was deleted. Its daemon clears this if it starts again */
 	uint64_t maintenance_ended_ns; /* when that was last seen; 0: never */
 	/* Shown to it by whoever asks it (node_elsewhere.c); nil: it cannot be asked yet. */
 	struct uuid ask_key;

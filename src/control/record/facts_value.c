@@ -44,6 +44,12 @@ char *fact_node_value(const struct fact_node *node)
 	js_set_text(o, "duty", node_duty_name(node->duty == DUTY_MAINTENANCE ? DUTY_CORDONED : node->duty));
 	if (node->duty == DUTY_MAINTENANCE)
 		js_set_bool(o, "in_maintenance", true);
+	if (node->zone_is_assigned)
+		js_set_bool(o, "zone_is_assigned", true);
+	if (node->is_outdated)
+		js_set_bool(o, "is_outdated", true);
+	if (node->is_lost)
+		js_set_bool(o, "is_lost", true);
 	js_set_uuid(o, "ask_key", &node->ask_key);
 	js_set_uuid(o, "boot", &node->boot_id);
 	js_set_bool(o, "enforces_leases", node->release >= RELEASE_0_2); /* by which 0.2.0 knows its like */
@@ -357,6 +363,9 @@ int fact_node_decode(const struct js *o, struct fact_node *n)
 	if (js_true(js_get(o, "enforces_leases")))
 		n->release =
 			(enum release)u64_max(RELEASE_0_2, u64_min(limit_member(o, "release"), UINT8_MAX));
+	n->zone_is_assigned = js_true(js_get(o, "zone_is_assigned"));
+	n->is_outdated = js_true(js_get(o, "is_outdated"));
+	n->is_lost = js_true(js_get(o, "is_lost"));
 	n->is_restarting = js_true(js_get(o, "is_restarting"));
 	(void)!js_u64(js_get(o, "stopping_lease"), &n->stopping_lease);
 	n->volumes_max = limit_member(o, "volumes_max");
