@@ -70,15 +70,20 @@ def a_claim_names_one_volume_and_never_hides_a_local_one():
         harness.wait_until(lambda: id_of(nodes[2], "p1/data") == local, "the local volume, from another node")
 
 
-def the_longest_claim_survives_the_loss_of_the_metastore():
+def the_longest_claim_and_the_labels_that_fit_survive_the_loss_of_the_metastore():
     with manager_test.cluster() as (directory, nodes):
         volume_id = manager_test.volume_make(nodes[0], 3)
         claim_set(nodes, volume_id, LONGEST)
         nodes[0].api.snapshot_create(volume_id, "later")
+        many = {f"{i:02}" + "k" * 125: "v" * 63 for i in range(30)} | {"schedule/last-of-many": ""}
+        few_id = manager_test.volume_make(nodes[0], 3, "few", labels={"tier": "gold", "old": ""})
+        nodes[1].api.call("PATCH", f"/v1/volumes/{volume_id}/labels", {"labels": many})
+        nodes[0].api.call("PATCH", "/v1/volumes/few/labels", {"labels": {"old": None, "schedule/last-of-few": ""}})
 
         def is_kept(node):
-            return subprocess.run(["grep", "-qF", LONGEST, node.pool_path()], check=False).returncode == 0
-        harness.wait_until(lambda: all(is_kept(node) for node in nodes), "the claim in every replica", every_s=0.2)
+            return all(subprocess.run(["grep", "-qF", text, node.pool_path()], check=False).returncode == 0
+                       for text in (LONGEST, "last-of-many", "last-of-few"))
+        harness.wait_until(lambda: all(is_kept(node) for node in nodes), "the claim and the labels in every replica", every_s=0.2)
         for node in nodes:
             node.kill()
         for name in os.listdir(directory):
@@ -89,12 +94,17 @@ def the_longest_claim_survives_the_loss_of_the_metastore():
 
         def is_rebuilt():
             nodes[0].oxbow("cluster", "rebuild-meta", "--yes", check=False)
-            return id_of(nodes[0], LONGEST) == volume_id
+            return id_of(nodes[0], LONGEST) == volume_id and id_of(nodes[0], "few") == few_id
         harness.wait_until(is_rebuilt, "the volume by its claim", every_s=0.2)
+        few, kept = nodes[0].api.volume(few_id)["labels"], nodes[0].api.volume(volume_id)["labels"]
+        expect(few == {"tier": "gold", "schedule/last-of-few": ""}, f"{few}")
+        expect("schedule/last-of-many" in kept and len(kept) > 4 and kept.items() < many.items(), f"{kept}")
+        lost = [e for e in nodes[0].api.call("GET", "/v1/events?limit=1000")["events"] if e["event"] == "volume.labels_lost"]
+        expect(len(lost) == 1 and volume_id in str(lost), f"the events about lost labels: {lost}")
 
 
 TESTS = [every_verb_takes_a_claim_on_a_node_that_is_not_the_primary, a_claim_names_one_volume_and_never_hides_a_local_one,
-         the_longest_claim_survives_the_loss_of_the_metastore]
+         the_longest_claim_and_the_labels_that_fit_survive_the_loss_of_the_metastore]
 
 if __name__ == "__main__":
     sys.exit(harness.run_tests(TESTS, sys.argv[1:]))

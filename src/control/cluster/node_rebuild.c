@@ -12,6 +12,7 @@
 #include "base/log.h"
 #include "control/cluster/rebuild.h"
 #include "control/context/node_impl.h"
+#include "control/record/labels.h"
 #include "control/volume/mirrored/mirrored.h"
 
 #include <stdio.h>
@@ -216,12 +217,18 @@ static int found_forget(struct node *n, const struct findings *f, const struct u
 	return err;
 }
 
-/* The notes come first: a volume that only some hosts may connect to is never there for all. */
+/* The notes come first: a volume that only some hosts may connect to is never there for all. So do the labels, or its next primary
+ * would overwrite the replicas' copy with none. */
 static int volume_restore(struct node *n, const struct findings *f, const struct rebuild_plan *plan,
 			  const struct fact_volume *record, struct node_rebuilt *out)
 {
 	struct node_why why;
+	const struct keepsake *kept = plan->newest->keepsake;
+	struct js *kept_record = js_load((const char *)kept->record, kept->record_bytes);
 	int err = notes_restore(n, f, plan->newest);
+	if (!err)
+		err = labels_recover(n, &record->id, kept_record, &why);
+	js_free(kept_record);
 	if (!err)
 		err = mirrored_record_create(n, record, &plan->view, NULL, &why);
 	out->is_done = !err;

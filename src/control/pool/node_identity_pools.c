@@ -15,6 +15,7 @@
 #include "base/log.h"
 #include "control/context/node_impl.h"
 #include "control/js.h"
+#include "control/record/labels.h"
 
 #include <stdio.h>
 
@@ -25,7 +26,7 @@
 
 char *kept_record_encode(const struct node *n, const struct fact_volume *volume, const struct lease *lease)
 {
-	/* A record that is too long would not be kept at all, so its parts give way in this order. */
+	/* A record that is too long would not be kept at all, so its parts give way in this order. Labels displace only the history. */
 	enum { WHOLE, NO_HISTORY, BRIEF_LEASE, NO_LEASE, NO_CLUSTER };
 	struct node_cluster cluster;
 	struct fact_volume lasting = *volume; /* the primary finds these out again */
@@ -50,9 +51,10 @@ char *kept_record_encode(const struct node *n, const struct fact_volume *volume,
 			(cut < BRIEF_LEASE ? lease_encode : lease_encode_brief)(lease,
 										js_get(record, "lease"));
 		}
+		const size_t left_out = labels_keep(record, labels_of(n, &volume->id), KEEPSAKE_RECORD_MAX);
 		text = js_print(record, false);
 		js_free(record);
-		if (strlen(text) <= KEEPSAKE_RECORD_MAX || cut == NO_CLUSTER)
+		if ((strlen(text) <= KEEPSAKE_RECORD_MAX && (!left_out || cut > WHOLE)) || cut == NO_CLUSTER)
 			return text;
 		free(text);
 	}

@@ -154,6 +154,81 @@ void labels_forget(struct node *n, const struct uuid *volume_id)
 				    &why);
 }
 
+/* ---- the replicas' copy ---- */
+
+uint64_t labels_revision(const struct node *n, const struct uuid *volume_id)
+{
+	const struct document *d = document_find_id(node_facts(n), DOCUMENT_LABELS, volume_id);
+	return d ? d->revision : 0;
+}
+
+struct keeping {
+	struct js *kept;
+	size_t free_bytes;
+	bool takes_schedules; /* or the others */
+};
+
+static bool label_keep(void *ctx, const char *key, struct js *value)
+{
+	struct keeping *k = ctx;
+	struct node_why why;
+	/* A valid label needs no escapes. */
+	if (!js_text(value) || label_check(key, js_text(value), &why) || js_length(k->kept) == LABELS_MAX)
+		return true;
+	const size_t bytes = strlen(key) + strlen(js_text(value)) + strlen("\"\":\"\",");
+	const bool is_schedule = strncmp(key, "schedule/", strlen("schedule/")) == 0;
+	if (is_schedule == k->takes_schedules && bytes <= k->free_bytes) {
+		js_set_text(k->kept, key, js_text(value));
+		k->free_bytes -= bytes;
+	}
+	return true;
+}
+
+static struct js *labels_within(const struct js *labels, size_t max_bytes)
+{
+	struct keeping k = {.kept = js_object(), .free_bytes = max_bytes, .takes_schedules = true};
+	js_walk(labels, label_keep, &k);
+	k.takes_schedules = false;
+	js_walk(labels, label_keep, &k);
+	return k.kept;
+}
+
+size_t labels_keep(struct js *record, const struct js *labels, size_t max_bytes)
+{
+	const size_t count = js_is_object(labels) ? js_length(labels) : 0;
+	if (!count)
+		return 0;
+	char *text = js_print(record, false);
+	const size_t used_bytes = strlen(text) + strlen(",\"labels\":{},\"labels_left_out\":99");
+	free(text);
+	if (used_bytes > max_bytes)
+		return count;
+	struct js *kept = labels_within(labels, max_bytes - used_bytes);
+	const size_t left_out = count - js_length(kept);
+	js_set(record, "labels", kept);
+	if (left_out)
+		js_set_u64(record, "labels_left_out", u64_min(left_out, LABELS_MAX));
+	return left_out;
+}
+
+int labels_recover(struct node *n, const struct uuid *volume_id, const struct js *record,
+		   struct node_why *why)
+{
+	/* Labels that the metastore still has are at least as complete. */
+	if (!js_is_object(js_get(record, "labels")) || labels_of(n, volume_id))
+		return 0;
+	struct js *labels = labels_within(js_get(record, "labels"), SIZE_MAX);
+	int err = labels_change(n, volume_id, labels, why);
+	js_free(labels);
+	if (!err && document_u64(record, "labels_left_out"))
+		LOG_WARN(
+			"volume.labels_lost",
+			"some labels did not fit into the replicas; set them again with 'oxbow volume label'",
+			F_UUID("volume", volume_id),
+			F_U64("labels", document_u64(record, "labels_left_out")));
+	return err;
+}
+
 /* ---- selectors ---- */
 
 struct condition {

@@ -4,6 +4,7 @@
  *     labels/VOLUME    {"format", "labels": {KEY: VALUE}, "since": {KEY: milliseconds since 1970}}
  *
  * They have a record of their own because a 0.1.0 node drops the fields that it does not know when it rewrites a volume's record.
+ * Each replica keeps a copy with its volume's record, as "labels" and "labels_left_out", which older releases ignore.
  *
  * A selector is a list of conditions that must all hold: "tier=db", "tier!=db", "tier" (it has that key) and "!tier".
  */
@@ -30,6 +31,15 @@ OX_CHECKED int labels_change(struct node *n, const struct uuid *volume_id, const
 			     struct node_why *why);
 /* For a deleted volume. Best effort: a record that stays selects nothing. Suspends. */
 void labels_forget(struct node *n, const struct uuid *volume_id);
+
+/* Of the labels' record; 0: there is none. Does not suspend. */
+uint64_t labels_revision(const struct node *n, const struct uuid *volume_id);
+/* Adds `labels` (may be NULL) to the record that replicas keep, as far as its text stays within `max_bytes`. Those that put the volume under
+ * a schedule come first. Returns how many were left out, which the record says too. Pure. */
+size_t labels_keep(struct js *record, const struct js *labels, size_t max_bytes);
+/* Stores the labels of such a record again, before its volume is recovered. Invalid ones are dropped. Suspends. */
+OX_CHECKED int labels_recover(struct node *n, const struct uuid *volume_id, const struct js *record,
+			      struct node_why *why);
 
 /* Checks a selector as people type it, and writes the form that the functions below take. OXE_INVAL. */
 OX_CHECKED int label_selector_parse(const char *text, char out[LABEL_SELECTOR_SIZE], struct node_why *why);

@@ -159,7 +159,8 @@ struct mirrored {
 	} admissions;			       /* of hosts that connect */
 	uint64_t kept_revision; /* of the record that its copies keep; and whether they keep the notes */
 	bool are_notes_kept;
-	uint64_t kept_lease_serial;  /* of the lease in that record */
+	uint64_t kept_lease_serial; /* of the lease in that record */
+	uint64_t kept_labels_revision;
 	struct lease *later_lease;   /* that a replica has, and this node is yet to enforce; else NULL */
 	uint64_t usage_retry_ns;     /* its usage is not recorded before */
 	struct engine_limits limits; /* that its engine has */

@@ -27,6 +27,7 @@
 #include "base/prng.h"
 #include "control/context/node_impl.h"
 #include "control/record/document.h"
+#include "control/record/labels.h"
 #include "control/record/planned_stop.h"
 #include "control/record/quorum.h"
 #include "data/export/engine_route.h"
@@ -198,7 +199,9 @@ bool mirrored_record_keep(struct mirrored *v, const struct fact_volume *f)
 {
 	struct lease lease;
 	v->node->signals->lease_get(v->node, &v->id, &lease);
-	if (v->kept_revision == f->revision && v->kept_lease_serial == lease.serial)
+	const uint64_t labels = labels_revision(v->node, &v->id);
+	if (v->kept_revision == f->revision && v->kept_lease_serial == lease.serial &&
+	    v->kept_labels_revision == labels)
 		return true;
 	if (!mirrored_key_is_recorded(v, f))
 		return false;
@@ -206,6 +209,7 @@ bool mirrored_record_keep(struct mirrored *v, const struct fact_volume *f)
 	mirror_keep(v->mirror, KEEPSAKE_NOTE, value, (uint32_t)strlen(value));
 	v->kept_revision = f->revision;
 	v->kept_lease_serial = lease.serial;
+	v->kept_labels_revision = labels;
 	free(value);
 	return true;
 }
@@ -862,6 +866,8 @@ void mirrored_hear(struct node *n, const char *key)
 	struct mirrored *v = is_scrub || scope == FACT_OF_VOLUME ? mirrored_find(n, &id) : NULL;
 	if (v)
 		mirrored_publish(v);
+	if (strncmp(key, "labels/", 7) == 0 && uuid_parse(key + 7, &id) == 0 && (v = mirrored_find(n, &id)))
+		mirrored_poke(v); /* its replicas keep them */
 	if (scope == FACT_OF_NOBODY)
 		return;
 	mirrored_pools_publish(n);
