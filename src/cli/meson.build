@@ -15,6 +15,7 @@ cli_sources = files(
   'host/oxbow_keep.c',
   'host/oxbow_run.c',
   'host/oxbow_support.c',
+  'in_sync.c',
   'job_await.c',
   'image/image_file.c',
   'image/image_format.c',

@@ -1,11 +1,10 @@
 /* oxbow_daemon.c: the daemon itself: what happened, and whether it is ready. */
 #include "event_output.h"
+#include "in_sync.h"
 
 #include <stdio.h>
 #include <time.h>
 #include <unistd.h>
-
-#define LAGGING_SHOWN 5
 
 time_t clock_s(void)
 {
@@ -158,87 +157,29 @@ struct answer ready_ask(struct cli *cli, unsigned wait_s)
 	}
 }
 
-/* Why the node should not count as back yet, as far as this volume goes. NULL: no reason. */
-static char *volume_lag(const struct js *volume, const char *node)
-{
-	const char *name = js_path_text(volume, "name"), *health = js_path_text(volume, "health");
-	const struct js *replicas = js_get(js_get(volume, "status"), "replicas");
-	bool is_here = false, is_primary = strcmp(js_path_text(volume, "node"), node) == 0;
-	if (is_primary && (strcmp(health, "unavailable") == 0 || strcmp(health, "unknown") == 0))
-		return mem_printf("volume %s is %s: %s", name, health,
-				  js_path_text(volume, "status.message"));
-	for (size_t i = 0; i < js_length(replicas); i++)
-		is_here |= strcmp(js_path_text(js_at(replicas, i), "node"), node) == 0;
-	for (size_t i = 0; (is_here || is_primary) && i < js_length(replicas); i++) {
-		const struct js *r = js_at(replicas, i);
-		const char *state = js_path_text(r, "state");
-		/* This node's restart may have cost another replica its place. One that is offline is its own node's concern. */
-		bool is_catching_up = strcmp(state, "rebuilding") == 0 || strcmp(state, "waiting") == 0;
-		if (is_catching_up ||
-		    (strcmp(js_path_text(r, "node"), node) == 0 && strcmp(state, "in-sync") != 0))
-			return mem_printf("replica %s/%s of volume %s is not in sync (%s)",
-					  js_path_text(r, "node"), js_path_text(r, "pool"), name, state);
-	}
-	return NULL;
-}
-
-/* Makes the answer of a ready node "not ready" if any volume lags, with the first few as reasons. */
-static void in_sync_check(struct cli *cli, struct answer *ready)
-{
-	struct answer nodes = daemon_get(cli, "/v1/nodes", "", "");
-	struct answer volumes = daemon_get(cli, "/v1/volumes?home=true", "", "");
-	const struct js *all = js_get(nodes.body, "nodes"), *list = js_get(volumes.body, "volumes");
-	const char *node = "";
-	for (size_t i = 0; i < js_length(all); i++) {
-		if (js_true(js_get(js_at(all, i), "is_this")))
-			node = js_path_text(js_at(all, i), "name");
-	}
-	struct js *body = js_object(), *reasons = js_array();
-	for (size_t i = 0; i < js_length(list) && js_length(reasons) < LAGGING_SHOWN; i++) {
-		char *message = volume_lag(js_at(list, i), node);
-		if (!message)
-			continue;
-		char *hint = mem_printf("see 'oxbow volume why %s'", js_path_text(js_at(list, i), "name"));
-		struct js *reason = js_object();
-		js_set_text(reason, "reason", "NotInSync");
-		js_set_text(reason, "message", message);
-		js_set_text(reason, "hint", hint);
-		js_push(reasons, reason);
-		free(message);
-		free(hint);
-	}
-	ready->status = js_length(reasons) ? 503 : 200;
-	js_set_bool(body, "ready", ready->status == 200);
-	js_set(body, "reasons", reasons);
-	js_free(ready->body);
-	ready->body = body;
-	char *json = js_print(body, false);
-	text_free(&ready->raw);
-	text_printf(&ready->raw, "%s\n", json);
-	free(json);
-	answer_free(&nodes);
-	answer_free(&volumes);
-}
-
 int ready_run(struct cli *cli)
 {
 	const char *wait = cli->values[OPT_WAIT_S];
 	unsigned wait_s = wait ? (unsigned)duration_value(wait, "--wait", 86400, NS_PER_S) : 0;
 	time_t end_s = clock_s() + wait_s;
-	struct answer a = ready_ask(cli, wait_s);
-	while (cli->values[OPT_IN_SYNC] && a.status == 200) {
+	/* A broken volume keeps the daemon from being ready, so --in-sync must not wait for that alone. */
+	struct answer a = ready_ask(cli, cli->values[OPT_IN_SYNC] ? 0 : wait_s);
+	while (cli->values[OPT_IN_SYNC]) {
 		in_sync_check(cli, &a);
-		time_t left_s = end_s - clock_s();
-		if (a.status == 200 || left_s <= 0)
+		if (a.status == 200 || clock_s() >= end_s)
 			break;
 		answer_free(&a);
 		usleep(500 * 1000);
-		a = ready_ask(cli, (unsigned)left_s);
+		a = ready_ask(cli, 0);
 	}
 	if (a.status != 200 && a.status != 503)
 		fail_answer(cli, &a);
 	if (!cli->json && !cli->quiet && a.status != 200)
 		reasons_print(js_get(a.body, "reasons"));
+	const struct js *skipped = js_get(a.body, "skipped");
+	for (size_t i = 0; !cli->json && !cli->quiet && i < js_length(skipped); i++)
+		printf("warning: not waiting, although %s\n  hint: %s\n",
+		       js_path_text(js_at(skipped, i), "message"), js_path_text(js_at(skipped, i), "hint"));
 	show_done(cli, &a, "%s", a.status == 200 ? "ready" : "not ready");
 	int status = a.status == 200 ? EXIT_DONE : EXIT_FAILED;
 	answer_free(&a);
