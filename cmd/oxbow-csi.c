@@ -7,6 +7,7 @@
 #include "csi_server/csi_process.h"
 #include "csi_server/csi_server.h"
 #include "csi_server/freezer.h"
+#include "csi_server/give_way.h"
 #include "operator/operator.h"
 
 #include <getopt.h>
@@ -30,6 +31,8 @@ static void usage(FILE *out)
 		"  --topology          create volumes on their pod's node, and keep a replica there\n"
 		"  --max-volumes N     how many volumes a node can attach [no limit]\n"
 		"  --keep-attachments  also run 'oxbow attachment keep', as a container's first process\n"
+		"  --give-way          exit while oxbowd is down, so that other sidecars take over, even\n"
+		"                      if a kubelet uses this driver too\n"
 		"  --operator          be the Kubernetes operator instead, which has its own --help\n"
 		"  --version, --help\n");
 }
@@ -55,6 +58,7 @@ static const char *options_parse(int argc, char **argv)
 					      {"topology", no_argument, NULL, 't'},
 					      {"max-volumes", required_argument, NULL, 'm'},
 					      {"keep-attachments", no_argument, NULL, 'k'},
+					      {"give-way", no_argument, NULL, 'g'},
 					      {"version", no_argument, NULL, 'v'},
 					      {"help", no_argument, NULL, 'h'},
 					      {0}};
@@ -71,6 +75,8 @@ static const char *options_parse(int argc, char **argv)
 			csi_settings.max_volumes = max_volumes_parse(optarg);
 		else if (option == 'k')
 			keeps_attachments = true;
+		else if (option == 'g')
+			give_way_always();
 		else if (option == 'v' || option == 'h') {
 			option == 'v' ? (void)printf("oxbow-csi " OXBOW_VERSION "\n") : usage(stdout);
 			exit(0);

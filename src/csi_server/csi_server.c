@@ -10,6 +10,7 @@
 #include "control/csi/csi.h"
 #include "client/oxbow_client.h"
 #include "csi_server/freezer.h"
+#include "csi_server/give_way.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -270,6 +271,7 @@ static void call_serve(struct worker *w, grpc_call *call, const char *path)
 	w->has_sent = false;
 	if (csi_has_prefix(path, "/csi.v1.Node/"))
 		freezer_serve();
+	give_way_note_call(path, daemon_socket);
 	ProtobufCMessage *in = question_read(w, call, verb);
 	if (is_stream && ++streams > STREAMS_MAX)
 		answer_send(w, call, NULL, CSI_NO_ROOM,

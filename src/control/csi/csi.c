@@ -358,15 +358,26 @@ CSI_VERB(plugin_capabilities)
 	can->volume_expansion->type = CSI__PLUGIN_CAPABILITY__VOLUME_EXPANSION__TYPE__ONLINE;
 }
 
+bool csi_daemon_is_usable(int status, const struct js *readiness)
+{
+	static const char *const obstacles[] = {"Starting", "Recovering", "MetastoreAway", "MetastoreTooNew",
+						"NodeIdInUse"};
+	const struct js *reasons = js_get(readiness, "reasons");
+	for (size_t i = 0; i < ARRAY_COUNT(obstacles); i++)
+		if (csi_element(reasons, "reason", obstacles[i]))
+			return false;
+	return status == 200 || (status == 503 && js_length(reasons));
+}
+
 CSI_VERB(probe)
 {
 	(void)in;
 	Csi__ProbeResponse *r = out;
 	int status = 0;
-	(void)ask(c, "GET", "/v1/ready", NULL, &status);
+	const struct js *readiness = ask(c, "GET", "/v1/ready", NULL, &status);
 	r->ready = csi_memory(c, sizeof(*r->ready));
 	csi__flag__init(r->ready);
-	r->ready->value = status == 200;
+	r->ready->value = csi_daemon_is_usable(status, readiness);
 }
 
 /* The enumerations of ControllerServiceCapability and NodeServiceCapability. */

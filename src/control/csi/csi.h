@@ -97,6 +97,8 @@ const struct csi_verb *csi_verb_find(const char *path);
 /* `out` is an initialised message of verb->out, good until csi_call_free. */
 void csi_call_run(struct csi_call *c, const struct csi_verb *verb, const void *in, void *out);
 void csi_call_free(struct csi_call *c);
+/* By the daemon's answer to GET /v1/ready. One broken volume or pool makes it not ready, but it still serves every other claim. */
+bool csi_daemon_is_usable(int status, const struct js *readiness);
 
 /* ---- for the verbs themselves ------------------------------------------------------------------------------------------------ */
 

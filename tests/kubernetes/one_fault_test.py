@@ -1,0 +1,160 @@
+#!/usr/bin/python3
+"""One broken volume, one daemon that is down, or a dead DNS server holds up no claim and no upgrade.
+
+    tests/kubernetes/one_fault_test.py [NAME ...]
+"""
+
+import contextlib
+import http.server
+import json
+import os
+import pathlib
+import signal
+import socketserver
+import subprocess
+import sys
+import threading
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import harness  # noqa: E402
+from attach import attach_test  # noqa: E402
+from cluster import cluster_test  # noqa: E402
+from harness import MIB, expect, wait_until  # noqa: E402
+from kubernetes import csi_test  # noqa: E402
+
+
+@contextlib.contextmanager
+def driver_beside(daemon, name, *options):
+    it = csi_test.Driver(f"{daemon.directory}/{name}", daemon, attach_test.Host(daemon.directory, daemon.socket), options)
+    it.start()  # which waits for Probe
+    try:
+        yield it
+    finally:
+        it.kill()
+
+
+def a_controllers_driver_gives_way_to_a_hung_daemon_and_a_nodes_driver_stays():
+    with harness.scratch_dir() as directory, harness.running_daemon(directory) as daemon, contextlib.ExitStack() as stack:
+        node, unused, host, controller = (stack.enter_context(driver_beside(daemon, *words))
+                                          for words in (["node"], ["unused"], ["host", "--give-way"], ["controller"]))
+        for it in (node, host):
+            it.ask("Node/NodeGetCapabilities", "Nothing", "GetCapabilitiesResponse")
+        for it in (node, host, controller):
+            it.ask("Controller/ControllerGetCapabilities", "Nothing", "GetCapabilitiesResponse")
+        daemon.process.send_signal(signal.SIGSTOP)
+        expect([it.process.wait(120) for it in (controller, host)] == [1, 1], "their exit statuses")
+        expect("csi.giving_way" in pathlib.Path(f"{controller.directory}/csi.log").read_text("utf-8"), "its log does not say why")
+        daemon.kill()
+        expect(node.process.poll() is None, "the kubelet's driver has ended")
+        expect(not unused.ask("Identity/Probe", "Nothing", "ProbeResponse").ready.value, "restarted sidecars would stand for election")
+        daemon.start()
+
+
+def probe(socket, *words):
+    """The volumes that it waits for and those that it skips, or else the daemon's own reasons."""
+    done = subprocess.run([harness.OXBOW, "-s", socket, "-o", "json", "ready", "--in-sync", *words], capture_output=True, text=True, check=False)
+    answer = json.loads(done.stdout)
+    expect(answer["ready"] == (done.returncode == 0) == (not answer["reasons"]), f"{done}")
+    return tuple([r["hint"].split()[-1].strip("'") if r["reason"] == "NotInSync" else r["reason"] for r in answer.get(key, [])]
+                 for key in ("reasons", "skipped"))
+
+
+def a_volume_whose_replica_or_key_is_gone_stops_no_upgrade_and_no_controller():
+    def node(directory, index):
+        key = pathlib.Path(f"{directory}/key-{index}")
+        key.write_text(bytes(range(32)).hex(), "ascii")
+        key.chmod(0o600)
+        return cluster_test.Node(directory, index, options=("--fail-over", "3", "--master-key-file", str(key)))
+
+    with cluster_test.cluster(node) as (directory, nodes):
+        here = nodes[0]
+        cluster_test.volume_make(here, "p2", "lost")
+        cluster_test.volume_make(here, "p0,p1", "fine")
+        here.api.call("POST", "/v1/volumes", {"name": "secret", "size_bytes": MIB, "copies": "p0", "encrypted": True})
+        nodes[2].kill()
+        here.stop()
+        pathlib.Path(f"{directory}/key-0").write_text(bytes(range(1, 33)).hex(), "ascii")
+        here.process = here.spawn()
+        wait_until(lambda: here.oxbow("version", check=False).returncode == 0, "the daemon", every_s=0.1)
+        wait_until(lambda: probe(here.socket) == (["secret"], ["lost"]), "a wait for the key that other nodes have, and for nothing else", 60, 0.2)
+        with driver_beside(here, "controller") as it:
+            expect(here.oxbow("ready", check=False).returncode == 1, "the daemon calls itself ready")
+            csi_test.create(it, "new", 16 * MIB)
+
+        for other in nodes[1:]:
+            other.kill()
+            pathlib.Path(f"{directory}/key-{other.index}").write_text(bytes(range(1, 33)).hex(), "ascii")
+            other.start()
+        expect(probe(here.socket, "--wait", "60") == ([], ["secret"]), "a key that no node has is waited for, or the replica that returned is not")
+
+
+class Daemon(socketserver.ThreadingUnixStreamServer):
+    """Answers from a table, for states that take minutes or a failing disk to reach."""
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            answer = self.server.answers[self.path.split("?")[0]]
+            body = json.dumps(answer).encode()
+            self.send_response_only(200 if answer.get("ready", True) else 503)
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+
+def the_probe_waits_for_what_waiting_can_help_and_for_faults_of_the_whole_node():
+    def volume(name, health, reason, states, primary="here"):
+        replicas = [{"node": node, "pool": node, "pool_id": node, "state": state} for node, state in states.items()]
+        return {"name": name, "node": primary, "node_id": primary, "health": health, "mirror": {"serves": reason == "TooFewReplicas"},
+                "status": {"reason": reason, "replicas": replicas}}
+
+    def degraded(name, state):
+        return volume(name, "degraded", "TooFewReplicas", {"here": state, "live": "in-sync"}, "live")
+
+    def faulted(name):
+        return volume(name, "faulted", "ReplicasMissing", {"here": "failed"})
+
+    fine = [volume(f"fine{i}", "healthy", "", {"here": "in-sync"}) for i in range(2)]
+    elsewhere = volume("other", "rebuilding", "TooFewReplicas", {"live": "rebuilding"}, "live")
+    with harness.scratch_dir() as directory, Daemon(f"{directory}/socket", Daemon.Handler) as daemon:
+        threading.Thread(target=daemon.serve_forever, daemon=True).start()
+        for minutes, own_reason, volumes, wanted in (
+            (0, "VolumeWaits", [faulted("a")], ([], ["a"])),
+            (0, "VolumeWaits", [faulted("a"), faulted("b"), *fine], ([], ["a", "b"])),
+            (60, "VolumeWaits", [faulted("a"), faulted("b"), fine[0]], (["a", "b"], [])),
+            (60, "VolumeWaits", fine, (["VolumeWaits"], [])),
+            (60, "InitPoolFailed", [faulted("a")], (["InitPoolFailed"], [])),
+            (4, None, [degraded("a", "failed"), *fine], (["a"], [])),
+            (6, None, [degraded("a", "failed"), *fine], ([], ["a"])),
+            (6, None, [degraded("a", "waiting"), elsewhere], (["a"], [])),
+            (60, None, [degraded("a", "failed"), degraded("b", "failed")], (["a", "b"], [])),
+            (60, None, [degraded("a", "rebuilding"), *fine], (["a"], [])),
+            (60, None, [degraded("a", "offline"), *fine], (["a"], [])),
+            (60, None, [volume("a", "unavailable", "ReplicasOffline", {"live": "offline", "dead": "offline"}), *fine], (["a"], [])),
+            (0, None, [volume("a", "unavailable", "ReplicasOffline", {"here": "waiting", "dead": "offline"})], ([], ["a"])),
+            (60, None, [volume("a", "unavailable", "PrimaryUnreachable", {"here": "waiting"}, "live"), *fine], (["a"], [])),
+            (0, None, [volume("a", "unavailable", "PrimaryUnreachable", {"here": "waiting"}, "dead")], ([], ["a"])),
+            (60, None, [volume("a", "unavailable", "MetastoreUnreachable", {"here": "in-sync"}), *fine], (["a"], [])),
+        ):
+            names = ("here", "live", "dead")
+            daemon.answers = {
+                "/v1/ready": {"ready": not own_reason, "reasons": [{"reason": own_reason}] if own_reason else []},
+                "/v1/volumes": {"volumes": volumes},
+                "/v1/nodes": {"nodes": [{"id": n, "name": n, "is_this": n == "here", "is_alive": n != "dead"} for n in names]},
+                "/v1/pool-records": {"pools": [{"id": n, "node_id": n, "is_open": True} for n in names]},
+                "/v1/stats": {"uptime_ms": minutes * 60_000},
+            }
+            expect((got := probe(daemon.server_address)) == wanted, f"after {minutes} minutes: {got}, not {wanted}: {volumes}")
+        daemon.shutdown()
+
+
+TESTS = (
+    a_controllers_driver_gives_way_to_a_hung_daemon_and_a_nodes_driver_stays,
+    a_volume_whose_replica_or_key_is_gone_stops_no_upgrade_and_no_controller,
+    the_probe_waits_for_what_waiting_can_help_and_for_faults_of_the_whole_node,
+)
+
+if __name__ == "__main__":
+    if reason := csi_test.why_not():
+        harness.skip(reason)
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
