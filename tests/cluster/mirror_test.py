@@ -446,7 +446,9 @@ def a_copy_that_is_filled_is_a_job_that_is_listed_shown_with_its_total_and_follo
         expect((job["kind"], job["subject"], job["pool"], job["is_cancellable"]) == ("fill", "db", "c", False), f"{job}")
         expect(job["done_bytes"] < job["total_bytes"] and job["total_bytes"] == 8 * MIB, f"{job}")
         shown = subprocess.run([harness.OXBOW, "-s", daemon.socket, "volume", "show", "db"], capture_output=True, text=True, check=True).stdout
-        expect(re.search(r"\S+/c  rebuilding \(3%\).*, 256 KiB of 8 MiB", shown), shown)
+        # The one piece that the limit allows is the smaller one if the writer counted as a client when it began.
+        progress = {64 * 1024: r"\(0%\).*, 64 KiB", 256 * 1024: r"\(3%\).*, 256 KiB"}[job["done_bytes"]]
+        expect(re.search(rf"\S+/c  rebuilding {progress} of 8 MiB", shown), shown)
         refused = daemon.oxbow("job", "cancel", job["id"], check=False)
         expect(refused.returncode == 1 and re.search(r"oxbow replica remove db \S+/c", refused.stderr), f"{refused}")
         with subprocess.Popen([harness.OXBOW, "-s", daemon.socket, "job", "watch"], stdout=subprocess.PIPE, text=True) as watching:

@@ -445,7 +445,9 @@ def main():
         with harness.scratch_dir("oxbow-kill.") as directory:
             run(directory, options.kills, options.seed)
     except Broken as why:
-        print(f"\nBROKEN: {why}\nthe same choices again: tests/daemon/kill_test.py --kills {options.kills} --seed {options.seed}")
+        # A summary of the suite keeps only the lines that begin with FAILED.
+        print(f"\nFAILED {' '.join(str(why).splitlines())}")
+        print(f"FAILED with the choices of tests/daemon/kill_test.py --kills {options.kills} --seed {options.seed}")
         return 1
     return 0
 
