@@ -353,6 +353,8 @@ def after_crash(world, operation):
                 volume.verifier.check(there["name"])
         if not happened:
             operation.again()
+            for volume in world.volumes.values():  # a deletion or a revert is refused until the daemon has seen those checks disconnect
+                world.close_all(volume)
         operation.go()
         operation.settle()
     for volume in world.volumes.values():
