@@ -122,6 +122,9 @@ static void replicas_from_primary(const struct survey *s, struct subject *v, con
 			r->link = LINK_FAILED;
 			r->error = "its pool does not have it";
 		}
+		/* A primary that waits for the minimum has given up on the replicas that it could not open. */
+		if (v->facts.wait == WAIT_MINIMUM && r->link == LINK_NOT_REPORTED && r->role == ROLE_IN_SET)
+			r->link = LINK_LOST;
 		r->has_trouble = copy->has_trouble;
 		r->blocks_requests = copy->blocks_requests;
 		if (copy->is_full) {
