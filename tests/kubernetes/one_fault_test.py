@@ -56,7 +56,7 @@ def probe(socket, *words):
     done = subprocess.run([harness.OXBOW, "-s", socket, "-o", "json", "ready", "--in-sync", *words], capture_output=True, text=True, check=False)
     answer = json.loads(done.stdout)
     expect(answer["ready"] == (done.returncode == 0) == (not answer["reasons"]), f"{done}")
-    return tuple([r["hint"].split()[-1].strip("'") if r["reason"] == "NotInSync" else r["reason"] for r in answer.get(key, [])]
+    return tuple(sorted(r["hint"].split()[-1].strip("'") if r["reason"] == "NotInSync" else r["reason"] for r in answer.get(key, []))
                  for key in ("reasons", "skipped"))
 
 
@@ -72,21 +72,23 @@ def a_volume_whose_replica_or_key_is_gone_stops_no_upgrade_and_no_controller():
         cluster_test.volume_make(here, "p2", "lost")
         cluster_test.volume_make(here, "p0,p1", "fine")
         here.api.call("POST", "/v1/volumes", {"name": "secret", "size_bytes": MIB, "copies": "p0", "encrypted": True})
+        for one in nodes:
+            pathlib.Path(f"{directory}/key-{one.index}").write_text(bytes(range(1, 33)).hex(), "ascii")
+            one.kill()
+        for one in nodes:
+            one.process = one.spawn()
+        wait_until(lambda: all(one.oxbow("version", check=False).returncode == 0 for one in nodes), "the daemons", every_s=0.1)
+        wait_until(lambda: ([], ["secret"]) in [probe(one.socket) for one in nodes], "a primary that goes on without the key", 60, 0.2)
+
         nodes[2].kill()
-        here.stop()
-        pathlib.Path(f"{directory}/key-0").write_text(bytes(range(1, 33)).hex(), "ascii")
+        here.kill()
         here.process = here.spawn()
         wait_until(lambda: here.oxbow("version", check=False).returncode == 0, "the daemon", every_s=0.1)
-        wait_until(lambda: probe(here.socket) == (["secret"], ["lost"]), "a wait for the key that other nodes have, and for nothing else", 60, 0.2)
+        awaited, skipped = probe(here.socket, "--wait", "60")
+        expect(not awaited and "lost" in skipped, f"with a replica on a dead node: {awaited} {skipped}")
         with driver_beside(here, "controller") as it:
             expect(here.oxbow("ready", check=False).returncode == 1, "the daemon calls itself ready")
             csi_test.create(it, "new", 16 * MIB)
-
-        for other in nodes[1:]:
-            other.kill()
-            pathlib.Path(f"{directory}/key-{other.index}").write_text(bytes(range(1, 33)).hex(), "ascii")
-            other.start()
-        expect(probe(here.socket, "--wait", "60") == ([], ["secret"]), "a key that no node has is waited for, or the replica that returned is not")
 
 
 class Daemon(socketserver.ThreadingUnixStreamServer):
@@ -106,7 +108,7 @@ def the_probe_waits_for_what_waiting_can_help_and_for_faults_of_the_whole_node()
     def volume(name, health, reason, states, primary="here"):
         replicas = [{"node": node, "pool": node, "pool_id": node, "state": state} for node, state in states.items()]
         return {"name": name, "node": primary, "node_id": primary, "health": health, "mirror": {"serves": reason == "TooFewReplicas"},
-                "status": {"reason": reason, "replicas": replicas}}
+                "encryption": {"master_key_id": "1"}, "status": {"reason": reason, "replicas": replicas}}
 
     def degraded(name, state):
         return volume(name, "degraded", "TooFewReplicas", {"here": state, "live": "in-sync"}, "live")
@@ -135,6 +137,7 @@ def the_probe_waits_for_what_waiting_can_help_and_for_faults_of_the_whole_node()
             (60, None, [volume("a", "unavailable", "PrimaryUnreachable", {"here": "waiting"}, "live"), *fine], (["a"], [])),
             (0, None, [volume("a", "unavailable", "PrimaryUnreachable", {"here": "waiting"}, "dead")], ([], ["a"])),
             (60, None, [volume("a", "unavailable", "MetastoreUnreachable", {"here": "in-sync"}), *fine], (["a"], [])),
+            (60, "VolumeWaits", [volume("a", "unavailable", "MasterKeyMissing", {"here": "in-sync"}), *fine], (["a"], [])),
         ):
             names = ("here", "live", "dead")
             daemon.answers = {
@@ -142,6 +145,7 @@ def the_probe_waits_for_what_waiting_can_help_and_for_faults_of_the_whole_node()
                 "/v1/volumes": {"volumes": volumes},
                 "/v1/nodes": {"nodes": [{"id": n, "name": n, "is_this": n == "here", "is_alive": n != "dead"} for n in names]},
                 "/v1/pool-records": {"pools": [{"id": n, "node_id": n, "is_open": True} for n in names]},
+                "/v1/master-keys": {"keys": [{"id": "1", "nodes": ["live"]}]},
                 "/v1/stats": {"uptime_ms": minutes * 60_000},
             }
             expect((got := probe(daemon.server_address)) == wanted, f"after {minutes} minutes: {got}, not {wanted}: {volumes}")
