@@ -66,8 +66,22 @@ struct csi_outside {
 	void *ctx;
 };
 
+/* The host's files, which a test may be. Starting a program for each of these would cost more than the rest of a stage. What can fail returns
+ * NULL, or a static text that says why. What they give is to be free()d. */
+struct csi_files {
+	/* Up to max_bytes from its start, followed by a NUL. */
+	const char *(*read)(const char *path, size_t max_bytes, char **bytes, size_t *len_bytes);
+	/* The paths that match a shell pattern, one a line. */
+	char *(*find)(const char *pattern);
+	/* An absolute path without links, "." and "..". It need not exist. */
+	const char *(*resolve)(const char *path, char **resolved);
+	/* With its parents, unless it exists. */
+	const char *(*directory_make)(const char *path);
+};
+
 /* Set before the first call, and constant from then on. */
 extern struct csi_settings {
+	const struct csi_files *files;
 	bool has_topology;
 	uint32_t max_volumes; /* of one node; 0: no limit */
 	/* This node as an NVMe host: the random part of its NQN, and its DH-HMAC-CHAP secret. All NULL if they could not be stored. */
