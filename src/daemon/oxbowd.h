@@ -79,6 +79,7 @@ struct daemon_options {
 	const char *master_key_files[OPTION_LIST_MAX], *master_key_command;
 	size_t master_key_file_count;
 	bool master_key_secrets;
+	const char *master_key_namespace;   /* NULL: the pod's */
 	struct kube_config master_key_kube; /* where those are */
 	const char *check_path;		    /* NULL: run as a daemon */
 	bool print_routes;

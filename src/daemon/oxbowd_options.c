@@ -69,6 +69,7 @@ static const char help[] =
 	"                          ('openssl rand -hex 32'). The first key is the current one; repeatable\n"
 	"  --master-key-command COMMAND  a shell command that prints them instead\n"
 	"  --master-key-secrets    also read the Kubernetes Secrets labelled oxbow.storage/master-key\n"
+	"  --master-key-namespace NAME  where those Secrets are [the pod's namespace]\n"
 	"  --reactors N            I/O threads, 1 to 32 [one for each CPU of its affinity and cgroup quota, "
 	"up to 16]\n"
 	"  --no-checksums          create pools without data checksums\n"
@@ -389,6 +390,7 @@ static const struct option_row {
 	{"kube-token-file", .text = &given.kube.token_file},
 	{"master-key-command", .text = &given.master_key_command},
 	{"master-key-file", .take = master_key_file_option},
+	{"master-key-namespace", .text = &given.master_key_namespace},
 	{"master-key-secrets", .flag = &given.master_key_secrets},
 	{"metastore", .text = &given.metastore},
 	{"metastore-ca", .text = &given.metastore_tls.ca_file},
@@ -606,6 +608,16 @@ static void metastore_check(struct daemon_options *o)
 		mistake("the --kube options require --metastore kubernetes or --master-key-secrets");
 	const char *problem = uses_kube ? kube_config_complete(&o->kube) : NULL;
 	o->master_key_kube = o->kube;
+	if (o->master_key_namespace) {
+		const char *name = o->master_key_kube.namespace = o->master_key_namespace;
+		if (!o->master_key_secrets)
+			mistake("--master-key-namespace requires --master-key-secrets");
+		if (!*name || strlen(name) > 63 ||
+		    name[strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789-")])
+			mistake("--master-key-namespace takes 1 to 63 lower-case letters, digits and dashes, "
+				"not \"%s\"",
+				name);
+	}
 	if (!is_kube)
 		o->kube = (struct kube_config){0};
 	if (problem)
