@@ -1,10 +1,11 @@
 /*
  * oxbow_metrics.c: what the daemon counts, for people who grep, and for Prometheus, which speaks HTTP over TCP and no unix socket: with --http
  * it answers one request on standard input, as systemd's oxbow-metrics.socket starts it. So whoever reaches that port reads numbers, and the API
- * stays where file permissions guard it.
+ * stays where file permissions guard it. If OXBOW_METRICS_TOKEN_FILE is set, a request must carry that file's bearer token.
  */
 #include "oxbow_verbs.h"
 
+#include <openssl/crypto.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -32,6 +33,23 @@ static void http_answer(const char *status, const char *type, const char *body, 
 	fwrite(body, 1, len_bytes, stdout);
 }
 
+/* False also if the file is unreadable or empty. */
+static bool is_authenticated(const char *request, const char *token_file)
+{
+	static const char header[] = "\r\nAuthorization: Bearer ";
+	char token[1024] = "";
+	FILE *file = fopen(token_file, "re");
+	if (!file || !fgets(token, sizeof(token), file))
+		fprintf(stderr, "oxbow: cannot read a token from %s (OXBOW_METRICS_TOKEN_FILE)\n",
+			token_file);
+	if (file)
+		fclose(file);
+	const size_t len_bytes = strcspn(token, " \t\r\n");
+	const char *given = strcasestr(request, header);
+	given = given ? given + strlen(header) : "";
+	return len_bytes && strcspn(given, "\r") == len_bytes && CRYPTO_memcmp(given, token, len_bytes) == 0;
+}
+
 static int http_run(struct cli *cli)
 {
 	static const char nothing[] = "not found: try /metrics\n", away[] = "oxbowd is unreachable\n";
@@ -42,6 +60,13 @@ static int http_run(struct cli *cli)
 		return EXIT_FAILED;
 	if (strncmp(request, "GET /metrics ", 13) != 0) {
 		http_answer("404 Not Found", "text/plain", nothing, strlen(nothing));
+		return EXIT_DONE;
+	}
+	const char *token_file = getenv("OXBOW_METRICS_TOKEN_FILE");
+	if (token_file && !is_authenticated(request, token_file)) {
+		static const char refusal[] = "authentication failed: token missing or invalid\n";
+		http_answer("401 Unauthorized\r\nWWW-Authenticate: Bearer", "text/plain", refusal,
+			    strlen(refusal));
 		return EXIT_DONE;
 	}
 	client_call(cli->client, "GET", "/metrics", NULL, CLIENT_ONCE, &a);
